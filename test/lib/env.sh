@@ -12,6 +12,8 @@
 #	  MLC_RUN_AS    whom servers run as: postgres for root, else empty
 # and defines
 #	  mlc_work      makes MLC_WORK, a private directory that servers can write
+#	  mlc_after_setup	takes up the programs and the user that test/setup has brought
+#	  mlc_watch PID LOG	waits for a child, shows its progress, returns its status
 #	  mlc_as CMD    runs CMD as MLC_RUN_AS, with this environment
 #	  mlc_exec CMD  the same instead of this shell
 #	  mlc_on_exit F	runs function F at exit, the last registered first; MLC_WORK
@@ -23,7 +25,8 @@
 #	  mlc_mirror [-security]	prints where apt gets this system's Debian from
 #	  mlc_log, mlc_die
 #
-# A script that sources this file must not set an EXIT trap of its own.
+# A script that sources this file must not set an EXIT or ERR trap of its own.
+# When "set -e" ends it, its last line names the command that failed.
 # Written for bash.
 
 MLC_TOP=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
@@ -46,7 +49,7 @@ mlc_find_pg_config()
 {
 	local found
 
-	found=${PG_CONFIG:-$(command -v pg_config)}
+	found=${PG_CONFIG:-$(command -v pg_config || true)}
 	# Debian's /usr/bin/pg_config falls back to libpq-dev's, which knows no server
 	if [ -z "$found" ] || [ ! -x "$("$found" --bindir)/initdb" ]; then
 		found=$(ls -d /usr/lib/postgresql/*/bin/pg_config 2>/dev/null | sort -V | tail -n 1)
@@ -54,12 +57,12 @@ mlc_find_pg_config()
 	printf '%s\n' "$found"
 }
 
-# Done by every script at its start, and again by test/setup's callers once the
-# packages are there.
+# Done by every script at its start, and again once the packages are there.
+# What is not found stays empty, so that the next call looks for it again.
 mlc_find_programs()
 {
-	MLC_REDIS_SERVER=${MLC_REDIS_SERVER:-$(command -v redis-server || command -v valkey-server)}
-	MLC_REDIS_CLI=${MLC_REDIS_CLI:-${MLC_REDIS_SERVER%-server}-cli}
+	MLC_REDIS_SERVER=${MLC_REDIS_SERVER:-$(command -v redis-server || command -v valkey-server || true)}
+	MLC_REDIS_CLI=${MLC_REDIS_CLI:-${MLC_REDIS_SERVER:+${MLC_REDIS_SERVER%-server}-cli}}
 	export MLC_REDIS_SERVER MLC_REDIS_CLI
 	PG_CONFIG=$(mlc_find_pg_config)
 	[ -n "$PG_CONFIG" ] || return 1
@@ -94,7 +97,7 @@ mlc_on_exit() { mlc_exit_functions=("$1" "${mlc_exit_functions[@]}"); }
 
 mlc_cleanup()
 {
-	local status=$? f
+	local status=$? why=${mlc_why:-} f
 
 	trap - EXIT
 	trap '' INT TERM HUP
@@ -102,12 +105,15 @@ mlc_cleanup()
 		"$f" || true
 	done
 	[ "${mlc_work_owner:-}" != $$ ] || mlc_remove_work
+	[ "$status" -eq 0 ] || [ -z "$why" ] || mlc_log "${0##*/}: $why"
 	exit "$status"
 }
 trap mlc_cleanup EXIT
-trap 'exit 130' INT
-trap 'exit 143' TERM
-trap 'exit 129' HUP
+set -o errtrace
+trap 'mlc_why="status $? at ${BASH_SOURCE[0]:-$0}:$LINENO: ${BASH_COMMAND//[[:cntrl:]]/ }"; [[ $- = *e* ]] || mlc_why=' ERR
+trap 'mlc_why=interrupted; exit 130' INT
+trap 'mlc_why=terminated; exit 143' TERM
+trap 'mlc_why="hung up"; exit 129' HUP
 
 mlc_remove_work()
 {
@@ -127,8 +133,30 @@ mlc_work()
 	MLC_WORK=$(mktemp -d "${TMPDIR:-/tmp}/mlc.XXXXXX") || mlc_die "no work directory"
 	mlc_work_owner=$$
 	chmod 755 "$MLC_WORK"
-	[ -z "$MLC_RUN_AS" ] || chown "$MLC_RUN_AS:" "$MLC_WORK"
+	# On a fresh machine the user comes with the packages: see mlc_after_setup.
+	! id "$MLC_RUN_AS" >/dev/null 2>&1 || chown "$MLC_RUN_AS:" "$MLC_WORK"
 	export MLC_WORK
+}
+
+mlc_after_setup()
+{
+	mlc_find_programs || mlc_die "no pg_config names a PostgreSQL server"
+	[ -z "$MLC_RUN_AS" ] || chown "$MLC_RUN_AS:" "$MLC_WORK"
+}
+
+# Prints the last line of LOG every MLC_PROGRESS seconds, 15 by default.
+mlc_watch()						# PID LOG
+{
+	local began=$SECONDS told=$SECONDS
+
+	while kill -0 "$1" 2>/dev/null; do
+		sleep 0.2
+		[ $((SECONDS - told)) -ge "${MLC_PROGRESS:-15}" ] || continue
+		told=$SECONDS
+		printf '  %s, %d s: %.70s\n' "$(basename "$2" .log)" $((told - began)) \
+			"$(tail -n 1 "$2" | tr -cd ' -~' | sed 's/.* -c -o /compiling /')"
+	done
+	wait "$1"
 }
 
 # Each Debian carries one PostgreSQL.
@@ -176,6 +204,6 @@ mlc_wait_for()
 mlc_copy_tree()
 {
 	tar -C "$MLC_TOP" --exclude=./.git --exclude=./build --exclude='*.o' --exclude='*.d' --exclude='*.so' \
-		--exclude=__pycache__ -cf - . | tar -C "$1" --no-same-owner -xf -
+		--exclude=__pycache__ --exclude=node_modules -cf - . | tar -C "$1" --no-same-owner -xf -
 	chmod -R u+rwX,go+rX "$1"
 }
