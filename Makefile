@@ -2,8 +2,8 @@
 #
 #   make                 the library, against the pg_config of PATH (or PG_CONFIG=...)
 #   make install         library, control file and install script
-#   make installcheck    sql/ and test/isolation/ against a running server (its
-#                        Redis named by MLC_REDIS_URL)
+#   make installcheck    sql/ and test/isolation/ against a running server, with
+#                        a private Redis
 #   make check-regress   the same against a private server and a private Redis
 #   test/check           everything
 
@@ -53,11 +53,6 @@ clang_cflags = $(if $(findstring clang,$(shell $(CC) --version 2>/dev/null)), \
 # the very clang PostgreSQL was built with.
 override with_llvm = no
 
-REGRESS = $(sort $(basename $(notdir $(wildcard $(mlc_top)/sql/*.sql))))
-REGRESS_OPTS = --inputdir=$(srcdir)
-ISOLATION = $(sort $(basename $(notdir $(wildcard $(mlc_top)/test/isolation/specs/*.spec))))
-ISOLATION_OPTS = --inputdir=$(srcdir)/test/isolation
-
 EXTRA_CLEAN = $(OBJS:.o=.d) src/redis/script_text.c src/audit/report_text.c
 
 PGXS := $(shell $(PG_CONFIG) --pgxs)
@@ -85,6 +80,10 @@ src/audit/report_text.c: $(call mlc_path,src/audit/report.html)
 
 -include $(wildcard $(OBJS:.o=.d))
 
-.PHONY: check-regress
+.PHONY: check-regress check-installed
+installcheck: check-installed
+check-installed:
+	PG_CONFIG=$(PG_CONFIG) $(srcdir)/test/installcheck
+
 check-regress:
 	$(srcdir)/test/check install regress isolation
