@@ -1,0 +1,42 @@
+"""Checks that the manual hangs together.
+
+Every link leads to a file and a heading, the README names every page, and the
+page of settings names every setting that the source defines.
+"""
+import re
+import sys
+from pathlib import Path
+from typing import Iterator
+
+TOP = Path(__file__).resolve().parents[2]
+
+
+def prose(page: Path) -> str:
+    return re.sub(r"^```.*?^```", "", page.read_text("utf-8"), flags=re.M | re.S)
+
+
+def anchors(page: Path) -> set[str]:
+    return {re.sub(r"[^\w -]", "", heading).lower().replace(" ", "-")
+            for heading in re.findall(r"^#+ (.*)", prose(page), re.M)}
+
+
+def faults() -> Iterator[str]:
+    for page in TOP.rglob("*.md"):
+        if "node_modules" in page.parts:
+            continue
+        for path, anchor in re.findall(r"\]\(([\w./-]*)(?:#([\w-]+))?\)", prose(page)):
+            target = page.parent / path if path else page
+            if not target.exists() or (anchor and anchor not in anchors(target)):
+                yield f"{page.relative_to(TOP)}: the link to {path}#{anchor} leads nowhere"
+    for page in TOP.glob("docs/*.md"):
+        if f"(docs/{page.name})" not in prose(TOP / "README.md"):
+            yield f"README.md does not name docs/{page.name}"
+    settings = prose(TOP / "docs/settings.md")
+    for source in TOP.glob("src/**/*.c"):
+        for name in re.findall(r'DefineCustom\w+\("([\w.]+)"', source.read_text("utf-8")):
+            if f"`{name}`" not in settings:
+                yield f"docs/settings.md does not name {name}"
+
+
+if __name__ == "__main__":
+    sys.exit("\n".join(faults()) or None)
