@@ -26,6 +26,7 @@
 #include "shm/progress.h"
 #include "shm/segment.h"
 #include "shm/stats.h"
+#include "shm/trouble.h"
 
 PG_MODULE_MAGIC;
 
@@ -40,6 +41,7 @@ _PG_init(void)
 	mlc_segment_init();
 	mlc_stats_init();
 	mlc_history_init();
+	mlc_trouble_init();
 	mlc_l1_init();
 	mlc_commits_init();
 	mlc_heat_init();

@@ -73,19 +73,23 @@ static const struct
 const char *
 mlc_finding_name(MlcFindingKind kind)
 {
+	if (kind >= MLC_FINDING_TROUBLE)
+		return mlc_trouble_kind(kind - MLC_FINDING_TROUBLE)->name;
 	return kinds[kind].name;
 }
 
 const char *
 mlc_finding_severity(MlcFindingKind kind)
 {
+	if (kind >= MLC_FINDING_TROUBLE)
+		return mlc_trouble_kind(kind - MLC_FINDING_TROUBLE)->critical ? "critical" : "warning";
 	return kinds[kind].severity;
 }
 
 bool
 mlc_finding_alerts(MlcFindingKind kind)
 {
-	return kinds[kind].alerts;
+	return kind >= MLC_FINDING_TROUBLE || kinds[kind].alerts;
 }
 
 /* ---- one check under way ---- */
@@ -562,13 +566,50 @@ check_locks(Check *check)
 			pstrdup("SELECT * FROM mlcache.locks WHERE lost;"));
 }
 
+/* ---- what other processes have reported ---- */
+
+static void
+check_troubles(Check *check)
+{
+	ListCell   *lc;
+
+	foreach(lc, mlc_trouble_list())
+	{
+		MlcTrouble *trouble = lfirst(lc);
+		MlcFindingKind kind = MLC_FINDING_TROUBLE + trouble->kind;
+		char	   *first = pstrdup(timestamptz_to_str(trouble->first_at));
+
+		if (check->raised && mlc_trouble_kind(trouble->kind)->confidential)
+			add(check, kind, get_database_name(MyDatabaseId),
+				pstrdup("The details may hold data of rows, so only health() shows them."),
+				pstrdup("SELECT * FROM mlcache.health();"));
+		else
+			add(check, kind, trouble->subject, trouble->count == 1 ?
+				psprintf("%s (Seen at %s.)", trouble->detail, first) :
+				psprintf("%s (Seen %lld times from %s to %s.)", trouble->detail,
+						 (long long) trouble->count, first,
+						 timestamptz_to_str(trouble->last_at)),
+				trouble->advice);
+	}
+}
+
 /* ---- all of it ---- */
+
+/* Findings are ordered by severity, then by kind. */
+static int
+rank_of(const MlcHealthFinding *finding)
+{
+	const char *severity = mlc_finding_severity(finding->kind);
+	int			level = strcmp(severity, "critical") == 0 ? 0 :
+	strcmp(severity, "warning") == 0 ? 1 : 2;
+
+	return level * (MLC_FINDING_LAST + 1) + finding->kind;
+}
 
 static int
 worst_first(const ListCell *a, const ListCell *b)
 {
-	return (int) ((MlcHealthFinding *) lfirst(a))->kind -
-		(int) ((MlcHealthFinding *) lfirst(b))->kind;
+	return rank_of(lfirst(a)) - rank_of(lfirst(b));
 }
 
 List *
@@ -587,6 +628,7 @@ mlc_health_check(MlcRelayShared *relay, MlcHistory *history,
 		check_window(&check);
 	check_consistency(&check);
 	check_locks(&check);
+	check_troubles(&check);
 	list_sort(check.findings, worst_first);
 	return check.findings;
 }

@@ -12,6 +12,7 @@
 
 #include "nodes/pg_list.h"
 #include "shm/history.h"
+#include "shm/trouble.h"
 
 typedef enum MlcFindingKind
 {
@@ -35,7 +36,11 @@ typedef enum MlcFindingKind
 	MLC_FINDING_L1,
 	MLC_FINDING_NEVER_HIT,
 	MLC_FINDING_CATCH_UP,
-	MLC_FINDING_NEVER_READ
+	MLC_FINDING_NEVER_READ,
+
+	/* the kinds of shm/trouble follow by their numbers; keep these last */
+	MLC_FINDING_TROUBLE,
+	MLC_FINDING_LAST = MLC_FINDING_TROUBLE + MLC_TROUBLE_KINDS - 1
 } MlcFindingKind;
 
 typedef struct MlcHealthFinding
