@@ -41,6 +41,7 @@
 #include "read/load.h"
 #include "read/match.h"
 #include "read/tally.h"
+#include "read/watch.h"
 #include "redis/command.h"
 #include "shm/heat.h"
 #include "shm/stats.h"
@@ -517,9 +518,9 @@ may_show(int32 rule)
 	return mlc_match_check(rule);
 }
 
-/* The first look, without leaving this server. */
+/* The first look, without leaving this server; from_l1: L1 may answer. */
 static void
-look_up(MlcRead *read, bool cached, const MlcBound *bound)
+look_up(MlcRead *read, bool cached, bool from_l1, const MlcBound *bound)
 {
 	MlcL1Hit	hit;
 
@@ -531,7 +532,7 @@ look_up(MlcRead *read, bool cached, const MlcBound *bound)
 	if (read->key == NULL)
 		return;
 
-	if (cached && l1_is_safe() && mlc_l1_get(read->key, read->keylen, &hit) &&
+	if (from_l1 && l1_is_safe() && mlc_l1_get(read->key, read->keylen, &hit) &&
 		mlc_ask_new_enough(bound, hit.lo) && may_show(hit.rule))
 	{
 		read->value = hit.value;
@@ -634,6 +635,7 @@ mlc_get_many(MlcRead *reads, int n, MlcBound *bound)
 	uint64		start = mlc_stats_sample();
 	uint64		rules_seen = mlc_rule_changes;
 
+	mlc_watch_catch_up();
 	if (bound && bound->has_version)
 	{
 		check_bound(bound);
@@ -643,7 +645,7 @@ mlc_get_many(MlcRead *reads, int n, MlcBound *bound)
 	{
 		if (n > 1 && cached && i % EXPECT == 0)
 			expect(&reads[i], Min(EXPECT, n - i));
-		look_up(&reads[i], cached, bound);
+		look_up(&reads[i], cached, cached, bound);
 		all_done &= reads[i].state == MLC_READ_DONE;
 	}
 	if (!all_done && start == 0)
@@ -656,6 +658,18 @@ mlc_get_many(MlcRead *reads, int n, MlcBound *bound)
 		last_source = reads[n - 1].source;
 		last_lo = reads[n - 1].lo;
 	}
+}
+
+void
+mlc_get_ahead(MlcRead *reads, int n)
+{
+	bool		cached = !must_read_row();
+	uint64		rules_seen = mlc_rule_changes;
+
+	mlc_watch_catch_up();
+	for (int i = 0; i < n; i++)
+		look_up(&reads[i], cached, false, NULL);
+	go_on(reads, n, cached, NULL, rules_seen);
 }
 
 text *

@@ -75,6 +75,12 @@ typedef struct MlcRead
  */
 extern void mlc_get_many(MlcRead *reads, int n, MlcBound *bound);
 
+/*
+ * The same for filling ahead: Redis is asked even where L1 has the key, and
+ * nothing counts as a hit or a miss.
+ */
+extern void mlc_get_ahead(MlcRead *reads, int n);
+
 /* May this transaction fill caches? */
 extern bool mlc_get_may_fill(void);
 

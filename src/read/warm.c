@@ -3,7 +3,7 @@
  * read/warm.c
  *	  Filling caches ahead: a relation's rows, or the keys that were hot.
  *
- * Nothing but reads: each batch of keys goes through mlc_get_many(), so it is
+ * Nothing but reads: each batch of keys goes through mlc_get_ahead(), so it is
  * filled under leases, or not at all.  Rows are only read, so no writer waits.
  *
  * After a start a worker of each database waits until a server is armed, then
@@ -18,6 +18,8 @@
 #include "access/xact.h"
 #include "base/guc.h"
 #include "catalog/pg_class.h"
+#include "catalog/pg_inherits.h"
+#include "common/hashfn.h"
 #include "executor/spi.h"
 #include "miscadmin.h"
 #include "model/disguise.h"
@@ -32,11 +34,14 @@
 #include "shm/progress.h"
 #include "storage/ipc.h"
 #include "storage/latch.h"
+#include "storage/lmgr.h"
 #include "storage/procsignal.h"
 #include "tcop/tcopprot.h"
 #include "utils/builtins.h"
+#include "utils/hsearch.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
+#include "utils/resowner.h"
 #include "utils/snapmgr.h"
 #include "utils/syscache.h"
 
@@ -114,6 +119,79 @@ count_filled(MlcRead *reads, int n, bool *vain)
 	return filled;
 }
 
+/* Fills the keys.  False: one has several rows, and none was filled. */
+static bool
+try_ahead(MlcRead *reads, int n)
+{
+	MemoryContext context = CurrentMemoryContext;
+	ResourceOwner owner = CurrentResourceOwner;
+	volatile bool done = false;
+
+	BeginInternalSubTransaction(NULL);
+	MemoryContextSwitchTo(context);
+	PG_TRY();
+	{
+		mlc_get_ahead(reads, n);
+		ReleaseCurrentSubTransaction();
+		done = true;
+	}
+	PG_CATCH();
+	{
+		ErrorData  *error;
+
+		MemoryContextSwitchTo(context);
+		error = CopyErrorData();
+		FlushErrorState();
+		RollbackAndReleaseCurrentSubTransaction();
+		MemoryContextSwitchTo(context);
+		CurrentResourceOwner = owner;
+		if (error->sqlerrcode != ERRCODE_CARDINALITY_VIOLATION)
+			ReThrowError(error);
+	}
+	PG_END_TRY();
+	MemoryContextSwitchTo(context);
+	CurrentResourceOwner = owner;
+	return done;
+}
+
+/* Looks a key up in, or enters it into, the set of those that are left out. */
+static bool
+search_left_out(HTAB *left_out, const MlcRead *read, HASHACTION action)
+{
+	uint64		hash = hash_bytes_extended((const unsigned char *) read->key,
+										   read->keylen, 0);
+
+	return hash_search(left_out, &hash, action, NULL) != NULL;
+}
+
+/*
+ * Fills a batch, except for keys that several rows share.  Those are kept in
+ * left_out, so that each is tried once and not once for each of its rows.
+ * Returns how many reads remain in the array.
+ */
+static int
+warm_batch(MlcRead *reads, int n, HTAB *left_out)
+{
+	int			wanted = 0;
+	int			done = 0;
+
+	for (int i = 0; i < n; i++)
+		if (!search_left_out(left_out, &reads[i], HASH_FIND))
+			reads[wanted++] = reads[i];
+	if (wanted == 0 || try_ahead(reads, wanted))
+		return wanted;
+	for (int i = 0; i < wanted; i++)
+	{
+		if (search_left_out(left_out, &reads[i], HASH_FIND))
+			continue;
+		if (try_ahead(&reads[i], 1))
+			reads[done++] = reads[i];
+		else
+			(void) search_left_out(left_out, &reads[i], HASH_ENTER);
+	}
+	return done;
+}
+
 /* Rows under a cursor, their keys read batch by batch. */
 static int64
 warm_rule(MlcRule *rule, const char *filter, int64 limit, bool *vain)
@@ -124,6 +202,10 @@ warm_rule(MlcRule *rule, const char *filter, int64 limit, bool *vain)
 	int64		filled = 0;
 	SPIPlanPtr	plan;
 	Portal		portal;
+	HASHCTL		ctl = {.keysize = sizeof(uint64),.entrysize = sizeof(uint64),
+	.hcxt = CurrentMemoryContext};
+	HTAB	   *left_out = hash_create("mlcache keys left out", BATCH, &ctl,
+									   HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 
 	SPI_connect();
 	plan = SPI_prepare(key_query(rule, filter, limit), 0, NULL);
@@ -132,7 +214,11 @@ warm_rule(MlcRule *rule, const char *filter, int64 limit, bool *vain)
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("filter must be one expression")));
 
+	/* The caller's snapshot would find a table empty that was reloaded since. */
+	(void) find_all_inheritors(rule->relid, AccessShareLock, NULL);
+	PushActiveSnapshot(GetLatestSnapshot());
 	portal = SPI_cursor_open(NULL, plan, NULL, NULL, true);
+	PopActiveSnapshot();
 	*vain = false;
 	while (!*vain)
 	{
@@ -149,7 +235,7 @@ warm_rule(MlcRule *rule, const char *filter, int64 limit, bool *vain)
 		old = MemoryContextSwitchTo(batch);
 		n = render_keys(rule, reads);
 		SPI_freetuptable(SPI_tuptable);
-		mlc_get_many(reads, n, NULL);
+		n = warm_batch(reads, n, left_out);
 		filled += count_filled(reads, n, vain);
 		MemoryContextSwitchTo(old);
 		MemoryContextReset(batch);
@@ -158,6 +244,13 @@ warm_rule(MlcRule *rule, const char *filter, int64 limit, bool *vain)
 	SPI_cursor_close(portal);
 	SPI_finish();
 	MemoryContextDelete(batch);
+	if (hash_get_num_entries(left_out) > 0)
+		ereport(NOTICE,
+				(errmsg("warm() left out %ld key(s) of cache rule '%s'",
+						(long) hash_get_num_entries(left_out), rule->key),
+				 errdetail("Each of them has several rows, and an entry holds one."),
+				 errhint("Give the rule a loader that makes one document of them.")));
+	hash_destroy(left_out);
 	return filled;
 }
 
@@ -191,6 +284,7 @@ mlc_warm_relation(Oid relid, const char *filter, int64 limit)
 				 errmsg("warm() cannot run in a transaction that has written or keeps a snapshot"),
 				 errdetail("Such a transaction fills no cache."),
 				 errhint("Run it in a READ COMMITTED transaction of its own.")));
+	LockRelationOid(relid, AccessShareLock);
 	foreach(lc, mlc_rule_all())
 	{
 		MlcRule    *rule = lfirst(lc);
@@ -295,18 +389,18 @@ warm_keys(MlcHotKey *keys, int n)
 		reads[nreads].keylen = keys[i].keylen;
 		nreads++;
 	}
-	mlc_get_many(reads, nreads, NULL);
+	mlc_get_ahead(reads, nreads);
 	filled = count_filled(reads, nreads, &vain);
 	PopActiveSnapshot();
 	CommitTransactionCommand();
 	return filled;
 }
 
-/* The same; a loader that fails costs a batch and a line in the log. */
+/* The same; a key that fails to load costs itself and a line in the log. */
 static int
 try_keys(MlcHotKey *keys, int n)
 {
-	volatile int filled = 0;
+	volatile int filled = -1;
 
 	PG_TRY();
 	{
@@ -315,13 +409,16 @@ try_keys(MlcHotKey *keys, int n)
 	PG_CATCH();
 	{
 		HOLD_INTERRUPTS();
-		EmitErrorReport();
+		if (n == 1)
+			EmitErrorReport();
 		FlushErrorState();
 		AbortCurrentTransaction();
 		RESUME_INTERRUPTS();
 	}
 	PG_END_TRY();
-	return filled;
+	if (filled >= 0 || n == 1)
+		return Max(filled, 0);
+	return try_keys(keys, n / 2) + try_keys(keys + n / 2, n - n / 2);
 }
 
 void
