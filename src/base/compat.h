@@ -18,6 +18,7 @@
 
 #include "catalog/pg_class.h"
 #include "catalog/pg_foreign_server.h"
+#include "catalog/pg_namespace.h"
 #include "common/jsonapi.h"
 #include "mb/pg_wchar.h"
 #include "storage/latch.h"
@@ -50,6 +51,17 @@ mlc_server_aclcheck(Oid serverid, Oid userid, AclMode mode)
 	return object_aclcheck(ForeignServerRelationId, serverid, userid, mode);
 #else
 	return pg_foreign_server_aclcheck(serverid, userid, mode);
+#endif
+}
+
+/* The same for a schema. */
+static inline AclResult
+mlc_schema_aclcheck(Oid schema, Oid userid, AclMode mode)
+{
+#if PG_VERSION_NUM >= 160000
+	return object_aclcheck(NamespaceRelationId, schema, userid, mode);
+#else
+	return pg_namespace_aclcheck(schema, userid, mode);
 #endif
 }
 

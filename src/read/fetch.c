@@ -9,10 +9,10 @@
  * tag takes the lease of who is still running the query, too.
  *
  * A copy is shown to the role alone that it was made for: the key in Redis has
- * a hash of the role, the query, its parameters and all settings that its
- * result may depend on in front of the caller's key.  That one is an index of
- * its own, through which mlcache.invalidate(key) finds them all.  And rights are
- * checked each time, hit or not (read/query.c).
+ * a hash of the database, the role, the query, its parameters and all settings
+ * that its result may depend on in front of the caller's key.  That one is an
+ * index of its own, through which mlcache.invalidate(key) finds them all.  And
+ * rights are checked each time, hit or not (read/query.c).
  *
  * L1 comes first, as in read/get: a ticket before Redis is asked, its fill when
  * that of Redis was accepted.  The line's tags are the caller's tags and key.
@@ -126,7 +126,12 @@ static void
 describe(const MlcFetch *fetch, StringInfo out)
 {
 	Oid			roles[2] = {GetUserId(), GetSessionUserId()};
+	uint64		database[2] = {GetSystemIdentifier(), MyDatabaseId};
+	MlcLink    *link = mlc_link_default();
 
+	/* A base backup has the same numbers, and differs by its namespace only. */
+	put_bytes(out, (const char *) database, sizeof(database));
+	put_text(out, link ? link->ns : NULL);
 	if (MLC_FAULT_SKIP("fetch-role"))
 		roles[0] = roles[1] = InvalidOid;
 	put_bytes(out, (const char *) roles, sizeof(roles));
@@ -478,14 +483,10 @@ is_followed(void)
 	return RecoveryInProgress() || (relay != NULL && relay->wanted);
 }
 
-/* Runs the query, and fills where there is a lease. */
+/* Runs the query and, under a lease, sets *hi. */
 static void
-run(Call *call, bool own_snapshot)
+run_once(Call *call, bool own_snapshot, MlcVersion *hi)
 {
-	MlcVersion	none = {0, 0};
-	MlcVersion	hi = none;
-
-	MLC_FAULT("fetch-before-run");
 	if (own_snapshot && MLC_FAULT_SKIP("fetch-fresh-snapshot"))
 		PushActiveSnapshot(GetActiveSnapshot());
 	else if (own_snapshot)
@@ -498,12 +499,22 @@ run(Call *call, bool own_snapshot)
 	}
 	if (call->state == FETCH_LEASE)
 	{
-		hi.lsn = mlc_wal_insert_end();
-		hi.tli = GetWALInsertionTimeLine();
+		hi->lsn = mlc_wal_insert_end();
+		hi->tli = GetWALInsertionTimeLine();
 	}
-	call->value = mlc_query_run(call->query, call->fetch->params,
-								GetActiveSnapshot());
+	call->value = mlc_query_run(call->query, call->fetch->params);
 	PopActiveSnapshot();
+}
+
+/* Runs the query, and fills where there is a lease. */
+static void
+run(Call *call, bool own_snapshot)
+{
+	MlcVersion	none = {0, 0};
+	MlcVersion	hi = none;
+
+	MLC_FAULT("fetch-before-run");
+	run_once(call, own_snapshot, &hi);
 	came_from(call, MLC_FROM_ROW, none);
 	if (call->state != FETCH_LEASE)
 		return;
@@ -589,7 +600,7 @@ mlc_fetch(const MlcFetch *fetch)
 	call.caller = CurrentMemoryContext;
 	call.state = FETCH_RUN;
 	make_key(fetch, &call.key);
-	call.query = mlc_query_open(fetch->query, fetch->nparams);
+	call.query = mlc_query_open(fetch->query, fetch->nparams, fetch->params);
 	PG_TRY();
 	{
 		answer(&call, may_cache);

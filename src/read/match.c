@@ -18,18 +18,18 @@
 #include "postgres.h"
 
 #include "access/htup_details.h"
+#include "base/compat.h"
 #include "base/fault.h"
 #include "catalog/pg_class.h"
 #include "common/hashfn.h"
 #include "miscadmin.h"
 #include "read/match.h"
+#include "read/watch.h"
 #include "utils/acl.h"
 #include "utils/builtins.h"
-#include "utils/inval.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/rls.h"
-#include "utils/syscache.h"
 
 /* Rules whose templates begin with the same literal. */
 typedef struct Group
@@ -218,19 +218,6 @@ typedef struct Verdict
 #define VERDICTS 256
 
 static Verdict verdicts[VERDICTS];
-static uint64 generation = 0;	/* 0: callbacks are not registered yet */
-
-static void
-relation_changed(Datum arg, Oid relid)
-{
-	generation++;
-}
-
-static void
-role_changed(Datum arg, int cacheid, uint32 hash)
-{
-	generation++;
-}
 
 static void
 refuse(MlcRule *rule)
@@ -259,8 +246,12 @@ column_is_readable(Oid relid, const char *name)
 static void
 check_rights(MlcRule *rule)
 {
+	Oid			schema = get_rel_namespace(rule->relid);
+	AclResult	usage = mlc_schema_aclcheck(schema, GetUserId(), ACL_USAGE);
 	bool		fine = true;
 
+	if (usage != ACLCHECK_OK)
+		aclcheck_error(usage, OBJECT_SCHEMA, get_namespace_name(schema));
 	if (check_enable_rls(rule->relid, GetUserId(), true) == RLS_ENABLED)
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
@@ -288,17 +279,11 @@ mlc_match_check(int32 id)
 	MlcRule    *rule;
 
 	if (likely(verdict->rule == id && verdict->role == GetUserId() &&
-			   verdict->generation == generation && generation != 0))
+			   verdict->generation == mlc_watch_changes))
 		return true;
 
-	if (generation == 0)
-	{
-		CacheRegisterRelcacheCallback(relation_changed, (Datum) 0);
-		CacheRegisterSyscacheCallback(AUTHOID, role_changed, (Datum) 0);
-		CacheRegisterSyscacheCallback(AUTHMEMROLEMEM, role_changed, (Datum) 0);
-		generation = 1;
-	}
-	before = generation;
+	mlc_watch_catch_up();
+	before = mlc_watch_changes;
 	rule = mlc_rule_by_id(id);
 	if (rule == NULL || get_rel_name(rule->relid) == NULL)
 		return false;

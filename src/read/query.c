@@ -35,6 +35,7 @@
 #include "parser/analyze.h"
 #include "parser/parser.h"
 #include "read/query.h"
+#include "read/watch.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/fmgrprotos.h"
@@ -42,6 +43,7 @@
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/plancache.h"
+#include "utils/snapmgr.h"
 
 #define QUERIES 256				/* that a session keeps */
 
@@ -58,6 +60,9 @@ struct MlcQuery
 	Oid		   *types;
 	Oid		   *ioparams;
 	FmgrInfo   *input;
+	uint64		rights;			/* mlc_watch_rights when it was prepared */
+	int			started;		/* generation of the plan that check_execute()
+								 * has passed for good; 0: none */
 
 	/* of the last opening */
 	MemoryContext caller;
@@ -85,6 +90,7 @@ typedef struct Findings
 	const char *why;			/* its result is somebody's own: a sentence */
 	Oid			temp;			/* the session's schema of temporary tables */
 	bool		shadowed;		/* a table there may be meant by now */
+	bool		partitioned;	/* it reads a partitioned table */
 } Findings;
 
 /*
@@ -101,6 +107,7 @@ look_at_table(RangeTblEntry *rte, Findings *found)
 		return;
 	if (get_rel_persistence(rte->relid) == RELPERSISTENCE_TEMP)
 		found->why = "It reads a temporary table.";
+	found->partitioned |= rte->relkind == RELKIND_PARTITIONED_TABLE;
 	if (!OidIsValid(found->temp))
 		return;
 	name = get_rel_name(rte->relid);
@@ -241,6 +248,7 @@ find(const char *text)
 {
 	MlcQuery   *query;
 	bool		found;
+	bool		told;
 	uint64		hash;
 
 	if (queries == NULL)
@@ -267,8 +275,13 @@ find(const char *text)
 		if (query == NULL || is_same(query, text))
 			break;
 	}
-	if (query)
+	if (query && (query->rights == mlc_watch_rights || query->busy > 0))
 		return query;
+
+	/* Parsing checks USAGE, and planning checks the functions that it folds. */
+	told = query && query->told;
+	if (query)
+		forget(query);
 
 	sweep();
 	query = hash_search(queries, &hash, HASH_ENTER, &found);
@@ -282,6 +295,8 @@ find(const char *text)
 		query->text = MemoryContextStrdup(query->context, text);
 		query->path = MemoryContextStrdup(query->context, namespace_search_path);
 		query->role = GetUserId();
+		query->rights = mlc_watch_rights;
+		query->told = told;
 		query->busy++;			/* planning may run functions that fetch */
 		prepare(query);
 		query->busy--;
@@ -298,14 +313,62 @@ find(const char *text)
 
 /* ---- a call ---- */
 
+static ParamListInfo
+parse_params(MlcQuery *query, char **params)
+{
+	ParamListInfo list = makeParamList(query->nparams);
+
+	for (int i = 0; i < query->nparams; i++)
+	{
+		list->params[i].value = InputFunctionCall(&query->input[i], params[i],
+												  query->ioparams[i], -1);
+		list->params[i].isnull = params[i] == NULL;
+		list->params[i].pflags = PARAM_FLAG_CONST;
+		list->params[i].ptype = query->types[i];
+	}
+	return list;
+}
+
+/* The executor sets up the rows of a VALUES list only when it reads them. */
+static bool
+start_values(PlanState *node, void *context)
+{
+	if (IsA(node, ValuesScanState))
+	{
+		ValuesScanState *values = (ValuesScanState *) node;
+
+		for (int i = 0; i < values->array_len; i++)
+			if (values->exprstatelists[i] == NIL)
+				(void) ExecInitExprList(values->exprlists[i], NULL);
+	}
+	return planstate_tree_walker(node, start_values, context);
+}
+
+/*
+ * Starts the executor as EXPLAIN does, and runs nothing.  That checks EXECUTE
+ * on exactly the functions, operators and aggregates that a run would check.
+ */
+static void
+check_execute(MlcQuery *query, PlannedStmt *stmt, char **params)
+{
+	QueryDesc  *desc = CreateQueryDesc(stmt, query->text, GetActiveSnapshot(),
+									   InvalidSnapshot, None_Receiver,
+									   parse_params(query, params), NULL, 0);
+
+	standard_ExecutorStart(desc, EXEC_FLAG_EXPLAIN_ONLY);
+	(void) start_values(desc->planstate, NULL);
+	standard_ExecutorEnd(desc);
+	FreeQueryDesc(desc);
+}
+
 /*
  * Has the plan cache bring the query up to date, then checks the rights and
  * looks what it depends on.  False: it must be prepared again.
  */
 static bool
-check(MlcQuery *query)
+check(MlcQuery *query, char **params)
 {
-	Findings	found = {NULL, InvalidOid, false};
+	Findings	found = {NULL, InvalidOid, false, false};
 	Oid			toast;
 	CachedPlanSource *source = linitial(SPI_plan_get_plan_sources(query->plan));
 	CachedPlan *plan = SPI_plan_get_cached_plan(query->plan);
@@ -315,9 +378,17 @@ check(MlcQuery *query)
 		return true;
 	if (!MLC_FAULT_SKIP("fetch-rights"))
 		mlc_check_permissions(linitial_node(PlannedStmt, plan->stmt_list));
-	ReleaseCachedPlan(plan, CurrentResourceOwner);
 	GetTempNamespaceState(&found.temp, &toast);
 	(void) look((Node *) linitial(source->query_list), &found);
+	if (query->started != plan->generation && !MLC_FAULT_SKIP("fetch-rights"))
+	{
+		check_execute(query, linitial_node(PlannedStmt, plan->stmt_list), params);
+
+		/* Other parameters may reach a part of the plan that these prune. */
+		if (!found.partitioned || query->nparams == 0)
+			query->started = plan->generation;
+	}
+	ReleaseCachedPlan(plan, CurrentResourceOwner);
 	if (source->dependsOnRLS)
 		found.why = "It reads a table with row security.";
 	query->uncacheable = found.why;
@@ -333,11 +404,12 @@ check(MlcQuery *query)
 }
 
 MlcQuery *
-mlc_query_open(const char *text, int nparams)
+mlc_query_open(const char *text, int nparams, char **params)
 {
 	MemoryContext caller = CurrentMemoryContext;
 	MlcQuery   *query;
 
+	mlc_watch_catch_up();
 	SPI_connect();
 	query = find(text);
 	if (query->nparams != nparams)
@@ -346,11 +418,11 @@ mlc_query_open(const char *text, int nparams)
 				 errmsg("the query of mlcache.fetch() has %d parameter(s), but %d were given",
 						query->nparams, nparams),
 				 errhint("params => ARRAY['text of $1', 'text of $2']")));
-	if (!check(query))
+	if (!check(query, params))
 	{
 		forget(query);
 		query = find(text);
-		(void) check(query);
+		(void) check(query, params);
 	}
 	query->caller = caller;
 	query->busy++;
@@ -363,32 +435,30 @@ mlc_query_uncacheable(MlcQuery *query)
 	return query->uncacheable;
 }
 
-text *
-mlc_query_run(MlcQuery *query, char **params, Snapshot snapshot)
+void
+mlc_query_execute(MlcQuery *query, char **params, long limit)
 {
-	MemoryContext caller = query->caller;
-	Datum	   *values = palloc(sizeof(Datum) * Max(query->nparams, 1));
-	char	   *nulls = palloc(Max(query->nparams, 1));
-	StringInfoData json;
-	TupleDesc	desc;
-	MemoryContext row;
-	text	   *result;
-	int			rc;
+	int			rc = SPI_execute_plan_with_paramlist(query->plan,
+													 parse_params(query, params),
+													 true, limit);
 
-	for (int i = 0; i < query->nparams; i++)
-	{
-		nulls[i] = params[i] ? ' ' : 'n';
-		values[i] = InputFunctionCall(&query->input[i], params[i],
-									  query->ioparams[i], -1);
-	}
-	rc = SPI_execute_snapshot(query->plan, values, nulls, snapshot,
-							  InvalidSnapshot, true, false, 0);
 	if (rc != SPI_OK_SELECT)
 		ereport(ERROR,
 				(errcode(ERRCODE_INTERNAL_ERROR),
 				 errmsg("the query of mlcache.fetch() failed: %s",
 						SPI_result_code_string(rc))));
+}
 
+text *
+mlc_query_run(MlcQuery *query, char **params)
+{
+	MemoryContext caller = query->caller;
+	StringInfoData json;
+	TupleDesc	desc;
+	MemoryContext row;
+	text	   *result;
+
+	mlc_query_execute(query, params, 0);
 	desc = BlessTupleDesc(SPI_tuptable->tupdesc);
 	row = AllocSetContextCreate(CurrentMemoryContext, "mlcache row",
 								ALLOCSET_DEFAULT_SIZES);

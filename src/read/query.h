@@ -10,18 +10,17 @@
 
 #include "postgres.h"
 
-#include "utils/snapshot.h"
-
 typedef struct MlcQuery MlcQuery;
 
 /*
  * Opens a query for the current role: prepares it where this session has not
- * done so before, and checks the role's rights on what it reads, as running it
- * would.  Raises what parsing and planning raise, 42501, 0A000 for what is not
+ * done so before, and checks the role's rights on what it reads and calls, as
+ * running it with these parameters would.
+ * Raises what parsing and planning raise, 42501, 0A000 for what is not
  * one SELECT or locks rows.  Connects to SPI; mlc_query_close() follows, or
  * mlc_query_abandon().
  */
-extern MlcQuery *mlc_query_open(const char *text, int nparams);
+extern MlcQuery *mlc_query_open(const char *text, int nparams, char **params);
 
 /*
  * Why its result must not be cached, a sentence, NULL where it may: what it
@@ -30,11 +29,15 @@ extern MlcQuery *mlc_query_open(const char *text, int nparams);
 extern const char *mlc_query_uncacheable(MlcQuery *query);
 
 /*
- * Runs it as the current role; params: texts, NULL for SQL NULL.  Returns a
+ * Runs it as the current role, with the active snapshot.
+ * params: texts, NULL for SQL NULL.  Returns a
  * JSON array of one object a row, in the context that was current when the
  * query was opened.  Raises 22xxx for a parameter that is none of its type.
  */
-extern text * mlc_query_run(MlcQuery *query, char **params, Snapshot snapshot);
+extern text * mlc_query_run(MlcQuery *query, char **params);
+
+/* The same, but leaves up to limit rows (0: all) in SPI_tuptable. */
+extern void mlc_query_execute(MlcQuery *query, char **params, long limit);
 
 extern void mlc_query_close(MlcQuery *query);
 
