@@ -40,6 +40,7 @@
 #include "read/get.h"
 #include "read/load.h"
 #include "read/match.h"
+#include "read/rewrite.h"
 #include "read/tally.h"
 #include "read/watch.h"
 #include "redis/command.h"
@@ -269,7 +270,12 @@ load_or_give_back(MlcRead *reads, int n, bool own_snapshot)
 
 	PG_TRY();
 	{
-		hi = load(reads, n, own_snapshot);
+		MlcRewriteWatch watch;
+
+		mlc_rewrite_watch(&watch);
+		do
+			hi = load(reads, n, own_snapshot);
+		while (mlc_rewrite_missed(&watch));
 	}
 	PG_CATCH();
 	{

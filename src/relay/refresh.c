@@ -30,6 +30,7 @@
 #include "lib/ilist.h"
 #include "miscadmin.h"
 #include "read/load.h"
+#include "read/rewrite.h"
 #include "redis/command.h"
 #include "relay/deliver.h"
 #include "relay/group.h"
@@ -403,9 +404,14 @@ try_load(Wish *wish, MlcRule *rule, char **payload, uint32 *payloadlen, char *hi
 
 		if (current)
 		{
+			MlcRewriteWatch watch;
+
 			*rule = *current;
 			enable_timeout_after(STATEMENT_TIMEOUT, mlc_refresh_timeout);
-			found = load(rule, wish, payload, payloadlen, hi);
+			mlc_rewrite_watch(&watch);
+			do
+				found = load(rule, wish, payload, payloadlen, hi);
+			while (mlc_rewrite_missed(&watch));
 			disable_timeout(STATEMENT_TIMEOUT, false);
 		}
 		CommitTransactionCommand();
