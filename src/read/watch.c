@@ -24,6 +24,12 @@ relation_changed(Datum arg, Oid relid)
 }
 
 static void
+type_changed(Datum arg, int cacheid, uint32 hash)
+{
+	mlc_watch_changes++;
+}
+
+static void
 rights_changed(Datum arg, int cacheid, uint32 hash)
 {
 	mlc_watch_rights++;
@@ -41,6 +47,8 @@ mlc_watch_catch_up(void)
 	if (unlikely(mlc_watch_changes == 0))
 	{
 		CacheRegisterRelcacheCallback(relation_changed, (Datum) 0);
+		CacheRegisterSyscacheCallback(CASTSOURCETARGET, type_changed, (Datum) 0);
+		CacheRegisterSyscacheCallback(CONSTROID, type_changed, (Datum) 0);
 		for (int i = 0; i < (int) lengthof(caches); i++)
 			CacheRegisterSyscacheCallback(caches[i], rights_changed, (Datum) 0);
 		mlc_watch_rights = mlc_watch_changes = 1;

@@ -13,7 +13,7 @@
 /* Moves when roles, or rights on schemas or functions, may have changed. */
 extern uint64 mlc_watch_rights;
 
-/* Moves with mlc_watch_rights, and when any relation may have changed. */
+/* Moves with mlc_watch_rights, and when a relation or a type may have changed. */
 extern uint64 mlc_watch_changes;
 
 /*

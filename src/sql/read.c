@@ -12,9 +12,12 @@
 #include "catalog/pg_type.h"
 #include "fmgr.h"
 #include "funcapi.h"
+#include "model/disguise.h"
 #include "read/get.h"
 #include "read/load.h"
 #include "read/match.h"
+#include "read/row.h"
+#include "read/watch.h"
 #include "shm/heat.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
@@ -137,6 +140,7 @@ typedef struct RowCall
 {
 	Oid			relid;
 	int			nkeys;
+	bool		pin_formats;	/* the text of a value may depend on settings */
 	FmgrInfo	output[MLC_KEY_MAX_COLUMNS];
 	FmgrInfo	populate;
 } RowCall;
@@ -167,8 +171,10 @@ prepare_row_call(FunctionCallInfo fcinfo)
 		Oid			output;
 		bool		varlena;
 
-		getTypeOutputInfo(get_fn_expr_argtype(fcinfo->flinfo, i + 1), &output,
-						  &varlena);
+		type = get_fn_expr_argtype(fcinfo->flinfo, i + 1);
+		call->pin_formats |= type != INT4OID && type != INT8OID &&
+			type != TEXTOID && type != UNKNOWNOID && type != UUIDOID;
+		getTypeOutputInfo(type, &output, &varlena);
 		fmgr_info_cxt(output, &call->output[i], fcinfo->flinfo->fn_mcxt);
 	}
 
@@ -178,6 +184,28 @@ prepare_row_call(FunctionCallInfo fcinfo)
 	fmgr_info_set_expr((Node *) fcinfo->flinfo->fn_expr, &call->populate);
 	fcinfo->flinfo->fn_extra = call;
 	return call;
+}
+
+/* Writes the values of the key in the formats by which they will be parsed. */
+static void
+key_texts(FunctionCallInfo fcinfo, RowCall *call, char **texts)
+{
+	int			nestlevel = call->pin_formats ? mlc_disguise_pin_formats() : 0;
+
+	for (int i = 0; i < call->nkeys; i++)
+		texts[i] = PG_ARGISNULL(i + 1) ? NULL :
+			OutputFunctionCall(&call->output[i], PG_GETARG_DATUM(i + 1));
+	if (call->pin_formats)
+		mlc_disguise_unpin(nestlevel);
+}
+
+static Datum
+row_from_table(FunctionCallInfo fcinfo, MlcRule *rule, StringInfo key)
+{
+	Datum		row = mlc_row_read(rule, key->data, key->len);
+
+	fcinfo->isnull = row == (Datum) 0;
+	return row;
 }
 
 /* mlcache.get_row(NULL::table, VARIADIC keys): the row, or NULL. */
@@ -197,16 +225,15 @@ mlc_sql_get_row(PG_FUNCTION_ARGS)
 	mlc_segment_require();
 	if (call == NULL)
 		call = prepare_row_call(fcinfo);
+	mlc_watch_catch_up();
 	rule = mlc_match_relation(call->relid, call->nkeys);
-	if (rule == NULL)
+	if (rule == NULL || !mlc_match_check(rule->id))
 		ereport(ERROR,
 				(errcode(ERRCODE_UNDEFINED_OBJECT),
 				 errmsg("no cache rule of table \"%s\" caches its rows by %d column(s)",
 						get_rel_name(call->relid), call->nkeys),
 				 errdetail("Rules with a loader or a list of columns do not cache rows.")));
-	for (int i = 0; i < call->nkeys; i++)
-		texts[i] = PG_ARGISNULL(i + 1) ? NULL :
-			OutputFunctionCall(&call->output[i], PG_GETARG_DATUM(i + 1));
+	key_texts(fcinfo, call, texts);
 	initStringInfo(&key);
 	if (!mlc_load_render(rule, texts, &key, &isnull))
 	{
@@ -216,6 +243,11 @@ mlc_sql_get_row(PG_FUNCTION_ARGS)
 				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
 				 errmsg("the key is longer than %d bytes", MLC_KEY_MAX_LEN)));
 	}
+
+	/* An older rule may cache something else under the same key. */
+	if (!mlc_row_survives_json(call->relid) ||
+		mlc_match_key(key.data, key.len) != rule)
+		return row_from_table(fcinfo, rule, &key);
 	value = mlc_get_one(key.data, key.len, NULL);
 	if (value == NULL)
 		PG_RETURN_NULL();
@@ -229,6 +261,8 @@ mlc_sql_get_row(PG_FUNCTION_ARGS)
 	populate->args[2].value = BoolGetDatum(false);
 	populate->args[2].isnull = false;
 	result = FunctionCallInvoke(populate);
+	if (!populate->isnull && mlc_row_is_ambiguous(result))
+		return row_from_table(fcinfo, rule, &key);
 	fcinfo->isnull = populate->isnull;
 	return result;
 }
