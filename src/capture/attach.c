@@ -42,6 +42,7 @@
 #include "miscadmin.h"
 #include "model/bind.h"
 #include "nodes/makefuncs.h"
+#include "read/detached.h"
 #include "storage/lmgr.h"
 #include "tcop/utility.h"
 #include "utils/array.h"
@@ -438,6 +439,7 @@ mlc_attach_remove(Oid relid, const char *key, const char *tag)
 
 		if (is_named(rule, key, tag))
 		{
+			mlc_detached_add(rule);
 			CatalogTupleDelete(catalog, &tuple->t_self);
 			removed++;
 		}
@@ -552,7 +554,9 @@ table_dropped(Oid relid)
 	scan = systable_beginscan(catalog, InvalidOid, false, NULL, 1, &scankey);
 	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
 	{
+		mlc_detached_add(mlc_rule_from_tuple(tuple, RelationGetDescr(catalog)));
 		CatalogTupleDelete(catalog, &tuple->t_self);
+		CacheInvalidateRelcache(catalog);
 		mlc_xact_wake_at_commit();
 	}
 	systable_endscan(scan);

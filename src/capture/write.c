@@ -16,6 +16,7 @@
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "model/glob.h"
+#include "read/detached.h"
 #include "read/free.h"
 #include "read/link.h"
 #include "read/match.h"
@@ -77,6 +78,7 @@ mlc_write_set(const char *key, uint32 keylen, const char *value,
 						pnstrdup(key, pg_mbcliplen(key, keylen, 100))),
 				 errdetail("It has %u bytes; at most %d are possible.",
 						   valuelen, MLC_WRITE_MAX)));
+	mlc_detached_release(key, keylen);
 	initStringInfo(&body);
 	mlc_event_body_make(&body, ttl, ntags, tags, lens, value, valuelen);
 	mlc_xact_add_free(MLC_OP_SET, key, keylen, body.data, body.len);

@@ -36,6 +36,7 @@
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "read/ask.h"
+#include "read/detached.h"
 #include "read/free.h"
 #include "read/get.h"
 #include "read/load.h"
@@ -443,7 +444,11 @@ find_rule(const char *key, uint32 keylen)
 {
 	MlcRule    *rule = mlc_match_key(key, keylen);
 
-	if (rule == NULL && mlc_free_is_readable())
+	if (rule == NULL)
+		mlc_detached_check(key, keylen);
+
+	/* Without any rule there is no relay, so there are no free keys either. */
+	if (rule == NULL && mlc_free_is_readable() && mlc_match_any_rule())
 	{
 		mlc_free_check_key(key, keylen);
 		return NULL;

@@ -43,6 +43,7 @@ typedef struct Group
 
 static MemoryContext table_context = NULL;
 static uint64 table_changes = 0;
+static bool any_rule = false;	/* rules by tag count, too */
 static int	nrules = 0;
 static MlcRule **rules = NULL;	/* ordered by literal, then by id */
 static uint32 group_mask = 0;
@@ -113,6 +114,7 @@ build(uint64 changes)
 	table_context = NULL;
 	nrules = nlengths = 0;
 
+	any_rule = all != NIL || mlc_rule_every() != NIL;
 	rules = palloc(sizeof(MlcRule *) * Max(list_length(all), 1));
 	foreach(lc, all)
 	{
@@ -188,6 +190,13 @@ mlc_match_key(const char *key, uint32 keylen)
 		}
 	}
 	return found;
+}
+
+bool
+mlc_match_any_rule(void)
+{
+	refresh();
+	return any_rule;
 }
 
 MlcRule *

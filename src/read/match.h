@@ -19,6 +19,9 @@
  */
 extern MlcRule *mlc_match_key(const char *key, uint32 keylen);
 
+/* Has this database any rule, by key or by tag? */
+extern bool mlc_match_any_rule(void);
+
 /*
  * The oldest rule of this relation that caches whole rows by so many key
  * columns; NULL if there is none.  Good until the end of the transaction.
