@@ -40,7 +40,7 @@ endif
 
 PG_CPPFLAGS = -I$(srcdir)/src $(hiredis_cflags)
 PG_CFLAGS = -Wall -Wextra -Werror -Wno-unused-parameter $(clang_cflags) -MMD -MP
-SHLIB_LINK = $(hiredis_libs)
+SHLIB_LINK = $(hiredis_libs) -pthread
 
 # PGXS hands on the flags of the compiler PostgreSQL was built with, and its
 # headers say gnu_printf; clang does not know all of gcc's and would refuse

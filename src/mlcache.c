@@ -22,6 +22,7 @@
 #include "shm/consistency.h"
 #include "shm/heat.h"
 #include "shm/history.h"
+#include "shm/hosts.h"
 #include "shm/l1.h"
 #include "shm/progress.h"
 #include "shm/segment.h"
@@ -45,6 +46,7 @@ _PG_init(void)
 	mlc_l1_init();
 	mlc_commits_init();
 	mlc_heat_init();
+	mlc_hosts_init();
 	mlc_progress_init();
 	mlc_consistency_init();
 	mlc_xact_init();

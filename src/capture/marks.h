@@ -25,6 +25,7 @@ typedef struct MlcStrongServer
 	bool		close;			/* a rule as a whole is concerned */
 	bool		asked;			/* marks may stand there */
 	bool		sent;			/* its answers are still to be taken */
+	bool		used;			/* they come over a connection from earlier */
 	int			nkeys;
 	int			size;
 	MlcStrongKey *keys;			/* sorted, each once */
@@ -45,6 +46,7 @@ typedef struct MlcStrongCommit
 	char		version[MLC_VERSION_LEN + 1];
 	int			nservers;
 	MlcStrongServer *servers;
+	bool		untidy;			/* the release may leave marks behind */
 	bool		closed_all;		/* L1 as a whole */
 	int			nclosed;
 	uint32	   *closed;			/* handles of keys closed in L1 */

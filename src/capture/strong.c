@@ -81,6 +81,16 @@ take_old_replies(MlcLink *link, int n)
 	return true;
 }
 
+/* Notices that Redis has closed the connection, before anything is sent. */
+static void
+check_idle(MlcLink *link)
+{
+	bool		owed = mlc_conn_pending(link->conn) > 0;
+
+	if (mlc_conn_check_closed(link->conn) && owed)
+		want_sweep();			/* a release may be lost */
+}
+
 /* Sends all calls of this server, without waiting; false: it is away. */
 static bool
 ask(MlcStrongServer *server)
@@ -88,16 +98,17 @@ ask(MlcStrongServer *server)
 	MlcLink    *link = server->link;
 
 	if (mlc_conn_is_open(link->conn))
-		(void) mlc_conn_check_closed(link->conn);
-	if (!mlc_link_open(link))
+		check_idle(link);
+	server->used = mlc_link_is_used(link);
+	if (!mlc_link_insist(link))
 		return false;
 	server->asked = true;
 	for (int i = 0; i < server->ncalls; i++)
 		mlc_command_append(&server->quarantines[i], link->conn);
-	if (mlc_conn_send(link->conn))
-		return true;
-	mlc_link_fail(link);
-	return false;
+
+	/* A failure shows when the answers are taken. */
+	(void) mlc_conn_send(link->conn);
+	return true;
 }
 
 /* A key that is elsewhere, or on its way: see redirect_keys(). */
@@ -150,7 +161,7 @@ ask_again(MlcStrongServer *server)
 	if (!mlc_script_ensure(server->link->conn, &error))
 		return error;
 	if (!ask(server))
-		return mlc_conn_error(server->link->conn);
+		return mlc_link_error(server->link);
 	return take_answers(server, &missing);
 }
 
@@ -158,7 +169,7 @@ static void
 report(MlcStrongServer *server, const char *wrong)
 {
 	int			sqlstate = mlc_conn_is_open(server->link->conn) ?
-	ERRCODE_PROTOCOL_VIOLATION : mlc_conn_sqlstate(server->link->conn);
+	ERRCODE_PROTOCOL_VIOLATION : mlc_link_sqlstate(server->link);
 
 	if (server->degrade)
 		ereport(WARNING,
@@ -173,12 +184,35 @@ report(MlcStrongServer *server, const char *wrong)
 				 errhint("The rule is strong: a commit needs its Redis. With on_unreachable => 'degrade' it would go on.")));
 }
 
+/*
+ * Takes the answers of a server.  A connection from earlier that turns out to
+ * be lost, or to lead to a replica, is replaced once; to set a mark twice does
+ * no harm.  Returns NULL, or what is wrong.
+ */
 static const char *
-why_away(MlcStrongServer *server)
+await_server(MlcStrongServer *server)
 {
-	const char *wrong = mlc_conn_error(server->link->conn);
+	MlcLink    *link = server->link;
+	bool		missing;
+	const char *wrong = take_answers(server, &missing);
 
-	return wrong[0] != '\0' ? wrong : "Redis is out of reach, and was not tried again yet.";
+	if (wrong && server->used &&
+		(!mlc_conn_is_open(link->conn) || strncmp(wrong, "READONLY ", 9) == 0))
+	{
+		/* What was sent may still arrive, even after the release. */
+		commit->untidy = true;
+		mlc_conn_close(link->conn);
+		if (!ask(server))
+			return mlc_link_error(link);
+		wrong = take_answers(server, &missing);
+	}
+	if (missing)
+		wrong = ask_again(server);
+	if (wrong == NULL)
+		mlc_link_good(link);
+	else if (!mlc_conn_is_open(link->conn))
+		mlc_link_fail(link);
+	return wrong;
 }
 
 /* Asks these servers, all at once.  Those of clusters may redirect us. */
@@ -199,7 +233,7 @@ ask_servers(int from, int to)
 				remember_redirect(server, k);
 			continue;
 		}
-		report(server, why_away(server));
+		report(server, mlc_link_error(server->link));
 	}
 }
 
@@ -209,23 +243,10 @@ await_servers(int from, int to)
 	for (int i = from; i < to; i++)
 	{
 		MlcStrongServer *server = &commit->servers[i];
-		const char *wrong;
-		bool		missing;
+		const char *wrong = server->sent ? await_server(server) : NULL;
 
-		if (!server->sent)
-			continue;
-		wrong = take_answers(server, &missing);
-		if (missing)
-			wrong = ask_again(server);
-		if (wrong == NULL)
-		{
-			mlc_link_good(server->link);
-			continue;
-		}
-		wrong = pstrdup(wrong);
-		if (!mlc_conn_is_open(server->link->conn))
-			mlc_link_fail(server->link);
-		report(server, wrong);
+		if (wrong)
+			report(server, wrong);
 	}
 }
 
@@ -342,7 +363,7 @@ close_cluster(MlcStrongServer *server)
 		if (!mlc_conn_is_open(node->conn))
 			mlc_link_fail(node);
 		server->link = node;
-		report(server, why_away(server));
+		report(server, mlc_link_error(server->link));
 		return;
 	}
 }
@@ -497,6 +518,8 @@ mlc_strong_release(const MlcVersion *version)
 			want_sweep();
 		}
 	}
+	if (commit->untidy)
+		want_sweep();
 	open_l1();
 	mlc_commits_end();
 	commit = NULL;

@@ -65,52 +65,30 @@ mlc_remote_namespace(void)
 static void
 give_up(MlcLink *link)
 {
-	const char *error = mlc_conn_error(link->conn);
-
 	ereport(ERROR,
-			(errcode(error[0] ? mlc_conn_sqlstate(link->conn) :
-					 ERRCODE_CONNECTION_FAILURE),
+			(errcode(mlc_link_sqlstate(link)),
 			 errmsg("could not ask Redis for a lock"),
-			 errdetail("%s.", error[0] ? error :
-					   "It could not be reached a moment ago, and is not tried again yet")));
-}
-
-/* NULL: no answer. */
-static MlcReply *
-ask_once(MlcLink *link, MlcCommand *cmd)
-{
-	MlcReply   *reply;
-
-	if (mlc_conn_is_open(link->conn))
-		(void) mlc_conn_check_closed(link->conn);
-	if (!mlc_link_open(link) || !mlc_link_drain(link))
-		return NULL;
-	reply = mlc_command_call(cmd, link->conn);
-	if (reply)
-		mlc_link_good(link);
-	else
-		mlc_link_fail(link);
-	return reply;
+			 errdetail("%s.", mlc_link_error(link))));
 }
 
 static MlcReply *
 call_or_load(MlcLink *link, MlcCommand *cmd, char **error)
 {
-	MlcReply   *reply = ask_once(link, cmd);
+	MlcReply   *reply = mlc_link_call(link, cmd);
 
 	*error = NULL;
 	if (mlc_link_is_cluster(link) &&
-		(reply == NULL || mlc_cluster_is_redirect(reply)))
+		(reply == NULL || mlc_cluster_is_redirect(reply) || mlc_cluster_has_moved(reply)))
 	{
 		/* another master has the slot, or has taken this one's place */
 		mlc_link_moved(link);
 		link = place_of_locks();
-		reply = ask_once(link, cmd);
+		reply = mlc_link_call(link, cmd);
 	}
 	if (reply && reply->type == MLC_REPLY_ERROR &&
 		strncmp(reply->str, MISSING_FUNCTION, strlen(MISSING_FUNCTION)) == 0 &&
 		mlc_script_ensure(link->conn, error))
-		reply = ask_once(link, cmd);
+		reply = mlc_link_call(link, cmd);
 	return reply;
 }
 

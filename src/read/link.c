@@ -13,6 +13,10 @@
  *
  * A circuit breaker (Nygard, "Release It!", 2007) stands before it: open after
  * a failure, half-open once the pause is over, when a single read tries.
+ * A server that was silent is not waited for again at once.  For ten times as
+ * long as the failure took, a try waits only briefly and leaves the connection
+ * half made for the next one to go on with.  So silence costs little, and its
+ * end is noticed by the first try that follows.
  *
  *-------------------------------------------------------------------------
  */
@@ -31,7 +35,7 @@
 #include "utils/timestamp.h"
 
 #define FIRST_PAUSE 50			/* ms */
-#define COST_FACTOR 10			/* pause, in times of what the failure took */
+#define COST_FACTOR 10			/* wariness, in times of what the failure took */
 
 #define MAX_LINKS (2 * MLC_MAX_NODES)
 
@@ -48,6 +52,7 @@ struct MlcLinkCluster
 	MlcClusterMap *map;
 	bool		old;			/* the map is to be asked for anew */
 	TimestampTz retry_at;		/* not before; 0: no failure */
+	TimestampTz wary_until;		/* until then nodes are hardly waited for */
 	int			nnodes;			/* masters met so far */
 	MlcLink		nodes[MAX_LINKS];
 	MlcNode		places[MAX_LINKS];
@@ -136,8 +141,7 @@ connect_node(MlcLinkCluster *cluster, int i, MemoryContext context)
 	cluster->nodes[i].conn = mlc_conn_create(context, &options);
 	cluster->nodes[i].context = context;
 	cluster->nodes[i].ns = cluster->whole->ns;
-	cluster->nodes[i].retry_at = 0;
-	cluster->nodes[i].pause = 0;
+	mlc_link_good(&cluster->nodes[i]);
 }
 
 static void
@@ -154,7 +158,7 @@ load_cluster(MlcLink *link, MemoryContext context,
 	cluster->options = *options;
 	cluster->map_context = NULL;
 	cluster->map = NULL;
-	cluster->retry_at = 0;
+	cluster->retry_at = cluster->wary_until = 0;
 	for (int i = 0; i < cluster->nnodes; i++)
 		connect_node(cluster, i, context);
 }
@@ -189,8 +193,7 @@ load(MlcLink *link)
 	link->context = NULL;
 	link->conn = NULL;
 	link->cluster = NULL;
-	link->retry_at = 0;
-	link->pause = 0;
+	mlc_link_good(link);
 	link->ns = server->ns;
 	link->state = psprintf("mlc:state:%s", server->ns);
 	link->conn = mlc_conn_create(context, &server->options);
@@ -247,6 +250,8 @@ static void
 ask_for_map(MlcLinkCluster *cluster)
 {
 	TimestampTz start = GetCurrentTimestamp();
+	MlcRedisOptions options = cluster->options;
+	bool		wary = start < cluster->wary_until;
 	MemoryContext context;
 	MemoryContext old;
 	MlcClusterMap *map;
@@ -254,20 +259,27 @@ ask_for_map(MlcLinkCluster *cluster)
 
 	if (cluster->retry_at != 0 && start < cluster->retry_at)
 		return;
+	if (wary)
+	{
+		options.connect_timeout = Max(options.connect_timeout / COST_FACTOR, 1);
+		options.timeout = Max(options.timeout / COST_FACTOR, 1);
+	}
 	context = AllocSetContextCreate(CurrentMemoryContext, "mlcache map",
 									ALLOCSET_SMALL_SIZES);
 	old = MemoryContextSwitchTo(context);
-	map = mlc_cluster_find(&cluster->options, free_connection(cluster),
+	map = mlc_cluster_find(&options, free_connection(cluster),
 						   cluster->map, &error);
 	MemoryContextSwitchTo(old);
 	if (map == NULL)
 	{
 		TimestampTz now = GetCurrentTimestamp();
-		int64		took = (now - start) / 1000;
+		int64		cost = Max(FIRST_PAUSE, (now - start) / 1000 * COST_FACTOR);
 
+		strlcpy(cluster->whole->failure, error, MLC_ERROR_LEN);
 		MemoryContextDelete(context);
-		cluster->retry_at =
-			TimestampTzPlusMilliseconds(now, Max(FIRST_PAUSE, took * COST_FACTOR));
+		cluster->retry_at = TimestampTzPlusMilliseconds(now, Min(cost, mlc_reconnect_max));
+		if (!wary)
+			cluster->wary_until = TimestampTzPlusMilliseconds(now, cost);
 		return;
 	}
 	MemoryContextSetParent(context, cluster->whole->context);
@@ -276,7 +288,8 @@ ask_for_map(MlcLinkCluster *cluster)
 	cluster->map_context = context;
 	cluster->map = map;
 	cluster->old = false;
-	cluster->retry_at = 0;
+	cluster->retry_at = cluster->wary_until = 0;
+	mlc_link_good(cluster->whole);
 }
 
 /* An entry for a node that was not met yet, or -1. */
@@ -438,11 +451,46 @@ mlc_link_all(int nservers, char **servers)
 	return all;
 }
 
-bool
-mlc_link_open(MlcLink *link)
+/* ---- the circuit breaker ---- */
+
+/* Goes on with the connection that an earlier try left half made, if any. */
+static MlcConnOpening
+try_connecting(MlcLink *link, TimestampTz start)
+{
+	int64		took;
+
+	if (mlc_link_is_used(link))
+	{
+		MlcConnOpening opening = mlc_conn_open_nowait(link->conn);
+
+		if (opening == MLC_CONN_OPENED)
+			return opening;
+		if (opening == MLC_CONN_FAILED)
+			mlc_link_moved(link);	/* it may have been replaced */
+	}
+	if (start < link->wary_until)
+		return mlc_conn_open_within(link->conn, link->patience);
+	mlc_conn_close(link->conn);
+	if (mlc_conn_open(link->conn))
+		return MLC_CONN_OPENED;
+	took = TimestampDifferenceMilliseconds(start, GetCurrentTimestamp());
+
+	/* A refusal is an answer, however long it took. */
+	if (took >= FIRST_PAUSE && mlc_conn_sqlstate(link->conn) !=
+		ERRCODE_SQLSERVER_REJECTED_ESTABLISHMENT_OF_SQLCONNECTION)
+	{
+		link->patience = Max(took / COST_FACTOR, FIRST_PAUSE);
+		link->wary_until = TimestampTzPlusMilliseconds(GetCurrentTimestamp(),
+													   took * COST_FACTOR);
+	}
+	return MLC_CONN_FAILED;
+}
+
+static bool
+open_link(MlcLink *link, bool despite_pause)
 {
 	TimestampTz start;
-	int64		took;
+	MlcConnOpening opening;
 
 	if (likely(mlc_conn_is_open(link->conn)))
 	{
@@ -455,23 +503,88 @@ mlc_link_open(MlcLink *link)
 	if (link->cluster && link->cluster->whole->cluster == NULL)
 		return false;			/* of what is no cluster any more */
 	start = GetCurrentTimestamp();
-	if (link->retry_at != 0 && start < link->retry_at)
+	if (start < link->retry_at && !despite_pause)
 		return false;
 	link->no_look = false;
-	if (mlc_conn_open(link->conn))
-		return true;
+	opening = try_connecting(link, start);
+	if (opening == MLC_CONN_OPENED && !mlc_conn_is_current(link->conn))
+	{
+		/* Sentinel has replaced the master while this was half made. */
+		mlc_conn_close(link->conn);
+		opening = try_connecting(link, start);
+	}
+	if (opening == MLC_CONN_FAILED)
+	{
+		mlc_link_fail(link);
+		link->unreached = true;
+	}
+	return opening == MLC_CONN_OPENED;
+}
 
-	took = (GetCurrentTimestamp() - start) / 1000;
-	mlc_link_fail(link);
-	link->retry_at = Max(link->retry_at,
-						 TimestampTzPlusMilliseconds(GetCurrentTimestamp(),
-													 took * COST_FACTOR));
-	return false;
+bool
+mlc_link_open(MlcLink *link)
+{
+	return open_link(link, false);
+}
+
+bool
+mlc_link_insist(MlcLink *link)
+{
+	return open_link(link, link->unreached || link->pause <= FIRST_PAUSE);
+}
+
+bool
+mlc_link_is_used(MlcLink *link)
+{
+	return mlc_conn_is_open(link->conn) || mlc_conn_awaits(link->conn) != 0;
+}
+
+MlcReply *
+mlc_link_call(MlcLink *link, MlcCommand *cmd)
+{
+	for (bool again = mlc_link_is_used(link); mlc_link_insist(link); again = false)
+	{
+		MlcReply   *reply = mlc_link_drain(link) ? mlc_command_call(cmd, link->conn) : NULL;
+
+		/* A demoted master answers, and ends the connection by that. */
+		if (reply && (mlc_conn_is_open(link->conn) || !again))
+		{
+			mlc_link_good(link);
+			return reply;
+		}
+		if (!again)
+		{
+			mlc_link_fail(link);
+			break;
+		}
+		mlc_conn_close(link->conn);
+	}
+	return NULL;
+}
+
+const char *
+mlc_link_error(MlcLink *link)
+{
+	return link->failure[0] != '\0' ? link->failure :
+		mlc_link_is_whole(link) ? "no master of the cluster has the slot" :
+		"Redis is out of reach";
+}
+
+int
+mlc_link_sqlstate(MlcLink *link)
+{
+	return link->sqlstate != 0 ? link->sqlstate : ERRCODE_CONNECTION_FAILURE;
 }
 
 void
 mlc_link_fail(MlcLink *link)
 {
+	if (mlc_conn_error(link->conn)[0] != '\0')
+	{
+		strlcpy(link->failure, mlc_conn_error(link->conn), sizeof(link->failure));
+		link->sqlstate = mlc_conn_sqlstate(link->conn);
+	}
+	link->unreached = false;
 	mlc_conn_close(link->conn);
 	mlc_link_moved(link);		/* it may have been replaced */
 	link->pause = link->pause == 0 ? FIRST_PAUSE :
@@ -483,13 +596,16 @@ mlc_link_fail(MlcLink *link)
 void
 mlc_link_good(MlcLink *link)
 {
-	link->pause = 0;
-	link->retry_at = 0;
+	link->pause = link->sqlstate = 0;
+	link->retry_at = link->wary_until = 0;
+	link->failure[0] = '\0';
 }
 
 bool
 mlc_link_drain(MlcLink *link)
 {
+	if (mlc_conn_awaits(link->conn) != 0)
+		return false;			/* these are the replies to a login */
 	while (mlc_conn_pending(link->conn) > 0)
 		if (mlc_conn_reply(link->conn) == NULL)
 			return false;

@@ -11,7 +11,7 @@
 #include "postgres.h"
 
 #include "model/rule.h"
-#include "redis/conn.h"
+#include "redis/command.h"
 
 typedef struct MlcLinkCluster MlcLinkCluster;
 
@@ -36,6 +36,11 @@ typedef struct MlcLink
 	uint64		look_round;		/* the last look that was taken there */
 	TimestampTz retry_at;		/* not tried before; 0: no failure */
 	int			pause;			/* ms, the last one */
+	bool		unreached;		/* the last failure was one to connect */
+	TimestampTz wary_until;		/* until then connecting is hardly waited for: */
+	int			patience;		/* for so many ms */
+	int			sqlstate;		/* of the last failure */
+	char		failure[MLC_ERROR_LEN];
 	MlcLinkCluster *cluster;	/* that it is, or is a master of; or NULL */
 	MlcLinkCluster *kept;		/* of a server: once made, never freed */
 } MlcLink;
@@ -78,13 +83,34 @@ extern void mlc_link_moved(MlcLink *link);
 
 /*
  * Is it connected, now or after a try?  After a failure nobody tries for a
- * pause that grows up to mlcache.reconnect_max, and is ten times as long as
- * the failure took: a server that does not answer costs a tenth of the time at
- * most.  Never throws for trouble with the network.
+ * pause that grows up to mlcache.reconnect_max.  Never throws for trouble with
+ * the network.
  */
 extern bool mlc_link_open(MlcLink *link);
 
-/* The connection failed.  Pauses, unless it had merely been idle too long. */
+/*
+ * The same for a caller that cannot do without the server.  It tries during
+ * the pause as well, unless the server takes connections and then fails.
+ */
+extern bool mlc_link_insist(MlcLink *link);
+
+/*
+ * Is there a connection, or the beginning of one, from earlier?  It may have
+ * been lost unnoticed, so if it fails a new one is worth a try.
+ */
+extern bool mlc_link_is_used(MlcLink *link);
+
+/*
+ * Sends a command that may safely arrive twice and returns its reply, or NULL
+ * if the server is out of reach.  Insists, and replaces a lost connection.
+ */
+extern MlcReply *mlc_link_call(MlcLink *link, MlcCommand *cmd);
+
+/* Why the server is out of reach, and the errcode of that. */
+extern const char *mlc_link_error(MlcLink *link);
+extern int	mlc_link_sqlstate(MlcLink *link);
+
+/* The connection failed: closes it and begins a pause. */
 extern void mlc_link_fail(MlcLink *link);
 
 /* It answered: the next failure begins with the shortest pause again. */

@@ -30,6 +30,8 @@
 /* An output buffer larger than this is not kept once it is empty. */
 #define KEEP_SIZE (1024 * 1024)
 
+#define JUST_MADE 1000			/* ms */
+
 const char *
 mlc_conn_error(MlcConn *conn)
 {
@@ -141,7 +143,7 @@ mlc_conn_append(MlcConn *conn, int argc, const char *const *argv,
 	const size_t header = 1 + MAXINT8LEN + 2;
 	size_t		size = header;
 
-	if (conn->redis == NULL || conn->dead)
+	if (conn->phase < MLC_PHASE_LOGIN || conn->dead)
 		return;
 	for (int i = 0; i < argc; i++)
 		size += header + (argvlen ? argvlen[i] : strlen(argv[i])) + 2;
@@ -236,12 +238,16 @@ reply_complete(MlcConn *conn)
 	return false;
 }
 
-/* A master that has become a replica is not written to again. */
+/*
+ * A master that has become a replica is not written to again, since the same
+ * url may lead to its successor.  Without Sentinel, a connection that has just
+ * been made is kept: another one would lead to the same replica.
+ */
 static void
 look_for_demotion(MlcConn *conn, const MlcReply *reply)
 {
-	if (reply->type != MLC_REPLY_ERROR ||
-		strncmp(reply->str, "READONLY ", 9) != 0)
+	if (strncmp(reply->str, "READONLY ", 9) != 0 ||
+		(!conn->options.sentinel && (uint32) mlc_wire_elapsed_ms(conn->since) < JUST_MADE))
 		return;
 	mlc_wire_set_error(conn, ERRCODE_CONNECTION_FAILURE,
 					   "Redis at %s is not the master any more", conn->where);
@@ -275,7 +281,7 @@ take_reply(MlcConn *conn)
 		return NULL;
 	}
 	count_reply(conn);
-	if (conn->options.sentinel)
+	if (reply->type == MLC_REPLY_ERROR)
 		look_for_demotion(conn, reply);
 	return reply;
 }

@@ -112,10 +112,9 @@ extern MlcConn *mlc_conn_create(MemoryContext context,
 extern bool mlc_conn_open(MlcConn *conn);
 
 /*
- * The same without waiting (but for the name of a host to be resolved): begins
- * to open, or goes on.  While it is OPENING call again when the socket has one
- * of the events that it awaits (WL_SOCKET_...), and once in a while, for the
- * timeouts.
+ * The same without waiting: begins to open, or goes on.  While it is OPENING
+ * call again when the socket has one of the events that it awaits
+ * (WL_SOCKET_...), and once in a while, for the timeouts.
  */
 typedef enum MlcConnOpening
 {
@@ -126,6 +125,12 @@ typedef enum MlcConnOpening
 
 extern MlcConnOpening mlc_conn_open_nowait(MlcConn *conn);
 extern uint32 mlc_conn_awaits(MlcConn *conn);
+
+/*
+ * The same, but waits until the server has been silent for patience ms.  That
+ * time is counted across calls, so a later call may return OPENING at once.
+ */
+extern MlcConnOpening mlc_conn_open_within(MlcConn *conn, int patience);
 
 extern void mlc_conn_close(MlcConn *conn);
 extern bool mlc_conn_is_open(MlcConn *conn);
@@ -138,6 +143,9 @@ extern bool mlc_conn_is_current(MlcConn *conn);
  * connection was opened: the cause, not what followed from it.
  */
 extern const char *mlc_conn_error(MlcConn *conn);
+
+/* The error contains this if the server has reached its maxclients. */
+#define MLC_CONN_FULL "max number of clients reached"
 
 /*
  * Its errcode: 08001 not reachable, 08004 the server refused us (password,

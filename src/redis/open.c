@@ -3,43 +3,59 @@
  * redis/open.c
  *	  Making a connection, opening it and closing it.
  *
- * Opening goes in phases: where the master is (Sentinel only), connect, TLS,
- * login.  Each goes as far as it can without waiting, so that the relay can
- * open many at once.
+ * Opening goes in phases: where the master is (Sentinel only), the address of
+ * a host name, connect, TLS, login.  Each goes as far as it can without
+ * waiting, so that the relay can open many at once.
  *
  * What the server answers to AUTH is never quoted, since a server that does
  * not know the command quotes its arguments.
  *
  * Locks: none.  Must not: touch catalogs, need a transaction, or block but in
- * mlc_conn_open() -- with one exception, getaddrinfo() inside hiredis, which a
- * host name (not an address) brings upon itself.
+ * mlc_conn_open() and mlc_conn_open_within().
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
 #include <fcntl.h>
+#include <limits.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <poll.h>
 #include <sys/socket.h>
+#include <unistd.h>
 
 #include "base/fault.h"
+#include "miscadmin.h"
+#include "postmaster/bgworker.h"
+#include "redis/resolve.h"
 #include "redis/sentinel.h"
 #include "redis/tls.h"
 #include "redis/wire.h"
 #include "storage/fd.h"
 #include "utils/memutils.h"
 
-/* How long to wait for a sentinel before its timeouts are looked at, in ms. */
-#define SEARCH_STEP 50
+/* How long opening waits before its timeouts are looked at, in ms. */
+#define WAIT_STEP 50
+
+/* Idle seconds between keepalives; load balancers forget after a few minutes. */
+#define KEEPALIVE_IDLE 60
+
+/* The wait event set is made for one socket. */
+static void
+forget_waits(MlcConn *conn)
+{
+	if (conn->waits != NULL)
+		FreeWaitEventSet(conn->waits);
+	conn->waits = NULL;
+}
 
 void
 mlc_conn_close(MlcConn *conn)
 {
-	if (conn->waits != NULL)
-	{
-		FreeWaitEventSet(conn->waits);
-		conn->waits = NULL;
-	}
+	forget_waits(conn);
+	if (conn->phase == MLC_PHASE_RESOLVE)
+		close(conn->resolver);
 	if (conn->redis != NULL)
 	{
 		redisFree(conn->redis);
@@ -90,7 +106,6 @@ static const char *
 auth_error(const MlcReply *reply, char *buf, size_t size)
 {
 	static const char *const known[] = {
-		"ERR max number of clients reached",
 		"ERR AUTH <password> called without any password configured",
 		"WRONGPASS invalid username-password pair or user is disabled."
 	};
@@ -105,11 +120,23 @@ auth_error(const MlcReply *reply, char *buf, size_t size)
 	return error_code(reply, buf, size);
 }
 
+static void
+keep_alive(pgsocket socket)
+{
+	int			value = 1;
+
+	(void) setsockopt(socket, SOL_SOCKET, SO_KEEPALIVE, &value, sizeof(value));
+#ifdef TCP_KEEPIDLE
+	value = KEEPALIVE_IDLE;
+	(void) setsockopt(socket, IPPROTO_TCP, TCP_KEEPIDLE, &value, sizeof(value));
+#endif
+}
+
+/* The address is numeric, or NULL for a unix socket. */
 static bool
-start_connecting(MlcConn *conn)
+start_connecting(MlcConn *conn, const char *address)
 {
 	const MlcRedisOptions *options = &conn->options;
-	int			on = 1;
 
 	if (!AcquireExternalFD())
 	{
@@ -121,7 +148,7 @@ start_connecting(MlcConn *conn)
 	if (options->path != NULL)
 		conn->redis = redisConnectUnixNonBlock(options->path);
 	else
-		conn->redis = redisConnectNonBlock(options->host, options->port);
+		conn->redis = redisConnectNonBlock(address, options->port);
 	if (conn->redis == NULL)
 	{
 		ReleaseExternalFD();
@@ -140,8 +167,7 @@ start_connecting(MlcConn *conn)
 	mlc_reply_install(conn->redis->reader);
 	(void) fcntl(conn->redis->fd, F_SETFD, FD_CLOEXEC);
 	if (options->path == NULL)
-		(void) setsockopt(conn->redis->fd, SOL_SOCKET, SO_KEEPALIVE, &on,
-						  sizeof(on));
+		keep_alive(conn->redis->fd);
 	return true;
 }
 
@@ -163,6 +189,53 @@ phase_timeout(MlcConn *conn)
 		conn->options.connect_timeout;
 }
 
+/* A NULL reason means that the time is up. */
+static bool
+fail_resolving(MlcConn *conn, const char *reason)
+{
+	const int	sqlstate = ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION;
+
+	if (reason)
+		mlc_wire_set_error(conn, sqlstate, "could not resolve the name of Redis at %s: %s",
+						   conn->where, reason);
+	else
+		mlc_wire_set_error(conn, sqlstate, "could not resolve the name of Redis at %s within %d ms",
+						   conn->where, conn->options.connect_timeout);
+	return false;
+}
+
+/* The first phase once it is known which server is meant. */
+static bool
+begin_reaching(MlcConn *conn)
+{
+	const char *host = conn->options.host;
+
+	if (conn->options.path != NULL || mlc_resolve_is_address(host))
+		return start_connecting(conn, host) &&
+			begin_phase(conn, MLC_PHASE_CONNECT, WL_SOCKET_WRITEABLE);
+	conn->resolver = mlc_resolve_begin(host);
+	if (conn->resolver == PGINVALID_SOCKET)
+		return fail_resolving(conn, strerror(errno));
+	return begin_phase(conn, MLC_PHASE_RESOLVE, WL_SOCKET_READABLE);
+}
+
+/*
+ * Names the connection for CLIENT LIST, as in "mlcache:relay:db5:4711".  HELLO
+ * does what CLIENT SETNAME does, and every user may call it whatever the ACL.
+ */
+static void
+append_name(MlcConn *conn)
+{
+	char		name[BGW_MAXLEN + 40];
+	const char *argv[] = {"HELLO", "2", "SETNAME", name};
+	const char *role = "session";
+
+	if (MyBgworkerEntry && strncmp(MyBgworkerEntry->bgw_type, "mlcache ", 8) == 0)
+		role = strrchr(MyBgworkerEntry->bgw_type, ' ') + 1;
+	snprintf(name, sizeof(name), "mlcache:%s:db%u:%d", role, MyDatabaseId, MyProcPid);
+	mlc_conn_append(conn, lengthof(argv), argv, NULL);
+}
+
 /*
  * AUTH, SELECT and PING in one round trip.  PING tells a server that wants a
  * password from us, is loading, or has no room, before anybody counts on it.
@@ -174,6 +247,8 @@ begin_login(MlcConn *conn)
 	const char *argv[3];
 	int			argc = 0;
 
+	MLC_FAULT("conn-before-login");
+	(void) begin_phase(conn, MLC_PHASE_LOGIN, WL_SOCKET_READABLE);
 	if (options->password != NULL)
 	{
 		argv[argc++] = "AUTH";
@@ -193,6 +268,7 @@ begin_login(MlcConn *conn)
 	}
 	argv[0] = "PING";
 	mlc_conn_append(conn, 1, argv, NULL);
+	append_name(conn);
 	if (options->sentinel != NULL)
 	{
 		argv[0] = "ROLE";
@@ -201,7 +277,7 @@ begin_login(MlcConn *conn)
 
 	conn->login = options->password != NULL ? MLC_LOGIN_AUTH :
 		options->database != 0 ? MLC_LOGIN_SELECT : MLC_LOGIN_PING;
-	return begin_phase(conn, MLC_PHASE_LOGIN, WL_SOCKET_READABLE);
+	return true;
 }
 
 /* Sentinel may be behind: the server itself must say that it is a master. */
@@ -231,6 +307,14 @@ accept_login(MlcConn *conn, const MlcReply *reply)
 	const int	refused = ERRCODE_SQLSERVER_REJECTED_ESTABLISHMENT_OF_SQLCONNECTION;
 	char		code[32];
 
+	/* This comes unasked, whatever the first command was. */
+	if (reply->type == MLC_REPLY_ERROR &&
+		strncmp(reply->str, "ERR max number of clients", 25) == 0)
+	{
+		mlc_wire_set_error(conn, refused, "Redis at %s does not serve: ERR " MLC_CONN_FULL,
+						   conn->where);
+		return false;
+	}
 	switch (conn->login)
 	{
 		case MLC_LOGIN_AUTH:
@@ -254,6 +338,11 @@ accept_login(MlcConn *conn, const MlcReply *reply)
 			conn->login = MLC_LOGIN_PING;
 			return true;
 
+		case MLC_LOGIN_NAME:
+			/* A connection serves without a name, too. */
+			conn->login = conn->options.sentinel != NULL ? MLC_LOGIN_ROLE : MLC_LOGIN_DONE;
+			return true;
+
 		case MLC_LOGIN_ROLE:
 			conn->login = MLC_LOGIN_DONE;
 			return accept_role(conn, reply);
@@ -262,7 +351,7 @@ accept_login(MlcConn *conn, const MlcReply *reply)
 		case MLC_LOGIN_DONE:
 			break;
 	}
-	conn->login = conn->options.sentinel != NULL ? MLC_LOGIN_ROLE : MLC_LOGIN_DONE;
+	conn->login = MLC_LOGIN_NAME;
 	if (reply->type != MLC_REPLY_ERROR)
 		return true;
 	error_code(reply, code, sizeof(code));
@@ -332,8 +421,32 @@ go_on_searching(MlcConn *conn)
 	set_where(conn);
 	mlc_sentinel_end(conn->search);
 	conn->search = NULL;
-	return start_connecting(conn) &&
-		begin_phase(conn, MLC_PHASE_CONNECT, WL_SOCKET_WRITEABLE);
+	return begin_reaching(conn);
+}
+
+static bool
+go_on_resolving(MlcConn *conn)
+{
+	char		address[MLC_ADDRESS_LEN];
+	const char *reason;
+
+	switch (mlc_resolve_go_on(conn->options.host, conn->options.connect_timeout,
+							  address, &reason))
+	{
+		case MLC_CONN_OPENING:
+			return true;
+		case MLC_CONN_FAILED:
+			return fail_resolving(conn, reason);
+		case MLC_CONN_OPENED:
+			break;
+	}
+
+	/* In this order the relay sees by its number that the socket is new. */
+	if (!start_connecting(conn, address))
+		return false;
+	forget_waits(conn);
+	close(conn->resolver);
+	return begin_phase(conn, MLC_PHASE_CONNECT, WL_SOCKET_WRITEABLE);
 }
 
 static bool
@@ -374,11 +487,16 @@ go_on_shaking_hands(MlcConn *conn)
 static bool
 go_on_logging_in(MlcConn *conn)
 {
-	/* a server that hangs up may have said why */
 	if (!conn->dead)
+	{
 		(void) mlc_wire_write(conn);
-	if (!conn->dead)
 		(void) mlc_wire_read(conn);
+	}
+
+	/* What a server said before it hung up tells more than a broken pipe. */
+	if (conn->dead && mlc_conn_ready(conn) &&
+		conn->redis->reader->buf[conn->redis->reader->pos] == '-')
+		conn->error[0] = '\0';
 	while (conn->login != MLC_LOGIN_DONE && mlc_conn_ready(conn))
 	{
 		MlcReply   *reply = mlc_conn_reply(conn);
@@ -391,6 +509,9 @@ go_on_logging_in(MlcConn *conn)
 		return begin_phase(conn, MLC_PHASE_OPEN, 0);
 	conn->awaits = WL_SOCKET_READABLE |
 		(mlc_conn_unsent(conn) > 0 ? WL_SOCKET_WRITEABLE : 0);
+	if (conn->dead)
+		mlc_wire_set_error(conn, ERRCODE_CONNECTION_FAILURE,
+						   "Redis at %s closed the connection during the login", conn->where);
 	return !conn->dead;
 }
 
@@ -407,6 +528,8 @@ go_on_opening(MlcConn *conn)
 		before = conn->phase;
 		if (before == MLC_PHASE_SEARCH)
 			good = go_on_searching(conn);
+		else if (before == MLC_PHASE_RESOLVE)
+			good = go_on_resolving(conn);
 		else if (before == MLC_PHASE_CONNECT)
 			good = go_on_connecting(conn);
 		else if (before == MLC_PHASE_TLS)
@@ -417,8 +540,9 @@ go_on_opening(MlcConn *conn)
 			return false;
 	} while (conn->phase != before);
 
-	/* a search looks after its time itself */
+	/* a search and a lookup keep their own time */
 	if (conn->phase == MLC_PHASE_OPEN || conn->phase == MLC_PHASE_SEARCH ||
+		conn->phase == MLC_PHASE_RESOLVE ||
 		mlc_wire_elapsed_ms(conn->since) < phase_timeout(conn))
 		return true;
 	if (conn->phase == MLC_PHASE_LOGIN)
@@ -506,25 +630,17 @@ begin_opening(MlcConn *conn)
 		conn->search = mlc_sentinel_begin(&conn->options);
 		return begin_phase(conn, MLC_PHASE_SEARCH, 0);
 	}
-	return start_connecting(conn) &&
-		begin_phase(conn, MLC_PHASE_CONNECT, WL_SOCKET_WRITEABLE);
+	return begin_reaching(conn);
 }
 
-/* Waits for what it awaits; when the time is up, what goes on says so. */
+/* Waits a step for what it awaits, but not past ms into the phase. */
 static void
-wait_opening(MlcConn *conn)
+wait_opening(MlcConn *conn, int ms)
 {
-	MlcConn    *sentinel = conn->search ? mlc_sentinel_conn(conn->search) : NULL;
+	MlcConn    *waiter = conn->search ? mlc_sentinel_conn(conn->search) : conn;
+	int			step = mlc_wire_elapsed_ms(conn->since) + WAIT_STEP;
 
-	if (sentinel)
-	{
-		instr_time	now;
-
-		INSTR_TIME_SET_CURRENT(now);
-		(void) mlc_wire_wait(sentinel, conn->awaits, now, SEARCH_STEP);
-	}
-	else
-		(void) mlc_wire_wait(conn, conn->awaits, conn->since, phase_timeout(conn));
+	(void) mlc_wire_wait(waiter, conn->awaits, conn->since, Min(step, ms));
 }
 
 bool
@@ -544,7 +660,7 @@ mlc_conn_open(MlcConn *conn)
 		ok = begin_opening(conn) && go_on_opening(conn);
 		while (ok && conn->phase != MLC_PHASE_OPEN)
 		{
-			wait_opening(conn);
+			wait_opening(conn, conn->search ? INT_MAX : phase_timeout(conn));
 			ok = go_on_opening(conn);
 		}
 	}
@@ -581,6 +697,17 @@ mlc_conn_open_nowait(MlcConn *conn)
 		return MLC_CONN_FAILED;
 	}
 	return conn->phase == MLC_PHASE_OPEN ? MLC_CONN_OPENED : MLC_CONN_OPENING;
+}
+
+MlcConnOpening
+mlc_conn_open_within(MlcConn *conn, int patience)
+{
+	MlcConnOpening opening;
+
+	while ((opening = mlc_conn_open_nowait(conn)) == MLC_CONN_OPENING &&
+		   mlc_wire_elapsed_ms(conn->since) < patience)
+		wait_opening(conn, patience);
+	return opening;
 }
 
 uint32
@@ -620,5 +747,7 @@ mlc_conn_socket(MlcConn *conn)
 {
 	if (conn->search)
 		return mlc_conn_socket(mlc_sentinel_conn(conn->search));
+	if (conn->phase == MLC_PHASE_RESOLVE)
+		return conn->resolver;
 	return conn->redis != NULL ? conn->redis->fd : PGINVALID_SOCKET;
 }

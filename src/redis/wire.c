@@ -105,7 +105,7 @@ prepare_waits(MlcConn *conn, uint32 events)
 			AddWaitEventToSet(conn->waits, WL_EXIT_ON_PM_DEATH,
 							  PGINVALID_SOCKET, NULL, NULL);
 		conn->waits_socket = AddWaitEventToSet(conn->waits, events,
-											   conn->redis->fd, NULL, NULL);
+											   mlc_conn_socket(conn), NULL, NULL);
 		conn->waits_events = events;
 	}
 	if (conn->waits_latch != MyLatch)

@@ -24,6 +24,7 @@ typedef enum MlcConnPhase
 {
 	MLC_PHASE_CLOSED,
 	MLC_PHASE_SEARCH,			/* Sentinel is asked where the master is */
+	MLC_PHASE_RESOLVE,			/* the name of the host is looked up */
 	MLC_PHASE_CONNECT,
 	MLC_PHASE_TLS,
 	MLC_PHASE_LOGIN,
@@ -36,6 +37,7 @@ typedef enum MlcConnLogin
 	MLC_LOGIN_AUTH,
 	MLC_LOGIN_SELECT,
 	MLC_LOGIN_PING,
+	MLC_LOGIN_NAME,
 	MLC_LOGIN_ROLE,				/* with Sentinel only */
 	MLC_LOGIN_DONE
 } MlcConnLogin;
@@ -65,6 +67,7 @@ struct MlcConn
 	int			trust;			/* that mlc_wire_look() pays; 0: it does not */
 	unsigned int slept;			/* replies that it was not asked for since */
 	struct MlcSearch *search;	/* for the master; NULL but in its phase */
+	pgsocket	resolver;		/* in MLC_PHASE_RESOLVE: see redis/resolve.h */
 	pg_atomic_uint64 *epoch_now;	/* Sentinel's, in shared memory; or NULL */
 	uint64		epoch;			/* of the master that this one was made to */
 	int			sqlstate;		/* of error */
