@@ -14,7 +14,8 @@ import sys
 import tempfile
 from typing import Optional
 
-BLOCK = re.compile(r"(?P<skip>^<!-- not run: [^\n]+ -->\n+)?^```(?P<kind>sql|sh)\n(?P<code>.*?)^```\n"
+BLOCK = re.compile(r"(?P<skip>^<!-- not run: [^\n]+ -->\n+)?"
+                   r"^```(?P<kind>sql|sh)\n(?P<code>.*?)^```\n"
                    r"(?:\n*```text\n(?P<shown>.*?)^```$)?", re.M | re.S)
 END = "-- the end of the block --"
 
@@ -86,7 +87,8 @@ def main() -> None:
             session.close_if_lost()
         missing = missing_lines(shown, output)
         if missing or not (succeeded or "ERROR:" in shown):
-            sys.exit(f"{code}-- gave:\n{output}-- " + (f"without {missing}" if missing else "failed"))
+            why = f"without {missing}" if missing else "failed"
+            sys.exit(f"{code}-- gave:\n{output}-- {why}")
     print(f"{arguments.page}: {len(blocks)} blocks")
 
 
