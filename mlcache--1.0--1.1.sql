@@ -41,6 +41,81 @@ SELECT pg_catalog.pg_extension_config_dump('mlcache.detached', '');
 -- Locks
 -- ---------------------------------------------------------------------
 
+-- lock/rival.c reads both tables through these indexes.
+CREATE INDEX fence_path_idx ON mlcache.fence (name COLLATE pg_catalog."C");
+CREATE TABLE mlcache.fence_shared (
+	name text COLLATE pg_catalog."C" NOT NULL,
+	token bigint NOT NULL
+) USING heap;
+-- Not unique, or sharers would wait for each other.
+CREATE INDEX fence_shared_path_idx ON mlcache.fence_shared (name);
+ALTER TABLE mlcache.fence_shared REPLICA IDENTITY FULL;
+COMMENT ON TABLE mlcache.fence_shared
+IS 'the newest fencing tokens of shared locks that mlcache.fence_check() has seen';
+REVOKE ALL ON mlcache.fence_shared FROM PUBLIC;
+
+CREATE FUNCTION mlcache.lock_token(shared boolean) RETURNS bigint
+AS 'MODULE_PATHNAME', 'mlc_sql_lock_token'
+LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.lock_token(boolean)
+IS 'a fencing token for a program outside; shared ones do not refuse each other';
+
+CREATE FUNCTION mlcache.fence_is_shared(token bigint) RETURNS boolean
+AS 'MODULE_PATHNAME', 'mlc_sql_fence_is_shared'
+LANGUAGE C STRICT IMMUTABLE PARALLEL SAFE;
+COMMENT ON FUNCTION mlcache.fence_is_shared(bigint)
+IS 'part of fence_check(): is it the token of a shared lock?';
+
+CREATE FUNCTION mlcache.fence_rival(name text, token bigint) RETURNS bigint
+AS 'MODULE_PATHNAME', 'mlc_sql_fence_rival'
+LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.fence_rival(text, bigint)
+IS 'part of fence_check(): a newer token of a lock that excludes this one, or 0';
+
+REVOKE ALL ON FUNCTION mlcache.lock_token(boolean),
+	mlcache.fence_is_shared(bigint), mlcache.fence_rival(text, bigint)
+FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION mlcache.lock_token(boolean) TO mlcache_admin;
+
+CREATE OR REPLACE FUNCTION mlcache.fence_check(name text, token bigint) RETURNS boolean
+LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+AS $$
+#variable_conflict use_column
+DECLARE
+	seen bigint;
+BEGIN
+	IF $1 IS NULL OR $2 IS NULL OR $2 OPERATOR(pg_catalog.<=) 0 THEN
+		RAISE EXCEPTION 'a fencing check needs a name and a token'
+			USING ERRCODE = 'null_value_not_allowed',
+				  HINT = 'The token is what mlcache.lock_acquire() returned.';
+	END IF;
+	PERFORM mlcache.lock_check($2);
+	IF mlcache.fence_is_shared($2) THEN
+		INSERT INTO mlcache.fence_shared VALUES ($1, $2);
+	ELSE
+		-- the row stays locked until the transaction ends, changed or not
+		INSERT INTO mlcache.fence AS f VALUES ($1, $2)
+			ON CONFLICT (name) DO UPDATE SET token = excluded.token
+			WHERE f.token OPERATOR(pg_catalog.<) excluded.token;
+	END IF;
+	seen := mlcache.fence_rival($1, $2);
+	IF seen OPERATOR(pg_catalog.>) $2 THEN
+		RAISE EXCEPTION 'mlcache fencing: lock "%" has been held by somebody else since', $1
+			USING ERRCODE = 'ML002',
+				  DETAIL = pg_catalog.format('This token is %s, the newest seen is %s.', $2, seen),
+				  HINT = 'Take the lock again, and begin anew.';
+	END IF;
+	RETURN true;
+END
+$$;
+COMMENT ON FUNCTION mlcache.fence_check(text, bigint)
+IS 'true, or ERROR ML002 where a newer fencing token has been seen for a lock that excludes this one; holds off such checks until the transaction ends';
+
+CREATE OR REPLACE FUNCTION mlcache.fence_guard() RETURNS trigger
+AS 'MODULE_PATHNAME', 'mlc_sql_fence_guard'
+LANGUAGE C SECURITY INVOKER;
+
 -- ---------------------------------------------------------------------
 -- Operations
 -- ---------------------------------------------------------------------

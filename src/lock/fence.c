@@ -6,7 +6,7 @@
  * A token is taken once its lock is held, so that a later holder's is always
  * greater, and from PostgreSQL alone: Redis may lose what it knew.
  *
- * The counter is a sequence whose values stand for ranges of RANGE tokens; the
+ * The counter is a sequence whose values stand for ranges of tokens; the
  * range in use is in shared memory and is lost with it.  WAL is flushed up to
  * the sequence's record before the first token of a range is given: otherwise
  * a crash would give them again.  A standby that is promoted without the last
@@ -25,9 +25,12 @@
 #include "commands/sequence.h"
 #include "lock/fence.h"
 #include "lock/registry.h"
+#include "storage/lmgr.h"
+#include "utils/fmgrprotos.h"
 #include "utils/lsyscache.h"
+#include "utils/syscache.h"
 
-#define RANGE 1024
+#define RANGE 2048				/* numbers; a token takes two */
 
 /* The first token of a range that nobody has had. */
 static int64
@@ -57,11 +60,11 @@ draw_range(void)
 	PG_END_TRY();
 	XLogFlush(mlc_wal_insert_end());
 	return ((int64) GetWALInsertionTimeLine() << MLC_TOKEN_COUNTER_BITS) +
-		value * RANGE;
+		MLC_TOKEN_HAS_MODE + value * RANGE;
 }
 
 int64
-mlc_fence_next(void)
+mlc_fence_next(bool shared)
 {
 	MlcKeeper  *keeper = mlc_registry_keeper();
 
@@ -77,7 +80,11 @@ mlc_fence_next(void)
 
 		LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
 		if (keeper->token_next < keeper->token_end)
-			token = keeper->token_next++;
+		{
+			token = keeper->token_next + (shared ? 1 : 0);
+			keeper->token_next += 2;
+			keeper->in_use = true;
+		}
 		LWLockRelease(mlc_lock_shared->lock);
 		if (token != 0)
 			return token;
@@ -92,4 +99,23 @@ mlc_fence_next(void)
 		}
 		LWLockRelease(mlc_lock_shared->lock);
 	}
+}
+
+bool
+mlc_fence_was_used(void)
+{
+	LOCAL_FCINFO(fcinfo, 1);
+	Oid			seqid = get_relname_relid("fence_seq", get_namespace_oid("mlcache", true));
+
+	if (!OidIsValid(seqid))
+		return false;
+	if (!ConditionalLockRelationOid(seqid, RowExclusiveLock))
+		return true;
+	if (!SearchSysCacheExists1(SEQRELID, ObjectIdGetDatum(seqid)))
+		return false;
+	InitFunctionCallInfoData(*fcinfo, NULL, 1, InvalidOid, NULL, NULL);
+	fcinfo->args[0].value = ObjectIdGetDatum(seqid);
+	fcinfo->args[0].isnull = false;
+	(void) pg_sequence_last_value(fcinfo);
+	return !fcinfo->isnull;
 }

@@ -19,6 +19,8 @@
 #include "lock/held.h"
 #include "lock/lock.h"
 #include "lock/manager.h"
+#include "lock/orphan.h"
+#include "lock/remote.h"
 #include "miscadmin.h"
 #include "storage/ipc.h"
 #include "utils/memutils.h"
@@ -51,8 +53,8 @@ mlc_held_begin(void)
 	ctl.keysize = MLC_LOCK_NAME_LEN;
 	ctl.entrysize = sizeof(MlcHeld);
 	ctl.hcxt = TopMemoryContext;
-	snprintf(mlc_held_owner, sizeof(mlc_held_owner), "pg-%d-%llx", MyProcPid,
-			 (unsigned long long) MyStartTimestamp);
+	snprintf(mlc_held_owner, sizeof(mlc_held_owner), "pg-%d-%llx%s", MyProcPid,
+			 (unsigned long long) MyStartTimestamp, mlc_orphan_mark());
 	mlc_held = hash_create("mlcache locks", 16, &ctl,
 						   HASH_ELEM | HASH_STRINGS | HASH_CONTEXT);
 	before_shmem_exit(leave_all, (Datum) 0);
@@ -82,8 +84,39 @@ mlc_held_report_lost(const char *name)
 }
 
 void
+mlc_held_verify(List *locks)
+{
+	MlcLockErrand *errands = palloc(sizeof(MlcLockErrand) * list_length(locks));
+	int			n = 0;
+	ListCell   *lc;
+
+	foreach(lc, locks)
+	{
+		MlcHeld    *lock = lfirst(lc);
+
+		lock->asked_in = GetCurrentStatementStartTimestamp();
+		if (!mlc_registry_is_lost(lock->slot))
+			mlc_registry_errand(lock->slot, lock->slot->ttl, &errands[n++]);
+	}
+	mlc_remote_run(errands, n);
+	for (int i = 0; i < n; i++)
+		if (errands[i].answer == 0)
+			pg_atomic_write_u32(&errands[i].slot->state, MLC_LOCK_LOST);
+	pfree(errands);
+}
+
+void
+mlc_held_check_once(MlcHeld *lock)
+{
+	if (lock->asked_in != GetCurrentStatementStartTimestamp() ||
+		mlc_registry_is_lost(lock->slot))
+		mlc_held_check(lock);
+}
+
+void
 mlc_held_check(MlcHeld *lock)
 {
+	mlc_held_verify(list_make1(lock));
 	if (mlc_registry_is_lost(lock->slot))
 		mlc_held_report_lost(lock->name);
 }
@@ -113,6 +146,8 @@ mlc_held_add(MlcLockSlot *slot, const char *name, bool shared)
 	lock->slot = slot;
 	lock->shared = shared;
 	lock->sessions = lock->level = 0;
+	lock->first_token = (int64) pg_atomic_read_u64(&slot->token);
+	lock->asked_in = GetCurrentStatementStartTimestamp();
 	return lock;
 }
 
@@ -139,15 +174,21 @@ check_all(void)
 {
 	HASH_SEQ_STATUS status;
 	MlcHeld    *lock;
+	List	   *locks = NIL;
+	ListCell   *lc;
 
 	hash_seq_init(&status, mlc_held);
 	while ((lock = hash_seq_search(&status)) != NULL)
+		if (lock->level > 0)
+			locks = lappend(locks, lock);
+	if (locks == NIL || MLC_FAULT_SKIP("lock-check-at-commit"))
+		return;
+	mlc_held_verify(locks);
+	foreach(lc, locks)
 	{
-		if (lock->level == 0 || !mlc_registry_is_lost(lock->slot) ||
-			MLC_FAULT_SKIP("lock-check-at-commit"))
-			continue;
-		hash_seq_term(&status);
-		mlc_held_report_lost(lock->name);
+		lock = lfirst(lc);
+		if (mlc_registry_is_lost(lock->slot))
+			mlc_held_report_lost(lock->name);
 	}
 }
 

@@ -11,6 +11,7 @@
 #include "postgres.h"
 
 #include "lock/registry.h"
+#include "nodes/pg_list.h"
 #include "utils/hsearch.h"
 
 typedef struct MlcHeld
@@ -20,6 +21,9 @@ typedef struct MlcHeld
 	bool		shared;
 	int			sessions;		/* how often for the session */
 	int			level;			/* nest level of the transaction's; 0: none */
+	int64		first_token;	/* its own, or the oldest that it took over */
+	TimestampTz asked_in;		/* start of the statement that last asked
+								 * Redis */
 } MlcHeld;
 
 /* All of them, to walk over; NULL before mlc_held_begin(). */
@@ -55,7 +59,17 @@ extern void mlc_held_drop(MlcHeld *lock);
 /* ERROR ML001. */
 extern void mlc_held_report_lost(const char *name);
 
-/* ERROR ML001 if it has been lost. */
+/*
+ * Asks Redis, in one round trip, whether it still has these locks (of MlcHeld),
+ * and marks the others as lost.  Where it does not answer, a lock counts as held
+ * until its ttl is over.
+ */
+extern void mlc_held_verify(List *locks);
+
+/* Verifies it; ERROR ML001 if it has been lost. */
 extern void mlc_held_check(MlcHeld *lock);
+
+/* The same for what is done row by row: asks Redis once a statement. */
+extern void mlc_held_check_once(MlcHeld *lock);
 
 #endif							/* MLC_LOCK_HELD_H */

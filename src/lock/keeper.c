@@ -3,15 +3,20 @@
  * lock/keeper.c
  *	  The worker "mlcache lock keeper" of one database.
  *
- * Started by the first lock, it leaves when none has been held for a while.
  * It renews each lock when a third of its ttl is over; one that Redis no
  * longer knows, or that could not be renewed until its ttl was over, is lost,
  * and its session is told at its next use: it is never taken again silently.
  * It releases what sessions hand to it: the locks of transactions that have
- * ended, and those of sessions that are gone.
+ * ended, and those of sessions that are gone.  All that is due goes to Redis
+ * in one pipeline.
  *
- * Locks: MlcLockShared.lock for the moment in which a slot is changed; never
- * while Redis is asked.
+ * The first lock starts it, and it leaves when none has been held for a while.
+ * In a database without a relay it stays while there is a worker to spare,
+ * since nobody else would give a restarted Redis the functions that programs
+ * outside call.
+ *
+ * Locks: MlcLockShared.lock while slots are read or changed; never while Redis
+ * is asked.
  *
  *-------------------------------------------------------------------------
  */
@@ -19,53 +24,56 @@
 
 #include "access/xact.h"
 #include "base/fault.h"
+#include "base/process.h"
+#include "lock/fence.h"
 #include "lock/keeper.h"
+#include "lock/orphan.h"
 #include "lock/remote.h"
 #include "miscadmin.h"
-#include "pgstat.h"
-#include "postmaster/bgworker.h"
 #include "postmaster/interrupt.h"
 #include "shm/segment.h"
 #include "storage/ipc.h"
-#include "storage/procsignal.h"
-#include "tcop/tcopprot.h"
 #include "utils/guc.h"
 
-#define IDLE_MAX 2000			/* ms without a lock until it leaves; DROP
-								 * DATABASE waits for 5 s */
+#define IDLE_MAX 2000			/* ms without a lock until it may leave */
+#define TICK 500				/* ms between two looks, at most */
 #define RETRY 200				/* ms until Redis is asked again */
+#define ROOM_WAIT 5000			/* ms that a session waits for a worker */
+#define PIPELINE 1024			/* errands at a time */
 
 static MlcKeeper *me = NULL;
+
+/* ---------- starting ---------- */
+
+/* For whoever has set "wanted". */
+static bool
+start(MlcKeeper *keeper)
+{
+	if (mlc_process_start("mlcache lock keeper", "mlc_keeper_main", keeper->dbid,
+						  Int32GetDatum((int32) (keeper - mlc_lock_shared->keepers)),
+						  NULL))
+		return true;
+	LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
+	keeper->wanted = false;
+	LWLockRelease(mlc_lock_shared->lock);
+	return false;
+}
 
 bool
 mlc_keeper_start(MlcKeeper *keeper)
 {
-	BackgroundWorker worker;
-	BackgroundWorkerHandle *handle;
+	TimestampTz began = GetCurrentTimestamp();
 
-	memset(&worker, 0, sizeof(worker));
-	worker.bgw_flags = BGWORKER_SHMEM_ACCESS |
-		BGWORKER_BACKEND_DATABASE_CONNECTION;
-	worker.bgw_start_time = BgWorkerStart_RecoveryFinished;
-	worker.bgw_restart_time = BGW_NEVER_RESTART;
-	strcpy(worker.bgw_library_name, "mlcache");
-	strcpy(worker.bgw_function_name, "mlc_keeper_main");
-	snprintf(worker.bgw_name, BGW_MAXLEN, "mlcache lock keeper for database %u",
-			 keeper->dbid);
-	strcpy(worker.bgw_type, "mlcache lock keeper");
-	worker.bgw_main_arg = Int32GetDatum((int32) (keeper - mlc_lock_shared->keepers));
-	if (RegisterDynamicBackgroundWorker(&worker, &handle))
+	if (start(keeper))
 		return true;
-
-	LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
-	keeper->wanted = false;
-	LWLockRelease(mlc_lock_shared->lock);
-	ereport(WARNING,
-			(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
-			 errmsg("no free worker slot for the mlcache lock keeper"),
-			 errdetail("It renews the locks of this database."),
-			 errhint("Increase max_worker_processes and restart the server.")));
-	return false;
+	mlc_segment_wake_launcher();
+	while (keeper->latch == NULL)
+	{
+		if (TimestampDifferenceExceeds(began, GetCurrentTimestamp(), ROOM_WAIT))
+			return false;
+		mlc_process_nap(10);
+	}
+	return true;
 }
 
 /* False: somebody else has asked for it. */
@@ -81,223 +89,325 @@ want(MlcKeeper *keeper)
 	return mine;
 }
 
-/* Of a database that is gone: nobody can tell Redis, where the ttl ends them. */
-static void
-forget_releases(Oid dbid)
+/* Has the database a slot; with ended, be it of an ended lock?  Under the lock. */
+static bool
+has_slots(Oid dbid, bool ended)
 {
 	for (int i = 0; i < mlc_lock_shared->nslots; i++)
 	{
 		MlcLockSlot *slot = &mlc_lock_shared->slots[i];
+		uint32		state = pg_atomic_read_u32(&slot->state);
 
-		if (slot->dbid == dbid &&
-			pg_atomic_read_u32(&slot->state) == MLC_LOCK_RELEASE)
-			mlc_registry_free(slot);
+		if (slot->dbid == dbid && state != MLC_LOCK_FREE &&
+			(ended || state != MLC_LOCK_RELEASE))
+			return true;
 	}
+	return false;
 }
 
-void
-mlc_keeper_revive(bool (*database_exists) (Oid dbid))
+static bool
+has_relay(Oid dbid)
 {
-	uint32		n = pg_atomic_read_u32(&mlc_lock_shared->nkeepers);
+	MlcRelayShared *relay = mlc_segment_relay(dbid, false);
 
+	return relay != NULL && relay->latch != NULL;
+}
+
+bool
+mlc_keeper_revive(bool (*database_exists) (Oid dbid), bool crowded)
+{
+	static TimestampTz started_at[MLC_MAX_KEEPERS];
+	uint32		n = pg_atomic_read_u32(&mlc_lock_shared->nkeepers);
+	TimestampTz now = GetCurrentTimestamp();
+	bool		served = true;
+
+	mlc_lock_shared->crowded = crowded;
 	for (uint32 i = 0; i < n; i++)
 	{
 		MlcKeeper  *keeper = &mlc_lock_shared->keepers[i];
-		bool		held = false;
-		bool		released = false;
+		Oid			dbid;
+		bool		urgent;
+		bool		orphans;
+		bool		in_use;
 
 		LWLockAcquire(mlc_lock_shared->lock, LW_SHARED);
-		for (int j = 0; j < mlc_lock_shared->nslots && !keeper->wanted; j++)
-		{
-			MlcLockSlot *slot = &mlc_lock_shared->slots[j];
-			uint32		state = pg_atomic_read_u32(&slot->state);
-
-			if (slot->dbid != keeper->dbid)
-				continue;
-			held |= state == MLC_LOCK_HELD;
-			released |= state == MLC_LOCK_RELEASE;
-		}
+		dbid = keeper->wanted ? InvalidOid : keeper->dbid;
+		urgent = OidIsValid(dbid) && has_slots(dbid, true);
+		orphans = keeper->orphans;
+		in_use = keeper->in_use;
 		LWLockRelease(mlc_lock_shared->lock);
 
-		/* a held lock means a live session, and so a database that exists */
-		if (released && !held && !database_exists(keeper->dbid))
-			forget_releases(keeper->dbid);
-		else if ((held || released) && want(keeper))
-			(void) mlc_keeper_start(keeper);
+		if (!OidIsValid(dbid) || mlc_process_is_unwelcome(dbid))
+			continue;
+		if (!database_exists(dbid))
+			mlc_registry_forget(keeper);
+		else if (urgent)
+			served &= !want(keeper) || start(keeper);
+		else if (!crowded && (orphans || (in_use && !has_relay(dbid))) &&
+				 TimestampDifferenceExceeds(started_at[i], now, IDLE_MAX) &&
+				 want(keeper) && start(keeper))
+			started_at[i] = now;
 	}
+	return served;
+}
+
+void
+mlc_keeper_resume(void)
+{
+	MlcKeeper  *keeper;
+
+	if (!mlc_fence_was_used())
+		return;
+	keeper = mlc_registry_keeper();
+	LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
+	keeper->in_use = keeper->orphans = true;
+	LWLockRelease(mlc_lock_shared->lock);
+	mlc_segment_wake_launcher();
+}
+
+bool
+mlc_keeper_runs(Oid dbid)
+{
+	bool		runs = false;
+
+	LWLockAcquire(mlc_lock_shared->lock, LW_SHARED);
+	for (int i = 0; i < MLC_MAX_KEEPERS; i++)
+		runs |= mlc_lock_shared->keepers[i].dbid == dbid &&
+			mlc_lock_shared->keepers[i].wanted;
+	LWLockRelease(mlc_lock_shared->lock);
+	return runs;
+}
+
+/* ---------- renewing and releasing ---------- */
+
+/* One look at all slots of the database. */
+typedef struct Round
+{
+	int			at;				/* the slot to go on with */
+	bool		used;			/* is there any lock? */
+	TimestampTz next;			/* when the next round is due */
+	int			n;
+	MlcLockErrand errands[PIPELINE];
+} Round;
+
+static TimestampTz
+renewal_of(MlcLockSlot *slot)
+{
+	return (TimestampTz) pg_atomic_read_u64(&slot->deadline) -
+		slot->ttl * 1000 / 3 * 2;
+}
+
+/* Collects what is due, as much as one pipeline takes. */
+static void
+collect(Round *round)
+{
+	TimestampTz now = GetCurrentTimestamp();
+
+	round->n = 0;
+	LWLockAcquire(mlc_lock_shared->lock, LW_SHARED);
+	while (round->at < mlc_lock_shared->nslots && round->n < PIPELINE)
+	{
+		MlcLockSlot *slot = &mlc_lock_shared->slots[round->at++];
+		MlcLockErrand *errand = &round->errands[round->n];
+		uint32		state = pg_atomic_read_u32(&slot->state);
+
+		if (state == MLC_LOCK_FREE || slot->dbid != MyDatabaseId)
+			continue;
+		round->used = true;
+		pg_read_barrier();
+		if (state == MLC_LOCK_HELD && now < renewal_of(slot))
+			round->next = Min(round->next, Max(now + 10000, renewal_of(slot)));
+		else if (state == MLC_LOCK_HELD || state == MLC_LOCK_RELEASE)
+		{
+			mlc_registry_errand(slot, state == MLC_LOCK_HELD ? slot->ttl : 0, errand);
+			if (state == MLC_LOCK_HELD && mlc_registry_is_lost(slot))
+				errand->answer = 0;
+			round->n++;
+		}
+	}
+	LWLockRelease(mlc_lock_shared->lock);
+}
+
+/*
+ * Enters the answer to an errand that was sent no earlier than "sent" into its
+ * slot.  True: the lock is lost.  Under the lock.
+ */
+static bool
+settle(Round *round, const MlcLockErrand *errand, TimestampTz sent)
+{
+	MlcLockSlot *slot = errand->slot;
+	TimestampTz deadline = pg_atomic_read_u64(&slot->deadline);
+	TimestampTz renewed = TimestampTzPlusMilliseconds(sent, errand->ttl);
+	uint32		held = MLC_LOCK_HELD;
+
+	if (!mlc_registry_matches(slot, errand))
+		return false;
+	if (errand->answer < 0)
+		round->next = Min(round->next, TimestampTzPlusMilliseconds(sent, RETRY));
+	if (errand->ttl == 0)
+	{
+		if (errand->answer >= 0 || sent >= deadline)
+			mlc_registry_free_locked(slot);
+		else
+			pg_atomic_write_u64(&slot->kept_until, 0);
+	}
+	else if (errand->answer == 0)
+		return pg_atomic_compare_exchange_u32(&slot->state, &held, MLC_LOCK_LOST);
+	else if (errand->answer > 0)
+	{
+		/* If the session has set another ttl, Redis may have either. */
+		pg_atomic_write_u64(&slot->deadline,
+							slot->ttl == errand->ttl ? renewed : Min(renewed, deadline));
+		round->next = Min(round->next, renewal_of(slot));
+	}
+	return false;
+}
+
+static void
+run_errands(Round *round)
+{
+	TimestampTz sent = GetCurrentTimestamp();
+	int			losers[PIPELINE];
+
+	StartTransactionCommand();
+	MLC_FAULT("keeper-before-redis");
+	if (!MLC_FAULT_SKIP("keeper-renews"))
+		mlc_remote_run(round->errands, round->n);
+	CommitTransactionCommand();
+
+	LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
+	for (int i = 0; i < round->n; i++)
+		losers[i] = settle(round, &round->errands[i], sent) ?
+			round->errands[i].slot->pid : 0;
+	LWLockRelease(mlc_lock_shared->lock);
+	for (int i = 0; i < round->n; i++)
+		if (losers[i] != 0)
+			ereport(LOG,
+					(errmsg("mlcache lock \"%s\" of process %d is lost",
+							round->errands[i].name, losers[i])));
+}
+
+static void
+look(Round *round)
+{
+	/* Whoever takes a lock while we look must wake us. */
+	pg_atomic_write_u64(&me->next_look, PG_INT64_MAX);
+	pg_memory_barrier();
+	round->at = 0;
+	round->used = false;
+	round->next = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), TICK);
+	while (round->at < mlc_lock_shared->nslots)
+	{
+		collect(round);
+		if (round->n > 0)
+			run_errands(round);
+	}
+	pg_atomic_write_u64(&me->next_look, round->next);
+}
+
+/* ---------- chores ---------- */
+
+static bool sweeping = false;	/* is a walk over the orphans under way? */
+
+/* Takes a step of that walk, if one is needed.  True: go on at once. */
+static bool
+sweep(void)
+{
+	static uint64 cursor = 0;
+	static TimestampTz failed_at = 0;
+	bool		answered;
+
+	if (!sweeping)
+	{
+		LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
+		sweeping = me->orphans;
+		me->orphans = false;
+		LWLockRelease(mlc_lock_shared->lock);
+	}
+	if (!sweeping ||
+		!TimestampDifferenceExceeds(failed_at, GetCurrentTimestamp(), TICK))
+		return false;
+	StartTransactionCommand();
+	answered = mlc_orphan_step(&cursor);
+	CommitTransactionCommand();
+	if (answered)
+		sweeping = cursor != 0;
+	else
+	{
+		cursor = 0;
+		failed_at = GetCurrentTimestamp();
+	}
+	return answered;
+}
+
+/* Sees to it that programs find the lock functions.  False: there is no need. */
+static bool
+provide(void)
+{
+	static TimestampTz provided_at = 0;
+	static bool needed = false;
+
+	if (has_relay(MyDatabaseId))
+		return false;
+	if (!TimestampDifferenceExceeds(provided_at, GetCurrentTimestamp(), TICK))
+		return needed;
+	provided_at = GetCurrentTimestamp();
+	StartTransactionCommand();
+	needed = mlc_fence_was_used() && mlc_remote_provide();
+	CommitTransactionCommand();
+
+	LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
+	me->in_use = needed;
+	/* If the extension is created anew, its sequence must learn of any use. */
+	if (!needed)
+		me->token_next = me->token_end;
+	LWLockRelease(mlc_lock_shared->lock);
+	return needed;
+}
+
+/* ---------- the worker ---------- */
+
+/* From now on the entry may be a successor's.  Under the lock. */
+static void
+resign(void)
+{
+	me->latch = NULL;
+	me->pid = 0;
+	me->wanted = false;
+	me->orphans |= sweeping;
+	me = NULL;
 }
 
 static void
 forget_me(int code, Datum arg)
 {
 	LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
-	me->latch = NULL;
-	me->pid = 0;
-	me->wanted = false;
+	if (me)
+		resign();
 	LWLockRelease(mlc_lock_shared->lock);
 	mlc_segment_wake_launcher();
 }
 
-/* What is to be done about a slot now? */
-typedef enum Task
-{
-	TASK_NONE,
-	TASK_RENEW,
-	TASK_RELEASE,
-	TASK_LOSE
-} Task;
-
-static Task
-task_of(MlcLockSlot *slot, TimestampTz now)
-{
-	TimestampTz deadline = pg_atomic_read_u64(&slot->deadline);
-
-	switch ((MlcLockState) pg_atomic_read_u32(&slot->state))
-	{
-		case MLC_LOCK_RELEASE:
-			return TASK_RELEASE;
-		case MLC_LOCK_HELD:
-			if (now >= deadline)
-				return TASK_LOSE;
-			if (now >= deadline - slot->ttl * 1000 / 3 * 2)
-				return TASK_RENEW;
-			return TASK_NONE;
-		default:
-			return TASK_NONE;
-	}
-}
-
-/* The session is told at its next use. */
-static void
-lose(MlcLockSlot *slot, int64 serial)
-{
-	uint32		held = MLC_LOCK_HELD;
-	bool		lost = false;
-
-	LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
-	if (slot->serial == serial)
-		lost = pg_atomic_compare_exchange_u32(&slot->state, &held,
-											  MLC_LOCK_LOST);
-	LWLockRelease(mlc_lock_shared->lock);
-	if (lost)
-		ereport(LOG,
-				(errmsg("mlcache lock \"%s\" of process %d is lost",
-						slot->name, slot->pid)));
-}
-
-/* Does what a slot needs; true: try again soon. */
+/* Resigns, unless has_slots() says that there is work. */
 static bool
-tend(MlcLockSlot *slot, Task task)
+leave(bool ended)
 {
-	char		name[MLC_LOCK_NAME_LEN];
-	char		owner[MLC_LOCK_OWNER_LEN];
-	int64		serial = slot->serial;
-	int64		ttl = slot->ttl;
-	TimestampTz start = GetCurrentTimestamp();
-	int			answer;
-
-	strlcpy(name, slot->name, sizeof(name));
-	strlcpy(owner, slot->owner, sizeof(owner));
-	if (task == TASK_LOSE)
-	{
-		lose(slot, serial);
-		return false;
-	}
-	answer = mlc_remote_try(name, owner, task == TASK_RENEW ? ttl : 0, serial);
-	if (task == TASK_RELEASE)
-	{
-		if (answer < 0 &&
-			start < (TimestampTz) pg_atomic_read_u64(&slot->deadline))
-			return true;
-		mlc_registry_free(slot);
-		return false;
-	}
-	if (answer == 0)
-		lose(slot, serial);
-	else if (answer > 0)
-	{
-		LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
-		if (slot->serial == serial && slot->ttl == ttl &&
-			pg_atomic_read_u32(&slot->state) == MLC_LOCK_HELD)
-			pg_atomic_write_u64(&slot->deadline, start + ttl * 1000);
-		LWLockRelease(mlc_lock_shared->lock);
-	}
-	return answer < 0;
-}
-
-/*
- * Looks at all slots of the database.  Returns ms until the next look;
- * *used: is there any lock?
- */
-static long
-look(bool *used)
-{
-	TimestampTz now = GetCurrentTimestamp();
-	TimestampTz next = TimestampTzPlusMilliseconds(now, IDLE_MAX);
-	bool		in_transaction = false;
-
-	*used = false;
-	for (int i = 0; i < mlc_lock_shared->nslots; i++)
-	{
-		MlcLockSlot *slot = &mlc_lock_shared->slots[i];
-		Task		task;
-		uint32		state = pg_atomic_read_u32(&slot->state);
-
-		if (state == MLC_LOCK_FREE || slot->dbid != MyDatabaseId)
-			continue;
-		*used = true;
-		task = task_of(slot, now);
-		if (task != TASK_NONE)
-		{
-			if (!in_transaction)
-				StartTransactionCommand();
-			in_transaction = true;
-			MLC_FAULT("keeper-before-redis");
-			if (!MLC_FAULT_SKIP("keeper-renews") && tend(slot, task))
-				next = Min(next, TimestampTzPlusMilliseconds(now, RETRY));
-		}
-		if (pg_atomic_read_u32(&slot->state) == MLC_LOCK_HELD)
-			next = Min(next, Max(now + 10000,
-								 (TimestampTz) pg_atomic_read_u64(&slot->deadline) -
-								 slot->ttl * 1000 / 3 * 2));
-	}
-	if (in_transaction)
-		CommitTransactionCommand();
-	pg_atomic_write_u64(&me->next_look, next);
-	return TimestampDifferenceMilliseconds(GetCurrentTimestamp(), next);
-}
-
-/* May it leave?  Not when somebody has claimed a slot since it looked. */
-static bool
-leave(void)
-{
-	bool		used = false;
-
 	LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
-	for (int i = 0; i < mlc_lock_shared->nslots && !used; i++)
-	{
-		MlcLockSlot *slot = &mlc_lock_shared->slots[i];
-
-		used = pg_atomic_read_u32(&slot->state) != MLC_LOCK_FREE &&
-			slot->dbid == MyDatabaseId;
-	}
-	if (!used)
-		me->wanted = false;
+	if (!has_slots(MyDatabaseId, ended))
+		resign();
 	LWLockRelease(mlc_lock_shared->lock);
-	return !used;
+	return me == NULL;
 }
 
 void
 mlc_keeper_main(Datum arg)
 {
 	TimestampTz busy_at = GetCurrentTimestamp();
+	Round	   *round = palloc(sizeof(Round));
 
 	me = &mlc_lock_shared->keepers[DatumGetInt32(arg)];
-	pqsignal(SIGHUP, SignalHandlerForConfigReload);
-	pqsignal(SIGTERM, die);
-	BackgroundWorkerUnblockSignals();
 	on_shmem_exit(forget_me, (Datum) 0);
-	BackgroundWorkerInitializeConnectionByOid(me->dbid, InvalidOid, 0);
+	mlc_process_connect(me->dbid);
 
 	LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
 	me->latch = MyLatch;
@@ -306,28 +416,26 @@ mlc_keeper_main(Datum arg)
 
 	for (;;)
 	{
-		bool		used;
-		long		timeout;
+		bool		hurry;
+		bool		useful;
 
-		CHECK_FOR_INTERRUPTS();
 		if (ConfigReloadPending)
 		{
 			ConfigReloadPending = false;
 			ProcessConfigFile(PGC_SIGHUP);
 		}
-		/* who takes a lock while we look must wake us */
-		pg_atomic_write_u64(&me->next_look, PG_INT64_MAX);
-		pg_memory_barrier();
-		timeout = look(&used);
-		if (used)
+		look(round);
+		if (mlc_process_is_unwelcome(MyDatabaseId) && leave(false))
+			return;
+		hurry = sweep();
+		useful = provide() || sweeping;
+		if (round->used)
 			busy_at = GetCurrentTimestamp();
-		else if (TimestampDifferenceExceeds(busy_at, GetCurrentTimestamp(),
-											IDLE_MAX) && leave())
-			proc_exit(0);
-
-		(void) WaitLatch(MyLatch,
-						 WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH,
-						 Max(timeout, 1), PG_WAIT_EXTENSION);
-		ResetLatch(MyLatch);
+		else if ((!useful || mlc_lock_shared->crowded) &&
+				 TimestampDifferenceExceeds(busy_at, GetCurrentTimestamp(), IDLE_MAX) &&
+				 leave(true))
+			return;
+		mlc_process_nap(hurry ? 1 :
+						TimestampDifferenceMilliseconds(GetCurrentTimestamp(), round->next) + 1);
 	}
 }

@@ -13,15 +13,27 @@
 
 #include "lock/registry.h"
 
-/* Has it started.  WARNING 53400, and false, when there is no worker slot. */
+/*
+ * Has it started, for a session that has claimed a slot.  Where no worker is
+ * free it waits for the launcher to make room.  False: there is none.
+ */
 extern bool mlc_keeper_start(MlcKeeper *keeper);
 
 /*
- * Starts keepers that died while sessions of their database hold locks, or have
- * released some that Redis has not been told of.  For the launcher, which a
- * dying keeper wakes.
+ * Starts the keepers that have work and do not run, and frees the entries of
+ * dropped databases.  For the launcher.  crowded: others lack a worker, so idle
+ * keepers are to leave.  False: a keeper that sessions need found no worker.
  */
-extern void mlc_keeper_revive(bool (*database_exists) (Oid dbid));
+extern bool mlc_keeper_revive(bool (*database_exists) (Oid dbid), bool crowded);
+
+/*
+ * After a start of the server: if this database has used locks, has a keeper
+ * release what its former sessions held.  In a transaction, as superuser.
+ */
+extern void mlc_keeper_resume(void);
+
+/* Does a keeper run in the database, or is one about to? */
+extern bool mlc_keeper_runs(Oid dbid);
 
 extern PGDLLEXPORT void mlc_keeper_main(Datum arg);
 

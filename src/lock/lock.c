@@ -23,9 +23,11 @@
  */
 #include "postgres.h"
 
+#include "access/xact.h"
 #include "access/xlog.h"
 #include "base/fault.h"
 #include "base/guc.h"
+#include "base/process.h"
 #include "lock/fence.h"
 #include "lock/held.h"
 #include "lock/keeper.h"
@@ -33,15 +35,15 @@
 #include "lock/manager.h"
 #include "lock/remote.h"
 #include "miscadmin.h"
-#include "pgstat.h"
 #include "shm/segment.h"
-#include "storage/latch.h"
+#include "storage/proc.h"
 
 #define POLL_MIN 1				/* ms between two questions to Redis */
 #define POLL_MAX 20
 #define POLL_GRACE 2000			/* a waiter that does not ask again is gone */
 
 static int64 last_serial = 0;
+static int64 last_token = 0;
 
 /* ---------- acquiring ---------- */
 
@@ -81,21 +83,13 @@ enter_wait(void *arg)
 		report_deadlock(cycle);
 }
 
-static void
-nap(long ms)
-{
-	(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH,
-					 ms, PG_WAIT_EXTENSION);
-	ResetLatch(MyLatch);
-	CHECK_FOR_INTERRUPTS();
-}
-
 /* Asks Redis until it says yes; false: not in time. */
 static bool
 ask_redis(Attempt *attempt, MlcLockSlot *slot)
 {
 	const MlcLockRequest *request = attempt->request;
 	int64		pause = POLL_MIN;
+	TimestampTz began = GetCurrentTimestamp();
 
 	for (;;)
 	{
@@ -122,17 +116,22 @@ ask_redis(Attempt *attempt, MlcLockSlot *slot)
 		}
 		if (left <= 0)
 			return false;
-		nap(Min(pause, left));
+		if (LockTimeout > 0 &&
+			TimestampDifferenceExceeds(began, GetCurrentTimestamp(), LockTimeout))
+			ereport(ERROR,
+					(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
+					 errmsg("canceling statement due to lock timeout"),
+					 errdetail("A program outside PostgreSQL is in the way of lock \"%s\".",
+							   request->name)));
+		mlc_process_nap(Min(pause, left));
 		pause = Min(pause * 2, POLL_MAX);
 	}
 }
 
 static MlcLockSlot *
-claim_slot(const MlcLockRequest *request)
+claim_slot(const MlcLockRequest *request, bool *start)
 {
-	MlcKeeper  *keeper = mlc_registry_keeper();
-	bool		start = false;
-	MlcLockSlot *slot = mlc_registry_claim(keeper, &start);
+	MlcLockSlot *slot = mlc_registry_claim(mlc_registry_keeper(), start);
 
 	strlcpy(slot->name, request->name, sizeof(slot->name));
 	strlcpy(slot->owner, mlc_held_owner, sizeof(slot->owner));
@@ -140,14 +139,6 @@ claim_slot(const MlcLockRequest *request)
 	slot->shared = request->shared;
 	slot->xact = request->xact;
 	slot->ttl = request->ttl;
-	if (start && !mlc_keeper_start(keeper))
-	{
-		mlc_registry_free(slot);
-		ereport(ERROR,
-				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
-				 errmsg("nobody could renew the lock"),
-				 errhint("Increase max_worker_processes and restart the server.")));
-	}
 	return slot;
 }
 
@@ -172,12 +163,19 @@ acquire_new(const MlcLockRequest *request)
 	volatile bool asked = false;
 	volatile int64 token = 0;
 	Attempt		attempt = {request, 0, false};
+	bool		start = false;
 
 	attempt.until = TimestampTzPlusMilliseconds(GetCurrentTimestamp(),
 												request->wait);
-	slot = claim_slot(request);
+	slot = claim_slot(request, &start);
 	PG_TRY();
 	{
+		if (start && !mlc_keeper_start(mlc_registry_keeper()))
+			ereport(ERROR,
+					(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
+					 errmsg("nobody could renew the lock"),
+					 errdetail("No worker process is free for the lock keeper."),
+					 errhint("Increase max_worker_processes and restart the server.")));
 		if (mlc_manager_lock(request->name, request->shared, request->xact,
 							 attempt.until, enter_wait, &attempt))
 		{
@@ -188,13 +186,14 @@ acquire_new(const MlcLockRequest *request)
 				MlcHeld    *lock;
 
 				MLC_FAULT("lock-before-token");
-				token = mlc_fence_next();
+				token = last_token = mlc_fence_next(request->shared);
 				pg_atomic_write_u64(&slot->token, token);
 				/* somebody else's may have been drawn before it then */
 				if (mlc_registry_is_lost(slot))
 					mlc_held_report_lost(request->name);
 				lock = mlc_held_add(slot, request->name, request->shared);
 				mlc_held_enter(lock, request->xact);
+				pg_write_barrier();
 				pg_atomic_write_u32(&slot->state, MLC_LOCK_HELD);
 			}
 		}
@@ -254,7 +253,7 @@ is_below(MlcHeld *lock, const char *path, const MlcLockRequest *request)
 	return strncmp(lock->name, path, len) == 0 && lock->name[len] == ':' &&
 		(lock->sessions > 0) == !request->xact &&
 		(lock->level > 0) == request->xact &&
-		(!lock->shared || request->shared);
+		lock->shared == request->shared;
 }
 
 /* Gives back a lock for whose paths another one stands now. */
@@ -282,17 +281,23 @@ escalate(const MlcLockRequest *request)
 	MlcLockRequest above = *request;
 	HASH_SEQ_STATUS status;
 	MlcHeld    *lock;
-	int			n = 0;
+	MlcHeld    *cover;
+	List	   *below = NIL;
+	ListCell   *lc;
 	int64		token;
 
 	if (colon == NULL || mlc_lock_escalation_threshold == 0 ||
 		hash_get_num_entries(mlc_held) < mlc_lock_escalation_threshold)
 		return 0;
 	strlcpy(path, request->name, colon - request->name + 1);
+	if (mlc_held_find(path))
+		return 0;				/* held in a weaker mode, or for a shorter
+								 * time */
 	hash_seq_init(&status, mlc_held);
 	while ((lock = hash_seq_search(&status)) != NULL)
-		n += is_below(lock, path, request);
-	if (n < mlc_lock_escalation_threshold)
+		if (is_below(lock, path, request))
+			below = lappend(below, lock);
+	if (list_length(below) < mlc_lock_escalation_threshold)
 		return 0;
 
 	above.name = path;
@@ -300,10 +305,20 @@ escalate(const MlcLockRequest *request)
 	token = acquire_new(&above);
 	if (token == 0)
 		return 0;
-	hash_seq_init(&status, mlc_held);
-	while ((lock = hash_seq_search(&status)) != NULL)
-		if (is_below(lock, path, request))
-			give_back(lock);
+	cover = mlc_held_find(path);
+	mlc_held_verify(below);
+	foreach(lc, below)
+	{
+		/*
+		 * A lock from before the savepoint may outlive the path, and the loss
+		 * of one is still to be told.
+		 */
+		lock = lfirst(lc);
+		if (lock->level < cover->level || mlc_registry_is_lost(lock->slot))
+			continue;
+		cover->first_token = Min(cover->first_token, lock->first_token);
+		give_back(lock);
+	}
 	return token;
 }
 
@@ -328,7 +343,13 @@ mlc_lock_acquire(const MlcLockRequest *request)
 	if (lock && (request->xact || lock->sessions > 0) &&
 		(!lock->shared || request->shared))
 	{
-		mlc_held_check(lock);
+		/*
+		 * The transaction holds on to the path, should the session release
+		 * it.
+		 */
+		if (request->xact && lock->level == 0)
+			return acquire_again(request, lock);
+		mlc_held_check_once(lock);
 		return (int64) pg_atomic_read_u64(&lock->slot->token);
 	}
 	token = escalate(request);
@@ -402,7 +423,9 @@ mlc_lock_release(const char *name)
 				 errdetail("It was taken with mlcache.lock_acquire_xact().")));
 	if (--lock->sessions > 0 || lock->level > 0)
 	{
+		slot->xact = lock->sessions == 0;
 		mlc_manager_unlock(name, shared, false);
+		mlc_held_check(lock);
 		return;
 	}
 
@@ -433,10 +456,10 @@ mlc_lock_renew(const char *name, int64 ttl)
 	TimestampTz start = GetCurrentTimestamp();
 	TimestampTz deadline;
 
-	mlc_held_check(lock);
 	if (ttl == 0)
 		ttl = slot->ttl;
-	if (!mlc_remote_renew(name, mlc_held_owner, ttl, slot->serial))
+	if (mlc_registry_is_lost(slot) ||
+		!mlc_remote_renew(name, mlc_held_owner, ttl, slot->serial))
 	{
 		pg_atomic_write_u32(&slot->state, MLC_LOCK_LOST);
 		mlc_held_report_lost(name);
@@ -451,7 +474,7 @@ mlc_lock_renew(const char *name, int64 ttl)
 }
 
 void
-mlc_lock_check_token(int64 token)
+mlc_lock_check_token(int64 token, bool once)
 {
 	HASH_SEQ_STATUS status;
 	MlcHeld    *lock;
@@ -464,9 +487,44 @@ mlc_lock_check_token(int64 token)
 		if ((int64) pg_atomic_read_u64(&lock->slot->token) != token)
 			continue;
 		hash_seq_term(&status);
-		mlc_held_check(lock);
+		if (once)
+			mlc_held_check_once(lock);
+		else
+			mlc_held_check(lock);
 		return;
 	}
+}
+
+bool
+mlc_lock_outlasts(const char *name, int64 token, int64 newer)
+{
+	char		path[MLC_LOCK_NAME_LEN];
+
+	if (newer > last_token || strlcpy(path, name, sizeof(path)) >= sizeof(path))
+		return false;
+	for (char *end = path + strlen(path); end; end = strrchr(path, ':'))
+	{
+		MlcHeld    *lock;
+
+		*end = '\0';
+		lock = mlc_held_find(path);
+		if (lock && lock->first_token <= token &&
+			token <= (int64) pg_atomic_read_u64(&lock->slot->token))
+			return !mlc_registry_is_lost(lock->slot) &&
+				mlc_remote_renew(path, mlc_held_owner, lock->slot->ttl,
+								 lock->slot->serial);
+	}
+	return false;
+}
+
+void
+mlc_lock_expect_programs(void)
+{
+	if (RecoveryInProgress() || IsInParallelMode() || mlc_registry_keeper()->in_use)
+		return;
+	(void) mlc_fence_next(false);	/* the sequence remembers it for good */
+	(void) mlc_remote_provide();
+	mlc_segment_wake_launcher();
 }
 
 void

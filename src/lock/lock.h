@@ -34,7 +34,8 @@ extern void mlc_lock_check_name(const char *name);
 /*
  * The fencing token, or 0 when the lock was not to be had within wait.
  * ERROR: 40P01 deadlock, ML001 this session has lost it, 55000 held in a
- * weaker mode or no server, 53400 too many, 08xxx Redis out of reach.
+ * weaker mode or no server, 53400 too many, 08xxx Redis out of reach, 55P03
+ * lock_timeout.
  */
 extern int64 mlc_lock_acquire(const MlcLockRequest *request);
 
@@ -44,7 +45,19 @@ extern void mlc_lock_release(const char *name);
 /* Prolongs it by ttl ms (0: by its own).  Until when it is held. */
 extern TimestampTz mlc_lock_renew(const char *name, int64 ttl);
 
-/* ERROR ML001 when the token is of a lock that this session has lost. */
-extern void mlc_lock_check_token(int64 token);
+/*
+ * ERROR ML001 when the token is of a lock that this session has lost.  once:
+ * Redis is asked only once a statement.
+ */
+extern void mlc_lock_check_token(int64 token, bool once);
+
+/*
+ * Has this session held name without a break since it got token, and taken
+ * another lock that may have the newer one?  Then it is its own rival.
+ */
+extern bool mlc_lock_outlasts(const char *name, int64 token, int64 newer);
+
+/* From now on Redis is kept supplied with the lock functions. */
+extern void mlc_lock_expect_programs(void);
 
 #endif							/* MLC_LOCK_LOCK_H */

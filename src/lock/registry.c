@@ -6,7 +6,7 @@
  * A fixed number of slots (mlcache.max_locks) and a free list.  A slot's
  * state is atomic, so that a commit callback hands a lock to the keeper
  * without taking anything.  A crash restart empties it all: what then stands
- * in Redis goes when its ttl has passed.
+ * in Redis is an orphan (lock/orphan.c).
  *
  * Locks: MlcLockShared.lock is a leaf.
  *
@@ -16,8 +16,11 @@
 
 #include "base/area.h"
 #include "base/guc.h"
+#include "base/process.h"
 #include "lock/registry.h"
 #include "miscadmin.h"
+
+#define PATIENCE 1000			/* ms that the keeper has to tell Redis */
 
 MlcLockShared *mlc_lock_shared = NULL;
 
@@ -49,6 +52,7 @@ attach(void *memory, bool found, LWLockPadded *locks)
 		pg_atomic_init_u32(&slot->state, MLC_LOCK_FREE);
 		pg_atomic_init_u64(&slot->token, 0);
 		pg_atomic_init_u64(&slot->deadline, 0);
+		pg_atomic_init_u64(&slot->kept_until, 0);
 		slot->next_free = i + 1 < mlc_max_locks ? i + 1 : -1;
 	}
 }
@@ -78,11 +82,13 @@ mlc_registry_keeper(void)
 	for (uint32 i = 0; i < n && !my_keeper; i++)
 		if (mlc_lock_shared->keepers[i].dbid == MyDatabaseId)
 			my_keeper = &mlc_lock_shared->keepers[i];
-	if (!my_keeper && n < MLC_MAX_KEEPERS)
+	for (uint32 i = 0; i < MLC_MAX_KEEPERS && !my_keeper; i++)
 	{
-		my_keeper = &mlc_lock_shared->keepers[n];
+		if (OidIsValid(mlc_lock_shared->keepers[i].dbid))
+			continue;
+		my_keeper = &mlc_lock_shared->keepers[i];
 		my_keeper->dbid = MyDatabaseId;
-		pg_atomic_write_u32(&mlc_lock_shared->nkeepers, n + 1);
+		pg_atomic_write_u32(&mlc_lock_shared->nkeepers, Max(n, i + 1));
 	}
 	LWLockRelease(mlc_lock_shared->lock);
 	if (!my_keeper)
@@ -94,12 +100,65 @@ mlc_registry_keeper(void)
 	return my_keeper;
 }
 
+void
+mlc_registry_forget(MlcKeeper *keeper)
+{
+	LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
+	for (int i = 0; i < mlc_lock_shared->nslots; i++)
+	{
+		MlcLockSlot *slot = &mlc_lock_shared->slots[i];
+
+		if (slot->dbid == keeper->dbid &&
+			pg_atomic_read_u32(&slot->state) == MLC_LOCK_RELEASE)
+			mlc_registry_free_locked(slot);
+	}
+	keeper->dbid = InvalidOid;
+	keeper->in_use = keeper->orphans = false;
+	keeper->token_next = keeper->token_end = 0;
+	LWLockRelease(mlc_lock_shared->lock);
+}
+
+/*
+ * Frees the slots of ended locks that Redis could not be told of in time; their
+ * keepers find them there later.  False: no lock has ended.  Under the lock.
+ */
+static bool
+free_overdue(void)
+{
+	TimestampTz now = GetCurrentTimestamp();
+	bool		ended = false;
+
+	for (int i = 0; i < mlc_lock_shared->nslots; i++)
+	{
+		MlcLockSlot *slot = &mlc_lock_shared->slots[i];
+
+		if (pg_atomic_read_u32(&slot->state) != MLC_LOCK_RELEASE)
+			continue;
+		ended = true;
+		pg_read_barrier();
+		if (now < (TimestampTz) pg_atomic_read_u64(&slot->kept_until))
+			continue;
+		for (int k = 0; k < MLC_MAX_KEEPERS; k++)
+			if (mlc_lock_shared->keepers[k].dbid == slot->dbid)
+				mlc_lock_shared->keepers[k].orphans = true;
+		mlc_registry_free_locked(slot);
+	}
+	return ended;
+}
+
 MlcLockSlot *
 mlc_registry_claim(MlcKeeper *keeper, bool *start)
 {
 	MlcLockSlot *slot = NULL;
 
 	LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
+	while (mlc_lock_shared->first_free < 0 && free_overdue() &&
+		   mlc_lock_shared->first_free < 0)
+	{
+		LWLockRelease(mlc_lock_shared->lock);
+		mlc_process_nap(1);
+		LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
+	}
 	if (mlc_lock_shared->first_free >= 0)
 	{
 		slot = &mlc_lock_shared->slots[mlc_lock_shared->first_free];
@@ -124,18 +183,46 @@ mlc_registry_claim(MlcKeeper *keeper, bool *start)
 }
 
 void
+mlc_registry_errand(MlcLockSlot *slot, int64 ttl, MlcLockErrand *errand)
+{
+	errand->slot = slot;
+	strlcpy(errand->name, slot->name, sizeof(errand->name));
+	strlcpy(errand->owner, slot->owner, sizeof(errand->owner));
+	errand->serial = slot->serial;
+	errand->ttl = ttl;
+	errand->answer = -1;
+}
+
+bool
+mlc_registry_matches(MlcLockSlot *slot, const MlcLockErrand *errand)
+{
+	return pg_atomic_read_u32(&slot->state) != MLC_LOCK_FREE &&
+		slot->serial == errand->serial && strcmp(slot->owner, errand->owner) == 0;
+}
+
+void
+mlc_registry_free_locked(MlcLockSlot *slot)
+{
+	pg_atomic_write_u32(&slot->state, MLC_LOCK_FREE);
+	slot->serial = 0;
+	slot->next_free = mlc_lock_shared->first_free;
+	mlc_lock_shared->first_free = slot - mlc_lock_shared->slots;
+}
+
+void
 mlc_registry_free(MlcLockSlot *slot)
 {
 	LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
-	pg_atomic_write_u32(&slot->state, MLC_LOCK_FREE);
-	slot->next_free = mlc_lock_shared->first_free;
-	mlc_lock_shared->first_free = slot - mlc_lock_shared->slots;
+	mlc_registry_free_locked(slot);
 	LWLockRelease(mlc_lock_shared->lock);
 }
 
 void
 mlc_registry_abandon(MlcLockSlot *slot)
 {
+	pg_atomic_write_u64(&slot->kept_until,
+						TimestampTzPlusMilliseconds(GetCurrentTimestamp(), PATIENCE));
+	pg_write_barrier();
 	pg_atomic_write_u32(&slot->state, MLC_LOCK_RELEASE);
 	mlc_registry_wake();
 }

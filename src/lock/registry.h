@@ -32,7 +32,8 @@ typedef enum MlcLockState
 /*
  * One lock of one session.  Its session writes everything while the state is
  * PENDING; then deadline and ttl (under the lock).  State: the session, but
- * from HELD to LOST and from RELEASE to FREE, which the keeper does.
+ * from HELD to LOST and from RELEASE to FREE, which the keeper does.  A session
+ * that finds no free slot may take over one in the state RELEASE.
  */
 typedef struct MlcLockSlot
 {
@@ -48,12 +49,27 @@ typedef struct MlcLockSlot
 	int64		ttl;			/* ms */
 	pg_atomic_uint64 token;		/* 0: not drawn yet */
 	pg_atomic_uint64 deadline;	/* TimestampTz; Redis forgets it no sooner */
+	pg_atomic_uint64 kept_until;	/* TimestampTz; in the state RELEASE it is
+									 * not taken over before */
 } MlcLockSlot;
+
+/* A copy of a slot, to renew or release its lock while the slot may change. */
+typedef struct MlcLockErrand
+{
+	MlcLockSlot *slot;
+	char		name[MLC_LOCK_NAME_LEN];
+	char		owner[MLC_LOCK_OWNER_LEN];
+	int64		serial;
+	int64		ttl;			/* ms to renew it for; 0: release it */
+	int			answer;			/* 1: done, 0: not held, -1: nobody knows */
+} MlcLockErrand;
 
 /* The keeper of one database, and its range of fencing tokens. */
 typedef struct MlcKeeper
 {
-	Oid			dbid;			/* claimed once, under the lock */
+	Oid			dbid;			/* lock; 0: free, its database was dropped */
+	bool		in_use;			/* lock: the database has drawn tokens */
+	bool		orphans;		/* lock: Redis may have locks without a slot */
 	bool		wanted;			/* lock: started, or being started */
 	pid_t		pid;			/* lock */
 	Latch	   *latch;			/* lock; read without */
@@ -67,6 +83,7 @@ typedef struct MlcLockShared
 	LWLock	   *lock;			/* a leaf */
 	int			nslots;
 	int			first_free;		/* lock; -1: none */
+	bool		crowded;		/* launcher: idle keepers are to make room */
 	pg_atomic_uint32 nkeepers;
 	MlcKeeper	keepers[MLC_MAX_KEEPERS];
 	MlcLockSlot slots[FLEXIBLE_ARRAY_MEMBER];
@@ -84,10 +101,24 @@ extern void mlc_registry_init(void);
 extern MlcKeeper *mlc_registry_keeper(void);
 
 /*
- * A slot in state PENDING.  ERROR 53400 when all are taken.  *start: nobody
- * has started a keeper; the caller is to.
+ * A slot in state PENDING.  ERROR 53400 when all are held; for those of locks
+ * that have ended it waits, a second at most.  *start: nobody has started a
+ * keeper; the caller is to.
  */
 extern MlcLockSlot *mlc_registry_claim(MlcKeeper *keeper, bool *start);
+
+/* Fills an errand.  For the slot's session, or under the lock. */
+extern void mlc_registry_errand(MlcLockSlot *slot, int64 ttl,
+								MlcLockErrand *errand);
+
+/* Does the slot stand for the errand's acquisition?  Under the lock. */
+extern bool mlc_registry_matches(MlcLockSlot *slot, const MlcLockErrand *errand);
+
+/* Frees the entry and the slots of a database that has been dropped. */
+extern void mlc_registry_forget(MlcKeeper *keeper);
+
+/* mlc_registry_free() for who holds the lock exclusively. */
+extern void mlc_registry_free_locked(MlcLockSlot *slot);
 
 /* Back to the free list. */
 extern void mlc_registry_free(MlcLockSlot *slot);

@@ -71,6 +71,22 @@ give_up(MlcLink *link)
 			 errdetail("%s.", mlc_link_error(link))));
 }
 
+/* Is it connected, and owes no reply? */
+static bool
+make_ready(MlcLink *link)
+{
+	if (mlc_conn_is_open(link->conn))
+		(void) mlc_conn_check_closed(link->conn);
+	return mlc_link_insist(link) && mlc_link_drain(link);
+}
+
+static bool
+lacks_function(const MlcReply *reply)
+{
+	return reply->type == MLC_REPLY_ERROR &&
+		strncmp(reply->str, MISSING_FUNCTION, strlen(MISSING_FUNCTION)) == 0;
+}
+
 static MlcReply *
 call_or_load(MlcLink *link, MlcCommand *cmd, char **error)
 {
@@ -85,9 +101,7 @@ call_or_load(MlcLink *link, MlcCommand *cmd, char **error)
 		link = place_of_locks();
 		reply = mlc_link_call(link, cmd);
 	}
-	if (reply && reply->type == MLC_REPLY_ERROR &&
-		strncmp(reply->str, MISSING_FUNCTION, strlen(MISSING_FUNCTION)) == 0 &&
-		mlc_script_ensure(link->conn, error))
+	if (reply && lacks_function(reply) && mlc_script_ensure(link->conn, error))
 		reply = mlc_link_call(link, cmd);
 	return reply;
 }
@@ -207,21 +221,157 @@ mlc_remote_renew(const char *name, const char *owner, int64 ttl, int64 serial)
 	return take_boolean(call(link, &cmd));
 }
 
-int
-mlc_remote_try(const char *name, const char *owner, int64 ttl, int64 serial)
+/* Sends the errands without an answer.  True: another try may get more. */
+static bool
+run_once(MlcLink *link, MlcLockErrand *errands, int n)
 {
-	MlcLink    *link = place_of_locks();
-	MlcCommand	cmd;
-	MlcReply   *reply;
+	bool		again = mlc_link_is_used(link) || mlc_link_is_cluster(link);
+	bool		missing = false;
+	bool		moved = false;
+	char	   *error;
+
+	if (!make_ready(link))
+		return again;
+	for (MlcLockErrand *errand = errands; errand < errands + n; errand++)
+	{
+		MlcCommand	cmd;
+
+		if (errand->answer >= 0)
+			continue;
+		keep_or_release(&cmd, link, errand->name, errand->owner, errand->ttl,
+						errand->serial);
+		mlc_command_append(&cmd, link->conn);
+	}
+	for (MlcLockErrand *errand = errands; errand < errands + n; errand++)
+	{
+		MlcReply   *reply;
+
+		if (errand->answer >= 0)
+			continue;
+		reply = mlc_conn_reply(link->conn);
+		if (reply == NULL)
+		{
+			mlc_link_fail(link);
+			return again;
+		}
+		if (reply->type == MLC_REPLY_INTEGER)
+			errand->answer = reply->integer == 1;
+		missing |= lacks_function(reply);
+		moved |= mlc_cluster_is_redirect(reply);
+	}
+	mlc_link_good(link);
+	if (moved)
+		mlc_link_moved(link);
+	return moved || (missing && mlc_script_ensure(link->conn, &error));
+}
+
+void
+mlc_remote_run(MlcLockErrand *errands, int n)
+{
+	/* The locks may be with another master, and that may lack the library. */
+	for (int tries = 0; tries < 3 && n > 0; tries++)
+	{
+		MlcLink    *link = place_of_locks();
+
+		if (link == NULL || !run_once(link, errands, n))
+			return;
+	}
+}
+
+bool
+mlc_remote_provide(void)
+{
+	static bool failed = false;
+	MlcLink    *link = mlc_link_default();
 	char	   *error;
 
 	if (link == NULL)
-		return -1;
-	keep_or_release(&cmd, link, name, owner, ttl, serial);
-	reply = call_or_load(link, &cmd, &error);
-	if (reply == NULL || reply->type != MLC_REPLY_INTEGER)
-		return -1;
-	return reply->integer == 1;
+		return false;
+	mlc_link_moved(link);		/* nothing else would tell of a new master */
+	link = place_of_locks();
+	if (link == NULL || !make_ready(link))
+		return true;
+	if (mlc_script_ensure(link->conn, &error))
+	{
+		mlc_link_good(link);
+		failed = false;
+	}
+	else if (!failed)
+	{
+		ereport(LOG,
+				(errmsg("mlcache: Redis may lack the lock functions: %s", error)));
+		failed = true;
+	}
+	return true;
+}
+
+/* Adds the sessions in a hash of holders, which lua/lock.lua describes. */
+static List *
+add_sessions(List *errands, const char *name, const MlcReply *hash)
+{
+	for (size_t i = 0; hash->type == MLC_REPLY_ARRAY && i + 1 < hash->nelements; i += 2)
+	{
+		MlcReply   *owner = hash->elements[i];
+		MlcReply   *holder = hash->elements[i + 1];
+		MlcLockErrand *errand;
+		long long	serial;
+
+		/* Only sessions have a serial. */
+		if (owner->type != MLC_REPLY_STRING || holder->type != MLC_REPLY_STRING ||
+			sscanf(holder->str, "%*c|%*[0-9]|%18lld", &serial) != 1)
+			continue;
+		errand = palloc0(sizeof(MlcLockErrand));
+		strlcpy(errand->name, name, sizeof(errand->name));
+		strlcpy(errand->owner, owner->str, sizeof(errand->owner));
+		errand->serial = serial;
+		errand->answer = -1;
+		errands = lappend(errands, errand);
+	}
+	return errands;
+}
+
+bool
+mlc_remote_scan(uint64 *cursor, List **errands)
+{
+	MlcLink    *link = place_of_locks();
+	MlcReply   *page;
+	MlcReply   *keys;
+	char	   *prefix;
+
+	if (link == NULL)
+	{
+		*cursor = 0;
+		return true;
+	}
+	if (!make_ready(link))
+		return false;
+	prefix = psprintf("mlc:lock:%s|", namespace_of(link));
+	page = mlc_command_simple(link->conn, "SCAN", psprintf(UINT64_FORMAT, *cursor),
+							  "MATCH", psprintf("%s*", prefix), "COUNT", "2000", NULL);
+	if (page == NULL || page->type != MLC_REPLY_ARRAY || page->nelements != 2 ||
+		page->elements[0]->type != MLC_REPLY_STRING ||
+		page->elements[1]->type != MLC_REPLY_ARRAY)
+		return false;
+	keys = page->elements[1];
+	for (size_t i = 0; i < keys->nelements; i++)
+	{
+		const char *argv[] = {"HGETALL", keys->elements[i]->str};
+
+		if (keys->elements[i]->type != MLC_REPLY_STRING ||
+			keys->elements[i]->len < strlen(prefix))
+			return false;
+		mlc_conn_append(link->conn, lengthof(argv), argv, NULL);
+	}
+	for (size_t i = 0; i < keys->nelements; i++)
+	{
+		MlcReply   *hash = mlc_conn_reply(link->conn);
+
+		if (hash == NULL)
+			return false;
+		*errands = add_sessions(*errands, keys->elements[i]->str + strlen(prefix), hash);
+	}
+	*cursor = strtou64(page->elements[0]->str, NULL, 10);
+	return true;
 }
 
 bool

@@ -3,7 +3,7 @@
  * lock/remote.h
  *	  Locks as Redis has them: the calls of lua/lock.lua.
  *
- * All but mlc_remote_forget_wait() wait for the answer and throw: 55000
+ * Unless they say otherwise they wait for the answer and throw: 55000
  * without a server, 08xxx when it cannot be reached, 58000 when it refuses.
  *
  *-------------------------------------------------------------------------
@@ -13,6 +13,8 @@
 
 #include "postgres.h"
 
+#include "lock/registry.h"
+#include "nodes/pg_list.h"
 #include "redis/command.h"
 
 typedef enum MlcRemoteAnswer
@@ -48,11 +50,19 @@ extern void mlc_remote_forget_wait(const char *owner);
 /* The answer of mlc_holders, checked: five elements a holder. */
 extern MlcReply *mlc_remote_holders(const char *name);
 
+/* The rest does not throw for trouble with Redis, or without a server. */
+
+/* Renews and releases locks in one pipeline, and fills in the answers. */
+extern void mlc_remote_run(MlcLockErrand *errands, int n);
+
+/* Loads the function library where it is missing.  False: there is no server. */
+extern bool mlc_remote_provide(void);
+
 /*
- * For the keeper: renews (ttl > 0) or releases (ttl 0) without throwing for
- * trouble with Redis.  1 done, 0 not held, -1 nobody knows.
+ * One step of a walk over the locks that Redis has of sessions; it begins and
+ * ends with *cursor 0.  Appends to *errands one that would release each.
+ * False: Redis did not answer.
  */
-extern int	mlc_remote_try(const char *name, const char *owner, int64 ttl,
-						   int64 serial);
+extern bool mlc_remote_scan(uint64 *cursor, List **errands);
 
 #endif							/* MLC_LOCK_REMOTE_H */

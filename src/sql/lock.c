@@ -18,6 +18,7 @@
 #include "shm/segment.h"
 #include "shm/stats.h"
 #include "utils/builtins.h"
+#include "utils/fmgroids.h"
 #include "utils/timestamp.h"
 
 PG_FUNCTION_INFO_V1(mlc_sql_lock_acquire);
@@ -117,27 +118,33 @@ mlc_sql_lock_renew(PG_FUNCTION_ARGS)
 	PG_RETURN_TIMESTAMPTZ(mlc_lock_renew(name, ttl));
 }
 
-/* mlcache.lock_token(): the next fencing token, for holders outside. */
+/* mlcache.lock_token([shared]): the next fencing token, for holders outside. */
 Datum
 mlc_sql_lock_token(PG_FUNCTION_ARGS)
 {
 	mlc_segment_require();
-	PG_RETURN_INT64(mlc_fence_next());
+	PG_RETURN_INT64(mlc_fence_next(PG_NARGS() > 0 && PG_GETARG_BOOL(0)));
 }
 
 /* mlcache.lock_namespace(): the first argument of Redis' lock functions. */
 Datum
 mlc_sql_lock_namespace(PG_FUNCTION_ARGS)
 {
+	char	   *ns;
+
 	mlc_segment_require();
-	PG_RETURN_TEXT_P(cstring_to_text(mlc_remote_namespace()));
+	ns = mlc_remote_namespace();
+	mlc_lock_expect_programs();
+	PG_RETURN_TEXT_P(cstring_to_text(ns));
 }
 
 /* mlcache.lock_check(token): ERROR when this session has lost its lock. */
 Datum
 mlc_sql_lock_check(PG_FUNCTION_ARGS)
 {
-	mlc_lock_check_token(PG_GETARG_INT64(0));
+	bool		in_trigger = DatumGetInt32(OidFunctionCall0(F_PG_TRIGGER_DEPTH)) > 0;
+
+	mlc_lock_check_token(PG_GETARG_INT64(0), in_trigger);
 	PG_RETURN_VOID();
 }
 

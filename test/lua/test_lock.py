@@ -141,6 +141,48 @@ class Lock(LibraryTest):
         self.assertEqual(self.lock("c", "pg-2", "X", 60000, 60000, 5), "busy")
         self.assertEqual(self.lock("b", "o5", "X", 60000, 60000), "deadlock")
 
+    def test_sharers_yield_to_an_exclusive_waiter(self):
+        self.lock("a", "o1", "S")
+        self.assertEqual(self.lock("a", "w", "X", 60000, 60000), "busy")
+        self.assertEqual(self.lock("a", "o2", "S", 60000, 60000), "busy")
+        self.assertEqual(self.lock("a:1", "o3", "S"), "busy")
+        self.assertEqual(self.lock("b", "o3", "S"), "ok")
+        self.unlock("a", "o1")
+        self.assertEqual(self.lock("a", "o1", "S"), "busy")
+        self.assertEqual(self.lock("a", "w", "X", 60000, 60000), "ok")
+        # but not to one that came after them
+        self.assertEqual(self.lock("a", "w2", "X", 60000, 60000), "busy")
+        self.unlock("a", "w")
+        self.assertEqual(self.lock("a", "o2", "S", 60000, 60000), "ok")
+
+    def test_names_below_yield_to_a_waiter_for_the_path(self):
+        self.lock("a:1", "o1")
+        self.assertEqual(self.lock("a", "w", "X", 60000, 60000), "busy")
+        self.assertEqual(self.lock("a:2", "o2", "X", 60000, 60000), "busy")
+        self.unlock("a:1", "o1")
+        self.assertEqual(self.lock("a:2", "o2", "X", 60000, 60000), "busy")
+        self.assertEqual(self.lock("a", "w", "X", 60000, 60000), "ok")
+
+    def test_nobody_yields_to_who_waits_for_him(self):
+        self.lock("a", "o1", "S")
+        self.lock("b", "o2", "S")
+        self.assertEqual(self.lock("a", "wa", "X", 60000, 60000), "busy")
+        self.assertEqual(self.lock("b", "wb", "X", 60000, 60000), "busy")
+        self.assertEqual(self.lock("a", "o1", "S"), "ok")
+        self.assertEqual(self.lock("b", "o1", "S", 60000, 60000), "busy")
+        self.assertEqual(self.lock("a", "o2", "S", 60000, 60000), "ok")
+
+    def test_a_waiter_that_has_gone_is_passed(self):
+        self.lock("a", "o1", "S")
+        self.lock("a", "w", "X", 60000, 60000)
+        self.assertEqual(self.lock("a", "w", "X", 60000, 0), "busy")
+        self.assertEqual(self.lock("a", "o2", "S"), "ok")
+        # one that asked long ago, and one as format 1.0 wrote it
+        self.r.hset("mlc:waits:db", "w", "X|99999999999999|1|o 1|a")
+        self.r.hset("mlc:waits:db", "w2", "X|99999999999999|1|o|a")
+        self.assertEqual(self.lock("a", "o3", "S"), "ok")
+        self.assertEqual(self.r.hlen("mlc:waits:db"), 2)
+
     def test_arguments(self):
         for bad in ("", ":a", "a:", "a::b", "a{b}", "a\nb", "x" * 256):
             self.refuses("MLCARG", "mlc_lock", [], "db", bad, "o", "X", 1000, 0)

@@ -17,8 +17,9 @@
 -- In a Redis Cluster the namespace is a hash tag ("{db5}"), so that all of it
 -- is in one slot; a key that is given only says which ("mlc:lock:{db5}").
 --
--- "mlc:waits:<ns>", owner -> "mode|deadline|since|kind|name", is the wait-for
--- graph.  kind is o (outside), r (a session that PostgreSQL let pass, waiting
+-- "mlc:waits:<ns>", owner -> "mode|deadline|since|kind asked|name", is the
+-- wait-for graph; asked is when the waiter last asked.
+-- kind is o (outside), r (a session that PostgreSQL let pass, waiting
 -- here) or m (one that waits in PostgreSQL's lock manager).  A wait that would
 -- close a cycle is refused: so there never is one.
 -- ======================================================================
@@ -132,12 +133,13 @@ local function read_waits(ns, now)
 	local key = 'mlc:waits:' .. ns
 	local hash, waits = redis.call('HGETALL', key), {}
 	for i = 1, #hash, 2 do
-		local mode, deadline, since, kind, name =
-			match(hash[i + 1], '^([XS])|(%d+)|(%d+)|([orm])|(.*)$')
+		local mode, deadline, since, kind, asked, name =
+			match(hash[i + 1], '^([XS])|(%d+)|(%d+)|([orm]) ?(%d*)|(.*)$')
 		if not mode or tonumber(deadline) <= now then
 			redis.call('HDEL', key, hash[i])
 		else
-			waits[hash[i]] = {mode = mode, since = tonumber(since), kind = kind, name = name}
+			waits[hash[i]] = {mode = mode, since = tonumber(since), kind = kind, name = name,
+				asked = tonumber(asked) or 0}
 		end
 	end
 	return waits
@@ -202,6 +204,52 @@ local function find_cycle(ns, owner, now)
 	return walk(owner, 0)
 end
 
+-- Must a request that no holder is in the way of let an earlier waiter go first?
+-- Otherwise sharers that overlap would keep an exclusive waiter out for ever,
+-- and holders below a path would do the same to a waiter for the path.
+local function must_yield(ns, name, mode, owner, now)
+	local SILENCE = 3000		-- ms without asking after which a waiter is passed
+	local waits, seen = read_waits(ns, now), {}
+	local queued = waits[owner] and waits[owner].name == name and waits[owner].mode == mode
+	local request = queued and waits[owner] or {name = name, mode = mode, since = math.huge}
+
+	local function goes_before(first, second)
+		return first.kind ~= 'm' and first.since < second.since and
+			first.asked + SILENCE > now and
+			(second.mode == 'S' or #first.name < #second.name) and requests_clash(first, second)
+	end
+
+	-- To yield to somebody who waits for us, however indirectly, is a deadlock.
+	local function needs_owner(at)
+		if at == owner or seen[at] or not waits[at] then
+			return at == owner
+		end
+		seen[at] = true
+		local ahead = waits_for(ns, waits, at, now)
+		for other, theirs in pairs(waits) do
+			ahead[other] = ahead[other] or goes_before(theirs, waits[at]) or nil
+		end
+		for other in pairs(ahead) do
+			if needs_owner(other) then
+				return true
+			end
+		end
+		return false
+	end
+
+	for other, theirs in pairs(waits) do
+		-- an exclusive newcomer may take what nobody holds, as for one name
+		if other ~= owner and goes_before(theirs, request) and
+			(mode == 'S' or queued or next(waits_for(ns, waits, other, now))) then
+			seen = {}
+			if not needs_owner(other) then
+				return true
+			end
+		end
+	end
+	return false
+end
+
 -- Enters a wait, or prolongs it.  -> text of the cycle that it would close.
 local function enter_wait(ns, name, owner, mode, kind, wait, now)
 	local key = 'mlc:waits:' .. ns
@@ -210,14 +258,14 @@ local function enter_wait(ns, name, owner, mode, kind, wait, now)
 	local old = redis.call('HGET', key, owner)
 	local known = false
 	if old then
-		local was = {match(old, '^([XS])|%d+|(%d+)|([orm])|(.*)$')}
+		local was = {match(old, '^([XS])|%d+|(%d+)|([orm]) ?%d*|(.*)$')}
 		if was[1] == mode and was[4] == name then
 			since = tonumber(was[2])
 			known = was[3] == kind
 		end
 	end
 	redis.call('HSET', key, owner,
-		format('%s|%.0f|%.0f|%s|%s', mode, now + wait, since, kind, name))
+		format('%s|%.0f|%.0f|%s %.0f|%s', mode, now + wait, since, kind, now, name))
 	keep_until(key, now + wait, now)
 	if known then
 		return nil			-- whoever came after has looked
@@ -248,11 +296,17 @@ local function mlc_lock(keys, args)
 	local above, key, waits = paths_above(name), lock_key(ns, name), 'mlc:waits:' .. ns
 	local untouched = nobody_near(ns, name, above, key, waits)
 	local list = untouched and {} or blockers(ns, name, mode, owner, inside, now)
+	if #list == 0 and not untouched and must_yield(ns, name, mode, owner, now) then
+		list[1] = {deadline = now + 20}		-- nobody knows for how long: ask again soon
+	end
 	if #list > 0 then
 		local cycle = wait > 0 and
 			enter_wait(ns, name, owner, mode, inside and 'r' or 'o', wait, now)
 		if cycle then
 			return {'deadlock', cycle}
+		end
+		if wait == 0 and match(redis.call('HGET', waits, owner) or '', '|o %d+|(.*)$') == name then
+			redis.call('HDEL', waits, owner)	-- that was its last try
 		end
 		local first = list[1].deadline
 		for i = 2, #list do

@@ -1,0 +1,83 @@
+/*-------------------------------------------------------------------------
+ *
+ * lock/orphan.c
+ *	  Locks that Redis still has of sessions that hold them no more.
+ *
+ * A restart of PostgreSQL leaves such orphans, and so does a slot that was used
+ * again before Redis could be told.  A session claims its slot before it asks
+ * Redis, so a lock that is seen in Redis first and has no slot afterwards is
+ * over.  That holds for this server's sessions only.  A copy of the server, or
+ * the primary that it has replaced, may be alive and use the same namespace, so
+ * owner names carry a mark of their server, and others are left to their ttl.
+ *
+ * Locks: MlcLockShared.lock, never while Redis is asked.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include <unistd.h>
+
+#include "access/xlog.h"
+#include "common/hashfn.h"
+#include "common/string.h"
+#include "lock/orphan.h"
+#include "lock/remote.h"
+#include "miscadmin.h"
+#include "postmaster/postmaster.h"
+
+const char *
+mlc_orphan_mark(void)
+{
+	static char mark[9];
+	char		host[256] = "";
+	char	   *server;
+
+	if (mark[0] != '\0')
+		return mark;
+	if (gethostname(host, sizeof(host) - 1) != 0)
+		host[0] = '\0';
+	server = psprintf(UINT64_FORMAT " %u %u %s %d %s", GetSystemIdentifier(),
+					  GetWALInsertionTimeLine(), MyDatabaseId, host,
+					  PostPortNumber, DataDir);
+	snprintf(mark, sizeof(mark), "%08x",
+			 hash_bytes((const unsigned char *) server, strlen(server)));
+	return mark;
+}
+
+static bool
+is_orphan(const MlcLockErrand *errand)
+{
+	bool		orphan = pg_str_endswith(errand->owner, mlc_orphan_mark());
+
+	LWLockAcquire(mlc_lock_shared->lock, LW_SHARED);
+	for (int i = 0; i < mlc_lock_shared->nslots && orphan; i++)
+		orphan = !mlc_registry_matches(&mlc_lock_shared->slots[i], errand);
+	LWLockRelease(mlc_lock_shared->lock);
+	return orphan;
+}
+
+bool
+mlc_orphan_step(uint64 *cursor)
+{
+	List	   *found = NIL;
+	MlcLockErrand *orphans;
+	int			n = 0;
+	ListCell   *lc;
+
+	if (!mlc_remote_scan(cursor, &found))
+		return false;
+	orphans = palloc(sizeof(MlcLockErrand) * list_length(found));
+	foreach(lc, found)
+	{
+		MlcLockErrand *errand = lfirst(lc);
+
+		if (is_orphan(errand))
+			orphans[n++] = *errand;
+	}
+	mlc_remote_run(orphans, n);
+	for (int i = 0; i < n; i++)
+		if (orphans[i].answer < 0)
+			return false;
+	return true;
+}

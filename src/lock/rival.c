@@ -1,0 +1,219 @@
+/*-------------------------------------------------------------------------
+ *
+ * lock/rival.c
+ *	  Fencing across paths and modes.
+ *
+ * fence_check() records exclusive tokens in mlcache.fence and shared ones in
+ * mlcache.fence_shared.  The rivals of a check are the rows of its name, of the
+ * paths above and of the names below, unless both tokens are shared.
+ *
+ * Locking a row for each path above would make all accounts queue for "account".
+ * So it works as an exclusion constraint does: a check writes its own row first
+ * and then looks for rivals with a dirty snapshot.  Of two concurrent checks at
+ * least one sees the other, at any isolation level.  The older token is refused
+ * and the newer one waits.
+ *
+ * A check that passes deletes the rows that its own row makes redundant, so
+ * shared tokens do not pile up and the names below a path are walked once.
+ *
+ * Locks: waits for transactions, with no scan open.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/genam.h"
+#include "access/htup_details.h"
+#include "access/table.h"
+#include "access/tableam.h"
+#include "access/xact.h"
+#include "catalog/namespace.h"
+#include "lock/fence.h"
+#include "lock/lock.h"
+#include "lock/rival.h"
+#include "miscadmin.h"
+#include "storage/bufmgr.h"
+#include "storage/lmgr.h"
+#include "storage/procarray.h"
+#include "utils/builtins.h"
+#include "utils/fmgroids.h"
+#include "utils/lsyscache.h"
+#include "utils/rel.h"
+#include "utils/snapmgr.h"
+
+/* The columns of both tables. */
+#define COLUMN_NAME 1
+#define COLUMN_TOKEN 2
+
+typedef struct FenceTable
+{
+	Relation	relation;
+	Oid			index;			/* on the name, in the order of bytes */
+	bool		shared;
+	List	   *redundant;		/* of ItemPointer */
+} FenceTable;
+
+typedef struct RivalSearch
+{
+	const char *name;
+	int64		token;
+	int64		newest;			/* of the rivals */
+	TransactionId running;		/* one that has checked an older token */
+} RivalSearch;
+
+static void
+open_table(FenceTable *table, const char *name, bool shared)
+{
+	Oid			nsp = get_namespace_oid("mlcache", false);
+
+	table->relation = table_open(get_relname_relid(name, nsp), RowExclusiveLock);
+	table->index = get_relname_relid(psprintf("%s_path_idx", name), nsp);
+	table->shared = shared;
+}
+
+/* Another transaction that is writing the scan's row or has locked it, if any. */
+static TransactionId
+user_of(SysScanDesc scan, HeapTuple tuple, Snapshot dirty)
+{
+	Buffer		buffer = ((BufferHeapTupleTableSlot *) scan->slot)->buffer;
+	TransactionId locker = InvalidTransactionId;
+
+	if (TransactionIdIsValid(dirty->xmin))
+		return dirty->xmin;
+	if (TransactionIdIsValid(dirty->xmax))
+		return dirty->xmax;
+
+	/* A token that is checked again only locks its row, and exclusively. */
+	LockBuffer(buffer, BUFFER_LOCK_SHARE);
+	if ((tuple->t_data->t_infomask & (HEAP_XMAX_INVALID | HEAP_XMAX_IS_MULTI)) == 0)
+		locker = HeapTupleHeaderGetRawXmax(tuple->t_data);
+	LockBuffer(buffer, BUFFER_LOCK_UNLOCK);
+	if (TransactionIdIsValid(locker) && !TransactionIdIsCurrentTransactionId(locker) &&
+		TransactionIdIsInProgress(locker))
+		return locker;
+	return InvalidTransactionId;
+}
+
+/* Looks at the rows of the first len bytes of the name, or at those below. */
+static void
+look_at(RivalSearch *search, FenceTable *table, int len, bool below)
+{
+	bool		shared = mlc_fence_is_shared(search->token);
+	bool		rivals = !(shared && table->shared);
+	bool		covered = search->name[len] == '\0' && (!shared || table->shared);
+	SnapshotData dirty;
+	ScanKeyData keys[2];
+	SysScanDesc scan;
+	HeapTuple	tuple;
+
+	if (!rivals && !covered)
+		return;
+	if (below)
+	{
+		/* The semicolon follows the colon. */
+		ScanKeyInit(&keys[0], COLUMN_NAME, BTGreaterEqualStrategyNumber, F_TEXT_GE,
+					CStringGetTextDatum(psprintf("%s:", search->name)));
+		ScanKeyInit(&keys[1], COLUMN_NAME, BTLessStrategyNumber, F_TEXT_LT,
+					CStringGetTextDatum(psprintf("%s;", search->name)));
+	}
+	else
+		ScanKeyInit(&keys[0], COLUMN_NAME, BTEqualStrategyNumber, F_TEXTEQ,
+					PointerGetDatum(cstring_to_text_with_len(search->name, len)));
+	InitDirtySnapshot(dirty);
+	scan = systable_beginscan(table->relation, table->index, true, &dirty,
+							  below ? 2 : 1, keys);
+	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
+	{
+		bool		isnull;
+		int64		token = DatumGetInt64(slot_getattr(scan->slot, COLUMN_TOKEN, &isnull));
+		TransactionId user = user_of(scan, tuple, &dirty);
+		bool		repeated;
+
+		CHECK_FOR_INTERRUPTS();
+		if (rivals)
+			search->newest = Max(search->newest, token);
+		if (rivals && token < search->token && TransactionIdIsValid(user))
+			search->running = user;
+
+		/* A shared token gets a new row with each check. */
+		repeated = table->shared && token == search->token &&
+			!TransactionIdIsCurrentTransactionId(HeapTupleHeaderGetXmin(tuple->t_data));
+		if (covered && (token < search->token || repeated) && !TransactionIdIsValid(user))
+		{
+			ItemPointer tid = palloc(sizeof(ItemPointerData));
+
+			*tid = tuple->t_self;
+			table->redundant = lappend(table->redundant, tid);
+		}
+	}
+	systable_endscan(scan);
+}
+
+static void
+look_through(RivalSearch *search, FenceTable *table)
+{
+	const char *name = search->name;
+
+	table->redundant = NIL;
+	for (const char *colon = strchr(name, ':'); colon; colon = strchr(colon + 1, ':'))
+		look_at(search, table, colon - name, false);
+	look_at(search, table, strlen(name), false);
+	look_at(search, table, strlen(name), true);
+}
+
+/* A row that somebody else has touched meanwhile is left alone. */
+static void
+delete_redundant(FenceTable *table)
+{
+	TM_FailureData failure;
+	ListCell   *lc;
+
+	foreach(lc, table->redundant)
+		(void) table_tuple_delete(table->relation, lfirst(lc),
+								  GetCurrentCommandId(true), GetActiveSnapshot(),
+								  InvalidSnapshot, false, &failure, false);
+}
+
+int64
+mlc_rival_find(const char *name, int64 token)
+{
+	/* The last check that passed; a guard may repeat it for every row. */
+	static char passed_name[MLC_LOCK_NAME_LEN];
+	static int64 passed_token = 0;
+	static FullTransactionId passed_in;
+
+	RivalSearch search = {name, token, 0, InvalidTransactionId};
+	FenceTable	tables[2];
+	bool		refused;
+
+	if (token == passed_token && strcmp(name, passed_name) == 0 &&
+		FullTransactionIdEquals(passed_in, GetCurrentFullTransactionId()))
+		return 0;
+
+	CommandCounterIncrement();
+	open_table(&tables[0], "fence", false);
+	open_table(&tables[1], "fence_shared", true);
+	for (;;)
+	{
+		search.running = InvalidTransactionId;
+		look_through(&search, &tables[0]);
+		look_through(&search, &tables[1]);
+		refused = search.newest > token && !mlc_lock_outlasts(name, token, search.newest);
+		if (refused || !TransactionIdIsValid(search.running))
+			break;
+		XactLockTableWait(search.running, NULL, NULL, XLTW_None);
+	}
+	for (size_t i = 0; i < lengthof(tables); i++)
+	{
+		if (!refused)
+			delete_redundant(&tables[i]);
+		table_close(tables[i].relation, NoLock);
+	}
+	if (refused)
+		return search.newest;
+
+	passed_token = strlcpy(passed_name, name, sizeof(passed_name)) < sizeof(passed_name) ?
+		token : 0;
+	passed_in = GetCurrentFullTransactionId();
+	return 0;
+}

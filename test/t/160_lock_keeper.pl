@@ -1,0 +1,107 @@
+# The lock keeper under pressure and over restarts, fencing between concurrent
+# transactions, and both across the update from format 1.0.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::RealBin/lib";
+use MlcTest;
+use Test::More;
+
+my $t = MlcTest->new('lock_keeper', bare => 1,
+	conf => "mlcache.max_locks = 300\nmlcache.lock_escalation_threshold = 0");
+my ($node, $redis) = ($t->node, $t->redis);
+$t->sql("CREATE EXTENSION mlcache VERSION '1.0'; CREATE SERVER redis FOREIGN DATA WRAPPER mlcache"
+	  . " OPTIONS (url '" . $redis->url . "', timeout '60000', connect_timeout '60000')");
+my $ns = $t->sql('SELECT mlcache.lock_namespace()');
+
+sub error_of { return ($node->psql('postgres', $_[0]))[2] }
+sub in_redis { return scalar @{ $redis->command('KEYS', "mlc:lock:$ns|$_[0]") } }
+sub has_functions { return ref $redis->try('FCALL', 'mlc_holders', 0, $ns, 'a') eq 'ARRAY' }
+sub eventually { ok($t->wait_for(@_), $_[0]) }
+
+sub session
+{
+	my $session = $node->background_psql('postgres');
+
+	$session->query_safe($_[0]);
+	return $session;
+}
+
+# ---------- programs find the functions without any rule or lock ----------
+
+ok(has_functions(), 'lock_namespace() loads the functions');
+$redis->stop;
+$redis->start;
+eventually('they come back after a restart of Redis', \&has_functions);
+
+# ---------- fencing ----------
+
+my $old = $t->sql('SELECT mlcache.lock_token()');
+$t->sql(<<'SQL');
+CREATE TABLE job (id int, token bigint);
+CREATE TRIGGER guard BEFORE INSERT ON job FOR EACH ROW EXECUTE FUNCTION mlcache.fence_guard('job:{id}', 'token');
+INSERT INTO job VALUES (1, mlcache.lock_acquire_xact('job:1'));
+ALTER EXTENSION mlcache UPDATE;
+SQL
+like(error_of("INSERT INTO job VALUES (1, $old)"), qr/held by somebody else/,
+	'a guard and the tokens it has seen survive the update');
+
+my @token = split /\n/, $t->sql('SELECT mlcache.lock_token(i IN (1, 2)) FROM generate_series(0, 4) i');
+sub check { return "SELECT mlcache.fence_check('$_[0]', $token[$_[1]]);" }
+sub waits { return error_of("SET lock_timeout = '100 ms';" . check(@_)) =~ /lock timeout/ }
+
+$t->sql(check('again:1', 3));
+my $holder = session('BEGIN;' . check('a:1', 3) . check('b', 3) . check('again:1', 3) . check('s', 1));
+ok(waits('a', 4), 'a path waits for a transaction that has checked a name below');
+ok(waits('b:1', 4), 'and a name for one that has checked the path');
+ok(waits('again', 4), 'also where the token had been seen before');
+ok(waits('s', 4), 'an exclusive holder waits for a sharer');
+is(error_of(check('a:2', 4) . check('s', 2)), '', 'neighbours and sharers do not wait');
+like(error_of(check('a', 0)), qr/held by somebody else/, 'an older token is refused at once');
+$holder->quit;
+
+# ---------- ended locks give up their slots ----------
+
+sub in_a_row
+{
+	return error_of("DO \$\$ BEGIN FOR i IN 1 .. $_[0] LOOP BEGIN"
+		  . " PERFORM mlcache.lock_acquire_xact('row:' || i, '1 h');"
+		  . " EXCEPTION WHEN connection_exception THEN NULL; END; COMMIT; END LOOP; END \$\$");
+}
+
+$t->set_fault('keeper-before-redis=wait');
+my $gate = $t->hold('keeper-before-redis');
+$t->wait_for('the keeper to stop', sub { in_a_row(1); $t->is_held('keeper-before-redis') });
+is(in_a_row(590), '', 'more locks in a row than there are slots, while the keeper is behind');
+$redis->command('CONFIG', 'RESETSTAT');
+$gate->quit;
+my $polls = 0;
+eventually('Redis learns of the end of each', sub { $polls++; in_redis('row:*') == 0 });
+cmp_ok($redis->info('stats', 'total_reads_processed') - $polls, '<', 200, 'in few round trips');
+
+# Renewals that are due together share a round trip, too.
+$gate = $t->hold('keeper-before-redis');
+in_a_row(1);
+$t->wait_held('keeper-before-redis');
+$holder = session("SELECT count(mlcache.lock_acquire('many:' || i, '15 s')) FROM generate_series(1, 290) i");
+my $expires = $t->sql('SELECT max(expires) FROM mlcache.locks');
+$holder->query_safe("SELECT pg_sleep_until('$expires'::timestamptz - interval '10 s')");
+$redis->command('CONFIG', 'RESETSTAT');
+$gate->quit;
+eventually('many locks are renewed',
+	sub { $t->sql("SELECT count(*) FROM mlcache.locks WHERE expires > '$expires'") == 290 });
+cmp_ok($redis->info('stats', 'total_reads_processed'), '<', 100, 'in few round trips');
+like(error_of("SELECT mlcache.lock_acquire('more:' || i) FROM generate_series(1, 11) i"),
+	qr/too many locks are held/, 'the limit holds for locks that have not ended');
+$holder->quit;
+$t->clear_fault;
+
+$holder = session("BEGIN; SELECT mlcache.lock_acquire_xact('away', '1 h')");
+$redis->stop;
+is($holder->query_safe("COMMIT; SELECT 'done'"), 'done', 'without Redis a commit goes by the ttl');
+$holder->quit;
+is(in_a_row(700), '', 'and attempts fail for the connection, not for slots');
+$redis->start;
+
+$t->stop;
+done_testing();
