@@ -11,6 +11,16 @@
 -- Rules
 -- ---------------------------------------------------------------------
 
+CREATE FUNCTION mlcache.repair_rules() RETURNS int
+AS 'MODULE_PATHNAME', 'mlc_repair_rules'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.repair_rules()
+IS 'completes rules that an upgrade, a restore or DDL without the library has left incomplete; returns how many things it put right';
+REVOKE ALL ON FUNCTION mlcache.repair_rules() FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION mlcache.repair_rules() TO mlcache_admin;
+
+SELECT mlcache.repair_rules();
+
 -- ---------------------------------------------------------------------
 -- Documents
 -- ---------------------------------------------------------------------

@@ -65,7 +65,9 @@ ALTER TABLE e RENAME n TO k;
 \echo :SQLSTATE
 ALTER TABLE e DROP n;
 \echo :SQLSTATE
+\set VERBOSITY sqlstate
 ALTER TABLE e ALTER n TYPE text;
+\set VERBOSITY terse
 \echo :SQLSTATE
 ALTER TABLE e ALTER n TYPE bigint;
 SELECT listen() \gset

@@ -24,6 +24,7 @@
 #include "executor/spi.h"
 #include "miscadmin.h"
 #include "model/bind.h"
+#include "model/bound.h"
 #include "model/disguise.h"
 #include "read/load.h"
 #include "utils/array.h"
@@ -489,10 +490,9 @@ open_walk(MlcRows *rows)
 	appendStringInfoString(&query, " FROM ");
 	mlc_load_table(rule, &query);
 	if (rule->filter)
-		appendStringInfo(&query, " WHERE (SELECT (%s\n) FROM (SELECT r.*) AS %s) IS TRUE",
-						 rule->filter,
-						 quote_identifier(get_rel_name(rule->relid)));
-	plan = SPI_prepare(query.data, 0, NULL);
+		appendStringInfoString(&query, " WHERE $0");
+	plan = SPI_prepare_params(query.data, mlc_bound_parser_setup,
+							  mlc_bound_source(rule, MLC_BOUND_FILTER), 0);
 	if (plan == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_INTERNAL_ERROR),

@@ -65,6 +65,18 @@ mlc_schema_aclcheck(Oid schema, Oid userid, AclMode mode)
 #endif
 }
 
+/*
+ * ProcedureCreate() up to the types of the parameters, with defaults for the
+ * rest.  PostgreSQL 18 has one more argument there, for transforms.
+ */
+#if PG_VERSION_NUM >= 180000
+#define MLC_PROCEDURE_CREATE(...) \
+	ProcedureCreate(__VA_ARGS__, 0, 0, 0, NIL, 0, NIL, 0, InvalidOid, 100, 0)
+#else
+#define MLC_PROCEDURE_CREATE(...) \
+	ProcedureCreate(__VA_ARGS__, 0, 0, 0, NIL, 0, 0, InvalidOid, 100, 0)
+#endif
+
 /* PostgreSQL 17 can ask for a mode or a stronger one. */
 static inline bool
 mlc_lock_held_by_me(const LOCKTAG *tag, LOCKMODE mode)

@@ -24,8 +24,10 @@
 #include "base/guc.h"
 #include "capture/attach.h"
 #include "capture/check.h"
+#include "capture/ddl.h"
+#include "capture/depend.h"
+#include "capture/holder.h"
 #include "capture/ready.h"
-#include "capture/trigger.h"
 #include "capture/unique.h"
 #include "capture/xact.h"
 #include "catalog/dependency.h"
@@ -133,6 +135,19 @@ as_seen(HeapTuple tuple, TupleDesc catalog, TupleDesc view)
 	return HeapTupleGetDatum(heap_form_tuple(view, values, nulls));
 }
 
+/* Holders that are there already come from a dump of the schema alone. */
+static void
+bind_texts(MlcRule *rule, const MlcAttach *attach)
+{
+	mlc_holder_drop(rule);
+	if (attach->loader_sql)
+		rule->loader = pstrdup(attach->loader_sql);
+	if (rule->loader)
+		mlc_holder_bind(rule, MLC_BOUND_LOADER);
+	if (rule->filter)
+		mlc_holder_bind(rule, MLC_BOUND_FILTER);
+}
+
 /* The rule as a row of the view. */
 static Datum
 store(const MlcAttach *attach, MlcCapture capture, TupleDesc view)
@@ -185,14 +200,14 @@ store(const MlcAttach *attach, MlcCapture capture, TupleDesc view)
 						   tuple->t_len, RULE_SIZE_MAX),
 				 errhint("Make the loader a function, or name fewer columns.")));
 	CatalogTupleInsert(catalog, tuple);
+	bind_texts(mlc_rule_from_tuple(tuple, RelationGetDescr(catalog)), attach);
 	row = as_seen(tuple, RelationGetDescr(catalog), view);
 	table_close(catalog, NoLock);
 	return row;
 }
 
-/* Sessions and decoding look the table's rules up anew. */
-static void
-forget_cached(Oid relid)
+void
+mlc_attach_forget(Oid relid)
 {
 	List	   *tree = find_all_inheritors(relid, NoLock, NULL);
 	ListCell   *lc;
@@ -203,13 +218,21 @@ forget_cached(Oid relid)
 }
 
 void
+mlc_attach_purge(const MlcRule *rule)
+{
+	mlc_attach_forget(rule->relid);
+	mlc_xact_add_all(rule);
+}
+
+void
 mlc_attach_restored(void)
 {
 	ListCell   *lc;
 
 	CommandCounterIncrement();
 	foreach(lc, mlc_rule_every())
-		forget_cached(((MlcRule *) lfirst(lc))->relid);
+		mlc_attach_forget(((MlcRule *) lfirst(lc))->relid);
+	(void) mlc_holder_bind_missing(DEBUG1, false);
 
 	/* without the library the launcher will look at its start */
 	if (mlc_shared == NULL)
@@ -397,7 +420,7 @@ mlc_attach_rule(const MlcAttach *attach, TupleDesc view)
 	rule = store(attach, capture, view);
 	if (capture == MLC_CAPTURE_TRIGGER)
 		make_trigger(relation);
-	forget_cached(attach->relid);
+	mlc_attach_forget(attach->relid);
 	table_close(relation, NoLock);
 
 	(void) mlc_segment_relay(MyDatabaseId, true);
@@ -414,8 +437,9 @@ is_named(const MlcRule *rule, const char *key, const char *tag)
 	return tag == NULL || (rule->tag && strcmp(rule->tag, tag) == 0);
 }
 
-int
-mlc_attach_remove(Oid relid, const char *key, const char *tag)
+/* The table is locked against writers. */
+static int
+delete_rules(Oid relid, const char *key, const char *tag)
 {
 	Relation	catalog;
 	SysScanDesc scan;
@@ -423,11 +447,6 @@ mlc_attach_remove(Oid relid, const char *key, const char *tag)
 	HeapTuple	tuple;
 	int			removed = 0;
 	bool		needs_trigger = false;
-
-	mlc_segment_require();
-	LockRelationOid(relid, ShareRowExclusiveLock);
-	if (!mlc_is_table_owner(relid, GetUserId()))
-		aclcheck_error(ACLCHECK_NOT_OWNER, OBJECT_TABLE, get_rel_name(relid));
 
 	catalog = table_open(mlc_rule_relid(), RowExclusiveLock);
 	ScanKeyInit(&scankey, MLC_RULE_RELATION, BTEqualStrategyNumber, F_OIDEQ,
@@ -441,6 +460,7 @@ mlc_attach_remove(Oid relid, const char *key, const char *tag)
 		{
 			mlc_detached_add(rule);
 			CatalogTupleDelete(catalog, &tuple->t_self);
+			mlc_holder_drop(rule);
 			removed++;
 		}
 		else if (rule->capture == MLC_CAPTURE_TRIGGER)
@@ -454,10 +474,27 @@ mlc_attach_remove(Oid relid, const char *key, const char *tag)
 		CommandCounterIncrement();
 		if (!needs_trigger)
 			forgo_trigger(relid);
-		forget_cached(relid);
+		mlc_attach_forget(relid);
 		mlc_xact_wake_at_commit();
 	}
 	return removed;
+}
+
+int
+mlc_attach_remove(Oid relid, const char *key, const char *tag)
+{
+	mlc_segment_require();
+	LockRelationOid(relid, ShareRowExclusiveLock);
+	if (!mlc_is_table_owner(relid, GetUserId()))
+		aclcheck_error(ACLCHECK_NOT_OWNER, OBJECT_TABLE, get_rel_name(relid));
+	return delete_rules(relid, key, tag);
+}
+
+void
+mlc_attach_remove_rule(const MlcRule *rule)
+{
+	LockRelationOid(rule->relid, ShareRowExclusiveLock);
+	(void) delete_rules(rule->relid, rule->tag ? NULL : rule->key, rule->tag);
 }
 
 /* ---- DDL ---- */
@@ -513,6 +550,8 @@ mlc_attach_after_ddl(Oid relid, bool purge)
 	if (!OidIsValid(mlc_rule_relid()) || mlc_shared == NULL)
 		return;
 	check_parents(relid);
+	if (mlc_ddl_changes_rows() && get_rel_persistence(relid) != RELPERSISTENCE_TEMP)
+		mlc_depend_changed(RelationRelationId, relid);
 	foreach(lc, rules_around(relid))
 	{
 		MlcRule    *rule = lfirst(lc);
@@ -527,14 +566,13 @@ mlc_attach_after_ddl(Oid relid, bool purge)
 							missing, RelationGetRelationName(relation), rule->key),
 					 errhint("SELECT mlcache.detach('%s', '%s'), change the table, and attach it again.",
 							 RelationGetRelationName(relation), rule->key)));
-		if (rule->filter)
-			mlc_trigger_check_filter(rule->filter, relation);
+
+		/* pg_depend does not protect a filter that is not bound yet. */
+		if (rule->filter && mlc_ddl_changes_rows() && !mlc_ddl_dropped_holders())
+			(void) mlc_bound_filter(rule);
 		mlc_check_table(relation);
-		if (purge)
-		{
-			forget_cached(rule->relid);
-			mlc_xact_add_all(rule);
-		}
+		if (purge && mlc_ddl_changes_documents(rule))
+			mlc_attach_purge(rule);
 		table_close(relation, NoLock);
 	}
 }
@@ -582,13 +620,8 @@ column_dropped(Oid relid, int attnum)
 	foreach(lc, name ? rules_of(relid) : NIL)
 	{
 		MlcRule    *rule = lfirst(lc);
-		bool		used = false;
 
-		for (int i = 0; i < rule->template->ncolumns; i++)
-			used |= strcmp(rule->template->columns[i], name) == 0;
-		for (int i = 0; i < rule->ncolumns; i++)
-			used |= strcmp(rule->columns[i], name) == 0;
-		if (used)
+		if (mlc_rule_names_column(rule, name))
 			ereport(ERROR,
 					(errcode(ERRCODE_DEPENDENT_OBJECTS_STILL_EXIST),
 					 errmsg("cannot drop column \"%s\" of table \"%s\" because cache rule '%s' uses it",
@@ -711,4 +744,5 @@ mlc_attach_init(void)
 	prev_object_access_hook = object_access_hook;
 	object_access_hook = object_access;
 	mlc_unique_init();
+	mlc_ddl_init();
 }

@@ -26,6 +26,7 @@ typedef struct MlcAttach
 	int			ncolumns;
 	char	  **columns;
 	const char *loader;
+	const char *loader_sql;		/* if set, is bound, and loader is only shown */
 	const char *filter;
 	const char *capture;
 	const char *on_unreachable;
@@ -43,6 +44,15 @@ extern Datum mlc_attach_rule(const MlcAttach *attach, TupleDesc view);
 
 /* Removes the rules of a table, or the one with this key or tag; how many. */
 extern int	mlc_attach_remove(Oid relid, const char *key, const char *tag);
+
+/* Removes one rule, whoever the current role is. */
+extern void mlc_attach_remove_rule(const MlcRule *rule);
+
+/* Makes sessions and decoding look the table's rules up anew. */
+extern void mlc_attach_forget(Oid relid);
+
+/* The same, and the rule's entries go when the transaction commits. */
+extern void mlc_attach_purge(const MlcRule *rule);
 
 /*
  * Rules were written by plain SQL, as the restore of a dump does: a relay

@@ -13,15 +13,14 @@
 #include "base/compat.h"
 #include "capture/check.h"
 #include "capture/ready.h"
-#include "capture/trigger.h"
 #include "capture/unique.h"
 #include "catalog/catalog.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_inherits.h"
 #include "miscadmin.h"
 #include "model/bind.h"
+#include "model/bound.h"
 #include "read/free.h"
-#include "read/load.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
@@ -363,9 +362,9 @@ check_action(const MlcAttach *attach, MlcRule *rule, MlcBinding *binding,
 			break;
 	}
 	if (rule->loader)
-		mlc_load_check(rule);
+		(void) mlc_bound_parse(mlc_bound_source(rule, MLC_BOUND_LOADER));
 	if (rule->filter)
-		mlc_trigger_check_filter(rule->filter, relation);
+		(void) mlc_bound_parse(mlc_bound_source(rule, MLC_BOUND_FILTER));
 }
 
 /* ---- rules by tag ---- */
@@ -427,7 +426,7 @@ check_tag(const MlcAttach *attach, MlcRule *rule, Relation relation)
 							 RelationGetRelationName(relation), rule->tag)));
 	}
 	if (rule->filter)
-		mlc_trigger_check_filter(rule->filter, relation);
+		(void) mlc_bound_parse(mlc_bound_source(rule, MLC_BOUND_FILTER));
 }
 
 /* ---- capture ---- */
@@ -540,6 +539,8 @@ mlc_check_attach(const MlcAttach *attach, Relation relation)
 	rule.ncolumns = attach->ncolumns;
 	rule.columns = attach->columns;
 	rule.loader = attach->loader ? pstrdup(attach->loader) : NULL;
+	if (attach->loader_sql)
+		rule.loader = pstrdup(attach->loader_sql);
 	rule.filter = attach->filter ? pstrdup(attach->filter) : NULL;
 	if (!mlc_bind_rule(&rule, relation, &binding, &missing))
 		ereport(ERROR,

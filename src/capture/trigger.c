@@ -17,23 +17,17 @@
 #include "base/fault.h"
 #include "capture/payload.h"
 #include "capture/strong.h"
-#include "capture/trigger.h"
 #include "capture/xact.h"
+#include "catalog/partition.h"
 #include "commands/trigger.h"
 #include "executor/executor.h"
 #include "fmgr.h"
 #include "miscadmin.h"
 #include "model/bind.h"
+#include "model/bound.h"
 #include "model/disguise.h"
 #include "model/rule.h"
-#include "nodes/makefuncs.h"
 #include "optimizer/optimizer.h"
-#include "parser/parse_coerce.h"
-#include "parser/parse_collate.h"
-#include "parser/parse_expr.h"
-#include "parser/parse_node.h"
-#include "parser/parse_relation.h"
-#include "parser/parser.h"
 #include "utils/builtins.h"
 #include "utils/datum.h"
 #include "utils/memutils.h"
@@ -41,81 +35,24 @@
 
 PG_FUNCTION_INFO_V1(mlc_capture);
 
-/* A position in the filter is none in the statement that uses it. */
-static void
-filter_error(void *arg)
-{
-	int			position = geterrposition();
-
-	errcontext("filter of a cache rule");
-	if (position <= 0)
-		return;
-	errposition(0);
-	internalerrposition(position);
-	internalerrquery((const char *) arg);
-}
-
+/* The filter over the relation, whose columns may lie elsewhere than its root's. */
 static Node *
-parse_filter(const char *filter, Relation relation)
+filter_for(MlcRule *rule, Relation relation)
 {
-	StringInfoData sql;
-	List	   *parsed;
-	SelectStmt *select;
-	ResTarget  *target;
-	ParseState *pstate;
-	ParseNamespaceItem *item;
-	Node	   *expr;
-	ErrorContextCallback callback;
+	Node	   *expr = mlc_bound_filter(rule);
 
-	initStringInfo(&sql);
-	appendStringInfo(&sql, "SELECT (%s)", filter);
-	callback.callback = filter_error;
-	callback.arg = sql.data;
-	callback.previous = error_context_stack;
-	error_context_stack = &callback;
-	parsed = raw_parser(sql.data, RAW_PARSE_DEFAULT);
-	if (list_length(parsed) != 1 ||
-		!IsA(linitial_node(RawStmt, parsed)->stmt, SelectStmt))
-		goto not_an_expression;
-	select = (SelectStmt *) linitial_node(RawStmt, parsed)->stmt;
-	if (list_length(select->targetList) != 1 || select->fromClause ||
-		select->whereClause || select->valuesLists || select->withClause ||
-		select->sortClause || select->limitCount || select->groupClause ||
-		select->intoClause || select->op != SETOP_NONE)
-		goto not_an_expression;
-	target = linitial_node(ResTarget, select->targetList);
+	if (rule->relid != RelationGetRelid(relation))
+	{
+		/* The lock on the partition keeps the root's columns as they are. */
+		Relation	root = RelationIdGetRelation(rule->relid);
 
-	pstate = make_parsestate(NULL);
-	pstate->p_sourcetext = sql.data;
-	item = addRangeTableEntryForRelation(pstate, relation, AccessShareLock,
-										 NULL, false, true);
-	addNSItemToQuery(pstate, item, true, true, true);
-	expr = transformExpr(pstate, target->val, EXPR_KIND_TRIGGER_WHEN);
-	expr = coerce_to_boolean(pstate, expr, "filter");
-	assign_expr_collations(pstate, expr);
-	expr = (Node *) expression_planner((Expr *) expr);
-	error_context_stack = callback.previous;
-	return expr;
-
-not_an_expression:
-	ereport(ERROR,
-			(errcode(ERRCODE_SYNTAX_ERROR),
-			 errmsg("filter of a cache rule must be one expression"),
-			 errdetail("The filter is: %s", filter)));
-	return NULL;				/* keep the compiler quiet */
+		expr = linitial(map_partition_varattnos(list_make1(expr), 1, relation, root));
+		RelationClose(root);
+	}
+	return (Node *) expression_planner((Expr *) expr);
 }
 
-void
-mlc_trigger_check_filter(const char *filter, Relation relation)
-{
-	MlcDisguise disguise;
-
-	mlc_disguise_put_on(&disguise, RelationGetRelid(relation));
-	(void) parse_filter(filter, relation);
-	mlc_disguise_take_off(&disguise);
-}
-
-/* In the disguise, so that names mean the same whoever writes to the table. */
+/* In the disguise, since planning runs and inlines functions. */
 static void
 prepare_filter(MlcBinding *binding, Relation relation, MemoryContext context)
 {
@@ -124,7 +61,7 @@ prepare_filter(MlcBinding *binding, Relation relation, MemoryContext context)
 	Node	   *expr;
 
 	mlc_disguise_put_on(&disguise, binding->rule->relid);
-	expr = parse_filter(binding->rule->filter, relation);
+	expr = filter_for(binding->rule, relation);
 	binding->filter_varies = contain_mutable_functions(expr);
 	binding->estate = CreateExecutorState();
 	MemoryContextSwitchTo(binding->estate->es_query_cxt);

@@ -34,6 +34,7 @@
 #include "utils/memutils.h"
 #include "utils/rel.h"
 #include "utils/snapmgr.h"
+#include "utils/syscache.h"
 
 typedef struct RuleById
 {
@@ -360,13 +361,45 @@ scan(Oid catalog, int attnum, Datum value)
 	return rules;
 }
 
+MlcRule *
+mlc_rule_read(int32 id)
+{
+	Oid			catalog = mlc_rule_relid();
+	List	   *rules = OidIsValid(catalog) ? scan(catalog, MLC_RULE_ID, Int32GetDatum(id)) : NIL;
+
+	return rules != NIL ? linitial(rules) : NULL;
+}
+
 bool
 mlc_rule_exists(int32 id)
 {
+	return mlc_rule_read(id) != NULL;
+}
+
+List *
+mlc_rule_of_table(Oid relid)
+{
 	Oid			catalog = mlc_rule_relid();
 
-	return OidIsValid(catalog) &&
-		scan(catalog, MLC_RULE_ID, Int32GetDatum(id)) != NIL;
+	return OidIsValid(catalog) ? scan(catalog, MLC_RULE_RELATION, ObjectIdGetDatum(relid)) : NIL;
+}
+
+bool
+mlc_rule_names_column(const MlcRule *rule, const char *name)
+{
+	bool		used = false;
+
+	for (int i = 0; i < rule->template->ncolumns; i++)
+		used |= strcmp(rule->template->columns[i], name) == 0;
+	for (int i = 0; i < rule->ncolumns; i++)
+		used |= strcmp(rule->columns[i], name) == 0;
+	return used;
+}
+
+Oid
+mlc_rule_owner(void)
+{
+	return GetSysCacheOid1(RELOID, Anum_pg_class_relowner, ObjectIdGetDatum(mlc_rule_relid()));
 }
 
 List *

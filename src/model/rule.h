@@ -120,6 +120,18 @@ extern MlcRule *mlc_rule_by_id(int32 id);
 /* Is it there?  Asks the catalog, and leaves the cache as it is. */
 extern bool mlc_rule_exists(int32 id);
 
+/* The same, but returns the rule in the current context, or NULL. */
+extern MlcRule *mlc_rule_read(int32 id);
+
+/* The rules attached to this very table, in the current context. */
+extern List *mlc_rule_of_table(Oid relid);
+
+/* Is the column in the template, or in the list of columns? */
+extern bool mlc_rule_names_column(const MlcRule *rule, const char *name);
+
+/* The owner of mlcache.rule, InvalidOid where the extension is missing. */
+extern Oid	mlc_rule_owner(void);
+
 /* The Oid of mlcache.rule, InvalidOid where the extension is missing. */
 extern Oid	mlc_rule_relid(void);
 

@@ -33,6 +33,7 @@
 #include "executor/spi.h"
 #include "miscadmin.h"
 #include "model/bind.h"
+#include "model/bound.h"
 #include "model/disguise.h"
 #include "read/load.h"
 #include "utils/builtins.h"
@@ -91,13 +92,14 @@ mlc_load_table(MlcRule *rule, StringInfo query)
 												get_rel_name(rule->relid)));
 }
 
-char *
-mlc_load_query(MlcRule *rule)
+/* $0 stands for the loader or the filter; see mlc_bound_parser_setup(). */
+static char *
+query_text(MlcRule *rule)
 {
 	StringInfoData query;
 
 	if (rule->loader)
-		return pstrdup(rule->loader);
+		return psprintf("SELECT $0 /* loader of cache rule %d */", rule->id);
 
 	initStringInfo(&query);
 	appendStringInfoString(&query, "SELECT ");
@@ -106,9 +108,7 @@ mlc_load_query(MlcRule *rule)
 		appendStringInfo(&query, ", r.%s",
 						 quote_identifier(rule->template->columns[i]));
 	if (rule->filter)
-		appendStringInfo(&query, ", (SELECT (%s\n) FROM (SELECT r.*) AS %s) IS TRUE",
-						 rule->filter,
-						 quote_identifier(get_rel_name(rule->relid)));
+		appendStringInfoString(&query, ", $0");
 	appendStringInfoString(&query, " FROM ");
 	mlc_load_table(rule, &query);
 	for (int i = 0; i < rule->template->ncolumns; i++)
@@ -118,16 +118,16 @@ mlc_load_query(MlcRule *rule)
 	return query.data;
 }
 
+/* The plan needs context for as long as it lives. */
 static SPIPlanPtr
-prepare(MlcRule *rule, MlcBinding *binding, Relation relation)
+prepare(MlcRule *rule, MemoryContext context)
 {
-	Oid			types[MLC_KEY_MAX_COLUMNS];
+	MemoryContext old = MemoryContextSwitchTo(context);
+	MlcBoundSource *source = mlc_bound_source(rule, rule->loader ? MLC_BOUND_LOADER : MLC_BOUND_FILTER);
 	SPIPlanPtr	plan;
 
-	for (int i = 0; i < rule->template->ncolumns; i++)
-		types[i] = TupleDescAttr(RelationGetDescr(relation),
-								 binding->attnums[i] - 1)->atttypid;
-	plan = SPI_prepare(mlc_load_query(rule), rule->template->ncolumns, types);
+	MemoryContextSwitchTo(old);
+	plan = SPI_prepare_params(query_text(rule), mlc_bound_parser_setup, source, 0);
 	if (plan == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_INTERNAL_ERROR),
@@ -146,27 +146,6 @@ bind(MlcRule *rule, Relation relation, MlcBinding *binding)
 				(errcode(ERRCODE_UNDEFINED_COLUMN),
 				 errmsg("column \"%s\" of cache rule %d does not exist",
 						missing, rule->id)));
-}
-
-void
-mlc_load_check(MlcRule *rule)
-{
-	Relation	relation = table_open(rule->relid, AccessShareLock);
-	MlcBinding	binding;
-	MlcDisguise disguise;
-	SPIPlanPtr	plan;
-
-	bind(rule, relation, &binding);
-	mlc_disguise_put_on(&disguise, rule->relid);
-	SPI_connect();
-	plan = prepare(rule, &binding, relation);
-	if (SPI_is_cursor_plan(plan) == false)
-		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("the loader of a cache rule must be a query that returns rows")));
-	SPI_finish();
-	mlc_disguise_take_off(&disguise);
-	table_close(relation, NoLock);
 }
 
 /* ---- the cache of loaders ---- */
@@ -273,7 +252,7 @@ fill_loader(Loader *loader, MlcRule *rule, Relation relation)
 			getTypeOutputInfo(att->atttypid, &function, &varlena);
 			fmgr_info_cxt(function, &loader->output[i], loader->context);
 		}
-		loader->plan = prepare(rule, &binding, relation);
+		loader->plan = prepare(rule, loader->context);
 		SPI_keepplan(loader->plan);
 	}
 	PG_CATCH();
@@ -339,14 +318,20 @@ run(Loader *loader, MlcRule *rule, const char *key, uint32 keylen,
 	bool *own)
 {
 	MlcLoad		result = MLC_LOAD_ABSENT;
+	ParamListInfo params = makeParamList(rule->template->ncolumns);
 	int			rc;
 
+	for (int i = 0; i < params->numParams; i++)
+	{
+		params->params[i].value = values[i];
+		params->params[i].isnull = false;
+		params->params[i].pflags = PARAM_FLAG_CONST;
+		params->params[i].ptype = loader->types[i];
+	}
 	loader->busy++;
 	PG_TRY();
 	{
-		rc = SPI_execute_snapshot(loader->plan, values, NULL,
-								  GetActiveSnapshot(), InvalidSnapshot, true,
-								  false, 2);
+		rc = SPI_execute_plan_with_paramlist(loader->plan, params, true, 2);
 	}
 	PG_FINALLY();
 	{
@@ -414,6 +399,7 @@ load(MlcRule *rule, const char *key, uint32 keylen, bool anyway,
 	if (!mlc_key_match(rule->template, key, keylen, texts))
 		return MLC_LOAD_FOREIGN;
 
+	mlc_bound_pass_gate(rule);
 	if (loaders == NULL)
 		init();
 	relation = table_open(rule->relid, AccessShareLock);

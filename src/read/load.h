@@ -53,10 +53,4 @@ extern MlcLoad mlc_load_row(MlcRule *rule, const char *key, uint32 keylen,
 extern bool mlc_load_render(MlcRule *rule, char **texts, StringInfo key,
 							bool *isnull);
 
-/* The query of a rule's loader, in the current context. */
-extern char *mlc_load_query(MlcRule *rule);
-
-/* Prepares the loader once, to see whether it is any good; raises if not. */
-extern void mlc_load_check(MlcRule *rule);
-
 #endif							/* MLC_READ_LOAD_H */

@@ -9,10 +9,12 @@
 
 #include "base/interval.h"
 #include "capture/attach.h"
+#include "capture/holder.h"
 #include "catalog/pg_type.h"
 #include "commands/trigger.h"
 #include "fmgr.h"
 #include "funcapi.h"
+#include "miscadmin.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
@@ -21,6 +23,7 @@ PG_FUNCTION_INFO_V1(mlc_attach);
 PG_FUNCTION_INFO_V1(mlc_detach);
 PG_FUNCTION_INFO_V1(mlc_after_ddl);
 PG_FUNCTION_INFO_V1(mlc_rules_restored);
+PG_FUNCTION_INFO_V1(mlc_repair_rules);
 
 /* A text argument; NULL where there is none. */
 static char *
@@ -176,4 +179,12 @@ mlc_rules_restored(PG_FUNCTION_ARGS)
 				 errmsg("rules_restored() must be called as a trigger")));
 	mlc_attach_restored();
 	PG_RETURN_POINTER(NULL);
+}
+
+/* mlcache.repair_rules() returns how many things it has put right. */
+Datum
+mlc_repair_rules(PG_FUNCTION_ARGS)
+{
+	PreventCommandIfReadOnly("mlcache.repair_rules()");
+	PG_RETURN_INT32(mlc_holder_bind_missing(WARNING, true));
 }
