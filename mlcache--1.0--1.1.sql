@@ -47,6 +47,46 @@ SELECT pg_catalog.pg_extension_config_dump('mlcache.detached', '');
 -- Strong commits
 -- ---------------------------------------------------------------------
 
+-- Sessions keep a copy of this table: only the functions below may change it.
+CREATE TABLE mlcache.disabled_rule (
+	id int NOT NULL
+);
+COMMENT ON TABLE mlcache.disabled_rule
+IS 'rules that mlcache.disable() has turned off; 0 stands for the whole database';
+ALTER TABLE mlcache.disabled_rule REPLICA IDENTITY FULL;
+REVOKE ALL ON mlcache.disabled_rule FROM PUBLIC;
+GRANT SELECT ON mlcache.disabled_rule TO pg_monitor, mlcache_admin;
+SELECT pg_catalog.pg_extension_config_dump('mlcache.disabled_rule', '');
+
+CREATE FUNCTION mlcache.disable() RETURNS int
+AS 'MODULE_PATHNAME', 'mlc_disable'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.disable()
+IS 'makes sessions read rows and commit without Redis';
+
+CREATE FUNCTION mlcache.disable(relation regclass, key text DEFAULT NULL) RETURNS int
+AS 'MODULE_PATHNAME', 'mlc_disable'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.disable(regclass, text)
+IS 'turns caching off for the rules of a table, or for one of them';
+
+CREATE FUNCTION mlcache.enable() RETURNS int
+AS 'MODULE_PATHNAME', 'mlc_enable'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.enable()
+IS 'turns on again all that disable() has turned off';
+
+CREATE FUNCTION mlcache.enable(relation regclass, key text DEFAULT NULL) RETURNS int
+AS 'MODULE_PATHNAME', 'mlc_enable'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.enable(regclass, text)
+IS 'turns caching on again for the rules of a table, or for one of them';
+
+REVOKE ALL ON FUNCTION mlcache.disable(), mlcache.disable(regclass, text),
+	mlcache.enable(), mlcache.enable(regclass, text) FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION mlcache.disable(), mlcache.disable(regclass, text),
+	mlcache.enable(), mlcache.enable(regclass, text) TO mlcache_admin;
+
 -- ---------------------------------------------------------------------
 -- Locks
 -- ---------------------------------------------------------------------

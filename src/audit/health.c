@@ -25,6 +25,7 @@
 #include "lock/registry.h"
 #include "miscadmin.h"
 #include "model/rule.h"
+#include "read/disabled.h"
 #include "redis/server.h"
 #include "shm/consistency.h"
 #include "shm/l1.h"
@@ -39,6 +40,7 @@
 #define CLOCK_MEMORY 600		/* s for which a jump is told */
 #define ENOUGH_SEEDS 2			/* nodes that may not both go at once */
 #define FIRST_TRY 5000			/* ms until a server is reached, or is down */
+#define DISABLED_DETAIL "Sessions read rows and commit without Redis. What programs read in Redis is eventual at best."
 #define MB ((double) (1024 * 1024))
 
 static const struct
@@ -63,6 +65,7 @@ static const struct
 	[MLC_FINDING_HIT_RATIO] = {"hit ratio", "warning", true},
 	[MLC_FINDING_LOCKS] = {"locks lost", "warning", true},
 	[MLC_FINDING_PAUSED] = {"server paused", "warning", false},
+	[MLC_FINDING_DISABLED] = {"caching disabled", "warning", false},
 	[MLC_FINDING_FRAGMENTATION] = {"Redis fragmentation", "warning", false},
 	[MLC_FINDING_L1] = {"L1 too small", "warning", false},
 	[MLC_FINDING_NEVER_HIT] = {"rule never hit", "warning", false},
@@ -485,7 +488,11 @@ check_rule(Check *check, MlcRule *rule)
 		add(check, MLC_FINDING_NOT_UNIQUE, key,
 			pstrdup("No unique index consists of columns of the template only, so a copy may be another row's."),
 			detach);
-	if (stat == NULL)
+	if (mlc_disabled_rule(rule->id) && !mlc_disabled_rule(MLC_DISABLED_ALL))
+		add(check, MLC_FINDING_DISABLED, key, pstrdup(DISABLED_DETAIL),
+			psprintf("SELECT mlcache.enable(%s, %s);",
+					 quote_literal_cstr(relation), quote_literal_cstr(key)));
+	if (stat == NULL || mlc_disabled_rule(rule->id))
 		return;
 	reads = count_reads(stat, &hits);
 	events = pg_atomic_read_u64(&stat->events);
@@ -655,6 +662,9 @@ mlc_health_check_all(void)
 	if (relay)
 		nlooks = mlc_look_at_all(relay, before, nbefore, looks);
 	check.findings = mlc_health_check(relay, history, looks, nlooks, NULL);
+	if (mlc_disabled_refresh())
+		add(&check, MLC_FINDING_DISABLED, get_database_name(MyDatabaseId),
+			pstrdup(DISABLED_DETAIL), pstrdup("SELECT mlcache.enable();"));
 	foreach(lc, mlc_rule_all())
 		check_rule(&check, lfirst(lc));
 	check_fetched(&check);

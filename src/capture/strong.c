@@ -31,6 +31,7 @@
 #include "access/xact.h"
 #include "base/fault.h"
 #include "capture/marks.h"
+#include "capture/switch.h"
 #include "miscadmin.h"
 #include "redis/cluster.h"
 #include "redis/script.h"
@@ -181,7 +182,8 @@ report(MlcStrongServer *server, const char *wrong)
 				(errcode(sqlstate),
 				 errmsg("could not put changed keys under quarantine"),
 				 errdetail("%s", wrong),
-				 errhint("The rule is strong: a commit needs its Redis. With on_unreachable => 'degrade' it would go on.")));
+				 errhint("The rule is strong: a commit needs its Redis. To go on without the cache: %s",
+						 mlc_switch_advice())));
 }
 
 /*

@@ -31,6 +31,7 @@ typedef struct MlcStrongKey
 /* What the transaction changed under one strong rule. */
 typedef struct MlcStrongRule
 {
+	int32		id;
 	int			nservers;		/* 0: all */
 	char	  **servers;
 	bool		degrade;		/* on_unreachable */

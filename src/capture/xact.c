@@ -20,6 +20,7 @@
 #include "base/fault.h"
 #include "capture/dirty.h"
 #include "capture/strong.h"
+#include "capture/switch.h"
 #include "capture/xact.h"
 #include "miscadmin.h"
 #include "read/free.h"
@@ -31,6 +32,7 @@
 
 static MlcDirtySet *dirty = NULL;
 static bool written = false;	/* what there was to write for the commit */
+static List *closing = NIL;		/* ids of rules whose servers are to be closed */
 static bool wake_wanted = false;
 static MlcRelayShared *held = NULL; /* the relay, for attach() */
 static XLogRecPtr last_commit = InvalidXLogRecPtr;
@@ -73,6 +75,15 @@ void
 mlc_xact_add_all(const MlcRule *rule)
 {
 	mlc_dirty_add_all(need_set(), rule);
+}
+
+void
+mlc_xact_close_servers(int32 rule)
+{
+	MemoryContext old = MemoryContextSwitchTo(need_set()->context);
+
+	closing = lappend_int(closing, rule);
+	MemoryContextSwitchTo(old);
 }
 
 void
@@ -191,6 +202,7 @@ collect_strong(MlcDirtySet *set, int ruleno, MlcStrongRule *strong)
 	MlcDirtyRule *rule = &set->rules[ruleno];
 
 	memset(strong, 0, sizeof(*strong));
+	strong->id = rule->id;
 	strong->nservers = rule->nservers;
 	strong->servers = rule->servers;
 	strong->degrade = rule->degrade;
@@ -212,19 +224,40 @@ collect_strong(MlcDirtySet *set, int ruleno, MlcStrongRule *strong)
 	}
 }
 
+/* For mlc_xact_close_servers(); false if there is no need any more. */
+static bool
+collect_closing(int32 id, MlcStrongRule *strong)
+{
+	MlcRule    *rule = mlc_switch_spares(id) ? NULL : mlc_rule_by_id(id);
+
+	if (rule == NULL)
+		return false;
+	memset(strong, 0, sizeof(*strong));
+	strong->id = id;
+	strong->all = true;
+	strong->nservers = rule->nservers;
+	strong->servers = MemoryContextAlloc(dirty->context, sizeof(char *) * rule->nservers);
+	for (int i = 0; i < rule->nservers; i++)
+		strong->servers[i] = MemoryContextStrdup(dirty->context, rule->servers[i]);
+	return true;
+}
+
 static void
 quarantine(bool prepare)
 {
 	MlcStrongRule *strong;
 	int			n = 0;
+	ListCell   *lc;
 
-	if (dirty == NULL || dirty->nrules == 0)
+	if (dirty == NULL)
 		return;
-	strong = MemoryContextAlloc(dirty->context,
-								sizeof(MlcStrongRule) * dirty->nrules);
+	strong = MemoryContextAlloc(dirty->context, sizeof(MlcStrongRule) *
+								(dirty->nrules + list_length(closing)));
+	foreach(lc, closing)
+		n += collect_closing(lfirst_int(lc), &strong[n]);
 	for (int i = 0; i < dirty->nrules; i++)
 	{
-		if (!dirty->rules[i].strong)
+		if (!dirty->rules[i].strong || mlc_switch_spares(dirty->rules[i].id))
 			continue;
 		collect_strong(dirty, i, &strong[n]);
 		if (strong[n].all || strong[n].nkeys > 0)
@@ -291,6 +324,7 @@ end_transaction(void)
 		pg_atomic_fetch_sub_u32(&held->holds, 1);
 	held = NULL;
 	dirty = NULL;
+	closing = NIL;
 	written = wake_wanted = false;
 	mlc_rule_busy = 0;
 }

@@ -37,6 +37,12 @@ extern void mlc_xact_add(const MlcRule *rule, MlcOp op,
 extern void mlc_xact_add_all(const MlcRule *rule);
 
 /*
+ * Has the commit empty L1 and close the servers of a rule (with MLC_RULE_FREE
+ * all of them) until the relay has caught up.  The commit fails if it cannot.
+ */
+extern void mlc_xact_close_servers(int32 rule);
+
+/*
  * Adds what was called for a key of no rule, a tag or a pattern.  body: of ops
  * that carry one, else NULL.  Copies.  ERROR 54000 past
  * mlcache.capture_work_mem.

@@ -42,6 +42,7 @@
 #include "model/key.h"
 #include "pgstat.h"
 #include "read/ask.h"
+#include "read/disabled.h"
 #include "read/fetch.h"
 #include "read/free.h"
 #include "read/query.h"
@@ -471,7 +472,7 @@ static bool
 must_run(void)
 {
 	return TransactionIdIsValid(GetTopTransactionIdIfAny()) ||
-		IsolationUsesXactSnapshot() || mlc_free_is_writing();
+		IsolationUsesXactSnapshot() || mlc_free_is_writing() || mlc_disabled_refresh();
 }
 
 /* Is there a relay that invalidates, as far as this server can tell? */

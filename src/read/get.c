@@ -37,6 +37,7 @@
 #include "pgstat.h"
 #include "read/ask.h"
 #include "read/detached.h"
+#include "read/disabled.h"
 #include "read/free.h"
 #include "read/get.h"
 #include "read/load.h"
@@ -509,7 +510,7 @@ read_free(MlcRead *read, bool l1, const MlcBound *bound)
 {
 	if (mlc_free_pending(read->key, read->keylen, &read->value))
 		return;
-	if (!young_enough(bound))
+	if (!young_enough(bound) || mlc_disabled_rule(MLC_RULE_FREE))
 		return;
 	read->value = mlc_free_get(read->key, read->keylen, l1, &read->lo);
 	if (read->value && !mlc_ask_new_enough(bound, read->lo))
@@ -526,7 +527,7 @@ may_show(int32 rule)
 {
 	if (unlikely(rule <= 0))
 		return rule == MLC_RULE_FREE && mlc_free_from_l1();
-	return mlc_match_check(rule);
+	return !mlc_disabled_rule(rule) && mlc_match_check(rule);
 }
 
 /* The first look, without leaving this server; from_l1: L1 may answer. */
@@ -565,7 +566,7 @@ look_up(MlcRead *read, bool cached, bool from_l1, const MlcBound *bound)
 	read->own = false;
 	read->pttl = -1;
 	read->state = MLC_READ_ROW;
-	if (!cached)
+	if (!cached || mlc_disabled_rule(read->rule->id))
 		return;
 	read->link = mlc_link_find(read->rule, read->key, read->keylen);
 	if (read->link && mlc_link_open(read->link))
@@ -641,7 +642,7 @@ void
 mlc_get_many(MlcRead *reads, int n, MlcBound *bound)
 {
 	bool		row = must_read_row();
-	bool		cached = !row && young_enough(bound);
+	bool		cached = !mlc_disabled_refresh() && !row && young_enough(bound);
 	bool		all_done = true;
 	uint64		start = mlc_stats_sample();
 	uint64		rules_seen = mlc_rule_changes;
@@ -677,6 +678,7 @@ mlc_get_ahead(MlcRead *reads, int n)
 	bool		cached = !must_read_row();
 	uint64		rules_seen = mlc_rule_changes;
 
+	(void) mlc_disabled_refresh();
 	mlc_watch_catch_up();
 	for (int i = 0; i < n; i++)
 		look_up(&reads[i], cached, false, NULL);

@@ -12,6 +12,7 @@
  */
 #include "postgres.h"
 
+#include "read/disabled.h"
 #include "read/tally.h"
 #include "shm/stats.h"
 
@@ -31,7 +32,8 @@ mlc_tally_reads(const MlcRead *reads, int n, bool cached, uint64 start)
 			mlc_stats_rule(read->rule->id, MLC_RULE_HITS_L2, 1);
 		else if (read->source > MLC_FROM_L2)
 			mlc_stats_rule(read->rule->id,
-						   cached ? MLC_RULE_MISSES : MLC_RULE_BYPASSED, 1);
+						   cached && !mlc_disabled_rule(read->rule->id) ?
+						   MLC_RULE_MISSES : MLC_RULE_BYPASSED, 1);
 	}
 	switch (slowest)
 	{
