@@ -24,6 +24,7 @@ int			mlc_capture_work_mem = 65536;
 int			mlc_quarantine_max_keys = 10000;
 int			mlc_reconnect_max = 2000;
 int			mlc_redis_spin = 100;
+int			mlc_max_value_size = 511 * 1024;
 int			mlc_negative_ttl = 30000;
 int			mlc_lease_timeout = 5000;
 int			mlc_lease_wait = 100;
@@ -137,6 +138,12 @@ mlc_guc_define(void)
 							"Not done where it does not pay. 0 turns it off.",
 							&mlc_redis_spin, 100, 0, 1000,
 							PGC_USERSET, 0, NULL, NULL, NULL);
+
+	DefineCustomIntVariable("mlcache.max_value_size",
+							"The largest value that is sent to Redis.",
+							"A larger one is left out of the cache, and health() names its key.",
+							&mlc_max_value_size, 511 * 1024, 1, 511 * 1024,
+							PGC_SIGHUP, GUC_UNIT_KB, NULL, NULL, NULL);
 
 	DefineCustomIntVariable("mlcache.negative_ttl",
 							"How long it is remembered that there is no row, where the rule does not say.",

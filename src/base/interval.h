@@ -12,17 +12,23 @@
 
 #include "datatype/timestamp.h"
 
-/* An interval in ms, a month being 30 days; saturates at INT64 limits / 2. */
+/* The longest time that the functions in Redis take: 100 years, in ms. */
+#define MLC_REDIS_TIME_MAX (INT64CONST(100) * 366 * 86400 * 1000)
+
+/* So many ms can still be added to a timestamp as microseconds. */
+#define MLC_INTERVAL_MAX (1000 * MLC_REDIS_TIME_MAX)
+
+/* An interval in ms, a month being 30 days; saturates at MLC_INTERVAL_MAX. */
 static inline int64
 mlc_interval_ms(const Interval *interval)
 {
 	double		ms = interval->time / 1000.0 +
 	(interval->day + interval->month * 30.0) * 86400000.0;
 
-	if (ms > (double) (PG_INT64_MAX / 2))
-		return PG_INT64_MAX / 2;
-	if (ms < (double) (PG_INT64_MIN / 2))
-		return PG_INT64_MIN / 2;
+	if (ms > (double) MLC_INTERVAL_MAX)
+		return MLC_INTERVAL_MAX;
+	if (ms < (double) -MLC_INTERVAL_MAX)
+		return -MLC_INTERVAL_MAX;
 	return (int64) ms;
 }
 

@@ -19,6 +19,7 @@
 #include "access/genam.h"
 #include "access/htup_details.h"
 #include "access/table.h"
+#include "base/interval.h"
 #include "catalog/catalog.h"
 #include "catalog/namespace.h"
 #include "catalog/partition.h"
@@ -313,9 +314,9 @@ mlc_rule_from_tuple(HeapTuple tuple, TupleDesc desc)
 	rule->action = mlc_rule_action_parse(text_column(tuple, desc, MLC_RULE_ACTION));
 	rule->consistency = mlc_rule_consistency_parse(text_column(tuple, desc, MLC_RULE_CONSISTENCY));
 	rule->capture = text_column(tuple, desc, MLC_RULE_CAPTURE)[0];
-	rule->ttl = int8_column(tuple, desc, MLC_RULE_TTL);
-	rule->negative_ttl = int8_column(tuple, desc, MLC_RULE_NEGATIVE_TTL);
-	rule->stale = int8_column(tuple, desc, MLC_RULE_STALE);
+	rule->ttl = Min(int8_column(tuple, desc, MLC_RULE_TTL), MLC_REDIS_TIME_MAX);
+	rule->negative_ttl = Min(int8_column(tuple, desc, MLC_RULE_NEGATIVE_TTL), MLC_REDIS_TIME_MAX);
+	rule->stale = Min(int8_column(tuple, desc, MLC_RULE_STALE), MLC_REDIS_TIME_MAX);
 	rule->ncolumns = names_column(tuple, desc, MLC_RULE_COLUMNS, &rule->columns);
 	rule->loader = text_column(tuple, desc, MLC_RULE_LOADER);
 	rule->filter = text_column(tuple, desc, MLC_RULE_FILTER);

@@ -48,6 +48,7 @@
 #include "read/query.h"
 #include "redis/cluster.h"
 #include "redis/command.h"
+#include "redis/size.h"
 #include "shm/l1.h"
 #include "shm/segment.h"
 #include "shm/stats.h"
@@ -448,7 +449,14 @@ fill(Call *call, MlcVersion hi)
 	mlc_command_add_cstr(&cmd, hitext);
 	mlc_command_add_cstr(&cmd, "0");
 	mlc_command_add_cstr(&cmd, call->link->ns);
+	mlc_size_sent(call->link->conn, call->fetch->key, call->fetch->keylen,
+				  VARSIZE_ANY_EXHDR(call->value));
 	reply = mlc_command_call(&cmd, call->link->conn);
+	if (mlc_size_was_refused(call->link->conn, reply))
+	{
+		give_back(call);
+		return;
+	}
 	if (reply == NULL)
 	{
 		mlc_link_fail(call->link);
@@ -522,7 +530,8 @@ run(Call *call, bool own_snapshot)
 
 	/* a query that wrote has seen what may yet be rolled back */
 	if (TransactionIdIsValid(GetTopTransactionIdIfAny()) ||
-		VARSIZE_ANY_EXHDR(call->value) > MLC_FILL_MAX)
+		!mlc_size_fits(call->link->conn, call->fetch->key, call->fetch->keylen,
+					   VARDATA_ANY(call->value), VARSIZE_ANY_EXHDR(call->value)))
 	{
 		give_back(call);
 		return;

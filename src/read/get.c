@@ -46,6 +46,7 @@
 #include "read/tally.h"
 #include "read/watch.h"
 #include "redis/command.h"
+#include "redis/size.h"
 #include "shm/heat.h"
 #include "shm/stats.h"
 #include "storage/latch.h"
@@ -298,6 +299,9 @@ append_fill(MlcRead *read, const char *token, MlcVersion hi)
 	bool		absent = read->value == NULL;
 	MlcCommand	cmd;
 
+	if (!absent)
+		mlc_size_sent(read->link->conn, read->key, read->keylen,
+					  VARSIZE_ANY_EXHDR(read->value));
 	mlc_version_print(read->applied, lo);
 	mlc_version_print(hi, hitext);
 	mlc_command_init(&cmd);
@@ -357,6 +361,16 @@ fill_link(MlcLink *link, MlcRead *reads, int n, const char *token,
 		if (!is_fill(&reads[i], link))
 			continue;
 		reply = mlc_conn_reply(link->conn);
+		if (mlc_size_was_refused(link->conn, reply))
+		{
+			for (; i < n; i++)
+				if (is_fill(&reads[i], link))
+				{
+					give_back(&reads[i]);
+					reads[i].state = MLC_READ_ROW;
+				}
+			return;
+		}
 		if (reply == NULL)
 		{
 			mlc_link_fail(link);
@@ -418,7 +432,9 @@ load_and_fill(MlcRead *reads, int n, const char *token, bool own_snapshot,
 		if (read->state != MLC_READ_LEASE)
 			continue;
 		if (!read->own || (read->value &&
-						   VARSIZE_ANY_EXHDR(read->value) > MLC_FILL_MAX))
+						   !mlc_size_fits(read->link->conn, read->key, read->keylen,
+										  VARDATA_ANY(read->value),
+										  VARSIZE_ANY_EXHDR(read->value))))
 		{
 			give_back(read);
 			read->state = MLC_READ_ROW;

@@ -62,6 +62,35 @@ mlc_wire_set_error(MlcConn *conn, int sqlstate, const char *fmt,...)
 }
 
 /*
+ * Redis says why it hangs up, which tells more than "Broken pipe".  Copies that
+ * line if the input ends with it.  Other lines might be part of a value.
+ */
+static void
+take_last_words(MlcConn *conn, char *words, size_t size)
+{
+	redisReader *reader = conn->redis->reader;
+	size_t		before;
+	const char *end;
+	const char *line;
+	int			reads = 0;
+
+	do
+	{
+		before = reader->len;
+		conn->redis->err = 0;
+	} while (redisBufferRead(conn->redis) == REDIS_OK && reader->len > before &&
+			 ++reads < MAX_READS);
+	if (reader->len < reader->pos + 2)
+		return;
+	line = end = reader->buf + reader->len - 2;
+	while (line > reader->buf + reader->pos && line[-1] != '\n')
+		line--;
+	if (strncmp(line, "-ERR Protocol error", 19) == 0 ||
+		strncmp(line, "-ERR max ", 9) == 0)
+		strlcpy(words, line + 1, Min(size, (size_t) (end - line)));
+}
+
+/*
  * The socket is of no more use, but complete replies may stand in the input
  * buffer ("max number of clients reached" comes with a hangup).
  */
@@ -69,14 +98,18 @@ void
 mlc_wire_set_dead(MlcConn *conn, const char *what)
 {
 	const char *reason = conn->tls ? mlc_tls_error() : NULL;
+	bool		malformed = conn->redis->err == REDIS_ERR_PROTOCOL;
+	char		words[sizeof(conn->error)];
 
 	if (reason == NULL)
 		reason = conn->redis->errstr[0] != '\0' ?
 			conn->redis->errstr : "unknown error";
-	mlc_wire_set_error(conn,
-					   conn->redis->err == REDIS_ERR_PROTOCOL ?
+	strlcpy(words, reason, sizeof(words));
+	if (!malformed && conn->pending > 0)
+		take_last_words(conn, words, sizeof(words));
+	mlc_wire_set_error(conn, malformed ?
 					   ERRCODE_PROTOCOL_VIOLATION : ERRCODE_CONNECTION_FAILURE,
-					   "%s Redis at %s: %s", what, conn->where, reason);
+					   "%s Redis at %s: %s", what, conn->where, words);
 	conn->redis->err = 0;
 	conn->dead = true;
 }

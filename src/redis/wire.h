@@ -17,6 +17,7 @@
 #include "portability/instr_time.h"
 #include "redis/conn.h"
 #include "redis/reply.h"
+#include "redis/size.h"
 #include "storage/latch.h"
 
 /* How far opening has come. */
@@ -70,6 +71,7 @@ struct MlcConn
 	pgsocket	resolver;		/* in MLC_PHASE_RESOLVE: see redis/resolve.h */
 	pg_atomic_uint64 *epoch_now;	/* Sentinel's, in shared memory; or NULL */
 	uint64		epoch;			/* of the master that this one was made to */
+	MlcSizes	sizes;			/* of the values that the server takes */
 	int			sqlstate;		/* of error */
 	char		error[256];
 	char		where[128];		/* for messages: host:port or path */

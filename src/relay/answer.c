@@ -12,6 +12,7 @@
 
 #include "base/fault.h"
 #include "base/grow.h"
+#include "redis/size.h"
 #include "relay/deliver.h"
 #include "relay/free.h"
 #include "relay/group.h"
@@ -119,6 +120,11 @@ check(MlcTarget *target, MlcExpected *expected, MlcReply *reply)
 {
 	MlcExpect	what = expected->what;
 
+	/* Redis hangs up after this one, whichever command it answers. */
+	if (reply->type == MLC_REPLY_ERROR &&
+		strncmp(reply->str, "ERR Protocol error", 18) == 0)
+		return psprintf("Redis answered: %s", reply->str);
+
 	/* whatever it says: a reload only warms */
 	if (what == MLC_EXPECT_LEASE || what == MLC_EXPECT_FILL)
 	{
@@ -184,6 +190,7 @@ mlc_target_poll(MlcTarget *target)
 	static MemoryContext context = NULL;
 	MemoryContext old;
 	int			before = target->expect_next;
+	size_t		unsent = mlc_conn_unsent(target->conn);
 
 	if (!mlc_target_is_live(target))
 		return false;
@@ -212,12 +219,16 @@ mlc_target_poll(MlcTarget *target)
 			wrong = check(target, &target->expect[target->expect_next], reply);
 		if (wrong)
 		{
+			if (reply && !mlc_size_may_be_refusal(reply))
+				mlc_size_answered(target->conn);
 			mlc_target_fail(target, wrong);
 			break;
 		}
 		target->expect_next++;
 	}
-	if (target->expect_next > before)
+
+	/* A server that is still taking our bytes is not silent. */
+	if (target->expect_next > before || mlc_conn_unsent(target->conn) < unsent)
 		target->sent_at = GetCurrentTimestamp();
 	MemoryContextSwitchTo(old);
 	MemoryContextReset(context);
@@ -230,10 +241,11 @@ mlc_target_poll(MlcTarget *target)
 			mlc_target_fail(target, mlc_conn_error(target->conn));
 		else if (TimestampDifferenceExceeds(target->sent_at,
 											GetCurrentTimestamp(),
-											target->options.timeout))
+											target->options.timeout + mlc_size_patience(target->conn)))
 			mlc_target_fail(target, "Redis did not answer in time.");
 		return false;
 	}
+	mlc_size_answered(target->conn);
 	target->known = target->published;
 	return true;
 }

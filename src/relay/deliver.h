@@ -36,6 +36,13 @@ extern void mlc_answer_forget(MlcTarget *target);
 /* ---- layout.c ---- */
 
 /*
+ * Returns the event, or a removal in its place (in the current context) if its
+ * value is too large for this target.  oom: no value is going to be sent.
+ */
+extern MlcBatchEvent *mlc_layout_fit(MlcTarget *target, MlcBatchEvent *event,
+									 bool oom);
+
+/*
  * Has copies kept of what is about to be removed, for readers that may have
  * them while somebody else loads.  One call a key, since keys of a cluster lie
  * in many slots, and such rules are for what is costly to load, not for what

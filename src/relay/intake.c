@@ -22,6 +22,7 @@
 #include "model/key.h"
 #include "relay/once.h"
 #include "relay/relay.h"
+#include "shm/uncached.h"
 #include "utils/memutils.h"
 #include "utils/resowner.h"
 
@@ -111,6 +112,7 @@ sink_begin(MlcSink *sink, const ReorderBufferTXN *txn, MlcVersion version)
 	mlc_relay->version = version;
 	mlc_relay->committed = txn->xact_time.commit_time;
 	mlc_relay->had_events = false;
+	mlc_relay->uncached = mlc_uncached_any();
 	mlc_relay->once = mlc_once_holds(txn);
 	mlc_relay->must_wait = false;
 	mlc_relay->transactions++;
@@ -204,6 +206,8 @@ sink_event(MlcSink *sink, const MlcEvent *event, const MlcRule *rule)
 		mlc_batch_purge(mlc_relay->weak, target_rule, mlc_relay->version);
 		list_free_deep(mlc_relay->weak->purges);
 		mlc_relay->weak->purges = NIL;
+		if (mlc_relay->uncached && target_rule->template)
+			mlc_uncached_clear_template(target_rule->template);
 		if (mlc_relay->spool)
 			mlc_spool_purge(mlc_relay->spool, target_rule);
 		return;
@@ -217,6 +221,9 @@ sink_event(MlcSink *sink, const MlcEvent *event, const MlcRule *rule)
 		mlc_batch_committed(batch, mlc_relay->committed);
 		return;
 	}
+
+	if (unlikely(mlc_relay->uncached))
+		mlc_uncached_clear(event->key, event->keylen);
 
 	/* by itself, since a rule's event may replace that of the key */
 	if (rule->id == MLC_RULE_FREE && event->op == MLC_OP_INVALIDATE)

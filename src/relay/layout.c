@@ -12,6 +12,7 @@
 
 #include "base/fault.h"
 #include "redis/command.h"
+#include "redis/size.h"
 #include "relay/deliver.h"
 #include "relay/free.h"
 #include "relay/group.h"
@@ -19,6 +20,31 @@
 #define UNLINK_KEYS 256			/* entries a command; as many guards */
 #define APPLY_KEYS 64			/* entries a scripted call */
 #define KINDS 4					/* such calls laid out at once */
+
+MlcBatchEvent *
+mlc_layout_fit(MlcTarget *target, MlcBatchEvent *event, bool oom)
+{
+	MlcBody		body = {.value = event->payload,.valuelen = event->payloadlen};
+	MlcBatchEvent *removal;
+
+	if (event->payload == NULL ||
+		(mlc_event_has_body(event->op) &&
+		 !mlc_event_body_open(&body, event->payload, event->payloadlen)))
+		return event;
+	if (mlc_size_fits(target->conn, event->key, event->keylen, body.value,
+					  body.valuelen))
+	{
+		if (!oom)
+			mlc_size_sent(target->conn, event->key, event->keylen, body.valuelen);
+		return event;
+	}
+	removal = palloc(sizeof(MlcBatchEvent));
+	*removal = *event;
+	removal->op = event->op == MLC_OP_SET ? MLC_OP_DELETE : MLC_OP_INVALIDATE;
+	removal->payload = NULL;
+	removal->payloadlen = 0;
+	return removal;
+}
 
 /* Removals under way: entries, then as many guards. */
 typedef struct Removals
@@ -102,6 +128,7 @@ typedef struct Values
 {
 	MlcCommand	cmd;
 	int			n;
+	Size		bytes;
 	MlcBatchEvent *events[APPLY_KEYS];
 } Values;
 
@@ -168,6 +195,7 @@ flush_values(MlcTarget *target, Values *values)
 	else
 		mlc_target_expect(target, MLC_EXPECT_APPLY);
 	values->n = 0;
+	values->bytes = 0;
 }
 
 /* Where an event goes: a call is for one op and one time to live. */
@@ -204,6 +232,10 @@ add_value(MlcTarget *target, Values *kinds, MlcBatchEvent *event)
 {
 	Values	   *values = values_like(target, kinds, event);
 
+	/* Some services limit the size of a whole command. */
+	if (values->bytes + event->payloadlen > MLC_SIZE_SAFE)
+		flush_values(target, values);
+	values->bytes += event->keylen + event->payloadlen;
 	values->events[values->n++] = event;
 	if (values->n == APPLY_KEYS)
 		flush_values(target, values);
@@ -291,6 +323,7 @@ append_node_events(MlcTarget *target, MlcBatch *batch, bool oom, bool *held_back
 		if (event->dead || !mlc_group_owns_event(target, event) ||
 			!mlc_target_concerns(target, event->rule, event->version))
 			continue;
+		event = mlc_layout_fit(target, event, oom);
 		if (oom && event->op == MLC_OP_REPLICATE)
 			*held_back = true;
 		if (mlc_free_send(target, event, oom))
@@ -331,6 +364,7 @@ append_server_events(MlcTarget *target, MlcBatch *batch, bool oom, bool *held_ba
 
 		if (event->dead || !mlc_target_concerns(target, event->rule, event->version))
 			continue;
+		event = mlc_layout_fit(target, event, oom);
 		if (mlc_free_send(target, event, oom))
 			continue;
 		if (is_scripted(event) && !oom)

@@ -32,6 +32,7 @@
 #include "read/load.h"
 #include "read/rewrite.h"
 #include "redis/command.h"
+#include "redis/size.h"
 #include "relay/deliver.h"
 #include "relay/group.h"
 #include "relay/refresh.h"
@@ -318,6 +319,8 @@ fill(Lease *lease, MlcRule *rule, MlcLoad found, const char *payload,
 	MlcCommand	cmd;
 	bool		absent = found == MLC_LOAD_ABSENT;
 
+	mlc_size_sent(lease->target->conn, taken[lease->wish].key,
+				  taken[lease->wish].keylen, payloadlen);
 	begin_call(&cmd, "mlc_fill", &taken[lease->wish]);
 	mlc_command_add_cstr(&cmd, token());
 	mlc_command_add(&cmd, absent ? "" : payload, absent ? 0 : payloadlen);
@@ -432,6 +435,7 @@ try_load(Wish *wish, MlcRule *rule, char **payload, uint32 *payloadlen, char *hi
 			error->sqlerrcode == ERRCODE_ADMIN_SHUTDOWN)
 			ReThrowError(error);
 		warn(wish->rule, error->message);
+		mlc_uncached_report(wish->key, wish->keylen, mlc_uncached_explain(error), NULL);
 		found = MLC_LOAD_FOREIGN;
 	}
 	PG_END_TRY();
@@ -467,11 +471,15 @@ reload(int at)
 	{
 		if (!has_lease(&leases[i], at))
 			continue;
-		if (found == MLC_LOAD_FOREIGN)
+		if (found == MLC_LOAD_FOREIGN ||
+			!mlc_size_fits(leases[i].target->conn, taken[at].key, taken[at].keylen,
+						   payload, payloadlen))
 			give_back(&leases[i]);
 		else
 			fill(&leases[i], &rule, found, payload, payloadlen, hi);
 	}
+	if (payload)
+		pfree(payload);
 }
 
 /* ---- a round: take, ask, load, fill ---- */

@@ -56,6 +56,7 @@ typedef struct MlcRelay
 	MlcVersion	version;		/* of the transaction at hand */
 	TimestampTz committed;
 	bool		had_events;
+	bool		uncached;		/* its changes may end findings of health() */
 	bool		once;			/* its values are the last of their rows */
 	bool		must_wait;		/* it has events of which the last of a key
 								 * counts, and they are not in a spool */

@@ -78,7 +78,7 @@ mlc_stream_events(MlcTarget *target, MlcBatch *batch)
 
 			if (!event->dead && event->op != MLC_OP_FETCHED &&
 				mlc_target_concerns(target, event->rule, event->version))
-				events[n++] = event;
+				events[n++] = mlc_layout_fit(target, event, false);
 		}
 	qsort(events, n, sizeof(MlcBatchEvent *), by_version);
 	for (int i = 0; i < n; i++)

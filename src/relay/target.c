@@ -23,6 +23,7 @@
 #include "redis/command.h"
 #include "redis/server.h"
 #include "redis/script.h"
+#include "redis/size.h"
 #include "relay/deliver.h"
 #include "relay/free.h"
 #include "relay/group.h"
@@ -177,6 +178,7 @@ mlc_target_fail(MlcTarget *target, const char *reason)
 	char		message[MLC_ERROR_LEN];
 
 	strlcpy(message, reason, sizeof(message));
+	mlc_size_failed(target->conn, message);
 	leave(target);
 	target->backoff = target->backoff == 0 ? 20 :
 		Min(target->backoff * 2, mlc_reconnect_max);

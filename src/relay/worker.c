@@ -133,12 +133,20 @@ wait_event_set(void)
 {
 	static WaitEventSet *set = NULL;
 	static uint64 made_for = 0;
+	static uint64 made_for_unsent = 0;
+	uint64		unsent = 0;		/* targets whose sockets were full */
 
-	if (set && made_for == mlc_target_connections + mlc_target_openings)
+	for (int i = 0; i < mlc_relay->ntargets; i++)
+		if (mlc_conn_unsent(mlc_relay->targets[i]->conn) > 0 &&
+			!mlc_relay->targets[i]->held)
+			unsent |= UINT64CONST(1) << i;
+	if (set && made_for_unsent == unsent &&
+		made_for == mlc_target_connections + mlc_target_openings)
 		return set;
 	if (set)
 		FreeWaitEventSet(set);
 	made_for = mlc_target_connections + mlc_target_openings;
+	made_for_unsent = unsent;
 	set = mlc_create_wait_event_set(MLC_MAX_TARGETS + 2);
 	AddWaitEventToSet(set, WL_LATCH_SET, PGINVALID_SOCKET, MyLatch, NULL);
 	AddWaitEventToSet(set, WL_EXIT_ON_PM_DEATH, PGINVALID_SOCKET, NULL, NULL);
@@ -147,7 +155,8 @@ wait_event_set(void)
 		MlcTarget  *target = mlc_relay->targets[i];
 
 		if (mlc_target_is_live(target) && mlc_conn_is_open(target->conn))
-			AddWaitEventToSet(set, WL_SOCKET_READABLE,
+			AddWaitEventToSet(set, WL_SOCKET_READABLE |
+							  ((unsent >> i) & 1 ? WL_SOCKET_WRITEABLE : 0),
 							  mlc_conn_socket(target->conn), NULL, target);
 		else if (target->awaits != 0)
 			AddWaitEventToSet(set, target->awaits,

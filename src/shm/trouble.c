@@ -214,6 +214,14 @@ mlc_trouble_clear(Oid dbid, const MlcTroubleKind *kind, const char *subject)
 	LWLockRelease(table->lock);
 }
 
+bool
+mlc_trouble_any(const MlcTroubleKind *kind)
+{
+	TroubleShelf *shelf = find_shelf(kind);
+
+	return shelf != NULL && pg_atomic_read_u32(&shelf->used) > 0;
+}
+
 void
 mlc_trouble_forget(Oid dbid)
 {

@@ -74,6 +74,9 @@ extern bool mlc_trouble_report(Oid dbid, const MlcTroubleKind *kind,
 extern void mlc_trouble_clear(Oid dbid, const MlcTroubleKind *kind,
 							  const char *subject);
 
+/* May any database have a problem of this kind?  Takes no lock. */
+extern bool mlc_trouble_any(const MlcTroubleKind *kind);
+
 /* Ends all problems of a database. */
 extern void mlc_trouble_forget(Oid dbid);
 

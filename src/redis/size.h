@@ -1,0 +1,70 @@
+/*-------------------------------------------------------------------------
+ *
+ * redis/size.h
+ *	  How large a value a Redis takes.
+ *
+ * Whoever sends a value asks mlc_size_fits(), announces it with mlc_size_sent(),
+ * and later tells whether the server has answered.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_REDIS_SIZE_H
+#define MLC_REDIS_SIZE_H
+
+#include "postgres.h"
+
+#include "redis/conn.h"
+#include "shm/uncached.h"
+
+/* Every server takes so many bytes: Redis allows no limit below 1 MB. */
+#define MLC_SIZE_SAFE (512 * 1024)
+
+/* What a connection knows of its server.  It is kept across reconnections. */
+typedef struct MlcSizes
+{
+	/* what the server's configuration says */
+	TimestampTz asked_at;
+	const char *setting;		/* the tightest one; NULL: none is known */
+	size_t		configured;
+
+	/* the largest value that has not been answered yet */
+	size_t		sent;			/* 0: none above MLC_SIZE_SAFE */
+	char		key[MLC_UNCACHED_KEY];
+
+	/* what failures have shown */
+	size_t		suspect;		/* a size that has failed once; 0: none */
+	int			refusals;		/* 0: no limit has been learnt */
+	size_t		learnt;
+	TimestampTz learnt_at;
+	char		reason[400];
+} MlcSizes;
+
+/*
+ * May this value be sent?  If not, health() is told why.  For a value above
+ * MLC_SIZE_SAFE this may wait for the server, over a second connection.
+ */
+extern bool mlc_size_fits(MlcConn *conn, const char *key, uint32 keylen,
+						  const char *value, size_t len);
+extern void mlc_size_sent(MlcConn *conn, const char *key, uint32 keylen,
+						  size_t len);
+
+/* Everything was answered, or has failed for a reason other than its size. */
+extern void mlc_size_answered(MlcConn *conn);
+
+/* Could the size of a value be the cause of this reply? */
+extern bool mlc_size_may_be_refusal(const MlcReply *reply);
+
+/* The exchange has failed, and the caller will try again. */
+extern void mlc_size_failed(MlcConn *conn, const char *reason);
+
+/*
+ * For a caller that will not try again: does this reply, or the loss of the
+ * connection (NULL), mean that a large value was refused?  If so the connection
+ * is opened anew, and no more replies are owed.
+ */
+extern bool mlc_size_was_refused(MlcConn *conn, const MlcReply *reply);
+
+/* The ms that the server may take, beyond its timeout, for what was sent. */
+extern int	mlc_size_patience(MlcConn *conn);
+
+#endif							/* MLC_REDIS_SIZE_H */

@@ -1,0 +1,91 @@
+/*-------------------------------------------------------------------------
+ *
+ * shm/uncached.c
+ *	  The finding "value not cached": keys whose values had to be left out.
+ *
+ * A finding ends with the next change of its key, or after an hour.  Keys are
+ * data of rows, so they go neither to the log nor into alerts.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "miscadmin.h"
+#include "shm/trouble.h"
+#include "shm/uncached.h"
+
+static const MlcTroubleKind uncached = {
+	.name = "value not cached",
+	.lifetime = 3600,
+	.confidential = true
+};
+
+static char *
+cut(char *subject, const char *key, uint32 keylen)
+{
+	keylen = Min(keylen, MLC_UNCACHED_KEY - 1);
+	memcpy(subject, key, keylen);
+	subject[keylen] = '\0';
+	return subject;
+}
+
+void
+mlc_uncached_report(const char *key, uint32 keylen, const char *reason,
+					const char *advice)
+{
+	char		subject[MLC_UNCACHED_KEY];
+
+	(void) mlc_trouble_report(MyDatabaseId, &uncached, cut(subject, key, keylen),
+							  reason, advice ? advice :
+							  "SELECT * FROM mlcache.rules; -- correct the value, or leave its column out with attach(columns => ...)");
+}
+
+char *
+mlc_uncached_explain(const ErrorData *error)
+{
+	int			category = ERRCODE_TO_CATEGORY(error->sqlerrcode);
+
+	/*
+	 * Other messages may quote values that a monitor has no right to read, so
+	 * they are shown without their arguments.
+	 */
+	bool		harmless = category == ERRCODE_PROGRAM_LIMIT_EXCEEDED ||
+	category == ERRCODE_SYNTAX_ERROR_OR_ACCESS_RULE_VIOLATION;
+	const char *message = harmless ? error->message : error->message_id;
+
+	if (message == NULL || strcmp(message, "%s") == 0)
+		message = "a function raised an error";
+	return psprintf("The value could not be made: %s (SQLSTATE %s).", message,
+					unpack_sql_state(error->sqlerrcode));
+}
+
+bool
+mlc_uncached_any(void)
+{
+	return mlc_trouble_any(&uncached);
+}
+
+void
+mlc_uncached_clear(const char *key, uint32 keylen)
+{
+	char		subject[MLC_UNCACHED_KEY];
+
+	mlc_trouble_clear(MyDatabaseId, &uncached, cut(subject, key, keylen));
+}
+
+void
+mlc_uncached_clear_template(const MlcTemplate *template)
+{
+	List	   *troubles = mlc_trouble_list();
+	ListCell   *lc;
+
+	foreach(lc, troubles)
+	{
+		const char *key = ((MlcTrouble *) lfirst(lc))->subject;
+		char	   *values[MLC_KEY_MAX_COLUMNS];
+
+		if (mlc_key_match(template, key, strlen(key), values))
+			mlc_trouble_clear(MyDatabaseId, &uncached, key);
+	}
+	list_free_deep(troubles);
+}
