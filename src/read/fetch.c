@@ -46,6 +46,7 @@
 #include "read/fetch.h"
 #include "read/free.h"
 #include "read/query.h"
+#include "read/rewrite.h"
 #include "redis/cluster.h"
 #include "redis/command.h"
 #include "redis/size.h"
@@ -521,9 +522,19 @@ run(Call *call, bool own_snapshot)
 {
 	MlcVersion	none = {0, 0};
 	MlcVersion	hi = none;
+	MlcRewriteWatch watch;
 
 	MLC_FAULT("fetch-before-run");
-	run_once(call, own_snapshot, &hi);
+
+	/*
+	 * Tables that its functions read are locked after the snapshot is taken.
+	 * A query that may have written is never run twice.
+	 */
+	mlc_rewrite_watch(&watch);
+	do
+		run_once(call, own_snapshot, &hi);
+	while (!TransactionIdIsValid(GetTopTransactionIdIfAny()) &&
+		   mlc_rewrite_missed(&watch));
 	came_from(call, MLC_FROM_ROW, none);
 	if (call->state != FETCH_LEASE)
 		return;

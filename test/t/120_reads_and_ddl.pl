@@ -1,0 +1,85 @@
+# Reads while another session revokes a right, or reloads or rewrites a table.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::RealBin/lib";
+use MlcTest;
+use Test::More;
+
+my $t = MlcTest->new('ddl', no_tables => 1, server => "timeout '60000', connect_timeout '60000'",
+	conf => "mlcache.lease_timeout = 60s\nmlcache.audit_timeout = 180s");
+
+$t->sql(<<'SQL');
+CREATE TABLE fence (n int);
+CREATE TABLE k (id int PRIMARY KEY, list int[]) PARTITION BY LIST (id);
+CREATE TABLE k1 PARTITION OF k DEFAULT;
+CREATE TABLE doc (id int PRIMARY KEY);
+CREATE TABLE side (n int);
+INSERT INTO k VALUES (1), (2), (3);
+INSERT INTO doc VALUES (1);
+INSERT INTO side VALUES (1);
+CREATE FUNCTION sides() RETURNS bigint LANGUAGE plpgsql STABLE
+	AS 'BEGIN RETURN (SELECT count(*) FROM side); END';
+CREATE ROLE reader;
+GRANT SELECT ON k, side TO reader;
+SELECT mlcache.attach('k', key => 'k:{id}');
+SELECT mlcache.attach('doc', key => 'doc:{id}', loader => 'SELECT sides() + $1');
+SQL
+$t->wait_applied;
+
+# Starts psql.  The function returned feeds it the rest and gives all it printed.
+sub session
+{
+	my ($first, $until) = @_;
+	my ($in, $out) = ("$first;\n", '');
+	my $psql = IPC::Run::start([ 'psql', '-XAtq', $t->node->connstr('postgres') ], \$in, '>&', \$out);
+
+	$t->wait_for($first, sub { $psql->pump_nb; $until->($out) });
+	return sub { $in .= "$_[0];\n\\q\n"; $psql->finish; $out =~ s/.*ready\n//sr =~ s/\n$//r };
+}
+
+sub transaction { return session("BEGIN; $_[0]; SELECT 'ready'", sub { $_[0] =~ /ready/ }) }
+
+# What a read gives that has had to wait for the change.
+sub behind
+{
+	my ($change, $read) = @_;
+	my $writer = transaction($change);
+	my $reader = session("SET client_min_messages = warning; $read", sub {
+		$t->sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'relation'"
+			  . " AND backend_type = 'client backend'");
+	});
+
+	$writer->('COMMIT');
+	return $reader->('');
+}
+
+my $reload = 'TRUNCATE k1; INSERT INTO k1 VALUES (1), (2), (3)';
+
+is(behind('ALTER TABLE side ALTER n TYPE bigint', "SELECT mlcache.fetch('f', 'SELECT sides()')"),
+	'[{"sides":1}]', 'fetch, of a table that a function reads');
+is(behind($reload, "SELECT mlcache.fetch('f', 'SELECT count(*) FROM k')"),
+	'[{"count":3}]', 'fetch, of a partition');
+is(behind($reload, 'SELECT mlcache.get_row(NULL::k, 2)'), '(2,)', 'get_row');
+
+# The purge that follows a reload may refuse fills, so count the rows that are met.
+$t->sql("CREATE FUNCTION met(int) RETURNS bool LANGUAGE plpgsql AS 'BEGIN RAISE WARNING ''met''; RETURN true; END'");
+is(scalar(() = behind($reload, "SELECT mlcache.warm('k', 'met(id)')") =~ /WARNING:  met/g), 3, 'warm');
+
+$t->wait_applied;
+$t->wait_for('a copy', sub { $t->sql("SELECT mlcache.get('doc:1')"); $t->redis->command('EXISTS', 'doc:1') });
+is(behind('TRUNCATE side; INSERT INTO side VALUES (1)', "SELECT count(*) FROM mlcache.audit('doc')"),
+	0, 'audit');
+
+for my $case ([ "get('k:1')", 'SELECT ON k FROM reader' ],
+	[ "fetch('f', 'SELECT sides()')", 'EXECUTE ON FUNCTION sides FROM PUBLIC' ])
+{
+	my ($read, $right) = @$case;
+	my $reader = transaction("SET ROLE reader; PREPARE p AS SELECT mlcache.$read; EXECUTE p; EXECUTE p");
+
+	$t->sql("REVOKE $right");
+	like($reader->('EXECUTE p'), qr/permission denied/, "a prepared $read notices a REVOKE");
+}
+
+$t->stop;
+done_testing();
