@@ -43,6 +43,7 @@
 #include "postgres.h"
 
 #include "base/fault.h"
+#include "base/utf8.h"
 #include "common/hashfn.h"
 #include "shm/partition.h"
 #include "storage/lwlock.h"
@@ -67,15 +68,19 @@ remove_key(MlcPartition *partition, uint64 hash, uint16 db, const char *key,
 
 /* ---- tags ---- */
 
-MlcL1Tag
-mlc_l1_tag(char kind, const char *tag, uint32 len)
+static uint32
+fold_tag(uint32 number, const char *tag, size_t len)
 {
-	uint32		number = (unsigned char) kind;
-
 	/* as tag_number() in redis/lua/tag.lua: the two must agree */
 	for (uint32 i = 0; i < len; i++)
 		number = (number * 257 + (unsigned char) tag[i]) % 65521;
 	return number;
+}
+
+MlcL1Tag
+mlc_l1_tag(char kind, const char *tag, uint32 len)
+{
+	return mlc_utf8_fold(fold_tag, (unsigned char) kind, tag, len);
 }
 
 /* ---- the relay ---- */
