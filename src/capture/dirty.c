@@ -17,6 +17,7 @@
 #include "access/xact.h"
 #include "base/grow.h"
 #include "base/guc.h"
+#include "base/utf8.h"
 #include "capture/dirty.h"
 #include "common/hashfn.h"
 #include "model/glob.h"
@@ -255,7 +256,7 @@ matches_pattern(MlcDirtySet *set, const char *key, uint32 keylen, uint64 turn)
 		MlcDirtyKey *event = &set->keys[i];
 
 		if (event->op == MLC_OP_PATTERN && event->turn > turn &&
-			mlc_glob_match(event->key, event->keylen, key, keylen))
+			mlc_utf8_test(mlc_glob_match, event->key, event->keylen, key, keylen))
 			return true;
 	}
 	return false;

@@ -159,7 +159,10 @@ check_bound(const MlcBound *bound)
 			 errhint("Take it from mlcache.last_commit_version().")));
 }
 
-/* Tells our leases from everybody else's: random, and a counter. */
+/*
+ * Tells our leases from everybody else's: random, and a counter.  By its first
+ * word lua/keys.lua knows that the spelling of the key has been checked.
+ */
 static const char *
 new_token(void)
 {
@@ -178,7 +181,7 @@ new_token(void)
 		snprintf(prefix, sizeof(prefix), "%016llx", (unsigned long long) random);
 		pid = MyProcPid;
 	}
-	return psprintf("%s-%llx", prefix, (unsigned long long) ++counter);
+	return psprintf("mlcache-%s-%llx", prefix, (unsigned long long) ++counter);
 }
 
 /* ---- loading and filling ---- */

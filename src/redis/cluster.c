@@ -18,6 +18,7 @@
  */
 #include "postgres.h"
 
+#include "base/utf8.h"
 #include "redis/cluster.h"
 #include "redis/command.h"
 #include "utils/builtins.h"
@@ -25,12 +26,12 @@
 
 /* ---------- slots ---------- */
 
-static uint16
-crc16(const char *data, size_t len)
+static uint32
+crc16(uint32 before, const char *data, size_t len)
 {
 	static uint16 table[256];
 	static bool made = false;
-	uint16		crc = 0;
+	uint16		crc = before;
 
 	if (!made)
 	{
@@ -59,9 +60,9 @@ mlc_cluster_slot(const char *key, size_t len)
 		const char *close = memchr(open + 1, '}', key + len - open - 1);
 
 		if (close && close > open + 1)
-			return crc16(open + 1, close - open - 1) % MLC_SLOTS;
+			return mlc_utf8_fold(crc16, 0, open + 1, close - open - 1) % MLC_SLOTS;
 	}
-	return crc16(key, len) % MLC_SLOTS;
+	return mlc_utf8_fold(crc16, 0, key, len) % MLC_SLOTS;
 }
 
 uint32
@@ -79,7 +80,7 @@ mlc_cluster_tag(int slot)
 		for (uint32 number = 1; missing > 0; number++)
 		{
 			char		text[16];
-			int			its = crc16(text, pg_ultoa_n(number, text)) % MLC_SLOTS;
+			int			its = crc16(0, text, pg_ultoa_n(number, text)) % MLC_SLOTS;
 
 			if (made[its] != 0)
 				continue;

@@ -23,6 +23,7 @@
 
 #include <sys/socket.h>
 
+#include "base/utf8.h"
 #include "miscadmin.h"
 #include "redis/wire.h"
 #include "utils/builtins.h"
@@ -143,10 +144,17 @@ mlc_conn_append(MlcConn *conn, int argc, const char *const *argv,
 	const size_t header = 1 + MAXINT8LEN + 2;
 	size_t		size = header;
 
+	/* A password is bytes, and is sent as it is stored. */
+	bool		convert = mlc_utf8_converts && conn->phase == MLC_PHASE_OPEN;
+
 	if (conn->phase < MLC_PHASE_LOGIN || conn->dead)
 		return;
 	for (int i = 0; i < argc; i++)
-		size += header + (argvlen ? argvlen[i] : strlen(argv[i])) + 2;
+	{
+		size_t		len = argvlen ? argvlen[i] : strlen(argv[i]);
+
+		size += header + (convert ? mlc_utf8_length(argv[i], len) : len) + 2;
+	}
 	if (!reserve(conn, size))
 	{
 		mlc_wire_set_error(conn, ERRCODE_OUT_OF_MEMORY,
@@ -161,8 +169,11 @@ mlc_conn_append(MlcConn *conn, int argc, const char *const *argv,
 	{
 		size_t		len = argvlen ? argvlen[i] : strlen(argv[i]);
 
-		put_header(conn, '$', len);
-		memcpy(conn->out + conn->out_end, argv[i], len);
+		put_header(conn, '$', convert ? mlc_utf8_length(argv[i], len) : len);
+		if (unlikely(convert))
+			len = mlc_utf8_encode(argv[i], len, conn->out + conn->out_end);
+		else
+			memcpy(conn->out + conn->out_end, argv[i], len);
 		memcpy(conn->out + conn->out_end + len, "\r\n", 2);
 		conn->out_end += len + 2;
 	}

@@ -22,6 +22,7 @@
 #include "postgres.h"
 
 #include "base/compat.h"
+#include "base/utf8.h"
 #include "utils/memutils.h"
 
 #include "redis/reply.h"
@@ -41,6 +42,13 @@ typedef struct Room
 
 /* A string's length as of a text, the string, and a NUL. */
 #define STRING_MEMORY(len) MAXALIGN(VARHDRSZ + (size_t) (len) + 1)
+
+/* Strings are handed on in the database's encoding. */
+static inline size_t
+decoded_length(const char *str, size_t len)
+{
+	return unlikely(mlc_utf8_converts) ? mlc_utf8_decode(str, len, NULL) : len;
+}
 
 /* What a value holds follows the struct. */
 static MlcReply *
@@ -76,13 +84,16 @@ make_string(const redisReadTask * task, char *str, size_t len)
 		type = MLC_REPLY_ERROR;
 	else if (task->type == REDIS_REPLY_STATUS)
 		type = MLC_REPLY_STATUS;
-	reply = make_reply(task, type, STRING_MEMORY(len));
+	reply = make_reply(task, type, STRING_MEMORY(decoded_length(str, len)));
 	if (reply == NULL)
 		return NULL;
-	SET_VARSIZE(reply + 1, VARHDRSZ + len);
 	reply->str = (char *) (reply + 1) + VARHDRSZ;
+	if (unlikely(mlc_utf8_converts))
+		len = mlc_utf8_decode(str, len, reply->str);
+	else
+		memcpy(reply->str, str, len);
+	SET_VARSIZE(reply + 1, VARHDRSZ + len);
 	reply->len = len;
-	memcpy(reply->str, str, len);
 	reply->str[len] = '\0';
 	return reply;
 }
@@ -217,7 +228,7 @@ mlc_reply_scan(MlcReplyScan *scan, const redisReader *reader)
 				return MLC_REPLY_PARTIAL;
 			if (line[size - 2] != '\r' || line[size - 1] != '\n')
 				return MLC_REPLY_MALFORMED; /* hiredis would not notice */
-			memory += STRING_MEMORY(count);
+			memory += STRING_MEMORY(decoded_length(lf + 1, count));
 		}
 		else if (*line == '*' && count > 0)
 		{
@@ -225,7 +236,7 @@ mlc_reply_scan(MlcReplyScan *scan, const redisReader *reader)
 			memory += count * sizeof(MlcReply *);
 		}
 		else if (*line == '+' || *line == '-')
-			memory += STRING_MEMORY(lf - line - 2);
+			memory += STRING_MEMORY(decoded_length(line + 1, lf - line - 2));
 		scan->memory += memory;
 		scan->pos += size;
 		scan->missing--;

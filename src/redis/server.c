@@ -15,6 +15,7 @@
 #include "access/htup_details.h"
 #include "access/reloptions.h"
 #include "access/table.h"
+#include "base/utf8.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_foreign_data_wrapper.h"
 #include "catalog/pg_foreign_server.h"
@@ -285,6 +286,7 @@ load(ForeignServer *foreign)
 	StringInfoData fingerprint;
 	ListCell   *lc;
 
+	mlc_utf8_prepare();
 	if (mapping == NIL)
 		mapping = mapping_options(InvalidOid, serverid);
 

@@ -19,6 +19,7 @@
 
 #include "base/fault.h"
 #include "base/grow.h"
+#include "base/utf8.h"
 #include "miscadmin.h"
 #include "model/glob.h"
 #include "read/free.h"
@@ -291,7 +292,7 @@ is_swept(MlcBatchEvent *event, MlcBody body)
 		if (mlc_version_compare(sweep->version, event->version) <= 0)
 			continue;
 		if (sweep->op == MLC_OP_PATTERN &&
-			mlc_glob_match(text, len, event->key, event->keylen))
+			mlc_utf8_test(mlc_glob_match, text, len, event->key, event->keylen))
 			return true;
 		while (sweep->op == MLC_OP_TAG &&
 			   mlc_event_body_next_tag(&tags, &tag, &taglen))

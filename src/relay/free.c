@@ -80,7 +80,7 @@ send_removal(MlcTarget *target, MlcBatchEvent *event)
 	mlc_version_print(event->version, version);
 	mlc_command_init(&cmd);
 	mlc_command_add_cstr(&cmd, "FCALL");
-	mlc_command_add_cstr(&cmd, "mlc_apply");
+	mlc_command_add_cstr(&cmd, "mlc_unset");
 	mlc_command_add_cstr(&cmd, "1");
 	mlc_command_add(&cmd, event->key, event->keylen);
 	mlc_command_add_cstr(&cmd, target->ns);
@@ -140,7 +140,7 @@ mlc_free_sent(MlcTarget *target, MlcReply *reply)
 	if (reply->type == MLC_REPLY_INTEGER)
 		return NULL;			/* of a touch */
 	if (reply->type != MLC_REPLY_ERROR || strncmp(reply->str, "NOPERM", 6) != 0)
-		return "mlc_set, mlc_apply or mlc_touch: unexpected reply";
+		return "mlc_set, mlc_unset or mlc_touch: unexpected reply";
 
 	/* so nothing can be there: whoever may set keys must not stop the relay */
 	ereport(WARNING,

@@ -22,12 +22,14 @@
 #include "postgres.h"
 
 #include "base/fault.h"
+#include "base/utf8.h"
 #include "miscadmin.h"
 #include "redis/cluster.h"
 #include "redis/command.h"
 #include "relay/free.h"
 #include "relay/group.h"
 #include "relay/purge.h"
+#include "relay/shape.h"
 #include "utils/memutils.h"
 
 #define SCAN_COUNT "1000"
@@ -375,8 +377,24 @@ add_forgotten(MlcRelayRule **rules, int *nrules, const char *key)
 bool
 mlc_purge_rule(MlcTarget *target, MlcRelayRule *rule)
 {
+	if (!mlc_shape_tell(target, rule->id))
+		return false;
 	return scan(target, rule->names_glob, &rule, 1) &&
 		(rule->template == NULL || remember(target, &rule, 1, false, NULL));
+}
+
+/* Format 1.0 wrote names in the database's encoding.  This finds those. */
+static bool
+purge_unconverted(MlcTarget *target, MlcRelayRule **rules, int nrules)
+{
+	bool		done;
+
+	if (!mlc_utf8_converts)
+		return true;
+	mlc_utf8_converts = false;
+	done = mlc_free_purge(target) && scan(target, "*", rules, nrules);
+	mlc_utf8_converts = true;
+	return done;
 }
 
 bool
@@ -393,9 +411,11 @@ mlc_purge_all(MlcTarget *target, HTAB *rules)
 	nrules = nknown;
 	for (size_t i = 0; i < known->nelements; i++)
 		if (known->elements[i]->type == MLC_REPLY_STRING &&
+			strlen(known->elements[i]->str) == known->elements[i]->len &&
 			!MLC_FAULT_SKIP("relay-templates"))
 			add_forgotten(all, &nrules, pstrdup(known->elements[i]->str));
 	return mlc_free_purge(target) &&
 		scan(target, "*", all, nrules) &&
+		purge_unconverted(target, all, nrules) &&
 		remember(target, all, nknown, true, NULL);
 }

@@ -29,6 +29,7 @@
 #include "relay/group.h"
 #include "relay/purge.h"
 #include "relay/refresh.h"
+#include "relay/shape.h"
 #include "relay/target.h"
 #include "utils/builtins.h"
 #include "utils/memutils.h"
@@ -493,11 +494,13 @@ mlc_target_connect(MlcTarget *target, MlcVersion position,
 		if (state == NULL)
 			return false;
 		reason = gap(state, &target->applied, position, confirmed);
+		if (reason == NULL && mlc_shape_is_unconverted(target))
+			reason = "Its entries are not in UTF-8.";
 		if (reason ? !start_over(target, position, rules, reason) :
 			!adopt(target, state, rules, &armed))
 			return false;
 	}
-	if (!mlc_purge_remember(target, rules))
+	if (!mlc_purge_remember(target, rules) || !mlc_shape_tell_all(target))
 		return false;
 	enter(target, armed);
 	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);

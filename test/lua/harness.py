@@ -24,7 +24,9 @@ def V(lsn, timeline=1):
 
 def library_text():
     text = ""
-    for name in ("mlcache.lua", "cluster.lua", "lock.lua", "tag.lua"):    # as the Makefile puts them together
+    # as the Makefile puts them together
+    for name in sorted((n for n in os.listdir(LUA) if n.endswith(".lua")),
+                       key=lambda n: (n != "mlcache.lua", n)):
         with open(os.path.join(LUA, name), encoding="utf-8") as f:
             text += f.read()
     return text

@@ -53,6 +53,7 @@ local MAX_MS = 1000 * 60 * 60 * 24 * 366 * 100
 
 local armed = {}
 local tags = {}				-- of state keys, where the relay has said so
+local keyspace = {}			-- functions of keys.lua
 
 -- Bound at the first call: while a library is loaded, Redis shows it nothing
 -- but redis.register_function().
@@ -208,7 +209,8 @@ end
 
 local function is_entry(text)
 	return text and byte(text) ~= BAR and
-		(#text == PLAIN_ENTRY_LEN or byte(text, FLAGS_AT) == LETTER_G)
+		(#text == PLAIN_ENTRY_LEN or byte(text, FLAGS_AT) == LETTER_G or
+		sub(text, FLAGS_AT, FLAGS_AT + 3) == '|||@')
 end
 
 -- Looking at all keys in one string first spares most keys a look of their own.
@@ -376,8 +378,9 @@ local function exchange(name, text, ...)
 	return false
 end
 
-local function entry_text(lo, hi, absent, tags)
-	return lo .. '|' .. hi .. '||' .. (absent and 'A' or '') .. (tags or '') .. '||||'
+local function entry_text(lo, hi, absent, tags, stamp)
+	return lo .. '|' .. hi .. '||' .. (absent and 'A' or '') .. (tags or '') .. '|||' ..
+		(stamp or '') .. '|'
 end
 
 -- ---------- writing many keys at once ----------
@@ -868,8 +871,11 @@ end
 
 -- What a reader is told of one key, whose entry and guard have been read.  With a
 -- lease, its guard says of tags what tags() returns.
-local function look(key, name, payload, text, token, lease_ms, nonce, applied, applying, stale,
+local function look(ns, key, name, payload, text, token, lease_ms, nonce, applied, applying, stale,
 	tags)
+	if text and #text ~= PLAIN_ENTRY_LEN and keyspace.is_stamped_by_other(ns, text) then
+		text = false
+	end
 	if payload and is_entry(text) then
 		return {'hit', payload, sub(text, 1, 24), sub(text, 26, 49), applied}
 	end
@@ -925,7 +931,7 @@ local function mlc_get(keys, args)
 		return {'unarmed'}
 	end
 	local found = redis.call('MGET', key, name)
-	return look(key, name, found[1], found[2], token, lease_ms, nonce, applied, applying, stale)
+	return look(ns, key, name, found[1], found[2], token, lease_ms, nonce, applied, applying, stale)
 end
 
 -- n keys; token, lease_ms, ns [, stale] -> an array of what mlc_get answers for each.
@@ -948,7 +954,7 @@ local function mlc_mget(keys, args)
 	local payloads = redis.call('MGET', unpack(keys))
 	local texts = redis.call('MGET', unpack(names))
 	for i = 1, n do
-		answers[i] = look(keys[i], names[i], payloads[i], texts[i], token, lease_ms,
+		answers[i] = look(args[3], keys[i], names[i], payloads[i], texts[i], token, lease_ms,
 			nonce, applied, applying, stale)
 	end
 	return answers
@@ -989,6 +995,11 @@ local function mlc_fill(keys, args)
 		guard.deadline <= now_ms() or guard.standing > 0 then
 		return 'refused'
 	end
+	local outside = not keyspace.is_loader(token)
+	if outside and keyspace.is_misspelled(ns, key, not absent and payload, guard.tags ~= '') then
+		redis.call('UNLINK', name)
+		return 'refused'
+	end
 	if guard.floor ~= '' and before(lo, guard.floor) and not before(hi, guard.floor) then
 		lo = guard.floor
 	end
@@ -998,7 +1009,8 @@ local function mlc_fill(keys, args)
 	else
 		put(plan, key, payload, ttl)
 	end
-	put(plan, name, entry_text(lo, hi, absent, guard.tags), ttl)
+	local stamp = outside and keyspace.stamp(ns, key)
+	put(plan, name, entry_text(lo, hi, absent, guard.tags, stamp), ttl)
 	run(plan)
 	return 'ok'
 end
@@ -1242,7 +1254,8 @@ local function mlc_purge(keys, args)
 			-- of the two may be elsewhere while the slot is on its way
 			local texts = redis.pcall('MGET', name)
 			local guard = not texts.err and parse_marked_guard(texts[1], now)
-			if not version or not guard or guard.lo == '' or before(guard.lo, version) then
+			if (not version or not guard or guard.lo == '' or before(guard.lo, version)) and
+				not keyspace.is_foreign(args[1], key, texts[1]) then
 				local gone = redis.pcall('UNLINK', key)
 				local split = gone ~= 1 and guard and guard.lo ~= '' and not guard.absent
 				if split then

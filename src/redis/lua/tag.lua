@@ -3,7 +3,7 @@
 -- Free keys and tags: what no rule's template finds again.
 --
 -- A free key is one that no rule gives: mlcache.set() makes its entry, the
--- relay delivers it, and its guard is an entry's like any other.
+-- relay delivers it, and its guard names the namespace that set it (keys.lua).
 --
 -- A tag is an index, the sorted set "mlc:tag:<ns>:<what>", whose members are
 -- keys and whose scores are the times (ms) at which their entries are gone at
@@ -81,9 +81,7 @@ local function tag_of(index, ns)
 	if not rest or sub(rest, 1, #prefix) ~= prefix then
 		return nil
 	end
-	local tag = string.gsub(sub(rest, #prefix + 1), '%%(%x%x)', function(code)
-		return string.char(tonumber(code, 16))
-	end)
+	local tag = keyspace.unescape(sub(rest, #prefix + 1))
 	local number = TAG_SEED
 	for i = 1, #tag do
 		number = (number * 257 + byte(tag, i)) % 65521
@@ -143,7 +141,13 @@ local function mlc_set(keys, args)
 	local version = need_version('version', args[3])
 	local ttl = need_ms('time to live', args[4], 0)
 	local now = now_ms()
-	local action, guard = decide('r', version, redis.call('MGET', name)[1], applied, now)
+	local text = redis.call('MGET', name)[1]
+	if keyspace.is_row_of_other(args[1], key) then
+		return {0, 1, 0}
+	elseif keyspace.is_stamped_by_other(args[1], text) then
+		text = false			-- its versions say nothing about ours
+	end
+	local action, guard = decide('r', version, text, applied, now)
 	if action == 'set' and evicts_marks(now) then
 		action = 'delete'
 	end
@@ -157,12 +161,23 @@ local function mlc_set(keys, args)
 	if action == 'set' then
 		enter_indexes(keys, now, ttl)
 		put(plan, key, args[5], ttl)
-		put(plan, name, entry_text(version, version, false, tags_text(keys, 3, args[1])), ttl)
+		put(plan, name, entry_text(version, version, false, tags_text(keys, 3, args[1]),
+			keyspace.stamp(args[1], key)), ttl)
 	else
 		clear(plan, key, name, guard)
 	end
 	run(plan)
 	return {action == 'set' and 1 or 0, action == 'skip' and 1 or 0, action == 'delete' and 1 or 0}
+end
+
+-- As mlc_apply for one key, but another namespace's entry stays.
+local function mlc_unset(keys, args)
+	need_keys(keys, 1, 1)
+	need_args(args, 6, 6)
+	if keyspace.is_foreign(args[1], keys[1], redis.call('MGET', guard_name(keys[1]))[1]) then
+		return {0, 1, 0}
+	end
+	return mlc_apply(keys, args)
 end
 
 -- 1 key [and the index of free keys]; ns, nonce, version, ttl (ms, 0 = none): the
@@ -178,7 +193,8 @@ local function mlc_touch(keys, args)
 	end
 	local version = need_version('version', args[3])
 	local ttl = need_ms('time to live', args[4], 0)
-	local guard = parse_guard(redis.call('MGET', name)[1])
+	local text = redis.call('MGET', name)[1]
+	local guard = not keyspace.is_foreign(args[1], key, text) and parse_guard(text)
 	if not guard or guard.lo == '' or guard.absent or not before(guard.lo, version) then
 		return 0
 	end
@@ -210,7 +226,8 @@ local function mlc_peek(keys, args)
 	if not is_armed(args[1], nonce) or not applied then
 		return {'unarmed'}
 	end
-	local guard = found[1] and parse_guard(found[2])
+	local guard = found[1] and not keyspace.is_foreign(args[1], key, found[2]) and
+		parse_guard(found[2])
 	if not guard or guard.lo == '' or guard.absent then
 		return {'miss'}
 	end
@@ -235,8 +252,10 @@ local function mlc_untag(keys, args)
 	for i = 1, #members, 2 do
 		local key = members[i]
 		local name = guard_of_member(key)
-		local guard = name and parse_marked_guard(redis.call('MGET', name)[1], now)
-		if guard and not may_have_tag(guard.tags, number) then
+		local text = name and redis.call('MGET', name)[1]
+		local guard = parse_marked_guard(text, now)
+		if guard and not may_have_tag(guard.tags, number) or
+			keyspace.is_stamped_by_other(args[1], text) then
 			redis.call('ZREM', index, key)
 		elseif not guard or guard.lo == '' or before(guard.lo, version) then
 			if name then
@@ -269,7 +288,7 @@ local function mlc_get_tagged(keys, args)
 		return {'unarmed'}
 	end
 	local found = redis.call('MGET', key, name)
-	local answer = look(key, name, found[1], found[2], token, lease_ms, nonce, applied, applying,
+	local answer = look(ns, key, name, found[1], found[2], token, lease_ms, nonce, applied, applying,
 		nil, function()
 			return tags_text(keys, 2, ns)
 		end)
@@ -323,7 +342,7 @@ end
 
 -- Removes a member's entry or lease, unless it is no older than version, or has
 -- another tag by now.	-> is it no member any more; is some of it on another node.
-local function untag(key, number, version, now)
+local function untag(ns, key, number, version, now)
 	local fine, name = pcall(guard_name, key)
 	if not fine then
 		return true, false
@@ -331,7 +350,7 @@ local function untag(key, number, version, now)
 	local text = redis.pcall('GET', name)
 	local plain = type(text) == 'string' and text
 	local guard = parse_marked_guard(plain, now)
-	if guard and not may_have_tag(guard.tags, number) then
+	if guard and not may_have_tag(guard.tags, number) or keyspace.is_stamped_by_other(ns, plain) then
 		return true, false
 	end
 	if guard and guard.lo ~= '' and not before(guard.lo, version) then
@@ -382,7 +401,7 @@ local function mlc_untag_slots(keys, args)
 		elseif page then
 			local members = page[2]
 			for i = 1, #members, 2 do
-				local gone, split = untag(members[i], tag, version, now)
+				local gone, split = untag(args[1], members[i], tag, version, now)
 				if gone then
 					call('ZREM', index, members[i])
 					went = went + 1
@@ -428,6 +447,7 @@ end
 register('mlc_get_tagged', mlc_get_tagged, 'allow-oom')
 register('mlc_tidy', mlc_tidy, 'allow-oom')
 register('mlc_set', mlc_set)
+register('mlc_unset', mlc_unset)
 register('mlc_untag', mlc_untag, 'allow-oom')
 register('mlc_touch', mlc_touch, 'allow-oom')
 register('mlc_peek', mlc_peek, 'no-writes')

@@ -1,0 +1,280 @@
+
+-- ======================================================================
+-- Whose a key is, and whether it is spelled as its rule spells it.
+--
+-- The relay describes each rule's keys as a shape: the literal text of the
+-- template, and the name and kind of each column.  Shapes are kept in memory
+-- only, like the arming, and are sent before it.
+--
+-- A change of a row reaches one key.  A program that finds the same row under
+-- another spelling ("042" for 42) must not cache it there, so its fill is
+-- refused.
+--
+-- An entry under a key of no rule names its namespace in the nonce field of
+-- its guard, behind an '@'.  Other namespaces neither read nor remove it.
+-- ======================================================================
+
+do
+	-- By namespace: shapes by rule, shapes by first literal and rule, and the
+	-- lengths of those literals.
+	local known = {}
+
+	-- ---------- kinds of columns ----------
+
+	local function is_integer(text)
+		return text == '0' or find(text, '^%-?[1-9]%d*$')
+	end
+
+	local function is_time(text)
+		local fraction = match(text, '^[0-2]%d:%d%d:[0-5]%d(.*)$')
+		return fraction == '' or fraction and #fraction <= 7 and find(fraction, '^%.%d*[1-9]$')
+	end
+
+	local function is_timestamp(text)
+		local time = match(text, '^%d%d%d%d%-%d%d%-%d%d (.*)$')
+		return time and is_time(time) and sub(time, 1, 2) ~= '24'
+	end
+
+	-- "like" matches any spelling of a value, and "own" tells the one that
+	-- PostgreSQL prints.  Where there is no "own", only the row can tell.
+	local NUMBER = '^%s*[+-]?[%d.][%x_.xXoO+-]*%s*$'
+	local KINDS = {
+		row = {},
+		number = {like = NUMBER},
+		text = {own = function() return true end},
+		integer = {like = NUMBER, own = is_integer},
+		decimal = {like = NUMBER, own = function(text, scale)
+			local whole, fraction = match(text, '^%-?(%d+)%.(%d+)$')
+			return whole and is_integer(whole) and #fraction == scale and not find(text, '^%-[0.]*$')
+		end},
+		char = {own = function(text, length)
+			return #string.gsub(text, '[\128-\191]', '') == length
+		end},
+		boolean = {own = function(text) return text == 't' or text == 'f' end},
+		uuid = {like = '^{?[%x-]+}?$', own = function(text)
+			return string.gsub(text, '[0-9a-f]', '0') == '00000000-0000-0000-0000-000000000000'
+		end},
+		bytea = {own = function(text) return find(text, '^\\x[0-9a-f]*$') end},
+		date = {own = function(text) return find(text, '^%d%d%d%d%-%d%d%-%d%d$') end},
+		time = {like = '^[%d%s:.]+[^:]*$', own = is_time},
+		timestamp = {like = '%d[^:]*$', own = is_timestamp},
+		timestamptz = {like = '%d[^:]*$', own = function(text)
+			return sub(text, -3) == '+00' and is_timestamp(sub(text, 1, -4))
+		end}
+	}
+
+	-- ---------- reading a key by a shape ----------
+
+	local function unescape(text)
+		return (string.gsub(text, '%%(%x%x)', function(code)
+			return string.char(tonumber(code, 16))
+		end))
+	end
+
+	-- Is it escaped as mlc_key_render() in model/key.c does it?
+	local SPECIAL = '[^0-9A-Za-z_.~@+=,\128-\255-]'
+
+	local function is_escaped(text)
+		return not find(text, SPECIAL) or text == string.gsub(unescape(text), SPECIAL, function(char)
+			return format('%%%02X', byte(char))
+		end)
+	end
+
+	local function is_utf8(text)
+		for lead, rest in gmatch(text, '([\128-\255])([\128-\191]*)') do
+			local code = byte(lead)
+			if code < 194 or code > 244 or #rest ~= (code < 224 and 1 or code < 240 and 2 or 3) then
+				return false
+			end
+		end
+		return true
+	end
+
+	-- What stands between the literals, and whether all of it is well escaped.
+	local function split(shape, key)
+		local texts, at, escaped = {}, #shape.head + 1, true
+		for i, column in ipairs(shape) do
+			local from = i < #shape and at or math.max(at, #key - #column.after + 1)
+			local stop = find(key, column.after, from, true)
+			if not stop then
+				return nil
+			end
+			texts[i] = sub(key, at, stop - 1)
+			escaped = escaped and is_escaped(texts[i])
+			at = stop + #column.after
+		end
+		return texts, escaped
+	end
+
+	-- Calls visit(shape, texts, escaped) for each shape that fits, until one returns true.
+	local function any_fit(shapes, key, visit)
+		for length in pairs(shapes.lengths) do
+			for _, shape in pairs(shapes.by_head[sub(key, 1, length)] or {}) do
+				local texts, escaped = split(shape, key)
+				if texts and visit(shape, texts, escaped) then
+					return true
+				end
+			end
+		end
+		return false
+	end
+
+	local function is_given(shapes, key)
+		return shapes and any_fit(shapes, key, function(_, _, escaped) return escaped end)
+	end
+
+	-- The text of a field of a JSON object.  A number keeps its digits.
+	local function field(payload, name)
+		local fine, row = pcall(cjson.decode, payload)
+		local value = fine and type(row) == 'table' and row[name]
+		if type(value) == 'number' then
+			local _, stop = find(payload, '"' .. name .. '":', 1, true)
+			return stop and match(payload, '^%s*([%d.eE+-]+)', stop + 1)
+		end
+		return type(value) == 'string' and value or nil
+	end
+
+	-- Does the text stand for a value of the column?  "ann:cart" in the key
+	-- "user:ann:cart" need not: that may be a free key beside "user:{name}".
+	local function names_value(shape, column, text, payload, tagged)
+		if column.kind.like then
+			return find(unescape(text), column.kind.like)
+		elseif is_escaped(text) or not payload or
+			not tagged and not find(text, sub(shape.head, -1), 1, true) then
+			return true
+		end
+		local value = field(payload, column.name)
+		return value and string.lower(value) == string.lower(unescape(text))
+	end
+
+	local function is_own(column, text, payload)
+		if not is_escaped(text) or not is_utf8(text) then
+			return false
+		elseif column.kind.own then
+			return column.kind.own(unescape(text), column.size)
+		end
+		return payload and field(payload, column.name) == unescape(text)
+	end
+
+	-- ---------- what the other files ask ----------
+
+	keyspace.unescape = unescape
+
+	-- Would the fill cache a row under a key that its changes do not reach?
+	-- payload is false where the fill says that there is no row.
+	function keyspace.is_misspelled(ns, key, payload, tagged)
+		local wrong = false
+		return known[ns] and not any_fit(known[ns], key, function(shape, texts)
+			local own = true
+			for i, column in ipairs(shape) do
+				if not names_value(shape, column, texts[i], payload, tagged) then
+					return false
+				end
+				own = own and is_own(column, texts[i], payload)
+			end
+			wrong = not own
+			return own
+		end) and wrong
+	end
+
+	-- PostgreSQL's own loaders fill keys of rules only, and have checked them.
+	function keyspace.is_loader(token)
+		return find(token, '^mlcache%-') or find(token, '^relay%-')
+	end
+
+	-- What the guard of a new entry is to say of its owner, if anything.
+	function keyspace.stamp(ns, key)
+		return known[ns] and not is_given(known[ns], key) and '@' .. ns or nil
+	end
+
+	function keyspace.is_stamped_by_other(ns, text)
+		local owner = text and match(text, '^[^@]*|@([^|]*)|$')
+		return owner and owner ~= ns
+	end
+
+	-- Does a rule of another namespace give the key, and none of ours?  Memory
+	-- is shared by all databases of this Redis, so its state must be in this one.
+	function keyspace.is_row_of_other(ns, key)
+		for other, shapes in pairs(known) do
+			if other ~= ns and is_given(shapes, key) and select(2, get_state(other)) then
+				return not is_given(known[ns], key)
+			end
+		end
+		return false
+	end
+
+	-- Is the entry that has this guard another namespace's?
+	function keyspace.is_foreign(ns, key, text)
+		return keyspace.is_stamped_by_other(ns, text) or keyspace.is_row_of_other(ns, key)
+	end
+
+	-- ---------- what the relay tells ----------
+
+	local function shapes_of(ns)
+		known[ns] = known[ns] or {by_rule = {}, by_head = {}, lengths = {}}
+		return known[ns]
+	end
+
+	local function forget(shapes, rule)
+		if shapes.by_rule[rule] then
+			shapes.by_head[shapes.by_rule[rule].head][rule] = nil
+			shapes.by_rule[rule] = nil
+		end
+	end
+
+	-- 0 keys; ns, rule...: forgets the shapes of all other rules.
+	local function mlc_keep_shapes(keys, args)
+		need_keys(keys, 0, 0)
+		need_args(args, 1, 1000000)
+		local shapes, kept = shapes_of(need_name('namespace', args[1])), {}
+		for i = 2, #args do
+			kept[args[i]] = true
+		end
+		for rule in pairs(shapes.by_rule) do
+			if not kept[rule] then
+				forget(shapes, rule)
+			end
+		end
+		return redis.status_reply('OK')
+	end
+
+	-- 0 keys; ns, rule [, first literal, then for each column: name, kind, size,
+	-- literal after it].  Sets the shape of a rule, or forgets it.
+	local function mlc_shape(keys, args)
+		need_keys(keys, 0, 0)
+		need_args(args, 2, 1000000)
+		local ns, rule, head = need_name('namespace', args[1]), args[2], args[3]
+		local shape = head and {head = head}
+		for i = 4, #args, 4 do
+			if not args[i + 3] or not KINDS[args[i + 1]] then
+				arg_error('a column has a name, a known kind, a size and a literal')
+			end
+			shape[#shape + 1] = {
+				name = args[i], kind = KINDS[args[i + 1]], size = tonumber(args[i + 2]), after = args[i + 3]
+			}
+		end
+		local shapes = shapes_of(ns)
+		forget(shapes, rule)
+		if shape then
+			shapes.by_rule[rule] = shape
+			shapes.by_head[head] = shapes.by_head[head] or {}
+			shapes.by_head[head][rule] = shape
+			shapes.lengths[#head] = true
+		end
+		return redis.status_reply('OK')
+	end
+
+	-- 0 keys; ns, set (0/1) -> 1 where the state says that all entries are UTF-8.
+	local function mlc_utf8(keys, args)
+		need_keys(keys, 0, 0)
+		need_args(args, 2, 2)
+		if need_flag('set', args[2]) then
+			redis.call('HSET', state_key(args[1]), 'encoding', 'UTF-8')
+		end
+		return redis.call('HGET', state_key(args[1]), 'encoding') and 1 or 0
+	end
+
+	register('mlc_shape', mlc_shape, 'allow-oom')
+	register('mlc_keep_shapes', mlc_keep_shapes, 'allow-oom')
+	register('mlc_utf8', mlc_utf8, 'allow-oom')
+end
