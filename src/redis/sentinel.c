@@ -6,6 +6,10 @@
  * A sentinel is asked whenever a connection is made, and the server it names
  * must say of itself that it is a master (redis/open.c) before it is used.
  *
+ * During a failover SENTINEL MASTER tells the new epoch with the old address, so
+ * the address is asked for by itself.  It is asked for second, and thus is never
+ * older than the epoch.
+ *
  * That is not enough for a connection that stays open: a master that was away
  * for a while and has been replaced says that it is one until Sentinel gets at
  * it.  So the epoch of the failover that made a master, which Sentinel counts
@@ -35,6 +39,7 @@ struct MlcSearch
 	MlcConn    *conn;			/* to it; NULL: all have been asked */
 	bool		asked;			/* the answer is awaited, */
 	TimestampTz asked_at;		/* since then */
+	MlcMaster	first;			/* what the first of its two answers said */
 	MlcMaster	best;			/* that anybody behind has named; host NULL:
 								 * none */
 	char		error[256];		/* of the last one that did not know */
@@ -190,6 +195,17 @@ understand(MlcSearch *search, const MlcReply *reply, MlcMaster *heard)
 	return true;
 }
 
+/* Takes the second answer.  If the sentinel's ACL refuses it, the first stands. */
+static void
+correct_address(MlcSearch *search, const MlcReply *reply, MlcMaster *heard)
+{
+	if (reply->type != MLC_REPLY_ARRAY || reply->nelements != 2 ||
+		reply->elements[0]->str == NULL || reply->elements[1]->str == NULL)
+		return;
+	heard->host = MemoryContextStrdup(search->context, reply->elements[0]->str);
+	heard->port = atoi(reply->elements[1]->str);
+}
+
 static void
 move_to_front(MlcSearch *search)
 {
@@ -214,6 +230,8 @@ ask(MlcSearch *search, MlcMaster *heard)
 		if (opening == MLC_CONN_OPENED)
 		{
 			mlc_conn_append(conn, lengthof(argv), argv, NULL);
+			argv[1] = "GET-MASTER-ADDR-BY-NAME";
+			mlc_conn_append(conn, lengthof(argv), argv, NULL);
 			search->asked = true;
 			search->asked_at = GetCurrentTimestamp();
 		}
@@ -229,12 +247,18 @@ ask(MlcSearch *search, MlcMaster *heard)
 		strlcpy(search->error, mlc_conn_error(conn), sizeof(search->error));
 		return MLC_CONN_FAILED;
 	}
-	if (mlc_conn_ready(conn))
+	while (mlc_conn_ready(conn))
 	{
 		MlcReply   *reply = mlc_conn_reply(conn);
 
-		return reply && understand(search, reply, heard) ? MLC_CONN_OPENED :
-			MLC_CONN_FAILED;
+		if (reply && mlc_conn_pending(conn) == 0)
+		{
+			*heard = search->first;
+			correct_address(search, reply, heard);
+			return MLC_CONN_OPENED;
+		}
+		if (reply == NULL || !understand(search, reply, &search->first))
+			return MLC_CONN_FAILED;
 	}
 	if (!TimestampDifferenceExceeds(search->asked_at, GetCurrentTimestamp(),
 									search->options->timeout))
