@@ -241,6 +241,8 @@ main(int argc, char **argv)
 	for (const Mutation *m = spares; m->scenario; m++)
 		if (only_without ? strcmp(only_without, safeguard_names[m->safeguard]) == 0 : spare)
 			run_without(m, true);
+	if (all)
+		failures += check_deposed(&tests);
 	printf("1..%d\n", tests);
 	printf("%d passed, %d failed\n", tests - failures, failures);
 	return failures || !tests ? 1 : 0;

@@ -512,4 +512,7 @@ extern const char *step_words(Step step, int who);
 extern void print_step(int number, Step step, int who, const State *before,
 					   const State *after);
 
+/* deposed.c: prints TAP from number *tests + 1 on; returns how many failed. */
+extern int	check_deposed(int *tests);
+
 #endif							/* MODEL_H */
