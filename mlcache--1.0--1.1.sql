@@ -7,6 +7,22 @@
 -- Redis servers
 -- ---------------------------------------------------------------------
 
+CREATE FUNCTION mlcache.take_over(server name) RETURNS boolean
+AS 'MODULE_PATHNAME', 'mlc_take_over'
+LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.take_over(name)
+IS 'takes the namespace and the keys of a server from the database that has them; false if none has';
+
+CREATE FUNCTION mlcache.forget_server(server name) RETURNS int
+AS 'MODULE_PATHNAME', 'mlc_forget_server'
+LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.forget_server(name)
+IS 'stops trying to clear the Redis servers that a server has left; returns how many there were';
+
+-- take_over() reaches into another database's cache, so it is for superusers.
+REVOKE ALL ON FUNCTION mlcache.take_over(name), mlcache.forget_server(name) FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION mlcache.forget_server(name) TO mlcache_admin;
+
 -- ---------------------------------------------------------------------
 -- Rules
 -- ---------------------------------------------------------------------

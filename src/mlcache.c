@@ -20,6 +20,7 @@
 #include "relay/launcher.h"
 #include "shm/commits.h"
 #include "shm/consistency.h"
+#include "shm/grants.h"
 #include "shm/heat.h"
 #include "shm/history.h"
 #include "shm/hosts.h"
@@ -45,6 +46,7 @@ _PG_init(void)
 	mlc_trouble_init();
 	mlc_l1_init();
 	mlc_commits_init();
+	mlc_grants_init();
 	mlc_heat_init();
 	mlc_hosts_init();
 	mlc_progress_init();

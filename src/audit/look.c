@@ -89,6 +89,11 @@ look_at_node(const MlcRedisOptions *node, MlcRedisLook *look)
 	time = mlc_command_simple(conn, "TIME", NULL);
 	after = GetCurrentTimestamp();
 	info = time ? mlc_command_simple(conn, "INFO", NULL) : NULL;
+
+	/* some services refuse INFO to functions; this holds for three looks */
+	if (info && info->type == MLC_REPLY_STRING && strstr(info->str, "maxmemory_policy:allkeys-"))
+		(void) mlc_command_simple(conn, "FCALL", "mlc_policy", "0",
+								  field(info->str, "maxmemory_policy"), "15000", NULL);
 	host = mlc_conn_host(conn);
 	port = mlc_conn_port(conn);
 	mlc_conn_close(conn);

@@ -555,6 +555,6 @@ mlc_check_attach(const MlcAttach *attach, Relation relation)
 		check_action(attach, &rule, &binding, relation);
 		check_others(attach, &rule, relation);
 	}
-	mlc_ready_servers(attach->servers, attach->nservers);
+	mlc_ready_servers(attach->servers, attach->nservers, attach->key);
 	return pick_capture(attach, &rule, relation);
 }

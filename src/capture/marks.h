@@ -24,6 +24,8 @@ typedef struct MlcStrongServer
 	bool		tell;			/* none of them does */
 	bool		close;			/* a rule as a whole is concerned */
 	bool		asked;			/* marks may stand there */
+	bool		serves;			/* all of its answers have said so */
+	bool		guest;			/* it is not ours: no version may be told */
 	bool		sent;			/* its answers are still to be taken */
 	bool		used;			/* they come over a connection from earlier */
 	int			nkeys;

@@ -13,6 +13,7 @@
 #include "capture/ready.h"
 #include "foreign/foreign.h"
 #include "miscadmin.h"
+#include "redis/claim.h"
 #include "redis/cluster.h"
 #include "redis/script.h"
 #include "shm/segment.h"
@@ -94,10 +95,11 @@ mlc_ready_connection_fix(MlcServer *server, MlcConn *conn)
 
 /* A server, or one master of a cluster. */
 static void
-check_node(MlcServer *server, const MlcRedisOptions *options)
+check_node(MlcServer *server, const MlcRedisOptions *options, List *templates)
 {
 	MlcConn    *conn = mlc_conn_create(CurrentMemoryContext, options);
 	char	   *error = NULL;
+	MlcClaimVerdict claim;
 
 	if (!mlc_conn_open(conn))
 		ereport(ERROR,
@@ -119,12 +121,19 @@ check_node(MlcServer *server, const MlcRedisOptions *options)
 				 errmsg("Redis server \"%s\" runs in cluster mode", server->name),
 				 errhint("ALTER SERVER %s OPTIONS (ADD cluster 'true');",
 						 quote_identifier(server->name))));
+	claim = mlc_claim_check(conn, server, templates);
+	if (claim.outcome == MLC_CLAIM_TAKEN)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_IN_USE),
+				 errmsg("Redis server \"%s\" is used by another database", server->name),
+				 errdetail("%s", claim.detail),
+				 errhint("%s", claim.advice)));
 	mlc_conn_close(conn);
 }
 
 /* Talks to a server once: an error now is better than silence later. */
 static void
-check_server(Oid serverid)
+check_server(Oid serverid, List *templates)
 {
 	MlcServer  *server = mlc_server_load(serverid);
 	MlcClusterMap *map;
@@ -134,7 +143,7 @@ check_server(Oid serverid)
 		aclcheck_error(ACLCHECK_NO_PRIV, OBJECT_FOREIGN_SERVER, server->name);
 	if (server->options.nseeds == 0)
 	{
-		check_node(server, &server->options);
+		check_node(server, &server->options, templates);
 		return;
 	}
 	map = mlc_cluster_find(&server->options, NULL, NULL, &error);
@@ -151,13 +160,14 @@ check_server(Oid serverid)
 		MlcRedisOptions options;
 
 		mlc_cluster_options(&server->options, &map->nodes[i], &options);
-		check_node(server, &options);
+		check_node(server, &options, templates);
 	}
 }
 
 void
-mlc_ready_servers(char **servers, int n)
+mlc_ready_servers(char **servers, int n, const char *key)
 {
+	List	   *templates = key ? list_make1(pstrdup(key)) : NIL;
 	List	   *all = mlc_server_all();
 	ListCell   *lc;
 
@@ -175,9 +185,9 @@ mlc_ready_servers(char **servers, int n)
 					(errcode(ERRCODE_WRONG_OBJECT_TYPE),
 					 errmsg("server \"%s\" is not a Redis server of mlcache",
 							servers[i])));
-		check_server(serverid);
+		check_server(serverid, templates);
 	}
 	if (n == 0)
 		foreach(lc, all)
-			check_server(lfirst_oid(lc));
+			check_server(lfirst_oid(lc), templates);
 }

@@ -26,6 +26,6 @@ extern const char *mlc_ready_connection_fix(MlcServer *server, MlcConn *conn);
  * ERROR unless these servers, or all there are where n is 0, are Redis servers
  * that the caller may use; connects to each once.
  */
-extern void mlc_ready_servers(char **servers, int n);
+extern void mlc_ready_servers(char **servers, int n, const char *key);
 
 #endif							/* MLC_CAPTURE_READY_H */

@@ -33,6 +33,7 @@
 #include "capture/marks.h"
 #include "capture/switch.h"
 #include "miscadmin.h"
+#include "read/standing.h"
 #include "redis/cluster.h"
 #include "redis/script.h"
 #include "shm/commits.h"
@@ -130,6 +131,7 @@ take_answers(MlcStrongServer *server, bool *missing)
 	const char *wrong = NULL;
 
 	*missing = false;
+	server->serves = true;
 	if (!take_old_replies(link, mlc_conn_pending(link->conn) - server->ncalls))
 		return mlc_conn_error(link->conn);
 	for (int i = 0; i < server->ncalls; i++)
@@ -144,6 +146,7 @@ take_answers(MlcStrongServer *server, bool *missing)
 			remember_redirect(server, i);
 			continue;
 		}
+		server->serves &= reply->type == MLC_REPLY_INTEGER && reply->integer == 1;
 		if (is_good(reply) || wrong)
 			continue;
 		wrong = reply->type == MLC_REPLY_ERROR ? reply->str : "unexpected reply";
@@ -249,6 +252,12 @@ await_servers(int from, int to)
 
 		if (wrong)
 			report(server, wrong);
+		else if (server->sent)
+		{
+			server->guest = mlc_standing_holder(server->link) != MLC_HELD_BY_US;
+			if (!server->serves)
+				mlc_standing_outwait_others(server->link);
+		}
 	}
 }
 
@@ -514,7 +523,7 @@ mlc_strong_release(const MlcVersion *version)
 		if (!server->asked || server->close || MLC_FAULT_SKIP("strong-release"))
 			released = false;
 		if (server->asked && !MLC_FAULT_SKIP("strong-release") &&
-			!release_server(server, version != NULL))
+			!release_server(server, version != NULL && !server->guest))
 		{
 			released = false;
 			want_sweep();

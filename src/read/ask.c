@@ -26,6 +26,7 @@
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "read/ask.h"
+#include "read/standing.h"
 #include "redis/cluster.h"
 #include "redis/command.h"
 #include "storage/latch.h"
@@ -448,7 +449,7 @@ talk(MlcLink *link, MlcRead *reads, int n, const char *token,
 	{
 		bool		was_open = mlc_conn_is_open(link->conn);
 
-		if (!mlc_link_open(link))
+		if (!mlc_standing_open(link))
 			break;
 		if (mlc_link_drain(link) && exchange(link, reads, n, token, bound))
 		{

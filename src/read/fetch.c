@@ -47,6 +47,7 @@
 #include "read/free.h"
 #include "read/query.h"
 #include "read/rewrite.h"
+#include "read/standing.h"
 #include "redis/cluster.h"
 #include "redis/command.h"
 #include "redis/size.h"
@@ -335,7 +336,7 @@ ask_link(Call *call)
 	{
 		bool		was_open = mlc_conn_is_open(call->link->conn);
 
-		if (!mlc_link_open(call->link))
+		if (!mlc_standing_open(call->link))
 			return;
 		if (mlc_link_drain(call->link))
 		{

@@ -22,6 +22,7 @@
 #include "model/key.h"
 #include "read/free.h"
 #include "read/link.h"
+#include "read/standing.h"
 #include "redis/cluster.h"
 #include "redis/command.h"
 #include "shm/l1.h"
@@ -177,7 +178,7 @@ peek(MlcLink *link, const char *key, uint32 keylen, int64 *pttl, bool asking)
 	{
 		bool		was_open = mlc_conn_is_open(link->conn);
 
-		if (!mlc_link_open(link))
+		if (!mlc_standing_open(link))
 			return NULL;
 		if (mlc_link_drain(link))
 		{

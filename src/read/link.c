@@ -195,6 +195,8 @@ load(MlcLink *link)
 	link->cluster = NULL;
 	mlc_link_good(link);
 	link->ns = server->ns;
+	link->place = server->place;
+	link->term = server->term;
 	link->state = psprintf("mlc:state:%s", server->ns);
 	link->conn = mlc_conn_create(context, &server->options);
 	if (server->options.nseeds > 0)

@@ -31,6 +31,8 @@ typedef struct MlcLink
 	MemoryContext context;		/* of conn and ns; NULL: not loaded */
 	MlcConn    *conn;
 	char	   *ns;				/* namespace of the state key */
+	uint64		place;			/* these two are the server's (MlcServer), */
+	int			term;			/* and not set in links to nodes */
 	char	   *state;			/* the state key */
 	bool		no_look;		/* it does not let us look (read/ask.c) */
 	uint64		look_round;		/* the last look that was taken there */

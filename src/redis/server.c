@@ -22,6 +22,7 @@
 #include "catalog/pg_user_mapping.h"
 #include "commands/dbcommands.h"
 #include "commands/defrem.h"
+#include "common/hashfn.h"
 #include "foreign/foreign.h"
 #include "miscadmin.h"
 #include "redis/server.h"
@@ -29,6 +30,9 @@
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
+
+#define DEFAULT_TERM 3000		/* ms, where masters replace each other */
+#define MIN_TERM 1000			/* ms; an idle relay wakes five times in that */
 
 typedef struct Option
 {
@@ -50,6 +54,7 @@ static const Option known[] = {
 	{"tls_ca_file", ForeignServerRelationId, false, 0, 0},
 	{"tls_server_name", ForeignServerRelationId, false, 0, 0},
 	{"tls_verify", ForeignServerRelationId, false, 0, 0},
+	{"arming_timeout", ForeignServerRelationId, true, 0, 3600000},
 	{"username", UserMappingRelationId, false, 0, 0},
 	{"password", UserMappingRelationId, false, 0, 0},
 	{"sentinel_username", UserMappingRelationId, false, 0, 0},
@@ -148,6 +153,17 @@ validate_namespace(const char *ns)
 				 errdetail("It must have 1 to 64 letters, digits, '_', '.' or '-'.")));
 }
 
+static void
+validate_term(int term)
+{
+	if (term > 0 && term < MIN_TERM)
+		ereport(ERROR,
+				(errcode(ERRCODE_FDW_INVALID_ATTRIBUTE_VALUE),
+				 errmsg("invalid value for option \"arming_timeout\": \"%d\"", term),
+				 errdetail("It must be 0, or at least %d.", MIN_TERM),
+				 errhint("Timeouts are in milliseconds.")));
+}
+
 /* Files are read with the server's rights, so not everybody may name them. */
 static void
 validate_tls_files(bool have_cert, bool have_key)
@@ -198,7 +214,9 @@ mlc_server_validate(List *options, Oid catalog)
 					 errhint("Valid options here are: %s.", names.data) :
 					 errhint("There are no valid options here.")));
 		}
-		if (option->is_number)
+		if (strcmp(option->name, "arming_timeout") == 0)
+			validate_term(parse_number(option, defGetString(def)));
+		else if (option->is_number)
 			(void) parse_number(option, defGetString(def));
 		else if (strcmp(option->name, "url") == 0)
 		{
@@ -277,30 +295,41 @@ is_paused(const char *name)
 	return found;
 }
 
-static MlcServer *
-load(ForeignServer *foreign)
+static uint64
+hash_text(const char *text, uint64 seed)
 {
-	Oid			serverid = foreign->serverid;
+	return hash_bytes_extended((const unsigned char *) text, strlen(text), seed);
+}
+
+uint64
+mlc_server_node(uint64 place, MlcConn *conn)
+{
+	const char *host = mlc_conn_host(conn);
+
+	return host ? hash_text(host, mlc_conn_port(conn)) : place;
+}
+
+MlcServer *
+mlc_server_make(Oid dbid, Oid serverid, char *name, List *settings)
+{
 	MlcServer  *server = palloc0(sizeof(MlcServer));
-	List	   *mapping = mapping_options(foreign->owner, serverid);
 	StringInfoData fingerprint;
 	ListCell   *lc;
 
-	mlc_utf8_prepare();
-	if (mapping == NIL)
-		mapping = mapping_options(InvalidOid, serverid);
-
 	server->serverid = serverid;
-	server->name = foreign->servername;
+	server->name = name;
+	server->settings = settings;
+	if (is_cluster(settings) || has_sentinel(settings))
+		server->term = DEFAULT_TERM;
 	initStringInfo(&fingerprint);
-	foreach(lc, foreign->options)
+	foreach(lc, settings)
 	{
 		DefElem    *def = lfirst(lc);
 		char	   *value = defGetString(def);
 
 		if (strcmp(def->defname, "url") == 0)
 		{
-			const char *wrong = parse_place(value, foreign->options,
+			const char *wrong = parse_place(value, settings,
 											&server->options);
 
 			if (wrong)
@@ -308,10 +337,11 @@ load(ForeignServer *foreign)
 						(errcode(ERRCODE_FDW_INVALID_ATTRIBUTE_VALUE),
 						 errmsg("server \"%s\" has an invalid url", server->name),
 						 errdetail("%s", wrong)));
+			server->place = hash_text(value, dbid);
 		}
 		appendStringInfo(&fingerprint, "%s=%s\n", def->defname, value);
 	}
-	foreach(lc, foreign->options)
+	foreach(lc, settings)
 	{
 		DefElem    *def = lfirst(lc);
 		char	   *value = defGetString(def);
@@ -332,13 +362,9 @@ load(ForeignServer *foreign)
 			server->options.server_name = value;
 		else if (strcmp(def->defname, "tls_verify") == 0)
 			server->options.no_verify = !defGetBoolean(def);
-	}
-	foreach(lc, mapping)
-	{
-		DefElem    *def = lfirst(lc);
-		char	   *value = defGetString(def);
-
-		if (strcmp(def->defname, "username") == 0)
+		else if (strcmp(def->defname, "arming_timeout") == 0)
+			server->term = atoi(value);
+		else if (strcmp(def->defname, "username") == 0)
 			server->options.username = value;
 		else if (strcmp(def->defname, "password") == 0)
 			server->options.password = value;
@@ -350,11 +376,27 @@ load(ForeignServer *foreign)
 			server->options.cert_file = value;
 		else if (strcmp(def->defname, "tls_key_file") == 0)
 			server->options.key_file = value;
-		appendStringInfo(&fingerprint, "%s=%s\n", def->defname, value);
 	}
 	if (server->ns == NULL)
-		server->ns = psprintf("db%u", MyDatabaseId);
+		server->ns = psprintf("db%u", dbid);
+	server->place = hash_text(server->ns, server->place);
+	if (server->options.sentinel)
+		server->place = hash_text(server->options.sentinel, server->place);
 	server->fingerprint = fingerprint.data;
+	return server;
+}
+
+static MlcServer *
+load(ForeignServer *foreign)
+{
+	List	   *mapping = mapping_options(foreign->owner, foreign->serverid);
+	MlcServer  *server;
+
+	mlc_utf8_prepare();
+	if (mapping == NIL)
+		mapping = mapping_options(InvalidOid, foreign->serverid);
+	server = mlc_server_make(MyDatabaseId, foreign->serverid, foreign->servername,
+							 list_concat(foreign->options, mapping));
 	server->paused = is_paused(server->name);
 	return server;
 }

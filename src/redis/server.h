@@ -23,6 +23,10 @@ typedef struct MlcServer
 	int64		stream;			/* cap of mlc:events; 0: none */
 	bool		paused;			/* mlcache.pause() */
 	char	   *fingerprint;	/* of all options, to see changes */
+	uint64		place;			/* a hash of where its keys are: of url and
+								 * namespace, and of this database */
+	int			term;			/* ms after which an arming runs out; 0: never */
+	List	   *settings;		/* of DefElem: its options and the mapping's */
 } MlcServer;
 
 /* ERROR HV00D / 22023 unless the options are good for this catalog. */
@@ -36,6 +40,13 @@ extern MlcServer *mlc_server_load(Oid serverid);
 
 /* The same; NULL: it has been dropped. */
 extern MlcServer *mlc_server_find(Oid serverid);
+
+/* Makes a server of the database dbid from its settings, without catalogs. */
+extern MlcServer *mlc_server_make(Oid dbid, Oid serverid, char *name,
+								  List *settings);
+
+/* A hash that tells the Redis processes of the server at a place apart. */
+extern uint64 mlc_server_node(uint64 place, MlcConn *conn);
 
 /* Oids of all servers of the wrapper, in order of their names. */
 extern List *mlc_server_all(void);

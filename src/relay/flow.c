@@ -29,6 +29,7 @@
 #include "relay/refresh.h"
 #include "relay/relay.h"
 #include "relay/slot.h"
+#include "relay/term.h"
 #include "shm/l1.h"
 #include "storage/lmgr.h"
 #include "storage/procarray.h"
@@ -494,6 +495,7 @@ finish_flight(void)
 void
 mlc_flow_poll(void)
 {
+	mlc_term_prolong();
 	for (int i = 0; i < mlc_relay->ntargets; i++)
 		if (mlc_target_is_live(mlc_relay->targets[i]))
 			(void) mlc_target_poll(mlc_relay->targets[i]);

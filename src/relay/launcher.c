@@ -35,6 +35,7 @@
 #include "postmaster/bgworker.h"
 #include "postmaster/interrupt.h"
 #include "read/warm.h"
+#include "relay/farewell.h"
 #include "relay/launcher.h"
 #include "relay/slot.h"
 #include "shm/heat.h"
@@ -361,7 +362,7 @@ mlc_launcher_main(Datum arg)
 
 	for (;;)
 	{
-		long		timeout = RESTART_MAX;
+		long		timeout = mlc_farewell_tend(database_exists);
 		uint32		n = pg_atomic_read_u32(&mlc_shared->nrelays);
 
 		CHECK_FOR_INTERRUPTS();

@@ -30,6 +30,7 @@
 #include "relay/group.h"
 #include "relay/purge.h"
 #include "relay/shape.h"
+#include "relay/term.h"
 #include "utils/memutils.h"
 
 #define SCAN_COUNT "1000"
@@ -248,7 +249,7 @@ remove_names(MlcTarget *target, MlcReply *names, MlcRelayRule **rules, int nrule
 		}
 	}
 	nkeys = without_duplicates(keys, nkeys);
-	return (target->group || any_strong(rules, nrules) ?
+	return (target->group || (any_strong(rules, nrules) && !target->tenure.leaving) ?
 			remove_keys(target, keys, nkeys) :
 			unlink_keys(target, keys, nkeys)) &&
 		remove_kept(target, kept, nkept);
@@ -276,6 +277,38 @@ step(MlcTarget *target, char *cursor, size_t size, const char *glob,
 	return remove_names(target, reply->elements[1], rules, nrules);
 }
 
+/* One step of mlc_leave.  NULL: the target is down. */
+static MlcReply *
+leave(MlcTarget *target, const char *what)
+{
+	MlcReply   *reply = mlc_command_simple(target->conn, "FCALL", "mlc_leave", "0",
+										   target->ns,
+										   mlc_claim_visit(target->tenure.visit),
+										   what, NULL);
+
+	return mlc_target_good(target, reply, "mlc_leave") ? reply : NULL;
+}
+
+/* A scan may take minutes, in which neither claim nor terms must run out. */
+static bool
+stay(MlcTarget *target)
+{
+	mlc_term_prolong();
+	if (target->tenure.leaving)
+	{
+		MlcReply   *reply = leave(target, "purge");
+
+		if (reply == NULL || reply->integer == 1)
+			return reply != NULL;
+	}
+	else if (mlc_claim_is_ours(target->conn, target->server->place) ||
+			 mlc_claim_ask(target->conn, target->server->place,
+						   target->ns) != MLC_HELD_BY_OTHER)
+		return true;
+	mlc_target_put_off(target, 0, "It was claimed anew during a purge.");
+	return false;
+}
+
 static bool
 scan(MlcTarget *target, const char *glob, MlcRelayRule **rules, int nrules)
 {
@@ -290,7 +323,7 @@ scan(MlcTarget *target, const char *glob, MlcRelayRule **rules, int nrules)
 	{
 		CHECK_FOR_INTERRUPTS();
 		MemoryContextReset(context);
-		done = step(target, cursor, sizeof(cursor), glob, rules, nrules);
+		done = stay(target) && step(target, cursor, sizeof(cursor), glob, rules, nrules);
 	} while (done && strcmp(cursor, "0") != 0);
 	MemoryContextSwitchTo(old);
 	MemoryContextDelete(context);
@@ -336,11 +369,13 @@ static MlcRelayRule **
 with_keys(HTAB *rules, int more, int *nrules)
 {
 	MlcRelayRule **all = palloc(sizeof(MlcRelayRule *) *
-								(hash_get_num_entries(rules) + more + 1));
+								((rules ? hash_get_num_entries(rules) : 0) + more + 1));
 	HASH_SEQ_STATUS status;
 	MlcRelayRule *rule;
 
 	*nrules = 0;
+	if (rules == NULL)
+		return all;
 	hash_seq_init(&status, rules);
 	while ((rule = hash_seq_search(&status)) != NULL)
 		if (rule->template)
@@ -372,6 +407,45 @@ add_forgotten(MlcRelayRule **rules, int *nrules, const char *key)
 	rules[(*nrules)++]->consistency = MLC_EVENTUAL;
 }
 
+/* ---- what others hold ---- */
+
+/* The claims of other namespaces in the same keyspace.  False: it is down. */
+static bool
+list_neighbors(MlcTarget *target, List **neighbors)
+{
+	char	   *error;
+	MlcClaims  *claims = mlc_claim_list(target->conn, target->server, &error);
+	ListCell   *lc;
+
+	*neighbors = NIL;
+	if (claims == NULL)
+	{
+		mlc_target_fail(target, error);
+		return false;
+	}
+	foreach(lc, claims->all)
+	{
+		MlcClaim   *claim = lfirst(lc);
+
+		/* two servers of this database may feed the same keys */
+		if (strcmp(claim->ns, target->ns) != 0 &&
+			(target->tenure.leaving || strcmp(claim->holder, mlc_claim_holder()) != 0))
+			*neighbors = lappend(*neighbors, claim);
+	}
+	return true;
+}
+
+/* The stream is shared, so the last one to leave removes it. */
+static bool
+remove_stream(MlcTarget *target)
+{
+	KeyName		stream = {"mlc:events", strlen("mlc:events")};
+	List	   *neighbors;
+
+	return list_neighbors(target, &neighbors) &&
+		(neighbors != NIL || remove_kept(target, &stream, 1));
+}
+
 /* ---- purges ---- */
 
 bool
@@ -397,6 +471,32 @@ purge_unconverted(MlcTarget *target, MlcRelayRule **rules, int nrules)
 	return done;
 }
 
+/*
+ * Removes the keys of the rules.  Those of a rule that is gone, or that is for
+ * other servers, may be a neighbor's here, and then stay.
+ */
+static bool
+scan_own(MlcTarget *target, MlcRelayRule **rules, int nrules)
+{
+	MlcRelayRule **own = palloc(sizeof(MlcRelayRule *) * (nrules + 1));
+	int			nown = 0;
+	List	   *neighbors;
+	ListCell   *lc;
+
+	if (!list_neighbors(target, &neighbors))
+		return false;
+	for (int i = 0; i < nrules; i++)
+	{
+		bool		theirs = false;
+
+		foreach(lc, neighbors)
+			theirs |= mlc_claim_overlap(lfirst(lc), rules[i]->key) != NULL;
+		if (!theirs)
+			own[nown++] = rules[i];
+	}
+	return scan(target, "*", own, nown) && purge_unconverted(target, own, nown);
+}
+
 bool
 mlc_purge_all(MlcTarget *target, HTAB *rules)
 {
@@ -415,7 +515,18 @@ mlc_purge_all(MlcTarget *target, HTAB *rules)
 			!MLC_FAULT_SKIP("relay-templates"))
 			add_forgotten(all, &nrules, pstrdup(known->elements[i]->str));
 	return mlc_free_purge(target) &&
-		scan(target, "*", all, nrules) &&
-		purge_unconverted(target, all, nrules) &&
+		scan_own(target, all, nrules) &&
 		remember(target, all, nknown, true, NULL);
+}
+
+bool
+mlc_purge_depart(MlcTarget *target, HTAB *rules)
+{
+	MlcReply   *reply = leave(target, "purge");
+
+	if (reply == NULL || reply->integer != 1)
+		return reply != NULL;
+	target->tenure.leaving = true;
+	return mlc_purge_all(target, rules) && remove_stream(target) &&
+		leave(target, "finish") != NULL;
 }

@@ -27,4 +27,10 @@ extern bool mlc_purge_remember(MlcTarget *target, HTAB *rules);
  */
 extern bool mlc_purge_all(MlcTarget *target, HTAB *rules);
 
+/*
+ * Disarms it and removes all that this database has there, the state included,
+ * unless somebody has claimed it since the target's visit.  rules may be NULL.
+ */
+extern bool mlc_purge_depart(MlcTarget *target, HTAB *rules);
+
 #endif							/* MLC_RELAY_PURGE_H */

@@ -19,6 +19,7 @@
 #include "base/wal.h"
 #include "catalog/pg_user_mapping.h"
 #include "foreign/foreign.h"
+#include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "redis/command.h"
 #include "redis/server.h"
@@ -31,9 +32,15 @@
 #include "relay/refresh.h"
 #include "relay/shape.h"
 #include "relay/target.h"
+#include "relay/tenure.h"
+#include "relay/term.h"
 #include "utils/builtins.h"
 #include "utils/memutils.h"
 
+#define SIGNATURE_LEN 8
+
+/* What all nonces of this process begin with. */
+static char signature[SIGNATURE_LEN] = "";
 
 uint64		mlc_target_connections = 0;
 uint64		mlc_target_openings = 0;
@@ -44,6 +51,7 @@ static void
 close_connection(MlcTarget *target)
 {
 	mlc_conn_close(target->conn);
+	mlc_term_stop(target);
 	mlc_refresh_forget(target);
 	target->awaits = 0;
 	mlc_target_connections++;
@@ -56,6 +64,7 @@ create(MemoryContext context, MlcServer *server, int number,
 	MlcTarget  *target = MemoryContextAllocZero(context, sizeof(MlcTarget));
 
 	target->context = context;
+	target->server = server;
 	target->serverid = server->serverid;
 	target->number = number;
 	target->name = target->label = server->name;
@@ -120,6 +129,7 @@ void
 mlc_target_destroy(MlcTarget *target)
 {
 	close_connection(target);
+	mlc_term_depose(target);
 	MemoryContextDelete(target->context);
 }
 
@@ -127,6 +137,7 @@ static void
 set_state(MlcTarget *target, MlcTargetState state)
 {
 	target->state = state;
+	target->tenure.served |= state == MLC_TARGET_ARMED;
 	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
 	target->stat->state = state;
 	LWLockRelease(mlc_shared->lock);
@@ -171,6 +182,22 @@ mlc_target_pause(MlcTarget *target, bool paused)
 	else
 		target->retry_at = 0;
 	set_state(target, paused ? MLC_TARGET_PAUSED : MLC_TARGET_DOWN);
+}
+
+void
+mlc_target_put_off(MlcTarget *target, int pause, const char *reason)
+{
+	leave(target);
+	target->retry_at = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), pause);
+	if (target->state != MLC_TARGET_GIVEN_UP)
+		set_state(target, MLC_TARGET_DOWN);
+	if (reason == NULL)
+		return;
+	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
+	strlcpy(target->stat->error, reason,
+			pg_mbcliplen(reason, strlen(reason), MLC_ERROR_LEN - 1) + 1);
+	target->stat->error_at = GetCurrentTimestamp();
+	LWLockRelease(mlc_shared->lock);
 }
 
 void
@@ -243,6 +270,9 @@ mlc_target_new_nonce(char *nonce)
 				 errmsg("could not generate a random nonce")));
 	for (int i = 0; i < (int) lengthof(bytes); i++)
 		sprintf(nonce + 2 * i, "%02x", bytes[i]);
+	if (signature[0] == '\0')
+		memcpy(signature, nonce, SIGNATURE_LEN);
+	memcpy(nonce, signature, SIGNATURE_LEN);
 }
 
 static char *
@@ -354,6 +384,8 @@ enter(MlcTarget *target, bool armed)
 	target->arm_at = mlc_wal_insert_end();
 	if (target->commits)
 		pfree(target->commits);
+	if (!armed)
+		mlc_term_disarmed(target);
 	target->commits = armed ? NULL :
 		mlc_commits_snapshot(target->context, MyDatabaseId);
 	set_state(target, armed ? MLC_TARGET_ARMED : MLC_TARGET_CATCHUP);
@@ -418,6 +450,14 @@ ask_state(MlcTarget *target)
 	return NULL;
 }
 
+/* Has another relay armed it since this one did? */
+static bool
+is_stolen(MlcTarget *target, MlcReply **state)
+{
+	return target->tenure.served && state[4]->integer == 1 &&
+		strncmp(state[3]->str, signature, SIGNATURE_LEN) != 0;
+}
+
 /* Goes on where a server stands that can be caught up. */
 static bool
 adopt(MlcTarget *target, MlcReply **state, HTAB *rules, bool *armed)
@@ -426,7 +466,7 @@ adopt(MlcTarget *target, MlcReply **state, HTAB *rules, bool *armed)
 
 	target->fresh = false;
 	mlc_target_new_nonce(nonce);
-	if (!redelivery_shows(target, state, rules))
+	if (!redelivery_shows(target, state, rules) && mlc_term_may_adopt(target))
 	{
 		MlcReply   *adopted;
 
@@ -443,7 +483,7 @@ adopt(MlcTarget *target, MlcReply **state, HTAB *rules, bool *armed)
 	if (!*armed)
 		return begin(target);
 	if (mlc_version_parse(state[2]->str, state[2]->len, &target->applying))
-		return true;
+		return mlc_term_begin(target);
 	mlc_target_fail(target, "mlc_state: unexpected reply");
 	return false;
 }
@@ -488,6 +528,8 @@ mlc_target_connect(MlcTarget *target, MlcVersion position,
 	}
 	if (target->group && !mlc_group_place(target, &replaced))
 		return false;
+	if (!mlc_tenure_claim(target))
+		return false;
 	if (!replaced)
 	{
 		state = ask_state(target);
@@ -496,6 +538,12 @@ mlc_target_connect(MlcTarget *target, MlcVersion position,
 		reason = gap(state, &target->applied, position, confirmed);
 		if (reason == NULL && mlc_shape_is_unconverted(target))
 			reason = "Its entries are not in UTF-8.";
+		if (is_stolen(target, state))
+		{
+			if (!mlc_tenure_stolen(target))
+				return false;
+			reason = "Another relay has armed it under this namespace.";
+		}
 		if (reason ? !start_over(target, position, rules, reason) :
 			!adopt(target, state, rules, &armed))
 			return false;
@@ -519,6 +567,8 @@ bool
 mlc_target_arm(MlcTarget *target)
 {
 	MLC_FAULT("relay-before-arm");
+	if (target->server->term > 0 && !mlc_term_begin(target))
+		return false;
 	if (!mlc_target_good(target,
 						 mlc_command_simple(target->conn, "FCALL", "mlc_arm", "0",
 											target->ns, target->nonce, NULL), "mlc_arm"))
@@ -535,16 +585,9 @@ mlc_target_arm(MlcTarget *target)
 void
 mlc_target_retire(MlcTarget *target, HTAB *rules)
 {
-	if (!mlc_target_is_at_rest(target))
+	if (!mlc_target_is_at_rest(target) || !mlc_purge_depart(target, rules))
 		return;
-	mlc_target_new_nonce(target->nonce);
-	if (!mlc_target_good(target,
-						 mlc_command_simple(target->conn, "FCALL", "mlc_disarm", "0",
-											target->ns, target->nonce,
-											system_identifier(), NULL), "mlc_disarm"))
-		return;
-	if (!mlc_purge_all(target, rules))
-		return;
+	target->tenure.emptied = true;
 	ereport(LOG,
 			(errmsg("mlcache: server \"%s\" is purged", target->label),
 			 errdetail("This database has no cache rules any more.")));

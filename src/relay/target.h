@@ -15,11 +15,13 @@
 #include "postgres.h"
 
 #include "nodes/pg_list.h"
+#include "redis/claim.h"
 #include "redis/cluster.h"
 #include "redis/conn.h"
 #include "redis/server.h"
 #include "relay/batch.h"
 #include "shm/commits.h"
+#include "shm/grants.h"
 #include "shm/segment.h"
 #include "utils/hsearch.h"
 
@@ -68,6 +70,32 @@ typedef struct MlcSweep
 	int			skip;			/* so many of them are done */
 } MlcSweep;
 
+/* An arming that runs out; see relay/term.c.  Times are mlc_grants_now(). */
+typedef struct MlcTerm
+{
+	MlcGrant   *grant;			/* NULL: it has no term, or no node yet */
+	int64		dismiss_at;		/* when a deposed node is told again */
+	MemoryContext context;		/* of conn */
+	MlcConn    *conn;			/* to prolong it over; NULL: none */
+	int64		offset;			/* the clock of Redis is at least so far ahead */
+	int64		asked_at;
+	int64		retry_at;
+} MlcTerm;
+
+/* Our claim to the Redis; see relay/tenure.c. */
+typedef struct MlcTenure
+{
+	uint64		visit;			/* the id of its record */
+	uint64		templates;		/* a hash of those that were claimed */
+	uint64		loads;			/* how often rules had been read by then */
+	MlcClaimWatch watch;
+	int64		stolen_at;		/* when another relay last armed it; 0: never */
+	bool		served;			/* this relay has had it armed */
+	bool		refused;		/* it is another database's */
+	bool		leaving;		/* all that is ours there is being removed, */
+	bool		emptied;		/* and has been */
+} MlcTenure;
+
 typedef struct MlcTarget
 {
 	/* who it is */
@@ -82,6 +110,9 @@ typedef struct MlcTarget
 	bool		paused;
 	MlcTargetStat *stat;
 	MemoryContext context;
+	MlcServer  *server;
+	MlcTenure	tenure;
+	MlcTerm		term;
 
 	/* a master of a Redis Cluster */
 	MlcGroup   *group;			/* NULL: it is none */
@@ -241,6 +272,9 @@ extern void mlc_target_check_closed(MlcTarget *target);
 
 /* Closes it until it is not paused any more. */
 extern void mlc_target_pause(MlcTarget *target, bool paused);
+
+/* Closes it for so many ms though nothing has failed; reason may be NULL. */
+extern void mlc_target_put_off(MlcTarget *target, int pause, const char *reason);
 
 /* Closes it with a reason; retried with backoff. */
 extern void mlc_target_fail(MlcTarget *target, const char *reason);

@@ -25,6 +25,8 @@
 #include "relay/relay.h"
 #include "relay/slot.h"
 #include "relay/sweep.h"
+#include "relay/tenure.h"
+#include "relay/term.h"
 #include "utils/inval.h"
 #include "utils/memutils.h"
 #include "utils/resowner.h"
@@ -155,6 +157,8 @@ load_targets(void)
 		MlcTarget  *target = mlc_relay->targets[i];
 		MlcServer  *server = mlc_server_find(target->serverid);
 
+		if (server == NULL || server->place != target->server->place)
+			mlc_tenure_close(target);
 		if (server == NULL || strcmp(server->fingerprint, target->fingerprint) != 0)
 			mlc_upkeep_drop_target(i);
 	}
@@ -226,6 +230,7 @@ mlc_upkeep_load(void)
 		foreach(lc, rules)
 			(void) mlc_intake_rule(lfirst(lc));
 		(void) mlc_intake_rule(&free_rule);
+		mlc_tenure_loaded(rules);
 	}
 	mlc_relay->needed = rules != NIL;
 	mlc_relay->strong = false;
@@ -249,6 +254,13 @@ mlc_upkeep_connect(void)
 	{
 		MlcTarget  *target = mlc_relay->targets[i];
 
+		mlc_tenure_keep(target);
+		if (mlc_target_is_live(target) &&
+			(!mlc_conn_is_current(target->conn) || !mlc_term_may_adopt(target)))
+		{
+			/* a session has heard of another master, or has used one */
+			mlc_target_put_off(target, 0, NULL);
+		}
 		if (target->group && target->group->stale)
 			continue;			/* nobody told us who the masters are */
 		if ((target->state != MLC_TARGET_DOWN &&
@@ -256,7 +268,7 @@ mlc_upkeep_connect(void)
 			target->paused || now < target->retry_at)
 			continue;
 
-		if (!mlc_target_open(target))
+		if (!mlc_target_open(target) || !mlc_term_may_connect(target))
 			continue;
 
 		/* a purge takes time; what others have in flight comes first */
@@ -265,6 +277,7 @@ mlc_upkeep_connect(void)
 							   mlc_relay->rules))
 		{
 			mlc_flow_forget_l1();
+			mlc_tenure_review();
 
 			/* what it lost is not applied any more, for those who wait */
 			if (target->applied.lsn < pg_atomic_read_u64(&mlc_relay->shared->applied_lsn))
@@ -281,10 +294,17 @@ mlc_upkeep_connect(void)
 void
 mlc_upkeep_arm(void)
 {
+	/* every batch and every heartbeat tells Redis that we live */
+	long		quiet = TimestampDifferenceMilliseconds(Max(mlc_relay->last_publish,
+															mlc_relay->sent_at),
+														GetCurrentTimestamp());
+
 	for (int i = 0; i < mlc_relay->ntargets; i++)
 	{
 		MlcTarget  *target = mlc_relay->targets[i];
 
+		if (mlc_target_is_idle(target) && !target->aside)
+			mlc_claim_heard(target->conn, target->server->place, quiet);
 		if (target->commits && mlc_sweep_may_arm(target->commits))
 		{
 			/* what they changed lies before this */
@@ -321,7 +341,7 @@ mlc_upkeep_lowest_applied(void)
 
 		if (!mlc_target_is_live(target))
 		{
-			if (target->state == MLC_TARGET_GIVEN_UP)
+			if (target->state == MLC_TARGET_GIVEN_UP || target->tenure.refused)
 				continue;
 			if (mlc_slot_max_retained >= 0 && mlc_slot_retained() > limit)
 			{

@@ -35,6 +35,7 @@
 #include "relay/relay.h"
 #include "relay/slot.h"
 #include "relay/sweep.h"
+#include "relay/tenure.h"
 #include "relay/worker.h"
 #include "shm/l1.h"
 #include "storage/ipc.h"
@@ -285,14 +286,8 @@ retire(uint32 generation)
 
 		if (mlc_target_is_live(target))
 			mlc_target_retire(target, mlc_relay->rules);
-		else
-			ereport(WARNING,
-					(errcode(ERRCODE_CONNECTION_FAILURE),
-					 errmsg("mlcache: server \"%s\" keeps entries of rules that are gone",
-							target->label),
-					 errdetail("It could not be reached when the last rule went."),
-					 errhint("Remove them there, or FLUSHALL.")));
 	}
+	mlc_tenure_retire();
 	mlc_slot_drop();
 	MLC_FAULT("relay-retired");
 	return true;

@@ -15,6 +15,7 @@
 #include "foreign/foreign.h"
 #include "miscadmin.h"
 #include "model/version.h"
+#include "redis/claim.h"
 #include "redis/cluster.h"
 #include "redis/command.h"
 #include "redis/script.h"
@@ -318,6 +319,7 @@ check_node(ReturnSetInfo *rsinfo, MlcServer *server, MlcNode *node)
 	char	   *item = psprintf("server %s", server->name);
 	MlcRedisOptions options = server->options;
 	MlcConn    *conn;
+	MlcClaimVerdict claim;
 	MlcReply   *reply;
 	char	   *error;
 
@@ -341,7 +343,10 @@ check_node(ReturnSetInfo *rsinfo, MlcServer *server, MlcNode *node)
 		mlc_conn_close(conn);
 		return;
 	}
-	if (node == NULL && mlc_cluster_is_one(conn))
+	claim = mlc_claim_check(conn, server, mlc_claim_templates(server));
+	if (claim.outcome == MLC_CLAIM_TAKEN)
+		report(rsinfo, item, false, claim.detail, claim.advice);
+	else if (node == NULL && mlc_cluster_is_one(conn))
 		report(rsinfo, item, false, "It runs in cluster mode.",
 			   psprintf("ALTER SERVER %s OPTIONS (ADD cluster 'true');",
 						quote_identifier(server->name)));

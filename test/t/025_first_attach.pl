@@ -11,15 +11,18 @@ my $t = MlcTest->new('first_attach', bare => 1);
 my $url = $t->redis->url;
 my $attach = "SELECT mlcache.attach('a', key => 'a:{id}', action => 'replicate')";
 
-# A database that has no relay yet.
+my $number = 0;
+
+# A database that has no relay yet.  All have the same keys, so each has its own in Redis.
 sub make
 {
 	my ($name) = @_;
 
+	$t->redis->command('SELECT', ++$number);
 	$t->sql("CREATE DATABASE $name");
 	$t->node->safe_psql($name, <<"SQL");
 CREATE EXTENSION mlcache;
-CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url', namespace '$name', timeout '60000');
+CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url?db=$number', namespace '$name', timeout '60000');
 CREATE TABLE a (id text PRIMARY KEY);
 SQL
 	return $name;

@@ -23,7 +23,7 @@ for my $skip (0, 1)
 	is($t->fill_key('a:1'), 'ok', 'cached');
 	$ns = $t->ns;
 
-	$t->set_fault('relay-before-applying=wait', $skip ? 'relay-last-will=skip' : ());
+	$t->set_fault('relay-before-applying=wait', $skip ? ('relay-last-will=skip', 'farewell=skip') : ());
 	$t->wait_applied;
 	$held = $t->hold('relay-before-applying');
 	$t->sql('UPDATE a SET n = n + 1');

@@ -94,7 +94,7 @@ for my $skip (1, 0)
 {
 	$t->clear_fault;
 	attach();
-	without_relay("SELECT mlcache.detach('a'), mlcache.detach('b')", $skip ? 'relay-last-rule=skip' : ());
+	without_relay("SELECT mlcache.detach('a'), mlcache.detach('b')", $skip ? 'relay-last-rule=skip,farewell=skip' : ());
 	$t->wait_for('the end of the slot', sub { $t->sql('SELECT count(*) FROM pg_replication_slots') eq '0' });
 	is(keys_of('[ab]:*'), $skip ? 'a:1 a:2 a:3 b:1 b:2 b:3' : '',
 		$skip ? 'what it had stays where the relay knows no server' : 'nothing stays when the last rule went');

@@ -7,7 +7,7 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('cluster_load', cluster => {}, cold => 1000);
+my $t = MlcTest->new('cluster_load', cluster => {}, cold => 1000, terms => 1);
 my $cluster = $t->redis;
 
 # ---------- resharding ----------

@@ -39,6 +39,8 @@
 -- process may serve it stands in "armed", in memory only: it is gone after a
 -- restart, a full resynchronization or a promotion, and with it every hit,
 -- lease and fill, until the relay has looked and armed the server again.
+-- Where another master can take its place, the arming also has a term, and runs
+-- out unless the relay prolongs it (tenure.lua).
 --
 -- Errors begin with a word to tell them by: MLCARG (malformed call; nothing
 -- was done), MLCNONCE (not the history the caller believes in), MLCCAS (the
@@ -46,12 +48,14 @@
 -- would not be safe here).
 
 -- Thousands count what older callers do not understand.
-local VERSION = 3001
+local VERSION = 3100
 
 local MAX_KEYS = 1000
 local MAX_MS = 1000 * 60 * 60 * 24 * 366 * 100
 
 local armed = {}
+local terms = {}			-- of armings that run out
+local claims = {}			-- whose the namespaces are
 local tags = {}				-- of state keys, where the relay has said so
 local keyspace = {}			-- functions of keys.lua
 
@@ -446,7 +450,17 @@ local function get_state(ns)
 	return state[1], state[2], state[3]
 end
 
+-- A clock that was set back must not make a term longer.
+local function has_run_out(ns)
+	local term = terms[ns]
+	local now = term and now_ms()
+	return term and (now >= term.to or now < term.from)
+end
+
 local function is_armed(ns, nonce)
+	if terms[ns] and has_run_out(ns) then
+		return false
+	end
 	return nonce and armed[ns] == nonce
 end
 
@@ -512,6 +526,7 @@ local function mlc_begin(keys, args)
 	need_name('nonce', args[2])
 	need_name('system identifier', args[3])
 	need_version('applied', args[4])
+	terms[args[1]] = nil
 	armed[args[1]] = nil
 	redis.call('HSET', key, 'nonce', args[2], 'sysid', args[3], 'applied', args[4],
 		'applying', args[4])
@@ -581,6 +596,9 @@ end
 -- nothing, but a replica must refuse it.  Every read comes by here, so that is
 -- all it does.
 local function mlc_armed(keys, args)
+	if terms[args[1]] and has_run_out(args[1]) then
+		return ''
+	end
 	return armed[args[1]] or ''
 end
 
@@ -602,7 +620,7 @@ local function mlc_adopt(keys, args)
 end
 
 -- 0 keys; ns, nonce, expected applying, applied, applying: compare and set.
--- 1 when armed, 0 when not.
+-- 1 when armed, even if the term has run out; 0 when not.
 local function mlc_publish(keys, args)
 	need_keys(keys, 0, 0)
 	need_args(args, 5, 5)
@@ -625,7 +643,10 @@ local function mlc_publish(keys, args)
 		return redis.error_reply('MLCCAS applied and applying must not decrease')
 	end
 	redis.call('HSET', state_key(ns), 'applied', args[4], 'applying', args[5])
-	return is_armed(ns, nonce) and 1 or 0
+	if claims[ns] and not claims[ns].heir then
+		claims[ns].heard = now_ms()
+	end
+	return armed[ns] == nonce and 1 or 0
 end
 
 -- ---------- delivering ----------
@@ -1018,12 +1039,25 @@ end
 -- ---------- strong writers ----------
 
 -- Marks must not be evicted.  The policy is looked at once a second, since
--- INFO costs more than all the rest.
+-- INFO costs more than all the rest.  Some services refuse INFO to functions;
+-- there the policy counts as safe unless we are told otherwise.
 local policy, policy_at = '', 0
+local told = {policy = '', expires = 0}
+
+-- 0 keys; policy, ms: what INFO says outside functions, and how long that holds.
+local function mlc_policy(keys, args)
+	need_keys(keys, 0, 0)
+	need_args(args, 2, 2)
+	told = {policy = need_name('policy', args[1]), expires = now_ms() + need_ms('time', args[2], 0)}
+	policy_at = 0
+	return redis.status_reply('OK')
+end
 
 local function evicts_marks(now)
 	if now < policy_at or now >= policy_at + 1000 then
-		policy = match(redis.call('INFO', 'memory'), 'maxmemory_policy:([%w-]+)') or ''
+		local info = redis.pcall('INFO', 'memory')
+		policy = type(info) == 'string' and match(info, 'maxmemory_policy:([%w-]+)') or
+			now < told.expires and told.policy or ''
 		policy_at = now
 	end
 	return sub(policy, 1, 8) == 'allkeys-'
@@ -1093,7 +1127,7 @@ local function mlc_quarantine(keys, args)
 		end
 		redis.call('MSET', unpack(puts))
 	end
-	return armed[ns] and 1 or 0
+	return armed[ns] and not has_run_out(ns) and 1 or 0
 end
 
 -- n keys; ns, owner, version ('' = aborted), tell (0/1) [, then for each key:
@@ -1323,6 +1357,7 @@ register('mlc_keep', mlc_keep)
 register('mlc_get', mlc_get, 'allow-oom')
 register('mlc_mget', mlc_mget, 'allow-oom')
 register('mlc_fill', mlc_fill)
+register('mlc_policy', mlc_policy, 'no-writes')
 register('mlc_quarantine', mlc_quarantine, 'allow-oom')
 register('mlc_release', mlc_release, 'allow-oom')
 register('mlc_sweep', mlc_sweep, 'allow-oom')

@@ -31,12 +31,15 @@ my $python = $ENV{MLC_PYTHON} // '/usr/bin/python3';
 our $timeout = 180;				# seconds for any condition
 
 # new(name, cold => N, redis => [args], tables => 0/1, conf => text, url => url, server => options,
-#	  cluster => {options of MlcCluster}, sentinel => MlcSentinel)
+#	  cluster => {options of MlcCluster}, sentinel => MlcSentinel, terms => 1: their armings run out)
 sub new
 {
 	my ($class, $name, %opt) = @_;
 	my $self = bless { cold => $opt{cold} // 500, name => $name, url => $opt{url} }, $class;
 
+	# Tests hold the relay for as long as they like, and expect hits meanwhile.
+	$opt{server} = join ', ', "arming_timeout '0'", $opt{server} // ()
+	  if ($opt{cluster} || $opt{sentinel}) && !$opt{terms};
 	if ($opt{cluster})
 	{
 		$self->{redis} = MlcCluster->new("$name-redis", %{ $opt{cluster} })->start;

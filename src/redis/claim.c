@@ -1,0 +1,425 @@
+/*-------------------------------------------------------------------------
+ *
+ * redis/claim.c
+ *	  Which database a namespace and the keys of a template belong to in a Redis.
+ *
+ * Entries lie at the user's own keys, so two databases cannot both have them.  The
+ * one that came first keeps them for as long as it lives.  A database of this
+ * PostgreSQL server lives until it is dropped.  Any other lives while Redis hears
+ * from it, which is about once a second.
+ *
+ * A successor (a promoted standby, a recovery, an upgrade) comes when the holder
+ * has fallen silent, and takes over.  A copy sees the holder speak.  It remembers
+ * that, so that it does not take over when the original merely restarts.  Only a
+ * later timeline of the same system may overlap with the holder for a minute and
+ * still succeed it, since an old primary is often stopped after the promotion.
+ *
+ * Redis' side is in lua/tenure.lua, the relay's in relay/tenure.c.
+ *
+ * Locks: none.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "access/xact.h"
+#include "access/xlog.h"
+#include "common/hashfn.h"
+#include "mb/pg_wchar.h"
+#include "miscadmin.h"
+#include "model/rule.h"
+#include "pgstat.h"
+#include "postmaster/postmaster.h"
+#include "redis/claim.h"
+#include "redis/command.h"
+#include "redis/visit.h"
+#include "shm/grants.h"
+#include "storage/latch.h"
+#include "utils/builtins.h"
+#include "utils/resowner.h"
+#include "utils/syscache.h"
+#include "utils/timestamp.h"
+
+#define SILENCE 5000			/* ms after which a holder counts as gone */
+#define OVERLAP 60000			/* ms that an old primary may outlive a
+								 * promotion */
+#define HEAD_START 10000		/* ms that a copy leaves the original to claim
+								 * a Redis that has restarted */
+#define LOOK_AGAIN 100			/* ms */
+
+/* A holder is system-database-disk-site, in hex.  Where each part begins: */
+#define DATABASE_AT 17
+#define DISK_AT 26
+#define SITE_AT 35
+#define HOLDER_LEN 51
+
+/* ---- who we are ---- */
+
+/*
+ * A copy of the files has other inodes.  A snapshot of the disk has the same,
+ * but runs on another host, in another directory or on another port.
+ */
+const char *
+mlc_claim_holder(void)
+{
+	static char holder[HOLDER_LEN + 1] = "";
+	char		host[256] = "";
+	struct stat file;
+	char	   *site;
+
+	if (holder[0] != '\0')
+		return holder;
+	if (stat("PG_VERSION", &file) != 0 || gethostname(host, sizeof(host) - 1) != 0)
+		ereport(ERROR,
+				(errcode_for_file_access(),
+				 errmsg("could not identify this data directory: %m")));
+	site = psprintf("%s:%d:%s", host, PostPortNumber, DataDir);
+	snprintf(holder, sizeof(holder), "%016llx-%08x-%08x-%016llx",
+			 (unsigned long long) GetSystemIdentifier(), MyDatabaseId,
+			 (uint32) file.st_ino,
+			 (unsigned long long) hash_bytes_extended((unsigned char *) site,
+													  strlen(site), 0));
+	return holder;
+}
+
+/* A base backup has the records of the original, but must not end its visits. */
+char *
+mlc_claim_visit(uint64 id)
+{
+	return psprintf("%016llx-%s", (unsigned long long) id, mlc_claim_holder() + DISK_AT);
+}
+
+/* Does the holder's name agree with ours between these offsets? */
+static bool
+shares(const MlcClaim *claim, int from, int to)
+{
+	return strlen(claim->holder) == HOLDER_LEN &&
+		memcmp(claim->holder + from, mlc_claim_holder() + from, to - from) == 0;
+}
+
+/* ---- what Redis knows ---- */
+
+/* Is it an array that begins with elements of these types: s, i or a? */
+static bool
+has_shape(const MlcReply *reply, const char *shape)
+{
+	if (reply->type != MLC_REPLY_ARRAY || reply->nelements < strlen(shape))
+		return false;
+	for (int i = 0; shape[i]; i++)
+		if (reply->elements[i]->type != (shape[i] == 's' ? MLC_REPLY_STRING :
+										 shape[i] == 'i' ? MLC_REPLY_INTEGER :
+										 MLC_REPLY_ARRAY))
+			return false;
+	return true;
+}
+
+static MlcClaim *
+read_claim(MlcReply **fields)
+{
+	MlcClaim   *claim = palloc0(sizeof(MlcClaim));
+
+	claim->ns = fields[0]->str;
+	claim->holder = fields[1]->str;
+	claim->label = fields[2]->str;
+	claim->database = atoi(fields[3]->str);
+	claim->timeline = (uint32) strtoul(fields[4]->str, NULL, 10);
+	claim->heir = fields[5]->str;
+	claim->heard = fields[6]->integer;
+	for (size_t i = 0; i < fields[7]->nelements; i++)
+		if (fields[7]->elements[i]->type == MLC_REPLY_STRING)
+			claim->templates = lappend(claim->templates, fields[7]->elements[i]->str);
+	return claim;
+}
+
+MlcClaims *
+mlc_claim_list(MlcConn *conn, const MlcServer *server, char **error)
+{
+	MlcClaims  *claims = palloc0(sizeof(MlcClaims));
+	MlcReply   *reply = mlc_command_simple(conn, "FCALL", "mlc_claims", "0", server->ns,
+										   psprintf("%d", server->options.database),
+										   NULL);
+
+	*error = reply == NULL ? pstrdup(mlc_conn_error(conn)) :
+		psprintf("mlc_claims: %s",
+				 reply->type == MLC_REPLY_ERROR ? reply->str : "unexpected reply");
+	if (reply == NULL || !has_shape(reply, "iii"))
+		return NULL;
+	claims->serial = reply->elements[0]->integer;
+	claims->now = reply->elements[1]->integer;
+	claims->born = reply->elements[2]->integer;
+	for (size_t i = 3; i < reply->nelements; i++)
+	{
+		if (!has_shape(reply->elements[i], "ssssssia"))
+			return NULL;
+		claims->all = lappend(claims->all, read_claim(reply->elements[i]->elements));
+	}
+	return claims;
+}
+
+MlcReply *
+mlc_claim_evict(MlcConn *conn, const MlcServer *server, const char *ns,
+				const char *heir)
+{
+	return mlc_command_simple(conn, "FCALL", "mlc_evict", "0", ns,
+							  psprintf("%d", server->options.database), heir, NULL);
+}
+
+/* ---- conflicts ---- */
+
+static bool
+templates_overlap(const char *a, const char *b)
+{
+	MlcKeyError error;
+	MlcTemplate *x;
+	MlcTemplate *y;
+	bool		overlap;
+
+	/* most differ before their first column, and need not be parsed */
+	for (int i = 0; a[i] && a[i] != '{' && b[i] != '{'; i++)
+		if (a[i] != b[i])
+			return false;
+	if ((x = mlc_key_parse(a, &error)) == NULL || (y = mlc_key_parse(b, &error)) == NULL)
+		return false;
+	overlap = mlc_key_overlap(x, y);
+	pfree(x);
+	pfree(y);
+	return overlap;
+}
+
+const char *
+mlc_claim_overlap(const MlcClaim *claim, const char *template)
+{
+	ListCell   *lc;
+
+	CHECK_FOR_INTERRUPTS();
+	foreach(lc, claim->templates)
+	{
+		if (templates_overlap(lfirst(lc), template))
+			return lfirst(lc);
+	}
+	return NULL;
+}
+
+List *
+mlc_claim_templates(const MlcServer *server)
+{
+	List	   *templates = NIL;
+	ListCell   *lc;
+
+	foreach(lc, mlc_rule_all())
+	{
+		MlcRule    *rule = lfirst(lc);
+		bool		named = rule->nservers == 0;
+
+		for (int i = 0; i < rule->nservers; i++)
+			named |= strcmp(rule->servers[i], server->name) == 0;
+		if (named && rule->tag == NULL)
+			templates = lappend(templates, rule->key);
+	}
+	return templates;
+}
+
+/* Another database may have another encoding. */
+static char *
+printable(char *text)
+{
+	if (!pg_verifymbstr(text, strlen(text), true))
+		for (char *p = text; *p; p++)
+			if (IS_HIGHBIT_SET(*p))
+				*p = '?';
+	return text;
+}
+
+/* Says how a claim is in the way, or returns NULL if it is not. */
+static char *
+conflict(const MlcClaim *claim, const MlcServer *server, List *templates)
+{
+	bool		same_namespace = strcmp(claim->ns, server->ns) == 0;
+	ListCell   *lc;
+
+	if (shares(claim, 0, HOLDER_LEN))
+	{
+		if (!same_namespace || claim->heir[0] == '\0')
+			return NULL;
+		return psprintf(strlen(claim->heir) == HOLDER_LEN ?
+						"Another database is taking over from namespace \"%s\"." :
+						"Two relays took turns arming namespace \"%s\": a clone of this server, or another database with mlcache 1.0, uses it too.",
+						claim->ns);
+	}
+	foreach(lc, templates)
+	{
+		const char *theirs = mlc_claim_overlap(claim, lfirst(lc));
+
+		if (theirs && claim->database == server->options.database)
+			return psprintf("The keys \"%s\" in this Redis belong to %s.", theirs,
+							claim->label);
+	}
+	return !same_namespace ? NULL :
+		psprintf("The namespace \"%s\" in this Redis belongs to %s.", claim->ns,
+				 claim->label);
+}
+
+/* ---- who gives way ---- */
+
+static bool
+database_exists(Oid dbid)
+{
+	MemoryContext context = CurrentMemoryContext;
+	ResourceOwner owner = CurrentResourceOwner;
+	bool		outside = !IsTransactionState();
+	bool		exists;
+
+	if (outside)
+		StartTransactionCommand();
+	exists = SearchSysCacheExists1(DATABASEOID, ObjectIdGetDatum(dbid));
+	if (outside)
+		CommitTransactionCommand();
+	CurrentResourceOwner = owner;
+	MemoryContextSwitchTo(context);
+	return exists;
+}
+
+/* since: when we first saw a conflict.  was_copy: we have been refused here. */
+static MlcClaimOutcome
+judge_rival(const MlcClaim *rival, int64 now, int64 since, bool was_copy)
+{
+	bool		silent = now - rival->heard >= SILENCE;
+
+	if (strcmp(rival->heir, mlc_claim_holder()) == 0)
+		return silent ? MLC_CLAIM_FREE : MLC_CLAIM_WAIT;
+	if (shares(rival, 0, DATABASE_AT) && shares(rival, DISK_AT, HOLDER_LEN))
+		return database_exists((Oid) strtoul(rival->holder + DATABASE_AT, NULL, 16)) ?
+			MLC_CLAIM_TAKEN : MLC_CLAIM_FREE;
+	if (was_copy)
+		return MLC_CLAIM_TAKEN;
+	if (silent)
+		return MLC_CLAIM_FREE;
+	return rival->heard > since ? MLC_CLAIM_TAKEN : MLC_CLAIM_WAIT;
+}
+
+static bool
+is_old_primary(const MlcClaim *rival)
+{
+	return shares(rival, 0, DISK_AT) && rival->timeline < GetWALInsertionTimeLine();
+}
+
+/*
+ * Can the relay tell from the state alone whether to purge?  It can for another
+ * system or timeline.  It also can if the rival was this very data directory
+ * before its last start, as in a container that gets a new host name each time.
+ */
+static bool
+history_tells(const MlcClaim *rival, const MlcServer *server, int64 now)
+{
+	if (strcmp(rival->ns, server->ns) != 0)
+		return false;
+	return !shares(rival, 0, DATABASE_AT) || is_old_primary(rival) ||
+		(shares(rival, 0, SITE_AT) &&
+		 now - rival->heard > (GetCurrentTimestamp() - PgStartTime) / 1000);
+}
+
+MlcClaimVerdict
+mlc_claim_judge(const MlcClaims *claims, const MlcServer *server, List *templates,
+				MlcClaimWatch *watch)
+{
+	MlcClaimVerdict verdict = {.outcome = MLC_CLAIM_FREE};
+	MlcVisit   *refusal = mlc_visit_find(server, MLC_VISIT_REFUSED);
+	bool		was_copy = refusal && refusal->id == GetWALInsertionTimeLine();
+	ListCell   *lc;
+
+	if (watch->born != claims->born)
+	{
+		watch->born = claims->born;
+		watch->since = claims->now;
+	}
+	foreach(lc, claims->all)
+	{
+		MlcClaim   *rival = lfirst(lc);
+		char	   *detail = conflict(rival, server, templates);
+		MlcClaimOutcome outcome;
+
+		if (detail == NULL)
+			continue;
+		outcome = judge_rival(rival, claims->now, watch->since, was_copy);
+		verdict.outcome = Max(verdict.outcome, outcome);
+		verdict.rivals = lappend(verdict.rivals, rival);
+		verdict.forget |= !history_tells(rival, server, claims->now);
+		if (outcome != MLC_CLAIM_TAKEN)
+			continue;
+		verdict.is_copy |= !is_old_primary(rival) || rival->heard - watch->since > OVERLAP;
+		verdict.detail = printable(detail);
+		verdict.advice = psprintf("Use keys and a namespace that no other database has, or another Redis: ALTER SERVER %s OPTIONS (SET url '...'); If this database replaces the other: SELECT mlcache.take_over(%s);",
+								  quote_identifier(server->name),
+								  quote_literal_cstr(server->name));
+	}
+	if (verdict.rivals == NIL && was_copy && claims->now - claims->born < HEAD_START)
+		verdict.outcome = MLC_CLAIM_WAIT;
+	if (verdict.outcome == MLC_CLAIM_FREE)
+		watch->born = 0;
+	return verdict;
+}
+
+MlcClaimVerdict
+mlc_claim_check(MlcConn *conn, const MlcServer *server, List *templates)
+{
+	MlcClaimVerdict unknown = {.outcome = MLC_CLAIM_FREE};
+	MlcClaimWatch watch = {0};
+	MlcClaims  *claims;
+	char	   *error;
+
+	while (!RecoveryInProgress() &&
+		   (claims = mlc_claim_list(conn, server, &error)) != NULL)
+	{
+		MlcClaimVerdict verdict = mlc_claim_judge(claims, server, templates, &watch);
+
+		if (verdict.outcome != MLC_CLAIM_WAIT || verdict.rivals == NIL)
+			return verdict;
+		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH,
+						 LOOK_AGAIN, PG_WAIT_EXTENSION);
+		ResetLatch(MyLatch);
+		CHECK_FOR_INTERRUPTS();
+	}
+	return unknown;
+}
+
+/* ---- is it still ours? ---- */
+
+static uint64
+hash_of(MlcConn *conn, uint64 place)
+{
+	/* what a standby has learned does not hold once it is promoted */
+	return hash_combine64(place, mlc_server_node(place, conn)) + RecoveryInProgress();
+}
+
+bool
+mlc_claim_is_ours(MlcConn *conn, uint64 place)
+{
+	return mlc_grants_is_ours(hash_of(conn, place));
+}
+
+void
+mlc_claim_heard(MlcConn *conn, uint64 place, int64 age)
+{
+	if (age < MLC_CLAIM_TRUST)
+		mlc_grants_set_ours(hash_of(conn, place), mlc_grants_now() - age + MLC_CLAIM_TRUST);
+}
+
+MlcHolding
+mlc_claim_ask(MlcConn *conn, uint64 place, const char *ns)
+{
+	int64		start = mlc_grants_now();
+	char	   *holder = pnstrdup(mlc_claim_holder(),
+								  RecoveryInProgress() ? DISK_AT : HOLDER_LEN);
+	MlcReply   *reply = mlc_command_simple(conn, "FCALL", "mlc_holds", "0", ns,
+										   holder, NULL);
+
+	if (reply == NULL || reply->type != MLC_REPLY_INTEGER || reply->integer == 0)
+		return MLC_HELD_BY_NOBODY;
+	if (reply->integer < 0)
+		return MLC_HELD_BY_OTHER;
+	mlc_claim_heard(conn, place, mlc_grants_now() - start);
+	return MLC_HELD_BY_US;
+}

@@ -1,0 +1,114 @@
+/*-------------------------------------------------------------------------
+ *
+ * redis/claim.h
+ *	  Which database a namespace and the keys of a template belong to in a Redis.
+ *
+ * The functions that take a connection need it open and owing no replies.  They do
+ * not throw for what Redis answers.  Templates are lists of C strings.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_REDIS_CLAIM_H
+#define MLC_REDIS_CLAIM_H
+
+#include "postgres.h"
+
+#include "redis/server.h"
+
+/* For so many ms after it was heard from, a holder can rely on its claim. */
+#define MLC_CLAIM_TRUST 3000
+
+typedef struct MlcClaim
+{
+	char	   *ns;
+	char	   *holder;			/* see mlc_claim_holder() */
+	char	   *label;			/* the holder, in words */
+	int			database;		/* Redis' number */
+	uint32		timeline;
+	char	   *heir;			/* who has evicted the holder; "": nobody */
+	int64		heard;			/* when it last spoke, by the clock of Redis */
+	List	   *templates;
+} MlcClaim;
+
+/* What one Redis said at one moment. */
+typedef struct MlcClaims
+{
+	int64		serial;			/* changes with any claim */
+	int64		now;			/* ms, by its clock */
+	int64		born;			/* since when it remembers claims */
+	List	   *all;			/* of MlcClaim */
+} MlcClaims;
+
+/* When a conflict was first seen; zeroed before the first look. */
+typedef struct MlcClaimWatch
+{
+	int64		born;
+	int64		since;
+} MlcClaimWatch;
+
+typedef enum MlcClaimOutcome
+{
+	MLC_CLAIM_FREE,				/* this database may claim */
+	MLC_CLAIM_WAIT,				/* it is not known yet whether a holder lives */
+	MLC_CLAIM_TAKEN
+} MlcClaimOutcome;
+
+typedef struct MlcClaimVerdict
+{
+	MlcClaimOutcome outcome;
+	List	   *rivals;			/* of MlcClaim: all that are in the way */
+	bool		forget;			/* FREE: what is cached may be a rival's */
+	bool		is_copy;		/* TAKEN: and we are not its successor */
+	char	   *detail;			/* TAKEN: by whom */
+	char	   *advice;			/* TAKEN: what to type */
+} MlcClaimVerdict;
+
+typedef enum MlcHolding
+{
+	MLC_HELD_BY_OTHER,
+	MLC_HELD_BY_NOBODY,			/* or Redis cannot tell */
+	MLC_HELD_BY_US
+} MlcHolding;
+
+/* The name of this database among holders; no copy of it has the same. */
+extern const char *mlc_claim_holder(void);
+
+/* What Redis calls a visit (redis/visit.h) of this data directory. */
+extern char *mlc_claim_visit(uint64 id);
+
+/* The claims that can concern a server; NULL with *error. */
+extern MlcClaims *mlc_claim_list(MlcConn *conn, const MlcServer *server,
+								 char **error);
+
+/* A template of the claim that may give a key of this one, or NULL. */
+extern const char *mlc_claim_overlap(const MlcClaim *claim, const char *template);
+
+/* May this database use the server's namespace and the templates' keys? */
+extern MlcClaimVerdict mlc_claim_judge(const MlcClaims *claims,
+									   const MlcServer *server, List *templates,
+									   MlcClaimWatch *watch);
+
+/*
+ * The same for a session, which waits a few seconds if it must.  The outcome is
+ * FREE on a standby, and when Redis does not tell.
+ */
+extern MlcClaimVerdict mlc_claim_check(MlcConn *conn, const MlcServer *server,
+									   List *templates);
+
+/* The templates of this database's rules for a server.  In a transaction. */
+extern List *mlc_claim_templates(const MlcServer *server);
+
+/* Ends the service of ns in favor of heir.  Returns what Redis answers. */
+extern MlcReply *mlc_claim_evict(MlcConn *conn, const MlcServer *server,
+								 const char *ns, const char *heir);
+
+/*
+ * Who holds a namespace?  mlc_claim_is_ours() answers from shared memory and may
+ * not know; mlc_claim_ask() asks Redis.  mlc_claim_heard() notes that Redis
+ * accepted a call of the holder that was sent age ms ago.
+ */
+extern bool mlc_claim_is_ours(MlcConn *conn, uint64 place);
+extern MlcHolding mlc_claim_ask(MlcConn *conn, uint64 place, const char *ns);
+extern void mlc_claim_heard(MlcConn *conn, uint64 place, int64 age);
+
+#endif							/* MLC_REDIS_CLAIM_H */

@@ -1,0 +1,213 @@
+/*-------------------------------------------------------------------------
+ *
+ * redis/visit.c
+ *	  Files that remember which Redis servers a database has used.
+ *
+ * Each record is a file in the directory "mlcache" of the data directory.  Its
+ * name holds the fields of MlcVisit, so a change of state is one rename.  Its
+ * content is the server's name and then the name and value of each setting, each
+ * ended by a NUL.  That includes the password, as the catalog beside it does.
+ *
+ * Files are used since they outlive DROP EXTENSION and DROP DATABASE, and can be
+ * read without a database.
+ *
+ * Locks: none.  Whoever finds a file gone has nothing to do for it.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "commands/defrem.h"
+#include "lib/stringinfo.h"
+#include "miscadmin.h"
+#include "nodes/makefuncs.h"
+#include "redis/visit.h"
+#include "storage/fd.h"
+
+#define DIRECTORY "mlcache"
+
+static const char *const endings[] = {"used", "moved", "left", "refused"};
+
+static char *
+path_of(const MlcVisit *visit)
+{
+	return psprintf(DIRECTORY "/%u-%u-%016llx-%016llx.%s", visit->dbid,
+					visit->serverid, (unsigned long long) visit->place,
+					(unsigned long long) visit->id, endings[visit->state]);
+}
+
+static bool
+parse_name(const char *name, MlcVisit *visit)
+{
+	unsigned long long place;
+	unsigned long long id;
+	char		ending[16];
+
+	if (sscanf(name, "%u-%u-%llx-%llx.%15s", &visit->dbid, &visit->serverid,
+			   &place, &id, ending) != 5)
+		return false;
+	visit->place = place;
+	visit->id = id;
+	for (int i = 0; i < (int) lengthof(endings); i++)
+		if (strcmp(ending, endings[i]) == 0)
+		{
+			visit->state = (MlcVisitState) i;
+			return true;
+		}
+	return false;
+}
+
+static void
+complain(const char *verb, const char *path)
+{
+	if (errno != ENOENT)
+		ereport(WARNING,
+				(errcode_for_file_access(),
+				 errmsg("mlcache: could not %s \"%s\": %m", verb, path)));
+}
+
+List *
+mlc_visit_list(Oid dbid)
+{
+	DIR		   *dir = AllocateDir(DIRECTORY);
+	List	   *visits = NIL;
+	struct dirent *entry;
+	MlcVisit	visit;
+
+	if (dir == NULL && errno == ENOENT)
+		return NIL;
+	while ((entry = ReadDirExtended(dir, DIRECTORY, WARNING)) != NULL)
+		if (parse_name(entry->d_name, &visit) &&
+			(!OidIsValid(dbid) || visit.dbid == dbid))
+			visits = lappend(visits, memcpy(palloc(sizeof(visit)), &visit, sizeof(visit)));
+	FreeDir(dir);
+	return visits;
+}
+
+MlcVisit *
+mlc_visit_find(const MlcServer *server, MlcVisitState state)
+{
+	ListCell   *lc;
+
+	foreach(lc, mlc_visit_list(MyDatabaseId))
+	{
+		MlcVisit   *visit = lfirst(lc);
+
+		if (visit->serverid == server->serverid && visit->place == server->place &&
+			visit->state == state)
+			return visit;
+	}
+	return NULL;
+}
+
+/* A file that cannot be read is empty. */
+static StringInfo
+read_file(const char *path)
+{
+	StringInfo	content = makeStringInfo();
+	FILE	   *file = AllocateFile(path, PG_BINARY_R);
+	char		buffer[1024];
+	size_t		n;
+
+	if (file == NULL)
+	{
+		complain("open", path);
+		return content;
+	}
+	while ((n = fread(buffer, 1, sizeof(buffer), file)) > 0)
+		appendBinaryStringInfo(content, buffer, n);
+	FreeFile(file);
+	return content;
+}
+
+static void
+write_file(const char *path, StringInfo content)
+{
+	char	   *temporary = psprintf(DIRECTORY "/%u.tmp", MyDatabaseId);
+	FILE	   *file;
+	bool		written;
+
+	if (MakePGDirectory(DIRECTORY) == 0)
+		fsync_fname(".", true);
+	else if (errno != EEXIST)
+		complain("create", DIRECTORY);
+	file = AllocateFile(temporary, PG_BINARY_W);
+	written = file && fwrite(content->data, content->len, 1, file) == 1;
+	if (file && FreeFile(file) == 0 && written)
+		(void) durable_rename(temporary, path, WARNING);
+	else
+		complain("write", temporary);
+}
+
+void
+mlc_visit_record(const MlcServer *server, MlcVisitState state, uint64 id)
+{
+	MlcVisit	visit = {MyDatabaseId, server->serverid, server->place, id, state};
+	StringInfo	old = read_file(path_of(&visit));
+	StringInfo	content = makeStringInfo();
+	ListCell   *lc;
+
+	appendBinaryStringInfo(content, server->name, strlen(server->name) + 1);
+	foreach(lc, server->settings)
+	{
+		DefElem    *def = lfirst(lc);
+		const char *value = defGetString(def);
+
+		appendBinaryStringInfo(content, def->defname, strlen(def->defname) + 1);
+		appendBinaryStringInfo(content, value, strlen(value) + 1);
+	}
+	if (old->len != content->len || memcmp(old->data, content->data, old->len) != 0)
+		write_file(path_of(&visit), content);
+}
+
+/* The next text of a record; "" behind the last. */
+static char *
+next_text(StringInfo content)
+{
+	char	   *text = content->data + content->cursor;
+
+	content->cursor = Min(content->cursor + (int) strlen(text) + 1, content->len);
+	return text;
+}
+
+MlcServer *
+mlc_visit_server(const MlcVisit *visit)
+{
+	StringInfo	content = read_file(path_of(visit));
+	char	   *name = next_text(content);
+	List	   *settings = NIL;
+	MlcServer  *server;
+
+	while (content->cursor < content->len)
+	{
+		char	   *option = next_text(content);
+		Node	   *value = (Node *) makeString(next_text(content));
+
+		settings = lappend(settings, makeDefElem(option, value, -1));
+	}
+	server = mlc_server_make(visit->dbid, visit->serverid, name, settings);
+	return server->place == visit->place ? server : NULL;
+}
+
+/* A rename that a crash undoes is made again, so it need not be durable. */
+void
+mlc_visit_set_state(MlcVisit *visit, MlcVisitState state)
+{
+	char	   *from = path_of(visit);
+
+	visit->state = state;
+	if (rename(from, path_of(visit)) != 0)
+		complain("rename", from);
+}
+
+void
+mlc_visit_remove(const MlcVisit *visit)
+{
+	char	   *path = path_of(visit);
+
+	if (unlink(path) != 0)
+		complain("remove", path);
+}

@@ -1,0 +1,24 @@
+/*-------------------------------------------------------------------------
+ *
+ * relay/farewell.h
+ *	  The worker that disarms and empties Redis servers that have been left.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_RELAY_FAREWELL_H
+#define MLC_RELAY_FAREWELL_H
+
+#include "postgres.h"
+
+/*
+ * For the launcher: starts the worker if there is work.  Returns the ms until it
+ * is to be called again.
+ */
+extern long mlc_farewell_tend(bool (*database_exists) (Oid dbid));
+
+/* Gives up on what this database has left under a name; returns how many. */
+extern int	mlc_farewell_forget(const char *name);
+
+extern PGDLLEXPORT void mlc_farewell_main(Datum arg);
+
+#endif							/* MLC_RELAY_FAREWELL_H */

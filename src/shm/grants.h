@@ -1,0 +1,73 @@
+/*-------------------------------------------------------------------------
+ *
+ * shm/grants.h
+ *	  What sessions must know of the relay's dealings with each Redis: until when
+ *	  it may serve, and until when it is certainly this database's.
+ *
+ * Times are milliseconds of mlc_grants_now().
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_SHM_GRANTS_H
+#define MLC_SHM_GRANTS_H
+
+#include "postgres.h"
+
+/* One Redis process whose arming runs out.  All fields are under the lock. */
+typedef struct MlcGrant
+{
+	Oid			dbid;
+	Oid			serverid;
+	uint64		node;			/* see mlc_server_node() */
+	char		host[256];		/* "": a unix socket */
+	int			port;
+	int64		until;			/* it serves no longer than this */
+	bool		current;		/* the relay takes it for a master */
+	bool		revoked;		/* a strong commit has passed it by */
+} MlcGrant;
+
+/* From _PG_init. */
+extern void mlc_grants_init(void);
+
+/* A clock that is the same in all processes and is never set back. */
+extern int64 mlc_grants_now(void);
+
+/* ---- for the relay ---- */
+
+/* Calls a node current.  Returns its entry, or NULL if the table is full. */
+extern MlcGrant *mlc_grants_enter(Oid serverid, uint64 node, const char *host,
+								  int port);
+
+/* The node is not current any more.  NULL stands for all of this database. */
+extern void mlc_grants_depose(MlcGrant *grant);
+
+/* Copies a deposed node of the server that may still serve, if there is one. */
+extern bool mlc_grants_find_deposed(Oid serverid, MlcGrant *copy);
+
+/* A deposed node has confirmed that it serves no more. */
+extern void mlc_grants_end(const MlcGrant *copy);
+
+/* To be called before the node is told.  False: the grant has been revoked. */
+extern bool mlc_grants_prolong(MlcGrant *grant, int64 until);
+extern bool mlc_grants_is_revoked(MlcGrant *grant);
+
+/* The node is disarmed, and its arming will wait for the commits under way. */
+extern void mlc_grants_restore(MlcGrant *grant);
+
+/* ---- for strong commits ---- */
+
+/*
+ * Returns for how much longer other nodes may serve keys that were marked on
+ * this one: the deposed ones, or all of them if this one is not *current.  Their
+ * grants are revoked if the answer is 0, or if that is asked for.
+ */
+extern int64 mlc_grants_others_serve(Oid serverid, uint64 node, bool revoke,
+									 bool *current);
+
+/* ---- for everybody; these take no lock ---- */
+
+/* Remembers until when a claim is ours.  It may be forgotten earlier. */
+extern void mlc_grants_set_ours(uint64 claim, int64 until);
+extern bool mlc_grants_is_ours(uint64 claim);
+
+#endif							/* MLC_SHM_GRANTS_H */

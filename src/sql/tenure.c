@@ -1,0 +1,101 @@
+/*-------------------------------------------------------------------------
+ *
+ * sql/tenure.c
+ *	  SQL: take_over, forget_server.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "fmgr.h"
+#include "foreign/foreign.h"
+#include "miscadmin.h"
+#include "redis/claim.h"
+#include "redis/cluster.h"
+#include "redis/script.h"
+#include "relay/farewell.h"
+#include "shm/segment.h"
+
+PG_FUNCTION_INFO_V1(mlc_take_over);
+PG_FUNCTION_INFO_V1(mlc_forget_server);
+
+/* Evicts all who are in the way on one Redis.  Returns NULL, or what went wrong. */
+static const char *
+evict_rivals(MlcServer *server, const MlcRedisOptions *options, bool *any)
+{
+	MlcConn    *conn = mlc_conn_create(CurrentMemoryContext, options);
+	MlcClaimWatch watch = {0};
+	MlcClaimVerdict verdict;
+	MlcClaims  *claims;
+	char	   *error;
+	ListCell   *lc;
+
+	if (!mlc_conn_open(conn))
+		return mlc_conn_error(conn);
+	if (!mlc_script_ensure(conn, &error) ||
+		(claims = mlc_claim_list(conn, server, &error)) == NULL)
+		return error;
+	verdict = mlc_claim_judge(claims, server, mlc_claim_templates(server), &watch);
+	foreach(lc, verdict.rivals)
+	{
+		MlcClaim   *rival = lfirst(lc);
+		MlcReply   *reply = mlc_claim_evict(conn, server, rival->ns, mlc_claim_holder());
+
+		if (reply == NULL || reply->type == MLC_REPLY_ERROR)
+			return reply ? reply->str : mlc_conn_error(conn);
+		*any = true;
+	}
+	mlc_conn_close(conn);
+	return NULL;
+}
+
+static const char *
+evict_everywhere(MlcServer *server, bool *any)
+{
+	const char *wrong = NULL;
+	MlcClusterMap *map;
+	char	   *error;
+
+	if (server->options.nseeds == 0)
+		return evict_rivals(server, &server->options, any);
+	map = mlc_cluster_find(&server->options, NULL, NULL, &error);
+	for (int i = 0; map && i < map->nnodes && wrong == NULL; i++)
+	{
+		MlcRedisOptions options;
+
+		mlc_cluster_options(&server->options, &map->nodes[i], &options);
+		wrong = evict_rivals(server, &options, any);
+	}
+	return map ? wrong : error;
+}
+
+/* mlcache.take_over(server) */
+Datum
+mlc_take_over(PG_FUNCTION_ARGS)
+{
+	const char *name = NameStr(*PG_GETARG_NAME(0));
+	Oid			serverid = get_foreign_server_oid(name, false);
+	const char *wrong;
+	bool		any = false;
+
+	mlc_segment_require();
+	PreventCommandDuringRecovery("mlcache.take_over()");
+	if (!list_member_oid(mlc_server_all(), serverid))
+		ereport(ERROR,
+				(errcode(ERRCODE_WRONG_OBJECT_TYPE),
+				 errmsg("server \"%s\" is not a Redis server of mlcache", name)));
+	wrong = evict_everywhere(mlc_server_load(serverid), &any);
+	if (wrong)
+		ereport(ERROR,
+				(errcode(ERRCODE_CONNECTION_FAILURE),
+				 errmsg("could not take over Redis server \"%s\"", name),
+				 errdetail("%s", wrong)));
+	PG_RETURN_BOOL(any);
+}
+
+/* mlcache.forget_server(server) */
+Datum
+mlc_forget_server(PG_FUNCTION_ARGS)
+{
+	PG_RETURN_INT32(mlc_farewell_forget(NameStr(*PG_GETARG_NAME(0))));
+}

@@ -1,0 +1,136 @@
+"""Armings that run out, claims to keys, and a Redis that refuses INFO."""
+from harness import LibraryTest, V
+
+
+class Terms(LibraryTest):
+    def prolong(self, deadline, nonce="n1"):
+        return self.fcall("mlc_prolong", [], "db", nonce, deadline)
+
+    def test_runs_out(self):
+        self.cache()
+        self.assertEqual(self.get("leased")[0], "lease")
+        self.prolong(self.now())
+        self.assertEqual(self.get(), ["unarmed"])
+        self.assertEqual(self.fill("leased"), "refused")
+        self.assertEqual(self.fcall("mlc_armed", [], "db"), "")
+        self.assertEqual(self.fcall("mlc_state", [], "db")[4], 0)
+        self.assertEqual(self.quarantine("o1", "other"), 0)
+        self.assertEqual(self.fcall("mlc_adopt", [], "db", "n1", "n2"), 0)
+
+    def test_is_taken_up_again(self):
+        self.cache()
+        for deadline in (self.now() + 3600000, 0):
+            self.prolong(1)
+            self.assertEqual(self.fcall("mlc_publish", [], "db", "n1", *[V(100)] * 3), 1)
+            self.prolong(deadline)
+            self.assertEqual(self.get()[0], "hit")
+
+    def test_wants_the_nonce(self):
+        self.prolong(1)
+        self.prolong(0, nonce="n0")
+        self.assertEqual(self.get(), ["unarmed"])
+
+    def test_a_relay_that_knows_no_terms(self):
+        self.prolong(1)
+        self.begin()
+        self.assertEqual(self.get()[0], "lease")
+
+
+class Claims(LibraryTest):
+    def claims(self, ns="db", db=0):
+        return self.fcall("mlc_claims", [], ns, db)
+
+    def claim(self, holder="a-1", ns="db", visit="v1", losers="", serial=None):
+        serial = self.claims()[0] if serial is None else serial
+        return self.fcall("mlc_claim", [], ns, 0, serial, holder, "label", 1, visit, 0, losers,
+                          "k:{id}")
+
+    def holds(self, holder):
+        return self.fcall("mlc_holds", [], "db", holder)
+
+    def leave(self, step, visit="v1"):
+        return self.fcall("mlc_leave", [], "db", visit, step)
+
+    def applied(self):
+        return self.fcall("mlc_state", [], "db")[1]
+
+    def test_a_state_without_a_holder_goes_on(self):
+        self.cache()
+        self.assertEqual(self.holds("a-1"), 0)
+        self.claim()
+        self.assertEqual(self.get()[0], "hit")
+        self.assertEqual([self.holds(name) for name in ("a-1", "a-", "a-2")], [1, 1, -1])
+
+    def test_who_is_listed(self):
+        self.claim()
+        self.assertEqual(self.claims("other")[3][7], ["k:{id}"])
+        self.assertEqual(self.claims("other", db=1)[3:], [])
+        self.assertEqual(self.claims("db", db=1)[3][1], "a-1")
+
+    def test_the_holder_outlives_keys_or_memory(self):
+        for lose in (self.r.flushall, lambda: self.load(self.r)):
+            self.claim()
+            lose()
+            self.assertEqual(self.claims()[3][1], "a-1")
+
+    def test_of_two_at_once_one_wins(self):
+        serial = self.claims()[0]
+        self.assertEqual([self.claim(ns, ns, serial=serial) for ns in "ab"], [1, 0])
+
+    def test_a_new_holder_is_not_armed(self):
+        self.claim()
+        self.claim("b")
+        self.assertEqual(self.get(), ["unarmed"])
+        self.refuses("MLCNONCE", "mlc_arm", [], "db", "n1")
+
+    def test_losers(self):
+        self.claim()
+        self.claim("b", "other", losers="db")
+        self.assertEqual((self.get(), self.applied()), (["unarmed"], ""))
+
+    def test_evict(self):
+        self.claim()
+        self.fcall("mlc_evict", [], "db", 0, "b")
+        self.assertEqual((self.get(), self.holds("a-1")), (["unarmed"], -1))
+
+    def test_leave(self):
+        self.claim()
+        self.refuses("MLCARG", "mlc_leave", [], "db", "v1", "other")
+        self.leave("close")
+        self.assertEqual((self.get(), self.applied()), (["unarmed"], V(100)))
+        self.leave("purge")
+        self.assertEqual((self.claim(visit="v2"), self.applied()), (0, ""))
+        self.leave("finish")
+        self.assertEqual(self.dump(), {})
+        self.assertEqual(self.claim(visit="v2"), 1)
+
+    def test_leave_spares_a_later_visit(self):
+        self.claim(visit="v2")
+        self.assertEqual(self.leave("finish"), 0)
+        self.assertEqual(self.get()[0], "lease")
+
+    def test_leave_from_another_host(self):
+        disk = "0123456789abcdef-01234567-"
+        self.claim(visit=disk + "here")
+        with self.r.pipeline() as both:
+            both.execute_command("FCALL", "mlc_holds", 0, "db", "a-1")
+            both.execute_command("FCALL", "mlc_leave", 0, "db", disk + "there", "close")
+            self.assertEqual(both.execute(), [1, 0])
+        self.load(self.r)
+        self.assertEqual(self.leave("close", disk + "there"), 1)
+
+
+class WithoutInfo(LibraryTest):
+    def setUp(self):
+        super().setUp()
+        self.r.execute_command("ACL", "SETUSER", "default", "-info")
+        self.addCleanup(self.r.execute_command, "ACL", "SETUSER", "default", "+info")
+
+    def test_strong_commits(self):
+        self.assertEqual(self.quarantine("o1"), 1)
+
+    def test_the_policy_is_told(self):
+        self.fcall("mlc_policy", [], "allkeys-lru", 3600000)
+        self.refuses("MLCEVICT", "mlc_quarantine", ["k"], "db", "", "o1", 0)
+        self.fcall("mlc_policy", [], "allkeys-lru", 0)
+        self.assertEqual(self.quarantine("o1"), 1)

@@ -1,0 +1,177 @@
+# Two databases and one Redis: the second is refused the keys and the namespace of
+# the first and is told why, while a database that replaces the first comes to serve.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::RealBin/lib";
+use MlcTest;
+use PostgreSQL::Test::Cluster;
+use PostgreSQL::Test::Utils;
+use Test::More;
+
+my $t = MlcTest->new('original', no_tables => 1, server => "timeout '60000'",
+	conf => "mlcache.l1_size = 0\n");
+my $redis = $t->redis;
+my $url = $redis->url;
+my $finding = 'Redis used by another database';
+
+# A database is a function that runs SQL there.
+sub database
+{
+	my ($node, $name) = @_;
+
+	return sub { $node->safe_psql($name, $_[0]) };
+}
+
+sub value { return $_[0]->("SELECT mlcache.get('a:1')::json->>'v'") }
+
+# Until it reads from Redis; returns what.
+sub served
+{
+	my ($db) = @_;
+	my $value;
+
+	$t->wait_for('a hit', sub {
+		($value) = $db->("SELECT mlcache.get('a:1')::json->>'v'; SELECT source FROM mlcache.last_read()")
+		  =~ /^(.*)\nL2$/;
+	});
+	return $value;
+}
+
+# Until health() says that it is refused; returns why.
+sub refused
+{
+	my ($db) = @_;
+	my $detail;
+
+	$t->wait_for('a refusal',
+		sub { $detail = $db->("SELECT detail FROM mlcache.health() WHERE finding = '$finding'") });
+	return $detail;
+}
+
+my $original = database($t->node, 'postgres');
+
+$t->sql(<<'SQL');
+CREATE TABLE fence (n int);
+CREATE TABLE a (id int PRIMARY KEY, v text);
+INSERT INTO a VALUES (1, 'original');
+SELECT mlcache.attach('a', key => 'a:{id}', consistency => 'strong', action => 'update');
+SQL
+$t->wait_applied;
+is(served($original), 'original', 'the original is served');
+
+# ---------- a base backup beside the original ----------
+
+my $beside = PostgreSQL::Test::Cluster->new('beside');
+my $copy = database($beside, 'postgres');
+my $purges = $t->purges;
+
+$t->node->backup('beside');
+$beside->init_from_backup($t->node, 'beside');
+$beside->append_conf('postgresql.conf', 'mlcache.relay_enabled = off');
+$beside->start;
+$copy->("UPDATE a SET v = 'copy'");
+is(served($original), 'original', 'a strong commit of a copy writes nothing through');
+is(value($copy), 'copy', 'the copy reads its own row before its relay has looked');
+is($copy->("SET mlcache.fault_points = 'claim-session=skip'; SELECT mlcache.get('a:1')::json->>'v'"),
+	'original', 'but not without asking whose the namespace is');
+
+$beside->append_conf('postgresql.conf', 'mlcache.relay_enabled = on');
+$beside->reload;
+like(refused($copy), qr/keys "a:\{id\}" .* database "postgres" on .*:${\ $t->node->port}\./,
+	'health() names the keys and the original');
+like($copy->("SELECT c FROM mlcache.check_setup() c WHERE item = 'server redis'"),
+	qr/,f,.*belong to.*take_over/, 'so does check_setup()');
+
+$t->node->stop;
+$beside->restart;
+$t->wait_for('the original to count as gone', sub {
+	my $claims = $redis->command('FCALL', 'mlc_claims', 0, 'any', 0);
+
+	return $claims->[1] - $claims->[3][6] > 7000;
+});
+$t->node->start;
+$t->wait_armed;
+is(served($original), 'original', 'the copy does not take over while the original is stopped');
+is($t->purges, $purges, 'which has never been purged');
+
+is($copy->("SELECT mlcache.take_over('redis')"), 't', 'the copy is told to take over');
+is(served($copy), 'copy', 'and is served');
+like(refused($original), qr/belong to|is taking over/, 'the original is told');
+is(value($original), 'original', 'and reads its own row');
+$copy->('DROP SERVER redis');
+is(served($original), 'original', 'it is served again once the other has left');
+$beside->stop;
+
+# ---------- another application ----------
+
+$t->sql('CREATE DATABASE other');
+my $other = database($t->node, 'other');
+
+$other->(<<"SQL");
+CREATE EXTENSION mlcache;
+CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url', timeout '60000', namespace '${\ $t->ns}');
+CREATE TABLE b (kind text, n int, PRIMARY KEY (kind, n));
+SQL
+
+sub attach { return ($t->node->psql('other', "SELECT mlcache.attach('b', key => '$_[0]')"))[2] }
+
+like(attach('b:{n}'), qr/ERROR: .* used by another database\nDETAIL:  The namespace/, 'attach: the same namespace');
+$other->("ALTER SERVER redis OPTIONS (SET url '$url?db=1')");
+like(attach('a:{n}'), qr/DETAIL:  The namespace/, 'also in another numbered database of Redis');
+$other->("ALTER SERVER redis OPTIONS (SET url '$url', SET namespace 'other')");
+like(attach('a{kind}:{n}'), qr/DETAIL:  The keys "a:\{id\}"/, 'attach: another template that may give the same keys');
+unlike(attach('a:{kind}:{n}'), qr/ERROR/, 'one that cannot is taken');
+$t->wait_for('both to serve', sub { $other->('SELECT state FROM mlcache.stat_servers') eq 'armed' });
+$other->("SELECT mlcache.attach('b', key => 'later:{n}'); SELECT mlcache.wait_applied(mlcache.last_commit_version(), NULL)");
+$t->wait_for('the claim', sub { @{ $redis->command('FCALL', 'mlc_claims', 0, 'other', 0)->[3][7] } == 2 });
+like(($t->node->psql('postgres', "SELECT mlcache.attach('a', key => 'later:{id}')"))[2],
+	qr/belong to database "other"/, 'a rule that came later is claimed, too');
+
+# ---------- dump and restore ----------
+
+my $dump = PostgreSQL::Test::Utils::tempdir() . '/dump';
+
+sub restore
+{
+	my ($name) = @_;
+
+	$t->sql("CREATE DATABASE $name");
+	system_or_bail('pg_restore', '-d', $t->node->connstr($name), $dump);
+	$t->node->safe_psql($name, "UPDATE a SET v = '$name'");
+	return database($t->node, $name);
+}
+
+system_or_bail('pg_dump', '-Fc', '-f', $dump, $t->node->connstr('postgres'));
+my $staging = restore('staging');
+
+like(refused($staging), qr/belong to database "postgres"/, 'a restored copy is refused');
+is(value($staging) . ' ' . served($original), 'staging original', 'each reads its own row');
+$t->sql('DROP TABLE a');
+is(served($staging), 'staging', 'it serves once the original has let go');
+
+# It is dropped with no relay to say so in Redis.
+$t->set_conf("mlcache.relay_enabled = off\nmlcache.monitor_enabled = off\nmlcache.fault_points = 'farewell=skip'");
+$t->wait_for('the end of the relays', sub { $t->relay_pid eq '' });
+$t->wait_for('the drop', sub { $t->node->psql('postgres', 'DROP DATABASE staging WITH (FORCE)') == 0 });
+$t->set_fault('farewell=skip');
+my $again = restore('again');
+
+is(served($again), 'again', 'a restore that replaces a dropped database serves its own rows');
+
+# ---------- a relay that cannot be told from ours ----------
+
+my $ns = $again->("SELECT 'db' || oid FROM pg_database WHERE datname = 'again'");
+
+for my $turn (1, 2)
+{
+	$t->wait_for("turn $turn of the other relay", sub {
+		my $nonce = $redis->command('FCALL', 'mlc_state', 0, $ns)->[3];
+
+		return $nonce ne 'other' && $redis->command('FCALL', 'mlc_adopt', 0, $ns, $nonce, 'other');
+	});
+}
+like(refused($again), qr/Two relays took turns/, 'relays that take turns are told as that');
+is($redis->command('FCALL', 'mlc_state', 0, $ns)->[4], 0, 'and nobody is served');
+$t->stop;
+done_testing();
