@@ -25,13 +25,16 @@
 #include "base/compat.h"
 #include "base/fault.h"
 #include "capture/decode.h"
+#include "capture/handover.h"
 #include "capture/payload.h"
+#include "capture/render.h"
 #include "model/bind.h"
 #include "model/disguise.h"
 #include "read/match.h"
 #include "nodes/parsenodes.h"
 #include "replication/logical.h"
 #include "replication/output_plugin.h"
+#include "shm/uncached.h"
 #include "utils/memutils.h"
 #include "utils/rel.h"
 
@@ -49,6 +52,9 @@ typedef struct DecodeData
 	List	   *changed;		/* ids of trigger rules whose tables changed */
 	List	   *covered;		/* ids of rules that a message spoke for */
 	List	   *purged;			/* ids of rules that are purged already */
+	List	   *refilled;		/* of those, the ones with values since */
+	List	   *purge_again;	/* of those, the ones to purge at the end */
+	MlcArrivals arrivals;
 	MemoryContext transaction;	/* those lists; reset at commit */
 } DecodeData;
 
@@ -137,6 +143,10 @@ begin_cb(LogicalDecodingContext *ctx, ReorderBufferTXN *txn)
 
 	MemoryContextReset(data->transaction);
 	data->changed = data->covered = data->purged = NIL;
+	data->refilled = data->purge_again = NIL;
+	memset(&data->arrivals, 0, sizeof(data->arrivals));
+	data->arrivals.context = data->transaction;
+	data->arrivals.altered = rbtxn_has_catalog_changes(txn);
 	data->txn = txn;
 	data->version.tli = mlc_decode_timeline(txn->final_lsn);
 	data->version.lsn = txn->end_lsn;
@@ -188,23 +198,6 @@ emit_all(LogicalDecodingContext *ctx, const MlcRule *rule)
 	emit(ctx, rule, MLC_OP_TAG, &tag, NULL);
 }
 
-/* Purges a rule, or emits its tag, once a transaction. */
-static void
-purge(LogicalDecodingContext *ctx, const MlcRule *rule)
-{
-	DecodeData *data = ctx->output_plugin_private;
-	MemoryContext old;
-
-	if (list_member_int(data->purged, rule->id))
-		return;
-	old = MemoryContextSwitchTo(data->transaction);
-	data->purged = lappend_int(data->purged, rule->id);
-	MemoryContextSwitchTo(old);
-	if (data->sink && rule->stat && rule->tag == NULL)
-		pg_atomic_fetch_add_u64(&rule->stat->purges, 1);
-	emit_all(ctx, rule);
-}
-
 static void
 note(DecodeData *data, List **list, int32 id)
 {
@@ -215,6 +208,39 @@ note(DecodeData *data, List **list, int32 id)
 	old = MemoryContextSwitchTo(data->transaction);
 	*list = lappend_int(*list, id);
 	MemoryContextSwitchTo(old);
+}
+
+/*
+ * Purges a rule, or emits its tag, once a transaction.  Values that came after
+ * the purge need another one, which is put off until the end.
+ */
+static void
+purge(LogicalDecodingContext *ctx, const MlcRule *rule)
+{
+	DecodeData *data = ctx->output_plugin_private;
+
+	if (list_member_int(data->refilled, rule->id))
+		note(data, &data->purge_again, rule->id);
+	if (list_member_int(data->purged, rule->id))
+		return;
+	note(data, &data->purged, rule->id);
+	if (data->sink && rule->stat && rule->tag == NULL)
+		pg_atomic_fetch_add_u64(&rule->stat->purges, 1);
+	emit_all(ctx, rule);
+}
+
+/* The same without putting it off, so that the values that follow stay. */
+static void
+purge_now(LogicalDecodingContext *ctx, const MlcRule *rule)
+{
+	DecodeData *data = ctx->output_plugin_private;
+
+	if (list_member_int(data->refilled, rule->id))
+	{
+		data->refilled = list_delete_int(data->refilled, rule->id);
+		data->purged = list_delete_int(data->purged, rule->id);
+	}
+	purge(ctx, rule);
 }
 
 static bool
@@ -232,6 +258,7 @@ render(LogicalDecodingContext *ctx, MlcBinding *binding, HeapTuple tuple,
 	   TupleDesc desc, StringInfo out)
 {
 	DecodeData *data = ctx->output_plugin_private;
+	MlcRendering job = {.binding = binding,.tuple = tuple,.desc = desc,.out = out};
 
 	resetStringInfo(out);
 	if (key_is_missing(binding, tuple, desc))
@@ -239,7 +266,17 @@ render(LogicalDecodingContext *ctx, MlcBinding *binding, HeapTuple tuple,
 		purge(ctx, binding->rule);
 		return false;
 	}
-	switch (mlc_bind_render(binding, tuple, desc, out))
+	if (!mlc_render_key(&job))
+	{
+		/* Where others can render the key, they may have cached it. */
+		if (job.failure != MLC_FAILURE_DATA)
+			purge(ctx, binding->rule);
+		if (data->sink)
+			mlc_uncached_report(binding->rule->key, strlen(binding->rule->key),
+								job.reason, NULL);
+		job.key = MLC_RENDER_TOO_LONG;
+	}
+	switch (job.key)
 	{
 		case MLC_RENDER_OK:
 			return true;
@@ -257,10 +294,17 @@ render(LogicalDecodingContext *ctx, MlcBinding *binding, HeapTuple tuple,
 /* The event for a row as it is now. */
 static void
 emit_new(LogicalDecodingContext *ctx, MlcBinding *binding, HeapTuple tuple,
-		 TupleDesc desc, StringInfo key)
+		 Relation relation, StringInfo key)
 {
+	DecodeData *data = ctx->output_plugin_private;
 	MlcRule    *rule = binding->rule;
 	StringInfoData payload;
+	MlcRendering job = {
+		.binding = binding,
+		.tuple = tuple,
+		.desc = RelationGetDescr(relation),
+		.out = &payload
+	};
 
 	if (rule->action != MLC_OP_UPDATE && rule->action != MLC_OP_REPLICATE)
 	{
@@ -268,17 +312,37 @@ emit_new(LogicalDecodingContext *ctx, MlcBinding *binding, HeapTuple tuple,
 		return;
 	}
 	initStringInfo(&payload);
-	if (!mlc_payload_runs_functions(binding, desc) &&
-		mlc_payload_render(binding, tuple, desc, &payload))
+	if (rule->capture == MLC_CAPTURE_WAL)
+		mlc_handover_arrive(&data->arrivals, binding, relation, tuple, key);
+	if (mlc_render_row(&job))
+	{
+		if (unlikely(data->purged != NIL) && list_member_int(data->purged, rule->id))
+			note(data, &data->refilled, rule->id);
 		emit(ctx, rule, rule->action, key, &payload);
+	}
+	else if (rule->action == MLC_OP_REPLICATE && job.failure != MLC_FAILURE_DATA)
+	{
+		/* The entry must be there, and a loader may have what we lack. */
+		emit(ctx, rule, MLC_OP_REFRESH, key, NULL);
+	}
 	else
+	{
+		emit(ctx, rule, MLC_OP_INVALIDATE, key, NULL);
+		if (data->sink && job.failure != MLC_FAILURE_NOT_HERE)
+			mlc_uncached_report(key->data, key->len, job.reason, NULL);
+	}
+}
 
-		/*
-		 * Not all of the row is in WAL, or its text is not to be had here:
-		 * what must be there is loaded again.
-		 */
-		emit(ctx, rule, rule->action == MLC_OP_REPLICATE ? MLC_OP_REFRESH :
-			 MLC_OP_INVALIDATE, key, NULL);
+/* The event for a key that a row has left, if it needs one. */
+static void
+emit_old(LogicalDecodingContext *ctx, MlcBinding *binding, HeapTuple tuple,
+		 Relation relation, StringInfo key)
+{
+	DecodeData *data = ctx->output_plugin_private;
+	MlcOp		op;
+
+	if (mlc_handover_leave(&data->arrivals, binding, relation, tuple, key, &op))
+		emit(ctx, binding->rule, op, key, NULL);
 }
 
 static void
@@ -313,7 +377,7 @@ apply_binding(LogicalDecodingContext *ctx, MlcBinding *binding,
 		if (newtuple && (rule->action == MLC_OP_UPDATE ||
 						 rule->action == MLC_OP_REPLICATE) &&
 			render(ctx, binding, newtuple, desc, &data->key))
-			emit_new(ctx, binding, newtuple, desc, &data->key);
+			emit_new(ctx, binding, newtuple, relation, &data->key);
 		return;
 	}
 
@@ -321,7 +385,7 @@ apply_binding(LogicalDecodingContext *ctx, MlcBinding *binding,
 	{
 		case REORDER_BUFFER_CHANGE_INSERT:
 			if (newtuple && render(ctx, binding, newtuple, desc, &data->key))
-				emit_new(ctx, binding, newtuple, desc, &data->key);
+				emit_new(ctx, binding, newtuple, relation, &data->key);
 			break;
 
 		case REORDER_BUFFER_CHANGE_UPDATE:
@@ -339,7 +403,7 @@ apply_binding(LogicalDecodingContext *ctx, MlcBinding *binding,
 			if (oldtuple && key_is_missing(binding, newtuple, desc))
 			{
 				if (render(ctx, binding, oldtuple, desc, &data->oldkey))
-					emit(ctx, rule, mlc_rule_leave_op(rule), &data->oldkey, NULL);
+					emit_old(ctx, binding, oldtuple, relation, &data->oldkey);
 				purge(ctx, rule);
 				break;
 			}
@@ -348,16 +412,16 @@ apply_binding(LogicalDecodingContext *ctx, MlcBinding *binding,
 				(!have_new || data->oldkey.len != data->key.len ||
 				 memcmp(data->oldkey.data, data->key.data, data->key.len) != 0) &&
 				!MLC_FAULT_SKIP("decode-old-key"))
-				emit(ctx, rule, mlc_rule_leave_op(rule), &data->oldkey, NULL);
+				emit_old(ctx, binding, oldtuple, relation, &data->oldkey);
 			if (have_new)
-				emit_new(ctx, binding, newtuple, desc, &data->key);
+				emit_new(ctx, binding, newtuple, relation, &data->key);
 			break;
 
 		case REORDER_BUFFER_CHANGE_DELETE:
 			if (oldtuple == NULL || !binding->identity)
 				purge(ctx, rule);
 			else if (render(ctx, binding, oldtuple, desc, &data->oldkey))
-				emit(ctx, rule, mlc_rule_leave_op(rule), &data->oldkey, NULL);
+				emit_old(ctx, binding, oldtuple, relation, &data->oldkey);
 			break;
 
 		default:
@@ -439,7 +503,7 @@ truncate_cb(LogicalDecodingContext *ctx, ReorderBufferTXN *txn, int nrelations,
 		if (rules == NULL)
 			continue;
 		for (int j = 0; j < rules->nbindings; j++)
-			purge(ctx, rules->bindings[j].rule);
+			purge_now(ctx, rules->bindings[j].rule);
 	}
 }
 
@@ -511,7 +575,7 @@ message_cb(LogicalDecodingContext *ctx, ReorderBufferTXN *txn, XLogRecPtr lsn,
 			/* payloads were taken from the rows themselves */
 			if (op == MLC_OP_UPDATE || op == MLC_OP_REPLICATE)
 				continue;
-			if (op != MLC_OP_REFRESH)
+			if (op != MLC_OP_REFRESH || rule->action == MLC_OP_UPDATE)
 				op = MLC_OP_INVALIDATE;
 			emit(ctx, rule, op, &data->key, NULL);
 		}
@@ -551,6 +615,13 @@ commit_cb(LogicalDecodingContext *ctx, ReorderBufferTXN *txn,
 							txn->xid, rule->id),
 					 errdetail("All entries of the rule are removed.")));
 		purge(ctx, rule);
+	}
+	foreach(lc, data->purge_again)
+	{
+		MlcRule    *rule = mlc_rule_by_id(lfirst_int(lc));
+
+		if (rule)
+			purge_now(ctx, rule);
 	}
 	if (data->sink)
 		data->sink->commit(data->sink);

@@ -247,6 +247,12 @@ mlc_dirty_add(MlcDirtySet *set, const MlcRule *rule, MlcOp op, const char *key,
 		add(set, ruleno, op, key, keylen, row, rowlen);
 }
 
+MlcDirtyKey *
+mlc_dirty_last(MlcDirtySet *set, const MlcRule *rule, const char *key, uint32 keylen)
+{
+	return find(set, mlc_dirty_touch(set, rule), rule->action, key, keylen);
+}
+
 /* Has a pattern been invalidated since then that the key matches? */
 static bool
 matches_pattern(MlcDirtySet *set, const char *key, uint32 keylen, uint64 turn)

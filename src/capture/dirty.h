@@ -80,6 +80,10 @@ extern void mlc_dirty_add_free(MlcDirtySet *set, const MlcRule *rule, MlcOp op,
 							   const char *key, uint32 keylen,
 							   const char *body, uint32 bodylen);
 
+/* The last event of a rule's key, or NULL. */
+extern MlcDirtyKey *mlc_dirty_last(MlcDirtySet *set, const MlcRule *rule,
+								   const char *key, uint32 keylen);
+
 /*
  * The rule's events, one a key: the last one.  after: the one that came before,
  * NULL: none.

@@ -17,9 +17,11 @@
 
 #include <ctype.h>
 
+#include "access/detoast.h"
 #include "access/htup_details.h"
 #include "access/transam.h"
 #include "base/compat.h"
+#include "base/guc.h"
 #include "capture/payload.h"
 #include "catalog/pg_language.h"
 #include "catalog/pg_proc.h"
@@ -35,6 +37,8 @@
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
 #include "utils/typcache.h"
+
+#define LARGE (1024 * 1024)		/* bytes that are worth measuring first */
 
 static bool
 is_external(Form_pg_attribute att, Datum value, bool isnull)
@@ -55,6 +59,32 @@ mlc_payload_is_missing(HeapTuple tuple, TupleDesc desc, AttrNumber attnum)
 	return is_external(TupleDescAttr(desc, attnum - 1), value, isnull);
 }
 
+/* Gives up before seconds and gigabytes are spent on what nobody will send. */
+static void
+check_size(size_t at_least)
+{
+	if (at_least > LARGE && at_least > (size_t) mlc_max_value_size * 1024)
+		ereport(ERROR,
+				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+				 errmsg("its JSON has at least %zu bytes, more than mlcache.max_value_size",
+						at_least)));
+}
+
+/* No more than the length of the text in JSON. */
+static size_t
+escaped_length(const char *text, size_t len)
+{
+	size_t		n = len;
+
+	for (size_t i = 0; i < len; i++)
+	{
+		unsigned char c = text[i];
+
+		n += c < '\b' || (c > '\r' && c < ' ') ? 5 : c < ' ' || c == '"' || c == '\\';
+	}
+	return n;
+}
+
 /* As escape_json(), which looks at a string byte by byte while it copies it. */
 static void
 put_string(StringInfo out, const char *text, size_t len)
@@ -69,6 +99,8 @@ put_string(StringInfo out, const char *text, size_t len)
 	}
 	if (!plain)
 	{
+		if (len > LARGE)
+			check_size(out->len + escaped_length(text, len));
 		escape_json(out, pnstrdup(text, len));
 		return;
 	}
@@ -305,6 +337,10 @@ mlc_payload_render(MlcBinding *binding, HeapTuple tuple, TupleDesc desc,
 			continue;
 		if (is_external(att, values[at], nulls[at]))
 			return false;
+		if (HeapTupleHasExternal(tuple) && !nulls[at] &&
+			(att->atttypid == TEXTOID || att->atttypid == BYTEAOID))
+			check_size(out->len + (toast_raw_datum_size(values[at]) - VARHDRSZ) *
+					   (att->atttypid == BYTEAOID ? 2 : 1));
 		if (!usual)
 			continue;
 		if (out->len > 1)

@@ -30,7 +30,8 @@ extern bool mlc_payload_runs_functions(MlcBinding *binding, TupleDesc desc);
 /*
  * The row as JSON into out, letter by letter what a loader's row_to_json()
  * gives.  False when a value is not in WAL.  Allocates in the current context;
- * wants the formats pinned, no snapshot but that of the change.
+ * wants the formats pinned, no snapshot but that of the change.  ERROR 54000 for
+ * a row that is plainly too large; capture/render.h catches errors.
  */
 extern bool mlc_payload_render(MlcBinding *binding, HeapTuple tuple,
 							   TupleDesc desc, StringInfo out);

@@ -15,7 +15,9 @@
 
 #include "access/htup_details.h"
 #include "base/fault.h"
+#include "capture/handover.h"
 #include "capture/payload.h"
+#include "capture/render.h"
 #include "capture/strong.h"
 #include "capture/xact.h"
 #include "catalog/partition.h"
@@ -123,23 +125,21 @@ static bool
 render_payload(MlcBinding *binding, HeapTuple tuple, TupleDesc desc,
 			   StringInfo payload)
 {
-	uint16		infomask = tuple->t_data->t_infomask;
+	MlcRendering job = {.binding = binding,.tuple = tuple,.desc = desc,.out = payload};
 
-	if (!mlc_rule_writes_through(binding->rule) ||
-		((infomask & HEAP_XMAX_INVALID) == 0 &&
-		 !HEAP_XMAX_IS_LOCKED_ONLY(infomask) &&
-		 !MLC_FAULT_SKIP("capture-last-version")))
+	if (!mlc_rule_writes_through(binding->rule) || mlc_handover_is_superseded(tuple))
 		return false;
 	initStringInfo(payload);
-	return mlc_payload_render(binding, tuple, desc, payload) &&
+	return mlc_render_row(&job) &&
 		payload->len <= MLC_STRONG_PAYLOADS;
 }
 
 /* op of a row that was there, or of one that is. */
 static void
-add(MlcBinding *binding, MlcOp op, bool is_new, HeapTuple tuple, TupleDesc desc,
+add(MlcBinding *binding, MlcOp op, bool is_new, HeapTuple tuple, Relation relation,
 	StringInfo key)
 {
+	TupleDesc	desc = RelationGetDescr(relation);
 	StringInfoData payload;
 	bool		has_payload;
 
@@ -147,6 +147,8 @@ add(MlcBinding *binding, MlcOp op, bool is_new, HeapTuple tuple, TupleDesc desc,
 	switch (mlc_bind_render(binding, tuple, desc, key))
 	{
 		case MLC_RENDER_OK:
+			if (!mlc_handover_trigger(binding, relation, tuple, is_new, key, &op))
+				break;
 			has_payload = is_new &&
 				render_payload(binding, tuple, desc, &payload);
 			mlc_xact_add(binding->rule, op, key->data, key->len,
@@ -198,9 +200,9 @@ capture(MlcBinding *binding, TriggerData *trigdata, StringInfo key)
 	 * after concerns nobody.
 	 */
 	if (oldtuple && passes(binding, trigdata->tg_trigslot))
-		add(binding, mlc_rule_leave_op(rule), false, oldtuple, desc, key);
+		add(binding, mlc_rule_leave_op(rule), false, oldtuple, relation, key);
 	if (newtuple && passes(binding, newslot))
-		add(binding, rule->action, true, newtuple, desc, key);
+		add(binding, rule->action, true, newtuple, relation, key);
 }
 
 /* Does what is made of a row depend on who makes it, and on settings? */

@@ -71,6 +71,16 @@ mlc_xact_add(const MlcRule *rule, MlcOp op, const char *key, uint32 keylen,
 	mlc_dirty_add(need_set(), rule, op, key, keylen, row, rowlen);
 }
 
+bool
+mlc_xact_last_op(const MlcRule *rule, const char *key, uint32 keylen, MlcOp *op)
+{
+	MlcDirtyKey *event = mlc_dirty_last(need_set(), rule, key, keylen);
+
+	if (event)
+		*op = event->op;
+	return event != NULL;
+}
+
 void
 mlc_xact_add_all(const MlcRule *rule)
 {

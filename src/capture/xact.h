@@ -36,6 +36,10 @@ extern void mlc_xact_add(const MlcRule *rule, MlcOp op,
 /* Purges the rule as a whole when the transaction commits. */
 extern void mlc_xact_add_all(const MlcRule *rule);
 
+/* Does the key have an event in this transaction?  If so, sets *op. */
+extern bool mlc_xact_last_op(const MlcRule *rule, const char *key, uint32 keylen,
+							 MlcOp *op);
+
 /*
  * Has the commit empty L1 and close the servers of a rule (with MLC_RULE_FREE
  * all of them) until the relay has caught up.  The commit fails if it cannot.

@@ -39,6 +39,8 @@ typedef struct MlcBinding
 								 * search_path: see model/disguise.h */
 	bool		identity;		/* the replica identity covers the key */
 	bool		broken;			/* a column is gone: purge on every change */
+	bool		deferrable;		/* two rows may have one key for a while */
+	bool		knows_deferrable;	/* capture/handover has found that out */
 
 	/* payload: NULL tupdesc means the row as it is */
 	TupleDesc	payload_desc;

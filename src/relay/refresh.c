@@ -54,7 +54,7 @@
 
 typedef struct Wish
 {
-	uint32		hash;			/* hash key: one wish a key */
+	uint64		hash;			/* hash key: one wish a key */
 	dlist_node	node;			/* of the queue, until it is taken */
 	int32		rule;
 	uint64		mask;
@@ -73,6 +73,10 @@ static HTAB *wishes = NULL;
 static dlist_head replicas = DLIST_STATIC_INIT(replicas);
 static dlist_head others = DLIST_STATIC_INIT(others);
 static int	nreplicas = 0;		/* wishes for replicas, taken or not */
+
+/* The end of WAL when replicas were last loaded: any, and by hash of the key. */
+static XLogRecPtr last_reload = InvalidXLogRecPtr;
+static XLogRecPtr reloads[4096];
 
 /* Out of the queue, and not done with. */
 static Wish taken[TAKE_MAX];
@@ -107,17 +111,46 @@ tell(void)
 		pg_atomic_fetch_add_u64(&mlc_relay->shared->reloaded, 1);
 }
 
+static uint64
+hash_key(const char *key, uint32 keylen)
+{
+	return hash_bytes_extended((const unsigned char *) key, keylen, 0);
+}
+
+/*
+ * A reload may have seen commits that are yet to be delivered.  Redis cannot
+ * tell which is newer and removes the entry, so a replica is loaded once more.
+ * A false alarm costs one look at Redis.
+ */
+static bool
+meets_reload(const MlcBatchEvent *event)
+{
+	return event->op == MLC_OP_REPLICATE && event->version.lsn <= last_reload &&
+		event->version.lsn <= reloads[hash_key(event->key, event->keylen) % lengthof(reloads)];
+}
+
+/* Nobody else would bring a replica back, so they get more room. */
+static bool
+is_full_for(const MlcBatchEvent *event)
+{
+	Size		n = hash_get_num_entries(wishes);
+
+	return n >= QUEUE_MAX &&
+		(!event->rule->replicate ||
+		 n * (sizeof(Wish) + event->keylen) >= (Size) mlc_relay_work_mem * 1024);
+}
+
 void
 mlc_refresh_queue(MlcBatch *batch)
 {
 	for (int i = 0; i < batch->nevents; i++)
 	{
 		MlcBatchEvent *event = &batch->events[i];
-		uint32		hash;
+		uint64		hash;
 		Wish	   *wish;
 		bool		found;
 
-		if (event->dead || event->op != MLC_OP_REFRESH)
+		if (event->dead || (event->op != MLC_OP_REFRESH && !meets_reload(event)))
 			continue;
 		if (wishes == NULL)
 		{
@@ -126,19 +159,24 @@ mlc_refresh_queue(MlcBatch *batch)
 			context = AllocSetContextCreate(TopMemoryContext, "mlcache refresh",
 											ALLOCSET_DEFAULT_SIZES);
 			memset(&ctl, 0, sizeof(ctl));
-			ctl.keysize = sizeof(uint32);
+			ctl.keysize = sizeof(uint64);
 			ctl.entrysize = sizeof(Wish);
 			ctl.hcxt = context;
 			wishes = hash_create("mlcache refresh", 256, &ctl,
 								 HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 		}
-		if (hash_get_num_entries(wishes) >= QUEUE_MAX)
-			break;
-		hash = hash_bytes((const unsigned char *) event->key, event->keylen);
+		hash = hash_key(event->key, event->keylen);
+		if (is_full_for(event) && hash_search(wishes, &hash, HASH_FIND, NULL) == NULL)
+		{
+			if (event->rule->replicate)
+				mlc_uncached_report(event->key, event->keylen,
+									"More rows wait to be loaded from their tables than mlcache.relay_work_mem holds.",
+									"SELECT mlcache.warm(relation) FROM mlcache.rules WHERE action = 'replicate';");
+			continue;
+		}
 		wish = hash_search(wishes, &hash, HASH_ENTER, &found);
 		if (found)
 		{
-			/* the same key mostly; another one is left to its readers */
 			wish->mask |= event->rule->mask;
 			if (event->rule->replicate && !wish->replica)
 			{
@@ -363,10 +401,13 @@ load(MlcRule *rule, Wish *wish, char **payload, uint32 *payloadlen,
 	MlcVersion	version;
 	MlcLoad		found;
 
+	MLC_FAULT("relay-before-reload");
 	PushActiveSnapshot(GetLatestSnapshot());
 	version.lsn = mlc_wal_insert_end();
 	version.tli = mlc_decode_timeline(version.lsn);
 	mlc_version_print(version, hi);
+	if (wish->replica)
+		last_reload = reloads[wish->hash % lengthof(reloads)] = version.lsn;
 	MLC_FAULT("relay-reload");
 	found = mlc_load_key(rule, wish->key, wish->keylen, payload, payloadlen);
 	PopActiveSnapshot();
@@ -570,17 +611,27 @@ load_some(void)
 	mlc_upkeep_forget_catalogs();
 }
 
+/* A server that is being caught up gives no leases yet, but needs its replicas. */
+static bool
+awaits_arming(void)
+{
+	for (int i = 0; i < mlc_relay->ntargets; i++)
+		if (mlc_relay->targets[i]->state == MLC_TARGET_ARMED)
+			return false;
+	return ntaken == 0 && nreplicas > 0 && mlc_upkeep_is_catching_up();
+}
+
 bool
 mlc_refresh_is_waiting(void)
 {
-	return nwaiting > 0 && (asking || nloaded == ntaken);
+	return (nwaiting > 0 && (asking || nloaded == ntaken)) || awaits_arming();
 }
 
 void
 mlc_refresh_run(MlcTarget **targets, int ntargets)
 {
 	forgo_late_leases();
-	if (ntaken == 0 && mlc_refresh_pending() > 0)
+	if (ntaken == 0 && mlc_refresh_pending() > 0 && !awaits_arming())
 	{
 		take();
 		ask(targets, ntargets);
