@@ -1,5 +1,5 @@
 # Redis users that may do just what mlcache, and what a reader outside, needs:
-# the lines of README.md, to the letter, and nothing is refused.
+# the lines that 1.0 published, to the letter, and nothing is refused.
 use strict;
 use warnings;
 use FindBin;
@@ -9,10 +9,10 @@ use PostgreSQL::Test::Utils;
 use Test::More;
 
 my $t = MlcTest->new('acl', bare => 1);
-my $readme = slurp_file("$FindBin::RealBin/../../README.md");
+my $published = join '', <DATA>;
 my %words;
 
-for my $line ($readme =~ /^(ACL SETUSER .*)$/mg)
+for my $line ($published =~ /^(ACL SETUSER .*)$/mg)
 {
 	my @words = split ' ', $line;
 
@@ -21,7 +21,7 @@ for my $line ($readme =~ /^(ACL SETUSER .*)$/mg)
 	@words = map { $_ eq '~product:*' ? map { "~$_:*" } qw(r u i w p s category banner) : $_ } @words;
 	is($t->redis->command(@words), 'OK', "Redis takes the line of $words[2]");
 }
-is(join(' ', sort keys %words), 'app mlcache', 'README has both');
+is(join(' ', sort keys %words), 'app mlcache', 'there are both');
 
 # ---------- everything mlcache does ----------
 
@@ -136,3 +136,7 @@ for my $word (grep { /^\+/ } @{ $words{app} })
 }
 $t->stop;
 done_testing();
+
+__DATA__
+ACL SETUSER mlcache on >secret resetkeys ~mlc:* ~product:* resetchannels -@all +ping +select +fcall +fcall_ro +function|load +get +set +mget +mset +exists +unlink +hget +hset +hdel +hgetall +hmget +persist +pexpire +pttl +zadd +zrem +zscan +zrangebyscore +zrandmember +scan +dbsize +type +xadd +time +info +multi +exec +role +config|get
+ACL SETUSER app on >secret resetkeys ~mlc:* ~product:* resetchannels -@all +fcall +get +mget +set +mset +unlink +hmget +time
