@@ -37,6 +37,23 @@ GRANT EXECUTE ON FUNCTION mlcache.repair_rules() TO mlcache_admin;
 
 SELECT mlcache.repair_rules();
 
+CREATE FUNCTION mlcache.on_unwatched_ddl() RETURNS event_trigger
+AS 'MODULE_PATHNAME', 'mlc_on_unwatched_ddl'
+LANGUAGE C;
+COMMENT ON FUNCTION mlcache.on_unwatched_ddl()
+IS 'event trigger: where the library is not preloaded, has the rules purged later that DDL may concern';
+REVOKE ALL ON FUNCTION mlcache.on_unwatched_ddl() FROM PUBLIC;
+
+CREATE EVENT TRIGGER mlcache_unwatched_ddl ON ddl_command_end
+	WHEN TAG IN ('DROP TABLE', 'DROP SCHEMA', 'DROP OWNED', 'DROP TRIGGER',
+				 'ALTER TABLE', 'ALTER TYPE', 'CREATE FUNCTION', 'ALTER FUNCTION',
+				 'CREATE VIEW', 'ALTER VIEW', 'REFRESH MATERIALIZED VIEW',
+				 'CREATE POLICY', 'ALTER POLICY', 'DROP POLICY')
+	EXECUTE FUNCTION mlcache.on_unwatched_ddl();
+ALTER EVENT TRIGGER mlcache_unwatched_ddl ENABLE ALWAYS;
+COMMENT ON EVENT TRIGGER mlcache_unwatched_ddl
+IS 'keeps caches right through DDL while shared_preload_libraries lacks mlcache';
+
 -- ---------------------------------------------------------------------
 -- Documents
 -- ---------------------------------------------------------------------

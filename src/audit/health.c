@@ -18,6 +18,7 @@
 #include "access/xlog.h"
 #include "audit/health.h"
 #include "audit/look.h"
+#include "audit/rules.h"
 #include "base/guc.h"
 #include "capture/unique.h"
 #include "commands/dbcommands.h"
@@ -64,6 +65,10 @@ static const struct
 	[MLC_FINDING_CLOCK] = {"clock jumped", "warning", true},
 	[MLC_FINDING_HIT_RATIO] = {"hit ratio", "warning", true},
 	[MLC_FINDING_LOCKS] = {"locks lost", "warning", true},
+	[MLC_FINDING_TRIGGER_OFF] = {"capture trigger off", "warning", false},
+	[MLC_FINDING_NO_RULE] = {"trigger without rule", "warning", false},
+	[MLC_FINDING_NO_TABLE] = {"rule without table", "warning", false},
+	[MLC_FINDING_NOT_BOUND] = {"rule not bound", "warning", false},
 	[MLC_FINDING_PAUSED] = {"server paused", "warning", false},
 	[MLC_FINDING_DISABLED] = {"caching disabled", "warning", false},
 	[MLC_FINDING_FRAGMENTATION] = {"Redis fragmentation", "warning", false},
@@ -668,6 +673,7 @@ mlc_health_check_all(void)
 	foreach(lc, mlc_rule_all())
 		check_rule(&check, lfirst(lc));
 	check_fetched(&check);
+	check.findings = list_concat(check.findings, mlc_rules_findings());
 	list_sort(check.findings, worst_first);
 	return check.findings;
 }

@@ -26,8 +26,10 @@
 #include "capture/check.h"
 #include "capture/ddl.h"
 #include "capture/depend.h"
+#include "capture/firing.h"
 #include "capture/holder.h"
 #include "capture/ready.h"
+#include "capture/repair.h"
 #include "capture/unique.h"
 #include "capture/xact.h"
 #include "catalog/dependency.h"
@@ -55,7 +57,6 @@
 #include "utils/rel.h"
 #include "utils/timestamp.h"
 
-#define TRIGGER_NAME "mlcache_capture"
 #define SLOT_TIMEOUT 3000		/* ms that attach() waits for the slot */
 
 /* Bytes of a rule's row; past toast_tuple_target it would be moved out of line. */
@@ -137,11 +138,9 @@ as_seen(HeapTuple tuple, TupleDesc catalog, TupleDesc view)
 
 /* Holders that are there already come from a dump of the schema alone. */
 static void
-bind_texts(MlcRule *rule, const MlcAttach *attach)
+bind_texts(const MlcRule *rule)
 {
 	mlc_holder_drop(rule);
-	if (attach->loader_sql)
-		rule->loader = pstrdup(attach->loader_sql);
 	if (rule->loader)
 		mlc_holder_bind(rule, MLC_BOUND_LOADER);
 	if (rule->filter)
@@ -200,7 +199,7 @@ store(const MlcAttach *attach, MlcCapture capture, TupleDesc view)
 						   tuple->t_len, RULE_SIZE_MAX),
 				 errhint("Make the loader a function, or name fewer columns.")));
 	CatalogTupleInsert(catalog, tuple);
-	bind_texts(mlc_rule_from_tuple(tuple, RelationGetDescr(catalog)), attach);
+	bind_texts(mlc_rule_from_tuple(tuple, RelationGetDescr(catalog)));
 	row = as_seen(tuple, RelationGetDescr(catalog), view);
 	table_close(catalog, NoLock);
 	return row;
@@ -221,7 +220,10 @@ void
 mlc_attach_purge(const MlcRule *rule)
 {
 	mlc_attach_forget(rule->relid);
-	mlc_xact_add_all(rule);
+	if (mlc_shared)
+		mlc_xact_add_all(rule);
+	else
+		mlc_repair_purge_later(rule);
 }
 
 void
@@ -231,7 +233,11 @@ mlc_attach_restored(void)
 
 	CommandCounterIncrement();
 	foreach(lc, mlc_rule_every())
+	{
 		mlc_attach_forget(((MlcRule *) lfirst(lc))->relid);
+		if (mlc_shared == NULL)
+			mlc_holder_adopt_all(lfirst(lc));
+	}
 	(void) mlc_holder_bind_missing(DEBUG1, false);
 
 	/* without the library the launcher will look at its start */
@@ -286,7 +292,7 @@ static void
 drop_trigger(Oid relid)
 {
 	ObjectAddress address;
-	Oid			trigger = get_trigger_oid(relid, TRIGGER_NAME, true);
+	Oid			trigger = get_trigger_oid(relid, MLC_TRIGGER_NAME, true);
 
 	if (!OidIsValid(trigger) || is_cloned(trigger))
 		return;
@@ -315,14 +321,14 @@ make_trigger(Relation relation)
 	CreateTrigStmt *stmt;
 	ListCell   *lc;
 
-	if (OidIsValid(get_trigger_oid(RelationGetRelid(relation), TRIGGER_NAME,
+	if (OidIsValid(get_trigger_oid(RelationGetRelid(relation), MLC_TRIGGER_NAME,
 								   true)))
 		return;
 	foreach(lc, partitions(RelationGetRelid(relation)))
 		drop_trigger(lfirst_oid(lc));
 
 	stmt = makeNode(CreateTrigStmt);
-	stmt->trigname = TRIGGER_NAME;
+	stmt->trigname = MLC_TRIGGER_NAME;
 	stmt->relation = NULL;
 	stmt->funcname = list_make2(makeString("mlcache"), makeString("capture"));
 	stmt->row = true;
@@ -334,6 +340,13 @@ make_trigger(Relation relation)
 								 InvalidOid, InvalidOid, NULL, false, false,
 								 TRIGGER_FIRES_ALWAYS);
 	CommandCounterIncrement();
+}
+
+void
+mlc_attach_renew_trigger(Relation relation)
+{
+	drop_trigger(RelationGetRelid(relation));
+	make_trigger(relation);
 }
 
 static bool
@@ -418,8 +431,9 @@ mlc_attach_rule(const MlcAttach *attach, TupleDesc view)
 	capture = mlc_check_attach(attach, relation);
 
 	rule = store(attach, capture, view);
+	CommandCounterIncrement();
 	if (capture == MLC_CAPTURE_TRIGGER)
-		make_trigger(relation);
+		(void) mlc_firing_mend(attach->relid, MLC_FIRING_ALL);
 	mlc_attach_forget(attach->relid);
 	table_close(relation, NoLock);
 
@@ -547,10 +561,11 @@ mlc_attach_after_ddl(Oid relid, bool purge)
 {
 	ListCell   *lc;
 
-	if (!OidIsValid(mlc_rule_relid()) || mlc_shared == NULL)
+	if (!OidIsValid(mlc_rule_relid()) || IsBinaryUpgrade)
 		return;
 	check_parents(relid);
-	if (mlc_ddl_changes_rows() && get_rel_persistence(relid) != RELPERSISTENCE_TEMP)
+	(void) mlc_firing_mend(relid, MLC_FIRING_STATES);
+	if (mlc_shared && mlc_ddl_changes_rows() && get_rel_persistence(relid) != RELPERSISTENCE_TEMP)
 		mlc_depend_changed(RelationRelationId, relid);
 	foreach(lc, rules_around(relid))
 	{
@@ -568,7 +583,7 @@ mlc_attach_after_ddl(Oid relid, bool purge)
 							 RelationGetRelationName(relation), rule->key)));
 
 		/* pg_depend does not protect a filter that is not bound yet. */
-		if (rule->filter && mlc_ddl_changes_rows() && !mlc_ddl_dropped_holders())
+		if (rule->filter && mlc_shared && mlc_ddl_changes_rows() && !mlc_ddl_dropped_holders())
 			(void) mlc_bound_filter(rule);
 		mlc_check_table(relation);
 		if (purge && mlc_ddl_changes_documents(rule))
@@ -577,9 +592,8 @@ mlc_attach_after_ddl(Oid relid, bool purge)
 	}
 }
 
-/* A table goes, and its rules with it. */
-static void
-table_dropped(Oid relid)
+void
+mlc_attach_table_gone(Oid relid)
 {
 	Relation	catalog = table_open(mlc_rule_relid(), RowExclusiveLock);
 	SysScanDesc scan;
@@ -678,7 +692,7 @@ object_access(ObjectAccessType access, Oid classId, Oid objectId, int subId,
 	if (access == OAT_TRUNCATE)
 		table_truncated(objectId);
 	else if (subId == 0)
-		table_dropped(objectId);
+		mlc_attach_table_gone(objectId);
 	else
 		column_dropped(objectId, subId);
 }

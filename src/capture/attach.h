@@ -12,6 +12,8 @@
 
 #include "model/rule.h"
 
+#define MLC_TRIGGER_NAME "mlcache_capture"
+
 /* What the caller of attach() said; NULL where it said nothing. */
 typedef struct MlcAttach
 {
@@ -26,7 +28,6 @@ typedef struct MlcAttach
 	int			ncolumns;
 	char	  **columns;
 	const char *loader;
-	const char *loader_sql;		/* if set, is bound, and loader is only shown */
 	const char *filter;
 	const char *capture;
 	const char *on_unreachable;
@@ -47,6 +48,12 @@ extern int	mlc_attach_remove(Oid relid, const char *key, const char *tag);
 
 /* Removes one rule, whoever the current role is. */
 extern void mlc_attach_remove_rule(const MlcRule *rule);
+
+/* A table goes, or has gone, and its rules with it. */
+extern void mlc_attach_table_gone(Oid relid);
+
+/* Makes the capture trigger, in place of any other with its name. */
+extern void mlc_attach_renew_trigger(Relation relation);
 
 /* Makes sessions and decoding look the table's rules up anew. */
 extern void mlc_attach_forget(Oid relid);

@@ -539,8 +539,6 @@ mlc_check_attach(const MlcAttach *attach, Relation relation)
 	rule.ncolumns = attach->ncolumns;
 	rule.columns = attach->columns;
 	rule.loader = attach->loader ? pstrdup(attach->loader) : NULL;
-	if (attach->loader_sql)
-		rule.loader = pstrdup(attach->loader_sql);
 	rule.filter = attach->filter ? pstrdup(attach->filter) : NULL;
 	if (!mlc_bind_rule(&rule, relation, &binding, &missing))
 		ereport(ERROR,

@@ -4,8 +4,8 @@
  *	  What a DDL statement means for loaders, filters and cached documents.
  *
  * Hooks see each statement before and after it runs, and the objects that it
- * touches in between.  They leave the work to capture/holder.c, capture/depend.c
- * and capture/attach.c.
+ * touches in between.  They leave the work to capture/holder.c, capture/depend.c,
+ * capture/firing.c and capture/attach.c.
  *
  *-------------------------------------------------------------------------
  */
@@ -16,6 +16,7 @@
 #include "capture/attach.h"
 #include "capture/ddl.h"
 #include "capture/depend.h"
+#include "capture/firing.h"
 #include "capture/holder.h"
 #include "catalog/dependency.h"
 #include "catalog/namespace.h"
@@ -26,6 +27,7 @@
 #include "catalog/pg_policy.h"
 #include "catalog/pg_proc.h"
 #include "catalog/pg_rewrite.h"
+#include "catalog/pg_trigger.h"
 #include "catalog/pg_ts_config.h"
 #include "catalog/pg_ts_dict.h"
 #include "catalog/pg_type.h"
@@ -46,6 +48,8 @@ typedef struct DdlStatement
 	Oid			renamed;		/* a relation that leaves its name */
 	char	   *old_name;
 	Oid			function;		/* made by CREATE FUNCTION */
+	RangeVar   *partition;		/* that is being detached */
+	bool		trigger_dropped;
 	List	   *aside;			/* holders, while column types change */
 	List	   *dropped;		/* of MlcHolder */
 } DdlStatement;
@@ -145,6 +149,8 @@ before_alter_table(AlterTableStmt * stmt)
 		current->harmless &= is_harmless(command);
 		current->new_owner |= command == AT_ChangeOwner;
 		new_type |= command == AT_AlterColumnType;
+		if (command == AT_DetachPartition)
+			current->partition = castNode(PartitionCmd, lfirst_node(AlterTableCmd, lc)->def)->name;
 	}
 	if (new_type)
 	{
@@ -177,6 +183,12 @@ is_restored_holder(CreateFunctionStmt * stmt)
 		strcmp(strVal(linitial(stmt->funcname)), "mlcache") == 0 && !creating_extension;
 }
 
+static bool
+is_capture_trigger(CreateTrigStmt *stmt)
+{
+	return strcmp(stmt->trigname, MLC_TRIGGER_NAME) == 0 && !stmt->isconstraint;
+}
+
 /* Returns the statement to run. */
 static PlannedStmt *
 before(PlannedStmt *pstmt)
@@ -194,6 +206,12 @@ before(PlannedStmt *pstmt)
 	{
 		pstmt = copyObject(pstmt);
 		castNode(CreateFunctionStmt, pstmt->utilityStmt)->replace = true;
+	}
+	else if (IsA(node, CreateTrigStmt) && is_capture_trigger((CreateTrigStmt *) node))
+	{
+		/* Whoever dropped it to make it again may find that it is back. */
+		pstmt = copyObject(pstmt);
+		castNode(CreateTrigStmt, pstmt->utilityStmt)->replace = true;
 	}
 	return pstmt;
 }
@@ -257,6 +275,8 @@ object_access(ObjectAccessType access, Oid classid, Oid objectid, int subid, voi
 		return;
 	else if (classid == ProcedureRelationId)
 		function_dropped(objectid);
+	else if (classid == TriggerRelationId)
+		current->trigger_dropped = true;
 	else if (classid == CastRelationId || classid == PolicyRelationId)
 		mlc_depend_dropping(classid, objectid);
 	else if (classid == RelationRelationId && subid > 0)
@@ -272,8 +292,7 @@ detach_bereft(const MlcHolder *holder)
 	MlcRule    *rule = mlc_rule_read(holder->rule);
 
 	if (rule == NULL || rule->relid != holder->relid ||
-		mlc_bound_text(rule, holder->kind) == NULL ||
-		OidIsValid(mlc_bound_function(rule, holder->kind)))
+		!mlc_holder_is_missing(rule, holder->kind))
 		return;
 	ereport(NOTICE,
 			(errmsg("cache rule '%s' of table \"%s\" is detached, because its %s was dropped",
@@ -334,6 +353,43 @@ check_renamed_column(RenameStmt *stmt)
 }
 
 static void
+trigger_created(CreateTrigStmt *stmt)
+{
+	Oid			relid = RangeVarGetRelid(stmt->relation, NoLock, false);
+	bool		strong;
+
+	if (stmt->replace || is_capture_trigger(stmt))
+		(void) mlc_firing_mend(relid, MLC_FIRING_STRONG);
+	if (is_capture_trigger(stmt) && !mlc_firing_is_needed(relid, &strong))
+		ereport(WARNING,
+				(errcode(ERRCODE_WARNING),
+				 errmsg("table \"%s\" gets a capture trigger, but has no cache rule that uses it",
+						get_rel_name(relid)),
+				 errdetail("A dump of single tables or schemas does not hold their rules."),
+				 errhint("Unless the rules are yet to be restored, call mlcache.attach() again.")));
+}
+
+/* ALTER TABLE's changes of their state are seen by mlc_attach_after_ddl(). */
+static void
+follow_triggers(Node *node)
+{
+	if (IsA(node, CreateTrigStmt))
+		trigger_created((CreateTrigStmt *) node);
+	else if (IsA(node, DropStmt) && ((DropStmt *) node)->removeType == OBJECT_TRIGGER)
+	{
+		List	   *table = list_delete_last(list_copy(linitial(((DropStmt *) node)->objects)));
+
+		if (current->trigger_dropped)
+			(void) mlc_firing_mend(RangeVarGetRelid(makeRangeVarFromNameList(table), NoLock, true),
+								   MLC_FIRING_STRONG);
+	}
+
+	/* A partition loses its root's trigger, which its own rules have used. */
+	if (current->partition && current->trigger_dropped)
+		(void) mlc_firing_mend(RangeVarGetRelid(current->partition, NoLock, true), MLC_FIRING_ALL);
+}
+
+static void
 after(Node *node, bool toplevel)
 {
 	ListCell   *lc;
@@ -343,6 +399,11 @@ after(Node *node, bool toplevel)
 		detach_bereft(lfirst(lc));
 	if (OidIsValid(current->function))
 		mlc_holder_adopt(current->function);
+
+	/* pg_upgrade brings the rules themselves only after all DDL. */
+	if (IsBinaryUpgrade)
+		return;
+	follow_triggers(node);
 	if (OidIsValid(current->renamed))
 		warn_renamed(current->renamed, current->old_name);
 	if (IsA(node, RenameStmt) && ((RenameStmt *) node)->renameType == OBJECT_COLUMN)
@@ -352,8 +413,7 @@ after(Node *node, bool toplevel)
 						   RangeVarGetRelid(((RefreshMatViewStmt *) node)->relation, NoLock, true));
 
 	/* A loader from a dump of 1.0 may have waited for a key, or for a right. */
-	if (toplevel && (current->harmless || IsA(node, GrantStmt)) && superuser() &&
-		!IsBinaryUpgrade)
+	if (toplevel && (current->harmless || IsA(node, GrantStmt)) && superuser())
 		(void) mlc_holder_bind_missing(DEBUG1, false);
 }
 

@@ -50,6 +50,7 @@ typedef struct DecodeData
 	ReorderBufferTXN *txn;
 	MlcVersion	version;
 	List	   *changed;		/* ids of trigger rules whose tables changed */
+	List	   *unheard;		/* of those, with a trigger that was off */
 	List	   *covered;		/* ids of rules that a message spoke for */
 	List	   *purged;			/* ids of rules that are purged already */
 	List	   *refilled;		/* of those, the ones with values since */
@@ -142,11 +143,11 @@ begin_cb(LogicalDecodingContext *ctx, ReorderBufferTXN *txn)
 	DecodeData *data = ctx->output_plugin_private;
 
 	MemoryContextReset(data->transaction);
-	data->changed = data->covered = data->purged = NIL;
 	data->refilled = data->purge_again = NIL;
 	memset(&data->arrivals, 0, sizeof(data->arrivals));
 	data->arrivals.context = data->transaction;
 	data->arrivals.altered = rbtxn_has_catalog_changes(txn);
+	data->changed = data->unheard = data->covered = data->purged = NIL;
 	data->txn = txn;
 	data->version.tli = mlc_decode_timeline(txn->final_lsn);
 	data->version.lsn = txn->end_lsn;
@@ -374,6 +375,8 @@ apply_binding(LogicalDecodingContext *ctx, MlcBinding *binding,
 	{
 		/* keys come with the message; payloads, if any, from here */
 		note(data, &data->changed, rule->id);
+		if (binding->unheard)
+			note(data, &data->unheard, rule->id);
 		if (newtuple && (rule->action == MLC_OP_UPDATE ||
 						 rule->action == MLC_OP_REPLICATE) &&
 			render(ctx, binding, newtuple, desc, &data->key))
@@ -603,7 +606,8 @@ commit_cb(LogicalDecodingContext *ctx, ReorderBufferTXN *txn,
 	{
 		MlcRule    *rule;
 
-		if (list_member_int(data->covered, lfirst_int(lc)) ||
+		if ((list_member_int(data->covered, lfirst_int(lc)) &&
+			 !list_member_int(data->unheard, lfirst_int(lc))) ||
 			MLC_FAULT_SKIP("decode-uncovered"))
 			continue;
 		rule = mlc_rule_by_id(lfirst_int(lc));

@@ -369,7 +369,7 @@ mlc_depend_dropping(Oid classid, Oid objectid)
 static void
 xact_callback(XactEvent event, void *arg)
 {
-	if (changes != NIL &&
+	if (changes != NIL && !IsBinaryUpgrade &&
 		(event == XACT_EVENT_PRE_COMMIT || event == XACT_EVENT_PRE_PREPARE) &&
 		!MLC_FAULT_SKIP("ddl-dependents"))
 	{

@@ -75,6 +75,13 @@ mlc_holder_adopt(Oid function)
 	CommandCounterIncrement();
 }
 
+void
+mlc_holder_adopt_all(const MlcRule *rule)
+{
+	mlc_holder_adopt(mlc_bound_function(rule, MLC_BOUND_LOADER));
+	mlc_holder_adopt(mlc_bound_function(rule, MLC_BOUND_FILTER));
+}
+
 static void
 create(const MlcBoundSource *source, Query *query)
 {
@@ -112,6 +119,12 @@ mlc_holder_bind(const MlcRule *rule, MlcBoundKind kind)
 	MlcBoundSource *source = mlc_bound_source(rule, kind);
 
 	create(source, mlc_bound_parse(source));
+}
+
+bool
+mlc_holder_is_missing(const MlcRule *rule, MlcBoundKind kind)
+{
+	return mlc_bound_text(rule, kind) && !OidIsValid(mlc_bound_function(rule, kind));
 }
 
 static bool
@@ -168,7 +181,7 @@ mlc_holder_bind_missing(int elevel, bool patient)
 		MlcRule    *rule = lfirst(lc);
 
 		for (int kind = MLC_BOUND_LOADER; kind <= MLC_BOUND_FILTER; kind++)
-			if (mlc_bound_text(rule, kind) && !OidIsValid(mlc_bound_function(rule, kind)))
+			if (mlc_holder_is_missing(rule, kind))
 				bound += try_bind(rule, kind, elevel, patient);
 	}
 	return bound;

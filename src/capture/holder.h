@@ -22,6 +22,9 @@ extern void mlc_holder_bind(const MlcRule *rule, MlcBoundKind kind);
  */
 extern int	mlc_holder_bind_missing(int elevel, bool patient);
 
+/* Has the rule a text of this kind that is yet to be bound? */
+extern bool mlc_holder_is_missing(const MlcRule *rule, MlcBoundKind kind);
+
 /* Drops the rule's holders. */
 extern void mlc_holder_drop(const MlcRule *rule);
 
@@ -33,6 +36,7 @@ extern MlcRule *mlc_holder_rule(Oid function, MlcBoundKind *kind);
 
 /* Makes a holder go with its table.  A dump cannot express that. */
 extern void mlc_holder_adopt(Oid function);
+extern void mlc_holder_adopt_all(const MlcRule *rule);
 
 /*
  * PostgreSQL refuses to change the type of a column that a function body uses.

@@ -235,6 +235,22 @@ capture_disguised(MlcRelationRules *rules, MlcBinding *binding,
 }
 
 /*
+ * Without preloading nothing is captured, and the relay purges the rules when it
+ * is back.  That is too late for a strong rule, whose readers in Redis go on.
+ */
+static void
+check_without_preload(MlcRelationRules *rules)
+{
+	for (int i = 0; i < rules->nbindings; i++)
+	{
+		MlcRule    *rule = rules->bindings[i].rule;
+
+		if (rule->consistency == MLC_STRONG && !rule->degrade)
+			mlc_segment_require();
+	}
+}
+
+/*
  * mlcache.capture(): AFTER INSERT OR UPDATE OR DELETE FOR EACH ROW.
  * ERROR 39P01 when called otherwise.
  */
@@ -256,6 +272,12 @@ mlc_capture(PG_FUNCTION_ARGS)
 	rules = mlc_rule_lookup(trigdata->tg_relation);
 	if (rules == NULL)
 		return PointerGetDatum(NULL);
+
+	if (unlikely(mlc_shared == NULL))
+	{
+		check_without_preload(rules);
+		return PointerGetDatum(NULL);
+	}
 
 	mlc_rule_busy++;
 	initStringInfo(&key);

@@ -13,12 +13,17 @@
 
 #include "access/htup_details.h"
 #include "access/transam.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_proc.h"
+#include "catalog/pg_trigger.h"
 #include "catalog/pg_type.h"
+#include "commands/trigger.h"
 #include "funcapi.h"
 #include "model/bind.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
+#include "utils/syscache.h"
 
 bool
 mlc_bind_identity_covers(Relation relation, const AttrNumber *attnums, int n)
@@ -46,6 +51,36 @@ mlc_bind_identity_covers(Relation relation, const AttrNumber *attnums, int n)
 	}
 	RelationClose(desc);
 	return all;
+}
+
+Oid
+mlc_bind_capture_function(void)
+{
+	return GetSysCacheOid3(PROCNAMEARGSNSP, Anum_pg_proc_oid, CStringGetDatum("capture"),
+						   PointerGetDatum(buildoidvector(NULL, 0)),
+						   ObjectIdGetDatum(get_namespace_oid("mlcache", true)));
+}
+
+char
+mlc_bind_trigger_state(Relation relation, Oid *found)
+{
+	Oid			function = mlc_bind_capture_function();
+	TriggerDesc *all = relation->trigdesc;
+	char		state = '\0';
+
+	for (int i = 0; all && i < all->numtriggers && state != TRIGGER_FIRES_ALWAYS; i++)
+	{
+		Trigger    *trigger = &all->triggers[i];
+
+		if (trigger->tgfoid != function || trigger->tgqual || trigger->tgnattr > 0 ||
+			trigger->tgtype != (TRIGGER_TYPE_ROW | TRIGGER_TYPE_INSERT |
+								TRIGGER_TYPE_UPDATE | TRIGGER_TYPE_DELETE))
+			continue;
+		state = trigger->tgenabled;
+		if (found)
+			*found = trigger->tgoid;
+	}
+	return state;
 }
 
 /* Types whose text form depends on no setting. */
@@ -223,6 +258,12 @@ mlc_bind_rule(MlcRule *rule, Relation relation, MlcBinding *binding,
 
 	memset(binding, 0, sizeof(*binding));
 	binding->rule = rule;
+	if (rule->capture == MLC_CAPTURE_TRIGGER && relation->rd_rel->relkind != RELKIND_VIEW)
+	{
+		char		state = mlc_bind_trigger_state(relation, NULL);
+
+		binding->unheard = state != TRIGGER_FIRES_ALWAYS && state != TRIGGER_FIRES_ON_ORIGIN;
+	}
 
 	for (int i = 0; i < template->ncolumns; i++)
 	{

@@ -41,6 +41,7 @@ typedef struct MlcBinding
 	bool		broken;			/* a column is gone: purge on every change */
 	bool		deferrable;		/* two rows may have one key for a while */
 	bool		knows_deferrable;	/* capture/handover has found that out */
+	bool		unheard;		/* the trigger that it needs does not fire */
 
 	/* payload: NULL tupdesc means the row as it is */
 	TupleDesc	payload_desc;
@@ -68,5 +69,14 @@ extern MlcRender mlc_bind_render(MlcBinding *binding, HeapTuple tuple,
 /* Does the relation's replica identity hold every column of the key? */
 extern bool mlc_bind_identity_covers(Relation relation,
 									 const AttrNumber *attnums, int n);
+
+/* The Oid of mlcache.capture(). */
+extern Oid	mlc_bind_capture_function(void);
+
+/*
+ * pg_trigger.tgenabled of the trigger that captures all changes of the relation,
+ * whatever its name, or 0 if there is none.  found may be NULL.
+ */
+extern char mlc_bind_trigger_state(Relation relation, Oid *found);
 
 #endif							/* MLC_MODEL_BIND_H */

@@ -403,17 +403,35 @@ mlc_rule_owner(void)
 	return GetSysCacheOid1(RELOID, Anum_pg_class_relowner, ObjectIdGetDatum(mlc_rule_relid()));
 }
 
-List *
-mlc_rule_every(void)
+/* The rules whose tables exist, or the others. */
+static List *
+rules_by_table(bool exists)
 {
 	Oid			catalog = mlc_rule_relid();
 	List	   *rules = OidIsValid(catalog) ? scan(catalog, 0, (Datum) 0) : NIL;
 	ListCell   *lc;
 
 	foreach(lc, rules)
-		if (((MlcRule *) lfirst(lc))->id == MLC_RULE_FREE)
-		rules = foreach_delete_current(rules, lc);
+	{
+		MlcRule    *rule = lfirst(lc);
+
+		if (rule->id == MLC_RULE_FREE ||
+			SearchSysCacheExists1(RELOID, ObjectIdGetDatum(rule->relid)) != exists)
+			rules = foreach_delete_current(rules, lc);
+	}
 	return rules;
+}
+
+List *
+mlc_rule_every(void)
+{
+	return rules_by_table(true);
+}
+
+List *
+mlc_rule_orphans(void)
+{
+	return rules_by_table(false);
 }
 
 List *

@@ -153,6 +153,9 @@ extern List *mlc_rule_all(void);
 /* The same with the rules by tag. */
 extern List *mlc_rule_every(void);
 
+/* What both leave out: rules whose table was dropped without the library. */
+extern List *mlc_rule_orphans(void);
+
 /*
  * What happens to a key that a row left: a derived document is made again,
  * everything else goes.

@@ -57,6 +57,7 @@ typedef struct Loader
 	MemoryContext context;		/* of functions */
 	SPIPlanPtr	plan;
 	bool		exact;			/* equal keys have equal texts */
+	bool		unguarded;		/* strong, but commits quarantine nothing */
 	Oid			types[MLC_KEY_MAX_COLUMNS];
 	int32		typmods[MLC_KEY_MAX_COLUMNS];
 	Oid			ioparams[MLC_KEY_MAX_COLUMNS];
@@ -231,6 +232,7 @@ fill_loader(Loader *loader, MlcRule *rule, Relation relation)
 	loader->secret = rule->secret;
 	loader->relid = rule->relid;
 	loader->exact = true;
+	loader->unguarded = rule->consistency == MLC_STRONG && binding.unheard;
 
 	/* an invalidation that comes in from here on must not be lost */
 	loader->valid = true;
@@ -420,7 +422,8 @@ load(MlcRule *rule, const char *key, uint32 keylen, bool anyway,
 
 		result = run(loader, rule, key, keylen, values, caller, payload,
 					 payloadlen, &row_says);
-		*own = (canonical && row_says) || MLC_FAULT_SKIP("load-canonical");
+		*own = (canonical && row_says && !loader->unguarded) ||
+			MLC_FAULT_SKIP("load-canonical");
 	}
 	SPI_finish();
 	mlc_disguise_take_off(&disguise);

@@ -9,8 +9,9 @@
 
 #include "base/interval.h"
 #include "capture/attach.h"
-#include "capture/holder.h"
+#include "capture/repair.h"
 #include "catalog/pg_type.h"
+#include "commands/event_trigger.h"
 #include "commands/trigger.h"
 #include "fmgr.h"
 #include "funcapi.h"
@@ -24,6 +25,7 @@ PG_FUNCTION_INFO_V1(mlc_detach);
 PG_FUNCTION_INFO_V1(mlc_after_ddl);
 PG_FUNCTION_INFO_V1(mlc_rules_restored);
 PG_FUNCTION_INFO_V1(mlc_repair_rules);
+PG_FUNCTION_INFO_V1(mlc_on_unwatched_ddl);
 
 /* A text argument; NULL where there is none. */
 static char *
@@ -186,5 +188,14 @@ Datum
 mlc_repair_rules(PG_FUNCTION_ARGS)
 {
 	PreventCommandIfReadOnly("mlcache.repair_rules()");
-	PG_RETURN_INT32(mlc_holder_bind_missing(WARNING, true));
+	PG_RETURN_INT32(mlc_repair_all());
+}
+
+/* The event trigger that stands in for the hooks where we are not preloaded. */
+Datum
+mlc_on_unwatched_ddl(PG_FUNCTION_ARGS)
+{
+	if (CALLED_AS_EVENT_TRIGGER(fcinfo) && mlc_shared == NULL && !IsBinaryUpgrade)
+		mlc_repair_unwatched_ddl();
+	PG_RETURN_VOID();
 }

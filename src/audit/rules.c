@@ -1,0 +1,114 @@
+/*-------------------------------------------------------------------------
+ *
+ * audit/rules.c
+ *	  Findings about rules that are incomplete.
+ *
+ * A rule, its table, its trigger and its holders are separate objects.  A partial
+ * restore, or DDL without the library, can leave one without the others.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/htup_details.h"
+#include "access/table.h"
+#include "audit/rules.h"
+#include "capture/depend.h"
+#include "capture/firing.h"
+#include "capture/holder.h"
+#include "catalog/namespace.h"
+#include "catalog/objectaddress.h"
+#include "catalog/pg_proc.h"
+#include "catalog/pg_trigger.h"
+#include "model/bind.h"
+#include "model/bound.h"
+#include "utils/builtins.h"
+#include "utils/lsyscache.h"
+
+static void
+note(List **findings, MlcFindingKind kind, const char *subject, char *detail, char *advice)
+{
+	MlcHealthFinding *finding = palloc0(sizeof(MlcHealthFinding));
+
+	*finding = (MlcHealthFinding)
+	{
+		.kind = kind,.subject = subject,.detail = detail,.advice = advice
+	};
+	*findings = lappend(*findings, finding);
+}
+
+static char *
+table_name(Oid relid)
+{
+	return DatumGetCString(DirectFunctionCall1(regclassout, ObjectIdGetDatum(relid)));
+}
+
+/* The update repairs, and before it there is no function that does. */
+static char *
+repair_advice(void)
+{
+	return pstrdup(FuncnameGetCandidates(list_make2(makeString("mlcache"), makeString("repair_rules")),
+										 0, NIL, false, false, false, true) ?
+				   "SELECT mlcache.repair_rules();" : "ALTER EXTENSION mlcache UPDATE;");
+}
+
+static void
+check_rule(List **findings, MlcRule *rule)
+{
+	Oid			silent = rule->capture == MLC_CAPTURE_TRIGGER ?
+	mlc_firing_find_silent(rule->relid) : InvalidOid;
+
+	if (OidIsValid(silent))
+		note(findings, MLC_FINDING_TRIGGER_OFF, rule->key,
+			 psprintf("The capture trigger of %s is missing, or does not always fire. A change that it misses removes all entries of the rule%s.",
+					  table_name(silent),
+					  rule->consistency == MLC_STRONG ? ", but only after the commit, so reads in Redis are not strong" : ""),
+			 repair_advice());
+	for (int kind = MLC_BOUND_LOADER; kind <= MLC_BOUND_FILTER; kind++)
+		if (mlc_holder_is_missing(rule, kind))
+			note(findings, MLC_FINDING_NOT_BOUND, rule->key,
+				 psprintf("Its %s is parsed anew for each use, so objects that are made later can change its meaning.",
+						  mlc_bound_kind_name(kind)), repair_advice());
+}
+
+static void
+check_trigger(List **findings, Oid trigger)
+{
+	Relation	catalog = table_open(TriggerRelationId, AccessShareLock);
+	HeapTuple	tuple = get_catalog_object_by_oid(catalog, Anum_pg_trigger_oid, trigger);
+	Form_pg_trigger form = tuple ? (Form_pg_trigger) GETSTRUCT(tuple) : NULL;
+	char	   *table;
+	bool		strong;
+
+	table_close(catalog, AccessShareLock);
+	if (form == NULL || OidIsValid(form->tgparentid) ||
+		mlc_firing_is_needed(form->tgrelid, &strong))
+		return;
+	table = table_name(form->tgrelid);
+	note(findings, MLC_FINDING_NO_RULE, table,
+		 pstrdup("The table has a capture trigger but no rule that uses it, as after a restore of the table alone. What applications cache of it is not invalidated."),
+		 psprintf("SELECT mlcache.attach(%s, key => '...'); -- or DROP TRIGGER %s ON %s;",
+				  quote_literal_cstr(table), quote_identifier(NameStr(form->tgname)), table));
+}
+
+List *
+mlc_rules_findings(void)
+{
+	List	   *findings = NIL;
+	ListCell   *lc;
+
+	foreach(lc, mlc_rule_every())
+		check_rule(&findings, lfirst(lc));
+	foreach(lc, mlc_rule_orphans())
+		note(&findings, MLC_FINDING_NO_TABLE, ((MlcRule *) lfirst(lc))->key,
+			 pstrdup("Its table was dropped while the library was not preloaded, and its entries may still be in Redis."),
+			 repair_advice());
+	foreach(lc, mlc_depend_on(ProcedureRelationId, mlc_bind_capture_function()))
+	{
+		ObjectAddress *object = lfirst(lc);
+
+		if (object->classId == TriggerRelationId)
+			check_trigger(&findings, object->objectId);
+	}
+	return findings;
+}

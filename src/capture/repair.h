@@ -1,0 +1,27 @@
+/*-------------------------------------------------------------------------
+ *
+ * capture/repair.h
+ *	  Making up for what happened to rules while no hook was watching.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_CAPTURE_REPAIR_H
+#define MLC_CAPTURE_REPAIR_H
+
+#include "postgres.h"
+
+#include "model/rule.h"
+
+/*
+ * Removes the rules of tables that are gone, binds loaders and filters, and makes
+ * capture triggers fire.  Returns how many things it changed.
+ */
+extern int	mlc_repair_all(void);
+
+/* After DDL in a server that has not preloaded the library. */
+extern void mlc_repair_unwatched_ddl(void);
+
+/* There, leaves word in WAL that the rule is to be purged. */
+extern void mlc_repair_purge_later(const MlcRule *rule);
+
+#endif							/* MLC_CAPTURE_REPAIR_H */
