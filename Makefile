@@ -10,7 +10,7 @@
 MODULE_big = mlcache
 EXTENSION = mlcache
 DATA = $(sort mlcache--1.0.sql $(notdir $(wildcard $(mlc_top)/mlcache--*.sql))) \
-	contrib/prometheus/mlcache_queries.yaml
+	contrib/prometheus/mlcache_queries.yaml contrib/http/mlcache.vcl contrib/http/mlcache_nginx.lua
 
 # PGXS sets srcdir only once it is included; VPATH builds work all the same.
 mlc_top := $(if $(VPATH),$(VPATH),.)
@@ -38,9 +38,15 @@ hiredis_cflags += -DMLC_USE_HIREDIS_SSL $(call mlc_pkg,--cflags hiredis_ssl open
 hiredis_libs := $(call mlc_pkg,--libs hiredis_ssl openssl) $(hiredis_libs)
 endif
 
-PG_CPPFLAGS = -I$(srcdir)/src $(hiredis_cflags)
+# HTTP caches are purged through libcurl, where it is found.
+ifeq ($(call mlc_pkg,--exists 'libcurl >= 7.87' && echo yes),yes)
+curl_cflags := -DMLC_USE_CURL $(call mlc_pkg,--cflags libcurl)
+curl_libs := $(call mlc_pkg,--libs libcurl)
+endif
+
+PG_CPPFLAGS = -I$(srcdir)/src $(hiredis_cflags) $(curl_cflags)
 PG_CFLAGS = -Wall -Wextra -Werror -Wno-unused-parameter $(clang_cflags) -MMD -MP
-SHLIB_LINK = $(hiredis_libs) -pthread
+SHLIB_LINK = $(hiredis_libs) $(curl_libs) -pthread
 
 # PGXS hands on the flags of the compiler PostgreSQL was built with, and its
 # headers say gnu_printf; clang does not know all of gcc's and would refuse

@@ -77,6 +77,16 @@ SELECT pg_catalog.pg_extension_config_dump('mlcache.detached', '');
 -- ---------------------------------------------------------------------
 
 -- ---------------------------------------------------------------------
+-- HTTP caches
+-- ---------------------------------------------------------------------
+
+CREATE FUNCTION mlcache.surrogate_key(key text) RETURNS text
+AS 'MODULE_PATHNAME', 'mlc_sql_surrogate_key'
+LANGUAGE C STRICT IMMUTABLE PARALLEL SAFE;
+COMMENT ON FUNCTION mlcache.surrogate_key(text)
+IS 'a key or tag as HTTP caches are told it, and as the headers of a page must name it';
+
+-- ---------------------------------------------------------------------
 -- Strong commits
 -- ---------------------------------------------------------------------
 

@@ -21,6 +21,7 @@
 #include "shm/commits.h"
 #include "shm/consistency.h"
 #include "shm/grants.h"
+#include "shm/edges.h"
 #include "shm/heat.h"
 #include "shm/history.h"
 #include "shm/hosts.h"
@@ -47,6 +48,7 @@ _PG_init(void)
 	mlc_l1_init();
 	mlc_commits_init();
 	mlc_grants_init();
+	mlc_edges_init();
 	mlc_heat_init();
 	mlc_hosts_init();
 	mlc_progress_init();

@@ -180,6 +180,8 @@ mlc_ready_servers(char **servers, int n, const char *key)
 	{
 		Oid			serverid = get_foreign_server_oid(servers[i], false);
 
+		if (list_member_oid(mlc_server_all_http(), serverid))
+			continue;
 		if (!list_member_oid(all, serverid))
 			ereport(ERROR,
 					(errcode(ERRCODE_WRONG_OBJECT_TYPE),

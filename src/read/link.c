@@ -124,7 +124,7 @@ first_server(MlcRule *rule)
 	{
 		Oid			serverid = get_foreign_server_oid(rule->servers[i], true);
 
-		if (OidIsValid(serverid))
+		if (list_member_oid(know_all(), serverid))
 			return serverid;
 	}
 	if (rule->nservers > 0)
@@ -447,7 +447,7 @@ mlc_link_all(int nservers, char **servers)
 	{
 		Oid			serverid = get_foreign_server_oid(servers[i], true);
 
-		if (OidIsValid(serverid))
+		if (list_member_oid(know_all(), serverid))
 			all = lappend(all, find(serverid));
 	}
 	return all;

@@ -29,6 +29,7 @@
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
+#include "utils/rel.h"
 #include "utils/syscache.h"
 
 #define DEFAULT_TERM 3000		/* ms, where masters replace each other */
@@ -63,8 +64,8 @@ static const Option known[] = {
 	{"tls_key_file", UserMappingRelationId, false, 0, 0},
 };
 
-static int
-parse_number(const Option *option, const char *text)
+int
+mlc_server_number(const char *name, const char *text, int min, int max)
 {
 	char	   *end;
 	long		value;
@@ -72,14 +73,14 @@ parse_number(const Option *option, const char *text)
 	errno = 0;
 	value = strtol(text, &end, 10);
 	if (errno != 0 || end == text || *end != '\0' ||
-		value < option->min || value > option->max)
+		value < min || value > max)
 		ereport(ERROR,
 				(errcode(ERRCODE_FDW_INVALID_ATTRIBUTE_VALUE),
 				 errmsg("invalid value for option \"%s\": \"%s\"",
-						option->name, text),
+						name, text),
 				 errdetail("It must be a whole number from %d to %d.",
-						   option->min, option->max),
-				 strstr(option->name, "timeout") ?
+						   min, max),
+				 strstr(name, "timeout") ?
 				 errhint("Timeouts are in milliseconds.") : 0));
 	return (int) value;
 }
@@ -100,16 +101,15 @@ is_cluster(List *options)
 	return false;
 }
 
-/* Does the option say that Sentinel is to be asked? */
-static bool
-has_sentinel(List *options)
+const char *
+mlc_server_option(List *options, const char *name)
 {
 	ListCell   *lc;
 
 	foreach(lc, options)
-		if (strcmp(((DefElem *) lfirst(lc))->defname, "sentinel") == 0)
-		return true;
-	return false;
+		if (strcmp(((DefElem *) lfirst(lc))->defname, name) == 0)
+		return defGetString(lfirst(lc));
+	return NULL;
 }
 
 /* What the url means depends on other options of the server. */
@@ -118,7 +118,7 @@ parse_place(const char *url, List *others, MlcRedisOptions *options)
 {
 	bool		cluster = is_cluster(others);
 
-	if (has_sentinel(others))
+	if (mlc_server_option(others, "sentinel"))
 		return cluster ? "A cluster has no sentinels: drop one of the two options." :
 			mlc_conn_parse_sentinels(url, options);
 	return cluster ? mlc_conn_parse_seeds(url, options) :
@@ -215,9 +215,9 @@ mlc_server_validate(List *options, Oid catalog)
 					 errhint("There are no valid options here.")));
 		}
 		if (strcmp(option->name, "arming_timeout") == 0)
-			validate_term(parse_number(option, defGetString(def)));
+			validate_term(mlc_server_number(option->name, defGetString(def), option->min, option->max));
 		else if (option->is_number)
-			(void) parse_number(option, defGetString(def));
+			(void) mlc_server_number(option->name, defGetString(def), option->min, option->max);
 		else if (strcmp(option->name, "url") == 0)
 		{
 			validate_url(defGetString(def), options);
@@ -270,9 +270,16 @@ mapping_options(Oid userid, Oid serverid)
 	return options;
 }
 
-/* Does mlcache.paused_server hold the name? */
-static bool
-is_paused(const char *name)
+List *
+mlc_server_mapping(ForeignServer *foreign)
+{
+	List	   *mapping = mapping_options(foreign->owner, foreign->serverid);
+
+	return mapping != NIL ? mapping : mapping_options(InvalidOid, foreign->serverid);
+}
+
+bool
+mlc_server_is_paused(const char *name)
 {
 	Oid			nsp = get_namespace_oid("mlcache", true);
 	Oid			relid = OidIsValid(nsp) ?
@@ -319,7 +326,7 @@ mlc_server_make(Oid dbid, Oid serverid, char *name, List *settings)
 	server->serverid = serverid;
 	server->name = name;
 	server->settings = settings;
-	if (is_cluster(settings) || has_sentinel(settings))
+	if (is_cluster(settings) || mlc_server_option(settings, "sentinel"))
 		server->term = DEFAULT_TERM;
 	initStringInfo(&fingerprint);
 	foreach(lc, settings)
@@ -389,15 +396,12 @@ mlc_server_make(Oid dbid, Oid serverid, char *name, List *settings)
 static MlcServer *
 load(ForeignServer *foreign)
 {
-	List	   *mapping = mapping_options(foreign->owner, foreign->serverid);
 	MlcServer  *server;
 
 	mlc_utf8_prepare();
-	if (mapping == NIL)
-		mapping = mapping_options(InvalidOid, foreign->serverid);
 	server = mlc_server_make(MyDatabaseId, foreign->serverid, foreign->servername,
-							 list_concat(foreign->options, mapping));
-	server->paused = is_paused(server->name);
+							 list_concat(foreign->options, mlc_server_mapping(foreign)));
+	server->paused = mlc_server_is_paused(server->name);
 	return server;
 }
 
@@ -412,11 +416,11 @@ mlc_server_find(Oid serverid)
 {
 	ForeignServer *foreign = GetForeignServerExtended(serverid, FSV_MISSING_OK);
 
-	return foreign ? load(foreign) : NULL;
+	return foreign && !mlc_server_option(foreign->options, "kind") ? load(foreign) : NULL;
 }
 
-List *
-mlc_server_all(void)
+static List *
+list_servers(bool http)
 {
 	Oid			wrapper = get_foreign_data_wrapper_oid("mlcache", true);
 	Relation	relation;
@@ -432,11 +436,27 @@ mlc_server_all(void)
 	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
 	{
 		Form_pg_foreign_server form = (Form_pg_foreign_server) GETSTRUCT(tuple);
+		bool		isnull;
+		Datum		options = heap_getattr(tuple, Anum_pg_foreign_server_srvoptions,
+										   RelationGetDescr(relation), &isnull);
 
-		if (form->srvfdw == wrapper)
+		if (form->srvfdw == wrapper &&
+			http == (!isnull && mlc_server_option(untransformRelOptions(options), "kind")))
 			servers = lappend_oid(servers, form->oid);
 	}
 	systable_endscan(scan);
 	table_close(relation, AccessShareLock);
 	return servers;
+}
+
+List *
+mlc_server_all(void)
+{
+	return list_servers(false);
+}
+
+List *
+mlc_server_all_http(void)
+{
+	return list_servers(true);
 }

@@ -11,6 +11,7 @@
 
 #include "postgres.h"
 
+#include "foreign/foreign.h"
 #include "nodes/pg_list.h"
 #include "redis/conn.h"
 
@@ -48,7 +49,22 @@ extern MlcServer *mlc_server_make(Oid dbid, Oid serverid, char *name,
 /* A hash that tells the Redis processes of the server at a place apart. */
 extern uint64 mlc_server_node(uint64 place, MlcConn *conn);
 
-/* Oids of all servers of the wrapper, in order of their names. */
+/* Oids of all Redis servers of the wrapper, in order of their names. */
 extern List *mlc_server_all(void);
+
+/* The same of its HTTP caches, which are those with the option "kind". */
+extern List *mlc_server_all_http(void);
+
+/* The value of an option in a list of DefElem; NULL where it is not given. */
+extern const char *mlc_server_option(List *options, const char *name);
+
+/* Raises HV024 unless the text of an option is a whole number in the range. */
+extern int	mlc_server_number(const char *name, const char *text, int min, int max);
+
+/* The options of the owner's mapping, or else of PUBLIC's. */
+extern List *mlc_server_mapping(ForeignServer *foreign);
+
+/* Does mlcache.paused_server hold the name? */
+extern bool mlc_server_is_paused(const char *name);
 
 #endif							/* MLC_REDIS_SERVER_H */

@@ -25,6 +25,7 @@
 #include "base/wal.h"
 #include "miscadmin.h"
 #include "read/free.h"
+#include "relay/edge.h"
 #include "relay/group.h"
 #include "relay/refresh.h"
 #include "relay/relay.h"
@@ -120,6 +121,12 @@ safe_end(MlcVersion end)
 		mlc_version_compare(mlc_relay->weak_before, end) < 0)
 		return mlc_relay->weak_before;
 	return end;
+}
+
+MlcVersion
+mlc_flow_sent(void)
+{
+	return safe_end(mlc_relay->position);
 }
 
 /* ---- what readers of this server may use ---- */
@@ -540,6 +547,7 @@ send_batch(MlcBatch *batch, MlcVersion end)
 	for (int i = 0; i < mlc_relay->ntargets; i++)
 		if (mlc_target_is_reached(mlc_relay->targets[i]))
 			(void) mlc_target_send(mlc_relay->targets[i], batch);
+	mlc_edge_note(batch);
 	mlc_relay->flight_end = end;
 	mlc_relay->flight_committed = batch->committed;
 	mlc_relay->flight_oldest = batch->oldest;

@@ -75,6 +75,15 @@ make_rule(const MlcRule *rule)
 	return entry;
 }
 
+bool
+mlc_intake_names(const MlcRelayRule *rule, const char *server)
+{
+	for (int i = 0; i < rule->nservers; i++)
+		if (strcmp(rule->servers[i], server) == 0)
+			return true;
+	return rule->nservers == 0;
+}
+
 /* The targets a rule fans out to, kept until targets change. */
 static void
 resolve_mask(MlcRelayRule *rule)
@@ -83,11 +92,8 @@ resolve_mask(MlcRelayRule *rule)
 	for (int i = 0; i < mlc_relay->ntargets; i++)
 	{
 		MlcTarget  *target = mlc_relay->targets[i];
-		bool		named = rule->nservers == 0;
 
-		for (int j = 0; j < rule->nservers && !named; j++)
-			named = strcmp(rule->servers[j], target->name) == 0;
-		if (named)
+		if (mlc_intake_names(rule, target->name))
 			rule->mask |= UINT64CONST(1) << target->number;
 	}
 	rule->mask_generation = mlc_relay->rules_generation;

@@ -103,6 +103,9 @@ extern void mlc_intake_init(void);
 /* The relay's copy of a rule, with its targets resolved. */
 extern MlcRelayRule *mlc_intake_rule(const MlcRule *rule);
 
+/* Does the rule fan out to the server of this name? */
+extern bool mlc_intake_names(const MlcRelayRule *rule, const char *server);
+
 /* Targets came or went: the rules' masks are made anew. */
 extern void mlc_intake_resolve_all(void);
 
@@ -126,6 +129,9 @@ extern bool mlc_flow_any_aside(MlcGroup *group);
  * delivered from WAL.  Of one cluster; NULL: all.
  */
 extern void mlc_flow_drop_aside(MlcGroup *group);
+
+/* Between turns: every change up to this has gone out in a batch. */
+extern MlcVersion mlc_flow_sent(void);
 
 /* Waits for the batch in flight. */
 extern void mlc_flow_finish(void);

@@ -20,6 +20,7 @@
 #include "miscadmin.h"
 #include "model/rule.h"
 #include "redis/server.h"
+#include "relay/edge.h"
 #include "relay/free.h"
 #include "relay/group.h"
 #include "relay/relay.h"
@@ -226,6 +227,7 @@ mlc_upkeep_load(void)
 	{
 		old = CurrentMemoryContext;
 		load_targets();
+		mlc_edge_load();
 		MemoryContextSwitchTo(old);
 		foreach(lc, rules)
 			(void) mlc_intake_rule(lfirst(lc));

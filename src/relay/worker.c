@@ -30,6 +30,7 @@
 #include "pgstat.h"
 #include "postmaster/bgworker.h"
 #include "postmaster/interrupt.h"
+#include "relay/edge.h"
 #include "relay/group.h"
 #include "relay/refresh.h"
 #include "relay/relay.h"
@@ -81,13 +82,14 @@ rewind_now(void)
 		mlc_relay->spool = NULL;
 	}
 	mlc_relay->in_transaction = false;
-	mlc_slot_rewind(&mlc_relay->sink, start);
+	mlc_slot_rewind(&mlc_relay->sink, mlc_edge_rewind_to(start));
 	mlc_upkeep_forget_catalogs();
 	mlc_relay->position.lsn = mlc_slot_position();
 	mlc_relay->position.tli = mlc_decode_timeline(mlc_relay->position.lsn);
 	mlc_relay->caught_up = InvalidXLogRecPtr;
 	mlc_relay->rewind = false;
 	mlc_group_begin_again();
+	mlc_edge_rewound();
 }
 
 /* Decodes until the batch is full or WAL ends; true if it ended. */
@@ -196,7 +198,7 @@ static void
 sleep_a_while(bool for_wal)
 {
 	WaitEvent	event;
-	long		timeout = IDLE_TIMEOUT;
+	long		timeout = Min(IDLE_TIMEOUT, mlc_edge_timeout());
 	TimestampTz now = GetCurrentTimestamp();
 
 	/* from here on a commit sets our latch; look once more before we sleep */
@@ -280,6 +282,7 @@ retire(uint32 generation)
 	 * Nobody will invalidate from now on, so nobody may hit or fill.
 	 */
 	mlc_flow_finish();
+	mlc_edge_retire();
 	for (int i = 0; i < mlc_relay->ntargets; i++)
 	{
 		MlcTarget  *target = mlc_relay->targets[i];
@@ -404,6 +407,7 @@ turn(void)
 
 	if (!mlc_flow_any_live())
 	{
+		mlc_edge_run();
 		mlc_upkeep_every_second();
 
 		/*
@@ -432,6 +436,7 @@ turn(void)
 	if (!mlc_relay->in_flight)
 		mlc_sweep_run();
 	mlc_flow_publish();
+	mlc_edge_run();
 	mlc_upkeep_every_second();
 
 	if (ended && !flush_async_commits() &&

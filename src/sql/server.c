@@ -14,8 +14,10 @@
 #include "capture/xact.h"
 #include "catalog/indexing.h"
 #include "catalog/namespace.h"
+#include "catalog/pg_foreign_server.h"
 #include "fmgr.h"
 #include "foreign/foreign.h"
+#include "http/options.h"
 #include "redis/server.h"
 #include "shm/segment.h"
 #include "utils/builtins.h"
@@ -31,8 +33,12 @@ PG_FUNCTION_INFO_V1(mlc_resume);
 Datum
 mlc_fdw_validator(PG_FUNCTION_ARGS)
 {
-	mlc_server_validate(untransformRelOptions(PG_GETARG_DATUM(0)),
-						PG_GETARG_OID(1));
+	List	   *options = untransformRelOptions(PG_GETARG_DATUM(0));
+
+	if (PG_GETARG_OID(1) == ForeignServerRelationId && mlc_server_option(options, "kind"))
+		mlc_http_validate(options);
+	else
+		mlc_server_validate(options, PG_GETARG_OID(1));
 	PG_RETURN_VOID();
 }
 
@@ -47,7 +53,7 @@ set_paused(Name server, bool paused)
 	HeapTuple	tuple;
 
 	mlc_segment_require();
-	if (!list_member_oid(mlc_server_all(), serverid))
+	if (!list_member_oid(list_concat(mlc_server_all(), mlc_server_all_http()), serverid))
 		ereport(ERROR,
 				(errcode(ERRCODE_WRONG_OBJECT_TYPE),
 				 errmsg("server \"%s\" is not a Redis server of mlcache",

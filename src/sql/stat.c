@@ -13,6 +13,7 @@
 #include "fmgr.h"
 #include "funcapi.h"
 #include "foreign/foreign.h"
+#include "http/options.h"
 #include "miscadmin.h"
 #include "model/version.h"
 #include "redis/claim.h"
@@ -22,6 +23,7 @@
 #include "redis/server.h"
 #include "relay/slot.h"
 #include "shm/consistency.h"
+#include "shm/edges.h"
 #include "shm/l1.h"
 #include "shm/segment.h"
 #include "shm/stats.h"
@@ -65,7 +67,8 @@ mlc_stat_get_servers(PG_FUNCTION_ARGS)
 {
 	ReturnSetInfo *rsinfo = (ReturnSetInfo *) fcinfo->resultinfo;
 	MlcRelayShared *relay;
-	MlcTargetStat stats[MLC_MAX_TARGETS];
+	MlcTargetStat *stats = palloc(sizeof(MlcTargetStat) * (MLC_MAX_TARGETS + MLC_MAX_EDGES));
+	int			nstats;
 	int64		retained;
 	XLogRecPtr	now;
 
@@ -76,10 +79,11 @@ mlc_stat_get_servers(PG_FUNCTION_ARGS)
 		return (Datum) 0;
 
 	mlc_segment_read_servers(relay, stats);
+	nstats = MLC_MAX_TARGETS + mlc_edges_read(stats + MLC_MAX_TARGETS);
 	retained = mlc_slot_usage(MyDatabaseId, NULL, NULL);
 	now = GetXLogWriteRecPtr();
 
-	for (int i = 0; i < MLC_MAX_TARGETS; i++)
+	for (int i = 0; i < nstats; i++)
 	{
 		MlcTargetStat *stat = &stats[i];
 		Datum		values[STAT_COLUMNS];
@@ -240,6 +244,14 @@ mlc_stat_get_operations(PG_FUNCTION_ARGS)
 	return (Datum) 0;
 }
 
+static void
+reset_counters(MlcTargetStat *stat)
+{
+	stat->events = stat->invalidated = stat->updated = stat->skipped = 0;
+	stat->batches = stat->purges = stat->errors = stat->reconnects = 0;
+	stat->lag_ms_max = 0;
+}
+
 /* mlcache.reset_stats() */
 Datum
 mlc_reset_stats(PG_FUNCTION_ARGS)
@@ -250,13 +262,8 @@ mlc_reset_stats(PG_FUNCTION_ARGS)
 	relay = mlc_segment_my_relay();
 	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
 	for (int i = 0; relay && i < MLC_MAX_TARGETS; i++)
-	{
-		MlcTargetStat *stat = &relay->targets[i];
-
-		stat->events = stat->invalidated = stat->updated = stat->skipped = 0;
-		stat->batches = stat->purges = stat->errors = stat->reconnects = 0;
-		stat->lag_ms_max = 0;
-	}
+		reset_counters(&relay->targets[i]);
+	mlc_edges_each(reset_counters);
 	LWLockRelease(mlc_shared->lock);
 	mlc_stats_reset();
 	mlc_l1_reset_stat();
@@ -392,6 +399,16 @@ check_redis(ReturnSetInfo *rsinfo, Oid serverid)
 }
 
 static void
+check_http(ReturnSetInfo *rsinfo, const MlcHttpServer *server)
+{
+	char	   *advice;
+	char	   *complaint = mlc_http_probe(server, &advice);
+
+	report(rsinfo, psprintf("server %s", server->name), complaint == NULL,
+		   complaint ? complaint : "It has confirmed a purge.", advice);
+}
+
+static void
 check_relay(ReturnSetInfo *rsinfo)
 {
 	MlcRelayShared *relay = mlc_segment_my_relay();
@@ -441,6 +458,8 @@ mlc_check_setup(PG_FUNCTION_ARGS)
 			   "CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url 'redis://127.0.0.1:6379/0');");
 	foreach(lc, servers)
 		check_redis(rsinfo, lfirst_oid(lc));
+	foreach(lc, mlc_http_servers())
+		check_http(rsinfo, lfirst(lc));
 	if (mlc_shared)
 		check_relay(rsinfo);
 	return (Datum) 0;

@@ -1,0 +1,179 @@
+/*-------------------------------------------------------------------------
+ *
+ * http/backlog.c
+ *	  A queue of surrogate keys in which each stands once.
+ *
+ * A key that is added again keeps its place, so that one which changes all the
+ * time is not put off for ever.  If its purge began too early for the later
+ * change, it goes to the end for another.  The empty key stands for all pages,
+ * and is always the first.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "http/backlog.h"
+#include "utils/timestamp.h"
+
+typedef struct WaitingKey
+{
+	char		key[MLC_SURROGATE_LEN + 1];
+	dlist_node	link;
+	uint64		settled;		/* nothing up to this reading waits for it */
+	uint64		due;			/* the first reading that it was added for */
+	uint64		last_due;		/* the latest */
+	TimestampTz since;
+} WaitingKey;
+
+void
+mlc_backlog_init(MlcBacklog *backlog)
+{
+	HASHCTL		ctl = {
+		.keysize = MLC_SURROGATE_LEN + 1,
+		.entrysize = sizeof(WaitingKey),
+		.hcxt = CurrentMemoryContext
+	};
+
+	backlog->keys = hash_create("mlcache surrogate keys", 64, &ctl,
+								HASH_ELEM | HASH_STRINGS | HASH_CONTEXT);
+	dlist_init(&backlog->order);
+}
+
+static WaitingKey *
+first(MlcBacklog *backlog)
+{
+	return dlist_is_empty(&backlog->order) ? NULL :
+		dlist_head_element(WaitingKey, link, &backlog->order);
+}
+
+static WaitingKey
+pop(MlcBacklog *backlog)
+{
+	WaitingKey	copy = *first(backlog);
+
+	dlist_pop_head_node(&backlog->order);
+	hash_search(backlog->keys, copy.key, HASH_REMOVE, NULL);
+	return copy;
+}
+
+static WaitingKey *
+enter(MlcBacklog *backlog, const char *key, uint64 settled, uint64 due)
+{
+	bool		found;
+	WaitingKey *waiting = hash_search(backlog->keys, key, HASH_ENTER, &found);
+
+	if (!found)
+	{
+		waiting->settled = settled;
+		waiting->due = waiting->last_due = due;
+		waiting->since = GetCurrentTimestamp();
+		dlist_push_tail(&backlog->order, &waiting->link);
+	}
+	waiting->last_due = Max(waiting->last_due, due);
+	return waiting;
+}
+
+static void
+replace_by_all(MlcBacklog *backlog, uint64 settled, uint64 due)
+{
+	TimestampTz since = GetCurrentTimestamp();
+	uint64		first_due = 0;
+
+	while (first(backlog))
+	{
+		WaitingKey	gone = pop(backlog);
+
+		settled = Min(settled, gone.settled);
+		since = Min(since, gone.since);
+		due = Max(due, gone.last_due);
+		if (gone.key[0] == '\0')
+			first_due = gone.due;
+	}
+	enter(backlog, "", settled, first_due ? first_due : due)->since = since;
+	first(backlog)->last_due = due;
+
+	/* A purge of all pages that is under way still counts. */
+	if (first_due == 0)
+		backlog->offered = 0;
+}
+
+void
+mlc_backlog_add(MlcBacklog *backlog, const char *key, uint64 now, uint64 due,
+				int limit)
+{
+	/* The first key speaks for all, also for those about to go to the end. */
+	if (backlog->offered > 0)
+		now = Min(now, backlog->offered_at);
+	if (key)
+		(void) enter(backlog, key, now, due);
+	if (key == NULL || hash_get_num_entries(backlog->keys) > limit)
+		replace_by_all(backlog, now, due);
+}
+
+bool
+mlc_backlog_is_due(MlcBacklog *backlog, uint64 now)
+{
+	return first(backlog) && first(backlog)->due <= now;
+}
+
+List *
+mlc_backlog_offer(MlcBacklog *backlog, uint64 now, const MlcProvider *provider)
+{
+	bool		all = first(backlog)->key[0] == '\0';
+	List	   *keys = NIL;
+	int			bytes = 0;
+	dlist_mutable_iter iter;
+
+	dlist_foreach_modify(iter, &backlog->order)
+	{
+		WaitingKey *waiting = dlist_container(WaitingKey, link, iter.cur);
+
+		if (!all)
+		{
+			bytes += strlen(waiting->key) + 1;
+			if (waiting->due > now || bytes > provider->bytes ||
+				list_length(keys) == provider->keys)
+				break;
+			keys = lappend(keys, pstrdup(waiting->key));
+		}
+		else if (waiting->key[0] != '\0' && waiting->last_due <= now)
+		{
+			/* The purge of all pages answers for this one. */
+			first(backlog)->last_due = Max(first(backlog)->last_due, waiting->last_due);
+			dlist_delete(&waiting->link);
+			hash_search(backlog->keys, waiting->key, HASH_REMOVE, NULL);
+		}
+	}
+	backlog->offered = all ? 1 : list_length(keys);
+	backlog->offered_at = now;
+	return keys;
+}
+
+void
+mlc_backlog_done(MlcBacklog *backlog)
+{
+	while (backlog->offered > 0)
+	{
+		WaitingKey	done = pop(backlog);
+
+		backlog->offered--;
+		if (done.last_due <= backlog->offered_at)
+			continue;
+		if (done.key[0] == '\0')
+			replace_by_all(backlog, backlog->offered_at, done.last_due);
+		else
+			(void) enter(backlog, done.key, backlog->offered_at, done.last_due);
+	}
+}
+
+uint64
+mlc_backlog_settled(MlcBacklog *backlog, uint64 now)
+{
+	return first(backlog) ? Min(first(backlog)->settled, now) : now;
+}
+
+double
+mlc_backlog_age(MlcBacklog *backlog)
+{
+	return first(backlog) ? (GetCurrentTimestamp() - first(backlog)->since) / 1000.0 : 0;
+}

@@ -1,0 +1,54 @@
+/*-------------------------------------------------------------------------
+ *
+ * http/backlog.h
+ *	  Surrogate keys that wait to be purged, each once, oldest first.
+ *
+ * A backlog goes by a clock of its owner's choice: a position in WAL, or the
+ * time.  A key is due at some reading of it, and only a purge that begins then
+ * or later counts.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_HTTP_BACKLOG_H
+#define MLC_HTTP_BACKLOG_H
+
+#include "postgres.h"
+
+#include "http/provider.h"
+#include "lib/ilist.h"
+#include "utils/hsearch.h"
+
+typedef struct MlcBacklog
+{
+	HTAB	   *keys;
+	dlist_head	order;
+	int			offered;		/* so many of the first are being purged, */
+	uint64		offered_at;		/* since this reading */
+} MlcBacklog;
+
+/* Its memory belongs to the current context. */
+extern void mlc_backlog_init(MlcBacklog *backlog);
+
+/*
+ * Adds a key; NULL stands for all pages, and replaces the keys that wait.  So
+ * does any key past the limit.
+ */
+extern void mlc_backlog_add(MlcBacklog *backlog, const char *key, uint64 now,
+							uint64 due, int limit);
+extern bool mlc_backlog_is_due(MlcBacklog *backlog, uint64 now);
+
+/*
+ * Returns copies of as many due keys as one call takes, or NIL for all pages.
+ * Something must be due.  They stay until mlc_backlog_done().
+ */
+extern List *mlc_backlog_offer(MlcBacklog *backlog, uint64 now,
+							   const MlcProvider *provider);
+extern void mlc_backlog_done(MlcBacklog *backlog);
+
+/* The reading up to which everything that was due has been purged. */
+extern uint64 mlc_backlog_settled(MlcBacklog *backlog, uint64 now);
+
+/* For how many ms the oldest key has been waiting; 0 if there is none. */
+extern double mlc_backlog_age(MlcBacklog *backlog);
+
+#endif							/* MLC_HTTP_BACKLOG_H */

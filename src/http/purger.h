@@ -1,0 +1,63 @@
+/*-------------------------------------------------------------------------
+ *
+ * http/purger.h
+ *	  Keeps one HTTP cache purged.  Nothing here waits or needs a transaction.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_HTTP_PURGER_H
+#define MLC_HTTP_PURGER_H
+
+#include "postgres.h"
+
+#include "http/backlog.h"
+#include "shm/segment.h"
+
+typedef struct MlcPurger
+{
+	MemoryContext context;
+	const MlcHttpServer *server;	/* the caller's */
+	uint64		identity;		/* see http/position.h */
+	MlcTargetStat *stat;
+
+	XLogRecPtr	heard;			/* all changes up to here have been added */
+	MlcBacklog	changes;		/* due when Redis has applied them */
+	MlcBacklog	repeats;		/* due a while after their first purge */
+
+	/* The position that is saved once its purges have been repeated. */
+	XLogRecPtr	to_save;
+	TimestampTz save_at;
+
+	MlcHttpCall *call;
+	MemoryContext call_context;
+	MlcBacklog *served;			/* by the last call */
+	List	   *keys;			/* of that call */
+	TimestampTz called_at;
+	bool		calling;
+
+	TimestampTz spent_until;	/* the rate is used up until then */
+	TimestampTz retry_at;
+	int			backoff;		/* ms; 0: the last call was good */
+	bool		down;
+} MlcPurger;
+
+/* Goes on from the saved position, if there is one. */
+extern MlcPurger *mlc_purger_create(const MlcHttpServer *server);
+
+/* Takes up other options of the same cache. */
+extern void mlc_purger_configure(MlcPurger *purger, const MlcHttpServer *server);
+
+/* Forgets the cache, its position included. */
+extern void mlc_purger_destroy(MlcPurger *purger);
+
+/* A commit has changed a key or tag; NULL: it may concern any page. */
+extern void mlc_purger_add(MlcPurger *purger, const char *text, size_t len,
+						   XLogRecPtr commit);
+
+/*
+ * Takes an answer and begins the next call.  All changes up to "applied" have
+ * been added, and applied by Redis.  Returns in how many ms to call again.
+ */
+extern long mlc_purger_run(MlcPurger *purger, XLogRecPtr applied);
+
+#endif							/* MLC_HTTP_PURGER_H */

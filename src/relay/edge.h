@@ -1,0 +1,36 @@
+/*-------------------------------------------------------------------------
+ *
+ * relay/edge.h
+ *	  The relay's HTTP caches.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_RELAY_EDGE_H
+#define MLC_RELAY_EDGE_H
+
+#include "postgres.h"
+
+#include "relay/batch.h"
+
+/* Makes them what the catalogs say.  Needs a transaction. */
+extern void mlc_edge_load(void);
+
+/* Notes the keys and tags of a batch that goes to Redis. */
+extern void mlc_edge_note(MlcBatch *batch);
+
+/* Purges what Redis has applied, without waiting.  Once a turn. */
+extern void mlc_edge_run(void);
+
+/* For how many ms the relay may sleep after that. */
+extern long mlc_edge_timeout(void);
+
+/* Where decoding must begin again, if Redis needs it from start. */
+extern XLogRecPtr mlc_edge_rewind_to(XLogRecPtr start);
+
+/* Decoding has begun again: who needed more than it gives loses all pages. */
+extern void mlc_edge_rewound(void);
+
+/* No relay follows: waits a little for the last purges, and forgets them. */
+extern void mlc_edge_retire(void);
+
+#endif							/* MLC_RELAY_EDGE_H */
