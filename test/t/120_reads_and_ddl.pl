@@ -81,5 +81,29 @@ for my $case ([ "get('k:1')", 'SELECT ON k FROM reader' ],
 	like($reader->('EXECUTE p'), qr/permission denied/, "a prepared $read notices a REVOKE");
 }
 
+# A standby gives the row of a strong rule only while Redis has the same.
+$t->sql("CREATE TABLE s AS SELECT 1 AS id, '[0:0]={1}'::int[] AS list;"
+	  . "SELECT mlcache.attach('s', key => 's:{id}', consistency => 'strong')");
+my $standby = $t->new_standby('standby');
+
+sub row_on_standby
+{
+	my $answer;
+
+	$t->wait_for('an entry that the standby sees', sub {
+		$t->sql("SELECT mlcache.get('s:1')");
+		$answer = join '', ($standby->psql('postgres', 'SELECT mlcache.get_row(NULL::s, 1)'))[ 1, 2 ];
+		return $answer !~ /is not cached/;
+	});
+	return $answer;
+}
+
+is(row_on_standby(), '(1,[0:0]={1})', 'get_row on a standby');
+$standby->safe_psql('postgres', 'SELECT pg_wal_replay_pause()');
+$standby->poll_query_until('postgres', "SELECT pg_get_wal_replay_pause_state() = 'paused'");
+$t->sql("UPDATE s SET list = '{2}'");
+like(row_on_standby(), qr/does not have the current row/, 'and on one that lags');
+$standby->stop;
+
 $t->stop;
 done_testing();

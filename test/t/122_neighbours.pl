@@ -9,12 +9,11 @@ use Test::More;
 
 my $t = MlcTest->new('neighbours', bare => 1, conf => 'mlcache.l1_size = 0');
 my $far = MlcTest->new('far', bare => 1, url => $t->redis->url);
-my ($one, $two) = map { MlcDatabase->new($t, $_) } qw(one two);
-my $twin = MlcDatabase->new($far, 'one', ns => 'twin');
-my $oid = "SELECT oid FROM pg_database WHERE datname = 'one'";
+my $one = MlcDatabase->new($t, 'one', create => 'OID 100000');
+my $two = MlcDatabase->new($t, 'two');
+my $twin = MlcDatabase->new($far, 'one', create => 'OID 100000', ns => 'twin');
 my $fetch = "SELECT mlcache.fetch('list', 'SELECT who FROM o'); SELECT source FROM mlcache.last_read()";
 
-is($twin->sql($oid), $one->sql($oid), 'another cluster has the same oid');
 for my $db ($one, $two, $twin)
 {
 	my $ns = $db->ns;
@@ -23,7 +22,6 @@ for my $db ($one, $two, $twin)
 	is($db->sql($fetch), qq([{"who":"$ns"}]\nload), "$ns fetches its own rows");
 	$db->sql("SELECT mlcache.get('$ns:1')");
 }
-$far->stop;
 
 $two->change("SELECT mlcache.set('banner', 'of two', tags => '{front}')");
 $one->change("SELECT mlcache.set('banner', 'of one', tags => '{front}')");
@@ -35,6 +33,12 @@ my $all = 'of one, of one, {"id":1,"who":"one"}';
 
 is($one->sql($read), $all, 'a database reads its own entries');
 is($two->sql($read), '', 'and the other reads none of them');
+
+$twin->sql("ALTER SERVER redis OPTIONS (SET namespace 'one')");
+is($twin->sql($read), '', 'nor does another cluster with the same oid and namespace');
+like($twin->sql($fetch), qr/"twin"/, 'which still fetches its own rows');
+$far->stop;
+
 for my $call ("invalidate_pattern('*')", "invalidate_tag('front')", "delete('banner')",
 	"invalidate('one:1')", "touch('banner', '1 ms')", "set('one:1', 'forged')")
 {
