@@ -26,6 +26,7 @@
 #include "model/bind.h"
 #include "model/bound.h"
 #include "model/disguise.h"
+#include "read/equal.h"
 #include "read/load.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
@@ -104,9 +105,10 @@ join_query(MlcRows *rows)
 	appendStringInfoString(&query, "n) JOIN ");
 	mlc_load_table(rule, &query);
 	for (int i = 0; i < rows->ncolumns; i++)
-		appendStringInfo(&query, " %s r.%s OPERATOR(pg_catalog.=) k.c%d",
-						 i > 0 ? "AND" : "ON",
-						 quote_identifier(rule->template->columns[i]), i + 1);
+	{
+		appendStringInfoString(&query, i > 0 ? " AND " : " ON ");
+		mlc_equal_append(rule, i, psprintf("k.c%d", i + 1), &query);
+	}
 	return query.data;
 }
 

@@ -35,6 +35,7 @@
 #include "model/bind.h"
 #include "model/bound.h"
 #include "model/disguise.h"
+#include "read/equal.h"
 #include "read/load.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
@@ -113,9 +114,10 @@ query_text(MlcRule *rule)
 	appendStringInfoString(&query, " FROM ");
 	mlc_load_table(rule, &query);
 	for (int i = 0; i < rule->template->ncolumns; i++)
-		appendStringInfo(&query, " %s r.%s OPERATOR(pg_catalog.=) $%d",
-						 i > 0 ? "AND" : "WHERE",
-						 quote_identifier(rule->template->columns[i]), i + 1);
+	{
+		appendStringInfoString(&query, i > 0 ? " AND " : " WHERE ");
+		mlc_equal_append(rule, i, psprintf("$%d", i + 1), &query);
+	}
 	return query.data;
 }
 

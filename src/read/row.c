@@ -24,6 +24,7 @@
 #include "miscadmin.h"
 #include "model/disguise.h"
 #include "parser/parse_coerce.h"
+#include "read/equal.h"
 #include "read/get.h"
 #include "read/load.h"
 #include "read/query.h"
@@ -151,7 +152,6 @@ mlc_row_is_ambiguous(Datum row)
 	return found;
 }
 
-/* Compares each column of the key by the equality of its own type. */
 static char *
 row_query(MlcRule *rule)
 {
@@ -162,18 +162,13 @@ row_query(MlcRule *rule)
 	mlc_load_table(rule, &query);
 	for (int i = 0; i < rule->template->ncolumns; i++)
 	{
-		const char *name = rule->template->columns[i];
-		Oid			type = getBaseType(get_atttype(rule->relid,
-												   get_attnum(rule->relid, name)));
-		Oid			equal = lookup_type_cache(type, TYPECACHE_EQ_OPR)->eq_opr;
-		char	   *column = psprintf("r.%s", quote_identifier(name));
-		char	   *value = psprintf("$%d::%s", i + 1, format_type_with_typemod(type, -1));
+		AttrNumber	attnum = get_attnum(rule->relid, rule->template->columns[i]);
+		Oid			type = getBaseType(get_atttype(rule->relid, attnum));
 
 		appendStringInfoString(&query, i > 0 ? " AND " : " WHERE ");
-		if (OidIsValid(equal))
-			generate_operator_clause(&query, column, type, equal, value, type);
-		else
-			appendStringInfo(&query, "%s OPERATOR(pg_catalog.=) %s", column, value);
+		mlc_equal_append(rule, i,
+						 psprintf("$%d::%s", i + 1, format_type_with_typemod(type, -1)),
+						 &query);
 	}
 	return query.data;
 }

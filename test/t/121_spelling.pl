@@ -60,6 +60,9 @@ $db->change("SELECT mlcache.attach('k', key => 'v:{c2}', columns => '{v}')");
 is($db->sql("SELECT mlcache.get('v:1.50'); SELECT source FROM mlcache.last_read()"),
 	qq({"v":1}\nload), 'get() has seen the row, and needs no key in the payload');
 
+is($db->sql("SELECT mlcache.get('c5:änn\@X.org')::json->>'v'; SELECT source FROM mlcache.last_read()"),
+	"1\nrow", 'get() finds the row by the equality of its type, and does not cache it');
+
 $db->change("SELECT mlcache.detach('k', 'c0:{c0}')");
 is($db->fill_outside('c0:042', $row), 'ok', 'a rule that is gone refuses nothing');
 $db->change("CREATE TABLE a (id text PRIMARY KEY); SELECT mlcache.attach('a', key => 'a:{id}')");
