@@ -32,11 +32,21 @@
 /* Holds what any one character becomes, with a terminator. */
 #define PIECE_SIZE (MAX_MULTIBYTE_CHAR_LEN * MAX_CONVERSION_GROWTH + 1)
 
+#define REMEMBERED 1021			/* characters, in each direction */
+
+typedef struct Remembered
+{
+	uint32		code;			/* the bytes of a character; 0: none */
+	int			len;
+	char		result[MAX_MULTIBYTE_CHAR_LEN];
+} Remembered;
+
 typedef struct Conversion
 {
 	int			from;
 	int			to;
 	FmgrInfo	function;		/* fn_oid is 0 where PostgreSQL has none */
+	Remembered	remembered[REMEMBERED];
 } Conversion;
 
 /* Converts the character that text begins with, and says how long it was. */
@@ -101,10 +111,24 @@ apply_exactly(Conversion *there, Conversion *back, const char *text, int len,
 			  char *piece)
 {
 	char		again[PIECE_SIZE];
-	int			n = apply(there, text, len, piece);
+	uint32		code = 0;
+	Remembered *known;
 
-	return n > 0 && char_length(there->to, piece, n) == n &&
-		apply(back, piece, n, again) == len && memcmp(again, text, len) == 0 ? n : 0;
+	for (int i = 0; i < len; i++)
+		code = (code << 8) | (unsigned char) text[i];
+	known = &there->remembered[code % REMEMBERED];
+	if (known->code != code)
+	{
+		int			n = apply(there, text, len, piece);
+		bool		exact = n > 0 && char_length(there->to, piece, n) == n &&
+		apply(back, piece, n, again) == len && memcmp(again, text, len) == 0;
+
+		known->code = code;
+		known->len = exact ? n : 0;
+		memcpy(known->result, piece, known->len);
+	}
+	memcpy(piece, known->result, sizeof(known->result));
+	return known->len;
 }
 
 static bool

@@ -16,6 +16,7 @@
 #include "postgres.h"
 
 #include "base/guc.h"
+#include "base/utf8.h"
 #include "redis/command.h"
 #include "redis/size.h"
 #include "redis/wire.h"
@@ -92,7 +93,7 @@ mlc_size_fits(MlcConn *conn, const char *key, uint32 keylen, const char *value,
 {
 	MlcSizes   *sizes = &conn->sizes;
 	size_t		own_limit = (size_t) mlc_max_value_size * 1024;
-	size_t		bytes = len;
+	size_t		bytes = mlc_utf8_length(value, len);
 	TimestampTz now;
 
 	if (bytes > own_limit)

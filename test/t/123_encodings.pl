@@ -7,7 +7,7 @@ use MlcDatabase;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('encodings', bare => 1, conf => 'mlcache.monitor_enabled = off');
+my $t = MlcTest->new('encodings', bare => 1, conf => 'mlcache.max_value_size = 1kB');
 my $redis = $t->redis;
 
 sub is_cached { return $redis->command('EXISTS', @_) }
@@ -52,6 +52,11 @@ SQL
 is($db->fill_outside('foreign', '東京'), 'ok', 'a value that the database cannot hold');
 is($db->sql("SELECT mlcache.get('foreign') IS NULL"), 't', 'is not served');
 
+# The limit is on the size in Redis, where each of these takes three bytes.
+$db->change("CREATE TABLE big AS SELECT 1 AS id, repeat('€', 500); SELECT mlcache.attach('big', key => 'big:{id}')");
+is($db->sql("SELECT length(mlcache.get('big:1')); SELECT source FROM mlcache.last_read()"),
+	"520\nrow", 'a value that grows past the limit is left out');
+
 # What format 1.0 has left behind is purged, once.
 my @old = ("win1252:K\xf6ln:K\xf6ln", 's-win1252:Bonn');
 
@@ -68,7 +73,7 @@ $t->stop;
 
 # A key's slot is that of its UTF-8 form.
 $t = MlcTest->new('slots', bare => 1, cluster => { replicas => 0 });
-$db = MlcDatabase->new($t, 'latin', create => "ENCODING 'LATIN1'", server => "cluster 'true'");
+$db = MlcDatabase->new($t, 'latin', create => "ENCODING 'LATIN1'", server => "cluster 'true', arming_timeout '0'");
 $db->change("CREATE TABLE town AS SELECT 'Köln' || g AS name FROM generate_series(1, 20) g;"
 	  . "SELECT mlcache.attach('town', key => 'town:{name}')");
 is($db->sql("SELECT mlcache.warm('town')"), 20, 'in a cluster each key finds its master');
