@@ -54,6 +54,22 @@ ALTER EVENT TRIGGER mlcache_unwatched_ddl ENABLE ALWAYS;
 COMMENT ON EVENT TRIGGER mlcache_unwatched_ddl
 IS 'keeps caches right through DDL while shared_preload_libraries lacks mlcache';
 
+-- pg_dump reads every column of mlcache.rule, so the owner of the database must
+-- be able to.  From here on the column holds each secret XOR this mask.  The
+-- secrets themselves stay, for the transactions that are under way.
+CREATE TABLE mlcache.secret_mask (mask bigint NOT NULL) WITH (user_catalog_table = true);
+COMMENT ON TABLE mlcache.secret_mask
+IS 'hides the secrets in mlcache.rule from those who may dump it';
+REVOKE ALL ON mlcache.secret_mask FROM PUBLIC;
+LOCK TABLE mlcache.rule;
+ALTER TABLE mlcache.rule DISABLE TRIGGER rules_restored;
+INSERT INTO mlcache.secret_mask
+VALUES (pg_catalog.uuid_hash_extended(pg_catalog.gen_random_uuid(), 0));
+UPDATE mlcache.rule SET secret = secret OPERATOR(pg_catalog.#) mask FROM mlcache.secret_mask;
+ALTER TABLE mlcache.rule ENABLE ALWAYS TRIGGER rules_restored;
+GRANT SELECT ON mlcache.rule, mlcache.rule_id_seq, mlcache.paused_server, mlcache.fence_seq
+	TO pg_database_owner;
+
 -- ---------------------------------------------------------------------
 -- Documents
 -- ---------------------------------------------------------------------
@@ -98,7 +114,7 @@ COMMENT ON TABLE mlcache.disabled_rule
 IS 'rules that mlcache.disable() has turned off; 0 stands for the whole database';
 ALTER TABLE mlcache.disabled_rule REPLICA IDENTITY FULL;
 REVOKE ALL ON mlcache.disabled_rule FROM PUBLIC;
-GRANT SELECT ON mlcache.disabled_rule TO pg_monitor, mlcache_admin;
+GRANT SELECT ON mlcache.disabled_rule TO pg_database_owner, pg_monitor, mlcache_admin;
 SELECT pg_catalog.pg_extension_config_dump('mlcache.disabled_rule', '');
 
 CREATE FUNCTION mlcache.disable() RETURNS int

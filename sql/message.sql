@@ -14,14 +14,19 @@ CREATE FUNCTION forge(secret bigint, flags int, key text) RETURNS bytea LANGUAGE
 		|| CASE WHEN key IS NULL THEN int4send(0)
 		   ELSE int4send(1) || 'i'::bytea || int4send(octet_length(key)) || convert_to(key, 'UTF8') END
 $$;
--- the real secret works, so the format is right
+-- what the owner of the database can read in mlcache.rule is of no use
 SELECT count(pg_logical_emit_message(true, 'mlcache', forge(secret, 0, 'g:77'))) FROM mlcache.rule WHERE id > 0;
 SELECT * FROM events();
+CREATE VIEW secrets AS SELECT id, secret # mask AS secret FROM mlcache.rule, mlcache.secret_mask;
+
+-- the real secret works, so the format is right
+SELECT count(pg_logical_emit_message(true, 'mlcache', forge(secret, 0, 'g:77'))) FROM secrets WHERE id > 0;
+SELECT * FROM events();
 -- any other does not
-SELECT count(pg_logical_emit_message(true, 'mlcache', forge(secret # 1, 0, 'g:77'))) FROM mlcache.rule WHERE id > 0;
+SELECT count(pg_logical_emit_message(true, 'mlcache', forge(secret # 1, 0, 'g:77'))) FROM secrets WHERE id > 0;
 SELECT count(pg_logical_emit_message(true, 'mlcache', forge(0, 1, NULL)));
-SELECT count(pg_logical_emit_message(false, 'mlcache', forge(secret, 0, 'g:77'))) FROM mlcache.rule WHERE id > 0;
-SELECT count(pg_logical_emit_message(true, 'other', forge(secret, 0, 'g:77'))) FROM mlcache.rule WHERE id > 0;
+SELECT count(pg_logical_emit_message(false, 'mlcache', forge(secret, 0, 'g:77'))) FROM secrets WHERE id > 0;
+SELECT count(pg_logical_emit_message(true, 'other', forge(secret, 0, 'g:77'))) FROM secrets WHERE id > 0;
 SELECT count(pg_logical_emit_message(true, 'mlcache', 'nonsense'));
 SELECT count(pg_logical_emit_message(true, 'mlcache', ''));
 SELECT * FROM events();
@@ -43,22 +48,22 @@ CREATE FUNCTION forge_set(secret bigint, key text, value text) RETURNS bytea LAN
 		|| int4send(12 + octet_length(value)) || int8send(0) || int4send(0) || convert_to(value, 'UTF8')
 $$;
 SELECT listen() \gset
-SELECT count(pg_logical_emit_message(true, 'mlcache', forge_set(secret, 'free', 'forged'))) FROM mlcache.rule WHERE id = 0;
+SELECT count(pg_logical_emit_message(true, 'mlcache', forge_set(secret, 'free', 'forged'))) FROM secrets WHERE id = 0;
 SELECT * FROM events();
-SELECT count(pg_logical_emit_message(true, 'mlcache', forge_set(secret # 1, 'free', 'forged'))) FROM mlcache.rule WHERE id = 0;
+SELECT count(pg_logical_emit_message(true, 'mlcache', forge_set(secret # 1, 'free', 'forged'))) FROM secrets WHERE id = 0;
 SELECT count(pg_logical_emit_message(true, 'mlcache', forge_set(0, 'free', 'forged')));
 -- nor a rule's key with the secret of the rule
-SELECT count(pg_logical_emit_message(true, 'mlcache', overlay(forge_set(secret, 'g:77', 'forged') PLACING int4send(id) FROM 3))) FROM mlcache.rule WHERE id > 0;
+SELECT count(pg_logical_emit_message(true, 'mlcache', overlay(forge_set(secret, 'g:77', 'forged') PLACING int4send(id) FROM 3))) FROM secrets WHERE id > 0;
 SELECT * FROM events();
 -- what tells lies about its length is malformed
 SET client_min_messages = error;
-SELECT count(pg_logical_emit_message(true, 'mlcache', overlay(forge_set(secret, 'free', 'forged') PLACING int4send(99) FROM 29))) FROM mlcache.rule WHERE id = 0;
+SELECT count(pg_logical_emit_message(true, 'mlcache', overlay(forge_set(secret, 'free', 'forged') PLACING int4send(99) FROM 29))) FROM secrets WHERE id = 0;
 SELECT * FROM events();
 RESET client_min_messages;
 
 -- cut off in the middle
 SELECT listen() \gset
-SELECT count(pg_logical_emit_message(true, 'mlcache', substr(forge(secret, 0, 'g:77'), 1, 25))) FROM mlcache.rule WHERE id > 0;
+SELECT count(pg_logical_emit_message(true, 'mlcache', substr(forge(secret, 0, 'g:77'), 1, 25))) FROM secrets WHERE id > 0;
 SET client_min_messages = error;		-- the warning tells a position in WAL
 SELECT * FROM events();
 RESET client_min_messages;

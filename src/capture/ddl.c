@@ -204,6 +204,7 @@ before(PlannedStmt *pstmt)
 					  ((AlterObjectSchemaStmt *) node)->relation);
 	else if (IsA(node, CreateFunctionStmt) && is_restored_holder((CreateFunctionStmt *) node))
 	{
+		mlc_holder_lock();
 		pstmt = copyObject(pstmt);
 		castNode(CreateFunctionStmt, pstmt->utilityStmt)->replace = true;
 	}

@@ -443,6 +443,11 @@ rule_changed(LogicalDecodingContext *ctx, Relation relation,
 
 	if (MLC_FAULT_SKIP("decode-rule"))
 		return;
+
+	/* The update to 1.1 masks the secrets, which changes no rule. */
+	if (oldtuple && newtuple &&
+		mlc_rule_from_tuple(oldtuple, desc)->secret != mlc_rule_from_tuple(newtuple, desc)->secret)
+		return;
 	if (oldtuple)
 		emit_all(ctx, mlc_rule_from_tuple(oldtuple, desc));
 	if (newtuple)

@@ -25,6 +25,7 @@
 #include "catalog/pg_type.h"
 #include "commands/comment.h"
 #include "commands/extension.h"
+#include "storage/lmgr.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
@@ -127,6 +128,12 @@ mlc_holder_is_missing(const MlcRule *rule, MlcBoundKind kind)
 	return mlc_bound_text(rule, kind) && !OidIsValid(mlc_bound_function(rule, kind));
 }
 
+void
+mlc_holder_lock(void)
+{
+	LockDatabaseObject(ProcedureRelationId, InvalidOid, 0, ExclusiveLock);
+}
+
 static bool
 try_bind(const MlcRule *rule, MlcBoundKind kind, int elevel, bool patient)
 {
@@ -144,6 +151,7 @@ try_bind(const MlcRule *rule, MlcBoundKind kind, int elevel, bool patient)
 		if (!patient)
 			(void) set_config_option("lock_timeout", "100", PGC_USERSET,
 									 PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+		mlc_holder_lock();
 		mlc_holder_bind(rule, kind);
 		AtEOXact_GUC(true, nestlevel);
 		ReleaseCurrentSubTransaction();

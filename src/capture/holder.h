@@ -25,6 +25,9 @@ extern int	mlc_holder_bind_missing(int elevel, bool patient);
 /* Has the rule a text of this kind that is yet to be bound? */
 extern bool mlc_holder_is_missing(const MlcRule *rule, MlcBoundKind kind);
 
+/* Keeps two workers of a restore from making the same holder. */
+extern void mlc_holder_lock(void);
+
 /* Drops the rule's holders. */
 extern void mlc_holder_drop(const MlcRule *rule);
 

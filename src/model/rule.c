@@ -328,6 +328,29 @@ mlc_rule_from_tuple(HeapTuple tuple, TupleDesc desc)
 }
 
 /*
+ * The owner of the database may read mlcache.rule, for pg_dump.  So secrets are
+ * stored XOR a mask, in a table that is not dumped.  It is 0 in version 1.0.
+ */
+static int64
+secret_mask(void)
+{
+	Oid			relid = get_relname_relid("secret_mask", get_namespace_oid("mlcache", true));
+	Relation	relation = OidIsValid(relid) ? try_table_open(relid, AccessShareLock) : NULL;
+	SysScanDesc scan;
+	HeapTuple	tuple;
+	int64		mask = 0;
+
+	if (relation == NULL)
+		return 0;
+	scan = systable_beginscan(relation, InvalidOid, false, NULL, 0, NULL);
+	if (HeapTupleIsValid(tuple = systable_getnext(scan)))
+		mask = int8_column(tuple, RelationGetDescr(relation), 1);
+	systable_endscan(scan);
+	table_close(relation, AccessShareLock);
+	return mask;
+}
+
+/*
  * Rules whose column attnum equals value, or all when attnum is 0, in the
  * current context.  The index is used where the column has one.
  */
@@ -335,12 +358,19 @@ static List *
 scan(Oid catalog, int attnum, Datum value)
 {
 	List	   *rules = NIL;
+	int64		mask = secret_mask();
 	Relation	relation = table_open(catalog, AccessShareLock);
 	Oid			index = InvalidOid;
 	SysScanDesc scan;
 	ScanKeyData key;
 	HeapTuple	tuple;
 
+	/*
+	 * To hold both locks could deadlock with DROP EXTENSION, so the mask came
+	 * first.  But the update that brings it may have ended in between.
+	 */
+	if (mask == 0)
+		mask = secret_mask();
 	if (attnum == MLC_RULE_RELATION)
 	{
 		index = rule_relation_index;
@@ -355,8 +385,12 @@ scan(Oid catalog, int attnum, Datum value)
 	scan = systable_beginscan(relation, index, OidIsValid(index), NULL,
 							  attnum == 0 ? 0 : 1, &key);
 	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
-		rules = lappend(rules, mlc_rule_from_tuple(tuple,
-												   RelationGetDescr(relation)));
+	{
+		MlcRule    *rule = mlc_rule_from_tuple(tuple, RelationGetDescr(relation));
+
+		rule->secret ^= mask;
+		rules = lappend(rules, rule);
+	}
 	systable_endscan(scan);
 	table_close(relation, AccessShareLock);
 	return rules;

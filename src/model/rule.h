@@ -141,7 +141,10 @@ extern Oid	mlc_rule_relid(void);
  */
 extern void mlc_rule_look_at_present(void);
 
-/* Builds a rule from a row of mlcache.rule, in the current context. */
+/*
+ * Builds a rule from a row of mlcache.rule, in the current context.  Its secret
+ * is still masked, and no good for messages.
+ */
 extern MlcRule *mlc_rule_from_tuple(HeapTuple tuple, TupleDesc desc);
 
 /*

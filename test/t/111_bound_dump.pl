@@ -1,0 +1,110 @@
+# Bound loaders and filters through the update from 1.0, dumps by the owner of
+# the database, restores of all kinds, and pg_upgrade.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::RealBin/lib";
+use MlcTest;
+use PostgreSQL::Test::Utils;
+use Test::More;
+
+my $t = MlcTest->new('bound_dump', bare => 1);
+my $node = $t->node;
+my $dir = PostgreSQL::Test::Utils::tempdir();
+my $url = $t->redis->url;
+my $holders = q{SELECT string_agg(proname, ' ' ORDER BY proname) FROM pg_proc WHERE proname ~ '^(loader|filter)_\d'};
+my $later = <<'SQL';
+SET ROLE shop;
+CREATE FUNCTION later(numeric, int) RETURNS bool LANGUAGE plpgsql AS 'BEGIN RAISE $$taken$$; END';
+CREATE OPERATOR < (leftarg = numeric, rightarg = int, function = later);
+SQL
+
+# The rules mean what they meant, and go with their table.
+sub are_bound
+{
+	my ($db, $what) = @_;
+
+	is( $node->safe_psql($db, "$holders; BEGIN; UPDATE t SET price = 6; SELECT mlcache.get('doc:1'), mlcache.get('cheap:1');"
+			  . " DROP TABLE t; $holders; SELECT count(*) FROM mlcache.rules; ROLLBACK"),
+		qq(filter_1 loader_2\nt|{"id":1,"price":6}\n\n0), $what);
+}
+
+sub restore
+{
+	my ($db, $file, @options) = @_;
+
+	$node->command_ok([ 'pg_restore', @options, '-d', $db, "$dir/$file" ], "pg_restore @options of the $file dump");
+}
+
+# Rules as the library of 1.0 stored them.  The loader relies on the primary key,
+# which a restore makes only after the rules.
+$t->sql(<<"SQL");
+CREATE ROLE shop LOGIN;
+ALTER DATABASE postgres OWNER TO shop;
+CREATE EXTENSION mlcache VERSION '1.0';
+CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url', timeout '60000');
+GRANT USAGE ON FOREIGN SERVER redis TO shop;
+SET ROLE shop;
+CREATE TABLE fence (n int);
+CREATE TABLE t (id int PRIMARY KEY, price numeric);
+SELECT mlcache.attach('t', key => 'cheap:{id}', capture => 'trigger');
+SELECT mlcache.attach('t', key => 'doc:{id}');
+SELECT mlcache.attach('t', key => 'lost:{id}');
+SELECT mlcache.attach('t', key => 'copy:{id}', action => 'replicate');
+RESET ROLE;
+DO \$\$ BEGIN
+	ALTER TABLE mlcache.rule DISABLE TRIGGER rules_restored;
+	UPDATE mlcache.rule SET filter = 'price < 100' WHERE id = 1;
+	UPDATE mlcache.rule SET loader = 'SELECT price < 100 FROM t WHERE id = \$1 GROUP BY id' WHERE id = 2;
+	UPDATE mlcache.rule SET loader = 'SELECT dropped_since(\$1)' WHERE id = 3;
+	ALTER TABLE mlcache.rule ENABLE ALWAYS TRIGGER rules_restored;
+END \$\$;
+SQL
+$t->wait_applied;
+$t->sql('INSERT INTO t VALUES (1, 5)');
+is($t->sql("SELECT mlcache.get('doc:1'), ($holders)"), 't|', 'before the update the texts are used');
+$node->command_ok([ 'pg_dump', '-Fc', '-f', "$dir/old", 'postgres' ], 'a dump of 1.0');
+
+my $open = $node->background_psql('postgres');
+$open->query_safe("BEGIN; SELECT mlcache.set('banner', 'set before')");
+my (undef, undef, $err) = $node->psql('postgres', 'ALTER EXTENSION mlcache UPDATE', on_error_die => 1);
+like($err, qr/WARNING:  the loader of cache rule 'lost:\{id\}' cannot be bound/, 'the update names what it cannot bind');
+$open->query_safe('COMMIT');
+$open->quit;
+$t->wait_applied;
+is($t->redis->command('EXISTS', 'copy:1'), 1, 'it keeps what is cached');
+is($t->redis->command('GET', 'banner'), 'set before', 'and the messages of a transaction that spans it');
+is($t->sql("SELECT subject FROM mlcache.health() WHERE finding = 'rule not bound'"), 'lost:{id}', 'health() names it, too');
+$t->sql($later);
+are_bound('postgres', 'the update binds the others');
+
+$node->command_ok([ 'pg_dump', '-U', 'shop', '-Fc', '-f', "$dir/new", 'postgres' ], 'the owner of the database dumps it');
+is($t->sql("SELECT has_table_privilege('shop', 'mlcache.secret_mask', 'SELECT')"), 'f', 'but cannot unmask secrets');
+
+# The copies need no Redis of their own.
+$node->append_conf('postgresql.auto.conf', 'mlcache.relay_enabled = off');
+$node->restart;
+$t->sql("CREATE DATABASE $_ OWNER shop") for qw(old new);
+restore('old', 'old');
+$node->safe_psql('old', $later);
+are_bound('old', 'the rules of a dump of 1.0 are bound');
+restore('new', 'new', '--jobs=2');
+are_bound('new', 'a dump carries what they were bound to');
+restore('new', 'new', '--clean', '--single-transaction');
+are_bound('new', 'also over itself');
+
+$t->sql('DROP DATABASE old; DROP DATABASE new; SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots');
+$node->stop;
+my $next = $t->new_node('bound_dump_next', 'mlcache.relay_enabled = off');
+my $bin = $node->config_data('--bindir');
+command_ok(
+	[   'env', '-C', $dir, 'pg_upgrade', '--no-sync', '-b', $bin, '-B', $bin, '-s', $node->host,
+		'-d', $node->data_dir, '-D', $next->data_dir, '-p', $node->port, '-P', $next->port
+	],
+	'pg_upgrade');
+$node = $next;
+$node->start;
+are_bound('postgres', 'pg_upgrade carries them');
+$node->stop;
+$t->redis->stop;
+done_testing();
