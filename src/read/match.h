@@ -29,12 +29,11 @@ extern bool mlc_match_any_rule(void);
 extern MlcRule *mlc_match_relation(Oid relid, int ncolumns);
 
 /*
- * May the current role see what the rule caches?  ERROR 42501 if not: SELECT
- * is needed on the columns of the key and on those that the payload shows
- * (with a loader of its own, on all), and row security must not apply to it.
- * It also needs USAGE on the table's schema.
- * False: there is no such rule.  Remembered by rule and role, so that asking
- * again costs next to nothing.
+ * May the current role see what the rule caches?  ERROR 42501 if not: SELECT is
+ * needed on the columns of the key and on those that the payload shows (with a
+ * loader of its own, on all), and row security must not apply to it.  It also
+ * needs USAGE on the table's schema.  False: there is no such rule.  Remembered
+ * by rule and role, so that asking again costs next to nothing.
  */
 extern bool mlc_match_check(int32 rule);
 

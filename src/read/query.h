@@ -15,10 +15,9 @@ typedef struct MlcQuery MlcQuery;
 /*
  * Opens a query for the current role: prepares it where this session has not
  * done so before, and checks the role's rights on what it reads and calls, as
- * running it with these parameters would.
- * Raises what parsing and planning raise, 42501, 0A000 for what is not
- * one SELECT or locks rows.  Connects to SPI; mlc_query_close() follows, or
- * mlc_query_abandon().
+ * running it with these parameters would.  Raises what parsing and planning
+ * raise, 42501, 0A000 for what is not one SELECT or locks rows.  Connects to
+ * SPI; mlc_query_close() follows, or mlc_query_abandon().
  */
 extern MlcQuery *mlc_query_open(const char *text, int nparams, char **params);
 
@@ -29,10 +28,10 @@ extern MlcQuery *mlc_query_open(const char *text, int nparams, char **params);
 extern const char *mlc_query_uncacheable(MlcQuery *query);
 
 /*
- * Runs it as the current role, with the active snapshot.
- * params: texts, NULL for SQL NULL.  Returns a
- * JSON array of one object a row, in the context that was current when the
- * query was opened.  Raises 22xxx for a parameter that is none of its type.
+ * Runs it as the current role, with the active snapshot.  params: texts, NULL
+ * for SQL NULL.  Returns a JSON array of one object a row, in the context that
+ * was current when the query was opened.  Raises 22xxx for a parameter that is
+ * none of its type.
  */
 extern text * mlc_query_run(MlcQuery *query, char **params);
 

@@ -13,11 +13,11 @@
 /*
  * Fills what rules of the relation cache, for the rows that satisfy filter (an
  * SQL expression over them, as the caller; NULL: all), limit rows at most a
- * rule (negative: no limit).  Returns how many entries it filled; what was
- * in Redis is not counted, and keys of several rows are left out with a NOTICE.
- * In a transaction that may fill: else 25001.  42704
- * where the relation has no rule, 42501 as for get, 22023 for a bad filter's
- * other errors as SQL raises them.
+ * rule (negative: no limit).  Returns how many entries it filled; what was in
+ * Redis is not counted, and keys of several rows are left out with a NOTICE.
+ * In a transaction that may fill: else 25001.  42704 where the relation has no
+ * rule, 42501 as for get, 22023 for a bad filter's other errors as SQL raises
+ * them.
  */
 extern int64 mlc_warm_relation(Oid relid, const char *filter, int64 limit);
 
