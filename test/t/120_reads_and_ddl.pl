@@ -1,4 +1,5 @@
-# Reads while another session revokes a right, or reloads or rewrites a table.
+# Reads while another session revokes a right, or reloads or rewrites a table;
+# on a standby that lags; and after a restart.
 use strict;
 use warnings;
 use FindBin;
@@ -104,6 +105,16 @@ $standby->poll_query_until('postgres', "SELECT pg_get_wal_replay_pause_state() =
 $t->sql("UPDATE s SET list = '{2}'");
 like(row_on_standby(), qr/does not have the current row/, 'and on one that lags');
 $standby->stop;
+
+# A hot key that fails to load costs the warmer only itself.
+$t->wait_applied;
+$t->node->psql('postgres', "SELECT mlcache.mget(array_fill('k:$_'::text, '{2000}'))") for 'bad', 3;
+$t->node->stop;
+$t->redis->command('FLUSHALL');
+$t->node->append_conf('postgresql.conf', 'mlcache.warm_on_start = on');
+$t->node->start;
+$t->wait_log(qr/keys that were hot/);
+is($t->redis->command('EXISTS', 'k:3'), 1, 'warming at the start gets past a bad key');
 
 $t->stop;
 done_testing();
