@@ -228,3 +228,34 @@ LANGUAGE C SECURITY INVOKER;
 -- ---------------------------------------------------------------------
 -- Operations
 -- ---------------------------------------------------------------------
+
+-- Without the library in shared_preload_libraries no worker drops the slot, and
+-- the library's file may be gone, too.  An event trigger cannot ask what is about
+-- to be dropped, so this goes by the command's text.  A slot that is dropped in
+-- vain costs a purge, should the library be loaded again.
+CREATE FUNCTION mlcache.on_uninstall() RETURNS event_trigger
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	IF NOT (SELECT rolsuper FROM pg_roles WHERE rolname = current_user) THEN
+		RETURN;
+	END IF;
+	IF current_setting('shared_preload_libraries') !~ 'mlcache'
+		AND current_query() ~* '\mmlcache\M' THEN
+		PERFORM pg_drop_replication_slot(slot_name) FROM pg_replication_slots
+		WHERE database = current_database() AND slot_name = 'mlcache_' || datoid
+			AND NOT active;
+	END IF;
+END
+$$;
+COMMENT ON FUNCTION mlcache.on_uninstall()
+IS 'event trigger: drops the relay''s slot with the extension where the library is not loaded';
+REVOKE ALL ON FUNCTION mlcache.on_uninstall() FROM PUBLIC;
+
+CREATE EVENT TRIGGER mlcache_uninstall ON ddl_command_start
+	WHEN TAG IN ('DROP EXTENSION', 'DROP SCHEMA')
+	EXECUTE FUNCTION mlcache.on_uninstall();
+ALTER EVENT TRIGGER mlcache_uninstall ENABLE ALWAYS;
+COMMENT ON EVENT TRIGGER mlcache_uninstall
+IS 'sees to it that no replication slot outlives the extension';

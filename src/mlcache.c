@@ -18,6 +18,7 @@
 #include "lock/lock.h"
 #include "miscadmin.h"
 #include "relay/launcher.h"
+#include "relay/uninstall.h"
 #include "shm/commits.h"
 #include "shm/consistency.h"
 #include "shm/grants.h"
@@ -56,5 +57,6 @@ _PG_init(void)
 	mlc_xact_init();
 	mlc_attach_init();
 	mlc_lock_init();
+	mlc_uninstall_init();
 	mlc_launcher_register();
 }

@@ -71,10 +71,10 @@ static MlcRelayShared *relay;
 static Position positions[MLC_MAX_TARGETS];
 static int	logged;				/* in this tick */
 
-long
-mlc_auditor_tend(void)
+MlcWorkerKind *
+mlc_auditor_kind(void)
 {
-	return mlc_worker_tend(&kind);
+	return &kind;
 }
 
 static bool

@@ -11,8 +11,10 @@
 
 #include "postgres.h"
 
-/* For the launcher: see mlc_worker_tend(). */
-extern long mlc_auditor_tend(void);
+#include "audit/worker.h"
+
+/* For the launcher, which starts one beside each relay. */
+extern MlcWorkerKind *mlc_auditor_kind(void);
 
 extern PGDLLEXPORT void mlc_auditor_main(Datum arg);
 

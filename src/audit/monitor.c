@@ -50,10 +50,10 @@ static MlcWorkerKind kind = {
 	.enabled = &mlc_monitor_enabled
 };
 
-long
-mlc_monitor_tend(void)
+MlcWorkerKind *
+mlc_monitor_kind(void)
 {
-	return mlc_worker_tend(&kind);
+	return &kind;
 }
 
 /* ---- the worker ---- */
@@ -214,11 +214,6 @@ mlc_monitor_main(Datum arg)
 
 	relay = mlc_worker_begin(arg);
 	history = mlc_history_mine(true);
-	if (history == NULL)
-		ereport(WARNING,
-				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
-				 errmsg("mlcache watches over the first %d databases only",
-						MLC_MAX_HISTORIES)));
 
 	while (mlc_worker_is_wanted(&kind, relay))
 	{
@@ -232,8 +227,7 @@ mlc_monitor_main(Datum arg)
 		}
 		if (now >= next)
 		{
-			if (history)
-				tick(ticks++ % LOOK_EVERY == 0);
+			tick(ticks++ % LOOK_EVERY == 0);
 			next = TimestampTzPlusMilliseconds(now, tick_ms());
 		}
 		(void) WaitLatch(MyLatch,

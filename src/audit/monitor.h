@@ -11,11 +11,10 @@
 
 #include "postgres.h"
 
-/*
- * Starts a monitor in every database that has a relay and no monitor.  For
- * the launcher, which is woken when one ends; returns ms until the next call.
- */
-extern long mlc_monitor_tend(void);
+#include "audit/worker.h"
+
+/* For the launcher, which starts one beside each relay. */
+extern MlcWorkerKind *mlc_monitor_kind(void);
 
 extern PGDLLEXPORT void mlc_monitor_main(Datum arg);
 

@@ -29,14 +29,22 @@ typedef struct MlcWorkerKind
 	{
 		BackgroundWorkerHandle *handle;
 		TimestampTz started_at;
+		TimestampTz lacking_since;	/* a worker process; 0: it is not */
 	}			children[MLC_MAX_RELAYS];
 } MlcWorkerKind;
 
+/* The next three are for the launcher. */
+
 /*
- * Starts one in every database that has a relay and none of the kind.  For the
- * launcher, which is woken when one ends; returns ms until the next call.
+ * Starts one beside the relay if it is needed and, unless others need the room
+ * (crowded), a worker process is free.  False: it has lacked one for a while.
  */
-extern long mlc_worker_tend(MlcWorkerKind *kind);
+extern bool mlc_worker_tend(MlcWorkerKind *kind, MlcRelayShared *relay, bool crowded);
+
+extern bool mlc_worker_runs(MlcWorkerKind *kind, MlcRelayShared *relay);
+
+/* Ends it, without waiting.  False: none runs. */
+extern bool mlc_worker_stop(MlcWorkerKind *kind, MlcRelayShared *relay);
 
 /* For the worker itself: is it still needed? */
 extern bool mlc_worker_is_wanted(const MlcWorkerKind *kind,

@@ -47,6 +47,7 @@
 #include "model/bind.h"
 #include "nodes/makefuncs.h"
 #include "read/detached.h"
+#include "relay/capacity.h"
 #include "storage/lmgr.h"
 #include "tcop/utility.h"
 #include "utils/array.h"
@@ -439,6 +440,7 @@ mlc_attach_rule(const MlcAttach *attach, TupleDesc view)
 
 	(void) mlc_segment_relay(MyDatabaseId, true);
 	mlc_xact_wake_at_commit();
+	mlc_capacity_warn();
 	return rule;
 }
 

@@ -17,6 +17,7 @@
 
 #include "access/xact.h"
 #include "base/guc.h"
+#include "base/process.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_inherits.h"
 #include "common/hashfn.h"
@@ -319,20 +320,8 @@ mlc_warm_relation(Oid relid, const char *filter, int64 limit)
 void
 mlc_warm_start(Oid dbid)
 {
-	BackgroundWorker worker;
-	BackgroundWorkerHandle *handle;
-
-	memset(&worker, 0, sizeof(worker));
-	worker.bgw_flags = BGWORKER_SHMEM_ACCESS |
-		BGWORKER_BACKEND_DATABASE_CONNECTION;
-	worker.bgw_start_time = BgWorkerStart_RecoveryFinished;
-	worker.bgw_restart_time = BGW_NEVER_RESTART;
-	strcpy(worker.bgw_library_name, "mlcache");
-	strcpy(worker.bgw_function_name, "mlc_warm_main");
-	snprintf(worker.bgw_name, BGW_MAXLEN, "mlcache warmer for database %u", dbid);
-	strcpy(worker.bgw_type, "mlcache warmer");
-	worker.bgw_main_arg = ObjectIdGetDatum(dbid);
-	if (!RegisterDynamicBackgroundWorker(&worker, &handle))
+	if (!mlc_process_start("mlcache warmer", "mlc_warm_main", dbid,
+						   ObjectIdGetDatum(dbid), NULL))
 		ereport(WARNING,
 				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
 				 errmsg("no free worker slot for the mlcache warmer of database %u",
@@ -429,11 +418,7 @@ mlc_warm_main(Datum arg)
 	int			n;
 	int			filled = 0;
 
-	pqsignal(SIGTERM, die);
-	pqsignal(SIGUSR1, procsignal_sigusr1_handler);
-	BackgroundWorkerUnblockSignals();
-	BackgroundWorkerInitializeConnectionByOid(DatumGetObjectId(arg), InvalidOid,
-											  0);
+	mlc_process_connect(DatumGetObjectId(arg));
 	context = AllocSetContextCreate(TopMemoryContext, "mlcache warmer",
 									ALLOCSET_DEFAULT_SIZES);
 	MemoryContextSwitchTo(context);

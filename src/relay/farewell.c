@@ -18,6 +18,7 @@
 #include "postgres.h"
 
 #include "base/fault.h"
+#include "base/process.h"
 #include "miscadmin.h"
 #include "postmaster/bgworker.h"
 #include "redis/command.h"
@@ -34,7 +35,7 @@
 #include "utils/resowner.h"
 
 #define TRY_AGAIN 2000			/* ms */
-#define AT_LEISURE 10000		/* ms between looks for dropped databases */
+#define INSIST 30000			/* ms until a repeated try displaces a monitor */
 #define PATIENCE 5000			/* ms that one server may keep the others
 								 * waiting */
 
@@ -250,7 +251,7 @@ look_for_work(bool (*database_exists) (Oid dbid))
 	return sum;
 }
 
-long
+bool
 mlc_farewell_tend(bool (*database_exists) (Oid dbid))
 {
 	static BackgroundWorkerHandle *handle = NULL;
@@ -269,27 +270,25 @@ mlc_farewell_tend(bool (*database_exists) (Oid dbid))
 	int64		now = mlc_grants_now();
 	MemoryContext old;
 	uint64		work;
-	pid_t		pid;
+	bool		started;
 
-	if (handle)
-	{
-		if (GetBackgroundWorkerPid(handle, &pid) != BGWH_STOPPED)
-			return AT_LEISURE;
-		pfree(handle);
-		handle = NULL;
-	}
+	if (mlc_process_runs(&handle))
+		return true;
 	work = look_for_work(database_exists);
-	if (work == 0 || MLC_FAULT_SKIP("farewell"))
-		return AT_LEISURE;
-	if (work == tried && now < retry_at)
-		return retry_at - now;
+	if (work == 0 || MLC_FAULT_SKIP("farewell") || (work == tried && now < retry_at))
+		return true;
 	old = MemoryContextSwitchTo(TopMemoryContext);
-	if (!RegisterDynamicBackgroundWorker(&worker, &handle))
+	started = RegisterDynamicBackgroundWorker(&worker, &handle);
+	MemoryContextSwitchTo(old);
+	if (!started)
+	{
 		(void) mlc_trouble_report(InvalidOid, &unreached, "max_worker_processes",
 								  "No worker process is free to clear a Redis that was left.",
 								  "Increase max_worker_processes and restart the server.");
-	MemoryContextSwitchTo(old);
+		return work == tried && now < retry_at + INSIST;
+	}
+	mlc_trouble_clear(InvalidOid, &unreached, "max_worker_processes");
 	tried = work;
 	retry_at = now + TRY_AGAIN;
-	return TRY_AGAIN;
+	return true;
 }

@@ -11,10 +11,10 @@
 #include "postgres.h"
 
 /*
- * For the launcher: starts the worker if there is work.  Returns the ms until it
- * is to be called again.
+ * For the launcher: starts the worker if there is work.  False: room must be
+ * made for it.
  */
-extern long mlc_farewell_tend(bool (*database_exists) (Oid dbid));
+extern bool mlc_farewell_tend(bool (*database_exists) (Oid dbid));
 
 /* Gives up on what this database has left under a name; returns how many. */
 extern int	mlc_farewell_forget(const char *name);

@@ -24,6 +24,7 @@
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/guc.h"
+#include "base/process.h"
 #include "base/wal.h"
 #include "miscadmin.h"
 #include "model/disguise.h"
@@ -41,8 +42,6 @@
 #include "shm/l1.h"
 #include "storage/ipc.h"
 #include "storage/latch.h"
-#include "storage/procsignal.h"
-#include "tcop/tcopprot.h"
 #include "utils/guc.h"
 #include "utils/inval.h"
 #include "utils/memutils.h"
@@ -469,12 +468,7 @@ mlc_relay_main(Datum arg)
 	volatile bool retired = false;
 	uint32		generation;
 
-	pqsignal(SIGHUP, SignalHandlerForConfigReload);
-	pqsignal(SIGTERM, die);
-	pqsignal(SIGUSR1, procsignal_sigusr1_handler);
-	BackgroundWorkerUnblockSignals();
-	BackgroundWorkerInitializeConnectionByOid(mlc_shared->relays[number].dbid,
-											  InvalidOid, 0);
+	mlc_process_connect(mlc_shared->relays[number].dbid);
 
 	/* a signal to reload may have come before there was a handler for it */
 	ProcessConfigFile(PGC_SIGHUP);

@@ -20,10 +20,11 @@
 #include "miscadmin.h"
 #include "port/pg_bitutils.h"
 #include "shm/consistency.h"
+#include "shm/segment.h"
 #include "storage/lwlock.h"
 #include "utils/timestamp.h"
 
-#define DATABASES 16			/* that are remembered */
+#define DATABASES MLC_MAX_RELAYS	/* that are remembered */
 #define SLOTS 60				/* the longest ring */
 #define SUB_BITS 2
 #define SUB (1 << SUB_BITS)		/* buckets an octave */
@@ -45,7 +46,7 @@ typedef struct Slot
 
 typedef struct Database
 {
-	Oid			dbid;			/* claimed once, under all's lock, never freed */
+	Oid			dbid;			/* under all's lock; 0: free */
 	int64		checked;		/* since the start of the server */
 	int64		violations;
 	Slot		rings[MLC_WINDOWS][SLOTS];
@@ -81,7 +82,8 @@ attach(void *memory, bool found, LWLockPadded *locks)
 	shared = memory;
 	if (found)
 		return;
-	memset(shared, 0, sizeof(Shared));
+	for (int i = 0; i < DATABASES; i++)
+		shared->databases[i].dbid = InvalidOid;
 	shared->lock = &locks->lock;
 }
 
@@ -98,25 +100,39 @@ mlc_consistency_init(void)
 	mlc_area_want(&area);
 }
 
+static Database *
+find(Oid dbid)
+{
+	for (int i = 0; i < DATABASES; i++)
+		if (shared->databases[i].dbid == dbid)
+			return &shared->databases[i];
+	return NULL;
+}
+
 /* Under the lock.  NULL: there is none, or there are too many. */
 static Database *
 mine(bool create)
 {
-	for (int i = 0; i < DATABASES; i++)
-	{
-		Database   *database = &shared->databases[i];
+	Database   *database = find(MyDatabaseId);
 
-		if (database->dbid == MyDatabaseId)
-			return database;
-		if (database->dbid == InvalidOid)
-		{
-			if (!create)
-				return NULL;
-			database->dbid = MyDatabaseId;
-			return database;
-		}
+	if (database == NULL && create && (database = find(InvalidOid)) != NULL)
+	{
+		memset(database, 0, sizeof(*database));
+		database->dbid = MyDatabaseId;
 	}
-	return NULL;
+	return database;
+}
+
+void
+mlc_consistency_forget(Oid dbid)
+{
+	Database   *database;
+
+	LWLockAcquire(shared->lock, LW_EXCLUSIVE);
+	database = find(dbid);
+	if (database)
+		database->dbid = InvalidOid;
+	LWLockRelease(shared->lock);
 }
 
 /* The slot of now, emptied if it was of another time. */

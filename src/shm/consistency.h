@@ -55,4 +55,7 @@ extern void mlc_consistency_totals(uint64 *checked, uint64 *violations);
 /* This database begins anew. */
 extern void mlc_consistency_reset(void);
 
+/* Frees the place of a database that has been dropped. */
+extern void mlc_consistency_forget(Oid dbid);
+
 #endif							/* MLC_SHM_CONSISTENCY_H */

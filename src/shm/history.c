@@ -13,12 +13,22 @@
 #include "storage/lwlock.h"
 #include "utils/timestamp.h"
 
-static MlcHistory *histories = NULL;
+static MlcHistory *histories = NULL;	/* same index as the relays */
 
 static Size
 history_bytes(void)
 {
-	return mul_size(sizeof(MlcHistory), MLC_MAX_HISTORIES);
+	return mul_size(sizeof(MlcHistory), MLC_MAX_RELAYS);
+}
+
+/* The rings are not touched, so a history takes no memory until it is used. */
+static void
+empty(MlcHistory *history)
+{
+	history->dbid = InvalidOid;
+	history->pid = 0;
+	history->nseconds = history->nminutes = 0;
+	history->nlooks = history->nalerts = 0;
 }
 
 static void
@@ -27,9 +37,11 @@ attach(void *memory, bool found, LWLockPadded *locks)
 	histories = memory;
 	if (found)
 		return;
-	memset(histories, 0, history_bytes());
-	for (int i = 0; i < MLC_MAX_HISTORIES; i++)
+	for (int i = 0; i < MLC_MAX_RELAYS; i++)
+	{
 		LWLockInitialize(&histories[i].lock, locks->lock.tranche);
+		empty(&histories[i]);
+	}
 }
 
 static const MlcArea area = {
@@ -48,22 +60,21 @@ mlc_history_init(void)
 MlcHistory *
 mlc_history_mine(bool create)
 {
-	static MlcHistory *mine = NULL;
+	MlcRelayShared *relay = mlc_segment_my_relay();
+	MlcHistory *history;
 
-	if (mine || histories == NULL)
-		return mine;
-	LWLockAcquire(mlc_shared->lock, create ? LW_EXCLUSIVE : LW_SHARED);
-	for (int i = 0; i < MLC_MAX_HISTORIES && mine == NULL; i++)
-	{
-		MlcHistory *history = &histories[i];
+	if (relay == NULL)
+		return NULL;
+	history = &histories[relay - mlc_shared->relays];
+	if (create)
+		history->dbid = MyDatabaseId;
+	return history->dbid == MyDatabaseId ? history : NULL;
+}
 
-		if (history->dbid == InvalidOid && create)
-			history->dbid = MyDatabaseId;
-		if (history->dbid == MyDatabaseId)
-			mine = history;
-	}
-	LWLockRelease(mlc_shared->lock);
-	return mine;
+void
+mlc_history_forget(MlcRelayShared *relay)
+{
+	empty(&histories[relay - mlc_shared->relays]);
 }
 
 /* Adds one stretch of time to another. */

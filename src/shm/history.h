@@ -19,7 +19,6 @@
 #include "datatype/timestamp.h"
 #include "shm/segment.h"
 
-#define MLC_MAX_HISTORIES 16	/* databases that are remembered */
 #define MLC_SECONDS 600			/* samples of a second */
 #define MLC_MINUTES 1440		/* samples of a minute */
 #define MLC_MAX_ALERTS 64		/* of a database, at a time */
@@ -78,7 +77,7 @@ typedef struct MlcAlertState
 typedef struct MlcHistory
 {
 	LWLock		lock;
-	Oid			dbid;			/* claimed once, never freed; 0: free */
+	Oid			dbid;			/* 0: no monitor has used it */
 	pid_t		pid;			/* the monitor */
 	uint32		nseconds;		/* ever; the last is (n - 1) % MLC_SECONDS */
 	uint32		nminutes;
@@ -93,10 +92,7 @@ typedef struct MlcHistory
 /* Hooks for shared memory.  From _PG_init only. */
 extern void mlc_history_init(void);
 
-/*
- * The history of this database.  NULL: there is none, or with create, there
- * are too many databases.
- */
+/* The history of this database.  NULL: no monitor has created one. */
 extern MlcHistory *mlc_history_mine(bool create);
 
 /* Adds a sample of a second; every minute, one of a minute, too. */
@@ -111,5 +107,8 @@ extern double mlc_history_behind(MlcHistory *history, XLogRecPtr lsn,
 
 /* Sums up the last so many seconds; returns how many of them there are. */
 extern int	mlc_history_sum(MlcHistory *history, int seconds, MlcSample *sum);
+
+/* Empties the history of a database that has been dropped. */
+extern void mlc_history_forget(MlcRelayShared *relay);
 
 #endif							/* MLC_SHM_HISTORY_H */

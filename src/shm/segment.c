@@ -25,6 +25,31 @@ shared_size(void)
 }
 
 static void
+init_relay(MlcRelayShared *relay)
+{
+	memset(relay, 0, sizeof(*relay));
+	pg_atomic_init_u32(&relay->sleeping, 0);
+	pg_atomic_init_u64(&relay->want_lsn, 0);
+	pg_atomic_init_u64(&relay->hurry_lsn, 0);
+	pg_atomic_init_u64(&relay->decoded_lsn, 0);
+	pg_atomic_init_u64(&relay->applied_lsn, 0);
+	pg_atomic_init_u64(&relay->safe_lsn, 0);
+	pg_atomic_init_u64(&relay->fresh_at, 0);
+	pg_atomic_init_u32(&relay->generation, 0);
+	pg_atomic_init_u32(&relay->hurry, 0);
+	pg_atomic_init_u32(&relay->reloads, 0);
+	pg_atomic_init_u64(&relay->reloaded, 0);
+	pg_atomic_init_u32(&relay->holds, 0);
+	pg_atomic_init_u64(&relay->decoding, 0);
+	pg_atomic_init_u64(&relay->sweeps, 1);
+
+	/* what was prepared before a crash may still be there */
+	pg_atomic_init_u64(&relay->prepared, 1);
+	pg_atomic_init_u64(&relay->resolved, 0);
+	ConditionVariableInit(&relay->progress);
+}
+
+static void
 attach(void *memory, bool found, LWLockPadded *locks)
 {
 	mlc_shared = memory;
@@ -33,6 +58,7 @@ attach(void *memory, bool found, LWLockPadded *locks)
 	memset(mlc_shared, 0, sizeof(MlcShared));
 	mlc_shared->lock = &locks->lock;
 	pg_atomic_init_u32(&mlc_shared->nrelays, 0);
+	pg_atomic_init_u32(&mlc_shared->claims, 0);
 	pg_atomic_init_u32(&mlc_shared->nrule_stats, 0);
 	for (int i = 0; i < MLC_MAX_SENTINELS; i++)
 	{
@@ -40,29 +66,7 @@ attach(void *memory, bool found, LWLockPadded *locks)
 		pg_atomic_init_u64(&mlc_shared->sentinels[i].epoch, 0);
 	}
 	for (int i = 0; i < MLC_MAX_RELAYS; i++)
-	{
-		MlcRelayShared *relay = &mlc_shared->relays[i];
-
-		pg_atomic_init_u32(&relay->sleeping, 0);
-		pg_atomic_init_u64(&relay->want_lsn, 0);
-		pg_atomic_init_u64(&relay->hurry_lsn, 0);
-		pg_atomic_init_u64(&relay->decoded_lsn, 0);
-		pg_atomic_init_u64(&relay->applied_lsn, 0);
-		pg_atomic_init_u64(&relay->safe_lsn, 0);
-		pg_atomic_init_u64(&relay->fresh_at, 0);
-		pg_atomic_init_u32(&relay->generation, 0);
-		pg_atomic_init_u32(&relay->hurry, 0);
-		pg_atomic_init_u32(&relay->reloads, 0);
-		pg_atomic_init_u64(&relay->reloaded, 0);
-		pg_atomic_init_u32(&relay->holds, 0);
-		pg_atomic_init_u64(&relay->decoding, 0);
-		pg_atomic_init_u64(&relay->sweeps, 1);
-
-		/* what was prepared before a crash may still be there */
-		pg_atomic_init_u64(&relay->prepared, 1);
-		pg_atomic_init_u64(&relay->resolved, 0);
-		ConditionVariableInit(&relay->progress);
-	}
+		init_relay(&mlc_shared->relays[i]);
 }
 
 static const MlcArea area = {
@@ -89,26 +93,64 @@ mlc_segment_require(void)
 				 errhint("Add shared_preload_libraries = 'mlcache' to postgresql.conf and restart the server.")));
 }
 
+/* The entry of a database, or for InvalidOid a free one; else NULL. */
+static MlcRelayShared *
+find_relay(Oid dbid)
+{
+	for (int i = 0; i < MLC_MAX_RELAYS; i++)
+		if (mlc_shared->relays[i].dbid == dbid)
+			return &mlc_shared->relays[i];
+	return NULL;
+}
+
+MlcRelayShared *
+mlc_segment_claim(Oid dbid)
+{
+	MlcRelayShared *found;
+
+	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
+	found = find_relay(dbid);
+	if (found)
+		found->uninstalled = false;
+	else if ((found = find_relay(InvalidOid)) != NULL)
+	{
+		if (found == &mlc_shared->relays[pg_atomic_read_u32(&mlc_shared->nrelays)])
+			pg_atomic_fetch_add_u32(&mlc_shared->nrelays, 1);
+		found->dbid = dbid;
+		pg_atomic_fetch_add_u32(&mlc_shared->claims, 1);
+	}
+	LWLockRelease(mlc_shared->lock);
+	return found;
+}
+
+void
+mlc_segment_forget(Oid dbid)
+{
+	MlcRelayShared *relay;
+
+	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
+	relay = find_relay(dbid);
+	if (relay)
+		init_relay(relay);
+	for (int i = 0; i < MLC_MAX_RULE_STATS; i++)
+		if (mlc_shared->rule_stats[i].dbid == dbid)
+			mlc_shared->rule_stats[i].dbid = InvalidOid;
+	LWLockRelease(mlc_shared->lock);
+}
+
 MlcRelayShared *
 mlc_segment_relay(Oid dbid, bool create)
 {
-	MlcRelayShared *found = NULL;
-	uint32		n;
+	MlcRelayShared *found;
 
-	LWLockAcquire(mlc_shared->lock, create ? LW_EXCLUSIVE : LW_SHARED);
-	n = pg_atomic_read_u32(&mlc_shared->nrelays);
-	for (uint32 i = 0; i < n && !found; i++)
-		if (mlc_shared->relays[i].dbid == dbid)
-			found = &mlc_shared->relays[i];
-	if (!found && create && n < MLC_MAX_RELAYS)
+	if (create)
+		found = mlc_segment_claim(dbid);
+	else
 	{
-		found = &mlc_shared->relays[n];
-		found->dbid = dbid;
-		pg_write_barrier();
-		pg_atomic_write_u32(&mlc_shared->nrelays, n + 1);
+		LWLockAcquire(mlc_shared->lock, LW_SHARED);
+		found = find_relay(dbid);
+		LWLockRelease(mlc_shared->lock);
 	}
-	LWLockRelease(mlc_shared->lock);
-
 	if (!found && create)
 		ereport(ERROR,
 				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
@@ -125,26 +167,20 @@ mlc_segment_my_relay(void)
 	static uint32 seen = 0;
 	uint32		n;
 
-	if (mine != NULL || mlc_shared == NULL)
+	if (mine != NULL || mlc_shared == NULL || !OidIsValid(MyDatabaseId))
 		return mine;
 
 	/*
-	 * Entries are claimed once and keep their database, so an unlocked look
-	 * is enough; a database without rules looks again when one was claimed.
+	 * An entry keeps its database for as long as that exists, so an unlocked
+	 * look is enough; a database without rules looks again when one was
+	 * claimed.
 	 */
-	n = pg_atomic_read_u32(&mlc_shared->nrelays);
+	n = pg_atomic_read_u32(&mlc_shared->claims);
 	if (n == seen)
 		return NULL;
 	seen = n;
 	pg_read_barrier();
-	for (uint32 i = 0; i < n; i++)
-	{
-		if (mlc_shared->relays[i].dbid == MyDatabaseId)
-		{
-			mine = &mlc_shared->relays[i];
-			break;
-		}
-	}
+	mine = find_relay(MyDatabaseId);
 	return mine;
 }
 
@@ -233,7 +269,7 @@ mlc_segment_await_slot(MlcRelayShared *relay, int timeout)
 		long		left = timeout -
 		TimestampDifferenceMilliseconds(start, GetCurrentTimestamp());
 
-		if (left <= 0)
+		if (left <= 0 || relay->lacks_worker)
 			break;
 		(void) ConditionVariableTimedSleep(&relay->progress, left,
 										   PG_WAIT_EXTENSION);
@@ -263,10 +299,11 @@ mlc_segment_rule_stat(Oid dbid, int32 rule)
 		if (mlc_shared->rule_stats[i].dbid == dbid &&
 			mlc_shared->rule_stats[i].rule == rule)
 			found = &mlc_shared->rule_stats[i];
-	if (!found && n < MLC_MAX_RULE_STATS)
+	for (uint32 at = 0; at < MLC_MAX_RULE_STATS && !found; at++)
 	{
-		found = &mlc_shared->rule_stats[n];
-		found->dbid = dbid;
+		if (OidIsValid(mlc_shared->rule_stats[at].dbid))
+			continue;
+		found = &mlc_shared->rule_stats[at];
 		found->rule = rule;
 		pg_atomic_init_u64(&found->events, 0);
 		pg_atomic_init_u64(&found->null_keys, 0);
@@ -274,7 +311,8 @@ mlc_segment_rule_stat(Oid dbid, int32 rule)
 		for (int i = 0; i < MLC_RULE_COUNTERS; i++)
 			pg_atomic_init_u64(&found->counters[i], 0);
 		pg_write_barrier();
-		pg_atomic_write_u32(&mlc_shared->nrule_stats, n + 1);
+		found->dbid = dbid;
+		pg_atomic_write_u32(&mlc_shared->nrule_stats, Max(n, at + 1));
 	}
 	LWLockRelease(mlc_shared->lock);
 	return found;

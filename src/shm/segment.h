@@ -71,12 +71,18 @@ typedef enum MlcSleep
 /* One relay, that is one database with rules. */
 typedef struct MlcRelayShared
 {
-	Oid			dbid;			/* claimed once, under the lock, never freed */
+	Oid			dbid;			/* lock; 0: free, its database was dropped */
 	bool		wanted;			/* asks the launcher to start it; lock */
 	bool		settled;		/* the relay found that it is needed; lock */
 	bool		ready;			/* the relay has its slot: later commits are
 								 * delivered; lock */
 	bool		retired;		/* the last relay left of its own accord; lock */
+	bool		uninstalled;	/* the extension has been dropped; lock */
+	bool		dropping;		/* DROP DATABASE waits for the workers; it
+								 * sets, the launcher clears */
+	bool		attended;		/* launcher: a worker has been started */
+	bool		lacks_worker;	/* launcher: none is free for the relay */
+	bool		lacks_monitor;	/* launcher: or for what stands beside it */
 	pg_atomic_uint32 holds;		/* transactions that are about to attach */
 	pid_t		pid;			/* the relay itself; lock */
 	TimestampTz began_at;		/* the same */
@@ -123,7 +129,7 @@ typedef enum MlcRuleCounter
 
 #define MLC_RULE_COUNTERS (MLC_RULE_REFUSED + 1)
 
-/* Counters of one rule; slots are claimed under the lock, never freed. */
+/* Counters of one rule; slots are claimed under the lock, freed with the database. */
 typedef struct MlcRuleStat
 {
 	Oid			dbid;
@@ -147,7 +153,9 @@ typedef struct MlcShared
 	LWLock	   *lock;
 	Latch	   *launcher;		/* the launcher itself; lock */
 	pid_t		launcher_pid;
-	pg_atomic_uint32 nrelays;	/* claimed entries; raised under the lock */
+	pg_atomic_uint32 nrelays;	/* entries ever used; raised under the lock */
+	pg_atomic_uint32 claims;	/* how often one was claimed; the same */
+	Oid			scouted;		/* scout: the database that it has finished */
 	MlcRelayShared relays[MLC_MAX_RELAYS];
 	MlcSentinelEpoch sentinels[MLC_MAX_SENTINELS];
 	pg_atomic_uint32 nrule_stats;
@@ -165,6 +173,12 @@ extern void mlc_segment_require(void);
 
 /* The relay of a database, NULL if it has none and create is false. */
 extern MlcRelayShared *mlc_segment_relay(Oid dbid, bool create);
+
+/* The same with create, but NULL instead of an ERROR when there are too many. */
+extern MlcRelayShared *mlc_segment_claim(Oid dbid);
+
+/* Frees the entry and the rules' counters of a database that has been dropped. */
+extern void mlc_segment_forget(Oid dbid);
 
 /* The relay of this database, cached; cheap enough for a commit callback. */
 extern MlcRelayShared *mlc_segment_my_relay(void);

@@ -395,3 +395,9 @@ mlc_stats_reset(void)
 			pg_atomic_write_u64(&stat->counters[j], 0);
 	}
 }
+
+void
+mlc_stats_forget(MlcRelayShared *relay)
+{
+	init(stats_of(relay));
+}

@@ -137,4 +137,7 @@ extern TimestampTz mlc_stats_began(MlcRelayShared *relay);
 /* Operations and rules of this database begin anew. */
 extern void mlc_stats_reset(void);
 
+/* Empties the histograms of a database that has been dropped. */
+extern void mlc_stats_forget(MlcRelayShared *relay);
+
 #endif							/* MLC_SHM_STATS_H */

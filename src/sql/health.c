@@ -12,6 +12,7 @@
 #include "audit/report.h"
 #include "fmgr.h"
 #include "funcapi.h"
+#include "relay/scout.h"
 #include "shm/history.h"
 #include "utils/builtins.h"
 #include "utils/tuplestore.h"
@@ -34,6 +35,7 @@ mlc_health(PG_FUNCTION_ARGS)
 				(errcode(ERRCODE_READ_ONLY_SQL_TRANSACTION),
 				 errmsg("there is no relay during recovery"),
 				 errhint("Ask the primary.")));
+	mlc_scout_here();
 	foreach(lc, mlc_health_check_all())
 	{
 		MlcHealthFinding *finding = lfirst(lc);

@@ -82,6 +82,8 @@ acquire(FunctionCallInfo fcinfo, bool xact)
 	token = mlc_lock_acquire(&request);
 	if (token == 0)
 		PG_RETURN_NULL();
+	if (mlc_segment_my_relay() == NULL)
+		(void) mlc_segment_claim(MyDatabaseId); /* the counters go by it */
 	mlc_stats_since(MLC_TIME_LOCK, start);
 	PG_RETURN_INT64(token);
 }

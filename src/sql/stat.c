@@ -21,6 +21,8 @@
 #include "redis/command.h"
 #include "redis/script.h"
 #include "redis/server.h"
+#include "relay/capacity.h"
+#include "relay/scout.h"
 #include "relay/slot.h"
 #include "shm/consistency.h"
 #include "shm/edges.h"
@@ -316,8 +318,26 @@ check_slots(ReturnSetInfo *rsinfo)
 		   psprintf("%d of %d in use; the slot \"%s\" %s.", used,
 					max, name,
 					exists ? "is one of them" : "does not exist yet"),
-		   psprintf("ALTER SYSTEM SET max_replication_slots = %d; then restart the server.",
-					max + 5));
+		   mlc_capacity_more_slots());
+	if (exists)
+		report(rsinfo, "uninstalling", true,
+			   "Run DROP EXTENSION mlcache CASCADE before you take mlcache out of postgresql.conf: while its slot exists, PostgreSQL does not start without wal_level = logical.",
+			   NULL);
+}
+
+static void
+check_workers(ReturnSetInfo *rsinfo)
+{
+	MlcRelayShared *relay = mlc_segment_my_relay();
+	const char *lack = !mlc_capacity_has_worker() ?
+	" None is free for the relay of this database." :
+	relay && relay->lacks_monitor ?
+	" None is free for the monitor or the auditor of this database." : "";
+
+	report(rsinfo, "max_worker_processes", max_worker_processes >= 4 && lack[0] == '\0',
+		   psprintf("It is %d; mlcache takes one, and two more a database with rules.%s",
+					max_worker_processes, lack),
+		   mlc_capacity_more_workers());
 }
 
 static void
@@ -445,11 +465,9 @@ mlc_check_setup(PG_FUNCTION_ARGS)
 	report(rsinfo, "wal_level", wal_level >= WAL_LEVEL_LOGICAL,
 		   psprintf("It is %s.", GetConfigOption("wal_level", false, false)),
 		   "ALTER SYSTEM SET wal_level = logical; then restart the server.");
+	mlc_scout_here();
 	check_slots(rsinfo);
-	report(rsinfo, "max_worker_processes", max_worker_processes >= 4,
-		   psprintf("It is %d; mlcache takes one, and two more a database with rules.",
-					max_worker_processes),
-		   "ALTER SYSTEM SET max_worker_processes = 8; then restart the server.");
+	check_workers(rsinfo);
 	check_plugin(rsinfo);
 
 	servers = mlc_server_all();

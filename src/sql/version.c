@@ -20,6 +20,7 @@
 #include "miscadmin.h"
 #include "model/version.h"
 #include "pgstat.h"
+#include "relay/scout.h"
 #include "shm/segment.h"
 #include "utils/builtins.h"
 #include "utils/timestamp.h"
@@ -126,6 +127,7 @@ mlc_wait_applied(PG_FUNCTION_ARGS)
 				 errdetail("A version has 24 lower-case hex digits."),
 				 errhint("Take it from mlcache.last_commit_version().")));
 	mlc_segment_require();
+	mlc_scout_here();
 	relay = mlc_segment_my_relay();
 	if (relay == NULL)
 		require_relay(relay);

@@ -72,12 +72,15 @@ sub in_a_row
 $t->set_fault('keeper-before-redis=wait');
 my $gate = $t->hold('keeper-before-redis');
 $t->wait_for('the keeper to stop', sub { in_a_row(1); $t->is_held('keeper-before-redis') });
+$holder = session("SELECT mlcache.lock_acquire('kept', '1 h')");
 is(in_a_row(590), '', 'more locks in a row than there are slots, while the keeper is behind');
 $redis->command('CONFIG', 'RESETSTAT');
 $gate->quit;
 my $polls = 0;
 eventually('Redis learns of the end of each', sub { $polls++; in_redis('row:*') == 0 });
 cmp_ok($redis->info('stats', 'total_reads_processed') - $polls, '<', 200, 'in few round trips');
+is(in_redis('kept'), 1, 'and keeps the one that is held');
+$holder->quit;
 
 # Renewals that are due together share a round trip, too.
 $gate = $t->hold('keeper-before-redis');
@@ -102,6 +105,21 @@ is($holder->query_safe("COMMIT; SELECT 'done'"), 'done', 'without Redis a commit
 $holder->quit;
 is(in_a_row(700), '', 'and attempts fail for the connection, not for slots');
 $redis->start;
+
+# ---------- a restart of PostgreSQL ----------
+
+$holder = session("SELECT mlcache.lock_acquire('dead:1', '1 h')");
+$redis->command('FCALL', 'mlc_lock', 0, $ns, 'alive:1', 'program', 'X', 3600000, 0);
+$redis->command('FCALL', 'mlc_lock', 0, $ns, 'alive:2', 'pg-1-2f0123456789abcdef012', 'X', 3600000, 0, 1);
+$node->stop('immediate');
+eval { $holder->quit };
+$node->start;
+eventually('the locks of dead sessions are released',
+	sub { $redis->command('FCALL', 'mlc_lock', 0, $ns, 'dead', 'program', 'X', 1000, 0)->[0] eq 'ok' });
+is(in_redis('alive:*'), 2, 'but not those of programs, or of the sessions of another server');
+$redis->stop;
+$redis->start;
+eventually('and the functions are still provided', \&has_functions);
 
 $t->stop;
 done_testing();
