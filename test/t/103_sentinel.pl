@@ -10,7 +10,7 @@ use MlcTest;
 use Test::More;
 
 my $set = MlcSentinel->new('set')->start(5);		# each failover uses one up
-my $t = MlcTest->new('sentinel', cold => 1000, sentinel => $set);
+my $t = MlcTest->new('sentinel', cold => 1000, sentinel => $set, terms => 1);
 
 $t->sql(<<'SQL');
 CREATE TABLE s (id int PRIMARY KEY, n int);
@@ -45,6 +45,11 @@ is($t->sql("SELECT mlcache.lock_acquire('a') IS NOT NULL; SELECT mlcache.lock_re
 	"t\n", 'and so have locks');
 
 # ---------- a master that has been replaced, and does not know ----------
+
+# The epoch is tried by itself, with an arming that does not run out.
+$position = $t->log_position;
+$t->sql("ALTER SERVER redis OPTIONS (ADD arming_timeout '0')");
+$t->wait_log(qr/server "redis" is connected/, $position);
 
 # Idle sessions are connected to it.  It goes on where it was stopped, while
 # nobody tells it that it has been replaced.

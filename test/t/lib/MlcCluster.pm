@@ -255,6 +255,19 @@ sub first_slot					# of a master
 	return $first[0];
 }
 
+# As Redis hashes keys (XMODEM); to ask it for each of 30,000 takes minutes under load.
+sub crc16
+{
+	my $crc = 0;
+
+	for my $byte (unpack 'C*', $_[0])
+	{
+		$crc ^= $byte << 8;
+		$crc = (($crc << 1) ^ ($crc & 0x8000 ? 0x1021 : 0)) & 0xffff for 1 .. 8;
+	}
+	return $crc;
+}
+
 # Some key of a slot.
 sub key_in
 {
@@ -263,7 +276,7 @@ sub key_in
 	$self->{keys} //= {};
 	for (my $n = $self->{tried} // 0; !defined $self->{keys}{$slot}; $n++)
 	{
-		$self->{keys}{ $self->slot("{$n}") } //= "{$n}";
+		$self->{keys}{ crc16($n) % 16384 } //= "{$n}";
 		$self->{tried} = $n + 1;
 	}
 	return $self->{keys}{$slot};
