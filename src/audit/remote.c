@@ -27,6 +27,7 @@
 #include "foreign/foreign.h"
 #include "miscadmin.h"
 #include "pgstat.h"
+#include "read/standing.h"
 #include "redis/command.h"
 #include "storage/latch.h"
 #include "utils/builtins.h"
@@ -203,6 +204,8 @@ mlc_remote_open(MlcRemote *remote, MlcLink *link, int patience)
 		fail(remote, sqlstate, reason);
 	}
 	mlc_link_good(link);
+	if (mlc_standing_holder(link) == MLC_HELD_BY_OTHER)
+		fail(remote, ERRCODE_OBJECT_IN_USE, "Its namespace belongs to another database.");
 	if (patience > 0)
 		(void) ask_nonce(remote, remote->nonce, sizeof(remote->nonce));
 	remote->patience = patience;

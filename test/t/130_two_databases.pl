@@ -60,6 +60,10 @@ SQL
 $t->wait_applied;
 is(served($original), 'original', 'the original is served');
 
+$redis->command('ACL', 'SETUSER', 'default', '-info');
+is($t->node->psql('postgres', 'UPDATE a SET v = v'), 0, 'a strong commit needs no INFO');
+$redis->command('ACL', 'SETUSER', 'default', '+info');
+
 # ---------- a base backup beside the original ----------
 
 my $beside = PostgreSQL::Test::Cluster->new('beside');
@@ -82,6 +86,8 @@ like(refused($copy), qr/keys "a:\{id\}" .* database "postgres" on .*:${\ $t->nod
 	'health() names the keys and the original');
 like($copy->("SELECT c FROM mlcache.check_setup() c WHERE item = 'server redis'"),
 	qr/,f,.*belong to.*take_over/, 'so does check_setup()');
+like(($beside->psql('postgres', "SELECT mlcache.audit('a')"))[2], qr/ERROR: .*belongs to another database/s,
+	'an audit does not look at the entries of the original');
 
 $t->node->stop;
 $beside->restart;
@@ -173,5 +179,17 @@ for my $turn (1, 2)
 }
 like(refused($again), qr/Two relays took turns/, 'relays that take turns are told as that');
 is($redis->command('FCALL', 'mlc_state', 0, $ns)->[4], 0, 'and nobody is served');
+
+# ---------- a promotion that the old primary outlives ----------
+
+my $standby = $t->new_standby('promoted');
+my $promoted = database($standby, 'other');
+
+$standby->promote;
+like(refused($promoted), qr/belong to database "other"/, 'a promoted standby waits while the old primary runs');
+$t->node->stop('immediate');
+$t->{node} = $standby;
+ok($t->wait_for('the successor', sub { $promoted->('SELECT state FROM mlcache.stat_servers') eq 'armed' }),
+	'and takes over when that has stopped');
 $t->stop;
 done_testing();
