@@ -471,6 +471,13 @@ apply_disguised(LogicalDecodingContext *ctx, MlcBinding *binding,
 	mlc_disguise_take_off(&disguise);
 }
 
+bool
+mlc_decode_wants(Relation relation)
+{
+	return mlc_rule_lookup(relation) != NULL ||
+		RelationGetRelid(relation) == mlc_rule_relid();
+}
+
 static void
 change_cb(LogicalDecodingContext *ctx, ReorderBufferTXN *txn,
 		  Relation relation, ReorderBufferChange *change)
@@ -480,7 +487,7 @@ change_cb(LogicalDecodingContext *ctx, ReorderBufferTXN *txn,
 	MemoryContext old;
 	int			nestlevel = -1;
 
-	if (rules == NULL && RelationGetRelid(relation) != mlc_rule_relid())
+	if (rules == NULL && !mlc_decode_wants(relation))
 		return;
 
 	/* the relay has pinned its settings; a session that peeks has not */

@@ -36,6 +36,9 @@ typedef struct MlcSink
 /* Set by the relay around CreateDecodingContext(); NULL elsewhere. */
 extern MlcSink *mlc_decode_sink;
 
+/* Can a changed row of this relation make an event?  Others are not queued. */
+extern bool mlc_decode_wants(Relation relation);
+
 /* The timeline that a position of WAL belongs to. */
 extern TimeLineID mlc_decode_timeline(XLogRecPtr lsn);
 

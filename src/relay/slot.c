@@ -25,6 +25,7 @@
 #include "pgstat.h"
 #include "relay/once.h"
 #include "relay/relay.h"
+#include "relay/sieve.h"
 #include "relay/slot.h"
 #include "replication/decode.h"
 #include "replication/logical.h"
@@ -37,6 +38,7 @@
 #include "utils/snapmgr.h"
 
 #define MAX_DEATHS 2			/* over one record of WAL */
+#define SHORT_TRANSACTION 2000	/* ms */
 
 static LogicalDecodingContext *decoding = NULL;
 static XLogRecPtr read_up_to = InvalidXLogRecPtr;	/* flushed, and read */
@@ -261,6 +263,7 @@ mlc_slot_rewind(MlcSink *sink, XLogRecPtr start)
 									 NULL, NULL, NULL);
 	mlc_decode_sink = NULL;
 	keep_rows();
+	mlc_sieve_begin(decoding);
 	XLogBeginRead(decoding->reader, MyReplicationSlot->data.restart_lsn);
 	started_at = start;
 	positioned = false;
@@ -310,6 +313,7 @@ mlc_slot_read(void)
 		mlc_once_see(decoding->reader);
 		LogicalDecodingProcessRecord(decoding, decoding->reader);
 		mlc_once_seen(decoding->reader);
+		mlc_sieve_seen(decoding->reader);
 		positioned = true;
 	}
 	pg_atomic_write_u64(&mlc_relay->shared->decoding, 0);
@@ -397,6 +401,42 @@ mlc_slot_give_up(Oid dbid)
 			 errdetail("No relay runs, and the slot holds more than %d MB of WAL (mlcache.slot_max_retained). Every cache of the database is purged when a relay runs again.",
 					   mlc_slot_max_retained)));
 	ReplicationSlotDrop(mlc_slot_name(dbid), true);
+}
+
+/*
+ * Making a slot waits for all transactions that have written.  Have those that
+ * ran a moment ago all ended, so that the wait is likely to be short?
+ */
+static bool
+transactions_are_short(void)
+{
+	static TransactionId next = InvalidTransactionId;
+	static TimestampTz noted_at = 0;
+	TimestampTz now = GetCurrentTimestamp();
+
+	if (TimestampDifferenceExceeds(noted_at, now, SHORT_TRANSACTION))
+	{
+		next = ReadNextTransactionId();
+		noted_at = now;
+	}
+	return !TransactionIdPrecedes(GetOldestActiveTransactionId(), next);
+}
+
+bool
+mlc_slot_skip_backlog(void)
+{
+	if (mlc_slot_max_retained < 0 ||
+		mlc_slot_retained() <= (uint64) Max(mlc_slot_max_retained, 1) * 1024 * 1024 ||
+		!transactions_are_short())
+		return false;
+	ereport(LOG,
+			(errmsg("mlcache: replication slot \"%s\" is made anew", mlc_slot_name(MyDatabaseId)),
+			 errdetail("It holds more than %d MB of WAL (mlcache.slot_max_retained) that no server needs.",
+					   mlc_slot_max_retained)));
+	mlc_slot_drop();
+	(void) mlc_slot_acquire();
+	mlc_slot_wait_visible();
+	return true;
 }
 
 /* Takes the name of the nth slot if a relay that was here has left it. */

@@ -82,6 +82,13 @@ extern int64 mlc_slot_usage(Oid dbid, int *used, int *max);
 extern void mlc_slot_give_up(Oid dbid);
 
 /*
+ * For a relay whose servers are all given up: replaces a slot that holds more
+ * than mlcache.slot_max_retained with a new one, unless a long transaction would
+ * keep that from being made.  After true the caller must rewind.
+ */
+extern bool mlc_slot_skip_backlog(void);
+
+/*
  * On a standby, drops the slots of relays that were here when it was a primary,
  * with a line in the log.  Nothing that the standby synchronizes.  ERROR 55006
  * where it has just been promoted and a relay has such a slot.
