@@ -122,11 +122,22 @@ mlc_json_is_valid(const char *text, size_t len)
 
 /* PostgreSQL 16 calls a relation's file by other names. */
 #if PG_VERSION_NUM >= 160000
+#include "utils/relfilenumbermap.h"
 #define MlcRelFile RelFileLocator
+#define MLC_REL_FILE_RELID(file) RelidByRelfilenumber((file).spcOid, (file).relNumber)
 #define MLC_REL_FILE_NUMBER(file) ((file).relNumber)
 #else
+#include "utils/relfilenodemap.h"
 #define MlcRelFile RelFileNode
+#define MLC_REL_FILE_RELID(file) RelidByRelfilenode((file).spcNode, (file).relNode)
 #define MLC_REL_FILE_NUMBER(file) ((file).relNode)
+#endif
+
+/* PostgreSQL 16 dropped an argument that was not used. */
+#if PG_VERSION_NUM >= 160000
+#define MLC_BUILDER_SNAPSHOT(builder) SnapBuildGetOrBuildSnapshot(builder)
+#else
+#define MLC_BUILDER_SNAPSHOT(builder) SnapBuildGetOrBuildSnapshot(builder, InvalidTransactionId)
 #endif
 
 /* PostgreSQL 17 can flush a message that is not transactional, too. */

@@ -419,6 +419,8 @@ turn(void)
 			sleep_a_while(false);
 			return;
 		}
+		if (mlc_slot_skip_backlog())
+			rewind_now();
 	}
 
 	keep_distance();
