@@ -425,7 +425,7 @@ transactions_are_short(void)
 bool
 mlc_slot_skip_backlog(void)
 {
-	if (mlc_slot_max_retained < 0 ||
+	if (mlc_slot_max_retained < 0 || mlc_relay->ntargets == 0 ||
 		mlc_slot_retained() <= (uint64) Max(mlc_slot_max_retained, 1) * 1024 * 1024 ||
 		!transactions_are_short())
 		return false;
