@@ -74,6 +74,156 @@ GRANT SELECT ON mlcache.rule, mlcache.rule_id_seq, mlcache.paused_server, mlcach
 -- Documents
 -- ---------------------------------------------------------------------
 
+CREATE TYPE mlcache.document_source AS (
+	relation regclass,
+	reach text,
+	detail text,
+	key text,
+	filter text,
+	columns text[],
+	depth int,
+	searched_tables regclass[],
+	searched_columns text[]
+);
+COMMENT ON TYPE mlcache.document_source
+IS 'how changed rows of one table find their documents';
+
+CREATE TABLE mlcache.document (
+	rule int PRIMARY KEY,
+	query text NOT NULL,
+	shape text NOT NULL,
+	capture text,
+	reads text[],
+	relations regclass[] NOT NULL DEFAULT '{}',
+	late_bound boolean NOT NULL DEFAULT false,
+	sources mlcache.document_source[] NOT NULL DEFAULT '{}',
+	source_rules int[] NOT NULL DEFAULT '{}'
+);
+COMMENT ON TABLE mlcache.document
+IS 'what mlcache.attach_query() stored; seen through mlcache.documents and mlcache.document_sources';
+REVOKE ALL ON mlcache.document FROM PUBLIC;
+GRANT SELECT ON mlcache.document TO pg_database_owner;
+SELECT pg_catalog.pg_extension_config_dump('mlcache.document', '');
+
+-- The rules that only report changes to a document are not shown as rules.
+CREATE OR REPLACE VIEW mlcache.rules AS
+SELECT id, relation, key, action, consistency, capture,
+	   ttl OPERATOR(pg_catalog.*) interval '1 ms' AS ttl,
+	   negative_ttl OPERATOR(pg_catalog.*) interval '1 ms' AS negative_ttl,
+	   columns, loader, filter, on_unreachable, servers, tag,
+	   stale OPERATOR(pg_catalog.*) interval '1 ms' AS stale
+FROM mlcache.rule
+WHERE id OPERATOR(pg_catalog.>) 0
+	AND id OPERATOR(pg_catalog.<>) ALL (SELECT pg_catalog.unnest(source_rules) FROM mlcache.document);
+
+CREATE OR REPLACE VIEW mlcache.stat_rules AS
+SELECT r.id, r.relation, r.key,
+	   coalesce(t.events, 0) AS events,
+	   coalesce(t.null_keys, 0) AS null_keys,
+	   coalesce(t.purges, 0) AS purges,
+	   coalesce(t.hits_l1, 0) AS hits_l1,
+	   coalesce(t.hits_l2, 0) AS hits_l2,
+	   coalesce(t.misses, 0) AS misses,
+	   pg_catalog.round((t.hits_l1 OPERATOR(pg_catalog.+) t.hits_l2)
+		   OPERATOR(pg_catalog./) nullif(t.hits_l1 OPERATOR(pg_catalog.+) t.hits_l2
+			   OPERATOR(pg_catalog.+) t.misses, 0)::numeric, 4) AS hit_ratio,
+	   coalesce(t.bypassed, 0) AS bypassed,
+	   coalesce(t.fills, 0) AS fills,
+	   coalesce(t.refused, 0) AS refused
+FROM (SELECT id, relation, key FROM mlcache.rules
+	UNION ALL VALUES (0, NULL::regclass, 'free keys'), (-1, NULL, 'fetch')) r
+	LEFT JOIN mlcache.stat_get_rules() t ON t.rule OPERATOR(pg_catalog.=) r.id
+WHERE r.id OPERATOR(pg_catalog.>) 0
+	OR t.events OPERATOR(pg_catalog.+) t.hits_l1 OPERATOR(pg_catalog.+) t.hits_l2
+		OPERATOR(pg_catalog.+) t.misses OPERATOR(pg_catalog.+) t.bypassed OPERATOR(pg_catalog.>) 0;
+
+CREATE VIEW mlcache.documents AS
+SELECT r.key, d.query, d.shape, r.action, r.consistency, r.ttl, d.reads,
+	   r.relation AS view, d.rule
+FROM mlcache.document d JOIN mlcache.rules r ON r.id OPERATOR(pg_catalog.=) d.rule;
+COMMENT ON VIEW mlcache.documents
+IS 'attached queries, as they were written';
+
+CREATE VIEW mlcache.document_sources AS
+SELECT h.key, s.relation, s.reach, s.detail, s.depth, r.capture, s.columns, r.filter,
+	   (SELECT pg_catalog.string_agg(line, ' ' ORDER BY line)
+		FROM (SELECT pg_catalog.format('CREATE INDEX ON %s (%s);', t,
+				  pg_catalog.string_agg(DISTINCT pg_catalog.quote_ident(c), ', '))
+			  FROM ROWS FROM (pg_catalog.unnest(s.searched_tables),
+							  pg_catalog.unnest(s.searched_columns)) u (t, c)
+			  GROUP BY t
+			  HAVING NOT pg_catalog.bool_or(EXISTS (
+				  SELECT FROM pg_catalog.pg_index i, pg_catalog.pg_attribute a
+				  WHERE (i.indrelid, a.attrelid, a.attnum, a.attname)
+						OPERATOR(pg_catalog.=) (t::oid, t::oid, i.indkey[0], c)
+					  AND i.indisvalid))) m (line)) AS missing_index,
+	   s.rule
+FROM mlcache.document d
+	JOIN mlcache.rule h ON h.id OPERATOR(pg_catalog.=) d.rule
+	CROSS JOIN ROWS FROM (pg_catalog.unnest(d.source_rules), pg_catalog.unnest(d.sources)) s (rule)
+	JOIN mlcache.rule r ON r.id OPERATOR(pg_catalog.=) s.rule;
+COMMENT ON VIEW mlcache.document_sources
+IS 'for each table of an attached query, how a changed row finds its documents';
+GRANT SELECT ON mlcache.documents, mlcache.document_sources TO pg_monitor, mlcache_admin;
+
+CREATE FUNCTION mlcache.parameter(number int, type anyelement) RETURNS anyelement
+AS 'SELECT $2'
+LANGUAGE sql STABLE PARALLEL SAFE;
+COMMENT ON FUNCTION mlcache.parameter(int, anyelement)
+IS 'stands for a parameter of the key in the view that keeps an attached query';
+
+CREATE FUNCTION mlcache.attach_query(
+	key text,
+	query text,
+	action text DEFAULT 'invalidate',
+	ttl interval DEFAULT NULL,
+	reads regclass[] DEFAULT NULL,
+	shape text DEFAULT 'rows',
+	consistency text DEFAULT 'eventual',
+	capture text DEFAULT NULL,
+	on_unreachable text DEFAULT 'error',
+	negative_ttl interval DEFAULT NULL,
+	servers name[] DEFAULT NULL,
+	stale interval DEFAULT NULL)
+RETURNS TABLE (relation regclass, reach text, detail text)
+AS 'MODULE_PATHNAME', 'mlc_sql_attach_query'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.attach_query(text, text, text, interval, regclass[], text, text, text, text, interval, name[], interval)
+IS 'caches the result of a query under a key template; returns how a changed row of each table finds its documents';
+
+CREATE FUNCTION mlcache.explain_query(key text, query text,
+	ttl interval DEFAULT NULL, reads regclass[] DEFAULT NULL)
+RETURNS TABLE (relation regclass, reach text, detail text)
+AS 'MODULE_PATHNAME', 'mlc_sql_explain_query'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.explain_query(text, text, interval, regclass[])
+IS 'what attach_query() would return, without attaching anything';
+
+CREATE FUNCTION mlcache.detach_query(key text) RETURNS void
+AS 'MODULE_PATHNAME', 'mlc_sql_detach_query'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.detach_query(text)
+IS 'removes an attached query and its documents';
+
+CREATE FUNCTION mlcache.documents_on_ddl() RETURNS event_trigger
+AS 'MODULE_PATHNAME', 'mlc_sql_documents_on_ddl'
+LANGUAGE C;
+COMMENT ON FUNCTION mlcache.documents_on_ddl()
+IS 'event trigger: analyzes and empties the attached queries that DDL concerns';
+REVOKE ALL ON FUNCTION mlcache.documents_on_ddl() FROM PUBLIC;
+
+-- By its name this fires before mlcache_ddl, which checks the rules it leaves.
+CREATE EVENT TRIGGER mlcache_attached_queries ON ddl_command_end
+	EXECUTE FUNCTION mlcache.documents_on_ddl();
+CREATE EVENT TRIGGER mlcache_attached_queries_drop ON sql_drop
+	EXECUTE FUNCTION mlcache.documents_on_ddl();
+ALTER EVENT TRIGGER mlcache_attached_queries ENABLE ALWAYS;
+ALTER EVENT TRIGGER mlcache_attached_queries_drop ENABLE ALWAYS;
+COMMENT ON EVENT TRIGGER mlcache_attached_queries
+IS 'keeps documents right when DDL changes what their queries use';
+COMMENT ON EVENT TRIGGER mlcache_attached_queries_drop
+IS 'keeps documents right when DDL drops what their queries use';
+
 -- ---------------------------------------------------------------------
 -- Guarded reads
 -- ---------------------------------------------------------------------

@@ -487,6 +487,8 @@ check_rule(Check *check, MlcRule *rule)
 										  relation);
 	detach = psprintf("SELECT mlcache.detach(%s, %s);",
 					  quote_literal_cstr(relation), quote_literal_cstr(key));
+	if (rule->document)
+		detach = psprintf("SELECT mlcache.detach_query(%s);", quote_literal_cstr(key));
 
 	/* a dump that was restored in part, or DDL while we were not loaded */
 	if (!mlc_unique_is_kept(rule))

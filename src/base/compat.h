@@ -163,6 +163,13 @@ mlc_create_wait_event_set(int nevents)
 #endif
 }
 
+/* PostgreSQL 18 refers to what a query groups by through its range table. */
+#if PG_VERSION_NUM >= 180000
+#define MLC_GROUP_EXPRESSIONS(rte) ((rte)->groupexprs)
+#else
+#define MLC_GROUP_EXPRESSIONS(rte) NIL
+#endif
+
 /* PostgreSQL 17 took the number out of PGPROC. */
 static inline int
 mlc_my_proc_number(void)

@@ -31,6 +31,7 @@ int			mlc_lease_wait = 100;
 int			mlc_l1_size = 32768;
 int			mlc_max_hot_keys = 4096;
 int			mlc_refresh_timeout = 1000;
+int			mlc_document_timeout = 500;
 int			mlc_max_locks = 1024;
 int			mlc_lock_escalation_threshold = 100;
 int			mlc_audit_timeout = 10000;
@@ -183,6 +184,12 @@ mlc_guc_define(void)
 							 NULL,
 							 &mlc_warm_on_start, false,
 							 PGC_SIGHUP, 0, NULL, NULL, NULL);
+
+	DefineCustomIntVariable("mlcache.document_timeout",
+							"How long the relay may search for the documents of changed rows.",
+							"The relay delivers nothing meanwhile; past it, all documents of the query are removed.",
+							&mlc_document_timeout, 500, 1, 600000,
+							PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
 
 	DefineCustomIntVariable("mlcache.refresh_timeout",
 							"How long a loader may take when the relay reloads a document.",

@@ -259,7 +259,8 @@ rules_of(Oid relid)
 	{
 		MlcRule    *rule = lfirst(lc);
 
-		if (rule->relid == relid)
+		/* The rule on the view of a document is left to document/ddl.c. */
+		if (rule->relid == relid && rule->document != rule->id)
 			found = lappend(found, rule);
 	}
 	return found;
@@ -380,6 +381,19 @@ forgo_trigger(Oid relid)
 	}
 }
 
+void
+mlc_attach_fit_trigger(Oid relid)
+{
+	Relation	relation = table_open(relid, NoLock);
+
+	if (has_trigger_rules(relid))
+		make_trigger(relation);
+	else
+		forgo_trigger(relid);
+	table_close(relation, NoLock);
+	mlc_attach_forget(relid);
+}
+
 /* ---- attach and detach ---- */
 
 /*
@@ -389,8 +403,8 @@ forgo_trigger(Oid relid)
  * a lock that one of them might wait for.  Locks taken earlier in the
  * transaction are why it does not wait for ever.
  */
-static void
-await_slot(const MlcAttach *attach)
+void
+mlc_attach_await_slot(const MlcAttach *attach)
 {
 	MlcRelayShared *relay;
 	bool		writes = TransactionIdIsValid(GetTopTransactionIdIfAny());
@@ -424,7 +438,7 @@ mlc_attach_rule(const MlcAttach *attach, TupleDesc view)
 	Datum		rule;
 
 	mlc_segment_require();
-	await_slot(attach);
+	mlc_attach_await_slot(attach);
 	relation = table_open(attach->relid, ShareRowExclusiveLock);
 
 	/* one at a time, so that each sees the rules that are there */
@@ -448,6 +462,8 @@ mlc_attach_rule(const MlcAttach *attach, TupleDesc view)
 static bool
 is_named(const MlcRule *rule, const char *key, const char *tag)
 {
+	if (rule->document)
+		return false;
 	if (key)
 		return rule->tag == NULL && strcmp(rule->key, key) == 0;
 	return tag == NULL || (rule->tag && strcmp(rule->tag, tag) == 0);
@@ -637,7 +653,7 @@ column_dropped(Oid relid, int attnum)
 	{
 		MlcRule    *rule = lfirst(lc);
 
-		if (mlc_rule_names_column(rule, name))
+		if (mlc_rule_names_column(rule, name) && !rule->document)
 			ereport(ERROR,
 					(errcode(ERRCODE_DEPENDENT_OBJECTS_STILL_EXIST),
 					 errmsg("cannot drop column \"%s\" of table \"%s\" because cache rule '%s' uses it",

@@ -43,6 +43,12 @@ typedef struct MlcAttach
  */
 extern Datum mlc_attach_rule(const MlcAttach *attach, TupleDesc view);
 
+/* Has the relay's slot made, before a rule is stored and its table locked. */
+extern void mlc_attach_await_slot(const MlcAttach *attach);
+
+/* Makes or drops the trigger of a locked table whose rules have changed. */
+extern void mlc_attach_fit_trigger(Oid relid);
+
 /* Removes the rules of a table, or the one with this key or tag; how many. */
 extern int	mlc_attach_remove(Oid relid, const char *key, const char *tag);
 

@@ -431,9 +431,8 @@ check_tag(const MlcAttach *attach, MlcRule *rule, Relation relation)
 
 /* ---- capture ---- */
 
-/* Do all partitions identify rows by the key's columns? */
-static bool
-identity_covers(MlcRule *rule, Relation relation)
+bool
+mlc_check_identity_covers(MlcRule *rule, Relation relation)
 {
 	List	   *tree = find_all_inheritors(RelationGetRelid(relation),
 										   AccessShareLock, NULL);
@@ -458,7 +457,7 @@ identity_covers(MlcRule *rule, Relation relation)
 static MlcCapture
 pick_capture(const MlcAttach *attach, MlcRule *rule, Relation relation)
 {
-	bool		covers = rule->tag || identity_covers(rule, relation);
+	bool		covers = rule->tag || mlc_check_identity_covers(rule, relation);
 	MlcCapture	capture = MLC_CAPTURE_WAL;
 	const char *why = rule->tag ?
 	"every change of the table is in WAL, so nothing runs on the write path." :

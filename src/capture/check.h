@@ -26,4 +26,7 @@ extern void mlc_check_table(Relation relation);
 
 extern const char *mlc_check_capture_name(MlcCapture capture);
 
+/* Do all partitions identify rows by the key's columns? */
+extern bool mlc_check_identity_covers(MlcRule *rule, Relation relation);
+
 #endif							/* MLC_CAPTURE_CHECK_H */

@@ -321,7 +321,12 @@ warn_renamed(Oid relid, const char *old_name)
 		return;
 	initStringInfo(&keys);
 	foreach(lc, rules)
-		appendStringInfo(&keys, "%s'%s'", keys.len > 0 ? ", " : "", ((MlcRule *) lfirst(lc))->key);
+	{
+		MlcRule    *rule = lfirst(lc);
+		MlcRule    *document = rule->document ? mlc_rule_read(rule->document) : NULL;
+
+		appendStringInfo(&keys, "%s'%s'", keys.len > 0 ? ", " : "", (document ? document : rule)->key);
+	}
 	ereport(WARNING,
 			(errcode(ERRCODE_WARNING),
 			 errmsg("cache rules follow \"%s\" to its new name \"%s.%s\"", old_name,

@@ -155,6 +155,31 @@ begin_cb(LogicalDecodingContext *ctx, ReorderBufferTXN *txn)
 		data->sink->begin(data->sink, txn, data->version);
 }
 
+static void purge(LogicalDecodingContext *ctx, const MlcRule *rule);
+
+/*
+ * The rule that a source's event is sent under, or NULL.  Only the relay can
+ * follow a way back; for other consumers all documents go.
+ */
+static const MlcRule *
+redirect(LogicalDecodingContext *ctx, const MlcRule *source, MlcOp *op)
+{
+	DecodeData *data = ctx->output_plugin_private;
+	MlcRule    *document = mlc_rule_by_id(source->document);
+
+	if (document == NULL)
+		return NULL;
+	if (*op != MLC_OP_TRUNCATE && !mlc_rule_is_indirect(source))
+	{
+		*op = document->action;
+		return document;
+	}
+	if (*op != MLC_OP_TRUNCATE && source->template->ncolumns > 0 && data->sink)
+		return source;
+	purge(ctx, document);
+	return NULL;
+}
+
 static void
 emit(LogicalDecodingContext *ctx, const MlcRule *rule, MlcOp op,
 	 StringInfo key, StringInfo payload)
@@ -162,6 +187,8 @@ emit(LogicalDecodingContext *ctx, const MlcRule *rule, MlcOp op,
 	DecodeData *data = ctx->output_plugin_private;
 	MlcEvent	event;
 
+	if (mlc_rule_is_source(rule) && (rule = redirect(ctx, rule, &op)) == NULL)
+		return;
 	event.op = op;
 	event.rule = rule->id;
 	event.key = key ? key->data : NULL;
@@ -287,6 +314,8 @@ render(LogicalDecodingContext *ctx, MlcBinding *binding, HeapTuple tuple,
 			return false;
 		case MLC_RENDER_TOO_LONG:
 			/* such a key cannot be cached, so there is nothing to remove */
+			if (mlc_rule_is_indirect(binding->rule))
+				purge(ctx, binding->rule);
 			return false;
 	}
 	return false;

@@ -125,7 +125,8 @@ mlc_holder_bind(const MlcRule *rule, MlcBoundKind kind)
 bool
 mlc_holder_is_missing(const MlcRule *rule, MlcBoundKind kind)
 {
-	return mlc_bound_text(rule, kind) && !OidIsValid(mlc_bound_function(rule, kind));
+	return !rule->document && mlc_bound_text(rule, kind) &&
+		!OidIsValid(mlc_bound_function(rule, kind));
 }
 
 void

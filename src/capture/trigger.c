@@ -94,7 +94,7 @@ is_untouched(MlcBinding *binding, TupleDesc desc, HeapTuple a, HeapTuple b)
 {
 	MlcRule    *rule = binding->rule;
 
-	if (rule->ncolumns == 0 || rule->filter || rule->loader ||
+	if (rule->ncolumns == 0 || (rule->filter && !rule->document) || rule->loader ||
 		binding->payload_desc == NULL)
 		return false;
 	for (int i = 0; i < binding->npayload + rule->template->ncolumns; i++)
@@ -160,6 +160,8 @@ add(MlcBinding *binding, MlcOp op, bool is_new, HeapTuple tuple, Relation relati
 				pg_atomic_fetch_add_u64(&binding->rule->stat->null_keys, 1);
 			break;
 		case MLC_RENDER_TOO_LONG:
+			if (mlc_rule_is_indirect(binding->rule))
+				mlc_xact_add_all(binding->rule);
 			break;
 	}
 }
@@ -199,7 +201,8 @@ capture(MlcBinding *binding, TriggerData *trigdata, StringInfo key)
 	 * the last and stands.  A row that passes the filter neither before nor
 	 * after concerns nobody.
 	 */
-	if (oldtuple && passes(binding, trigdata->tg_trigslot))
+	if (oldtuple && passes(binding, trigdata->tg_trigslot) &&
+		!MLC_FAULT_SKIP("capture-old-key"))
 		add(binding, mlc_rule_leave_op(rule), false, oldtuple, relation, key);
 	if (newtuple && passes(binding, newslot))
 		add(binding, rule->action, true, newtuple, relation, key);

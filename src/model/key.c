@@ -236,8 +236,8 @@ probe_keys(MlcTemplate *template)
 	return fault;
 }
 
-MlcTemplate *
-mlc_key_parse(const char *text, MlcKeyError *error)
+static MlcTemplate *
+parse(const char *text, int min_columns, MlcKeyError *error)
 {
 	static const char *const brace_hint =
 	"Write a column as {name}, and a brace that is part of the key twice: {{ or }}.";
@@ -337,7 +337,7 @@ mlc_key_parse(const char *text, MlcKeyError *error)
 		pos += (c == '{' || c == '}') ? 2 : 1;
 	}
 
-	if (template->ncolumns == 0)
+	if (template->ncolumns < min_columns)
 		return refuse(template, error, -1, "The template names no column.",
 					  "Name a column in single braces, as in 'product:{id}'.");
 
@@ -347,6 +347,18 @@ mlc_key_parse(const char *text, MlcKeyError *error)
 					  "A hash tag is part of a key, as in 'cart:{{{user_id}}}'; a plain key needs no literal braces, as in 'cart:{user_id}'.");
 
 	return template;
+}
+
+MlcTemplate *
+mlc_key_parse(const char *text, MlcKeyError *error)
+{
+	return parse(text, 1, error);
+}
+
+MlcTemplate *
+mlc_key_parse_any(const char *text, MlcKeyError *error)
+{
+	return parse(text, text[0] == '\0' ? 1 : 0, error);
 }
 
 /* ----------
@@ -551,6 +563,8 @@ mlc_key_match(const MlcTemplate *template, const char *key, size_t len,
 			return false;
 		at = value_end;
 	}
+	if (template->ncolumns == 0 && at != end)
+		return false;
 	Assert(at == end);			/* the last column saw to that */
 
 	if (template->check && key_fault(key, len) != NULL)

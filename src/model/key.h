@@ -85,6 +85,9 @@ typedef enum MlcRender
  */
 extern MlcTemplate *mlc_key_parse(const char *text, MlcKeyError *error);
 
+/* The same, but it need not name a column, as a document's need not. */
+extern MlcTemplate *mlc_key_parse_any(const char *text, MlcKeyError *error);
+
 /*
  * Appends the key to out.  values[i] is the text form of columns[i], NULL for
  * SQL NULL.  On a result other than MLC_RENDER_OK out holds what it held.

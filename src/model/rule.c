@@ -300,7 +300,7 @@ mlc_rule_from_tuple(HeapTuple tuple, TupleDesc desc)
 	rule->key = text_column(tuple, desc, MLC_RULE_KEY);
 	rule->tag = text_column(tuple, desc, MLC_RULE_TAG);
 	if (rule->key)
-		rule->template = mlc_key_parse(rule->key, &error);
+		rule->template = mlc_key_parse_any(rule->key, &error);
 	else
 	{
 		rule->key = rule->tag ? rule->tag : pstrdup("");
@@ -319,6 +319,10 @@ mlc_rule_from_tuple(HeapTuple tuple, TupleDesc desc)
 	rule->stale = Min(int8_column(tuple, desc, MLC_RULE_STALE), MLC_REDIS_TIME_MAX);
 	rule->ncolumns = names_column(tuple, desc, MLC_RULE_COLUMNS, &rule->columns);
 	rule->loader = text_column(tuple, desc, MLC_RULE_LOADER);
+	if (rule->loader && strpbrk(rule->loader, "\r\n") == NULL &&
+		sscanf(rule->loader, MLC_RULE_DOCUMENT "%d", &rule->document) == 1 &&
+		mlc_rule_is_source(rule))
+		rule->loader = NULL;
 	rule->filter = text_column(tuple, desc, MLC_RULE_FILTER);
 	rule->nservers = names_column(tuple, desc, MLC_RULE_SERVERS, &rule->servers);
 	rule->degrade = strcmp(text_column(tuple, desc, MLC_RULE_ON_UNREACHABLE), "degrade") == 0;
@@ -475,9 +479,25 @@ mlc_rule_all(void)
 	ListCell   *lc;
 
 	foreach(lc, rules)
-		if (((MlcRule *) lfirst(lc))->tag)
+		if (((MlcRule *) lfirst(lc))->tag || mlc_rule_is_source(lfirst(lc)))
 		rules = foreach_delete_current(rules, lc);
 	return rules;
+}
+
+List *
+mlc_rule_sources(int32 document)
+{
+	List	   *sources = NIL;
+	ListCell   *lc;
+
+	foreach(lc, mlc_rule_every())
+	{
+		MlcRule    *rule = lfirst(lc);
+
+		if (rule->document == document && mlc_rule_is_source(rule))
+			sources = lappend(sources, rule);
+	}
+	return sources;
 }
 
 static void

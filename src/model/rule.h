@@ -50,6 +50,12 @@
 /* For counters and lines of L1: stands for what mlcache.fetch() has cached. */
 #define MLC_RULE_FETCHED (-1)
 
+/*
+ * The rules that attach_query() makes have this comment for a loader, followed
+ * by the id of the one that readers use.  See document/document.h.
+ */
+#define MLC_RULE_DOCUMENT "-- document "
+
 typedef enum MlcConsistency
 {
 	MLC_STRONG = 's',
@@ -85,6 +91,7 @@ typedef struct MlcRule
 	char	  **servers;
 	bool		degrade;		/* on_unreachable: strong commits go on */
 	int64		secret;
+	int32		document;		/* see MLC_RULE_DOCUMENT; 0: of none */
 	MlcRuleStat *stat;			/* may be NULL */
 } MlcRule;
 
@@ -153,11 +160,28 @@ extern MlcRule *mlc_rule_from_tuple(HeapTuple tuple, TupleDesc desc);
  */
 extern List *mlc_rule_all(void);
 
-/* The same with the rules by tag. */
+/* The same with the rules by tag, and with the sources of documents. */
 extern List *mlc_rule_every(void);
 
 /* What both leave out: rules whose table was dropped without the library. */
 extern List *mlc_rule_orphans(void);
+
+/* The rules that report changes to this document. */
+extern List *mlc_rule_sources(int32 document);
+
+/* Does it only report the changes of a table to a document? */
+static inline bool
+mlc_rule_is_source(const MlcRule *rule)
+{
+	return rule->document != 0 && rule->document != rule->id;
+}
+
+/* Is it a source whose keys are not those of its document? */
+static inline bool
+mlc_rule_is_indirect(const MlcRule *rule)
+{
+	return rule->document != 0 && rule->key[0] == '#';
+}
 
 /*
  * What happens to a key that a row left: a derived document is made again,

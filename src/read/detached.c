@@ -70,7 +70,7 @@ open_and_read(LOCKMODE mode)
 
 		former->text = TextDatumGetCString(heap_getattr(tuple, 1, RelationGetDescr(table),
 														&isnull));
-		former->template = mlc_key_parse(former->text, &error);
+		former->template = mlc_key_parse_any(former->text, &error);
 		former->tid = tuple->t_self;
 		if (former->template)
 			formers = lappend(formers, former);
@@ -112,7 +112,7 @@ find(const char *key, uint32 keylen, bool anew)
 void
 mlc_detached_add(const MlcRule *rule)
 {
-	Relation	table = rule->tag ? NULL : open_and_read(RowExclusiveLock);
+	Relation	table = rule->tag || mlc_rule_is_source(rule) ? NULL : open_and_read(RowExclusiveLock);
 	bool		known = false;
 	ListCell   *lc;
 

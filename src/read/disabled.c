@@ -65,6 +65,8 @@ mlc_disabled_family(List *ids)
 			family = lappend(family, other);
 			others = foreach_delete_current(others, lc);
 		}
+		if (member->document == member->id)
+			family = list_concat(family, mlc_rule_sources(member->id));
 	}
 	return family;
 }

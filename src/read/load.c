@@ -30,6 +30,7 @@
 #include "base/fault.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_type.h"
+#include "document/view.h"
 #include "executor/spi.h"
 #include "miscadmin.h"
 #include "model/bind.h"
@@ -100,6 +101,8 @@ query_text(MlcRule *rule)
 {
 	StringInfoData query;
 
+	if (rule->document)
+		return mlc_view_loader(rule->relid);
 	if (rule->loader)
 		return psprintf("SELECT $0 /* loader of cache rule %d */", rule->id);
 

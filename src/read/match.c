@@ -280,6 +280,19 @@ check_rights(MlcRule *rule)
 		refuse(rule);
 }
 
+/* A document takes the rights on all that its query reads. */
+static void
+check_document(MlcRule *document)
+{
+	ListCell   *lc;
+
+	foreach(lc, mlc_rule_sources(document->id))
+	{
+		((MlcRule *) lfirst(lc))->key = document->key;
+		check_rights(lfirst(lc));
+	}
+}
+
 bool
 mlc_match_check(int32 id)
 {
@@ -296,7 +309,9 @@ mlc_match_check(int32 id)
 	rule = mlc_rule_by_id(id);
 	if (rule == NULL || get_rel_name(rule->relid) == NULL)
 		return false;
-	if (!MLC_FAULT_SKIP("get-rights"))
+	if (rule->document == id)
+		check_document(rule);
+	else if (!MLC_FAULT_SKIP("get-rights"))
 		check_rights(rule);
 	verdict->rule = id;
 	verdict->role = GetUserId();

@@ -286,11 +286,11 @@ mlc_warm_relation(Oid relid, const char *filter, int64 limit)
 				 errdetail("Such a transaction fills no cache."),
 				 errhint("Run it in a READ COMMITTED transaction of its own.")));
 	LockRelationOid(relid, AccessShareLock);
-	foreach(lc, mlc_rule_all())
+	foreach(lc, mlc_rule_every())
 	{
 		MlcRule    *rule = lfirst(lc);
 
-		if (rule->relid != relid)
+		if (rule->relid != relid || rule->tag || mlc_rule_is_indirect(rule))
 			continue;
 		nrules++;
 		if (vain || !mlc_match_check(rule->id))

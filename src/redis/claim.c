@@ -181,7 +181,7 @@ templates_overlap(const char *a, const char *b)
 	for (int i = 0; a[i] && a[i] != '{' && b[i] != '{'; i++)
 		if (a[i] != b[i])
 			return false;
-	if ((x = mlc_key_parse(a, &error)) == NULL || (y = mlc_key_parse(b, &error)) == NULL)
+	if ((x = mlc_key_parse_any(a, &error)) == NULL || (y = mlc_key_parse_any(b, &error)) == NULL)
 		return false;
 	overlap = mlc_key_overlap(x, y);
 	pfree(x);

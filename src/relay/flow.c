@@ -23,6 +23,7 @@
 #include "base/fault.h"
 #include "base/guc.h"
 #include "base/wal.h"
+#include "document/round.h"
 #include "miscadmin.h"
 #include "read/free.h"
 #include "relay/edge.h"
@@ -113,10 +114,11 @@ mlc_flow_any_live(void)
 	return false;
 }
 
-/* What may be called applied now: held back by weak changes that wait. */
+/* What may be called applied now: held back by weak changes and by ways back. */
 static MlcVersion
 safe_end(MlcVersion end)
 {
+	end = mlc_round_limit(end);
 	if (mlc_relay->weak->nevents > 0 &&
 		mlc_version_compare(mlc_relay->weak_before, end) < 0)
 		return mlc_relay->weak_before;
@@ -613,7 +615,7 @@ mlc_flow_stream(void)
 	if (mlc_relay->weak->nevents > 0)
 		mlc_batch_merge(mlc_relay->current, mlc_relay->weak);
 	mlc_relay->current->applying = mlc_relay->version;
-	send_batch(mlc_relay->current, mlc_relay->position);
+	send_batch(mlc_relay->current, safe_end(mlc_relay->position));
 	MemoryContextSwitchTo(old);
 }
 
@@ -632,6 +634,8 @@ mlc_flow_dispatch(void)
 		mlc_relay->position = end;
 	end = mlc_relay->position;
 
+	if (mlc_relay->spool == NULL)
+		mlc_round_run(batch);
 	if (weak_is_due())
 		mlc_batch_merge(batch, mlc_relay->weak);
 

@@ -19,6 +19,7 @@
 
 #include "base/fault.h"
 #include "base/guc.h"
+#include "document/round.h"
 #include "model/key.h"
 #include "relay/once.h"
 #include "relay/relay.h"
@@ -45,9 +46,9 @@ make_rule(const MlcRule *rule)
 	entry = hash_search(mlc_relay->rules, &rule->id, HASH_ENTER, &found);
 	memset((char *) entry + sizeof(entry->id), 0,
 		   sizeof(*entry) - sizeof(entry->id));
-	if (rule->id != MLC_RULE_FREE && rule->tag == NULL)
+	if (rule->id != MLC_RULE_FREE && rule->tag == NULL && !mlc_rule_is_source(rule))
 	{
-		entry->template = mlc_key_parse(rule->key, &error);
+		entry->template = mlc_key_parse_any(rule->key, &error);
 		entry->key = pstrdup(rule->key);
 		initStringInfo(&glob);
 		mlc_key_names_glob(entry->template, &glob);
@@ -205,6 +206,11 @@ sink_event(MlcSink *sink, const MlcEvent *event, const MlcRule *rule)
 	keep_sending();
 	if (is_lost(event))
 		return;
+	if (mlc_rule_is_source(rule))
+	{
+		mlc_round_note(event, rule);
+		return;
+	}
 
 	if (event->op == MLC_OP_TRUNCATE)
 	{

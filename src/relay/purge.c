@@ -397,7 +397,7 @@ static void
 add_forgotten(MlcRelayRule **rules, int *nrules, const char *key)
 {
 	MlcKeyError error;
-	MlcTemplate *template = mlc_key_parse(key, &error);
+	MlcTemplate *template = mlc_key_parse_any(key, &error);
 
 	if (template == NULL)
 		return;

@@ -26,6 +26,7 @@
 #include "base/guc.h"
 #include "base/process.h"
 #include "base/wal.h"
+#include "document/round.h"
 #include "miscadmin.h"
 #include "model/disguise.h"
 #include "pgstat.h"
@@ -75,6 +76,7 @@ rewind_now(void)
 	}
 	mlc_batch_reset(mlc_relay->current);
 	mlc_batch_reset(mlc_relay->weak);
+	mlc_round_reset();
 	if (mlc_relay->spool)
 	{
 		mlc_spool_end(mlc_relay->spool);
@@ -229,6 +231,8 @@ sleep_a_while(bool for_wal)
 	}
 	if (mlc_relay->weak->nevents > 0)
 		timeout = Min(timeout, 10);
+	if (for_wal && mlc_round_is_pending())
+		timeout = Min(timeout, 1);
 	if (mlc_relay->in_flight || mlc_refresh_pending() > 0)
 		timeout = Min(timeout, MLC_PATIENCE);
 	if (WaitEventSetWait(wait_event_set(), timeout, &event, 1, PG_WAIT_EXTENSION) > 0 &&

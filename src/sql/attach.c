@@ -16,6 +16,7 @@
 #include "fmgr.h"
 #include "funcapi.h"
 #include "miscadmin.h"
+#include "sql/attach.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
@@ -35,8 +36,8 @@ text_arg(FunctionCallInfo fcinfo, int n)
 }
 
 /* A text argument that must be there. */
-static char *
-required_arg(FunctionCallInfo fcinfo, int n, const char *name)
+char *
+mlc_arg_required(FunctionCallInfo fcinfo, int n, const char *name)
 {
 	char	   *value = text_arg(fcinfo, n);
 
@@ -47,8 +48,8 @@ required_arg(FunctionCallInfo fcinfo, int n, const char *name)
 	return value;
 }
 
-static int
-names_arg(FunctionCallInfo fcinfo, int n, const char *name, char ***names)
+int
+mlc_arg_names(FunctionCallInfo fcinfo, int n, const char *name, char ***names)
 {
 	Datum	   *elems;
 	bool	   *nulls;
@@ -74,8 +75,8 @@ names_arg(FunctionCallInfo fcinfo, int n, const char *name, char ***names)
 	return count;
 }
 
-static int64
-ttl_arg(FunctionCallInfo fcinfo, int n, const char *name)
+int64
+mlc_arg_ttl(FunctionCallInfo fcinfo, int n, const char *name)
 {
 	int64		ms;
 
@@ -114,17 +115,17 @@ mlc_attach(PG_FUNCTION_ARGS)
 				 errmsg("relation with OID %u does not exist", attach.relid)));
 	attach.key = text_arg(fcinfo, 1);
 	attach.tag = text_arg(fcinfo, 8);
-	attach.consistency = required_arg(fcinfo, 2, "consistency");
-	attach.action = required_arg(fcinfo, 3, "action");
-	attach.ttl = ttl_arg(fcinfo, 4, "ttl");
-	attach.ncolumns = names_arg(fcinfo, 5, "columns", &attach.columns);
+	attach.consistency = mlc_arg_required(fcinfo, 2, "consistency");
+	attach.action = mlc_arg_required(fcinfo, 3, "action");
+	attach.ttl = mlc_arg_ttl(fcinfo, 4, "ttl");
+	attach.ncolumns = mlc_arg_names(fcinfo, 5, "columns", &attach.columns);
 	attach.loader = text_arg(fcinfo, 6);
 	attach.filter = text_arg(fcinfo, 7);
 	attach.capture = text_arg(fcinfo, 9);
-	attach.on_unreachable = required_arg(fcinfo, 10, "on_unreachable");
-	attach.negative_ttl = ttl_arg(fcinfo, 11, "negative_ttl");
-	attach.stale = ttl_arg(fcinfo, 13, "stale");
-	attach.nservers = names_arg(fcinfo, 12, "servers", &attach.servers);
+	attach.on_unreachable = mlc_arg_required(fcinfo, 10, "on_unreachable");
+	attach.negative_ttl = mlc_arg_ttl(fcinfo, 11, "negative_ttl");
+	attach.stale = mlc_arg_ttl(fcinfo, 13, "stale");
+	attach.nservers = mlc_arg_names(fcinfo, 12, "servers", &attach.servers);
 	PG_RETURN_DATUM(mlc_attach_rule(&attach, BlessTupleDesc(row)));
 }
 

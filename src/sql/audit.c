@@ -89,6 +89,24 @@ check_transaction(void)
 				 errhint("COMMIT;")));
 }
 
+/* Is it a document that reads the table, and whose keys the caller may see? */
+static bool
+is_document_of(MlcRule *rule, Oid relid)
+{
+	ListCell   *lc;
+
+	if (rule->document == 0 ||
+		(!mlc_is_table_owner(rule->relid, GetUserId()) &&
+		 !has_privs_of_role(GetUserId(), get_role_oid("mlcache_admin", true))))
+		return false;
+	foreach(lc, mlc_rule_sources(rule->id))
+	{
+		if (((MlcRule *) lfirst(lc))->relid == relid)
+			return true;
+	}
+	return false;
+}
+
 static List *
 rules_of(Oid relid)
 {
@@ -103,7 +121,7 @@ rules_of(Oid relid)
 	{
 		MlcRule    *rule = lfirst(lc);
 
-		if (rule->relid == relid)
+		if (rule->relid == relid || is_document_of(rule, relid))
 			rules = lappend(rules, rule);
 	}
 	return rules;

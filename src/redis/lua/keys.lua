@@ -103,7 +103,7 @@ do
 			escaped = escaped and is_escaped(texts[i])
 			at = stop + #column.after
 		end
-		return texts, escaped
+		return (#shape > 0 or at > #key) and texts or nil, escaped
 	end
 
 	-- Calls visit(shape, texts, escaped) for each shape that fits, until one returns true.

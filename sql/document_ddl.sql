@@ -1,0 +1,81 @@
+-- DDL on what an attached query uses leaves no stale document.
+\getenv abs_srcdir PG_ABS_SRCDIR
+\set begin :abs_srcdir '/sql/include/begin.psql'
+\i :begin
+\set begin :abs_srcdir '/sql/include/documents.psql'
+\i :begin
+CREATE TYPE mood AS ENUM ('glad', 'sad');
+CREATE TABLE review (film_id int, mood mood);
+INSERT INTO review VALUES (1, 'glad');
+CREATE VIEW names AS SELECT actor_id, name FROM actor;
+CREATE VIEW credits AS SELECT film_id, name FROM film_actor JOIN names USING (actor_id);
+CREATE FUNCTION inner_note(int) RETURNS text LANGUAGE sql AS $$ SELECT 'none' $$;
+CREATE FUNCTION note(int) RETURNS text LANGUAGE sql RETURN inner_note($1);
+SELECT relation, reach FROM mlcache.attach_query('page:{id}', $$
+	SELECT to_json(f) AS film, note(film_id),
+		ARRAY(SELECT name FROM credits c WHERE c.film_id = f.film_id ORDER BY 1) AS actors,
+		(SELECT max(mood) FROM review r WHERE r.film_id = f.film_id AND mood = 'glad') AS mood
+	FROM film f WHERE film_id = {id} $$, shape => 'row');
+CALL removed('CREATE TABLE other (n int); CREATE VIEW others AS TABLE other; DROP VIEW others');
+
+-- A view or function comes to read another table.
+CALL removed('CREATE OR REPLACE VIEW names AS SELECT actor_id, g.name FROM actor JOIN agency g ON id = agency_id');
+CALL removed($$UPDATE agency SET name = 'Far' WHERE id = 1$$);
+CALL removed($$CREATE OR REPLACE FUNCTION inner_note(int) RETURNS text LANGUAGE sql
+	AS 'SELECT count(*)::text FROM other WHERE n = $1'$$);
+CALL removed('INSERT INTO other VALUES (3)');
+
+-- Names and types change.
+CALL removed($$ALTER TYPE mood RENAME VALUE 'glad' TO 'happy'$$);
+CALL removed($$INSERT INTO review VALUES (2, 'happy'), (3, 'sad')$$);
+CALL removed('ALTER TABLE film_actor RENAME actor_id TO "Who"');
+CALL removed('ALTER TABLE film_actor RENAME TO "Cast"');
+CALL removed('ALTER TABLE film RENAME film_id TO id');
+CALL removed('ALTER SCHEMA films RENAME TO movies');
+CALL removed($$UPDATE movies.agency SET name = 'Near' WHERE id = 2$$);
+ALTER SCHEMA movies RENAME TO films;
+CALL removed('ALTER TABLE film ADD year int DEFAULT 1999');
+CALL removed('UPDATE film SET year = 2000 WHERE id = 2');
+CALL removed('ALTER TABLE other ALTER n TYPE bigint USING n - 1');
+SELECT mlcache.get('page:2');
+
+-- What would break the query, or hide changes from it, is refused.
+DROP TABLE review;
+DROP TABLE other;
+ALTER TABLE other RENAME n TO m;
+ALTER TABLE review ALTER film_id TYPE bigint;
+ALTER TABLE review ENABLE ROW LEVEL SECURITY;
+ALTER TABLE review SET UNLOGGED;
+CREATE TABLE child () INHERITS (review);
+CREATE OR REPLACE FUNCTION note(int) RETURNS text LANGUAGE sql RETURN now()::text;
+CREATE OR REPLACE FUNCTION note(int) RETURNS text LANGUAGE plpgsql AS 'BEGIN RETURN 1; END';
+CREATE OR REPLACE VIEW "page:{id}_document" AS SELECT 1 AS id;
+ALTER VIEW "page:{id}_document" RENAME id TO n;
+CALL removed('ALTER TABLE "page:{id}_document" RENAME TO page');
+CALL removed('ALTER TABLE review DISABLE TRIGGER ALL');
+CALL removed('DELETE FROM review WHERE film_id = 1');
+
+-- CASCADE detaches the query.
+SELECT count(*) FROM mlcache.attach_query('others', 'TABLE other');
+ALTER TABLE review DROP mood CASCADE;
+SELECT key FROM mlcache.rule WHERE id > 0;
+SELECT settle();
+SELECT redis('EXISTS page:2');
+
+-- The tables of a function that cannot be read are named by the user.
+CREATE FUNCTION total() RETURNS bigint STABLE LANGUAGE plpgsql
+	AS 'BEGIN RETURN (SELECT count(*) FROM review); END';
+SELECT * FROM mlcache.attach_query('page:{id}', 'SELECT total() FROM film WHERE id = {id}', reads => '{review}');
+CALL removed('INSERT INTO review VALUES (9)');
+CALL removed($$CREATE OR REPLACE FUNCTION total() RETURNS bigint STABLE LANGUAGE plpgsql
+	AS 'BEGIN RETURN (SELECT -count(*) FROM review); END'$$);
+ALTER TABLE review RENAME TO old_review;
+DROP TABLE review;
+
+SET client_min_messages = warning;
+DROP SCHEMA films CASCADE;
+SELECT count(*) FROM mlcache.rule WHERE id > 0;
+ALTER SYSTEM RESET mlcache.document_timeout;
+ALTER SYSTEM RESET mlcache.negative_ttl;
+SELECT pg_reload_conf();
+\i :end

@@ -1,0 +1,21 @@
+/*-------------------------------------------------------------------------
+ *
+ * document/ddl.h
+ *	  Keeps documents right when DDL changes what their queries use.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_DOCUMENT_DDL_H
+#define MLC_DOCUMENT_DDL_H
+
+#include "postgres.h"
+
+#include "commands/event_trigger.h"
+
+/*
+ * For the events ddl_command_end and sql_drop.  Raises, and so refuses the
+ * command, where a query can no longer be followed.
+ */
+extern void mlc_document_on_ddl(EventTriggerData * event);
+
+#endif							/* MLC_DOCUMENT_DDL_H */

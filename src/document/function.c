@@ -1,0 +1,240 @@
+/*-------------------------------------------------------------------------
+ *
+ * document/function.c
+ *	  Which functions the query of a document may call.
+ *
+ * Most built-in STABLE functions (json_agg, to_char, concat) depend only on
+ * formats, which are pinned while a document is loaded.  The others are told by
+ * their names.  A user's function is read where it is SQL, believed where it is
+ * IMMUTABLE, and otherwise needs its tables named.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/htup_details.h"
+#include "access/transam.h"
+#include "catalog/pg_aggregate.h"
+#include "catalog/pg_language.h"
+#include "catalog/pg_proc.h"
+#include "catalog/pg_type.h"
+#include "document/function.h"
+#include "executor/functions.h"
+#include "model/glob.h"
+#include "parser/analyze.h"
+#include "rewrite/rewriteHandler.h"
+#include "tcop/tcopprot.h"
+#include "utils/builtins.h"
+#include "utils/regproc.h"
+#include "utils/syscache.h"
+
+static const char *const of_clock[] = {
+	"now", "statement_timestamp", "transaction_timestamp", "age", NULL
+};
+
+static const char *const of_session[] = {
+	"current_setting", "set_config", "current_query", "session_user",
+	"system_user", "inet_client_*", "pg_backend_pid", "nextval", "currval",
+	"lastval", "setval", NULL
+};
+
+static const char *const of_tables[] = {
+	"*_to_xml*", "ts_stat", "ts_rewrite", "lo_*", "loread", NULL
+};
+
+static const char *const of_server[] = {
+	"pg_*", "has_*", "txid_*", "to_reg*", "*_description", "format_type",
+	"version", "inet_server_*", "mxid_age", NULL
+};
+
+static bool
+is_among(const char *name, const char *const *globs)
+{
+	for (; *globs; globs++)
+		if (mlc_glob_match(*globs, strlen(*globs), name, strlen(name)))
+			return true;
+	return false;
+}
+
+static void
+need_ttl(MlcTree *tree, const char *what)
+{
+	if (!tree->has_ttl)
+		ereport(ERROR,
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 errmsg("a document that uses %s needs a ttl", what),
+				 errdetail("Its result can change although no row does."),
+				 errhint("Say how old the document may get: ttl => '1 min'.")));
+}
+
+static void
+need_reads(MlcTree *tree, const char *what)
+{
+	if (!tree->has_reads)
+		ereport(ERROR,
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 errmsg("cannot tell which tables function %s reads", what),
+				 errdetail("Only a function in SQL that is one SELECT can be followed."),
+				 errhint("Name them with reads => '{table, ...}', or say reads => '{}' if it reads none.")));
+}
+
+static void
+refuse_session(const char *what)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+			 errmsg("the query of a document cannot use %s", what),
+			 errdetail("Its result depends on the session, and a document is shared by all."),
+			 errhint("Make the value a parameter of the key.")));
+}
+
+void
+mlc_function_check_keyword(MlcTree *tree, SQLValueFunction * keyword)
+{
+	if (keyword->type == NAMEOID)
+		refuse_session("the current role, schema or database");
+	need_ttl(tree, "the current date or time");
+}
+
+static void
+check_built_in(MlcTree *tree, Form_pg_proc form)
+{
+	const char *name = NameStr(form->proname);
+
+	if (form->provolatile == PROVOLATILE_IMMUTABLE)
+		return;
+	if (is_among(name, of_session))
+		refuse_session(format_procedure(form->oid));
+	if (is_among(name, of_tables))
+		need_reads(tree, format_procedure(form->oid));
+	if (form->provolatile == PROVOLATILE_VOLATILE ||
+		is_among(name, of_clock) || is_among(name, of_server))
+		need_ttl(tree, format_procedure(form->oid));
+}
+
+/* A body given as text; NULL unless it is one SELECT of known types. */
+static Query *
+parse_body(HeapTuple tuple, FuncExpr *call)
+{
+	Form_pg_proc form = (Form_pg_proc) GETSTRUCT(tuple);
+	bool		isnull;
+	char	   *source = TextDatumGetCString(SysCacheGetAttr(PROCOID, tuple,
+															 Anum_pg_proc_prosrc, &isnull));
+	List	   *statements = pg_parse_query(source);
+
+	if (list_length(statements) != 1 ||
+		!IsA(linitial_node(RawStmt, statements)->stmt, SelectStmt))
+		return NULL;
+	for (int i = call ? list_length(call->args) : 0; i < form->pronargs; i++)
+		if (IsPolymorphicType(form->proargtypes.values[i]))
+			return NULL;
+	return parse_analyze_withcb(linitial(statements), source,
+								(ParserSetupHook) sql_fn_parser_setup,
+								prepare_sql_fn_parse_info(tuple, (Node *) call,
+														  call ? call->inputcollid : InvalidOid),
+								NULL);
+}
+
+/* A body written with BEGIN ATOMIC or RETURN. */
+static Query *
+stored_body(Datum stored)
+{
+	Node	   *body = stringToNode(TextDatumGetCString(stored));
+
+	if (IsA(body, List))
+	{
+		List	   *statements = linitial((List *) body);
+
+		if (list_length(statements) != 1)
+			return NULL;
+		body = linitial(statements);
+	}
+	AcquireRewriteLocks(castNode(Query, body), true, false);
+	return (Query *) body;
+}
+
+static bool
+is_compiled(Form_pg_proc form)
+{
+	return form->prolang == ClanguageId || form->prolang == INTERNALlanguageId;
+}
+
+static Query *
+open_users(MlcTree *tree, HeapTuple tuple, FuncExpr *call)
+{
+	Form_pg_proc form = (Form_pg_proc) GETSTRUCT(tuple);
+	bool		is_text;
+	Datum		stored = SysCacheGetAttr(PROCOID, tuple, Anum_pg_proc_prosqlbody, &is_text);
+	Query	   *body = NULL;
+
+	tree->functions = list_append_unique_oid(tree->functions, form->oid);
+
+	/* With a role or settings of its own, its names may mean other tables. */
+	if (form->prolang == SQLlanguageId && !form->prosecdef &&
+		heap_attisnull(tuple, Anum_pg_proc_proconfig, NULL) &&
+		!list_member_oid(tree->calling, form->oid))
+		body = is_text ? parse_body(tuple, call) : stored_body(stored);
+	tree->late_bound |= !is_compiled(form) && (is_text || body == NULL);
+	if (body == NULL && form->provolatile != PROVOLATILE_IMMUTABLE)
+		need_reads(tree, format_procedure(form->oid));
+	if (body == NULL && form->provolatile == PROVOLATILE_VOLATILE)
+		need_ttl(tree, psprintf("volatile function %s", format_procedure(form->oid)));
+	return body;
+}
+
+static HeapTuple
+look_up(Oid function)
+{
+	HeapTuple	tuple = SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(function));
+
+	if (!HeapTupleIsValid(tuple))
+		elog(ERROR, "cache lookup failed for function %u", function);
+	return tuple;
+}
+
+Query *
+mlc_function_open(MlcTree *tree, Oid function, FuncExpr *call)
+{
+	HeapTuple	tuple = look_up(function);
+
+	if (function >= FirstNormalObjectId)
+		return open_users(tree, tuple, call);
+	check_built_in(tree, (Form_pg_proc) GETSTRUCT(tuple));
+	return NULL;
+}
+
+Node *
+mlc_function_defaults(FuncExpr *call)
+{
+	HeapTuple	tuple = look_up(call->funcid);
+	bool		isnull;
+	Datum		defaults = SysCacheGetAttr(PROCOID, tuple, Anum_pg_proc_proargdefaults, &isnull);
+
+	if (isnull || list_length(call->args) == ((Form_pg_proc) GETSTRUCT(tuple))->pronargs)
+		return NULL;
+	return stringToNode(TextDatumGetCString(defaults));
+}
+
+List *
+mlc_function_parts(Oid function)
+{
+	HeapTuple	tuple = SearchSysCacheCopy1(AGGFNOID, ObjectIdGetDatum(function));
+	Form_pg_aggregate form;
+	List	   *parts;
+
+	if (function < FirstNormalObjectId || !HeapTupleIsValid(tuple))
+		return NIL;
+	form = (Form_pg_aggregate) GETSTRUCT(tuple);
+	parts = list_make5_oid(form->aggtransfn, form->aggfinalfn, form->aggmtransfn,
+						   form->aggminvtransfn, form->aggmfinalfn);
+	return list_difference_oid(lappend_oid(parts, form->aggcombinefn),
+							   list_make1_oid(InvalidOid));
+}
+
+bool
+mlc_function_is_plain(Oid function)
+{
+	Form_pg_proc form = (Form_pg_proc) GETSTRUCT(look_up(function));
+
+	return !form->proretset && (function < FirstNormalObjectId || is_compiled(form));
+}

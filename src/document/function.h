@@ -1,0 +1,34 @@
+/*-------------------------------------------------------------------------
+ *
+ * document/function.h
+ *	  Which functions the query of a document may call.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_DOCUMENT_FUNCTION_H
+#define MLC_DOCUMENT_FUNCTION_H
+
+#include "postgres.h"
+
+#include "document/tree.h"
+
+/*
+ * Notes a function in the tree.  Returns its body where that is one SELECT in
+ * SQL, and NULL where nothing in it needs following.  Raises 0A000 where its
+ * result could change unnoticed.  call may be NULL.
+ */
+extern Query *mlc_function_open(MlcTree *tree, Oid function, FuncExpr *call);
+
+/* The same check for CURRENT_DATE, SESSION_USER and the like. */
+extern void mlc_function_check_keyword(MlcTree *tree, SQLValueFunction * keyword);
+
+/* The default arguments of a call that leaves some out, or NULL. */
+extern Node *mlc_function_defaults(FuncExpr *call);
+
+/* The Oids of the functions that a user's aggregate is made of, or NIL. */
+extern List *mlc_function_parts(Oid function);
+
+/* Is it built in or written in C, and does it return a single value? */
+extern bool mlc_function_is_plain(Oid function);
+
+#endif							/* MLC_DOCUMENT_FUNCTION_H */

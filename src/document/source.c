@@ -1,0 +1,283 @@
+/*-------------------------------------------------------------------------
+ *
+ * document/source.c
+ *	  Writes ways back as key templates, filters and queries.
+ *
+ * All names are written for a search_path of pg_catalog alone.  A way back takes
+ * one array of texts for each column that it starts from.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "document/demand.h"
+#include "document/source.h"
+#include "document/way.h"
+#include "miscadmin.h"
+#include "model/disguise.h"
+#include "nodes/makefuncs.h"
+#include "nodes/nodeFuncs.h"
+#include "optimizer/optimizer.h"
+#include "utils/builtins.h"
+#include "utils/guc.h"
+#include "utils/lsyscache.h"
+#include "utils/ruleutils.h"
+
+#define FILTER_MAX 1000			/* bytes that mlcache.rule takes */
+
+static char *
+alias_of(int step)
+{
+	return step == 0 ? pstrdup("changed") : psprintf("t%d", step);
+}
+
+/* For the deparser, each table of the way is a query level of its own. */
+static Node *
+to_levels(Node *node, void *way)
+{
+	Var		   *var = (Var *) node;
+	int			level = 0;
+
+	if (node == NULL || !IsA(node, Var))
+		return expression_tree_mutator(node, to_levels, way);
+	for (MlcWay *step = way; step->item->number != var->varno; step = step->next)
+		level++;
+	return (Node *) makeVar(1, var->varattno, var->vartype, var->vartypmod,
+							var->varcollid, level);
+}
+
+static char *
+as_text(MlcWay *way, List *expressions, const char *separator, bool qualified)
+{
+	List	   *context = NIL;
+	StringInfoData out;
+	ListCell   *lc;
+
+	for (MlcWay *step = way; step; step = step->next)
+		context = list_concat(context, deparse_context_for(alias_of(list_length(context)),
+														   step->item->relid));
+	initStringInfo(&out);
+	foreach(lc, expressions)
+		appendStringInfo(&out, "%s%s", out.len > 0 ? separator : "",
+						 deparse_expression(to_levels(lfirst(lc), way), context,
+											qualified, true));
+	return out.data;
+}
+
+/* The distinct Vars of one item in some expressions. */
+static List *
+columns_in(List *expressions, MlcItem *item)
+{
+	List	   *vars = NIL;
+	ListCell   *lc;
+
+	foreach(lc, pull_var_clause((Node *) expressions, 0))
+	{
+		if (lfirst_node(Var, lc)->varno == item->number)
+			vars = list_append_unique(vars, lfirst(lc));
+	}
+	return vars;
+}
+
+static char *
+name_of(MlcItem *item, Var *var)
+{
+	return get_attname(item->relid, var->varattno, false);
+}
+
+/* Can all of them be named in a key template? */
+static bool
+fit_template(MlcItem *item, List *vars)
+{
+	MlcKeyError error;
+	ListCell   *lc;
+
+	foreach(lc, vars)
+	{
+		char	   *name = name_of(item, lfirst(lc));
+
+		if (strpbrk(name, "{}") || !mlc_key_parse(psprintf("#{%s}", name), &error))
+			return false;
+	}
+	return list_length(vars) <= MLC_KEY_MAX_COLUMNS;
+}
+
+static void
+by_column(MlcSource *source, MlcWay *way, const MlcTemplate *template, List *values)
+{
+	StringInfoData key;
+
+	initStringInfo(&key);
+	for (int i = 0; i < template->nparts; i++)
+	{
+		const MlcKeyPart *part = &template->parts[i];
+
+		if (part->is_column)
+			appendStringInfo(&key, "{%s}", name_of(way->item, list_nth(values, part->column)));
+		for (int j = 0; !part->is_column && j < part->len; j++)
+		{
+			appendStringInfoChar(&key, part->text[j]);
+			if (part->text[j] == '{' || part->text[j] == '}')
+				appendStringInfoChar(&key, part->text[j]);
+		}
+	}
+	source->reach = "column";
+	source->key = key.data;
+	source->detail = values ? as_text(way, values, ", ", false) : "the key has no parameters";
+}
+
+/* Appends the changed rows, as a table with these columns. */
+static void
+append_changed(StringInfo sql, MlcItem *item, List *vars)
+{
+	ListCell   *lc;
+
+	foreach(lc, vars)
+	{
+		Var		   *var = lfirst(lc);
+		int32		typmod = var->vartypmod;
+
+		/* The base type, since an old row may break a domain's constraint. */
+		Oid			type = getBaseTypeAndTypmod(var->vartype, &typmod);
+
+		appendStringInfo(sql, "%s unnest($%d)::%s",
+						 foreach_current_index(lc) == 0 ? "(SELECT" : ",",
+						 foreach_current_index(lc) + 1, format_type_with_typemod(type, typmod));
+		if (var->varcollid != get_typcollation(type))
+			appendStringInfo(sql, " COLLATE %s", generate_collation_name(var->varcollid));
+		appendStringInfo(sql, " AS %s", quote_identifier(name_of(item, var)));
+	}
+	appendStringInfo(sql, ") %s", alias_of(0));
+}
+
+static void
+by_query(MlcSource *source, MlcWay *way, List *values, List *start)
+{
+	StringInfoData sql;
+	ListCell   *lc;
+
+	foreach(lc, start)
+		source->key = psprintf("%s:{%s}", source->key, name_of(way->item, lfirst(lc)));
+	initStringInfo(&sql);
+	appendStringInfo(&sql, "SELECT DISTINCT %s FROM ", as_text(way, values, ", ", true));
+	append_changed(&sql, way->item, start);
+	for (MlcWay *step = way; step->next; step = step->next)
+	{
+		MlcItem    *item = step->next->item;
+
+		appendStringInfo(&sql, " JOIN %s %s ON %s",
+						 quote_qualified_identifier(get_namespace_name(get_rel_namespace(item->relid)),
+													get_rel_name(item->relid)),
+						 alias_of(++source->depth),
+						 as_text(way, list_concat_copy(step->links, step->next->filters),
+								 " AND ", true));
+		foreach(lc, columns_in(step->links, item))
+		{
+			source->searched_tables = lappend_oid(source->searched_tables, item->relid);
+			source->searched_columns = lappend(source->searched_columns, name_of(item, lfirst(lc)));
+		}
+	}
+	source->reach = "query";
+	source->detail = sql.data;
+}
+
+static const char *
+why_lost(MlcWay *way, const MlcTemplate *template)
+{
+	int			missing = 0;
+
+	if (way->item->named)
+		return "named in reads";
+	while (way->values[missing])
+		missing++;
+	return psprintf("no condition on its rows leads to {%s}", template->columns[missing]);
+}
+
+static MlcSource *
+source_of(MlcWay *way, const MlcTemplate *template)
+{
+	MlcSource  *source = palloc0(sizeof(MlcSource));
+	char	   *filter = as_text(way, way->filters, " AND ", false);
+	bool		plain = way->next == NULL;
+	List	   *values = NIL;
+	List	   *start;
+
+	source->relid = way->item->relid;
+	source->columns = way->item->columns;
+
+	/* What a backslash means would depend on the writer's settings. */
+	if (way->filters && strlen(filter) <= FILTER_MAX && !strchr(filter, '\\'))
+		source->filter = filter;
+	source->reach = "all";
+	source->key = pstrdup("#");
+	if (way->lost)
+	{
+		source->detail = why_lost(way, template);
+		return source;
+	}
+	for (int i = 0; i < template->ncolumns; i++)
+	{
+		values = lappend(values, way->values[i]);
+		plain &= IsA(way->values[i], Var);
+	}
+	start = columns_in(way->next ? way->links : values, way->item);
+	if (!fit_template(way->item, start))
+		source->detail = "its columns cannot be named in a key template";
+	else if (plain)
+		by_column(source, way, template, values);
+	else
+		by_query(source, way, values, start);
+	return source;
+}
+
+/* Mentions of a table that find their documents alike share one source. */
+static List *
+add_source(List *sources, MlcSource *source)
+{
+	ListCell   *lc;
+
+	foreach(lc, sources)
+	{
+		MlcSource  *other = lfirst(lc);
+
+		if (other->relid == source->relid && strcmp(other->detail, source->detail) == 0 &&
+			strcmp(other->filter ? other->filter : "", source->filter ? source->filter : "") == 0)
+		{
+			other->columns = bms_union(other->columns, source->columns);
+			return sources;
+		}
+	}
+	return lappend(sources, source);
+}
+
+List *
+mlc_source_all(MlcTree *tree, const MlcTemplate *template)
+{
+	int			nestlevel = mlc_disguise_pin_formats();
+	List	   *sources = NIL;
+	ListCell   *lc;
+
+	mlc_source_pin_names();
+	mlc_demand_derive(tree);
+	foreach(lc, mlc_way_find(tree, template->ncolumns))
+	{
+		CHECK_FOR_INTERRUPTS();
+		sources = add_source(sources, source_of(lfirst(lc), template));
+	}
+	mlc_disguise_unpin(nestlevel);
+	return sources;
+}
+
+void
+mlc_source_pin_names(void)
+{
+	static const char *const settings[][2] = {
+		{"search_path", "pg_catalog, pg_temp"},
+		{"quote_all_identifiers", "off"},
+		{"standard_conforming_strings", "on"},
+	};
+
+	for (int i = 0; i < (int) lengthof(settings); i++)
+		(void) set_config_option(settings[i][0], settings[i][1], PGC_USERSET,
+								 PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+}

@@ -1,0 +1,44 @@
+/*-------------------------------------------------------------------------
+ *
+ * document/source.h
+ *	  The sources of a document: its ways back, written as rules and SQL.
+ *
+ * Each source becomes a row of mlcache.rule, so changes are captured as for any
+ * rule.  What the source's key is depends on its reach:
+ *
+ * column	the document's own key, with the table's columns as parameters
+ * query	"#", then the columns that the way back starts from
+ * all		"#" alone
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_DOCUMENT_SOURCE_H
+#define MLC_DOCUMENT_SOURCE_H
+
+#include "postgres.h"
+
+#include "document/tree.h"
+#include "model/key.h"
+
+typedef struct MlcSource
+{
+	Oid			relid;
+	const char *reach;
+	const char *detail;			/* the columns, the way back, or the reason */
+	char	   *key;
+	char	   *filter;			/* NULL: every row counts */
+	Bitmapset  *columns;		/* as in MlcItem */
+	int			depth;			/* how many tables the way back reads */
+
+	/* It searches the i-th of these tables by the i-th of these columns. */
+	List	   *searched_tables;
+	List	   *searched_columns;
+} MlcSource;
+
+/* Pins how SQL is written and read, until the current GUC nest level ends. */
+extern void mlc_source_pin_names(void);
+
+/* The MlcSources of a tree that has been read whole. */
+extern List *mlc_source_all(MlcTree *tree, const MlcTemplate *template);
+
+#endif							/* MLC_DOCUMENT_SOURCE_H */

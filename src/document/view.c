@@ -1,0 +1,297 @@
+/*-------------------------------------------------------------------------
+ *
+ * document/view.c
+ *	  From a user's query to its view, and back.
+ *
+ * A view cannot have parameters, so a call of mlcache.parameter(n, NULL::type)
+ * stands in for each, and is turned into $n when the view is read.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/relation.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_type.h"
+#include "commands/defrem.h"
+#include "common/keywords.h"
+#include "document/view.h"
+#include "executor/spi.h"
+#include "nodes/makefuncs.h"
+#include "nodes/nodeFuncs.h"
+#include "optimizer/optimizer.h"
+#include "parser/analyze.h"
+#include "parser/parsetree.h"
+#include "parser/scanner.h"
+#include "read/free.h"
+#include "read/load.h"
+#include "rewrite/rewriteHandler.h"
+#include "tcop/tcopprot.h"
+#include "utils/builtins.h"
+#include "utils/lsyscache.h"
+#include "utils/ruleutils.h"
+
+bool
+mlc_view_is_exact(Node *expression)
+{
+	return mlc_load_is_exact(getBaseType(exprType(expression)), exprCollation(expression));
+}
+
+/* ---- from text to a view ---- */
+
+/* Which parameter "{name}" or "$n" at this place is; *end is set past it. */
+static int
+parameter_at(const MlcDraft *draft, const char *at, const char **end)
+{
+	*end = *at == '$' ? at + 1 + strspn(at + 1, "0123456789") : at + strcspn(at, "}");
+	if (*at == '{' && **end == '}')
+		(*end)++;
+	for (int i = 0; i < draft->template->ncolumns; i++)
+		if (strcmp(pnstrdup(at, *end - at), *at == '$' ? psprintf("$%d", i + 1) :
+				   psprintf("{%s}", draft->template->columns[i])) == 0)
+			return i;
+	ereport(ERROR,
+			(errcode(ERRCODE_UNDEFINED_PARAMETER),
+			 errmsg("key template '%s' has no parameter %.*s",
+					draft->key, (int) (*end - at), at)));
+}
+
+/*
+ * The query with its parameters replaced, and without a final semicolon.
+ * PostgreSQL's own scanner finds them, so strings and comments stay as they are.
+ */
+static char *
+fill_in(const MlcDraft *draft, char **replacements, Bitmapset **used)
+{
+	core_yy_extra_type extra;
+	core_yyscan_t scanner = scanner_init(draft->text, &extra, &ScanKeywords, ScanKeywordTokens);
+	core_YYSTYPE value;
+	YYLTYPE		location;
+	const char *done = draft->text;
+	const char *end = NULL;
+	StringInfoData out;
+	int			token;
+
+	initStringInfo(&out);
+	while ((token = core_yylex(&value, &location, scanner)) != 0)
+	{
+		const char *at = draft->text + location;
+		int			index;
+
+		end = token != ';' ? NULL : end ? end : at;
+		if (at < done || (token != '{' && !(*at == '$' && isdigit((unsigned char) at[1]))))
+			continue;
+		appendBinaryStringInfo(&out, done, at - done);
+		index = parameter_at(draft, at, &done);
+		appendStringInfo(&out, " %s ", replacements[index]);
+		*used = bms_add_member(*used, index);
+	}
+	scanner_finish(scanner);
+	appendStringInfoString(&out, end && end >= done ? pnstrdup(done, end - done) : done);
+	return out.data;
+}
+
+/* Makes an error point into the query, and not into the call that had it. */
+static void
+point_into(void *text)
+{
+	int			position = geterrposition();
+
+	if (position <= 0)
+		return;
+	errposition(0);
+	internalerrposition(position);
+	internalerrquery(text);
+}
+
+static MlcTemplate *
+parse_key(const char *key)
+{
+	MlcKeyError error = {.detail = "It must begin with literal text other than \"#\"."};
+	MlcTemplate *template = key[0] == MLC_FETCH_PREFIX || (key[0] == '{' && key[1] != '{') ?
+	NULL : mlc_key_parse_any(key, &error);
+
+	if (template == NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_SYNTAX_ERROR),
+				 errmsg("invalid key template '%s'", key),
+				 errdetail("%s", error.detail),
+				 error.hint ? errhint("%s", error.hint) : 0));
+	return template;
+}
+
+static void
+check_type(const char *name, Oid type)
+{
+	if (!mlc_load_is_exact(type, InvalidOid))
+		ereport(ERROR,
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 errmsg("parameter {%s} cannot be of type %s", name, format_type_be(type)),
+				 errdetail("Equal values of this type may be written in several ways, each a key of its own."),
+				 errhint("Cast the column that it is compared with: column::text = {%s}.", name)));
+}
+
+MlcDraft *
+mlc_view_draft(const char *key, const char *text)
+{
+	MlcDraft   *draft = palloc0(sizeof(MlcDraft));
+	ErrorContextCallback callback = {error_context_stack, point_into, pstrdup(text)};
+	char	   *numbers[MLC_KEY_MAX_COLUMNS] = {0};
+	Bitmapset  *used = NULL;
+	List	   *statements;
+	int			ntypes = 0;
+
+	draft->key = key;
+	draft->text = text;
+	draft->template = parse_key(key);
+	for (int i = 0; i < draft->template->ncolumns; i++)
+		numbers[i] = psprintf("$%d", i + 1);
+
+	error_context_stack = &callback;
+	callback.arg = fill_in(draft, numbers, &used);
+	for (int i = 0; i < draft->template->ncolumns; i++)
+		if (!bms_is_member(i, used))
+			ereport(ERROR,
+					(errcode(ERRCODE_UNDEFINED_PARAMETER),
+					 errmsg("the query does not use parameter {%s}", draft->template->columns[i]),
+					 errhint("Write it without quotes, also where it is text.")));
+	statements = pg_parse_query(callback.arg);
+	if (list_length(statements) != 1 ||
+		!IsA(linitial_node(RawStmt, statements)->stmt, SelectStmt))
+		ereport(ERROR,
+				(errcode(ERRCODE_SYNTAX_ERROR),
+				 errmsg("the query of a document must be one SELECT")));
+	draft->query = parse_analyze_varparams(linitial(statements), callback.arg,
+										   &draft->types, &ntypes, NULL);
+	error_context_stack = callback.previous;
+
+	for (int i = 0; i < ntypes; i++)
+		check_type(draft->template->columns[i], draft->types[i]);
+	return draft;
+}
+
+/* The expression over the query's rows, q, that gives the document. */
+static const char *
+shape_expression(const MlcDraft *draft, const char *shape)
+{
+	if (strcmp(shape, "rows") == 0)
+		return "pg_catalog.array_to_json(pg_catalog.array_agg(q.*))";
+	if (strcmp(shape, "row") == 0)
+		return "pg_catalog.row_to_json(q.*)";
+	if (strcmp(shape, "value") != 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("unknown shape \"%s\"", shape),
+				 errhint("Shapes are rows, row and value.")));
+	if (count_nonjunk_tlist_entries(draft->query->targetList) != 1)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("shape \"value\" needs a query with one column")));
+	return "q.*";
+}
+
+Oid
+mlc_view_create(const MlcDraft *draft, const char *shape)
+{
+	Oid			schema = RangeVarGetCreationNamespace(makeRangeVar(NULL, "document", -1));
+	char	   *name = ChooseRelationName(draft->key, NULL, "document", schema, false);
+	char	   *calls[MLC_KEY_MAX_COLUMNS] = {0};
+	Bitmapset  *used = NULL;
+	StringInfoData sql;
+
+	if (isAnyTempNamespace(schema))
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_SCHEMA_NAME),
+				 errmsg("a document cannot be kept in a temporary schema")));
+	initStringInfo(&sql);
+	appendStringInfo(&sql, "CREATE VIEW %s WITH (security_invoker) AS SELECT",
+					 quote_qualified_identifier(get_namespace_name(schema), name));
+	for (int i = 0; i < draft->template->ncolumns; i++)
+	{
+		char	   *type = format_type_be_qualified(draft->types[i]);
+
+		calls[i] = psprintf("mlcache.parameter(%d, NULL::%s)", i + 1, type);
+		appendStringInfo(&sql, "%s NULL::%s AS %s", i > 0 ? "," : "", type,
+						 quote_identifier(draft->template->columns[i]));
+	}
+	appendStringInfo(&sql, " FROM (SELECT %s FROM (%s\n) q) document"
+					 " WHERE mlcache.parameter(0, NULL::boolean)",
+					 shape_expression(draft, shape), fill_in(draft, calls, &used));
+	SPI_connect();
+	if (SPI_execute(sql.data, false, 0) != SPI_OK_UTILITY)
+		elog(ERROR, "could not create view \"%s\"", name);
+	SPI_finish();
+	return get_relname_relid(name, schema);
+}
+
+/* ---- from a view to a query ---- */
+
+Query *
+mlc_view_definition(Oid view)
+{
+	Relation	relation = relation_open(view, AccessShareLock);
+	Query	   *query = copyObject(get_view_query(relation));
+
+	relation_close(relation, NoLock);
+	AcquireRewriteLocks(query, true, false);
+	return query;
+}
+
+bool
+mlc_view_is_stand_in(Query *query)
+{
+	return query->jointree->fromlist == NIL && query->setOperations == NULL &&
+		!query->hasSubLinks &&
+		(query->targetList == NIL ||
+		 strncmp(deparse_expression((Node *) linitial_node(TargetEntry, query->targetList)->expr,
+									NIL, false, false), "NULL::", 6) == 0);
+}
+
+static Node *
+restore_parameters(Node *node, void *marker)
+{
+	FuncExpr   *call = (FuncExpr *) node;
+	Param	   *param;
+
+	if (node == NULL)
+		return NULL;
+	if (IsA(node, Query))
+		return (Node *) query_tree_mutator((Query *) node, restore_parameters, marker, 0);
+	if (!IsA(node, FuncExpr) || call->funcid != ((FuncExpr *) marker)->funcid ||
+		call->args == NIL || !IsA(linitial(call->args), Const))
+		return expression_tree_mutator(node, restore_parameters, marker);
+	param = makeNode(Param);
+	param->paramkind = PARAM_EXTERN;
+	param->paramid = DatumGetInt32(linitial_node(Const, call->args)->constvalue);
+	param->paramtype = call->funcresulttype;
+	param->paramtypmod = -1;
+	param->paramcollid = call->funccollid;
+	param->location = -1;
+	return (Node *) param;
+}
+
+Query *
+mlc_view_query(Oid view)
+{
+	Query	   *outer = mlc_view_definition(view);
+	FromExpr   *from = outer->jointree;
+	Query	   *inner = NULL;
+
+	if (list_length(from->fromlist) == 1 && IsA(linitial(from->fromlist), RangeTblRef))
+		inner = rt_fetch(linitial_node(RangeTblRef, from->fromlist)->rtindex,
+						 outer->rtable)->subquery;
+	if (inner == NULL || outer->cteList != NIL || from->quals == NULL ||
+		!IsA(from->quals, FuncExpr) ||
+		get_func_namespace(((FuncExpr *) from->quals)->funcid) != get_namespace_oid("mlcache", false))
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("view \"%s\" is not as mlcache.attach_query() made it",
+						get_rel_name(view))));
+	return (Query *) restore_parameters((Node *) inner, from->quals);
+}
+
+char *
+mlc_view_loader(Oid view)
+{
+	return pg_get_querydef(mlc_view_query(view), false);
+}

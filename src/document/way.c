@@ -1,0 +1,401 @@
+/*-------------------------------------------------------------------------
+ *
+ * document/way.c
+ *	  Finds the ways back from each table to the parameters.
+ *
+ * First every table takes the parameters that its own row tells, directly or by
+ * a chain of equalities.  Then, breadth first, each remaining table is linked to
+ * one that already has its ways.  A way therefore continues exactly as the next
+ * table's own way does.  Correctness rests on that: where a row on the way has
+ * gone by the time it is looked for, the old image of that row finds the
+ * document by the rest of the same way.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/transam.h"
+#include "catalog/pg_type.h"
+#include "document/way.h"
+#include "miscadmin.h"
+#include "nodes/makefuncs.h"
+#include "nodes/nodeFuncs.h"
+#include "optimizer/clauses.h"
+#include "optimizer/optimizer.h"
+#include "utils/fmgroids.h"
+#include "utils/lsyscache.h"
+
+#define WAYS_MAX 16				/* of one item, where OR gives it several */
+
+typedef struct WaySearch
+{
+	int			nparameters;
+	MlcWay	   *own;			/* by item: what its row alone tells */
+	List	  **ways;			/* by item; NIL while it has none */
+	bool		any_link;		/* links other than equalities will do */
+} WaySearch;
+
+/* ---- kinds of expressions ---- */
+
+static bool
+has_gap(Node *node, void *arg)
+{
+	if (node == NULL)
+		return false;
+	return IsA(node, Param) || IsA(node, ScalarArrayOpExpr) ||
+		expression_tree_walker(node, has_gap, arg);
+}
+
+/*
+ * Does it follow from its columns alone, and is it NULL if one of them is?  A
+ * row with a NULL there can then be passed over, as capture does.
+ */
+static bool
+is_strict(Node *node)
+{
+	return !has_gap(node, NULL) && !contain_mutable_functions(node) &&
+		!contain_nonstrict_functions(node);
+}
+
+/* The only item that an expression reads, or 0. */
+static int
+only_item(Node *node)
+{
+	int			number;
+
+	return bms_get_singleton_member(mlc_tree_numbers(node), &number) ? number : 0;
+}
+
+/* The operands of "a op b" or "a op ANY (b)" with a strict operator, or NIL. */
+static List *
+operands(Node *node, Oid *operator)
+{
+	List	   *args = NIL;
+
+	*operator = InvalidOid;
+	if (IsA(node, OpExpr))
+	{
+		*operator = ((OpExpr *) node)->opno;
+		args = ((OpExpr *) node)->args;
+	}
+	else if (IsA(node, ScalarArrayOpExpr) && ((ScalarArrayOpExpr *) node)->useOr)
+	{
+		*operator = ((ScalarArrayOpExpr *) node)->opno;
+		args = ((ScalarArrayOpExpr *) node)->args;
+	}
+	return list_length(args) == 2 && op_strict(*operator) &&
+		op_volatile(*operator) == 'i' ? args : NIL;
+}
+
+static bool
+is_integer(Oid type)
+{
+	return type == INT2OID || type == INT4OID || type == INT8OID;
+}
+
+/* Do the same values of these two types have the same text? */
+static bool
+read_alike(Oid a, Oid b)
+{
+	a = getBaseType(a);
+	b = getBaseType(b);
+	return a == b || (is_integer(a) && is_integer(b)) ||
+		((a == TEXTOID || a == VARCHAROID) && (b == TEXTOID || b == VARCHAROID));
+}
+
+/* Takes off the casts that leave a value's text as it is. */
+static Node *
+bare(Node *node)
+{
+	Node	   *inner = NULL;
+
+	if (IsA(node, RelabelType))
+		inner = (Node *) ((RelabelType *) node)->arg;
+	else if (IsA(node, FuncExpr) && is_integer(exprType(node)) &&
+			 (((FuncExpr *) node)->funcformat == COERCE_IMPLICIT_CAST ||
+			  ((FuncExpr *) node)->funcformat == COERCE_EXPLICIT_CAST))
+		inner = linitial(((FuncExpr *) node)->args);
+	return inner && read_alike(exprType(node), exprType(inner)) ? bare(inner) : node;
+}
+
+/* Filters run in the writer's transaction, where they must never raise. */
+static bool
+may_fail(Node *node, void *arg)
+{
+	Oid			operator;
+
+	if (node == NULL)
+		return false;
+	switch (nodeTag(node))
+	{
+		case T_OpExpr:
+		case T_ScalarArrayOpExpr:
+			if (operands(node, &operator) == NIL || operator >= FirstNormalObjectId ||
+				!(get_func_leakproof(get_opcode(operator)) ||
+				  get_opcode(operator) == F_ENUM_EQ || get_opcode(operator) == F_ENUM_NE))
+				return true;
+			break;
+		case T_ArrayExpr:
+			if (((ArrayExpr *) node)->multidims)
+				return true;
+			break;
+		case T_List:
+		case T_Var:
+		case T_Const:
+		case T_BoolExpr:
+		case T_NullTest:
+		case T_BooleanTest:
+		case T_RelabelType:
+			break;
+		default:
+			return true;
+	}
+	return expression_tree_walker(node, may_fail, arg);
+}
+
+/* ---- parameters that a row tells by itself ---- */
+
+/* The two sides of a condition that proves their texts equal. */
+static bool
+same_text(WaySearch *search, Node *condition, Node **sides)
+{
+	Oid			operator;
+	List	   *args = operands(condition, &operator);
+	Oid			collation = exprInputCollation(condition);
+
+	if (args == NIL || operator >= FirstNormalObjectId ||
+		strcmp(get_opname(operator), "=") != 0 ||
+		(OidIsValid(collation) && !get_collation_isdeterministic(collation)))
+		return false;
+	sides[0] = bare(linitial(args));
+	sides[1] = bare(lsecond(args));
+	if (IsA(condition, ScalarArrayOpExpr))
+	{
+		/* Two arrays in one select list would be unnested in step. */
+		if (search->nparameters > 1 || !IsA(sides[0], Param))
+			return false;
+		sides[1] = (Node *) makeFuncExpr(F_UNNEST_ANYARRAY,
+										 get_base_element_type(exprType(sides[1])),
+										 list_make1(sides[1]), collation, collation,
+										 COERCE_EXPLICIT_CALL);
+	}
+	return read_alike(exprType(sides[0]), exprType(sides[1]));
+}
+
+static bool
+is_parameter(WaySearch *search, Node *node, int index)
+{
+	if (IsA(node, Param))
+		return ((Param *) node)->paramkind == PARAM_EXTERN &&
+			((Param *) node)->paramid == index + 1;
+	return equal(node, search->own[only_item(node)].values[index]);
+}
+
+/* Fills in the parameters that the conditions give.  True if one was new. */
+static bool
+learn_values(WaySearch *search, MlcWay *way, List *conditions)
+{
+	bool		learned = false;
+	ListCell   *lc;
+
+	foreach(lc, conditions)
+	{
+		Node	   *sides[2];
+
+		if (!same_text(search, lfirst(lc), sides))
+			continue;
+		for (int side = 0; side < 2; side++)
+		{
+			if (only_item(sides[side]) != way->item->number || !is_strict(sides[side]))
+				continue;
+			for (int i = 0; i < search->nparameters; i++)
+				if (way->values[i] == NULL && is_parameter(search, sides[1 - side], i))
+				{
+					way->values[i] = sides[side];
+					learned = true;
+				}
+		}
+	}
+	return learned;
+}
+
+static bool
+is_complete(WaySearch *search, MlcWay *way)
+{
+	for (int i = 0; i < search->nparameters; i++)
+		if (way->values[i] == NULL)
+			return false;
+	return true;
+}
+
+/* ---- ways through other tables ---- */
+
+/* The one other item that a condition joins this item to, or 0. */
+static int
+linked_item(MlcItem *item, Node *condition, bool only_equality)
+{
+	Oid			operator;
+	List	   *args = operands(condition, &operator);
+	Bitmapset  *numbers = mlc_tree_numbers(condition);
+
+	if (args == NIL || !is_strict((Node *) args) || bms_num_members(numbers) != 2 ||
+		!bms_is_member(item->number, numbers) ||
+		(only_equality && strcmp(get_opname(operator), "=") != 0))
+		return 0;
+	return bms_singleton_member(bms_del_member(numbers, item->number));
+}
+
+static List *
+ways_through(WaySearch *search, MlcWay *own, List *conditions, int other)
+{
+	List	   *links = NIL;
+	List	   *ways = NIL;
+	ListCell   *lc;
+
+	foreach(lc, conditions)
+	{
+		if (linked_item(own->item, lfirst(lc), false) == other)
+			links = list_append_unique(links, lfirst(lc));
+	}
+	foreach(lc, search->ways[other])
+	{
+		MlcWay	   *way = palloc(sizeof(MlcWay));
+
+		*way = *own;
+		way->next = lfirst(lc);
+		way->links = links;
+		memcpy(way->values, way->next->values, sizeof(way->values));
+		ways = lappend(ways, way);
+	}
+	return ways;
+}
+
+static List *ways_by(WaySearch *search, MlcWay *known, List *conditions);
+
+/* An OR gives ways only if each of its arms does. */
+static List *
+ways_by_arms(WaySearch *search, MlcWay *known, List *arms)
+{
+	List	   *ways = NIL;
+	ListCell   *lc;
+
+	foreach(lc, arms)
+	{
+		List	   *more = ways_by(search, known, make_ands_implicit(lfirst(lc)));
+
+		ways = list_concat(ways, more);
+		if (more == NIL || list_length(ways) > WAYS_MAX)
+			return NIL;
+	}
+	return ways;
+}
+
+/* The ways of a row that satisfies all of the conditions, or NIL. */
+static List *
+ways_by(WaySearch *search, MlcWay *known, List *conditions)
+{
+	MlcWay	   *own = palloc(sizeof(MlcWay));
+	List	   *ways = NIL;
+	ListCell   *lc;
+
+	check_stack_depth();
+	CHECK_FOR_INTERRUPTS();
+	*own = *known;
+	(void) learn_values(search, own, conditions);
+	if (is_complete(search, own))
+		return list_make1(own);
+
+	/* Prefer the table with most links: a tenant's id alone joins too much. */
+	foreach(lc, conditions)
+	{
+		int			other = linked_item(own->item, lfirst(lc), !search->any_link);
+		List	   *through = other ? ways_through(search, own, conditions, other) : NIL;
+
+		if (through != NIL &&
+			(ways == NIL || list_length(((MlcWay *) linitial(through))->links) >
+			 list_length(((MlcWay *) linitial(ways))->links)))
+			ways = through;
+	}
+	foreach(lc, conditions)
+	{
+		if (ways == NIL && is_orclause(lfirst(lc)))
+			ways = ways_by_arms(search, own, ((BoolExpr *) lfirst(lc))->args);
+	}
+	return ways;
+}
+
+/* Takes one step outward from the tables that have ways.  False: none did. */
+static bool
+widen(WaySearch *search, List *tables)
+{
+	List	   *found = NIL;
+	ListCell   *lc;
+
+	foreach(lc, tables)
+	{
+		MlcWay	   *own = lfirst(lc);
+
+		if (search->ways[own->item->number] == NIL)
+			found = list_concat(found, ways_by(search, own, own->item->conditions));
+	}
+	foreach(lc, found)
+	{
+		int			number = ((MlcWay *) lfirst(lc))->item->number;
+
+		search->ways[number] = lappend(search->ways[number], lfirst(lc));
+	}
+	return found != NIL;
+}
+
+static MlcWay *
+begin_way(WaySearch *search, MlcItem *item)
+{
+	MlcWay	   *own = &search->own[item->number];
+	ListCell   *lc;
+
+	own->item = item;
+	foreach(lc, item->conditions)
+	{
+		if (only_item(lfirst(lc)) == item->number && !may_fail(lfirst(lc), NULL))
+			own->filters = list_append_unique(own->filters, lfirst(lc));
+	}
+	return own;
+}
+
+List *
+mlc_way_find(MlcTree *tree, int nparameters)
+{
+	WaySearch	search = {.nparameters = nparameters};
+	List	   *tables = NIL;
+	List	   *ways = NIL;
+	bool		more;
+	ListCell   *lc;
+
+	search.own = palloc0(sizeof(MlcWay) * (list_length(tree->items) + 1));
+	search.ways = palloc0(sizeof(List *) * (list_length(tree->items) + 1));
+	foreach(lc, tree->items)
+	{
+		if (OidIsValid(((MlcItem *) lfirst(lc))->relid))
+			tables = lappend(tables, begin_way(&search, lfirst(lc)));
+	}
+	do
+	{
+		more = false;
+		foreach(lc, tables)
+			more |= learn_values(&search, lfirst(lc), ((MlcWay *) lfirst(lc))->item->conditions);
+	} while (more);
+
+	/* A link such as "<" finds many rows, so it comes last. */
+	while ((more = widen(&search, tables)) || !search.any_link)
+		search.any_link = !more;
+
+	foreach(lc, tables)
+	{
+		MlcWay	   *own = lfirst(lc);
+
+		own->lost = search.ways[own->item->number] == NIL;
+		ways = own->lost ? lappend(ways, own) :
+			list_concat(ways, search.ways[own->item->number]);
+	}
+	return ways;
+}

@@ -1,0 +1,134 @@
+/*-------------------------------------------------------------------------
+ *
+ * sql/document.c
+ *	  SQL: attach_query, explain_query, detach_query, and their event trigger.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "catalog/pg_type.h"
+#include "document/catalog.h"
+#include "document/ddl.h"
+#include "document/document.h"
+#include "funcapi.h"
+#include "sql/attach.h"
+#include "utils/array.h"
+#include "utils/builtins.h"
+#include "utils/lsyscache.h"
+
+PG_FUNCTION_INFO_V1(mlc_sql_attach_query);
+PG_FUNCTION_INFO_V1(mlc_sql_explain_query);
+PG_FUNCTION_INFO_V1(mlc_sql_detach_query);
+PG_FUNCTION_INFO_V1(mlc_sql_documents_on_ddl);
+
+/* Reads key and query, and ttl and reads from the given position on. */
+static void
+read_declaration(FunctionCallInfo fcinfo, int position, MlcDeclaration *declaration)
+{
+	Datum	   *elements;
+	int			n = 0;
+
+	memset(declaration, 0, sizeof(*declaration));
+	declaration->rule.key = mlc_arg_required(fcinfo, 0, "key");
+	declaration->query = mlc_arg_required(fcinfo, 1, "query");
+	declaration->rule.ttl = mlc_arg_ttl(fcinfo, position, "ttl");
+	declaration->has_reads = !PG_ARGISNULL(position + 1);
+	if (declaration->has_reads)
+		deconstruct_array(PG_GETARG_ARRAYTYPE_P(position + 1), REGCLASSOID, sizeof(Oid),
+						  true, TYPALIGN_INT, &elements, NULL, &n);
+	for (int i = 0; i < n; i++)
+	{
+		if (get_rel_name(DatumGetObjectId(elements[i])) == NULL)
+			ereport(ERROR,
+					(errcode(ERRCODE_UNDEFINED_TABLE),
+					 errmsg("relation with OID %u does not exist", DatumGetObjectId(elements[i]))));
+		declaration->reads = lappend_oid(declaration->reads, DatumGetObjectId(elements[i]));
+	}
+}
+
+static Datum
+return_sources(FunctionCallInfo fcinfo, List *sources)
+{
+	ReturnSetInfo *rsinfo = (ReturnSetInfo *) fcinfo->resultinfo;
+	ListCell   *lc;
+
+	InitMaterializedSRF(fcinfo, 0);
+	foreach(lc, sources)
+	{
+		MlcSource  *source = lfirst(lc);
+		bool		nulls[3] = {false};
+		Datum		values[3];
+
+		values[0] = ObjectIdGetDatum(source->relid);
+		values[1] = CStringGetTextDatum(source->reach);
+		values[2] = CStringGetTextDatum(source->detail);
+		tuplestore_putvalues(rsinfo->setResult, rsinfo->setDesc, values, nulls);
+	}
+	return (Datum) 0;
+}
+
+static void
+tell_missing_indexes(const char *key)
+{
+	ListCell   *lc;
+
+	foreach(lc, mlc_catalog_run(psprintf("SELECT DISTINCT relation::text, missing_index FROM mlcache.document_sources"
+										 " WHERE key = %s AND missing_index IS NOT NULL ORDER BY 1, 2",
+										 mlc_catalog_text(key))))
+	{
+		char	  **row = lfirst(lc);
+
+		ereport(NOTICE,
+				(errmsg("the way back from %s lacks an index", row[0]),
+				 errhint("%s", row[1])));
+	}
+}
+
+Datum
+mlc_sql_attach_query(PG_FUNCTION_ARGS)
+{
+	MlcDeclaration declaration;
+	MlcAttach  *rule = &declaration.rule;
+	List	   *sources;
+
+	read_declaration(fcinfo, 3, &declaration);
+	rule->action = mlc_arg_required(fcinfo, 2, "action");
+	declaration.shape = mlc_arg_required(fcinfo, 5, "shape");
+	rule->consistency = mlc_arg_required(fcinfo, 6, "consistency");
+	rule->capture = PG_ARGISNULL(7) ? NULL : mlc_arg_required(fcinfo, 7, "capture");
+	rule->on_unreachable = mlc_arg_required(fcinfo, 8, "on_unreachable");
+	rule->negative_ttl = mlc_arg_ttl(fcinfo, 9, "negative_ttl");
+	rule->nservers = mlc_arg_names(fcinfo, 10, "servers", &rule->servers);
+	rule->stale = mlc_arg_ttl(fcinfo, 11, "stale");
+	sources = mlc_document_attach(&declaration);
+	tell_missing_indexes(rule->key);
+	return return_sources(fcinfo, sources);
+}
+
+Datum
+mlc_sql_explain_query(PG_FUNCTION_ARGS)
+{
+	MlcDeclaration declaration;
+
+	read_declaration(fcinfo, 2, &declaration);
+	return return_sources(fcinfo, mlc_document_explain(&declaration));
+}
+
+Datum
+mlc_sql_detach_query(PG_FUNCTION_ARGS)
+{
+	mlc_document_detach(mlc_arg_required(fcinfo, 0, "key"));
+	PG_RETURN_VOID();
+}
+
+Datum
+mlc_sql_documents_on_ddl(PG_FUNCTION_ARGS)
+{
+	if (!CALLED_AS_EVENT_TRIGGER(fcinfo))
+		ereport(ERROR,
+				(errcode(ERRCODE_E_R_I_E_EVENT_TRIGGER_PROTOCOL_VIOLATED),
+				 errmsg("documents_on_ddl() must be called as an event trigger")));
+	mlc_document_on_ddl((EventTriggerData *) fcinfo->context);
+	PG_RETURN_VOID();
+}
