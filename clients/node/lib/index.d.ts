@@ -1,0 +1,125 @@
+/** Reads Redis caches that mlcache keeps coherent with PostgreSQL. All times are in ms. */
+
+/** A client of ioredis or node-redis, for one server, Sentinel or a cluster. */
+export interface RedisClient {
+  sendCommand(...args: never[]): unknown;
+}
+
+/** A Pool or a Client of node-postgres. */
+export interface Database {
+  query(text: string, values?: unknown[]): Promise<{ rows: any[] }>;
+}
+
+export interface Options {
+  /** The foreign server that stands for this Redis. By default the first by name. */
+  server?: string | null;
+  /** How long Redis may take to answer (1000). */
+  timeout?: number;
+  /** How long reads leave Redis alone after it could not be reached (1000). */
+  retryAfter?: number;
+  /** How long a loader may take (5000). The result of a slower one is not cached. */
+  lease?: number;
+  /** How long a reader waits for another one's load before it loads by itself (1000). */
+  patience?: number;
+  /** How long it is remembered that a loader found nothing (30000). */
+  negativeTtl?: number;
+  /** How many keys the near cache holds (10000). */
+  nearSize?: number;
+  /** How long the near cache keeps a copy (60000). */
+  nearTtl?: number;
+  /** How long the near cache serves without having heard from Redis (1000). */
+  nearSilence?: number;
+  /** Is told of failures that cost only the cache. By default they are process warnings. */
+  onWarning?: (message: string) => void;
+}
+
+export interface ReadOptions {
+  /** What version() returned. The value is no older. */
+  minVersion?: string | null;
+  /** Keeps a copy in this process. Do not use it for strong rules. */
+  near?: boolean;
+}
+
+export interface LoadOptions extends ReadOptions {
+  /** The parameters of a loader that is a query. */
+  params?: unknown[];
+  /** The entry goes when one of these is invalidated. Always name the same for a key. */
+  tags?: readonly string[];
+  /** How long the entry may live. By default, until it is invalidated. */
+  ttl?: number;
+}
+
+/** A query for one value, or a function that reads through the connection it is given. */
+export type Loader = string | ((connection: Database) => Promise<string | null> | string | null);
+
+export interface LockOptions {
+  /** How long the lock lasts unless it is renewed (30000). */
+  ttl?: number;
+  /** How long to wait for it (0). */
+  wait?: number;
+  shared?: boolean;
+  /** That of another lock of the same piece of work, so that deadlocks are detected. */
+  owner?: string;
+}
+
+export interface Lock {
+  readonly name: string;
+  readonly owner: string;
+  /** The fencing token, between acquire() and release(). */
+  readonly token: bigint | null;
+  /** Tells whether the lock was had within the wait. May throw Deadlock. */
+  acquire(): Promise<boolean>;
+  /** Holds the lock for another ttl, or throws LockLost. */
+  renew(): Promise<void>;
+  /**
+   * Fails the connection's transaction (ML002) if a later holder has been there.
+   * Call it first in every transaction that belongs to the work.
+   */
+  fence(connection: Database): Promise<void>;
+  /** Gives the lock back. Throws LockLost if it had not lasted until now. */
+  release(): Promise<void>;
+  /** Acquires the lock or throws LockTimeout, does the work, and releases it. */
+  hold<T>(work: (lock: Lock) => Promise<T> | T): Promise<T>;
+}
+
+/** Reads a Redis that mlcache keeps coherent, and PostgreSQL where Redis cannot answer. */
+export class Cache {
+  constructor(redis: RedisClient, database: Database, options?: Options);
+  /**
+   * Returns the value of a rule's key or of mlcache.set(), or null if there is none.
+   * On a miss PostgreSQL loads and caches it as the rule says.
+   */
+  get(key: string, options?: ReadOptions): Promise<string | null>;
+  /** Like get(), but a miss is loaded by the application, under a lease. */
+  getOrLoad(key: string, loader: Loader, options?: LoadOptions): Promise<string | null>;
+  /** Returns a minVersion with which reads see everything committed so far. */
+  version(): Promise<string>;
+  /** Has the key removed from every cache once the transaction commits. */
+  invalidate(key: string): Promise<void>;
+  /** Has the tag's keys removed from every cache once the transaction commits. */
+  invalidateTag(tag: string): Promise<void>;
+  /** Returns a lock that is not yet acquired. */
+  lock(name: string, options?: LockOptions): Lock;
+  /** Stops the near cache. The clients that were passed in stay open. */
+  close(): Promise<void>;
+}
+
+/** A number must be an integer, a Date stands for a timestamptz, and bytes for a bytea. */
+export type KeyValue = string | number | bigint | boolean | Date | Uint8Array;
+
+/**
+ * Returns the key that a rule with this template gives a row with these values:
+ * key('user:{name}', { name: 'a b' }) is 'user:a%20b'. Pass each value in the type of its
+ * column, since the string '042' is not the integer 42. Throws TypeError for a bad template,
+ * a missing value, or one whose spelling is not known.
+ */
+export function key(template: string, values: Readonly<Record<string, KeyValue>>): string;
+
+/** What can go wrong with a lock while both servers answer. */
+export class LockError extends Error {}
+/** Somebody else held the lock for all of the wait. */
+export class LockTimeout extends LockError {}
+/** The lock is not held, and somebody else may have held it since. */
+export class LockLost extends LockError {}
+/** Waiting would have closed a cycle, which the message describes. */
+export class Deadlock extends LockError {}

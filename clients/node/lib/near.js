@@ -1,0 +1,186 @@
+'use strict';
+// The near cache: copies inside the process, kept coherent by the stream mlc:events.
+//
+// The relay changes an entry in Redis first and tells of it afterwards. So a reader takes a
+// ticket before it asks Redis, an event voids the ticket, and only an answer whose ticket is
+// still good is kept. Copies are served only while the stream is known to have been read to
+// its end a moment ago, and they all go whenever an event may have been missed.
+const { setTimeout: sleep } = require('node:timers/promises');
+const { messageOf } = require('./redis');
+
+/** @import { Redis } from './redis' */
+/**
+ * @typedef {object} Copy
+ * @property {string | null} value
+ * @property {string} version It is no older than this. Empty if Redis does not hold it.
+ * @property {readonly string[]} [tags]
+ */
+/**
+ * A key's place. Until it has a copy, it is the ticket of the reads under way.
+ * @typedef {{tags: readonly string[], expires: number, copy?: Copy}} Line
+ */
+
+const STREAM = 'mlc:events';
+const PAGE = 1000;
+const ANY_TAG = ''; // stands for tags whose names the reader does not know
+
+/** @param {any[]} pairs */
+function fields(pairs) {
+  /** @type {Record<string, any>} */
+  const result = {};
+  for (let i = 0; i < pairs.length; i += 2) result[pairs[i]] = pairs[i + 1];
+  return result;
+}
+
+class Near {
+  /** Counts how often the stream was taken up. */
+  generation = 0;
+  #namespace = '';
+  #closed = false;
+  #servesUntil = 0;
+  /** @type {Map<string, Line>} */
+  #lines = new Map();
+  /** @type {Map<string, Set<string>>} */
+  #tagged = new Map();
+  /** @type {Promise<void> | undefined} */
+  #following;
+
+  /** @param {Redis} redis @param {import('./options').Settings} settings */
+  constructor(redis, settings) {
+    this.redis = redis;
+    this.settings = settings;
+  }
+
+  /** @param {string} namespace */
+  keepRunning(namespace) {
+    this.#namespace = namespace;
+    this.#following ??= this.#follow();
+  }
+
+  async close() {
+    this.#closed = true;
+    await this.#following;
+  }
+
+  /**
+   * The key's copy or a ticket for one. Null while the cache must not be used.
+   * @param {string} key @param {readonly string[]} tags @param {number} generation
+   */
+  line(key, tags, generation) {
+    const now = performance.now();
+    if (now >= this.#servesUntil || generation !== this.generation) return null;
+    const line = this.#lines.get(key);
+    return line && now < line.expires ? line : this.#put(key, { tags, expires: Infinity });
+  }
+
+  /** @param {string} key @param {Line} ticket @param {Copy} copy @param {number} ttl */
+  keep(key, ticket, copy, ttl) {
+    if (copy.version && this.#lines.get(key) === ticket) {
+      this.#put(key, { tags: copy.tags ?? [], expires: performance.now() + ttl, copy });
+    }
+  }
+
+  /** @param {string} key @param {Line} line */
+  #put(key, line) {
+    this.#drop(key);
+    this.#lines.set(key, line);
+    for (const tag of line.tags) this.#tagged.set(tag, (this.#tagged.get(tag) ?? new Set()).add(key));
+    if (this.#lines.size > this.settings.nearSize) this.#evict();
+    return line;
+  }
+
+  /** The oldest go in a batch, since finding a Map's first key steps over all deleted ones. */
+  #evict() {
+    const stay = Math.ceil(this.settings.nearSize * 0.95);
+    for (const key of this.#lines.keys()) {
+      if (this.#lines.size <= stay) break;
+      this.#drop(key);
+    }
+  }
+
+  /** @param {string} key */
+  #drop(key) {
+    for (const tag of this.#lines.get(key)?.tags ?? []) {
+      const keys = this.#tagged.get(tag);
+      if (keys?.delete(key) && keys.size === 0) this.#tagged.delete(tag);
+    }
+    this.#lines.delete(key);
+  }
+
+  /** @param {Record<string, string>} event */
+  #apply(event) {
+    if ('key' in event) {
+      this.#drop(event.key);
+    } else if ('tag' in event) {
+      for (const tag of [event.tag, ANY_TAG]) this.#tagged.get(tag)?.forEach((key) => this.#drop(key));
+    } else {
+      this.#lines.clear();
+      this.#tagged.clear();
+    }
+  }
+
+  async #follow() {
+    let warnedIn = -1;
+    while (!this.#closed) {
+      try {
+        await this.redis.withLink(async (link) => {
+          while (!this.#closed) {
+            await this.#followUntilGap(link).finally(() => { this.#servesUntil = 0; });
+            await sleep(100);
+          }
+        });
+      } catch (error) {
+        if (warnedIn !== this.generation) {
+          this.settings.onWarning(`the near cache cannot read the events: ${messageOf(error)}`);
+        }
+        warnedIn = this.generation;
+        await sleep(250);
+      }
+    }
+  }
+
+  /** @param {Redis} link */
+  async #followUntilGap(link) {
+    this.#apply({});
+    let asked = performance.now();
+    const start = await this.#position(link);
+    if (!start.nonce) return;
+    this.generation++;
+    const { nearSilence, timeout } = this.settings;
+    const wait = Math.ceil(Math.min(nearSilence, timeout, 1000) / 4);
+    let { lastId, added: read } = start;
+    /** @type {[string, string[]][]} */
+    let events = [];
+    while (!this.#closed) {
+      // Counted from the question, since the answer may have been long on its way.
+      if (events.length < PAGE) this.#servesUntil = asked + nearSilence;
+      asked = performance.now();
+      const reply = await link.send(
+        ['xread', 'COUNT', PAGE, 'BLOCK', wait, 'STREAMS', STREAM, lastId]);
+      events = reply ? reply.flat(reply[0] === STREAM ? 0 : 1)[1] : []; // RESP3 or RESP2
+      for (const [id, event] of events) {
+        this.#apply(fields(event));
+        lastId = id;
+      }
+      const now = await this.#position(link);
+      if (now.nonce !== start.nonce || now.trimmed > read || now.added < read + events.length) return;
+      read += events.length;
+    }
+  }
+
+  /** The nonce is that of the relay's history, and empty while unarmed. @param {Redis} link */
+  async #position(link) {
+    const state = await link.fcall('mlc_state', [], this.#namespace);
+    const nonce = Number(state[4]) === 1 ? state[3] : '';
+    try {
+      const stream = fields(await link.send(['xinfo', 'STREAM', STREAM]));
+      const added = Number(stream['entries-added']);
+      return { nonce, lastId: stream['last-generated-id'], added, trimmed: added - stream.length };
+    } catch (error) {
+      if (!messageOf(error).includes('no such key')) throw error;
+      return { nonce, lastId: '0-0', added: 0, trimmed: 0 };
+    }
+  }
+}
+
+module.exports = { ANY_TAG, Near };

@@ -1,0 +1,39 @@
+'use strict';
+// Defaults and checks of what can be set.
+
+/** @typedef {Required<import('./index').Options>} Settings */
+
+/** @type {Settings} */
+const DEFAULTS = {
+  server: null,
+  timeout: 1000,
+  retryAfter: 1000,
+  lease: 5000,
+  patience: 1000,
+  negativeTtl: 30000,
+  nearSize: 10000,
+  nearTtl: 60000,
+  nearSilence: 1000,
+  onWarning: (message) => process.emitWarning(message, 'MlcacheWarning'),
+};
+
+/** @param {string} name @param {unknown} value */
+function checkInteger(name, value, least = 1) {
+  if (!Number.isSafeInteger(value) || Number(value) < least) {
+    throw new RangeError(`${name} must be an integer from ${least} on, not ${value}`);
+  }
+}
+
+/** @param {import('./index').Options} options @returns {Settings} */
+function withDefaults(options) {
+  const given = Object.entries(options).filter(([, value]) => value !== undefined);
+  for (const [name, value] of given) {
+    if (!Object.hasOwn(DEFAULTS, name)) throw new TypeError(`there is no option ${name}`);
+    if (name !== 'server' && name !== 'onWarning') {
+      checkInteger(name, value, name === 'retryAfter' || name === 'patience' ? 0 : 1);
+    }
+  }
+  return { ...DEFAULTS, ...Object.fromEntries(given) };
+}
+
+module.exports = { checkInteger, withDefaults };

@@ -1,0 +1,15 @@
+"""Reads Redis caches that the extension mlcache keeps coherent with PostgreSQL.
+
+    cache = mlcache.Cache("redis://127.0.0.1:6379", psycopg.connect(autocommit=True))
+    cache.get(mlcache.key("product:{id}", id=42))
+
+AsyncCache is the same for asyncio.  All times are in seconds.
+"""
+from ._asyncio import AsyncCache, AsyncLock
+from ._blocking import Cache, Lock
+from ._keys import key
+from ._locks import Deadlock, LockError, LockLost, LockTimeout
+from ._options import Options
+
+__all__ = ["AsyncCache", "AsyncLock", "Cache", "Deadlock", "Lock", "LockError", "LockLost",
+           "LockTimeout", "Options", "key"]

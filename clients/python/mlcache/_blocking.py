@@ -1,0 +1,162 @@
+"""The blocking interface: Cache and Lock."""
+import contextlib
+import threading
+import time
+from typing import Any, AsyncIterator, Callable, Coroutine, Sequence, TypeVar, cast
+
+from redis import Redis
+
+from ._io import Argument, Params, columns, is_pool, plain, timeout_of, timeouts
+from ._locks import BaseLock
+from ._options import Options
+from ._reader import Reader
+
+T = TypeVar("T")
+
+
+def run(coroutine: Coroutine[Any, Any, T]) -> T:
+    """Runs a coroutine that waits only through a BlockingIo, and so never suspends."""
+    try:
+        coroutine.send(None)
+    except StopIteration as end:
+        return cast(T, end.value)
+    raise RuntimeError("a blocking call was suspended")
+
+
+class BlockingIo:
+    def __init__(self, redis: Any, database: Any, timeout: float) -> None:
+        self.owns_client = isinstance(redis, str)
+        self.client: Any = (Redis.from_url(redis, **timeouts(redis, timeout))
+                            if self.owns_client else redis)
+        self.timeout = timeout_of(self.client)
+        self.database = database
+        self.own_connection: Any = None if is_pool(database) else database
+        self.thread: threading.Thread | None = None
+        self.starting = threading.Lock()
+
+    async def redis(self, *command: Argument) -> Any:
+        return plain(self.client.execute_command(*command))
+
+    @contextlib.asynccontextmanager
+    async def connection(self) -> AsyncIterator[Any]:
+        if self.own_connection is None:
+            with self.database.connection() as connection:
+                yield connection
+        else:
+            yield self.own_connection
+
+    async def row(self, connection: Any, query: str, params: Params = None) -> Sequence[Any]:
+        with connection.cursor() as cursor:
+            cursor.execute(query, params)
+            return columns(cursor.fetchone())
+
+    async def call(self, loader: Callable[[Any], Any], connection: Any) -> object:
+        return loader(connection)
+
+    async def sleep(self, seconds: float) -> None:
+        time.sleep(seconds)
+
+    def keep_running(self, job: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        thread = self.thread
+        if thread is None or not thread.is_alive():
+            with self.starting:
+                if self.thread is thread:
+                    thread = threading.Thread(target=run, args=[job()], name="mlcache", daemon=True)
+                    thread.start()
+                    self.thread = thread
+
+    def close(self) -> None:
+        if self.thread:
+            self.thread.join()
+        if self.owns_client:
+            self.client.connection_pool.disconnect()
+
+
+class Lock(BaseLock):
+    """A lock from Cache.lock().  "with" acquires it or raises LockTimeout, and releases it."""
+
+    def acquire(self) -> bool:
+        """Returns whether the lock was had within the wait.  May raise Deadlock."""
+        return run(self._acquire())
+
+    def renew(self) -> None:
+        """Holds the lock for another ttl, or raises LockLost."""
+        run(self._renew())
+
+    def fence(self, connection: Any) -> None:
+        """Fails the connection's transaction (ML002) if a later holder has been there.
+
+        Call it first in every transaction that belongs to the work.
+        """
+        run(self._fence(connection))
+
+    def release(self) -> None:
+        """Gives the lock back.  Raises LockLost if it had not lasted until now."""
+        run(self._release())
+
+    def __enter__(self) -> "Lock":
+        run(self._enter())
+        return self
+
+    def __exit__(self, error_type: object, *_: object) -> None:
+        run(self._withdraw() if error_type else self._release())
+
+
+class Cache:
+    """Reads a Redis that mlcache keeps coherent, and PostgreSQL where Redis cannot answer.
+
+    redis is a URL, or a client of redis-py that has a socket_timeout.  database is a
+    ConnectionPool of psycopg, Django's connection, or a connection of psycopg 2 or 3; with
+    the first two, threads may share the cache.  Nothing is sent before the first call.
+    """
+
+    def __init__(self, redis: object, database: object, options: Options = Options()) -> None:
+        self._io = BlockingIo(redis, database, options.timeout)
+        self._reader = Reader(self._io, options)
+
+    def get(self, key: str, *, min_version: str | None = None, near: bool = False) -> str | None:
+        """Returns the value of a rule's key or of mlcache.set(), or None if there is none.
+
+        On a miss PostgreSQL loads and caches it as the rule says.  The value is no older than
+        min_version.  near keeps a copy in this process; do not use it for strong rules.
+        """
+        return run(self._reader.get(key, min_version, near))
+
+    def get_or_load(self, key: str, loader: str | Callable[[Any], str | None],
+                    params: Params = None, *, tags: Sequence[str] = (), ttl: float | None = None,
+                    min_version: str | None = None, near: bool = False) -> str | None:
+        """Like get(), but a miss is loaded by the application, under a lease.
+
+        loader is a query for one value, with params, or a function that reads through the
+        connection it is given.  The entry goes after ttl seconds, or when the key or one
+        of its tags is invalidated.  Always name the same tags for a key.
+        """
+        return run(self._reader.get_or_load(key, loader, params, tags, ttl, min_version, near))
+
+    def version(self) -> str:
+        """Returns a min_version with which reads see everything committed so far."""
+        return run(self._reader.version())
+
+    def invalidate(self, key: str) -> None:
+        """Has the key removed from every cache once the transaction commits."""
+        run(self._reader.invalidate(key))
+
+    def invalidate_tag(self, tag: str) -> None:
+        """Has the tag's keys removed from every cache once the transaction commits."""
+        run(self._reader.invalidate_tag(tag))
+
+    def lock(self, name: str, *, ttl: float = 30, wait: float = 0, shared: bool = False,
+             owner: str | None = None) -> Lock:
+        """Returns a lock, not yet acquired, that lasts ttl seconds unless it is renewed."""
+        return Lock(self._io, name, ttl, wait, shared, owner)
+
+    def close(self) -> None:
+        """Stops the near cache.  Clients and connections that were passed in stay open."""
+        self._reader.near.closed = True
+        self._io.close()
+
+    def __enter__(self) -> "Cache":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()

@@ -1,0 +1,91 @@
+"""What the protocol needs from the world.
+
+The protocol is written once, in coroutines that wait only through an Io.  Under asyncio
+they really wait.  The blocking Io never suspends, so there they run to their end in one
+step, without an event loop.
+"""
+import logging
+from typing import Any, AsyncContextManager, Callable, Coroutine, Mapping, Protocol, Sequence
+
+from redis.exceptions import RedisClusterException, RedisError
+
+REDIS_ERRORS = (RedisError, RedisClusterException, OSError)
+
+Params = Sequence[object] | Mapping[str, object] | None
+Argument = str | bytes | int
+
+log = logging.getLogger("mlcache")
+
+
+class Io(Protocol):
+    timeout: float
+    """How long Redis may take to answer."""
+    own_connection: Any
+    """The application's connection to PostgreSQL, or None where it gave a pool."""
+
+    async def redis(self, *command: Argument) -> Any:
+        """Sends a command, and returns its reply as plain() makes it."""
+
+    def connection(self) -> AsyncContextManager[Any]:
+        """Lends a connection to PostgreSQL."""
+
+    async def row(self, connection: Any, query: str, params: Params = None) -> Sequence[Any]:
+        """Returns the query's first row, which is empty if there is none."""
+
+    async def call(self, loader: Callable[[Any], Any], connection: Any) -> object:
+        """Runs the application's loader."""
+
+    async def sleep(self, seconds: float) -> None:
+        """Waits."""
+
+    def keep_running(self, job: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        """Starts the background job, unless it runs in this process."""
+
+
+async def select(io: Io, query: str, *params: object) -> Sequence[Any]:
+    async with io.connection() as connection:
+        return await io.row(connection, query, params)
+
+
+def plain(reply: Any) -> Any:
+    """A reply of RESP2 or RESP3, decoded or not, as lists, strings and numbers."""
+    if isinstance(reply, bytes):
+        return reply.decode(errors="surrogateescape")
+    if isinstance(reply, list):
+        return [plain(item) for item in reply]
+    if isinstance(reply, dict):
+        return [plain(item) for pair in reply.items() for item in pair]
+    return reply
+
+
+def columns(row: Any) -> Sequence[Any]:
+    """The values of a row, whether the connection makes tuples or dictionaries."""
+    return tuple(row.values() if isinstance(row, Mapping) else row or ())
+
+
+def is_pool(database: Any) -> bool:
+    if hasattr(database, "cursor"):
+        return False
+    if hasattr(database, "connection"):
+        return True
+    raise TypeError("database must be a connection or a pool of psycopg, or Django's connection")
+
+
+def in_transaction(connection: Any) -> bool:
+    """Asks the driver, not the server.  Django's wrapper holds None until it has connected."""
+    driver = getattr(connection, "connection", connection)
+    return driver is not None and not driver.closed and driver.info.transaction_status != 0
+
+
+def timeouts(url: str, seconds: float) -> dict[str, Any]:
+    if url.startswith("unix:"):
+        return {"socket_timeout": seconds}
+    return {"socket_timeout": seconds, "socket_connect_timeout": seconds}
+
+
+def timeout_of(client: Any) -> float:
+    timeout = client.get_connection_kwargs().get("socket_timeout")
+    if not timeout:
+        raise ValueError("a silent Redis would hang every read: "
+                         "give the client a socket_timeout, or pass a URL instead")
+    return float(timeout)

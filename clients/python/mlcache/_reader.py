@@ -1,0 +1,219 @@
+"""Guarded reads: from the near cache, then from Redis, then from PostgreSQL."""
+import math
+import os
+import re
+import secrets
+import time
+from typing import Any, Awaitable, Callable, NamedTuple, Sequence
+
+from redis.exceptions import ResponseError
+
+from ._io import REDIS_ERRORS, Argument, Io, Params, in_transaction, log, select
+from ._keys import tag_index
+from ._near import ANY_TAG, Copy, Line, Near
+from ._options import Options, ms, positive
+
+SERVER = """
+SELECT coalesce(o ->> 'namespace', 'db' || d.oid) AS namespace,
+       coalesce((o ->> 'cluster')::boolean, false) AS cluster,
+       coalesce((o ->> 'stream')::int, 0) > 0 AS stream
+FROM pg_foreign_server s JOIN pg_foreign_data_wrapper w ON w.oid = srvfdw, pg_database d,
+     LATERAL (SELECT json_object_agg(option_name, option_value) AS o
+              FROM pg_options_to_table(srvoptions)) options
+WHERE fdwname = 'mlcache' AND datname = current_database()
+  AND srvname = coalesce(%s::name, srvname)
+ORDER BY srvname LIMIT 1"""
+UNWRITTEN = "pg_current_xact_id_if_assigned() IS NULL"
+SEES_THE_PRESENT = f"{UNWRITTEN} AND current_setting('transaction_isolation') ~ '^read '"
+
+Loader = str | Callable[[Any], Any]
+
+
+class Server(NamedTuple):
+    namespace: str
+    cluster: bool
+    stream: bool
+    generation: int     # of the near cache, when PostgreSQL was asked
+
+
+class Reader:
+    def __init__(self, io: Io, options: Options) -> None:
+        self.io = io
+        self.options = options
+        self.near = Near(io, options)
+        self.pid = os.getpid()
+        self.server: Server | None = None
+        self.next_lookup = 0.0
+        self.away_until = 0.0
+        self.next_warning = 0.0
+
+    async def get(self, key: str, min_version: str | None, near: bool) -> str | None:
+        async def read(server: Server | None) -> Copy:
+            if server:
+                reply = await self._fcall("mlc_peek", 1, key, server.namespace, 1)
+                if copy := _cached(reply, min_version):
+                    has_tags = len(reply) > 5 and len(reply[5]) > 1
+                    return copy._replace(tags=[ANY_TAG]) if has_tags else copy
+            return Copy(*await select(self.io, "SELECT mlcache.get(%s, min_version => %s)",
+                                      key, min_version))
+
+        return await self._read(key, [ANY_TAG], None, min_version, near, read)
+
+    async def get_or_load(self, key: str, loader: Loader, params: Params, tags: Sequence[str],
+                          ttl: float | None, min_version: str | None, near: bool) -> str | None:
+        if isinstance(tags, str):
+            raise TypeError("tags must be a list of strings")
+        tags = tuple(tags)
+        ttl_ms = 0 if ttl is None else ms(positive("ttl", ttl))
+
+        async def read(server: Server | None) -> Copy:
+            token = secrets.token_hex(12)
+            reply = await self._ask(server, key, token, tags, ttl_ms) if server else None
+            if copy := _cached(reply, min_version):
+                return copy._replace(tags=tags)
+            if not (server and reply and reply[0] == "lease"):
+                return Copy((await self._load(loader, params, False))[0])
+            filled = False
+            try:
+                value, bound = await self._load(loader, params, True)
+                life = self._life(value, ttl)
+                filled = bound is not None and "ok" == await self._fcall(
+                    "mlc_fill", 1, key, token, value or "", 0 if life == math.inf else ms(life),
+                    reply[1], bound, int(value is None), server.namespace)
+                return Copy(value, reply[1] if filled else "", tags)
+            finally:
+                if not filled:
+                    # Cuts the lease to 1 ms, so that nobody waits for a fill that will not come.
+                    await self._fcall("mlc_get", 1, key, token, 1, server.namespace)
+
+        return await self._read(key, tags, ttl, min_version, near, read)
+
+    async def version(self) -> str:
+        # last_commit_version() knows only its own session, which a pool does not give back.
+        return str((await select(self.io, "SELECT mlcache.fill_version()"))[0])
+
+    async def invalidate(self, key: str) -> None:
+        await select(self.io, "SELECT mlcache.invalidate(%s)", key)
+
+    async def invalidate_tag(self, tag: str) -> None:
+        await select(self.io, "SELECT mlcache.invalidate_tag(%s)", tag)
+
+    async def _read(self, key: str, tags: Sequence[str], ttl: float | None, min_version: str | None,
+                    near: bool, read: Callable[[Server | None], Awaitable[Copy]]) -> str | None:
+        """Puts the near cache before read(), which gets no server if it must bypass Redis."""
+        if not isinstance(key, str):
+            raise TypeError(f"a key must be a string, not {type(key).__name__}")
+        if min_version is not None and not re.fullmatch("[0-9a-f]{24}", min_version):
+            raise ValueError("min_version must be 24 lower-case hex digits, as from version()")
+        if in_transaction(self.io.own_connection):
+            if not (await select(self.io, "SELECT " + SEES_THE_PRESENT))[0]:
+                return (await read(None)).value
+        server = self.server or await self._look_up()
+        line = await self._near_line(server, key, tags) if near else None
+        if line and line.copy and line.copy.version >= (min_version or ""):
+            return line.copy.value
+        copy = await read(server)
+        if line:
+            self.near.keep(key, line, copy, min(self._life(copy.value, ttl), self.options.near_ttl))
+        return copy.value
+
+    def _life(self, value: str | None, ttl: float | None) -> float:
+        return min(ttl or math.inf, self.options.negative_ttl if value is None else math.inf)
+
+    async def _near_line(self, server: Server, key: str, tags: Sequence[str]) -> Line | None:
+        if self.pid != os.getpid():     # a fork leaves the follower behind
+            self.near, self.server, self.pid = Near(self.io, self.options), None, os.getpid()
+            return None
+        # A change of the server's options begins a new generation: the stream may be off now.
+        if server.generation != self.near.generation:
+            server = await self._look_up()
+        if not server.cluster and not self.near.closed:
+            self.near.namespace = server.namespace
+            self.io.keep_running(self.near.follow)
+            if server.stream:
+                return self.near.line(key, tags, server.generation)
+        self._warn("the near cache is off", "it needs a server with a stream, and no cluster")
+        return None
+
+    async def _look_up(self) -> Server:
+        generation = self.near.generation
+        row = await select(self.io, SERVER, self.options.server)
+        if not row:
+            name = self.options.server or "at all"
+            raise LookupError(f"this database has no mlcache server {name}")
+        self.next_lookup = time.monotonic() + self.options.retry_after
+        self.server = server = Server(row[0], row[1], row[2], generation)
+        return server
+
+    async def _ask(self, server: Server, key: str, token: str, tags: Sequence[str],
+                   ttl_ms: int) -> Any:
+        """Asks for a copy or a lease, and again for a while if somebody else is loading."""
+        indexes = [tag_index(tag, key, server.namespace, server.cluster) for tag in tags]
+        args: list[Argument] = [1 + len(tags), key, *indexes, token, ms(self.options.lease),
+                                server.namespace]
+        give_up = time.monotonic() + self.options.patience
+        pause = 0.001
+        while True:
+            reply = await (self._fcall("mlc_get_tagged", *args, ttl_ms) if tags
+                           else self._fcall("mlc_get", *args))
+            if not reply or reply[0] != "busy" or time.monotonic() >= give_up:
+                return reply
+            await self.io.sleep(pause)
+            pause = min(pause * 2, 0.05)
+
+    async def _load(self, loader: Loader, params: Params,
+                    to_fill: bool) -> tuple[str | None, str | None]:
+        """Returns the value, and the version to fill it with if it is safe to cache.
+
+        It is not if it came from a standby, from a snapshot older than the lease, or from
+        a transaction whose writes may yet be rolled back.
+        """
+        async with self.io.connection() as connection:
+            safe = SEES_THE_PRESENT if in_transaction(connection) else UNWRITTEN
+            bound = (f"CASE WHEN NOT pg_is_in_recovery() AND {safe} THEN mlcache.fill_version() END"
+                     if to_fill else "NULL")
+            if isinstance(loader, str):
+                query = f"SELECT ({loader.rstrip().rstrip(';')}\n)::text AS value, {bound} AS bound"
+                row = await self.io.row(connection, query, params)
+                return row[0], row[1]
+            value = await self.io.call(loader, connection)
+            if not (value is None or isinstance(value, str)):
+                raise TypeError(f"a loader must return str or None, not {type(value).__name__}")
+            return value, (await self.io.row(connection, "SELECT " + bound))[0] if to_fill else None
+
+    async def _fcall(self, *args: Argument) -> Any:
+        """Returns None where Redis fails.  Only a call that is itself wrong raises."""
+        if self.away_until:
+            if time.monotonic() < self.away_until:
+                return None
+            self.away_until = time.monotonic() + self.options.retry_after   # one read tries
+        try:
+            reply = await self.io.redis("FCALL", *args)
+        except REDIS_ERRORS as error:
+            answered = isinstance(error, ResponseError)
+            self.away_until = 0 if answered else time.monotonic() + self.options.retry_after
+            if str(error).startswith("MLCARG") and args[0] != "mlc_fill":
+                raise ValueError(str(error)) from None
+            self._warn("reading without Redis", error)
+            return None
+        self.away_until = 0
+        if reply[0] == "unarmed" and time.monotonic() >= self.next_lookup:
+            self.server = None          # a restored database has another namespace
+        return reply
+
+    def _warn(self, what: str, why: object) -> None:
+        if time.monotonic() >= self.next_warning:
+            self.next_warning = time.monotonic() + 60
+            log.warning("%s: %s", what, why)
+
+
+def _cached(reply: Any, min_version: str | None) -> Copy | None:
+    """The copy in Redis' reply, if there is one and it is new enough."""
+    match reply:
+        case ["hit", value, lo, _, applied, *_]:
+            copy = Copy(value, max(lo, applied))
+        case ["absent", lo, _, applied, *_]:
+            copy = Copy(None, max(lo, applied))
+        case _:
+            return None
+    return copy if copy.version >= (min_version or "") else None

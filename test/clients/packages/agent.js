@@ -1,0 +1,58 @@
+'use strict';
+// Makes the calls of conformance.py with the Node client: agent.js ioredis|node-redis.
+// Requests come with Python's names and in seconds.
+const readline = require('node:readline');
+const { Cache, key } = require('mlcache');
+const pg = require('pg');
+
+const camel = (name) => name.replace(/_(.)/g, (_, letter) => letter.toUpperCase());
+const translate = (options) => Object.fromEntries(Object.entries(options).map(([name, value]) =>
+  [camel(name), typeof value === 'number' && name !== 'near_size' ? value * 1000 : value]));
+
+async function connect(address) {
+  const node = typeof address === 'number' && { host: '127.0.0.1', port: address };
+  if (process.argv[2] === 'ioredis') {
+    const { Cluster, Redis } = require('ioredis');
+    return node ? new Cluster([node]) : new Redis(address);
+  }
+  const { createClient, createCluster } = require('redis');
+  const client = node
+    ? createCluster({ rootNodes: [{ socket: node }] }) : createClient({ socket: { path: address } });
+  await client.connect();
+  return client;
+}
+
+let redis, database, cache, locks, warnings;
+const agent = {
+  async open(address, postgres, pool, options) {
+    [locks, warnings] = [{}, []];
+    database = pool ? new pg.Pool(postgres) : new pg.Client(postgres);
+    if (!pool) await database.connect();
+    redis = await connect(address);
+    cache = new Cache(redis, database, { ...options, onWarning: (text) => warnings.push(text) });
+  },
+  async end() {
+    await cache.close();
+    await Promise.all([redis.on('error', () => {}).disconnect(), database.end()]);
+  },
+  warnings: () => warnings,
+  async sql(query) { await database.query(query); },
+  byQuery: (...args) => cache.getOrLoad(...args),
+  byFunction: (name, text, options) => cache.getOrLoad(name,
+    async (db) => (await db.query({ text, rowMode: 'array' })).rows[0]?.[0] ?? null, options),
+  keyOfRow: async (template, query) => key(template, (await database.query(query)).rows[0]),
+  newLock(handle, name, options) { locks[handle] = cache.lock(name, options); },
+  onLock: (handle, method) => locks[handle][method](database),
+  hold: (name, query) => cache.lock(name).hold(() => agent.sql(query)),
+};
+
+readline.createInterface({ input: process.stdin }).on('line', async (line) => {
+  const [method, args, options] = JSON.parse(line);
+  try {
+    const target = camel(method) in agent ? agent : cache;
+    const value = await target[camel(method)](...args, translate(options)) ?? null;
+    console.log(JSON.stringify({ value }));
+  } catch (error) {
+    console.log(JSON.stringify({ error: String(error) }));
+  }
+});

@@ -1,0 +1,98 @@
+"""Makes the calls of conformance.py with the Python client: agent.py blocking|asyncio.
+
+A request is a line of JSON, [method, arguments, options], and so is the answer.
+"""
+import asyncio
+import inspect
+import json
+import logging
+import sys
+
+import mlcache
+import psycopg
+import psycopg_pool
+import redis.asyncio
+
+ASYNC = sys.argv[1] == "asyncio"
+
+
+async def done(result):
+    return await result if inspect.isawaitable(result) else result
+
+
+class Agent(logging.Filter):
+    def filter(self, record):
+        self.logged.append(record.getMessage())
+
+    def warnings(self):
+        return self.logged
+
+    async def open(self, address, postgres, pool, **options):
+        self.locks, self.logged = {}, []
+        if pool:
+            kind = psycopg_pool.AsyncConnectionPool if ASYNC else psycopg_pool.ConnectionPool
+            self.database = kind(kwargs=postgres, min_size=1, open=False)
+            await done(self.database.open())
+        else:
+            kind = psycopg.AsyncConnection if ASYNC else psycopg.Connection
+            self.database = await done(kind.connect(
+                autocommit=True, row_factory=psycopg.rows.dict_row, **postgres))
+        self.cluster = isinstance(address, int) and (
+            redis.asyncio if ASYNC else redis).RedisCluster("127.0.0.1", address, socket_timeout=30)
+        self.cache = (mlcache.AsyncCache if ASYNC else mlcache.Cache)(
+            self.cluster or "unix://" + address, self.database, mlcache.Options(**options))
+
+    async def end(self):
+        for thing in filter(None, (self.cache, self.database, self.cluster)):
+            await done(thing.close())
+
+    async def sql(self, query):
+        await done(self.database.execute(query))
+
+    def by_query(self, key, query, **options):
+        return self.cache.get_or_load(key, query.replace("$1", "%s"), **options)
+
+    def by_function(self, key, query, **options):
+        def load(connection):
+            cursor = connection.cursor(row_factory=psycopg.rows.tuple_row)
+            return (cursor.execute(query).fetchone() or [None])[0]
+
+        async def load_async(connection):
+            cursor = connection.cursor(row_factory=psycopg.rows.tuple_row)
+            return (await (await cursor.execute(query)).fetchone() or [None])[0]
+
+        return self.cache.get_or_load(key, load_async if ASYNC else load, **options)
+
+    async def key_of_row(self, template, query):
+        cursor = await done(self.database.execute(query))
+        return mlcache.key(template, **await done(cursor.fetchone()))
+
+    def new_lock(self, handle, name, **options):
+        self.locks[handle] = self.cache.lock(name, **options)
+
+    def on_lock(self, handle, method):
+        return getattr(self.locks[handle], method)(*[self.database] * (method == "fence"))
+
+    async def hold(self, name, query):
+        if ASYNC:
+            async with self.cache.lock(name):
+                await self.sql(query)
+        else:
+            with self.cache.lock(name):
+                await self.sql(query)
+
+
+async def main():
+    agent = Agent()
+    logging.getLogger("mlcache").addFilter(agent)
+    while line := await asyncio.to_thread(sys.stdin.readline):
+        method, args, options = json.loads(line)
+        try:
+            function = getattr(agent, method, None) or getattr(agent.cache, method)
+            answer = {"value": await done(function(*args, **options))}
+        except Exception as error:
+            answer = {"error": f"{type(error).__name__}: {error}"}
+        print(json.dumps(answer), flush=True)
+
+
+asyncio.run(main())

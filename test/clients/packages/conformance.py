@@ -1,0 +1,381 @@
+"""One set of scenarios for every installed client, or for those that MLC_CLIENTS names.
+
+With MLC_CLUSTER, the port of a node, the scenarios are those for a Redis Cluster.
+"""
+import contextlib
+import json
+import os
+import unittest
+
+from rig import REDIS, Agent, Failed, Wire, applied, main, make_shop, sql, until
+
+CLIENTS = os.environ.get("MLC_CLIENTS", "blocking asyncio ioredis node-redis").split()
+CLUSTER = int(os.environ.get("MLC_CLUSTER", 0))
+WIRE = Wire()
+# No time runs out unless a test wants it to.
+TIMES = dict(timeout=600, lease=600, patience=600, retry_after=0, negative_ttl=600,
+             near_ttl=600, near_silence=600)
+
+
+class Scenario:
+    @classmethod
+    def setUpClass(cls):
+        cls.cache = Agent(cls.client)
+        cls.addClassCleanup(cls.cache.stop)
+
+    def open(self, pool=True, postgres={}, **options):
+        """Makes a cache, and a product whose name is "old"."""
+        applied("INSERT INTO product (name) VALUES ('old')")
+        self.number = sql("SELECT max(id) FROM product")
+        self.key, self.free = f"product:{self.number}", f"free:{self.number}"
+        self.query = f"SELECT row_to_json(p)::text FROM product p WHERE id = {self.number}"
+        self.change = f"UPDATE product SET name = 'new' WHERE id = {self.number}"
+        self.cache.open(CLUSTER or WIRE.path, postgres, pool, **{**TIMES, **options})
+        self.addCleanup(self.cache.end)
+
+    def readers(self):
+        return [lambda **o: self.cache.get(self.key, **o),
+                lambda **o: self.cache.by_query(self.key, self.query, **o),
+                lambda **o: self.cache.by_function(self.free, self.query, tags=["search"], **o)]
+
+    def all_read(self, name, **options):
+        self.assertEqual([json.loads(read(**options))["name"] for read in self.readers()],
+                         [name] * 3)
+
+    def fill(self, key, query, **options):
+        """Reads until Redis answers, as a second loader shows that is not run."""
+        def hit():
+            value = self.cache.by_query(key, query, **options)
+            with contextlib.suppress(Failed):
+                return self.cache.by_query(key, "SELECT 1 / 0", **options) == value
+        until(hit)
+
+    def fails(self, pattern, call, *args, **options):
+        self.assertRaisesRegex(Failed, pattern, call, *args, **options)
+
+
+class Anywhere(Scenario):
+    def test_a_key_follows_its_row(self):
+        self.open()
+        self.fill(self.key, self.query)
+        self.all_read("old")
+        applied(self.change)
+        self.all_read("new")
+        applied("DELETE FROM product WHERE id = %s", self.number)
+        self.assertEqual([read() for read in self.readers()], [None] * 3)
+        self.fill(self.key, self.query)
+        applied("INSERT INTO product VALUES (%s, 'Füße 👟')", self.number)
+        self.fill(self.key, self.query)
+        self.all_read("Füße 👟")
+
+    def test_tags_and_keys_are_invalidated(self):
+        self.open()
+        tags = ["a", "{100%} ü"]
+        keys = [self.free + end for end in ("", "ü", ":{a}", ":{b}")]
+        for key in keys:
+            self.fill(key, "SELECT ''", tags=tags)
+        self.cache.invalidate_tag(tags[1])
+        applied(self.change)
+        for key in keys:
+            self.assertEqual(self.cache.by_query(key, "SELECT $1::text;", params=["'%s"],
+                                                 tags=tags), "'%s")
+        self.cache.invalidate(self.free)
+        applied(self.change)
+        self.assertEqual(self.cache.by_query(self.free, "SELECT 3 -- three", tags=tags), "3")
+
+    def test_a_lock_excludes_sessions(self):
+        self.open(pool=False)
+        self.cache.new_lock("a", self.key, ttl=600, wait=60)
+        self.assertTrue(sql("SELECT mlcache.lock_acquire(%s)", self.key))
+        self.fails("LockTimeout", self.cache.hold, self.key, "SELECT")
+        self.cache.begin("on_lock", "a", "acquire")
+        sql("SELECT mlcache.lock_release(%s)", self.key)
+        self.assertTrue(self.cache.answer())
+        self.fails("in use", self.cache.on_lock, "a", "acquire")
+        self.assertIsNone(sql("SELECT mlcache.lock_acquire(%s, wait => '0')", self.key))
+        for method in ("renew", "fence", "release"):
+            self.cache.on_lock("a", method)
+        self.fails("LockLost", self.cache.on_lock, "a", "fence")
+        self.fails("division by zero", self.cache.hold, self.key, "SELECT 1 / 0")
+        self.cache.hold(self.key, "SELECT")
+        self.assertEqual(sql("SELECT count(*) FROM mlcache.lock_holders(%s)", self.key), 0)
+
+
+class InCluster(Anywhere):
+    def test_the_near_cache_is_off(self):
+        self.open()
+        self.all_read("old", near=True)
+        self.assertIn("no cluster", str(self.cache.warnings()))
+
+
+class Reads(Scenario):
+    def test_a_reader_needs_only_select_and_hits_come_from_redis(self):
+        role = "reader " + self.client
+        sql(f'CREATE ROLE "{role}" LOGIN; GRANT SELECT ON product TO "{role}"')
+        self.open(postgres={"user": role})
+        self.fill(self.free, self.query, ttl=500)
+        self.assertTrue(0 < REDIS.pttl(self.free) <= 500_000)
+        until(lambda: self.cache.get(self.key) and REDIS.set(self.key, "marked", xx=True)
+              and self.cache.get(self.key) == "marked")
+
+    def test_a_change_during_the_load_is_not_undone(self):
+        self.open()
+        self.keep_near(lambda **o: self.cache.by_query(self.free + "x", "SELECT 1", **o))
+        slow = self.query.replace("WHERE", ", pg_advisory_xact_lock(1) WHERE")
+        for how, key, tags in ("by_query", self.key, []), ("by_function", self.free, ["search"]):
+            applied(self.change.replace("new", "old"))
+            sql("SELECT pg_advisory_lock(1)")
+            self.cache.begin(how, key, slow, tags=tags, near=True)
+            until(lambda: sql("SELECT 1 FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"))
+            applied(self.change)
+            sql("SELECT pg_advisory_unlock(1)")
+            self.assertIn("old", self.cache.answer())
+            self.assertIn("new", self.cache.by_query(key, self.query, tags=tags, near=True))
+
+    def test_a_transaction_reads_its_own_view_and_caches_none_of_it(self):
+        self.open(pool=False)
+        self.fill(self.key, self.query)
+        self.cache.sql("BEGIN; " + self.change)
+        self.all_read("new")
+        self.cache.sql("ROLLBACK")
+        self.all_read("old")
+        self.cache.sql("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT")
+        applied(self.change)
+        self.all_read("old")
+        self.cache.sql("COMMIT; BEGIN")
+        self.all_read("new")
+        self.fill(self.key, self.query)
+        self.cache.by_function(self.free + "x", self.change + " RETURNING name")
+        self.assertFalse(REDIS.exists(self.free + "x"))
+
+    def test_a_standby_fills_nothing(self):
+        self.open(postgres={"host": os.environ["MLC_STANDBY"]})
+        WIRE.commands.clear()
+        self.assertEqual(self.cache.by_query(self.free, "SELECT 1"), "1")
+        self.assertEqual(WIRE.count(b"mlc_fill"), 0)
+
+    def test_own_writes_are_read_while_the_near_cache_and_redis_lag(self):
+        self.open()
+        for read in self.readers():
+            self.keep_near(read)
+        sql("SELECT mlcache.pause('redis')")
+        try:
+            until(lambda: sql("SELECT state FROM mlcache.stat_servers") == "paused")
+            sql(self.change)
+            version = self.cache.version()
+            self.all_read("new", min_version=version, near=True)
+        finally:
+            applied("SELECT mlcache.resume('redis')")
+        sql(self.change)
+        self.fill(self.key, self.query, min_version=self.cache.version())
+
+    def test_a_failed_loader_holds_nobody_up(self):
+        self.open()
+        self.fails("division by zero", self.cache.by_query, self.key, "SELECT 1 / 0")
+        self.fails("loader must return", self.cache.by_function, self.key, "SELECT 1")
+        self.all_read("old")
+
+    def test_a_dead_loader_is_waited_for_but_not_for_ever(self):
+        self.open(patience=0.1)
+
+        def asks_again():
+            REDIS.fcall("mlc_get", 1, self.key, "dead", 600_000)
+            WIRE.commands.clear()
+            self.assertIn("old", self.cache.by_query(self.key, self.query))
+            REDIS.delete(self.key)
+            return WIRE.count(b"mlc_get") > 1
+        until(asks_again)
+
+    def test_a_redis_that_is_gone_costs_only_the_cache(self):
+        self.open(timeout=0.25, retry_after=0.25, lease=1, patience=0)
+        self.fill(self.key, self.query)
+        with WIRE.cut():
+            applied(self.change)
+            self.all_read("new", near=True)
+            self.fails("", self.cache.hold, self.key, "SELECT")
+        self.assertIn("reading without Redis", str(self.cache.warnings()))
+        self.fill(self.free + "x", self.query)
+
+    def test_a_silent_redis_is_asked_once(self):
+        self.open(timeout=0.1, retry_after=600)
+        with WIRE.holding(b"fcall"):
+            self.all_read("old")
+        self.all_read("old")
+        self.assertLessEqual(WIRE.count(b"\n%b\r" % self.key.encode()), 1)
+
+    def test_a_redis_that_refuses_costs_only_the_cache(self):
+        self.open()
+        REDIS.config_set("maxmemory", 1)
+        try:
+            for _ in range(2):      # the second would wait for the lease of the first
+                self.assertIn("old", self.cache.by_query(self.key, self.query))
+        finally:
+            REDIS.config_set("maxmemory", 0)
+
+    def test_wrong_calls_are_refused(self):
+        self.open()
+        self.fails("MLCARG", self.cache.get, "mlc:events")
+        self.fails("must be a string", self.cache.get, 42)
+        self.fails("24 lower-case", self.cache.get, self.key, min_version="0")
+        self.fails("tags must be", self.cache.by_query, self.free, "SELECT 1", tags="search")
+        self.fails("ttl must be", self.cache.by_query, self.free, "SELECT 1", ttl=0)
+
+    def test_keys_are_spelled_as_the_extension_spells_them(self):
+        self.open(pool=False)
+        table = f"typed{self.number}"
+        template = "{{%s}}:{a}:{b}:{c}:{d}:{e}:{f}:{g}" % table
+        sql(f"""CREATE TABLE {table} (a text, b int8, c bool, d uuid, e timestamptz, f bytea,
+                                      g numeric, PRIMARY KEY (a, b, c, d, e, f, g))""")
+        applied("SELECT mlcache.attach(%s, key => %s, action => 'replicate')", table, template)
+        applied(f"""INSERT INTO {table} VALUES
+            (%s, -9007199254740993, true, gen_random_uuid(), '2020-01-01 00:10+02', 'a', 1.50),
+            ('', 0, false, gen_random_uuid(), '2020-06-01 10:00:00.25Z', '', 1e-9)""",
+                "".join(map(chr, range(1, 300))) + "👟")
+        self.cache.sql("SET TimeZone = 'Asia/Tokyo'")
+        self.assertCountEqual(
+            [self.cache.key_of_row(template, f"SELECT * FROM {table} WHERE c = {c}")
+             for c in (True, False)], REDIS.keys(f"{{{table}}}*"))
+        for wrong, value in ("a:{a}", "NULL"), ("a:{a}", "0.1::real"), ("a:{b}", 1), ("a:{a", 1):
+            self.fails("TypeError|ValueError", self.cache.key_of_row, wrong, f"SELECT {value} AS a")
+
+
+class NearCache(Scenario):
+    def is_near(self, read):
+        WIRE.commands.clear()
+        read(near=True)
+        return WIRE.count(b"mlc_peek") + WIRE.count(b"mlc_get") == 0
+
+    def keep_near(self, read):
+        until(lambda: self.is_near(read))
+
+    def open_near(self, **options):
+        self.open(**options)
+        self.keep_near(self.readers()[1])
+
+    def becomes_new(self):
+        until(lambda: "new" in self.cache.get(self.key, near=True))
+
+    def test_the_near_cache_follows_keys_tags_and_patterns(self):
+        self.open()
+        for n, read in enumerate(self.readers()):
+            self.keep_near(read)
+            applied(self.change.replace("new", f"new{n}"))
+            until(lambda: f"new{n}" in read(near=True))
+        for removal in "invalidate_tag('front')", "invalidate_pattern('ban*')":
+            applied("SELECT mlcache.set('banner', 'sale', tags => '{front}')")
+            self.keep_near(lambda **o: self.cache.get("banner", **o))
+            applied("SELECT mlcache." + removal)
+            until(lambda: self.cache.get("banner", near=True) is None)
+
+    def test_an_answer_that_its_event_overtook_is_not_kept(self):
+        self.open()
+        self.keep_near(self.readers()[2])
+        self.fill(self.key, self.query)
+        with WIRE.holding(b"mlc_peek", reply=True) as held:
+            self.cache.begin("get", self.key, near=True)
+            until(held)
+            applied(self.change)
+            until(lambda: WIRE.count(REDIS.xrevrange("mlc:events", count=1)[0][0].encode()))
+        self.cache.answer()
+        self.assertIn("new", self.cache.get(self.key, near=True))
+
+    def miss_events(self, *command):
+        self.open_near()
+        with WIRE.holding(b"xread") as held:
+            until(held)
+            applied(self.change)
+            REDIS.execute_command(*command)
+        self.becomes_new()
+
+    def test_a_trimmed_stream_empties_it(self):
+        self.miss_events("XTRIM", "mlc:events", "MAXLEN", 0)
+
+    def test_a_deleted_stream_empties_it(self):
+        self.miss_events("DEL", "mlc:events")
+
+    def test_it_does_not_serve_over_a_silent_link(self):
+        self.open_near(near_silence=0.5)
+        with WIRE.holding(b"xread") as held:
+            until(held)
+            applied(self.change)
+            self.becomes_new()
+
+    def test_it_comes_back_empty_after_a_cut(self):
+        self.open_near(timeout=0.5, lease=1, patience=0)
+        with WIRE.cut():
+            applied(self.change)
+            self.becomes_new()
+        WIRE.commands.clear()
+        until(lambda: WIRE.count(b"xread") > 1)
+        self.all_read("new", near=True)
+
+    def test_it_stops_when_the_stream_is_turned_off(self):
+        self.open_near()
+        applied("ALTER SERVER redis OPTIONS (DROP stream)")
+        try:
+            until(lambda: self.cache.get(self.key, near=True) and self.cache.warnings())
+            self.all_read("old", near=True)
+            applied(self.change)
+            self.all_read("new", near=True)
+        finally:
+            applied("ALTER SERVER redis OPTIONS (ADD stream '10000')")
+        self.keep_near(self.readers()[1])
+
+    def test_its_size_and_its_ttl_are_kept(self):
+        self.open_near(near_size=1)
+        self.keep_near(self.readers()[2])
+        self.assertFalse(self.is_near(self.readers()[1]))
+        self.cache.by_query(self.free + "x", "SELECT 1", ttl=0.05, near=True)
+        until(lambda: self.cache.by_query(self.free + "x", "SELECT 2", near=True) == "2")
+
+
+class Locks(Scenario):
+    def take(self, handle, name, **options):
+        self.cache.new_lock(handle, name, ttl=600, **options)
+        return self.cache.on_lock(handle, "acquire")
+
+    def foreign(self, function, *args):
+        return REDIS.fcall(function, 0, sql("SELECT mlcache.lock_namespace()"), *args)
+
+    def test_a_lost_lock_is_fenced_off(self):
+        self.open(pool=False)
+        self.take("first", self.key, owner="first")
+        self.foreign("mlc_unlock", self.key, "first")
+        self.assertTrue(self.take("second", self.key))
+        self.cache.on_lock("second", "fence")
+        self.fails("fencing", self.cache.on_lock, "first", "fence")
+        self.fails("LockLost", self.cache.on_lock, "first", "renew")
+        self.fails("LockLost", self.cache.on_lock, "first", "release")
+
+    def test_a_lock_lost_before_its_token_is_not_had(self):
+        self.open()
+        self.cache.new_lock("a", self.key, owner="slow")
+        with WIRE.holding(b"mlc_lock", reply=True) as held:
+            self.cache.begin("on_lock", "a", "acquire")
+            until(held)
+            self.foreign("mlc_unlock", self.key, "slow")
+        self.assertFalse(self.cache.answer())
+
+    def test_sharers_pass_each_other(self):
+        self.open(pool=False)
+        self.assertEqual([self.take(n, self.key, shared=n != "c") for n in "abc"],
+                         [True, True, False])
+        for handle in "ba":
+            self.cache.on_lock(handle, "fence")
+
+    def test_a_deadlock_is_told(self):
+        self.open()
+        self.take("a", self.key, owner=self.key)
+        for name in self.free, self.key:
+            self.foreign("mlc_lock", name, self.free, "X", 600_000, 600_000)
+        self.fails("Deadlock.*waits for", self.take, "b", self.free, owner=self.key, wait=30)
+
+
+if CLUSTER:
+    make_shop(f"url 'redis://127.0.0.1:{CLUSTER}', cluster 'true', stream '10000'")
+else:
+    make_shop()
+SUITES = (InCluster,) if CLUSTER else (Anywhere, Reads, NearCache, Locks)
+globals().update({client: type(client, (*SUITES, unittest.TestCase), {"client": client})
+                  for client in CLIENTS})
+main()

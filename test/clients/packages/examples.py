@@ -1,0 +1,134 @@
+"""Runs the code that docs/clients.md and the clients' READMEs show, in the current directory."""
+import http.client
+import json
+import os
+import pathlib
+import re
+import subprocess
+import sys
+import unittest
+
+from rig import HERE, PATIENCE, REDIS, Wire, applied, main, sql, until
+
+TOP = HERE.parents[2]
+WIRE = Wire()
+
+# What surrounds the manual's lines.  Each server prints the port that it was given.
+DJANGO = """
+from django.core.servers.basehttp import ThreadedWSGIServer, WSGIRequestHandler
+from shop.wsgi import application
+server = ThreadedWSGIServer(("127.0.0.1", 0), WSGIRequestHandler)
+server.set_app(application)
+print(server.server_port, flush=True)
+server.serve_forever()
+"""
+EXPRESS = """
+const server = app.listen(0, '127.0.0.1', () => console.log(`${server.address().port}`));
+"""
+RAILS = """
+%w[logger rails active_record/railtie action_controller/railtie redis webrick].each { require _1 }
+ENV["DATABASE_URL"] = "postgresql:///shop"
+class Shop < Rails::Application
+  config.eager_load = false
+  config.logger = Logger.new($stderr)
+  config.log_level = :error
+end
+Shop.initialize!
+Shop.routes.draw { resources :products }
+class Product < ActiveRecord::Base; end
+load "./products_controller.rb"
+Rack::Handler::WEBrick.run(Rails.application, Host: "127.0.0.1", Port: 0, AccessLog: []) do |server|
+  puts server.config[:Port]
+  $stdout.flush
+end
+"""
+
+
+def code(heading, page="docs/clients.md"):
+    """The first block of code under a heading, with our Redis in place of the usual one."""
+    language, text = re.search(f"# {heading}\n.*?```(\\w+)\n(.*?)```",
+                               (TOP / page).read_text("utf-8"), re.S).groups()
+    return text.replace("redis://127.0.0.1:6379",
+                        WIRE.path if language == "js" else "unix://" + WIRE.path)
+
+
+def output(*command):
+    return subprocess.check_output(command, text=True, timeout=PATIENCE)
+
+
+class Examples(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        sql("CREATE EXTENSION mlcache; CREATE SERVER redis FOREIGN DATA WRAPPER mlcache "
+            f"OPTIONS (url '{os.environ['MLC_REDIS_URL']}')")
+        for statement in code("Install").splitlines():
+            sql(statement)
+
+    def setUp(self):
+        applied("UPDATE product SET name = 'shoe'")
+
+    def serves_products(self, *command):
+        server = self.enterContext(subprocess.Popen(command, stdout=subprocess.PIPE))
+        self.addCleanup(server.kill)
+        port = int(server.stdout.readline())
+
+        def get(number):
+            connection = http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE)
+            self.addCleanup(connection.close)
+            connection.request("GET", f"/products/{number}")
+            response = connection.getresponse()
+            return response.status, json.load(response)
+
+        self.assertEqual(get(7), (404, None))
+        self.assertEqual(get(42), (200, {"id": 42, "name": "shoe"}))
+        until(lambda: get(42) and REDIS.set("product:42", '"from Redis"', xx=True)
+              and get(42)[1] == "from Redis")
+        applied("UPDATE product SET name = 'boot'")
+        self.assertEqual(get(42)[1]["name"], "boot")
+        with WIRE.cut():
+            applied("UPDATE product SET name = 'clog'")
+            self.assertEqual(get(42)[1]["name"], "clog")
+
+    def test_django(self):
+        output(sys.executable, "-m", "django", "startproject", "shop", ".")
+        pathlib.Path("shop/urls.py").write_text(code("Django"))
+        with open("shop/settings.py", "a") as settings:
+            print("DATABASES =", {"default": {"ENGINE": "django.db.backends.postgresql",
+                                              "NAME": "shop", "ATOMIC_REQUESTS": True}},
+                  file=settings)
+        self.serves_products(sys.executable, "-c", DJANGO)
+
+    def test_express(self):
+        self.serves_products("node", "-e", code("Express") + EXPRESS)
+
+    def test_rails(self):
+        pathlib.Path("products_controller.rb").write_text(code("Rails"))
+        pathlib.Path("application.rb").write_text(RAILS)
+        self.serves_products("/usr/bin/ruby", "application.rb")
+
+    def test_the_readmes(self):
+        for name, *command in (("Python", sys.executable, "-c"),
+                               ("Node", "node", "--input-type=module", "-e")):
+            program = code(f"mlcache for {name}", f"clients/{name.lower()}/README.md")
+            self.assertEqual(output(*command, program), '{"id":42,"name":"shoe"}\n1\n')
+
+    def test_the_calls(self):
+        output(sys.executable, "-c", "\n".join([
+            "import mlcache, psycopg",
+            "connection = psycopg.connect(autocommit=True)",
+            f"cache = mlcache.Cache('unix://{WIRE.path}', connection, mlcache.Options(timeout=60))",
+            *map(code, ["Reading your own writes", "The near cache", "Locks"])]))
+        self.assertEqual(sql("SELECT name FROM product"), "sandal")
+
+    def test_the_manifests_agree(self):
+        version = json.loads((TOP / "META.json").read_text())["version"]
+        node = json.loads((TOP / "clients/node/package.json").read_text())
+        top = json.loads((TOP / "package.json").read_text().replace("clients/node/", ""))
+        del top["//"]
+        self.assertEqual(top, node)
+        self.assertEqual(node["version"], version)
+        self.assertIn(f'version = "{version}"', (TOP / "clients/python/pyproject.toml").read_text())
+        self.assertTrue((TOP / "debian/changelog").read_text().startswith(f"mlcache ({version}-"))
+
+
+main()

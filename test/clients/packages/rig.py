@@ -1,0 +1,154 @@
+"""What the tests of the packages stand on: a session, agents, and a wire to Redis."""
+import contextlib
+import json
+import os
+import pathlib
+import select
+import socket
+import subprocess
+import sys
+import threading
+import time
+import unittest
+
+import psycopg
+import redis
+
+HERE = pathlib.Path(__file__).resolve().parent
+PATIENCE = 60                       # seconds until what must happen counts as failed
+REDIS = redis.Redis(unix_socket_path=os.environ["MLC_REDIS_SOCKET"], decode_responses=True)
+SESSION = psycopg.connect(autocommit=True, prepare_threshold=None)
+
+
+def until(condition):
+    give_up = time.monotonic() + PATIENCE
+    while not condition():
+        assert time.monotonic() < give_up, "waited too long"
+        time.sleep(0.01)
+
+
+def sql(query, *params):
+    cursor = SESSION.execute(query, params or None)
+    return (cursor.fetchone() or [None])[0] if cursor.description else None
+
+
+def applied(change, *params):
+    """Commits a change and waits until it has reached Redis."""
+    sql(change, *params)
+    assert sql("SELECT mlcache.wait_applied(mlcache.last_commit_version(), '60 s')")
+    until(lambda: sql("SELECT bool_and(state = 'armed') FROM mlcache.stat_servers"))
+
+
+def make_shop(server_options=f"url '{os.environ['MLC_REDIS_URL']}', stream '10000'"):
+    if sql("SELECT to_regclass('product')"):
+        return
+    sql(f"""CREATE EXTENSION mlcache;
+            CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS ({server_options});
+            CREATE TABLE product (id serial PRIMARY KEY, name text)""")
+    sql("SELECT mlcache.attach('product', key => 'product:{id}')")
+    applied("SELECT mlcache.attach('product', tag => 'search')")
+
+
+def main():
+    result = unittest.main(exit=False).result
+    failed = len(result.failures) + len(result.errors)
+    print(f"{max(result.testsRun - failed, 0)} passed, {failed} failed")
+    sys.exit(failed > 0 or result.testsRun == 0)
+
+
+class Failed(Exception):
+    """What the client has raised."""
+
+
+class Agent:
+    """A process that holds an installed client, and calls its methods when asked."""
+
+    def __init__(self, client):
+        command = ([sys.executable, HERE / "agent.py"] if client in ("blocking", "asyncio")
+                   else ["node", HERE / "agent.js"])
+        self.process = subprocess.Popen([*command, client], text=True,
+                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+
+    def begin(self, method, *args, **options):
+        print(json.dumps([method, args, options]), file=self.process.stdin, flush=True)
+        return self
+
+    def answer(self):
+        if not select.select([self.process.stdout], [], [], PATIENCE)[0]:
+            self.process.kill()
+            raise AssertionError("the client hangs")
+        answer = json.loads(self.process.stdout.readline())
+        if "error" in answer:
+            raise Failed(answer["error"])
+        return answer["value"]
+
+    def __getattr__(self, method):
+        return lambda *args, **options: self.begin(method, *args, **options).answer()
+
+    def stop(self):
+        """A cache that is closed must let its process end."""
+        try:
+            self.process.communicate(timeout=PATIENCE)
+        finally:
+            self.process.kill()
+        assert self.process.returncode == 0
+
+
+class Wire:
+    """A way to the real Redis on which commands or their replies can be held up."""
+
+    def __init__(self):
+        self.path = os.path.join(os.environ["MLC_WORK"], f"wire.{os.getpid()}")
+        self.listener = socket.socket(socket.AF_UNIX)
+        self.listener.bind(self.path)
+        self.listener.listen()
+        self.sockets = set()
+        self.commands = []
+        self.hold = None
+        threading.Thread(target=self._accept, daemon=True).start()
+
+    def count(self, word):
+        return sum(word in command for command in self.commands)
+
+    @contextlib.contextmanager
+    def holding(self, word, reply=False):
+        """Holds up commands with this word, or their replies.  Yields: has one come?"""
+        came, go = threading.Event(), threading.Event()
+        self.hold = word, reply, came, go
+        try:
+            yield came.is_set
+        finally:
+            self.hold = None
+            go.set()
+
+    @contextlib.contextmanager
+    def cut(self):
+        os.rename(self.path, self.path + ".away")
+        for each in list(self.sockets):
+            with contextlib.suppress(OSError):
+                each.shutdown(socket.SHUT_RDWR)
+        try:
+            yield
+        finally:
+            os.rename(self.path + ".away", self.path)
+
+    def _accept(self):
+        while True:
+            client = self.listener.accept()[0]
+            self.sockets.add(client)
+            threading.Thread(target=self._carry, args=[client], daemon=True).start()
+
+    def _carry(self, client):
+        command = b""
+        with client, socket.socket(socket.AF_UNIX) as server, contextlib.suppress(OSError):
+            server.connect(os.environ["MLC_REDIS_SOCKET"])
+            while data := (source := select.select([client, server], [], [])[0][0]).recv(65536):
+                if source is client:
+                    self.commands.append(command := data.lower())
+                if hold := self.hold:
+                    word, reply, came, go = hold
+                    if word in command and reply == (source is server):
+                        came.set()
+                        go.wait()
+                (server if source is client else client).sendall(data)
+        self.sockets.remove(client)
