@@ -68,6 +68,17 @@ $$;
 UPDATE item SET what = 'x' WHERE id = 2;
 SELECT wait_for('GET order:2', 'mlctest_owner pg_catalog, public, pg_temp ISO, YMD');
 
+-- rules that reload one key must agree on the loader, though not letter by letter
+SELECT id FROM mlcache.attach('orders', key => 'order:{id}', action => 'refresh', loader => 'SELECT 1');
+SELECT id FROM mlcache.attach('orders', key => 'order:{id}', action => 'refresh');
+SELECT id FROM mlcache.attach('orders', key => 'order:{id}', action => 'refresh', loader => 'select  order_document($1)');
+-- otherwise the oldest loads, for the relay as for readers
+SELECT id FROM mlcache.attach('item', key => 'both:{id}', loader => $$SELECT 'oldest'$$);
+SELECT id FROM mlcache.attach('orders', key => 'both:{id}', action => 'refresh', loader => $$SELECT 'newest'$$);
+SELECT settle();
+INSERT INTO orders VALUES (5);
+SELECT wait_for('GET both:5', 'oldest');
+
 ALTER SYSTEM RESET mlcache.refresh_timeout;
 SELECT pg_reload_conf();
 DROP TABLE orders, item;

@@ -396,6 +396,22 @@ mlc_attach_fit_trigger(Oid relid)
 
 /* ---- attach and detach ---- */
 
+/* What has held the slot up for one attach() would do so for each of the next. */
+static bool
+wait_once(MlcRelayShared *relay, int timeout)
+{
+	LWLockAcquire(mlc_shared->lock, LW_SHARED);
+	if (relay->awaited)
+		timeout = 0;
+	LWLockRelease(mlc_shared->lock);
+	if (mlc_segment_await_slot(relay, timeout))
+		return true;
+	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
+	relay->awaited |= timeout > 0 && !relay->ready;
+	LWLockRelease(mlc_shared->lock);
+	return false;
+}
+
 /*
  * The relay's slot comes before the rule: then nothing that changes once the
  * table is attached is missed.  The slot waits for the transactions that write
@@ -417,9 +433,9 @@ mlc_attach_await_slot(const MlcAttach *attach)
 		return;
 	relay = mlc_segment_relay(MyDatabaseId, true);
 	mlc_xact_hold_relay(relay);
-	if (mlc_segment_await_slot(relay, writes ? 0 :
-							   MLC_FAULT_SKIP("attach-deadline") ? PG_INT32_MAX :
-							   SLOT_TIMEOUT) ||
+	if (wait_once(relay, writes ? 0 :
+				  MLC_FAULT_SKIP("attach-deadline") ? PG_INT32_MAX :
+				  SLOT_TIMEOUT) ||
 		strcmp(attach->action, "replicate") != 0)
 		return;
 	ereport(NOTICE,
@@ -592,7 +608,7 @@ mlc_attach_after_ddl(Oid relid, bool purge)
 		MlcBinding	binding;
 		const char *missing;
 
-		if (!mlc_bind_rule(rule, relation, &binding, &missing))
+		if (!mlc_bind_rule(rule, relation, &binding, &missing) && rule->tag == NULL)
 			ereport(ERROR,
 					(errcode(ERRCODE_DEPENDENT_OBJECTS_STILL_EXIST),
 					 errmsg("column \"%s\" of table \"%s\" is used by cache rule '%s'",

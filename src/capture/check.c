@@ -20,6 +20,7 @@
 #include "miscadmin.h"
 #include "model/bind.h"
 #include "model/bound.h"
+#include "model/tag.h"
 #include "read/free.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
@@ -304,6 +305,69 @@ check_others(const MlcAttach *attach, MlcRule *rule, Relation relation)
 	}
 }
 
+/* Are the templates the same but for the names of their columns? */
+static bool
+same_keys(const MlcTemplate *a, const MlcTemplate *b)
+{
+	bool		same = a->nparts == b->nparts;
+
+	for (int i = 0; same && i < a->nparts; i++)
+	{
+		const MlcKeyPart *p = &a->parts[i];
+		const MlcKeyPart *q = &b->parts[i];
+
+		same = p->is_column == q->is_column &&
+			(p->is_column || (p->len == q->len && memcmp(p->text, q->text, p->len) == 0));
+	}
+	return same;
+}
+
+static bool
+same_loader(MlcRule *rule, MlcRule *stored)
+{
+	if (rule->loader == NULL || stored->loader == NULL)
+		return false;
+	if (strcmp(rule->loader, stored->loader) == 0)
+		return true;
+	return OidIsValid(mlc_bound_function(stored, MLC_BOUND_LOADER)) &&
+		strcmp(mlc_bound_deparse(rule, mlc_bound_parse(mlc_bound_source(rule, MLC_BOUND_LOADER))),
+			   mlc_bound_deparse(stored, mlc_bound_query(stored, MLC_BOUND_LOADER))) == 0;
+}
+
+static void
+report_loaders(int elevel, MlcRule *rule, MlcRule *other)
+{
+	ereport(elevel,
+			(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+			 errmsg("rule '%s' of \"%s\" loads another document for the keys of '%s'",
+					other->key, get_rel_name(other->relid), rule->key),
+			 errdetail("Reads load a key by the oldest rule that gives it."),
+			 errhint("Give both rules the same loader, or use another prefix.")));
+}
+
+/* A key has one document, that of the oldest rule that gives it. */
+static void
+check_one_loader(MlcRule *rule)
+{
+	MlcRule    *oldest = NULL;
+	ListCell   *lc;
+
+	foreach(lc, rule->loader || rule->action == MLC_OP_REFRESH ? mlc_rule_all() : NIL)
+	{
+		MlcRule    *other = lfirst(lc);
+		bool		both_reload = rule->action == MLC_OP_REFRESH && other->action == MLC_OP_REFRESH;
+
+		if (!same_keys(rule->template, other->template))
+			continue;
+		if (oldest == NULL || other->id < oldest->id)
+			oldest = other;
+		if (both_reload && !same_loader(rule, other))
+			report_loaders(ERROR, rule, other);
+	}
+	if (oldest && !same_loader(rule, oldest))
+		report_loaders(WARNING, rule, oldest);
+}
+
 static void
 check_action(const MlcAttach *attach, MlcRule *rule, MlcBinding *binding,
 			 Relation relation)
@@ -369,8 +433,6 @@ check_action(const MlcAttach *attach, MlcRule *rule, MlcBinding *binding,
 
 /* ---- rules by tag ---- */
 
-#define TAG_MAX 1024			/* bytes */
-
 static void
 check_key_or_tag(const MlcAttach *attach)
 {
@@ -384,10 +446,10 @@ check_key_or_tag(const MlcAttach *attach)
 				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
 				 errmsg("key must not be null"),
 				 errdetail("A rule has a key or a tag.")));
-	if (attach->tag && (attach->tag[0] == '\0' || strlen(attach->tag) > TAG_MAX))
+	if (attach->tag && (attach->tag[0] == '\0' || strlen(attach->tag) > MLC_TAG_MAX_LEN))
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("a tag must have 1 to %d bytes", TAG_MAX)));
+				 errmsg("a tag must have 1 to %d bytes", MLC_TAG_MAX_LEN)));
 }
 
 /* It says which entries a change concerns, and nothing about their content. */
@@ -399,8 +461,13 @@ check_tag(const MlcAttach *attach, MlcRule *rule, Relation relation)
 	attach->ttl > 0 ? "ttl" : attach->negative_ttl > 0 ? "negative_ttl" :
 	attach->stale > 0 ? "stale" :
 	attach->ncolumns > 0 ? "columns" : attach->loader ? "loader" : NULL;
+	int			len;
 	ListCell   *lc;
 
+	if (!mlc_rule_tags_rows(rule) && mlc_tag_next_column(rule->tag, &len))
+		ereport(ERROR,
+				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+				 errmsg("a tag can name at most %d columns", MLC_KEY_MAX_COLUMNS)));
 	if (unfit)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
@@ -457,9 +524,10 @@ mlc_check_identity_covers(MlcRule *rule, Relation relation)
 static MlcCapture
 pick_capture(const MlcAttach *attach, MlcRule *rule, Relation relation)
 {
-	bool		covers = rule->tag || mlc_check_identity_covers(rule, relation);
+	bool		one_tag = rule->tag && !mlc_rule_tags_rows(rule);
+	bool		covers = one_tag || mlc_check_identity_covers(rule, relation);
 	MlcCapture	capture = MLC_CAPTURE_WAL;
-	const char *why = rule->tag ?
+	const char *why = one_tag ?
 	"every change of the table is in WAL, so nothing runs on the write path." :
 	"the replica identity holds every column of the key, so nothing runs on the write path.";
 
@@ -534,7 +602,7 @@ mlc_check_attach(const MlcAttach *attach, Relation relation)
 	rule.action = parse_action(attach->action);
 	rule.consistency = parse_consistency(attach->consistency);
 	rule.template = attach->key ? check_template(attach, relation) :
-		palloc0(sizeof(MlcTemplate));
+		mlc_tag_parse(attach->tag);
 	rule.ncolumns = attach->ncolumns;
 	rule.columns = attach->columns;
 	rule.loader = attach->loader ? pstrdup(attach->loader) : NULL;
@@ -551,6 +619,7 @@ mlc_check_attach(const MlcAttach *attach, Relation relation)
 	{
 		check_action(attach, &rule, &binding, relation);
 		check_others(attach, &rule, relation);
+		check_one_loader(&rule);
 	}
 	mlc_ready_servers(attach->servers, attach->nservers, attach->key);
 	return pick_capture(attach, &rule, relation);

@@ -335,7 +335,7 @@ warn_renamed(Oid relid, const char *old_name)
 			 errhint("If another table is to take its place, detach them and attach them again afterwards.")));
 }
 
-/* The columns of a filter keep their names, as those of a template do. */
+/* The columns of a filter or tag keep their names, as those of a key do. */
 static void
 check_renamed_column(RenameStmt *stmt)
 {
@@ -349,10 +349,11 @@ check_renamed_column(RenameStmt *stmt)
 
 		if (rule->filter && OidIsValid(mlc_bound_function(rule, MLC_BOUND_FILTER)))
 			pull_varattnos(mlc_bound_filter(rule), 1, &used);
-		if (bms_is_member(get_attnum(relid, stmt->newname) - FirstLowInvalidHeapAttributeNumber, used))
+		if (mlc_rule_names_column(rule, stmt->subname) ||
+			bms_is_member(get_attnum(relid, stmt->newname) - FirstLowInvalidHeapAttributeNumber, used))
 			ereport(ERROR,
 					(errcode(ERRCODE_DEPENDENT_OBJECTS_STILL_EXIST),
-					 errmsg("column \"%s\" of table \"%s\" is used by the filter of cache rule '%s'",
+					 errmsg("column \"%s\" of table \"%s\" is used by cache rule '%s'",
 							stmt->subname, get_rel_name(relid), rule->key),
 					 errhint("Detach the rule, change the table, and attach it again.")));
 	}

@@ -55,9 +55,16 @@ typedef struct DecodeData
 	List	   *purged;			/* ids of rules that are purged already */
 	List	   *refilled;		/* of those, the ones with values since */
 	List	   *purge_again;	/* of those, the ones to purge at the end */
+	List	   *tagged;			/* ids of rules whose tag went out as written */
+	int			ntags;			/* made of rows so far */
 	MlcArrivals arrivals;
 	MemoryContext transaction;	/* those lists; reset at commit */
 } DecodeData;
+
+/* Past so many tags in a transaction, all tags of their rules go instead. */
+#define ROW_TAGS_MAX 10000
+
+static bool admit_row_tag(LogicalDecodingContext *ctx, const MlcRule *rule);
 
 MlcSink    *mlc_decode_sink = NULL;
 
@@ -148,6 +155,8 @@ begin_cb(LogicalDecodingContext *ctx, ReorderBufferTXN *txn)
 	data->arrivals.context = data->transaction;
 	data->arrivals.altered = rbtxn_has_catalog_changes(txn);
 	data->changed = data->unheard = data->covered = data->purged = NIL;
+	data->tagged = NIL;
+	data->ntags = 0;
 	data->txn = txn;
 	data->version.tli = mlc_decode_timeline(txn->final_lsn);
 	data->version.lsn = txn->end_lsn;
@@ -195,6 +204,12 @@ emit(LogicalDecodingContext *ctx, const MlcRule *rule, MlcOp op,
 	event.keylen = key ? key->len : 0;
 	event.payload = payload ? payload->data : NULL;
 	event.payloadlen = payload ? payload->len : 0;
+	if (rule->tag && op == MLC_OP_INVALIDATE)
+	{
+		if (!admit_row_tag(ctx, rule))
+			return;
+		event.op = MLC_OP_TAG;
+	}
 
 	if (data->sink)
 	{
@@ -221,6 +236,8 @@ emit_all(LogicalDecodingContext *ctx, const MlcRule *rule)
 		emit(ctx, rule, MLC_OP_TRUNCATE, NULL, NULL);
 		return;
 	}
+	if (mlc_rule_tags_rows(rule))
+		emit(ctx, rule, MLC_OP_TRUNCATE, NULL, NULL);
 	initStringInfo(&tag);
 	appendStringInfoString(&tag, rule->tag);
 	emit(ctx, rule, MLC_OP_TAG, &tag, NULL);
@@ -269,6 +286,34 @@ purge_now(LogicalDecodingContext *ctx, const MlcRule *rule)
 		data->purged = list_delete_int(data->purged, rule->id);
 	}
 	purge(ctx, rule);
+}
+
+/* Programs for version 1.0 may fill with a tag as it is written, braces and all. */
+static void
+emit_written_tag(LogicalDecodingContext *ctx, const MlcRule *rule)
+{
+	DecodeData *data = ctx->output_plugin_private;
+	StringInfoData tag = {.data = rule->tag,.len = strlen(rule->tag)};
+
+	if (!list_member_int(data->tagged, rule->id))
+		emit(ctx, rule, MLC_OP_TAG, &tag, NULL);
+	note(data, &data->tagged, rule->id);
+}
+
+/* May one more tag of a row go out?  If not, the rule has been purged. */
+static bool
+admit_row_tag(LogicalDecodingContext *ctx, const MlcRule *rule)
+{
+	DecodeData *data = ctx->output_plugin_private;
+
+	if (data->ntags == ROW_TAGS_MAX)
+	{
+		purge(ctx, rule);
+		return false;
+	}
+	data->ntags++;
+	emit_written_tag(ctx, rule);
+	return true;
 }
 
 static bool
@@ -388,12 +433,15 @@ apply_binding(LogicalDecodingContext *ctx, MlcBinding *binding,
 
 	if (binding->broken)
 	{
-		purge(ctx, rule);
+		if (rule->tag)
+			emit_written_tag(ctx, rule);
+		else
+			purge(ctx, rule);
 		return;
 	}
 
 	/* a rule by tag: whatever the change, it is the same event */
-	if (rule->tag && rule->capture == MLC_CAPTURE_WAL)
+	if (rule->tag && !mlc_rule_tags_rows(rule) && rule->capture == MLC_CAPTURE_WAL)
 	{
 		if (!MLC_FAULT_SKIP("decode-tag"))
 			purge(ctx, rule);

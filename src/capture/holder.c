@@ -231,7 +231,7 @@ mlc_holder_set_aside(List *relids)
 		aside->rule = mlc_holder_rule(lfirst_oid(lc), &aside->kind);
 		if (aside->rule)
 		{
-			aside->text = mlc_bound_deparse(aside->rule, aside->kind);
+			aside->text = mlc_bound_deparse(aside->rule, mlc_bound_query(aside->rule, aside->kind));
 			all = lappend(all, aside);
 		}
 		drop_function(lfirst_oid(lc));

@@ -41,6 +41,29 @@ mlc_ready_plugin_allowed(void)
 	return false;
 }
 
+char *
+mlc_ready_plugin_fix(void)
+{
+	char	   *setting = pstrdup(GetConfigOption("output_plugin_libraries", false, false));
+	StringInfoData fix;
+	List	   *names;
+	ListCell   *lc;
+
+	initStringInfo(&fix);
+	appendStringInfoString(&fix, "ALTER SYSTEM SET output_plugin_libraries = ");
+	if (!SplitDirectoriesString(setting, ',', &names))
+		names = NIL;
+	foreach(lc, names)
+	{
+		char	   *name = lfirst(lc);
+
+		if (name[0] != '\0')
+			appendStringInfo(&fix, "%s, ", quote_identifier(name) == name ? name : quote_literal_cstr(name));
+	}
+	appendStringInfoString(&fix, "mlcache; SELECT pg_reload_conf();");
+	return fix.data;
+}
+
 void
 mlc_ready_prerequisites(void)
 {
@@ -62,8 +85,7 @@ mlc_ready_prerequisites(void)
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("mlcache is not an approved output plugin"),
 				 errdetail("output_plugin_libraries does not list it."),
-				 errhint("ALTER SYSTEM SET output_plugin_libraries = %s, mlcache; SELECT pg_reload_conf();",
-						 GetConfigOption("output_plugin_libraries", true, false))));
+				 errhint("%s", mlc_ready_plugin_fix())));
 }
 
 /* ---- servers of Redis ---- */

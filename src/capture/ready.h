@@ -19,6 +19,9 @@ extern void mlc_ready_prerequisites(void);
 /* Is the plugin allowed, as far as this server asks? */
 extern bool mlc_ready_plugin_allowed(void);
 
+/* The line that allows it, on a server that asks; in the current context. */
+extern char *mlc_ready_plugin_fix(void);
+
 /* The line to type after mlc_conn_open() failed, in the current context. */
 extern const char *mlc_ready_connection_fix(MlcServer *server, MlcConn *conn);
 

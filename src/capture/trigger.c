@@ -183,10 +183,12 @@ capture(MlcBinding *binding, TriggerData *trigdata, StringInfo key)
 	mlc_xact_touch(rule);
 	if (binding->broken)
 	{
-		mlc_xact_add_all(rule);
+		/* Decoding takes a tag that names no column as it stands. */
+		if (rule->tag == NULL)
+			mlc_xact_add_all(rule);
 		return;
 	}
-	if (rule->tag)
+	if (rule->tag && !mlc_rule_tags_rows(rule))
 	{
 		if ((oldtuple && passes(binding, trigdata->tg_trigslot)) ||
 			(newtuple && passes(binding, newslot)))

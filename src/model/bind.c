@@ -20,6 +20,7 @@
 #include "commands/trigger.h"
 #include "funcapi.h"
 #include "model/bind.h"
+#include "model/tag.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
@@ -359,5 +360,7 @@ mlc_bind_render(MlcBinding *binding, HeapTuple tuple, TupleDesc desc,
 				break;
 		}
 	}
+	if (binding->rule->tag)
+		return mlc_tag_render(binding->rule->tag, template, values, out);
 	return mlc_key_render(template, values, out);
 }

@@ -142,7 +142,7 @@ mlc_bound_source(const MlcRule *rule, MlcBoundKind kind)
 	source->holder.relid = rule->relid;
 	source->holder.kind = kind;
 	source->text = text ? pstrdup(text) : NULL;
-	source->nargs = rule->template->ncolumns;
+	source->nargs = rule->tag ? 0 : rule->template->ncolumns;
 	for (int i = 0; i < source->nargs; i++)
 	{
 		const char *column = rule->template->columns[i];
@@ -308,9 +308,8 @@ mlc_bound_reparse(const MlcBoundSource *source, const char *text)
 }
 
 char *
-mlc_bound_deparse(const MlcRule *rule, MlcBoundKind kind)
+mlc_bound_deparse(const MlcRule *rule, Query *query)
 {
-	Query	   *query = mlc_bound_query(rule, kind);
 	MlcDisguise disguise;
 	char	   *text;
 

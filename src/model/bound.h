@@ -69,7 +69,7 @@ extern bool mlc_bound_identify(Oid function, MlcHolder *holder);
 extern Query *mlc_bound_parse(const MlcBoundSource *source);
 
 /* A bound query as text with qualified names, and the way back. */
-extern char *mlc_bound_deparse(const MlcRule *rule, MlcBoundKind kind);
+extern char *mlc_bound_deparse(const MlcRule *rule, Query *query);
 extern Query *mlc_bound_reparse(const MlcBoundSource *source, const char *text);
 
 /*

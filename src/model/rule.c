@@ -26,6 +26,7 @@
 #include "catalog/pg_type.h"
 #include "miscadmin.h"
 #include "model/bind.h"
+#include "model/tag.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
@@ -304,7 +305,7 @@ mlc_rule_from_tuple(HeapTuple tuple, TupleDesc desc)
 	else
 	{
 		rule->key = rule->tag ? rule->tag : pstrdup("");
-		rule->template = palloc0(sizeof(MlcTemplate));
+		rule->template = mlc_tag_parse(rule->key);
 	}
 	if (rule->template == NULL)
 		ereport(ERROR,

@@ -183,6 +183,13 @@ mlc_rule_is_indirect(const MlcRule *rule)
 	return rule->document != 0 && rule->key[0] == '#';
 }
 
+/* Is it a rule by tag whose tag depends on the row? */
+static inline bool
+mlc_rule_tags_rows(const MlcRule *rule)
+{
+	return rule->tag && rule->template->ncolumns > 0;
+}
+
 /*
  * What happens to a key that a row left: a derived document is made again,
  * everything else goes.

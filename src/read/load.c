@@ -38,6 +38,7 @@
 #include "model/disguise.h"
 #include "read/equal.h"
 #include "read/load.h"
+#include "read/match.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/hsearch.h"
@@ -350,11 +351,19 @@ run(Loader *loader, MlcRule *rule, const char *key, uint32 keylen,
 				(errcode(ERRCODE_INTERNAL_ERROR),
 				 errmsg("the loader of cache rule %d failed: %s",
 						rule->id, SPI_result_code_string(rc))));
+	if (SPI_processed > 1 && rule->loader)
+		ereport(ERROR,
+				(errcode(ERRCODE_CARDINALITY_VIOLATION),
+				 errmsg("the loader of cache rule '%s' returned more than one row", rule->key),
+				 errhint("A key has one value. Aggregate the rows, for example with json_agg().")));
 	if (SPI_processed > 1)
 		ereport(ERROR,
 				(errcode(ERRCODE_CARDINALITY_VIOLATION),
-				 errmsg("the loader of cache rule %d returned more than one row",
-						rule->id)));
+				 errmsg("more than one row has this key of cache rule '%s'", rule->key),
+				 errdetail("A rule without a loader reads the one row of \"%s\" that has the key%s.",
+						   get_rel_name(rule->relid),
+						   rule->filter ? ", whether or not it passes the filter" : ""),
+				 errhint("Attach it with a loader that picks or aggregates the rows, or put a unique key into the template.")));
 
 	/* nobody hears of a row outside the filter, not even that it is there */
 	*own = loader->exact &&
@@ -441,9 +450,13 @@ mlc_load_key(MlcRule *rule, const char *key, uint32 keylen,
 			 char **payload, uint32 *payloadlen)
 {
 	bool		own;
-	MlcLoad		result = load(rule, key, keylen, false, payload, payloadlen,
-							  &own);
+	MlcRule    *oldest = mlc_match_key(key, keylen);
+	MlcLoad		result;
 
+	/* The document must not depend on which table has changed last. */
+	if (oldest && (oldest->loader || oldest->action == MLC_OP_REFRESH))
+		rule = oldest;
+	result = load(rule, key, keylen, false, payload, payloadlen, &own);
 	return own ? result : MLC_LOAD_FOREIGN;
 }
 

@@ -19,6 +19,7 @@
 
 #include "base/fault.h"
 #include "miscadmin.h"
+#include "model/glob.h"
 #include "read/free.h"
 #include "redis/command.h"
 #include "relay/deliver.h"
@@ -370,9 +371,37 @@ send_touch(MlcTarget *target, MlcBatchEvent *event, const char *key, uint32 len)
 	expect_event(target, event);
 }
 
+/* A purge of tags goes before the batch, and so misses what that sets. */
+static void
+sweep_sets(MlcTarget *target, MlcBatch *batch, MlcBatchPurge *purge)
+{
+	const char *glob = purge->rule->tag_glob;
+
+	if (glob == NULL || !mlc_target_concerns(target, purge->rule, purge->version))
+		return;
+	for (int i = 0; i < batch->nevents; i++)
+	{
+		MlcBatchEvent *event = &batch->events[i];
+		MlcBody		body;
+		const char *tag;
+		uint32		len;
+
+		if (event->dead || event->op != MLC_OP_SET ||
+			!mlc_event_body_open(&body, event->payload, event->payloadlen))
+			continue;
+		while (mlc_event_body_next_tag(&body, &tag, &len))
+			if (mlc_glob_match(glob, strlen(glob), tag, len))
+				begin_tag(target, MLC_INDEX_TAG, tag, len, purge->version);
+	}
+}
+
 void
 mlc_free_send_sweeps(MlcTarget *target, MlcBatch *batch, bool patterns)
 {
+	ListCell   *lc;
+
+	foreach(lc, patterns ? NIL : batch->purges)
+		sweep_sets(target, batch, lfirst(lc));
 	for (int i = 0; batch->sweeps && i < batch->sweeps->nevents; i++)
 	{
 		MlcBatchEvent *event = &batch->sweeps->events[i];
@@ -546,9 +575,9 @@ page(MlcTarget *target, MlcReply *reply, const char *what, char *cursor,
 	return true;
 }
 
-/* Removes all that an index leads to, and the index. */
+/* Removes all that an index leads to, and the index unless readers use it. */
 static bool
-purge_index(MlcTarget *target, const char *index)
+purge_index(MlcTarget *target, const char *index, bool in_use)
 {
 	char		cursor[CURSOR_LEN] = "0";
 
@@ -562,9 +591,9 @@ purge_index(MlcTarget *target, const char *index)
 				  "mlc_untag", cursor, sizeof(cursor), MLC_REPLY_INTEGER))
 			return false;
 	} while (strcmp(cursor, "0") != 0);
-	return mlc_target_good(target,
-						   mlc_command_simple(target->conn, "UNLINK", index, NULL),
-						   "UNLINK");
+	return in_use || mlc_target_good(target,
+									 mlc_command_simple(target->conn, "UNLINK", index, NULL),
+									 "UNLINK");
 }
 
 /*
@@ -606,10 +635,11 @@ purge_slot_index(MlcTarget *target, const char *index)
 	return true;
 }
 
+/* only: a glob for what their names have behind the namespace; NULL: all. */
 static bool
-purge_indexes(MlcTarget *target)
+purge_indexes(MlcTarget *target, const char *only)
 {
-	const char *glob = target->group ? "mlc:state:{*}tag:%s:*" : "mlc:tag:%s:*";
+	const char *glob = target->group ? "mlc:state:{*}tag:%s:%s" : "mlc:tag:%s:%s";
 	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext,
 												  "mlcache purge",
 												  ALLOCSET_DEFAULT_SIZES);
@@ -624,7 +654,7 @@ purge_indexes(MlcTarget *target)
 		CHECK_FOR_INTERRUPTS();
 		MemoryContextReset(context);
 		reply = mlc_command_simple(target->conn, "SCAN", cursor, "MATCH",
-								   psprintf(glob, target->ns),
+								   psprintf(glob, target->ns, only ? only : "*"),
 								   "COUNT", SCAN_COUNT, NULL);
 		good = page(target, reply, "SCAN", cursor, sizeof(cursor),
 					MLC_REPLY_ARRAY);
@@ -635,20 +665,28 @@ purge_indexes(MlcTarget *target)
 			/* no name of ours has a zero in it */
 			if (name->type == MLC_REPLY_STRING && strlen(name->str) == name->len)
 				good = target->group ? purge_slot_index(target, name->str) :
-					purge_index(target, name->str);
+					purge_index(target, name->str, only != NULL);
 		}
 	} while (good && strcmp(cursor, "0") != 0);
 	MemoryContextSwitchTo(old);
 	MemoryContextDelete(context);
+	if (target->group)
+		mlc_group_remove_detours(target->group);
 	return good;
 }
 
 bool
 mlc_free_purge(MlcTarget *target)
 {
-	bool		good = purge_indexes(target);
+	return purge_indexes(target, NULL);
+}
 
-	if (target->group)
-		mlc_group_remove_detours(target->group);
-	return good;
+bool
+mlc_free_purge_tags(MlcTarget *target, const char *glob)
+{
+	StringInfoData only;
+
+	initStringInfo(&only);
+	mlc_free_index_text(&only, MLC_INDEX_TAG, glob, strlen(glob));
+	return purge_indexes(target, only.data);
 }

@@ -58,4 +58,7 @@ extern bool mlc_free_any(MlcTarget *target);
  */
 extern bool mlc_free_purge(MlcTarget *target);
 
+/* The same for what has a tag that matches the glob, while readers go on. */
+extern bool mlc_free_purge_tags(MlcTarget *target, const char *glob);
+
 #endif							/* MLC_RELAY_FREE_H */

@@ -21,6 +21,7 @@
 #include "base/guc.h"
 #include "document/round.h"
 #include "model/key.h"
+#include "model/tag.h"
 #include "relay/once.h"
 #include "relay/relay.h"
 #include "shm/uncached.h"
@@ -54,6 +55,8 @@ make_rule(const MlcRule *rule)
 		mlc_key_names_glob(entry->template, &glob);
 		entry->names_glob = glob.data;
 	}
+	if (mlc_rule_tags_rows(rule))
+		entry->tag_glob = mlc_tag_glob(rule->tag);
 	entry->ttl = rule->ttl;
 	entry->stale = rule->stale;
 	entry->consistency = rule->consistency;

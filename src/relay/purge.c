@@ -451,6 +451,8 @@ remove_stream(MlcTarget *target)
 bool
 mlc_purge_rule(MlcTarget *target, MlcRelayRule *rule)
 {
+	if (rule->tag_glob)
+		return mlc_free_purge_tags(target, rule->tag_glob);
 	if (!mlc_shape_tell(target, rule->id))
 		return false;
 	return scan(target, rule->names_glob, &rule, 1) &&

@@ -501,6 +501,7 @@ mlc_relay_main(Datum arg)
 	rewind_now();
 	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
 	mlc_relay->shared->ready = true;
+	mlc_relay->shared->awaited = false;
 	LWLockRelease(mlc_shared->lock);
 	ConditionVariableBroadcast(&mlc_relay->shared->progress);
 

@@ -74,6 +74,7 @@ typedef struct MlcRelayShared
 	Oid			dbid;			/* lock; 0: free, its database was dropped */
 	bool		wanted;			/* asks the launcher to start it; lock */
 	bool		settled;		/* the relay found that it is needed; lock */
+	bool		awaited;		/* an attach() has waited for the slot in vain */
 	bool		ready;			/* the relay has its slot: later commits are
 								 * delivered; lock */
 	bool		retired;		/* the last relay left of its own accord; lock */

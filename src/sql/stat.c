@@ -301,8 +301,7 @@ check_plugin(ReturnSetInfo *rsinfo)
 	else
 		report(rsinfo, "output_plugin_libraries", mlc_ready_plugin_allowed(),
 			   psprintf("It is '%s'.", setting),
-			   psprintf("ALTER SYSTEM SET output_plugin_libraries = %s, mlcache; SELECT pg_reload_conf();",
-						setting));
+			   mlc_ready_plugin_fix());
 }
 
 static void

@@ -86,7 +86,7 @@ $node->append_conf('postgresql.conf', 'max_replication_slots = 5');
 $node->restart;
 SKIP:
 {
-	skip 'this server allows every output plugin', 7
+	skip 'this server allows every output plugin', 9
 	  unless MlcTest::knows_setting('output_plugin_libraries');
 	$said = refusal();
 	like($said, qr/55000: mlcache is not an approved output plugin/, 'plugin: error');
@@ -94,6 +94,14 @@ SKIP:
 	like(setup_row('output_plugin_libraries'), qr/^f\|ALTER SYSTEM SET output_plugin_libraries/,
 		'plugin: check_setup');
 	stays_unchanged();
+
+	# also where the list is empty, as a file and as ALTER SYSTEM write that
+	for my $empty ('', '""')
+	{
+		$node->append_conf('postgresql.conf', "output_plugin_libraries = '$empty'");
+		$node->restart;
+		like(refusal(), qr/HINT:  ALTER SYSTEM SET output_plugin_libraries = mlcache;/, "plugin: hint for '$empty'");
+	}
 
 	# the line to type is good as it stands
 	my ($line) = $said =~ /HINT:  (ALTER SYSTEM SET output_plugin_libraries[^;]*;)/;

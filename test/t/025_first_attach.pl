@@ -117,6 +117,10 @@ is(attach($name, $attach),
 	'rows are replicated from the moment the replication slot exists'
 	  . ' It waits for transactions that have begun before.',
 	'somebody else writes, and does not end');
+
+# Without its deadline, one that did wait would never come back.
+is(attach($name, "SET mlcache.fault_points = 'attach-deadline=skip'; SET statement_timeout = '2 min';"
+		  . " SELECT mlcache.attach('a', key => 'next:{id}')"), '', 'the next attach does not wait again');
 $writer->query_safe('COMMIT');
 $writer->quit;
 is(is_replicated($name, 'v'), 1, 'it is attached all the same');
