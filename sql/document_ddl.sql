@@ -72,6 +72,14 @@ CALL removed($$CREATE OR REPLACE FUNCTION total() RETURNS bigint STABLE LANGUAGE
 ALTER TABLE review RENAME TO old_review;
 DROP TABLE review;
 
+-- A column gets another type between detaching and attaching.
+CALL removed($$SELECT mlcache.detach_query('page:{id}'); ALTER TABLE film ALTER id TYPE bigint;
+	SELECT mlcache.attach_query('page:{id}', 'SELECT title FROM film WHERE id = {id}')$$);
+CALL removed($$UPDATE film SET title = 'Dos' WHERE id = 2$$);
+
+-- attach() cannot make a rule that passes for a document's.
+SELECT mlcache.attach('film', key => 'fake:{id}', loader => '-- document 1');
+
 SET client_min_messages = warning;
 DROP SCHEMA films CASCADE;
 SELECT count(*) FROM mlcache.rule WHERE id > 0;

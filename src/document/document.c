@@ -16,6 +16,7 @@
 #include "base/compat.h"
 #include "base/guc.h"
 #include "capture/check.h"
+#include "capture/firing.h"
 #include "capture/ready.h"
 #include "catalog/catalog.h"
 #include "catalog/dependency.h"
@@ -27,6 +28,7 @@
 #include "model/bind.h"
 #include "model/disguise.h"
 #include "read/detached.h"
+#include "relay/capacity.h"
 #include "storage/lmgr.h"
 #include "tcop/utility.h"
 #include "utils/inval.h"
@@ -400,6 +402,7 @@ mlc_document_attach(const MlcDeclaration *declaration)
 {
 	MlcAttach	attach = declaration->rule;
 	MlcDraft   *draft;
+	List	   *sources;
 	MlcRule    *rule;
 	ListCell   *lc;
 
@@ -419,7 +422,11 @@ mlc_document_attach(const MlcDeclaration *declaration)
 	check_key_is_free(draft);
 	store(declaration, mlc_view_create(draft, declaration->shape));
 	rule = rule_of(attach.key);
-	return mlc_document_follow(rule, mlc_document_read(rule));
+	sources = mlc_document_follow(rule, mlc_document_read(rule));
+	foreach(lc, rule->consistency == MLC_STRONG ? sources : NIL)
+		(void) mlc_firing_mend(((MlcSource *) lfirst(lc))->relid, MLC_FIRING_ALL);
+	mlc_capacity_warn();
+	return sources;
 }
 
 void

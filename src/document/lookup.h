@@ -22,6 +22,7 @@ typedef struct MlcLookup
 	MlcBatch   *rows;			/* the source's keys, each once */
 	bool		overflowed;		/* there were too many to keep */
 	TimestampTz not_before;		/* after a failure, when it is tried again */
+	TimestampTz used_at;		/* when it last had rows */
 	char	   *sql;			/* NULL until it has been read */
 	int			depth;			/* likewise: the tables that it reads */
 } MlcLookup;

@@ -27,6 +27,7 @@
 #include "utils/memutils.h"
 
 #define REST_SHARE 2			/* rounds take a third of the time at most */
+#define KEEP_IDLE 600000		/* ms that a source without rows is kept */
 
 typedef struct RoundHold
 {
@@ -66,13 +67,15 @@ lookup_of(const MlcRule *source)
 	if (context == NULL)
 		context = AllocSetContextCreate(mlc_relay->context, "mlcache ways back",
 										ALLOCSET_DEFAULT_SIZES);
-	old = MemoryContextSwitchTo(context);
+	old = MemoryContextSwitchTo(AllocSetContextCreate(context, "mlcache way back",
+													  ALLOCSET_SMALL_SIZES));
 	lookup = palloc0(sizeof(MlcLookup));
 	lookup->source = source->id;
 	lookup->template = mlc_key_parse(source->key, &error);
 	lookup->document = mlc_intake_rule(document);
 	lookup->stat = document->stat;
-	lookup->rows = mlc_batch_create(context, "changed rows");
+	lookup->rows = mlc_batch_create(CurrentMemoryContext, "changed rows");
+	MemoryContextSwitchTo(context);
 	lookups = lcons(lookup, lookups);
 	MemoryContextSwitchTo(old);
 	return lookup;
@@ -103,7 +106,7 @@ mlc_round_note(const MlcEvent *event, const MlcRule *source)
 
 /* Looks up all rows that wait; returns the tables of the longest way back. */
 static int
-look_up_all(MlcBatch *batch)
+look_up_all(MlcBatch *batch, TimestampTz now)
 {
 	List	   *emptied = NIL;
 	int			depth = 0;
@@ -116,7 +119,15 @@ look_up_all(MlcBatch *batch)
 		MlcLookup  *lookup = lfirst(lc);
 
 		if (lookup->rows->nevents == 0 && !lookup->overflowed)
+		{
+			if (TimestampDifferenceExceeds(lookup->used_at, now, KEEP_IDLE))
+			{
+				lookups = foreach_delete_current(lookups, lc);
+				MemoryContextDelete(GetMemoryChunkContext(lookup));
+			}
 			continue;
+		}
+		lookup->used_at = now;
 		if (!list_member_ptr(emptied, lookup->document) &&
 			!mlc_lookup_run(lookup, batch, mlc_relay->version))
 		{
@@ -142,7 +153,7 @@ run_round(MlcBatch *batch)
 
 	MLC_FAULT("document-round");
 	hold->before = waiting_before;
-	hold->steps = look_up_all(batch);
+	hold->steps = look_up_all(batch, began);
 	hold->until = horizon = mlc_wal_insert_end();
 	MemoryContextSwitchTo(context);
 	holds = lappend(holds, hold);

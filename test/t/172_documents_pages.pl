@@ -47,6 +47,8 @@ is( $t->sql("SELECT key, count(DISTINCT relation), max(depth), bool_or(reach = '
 		  . ' FROM mlcache.document_sources GROUP BY 1 ORDER BY 1'),
 	"film:{id}|8|1|f\nrelease:{gid}|8|5|f\ntitle:{id}|1|0|f",
 	'every table has a way back');
+is($t->sql("SELECT finding FROM mlcache.health() WHERE advice ~ 'repair_rules|attach'"),
+	'', 'health() has nothing against their rules');
 
 sub withstands_load
 {
