@@ -205,6 +205,76 @@ LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.detach_query(text)
 IS 'removes an attached query and its documents';
 
+-- It keeps the caller's search_path, by which the statements find their tables.
+CREATE FUNCTION mlcache.advise(n int DEFAULT 10)
+RETURNS TABLE (query text, calls bigint, total_ms numeric, changes bigint,
+	hit_ratio numeric, saved_ms numeric, attach text, obstacle text)
+LANGUAGE plpgsql STRICT VOLATILE PARALLEL UNSAFE
+AS $$
+DECLARE
+	home regnamespace := (SELECT extnamespace FROM pg_catalog.pg_extension
+						  WHERE extname = 'pg_stat_statements');
+BEGIN
+	IF home IS NULL THEN
+		RAISE EXCEPTION 'mlcache.advise() needs pg_stat_statements'
+			USING ERRCODE = 'object_not_in_prerequisite_state',
+				  HINT = 'Add it to shared_preload_libraries, restart, and CREATE EXTENSION pg_stat_statements;';
+	END IF;
+	RETURN QUERY EXECUTE pg_catalog.format($q$
+		SELECT query, calls, round(ms, 1), changes, round(hit_ratio, 3),
+			round(ms * hit_ratio, 1), attach, obstacle
+		FROM (SELECT min(query) AS query, sum(calls)::bigint AS calls,
+				  sum(total_exec_time + total_plan_time)::numeric AS ms
+			  FROM %s.pg_stat_statements JOIN pg_catalog.pg_database d ON d.oid = dbid
+			  WHERE datname = current_database() AND toplevel AND calls > 1
+				  AND query ~* '^(\s|\(|--[^\n]*\n|/\*.*\*/)*(select|with)\M.*\mfrom\M'
+				  AND query !~* '\m(mlcache\.|information_schema\.|pg_)'
+			  GROUP BY queryid ORDER BY ms DESC LIMIT greatest($1, 200)) s,
+			mlcache.estimate_query(query, calls)
+		ORDER BY ms * hit_ratio DESC NULLS LAST, ms DESC LIMIT $1 $q$, home::text) USING n;
+END
+$$;
+COMMENT ON FUNCTION mlcache.advise(int)
+IS 'the statements of pg_stat_statements that would gain most from attach_query(), each with the line to type';
+
+-- There are taken to be as many documents as the smallest table that names them
+-- has rows.  Of a document's reads and removals, a read hits if a read came last.
+CREATE FUNCTION mlcache.estimate_query(query text, calls bigint,
+	OUT changes bigint, OUT hit_ratio numeric, OUT attach text, OUT obstacle text)
+LANGUAGE plpgsql STRICT VOLATILE PARALLEL UNSAFE
+AS $$
+DECLARE
+	key text;
+BEGIN
+	SELECT 'query' || to_hex(hashtext(query)) || coalesce(string_agg(':{p' || n || '}', '' ORDER BY n), '')
+	INTO key
+	FROM (SELECT DISTINCT m[1]::int FROM regexp_matches(query, '\$(\d+)', 'g') m) p (n);
+
+	WITH tables AS (
+		SELECT e.*, s.*
+		FROM (SELECT relation, array_agg(reach) AS reaches
+			  FROM mlcache.explain_query(key, query) GROUP BY relation) e,
+			LATERAL (SELECT coalesce(sum(n_tup_ins + n_tup_upd + n_tup_del), 0) AS changed,
+						 greatest(sum(greatest(n_live_tup, reltuples::bigint)), 1) AS size
+					 FROM pg_catalog.pg_stat_all_tables JOIN pg_catalog.pg_class c ON c.oid = relid
+					 WHERE relkind = 'r' AND relid = ANY (relation::oid || ARRAY(
+						 SELECT t.relid::oid FROM pg_catalog.pg_partition_tree(relation) t))) s)
+	SELECT sum(changed), calls / greatest(1, calls + sum(changed * CASE
+			WHEN 'all' = ANY (reaches) THEN documents
+			WHEN 'query' = ANY (reaches) THEN greatest(documents / size, 1)
+			ELSE 1 END))
+	INTO changes, hit_ratio
+	FROM tables, (SELECT coalesce(min(size) FILTER (WHERE 'column' = ANY (reaches)), max(size))
+				  FROM tables) d (documents);
+	attach := pg_catalog.format('SELECT * FROM mlcache.attach_query(%L, %L);', key, query);
+EXCEPTION WHEN feature_not_supported OR syntax_error_or_access_rule_violation
+		OR data_exception OR program_limit_exceeded OR invalid_schema_name THEN
+	obstacle := SQLERRM;
+END
+$$;
+COMMENT ON FUNCTION mlcache.estimate_query(text, bigint)
+IS 'for advise(): the hit ratio that a statement would have as a document, or why it cannot be one';
+
 CREATE FUNCTION mlcache.documents_on_ddl() RETURNS event_trigger
 AS 'MODULE_PATHNAME', 'mlc_sql_documents_on_ddl'
 LANGUAGE C;
