@@ -26,6 +26,7 @@
 #include "document/round.h"
 #include "miscadmin.h"
 #include "read/free.h"
+#include "redis/size.h"
 #include "relay/edge.h"
 #include "relay/group.h"
 #include "relay/refresh.h"
@@ -38,6 +39,7 @@
 #include "utils/resowner.h"
 #include "utils/snapmgr.h"
 
+#define MAX_DOUBLINGS 8			/* of the time for a large value */
 #define HEARTBEAT 1000			/* ms */
 
 /* Waits until every transaction of the batch is seen by new snapshots. */
@@ -299,11 +301,16 @@ mlc_flow_any_aside(MlcGroup *group)
 	return false;
 }
 
+/*
+ * A large value takes a server time.  A master that is set aside over it gets it
+ * once more, so that time is doubled until it suffices.
+ */
 static bool
 is_overdue(MlcTarget *target)
 {
 	return TimestampDifferenceExceeds(target->sent_at, GetCurrentTimestamp(),
-									  MLC_PATIENCE);
+									  MLC_PATIENCE +
+									  (mlc_size_patience(target->conn) << mlc_relay->resends));
 }
 
 bool
@@ -451,6 +458,7 @@ send_kept(void)
 	MlcBatch   *batch = mlc_relay->kept;
 	ListCell   *lc;
 
+	mlc_relay->resends = Min(mlc_relay->resends + 1, MAX_DOUBLINGS);
 	if (!MLC_FAULT_SKIP("relay-aside-l1"))
 		close_l1(batch);
 	foreach(lc, mlc_relay->groups)
@@ -485,6 +493,7 @@ finish_flight(void)
 	{
 		mlc_batch_reset(mlc_relay->flight);
 		mlc_batch_reset(mlc_relay->kept);
+		mlc_relay->resends = 0;
 	}
 	open_l1();
 	for (int i = 0; i < mlc_relay->ntargets; i++)

@@ -47,6 +47,7 @@ typedef struct MlcRelay
 	MlcBatch   *current;
 	MlcBatch   *flight;			/* what is in flight, or empty */
 	MlcBatch   *kept;			/* what servers that are set aside have missed */
+	int			resends;		/* how often that has been sent */
 	MlcBatch   *weak;			/* changes of weak rules, held back */
 	TimestampTz weak_since;
 	MlcVersion	weak_before;	/* nothing past it is applied while they wait */
