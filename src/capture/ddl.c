@@ -429,7 +429,6 @@ process_utility(PlannedStmt *pstmt, const char *query, bool read_only,
 				ProcessUtilityContext context, ParamListInfo params,
 				QueryEnvironment *env, DestReceiver *dest, QueryCompletion *qc)
 {
-	ProcessUtility_hook_type run = prev_process_utility ? prev_process_utility : standard_ProcessUtility;
 	DdlStatement statement = {.tag = nodeTag(pstmt->utilityStmt),.context = CurrentMemoryContext};
 	DdlStatement *outer = current;
 
@@ -437,13 +436,13 @@ process_utility(PlannedStmt *pstmt, const char *query, bool read_only,
 		GetCommandLogLevel(pstmt->utilityStmt) != LOGSTMT_DDL ||
 		!OidIsValid(mlc_rule_relid()))
 	{
-		run(pstmt, query, read_only, context, params, env, dest, qc);
+		prev_process_utility(pstmt, query, read_only, context, params, env, dest, qc);
 		return;
 	}
 	current = &statement;
 	PG_TRY();
 	{
-		run(before(pstmt), query, read_only, context, params, env, dest, qc);
+		prev_process_utility(before(pstmt), query, read_only, context, params, env, dest, qc);
 		CommandCounterIncrement();
 		if (OidIsValid(mlc_rule_relid()))
 			after(pstmt->utilityStmt, context == PROCESS_UTILITY_TOPLEVEL);
@@ -458,7 +457,7 @@ process_utility(PlannedStmt *pstmt, const char *query, bool read_only,
 void
 mlc_ddl_init(void)
 {
-	prev_process_utility = ProcessUtility_hook;
+	prev_process_utility = ProcessUtility_hook ? ProcessUtility_hook : standard_ProcessUtility;
 	ProcessUtility_hook = process_utility;
 	prev_object_access = object_access_hook;
 	object_access_hook = object_access;
