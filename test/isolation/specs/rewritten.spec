@@ -15,6 +15,7 @@ setup
 	SET client_min_messages = warning;
 	SELECT FROM mlcache.attach('t', key => E'rewritten:\x7bid\x7d');
 	SELECT FROM mlcache.attach('t', key => E'side:\x7bid\x7d', loader => 'SELECT document()');
+	SELECT FROM mlcache.attach('t', key => E'typed:\x7bid\x7d', loader => 'SELECT v + 1 FROM side');
 }
 teardown
 {
@@ -37,13 +38,25 @@ session w
 step rewrite	{ BEGIN; ALTER TABLE t ALTER v TYPE bigint USING 1; }
 step reload		{ BEGIN; TRUNCATE part; INSERT INTO part SELECT generate_series(1, 4), 2; }
 step side		{ BEGIN; TRUNCATE side; INSERT INTO side VALUES (3); }
+step retype		{ BEGIN; ALTER TABLE side ALTER v TYPE numeric USING 0.5; }
+step slowly		{ SET mlcache.fault_points = 'capture-before-message=wait'; }
+step replace	{ CREATE OR REPLACE FUNCTION document() RETURNS int LANGUAGE sql RETURN 9; }
 step commit		{ COMMIT; }
 
 session r
 step get		{ SELECT mlcache.get('rewritten:1'); }
 step mget		{ SELECT * FROM mlcache.mget(ARRAY['rewritten:2', 'rewritten:3']); }
 step document	{ SELECT mlcache.get('side:1'); }
+step typed		{ SELECT mlcache.get('typed:1'); }
+step replaced	{ SELECT mlcache.get('side:2'); }
 step careless	{ SET mlcache.fault_points = 'load-rewritten=skip'; }
 step missed		{ SELECT mlcache.get('rewritten:4'); }
+
+session h
+step hold		{ SELECT FROM mlcache.fault_lock('capture-before-message'), pg_advisory_lock(classid, objid); }
+step release	{ SELECT FROM pg_advisory_unlock_all(); }
+
+# The loader is bound anew, or its function is replaced, while the reader waits.
+permutation retype typed commit hold slowly replace replaced(replace) release
 
 permutation rewrite get commit reload mget commit side document commit careless reload missed commit
