@@ -19,7 +19,7 @@ mlcache_server:
   master: true
   metrics:
     - redis: {usage: LABEL, description: "Name of the Redis server"}
-    - armed: {usage: GAUGE, description: "1 where it serves readers, 0 where it is away, paused or catching up"}
+    - armed: {usage: GAUGE, description: "1 where it serves readers, 0 where it is away, starting, paused, catching up or refusing sessions"}
     - lag_bytes: {usage: GAUGE, description: "WAL that has not been applied there"}
     - lag_seconds: {usage: GAUGE, description: "Of the last batch: its oldest commit to applied"}
     - retained_bytes: {usage: GAUGE, description: "WAL that the slot holds"}

@@ -27,6 +27,7 @@
 #include "miscadmin.h"
 #include "model/rule.h"
 #include "read/disabled.h"
+#include "read/refusal.h"
 #include "redis/server.h"
 #include "shm/consistency.h"
 #include "shm/l1.h"
@@ -58,6 +59,7 @@ static const struct
 	[MLC_FINDING_SEEDS_GONE] = {"url leads nowhere", "critical", true},
 	[MLC_FINDING_VIOLATIONS] = {"violations", "critical", true},
 	[MLC_FINDING_NOT_UNIQUE] = {"rule not unique", "critical", false},
+	[MLC_FINDING_NO_SLOT] = {"waiting for the slot", "warning", true},
 	[MLC_FINDING_LAG] = {"lag", "warning", true},
 	[MLC_FINDING_RETAINED] = {"retained WAL", "warning", true},
 	[MLC_FINDING_MEMORY] = {"Redis memory", "warning", true},
@@ -171,6 +173,7 @@ check_server(Check *check, MlcTargetStat *stat, MlcServer *server)
 {
 	bool		down = stat->state == MLC_TARGET_DOWN ||
 	stat->state == MLC_TARGET_GIVEN_UP;
+	char	   *cure = mlc_refusal_cure(server->name, stat->error);
 	double		behind;
 
 	/* it is back only when it serves again */
@@ -182,14 +185,14 @@ check_server(Check *check, MlcTargetStat *stat, MlcServer *server)
 		return;
 	if (down)
 		add(check, MLC_FINDING_SERVER_DOWN, server->name,
-			psprintf("Readers read rows, strong commits fail or degrade. %s%s",
+			psprintf("Readers read rows, strong commits fail or degrade (mlcache.disable() lets them through). %s%s",
 					 stat->error[0] ? "The last error: " : "It has not been reached yet.",
 					 stat->error),
-			mlc_look_ping(server));
+			cure ? cure : mlc_look_ping(check->relay, server));
 	if (stat->state == MLC_TARGET_GIVEN_UP)
 		add(check, MLC_FINDING_GIVEN_UP, server->name,
 			pstrdup("WAL is no longer held for it (mlcache.slot_max_retained). It is purged when it returns."),
-			mlc_look_ping(server));
+			mlc_look_ping(check->relay, server));
 	if (stat->state == MLC_TARGET_PAUSED)
 		add(check, MLC_FINDING_PAUSED, server->name,
 			pstrdup("Changes are not delivered to it; WAL is held."),
@@ -224,12 +227,14 @@ check_relay(Check *check)
 	MlcTargetStat stats[MLC_MAX_TARGETS];
 	pid_t		pid;
 	bool		wanted;
+	bool		ready;
 
 	mlc_segment_read_servers(check->relay, stats);
 	LWLockAcquire(mlc_shared->lock, LW_SHARED);
 	pid = check->relay->pid;
 	check->began_at = check->relay->began_at;
 	wanted = check->relay->wanted;
+	ready = check->relay->ready;
 	LWLockRelease(mlc_shared->lock);
 
 	if (wanted && pid == 0)
@@ -239,13 +244,19 @@ check_relay(Check *check)
 					 "mlcache.relay_enabled is off."),
 			pstrdup(mlc_relay_enabled ? "SELECT * FROM mlcache.check_setup();" :
 					"ALTER SYSTEM SET mlcache.relay_enabled = on; SELECT pg_reload_conf();"));
+	if (wanted && pid != 0 && !ready &&
+		TimestampDifferenceExceeds(check->began_at, check->now, FIRST_TRY))
+		add(check, MLC_FINDING_NO_SLOT, get_database_name(MyDatabaseId),
+			pstrdup("Nothing is cached until the relay has its replication slot. PostgreSQL makes one only after the transactions that were writing have ended, in all databases and including prepared ones."),
+			pstrdup("SELECT pid, datname, xact_start FROM pg_stat_activity WHERE backend_xid IS NOT NULL UNION ALL SELECT NULL, database, prepared FROM pg_prepared_xacts ORDER BY 3;"));
 	for (int i = 0; i < MLC_MAX_TARGETS; i++)
 	{
 		MlcServer  *server = server_of(&stats[i]);
 
 		if (server == NULL)
 			continue;
-		if (pid != 0 || is_raised(check, MLC_FINDING_SERVER_DOWN, server->name))
+		if (ready || stats[i].state != MLC_TARGET_DOWN ||
+			is_raised(check, MLC_FINDING_SERVER_DOWN, server->name))
 			check_server(check, &stats[i], server);
 	}
 }
@@ -504,7 +515,9 @@ check_rule(Check *check, MlcRule *rule)
 	reads = count_reads(stat, &hits);
 	events = pg_atomic_read_u64(&stat->events);
 
-	if (reads >= ENOUGH_READS && hits == 0)
+	/* Reads that could not fill tell of an outage, not of a useless rule. */
+	if (reads >= ENOUGH_READS && hits == 0 &&
+		pg_atomic_read_u64(&stat->counters[MLC_RULE_FILLS]) >= ENOUGH_READS / 2)
 		add(check, MLC_FINDING_NEVER_HIT, key,
 			psprintf("None of %.0f reads was answered from a cache, while %.0f changes were delivered.",
 					 reads, events), detach);
@@ -593,6 +606,8 @@ check_troubles(Check *check)
 		MlcFindingKind kind = MLC_FINDING_TROUBLE + trouble->kind;
 		char	   *first = pstrdup(timestamptz_to_str(trouble->first_at));
 
+		if (mlc_refusal_is_outdated(trouble))
+			continue;
 		if (check->raised && mlc_trouble_kind(trouble->kind)->confidential)
 			add(check, kind, get_database_name(MyDatabaseId),
 				pstrdup("The details may hold data of rows, so only health() shows them."),

@@ -18,6 +18,7 @@
 
 #include "audit/look.h"
 #include "base/guc.h"
+#include "read/refusal.h"
 #include "redis/cluster.h"
 #include "redis/command.h"
 #include "utils/timestamp.h"
@@ -67,9 +68,20 @@ our_time(TimestampTz at)
 		(double) (POSTGRES_EPOCH_JDATE - UNIX_EPOCH_JDATE) * SECS_PER_DAY * 1000;
 }
 
+/*
+ * A look connects as a new session would, and records how that went.  Sessions
+ * may have more patience, so a timeout says nothing.
+ */
+static void
+record_attempt(MlcServer *server, const char *node, TimestampTz began, const char *error)
+{
+	if (error == NULL || !TimestampDifferenceExceeds(began, GetCurrentTimestamp(), PATIENCE - 1))
+		mlc_refusal_connected(server->name, mlc_refusal_label(server->name, node), error);
+}
+
 /* One node; false: it is out of reach. */
 static bool
-look_at_node(const MlcRedisOptions *node, MlcRedisLook *look)
+look_at_node(MlcServer *server, const MlcRedisOptions *node, MlcRedisLook *look)
 {
 	MlcRedisOptions options = *node;
 	MlcConn    *conn;
@@ -79,11 +91,16 @@ look_at_node(const MlcRedisOptions *node, MlcRedisLook *look)
 	TimestampTz after;
 	const char *host;
 	int			port;
+	bool		open;
 
 	options.connect_timeout = Min(options.connect_timeout, PATIENCE);
 	options.timeout = Min(options.timeout, PATIENCE);
 	conn = mlc_conn_create(CurrentMemoryContext, &options);
-	if (!mlc_conn_open(conn))
+	before = GetCurrentTimestamp();
+	open = mlc_conn_open(conn);
+	record_attempt(server, server->options.nseeds > 0 ? psprintf("%s:%d", node->host, node->port) : "",
+				   before, open ? NULL : mlc_conn_error(conn));
+	if (!open)
 		return false;
 	before = GetCurrentTimestamp();
 	time = mlc_command_simple(conn, "TIME", NULL);
@@ -120,9 +137,21 @@ look_at_node(const MlcRedisOptions *node, MlcRedisLook *look)
 	return true;
 }
 
-/* The masters of a cluster that the relay delivers to; knows no slots. */
+/* The errors of a connection name its address; what a node answers does not. */
+static bool
+answers(const MlcTargetStat *stat)
+{
+	return stat->state == MLC_TARGET_ARMED || stat->state == MLC_TARGET_CATCHUP ||
+		(stat->error[0] != '\0' && strstr(stat->error, "Redis at ") == NULL &&
+		 strstr(stat->error, "not answer") == NULL);
+}
+
+/*
+ * The masters of a cluster that the relay delivers to, all or those that answer
+ * it; knows no slots.
+ */
 static MlcClusterMap *
-known_masters(MlcRelayShared *relay, Oid serverid)
+known_masters(MlcRelayShared *relay, Oid serverid, bool all)
 {
 	MlcClusterMap *map = palloc0(sizeof(MlcClusterMap));
 	MlcTargetStat stats[MLC_MAX_TARGETS];
@@ -135,7 +164,8 @@ known_masters(MlcRelayShared *relay, Oid serverid)
 		char	   *colon = strrchr(stats[i].node, ':');
 
 		if (stats[i].state == MLC_TARGET_UNUSED ||
-			stats[i].serverid != serverid || colon == NULL)
+			stats[i].serverid != serverid || colon == NULL ||
+			!(all || answers(&stats[i])))
 			continue;
 		map->nodes[map->nnodes].host = pnstrdup(stats[i].node,
 												colon - stats[i].node);
@@ -178,6 +208,7 @@ look_at_server(MlcRelayShared *relay, MlcServer *server, MlcRedisLook *looks,
 	MlcRedisOptions options = server->options;
 	MlcClusterMap *map;
 	char	   *error;
+	TimestampTz began = GetCurrentTimestamp();
 	int			left;
 	int			n = 0;
 
@@ -185,12 +216,13 @@ look_at_server(MlcRelayShared *relay, MlcServer *server, MlcRedisLook *looks,
 	if (options.nseeds == 0)
 	{
 		looks[0].serverid = server->serverid;
-		return look_at_node(&options, &looks[0]) ? 1 : 0;
+		return look_at_node(server, &options, &looks[0]) ? 1 : 0;
 	}
 	options.connect_timeout = Min(options.connect_timeout, PATIENCE);
 	options.timeout = Min(options.timeout, PATIENCE);
 	map = mlc_cluster_find(&options, NULL,
-						   known_masters(relay, server->serverid), &error);
+						   known_masters(relay, server->serverid, true), &error);
+	record_attempt(server, "", began, map ? NULL : error);
 	left = map ? count_seeds(&options, map) : 0;
 	for (int i = 0; map && i < map->nnodes && n < max; i++)
 	{
@@ -202,9 +234,13 @@ look_at_server(MlcRelayShared *relay, MlcServer *server, MlcRedisLook *looks,
 		looks[n].seeds = options.nseeds;
 		looks[n].seeds_left = left;
 		mlc_cluster_options(&options, &map->nodes[i], &node);
-		if (look_at_node(&node, &looks[n]))
+		if (look_at_node(server, &node, &looks[n]))
 			n++;
 	}
+
+	/* While a master is away, nobody knows which nodes are gone for good. */
+	for (int i = 0; i < n && n < map->nnodes; i++)
+		looks[i].seeds = 0;
 	return n;
 }
 
@@ -280,14 +316,18 @@ mlc_look_cli(MlcServer *server, const MlcRedisLook *look)
 }
 
 char *
-mlc_look_ping(MlcServer *server)
+mlc_look_ping(MlcRelayShared *relay, MlcServer *server)
 {
+	MlcClusterMap *alive = known_masters(relay, server->serverid, false);
 	const MlcRedisOptions *options = &server->options;
 
 	if (options->sentinel)
 		return psprintf("redis-cli -h %s -p %d SENTINEL MASTER %s",
 						options->sentinels[0].host, options->sentinels[0].port,
 						options->sentinel);
+	if (alive->nnodes > 0)
+		return psprintf("%s CLUSTER NODES",
+						cli(options, alive->nodes[0].host, alive->nodes[0].port));
 	if (options->nseeds > 0)
 		return psprintf("%s CLUSTER NODES",
 						cli(options, options->seeds[0].host, options->seeds[0].port));

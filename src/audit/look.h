@@ -28,7 +28,7 @@ extern int	mlc_look_at_all(MlcRelayShared *relay, const MlcRedisLook *before,
 /* How to ask by hand: "redis-cli -h host -p 6379". */
 extern char *mlc_look_cli(MlcServer *server, const MlcRedisLook *look);
 
-/* What to type to see whether a server is there. */
-extern char *mlc_look_ping(MlcServer *server);
+/* What to type to see whether a server is there; in a cluster, at a live node. */
+extern char *mlc_look_ping(MlcRelayShared *relay, MlcServer *server);
 
 #endif							/* MLC_AUDIT_LOOK_H */

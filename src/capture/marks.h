@@ -46,6 +46,8 @@ typedef struct MlcStrongCommit
 	bool		writes_through; /* payloads go with the release */
 	char		owner[MLC_OWNER_LEN];
 	char		version[MLC_VERSION_LEN + 1];
+	int			nrules;
+	MlcStrongRule *rules;
 	int			nservers;
 	MlcStrongServer *servers;
 	bool		untidy;			/* the release may leave marks behind */

@@ -33,6 +33,7 @@
 #include "capture/marks.h"
 #include "capture/switch.h"
 #include "miscadmin.h"
+#include "read/refusal.h"
 #include "read/standing.h"
 #include "redis/cluster.h"
 #include "redis/script.h"
@@ -217,6 +218,8 @@ await_server(MlcStrongServer *server)
 		mlc_link_good(link);
 	else if (!mlc_conn_is_open(link->conn))
 		mlc_link_fail(link);
+	for (int i = 0; i < commit->nrules; i++)
+		mlc_refusal_quarantined(link->label, commit->rules[i].id, wrong);
 	return wrong;
 }
 
@@ -435,6 +438,8 @@ mlc_strong_quarantine(MlcStrongRule *rules, int nrules, bool prepare)
 	ListCell   *lc;
 
 	Assert(commit == NULL);
+	mine->nrules = nrules;
+	mine->rules = rules;
 	mlc_marks_name_owner(mine->owner);
 	relay = mlc_segment_my_relay();
 	if (relay == NULL)

@@ -26,6 +26,7 @@
 #include "foreign/foreign.h"
 #include "miscadmin.h"
 #include "read/link.h"
+#include "read/refusal.h"
 #include "redis/cluster.h"
 #include "redis/server.h"
 #include "utils/hsearch.h"
@@ -136,7 +137,10 @@ static void
 connect_node(MlcLinkCluster *cluster, int i, MemoryContext context)
 {
 	MlcRedisOptions options;
+	char	   *node = psprintf("%s:%d", cluster->places[i].host, cluster->places[i].port);
 
+	cluster->nodes[i].label =
+		MemoryContextStrdup(context, mlc_refusal_label(cluster->whole->label, node));
 	mlc_cluster_options(&cluster->options, &cluster->places[i], &options);
 	cluster->nodes[i].conn = mlc_conn_create(context, &options);
 	cluster->nodes[i].context = context;
@@ -194,6 +198,7 @@ load(MlcLink *link)
 	link->conn = NULL;
 	link->cluster = NULL;
 	mlc_link_good(link);
+	link->label = server->name;
 	link->ns = server->ns;
 	link->place = server->place;
 	link->term = server->term;
@@ -272,6 +277,7 @@ ask_for_map(MlcLinkCluster *cluster)
 	map = mlc_cluster_find(&options, free_connection(cluster),
 						   cluster->map, &error);
 	MemoryContextSwitchTo(old);
+	mlc_refusal_connected(cluster->whole->label, cluster->whole->label, map ? NULL : error);
 	if (map == NULL)
 	{
 		TimestampTz now = GetCurrentTimestamp();
@@ -520,6 +526,8 @@ open_link(MlcLink *link, bool despite_pause)
 		mlc_link_fail(link);
 		link->unreached = true;
 	}
+	mlc_refusal_connected(mlc_link_whole(link)->label, link->label,
+						  opening == MLC_CONN_OPENED ? NULL : mlc_link_error(link));
 	return opening == MLC_CONN_OPENED;
 }
 

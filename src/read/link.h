@@ -30,6 +30,7 @@ typedef struct MlcLink
 	bool		stale;			/* the server or a mapping has changed */
 	MemoryContext context;		/* of conn and ns; NULL: not loaded */
 	MlcConn    *conn;
+	char	   *label;			/* its name in findings */
 	char	   *ns;				/* namespace of the state key */
 	uint64		place;			/* these two are the server's (MlcServer), */
 	int			term;			/* and not set in links to nodes */

@@ -14,8 +14,10 @@
 #include "funcapi.h"
 #include "foreign/foreign.h"
 #include "http/options.h"
+#include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "model/version.h"
+#include "read/refusal.h"
 #include "redis/claim.h"
 #include "redis/cluster.h"
 #include "redis/command.h"
@@ -61,6 +63,61 @@ state_name(MlcTargetState state)
 	return "?";
 }
 
+/* Does the relay run, and wait for its slot? */
+static bool
+is_starting(MlcRelayShared *relay)
+{
+	bool		starting;
+
+	LWLockAcquire(mlc_shared->lock, LW_SHARED);
+	starting = relay->wanted && relay->pid != 0 && !relay->ready;
+	LWLockRelease(mlc_shared->lock);
+	return starting;
+}
+
+/* A relay that began before the first rule was committed knows no server yet. */
+static void
+add_unknown_servers(MlcTargetStat *stats)
+{
+	List	   *unknown = mlc_server_all();
+
+	for (int i = 0; i < MLC_MAX_TARGETS; i++)
+		if (stats[i].state != MLC_TARGET_UNUSED)
+			unknown = list_delete_oid(unknown, stats[i].serverid);
+	for (int i = 0; i < MLC_MAX_TARGETS && unknown != NIL; i++)
+		if (stats[i].state == MLC_TARGET_UNUSED)
+		{
+			memset(&stats[i], 0, sizeof(stats[i]));
+			stats[i].serverid = linitial_oid(unknown);
+			stats[i].state = MLC_TARGET_DOWN;
+			unknown = list_delete_first(unknown);
+		}
+}
+
+/*
+ * The state of a server, or with a node of one master, as sessions find it.
+ * What has failed for them becomes the last error of stat.
+ */
+static const char *
+shown_state(MlcRelayShared *relay, MlcTargetStat *stat, const char *node)
+{
+	MlcTrouble *refusal;
+
+	if (stat->state == MLC_TARGET_DOWN && is_starting(relay))
+		return "starting";
+	if (stat->state != MLC_TARGET_ARMED)
+		return state_name(stat->state);
+	refusal = mlc_refusal_find(stat->serverid, node);
+	if (refusal)
+	{
+		strlcpy(stat->error, refusal->detail,
+				pg_mbcliplen(refusal->detail, strlen(refusal->detail), MLC_ERROR_LEN - 1) + 1);
+		stat->error_at = refusal->last_at;
+		return "refusing";
+	}
+	return state_name(stat->state);
+}
+
 #define STAT_COLUMNS 19
 
 /* mlcache.stat_get_servers() */
@@ -82,6 +139,8 @@ mlc_stat_get_servers(PG_FUNCTION_ARGS)
 
 	mlc_segment_read_servers(relay, stats);
 	nstats = MLC_MAX_TARGETS + mlc_edges_read(stats + MLC_MAX_TARGETS);
+	if (is_starting(relay))
+		add_unknown_servers(stats);
 	retained = mlc_slot_usage(MyDatabaseId, NULL, NULL);
 	now = GetXLogWriteRecPtr();
 
@@ -103,7 +162,7 @@ mlc_stat_get_servers(PG_FUNCTION_ARGS)
 		seconds = Max(1, GetCurrentTimestamp() - stat->catch_up_at) / 1e6;
 
 		values[n++] = ObjectIdGetDatum(stat->serverid);
-		values[n++] = CStringGetTextDatum(state_name(stat->state));
+		values[n++] = CStringGetTextDatum(shown_state(relay, stat, NULL));
 		nulls[n] = applied.lsn == InvalidXLogRecPtr;
 		values[n++] = CStringGetTextDatum(text);
 		nulls[n] = applied.lsn == InvalidXLogRecPtr;
@@ -166,7 +225,7 @@ mlc_stat_get_nodes(PG_FUNCTION_ARGS)
 		mlc_version_print(applied, text);
 		values[n++] = ObjectIdGetDatum(stat->serverid);
 		values[n++] = CStringGetTextDatum(stat->node);
-		values[n++] = CStringGetTextDatum(state_name(stat->state));
+		values[n++] = CStringGetTextDatum(shown_state(relay, stat, stat->node));
 		nulls[n] = applied.lsn == InvalidXLogRecPtr;
 		values[n++] = CStringGetTextDatum(text);
 		values[n++] = Int64GetDatum(stat->invalidated);
