@@ -202,7 +202,7 @@ check_server(Check *check, MlcTargetStat *stat, MlcServer *server)
 		return;
 	if (stat->state == MLC_TARGET_CATCHUP)
 		add(check, MLC_FINDING_CATCH_UP, server->name,
-			pstrdup("It gives neither hits nor permission to fill until it has been caught up."),
+			pstrdup("It gives neither hits nor permission to fill until it has been caught up. After a strong commit with too many keys this holds for the rules of that commit only."),
 			pstrdup("SELECT * FROM mlcache.stat_progress;"));
 	if (check->history == NULL)
 		return;

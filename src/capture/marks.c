@@ -98,14 +98,36 @@ is_closing(MlcStrongRule *rule)
 	return rule->all || rule->nkeys > mlc_quarantine_max_keys;
 }
 
+/*
+ * What all keys of a rule begin with, as far as that is the same in every
+ * encoding.  NULL if this transaction has removed the rule.
+ */
+static char *
+prefix_of(int32 id)
+{
+	MlcRule    *rule = mlc_rule_by_id(id);
+	MlcKeyPart *first;
+	int			len = 0;
+
+	if (rule == NULL || rule->template->nparts == 0)
+		return NULL;
+	first = &rule->template->parts[0];
+	while (!first->is_column && len < first->len && !IS_HIGHBIT_SET(first->text[len]))
+		len++;
+	return pnstrdup(first->text, len);
+}
+
 static void
 add_rule(MlcStrongCommit *commit, MlcLink *link, MlcStrongRule *rule)
 {
 	MlcStrongServer *server = mlc_marks_server(commit, link);
+	char	   *prefix = is_closing(rule) && !rule->servers_too ? prefix_of(rule->id) : NULL;
 
 	server->degrade &= rule->degrade;
 	server->tell &= !rule->degrade;
-	if (is_closing(rule))
+	if (prefix)
+		server->prefixes = lappend(server->prefixes, prefix);
+	else if (is_closing(rule))
 		server->close = true;
 	for (int i = 0; i < rule->nkeys && !is_closing(rule); i++)
 		mlc_marks_add_key(commit, server, &rule->keys[i]);
@@ -219,6 +241,46 @@ keys_a_call(MlcStrongServer *server)
 	return mlc_link_is_cluster(server->link) ? 1 : KEYS_A_CALL;
 }
 
+/* Begins the call of a function that takes no keys, up to its namespace. */
+static void
+begin_call(MlcCommand *cmd, const char *function, MlcStrongServer *server)
+{
+	mlc_command_init(cmd);
+	mlc_command_add_cstr(cmd, "FCALL");
+	mlc_command_add_cstr(cmd, function);
+	mlc_command_add_cstr(cmd, "0");
+	mlc_command_add_cstr(cmd, server->link->ns);
+}
+
+static void
+add_guard(MlcCommand *cmd, MlcStrongKey *key)
+{
+	StringInfoData guard;
+
+	initStringInfo(&guard);
+	mlc_key_guard(key->key, key->len, &guard);
+	mlc_command_add_cstr(cmd, "1");
+	mlc_command_add(cmd, guard.data, guard.len);
+}
+
+/* Closes the server as a whole, or else the rules that have prefixes. */
+static void
+lay_out_close(MlcStrongCommit *commit, MlcStrongServer *server)
+{
+	MlcCommand *cmd = &server->quarantines[server->ncalls++];
+	ListCell   *lc;
+
+	if (server->close)
+		server->prefixes = NIL;
+	begin_call(cmd, server->close ? "mlc_close" : "mlc_close_keys", server);
+	mlc_command_add_cstr(cmd, commit->owner);
+	foreach(lc, server->prefixes)
+		mlc_command_add_cstr(cmd, lfirst(lc));
+	begin_call(&server->reopen, "mlc_reopen", server);
+	mlc_command_add_cstr(&server->reopen, "");
+	mlc_command_add_cstr(&server->reopen, commit->owner);
+}
+
 void
 mlc_marks_lay_out(MlcStrongCommit *commit, MlcStrongServer *server)
 {
@@ -239,8 +301,11 @@ mlc_marks_lay_out(MlcStrongCommit *commit, MlcStrongServer *server)
 
 		mlc_command_init(cmd);
 		mlc_command_add_cstr(cmd, "FCALL");
-		mlc_command_add_cstr(cmd, "mlc_quarantine");
-		add_keys(cmd, server, from, n);
+		mlc_command_add_cstr(cmd, server->by_guard ? "mlc_quarantine_guard" : "mlc_quarantine");
+		if (server->by_guard)
+			add_guard(cmd, &server->keys[from]);
+		else
+			add_keys(cmd, server, from, n);
 		mlc_command_add_cstr(cmd, server->link->ns);
 		mlc_command_add_cstr(cmd, "");	/* whoever has armed it */
 		mlc_command_add_cstr(cmd, commit->owner);
@@ -249,6 +314,14 @@ mlc_marks_lay_out(MlcStrongCommit *commit, MlcStrongServer *server)
 			mlc_command_add_cstr(cmd, "1"); /* remember what was cached */
 
 		cmd = &server->releases[server->nreleases++];
+		if (server->by_guard)
+		{
+			/* This one does not need the entry and the guard on one node. */
+			begin_call(cmd, "mlc_remove", server);
+			mlc_command_add_cstr(cmd, commit->owner);
+			mlc_command_add(cmd, server->keys[from].key, server->keys[from].len);
+			continue;
+		}
 		mlc_command_init(cmd);
 		mlc_command_add_cstr(cmd, "FCALL");
 		mlc_command_add_cstr(cmd, "mlc_release");
@@ -261,17 +334,8 @@ mlc_marks_lay_out(MlcStrongCommit *commit, MlcStrongServer *server)
 		if (payloads)
 			add_payloads(cmd, server, from, n);
 	}
-	if (server->close)
-	{
-		MlcCommand *cmd = &server->quarantines[server->ncalls++];
-
-		mlc_command_init(cmd);
-		mlc_command_add_cstr(cmd, "FCALL");
-		mlc_command_add_cstr(cmd, "mlc_close");
-		mlc_command_add_cstr(cmd, "0");
-		mlc_command_add_cstr(cmd, server->link->ns);
-		mlc_command_add_cstr(cmd, commit->owner);
-	}
+	if (server->close || server->prefixes != NIL)
+		lay_out_close(commit, server);
 }
 
 MlcCommand *
@@ -282,7 +346,7 @@ mlc_marks_release(MlcStrongServer *server, int i, bool committed)
 	int			n = Min(keys, server->nkeys - i * keys);
 
 	/* no version says that it was aborted */
-	if (!committed)
+	if (!committed && !server->by_guard)
 	{
 		cmd->argvlen[RELEASE_VERSION(n)] = 0;
 		cmd->argc = RELEASE_ARGC(n);

@@ -22,10 +22,14 @@ typedef struct MlcStrongServer
 	MlcLink    *link;
 	bool		degrade;		/* all of its rules say so */
 	bool		tell;			/* none of them does */
-	bool		close;			/* a rule as a whole is concerned */
+	bool		close;			/* the server as a whole is to be closed */
+	List	   *prefixes;		/* of rules that are to be closed as a whole */
+	bool		by_guard;		/* its keys were redirected to it */
+	bool		asking;			/* by ASK: ASKING goes before each command */
 	bool		asked;			/* marks may stand there */
 	bool		serves;			/* all of its answers have said so */
 	bool		guest;			/* it is not ours: no version may be told */
+	bool		taken;			/* by another database: our relay is not there */
 	bool		sent;			/* its answers are still to be taken */
 	bool		used;			/* they come over a connection from earlier */
 	int			nkeys;
@@ -33,11 +37,12 @@ typedef struct MlcStrongServer
 	MlcStrongKey *keys;			/* sorted, each once */
 	uint32		payloads;		/* bytes of them */
 	int			nredirected;	/* of a cluster: keys that are elsewhere */
-	bool	   *redirected;
+	const char **redirected;	/* for each key the answer, or NULL */
 	int			ncalls;
 	MlcCommand *quarantines;	/* the close comes last */
 	int			nreleases;
 	MlcCommand *releases;
+	MlcCommand	reopen;			/* of the prefixes, after an abort */
 } MlcStrongServer;
 
 typedef struct MlcStrongCommit

@@ -42,6 +42,8 @@
 #include "shm/stats.h"
 #include "utils/memutils.h"
 
+#define MAX_HOPS 5				/* redirections that a key is followed through */
+
 /* Of the transaction at hand, in TopTransactionContext; NULL: none. */
 static MlcStrongCommit *commit = NULL;
 
@@ -94,6 +96,17 @@ check_idle(MlcLink *link)
 		want_sweep();			/* a release may be lost */
 }
 
+/* Allocates nothing, so that a release may use it. */
+static void
+append_call(MlcStrongServer *server, MlcCommand *cmd)
+{
+	const char *asking = "ASKING";
+
+	if (server->asking)
+		mlc_conn_append(server->link->conn, 1, &asking, NULL);
+	mlc_command_append(cmd, server->link->conn);
+}
+
 /* Sends all calls of this server, without waiting; false: it is away. */
 static bool
 ask(MlcStrongServer *server)
@@ -107,7 +120,7 @@ ask(MlcStrongServer *server)
 		return false;
 	server->asked = true;
 	for (int i = 0; i < server->ncalls; i++)
-		mlc_command_append(&server->quarantines[i], link->conn);
+		append_call(server, &server->quarantines[i]);
 
 	/* A failure shows when the answers are taken. */
 	(void) mlc_conn_send(link->conn);
@@ -116,11 +129,11 @@ ask(MlcStrongServer *server)
 
 /* A key that is elsewhere, or on its way: see redirect_keys(). */
 static void
-remember_redirect(MlcStrongServer *server, int call)
+remember_redirect(MlcStrongServer *server, int call, const char *answer)
 {
 	if (server->redirected == NULL)
-		server->redirected = palloc0(sizeof(bool) * server->nkeys);
-	server->redirected[call] = true;
+		server->redirected = palloc0(sizeof(char *) * server->nkeys);
+	server->redirected[call] = answer;
 	server->nredirected++;
 }
 
@@ -133,18 +146,22 @@ take_answers(MlcStrongServer *server, bool *missing)
 
 	*missing = false;
 	server->serves = true;
-	if (!take_old_replies(link, mlc_conn_pending(link->conn) - server->ncalls))
+	if (!take_old_replies(link, mlc_conn_pending(link->conn) -
+						  server->ncalls * (server->asking ? 2 : 1)))
 		return mlc_conn_error(link->conn);
 	for (int i = 0; i < server->ncalls; i++)
 	{
 		MlcReply   *reply = mlc_conn_reply(link->conn);
 
+		if (reply && server->asking)
+			reply = mlc_conn_reply(link->conn);
 		if (reply == NULL)
 			return mlc_conn_error(link->conn);
 		if (mlc_link_is_cluster(link) && i < server->nkeys &&
-			mlc_cluster_is_redirect(reply))
+			(mlc_cluster_is_redirect(reply) ||
+			 (mlc_cluster_has_moved(reply) && !server->by_guard)))
 		{
-			remember_redirect(server, i);
+			remember_redirect(server, i, reply->str);
 			continue;
 		}
 		server->serves &= reply->type == MLC_REPLY_INTEGER && reply->integer == 1;
@@ -223,6 +240,18 @@ await_server(MlcStrongServer *server)
 	return wrong;
 }
 
+/* Reports a failure, unless another master may have taken this one's place. */
+static void
+fail_server(MlcStrongServer *server, const char *wrong)
+{
+	if (mlc_link_is_cluster(server->link) && !mlc_conn_is_open(server->link->conn) &&
+		!server->close && server->prefixes == NIL && !server->by_guard)
+		for (int k = 0; k < server->nkeys; k++)
+			remember_redirect(server, k, "");
+	else
+		report(server, wrong);
+}
+
 /* Asks these servers, all at once.  Those of clusters may redirect us. */
 static void
 ask_servers(int from, int to)
@@ -232,16 +261,8 @@ ask_servers(int from, int to)
 		MlcStrongServer *server = &commit->servers[i];
 
 		server->sent = ask(server);
-		if (server->sent)
-			continue;
-		if (mlc_link_is_cluster(server->link) && !server->close && from == 0)
-		{
-			/* another master may have taken its place */
-			for (int k = 0; k < server->nkeys; k++)
-				remember_redirect(server, k);
-			continue;
-		}
-		report(server, mlc_link_error(server->link));
+		if (!server->sent)
+			fail_server(server, mlc_link_error(server->link));
 	}
 }
 
@@ -254,10 +275,13 @@ await_servers(int from, int to)
 		const char *wrong = server->sent ? await_server(server) : NULL;
 
 		if (wrong)
-			report(server, wrong);
+			fail_server(server, wrong);
 		else if (server->sent)
 		{
-			server->guest = mlc_standing_holder(server->link) != MLC_HELD_BY_US;
+			MlcHolding	holder = mlc_standing_holder(server->link);
+
+			server->guest = holder != MLC_HELD_BY_US;
+			server->taken = holder == MLC_HELD_BY_OTHER;
 			if (!server->serves)
 				mlc_standing_outwait_others(server->link);
 		}
@@ -275,44 +299,66 @@ any_redirected(int from)
 	return false;
 }
 
-/* Asks the masters that have the redirected keys by now. */
+/*
+ * Hands a redirected key on to a server of the next hop, which begin at next.
+ * Only an ASK for the guard itself allows a mark on the node that imports the
+ * slot: any other may concern the entry, while the guard has yet to move.
+ */
 static void
-ask_where_they_are(void)
+pass_on(MlcStrongServer *server, int k, int next)
 {
-	int			old = commit->nservers;
+	MlcStrongServer *now = NULL;
+	MlcStrongKey key = server->keys[k];
+	MlcLink    *whole = mlc_link_whole(server->link);
+	MlcLink    *node = server->by_guard ? mlc_link_ask(server->link, server->redirected[k]) : NULL;
+	bool		asking = node != NULL;
+	bool		degrade = server->degrade;
 
-	for (int i = 0; i < old; i++)
-		if (commit->servers[i].nredirected > 0)
-			mlc_link_moved(commit->servers[i].link);
-	for (int i = 0; i < old; i++)
-		for (int k = 0; k < commit->servers[i].nkeys &&
-			 commit->servers[i].nredirected > 0; k++)
+	if (node == NULL)
+		node = mlc_link_node(whole, key.key, key.len);
+	if (node == NULL)
+		node = whole;
+	for (int j = next; j < commit->nservers; j++)
+		if (commit->servers[j].link == node && commit->servers[j].asking == asking)
+			now = &commit->servers[j];
+	if (now == NULL)
+		now = mlc_marks_new_server(commit, node);
+	now->by_guard = true;
+	now->asking = asking;
+	now->degrade &= degrade;
+	key.payload = NULL;			/* its entry may have been on either side */
+	mlc_marks_add_key(commit, now, &key);
+}
+
+/* Follows what the servers from this one on have redirected, by one hop. */
+static void
+ask_where_they_are(int from)
+{
+	int			next = commit->nservers;
+
+	for (int i = from; i < next; i++)
+		for (int k = 0; k < commit->servers[i].nkeys && commit->servers[i].redirected; k++)
 		{
-			MlcStrongServer *server = &commit->servers[i];
-			MlcStrongServer *now = NULL;
-			bool		degrade = server->degrade;
-			MlcStrongKey key = server->keys[k];
-			MlcLink    *whole = mlc_link_whole(server->link);
-			MlcLink    *node;
+			const char *answer = commit->servers[i].redirected[k];
 
-			if (!server->redirected[k])
-				continue;
-			node = mlc_link_node(whole, key.key, key.len);
-			if (node == NULL)
-				node = whole;
-			for (int j = old; j < commit->nservers; j++)
-				if (commit->servers[j].link == node)
-					now = &commit->servers[j];
-			if (now == NULL)
-				now = mlc_marks_new_server(commit, node);
-			now->degrade &= degrade;
-			key.payload = NULL; /* its entry may have been on either side */
-			mlc_marks_add_key(commit, now, &key);
+			if (answer && strncmp(answer, "ASK ", 4) != 0)
+				mlc_link_moved(commit->servers[i].link);
 		}
-	for (int i = old; i < commit->nservers; i++)
+	for (int i = from; i < next; i++)
+		for (int k = 0; k < commit->servers[i].nkeys && commit->servers[i].redirected; k++)
+			if (commit->servers[i].redirected[k])
+				pass_on(&commit->servers[i], k, next);
+
+	/* One after the other, since two of them may share a connection. */
+	for (int i = next; i < commit->nservers; i++)
+	{
 		mlc_marks_lay_out(commit, &commit->servers[i]);
-	ask_servers(old, commit->nservers);
-	await_servers(old, commit->nservers);
+		ask_servers(i, i + 1);
+		await_servers(i, i + 1);
+	}
+
+	/* A guard may move on before the release reaches it. */
+	commit->untidy = true;
 }
 
 /* Closes a master, and removes what it has of the keys.  False: it is away. */
@@ -355,10 +401,9 @@ close_node(MlcLink *node, MlcStrongServer *server)
 }
 
 /*
- * A slot is on its way, and each of its keys on either side; no mark would do
- * on both.  So the masters serve nobody, as where keys cannot be named: the
- * relay arms them again once this commit is over.  Twice, since a key may go
- * from one to the other in between.
+ * No node takes the mark of a key, as when a move was set up on one side only.
+ * So the masters serve nobody, and the relay arms them again once this commit
+ * is over.  Twice, since a key may go from one to the other in between.
  */
 static void
 close_cluster(MlcStrongServer *server)
@@ -385,11 +430,16 @@ close_cluster(MlcStrongServer *server)
 static void
 redirect_keys(void)
 {
-	int			first = commit->nservers;
+	int			first = 0;
 
-	if (!any_redirected(0))
-		return;
-	ask_where_they_are();
+	for (int hop = 0; hop < MAX_HOPS && any_redirected(first) &&
+		 !MLC_FAULT_SKIP("strong-follow"); hop++)
+	{
+		int			next = commit->nservers;
+
+		ask_where_they_are(first);
+		first = next;
+	}
 	for (int i = first; i < commit->nservers; i++)
 		if (commit->servers[i].nredirected > 0 &&
 			!MLC_FAULT_SKIP("strong-close-cluster"))
@@ -497,7 +547,9 @@ release_server(MlcStrongServer *server, bool committed)
 	if (!mlc_conn_is_open(conn))
 		return false;
 	for (int i = 0; i < server->nreleases; i++)
-		mlc_command_append(mlc_marks_release(server, i, committed), conn);
+		append_call(server, mlc_marks_release(server, i, committed && !server->guest));
+	if ((!committed || server->taken) && server->prefixes != NIL)
+		append_call(server, &server->reopen);
 	if (!mlc_conn_send(conn))
 		return false;
 	if (mlc_conn_unsent(conn) == 0)
@@ -505,6 +557,21 @@ release_server(MlcStrongServer *server, bool committed)
 
 	/* half a command would wait for whoever uses the connection next */
 	mlc_conn_close(conn);
+	return false;
+}
+
+/* Leaves the rules that were closed to relay/reopen.c; false if there are none. */
+static bool
+want_reopening(void)
+{
+	MlcRelayShared *relay = mlc_segment_my_relay();
+
+	for (int i = 0; relay && i < commit->nservers; i++)
+		if (commit->servers[i].asked && commit->servers[i].prefixes != NIL)
+		{
+			pg_atomic_fetch_add_u64(&relay->closings, 1);
+			return true;
+		}
 	return false;
 }
 
@@ -528,12 +595,14 @@ mlc_strong_release(const MlcVersion *version)
 		if (!server->asked || server->close || MLC_FAULT_SKIP("strong-release"))
 			released = false;
 		if (server->asked && !MLC_FAULT_SKIP("strong-release") &&
-			!release_server(server, version != NULL && !server->guest))
+			!release_server(server, version != NULL))
 		{
 			released = false;
 			want_sweep();
 		}
 	}
+	if (want_reopening())
+		released = false;
 	if (commit->untidy)
 		want_sweep();
 	open_l1();
@@ -551,6 +620,7 @@ mlc_strong_prepared(void)
 
 	/* is_prepared() keeps readers from L1 */
 	open_l1();
+	(void) want_reopening();
 	want_sweep();
 	mlc_commits_end();
 	commit = NULL;

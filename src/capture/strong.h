@@ -36,6 +36,7 @@ typedef struct MlcStrongRule
 	char	  **servers;
 	bool		degrade;		/* on_unreachable */
 	bool		all;			/* the whole rule, not keys */
+	bool		servers_too;	/* with all: whatever else its servers hold */
 	int			nkeys;
 	MlcStrongKey *keys;
 } MlcStrongRule;
@@ -43,7 +44,7 @@ typedef struct MlcStrongRule
 /*
  * At PRE_COMMIT or PRE_PREPARE: puts this transaction's mark on every key, on
  * every server of its rule, and closes their lines in L1; a rule as a whole
- * closes the server instead.  One round trip a server, which lasts until
+ * is closed by its prefix.  One round trip a server, which lasts until
  * mlc_strong_await(): the message is written meanwhile.  What rules refers to
  * must live as long as the transaction.
  *

@@ -244,7 +244,7 @@ collect_closing(int32 id, MlcStrongRule *strong)
 		return false;
 	memset(strong, 0, sizeof(*strong));
 	strong->id = id;
-	strong->all = true;
+	strong->all = strong->servers_too = true;
 	strong->nservers = rule->nservers;
 	strong->servers = MemoryContextAlloc(dirty->context, sizeof(char *) * rule->nservers);
 	for (int i = 0; i < rule->nservers; i++)

@@ -365,8 +365,34 @@ mlc_link_node(MlcLink *link, const char *key, uint32 keylen)
 	if (map == NULL)
 		return NULL;
 	owner = map->owner[mlc_cluster_slot(key, keylen)];
+	if (owner == MLC_NO_NODE && !link->cluster->old)
+	{
+		/* The slot may get a master. */
+		link->cluster->old = true;
+		link->cluster->retry_at = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), FIRST_PAUSE);
+	}
 	return owner == MLC_NO_NODE ? NULL :
 		node_link(link->cluster, &map->nodes[owner]);
+}
+
+/* The only other master that has this port, or NULL. */
+static MlcLink *
+other_with_port(MlcLink *link, int port)
+{
+	MlcLink    *found = NULL;
+	ListCell   *lc;
+
+	foreach(lc, mlc_link_nodes(link))
+	{
+		MlcLink    *other = lfirst(lc);
+
+		if (other == link || mlc_conn_port(other->conn) != port)
+			continue;
+		if (found)
+			return NULL;
+		found = other;
+	}
+	return found;
 }
 
 MlcLink *
@@ -378,10 +404,14 @@ mlc_link_ask(MlcLink *link, const char *answer)
 
 	if (link->cluster == NULL || link->cluster->map == NULL ||
 		strncmp(answer, "ASK ", 4) != 0 || address == NULL ||
-		colon == NULL || colon <= address + 1)
+		colon == NULL || colon <= address)
 		return NULL;
 	node.host = pnstrdup(address + 1, colon - address - 1);
 	node.port = atoi(colon + 1);
+	if (node.host[0] == '\0')
+		node.host = pstrdup(mlc_conn_host(link->conn));
+	else if (strcmp(node.host, "?") == 0)
+		return other_with_port(link, node.port);
 	return node_link(link->cluster, &node);
 }
 

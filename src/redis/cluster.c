@@ -94,22 +94,41 @@ mlc_cluster_tag(int slot)
 
 /* ---------- the map ---------- */
 
-/* The host that a node is called by, where it does not know its own. */
+/*
+ * Where a node of CLUSTER SLOTS is reached.  No endpoint means the host that was
+ * asked.  "?" stands for a host name that was not announced, and the node's
+ * address is then among its further properties.
+ */
+static const char *
+host_of(MlcReply *node, const char *asked)
+{
+	MlcReply   *host = node->elements[0];
+	MlcReply   *more = node->nelements > 3 ? node->elements[3] : NULL;
+
+	if (host->type != MLC_REPLY_STRING || host->len == 0)
+		return asked;
+	if (strcmp(host->str, "?") != 0)
+		return host->str;
+	for (size_t i = 0; more && more->type == MLC_REPLY_ARRAY && i + 1 < more->nelements; i += 2)
+		if (more->elements[i]->type == MLC_REPLY_STRING && strcmp(more->elements[i]->str, "ip") == 0 &&
+			more->elements[i + 1]->type == MLC_REPLY_STRING && more->elements[i + 1]->len > 0)
+			return more->elements[i + 1]->str;
+	return asked;
+}
+
+/* The place of a node in the map, which it gets if it has none; -1: no room. */
 static int
 find_node(MlcClusterMap *map, MlcReply *node, const char *asked)
 {
 	MlcNode    *found;
-	char	   *host;
+	const char *host;
 	int			port;
 
 	if (node->type != MLC_REPLY_ARRAY || node->nelements < 2 ||
 		node->elements[1]->type != MLC_REPLY_INTEGER)
 		return -1;
-	host = node->elements[0]->type == MLC_REPLY_STRING &&
-		node->elements[0]->len > 0 ? node->elements[0]->str : NULL;
+	host = host_of(node, asked);
 	port = node->elements[1]->integer;
-	if (host == NULL)
-		host = pstrdup(asked);
 	for (int i = 0; i < map->nnodes; i++)
 		if (map->nodes[i].port == port && strcmp(map->nodes[i].host, host) == 0)
 			return i;
@@ -281,5 +300,8 @@ bool
 mlc_cluster_has_moved(const MlcReply *reply)
 {
 	return reply->type == MLC_REPLY_ERROR &&
-		strncmp(reply->str, "MOVED ", 6) == 0;
+		(strncmp(reply->str, "MOVED ", 6) == 0 ||
+		 strncmp(reply->str, "CLUSTERDOWN ", 12) == 0 ||
+		 strstr(reply->str, "cluster is down") != NULL ||
+		 strstr(reply->str, "slot not served") != NULL);
 }

@@ -70,7 +70,10 @@ extern void mlc_cluster_options(const MlcRedisOptions *options,
 /* Is it that the key is elsewhere, or on its way?  See redis/cluster.c. */
 extern bool mlc_cluster_is_redirect(const MlcReply *reply);
 
-/* Is it that another node has the key for good? */
+/*
+ * May another node have the key for good?  A node that was deleted from its
+ * cluster does not redirect, but says that the cluster is down.
+ */
 extern bool mlc_cluster_has_moved(const MlcReply *reply);
 
 /* The same place? */

@@ -162,9 +162,8 @@ mlc_sweep_may_arm(MlcCommits *commits)
 
 /* ---- marks ---- */
 
-/* Is the transaction that a mark's owner names over?  See capture/strong. */
-static bool
-owner_is_gone(const char *owner)
+bool
+mlc_sweep_owner_is_gone(const char *owner)
 {
 	FullTransactionId next = ReadNextFullTransactionId();
 	unsigned long long full;
@@ -216,7 +215,7 @@ end_marks(MlcTarget *target, MlcReply *marks)
 	for (size_t i = 0; i + 1 < marks->nelements; i += 2)
 		gone[i / 2] = marks->elements[i]->type == MLC_REPLY_STRING &&
 			marks->elements[i + 1]->type == MLC_REPLY_STRING &&
-			owner_is_gone(marks->elements[i + 1]->str);
+			mlc_sweep_owner_is_gone(marks->elements[i + 1]->str);
 	CommitTransactionCommand();
 	CurrentResourceOwner = owner;
 	MemoryContextSwitchTo(mlc_relay->scratch);
@@ -260,6 +259,8 @@ begin_scan(TimestampTz now)
 	sweep.began = now;
 	sweep.complete = true;
 	sweep.ended = 0;
+	for (int i = 0; i < mlc_relay->ntargets; i++)
+		mlc_relay->targets[i]->all_open = false;
 	for (int i = 0; i < MLC_MAX_TARGETS; i++)
 		strcpy(sweep.cursor[i], "0");
 }

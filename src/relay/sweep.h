@@ -23,4 +23,10 @@ extern void mlc_sweep_run(void);
  */
 extern bool mlc_sweep_may_arm(MlcCommits *commits);
 
+/*
+ * Is the transaction over that the owner of a mark names (capture/marks.c)?  In
+ * a transaction with a snapshot.
+ */
+extern bool mlc_sweep_owner_is_gone(const char *owner);
+
 #endif							/* MLC_RELAY_SWEEP_H */

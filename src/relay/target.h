@@ -157,6 +157,12 @@ typedef struct MlcTarget
 								 * batch at hand applies */
 	bool		held;			/* what is laid out may not go out yet */
 
+	/* rules that strong commits have closed; see relay/reopen.c */
+	bool		all_open;		/* when the server was asked last */
+	TimestampTz closers_asked;	/* in vain: they were all in progress */
+	List	   *closers;		/* owners that are over, as texts */
+	XLogRecPtr	reopen_at;		/* their changes lie before this */
+
 	/* it has kept the others waiting; see relay/flow.c */
 	bool		aside;
 	MlcVersion	aside_end;		/* applied once what is in flight is answered */

@@ -24,6 +24,7 @@
 #include "relay/free.h"
 #include "relay/group.h"
 #include "relay/relay.h"
+#include "relay/reopen.h"
 #include "relay/slot.h"
 #include "relay/sweep.h"
 #include "relay/tenure.h"
@@ -307,6 +308,7 @@ mlc_upkeep_arm(void)
 
 		if (mlc_target_is_idle(target) && !target->aside)
 			mlc_claim_heard(target->conn, target->server->place, quiet);
+		mlc_reopen_run(target);
 		if (target->commits && mlc_sweep_may_arm(target->commits))
 		{
 			/* what they changed lies before this */

@@ -42,6 +42,7 @@ init_relay(MlcRelayShared *relay)
 	pg_atomic_init_u32(&relay->holds, 0);
 	pg_atomic_init_u64(&relay->decoding, 0);
 	pg_atomic_init_u64(&relay->sweeps, 1);
+	pg_atomic_init_u64(&relay->closings, 0);
 
 	/* what was prepared before a crash may still be there */
 	pg_atomic_init_u64(&relay->prepared, 1);
@@ -387,6 +388,12 @@ mlc_segment_read_servers(MlcRelayShared *relay, MlcTargetStat *servers)
 	LWLockAcquire(mlc_shared->lock, LW_SHARED);
 	memcpy(servers, relay->targets, sizeof(relay->targets));
 	LWLockRelease(mlc_shared->lock);
+
+	/* A server is called armed only while all its rules are served. */
+	for (int i = 0; i < MLC_MAX_TARGETS; i++)
+		if (servers[i].state == MLC_TARGET_ARMED &&
+			servers[i].closings != pg_atomic_read_u64(&relay->closings))
+			servers[i].state = MLC_TARGET_CATCHUP;
 	for (int i = 0; i < MLC_MAX_TARGETS; i++)
 		if (servers[i].state != MLC_TARGET_UNUSED)
 			fold_nodes(servers, i);

@@ -53,6 +53,7 @@ typedef struct MlcTargetStat
 	int64		purges;
 	int64		errors;
 	int64		reconnects;
+	uint64		closings;		/* so many of the relay's are over here */
 	XLogRecPtr	catch_up_from;	/* where it stood when it was reached again */
 	TimestampTz catch_up_at;	/* ... or since when it is to be reached */
 	double		lag_ms;			/* oldest commit of a batch to applied */
@@ -108,6 +109,7 @@ typedef struct MlcRelayShared
 	XLogRecPtr	died_at;		/* relay: where its predecessors died, */
 	int			deaths;			/* and how often in a row */
 	pg_atomic_uint64 sweeps;	/* anybody: marks may have lost their owner */
+	pg_atomic_uint64 closings;	/* anybody: commits that have closed a rule */
 	pg_atomic_uint64 prepared;	/* strong transactions that began to PREPARE */
 	pg_atomic_uint64 resolved;	/* relay: those of them that are over */
 	TimeLineID	tli;			/* relay; lock */

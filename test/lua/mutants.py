@@ -253,7 +253,7 @@ MUTANTS = [
      "		if guard.standing > 0 then\n			return {'quarantined'}\n		end\n", "",
      ["Quarantine.test_entry_and_lease_go", "Strong.test_between_commit_and_release"]),
     ("a quarantine leaves the entry",
-     "		local gone = redis.call('UNLINK', keys[1]) == 1\n", "		local gone = true\n",
+     "		local gone = not guard_only and redis.call('UNLINK', keys[1]) == 1\n", "		local gone = true\n",
      ["Quarantine.test_entry_and_lease_go"]),
     ("a quarantine forgets the others",
      "	local guard = not has_no_marks(text) and parse_marked_guard(text, now)", "	local guard = false",

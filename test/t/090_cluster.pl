@@ -129,7 +129,7 @@ for my $skip (0, 1)
 	my $writer;
 
 	$t->wait_for('a hit', sub { name_of($key); defined $cluster->command('GET', $key) });
-	$t->set_fault('strong-after-quarantine=wait', $skip ? 'strong-close-cluster=skip' : ());
+	$t->set_fault('strong-after-quarantine=wait', 'strong-follow=skip', $skip ? 'strong-close-cluster=skip' : ());
 	$holder = $t->hold('strong-after-quarantine');
 	$writer = $t->node->background_psql('postgres', on_error_stop => 0);
 	$cluster->move_slot($slot, $to, between => sub {

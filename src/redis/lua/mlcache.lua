@@ -59,6 +59,10 @@ local claims = {}			-- whose the namespaces are
 local tags = {}				-- of state keys, where the relay has said so
 local keyspace = {}			-- functions of keys.lua
 
+-- Keys that are closed by prefix (writer.lua).  This is lost only together with
+-- the arming.
+local closings = {owners = {}, floors = {}}
+
 -- Bound at the first call: while a library is loaded, Redis shows it nothing
 -- but redis.register_function().
 local byte, find, format, gmatch, match, sub, concat
@@ -596,6 +600,9 @@ end
 -- nothing, but a replica must refuse it.  Every read comes by here, so that is
 -- all it does.
 local function mlc_armed(keys, args)
+	if closings.owners[args[1]] and is_armed(args[1], armed[args[1]]) then
+		return 'in part'		-- no nonce, so the caller has to ask mlc_get
+	end
 	if terms[args[1]] and has_run_out(args[1]) then
 		return ''
 	end
@@ -897,6 +904,9 @@ local function look(ns, key, name, payload, text, token, lease_ms, nonce, applie
 	if text and #text ~= PLAIN_ENTRY_LEN and keyspace.is_stamped_by_other(ns, text) then
 		text = false
 	end
+	if closings.owners[ns] and closings.cover(ns, key) then
+		return {'quarantined'}
+	end
 	if payload and is_entry(text) then
 		return {'hit', payload, sub(text, 1, 24), sub(text, 26, 49), applied}
 	end
@@ -1089,7 +1099,7 @@ end
 -- payload.  1 when armed, 0 when not.	MLCEVICT where marks may be evicted.
 --
 -- Every strong commit waits for it, so: one key takes as few commands as can be.
-local function mlc_quarantine(keys, args)
+local function mlc_quarantine(keys, args, guard_only)
 	local n = need_keys(keys, 1, MAX_KEYS)
 	need_args(args, 4, 5)
 	local ns = need_namespace(args[1])
@@ -1109,7 +1119,7 @@ local function mlc_quarantine(keys, args)
 	local only = only_mark_text(owner, limit_text)
 	local after = remember and armed[ns] and only_mark_text(owner, limit_text, armed[ns])
 	if n == 1 then
-		local gone = redis.call('UNLINK', keys[1]) == 1
+		local gone = not guard_only and redis.call('UNLINK', keys[1]) == 1
 		local text = marked_text(exchange(names[1], only), gone, only, after, owner, limit, now)
 		if text ~= only then
 			redis.call('SET', names[1], text)
@@ -1169,6 +1179,7 @@ local function mlc_release(keys, args)
 	if given then
 		nonce, applied = get_state(ns)
 		nonce = is_armed(ns, nonce) and applied and nonce
+		nonce = committed and closings.admit(ns, nonce, version) and nonce
 	end
 	local now
 	local plan = new_plan()
