@@ -112,6 +112,21 @@ CALL removed($$INSERT INTO label SELECT code, rate, day, 'a' FROM labelled WHERE
 CALL removed($$INSERT INTO label SELECT code, rate, day, 'a' FROM labelled WHERE film_id = 3$$);
 SELECT mlcache.detach_query('page:{id}');
 
+-- Joins by an expression and by padded text, and a transaction of several batches.
+CREATE TABLE slot (id int, data jsonb, hall varchar(9) COLLATE "C", seat char(3));
+CREATE TABLE price (hall varchar(9) COLLATE "C", seat char(5), n int);
+INSERT INTO slot VALUES (1, '{"film": 2}', 'a', 'b');
+SELECT relation, reach FROM mlcache.attach_query('page:{id}', $$
+	SELECT title, sum(n) OVER (ORDER BY n ROWS 1 PRECEDING), e.*, CASE n WHEN 6 THEN 'six' END
+	FROM slot LEFT JOIN price USING (hall, seat) JOIN film ON film_id = (data->>'film')::int,
+		jsonb_each(data) WITH ORDINALITY e
+	WHERE id = {id} AND hall IN ('a', 'b') $$);
+CALL removed($$INSERT INTO price VALUES ('a', 'b', 5)$$);
+CALL removed($$UPDATE film SET title = 'Dos' WHERE film_id = 2$$);
+CALL removed($$UPDATE price SET n = 6; INSERT INTO slot SELECT n, NULL, 'a' FROM generate_series(10, 9000) n$$);
+SELECT mlcache.get('page:1');
+SELECT mlcache.detach_query('page:{id}');
+
 -- A strong document is new when the commit returns.
 SELECT mlcache.attach_query('page:{id}', consistency => 'strong',
 	query => 'SELECT name FROM film_actor JOIN actor USING (actor_id) WHERE film_id = {id}');
@@ -119,6 +134,11 @@ SELECT * FROM mlcache.attach_query('page:{id}', consistency => 'strong',
 	query => 'SELECT count(*) FROM film JOIN film_actor USING (film_id) WHERE film_id = {id}');
 CALL removed('SELECT');
 BEGIN \; INSERT INTO film_actor VALUES (1, 3) \; COMMIT \; SELECT mlcache.get('page:1');
+
+-- A document is switched off and on by its view.
+SELECT FROM mlcache.documents, mlcache.disable(view) WHERE key = 'page:{id}';
+SELECT mlcache.get('page:1') IS NOT NULL, (mlcache.last_read()).source;
+SELECT FROM mlcache.documents, mlcache.enable(view) WHERE key = 'page:{id}';
 
 SET client_min_messages = warning;
 DROP SCHEMA films CASCADE;

@@ -150,6 +150,32 @@ append_changed(StringInfo sql, MlcItem *item, List *vars)
 	appendStringInfo(sql, ") %s", alias_of(0));
 }
 
+/* The columns that are compared as they are, so that a plain index serves. */
+static List *
+plain_operands(List *links)
+{
+	List	   *vars = NIL;
+	ListCell   *lc;
+
+	foreach(lc, links)
+	{
+		Node	   *link = lfirst(lc);
+		List	   *operands = IsA(link, OpExpr) ? ((OpExpr *) link)->args :
+		list_make1(linitial(castNode(ScalarArrayOpExpr, link)->args));
+
+		for (int i = 0; i < list_length(operands); i++)
+		{
+			Node	   *operand = list_nth(operands, i);
+
+			while (IsA(operand, RelabelType))
+				operand = (Node *) ((RelabelType *) operand)->arg;
+			if (IsA(operand, Var))
+				vars = lappend(vars, operand);
+		}
+	}
+	return vars;
+}
+
 static void
 by_query(MlcSource *source, MlcWay *way, List *values, List *start)
 {
@@ -171,7 +197,7 @@ by_query(MlcSource *source, MlcWay *way, List *values, List *start)
 						 alias_of(++source->depth),
 						 as_text(way, list_concat_copy(step->links, step->next->filters),
 								 " AND ", true));
-		foreach(lc, columns_in(step->links, item))
+		foreach(lc, columns_in(plain_operands(step->links), item))
 		{
 			source->searched_tables = lappend_oid(source->searched_tables, item->relid);
 			source->searched_columns = lappend(source->searched_columns, name_of(item, lfirst(lc)));
