@@ -79,11 +79,12 @@ for my $when ('closed', 'open again')
 	cached('s:1');
 	$redis->command('FCALL', 'mlc_quarantine', 1, 's:1', $t->ns, '', 'late', 0, 1);
 	my $holder = $when eq 'closed' && hold_relay('relay-before-applying');
-	$t->sql($many);
+	$t->sql('TRUNCATE s');
 	$t->wait_armed unless $holder;
 	is($redis->command('FCALL', 'mlc_release', 1, 's:1', $t->ns, 'late', $version, 1, 0, '{"old":1}')->[0],
 		0, "a late release sets no row when the rule is $when");
 	$holder->quit if $holder;
+	$t->sql('INSERT INTO s SELECT generate_series(1, 5), 0');
 }
 
 cached('s:1');
