@@ -246,7 +246,7 @@ is_same(MlcQuery *query, const char *text)
 static MlcQuery *
 find(const char *text)
 {
-	MlcQuery   *query;
+	MlcQuery   *volatile query;
 	bool		found;
 	bool		told;
 	uint64		hash;
