@@ -14,6 +14,8 @@ function plain(reply) {
 const messageOf = (error) => (error instanceof Error && error.message) || String(error);
 
 class Redis {
+  #peeksReadOnly = false; // ACLs may allow only one of FCALL and FCALL_RO.
+
   /** @param {any} client @param {number} timeout */
   constructor(client, timeout) {
     if (typeof client?.sendCommand !== 'function') {
@@ -28,8 +30,17 @@ class Redis {
   }
 
   /** @param {string} name @param {string[]} keys @param {(string | number)[]} args */
-  fcall(name, keys, ...args) {
-    return this.send(['fcall', name, keys.length, ...keys, ...args], keys[0]);
+  async fcall(name, keys, ...args) {
+    const call = [name, keys.length, ...keys, ...args];
+    const readOnly = name === 'mlc_peek' && this.#peeksReadOnly;
+    try {
+      return await this.send([readOnly ? 'fcall_ro' : 'fcall', ...call], keys[0]);
+    } catch (error) {
+      if (name !== 'mlc_peek' || !messageOf(error).startsWith('NOPERM')) throw error;
+    }
+    const reply = await this.send([readOnly ? 'fcall' : 'fcall_ro', ...call], keys[0]);
+    this.#peeksReadOnly = !readOnly;
+    return reply;
   }
 
   /**

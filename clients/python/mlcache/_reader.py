@@ -6,7 +6,7 @@ import secrets
 import time
 from typing import Any, Awaitable, Callable, NamedTuple, Sequence
 
-from redis.exceptions import ResponseError
+from redis.exceptions import NoPermissionError, ResponseError
 
 from ._io import REDIS_ERRORS, Argument, Io, Params, in_transaction, log, select
 from ._keys import tag_index
@@ -46,6 +46,7 @@ class Reader:
         self.next_lookup = 0.0
         self.away_until = 0.0
         self.next_warning = 0.0
+        self.peeks_read_only = False    # ACLs may allow only one of FCALL and FCALL_RO
 
     async def get(self, key: str, min_version: str | None, near: bool) -> str | None:
         async def read(server: Server | None) -> Copy:
@@ -188,7 +189,7 @@ class Reader:
                 return None
             self.away_until = time.monotonic() + self.options.retry_after   # one read tries
         try:
-            reply = await self.io.redis("FCALL", *args)
+            reply = await self._send(*args)
         except REDIS_ERRORS as error:
             answered = isinstance(error, ResponseError)
             self.away_until = 0 if answered else time.monotonic() + self.options.retry_after
@@ -199,6 +200,17 @@ class Reader:
         self.away_until = 0
         if reply[0] == "unarmed" and time.monotonic() >= self.next_lookup:
             self.server = None          # a restored database has another namespace
+        return reply
+
+    async def _send(self, *args: Argument) -> Any:
+        read_only = args[0] == "mlc_peek" and self.peeks_read_only
+        try:
+            return await self.io.redis("FCALL_RO" if read_only else "FCALL", *args)
+        except NoPermissionError:
+            if args[0] != "mlc_peek":
+                raise
+        reply = await self.io.redis("FCALL" if read_only else "FCALL_RO", *args)
+        self.peeks_read_only = not read_only
         return reply
 
     def _warn(self, what: str, why: object) -> None:

@@ -9,26 +9,28 @@ const camel = (name) => name.replace(/_(.)/g, (_, letter) => letter.toUpperCase(
 const translate = (options) => Object.fromEntries(Object.entries(options).map(([name, value]) =>
   [camel(name), typeof value === 'number' && name !== 'near_size' ? value * 1000 : value]));
 
-async function connect(address) {
+async function connect(address, username) {
+  const login = username ? { username, password: 'secret' } : {};
   const node = typeof address === 'number' && { host: '127.0.0.1', port: address };
   if (process.argv[2] === 'ioredis') {
     const { Cluster, Redis } = require('ioredis');
-    return node ? new Cluster([node]) : new Redis(address);
+    return node ? new Cluster([node]) : new Redis(address, login);
   }
   const { createClient, createCluster } = require('redis');
   const client = node
-    ? createCluster({ rootNodes: [{ socket: node }] }) : createClient({ socket: { path: address } });
+    ? createCluster({ rootNodes: [{ socket: node }] })
+    : createClient({ socket: { path: address }, ...login });
   await client.connect();
   return client;
 }
 
 let redis, database, cache, locks, warnings;
 const agent = {
-  async open(address, postgres, pool, options) {
+  async open(address, postgres, pool, user, options) {
     [locks, warnings] = [{}, []];
     database = pool ? new pg.Pool(postgres) : new pg.Client(postgres);
     if (!pool) await database.connect();
-    redis = await connect(address);
+    redis = await connect(address, user);
     cache = new Cache(redis, database, { ...options, onWarning: (text) => warnings.push(text) });
   },
   async end() {

@@ -27,7 +27,7 @@ class Agent(logging.Filter):
     def warnings(self):
         return self.logged
 
-    async def open(self, address, postgres, pool, **options):
+    async def open(self, address, postgres, pool, user, **options):
         self.locks, self.logged = {}, []
         if pool:
             kind = psycopg_pool.AsyncConnectionPool if ASYNC else psycopg_pool.ConnectionPool
@@ -39,8 +39,9 @@ class Agent(logging.Filter):
                 autocommit=True, row_factory=psycopg.rows.dict_row, **postgres))
         self.cluster = isinstance(address, int) and (
             redis.asyncio if ASYNC else redis).RedisCluster("127.0.0.1", address, socket_timeout=30)
+        url = f"unix://{user}:secret@{address}" if user else f"unix://{address}"
         self.cache = (mlcache.AsyncCache if ASYNC else mlcache.Cache)(
-            self.cluster or "unix://" + address, self.database, mlcache.Options(**options))
+            self.cluster or url, self.database, mlcache.Options(**options))
 
     async def end(self):
         for thing in filter(None, (self.cache, self.database, self.cluster)):

@@ -5,9 +5,10 @@ With MLC_CLUSTER, the port of a node, the scenarios are those for a Redis Cluste
 import contextlib
 import json
 import os
+import re
 import unittest
 
-from rig import REDIS, Agent, Failed, Wire, applied, main, make_shop, sql, until
+from rig import HERE, REDIS, Agent, Failed, Wire, applied, main, make_shop, sql, until
 
 CLIENTS = os.environ.get("MLC_CLIENTS", "blocking asyncio ioredis node-redis").split()
 CLUSTER = int(os.environ.get("MLC_CLUSTER", 0))
@@ -23,14 +24,14 @@ class Scenario:
         cls.cache = Agent(cls.client)
         cls.addClassCleanup(cls.cache.stop)
 
-    def open(self, pool=True, postgres={}, **options):
+    def open(self, pool=True, postgres={}, user=None, **options):
         """Makes a cache, and a product whose name is "old"."""
         applied("INSERT INTO product (name) VALUES ('old')")
         self.number = sql("SELECT max(id) FROM product")
         self.key, self.free = f"product:{self.number}", f"free:{self.number}"
         self.query = f"SELECT row_to_json(p)::text FROM product p WHERE id = {self.number}"
         self.change = f"UPDATE product SET name = 'new' WHERE id = {self.number}"
-        self.cache.open(CLUSTER or WIRE.path, postgres, pool, **{**TIMES, **options})
+        self.cache.open(CLUSTER or WIRE.path, postgres, pool, user, **{**TIMES, **options})
         self.addCleanup(self.cache.end)
 
     def readers(self):
@@ -109,12 +110,26 @@ class InCluster(Anywhere):
 
 
 class Reads(Scenario):
-    def test_a_reader_needs_only_select_and_hits_come_from_redis(self):
+    def allow(self, lines):
+        """Gives the user "app" the first so many of the manual's ACL lines."""
+        manual = (HERE.parents[2] / "docs/redis.md").read_text("utf-8")
+        REDIS.acl_deluser("app")
+        for line in re.findall("^ACL SETUSER app .*", manual, re.M)[:lines]:
+            REDIS.execute_command(*line.split())
+        return "app"
+
+    def test_the_acls_of_the_manual_suffice(self):
+        self.open(pool=False, user=self.allow(5))
+        self.keep_near(self.readers()[1])
+        applied(self.change)
+        self.fill(self.key, self.query, tags=["search"])
+        self.cache.hold(self.key, "SELECT")
+        self.assertEqual(self.cache.warnings(), [])
+
+    def test_a_reader_needs_only_read_rights_and_hits_come_from_redis(self):
         role = "reader " + self.client
         sql(f'CREATE ROLE "{role}" LOGIN; GRANT SELECT ON product TO "{role}"')
-        self.open(postgres={"user": role})
-        self.fill(self.free, self.query, ttl=500)
-        self.assertTrue(0 < REDIS.pttl(self.free) <= 500_000)
+        self.open(postgres={"user": role}, user=self.allow(1))
         until(lambda: self.cache.get(self.key) and REDIS.set(self.key, "marked", xx=True)
               and self.cache.get(self.key) == "marked")
 
