@@ -1179,7 +1179,9 @@ local function mlc_release(keys, args)
 	if given then
 		nonce, applied = get_state(ns)
 		nonce = is_armed(ns, nonce) and applied and nonce
-		nonce = committed and closings.admit(ns, nonce, version) and nonce
+		if committed and not closings.admit(ns, nonce, version) then
+			nonce = false
+		end
 	end
 	local now
 	local plan = new_plan()
