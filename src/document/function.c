@@ -112,6 +112,12 @@ check_built_in(MlcTree *tree, Form_pg_proc form)
 		need_ttl(tree, format_procedure(form->oid));
 }
 
+static void
+set_up_parser(ParseState *pstate, void *info)
+{
+	sql_fn_parser_setup(pstate, info);
+}
+
 /* A body given as text; NULL unless it is one SELECT of known types. */
 static Query *
 parse_body(HeapTuple tuple, FuncExpr *call)
@@ -129,7 +135,7 @@ parse_body(HeapTuple tuple, FuncExpr *call)
 		if (IsPolymorphicType(form->proargtypes.values[i]))
 			return NULL;
 	return parse_analyze_withcb(linitial(statements), source,
-								(ParserSetupHook) sql_fn_parser_setup,
+								set_up_parser,
 								prepare_sql_fn_parse_info(tuple, (Node *) call,
 														  call ? call->inputcollid : InvalidOid),
 								NULL);
