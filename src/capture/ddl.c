@@ -136,7 +136,7 @@ mlc_ddl_dropped_holders(void)
 /* ---- before the statement ---- */
 
 static void
-before_alter_table(AlterTableStmt * stmt)
+before_alter_table(AlterTableStmt *stmt)
 {
 	bool		new_type = false;
 	ListCell   *lc;
@@ -177,7 +177,7 @@ before_rename(ObjectType type, RangeVar *relation)
  * has been bound from the text already.  The dump's version is the right one.
  */
 static bool
-is_restored_holder(CreateFunctionStmt * stmt)
+is_restored_holder(CreateFunctionStmt *stmt)
 {
 	return stmt->sql_body && list_length(stmt->funcname) == 2 &&
 		strcmp(strVal(linitial(stmt->funcname)), "mlcache") == 0 && !creating_extension;

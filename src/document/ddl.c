@@ -45,7 +45,7 @@ typedef struct DdlChange
  * table see to what they do to its rows.
  */
 static bool
-changes_columns(AlterTableStmt * stmt)
+changes_columns(AlterTableStmt *stmt)
 {
 	ListCell   *lc;
 
@@ -94,7 +94,7 @@ note_object(DdlChange *change, Oid class, Oid object, bool altered)
 
 /* False if the command has touched nothing that a query could use. */
 static bool
-read_change(EventTriggerData * event, DdlChange *change)
+read_change(EventTriggerData *event, DdlChange *change)
 {
 	const char *tag = GetCommandTagName(event->tag);
 	bool		dropped = strcmp(event->event, "sql_drop") == 0;
@@ -186,7 +186,7 @@ name_document(void *key)
 }
 
 void
-mlc_document_on_ddl(EventTriggerData * event)
+mlc_document_on_ddl(EventTriggerData *event)
 {
 	DdlChange	change = {0};
 	ListCell   *lc;

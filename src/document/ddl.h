@@ -16,6 +16,6 @@
  * For the events ddl_command_end and sql_drop.  Raises, and so refuses the
  * command, where a query can no longer be followed.
  */
-extern void mlc_document_on_ddl(EventTriggerData * event);
+extern void mlc_document_on_ddl(EventTriggerData *event);
 
 #endif							/* MLC_DOCUMENT_DDL_H */

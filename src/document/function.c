@@ -89,7 +89,7 @@ refuse_session(const char *what)
 }
 
 void
-mlc_function_check_keyword(MlcTree *tree, SQLValueFunction * keyword)
+mlc_function_check_keyword(MlcTree *tree, SQLValueFunction *keyword)
 {
 	if (keyword->type == NAMEOID)
 		refuse_session("the current role, schema or database");

@@ -20,7 +20,7 @@
 extern Query *mlc_function_open(MlcTree *tree, Oid function, FuncExpr *call);
 
 /* The same check for CURRENT_DATE, SESSION_USER and the like. */
-extern void mlc_function_check_keyword(MlcTree *tree, SQLValueFunction * keyword);
+extern void mlc_function_check_keyword(MlcTree *tree, SQLValueFunction *keyword);
 
 /* The default arguments of a call that leaves some out, or NULL. */
 extern Node *mlc_function_defaults(FuncExpr *call);

@@ -179,7 +179,7 @@ resolve_param(Param *param, Scope *scope)
 
 /* Reads a subquery of an expression; *test is the comparison of its IN. */
 static MlcJoin *
-read_sublink(SubLink * link, Scope *scope, Node **test)
+read_sublink(SubLink *link, Scope *scope, Node **test)
 {
 	MlcJoin    *root = new_root(scope->tree,
 								read_query(castNode(Query, link->subselect), scope));

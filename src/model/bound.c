@@ -376,7 +376,7 @@ splice_in(ParseState *pstate, const MlcBoundSource *source)
 }
 
 static Node *
-resolve_param(ParseState *pstate, ParamRef * ref)
+resolve_param(ParseState *pstate, ParamRef *ref)
 {
 	const MlcBoundSource *source = pstate->p_ref_hook_state;
 	Param	   *param;
