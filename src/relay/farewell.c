@@ -145,6 +145,13 @@ leave_server(MlcVisit *visit, MlcServer *server, bool empty)
 	return wrong;
 }
 
+void
+mlc_farewell_settle(const MlcVisit *visit, const char *name)
+{
+	mlc_visit_remove(visit);
+	mlc_trouble_clear(visit->dbid, &unreached, name);
+}
+
 /* Disarms the Redis of a record, and empties it if asked to.  True: done. */
 static bool
 leave(MlcVisit *visit, bool empty)
@@ -156,11 +163,8 @@ leave(MlcVisit *visit, bool empty)
 		return false;
 	wrong = leave_server(visit, server, empty);
 	if (wrong == NULL && empty)
-	{
-		mlc_trouble_clear(visit->dbid, &unreached, server->name);
-		mlc_visit_remove(visit);
-	}
-	else if (wrong &&
+		mlc_farewell_settle(visit, server->name);
+	else if (wrong && mlc_visit_server(visit) != NULL &&
 			 mlc_trouble_report(visit->dbid, &unreached, server->name,
 								psprintf("The Redis that this server has left may still give old rows to applications that ask it. %s",
 										 wrong),

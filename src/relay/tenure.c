@@ -27,6 +27,7 @@
 #include "postmaster/postmaster.h"
 #include "redis/command.h"
 #include "redis/visit.h"
+#include "relay/farewell.h"
 #include "relay/relay.h"
 #include "relay/tenure.h"
 #include "shm/trouble.h"
@@ -183,6 +184,30 @@ end_refusal(MlcTarget *target)
 	target->tenure.refused = false;
 }
 
+/* An old url of the Redis just claimed leaves nothing to clear, and may be dead. */
+static bool
+forget_old_urls(MlcTarget *target)
+{
+	ListCell   *lc;
+
+	foreach(lc, mlc_visit_list(MyDatabaseId))
+	{
+		MlcVisit   *visit = lfirst(lc);
+		MlcReply   *reply;
+
+		if (!mlc_visit_is_over(visit))
+			continue;
+		reply = mlc_command_simple(target->conn, "FCALL", "mlc_visited", "0", target->ns,
+								   psprintf("%d", target->options.database),
+								   mlc_claim_visit(visit->id), NULL);
+		if (!mlc_target_good(target, reply, "mlc_visited"))
+			return false;
+		if (reply->type == MLC_REPLY_INTEGER && reply->integer == 1)
+			mlc_farewell_settle(visit, target->name);
+	}
+	return true;
+}
+
 bool
 mlc_tenure_claim(MlcTarget *target)
 {
@@ -217,6 +242,8 @@ mlc_tenure_claim(MlcTarget *target)
 		if (reply->type != MLC_REPLY_INTEGER || reply->integer != 1)
 			continue;
 		end_refusal(target);
+		if (!forget_old_urls(target))
+			return false;
 
 		/* a live target that has taken over keys must begin anew */
 		if (verdict.rivals == NIL || !mlc_target_is_live(target))

@@ -54,6 +54,12 @@ class Claims(LibraryTest):
     def applied(self):
         return self.fcall("mlc_state", [], "db")[1]
 
+    def test_a_visit_is_remembered_for_its_namespace_and_database(self):
+        self.claim(visit="here")
+        self.leave("close", "here")
+        asked = (("db", 0, "here"), ("db", 1, "here"), ("other", 0, "here"), ("db", 0, "there"))
+        self.assertEqual([self.fcall("mlc_visited", [], *what) for what in asked], [1, 0, 0, 0])
+
     def test_a_state_without_a_holder_goes_on(self):
         self.cache()
         self.assertEqual(self.holds("a-1"), 0)

@@ -15,6 +15,7 @@ do
 	local serial = 0			-- counts changes of claims
 	local born					-- when claims were first asked for
 	local leaving = {}			-- by namespace: when its removal last made a step
+	local visits = {}			-- all that have made a claim on this process
 
 	local function stored(ns, ...)
 		local fields = redis.pcall('HMGET', state_key(ns), ...)
@@ -98,6 +99,7 @@ do
 		redis.call('HSET', state_key(ns), 'holder', claim.holder, 'label', claim.label,
 			'timeline', claim.timeline, 'visit', claim.visit)
 		claims[ns] = claim
+		visits[claim.visit] = claim.db .. ' ' .. ns
 		serial = serial + 1
 		return 1
 	end
@@ -117,6 +119,14 @@ do
 			claim.heard = now_ms()
 		end
 		return 1
+	end
+
+	-- 0 keys; ns, db, visit -> 1 if that visit was to this very process, else 0.
+	-- The state cannot tell, since a replica has it too.
+	local function mlc_visited(keys, args)
+		need_keys(keys, 0, 0)
+		need_args(args, 3, 3)
+		return visits[args[3]] == args[2] .. ' ' .. args[1] and 1 or 0
 	end
 
 	-- 0 keys; ns, db, heir: ns serves no more, and its holder is not heard any
@@ -167,6 +177,7 @@ do
 		leaving[ns] = step == 'purge' and now_ms() or nil
 		if step == 'finish' then
 			redis.call('UNLINK', state_key(ns))
+			visits[visit] = nil
 		end
 		return 1
 	end
@@ -187,6 +198,7 @@ do
 	register('mlc_claims', mlc_claims, 'no-writes')
 	register('mlc_claim', mlc_claim, 'allow-oom')
 	register('mlc_holds', mlc_holds, 'no-writes')
+	register('mlc_visited', mlc_visited, 'no-writes')
 	register('mlc_evict', mlc_evict, 'allow-oom')
 	register('mlc_leave', mlc_leave, 'allow-oom')
 	register('mlc_prolong', mlc_prolong, 'allow-oom')
