@@ -171,7 +171,7 @@ $plain->start('--port', $plain_port);
 like(try('', "rediss://127.0.0.1:$plain_port"), qr/did not finish the TLS handshake/, 'a server without TLS');
 like(try('', "redis://127.0.0.1:$port"), qr/could not read from|does not speak/,
 	'plain text to a server with TLS');
-my $mute = IO::Socket::INET->new(Listen => 1, LocalAddr => '127.0.0.1') or die $!;
+my $mute = IO::Socket::INET->new(Listen => 128, LocalAddr => '127.0.0.1') or die $!;
 my $began = time();
 like(try("connect_timeout '300'", 'rediss://127.0.0.1:' . $mute->sockport),
 	qr/did not finish the TLS handshake within 300 ms/, 'a server that says nothing');
