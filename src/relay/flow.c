@@ -39,7 +39,7 @@
 #include "utils/resowner.h"
 #include "utils/snapmgr.h"
 
-#define MAX_DOUBLINGS 8			/* of the time for a large value */
+#define MAX_DOUBLINGS 8			/* of the time that a server has */
 #define HEARTBEAT 1000			/* ms */
 
 /* Waits until every transaction of the batch is seen by new snapshots. */
@@ -302,15 +302,14 @@ mlc_flow_any_aside(MlcGroup *group)
 }
 
 /*
- * A large value takes a server time.  A master that is set aside over it gets it
- * once more, so that time is doubled until it suffices.
+ * A master that is set aside over a batch gets it once more, and may be as slow
+ * again.  So the time that it has is doubled until it suffices.
  */
 static bool
 is_overdue(MlcTarget *target)
 {
 	return TimestampDifferenceExceeds(target->sent_at, GetCurrentTimestamp(),
-									  MLC_PATIENCE +
-									  (mlc_size_patience(target->conn) << mlc_relay->resends));
+									  (MLC_PATIENCE + mlc_size_patience(target->conn)) << mlc_relay->resends);
 }
 
 bool
