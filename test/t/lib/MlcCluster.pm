@@ -189,6 +189,8 @@ sub elect
 	my $new;
 
 	die "no replica of $node->{port}" unless @replicas;
+	# Two candidates can split the two votes, round after round.
+	$_->command('CONFIG', 'SET', 'cluster-replica-no-failover', 'yes') for @replicas[1 .. $#replicas];
 	# long enough for nobody else to be taken for dead on a busy machine
 	$_->command('CONFIG', 'SET', 'cluster-node-timeout', 5000) for $self->running;
 	$node->{gone} = 1;
@@ -199,6 +201,7 @@ sub elect
 			  || $_->command('CLUSTER', 'INFO') !~ /cluster_state:ok/ } $self->running;
 	});
 	$_->command('CONFIG', 'SET', 'cluster-node-timeout', $node_timeout) for $self->running;
+	$_->command('CONFIG', 'SET', 'cluster-replica-no-failover', 'no') for @replicas;
 	return $new;
 }
 
