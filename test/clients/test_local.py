@@ -495,6 +495,7 @@ class Python(Rows, unittest.TestCase):
                     last = self.r.xinfo_stream(STREAM)["last-generated-id"]
                     wait_until(lambda: self.cache.last == last or not self.cache.serves())
                     self.seen = n           # it has been told
+            wait_until(lambda: len(here) > 100)
         finally:
             stop.set()
             for reader in readers:
