@@ -189,7 +189,10 @@ sub elect
 	my $new;
 
 	die "no replica of $node->{port}" unless @replicas;
-	# Two candidates can split the two votes, round after round.
+	# Two candidates can split the two votes, round after round.  So only the one
+	# stands that Redis would prefer.
+	my %offset = map { ($_ => $_->info('replication', 'slave_repl_offset')) } @replicas;
+	@replicas = sort { $offset{$b} <=> $offset{$a} } @replicas;
 	$_->command('CONFIG', 'SET', 'cluster-replica-no-failover', 'yes') for @replicas[1 .. $#replicas];
 	# long enough for nobody else to be taken for dead on a busy machine
 	$_->command('CONFIG', 'SET', 'cluster-node-timeout', 5000) for $self->running;
