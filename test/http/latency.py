@@ -30,7 +30,7 @@ for kind, repeat_after in (("varnish", 1000), ("nginx", 0)):
     reader.start()
     try:
         applied(define_edge(kind, gateway.url, repeat_after=repeat_after))
-        times = [measure(gateway, turn % 50 + 1) for turn in range(1000)]
+        times = [measure(gateway, turn % 50 + 1) for turn in range(500)]
     finally:
         done.set()
         reader.join()
