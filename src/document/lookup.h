@@ -10,7 +10,7 @@
 
 #include "postgres.h"
 
-#include "relay/batch.h"
+#include "decode/batch.h"
 
 /* The changed rows of one source, and what the relay remembers of it. */
 typedef struct MlcLookup

@@ -10,7 +10,7 @@
 
 #include "postgres.h"
 
-#include "relay/batch.h"
+#include "decode/batch.h"
 
 /* Keeps a changed row of a source for the next round.  While decoding. */
 extern void mlc_round_note(const MlcEvent *event, const MlcRule *source);

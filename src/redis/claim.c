@@ -14,7 +14,7 @@
  * later timeline of the same system may overlap with the holder for a minute and
  * still succeed it, since an old primary is often stopped after the promotion.
  *
- * Redis' side is in lua/tenure.lua, the relay's in relay/tenure.c.
+ * Redis' side is in lua/tenure.lua, the relay's in deliver/tenure.c.
  *
  * Locks: none.
  *

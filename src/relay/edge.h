@@ -10,7 +10,7 @@
 
 #include "postgres.h"
 
-#include "relay/batch.h"
+#include "decode/batch.h"
 
 /* Makes them what the catalogs say.  Needs a transaction. */
 extern void mlc_edge_load(void);

@@ -10,8 +10,8 @@
 
 #include "postgres.h"
 
-#include "relay/batch.h"
-#include "relay/target.h"
+#include "decode/batch.h"
+#include "deliver/target.h"
 
 /* Remembers the batch's refresh keys; copies. */
 extern void mlc_refresh_queue(MlcBatch *batch);

@@ -15,8 +15,8 @@
 #include "postgres.h"
 
 #include "capture/decode.h"
-#include "relay/batch.h"
-#include "relay/target.h"
+#include "decode/batch.h"
+#include "deliver/target.h"
 #include "shm/segment.h"
 #include "utils/hsearch.h"
 

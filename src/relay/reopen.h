@@ -10,7 +10,7 @@
 
 #include "postgres.h"
 
-#include "relay/target.h"
+#include "deliver/target.h"
 
 /*
  * Takes the next step for a target that is idle, and does nothing for any

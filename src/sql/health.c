@@ -12,7 +12,7 @@
 #include "audit/report.h"
 #include "fmgr.h"
 #include "funcapi.h"
-#include "relay/scout.h"
+#include "launch/scout.h"
 #include "shm/history.h"
 #include "utils/builtins.h"
 #include "utils/tuplestore.h"

@@ -9,11 +9,11 @@
 
 #include "fmgr.h"
 #include "foreign/foreign.h"
+#include "launch/farewell.h"
 #include "miscadmin.h"
 #include "redis/claim.h"
 #include "redis/cluster.h"
 #include "redis/script.h"
-#include "relay/farewell.h"
 #include "shm/segment.h"
 
 PG_FUNCTION_INFO_V1(mlc_take_over);

@@ -1,0 +1,21 @@
+/*-------------------------------------------------------------------------
+ *
+ * decode/sieve.h
+ *	  Passing over rows of tables without rules before they are queued.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_DECODE_SIEVE_H
+#define MLC_DECODE_SIEVE_H
+
+#include "postgres.h"
+
+#include "replication/logical.h"
+
+/* Puts the sieve into a new decoding context of the relay. */
+extern void mlc_sieve_begin(LogicalDecodingContext *ctx);
+
+/* To be called for each record of WAL, after it has been decoded. */
+extern void mlc_sieve_seen(XLogReaderState *record);
+
+#endif							/* MLC_DECODE_SIEVE_H */

@@ -1,0 +1,205 @@
+/*-------------------------------------------------------------------------
+ *
+ * deliver/shape.c
+ *	  Tells a server what the keys of this database's rules look like.
+ *
+ * lua/keys.lua needs that to refuse fills of misspelled keys, and to keep
+ * databases from one another's entries.  A server is told of all rules when the
+ * relay connects.  It is told of one rule before that rule is purged, which
+ * happens whenever a rule comes or goes, or a column changes its type.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "base/fault.h"
+#include "base/utf8.h"
+#include "catalog/pg_type.h"
+#include "deliver/shape.h"
+#include "redis/command.h"
+#include "relay/relay.h"
+#include "utils/lsyscache.h"
+#include "utils/memutils.h"
+#include "utils/resowner.h"
+
+#define ALL_RULES (-1)
+
+/* One of KINDS in lua/keys.lua; *size is the length or the scale that it needs. */
+static const char *
+kind_of(Oid relid, const char *column, int *size)
+{
+	AttrNumber	attnum = get_attnum(relid, column);
+	Oid			type;
+	int32		typmod;
+	Oid			collation;
+
+	*size = 0;
+	if (attnum == InvalidAttrNumber)
+		return "row";
+	get_atttypetypmodcoll(relid, attnum, &type, &typmod, &collation);
+	type = getBaseTypeAndTypmod(type, &typmod);
+	if (OidIsValid(collation) && !get_collation_isdeterministic(collation))
+		return "row";
+	switch (type)
+	{
+		case INT2OID:
+		case INT4OID:
+		case INT8OID:
+		case OIDOID:
+			return "integer";
+		case NUMERICOID:
+			/* The low 11 bits are the scale, with a sign. */
+			*size = (((typmod - VARHDRSZ) & 0x7ff) ^ 1024) - 1024;
+			return typmod < 0 ? "number" : *size > 0 ? "decimal" : "integer";
+		case FLOAT4OID:
+		case FLOAT8OID:
+			return "number";
+		case TEXTOID:
+		case VARCHAROID:
+		case NAMEOID:
+			return "text";
+		case BPCHAROID:
+			*size = typmod - VARHDRSZ;
+			return typmod < 0 ? "row" : "char";
+		case BOOLOID:
+			return "boolean";
+		case UUIDOID:
+			return "uuid";
+		case BYTEAOID:
+			return "bytea";
+		case DATEOID:
+			return "date";
+		case TIMEOID:
+			return "time";
+		case TIMESTAMPOID:
+			return "timestamp";
+		case TIMESTAMPTZOID:
+			return "timestamptz";
+		default:
+			return type_is_enum(type) ? "text" : "row";
+	}
+}
+
+static void
+add_shape(MlcCommand *cmd, const MlcRule *rule)
+{
+	const MlcTemplate *template = rule->template;
+
+	/* Literals and columns take turns, and a literal comes first. */
+	if (template->nparts == 0 || template->parts[0].is_column)
+		return;
+	for (int i = 0; i < template->nparts; i++)
+	{
+		const MlcKeyPart *part = &template->parts[i];
+		int			size;
+
+		mlc_command_add(cmd, part->text, part->len);
+		if (!part->is_column)
+			continue;
+		mlc_command_add_cstr(cmd, kind_of(rule->relid, part->text, &size));
+		mlc_command_add_int(cmd, size);
+		if (i + 1 == template->nparts)
+			mlc_command_add_cstr(cmd, "");
+	}
+}
+
+static void
+begin_call(MlcCommand *cmd, MlcTarget *target, const char *function)
+{
+	mlc_command_init(cmd);
+	mlc_command_add_cstr(cmd, "FCALL");
+	mlc_command_add_cstr(cmd, function);
+	mlc_command_add_cstr(cmd, "0");
+	mlc_command_add_cstr(cmd, target->ns);
+}
+
+/* Queues the call for one rule; NULL: it is gone. */
+static void
+append_call(MlcTarget *target, int32 id, const MlcRule *rule)
+{
+	MlcCommand	cmd;
+
+	begin_call(&cmd, target, "mlc_shape");
+	mlc_command_add_int(&cmd, id);
+	if (rule)
+		add_shape(&cmd, rule);
+	mlc_command_append(&cmd, target->conn);
+}
+
+/* The others are forgotten last, since an armed server goes on serving. */
+static void
+append_all(MlcTarget *target)
+{
+	MlcCommand	keep;
+	ListCell   *lc;
+
+	begin_call(&keep, target, "mlc_keep_shapes");
+	foreach(lc, mlc_rule_all())
+	{
+		MlcRule    *rule = lfirst(lc);
+
+		append_call(target, rule->id, rule);
+		mlc_command_add_int(&keep, rule->id);
+	}
+	mlc_command_append(&keep, target->conn);
+}
+
+/* In the middle of decoding, the catalogs of that moment are new enough. */
+bool
+mlc_shape_tell(MlcTarget *target, int32 id)
+{
+	MemoryContext context = CurrentMemoryContext;
+	ResourceOwner owner = CurrentResourceOwner;
+	bool		decoding = IsTransactionState();
+	bool		good;
+
+	if (MLC_FAULT_SKIP("relay-shapes"))
+		return true;
+	if (!decoding)
+	{
+		mlc_upkeep_forget_catalogs();
+		StartTransactionCommand();
+	}
+	if (id == ALL_RULES)
+		append_all(target);
+	else
+		append_call(target, id, mlc_rule_by_id(id));
+	if (!decoding)
+	{
+		CommitTransactionCommand();
+		MemoryContextSwitchTo(context);
+		CurrentResourceOwner = owner;
+		mlc_upkeep_forget_catalogs();
+	}
+	do
+		good = mlc_target_good(target, mlc_conn_reply(target->conn), "mlc_shape");
+	while (good && mlc_conn_pending(target->conn) > 0);
+	return good;
+}
+
+static MlcReply *
+ask_encoding(MlcTarget *target, const char *set)
+{
+	return mlc_command_simple(target->conn, "FCALL", "mlc_utf8", "0", target->ns,
+							  set, NULL);
+}
+
+bool
+mlc_shape_tell_all(MlcTarget *target)
+{
+	return mlc_shape_tell(target, ALL_RULES) &&
+		(!mlc_utf8_converts ||
+		 mlc_target_good(target, ask_encoding(target, "1"), "mlc_utf8"));
+}
+
+bool
+mlc_shape_is_unconverted(MlcTarget *target)
+{
+	MlcReply   *reply;
+
+	if (!mlc_utf8_converts)
+		return false;
+	reply = ask_encoding(target, "0");
+	return reply == NULL || reply->type != MLC_REPLY_INTEGER || reply->integer != 1;
+}

@@ -1,0 +1,366 @@
+/*-------------------------------------------------------------------------
+ *
+ * deliver/tenure.c
+ *	  The relay claims each Redis before it uses it, and notes those it has left.
+ *
+ * A visit is recorded on disk before the claim is made, so whatever may be armed
+ * has a record.  A target that is refused stays down and holds no WAL: it will be
+ * purged anyway if its turn comes.
+ *
+ * A new url may lead to the same Redis as the old one.  So a server that has moved
+ * is only disarmed at first.  It is emptied once the new url has been claimed, by
+ * when Redis can tell whether the old visit is still the last.
+ *
+ * Locks: none.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include <unistd.h>
+
+#include "access/xlog.h"
+#include "commands/dbcommands.h"
+#include "common/hashfn.h"
+#include "common/pg_prng.h"
+#include "deliver/tenure.h"
+#include "launch/farewell.h"
+#include "miscadmin.h"
+#include "postmaster/postmaster.h"
+#include "redis/command.h"
+#include "redis/visit.h"
+#include "relay/relay.h"
+#include "shm/trouble.h"
+#include "utils/lsyscache.h"
+
+#define LOOK_AGAIN 100			/* ms, while a holder may or may not live */
+#define ASK_AGAIN 1000			/* ms, after a refusal */
+#define ATTEMPTS 10				/* in a row, while others claim, too */
+#define THEFT_MEMORY 60000		/* ms within which two thefts are a pattern */
+
+static const MlcTroubleKind taken = {
+	.name = "Redis used by another database",
+	.critical = true,
+	.lifetime = 60
+};
+
+/* Of MlcRelayRule.  The relay's own table also has rules that are gone. */
+static List *present = NIL;
+static uint64 loads = 0;
+static char label[NAMEDATALEN + 128];
+
+void
+mlc_tenure_loaded(List *rules)
+{
+	char		host[64] = "";
+	MemoryContext old;
+	ListCell   *lc;
+
+	(void) gethostname(host, sizeof(host) - 1);
+	snprintf(label, sizeof(label), "database \"%s\" on %s:%d",
+			 get_database_name(MyDatabaseId), host, PostPortNumber);
+	mlc_tenure_review();
+
+	/* the last rule's keys stay ours until they have been removed */
+	if (rules == NIL)
+		return;
+	list_free(present);
+	present = NIL;
+	old = MemoryContextSwitchTo(mlc_relay->context);
+	foreach(lc, rules)
+		present = lappend(present, mlc_intake_rule(lfirst(lc)));
+	MemoryContextSwitchTo(old);
+	loads++;
+}
+
+/* ---- claims ---- */
+
+static List *
+templates_of(MlcTarget *target, uint64 *hash)
+{
+	List	   *templates = NIL;
+	ListCell   *lc;
+
+	*hash = 0;
+	mlc_intake_resolve_all();
+	foreach(lc, present)
+	{
+		MlcRelayRule *rule = lfirst(lc);
+
+		if (rule->template == NULL || (rule->mask >> target->number & 1) == 0)
+			continue;
+		templates = lappend(templates, unconstify(char *, rule->key));
+		*hash += hash_bytes_extended((const unsigned char *) rule->key,
+									 strlen(rule->key), 0);
+	}
+	return templates;
+}
+
+static void
+append_leave(MlcTarget *target, const char *step)
+{
+	char	   *visit = mlc_claim_visit(target->tenure.visit);
+	const char *argv[] = {"FCALL", "mlc_leave", "0", target->ns, visit, step};
+
+	mlc_conn_append(target->conn, lengthof(argv), argv, NULL);
+}
+
+/* An eviction of ourselves must stay in Redis, for our sessions to see. */
+static bool
+is_evicted(MlcClaimVerdict *verdict)
+{
+	return verdict->rivals != NIL &&
+		strcmp(((MlcClaim *) linitial(verdict->rivals))->holder, mlc_claim_holder()) == 0;
+}
+
+/* What we held there is given up, since a new rule would read a rival's entries. */
+static void
+stand_back(MlcTarget *target, MlcClaimVerdict *verdict)
+{
+	if (verdict->rivals != NIL && !is_evicted(verdict))
+	{
+		append_leave(target, "resign");
+		if (!mlc_target_good(target, mlc_conn_reply(target->conn), "mlc_leave"))
+			return;
+	}
+	if (verdict->outcome != MLC_CLAIM_TAKEN)
+	{
+		mlc_target_put_off(target, LOOK_AGAIN, NULL);
+		return;
+	}
+	if (verdict->is_copy)
+		mlc_visit_record(target->server, MLC_VISIT_REFUSED, GetWALInsertionTimeLine());
+	if (mlc_trouble_report(MyDatabaseId, &taken, target->name, verdict->detail,
+						   verdict->advice))
+		ereport(WARNING,
+				(errcode(ERRCODE_OBJECT_IN_USE),
+				 errmsg("mlcache: server \"%s\" is used by another database", target->name),
+				 errdetail("%s", verdict->detail),
+				 errhint("%s", verdict->advice)));
+	target->tenure.refused = true;
+	mlc_target_put_off(target, ASK_AGAIN, verdict->detail);
+}
+
+static MlcReply *
+send_claim(MlcTarget *target, int64 serial, MlcClaimVerdict *verdict, List *templates)
+{
+	StringInfo	losers = makeStringInfo();
+	MlcCommand	cmd;
+	ListCell   *lc;
+
+	foreach(lc, verdict->rivals)
+	{
+		MlcClaim   *rival = lfirst(lc);
+
+		if (strcmp(rival->ns, target->ns) != 0)
+			appendStringInfo(losers, "%s ", rival->ns);
+	}
+	mlc_command_init(&cmd);
+	mlc_command_add_cstr(&cmd, "FCALL");
+	mlc_command_add_cstr(&cmd, "mlc_claim");
+	mlc_command_add_cstr(&cmd, "0");
+	mlc_command_add_cstr(&cmd, target->ns);
+	mlc_command_add_int(&cmd, target->options.database);
+	mlc_command_add_int(&cmd, serial);
+	mlc_command_add_cstr(&cmd, mlc_claim_holder());
+	mlc_command_add_cstr(&cmd, label);
+	mlc_command_add_int(&cmd, GetWALInsertionTimeLine());
+	mlc_command_add_cstr(&cmd, mlc_claim_visit(target->tenure.visit));
+	mlc_command_add_int(&cmd, verdict->forget || target->tenure.refused);
+	mlc_command_add_cstr(&cmd, losers->data);
+	foreach(lc, templates)
+		mlc_command_add_cstr(&cmd, lfirst(lc));
+	return mlc_command_call(&cmd, target->conn);
+}
+
+static void
+end_refusal(MlcTarget *target)
+{
+	MlcVisit   *refusal = mlc_visit_find(target->server, MLC_VISIT_REFUSED);
+
+	if (refusal)
+		mlc_visit_remove(refusal);
+	mlc_trouble_clear(MyDatabaseId, &taken, target->name);
+	target->tenure.refused = false;
+}
+
+/* An old url of the Redis just claimed leaves nothing to clear, and may be dead. */
+static bool
+forget_old_urls(MlcTarget *target)
+{
+	ListCell   *lc;
+
+	foreach(lc, mlc_visit_list(MyDatabaseId))
+	{
+		MlcVisit   *visit = lfirst(lc);
+		MlcReply   *reply;
+
+		if (!mlc_visit_is_over(visit))
+			continue;
+		reply = mlc_command_simple(target->conn, "FCALL", "mlc_visited", "0", target->ns,
+								   psprintf("%d", target->options.database),
+								   mlc_claim_visit(visit->id), NULL);
+		if (!mlc_target_good(target, reply, "mlc_visited"))
+			return false;
+		if (reply->type == MLC_REPLY_INTEGER && reply->integer == 1)
+			mlc_farewell_settle(visit, target->name);
+	}
+	return true;
+}
+
+bool
+mlc_tenure_claim(MlcTarget *target)
+{
+	MlcTenure  *tenure = &target->tenure;
+	MlcVisit   *visit = mlc_visit_find(target->server, MLC_VISIT_USED);
+	List	   *templates = templates_of(target, &tenure->templates);
+
+	tenure->loads = loads;
+	tenure->visit = visit ? visit->id : pg_prng_uint64(&pg_global_prng_state);
+	for (int attempt = 0; attempt < ATTEMPTS; attempt++)
+	{
+		char	   *error;
+		MlcClaims  *claims = mlc_claim_list(target->conn, target->server, &error);
+		MlcClaimVerdict verdict;
+		MlcReply   *reply;
+
+		if (claims == NULL)
+		{
+			mlc_target_fail(target, error);
+			return false;
+		}
+		verdict = mlc_claim_judge(claims, target->server, templates, &tenure->watch);
+		if (verdict.outcome != MLC_CLAIM_FREE)
+		{
+			stand_back(target, &verdict);
+			return false;
+		}
+		mlc_visit_record(target->server, MLC_VISIT_USED, tenure->visit);
+		reply = send_claim(target, claims->serial, &verdict, templates);
+		if (!mlc_target_good(target, reply, "mlc_claim"))
+			return false;
+		if (reply->type != MLC_REPLY_INTEGER || reply->integer != 1)
+			continue;
+		end_refusal(target);
+		if (!forget_old_urls(target))
+			return false;
+
+		/* a live target that has taken over keys must begin anew */
+		if (verdict.rivals == NIL || !mlc_target_is_live(target))
+			return true;
+		break;
+	}
+	mlc_target_put_off(target, LOOK_AGAIN, NULL);
+	return false;
+}
+
+void
+mlc_tenure_keep(MlcTarget *target)
+{
+	uint64		hash;
+
+	if (!mlc_target_is_reached(target) || target->tenure.loads == loads)
+		return;
+	(void) templates_of(target, &hash);
+	if (hash == target->tenure.templates)
+	{
+		target->tenure.loads = loads;
+		return;
+	}
+	mlc_flow_finish();
+	if (mlc_target_is_reached(target) && mlc_target_is_at_rest(target))
+		(void) mlc_tenure_claim(target);
+}
+
+bool
+mlc_tenure_stolen(MlcTarget *target)
+{
+	int64		before = target->tenure.stolen_at;
+
+	target->tenure.stolen_at = mlc_grants_now();
+	if (before == 0 || target->tenure.stolen_at - before > THEFT_MEMORY)
+		return true;
+	if (mlc_target_good(target,
+						mlc_claim_evict(target->conn, target->server, target->ns, "nobody"),
+						"mlc_evict"))
+		mlc_target_put_off(target, 0, NULL);
+	return false;
+}
+
+/* ---- servers that are left ---- */
+
+void
+mlc_tenure_close(MlcTarget *target)
+{
+	mlc_trouble_clear(MyDatabaseId, &taken, target->name);
+	if (!mlc_target_is_live(target))
+		return;
+
+	/* launch/farewell does it again, and looks at the answer */
+	append_leave(target, "close");
+	(void) mlc_conn_push(target->conn);
+}
+
+/* Compares a record with the first so many targets. */
+static void
+review(MlcVisit *visit, int ntargets)
+{
+	bool		in_use = false;
+	bool		settled = true;
+	MlcVisitState state;
+
+	for (int i = 0; i < ntargets; i++)
+	{
+		MlcTarget  *target = mlc_relay->targets[i];
+
+		if (target->serverid != visit->serverid)
+			continue;
+		in_use |= target->server->place == visit->place;
+		settled &= mlc_target_is_live(target);
+	}
+	if (visit->state == MLC_VISIT_REFUSED)
+	{
+		if (!in_use || visit->id != GetWALInsertionTimeLine())
+			mlc_visit_remove(visit);
+		return;
+	}
+	state = settled ? MLC_VISIT_LEFT : MLC_VISIT_MOVED;
+	if (visit->state >= state || (visit->state == MLC_VISIT_USED && in_use))
+		return;
+	mlc_visit_set_state(visit, state);
+	mlc_segment_wake_launcher();
+}
+
+void
+mlc_tenure_review(void)
+{
+	ListCell   *lc;
+
+	foreach(lc, mlc_visit_list(MyDatabaseId))
+		review(lfirst(lc), mlc_relay->ntargets);
+}
+
+void
+mlc_tenure_retire(void)
+{
+	ListCell   *lc;
+
+	mlc_trouble_clear(MyDatabaseId, &taken, NULL);
+	foreach(lc, mlc_visit_list(MyDatabaseId))
+	{
+		MlcVisit   *visit = lfirst(lc);
+		bool		known = false;
+		bool		emptied = true;
+
+		for (int i = 0; i < mlc_relay->ntargets; i++)
+			if (mlc_relay->targets[i]->serverid == visit->serverid)
+			{
+				known = true;
+				emptied &= mlc_relay->targets[i]->tenure.emptied;
+			}
+		if (visit->state == MLC_VISIT_USED && known && emptied)
+			mlc_visit_remove(visit);
+		else
+			review(visit, 0);
+	}
+}

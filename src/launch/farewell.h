@@ -1,0 +1,29 @@
+/*-------------------------------------------------------------------------
+ *
+ * launch/farewell.h
+ *	  The worker that disarms and empties Redis servers that have been left.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_LAUNCH_FAREWELL_H
+#define MLC_LAUNCH_FAREWELL_H
+
+#include "postgres.h"
+
+#include "redis/visit.h"
+
+/*
+ * For the launcher: starts the worker if there is work.  False: room must be
+ * made for it.
+ */
+extern bool mlc_farewell_tend(bool (*database_exists) (Oid dbid));
+
+/* Gives up on what this database has left under a name; returns how many. */
+extern int	mlc_farewell_forget(const char *name);
+
+extern PGDLLEXPORT void mlc_farewell_main(Datum arg);
+
+/* Nothing is left to do for this record of the server of that name. */
+extern void mlc_farewell_settle(const MlcVisit *visit, const char *name);
+
+#endif							/* MLC_LAUNCH_FAREWELL_H */

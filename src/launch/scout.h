@@ -1,0 +1,34 @@
+/*-------------------------------------------------------------------------
+ *
+ * launch/scout.h
+ *	  Finds the databases that need workers, and forgets those that are gone.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_LAUNCH_SCOUT_H
+#define MLC_LAUNCH_SCOUT_H
+
+#include "postgres.h"
+
+/* For the launcher, outside a transaction. */
+extern bool mlc_scout_database_exists(Oid dbid);
+
+/*
+ * For the launcher: notices the databases that have come or gone.  A new one that
+ * has a slot wants its relay at once; the shared memory of dropped ones is freed.
+ */
+extern void mlc_scout_survey(void);
+
+/* Sends a scout to the next new database.  False: no worker process is free. */
+extern bool mlc_scout_tend(void);
+
+/*
+ * Asks for a relay if this database has rules and no scout has come yet.  For
+ * sessions that are about to say how the relay is.  ERROR 53400 when there are
+ * too many such databases.
+ */
+extern void mlc_scout_here(void);
+
+extern PGDLLEXPORT void mlc_scout_main(Datum arg);
+
+#endif							/* MLC_LAUNCH_SCOUT_H */
