@@ -45,7 +45,8 @@ class Session:
 
     def close_if_lost(self) -> None:
         if self.psql is not None:
-            self.run("SELECT;")
+            # After an immediate shutdown psql gives up only at the second statement.
+            self.run("SELECT;\nSELECT;")
 
 
 def run_shell(code: str) -> tuple[bool, str]:
