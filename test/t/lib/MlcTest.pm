@@ -279,6 +279,7 @@ sub wait_for
 {
 	my ($self, $what, $condition) = @_;
 	my $until = time() + $timeout;
+	my $pause = 20_000;
 
 	while (!$condition->())
 	{
@@ -288,7 +289,9 @@ sub wait_for
 			diag($self->state_of_affairs);
 			die "timed out waiting for $what";
 		}
-		usleep(20_000);
+		# Most conditions start a psql, which would keep a CPU busy through a long wait.
+		usleep($pause);
+		$pause *= 1.2 if $pause < 100_000;
 	}
 	return 1;
 }
