@@ -147,15 +147,6 @@ rule_of(const MlcReply *name)
 	return mlc_match_key(key, len);
 }
 
-static bool
-is_on_server(const MlcRule *rule, const char *server)
-{
-	for (int i = 0; i < rule->nservers; i++)
-		if (strcmp(rule->servers[i], server) == 0)
-			return true;
-	return rule->nservers == 0;
-}
-
 /*
  * Runs step(), which may raise (a loader, a Redis that is lost): the error is
  * logged, and the connection (NULL: none) closed, since answers may be on their
@@ -239,7 +230,7 @@ compare_page(MlcAudit *audit, MlcRemote *remote, const MlcRemotePage *page)
 				names[n++] = page->names[j];
 				rules[j] = NULL;
 			}
-		if (is_on_server(rule, remote->server) && mlc_conn_is_open(remote->link->conn))
+		if (mlc_rule_names(rule->servers, rule->nservers, remote->server) && mlc_conn_is_open(remote->link->conn))
 		{
 			RuleStep	step = {audit, rule, remote, names, n};
 

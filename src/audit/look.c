@@ -19,8 +19,8 @@
 #include "audit/look.h"
 #include "base/guc.h"
 #include "read/refusal.h"
+#include "redis/calls.h"
 #include "redis/cluster.h"
-#include "redis/command.h"
 #include "utils/timestamp.h"
 
 #define PATIENCE 1000			/* ms that a Redis may take */
@@ -109,8 +109,7 @@ look_at_node(MlcServer *server, const MlcRedisOptions *node, MlcRedisLook *look)
 
 	/* some services refuse INFO to functions; this holds for three looks */
 	if (info && info->type == MLC_REPLY_STRING && strstr(info->str, "maxmemory_policy:allkeys-"))
-		(void) mlc_command_simple(conn, "FCALL", "mlc_policy", "0",
-								  field(info->str, "maxmemory_policy"), "15000", NULL);
+		(void) mlc_call_ask(conn, mlc_call_policy(field(info->str, "maxmemory_policy"), 15000));
 	host = mlc_conn_host(conn);
 	port = mlc_conn_port(conn);
 	mlc_conn_close(conn);

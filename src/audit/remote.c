@@ -28,7 +28,7 @@
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "read/standing.h"
-#include "redis/command.h"
+#include "redis/calls.h"
 #include "storage/latch.h"
 #include "utils/builtins.h"
 #include "utils/timestamp.h"
@@ -177,8 +177,7 @@ answered(MlcRemote *remote)
 static bool
 ask_nonce(MlcRemote *remote, char *nonce, size_t size)
 {
-	MlcReply   *reply = mlc_command_simple(remote->link->conn, "FCALL", "mlc_armed",
-										   "0", remote->link->ns, NULL);
+	MlcReply   *reply = mlc_call_ask(remote->link->conn, mlc_call_armed(remote->link->ns));
 
 	nonce[0] = '\0';
 	if (reply == NULL)

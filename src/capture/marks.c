@@ -21,12 +21,9 @@
 #include "base/guc.h"
 #include "capture/marks.h"
 #include "miscadmin.h"
+#include "redis/calls_strong.h"
 
 #define KEYS_A_CALL 500
-
-/* FCALL mlc_release n key... ns owner version tell [payloads] */
-#define RELEASE_VERSION(n) ((n) + 5)
-#define RELEASE_ARGC(n) ((n) + 7)
 
 /* Read by relay/sweep. */
 void
@@ -200,18 +197,12 @@ sort_keys(MlcStrongServer *server)
 	server->nkeys = n + 1;
 }
 
-static void
-add_keys(MlcCommand *cmd, MlcStrongServer *server, int from, int n)
-{
-	mlc_command_add_int(cmd, n);
-	for (int i = from; i < from + n; i++)
-		mlc_command_add(cmd, server->keys[i].key, server->keys[i].len);
-}
-
 /* For a release: what is to be put there, once the commit is visible. */
-static void
-add_payloads(MlcCommand *cmd, MlcStrongServer *server, int from, int n)
+static MlcArgs *
+rows_of(MlcStrongServer *server, int from, int n)
 {
+	MlcArgs    *cmd = mlc_call_args(NULL, 0);
+
 	for (int i = from; i < from + n; i++)
 	{
 		MlcStrongKey *key = &server->keys[i];
@@ -223,6 +214,7 @@ add_payloads(MlcCommand *cmd, MlcStrongServer *server, int from, int n)
 		mlc_command_add(cmd, key->payload ? key->payload : "",
 						key->payload ? key->payloadlen : 0);
 	}
+	return cmd;
 }
 
 static bool
@@ -241,50 +233,35 @@ keys_a_call(MlcStrongServer *server)
 	return mlc_link_is_cluster(server->link) ? 1 : KEYS_A_CALL;
 }
 
-/* Begins the call of a function that takes no keys, up to its namespace. */
-static void
-begin_call(MlcCommand *cmd, const char *function, MlcStrongServer *server)
-{
-	mlc_command_init(cmd);
-	mlc_command_add_cstr(cmd, "FCALL");
-	mlc_command_add_cstr(cmd, function);
-	mlc_command_add_cstr(cmd, "0");
-	mlc_command_add_cstr(cmd, server->link->ns);
-}
-
-static void
-add_guard(MlcCommand *cmd, MlcStrongKey *key)
+static MlcArgs *
+guard_of(MlcStrongKey *key)
 {
 	StringInfoData guard;
 
 	initStringInfo(&guard);
 	mlc_key_guard(key->key, key->len, &guard);
-	mlc_command_add_cstr(cmd, "1");
-	mlc_command_add(cmd, guard.data, guard.len);
+	return mlc_call_args(guard.data, guard.len);
 }
 
 /* Closes the server as a whole, or else the rules that have prefixes. */
 static void
 lay_out_close(MlcStrongCommit *commit, MlcStrongServer *server)
 {
-	MlcCommand *cmd = &server->quarantines[server->ncalls++];
-	ListCell   *lc;
+	const char *ns = server->link->ns;
 
 	if (server->close)
 		server->prefixes = NIL;
-	begin_call(cmd, server->close ? "mlc_close" : "mlc_close_keys", server);
-	mlc_command_add_cstr(cmd, commit->owner);
-	foreach(lc, server->prefixes)
-		mlc_command_add_cstr(cmd, lfirst(lc));
-	begin_call(&server->reopen, "mlc_reopen", server);
-	mlc_command_add_cstr(&server->reopen, "");
-	mlc_command_add_cstr(&server->reopen, commit->owner);
+	server->quarantines[server->ncalls++] = server->close ? mlc_call_close(ns, commit->owner)->cmd :
+		mlc_call_close_keys(ns, commit->owner, server->prefixes)->cmd;
+	server->reopen = mlc_call_reopen(ns, "", list_make1(commit->owner))->cmd;
 }
 
 void
 mlc_marks_lay_out(MlcStrongCommit *commit, MlcStrongServer *server)
 {
 	int			keys = keys_a_call(server);
+	const char *ns = server->link->ns;
+	MlcArgs    *names = mlc_call_args(NULL, 0);
 	int			calls;
 
 	sort_keys(server);
@@ -297,42 +274,20 @@ mlc_marks_lay_out(MlcStrongCommit *commit, MlcStrongServer *server)
 	{
 		int			n = Min(keys, server->nkeys - from);
 		bool		payloads = has_payloads(server, from, n);
-		MlcCommand *cmd = &server->quarantines[server->ncalls++];
 
-		mlc_command_init(cmd);
-		mlc_command_add_cstr(cmd, "FCALL");
-		mlc_command_add_cstr(cmd, server->by_guard ? "mlc_quarantine_guard" : "mlc_quarantine");
-		if (server->by_guard)
-			add_guard(cmd, &server->keys[from]);
-		else
-			add_keys(cmd, server, from, n);
-		mlc_command_add_cstr(cmd, server->link->ns);
-		mlc_command_add_cstr(cmd, "");	/* whoever has armed it */
-		mlc_command_add_cstr(cmd, commit->owner);
-		mlc_command_add_cstr(cmd, "0"); /* no deadline */
-		if (payloads)
-			mlc_command_add_cstr(cmd, "1"); /* remember what was cached */
+		mlc_command_reset(names);
+		for (int i = from; i < from + n; i++)
+			mlc_command_add(names, server->keys[i].key, server->keys[i].len);
+		server->quarantines[server->ncalls++] =
+			mlc_call_quarantine(server->by_guard,
+								server->by_guard ? guard_of(&server->keys[from]) : names,
+								ns, commit->owner, payloads)->cmd;
 
-		cmd = &server->releases[server->nreleases++];
-		if (server->by_guard)
-		{
-			/* This one does not need the entry and the guard on one node. */
-			begin_call(cmd, "mlc_remove", server);
-			mlc_command_add_cstr(cmd, commit->owner);
-			mlc_command_add(cmd, server->keys[from].key, server->keys[from].len);
-			continue;
-		}
-		mlc_command_init(cmd);
-		mlc_command_add_cstr(cmd, "FCALL");
-		mlc_command_add_cstr(cmd, "mlc_release");
-		add_keys(cmd, server, from, n);
-		mlc_command_add_cstr(cmd, server->link->ns);
-		mlc_command_add_cstr(cmd, commit->owner);
-		mlc_command_add(cmd, commit->version, MLC_VERSION_LEN);
-		mlc_command_add_cstr(cmd, server->tell ? "1" : "0");
-		Assert(cmd->argc == RELEASE_ARGC(n));
-		if (payloads)
-			add_payloads(cmd, server, from, n);
+/* A removal does not need the entry and the guard on one node. */
+		server->releases[server->nreleases++] =
+			server->by_guard ? mlc_call_remove(names, ns, commit->owner)->cmd :
+			mlc_call_release(names, ns, commit->owner, commit->version, server->tell,
+							 payloads ? rows_of(server, from, n) : NULL)->cmd;
 	}
 	if (server->close || server->prefixes != NIL)
 		lay_out_close(commit, server);
@@ -345,11 +300,7 @@ mlc_marks_release(MlcStrongServer *server, int i, bool committed)
 	int			keys = keys_a_call(server);
 	int			n = Min(keys, server->nkeys - i * keys);
 
-	/* no version says that it was aborted */
 	if (!committed && !server->by_guard)
-	{
-		cmd->argvlen[RELEASE_VERSION(n)] = 0;
-		cmd->argc = RELEASE_ARGC(n);
-	}
+		mlc_call_release_aborted(cmd, n);
 	return cmd;
 }

@@ -35,6 +35,7 @@
 #include "miscadmin.h"
 #include "read/refusal.h"
 #include "read/standing.h"
+#include "redis/calls_strong.h"
 #include "redis/cluster.h"
 #include "redis/script.h"
 #include "shm/commits.h"
@@ -365,31 +366,21 @@ ask_where_they_are(int from)
 static bool
 close_node(MlcLink *node, MlcStrongServer *server)
 {
-	MlcCommand	cmd;
 	MlcReply   *reply;
 
 	if (!mlc_link_open(node) || !mlc_link_drain(node))
 		return false;
-	reply = mlc_command_simple(node->conn, "FCALL", "mlc_close", "0", node->ns,
-							   commit->owner, NULL);
+	reply = mlc_call_ask(node->conn, mlc_call_close(node->ns, commit->owner));
 	if (reply == NULL || !is_good(reply))
 		return false;
-	mlc_command_init(&cmd);
 	for (int k = 0; k < server->nkeys; k++)
 	{
+		MlcStrongKey *key = &server->keys[k];
+
 		if (!server->redirected[k])
 			continue;
-		mlc_command_reset(&cmd);
-		mlc_command_add_cstr(&cmd, "ASKING");
-		mlc_command_append(&cmd, node->conn);
-		mlc_command_reset(&cmd);
-		mlc_command_add_cstr(&cmd, "FCALL");
-		mlc_command_add_cstr(&cmd, "mlc_remove");
-		mlc_command_add_cstr(&cmd, "0");
-		mlc_command_add_cstr(&cmd, node->ns);
-		mlc_command_add_cstr(&cmd, "");
-		mlc_command_add(&cmd, server->keys[k].key, server->keys[k].len);
-		mlc_command_append(&cmd, node->conn);
+		mlc_command_append(mlc_call_args("ASKING", 6), node->conn);
+		mlc_call_append(node->conn, mlc_call_remove(mlc_call_args(key->key, key->len), node->ns, ""));
 	}
 	while (mlc_conn_pending(node->conn) > 0)
 	{

@@ -25,13 +25,12 @@
 #include "miscadmin.h"
 #include "model/glob.h"
 #include "read/free.h"
-#include "redis/command.h"
+#include "redis/calls_deliver.h"
 #include "relay/relay.h"
 #include "utils/memutils.h"
 
 #define REMOVE_KEYS 256			/* a call */
 #define TRIES 5					/* until the map stays what it was */
-#define UNTAG_COUNT "200"		/* members that one call looks at */
 
 void
 mlc_group_add_detour(MlcGroup *group, MlcBatchEvent *event)
@@ -81,36 +80,7 @@ mlc_group_add_lost(MlcGroup *group, MlcSweep *sweep, const char *number)
 static bool
 untag(MlcTarget *target, MlcLost *lost)
 {
-	char		cursor[24] = "0";
-
-	do
-	{
-		MlcReply   *reply;
-		MlcReply   *keys;
-
-		CHECK_FOR_INTERRUPTS();
-		if (!mlc_group_ask_anyway(target))
-			return false;
-		reply = mlc_command_simple(target->conn, "FCALL", "mlc_untag_slots", "0",
-								   target->ns, lost->name, lost->version,
-								   UNTAG_COUNT, "0", cursor, lost->number, NULL);
-		if (!mlc_target_good(target, reply, "mlc_untag_slots"))
-			return false;
-		if (reply->type != MLC_REPLY_ARRAY || reply->nelements != 5 ||
-			reply->elements[0]->type != MLC_REPLY_STRING ||
-			reply->elements[2]->type != MLC_REPLY_ARRAY)
-		{
-			mlc_target_fail(target, "mlc_untag_slots: unexpected reply");
-			return false;
-		}
-		keys = reply->elements[2];
-		for (size_t i = 0; i < keys->nelements; i++)
-			if (keys->elements[i]->type == MLC_REPLY_STRING)
-				mlc_group_add_detour_key(target->group, keys->elements[i]->str,
-										 keys->elements[i]->len);
-		strlcpy(cursor, reply->elements[0]->str, sizeof(cursor));
-	} while (strcmp(cursor, "0") != 0);
-	return true;
+	return mlc_free_untag_slot(target, lost->name, lost->version, lost->number);
 }
 
 /* Asks every master for the indexes that were not where the map says. */
@@ -155,15 +125,10 @@ remove_everywhere(MlcGroup *group)
 			mlc_command_add_cstr(&cmd, "ASKING");
 			mlc_command_append(&cmd, target->conn);
 			mlc_command_reset(&cmd);
-			mlc_command_add_cstr(&cmd, "FCALL");
-			mlc_command_add_cstr(&cmd, "mlc_remove");
-			mlc_command_add_cstr(&cmd, "0");
-			mlc_command_add_cstr(&cmd, target->ns);
-			mlc_command_add_cstr(&cmd, "");
 			for (int k = from; k < to; k++)
 				mlc_command_add(&cmd, group->detours[k]->key,
 								group->detours[k]->keylen);
-			mlc_command_append(&cmd, target->conn);
+			mlc_call_append(target->conn, mlc_call_remove(&cmd, target->ns, ""));
 		}
 		(void) mlc_conn_push(target->conn);
 	}
@@ -174,7 +139,7 @@ remove_everywhere(MlcGroup *group)
 		if (target->group != group || !mlc_target_is_reached(target))
 			continue;
 		for (int call = 0; call < 2 * calls; call++)
-			if (!mlc_target_good(target, mlc_conn_reply(target->conn), "mlc_remove"))
+			if (!mlc_target_good(target, mlc_conn_reply(target->conn), "removal"))
 			{
 				good = false;
 				break;
@@ -230,7 +195,6 @@ set_value(MlcGroup *group, MlcBatchEvent *event, int64 ttl,
 	for (int attempt = 0; attempt < 3; attempt++)
 	{
 		MlcTarget  *target = member_at(group, event->slot, address);
-		MlcCommand	cmd;
 		MlcReply   *reply;
 
 		if (target == NULL)
@@ -239,21 +203,13 @@ set_value(MlcGroup *group, MlcBatchEvent *event, int64 ttl,
 			return true;
 		if (asking && !mlc_group_ask_anyway(target))
 			return false;
-		mlc_command_init(&cmd);
-		mlc_command_add_cstr(&cmd, "FCALL");
-		mlc_command_add_cstr(&cmd, "mlc_deliver");
-		mlc_command_add_cstr(&cmd, "0");
-		mlc_command_add_cstr(&cmd, target->ns);
-		mlc_command_add_cstr(&cmd, target->nonce);
-		mlc_command_add_cstr(&cmd, "r");
-		mlc_command_add_int(&cmd, ttl);
-		mlc_command_add_cstr(&cmd, version);
-		mlc_command_add(&cmd, event->key, event->keylen);
-		mlc_command_add(&cmd, payload, payloadlen);
-		reply = mlc_command_call(&cmd, target->conn);
+		reply = mlc_call_ask(target->conn,
+							 mlc_call_apply(true, mlc_call_args(event->key, event->keylen),
+											target->ns, target->nonce, "r", ttl, version,
+											mlc_call_args(payload ? payload : "", payloadlen)));
 		if (reply && event->op == MLC_OP_SET && starts_with(reply, "OOM"))
 			return true;		/* it is removed, as anywhere */
-		if (!mlc_target_good(target, reply, "mlc_deliver"))
+		if (!mlc_target_good(target, reply, "delivery"))
 			return false;
 		if (reply->type == MLC_REPLY_ARRAY && reply->nelements == 3)
 			return true;
@@ -340,22 +296,12 @@ enter_index(MlcGroup *group, MlcBatchEvent *event, int64 ttl, char kind,
 {
 	StringInfoData name;
 	MlcTarget  *target;
-	MlcCommand	cmd;
 
 	initStringInfo(&name);
 	mlc_free_index(&name, group->server->ns, event->slot, kind, text, len);
 	target = find(group, event->slot, name.data);
-	if (target == NULL)
-		return false;
-	mlc_command_init(&cmd);
-	mlc_command_add_cstr(&cmd, "FCALL");
-	mlc_command_add_cstr(&cmd, "mlc_enter");
-	mlc_command_add_cstr(&cmd, "1");
-	mlc_command_add(&cmd, name.data, name.len);
-	mlc_command_add(&cmd, event->key, event->keylen);
-	mlc_command_add_int(&cmd, ttl);
-	return mlc_target_good(target, mlc_command_call(&cmd, target->conn),
-						   "mlc_enter");
+	return target && mlc_target_call(target, mlc_call_enter(name.data, name.len, event->key,
+															event->keylen, ttl));
 }
 
 static bool
@@ -390,7 +336,6 @@ set_free(MlcGroup *group, MlcBatchEvent *event)
 {
 	MlcTarget  *target = member_at(group, event->slot, NULL);
 	MlcBody		body;
-	MlcCommand	cmd;
 	MlcReply   *reply;
 
 	if (!mlc_event_body_open(&body, event->payload, event->payloadlen) ||
@@ -398,13 +343,12 @@ set_free(MlcGroup *group, MlcBatchEvent *event)
 		return true;
 	if (target == NULL)
 		return false;
-	mlc_free_lay_out_set(target, event, body, &cmd);
-	reply = mlc_command_call(&cmd, target->conn);
+	reply = mlc_call_ask(target->conn, mlc_free_lay_out_set(target, event, body));
 	if (reply && (starts_with(reply, "OOM") || starts_with(reply, "NOPERM")))
 		return true;			/* it is removed, as anywhere */
 	if (reply && mlc_cluster_is_redirect(reply))
 		return set_on_its_way(group, event, body);
-	return mlc_target_good(target, reply, "mlc_set");
+	return mlc_target_good(target, reply, "delivery");
 }
 
 /* One that is in two places at once keeps its time to live. */
@@ -413,7 +357,6 @@ touch(MlcGroup *group, MlcBatchEvent *event)
 {
 	uint32		len;
 	const char *key = mlc_batch_text(event, &len);
-	char		version[MLC_VERSION_LEN + 1];
 	MlcTarget  *target = find(group, event->slot, pnstrdup(key, len));
 	MlcBody		body;
 	MlcReply   *reply;
@@ -422,12 +365,10 @@ touch(MlcGroup *group, MlcBatchEvent *event)
 		return false;
 	if (!mlc_event_body_open(&body, event->payload, event->payloadlen))
 		return true;
-	mlc_version_print(event->version, version);
-	reply = mlc_command_simple(target->conn, "FCALL", "mlc_touch", "1",
-							   pnstrdup(key, len), target->ns, target->nonce,
-							   version, psprintf(INT64_FORMAT, body.ttl), NULL);
+	reply = mlc_call_ask(target->conn, mlc_call_touch(mlc_call_args(key, len), target->ns,
+													  target->nonce, event->version, body.ttl));
 	return (reply && mlc_cluster_is_redirect(reply)) ||
-		mlc_target_good(target, reply, "mlc_touch");
+		mlc_target_good(target, reply, "touch");
 }
 
 static bool

@@ -15,7 +15,7 @@
 
 #include "access/xlog.h"
 #include "cluster/group.h"
-#include "redis/command.h"
+#include "redis/calls_state.h"
 #include "relay/relay.h"
 
 static void
@@ -57,12 +57,10 @@ look_for_state(MlcTarget *target, Whereabouts *result)
 	*result = UNKNOWN;
 	if (target->tag[0] == '\0')
 	{
-		reply = mlc_command_simple(target->conn, "FCALL", "mlc_placed", "0",
-								   target->ns, NULL);
-		if (!mlc_target_good(target, reply, "mlc_placed"))
+		reply = mlc_target_call(target, mlc_call_placed(target->ns));
+		if (reply == NULL)
 			return false;
-		if (reply->type == MLC_REPLY_STRING && reply->len > 0)
-			strlcpy(target->tag, reply->str, sizeof(target->tag));
+		strlcpy(target->tag, reply->str, sizeof(target->tag));
 	}
 	if (target->tag[0] == '\0')
 		return true;
@@ -148,20 +146,18 @@ static bool
 replace_state(MlcTarget *target, bool *replaced)
 {
 	char		nonce[MLC_NONCE_LEN + 1];
-	char		applied[MLC_VERSION_LEN + 1];
 	char	   *old = state_key(target);
 	MlcReply   *reply;
 
 	set_tag(target, pick_slot(target));
 	mlc_target_new_nonce(nonce);
-	mlc_version_print(target->applied, applied);
-	reply = mlc_command_simple(target->conn, "FCALL", "mlc_replace", "0",
-							   target->ns, target->nonce, nonce, target->tag,
-							   psprintf(UINT64_FORMAT, GetSystemIdentifier()),
-							   applied, NULL);
-	if (!mlc_target_good(target, reply, "mlc_replace"))
+	reply = mlc_target_call(target,
+							mlc_call_replace(target->ns, target->nonce, nonce, target->tag,
+											 psprintf(UINT64_FORMAT, GetSystemIdentifier()),
+											 target->applied));
+	if (reply == NULL)
 		return false;
-	*replaced = reply->type == MLC_REPLY_INTEGER && reply->integer == 1;
+	*replaced = reply->integer == 1;
 	if (*replaced)
 	{
 		strlcpy(target->nonce, nonce, sizeof(target->nonce));
@@ -187,10 +183,7 @@ place(MlcTarget *target, bool *replaced)
 		return false;
 	if (target->tag[0] == '\0')
 		set_tag(target, pick_slot(target));
-	return mlc_target_good(target,
-						   mlc_command_simple(target->conn, "FCALL", "mlc_place",
-											  "0", target->ns, target->tag, NULL),
-						   "mlc_place");
+	return mlc_target_call(target, mlc_call_place(target->ns, target->tag)) != NULL;
 }
 
 bool

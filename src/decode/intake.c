@@ -79,15 +79,6 @@ make_rule(const MlcRule *rule)
 	return entry;
 }
 
-bool
-mlc_intake_names(const MlcRelayRule *rule, const char *server)
-{
-	for (int i = 0; i < rule->nservers; i++)
-		if (strcmp(rule->servers[i], server) == 0)
-			return true;
-	return rule->nservers == 0;
-}
-
 /* The targets a rule fans out to, kept until targets change. */
 static void
 resolve_mask(MlcRelayRule *rule)
@@ -97,7 +88,7 @@ resolve_mask(MlcRelayRule *rule)
 	{
 		MlcTarget  *target = mlc_relay->targets[i];
 
-		if (mlc_intake_names(rule, target->name))
+		if (mlc_rule_names(rule->servers, rule->nservers, target->name))
 			rule->mask |= UINT64CONST(1) << target->number;
 	}
 	rule->mask_generation = mlc_relay->rules_generation;

@@ -75,11 +75,8 @@ mlc_answer_forget(MlcTarget *target)
 static bool
 count_applied(MlcTarget *target, MlcReply *reply)
 {
-	if (reply->type != MLC_REPLY_ARRAY || reply->nelements < 3)
+	if (!mlc_call_fits(reply, MLC_CALL_COUNTS))
 		return false;
-	for (size_t i = 0; i < reply->nelements; i++)
-		if (reply->elements[i]->type != MLC_REPLY_INTEGER)
-			return false;
 	target->stat->updated += reply->elements[0]->integer;
 	target->stat->skipped += reply->elements[1]->integer;
 	target->stat->invalidated += reply->elements[2]->integer;
@@ -149,7 +146,7 @@ check(MlcTarget *target, MlcExpected *expected, MlcReply *reply)
 	{
 		case MLC_EXPECT_PUBLISH:
 			if (reply->type != MLC_REPLY_INTEGER)
-				return "mlc_publish: unexpected reply";
+				return "publication: unexpected reply";
 			if (reply->integer != 1 && target->state == MLC_TARGET_ARMED)
 				return "It is not armed any more; it was restarted or promoted.";
 			break;
@@ -160,7 +157,7 @@ check(MlcTarget *target, MlcExpected *expected, MlcReply *reply)
 		case MLC_EXPECT_APPLY:
 		case MLC_EXPECT_DELIVER:
 			if (!count_applied(target, reply))
-				return "mlc_apply or mlc_deliver: unexpected reply";
+				return "delivery: unexpected reply";
 			break;
 		case MLC_EXPECT_STREAM:
 			if (reply->type != MLC_REPLY_STRING)

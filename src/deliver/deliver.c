@@ -19,35 +19,18 @@
 #include "deliver/free.h"
 #include "deliver/purge.h"
 #include "miscadmin.h"
-#include "redis/command.h"
+#include "redis/calls_state.h"
 #include "shm/stats.h"
 
 static void
 append_publish(MlcTarget *target, MlcVersion applying)
 {
-	char		before[MLC_VERSION_LEN + 1];
-	char		applied[MLC_VERSION_LEN + 1];
-	char		next[MLC_VERSION_LEN + 1];
-	MlcCommand	cmd;
-
 	if (mlc_version_compare(applying, target->applied) < 0)
 		applying = target->applied;
 	if (mlc_version_compare(applying, target->applying) < 0)
 		applying = target->applying;
-	mlc_version_print(target->applying, before);
-	mlc_version_print(target->applied, applied);
-	mlc_version_print(applying, next);
-
-	mlc_command_init(&cmd);
-	mlc_command_add_cstr(&cmd, "FCALL");
-	mlc_command_add_cstr(&cmd, "mlc_publish");
-	mlc_command_add_cstr(&cmd, "0");
-	mlc_command_add_cstr(&cmd, target->ns);
-	mlc_command_add_cstr(&cmd, target->nonce);
-	mlc_command_add_cstr(&cmd, before);
-	mlc_command_add_cstr(&cmd, applied);
-	mlc_command_add_cstr(&cmd, next);
-	mlc_command_append(&cmd, target->conn);
+	mlc_call_append(target->conn, mlc_call_publish(target->ns, target->nonce, target->applying,
+												   target->applied, applying));
 	mlc_target_expect(target, MLC_EXPECT_PUBLISH);
 
 	target->applying = applying;

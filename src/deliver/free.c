@@ -24,11 +24,10 @@
 #include "miscadmin.h"
 #include "model/glob.h"
 #include "read/free.h"
-#include "redis/command.h"
+#include "redis/calls_deliver.h"
 #include "utils/builtins.h"
 #include "utils/memutils.h"
 
-#define CURSOR_LEN 24
 #define SCAN_COUNT "1000"
 #define UNTAG_COUNT "200"		/* members that one call looks at */
 #define SLOTS_A_CALL 1000		/* and slots of a cluster */
@@ -48,49 +47,18 @@ add_index(MlcCommand *cmd, MlcTarget *target, MlcBatchEvent *event, char kind,
 	mlc_command_add(cmd, name.data, name.len);
 }
 
-void
-mlc_free_lay_out_set(MlcTarget *target, MlcBatchEvent *event, MlcBody body,
-					 MlcCommand *cmd)
+MlcCall *
+mlc_free_lay_out_set(MlcTarget *target, MlcBatchEvent *event, MlcBody body)
 {
-	char	   *version = palloc(MLC_VERSION_LEN + 1);
+	MlcArgs    *keys = mlc_call_args(event->key, event->keylen);
 	const char *tag;
 	uint32		len;
 
-	mlc_version_print(event->version, version);
-	mlc_command_init(cmd);
-	mlc_command_add_cstr(cmd, "FCALL");
-	mlc_command_add_cstr(cmd, "mlc_set");
-	mlc_command_add_int(cmd, 2 + body.ntags);
-	mlc_command_add(cmd, event->key, event->keylen);
-	add_index(cmd, target, event, MLC_INDEX_FREE, NULL, 0);
+	add_index(keys, target, event, MLC_INDEX_FREE, NULL, 0);
 	while (mlc_event_body_next_tag(&body, &tag, &len))
-		add_index(cmd, target, event, MLC_INDEX_TAG, tag, len);
-	mlc_command_add_cstr(cmd, target->ns);
-	mlc_command_add_cstr(cmd, target->nonce);
-	mlc_command_add(cmd, version, MLC_VERSION_LEN);
-	mlc_command_add_int(cmd, body.ttl);
-	mlc_command_add(cmd, body.value, body.valuelen);
-}
-
-static void
-send_removal(MlcTarget *target, MlcBatchEvent *event)
-{
-	char		version[MLC_VERSION_LEN + 1];
-	MlcCommand	cmd;
-
-	mlc_version_print(event->version, version);
-	mlc_command_init(&cmd);
-	mlc_command_add_cstr(&cmd, "FCALL");
-	mlc_command_add_cstr(&cmd, "mlc_unset");
-	mlc_command_add_cstr(&cmd, "1");
-	mlc_command_add(&cmd, event->key, event->keylen);
-	mlc_command_add_cstr(&cmd, target->ns);
-	mlc_command_add_cstr(&cmd, target->nonce);
-	mlc_command_add_cstr(&cmd, "i");
-	mlc_command_add_cstr(&cmd, "0");
-	mlc_command_add(&cmd, version, MLC_VERSION_LEN);
-	mlc_command_add_cstr(&cmd, "");
-	mlc_command_append(&cmd, target->conn);
+		add_index(keys, target, event, MLC_INDEX_TAG, tag, len);
+	return mlc_call_set(keys, target->ns, target->nonce, event->version, body.ttl,
+						body.value, body.valuelen);
 }
 
 /* The reply to a command for this event's key, which may have moved. */
@@ -106,18 +74,15 @@ bool
 mlc_free_send(MlcTarget *target, MlcBatchEvent *event, bool full)
 {
 	MlcBody		body;
-	MlcCommand	cmd;
 
 	if (event->rule->id != MLC_RULE_FREE || full ||
 		(target->group && event->op != MLC_OP_SET))
 		return false;
 	if (event->op != MLC_OP_SET)
-		send_removal(target, event);
+		mlc_call_append(target->conn, mlc_call_unset(event->key, event->keylen, target->ns,
+													 target->nonce, event->version));
 	else if (mlc_event_body_open(&body, event->payload, event->payloadlen))
-	{
-		mlc_free_lay_out_set(target, event, body, &cmd);
-		mlc_command_append(&cmd, target->conn);
-	}
+		mlc_call_append(target->conn, mlc_free_lay_out_set(target, event, body));
 	else
 		return false;
 	expect_event(target, event);
@@ -127,10 +92,7 @@ mlc_free_send(MlcTarget *target, MlcBatchEvent *event, bool full)
 const char *
 mlc_free_sent(MlcTarget *target, MlcReply *reply)
 {
-	if (reply->type == MLC_REPLY_ARRAY && reply->nelements == 3 &&
-		reply->elements[0]->type == MLC_REPLY_INTEGER &&
-		reply->elements[1]->type == MLC_REPLY_INTEGER &&
-		reply->elements[2]->type == MLC_REPLY_INTEGER)
+	if (mlc_call_fits(reply, MLC_CALL_COUNTS))
 	{
 		/* of a set or removal */
 		target->stat->updated += reply->elements[0]->integer;
@@ -141,7 +103,7 @@ mlc_free_sent(MlcTarget *target, MlcReply *reply)
 	if (reply->type == MLC_REPLY_INTEGER)
 		return NULL;			/* of a touch */
 	if (reply->type != MLC_REPLY_ERROR || strncmp(reply->str, "NOPERM", 6) != 0)
-		return "mlc_set, mlc_unset or mlc_touch: unexpected reply";
+		return "key of no rule: unexpected reply";
 
 	/* so nothing can be there: whoever may set keys must not stop the relay */
 	ereport(WARNING,
@@ -192,8 +154,7 @@ any_in_slots(MlcTarget *target)
 		resetStringInfo(&list);
 		if (list_slots(target, &slot, &list) == 0)
 			break;
-		reply = mlc_command_simple(target->conn, "FCALL", "mlc_indexes", "0",
-								   target->ns, "f", list.data, NULL);
+		reply = mlc_call_ask(target->conn, mlc_call_indexes(target->ns, "f", list.data));
 		if (reply == NULL || reply->type != MLC_REPLY_INTEGER ||
 			reply->integer > 0)
 			return true;
@@ -236,7 +197,6 @@ expect_step(MlcTarget *target, MlcSweep *sweep)
 static bool
 send_slots(MlcTarget *target, MlcSweep *sweep, const char *cursor)
 {
-	MlcCommand	cmd;
 	StringInfoData list;
 
 	initStringInfo(&list);
@@ -244,18 +204,9 @@ send_slots(MlcTarget *target, MlcSweep *sweep, const char *cursor)
 	sweep->nslots = list_slots(target, &sweep->next_slot, &list);
 	if (sweep->nslots == 0)
 		return false;
-	mlc_command_init(&cmd);
-	mlc_command_add_cstr(&cmd, "FCALL");
-	mlc_command_add_cstr(&cmd, "mlc_untag_slots");
-	mlc_command_add_cstr(&cmd, "0");
-	mlc_command_add_cstr(&cmd, target->ns);
-	mlc_command_add_cstr(&cmd, sweep->name);
-	mlc_command_add(&cmd, sweep->version, MLC_VERSION_LEN);
-	mlc_command_add_cstr(&cmd, UNTAG_COUNT);
-	mlc_command_add_int(&cmd, sweep->skip);
-	mlc_command_add_cstr(&cmd, cursor);
-	mlc_command_add(&cmd, list.data, list.len);
-	mlc_command_append(&cmd, target->conn);
+	mlc_call_append(target->conn,
+					mlc_call_untag_slots(target->ns, sweep->name, sweep->version, UNTAG_COUNT,
+										 sweep->skip, cursor, list.data));
 	expect_step(target, sweep);
 	return true;
 }
@@ -264,30 +215,15 @@ send_slots(MlcTarget *target, MlcSweep *sweep, const char *cursor)
 static void
 send_step(MlcTarget *target, MlcSweep *sweep, const char *cursor)
 {
-	bool		indexed = sweep->op == MLC_OP_TAG;
-	MlcCommand	cmd;
-
-	mlc_command_init(&cmd);
 	if (target->group)
 	{
-		/* it may be receiving keys */
-		mlc_command_add_cstr(&cmd, "ASKING");
-		mlc_command_append(&cmd, target->conn);
+/* it may be receiving keys */
+		mlc_command_append(mlc_call_args("ASKING", 6), target->conn);
 		mlc_target_expect(target, MLC_EXPECT_ASKING);
-		mlc_command_reset(&cmd);
 	}
-	mlc_command_add_cstr(&cmd, "FCALL");
-	mlc_command_add_cstr(&cmd, indexed ? "mlc_untag" : "mlc_purge");
-	mlc_command_add_cstr(&cmd, indexed ? "1" : "0");
-	if (indexed)
-		mlc_command_add_cstr(&cmd, sweep->name);
-	mlc_command_add_cstr(&cmd, target->ns);
-	mlc_command_add_cstr(&cmd, cursor);
-	mlc_command_add_cstr(&cmd, indexed ? UNTAG_COUNT : SCAN_COUNT);
-	if (!indexed)
-		mlc_command_add_cstr(&cmd, sweep->name);
-	mlc_command_add(&cmd, sweep->version, MLC_VERSION_LEN);
-	mlc_command_append(&cmd, target->conn);
+	mlc_call_append(target->conn, sweep->op == MLC_OP_TAG ?
+					mlc_call_untag(sweep->name, target->ns, cursor, UNTAG_COUNT, sweep->version) :
+					mlc_call_purge(target->ns, cursor, SCAN_COUNT, sweep->name, sweep->version));
 	expect_step(target, sweep);
 }
 
@@ -349,25 +285,15 @@ begin_pattern(MlcTarget *target, const char *text, uint32 len,
 static void
 send_touch(MlcTarget *target, MlcBatchEvent *event, const char *key, uint32 len)
 {
-	char		version[MLC_VERSION_LEN + 1];
+	MlcArgs    *keys = mlc_call_args(key, len);
 	MlcBody		body;
-	MlcCommand	cmd;
 
 	if (!mlc_group_owns_event(target, event) ||
 		!mlc_event_body_open(&body, event->payload, event->payloadlen))
 		return;
-	mlc_version_print(event->version, version);
-	mlc_command_init(&cmd);
-	mlc_command_add_cstr(&cmd, "FCALL");
-	mlc_command_add_cstr(&cmd, "mlc_touch");
-	mlc_command_add_cstr(&cmd, "2");
-	mlc_command_add(&cmd, key, len);
-	add_index(&cmd, target, event, MLC_INDEX_FREE, NULL, 0);
-	mlc_command_add_cstr(&cmd, target->ns);
-	mlc_command_add_cstr(&cmd, target->nonce);
-	mlc_command_add(&cmd, version, MLC_VERSION_LEN);
-	mlc_command_add_int(&cmd, body.ttl);
-	mlc_command_append(&cmd, target->conn);
+	add_index(keys, target, event, MLC_INDEX_FREE, NULL, 0);
+	mlc_call_append(target->conn,
+					mlc_call_touch(keys, target->ns, target->nonce, event->version, body.ttl));
 	expect_event(target, event);
 }
 
@@ -423,16 +349,6 @@ mlc_free_send_sweeps(MlcTarget *target, MlcBatch *batch, bool patterns)
 	}
 }
 
-/* Cursor and number: what every step answers, and some add keys. */
-static bool
-is_step(MlcReply *reply)
-{
-	return reply->type == MLC_REPLY_ARRAY && reply->nelements >= 2 &&
-		reply->elements[0]->type == MLC_REPLY_STRING &&
-		reply->elements[0]->len < CURSOR_LEN &&
-		reply->elements[1]->type == MLC_REPLY_INTEGER;
-}
-
 static void
 count_swept(MlcTarget *target, MlcOp op, int64 n)
 {
@@ -448,39 +364,29 @@ count_swept(MlcTarget *target, MlcOp op, int64 n)
 
 /* Of keys on their way to another master, the entry may be there already. */
 static void
-follow_keys(MlcTarget *target, MlcReply *keys)
+follow_keys(MlcTarget *target, const MlcReply *keys)
 {
 	for (size_t i = 0; target->group && !target->aside && i < keys->nelements; i++)
-		if (keys->elements[i]->type == MLC_REPLY_STRING)
-			mlc_group_add_detour_key(target->group, keys->elements[i]->str,
-									 keys->elements[i]->len);
+		mlc_group_add_detour_key(target->group, keys->elements[i]->str,
+								 keys->elements[i]->len);
 }
 
 /* A step through indexes in slots: what is left of them? */
 static const char *
-slots_swept(MlcTarget *target, MlcSweep *sweep, MlcReply *reply)
+slots_swept(MlcTarget *target, MlcSweep *sweep, MlcStepAnswer *step)
 {
-	MlcReply   *missing;
+	const MlcReply *missing = step->slots_missing;
 
-	if (reply->nelements != 5 ||
-		reply->elements[3]->type != MLC_REPLY_INTEGER ||
-		reply->elements[4]->type != MLC_REPLY_ARRAY)
-	{
-		free_sweep(sweep);
-		return "mlc_untag_slots: unexpected reply";
-	}
-	missing = reply->elements[4];
 	for (size_t i = 0; !target->aside && i < missing->nelements; i++)
-		if (missing->elements[i]->type == MLC_REPLY_STRING)
-			mlc_group_add_lost(target->group, sweep, missing->elements[i]->str);
-	if (reply->elements[3]->integer >= sweep->nslots)
+		mlc_group_add_lost(target->group, sweep, missing->elements[i]->str);
+	if (step->slots_done >= sweep->nslots)
 	{
 		sweep->slot = sweep->next_slot;
 		sweep->skip = 0;
 	}
 	else
-		sweep->skip = reply->elements[3]->integer;
-	if (!send_slots(target, sweep, reply->elements[0]->str))
+		sweep->skip = step->slots_done;
+	if (!send_slots(target, sweep, step->cursor))
 	{
 		free_sweep(sweep);
 		MLC_FAULT("relay-swept");
@@ -493,23 +399,23 @@ const char *
 mlc_free_swept(MlcTarget *target, MlcReply *reply)
 {
 	MlcSweep   *sweep;
+	MlcStepAnswer step;
 
-	if (!is_step(reply) || target->sweeps == NIL)
+	if (!mlc_call_read_step(reply, &step) || target->sweeps == NIL)
 		return "removal by tag or pattern: unexpected reply";
 	sweep = linitial(target->sweeps);
 	target->sweeps = list_delete_first(target->sweeps);
-	count_swept(target, sweep->op, reply->elements[1]->integer);
-	if (reply->nelements > 2 && reply->elements[2]->type == MLC_REPLY_ARRAY)
-		follow_keys(target, reply->elements[2]);
+	count_swept(target, sweep->op, step.removed);
+	follow_keys(target, step.keys);
 	if (target->group && sweep->op == MLC_OP_TAG)
-		return slots_swept(target, sweep, reply);
-	if (strcmp(reply->elements[0]->str, "0") == 0)
+		return slots_swept(target, sweep, &step);
+	if (strcmp(step.cursor, "0") == 0)
 	{
 		free_sweep(sweep);
 		MLC_FAULT("relay-swept");
 		return NULL;
 	}
-	send_step(target, sweep, reply->elements[0]->str);
+	send_step(target, sweep, step.cursor);
 	return mlc_conn_push(target->conn) ? NULL : mlc_conn_error(target->conn);
 }
 
@@ -529,16 +435,9 @@ mlc_free_forget(MlcTarget *target)
 void
 mlc_free_tidy(MlcTarget *target)
 {
-	MlcCommand	cmd;
+	const char *cursor = target->tidy_cursor[0] ? target->tidy_cursor : "0";
 
-	mlc_command_init(&cmd);
-	mlc_command_add_cstr(&cmd, "FCALL");
-	mlc_command_add_cstr(&cmd, "mlc_tidy");
-	mlc_command_add_cstr(&cmd, "0");
-	mlc_command_add_cstr(&cmd, target->ns);
-	mlc_command_add_cstr(&cmd, target->tidy_cursor[0] ? target->tidy_cursor : "0");
-	mlc_command_add_cstr(&cmd, SCAN_COUNT);
-	mlc_command_append(&cmd, target->conn);
+	mlc_call_append(target->conn, mlc_call_tidy(target->ns, cursor, SCAN_COUNT));
 	mlc_target_expect(target, MLC_EXPECT_TIDY);
 	target->sent_at = GetCurrentTimestamp();
 	if (!mlc_conn_push(target->conn))
@@ -548,30 +447,48 @@ mlc_free_tidy(MlcTarget *target)
 const char *
 mlc_free_tidied(MlcTarget *target, MlcReply *reply)
 {
-	if (!is_step(reply))
-		return "mlc_tidy: unexpected reply";
-	strlcpy(target->tidy_cursor, reply->elements[0]->str,
-			sizeof(target->tidy_cursor));
+	MlcStepAnswer step;
+
+	if (!mlc_call_read_step(reply, &step))
+		return "tidying: unexpected reply";
+	strlcpy(target->tidy_cursor, step.cursor, sizeof(target->tidy_cursor));
 	return NULL;
 }
 
 /* ---- purging ---- */
 
+bool
+mlc_free_untag_slot(MlcTarget *target, const char *what, const char *version,
+					const char *number)
+{
+	MlcStepAnswer step = {.cursor = "0"};
+
+	do
+	{
+		MlcCall    *call = mlc_call_untag_slots(target->ns, what, version, UNTAG_COUNT, 0,
+												step.cursor, number);
+
+		CHECK_FOR_INTERRUPTS();
+		if (!mlc_group_ask_anyway(target) ||
+			!mlc_call_read_step(mlc_target_call(target, call), &step))
+			return false;
+		follow_keys(target, step.keys);
+	} while (strcmp(step.cursor, "0") != 0);
+	return true;
+}
+
 /* The two parts of what a scan answers; false: the target is down. */
 static bool
-page(MlcTarget *target, MlcReply *reply, const char *what, char *cursor,
-	 size_t size, MlcReplyType type)
+page(MlcTarget *target, MlcReply *reply, char *cursor)
 {
-	if (!mlc_target_good(target, reply, what))
+	if (!mlc_target_good(target, reply, "SCAN"))
 		return false;
-	if (reply->type != MLC_REPLY_ARRAY || reply->nelements != 2 ||
-		reply->elements[0]->type != MLC_REPLY_STRING ||
-		reply->elements[1]->type != type)
+	if (!mlc_call_fits(reply, "[sS"))
 	{
-		mlc_target_fail(target, psprintf("%s: unexpected reply", what));
+		mlc_target_fail(target, "SCAN: unexpected reply");
 		return false;
 	}
-	strlcpy(cursor, reply->elements[0]->str, size);
+	strlcpy(cursor, reply->elements[0]->str, MLC_CURSOR_LEN);
 	return true;
 }
 
@@ -579,18 +496,16 @@ page(MlcTarget *target, MlcReply *reply, const char *what, char *cursor,
 static bool
 purge_index(MlcTarget *target, const char *index, bool in_use)
 {
-	char		cursor[CURSOR_LEN] = "0";
+	MlcStepAnswer step = {.cursor = "0"};
 
 	do
 	{
+		MlcCall    *call = mlc_call_untag(index, target->ns, step.cursor, UNTAG_COUNT, LAST_VERSION);
+
 		CHECK_FOR_INTERRUPTS();
-		if (!page(target,
-				  mlc_command_simple(target->conn, "FCALL", "mlc_untag", "1",
-									 index, target->ns, cursor, UNTAG_COUNT,
-									 LAST_VERSION, NULL),
-				  "mlc_untag", cursor, sizeof(cursor), MLC_REPLY_INTEGER))
+		if (!mlc_call_read_step(mlc_target_call(target, call), &step))
 			return false;
-	} while (strcmp(cursor, "0") != 0);
+	} while (strcmp(step.cursor, "0") != 0);
 	return in_use || mlc_target_good(target,
 									 mlc_command_simple(target->conn, "UNLINK", index, NULL),
 									 "UNLINK");
@@ -605,34 +520,12 @@ purge_slot_index(MlcTarget *target, const char *index)
 {
 	const char *number = strchr(index, '{');
 	const char *close = strchr(index, '}');
-	char		cursor[CURSOR_LEN] = "0";
-	MlcReply   *reply;
 
 	if (number == NULL || close == NULL ||
 		strlen(close) < strlen("}tag:") + strlen(target->ns) + 1)
 		return true;
-	do
-	{
-		CHECK_FOR_INTERRUPTS();
-		if (!mlc_group_ask_anyway(target))
-			return false;
-		reply = mlc_command_simple(target->conn, "FCALL", "mlc_untag_slots", "0",
-								   target->ns,
-								   close + strlen("}tag:") + strlen(target->ns) + 1,
-								   LAST_VERSION, UNTAG_COUNT, "0", cursor,
-								   pnstrdup(number + 1, close - number - 1), NULL);
-		if (!mlc_target_good(target, reply, "mlc_untag_slots"))
-			return false;
-		if (!is_step(reply) || reply->nelements != 5 ||
-			reply->elements[2]->type != MLC_REPLY_ARRAY)
-		{
-			mlc_target_fail(target, "mlc_untag_slots: unexpected reply");
-			return false;
-		}
-		follow_keys(target, reply->elements[2]);
-		strlcpy(cursor, reply->elements[0]->str, sizeof(cursor));
-	} while (strcmp(cursor, "0") != 0);
-	return true;
+	return mlc_free_untag_slot(target, close + strlen("}tag:") + strlen(target->ns) + 1,
+							   LAST_VERSION, pnstrdup(number + 1, close - number - 1));
 }
 
 /* only: a glob for what their names have behind the namespace; NULL: all. */
@@ -644,7 +537,7 @@ purge_indexes(MlcTarget *target, const char *only)
 												  "mlcache purge",
 												  ALLOCSET_DEFAULT_SIZES);
 	MemoryContext old = MemoryContextSwitchTo(context);
-	char		cursor[CURSOR_LEN] = "0";
+	char		cursor[MLC_CURSOR_LEN] = "0";
 	bool		good;
 
 	do
@@ -656,8 +549,7 @@ purge_indexes(MlcTarget *target, const char *only)
 		reply = mlc_command_simple(target->conn, "SCAN", cursor, "MATCH",
 								   psprintf(glob, target->ns, only ? only : "*"),
 								   "COUNT", SCAN_COUNT, NULL);
-		good = page(target, reply, "SCAN", cursor, sizeof(cursor),
-					MLC_REPLY_ARRAY);
+		good = page(target, reply, cursor);
 		for (size_t i = 0; good && i < reply->elements[1]->nelements; i++)
 		{
 			MlcReply   *name = reply->elements[1]->elements[i];

@@ -12,7 +12,7 @@
 
 #include "deliver/target.h"
 #include "model/event.h"
-#include "redis/command.h"
+#include "redis/calls.h"
 
 /*
  * Sends an event about a key of no rule by itself.  False: it is no such event,
@@ -20,9 +20,8 @@
  */
 extern bool mlc_free_send(MlcTarget *target, MlcBatchEvent *event, bool full);
 
-/* The command for a key that is set, in the current context. */
-extern void mlc_free_lay_out_set(MlcTarget *target, MlcBatchEvent *event,
-								 MlcBody body, MlcCommand *cmd);
+/* The call for a key that is set, in the current context. */
+extern MlcCall *mlc_free_lay_out_set(MlcTarget *target, MlcBatchEvent *event, MlcBody body);
 
 /*
  * Takes the reply to that, or to a touch; NULL, or what is wrong.  A key that
@@ -48,6 +47,10 @@ extern void mlc_free_tidy(MlcTarget *target);
 
 /* Takes the reply to that; NULL, or what is wrong. */
 extern const char *mlc_free_tidied(MlcTarget *target, MlcReply *reply);
+
+/* Removes what one slot's index leads to at a master.  False: it is down. */
+extern bool mlc_free_untag_slot(MlcTarget *target, const char *what, const char *version,
+								const char *number);
 
 /* Are there free keys on this server, as far as it answers? */
 extern bool mlc_free_any(MlcTarget *target);

@@ -14,7 +14,7 @@
 #include "cluster/group.h"
 #include "deliver/deliver.h"
 #include "deliver/free.h"
-#include "redis/command.h"
+#include "redis/calls_deliver.h"
 #include "redis/size.h"
 
 #define UNLINK_KEYS 256			/* entries a command; as many guards */
@@ -69,23 +69,20 @@ static void
 flush_strong_removals(MlcTarget *target, Removals *removals)
 {
 	char		versions[UNLINK_KEYS][MLC_VERSION_LEN + 1];
+	MlcArgs    *texts;
 
 	if (removals->n == 0)
 		return;
 	mlc_command_reset(&removals->cmd);
-	mlc_command_add_cstr(&removals->cmd, "FCALL");
-	mlc_command_add_cstr(&removals->cmd, "mlc_invalidate");
-	mlc_command_add_int(&removals->cmd, removals->n);
+	texts = mlc_call_args(NULL, 0);
 	for (int i = 0; i < removals->n; i++)
 		mlc_command_add(&removals->cmd, removals->keys[i], removals->lens[i]);
-	mlc_command_add_cstr(&removals->cmd, target->ns);
-	mlc_command_add_cstr(&removals->cmd, "");
 	for (int i = 0; i < removals->n && !removals->degrade; i++)
 	{
 		mlc_version_print(removals->versions[i], versions[i]);
-		mlc_command_add(&removals->cmd, versions[i], MLC_VERSION_LEN);
+		mlc_command_add(texts, versions[i], MLC_VERSION_LEN);
 	}
-	mlc_command_append(&removals->cmd, target->conn);
+	mlc_call_append(target->conn, mlc_call_invalidate(&removals->cmd, target->ns, "", texts));
 	mlc_target_expect(target, MLC_EXPECT_UNLINK);
 	target->stat->invalidated += removals->n;
 	removals->n = 0;
@@ -126,7 +123,8 @@ flush_removals(MlcTarget *target, Removals *removals)
 /* Versioned values under way. */
 typedef struct Values
 {
-	MlcCommand	cmd;
+	MlcArgs		keys;
+	MlcArgs		payloads;
 	int			n;
 	Size		bytes;
 	MlcBatchEvent *events[APPLY_KEYS];
@@ -149,6 +147,29 @@ have_one_version(const Values *values)
 	return true;
 }
 
+/* Lists the keys and payloads of the call that is laid out next. */
+static void
+list_values(MlcTarget *target, Values *values)
+{
+	if (values->keys.argv == NULL)
+	{
+		mlc_command_init(&values->keys);
+		mlc_command_init(&values->payloads);
+	}
+	mlc_command_reset(&values->keys);
+	mlc_command_reset(&values->payloads);
+	for (int i = 0; i < values->n; i++)
+	{
+		MlcBatchEvent *event = values->events[i];
+
+		mlc_command_add(&values->keys, event->key, event->keylen);
+		mlc_command_add(&values->payloads, event->payload ? event->payload : "",
+						event->payloadlen);
+		if (target->group)
+			mlc_answer_remember(target, event);
+	}
+}
+
 /* One op, one time to live: see values_like(). */
 static void
 flush_values(MlcTarget *target, Values *values)
@@ -158,38 +179,14 @@ flush_values(MlcTarget *target, Values *values)
 
 	if (values->n == 0)
 		return;
-	for (int i = 0; i < values->n; i++)
+	for (int i = 0, n = have_one_version(values) ? 1 : values->n; i < n; i++)
 		mlc_version_print(values->events[i]->version,
 						  versions + i * MLC_VERSION_LEN);
-	mlc_command_reset(&values->cmd);
-	mlc_command_add(&values->cmd, "FCALL", 5);
-	if (node)
-		mlc_command_add(&values->cmd, "mlc_deliver", 11);
-	else
-		mlc_command_add(&values->cmd, "mlc_apply", 9);
-	mlc_command_add_int(&values->cmd, node ? 0 : values->n);
-	for (int i = 0; i < values->n && !node; i++)
-		mlc_command_add(&values->cmd, values->events[i]->key,
-						values->events[i]->keylen);
-	mlc_command_add_cstr(&values->cmd, target->ns);
-	mlc_command_add_cstr(&values->cmd, target->nonce);
-	mlc_command_add(&values->cmd, apply_op(values->events[0]), 1);
-	mlc_command_add_int(&values->cmd, values->events[0]->rule->ttl);
-	mlc_command_add(&values->cmd, versions,
-					MLC_VERSION_LEN * (have_one_version(values) ? 1 : values->n));
-	for (int i = 0; i < values->n; i++)
-	{
-		MlcBatchEvent *event = values->events[i];
-
-		if (node)
-		{
-			mlc_command_add(&values->cmd, event->key, event->keylen);
-			mlc_answer_remember(target, event);
-		}
-		mlc_command_add(&values->cmd, event->payload ? event->payload : "",
-						event->payloadlen);
-	}
-	mlc_command_append(&values->cmd, target->conn);
+	list_values(target, values);
+	mlc_call_append(target->conn,
+					mlc_call_apply(node, &values->keys, target->ns, target->nonce,
+								   apply_op(values->events[0]), values->events[0]->rule->ttl,
+								   versions, &values->payloads));
 	if (node)
 		mlc_answer_expect(target, MLC_EXPECT_DELIVER, values->n);
 	else
@@ -217,14 +214,6 @@ values_like(MlcTarget *target, Values *kinds, MlcBatchEvent *event)
 	}
 	flush_values(target, fullest);
 	return fullest;
-}
-
-static void
-begin_values(Values *kinds)
-{
-	memset(kinds, 0, sizeof(Values) * KINDS);
-	for (int i = 0; i < KINDS; i++)
-		mlc_command_init(&kinds[i].cmd);
 }
 
 static void
@@ -273,19 +262,8 @@ flush_node_removals(MlcTarget *target, Values *removals)
 {
 	if (removals->n == 0)
 		return;
-	mlc_command_reset(&removals->cmd);
-	mlc_command_add(&removals->cmd, "FCALL", 5);
-	mlc_command_add(&removals->cmd, "mlc_remove", 10);
-	mlc_command_add(&removals->cmd, "0", 1);
-	mlc_command_add_cstr(&removals->cmd, target->ns);
-	mlc_command_add(&removals->cmd, "", 0);
-	for (int i = 0; i < removals->n; i++)
-	{
-		mlc_command_add(&removals->cmd, removals->events[i]->key,
-						removals->events[i]->keylen);
-		mlc_answer_remember(target, removals->events[i]);
-	}
-	mlc_command_append(&removals->cmd, target->conn);
+	list_values(target, removals);
+	mlc_call_append(target->conn, mlc_call_remove(&removals->keys, target->ns, ""));
 	mlc_answer_expect(target, MLC_EXPECT_DELIVER, removals->n);
 	removals->n = 0;
 }
@@ -312,8 +290,7 @@ append_node_events(MlcTarget *target, MlcBatch *batch, bool oom, bool *held_back
 	MlcCommand	removal;
 	StringInfoData guard;
 
-	begin_values(kinds);
-	mlc_command_init(&strong_removals->cmd);
+	memset(kinds, 0, sizeof(kinds));
 	mlc_command_init(&removal);
 	initStringInfo(&guard);
 	for (int i = 0; i < batch->nevents; i++)
@@ -357,7 +334,7 @@ append_server_events(MlcTarget *target, MlcBatch *batch, bool oom, bool *held_ba
 	initStringInfo(&removals.guards);
 	memset(&strong_removals, 0, offsetof(Removals, guards));
 	mlc_command_init(&strong_removals.cmd);
-	begin_values(kinds);
+	memset(kinds, 0, sizeof(kinds));
 	for (int i = 0; i < batch->nevents; i++)
 	{
 		MlcBatchEvent *event = &batch->events[i];
@@ -420,23 +397,14 @@ is_kept(MlcTarget *target, MlcBatchEvent *event)
 void
 mlc_layout_keeps(MlcTarget *target, MlcBatch *batch)
 {
-	MlcCommand	cmd;
-
-	mlc_command_init(&cmd);
 	for (int i = 0; i < batch->nevents; i++)
 	{
 		MlcBatchEvent *event = &batch->events[i];
 
 		if (!is_kept(target, event))
 			continue;
-		mlc_command_reset(&cmd);
-		mlc_command_add(&cmd, "FCALL", 5);
-		mlc_command_add(&cmd, "mlc_keep", 8);
-		mlc_command_add(&cmd, "1", 1);
-		mlc_command_add(&cmd, event->key, event->keylen);
-		mlc_command_add_cstr(&cmd, target->ns);
-		mlc_command_add_int(&cmd, event->rule->stale);
-		mlc_command_append(&cmd, target->conn);
+		mlc_call_append(target->conn,
+						mlc_call_keep(event->key, event->keylen, target->ns, event->rule->stale));
 		if (target->group)
 		{
 			mlc_answer_remember(target, event);

@@ -29,8 +29,8 @@
 #include "deliver/shape.h"
 #include "deliver/term.h"
 #include "miscadmin.h"
+#include "redis/calls_state.h"
 #include "redis/cluster.h"
-#include "redis/command.h"
 #include "utils/memutils.h"
 
 #define SCAN_COUNT "1000"
@@ -180,17 +180,9 @@ remove_keys(MlcTarget *target, KeyName *keys, int n)
 		if (!mlc_group_ask_anyway(target))
 			return false;
 		mlc_command_reset(&cmd);
-		mlc_command_add_cstr(&cmd, "FCALL");
-		mlc_command_add_cstr(&cmd, node ? "mlc_remove" : "mlc_invalidate");
-		mlc_command_add_int(&cmd, node ? 0 : count);
-		if (!node)
-			add_names(&cmd, keys + from, count);
-		mlc_command_add_cstr(&cmd, target->ns);
-		mlc_command_add_cstr(&cmd, "");
-		if (node)
-			add_names(&cmd, keys + from, count);
-		if (!mlc_target_good(target, mlc_command_call(&cmd, target->conn),
-							 "removal"))
+		add_names(&cmd, keys + from, count);
+		if (!mlc_target_call(target, node ? mlc_call_remove(&cmd, target->ns, "") :
+							 mlc_call_invalidate(&cmd, target->ns, "", NULL)))
 			return false;
 	}
 	return true;
@@ -266,9 +258,7 @@ step(MlcTarget *target, char *cursor, size_t size, const char *glob,
 							   "COUNT", SCAN_COUNT, NULL);
 	if (!mlc_target_good(target, reply, "SCAN"))
 		return false;
-	if (reply->type != MLC_REPLY_ARRAY || reply->nelements != 2 ||
-		reply->elements[0]->type != MLC_REPLY_STRING ||
-		reply->elements[1]->type != MLC_REPLY_ARRAY)
+	if (!mlc_call_fits(reply, "[sS"))
 	{
 		mlc_target_fail(target, "SCAN: unexpected reply");
 		return false;
@@ -281,12 +271,8 @@ step(MlcTarget *target, char *cursor, size_t size, const char *glob,
 static MlcReply *
 leave(MlcTarget *target, const char *what)
 {
-	MlcReply   *reply = mlc_command_simple(target->conn, "FCALL", "mlc_leave", "0",
-										   target->ns,
-										   mlc_claim_visit(target->tenure.visit),
-										   what, NULL);
-
-	return mlc_target_good(target, reply, "mlc_leave") ? reply : NULL;
+	return mlc_target_call(target,
+						   mlc_call_leave(target->ns, mlc_claim_visit(target->tenure.visit), what));
 }
 
 /* A scan may take minutes, in which neither claim nor terms must run out. */
@@ -340,28 +326,15 @@ static bool
 remember(MlcTarget *target, MlcRelayRule **rules, int nrules, bool only,
 		 MlcReply **known)
 {
-	MlcCommand	cmd;
+	List	   *templates = NIL;
 	MlcReply   *reply;
 
-	mlc_command_init(&cmd);
-	mlc_command_add_cstr(&cmd, "FCALL");
-	mlc_command_add_cstr(&cmd, "mlc_templates");
-	mlc_command_add_cstr(&cmd, "0");
-	mlc_command_add_cstr(&cmd, target->ns);
-	mlc_command_add_cstr(&cmd, only ? "1" : "0");
 	for (int i = 0; i < nrules; i++)
-		mlc_command_add_cstr(&cmd, rules[i]->key);
-	reply = mlc_command_call(&cmd, target->conn);
-	if (!mlc_target_good(target, reply, "mlc_templates"))
-		return false;
-	if (reply->type != MLC_REPLY_ARRAY)
-	{
-		mlc_target_fail(target, "mlc_templates: unexpected reply");
-		return false;
-	}
+		templates = lappend(templates, unconstify(char *, rules[i]->key));
+	reply = mlc_target_call(target, mlc_call_templates(target->ns, only, templates));
 	if (known)
 		*known = reply;
-	return true;
+	return reply != NULL;
 }
 
 /* The rules that give keys; with room for some more. */
@@ -512,8 +485,7 @@ mlc_purge_all(MlcTarget *target, HTAB *rules)
 	all = with_keys(rules, (int) known->nelements, &nknown);
 	nrules = nknown;
 	for (size_t i = 0; i < known->nelements; i++)
-		if (known->elements[i]->type == MLC_REPLY_STRING &&
-			strlen(known->elements[i]->str) == known->elements[i]->len &&
+		if (strlen(known->elements[i]->str) == known->elements[i]->len &&
 			!MLC_FAULT_SKIP("relay-templates"))
 			add_forgotten(all, &nrules, pstrdup(known->elements[i]->str));
 	return mlc_free_purge(target) &&

@@ -17,7 +17,7 @@
 #include "base/utf8.h"
 #include "catalog/pg_type.h"
 #include "deliver/shape.h"
-#include "redis/command.h"
+#include "redis/calls_state.h"
 #include "relay/relay.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
@@ -104,45 +104,32 @@ add_shape(MlcCommand *cmd, const MlcRule *rule)
 	}
 }
 
-static void
-begin_call(MlcCommand *cmd, MlcTarget *target, const char *function)
-{
-	mlc_command_init(cmd);
-	mlc_command_add_cstr(cmd, "FCALL");
-	mlc_command_add_cstr(cmd, function);
-	mlc_command_add_cstr(cmd, "0");
-	mlc_command_add_cstr(cmd, target->ns);
-}
-
 /* Queues the call for one rule; NULL: it is gone. */
 static void
 append_call(MlcTarget *target, int32 id, const MlcRule *rule)
 {
-	MlcCommand	cmd;
+	MlcArgs    *shape = mlc_call_args(NULL, 0);
 
-	begin_call(&cmd, target, "mlc_shape");
-	mlc_command_add_int(&cmd, id);
 	if (rule)
-		add_shape(&cmd, rule);
-	mlc_command_append(&cmd, target->conn);
+		add_shape(shape, rule);
+	mlc_call_append(target->conn, mlc_call_shape(target->ns, id, shape));
 }
 
 /* The others are forgotten last, since an armed server goes on serving. */
 static void
 append_all(MlcTarget *target)
 {
-	MlcCommand	keep;
+	MlcArgs    *keep = mlc_call_args(NULL, 0);
 	ListCell   *lc;
 
-	begin_call(&keep, target, "mlc_keep_shapes");
 	foreach(lc, mlc_rule_all())
 	{
 		MlcRule    *rule = lfirst(lc);
 
 		append_call(target, rule->id, rule);
-		mlc_command_add_int(&keep, rule->id);
+		mlc_command_add_int(keep, rule->id);
 	}
-	mlc_command_append(&keep, target->conn);
+	mlc_call_append(target->conn, mlc_call_keep_shapes(target->ns, keep));
 }
 
 /* In the middle of decoding, the catalogs of that moment are new enough. */
@@ -173,24 +160,16 @@ mlc_shape_tell(MlcTarget *target, int32 id)
 		mlc_upkeep_forget_catalogs();
 	}
 	do
-		good = mlc_target_good(target, mlc_conn_reply(target->conn), "mlc_shape");
+		good = mlc_target_good(target, mlc_conn_reply(target->conn), "shape of keys");
 	while (good && mlc_conn_pending(target->conn) > 0);
 	return good;
-}
-
-static MlcReply *
-ask_encoding(MlcTarget *target, const char *set)
-{
-	return mlc_command_simple(target->conn, "FCALL", "mlc_utf8", "0", target->ns,
-							  set, NULL);
 }
 
 bool
 mlc_shape_tell_all(MlcTarget *target)
 {
 	return mlc_shape_tell(target, ALL_RULES) &&
-		(!mlc_utf8_converts ||
-		 mlc_target_good(target, ask_encoding(target, "1"), "mlc_utf8"));
+		(!mlc_utf8_converts || mlc_target_call(target, mlc_call_utf8(target->ns, true)));
 }
 
 bool
@@ -200,6 +179,6 @@ mlc_shape_is_unconverted(MlcTarget *target)
 
 	if (!mlc_utf8_converts)
 		return false;
-	reply = ask_encoding(target, "0");
+	reply = mlc_call_ask(target->conn, mlc_call_utf8(target->ns, false));
 	return reply == NULL || reply->type != MLC_REPLY_INTEGER || reply->integer != 1;
 }

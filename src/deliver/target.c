@@ -29,7 +29,7 @@
 #include "foreign/foreign.h"
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
-#include "redis/command.h"
+#include "redis/calls_state.h"
 #include "redis/script.h"
 #include "redis/server.h"
 #include "redis/size.h"
@@ -259,6 +259,15 @@ mlc_target_good(MlcTarget *target, MlcReply *reply, const char *what)
 	return true;
 }
 
+MlcReply *
+mlc_target_call(MlcTarget *target, MlcCall *call)
+{
+	const char *function = call->function;
+	MlcReply   *reply = mlc_call_ask(target->conn, call);
+
+	return mlc_target_good(target, reply, function) ? reply : NULL;
+}
+
 void
 mlc_target_new_nonce(char *nonce)
 {
@@ -283,30 +292,29 @@ system_identifier(void)
 
 /* ---- connect ---- */
 
+/* A history that goes on at applied, and serves nobody yet. */
+static bool
+begin(MlcTarget *target, MlcVersion applied)
+{
+	return mlc_target_call(target, mlc_call_begin(target->ns, target->nonce,
+												  system_identifier(), applied)) != NULL;
+}
+
 /* Starts a new history: everything of ours goes, then applied = position. */
 static bool
 start_over(MlcTarget *target, MlcVersion position, HTAB *rules,
 		   const char *reason)
 {
-	char		text[MLC_VERSION_LEN + 1];
-
 	ereport(LOG,
 			(errmsg("mlcache: server \"%s\" is purged", target->label),
 			 errdetail("%s", reason)));
 	mlc_target_new_nonce(target->nonce);
-	if (!mlc_target_good(target,
-						 mlc_command_simple(target->conn, "FCALL", "mlc_disarm", "0",
-											target->ns, target->nonce,
-											system_identifier(), NULL), "mlc_disarm"))
+	if (!mlc_target_call(target, mlc_call_disarm(target->ns, target->nonce, system_identifier())))
 		return false;
 	MLC_FAULT("relay-purge");
 	if (!MLC_FAULT_SKIP("relay-purge") && !mlc_purge_all(target, rules))
 		return false;
-	mlc_version_print(position, text);
-	if (!mlc_target_good(target,
-						 mlc_command_simple(target->conn, "FCALL", "mlc_begin", "0",
-											target->ns, target->nonce,
-											system_identifier(), text, NULL), "mlc_begin"))
+	if (!begin(target, position))
 		return false;
 	target->applied = target->published = target->applying = position;
 	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
@@ -318,13 +326,13 @@ start_over(MlcTarget *target, MlcVersion position, HTAB *rules,
 
 /* Why what the server holds cannot be caught up, or NULL if it can. */
 static const char *
-gap(MlcReply **state, MlcVersion *applied, MlcVersion position,
+gap(MlcStateAnswer *state, MlcVersion *applied, MlcVersion position,
 	XLogRecPtr confirmed)
 {
-	if (strcmp(state[0]->str, system_identifier()) != 0)
-		return state[0]->len == 0 ? "It holds no state of this database." :
+	if (strcmp(state->sysid, system_identifier()) != 0)
+		return state->sysid[0] == '\0' ? "It holds no state of this database." :
 			"It belonged to a database system with another identifier.";
-	if (!mlc_version_parse(state[1]->str, state[1]->len, applied))
+	if (!mlc_version_parse(state->applied, strlen(state->applied), applied))
 		return "It does not know what was applied.";
 	if (MLC_FAULT_SKIP("relay-gap"))
 		return NULL;
@@ -344,13 +352,13 @@ gap(MlcReply **state, MlcVersion *applied, MlcVersion position,
  * later change of the same batch has removed the entry already.
  */
 static bool
-redelivery_shows(MlcTarget *target, MlcReply **state, HTAB *rules)
+redelivery_shows(MlcTarget *target, MlcStateAnswer *state, HTAB *rules)
 {
 	HASH_SEQ_STATUS status;
 	MlcRelayRule *rule;
 	bool		found = false;
 
-	if (strcmp(state[1]->str, state[2]->str) == 0 ||
+	if (strcmp(state->applied, state->applying) == 0 ||
 		MLC_FAULT_SKIP("relay-redelivery"))
 		return false;
 	hash_seq_init(&status, rules);
@@ -358,20 +366,6 @@ redelivery_shows(MlcTarget *target, MlcReply **state, HTAB *rules)
 		found |= rule->replicate &&
 			(rule->id != MLC_RULE_FREE || mlc_free_any(target));
 	return found;
-}
-
-/* A history that goes on at applied, and serves nobody yet. */
-static bool
-begin(MlcTarget *target)
-{
-	char		applied[MLC_VERSION_LEN + 1];
-
-	mlc_version_print(target->applied, applied);
-	return mlc_target_good(target,
-						   mlc_command_simple(target->conn, "FCALL", "mlc_begin",
-											  "0", target->ns, target->nonce,
-											  system_identifier(), applied, NULL),
-						   "mlc_begin");
 }
 
 /* What the server knows is known, and it is delivered to from now on. */
@@ -412,7 +406,7 @@ mlc_target_take_back(MlcTarget *target, MlcVersion applied)
 		return false;
 	target->applied = target->published = target->applying = applied;
 	mlc_target_new_nonce(target->nonce);
-	if (!begin(target))
+	if (!begin(target, applied))
 		return false;
 	enter(target, false);
 	return true;
@@ -428,39 +422,17 @@ mlc_target_start_over(MlcTarget *target, MlcVersion position, HTAB *rules,
 	return true;
 }
 
-/* The five texts that mlc_state answers; NULL: the target is down. */
-static MlcReply **
-ask_state(MlcTarget *target)
-{
-	MlcReply   *reply = mlc_command_simple(target->conn, "FCALL", "mlc_state",
-										   "0", target->ns, NULL);
-
-	if (!mlc_target_good(target, reply, "mlc_state"))
-		return NULL;
-	if (reply->type == MLC_REPLY_ARRAY && reply->nelements == 5)
-	{
-		bool		good = true;
-
-		for (int i = 0; i < 4; i++)
-			good &= reply->elements[i]->type == MLC_REPLY_STRING;
-		if (good)
-			return reply->elements;
-	}
-	mlc_target_fail(target, "mlc_state: unexpected reply");
-	return NULL;
-}
-
 /* Has another relay armed it since this one did? */
 static bool
-is_stolen(MlcTarget *target, MlcReply **state)
+is_stolen(MlcTarget *target, MlcStateAnswer *state)
 {
-	return target->tenure.served && state[4]->integer == 1 &&
-		strncmp(state[3]->str, signature, SIGNATURE_LEN) != 0;
+	return target->tenure.served && state->armed &&
+		strncmp(state->nonce, signature, SIGNATURE_LEN) != 0;
 }
 
 /* Goes on where a server stands that can be caught up. */
 static bool
-adopt(MlcTarget *target, MlcReply **state, HTAB *rules, bool *armed)
+adopt(MlcTarget *target, MlcStateAnswer *state, HTAB *rules, bool *armed)
 {
 	char		nonce[MLC_NONCE_LEN + 1];
 
@@ -471,20 +443,19 @@ adopt(MlcTarget *target, MlcReply **state, HTAB *rules, bool *armed)
 		MlcReply   *adopted;
 
 		/* the very process that a relay of this database armed? */
-		adopted = mlc_command_simple(target->conn, "FCALL", "mlc_adopt", "0",
-									 target->ns, state[3]->str, nonce, NULL);
-		if (!mlc_target_good(target, adopted, "mlc_adopt"))
+		adopted = mlc_target_call(target, mlc_call_adopt(target->ns, state->nonce, nonce));
+		if (adopted == NULL)
 			return false;
-		*armed = adopted->type == MLC_REPLY_INTEGER && adopted->integer == 1;
+		*armed = adopted->integer == 1;
 	}
 	strlcpy(target->nonce, nonce, sizeof(target->nonce));
 	target->published = target->applied;
 	target->applying = target->applied;
 	if (!*armed)
-		return begin(target);
-	if (mlc_version_parse(state[2]->str, state[2]->len, &target->applying))
+		return begin(target, target->applied);
+	if (mlc_version_parse(state->applying, strlen(state->applying), &target->applying))
 		return mlc_term_begin(target);
-	mlc_target_fail(target, "mlc_state: unexpected reply");
+	mlc_target_fail(target, "Its state does not say what is being applied.");
 	return false;
 }
 
@@ -509,7 +480,7 @@ bool
 mlc_target_connect(MlcTarget *target, MlcVersion position,
 				   XLogRecPtr confirmed, HTAB *rules)
 {
-	MlcReply  **state;
+	MlcStateAnswer *state;
 	const char *reason = NULL;
 	char	   *error;
 	bool		replaced = false;
@@ -532,9 +503,11 @@ mlc_target_connect(MlcTarget *target, MlcVersion position,
 		return false;
 	if (!replaced)
 	{
-		state = ask_state(target);
-		if (state == NULL)
+		MlcReply   *reply = mlc_target_call(target, mlc_call_state(target->ns));
+
+		if (reply == NULL)
 			return false;
+		state = mlc_call_read_state(reply);
 		reason = gap(state, &target->applied, position, confirmed);
 		if (reason == NULL && mlc_shape_is_unconverted(target))
 			reason = "Its entries are not in UTF-8.";
@@ -569,9 +542,7 @@ mlc_target_arm(MlcTarget *target)
 	MLC_FAULT("relay-before-arm");
 	if (target->server->term > 0 && !mlc_term_begin(target))
 		return false;
-	if (!mlc_target_good(target,
-						 mlc_command_simple(target->conn, "FCALL", "mlc_arm", "0",
-											target->ns, target->nonce, NULL), "mlc_arm"))
+	if (!mlc_target_call(target, mlc_call_arm(target->ns, target->nonce)))
 		return false;
 	target->backoff = 0;
 	set_state(target, MLC_TARGET_ARMED);

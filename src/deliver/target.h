@@ -16,6 +16,7 @@
 
 #include "decode/batch.h"
 #include "nodes/pg_list.h"
+#include "redis/calls.h"
 #include "redis/claim.h"
 #include "redis/cluster.h"
 #include "redis/conn.h"
@@ -269,6 +270,9 @@ extern bool mlc_target_arm(MlcTarget *target);
  */
 extern bool mlc_target_good(MlcTarget *target, MlcReply *reply,
 							const char *what);
+
+/* One round trip.  Returns the answer, or fails the target and returns NULL. */
+extern MlcReply *mlc_target_call(MlcTarget *target, MlcCall *call);
 
 /* Disarms it and removes every entry, since no relay will follow.  Waits. */
 extern void mlc_target_retire(MlcTarget *target, HTAB *rules);

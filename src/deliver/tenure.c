@@ -27,7 +27,7 @@
 #include "launch/farewell.h"
 #include "miscadmin.h"
 #include "postmaster/postmaster.h"
-#include "redis/command.h"
+#include "redis/calls_state.h"
 #include "redis/visit.h"
 #include "relay/relay.h"
 #include "shm/trouble.h"
@@ -96,13 +96,10 @@ templates_of(MlcTarget *target, uint64 *hash)
 	return templates;
 }
 
-static void
-append_leave(MlcTarget *target, const char *step)
+static MlcCall *
+leave(MlcTarget *target, const char *step)
 {
-	char	   *visit = mlc_claim_visit(target->tenure.visit);
-	const char *argv[] = {"FCALL", "mlc_leave", "0", target->ns, visit, step};
-
-	mlc_conn_append(target->conn, lengthof(argv), argv, NULL);
+	return mlc_call_leave(target->ns, mlc_claim_visit(target->tenure.visit), step);
 }
 
 /* An eviction of ourselves must stay in Redis, for our sessions to see. */
@@ -117,12 +114,9 @@ is_evicted(MlcClaimVerdict *verdict)
 static void
 stand_back(MlcTarget *target, MlcClaimVerdict *verdict)
 {
-	if (verdict->rivals != NIL && !is_evicted(verdict))
-	{
-		append_leave(target, "resign");
-		if (!mlc_target_good(target, mlc_conn_reply(target->conn), "mlc_leave"))
-			return;
-	}
+	if (verdict->rivals != NIL && !is_evicted(verdict) &&
+		!mlc_target_call(target, leave(target, "resign")))
+		return;
 	if (verdict->outcome != MLC_CLAIM_TAKEN)
 	{
 		mlc_target_put_off(target, LOOK_AGAIN, NULL);
@@ -141,11 +135,10 @@ stand_back(MlcTarget *target, MlcClaimVerdict *verdict)
 	mlc_target_put_off(target, ASK_AGAIN, verdict->detail);
 }
 
-static MlcReply *
-send_claim(MlcTarget *target, int64 serial, MlcClaimVerdict *verdict, List *templates)
+static MlcCall *
+claim(MlcTarget *target, int64 serial, MlcClaimVerdict *verdict, List *templates)
 {
 	StringInfo	losers = makeStringInfo();
-	MlcCommand	cmd;
 	ListCell   *lc;
 
 	foreach(lc, verdict->rivals)
@@ -155,22 +148,9 @@ send_claim(MlcTarget *target, int64 serial, MlcClaimVerdict *verdict, List *temp
 		if (strcmp(rival->ns, target->ns) != 0)
 			appendStringInfo(losers, "%s ", rival->ns);
 	}
-	mlc_command_init(&cmd);
-	mlc_command_add_cstr(&cmd, "FCALL");
-	mlc_command_add_cstr(&cmd, "mlc_claim");
-	mlc_command_add_cstr(&cmd, "0");
-	mlc_command_add_cstr(&cmd, target->ns);
-	mlc_command_add_int(&cmd, target->options.database);
-	mlc_command_add_int(&cmd, serial);
-	mlc_command_add_cstr(&cmd, mlc_claim_holder());
-	mlc_command_add_cstr(&cmd, label);
-	mlc_command_add_int(&cmd, GetWALInsertionTimeLine());
-	mlc_command_add_cstr(&cmd, mlc_claim_visit(target->tenure.visit));
-	mlc_command_add_int(&cmd, verdict->forget || target->tenure.refused);
-	mlc_command_add_cstr(&cmd, losers->data);
-	foreach(lc, templates)
-		mlc_command_add_cstr(&cmd, lfirst(lc));
-	return mlc_command_call(&cmd, target->conn);
+	return mlc_call_claim(target->ns, target->options.database, serial, mlc_claim_holder(),
+						  label, GetWALInsertionTimeLine(), mlc_claim_visit(target->tenure.visit),
+						  verdict->forget || target->tenure.refused, losers->data, templates);
 }
 
 static void
@@ -197,12 +177,11 @@ forget_old_urls(MlcTarget *target)
 
 		if (!mlc_visit_is_over(visit))
 			continue;
-		reply = mlc_command_simple(target->conn, "FCALL", "mlc_visited", "0", target->ns,
-								   psprintf("%d", target->options.database),
-								   mlc_claim_visit(visit->id), NULL);
-		if (!mlc_target_good(target, reply, "mlc_visited"))
+		reply = mlc_target_call(target, mlc_call_visited(target->ns, target->options.database,
+														 mlc_claim_visit(visit->id)));
+		if (reply == NULL)
 			return false;
-		if (reply->type == MLC_REPLY_INTEGER && reply->integer == 1)
+		if (reply->integer == 1)
 			mlc_farewell_settle(visit, target->name);
 	}
 	return true;
@@ -236,10 +215,10 @@ mlc_tenure_claim(MlcTarget *target)
 			return false;
 		}
 		mlc_visit_record(target->server, MLC_VISIT_USED, tenure->visit);
-		reply = send_claim(target, claims->serial, &verdict, templates);
-		if (!mlc_target_good(target, reply, "mlc_claim"))
+		reply = mlc_target_call(target, claim(target, claims->serial, &verdict, templates));
+		if (reply == NULL)
 			return false;
-		if (reply->type != MLC_REPLY_INTEGER || reply->integer != 1)
+		if (reply->integer != 1)
 			continue;
 		end_refusal(target);
 		if (!forget_old_urls(target))
@@ -280,9 +259,7 @@ mlc_tenure_stolen(MlcTarget *target)
 	target->tenure.stolen_at = mlc_grants_now();
 	if (before == 0 || target->tenure.stolen_at - before > THEFT_MEMORY)
 		return true;
-	if (mlc_target_good(target,
-						mlc_claim_evict(target->conn, target->server, target->ns, "nobody"),
-						"mlc_evict"))
+	if (mlc_target_call(target, mlc_call_evict(target->ns, target->options.database, "nobody")))
 		mlc_target_put_off(target, 0, NULL);
 	return false;
 }
@@ -297,7 +274,7 @@ mlc_tenure_close(MlcTarget *target)
 		return;
 
 	/* launch/farewell does it again, and looks at the answer */
-	append_leave(target, "close");
+	mlc_call_append(target->conn, leave(target, "close"));
 	(void) mlc_conn_push(target->conn);
 }
 

@@ -26,7 +26,8 @@
 #include "base/fault.h"
 #include "deliver/term.h"
 #include "miscadmin.h"
-#include "redis/command.h"
+#include "redis/calls_state.h"
+#include "redis/calls_strong.h"
 #include "relay/relay.h"
 #include "shm/trouble.h"
 #include "storage/ipc.h"
@@ -104,8 +105,7 @@ dismiss(MlcTarget *target, MlcGrant *deposed)
 	options.connect_timeout = options.timeout = DISMISS_TIMEOUT;
 	conn = mlc_conn_create(CurrentMemoryContext, &options);
 	if (mlc_conn_open(conn))
-		reply = mlc_command_simple(conn, "FCALL", "mlc_close", "0", target->ns,
-								   "deposed", NULL);
+		reply = mlc_call_ask(conn, mlc_call_close(target->ns, "deposed"));
 	mlc_conn_close(conn);
 
 	/* a replica serves nobody, and in a cluster it is one by now */
@@ -164,18 +164,16 @@ append_prolong(MlcTarget *target, MlcConn *conn)
 {
 	MlcTerm    *term = &target->term;
 	int			length = target->server->term;
-	char		deadline[24] = "0";
-	const char *argv[] = {"FCALL", "mlc_prolong", "0", target->ns, target->nonce, deadline};
+	int64		deadline = 0;
 
 	term->asked_at = mlc_grants_now();
 	if (length > 0)
 	{
 		if (!mlc_grants_prolong(term->grant, term->asked_at + length + length / MARGIN))
 			return false;
-		snprintf(deadline, sizeof(deadline), INT64_FORMAT,
-				 term->asked_at + term->offset + length);
+		deadline = term->asked_at + term->offset + length;
 	}
-	mlc_conn_append(conn, lengthof(argv), argv, NULL);
+	mlc_call_append(conn, mlc_call_prolong(target->ns, target->nonce, deadline));
 	return true;
 }
 
@@ -198,16 +196,15 @@ mlc_term_begin(MlcTarget *target)
 	if (target->server->term > 0)
 	{
 		/* without the nonce it only tells the time */
-		MlcReply   *reply = mlc_command_simple(target->conn, "FCALL", "mlc_prolong",
-											   "0", target->ns, "", "0", NULL);
+		MlcReply   *reply = mlc_target_call(target, mlc_call_prolong(target->ns, "", 0));
 
-		if (!mlc_target_good(target, reply, "mlc_prolong"))
+		if (reply == NULL)
 			return false;
 		target->term.offset = reply->integer - mlc_grants_now();
 	}
 	mlc_term_stop(target);
 	if (append_prolong(target, target->conn))
-		return mlc_target_good(target, mlc_conn_reply(target->conn), "mlc_prolong");
+		return mlc_target_good(target, mlc_conn_reply(target->conn), "term of arming");
 	mlc_target_put_off(target, 0, NULL);
 	return false;
 }

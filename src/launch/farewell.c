@@ -24,7 +24,7 @@
 #include "launch/farewell.h"
 #include "miscadmin.h"
 #include "postmaster/bgworker.h"
-#include "redis/command.h"
+#include "redis/calls_state.h"
 #include "redis/script.h"
 #include "redis/visit.h"
 #include "relay/relay.h"
@@ -49,8 +49,7 @@ find_state(MlcTarget *target)
 {
 	char	   *glob = psprintf("mlc:state:{*}%s", target->ns);
 	const char *cursor = "0";
-	MlcReply   *reply = mlc_command_simple(target->conn, "FCALL", "mlc_placed", "0",
-										   target->ns, NULL);
+	MlcReply   *reply = mlc_call_ask(target->conn, mlc_call_placed(target->ns));
 
 	if (reply && reply->type == MLC_REPLY_STRING && reply->len > 0)
 		return NULL;
@@ -67,11 +66,8 @@ find_state(MlcTarget *target)
 		names = reply->elements[1];
 		if (names->nelements > 0 && names->elements[0]->type == MLC_REPLY_STRING &&
 			sscanf(names->elements[0]->str, "mlc:state:{%11[0-9]", target->tag) == 1)
-		{
-			reply = mlc_command_simple(target->conn, "FCALL", "mlc_place", "0",
-									   target->ns, target->tag, NULL);
-			return mlc_target_good(target, reply, "mlc_place") ? NULL : target->stat->error;
-		}
+			return mlc_target_call(target, mlc_call_place(target->ns, target->tag)) ?
+				NULL : target->stat->error;
 	} while (strcmp(cursor, "0") != 0);
 	return NULL;
 }
@@ -90,8 +86,8 @@ leave_target(MlcTarget *target, bool empty)
 		return error;
 	if (target->group && (wrong = find_state(target)) != NULL)
 		return wrong;
-	reply = mlc_command_simple(target->conn, "FCALL", "mlc_leave", "0", target->ns,
-							   mlc_claim_visit(target->tenure.visit), "close", NULL);
+	reply = mlc_call_ask(target->conn,
+						 mlc_call_leave(target->ns, mlc_claim_visit(target->tenure.visit), "close"));
 	if (reply == NULL)
 		return mlc_conn_error(target->conn);
 

@@ -16,6 +16,7 @@
 
 #include "lock/remote.h"
 #include "read/link.h"
+#include "redis/calls_lock.h"
 #include "redis/cluster.h"
 #include "redis/script.h"
 
@@ -108,10 +109,10 @@ call_or_load(MlcLink *link, MlcCommand *cmd, char **error)
 
 /* The answer of a call; no error reply. */
 static MlcReply *
-call(MlcLink *link, MlcCommand *cmd)
+call(MlcLink *link, MlcCall *what)
 {
 	char	   *error;
-	MlcReply   *reply = call_or_load(link, cmd, &error);
+	MlcReply   *reply = call_or_load(link, &what->cmd, &error);
 
 	if (reply == NULL)
 		give_up(link);
@@ -131,31 +132,19 @@ wrong_reply(void)
 			 errmsg("unexpected answer of a lock function of Redis")));
 }
 
-static void
-begin(MlcCommand *cmd, const char *function, MlcLink *link)
-{
-	mlc_command_init(cmd);
-	mlc_command_add_cstr(cmd, "FCALL");
-	mlc_command_add_cstr(cmd, function);
-	mlc_command_add_cstr(cmd, "0");
-	mlc_command_add_cstr(cmd, namespace_of(link));
-}
-
 /* 'ok', 'busy' or 'deadlock'. */
 static MlcRemoteAnswer
 take_answer(MlcReply *reply, char **detail)
 {
 	MlcReply  **element = reply->elements;
 
-	if (reply->type != MLC_REPLY_ARRAY || reply->nelements < 1 ||
-		element[0]->type != MLC_REPLY_STRING)
+	if (!mlc_call_fits(reply, "[s"))
 		wrong_reply();
 	if (strcmp(element[0]->str, "ok") == 0)
 		return MLC_REMOTE_OK;
 	if (strcmp(element[0]->str, "busy") == 0)
 		return MLC_REMOTE_BUSY;
-	if (strcmp(element[0]->str, "deadlock") != 0 || reply->nelements != 2 ||
-		element[1]->type != MLC_REPLY_STRING)
+	if (strcmp(element[0]->str, "deadlock") != 0 || !mlc_call_fits(reply, "[ss"))
 		wrong_reply();
 	*detail = element[1]->str;
 	return MLC_REMOTE_DEADLOCK;
@@ -174,51 +163,36 @@ mlc_remote_lock(const char *name, const char *owner, bool shared, int64 ttl,
 				int64 wait, int64 serial, char **detail)
 {
 	MlcLink    *link = find_link();
-	MlcCommand	cmd;
+	MlcCall    *lock = mlc_call_lock(namespace_of(link), name, owner, shared ? "S" : "X",
+									 ttl, wait, serial);
 
-	begin(&cmd, "mlc_lock", link);
-	mlc_command_add_cstr(&cmd, name);
-	mlc_command_add_cstr(&cmd, owner);
-	mlc_command_add_cstr(&cmd, shared ? "S" : "X");
-	mlc_command_add_int(&cmd, ttl);
-	mlc_command_add_int(&cmd, wait);
-	mlc_command_add_int(&cmd, serial);
 	if (wait > 0)
 		waiting = link;
-	return take_answer(call(link, &cmd), detail);
+	return take_answer(call(link, lock), detail);
 }
 
 /* mlc_unlock, or mlc_renew where there is a ttl. */
-static void
-keep_or_release(MlcCommand *cmd, MlcLink *link, const char *name,
-				const char *owner, int64 ttl, int64 serial)
+static MlcCall *
+keep_or_release(MlcLink *link, const char *name, const char *owner, int64 ttl, int64 serial)
 {
-	begin(cmd, ttl > 0 ? "mlc_renew" : "mlc_unlock", link);
-	mlc_command_add_cstr(cmd, name);
-	mlc_command_add_cstr(cmd, owner);
-	if (ttl > 0)
-		mlc_command_add_int(cmd, ttl);
-	mlc_command_add_int(cmd, serial);
+	return ttl > 0 ? mlc_call_renew(namespace_of(link), name, owner, ttl, serial) :
+		mlc_call_unlock(namespace_of(link), name, owner, serial);
 }
 
 bool
 mlc_remote_unlock(const char *name, const char *owner, int64 serial)
 {
 	MlcLink    *link = find_link();
-	MlcCommand	cmd;
 
-	keep_or_release(&cmd, link, name, owner, 0, serial);
-	return take_boolean(call(link, &cmd));
+	return take_boolean(call(link, keep_or_release(link, name, owner, 0, serial)));
 }
 
 bool
 mlc_remote_renew(const char *name, const char *owner, int64 ttl, int64 serial)
 {
 	MlcLink    *link = find_link();
-	MlcCommand	cmd;
 
-	keep_or_release(&cmd, link, name, owner, ttl, serial);
-	return take_boolean(call(link, &cmd));
+	return take_boolean(call(link, keep_or_release(link, name, owner, ttl, serial)));
 }
 
 /* Sends the errands without an answer.  True: another try may get more. */
@@ -233,15 +207,9 @@ run_once(MlcLink *link, MlcLockErrand *errands, int n)
 	if (!make_ready(link))
 		return again;
 	for (MlcLockErrand *errand = errands; errand < errands + n; errand++)
-	{
-		MlcCommand	cmd;
-
-		if (errand->answer >= 0)
-			continue;
-		keep_or_release(&cmd, link, errand->name, errand->owner, errand->ttl,
-						errand->serial);
-		mlc_command_append(&cmd, link->conn);
-	}
+		if (errand->answer < 0)
+			mlc_call_append(link->conn, keep_or_release(link, errand->name, errand->owner,
+														errand->ttl, errand->serial));
 	for (MlcLockErrand *errand = errands; errand < errands + n; errand++)
 	{
 		MlcReply   *reply;
@@ -348,17 +316,14 @@ mlc_remote_scan(uint64 *cursor, List **errands)
 	prefix = psprintf("mlc:lock:%s|", namespace_of(link));
 	page = mlc_command_simple(link->conn, "SCAN", psprintf(UINT64_FORMAT, *cursor),
 							  "MATCH", psprintf("%s*", prefix), "COUNT", "2000", NULL);
-	if (page == NULL || page->type != MLC_REPLY_ARRAY || page->nelements != 2 ||
-		page->elements[0]->type != MLC_REPLY_STRING ||
-		page->elements[1]->type != MLC_REPLY_ARRAY)
+	if (page == NULL || !mlc_call_fits(page, "[sS"))
 		return false;
 	keys = page->elements[1];
 	for (size_t i = 0; i < keys->nelements; i++)
 	{
 		const char *argv[] = {"HGETALL", keys->elements[i]->str};
 
-		if (keys->elements[i]->type != MLC_REPLY_STRING ||
-			keys->elements[i]->len < strlen(prefix))
+		if (keys->elements[i]->len < strlen(prefix))
 			return false;
 		mlc_conn_append(link->conn, lengthof(argv), argv, NULL);
 	}
@@ -379,29 +344,22 @@ mlc_remote_wait(const char *name, const char *owner, bool shared, int64 wait,
 				char **detail)
 {
 	MlcLink    *link = find_link();
-	MlcCommand	cmd;
+	MlcCall    *enter = mlc_call_lock_wait(namespace_of(link), name, owner,
+										   shared ? "S" : "X", wait);
 
-	begin(&cmd, "mlc_lock_wait", link);
-	mlc_command_add_cstr(&cmd, name);
-	mlc_command_add_cstr(&cmd, owner);
-	mlc_command_add_cstr(&cmd, shared ? "S" : "X");
-	mlc_command_add_int(&cmd, wait);
 	waiting = link;
-	return take_answer(call(link, &cmd), detail) == MLC_REMOTE_DEADLOCK;
+	return take_answer(call(link, enter), detail) == MLC_REMOTE_DEADLOCK;
 }
 
 void
 mlc_remote_forget_wait(const char *owner)
 {
 	MlcLink    *link = waiting;
-	MlcCommand	cmd;
 
 	waiting = NULL;
 	if (link == NULL || link->conn == NULL || !mlc_conn_is_open(link->conn))
 		return;
-	begin(&cmd, "mlc_lock_nowait", link);
-	mlc_command_add_cstr(&cmd, owner);
-	mlc_command_append(&cmd, link->conn);
+	mlc_call_append(link->conn, mlc_call_lock_nowait(namespace_of(link), owner));
 	(void) mlc_conn_push(link->conn);
 }
 
@@ -409,12 +367,8 @@ MlcReply *
 mlc_remote_holders(const char *name)
 {
 	MlcLink    *link = find_link();
-	MlcCommand	cmd;
-	MlcReply   *reply;
+	MlcReply   *reply = call(link, mlc_call_holders(namespace_of(link), name));
 
-	begin(&cmd, "mlc_holders", link);
-	mlc_command_add_cstr(&cmd, name);
-	reply = call(link, &cmd);
 	if (reply->type != MLC_REPLY_ARRAY || reply->nelements % 5 != 0)
 		wrong_reply();
 	for (size_t i = 0; i < reply->nelements; i++)

@@ -95,6 +95,16 @@ typedef struct MlcRule
 	MlcRuleStat *stat;			/* may be NULL */
 } MlcRule;
 
+/* Is a rule with these servers for the one of this name? */
+static inline bool
+mlc_rule_names(char *const *servers, int nservers, const char *name)
+{
+	for (int i = 0; i < nservers; i++)
+		if (strcmp(servers[i], name) == 0)
+			return true;
+	return nservers == 0;
+}
+
 /* The rules that concern a relation. */
 typedef struct MlcRelationRules
 {

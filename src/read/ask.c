@@ -27,8 +27,8 @@
 #include "pgstat.h"
 #include "read/ask.h"
 #include "read/standing.h"
+#include "redis/calls.h"
 #include "redis/cluster.h"
-#include "redis/command.h"
 #include "storage/latch.h"
 #include "utils/timestamp.h"
 
@@ -105,19 +105,12 @@ append_call(MlcLink *link, MlcRead **call, int count, const char *token,
 	bool		stale = false;
 
 	mlc_command_init(&cmd);
-	mlc_command_add(&cmd, "FCALL", 5);
-	mlc_command_add_cstr(&cmd, count == 1 ? "mlc_get" : "mlc_mget");
-	mlc_command_add_int(&cmd, count);
 	for (int i = 0; i < count; i++)
+	{
 		mlc_command_add(&cmd, call[i]->key, call[i]->keylen);
-	mlc_command_add_cstr(&cmd, token);
-	mlc_command_add_int(&cmd, mlc_lease_timeout);
-	mlc_command_add_cstr(&cmd, link->ns);
-	for (int i = 0; i < count; i++)
 		stale |= takes_stale(call[i], bound);
-	if (stale)
-		mlc_command_add_cstr(&cmd, "1");
-	mlc_command_append(&cmd, link->conn);
+	}
+	mlc_call_append(link->conn, mlc_call_get(&cmd, token, mlc_lease_timeout, link->ns, stale));
 	for (int i = 0; i < count; i++)
 		if (with_pttl(call[i]))
 		{
@@ -127,15 +120,6 @@ append_call(MlcLink *link, MlcRead **call, int count, const char *token,
 			mlc_key_guard(call[i]->key, call[i]->keylen, &guard);
 			append_pttl(&cmd, link, guard.data, guard.len);
 		}
-}
-
-bool
-mlc_ask_version(const MlcReply *reply, size_t i, MlcVersion *version)
-{
-	return i < reply->nelements &&
-		reply->elements[i]->type == MLC_REPLY_STRING &&
-		mlc_version_parse(reply->elements[i]->str, reply->elements[i]->len,
-						  version);
 }
 
 /* Anybody may have written it: false, it is of no use. */
@@ -164,55 +148,28 @@ finish_hit(MlcRead *read, MlcVersion lo, const MlcBound *bound)
 	}
 }
 
-/* A hit, or a hit on "there is no such row". */
-static void
-take_hit(MlcRead *read, MlcReply *reply, bool absent, const MlcBound *bound)
-{
-	size_t		at = absent ? 1 : 2;	/* lo, hi, applied */
-	MlcVersion	lo;
-	MlcVersion	applied;
-
-	read->state = MLC_READ_ROW;
-	if (!mlc_ask_version(reply, at, &lo) || !mlc_ask_version(reply, at + 2, &applied))
-		return;
-	if (!absent)
-	{
-		MlcReply   *payload = reply->elements[1];
-
-		if (payload->type != MLC_REPLY_STRING || !take_value(read, payload))
-			return;
-	}
-	finish_hit(read, mlc_version_later(lo, applied), bound);
-}
-
 /* What mlc_get answered; anything unexpected means: read the row. */
 static void
 take_answer(MlcRead *read, MlcReply *reply, const MlcBound *bound)
 {
-	const char *word;
+	MlcKeyAnswer answer = mlc_call_read_key(reply);
 
 	read->state = MLC_READ_ROW;
 	read->moved = mlc_cluster_has_moved(reply);
-	if (reply->type != MLC_REPLY_ARRAY || reply->nelements == 0 ||
-		reply->elements[0]->type != MLC_REPLY_STRING)
-		return;
-	word = reply->elements[0]->str;
-	if (strcmp(word, "hit") == 0)
-		take_hit(read, reply, false, bound);
-	else if (strcmp(word, "absent") == 0)
-		take_hit(read, reply, true, bound);
-	else if (strcmp(word, "lease") == 0 &&
-			 mlc_ask_version(reply, 1, &read->applied) &&
-			 mlc_ask_version(reply, 2, &read->applying))
+	if (answer.kind == MLC_ANSWER_ABSENT ||
+		(answer.kind == MLC_ANSWER_HIT && take_value(read, answer.payload)))
+		finish_hit(read, answer.lo, bound);
+	else if (answer.kind == MLC_ANSWER_LEASE)
+	{
 		read->state = MLC_READ_LEASE;
-	else if (strcmp(word, "busy") == 0 && reply->nelements > 1 &&
-			 reply->elements[1]->type == MLC_REPLY_INTEGER)
+		read->applied = answer.applied;
+		read->applying = answer.applying;
+	}
+	else if (answer.kind == MLC_ANSWER_BUSY)
 	{
 		read->state = MLC_READ_ASK;
-		read->busy = reply->elements[1]->integer;
-		if (reply->nelements > 2 && takes_stale(read, bound) &&
-			reply->elements[2]->type == MLC_REPLY_STRING &&
-			take_value(read, reply->elements[2]))
+		read->busy = answer.busy;
+		if (answer.payload && takes_stale(read, bound) && take_value(read, answer.payload))
 		{
 			read->source = MLC_FROM_STALE;
 			read->state = MLC_READ_DONE;
@@ -296,12 +253,7 @@ append_look(MlcLink *link, MlcRead **call, int count)
 
 	mlc_command_init(&cmd);
 	append_plain(&cmd, link, "MULTI");
-	mlc_command_reset(&cmd);
-	mlc_command_add(&cmd, "FCALL", 5);
-	mlc_command_add(&cmd, "mlc_armed", 9);
-	mlc_command_add(&cmd, "0", 1);
-	mlc_command_add_cstr(&cmd, link->ns);
-	mlc_command_append(&cmd, link->conn);
+	mlc_call_append(link->conn, mlc_call_armed(link->ns));
 	mlc_command_reset(&cmd);
 	mlc_command_add(&cmd, "HMGET", 5);
 	mlc_command_add_cstr(&cmd, link->state);
@@ -338,8 +290,8 @@ is_string(MlcReply *reply, size_t len)
 static bool
 serves(MlcReply *armed, MlcReply *state, MlcVersion *applied)
 {
-	if (state->type != MLC_REPLY_ARRAY || state->nelements != 2 ||
-		!mlc_ask_version(state, 1, applied))
+	if (!mlc_call_fits(state, "[ss") ||
+		!mlc_version_parse(state->elements[1]->str, state->elements[1]->len, applied))
 		return false;
 	return MLC_FAULT_SKIP("get-armed") ||
 		(armed->type == MLC_REPLY_STRING && armed->len > 0 &&

@@ -48,8 +48,8 @@
 #include "read/query.h"
 #include "read/rewrite.h"
 #include "read/standing.h"
+#include "redis/calls.h"
 #include "redis/cluster.h"
-#include "redis/command.h"
 #include "redis/size.h"
 #include "shm/l1.h"
 #include "shm/segment.h"
@@ -263,68 +263,41 @@ add_index(MlcCommand *cmd, Call *call, char kind, const char *text, uint32 len)
 }
 
 /* A standby takes no lease: it only looks. */
-static void
-make_question(MlcCommand *cmd, Call *call)
+static MlcCall *
+make_question(Call *call)
 {
 	const MlcFetch *fetch = call->fetch;
-	bool		looks = RecoveryInProgress();
+	MlcArgs    *keys = mlc_call_args(call->key.data, call->key.len);
 
-	mlc_command_init(cmd);
-	mlc_command_add_cstr(cmd, "FCALL");
-	mlc_command_add_cstr(cmd, looks ? "mlc_peek" : "mlc_get_tagged");
-	mlc_command_add_int(cmd, looks ? 1 : 2 + fetch->ntags);
-	mlc_command_add(cmd, call->key.data, call->key.len);
-	if (!looks)
-	{
-		add_index(cmd, call, MLC_INDEX_FETCHED, fetch->key, fetch->keylen);
-		for (int i = 0; i < fetch->ntags; i++)
-			add_index(cmd, call, MLC_INDEX_TAG, fetch->tags[i], fetch->lens[i]);
-		mlc_command_add_cstr(cmd, call->token);
-		mlc_command_add_int(cmd, mlc_lease_timeout);
-	}
-	mlc_command_add_cstr(cmd, call->link->ns);
-	if (!looks)
-		mlc_command_add_int(cmd, fetch->ttl);
-}
-
-static void
-take_hit(Call *call, MlcReply *reply)
-{
-	MlcReply   *payload = reply->elements[1];
-	MlcVersion	applied;
-	MemoryContext old;
-
-	/* anybody may have written it */
-	if (payload->type != MLC_REPLY_STRING || payload->len > MLC_FILL_MAX ||
-		!pg_verifymbstr(payload->str, payload->len, true) ||
-		!mlc_ask_version(reply, 2, &call->lo) || !mlc_ask_version(reply, 4, &applied))
-		return;
-	if (mlc_version_compare(applied, call->lo) > 0)
-		call->lo = applied;
-	old = MemoryContextSwitchTo(call->caller);
-	call->value = cstring_to_text_with_len(payload->str, payload->len);
-	MemoryContextSwitchTo(old);
-	call->state = FETCH_HIT;
+	if (RecoveryInProgress())
+		return mlc_call_peek(call->key.data, call->key.len, call->link->ns, false);
+	add_index(keys, call, MLC_INDEX_FETCHED, fetch->key, fetch->keylen);
+	for (int i = 0; i < fetch->ntags; i++)
+		add_index(keys, call, MLC_INDEX_TAG, fetch->tags[i], fetch->lens[i]);
+	return mlc_call_get_tagged(keys, call->token, mlc_lease_timeout, call->link->ns, fetch->ttl);
 }
 
 /* Anything unexpected means: run the query. */
 static void
 take_answer(Call *call, MlcReply *reply)
 {
-	const char *word;
+	MlcKeyAnswer answer = mlc_call_read_key(reply);
+	MemoryContext old;
 
-	call->state = FETCH_RUN;
+	call->state = answer.kind == MLC_ANSWER_LEASE ? FETCH_LEASE :
+		answer.kind == MLC_ANSWER_BUSY ? FETCH_BUSY : FETCH_RUN;
 	call->moved = mlc_cluster_has_moved(reply);
-	if (reply->type != MLC_REPLY_ARRAY || reply->nelements == 0 ||
-		reply->elements[0]->type != MLC_REPLY_STRING)
+	call->applied = answer.applied;
+
+/* anybody may have written it */
+	if (answer.kind != MLC_ANSWER_HIT || answer.payload->len > MLC_FILL_MAX ||
+		!pg_verifymbstr(answer.payload->str, answer.payload->len, true))
 		return;
-	word = reply->elements[0]->str;
-	if (strcmp(word, "hit") == 0 && reply->nelements == 5)
-		take_hit(call, reply);
-	else if (strcmp(word, "lease") == 0 && mlc_ask_version(reply, 1, &call->applied))
-		call->state = FETCH_LEASE;
-	else if (strcmp(word, "busy") == 0)
-		call->state = FETCH_BUSY;
+	old = MemoryContextSwitchTo(call->caller);
+	call->value = cstring_to_text_with_len(answer.payload->str, answer.payload->len);
+	MemoryContextSwitchTo(old);
+	call->lo = answer.lo;
+	call->state = FETCH_HIT;
 }
 
 static void
@@ -341,12 +314,10 @@ ask_link(Call *call)
 		if (mlc_link_drain(call->link))
 		{
 			bool		asks = call->ticket.token != 0 && call->fetch->ttl > 0;
-			MlcCommand	cmd;
 			MlcReply   *reply;
 
-			make_question(&cmd, call);
 			call->pttl = -1;
-			reply = mlc_free_ask(call->link, &cmd, call->key.data,
+			reply = mlc_free_ask(call->link, &make_question(call)->cmd, call->key.data,
 								 call->key.len, asks ? &call->pttl : NULL);
 			if (reply)
 			{
@@ -413,16 +384,9 @@ ask(Call *call)
 static void
 give_back(Call *call)
 {
-	MlcCommand	cmd;
-
-	mlc_command_init(&cmd);
-	mlc_command_add_cstr(&cmd, "FCALL");
-	mlc_command_add_cstr(&cmd, "mlc_invalidate");
-	mlc_command_add_cstr(&cmd, "1");
-	mlc_command_add(&cmd, call->key.data, call->key.len);
-	mlc_command_add_cstr(&cmd, call->link->ns);
-	mlc_command_add_cstr(&cmd, "");
-	mlc_command_append(&cmd, call->link->conn);
+	mlc_call_append(call->link->conn,
+					mlc_call_invalidate(mlc_call_args(call->key.data, call->key.len),
+										call->link->ns, "", NULL));
 	(void) mlc_conn_push(call->link->conn);
 	call->state = FETCH_RUN;
 }
@@ -430,30 +394,16 @@ give_back(Call *call)
 static void
 fill(Call *call, MlcVersion hi)
 {
-	char		lo[MLC_VERSION_LEN + 1];
-	char		hitext[MLC_VERSION_LEN + 1];
-	MlcCommand	cmd;
 	MlcReply   *reply;
 
 	if (!mlc_conn_is_open(call->link->conn) || !mlc_link_drain(call->link))
 		return;
-	mlc_version_print(call->applied, lo);
-	mlc_version_print(hi, hitext);
-	mlc_command_init(&cmd);
-	mlc_command_add_cstr(&cmd, "FCALL");
-	mlc_command_add_cstr(&cmd, "mlc_fill");
-	mlc_command_add_cstr(&cmd, "1");
-	mlc_command_add(&cmd, call->key.data, call->key.len);
-	mlc_command_add_cstr(&cmd, call->token);
-	mlc_command_add(&cmd, VARDATA_ANY(call->value), VARSIZE_ANY_EXHDR(call->value));
-	mlc_command_add_int(&cmd, call->fetch->ttl);
-	mlc_command_add_cstr(&cmd, lo);
-	mlc_command_add_cstr(&cmd, hitext);
-	mlc_command_add_cstr(&cmd, "0");
-	mlc_command_add_cstr(&cmd, call->link->ns);
 	mlc_size_sent(call->link->conn, call->fetch->key, call->fetch->keylen,
 				  VARSIZE_ANY_EXHDR(call->value));
-	reply = mlc_command_call(&cmd, call->link->conn);
+	reply = mlc_call_ask(call->link->conn,
+						 mlc_call_fill(call->key.data, call->key.len, call->token,
+									   VARDATA_ANY(call->value), VARSIZE_ANY_EXHDR(call->value),
+									   call->fetch->ttl, call->applied, hi, call->link->ns));
 	if (mlc_size_was_refused(call->link->conn, reply))
 	{
 		give_back(call);

@@ -23,8 +23,8 @@
 #include "read/free.h"
 #include "read/link.h"
 #include "read/standing.h"
+#include "redis/calls.h"
 #include "redis/cluster.h"
-#include "redis/command.h"
 #include "shm/l1.h"
 #include "shm/stats.h"
 #include "utils/acl.h"
@@ -182,17 +182,9 @@ peek(MlcLink *link, const char *key, uint32 keylen, int64 *pttl, bool asking)
 			return NULL;
 		if (mlc_link_drain(link))
 		{
-			MlcCommand	cmd;
-			MlcReply   *reply;
+			MlcCall    *call = mlc_call_peek(key, keylen, link->ns, true);
+			MlcReply   *reply = ask(link, &call->cmd, key, keylen, pttl, asking);
 
-			mlc_command_init(&cmd);
-			mlc_command_add_cstr(&cmd, "FCALL");
-			mlc_command_add_cstr(&cmd, "mlc_peek");
-			mlc_command_add_cstr(&cmd, "1");
-			mlc_command_add(&cmd, key, keylen);
-			mlc_command_add_cstr(&cmd, link->ns);
-			mlc_command_add_cstr(&cmd, "1");
-			reply = ask(link, &cmd, key, keylen, pttl, asking);
 			if (reply)
 				return reply;
 		}
@@ -231,34 +223,17 @@ peek_anywhere(MlcLink *link, const char *key, uint32 keylen, int64 *pttl)
 	return reply;
 }
 
-static bool
-version_of(MlcReply *reply, MlcVersion *version)
-{
-	return reply->type == MLC_REPLY_STRING &&
-		mlc_version_parse(reply->str, reply->len, version);
-}
-
 /* What peek() was answered; NULL: nothing is there, or it is of no use. */
 static text *
-take(MlcReply *reply, MlcVersion *version)
+take(const MlcKeyAnswer *answer, MlcVersion *version)
 {
-	MlcReply   *payload;
-	MlcVersion	applied;
+	MlcReply   *payload = answer->payload;
 
-	if (reply == NULL || reply->type != MLC_REPLY_ARRAY ||
-		reply->nelements < 5 ||
-		reply->elements[0]->type != MLC_REPLY_STRING ||
-		strcmp(reply->elements[0]->str, "hit") != 0 ||
-		!version_of(reply->elements[2], version) ||
-		!version_of(reply->elements[4], &applied))
-		return NULL;
-
-	/* anybody may have written it */
-	payload = reply->elements[1];
-	if (payload->type != MLC_REPLY_STRING || payload->len > MaxAllocSize / 2 ||
+/* anybody may have written it */
+	if (answer->kind != MLC_ANSWER_HIT || payload->len > MaxAllocSize / 2 ||
 		!pg_verifymbstr(payload->str, payload->len, true))
 		return NULL;
-	*version = mlc_version_later(applied, *version);
+	*version = answer->lo;
 	return cstring_to_text_with_len(payload->str, payload->len);
 }
 
@@ -283,13 +258,12 @@ take_number(const char *text, MlcL1Tag *tag)
 
 /* The tags of what peek() found: 'G' and their numbers. */
 static int
-take_tags(MlcReply *reply, MlcL1Tag tags[MLC_L1_MAX_TAGS])
+take_tags(MlcReply *text, MlcL1Tag tags[MLC_L1_MAX_TAGS])
 {
-	MlcReply   *text = reply->nelements > 5 ? reply->elements[5] : NULL;
 	int			n;
 
 	tags[0] = MLC_L1_ANY_TAG;
-	if (text == NULL || text->type != MLC_REPLY_STRING || text->str[0] != 'G' ||
+	if (text == NULL || text->str[0] != 'G' ||
 		text->len % 4 != 1 || text->len / 4 > MLC_L1_MAX_TAGS)
 		return MLC_FAULT_SKIP("free-any-tag") ? 0 : 1;
 	for (n = 0; n < (int) text->len / 4; n++)
@@ -314,6 +288,7 @@ mlc_free_get(const char *key, uint32 keylen, bool l1, MlcVersion *version)
 	MlcL1Ticket ticket = {0};
 	int64		pttl = -2;
 	MlcReply   *reply = NULL;
+	MlcKeyAnswer answer = {.kind = MLC_ANSWER_NONE};
 	text	   *value;
 
 	if (link && l1)
@@ -321,12 +296,14 @@ mlc_free_get(const char *key, uint32 keylen, bool l1, MlcVersion *version)
 	MLC_FAULT("free-before-ask");
 	if (link)
 		reply = peek_anywhere(link, key, keylen, &pttl);
-	value = take(reply, version);
+	if (reply)
+		answer = mlc_call_read_key(reply);
+	value = take(&answer, version);
 	MLC_FAULT("free-before-l1");
 	if (value && ticket.token != 0 && pttl != -2 && pttl != 0)
 	{
 		MlcL1Tag	tags[MLC_L1_MAX_TAGS];
-		int			ntags = take_tags(reply, tags);
+		int			ntags = take_tags(answer.tags, tags);
 
 		(void) mlc_l1_fill(&ticket, key, keylen, MLC_RULE_FREE,
 						   VARDATA_ANY(value), VARSIZE_ANY_EXHDR(value),

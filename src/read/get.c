@@ -45,7 +45,7 @@
 #include "read/rewrite.h"
 #include "read/tally.h"
 #include "read/watch.h"
-#include "redis/command.h"
+#include "redis/calls.h"
 #include "redis/size.h"
 #include "shm/heat.h"
 #include "shm/stats.h"
@@ -206,16 +206,8 @@ may_fill(MlcRead *read)
 static void
 give_back(MlcRead *read)
 {
-	MlcCommand	cmd;
-
-	mlc_command_init(&cmd);
-	mlc_command_add_cstr(&cmd, "FCALL");
-	mlc_command_add_cstr(&cmd, "mlc_invalidate");
-	mlc_command_add_cstr(&cmd, "1");
-	mlc_command_add(&cmd, read->key, read->keylen);
-	mlc_command_add_cstr(&cmd, read->link->ns);
-	mlc_command_add_cstr(&cmd, "");
-	mlc_command_append(&cmd, read->link->conn);
+	mlc_call_append(read->link->conn, mlc_call_invalidate(mlc_call_args(read->key, read->keylen),
+														  read->link->ns, "", NULL));
 	(void) mlc_conn_push(read->link->conn);
 }
 
@@ -297,33 +289,14 @@ load_or_give_back(MlcRead *reads, int n, bool own_snapshot)
 static void
 append_fill(MlcRead *read, const char *token, MlcVersion hi)
 {
-	char		lo[MLC_VERSION_LEN + 1];
-	char		hitext[MLC_VERSION_LEN + 1];
-	bool		absent = read->value == NULL;
-	MlcCommand	cmd;
+	const char *payload = read->value ? VARDATA_ANY(read->value) : NULL;
+	uint32		len = read->value ? VARSIZE_ANY_EXHDR(read->value) : 0;
 
-	if (!absent)
-		mlc_size_sent(read->link->conn, read->key, read->keylen,
-					  VARSIZE_ANY_EXHDR(read->value));
-	mlc_version_print(read->applied, lo);
-	mlc_version_print(hi, hitext);
-	mlc_command_init(&cmd);
-	mlc_command_add_cstr(&cmd, "FCALL");
-	mlc_command_add_cstr(&cmd, "mlc_fill");
-	mlc_command_add_cstr(&cmd, "1");
-	mlc_command_add(&cmd, read->key, read->keylen);
-	mlc_command_add_cstr(&cmd, token);
-	if (absent)
-		mlc_command_add(&cmd, "", 0);
-	else
-		mlc_command_add(&cmd, VARDATA_ANY(read->value),
-						VARSIZE_ANY_EXHDR(read->value));
-	mlc_command_add_int(&cmd, read->pttl);
-	mlc_command_add_cstr(&cmd, lo);
-	mlc_command_add_cstr(&cmd, hitext);
-	mlc_command_add_cstr(&cmd, absent ? "1" : "0");
-	mlc_command_add_cstr(&cmd, read->link->ns);
-	mlc_command_append(&cmd, read->link->conn);
+	if (payload)
+		mlc_size_sent(read->link->conn, read->key, read->keylen, len);
+	mlc_call_append(read->link->conn,
+					mlc_call_fill(read->key, read->keylen, token, payload, len, read->pttl,
+								  read->applied, hi, read->link->ns));
 }
 
 /* How long what was loaded may be cached, ms; 0: no limit. */

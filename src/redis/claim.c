@@ -33,8 +33,8 @@
 #include "model/rule.h"
 #include "pgstat.h"
 #include "postmaster/postmaster.h"
+#include "redis/calls_state.h"
 #include "redis/claim.h"
-#include "redis/command.h"
 #include "redis/visit.h"
 #include "shm/grants.h"
 #include "storage/latch.h"
@@ -102,20 +102,6 @@ shares(const MlcClaim *claim, int from, int to)
 
 /* ---- what Redis knows ---- */
 
-/* Is it an array that begins with elements of these types: s, i or a? */
-static bool
-has_shape(const MlcReply *reply, const char *shape)
-{
-	if (reply->type != MLC_REPLY_ARRAY || reply->nelements < strlen(shape))
-		return false;
-	for (int i = 0; shape[i]; i++)
-		if (reply->elements[i]->type != (shape[i] == 's' ? MLC_REPLY_STRING :
-										 shape[i] == 'i' ? MLC_REPLY_INTEGER :
-										 MLC_REPLY_ARRAY))
-			return false;
-	return true;
-}
-
 static MlcClaim *
 read_claim(MlcReply **fields)
 {
@@ -129,8 +115,7 @@ read_claim(MlcReply **fields)
 	claim->heir = fields[5]->str;
 	claim->heard = fields[6]->integer;
 	for (size_t i = 0; i < fields[7]->nelements; i++)
-		if (fields[7]->elements[i]->type == MLC_REPLY_STRING)
-			claim->templates = lappend(claim->templates, fields[7]->elements[i]->str);
+		claim->templates = lappend(claim->templates, fields[7]->elements[i]->str);
 	return claim;
 }
 
@@ -138,33 +123,23 @@ MlcClaims *
 mlc_claim_list(MlcConn *conn, const MlcServer *server, char **error)
 {
 	MlcClaims  *claims = palloc0(sizeof(MlcClaims));
-	MlcReply   *reply = mlc_command_simple(conn, "FCALL", "mlc_claims", "0", server->ns,
-										   psprintf("%d", server->options.database),
-										   NULL);
+	MlcReply   *reply = mlc_call_ask(conn, mlc_call_claims(server->ns, server->options.database));
 
 	*error = reply == NULL ? pstrdup(mlc_conn_error(conn)) :
-		psprintf("mlc_claims: %s",
+		psprintf("list of claims: %s",
 				 reply->type == MLC_REPLY_ERROR ? reply->str : "unexpected reply");
-	if (reply == NULL || !has_shape(reply, "iii"))
+	if (reply == NULL || reply->type == MLC_REPLY_ERROR)
 		return NULL;
 	claims->serial = reply->elements[0]->integer;
 	claims->now = reply->elements[1]->integer;
 	claims->born = reply->elements[2]->integer;
 	for (size_t i = 3; i < reply->nelements; i++)
 	{
-		if (!has_shape(reply->elements[i], "ssssssia"))
+		if (!mlc_call_fits(reply->elements[i], "[ssssssiS"))
 			return NULL;
 		claims->all = lappend(claims->all, read_claim(reply->elements[i]->elements));
 	}
 	return claims;
-}
-
-MlcReply *
-mlc_claim_evict(MlcConn *conn, const MlcServer *server, const char *ns,
-				const char *heir)
-{
-	return mlc_command_simple(conn, "FCALL", "mlc_evict", "0", ns,
-							  psprintf("%d", server->options.database), heir, NULL);
 }
 
 /* ---- conflicts ---- */
@@ -212,11 +187,8 @@ mlc_claim_templates(const MlcServer *server)
 	foreach(lc, mlc_rule_all())
 	{
 		MlcRule    *rule = lfirst(lc);
-		bool		named = rule->nservers == 0;
 
-		for (int i = 0; i < rule->nservers; i++)
-			named |= strcmp(rule->servers[i], server->name) == 0;
-		if (named && rule->tag == NULL)
+		if (mlc_rule_names(rule->servers, rule->nservers, server->name) && rule->tag == NULL)
 			templates = lappend(templates, rule->key);
 	}
 	return templates;
@@ -413,8 +385,7 @@ mlc_claim_ask(MlcConn *conn, uint64 place, const char *ns)
 	int64		start = mlc_grants_now();
 	char	   *holder = pnstrdup(mlc_claim_holder(),
 								  RecoveryInProgress() ? DISK_AT : HOLDER_LEN);
-	MlcReply   *reply = mlc_command_simple(conn, "FCALL", "mlc_holds", "0", ns,
-										   holder, NULL);
+	MlcReply   *reply = mlc_call_ask(conn, mlc_call_holds(ns, holder));
 
 	if (reply == NULL || reply->type != MLC_REPLY_INTEGER || reply->integer == 0)
 		return MLC_HELD_BY_NOBODY;

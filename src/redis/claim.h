@@ -98,10 +98,6 @@ extern MlcClaimVerdict mlc_claim_check(MlcConn *conn, const MlcServer *server,
 /* The templates of this database's rules for a server.  In a transaction. */
 extern List *mlc_claim_templates(const MlcServer *server);
 
-/* Ends the service of ns in favor of heir.  Returns what Redis answers. */
-extern MlcReply *mlc_claim_evict(MlcConn *conn, const MlcServer *server,
-								 const char *ns, const char *heir);
-
 /*
  * Who holds a namespace?  mlc_claim_is_ours() answers from shared memory and may
  * not know; mlc_claim_ask() asks Redis.  mlc_claim_heard() notes that Redis

@@ -17,7 +17,7 @@
  */
 #include "postgres.h"
 
-#include "redis/command.h"
+#include "redis/calls.h"
 #include "redis/script.h"
 
 #define MLC_SCRIPT_VERSION_MARK "local VERSION = "
@@ -47,7 +47,7 @@ loaded_version(MlcConn *conn, int64 *version, char **error)
 {
 	MlcReply   *reply;
 
-	reply = mlc_command_simple(conn, "FCALL_RO", "mlc_version", "0", NULL);
+	reply = mlc_call_version(conn);
 	if (reply == NULL)
 	{
 		*error = pstrdup(mlc_conn_error(conn));
@@ -59,7 +59,7 @@ loaded_version(MlcConn *conn, int64 *version, char **error)
 		return true;
 	}
 	if (reply->type != MLC_REPLY_ERROR)
-		*error = pstrdup("mlc_version did not answer with a number");
+		*error = pstrdup("the function library's version is not a number");
 	else if (starts_with(reply, "ERR Function not found"))
 	{
 		*version = 0;

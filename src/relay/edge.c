@@ -94,7 +94,7 @@ note(MlcRelayRule *rule, const char *text, uint32 len, MlcVersion version)
 	{
 		MlcPurger  *purger = lfirst(lc);
 
-		if (mlc_intake_names(rule, purger->server->name))
+		if (mlc_rule_names(rule->servers, rule->nservers, purger->server->name))
 			mlc_purger_add(purger, text, len, version.lsn);
 	}
 }

@@ -33,7 +33,7 @@
 #include "miscadmin.h"
 #include "read/load.h"
 #include "read/rewrite.h"
-#include "redis/command.h"
+#include "redis/calls.h"
 #include "redis/size.h"
 #include "relay/refresh.h"
 #include "relay/relay.h"
@@ -92,7 +92,7 @@ typedef struct Lease
 	MlcTarget  *target;			/* NULL: its connection is gone */
 	int			wish;			/* in taken */
 	bool		waiting;		/* for the answer to a question or a fill */
-	char		applied[MLC_VERSION_LEN + 1];	/* "": no lease */
+	MlcKeyAnswer answer;		/* only its kind and versions last */
 } Lease;
 
 static Lease *leases = NULL;
@@ -227,13 +227,8 @@ mlc_refresh_answered(MlcTarget *target, MlcExpect what, uint32 number,
 		return;
 	lease = &leases[at];
 	stop_waiting(lease);
-	if (what == MLC_EXPECT_LEASE && reply->type == MLC_REPLY_ARRAY &&
-		reply->nelements >= 2 &&
-		reply->elements[0]->type == MLC_REPLY_STRING &&
-		strcmp(reply->elements[0]->str, "lease") == 0 &&
-		reply->elements[1]->type == MLC_REPLY_STRING &&
-		reply->elements[1]->len == MLC_VERSION_LEN)
-		strlcpy(lease->applied, reply->elements[1]->str, sizeof(lease->applied));
+	if (what == MLC_EXPECT_LEASE)
+		lease->answer = mlc_call_read_key(reply);
 }
 
 void
@@ -270,17 +265,7 @@ token(void)
 }
 
 static void
-begin_call(MlcCommand *cmd, const char *function, Wish *wish)
-{
-	mlc_command_init(cmd);
-	mlc_command_add_cstr(cmd, "FCALL");
-	mlc_command_add_cstr(cmd, function);
-	mlc_command_add_cstr(cmd, "1");
-	mlc_command_add(cmd, wish->key, wish->keylen);
-}
-
-static void
-end_call(MlcCommand *cmd, Lease *lease, MlcExpect what)
+send_call(Lease *lease, MlcExpect what, MlcCall *call)
 {
 	MlcTarget  *target = lease->target;
 
@@ -289,7 +274,7 @@ end_call(MlcCommand *cmd, Lease *lease, MlcExpect what)
 		mlc_answer_forget(target);
 		target->sent_at = GetCurrentTimestamp();
 	}
-	mlc_command_append(cmd, target->conn);
+	mlc_call_append(target->conn, call);
 	lease->waiting = true;
 	nwaiting++;
 	mlc_answer_expect_number(target, what, first_number + (lease - leases));
@@ -305,7 +290,7 @@ new_lease(MlcTarget *target, int wish)
 	lease->target = target;
 	lease->wish = wish;
 	lease->waiting = false;
-	lease->applied[0] = '\0';
+	lease->answer.kind = MLC_ANSWER_NONE;
 	return lease;
 }
 
@@ -321,8 +306,6 @@ push(MlcTarget *target)
 static void
 ask_target(MlcTarget *target)
 {
-	MlcCommand	cmd;
-
 	if (target->state != MLC_TARGET_ARMED || target->aside)
 		return;
 	for (int i = 0; i < ntaken; i++)
@@ -332,11 +315,9 @@ ask_target(MlcTarget *target)
 		if ((wish->mask & (UINT64CONST(1) << target->number)) == 0 ||
 			!mlc_group_owns(target, wish->key, wish->keylen))
 			continue;
-		begin_call(&cmd, "mlc_get", wish);
-		mlc_command_add_cstr(&cmd, token());
-		mlc_command_add_int(&cmd, LEASE_MS);
-		mlc_command_add_cstr(&cmd, target->ns);
-		end_call(&cmd, new_lease(target, i), MLC_EXPECT_LEASE);
+		send_call(new_lease(target, i), MLC_EXPECT_LEASE,
+				  mlc_call_get(mlc_call_args(wish->key, wish->keylen), token(), LEASE_MS,
+							   target->ns, false));
 	}
 	push(target);
 }
@@ -352,39 +333,29 @@ ask(MlcTarget **targets, int ntargets)
 
 static void
 fill(Lease *lease, MlcRule *rule, MlcLoad found, const char *payload,
-	 uint32 payloadlen, const char *hi)
+	 uint32 payloadlen, MlcVersion hi)
 {
-	MlcCommand	cmd;
+	Wish	   *wish = &taken[lease->wish];
 	bool		absent = found == MLC_LOAD_ABSENT;
+	int64		ttl = !absent ? rule->ttl : rule->negative_ttl ? rule->negative_ttl : mlc_negative_ttl;
 
-	mlc_size_sent(lease->target->conn, taken[lease->wish].key,
-				  taken[lease->wish].keylen, payloadlen);
-	begin_call(&cmd, "mlc_fill", &taken[lease->wish]);
-	mlc_command_add_cstr(&cmd, token());
-	mlc_command_add(&cmd, absent ? "" : payload, absent ? 0 : payloadlen);
-	if (absent && rule->negative_ttl == 0)
-		mlc_command_add_int(&cmd, mlc_negative_ttl);
-	else
-		mlc_command_add_int(&cmd, absent ? rule->negative_ttl : rule->ttl);
-	mlc_command_add_cstr(&cmd, lease->applied);
-	mlc_command_add_cstr(&cmd, hi);
-	mlc_command_add_cstr(&cmd, absent ? "1" : "0");
-	mlc_command_add_cstr(&cmd, lease->target->ns);
-	end_call(&cmd, lease, MLC_EXPECT_FILL);
+	mlc_size_sent(lease->target->conn, wish->key, wish->keylen, payloadlen);
+	send_call(lease, MLC_EXPECT_FILL,
+			  mlc_call_fill(wish->key, wish->keylen, token(), absent ? NULL : payload,
+							payloadlen, ttl, lease->answer.applied, hi, lease->target->ns));
 }
 
 /* Readers need not wait for a lease that we have no use for. */
 static void
 give_back(Lease *lease)
 {
-	MlcCommand	cmd;
+	Wish	   *wish = &taken[lease->wish];
 
 	if (MLC_FAULT_SKIP("relay-refresh-give-back"))
 		return;
-	begin_call(&cmd, "mlc_invalidate", &taken[lease->wish]);
-	mlc_command_add_cstr(&cmd, lease->target->ns);
-	mlc_command_add_cstr(&cmd, "");
-	end_call(&cmd, lease, MLC_EXPECT_FILL);
+	send_call(lease, MLC_EXPECT_FILL,
+			  mlc_call_invalidate(mlc_call_args(wish->key, wish->keylen), lease->target->ns,
+								  "", NULL));
 }
 
 /* ---- loading ---- */
@@ -396,7 +367,7 @@ give_back(Lease *lease)
  */
 static MlcLoad
 load(MlcRule *rule, Wish *wish, char **payload, uint32 *payloadlen,
-	 char *hi)
+	 MlcVersion *hi)
 {
 	MlcVersion	version;
 	MlcLoad		found;
@@ -405,7 +376,7 @@ load(MlcRule *rule, Wish *wish, char **payload, uint32 *payloadlen,
 	PushActiveSnapshot(GetLatestSnapshot());
 	version.lsn = mlc_wal_insert_end();
 	version.tli = mlc_decode_timeline(version.lsn);
-	mlc_version_print(version, hi);
+	*hi = version;
 	if (wish->replica)
 		last_reload = reloads[wish->hash % lengthof(reloads)] = version.lsn;
 	MLC_FAULT("relay-reload");
@@ -433,7 +404,7 @@ warn(int32 rule, const char *message)
 
 /* What goes wrong is the loader's fault: a warning, and FOREIGN. */
 static MlcLoad
-try_load(Wish *wish, MlcRule *rule, char **payload, uint32 *payloadlen, char *hi)
+try_load(Wish *wish, MlcRule *rule, char **payload, uint32 *payloadlen, MlcVersion *hi)
 {
 	MemoryContext caller = CurrentMemoryContext;
 	ResourceOwner owner = CurrentResourceOwner;
@@ -488,7 +459,7 @@ try_load(Wish *wish, MlcRule *rule, char **payload, uint32 *payloadlen, char *hi
 static bool
 has_lease(Lease *lease, int wish)
 {
-	return lease->wish == wish && lease->applied[0] != '\0' &&
+	return lease->wish == wish && lease->answer.kind == MLC_ANSWER_LEASE &&
 		lease->target != NULL && !lease->target->aside;
 }
 
@@ -498,7 +469,7 @@ reload(int at)
 {
 	char	   *payload = NULL;
 	uint32		payloadlen = 0;
-	char		hi[MLC_VERSION_LEN + 1];
+	MlcVersion	hi;
 	MlcLoad		found;
 	MlcRule		rule;
 	bool		any = false;
@@ -507,7 +478,7 @@ reload(int at)
 		any = has_lease(&leases[i], at);
 	if (!any)
 		return;
-	found = try_load(&taken[at], &rule, &payload, &payloadlen, hi);
+	found = try_load(&taken[at], &rule, &payload, &payloadlen, &hi);
 	for (int i = 0; i < nleases; i++)
 	{
 		if (!has_lease(&leases[i], at))

@@ -104,9 +104,6 @@ extern void mlc_intake_init(void);
 /* The relay's copy of a rule, with its targets resolved. */
 extern MlcRelayRule *mlc_intake_rule(const MlcRule *rule);
 
-/* Does the rule fan out to the server of this name? */
-extern bool mlc_intake_names(const MlcRelayRule *rule, const char *server);
-
 /* Targets came or went: the rules' masks are made anew. */
 extern void mlc_intake_resolve_all(void);
 

@@ -19,7 +19,7 @@
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "base/wal.h"
-#include "redis/command.h"
+#include "redis/calls_strong.h"
 #include "relay/relay.h"
 #include "relay/reopen.h"
 #include "relay/sweep.h"
@@ -42,7 +42,7 @@ note_finished(MlcTarget *target, MlcReply *closers)
 	{
 		MlcReply   *closer = closers->elements[i];
 
-		if (closer->type == MLC_REPLY_STRING && mlc_sweep_owner_is_gone(closer->str))
+		if (mlc_sweep_owner_is_gone(closer->str))
 			target->closers = lappend(target->closers, pstrdup(closer->str));
 	}
 	CommitTransactionCommand();
@@ -63,14 +63,9 @@ ask_for_closers(MlcTarget *target)
 	if ((target->all_open && target->stat->closings == closings) ||
 		!TimestampDifferenceExceeds(target->closers_asked, GetCurrentTimestamp(), ASK_AGAIN))
 		return;
-	reply = mlc_command_simple(target->conn, "FCALL", "mlc_closers", "0", target->ns, NULL);
-	if (!mlc_target_good(target, reply, "mlc_closers"))
+	reply = mlc_target_call(target, mlc_call_closers(target->ns));
+	if (reply == NULL)
 		return;
-	if (reply->type != MLC_REPLY_ARRAY)
-	{
-		mlc_target_fail(target, "mlc_closers: unexpected reply");
-		return;
-	}
 	target->all_open = reply->nelements == 0;
 	if (!target->all_open)
 	{
@@ -87,23 +82,13 @@ static bool
 reopen(MlcTarget *target)
 {
 	char		applied[MLC_VERSION_LEN + 1];
-	MlcCommand	cmd;
 	MlcReply   *reply;
-	ListCell   *lc;
 
 	mlc_version_print(target->applied, applied);
-	mlc_command_init(&cmd);
-	mlc_command_add_cstr(&cmd, "FCALL");
-	mlc_command_add_cstr(&cmd, "mlc_reopen");
-	mlc_command_add_cstr(&cmd, "0");
-	mlc_command_add_cstr(&cmd, target->ns);
-	mlc_command_add_cstr(&cmd, applied);
-	foreach(lc, target->closers)
-		mlc_command_add_cstr(&cmd, lfirst(lc));
-	reply = mlc_command_call(&cmd, target->conn);
+	reply = mlc_target_call(target, mlc_call_reopen(target->ns, applied, target->closers));
 	list_free_deep(target->closers);
 	target->closers = NIL;
-	return mlc_target_good(target, reply, "mlc_reopen");
+	return reply != NULL;
 }
 
 void

@@ -27,7 +27,7 @@
 #include "catalog/pg_inherits.h"
 #include "cluster/group.h"
 #include "miscadmin.h"
-#include "redis/command.h"
+#include "redis/calls_deliver.h"
 #include "relay/relay.h"
 #include "relay/sweep.h"
 #include "shm/l1.h"
@@ -183,28 +183,18 @@ mlc_sweep_owner_is_gone(const char *owner)
 static bool
 end_mark(MlcTarget *target, MlcReply *key, MlcReply *owner)
 {
-	MlcCommand	cmd;
+	MlcArgs    *keys = mlc_call_args(key->str, key->len);
 
 	if (!mlc_group_ask_anyway(target))
 		return false;
-	mlc_command_init(&cmd);
-	mlc_command_add_cstr(&cmd, "FCALL");
-	mlc_command_add_cstr(&cmd, target->group ? "mlc_remove" : "mlc_invalidate");
-	mlc_command_add_cstr(&cmd, target->group ? "0" : "1");
-	if (target->group == NULL)
-		mlc_command_add(&cmd, key->str, key->len);
-	mlc_command_add_cstr(&cmd, target->ns);
-	mlc_command_add(&cmd, owner->str, owner->len);
-	if (target->group)
-		mlc_command_add(&cmd, key->str, key->len);
 	sweep.ended++;
-	return mlc_target_good(target, mlc_command_call(&cmd, target->conn),
-						   "mlc_invalidate");
+	return mlc_target_call(target, target->group ? mlc_call_remove(keys, target->ns, owner->str) :
+						   mlc_call_invalidate(keys, target->ns, owner->str, NULL)) != NULL;
 }
 
 /* Ends what is over among {key, owner, key, owner...}.  False: it is down. */
 static bool
-end_marks(MlcTarget *target, MlcReply *marks)
+end_marks(MlcTarget *target, const MlcReply *marks)
 {
 	ResourceOwner owner = CurrentResourceOwner;
 	bool	   *gone = palloc0(sizeof(bool) * (marks->nelements / 2 + 1));
@@ -213,9 +203,7 @@ end_marks(MlcTarget *target, MlcReply *marks)
 	StartTransactionCommand();
 	(void) GetTransactionSnapshot();
 	for (size_t i = 0; i + 1 < marks->nelements; i += 2)
-		gone[i / 2] = marks->elements[i]->type == MLC_REPLY_STRING &&
-			marks->elements[i + 1]->type == MLC_REPLY_STRING &&
-			mlc_sweep_owner_is_gone(marks->elements[i + 1]->str);
+		gone[i / 2] = mlc_sweep_owner_is_gone(marks->elements[i + 1]->str);
 	CommitTransactionCommand();
 	CurrentResourceOwner = owner;
 	MemoryContextSwitchTo(mlc_relay->scratch);
@@ -229,25 +217,14 @@ end_marks(MlcTarget *target, MlcReply *marks)
 static void
 scan_step(MlcTarget *target, char *cursor, size_t size)
 {
-	MlcReply   *reply;
+	MlcCall    *call = mlc_call_sweep(target->ns, cursor, SCAN_COUNT);
+	MlcStepAnswer step;
 
-	if (!mlc_group_ask_anyway(target))
+	if (!mlc_group_ask_anyway(target) ||
+		!mlc_call_read_step(mlc_target_call(target, call), &step))
 		return;
-	reply = mlc_command_simple(target->conn, "FCALL", "mlc_sweep", "0",
-							   target->ns, cursor, SCAN_COUNT, NULL);
-	if (!mlc_target_good(target, reply, "mlc_sweep"))
-		return;
-	if (reply->type != MLC_REPLY_ARRAY || reply->nelements != 3 ||
-		reply->elements[0]->type != MLC_REPLY_STRING ||
-		reply->elements[2]->type != MLC_REPLY_ARRAY)
-	{
-		mlc_target_fail(target, "mlc_sweep: unexpected reply");
-		return;
-	}
-	strlcpy(cursor, reply->elements[0]->str, size);
-	if (strcmp(cursor, "0") == 0)
-		cursor[0] = '\0';
-	(void) end_marks(target, reply->elements[2]);
+	strlcpy(cursor, strcmp(step.cursor, "0") == 0 ? "" : step.cursor, size);
+	(void) end_marks(target, step.keys);
 }
 
 static void

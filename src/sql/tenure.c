@@ -11,6 +11,7 @@
 #include "foreign/foreign.h"
 #include "launch/farewell.h"
 #include "miscadmin.h"
+#include "redis/calls_state.h"
 #include "redis/claim.h"
 #include "redis/cluster.h"
 #include "redis/script.h"
@@ -39,7 +40,8 @@ evict_rivals(MlcServer *server, const MlcRedisOptions *options, bool *any)
 	foreach(lc, verdict.rivals)
 	{
 		MlcClaim   *rival = lfirst(lc);
-		MlcReply   *reply = mlc_claim_evict(conn, server, rival->ns, mlc_claim_holder());
+		MlcReply   *reply = mlc_call_ask(conn, mlc_call_evict(rival->ns, server->options.database,
+															  mlc_claim_holder()));
 
 		if (reply == NULL || reply->type == MLC_REPLY_ERROR)
 			return reply ? reply->str : mlc_conn_error(conn);

@@ -1,0 +1,117 @@
+/*-------------------------------------------------------------------------
+ *
+ * redis/calls_deliver.h
+ *	  Calls that deliver changes, to single keys and to many in steps.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_REDIS_CALLS_DELIVER_H
+#define MLC_REDIS_CALLS_DELIVER_H
+
+#include "redis/calls.h"
+
+/* With many_slots, for a master of a cluster, this is mlc_deliver. */
+static inline MlcCall *
+mlc_call_apply(bool many_slots, const MlcArgs *keys, const char *ns, const char *nonce,
+			   const char *op, int64 ttl, const char *versions, const MlcArgs *payloads)
+{
+	return many_slots ?
+		mlc_call("mlc_deliver", MLC_CALL_COUNTS, "ssslsZ", ns, nonce, op, ttl, versions, keys, payloads) :
+		mlc_call("mlc_apply", MLC_CALL_COUNTS, "A;ssslsA", keys, ns, nonce, op, ttl, versions, payloads);
+}
+
+static inline MlcCall *
+mlc_call_keep(const char *key, uint32 keylen, const char *ns, int64 ms)
+{
+	return mlc_call("mlc_keep", "i", "b;sl", key, keylen, ns, ms);
+}
+
+static inline MlcCall *
+mlc_call_set(const MlcArgs *key_and_indexes, const char *ns, const char *nonce,
+			 MlcVersion version, int64 ttl, const char *value, uint32 valuelen)
+{
+	return mlc_call("mlc_set", MLC_CALL_COUNTS, "A;ssvlb", key_and_indexes, ns, nonce,
+					version, ttl, value, valuelen);
+}
+
+static inline MlcCall *
+mlc_call_unset(const char *key, uint32 keylen, const char *ns, const char *nonce,
+			   MlcVersion version)
+{
+	return mlc_call("mlc_unset", MLC_CALL_COUNTS, "b;ssssvs", key, keylen, ns, nonce, "i",
+					"0", version, "");
+}
+
+static inline MlcCall *
+mlc_call_touch(const MlcArgs *key_and_index, const char *ns, const char *nonce,
+			   MlcVersion version, int64 ttl)
+{
+	return mlc_call("mlc_touch", "i", "A;ssvl", key_and_index, ns, nonce, version, ttl);
+}
+
+static inline MlcCall *
+mlc_call_enter(const char *index, uint32 indexlen, const char *key, uint32 keylen,
+			   int64 ttl)
+{
+	return mlc_call("mlc_enter", "i", "b;bl", index, indexlen, key, keylen, ttl);
+}
+
+static inline MlcCall *
+mlc_call_indexes(const char *ns, const char *what, const char *slots)
+{
+	return mlc_call("mlc_indexes", "i", "sss", ns, what, slots);
+}
+
+/* ---- walks ---- */
+
+#define MLC_CURSOR_LEN 24
+
+/* What one step says.  An array that its function does not give is empty. */
+typedef struct MlcStepAnswer
+{
+	char		cursor[MLC_CURSOR_LEN]; /* "0" at the end */
+	int64		removed;
+	const MlcReply *keys;		/* that may be on another node in part */
+	int64		slots_done;
+	const MlcReply *slots_missing;
+} MlcStepAnswer;
+
+/* False if reply is NULL or no such answer. */
+extern bool mlc_call_read_step(const MlcReply *reply, MlcStepAnswer *step);
+
+static inline MlcCall *
+mlc_call_untag(const char *index, const char *ns, const char *cursor, const char *count,
+			   const char *version)
+{
+	return mlc_call("mlc_untag", "[si", "s;ssss", index, ns, cursor, count, version);
+}
+
+static inline MlcCall *
+mlc_call_untag_slots(const char *ns, const char *what, const char *version,
+					 const char *count, int skip, const char *cursor, const char *slots)
+{
+	return mlc_call("mlc_untag_slots", "[siSiS", "ssssdss", ns, what, version, count, skip,
+					cursor, slots);
+}
+
+static inline MlcCall *
+mlc_call_purge(const char *ns, const char *cursor, const char *count, const char *glob,
+			   const char *version)
+{
+	return mlc_call("mlc_purge", "[si", "sssss", ns, cursor, count, glob, version);
+}
+
+static inline MlcCall *
+mlc_call_tidy(const char *ns, const char *cursor, const char *count)
+{
+	return mlc_call("mlc_tidy", "[si", "sss", ns, cursor, count);
+}
+
+/* In its answer, each key is followed by the owner of a mark. */
+static inline MlcCall *
+mlc_call_sweep(const char *ns, const char *cursor, const char *count)
+{
+	return mlc_call("mlc_sweep", "[siS", "sss", ns, cursor, count);
+}
+
+#endif							/* MLC_REDIS_CALLS_DELIVER_H */

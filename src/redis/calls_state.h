@@ -1,0 +1,151 @@
+/*-------------------------------------------------------------------------
+ *
+ * redis/calls_state.h
+ *	  Calls about a namespace: its state, its keys, and whose it is.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_REDIS_CALLS_STATE_H
+#define MLC_REDIS_CALLS_STATE_H
+
+#include "redis/calls.h"
+
+/* What mlc_state says.  What is missing is an empty string. */
+typedef struct MlcStateAnswer
+{
+	const char *sysid;
+	const char *applied;
+	const char *applying;
+	const char *nonce;
+	bool		armed;
+} MlcStateAnswer;
+
+extern MlcStateAnswer *mlc_call_read_state(const MlcReply *reply);
+
+static inline MlcCall *
+mlc_call_state(const char *ns)
+{
+	return mlc_call("mlc_state", "[ssssi", "s", ns);
+}
+
+static inline MlcCall *
+mlc_call_disarm(const char *ns, const char *nonce, const char *sysid)
+{
+	return mlc_call("mlc_disarm", "+", "sss", ns, nonce, sysid);
+}
+
+static inline MlcCall *
+mlc_call_begin(const char *ns, const char *nonce, const char *sysid, MlcVersion applied)
+{
+	return mlc_call("mlc_begin", "+", "sssv", ns, nonce, sysid, applied);
+}
+
+static inline MlcCall *
+mlc_call_adopt(const char *ns, const char *old, const char *nonce)
+{
+	return mlc_call("mlc_adopt", "i", "sss", ns, old, nonce);
+}
+
+static inline MlcCall *
+mlc_call_arm(const char *ns, const char *nonce)
+{
+	return mlc_call("mlc_arm", "+", "ss", ns, nonce);
+}
+
+static inline MlcCall *
+mlc_call_prolong(const char *ns, const char *nonce, int64 deadline)
+{
+	return mlc_call("mlc_prolong", "i", "ssl", ns, nonce, deadline);
+}
+
+static inline MlcCall *
+mlc_call_publish(const char *ns, const char *nonce, MlcVersion expected, MlcVersion applied,
+				 MlcVersion applying)
+{
+	return mlc_call("mlc_publish", "i", "ssvvv", ns, nonce, expected, applied, applying);
+}
+
+static inline MlcCall *
+mlc_call_place(const char *ns, const char *tag)
+{
+	return mlc_call("mlc_place", "+", "ss", ns, tag);
+}
+
+static inline MlcCall *
+mlc_call_placed(const char *ns)
+{
+	return mlc_call("mlc_placed", "s", "s", ns);
+}
+
+static inline MlcCall *
+mlc_call_replace(const char *ns, const char *old, const char *nonce, const char *tag,
+				 const char *sysid, MlcVersion applied)
+{
+	return mlc_call("mlc_replace", "i", "sssssv", ns, old, nonce, tag, sysid, applied);
+}
+
+static inline MlcCall *
+mlc_call_templates(const char *ns, bool only, const List *templates)
+{
+	return mlc_call("mlc_templates", "S", "sdL", ns, only, templates);
+}
+
+static inline MlcCall *
+mlc_call_shape(const char *ns, int rule, const MlcArgs *shape)
+{
+	return mlc_call("mlc_shape", "+", "sdA", ns, rule, shape);
+}
+
+static inline MlcCall *
+mlc_call_keep_shapes(const char *ns, const MlcArgs *rules)
+{
+	return mlc_call("mlc_keep_shapes", "+", "sA", ns, rules);
+}
+
+static inline MlcCall *
+mlc_call_utf8(const char *ns, bool set)
+{
+	return mlc_call("mlc_utf8", "i", "sd", ns, set);
+}
+
+/* mlc_claim_list() reads the answer. */
+static inline MlcCall *
+mlc_call_claims(const char *ns, int db)
+{
+	return mlc_call("mlc_claims", "[iii", "sd", ns, db);
+}
+
+static inline MlcCall *
+mlc_call_claim(const char *ns, int db, int64 serial, const char *holder, const char *label,
+			   int64 timeline, const char *visit, bool forget, const char *losers,
+			   const List *templates)
+{
+	return mlc_call("mlc_claim", "i", "sdlsslsdsL", ns, db, serial, holder, label, timeline,
+					visit, forget, losers, templates);
+}
+
+static inline MlcCall *
+mlc_call_holds(const char *ns, const char *holder)
+{
+	return mlc_call("mlc_holds", "i", "ss", ns, holder);
+}
+
+static inline MlcCall *
+mlc_call_visited(const char *ns, int db, const char *visit)
+{
+	return mlc_call("mlc_visited", "i", "sds", ns, db, visit);
+}
+
+static inline MlcCall *
+mlc_call_evict(const char *ns, int db, const char *heir)
+{
+	return mlc_call("mlc_evict", "+", "sds", ns, db, heir);
+}
+
+static inline MlcCall *
+mlc_call_leave(const char *ns, const char *visit, const char *step)
+{
+	return mlc_call("mlc_leave", "i", "sss", ns, visit, step);
+}
+
+#endif							/* MLC_REDIS_CALLS_STATE_H */
