@@ -3,8 +3,9 @@
 Each entry: name, text in mlcache.lua (must stand there exactly once), what
 replaces it, and the tests (Class.test) that must fail.
 """
+import mutants_merge
 
-MUTANTS = [
+MUTANTS = mutants_merge.MUTANTS + [
     # -- terms and claims
     ("a term never runs out",
      "now >= term.to or now < term.from", "false",

@@ -160,6 +160,23 @@ do
 
 	keyspace.unescape = unescape
 
+	-- Has the key the shape of this rule, and may it be spelled as the rule does?
+	function keyspace.spells(ns, rule, key)
+		local shape = known[ns] and known[ns].by_rule[rule]
+		if not shape or sub(key, 1, #shape.head) ~= shape.head then
+			return false
+		end
+		local texts, escaped = split(shape, key)
+		for i, column in ipairs(escaped and shape or {}) do
+			if column.kind.own and not is_own(column, texts[i]) then
+				return true, false
+			end
+		end
+		return escaped, escaped
+	end
+
+	keyspace.is_utf8 = is_utf8
+
 	-- Would the fill cache a row under a key that its changes do not reach?
 	-- payload is false where the fill says that there is no row.
 	function keyspace.is_misspelled(ns, key, payload, tagged)

@@ -57,6 +57,7 @@ local armed = {}
 local terms = {}			-- of armings that run out
 local claims = {}			-- whose the namespaces are
 local tags = {}				-- of state keys, where the relay has said so
+local buffers = {}			-- of write-back, by namespace (merge_seal.lua)
 local keyspace = {}			-- functions of keys.lua
 
 -- Keys that are closed by prefix (writer.lua).  This is lost only together with
@@ -900,7 +901,12 @@ end
 -- What a reader is told of one key, whose entry and guard have been read.  With a
 -- lease, its guard says of tags what tags() returns.
 local function look(ns, key, name, payload, text, token, lease_ms, nonce, applied, applying, stale,
-	tags)
+	tags, committed)
+	if buffers[ns] and not committed and not keyspace.is_loader(token) and buffers[ns].gives(key) then
+		return buffers[ns].look(key, text, applied, function()
+			return look(ns, key, name, payload, text, token, lease_ms, nonce, applied, applying, nil, tags, true)
+		end)
+	end
 	if text and #text ~= PLAIN_ENTRY_LEN and keyspace.is_stamped_by_other(ns, text) then
 		text = false
 	end

@@ -178,6 +178,9 @@ do
 		if step == 'finish' then
 			redis.call('UNLINK', state_key(ns))
 			visits[visit] = nil
+			if buffers[ns] then
+				buffers[ns]:erase()
+			end
 		end
 		return 1
 	end

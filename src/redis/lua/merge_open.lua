@@ -1,0 +1,210 @@
+
+-- ======================================================================
+-- Write-back: taking changes into the open batch, and reading them from batches.
+--
+-- A batch is a hash.  Its number is fixed before the first change enters, so
+-- every copy of this Redis has a change under the same number or not at all.
+-- Its fields are as follows, with '|' standing for the byte 1:
+--
+--	 open			 "changes keys bytes", until it is sealed
+--	 sealed			 the same, afterwards
+--	 since			 the stamp of its first change
+--	 |#|key			 the key has changes here
+--	 column||key	 the column's operands, combined
+--	 column|@|key	 "stamp version operand" under the rule "last".  What was
+--					 committed up to the version was written before the operand.
+--	 column|#|key	 how many operands there are, where they cannot be combined
+--	 column|n|key	 the nth of these
+--
+-- The flusher's side, and what a buffer is in memory, is in merge_seal.lua.
+-- ======================================================================
+
+merging.batch = (function()
+	local batch = {}
+	local KEY_FIELD = '\1#\1'
+	local FIELD_BYTES = 48		-- about what Redis needs beside a field's text
+	local MAX_KEY = 65535		-- MLC_KEY_MAX_LEN in model/key.h
+	local MAX_OPERAND = 1024 * 1024
+	local MAX_ARGS = 1 + 2 * 1600
+	local KNOWN_BYTES = 2 * 1024 * 1024	-- of keys whose rule is remembered
+
+	function batch.add_column(columns, column)
+		local form = column.how == 'last' and '@' or column.combine and '' or '#'
+		column.field = column.name .. '\1' .. form .. '\1'
+		columns[#columns + 1], columns[column.name] = column, column
+	end
+
+	local function item_field(column, number, key)
+		return column.name .. format('\1%d\1', number) .. key
+	end
+
+	-- The columns of the merge rules that a key has.  Otherwise nil, and whether
+	-- the key looks like one of theirs but is spelled wrongly.
+	function batch.columns_of(buffer, key)
+		local misspelled = false
+		if buffer.known[key] or #key > MAX_KEY then
+			return buffer.known[key]
+		end
+		for rule, columns in pairs(buffer.rules) do
+			local fits, own = keyspace.spells(buffer.ns, rule, key)
+			if own then
+				if buffer.known_bytes >= KNOWN_BYTES then
+					buffer.known, buffer.known_bytes = {}, 0
+				end
+				buffer.known[key], buffer.known_bytes = columns, buffer.known_bytes + FIELD_BYTES + #key
+				return columns
+			end
+			misspelled = misspelled or fits
+		end
+		return nil, misspelled
+	end
+
+	-- Microseconds since 1970, by the clock of PostgreSQL.
+	local function stamp(buffer)
+		local time = redis.call('TIME')
+		buffer.stamp = math.max(buffer.stamp + 1, time[1] * 1000000 + time[2] + buffer.skew)
+		return format('%.0f', buffer.stamp)
+	end
+
+	-- A version that PostgreSQL is known to have reached.
+	local function reached(buffer, key)
+		local text = redis.pcall('MGET', guard_name(key))[1]
+		return is_entry(text) and latest(buffer.version, sub(text, 26, 49)) or buffer.version
+	end
+
+	-- These are used again by every call, since making tables is much of its cost.
+	local asked, written, calls = {'open'}, {'open'}, 0
+
+	-- Replaces the operands by their one spelling, and lists the fields to read.
+	local function check(columns, key, args)
+		local count = 2
+		calls = calls + 1
+		asked[2] = KEY_FIELD .. key
+		for i = 2, #args, 2 do
+			local column, text = columns[args[i]], args[i + 1]
+			if not column then
+				arg_error('column %s has no merge rule', merging.json.quote(sub(args[i], 1, 64)))
+			elseif column.call == calls then
+				arg_error('column "%s" is given twice', column.name)
+			elseif #text > MAX_OPERAND then
+				arg_error('the operand of column "%s" is longer than 1 MB', column.name)
+			end
+			args[i + 1] = column.parse(text, column) or arg_error(
+				'the operand is invalid or out of range for column "%s" (%s, %s)',
+				column.name, column.kind_name, column.how)
+			column.call, count = calls, count + 1
+			asked[count] = column.field .. key
+		end
+		return count
+	end
+
+	-- Lists the fields to write.  -> how many items that makes, and the bytes added.
+	local function combine(buffer, columns, key, args, found)
+		local n, bytes = 2, 0
+		for i = 3, #found do
+			local column, value, old = columns[args[2 * i - 4]], args[2 * i - 3], found[i]
+			if column.combine then
+				value = old and column.combine(old, value) or value
+			elseif column.how == 'last' then
+				value = stamp(buffer) .. ' ' .. reached(buffer, key) .. ' ' .. value
+			else
+				local number = (old or 0) + 1
+				written[n + 1], written[n + 2] = item_field(column, number, key), value
+				bytes = bytes + FIELD_BYTES + #written[n + 1] + #value
+				n, value = n + 2, format('%d', number)
+			end
+			written[n + 1], written[n + 2] = asked[i], value
+			n, bytes = n + 2, bytes + #value + (old and -#old or FIELD_BYTES + #asked[i])
+		end
+		return n, bytes
+	end
+
+	-- One command writes all of a change, so a call that fails has written nothing.
+	local function take(buffer, columns, key, args)
+		local open = buffer.open
+		local found = redis.pcall('HMGET', open.name, unpack(asked, 1, check(columns, key, args)))
+		if found[1] ~= open.header then
+			return 'unarmed'	-- the data is not what the flusher has looked at
+		end
+		local n, added = combine(buffer, columns, key, args, found)
+		local keys, since = open.keys, open.since
+		if not found[2] then
+			written[n + 1], written[n + 2] = asked[2], ''
+			n, keys, added = n + 2, keys + 1, added + FIELD_BYTES + #key
+		end
+		local bytes = open.bytes + added
+		if keys > buffer.room_keys or bytes > buffer.room_bytes then
+			buffer.full = true
+			return 'full'
+		end
+		if open.changes == 0 then
+			since = stamp(buffer)
+			written[n + 1], written[n + 2] = 'since', since
+			n = n + 2
+		end
+		if added ~= 0 or keys ~= open.keys then
+			open.layout = nil
+		end
+		local layout = open.layout or format('%%d %d %d', keys, bytes)
+		written[2] = format(layout, open.changes + 1)
+		redis.call('HSET', open.name, unpack(written, 1, n))
+		open.header, open.layout, open.changes = written[2], layout, open.changes + 1
+		open.keys, open.bytes, open.since = keys, bytes, since
+		return 'ok'
+	end
+
+	-- 1 key; ns, column, operand [, column, operand...] -> 'ok', or else 'full' or
+	-- 'unarmed', after which the caller writes through mlcache.merge().
+	local function mlc_merge(keys, args)
+		if #keys ~= 1 or #args < 3 or #args % 2 == 0 or #args > MAX_ARGS then
+			arg_error('expected a key, the namespace, and pairs of a column and its operand')
+		end
+		local key, ns = keys[1], args[1]
+		local buffer, claim = buffers[ns], claims[ns]
+		if not (buffer and buffer.takes and armed[ns] and claim and claim.holder == buffer.holder) or
+			terms[ns] and has_run_out(ns) then
+			return 'unarmed'
+		end
+		local columns, misspelled = buffer.known[key], false
+		if not columns then
+			columns, misspelled = batch.columns_of(buffer, key)
+		end
+		if misspelled then
+			arg_error('the key is not spelled as its rule spells it')
+		end
+		return columns and take(buffer, columns, key, args) or 'unarmed'
+	end
+
+	-- Has the batch changes of the key?  One whose slot has left has none here.
+	function batch.has(which, key)
+		return which.changes > 0 and redis.pcall('HMGET', which.name, KEY_FIELD .. key)[1]
+	end
+
+	-- Calls visit(column, operand [, stamp, version]) for what a batch has of a key.
+	-- Gives up and returns false at a column with more operands than the limit.
+	function batch.read(which, columns, key, limit, visit)
+		local fields = {}
+		for i, column in ipairs(columns) do
+			fields[i] = column.field .. key
+		end
+		for i, value in ipairs(redis.call('HMGET', which.name, unpack(fields))) do
+			local column = columns[i]
+			if value and column.combine then
+				visit(column, value)
+			elseif value and column.how == 'last' then
+				local time, version, operand = match(value, '^(%d+) (%x+) (.*)$')
+				visit(column, operand, time, version)
+			elseif value and tonumber(value) > limit then
+				return false
+			elseif value then
+				for number = 1, tonumber(value) do
+					visit(column, redis.call('HMGET', which.name, item_field(column, number, key))[1])
+				end
+			end
+		end
+		return true
+	end
+
+	register('mlc_merge', mlc_merge)
+	return batch
+end)()

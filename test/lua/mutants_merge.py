@@ -1,0 +1,25 @@
+"""The mutants of write-back, in the form of mutants.py."""
+
+ARMED = ["Batches.test_taken_only_while_armed"]
+PROMOTED = ["Batches.test_a_promoted_replica"]
+KEPT = ["Batches.test_kept"]
+ONCE = ["Shown.test_once_on_the_whole_way"]
+
+MUTANTS = [("write-back: " + name, *rest) for name, *rest in [
+    ("sums are doubles", "#a < 10 and #b < 10 and ", "", ["Operands.test_each_rule"]),
+    ("no arming", "buffer.takes and armed[ns] and", "buffer.takes and", ARMED),
+    ("a flush goes unnoticed", "found[1] ~= open.header", "false", ARMED),
+    ("any holder", " and claim.holder == buffer.holder", "", ARMED),
+    ("any policy", " and not evicts\n", "\n", ["Batches.test_eviction"]),
+    ("the number is not raised", "math.max(following, known + 1)", "following", PROMOTED),
+    ("what is applied waits", "note_committed(buffer, known, buffer.version)", "", PROMOTED),
+    ("dropped before the relay", " or before(applied, batch.to)", "", KEPT),
+    ("dropped before the standbys", "not before(standbys, batch.to)", "true", KEPT),
+    ("dropped within the window", "now - batch.committed_at >= window", "true", KEPT),
+    ("a farewell takes changes", " and buffer.open.changes == 0", "",
+     ["Batches.test_no_purge_or_farewell_takes_them"]),
+    ("shown twice", " or which.from and before(which.from, hi)", "", ONCE),
+    ("filled on the way", "and is_on_its_way(buffer, key, applied)", "and false", ONCE),
+    ("a loser is shown", "version and before(version, hi)", "false",
+     ["Shown.test_last_may_have_lost"]),
+]]

@@ -1,0 +1,227 @@
+"""Write-back: operands, batches and reads, with the test as the flusher."""
+import decimal
+import random
+
+import redis
+
+from harness import V, LibraryTest
+
+HEAD = "mlc:state:buffer/db"
+COLUMNS = [
+    ("n", "sum", "integer", 2**63, ""), ("small", "sum", "integer", 2**15, ""),
+    ("any", "sum", "numeric", "", ""), ("price", "sum", "numeric", 1000, 2),
+    ("top", "greatest", "integer", 2**63, ""), ("low", "least", "numeric", "", ""),
+    ("at", "greatest", "timestamptz", "", 6), ("day", "least", "date", "", ""),
+    ("word", "greatest", "text", "", ""), ("title", "last", "text", 5, ""),
+    ("ids", "union", "integer[]", 2**31, ""), ("tags", "union", "text[]", "", ""),
+    ("doc", "union", "json", "", ""), ("flag", "greatest", "boolean", "", ""),
+    ("uid", "last", "uuid", "", ""),
+]
+
+
+class MergeTest(LibraryTest):
+    def setUp(self):
+        super().setUp()
+        self.arm()
+        self.adopt()
+
+    def claim(self, holder):
+        serial = self.fcall("mlc_claims", [], "db", 0)[0]
+        self.fcall("mlc_claim", [], "db", 0, serial, holder, "", 1, "visit", 0, "")
+        self.begin()
+
+    def arm(self):
+        self.claim("us")
+        self.fcall("mlc_shape", [], "db", 7, "p:", "id", "integer", 0, "")
+
+    def adopt(self, known=0, total=0):
+        self.fcall("mlc_buffer_adopt", [HEAD], "db", "us", "tok", "id", "line", "redis", known,
+                   total, V(100), *[item for column in COLUMNS for item in (7, *column)])
+        return self.step()
+
+    def step(self, action="look", done=0, to=0, now=100, standbys=0, window=0, keys=1000,
+             size=10**6, token="tok"):
+        names = "writer id time total open keys since full evicts number changes upto".split()
+        return dict(zip(names, self.fcall("mlc_buffer_step", [HEAD], token, action, done, V(to),
+                                          V(now), V(standbys), window, keys, size, 0)))
+
+    def merge(self, *pairs, key="p:1"):
+        return self.fcall("mlc_merge", [key], "db", *pairs)
+
+    def put(self, payload, lo=100, hi=100, key="p:1"):
+        self.r.mset({key: payload, "mlc:{%s}" % key: "%s|%s||||||" % (V(lo), V(hi))})
+
+    def publish(self, applied):
+        self.r.hset("mlc:state:db", "applied", V(applied))
+
+    def shown(self, key="p:1"):
+        answer = self.get(key)
+        self.assertEqual(answer[-1], "merging")
+        return answer[1] if answer[0] == "hit" else answer[0]
+
+
+class Operands(MergeTest):
+    def test_sums_are_exact(self):
+        rnd, total = random.Random(1), decimal.Decimal(0)
+        self.put('{"any":0}')
+        with decimal.localcontext(decimal.Context(prec=200)):
+            for _ in range(200):
+                digits = "".join(rnd.choice("0099915") for _ in range(rnd.randint(1, 30)))
+                operand = rnd.choice(["%s%se%d" % (rnd.choice("+-"), digits, rnd.randint(-12, 3))]
+                                     * 3 + [format(-total, "f")])
+                total += decimal.Decimal(operand)
+                self.assertEqual(self.merge("any", operand), "ok")
+                self.assertEqual(self.shown(), '{"any":%s}' % format(total, "f"))
+
+    def test_each_rule(self):
+        for i, (column, old, operands, new) in enumerate([
+            ("n", 2**53, [1, 2**62, -2**62], 2**53 + 1), ("n", "null", [3, -3], 0),
+            ("price", "1.10", ["0.1", "2"], "3.20"), ("price", "1.10", ["0.001"], None),
+            ("small", 32767, [1], None), ("any", '"NaN"', [1], None),
+            ("top", 2**62, [2**62 + 1, 2**62 - 1], 2**62 + 1), ("low", 9, [10, "-1.5", -1], "-1.5"),
+            ("at", '"2026-12-31T23:59:00+00:00"', ["2026-12-31 23:00:00.50-01", "2027-01-01"],
+             '"2027-01-01T00:00:00.5+00:00"'),
+            ("at", "null", ["2024-03-01T05:00+05:30"], '"2024-02-29T23:30:00+00:00"'),
+            ("day", '"2026-01-02"', ["2026-01-01"], '"2026-01-01"'),
+            ("word", '"a"', ["b"], None), ("title", '"x"', ["y", 'é"\n/'], r'"é\"\n/"'),
+            ("ids", "[10,2]", ["[9, 2]", '["3"]', "[ ]"], "[2,3,9,10]"),
+            ("ids", "[]", ["{1}"], None),
+            ("tags", "null", ['["b,]"]', '["a","a"]'], '["a","b,]"]'),
+            ("doc", '{"bb": 1}', ['{"c":[1e400]}'], '{"c": [1e400], "bb": 1}'),
+            ("doc", '{"a": 1}', ['{"a":2}'], None), ("flag", "false", ["T", "f"], "true"),
+            ("uid", "null", ["A" * 32], '"aaaaaaaa-aaaa-aaaa-aaaa-aaaaaaaaaaaa"'),
+        ]):
+            with self.subTest(column=column, operands=operands):
+                key, row = "p:%d" % i, r'{"x":{"n":[1,"\"}"]},"%s":%s,"y":1.50}'
+                self.put(row % (column, old), key=key)
+                for operand in operands:
+                    self.assertEqual(self.merge(column, operand, key=key), "ok")
+                self.assertEqual(self.shown(key),
+                                 "quarantined" if new is None else row % (column, new))
+                self.assertEqual(self.entry(key), row % (column, old))
+
+    def test_bad_ones_change_nothing(self):
+        for column, *operands in [
+            ("small", "", "x", "1.5", "0x10", "nan", "1 ", 32768, -32769, "1e9999", "9" * 5000),
+            ("price", 1000, "."), ("title", "sixsix", b"\xff", "\0"), ("word", "x" * (2**20 + 1)),
+            ("at", "now", "2026-02-29", "2026-01-01 24:01", "2026-01-01 10:00+99", "0123456789"),
+            ("ids", "1", '["a"]', "[1", '{"a":1}'), ("flag", "maybe"), ("uid", "abc"),
+            ("doc", "1", '{"a":NaN}', '{"a":01}', r'{"a":"\u0000"}', "[" * 5000),
+            ("n", 1), ("id", 1),
+        ]:
+            for operand in operands:
+                with self.subTest(column=column, operand=str(operand)[:30]):
+                    self.refuses("MLCARG", "mlc_merge", ["p:1"], "db", "n", 1, column, operand)
+        self.refuses("MLCARG", "mlc_merge", ["p:1"], "db", "n", 1, "any")
+        self.refuses("MLCARG", "mlc_merge", ["p:01"], "db", "n", 1)
+        self.assertEqual(self.merge("n", 1, key="q:1"), "unarmed")
+
+
+class Batches(MergeTest):
+    def test_limits(self):
+        self.step(keys=2)
+        self.assertEqual([self.merge("n", 1, key="p:%d" % i) for i in (1, 2, 3, 1)],
+                         ["ok", "ok", "full", "ok"])
+        self.assertEqual(self.step("seal", keys=2)["full"], 100)
+        self.assertEqual(self.merge("n", 1), "full")
+        self.step(done=1, to=110, keys=2, size=2000)
+        self.assertEqual([self.merge("word", "x" * 1000) for _ in range(2)], ["ok", "full"])
+
+    def test_taken_only_while_armed(self):
+        for name, spoil in [
+            ("disarmed", lambda: self.fcall("mlc_disarm", [], "db", "n2", "sys")),
+            ("term", lambda: self.fcall("mlc_prolong", [], "db", "n1", 1)),
+            ("flushed", self.r.flushall), ("taken over", lambda: self.claim("them")),
+            ("restarted", lambda: (self.load(self.r), self.arm())),
+            ("closed", lambda: self.step(keys=0)),
+        ]:
+            with self.subTest(name):
+                self.setUp()
+                self.assertEqual(self.merge("n", 1), "ok")
+                spoil()
+                self.assertEqual(self.merge("n", 1), "unarmed")
+
+    def test_eviction(self):
+        self.addCleanup(self.r.config_set, "maxmemory-policy", "noeviction")
+        self.r.config_set("maxmemory-policy", "allkeys-lru")
+        self.assertEqual(self.step()["evicts"], 1)
+        self.assertEqual(self.merge("n", 1), "unarmed")
+
+    def test_only_the_holder_flushes(self):
+        self.assertEqual(self.step(token="other"), {})
+        self.claim("them")
+        self.assertEqual(self.step(), {})
+        self.assertRaisesRegex(redis.ResponseError, "MLCNONCE", self.adopt)
+
+    def test_a_promoted_replica(self):
+        self.merge("n", 1)
+        self.load(self.r)
+        self.arm()
+        self.assertEqual(self.adopt(known=5, total=9)["number"], 0)
+        self.merge("n", 1)
+        state = self.step("seal")
+        self.assertEqual((state["number"], state["changes"], state["upto"]), (6, 1, 10))
+        self.assertEqual(self.adopt(known=0)["number"], 1)
+
+    def test_flushed_changes_are_counted(self):
+        self.merge("n", 1)
+        self.r.flushall()
+        self.arm()
+        self.assertEqual(self.step(), {})
+        self.assertEqual(self.adopt()["total"], 1)
+
+    def test_kept(self):
+        for applied, options, kept in [
+            (109, dict(standbys=110), 1), (110, dict(standbys=109), 1),
+            (110, dict(standbys=110, window=10**7), 1), (110, dict(standbys=110), 0),
+            (110, dict(standbys=109, size=1), 0),
+            (110, dict(standbys=109, window=10**7, size=1), 1),
+        ]:
+            self.setUp()
+            self.merge("n", 1)
+            self.step("seal")
+            self.publish(applied)
+            self.step(done=1, to=110, **options)
+            self.assertEqual(self.r.exists(HEAD + "/1"), kept, (applied, options))
+
+    def test_no_purge_or_farewell_takes_them(self):
+        self.merge("n", 1)
+        self.fcall("mlc_purge", [], "db", 0, 1000, "*")
+        self.fcall("mlc_leave", [], "db", "visit", "finish")
+        self.assertEqual(self.step("seal")["changes"], 1)
+        self.assertEqual({self.r.pttl(key) for key in self.r.keys()}, {-1})
+        self.step("erase", done=1, to=110)
+        self.assertEqual(self.r.keys(), [])
+
+
+class Shown(MergeTest):
+    def test_once_on_the_whole_way(self):
+        self.put('{"n":0}')
+        self.merge("n", 1)
+        self.step("seal", now=105)
+        self.merge("n", 10)
+        self.assertEqual(self.shown(), '{"n":11}')
+        self.assertEqual(self.get("p:1", "mlcache-1")[1], '{"n":0}')
+        self.put('{"n":1}', 110, 110)
+        self.assertEqual(self.shown(), "quarantined")
+        self.assertEqual(self.fcall("mlc_peek", ["p:1"], "db"), ["miss", "merging"])
+        self.step(done=1, to=110)
+        self.assertEqual(self.shown(), '{"n":11}')
+        self.assertEqual(self.fcall("mlc_peek", ["p:1"], "db")[1], '{"n":11}')
+        self.r.delete("p:1", "mlc:{p:1}")
+        self.assertEqual(self.shown(), "quarantined")
+        self.publish(110)
+        self.assertEqual(self.shown(), "lease")
+
+    def test_a_new_row_is_not_absent(self):
+        self.cache("p:1", absent=1)
+        self.assertEqual(self.shown(), "absent")
+        self.merge("n", 1)
+        self.assertEqual(self.shown(), "quarantined")
+
+    def test_last_may_have_lost(self):
+        self.put('{"title":"a"}', hi=105)
+        self.merge("title", "b")
+        self.assertEqual(self.shown(), '{"title":"b"}')
+        self.put('{"title":"c"}', 110, 110)
+        self.assertEqual(self.shown(), "quarantined")
