@@ -8,14 +8,9 @@
  * master at any moment, which covers every failover and every outdated map.
  * The law: no master serves a row older than the last strong commit.
  */
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-
 #include "model.h"
 
 #define TICKS 2					/* in a term */
-#define WORLDS (1 << 20)
 
 enum
 {
@@ -53,25 +48,6 @@ typedef struct World
 } World;
 
 static int	variant;
-static World *worlds;			/* in the order found */
-static int *places;				/* a hash table of 1 + index into worlds */
-static int	nworlds;
-
-static void
-reach(const World *w)
-{
-	uint32_t	at = 0;
-
-	for (size_t i = 0; i < sizeof(World); i++)
-		at = (at ^ ((const uint8_t *) w)[i]) * 16777619 + 1;
-	for (at %= WORLDS; places[at]; at = (at + 1) % WORLDS)
-		if (memcmp(&worlds[places[at] - 1], w, sizeof(World)) == 0)
-			return;
-	if (nworlds == WORLDS - 1)
-		abort();
-	worlds[nworlds++] = *w;
-	places[at] = nworlds;
-}
 
 static bool
 serving(const Master *m)
@@ -198,29 +174,27 @@ writer_commits(World *w, int i)
 }
 
 static bool
-law_holds(void)
+visit(const void *world)
 {
 	static void (*const moves[]) (World *, int) = {
 		tick, reader_fills, relay_turns_to, relay_dismisses, relay_connects, relay_arms,
 		relay_prolongs, call_arrives, writer_marks, writer_outwaits, writer_commits, NULL
 	};
 
-	memset(places, 0, WORLDS * sizeof(int));
-	nworlds = 0;
-	reach(&(World) {0});
-	for (int next = 0; next < nworlds; next++)
-		for (int i = 0; i < 2; i++)
-		{
-			if (serving(&worlds[next].masters[i]) && worlds[next].masters[i].copy == COPY_STALE)
-				return false;
-			for (int move = 0; moves[move]; move++)
-			{
-				World		w = worlds[next];
+	for (int i = 0; i < 2; i++)
+	{
+		const Master *m = &((const World *) world)->masters[i];
 
-				moves[move] (&w, i);
-				reach(&w);
-			}
+		if (serving(m) && m->copy == COPY_STALE)
+			return false;
+		for (int move = 0; moves[move]; move++)
+		{
+			World		w = *(const World *) world;
+
+			moves[move] (&w, i);
+			small_reach(&w);
 		}
+	}
 	return true;
 }
 
@@ -229,21 +203,8 @@ check_deposed(int *tests)
 {
 	int			failed = 0;
 
-	worlds = malloc(WORLDS * sizeof(World));
-	places = malloc(WORLDS * sizeof(int));
-	if (!worlds || !places)
-		abort();
 	for (variant = 0; variant < VARIANTS; variant++)
-	{
-		bool		holds = law_holds();
-		bool		good = holds == (variant == INTACT);
-
-		printf("%sok %d - two masters, %s: %s old row is served (%d states)\n",
-			   good ? "" : "not ", ++*tests, variant_names[variant], holds ? "no" : "an",
-			   nworlds);
-		failed += !good;
-	}
-	free(worlds);
-	free(places);
+		failed += !small_check(++*tests, "two masters", variant_names[variant],
+							   variant == INTACT, &(World) {0}, sizeof(World), visit);
 	return failed;
 }

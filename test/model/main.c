@@ -243,6 +243,8 @@ main(int argc, char **argv)
 			run_without(m, true);
 	if (all)
 		failures += check_deposed(&tests);
+	if (all)
+		failures += check_void(&tests);
 	printf("1..%d\n", tests);
 	printf("%d passed, %d failed\n", tests - failures, failures);
 	return failures || !tests ? 1 : 0;

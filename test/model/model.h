@@ -17,6 +17,7 @@
 #define MODEL_H
 
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
 
 #define MAX_TX 3
@@ -512,7 +513,16 @@ extern const char *step_words(Step step, int who);
 extern void print_step(int number, Step step, int who, const State *before,
 					   const State *after);
 
-/* deposed.c: prints TAP from number *tests + 1 on; returns how many failed. */
+/*
+ * small.c: explores from first, and prints a line of TAP.  visit() passes each
+ * successor of a world to small_reach(), and says whether the laws hold in it.
+ */
+extern bool small_check(int number, const char *model, const char *variant, bool intact,
+						const void *first, size_t world_size, bool (*visit) (const void *));
+extern void small_reach(const void *world);
+
+/* These print TAP from number *tests + 1 on, and return how many failed. */
 extern int	check_deposed(int *tests);
+extern int	check_void(int *tests);
 
 #endif							/* MODEL_H */
