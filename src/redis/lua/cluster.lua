@@ -49,6 +49,7 @@ local function mlc_replace(keys, args)
 		'applied', args[6], 'applying', args[6])
 	tags[ns] = args[4]
 	armed[ns] = nil
+	voids.store(ns)
 	return 1
 end
 
@@ -119,6 +120,7 @@ local function mlc_deliver(keys, args)
 	local byte, sub, call = byte, sub, redis.pcall
 	local now = now_ms()
 	local plain = op ~= 'i' and ttl == 0 and text_sorts
+	local purging = voids.floors[args[1]]
 	local set, skipped, deleted, missing = 0, 0, 0, {}
 	local version, entry
 	for i = 1, n do
@@ -130,6 +132,9 @@ local function mlc_deliver(keys, args)
 		end
 
 		local found = call('GET', name)
+		if purging and type(found) == 'string' then
+			found = voids.judge(args[1], key, found)
+		end
 		if plain and found and #found == PLAIN_ENTRY_LEN and byte(found) ~= BAR and
 			sub(found, 26, 49) < version and (op == 'r' or call('EXISTS', key) == 1) and
 			call('MSET', key, payload, name, entry).ok then

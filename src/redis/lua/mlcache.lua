@@ -64,6 +64,9 @@ local keyspace = {}			-- functions of keys.lua
 -- the arming.
 local closings = {owners = {}, floors = {}}
 
+-- What purges have declared void, by namespace, and the functions of void.lua.
+local voids = {floors = {}}
+
 -- Bound at the first call: while a library is loaded, Redis shows it nothing
 -- but redis.register_function().
 local byte, find, format, gmatch, match, sub, concat
@@ -519,6 +522,7 @@ local function mlc_disarm(keys, args)
 	armed[args[1]] = nil
 	redis.call('HSET', key, 'nonce', args[2], 'sysid', args[3])
 	redis.call('HDEL', key, 'applied', 'applying')
+	voids.forget(args[1])
 	return redis.status_reply('OK')
 end
 
@@ -591,6 +595,7 @@ local function mlc_arm(keys, args)
 	if not applied then
 		return redis.error_reply('MLCNONCE nothing has been applied in namespace ' .. args[1])
 	end
+	voids.load(args[1])
 	armed[args[1]] = nonce
 	return redis.status_reply('OK')
 end
@@ -603,6 +608,9 @@ end
 local function mlc_armed(keys, args)
 	if closings.owners[args[1]] and is_armed(args[1], armed[args[1]]) then
 		return 'in part'		-- no nonce, so the caller has to ask mlc_get
+	end
+	if voids.floors[args[1]] and is_armed(args[1], armed[args[1]]) then
+		return 'in part ' .. armed[args[1]]
 	end
 	if terms[args[1]] and has_run_out(args[1]) then
 		return ''
@@ -752,6 +760,7 @@ local function mlc_apply(keys, args)
 	local byte, sub = byte, sub
 	local names = guard_names(keys)
 	local texts = redis.call('MGET', unpack(names))
+	voids.sift(args[1], keys, texts)
 	local plan = new_plan()
 	local sets, nsets = {}, 0			-- entry, payload, guard, its text
 	local probes, nprobes = {}, 0		-- entries that must be there
@@ -883,6 +892,7 @@ local function mlc_keep(keys, args)
 	local names = guard_names(keys)
 	local payloads = redis.call('MGET', unpack(keys))
 	local texts = redis.call('MGET', unpack(names))
+	voids.sift(args[1], keys, texts)
 	local plan = new_plan()
 	local kept = 0
 	for i = 1, n do
@@ -909,6 +919,14 @@ local function look(ns, key, name, payload, text, token, lease_ms, nonce, applie
 	end
 	if text and #text ~= PLAIN_ENTRY_LEN and keyspace.is_stamped_by_other(ns, text) then
 		text = false
+	end
+	local purged, total
+	if voids.floors[ns] then
+		text, purged, total = voids.judge(ns, key, text)
+		stale = stale and not purged
+		if total then
+			return {'quarantined'}
+		end
 	end
 	if closings.owners[ns] and closings.cover(ns, key) then
 		return {'quarantined'}
@@ -937,6 +955,7 @@ local function look(ns, key, name, payload, text, token, lease_ms, nonce, applie
 			stale and redis.call('MGET', kept_name(name))[1] or nil}
 	end
 	local floor = guard and not guard.taint and guard.floor or ''
+	floor = purged and latest(floor, purged) or floor
 	redis.call('SET', name, format('||%s|%s|%s|%.0f|%s|', floor, tags and tags() or '', token,
 		now + lease_ms, nonce), 'PX', lease_ms)
 	return {'lease', applied, applying}
@@ -1039,6 +1058,9 @@ local function mlc_fill(keys, args)
 	end
 	if guard.floor ~= '' and before(lo, guard.floor) and not before(hi, guard.floor) then
 		lo = guard.floor
+	end
+	if voids.floors[ns] and not voids.judge(ns, key, entry_text(lo, hi)) then
+		return 'refused'
 	end
 	local plan = new_plan()
 	if absent then

@@ -146,6 +146,8 @@ local function mlc_set(keys, args)
 		return {0, 1, 0}
 	elseif keyspace.is_stamped_by_other(args[1], text) then
 		text = false			-- its versions say nothing about ours
+	elseif voids.floors[args[1]] then
+		text = voids.judge(args[1], key, text)
 	end
 	local action, guard = decide('r', version, text, applied, now)
 	if action == 'set' and evicts_marks(now) then
@@ -229,6 +231,11 @@ local function mlc_peek(keys, args)
 	local guard = found[1] and not keyspace.is_foreign(args[1], key, found[2]) and
 		parse_guard(found[2])
 	if not guard or guard.lo == '' or guard.absent then
+		return {'miss'}
+	end
+	-- A free key has a stamp, and is not closed with a rule that begins like it.
+	if closings.owners[args[1]] and guard.nonce == '' and closings.cover(args[1], key) or
+		voids.floors[args[1]] and not voids.judge(args[1], key, found[2]) then
 		return {'miss'}
 	end
 	return {'hit', found[1], guard.lo, guard.hi, applied,
