@@ -297,11 +297,21 @@ $t->wait_armed;
 	$t->set_relay_conf("mlcache.relay_work_mem = '1MB'");
 	freeze($node);
 	others_go_on($node, 'with a large one before', 1);
+
+	# These are cached now: on a busy machine the other masters may fall behind as
+	# well, and are then delivered to but take no fills.
+	my @others = map { cache(key_of($node, 1)) } 1 .. 4;
 	$t->sql("UPDATE u SET note = repeat('x', 3000); UPDATE r SET note = repeat('y', 3000)");
-	others_go_on($node, 'with a large one after', 2);
-	$t->wait_log(qr/is out of reach.*\n.*mlcache.relay_work_mem/, $position);
-	# unless they have hung, too, while so much was sent
-	others_go_on($node, 'while it is down', 2) if armed(grep { $_ != $node } $cluster->masters);
+
+	for my $turn (1 .. 4)
+	{
+		my $key = $others[$turn - 1];
+
+		$t->wait_log(qr/is out of reach.*\n.*mlcache.relay_work_mem/, $position) if $turn == 3;
+		change($key);
+		ok($t->wait_for("$key to go", sub { is_gone($key) }),
+			($turn < 3 ? 'with a large one after' : 'while it is down') . ': a key of another goes');
+	}
 	thaw($node);
 	$t->is_coherent('too much');
 	$t->set_conf('');
