@@ -19,6 +19,8 @@
 #include "launch/uninstall.h"
 #include "lock/lock.h"
 #include "miscadmin.h"
+#include "near/grace.h"
+#include "near/holds.h"
 #include "shm/commits.h"
 #include "shm/consistency.h"
 #include "shm/edges.h"
@@ -49,6 +51,8 @@ _PG_init(void)
 	mlc_l1_init();
 	mlc_commits_init();
 	mlc_grants_init();
+	mlc_holds_init();
+	mlc_grace_init();
 	mlc_edges_init();
 	mlc_heat_init();
 	mlc_hosts_init();

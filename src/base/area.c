@@ -12,7 +12,7 @@
 #include "storage/ipc.h"
 #include "storage/shmem.h"
 
-#define MAX_AREAS 16
+#define MAX_AREAS 32
 
 static const MlcArea *areas[MAX_AREAS];
 static int	nareas = 0;

@@ -22,6 +22,8 @@ int			mlc_slot_max_retained = 16384;
 int			mlc_relay_work_mem = 65536;
 int			mlc_capture_work_mem = 65536;
 int			mlc_quarantine_max_keys = 10000;
+int			mlc_hold_time = 1000;
+int			mlc_near_directory_size = 65536;
 int			mlc_reconnect_max = 2000;
 int			mlc_redis_spin = 100;
 int			mlc_max_value_size = 511 * 1024;
@@ -127,6 +129,18 @@ mlc_guc_define(void)
 							"Past it the server as a whole serves nobody until the relay has caught up.",
 							&mlc_quarantine_max_keys, 10000, 0, PG_INT32_MAX,
 							PGC_USERSET, 0, NULL, NULL, NULL);
+
+	DefineCustomIntVariable("mlcache.hold_time",
+							"How long a near cache may use its copies of strong keys without asking again.",
+							"A cache that stops answering delays commits by this much, once. 0 grants no holds.",
+							&mlc_hold_time, 1000, 0, 60000,
+							PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
+
+	DefineCustomIntVariable("mlcache.near_directory_size",
+							"Memory of each Redis for remembering which near cache holds which key.",
+							"Past it the cache with the most keys has to drop some.",
+							&mlc_near_directory_size, 65536, 16, MAX_KILOBYTES,
+							PGC_SIGHUP, GUC_UNIT_KB, NULL, NULL, NULL);
 
 	DefineCustomIntVariable("mlcache.reconnect_max",
 							"Longest pause between two attempts to reach a Redis.",

@@ -11,6 +11,7 @@
 #include "postgres.h"
 
 #include "capture/strong.h"
+#include "near/recall.h"
 #include "read/link.h"
 #include "redis/command.h"
 
@@ -43,6 +44,7 @@ typedef struct MlcStrongServer
 	int			nreleases;
 	MlcCommand *releases;
 	MlcCommand	reopen;			/* of the prefixes, after an abort */
+	MlcRecall	recall;			/* the near caches that it has told */
 } MlcStrongServer;
 
 typedef struct MlcStrongCommit

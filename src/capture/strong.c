@@ -165,6 +165,7 @@ take_answers(MlcStrongServer *server, bool *missing)
 			remember_redirect(server, i, reply->str);
 			continue;
 		}
+		mlc_recall_note(&server->recall, reply);
 		server->serves &= reply->type == MLC_REPLY_INTEGER && reply->integer == 1;
 		if (is_good(reply) || wrong)
 			continue;
@@ -524,6 +525,8 @@ mlc_strong_await(void)
 		await_servers(0, commit->nservers);
 		redirect_keys();
 	}
+	for (int i = 0; i < commit->nservers; i++)
+		mlc_recall_await(commit->servers[i].link->serverid, &commit->servers[i].recall);
 	mlc_stats_since(MLC_TIME_QUARANTINE, commit->start);
 	MLC_FAULT("strong-after-quarantine");
 	MemoryContextSwitchTo(old);

@@ -15,6 +15,7 @@
 #include "cluster/group.h"
 #include "deliver/deliver.h"
 #include "deliver/free.h"
+#include "near/holds.h"
 #include "redis/size.h"
 #include "relay/refresh.h"
 #include "utils/memutils.h"
@@ -147,7 +148,9 @@ check(MlcTarget *target, MlcExpected *expected, MlcReply *reply)
 		case MLC_EXPECT_PUBLISH:
 			if (reply->type != MLC_REPLY_INTEGER)
 				return "publication: unexpected reply";
-			if (reply->integer != 1 && target->state == MLC_TARGET_ARMED)
+			if (reply->integer == 2)
+				mlc_holds_want(target->serverid);
+			else if (reply->integer != 1 && target->state == MLC_TARGET_ARMED)
 				return "It is not armed any more; it was restarted or promoted.";
 			break;
 		case MLC_EXPECT_UNLINK:

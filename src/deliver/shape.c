@@ -112,6 +112,8 @@ append_call(MlcTarget *target, int32 id, const MlcRule *rule)
 
 	if (rule)
 		add_shape(shape, rule);
+	if (shape->argc > 0 && rule->consistency == MLC_STRONG)
+		mlc_command_add_cstr(shape, "strong");
 	mlc_call_append(target->conn, mlc_call_shape(target->ns, id, shape));
 }
 

@@ -37,6 +37,7 @@
 #include "launch/uninstall.h"
 #include "lock/keeper.h"
 #include "miscadmin.h"
+#include "near/granter.h"
 #include "postmaster/interrupt.h"
 #include "read/warm.h"
 #include "shm/heat.h"
@@ -349,6 +350,7 @@ tend_all(void)
 	served &= mlc_keeper_revive(mlc_scout_database_exists, crowded);
 	served &= mlc_farewell_tend(mlc_scout_database_exists);
 	served &= mlc_scout_tend();
+	served &= mlc_granter_tend();
 
 	crowded = !served;
 	if (crowded && !make_room(mlc_auditor_kind()))

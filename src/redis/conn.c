@@ -180,6 +180,13 @@ mlc_conn_append(MlcConn *conn, int argc, const char *const *argv,
 	conn->pending++;
 }
 
+void
+mlc_conn_listen(MlcConn *conn)
+{
+	if (mlc_conn_is_open(conn))
+		conn->pending = Max(conn->pending, 1);
+}
+
 size_t
 mlc_conn_unsent(MlcConn *conn)
 {

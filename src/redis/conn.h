@@ -171,6 +171,9 @@ extern bool mlc_conn_check_closed(MlcConn *conn);
 extern void mlc_conn_append(MlcConn *conn, int argc, const char *const *argv,
 							const size_t *argvlen);
 
+/* For a subscriber: the next message counts as a reply that is owed. */
+extern void mlc_conn_listen(MlcConn *conn);
+
 /* Bytes not yet written; replies not yet read. */
 extern size_t mlc_conn_unsent(MlcConn *conn);
 extern int	mlc_conn_pending(MlcConn *conn);

@@ -20,6 +20,7 @@
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "model/version.h"
+#include "near/holds.h"
 #include "read/refusal.h"
 #include "redis/claim.h"
 #include "redis/cluster.h"
@@ -329,6 +330,7 @@ mlc_reset_stats(PG_FUNCTION_ARGS)
 	mlc_stats_reset();
 	mlc_l1_reset_stat();
 	mlc_consistency_reset();
+	mlc_holds_reset_stats();
 	PG_RETURN_VOID();
 }
 

@@ -194,6 +194,15 @@ do
 		end) and wrong
 	end
 
+	-- The shape of a strong rule that gives the key, and whether any shapes are known.
+	function keyspace.strong_shape(ns, key)
+		local found
+		return known[ns] and any_fit(known[ns], key, function(shape, _, escaped)
+			found = shape
+			return escaped and shape.strong
+		end) and found, known[ns] ~= nil
+	end
+
 	-- PostgreSQL's own loaders fill keys of rules only, and have checked them.
 	function keyspace.is_loader(token)
 		return find(token, '^mlcache%-') or find(token, '^relay%-')
@@ -256,12 +265,13 @@ do
 	end
 
 	-- 0 keys; ns, rule [, first literal, then for each column: name, kind, size,
-	-- literal after it].  Sets the shape of a rule, or forgets it.
+	-- literal after it [, 'strong']].  Sets the shape of a rule, or forgets it.
 	local function mlc_shape(keys, args)
 		need_keys(keys, 0, 0)
 		need_args(args, 2, 1000000)
 		local ns, rule, head = need_name('namespace', args[1]), args[2], args[3]
-		local shape = head and {head = head}
+		local strong = #args % 4 == 0 and args[#args] == 'strong' and table.remove(args)
+		local shape = head and {head = head, rule = rule, strong = strong}
 		for i = 4, #args, 4 do
 			if not args[i + 3] or not KINDS[args[i + 1]] then
 				arg_error('a column has a name, a known kind, a size and a literal')

@@ -59,6 +59,7 @@ local claims = {}			-- whose the namespaces are
 local tags = {}				-- of state keys, where the relay has said so
 local buffers = {}			-- of write-back, by namespace (merge_seal.lua)
 local keyspace = {}			-- functions of keys.lua
+local near = {directories = {}}		-- and of near.lua
 
 -- Keys that are closed by prefix (writer.lua).  This is lost only together with
 -- the arming.
@@ -581,7 +582,7 @@ local function mlc_close(keys, args)
 	if redis.pcall('EXISTS', key) == 1 then
 		redis.call('HSET', key, 'nonce', 'closed-' .. args[2])
 	end
-	return redis.status_reply('OK')
+	return near.answer(args[1], redis.status_reply('OK'))
 end
 
 -- 0 keys; ns, nonce: this process serves from now on.
@@ -636,7 +637,8 @@ local function mlc_adopt(keys, args)
 end
 
 -- 0 keys; ns, nonce, expected applying, applied, applying: compare and set.
--- 1 when armed, even if the term has run out; 0 when not.
+-- 1 when armed, even if the term has run out; 0 when not.  2 stands for 1 where
+-- a near cache asks for holds.
 local function mlc_publish(keys, args)
 	need_keys(keys, 0, 0)
 	need_args(args, 5, 5)
@@ -662,7 +664,7 @@ local function mlc_publish(keys, args)
 	if claims[ns] and not claims[ns].heir then
 		claims[ns].heard = now_ms()
 	end
-	return armed[ns] == nonce and 1 or 0
+	return armed[ns] == nonce and (near.is_wanted(ns) and 2 or 1) or 0
 end
 
 -- ---------- delivering ----------
@@ -822,6 +824,7 @@ local function mlc_apply(keys, args)
 	end
 
 	run(plan)
+	near.removed(args[1], plan.drops)
 	if ttl == 0 and #sets > 0 then
 		redis.call('MSET', unpack(sets))
 	elseif ttl > 0 then
@@ -879,6 +882,7 @@ local function mlc_invalidate(keys, args)
 		end
 	end
 	run(plan)
+	near.removed(args[1], plan.drops)
 	return n
 end
 
@@ -1165,7 +1169,7 @@ local function mlc_quarantine(keys, args, guard_only)
 		end
 		redis.call('MSET', unpack(puts))
 	end
-	return armed[ns] and not has_run_out(ns) and 1 or 0
+	return near.answer(ns, armed[ns] and not has_run_out(ns) and 1 or 0, keys)
 end
 
 -- n keys; ns, owner, version ('' = aborted), tell (0/1) [, then for each key:
@@ -1345,6 +1349,9 @@ local function mlc_purge(keys, args)
 				cleared = cleared + 1
 			end
 		end
+	end
+	if cursor == '0' then
+		near.purged(args[1], match(args[4], '^mlc:{?([^*?[\\}]*)') or '')
 	end
 	return {cursor, cleared, #alone > 0 and alone or nil}
 end

@@ -457,10 +457,11 @@ register('mlc_set', mlc_set)
 register('mlc_unset', mlc_unset)
 register('mlc_untag', mlc_untag, 'allow-oom')
 register('mlc_touch', mlc_touch, 'allow-oom')
-register('mlc_peek', function(keys, args)
+function near.peek(keys, args)
 	local answer, buffer = mlc_peek(keys, args), buffers[args[1]]
 	return buffer and answer[1] ~= 'unarmed' and buffer.peek(keys[1], answer) or answer
-end, 'no-writes')
+end
+register('mlc_peek', near.peek, 'no-writes')
 register('mlc_untag_slots', mlc_untag_slots, 'allow-oom')
 register('mlc_indexes', mlc_indexes, 'no-writes')
 register('mlc_enter', mlc_enter, 'allow-oom')

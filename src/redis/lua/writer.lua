@@ -33,7 +33,7 @@ local function mlc_close_keys(keys, args)
 	end
 	closings.owners[ns] = closings.owners[ns] or {}
 	closings.owners[ns][owner] = prefixes
-	return is_armed(ns, armed[ns]) and 1 or 0
+	return near.answer(ns, is_armed(ns, armed[ns]) and 1 or 0, nil, prefixes)
 end
 
 -- 0 keys; ns -> the owners that have closed keys.

@@ -1,0 +1,403 @@
+/*-------------------------------------------------------------------------
+ *
+ * near/granter.c
+ *	  The worker that grants holds for the relay and hears acknowledgements.
+ *
+ * The relay learns from its publications that a cache asks, and has one started
+ * for that server.  It is a process of its own because commits wait for what it
+ * hears, while the relay may be busy with a large transaction.  It grants only as
+ * long as the relay runs and has the server armed.
+ *
+ * One granter serves one directory.  Whatever goes wrong, it ends, and the caches
+ * that go on asking cause another to start.
+ *
+ * Locks: those of near/holds, near/grace and MlcShared, one at a time.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "access/xlog.h"
+#include "base/guc.h"
+#include "base/process.h"
+#include "base/wal.h"
+#include "common/pg_prng.h"
+#include "miscadmin.h"
+#include "near/grace.h"
+#include "near/granter.h"
+#include "near/holds.h"
+#include "postmaster/interrupt.h"
+#include "read/disabled.h"
+#include "redis/calls_near.h"
+#include "redis/claim.h"
+#include "shm/commits.h"
+#include "shm/grants.h"
+#include "shm/trouble.h"
+#include "storage/ipc.h"
+#include "utils/guc.h"
+#include "utils/memutils.h"
+
+#define TICK 200				/* ms between two looks at catalogs and seats */
+#define LOOK_AGAIN 10			/* ms, while it may not grant yet */
+#define IDLE 5000				/* ms without a cache until it leaves */
+#define RESTART 1000			/* ms from one start to the next, at least */
+
+static const MlcTroubleKind no_holds = {.name = "no holds for near caches",.lifetime = 10};
+
+static MlcDirectory *directory;
+static MlcRelayShared *relay;
+static MlcServer *server;
+static int64 number;			/* of the directory that we open */
+static MlcConn *calls;
+static MlcConn *inbox;
+static MemoryContext turn;
+
+/* ---- in the launcher ---- */
+
+bool
+mlc_granter_tend(void)
+{
+	bool		served = true;
+
+	mlc_grace_tend();
+	for (uint32 i = 0; i < pg_atomic_read_u32(&mlc_holds->ndirectories); i++)
+	{
+		MlcDirectory *entry = &mlc_holds->directories[i];
+		MlcRelayShared *asker = mlc_segment_relay(entry->dbid, false);
+		int64		now = mlc_grants_now();
+		bool		due;
+
+		LWLockAcquire(mlc_holds->lock, LW_EXCLUSIVE);
+		entry->wanted &= asker != NULL && asker->pid != 0;
+		due = entry->wanted && now >= entry->retry_at;
+		LWLockRelease(mlc_holds->lock);
+		if (!due)
+			continue;
+		if (mlc_process_start("mlcache granter", "mlc_granter_main", entry->dbid,
+							  Int32GetDatum(i), NULL))
+		{
+			entry->retry_at = now + RESTART;
+			mlc_trouble_clear(entry->dbid, &no_holds, "mlcache granter");
+			continue;
+		}
+		served = false;
+		(void) mlc_trouble_report(entry->dbid, &no_holds, "mlcache granter",
+								  "All worker slots are in use. Near caches read through Redis.",
+								  psprintf("ALTER SYSTEM SET max_worker_processes = %d; then restart the server.",
+										   max_worker_processes + 8));
+	}
+	return served;
+}
+
+/* ---- beginning and end ---- */
+
+static void
+leave(int code, Datum arg)
+{
+	LWLockReleaseAll();
+	LWLockAcquire(mlc_holds->lock, LW_EXCLUSIVE);
+	directory->pid = 0;
+	directory->bytes = 0;
+	LWLockRelease(mlc_holds->lock);
+	if (calls && mlc_conn_is_open(calls))
+	{
+		mlc_call_append(calls, mlc_call_near_close(server->ns, number));
+		(void) mlc_conn_send(calls);
+	}
+}
+
+static void
+take_office(void)
+{
+	bool		vacant;
+
+	LWLockAcquire(mlc_holds->lock, LW_EXCLUSIVE);
+	vacant = directory->pid == 0 && directory->wanted;
+	if (vacant)
+		directory->pid = MyProcPid;
+	directory->wanted = false;
+	LWLockRelease(mlc_holds->lock);
+	if (!vacant)
+		proc_exit(0);
+	before_shmem_exit(leave, (Datum) 0);
+}
+
+static void
+give_up(const char *why)
+{
+	if (mlc_trouble_report(MyDatabaseId, &no_holds, server->name, why,
+						   strstr(why, "NOPERM") || strstr(why, "user executing") || strstr(why, "ACL") ?
+						   "Add to the Redis user of the user mapping: &mlc:near:* +subscribe +publish" :
+						   "SELECT * FROM mlcache.stat_servers;"))
+		ereport(LOG,
+				(errmsg("mlcache: no holds are granted at server \"%s\"", server->name),
+				 errdetail("%s", why)));
+	proc_exit(0);
+}
+
+static MlcReply *
+answer(MlcConn *conn)
+{
+	MlcReply   *reply = mlc_conn_reply(conn);
+
+	if (reply == NULL || reply->type == MLC_REPLY_ERROR)
+		give_up(reply ? reply->str : mlc_conn_error(conn));
+	return reply;
+}
+
+static MlcConn *
+connect_to_server(void)
+{
+	MlcConn    *conn = mlc_conn_create(TopMemoryContext, &server->options);
+
+	if (!mlc_conn_open(conn))
+		give_up(mlc_conn_error(conn));
+	return conn;
+}
+
+/* Ends the process if it is not needed any more. */
+static void
+next_turn(void)
+{
+	MemoryContextSwitchTo(turn);
+	MemoryContextReset(turn);
+	if (ConfigReloadPending)
+	{
+		ConfigReloadPending = false;
+		ProcessConfigFile(PGC_SIGHUP);
+		mlc_grace_record(mlc_hold_time);
+	}
+	if (mlc_hold_time == 0 || !relay->wanted || relay->dropping ||
+		(relay->pid == 0 && mlc_process_is_unwelcome(MyDatabaseId)))
+		proc_exit(0);
+}
+
+static void
+pause_briefly(void)
+{
+	mlc_process_nap(LOOK_AGAIN);
+	next_turn();
+}
+
+static void
+open_directory(void)
+{
+	MlcCommits *commits;
+
+	number = pg_prng_uint64_range(&pg_global_prng_state, 1, UINT64CONST(1) << 46);
+	calls = connect_to_server();
+	inbox = connect_to_server();
+	mlc_near_subscribe(inbox, psprintf(INT64_FORMAT, number));
+	(void) answer(inbox);
+
+	/* Holds of the last directory must be over, here and in Redis. */
+	while (directory->until > mlc_grants_now())
+		pause_briefly();
+	for (;;)
+	{
+		MlcReply   *reply;
+
+		mlc_call_append(calls, mlc_call_near_open(server->ns, number, mlc_claim_holder()));
+		reply = answer(calls);
+		if (reply->type != MLC_REPLY_INTEGER || reply->integer < 0)
+			proc_exit(0);
+		if (reply->integer > 0)
+			break;
+		pause_briefly();
+	}
+
+	/* A commit that was answered before would take the directory for lost. */
+	commits = mlc_commits_snapshot(TopMemoryContext, MyDatabaseId);
+	while (!mlc_commits_are_over(commits))
+		pause_briefly();
+	LWLockAcquire(mlc_holds->lock, LW_EXCLUSIVE);
+	directory->number = number;
+	directory->revoked = false;
+	LWLockRelease(mlc_holds->lock);
+	mlc_trouble_clear(MyDatabaseId, &no_holds, server->name);
+}
+
+/* ---- catalogs and seats ---- */
+
+static bool
+is_served_here(MlcRule *rule)
+{
+	bool		named = rule->nservers == 0;
+
+	for (int i = 0; i < rule->nservers; i++)
+		named |= strcmp(rule->servers[i], server->name) == 0;
+	return named && !mlc_disabled_rule(rule->id);
+}
+
+static void
+append_rules(void)
+{
+	MlcArgs    *ids = mlc_call_args(NULL, 0);
+	ListCell   *lc;
+
+	foreach(lc, mlc_rule_every())
+	{
+		MlcRule    *rule = lfirst(lc);
+
+		if (rule->consistency == MLC_STRONG && is_served_here(rule))
+			mlc_command_add_int(ids, rule->id);
+	}
+	mlc_call_append(calls, mlc_call_near_rules(server->ns, number, ids));
+}
+
+static void
+read_catalogs(void)
+{
+	static uint64 rules_seen = PG_UINT64_MAX;
+	MlcServer  *now;
+
+	StartTransactionCommand();
+	now = mlc_server_find(server->serverid);
+	if (now == NULL || strcmp(now->fingerprint, server->fingerprint) != 0 ||
+		strcmp(now->name, server->name) != 0)
+		proc_exit(0);
+	if (rules_seen != mlc_rule_changes)
+	{
+		rules_seen = mlc_rule_changes;
+		(void) mlc_disabled_refresh();
+		append_rules();
+	}
+	CommitTransactionCommand();
+	MemoryContextSwitchTo(turn);
+}
+
+/* That the directory is gone shows at the next tick. */
+static void
+take_answers(void)
+{
+	while (mlc_conn_pending(calls) > 0)
+		(void) answer(calls);
+}
+
+/* Returns whether any cache is left. */
+static bool
+tick(void)
+{
+	static int64 seats[MLC_MAX_SEATS];
+	MlcArgs    *lapsed = mlc_call_args(NULL, 0);
+	MlcNearFigures figures;
+
+	read_catalogs();
+	take_answers();
+	for (int n = mlc_holds_expire(directory, seats); n > 0; n--)
+		mlc_command_add_int(lapsed, seats[n - 1]);
+	mlc_call_append(calls, mlc_call_near_tend(server->ns, number,
+											  (int64) mlc_near_directory_size * 1024, lapsed));
+	if (!mlc_near_read_figures(answer(calls), &figures) || directory->revoked ||
+		!mlc_conn_is_current(calls))
+		proc_exit(0);
+	LWLockAcquire(mlc_holds->lock, LW_EXCLUSIVE);
+	directory->bytes = figures.bytes;
+	LWLockRelease(mlc_holds->lock);
+	mlc_holds_count(directory, MLC_NEAR_INVALIDATIONS, figures.told);
+	mlc_holds_count(directory, MLC_NEAR_ACKNOWLEDGEMENTS, figures.acked);
+	return figures.caches > 0;
+}
+
+/* ---- messages ---- */
+
+/* Without the relay, removals that leave no mark would reach no holder. */
+static bool
+relay_serves(void)
+{
+	bool		armed = false;
+
+	LWLockAcquire(mlc_shared->lock, LW_SHARED);
+	for (int i = 0; i < MLC_MAX_TARGETS && relay->pid != 0 && !armed; i++)
+		armed = relay->targets[i].serverid == server->serverid &&
+			relay->targets[i].state == MLC_TARGET_ARMED;
+	LWLockRelease(mlc_shared->lock);
+	return armed;
+}
+
+/* The rest of the message is the cache's id, its question and its name. */
+static void
+grant(int64 seat, char *rest)
+{
+	char	   *id = mlc_near_word(&rest);
+	char	   *question = mlc_near_word(&rest);
+	MlcVersion	end = {0, 0};
+
+	/* An application can publish on our channel without going through Lua. */
+	for (char *p = rest; *p; p++)
+		if (*p < ' ' || *p > '~')
+			*p = '?';
+	if (question[0] == MLC_NEAR_WITH_VERSION)
+	{
+		end.tli = GetWALInsertionTimeLine();
+		end.lsn = mlc_wal_insert_end();
+		XLogFlush(end.lsn);		/* standbys are sent nothing else */
+	}
+	seat = relay_serves() ? mlc_holds_grant(directory, seat, rest, mlc_hold_time) : 0;
+	mlc_call_append(calls, mlc_call_near_grant(server->ns, number, id, seat, question,
+											   seat != 0 ? mlc_hold_time : 0, end));
+}
+
+static void
+take_messages(void)
+{
+	char	   *rest;
+
+	if (!mlc_conn_receive(inbox))
+		give_up(mlc_conn_error(inbox));
+	while ((rest = mlc_near_message(inbox)) != NULL)
+	{
+		char	   *word = mlc_near_word(&rest);
+		int64		seat = mlc_near_number(&rest);
+
+		if (strcmp(word, "ack") == 0)
+			mlc_holds_acknowledge(directory, seat, mlc_near_number(&rest));
+		else if (strcmp(word, "leave") == 0)
+			mlc_holds_acknowledge(directory, seat, PG_INT64_MAX);
+		else if (strcmp(word, "ask") == 0)
+			grant(seat, rest);
+	}
+	ConditionVariableBroadcast(&directory->heard);
+	take_answers();
+}
+
+void
+mlc_granter_main(Datum arg)
+{
+	int64		tick_at = 0;
+	int64		needed_at;
+
+	directory = &mlc_holds->directories[DatumGetInt32(arg)];
+	take_office();
+	mlc_process_connect(directory->dbid);
+	turn = AllocSetContextCreate(TopMemoryContext, "mlcache granter", ALLOCSET_DEFAULT_SIZES);
+	StartTransactionCommand();
+	MemoryContextSwitchTo(TopMemoryContext);
+	server = mlc_server_find(directory->serverid);
+	CommitTransactionCommand();
+	relay = mlc_segment_my_relay();
+	if (server == NULL || relay == NULL)
+		return;
+	next_turn();
+	mlc_grace_record(mlc_hold_time);
+	open_directory();
+
+	needed_at = mlc_grants_now();
+	for (;;)
+	{
+		int64		now = mlc_grants_now();
+
+		next_turn();
+		if (now >= tick_at)
+		{
+			if (tick())
+				needed_at = now;
+			else if (now - needed_at > IDLE)
+				return;
+			tick_at = now + TICK;
+		}
+		take_messages();
+		(void) mlc_conn_wait_for(inbox, tick_at - now);
+	}
+}
