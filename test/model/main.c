@@ -245,6 +245,8 @@ main(int argc, char **argv)
 		failures += check_deposed(&tests);
 	if (all)
 		failures += check_void(&tests);
+	if (all)
+		failures += check_near(&tests);
 	printf("1..%d\n", tests);
 	printf("%d passed, %d failed\n", tests - failures, failures);
 	return failures || !tests ? 1 : 0;

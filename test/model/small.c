@@ -46,8 +46,8 @@ small_check(int number, const char *model, const char *variant, bool intact,
 	small_reach(first);
 	for (int next = 0; next < nworlds && holds; next++)
 		holds = visit(worlds + next * size);
-	printf("%sok %d - %s, %s: %s old row is served (%d states)\n",
-		   holds == intact ? "" : "not ", number, model, variant, holds ? "no" : "an", nworlds);
+	printf("%sok %d - %s, %s: %s law is broken (%d states)\n",
+		   holds == intact ? "" : "not ", number, model, variant, holds ? "no" : "a", nworlds);
 	free(worlds);
 	free(places);
 	return holds == intact;
