@@ -29,6 +29,7 @@
 #include "shm/history.h"
 #include "shm/hosts.h"
 #include "shm/l1.h"
+#include "shm/lanes.h"
 #include "shm/progress.h"
 #include "shm/segment.h"
 #include "shm/stats.h"
@@ -50,6 +51,7 @@ _PG_init(void)
 	mlc_trouble_init();
 	mlc_l1_init();
 	mlc_commits_init();
+	mlc_lanes_init();
 	mlc_grants_init();
 	mlc_holds_init();
 	mlc_grace_init();

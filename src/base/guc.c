@@ -24,6 +24,7 @@ int			mlc_capture_work_mem = 65536;
 int			mlc_quarantine_max_keys = 10000;
 int			mlc_hold_time = 1000;
 int			mlc_near_directory_size = 65536;
+bool		mlc_group_commit = true;
 int			mlc_reconnect_max = 2000;
 int			mlc_redis_spin = 100;
 int			mlc_max_value_size = 511 * 1024;
@@ -147,6 +148,12 @@ mlc_guc_define(void)
 							NULL,
 							&mlc_reconnect_max, 2000, 10, 60000,
 							PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
+
+	DefineCustomBoolVariable("mlcache.group_commit",
+							 "Lets strong commits of one moment share their calls to Redis.",
+							 NULL,
+							 &mlc_group_commit, true,
+							 PGC_USERSET, 0, NULL, NULL, NULL);
 
 	DefineCustomIntVariable("mlcache.redis_spin",
 							"How long to look for an answer of Redis before sleeping, in microseconds.",

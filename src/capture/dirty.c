@@ -201,7 +201,7 @@ add(MlcDirtySet *set, int ruleno, MlcOp op, const char *key, uint32 keylen,
 	if (set->nsavepoints > 0)
 		segment = set->savepoints[set->nsavepoints - 1].nkeys;
 	if (set->table == NULL)
-		set->table = keytable_create(set->context, 64, NULL);
+		set->table = keytable_create(set->context, 4, NULL);
 
 	entry = keytable_insert(set->table,
 							hash_key(set->rules[ruleno].id, key, keylen), &found);

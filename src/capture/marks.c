@@ -21,6 +21,7 @@
 #include "base/guc.h"
 #include "capture/marks.h"
 #include "miscadmin.h"
+#include "port/pg_bitutils.h"
 #include "redis/calls_strong.h"
 
 #define KEYS_A_CALL 500
@@ -29,20 +30,33 @@
 void
 mlc_marks_name_owner(char *owner)
 {
-	static uint64 nonce = 0;
+	static char suffix[18];
 	static int	pid = 0;
+	uint64		xid = U64FromFullTransactionId(GetTopFullTransactionId());
 
 	if (pid != MyProcPid)
 	{
+		uint64		nonce;
+
 		if (!pg_strong_random(&nonce, sizeof(nonce)))
 			ereport(ERROR,
 					(errcode(ERRCODE_INTERNAL_ERROR),
 					 errmsg("could not generate a random nonce")));
+		snprintf(suffix, sizeof(suffix), "-%016llx", (unsigned long long) nonce);
 		pid = MyProcPid;
 	}
-	snprintf(owner, MLC_OWNER_LEN, "%llx-%016llx",
-			 (unsigned long long) U64FromFullTransactionId(GetTopFullTransactionId()),
-			 (unsigned long long) nonce);
+	for (int shift = pg_leftmost_one_pos64(xid) / 4 * 4; shift >= 0; shift -= 4)
+		*owner++ = "0123456789abcdef"[(xid >> shift) & 15];
+	memcpy(owner, suffix, sizeof(suffix));
+}
+
+/* Commands point to the name, so its length must stay. */
+void
+mlc_marks_rename_owner(MlcStrongCommit *commit)
+{
+	char	   *last = commit->owner + strlen(commit->owner) - 1;
+
+	*last = *last == '0' ? '1' : '0';
 }
 
 MlcStrongServer *

@@ -13,9 +13,8 @@
 #include "capture/strong.h"
 #include "near/recall.h"
 #include "read/link.h"
+#include "redis/calls_convoy.h"
 #include "redis/command.h"
-
-#define MLC_OWNER_LEN 40
 
 /* One Redis that this commit concerns. */
 typedef struct MlcStrongServer
@@ -28,6 +27,7 @@ typedef struct MlcStrongServer
 	bool		by_guard;		/* its keys were redirected to it */
 	bool		asking;			/* by ASK: ASKING goes before each command */
 	bool		asked;			/* marks may stand there */
+	bool		answered;		/* they do */
 	bool		serves;			/* all of its answers have said so */
 	bool		guest;			/* it is not ours: no version may be told */
 	bool		taken;			/* by another database: our relay is not there */
@@ -57,6 +57,7 @@ typedef struct MlcStrongCommit
 	MlcStrongRule *rules;
 	int			nservers;
 	MlcStrongServer *servers;
+	bool		shared;			/* a convoy has set its marks */
 	bool		untidy;			/* the release may leave marks behind */
 	bool		closed_all;		/* L1 as a whole */
 	int			nclosed;
@@ -65,6 +66,9 @@ typedef struct MlcStrongCommit
 
 /* "xid-nonce": whom a mark belongs to.  Assigns an xid. */
 extern void mlc_marks_name_owner(char *owner);
+
+/* Gives the commit its second name, in the commands that are laid out, too. */
+extern void mlc_marks_rename_owner(MlcStrongCommit *commit);
 
 /* A server of the commit, made where it was none yet; good until the next. */
 extern MlcStrongServer *mlc_marks_server(MlcStrongCommit *commit,

@@ -21,6 +21,8 @@
  * commands are laid out beforehand, and only their version is filled in.  The
  * replies are read by whoever uses the connection next.
  *
+ * Commits of one moment share both calls where they can (capture/convoy.c).
+ *
  * Locks: L1's, one at a time.  Must not: throw, palloc or wait in a release.
  *
  *-------------------------------------------------------------------------
@@ -30,6 +32,7 @@
 #include "access/transam.h"
 #include "access/xact.h"
 #include "base/fault.h"
+#include "capture/convoy.h"
 #include "capture/marks.h"
 #include "capture/switch.h"
 #include "miscadmin.h"
@@ -234,7 +237,10 @@ await_server(MlcStrongServer *server)
 	if (missing)
 		wrong = ask_again(server);
 	if (wrong == NULL)
+	{
 		mlc_link_good(link);
+		link->served_at = server->serves ? commit->start : 0;
+	}
 	else if (!mlc_conn_is_open(link->conn))
 		mlc_link_fail(link);
 	for (int i = 0; i < commit->nrules; i++)
@@ -278,10 +284,11 @@ await_servers(int from, int to)
 
 		if (wrong)
 			fail_server(server, wrong);
-		else if (server->sent)
+		else if (server->sent || commit->shared)
 		{
 			MlcHolding	holder = mlc_standing_holder(server->link);
 
+			server->answered = true;
 			server->guest = holder != MLC_HELD_BY_US;
 			server->taken = holder == MLC_HELD_BY_OTHER;
 			if (!server->serves)
@@ -508,7 +515,11 @@ mlc_strong_quarantine(MlcStrongRule *rules, int nrules, bool prepare)
 	close_l1(rules, nrules);
 	mine->start = mlc_stats_now();
 	if (!MLC_FAULT_SKIP("strong-quarantine"))
-		ask_servers(0, commit->nservers);
+	{
+		mlc_convoy_quarantine(commit);
+		if (!commit->shared)
+			ask_servers(0, commit->nservers);
+	}
 	MemoryContextSwitchTo(old);
 }
 
@@ -523,6 +534,7 @@ mlc_strong_await(void)
 	if (!MLC_FAULT_SKIP("strong-quarantine"))
 	{
 		await_servers(0, commit->nservers);
+		mlc_convoy_leave(commit);
 		redirect_keys();
 	}
 	for (int i = 0; i < commit->nservers; i++)
@@ -538,20 +550,14 @@ release_server(MlcStrongServer *server, bool committed)
 {
 	MlcConn    *conn = server->link->conn;
 
-	if (!mlc_conn_is_open(conn))
+	/* A follower has not just heard from his connection. */
+	if (!mlc_conn_is_open(conn) || (commit->shared && mlc_conn_check_closed(conn)))
 		return false;
 	for (int i = 0; i < server->nreleases; i++)
 		append_call(server, mlc_marks_release(server, i, committed && !server->guest));
 	if ((!committed || server->taken) && server->prefixes != NIL)
 		append_call(server, &server->reopen);
-	if (!mlc_conn_send(conn))
-		return false;
-	if (mlc_conn_unsent(conn) == 0)
-		return true;
-
-	/* half a command would wait for whoever uses the connection next */
-	mlc_conn_close(conn);
-	return false;
+	return mlc_link_send_whole(server->link);
 }
 
 /* Leaves the rules that were closed to relay/reopen.c; false if there are none. */
@@ -574,6 +580,7 @@ mlc_strong_release(const MlcVersion *version)
 {
 	uint64		start = mlc_stats_now();
 	bool		released = true;
+	bool		posted = false;
 
 	if (commit == NULL)
 		return false;
@@ -581,8 +588,11 @@ mlc_strong_release(const MlcVersion *version)
 	{
 		MLC_FAULT("strong-before-release");
 		mlc_version_print(*version, commit->version);
+		posted = !MLC_FAULT_SKIP("strong-release") && mlc_convoy_release(commit);
 	}
-	for (int i = 0; i < commit->nservers; i++)
+	else
+		mlc_convoy_leave(commit);
+	for (int i = 0; i < commit->nservers && !posted; i++)
 	{
 		MlcStrongServer *server = &commit->servers[i];
 

@@ -23,6 +23,7 @@
 #include "postgres.h"
 
 #include "base/guc.h"
+#include "common/hashfn.h"
 #include "foreign/foreign.h"
 #include "miscadmin.h"
 #include "read/link.h"
@@ -202,6 +203,9 @@ load(MlcLink *link)
 	link->ns = server->ns;
 	link->place = server->place;
 	link->term = server->term;
+	link->identity = hash_bytes_extended((const unsigned char *) server->fingerprint,
+										 strlen(server->fingerprint), MyDatabaseId);
+	link->served_at = 0;
 	link->state = psprintf("mlc:state:%s", server->ns);
 	link->conn = mlc_conn_create(context, &server->options);
 	if (server->options.nseeds > 0)
@@ -600,6 +604,17 @@ mlc_link_call(MlcLink *link, MlcCommand *cmd)
 		mlc_conn_close(link->conn);
 	}
 	return NULL;
+}
+
+bool
+mlc_link_send_whole(MlcLink *link)
+{
+	if (mlc_conn_send(link->conn) && mlc_conn_unsent(link->conn) == 0)
+		return true;
+
+	/* half a command would wait for whoever uses the connection next */
+	mlc_conn_close(link->conn);
+	return false;
 }
 
 const char *

@@ -34,6 +34,8 @@ typedef struct MlcLink
 	char	   *ns;				/* namespace of the state key */
 	uint64		place;			/* these two are the server's (MlcServer), */
 	int			term;			/* and not set in links to nodes */
+	uint64		identity;		/* a hash of its database and all its options */
+	uint64		served_at;		/* when it last took a quarantine, in ns */
 	char	   *state;			/* the state key */
 	bool		no_look;		/* it does not let us look (read/ask.c) */
 	uint64		look_round;		/* the last look that was taken there */
@@ -108,6 +110,12 @@ extern bool mlc_link_is_used(MlcLink *link);
  * if the server is out of reach.  Insists, and replaces a lost connection.
  */
 extern MlcReply *mlc_link_call(MlcLink *link, MlcCommand *cmd);
+
+/*
+ * Sends what has been appended, for a caller who cannot wait.  False: not all of
+ * it went out, and the connection is closed.
+ */
+extern bool mlc_link_send_whole(MlcLink *link);
 
 /* Why the server is out of reach, and the errcode of that. */
 extern const char *mlc_link_error(MlcLink *link);

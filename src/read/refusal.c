@@ -81,6 +81,9 @@ mlc_refusal_quarantined(const char *label, int32 rule, const char *error)
 {
 	char		subject[sizeof(((MlcTrouble *) NULL)->subject)];
 
+	if (error == NULL && !mlc_trouble_any(&no_quarantine))
+		return;
+
 	/* The commits of other rules may succeed, and must not hide this one. */
 	snprintf(subject, sizeof(subject), "%s" RULE_SUFFIX "%d", label, rule);
 	if (error == NULL)

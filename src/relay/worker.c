@@ -52,6 +52,8 @@
 #define IDLE_TIMEOUT 200		/* ms; commits wake us earlier */
 #define OPENING_TIMEOUT 50		/* ms, while a connection is being opened */
 #define NAP 2					/* ms, once woken by what is in no hurry */
+#define LEISURE 10				/* ms between batches of such commits alone */
+#define LEISURE_WAL 32768		/* bytes of WAL since the last other one */
 #define BATCH_DISTANCE 500		/* us from one batch to the next */
 #define BUSY_DISTANCE 1000		/* us, after one of many transactions */
 #define RETIRE_ALONE 5000		/* ms without rules and without a server */
@@ -193,6 +195,37 @@ nap(void)
 		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH,
 						 NAP, PG_WAIT_EXTENSION);
 	pg_atomic_write_u32(&mlc_relay->shared->sleeping, MLC_SLEEP_NONE);
+}
+
+/*
+ * Under a steady load of such commits, each batch takes CPU from them.  So the
+ * relay rests until the next one is due, and only reads replies.  Any other
+ * commit wakes it.  False: this is no such moment.
+ */
+static bool
+rest(void)
+{
+	MlcRelayShared *shared = mlc_relay->shared;
+	TimestampTz until = TimestampTzPlusMilliseconds(mlc_relay->sent_at, LEISURE);
+	bool		rested = false;
+
+	(void) pg_atomic_exchange_u32(&shared->sleeping, MLC_SLEEP_NAP);
+	while (pg_atomic_read_u64(&shared->hurry_lsn) + LEISURE_WAL < pg_atomic_read_u64(&shared->want_lsn) &&
+		   pg_atomic_read_u32(&shared->hurry) == 0)
+	{
+		long		left = TimestampDifferenceMilliseconds(GetCurrentTimestamp(), until);
+		WaitEvent	event;
+
+		if (left <= 0 || left > LEISURE)
+			break;
+		rested = true;
+		if (WaitEventSetWait(wait_event_set(), left, &event, 1, PG_WAIT_EXTENSION) == 0 ||
+			(event.events & WL_LATCH_SET) != 0 || !mlc_relay->in_flight)
+			break;
+		mlc_flow_poll();
+	}
+	pg_atomic_write_u32(&shared->sleeping, MLC_SLEEP_NONE);
+	return rested;
 }
 
 static void
@@ -446,7 +479,7 @@ turn(void)
 
 	if (ended && !flush_async_commits() &&
 		(mlc_relay->in_flight || mlc_refresh_pending() == 0 ||
-		 mlc_refresh_is_waiting()))
+		 mlc_refresh_is_waiting()) && !rest())
 		sleep_a_while(true);
 }
 

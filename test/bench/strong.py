@@ -27,6 +27,13 @@ def with_mlcache(db, table, prefix, clients):
     return figures
 
 
+def ungrouped(db, clients):
+    db.run('ALTER ROLE CURRENT_USER SET mlcache.group_commit = off')
+    figures = with_mlcache(db, 'strong_strong', PREFIX, clients)
+    db.run('ALTER ROLE CURRENT_USER RESET mlcache.group_commit')
+    return figures
+
+
 def with_delete(db, clients):
     driver(GLUE, 'fill', PREFIX, ROWS, BYTES, 0)
     return update(db, 'strong_delete', clients)
@@ -47,6 +54,7 @@ def run(db):
         'no cache': lambda c: update(db, 'strong_plain', c),
         'DEL in a trigger': lambda c: with_delete(db, c),
         'mlcache, strong': lambda c: with_mlcache(db, 'strong_strong', PREFIX, c),
+        'mlcache, strong, ungrouped': lambda c: ungrouped(db, c),
         'mlcache, eventual, trigger': lambda c: with_mlcache(db, 'strong_eventual', 'eventual:', c),
     }
     if MEMCACHED:

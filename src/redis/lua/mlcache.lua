@@ -853,7 +853,7 @@ local function mlc_invalidate(keys, args)
 			need_version('version', args[i])
 		end
 	end
-	if versions and find(concat(args, '', 3), '[^0-9a-f]') then
+	if versions and not find(concat(args, '', 3), '^[0-9a-f]*$') then
 		arg_error('version must be 24 lower-case hex digits')
 	end
 	if owner ~= '' then

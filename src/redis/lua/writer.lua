@@ -1,7 +1,7 @@
 
 -- ======================================================================
 -- Strong writers whom mlc_quarantine does not serve: their key is on its way
--- to another node, or they have too many keys to name.
+-- to another node, they have too many keys to name, or they commit together.
 -- ======================================================================
 
 do
@@ -85,6 +85,105 @@ function closings.admit(ns, nonce, version)
 		(not floor or floor.nonce ~= nonce or before(floor.version, version))
 end
 
+-- What the calls of a convoy begin with: n keys; ns, kinds, an owner for each key.
+-- kinds has a digit for each key: 1 for tell, plus 2 if its release has a payload.
+-- A key may come several times, with different owners.
+local function need_convoy(keys, args)
+	local n = need_keys(keys, 1, MAX_KEYS)
+	need_args(args, 2 + n, 2 + 4 * n)
+	if #args[2] ~= n or not find(args[2], '^[0-3]*$') then
+		arg_error('expected a digit from 0 to 3 for each key')
+	end
+	for i = 3, 2 + n do
+		if args[i] == '' or #args[i] > 64 then
+			need_name('owner', args[i])
+		end
+	end
+	-- A pattern would cost as much as the mark.  These three would spoil a guard.
+	local owners = concat(args, '', 3, 2 + n)
+	if find(owners, '|', 1, true) or find(owners, ',', 1, true) or find(owners, '=', 1, true) then
+		need_name('owner', owners)
+	end
+	return n, need_namespace(args[1]), args[2], guard_names(keys)
+end
+
+-- mlc_quarantine for several commits, without deadlines -> a digit for each key:
+-- 1 if it is marked, 0 if its owner has to ask mlc_quarantine, as where near caches
+-- hold the key.  The number of their directory follows, if there is one.
+local function mlc_quarantine_many(keys, args)
+	local n, ns, kinds, names = need_convoy(keys, args)
+	need_args(args, 2 + n, 2 + n)
+	local now = now_ms()
+	if evicts_marks(now) or not armed[ns] or has_run_out(ns) then
+		return string.rep('0', n)
+	end
+	local texts = redis.call('MGET', unpack(names))
+	local writes = find(kinds, '[23]')
+	local puts, marked = {}, {}
+	for i = 1, n do
+		local name, owner = names[i], args[2 + i]
+		local old, text = marked[name] or texts[i], only_mark_text(owner, '0')
+		local after = writes and find(kinds, '^[23]', i) and only_mark_text(owner, '0', armed[ns])
+		if after or old and byte(old, -1) ~= BAR then
+			local gone = after and redis.call('UNLINK', keys[i]) == 1
+			text = marked_text(old, gone, text, after, owner, 0, now)
+		end
+		marked[name] = text
+		puts[2 * i - 1] = name
+		puts[2 * i] = text
+	end
+	redis.call('UNLINK', unpack(keys))
+	redis.call('MSET', unpack(puts))
+	if not near.directories[ns] then
+		return string.rep('1', n)
+	end
+	local digits = {}
+	for i = 1, n do
+		digits[i] = near.is_held(ns, keys[i]) and '0' or '1'
+	end
+	return concat(digits) .. format('%.0f', near.number(ns))
+end
+
+-- mlc_release for several commits.  After the owners come a version for each key
+-- ('' = aborted), then ttl and payload for each key that has one.  -> n.
+local function mlc_release_many(keys, args)
+	local n, ns, kinds, names = need_convoy(keys, args)
+	local at = 2 + 2 * n
+	local usual = find(kinds, '^1*$')
+	local payloads = usual and 0 or select(2, string.gsub(kinds, '[23]', ''))
+	need_args(args, at + 2 * payloads, at + 2 * payloads)
+	local hex = find(concat(args, '', 3 + n, at), '^[0-9a-f]*$')
+	for i = 3 + n, at do
+		if args[i] ~= '' and (#args[i] ~= 24 or not hex) then
+			need_version('version', args[i])
+		end
+	end
+	for i = at + 1, #args, 2 do
+		need_ms('time to live', args[i], 0)
+	end
+	for i = 1, n do
+		local kind, owner, version = usual and '1' or sub(kinds, i, i), args[2 + i], args[2 + n + i]
+		local done
+		if kind == '1' and version ~= '' then
+			-- Mostly no other mark stands, and this one command is all it takes.
+			local text = exchange(names[i], released_text(version), 'PX', RELEASED_MS)
+			done = text == only_mark_text(owner, '0')
+			if text and not done then
+				redis.call('SET', names[i], text)
+			end
+		end
+		if kind == '2' or kind == '3' then
+			at = at + 2
+			mlc_release({keys[i]}, {ns, owner, version, kind == '3' and '1' or '0', args[at - 1], args[at]})
+		elseif not done then
+			mlc_release({keys[i]}, {ns, owner, version, kind})
+		end
+	end
+	return n
+end
+
+register('mlc_quarantine_many', mlc_quarantine_many, 'allow-oom')
+register('mlc_release_many', mlc_release_many, 'allow-oom')
 register('mlc_quarantine_guard', mlc_quarantine_guard, 'allow-oom')
 register('mlc_close_keys', mlc_close_keys, 'allow-oom')
 register('mlc_closers', mlc_closers, 'no-writes')
