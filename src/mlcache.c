@@ -18,12 +18,14 @@
 #include "launch/launcher.h"
 #include "launch/uninstall.h"
 #include "lock/lock.h"
+#include "merge/ddl.h"
 #include "miscadmin.h"
 #include "near/grace.h"
 #include "near/holds.h"
 #include "shm/commits.h"
 #include "shm/consistency.h"
 #include "shm/edges.h"
+#include "shm/flush.h"
 #include "shm/grants.h"
 #include "shm/heat.h"
 #include "shm/history.h"
@@ -57,11 +59,13 @@ _PG_init(void)
 	mlc_grace_init();
 	mlc_edges_init();
 	mlc_heat_init();
+	mlc_flush_init();
 	mlc_hosts_init();
 	mlc_progress_init();
 	mlc_consistency_init();
 	mlc_xact_init();
 	mlc_attach_init();
+	mlc_merge_ddl_init();
 	mlc_lock_init();
 	mlc_uninstall_init();
 	mlc_launcher_register();

@@ -35,6 +35,8 @@ int			mlc_l1_size = 32768;
 int			mlc_max_hot_keys = 4096;
 int			mlc_refresh_timeout = 1000;
 int			mlc_document_timeout = 500;
+int			mlc_flush_interval = 100;
+int			mlc_merge_queue_limit = 1000000;
 int			mlc_max_locks = 1024;
 int			mlc_lock_escalation_threshold = 100;
 int			mlc_audit_timeout = 10000;
@@ -100,6 +102,18 @@ mlc_guc_define(void)
 							"Changes of one key within the window become one message. Less than one second.",
 							&mlc_weak_window, 500, 0, 999,
 							PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
+
+	DefineCustomIntVariable("mlcache.flush_interval",
+							"How long merged changes add up before they are applied to their tables.",
+							NULL,
+							&mlc_flush_interval, 100, 1, 86400000,
+							PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
+
+	DefineCustomIntVariable("mlcache.merge_queue_limit",
+							"How many changes may wait in the queue of mlcache.merge().",
+							"Past it mlcache.merge() updates the row itself.",
+							&mlc_merge_queue_limit, 1000000, 0, PG_INT32_MAX,
+							PGC_SUSET, 0, NULL, NULL, NULL);
 
 	DefineCustomIntVariable("mlcache.redelivery_window",
 							"How long the slot is kept behind what has been applied.",

@@ -29,6 +29,8 @@ extern int	mlc_l1_size;		/* kB; 0: off */
 extern int	mlc_max_hot_keys;	/* 0: none are counted */
 extern bool mlc_warm_on_start;
 extern int	mlc_refresh_timeout;	/* ms */
+extern int	mlc_flush_interval; /* ms */
+extern int	mlc_merge_queue_limit;
 extern int	mlc_document_timeout;	/* ms */
 extern int	mlc_max_locks;
 extern int	mlc_lock_escalation_threshold;	/* 0: never */

@@ -44,10 +44,13 @@
 #include "commands/trigger.h"
 #include "funcapi.h"
 #include "launch/capacity.h"
+#include "merge/declare.h"
+#include "merge/write.h"
 #include "miscadmin.h"
 #include "model/bind.h"
 #include "nodes/makefuncs.h"
 #include "read/detached.h"
+#include "shm/flush.h"
 #include "storage/lmgr.h"
 #include "tcop/utility.h"
 #include "utils/array.h"
@@ -59,6 +62,7 @@
 #include "utils/timestamp.h"
 
 #define SLOT_TIMEOUT 3000		/* ms that attach() waits for the slot */
+#define FLUSH_PATIENCE 3000		/* ms that detach() waits for a stuck writer */
 
 /* Bytes of a rule's row; past toast_tuple_target it would be moved out of line. */
 #define RULE_SIZE_MAX 8000
@@ -446,6 +450,24 @@ mlc_attach_await_slot(const MlcAttach *attach)
 			 errhint("SELECT mlcache.wait_applied(mlcache.last_commit_version()) waits for it.")));
 }
 
+static void
+declare_merge(const MlcAttach *attach)
+{
+	MlcRule    *rule = NULL;
+	ListCell   *lc;
+
+	foreach(lc, mlc_rule_of_table(attach->relid))
+		if (rule == NULL || ((MlcRule *) lfirst(lc))->id > rule->id)
+		rule = lfirst(lc);
+	mlc_declare_merge(rule, attach->merge);
+	if (!mlc_unique_is_kept(rule))
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("merge rules need a key that names one row"),
+				 errdetail("No unique index of table \"%s\" consists only of columns of '%s'.",
+						   get_rel_name(rule->relid), rule->key)));
+}
+
 Datum
 mlc_attach_rule(const MlcAttach *attach, TupleDesc view)
 {
@@ -463,6 +485,8 @@ mlc_attach_rule(const MlcAttach *attach, TupleDesc view)
 
 	rule = store(attach, capture, view);
 	CommandCounterIncrement();
+	if (attach->merge)
+		declare_merge(attach);
 	if (capture == MLC_CAPTURE_TRIGGER)
 		(void) mlc_firing_mend(attach->relid, MLC_FIRING_ALL);
 	mlc_attach_forget(attach->relid);
@@ -483,6 +507,15 @@ is_named(const MlcRule *rule, const char *key, const char *tag)
 	if (key)
 		return rule->tag == NULL && strcmp(rule->key, key) == 0;
 	return tag == NULL || (rule->tag && strcmp(rule->tag, tag) == 0);
+}
+
+/* The table's merge rules, if they belong to a rule that is named. */
+static MlcMergeTable *
+named_merges(Oid relid, const char *key, const char *tag)
+{
+	MlcMergeTable *table = mlc_merge_table_of_relation(relid);
+
+	return table && table->rule->relid == relid && is_named(table->rule, key, tag) ? table : NULL;
 }
 
 /* The table is locked against writers. */
@@ -531,11 +564,25 @@ delete_rules(Oid relid, const char *key, const char *tag)
 int
 mlc_attach_remove(Oid relid, const char *key, const char *tag)
 {
+	MlcMergeTable *merges;
+	int			removed;
+
 	mlc_segment_require();
+
+	/* What a Redis sends after the rule has gone is kept in mlcache.rejected. */
+	if (named_merges(relid, key, tag) && mlc_is_table_owner(relid, GetUserId()))
+		(void) mlc_flush_await(FLUSH_PATIENCE);
 	LockRelationOid(relid, ShareRowExclusiveLock);
 	if (!mlc_is_table_owner(relid, GetUserId()))
 		aclcheck_error(ACLCHECK_NOT_OWNER, OBJECT_TABLE, get_rel_name(relid));
-	return delete_rules(relid, key, tag);
+	merges = named_merges(relid, key, tag);
+	if (merges)
+		mlc_write_flush(merges);
+	removed = delete_rules(relid, key, tag);
+	CommandCounterIncrement();
+	if (merges)
+		mlc_declare_forget(merges->rule->id, relid);
+	return removed;
 }
 
 void

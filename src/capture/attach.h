@@ -11,6 +11,7 @@
 #include "postgres.h"
 
 #include "model/rule.h"
+#include "utils/jsonb.h"
 
 #define MLC_TRIGGER_NAME "mlcache_capture"
 
@@ -33,6 +34,7 @@ typedef struct MlcAttach
 	const char *on_unreachable;
 	int			nservers;
 	char	  **servers;
+	Jsonb	   *merge;
 } MlcAttach;
 
 /*

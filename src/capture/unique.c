@@ -23,6 +23,7 @@
 #include "catalog/dependency.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_index.h"
+#include "merge/table.h"
 #include "model/bind.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
@@ -80,7 +81,8 @@ bool
 mlc_unique_is_needed(const MlcRule *rule)
 {
 	return rule->action == MLC_OP_UPDATE || rule->action == MLC_OP_REPLICATE ||
-		(rule->action == MLC_OP_REFRESH && rule->loader == NULL);
+		(rule->action == MLC_OP_REFRESH && rule->loader == NULL) ||
+		mlc_merge_table_of_rule(rule->id) != NULL;
 }
 
 /* What cannot be looked at is no reason to refuse anything. */

@@ -19,6 +19,7 @@
 #include "miscadmin.h"
 #include "replication/logicallauncher.h"
 #include "replication/slot.h"
+#include "shm/flush.h"
 #include "shm/segment.h"
 
 /* Of the other databases, those whose relay runs, or else is wanted. */
@@ -63,7 +64,7 @@ mlc_capacity_has_worker(void)
 
 	if (relay && (relay->latch != NULL || relay->lacks_worker))
 		return relay->latch != NULL;
-	return count_launchers() + count_other_relays(true) < max_worker_processes;
+	return count_launchers() + count_other_relays(true) + mlc_flush_count() < max_worker_processes;
 }
 
 char *
@@ -79,7 +80,7 @@ char *
 mlc_capacity_more_workers(void)
 {
 	int			each = 1 + mlc_monitor_enabled + (mlc_audit_rate > 0);
-	int			needed = count_launchers() + each * (count_other_relays(false) + 1);
+	int			needed = count_launchers() + mlc_flush_count() + each * (count_other_relays(false) + 1);
 
 	/* Lock keepers and parallel queries need some, too. */
 	return psprintf("ALTER SYSTEM SET max_worker_processes = %d; then restart the server.",

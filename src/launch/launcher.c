@@ -36,6 +36,7 @@
 #include "launch/scout.h"
 #include "launch/uninstall.h"
 #include "lock/keeper.h"
+#include "merge/flusher.h"
 #include "miscadmin.h"
 #include "near/granter.h"
 #include "postmaster/interrupt.h"
@@ -228,6 +229,7 @@ make_way(Child *child, MlcRelayShared *relay, TimestampTz now)
 		return;
 	(void) mlc_worker_stop(mlc_monitor_kind(), relay);
 	(void) mlc_worker_stop(mlc_auditor_kind(), relay);
+	mlc_flusher_stop(relay);
 	if (child->handle)
 		TerminateBackgroundWorker(child->handle);
 	else if (pid != 0)
@@ -309,7 +311,7 @@ tend_beside(Child *child, MlcRelayShared *relay, bool crowded)
 		attended |= mlc_worker_runs(kinds[i], relay);
 	}
 	relay->lacks_monitor = lacking;
-	relay->attended = attended;
+	relay->attended = attended || mlc_flusher_runs(relay);
 }
 
 /* Ends one of the kind; the same one until it is gone.  False: none runs. */
@@ -347,6 +349,9 @@ tend_all(void)
 		if (pause > 0)
 			timeout = Min(timeout, pause + 1);
 	}
+	for (int i = 0; i < MLC_MAX_RELAYS; i++)
+		if (OidIsValid(children[i].dbid) && children[i].unwelcome_since == 0)
+			served &= mlc_flusher_tend(&mlc_shared->relays[i], mlc_scout_database_exists);
 	served &= mlc_keeper_revive(mlc_scout_database_exists, crowded);
 	served &= mlc_farewell_tend(mlc_scout_database_exists);
 	served &= mlc_scout_tend();

@@ -26,6 +26,7 @@
 #include "decode/slot.h"
 #include "launch/scout.h"
 #include "lock/keeper.h"
+#include "merge/flusher.h"
 #include "miscadmin.h"
 #include "model/rule.h"
 #include "redis/visit.h"
@@ -267,6 +268,7 @@ mlc_scout_main(Datum arg)
 	{
 		mlc_scout_here();
 		mlc_keeper_resume();
+		mlc_flusher_resume();
 	}
 	PopActiveSnapshot();
 	CommitTransactionCommand();

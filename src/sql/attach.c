@@ -7,6 +7,7 @@
  */
 #include "postgres.h"
 
+#include "base/compat.h"
 #include "base/interval.h"
 #include "capture/attach.h"
 #include "capture/repair.h"
@@ -16,10 +17,13 @@
 #include "fmgr.h"
 #include "funcapi.h"
 #include "miscadmin.h"
+#include "parser/parse_func.h"
 #include "sql/attach.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
+
+#define PLAIN_NARGS 14			/* of attach() without merge */
 
 PG_FUNCTION_INFO_V1(mlc_attach);
 PG_FUNCTION_INFO_V1(mlc_detach);
@@ -90,10 +94,27 @@ mlc_arg_ttl(FunctionCallInfo fcinfo, int n, const char *name)
 	return ms;
 }
 
+/* Whoever has been denied the first form of attach() is denied the second, too. */
+static void
+check_plain_attach(Oid second)
+{
+	Oid		   *types;
+	int			nargs;
+	Oid			first;
+
+	(void) get_func_signature(second, &types, &nargs);
+	types[2] = TEXTOID;
+	first = LookupFuncName(list_make2(makeString("mlcache"), makeString("attach")), PLAIN_NARGS, types, false);
+	if (!DatumGetBool(DirectFunctionCall2(has_function_privilege_id, ObjectIdGetDatum(first),
+										  CStringGetTextDatum("EXECUTE"))))
+		aclcheck_error(ACLCHECK_NO_PRIV, OBJECT_FUNCTION, "attach");
+}
+
 /*
  * mlcache.attach(relation, key, consistency, action, ttl, columns, loader,
  * filter, tag, capture, on_unreachable, negative_ttl, servers, stale) returns the
- * rule, as a row of mlcache.rules.
+ * rule, as a row of mlcache.rules.  Its second form has merge in the place of
+ * consistency, which comes last.
  */
 Datum
 mlc_attach(PG_FUNCTION_ARGS)
@@ -115,7 +136,12 @@ mlc_attach(PG_FUNCTION_ARGS)
 				 errmsg("relation with OID %u does not exist", attach.relid)));
 	attach.key = text_arg(fcinfo, 1);
 	attach.tag = text_arg(fcinfo, 8);
-	attach.consistency = mlc_arg_required(fcinfo, 2, "consistency");
+	if (PG_NARGS() > PLAIN_NARGS)
+	{
+		check_plain_attach(fcinfo->flinfo->fn_oid);
+		attach.merge = PG_ARGISNULL(2) ? NULL : PG_GETARG_JSONB_P(2);
+	}
+	attach.consistency = mlc_arg_required(fcinfo, PG_NARGS() > PLAIN_NARGS ? PLAIN_NARGS : 2, "consistency");
 	attach.action = mlc_arg_required(fcinfo, 3, "action");
 	attach.ttl = mlc_arg_ttl(fcinfo, 4, "ttl");
 	attach.ncolumns = mlc_arg_names(fcinfo, 5, "columns", &attach.columns);

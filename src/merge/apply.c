@@ -1,0 +1,372 @@
+/*-------------------------------------------------------------------------
+ *
+ * merge/apply.c
+ *	  Applies a batch so that a bad or locked row costs only itself.
+ *
+ * Rows are tried together in a subtransaction.  If that fails they are tried by
+ * halves, down to the single row that is to blame.
+ *
+ * Triggers and constraints run as the table's owner and restricted, as they do for
+ * VACUUM.  Deferred ones would run at the commit, as the flusher and outside any
+ * subtransaction, so they are made immediate.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/table.h"
+#include "access/xact.h"
+#include "catalog/pg_inherits.h"
+#include "commands/trigger.h"
+#include "common/pg_prng.h"
+#include "merge/apply.h"
+#include "merge/attempt.h"
+#include "merge/ledger.h"
+#include "merge/queue.h"
+#include "merge/rows.h"
+#include "merge/stamp.h"
+#include "miscadmin.h"
+#include "model/disguise.h"
+#include "storage/lmgr.h"
+#include "utils/builtins.h"
+#include "utils/guc.h"
+#include "utils/inval.h"
+#include "utils/lsyscache.h"
+#include "utils/rel.h"
+#include "utils/snapmgr.h"
+
+/* For locks that cannot be skipped, as those of triggers and foreign keys. */
+#define LOCK_PATIENCE "5ms"
+#define MAX_SETBACKS 32			/* of a batch, before the rest of it waits */
+
+typedef struct ApplyWork
+{
+	const MlcMergeTable *table;
+	const char *writer;
+	bool		wait;
+	int			depth;			/* of triggers, when it began */
+	int			setbacks;
+	List	   *changes;
+	int			next;			/* the change to read next */
+	List	   *rows;
+} ApplyWork;
+
+const char *mlc_apply_writer = NULL;
+static const ApplyWork *current = NULL;
+
+static int
+trigger_depth(void)
+{
+	return DatumGetInt32(DirectFunctionCall1(pg_trigger_depth, (Datum) 0));
+}
+
+bool
+mlc_apply_fired_trigger(int32 rule)
+{
+	return current && current->table->rule->id == rule && trigger_depth() == current->depth + 1;
+}
+
+static bool
+lock_tree(Oid relid, bool wait)
+{
+	ListCell   *lc;
+
+	if (wait)
+		LockRelationOid(relid, RowExclusiveLock);
+	else if (!ConditionalLockRelationOid(relid, RowExclusiveLock))
+		return false;
+	if (get_rel_relkind(relid) == RELKIND_PARTITIONED_TABLE)
+	{
+		foreach(lc, find_inheritance_children(relid, NoLock))
+			if (!lock_tree(lfirst_oid(lc), wait))
+			return false;
+	}
+	return true;
+}
+
+const MlcMergeTable *
+mlc_apply_lock(const MlcMergeTable *table, bool wait)
+{
+	Relation	relation;
+	bool		restored;
+
+	if (!lock_tree(table->rule->relid, wait) || (table = mlc_merge_table_of_rule(table->rule->id)) == NULL)
+		return NULL;
+
+	/* A restore makes the unique index only when all rows are there. */
+	relation = table_open(table->rule->relid, NoLock);
+	restored = !bms_is_empty(RelationGetIndexAttrBitmap(relation, INDEX_ATTR_BITMAP_KEY));
+	table_close(relation, NoLock);
+	return restored ? table : NULL;
+}
+
+/* Is the error due to the moment, not to the row? */
+static bool
+is_transient(const ErrorData *error)
+{
+	int			class = ERRCODE_TO_CATEGORY(error->sqlerrcode);
+
+	return error->sqlerrcode == ERRCODE_LOCK_NOT_AVAILABLE || class == ERRCODE_TRANSACTION_ROLLBACK ||
+		class == ERRCODE_INSUFFICIENT_RESOURCES || class == ERRCODE_SYSTEM_ERROR;
+}
+
+static void
+refuse(MlcChange *change, const ErrorData *error)
+{
+	change->outcome = MLC_CHANGE_REFUSED;
+	change->sqlstate = error->sqlerrcode;
+	change->error = pstrdup(error->message);
+}
+
+static void
+read_rows(void *arg)
+{
+	ApplyWork  *work = arg;
+
+	for (; work->next < list_length(work->changes); work->next++)
+		work->rows = lappend(work->rows, mlc_rows_read(work->table, list_nth(work->changes, work->next)));
+}
+
+/* Reads all changes, and refuses those that do not fit the table. */
+static List *
+read_all(ApplyWork *work)
+{
+	ErrorData  *error;
+
+	while ((error = mlc_attempt(read_rows, work)) != NULL)
+	{
+		if (is_transient(error))
+			ReThrowError(error);
+		refuse(list_nth(work->changes, work->next++), error);
+	}
+	return work->rows;
+}
+
+static void
+write_rows(void *arg)
+{
+	ApplyWork  *work = arg;
+
+	mlc_rows_write(work->table, work->writer, work->rows, work->wait);
+}
+
+static ErrorData *
+try_rows(ApplyWork *work, List *rows)
+{
+	ErrorData  *error;
+	ListCell   *lc;
+
+	work->rows = rows;
+	error = mlc_attempt(write_rows, work);
+	foreach(lc, error ? rows : NIL)
+		((MlcMergeRow *) lfirst(lc))->change->outcome = MLC_CHANGE_WAITS;
+	return error;
+}
+
+/* Somebody may have inserted a row after we found it missing. */
+static ErrorData *
+try_rows_twice(ApplyWork *work, List *rows)
+{
+	ErrorData  *error = try_rows(work, rows);
+
+	if (error && error->sqlerrcode == ERRCODE_UNIQUE_VIOLATION && list_length(rows) == 1)
+		return try_rows(work, rows);
+	return error;
+}
+
+static void
+write_by_halves(ApplyWork *work, List *rows)
+{
+	ErrorData  *error;
+
+	if (work->setbacks >= MAX_SETBACKS || (error = try_rows_twice(work, rows)) == NULL)
+		return;
+	if (is_transient(error) && work->wait)
+		ReThrowError(error);
+	work->setbacks += is_transient(error);
+	if (list_length(rows) > 1)
+	{
+		int			half = list_length(rows) / 2;
+		List	   *halves[] = {list_truncate(list_copy(rows), half), list_copy_tail(rows, half)};
+
+		/* By chance, so that the same rows are not left over each time. */
+		bool		first = is_transient(error) && pg_prng_bool(&pg_global_prng_state);
+
+		write_by_halves(work, halves[first]);
+		write_by_halves(work, halves[!first]);
+	}
+	else if (!is_transient(error))
+		refuse(((MlcMergeRow *) linitial(rows))->change, error);
+	FreeErrorData(error);
+}
+
+static int
+by_columns(const ListCell *a, const ListCell *b)
+{
+	return bms_compare(((MlcMergeRow *) lfirst(a))->columns, ((MlcMergeRow *) lfirst(b))->columns);
+}
+
+static void
+write_all(ApplyWork *work)
+{
+	List	   *rows = read_all(work);
+	List	   *alike = NIL;
+	ListCell   *lc;
+
+	list_sort(rows, by_columns);
+	foreach(lc, rows)
+	{
+		alike = lappend(alike, lfirst(lc));
+		if (lnext(rows, lc) == NULL || by_columns(lc, lnext(rows, lc)) != 0)
+		{
+			work->setbacks = 0;
+			write_by_halves(work, alike);
+			alike = NIL;
+		}
+	}
+
+	/* What is left over is kept with one operand for each column. */
+	PushActiveSnapshot(GetLatestSnapshot());
+	foreach(lc, rows)
+	{
+		MlcChange  *change = ((MlcMergeRow *) lfirst(lc))->change;
+
+		if (change->outcome == MLC_CHANGE_APPLIED)
+			continue;
+		if (strcmp(work->writer, MLC_QUEUE_WRITER) == 0)
+			change->operands = mlc_stamp_survivors(change);
+		if (change->operands == NIL)
+			change->outcome = MLC_CHANGE_APPLIED;
+		mlc_value_unfold(work->table, mlc_value_fold(work->table, change), change);
+	}
+	PopActiveSnapshot();
+}
+
+static void
+pin(const char *name, const char *value)
+{
+	(void) set_config_option(name, value, PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+}
+
+void
+mlc_apply_rows(const MlcMergeTable *table, const char *writer, List *changes, bool wait)
+{
+	ApplyWork	work = {.writer = writer,.wait = wait,.depth = trigger_depth(),.changes = changes};
+	const ApplyWork *outer = current;
+	MlcDisguise disguise;
+	Oid			owner;
+	int			flags;
+
+	if (changes == NIL || (work.table = mlc_apply_lock(table, wait)) == NULL)
+		return;
+	AfterTriggerSetState(makeNode(ConstraintsSetStmt));
+	mlc_disguise_put_on(&disguise, table->rule->relid);
+
+	/*
+	 * Policies were checked when the change was made, for the role that made
+	 * it.
+	 */
+	GetUserIdAndSecContext(&owner, &flags);
+	SetUserIdAndSecContext(owner, flags | SECURITY_NOFORCE_RLS);
+	pin("jit", "off");
+	if (!wait)
+		pin("lock_timeout", LOCK_PATIENCE);
+	current = &work;
+	mlc_apply_writer = writer;
+	PG_TRY();
+	{
+		write_all(&work);
+	}
+	PG_FINALLY();
+	{
+		current = outer;
+		mlc_apply_writer = outer ? outer->writer : NULL;
+	}
+	PG_END_TRY();
+	mlc_disguise_take_off(&disguise);
+}
+
+void
+mlc_apply_as_caller(const MlcMergeTable *table, MlcChange *change)
+{
+	ApplyWork	work = {.table = table,.wait = true};
+	int			nestlevel = mlc_disguise_pin_formats();
+	MlcMergeRow *row = mlc_rows_read(table, change);
+	ErrorData  *error;
+
+	mlc_disguise_unpin(nestlevel);
+	error = try_rows_twice(&work, list_make1(row));
+	if (error)
+		ReThrowError(error);
+}
+
+static void
+defer(const MlcMergeTable *table, const char *writer, MlcChange *change)
+{
+	ListCell   *lc;
+
+	/* Another machine's clock must not decide that a DELETE has voided a sum. */
+	foreach(lc, strcmp(writer, MLC_QUEUE_WRITER) != 0 ? change->operands : NIL)
+	{
+		MlcOperand *operand = lfirst(lc);
+		MlcMergeColumn *column = mlc_merge_column(table, operand->column);
+
+		if (column && column->how != MLC_MERGE_LAST)
+			operand->stamp = 0;
+	}
+	mlc_queue_add(table->rule->id, change);
+}
+
+/* table is NULL for keys that no rule gives. */
+static void
+dispose(const MlcMergeTable *table, const char *writer, List *changes, bool wait, MlcApplied *done)
+{
+	ErrorData	no_rule = {.sqlerrcode = ERRCODE_UNDEFINED_OBJECT,.message = "no table with merge rules has this key"};
+	ListCell   *lc;
+
+	if (table)
+		mlc_apply_rows(table, writer, changes, wait);
+	foreach(lc, changes)
+	{
+		MlcChange  *change = lfirst(lc);
+
+		if (table == NULL)
+			refuse(change, &no_rule);
+		if (change->outcome == MLC_CHANGE_REFUSED)
+			mlc_ledger_reject(table, writer, change);
+		else if (change->outcome == MLC_CHANGE_WAITS)
+			defer(table, writer, change);
+		done->rows += change->outcome == MLC_CHANGE_APPLIED;
+		done->refused += change->outcome == MLC_CHANGE_REFUSED;
+		done->deferred += change->outcome == MLC_CHANGE_WAITS;
+	}
+}
+
+MlcApplied
+mlc_apply_changes(const char *writer, List *changes, bool wait)
+{
+	MlcApplied	done = {0};
+	List	   *rest = mlc_change_gather(changes);
+
+	AcceptInvalidationMessages();
+	while (rest != NIL)
+	{
+		const char *key = ((MlcChange *) linitial(rest))->key;
+		MlcMergeTable *table = mlc_merge_table_of_key(key, strlen(key));
+		List	   *own = NIL;
+		List	   *others = NIL;
+		ListCell   *lc;
+
+		foreach(lc, rest)
+		{
+			key = ((MlcChange *) lfirst(lc))->key;
+			if (mlc_merge_table_of_key(key, strlen(key)) == table)
+				own = lappend(own, lfirst(lc));
+			else
+				others = lappend(others, lfirst(lc));
+		}
+		dispose(table, writer, own, wait, &done);
+		rest = others;
+	}
+	return done;
+}

@@ -1,0 +1,54 @@
+/*-------------------------------------------------------------------------
+ *
+ * merge/apply.h
+ *	  Applying changes to their tables, many rows with each statement.
+ *
+ * All of it runs in the caller's transaction, which needs an active snapshot, and
+ * makes that transaction's deferred constraints immediate.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_MERGE_APPLY_H
+#define MLC_MERGE_APPLY_H
+
+#include "postgres.h"
+
+#include "merge/change.h"
+#include "merge/table.h"
+
+/* Whose changes are being applied, for triggers to see; otherwise NULL. */
+extern const char *mlc_apply_writer;
+
+/*
+ * Applies changes with distinct keys as the table's owner, and sets the outcome
+ * of each.  What waits or is refused is left to the caller.  Unless wait is set
+ * it waits for no lock longer than a moment.
+ */
+extern void mlc_apply_rows(const MlcMergeTable *table, const char *writer, List *changes, bool wait);
+
+typedef struct MlcApplied
+{
+	int64		rows;
+	int64		refused;
+	int64		deferred;
+} MlcApplied;
+
+/*
+ * Disposes of any changes of any tables.  Each ends up in its table, in
+ * mlcache.rejected or, if its row or table is locked, in the queue.
+ */
+extern MlcApplied mlc_apply_changes(const char *writer, List *changes, bool wait);
+
+/* Writes one change as a statement of the current role would, errors included. */
+extern void mlc_apply_as_caller(const MlcMergeTable *table, MlcChange *change);
+
+/*
+ * Locks the table and its partitions for writing, and returns it as it is then.
+ * NULL: it is locked by others, is being restored, or has lost its merge rules.
+ */
+extern const MlcMergeTable *mlc_apply_lock(const MlcMergeTable *table, bool wait);
+
+/* In a trigger on the rule's table: is it our own statement that has fired it? */
+extern bool mlc_apply_fired_trigger(int32 rule);
+
+#endif							/* MLC_MERGE_APPLY_H */

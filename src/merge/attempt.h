@@ -1,0 +1,25 @@
+/*-------------------------------------------------------------------------
+ *
+ * merge/attempt.h
+ *	  Running work that may fail, without failing the transaction.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_MERGE_ATTEMPT_H
+#define MLC_MERGE_ATTEMPT_H
+
+#include "postgres.h"
+
+/*
+ * Runs work in a subtransaction, in the current memory context.  Returns NULL, or
+ * the error that it raised.  A cancellation is raised again.
+ */
+extern ErrorData *mlc_attempt(void (*work) (void *), void *arg);
+
+/* The same outside a transaction, in a worker.  A failure aborts what work began. */
+extern ErrorData *mlc_attempt_outside(void (*work) (void *), void *arg);
+
+/* The same in a transaction of its own, unless the extension has been dropped. */
+extern ErrorData *mlc_attempt_transaction(void (*work) (void *), void *arg);
+
+#endif							/* MLC_MERGE_ATTEMPT_H */

@@ -1,0 +1,236 @@
+/*-------------------------------------------------------------------------
+ *
+ * merge/ddl.c
+ *	  What DDL and TRUNCATE mean for merge rules and queued changes.
+ *
+ * The merge rules are noted before a statement and compared after it.  A renamed
+ * column keeps its rule and answers to its old name, too, since changes that use
+ * the old name may be anywhere.  TRUNCATE drops the queued changes of its rows, as
+ * it would have dropped their effect.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/table.h"
+#include "access/xact.h"
+#include "catalog/objectaccess.h"
+#include "catalog/pg_class.h"
+#include "document/catalog.h"
+#include "executor/executor.h"
+#include "merge/attempt.h"
+#include "merge/ddl.h"
+#include "merge/declare.h"
+#include "merge/value.h"
+#include "merge/write.h"
+#include "miscadmin.h"
+#include "model/disguise.h"
+#include "tcop/utility.h"
+#include "utils/lsyscache.h"
+#include "utils/partcache.h"
+#include "utils/rel.h"
+#include "utils/syscache.h"
+
+/* A merging column before the statement, which may outlast the transaction. */
+typedef struct NotedColumn
+{
+	int32		rule;
+	Oid			relid;
+	AttrNumber	attnum;
+	Oid			type;
+	char	   *name;
+} NotedColumn;
+
+typedef struct MergeStatement
+{
+	MemoryContext context;
+	List	   *columns;
+	List	   *truncated;
+} MergeStatement;
+
+/* Finds out whether a key belongs to a partition. */
+typedef struct PartitionTest
+{
+	const MlcMergeTable *table;
+	Oid			partition;
+	ExprState  *bounds;
+	ExprContext *context;
+	const char *key;
+	bool		inside;
+} PartitionTest;
+
+static MergeStatement *current = NULL;
+static object_access_hook_type prev_object_access = NULL;
+static ProcessUtility_hook_type prev_process_utility = NULL;
+
+static List *
+note_columns(void)
+{
+	List	   *columns = NIL;
+	ListCell   *lc;
+
+	foreach(lc, mlc_merge_tables())
+	{
+		MlcMergeTable *table = lfirst(lc);
+
+		for (int i = 0; i < table->ncolumns; i++)
+		{
+			NotedColumn *noted = palloc(sizeof(NotedColumn));
+
+			noted->rule = table->rule->id;
+			noted->relid = table->rule->relid;
+			noted->attnum = table->columns[i].attnum;
+			noted->type = table->columns[i].type;
+			noted->name = pstrdup(table->columns[i].name);
+			columns = lappend(columns, noted);
+		}
+	}
+	return columns;
+}
+
+static void
+follow_column(const NotedColumn *noted)
+{
+	char	   *name = get_attname(noted->relid, noted->attnum, true);
+	MlcMergeTable *table;
+	MlcMergeColumn *column;
+
+	if (name && strcmp(name, noted->name) != 0 && SearchSysCacheExistsAttName(noted->relid, name))
+	{
+		const char *old = mlc_catalog_text(noted->name);
+
+		(void) mlc_catalog_run(psprintf("UPDATE mlcache.merge_column SET name = %s, former = array_remove(former, name) || name"
+										" WHERE rule = %d AND name = %s", mlc_catalog_text(name), noted->rule, old));
+		CommandCounterIncrement();
+	}
+	table = mlc_merge_table_of_rule(noted->rule);
+	column = table && name ? mlc_merge_column(table, name) : NULL;
+	if (column == NULL)
+		mlc_declare_forget(noted->rule, noted->relid);
+	else if (column->type != noted->type)
+		mlc_value_require_fit(column);
+}
+
+/* The key has the columns of a unique index, and so those of the partition key. */
+static void
+test_key(void *arg)
+{
+	PartitionTest *test = arg;
+	TupleTableSlot *slot = ExecStoreAllNullTuple(test->context->ecxt_scantuple);
+	Datum		values[MLC_KEY_MAX_COLUMNS];
+
+	(void) mlc_value_key(test->table, test->key, values);
+	for (int i = 0; i < test->table->nkeys; i++)
+	{
+		int			at = get_attnum(test->partition, test->table->keys[i].name) - 1;
+
+		slot->tts_values[at] = values[i];
+		slot->tts_isnull[at] = false;
+	}
+	ResetExprContext(test->context);
+	test->inside = ExecCheck(test->bounds, test->context);
+}
+
+/* A key that cannot be read stays, to be rejected. */
+static bool
+is_in_partition(const MlcChange *change, void *arg)
+{
+	PartitionTest *test = arg;
+
+	test->key = change->key;
+	return mlc_attempt(test_key, test) == NULL && test->inside;
+}
+
+static void
+truncate_partition(const MlcMergeTable *table, Oid relid)
+{
+	Relation	partition = table_open(relid, AccessShareLock);
+	EState	   *estate = CreateExecutorState();
+	PartitionTest test = {.table = table,.partition = relid,.context = GetPerTupleExprContext(estate)};
+	MlcQueueTake take = {.rule = table->rule->id,.filter = is_in_partition,.arg = &test};
+	MlcDisguise disguise;
+
+	mlc_disguise_put_on(&disguise, table->rule->relid);
+	test.bounds = ExecPrepareCheck(RelationGetPartitionQual(partition), estate);
+	test.context->ecxt_scantuple = MakeSingleTupleTableSlot(RelationGetDescr(partition), &TTSOpsVirtual);
+	mlc_write_drain(&take, false);
+	ExecDropSingleTupleTableSlot(test.context->ecxt_scantuple);
+	FreeExecutorState(estate);
+	mlc_disguise_take_off(&disguise);
+	table_close(partition, NoLock);
+}
+
+static void
+follow(const MergeStatement *statement)
+{
+	ListCell   *lc;
+
+	CommandCounterIncrement();
+	if (!OidIsValid(mlc_merge_relid("merge_column")))
+		return;
+	foreach(lc, statement->columns)
+		follow_column(lfirst(lc));
+	foreach(lc, statement->truncated)
+	{
+		MlcMergeTable *table = mlc_merge_table_of_relation(lfirst_oid(lc));
+		MlcQueueTake take = {.rule = table ? table->rule->id : 0};
+
+		if (table && table->rule->relid == lfirst_oid(lc))
+			mlc_write_drain(&take, false);
+		else if (table && !list_member_oid(statement->truncated, table->rule->relid))
+			truncate_partition(table, lfirst_oid(lc));
+	}
+}
+
+static void
+object_access(ObjectAccessType access, Oid classid, Oid objectid, int subid, void *arg)
+{
+	if (prev_object_access)
+		prev_object_access(access, classid, objectid, subid, arg);
+	if (current && access == OAT_TRUNCATE)
+	{
+		MemoryContext old = MemoryContextSwitchTo(current->context);
+
+		current->truncated = list_append_unique_oid(current->truncated, objectid);
+		MemoryContextSwitchTo(old);
+	}
+}
+
+static void
+process_utility(PlannedStmt *pstmt, const char *query, bool read_only,
+				ProcessUtilityContext context, ParamListInfo params,
+				QueryEnvironment *env, DestReceiver *dest, QueryCompletion *qc)
+{
+	NodeTag		tag = nodeTag(pstmt->utilityStmt);
+	MergeStatement statement = {.context = CurrentMemoryContext};
+	MergeStatement *outer = current;
+
+	if ((tag == T_AlterTableStmt || tag == T_RenameStmt || tag == T_DropStmt ||
+		 tag == T_DropOwnedStmt || tag == T_TruncateStmt) && !IsBinaryUpgrade)
+		statement.columns = note_columns();
+	if (statement.columns == NIL)
+	{
+		prev_process_utility(pstmt, query, read_only, context, params, env, dest, qc);
+		return;
+	}
+	current = &statement;
+	PG_TRY();
+	{
+		prev_process_utility(pstmt, query, read_only, context, params, env, dest, qc);
+		follow(&statement);
+	}
+	PG_FINALLY();
+	{
+		current = outer;
+	}
+	PG_END_TRY();
+}
+
+void
+mlc_merge_ddl_init(void)
+{
+	prev_process_utility = ProcessUtility_hook ? ProcessUtility_hook : standard_ProcessUtility;
+	ProcessUtility_hook = process_utility;
+	prev_object_access = object_access_hook;
+	object_access_hook = object_access;
+}

@@ -1,0 +1,25 @@
+/*-------------------------------------------------------------------------
+ *
+ * merge/declare.h
+ *	  Giving a cache rule its merge rules, and taking them away.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_MERGE_DECLARE_H
+#define MLC_MERGE_DECLARE_H
+
+#include "postgres.h"
+
+#include "merge/table.h"
+#include "utils/jsonb.h"
+
+/*
+ * Checks and stores the merge rules of a rule that this transaction has attached.
+ * merge is the argument of attach().
+ */
+extern void mlc_declare_merge(MlcRule *rule, Jsonb *merge);
+
+/* Removes what is stored of merge rules whose column, rule or table has gone. */
+extern void mlc_declare_forget(int32 rule, Oid relid);
+
+#endif							/* MLC_MERGE_DECLARE_H */

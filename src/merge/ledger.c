@@ -1,0 +1,106 @@
+/*-------------------------------------------------------------------------
+ *
+ * merge/ledger.c
+ *	  The tables mlcache.applied, merge_rejected and merge_conflict.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/genam.h"
+#include "access/htup_details.h"
+#include "access/table.h"
+#include "base/compat.h"
+#include "catalog/pg_type.h"
+#include "document/catalog.h"
+#include "merge/ledger.h"
+#include "utils/builtins.h"
+#include "utils/fmgroids.h"
+#include "utils/json.h"
+#include "utils/rel.h"
+#include "utils/snapmgr.h"
+
+#define APPLIED_WRITER 1
+#define APPLIED_NUMBER 2
+
+int64
+mlc_ledger_applied(const char *writer)
+{
+	Relation	applied = table_open(mlc_merge_relid("applied"), AccessShareLock);
+	int64		number = 0;
+	ScanKeyData key;
+	SysScanDesc scan;
+	HeapTuple	tuple;
+	bool		isnull;
+
+	ScanKeyInit(&key, APPLIED_WRITER, BTEqualStrategyNumber, F_TEXTEQ, CStringGetTextDatum(writer));
+	scan = systable_beginscan(applied, mlc_merge_relid("applied_pkey"), true, GetActiveSnapshot(), 1, &key);
+	if (HeapTupleIsValid(tuple = systable_getnext(scan)))
+		number = DatumGetInt64(heap_getattr(tuple, APPLIED_NUMBER, RelationGetDescr(applied), &isnull));
+	systable_endscan(scan);
+	table_close(applied, AccessShareLock);
+	return number;
+}
+
+bool
+mlc_ledger_advance(const char *writer, int64 number)
+{
+	const char *sql =
+	"INSERT INTO mlcache.applied AS a (writer, number, batches, applied_at)"
+	" VALUES (%s, %lld, 1, clock_timestamp()) ON CONFLICT (writer) DO UPDATE"
+	" SET number = excluded.number, batches = a.batches + 1, applied_at = excluded.applied_at"
+	" WHERE a.number < excluded.number RETURNING 1";
+
+	return mlc_catalog_run(psprintf(sql, mlc_catalog_text(writer), (long long) number)) != NIL;
+}
+
+void
+mlc_ledger_count(const char *writer, int64 rows, int64 refused, int64 lost)
+{
+	const char *sql =
+	"INSERT INTO mlcache.applied AS a (writer, rows, refused, lost)"
+	" VALUES (%s, %lld, %lld, %lld) ON CONFLICT (writer) DO UPDATE"
+	" SET rows = a.rows + excluded.rows, refused = a.refused + excluded.refused,"
+	" lost = a.lost + excluded.lost";
+
+	(void) mlc_catalog_run(psprintf(sql, mlc_catalog_text(writer),
+									(long long) rows, (long long) refused, (long long) lost));
+}
+
+void
+mlc_ledger_reject(const MlcMergeTable *table, const char *writer, const MlcChange *change)
+{
+	const char *sql =
+	"INSERT INTO mlcache.merge_rejected (relation, key, writer, columns, operands, sqlstate, error)"
+	" VALUES (nullif(%u::oid, 0), %s, %s, %s, %s, %s, %s)";
+	List	   *columns = NIL;
+	List	   *operands = NIL;
+	ListCell   *lc;
+
+	foreach(lc, change->operands)
+	{
+		MlcOperand *operand = lfirst(lc);
+
+		columns = lappend(columns, unconstify(char *, operand->column));
+		operands = lappend(operands, unconstify(char *, operand->value));
+	}
+	(void) mlc_catalog_run(psprintf(sql, table ? table->rule->relid : InvalidOid,
+									mlc_catalog_text(change->key), mlc_catalog_text(writer),
+									mlc_catalog_texts(columns), mlc_catalog_texts(operands),
+									mlc_catalog_text(unpack_sql_state(change->sqlstate)),
+									mlc_catalog_text(change->error)));
+}
+
+void
+mlc_ledger_conflict(const MlcMergeTable *table, const char *key, const char *writer,
+					const MlcOperand *loser, const MlcOperand *winner)
+{
+	const char *sql =
+	"INSERT INTO mlcache.merge_conflict (relation, key, column_name, writer, lost, lost_at, won, won_at)"
+	" VALUES (%u::oid, %s, %s, %s, %s, to_timestamp(%lld / 1e6::float8), %s, to_timestamp(%lld / 1e6::float8))";
+
+	(void) mlc_catalog_run(psprintf(sql, table->rule->relid, mlc_catalog_text(key),
+									mlc_catalog_text(loser->column), mlc_catalog_text(writer),
+									mlc_catalog_text(loser->value), (long long) loser->stamp,
+									mlc_catalog_text(winner->value), (long long) winner->stamp));
+}

@@ -1,0 +1,245 @@
+/*-------------------------------------------------------------------------
+ *
+ * merge/overlay.c
+ *	  Showing a row with the changes that are not in its table yet.
+ *
+ * A cached copy cannot tell which queued changes it holds.  So a key that was queued
+ * lately is read from its table, under the same snapshot as the queue.
+ *
+ * The members of the row's JSON that have changed are replaced, and the rest stays
+ * letter by letter.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/table.h"
+#include "access/xact.h"
+#include "access/xlog.h"
+#include "base/compat.h"
+#include "catalog/pg_type.h"
+#include "merge/attempt.h"
+#include "merge/overlay.h"
+#include "merge/queue.h"
+#include "merge/rows.h"
+#include "merge/stamp.h"
+#include "model/disguise.h"
+#include "nodes/makefuncs.h"
+#include "rewrite/rewriteHandler.h"
+#include "shm/flush.h"
+#include "utils/builtins.h"
+#include "utils/fmgroids.h"
+#include "utils/json.h"
+#include "utils/lsyscache.h"
+#include "utils/rel.h"
+#include "utils/snapmgr.h"
+
+typedef struct OverlayWork
+{
+	const MlcMergeTable *table;
+	MlcChange  *change;
+	const char *json;			/* NULL: there is no row */
+} OverlayWork;
+
+/* The queue was empty before this position when this transaction first read. */
+static int64 emptied = 0;
+static TimestampTz emptied_for = 0;
+
+/* The shared memory of a standby knows nothing of the queue. */
+static bool
+is_queued_on_standby(const char *key, uint32 keylen)
+{
+	bool		queued;
+
+	if (mlc_merge_table_of_key(key, keylen) == NULL)
+		return false;
+	PushActiveSnapshot(GetTransactionSnapshot());
+	queued = mlc_queue_of_key(pnstrdup(key, keylen), 0) != NIL;
+	PopActiveSnapshot();
+	return queued;
+}
+
+bool
+mlc_overlay_is_queued(const char *key, uint32 keylen)
+{
+	MlcFlushShared *shared;
+	MlcMergeTable *table;
+	uint64		touched;
+
+	if (likely(mlc_merge_tables() == NIL))
+		return false;
+	if (mlc_shared == NULL || RecoveryInProgress())
+		return is_queued_on_standby(key, keylen);
+	shared = mlc_flush_here();
+	if (emptied_for != GetCurrentTransactionStartTimestamp())
+	{
+		emptied_for = GetCurrentTransactionStartTimestamp();
+		emptied = pg_atomic_read_u64(&shared->all.emptied);
+	}
+	touched = mlc_flush_touched(mlc_queue_hash(key, keylen));
+	if (touched < pg_atomic_read_u64(&shared->all.shown))
+		return false;
+	table = mlc_merge_table_of_key(key, keylen);
+	return table && touched >= pg_atomic_read_u64(&mlc_flush_lane(table->rule->id)->shown);
+}
+
+static char *
+json_of(Oid type, NullableDatum value)
+{
+	FmgrInfo	function;
+
+	if (value.isnull)
+		return "null";
+	fmgr_info(F_TO_JSON, &function);
+	function.fn_expr = (Node *) makeFuncExpr(F_TO_JSON, JSONOID, list_make1(makeNullConst(type, -1, InvalidOid)),
+											 InvalidOid, InvalidOid, COERCE_EXPLICIT_CALL);
+	return TextDatumGetCString(FunctionCall1(&function, value.value));
+}
+
+/* Returns the end of the name or value that begins here, within an object. */
+static const char *
+skip_json(const char *at)
+{
+	bool		quoted = false;
+
+	for (int depth = 0; *at && (quoted || depth > 0 || strchr(":,}", *at) == NULL); at++)
+	{
+		if (*at == '\\' && at[1])
+			at++;
+		else if (*at == '"')
+			quoted = !quoted;
+		else if (!quoted)
+			depth += (*at == '{' || *at == '[') - (*at == '}' || *at == ']');
+	}
+	return at;
+}
+
+static const char *
+merge_member(const char *json, const MlcMergeColumn *column, const MlcMergeValue *operand)
+{
+	const char *end = json;
+
+	while (*end == '{' || *end == ',')
+	{
+		const char *colon = skip_json(end + 1);
+		char	   *name = mlc_value_from_json_text(TEXTOID, pnstrdup(end + 1, colon - end - 1));
+		NullableDatum old = {0, true};
+		char	   *text = NULL;
+
+		if (*colon != ':' || name == NULL)
+			break;
+		end = skip_json(colon + 1);
+		if (strcmp(name, column->name) != 0)
+			continue;
+		if (column->how != MLC_MERGE_LAST)
+			text = mlc_value_from_json_text(column->type, pnstrdup(colon + 1, end - colon - 1));
+		if (text)
+			old.value = mlc_value_input(column->type, -1, text);
+		old.isnull = text == NULL;
+		return psprintf("%.*s:%s%s", (int) (colon - json), json,
+						json_of(column->type, mlc_value_merge(column, old, operand)), end);
+	}
+	return json;
+}
+
+/* A column of a row that is yet to be inserted; NULL if the table will refuse it. */
+static char *
+fresh_member(const MlcMergeTable *table, const MlcMergeRow *row, Relation relation, Form_pg_attribute form)
+{
+	MlcMergeColumn *column = mlc_merge_column(table, NameStr(form->attname));
+	bool		changed = column && row->values[column - table->columns].present;
+
+	for (int i = 0; i < table->nkeys; i++)
+		if (table->keys[i].attnum == form->attnum)
+		{
+			NullableDatum value = {row->keys[i], false};
+
+			return json_of(form->atttypid, value);
+		}
+	if (!changed && form->attnotnull && build_column_default(relation, form->attnum) == NULL)
+		return NULL;
+	return json_of(form->atttypid, mlc_value_default(relation, form->attnum, !changed));
+}
+
+static char *
+fresh_row(const MlcMergeTable *table, const MlcMergeRow *row)
+{
+	MlcRule    *rule = table->rule;
+	Relation	relation = table_open(rule->relid, AccessShareLock);
+	TupleDesc	desc = RelationGetDescr(relation);
+	char	  **members = palloc0(sizeof(char *) * desc->natts);
+	bool		possible = true;
+	StringInfoData out;
+
+	for (int i = 0; i < desc->natts && possible; i++)
+		if (!TupleDescAttr(desc, i)->attisdropped)
+			possible = (members[i] = fresh_member(table, row, relation, TupleDescAttr(desc, i))) != NULL;
+	initStringInfo(&out);
+	for (int i = 0; i < (rule->ncolumns > 0 ? rule->ncolumns : desc->natts); i++)
+	{
+		int			at = rule->ncolumns > 0 ? get_attnum(rule->relid, rule->columns[i]) - 1 : i;
+
+		if (at < 0 || members[at] == NULL)
+			continue;
+		appendStringInfoChar(&out, out.len > 0 ? ',' : '{');
+		escape_json(&out, NameStr(TupleDescAttr(desc, at)->attname));
+		appendStringInfo(&out, ":%s", members[at]);
+	}
+	appendStringInfoChar(&out, '}');
+	table_close(relation, NoLock);
+	return possible ? out.data : NULL;
+}
+
+static void
+show(void *arg)
+{
+	OverlayWork *work = arg;
+	const MlcMergeTable *table = work->table;
+	const char *json = work->json;
+	MlcDisguise disguise;
+	MlcMergeRow *row;
+
+	mlc_disguise_put_on(&disguise, table->rule->relid);
+	row = mlc_rows_read(table, work->change);
+
+	/* Under a filter, the row may exist although it is not shown. */
+	if (json == NULL && work->change->may_insert && table->rule->filter == NULL)
+		json = fresh_row(table, row);
+	for (int i = 0; json && i < table->ncolumns; i++)
+		if (row->values[i].present && mlc_stamp_beats(row->key, &table->columns[i], row->values[i].stamp) == 0)
+			json = merge_member(json, &table->columns[i], &row->values[i]);
+	mlc_disguise_take_off(&disguise);
+	work->json = json;
+}
+
+text *
+mlc_overlay(const MlcMergeTable *table, const char *key, uint32 keylen, text * row, List *changes, bool queued)
+{
+	OverlayWork work = {.table = table};
+	List	   *waiting = NIL;
+
+	if (queued)
+		waiting = mlc_change_gather(mlc_queue_of_key(pnstrdup(key, keylen), IsolationUsesXactSnapshot() ? 0 : emptied));
+	if (waiting != NIL)
+	{
+		MlcChange  *change = linitial(waiting);
+
+		change->operands = mlc_stamp_survivors(change);
+		if (change->operands == NIL)
+			waiting = NIL;
+	}
+	waiting = list_concat(waiting, changes);
+	if (waiting == NIL)
+		return row;
+	work.json = row ? text_to_cstring(row) : NULL;
+	work.change = linitial(mlc_change_gather(waiting));
+
+	/* A change that fails here will be rejected, and reported then. */
+	if (mlc_attempt(show, &work) != NULL && list_length(waiting) > 1)
+		for (int i = 0; i < list_length(waiting); i++)
+		{
+			work.change = list_nth(waiting, i);
+			(void) mlc_attempt(show, &work);
+		}
+	return work.json ? cstring_to_text(work.json) : NULL;
+}

@@ -1,0 +1,226 @@
+/*-------------------------------------------------------------------------
+ *
+ * merge/queue.c
+ *	  The table mlcache.merge_queue.
+ *
+ * It is written and read without the executor.  Both indexes end in the position,
+ * and scans begin where the queue is known to be empty, so they stay fast while an
+ * old snapshot keeps vacuum from removing what has been applied.
+ *
+ * Locks: a position is only drawn under RowExclusiveLock on the queue.  That is how
+ * mlc_queue_horizon() finds the open transactions, prepared ones included.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/genam.h"
+#include "access/htup_details.h"
+#include "access/table.h"
+#include "access/tableam.h"
+#include "access/xact.h"
+#include "base/compat.h"
+#include "catalog/indexing.h"
+#include "common/hashfn.h"
+#include "merge/queue.h"
+#include "miscadmin.h"
+#include "shm/flush.h"
+#include "utils/builtins.h"
+#include "utils/fmgroids.h"
+#include "utils/rel.h"
+#include "utils/snapmgr.h"
+
+#define BATCH_CHANGES 20000
+#define BATCH_BYTES (16 * 1024 * 1024)
+
+/* SQL's advisory locks have 1 or 2 in the last field of their tag. */
+#define RESTORE_LOCK 0x6d71
+
+enum
+{
+	QUEUE_RULE, QUEUE_HASH, QUEUE_POSITION, QUEUE_SINCE, QUEUE_MAY_INSERT, QUEUE_KEY,
+	QUEUE_COLUMNS, QUEUE_OPERANDS, QUEUE_STAMPS, QUEUE_NATTS
+};
+
+uint32
+mlc_queue_hash(const char *key, size_t len)
+{
+	return hash_bytes((const unsigned char *) key, len);
+}
+
+/* Gives a new row its position, and tells readers and the flusher of it. */
+static void
+place(Datum *row, const char *key)
+{
+	uint32		hash = mlc_queue_hash(key, strlen(key));
+	int64		position = mlc_flush_stamp();
+	MlcFlushShared *shared;
+
+	row[QUEUE_HASH] = Int32GetDatum((int32) hash);
+	row[QUEUE_POSITION] = Int64GetDatum(position);
+	row[QUEUE_SINCE] = Int64GetDatum(Min(position, DatumGetInt64(row[QUEUE_SINCE])));
+	shared = mlc_flush_here();
+	mlc_flush_touch(hash, position);
+	pg_atomic_fetch_add_u64(&shared->backlog, 1);
+	if (pg_atomic_read_u32(&shared->pid) == 0)
+		mlc_flush_want();
+}
+
+void
+mlc_queue_add(int32 rule, const MlcChange *change)
+{
+	Relation	queue = table_open(mlc_merge_relid("merge_queue"), RowExclusiveLock);
+	Datum		row[QUEUE_NATTS];
+	bool		nulls[QUEUE_NATTS] = {false};
+	MlcStamp	since = change->since != 0 ? change->since : PG_INT64_MAX;
+	ListCell   *lc;
+
+	foreach(lc, change->operands)
+		if (((MlcOperand *) lfirst(lc))->stamp != 0)
+		since = Min(since, ((MlcOperand *) lfirst(lc))->stamp);
+	row[QUEUE_RULE] = Int32GetDatum(rule);
+	row[QUEUE_SINCE] = Int64GetDatum(since);
+	row[QUEUE_MAY_INSERT] = BoolGetDatum(change->may_insert);
+	row[QUEUE_KEY] = CStringGetTextDatum(change->key);
+	mlc_change_pack(change, &row[QUEUE_COLUMNS]);
+	place(row, change->key);
+	CatalogTupleInsert(queue, heap_form_tuple(RelationGetDescr(queue), row, nulls));
+	table_close(queue, NoLock);
+}
+
+static SysScanDesc
+begin_scan(Relation queue, int column, int32 value, int64 position)
+{
+	ScanKeyData keys[2];
+
+	ScanKeyInit(&keys[0], column + 1, BTEqualStrategyNumber, F_INT4EQ, Int32GetDatum(value));
+	ScanKeyInit(&keys[1], QUEUE_POSITION + 1, BTGreaterEqualStrategyNumber, F_INT8GE, Int64GetDatum(position));
+	return systable_beginscan(queue, mlc_merge_relid(column == QUEUE_RULE ? "merge_queue_pkey" : "merge_queue_key_idx"),
+							  true, GetActiveSnapshot(), lengthof(keys), keys);
+}
+
+static MlcChange *
+read_change(Relation queue, HeapTuple tuple, int64 *position)
+{
+	Datum		row[QUEUE_NATTS];
+	bool		nulls[QUEUE_NATTS];
+	MlcChange  *change;
+
+	CHECK_FOR_INTERRUPTS();
+	heap_deform_tuple(tuple, RelationGetDescr(queue), row, nulls);
+	change = mlc_change_unpack(row[QUEUE_KEY], &row[QUEUE_COLUMNS]);
+	change->since = DatumGetInt64(row[QUEUE_SINCE]);
+	change->may_insert = DatumGetBool(row[QUEUE_MAY_INSERT]);
+	*position = DatumGetInt64(row[QUEUE_POSITION]);
+	return change;
+}
+
+List *
+mlc_queue_take(MlcQueueTake *take)
+{
+	Relation	queue = table_open(mlc_merge_relid("merge_queue"), RowExclusiveLock);
+	Size		limit = MemoryContextMemAllocated(CurrentMemoryContext, false) + BATCH_BYTES;
+	List	   *changes = NIL;
+	SysScanDesc scan;
+	HeapTuple	tuple;
+
+	CommandCounterIncrement();
+	PushActiveSnapshot(GetLatestSnapshot());
+	scan = begin_scan(queue, QUEUE_RULE, take->rule, take->position);
+	take->missed = 0;
+	take->more = false;
+	while (!take->more && HeapTupleIsValid(tuple = systable_getnext(scan)))
+	{
+		MlcChange  *change = read_change(queue, tuple, &take->position);
+		TM_FailureData failure;
+
+		if (change->since <= take->until && (take->filter == NULL || take->filter(change, take->arg)))
+		{
+			if (table_tuple_delete(queue, &tuple->t_self, GetCurrentCommandId(true), GetActiveSnapshot(),
+								   InvalidSnapshot, take->wait, &failure, false) == TM_Ok)
+				changes = lappend(changes, change);
+			else if (take->missed == 0)
+				take->missed = take->position;
+		}
+		take->position++;
+		take->more = list_length(changes) == BATCH_CHANGES ||
+			MemoryContextMemAllocated(CurrentMemoryContext, false) > limit;
+	}
+	systable_endscan(scan);
+	PopActiveSnapshot();
+	table_close(queue, NoLock);
+	return changes;
+}
+
+List *
+mlc_queue_of_key(const char *key, int64 position)
+{
+	Relation	queue = table_open(mlc_merge_relid("merge_queue"), AccessShareLock);
+	SysScanDesc scan = begin_scan(queue, QUEUE_HASH, (int32) mlc_queue_hash(key, strlen(key)), position);
+	List	   *changes = NIL;
+	HeapTuple	tuple;
+
+	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
+	{
+		MlcChange  *change = read_change(queue, tuple, &position);
+
+		if (strcmp(change->key, key) == 0)
+			changes = lappend(changes, change);
+	}
+	systable_endscan(scan);
+	table_close(queue, AccessShareLock);
+	return changes;
+}
+
+int64
+mlc_queue_horizon(void)
+{
+	static int64 horizon = 0;
+	static int64 next = 0;		/* the horizon once these writers have ended */
+	static VirtualTransactionId *writers = NULL;
+	static int	nwriters = 0;
+	MemoryContext old;
+	LOCKTAG		tag;
+	int64		now;
+
+	for (; nwriters > 0; nwriters--)
+		if (!VirtualXactLock(writers[nwriters - 1], false))
+			return horizon;
+	horizon = next;
+	if (writers)
+		pfree(writers);
+	writers = NULL;
+	now = mlc_flush_stamp();
+	SET_LOCKTAG_RELATION(tag, MyDatabaseId, mlc_merge_relid("merge_queue"));
+	old = MemoryContextSwitchTo(TopMemoryContext);
+	writers = GetLockConflicts(&tag, ShareLock, &nwriters);
+	MemoryContextSwitchTo(old);
+	next = now;
+	return nwriters == 0 ? next : horizon;
+}
+
+HeapTuple
+mlc_queue_restore(HeapTuple tuple, TupleDesc desc)
+{
+	Datum		row[QUEUE_NATTS];
+	bool		nulls[QUEUE_NATTS];
+	LOCKTAG		tag;
+
+	if (mlc_shared == NULL || HeapTupleHasNulls(tuple))
+		return tuple;
+	SET_LOCKTAG_ADVISORY(tag, MyDatabaseId, 0, 0, RESTORE_LOCK);
+	(void) LockAcquire(&tag, ShareLock, true, false);
+	heap_deform_tuple(tuple, desc, row, nulls);
+	place(row, TextDatumGetCString(row[QUEUE_KEY]));
+	return heap_form_tuple(desc, row, nulls);
+}
+
+bool
+mlc_queue_is_being_restored(void)
+{
+	LOCKTAG		tag;
+
+	/* The lock is kept, so that no restore begins within this transaction. */
+	SET_LOCKTAG_ADVISORY(tag, MyDatabaseId, 0, 0, RESTORE_LOCK);
+	return LockAcquire(&tag, RowExclusiveLock, false, true) == LOCKACQUIRE_NOT_AVAIL;
+}

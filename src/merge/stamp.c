@@ -1,0 +1,126 @@
+/*-------------------------------------------------------------------------
+ *
+ * merge/stamp.c
+ *	  The table mlcache.merge_stamp.
+ *
+ * Keys may be longer than an index allows, so they are found by a hash.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/genam.h"
+#include "access/heapam.h"
+#include "access/table.h"
+#include "catalog/indexing.h"
+#include "common/hashfn.h"
+#include "merge/stamp.h"
+#include "miscadmin.h"
+#include "utils/builtins.h"
+#include "utils/fmgroids.h"
+#include "utils/rel.h"
+#include "utils/snapmgr.h"
+
+enum
+{
+	STAMP_HASH, STAMP_STAMP, STAMP_KEY, STAMP_COLUMN, STAMP_NATTS
+};
+
+static Datum
+hash_of(const char *key, const char *column)
+{
+	return Int64GetDatum(hash_bytes_extended((const unsigned char *) key, strlen(key),
+											 hash_bytes((const unsigned char *) column, strlen(column))));
+}
+
+void
+mlc_stamp_note(const char *key, const char *column, MlcStamp stamp)
+{
+	Relation	stamps = table_open(mlc_merge_relid("merge_stamp"), RowExclusiveLock);
+	Datum		row[] = {hash_of(key, column), Int64GetDatum(stamp), CStringGetTextDatum(key), CStringGetTextDatum(column)};
+	bool		nulls[STAMP_NATTS] = {false};
+
+	CatalogTupleInsert(stamps, heap_form_tuple(RelationGetDescr(stamps), row, nulls));
+	table_close(stamps, NoLock);
+}
+
+MlcStamp
+mlc_stamp_latest(const char *key, const char *column)
+{
+	Relation	stamps = table_open(mlc_merge_relid("merge_stamp"), AccessShareLock);
+	Relation	index = index_open(mlc_merge_relid("merge_stamp_idx"), AccessShareLock);
+	MlcStamp	latest = 0;
+	ScanKeyData wanted;
+	SysScanDesc scan;
+	HeapTuple	tuple;
+
+	ScanKeyInit(&wanted, STAMP_HASH + 1, BTEqualStrategyNumber, F_INT8EQ, hash_of(key, column));
+	scan = systable_beginscan_ordered(stamps, index, GetActiveSnapshot(), 1, &wanted);
+	while (latest == 0 && HeapTupleIsValid(tuple = systable_getnext_ordered(scan, BackwardScanDirection)))
+	{
+		Datum		row[STAMP_NATTS];
+		bool		nulls[STAMP_NATTS];
+
+		heap_deform_tuple(tuple, RelationGetDescr(stamps), row, nulls);
+		if (strcmp(TextDatumGetCString(row[STAMP_KEY]), key) == 0 &&
+			strcmp(TextDatumGetCString(row[STAMP_COLUMN]), column) == 0)
+			latest = DatumGetInt64(row[STAMP_STAMP]);
+	}
+	systable_endscan_ordered(scan);
+	index_close(index, NoLock);
+	table_close(stamps, NoLock);
+	return latest;
+}
+
+MlcStamp
+mlc_stamp_beats(const char *key, const MlcMergeColumn *column, MlcStamp stamp)
+{
+	MlcStamp	latest;
+	ListCell   *lc;
+
+	if (column->how != MLC_MERGE_LAST || stamp == 0)
+		return 0;
+	latest = mlc_stamp_latest(key, column->name);
+	foreach(lc, column->former)
+	{
+		MlcStamp	former = mlc_stamp_latest(key, lfirst(lc));
+
+		latest = Max(latest, former);
+	}
+	return latest > stamp ? latest : 0;
+}
+
+List *
+mlc_stamp_survivors(const MlcChange *change)
+{
+	MlcStamp	deleted = mlc_stamp_latest(change->key, MLC_STAMP_DELETED);
+	List	   *survivors = NIL;
+	ListCell   *lc;
+
+	foreach(lc, change->operands)
+	{
+		MlcOperand *operand = lfirst(lc);
+
+		if (operand->stamp == 0 || operand->stamp > deleted)
+			survivors = lappend(survivors, operand);
+	}
+	return survivors;
+}
+
+int64
+mlc_stamp_prune(MlcStamp before)
+{
+	Relation	stamps = table_open(mlc_merge_relid("merge_stamp"), RowExclusiveLock);
+	int64		removed = 0;
+	ScanKeyData old;
+	SysScanDesc scan;
+	HeapTuple	tuple;
+
+	ScanKeyInit(&old, STAMP_STAMP + 1, BTLessStrategyNumber, F_INT8LT, Int64GetDatum(before));
+	scan = systable_beginscan(stamps, InvalidOid, false, GetActiveSnapshot(), 1, &old);
+	for (; HeapTupleIsValid(tuple = systable_getnext(scan)); removed++)
+		simple_heap_delete(stamps, &tuple->t_self);
+	systable_endscan(scan);
+	table_close(stamps, NoLock);
+	return removed;
+}

@@ -1,0 +1,36 @@
+/*-------------------------------------------------------------------------
+ *
+ * merge/stamp.h
+ *	  When the "last" columns of rows were written, and when rows were deleted.
+ *
+ * A trigger notes what plain SQL writes, and merge/apply what it applies.  Stamps
+ * are only ever added, so writers never wait for each other here.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_MERGE_STAMP_H
+#define MLC_MERGE_STAMP_H
+
+#include "postgres.h"
+
+#include "merge/change.h"
+#include "merge/table.h"
+
+/* In place of a column's name: the row was deleted. */
+#define MLC_STAMP_DELETED ""
+
+extern void mlc_stamp_note(const char *key, const char *column, MlcStamp stamp);
+
+/* The latest stamp that the active snapshot sees; 0: none. */
+extern MlcStamp mlc_stamp_latest(const char *key, const char *column);
+
+/* Removes the stamps before this one, and returns how many. */
+extern int64 mlc_stamp_prune(MlcStamp before);
+
+/* The stamp of a later write of a "last" column; 0 if there is none. */
+extern MlcStamp mlc_stamp_beats(const char *key, const MlcMergeColumn *column, MlcStamp stamp);
+
+/* The operands of a queued change that no later DELETE has voided. */
+extern List *mlc_stamp_survivors(const MlcChange *change);
+
+#endif							/* MLC_MERGE_STAMP_H */

@@ -1,0 +1,35 @@
+/*-------------------------------------------------------------------------
+ *
+ * merge/write.h
+ *	  What sessions do with changes: queue them, flush them, write them again.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_MERGE_WRITE_H
+#define MLC_MERGE_WRITE_H
+
+#include "postgres.h"
+
+#include "merge/queue.h"
+#include "utils/jsonb.h"
+
+/* Makes a change of the row with this key, as part of the transaction. */
+extern void mlc_write_merge(const char *key, Jsonb *changes);
+
+/*
+ * Both write at once, as the current role, and remove the record.  changes may be
+ * NULL, and otherwise replaces what was rejected.
+ */
+extern void mlc_write_retry(int64 id, Jsonb *changes);
+extern void mlc_write_undo(int64 id);
+
+/*
+ * Empties the queue of what take names and was written by now, waiting for locks.
+ * The changes are applied if apply is set, and otherwise dropped.
+ */
+extern void mlc_write_drain(MlcQueueTake *take, bool apply);
+
+/* Applies what the queue has for the table, in this transaction. */
+extern void mlc_write_flush(const MlcMergeTable *table);
+
+#endif							/* MLC_MERGE_WRITE_H */

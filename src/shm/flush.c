@@ -1,0 +1,238 @@
+/*-------------------------------------------------------------------------
+ *
+ * shm/flush.c
+ *	  What sessions, the flusher of their database and the launcher share.
+ *
+ * Locks: one LWLock, a leaf, which neither merge() nor a read takes.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/area.h"
+#include "mb/pg_wchar.h"
+#include "miscadmin.h"
+#include "pgstat.h"
+#include "shm/flush.h"
+#include "utils/timestamp.h"
+
+#define BUCKETS 65536
+#define RETRY 100				/* ms until a stuck writer is asked again */
+#define UNIX_OFFSET ((POSTGRES_EPOCH_JDATE - UNIX_EPOCH_JDATE) * USECS_PER_DAY)
+
+typedef struct FlushArea
+{
+	pg_atomic_uint64 clock;
+	pg_atomic_uint64 touched[BUCKETS];
+	MlcFlushShared databases[MLC_MAX_RELAYS];
+} FlushArea;
+
+static FlushArea *area = NULL;
+static LWLock *lock = NULL;
+
+static Size
+area_size(void)
+{
+	return sizeof(FlushArea);
+}
+
+static void
+reset(MlcFlushShared *shared)
+{
+	memset(shared, 0, sizeof(*shared));
+	pg_atomic_init_u32(&shared->pid, 0);
+	pg_atomic_init_u64(&shared->wanted, 0);
+	pg_atomic_init_u64(&shared->retired, 0);
+	pg_atomic_init_u64(&shared->asked, 0);
+	pg_atomic_init_u64(&shared->tried, 0);
+	pg_atomic_init_u64(&shared->served, 0);
+	pg_atomic_init_u64(&shared->backlog, 0);
+	ConditionVariableInit(&shared->progress);
+	for (int i = 0; i <= MLC_FLUSH_LANES; i++)
+	{
+		MlcFlushMark *mark = i < MLC_FLUSH_LANES ? &shared->lanes[i] : &shared->all;
+
+		pg_atomic_init_u64(&mark->emptied, 0);
+		pg_atomic_init_u64(&mark->shown, 0);
+	}
+}
+
+static void
+attach(void *memory, bool found, LWLockPadded *locks)
+{
+	area = memory;
+	lock = &locks->lock;
+	if (found)
+		return;
+	pg_atomic_init_u64(&area->clock, 0);
+	for (int i = 0; i < BUCKETS; i++)
+		pg_atomic_init_u64(&area->touched[i], 0);
+	for (int i = 0; i < MLC_MAX_RELAYS; i++)
+		reset(&area->databases[i]);
+}
+
+void
+mlc_flush_init(void)
+{
+	static const MlcArea wanted = {"mlcache flush", area_size, "mlcache flush", NULL, attach};
+
+	mlc_area_want(&wanted);
+}
+
+MlcFlushShared *
+mlc_flush_of(MlcRelayShared *relay)
+{
+	MlcFlushShared *shared = &area->databases[relay - mlc_shared->relays];
+
+	LWLockAcquire(lock, LW_EXCLUSIVE);
+	if (shared->dbid != relay->dbid)
+		reset(shared);
+	shared->dbid = relay->dbid;
+	LWLockRelease(lock);
+	return shared;
+}
+
+MlcFlushShared *
+mlc_flush_here(void)
+{
+	static MlcFlushShared *here = NULL;
+
+	if (unlikely(here == NULL || here->dbid != MyDatabaseId))
+	{
+		mlc_segment_require();
+		here = mlc_flush_of(mlc_segment_relay(MyDatabaseId, true));
+	}
+	return here;
+}
+
+static void
+raise_to(pg_atomic_uint64 *value, uint64 least)
+{
+	uint64		seen = pg_atomic_read_u64(value);
+
+	while (seen < least && !pg_atomic_compare_exchange_u64(value, &seen, least))
+		continue;
+}
+
+int64
+mlc_flush_stamp(void)
+{
+	int64		now = GetCurrentTimestamp() + UNIX_OFFSET;
+
+	if (area == NULL)
+		return now;
+	raise_to(&area->clock, now - 1);
+	return pg_atomic_add_fetch_u64(&area->clock, 1);
+}
+
+void
+mlc_flush_witness(int64 stamp)
+{
+	if (area && stamp > 0)
+		raise_to(&area->clock, stamp);
+}
+
+TimestampTz
+mlc_flush_time(int64 stamp)
+{
+	return stamp - UNIX_OFFSET;
+}
+
+void
+mlc_flush_touch(uint32 hash, int64 position)
+{
+	raise_to(&area->touched[(hash ^ MyDatabaseId) % BUCKETS], position);
+}
+
+uint64
+mlc_flush_touched(uint32 hash)
+{
+	return pg_atomic_read_u64(&area->touched[(hash ^ MyDatabaseId) % BUCKETS]);
+}
+
+void
+mlc_flush_want(void)
+{
+	MlcFlushShared *shared = mlc_flush_here();
+	bool		news = pg_atomic_read_u64(&shared->wanted) <= pg_atomic_read_u64(&shared->retired);
+
+	raise_to(&shared->wanted, mlc_flush_stamp());
+	if (news)
+		mlc_segment_wake_launcher();
+}
+
+int
+mlc_flush_count(void)
+{
+	int			n = 0;
+
+	for (int i = 0; area && i < MLC_MAX_RELAYS; i++)
+		n += area->databases[i].dbid != MyDatabaseId && pg_atomic_read_u32(&area->databases[i].pid) != 0;
+	return n;
+}
+
+bool
+mlc_flush_await(int patience)
+{
+	MlcFlushShared *shared = mlc_flush_here();
+	uint64		target = mlc_flush_stamp();
+	TimestampTz began = GetCurrentTimestamp();
+	TimestampTz asked_at = 0;
+
+	while (pg_atomic_read_u64(&shared->served) < target)
+	{
+		TimestampTz now = GetCurrentTimestamp();
+
+		if (TimestampDifferenceExceeds(began, now, patience) &&
+			(pg_atomic_read_u32(&shared->pid) == 0 || pg_atomic_read_u64(&shared->tried) >= target))
+			break;
+		if (TimestampDifferenceExceeds(asked_at, now, RETRY))
+		{
+			asked_at = now;
+			mlc_flush_want();
+			raise_to(&shared->asked, mlc_flush_stamp());
+			if (shared->latch)
+				SetLatch(shared->latch);
+		}
+		(void) ConditionVariableTimedSleep(&shared->progress, RETRY, PG_WAIT_EXTENSION);
+	}
+	ConditionVariableCancelSleep();
+	return pg_atomic_read_u64(&shared->served) >= target;
+}
+
+void
+mlc_flush_report(const char *writer, int64 keys, int64 oldest)
+{
+	MlcFlushPending *places = mlc_flush_here()->pending;
+	MlcFlushPending report = {.keys = keys,.oldest = oldest};
+	bool		placed = keys == 0;
+
+	memcpy(report.writer, writer, pg_mbcliplen(writer, strlen(writer), sizeof(report.writer) - 1));
+	LWLockAcquire(lock, LW_EXCLUSIVE);
+	for (int i = 0; i < MLC_FLUSH_WRITERS; i++)
+	{
+		if (strcmp(places[i].writer, report.writer) == 0)
+			places[i].writer[0] = '\0';
+		if (!placed && places[i].writer[0] == '\0')
+		{
+			places[i] = report;
+			placed = true;
+		}
+	}
+	LWLockRelease(lock);
+}
+
+MlcFlushPending *
+mlc_flush_pending(void)
+{
+	MlcFlushPending *copy = palloc0(sizeof(MlcFlushPending) * MLC_FLUSH_WRITERS);
+	MlcFlushShared *shared;
+
+	if (mlc_segment_my_relay() == NULL)
+		return copy;
+	shared = mlc_flush_here();
+	LWLockAcquire(lock, LW_SHARED);
+	memcpy(copy, shared->pending, sizeof(shared->pending));
+	LWLockRelease(lock);
+	return copy;
+}
