@@ -22,6 +22,7 @@
 #include "miscadmin.h"
 #include "near/grace.h"
 #include "near/holds.h"
+#include "near/standby.h"
 #include "shm/commits.h"
 #include "shm/consistency.h"
 #include "shm/edges.h"
@@ -57,6 +58,7 @@ _PG_init(void)
 	mlc_grants_init();
 	mlc_holds_init();
 	mlc_grace_init();
+	mlc_standby_init();
 	mlc_edges_init();
 	mlc_heat_init();
 	mlc_flush_init();

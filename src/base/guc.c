@@ -22,6 +22,8 @@ int			mlc_slot_max_retained = 16384;
 int			mlc_relay_work_mem = 65536;
 int			mlc_capture_work_mem = 65536;
 int			mlc_quarantine_max_keys = 10000;
+bool		mlc_standby_l1 = true;
+int			mlc_standby_wait = 3000;
 int			mlc_hold_time = 1000;
 int			mlc_near_directory_size = 65536;
 bool		mlc_group_commit = true;
@@ -144,6 +146,18 @@ mlc_guc_define(void)
 							"Past it the server as a whole serves nobody until the relay has caught up.",
 							&mlc_quarantine_max_keys, 10000, 0, PG_INT32_MAX,
 							PGC_USERSET, 0, NULL, NULL, NULL);
+
+	DefineCustomBoolVariable("mlcache.standby_l1",
+							 "Makes the L1 of a standby a near cache.",
+							 "Strong commits on the primary then wait for it when it holds their keys.",
+							 &mlc_standby_l1, true,
+							 PGC_SIGHUP, 0, NULL, NULL, NULL);
+
+	DefineCustomIntVariable("mlcache.standby_wait",
+							"How long a standby tries to load a strong key that is not cached.",
+							"After that the read is an error.",
+							&mlc_standby_wait, 3000, 0, PG_INT32_MAX,
+							PGC_USERSET, GUC_UNIT_MS, NULL, NULL, NULL);
 
 	DefineCustomIntVariable("mlcache.hold_time",
 							"How long a near cache may use its copies of strong keys without asking again.",

@@ -16,6 +16,8 @@ extern int	mlc_slot_max_retained;	/* MB; -1: no limit */
 extern int	mlc_relay_work_mem; /* kB */
 extern int	mlc_capture_work_mem;	/* kB */
 extern int	mlc_quarantine_max_keys;
+extern bool mlc_standby_l1;
+extern int	mlc_standby_wait;	/* ms */
 extern int	mlc_hold_time;		/* ms */
 extern int	mlc_near_directory_size;	/* kB */
 extern bool mlc_group_commit;

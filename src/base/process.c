@@ -7,6 +7,7 @@
  */
 #include "postgres.h"
 
+#include "access/xlog.h"
 #include "base/process.h"
 #include "catalog/pg_database.h"
 #include "miscadmin.h"
@@ -46,7 +47,8 @@ mlc_process_start(const char *type, const char *function, Oid dbid, Datum arg,
 	memset(&worker, 0, sizeof(worker));
 	worker.bgw_flags = BGWORKER_SHMEM_ACCESS |
 		BGWORKER_BACKEND_DATABASE_CONNECTION;
-	worker.bgw_start_time = BgWorkerStart_RecoveryFinished;
+	worker.bgw_start_time = RecoveryInProgress() ? BgWorkerStart_ConsistentState :
+		BgWorkerStart_RecoveryFinished;
 	worker.bgw_restart_time = BGW_NEVER_RESTART;
 	strcpy(worker.bgw_library_name, "mlcache");
 	strlcpy(worker.bgw_function_name, function, BGW_MAXLEN);

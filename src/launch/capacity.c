@@ -17,6 +17,7 @@
 #include "decode/slot.h"
 #include "launch/capacity.h"
 #include "miscadmin.h"
+#include "near/holds.h"
 #include "replication/logicallauncher.h"
 #include "replication/slot.h"
 #include "shm/flush.h"
@@ -81,6 +82,9 @@ mlc_capacity_more_workers(void)
 {
 	int			each = 1 + mlc_monitor_enabled + (mlc_audit_rate > 0);
 	int			needed = count_launchers() + mlc_flush_count() + each * (count_other_relays(false) + 1);
+
+	/* Each server with near caches has a granter. */
+	needed += mlc_holds ? pg_atomic_read_u32(&mlc_holds->ndirectories) : 0;
 
 	/* Lock keepers and parallel queries need some, too. */
 	return psprintf("ALTER SYSTEM SET max_worker_processes = %d; then restart the server.",

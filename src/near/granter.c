@@ -98,7 +98,7 @@ leave(int code, Datum arg)
 	LWLockReleaseAll();
 	LWLockAcquire(mlc_holds->lock, LW_EXCLUSIVE);
 	directory->pid = 0;
-	directory->bytes = 0;
+	directory->bytes = directory->listens_until = 0;
 	LWLockRelease(mlc_holds->lock);
 	if (calls && mlc_conn_is_open(calls))
 	{
@@ -127,8 +127,7 @@ static void
 give_up(const char *why)
 {
 	if (mlc_trouble_report(MyDatabaseId, &no_holds, server->name, why,
-						   strstr(why, "NOPERM") || strstr(why, "user executing") || strstr(why, "ACL") ?
-						   "Add to the Redis user of the user mapping: &mlc:near:* +subscribe +publish" :
+						   mlc_near_is_forbidden(why) ? MLC_NEAR_RIGHTS :
 						   "SELECT * FROM mlcache.stat_servers;"))
 		ereport(LOG,
 				(errmsg("mlcache: no holds are granted at server \"%s\"", server->name),
@@ -294,6 +293,7 @@ tick(void)
 		proc_exit(0);
 	LWLockAcquire(mlc_holds->lock, LW_EXCLUSIVE);
 	directory->bytes = figures.bytes;
+	directory->listens_until = mlc_grants_now() + 3 * TICK;
 	LWLockRelease(mlc_holds->lock);
 	mlc_holds_count(directory, MLC_NEAR_INVALIDATIONS, figures.told);
 	mlc_holds_count(directory, MLC_NEAR_ACKNOWLEDGEMENTS, figures.acked);

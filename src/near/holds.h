@@ -43,6 +43,7 @@ typedef struct MlcDirectory
 	int64		number;			/* by which Redis names it */
 	int64		until;			/* no hold lasts longer */
 	bool		revoked;		/* a commit has not found it: no more grants */
+	int64		listens_until;	/* the granter counts as in touch with Redis */
 	int64		bytes;			/* that it takes in Redis */
 	ConditionVariable heard;	/* broadcast after acknowledgements */
 	pg_atomic_uint64 counters[MLC_NEAR_COUNTERS];

@@ -77,7 +77,7 @@ await_holder(MlcDirectory *directory, MlcHolder *holder)
 		LWLockAcquire(mlc_holds->lock, LW_SHARED);
 		if ((seat = mlc_holds_seat(holder->seat)) != NULL)
 			copy = *seat;
-		listened = directory->pid != 0;
+		listened = directory->listens_until > mlc_grants_now();
 		LWLockRelease(mlc_holds->lock);
 		if (copy.acked >= holder->message)
 			return true;

@@ -43,6 +43,7 @@
 #include "read/load.h"
 #include "read/match.h"
 #include "read/rewrite.h"
+#include "read/standby.h"
 #include "read/tally.h"
 #include "read/watch.h"
 #include "redis/calls.h"
@@ -429,6 +430,18 @@ load_and_fill(MlcRead *reads, int n, const char *token, bool own_snapshot,
 			fill_link(reads[i].link, reads, n, token, hi);
 }
 
+void
+mlc_get_fill(MlcRead *reads, int n, const char *token, uint64 rules_seen)
+{
+	load_and_fill(reads, n, token, true, rules_seen);
+}
+
+void
+mlc_get_give_back(MlcRead *read)
+{
+	give_back(read);
+}
+
 /* ---- the read ---- */
 
 /* The rule that gives the key; NULL: it is a free key, to be read as such. */
@@ -457,7 +470,7 @@ find_rule(const char *key, uint32 keylen)
 
 /*
  * COMMIT PREPARED cannot close lines of L1: while a transaction that changed
- * strong keys is prepared, L1 is not used.
+ * strong keys is prepared, L1 is not used.  A standby was told at PREPARE.
  */
 static bool
 l1_is_safe(void)
@@ -465,7 +478,8 @@ l1_is_safe(void)
 	MlcRelayShared *relay = mlc_segment_my_relay();
 
 	return relay != NULL &&
-		(!mlc_segment_is_prepared(relay) || MLC_FAULT_SKIP("get-prepared"));
+		(!mlc_segment_is_prepared(relay) || RecoveryInProgress() ||
+		 MLC_FAULT_SKIP("get-prepared"));
 }
 
 /*
@@ -607,7 +621,10 @@ go_on(MlcRead *reads, int n, bool own_snapshot, const MlcBound *bound,
 	{
 		MLC_FAULT("get-before-ask");
 		token = new_token();
-		mlc_ask(reads, n, token, bound);
+		if (unlikely(RecoveryInProgress()) && mlc_standby_l1)
+			mlc_standby_ask(reads, n, token, bound, rules_seen);
+		else
+			mlc_ask(reads, n, token, bound);
 	}
 	check_standby(reads, n);
 	if (any_is(reads, n, MLC_READ_LEASE) || any_is(reads, n, MLC_READ_ROW))

@@ -81,6 +81,10 @@ extern void mlc_get_many(MlcRead *reads, int n, MlcBound *bound);
  */
 extern void mlc_get_ahead(MlcRead *reads, int n);
 
+/* For read/standby.c: loads and fills under the leases, or gives one back. */
+extern void mlc_get_fill(MlcRead *reads, int n, const char *token, uint64 rules_seen);
+extern void mlc_get_give_back(MlcRead *read);
+
 /* May this transaction fill caches? */
 extern bool mlc_get_may_fill(void);
 

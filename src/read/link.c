@@ -206,6 +206,7 @@ load(MlcLink *link)
 	link->identity = hash_bytes_extended((const unsigned char *) server->fingerprint,
 										 strlen(server->fingerprint), MyDatabaseId);
 	link->served_at = 0;
+	link->streams = server->stream > 0;
 	link->state = psprintf("mlc:state:%s", server->ns);
 	link->conn = mlc_conn_create(context, &server->options);
 	if (server->options.nseeds > 0)

@@ -37,6 +37,7 @@ typedef struct MlcLink
 	uint64		identity;		/* a hash of its database and all its options */
 	uint64		served_at;		/* when it last took a quarantine, in ns */
 	char	   *state;			/* the state key */
+	bool		streams;		/* it has mlc:events */
 	bool		no_look;		/* it does not let us look (read/ask.c) */
 	uint64		look_round;		/* the last look that was taken there */
 	TimestampTz retry_at;		/* not tried before; 0: no failure */

@@ -18,6 +18,13 @@ mlc_near_read_word(const MlcReply *reply, size_t i)
 
 /* ---- channels ---- */
 
+/* From inside a function, each release of Redis words it differently. */
+bool
+mlc_near_is_forbidden(const char *error)
+{
+	return strstr(error, "NOPERM") || strstr(error, "user executing") || strstr(error, "ACL");
+}
+
 void
 mlc_near_subscribe(MlcConn *conn, const char *name)
 {

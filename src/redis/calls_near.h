@@ -14,6 +14,12 @@
 
 /* ---- channels ---- */
 
+/* Does the error say that the ACL lacks something, and what to do then. */
+extern bool mlc_near_is_forbidden(const char *error);
+
+#define MLC_NEAR_RIGHTS \
+	"Add to the Redis user of the user mapping: &mlc:near:* +subscribe +publish +xread"
+
 /* Subscribes the connection to the channel of a cache or a directory. */
 extern void mlc_near_subscribe(MlcConn *conn, const char *name);
 

@@ -34,7 +34,8 @@
  * first to go.
  *
  * L1 is open only while a relay runs that has a Redis: without one nobody
- * would ever remove a line.
+ * would ever remove a line.  On a standby it serves while its follower has a hold
+ * (near/follower.c).  Each reader looks at the clock, since the follower may hang.
  *
  * Locks: a partition's, one at a time.
  *
@@ -42,6 +43,9 @@
  */
 #include "postgres.h"
 
+#include <time.h>
+
+#include "access/xlog.h"
 #include "base/fault.h"
 #include "base/utf8.h"
 #include "common/hashfn.h"
@@ -164,6 +168,13 @@ mlc_l1_open(MlcRelayShared *relay)
 	if (mlc_l1 == NULL)
 		return;
 	database = &mlc_l1->databases[mlc_l1_database(relay)];
+
+	/* Lines from before a promotion may be of commits that were lost. */
+	if (unlikely(pg_atomic_read_u64(&database->held_until) != 0))
+	{
+		pg_atomic_write_u64(&database->held_until, 0);
+		mlc_l1_drop(relay, NULL, 0);
+	}
 	memset(database->filter, 0, sizeof(database->filter));
 	open_tags(database);
 	pg_write_barrier();
@@ -226,4 +237,59 @@ mlc_l1_writer_open_all(void)
 		return;
 	database = &mlc_l1->databases[mlc_l1_database(relay)];
 	pg_atomic_fetch_sub_u32(&database->closings, 1);
+}
+
+/* ---- standbys ---- */
+
+int64
+mlc_l1_hold_clock(void)
+{
+	struct timespec now;
+
+#ifdef CLOCK_BOOTTIME
+	(void) clock_gettime(CLOCK_BOOTTIME, &now);
+#else
+	(void) clock_gettime(CLOCK_MONOTONIC, &now);
+#endif
+	return (int64) now.tv_sec * 1000 + now.tv_nsec / 1000000;
+}
+
+bool
+mlc_l1_is_held(MlcL1Database *database)
+{
+	int64		until = pg_atomic_read_u64(&database->held_until);
+
+	pg_read_barrier();
+	return until != 0 && RecoveryInProgress() &&
+		(mlc_l1_hold_clock() < until || MLC_FAULT_SKIP("l1-hold"));
+}
+
+void
+mlc_l1_hold(MlcRelayShared *relay, int64 until)
+{
+	MlcL1Database *database;
+
+	if (mlc_l1 == NULL)
+		return;
+	database = &mlc_l1->databases[mlc_l1_database(relay)];
+	if (!mlc_l1_is_held(database))
+		mlc_l1_drop(relay, NULL, 0);
+	(void) pg_atomic_exchange_u64(&database->held_until, Max(until, 1));
+}
+
+void
+mlc_l1_drop(MlcRelayShared *relay, const char *key, uint32 keylen)
+{
+	uint16		db = mlc_l1_database(relay);
+
+	if (mlc_l1 != NULL && key == NULL)
+		pg_atomic_fetch_add_u32(&mlc_l1->databases[db].epoch, 1);
+	else if (mlc_l1 != NULL)
+	{
+		uint64		hash = mlc_l1_hash(db, key, keylen);
+		int			number = mlc_partition_number(hash);
+
+		remove_key(mlc_partition_begin(number), hash, db, key, keylen);
+		mlc_partition_end(number);
+	}
 }

@@ -87,6 +87,12 @@ is_stale(const MlcLine *line)
 
 /* ---- readers ---- */
 
+static inline bool
+gives_hits(MlcL1Database *database)
+{
+	return likely(mlc_l1_serves(database)) || mlc_l1_is_held(database);
+}
+
 bool
 mlc_l1_is_open(void)
 {
@@ -94,7 +100,7 @@ mlc_l1_is_open(void)
 
 	if (mlc_l1 == NULL || (relay = mlc_segment_my_relay()) == NULL)
 		return false;
-	return mlc_l1_serves(&mlc_l1->databases[mlc_l1_database(relay)]);
+	return gives_hits(&mlc_l1->databases[mlc_l1_database(relay)]);
 }
 
 /*
@@ -190,7 +196,7 @@ mlc_l1_get(const char *key, uint32 keylen, MlcL1Hit *hit)
 	if (mlc_l1 == NULL || (relay = mlc_segment_my_relay()) == NULL)
 		return false;
 	db = mlc_l1_database(relay);
-	if (!mlc_l1_serves(&mlc_l1->databases[db]))
+	if (!gives_hits(&mlc_l1->databases[db]))
 		return false;
 
 	hash = mlc_l1_hash(db, key, keylen);
@@ -305,8 +311,8 @@ mlc_l1_expect_line(uint64 hash)
 		mlc_store_prefetch_line(store_for(hash), hash);
 }
 
-void
-mlc_l1_begin(const char *key, uint32 keylen, MlcL1Ticket *ticket)
+static void
+take_ticket(const char *key, uint32 keylen, bool held, MlcL1Ticket *ticket)
 {
 	MlcRelayShared *relay;
 	MlcL1Database *database;
@@ -325,7 +331,7 @@ mlc_l1_begin(const char *key, uint32 keylen, MlcL1Ticket *ticket)
 	ticket->epoch = pg_atomic_read_u32(&database->epoch);
 	ticket->clock = pg_atomic_read_u64(&database->clock);
 	pg_read_barrier();
-	if (!mlc_l1_serves(database))
+	if (held ? !mlc_l1_is_held(database) : !mlc_l1_serves(database))
 		return;
 
 	ticket->hash = mlc_l1_hash(db, key, keylen);
@@ -347,6 +353,18 @@ mlc_l1_begin(const char *key, uint32 keylen, MlcL1Ticket *ticket)
 		slot->token = ticket->token;
 	}
 	mlc_partition_end(number);
+}
+
+void
+mlc_l1_begin(const char *key, uint32 keylen, MlcL1Ticket *ticket)
+{
+	take_ticket(key, keylen, false, ticket);
+}
+
+void
+mlc_l1_begin_held(const char *key, uint32 keylen, MlcL1Ticket *ticket)
+{
+	take_ticket(key, keylen, true, ticket);
 }
 
 bool

@@ -131,6 +131,23 @@ extern void mlc_l1_writer_open(uint32 handle);
 extern bool mlc_l1_writer_close_all(void);	/* false: nothing to open */
 extern void mlc_l1_writer_open_all(void);
 
+/* ---- standbys, of this database ---- */
+
+/* Milliseconds of a clock that goes on while the machine is suspended. */
+extern int64 mlc_l1_hold_clock(void);
+
+/* L1 serves until then.  It begins empty unless the last hold still lasts. */
+extern void mlc_l1_hold(MlcRelayShared *relay, int64 until);
+
+/* The line and the ticket of a key go, or those of all keys if it is NULL. */
+extern void mlc_l1_drop(MlcRelayShared *relay, const char *key, uint32 keylen);
+
+/*
+ * mlc_l1_begin() gives no ticket on a standby.  This does, to a caller who makes
+ * sure that the follower hears of changes of the key.
+ */
+extern void mlc_l1_begin_held(const char *key, uint32 keylen, MlcL1Ticket *ticket);
+
 /* ---- audits, of this database: they count as no use ---- */
 
 /* Where a walk over all lines stands; all zero at its start. */

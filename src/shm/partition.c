@@ -85,6 +85,7 @@ attach(void *memory, bool found, LWLockPadded *locks)
 	{
 		pg_atomic_init_u32(&mlc_l1->databases[i].epoch, 1);
 		pg_atomic_init_u32(&mlc_l1->databases[i].is_open, 0);
+		pg_atomic_init_u64(&mlc_l1->databases[i].held_until, 0);
 		pg_atomic_init_u32(&mlc_l1->databases[i].closings, 0);
 		pg_atomic_init_u64(&mlc_l1->databases[i].clock, 0);
 		pg_atomic_init_u64(&mlc_l1->databases[i].any_tag, 0);

@@ -52,6 +52,7 @@ typedef struct MlcL1Database
 	pg_atomic_uint32 epoch;
 	pg_atomic_uint32 is_open;	/* the relay says so */
 	pg_atomic_uint32 closings;	/* writers who have closed it as a whole */
+	pg_atomic_uint64 held_until;	/* the follower of a standby; 0: never was */
 	bool		has_closed_tags;	/* the relay alone reads it */
 	pg_atomic_uint64 clock;		/* ticks when tags are opened */
 	pg_atomic_uint64 any_tag;	/* like one of these: of them all */
@@ -138,6 +139,9 @@ mlc_partition_ticket(MlcPartition *partition, uint64 hash)
 {
 	return &partition->tickets[(hash >> 32) % MLC_L1_TICKETS];
 }
+
+/* Is this a standby whose hold lasts? */
+extern bool mlc_l1_is_held(MlcL1Database *database);
 
 static inline bool
 mlc_l1_serves(MlcL1Database *database)

@@ -27,7 +27,7 @@ SELECT mlcache.attach('b', key => 'count:{n}', consistency => 'strong',
 	loader => 'SELECT to_json(count(*)) FROM b WHERE n = $1');
 SELECT mlcache.attach('e', key => 'e:{id}');
 SQL
-$t->wait_applied;
+$t->wait_published;
 
 sub lines { return $s->ask("SELECT string_agg(kind || ' ' || state, ', ' ORDER BY kind) FROM mlcache.lines('$_[0]')") }
 sub counter { return $s->ask("SELECT $_[0] FROM mlcache.stat_near") }
@@ -96,6 +96,10 @@ $y->leave;
 is($second->ask('SELECT count(*) FROM b'), 1, 'or for the cache to leave');
 is($y->ask, 'over', 'which is not known any more');
 
+is(join(' ', map { "$_->[0] $_->[2][0]" }
+		  @{ $t->redis->command(qw(FCALL mlc_near_get 3 a:3 a:500 e:1 token 1), '', $x->{id}) }),
+	'held hit held lease eventual hit', 'a lease enters the directory, too');
+
 # ---------- a full directory ----------
 
 $s->ask("SELECT count(mlcache.get('a:' || id)) FROM a");
@@ -122,6 +126,7 @@ for (
 	$writer->begin($sql);
 	is($x->told, $message, "told: $sql");
 	ok(waits($writer), 'it waits');
+	is($x->peek('a:1')->[0], 'no', 'without a new copy');
 	$x->ack;
 	unlike($writer->ask($after // ''), qr/ERROR/, 'and goes on');
 	$t->wait_published;

@@ -226,8 +226,17 @@ do
 	end
 
 	function near.purged(ns, prefix)
-		if directories[ns] then
-			recall_prefix(directories[ns], prefix)
+		local dir = directories[ns]
+		if not dir then
+			return
+		end
+		recall_prefix(dir, prefix)
+		-- The stream tells of a pattern before all of its entries have gone.
+		for _, cache in pairs(dir.caches) do
+			if cache.streams and cache.seat then
+				cache.streams = false
+				recall_all(dir, cache)
+			end
 		end
 	end
 
@@ -398,9 +407,7 @@ do
 		need_args(args, 2, 2)
 		local ns, dir, cache = find_cache(args[1], args[2])
 		local answer = near.peek(keys, {ns or '-', '1'})
-		if ns and closings.owners[ns] and closings.cover(ns, keys[1]) then
-			answer = {'miss'}
-		elseif answer[1] == 'miss' and not answer[2] and keyspace.strong_shape(ns, keys[1]) then
+		if answer[1] == 'miss' and not answer[2] and keyspace.strong_shape(ns, keys[1]) then
 			answer = absence(ns, keys[1]) or answer
 		end
 		return with_terms(ns, dir, cache, keys[1], answer)
@@ -412,7 +419,10 @@ do
 		local ns, dir, cache = find_cache(args[1], args[2])
 		local kinds = {}
 		for i = 1, need_keys(keys, 1, MAX_KEYS) do
-			kinds[i] = enter(ns, dir, cache, keys[i])
+			kinds[i] = cache and enter(ns, dir, cache, keys[i]) or 'no'
+			if kinds[i] == 'eventual' then
+				cache.streams = true
+			end
 		end
 		return kinds
 	end
@@ -532,6 +542,15 @@ do
 
 	-- ---------- for people ----------
 
+	local function is_buffered(buffer, key)
+		for at = buffer.next, buffer.last + 1 do
+			if merging.batch.has(buffer.sealed[at] or buffer.open, key) then
+				return true
+			end
+		end
+		return false
+	end
+
 	-- 1 key; ns -> {kind, name, state, ...}: who has the key, as far as Redis knows.
 	local function mlc_lines(keys, args)
 		need_keys(keys, 1, 1)
@@ -557,6 +576,9 @@ do
 		add('redis', '', (seen == 'hit' or seen == 'miss' and absence(ns, key)) and 'Shared' or 'Invalid')
 		for cache in pairs(directories[ns] and directories[ns].lines[key] or {}) do
 			add('near cache', cache.name, time_left(cache, now) > 0 and 'Shared' or 'Invalid')
+		end
+		if buffers[ns] and is_buffered(buffers[ns], key) then
+			add('buffer', '', 'Modified')
 		end
 		return lines
 	end
