@@ -555,6 +555,22 @@ mlc_decode_wants(Relation relation)
 		RelationGetRelid(relation) == mlc_rule_relid();
 }
 
+bool
+mlc_decode_reads_rows(Relation relation)
+{
+	MlcRelationRules *rules = mlc_rule_lookup(relation);
+
+	for (int i = 0; rules && i < rules->nbindings; i++)
+	{
+		MlcRule    *rule = rules->bindings[i].rule;
+
+		if (rule->capture != MLC_CAPTURE_TRIGGER ||
+			rule->action == MLC_OP_UPDATE || rule->action == MLC_OP_REPLICATE)
+			return true;
+	}
+	return rules == NULL;
+}
+
 static void
 change_cb(LogicalDecodingContext *ctx, ReorderBufferTXN *txn,
 		  Relation relation, ReorderBufferChange *change)

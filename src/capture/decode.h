@@ -39,6 +39,9 @@ extern MlcSink *mlc_decode_sink;
 /* Can a changed row of this relation make an event?  Others are not queued. */
 extern bool mlc_decode_wants(Relation relation);
 
+/* Of one that is wanted: does it matter which of its rows have changed? */
+extern bool mlc_decode_reads_rows(Relation relation);
+
 /* The timeline that a position of WAL belongs to. */
 extern TimeLineID mlc_decode_timeline(XLogRecPtr lsn);
 

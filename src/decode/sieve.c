@@ -11,14 +11,21 @@
  * No event is lost.  At the commit, a change would be looked at with the
  * catalogs as they were committed at its own position in WAL, plus what its
  * transaction had changed in them.  The first part is the snapshot builder's
- * present snapshot, and we ask the plugin's own question with it.  Where there
- * is a second part (DDL, attach, a rewrite), the row is queued.  Answers are
- * kept until the next relcache invalidation, as the rules are.
+ * present snapshot, and we ask the plugin's own question with it.  Answers are
+ * kept until the next relcache invalidation, as the rules are.  Of the second
+ * part we know which relations it has invalidated.  If none of them is wanted,
+ * the answers hold, and a file that the snapshot does not know belongs to one
+ * of them.  Otherwise (attach, or DDL on a ruled table) all rows are queued.
+ *
+ * Where a trigger tells the keys and no values are cached, the plugin only
+ * needs to know that the table has changed.  One row of each subtransaction is
+ * queued as a witness.
  *
  * The reorder buffer must not get half of a change, should the answer turn in
  * the middle.  So the first TOAST chunk of a row decides for the others, a row
- * whose chunks were queued is queued, and so is every speculative insertion.
- * A row that is queued without its chunks looks like one with unchanged TOAST.
+ * whose chunks were queued is queued, and the end of a speculative insertion
+ * goes where its row went.  A row that is queued without its chunks looks like
+ * one with unchanged TOAST.
  *
  *-------------------------------------------------------------------------
  */
@@ -43,22 +50,43 @@
 #include "utils/resowner.h"
 #include "utils/snapmgr.h"
 
+typedef enum SieveNeed
+{
+	NEED_UNKNOWN,				/* the snapshot has no such relation */
+	NEED_NOTHING,
+	NEED_WITNESS,
+	NEED_ROWS
+} SieveNeed;
+
 typedef struct SieveFile
 {
 	MlcRelFile	file;			/* hash key */
-	bool		unwanted;
+	SieveNeed	need;
+	TransactionId witnessed;	/* the last one whose witness was queued */
 } SieveFile;
 
-/* A row of which only TOAST chunks have come so far. */
+/* What became of a transaction's last record for a file. */
 typedef struct SieveRow
 {
 	TransactionId xid;			/* hash key */
-	SieveFile	chunks;
+	MlcRelFile	file;
+	bool		dropped;
 } SieveRow;
 
+/* A top transaction that has changed catalogs. */
+typedef struct SieveAuthor
+{
+	TransactionId xid;			/* hash key */
+	uint32		seen;			/* of its invalidations */
+	bool		harmless;		/* none of those is of a wanted relation */
+} SieveAuthor;
+
 static HTAB *files = NULL;
-static HTAB *open_rows = NULL;
-static bool files_are_stale = true;
+static HTAB *authors = NULL;
+static bool files_are_stale = true; /* and so are the authors */
+static HTAB *open_rows = NULL;	/* of which only TOAST chunks have come */
+static HTAB *speculations = NULL;	/* xids whose dropped row awaits its end */
+static SieveRow last_row;
 
 static HTAB *
 renew(HTAB *table, Size keysize, Size entrysize)
@@ -102,39 +130,74 @@ owner_of_toast(Oid toast)
 	return owner;
 }
 
-/* Whatever is not known for certain is wanted. */
-static bool
-ask_catalogs(MlcRelFile file)
+static SieveNeed
+need_of_relation(Oid relid)
 {
-	Oid			relid = MLC_REL_FILE_RELID(file);
-	Relation	relation;
-	bool		unwanted;
+	Relation	relation = RelationIdGetRelation(relid);
+	SieveNeed	need;
 
-	if (OidIsValid(relid) && get_rel_relkind(relid) == RELKIND_TOASTVALUE &&
-		!MLC_FAULT_SKIP("sieve-toast"))
-		relid = owner_of_toast(relid);
-	if (!OidIsValid(relid) || !OidIsValid(mlc_rule_relid()))
-		return false;
-	relation = RelationIdGetRelation(relid);
 	if (!RelationIsValid(relation))
-		return false;
-	unwanted = !mlc_decode_wants(relation);
+		return NEED_ROWS;
+	need = !mlc_decode_wants(relation) ? NEED_NOTHING :
+		mlc_decode_reads_rows(relation) ? NEED_ROWS : NEED_WITNESS;
 	RelationClose(relation);
-	return unwanted;
+	return need;
 }
 
+static SieveNeed
+need_of_file(MlcRelFile file)
+{
+	Oid			relid = MLC_REL_FILE_RELID(file);
+
+	if (!OidIsValid(relid))
+		return NEED_UNKNOWN;
+	if (get_rel_relkind(relid) != RELKIND_TOASTVALUE || MLC_FAULT_SKIP("sieve-toast"))
+		return need_of_relation(relid);
+	relid = owner_of_toast(relid);
+	return !OidIsValid(relid) || need_of_relation(relid) == NEED_ROWS ? NEED_ROWS : NEED_NOTHING;
+}
+
+/*
+ * A relation that is new can only become wanted by a change of the rules or of
+ * its parent, which invalidates these as well.
+ */
 static bool
-ask_history(LogicalDecodingContext *ctx, MlcRelFile file)
+is_harmless(const SharedInvalidationMessage *message)
+{
+	char		kind;
+
+	if (message->id != SHAREDINVALRELCACHE_ID)
+		return true;
+	if (!OidIsValid(message->rc.relId))
+		return false;			/* all relations */
+	kind = get_rel_relkind(message->rc.relId);
+	return (kind != RELKIND_RELATION && kind != RELKIND_PARTITIONED_TABLE) ||
+		need_of_relation(message->rc.relId) == NEED_NOTHING;
+}
+
+/* Brings what is known of a file and of its writer, if any, up to date. */
+static void
+ask_catalogs(SieveFile *entry, SieveAuthor *author, ReorderBufferTXN *txn)
+{
+	bool		installed = OidIsValid(mlc_rule_relid());
+
+	entry->need = installed ? need_of_file(entry->file) : NEED_ROWS;
+	while (author && author->harmless && author->seen < txn->ninvalidations)
+		author->harmless = installed && is_harmless(&txn->invalidations[author->seen++]);
+}
+
+static void
+ask_history(LogicalDecodingContext *ctx, SieveFile *entry, SieveAuthor *author,
+			ReorderBufferTXN *txn)
 {
 	MemoryContext context = CurrentMemoryContext;
 	ResourceOwner owner = CurrentResourceOwner;
-	volatile bool unwanted = false;
 
 	SetupHistoricSnapshot(MLC_BUILDER_SNAPSHOT(ctx->snapshot_builder), NULL);
 	PG_TRY();
 	{
 		StartTransactionCommand();
-		unwanted = ask_catalogs(file);
+		ask_catalogs(entry, author, txn);
 	}
 	PG_FINALLY();
 	{
@@ -144,46 +207,76 @@ ask_history(LogicalDecodingContext *ctx, MlcRelFile file)
 	AbortCurrentTransaction();
 	MemoryContextSwitchTo(context);
 	CurrentResourceOwner = owner;
-	return unwanted;
 }
 
-/* Has the transaction, or any of its subtransactions, changed catalogs so far? */
-static bool
-has_own_catalogs(ReorderBuffer *buffer, TransactionId xid)
+static ReorderBufferTXN *
+top_transaction(ReorderBuffer *buffer, TransactionId xid)
 {
 	ReorderBufferTXN *txn;
 
-	if (ReorderBufferXidHasCatalogChanges(buffer, xid))
-		return true;
-
-	/* That call has left the transaction in the buffer's cache of one. */
+	/* This call leaves the transaction in the buffer's cache of one. */
+	(void) ReorderBufferXidHasCatalogChanges(buffer, xid);
 	txn = buffer->by_txn_last_txn;
-	return txn == NULL || txn->xid != xid ||
-		(txn->toptxn != NULL && rbtxn_has_catalog_changes(txn->toptxn));
+	if (txn == NULL || txn->xid != xid)
+		return NULL;
+	return txn->toptxn ? txn->toptxn : txn;
 }
 
-static bool
-is_unwanted(LogicalDecodingContext *ctx, TransactionId xid, MlcRelFile file)
+static SieveAuthor *
+author_of(ReorderBufferTXN *txn)
 {
+	SieveAuthor *author;
+	bool		found;
+
+	if (txn->ninvalidations == 0)
+		return NULL;
+	author = hash_search(authors, &txn->xid, HASH_ENTER, &found);
+	if (!found)
+	{
+		author->seen = 0;
+		author->harmless = true;
+	}
+	return author;
+}
+
+/*
+ * Whatever is not known for certain is wanted.  can_witness: if the record is
+ * queued, the plugin gets to see it.
+ */
+static bool
+is_unwanted(LogicalDecodingContext *ctx, TransactionId xid, MlcRelFile file, bool can_witness)
+{
+	ReorderBufferTXN *txn = top_transaction(ctx->reorder, xid);
+	SieveAuthor *author;
 	SieveFile  *entry;
+	bool		found;
 
 	/* Catalogs from before the confirmed position may have been vacuumed. */
 	if (SnapBuildCurrentState(ctx->snapshot_builder) != SNAPBUILD_CONSISTENT ||
-		ctx->reader->ReadRecPtr < mlc_slot_confirmed() ||
-		(has_own_catalogs(ctx->reorder, xid) && !MLC_FAULT_SKIP("sieve-own-catalogs")))
+		ctx->reader->ReadRecPtr < mlc_slot_confirmed() || txn == NULL ||
+		MLC_FAULT_SKIP("relay-sieve"))
 		return false;
 	if (files_are_stale)
-		files = renew(files, sizeof(MlcRelFile), sizeof(SieveFile));
-	files_are_stale = false;
-	entry = hash_search(files, &file, HASH_FIND, NULL);
-	if (entry == NULL)
 	{
-		bool		unwanted = ask_history(ctx, file);
-
-		entry = hash_search(files, &file, HASH_ENTER, NULL);
-		entry->unwanted = unwanted;
+		files = renew(files, sizeof(MlcRelFile), sizeof(SieveFile));
+		authors = renew(authors, sizeof(TransactionId), sizeof(SieveAuthor));
+		files_are_stale = false;
 	}
-	return entry->unwanted;
+	author = author_of(txn);
+	entry = hash_search(files, &file, HASH_ENTER, &found);
+	if (!found)
+		entry->witnessed = InvalidTransactionId;
+	if (!found || (author && author->harmless && author->seen < txn->ninvalidations))
+		ask_history(ctx, entry, author, txn);
+	if (author && !author->harmless && !MLC_FAULT_SKIP("sieve-own-catalogs"))
+		return false;
+	if (entry->need != NEED_WITNESS)
+		return entry->need == NEED_NOTHING || (entry->need == NEED_UNKNOWN && author);
+	if (entry->witnessed == xid || MLC_FAULT_SKIP("sieve-witness"))
+		return true;
+	if (can_witness)
+		entry->witnessed = xid;
+	return false;
 }
 
 static bool
@@ -192,25 +285,49 @@ drops_chunk(LogicalDecodingContext *ctx, TransactionId xid, MlcRelFile file)
 	bool		found;
 	SieveRow   *row = hash_search(open_rows, &xid, HASH_ENTER, &found);
 
-	if (!found || memcmp(&row->chunks.file, &file, sizeof(file)) != 0)
+	if (!found || memcmp(&row->file, &file, sizeof(file)) != 0)
 	{
-		row->chunks.file = file;
-		row->chunks.unwanted = is_unwanted(ctx, xid, file);
+		row->file = file;
+		row->dropped = is_unwanted(ctx, xid, file, false);
 	}
-	return row->chunks.unwanted;
+	return row->dropped;
 }
 
-/* last: no more records belong to the chunks that came before. */
+/* Were chunks of this row queued?  last: no more records belong to them. */
 static bool
-drops_row(LogicalDecodingContext *ctx, TransactionId xid, MlcRelFile file, bool last)
+has_chunks(TransactionId xid, bool last)
 {
 	SieveRow   *row = hash_get_num_entries(open_rows) == 0 ? NULL :
 	hash_search(open_rows, &xid, HASH_FIND, NULL);
-	bool		has_chunks = row != NULL && !row->chunks.unwanted;
+	bool		queued = row != NULL && !row->dropped;
 
 	if (row && last)
 		hash_search(open_rows, &xid, HASH_REMOVE, NULL);
-	return !has_chunks && is_unwanted(ctx, xid, file);
+	return queued;
+}
+
+static bool
+drops_row(LogicalDecodingContext *ctx, TransactionId xid, MlcRelFile file, bool last)
+{
+	last_row.xid = xid;
+	last_row.file = file;
+	last_row.dropped = !has_chunks(xid, last) && is_unwanted(ctx, xid, file, true);
+	return last_row.dropped;
+}
+
+static bool
+drops_speculation(LogicalDecodingContext *ctx, TransactionId xid, MlcRelFile file)
+{
+	bool		dropped = !has_chunks(xid, true) && is_unwanted(ctx, xid, file, false);
+
+	hash_search(speculations, &xid, dropped ? HASH_ENTER : HASH_REMOVE, NULL);
+	return dropped;
+}
+
+static bool
+ends_speculation(TransactionId xid)
+{
+	return hash_search(speculations, &xid, HASH_REMOVE, NULL) != NULL;
 }
 
 /* PostgreSQL asks this for commits and messages, too.  True drops the record. */
@@ -224,8 +341,8 @@ drops_record(LogicalDecodingContext *ctx, RepOriginId origin)
 	void	   *data = XLogRecGetData(record);
 	MlcRelFile	file;
 
-	if ((manager != RM_HEAP_ID && manager != RM_HEAP2_ID) ||
-		!XLogRecHasBlockRef(record, 0) || MLC_FAULT_SKIP("relay-sieve"))
+	last_row.dropped = false;
+	if ((manager != RM_HEAP_ID && manager != RM_HEAP2_ID) || !XLogRecHasBlockRef(record, 0))
 		return false;
 	XLogRecGetBlockTag(record, 0, &file, NULL, NULL);
 	if (manager == RM_HEAP2_ID)
@@ -237,17 +354,35 @@ drops_record(LogicalDecodingContext *ctx, RepOriginId origin)
 		case XLOG_HEAP_INSERT:
 			if (((xl_heap_insert *) data)->flags & XLH_INSERT_ON_TOAST_RELATION)
 				return drops_chunk(ctx, xid, file);
-			return drops_row(ctx, xid, file, true) &&
-				!(((xl_heap_insert *) data)->flags & XLH_INSERT_IS_SPECULATIVE);
+			if (((xl_heap_insert *) data)->flags & XLH_INSERT_IS_SPECULATIVE)
+				return drops_speculation(ctx, xid, file);
+			return drops_row(ctx, xid, file, true);
 		case XLOG_HEAP_UPDATE:
 		case XLOG_HEAP_HOT_UPDATE:
 			return drops_row(ctx, xid, file, true);
+		case XLOG_HEAP_CONFIRM:
+			return ends_speculation(xid);
 		case XLOG_HEAP_DELETE:
-			return !(((xl_heap_delete *) data)->flags & XLH_DELETE_IS_SUPER) &&
-				is_unwanted(ctx, xid, file);
+			if (((xl_heap_delete *) data)->flags & XLH_DELETE_IS_SUPER)
+				return ends_speculation(xid);
+			return is_unwanted(ctx, xid, file, true);
 		default:
 			return false;
 	}
+}
+
+bool
+mlc_sieve_repeats(XLogReaderState *record)
+{
+	MlcRelFile	file;
+
+	if (!last_row.dropped || files_are_stale || XLogRecGetXid(record) != last_row.xid ||
+		XLogRecGetRmid(record) != RM_HEAP_ID ||
+		(XLogRecGetInfo(record) & XLOG_HEAP_OPMASK) != XLOG_HEAP_INSERT ||
+		(((xl_heap_insert *) XLogRecGetData(record))->flags & XLH_INSERT_IS_SPECULATIVE))
+		return false;
+	XLogRecGetBlockTag(record, 0, &file, NULL, NULL);
+	return memcmp(&last_row.file, &file, sizeof(file)) == 0;
 }
 
 void
@@ -256,24 +391,41 @@ mlc_sieve_begin(LogicalDecodingContext *ctx)
 	if (open_rows == NULL)
 		CacheRegisterRelcacheCallback(relation_changed, (Datum) 0);
 	open_rows = renew(open_rows, sizeof(TransactionId), sizeof(SieveRow));
+	speculations = renew(speculations, sizeof(TransactionId), sizeof(TransactionId));
+	last_row.dropped = false;
 	files_are_stale = true;
 	ctx->callbacks.filter_by_origin_cb = drops_record;
 }
 
-/* Forgets the rows of transactions that failed between a chunk and its row. */
+static void
+forget_before(HTAB *table, TransactionId oldest)
+{
+	HASH_SEQ_STATUS status;
+	TransactionId *xid;
+
+	if (table == NULL)
+		return;
+	hash_seq_init(&status, table);
+	while ((xid = hash_seq_search(&status)) != NULL)
+		if (TransactionIdPrecedes(*xid, oldest))
+			hash_search(table, xid, HASH_REMOVE, NULL);
+}
+
 void
 mlc_sieve_seen(XLogReaderState *record)
 {
-	HASH_SEQ_STATUS status;
-	SieveRow   *row;
 	TransactionId oldest;
 
+	/* Invalidations and commits may turn an answer. */
+	if (XLogRecGetRmid(record) == RM_XACT_ID)
+		last_row.dropped = false;
 	if (XLogRecGetRmid(record) != RM_STANDBY_ID ||
 		(XLogRecGetInfo(record) & ~XLR_INFO_MASK) != XLOG_RUNNING_XACTS)
 		return;
+
+	/* Transactions may have failed in the middle of a change. */
 	oldest = ((xl_running_xacts *) XLogRecGetData(record))->oldestRunningXid;
-	hash_seq_init(&status, open_rows);
-	while ((row = hash_seq_search(&status)) != NULL)
-		if (TransactionIdPrecedes(row->xid, oldest))
-			hash_search(open_rows, &row->xid, HASH_REMOVE, NULL);
+	forget_before(open_rows, oldest);
+	forget_before(speculations, oldest);
+	forget_before(authors, oldest);
 }

@@ -15,6 +15,12 @@
 /* Puts the sieve into a new decoding context of the relay. */
 extern void mlc_sieve_begin(LogicalDecodingContext *ctx);
 
+/*
+ * Is the record an insertion like the row that was just dropped?  Then it need
+ * not be decoded at all.
+ */
+extern bool mlc_sieve_repeats(XLogReaderState *record);
+
 /* To be called for each record of WAL, after it has been decoded. */
 extern void mlc_sieve_seen(XLogReaderState *record);
 

@@ -306,7 +306,7 @@ mlc_slot_read(void)
 				(errcode(ERRCODE_DATA_CORRUPTED),
 				 errmsg("could not read WAL at %X/%X: %s",
 						LSN_FORMAT_ARGS(decoding->reader->EndRecPtr), error)));
-	if (record != NULL)
+	if (record != NULL && !mlc_sieve_repeats(decoding->reader))
 	{
 		pg_atomic_write_u64(&mlc_relay->shared->decoding,
 							decoding->reader->ReadRecPtr);

@@ -20,6 +20,8 @@ CREATE TABLE ruled (LIKE bulk INCLUDING ALL);
 CREATE FUNCTION replicate(name text) RETURNS void LANGUAGE sql AS
 	$$ SELECT mlcache.attach(name::regclass, key => name || ':{id}', action => 'replicate') $$;
 SELECT replicate('ruled'), replicate('tree');
+CREATE TABLE told (LIKE bulk INCLUDING ALL);
+SELECT mlcache.attach('told', key => 'told:{id}', capture => 'trigger');
 SQL
 $t->wait_applied;
 my $relay = $t->running_relay;
@@ -58,10 +60,20 @@ UPDATE bulk SET id = -id;
 COPY bulk (id) FROM PROGRAM 'seq 10000';
 DELETE FROM bulk;
 INSERT INTO bulk VALUES (1, repeat('x', 9000)) ON CONFLICT DO NOTHING;
+INSERT INTO bulk SELECT g FROM generate_series(1, 15000) g ON CONFLICT DO NOTHING;
+INSERT INTO told SELECT g, repeat('x', 1900 + g / 3) FROM generate_series(1, 1500) g;
+DELETE FROM told;
+TRUNCATE bulk;
+COPY bulk (id) FROM PROGRAM 'seq 10000';
+ALTER TABLE bulk ALTER id TYPE int USING -id;
+CREATE TABLE fresh$skip (LIKE bulk INCLUDING ALL);
+INSERT INTO fresh$skip SELECT g, repeat('x', 9000) FROM generate_series(1, 200) g;
+INSERT INTO ruled VALUES (2$skip, repeat('x', 9000)) ON CONFLICT DO NOTHING;
 DELETE FROM bulk;
 COMMIT;
 SQL
 	ok(was_decoded("ruled:$skip"), 'a row amid a load is decoded');
+	ok(was_decoded("ruled:2$skip"), 'also after DDL on other tables');
 	is($t->sql('SELECT (spill_bytes > 0)::int FROM pg_stat_replication_slots'), $skip,
 		$skip ? 'without the sieve the load is spilled' : 'the load is not spilled');
 }
@@ -70,13 +82,31 @@ SQL
 
 for my $skip (1, 0)
 {
-	$t->set_relay_fault($skip ? ('sieve-own-catalogs=skip', 'sieve-toast=skip') : ());
+	$t->set_relay_fault($skip ? ('sieve-own-catalogs=skip', 'sieve-toast=skip', 'sieve-witness=skip') : ());
 	passed_over("own$skip");
 	$t->sql("BEGIN; INSERT INTO own$skip VALUES (1); SAVEPOINT a; SELECT replicate('own$skip'); RELEASE a;"
 		  . " INSERT INTO own$skip VALUES (2); SAVEPOINT b; INSERT INTO own$skip VALUES (3); COMMIT");
 	$t->sql("INSERT INTO ruled VALUES (1$skip, repeat('x', 9000))");
+	$t->sql(<<"SQL");
+BEGIN; CREATE TABLE new$skip (id int PRIMARY KEY); INSERT INTO new$skip VALUES (1), (2);
+	SELECT replicate('new$skip'); INSERT INTO new$skip VALUES (3); COMMIT;
+BEGIN; CREATE TABLE twig$skip PARTITION OF tree FOR VALUES FROM (1$skip) TO (1$skip + 1);
+	INSERT INTO tree VALUES (1$skip); COMMIT;
+BEGIN; TRUNCATE twig$skip, new$skip; INSERT INTO new$skip VALUES (4); COMMIT;
+BEGIN; CLUSTER new$skip USING new${skip}_pkey; INSERT INTO new$skip VALUES (5);
+	PREPARE TRANSACTION 'p'; COMMIT PREPARED 'p';
+SQL
 	is(!was_decoded($_), !!$skip, "$_ is " . ($skip ? 'lost without the safeguard' : 'decoded'))
-	  for "own$skip:2", "own$skip:3", "ruled:1$skip";
+	  for "own$skip:2", "own$skip:3", "ruled:1$skip", "tree:1$skip", map { "new$skip:$_" } 3 .. 5;
+
+	# The first witness is rolled back.
+	$t->sql('ALTER TABLE told DISABLE TRIGGER ALL');
+	$t->wait_applied;
+	$t->fill_key("told:$skip");
+	$t->sql("BEGIN; SAVEPOINT a; INSERT INTO told VALUES (9); ROLLBACK TO a; INSERT INTO told VALUES ($skip); COMMIT");
+	$t->wait_applied;
+	is($t->look_up("told:$skip"), $skip ? 'absent' : 'lease',
+		'a change without its trigger is ' . ($skip ? 'missed without a witness' : 'noticed'));
 }
 
 # ---------- the answer changes, while the relay follows or lags ----------
@@ -113,6 +143,29 @@ SQL
 	$t->sql("SELECT mlcache.resume('redis')") if $lag;
 	ok(was_decoded($_), "$_ is decoded") for "tree:$lag", map { "$name:$_" } 3 .. 7;
 }
+
+# ---------- an insertion that loses its race ----------
+
+$t->sql(<<'SQL');
+CREATE FUNCTION stall(body text) RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$
+BEGIN
+	PERFORM pg_advisory_xact_lock_shared(classid, objid) FROM mlcache.fault_lock('race') WHERE body > '';
+	RETURN 0;
+END $$;
+CREATE TABLE race (LIKE bulk INCLUDING STORAGE);
+CREATE INDEX ON race (stall(body));
+ALTER TABLE race ADD PRIMARY KEY (id);
+SQL
+my $holder = $t->hold('race');
+my $loser = $t->node->background_psql('postgres');
+
+$loser->query_until(qr/begun/, "\\echo begun\nBEGIN; INSERT INTO race VALUES (1, repeat('x', 9000)) ON CONFLICT DO NOTHING;\n");
+$t->wait_held('race');
+$t->sql('INSERT INTO race VALUES (1)');
+$holder->quit;
+$loser->query_safe("INSERT INTO ruled VALUES (30, repeat('x', 9000)) ON CONFLICT DO NOTHING; COMMIT");
+$loser->quit;
+ok(was_decoded('ruled:30'), 'a row after an insertion that was taken back is decoded');
 is($t->relay_pid, $relay, 'it is still the same relay');
 
 # ---------- a backlog for nobody ----------
