@@ -8,6 +8,9 @@
  * there.  Within a savepoint's part of the list a key's event is replaced in
  * place, so the list grows with the number of keys and not of changes.
  *
+ * A bulk load has new keys, and more than a commit marks one by one.  They skip
+ * the list and the hash, and go into runs that are ready for the message.
+ *
  * All of it lives in TopTransactionContext, and ends with that.
  *
  *-------------------------------------------------------------------------
@@ -15,6 +18,7 @@
 #include "postgres.h"
 
 #include "access/xact.h"
+#include "base/fault.h"
 #include "base/grow.h"
 #include "base/guc.h"
 #include "base/utf8.h"
@@ -23,6 +27,9 @@
 #include "model/glob.h"
 #include "utils/builtins.h"
 #include "utils/memutils.h"
+
+#define LOAD_EVENTS 10000		/* of one rule, past which inserts are a load */
+#define RUN_SIZE (120 * 1024)	/* bytes past which a run is full */
 
 /* Hash from (rule, key) to the last event; the key is the event's index. */
 typedef struct KeyEntry
@@ -83,7 +90,7 @@ mlc_dirty_touch(MlcDirtySet *set, const MlcRule *rule)
 	entry->id = rule->id;
 	entry->secret = rule->secret;
 	entry->all = false;
-	entry->all_level = 0;
+	entry->all_level = entry->nevents = entry->run = 0;
 	entry->strong = rule->consistency == MLC_STRONG;
 	entry->degrade = rule->degrade;
 	entry->ttl = rule->ttl;
@@ -228,6 +235,7 @@ add(MlcDirtySet *set, int ruleno, MlcOp op, const char *key, uint32 keylen,
 		set->npatterns++;
 	event->previous = entry->index;
 	entry->index = set->nkeys++;
+	set->rules[ruleno].nevents++;
 	set->bytes += keylen + sizeof(MlcDirtyKey) + sizeof(KeyEntry);
 }
 
@@ -245,6 +253,62 @@ mlc_dirty_add(MlcDirtySet *set, const MlcRule *rule, MlcOp op, const char *key,
 		add(set, ruleno, op, key, keylen, NULL, 0);
 	else
 		add(set, ruleno, op, key, keylen, row, rowlen);
+}
+
+static MlcDirtyRun *
+open_run(MlcDirtySet *set, int ruleno)
+{
+	int			last = set->rules[ruleno].run;
+	MlcDirtyRun *run = last < set->nruns ? &set->runs[last] : NULL;
+	SubTransactionId subxact = GetCurrentSubTransactionId();
+
+	if (run && run->rule == ruleno && run->subxact == subxact && run->keys.len < RUN_SIZE)
+		return run;
+	set->runs = mlc_grow(set->context, set->runs, set->nruns, &set->runs_size, sizeof(MlcDirtyRun));
+	run = &set->runs[set->nruns];
+
+	/* It begins small, since each row may have a savepoint of its own. */
+	memset(run, 0, sizeof(*run));
+	run->rule = ruleno;
+	run->subxact = subxact;
+	run->keys.maxlen = 16;
+	run->keys.data = MemoryContextAlloc(set->context, run->keys.maxlen);
+	set->bytes += sizeof(MlcDirtyRun);
+	set->rules[ruleno].run = set->nruns++;
+	return run;
+}
+
+/*
+ * Is it all the same in which order its events come?  The keys of loaders and
+ * tags repeat, so they take less room in the list.
+ */
+static bool
+can_run(const MlcRule *rule)
+{
+	return (rule->action == MLC_OP_INVALIDATE ||
+			(rule->action == MLC_OP_UPDATE && rule->consistency == MLC_STRONG)) &&
+		rule->loader == NULL && rule->tag == NULL && rule->document == 0;
+}
+
+bool
+mlc_dirty_add_loaded(MlcDirtySet *set, const MlcRule *rule, const char *key, uint32 keylen)
+{
+	int			ruleno = mlc_dirty_touch(set, rule);
+	MlcDirtyRun *run;
+	int			before;
+
+	if (set->rules[ruleno].all)
+		return true;
+	if (set->rules[ruleno].nevents <= Max(LOAD_EVENTS, mlc_quarantine_max_keys) ||
+		!can_run(rule) || set->bytes + keylen > (Size) mlc_capture_work_mem * 1024 ||
+		MLC_FAULT_SKIP("capture-runs"))
+		return false;
+	run = open_run(set, ruleno);
+	before = run->keys.len;
+	mlc_event_message_key(&run->keys, rule->action, key, keylen);
+	run->nkeys++;
+	set->bytes += run->keys.len - before;
+	return true;
 }
 
 MlcDirtyKey *
@@ -385,6 +449,7 @@ mlc_dirty_abort_level(MlcDirtySet *set, int level)
 								hash_key(set->rules[event->rule].id,
 										 event->key, event->keylen));
 		entry->index = event->previous;
+		set->rules[event->rule].nevents--;
 		set->bytes -= event->keylen + event->bodylen + sizeof(MlcDirtyKey) +
 			sizeof(KeyEntry);
 		pfree(event->key);
@@ -392,6 +457,15 @@ mlc_dirty_abort_level(MlcDirtySet *set, int level)
 			pfree(event->body);
 		if (event->op == MLC_OP_PATTERN)
 			set->npatterns--;
+	}
+
+	/* Those that began within this subtransaction have higher numbers. */
+	while (set->nruns > 0 && set->runs[set->nruns - 1].subxact >= GetCurrentSubTransactionId())
+	{
+		MlcDirtyRun *run = &set->runs[--set->nruns];
+
+		set->bytes -= sizeof(MlcDirtyRun) + run->keys.len;
+		pfree(run->keys.data);
 	}
 
 	/* rules stay touched: an empty section does no harm */

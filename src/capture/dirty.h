@@ -20,6 +20,8 @@ typedef struct MlcDirtyRule
 	int64		secret;
 	bool		all;			/* the whole rule goes */
 	int			all_level;		/* nest level that said so */
+	int			nevents;		/* in the list */
+	int			run;			/* where its last run was put */
 	bool		strong;
 	bool		degrade;
 	int64		ttl;
@@ -40,6 +42,15 @@ typedef struct MlcDirtyKey
 	char	   *body;			/* NULL: none; the row, where the op has none */
 } MlcDirtyKey;
 
+/* Keys of inserted rows, as a section of a message holds them. */
+typedef struct MlcDirtyRun
+{
+	int			rule;			/* index into rules */
+	SubTransactionId subxact;	/* that inserted them */
+	int			nkeys;
+	StringInfoData keys;
+} MlcDirtyRun;
+
 /* A savepoint. */
 typedef struct MlcDirtyLevel
 {
@@ -58,6 +69,9 @@ typedef struct MlcDirtySet
 	int			keys_size;
 	MlcDirtyKey *keys;
 	int			npatterns;		/* of them, patterns */
+	int			nruns;
+	int			runs_size;
+	MlcDirtyRun *runs;
 	Size		bytes;
 	struct keytable_hash *table;	/* of the last events */
 	int			nsavepoints;
@@ -76,6 +90,8 @@ extern void mlc_dirty_add_all(MlcDirtySet *set, const MlcRule *rule);
 extern void mlc_dirty_add(MlcDirtySet *set, const MlcRule *rule, MlcOp op,
 						  const char *key, uint32 keylen,
 						  const char *row, uint32 rowlen);
+extern bool mlc_dirty_add_loaded(MlcDirtySet *set, const MlcRule *rule,
+								 const char *key, uint32 keylen);
 extern void mlc_dirty_add_free(MlcDirtySet *set, const MlcRule *rule, MlcOp op,
 							   const char *key, uint32 keylen,
 							   const char *body, uint32 bodylen);

@@ -136,9 +136,10 @@ render_payload(MlcBinding *binding, HeapTuple tuple, TupleDesc desc,
 
 /* op of a row that was there, or of one that is. */
 static void
-add(MlcBinding *binding, MlcOp op, bool is_new, HeapTuple tuple, Relation relation,
+add(MlcBinding *binding, MlcOp op, bool is_new, HeapTuple tuple, TriggerData *trigdata,
 	StringInfo key)
 {
+	Relation	relation = trigdata->tg_relation;
 	TupleDesc	desc = RelationGetDescr(relation);
 	StringInfoData payload;
 	bool		has_payload;
@@ -147,6 +148,9 @@ add(MlcBinding *binding, MlcOp op, bool is_new, HeapTuple tuple, Relation relati
 	switch (mlc_bind_render(binding, tuple, desc, key))
 	{
 		case MLC_RENDER_OK:
+			if (TRIGGER_FIRED_BY_INSERT(trigdata->tg_event) &&
+				mlc_xact_add_loaded(binding->rule, key->data, key->len))
+				break;
 			if (!mlc_handover_trigger(binding, relation, tuple, is_new, key, &op))
 				break;
 			has_payload = is_new &&
@@ -205,9 +209,9 @@ capture(MlcBinding *binding, TriggerData *trigdata, StringInfo key)
 	 */
 	if (oldtuple && passes(binding, trigdata->tg_trigslot) &&
 		!MLC_FAULT_SKIP("capture-old-key"))
-		add(binding, mlc_rule_leave_op(rule), false, oldtuple, relation, key);
+		add(binding, mlc_rule_leave_op(rule), false, oldtuple, trigdata, key);
 	if (newtuple && passes(binding, newslot))
-		add(binding, rule->action, true, newtuple, relation, key);
+		add(binding, rule->action, true, newtuple, trigdata, key);
 }
 
 /* Does what is made of a row depend on who makes it, and on settings? */

@@ -72,6 +72,12 @@ mlc_xact_add(const MlcRule *rule, MlcOp op, const char *key, uint32 keylen,
 }
 
 bool
+mlc_xact_add_loaded(const MlcRule *rule, const char *key, uint32 keylen)
+{
+	return mlc_dirty_add_loaded(need_set(), rule, key, keylen);
+}
+
+bool
 mlc_xact_last_op(const MlcRule *rule, const char *key, uint32 keylen, MlcOp *op)
 {
 	MlcDirtyKey *event = mlc_dirty_last(need_set(), rule, key, keylen);
@@ -187,6 +193,19 @@ write_rule(MlcDirtySet *set, int ruleno, StringInfo message)
 }
 
 static void
+write_run(const MlcDirtyRule *rule, const MlcDirtyRun *run, StringInfo message)
+{
+	MlcMessageSection section = {.rule = rule->id,.secret = rule->secret,.nkeys = run->nkeys};
+
+	if (rule->all)
+		return;
+	mlc_event_message_section(message, &section);
+	appendBinaryStringInfo(message, run->keys.data, run->keys.len);
+	if (message->len > MESSAGE_SIZE)
+		flush_message(message);
+}
+
+static void
 write_messages(void)
 {
 	StringInfoData message;
@@ -200,6 +219,8 @@ write_messages(void)
 	empty = message.len;
 	for (int i = 0; i < dirty->nrules; i++)
 		write_rule(dirty, i, &message);
+	for (int i = 0; i < dirty->nruns; i++)
+		write_run(&dirty->rules[dirty->runs[i].rule], &dirty->runs[i], &message);
 	if (message.len > empty)
 		flush_message(&message);
 	pfree(message.data);
@@ -217,7 +238,9 @@ collect_strong(MlcDirtySet *set, int ruleno, MlcStrongRule *strong)
 	strong->servers = rule->servers;
 	strong->degrade = rule->degrade;
 	strong->all = rule->all;
-	if (rule->all)
+	for (int i = 0; i < set->nruns; i++)
+		strong->all |= set->runs[i].rule == ruleno;
+	if (strong->all)
 		return;
 	strong->keys = MemoryContextAllocHuge(set->context,
 										  sizeof(MlcStrongKey) * Max(set->nkeys, 1));

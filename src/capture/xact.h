@@ -33,6 +33,12 @@ extern void mlc_xact_add(const MlcRule *rule, MlcOp op,
 						 const char *key, uint32 keylen,
 						 const char *row, uint32 rowlen);
 
+/*
+ * The cheap way for the key of an inserted row, once the transaction has turned
+ * out to be a bulk load.  False: the key needs mlc_xact_add().
+ */
+extern bool mlc_xact_add_loaded(const MlcRule *rule, const char *key, uint32 keylen);
+
 /* Purges the rule as a whole when the transaction commits. */
 extern void mlc_xact_add_all(const MlcRule *rule);
 

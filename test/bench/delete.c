@@ -40,3 +40,12 @@ sync_delete(PG_FUNCTION_ARGS)
 	freeReplyObject(reply);
 	PG_RETURN_POINTER(NULL);
 }
+
+PG_FUNCTION_INFO_V1(do_nothing);
+
+/* What PostgreSQL takes to fire any row trigger. */
+Datum
+do_nothing(PG_FUNCTION_ARGS)
+{
+	PG_RETURN_POINTER(NULL);
+}
