@@ -52,7 +52,7 @@ mlc_process_start(const char *type, const char *function, Oid dbid, Datum arg,
 	worker.bgw_restart_time = BGW_NEVER_RESTART;
 	strcpy(worker.bgw_library_name, "mlcache");
 	strlcpy(worker.bgw_function_name, function, BGW_MAXLEN);
-	snprintf(worker.bgw_name, BGW_MAXLEN, "%s for database %u", type, dbid);
+	snprintf(worker.bgw_name, BGW_MAXLEN, OidIsValid(dbid) ? "%s for database %u" : "%s", type, dbid);
 	strlcpy(worker.bgw_type, type, BGW_MAXLEN);
 	worker.bgw_main_arg = arg;
 	if (handle)

@@ -161,7 +161,7 @@ begin_cb(LogicalDecodingContext *ctx, ReorderBufferTXN *txn)
 	data->version.tli = mlc_decode_timeline(txn->final_lsn);
 	data->version.lsn = txn->end_lsn;
 	if (data->sink)
-		data->sink->begin(data->sink, txn, data->version);
+		data->sink->begin(txn, data->version);
 }
 
 static void purge(LogicalDecodingContext *ctx, const MlcRule *rule);
@@ -215,7 +215,7 @@ emit(LogicalDecodingContext *ctx, const MlcRule *rule, MlcOp op,
 	{
 		if (rule->stat)
 			pg_atomic_fetch_add_u64(&rule->stat->events, 1);
-		data->sink->event(data->sink, &event, rule);
+		data->sink->event(&event, rule);
 		return;
 	}
 	OutputPluginPrepareWrite(ctx, true);
@@ -733,7 +733,7 @@ commit_cb(LogicalDecodingContext *ctx, ReorderBufferTXN *txn,
 			purge_now(ctx, rule);
 	}
 	if (data->sink)
-		data->sink->commit(data->sink);
+		data->sink->commit();
 }
 
 void

@@ -25,12 +25,11 @@ struct ReorderBufferTXN;
  */
 typedef struct MlcSink
 {
-	void		(*begin) (struct MlcSink *sink,
-						  const struct ReorderBufferTXN *txn,
+	void		(*begin) (const struct ReorderBufferTXN *txn,
 						  MlcVersion version);
-	void		(*event) (struct MlcSink *sink, const MlcEvent *event,
+	void		(*event) (const MlcEvent *event,
 						  const MlcRule *rule);
-	void		(*commit) (struct MlcSink *sink);
+	void		(*commit) (void);
 } MlcSink;
 
 /* Set by the relay around CreateDecodingContext(); NULL elsewhere. */

@@ -144,8 +144,8 @@ is_about(const MlcDirtyKey *event, int ruleno, MlcOp op, const char *key,
 {
 	return event->rule == ruleno && event->keylen == keylen &&
 		memcmp(event->key, key, keylen) == 0 &&
-		(event->op == op || !(mlc_event_is_sweep(event->op) ||
-							  mlc_event_is_sweep(op)));
+		(event->op == op || !(mlc_event_is_bulk(event->op) ||
+							  mlc_event_is_bulk(op)));
 }
 
 static char *

@@ -3,11 +3,11 @@
  * cluster/detour.c
  *	  Keys of a Redis Cluster that were not where the map says.
  *
- * While a slot is on its way, each of its keys is on either side, and so is
+ * While a hash slot is on its way, each of its keys is on either side, and so is
  * each guard; commands about what is not there are refused.  Such keys are
  * removed from every master, whatever each has of them, which needs no
  * knowledge of the move and does no harm; and what is replicated or set is set
- * where it belongs.  A slot may be on its way for as long as it likes.
+ * where it belongs.  A hash slot may be on its way for as long as it likes.
  *
  * So may the index of a tag, on another side than its members: all masters are
  * asked for it, and members of which one of them has not all are such keys, too.
@@ -18,158 +18,201 @@
 #include "postgres.h"
 
 #include "base/fault.h"
-#include "base/grow.h"
+#include "base/list.h"
 #include "base/utf8.h"
-#include "cluster/group.h"
-#include "deliver/free.h"
+#include "cluster/detour.h"
+#include "deliver/aside.h"
+#include "deliver/frontier.h"
+#include "deliver/pipeline.h"
+#include "deliver/send.h"
 #include "miscadmin.h"
 #include "model/glob.h"
 #include "read/free.h"
-#include "redis/calls_deliver.h"
-#include "relay/relay.h"
 #include "utils/memutils.h"
 
 #define REMOVE_KEYS 256			/* a call */
 #define TRIES 5					/* until the map stays what it was */
 
-void
-mlc_group_add_detour(MlcGroup *group, MlcBatchEvent *event)
+typedef struct LostIndex
 {
-	if (event->op == MLC_OP_TOUCH)
+	MlcBulk		bulk;
+	char	   *tag;			/* the hash tag in its name */
+} LostIndex;
+
+typedef struct MlcDetours
+{
+	MemoryContext context;
+	List	   *events;			/* of the batch, whose keys are removed first */
+	List	   *touches;		/* of the batch, whose keys stay */
+	List	   *keys;			/* strings that a tag or pattern has led to */
+	List	   *indexes;		/* of LostIndex */
+	List	   *bulks;			/* the tags and patterns of the batch */
+} MlcDetours;
+
+/* ---- taking notes ---- */
+
+/* Returns the notes of a master's group, and switches to their context. */
+static MlcDetours *
+open_notes(MlcTarget *target, MemoryContext *old)
+{
+	MlcGroup   *group = mlc_master(target)->group;
+
+	if (group->detours == NULL)
 	{
-		MemoryContext old = MemoryContextSwitchTo(mlc_relay->flight->context);
+		MemoryContext context = AllocSetContextCreate(group->destination.context, "mlcache detours",
+													  ALLOCSET_DEFAULT_SIZES);
 
-		group->touches = lappend(group->touches, event);
-		MemoryContextSwitchTo(old);
-		return;
+		group->detours = MemoryContextAllocZero(context, sizeof(MlcDetours));
+		group->detours->context = context;
 	}
-	group->detours = mlc_grow(group->context, group->detours, group->ndetours,
-							  &group->detours_size, sizeof(MlcBatchEvent *));
-	group->detours[group->ndetours++] = event;
+	*old = MemoryContextSwitchTo(group->detours->context);
+	return group->detours;
 }
 
 void
-mlc_group_add_detour_key(MlcGroup *group, const char *key, size_t len)
+mlc_detour_add_event(MlcTarget *target, MlcBatchEvent *event)
 {
-	MemoryContext old = MemoryContextSwitchTo(mlc_relay->flight->context);
-	MlcBatchEvent *event = palloc0(sizeof(MlcBatchEvent));
+	MemoryContext old;
+	MlcDetours *detours = open_notes(target, &old);
 
-	event->op = MLC_OP_INVALIDATE;
-	event->key = pnstrdup(key, len);
-	event->keylen = len;
-	event->slot = mlc_cluster_slot(key, len);
+	if (event->op == MLC_OP_TOUCH)
+		detours->touches = lappend(detours->touches, event);
+	else
+		detours->events = lappend(detours->events, event);
 	MemoryContextSwitchTo(old);
-	mlc_group_add_detour(group, event);
 }
 
 void
-mlc_group_add_lost(MlcGroup *group, MlcSweep *sweep, const char *number)
+mlc_detour_add_keys(MlcTarget *target, const MlcReply *keys)
 {
-	MemoryContext old = MemoryContextSwitchTo(mlc_relay->flight->context);
-	MlcLost    *lost = palloc(sizeof(MlcLost));
+	for (size_t i = 0; i < keys->nelements; i++)
+	{
+		MemoryContext old;
+		MlcDetours *detours = open_notes(target, &old);
 
-	lost->name = pstrdup(sweep->name);
-	memcpy(lost->version, sweep->version, sizeof(lost->version));
-	lost->number = pstrdup(number);
-	lost->slot = mlc_cluster_slot(number, strlen(number));
-	group->lost = lappend(group->lost, lost);
-	MemoryContextSwitchTo(old);
+		detours->keys = lappend(detours->keys, pstrdup(keys->elements[i]->str));
+		MemoryContextSwitchTo(old);
+	}
 }
 
-/* Removes what an index leads to at this master.  False: it is down. */
-static bool
-untag(MlcTarget *target, MlcLost *lost)
+void
+mlc_detour_add_indexes(MlcTarget *target, const MlcBulk *bulk, const MlcReply *tags)
 {
-	return mlc_free_untag_slot(target, lost->name, lost->version, lost->number);
+	for (size_t i = 0; i < tags->nelements; i++)
+	{
+		MemoryContext old;
+		MlcDetours *detours = open_notes(target, &old);
+		LostIndex  *index = palloc(sizeof(LostIndex));
+
+		index->bulk = *bulk;
+		index->bulk.name = pstrdup(bulk->name);
+		index->tag = pstrdup(tags->elements[i]->str);
+		detours->indexes = lappend(detours->indexes, index);
+		MemoryContextSwitchTo(old);
+	}
 }
 
-/* Asks every master for the indexes that were not where the map says. */
-static bool
-untag_everywhere(MlcGroup *group)
-{
-	ListCell   *lc;
+/* ---- removing ---- */
 
-	for (int i = 0; i < mlc_relay->ntargets; i++)
-		if (mlc_relay->targets[i]->group == group &&
-			mlc_target_is_reached(mlc_relay->targets[i]))
-			foreach(lc, group->lost)
-				if (!untag(mlc_relay->targets[i], lfirst(lc)))
-				return false;
+static bool
+send_asking(MlcTarget *target)
+{
+	return mlc_target_call(target, mlc_call_plain("ASKING", "+")) != NULL;
+}
+
+MlcReply *
+mlc_detour_call(MlcTarget *target, MlcCall *call)
+{
+	return send_asking(target) ? mlc_target_call(target, call) : NULL;
+}
+
+bool
+mlc_detour_untag(MlcTarget *target, const MlcBulk *bulk, const char *tag)
+{
+	MlcStepAnswer step = {.cursor = "0"};
+
+	do
+	{
+		MlcCall    *call = mlc_call_untag_slots(target->server->ns, bulk->name, bulk->version,
+												MLC_BULK_UNTAG, 0, step.cursor, tag);
+
+		CHECK_FOR_INTERRUPTS();
+		if (!mlc_call_read_step(mlc_detour_call(target, call), &step))
+			return false;
+		mlc_detour_add_keys(target, step.keys);
+	} while (strcmp(step.cursor, "0") != 0);
 	return true;
 }
 
-/*
- * Has every master remove what it has of these keys, entry or guard.  ASKING,
- * since it may be receiving the slot.  False: not all of them did.
- */
+static bool
+untag_everywhere(MlcGroup *group)
+{
+	foreach_ptr(MlcTarget, target, group->destination.targets)
+	{
+		foreach_ptr(LostIndex, index, group->detours->indexes)
+		{
+			if (mlc_target_is_reached(target) && !mlc_detour_untag(target, &index->bulk, index->tag))
+				return false;
+		}
+	}
+	return true;
+}
+
+static List *
+keys_to_remove(MlcDetours *detours)
+{
+	List	   *keys = list_copy(detours->keys);
+
+	foreach_ptr(MlcBatchEvent, event, detours->events)
+		keys = lappend(keys, event->key);
+	return keys;
+}
+
+/* Has every master remove what it has of the keys.  False: one of them went down. */
 static bool
 remove_everywhere(MlcGroup *group)
 {
-	MlcCommand	cmd;
+	List	   *keys = keys_to_remove(group->detours);
+	List	   *asked = NIL;
 	bool		good = true;
-	int			calls = (group->ndetours + REMOVE_KEYS - 1) / REMOVE_KEYS;
 
-	mlc_command_init(&cmd);
-	for (int i = 0; i < mlc_relay->ntargets; i++)
+	foreach_ptr(MlcTarget, target, group->destination.targets)
 	{
-		MlcTarget  *target = mlc_relay->targets[i];
-
-		if (target->group != group || !mlc_target_is_reached(target) ||
-			!mlc_target_is_at_rest(target))
+		if (!mlc_target_is_reached(target))
 			continue;
-		for (int from = 0; from < group->ndetours; from += REMOVE_KEYS)
+		for (int from = 0; from < list_length(keys); from += REMOVE_KEYS)
 		{
-			int			to = Min(from + REMOVE_KEYS, group->ndetours);
+			MlcArgs    *some = mlc_call_args(NULL, 0);
 
-			mlc_command_reset(&cmd);
-			mlc_command_add_cstr(&cmd, "ASKING");
-			mlc_command_append(&cmd, target->conn);
-			mlc_command_reset(&cmd);
-			for (int k = from; k < to; k++)
-				mlc_command_add(&cmd, group->detours[k]->key,
-								group->detours[k]->keylen);
-			mlc_call_append(target->conn, mlc_call_remove(&cmd, target->ns, ""));
+			for (int i = from; i < Min(from + REMOVE_KEYS, list_length(keys)); i++)
+				mlc_command_add_cstr(some, list_nth(keys, i));
+			mlc_pipeline_ask(target, mlc_call_plain("ASKING", "+"), NULL, NULL);
+			mlc_pipeline_ask(target, mlc_call_remove(some, target->server->ns, ""), NULL, NULL);
 		}
-		(void) mlc_conn_push(target->conn);
+		(void) mlc_pipeline_push(target);
+		asked = lappend(asked, target);
 	}
-	for (int i = 0; i < mlc_relay->ntargets; i++)
-	{
-		MlcTarget  *target = mlc_relay->targets[i];
-
-		if (target->group != group || !mlc_target_is_reached(target))
-			continue;
-		for (int call = 0; call < 2 * calls; call++)
-			if (!mlc_target_good(target, mlc_conn_reply(target->conn), "removal"))
-			{
-				good = false;
-				break;
-			}
-	}
+	foreach_ptr(MlcTarget, target, asked)
+		good &= mlc_pipeline_drain(target);
 	return good;
 }
 
-/* The node of the group that a redirection names, or that has the slot. */
-static MlcTarget *
-member_at(MlcGroup *group, int slot, const char *address)
-{
-	for (int i = 0; i < mlc_relay->ntargets; i++)
-	{
-		MlcTarget  *target = mlc_relay->targets[i];
+/* ---- setting ---- */
 
-		if (target->group != group || !mlc_target_is_live(target))
-			continue;
-		if (address == NULL ? group->map->owner[slot] == target->node :
-			strcmp(psprintf("%s:%d", target->place.host, target->place.port), address) == 0)
+/* The live master that a redirection names, or else the one that has the hash slot. */
+static MlcTarget *
+master_at(MlcGroup *group, int hash_slot, const char *address)
+{
+	foreach_ptr(MlcTarget, target, group->destination.targets)
+	{
+		MlcNode    *node = &mlc_master(target)->address;
+
+		if (mlc_target_is_live(target) &&
+			(address ? strcmp(psprintf("%s:%d", node->host, node->port), address) == 0 :
+			 mlc_map_owns(target, hash_slot)))
 			return target;
 	}
 	return NULL;
-}
-
-static bool
-starts_with(MlcReply *reply, const char *word)
-{
-	return reply->type == MLC_REPLY_ERROR &&
-		strncmp(reply->str, word, strlen(word)) == 0;
 }
 
 /* The node that a redirection names; asking: whether it needs ASKING first. */
@@ -182,7 +225,7 @@ redirected_to(const MlcReply *reply, bool *asking)
 	return address ? address + 1 : NULL;
 }
 
-/* Sets one entry, wherever its slot is going. */
+/* Sets one entry, wherever its hash slot is going. */
 static bool
 set_value(MlcGroup *group, MlcBatchEvent *event, int64 ttl,
 		  const char *payload, uint32 payloadlen)
@@ -194,20 +237,18 @@ set_value(MlcGroup *group, MlcBatchEvent *event, int64 ttl,
 	mlc_version_print(event->version, version);
 	for (int attempt = 0; attempt < 3; attempt++)
 	{
-		MlcTarget  *target = member_at(group, event->slot, address);
+		MlcTarget  *target = master_at(group, mlc_map_hash_slot(event), address);
 		MlcReply   *reply;
 
 		if (target == NULL)
 			return false;
-		if (target->aside)
-			return true;
-		if (asking && !mlc_group_ask_anyway(target))
+		if (asking && !send_asking(target))
 			return false;
 		reply = mlc_call_ask(target->conn,
 							 mlc_call_apply(true, mlc_call_args(event->key, event->keylen),
-											target->ns, target->nonce, "r", ttl, version,
+											target->server->ns, target->frontier->nonce, "r", ttl, version,
 											mlc_call_args(payload ? payload : "", payloadlen)));
-		if (reply && event->op == MLC_OP_SET && starts_with(reply, "OOM"))
+		if (reply && event->op == MLC_OP_SET && mlc_reply_is_error(reply, "OOM"))
 			return true;		/* it is removed, as anywhere */
 		if (!mlc_target_good(target, reply, "delivery"))
 			return false;
@@ -216,10 +257,10 @@ set_value(MlcGroup *group, MlcBatchEvent *event, int64 ttl,
 
 		/* a command with the key tells where it is */
 		reply = mlc_command_simple(target->conn, "EXISTS",
-								   pnstrdup(event->key, event->keylen), NULL);
+								   event->key, NULL);
 		if (reply == NULL)
 			return mlc_target_good(target, reply, "EXISTS");
-		if (starts_with(reply, "NOPERM"))
+		if (mlc_reply_is_error(reply, "NOPERM"))
 			return true;		/* so nothing can be there */
 		if (!mlc_cluster_is_redirect(reply))
 			continue;
@@ -228,31 +269,25 @@ set_value(MlcGroup *group, MlcBatchEvent *event, int64 ttl,
 	return false;
 }
 
-/* ---- keys of no rule ---- */
+/* ---- free keys ---- */
 
-/* Does an event of the batch that comes later remove what the event sets? */
+/* Does a later tag or pattern of the batch remove what the event sets? */
 static bool
-is_swept(MlcBatchEvent *event, MlcBody body)
+is_overtaken(MlcGroup *group, MlcBatchEvent *event, MlcBody body)
 {
-	MlcBatch   *sweeps = mlc_relay->flight->sweeps;
-	const char *tag;
-	uint32		taglen;
-
-	for (int i = 0; sweeps && i < sweeps->nevents; i++)
+	foreach_ptr(MlcBatchEvent, bulk, group->detours->bulks)
 	{
-		MlcBatchEvent *sweep = &sweeps->events[i];
 		MlcBody		tags = body;
+		const char *tag;
 		uint32		len;
-		const char *text = mlc_batch_text(sweep, &len);
 
-		if (mlc_version_compare(sweep->version, event->version) <= 0)
+		if (mlc_version_compare(bulk->version, event->version) <= 0)
 			continue;
-		if (sweep->op == MLC_OP_PATTERN &&
-			mlc_utf8_test(mlc_glob_match, text, len, event->key, event->keylen))
+		if (bulk->op == MLC_OP_PATTERN &&
+			mlc_utf8_test(mlc_glob_match, bulk->key, bulk->keylen, event->key, event->keylen))
 			return true;
-		while (sweep->op == MLC_OP_TAG &&
-			   mlc_event_body_next_tag(&tags, &tag, &taglen))
-			if (taglen == len && memcmp(tag, text, len) == 0)
+		while (bulk->op == MLC_OP_TAG && mlc_event_body_next_tag(&tags, &tag, &len))
+			if (len == bulk->keylen && memcmp(tag, bulk->key, len) == 0)
 				return true;
 	}
 	return false;
@@ -263,18 +298,18 @@ is_swept(MlcBatchEvent *event, MlcBody body)
  * which is sent.  NULL: none, or down.
  */
 static MlcTarget *
-find(MlcGroup *group, int slot, const char *key)
+find(MlcGroup *group, int hash_slot, const char *key)
 {
 	const char *address = NULL;
 	bool		asking = false;
 
 	for (int attempt = 0; attempt < 3; attempt++)
 	{
-		MlcTarget  *target = member_at(group, slot, address);
+		MlcTarget  *target = master_at(group, hash_slot, address);
 		MlcReply   *reply;
 
 		if (target == NULL ||
-			(asking && !mlc_group_ask_anyway(target)))
+			(asking && !send_asking(target)))
 			return NULL;
 		reply = mlc_command_simple(target->conn, "EXISTS", key, NULL);
 		if (reply == NULL)
@@ -283,7 +318,7 @@ find(MlcGroup *group, int slot, const char *key)
 			return NULL;
 		}
 		if (!mlc_cluster_is_redirect(reply))
-			return asking && !mlc_group_ask_anyway(target) ? NULL : target;
+			return asking && !send_asking(target) ? NULL : target;
 		address = redirected_to(reply, &asking);
 	}
 	return NULL;
@@ -298,8 +333,8 @@ enter_index(MlcGroup *group, MlcBatchEvent *event, int64 ttl, char kind,
 	MlcTarget  *target;
 
 	initStringInfo(&name);
-	mlc_free_index(&name, group->server->ns, event->slot, kind, text, len);
-	target = find(group, event->slot, name.data);
+	mlc_free_index(&name, group->destination.server->ns, mlc_map_hash_slot(event), kind, text, len);
+	target = find(group, mlc_map_hash_slot(event), name.data);
 	return target && mlc_target_call(target, mlc_call_enter(name.data, name.len, event->key,
 															event->keylen, ttl));
 }
@@ -330,21 +365,24 @@ set_on_its_way(MlcGroup *group, MlcBatchEvent *event, MlcBody body)
 		enter_indexes(group, event, body);
 }
 
-/* As ever where its slot has arrived. */
+/* Where its hash slot has arrived, the usual call does it. */
 static bool
-set_free(MlcGroup *group, MlcBatchEvent *event)
+set_free_key(MlcGroup *group, MlcBatchEvent *event)
 {
-	MlcTarget  *target = member_at(group, event->slot, NULL);
+	MlcAddress	to;
+	MlcTarget  *target = master_at(group, mlc_map_hash_slot(event), NULL);
 	MlcBody		body;
 	MlcReply   *reply;
 
 	if (!mlc_event_body_open(&body, event->payload, event->payloadlen) ||
-		is_swept(event, body) || MLC_FAULT_SKIP("relay-detour-set"))
+		is_overtaken(group, event, body) || MLC_FAULT_SKIP("relay-detour-set"))
 		return true;
 	if (target == NULL)
 		return false;
-	reply = mlc_call_ask(target->conn, mlc_free_lay_out_set(target, event, body));
-	if (reply && (starts_with(reply, "OOM") || starts_with(reply, "NOPERM")))
+	to = mlc_send_address(target);
+	to.indexes = mlc_map_hash_slot(event);
+	reply = mlc_call_ask(target->conn, mlc_layout_free_key(&to, event));
+	if (reply && (mlc_reply_is_error(reply, "OOM") || mlc_reply_is_error(reply, "NOPERM")))
 		return true;			/* it is removed, as anywhere */
 	if (reply && mlc_cluster_is_redirect(reply))
 		return set_on_its_way(group, event, body);
@@ -355,9 +393,7 @@ set_free(MlcGroup *group, MlcBatchEvent *event)
 static bool
 touch(MlcGroup *group, MlcBatchEvent *event)
 {
-	uint32		len;
-	const char *key = mlc_batch_text(event, &len);
-	MlcTarget  *target = find(group, event->slot, pnstrdup(key, len));
+	MlcTarget  *target = find(group, mlc_map_hash_slot(event), event->key);
 	MlcBody		body;
 	MlcReply   *reply;
 
@@ -365,165 +401,123 @@ touch(MlcGroup *group, MlcBatchEvent *event)
 		return false;
 	if (!mlc_event_body_open(&body, event->payload, event->payloadlen))
 		return true;
-	reply = mlc_call_ask(target->conn, mlc_call_touch(mlc_call_args(key, len), target->ns,
-													  target->nonce, event->version, body.ttl));
+	reply = mlc_call_ask(target->conn, mlc_call_touch(mlc_call_args(event->key, event->keylen), target->server->ns,
+													  target->frontier->nonce, event->version, body.ttl));
 	return (reply && mlc_cluster_is_redirect(reply)) ||
 		mlc_target_good(target, reply, "touch");
 }
 
+/* ---- all of it ---- */
+
 static bool
 set_values(MlcGroup *group)
 {
-	ListCell   *lc;
+	MlcDetours *detours = group->detours;
 
-	/* all of the batch is delivered once more, when that one answers */
-	if (mlc_flow_any_aside(group))
-		return true;
-	for (int i = 0; i < group->ndetours; i++)
+	for (int i = 0; i < group->batch->nevents; i++)
+		if (mlc_event_is_bulk(group->batch->events[i].op))
+			detours->bulks = lappend(detours->bulks, &group->batch->events[i]);
+	foreach_ptr(MlcBatchEvent, event, list_concat_copy(detours->events, detours->touches))
 	{
-		MlcBatchEvent *event = group->detours[i];
-
-		if (event->op == MLC_OP_REPLICATE &&
-			!set_value(group, event, event->rule->ttl, event->payload,
-					   event->payloadlen))
-			return false;
-		if (event->op == MLC_OP_SET && !set_free(group, event))
+		if ((event->op == MLC_OP_REPLICATE &&
+			 !set_value(group, event, event->rule->ttl, event->payload, event->payloadlen)) ||
+			(event->op == MLC_OP_SET && !set_free_key(group, event)) ||
+			(event->op == MLC_OP_TOUCH && !touch(group, event)))
 			return false;
 	}
-	foreach(lc, group->touches)
-		if (!touch(group, lfirst(lc)))
-		return false;
 	return true;
 }
 
+/* Does all that was noted belong to the same masters on both maps? */
 static bool
-same_owner(MlcClusterMap *a, MlcClusterMap *b, int slot)
+same_owners(MlcDetours *detours, MlcClusterMap *a, MlcClusterMap *b)
 {
-	uint8		x = a->owner[slot];
-	uint8		y = b->owner[slot];
+	List	   *names = keys_to_remove(detours);
 
-	return x != MLC_NO_NODE && y != MLC_NO_NODE &&
-		mlc_cluster_same_node(&a->nodes[x], &b->nodes[y]);
-}
+	foreach_ptr(MlcBatchEvent, event, detours->touches)
+		names = lappend(names, event->key);
+	foreach_ptr(LostIndex, index, detours->indexes)
+		names = lappend(names, index->tag);
+	foreach_ptr(char, name, names)
+	{
+		int			hash_slot = mlc_cluster_slot(name, strlen(name));
 
-/* Do these keys and indexes belong to the same masters on both maps? */
-static bool
-same_owners(MlcGroup *group, MlcClusterMap *a, MlcClusterMap *b)
-{
-	ListCell   *lc;
-
-	for (int i = 0; i < group->ndetours; i++)
-		if (!same_owner(a, b, group->detours[i]->slot))
+		if (a->owner[hash_slot] == MLC_NO_NODE || b->owner[hash_slot] == MLC_NO_NODE ||
+			!mlc_cluster_same_node(&a->nodes[a->owner[hash_slot]], &b->nodes[b->owner[hash_slot]]))
 			return false;
-	foreach(lc, group->lost)
-		if (!same_owner(a, b, ((MlcLost *) lfirst(lc))->slot))
-		return false;
-	foreach(lc, group->touches)
-		if (!same_owner(a, b, ((MlcBatchEvent *) lfirst(lc))->slot))
-		return false;
+	}
 	return true;
 }
 
-/*
- * While a master is set aside, keys that a pattern has named stay as they are:
- * their guards, too, by which they are named again when all get what is kept.
- */
-static void
-drop_named(MlcGroup *group)
-{
-	int			n = 0;
-
-	if (!mlc_flow_any_aside(group))
-		return;
-	for (int i = 0; i < group->ndetours; i++)
-		if (group->detours[i]->rule != NULL)
-			group->detours[n++] = group->detours[i];
-	group->ndetours = n;
-}
-
-/* False: all of the batch is to be delivered again, to whoever is there. */
 static bool
-settle(MlcGroup *group)
+deliver(MlcGroup *group)
 {
-	drop_named(group);
+	/*
+	 * If a master is set aside, the whole batch will come again.  Keys that a
+	 * pattern has led to must keep their guards until then, or they would not
+	 * be found again.
+	 */
+	bool		comes_again = mlc_aside_any(group->destination.targets);
+
+	if (comes_again)
+		group->detours->keys = NIL;
 	for (int attempt = 0; attempt < TRIES; attempt++)
 	{
-		MemoryContext context;
 		MlcClusterMap *map;
 		char	   *error;
 		bool		same;
 
 		/*
-		 * A key may go from one node to another while we are between them:
-		 * the second round meets it there.  It goes no further as long as its
-		 * slot has not arrived.
+		 * A key may go from one master to another while we are between them.
+		 * The second round meets it there.  A master that goes down is caught
+		 * up later.
 		 */
 		for (int round = 0; round < MLC_ROUNDS; round++)
 			if (!untag_everywhere(group))
 				return true;
 		for (int round = 0; round < MLC_ROUNDS; round++)
 			if (!remove_everywhere(group))
-				return true;	/* who is away is caught up */
-		map = mlc_group_ask_for_map(group, &context, &error);
-		if (map == NULL)
+				return true;
+		if ((map = mlc_map_ask(group, &error)) == NULL)
 			return false;
-		same = same_owners(group, group->map, map);
-		group->stale |= !mlc_group_same_nodes(group, map);
-		mlc_group_take_map(group, map, context);
-		if (group->stale)
+		same = same_owners(group->detours, group->map, map);
+		(void) mlc_map_take(group, map);
+		if (group->destination.unsure)
 			return false;
 		if (same)
-			return set_values(group);
+			return comes_again || set_values(group);
 	}
 	return false;
 }
 
-/* What it points to goes with the batch. */
 static void
 forget(MlcGroup *group)
 {
-	group->ndetours = 0;
-	group->lost = NIL;
-	group->touches = NIL;
+	if (group->detours)
+		MemoryContextDelete(group->detours->context);
+	group->detours = NULL;
 }
 
 void
-mlc_group_remove_detours(MlcGroup *group)
+mlc_detour_remove(MlcGroup *group)
 {
-	for (int round = 0; round < MLC_ROUNDS; round++)
+	for (int round = 0; group->detours && round < MLC_ROUNDS; round++)
 		(void) remove_everywhere(group);
 	forget(group);
 }
 
-void
-mlc_group_settle(void)
+bool
+mlc_detour_deliver(MlcGroup *group)
 {
-	ListCell   *lc;
+	bool		delivered = true;
 
-	foreach(lc, mlc_relay->groups)
+	if (group->detours && !group->failed && !MLC_FAULT_SKIP("relay-detour"))
 	{
-		MlcGroup   *group = lfirst(lc);
-		MemoryContext context;
-		MemoryContext old;
+		MemoryContext old = MemoryContextSwitchTo(group->detours->context);
 
-		if ((group->ndetours == 0 && group->lost == NIL &&
-			 group->touches == NIL) || MLC_FAULT_SKIP("relay-detour"))
-		{
-			forget(group);
-			continue;
-		}
-		context = AllocSetContextCreate(group->context, "mlcache detour",
-										ALLOCSET_DEFAULT_SIZES);
-		old = MemoryContextSwitchTo(context);
-		if (!group->failed && !settle(group))
-		{
-			group->failed = true;
-			group->stale = true;
-		}
+		delivered = deliver(group);
 		MemoryContextSwitchTo(old);
-		MemoryContextDelete(context);
-		forget(group);
-		if (group->failed)
-			mlc_relay->rewind = true;
 	}
+	forget(group);
+	return delivered;
 }

@@ -3,10 +3,10 @@
  * cluster/place.c
  *	  Where the state of a master of a Redis Cluster lies.
  *
- * The state key has a hash tag, a number, that puts it into one of the slots
+ * The state key has a hash tag, a number, that puts it into one of the hash slots
  * that the master has; so it goes to the replica with everything else.  The
  * node's function library is told the tag and forgets it when the process
- * ends, as it forgets the arming.  When the slot leaves, the state begins anew
+ * ends, as it forgets the arming.  When the hash slot leaves, the state begins anew
  * in another one.
  *
  *-------------------------------------------------------------------------
@@ -14,33 +14,39 @@
 #include "postgres.h"
 
 #include "access/xlog.h"
-#include "cluster/group.h"
+#include "base/list.h"
+#include "cluster/map.h"
+#include "cluster/place.h"
+#include "deliver/frontier.h"
+#include "deliver/pipeline.h"
 #include "redis/calls_state.h"
-#include "relay/relay.h"
 
 static void
-set_tag(MlcTarget *target, int slot)
+set_tag(MlcTarget *target, int hash_slot)
 {
-	snprintf(target->tag, sizeof(target->tag), "%u", mlc_cluster_tag(slot));
+	MlcMaster  *master = mlc_master(target);
+
+	snprintf(master->tag, sizeof(master->tag), "%u", mlc_cluster_tag(hash_slot));
 }
 
-/* A slot of this node: the last one, and others where that did not do. */
+/* A hash slot of this node: the last one, and others where that did not do. */
 static int
-pick_slot(MlcTarget *target)
+pick_hash_slot(MlcTarget *target)
 {
-	MlcClusterMap *map = target->group->map;
-	int			skip = target->place_tries % map->nodes[target->node].nslots;
+	MlcMaster  *master = mlc_master(target);
+	MlcClusterMap *map = master->group->map;
+	int			skip = master->place_tries % map->nodes[master->node].nslots;
 
-	for (int slot = MLC_SLOTS - 1; slot >= 0; slot--)
-		if (map->owner[slot] == target->node && skip-- == 0)
-			return slot;
+	for (int hash_slot = MLC_SLOTS - 1; hash_slot >= 0; hash_slot--)
+		if (mlc_map_owns(target, hash_slot) && skip-- == 0)
+			return hash_slot;
 	return 0;
 }
 
 static char *
 state_key(MlcTarget *target)
 {
-	return psprintf("mlc:state:{%s}%s", target->tag, target->ns);
+	return psprintf("mlc:state:{%s}%s", mlc_master(target)->tag, target->server->ns);
 }
 
 typedef enum Whereabouts
@@ -52,17 +58,18 @@ typedef enum Whereabouts
 static bool
 look_for_state(MlcTarget *target, Whereabouts *result)
 {
+	MlcMaster  *master = mlc_master(target);
 	MlcReply   *reply;
 
 	*result = UNKNOWN;
-	if (target->tag[0] == '\0')
+	if (master->tag[0] == '\0')
 	{
-		reply = mlc_target_call(target, mlc_call_placed(target->ns));
+		reply = mlc_target_call(target, mlc_call_placed(target->server->ns));
 		if (reply == NULL)
 			return false;
-		strlcpy(target->tag, reply->str, sizeof(target->tag));
+		strlcpy(master->tag, reply->str, sizeof(master->tag));
 	}
-	if (target->tag[0] == '\0')
+	if (master->tag[0] == '\0')
 		return true;
 	reply = mlc_command_simple(target->conn, "EXISTS", state_key(target), NULL);
 	if (reply && mlc_cluster_is_redirect(reply))
@@ -79,34 +86,33 @@ look_for_state(MlcTarget *target, Whereabouts *result)
 
 /*
  * The node has forgotten where its state is (a promoted replica has): looks
- * into all of its slots.  Of several the oldest counts, since a state that
- * came with a slot from another master is no newer than what came with it.
+ * into all of its hash slots.  Of several the oldest counts, since a state that
+ * came with a hash slot from another master is no newer than what came with it.
  */
 static bool
 find_state(MlcTarget *target)
 {
-	MlcClusterMap *map = target->group->map;
 	MlcCommand	cmd;
 	char		best[MLC_VERSION_LEN + 1] = "";
 	int			found = -1;
 
 	mlc_command_init(&cmd);
-	for (int slot = 0; slot < MLC_SLOTS; slot++)
+	for (int hash_slot = 0; hash_slot < MLC_SLOTS; hash_slot++)
 	{
-		if (map->owner[slot] != target->node)
+		if (!mlc_map_owns(target, hash_slot))
 			continue;
-		set_tag(target, slot);
+		set_tag(target, hash_slot);
 		mlc_command_reset(&cmd);
 		mlc_command_add_cstr(&cmd, "HGET");
 		mlc_command_add_cstr(&cmd, state_key(target));
 		mlc_command_add_cstr(&cmd, "applied");
 		mlc_command_append(&cmd, target->conn);
 	}
-	for (int slot = 0; slot < MLC_SLOTS; slot++)
+	for (int hash_slot = 0; hash_slot < MLC_SLOTS; hash_slot++)
 	{
 		MlcReply   *reply;
 
-		if (map->owner[slot] != target->node)
+		if (!mlc_map_owns(target, hash_slot))
 			continue;
 		reply = mlc_conn_reply(target->conn);
 		if (reply && mlc_cluster_is_redirect(reply))
@@ -118,51 +124,47 @@ find_state(MlcTarget *target)
 		if (best[0] == '\0' || strcmp(reply->str, best) < 0)
 		{
 			strlcpy(best, reply->str, sizeof(best));
-			found = slot;
+			found = hash_slot;
 		}
 	}
-	target->tag[0] = '\0';
+	mlc_master(target)->tag[0] = '\0';
 	if (found >= 0)
 		set_tag(target, found);
 	return true;
 }
 
-/* A state that went with its slot means nothing there; if it stays, no harm. */
+/* A state that went with its hash slot means nothing there, and does no harm if it stays. */
 static void
 remove_state(MlcGroup *group, const char *key)
 {
-	for (int i = 0; i < mlc_relay->ntargets; i++)
+	foreach_ptr(MlcTarget, target, group->destination.targets)
 	{
-		MlcTarget  *target = mlc_relay->targets[i];
-
-		if (target->group == group && mlc_target_is_idle(target) &&
-			mlc_group_owns(target, key, strlen(key)))
+		if (mlc_pipeline_is_idle(target) && mlc_map_holds(target, key, strlen(key)))
 			(void) mlc_command_simple(target->conn, "UNLINK", key, NULL);
 	}
 }
 
-/* Goes on in another slot, if this very process still serves for us. */
+/* Goes on in another hash slot, if this very process still serves for us. */
 static bool
 replace_state(MlcTarget *target, bool *replaced)
 {
-	char		nonce[MLC_NONCE_LEN + 1];
+	MlcMaster  *master = mlc_master(target);
+	char	   *nonce = mlc_frontier_new_nonce();
 	char	   *old = state_key(target);
 	MlcReply   *reply;
 
-	set_tag(target, pick_slot(target));
-	mlc_target_new_nonce(nonce);
+	set_tag(target, pick_hash_slot(target));
 	reply = mlc_target_call(target,
-							mlc_call_replace(target->ns, target->nonce, nonce, target->tag,
+							mlc_call_replace(target->server->ns, target->frontier->nonce, nonce, master->tag,
 											 psprintf(UINT64_FORMAT, GetSystemIdentifier()),
-											 target->applied));
+											 target->frontier->applied));
 	if (reply == NULL)
 		return false;
 	*replaced = reply->integer == 1;
 	if (*replaced)
 	{
-		strlcpy(target->nonce, nonce, sizeof(target->nonce));
-		target->published = target->applying = target->applied;
-		remove_state(target->group, old);
+		mlc_frontier_set(target, nonce, target->frontier->applied, target->frontier->applied);
+		remove_state(master->group, old);
 	}
 	return true;
 }
@@ -170,34 +172,62 @@ replace_state(MlcTarget *target, bool *replaced)
 static bool
 place(MlcTarget *target, bool *replaced)
 {
+	MlcMaster  *master = mlc_master(target);
 	Whereabouts state;
 
 	if (!look_for_state(target, &state))
 		return false;
-	if (state == ELSEWHERE && target->nonce[0] != '\0' &&
+	if (state == ELSEWHERE && target->frontier->nonce[0] != '\0' &&
 		!replace_state(target, replaced))
 		return false;
 	if (*replaced)
 		return true;
 	if (state != HERE && !find_state(target))
 		return false;
-	if (target->tag[0] == '\0')
-		set_tag(target, pick_slot(target));
-	return mlc_target_call(target, mlc_call_place(target->ns, target->tag)) != NULL;
+	if (master->tag[0] == '\0')
+		set_tag(target, pick_hash_slot(target));
+	return mlc_target_call(target, mlc_call_place(target->server->ns, master->tag)) != NULL;
 }
 
 bool
-mlc_group_place(MlcTarget *target, bool *replaced)
+mlc_place_state(MlcTarget *target, bool *replaced)
 {
+	MlcMaster  *master = mlc_master(target);
+
 	*replaced = false;
-	if (target->node < 0)
+	if (master->node < 0)
 	{
 		mlc_target_fail(target, "It is no master.");
 		return false;
 	}
 	if (place(target, replaced))
 		return true;
-	target->tag[0] = '\0';
-	target->place_tries++;
+	master->tag[0] = '\0';
+	master->place_tries++;
 	return false;
+}
+
+bool
+mlc_place_recall(MlcTarget *target)
+{
+	MlcMaster  *master = mlc_master(target);
+	char	   *glob = psprintf("mlc:state:{*}%s", target->server->ns);
+	const char *cursor = "0";
+	MlcReply   *reply = mlc_call_ask(target->conn, mlc_call_placed(target->server->ns));
+
+	if (reply && reply->type == MLC_REPLY_STRING && reply->len > 0)
+		return true;
+	do
+	{
+		MlcReply   *names;
+
+		if ((reply = mlc_target_call(target, mlc_call_scan(cursor, glob))) == NULL)
+			return false;
+		cursor = reply->elements[0]->str;
+		names = reply->elements[1];
+		if (names->nelements > 0 &&
+			sscanf(names->elements[0]->str, "mlc:state:{%11[0-9]", master->tag) == 1)
+			return mlc_target_call(target, mlc_call_place(target->server->ns, master->tag)) != NULL;
+	} while (strcmp(cursor, "0") != 0);
+	return true;
 }

@@ -1,8 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * decode/batch.h
- *	  Decoded events on their way to the targets: coalesced by key, bounded
- *	  in memory, spilled to disk where one transaction is larger than that.
+ *	  Decoded events on their way to the servers, one event a key.
  *
  *-------------------------------------------------------------------------
  */
@@ -11,54 +10,26 @@
 
 #include "postgres.h"
 
-#include "model/rule.h"
-#include "nodes/pg_list.h"
+#include "decode/rulebook.h"
 
 #define MLC_BATCH_EVENTS 4096	/* a batch is full at so many keys */
 #define MLC_BATCH_BYTES (2 * 1024 * 1024)	/* or at so many bytes */
 
-/* What sending needs to know of a rule; lives as long as the relay. */
-typedef struct MlcRelayRule
-{
-	int32		id;				/* hash key */
-	MlcTemplate *template;		/* NULL: it gives no keys */
-	const char *key;			/* its text */
-	char	   *tag_glob;		/* of its tags, if they name columns */
-	char	   *names_glob;		/* of its keys, and all that is named by them */
-	int64		ttl;			/* ms; 0: none */
-	int64		stale;			/* ms that what is removed is kept; 0: not */
-	MlcConsistency consistency;
-	bool		degrade;		/* strong, but a commit may leave no marks */
-	bool		invalidate;		/* its action, and all it does */
-	bool		refresh;
-	bool		replicate;		/* its events make entries */
-	bool		by_rows;		/* its values are those of the rows, and one
-								 * row gives a key */
-	int			nservers;		/* 0: all */
-	char	  **servers;
-	uint64		mask;			/* of targets; see mask_generation */
-	uint32		mask_generation;
-} MlcRelayRule;
-
 typedef struct MlcBatchEvent
 {
 	MlcOp		op;
-	bool		dead;			/* overtaken by a purge of its rule */
+	bool		dead;			/* overtaken by a purge, or moved to a spool */
+	bool		too_large;		/* a removal that stands in for a value */
 	MlcRelayRule *rule;
-	char	   *key;
+	char	   *key;			/* or the tag or pattern; NULL for a purge */
 	uint32		keylen;
 	uint32		payloadlen;
 	char	   *payload;
 	MlcVersion	version;
 	int			next;			/* same hash; -1: none */
-	int			slot;			/* of a cluster; -1: not looked up yet */
+	int			route;			/* a destination's note of where the key goes;
+								 * -1: none yet */
 } MlcBatchEvent;
-
-typedef struct MlcBatchPurge
-{
-	MlcRelayRule *rule;
-	MlcVersion	version;
-} MlcBatchPurge;
 
 typedef struct MlcBatch
 {
@@ -68,9 +39,8 @@ typedef struct MlcBatch
 	MlcBatchEvent *events;
 	Size		bytes;
 	void	   *table;			/* key -> event */
-	List	   *purges;			/* of MlcBatchPurge; they come first */
-	struct MlcBatch *sweeps;	/* tags, patterns and touches; they come last.
-								 * NULL: none.  For their texts see below */
+	List	   *purges;			/* of MlcBatchEvent; they come first */
+	int			nlast;			/* events that go last */
 	int			nxids;
 	int			xids_size;
 	TransactionId *xids;		/* commits to be seen before it is sent */
@@ -87,32 +57,13 @@ extern void mlc_batch_reset(MlcBatch *batch);
 extern void mlc_batch_committed(MlcBatch *batch, TimestampTz committed);
 
 /*
- * Adds a tag, pattern or touch, or replaces its event by the same rule.
- * Copies.
+ * Tags, patterns and touches are sent behind all other events, and tell by their
+ * versions what they apply to.  They replace no event of a key.
  */
-extern void mlc_batch_sweep(MlcBatch *batch, MlcRelayRule *rule, MlcOp op,
-							const char *text, uint32 len,
-							const char *payload, uint32 payloadlen,
-							MlcVersion version);
-
-/* Does the event belong there? */
 static inline bool
-mlc_batch_is_sweep(MlcOp op)
+mlc_batch_goes_last(MlcOp op)
 {
-	return mlc_event_is_sweep(op) || op == MLC_OP_TOUCH;
-}
-
-/* What stands before the text in the key of an event of sweeps. */
-#define MLC_SWEEP_HEAD ((uint32) (1 + sizeof(int32)))
-
-/* The key, tag or pattern of an event, wherever it stands. */
-static inline const char *
-mlc_batch_text(const MlcBatchEvent *event, uint32 *len)
-{
-	uint32		head = mlc_batch_is_sweep(event->op) ? MLC_SWEEP_HEAD : 0;
-
-	*len = event->keylen - head;
-	return event->key + head;
+	return mlc_event_is_bulk(op) || op == MLC_OP_TOUCH;
 }
 
 /* Adds an event, or replaces the one of the same key.  Copies. */
@@ -131,25 +82,7 @@ extern bool mlc_batch_is_full(MlcBatch *batch);
 /* Appends what from holds to batch, then resets from. */
 extern void mlc_batch_merge(MlcBatch *batch, MlcBatch *from);
 
-/*
- * A spool takes the events of one transaction that is larger than
- * mlcache.relay_work_mem: it keeps them on disk, sorted out by key, so that
- * each key comes out once, with its last event.
- */
-typedef struct MlcSpool MlcSpool;
-
-extern MlcSpool *mlc_spool_begin(MemoryContext parent);
-extern void mlc_spool_put(MlcSpool *spool, MlcRelayRule *rule, MlcOp op,
-						  const char *key, uint32 keylen,
-						  const char *payload, uint32 payloadlen);
-extern void mlc_spool_purge(MlcSpool *spool, MlcRelayRule *rule);
-
-/* Between put and fill, once. */
-extern void mlc_spool_finish(MlcSpool *spool);
-
-/* Moves events into the batch until it is full; false at the end. */
-extern bool mlc_spool_fill(MlcSpool *spool, MlcBatch *batch,
-						   MlcVersion version);
-extern void mlc_spool_end(MlcSpool *spool);
+/* Exchanges the contents of two batches, without copying events. */
+extern void mlc_batch_swap(MlcBatch *a, MlcBatch *b);
 
 #endif							/* MLC_DECODE_BATCH_H */

@@ -1,10 +1,11 @@
 /*-------------------------------------------------------------------------
  *
  * decode/intake.c
- *	  The sink: decoded events go into batches.
+ *	  Collects decoded events until they may be sent.
  *
- * Called while decoding, under a historic snapshot: only queues.  Changes of
- * weak rules are held back in a batch of their own.
+ * Decoding can see a commit before other sessions do.  Its events wait until it is
+ * visible, or a reader could put the old row back after the invalidation.  Changes
+ * of weak rules wait longer, in a batch of their own.
  *
  * Large transactions.  Values and reloads must come out once a key, with the
  * last one, since nobody may see what a transaction wrote on its way; beyond
@@ -19,105 +20,118 @@
 
 #include "base/fault.h"
 #include "base/guc.h"
+#include "decode/catalogs.h"
+#include "decode/intake.h"
 #include "decode/once.h"
-#include "document/round.h"
-#include "model/key.h"
-#include "model/tag.h"
-#include "relay/relay.h"
+#include "decode/slot.h"
+#include "decode/spool.h"
+#include "miscadmin.h"
 #include "shm/uncached.h"
+#include "storage/lmgr.h"
+#include "storage/procarray.h"
 #include "utils/memutils.h"
-#include "utils/resowner.h"
+#include "utils/snapmgr.h"
 
-#define POLL_EVENTS 256			/* from one look at the sockets to the next */
+static MlcVersion position;
+static MlcBatch *current = NULL;
+static MlcSpool *spool = NULL;	/* of the last transaction, if that is large */
 
-static MlcRelayRule *
-make_rule(const MlcRule *rule)
+static MlcBatch *weak = NULL;
+static TimestampTz weak_since;
+static MlcVersion weak_before;	/* nothing past it is applied while they wait */
+
+/* The last transaction that began. */
+static struct
 {
-	MlcRelayRule *entry;
-	bool		found;
-	MemoryContext old;
-	StringInfoData glob;
-	MlcKeyError error;
+	MlcVersion	version;
+	TimestampTz committed;
+	bool		had_events;
+	bool		uncached;		/* its changes may end findings of health() */
+	bool		once;			/* its values are the last of their rows */
+	bool		must_wait;		/* a batch holds events of it that are not
+								 * final */
+}			xact;
 
-	entry = hash_search(mlc_relay->rules, &rule->id, HASH_FIND, NULL);
-	if (entry)
-		return entry;
+/* Counted since the last report. */
+static int64 ntransactions = 0;
+static int64 nspooled = 0;
 
-	old = MemoryContextSwitchTo(mlc_relay->context);
-	entry = hash_search(mlc_relay->rules, &rule->id, HASH_ENTER, &found);
-	memset((char *) entry + sizeof(entry->id), 0,
-		   sizeof(*entry) - sizeof(entry->id));
-	if (rule->id != MLC_RULE_FREE && rule->tag == NULL && !mlc_rule_is_source(rule))
-	{
-		entry->template = mlc_key_parse_any(rule->key, &error);
-		entry->key = pstrdup(rule->key);
-		initStringInfo(&glob);
-		mlc_key_names_glob(entry->template, &glob);
-		entry->names_glob = glob.data;
-	}
-	if (mlc_rule_tags_rows(rule))
-		entry->tag_glob = mlc_tag_glob(rule->tag);
-	entry->ttl = rule->ttl;
-	entry->stale = rule->stale;
-	entry->consistency = rule->consistency;
-	entry->degrade = rule->degrade;
-	entry->invalidate = rule->action == MLC_OP_INVALIDATE &&
-		rule->id != MLC_RULE_FREE;
-	entry->refresh = rule->action == MLC_OP_REFRESH;
-	entry->replicate = rule->action == MLC_OP_REPLICATE ||
-		rule->id == MLC_RULE_FREE;
-	entry->by_rows = rule->capture == MLC_CAPTURE_WAL &&
-		(rule->action == MLC_OP_UPDATE || rule->action == MLC_OP_REPLICATE);
-	entry->nservers = rule->nservers;
-	if (rule->nservers > 0)
-	{
-		entry->servers = palloc(sizeof(char *) * rule->nservers);
-		for (int i = 0; i < rule->nservers; i++)
-			entry->servers[i] = pstrdup(rule->servers[i]);
-	}
-	MemoryContextSwitchTo(old);
-	return entry;
-}
-
-/* The targets a rule fans out to, kept until targets change. */
-static void
-resolve_mask(MlcRelayRule *rule)
+static MlcVersion
+decoded_up_to(void)
 {
-	rule->mask = 0;
-	for (int i = 0; i < mlc_relay->ntargets; i++)
-	{
-		MlcTarget  *target = mlc_relay->targets[i];
+	MlcVersion	end = {.lsn = mlc_slot_position()};
 
-		if (mlc_rule_names(rule->servers, rule->nservers, target->name))
-			rule->mask |= UINT64CONST(1) << target->number;
-	}
-	rule->mask_generation = mlc_relay->rules_generation;
+	end.tli = mlc_decode_timeline(end.lsn);
+	return end;
 }
 
 void
-mlc_intake_resolve_all(void)
+mlc_intake_reset(void)
 {
-	HASH_SEQ_STATUS status;
-	MlcRelayRule *rule;
-
-	hash_seq_init(&status, mlc_relay->rules);
-	while ((rule = hash_seq_search(&status)) != NULL)
-		resolve_mask(rule);
+	if (current == NULL)
+	{
+		current = mlc_batch_create(TopMemoryContext, "current");
+		weak = mlc_batch_create(TopMemoryContext, "weak");
+	}
+	mlc_batch_reset(current);
+	mlc_batch_reset(weak);
+	mlc_intake_drop_spool();
+	position = decoded_up_to();
 }
 
-static void
-sink_begin(MlcSink *sink, const ReorderBufferTXN *txn, MlcVersion version)
+MlcBatch *
+mlc_intake_batch(void)
 {
-	mlc_relay->in_transaction = true;
-	mlc_relay->xid = txn->xid;
-	mlc_relay->version = version;
-	mlc_relay->committed = txn->xact_time.commit_time;
-	mlc_relay->had_events = false;
-	mlc_relay->uncached = mlc_uncached_any();
-	mlc_relay->once = mlc_once_holds(txn);
-	mlc_relay->must_wait = false;
-	mlc_relay->transactions++;
-	mlc_batch_add_xid(mlc_relay->current, txn->xid);
+	return current;
+}
+
+MlcVersion
+mlc_intake_position(void)
+{
+	return position;
+}
+
+MlcVersion
+mlc_intake_limit(MlcVersion end)
+{
+	return mlc_intake_has_weak() && mlc_version_compare(weak_before, end) < 0 ? weak_before : end;
+}
+
+/* A transaction that has left the array of running ones is in no new snapshot. */
+static void
+wait_visible(TransactionId xid)
+{
+	while (TransactionIdIsInProgress(xid))
+	{
+		CHECK_FOR_INTERRUPTS();
+		pg_usleep(100L);
+	}
+}
+
+/* ---- while a transaction is decoded ---- */
+
+void
+mlc_intake_begin(const ReorderBufferTXN *txn, MlcVersion version)
+{
+	xact.version = version;
+	xact.committed = txn->xact_time.commit_time;
+	xact.uncached = mlc_uncached_any();
+	xact.once = mlc_once_holds(txn);
+	xact.had_events = xact.must_wait = false;
+	ntransactions++;
+	mlc_batch_add_xid(current, txn->xid);
+}
+
+MlcVersion
+mlc_intake_version(void)
+{
+	return xact.version;
+}
+
+TimestampTz
+mlc_intake_committed(void)
+{
+	return xact.committed;
 }
 
 /* May it be sent before the transaction's other events are known? */
@@ -126,7 +140,7 @@ is_final(MlcOp op, const MlcRelayRule *rule)
 {
 	bool		final = op == MLC_OP_INVALIDATE && rule->invalidate;
 
-	if (mlc_relay->once && rule->by_rows)
+	if (xact.once && rule->by_rows)
 		final = op == MLC_OP_UPDATE || op == MLC_OP_REPLICATE ||
 			op == MLC_OP_INVALIDATE;
 	return final && !MLC_FAULT_SKIP("relay-stream");
@@ -139,161 +153,210 @@ move_to_spool(MlcBatch *batch)
 	{
 		MlcBatchEvent *event = &batch->events[i];
 
-		if (event->dead || is_final(event->op, event->rule) ||
-			mlc_version_compare(event->version, mlc_relay->version) != 0)
+		if (event->dead || mlc_batch_goes_last(event->op) ||
+			is_final(event->op, event->rule) ||
+			mlc_version_compare(event->version, xact.version) != 0)
 			continue;
-		mlc_spool_put(mlc_relay->spool, event->rule, event->op, event->key,
+		mlc_spool_put(spool, event->rule, event->op, event->key,
 					  event->keylen, event->payload, event->payloadlen);
 		event->dead = true;
 	}
 }
 
 /*
- * The transaction at hand is too large: what it has queued so far goes to the
- * spool, since a version may have one value a key only.
+ * The transaction is too large.  What it has queued so far goes to the spool,
+ * too, since a key may have only one value under one version.
  */
 static void
 begin_spool(void)
 {
-	ResourceOwner owner = CurrentResourceOwner;
-
-	CurrentResourceOwner = AuxProcessResourceOwner;
-	mlc_relay->spool = mlc_spool_begin(mlc_relay->context);
-	CurrentResourceOwner = owner;
-	move_to_spool(mlc_relay->current);
-	move_to_spool(mlc_relay->weak);
-	mlc_relay->spilled++;
-	mlc_relay->must_wait = false;
+	spool = mlc_spool_begin();
+	move_to_spool(current);
+	move_to_spool(weak);
+	nspooled++;
+	xact.must_wait = false;
 }
 
-/* For tests of what finds a lost change: "lose-KEY=skip". */
+static void
+add_to(MlcBatch *batch, MlcRelayRule *rule, const MlcEvent *event)
+{
+	mlc_batch_add(batch, rule, event->op, event->key, event->keylen,
+				  event->payload, event->payloadlen, xact.version);
+	mlc_batch_committed(batch, xact.committed);
+}
+
+/* A purge is never held back, but it overtakes the events that are. */
+static void
+add_purge(MlcRelayRule *rule)
+{
+	mlc_batch_purge(current, rule, xact.version);
+	mlc_batch_purge(weak, rule, xact.version);
+	list_free_deep(weak->purges);
+	weak->purges = NIL;
+	if (spool)
+		mlc_spool_purge(spool, rule);
+	if (xact.uncached && rule->template)
+		mlc_uncached_clear_template(rule->template);
+}
+
+static MlcBatch *
+batch_for(const MlcRelayRule *rule)
+{
+	if (rule->consistency != MLC_WEAK || mlc_weak_window == 0)
+		return current;
+	if (weak->nevents == 0)
+	{
+		weak_since = GetCurrentTimestamp();
+		weak_before = position;
+	}
+	return weak;
+}
+
+/* Returns whether all that the batches hold of this transaction is final. */
 static bool
-is_lost(const MlcEvent *event)
+add_key(MlcRelayRule *rule, const MlcEvent *event)
 {
-	char		name[64];
+	bool		final = is_final(event->op, rule);
 
-	if (likely(mlc_fault_points == NULL || mlc_fault_points[0] == '\0') ||
-		event->key == NULL)
-		return false;
-	snprintf(name, sizeof(name), "lose-%.*s", (int) event->keylen, event->key);
-	return mlc_fault_skip(name);
-}
-
-/* While a large transaction is decoded, Redis is to get what it has room for. */
-static void
-keep_sending(void)
-{
-	static uint32 nevents = 0;
-
-	if (mlc_relay->in_flight && ++nevents % POLL_EVENTS == 0)
-		mlc_flow_poll();
-}
-
-static void
-sink_event(MlcSink *sink, const MlcEvent *event, const MlcRule *rule)
-{
-	MlcRelayRule *target_rule = mlc_intake_rule(rule);
-	MlcBatch   *batch = mlc_relay->current;
-	bool		final;
-
-	mlc_relay->had_events = true;
-	keep_sending();
-	if (is_lost(event))
-		return;
-	if (mlc_rule_is_source(rule))
-	{
-		mlc_round_note(event, rule);
-		return;
-	}
-
-	if (event->op == MLC_OP_TRUNCATE)
-	{
-		mlc_batch_purge(mlc_relay->current, target_rule, mlc_relay->version);
-		mlc_batch_purge(mlc_relay->weak, target_rule, mlc_relay->version);
-		list_free_deep(mlc_relay->weak->purges);
-		mlc_relay->weak->purges = NIL;
-		if (mlc_relay->uncached && target_rule->template)
-			mlc_uncached_clear_template(target_rule->template);
-		if (mlc_relay->spool)
-			mlc_spool_purge(mlc_relay->spool, target_rule);
-		return;
-	}
-
-	if (mlc_batch_is_sweep(event->op))
-	{
-		mlc_batch_sweep(batch, target_rule, event->op, event->key,
-						event->keylen, event->payload, event->payloadlen,
-						mlc_relay->version);
-		mlc_batch_committed(batch, mlc_relay->committed);
-		return;
-	}
-
-	if (unlikely(mlc_relay->uncached))
+	if (unlikely(xact.uncached))
 		mlc_uncached_clear(event->key, event->keylen);
 
-	/* by itself, since a rule's event may replace that of the key */
+	/*
+	 * This is an event of its own, since a rule's may replace that of the
+	 * key.
+	 */
 	if (rule->id == MLC_RULE_FREE && event->op == MLC_OP_INVALIDATE)
-		mlc_batch_sweep(batch, target_rule, MLC_OP_FETCHED, event->key,
-						event->keylen, NULL, 0, mlc_relay->version);
-
-	final = is_final(event->op, target_rule);
-	if (mlc_relay->spool && !final)
+		mlc_batch_add(current, rule, MLC_OP_FETCHED, event->key, event->keylen,
+					  NULL, 0, xact.version);
+	if (spool && !final)
 	{
-		mlc_spool_put(mlc_relay->spool, target_rule, event->op, event->key,
-					  event->keylen, event->payload, event->payloadlen);
-		return;
+		mlc_spool_put(spool, rule, event->op, event->key, event->keylen,
+					  event->payload, event->payloadlen);
+		return false;
 	}
-
-	if (target_rule->consistency == MLC_WEAK && mlc_weak_window > 0)
-	{
-		batch = mlc_relay->weak;
-		if (batch->nevents == 0)
-		{
-			mlc_relay->weak_since = GetCurrentTimestamp();
-			mlc_relay->weak_before = mlc_relay->position;
-		}
-	}
-	mlc_batch_add(batch, target_rule, event->op, event->key, event->keylen,
-				  event->payload, event->payloadlen, mlc_relay->version);
-	mlc_batch_committed(batch, mlc_relay->committed);
-
-	mlc_relay->must_wait |= !final;
-
-	if (mlc_relay->must_wait && mlc_relay->current->bytes + mlc_relay->weak->bytes >
-		(Size) mlc_relay_work_mem * 1024)
+	add_to(batch_for(rule), rule, event);
+	xact.must_wait |= !final;
+	if (xact.must_wait && current->bytes + weak->bytes > (Size) mlc_relay_work_mem * 1024)
 		begin_spool();
-	if (final && !mlc_relay->must_wait &&
-		(mlc_batch_is_full(mlc_relay->current) ||
-		 mlc_batch_is_full(mlc_relay->weak)))
-		mlc_flow_stream();
+	return final && !xact.must_wait;
 }
 
+/* Makes the batch ready to be sent in the middle of a transaction. */
 static void
-sink_commit(MlcSink *sink)
+cut_batch(void)
 {
-	mlc_relay->in_transaction = false;
-	if (mlc_relay->had_events)
-	{
-		mlc_relay->current->transactions++;
-		mlc_batch_committed(mlc_relay->current, mlc_relay->committed);
-		mlc_relay->current->applying = mlc_relay->version;
-	}
+	for (int i = 0; i < current->nxids && !MLC_FAULT_SKIP("relay-visibility"); i++)
+		wait_visible(current->xids[i]);
+	if (weak->nevents > 0)
+		mlc_batch_merge(current, weak);
+	current->applying = xact.version;
 }
 
-MlcRelayRule *
-mlc_intake_rule(const MlcRule *rule)
+bool
+mlc_intake_add(const MlcEvent *event, const MlcRule *rule)
 {
-	MlcRelayRule *entry = make_rule(rule);
+	MlcRelayRule *copy = mlc_rulebook_enter(rule);
 
-	if (entry->mask_generation != mlc_relay->rules_generation)
-		resolve_mask(entry);
-	return entry;
+	xact.had_events = true;
+	if (mlc_rule_is_source(rule))
+		return false;			/* document/round.c finds its keys later */
+	if (event->op == MLC_OP_TRUNCATE)
+		add_purge(copy);
+	else if (mlc_batch_goes_last(event->op))
+		add_to(current, copy, event);
+	else if (add_key(copy, event) && (mlc_batch_is_full(current) || mlc_batch_is_full(weak)))
+	{
+		cut_batch();
+		return true;
+	}
+	return false;
 }
 
 void
-mlc_intake_init(void)
+mlc_intake_commit(void)
 {
-	mlc_relay->sink.begin = sink_begin;
-	mlc_relay->sink.event = sink_event;
-	mlc_relay->sink.commit = sink_commit;
+	if (!xact.had_events)
+		return;
+	current->transactions++;
+	mlc_batch_committed(current, xact.committed);
+	current->applying = xact.version;
+	if (spool)
+		mlc_spool_finish(spool);
+}
+
+/* ---- between transactions ---- */
+
+bool
+mlc_intake_is_full(void)
+{
+	return spool || mlc_batch_is_full(current) || mlc_batch_is_full(weak);
+}
+
+bool
+mlc_intake_has_weak(void)
+{
+	return weak && weak->nevents > 0;
+}
+
+bool
+mlc_intake_has_spool(void)
+{
+	return spool != NULL;
+}
+
+/* Outside decoding, one snapshot answers for most, and locks spare us the polling. */
+void
+mlc_intake_advance(void)
+{
+	if (current->nxids > 0 && !MLC_FAULT_SKIP("relay-visibility"))
+	{
+		mlc_catalogs_begin();
+		for (int i = 0; i < current->nxids; i++)
+		{
+			if (!XidInMVCCSnapshot(current->xids[i], GetActiveSnapshot()))
+				continue;
+			XactLockTableWait(current->xids[i], NULL, NULL, XLTW_None);
+			wait_visible(current->xids[i]);
+		}
+		mlc_catalogs_end();
+	}
+	position = mlc_version_later(position, decoded_up_to());
+}
+
+/* They must not stay behind a spool, whose events are newer. */
+void
+mlc_intake_release_weak(bool urgent)
+{
+	if (weak->nevents == 0 || MLC_FAULT_SKIP("relay-weak-due"))
+		return;
+	if (urgent || (spool && !MLC_FAULT_SKIP("relay-weak-order")) || mlc_batch_is_full(weak) ||
+		TimestampDifferenceExceeds(weak_since, GetCurrentTimestamp(), mlc_weak_window))
+		mlc_batch_merge(current, weak);
+}
+
+bool
+mlc_intake_unspool(void)
+{
+	current->applying = xact.version;
+	mlc_batch_committed(current, xact.committed);
+	return mlc_spool_fill(spool, current, xact.version);
+}
+
+void
+mlc_intake_drop_spool(void)
+{
+	if (spool)
+		mlc_spool_end(spool);
+	spool = NULL;
+}
+
+void
+mlc_intake_report(void)
+{
+	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
+	mlc_relay->transactions += ntransactions;
+	mlc_relay->spilled += nspooled;
+	mlc_relay->tli = position.tli;
+	LWLockRelease(mlc_shared->lock);
+	ntransactions = nspooled = 0;
 }

@@ -17,7 +17,7 @@
  * passed by, with subtransactions, and with changes of the catalogs, since
  * TRUNCATE and whatever rewrites a table end row versions in other ways.
  *
- * Each transaction gets a slot for its first steps, by its xid, and loses it to
+ * Each transaction gets a list for its first steps, by its xid, and loses it to
  * another one with the same remainder.  Few ever need a table.
  *
  *-------------------------------------------------------------------------
@@ -34,9 +34,9 @@
 #include "common/hashfn.h"
 #include "decode/once.h"
 #include "miscadmin.h"
-#include "relay/relay.h"
+#include "utils/memutils.h"
 
-#define SLOTS 64
+#define SMALLS 64
 #define FIRST_STEPS 64			/* before a transaction gets a table */
 #define TABLES 4
 #define SHARE 8					/* of relay_work_mem, for a table */
@@ -69,22 +69,22 @@ typedef struct Step
 	bool		makes;			/* else it supersedes */
 } Step;
 
-typedef struct Slot
+typedef struct Small
 {
 	TransactionId xid;
 	XLogRecPtr	since;			/* its first record that passed by */
 	int			nsteps;
 	Step		steps[FIRST_STEPS];
-} Slot;
+} Small;
 
 typedef struct Large
 {
-	TransactionId xid;			/* invalid: free */
+	TransactionId xid;			/* invalid: unused */
 	XLogRecPtr	since;
 	madetable_hash *table;		/* NULL: given up, or a row changes twice */
 } Large;
 
-static Slot slots[SLOTS];
+static Small smalls[SMALLS];
 static Large larges[TABLES];
 static int	nlarge = 0;
 static int	victim = 0;			/* the table to go where all are taken */
@@ -151,7 +151,7 @@ step(Large *large, const Step *step)
 }
 
 static Large *
-make_large(Slot *slot)
+make_large(Small *small)
 {
 	Large	   *large = find_large(InvalidTransactionId);
 
@@ -162,13 +162,13 @@ make_large(Slot *slot)
 		large = &larges[victim++ % TABLES];
 		end_large(large->xid);
 	}
-	large->xid = slot->xid;
-	large->since = slot->since;
-	large->table = madetable_create(mlc_relay->context, 256, NULL);
+	large->xid = small->xid;
+	large->since = small->since;
+	large->table = madetable_create(TopMemoryContext, 256, NULL);
 	nlarge++;
-	for (int i = 0; i < slot->nsteps; i++)
-		step(large, &slot->steps[i]);
-	slot->xid = InvalidTransactionId;
+	for (int i = 0; i < small->nsteps; i++)
+		step(large, &small->steps[i]);
+	small->xid = InvalidTransactionId;
 	return large;
 }
 
@@ -178,7 +178,7 @@ take(XLogReaderState *record, int block_id, OffsetNumber row, bool makes)
 {
 	TransactionId xid = XLogRecGetXid(record);
 	Large	   *large = find_large(xid);
-	Slot	   *slot = &slots[xid % SLOTS];
+	Small	   *small = &smalls[xid % SMALLS];
 	MlcRelFile	file;
 	BlockNumber block;
 	Step		next;
@@ -187,10 +187,10 @@ take(XLogReaderState *record, int block_id, OffsetNumber row, bool makes)
 	next.block = (uint64) MLC_REL_FILE_NUMBER(file) << 32 | block;
 	next.row = row;
 	next.makes = makes;
-	if (large == NULL && slot->nsteps < FIRST_STEPS)
-		slot->steps[slot->nsteps++] = next;
+	if (large == NULL && small->nsteps < FIRST_STEPS)
+		small->steps[small->nsteps++] = next;
 	else
-		step(large ? large : make_large(slot), &next);
+		step(large ? large : make_large(small), &next);
 }
 
 static void
@@ -246,15 +246,15 @@ void
 mlc_once_see(XLogReaderState *record)
 {
 	TransactionId xid = XLogRecGetXid(record);
-	Slot	   *slot = &slots[xid % SLOTS];
+	Small	   *small = &smalls[xid % SMALLS];
 
 	if (!TransactionIdIsValid(xid))
 		return;
-	if (slot->xid != xid && find_large(xid) == NULL)
+	if (small->xid != xid && find_large(xid) == NULL)
 	{
-		slot->xid = xid;
-		slot->since = record->ReadRecPtr;
-		slot->nsteps = 0;
+		small->xid = xid;
+		small->since = record->ReadRecPtr;
+		small->nsteps = 0;
 	}
 	if (XLogRecGetRmid(record) == RM_HEAP_ID)
 		see_heap(record);
@@ -316,5 +316,5 @@ mlc_once_forget(void)
 	for (int i = 0; i < TABLES; i++)
 		if (TransactionIdIsValid(larges[i].xid))
 			end_large(larges[i].xid);
-	memset(slots, 0, sizeof(slots));
+	memset(smalls, 0, sizeof(smalls));
 }

@@ -37,9 +37,9 @@
 #include "access/xact.h"
 #include "base/compat.h"
 #include "base/fault.h"
+#include "capture/decode.h"
 #include "catalog/pg_depend.h"
 #include "decode/sieve.h"
-#include "decode/slot.h"
 #include "miscadmin.h"
 #include "replication/snapbuild.h"
 #include "storage/standbydefs.h"
@@ -253,7 +253,7 @@ is_unwanted(LogicalDecodingContext *ctx, TransactionId xid, MlcRelFile file, boo
 
 	/* Catalogs from before the confirmed position may have been vacuumed. */
 	if (SnapBuildCurrentState(ctx->snapshot_builder) != SNAPBUILD_CONSISTENT ||
-		ctx->reader->ReadRecPtr < mlc_slot_confirmed() || txn == NULL ||
+		ctx->reader->ReadRecPtr < ctx->slot->data.confirmed_flush || txn == NULL ||
 		MLC_FAULT_SKIP("relay-sieve"))
 		return false;
 	if (files_are_stale)

@@ -26,10 +26,10 @@
 #include "decode/slot.h"
 #include "miscadmin.h"
 #include "pgstat.h"
-#include "relay/relay.h"
 #include "replication/decode.h"
 #include "replication/logical.h"
 #include "replication/slot.h"
+#include "shm/segment.h"
 #include "storage/latch.h"
 #include "storage/proc.h"
 #include "storage/procarray.h"
@@ -133,16 +133,15 @@ create(const char *name)
 void
 mlc_slot_check_deaths(void)
 {
-	MlcRelayShared *shared = mlc_relay->shared;
-	XLogRecPtr	died_at = pg_atomic_exchange_u64(&shared->decoding, 0);
+	XLogRecPtr	died_at = pg_atomic_exchange_u64(&mlc_relay->decoding, 0);
 
-	if (died_at == InvalidXLogRecPtr || died_at != shared->died_at)
-		shared->deaths = 0;
-	shared->died_at = died_at;
-	if (died_at == InvalidXLogRecPtr || ++shared->deaths < MAX_DEATHS ||
+	if (died_at == InvalidXLogRecPtr || died_at != mlc_relay->died_at)
+		mlc_relay->deaths = 0;
+	mlc_relay->died_at = died_at;
+	if (died_at == InvalidXLogRecPtr || ++mlc_relay->deaths < MAX_DEATHS ||
 		MLC_FAULT_SKIP("relay-deaths"))
 		return;
-	shared->deaths = 0;
+	mlc_relay->deaths = 0;
 	ereport(WARNING,
 			(errcode(ERRCODE_INTERNAL_ERROR),
 			 errmsg("mlcache: WAL at %X/%X cannot be decoded",
@@ -266,6 +265,7 @@ mlc_slot_rewind(MlcSink *sink, XLogRecPtr start)
 	mlc_sieve_begin(decoding);
 	XLogBeginRead(decoding->reader, MyReplicationSlot->data.restart_lsn);
 	started_at = start;
+	read_up_to = InvalidXLogRecPtr;
 	positioned = false;
 	MemoryContextSwitchTo(old);
 	CurrentResourceOwner = owner;
@@ -298,7 +298,7 @@ mlc_slot_read(void)
 	old = MemoryContextSwitchTo(decoding->context);
 
 	/* WAL that is not there kills as surely as what cannot be decoded */
-	pg_atomic_write_u64(&mlc_relay->shared->decoding,
+	pg_atomic_write_u64(&mlc_relay->decoding,
 						decoding->reader->EndRecPtr);
 	record = XLogReadRecord(decoding->reader, &error);
 	if (error)
@@ -308,7 +308,7 @@ mlc_slot_read(void)
 						LSN_FORMAT_ARGS(decoding->reader->EndRecPtr), error)));
 	if (record != NULL && !mlc_sieve_repeats(decoding->reader))
 	{
-		pg_atomic_write_u64(&mlc_relay->shared->decoding,
+		pg_atomic_write_u64(&mlc_relay->decoding,
 							decoding->reader->ReadRecPtr);
 		mlc_once_see(decoding->reader);
 		LogicalDecodingProcessRecord(decoding, decoding->reader);
@@ -316,7 +316,7 @@ mlc_slot_read(void)
 		mlc_sieve_seen(decoding->reader);
 		positioned = true;
 	}
-	pg_atomic_write_u64(&mlc_relay->shared->decoding, 0);
+	pg_atomic_write_u64(&mlc_relay->decoding, 0);
 	CurrentResourceOwner = owner;
 	MemoryContextSwitchTo(old);
 	return record != NULL;
@@ -326,6 +326,13 @@ XLogRecPtr
 mlc_slot_read_up_to(void)
 {
 	return read_up_to;
+}
+
+bool
+mlc_slot_has_more(void)
+{
+	return read_up_to < GetFlushRecPtr(NULL) ||
+		read_up_to < pg_atomic_read_u64(&mlc_relay->want_lsn);
 }
 
 XLogRecPtr
@@ -425,7 +432,7 @@ transactions_are_short(void)
 bool
 mlc_slot_skip_backlog(void)
 {
-	if (mlc_slot_max_retained < 0 || mlc_relay->ntargets == 0 ||
+	if (mlc_slot_max_retained < 0 ||
 		mlc_slot_retained() <= (uint64) Max(mlc_slot_max_retained, 1) * 1024 * 1024 ||
 		!transactions_are_short())
 		return false;

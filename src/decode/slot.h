@@ -56,11 +56,11 @@ extern void mlc_slot_rewind(MlcSink *sink, XLogRecPtr start);
  */
 extern bool mlc_slot_read(void);
 
-/*
- * After mlc_slot_read() said that there is no more: how far WAL was flushed
- * then, all of which has been read.
- */
+/* How far WAL was flushed when mlc_slot_read() last found no more; 0 after a rewind. */
 extern XLogRecPtr mlc_slot_read_up_to(void);
+
+/* Is there WAL beyond that, flushed or of a commit that waits for the relay? */
+extern bool mlc_slot_has_more(void);
 
 /* The end of the last record read, or where decoding starts if that is later. */
 extern XLogRecPtr mlc_slot_position(void);

@@ -22,11 +22,12 @@
 #include "postgres.h"
 
 #include "base/fault.h"
+#include "base/list.h"
 #include "base/utf8.h"
-#include "cluster/group.h"
-#include "deliver/free.h"
+#include "deliver/dialect.h"
 #include "deliver/purge.h"
 #include "deliver/shape.h"
+#include "deliver/tenure.h"
 #include "deliver/term.h"
 #include "miscadmin.h"
 #include "redis/calls_state.h"
@@ -162,14 +163,17 @@ unlink_keys(MlcTarget *target, KeyName *keys, int n)
 									 "removal");
 }
 
-/*
- * Entries and leases; marks stay.  In a cluster keys are of many slots, some of
- * which it may be receiving, or have given away.
- */
+/* Can UNLINK take only one key, with its guard? */
+static bool
+unlinks_singly(MlcTarget *target)
+{
+	return target->dialect->limits[MLC_PARCEL_UNLINK] <= 1;
+}
+
+/* Entries and leases; marks stay. */
 static bool
 remove_keys(MlcTarget *target, KeyName *keys, int n)
 {
-	bool		node = target->group != NULL;
 	MlcCommand	cmd;
 
 	mlc_command_init(&cmd);
@@ -177,12 +181,9 @@ remove_keys(MlcTarget *target, KeyName *keys, int n)
 	{
 		int			count = Min(KEYS_A_CALL, n - from);
 
-		if (!mlc_group_ask_anyway(target))
-			return false;
 		mlc_command_reset(&cmd);
 		add_names(&cmd, keys + from, count);
-		if (!mlc_target_call(target, node ? mlc_call_remove(&cmd, target->ns, "") :
-							 mlc_call_invalidate(&cmd, target->ns, "", NULL)))
+		if (!target->dialect->remove(target, &cmd, ""))
 			return false;
 	}
 	return true;
@@ -195,7 +196,7 @@ remove_keys(MlcTarget *target, KeyName *keys, int n)
 static bool
 remove_kept(MlcTarget *target, KeyName *names, int n)
 {
-	int			step = target->group ? 1 : n;
+	int			step = unlinks_singly(target) ? 1 : n;
 	MlcCommand	cmd;
 
 	mlc_command_init(&cmd);
@@ -207,7 +208,7 @@ remove_kept(MlcTarget *target, KeyName *names, int n)
 		mlc_command_add_cstr(&cmd, "UNLINK");
 		add_names(&cmd, names + from, step);
 		reply = mlc_command_call(&cmd, target->conn);
-		if (reply && target->group && mlc_cluster_is_redirect(reply))
+		if (reply && unlinks_singly(target) && mlc_cluster_is_redirect(reply))
 			continue;
 		if (!mlc_target_good(target, reply, "removal"))
 			return false;
@@ -241,7 +242,7 @@ remove_names(MlcTarget *target, MlcReply *names, MlcRelayRule **rules, int nrule
 		}
 	}
 	nkeys = without_duplicates(keys, nkeys);
-	return (target->group || (any_strong(rules, nrules) && !target->tenure.leaving) ?
+	return (unlinks_singly(target) || (any_strong(rules, nrules) && !target->tenure->leaving) ?
 			remove_keys(target, keys, nkeys) :
 			unlink_keys(target, keys, nkeys)) &&
 		remove_kept(target, kept, nkept);
@@ -272,7 +273,7 @@ static MlcReply *
 leave(MlcTarget *target, const char *what)
 {
 	return mlc_target_call(target,
-						   mlc_call_leave(target->ns, mlc_claim_visit(target->tenure.visit), what));
+						   mlc_call_leave(target->server->ns, mlc_claim_visit(target->tenure->visit), what));
 }
 
 /* A scan may take minutes, in which neither claim nor terms must run out. */
@@ -280,7 +281,7 @@ static bool
 stay(MlcTarget *target)
 {
 	mlc_term_prolong();
-	if (target->tenure.leaving)
+	if (target->tenure->leaving)
 	{
 		MlcReply   *reply = leave(target, "purge");
 
@@ -289,7 +290,7 @@ stay(MlcTarget *target)
 	}
 	else if (mlc_claim_is_ours(target->conn, target->server->place) ||
 			 mlc_claim_ask(target->conn, target->server->place,
-						   target->ns) != MLC_HELD_BY_OTHER)
+						   target->server->ns) != MLC_HELD_BY_OTHER)
 		return true;
 	mlc_target_put_off(target, 0, "It was claimed anew during a purge.");
 	return false;
@@ -331,7 +332,7 @@ remember(MlcTarget *target, MlcRelayRule **rules, int nrules, bool only,
 
 	for (int i = 0; i < nrules; i++)
 		templates = lappend(templates, unconstify(char *, rules[i]->key));
-	reply = mlc_target_call(target, mlc_call_templates(target->ns, only, templates));
+	reply = mlc_target_call(target, mlc_call_templates(target->server->ns, only, templates));
 	if (known)
 		*known = reply;
 	return reply != NULL;
@@ -339,28 +340,24 @@ remember(MlcTarget *target, MlcRelayRule **rules, int nrules, bool only,
 
 /* The rules that give keys; with room for some more. */
 static MlcRelayRule **
-with_keys(HTAB *rules, int more, int *nrules)
+with_keys(int more, int *nrules)
 {
-	MlcRelayRule **all = palloc(sizeof(MlcRelayRule *) *
-								((rules ? hash_get_num_entries(rules) : 0) + more + 1));
-	HASH_SEQ_STATUS status;
-	MlcRelayRule *rule;
+	MlcRelayRule **all = palloc(sizeof(MlcRelayRule *) * (list_length(mlc_rulebook_all()) + more));
 
 	*nrules = 0;
-	if (rules == NULL)
-		return all;
-	hash_seq_init(&status, rules);
-	while ((rule = hash_seq_search(&status)) != NULL)
+	foreach_ptr(MlcRelayRule, rule, mlc_rulebook_all())
+	{
 		if (rule->template)
 			all[(*nrules)++] = rule;
+	}
 	return all;
 }
 
 bool
-mlc_purge_remember(MlcTarget *target, HTAB *rules)
+mlc_purge_remember(MlcTarget *target)
 {
 	int			nrules;
-	MlcRelayRule **all = with_keys(rules, 0, &nrules);
+	MlcRelayRule **all = with_keys(0, &nrules);
 
 	return remember(target, all, nrules, false, NULL);
 }
@@ -401,8 +398,8 @@ list_neighbors(MlcTarget *target, List **neighbors)
 		MlcClaim   *claim = lfirst(lc);
 
 		/* two servers of this database may feed the same keys */
-		if (strcmp(claim->ns, target->ns) != 0 &&
-			(target->tenure.leaving || strcmp(claim->holder, mlc_claim_holder()) != 0))
+		if (strcmp(claim->ns, target->server->ns) != 0 &&
+			(target->tenure->leaving || strcmp(claim->holder, mlc_claim_holder()) != 0))
 			*neighbors = lappend(*neighbors, claim);
 	}
 	return true;
@@ -425,7 +422,7 @@ bool
 mlc_purge_rule(MlcTarget *target, MlcRelayRule *rule)
 {
 	if (rule->tag_glob)
-		return mlc_free_purge_tags(target, rule->tag_glob);
+		return target->dialect->purge_tags(target, rule->tag_glob);
 	if (!mlc_shape_tell(target, rule->id))
 		return false;
 	return scan(target, rule->names_glob, &rule, 1) &&
@@ -441,7 +438,7 @@ purge_unconverted(MlcTarget *target, MlcRelayRule **rules, int nrules)
 	if (!mlc_utf8_converts)
 		return true;
 	mlc_utf8_converts = false;
-	done = mlc_free_purge(target) && scan(target, "*", rules, nrules);
+	done = target->dialect->purge_tags(target, NULL) && scan(target, "*", rules, nrules);
 	mlc_utf8_converts = true;
 	return done;
 }
@@ -473,7 +470,7 @@ scan_own(MlcTarget *target, MlcRelayRule **rules, int nrules)
 }
 
 bool
-mlc_purge_all(MlcTarget *target, HTAB *rules)
+mlc_purge_all(MlcTarget *target)
 {
 	int			nknown;
 	int			nrules;
@@ -482,25 +479,25 @@ mlc_purge_all(MlcTarget *target, HTAB *rules)
 
 	if (!remember(target, NULL, 0, false, &known))
 		return false;
-	all = with_keys(rules, (int) known->nelements, &nknown);
+	all = with_keys((int) known->nelements, &nknown);
 	nrules = nknown;
 	for (size_t i = 0; i < known->nelements; i++)
 		if (strlen(known->elements[i]->str) == known->elements[i]->len &&
 			!MLC_FAULT_SKIP("relay-templates"))
 			add_forgotten(all, &nrules, pstrdup(known->elements[i]->str));
-	return mlc_free_purge(target) &&
+	return target->dialect->purge_tags(target, NULL) &&
 		scan_own(target, all, nrules) &&
 		remember(target, all, nknown, true, NULL);
 }
 
 bool
-mlc_purge_depart(MlcTarget *target, HTAB *rules)
+mlc_purge_depart(MlcTarget *target)
 {
 	MlcReply   *reply = leave(target, "purge");
 
 	if (reply == NULL || reply->integer != 1)
 		return reply != NULL;
-	target->tenure.leaving = true;
-	return mlc_purge_all(target, rules) && remove_stream(target) &&
+	target->tenure->leaving = true;
+	return mlc_purge_all(target) && remove_stream(target) &&
 		leave(target, "finish") != NULL;
 }

@@ -10,6 +10,7 @@
 
 #include "postgres.h"
 
+#include "decode/rulebook.h"
 #include "deliver/target.h"
 
 /*
@@ -19,18 +20,18 @@
 extern bool mlc_purge_rule(MlcTarget *target, MlcRelayRule *rule);
 
 /* Has the server know whose keys it may hold; waits, as the others do. */
-extern bool mlc_purge_remember(MlcTarget *target, HTAB *rules);
+extern bool mlc_purge_remember(MlcTarget *target);
 
 /*
- * rules: of MlcRelayRule.  Takes along those that only the server knows.  One
+ * Takes along the rules that only the server knows.  One
  * pass over the keyspace, however many.
  */
-extern bool mlc_purge_all(MlcTarget *target, HTAB *rules);
+extern bool mlc_purge_all(MlcTarget *target);
 
 /*
  * Disarms it and removes all that this database has there, the state included,
- * unless somebody has claimed it since the target's visit.  rules may be NULL.
+ * unless somebody has claimed it since the target's visit.
  */
-extern bool mlc_purge_depart(MlcTarget *target, HTAB *rules);
+extern bool mlc_purge_depart(MlcTarget *target);
 
 #endif							/* MLC_DELIVER_PURGE_H */

@@ -16,12 +16,11 @@
 #include "base/fault.h"
 #include "base/utf8.h"
 #include "catalog/pg_type.h"
+#include "decode/catalogs.h"
 #include "deliver/shape.h"
+#include "model/rule.h"
 #include "redis/calls_state.h"
-#include "relay/relay.h"
 #include "utils/lsyscache.h"
-#include "utils/memutils.h"
-#include "utils/resowner.h"
 
 #define ALL_RULES (-1)
 
@@ -114,7 +113,7 @@ append_call(MlcTarget *target, int32 id, const MlcRule *rule)
 		add_shape(shape, rule);
 	if (shape->argc > 0 && rule->consistency == MLC_STRONG)
 		mlc_command_add_cstr(shape, "strong");
-	mlc_call_append(target->conn, mlc_call_shape(target->ns, id, shape));
+	mlc_call_append(target->conn, mlc_call_shape(target->server->ns, id, shape));
 }
 
 /* The others are forgotten last, since an armed server goes on serving. */
@@ -131,15 +130,13 @@ append_all(MlcTarget *target)
 		append_call(target, rule->id, rule);
 		mlc_command_add_int(keep, rule->id);
 	}
-	mlc_call_append(target->conn, mlc_call_keep_shapes(target->ns, keep));
+	mlc_call_append(target->conn, mlc_call_keep_shapes(target->server->ns, keep));
 }
 
 /* In the middle of decoding, the catalogs of that moment are new enough. */
 bool
 mlc_shape_tell(MlcTarget *target, int32 id)
 {
-	MemoryContext context = CurrentMemoryContext;
-	ResourceOwner owner = CurrentResourceOwner;
 	bool		decoding = IsTransactionState();
 	bool		good;
 
@@ -147,8 +144,8 @@ mlc_shape_tell(MlcTarget *target, int32 id)
 		return true;
 	if (!decoding)
 	{
-		mlc_upkeep_forget_catalogs();
-		StartTransactionCommand();
+		mlc_catalogs_forget();
+		mlc_catalogs_begin();
 	}
 	if (id == ALL_RULES)
 		append_all(target);
@@ -156,10 +153,8 @@ mlc_shape_tell(MlcTarget *target, int32 id)
 		append_call(target, id, mlc_rule_by_id(id));
 	if (!decoding)
 	{
-		CommitTransactionCommand();
-		MemoryContextSwitchTo(context);
-		CurrentResourceOwner = owner;
-		mlc_upkeep_forget_catalogs();
+		mlc_catalogs_end();
+		mlc_catalogs_forget();
 	}
 	do
 		good = mlc_target_good(target, mlc_conn_reply(target->conn), "shape of keys");
@@ -171,7 +166,7 @@ bool
 mlc_shape_tell_all(MlcTarget *target)
 {
 	return mlc_shape_tell(target, ALL_RULES) &&
-		(!mlc_utf8_converts || mlc_target_call(target, mlc_call_utf8(target->ns, true)));
+		(!mlc_utf8_converts || mlc_target_call(target, mlc_call_utf8(target->server->ns, true)));
 }
 
 bool
@@ -181,6 +176,6 @@ mlc_shape_is_unconverted(MlcTarget *target)
 
 	if (!mlc_utf8_converts)
 		return false;
-	reply = mlc_call_ask(target->conn, mlc_call_utf8(target->ns, false));
+	reply = mlc_call_ask(target->conn, mlc_call_utf8(target->server->ns, false));
 	return reply == NULL || reply->type != MLC_REPLY_INTEGER || reply->integer != 1;
 }

@@ -20,18 +20,20 @@
 #include <unistd.h>
 
 #include "access/xlog.h"
+#include "base/list.h"
 #include "commands/dbcommands.h"
 #include "common/hashfn.h"
 #include "common/pg_prng.h"
+#include "decode/rulebook.h"
 #include "deliver/tenure.h"
-#include "launch/farewell.h"
 #include "miscadmin.h"
 #include "postmaster/postmaster.h"
 #include "redis/calls_state.h"
 #include "redis/visit.h"
-#include "relay/relay.h"
+#include "shm/grants.h"
 #include "shm/trouble.h"
 #include "utils/lsyscache.h"
+#include "utils/memutils.h"
 
 #define LOOK_AGAIN 100			/* ms, while a holder may or may not live */
 #define ASK_AGAIN 1000			/* ms, after a refusal */
@@ -44,7 +46,9 @@ static const MlcTroubleKind taken = {
 	.lifetime = 60
 };
 
-/* Of MlcRelayRule.  The relay's own table also has rules that are gone. */
+const MlcTroubleKind mlc_tenure_uncleared = {.name = "old Redis not cleared",.lifetime = 60};
+
+/* Of MlcRelayRule.  The rulebook also has rules that are gone. */
 static List *present = NIL;
 static uint64 loads = 0;
 static char label[NAMEDATALEN + 128];
@@ -66,9 +70,9 @@ mlc_tenure_loaded(List *rules)
 		return;
 	list_free(present);
 	present = NIL;
-	old = MemoryContextSwitchTo(mlc_relay->context);
+	old = MemoryContextSwitchTo(TopMemoryContext);
 	foreach(lc, rules)
-		present = lappend(present, mlc_intake_rule(lfirst(lc)));
+		present = lappend(present, mlc_rulebook_enter(lfirst(lc)));
 	MemoryContextSwitchTo(old);
 	loads++;
 }
@@ -82,12 +86,11 @@ templates_of(MlcTarget *target, uint64 *hash)
 	ListCell   *lc;
 
 	*hash = 0;
-	mlc_intake_resolve_all();
 	foreach(lc, present)
 	{
 		MlcRelayRule *rule = lfirst(lc);
 
-		if (rule->template == NULL || (rule->mask >> target->number & 1) == 0)
+		if (rule->template == NULL || !mlc_rulebook_names(rule, target->server->name))
 			continue;
 		templates = lappend(templates, unconstify(char *, rule->key));
 		*hash += hash_bytes_extended((const unsigned char *) rule->key,
@@ -99,7 +102,7 @@ templates_of(MlcTarget *target, uint64 *hash)
 static MlcCall *
 leave(MlcTarget *target, const char *step)
 {
-	return mlc_call_leave(target->ns, mlc_claim_visit(target->tenure.visit), step);
+	return mlc_call_leave(target->server->ns, mlc_claim_visit(target->tenure->visit), step);
 }
 
 /* An eviction of ourselves must stay in Redis, for our sessions to see. */
@@ -124,14 +127,14 @@ stand_back(MlcTarget *target, MlcClaimVerdict *verdict)
 	}
 	if (verdict->is_copy)
 		mlc_visit_record(target->server, MLC_VISIT_REFUSED, GetWALInsertionTimeLine());
-	if (mlc_trouble_report(MyDatabaseId, &taken, target->name, verdict->detail,
+	if (mlc_trouble_report(MyDatabaseId, &taken, target->server->name, verdict->detail,
 						   verdict->advice))
 		ereport(WARNING,
 				(errcode(ERRCODE_OBJECT_IN_USE),
-				 errmsg("mlcache: server \"%s\" is used by another database", target->name),
+				 errmsg("mlcache: server \"%s\" is used by another database", target->server->name),
 				 errdetail("%s", verdict->detail),
 				 errhint("%s", verdict->advice)));
-	target->tenure.refused = true;
+	target->tenure->refused = true;
 	mlc_target_put_off(target, ASK_AGAIN, verdict->detail);
 }
 
@@ -145,12 +148,12 @@ claim(MlcTarget *target, int64 serial, MlcClaimVerdict *verdict, List *templates
 	{
 		MlcClaim   *rival = lfirst(lc);
 
-		if (strcmp(rival->ns, target->ns) != 0)
+		if (strcmp(rival->ns, target->server->ns) != 0)
 			appendStringInfo(losers, "%s ", rival->ns);
 	}
-	return mlc_call_claim(target->ns, target->options.database, serial, mlc_claim_holder(),
-						  label, GetWALInsertionTimeLine(), mlc_claim_visit(target->tenure.visit),
-						  verdict->forget || target->tenure.refused, losers->data, templates);
+	return mlc_call_claim(target->server->ns, target->options.database, serial, mlc_claim_holder(),
+						  label, GetWALInsertionTimeLine(), mlc_claim_visit(target->tenure->visit),
+						  verdict->forget || target->tenure->refused, losers->data, templates);
 }
 
 static void
@@ -160,8 +163,8 @@ end_refusal(MlcTarget *target)
 
 	if (refusal)
 		mlc_visit_remove(refusal);
-	mlc_trouble_clear(MyDatabaseId, &taken, target->name);
-	target->tenure.refused = false;
+	mlc_trouble_clear(MyDatabaseId, &taken, target->server->name);
+	target->tenure->refused = false;
 }
 
 /* An old url of the Redis just claimed leaves nothing to clear, and may be dead. */
@@ -177,12 +180,12 @@ forget_old_urls(MlcTarget *target)
 
 		if (!mlc_visit_is_over(visit))
 			continue;
-		reply = mlc_target_call(target, mlc_call_visited(target->ns, target->options.database,
+		reply = mlc_target_call(target, mlc_call_visited(target->server->ns, target->options.database,
 														 mlc_claim_visit(visit->id)));
 		if (reply == NULL)
 			return false;
 		if (reply->integer == 1)
-			mlc_farewell_settle(visit, target->name);
+			mlc_tenure_settle(visit, target->server->name);
 	}
 	return true;
 }
@@ -190,7 +193,7 @@ forget_old_urls(MlcTarget *target)
 bool
 mlc_tenure_claim(MlcTarget *target)
 {
-	MlcTenure  *tenure = &target->tenure;
+	MlcTenure  *tenure = target->tenure;
 	MlcVisit   *visit = mlc_visit_find(target->server, MLC_VISIT_USED);
 	List	   *templates = templates_of(target, &tenure->templates);
 
@@ -233,33 +236,29 @@ mlc_tenure_claim(MlcTarget *target)
 	return false;
 }
 
-void
-mlc_tenure_keep(MlcTarget *target)
+bool
+mlc_tenure_is_outdated(MlcTarget *target)
 {
 	uint64		hash;
 
-	if (!mlc_target_is_reached(target) || target->tenure.loads == loads)
-		return;
+	if (!mlc_target_is_reached(target) || target->tenure->loads == loads)
+		return false;
 	(void) templates_of(target, &hash);
-	if (hash == target->tenure.templates)
-	{
-		target->tenure.loads = loads;
-		return;
-	}
-	mlc_flow_finish();
-	if (mlc_target_is_reached(target) && mlc_target_is_at_rest(target))
-		(void) mlc_tenure_claim(target);
+	if (hash != target->tenure->templates)
+		return true;
+	target->tenure->loads = loads;
+	return false;
 }
 
 bool
 mlc_tenure_stolen(MlcTarget *target)
 {
-	int64		before = target->tenure.stolen_at;
+	int64		before = target->tenure->stolen_at;
 
-	target->tenure.stolen_at = mlc_grants_now();
-	if (before == 0 || target->tenure.stolen_at - before > THEFT_MEMORY)
+	target->tenure->stolen_at = mlc_grants_now();
+	if (before == 0 || target->tenure->stolen_at - before > THEFT_MEMORY)
 		return true;
-	if (mlc_target_call(target, mlc_call_evict(target->ns, target->options.database, "nobody")))
+	if (mlc_target_call(target, mlc_call_evict(target->server->ns, target->options.database, "nobody")))
 		mlc_target_put_off(target, 0, NULL);
 	return false;
 }
@@ -269,7 +268,7 @@ mlc_tenure_stolen(MlcTarget *target)
 void
 mlc_tenure_close(MlcTarget *target)
 {
-	mlc_trouble_clear(MyDatabaseId, &taken, target->name);
+	mlc_trouble_clear(MyDatabaseId, &taken, target->server->name);
 	if (!mlc_target_is_live(target))
 		return;
 
@@ -278,19 +277,17 @@ mlc_tenure_close(MlcTarget *target)
 	(void) mlc_conn_push(target->conn);
 }
 
-/* Compares a record with the first so many targets. */
+/* Compares a record with these targets. */
 static void
-review(MlcVisit *visit, int ntargets)
+review(MlcVisit *visit, List *targets)
 {
 	bool		in_use = false;
 	bool		settled = true;
 	MlcVisitState state;
 
-	for (int i = 0; i < ntargets; i++)
+	foreach_ptr(MlcTarget, target, targets)
 	{
-		MlcTarget  *target = mlc_relay->targets[i];
-
-		if (target->serverid != visit->serverid)
+		if (target->server->serverid != visit->serverid)
 			continue;
 		in_use |= target->server->place == visit->place;
 		settled &= mlc_target_is_live(target);
@@ -314,7 +311,7 @@ mlc_tenure_review(void)
 	ListCell   *lc;
 
 	foreach(lc, mlc_visit_list(MyDatabaseId))
-		review(lfirst(lc), mlc_relay->ntargets);
+		review(lfirst(lc), mlc_targets);
 }
 
 void
@@ -329,15 +326,23 @@ mlc_tenure_retire(void)
 		bool		known = false;
 		bool		emptied = true;
 
-		for (int i = 0; i < mlc_relay->ntargets; i++)
-			if (mlc_relay->targets[i]->serverid == visit->serverid)
-			{
-				known = true;
-				emptied &= mlc_relay->targets[i]->tenure.emptied;
-			}
+		foreach_ptr(MlcTarget, target, mlc_targets)
+		{
+			if (target->server->serverid != visit->serverid)
+				continue;
+			known = true;
+			emptied &= target->tenure->emptied;
+		}
 		if (visit->state == MLC_VISIT_USED && known && emptied)
 			mlc_visit_remove(visit);
 		else
-			review(visit, 0);
+			review(visit, NIL);
 	}
+}
+
+void
+mlc_tenure_settle(const MlcVisit *visit, const char *name)
+{
+	mlc_visit_remove(visit);
+	mlc_trouble_clear(visit->dbid, &mlc_tenure_uncleared, name);
 }

@@ -11,6 +11,24 @@
 #include "postgres.h"
 
 #include "deliver/target.h"
+#include "redis/claim.h"
+#include "redis/visit.h"
+#include "shm/trouble.h"
+
+typedef struct MlcTenure
+{
+	uint64		visit;			/* the id of its record */
+	uint64		templates;		/* a hash of those that were claimed */
+	uint64		loads;			/* how often rules had been read by then */
+	MlcClaimWatch watch;
+	int64		stolen_at;		/* when another relay last armed it; 0: never */
+	bool		refused;		/* it is another database's */
+	bool		leaving;		/* all that is ours there is being removed, */
+	bool		emptied;		/* and has been */
+} MlcTenure;
+
+/* What health() says while a Redis that was left has not been emptied. */
+extern const MlcTroubleKind mlc_tenure_uncleared;
 
 /* The relay has read these rules (MlcRule) and its servers.  In a transaction. */
 extern void mlc_tenure_loaded(List *rules);
@@ -21,8 +39,8 @@ extern void mlc_tenure_loaded(List *rules);
  */
 extern bool mlc_tenure_claim(MlcTarget *target);
 
-/* Has a live target claim again if its rules have changed. */
-extern void mlc_tenure_keep(MlcTarget *target);
+/* Have the rules of a live target changed, so that it must be claimed again? */
+extern bool mlc_tenure_is_outdated(MlcTarget *target);
 
 /*
  * Another relay has armed the target since this one did.  Returns true the first
@@ -38,5 +56,8 @@ extern void mlc_tenure_review(void);
 
 /* No relay follows: the same for all servers that were not emptied. */
 extern void mlc_tenure_retire(void);
+
+/* Nothing is left to do for this record of the server of that name. */
+extern void mlc_tenure_settle(const MlcVisit *visit, const char *name);
 
 #endif							/* MLC_DELIVER_TENURE_H */

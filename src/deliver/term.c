@@ -24,11 +24,13 @@
 #include "postgres.h"
 
 #include "base/fault.h"
+#include "base/list.h"
+#include "deliver/frontier.h"
 #include "deliver/term.h"
 #include "miscadmin.h"
 #include "redis/calls_state.h"
 #include "redis/calls_strong.h"
-#include "relay/relay.h"
+#include "shm/grants.h"
 #include "shm/trouble.h"
 #include "storage/ipc.h"
 #include "utils/memutils.h"
@@ -41,6 +43,35 @@
 
 static const MlcTroubleKind run_out = {.name = "arming ran out",.lifetime = 10};
 
+/* Times are those of mlc_grants_now(). */
+struct MlcTerm
+{
+	MlcGrant   *grant;			/* NULL: it has no term, or no node yet */
+	int64		dismiss_at;		/* when a deposed node is told again */
+	MemoryContext context;		/* of conn */
+	MlcConn    *conn;			/* to prolong it over; NULL: none */
+	int64		offset;			/* the clock of Redis is at least so far ahead */
+	int64		asked_at;
+	int64		retry_at;
+};
+
+MlcTerm *
+mlc_term_create(void)
+{
+	return palloc0(sizeof(MlcTerm));
+}
+
+static void
+hang_up(MlcTarget *target)
+{
+	if (target->term->conn)
+	{
+		mlc_conn_close(target->term->conn);
+		MemoryContextDelete(target->term->context);
+	}
+	target->term->conn = NULL;
+}
+
 /* ---- from one master to the next ---- */
 
 static void
@@ -52,9 +83,10 @@ depose_all(int code, Datum arg)
 void
 mlc_term_depose(MlcTarget *target)
 {
-	if (target->term.grant)
-		mlc_grants_depose(target->term.grant);
-	target->term.grant = NULL;
+	hang_up(target);
+	if (target->term->grant)
+		mlc_grants_depose(target->term->grant);
+	target->term->grant = NULL;
 }
 
 /* The target's grant is to be that of the node that its connection is for. */
@@ -67,13 +99,13 @@ enter(MlcTarget *target)
 	if (!registered)
 		on_shmem_exit(depose_all, (Datum) 0);
 	registered = true;
-	if (target->term.grant && target->term.grant->node == node)
+	if (target->term->grant && target->term->grant->node == node)
 		return;
 	mlc_term_depose(target);
-	target->term.dismiss_at = 0;
-	target->term.grant = mlc_grants_enter(target->serverid, node,
-										  mlc_conn_host(target->conn),
-										  mlc_conn_port(target->conn));
+	target->term->dismiss_at = 0;
+	target->term->grant = mlc_grants_enter(target->server->serverid, node,
+										   mlc_conn_host(target->conn),
+										   mlc_conn_port(target->conn));
 }
 
 /* Options that lead to the node of a grant, whatever Sentinel says. */
@@ -105,7 +137,7 @@ dismiss(MlcTarget *target, MlcGrant *deposed)
 	options.connect_timeout = options.timeout = DISMISS_TIMEOUT;
 	conn = mlc_conn_create(CurrentMemoryContext, &options);
 	if (mlc_conn_open(conn))
-		reply = mlc_call_ask(conn, mlc_call_close(target->ns, "deposed"));
+		reply = mlc_call_ask(conn, mlc_call_close(target->server->ns, "deposed"));
 	mlc_conn_close(conn);
 
 	/* a replica serves nobody, and in a cluster it is one by now */
@@ -122,23 +154,25 @@ mlc_term_may_connect(MlcTarget *target)
 
 	if (target->server->term == 0)
 		return true;
-	for (int i = 0; i < mlc_relay->ntargets; i++)
-		if (mlc_relay->targets[i]->serverid == target->serverid)
-			enter(mlc_relay->targets[i]);
-	if (target->term.grant == NULL)
+	foreach_ptr(MlcTarget, other, mlc_targets)
+	{
+		if (other->server == target->server)
+			enter(other);
+	}
+	if (target->term->grant == NULL)
 	{
 		mlc_target_fail(target, "Too many masters of all databases have an arming_timeout.");
 		return false;
 	}
-	while (mlc_grants_find_deposed(target->serverid, &deposed))
+	while (mlc_grants_find_deposed(target->server->serverid, &deposed))
 	{
-		if (mlc_grants_now() < target->term.dismiss_at)
+		if (mlc_grants_now() < target->term->dismiss_at)
 		{
 			mlc_target_put_off(target, LOOK_AGAIN, NULL);
 			return false;
 		}
 		dismiss(target, &deposed);
-		target->term.dismiss_at = mlc_grants_now() + DISMISS_AGAIN;
+		target->term->dismiss_at = mlc_grants_now() + DISMISS_AGAIN;
 	}
 	return true;
 }
@@ -146,14 +180,14 @@ mlc_term_may_connect(MlcTarget *target)
 bool
 mlc_term_may_adopt(MlcTarget *target)
 {
-	return target->term.grant == NULL || !mlc_grants_is_revoked(target->term.grant);
+	return target->term->grant == NULL || !mlc_grants_is_revoked(target->term->grant);
 }
 
 void
 mlc_term_disarmed(MlcTarget *target)
 {
-	if (target->term.grant)
-		mlc_grants_restore(target->term.grant);
+	if (target->term->grant)
+		mlc_grants_restore(target->term->grant);
 }
 
 /* ---- deadlines ---- */
@@ -162,7 +196,7 @@ mlc_term_disarmed(MlcTarget *target)
 static bool
 append_prolong(MlcTarget *target, MlcConn *conn)
 {
-	MlcTerm    *term = &target->term;
+	MlcTerm    *term = target->term;
 	int			length = target->server->term;
 	int64		deadline = 0;
 
@@ -173,7 +207,7 @@ append_prolong(MlcTarget *target, MlcConn *conn)
 			return false;
 		deadline = term->asked_at + term->offset + length;
 	}
-	mlc_call_append(conn, mlc_call_prolong(target->ns, target->nonce, deadline));
+	mlc_call_append(conn, mlc_call_prolong(target->server->ns, target->frontier->nonce, deadline));
 	return true;
 }
 
@@ -196,35 +230,24 @@ mlc_term_begin(MlcTarget *target)
 	if (target->server->term > 0)
 	{
 		/* without the nonce it only tells the time */
-		MlcReply   *reply = mlc_target_call(target, mlc_call_prolong(target->ns, "", 0));
+		MlcReply   *reply = mlc_target_call(target, mlc_call_prolong(target->server->ns, "", 0));
 
 		if (reply == NULL)
 			return false;
-		target->term.offset = reply->integer - mlc_grants_now();
+		target->term->offset = reply->integer - mlc_grants_now();
 	}
-	mlc_term_stop(target);
+	hang_up(target);
 	if (append_prolong(target, target->conn))
 		return mlc_target_good(target, mlc_conn_reply(target->conn), "term of arming");
 	mlc_target_put_off(target, 0, NULL);
 	return false;
 }
 
-void
-mlc_term_stop(MlcTarget *target)
-{
-	if (target->term.conn)
-	{
-		mlc_conn_close(target->term.conn);
-		MemoryContextDelete(target->term.context);
-	}
-	target->term.conn = NULL;
-}
-
 /* Takes the answer to the last call, if it is there.  False: failed. */
 static bool
 take_answer(MlcTarget *target)
 {
-	MlcTerm    *term = &target->term;
+	MlcTerm    *term = target->term;
 	MlcReply   *reply;
 
 	if (!mlc_conn_push(term->conn))
@@ -242,7 +265,7 @@ take_answer(MlcTarget *target)
 static bool
 prolong(MlcTarget *target, int64 now)
 {
-	MlcTerm    *term = &target->term;
+	MlcTerm    *term = target->term;
 	MlcConnOpening opening;
 
 	if (term->conn == NULL)
@@ -267,23 +290,24 @@ prolong(MlcTarget *target, int64 now)
 void
 mlc_term_prolong(void)
 {
-	for (int i = 0; i < mlc_relay->ntargets; i++)
+	foreach_ptr(MlcTarget, target, mlc_targets)
 	{
-		MlcTarget  *target = mlc_relay->targets[i];
 		int64		now;
 
-		if (target->term.grant == NULL || target->state != MLC_TARGET_ARMED ||
+		if (!mlc_target_is_live(target))
+			hang_up(target);
+		if (target->term->grant == NULL || target->state != MLC_TARGET_ARMED ||
 			!mlc_conn_is_current(target->conn))
 			continue;
 		now = mlc_grants_now();
-		if (now < target->term.retry_at || prolong(target, now))
+		if (now < target->term->retry_at || prolong(target, now))
 			continue;
-		if (now > target->term.grant->until)
+		if (now > target->term->grant->until)
 			(void) mlc_trouble_report(MyDatabaseId, &run_out, target->label,
 									  psprintf("It gives no hits, since the relay cannot prolong its arming. %s",
-											   mlc_conn_error(target->term.conn)),
+											   mlc_conn_error(target->term->conn)),
 									  "SELECT * FROM mlcache.check_setup();");
-		mlc_term_stop(target);
-		target->term.retry_at = now + target->server->term / RENEWALS;
+		hang_up(target);
+		target->term->retry_at = now + target->server->term / RENEWALS;
 	}
 }

@@ -12,6 +12,10 @@
 
 #include "deliver/target.h"
 
+typedef struct MlcTerm MlcTerm;
+
+extern MlcTerm *mlc_term_create(void);
+
 /*
  * May a target whose connection has just opened be delivered to?  If not, it is
  * tried again later.
@@ -35,9 +39,6 @@ extern bool mlc_term_begin(MlcTarget *target);
  * the state of no target, so any long loop of the relay can and should call it.
  */
 extern void mlc_term_prolong(void);
-
-/* Its connection has been closed. */
-extern void mlc_term_stop(MlcTarget *target);
 
 /* It is not a master of its server any more. */
 extern void mlc_term_depose(MlcTarget *target);

@@ -21,9 +21,10 @@
 #include "base/fault.h"
 #include "base/guc.h"
 #include "base/wal.h"
+#include "decode/catalogs.h"
+#include "decode/intake.h"
 #include "document/lookup.h"
 #include "document/round.h"
-#include "relay/relay.h"
 #include "utils/memutils.h"
 
 #define REST_SHARE 2			/* rounds take a third of the time at most */
@@ -65,14 +66,14 @@ lookup_of(const MlcRule *source)
 	}
 	document = mlc_rule_by_id(source->document);
 	if (context == NULL)
-		context = AllocSetContextCreate(mlc_relay->context, "mlcache ways back",
+		context = AllocSetContextCreate(TopMemoryContext, "mlcache ways back",
 										ALLOCSET_DEFAULT_SIZES);
 	old = MemoryContextSwitchTo(AllocSetContextCreate(context, "mlcache way back",
 													  ALLOCSET_SMALL_SIZES));
 	lookup = palloc0(sizeof(MlcLookup));
 	lookup->source = source->id;
 	lookup->template = mlc_key_parse(source->key, &error);
-	lookup->document = mlc_intake_rule(document);
+	lookup->document = mlc_rulebook_enter(document);
 	lookup->stat = document->stat;
 	lookup->rows = mlc_batch_create(CurrentMemoryContext, "changed rows");
 	MemoryContextSwitchTo(context);
@@ -88,14 +89,14 @@ mlc_round_note(const MlcEvent *event, const MlcRule *source)
 
 	if (nwaiting++ == 0)
 	{
-		waiting_before = mlc_relay->position;
-		waiting_since = mlc_relay->committed;
+		waiting_before = mlc_intake_position();
+		waiting_since = mlc_intake_committed();
 	}
 	if (lookup->overflowed)
 		return;
 	waiting_bytes -= lookup->rows->bytes;
 	mlc_batch_add(lookup->rows, lookup->document, MLC_OP_INVALIDATE, event->key,
-				  event->keylen, NULL, 0, mlc_relay->version);
+				  event->keylen, NULL, 0, mlc_intake_version());
 	if (waiting_bytes + lookup->rows->bytes > (Size) mlc_relay_work_mem * 1024)
 	{
 		lookup->overflowed = true;
@@ -112,8 +113,7 @@ look_up_all(MlcBatch *batch, TimestampTz now)
 	int			depth = 0;
 	ListCell   *lc;
 
-	mlc_intake_resolve_all();
-	mlc_upkeep_forget_catalogs();
+	mlc_catalogs_forget();
 	foreach(lc, lookups)
 	{
 		MlcLookup  *lookup = lfirst(lc);
@@ -129,9 +129,9 @@ look_up_all(MlcBatch *batch, TimestampTz now)
 		}
 		lookup->used_at = now;
 		if (!list_member_ptr(emptied, lookup->document) &&
-			!mlc_lookup_run(lookup, batch, mlc_relay->version))
+			!mlc_lookup_run(lookup, batch, mlc_intake_version()))
 		{
-			mlc_batch_purge(batch, lookup->document, mlc_relay->version);
+			mlc_batch_purge(batch, lookup->document, mlc_intake_version());
 			emptied = lappend(emptied, lookup->document);
 			if (lookup->stat)
 				pg_atomic_fetch_add_u64(&lookup->stat->purges, 1);
@@ -140,14 +140,14 @@ look_up_all(MlcBatch *batch, TimestampTz now)
 		mlc_batch_reset(lookup->rows);
 		lookup->overflowed = false;
 	}
-	mlc_upkeep_forget_catalogs();
+	mlc_catalogs_forget();
 	return depth;
 }
 
 static void
 run_round(MlcBatch *batch)
 {
-	MemoryContext old = MemoryContextSwitchTo(mlc_relay->scratch);
+	MemoryContext old = CurrentMemoryContext;
 	TimestampTz began = GetCurrentTimestamp();
 	RoundHold  *hold = MemoryContextAlloc(context, sizeof(RoundHold));
 
@@ -194,7 +194,7 @@ is_due(void)
 	int64		rested = GetCurrentTimestamp() - ended_at;
 
 	return rested < 0 || rested >= REST_SHARE * took || nwaiting >= MLC_BATCH_EVENTS ||
-		pg_atomic_read_u32(&mlc_relay->shared->hurry) > 0 || MLC_FAULT_SKIP("document-rest");
+		pg_atomic_read_u32(&mlc_relay->hurry) > 0 || MLC_FAULT_SKIP("document-rest");
 }
 
 void
@@ -203,7 +203,7 @@ mlc_round_run(MlcBatch *batch)
 	if (nwaiting > 0 && is_due())
 		run_round(batch);
 	if (nwaiting == 0)
-		step_holds(mlc_relay->position.lsn);
+		step_holds(mlc_intake_position().lsn);
 }
 
 MlcVersion

@@ -18,16 +18,17 @@
 #include "postgres.h"
 
 #include "base/fault.h"
+#include "base/list.h"
 #include "base/process.h"
-#include "cluster/group.h"
 #include "deliver/purge.h"
+#include "deliver/tenure.h"
 #include "launch/farewell.h"
 #include "miscadmin.h"
-#include "postmaster/bgworker.h"
 #include "redis/calls_state.h"
 #include "redis/script.h"
 #include "redis/visit.h"
-#include "relay/relay.h"
+#include "relay/upkeep.h"
+#include "shm/grants.h"
 #include "shm/trouble.h"
 #include "tcop/tcopprot.h"
 #include "utils/builtins.h"
@@ -39,113 +40,55 @@
 #define PATIENCE 5000			/* ms that one server may keep the others
 								 * waiting */
 
-static const MlcTroubleKind unreached = {.name = "old Redis not cleared",.lifetime = 60};
-
 /* ---- one server ---- */
-
-/* A master of a cluster forgets where the state is when it restarts. */
-static const char *
-find_state(MlcTarget *target)
-{
-	char	   *glob = psprintf("mlc:state:{*}%s", target->ns);
-	const char *cursor = "0";
-	MlcReply   *reply = mlc_call_ask(target->conn, mlc_call_placed(target->ns));
-
-	if (reply && reply->type == MLC_REPLY_STRING && reply->len > 0)
-		return NULL;
-	do
-	{
-		MlcReply   *names;
-
-		reply = mlc_command_simple(target->conn, "SCAN", cursor, "MATCH", glob,
-								   "COUNT", "1000", NULL);
-		if (reply == NULL || reply->type != MLC_REPLY_ARRAY || reply->nelements != 2 ||
-			reply->elements[0]->type != MLC_REPLY_STRING)
-			return "It could not be searched for the state.";
-		cursor = reply->elements[0]->str;
-		names = reply->elements[1];
-		if (names->nelements > 0 && names->elements[0]->type == MLC_REPLY_STRING &&
-			sscanf(names->elements[0]->str, "mlc:state:{%11[0-9]", target->tag) == 1)
-			return mlc_target_call(target, mlc_call_place(target->ns, target->tag)) ?
-				NULL : target->stat->error;
-	} while (strcmp(cursor, "0") != 0);
-	return NULL;
-}
 
 /* Returns NULL, or what went wrong. */
 static const char *
-leave_target(MlcTarget *target, bool empty)
+leave_target(const MlcDestinationKind *kind, MlcTarget *target, bool empty)
 {
 	char	   *error;
-	const char *wrong;
 	MlcReply   *reply;
 
 	if (!mlc_conn_open(target->conn))
 		return mlc_conn_error(target->conn);
 	if (!mlc_script_ensure(target->conn, &error))
 		return error;
-	if (target->group && (wrong = find_state(target)) != NULL)
-		return wrong;
+	if (kind->recall_state && !kind->recall_state(target))
+		return target->stat->error;
 	reply = mlc_call_ask(target->conn,
-						 mlc_call_leave(target->ns, mlc_claim_visit(target->tenure.visit), "close"));
+						 mlc_call_leave(target->server->ns, mlc_claim_visit(target->tenure->visit), "close"));
 	if (reply == NULL)
 		return mlc_conn_error(target->conn);
 
 	/* a replica serves nobody, and holds what its master holds */
 	if (reply->type == MLC_REPLY_ERROR)
 		return strncmp(reply->str, "READONLY", 8) == 0 ? NULL : reply->str;
-	return !empty || mlc_purge_depart(target, NULL) ? NULL : target->stat->error;
-}
-
-/* node: of a cluster, or NULL. */
-static const char *
-leave_node(MlcVisit *visit, MlcServer *server, MlcNode *node, bool empty)
-{
-	MlcGroup	group = {.context = CurrentMemoryContext,.server = server};
-	MlcTargetStat stat = {0};
-	MlcTarget  *target = mlc_target_create_member(node ? &group : NULL, server,
-												  CurrentMemoryContext, 0, &stat);
-	const char *wrong;
-
-	if (node)
-		mlc_target_set_node(target, node);
-	target->tenure.visit = visit->id;
-	wrong = leave_target(target, empty);
-	if (wrong)
-		wrong = pstrdup(wrong);
-	mlc_target_destroy(target);
-	return wrong;
+	return !empty || mlc_purge_depart(target) ? NULL : target->stat->error;
 }
 
 static const char *
 leave_server(MlcVisit *visit, MlcServer *server, bool empty)
 {
-	const char *wrong = NULL;
-	MlcClusterMap *map;
-	char	   *error;
+	const MlcDestinationKind *kind = mlc_upkeep_kind_of(server);
+	MlcDestination *destination;
+	const char *wrong;
 
 	server->options.connect_timeout = Min(server->options.connect_timeout, PATIENCE);
 	server->options.timeout = Min(server->options.timeout, PATIENCE);
-	if (server->options.nseeds == 0)
-		return leave_node(visit, server, NULL, empty);
-	map = mlc_cluster_find(&server->options, NULL, NULL, &error);
-	if (map == NULL)
-		return error;
-	for (int i = 0; i < map->nnodes; i++)
+	destination = mlc_destination_create(kind, server,
+										 AllocSetContextCreate(TopMemoryContext, "mlcache farewell",
+															   ALLOCSET_DEFAULT_SIZES));
+	wrong = kind->discover ? kind->discover(destination) : NULL;
+	foreach_ptr(MlcTarget, target, destination->unsure ? NIL : destination->targets)
 	{
-		const char *result = leave_node(visit, server, &map->nodes[i], empty);
+		const char *result;
 
-		if (result)
-			wrong = result;
+		target->tenure->visit = visit->id;
+		if ((result = leave_target(kind, target, empty)) != NULL)
+			wrong = pstrdup(result);
 	}
+	mlc_destination_destroy(destination);
 	return wrong;
-}
-
-void
-mlc_farewell_settle(const MlcVisit *visit, const char *name)
-{
-	mlc_visit_remove(visit);
-	mlc_trouble_clear(visit->dbid, &unreached, name);
 }
 
 /* Disarms the Redis of a record, and empties it if asked to.  True: done. */
@@ -159,9 +102,9 @@ leave(MlcVisit *visit, bool empty)
 		return false;
 	wrong = leave_server(visit, server, empty);
 	if (wrong == NULL && empty)
-		mlc_farewell_settle(visit, server->name);
+		mlc_tenure_settle(visit, server->name);
 	else if (wrong && mlc_visit_server(visit) != NULL &&
-			 mlc_trouble_report(visit->dbid, &unreached, server->name,
+			 mlc_trouble_report(visit->dbid, &mlc_tenure_uncleared, server->name,
 								psprintf("The Redis that this server has left may still give old rows to applications that ask it. %s",
 										 wrong),
 								psprintf("If it is gone for good: SELECT mlcache.forget_server(%s);",
@@ -189,7 +132,7 @@ mlc_farewell_forget(const char *name)
 		mlc_visit_remove(visit);
 		forgotten++;
 	}
-	mlc_trouble_clear(MyDatabaseId, &unreached, name);
+	mlc_trouble_clear(MyDatabaseId, &mlc_tenure_uncleared, name);
 	return forgotten;
 }
 
@@ -205,10 +148,9 @@ mlc_farewell_main(Datum arg)
 	BackgroundWorkerUnblockSignals();
 	CreateAuxProcessResourceOwner();
 
-	/* purges are the relay's code: this is a relay without targets */
-	mlc_relay = palloc0(sizeof(MlcRelay));
-	mlc_relay->context = mlc_relay->scratch = CurrentMemoryContext;
-	mlc_relay->flight = mlc_batch_create(CurrentMemoryContext, "flight");
+	/* Our targets keep their statistics where nobody sees them. */
+	mlc_relay = palloc0(sizeof(MlcRelayShared));
+	pg_atomic_init_u64(&mlc_relay->sweeps, 0);
 
 	/* to empty one takes long, so all are disarmed first */
 	foreach(lc, mlc_visit_list(InvalidOid))
@@ -257,37 +199,22 @@ mlc_farewell_tend(bool (*database_exists) (Oid dbid))
 	static BackgroundWorkerHandle *handle = NULL;
 	static uint64 tried = 0;
 	static int64 retry_at = 0;
-	BackgroundWorker worker = {
-		.bgw_name = "mlcache farewell",
-		.bgw_type = "mlcache farewell",
-		.bgw_flags = BGWORKER_SHMEM_ACCESS,
-		.bgw_start_time = BgWorkerStart_RecoveryFinished,
-		.bgw_restart_time = BGW_NEVER_RESTART,
-		.bgw_library_name = "mlcache",
-		.bgw_function_name = "mlc_farewell_main",
-		.bgw_notify_pid = MyProcPid
-	};
 	int64		now = mlc_grants_now();
-	MemoryContext old;
 	uint64		work;
-	bool		started;
 
 	if (mlc_process_runs(&handle))
 		return true;
 	work = look_for_work(database_exists);
 	if (work == 0 || MLC_FAULT_SKIP("farewell") || (work == tried && now < retry_at))
 		return true;
-	old = MemoryContextSwitchTo(TopMemoryContext);
-	started = RegisterDynamicBackgroundWorker(&worker, &handle);
-	MemoryContextSwitchTo(old);
-	if (!started)
+	if (!mlc_process_start("mlcache farewell", "mlc_farewell_main", InvalidOid, (Datum) 0, &handle))
 	{
-		(void) mlc_trouble_report(InvalidOid, &unreached, "max_worker_processes",
+		(void) mlc_trouble_report(InvalidOid, &mlc_tenure_uncleared, "max_worker_processes",
 								  "No worker process is free to clear a Redis that was left.",
 								  "Increase max_worker_processes and restart the server.");
 		return work == tried && now < retry_at + INSIST;
 	}
-	mlc_trouble_clear(InvalidOid, &unreached, "max_worker_processes");
+	mlc_trouble_clear(InvalidOid, &mlc_tenure_uncleared, "max_worker_processes");
 	tried = work;
 	retry_at = now + TRY_AGAIN;
 	return true;

@@ -10,8 +10,6 @@
 
 #include "postgres.h"
 
-#include "redis/visit.h"
-
 /*
  * For the launcher: starts the worker if there is work.  False: room must be
  * made for it.
@@ -22,8 +20,5 @@ extern bool mlc_farewell_tend(bool (*database_exists) (Oid dbid));
 extern int	mlc_farewell_forget(const char *name);
 
 extern PGDLLEXPORT void mlc_farewell_main(Datum arg);
-
-/* Nothing is left to do for this record of the server of that name. */
-extern void mlc_farewell_settle(const MlcVisit *visit, const char *name);
 
 #endif							/* MLC_LAUNCH_FAREWELL_H */

@@ -55,7 +55,7 @@ mlc_event_has_body(MlcOp op)
 
 /* Is it about keys that it does not name? */
 static inline bool
-mlc_event_is_sweep(MlcOp op)
+mlc_event_is_bulk(MlcOp op)
 {
 	return op == MLC_OP_TAG || op == MLC_OP_PATTERN || op == MLC_OP_FETCHED;
 }

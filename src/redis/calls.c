@@ -29,15 +29,12 @@ add_args(MlcCommand *cmd, const MlcArgs *args, const MlcArgs *between)
 MlcCall *
 mlc_call(const char *function, const char *answer, const char *format,...)
 {
-	MlcCall    *call = palloc(sizeof(MlcCall));
+	MlcCall    *call = mlc_call_plain("FCALL", answer);
 	MlcCommand *cmd = &call->cmd;
 	size_t		ntexts = 0;
 	va_list		args;
 
 	call->function = function;
-	call->answer = answer;
-	mlc_command_init(cmd);
-	mlc_command_add_cstr(cmd, "FCALL");
 	mlc_command_add_cstr(cmd, function);
 	mlc_command_add_cstr(cmd, "0");
 	va_start(args, format);
@@ -88,6 +85,29 @@ mlc_call(const char *function, const char *answer, const char *format,...)
 		}
 	}
 	va_end(args);
+	return call;
+}
+
+MlcCall *
+mlc_call_plain(const char *command, const char *answer)
+{
+	MlcCall    *call = palloc(sizeof(MlcCall));
+
+	call->function = command;
+	call->answer = answer;
+	mlc_command_init(&call->cmd);
+	mlc_command_add_cstr(&call->cmd, command);
+	return call;
+}
+
+MlcCall *
+mlc_call_scan(const char *cursor, const char *glob)
+{
+	const char *args[] = {cursor, "MATCH", glob, "COUNT", "1000"};
+	MlcCall    *call = mlc_call_plain("SCAN", "[sS");
+
+	for (size_t i = 0; i < lengthof(args); i++)
+		mlc_command_add_cstr(&call->cmd, args[i]);
 	return call;
 }
 

@@ -12,11 +12,13 @@
 #include "postgres.h"
 
 #include "base/fault.h"
+#include "base/list.h"
+#include "decode/intake.h"
+#include "deliver/frontier.h"
 #include "http/options.h"
 #include "http/position.h"
 #include "http/purger.h"
 #include "relay/edge.h"
-#include "relay/relay.h"
 #include "utils/memutils.h"
 
 #define FAREWELL 2000			/* ms */
@@ -30,7 +32,7 @@ static void
 close_gap(MlcPurger *purger)
 {
 	if (!MLC_FAULT_SKIP("edge-gap"))
-		mlc_purger_add(purger, NULL, 0, mlc_relay->position.lsn);
+		mlc_purger_add(purger, NULL, 0, mlc_intake_position().lsn);
 }
 
 /* Takes the purger of this cache out of the list, or makes one. */
@@ -69,7 +71,7 @@ destroy_all(void)
 void
 mlc_edge_load(void)
 {
-	MemoryContext context = AllocSetContextCreate(mlc_relay->context, "mlcache HTTP options",
+	MemoryContext context = AllocSetContextCreate(TopMemoryContext, "mlcache HTTP options",
 												  ALLOCSET_SMALL_SIZES);
 	MemoryContext old = MemoryContextSwitchTo(context);
 	List	   *wanted = NIL;
@@ -94,7 +96,7 @@ note(MlcRelayRule *rule, const char *text, uint32 len, MlcVersion version)
 	{
 		MlcPurger  *purger = lfirst(lc);
 
-		if (mlc_rule_names(rule->servers, rule->nservers, purger->server->name))
+		if (mlc_rulebook_names(rule, purger->server->name))
 			mlc_purger_add(purger, text, len, version.lsn);
 	}
 }
@@ -108,35 +110,32 @@ mlc_edge_note(MlcBatch *batch)
 		return;
 	foreach(lc, batch->purges)
 	{
-		MlcBatchPurge *purge = lfirst(lc);
+		MlcBatchEvent *purge = lfirst(lc);
 
 		note(purge->rule, NULL, 0, purge->version);
 	}
 	for (int i = 0; i < batch->nevents; i++)
 	{
 		MlcBatchEvent *event = &batch->events[i];
-		uint32		len;
-		const char *text = mlc_batch_text(event, &len);
 
 		if (!event->dead && event->op != MLC_OP_TOUCH)
-			note(event->rule, event->op == MLC_OP_PATTERN ? NULL : text, len, event->version);
+			note(event->rule, event->op == MLC_OP_PATTERN ? NULL : event->key, event->keylen,
+				 event->version);
 	}
-	if (batch->sweeps)
-		mlc_edge_note(batch->sweeps);
 }
 
 /* What has been noted, and applied by every Redis that is not given up. */
 static XLogRecPtr
-applied_by_redis(void)
+applied_by_redis(XLogRecPtr sent)
 {
-	XLogRecPtr	lowest = mlc_flow_sent().lsn;
+	XLogRecPtr	lowest = sent;
 
-	for (int i = 0; i < mlc_relay->ntargets && !MLC_FAULT_SKIP("edge-order"); i++)
+	if (MLC_FAULT_SKIP("edge-order"))
+		return sent;
+	foreach_ptr(MlcTarget, target, mlc_targets)
 	{
-		MlcTarget  *target = mlc_relay->targets[i];
-
 		if (mlc_target_is_live(target))
-			lowest = Min(lowest, target->applied.lsn);
+			lowest = Min(lowest, target->frontier->applied.lsn);
 		else if (target->state != MLC_TARGET_GIVEN_UP)
 			return InvalidXLogRecPtr;
 	}
@@ -144,14 +143,14 @@ applied_by_redis(void)
 }
 
 void
-mlc_edge_run(void)
+mlc_edge_run(XLogRecPtr sent)
 {
 	ListCell   *lc;
 
 	timeout = PG_INT32_MAX;
 	foreach(lc, purgers)
 	{
-		long		wanted = mlc_purger_run(lfirst(lc), applied_by_redis());
+		long		wanted = mlc_purger_run(lfirst(lc), applied_by_redis(sent));
 
 		timeout = Min(timeout, wanted);
 	}
@@ -183,10 +182,10 @@ mlc_edge_rewound(void)
 }
 
 void
-mlc_edge_retire(void)
+mlc_edge_retire(XLogRecPtr sent)
 {
 	TimestampTz until = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), FAREWELL);
-	XLogRecPtr	end = mlc_relay->position.lsn;
+	XLogRecPtr	end = mlc_intake_position().lsn;
 	ListCell   *lc;
 
 	foreach(lc, purgers)
@@ -195,7 +194,7 @@ mlc_edge_retire(void)
 
 		while (mlc_backlog_is_due(&purger->changes, end) && GetCurrentTimestamp() < until)
 		{
-			mlc_edge_run();
+			mlc_edge_run(sent);
 			mlc_call_nap();
 		}
 		if (mlc_backlog_is_due(&purger->changes, end))

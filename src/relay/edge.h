@@ -18,8 +18,8 @@ extern void mlc_edge_load(void);
 /* Notes the keys and tags of a batch that goes to Redis. */
 extern void mlc_edge_note(MlcBatch *batch);
 
-/* Purges what Redis has applied, without waiting.  Once a turn. */
-extern void mlc_edge_run(void);
+/* Purges what Redis has applied, without waiting.  All up to sent was noted. */
+extern void mlc_edge_run(XLogRecPtr sent);
 
 /* For how many ms the relay may sleep after that. */
 extern long mlc_edge_timeout(void);
@@ -31,6 +31,6 @@ extern XLogRecPtr mlc_edge_rewind_to(XLogRecPtr start);
 extern void mlc_edge_rewound(void);
 
 /* No relay follows: waits a little for the last purges, and forgets them. */
-extern void mlc_edge_retire(void);
+extern void mlc_edge_retire(XLogRecPtr sent);
 
 #endif							/* MLC_RELAY_EDGE_H */

@@ -24,11 +24,14 @@
 #include "base/fault.h"
 #include "base/grow.h"
 #include "base/guc.h"
+#include "base/list.h"
 #include "base/wal.h"
 #include "capture/decode.h"
-#include "cluster/group.h"
 #include "common/hashfn.h"
-#include "deliver/deliver.h"
+#include "decode/catalogs.h"
+#include "decode/slot.h"
+#include "deliver/dialect.h"
+#include "deliver/pipeline.h"
 #include "lib/ilist.h"
 #include "miscadmin.h"
 #include "read/load.h"
@@ -36,7 +39,6 @@
 #include "redis/calls.h"
 #include "redis/size.h"
 #include "relay/refresh.h"
-#include "relay/relay.h"
 #include "utils/hsearch.h"
 #include "utils/memutils.h"
 #include "utils/resowner.h"
@@ -90,6 +92,7 @@ static TimestampTz asked_at;	/* when leases for them were asked for */
 typedef struct Lease
 {
 	MlcTarget  *target;			/* NULL: its connection is gone */
+	uint64		connection;		/* as the target had it when it was asked */
 	int			wish;			/* in taken */
 	bool		waiting;		/* for the answer to a question or a fill */
 	MlcKeyAnswer answer;		/* only its kind and versions last */
@@ -106,9 +109,9 @@ static uint32 first_number = 0; /* of leases[0], among all there ever were */
 static void
 tell(void)
 {
-	pg_atomic_write_u32(&mlc_relay->shared->reloads, nreplicas);
+	pg_atomic_write_u32(&mlc_relay->reloads, nreplicas);
 	if (nreplicas == 0)
-		pg_atomic_fetch_add_u64(&mlc_relay->shared->reloaded, 1);
+		pg_atomic_fetch_add_u64(&mlc_relay->reloaded, 1);
 }
 
 static uint64
@@ -138,6 +141,17 @@ is_full_for(const MlcBatchEvent *event)
 	return n >= QUEUE_MAX &&
 		(!event->rule->replicate ||
 		 n * (sizeof(Wish) + event->keylen) >= (Size) mlc_relay_work_mem * 1024);
+}
+
+/* The targets that a rule goes to, a bit for each number. */
+static uint64
+targets_of(const MlcRelayRule *rule)
+{
+	uint64		mask = 0;
+
+	foreach_ptr(MlcTarget, target, mlc_targets)
+		mask |= (uint64) mlc_rulebook_names(rule, target->server->name) << target->number;
+	return mask;
 }
 
 void
@@ -177,7 +191,7 @@ mlc_refresh_queue(MlcBatch *batch)
 		wish = hash_search(wishes, &hash, HASH_ENTER, &found);
 		if (found)
 		{
-			wish->mask |= event->rule->mask;
+			wish->mask |= targets_of(event->rule);
 			if (event->rule->replicate && !wish->replica)
 			{
 				wish->replica = true;
@@ -188,7 +202,7 @@ mlc_refresh_queue(MlcBatch *batch)
 			continue;
 		}
 		wish->rule = event->rule->id;
-		wish->mask = event->rule->mask;
+		wish->mask = targets_of(event->rule);
 		wish->replica = event->rule->replicate;
 		nreplicas += wish->replica;
 		dlist_push_tail(wish->replica ? &replicas : &others, &wish->node);
@@ -214,28 +228,28 @@ stop_waiting(Lease *lease)
 	lease->waiting = false;
 }
 
-void
-mlc_refresh_answered(MlcTarget *target, MlcExpect what, uint32 number,
-					 const MlcReply *reply)
+/* Any answer will do, since a reload only warms.  That to a fill reads as no lease. */
+static bool
+read_answer(MlcTarget *target, MlcReply *reply, void *number)
 {
-	uint32		at = number - first_number;
-	Lease	   *lease;
+	uint32		at = (uint32) (uintptr_t) number - first_number;
 
-	/* others may not have waited for it */
-	if (at >= (uint32) nleases || !leases[at].waiting ||
-		leases[at].target != target)
-		return;
-	lease = &leases[at];
-	stop_waiting(lease);
-	if (what == MLC_EXPECT_LEASE)
-		lease->answer = mlc_call_read_key(reply);
+	/* The others may not have waited for it. */
+	if (at < (uint32) nleases && leases[at].waiting && leases[at].target == target)
+	{
+		stop_waiting(&leases[at]);
+		leases[at].answer = mlc_call_read_key(reply);
+	}
+	return true;
 }
 
-void
-mlc_refresh_forget(MlcTarget *target)
+/* Forgets what was asked over connections that are gone, and their targets may be. */
+static void
+forget_closed(void)
 {
 	for (int i = 0; i < nleases; i++)
-		if (leases[i].target == target)
+		if (!list_member_ptr(mlc_targets, leases[i].target) ||
+			leases[i].target->connection != leases[i].connection)
 		{
 			stop_waiting(&leases[i]);
 			leases[i].target = NULL;
@@ -265,19 +279,14 @@ token(void)
 }
 
 static void
-send_call(Lease *lease, MlcExpect what, MlcCall *call)
+send_call(Lease *lease, MlcCall *call)
 {
-	MlcTarget  *target = lease->target;
+	uintptr_t	number = first_number + (lease - leases);
 
-	if (mlc_target_is_idle(target))
-	{
-		mlc_answer_forget(target);
-		target->sent_at = GetCurrentTimestamp();
-	}
-	mlc_call_append(target->conn, call);
+	call->answer = NULL;
+	mlc_pipeline_ask(lease->target, call, read_answer, (void *) number);
 	lease->waiting = true;
 	nwaiting++;
-	mlc_answer_expect_number(target, what, first_number + (lease - leases));
 }
 
 static Lease *
@@ -288,6 +297,7 @@ new_lease(MlcTarget *target, int wish)
 	leases = mlc_grow(context, leases, nleases, &leases_size, sizeof(Lease));
 	lease = &leases[nleases++];
 	lease->target = target;
+	lease->connection = target->connection;
 	lease->wish = wish;
 	lease->waiting = false;
 	lease->answer.kind = MLC_ANSWER_NONE;
@@ -313,22 +323,22 @@ ask_target(MlcTarget *target)
 		Wish	   *wish = &taken[i];
 
 		if ((wish->mask & (UINT64CONST(1) << target->number)) == 0 ||
-			!mlc_group_owns(target, wish->key, wish->keylen))
+			!target->dialect->holds(target, wish->key, wish->keylen))
 			continue;
-		send_call(new_lease(target, i), MLC_EXPECT_LEASE,
+		send_call(new_lease(target, i),
 				  mlc_call_get(mlc_call_args(wish->key, wish->keylen), token(), LEASE_MS,
-							   target->ns, false));
+							   target->server->ns, false));
 	}
 	push(target);
 }
 
 static void
-ask(MlcTarget **targets, int ntargets)
+ask(void)
 {
 	asking = true;
 	asked_at = GetCurrentTimestamp();
-	for (int i = 0; i < ntargets; i++)
-		ask_target(targets[i]);
+	foreach_ptr(MlcTarget, target, mlc_targets)
+		ask_target(target);
 }
 
 static void
@@ -340,9 +350,9 @@ fill(Lease *lease, MlcRule *rule, MlcLoad found, const char *payload,
 	int64		ttl = !absent ? rule->ttl : rule->negative_ttl ? rule->negative_ttl : mlc_negative_ttl;
 
 	mlc_size_sent(lease->target->conn, wish->key, wish->keylen, payloadlen);
-	send_call(lease, MLC_EXPECT_FILL,
+	send_call(lease,
 			  mlc_call_fill(wish->key, wish->keylen, token(), absent ? NULL : payload,
-							payloadlen, ttl, lease->answer.applied, hi, lease->target->ns));
+							payloadlen, ttl, lease->answer.applied, hi, lease->target->server->ns));
 }
 
 /* Readers need not wait for a lease that we have no use for. */
@@ -353,8 +363,8 @@ give_back(Lease *lease)
 
 	if (MLC_FAULT_SKIP("relay-refresh-give-back"))
 		return;
-	send_call(lease, MLC_EXPECT_FILL,
-			  mlc_call_invalidate(mlc_call_args(wish->key, wish->keylen), lease->target->ns,
+	send_call(lease,
+			  mlc_call_invalidate(mlc_call_args(wish->key, wish->keylen), lease->target->server->ns,
 								  "", NULL));
 }
 
@@ -544,14 +554,6 @@ finish(void)
 	drop_loaded();
 }
 
-/* Is there WAL that nobody has decoded yet? */
-static bool
-commits_wait(void)
-{
-	return mlc_relay->caught_up < GetFlushRecPtr(NULL) ||
-		mlc_relay->caught_up < pg_atomic_read_u64(&mlc_relay->shared->want_lsn);
-}
-
 /* May they run out while the next one is loaded?  The first is tried anyway. */
 static bool
 leases_are_old(void)
@@ -569,43 +571,43 @@ load_some(void)
 	TimestampTz began = GetCurrentTimestamp();
 	TimestampTz now = began;
 
-	mlc_upkeep_forget_catalogs();
+	mlc_catalogs_forget();
 	while (nloaded < ntaken && !leases_are_old())
 	{
 		reload(nloaded++);
 		now = GetCurrentTimestamp();
-		if (commits_wait() && !MLC_FAULT_SKIP("relay-refresh-budget") &&
+		if (mlc_slot_has_more() && !MLC_FAULT_SKIP("relay-refresh-budget") &&
 			TimestampDifferenceExceeds(began, now, BUDGET))
 			break;
 	}
 	loading += now - began;
-	mlc_upkeep_forget_catalogs();
+	mlc_catalogs_forget();
 }
 
 /* A server that is being caught up gives no leases yet, but needs its replicas. */
 static bool
 awaits_arming(void)
 {
-	for (int i = 0; i < mlc_relay->ntargets; i++)
-		if (mlc_relay->targets[i]->state == MLC_TARGET_ARMED)
-			return false;
-	return ntaken == 0 && nreplicas > 0 && mlc_upkeep_is_catching_up();
+	return ntaken == 0 && nreplicas > 0 &&
+		!mlc_target_any(MLC_TARGET_ARMED) && mlc_target_any(MLC_TARGET_CATCHUP);
 }
 
 bool
 mlc_refresh_is_waiting(void)
 {
+	forget_closed();
 	return (nwaiting > 0 && (asking || nloaded == ntaken)) || awaits_arming();
 }
 
 void
-mlc_refresh_run(MlcTarget **targets, int ntargets)
+mlc_refresh_run(void)
 {
+	forget_closed();
 	forgo_late_leases();
 	if (ntaken == 0 && mlc_refresh_pending() > 0 && !awaits_arming())
 	{
 		take();
-		ask(targets, ntargets);
+		ask();
 	}
 	if (ntaken == 0 || mlc_refresh_is_waiting())
 		return;
@@ -613,14 +615,14 @@ mlc_refresh_run(MlcTarget **targets, int ntargets)
 	if (nloaded < ntaken)
 	{
 		load_some();
-		for (int i = 0; i < ntargets; i++)
-			push(targets[i]);
+		foreach_ptr(MlcTarget, target, mlc_targets)
+			push(target);
 	}
 	if (nloaded == ntaken && nwaiting == 0)
 		finish();
 	else if (nloaded < ntaken && leases_are_old())
 	{
 		drop_loaded();
-		ask(targets, ntargets);
+		ask();
 	}
 }

@@ -11,7 +11,6 @@
 #include "postgres.h"
 
 #include "decode/batch.h"
-#include "deliver/target.h"
 
 /* Remembers the batch's refresh keys; copies. */
 extern void mlc_refresh_queue(MlcBatch *batch);
@@ -25,16 +24,9 @@ extern int	mlc_refresh_pending(void);
  * loads what they were given for; fills.  No batch must be in flight.  Ends
  * early when there is WAL to decode.
  */
-extern void mlc_refresh_run(MlcTarget **targets, int ntargets);
+extern void mlc_refresh_run(void);
 
 /* Is there nothing to do before a server answers? */
 extern bool mlc_refresh_is_waiting(void);
-
-/* An answer to a question (MLC_EXPECT_LEASE) or a fill of that number. */
-extern void mlc_refresh_answered(MlcTarget *target, MlcExpect what,
-								 uint32 number, const MlcReply *reply);
-
-/* The target's connection is gone, and with it all answers. */
-extern void mlc_refresh_forget(MlcTarget *target);
 
 #endif							/* MLC_RELAY_REFRESH_H */

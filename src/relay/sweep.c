@@ -1,8 +1,8 @@
 /*-------------------------------------------------------------------------
  *
  * relay/sweep.c
- *	  Strong rules, seen from the relay: marks that nobody ends any more,
- *	  prepared transactions, and when a server may be armed.
+ *	  Cleans up after strong commits: marks that nobody ends any more, and
+ *	  prepared transactions.
  *
  * A strong commit ends its marks itself.  Where it could not (the connection
  * went, the backend died, the transaction was prepared), the relay looks
@@ -21,21 +21,20 @@
  */
 #include "postgres.h"
 
-#include "access/transam.h"
-#include "access/xact.h"
 #include "base/fault.h"
+#include "base/list.h"
 #include "catalog/pg_inherits.h"
-#include "cluster/group.h"
+#include "decode/catalogs.h"
+#include "deliver/dialect.h"
+#include "deliver/pipeline.h"
+#include "deliver/reopen.h"
 #include "miscadmin.h"
 #include "redis/calls_deliver.h"
-#include "relay/relay.h"
+#include "relay/readers.h"
 #include "relay/sweep.h"
-#include "shm/l1.h"
+#include "shm/commits.h"
 #include "storage/lock.h"
-#include "storage/procarray.h"
 #include "utils/memutils.h"
-#include "utils/resowner.h"
-#include "utils/snapmgr.h"
 
 #define SCAN_COUNT "1000"
 #define SETTLE 2000				/* ms for late commands to arrive */
@@ -52,7 +51,7 @@ static struct
 	TimestampTz began;
 	bool		complete;		/* no server was left out */
 	int			ended;			/* marks */
-	char		cursor[MLC_MAX_TARGETS][24];	/* "": done */
+	char		cursor[MLC_MAX_TARGETS][MLC_CURSOR_LEN];	/* "": done */
 }			sweep;
 
 static uint64 asked = 0;		/* the last request that was noticed */
@@ -91,14 +90,12 @@ strong_relations(void)
 static bool
 any_prepared(void)
 {
-	ResourceOwner owner = CurrentResourceOwner;
 	LockData   *locks;
 	List	   *relids;
 	bool		found = false;
 
-	mlc_upkeep_forget_catalogs();
-	StartTransactionCommand();
-	PushActiveSnapshot(GetTransactionSnapshot());
+	mlc_catalogs_forget();
+	mlc_catalogs_begin();
 	relids = strong_relations();
 	locks = GetLockStatusData();
 	for (int i = 0; i < locks->nelements && !found; i++)
@@ -110,28 +107,25 @@ any_prepared(void)
 			lock->locktag.locktag_field1 == MyDatabaseId &&
 			list_member_oid(relids, lock->locktag.locktag_field2);
 	}
-	PopActiveSnapshot();
-	CommitTransactionCommand();
-	CurrentResourceOwner = owner;
-	mlc_upkeep_forget_catalogs();
+	mlc_catalogs_end();
+	mlc_catalogs_forget();
 	return found;
 }
 
 /* Notices that those prepared up to now are over. */
 static void
-resolve_prepared(TimestampTz now)
+resolve_prepared(TimestampTz now, bool strong)
 {
 	static MlcCommits *preparing = NULL;
 	static uint64 goal = 0;
 	static TimestampTz look_at = 0;
-	MlcRelayShared *shared = mlc_relay->shared;
 
-	if (!mlc_segment_is_prepared(shared) || now < look_at)
+	if (!mlc_segment_is_prepared(mlc_relay) || now < look_at)
 		return;
 	if (preparing == NULL)
 	{
-		goal = pg_atomic_read_u64(&shared->prepared);
-		preparing = mlc_commits_snapshot(mlc_relay->context, MyDatabaseId);
+		goal = pg_atomic_read_u64(&mlc_relay->prepared);
+		preparing = mlc_commits_snapshot(TopMemoryContext, MyDatabaseId);
 	}
 
 	/* who is about to prepare does not show its locks as prepared yet */
@@ -139,92 +133,51 @@ resolve_prepared(TimestampTz now)
 		return;
 	pfree(preparing);
 	preparing = NULL;
-	if (mlc_relay->strong && any_prepared())
+	if (strong && any_prepared())
 	{
 		look_at = TimestampTzPlusMilliseconds(now, LOOK_AGAIN);
 		return;
 	}
 
 	/* lines that were filled before they were prepared may be old */
-	mlc_l1_shut(shared);
-	mlc_relay->l1_open = false;
-	pg_atomic_write_u64(&shared->resolved, goal);
-}
-
-bool
-mlc_sweep_may_arm(MlcCommits *commits)
-{
-	if (MLC_FAULT_SKIP("relay-commits-over"))
-		return true;
-	return mlc_commits_are_over(commits) &&
-		!mlc_segment_is_prepared(mlc_relay->shared);
+	mlc_readers_shut();
+	pg_atomic_write_u64(&mlc_relay->resolved, goal);
 }
 
 /* ---- marks ---- */
 
-bool
-mlc_sweep_owner_is_gone(const char *owner)
-{
-	FullTransactionId next = ReadNextFullTransactionId();
-	unsigned long long full;
-	char	   *end;
-
-	full = strtoull(owner, &end, 16);
-	if (end == owner || *end != '-')
-		return false;			/* not of our making */
-
-	/* of another timeline, or so old that its number is somebody else's */
-	if (full >= U64FromFullTransactionId(next) ||
-		U64FromFullTransactionId(next) - full > PG_INT32_MAX)
-		return true;
-	return !TransactionIdIsInProgress((TransactionId) full);
-}
-
-static bool
-end_mark(MlcTarget *target, MlcReply *key, MlcReply *owner)
-{
-	MlcArgs    *keys = mlc_call_args(key->str, key->len);
-
-	if (!mlc_group_ask_anyway(target))
-		return false;
-	sweep.ended++;
-	return mlc_target_call(target, target->group ? mlc_call_remove(keys, target->ns, owner->str) :
-						   mlc_call_invalidate(keys, target->ns, owner->str, NULL)) != NULL;
-}
-
-/* Ends what is over among {key, owner, key, owner...}.  False: it is down. */
-static bool
+/* Ends those that are over among {key, owner, key, owner...}. */
+static void
 end_marks(MlcTarget *target, const MlcReply *marks)
 {
-	ResourceOwner owner = CurrentResourceOwner;
-	bool	   *gone = palloc0(sizeof(bool) * (marks->nelements / 2 + 1));
-	bool		live = true;
+	bool	   *gone = palloc0(sizeof(bool) * marks->nelements);
 
-	StartTransactionCommand();
-	(void) GetTransactionSnapshot();
+	mlc_catalogs_begin();
 	for (size_t i = 0; i + 1 < marks->nelements; i += 2)
-		gone[i / 2] = mlc_sweep_owner_is_gone(marks->elements[i + 1]->str);
-	CommitTransactionCommand();
-	CurrentResourceOwner = owner;
-	MemoryContextSwitchTo(mlc_relay->scratch);
-	for (size_t i = 0; i + 1 < marks->nelements && live; i += 2)
-		if (gone[i / 2])
-			live = end_mark(target, marks->elements[i], marks->elements[i + 1]);
-	return live;
+		gone[i] = mlc_commits_owner_is_gone(marks->elements[i + 1]->str);
+	mlc_catalogs_end();
+	for (size_t i = 0; i + 1 < marks->nelements; i += 2)
+	{
+		MlcReply   *key = marks->elements[i];
+
+		sweep.ended += gone[i];
+		if (gone[i] && !target->dialect->remove(target, mlc_call_args(key->str, key->len),
+												marks->elements[i + 1]->str))
+			return;
+	}
 }
 
 /* One step of the scan of one server. */
 static void
-scan_step(MlcTarget *target, char *cursor, size_t size)
+scan_step(MlcTarget *target, char *cursor)
 {
-	MlcCall    *call = mlc_call_sweep(target->ns, cursor, SCAN_COUNT);
+	MlcCall    *call = mlc_call_sweep(target->server->ns, cursor, SCAN_COUNT);
 	MlcStepAnswer step;
 
-	if (!mlc_group_ask_anyway(target) ||
-		!mlc_call_read_step(mlc_target_call(target, call), &step))
+	if (!mlc_call_read_step(target->dialect->call(target, call), &step))
 		return;
-	strlcpy(cursor, strcmp(step.cursor, "0") == 0 ? "" : step.cursor, size);
-	(void) end_marks(target, step.keys);
+	strlcpy(cursor, strcmp(step.cursor, "0") == 0 ? "" : step.cursor, MLC_CURSOR_LEN);
+	end_marks(target, step.keys);
 }
 
 static void
@@ -236,8 +189,8 @@ begin_scan(TimestampTz now)
 	sweep.began = now;
 	sweep.complete = true;
 	sweep.ended = 0;
-	for (int i = 0; i < mlc_relay->ntargets; i++)
-		mlc_relay->targets[i]->all_open = false;
+	foreach_ptr(MlcTarget, target, mlc_targets)
+		mlc_reopen_doubt(target);
 	for (int i = 0; i < MLC_MAX_TARGETS; i++)
 		strcpy(sweep.cursor[i], "0");
 }
@@ -263,19 +216,17 @@ continue_scan(TimestampTz now)
 {
 	bool		finished = true;
 
-	for (int i = 0; i < mlc_relay->ntargets; i++)
+	foreach_ptr(MlcTarget, target, mlc_targets)
 	{
-		MlcTarget  *target = mlc_relay->targets[i];
-
-		if (sweep.cursor[i][0] == '\0')
+		if (sweep.cursor[target->number][0] == '\0')
 			continue;
 		if (!mlc_target_is_live(target) || target->aside)
 			sweep.complete = false;
 		else
 		{
 			finished = false;
-			if (mlc_target_is_idle(target))
-				scan_step(target, sweep.cursor[i], sizeof(sweep.cursor[i]));
+			if (mlc_pipeline_is_idle(target))
+				scan_step(target, sweep.cursor[target->number]);
 		}
 	}
 	if (finished)
@@ -283,13 +234,13 @@ continue_scan(TimestampTz now)
 }
 
 void
-mlc_sweep_run(void)
+mlc_sweep_run(bool strong)
 {
 	TimestampTz now = GetCurrentTimestamp();
-	uint64		wanted = pg_atomic_read_u64(&mlc_relay->shared->sweeps);
+	uint64		wanted = pg_atomic_read_u64(&mlc_relay->sweeps);
 
-	resolve_prepared(now);
-	if (!mlc_relay->strong || MLC_FAULT_SKIP("relay-sweep"))
+	resolve_prepared(now, strong);
+	if (!strong || MLC_FAULT_SKIP("relay-sweep"))
 		return;
 	if (wanted != asked)
 	{
@@ -301,7 +252,7 @@ mlc_sweep_run(void)
 		sweep.under_way = false;	/* other targets now: once more */
 	if (sweep.under_way)
 		continue_scan(now);
-	else if ((done != asked || mlc_segment_is_prepared(mlc_relay->shared)) &&
+	else if ((done != asked || mlc_segment_is_prepared(mlc_relay)) &&
 			 now >= next_at)
 		begin_scan(now);
 }

@@ -1,45 +1,35 @@
 /*-------------------------------------------------------------------------
  *
  * relay/upkeep.c
- *	  Catalogs, connections, the slot's confirmed position.
- *
- * The slot is confirmed behind what every server knows to be applied there, and
- * a window behind that, so that a Redis which lost its last writes can be caught
- * up.  A target for which the slot holds too much is given up.
+ *	  Keeps the destinations as the catalogs define them, connected and armed.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
-#include "access/xact.h"
 #include "base/fault.h"
-#include "base/grow.h"
-#include "base/guc.h"
-#include "base/wal.h"
+#include "base/list.h"
 #include "cluster/group.h"
 #include "commands/extension.h"
+#include "decode/catalogs.h"
+#include "decode/intake.h"
 #include "decode/slot.h"
-#include "deliver/free.h"
+#include "deliver/arming.h"
+#include "deliver/bulk.h"
+#include "deliver/frontier.h"
+#include "deliver/pipeline.h"
+#include "deliver/purge.h"
+#include "deliver/reopen.h"
+#include "deliver/single.h"
 #include "deliver/tenure.h"
 #include "deliver/term.h"
 #include "miscadmin.h"
-#include "model/rule.h"
-#include "redis/server.h"
+#include "relay/confirm.h"
 #include "relay/edge.h"
-#include "relay/relay.h"
-#include "relay/reopen.h"
-#include "relay/sweep.h"
-#include "utils/inval.h"
+#include "relay/flow.h"
+#include "relay/readers.h"
+#include "relay/upkeep.h"
 #include "utils/memutils.h"
-#include "utils/resowner.h"
-#include "utils/snapmgr.h"
-#include "utils/syscache.h"
-
-#define SAVE_DISTANCE 10000		/* ms between writes of a failover slot, at
-								 * most */
-
-static volatile bool catalogs_changed = true;
-static uint64 rule_changes = 0;
 
 /* What the relay needs to know of the row that stands for free keys. */
 static const MlcRule free_rule = {
@@ -48,415 +38,232 @@ static const MlcRule free_rule = {
 	.consistency = MLC_EVENTUAL
 };
 
-/*
- * Decoding sees the catalogs as they were, everything else here as they are,
- * and both through the same caches: they are emptied whenever the view
- * changes.  Invalidation messages cannot do that, since a message of now has
- * its place in the past only where decoding meets it.
- */
-void
-mlc_upkeep_forget_catalogs(void)
+static bool has_strong = false;
+
+/* ---- the catalogs ---- */
+
+const MlcDestinationKind *
+mlc_upkeep_kind_of(const MlcServer *server)
 {
-	bool		changed = catalogs_changed;
-	uint64		rules = mlc_rule_changes;
-
-	if (MLC_FAULT_SKIP("relay-forget-catalogs"))
-		return;
-	InvalidateSystemCaches();
-
-	/* that was us: nothing has changed */
-	catalogs_changed = changed;
-	rule_changes += mlc_rule_changes - rules;
+	return server->options.nseeds > 0 ? &mlc_group_kind : &mlc_single_kind;
 }
 
 static void
-syscache_changed(Datum arg, int cacheid, uint32 hash)
+add_destination(Oid serverid)
 {
-	catalogs_changed = true;
+	MemoryContext context = AllocSetContextCreate(TopMemoryContext, "mlcache destination",
+												  ALLOCSET_DEFAULT_SIZES);
+	MemoryContext old = MemoryContextSwitchTo(context);
+	MlcServer  *server = mlc_server_find(serverid);
+
+	MemoryContextSwitchTo(old);
+	if (server && mlc_target_has_room())
+		(void) mlc_destination_create(mlc_upkeep_kind_of(server), server, context);
+	else
+		MemoryContextDelete(context);
 }
 
-void
-mlc_upkeep_drop_target(int i)
+/* False: its server is gone or has other options, and it has been destroyed. */
+static bool
+update_destination(MlcDestination *destination)
 {
-	MlcTarget  *target = mlc_relay->targets[i];
-	MlcGroup   *group = target->group;
-	bool		last = group != NULL;
+	MlcServer  *was = destination->server;
+	MlcServer  *is = mlc_server_find(was->serverid);
+	bool		same = is && strcmp(is->fingerprint, was->fingerprint) == 0;
 
-	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
-	memset(&mlc_relay->shared->targets[target->number], 0, sizeof(MlcTargetStat));
-	LWLockRelease(mlc_shared->lock);
-	mlc_target_destroy(target);
-	mlc_relay->targets[i] = mlc_relay->targets[--mlc_relay->ntargets];
-	mlc_relay->rules_generation++;
-	for (int k = 0; k < mlc_relay->ntargets; k++)
-		last &= mlc_relay->targets[k]->group != group;
-	if (last)
-		mlc_group_destroy(group);
-}
-
-static int
-free_number(void)
-{
-	for (int number = 0; number < MLC_MAX_TARGETS; number++)
+	foreach_ptr(MlcTarget, target, destination->targets)
 	{
-		bool		used = false;
-
-		for (int i = 0; i < mlc_relay->ntargets; i++)
-			used |= mlc_relay->targets[i]->number == number;
-		if (!used)
-			return number;
+		if (is == NULL || is->place != was->place)
+			mlc_tenure_close(target);
+		if (same && is->paused != was->paused)
+			mlc_target_pause(target, is->paused);
 	}
-	return -1;
+	if (same)
+		was->paused = is->paused;
+	else
+		mlc_destination_destroy(destination);
+	return same;
 }
 
-/* A free number, and its entry in shared memory; -1: there are too many. */
-static int
-claim_number(Oid serverid)
-{
-	int			number = free_number();
-
-	if (number < 0)
-	{
-		ereport(WARNING,
-				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
-				 errmsg("mlcache serves the first %d servers only",
-						MLC_MAX_TARGETS)));
-		return -1;
-	}
-	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
-	memset(&mlc_relay->shared->targets[number], 0, sizeof(MlcTargetStat));
-	mlc_relay->shared->targets[number].serverid = serverid;
-	mlc_relay->shared->targets[number].state = MLC_TARGET_DOWN;
-	mlc_relay->shared->targets[number].catch_up_at = GetCurrentTimestamp();
-	LWLockRelease(mlc_shared->lock);
-	return number;
-}
-
-MlcTarget *
-mlc_upkeep_add_member(MlcGroup *group)
-{
-	int			number = claim_number(group->server->serverid);
-	MlcTarget  *target;
-
-	if (number < 0)
-		return NULL;
-	target = mlc_target_create_member(group, group->server, mlc_relay->context,
-									  number, &mlc_relay->shared->targets[number]);
-	mlc_relay->targets[mlc_relay->ntargets++] = target;
-	mlc_relay->rules_generation++;
-	return target;
-}
-
-/* Makes the list of targets what the catalogs say.  In a transaction. */
 static void
-load_targets(void)
+load_destinations(void)
 {
-	List	   *servers = mlc_server_all();
+	List	   *missing = list_copy(mlc_server_all());
 	ListCell   *lc;
 
-	for (int i = mlc_relay->ntargets - 1; i >= 0; i--)
+	foreach_ptr(MlcDestination, destination, list_copy(mlc_destinations))
 	{
-		MlcTarget  *target = mlc_relay->targets[i];
-		MlcServer  *server = mlc_server_find(target->serverid);
-
-		if (server == NULL || server->place != target->server->place)
-			mlc_tenure_close(target);
-		if (server == NULL || strcmp(server->fingerprint, target->fingerprint) != 0)
-			mlc_upkeep_drop_target(i);
+		if (update_destination(destination))
+			missing = list_delete_oid(missing, destination->server->serverid);
 	}
-	foreach(lc, servers)
-	{
-		Oid			serverid = lfirst_oid(lc);
-		MlcServer  *server = mlc_server_find(serverid);
-		bool		known = false;
-		MlcTarget  *target;
-		int			number;
-
-		for (int i = 0; i < mlc_relay->ntargets; i++)
-			known |= mlc_relay->targets[i]->serverid == serverid;
-		if (known || server == NULL)
-			continue;
-		if (server->options.nseeds > 0)
-		{
-			(void) mlc_upkeep_add_member(mlc_group_create(serverid));
-			continue;
-		}
-		number = claim_number(serverid);
-		if (number < 0)
-			break;
-		target = mlc_target_create(mlc_relay->context, serverid, number,
-								   &mlc_relay->shared->targets[number]);
-		mlc_relay->targets[mlc_relay->ntargets++] = target;
-		mlc_relay->rules_generation++;
-	}
-
-	for (int i = 0; i < mlc_relay->ntargets; i++)
-	{
-		MlcTarget  *target = mlc_relay->targets[i];
-		MlcServer  *server = mlc_server_find(target->serverid);
-
-		if (server && server->paused != target->paused)
-			mlc_target_pause(target, server->paused);
-	}
+	foreach(lc, missing)
+		add_destination(lfirst_oid(lc));
 }
 
-/*
- * Reads rules and servers.  False if this database needs no relay: no
- * extension, or no rules (which must stay true while we look, see attach).
- */
 bool
 mlc_upkeep_load(void)
 {
-	ResourceOwner owner = CurrentResourceOwner;
-	MemoryContext old;
 	List	   *rules;
-	ListCell   *lc;
 
-	mlc_upkeep_forget_catalogs();
-	catalogs_changed = false;
-	rule_changes = mlc_rule_changes;
-	StartTransactionCommand();
-	PushActiveSnapshot(GetTransactionSnapshot());
+	mlc_catalogs_forget();
+	(void) mlc_catalogs_have_changed();
+	mlc_catalogs_begin();
 	mlc_rule_look_at_present();
 	rules = OidIsValid(get_extension_oid("mlcache", true)) ? mlc_rule_every() : NIL;
-
-	/* where the last rule went before we came its keys are still to be purged */
-	if (rules != NIL ||
-		(!mlc_relay->shared->settled && OidIsValid(mlc_rule_relid()) &&
-		 mlc_slot_usage(MyDatabaseId, NULL, NULL) >= 0 &&
-		 !MLC_FAULT_SKIP("relay-last-rule")))
+	has_strong = false;
+	foreach_ptr(MlcRule, rule, rules)
 	{
-		old = CurrentMemoryContext;
-		load_targets();
+		(void) mlc_rulebook_enter(rule);
+		has_strong |= rule->consistency == MLC_STRONG;
+	}
+
+	/* If the last rule went before we came, its keys are still to be purged. */
+	if (rules != NIL ||
+		(!mlc_relay->settled && OidIsValid(mlc_rule_relid()) &&
+		 mlc_slot_usage(MyDatabaseId, NULL, NULL) >= 0 && !MLC_FAULT_SKIP("relay-last-rule")))
+	{
+		(void) mlc_rulebook_enter(&free_rule);
+		load_destinations();
 		mlc_edge_load();
-		MemoryContextSwitchTo(old);
-		foreach(lc, rules)
-			(void) mlc_intake_rule(lfirst(lc));
-		(void) mlc_intake_rule(&free_rule);
 		mlc_tenure_loaded(rules);
 	}
-	mlc_relay->needed = rules != NIL;
-	mlc_relay->strong = false;
-	foreach(lc, rules)
-		mlc_relay->strong |= ((MlcRule *) lfirst(lc))->consistency == MLC_STRONG;
-	PopActiveSnapshot();
-	CommitTransactionCommand();
-	CurrentResourceOwner = owner;
-	mlc_upkeep_forget_catalogs();
+	mlc_catalogs_end();
+	mlc_catalogs_forget();
 	return rules != NIL;
+}
+
+bool
+mlc_upkeep_has_strong(void)
+{
+	return has_strong;
+}
+
+/* ---- connections ---- */
+
+static void
+discover(MlcDestination *destination)
+{
+	const char *error;
+
+	mlc_flow_finish();
+	error = destination->kind->discover(destination);
+	foreach_ptr(MlcTarget, target, destination->targets)
+	{
+		if (error && mlc_target_is_due(target))
+			mlc_target_fail(target, error);
+	}
+}
+
+static void
+check_target(MlcTarget *target)
+{
+	if (mlc_tenure_is_outdated(target))
+	{
+		mlc_flow_finish();
+		if (mlc_target_is_reached(target) && mlc_pipeline_drain(target))
+			(void) mlc_tenure_claim(target);
+	}
+
+	/* A session may have heard of another master, or have used one. */
+	if (mlc_target_is_live(target) &&
+		(!mlc_conn_is_current(target->conn) || !mlc_term_may_adopt(target)))
+		mlc_target_put_off(target, 0, NULL);
+}
+
+static void
+connect_target(MlcDestination *destination, MlcTarget *target)
+{
+	MlcVersion	applied;
+
+	if (!mlc_target_open(target) || !mlc_term_may_connect(target))
+		return;
+
+	/*
+	 * It may have to be purged, which takes time, so the batch in flight
+	 * comes first.
+	 */
+	mlc_flow_finish();
+	if (!mlc_target_load_library(target) || !destination->kind->connect(destination, target))
+		return;
+	mlc_readers_forget();
+	mlc_tenure_review();
+
+	/* What it has lost is not applied any more, and must be decoded again. */
+	applied = target->frontier->applied;
+	if (applied.lsn < pg_atomic_read_u64(&mlc_relay->applied_lsn))
+		pg_atomic_write_u64(&mlc_relay->applied_lsn, applied.lsn);
+	if (mlc_version_compare(applied, mlc_intake_position()) < 0 && !MLC_FAULT_SKIP("relay-rewind"))
+		destination->needs_rewind = true;
 }
 
 void
 mlc_upkeep_connect(void)
 {
-	TimestampTz now = GetCurrentTimestamp();
+	/* A target that falls due later than this has not been watched yet. */
+	TimestampTz began = GetCurrentTimestamp();
 
-	mlc_group_look_for_news();
-	mlc_group_look();
-	for (int i = 0; i < mlc_relay->ntargets; i++)
+	foreach_ptr(MlcDestination, destination, mlc_destinations)
 	{
-		MlcTarget  *target = mlc_relay->targets[i];
-
-		mlc_tenure_keep(target);
-		if (mlc_target_is_live(target) &&
-			(!mlc_conn_is_current(target->conn) || !mlc_term_may_adopt(target)))
+		if (destination->kind->watch && destination->kind->watch(destination, false))
+			discover(destination);
+		foreach_ptr(MlcTarget, target, destination->targets)
 		{
-			/* a session has heard of another master, or has used one */
-			mlc_target_put_off(target, 0, NULL);
+			check_target(target);
+			if (mlc_target_is_due(target) && target->retry_at <= began && !destination->unsure)
+				connect_target(destination, target);
 		}
-		if (target->group && target->group->stale)
-			continue;			/* nobody told us who the masters are */
-		if ((target->state != MLC_TARGET_DOWN &&
-			 target->state != MLC_TARGET_GIVEN_UP) ||
-			target->paused || now < target->retry_at)
-			continue;
-
-		if (!mlc_target_open(target) || !mlc_term_may_connect(target))
-			continue;
-
-		/* a purge takes time; what others have in flight comes first */
-		mlc_flow_finish();
-		if (mlc_target_connect(target, mlc_relay->position, mlc_slot_confirmed(),
-							   mlc_relay->rules))
-		{
-			mlc_flow_forget_l1();
-			mlc_tenure_review();
-
-			/* what it lost is not applied any more, for those who wait */
-			if (target->applied.lsn < pg_atomic_read_u64(&mlc_relay->shared->applied_lsn))
-				pg_atomic_write_u64(&mlc_relay->shared->applied_lsn,
-									target->applied.lsn);
-			if (mlc_version_compare(target->applied, mlc_relay->position) < 0 &&
-				!MLC_FAULT_SKIP("relay-rewind"))
-				mlc_relay->rewind = true;
-		}
-		MemoryContextSwitchTo(mlc_relay->scratch);
 	}
 }
 
 void
 mlc_upkeep_arm(void)
 {
-	/* every batch and every heartbeat tells Redis that we live */
-	long		quiet = TimestampDifferenceMilliseconds(Max(mlc_relay->last_publish,
-															mlc_relay->sent_at),
-														GetCurrentTimestamp());
+	long		quiet = TimestampDifferenceMilliseconds(mlc_flow_heard_at(), GetCurrentTimestamp());
 
-	for (int i = 0; i < mlc_relay->ntargets; i++)
+	foreach_ptr(MlcTarget, target, mlc_targets)
 	{
-		MlcTarget  *target = mlc_relay->targets[i];
-
-		if (mlc_target_is_idle(target) && !target->aside)
+		if (mlc_pipeline_is_idle(target) && !target->aside)
 			mlc_claim_heard(target->conn, target->server->place, quiet);
 		mlc_reopen_run(target);
-		if (target->commits && mlc_sweep_may_arm(target->commits))
-		{
-			/* what they changed lies before this */
-			pfree(target->commits);
-			target->commits = NULL;
-			target->arm_at = mlc_wal_insert_end();
-		}
-		if (target->state == MLC_TARGET_CATCHUP &&
-			mlc_target_is_idle(target) && target->commits == NULL &&
-			(target->applied.lsn >= target->arm_at ||
-			 MLC_FAULT_SKIP("relay-arm")))
-			(void) mlc_target_arm(target);
-		else if (target->state == MLC_TARGET_ARMED && target->backoff > 0 &&
-				 mlc_relay->caught_up >= target->arm_at)
-			target->backoff = 0;
-	}
-}
-
-/*
- * The lowest applied of the targets that the slot is held for, as the servers
- * know it: a relay that comes later asks them.
- */
-XLogRecPtr
-mlc_upkeep_lowest_applied(void)
-{
-	XLogRecPtr	lowest = mlc_relay->position.lsn;
-	uint64		limit = (uint64) mlc_slot_max_retained * 1024 * 1024;
-
-	if (MLC_FAULT_SKIP("relay-confirm"))
-		return lowest;
-	for (int i = 0; i < mlc_relay->ntargets; i++)
-	{
-		MlcTarget  *target = mlc_relay->targets[i];
-
-		if (!mlc_target_is_live(target))
-		{
-			if (target->state == MLC_TARGET_GIVEN_UP || target->tenure.refused)
-				continue;
-			if (mlc_slot_max_retained >= 0 && mlc_slot_retained() > limit)
-			{
-				ereport(WARNING,
-						(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
-						 errmsg("mlcache: server \"%s\" is given up", target->label),
-						 errdetail("The slot holds more than %d MB of WAL for it (mlcache.slot_max_retained). It is purged when it returns.",
-								   mlc_slot_max_retained)));
-				target->state = MLC_TARGET_GIVEN_UP;
-				LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
-				target->stat->state = MLC_TARGET_GIVEN_UP;
-				LWLockRelease(mlc_shared->lock);
-				continue;
-			}
-			return InvalidXLogRecPtr;
-		}
-		lowest = Min(lowest, target->known.lsn);
-	}
-	return lowest;
-}
-
-/*
- * Once a second: remembers what is applied, confirms what is old enough.  A
- * failover slot goes to disk with it, so less often.
- */
-static void
-confirm(TimestampTz now)
-{
-	static TimestampTz confirmed_at = 0;
-	int			distance = mlc_slot_is_failover() ?
-	Min(mlc_redelivery_window / 10, SAVE_DISTANCE) : 0;
-	XLogRecPtr	lowest = mlc_upkeep_lowest_applied();
-	int			old = 0;
-
-	if (XLogRecPtrIsInvalid(lowest))
-		return;
-	mlc_relay->marks = mlc_grow(mlc_relay->context, mlc_relay->marks, mlc_relay->nmarks,
-								&mlc_relay->marks_size, sizeof(MlcMark));
-	if (mlc_relay->nmarks == 0 || mlc_relay->marks[mlc_relay->nmarks - 1].lsn < lowest)
-	{
-		mlc_relay->marks[mlc_relay->nmarks].at = now;
-		mlc_relay->marks[mlc_relay->nmarks++].lsn = lowest;
-	}
-
-	while (old < mlc_relay->nmarks &&
-		   TimestampDifferenceExceeds(mlc_relay->marks[old].at, now,
-									  mlc_redelivery_window))
-		old++;
-	if (old > 0 && TimestampDifferenceExceeds(confirmed_at, now, distance))
-	{
-		XLogRecPtr	lsn = Min(mlc_relay->marks[old - 1].lsn, lowest);
-
-		MLC_FAULT("relay-before-confirm");
-		mlc_slot_confirm(lsn);
-		confirmed_at = now;
-		memmove(mlc_relay->marks, mlc_relay->marks + old,
-				sizeof(MlcMark) * (mlc_relay->nmarks - old));
-		mlc_relay->nmarks -= old;
+		mlc_arming_run(target);
 	}
 }
 
 void
 mlc_upkeep_every_second(void)
 {
+	static TimestampTz last = 0;
 	TimestampTz now = GetCurrentTimestamp();
 
-	if (!TimestampDifferenceExceeds(mlc_relay->last_second, now, 1000))
+	if (!TimestampDifferenceExceeds(last, now, 1000))
 		return;
-	mlc_relay->last_second = now;
-	confirm(now);
-	for (int i = 0; i < mlc_relay->ntargets; i++)
+	last = now;
+	mlc_confirm_run(now);
+	foreach_ptr(MlcDestination, destination, mlc_destinations)
 	{
-		MlcTarget  *target = mlc_relay->targets[i];
-
-		mlc_target_check_closed(target);
-		if (mlc_target_is_idle(target) && !target->aside &&
-			!mlc_relay->in_flight)
-			mlc_free_tidy(target);
+		foreach_ptr(MlcTarget, target, destination->targets)
+		{
+			mlc_pipeline_check_closed(target);
+			if (mlc_pipeline_is_idle(target) && !target->aside && !mlc_flow_in_flight())
+				mlc_bulk_tidy(target);
+		}
+		if (destination->kind->watch)
+			(void) destination->kind->watch(destination, true);
 	}
-
-	/* asked for as soon as a member has answered that */
-	mlc_group_want_news();
-	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
-	mlc_relay->shared->transactions += mlc_relay->transactions;
-	mlc_relay->shared->spilled += mlc_relay->spilled;
-	mlc_relay->shared->tli = mlc_relay->position.tli;
-	LWLockRelease(mlc_shared->lock);
-	mlc_relay->transactions = mlc_relay->spilled = 0;
-}
-
-bool
-mlc_upkeep_is_catching_up(void)
-{
-	for (int i = 0; i < mlc_relay->ntargets; i++)
-		if (mlc_relay->targets[i]->state == MLC_TARGET_CATCHUP)
-			return true;
-	return false;
-}
-
-bool
-mlc_upkeep_is_stale(void)
-{
-	return catalogs_changed || mlc_rule_changes != rule_changes;
+	mlc_intake_report();
 }
 
 void
-mlc_upkeep_init(void)
+mlc_upkeep_retire(void)
 {
-	CacheRegisterSyscacheCallback(FOREIGNSERVEROID, syscache_changed, (Datum) 0);
-	CacheRegisterSyscacheCallback(USERMAPPINGOID, syscache_changed, (Datum) 0);
-
-	/* where no server is left, only this tells of DROP EXTENSION */
-	CacheRegisterSyscacheCallback(FOREIGNDATAWRAPPEROID, syscache_changed, (Datum) 0);
+	foreach_ptr(MlcTarget, target, mlc_targets)
+	{
+		if (!mlc_pipeline_drain(target) || !mlc_purge_depart(target))
+			continue;
+		target->tenure->emptied = true;
+		ereport(LOG,
+				(errmsg("mlcache: server \"%s\" is purged", target->label),
+				 errdetail("This database has no cache rules any more.")));
+	}
+	mlc_tenure_retire();
 }

@@ -13,12 +13,14 @@
  */
 #include "postgres.h"
 
+#include "access/transam.h"
 #include "base/area.h"
 #include "base/compat.h"
 #include "miscadmin.h"
 #include "port/atomics.h"
 #include "shm/commits.h"
 #include "storage/proc.h"
+#include "storage/procarray.h"
 
 typedef struct Slot
 {
@@ -120,4 +122,22 @@ mlc_commits_are_over(MlcCommits *commits)
 		commits->n = last;
 	}
 	return true;
+}
+
+bool
+mlc_commits_owner_is_gone(const char *owner)
+{
+	FullTransactionId next = ReadNextFullTransactionId();
+	unsigned long long full;
+	char	   *end;
+
+	full = strtoull(owner, &end, 16);
+	if (end == owner || *end != '-')
+		return false;			/* not of our making */
+
+	/* of another timeline, or so old that its number is somebody else's */
+	if (full >= U64FromFullTransactionId(next) ||
+		U64FromFullTransactionId(next) - full > PG_INT32_MAX)
+		return true;
+	return !TransactionIdIsInProgress((TransactionId) full);
 }

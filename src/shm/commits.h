@@ -42,4 +42,10 @@ extern MlcCommits *mlc_commits_snapshot(MemoryContext context, Oid dbid);
 /* Are those of the snapshot over? */
 extern bool mlc_commits_are_over(MlcCommits *commits);
 
+/*
+ * Is the transaction over that the owner of a mark names (capture/marks.c)?  In
+ * a transaction with a snapshot.
+ */
+extern bool mlc_commits_owner_is_gone(const char *owner);
+
 #endif							/* MLC_SHM_COMMITS_H */

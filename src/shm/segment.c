@@ -17,6 +17,7 @@
 #include "shm/segment.h"
 
 MlcShared  *mlc_shared = NULL;
+MlcRelayShared *mlc_relay = NULL;
 
 static Size
 shared_size(void)

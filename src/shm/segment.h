@@ -168,6 +168,9 @@ typedef struct MlcShared
 /* NULL when the library was not preloaded. */
 extern MlcShared *mlc_shared;
 
+/* In a relay, its own entry. */
+extern MlcRelayShared *mlc_relay;
+
 /* Hooks for the request and start-up of shared memory.  From _PG_init only. */
 extern void mlc_segment_init(void);
 

@@ -1,0 +1,87 @@
+/*-------------------------------------------------------------------------
+ *
+ * decode/catalogs.c
+ *	  Looking at the present from a process that decodes the past.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "base/fault.h"
+#include "decode/catalogs.h"
+#include "model/rule.h"
+#include "utils/inval.h"
+#include "utils/resowner.h"
+#include "utils/snapmgr.h"
+#include "utils/syscache.h"
+
+static bool catalogs_changed = true;
+static uint64 rule_changes = 0;
+static MemoryContext caller_context;
+static ResourceOwner caller_owner;
+
+static void
+syscache_changed(Datum arg, int cacheid, uint32 hash)
+{
+	catalogs_changed = true;
+}
+
+void
+mlc_catalogs_watch(void)
+{
+	CacheRegisterSyscacheCallback(FOREIGNSERVEROID, syscache_changed, (Datum) 0);
+	CacheRegisterSyscacheCallback(USERMAPPINGOID, syscache_changed, (Datum) 0);
+
+	/* where no server is left, only this tells of DROP EXTENSION */
+	CacheRegisterSyscacheCallback(FOREIGNDATAWRAPPEROID, syscache_changed, (Datum) 0);
+}
+
+/*
+ * Decoding sees the catalogs as they were, everything else here as they are,
+ * and both through the same caches: they are emptied whenever the view
+ * changes.  Invalidation messages cannot do that, since a message of now has
+ * its place in the past only where decoding meets it.
+ */
+void
+mlc_catalogs_forget(void)
+{
+	bool		changed = catalogs_changed;
+	uint64		rules = mlc_rule_changes;
+
+	if (MLC_FAULT_SKIP("relay-forget-catalogs"))
+		return;
+	InvalidateSystemCaches();
+
+	/* that was us: nothing has changed */
+	catalogs_changed = changed;
+	rule_changes += mlc_rule_changes - rules;
+}
+
+bool
+mlc_catalogs_have_changed(void)
+{
+	bool		changed = catalogs_changed || mlc_rule_changes != rule_changes;
+
+	catalogs_changed = false;
+	rule_changes = mlc_rule_changes;
+	return changed;
+}
+
+void
+mlc_catalogs_begin(void)
+{
+	caller_context = CurrentMemoryContext;
+	caller_owner = CurrentResourceOwner;
+	StartTransactionCommand();
+	PushActiveSnapshot(GetTransactionSnapshot());
+}
+
+void
+mlc_catalogs_end(void)
+{
+	PopActiveSnapshot();
+	CommitTransactionCommand();
+	MemoryContextSwitchTo(caller_context);
+	CurrentResourceOwner = caller_owner;
+}

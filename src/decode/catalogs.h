@@ -1,0 +1,29 @@
+/*-------------------------------------------------------------------------
+ *
+ * decode/catalogs.h
+ *	  Looking at the present from a process that decodes the past.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_DECODE_CATALOGS_H
+#define MLC_DECODE_CATALOGS_H
+
+#include "postgres.h"
+
+/* Registers for changes of servers and user mappings.  Called once. */
+extern void mlc_catalogs_watch(void);
+
+/* Has a rule, a server or a user mapping changed since the last call? */
+extern bool mlc_catalogs_have_changed(void);
+
+/* Empties the catalog caches.  Needed before and after reading today's catalogs. */
+extern void mlc_catalogs_forget(void);
+
+/*
+ * A short transaction with an active snapshot, outside decoding.  Its end gives
+ * the caller its memory context and resource owner back.  They do not nest.
+ */
+extern void mlc_catalogs_begin(void);
+extern void mlc_catalogs_end(void);
+
+#endif							/* MLC_DECODE_CATALOGS_H */

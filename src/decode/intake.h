@@ -1,0 +1,61 @@
+/*-------------------------------------------------------------------------
+ *
+ * decode/intake.h
+ *	  Collects decoded events until they may be sent.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_DECODE_INTAKE_H
+#define MLC_DECODE_INTAKE_H
+
+#include "postgres.h"
+
+#include "decode/batch.h"
+
+struct ReorderBufferTXN;
+
+/* Forgets all that was collected.  Called whenever the slot has been rewound. */
+extern void mlc_intake_reset(void);
+
+/* The batch that is being filled.  Whoever sends it leaves it empty. */
+extern MlcBatch *mlc_intake_batch(void);
+
+/* Every commit up to this has been decoded and is visible. */
+extern MlcVersion mlc_intake_position(void);
+
+/* The given position, or an earlier one while changes of weak rules wait. */
+extern MlcVersion mlc_intake_limit(MlcVersion end);
+
+/* ---- while a transaction is decoded ---- */
+
+extern void mlc_intake_begin(const struct ReorderBufferTXN *txn, MlcVersion version);
+extern void mlc_intake_commit(void);
+
+/* Adds an event.  True: the batch is full and visible, and is to be sent now. */
+extern bool mlc_intake_add(const MlcEvent *event, const MlcRule *rule);
+
+/* The version and commit time of the last transaction that began. */
+extern MlcVersion mlc_intake_version(void);
+extern TimestampTz mlc_intake_committed(void);
+
+/* ---- between transactions ---- */
+
+/* Must something be sent before more is decoded? */
+extern bool mlc_intake_is_full(void);
+extern bool mlc_intake_has_weak(void);
+extern bool mlc_intake_has_spool(void);
+
+/* Waits until all that was decoded is visible, and moves the position there. */
+extern void mlc_intake_advance(void);
+
+/* Moves the changes of weak rules into the batch, if they are due or urgent. */
+extern void mlc_intake_release_weak(bool urgent);
+
+/* Fills the batch from the spool.  False: that was the last of it. */
+extern bool mlc_intake_unspool(void);
+extern void mlc_intake_drop_spool(void);
+
+/* Adds what was counted to the statistics in shared memory. */
+extern void mlc_intake_report(void);
+
+#endif							/* MLC_DECODE_INTAKE_H */

@@ -1,0 +1,49 @@
+/*-------------------------------------------------------------------------
+ *
+ * decode/rulebook.h
+ *	  The relay's copies of all rules that it has met.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_DECODE_RULEBOOK_H
+#define MLC_DECODE_RULEBOOK_H
+
+#include "postgres.h"
+
+#include "model/rule.h"
+
+/* What sending needs to know of a rule; lives as long as the relay. */
+typedef struct MlcRelayRule
+{
+	int32		id;				/* hash key */
+	MlcTemplate *template;		/* NULL: it gives no keys */
+	const char *key;			/* its text */
+	char	   *tag_glob;		/* of its tags, if they name columns */
+	char	   *names_glob;		/* of its keys, and all that is named by them */
+	int64		ttl;			/* ms; 0: none */
+	int64		stale;			/* ms that what is removed is kept; 0: not */
+	MlcConsistency consistency;
+	bool		degrade;		/* strong, but a commit may leave no marks */
+	bool		invalidate;		/* its action, and all it does */
+	bool		refresh;
+	bool		replicate;		/* its events make entries */
+	bool		by_rows;		/* its values are those of the rows, and one
+								 * row gives a key */
+	int			nservers;		/* 0: all */
+	char	  **servers;
+} MlcRelayRule;
+
+/* Returns the copy of a rule, and makes it if there is none. */
+extern MlcRelayRule *mlc_rulebook_enter(const MlcRule *rule);
+
+/* All copies, those of detached rules included.  The list is not the caller's. */
+extern List *mlc_rulebook_all(void);
+
+/* Does the rule go to the server of this name? */
+static inline bool
+mlc_rulebook_names(const MlcRelayRule *rule, const char *server)
+{
+	return mlc_rule_names(rule->servers, rule->nservers, server);
+}
+
+#endif							/* MLC_DECODE_RULEBOOK_H */

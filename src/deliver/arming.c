@@ -1,0 +1,272 @@
+/*-------------------------------------------------------------------------
+ *
+ * deliver/arming.c
+ *	  From an open connection to a target that serves readers.
+ *
+ * The function library keeps the armed nonce in volatile memory, so a Redis that has
+ * restarted or was promoted serves nobody until a relay has caught it up and said so.
+ * Such a Redis may also have lost the marks of strong commits.  It is armed only when
+ * the commits that were under way are over and their changes have been delivered.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xlog.h"
+#include "base/fault.h"
+#include "base/list.h"
+#include "base/wal.h"
+#include "decode/intake.h"
+#include "decode/slot.h"
+#include "deliver/arming.h"
+#include "deliver/dialect.h"
+#include "deliver/frontier.h"
+#include "deliver/pipeline.h"
+#include "deliver/purge.h"
+#include "deliver/shape.h"
+#include "deliver/tenure.h"
+#include "deliver/term.h"
+#include "miscadmin.h"
+#include "redis/calls_state.h"
+#include "shm/commits.h"
+
+struct MlcArming
+{
+	MlcCommits *commits;		/* whose marks may be lost; NULL: they are
+								 * over */
+	XLogRecPtr	goal;			/* counts once they are */
+	bool		served;			/* this relay has had it armed */
+};
+
+MlcArming *
+mlc_arming_create(void)
+{
+	return palloc0(sizeof(MlcArming));
+}
+
+static char *
+system_identifier(void)
+{
+	return psprintf(UINT64_FORMAT, GetSystemIdentifier());
+}
+
+/* Gives Redis a state that goes on at applied, and that serves nobody yet. */
+static bool
+begin(MlcTarget *target, const char *nonce, MlcVersion applied)
+{
+	mlc_frontier_set(target, nonce, applied, applied);
+	return mlc_target_call(target, mlc_call_begin(target->server->ns, nonce, system_identifier(),
+												  applied)) != NULL;
+}
+
+/* The same after removing all that is ours. */
+static bool
+start_over(MlcTarget *target, MlcVersion applied, const char *reason)
+{
+	char	   *nonce = mlc_frontier_new_nonce();
+
+	ereport(LOG,
+			(errmsg("mlcache: server \"%s\" is purged", target->label),
+			 errdetail("%s", reason)));
+	mlc_frontier_set(target, nonce, target->frontier->applied, target->frontier->applied);
+	if (!mlc_target_call(target, mlc_call_disarm(target->server->ns, nonce, system_identifier())))
+		return false;
+	MLC_FAULT("relay-purge");
+	if ((!MLC_FAULT_SKIP("relay-purge") && !mlc_purge_all(target)) || !begin(target, nonce, applied))
+		return false;
+	target->stat->purges++;
+	return true;
+}
+
+/* Why what the server holds cannot be caught up, or NULL if it can. */
+static const char *
+gap(MlcStateAnswer *state, MlcVersion *applied)
+{
+	if (strcmp(state->sysid, system_identifier()) != 0)
+		return state->sysid[0] == '\0' ? "It holds no state of this database." :
+			"It belonged to a database system with another identifier.";
+	if (!mlc_version_parse(state->applied, strlen(state->applied), applied))
+		return "It does not know what was applied.";
+	if (MLC_FAULT_SKIP("relay-gap"))
+		return NULL;
+	if (applied->tli != mlc_intake_position().tli)
+		return "What was applied there belongs to another timeline.";
+	if (applied->lsn < mlc_slot_confirmed())
+		return "It is further behind than the redelivery window.";
+	if (applied->lsn > GetXLogInsertRecPtr())
+		return "It is ahead of this server.";
+	return NULL;
+}
+
+bool
+mlc_arming_replicates(MlcTarget *target)
+{
+	foreach_ptr(MlcRelayRule, rule, mlc_rulebook_all())
+	{
+		if (rule->replicate && rule->id != MLC_RULE_FREE)
+			return true;
+	}
+	return target->dialect->has_free_keys(target);
+}
+
+/*
+ * Must nobody read while it is caught up?  A batch may have been delivered in part.
+ * Delivering it again changes nothing, except that what replicates may bring an older
+ * row back where a later change of the same batch has removed the entry already.
+ */
+static bool
+redelivery_shows(MlcTarget *target, MlcStateAnswer *state)
+{
+	return strcmp(state->applied, state->applying) != 0 &&
+		!MLC_FAULT_SKIP("relay-redelivery") && mlc_arming_replicates(target);
+}
+
+/* Goes on under a new nonce.  It stays armed if it is the very process that was armed. */
+static bool
+adopt(MlcTarget *target, MlcStateAnswer *state, MlcVersion applied, bool *armed)
+{
+	char	   *nonce = mlc_frontier_new_nonce();
+	MlcVersion	applying;
+
+	if (!redelivery_shows(target, state) && mlc_term_may_adopt(target))
+	{
+		MlcReply   *reply = mlc_target_call(target, mlc_call_adopt(target->server->ns, state->nonce, nonce));
+
+		if (reply == NULL)
+			return false;
+		*armed = reply->integer == 1;
+	}
+	if (!*armed)
+		return begin(target, nonce, applied);
+	if (!mlc_version_parse(state->applying, strlen(state->applying), &applying))
+	{
+		mlc_target_fail(target, "Its state does not say what is being applied.");
+		return false;
+	}
+	mlc_frontier_set(target, nonce, applied, applying);
+	return mlc_term_begin(target);
+}
+
+/* Its frontier is set, and it is delivered to from now on. */
+static void
+go_live(MlcTarget *target, bool armed)
+{
+	MlcArming  *arming = target->arming;
+
+	mlc_pipeline_reset(target);
+	arming->served |= armed;
+	arming->goal = mlc_wal_insert_end();
+	if (arming->commits)
+		pfree(arming->commits);
+	if (!armed)
+		mlc_term_disarmed(target);
+	arming->commits = armed ? NULL :
+		mlc_commits_snapshot(target->context, MyDatabaseId);
+	mlc_target_set_state(target, armed ? MLC_TARGET_ARMED : MLC_TARGET_CATCHUP);
+	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
+	target->stat->applied_tli = target->frontier->applied.tli;
+	target->stat->applied_lsn = target->frontier->applied.lsn;
+	target->stat->catch_up_from = target->frontier->applied.lsn;
+	target->stat->catch_up_at = GetCurrentTimestamp();
+	LWLockRelease(mlc_shared->lock);
+}
+
+static bool
+finish_connecting(MlcTarget *target, bool armed)
+{
+	if (!mlc_purge_remember(target) || !mlc_shape_tell_all(target))
+		return false;
+	go_live(target, armed);
+	target->stat->reconnects++;
+	ereport(LOG,
+			(errmsg("mlcache: server \"%s\" is connected, applied up to %X/%X%s",
+					target->label, LSN_FORMAT_ARGS(target->frontier->applied.lsn),
+					armed ? ", armed" : "")));
+	return true;
+}
+
+bool
+mlc_arming_connect(MlcTarget *target, bool *purged)
+{
+	MlcReply   *reply;
+	MlcStateAnswer *state;
+	MlcVersion	applied;
+	const char *reason;
+	bool		armed = false;
+
+	if (!mlc_tenure_claim(target) ||
+		(reply = mlc_target_call(target, mlc_call_state(target->server->ns))) == NULL)
+		return false;
+	state = mlc_call_read_state(reply);
+	reason = gap(state, &applied);
+	if (reason == NULL && mlc_shape_is_unconverted(target))
+		reason = "Its entries are not in UTF-8.";
+	if (target->arming->served && state->armed && !mlc_frontier_is_own_nonce(state->nonce))
+	{
+		if (!mlc_tenure_stolen(target))
+			return false;
+		reason = "Another relay has armed it under this namespace.";
+	}
+	*purged = reason != NULL;
+	if (reason)
+		return start_over(target, mlc_intake_position(), reason) && finish_connecting(target, false);
+	return adopt(target, state, applied, &armed) && finish_connecting(target, armed);
+}
+
+bool
+mlc_arming_continue(MlcTarget *target)
+{
+	return mlc_tenure_claim(target) && finish_connecting(target, false);
+}
+
+void
+mlc_arming_go_back(MlcTarget *target, MlcVersion applied, const char *reason)
+{
+	if (mlc_pipeline_drain(target) &&
+		(reason ? start_over(target, applied, reason) : begin(target, mlc_frontier_new_nonce(), applied)))
+		go_live(target, false);
+}
+
+static void
+arm(MlcTarget *target)
+{
+	MLC_FAULT("relay-before-arm");
+	if (target->server->term > 0 && !mlc_term_begin(target))
+		return;
+	if (!mlc_target_call(target, mlc_call_arm(target->server->ns, target->frontier->nonce)))
+		return;
+	target->backoff = 0;
+	target->arming->served = true;
+	mlc_target_set_state(target, MLC_TARGET_ARMED);
+	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
+	target->stat->error[0] = '\0';
+	LWLockRelease(mlc_shared->lock);
+	ereport(LOG, (errmsg("mlcache: server \"%s\" is armed", target->label)));
+}
+
+void
+mlc_arming_run(MlcTarget *target)
+{
+	MlcArming  *arming = target->arming;
+
+	if (arming->commits &&
+		((mlc_commits_are_over(arming->commits) && !mlc_segment_is_prepared(mlc_relay)) ||
+		 MLC_FAULT_SKIP("relay-commits-over")))
+	{
+		pfree(arming->commits);
+		arming->commits = NULL;
+		arming->goal = mlc_wal_insert_end();
+	}
+	if (target->state == MLC_TARGET_CATCHUP && mlc_pipeline_is_idle(target) &&
+		arming->commits == NULL &&
+		(target->frontier->applied.lsn >= arming->goal || MLC_FAULT_SKIP("relay-arm")))
+		arm(target);
+	else if (target->state == MLC_TARGET_ARMED && mlc_slot_read_up_to() >= arming->goal)
+		target->backoff = 0;
+}
+
+XLogRecPtr
+mlc_arming_goal(MlcTarget *target)
+{
+	return target->arming->goal;
+}

@@ -1,0 +1,41 @@
+/*-------------------------------------------------------------------------
+ *
+ * deliver/arming.h
+ *	  From an open connection to a target that serves readers.  All of this waits.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_DELIVER_ARMING_H
+#define MLC_DELIVER_ARMING_H
+
+#include "postgres.h"
+
+#include "deliver/target.h"
+
+typedef struct MlcArming MlcArming;
+
+extern MlcArming *mlc_arming_create(void);
+
+/*
+ * Makes the target live.  It goes on from what Redis has applied if that can be
+ * caught up.  Otherwise it is purged, and begins at the relay's position.
+ */
+extern bool mlc_arming_connect(MlcTarget *target, bool *purged);
+
+/* The same for one whose frontier the caller has set.  It is not armed. */
+extern bool mlc_arming_continue(MlcTarget *target);
+
+/*
+ * Disarms a live target until all after applied has been delivered again.  If a
+ * reason is given, it is purged as well.
+ */
+extern void mlc_arming_go_back(MlcTarget *target, MlcVersion applied, const char *reason);
+
+/* Could delivering a batch again create entries on this idle target? */
+extern bool mlc_arming_replicates(MlcTarget *target);
+
+/* Arms the target if it has been caught up, that is, delivered to up to its goal. */
+extern void mlc_arming_run(MlcTarget *target);
+extern XLogRecPtr mlc_arming_goal(MlcTarget *target);
+
+#endif							/* MLC_DELIVER_ARMING_H */

@@ -1,0 +1,50 @@
+/*-------------------------------------------------------------------------
+ *
+ * deliver/bulk.h
+ *	  Removals by tag or pattern, and the indexes of tags.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_DELIVER_BULK_H
+#define MLC_DELIVER_BULK_H
+
+#include "postgres.h"
+
+#include "decode/batch.h"
+#include "deliver/target.h"
+#include "redis/calls_deliver.h"
+
+#define MLC_BULK_SCAN "1000"	/* names that one step looks at */
+#define MLC_BULK_UNTAG "200"	/* and members of an index */
+#define MLC_BULK_ANY_VERSION "ffffffffffffffffffffffff"
+
+/* A removal that is under way.  Each step is sent when the last one is answered. */
+typedef struct MlcBulk
+{
+	bool		by_index;
+	char	   *name;			/* of the index, or a glob of guards */
+	char		version[MLC_VERSION_LEN + 1];	/* what is no older stays */
+} MlcBulk;
+
+/* Makes one in the pipeline's memory.  size is that of a struct that begins with it. */
+extern void *mlc_bulk_create(MlcTarget *target, const MlcBatchEvent *event, const char *name,
+							 Size size);
+
+/* The kind of index that an event goes by, and the globs of guards for a pattern. */
+extern char mlc_bulk_index_kind(const MlcBatchEvent *event);
+extern List *mlc_bulk_globs(const MlcBatchEvent *event);
+
+/* Reads and counts the answer to a step.  False: it is none. */
+extern bool mlc_bulk_read(MlcTarget *target, MlcBulk *bulk, MlcReply *reply, MlcStepAnswer *step);
+
+/*
+ * Finds the indexes of the tags that match glob (NULL: all indexes) among the names
+ * that begin with prefix, and has purge empty each.  Waits.
+ */
+extern bool mlc_bulk_purge(MlcTarget *target, const char *prefix, const char *glob,
+						   bool (*purge) (MlcTarget *target, const char *index));
+
+/* Has an idle target take dead members out of a few indexes.  Does not wait. */
+extern void mlc_bulk_tidy(MlcTarget *target);
+
+#endif							/* MLC_DELIVER_BULK_H */

@@ -1,0 +1,79 @@
+/*-------------------------------------------------------------------------
+ *
+ * deliver/destination.c
+ *	  Puts destinations and their targets together, and takes them apart.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "deliver/arming.h"
+#include "deliver/destination.h"
+#include "deliver/frontier.h"
+#include "deliver/pipeline.h"
+#include "deliver/reopen.h"
+#include "deliver/tenure.h"
+#include "deliver/term.h"
+#include "utils/memutils.h"
+
+List	   *mlc_destinations = NIL;
+
+MlcDestination *
+mlc_destination_create(const MlcDestinationKind *kind, MlcServer *server, MemoryContext context)
+{
+	MlcDestination *destination = MemoryContextAllocZero(context, kind->size);
+	MemoryContext old = MemoryContextSwitchTo(TopMemoryContext);
+
+	mlc_destinations = lappend(mlc_destinations, destination);
+	MemoryContextSwitchTo(old);
+	destination->kind = kind;
+	destination->server = server;
+	destination->context = context;
+	destination->unsure = kind->discover != NULL;
+	(void) mlc_destination_add_target(destination);
+	return destination;
+}
+
+void
+mlc_destination_destroy(MlcDestination *destination)
+{
+	while (destination->targets != NIL)
+		mlc_destination_drop_target(destination, linitial(destination->targets));
+	mlc_destinations = list_delete_ptr(mlc_destinations, destination);
+	MemoryContextDelete(destination->context);
+}
+
+MlcTarget *
+mlc_destination_add_target(MlcDestination *destination)
+{
+	MlcTarget  *target = mlc_target_create(destination->server, destination->kind->target_size);
+	MemoryContext old = MemoryContextSwitchTo(target->context);
+
+	target->dialect = destination->kind->dialect;
+	target->pipeline = mlc_pipeline_create();
+	target->frontier = palloc0(sizeof(MlcFrontier));
+	target->term = mlc_term_create();
+	target->tenure = palloc0(sizeof(MlcTenure));
+	target->arming = mlc_arming_create();
+	target->reopen = mlc_reopen_create();
+	MemoryContextSwitchTo(destination->context);
+	destination->targets = lappend(destination->targets, target);
+	MemoryContextSwitchTo(old);
+	return target;
+}
+
+void
+mlc_destination_drop_target(MlcDestination *destination, MlcTarget *target)
+{
+	ListCell   *lc;
+
+/* The newest target takes its turn, as a promoted replica takes its master's. */
+	foreach(lc, destination->targets)
+	{
+		if (lfirst(lc) == target)
+			lfirst(lc) = llast(destination->targets);
+	}
+	destination->targets = list_delete_last(destination->targets);
+	mlc_term_depose(target);
+	mlc_target_destroy(target);
+}

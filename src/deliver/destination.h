@@ -1,0 +1,88 @@
+/*-------------------------------------------------------------------------
+ *
+ * deliver/destination.h
+ *	  A foreign server as the relay sees it: something that takes batches.
+ *
+ * A destination has one target (deliver/single.c) or several (cluster/group.c).
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_DELIVER_DESTINATION_H
+#define MLC_DELIVER_DESTINATION_H
+
+#include "postgres.h"
+
+#include "decode/batch.h"
+#include "deliver/target.h"
+
+typedef struct MlcDestination MlcDestination;
+
+typedef struct MlcDestinationKind
+{
+	Size		size;			/* of a struct that begins with an
+								 * MlcDestination */
+	Size		target_size;	/* and of one that begins with an MlcTarget */
+	const struct MlcDialect *dialect;
+
+	/* Makes a target live whose connection has just opened.  Waits. */
+	bool		(*connect) (MlcDestination *destination, MlcTarget *target);
+
+	/*
+	 * Sends a batch to the targets that are reached.  Runs in the batch's
+	 * context.
+	 */
+	void		(*send) (MlcDestination *destination, MlcBatch *batch);
+
+	/* A kind with one fixed target leaves all that follows NULL. */
+
+	/*
+	 * All replies are in.  Is the batch done?  If not, more has just been
+	 * sent.
+	 */
+	bool		(*poll) (MlcDestination *destination);
+
+	/* May what has been answered be called applied? */
+	bool		(*applied) (MlcDestination *destination);
+
+	/* Changes are about to be delivered again. */
+	void		(*rewound) (MlcDestination *destination);
+
+	/*
+	 * Must its targets be found anew?  Never waits.  tick is true once a
+	 * second.
+	 */
+	bool		(*watch) (MlcDestination *destination, bool tick);
+
+	/*
+	 * Finds them, with no batch in flight.  Returns NULL, or why it could
+	 * not.
+	 */
+	const char *(*discover) (MlcDestination *destination);
+
+	/* Reminds a target that is to be left of where its state is.  Waits. */
+	bool		(*recall_state) (MlcTarget *target);
+} MlcDestinationKind;
+
+struct MlcDestination
+{
+	const MlcDestinationKind *kind;
+	MlcServer  *server;
+	MemoryContext context;
+	List	   *targets;
+	bool		unsure;			/* of who its targets are: none is connected */
+	bool		needs_rewind;	/* it lacks changes that were decoded */
+};
+
+extern List *mlc_destinations;
+
+/*
+ * Makes one with its first target, for which there must be room.  It takes over the
+ * context, which holds the server.
+ */
+extern MlcDestination *mlc_destination_create(const MlcDestinationKind *kind, MlcServer *server,
+											  MemoryContext context);
+extern void mlc_destination_destroy(MlcDestination *destination);
+extern MlcTarget *mlc_destination_add_target(MlcDestination *destination);
+extern void mlc_destination_drop_target(MlcDestination *destination, MlcTarget *target);
+
+#endif							/* MLC_DELIVER_DESTINATION_H */

@@ -1,0 +1,112 @@
+/*-------------------------------------------------------------------------
+ *
+ * deliver/frontier.c
+ *	  How far a target has come, and what it has been told of that.
+ *
+ * A publication goes before each batch.  It is a compare-and-set of "applying" that
+ * also carries the "applied" of the batch before, so Redis never claims what an unread
+ * error would deny.  One that a dead relay left in a socket has the wrong nonce.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "deliver/frontier.h"
+#include "deliver/pipeline.h"
+#include "redis/calls_state.h"
+#include "redis/size.h"
+#include "shm/stats.h"
+
+#define SIGNATURE_LEN 8
+
+/* What all nonces of this process begin with. */
+static char signature[SIGNATURE_LEN] = "";
+
+char *
+mlc_frontier_new_nonce(void)
+{
+	char	   *nonce = palloc(MLC_NONCE_LEN + 1);
+	uint8		bytes[MLC_NONCE_LEN / 2];
+
+	if (!pg_strong_random(bytes, sizeof(bytes)))
+		ereport(ERROR,
+				(errcode(ERRCODE_INTERNAL_ERROR),
+				 errmsg("could not generate a random nonce")));
+	for (int i = 0; i < (int) lengthof(bytes); i++)
+		sprintf(nonce + 2 * i, "%02x", bytes[i]);
+	if (signature[0] == '\0')
+		memcpy(signature, nonce, SIGNATURE_LEN);
+	memcpy(nonce, signature, SIGNATURE_LEN);
+	return nonce;
+}
+
+bool
+mlc_frontier_is_own_nonce(const char *nonce)
+{
+	return strncmp(nonce, signature, SIGNATURE_LEN) == 0;
+}
+
+void
+mlc_frontier_set(MlcTarget *target, const char *nonce, MlcVersion applied, MlcVersion applying)
+{
+	MlcFrontier *frontier = target->frontier;
+
+	strlcpy(frontier->nonce, nonce, sizeof(frontier->nonce));
+	frontier->applied = frontier->published = frontier->known = applied;
+	frontier->applying = applying;
+	frontier->unanswered = 0;
+}
+
+static bool
+read_publication(MlcTarget *target, MlcReply *reply, void *arg)
+{
+	MlcFrontier *frontier = target->frontier;
+
+	if (--frontier->unanswered == 0)
+		frontier->known = frontier->published;
+	if (reply->type == MLC_REPLY_ERROR)
+		return false;
+	if (reply->integer != 1 && target->state == MLC_TARGET_ARMED)
+	{
+		mlc_size_answered(target->conn);
+		mlc_target_fail(target, "It is not armed any more; it was restarted or promoted.");
+	}
+	return true;
+}
+
+void
+mlc_frontier_publish(MlcTarget *target, MlcVersion applying)
+{
+	MlcFrontier *frontier = target->frontier;
+
+	applying = mlc_version_later(applying, mlc_version_later(frontier->applied, frontier->applying));
+	mlc_pipeline_ask(target, mlc_call_publish(target->server->ns, frontier->nonce, frontier->applying,
+											  frontier->applied, applying),
+					 read_publication, NULL);
+	frontier->applying = applying;
+	frontier->published = frontier->applied;
+	frontier->unanswered++;
+}
+
+void
+mlc_frontier_advance(MlcTarget *target, MlcVersion version, const MlcBatch *batch)
+{
+	if (mlc_version_compare(version, target->frontier->applied) <= 0)
+		return;
+	target->frontier->applied = version;
+	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
+	target->stat->applied_tli = version.tli;
+	target->stat->applied_lsn = version.lsn;
+	if (batch && batch->committed != 0)
+	{
+		double		lag = (GetCurrentTimestamp() - batch->oldest) / 1000.0;
+
+		mlc_stats_add(MLC_TIME_APPLY, (uint64) Max(lag * 1e6, 0));
+		target->stat->applied_commit = batch->committed;
+		target->stat->batches++;
+		target->stat->lag_ms = lag;
+		if (lag > target->stat->lag_ms_max)
+			target->stat->lag_ms_max = lag;
+	}
+	LWLockRelease(mlc_shared->lock);
+}

@@ -1,0 +1,43 @@
+/*-------------------------------------------------------------------------
+ *
+ * deliver/frontier.h
+ *	  How far a target has come, and what it has been told of that.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_DELIVER_FRONTIER_H
+#define MLC_DELIVER_FRONTIER_H
+
+#include "postgres.h"
+
+#include "decode/batch.h"
+#include "deliver/target.h"
+
+/* Valid while the target is live. */
+typedef struct MlcFrontier
+{
+	char		nonce[MLC_NONCE_LEN + 1];
+	MlcVersion	applied;		/* all replies up to here were good */
+	MlcVersion	published;		/* applied, as it was last sent to Redis */
+	MlcVersion	known;			/* the same, once Redis has answered */
+	MlcVersion	applying;		/* as it was last sent to Redis */
+	int			unanswered;		/* publications in flight */
+} MlcFrontier;
+
+/* Returns a new nonce in the current context. */
+extern char *mlc_frontier_new_nonce(void);
+
+/* Has this process made the nonce? */
+extern bool mlc_frontier_is_own_nonce(const char *nonce);
+
+/* Notes the state that Redis has been given, or was found to have. */
+extern void mlc_frontier_set(MlcTarget *target, const char *nonce, MlcVersion applied,
+							 MlcVersion applying);
+
+/* Queues a publication of applied and applying.  It is also the heartbeat. */
+extern void mlc_frontier_publish(MlcTarget *target, MlcVersion applying);
+
+/* All up to version is applied.  batch is the one that brought it, or NULL. */
+extern void mlc_frontier_advance(MlcTarget *target, MlcVersion version, const MlcBatch *batch);
+
+#endif							/* MLC_DELIVER_FRONTIER_H */

@@ -1,0 +1,195 @@
+/*-------------------------------------------------------------------------
+ *
+ * deliver/single.c
+ *	  A destination that is one Redis.
+ *
+ * It holds every key, so a command may name many, and a tag has one index.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/fault.h"
+#include "base/list.h"
+#include "deliver/arming.h"
+#include "deliver/bulk.h"
+#include "deliver/dialect.h"
+#include "deliver/frontier.h"
+#include "deliver/pipeline.h"
+#include "deliver/purge.h"
+#include "deliver/send.h"
+#include "deliver/single.h"
+#include "miscadmin.h"
+#include "read/free.h"
+
+static void queue_bulk(MlcTarget *target, MlcBatchEvent *event);
+static void queue_step(MlcTarget *target, MlcBulk *bulk, const char *cursor);
+
+static bool
+connect_target(MlcDestination *destination, MlcTarget *target)
+{
+	bool		purged;
+
+	return mlc_arming_connect(target, &purged);
+}
+
+/* Unless it has purges, which wait for their replies, a batch is one pipeline. */
+static void
+send_batch(MlcDestination *destination, MlcBatch *batch)
+{
+	MlcTarget  *target = linitial(destination->targets);
+	List	   *events;
+
+	if (!mlc_target_is_reached(target))
+		return;
+	MLC_FAULT("relay-before-applying");
+	mlc_frontier_publish(target, batch->applying);
+	foreach_ptr(MlcBatchEvent, purge, batch->purges)
+	{
+		if (!mlc_plan_concerns(purge, target->server->name, target->frontier->applied))
+			continue;
+		if (!mlc_pipeline_drain(target) || !mlc_purge_rule(target, purge->rule))
+			return;
+		target->stat->purges++;
+	}
+	events = mlc_send_select(target, batch);
+	mlc_send_flush(target, mlc_send_queue(target, events, events));
+}
+
+static void
+queue_parcel(MlcTarget *target, MlcParcel *parcel)
+{
+	MlcAddress	to = mlc_send_address(target);
+	MlcParcelKind kind = parcel->kind;
+	bool		free_key = kind == MLC_PARCEL_SET || kind == MLC_PARCEL_UNSET || kind == MLC_PARCEL_TOUCH;
+
+	if (kind == MLC_PARCEL_BULK)
+		queue_bulk(target, parcel->events[0]);
+	else
+		mlc_pipeline_ask(target, mlc_layout_parcel(&to, parcel),
+						 free_key ? mlc_send_read_free_key : mlc_send_read, NULL);
+
+	/* The replies to these do not count entries. */
+	if (kind == MLC_PARCEL_UNLINK || kind == MLC_PARCEL_STRONG)
+		target->stat->invalidated += parcel->nevents;
+}
+
+static bool
+holds(MlcTarget *target, const char *key, uint32 keylen)
+{
+	return true;
+}
+
+static bool
+remove_keys(MlcTarget *target, const MlcArgs *keys, const char *owner)
+{
+	return mlc_target_call(target, mlc_call_invalidate(keys, target->server->ns, owner, NULL)) != NULL;
+}
+
+/* ---- tags and patterns ---- */
+
+static char *
+index_name(MlcTarget *target, char kind, const char *text, uint32 len)
+{
+	StringInfo	name = makeStringInfo();
+
+	mlc_free_index(name, target->server->ns, MLC_NO_SLOT, kind, text, len);
+	return name->data;
+}
+
+static void
+queue_bulk(MlcTarget *target, MlcBatchEvent *event)
+{
+	List	   *names;
+
+	if (event->op == MLC_OP_PATTERN)
+		names = mlc_bulk_globs(event);
+	else
+		names = list_make1(index_name(target, mlc_bulk_index_kind(event), event->key, event->keylen));
+	foreach_ptr(char, name, names)
+		queue_step(target, mlc_bulk_create(target, event, name, sizeof(MlcBulk)), "0");
+}
+
+static bool
+read_step(MlcTarget *target, MlcReply *reply, void *bulk)
+{
+	MlcStepAnswer step;
+
+	if (!mlc_bulk_read(target, bulk, reply, &step))
+		return false;
+	if (strcmp(step.cursor, "0") != 0)
+	{
+		queue_step(target, bulk, step.cursor);
+		(void) mlc_pipeline_push(target);
+	}
+	return true;
+}
+
+static void
+queue_step(MlcTarget *target, MlcBulk *bulk, const char *cursor)
+{
+	const char *ns = target->server->ns;
+
+	mlc_pipeline_ask(target, bulk->by_index ?
+					 mlc_call_untag(bulk->name, ns, cursor, MLC_BULK_UNTAG, bulk->version) :
+					 mlc_call_purge(ns, cursor, MLC_BULK_SCAN, bulk->name, bulk->version),
+					 read_step, bulk);
+}
+
+static bool
+empty_index(MlcTarget *target, const char *index)
+{
+	MlcStepAnswer step = {.cursor = "0"};
+
+	do
+	{
+		MlcCall    *call = mlc_call_untag(index, target->server->ns, step.cursor, MLC_BULK_UNTAG,
+										  MLC_BULK_ANY_VERSION);
+
+		CHECK_FOR_INTERRUPTS();
+		if (!mlc_call_read_step(mlc_target_call(target, call), &step))
+			return false;
+	} while (strcmp(step.cursor, "0") != 0);
+	return true;
+}
+
+static bool
+drop_index(MlcTarget *target, const char *index)
+{
+	return empty_index(target, index) &&
+		mlc_target_good(target, mlc_command_simple(target->conn, "UNLINK", index, NULL), "UNLINK");
+}
+
+/* Readers go on while some tags are purged, so those indexes must stay. */
+static bool
+purge_tags(MlcTarget *target, const char *glob)
+{
+	return mlc_bulk_purge(target, "mlc:tag:", glob, glob ? empty_index : drop_index);
+}
+
+static bool
+has_free_keys(MlcTarget *target)
+{
+	MlcReply   *reply = mlc_command_simple(target->conn, "EXISTS",
+										   index_name(target, MLC_INDEX_FREE, NULL, 0), NULL);
+
+	return reply == NULL || reply->type != MLC_REPLY_INTEGER || reply->integer > 0;
+}
+
+static const MlcDialect dialect = {
+	.limits = {[MLC_PARCEL_UNLINK] = 256,[MLC_PARCEL_STRONG] = 256,[MLC_PARCEL_APPLY] = 64},
+	.queue = queue_parcel,
+	.holds = holds,
+	.call = mlc_target_call,
+	.remove = remove_keys,
+	.purge_tags = purge_tags,
+	.has_free_keys = has_free_keys
+};
+
+const MlcDestinationKind mlc_single_kind = {
+	.size = sizeof(MlcDestination),
+	.target_size = sizeof(MlcTarget),
+	.dialect = &dialect,
+	.connect = connect_target,
+	.send = send_batch
+};

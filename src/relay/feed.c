@@ -1,0 +1,200 @@
+/*-------------------------------------------------------------------------
+ *
+ * relay/feed.c
+ *	  Drives decoding, and hands its batches to the flow.
+ *
+ * A target that comes back is caught up by decoding again.  Targets that are ahead skip
+ * those events by their versions.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/fault.h"
+#include "base/list.h"
+#include "decode/catalogs.h"
+#include "decode/intake.h"
+#include "decode/slot.h"
+#include "deliver/aside.h"
+#include "deliver/destination.h"
+#include "deliver/frontier.h"
+#include "document/round.h"
+#include "miscadmin.h"
+#include "relay/edge.h"
+#include "relay/feed.h"
+#include "relay/flow.h"
+
+#define RECORDS_A_TURN 50000	/* of WAL, before the relay does anything else */
+#define POLL_EVERY 256			/* records or events between looks at the
+								 * sockets */
+#define BUSY 8					/* transactions that make a batch a busy one */
+#define BATCH_DISTANCE 500		/* us from one batch to the next */
+#define BUSY_DISTANCE 1000		/* and after a busy one */
+
+static bool busy = false;
+
+/* What may be called applied.  Weak rules and the ways back of documents hold it back. */
+static MlcVersion
+limit(MlcVersion end)
+{
+	return mlc_intake_limit(mlc_round_limit(end));
+}
+
+MlcVersion
+mlc_feed_sent(void)
+{
+	return limit(mlc_intake_position());
+}
+
+static void
+send_batch(MlcVersion end)
+{
+	busy = mlc_intake_batch()->transactions >= BUSY;
+	mlc_flow_send(mlc_intake_batch(), limit(end));
+}
+
+/* For tests of what finds a lost change: "lose-KEY=skip". */
+static bool
+is_lost(const MlcEvent *event)
+{
+	char		name[64];
+
+	if (likely(mlc_fault_points == NULL || mlc_fault_points[0] == '\0') ||
+		event->key == NULL)
+		return false;
+	snprintf(name, sizeof(name), "lose-%.*s", (int) event->keylen, event->key);
+	return mlc_fault_skip(name);
+}
+
+/*
+ * PostgreSQL replays a whole transaction in one call.  So a large one is sent from in
+ * here, and waits for Redis as a walsender waits for its socket.
+ */
+static void
+take_event(const MlcEvent *event, const MlcRule *rule)
+{
+	static uint32 nevents = 0;
+
+	if (++nevents % POLL_EVERY == 0 && mlc_flow_in_flight())
+		mlc_flow_poll();
+	if (is_lost(event))
+		return;
+	if (mlc_rule_is_source(rule))
+		mlc_round_note(event, rule);
+	if (mlc_intake_add(event, rule))
+		send_batch(mlc_intake_position());
+}
+
+static MlcSink sink = {mlc_intake_begin, take_event, mlc_intake_commit};
+
+/*
+ * Under load, batches keep a distance: the more commits share one the less each
+ * costs, and nobody wakes a relay that is awake.  A batch after a quiet moment
+ * goes at once.
+ */
+static void
+keep_distance(void)
+{
+	long		distance = busy ? BUSY_DISTANCE : BATCH_DISTANCE;
+	long		left;
+
+	/* somebody waits, or the clock was set back */
+	if (pg_atomic_read_u32(&mlc_relay->hurry) > 0)
+		return;
+	left = mlc_flow_sent_at() + distance - GetCurrentTimestamp();
+	if (left > 0 && left <= distance)
+		pg_usleep(left);
+}
+
+bool
+mlc_feed_decode(void)
+{
+	keep_distance();
+	for (int i = 0; i < RECORDS_A_TURN && !mlc_intake_is_full(); i++)
+	{
+		if (i % POLL_EVERY == 0)
+			mlc_flow_poll();
+		if (!mlc_slot_read())
+			return true;
+	}
+	return false;
+}
+
+/* Sends a large transaction batch by batch.  It is applied only with the last one. */
+static void
+send_spool(MlcVersion before)
+{
+	bool		more;
+
+	if (!mlc_batch_is_empty(mlc_intake_batch()))
+		send_batch(before);
+	do
+	{
+		CHECK_FOR_INTERRUPTS();
+		more = mlc_intake_unspool();
+		send_batch(more ? before : mlc_intake_position());
+	} while (more && mlc_target_any_live());
+	mlc_intake_drop_spool();
+}
+
+void
+mlc_feed_dispatch(void)
+{
+	MlcBatch   *batch = mlc_intake_batch();
+	MlcVersion	before = mlc_intake_position();
+
+	if (mlc_flow_in_flight() && !mlc_intake_is_full())
+		return;
+	mlc_intake_advance();
+	if (!mlc_intake_has_spool())
+		mlc_round_run(batch);
+
+	/* A target that is being caught up cannot be armed without them. */
+	mlc_intake_release_weak(mlc_target_any(MLC_TARGET_CATCHUP) ||
+							pg_atomic_read_u32(&mlc_relay->hurry) > 0);
+	if (mlc_intake_has_spool())
+		send_spool(before);
+	else if (!mlc_batch_is_empty(batch))
+		send_batch(mlc_intake_position());
+	else
+	{
+		mlc_batch_reset(batch);
+		mlc_flow_pass(mlc_feed_sent());
+	}
+}
+
+bool
+mlc_feed_needs_rewind(void)
+{
+	bool		needed = false;
+
+	foreach_ptr(MlcDestination, destination, mlc_destinations)
+		needed |= destination->needs_rewind;
+	return needed;
+}
+
+void
+mlc_feed_rewind(void)
+{
+	XLogRecPtr	start = InvalidXLogRecPtr;
+
+	mlc_flow_finish();
+	mlc_aside_drop(mlc_targets);
+	foreach_ptr(MlcTarget, target, mlc_targets)
+	{
+		if (mlc_target_is_live(target) &&
+			(start == InvalidXLogRecPtr || target->frontier->applied.lsn < start))
+			start = target->frontier->applied.lsn;
+	}
+	mlc_slot_rewind(&sink, mlc_edge_rewind_to(start));
+	mlc_catalogs_forget();
+	mlc_intake_reset();
+	mlc_round_reset();
+	foreach_ptr(MlcDestination, destination, mlc_destinations)
+	{
+		destination->needs_rewind = false;
+		if (destination->kind->rewound)
+			destination->kind->rewound(destination);
+	}
+	mlc_edge_rewound();
+}

@@ -1,0 +1,38 @@
+/*-------------------------------------------------------------------------
+ *
+ * relay/flow.h
+ *	  The one batch that is in flight to all destinations.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_RELAY_FLOW_H
+#define MLC_RELAY_FLOW_H
+
+#include "postgres.h"
+
+#include "decode/batch.h"
+
+#define MLC_PUBLISH_PAUSE 20	/* ms between publications of mere progress */
+
+/*
+ * Waits for the batch before, then sends this one and leaves it empty.  When it has
+ * been answered, all up to end is applied.
+ */
+extern void mlc_flow_send(MlcBatch *batch, MlcVersion end);
+
+/* The same where there is nothing to send.  Does not wait. */
+extern void mlc_flow_pass(MlcVersion end);
+
+/* Reads the replies that have come.  finish waits until no batch is in flight. */
+extern void mlc_flow_poll(void);
+extern void mlc_flow_finish(void);
+extern bool mlc_flow_in_flight(void);
+
+/* Publishes progress that no batch has carried, and the heartbeat. */
+extern void mlc_flow_publish(void);
+
+/* When the last batch was sent, and the last batch or heartbeat. */
+extern TimestampTz mlc_flow_sent_at(void);
+extern TimestampTz mlc_flow_heard_at(void);
+
+#endif							/* MLC_RELAY_FLOW_H */

@@ -1,0 +1,144 @@
+/*-------------------------------------------------------------------------
+ *
+ * relay/readers.c
+ *	  What this server's sessions see of the relay: L1, and its progress.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/fault.h"
+#include "base/list.h"
+#include "base/wal.h"
+#include "decode/intake.h"
+#include "deliver/frontier.h"
+#include "read/free.h"
+#include "relay/readers.h"
+#include "shm/l1.h"
+
+static bool l1_serves = false;
+static TimestampTz age_at;		/* what was visible then lies before age_lsn */
+static XLogRecPtr age_lsn = InvalidXLogRecPtr;	/* invalid: no sample is
+												 * waited for */
+
+void
+mlc_readers_close(MlcBatch *batch)
+{
+	bool		all = batch->purges != NIL;
+
+	for (int i = 0; batch->nlast > 0 && i < batch->nevents; i++)
+		all |= batch->events[i].op == MLC_OP_PATTERN;
+	if (all)
+		mlc_readers_shut();
+	for (int i = 0; i < batch->nevents; i++)
+	{
+		MlcBatchEvent *event = &batch->events[i];
+
+		if (event->op == MLC_OP_TAG)
+		{
+			mlc_l1_close_tag(mlc_relay, mlc_l1_tag(MLC_INDEX_TAG, event->key, event->keylen));
+			if (!MLC_FAULT_SKIP("l1-close-any-tag"))
+				mlc_l1_close_tag(mlc_relay, MLC_L1_ANY_TAG);
+		}
+		else if (event->op == MLC_OP_FETCHED)
+			mlc_l1_close_tag(mlc_relay, mlc_l1_tag(MLC_INDEX_FETCHED, event->key, event->keylen));
+		else if (event->op != MLC_OP_PATTERN && !event->dead)
+			mlc_l1_close_key(mlc_relay, event->key, event->keylen);
+	}
+}
+
+void
+mlc_readers_open(void)
+{
+	if (l1_serves)
+		mlc_l1_open(mlc_relay);
+	mlc_readers_serve(false);
+}
+
+void
+mlc_readers_shut(void)
+{
+	mlc_l1_shut(mlc_relay);
+	l1_serves = false;
+}
+
+void
+mlc_readers_serve(bool in_flight)
+{
+	bool		live = mlc_target_any_live();
+
+	if (l1_serves && !live)
+		mlc_readers_shut();
+	else if (!l1_serves && live && !in_flight)
+	{
+		mlc_l1_open(mlc_relay);
+		l1_serves = true;
+	}
+}
+
+void
+mlc_readers_forget(void)
+{
+	mlc_readers_shut();
+	pg_atomic_write_u64(&mlc_relay->safe_lsn, 0);
+	pg_atomic_write_u64(&mlc_relay->fresh_at, 0);
+	age_lsn = InvalidXLogRecPtr;
+}
+
+void
+mlc_readers_sample_age(void)
+{
+	if (age_lsn != InvalidXLogRecPtr)
+		return;
+	age_at = GetCurrentTimestamp();
+
+	/* what is visible by now has its commit record before this */
+	age_lsn = mlc_wal_insert_end();
+}
+
+/*
+ * Tells readers what every server has applied: unlike applied_lsn, of servers
+ * that were given up, too, since readers may still reach them.
+ */
+static void
+show_safe(void)
+{
+	XLogRecPtr	lowest = mlc_intake_position().lsn;
+
+	foreach_ptr(MlcTarget, target, mlc_targets)
+	{
+		if (!mlc_target_is_live(target))
+			return;
+		lowest = Min(lowest, target->frontier->applied.lsn);
+	}
+	pg_atomic_write_u64(&mlc_relay->safe_lsn, lowest);
+	if (age_lsn != InvalidXLogRecPtr && lowest >= age_lsn)
+	{
+		pg_atomic_write_u64(&mlc_relay->fresh_at,
+							(uint64) age_at);
+		age_lsn = InvalidXLogRecPtr;
+	}
+}
+
+void
+mlc_readers_show_progress(void)
+{
+	uint64		lowest = PG_UINT64_MAX;
+	uint64		before = pg_atomic_read_u64(&mlc_relay->applied_lsn);
+
+	show_safe();
+	foreach_ptr(MlcTarget, target, mlc_targets)
+	{
+		if (target->state == MLC_TARGET_GIVEN_UP)
+			continue;
+		if (!mlc_target_is_live(target))
+			return;
+		lowest = Min(lowest, target->frontier->applied.lsn);
+	}
+	pg_atomic_write_u64(&mlc_relay->decoded_lsn, mlc_intake_position().lsn);
+	if (lowest != PG_UINT64_MAX && lowest > before)
+	{
+		pg_atomic_write_u64(&mlc_relay->applied_lsn, lowest);
+		ConditionVariableBroadcast(&mlc_relay->progress);
+	}
+}

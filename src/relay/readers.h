@@ -1,0 +1,36 @@
+/*-------------------------------------------------------------------------
+ *
+ * relay/readers.h
+ *	  What this server's sessions see of the relay: L1, and its progress.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_RELAY_READERS_H
+#define MLC_RELAY_READERS_H
+
+#include "postgres.h"
+
+#include "decode/batch.h"
+
+/* Closes the keys of a batch in L1, before its first command goes to any target. */
+extern void mlc_readers_close(MlcBatch *batch);
+
+/* Opens them after its last reply. */
+extern void mlc_readers_open(void);
+
+/* Drops all of L1. */
+extern void mlc_readers_shut(void);
+
+/* L1 serves while any target is live, and begins to only with no batch in flight. */
+extern void mlc_readers_serve(bool in_flight);
+
+/* Nothing that sessions were told holds any more: a target came, or the relay goes. */
+extern void mlc_readers_forget(void);
+
+/* Begins to measure how old the applied data may be. */
+extern void mlc_readers_sample_age(void);
+
+/* Tells sessions how far the targets are, and wakes those that wait for it. */
+extern void mlc_readers_show_progress(void);
+
+#endif							/* MLC_RELAY_READERS_H */

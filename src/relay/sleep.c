@@ -1,0 +1,204 @@
+/*-------------------------------------------------------------------------
+ *
+ * relay/sleep.c
+ *	  How the relay waits when it has nothing to do.
+ *
+ * It sleeps on the sockets of its targets and on its latch.  A committing backend sets
+ * the latch only if shared memory says that the relay sleeps.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xlog.h"
+#include "base/compat.h"
+#include "base/list.h"
+#include "decode/intake.h"
+#include "decode/slot.h"
+#include "deliver/arming.h"
+#include "deliver/aside.h"
+#include "deliver/frontier.h"
+#include "deliver/pipeline.h"
+#include "document/round.h"
+#include "miscadmin.h"
+#include "pgstat.h"
+#include "relay/edge.h"
+#include "relay/flow.h"
+#include "relay/refresh.h"
+#include "relay/sleep.h"
+#include "storage/latch.h"
+
+#define IDLE_TIMEOUT 200		/* ms; commits wake us earlier */
+#define OPENING_TIMEOUT 50		/* ms, while a connection is being opened */
+#define NAP 2					/* ms, once woken by what is in no hurry */
+#define LEISURE 10				/* ms between batches of such commits alone */
+#define LEISURE_WAL 32768		/* bytes of WAL since the last other one */
+
+/* Asks for the flush of commits that did not wait for one. */
+static bool
+flush_async_commits(void)
+{
+	XLogRecPtr	want = pg_atomic_read_u64(&mlc_relay->want_lsn);
+
+	foreach_ptr(MlcTarget, target, mlc_targets)
+	{
+		if (target->state == MLC_TARGET_CATCHUP)
+			want = Max(want, mlc_arming_goal(target));
+	}
+	if (want <= GetFlushRecPtr(NULL))
+		return false;
+	XLogFlush(want);
+	return true;
+}
+
+/*
+ * What a sleep waits for: the latch, the postmaster, and the sockets of targets
+ * that live or are being connected.  Made anew when a connection came or went.
+ */
+static WaitEventSet *
+wait_event_set(void)
+{
+	static WaitEventSet *set = NULL;
+	static uint64 made_for = 0;
+	static uint64 made_for_unsent = 0;
+	uint64		unsent = 0;		/* targets whose sockets were full */
+
+	foreach_ptr(MlcTarget, target, mlc_targets)
+		unsent |= (uint64) (mlc_conn_unsent(target->conn) > 0) << target->number;
+	if (set && made_for_unsent == unsent &&
+		made_for == mlc_target_connections + mlc_target_openings)
+		return set;
+	if (set)
+		FreeWaitEventSet(set);
+	made_for = mlc_target_connections + mlc_target_openings;
+	made_for_unsent = unsent;
+	set = mlc_create_wait_event_set(MLC_MAX_TARGETS + 2);
+	AddWaitEventToSet(set, WL_LATCH_SET, PGINVALID_SOCKET, MyLatch, NULL);
+	AddWaitEventToSet(set, WL_EXIT_ON_PM_DEATH, PGINVALID_SOCKET, NULL, NULL);
+	foreach_ptr(MlcTarget, target, mlc_targets)
+	{
+		if (mlc_target_is_live(target) && mlc_conn_is_open(target->conn))
+			AddWaitEventToSet(set, WL_SOCKET_READABLE |
+							  ((unsent >> target->number) & 1 ? WL_SOCKET_WRITEABLE : 0),
+							  mlc_conn_socket(target->conn), NULL, target);
+		else if (target->awaits != 0)
+			AddWaitEventToSet(set, target->awaits,
+							  mlc_conn_socket(target->conn), NULL, NULL);
+	}
+	return set;
+}
+
+/* Is there anything else to do than to repeat what commits have done? */
+static bool
+is_in_hurry(void)
+{
+	return mlc_slot_read_up_to() < pg_atomic_read_u64(&mlc_relay->hurry_lsn) ||
+		pg_atomic_read_u32(&mlc_relay->hurry) > 0 ||
+		mlc_flow_in_flight() || mlc_target_any(MLC_TARGET_CATCHUP);
+}
+
+/*
+ * Strong commits that have released their marks need the relay only for its
+ * progress: a few of them are taken at once.
+ */
+static void
+nap(void)
+{
+	if (mlc_slot_read_up_to() >= pg_atomic_read_u64(&mlc_relay->want_lsn))
+		return;
+	ResetLatch(MyLatch);
+	(void) pg_atomic_exchange_u32(&mlc_relay->sleeping, MLC_SLEEP_NAP);
+	if (!is_in_hurry())
+		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH,
+						 NAP, PG_WAIT_EXTENSION);
+	pg_atomic_write_u32(&mlc_relay->sleeping, MLC_SLEEP_NONE);
+}
+
+/*
+ * Under a steady load of such commits, each batch takes CPU from them.  So the
+ * relay rests until the next one is due, and only reads replies.  Any other
+ * commit wakes it.  False: this is no such moment.
+ */
+static bool
+rest(void)
+{
+	TimestampTz until = TimestampTzPlusMilliseconds(mlc_flow_sent_at(), LEISURE);
+	bool		rested = false;
+
+	(void) pg_atomic_exchange_u32(&mlc_relay->sleeping, MLC_SLEEP_NAP);
+	while (pg_atomic_read_u64(&mlc_relay->hurry_lsn) + LEISURE_WAL < pg_atomic_read_u64(&mlc_relay->want_lsn) &&
+		   pg_atomic_read_u32(&mlc_relay->hurry) == 0)
+	{
+		long		left = TimestampDifferenceMilliseconds(GetCurrentTimestamp(), until);
+		WaitEvent	event;
+
+		if (left <= 0 || left > LEISURE)
+			break;
+		rested = true;
+		if (WaitEventSetWait(wait_event_set(), left, &event, 1, PG_WAIT_EXTENSION) == 0 ||
+			(event.events & WL_LATCH_SET) != 0 || !mlc_flow_in_flight())
+			break;
+		mlc_flow_poll();
+	}
+	pg_atomic_write_u32(&mlc_relay->sleeping, MLC_SLEEP_NONE);
+	return rested;
+}
+
+/* Sleeps until something happens, or until the next timer. */
+static void
+wait_at_most(long timeout)
+{
+	TimestampTz now = GetCurrentTimestamp();
+	WaitEvent	event;
+
+	timeout = Min(timeout, mlc_edge_timeout());
+	foreach_ptr(MlcTarget, target, mlc_targets)
+	{
+		if (mlc_target_is_live(target))
+		{
+			if (mlc_version_compare(target->frontier->applied, target->frontier->published) > 0)
+				timeout = Min(timeout, MLC_PUBLISH_PAUSE);
+		}
+		else if (target->awaits != 0)
+			timeout = Min(timeout, OPENING_TIMEOUT);
+		else if (target->state == MLC_TARGET_DOWN ||
+				 target->state == MLC_TARGET_GIVEN_UP)
+			timeout = Min(timeout,
+						  TimestampDifferenceMilliseconds(now, target->retry_at) + 1);
+	}
+	if (mlc_intake_has_weak())
+		timeout = Min(timeout, 10);
+	if (mlc_flow_in_flight() || mlc_refresh_pending() > 0)
+		timeout = Min(timeout, MLC_PATIENCE);
+	if (WaitEventSetWait(wait_event_set(), timeout, &event, 1, PG_WAIT_EXTENSION) > 0 &&
+		(event.events & WL_SOCKET_READABLE) != 0 && event.user_data)
+		mlc_pipeline_check_closed(event.user_data);
+}
+
+void
+mlc_sleep_for_wal(void)
+{
+	bool		idle;
+
+	if (flush_async_commits() ||
+		(!mlc_flow_in_flight() && mlc_refresh_pending() > 0 && !mlc_refresh_is_waiting()) || rest())
+		return;
+
+	/*
+	 * From here on a commit sets our latch, so look once more before
+	 * sleeping.
+	 */
+	(void) pg_atomic_exchange_u32(&mlc_relay->sleeping, MLC_SLEEP_IDLE);
+	idle = !mlc_slot_has_more();
+	if (idle)
+		wait_at_most(mlc_round_is_pending() ? 1 : IDLE_TIMEOUT);
+	pg_atomic_write_u32(&mlc_relay->sleeping, MLC_SLEEP_NONE);
+	if (idle && !is_in_hurry())
+		nap();
+}
+
+void
+mlc_sleep_for_targets(void)
+{
+	wait_at_most(IDLE_TIMEOUT);
+}

@@ -1,0 +1,35 @@
+/*-------------------------------------------------------------------------
+ *
+ * relay/upkeep.h
+ *	  Keeps the destinations as the catalogs define them, connected and armed.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_RELAY_UPKEEP_H
+#define MLC_RELAY_UPKEEP_H
+
+#include "postgres.h"
+
+#include "deliver/destination.h"
+
+extern const MlcDestinationKind *mlc_upkeep_kind_of(const MlcServer *server);
+
+/* Reads rules and servers.  False: there are no rules, or the extension is gone. */
+extern bool mlc_upkeep_load(void);
+
+/* Were there strong rules then? */
+extern bool mlc_upkeep_has_strong(void);
+
+/* Tries the targets that are away and due. */
+extern void mlc_upkeep_connect(void);
+
+/* Arms those that have been caught up. */
+extern void mlc_upkeep_arm(void);
+
+/* Does what is done once a second, if it is time. */
+extern void mlc_upkeep_every_second(void);
+
+/* No relay follows, so nobody may hit or fill: disarms and empties all targets. */
+extern void mlc_upkeep_retire(void);
+
+#endif							/* MLC_RELAY_UPKEEP_H */
