@@ -170,13 +170,6 @@ mlc_create_wait_event_set(int nevents)
 #define MLC_GROUP_EXPRESSIONS(rte) NIL
 #endif
 
-/* Runs a query to its end.  PostgreSQL 18 dropped the last argument. */
-#if PG_VERSION_NUM >= 180000
-#define MLC_EXECUTOR_RUN(query) ExecutorRun(query, ForwardScanDirection, 0)
-#else
-#define MLC_EXECUTOR_RUN(query) ExecutorRun(query, ForwardScanDirection, 0, true)
-#endif
-
 /* PostgreSQL 17 took the number out of PGPROC. */
 static inline int
 mlc_my_proc_number(void)

@@ -581,7 +581,7 @@ mlc_attach_remove(Oid relid, const char *key, const char *tag)
 	removed = delete_rules(relid, key, tag);
 	CommandCounterIncrement();
 	if (merges)
-		mlc_declare_forget(merges->rule->id, relid);
+		mlc_declare_forget(merges->rule->id, relid, NULL);
 	return removed;
 }
 

@@ -254,20 +254,11 @@ mlc_apply_rows(const MlcMergeTable *table, const char *writer, List *changes, bo
 	ApplyWork	work = {.writer = writer,.wait = wait,.depth = trigger_depth(),.changes = changes};
 	const ApplyWork *outer = current;
 	MlcDisguise disguise;
-	Oid			owner;
-	int			flags;
 
 	if (changes == NIL || (work.table = mlc_apply_lock(table, wait)) == NULL)
 		return;
 	AfterTriggerSetState(makeNode(ConstraintsSetStmt));
 	mlc_disguise_put_on(&disguise, table->rule->relid);
-
-	/*
-	 * Policies were checked when the change was made, for the role that made
-	 * it.
-	 */
-	GetUserIdAndSecContext(&owner, &flags);
-	SetUserIdAndSecContext(owner, flags | SECURITY_NOFORCE_RLS);
 	pin("jit", "off");
 	if (!wait)
 		pin("lock_timeout", LOCK_PATIENCE);

@@ -5,7 +5,7 @@
  *
  * The merge rules are noted before a statement and compared after it.  A renamed
  * column keeps its rule and answers to its old name, too, since changes that use
- * the old name may be anywhere.  TRUNCATE drops the queued changes of its rows, as
+ * the old name may be in Redis.  TRUNCATE drops the queued changes of its rows, as
  * it would have dropped their effect.
  *
  *-------------------------------------------------------------------------
@@ -89,6 +89,24 @@ note_columns(void)
 }
 
 static void
+rename_column(const NotedColumn *noted, const char *name)
+{
+	const char *sql =
+	"WITH r (id, rel, was, now) AS (VALUES (%d, %u::oid, %s, %s)),"
+	" c AS (UPDATE mlcache.merge_column SET name = now, former = array_remove(former, was) || was"
+	"  FROM r WHERE rule = id AND name = was),"
+	" q AS (UPDATE mlcache.merge_queue SET columns = array_replace(columns, was, now)"
+	"  FROM r WHERE rule = id AND was = ANY (columns)),"
+	" j AS (UPDATE mlcache.merge_rejected SET columns = array_replace(columns, was, now)"
+	"  FROM r WHERE relation = rel AND was = ANY (columns))"
+	" UPDATE mlcache.merge_conflict SET column_name = now FROM r WHERE relation = rel AND column_name = was";
+
+	(void) mlc_catalog_run(psprintf(sql, noted->rule, noted->relid,
+									mlc_catalog_text(noted->name), mlc_catalog_text(name)));
+	CommandCounterIncrement();
+}
+
+static void
 follow_column(const NotedColumn *noted)
 {
 	char	   *name = get_attname(noted->relid, noted->attnum, true);
@@ -96,17 +114,11 @@ follow_column(const NotedColumn *noted)
 	MlcMergeColumn *column;
 
 	if (name && strcmp(name, noted->name) != 0 && SearchSysCacheExistsAttName(noted->relid, name))
-	{
-		const char *old = mlc_catalog_text(noted->name);
-
-		(void) mlc_catalog_run(psprintf("UPDATE mlcache.merge_column SET name = %s, former = array_remove(former, name) || name"
-										" WHERE rule = %d AND name = %s", mlc_catalog_text(name), noted->rule, old));
-		CommandCounterIncrement();
-	}
+		rename_column(noted, name);
 	table = mlc_merge_table_of_rule(noted->rule);
 	column = table && name ? mlc_merge_column(table, name) : NULL;
 	if (column == NULL)
-		mlc_declare_forget(noted->rule, noted->relid);
+		mlc_declare_forget(noted->rule, noted->relid, noted->name);
 	else if (column->type != noted->type)
 		mlc_value_require_fit(column);
 }

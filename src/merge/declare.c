@@ -105,18 +105,13 @@ mlc_declare_merge(MlcRule *rule, Jsonb *merge)
 }
 
 void
-mlc_declare_forget(int32 rule, Oid relid)
+mlc_declare_forget(int32 rule, Oid relid, const char *column)
 {
-	MlcMergeTable *table = mlc_merge_table_of_rule(rule);
 	MlcQueueTake take = {.rule = rule};
-	List	   *kept = NIL;
-
-	for (int i = 0; table && i < table->ncolumns; i++)
-		kept = lappend(kept, table->columns[i].name);
 
 	/* Nothing is found if it was another session that dropped them. */
-	if (mlc_catalog_run(psprintf("DELETE FROM mlcache.merge_column WHERE rule = %d AND name <> ALL (%s) RETURNING 1",
-								 rule, mlc_catalog_texts(kept))) == NIL)
+	if (mlc_catalog_run(psprintf("DELETE FROM mlcache.merge_column WHERE rule = %d AND name = coalesce(%s, name) RETURNING 1",
+								 rule, mlc_catalog_text(column))) == NIL)
 		return;
 	CommandCounterIncrement();
 	if (get_rel_name(relid))

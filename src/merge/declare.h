@@ -19,7 +19,7 @@
  */
 extern void mlc_declare_merge(MlcRule *rule, Jsonb *merge);
 
-/* Removes what is stored of merge rules whose column, rule or table has gone. */
-extern void mlc_declare_forget(int32 rule, Oid relid);
+/* Removes the merge rule of a column, or with NULL all, and what a dropped table has left. */
+extern void mlc_declare_forget(int32 rule, Oid relid, const char *column);
 
 #endif							/* MLC_MERGE_DECLARE_H */

@@ -54,6 +54,7 @@ typedef struct WriterState
 } WriterState;
 
 static const MlcTroubleKind no_worker = {.name = "no worker for the flusher",.critical = true,.lifetime = 3};
+static const MlcTroubleKind stalled = {.name = "flusher stalled",.critical = true};
 
 /* In the launcher. */
 static BackgroundWorkerHandle *handles[MLC_MAX_RELAYS];
@@ -85,14 +86,36 @@ mlc_flusher_stop(MlcRelayShared *relay)
 		(void) kill(pid, SIGTERM);
 }
 
+/* A flusher that hangs in a trigger, or keeps dying, cannot say so itself. */
+static void
+check_progress(MlcFlushShared *its, int number, bool wanted, TimestampTz now)
+{
+	static uint64 rounds[MLC_MAX_RELAYS];
+	static TimestampTz moved_at[MLC_MAX_RELAYS];
+	uint64		before = rounds[number];
+
+	rounds[number] = pg_atomic_read_u64(&its->rounds);
+	if (!wanted || rounds[number] != before || moved_at[number] == 0 || mlc_alert_lag == 0)
+	{
+		moved_at[number] = now;
+		mlc_trouble_clear(its->dbid, &stalled, NULL);
+	}
+	else if (TimestampDifferenceExceeds(moved_at[number], now, Max(mlc_alert_lag, RESTART)))
+		(void) mlc_trouble_report(its->dbid, &stalled, "mlcache flusher",
+								  "It has not finished a batch for longer than mlcache.alert_lag.",
+								  "SELECT pid, xact_start, wait_event FROM pg_stat_activity WHERE backend_type = 'mlcache flusher';");
+}
+
 bool
 mlc_flusher_tend(MlcRelayShared *relay, bool (*exists) (Oid))
 {
 	MlcFlushShared *its = mlc_flush_of(relay);
 	int			number = relay - mlc_shared->relays;
 	TimestampTz now = GetCurrentTimestamp();
+	bool		wanted = pg_atomic_read_u64(&its->wanted) > pg_atomic_read_u64(&its->retired);
 
-	if (mlc_flusher_runs(relay) || pg_atomic_read_u64(&its->wanted) <= pg_atomic_read_u64(&its->retired) ||
+	check_progress(its, number, wanted, now);
+	if (mlc_flusher_runs(relay) || !wanted ||
 		(now >= started_at[number] && !TimestampDifferenceExceeds(started_at[number], now, RESTART)) ||
 		!exists(relay->dbid))
 		return true;
@@ -318,5 +341,6 @@ mlc_flusher_main(Datum arg)
 			ProcessConfigFile(PGC_SIGHUP);
 		}
 		mlc_process_nap(work());
+		pg_atomic_fetch_add_u64(&shared->rounds, 1);
 	}
 }

@@ -114,8 +114,22 @@ skip_json(const char *at)
 	return at;
 }
 
+/* The new value, if the column's type takes it. */
+static char *
+merged_json(Oid relid, const MlcMergeColumn *column, NullableDatum old, const MlcMergeValue *operand)
+{
+	NullableDatum new = mlc_value_merge(column, old, operand);
+	Oid			declared = get_atttype(relid, column->attnum);
+
+	if (column->type == NUMERICOID && !new.isnull)
+		new.value = DirectFunctionCall2(numeric, new.value, Int32GetDatum(column->typmod));
+	if (declared != column->type)
+		domain_check(new.value, new.isnull, declared, NULL, NULL);
+	return json_of(column->type, new);
+}
+
 static const char *
-merge_member(const char *json, const MlcMergeColumn *column, const MlcMergeValue *operand)
+merge_member(const char *json, Oid relid, const MlcMergeColumn *column, const MlcMergeValue *operand)
 {
 	const char *end = json;
 
@@ -137,7 +151,7 @@ merge_member(const char *json, const MlcMergeColumn *column, const MlcMergeValue
 			old.value = mlc_value_input(column->type, -1, text);
 		old.isnull = text == NULL;
 		return psprintf("%.*s:%s%s", (int) (colon - json), json,
-						json_of(column->type, mlc_value_merge(column, old, operand)), end);
+						merged_json(relid, column, old, operand), end);
 	}
 	return json;
 }
@@ -207,7 +221,7 @@ show(void *arg)
 		json = fresh_row(table, row);
 	for (int i = 0; json && i < table->ncolumns; i++)
 		if (row->values[i].present && mlc_stamp_beats(row->key, &table->columns[i], row->values[i].stamp) == 0)
-			json = merge_member(json, &table->columns[i], &row->values[i]);
+			json = merge_member(json, table->rule->relid, &table->columns[i], &row->values[i]);
 	mlc_disguise_take_off(&disguise);
 	work->json = json;
 }

@@ -133,7 +133,12 @@ run(const RowsWork *work, List *numbers, const char *sql)
 	named->md.name = "v";
 	named->md.tupdesc = work->desc;
 	named->md.enrtype = ENR_NAMED_TUPLESTORE;
-	named->md.enrtuples = list_length(numbers);
+
+	/*
+	 * Told the truth, the planner hashes the whole table for each large
+	 * batch.
+	 */
+	named->md.enrtuples = 1;
 	named->reldata = store;
 	if ((result = SPI_register_relation(named)) < 0 ||
 		(result = SPI_execute(sql, false, 0)) < 0 ||

@@ -15,16 +15,44 @@
 #include "catalog/indexing.h"
 #include "common/hashfn.h"
 #include "merge/stamp.h"
+#include "merge/value.h"
 #include "miscadmin.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/rel.h"
 #include "utils/snapmgr.h"
+#include "utils/typcache.h"
 
 enum
 {
 	STAMP_HASH, STAMP_STAMP, STAMP_KEY, STAMP_COLUMN, STAMP_NATTS
 };
+
+/* A text that is the same for all spellings of a key, as those of citext. */
+static const char *
+identify(const char *key)
+{
+	MlcMergeTable *table = mlc_merge_table_of_key(key, strlen(key));
+	char	   *texts[MLC_KEY_MAX_COLUMNS];
+	StringInfoData out;
+
+	if (table == NULL || !table->loose || !mlc_key_match(table->rule->template, key, strlen(key), texts))
+		return key;
+	for (int i = 0; i < table->nkeys; i++)
+	{
+		const MlcMergeColumn *column = &table->keys[i];
+		FmgrInfo   *hash = &lookup_type_cache(column->type, TYPECACHE_HASH_EXTENDED_PROC_FINFO)->hash_extended_proc_finfo;
+
+		if (column->loose && OidIsValid(hash->fn_oid))
+		{
+			Datum		value = mlc_value_input(column->type, column->typmod, texts[i]);
+
+			texts[i] = psprintf(INT64_FORMAT, DatumGetInt64(FunctionCall2Coll(hash, column->collation, value, Int64GetDatum(0))));
+		}
+	}
+	initStringInfo(&out);
+	return mlc_key_render(table->rule->template, (const char *const *) texts, &out) == MLC_RENDER_OK ? out.data : key;
+}
 
 static Datum
 hash_of(const char *key, const char *column)
@@ -37,7 +65,8 @@ void
 mlc_stamp_note(const char *key, const char *column, MlcStamp stamp)
 {
 	Relation	stamps = table_open(mlc_merge_relid("merge_stamp"), RowExclusiveLock);
-	Datum		row[] = {hash_of(key, column), Int64GetDatum(stamp), CStringGetTextDatum(key), CStringGetTextDatum(column)};
+	const char *same = identify(key);
+	Datum		row[] = {hash_of(same, column), Int64GetDatum(stamp), CStringGetTextDatum(same), CStringGetTextDatum(column)};
 	bool		nulls[STAMP_NATTS] = {false};
 
 	CatalogTupleInsert(stamps, heap_form_tuple(RelationGetDescr(stamps), row, nulls));
@@ -54,6 +83,7 @@ mlc_stamp_latest(const char *key, const char *column)
 	SysScanDesc scan;
 	HeapTuple	tuple;
 
+	key = identify(key);
 	ScanKeyInit(&wanted, STAMP_HASH + 1, BTEqualStrategyNumber, F_INT8EQ, hash_of(key, column));
 	scan = systable_beginscan_ordered(stamps, index, GetActiveSnapshot(), 1, &wanted);
 	while (latest == 0 && HeapTupleIsValid(tuple = systable_getnext_ordered(scan, BackwardScanDirection)))
@@ -111,16 +141,28 @@ int64
 mlc_stamp_prune(MlcStamp before)
 {
 	Relation	stamps = table_open(mlc_merge_relid("merge_stamp"), RowExclusiveLock);
+	Relation	index = index_open(mlc_merge_relid("merge_stamp_idx"), AccessShareLock);
+	SysScanDesc scan = systable_beginscan_ordered(stamps, index, GetActiveSnapshot(), 0, NULL);
 	int64		removed = 0;
-	ScanKeyData old;
-	SysScanDesc scan;
+	int64		previous = 0;
 	HeapTuple	tuple;
 
-	ScanKeyInit(&old, STAMP_STAMP + 1, BTLessStrategyNumber, F_INT8LT, Int64GetDatum(before));
-	scan = systable_beginscan(stamps, InvalidOid, false, GetActiveSnapshot(), 1, &old);
-	for (; HeapTupleIsValid(tuple = systable_getnext(scan)); removed++)
-		simple_heap_delete(stamps, &tuple->t_self);
-	systable_endscan(scan);
+	while (HeapTupleIsValid(tuple = systable_getnext_ordered(scan, BackwardScanDirection)))
+	{
+		Datum		row[STAMP_NATTS];
+		bool		nulls[STAMP_NATTS];
+
+		CHECK_FOR_INTERRUPTS();
+		heap_deform_tuple(tuple, RelationGetDescr(stamps), row, nulls);
+		if (DatumGetInt64(row[STAMP_STAMP]) < before || DatumGetInt64(row[STAMP_HASH]) == previous)
+		{
+			simple_heap_delete(stamps, &tuple->t_self);
+			removed++;
+		}
+		previous = DatumGetInt64(row[STAMP_HASH]);
+	}
+	systable_endscan_ordered(scan);
+	index_close(index, NoLock);
 	table_close(stamps, NoLock);
 	return removed;
 }

@@ -24,7 +24,7 @@ extern void mlc_stamp_note(const char *key, const char *column, MlcStamp stamp);
 /* The latest stamp that the active snapshot sees; 0: none. */
 extern MlcStamp mlc_stamp_latest(const char *key, const char *column);
 
-/* Removes the stamps before this one, and returns how many. */
+/* Removes the stamps before this one, and all but the latest of each column; how many. */
 extern int64 mlc_stamp_prune(MlcStamp before);
 
 /* The stamp of a later write of a "last" column; 0 if there is none. */

@@ -85,6 +85,9 @@ mlc_merge_describe(Oid relid, const char *name, MlcMergeColumn *column)
 	column->type = getBaseTypeAndTypmod(form->atttypid, &column->typmod);
 	column->collation = form->attcollation;
 	column->generated = form->attgenerated || form->attidentity == ATTRIBUTE_IDENTITY_ALWAYS;
+	column->loose = (column->type == NUMERICOID && column->typmod < 0) ||
+		(column->type >= FirstNormalObjectId && get_typtype(column->type) == TYPTYPE_BASE) ||
+		(OidIsValid(column->collation) && !get_collation_isdeterministic(column->collation));
 	ReleaseSysCache(tuple);
 	return column->attnum > 0;
 }
@@ -124,6 +127,8 @@ make_table(int32 rule)
 	for (int i = 0; i < table->nkeys; i++)
 		if (!mlc_merge_describe(table->rule->relid, table->rule->template->columns[i], &table->keys[i]))
 			return NULL;
+	for (int i = 0; i < table->nkeys; i++)
+		table->loose |= table->keys[i].loose;
 	return table;
 }
 

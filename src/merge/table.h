@@ -35,6 +35,7 @@ typedef struct MlcMergeColumn
 	int32		typmod;
 	Oid			collation;
 	bool		generated;
+	bool		loose;			/* equal values may differ in their text */
 } MlcMergeColumn;
 
 typedef struct MlcMergeTable
@@ -42,6 +43,7 @@ typedef struct MlcMergeTable
 	MlcRule    *rule;
 	int			nkeys;
 	MlcMergeColumn keys[MLC_KEY_MAX_COLUMNS];	/* in the template's order */
+	bool		loose;			/* one of these is */
 	int			ncolumns;
 	MlcMergeColumn *columns;
 } MlcMergeTable;

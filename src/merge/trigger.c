@@ -99,7 +99,8 @@ stamp_row(TriggerData *data, const MlcMergeTable *table, MlcBinding *binding)
 	if (TRIGGER_FIRED_BY_DELETE(data->tg_event))
 	{
 		key = key_of(data, binding);
-		if (key && (mlc_shared == NULL || mlc_flush_touched(mlc_queue_hash(key, strlen(key))) >=
+		if (key && (mlc_shared == NULL || table->loose ||
+					mlc_flush_touched(mlc_queue_hash(key, strlen(key))) >=
 					pg_atomic_read_u64(&mlc_flush_lane(table->rule->id)->emptied)))
 			mlc_stamp_note(key, MLC_STAMP_DELETED, mlc_flush_stamp());
 		return;

@@ -210,6 +210,8 @@ parse_decimal(const MlcMergeColumn *column, bool whole, const char *text)
 	if (column->type == NUMERICOID && column->typmod >= VARHDRSZ)
 		number = DirectFunctionCall2(numeric_round, number,
 									 Int32GetDatum((((column->typmod - VARHDRSZ) & 0x7ff) ^ 1024) - 1024));
+	if (column->type == MONEYOID)
+		number = DirectFunctionCall2(numeric_round, number, Int32GetDatum(2));
 	return number;
 }
 

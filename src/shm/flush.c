@@ -43,6 +43,7 @@ reset(MlcFlushShared *shared)
 	pg_atomic_init_u32(&shared->pid, 0);
 	pg_atomic_init_u64(&shared->wanted, 0);
 	pg_atomic_init_u64(&shared->retired, 0);
+	pg_atomic_init_u64(&shared->rounds, 0);
 	pg_atomic_init_u64(&shared->asked, 0);
 	pg_atomic_init_u64(&shared->tried, 0);
 	pg_atomic_init_u64(&shared->served, 0);

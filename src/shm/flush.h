@@ -40,6 +40,8 @@ typedef struct MlcFlushShared
 	pg_atomic_uint64 wanted;	/* anybody: when a flusher was last asked for */
 	pg_atomic_uint64 retired;	/* flusher: when it found nothing to look
 								 * after */
+	pg_atomic_uint64 rounds;	/* flusher: how often it has been through its
+								 * loop */
 	pg_atomic_uint64 asked;		/* sessions: all before is wanted in the
 								 * tables */
 	pg_atomic_uint64 tried;		/* flusher: all before is disposed of, or
