@@ -47,6 +47,8 @@ endif
 PG_CPPFLAGS = -I$(srcdir)/src $(hiredis_cflags) $(curl_cflags)
 PG_CFLAGS = -Wall -Wextra -Werror -Wno-unused-parameter $(clang_cflags) -MMD -MP
 SHLIB_LINK = $(hiredis_libs) $(curl_libs) -pthread
+# Calls within the library go straight to their function, and not through the PLT.
+SHLIB_LINK += -Wl,-Bsymbolic-functions
 
 # PGXS hands on the flags of the compiler PostgreSQL was built with, and its
 # headers say gnu_printf; clang does not know all of gcc's and would refuse

@@ -18,7 +18,7 @@
 #include "access/table.h"
 #include "catalog/namespace.h"
 #include "read/disabled.h"
-#include "utils/inval.h"
+#include "read/watch.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/rel.h"
@@ -114,7 +114,7 @@ load(void)
 bool
 mlc_disabled_refresh(void)
 {
-	AcceptInvalidationMessages();
+	mlc_watch_catch_up();
 	while (unlikely(loaded_at != mlc_rule_changes))
 		load();
 	return all;

@@ -20,8 +20,8 @@ extern Oid	mlc_disabled_relid(void);
 
 /*
  * Learns of every switch that has been committed, and returns whether the
- * whole database is disabled.  Needs a transaction and accepts invalidation
- * messages, so call it before looking rules up.
+ * whole database is disabled.  Needs a transaction and includes
+ * mlc_watch_catch_up(), so call it before looking rules up.
  */
 extern bool mlc_disabled_refresh(void);
 

@@ -45,7 +45,6 @@
 #include "read/rewrite.h"
 #include "read/standby.h"
 #include "read/tally.h"
-#include "read/watch.h"
 #include "redis/calls.h"
 #include "redis/size.h"
 #include "shm/heat.h"
@@ -656,7 +655,6 @@ mlc_get_many(MlcRead *reads, int n, MlcBound *bound)
 	uint64		start = mlc_stats_sample();
 	uint64		rules_seen = mlc_rule_changes;
 
-	mlc_watch_catch_up();
 	if (bound && bound->has_version)
 	{
 		check_bound(bound);
@@ -688,7 +686,6 @@ mlc_get_ahead(MlcRead *reads, int n)
 	uint64		rules_seen = mlc_rule_changes;
 
 	(void) mlc_disabled_refresh();
-	mlc_watch_catch_up();
 	for (int i = 0; i < n; i++)
 		look_up(&reads[i], cached, false, NULL);
 	go_on(reads, n, cached, NULL, rules_seen);
