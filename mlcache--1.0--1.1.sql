@@ -711,6 +711,22 @@ GRANT SELECT ON mlcache.merge_rules, mlcache.stat_writers, mlcache.applied TO pg
 -- Write-back through Redis
 -- ---------------------------------------------------------------------
 
+CREATE TABLE mlcache.buffer (
+	id text PRIMARY KEY,			-- random, and stored in the buffer itself
+	writer text NOT NULL,			-- in mlcache.applied
+	server name NOT NULL,
+	place bigint NOT NULL,			-- a hash of the server's url and namespace
+	slot integer NOT NULL,			-- -1 outside a Redis Cluster
+	lineage text,					-- tells this database from one restored from its dump
+	changes bigint NOT NULL,		-- that are applied or counted as lost
+	state text NOT NULL				-- open, emptied or left
+);
+COMMENT ON TABLE mlcache.buffer
+IS 'the buffers in which Redis servers take changes, and the writer that each is';
+REVOKE ALL ON mlcache.buffer FROM PUBLIC;
+GRANT SELECT ON mlcache.buffer TO pg_database_owner;
+SELECT pg_catalog.pg_extension_config_dump('mlcache.buffer', '');
+
 -- ---------------------------------------------------------------------
 -- Sites
 -- ---------------------------------------------------------------------

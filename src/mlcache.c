@@ -36,6 +36,7 @@
 #include "shm/progress.h"
 #include "shm/segment.h"
 #include "shm/stats.h"
+#include "shm/taken.h"
 #include "shm/trouble.h"
 
 PG_MODULE_MAGIC;
@@ -62,6 +63,7 @@ _PG_init(void)
 	mlc_edges_init();
 	mlc_heat_init();
 	mlc_flush_init();
+	mlc_taken_init();
 	mlc_hosts_init();
 	mlc_progress_init();
 	mlc_consistency_init();

@@ -18,6 +18,7 @@
 
 #include "audit/look.h"
 #include "base/guc.h"
+#include "buffer/report.h"
 #include "read/refusal.h"
 #include "redis/calls.h"
 #include "redis/cluster.h"
@@ -110,6 +111,8 @@ look_at_node(MlcServer *server, const MlcRedisOptions *node, MlcRedisLook *look)
 	/* some services refuse INFO to functions; this holds for three looks */
 	if (info && info->type == MLC_REPLY_STRING && strstr(info->str, "maxmemory_policy:allkeys-"))
 		(void) mlc_call_ask(conn, mlc_call_policy(field(info->str, "maxmemory_policy"), 15000));
+	if (info)
+		mlc_buffer_look(conn, server);
 	host = mlc_conn_host(conn);
 	port = mlc_conn_port(conn);
 	mlc_conn_close(conn);

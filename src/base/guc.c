@@ -39,6 +39,8 @@ int			mlc_refresh_timeout = 1000;
 int			mlc_document_timeout = 500;
 int			mlc_flush_interval = 100;
 int			mlc_merge_queue_limit = 1000000;
+int			mlc_buffer_keys = 100000;
+int			mlc_buffer_size = 32768;
 int			mlc_max_locks = 1024;
 int			mlc_lock_escalation_threshold = 100;
 int			mlc_audit_timeout = 10000;
@@ -116,6 +118,18 @@ mlc_guc_define(void)
 							"Past it mlcache.merge() updates the row itself.",
 							&mlc_merge_queue_limit, 1000000, 0, PG_INT32_MAX,
 							PGC_SUSET, 0, NULL, NULL, NULL);
+
+	DefineCustomIntVariable("mlcache.buffer_keys",
+							"How many keys may have changes pending in one Redis.",
+							"Past it mlc_merge answers \"full\". With 0 Redis takes no changes.",
+							&mlc_buffer_keys, 100000, 0, PG_INT32_MAX,
+							PGC_SIGHUP, 0, NULL, NULL, NULL);
+
+	DefineCustomIntVariable("mlcache.buffer_size",
+							"How much memory the changes that are pending in one Redis may take.",
+							"Past it mlc_merge answers \"full\".",
+							&mlc_buffer_size, 32768, 1, 524288,
+							PGC_SIGHUP, GUC_UNIT_KB, NULL, NULL, NULL);
 
 	DefineCustomIntVariable("mlcache.redelivery_window",
 							"How long the slot is kept behind what has been applied.",

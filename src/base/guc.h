@@ -33,6 +33,8 @@ extern bool mlc_warm_on_start;
 extern int	mlc_refresh_timeout;	/* ms */
 extern int	mlc_flush_interval; /* ms */
 extern int	mlc_merge_queue_limit;
+extern int	mlc_buffer_keys;
+extern int	mlc_buffer_size;	/* kB */
 extern int	mlc_document_timeout;	/* ms */
 extern int	mlc_max_locks;
 extern int	mlc_lock_escalation_threshold;	/* 0: never */

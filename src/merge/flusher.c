@@ -16,6 +16,7 @@
 #include "base/fault.h"
 #include "base/guc.h"
 #include "base/process.h"
+#include "buffer/writer.h"
 #include "document/catalog.h"
 #include "merge/attempt.h"
 #include "merge/flusher.h"
@@ -42,6 +43,7 @@
 
 /* The writers other than the queue. */
 static const MlcWriter *const writers[] = {
+	&mlc_buffer_writer,
 	NULL
 };
 

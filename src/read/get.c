@@ -42,6 +42,7 @@
 #include "read/get.h"
 #include "read/load.h"
 #include "read/match.h"
+#include "read/pending.h"
 #include "read/rewrite.h"
 #include "read/standby.h"
 #include "read/tally.h"
@@ -646,6 +647,51 @@ expect(MlcRead *reads, int n)
 		mlc_l1_expect_line(hashes[i]);
 }
 
+static MlcPending *
+ask_pending(MlcRead *reads, int n)
+{
+	MlcPending *pending = palloc_extended(sizeof(MlcPending) * n, MCXT_ALLOC_HUGE);
+
+	for (int i = 0; i < n; i++)
+	{
+		pending[i].key = reads[i].key;
+		pending[i].keylen = reads[i].keylen;
+	}
+	mlc_pending_ask(pending, n);
+	return pending;
+}
+
+/*
+ * Replaces the answers for keys with pending changes.  These have been read as any
+ * other all the same, which checks the rights and fills Redis for programs outside.
+ */
+static void
+show_pending(MlcRead *reads, MlcPending *pending, int n)
+{
+	MlcRewriteWatch watch;
+	int			first = 0;
+
+	while (first < n && !pending[first].any)
+		first++;
+	if (first == n)
+		return;
+	mlc_rewrite_watch(&watch);
+	do
+	{
+		CommandCounterIncrement();
+		PushActiveSnapshot(GetTransactionSnapshot());
+		for (int i = first; i < n; i++)
+		{
+			if (!pending[i].any)
+				continue;
+			reads[i].rule = pending[i].table->rule;
+			load_row(&reads[i]);
+			reads[i].value = mlc_pending_show(&pending[i], reads[i].value);
+		}
+		PopActiveSnapshot();
+	} while (mlc_rewrite_missed(&watch));
+}
+
 void
 mlc_get_many(MlcRead *reads, int n, MlcBound *bound)
 {
@@ -654,7 +700,10 @@ mlc_get_many(MlcRead *reads, int n, MlcBound *bound)
 	bool		all_done = true;
 	uint64		start = mlc_stats_sample();
 	uint64		rules_seen = mlc_rule_changes;
+	MlcPending *pending = NULL;
 
+	if (unlikely(mlc_merge_tables() != NIL))
+		pending = ask_pending(reads, n);
 	if (bound && bound->has_version)
 	{
 		check_bound(bound);
@@ -672,6 +721,8 @@ mlc_get_many(MlcRead *reads, int n, MlcBound *bound)
 	if (!all_done)
 		go_on(reads, n, !row, bound, rules_seen);
 	mlc_tally_reads(reads, n, cached, start);
+	if (unlikely(pending != NULL))
+		show_pending(reads, pending, n);
 	if (n > 0)
 	{
 		last_source = reads[n - 1].source;

@@ -27,6 +27,7 @@
 #include "read/equal.h"
 #include "read/get.h"
 #include "read/load.h"
+#include "read/pending.h"
 #include "read/query.h"
 #include "read/row.h"
 #include "read/watch.h"
@@ -173,8 +174,29 @@ row_query(MlcRule *rule)
 	return query.data;
 }
 
+/* Only the columns that change go through JSON.  row is 0 if there is none. */
 static Datum
-select_row(MlcRule *rule, char **texts)
+with_pending(Datum row, const MlcPending *pending)
+{
+	Datum		json = row ? DirectFunctionCall1(row_to_json, row) : (Datum) 0;
+	text	   *shown = mlc_pending_show(pending, (text *) DatumGetPointer(json));
+	Oid			types[] = {get_rel_type_id(pending->table->rule->relid), JSONOID, JSONOID};
+	Datum		values[] = {row, json, PointerGetDatum(shown)};
+	bool		isnull;
+
+	if (shown == NULL || values[2] == json)
+		return row;
+	if (SPI_execute_with_args("SELECT json_populate_record($1, json_object_agg(key, n.value)) "
+							  "FROM json_each($3) n LEFT JOIN json_each($2) o USING (key) "
+							  "WHERE n.value::text IS DISTINCT FROM o.value::text",
+							  3, types, values, row ? "   " : "nn ", true, 1) != SPI_OK_SELECT)
+		elog(ERROR, "could not merge pending changes into a row");
+	row = SPI_getbinval(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1, &isnull);
+	return isnull ? (Datum) 0 : SPI_datumTransfer(row, false, -1);
+}
+
+static Datum
+select_row(MlcRule *rule, char **texts, const MlcPending *pending)
 {
 	MlcQuery   *query = mlc_query_open(row_query(rule), rule->template->ncolumns, texts);
 	volatile Datum row = (Datum) 0;
@@ -196,6 +218,8 @@ select_row(MlcRule *rule, char **texts)
 			row = SPI_datumTransfer(SPI_getbinval(SPI_tuptable->vals[0],
 												  SPI_tuptable->tupdesc, 1, &isnull),
 									false, -1);
+		if (pending->any && pending->table->rule->id == rule->id)
+			row = with_pending(row, pending);
 		PopActiveSnapshot();
 	}
 	PG_CATCH();
@@ -229,13 +253,15 @@ mlc_row_read(MlcRule *rule, const char *key, uint32 keylen)
 {
 	char	   *texts[MLC_KEY_MAX_COLUMNS];
 	MlcVersion	unknown = {0, 0};
+	MlcPending	pending = {.key = key,.keylen = keylen};
 	MlcDisguise disguise;
 	Datum		row;
 
 	if (!mlc_key_match(rule->template, key, keylen, texts))
 		return (Datum) 0;
+	mlc_pending_ask(&pending, 1);
 	mlc_disguise_put_on(&disguise, rule->relid);
-	row = select_row(rule, texts);
+	row = select_row(rule, texts, &pending);
 	if (rule->consistency == MLC_STRONG && RecoveryInProgress())
 		check_vouched(row, key, keylen);
 	mlc_disguise_take_off(&disguise);

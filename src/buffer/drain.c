@@ -1,0 +1,441 @@
+/*-------------------------------------------------------------------------
+ *
+ * buffer/drain.c
+ *	  One buffer in Redis: adopting it, and bringing its batches into the tables.
+ *
+ * A batch is applied in the transaction that raises its writer's number, and Redis
+ * is told afterwards.  If either side dies in between, Redis offers the batch again
+ * and the number says that it is done.
+ *
+ * Redis keeps a running total of the changes that it has taken, and PostgreSQL one
+ * of those that it has applied.  A gap between them is what was lost.
+ *
+ * Locks: none.  Must not: wait for Redis inside a transaction.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "base/fault.h"
+#include "base/wal.h"
+#include "buffer/batch.h"
+#include "buffer/drain.h"
+#include "buffer/registry.h"
+#include "buffer/report.h"
+#include "catalog/pg_extension.h"
+#include "commands/extension.h"
+#include "merge/apply.h"
+#include "merge/ledger.h"
+#include "redis/claim.h"
+#include "shm/taken.h"
+#include "storage/lmgr.h"
+#include "utils/memutils.h"
+#include "utils/snapmgr.h"
+
+#define UNARMED "MLCNONCE"
+#define OPEN_PATIENCE 50		/* ms that a silent server holds up the others */
+#define STANDBYS_INTERVAL 500	/* ms between two looks at them */
+
+void
+mlc_drain_begin(void)
+{
+	MemoryContext context = CurrentMemoryContext;
+
+	SetCurrentStatementStartTimestamp();
+	StartTransactionCommand();
+
+	/* This keeps DROP EXTENSION out, as in mlc_attempt_transaction(). */
+	LockDatabaseObject(ExtensionRelationId, get_extension_oid("mlcache", true), 0, AccessShareLock);
+	PushActiveSnapshot(GetTransactionSnapshot());
+	MemoryContextSwitchTo(context);
+}
+
+/* Redis must not hear of a commit that a crash can undo. */
+void
+mlc_drain_commit(void)
+{
+	MemoryContext context = CurrentMemoryContext;
+
+	PopActiveSnapshot();
+	ForceSyncCommit();
+	CommitTransactionCommand();
+	MemoryContextSwitchTo(context);
+}
+
+/* ---- talking to Redis ---- */
+
+static bool
+fail(MlcBuffer *buffer, const char *why)
+{
+	strlcpy(buffer->error, why, sizeof(buffer->error));
+	return false;
+}
+
+/* After an error the server may be a replica, so the next try connects anew. */
+static bool
+is_good(MlcBuffer *buffer, MlcReply *reply)
+{
+	if (reply == NULL)
+		return fail(buffer, mlc_conn_error(buffer->conn));
+	if (reply->type != MLC_REPLY_ERROR)
+		return true;
+	if (strncmp(reply->str, UNARMED, strlen(UNARMED)) == 0)
+		return fail(buffer, "the relay of this database has not armed it");
+	mlc_conn_close(buffer->conn);
+	return fail(buffer, reply->str);
+}
+
+static bool
+reach(MlcBuffer *buffer)
+{
+	MlcConnOpening opening;
+
+	if (mlc_conn_is_open(buffer->conn) && mlc_conn_pending(buffer->conn) > 0)
+		mlc_conn_close(buffer->conn);
+	if (mlc_conn_is_open(buffer->conn) && !mlc_conn_check_closed(buffer->conn))
+		return true;
+	opening = mlc_conn_open_within(buffer->conn, OPEN_PATIENCE);
+	return opening == MLC_CONN_OPENED ||
+		fail(buffer, opening == MLC_CONN_FAILED ? mlc_conn_error(buffer->conn) : "Redis does not answer");
+}
+
+static char *
+head_of(MlcBuffer *buffer)
+{
+	return mlc_call_buffer_head(buffer->server->ns, buffer->slot);
+}
+
+static MlcVersion
+version_at(XLogRecPtr lsn)
+{
+	MlcVersion	version = {GetWALInsertionTimeLine(), lsn};
+
+	return version;
+}
+
+static XLogRecPtr
+standbys_have(void)
+{
+	static TimestampTz asked_at = 0;
+	static XLogRecPtr position;
+	TimestampTz now = GetCurrentTimestamp();
+
+	if (now < asked_at || TimestampDifferenceExceeds(asked_at, now, STANDBYS_INTERVAL))
+	{
+		mlc_drain_begin();
+		position = MLC_FAULT_SKIP("buffer-standbys") ? mlc_wal_insert_end() : mlc_registry_standbys();
+		mlc_drain_commit();
+		asked_at = now;
+	}
+	return position;
+}
+
+static int64
+unix_time(void)
+{
+	return GetCurrentTimestamp() + (POSTGRES_EPOCH_JDATE - UNIX_EPOCH_JDATE) * USECS_PER_DAY;
+}
+
+/* Tells Redis how far we are, and hears what it has.  takes: changes, from now on. */
+static bool
+step(MlcBuffer *buffer, const char *action, bool takes, MlcBufferState *state)
+{
+	MlcBufferStep told = {
+		.action = action,
+		.done = buffer->done,
+		.done_at = version_at(buffer->done_at),
+		.now = version_at(mlc_wal_insert_end()),
+		.standbys = version_at(buffer->keeps ? standbys_have() : InvalidXLogRecPtr),
+		.window = mlc_redelivery_window,
+		.max_keys = takes ? mlc_buffer_keys : 0,
+		.max_bytes = (int64) mlc_buffer_size * 1024,
+		.skew = buffer->skew
+	};
+	int64		sent = unix_time();
+	MlcReply   *reply = mlc_call_ask(buffer->conn, mlc_call_buffer_step(head_of(buffer), buffer->token, &told));
+	int64		answered = unix_time();
+
+	if (!is_good(buffer, reply))
+		return false;
+	if (!mlc_call_read_buffer(reply, state))
+	{
+		buffer->adopted = false;
+		return fail(buffer, "Redis does not have the buffer that was adopted");
+	}
+
+	/*
+	 * Redis read its clock between our two readings, so only the rest is
+	 * skew.
+	 */
+	buffer->skew = Min(Max(buffer->skew, sent - state->time), answered - state->time);
+	buffer->seen_at = GetCurrentTimestamp();
+	buffer->keeps = state->kept > 0;
+	mlc_buffer_report(state);
+	return true;
+}
+
+/* ---- adopting ---- */
+
+static char *
+new_id(void)
+{
+	uint64		bits;
+
+	if (!pg_strong_random(&bits, sizeof(bits)))
+		elog(ERROR, "could not generate a random id");
+	return psprintf("%016llx", (unsigned long long) bits);
+}
+
+/*
+ * Finds or makes the record of what mlc_buffer_find has found.  If our own lineage
+ * made a buffer that has no record, a failover has undone all of its batches.  Those
+ * that another lineage has committed are not ours to apply again.
+ */
+static MlcBufferRecord *
+identify(MlcBuffer *buffer, MlcReply **head)
+{
+	const char *id = head[MLC_HEAD_ID]->str;
+	MlcBufferRecord *record = id[0] ? mlc_registry_find(id) :
+	mlc_registry_predecessor(buffer->server, buffer->slot);
+
+	if (record)
+		return record;
+	if (head[MLC_HEAD_DONE]->integer == 0 ||
+		strcmp(head[MLC_HEAD_LINEAGE]->str, mlc_registry_lineage()) == 0)
+		return mlc_registry_add(id[0] ? id : new_id(), buffer->server, buffer->slot, 0);
+	record = mlc_registry_add(id, buffer->server, buffer->slot, head[MLC_HEAD_DONE_TOTAL]->integer);
+	(void) mlc_ledger_advance(record->writer, head[MLC_HEAD_DONE]->integer);
+	return record;
+}
+
+/* Two buffers with one id would give different batches the same number. */
+static bool
+is_copy(MlcBuffer *buffer, const char *id, List *all)
+{
+	ListCell   *lc;
+
+	foreach(lc, all)
+	{
+		MlcBuffer  *other = lfirst(lc);
+
+		if (other != buffer && id[0] && strcmp(other->id, id) == 0)
+			return true;
+	}
+	return false;
+}
+
+static bool
+adopt(MlcBuffer *buffer, List *all)
+{
+	const char *ns = buffer->server->ns;
+	MlcBufferAdoption adoption = {.holder = mlc_claim_holder(),.token = new_id(),.columns = buffer->columns};
+	MlcReply   *head = mlc_call_ask(buffer->conn, mlc_call_buffer_find(head_of(buffer), ns, adoption.holder));
+	MlcBufferRecord *record;
+
+	if (!is_good(buffer, head))
+		return false;
+	if (is_copy(buffer, head->elements[MLC_HEAD_ID]->str, all))
+		return fail(buffer, "it holds a copy of the buffer of another server");
+
+	mlc_drain_begin();
+	record = identify(buffer, head->elements);
+	mlc_registry_open(record->id, buffer->server);
+	mlc_ledger_count(record->writer, 0, 0, 0);
+	CommandCounterIncrement();
+	UpdateActiveSnapshotCommandId();
+	adoption.applied = MLC_FAULT_SKIP("buffer-number") ? 0 : mlc_ledger_applied(record->writer);
+	adoption.lineage = mlc_registry_lineage();
+	mlc_drain_commit();
+
+	adoption.id = record->id;
+	adoption.writer = record->writer;
+	adoption.total = mlc_taken_raise(record->id, record->changes);
+	adoption.now = version_at(XactLastCommitEnd);
+	strlcpy(buffer->id, record->id, sizeof(buffer->id));
+	strlcpy(buffer->writer, record->writer, sizeof(buffer->writer));
+	strlcpy(buffer->token, adoption.token, sizeof(buffer->token));
+	buffer->accounted = record->changes;
+	buffer->done = 0;
+	if (!is_good(buffer, mlc_call_ask(buffer->conn, mlc_call_buffer_adopt(head_of(buffer), ns, &adoption))))
+		return false;
+	if (record->open && buffer->columns && !head->elements[MLC_HEAD_REMEMBERED]->integer)
+		mlc_buffer_report_replaced(buffer->writer, buffer->seen_at);
+	buffer->adopted = true;
+	return true;
+}
+
+/* ---- applying ---- */
+
+/* Commits, having accounted for all changes up to total.  So many have arrived. */
+static void
+commit_up_to(MlcBuffer *buffer, int64 total, int64 arrived, MlcApplied applied)
+{
+	int64		lost = Max(0, total - arrived - buffer->accounted);
+
+	total = Max(total, buffer->accounted);
+	mlc_ledger_count(buffer->writer, applied.rows, applied.refused, lost);
+	mlc_registry_account(buffer->id, total);
+	MLC_FAULT("buffer-before-commit");
+	mlc_drain_commit();
+	buffer->accounted = total;
+	if (lost > 0)
+		mlc_buffer_report_lost(buffer->writer, lost);
+}
+
+/* No batch waits, so what is missing up to this total will not come. */
+static void
+count_lost(MlcBuffer *buffer, int64 total)
+{
+	MlcApplied	nothing = {0};
+
+	if (total <= buffer->accounted)
+		return;
+	mlc_drain_begin();
+	commit_up_to(buffer, total, 0, nothing);
+}
+
+static MlcApplied
+apply_changes(const char *writer, const MlcSealedBatch *batch, MlcStamp since)
+{
+	MlcApplied	applied;
+	ListCell   *lc;
+
+	foreach(lc, batch->changes)
+		((MlcChange *) lfirst(lc))->since = since;
+	applied = mlc_apply_changes(writer, batch->changes, false);
+	foreach(lc, batch->unreadable)
+	{
+		MlcChange  *change = lfirst(lc);
+
+		mlc_ledger_reject(mlc_merge_table_of_key(change->key, strlen(change->key)), writer, change);
+		applied.refused++;
+	}
+	return applied;
+}
+
+static bool
+apply_batch(MlcBuffer *buffer, const MlcBufferState *state)
+{
+	char	   *name = psprintf("%s/%lld", head_of(buffer), (long long) state->batch);
+	MlcReply   *fields;
+	MlcSealedBatch batch;
+
+	MLC_FAULT("buffer-after-seal");
+	fields = mlc_command_simple(buffer->conn, "HGETALL", name, NULL);
+	if (!is_good(buffer, fields))
+		return false;
+	if (!mlc_call_fits(fields, "S"))
+		return fail(buffer, "a batch is not a hash");
+	batch = mlc_sealed_read(fields);
+
+	mlc_drain_begin();
+	if (mlc_ledger_advance(buffer->writer, state->batch))
+		commit_up_to(buffer, state->batch_total, batch.is_there ? state->batch_changes : 0,
+					 apply_changes(buffer->writer, &batch, state->oldest));
+	else
+		mlc_drain_commit();
+	buffer->done = state->batch;
+	buffer->done_at = XactLastCommitEnd;
+	MLC_FAULT("buffer-after-commit");
+	return true;
+}
+
+/* Applies what the buffer has taken up to now. */
+static bool
+drain(MlcBuffer *buffer, bool takes)
+{
+	MemoryContext outer = CurrentMemoryContext;
+	MemoryContext context = AllocSetContextCreate(outer, "mlcache batch", ALLOCSET_DEFAULT_SIZES);
+	MlcBufferState state = {0};
+	bool		good = step(buffer, "seal", takes, &state);
+	int64		goal = state.total + state.open;
+
+	MemoryContextSwitchTo(context);
+	while (good && state.batch != 0)
+	{
+		MemoryContextReset(context);
+		good = apply_batch(buffer, &state) &&
+			step(buffer, state.total < goal ? "seal" : "look", takes, &state);
+	}
+	MemoryContextSwitchTo(outer);
+	MemoryContextDelete(context);
+	if (good)
+		count_lost(buffer, state.total);
+	return good;
+}
+
+static bool
+tend_adopted(MlcBuffer *buffer, bool flush)
+{
+	MlcBufferState state;
+
+	return flush ? drain(buffer, buffer->columns != NIL) :
+		step(buffer, "look", buffer->columns != NIL, &state);
+}
+
+/*
+ * A master that Sentinel has replaced may have changes that the new one lacks.  It
+ * gets one try, before the new one is adopted and uses the same numbers.
+ */
+static void
+drain_old_master(MlcBuffer *buffer)
+{
+	MlcRedisOptions options = buffer->server->options;
+	MlcBuffer	old = *buffer;
+
+	if (buffer->master_port == mlc_conn_port(buffer->conn) &&
+		strcmp(buffer->master_host, mlc_conn_host(buffer->conn)) == 0)
+		return;
+	options.sentinel = NULL;
+	options.nsentinels = 0;
+	options.host = old.master_host;
+	options.port = old.master_port;
+	if (old.adopted && !MLC_FAULT_SKIP("buffer-old-master"))
+	{
+		old.conn = mlc_conn_create(CurrentMemoryContext, &options);
+		if (mlc_conn_open(old.conn))
+			(void) drain(&old, false);
+	}
+	strlcpy(buffer->master_host, mlc_conn_host(buffer->conn), sizeof(buffer->master_host));
+	buffer->master_port = mlc_conn_port(buffer->conn);
+	buffer->adopted = false;
+}
+
+bool
+mlc_drain_tend(MlcBuffer *buffer, List *all, bool flush)
+{
+	if (!reach(buffer))
+		return false;
+	if (buffer->server->options.sentinel)
+		drain_old_master(buffer);
+	if (buffer->adopted && tend_adopted(buffer, flush))
+		return true;
+	return !buffer->adopted && adopt(buffer, all) && tend_adopted(buffer, flush);
+}
+
+/* The farewell to a Redis removes a buffer that has nothing pending. */
+static bool
+is_gone(MlcBuffer *buffer)
+{
+	MlcReply   *reply = mlc_command_simple(buffer->conn, "EXISTS", head_of(buffer), NULL);
+
+	return is_good(buffer, reply) && reply->type == MLC_REPLY_INTEGER && reply->integer == 0;
+}
+
+bool
+mlc_drain_leave(MlcBuffer *buffer)
+{
+	MlcBufferState state;
+
+	if (!reach(buffer))
+		return false;
+	if (!(drain(buffer, false) && step(buffer, "erase", false, &state)) &&
+		!(mlc_conn_is_open(buffer->conn) && is_gone(buffer)))
+		return false;
+	count_lost(buffer, mlc_taken_raise(buffer->id, 0));
+	mlc_drain_begin();
+	mlc_registry_close(buffer->id, true);
+	mlc_drain_commit();
+	return true;
+}

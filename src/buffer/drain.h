@@ -1,0 +1,68 @@
+/*-------------------------------------------------------------------------
+ *
+ * buffer/drain.h
+ *	  One buffer in Redis: adopting it, and bringing its batches into the tables.
+ *
+ * For the flusher, outside a transaction.  Trouble with Redis makes these functions
+ * return false, with the reason in the buffer.  Errors of PostgreSQL are raised, and
+ * the next call goes on from where things then stand.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_BUFFER_DRAIN_H
+#define MLC_BUFFER_DRAIN_H
+
+#include "postgres.h"
+
+#include "access/xlogdefs.h"
+#include "redis/cluster.h"
+#include "redis/server.h"
+
+#define MLC_BUFFER_ID_LEN 16
+
+typedef struct MlcBuffer
+{
+	/* where it is, and what it is to take: set by buffer/writer */
+	MemoryContext context;		/* of the next four */
+	MlcServer  *server;
+	MlcNode		node;			/* in a cluster */
+	MlcConn    *conn;
+	List	   *columns;		/* see mlc_describe_columns(); NIL: none */
+	int			slot;			/* -1 outside a cluster */
+	bool		wanted;			/* a server with merge rules leads here */
+	bool		raised;			/* its last turn ended in an error */
+	TimestampTz failing_since;	/* 0: it is not */
+	int64		horizon;		/* all changes before this stamp are applied */
+
+	/* which it is; "" while it cannot have taken a change */
+	char		id[MLC_BUFFER_ID_LEN + 1];
+	char		writer[2 * NAMEDATALEN];
+
+	/* set by buffer/drain */
+	bool		adopted;
+	char		master_host[256];	/* the last that Sentinel has named */
+	int			master_port;
+	char		token[MLC_BUFFER_ID_LEN + 1];
+	int64		accounted;		/* changes that are applied or counted as lost */
+	int64		done;			/* the last batch that is committed, */
+	XLogRecPtr	done_at;		/* no later than this */
+	int64		skew;			/* microseconds that Redis' clock is behind */
+	bool		keeps;			/* Redis still has batches that are committed */
+	TimestampTz seen_at;
+	char		error[256];
+} MlcBuffer;
+
+/* A transaction with a snapshot, which leaves the current context as it is. */
+extern void mlc_drain_begin(void);
+extern void mlc_drain_commit(void);
+
+/*
+ * Sees to it that the buffer takes changes.  If flush is set, also applies all
+ * that it has taken so far.  all: the buffers of this flusher.
+ */
+extern bool mlc_drain_tend(MlcBuffer *buffer, List *all, bool flush);
+
+/* Stops it from taking changes, applies what it has, and removes it from Redis. */
+extern bool mlc_drain_leave(MlcBuffer *buffer);
+
+#endif							/* MLC_BUFFER_DRAIN_H */
