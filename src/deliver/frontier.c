@@ -13,6 +13,7 @@
 
 #include "deliver/frontier.h"
 #include "deliver/pipeline.h"
+#include "near/holds.h"
 #include "redis/calls_state.h"
 #include "redis/size.h"
 #include "shm/stats.h"
@@ -66,7 +67,9 @@ read_publication(MlcTarget *target, MlcReply *reply, void *arg)
 		frontier->known = frontier->published;
 	if (reply->type == MLC_REPLY_ERROR)
 		return false;
-	if (reply->integer != 1 && target->state == MLC_TARGET_ARMED)
+	if (reply->integer == 2)
+		mlc_holds_want(target->server->serverid);
+	else if (reply->integer != 1 && target->state == MLC_TARGET_ARMED)
 	{
 		mlc_size_answered(target->conn);
 		mlc_target_fail(target, "It is not armed any more; it was restarted or promoted.");

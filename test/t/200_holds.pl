@@ -157,6 +157,13 @@ $t->sql("SELECT mlcache.detach('b')");
 like($x->told, qr/^(all|drop count:0)$/, 'the keys of a detached rule go');
 is(counter('timeouts'), 0, 'no commit has waited for the end of a hold');
 
+$x->leave;
+$t->sql(q{CREATE TABLE m (LIKE e INCLUDING ALL); SELECT mlcache.attach('m', 'm:{id}', merge => '{"n": "sum"}')});
+$s->ask(q{BEGIN; SELECT mlcache.merge('m:1', '{"n": 1}')});
+like(lines('m:1'), qr/queue Modified/, 'a change that the table lacks');
+$s->ask("COMMIT; SELECT mlcache.flush('m')");
+unlike(lines('m:1'), qr/Modified/, 'until it is flushed');
+
 like(${ $t->redis->try('FCALL', @$_) }, qr/MLCARG/, "refused: @$_")
   for [ 'mlc_near_ack', 0, '', 'a b', 1 ], [ 'mlc_near_ack', 0, '', 'a', -1 ],
   [ 'mlc_near_ask', 0, '', 'a', 0, 'a b', '' ], [ 'mlc_near_peek', 0, '', 'a' ];
