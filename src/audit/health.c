@@ -578,12 +578,12 @@ check_locks(Check *check)
 	int			lost = 0;
 
 	LWLockAcquire(mlc_lock_shared->lock, LW_SHARED);
-	for (int i = 0; i < mlc_lock_shared->nslots; i++)
+	for (int i = 0; i < mlc_lock_shared->ncells; i++)
 	{
-		MlcLockSlot *slot = &mlc_lock_shared->slots[i];
+		MlcLockCell *cell = &mlc_lock_shared->cells[i];
 
-		lost += slot->dbid == MyDatabaseId &&
-			pg_atomic_read_u32(&slot->state) == MLC_LOCK_LOST;
+		lost += cell->dbid == MyDatabaseId &&
+			pg_atomic_read_u32(&cell->state) == MLC_LOCK_LOST;
 	}
 	LWLockRelease(mlc_lock_shared->lock);
 	if (lost > 0)

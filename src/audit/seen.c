@@ -38,9 +38,9 @@ find(const MlcSeen *seen, uint64 hash)
 {
 	uint64		at = hash & (seen->size - 1);
 
-	while (seen->slots[at] != 0 && seen->slots[at] != hash)
+	while (seen->cells[at] != 0 && seen->cells[at] != hash)
 		at = (at + 1) & (seen->size - 1);
-	return &seen->slots[at];
+	return &seen->cells[at];
 }
 
 /* False: no more memory may be used. */
@@ -48,12 +48,12 @@ static bool
 grow(MlcSeen *seen)
 {
 	uint64		size = seen->size == 0 ? FIRST_SIZE : seen->size * 2;
-	uint64	   *old = seen->slots;
+	uint64	   *old = seen->cells;
 	uint64		oldsize = seen->size;
 
 	if (size * sizeof(uint64) > (uint64) maintenance_work_mem * 1024)
 		return false;
-	seen->slots = MemoryContextAllocExtended(seen->context,
+	seen->cells = MemoryContextAllocExtended(seen->context,
 											 size * sizeof(uint64),
 											 MCXT_ALLOC_HUGE | MCXT_ALLOC_ZERO);
 	seen->size = size;
@@ -68,14 +68,14 @@ grow(MlcSeen *seen)
 void
 mlc_seen_add(MlcSeen *seen, uint64 hash)
 {
-	uint64	   *slot;
+	uint64	   *cell;
 
 	if (seen->n * 4 >= seen->size * 3 && !grow(seen))
 		return;
-	slot = find(seen, hash);
-	if (*slot == 0)
+	cell = find(seen, hash);
+	if (*cell == 0)
 	{
-		*slot = hash;
+		*cell = hash;
 		seen->n++;
 	}
 }
@@ -90,5 +90,5 @@ void
 mlc_seen_expect(const MlcSeen *seen, uint64 hash)
 {
 	if (seen->size > 0)
-		__builtin_prefetch(&seen->slots[hash & (seen->size - 1)]);
+		__builtin_prefetch(&seen->cells[hash & (seen->size - 1)]);
 }

@@ -13,7 +13,7 @@
 typedef struct MlcSeen
 {
 	MemoryContext context;
-	uint64	   *slots;			/* 0: free */
+	uint64	   *cells;			/* 0: free */
 	uint64		size;			/* a power of two; 0: nothing yet */
 	uint64		n;
 } MlcSeen;

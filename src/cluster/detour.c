@@ -27,7 +27,7 @@
 #include "deliver/send.h"
 #include "miscadmin.h"
 #include "model/glob.h"
-#include "read/free.h"
+#include "redis/index.h"
 #include "utils/memutils.h"
 
 #define REMOVE_KEYS 256			/* a call */
@@ -333,7 +333,7 @@ enter_index(MlcGroup *group, MlcBatchEvent *event, int64 ttl, char kind,
 	MlcTarget  *target;
 
 	initStringInfo(&name);
-	mlc_free_index(&name, group->destination.server->ns, mlc_map_hash_slot(event), kind, text, len);
+	mlc_index_name(&name, group->destination.server->ns, mlc_map_hash_slot(event), kind, text, len);
 	target = find(group, mlc_map_hash_slot(event), name.data);
 	return target && mlc_target_call(target, mlc_call_enter(name.data, name.len, event->key,
 															event->keylen, ttl));

@@ -18,7 +18,7 @@
 #include "cluster/master.h"
 #include "deliver/pipeline.h"
 #include "deliver/send.h"
-#include "read/free.h"
+#include "redis/index.h"
 #include "utils/builtins.h"
 
 #define HASH_SLOTS_A_CALL 1000
@@ -127,7 +127,7 @@ queue_bulk(MlcTarget *target, MlcBatchEvent *event)
 	{
 		StringInfo	name = makeStringInfo();
 
-		mlc_free_index_text(name, mlc_bulk_index_kind(event), event->key, event->keylen);
+		mlc_index_text(name, mlc_bulk_index_kind(event), event->key, event->keylen);
 		queue_untag(target, mlc_bulk_create(target, event, name->data, sizeof(MasterBulk)), "0");
 	}
 }

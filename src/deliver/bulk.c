@@ -10,7 +10,7 @@
 #include "deliver/bulk.h"
 #include "deliver/pipeline.h"
 #include "miscadmin.h"
-#include "read/free.h"
+#include "redis/index.h"
 #include "utils/memutils.h"
 
 void *
@@ -64,7 +64,7 @@ mlc_bulk_purge(MlcTarget *target, const char *prefix, const char *glob,
 
 	appendStringInfo(match, "%s%s:%s", prefix, target->server->ns, glob ? "" : "*");
 	if (glob)
-		mlc_free_index_text(match, MLC_INDEX_TAG, glob, strlen(glob));
+		mlc_index_text(match, MLC_INDEX_TAG, glob, strlen(glob));
 	old = MemoryContextSwitchTo(context);
 	do
 	{

@@ -8,8 +8,8 @@
 #include "postgres.h"
 
 #include "deliver/layout.h"
-#include "read/free.h"
 #include "redis/calls_deliver.h"
+#include "redis/index.h"
 
 MlcArgs *
 mlc_layout_keys(const MlcParcel *parcel)
@@ -100,7 +100,7 @@ add_index(MlcArgs *keys, const MlcAddress *to, char kind, const char *text, uint
 	StringInfoData name;
 
 	initStringInfo(&name);
-	mlc_free_index(&name, to->ns, to->indexes, kind, text, len);
+	mlc_index_name(&name, to->ns, to->indexes, kind, text, len);
 	mlc_command_add(keys, name.data, name.len);
 }
 

@@ -21,7 +21,7 @@ typedef struct MlcAddress
 	const char *ns;
 	const char *nonce;
 	int64		stream;			/* the length at which the stream is cut */
-	int			indexes;		/* where they lie, as mlc_free_index() takes
+	int			indexes;		/* where they lie, as mlc_index_name() takes
 								 * it */
 } MlcAddress;
 

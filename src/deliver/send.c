@@ -13,7 +13,7 @@
 #include "deliver/frontier.h"
 #include "deliver/pipeline.h"
 #include "deliver/send.h"
-#include "read/free.h"
+#include "redis/index.h"
 #include "redis/size.h"
 #include "utils/memutils.h"
 
@@ -98,7 +98,7 @@ mlc_send_flush(MlcTarget *target, bool complete)
 MlcAddress
 mlc_send_address(MlcTarget *target)
 {
-	MlcAddress	to = {target->server->ns, target->frontier->nonce, target->server->stream, MLC_NO_SLOT};
+	MlcAddress	to = {target->server->ns, target->frontier->nonce, target->server->stream, MLC_NO_HASH_SLOT};
 
 	return to;
 }

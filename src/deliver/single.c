@@ -20,7 +20,7 @@
 #include "deliver/send.h"
 #include "deliver/single.h"
 #include "miscadmin.h"
-#include "read/free.h"
+#include "redis/index.h"
 
 static void queue_bulk(MlcTarget *target, MlcBatchEvent *event);
 static void queue_step(MlcTarget *target, MlcBulk *bulk, const char *cursor);
@@ -93,7 +93,7 @@ index_name(MlcTarget *target, char kind, const char *text, uint32 len)
 {
 	StringInfo	name = makeStringInfo();
 
-	mlc_free_index(name, target->server->ns, MLC_NO_SLOT, kind, text, len);
+	mlc_index_name(name, target->server->ns, MLC_NO_HASH_SLOT, kind, text, len);
 	return name->data;
 }
 

@@ -212,7 +212,7 @@ mlc_tenure_claim(MlcTarget *target)
 			return false;
 		}
 		verdict = mlc_claim_judge(claims, target->server, templates, &tenure->watch);
-		if (verdict.outcome != MLC_CLAIM_FREE)
+		if (verdict.outcome != MLC_CLAIM_VACANT)
 		{
 			stand_back(target, &verdict);
 			return false;

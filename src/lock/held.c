@@ -4,7 +4,7 @@
  *	  Which locks this session holds, and how they end with its transactions,
  *	  its savepoints and itself.
  *
- * A lock that ends so is handed to the keeper through its slot's state: no
+ * A lock that ends so is handed to the keeper through its cell's state: no
  * waiting, no allocation, no error in a callback.  PostgreSQL's part ends by
  * itself.
  *
@@ -37,7 +37,7 @@ leave_all(int code, Datum arg)
 	hash_seq_init(&status, mlc_held);
 	while ((lock = hash_seq_search(&status)) != NULL)
 	{
-		mlc_registry_abandon(lock->slot);
+		mlc_registry_abandon(lock->cell);
 		mlc_held_remove(lock->name);
 	}
 }
@@ -69,7 +69,7 @@ mlc_held_find(const char *name)
 void
 mlc_held_drop(MlcHeld *lock)
 {
-	mlc_registry_abandon(lock->slot);
+	mlc_registry_abandon(lock->cell);
 	mlc_held_remove(lock->name);
 }
 
@@ -95,13 +95,13 @@ mlc_held_verify(List *locks)
 		MlcHeld    *lock = lfirst(lc);
 
 		lock->asked_in = GetCurrentStatementStartTimestamp();
-		if (!mlc_registry_is_lost(lock->slot))
-			mlc_registry_errand(lock->slot, lock->slot->ttl, &errands[n++]);
+		if (!mlc_registry_is_lost(lock->cell))
+			mlc_registry_errand(lock->cell, lock->cell->ttl, &errands[n++]);
 	}
 	mlc_remote_run(errands, n);
 	for (int i = 0; i < n; i++)
 		if (errands[i].answer == 0)
-			pg_atomic_write_u32(&errands[i].slot->state, MLC_LOCK_LOST);
+			pg_atomic_write_u32(&errands[i].cell->state, MLC_LOCK_LOST);
 	pfree(errands);
 }
 
@@ -109,7 +109,7 @@ void
 mlc_held_check_once(MlcHeld *lock)
 {
 	if (lock->asked_in != GetCurrentStatementStartTimestamp() ||
-		mlc_registry_is_lost(lock->slot))
+		mlc_registry_is_lost(lock->cell))
 		mlc_held_check(lock);
 }
 
@@ -117,7 +117,7 @@ void
 mlc_held_check(MlcHeld *lock)
 {
 	mlc_held_verify(list_make1(lock));
-	if (mlc_registry_is_lost(lock->slot))
+	if (mlc_registry_is_lost(lock->cell))
 		mlc_held_report_lost(lock->name);
 }
 
@@ -139,14 +139,14 @@ mlc_held_cover(const char *name)
 }
 
 MlcHeld *
-mlc_held_add(MlcLockSlot *slot, const char *name, bool shared)
+mlc_held_add(MlcLockCell *cell, const char *name, bool shared)
 {
 	MlcHeld    *lock = hash_search(mlc_held, name, HASH_ENTER, NULL);
 
-	lock->slot = slot;
+	lock->cell = cell;
 	lock->shared = shared;
 	lock->sessions = lock->level = 0;
-	lock->first_token = (int64) pg_atomic_read_u64(&slot->token);
+	lock->first_token = (int64) pg_atomic_read_u64(&cell->token);
 	lock->asked_in = GetCurrentStatementStartTimestamp();
 	return lock;
 }
@@ -187,7 +187,7 @@ check_all(void)
 	foreach(lc, locks)
 	{
 		lock = lfirst(lc);
-		if (mlc_registry_is_lost(lock->slot))
+		if (mlc_registry_is_lost(lock->cell))
 			mlc_held_report_lost(lock->name);
 	}
 }

@@ -17,7 +17,7 @@
 typedef struct MlcHeld
 {
 	char		name[MLC_LOCK_NAME_LEN];	/* hash key */
-	MlcLockSlot *slot;
+	MlcLockCell *cell;
 	bool		shared;
 	int			sessions;		/* how often for the session */
 	int			level;			/* nest level of the transaction's; 0: none */
@@ -45,15 +45,15 @@ extern MlcHeld *mlc_held_find(const char *name);
 extern MlcHeld *mlc_held_cover(const char *name);
 
 /* A new one, not yet anybody's: see mlc_held_enter(). */
-extern MlcHeld *mlc_held_add(MlcLockSlot *slot, const char *name, bool shared);
+extern MlcHeld *mlc_held_add(MlcLockCell *cell, const char *name, bool shared);
 
 /* Once more for the session, or for the transaction if it is not its yet. */
 extern void mlc_held_enter(MlcHeld *lock, bool xact);
 
-/* Forgets it; the slot is the caller's. */
+/* Forgets it; the cell is the caller's. */
 extern void mlc_held_remove(const char *name);
 
-/* Forgets it and hands the slot to the keeper.  Callable at commit. */
+/* Forgets it and hands the cell to the keeper.  Callable at commit. */
 extern void mlc_held_drop(MlcHeld *lock);
 
 /* ERROR ML001. */

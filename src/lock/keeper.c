@@ -15,7 +15,7 @@
  * since nobody else would give a restarted Redis the functions that programs
  * outside call.
  *
- * Locks: MlcLockShared.lock while slots are read or changed; never while Redis
+ * Locks: MlcLockShared.lock while cells are read or changed; never while Redis
  * is asked.
  *
  *-------------------------------------------------------------------------
@@ -89,16 +89,16 @@ want(MlcKeeper *keeper)
 	return mine;
 }
 
-/* Has the database a slot; with ended, be it of an ended lock?  Under the lock. */
+/* Has the database a cell; with ended, be it of an ended lock?  Under the lock. */
 static bool
-has_slots(Oid dbid, bool ended)
+has_cells(Oid dbid, bool ended)
 {
-	for (int i = 0; i < mlc_lock_shared->nslots; i++)
+	for (int i = 0; i < mlc_lock_shared->ncells; i++)
 	{
-		MlcLockSlot *slot = &mlc_lock_shared->slots[i];
-		uint32		state = pg_atomic_read_u32(&slot->state);
+		MlcLockCell *cell = &mlc_lock_shared->cells[i];
+		uint32		state = pg_atomic_read_u32(&cell->state);
 
-		if (slot->dbid == dbid && state != MLC_LOCK_FREE &&
+		if (cell->dbid == dbid && state != MLC_LOCK_VACANT &&
 			(ended || state != MLC_LOCK_RELEASE))
 			return true;
 	}
@@ -132,7 +132,7 @@ mlc_keeper_revive(bool (*database_exists) (Oid dbid), bool crowded)
 
 		LWLockAcquire(mlc_lock_shared->lock, LW_SHARED);
 		dbid = keeper->wanted ? InvalidOid : keeper->dbid;
-		urgent = OidIsValid(dbid) && has_slots(dbid, true);
+		urgent = OidIsValid(dbid) && has_cells(dbid, true);
 		orphans = keeper->orphans;
 		in_use = keeper->in_use;
 		LWLockRelease(mlc_lock_shared->lock);
@@ -180,10 +180,10 @@ mlc_keeper_runs(Oid dbid)
 
 /* ---------- renewing and releasing ---------- */
 
-/* One look at all slots of the database. */
+/* One look at all cells of the database. */
 typedef struct Round
 {
-	int			at;				/* the slot to go on with */
+	int			at;				/* the cell to go on with */
 	bool		used;			/* is there any lock? */
 	TimestampTz next;			/* when the next round is due */
 	int			n;
@@ -191,10 +191,10 @@ typedef struct Round
 } Round;
 
 static TimestampTz
-renewal_of(MlcLockSlot *slot)
+renewal_of(MlcLockCell *cell)
 {
-	return (TimestampTz) pg_atomic_read_u64(&slot->deadline) -
-		slot->ttl * 1000 / 3 * 2;
+	return (TimestampTz) pg_atomic_read_u64(&cell->deadline) -
+		cell->ttl * 1000 / 3 * 2;
 }
 
 /* Collects what is due, as much as one pipeline takes. */
@@ -205,22 +205,22 @@ collect(Round *round)
 
 	round->n = 0;
 	LWLockAcquire(mlc_lock_shared->lock, LW_SHARED);
-	while (round->at < mlc_lock_shared->nslots && round->n < PIPELINE)
+	while (round->at < mlc_lock_shared->ncells && round->n < PIPELINE)
 	{
-		MlcLockSlot *slot = &mlc_lock_shared->slots[round->at++];
+		MlcLockCell *cell = &mlc_lock_shared->cells[round->at++];
 		MlcLockErrand *errand = &round->errands[round->n];
-		uint32		state = pg_atomic_read_u32(&slot->state);
+		uint32		state = pg_atomic_read_u32(&cell->state);
 
-		if (state == MLC_LOCK_FREE || slot->dbid != MyDatabaseId)
+		if (state == MLC_LOCK_VACANT || cell->dbid != MyDatabaseId)
 			continue;
 		round->used = true;
 		pg_read_barrier();
-		if (state == MLC_LOCK_HELD && now < renewal_of(slot))
-			round->next = Min(round->next, Max(now + 10000, renewal_of(slot)));
+		if (state == MLC_LOCK_HELD && now < renewal_of(cell))
+			round->next = Min(round->next, Max(now + 10000, renewal_of(cell)));
 		else if (state == MLC_LOCK_HELD || state == MLC_LOCK_RELEASE)
 		{
-			mlc_registry_errand(slot, state == MLC_LOCK_HELD ? slot->ttl : 0, errand);
-			if (state == MLC_LOCK_HELD && mlc_registry_is_lost(slot))
+			mlc_registry_errand(cell, state == MLC_LOCK_HELD ? cell->ttl : 0, errand);
+			if (state == MLC_LOCK_HELD && mlc_registry_is_lost(cell))
 				errand->answer = 0;
 			round->n++;
 		}
@@ -230,35 +230,35 @@ collect(Round *round)
 
 /*
  * Enters the answer to an errand that was sent no earlier than "sent" into its
- * slot.  True: the lock is lost.  Under the lock.
+ * cell.  True: the lock is lost.  Under the lock.
  */
 static bool
 settle(Round *round, const MlcLockErrand *errand, TimestampTz sent)
 {
-	MlcLockSlot *slot = errand->slot;
-	TimestampTz deadline = pg_atomic_read_u64(&slot->deadline);
+	MlcLockCell *cell = errand->cell;
+	TimestampTz deadline = pg_atomic_read_u64(&cell->deadline);
 	TimestampTz renewed = TimestampTzPlusMilliseconds(sent, errand->ttl);
 	uint32		held = MLC_LOCK_HELD;
 
-	if (!mlc_registry_matches(slot, errand))
+	if (!mlc_registry_matches(cell, errand))
 		return false;
 	if (errand->answer < 0)
 		round->next = Min(round->next, TimestampTzPlusMilliseconds(sent, RETRY));
 	if (errand->ttl == 0)
 	{
 		if (errand->answer >= 0 || sent >= deadline)
-			mlc_registry_free_locked(slot);
+			mlc_registry_vacate_locked(cell);
 		else
-			pg_atomic_write_u64(&slot->kept_until, 0);
+			pg_atomic_write_u64(&cell->kept_until, 0);
 	}
 	else if (errand->answer == 0)
-		return pg_atomic_compare_exchange_u32(&slot->state, &held, MLC_LOCK_LOST);
+		return pg_atomic_compare_exchange_u32(&cell->state, &held, MLC_LOCK_LOST);
 	else if (errand->answer > 0)
 	{
 		/* If the session has set another ttl, Redis may have either. */
-		pg_atomic_write_u64(&slot->deadline,
-							slot->ttl == errand->ttl ? renewed : Min(renewed, deadline));
-		round->next = Min(round->next, renewal_of(slot));
+		pg_atomic_write_u64(&cell->deadline,
+							cell->ttl == errand->ttl ? renewed : Min(renewed, deadline));
+		round->next = Min(round->next, renewal_of(cell));
 	}
 	return false;
 }
@@ -278,7 +278,7 @@ run_errands(Round *round)
 	LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
 	for (int i = 0; i < round->n; i++)
 		losers[i] = settle(round, &round->errands[i], sent) ?
-			round->errands[i].slot->pid : 0;
+			round->errands[i].cell->pid : 0;
 	LWLockRelease(mlc_lock_shared->lock);
 	for (int i = 0; i < round->n; i++)
 		if (losers[i] != 0)
@@ -296,7 +296,7 @@ look(Round *round)
 	round->at = 0;
 	round->used = false;
 	round->next = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), TICK);
-	while (round->at < mlc_lock_shared->nslots)
+	while (round->at < mlc_lock_shared->ncells)
 	{
 		collect(round);
 		if (round->n > 0)
@@ -307,31 +307,31 @@ look(Round *round)
 
 /* ---------- chores ---------- */
 
-static bool sweeping = false;	/* is a walk over the orphans under way? */
+static bool reaping = false;	/* is a walk over the orphans under way? */
 
 /* Takes a step of that walk, if one is needed.  True: go on at once. */
 static bool
-sweep(void)
+reap_orphans(void)
 {
 	static uint64 cursor = 0;
 	static TimestampTz failed_at = 0;
 	bool		answered;
 
-	if (!sweeping)
+	if (!reaping)
 	{
 		LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
-		sweeping = me->orphans;
+		reaping = me->orphans;
 		me->orphans = false;
 		LWLockRelease(mlc_lock_shared->lock);
 	}
-	if (!sweeping ||
+	if (!reaping ||
 		!TimestampDifferenceExceeds(failed_at, GetCurrentTimestamp(), TICK))
 		return false;
 	StartTransactionCommand();
 	answered = mlc_orphan_step(&cursor);
 	CommitTransactionCommand();
 	if (answered)
-		sweeping = cursor != 0;
+		reaping = cursor != 0;
 	else
 	{
 		cursor = 0;
@@ -374,7 +374,7 @@ resign(void)
 	me->latch = NULL;
 	me->pid = 0;
 	me->wanted = false;
-	me->orphans |= sweeping;
+	me->orphans |= reaping;
 	me = NULL;
 }
 
@@ -388,12 +388,12 @@ forget_me(int code, Datum arg)
 	mlc_segment_wake_launcher();
 }
 
-/* Resigns, unless has_slots() says that there is work. */
+/* Resigns, unless has_cells() says that there is work. */
 static bool
 leave(bool ended)
 {
 	LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
-	if (!has_slots(MyDatabaseId, ended))
+	if (!has_cells(MyDatabaseId, ended))
 		resign();
 	LWLockRelease(mlc_lock_shared->lock);
 	return me == NULL;
@@ -427,8 +427,8 @@ mlc_keeper_main(Datum arg)
 		look(round);
 		if (mlc_process_is_unwelcome(MyDatabaseId) && leave(false))
 			return;
-		hurry = sweep();
-		useful = provide() || sweeping;
+		hurry = reap_orphans();
+		useful = provide() || reaping;
 		if (round->used)
 			busy_at = GetCurrentTimestamp();
 		else if ((!useful || mlc_lock_shared->crowded) &&

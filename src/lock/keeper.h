@@ -14,7 +14,7 @@
 #include "lock/registry.h"
 
 /*
- * Has it started, for a session that has claimed a slot.  Where no worker is
+ * Has it started, for a session that has claimed a cell.  Where no worker is
  * free it waits for the launcher to make room.  False: there is none.
  */
 extern bool mlc_keeper_start(MlcKeeper *keeper);

@@ -5,7 +5,7 @@
  *
  * The order is PostgreSQL's lock manager (lock/manager.c), then Redis
  * (lock/remote.c), then the fencing token: drawn while the lock is held, it
- * is greater than that of every holder before.  Each lock has a slot in shared
+ * is greater than that of every holder before.  Each lock has a cell in shared
  * memory (lock/registry.c), from which the keeper renews it.
  *
  * What the session holds stands in lock/held.c, which ends locks with their
@@ -85,7 +85,7 @@ enter_wait(void *arg)
 
 /* Asks Redis until it says yes; false: not in time. */
 static bool
-ask_redis(Attempt *attempt, MlcLockSlot *slot)
+ask_redis(Attempt *attempt, MlcLockCell *cell)
 {
 	const MlcLockRequest *request = attempt->request;
 	int64		pause = POLL_MIN;
@@ -98,12 +98,12 @@ ask_redis(Attempt *attempt, MlcLockSlot *slot)
 		TimestampDifferenceMilliseconds(start, attempt->until);
 		char	   *cycle;
 
-		pg_atomic_write_u64(&slot->deadline, start + request->ttl * 1000);
+		pg_atomic_write_u64(&cell->deadline, start + request->ttl * 1000);
 		attempt->waits |= left > 0;
 		switch (mlc_remote_lock(request->name, mlc_held_owner, request->shared,
 								request->ttl,
 								left > 0 ? Min(left, POLL_GRACE) + POLL_GRACE : 0,
-								slot->serial, &cycle))
+								cell->serial, &cycle))
 		{
 			case MLC_REMOTE_OK:
 				attempt->waits = false;
@@ -128,26 +128,26 @@ ask_redis(Attempt *attempt, MlcLockSlot *slot)
 	}
 }
 
-static MlcLockSlot *
-claim_slot(const MlcLockRequest *request, bool *start)
+static MlcLockCell *
+claim_cell(const MlcLockRequest *request, bool *start)
 {
-	MlcLockSlot *slot = mlc_registry_claim(mlc_registry_keeper(), start);
+	MlcLockCell *cell = mlc_registry_claim(mlc_registry_keeper(), start);
 
-	strlcpy(slot->name, request->name, sizeof(slot->name));
-	strlcpy(slot->owner, mlc_held_owner, sizeof(slot->owner));
-	slot->serial = ++last_serial;
-	slot->shared = request->shared;
-	slot->xact = request->xact;
-	slot->ttl = request->ttl;
-	return slot;
+	strlcpy(cell->name, request->name, sizeof(cell->name));
+	strlcpy(cell->owner, mlc_held_owner, sizeof(cell->owner));
+	cell->serial = ++last_serial;
+	cell->shared = request->shared;
+	cell->xact = request->xact;
+	cell->ttl = request->ttl;
+	return cell;
 }
 
 /* The keeper may sleep for longer than this lock lives. */
 static void
-tell_keeper(MlcLockSlot *slot)
+tell_keeper(MlcLockCell *cell)
 {
-	TimestampTz renew = (TimestampTz) pg_atomic_read_u64(&slot->deadline) -
-	slot->ttl * 1000 / 3 * 2;
+	TimestampTz renew = (TimestampTz) pg_atomic_read_u64(&cell->deadline) -
+	cell->ttl * 1000 / 3 * 2;
 
 	pg_memory_barrier();
 	if (renew < (TimestampTz) pg_atomic_read_u64(&mlc_registry_keeper()->next_look))
@@ -158,7 +158,7 @@ tell_keeper(MlcLockSlot *slot)
 static int64
 acquire_new(const MlcLockRequest *request)
 {
-	MlcLockSlot *volatile slot;
+	MlcLockCell *volatile cell;
 	volatile bool locked = false;
 	volatile bool asked = false;
 	volatile int64 token = 0;
@@ -167,7 +167,7 @@ acquire_new(const MlcLockRequest *request)
 
 	attempt.until = TimestampTzPlusMilliseconds(GetCurrentTimestamp(),
 												request->wait);
-	slot = claim_slot(request, &start);
+	cell = claim_cell(request, &start);
 	PG_TRY();
 	{
 		if (start && !mlc_keeper_start(mlc_registry_keeper()))
@@ -181,20 +181,20 @@ acquire_new(const MlcLockRequest *request)
 		{
 			locked = true;
 			asked = true;
-			if (ask_redis(&attempt, slot))
+			if (ask_redis(&attempt, cell))
 			{
 				MlcHeld    *lock;
 
 				MLC_FAULT("lock-before-token");
 				token = last_token = mlc_fence_next(request->shared);
-				pg_atomic_write_u64(&slot->token, token);
+				pg_atomic_write_u64(&cell->token, token);
 				/* somebody else's may have been drawn before it then */
-				if (mlc_registry_is_lost(slot))
+				if (mlc_registry_is_lost(cell))
 					mlc_held_report_lost(request->name);
-				lock = mlc_held_add(slot, request->name, request->shared);
+				lock = mlc_held_add(cell, request->name, request->shared);
 				mlc_held_enter(lock, request->xact);
 				pg_write_barrier();
-				pg_atomic_write_u32(&slot->state, MLC_LOCK_HELD);
+				pg_atomic_write_u32(&cell->state, MLC_LOCK_HELD);
 			}
 		}
 	}
@@ -205,9 +205,9 @@ acquire_new(const MlcLockRequest *request)
 		if (attempt.waits)
 			mlc_remote_forget_wait(mlc_held_owner);
 		if (asked)
-			mlc_registry_abandon(slot); /* Redis may have said yes */
+			mlc_registry_abandon(cell); /* Redis may have said yes */
 		else
-			mlc_registry_free(slot);
+			mlc_registry_vacate(cell);
 		PG_RE_THROW();
 	}
 	PG_END_TRY();
@@ -218,10 +218,10 @@ acquire_new(const MlcLockRequest *request)
 	{
 		if (locked)
 			mlc_manager_unlock(request->name, request->shared, request->xact);
-		mlc_registry_free(slot);
+		mlc_registry_vacate(cell);
 		return 0;
 	}
-	tell_keeper(slot);
+	tell_keeper(cell);
 	return token;
 }
 
@@ -239,7 +239,7 @@ acquire_again(const MlcLockRequest *request, MlcHeld *lock)
 	(void) mlc_manager_lock(lock->name, lock->shared, request->xact, 0, NULL,
 							NULL);
 	mlc_held_enter(lock, request->xact);
-	return (int64) pg_atomic_read_u64(&lock->slot->token);
+	return (int64) pg_atomic_read_u64(&lock->cell->token);
 }
 
 /* ---------- escalation ---------- */
@@ -314,7 +314,7 @@ escalate(const MlcLockRequest *request)
 		 * of one is still to be told.
 		 */
 		lock = lfirst(lc);
-		if (lock->level < cover->level || mlc_registry_is_lost(lock->slot))
+		if (lock->level < cover->level || mlc_registry_is_lost(lock->cell))
 			continue;
 		cover->first_token = Min(cover->first_token, lock->first_token);
 		give_back(lock);
@@ -350,7 +350,7 @@ mlc_lock_acquire(const MlcLockRequest *request)
 		if (request->xact && lock->level == 0)
 			return acquire_again(request, lock);
 		mlc_held_check_once(lock);
-		return (int64) pg_atomic_read_u64(&lock->slot->token);
+		return (int64) pg_atomic_read_u64(&lock->cell->token);
 	}
 	token = escalate(request);
 	return token ? token : acquire_new(request);
@@ -373,13 +373,13 @@ report_not_held(const char *name)
 						   cover->name),
 				 errhint("SELECT mlcache.lock_release('%s');", cover->name)));
 	LWLockAcquire(mlc_lock_shared->lock, LW_SHARED);
-	for (int i = 0; i < mlc_lock_shared->nslots && pid == 0; i++)
+	for (int i = 0; i < mlc_lock_shared->ncells && pid == 0; i++)
 	{
-		MlcLockSlot *slot = &mlc_lock_shared->slots[i];
+		MlcLockCell *cell = &mlc_lock_shared->cells[i];
 
-		if (pg_atomic_read_u32(&slot->state) == MLC_LOCK_HELD &&
-			slot->dbid == MyDatabaseId && strcmp(slot->name, name) == 0)
-			pid = slot->pid;
+		if (pg_atomic_read_u32(&cell->state) == MLC_LOCK_HELD &&
+			cell->dbid == MyDatabaseId && strcmp(cell->name, name) == 0)
+			pid = cell->pid;
 	}
 	LWLockRelease(mlc_lock_shared->lock);
 	ereport(ERROR,
@@ -412,7 +412,7 @@ void
 mlc_lock_release(const char *name)
 {
 	MlcHeld    *lock = need_held(name);
-	MlcLockSlot *slot = lock->slot;
+	MlcLockCell *cell = lock->cell;
 	bool		shared = lock->shared;
 	bool		lost;
 
@@ -423,26 +423,26 @@ mlc_lock_release(const char *name)
 				 errdetail("It was taken with mlcache.lock_acquire_xact().")));
 	if (--lock->sessions > 0 || lock->level > 0)
 	{
-		slot->xact = lock->sessions == 0;
+		cell->xact = lock->sessions == 0;
 		mlc_manager_unlock(name, shared, false);
 		mlc_held_check(lock);
 		return;
 	}
 
-	lost = mlc_registry_is_lost(slot);
+	lost = mlc_registry_is_lost(cell);
 	mlc_held_remove(name);
 	PG_TRY();
 	{
-		lost |= !mlc_remote_unlock(name, mlc_held_owner, slot->serial);
+		lost |= !mlc_remote_unlock(name, mlc_held_owner, cell->serial);
 	}
 	PG_CATCH();
 	{
-		mlc_registry_abandon(slot);
+		mlc_registry_abandon(cell);
 		mlc_manager_unlock(name, shared, false);
 		PG_RE_THROW();
 	}
 	PG_END_TRY();
-	mlc_registry_free(slot);
+	mlc_registry_vacate(cell);
 	mlc_manager_unlock(name, shared, false);
 	if (lost)
 		mlc_held_report_lost(name);
@@ -452,24 +452,24 @@ TimestampTz
 mlc_lock_renew(const char *name, int64 ttl)
 {
 	MlcHeld    *lock = need_held(name);
-	MlcLockSlot *slot = lock->slot;
+	MlcLockCell *cell = lock->cell;
 	TimestampTz start = GetCurrentTimestamp();
 	TimestampTz deadline;
 
 	if (ttl == 0)
-		ttl = slot->ttl;
-	if (mlc_registry_is_lost(slot) ||
-		!mlc_remote_renew(name, mlc_held_owner, ttl, slot->serial))
+		ttl = cell->ttl;
+	if (mlc_registry_is_lost(cell) ||
+		!mlc_remote_renew(name, mlc_held_owner, ttl, cell->serial))
 	{
-		pg_atomic_write_u32(&slot->state, MLC_LOCK_LOST);
+		pg_atomic_write_u32(&cell->state, MLC_LOCK_LOST);
 		mlc_held_report_lost(name);
 	}
 	deadline = start + ttl * 1000;
 	LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
-	slot->ttl = ttl;
-	pg_atomic_write_u64(&slot->deadline, deadline);
+	cell->ttl = ttl;
+	pg_atomic_write_u64(&cell->deadline, deadline);
 	LWLockRelease(mlc_lock_shared->lock);
-	tell_keeper(slot);
+	tell_keeper(cell);
 	return deadline;
 }
 
@@ -484,7 +484,7 @@ mlc_lock_check_token(int64 token, bool once)
 	hash_seq_init(&status, mlc_held);
 	while ((lock = hash_seq_search(&status)) != NULL)
 	{
-		if ((int64) pg_atomic_read_u64(&lock->slot->token) != token)
+		if ((int64) pg_atomic_read_u64(&lock->cell->token) != token)
 			continue;
 		hash_seq_term(&status);
 		if (once)
@@ -509,10 +509,10 @@ mlc_lock_outlasts(const char *name, int64 token, int64 newer)
 		*end = '\0';
 		lock = mlc_held_find(path);
 		if (lock && lock->first_token <= token &&
-			token <= (int64) pg_atomic_read_u64(&lock->slot->token))
-			return !mlc_registry_is_lost(lock->slot) &&
-				mlc_remote_renew(path, mlc_held_owner, lock->slot->ttl,
-								 lock->slot->serial);
+			token <= (int64) pg_atomic_read_u64(&lock->cell->token))
+			return !mlc_registry_is_lost(lock->cell) &&
+				mlc_remote_renew(path, mlc_held_owner, lock->cell->ttl,
+								 lock->cell->serial);
 	}
 	return false;
 }

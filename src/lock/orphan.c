@@ -3,9 +3,9 @@
  * lock/orphan.c
  *	  Locks that Redis still has of sessions that hold them no more.
  *
- * A restart of PostgreSQL leaves such orphans, and so does a slot that was used
- * again before Redis could be told.  A session claims its slot before it asks
- * Redis, so a lock that is seen in Redis first and has no slot afterwards is
+ * A restart of PostgreSQL leaves such orphans, and so does a cell that was used
+ * again before Redis could be told.  A session claims its cell before it asks
+ * Redis, so a lock that is seen in Redis first and has no cell afterwards is
  * over.  That holds for this server's sessions only.  A copy of the server, or
  * the primary that it has replaced, may be alive and use the same namespace, so
  * owner names carry a mark of their server, and others are left to their ttl.
@@ -51,8 +51,8 @@ is_orphan(const MlcLockErrand *errand)
 	bool		orphan = pg_str_endswith(errand->owner, mlc_orphan_mark());
 
 	LWLockAcquire(mlc_lock_shared->lock, LW_SHARED);
-	for (int i = 0; i < mlc_lock_shared->nslots && orphan; i++)
-		orphan = !mlc_registry_matches(&mlc_lock_shared->slots[i], errand);
+	for (int i = 0; i < mlc_lock_shared->ncells && orphan; i++)
+		orphan = !mlc_registry_matches(&mlc_lock_shared->cells[i], errand);
 	LWLockRelease(mlc_lock_shared->lock);
 	return orphan;
 }

@@ -3,7 +3,7 @@
  * lock/registry.c
  *	  The locks that sessions of this server hold, in shared memory.
  *
- * A fixed number of slots (mlcache.max_locks) and a free list.  A slot's
+ * A fixed number of cells (mlcache.max_locks) and a free list.  A cell's
  * state is atomic, so that a commit callback hands a lock to the keeper
  * without taking anything.  A crash restart empties it all: what then stands
  * in Redis is an orphan (lock/orphan.c).
@@ -29,8 +29,8 @@ static MlcKeeper *my_keeper = NULL;
 static Size
 shared_size(void)
 {
-	return add_size(offsetof(MlcLockShared, slots),
-					mul_size(mlc_max_locks, sizeof(MlcLockSlot)));
+	return add_size(offsetof(MlcLockShared, cells),
+					mul_size(mlc_max_locks, sizeof(MlcLockCell)));
 }
 
 static void
@@ -41,19 +41,19 @@ attach(void *memory, bool found, LWLockPadded *locks)
 		return;
 	memset(mlc_lock_shared, 0, shared_size());
 	mlc_lock_shared->lock = &locks->lock;
-	mlc_lock_shared->nslots = mlc_max_locks;
+	mlc_lock_shared->ncells = mlc_max_locks;
 	pg_atomic_init_u32(&mlc_lock_shared->nkeepers, 0);
 	for (int i = 0; i < MLC_MAX_KEEPERS; i++)
 		pg_atomic_init_u64(&mlc_lock_shared->keepers[i].next_look, 0);
 	for (int i = 0; i < mlc_max_locks; i++)
 	{
-		MlcLockSlot *slot = &mlc_lock_shared->slots[i];
+		MlcLockCell *cell = &mlc_lock_shared->cells[i];
 
-		pg_atomic_init_u32(&slot->state, MLC_LOCK_FREE);
-		pg_atomic_init_u64(&slot->token, 0);
-		pg_atomic_init_u64(&slot->deadline, 0);
-		pg_atomic_init_u64(&slot->kept_until, 0);
-		slot->next_free = i + 1 < mlc_max_locks ? i + 1 : -1;
+		pg_atomic_init_u32(&cell->state, MLC_LOCK_VACANT);
+		pg_atomic_init_u64(&cell->token, 0);
+		pg_atomic_init_u64(&cell->deadline, 0);
+		pg_atomic_init_u64(&cell->kept_until, 0);
+		cell->next_vacant = i + 1 < mlc_max_locks ? i + 1 : -1;
 	}
 }
 
@@ -104,13 +104,13 @@ void
 mlc_registry_forget(MlcKeeper *keeper)
 {
 	LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
-	for (int i = 0; i < mlc_lock_shared->nslots; i++)
+	for (int i = 0; i < mlc_lock_shared->ncells; i++)
 	{
-		MlcLockSlot *slot = &mlc_lock_shared->slots[i];
+		MlcLockCell *cell = &mlc_lock_shared->cells[i];
 
-		if (slot->dbid == keeper->dbid &&
-			pg_atomic_read_u32(&slot->state) == MLC_LOCK_RELEASE)
-			mlc_registry_free_locked(slot);
+		if (cell->dbid == keeper->dbid &&
+			pg_atomic_read_u32(&cell->state) == MLC_LOCK_RELEASE)
+			mlc_registry_vacate_locked(cell);
 	}
 	keeper->dbid = InvalidOid;
 	keeper->in_use = keeper->orphans = false;
@@ -119,111 +119,111 @@ mlc_registry_forget(MlcKeeper *keeper)
 }
 
 /*
- * Frees the slots of ended locks that Redis could not be told of in time; their
+ * Frees the cells of ended locks that Redis could not be told of in time; their
  * keepers find them there later.  False: no lock has ended.  Under the lock.
  */
 static bool
-free_overdue(void)
+vacate_overdue(void)
 {
 	TimestampTz now = GetCurrentTimestamp();
 	bool		ended = false;
 
-	for (int i = 0; i < mlc_lock_shared->nslots; i++)
+	for (int i = 0; i < mlc_lock_shared->ncells; i++)
 	{
-		MlcLockSlot *slot = &mlc_lock_shared->slots[i];
+		MlcLockCell *cell = &mlc_lock_shared->cells[i];
 
-		if (pg_atomic_read_u32(&slot->state) != MLC_LOCK_RELEASE)
+		if (pg_atomic_read_u32(&cell->state) != MLC_LOCK_RELEASE)
 			continue;
 		ended = true;
 		pg_read_barrier();
-		if (now < (TimestampTz) pg_atomic_read_u64(&slot->kept_until))
+		if (now < (TimestampTz) pg_atomic_read_u64(&cell->kept_until))
 			continue;
 		for (int k = 0; k < MLC_MAX_KEEPERS; k++)
-			if (mlc_lock_shared->keepers[k].dbid == slot->dbid)
+			if (mlc_lock_shared->keepers[k].dbid == cell->dbid)
 				mlc_lock_shared->keepers[k].orphans = true;
-		mlc_registry_free_locked(slot);
+		mlc_registry_vacate_locked(cell);
 	}
 	return ended;
 }
 
-MlcLockSlot *
+MlcLockCell *
 mlc_registry_claim(MlcKeeper *keeper, bool *start)
 {
-	MlcLockSlot *slot = NULL;
+	MlcLockCell *cell = NULL;
 
 	LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
-	while (mlc_lock_shared->first_free < 0 && free_overdue() &&
-		   mlc_lock_shared->first_free < 0)
+	while (mlc_lock_shared->first_vacant < 0 && vacate_overdue() &&
+		   mlc_lock_shared->first_vacant < 0)
 	{
 		LWLockRelease(mlc_lock_shared->lock);
 		mlc_process_nap(1);
 		LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
 	}
-	if (mlc_lock_shared->first_free >= 0)
+	if (mlc_lock_shared->first_vacant >= 0)
 	{
-		slot = &mlc_lock_shared->slots[mlc_lock_shared->first_free];
-		mlc_lock_shared->first_free = slot->next_free;
-		slot->dbid = MyDatabaseId;
-		slot->pid = MyProcPid;
-		pg_atomic_write_u64(&slot->token, 0);
-		pg_atomic_write_u64(&slot->deadline, 0);
-		pg_atomic_write_u32(&slot->state, MLC_LOCK_PENDING);
+		cell = &mlc_lock_shared->cells[mlc_lock_shared->first_vacant];
+		mlc_lock_shared->first_vacant = cell->next_vacant;
+		cell->dbid = MyDatabaseId;
+		cell->pid = MyProcPid;
+		pg_atomic_write_u64(&cell->token, 0);
+		pg_atomic_write_u64(&cell->deadline, 0);
+		pg_atomic_write_u32(&cell->state, MLC_LOCK_PENDING);
 		*start = !keeper->wanted;
 		keeper->wanted = true;
 	}
 	LWLockRelease(mlc_lock_shared->lock);
-	if (slot == NULL)
+	if (cell == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
 				 errmsg("too many locks are held"),
 				 errdetail("The sessions of this server can hold %d locks at a time.",
-						   mlc_lock_shared->nslots),
+						   mlc_lock_shared->ncells),
 				 errhint("Increase mlcache.max_locks and restart the server.")));
-	return slot;
+	return cell;
 }
 
 void
-mlc_registry_errand(MlcLockSlot *slot, int64 ttl, MlcLockErrand *errand)
+mlc_registry_errand(MlcLockCell *cell, int64 ttl, MlcLockErrand *errand)
 {
-	errand->slot = slot;
-	strlcpy(errand->name, slot->name, sizeof(errand->name));
-	strlcpy(errand->owner, slot->owner, sizeof(errand->owner));
-	errand->serial = slot->serial;
+	errand->cell = cell;
+	strlcpy(errand->name, cell->name, sizeof(errand->name));
+	strlcpy(errand->owner, cell->owner, sizeof(errand->owner));
+	errand->serial = cell->serial;
 	errand->ttl = ttl;
 	errand->answer = -1;
 }
 
 bool
-mlc_registry_matches(MlcLockSlot *slot, const MlcLockErrand *errand)
+mlc_registry_matches(MlcLockCell *cell, const MlcLockErrand *errand)
 {
-	return pg_atomic_read_u32(&slot->state) != MLC_LOCK_FREE &&
-		slot->serial == errand->serial && strcmp(slot->owner, errand->owner) == 0;
+	return pg_atomic_read_u32(&cell->state) != MLC_LOCK_VACANT &&
+		cell->serial == errand->serial && strcmp(cell->owner, errand->owner) == 0;
 }
 
 void
-mlc_registry_free_locked(MlcLockSlot *slot)
+mlc_registry_vacate_locked(MlcLockCell *cell)
 {
-	pg_atomic_write_u32(&slot->state, MLC_LOCK_FREE);
-	slot->serial = 0;
-	slot->next_free = mlc_lock_shared->first_free;
-	mlc_lock_shared->first_free = slot - mlc_lock_shared->slots;
+	pg_atomic_write_u32(&cell->state, MLC_LOCK_VACANT);
+	cell->serial = 0;
+	cell->next_vacant = mlc_lock_shared->first_vacant;
+	mlc_lock_shared->first_vacant = cell - mlc_lock_shared->cells;
 }
 
 void
-mlc_registry_free(MlcLockSlot *slot)
+mlc_registry_vacate(MlcLockCell *cell)
 {
 	LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
-	mlc_registry_free_locked(slot);
+	mlc_registry_vacate_locked(cell);
 	LWLockRelease(mlc_lock_shared->lock);
 }
 
 void
-mlc_registry_abandon(MlcLockSlot *slot)
+mlc_registry_abandon(MlcLockCell *cell)
 {
-	pg_atomic_write_u64(&slot->kept_until,
+	pg_atomic_write_u64(&cell->kept_until,
 						TimestampTzPlusMilliseconds(GetCurrentTimestamp(), PATIENCE));
 	pg_write_barrier();
-	pg_atomic_write_u32(&slot->state, MLC_LOCK_RELEASE);
+	pg_atomic_write_u32(&cell->state, MLC_LOCK_RELEASE);
 	mlc_registry_wake();
 }
 
@@ -237,8 +237,8 @@ mlc_registry_wake(void)
 }
 
 bool
-mlc_registry_is_lost(MlcLockSlot *slot)
+mlc_registry_is_lost(MlcLockCell *cell)
 {
-	return pg_atomic_read_u32(&slot->state) == MLC_LOCK_LOST ||
-		GetCurrentTimestamp() >= (TimestampTz) pg_atomic_read_u64(&slot->deadline);
+	return pg_atomic_read_u32(&cell->state) == MLC_LOCK_LOST ||
+		GetCurrentTimestamp() >= (TimestampTz) pg_atomic_read_u64(&cell->deadline);
 }

@@ -22,7 +22,7 @@
 
 typedef enum MlcLockState
 {
-	MLC_LOCK_FREE,				/* in the free list */
+	MLC_LOCK_VACANT,			/* in the free list */
 	MLC_LOCK_PENDING,			/* its session is asking for it */
 	MLC_LOCK_HELD,
 	MLC_LOCK_LOST,				/* held by its session, but not in Redis */
@@ -33,12 +33,12 @@ typedef enum MlcLockState
  * One lock of one session.  Its session writes everything while the state is
  * PENDING; then deadline and ttl (under the lock).  State: the session, but
  * from HELD to LOST and from RELEASE to FREE, which the keeper does.  A session
- * that finds no free slot may take over one in the state RELEASE.
+ * that finds no free cell may take over one in the state RELEASE.
  */
-typedef struct MlcLockSlot
+typedef struct MlcLockCell
 {
 	pg_atomic_uint32 state;
-	int			next_free;		/* lock; -1: none */
+	int			next_vacant;	/* lock; -1: none */
 	Oid			dbid;
 	int			pid;
 	char		name[MLC_LOCK_NAME_LEN];
@@ -51,12 +51,12 @@ typedef struct MlcLockSlot
 	pg_atomic_uint64 deadline;	/* TimestampTz; Redis forgets it no sooner */
 	pg_atomic_uint64 kept_until;	/* TimestampTz; in the state RELEASE it is
 									 * not taken over before */
-} MlcLockSlot;
+} MlcLockCell;
 
-/* A copy of a slot, to renew or release its lock while the slot may change. */
+/* A copy of a cell, to renew or release its lock while the cell may change. */
 typedef struct MlcLockErrand
 {
-	MlcLockSlot *slot;
+	MlcLockCell *cell;
 	char		name[MLC_LOCK_NAME_LEN];
 	char		owner[MLC_LOCK_OWNER_LEN];
 	int64		serial;
@@ -69,7 +69,7 @@ typedef struct MlcKeeper
 {
 	Oid			dbid;			/* lock; 0: free, its database was dropped */
 	bool		in_use;			/* lock: the database has drawn tokens */
-	bool		orphans;		/* lock: Redis may have locks without a slot */
+	bool		orphans;		/* lock: Redis may have locks without a cell */
 	bool		wanted;			/* lock: started, or being started */
 	pid_t		pid;			/* lock */
 	Latch	   *latch;			/* lock; read without */
@@ -81,12 +81,12 @@ typedef struct MlcKeeper
 typedef struct MlcLockShared
 {
 	LWLock	   *lock;			/* a leaf */
-	int			nslots;
-	int			first_free;		/* lock; -1: none */
+	int			ncells;
+	int			first_vacant;	/* lock; -1: none */
 	bool		crowded;		/* launcher: idle keepers are to make room */
 	pg_atomic_uint32 nkeepers;
 	MlcKeeper	keepers[MLC_MAX_KEEPERS];
-	MlcLockSlot slots[FLEXIBLE_ARRAY_MEMBER];
+	MlcLockCell cells[FLEXIBLE_ARRAY_MEMBER];
 } MlcLockShared;
 
 extern MlcLockShared *mlc_lock_shared;
@@ -101,35 +101,35 @@ extern void mlc_registry_init(void);
 extern MlcKeeper *mlc_registry_keeper(void);
 
 /*
- * A slot in state PENDING.  ERROR 53400 when all are held; for those of locks
+ * A cell in state PENDING.  ERROR 53400 when all are held; for those of locks
  * that have ended it waits, a second at most.  *start: nobody has started a
  * keeper; the caller is to.
  */
-extern MlcLockSlot *mlc_registry_claim(MlcKeeper *keeper, bool *start);
+extern MlcLockCell *mlc_registry_claim(MlcKeeper *keeper, bool *start);
 
-/* Fills an errand.  For the slot's session, or under the lock. */
-extern void mlc_registry_errand(MlcLockSlot *slot, int64 ttl,
+/* Fills an errand.  For the cell's session, or under the lock. */
+extern void mlc_registry_errand(MlcLockCell *cell, int64 ttl,
 								MlcLockErrand *errand);
 
-/* Does the slot stand for the errand's acquisition?  Under the lock. */
-extern bool mlc_registry_matches(MlcLockSlot *slot, const MlcLockErrand *errand);
+/* Does the cell stand for the errand's acquisition?  Under the lock. */
+extern bool mlc_registry_matches(MlcLockCell *cell, const MlcLockErrand *errand);
 
-/* Frees the entry and the slots of a database that has been dropped. */
+/* Frees the entry and the cells of a database that has been dropped. */
 extern void mlc_registry_forget(MlcKeeper *keeper);
 
-/* mlc_registry_free() for who holds the lock exclusively. */
-extern void mlc_registry_free_locked(MlcLockSlot *slot);
+/* mlc_registry_vacate() for who holds the lock exclusively. */
+extern void mlc_registry_vacate_locked(MlcLockCell *cell);
 
 /* Back to the free list. */
-extern void mlc_registry_free(MlcLockSlot *slot);
+extern void mlc_registry_vacate(MlcLockCell *cell);
 
 /* Hands it to the keeper, which releases it in Redis.  Never throws. */
-extern void mlc_registry_abandon(MlcLockSlot *slot);
+extern void mlc_registry_abandon(MlcLockCell *cell);
 
 /* Wakes the keeper of this database.  Never throws; callable at commit. */
 extern void mlc_registry_wake(void);
 
 /* Is it lost, by what the keeper says or by the clock? */
-extern bool mlc_registry_is_lost(MlcLockSlot *slot);
+extern bool mlc_registry_is_lost(MlcLockCell *cell);
 
 #endif							/* MLC_LOCK_REGISTRY_H */

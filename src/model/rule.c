@@ -64,7 +64,7 @@ int			mlc_rule_busy = 0;
 uint64		mlc_rule_changes = 0;
 static List *garbage = NIL;
 
-#define SWEEP_ABOVE 8192		/* cached relations */
+#define PRUNE_ABOVE 8192		/* cached relations */
 
 static void
 discard(MemoryContext context)
@@ -85,7 +85,7 @@ discard(MemoryContext context)
 
 /* Frees what is obsolete: garbage, and relations that are likely gone. */
 static void
-sweep(void)
+prune(void)
 {
 	HASH_SEQ_STATUS status;
 	MlcRelationRules *entry;
@@ -98,7 +98,7 @@ sweep(void)
 	list_free(garbage);
 	garbage = NIL;
 
-	if (hash_get_num_entries(by_relation) <= SWEEP_ABOVE)
+	if (hash_get_num_entries(by_relation) <= PRUNE_ABOVE)
 		return;
 	hash_seq_init(&status, by_relation);
 	while ((entry = hash_seq_search(&status)) != NULL)
@@ -568,11 +568,11 @@ mlc_rule_lookup(Relation relation)
 	entry = hash_search(by_relation, &relid, HASH_ENTER, &found);
 	if (!found)
 	{
-		entry->valid = true;	/* so that the sweep spares it */
+		entry->valid = true;	/* so that pruning spares it */
 		entry->context = NULL;
 		entry->nbindings = 0;
 		entry->bindings = NULL;
-		sweep();
+		prune();
 		entry->valid = false;
 	}
 	if (unlikely(!entry->valid))

@@ -256,8 +256,8 @@ add_index(MlcCommand *cmd, Call *call, char kind, const char *text, uint32 len)
 	StringInfoData name;
 
 	initStringInfo(&name);
-	mlc_free_index(&name, call->link->ns,
-				   mlc_free_slot(call->link, call->key.data, call->key.len),
+	mlc_index_name(&name, call->link->ns,
+				   mlc_free_hash_slot(call->link, call->key.data, call->key.len),
 				   kind, text, len);
 	mlc_command_add(cmd, name.data, name.len);
 }

@@ -37,31 +37,6 @@ bool		(*mlc_free_pending) (const char *key, uint32 keylen, text * *value) = NULL
 bool		(*mlc_free_is_writing) (void) = NULL;
 
 void
-mlc_free_index_text(StringInfo out, char kind, const char *text, uint32 len)
-{
-	appendStringInfoChar(out, kind);
-	if (kind == MLC_INDEX_FREE)
-		return;
-	appendStringInfoChar(out, ':');
-	for (uint32 i = 0; i < len; i++)
-		if (text[i] == '{' || text[i] == '}' || text[i] == '%')
-			appendStringInfo(out, "%%%02X", (unsigned char) text[i]);
-		else
-			appendStringInfoChar(out, text[i]);
-}
-
-void
-mlc_free_index(StringInfo out, const char *ns, int slot, char kind,
-			   const char *text, uint32 len)
-{
-	if (slot == MLC_NO_SLOT)
-		appendStringInfo(out, "mlc:tag:%s:", ns);
-	else
-		appendStringInfo(out, "mlc:state:{%u}tag:%s:", mlc_cluster_tag(slot), ns);
-	mlc_free_index_text(out, kind, text, len);
-}
-
-void
 mlc_free_check_key(const char *key, uint32 keylen)
 {
 	MlcKeyError error;
@@ -105,9 +80,9 @@ mlc_free_follow(MlcLink *link, const char *key, uint32 keylen)
 }
 
 int
-mlc_free_slot(MlcLink *link, const char *key, uint32 keylen)
+mlc_free_hash_slot(MlcLink *link, const char *key, uint32 keylen)
 {
-	return mlc_link_is_cluster(link) ? mlc_cluster_slot(key, keylen) : MLC_NO_SLOT;
+	return mlc_link_is_cluster(link) ? mlc_cluster_slot(key, keylen) : MLC_NO_HASH_SLOT;
 }
 
 /* A command; asking: for a key that the node is just receiving. */

@@ -15,27 +15,10 @@
 #include "model/version.h"
 #include "read/link.h"
 #include "redis/command.h"
-
-/* Kinds of indexes in Redis; see lua/tag.lua. */
-#define MLC_INDEX_TAG 't'
-#define MLC_INDEX_FETCHED 'k'
-#define MLC_INDEX_FREE 'f'		/* has no text */
-
-#define MLC_NO_SLOT (-1)
+#include "redis/index.h"
 
 /* Begins the keys of what mlcache.fetch() caches, and no others. */
 #define MLC_FETCH_PREFIX '#'
-
-/*
- * Appends the name of an index.  slot: of a Redis Cluster, that of the keys in
- * it; MLC_NO_SLOT where there is no cluster.  Needs no transaction.
- */
-extern void mlc_free_index(StringInfo out, const char *ns, int slot, char kind,
-						   const char *text, uint32 len);
-
-/* Appends what its name has behind the namespace. */
-extern void mlc_free_index_text(StringInfo out, char kind, const char *text,
-								uint32 len);
 
 /*
  * ERROR 22023 for what cannot be the key of an entry, or is kept for fetch().
@@ -66,8 +49,8 @@ extern MlcLink *mlc_free_link(const char *key, uint32 keylen);
  */
 extern MlcLink *mlc_free_follow(MlcLink *link, const char *key, uint32 keylen);
 
-/* The slot of a key where the link is to a cluster, else MLC_NO_SLOT. */
-extern int	mlc_free_slot(MlcLink *link, const char *key, uint32 keylen);
+/* The slot of a key where the link is to a cluster, else MLC_NO_HASH_SLOT. */
+extern int	mlc_free_hash_slot(MlcLink *link, const char *key, uint32 keylen);
 
 /*
  * Sends a question about a key; NULL: the connection is lost.  *pttl: ms that

@@ -222,7 +222,7 @@ forget(MlcQuery *query)
 
 /* Makes room for one more. */
 static void
-sweep(void)
+prune(void)
 {
 	HASH_SEQ_STATUS status;
 	MlcQuery   *query;
@@ -283,7 +283,7 @@ find(const char *text)
 	if (query)
 		forget(query);
 
-	sweep();
+	prune();
 	query = hash_search(queries, &hash, HASH_ENTER, &found);
 	memset((char *) query + sizeof(query->hash), 0,
 		   sizeof(MlcQuery) - sizeof(query->hash));

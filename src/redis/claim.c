@@ -261,14 +261,14 @@ judge_rival(const MlcClaim *rival, int64 now, int64 since, bool was_copy)
 	bool		silent = now - rival->heard >= SILENCE;
 
 	if (strcmp(rival->heir, mlc_claim_holder()) == 0)
-		return silent ? MLC_CLAIM_FREE : MLC_CLAIM_WAIT;
+		return silent ? MLC_CLAIM_VACANT : MLC_CLAIM_WAIT;
 	if (shares(rival, 0, DATABASE_AT) && shares(rival, DISK_AT, HOLDER_LEN))
 		return database_exists((Oid) strtoul(rival->holder + DATABASE_AT, NULL, 16)) ?
-			MLC_CLAIM_TAKEN : MLC_CLAIM_FREE;
+			MLC_CLAIM_TAKEN : MLC_CLAIM_VACANT;
 	if (was_copy)
 		return MLC_CLAIM_TAKEN;
 	if (silent)
-		return MLC_CLAIM_FREE;
+		return MLC_CLAIM_VACANT;
 	return rival->heard > since ? MLC_CLAIM_TAKEN : MLC_CLAIM_WAIT;
 }
 
@@ -297,7 +297,7 @@ MlcClaimVerdict
 mlc_claim_judge(const MlcClaims *claims, const MlcServer *server, List *templates,
 				MlcClaimWatch *watch)
 {
-	MlcClaimVerdict verdict = {.outcome = MLC_CLAIM_FREE};
+	MlcClaimVerdict verdict = {.outcome = MLC_CLAIM_VACANT};
 	MlcVisit   *refusal = mlc_visit_find(server, MLC_VISIT_REFUSED);
 	bool		was_copy = refusal && refusal->id == GetWALInsertionTimeLine();
 	ListCell   *lc;
@@ -329,7 +329,7 @@ mlc_claim_judge(const MlcClaims *claims, const MlcServer *server, List *template
 	}
 	if (verdict.rivals == NIL && was_copy && claims->now - claims->born < HEAD_START)
 		verdict.outcome = MLC_CLAIM_WAIT;
-	if (verdict.outcome == MLC_CLAIM_FREE)
+	if (verdict.outcome == MLC_CLAIM_VACANT)
 		watch->born = 0;
 	return verdict;
 }
@@ -337,7 +337,7 @@ mlc_claim_judge(const MlcClaims *claims, const MlcServer *server, List *template
 MlcClaimVerdict
 mlc_claim_check(MlcConn *conn, const MlcServer *server, List *templates)
 {
-	MlcClaimVerdict unknown = {.outcome = MLC_CLAIM_FREE};
+	MlcClaimVerdict unknown = {.outcome = MLC_CLAIM_VACANT};
 	MlcClaimWatch watch = {0};
 	MlcClaims  *claims;
 	char	   *error;

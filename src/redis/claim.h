@@ -48,7 +48,7 @@ typedef struct MlcClaimWatch
 
 typedef enum MlcClaimOutcome
 {
-	MLC_CLAIM_FREE,				/* this database may claim */
+	MLC_CLAIM_VACANT,			/* this database may claim */
 	MLC_CLAIM_WAIT,				/* it is not known yet whether a holder lives */
 	MLC_CLAIM_TAKEN
 } MlcClaimOutcome;

@@ -12,7 +12,7 @@
 #include "base/wal.h"
 #include "decode/intake.h"
 #include "deliver/frontier.h"
-#include "read/free.h"
+#include "redis/index.h"
 #include "relay/readers.h"
 #include "shm/l1.h"
 

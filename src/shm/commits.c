@@ -3,7 +3,7 @@
  * shm/commits.c
  *	  Which backends are in a strong commit just now.
  *
- * One slot a process, written by its owner only: a sequence number that is odd
+ * One cell a process, written by its owner only: a sequence number that is odd
  * while a commit is under way.  A crash restart empties it, and with it go the
  * backends.
  *
@@ -22,34 +22,34 @@
 #include "storage/proc.h"
 #include "storage/procarray.h"
 
-typedef struct Slot
+typedef struct Cell
 {
 	pg_atomic_uint64 sequence;	/* odd: a commit is under way */
 	Oid			dbid;			/* set before the sequence becomes odd */
-} Slot;
+} Cell;
 
-static Slot *slots = NULL;
+static Cell *cells = NULL;
 
 static Size
-slots_size(void)
+cells_size(void)
 {
-	return mul_size(MaxBackends, sizeof(Slot));
+	return mul_size(MaxBackends, sizeof(Cell));
 }
 
 static void
 attach(void *memory, bool found, LWLockPadded *locks)
 {
-	slots = memory;
+	cells = memory;
 	for (int i = 0; i < MaxBackends && !found; i++)
 	{
-		pg_atomic_init_u64(&slots[i].sequence, 0);
-		slots[i].dbid = InvalidOid;
+		pg_atomic_init_u64(&cells[i].sequence, 0);
+		cells[i].dbid = InvalidOid;
 	}
 }
 
 static const MlcArea area = {
 	.name = "mlcache commits",
-	.size = slots_size,
+	.size = cells_size,
 	.attach = attach
 };
 
@@ -59,32 +59,32 @@ mlc_commits_init(void)
 	mlc_area_want(&area);
 }
 
-static Slot *
-my_slot(void)
+static Cell *
+my_cell(void)
 {
-	Assert(slots != NULL && mlc_my_proc_number() < MaxBackends);
-	return &slots[mlc_my_proc_number()];
+	Assert(cells != NULL && mlc_my_proc_number() < MaxBackends);
+	return &cells[mlc_my_proc_number()];
 }
 
 void
 mlc_commits_begin(void)
 {
-	Slot	   *slot = my_slot();
+	Cell	   *cell = my_cell();
 
-	Assert((pg_atomic_read_u64(&slot->sequence) & 1) == 0);
-	slot->dbid = MyDatabaseId;
+	Assert((pg_atomic_read_u64(&cell->sequence) & 1) == 0);
+	cell->dbid = MyDatabaseId;
 
 	/* a full barrier: what follows comes after it for everybody */
-	pg_atomic_fetch_add_u64(&slot->sequence, 1);
+	pg_atomic_fetch_add_u64(&cell->sequence, 1);
 }
 
 void
 mlc_commits_end(void)
 {
-	Slot	   *slot = my_slot();
+	Cell	   *cell = my_cell();
 
-	Assert((pg_atomic_read_u64(&slot->sequence) & 1) == 1);
-	pg_atomic_fetch_add_u64(&slot->sequence, 1);
+	Assert((pg_atomic_read_u64(&cell->sequence) & 1) == 1);
+	pg_atomic_fetch_add_u64(&cell->sequence, 1);
 }
 
 MlcCommits *
@@ -98,12 +98,12 @@ mlc_commits_snapshot(MemoryContext context, Oid dbid)
 	pg_memory_barrier();
 	for (int i = 0; i < MaxBackends; i++)
 	{
-		uint64		sequence = pg_atomic_read_u64(&slots[i].sequence);
+		uint64		sequence = pg_atomic_read_u64(&cells[i].sequence);
 
 		pg_read_barrier();
-		if ((sequence & 1) == 0 || slots[i].dbid != dbid)
+		if ((sequence & 1) == 0 || cells[i].dbid != dbid)
 			continue;
-		commits->under_way[commits->n].slot = i;
+		commits->under_way[commits->n].cell = i;
 		commits->under_way[commits->n++].sequence = sequence;
 	}
 	return commits;
@@ -116,7 +116,7 @@ mlc_commits_are_over(MlcCommits *commits)
 	{
 		int			last = commits->n - 1;
 
-		if (pg_atomic_read_u64(&slots[commits->under_way[last].slot].sequence) ==
+		if (pg_atomic_read_u64(&cells[commits->under_way[last].cell].sequence) ==
 			commits->under_way[last].sequence)
 			return false;
 		commits->n = last;

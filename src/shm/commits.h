@@ -31,7 +31,7 @@ typedef struct MlcCommits
 	int			n;
 	struct
 	{
-		int			slot;
+		int			cell;
 		uint64		sequence;
 	}			under_way[FLEXIBLE_ARRAY_MEMBER];
 } MlcCommits;

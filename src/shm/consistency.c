@@ -3,7 +3,7 @@
  * shm/consistency.c
  *	  How coherent the caches were.
  *
- * Each window is a ring of 60 seconds, 60 minutes or 24 hours.  A slot knows
+ * Each window is a ring of 60 seconds, 60 minutes or 24 hours.  A cell knows
  * which second (minute, hour) it is of, so what is too old is found out when
  * it is read or written over; nobody has to turn the rings.
  *
@@ -25,7 +25,7 @@
 #include "utils/timestamp.h"
 
 #define DATABASES MLC_MAX_RELAYS	/* that are remembered */
-#define SLOTS 60				/* the longest ring */
+#define CELLS 60				/* the longest ring */
 #define SUB_BITS 2
 #define SUB (1 << SUB_BITS)		/* buckets an octave */
 #define FIRST_BIT 4				/* shorter than 16 us counts as that */
@@ -33,7 +33,7 @@
 #define BUCKETS ((LAST_BIT - FIRST_BIT + 1) * SUB)
 
 /* One second, minute or hour. */
-typedef struct Slot
+typedef struct Cell
 {
 	int64		number;			/* since the epoch; 0: none */
 	int64		checked;
@@ -42,14 +42,14 @@ typedef struct Slot
 	uint32		overdue;
 	int64		max;			/* us */
 	uint32		buckets[BUCKETS];
-} Slot;
+} Cell;
 
 typedef struct Database
 {
 	Oid			dbid;			/* under all's lock; 0: free */
 	int64		checked;		/* since the start of the server */
 	int64		violations;
-	Slot		rings[MLC_WINDOWS][SLOTS];
+	Cell		rings[MLC_WINDOWS][CELLS];
 } Database;
 
 typedef struct Shared
@@ -60,7 +60,7 @@ typedef struct Shared
 
 static const struct
 {
-	int			slots;
+	int			cells;
 	int64		width;			/* us */
 }			rings[MLC_WINDOWS] = {
 	[MLC_LAST_MINUTE] = {60, USECS_PER_SEC},
@@ -135,19 +135,19 @@ mlc_consistency_forget(Oid dbid)
 	LWLockRelease(shared->lock);
 }
 
-/* The slot of now, emptied if it was of another time. */
-static Slot *
-slot_of_now(Database *database, MlcWindowKind kind, TimestampTz now)
+/* The cell of now, emptied if it was of another time. */
+static Cell *
+cell_of_now(Database *database, MlcWindowKind kind, TimestampTz now)
 {
 	int64		number = now / rings[kind].width;
-	Slot	   *slot = &database->rings[kind][number % rings[kind].slots];
+	Cell	   *cell = &database->rings[kind][number % rings[kind].cells];
 
-	if (slot->number != number)
+	if (cell->number != number)
 	{
-		memset(slot, 0, sizeof(*slot));
-		slot->number = number;
+		memset(cell, 0, sizeof(*cell));
+		cell->number = number;
 	}
-	return slot;
+	return cell;
 }
 
 void
@@ -166,10 +166,10 @@ mlc_consistency_checked(int64 checked, int64 violations)
 		database->violations += violations;
 		for (int i = 0; i < MLC_WINDOWS; i++)
 		{
-			Slot	   *slot = slot_of_now(database, i, now);
+			Cell	   *cell = cell_of_now(database, i, now);
 
-			slot->checked += checked;
-			slot->violations += violations;
+			cell->checked += checked;
+			cell->violations += violations;
 		}
 	}
 	LWLockRelease(shared->lock);
@@ -209,15 +209,15 @@ mlc_consistency_probe(int64 us)
 	database = mine(true);
 	for (int i = 0; database && i < MLC_WINDOWS; i++)
 	{
-		Slot	   *slot = slot_of_now(database, i, now);
+		Cell	   *cell = cell_of_now(database, i, now);
 
-		slot->probes++;
+		cell->probes++;
 		if (us < 0)
-			slot->overdue++;
+			cell->overdue++;
 		else
 		{
-			slot->buckets[bucket_of(us)]++;
-			slot->max = Max(slot->max, us);
+			cell->buckets[bucket_of(us)]++;
+			cell->max = Max(cell->max, us);
 		}
 	}
 	LWLockRelease(shared->lock);
@@ -242,7 +242,7 @@ void
 mlc_consistency_read(MlcWindowKind kind, MlcCoherence *result)
 {
 	int64		oldest = GetCurrentTimestamp() / rings[kind].width -
-	rings[kind].slots;
+	rings[kind].cells;
 	int64		buckets[BUCKETS] = {0};
 	int64		arrived = 0;
 	int64		max = -1;
@@ -253,20 +253,20 @@ mlc_consistency_read(MlcWindowKind kind, MlcCoherence *result)
 		return;
 	LWLockAcquire(shared->lock, LW_SHARED);
 	database = mine(false);
-	for (int i = 0; database && i < rings[kind].slots; i++)
+	for (int i = 0; database && i < rings[kind].cells; i++)
 	{
-		Slot	   *slot = &database->rings[kind][i];
+		Cell	   *cell = &database->rings[kind][i];
 
-		if (slot->number <= oldest)
+		if (cell->number <= oldest)
 			continue;
-		result->checked += slot->checked;
-		result->violations += slot->violations;
-		result->probes += slot->probes;
-		result->overdue += slot->overdue;
-		if (slot->probes > slot->overdue)
-			max = Max(max, slot->max);
+		result->checked += cell->checked;
+		result->violations += cell->violations;
+		result->probes += cell->probes;
+		result->overdue += cell->overdue;
+		if (cell->probes > cell->overdue)
+			max = Max(max, cell->max);
 		for (int j = 0; j < BUCKETS; j++)
-			buckets[j] += slot->buckets[j];
+			buckets[j] += cell->buckets[j];
 	}
 	LWLockRelease(shared->lock);
 	arrived = result->probes - result->overdue;

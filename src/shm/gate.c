@@ -57,12 +57,12 @@ static void
 remove_key(MlcPartition *partition, uint64 hash, uint16 db, const char *key,
 		   uint32 keylen)
 {
-	MlcL1Slot  *slot = mlc_partition_ticket(partition, hash);
+	MlcL1Cell  *cell = mlc_partition_ticket(partition, hash);
 	MlcStore   *store = mlc_partition_store(partition);
 	MlcLine    *line = mlc_store_find(store, hash, db, key, keylen);
 
-	if (slot->hash == hash)
-		slot->token = 0;
+	if (cell->hash == hash)
+		cell->token = 0;
 	if (line)
 	{
 		mlc_store_remove(store, line);

@@ -5,8 +5,8 @@
  *
  * Coherence is the reader's rule of Redis in small.  A reader takes a ticket
  * before it asks L2 or the row, and fills only if the ticket is still good.
- * Tickets stand in a table of the partition, one a slot: a newer one of the
- * same slot makes an older one void, so none can be forgotten.  What makes
+ * Tickets stand in a table of the partition, one a cell: a newer one of the
+ * same cell makes an older one void, so none can be forgotten.  What makes
  * lines and tickets void, and when, is in gate.c; how a hit goes without a
  * lock, in partition.c.
  *
@@ -342,15 +342,15 @@ take_ticket(const char *key, uint32 keylen, bool held, MlcL1Ticket *ticket)
 		 pg_atomic_read_u32(mlc_l1_closings(ticket->hash)) == 0) ||
 		MLC_FAULT_SKIP("l1-closed"))
 	{
-		MlcL1Slot  *slot = mlc_partition_ticket(partition, ticket->hash);
+		MlcL1Cell  *cell = mlc_partition_ticket(partition, ticket->hash);
 		MlcStore   *store = mlc_partition_store(partition);
 		MlcLine    *line = mlc_store_find(store, ticket->hash, db, key, keylen);
 
 		if (line)
 			mlc_store_remove(store, line);
 		ticket->token = ++partition->last_token;
-		slot->hash = ticket->hash;
-		slot->token = ticket->token;
+		cell->hash = ticket->hash;
+		cell->token = ticket->token;
 	}
 	mlc_partition_end(number);
 }
@@ -376,7 +376,7 @@ mlc_l1_fill(MlcL1Ticket *ticket, const char *key, uint32 keylen, int32 rule,
 	MlcL1Database *database;
 	int			number;
 	MlcPartition *partition;
-	MlcL1Slot  *slot;
+	MlcL1Cell  *cell;
 	MlcLine		like;
 	char		tail[MLC_L1_TAIL_LEN(MLC_L1_MAX_TAGS)];
 	bool		good;
@@ -401,12 +401,12 @@ mlc_l1_fill(MlcL1Ticket *ticket, const char *key, uint32 keylen, int32 rule,
 
 	number = mlc_partition_number(ticket->hash);
 	partition = mlc_partition_begin(number);
-	slot = mlc_partition_ticket(partition, ticket->hash);
-	good = (slot->hash == ticket->hash && slot->token == ticket->token) ||
+	cell = mlc_partition_ticket(partition, ticket->hash);
+	good = (cell->hash == ticket->hash && cell->token == ticket->token) ||
 		MLC_FAULT_SKIP("l1-ticket");
 	if (good)
 	{
-		slot->token = 0;
+		cell->token = 0;
 		good = like.epoch == pg_atomic_read_u32(&database->epoch) &&
 			tags_are_good(database, tail, ntags) &&
 			mlc_store_put(mlc_partition_store(partition), ticket->hash,

@@ -30,11 +30,11 @@
 #define MLC_L1_CLOSED PG_UINT64_MAX
 
 /* A place for a ticket that somebody holds. */
-typedef struct MlcL1Slot
+typedef struct MlcL1Cell
 {
 	uint64		hash;
 	uint64		token;			/* 0: free */
-} MlcL1Slot;
+} MlcL1Cell;
 
 /* Fields of a partition are written under its lock. */
 typedef struct MlcPartition
@@ -42,7 +42,7 @@ typedef struct MlcPartition
 	pg_atomic_uint32 changes;	/* odd: somebody is changing something */
 	uint64		last_token;
 	uint64		closed;			/* lines that the relay removed */
-	MlcL1Slot	tickets[MLC_L1_TICKETS];
+	MlcL1Cell	tickets[MLC_L1_TICKETS];
 	uint32		store;			/* offset from the partition */
 } MlcPartition;
 
@@ -134,7 +134,7 @@ mlc_partition_lock(int number)
 	return &mlc_l1->locks[number].lock;
 }
 
-static inline MlcL1Slot *
+static inline MlcL1Cell *
 mlc_partition_ticket(MlcPartition *partition, uint64 hash)
 {
 	return &partition->tickets[(hash >> 32) % MLC_L1_TICKETS];

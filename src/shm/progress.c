@@ -3,11 +3,11 @@
  * shm/progress.c
  *	  What long-running calls have done so far, for the view stat_progress.
  *
- * One slot a process, written by its owner only.  A call that fails is marked
+ * One cell a process, written by its owner only.  A call that fails is marked
  * by the callbacks of transactions and savepoints, so nobody has to catch; how
  * far it came can still be seen a while.
  *
- * Locks: none; a reader may see a slot between two of its fields, which costs
+ * Locks: none; a reader may see a cell between two of its fields, which costs
  * a wrong number for a moment.
  *
  *-------------------------------------------------------------------------
@@ -26,7 +26,7 @@
 #define ACTIVITY_LEN 16
 #define KEPT (USECS_PER_HOUR)	/* what has failed */
 
-typedef struct Slot
+typedef struct Cell
 {
 	pg_atomic_uint32 pid;		/* 0: free; set last, cleared first */
 	Oid			dbid;
@@ -36,37 +36,37 @@ typedef struct Slot
 	pg_atomic_uint64 failed;	/* when; 0: it goes on */
 	pg_atomic_uint64 done;
 	pg_atomic_uint64 total;
-} Slot;
+} Cell;
 
-static Slot *slots = NULL;
-static Slot *mine = NULL;		/* while it is in use */
+static Cell *cells = NULL;
+static Cell *mine = NULL;		/* while it is in use */
 static int	nest_level;			/* where it was begun */
 
 static Size
-slots_size(void)
+cells_size(void)
 {
-	return mul_size(MaxBackends, sizeof(Slot));
+	return mul_size(MaxBackends, sizeof(Cell));
 }
 
 static void
 attach(void *memory, bool found, LWLockPadded *locks)
 {
-	slots = memory;
+	cells = memory;
 	if (found)
 		return;
-	memset(slots, 0, slots_size());
+	memset(cells, 0, cells_size());
 	for (int i = 0; i < MaxBackends; i++)
 	{
-		pg_atomic_init_u32(&slots[i].pid, 0);
-		pg_atomic_init_u64(&slots[i].failed, 0);
-		pg_atomic_init_u64(&slots[i].done, 0);
-		pg_atomic_init_u64(&slots[i].total, 0);
+		pg_atomic_init_u32(&cells[i].pid, 0);
+		pg_atomic_init_u64(&cells[i].failed, 0);
+		pg_atomic_init_u64(&cells[i].done, 0);
+		pg_atomic_init_u64(&cells[i].total, 0);
 	}
 }
 
 static const MlcArea area = {
 	.name = "mlcache progress",
-	.size = slots_size,
+	.size = cells_size,
 	.attach = attach
 };
 
@@ -116,7 +116,7 @@ mlc_progress_begin(const char *activity, Oid relid, int64 total)
 {
 	static bool registered = false;
 
-	if (slots == NULL)
+	if (cells == NULL)
 		return;
 	if (!registered)
 	{
@@ -128,7 +128,7 @@ mlc_progress_begin(const char *activity, Oid relid, int64 total)
 	mlc_progress_end();
 	nest_level = GetCurrentTransactionNestLevel();
 	Assert(mlc_my_proc_number() < MaxBackends);
-	mine = &slots[mlc_my_proc_number()];
+	mine = &cells[mlc_my_proc_number()];
 	pg_atomic_write_u32(&mine->pid, 0);
 	mine->dbid = MyDatabaseId;
 	mine->relid = relid;
@@ -162,24 +162,24 @@ mlc_progress_list(MlcProgressRow **rows)
 	int			n = 0;
 
 	*rows = palloc(sizeof(MlcProgressRow) * MaxBackends);
-	for (int i = 0; slots && i < MaxBackends; i++)
+	for (int i = 0; cells && i < MaxBackends; i++)
 	{
-		Slot	   *slot = &slots[i];
+		Cell	   *cell = &cells[i];
 		MlcProgressRow *row = &(*rows)[n];
 		char		activity[ACTIVITY_LEN];
 
-		row->pid = pg_atomic_read_u32(&slot->pid);
-		if (row->pid == 0 || slot->dbid != MyDatabaseId)
+		row->pid = pg_atomic_read_u32(&cell->pid);
+		if (row->pid == 0 || cell->dbid != MyDatabaseId)
 			continue;
 		pg_read_barrier();
-		strlcpy(activity, slot->activity, ACTIVITY_LEN);
+		strlcpy(activity, cell->activity, ACTIVITY_LEN);
 		row->activity = pstrdup(activity);
-		row->relid = slot->relid;
-		row->done = pg_atomic_read_u64(&slot->done);
-		row->total = pg_atomic_read_u64(&slot->total);
-		row->failed = pg_atomic_read_u64(&slot->failed);
+		row->relid = cell->relid;
+		row->done = pg_atomic_read_u64(&cell->done);
+		row->total = pg_atomic_read_u64(&cell->total);
+		row->failed = pg_atomic_read_u64(&cell->failed);
 		row->rate = row->done * 1e6 /
-			Max(1, (row->failed ? row->failed : now) - slot->began);
+			Max(1, (row->failed ? row->failed : now) - cell->began);
 		if (row->failed == 0 || now - row->failed < KEPT)
 			n++;
 	}

@@ -132,7 +132,7 @@ typedef enum MlcRuleCounter
 
 #define MLC_RULE_COUNTERS (MLC_RULE_REFUSED + 1)
 
-/* Counters of one rule; slots are claimed under the lock, freed with the database. */
+/* Counters of one rule; cells are claimed under the lock, freed with the database. */
 typedef struct MlcRuleStat
 {
 	Oid			dbid;

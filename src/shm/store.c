@@ -178,10 +178,10 @@ static inline uint32 *
 ghost_of(MlcStore *store, uint32 hash)
 {
 	/* the bits above those that chose the bucket */
-	uint32		slot = hash ^ (hash >> 15) * 0x9e3779b1U;
+	uint32		cell = hash ^ (hash >> 15) * 0x9e3779b1U;
 
 	return (uint32 *) ((char *) store + store->ghosts) +
-		(slot & store->ghost_mask);
+		(cell & store->ghost_mask);
 }
 
 static void

@@ -198,18 +198,18 @@ mlc_stat_get_locks(PG_FUNCTION_ARGS)
 
 	mlc_segment_require();
 	InitMaterializedSRF(fcinfo, 0);
-	n = mlc_lock_shared->nslots;
+	n = mlc_lock_shared->ncells;
 	for (int i = 0; i < n; i++)
 	{
-		MlcLockSlot *slot = &mlc_lock_shared->slots[i];
-		MlcLockSlot copy;
+		MlcLockCell *cell = &mlc_lock_shared->cells[i];
+		MlcLockCell copy;
 		uint32		state;
 		Datum		values[8];
 		bool		nulls[8] = {0};
 
 		LWLockAcquire(mlc_lock_shared->lock, LW_SHARED);
-		state = pg_atomic_read_u32(&slot->state);
-		copy = *slot;
+		state = pg_atomic_read_u32(&cell->state);
+		copy = *cell;
 		LWLockRelease(mlc_lock_shared->lock);
 		if ((state != MLC_LOCK_HELD && state != MLC_LOCK_LOST) ||
 			copy.dbid != MyDatabaseId)
