@@ -526,9 +526,19 @@ rule_changed(LogicalDecodingContext *ctx, Relation relation,
 		mlc_rule_from_tuple(oldtuple, desc)->secret != mlc_rule_from_tuple(newtuple, desc)->secret)
 		return;
 	if (oldtuple)
-		emit_all(ctx, mlc_rule_from_tuple(oldtuple, desc));
+	{
+		MlcRule    *rule = mlc_rule_from_tuple(oldtuple, desc);
+
+		rule->is_gone = newtuple == NULL;
+		emit_all(ctx, rule);
+	}
 	if (newtuple)
-		emit_all(ctx, mlc_rule_from_tuple(newtuple, desc));
+	{
+		MlcRule    *rule = mlc_rule_from_tuple(newtuple, desc);
+
+		rule->is_new = change->action == REORDER_BUFFER_CHANGE_INSERT;
+		emit_all(ctx, rule);
+	}
 }
 
 /* The text of some types depends on search_path. */

@@ -28,6 +28,7 @@
 #include "deliver/pipeline.h"
 #include "deliver/purge.h"
 #include "deliver/send.h"
+#include "deliver/void.h"
 
 #define MOST_ROUNDS 5			/* of scans, however many hash slots move */
 
@@ -89,9 +90,13 @@ wait_until_told(List *masters, MlcTarget *held)
 }
 
 static void
-purge_everywhere(List *masters, MlcBatchEvent *purge)
+purge_everywhere(MlcDestination *destination, MlcBatchEvent *purge)
 {
+	List	   *masters = destination->targets;
+
 	wait_until_told(masters, NULL);
+	if (mlc_void_begin(destination, purge))
+		return;
 	for (int round = 1; round <= MLC_ROUNDS; round++)
 	{
 		foreach_ptr(MlcTarget, target, masters)
@@ -141,7 +146,7 @@ send_batch(MlcDestination *destination, MlcBatch *batch)
 		(void) mlc_pipeline_push(target);
 	}
 	foreach_ptr(MlcBatchEvent, purge, batch->purges)
-		purge_everywhere(destination->targets, purge);
+		purge_everywhere(destination, purge);
 	foreach_ptr(MlcTarget, target, destination->targets)
 	{
 		bool		complete;

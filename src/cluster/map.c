@@ -103,6 +103,7 @@ mlc_map_take(MlcGroup *group, MlcClusterMap *map)
 	bool		moved = group->map == NULL || has_moved(group->map, map);
 
 	group->moved |= moved;
+	destination->moves += moved;
 	if (moved)					/* A mark may have passed the sweep by. */
 		pg_atomic_fetch_add_u64(&mlc_relay->sweeps, 1);
 	replace_map(&group->map, map);

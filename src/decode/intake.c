@@ -48,6 +48,7 @@ static struct
 	bool		had_events;
 	bool		uncached;		/* its changes may end findings of health() */
 	bool		once;			/* its values are the last of their rows */
+	bool		was_cut;		/* a part of it has been sent */
 	bool		must_wait;		/* a batch holds events of it that are not
 								 * final */
 }			xact;
@@ -117,7 +118,7 @@ mlc_intake_begin(const ReorderBufferTXN *txn, MlcVersion version)
 	xact.committed = txn->xact_time.commit_time;
 	xact.uncached = mlc_uncached_any();
 	xact.once = mlc_once_holds(txn);
-	xact.had_events = xact.must_wait = false;
+	xact.had_events = xact.was_cut = xact.must_wait = false;
 	ntransactions++;
 	mlc_batch_add_xid(current, txn->xid);
 }
@@ -261,12 +262,19 @@ mlc_intake_add(const MlcEvent *event, const MlcRule *rule)
 	if (mlc_rule_is_source(rule))
 		return false;			/* document/round.c finds its keys later */
 	if (event->op == MLC_OP_TRUNCATE)
+	{
+/* Its keys may hold foreign entries, or values of this very version. */
+		if (rule->is_new || (xact.was_cut && xact.once && copy->by_rows))
+			copy->distrusted = xact.version;
+		copy->gone |= rule->is_gone;
 		add_purge(copy);
+	}
 	else if (mlc_batch_goes_last(event->op))
 		add_to(current, copy, event);
 	else if (add_key(copy, event) && (mlc_batch_is_full(current) || mlc_batch_is_full(weak)))
 	{
 		cut_batch();
+		xact.was_cut = true;
 		return true;
 	}
 	return false;

@@ -31,6 +31,9 @@ typedef struct MlcRelayRule
 								 * row gives a key */
 	int			nservers;		/* 0: all */
 	char	  **servers;
+	MlcVersion	distrusted;		/* at this purge, versions do not tell old
+								 * entries from new */
+	bool		gone;			/* its keys may be set as free keys */
 } MlcRelayRule;
 
 /* Returns the copy of a rule, and makes it if there is none. */

@@ -164,8 +164,9 @@ go_live(MlcTarget *target, bool armed)
 		mlc_commits_snapshot(target->context, MyDatabaseId);
 	mlc_target_set_state(target, armed ? MLC_TARGET_ARMED : MLC_TARGET_CATCHUP);
 	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
-	target->stat->applied_tli = target->frontier->applied.tli;
-	target->stat->applied_lsn = target->frontier->applied.lsn;
+
+/* It rises when the floors are known: see mlc_void_join(). */
+	target->stat->applied_lsn = Min(target->stat->applied_lsn, target->frontier->applied.lsn);
 	target->stat->catch_up_from = target->frontier->applied.lsn;
 	target->stat->catch_up_at = GetCurrentTimestamp();
 	LWLockRelease(mlc_shared->lock);

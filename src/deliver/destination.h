@@ -71,6 +71,8 @@ struct MlcDestination
 	List	   *targets;
 	bool		unsure;			/* of who its targets are: none is connected */
 	bool		needs_rewind;	/* it lacks changes that were decoded */
+	uint64		moves;			/* how often keys were seen to change targets */
+	struct MlcVoids *voids;		/* of void.c */
 };
 
 extern List *mlc_destinations;

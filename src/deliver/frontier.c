@@ -99,7 +99,7 @@ mlc_frontier_advance(MlcTarget *target, MlcVersion version, const MlcBatch *batc
 	target->frontier->applied = version;
 	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
 	target->stat->applied_tli = version.tli;
-	target->stat->applied_lsn = version.lsn;
+	target->stat->applied_lsn = mlc_frontier_shown(target);
 	if (batch && batch->committed != 0)
 	{
 		double		lag = (GetCurrentTimestamp() - batch->oldest) / 1000.0;
@@ -111,5 +111,17 @@ mlc_frontier_advance(MlcTarget *target, MlcVersion version, const MlcBatch *batc
 		if (lag > target->stat->lag_ms_max)
 			target->stat->lag_ms_max = lag;
 	}
+	LWLockRelease(mlc_shared->lock);
+}
+
+void
+mlc_frontier_hold(MlcTarget *target, XLogRecPtr held)
+{
+	target->frontier->held = held;
+	if (!mlc_target_is_live(target))
+		return;
+	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
+	target->stat->applied_tli = target->frontier->applied.tli;
+	target->stat->applied_lsn = mlc_frontier_shown(target);
 	LWLockRelease(mlc_shared->lock);
 }

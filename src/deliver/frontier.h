@@ -22,6 +22,8 @@ typedef struct MlcFrontier
 	MlcVersion	known;			/* the same, once Redis has answered */
 	MlcVersion	applying;		/* as it was last sent to Redis */
 	int			unanswered;		/* publications in flight */
+	XLogRecPtr	held;			/* a purge from here on is not over; or
+								 * invalid */
 } MlcFrontier;
 
 /* Returns a new nonce in the current context. */
@@ -39,5 +41,18 @@ extern void mlc_frontier_publish(MlcTarget *target, MlcVersion applying);
 
 /* All up to version is applied.  batch is the one that brought it, or NULL. */
 extern void mlc_frontier_advance(MlcTarget *target, MlcVersion version, const MlcBatch *batch);
+
+/* How far a bare GET is right, too.  That is what sessions are shown as applied. */
+static inline XLogRecPtr
+mlc_frontier_shown(MlcTarget *target)
+{
+	MlcFrontier *frontier = target->frontier;
+
+	return frontier->held == InvalidXLogRecPtr ? frontier->applied.lsn :
+		Min(frontier->applied.lsn, frontier->held - 1);
+}
+
+/* Sets held, and shows the result if the target is live. */
+extern void mlc_frontier_hold(MlcTarget *target, XLogRecPtr held);
 
 #endif							/* MLC_DELIVER_FRONTIER_H */

@@ -11,7 +11,8 @@
  * glob would take foreign keys along.
  *
  * One pass over the keyspace finds entries, guards and copies that are kept,
- * since nothing else is delivered meanwhile.
+ * since nothing else is delivered meanwhile.  A single rule in a large keyspace is
+ * left to void.c.
  *
  * A relay may know less than a server holds: a rule that was detached while the
  * slot was lost, or that a recovery to a point in history has undone.  So each
@@ -70,27 +71,25 @@ key_of_guard(const char *guard, size_t len, size_t *keylen)
 	return NULL;
 }
 
-/* A copy for readers that may have it stale is named by the guard. */
-static bool
-is_kept(MlcReply *name)
+bool
+mlc_purge_is_kept(MlcReply *name)
 {
 	return name->len > 8 && memcmp(name->str, "mlc:mlc:", 8) == 0;
 }
 
-/* The key that a name stands for, if it is one of the rules'; else NULL. */
-static char *
-key_of(MlcReply *name, MlcRelayRule **rules, int nrules, size_t *keylen)
+char *
+mlc_purge_key_of(MlcReply *name, List *templates, size_t *keylen)
 {
 	char	   *values[MLC_KEY_MAX_COLUMNS];
 	char	   *key = name->str;
 
 	*keylen = name->len;
-	if (is_kept(name))
+	if (mlc_purge_is_kept(name))
 		key = key_of_guard(name->str + 4, name->len - 4, keylen);
 	else if (name->len > 4 && memcmp(name->str, "mlc:", 4) == 0)
 		key = key_of_guard(name->str, name->len, keylen);
-	for (int i = 0; key && i < nrules; i++)
-		if (mlc_key_match(rules[i]->template, key, *keylen, values))
+	for (int i = 0; key && i < list_length(templates); i++)
+		if (mlc_key_match(list_nth(templates, i), key, *keylen, values))
 			return key;
 	return NULL;
 }
@@ -224,16 +223,19 @@ remove_names(MlcTarget *target, MlcReply *names, MlcRelayRule **rules, int nrule
 	KeyName    *kept = palloc(sizeof(KeyName) * Max(names->nelements, 1));
 	int			nkeys = 0;
 	int			nkept = 0;
+	List	   *templates = NIL;
 
+	for (int i = 0; i < nrules; i++)
+		templates = lappend(templates, rules[i]->template);
 	for (size_t i = 0; i < names->nelements; i++)
 	{
 		MlcReply   *name = names->elements[i];
 		KeyName		key;
 
-		key.str = key_of(name, rules, nrules, &key.len);
+		key.str = mlc_purge_key_of(name, templates, &key.len);
 		if (key.str == NULL)
 			continue;
-		if (!is_kept(name))
+		if (!mlc_purge_is_kept(name))
 			keys[nkeys++] = key;
 		else
 		{

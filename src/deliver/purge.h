@@ -34,4 +34,10 @@ extern bool mlc_purge_all(MlcTarget *target);
  */
 extern bool mlc_purge_depart(MlcTarget *target);
 
+/* The key that a name in Redis stands for, if one of the templates gives it; else NULL. */
+extern char *mlc_purge_key_of(MlcReply *name, List *templates, size_t *keylen);
+
+/* Is it the name of a copy that is kept for readers who may have it stale? */
+extern bool mlc_purge_is_kept(MlcReply *name);
+
 #endif							/* MLC_DELIVER_PURGE_H */

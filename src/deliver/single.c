@@ -19,6 +19,7 @@
 #include "deliver/purge.h"
 #include "deliver/send.h"
 #include "deliver/single.h"
+#include "deliver/void.h"
 #include "miscadmin.h"
 #include "redis/index.h"
 
@@ -46,11 +47,11 @@ send_batch(MlcDestination *destination, MlcBatch *batch)
 	mlc_frontier_publish(target, batch->applying);
 	foreach_ptr(MlcBatchEvent, purge, batch->purges)
 	{
-		if (!mlc_plan_concerns(purge, target->server->name, target->frontier->applied))
-			continue;
-		if (!mlc_pipeline_drain(target) || !mlc_purge_rule(target, purge->rule))
+		if (!mlc_void_begin(destination, purge) && mlc_target_is_live(target) &&
+			mlc_purge_rule(target, purge->rule))
+			target->stat->purges++;
+		if (!mlc_target_is_live(target))
 			return;
-		target->stat->purges++;
 	}
 	events = mlc_send_select(target, batch);
 	mlc_send_flush(target, mlc_send_queue(target, events, events));

@@ -92,6 +92,8 @@ typedef struct MlcRule
 	bool		degrade;		/* on_unreachable: strong commits go on */
 	int64		secret;
 	int32		document;		/* see MLC_RULE_DOCUMENT; 0: of none */
+	bool		is_new;			/* decoded from the insertion of its row */
+	bool		is_gone;		/* or from its deletion */
 	MlcRuleStat *stat;			/* may be NULL */
 } MlcRule;
 

@@ -193,6 +193,51 @@ warm_batch(MlcRead *reads, int n, HTAB *left_out)
 	return done;
 }
 
+/* Is the relay clearing the keys of a new rule, with all servers there to get done? */
+static bool
+is_clearing(void)
+{
+	MlcRelayShared *relay = mlc_segment_my_relay();
+	bool		clearing = false;
+
+	for (int i = 0; relay && i < MLC_MAX_TARGETS; i++)
+	{
+		MlcTargetStat *stat = &relay->targets[i];
+
+		if (!stat->clearing || stat->state == MLC_TARGET_UNUSED)
+			continue;
+		if (stat->state != MLC_TARGET_ARMED)
+			return false;
+		clearing = true;
+	}
+	return clearing;
+}
+
+/* Fills a batch, and waits where a new rule takes no fills yet.  As count_filled(). */
+static int
+warm_patiently(const MlcRead *wanted, int n, HTAB *left_out, bool *vain)
+{
+	MlcRead    *reads = palloc(sizeof(MlcRead) * n);
+
+	for (;;)
+	{
+		bool		was_clearing = is_clearing();
+		int			filled;
+
+		memcpy(reads, wanted, sizeof(MlcRead) * n);
+		filled = count_filled(reads, warm_batch(reads, n, left_out), vain);
+		if (!*vain || !(was_clearing || is_clearing()))
+			return filled;
+		while (is_clearing())
+		{
+			(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH,
+							 LOOK_AGAIN, PG_WAIT_EXTENSION);
+			ResetLatch(MyLatch);
+			CHECK_FOR_INTERRUPTS();
+		}
+	}
+}
+
 /* Rows under a cursor, their keys read batch by batch. */
 static int64
 warm_rule(MlcRule *rule, const char *filter, int64 limit, bool *vain)
@@ -236,8 +281,7 @@ warm_rule(MlcRule *rule, const char *filter, int64 limit, bool *vain)
 		old = MemoryContextSwitchTo(batch);
 		n = render_keys(rule, reads);
 		SPI_freetuptable(SPI_tuptable);
-		n = warm_batch(reads, n, left_out);
-		filled += count_filled(reads, n, vain);
+		filled += warm_patiently(reads, n, left_out, vain);
 		MemoryContextSwitchTo(old);
 		MemoryContextReset(batch);
 		mlc_progress_add(rows);

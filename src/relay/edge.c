@@ -135,7 +135,7 @@ applied_by_redis(XLogRecPtr sent)
 	foreach_ptr(MlcTarget, target, mlc_targets)
 	{
 		if (mlc_target_is_live(target))
-			lowest = Min(lowest, target->frontier->applied.lsn);
+			lowest = Min(lowest, mlc_frontier_shown(target));
 		else if (target->state != MLC_TARGET_GIVEN_UP)
 			return InvalidXLogRecPtr;
 	}

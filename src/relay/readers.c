@@ -133,7 +133,7 @@ mlc_readers_show_progress(void)
 			continue;
 		if (!mlc_target_is_live(target))
 			return;
-		lowest = Min(lowest, target->frontier->applied.lsn);
+		lowest = Min(lowest, mlc_frontier_shown(target));
 	}
 	pg_atomic_write_u64(&mlc_relay->decoded_lsn, mlc_intake_position().lsn);
 	if (lowest != PG_UINT64_MAX && lowest > before)

@@ -23,6 +23,7 @@
 #include "deliver/single.h"
 #include "deliver/tenure.h"
 #include "deliver/term.h"
+#include "deliver/void.h"
 #include "miscadmin.h"
 #include "relay/confirm.h"
 #include "relay/edge.h"
@@ -183,15 +184,16 @@ connect_target(MlcDestination *destination, MlcTarget *target)
 	 * comes first.
 	 */
 	mlc_flow_finish();
-	if (!mlc_target_load_library(target) || !destination->kind->connect(destination, target))
+	if (!mlc_target_load_library(target) || !destination->kind->connect(destination, target) ||
+		!mlc_void_join(destination, target))
 		return;
 	mlc_readers_forget();
 	mlc_tenure_review();
 
 	/* What it has lost is not applied any more, and must be decoded again. */
 	applied = target->frontier->applied;
-	if (applied.lsn < pg_atomic_read_u64(&mlc_relay->applied_lsn))
-		pg_atomic_write_u64(&mlc_relay->applied_lsn, applied.lsn);
+	if (mlc_frontier_shown(target) < pg_atomic_read_u64(&mlc_relay->applied_lsn))
+		pg_atomic_write_u64(&mlc_relay->applied_lsn, mlc_frontier_shown(target));
 	if (mlc_version_compare(applied, mlc_intake_position()) < 0 && !MLC_FAULT_SKIP("relay-rewind"))
 		destination->needs_rewind = true;
 }

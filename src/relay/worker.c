@@ -19,6 +19,7 @@
 #include "decode/catalogs.h"
 #include "decode/slot.h"
 #include "deliver/term.h"
+#include "deliver/void.h"
 #include "miscadmin.h"
 #include "model/disguise.h"
 #include "postmaster/interrupt.h"
@@ -91,6 +92,7 @@ turn(void)
 	mlc_flow_publish();
 	mlc_edge_run(mlc_feed_sent().lsn);
 	mlc_upkeep_every_second();
+	mlc_void_run(!ended);
 	if (ended)
 		mlc_sleep_for_wal();
 }

@@ -54,6 +54,7 @@ typedef struct MlcTargetStat
 	int64		errors;
 	int64		reconnects;
 	uint64		closings;		/* so many of the relay's are over here */
+	bool		clearing;		/* a new rule's keys cannot be cached yet */
 	XLogRecPtr	catch_up_from;	/* where it stood when it was reached again */
 	TimestampTz catch_up_at;	/* ... or since when it is to be reached */
 	double		lag_ms;			/* oldest commit of a batch to applied */

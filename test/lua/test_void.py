@@ -97,9 +97,9 @@ class Void(LibraryTest):
         self.fcall("mlc_replace", [], "db", "n1", "n2", "7", "sys", V(200))
         self.assertEqual(self.fcall("mlc_voids", [], "db"), ["Tp:{}", V(200), V(200)])
 
-    def test_floors_rise_until_they_are_lifted(self):
-        for version in 200, 300, 250:
-            self.void(V(version), version)
+    def test_floors_stand_until_they_are_lifted(self):
+        self.void(TOTAL, 100)
+        self.void(V(300), 200)
         self.assertEqual(self.fcall("mlc_voids", [], "db"), ["Tp:{}", V(300), V(200)])
         self.fcall("mlc_lift", [], "db", "n1", "Tp:{}")
         self.assertEqual(self.fcall("mlc_armed", [], "db"), "n1")

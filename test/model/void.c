@@ -157,7 +157,7 @@ replica_follows(World *w, int i)
 	w->replica_copy = w->copy;
 }
 
-/* A second move in one pass shows in the map of slots, and costs a new pass. */
+/* A second move shows in the map and costs more scans; the relay stops at five. */
 static void
 key_moves(World *w, int i)
 {

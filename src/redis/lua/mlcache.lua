@@ -48,7 +48,7 @@
 -- would not be safe here).
 
 -- Thousands count what older callers do not understand.
-local VERSION = 3100
+local VERSION = 3200
 
 local MAX_KEYS = 1000
 local MAX_MS = 1000 * 60 * 60 * 24 * 366 * 100
@@ -917,7 +917,8 @@ end
 local function look(ns, key, name, payload, text, token, lease_ms, nonce, applied, applying, stale,
 	tags, committed)
 	if buffers[ns] and not committed and not keyspace.is_loader(token) and buffers[ns].gives(key) then
-		return buffers[ns].look(key, text, applied, function()
+		local counts = (not voids.floors[ns] or voids.judge(ns, key, text)) and text
+		return buffers[ns].look(key, counts, applied, function()
 			return look(ns, key, name, payload, text, token, lease_ms, nonce, applied, applying, nil, tags, true)
 		end)
 	end

@@ -114,8 +114,8 @@ do
 		end
 	end
 
-	-- 0 keys; ns, nonce, template, pattern, floor, since: sets a floor, or raises
-	-- it.  since is the version of the oldest purge that it stands for.
+	-- 0 keys; ns, nonce, template, pattern, floor, since: sets the floor of a
+	-- template.  None of the purges that it stands for is older than since.
 	local function mlc_void(keys, args)
 		need_keys(keys, 0, 0)
 		need_args(args, 6, 6)
@@ -124,14 +124,9 @@ do
 		if get_state(ns) ~= args[2] then
 			return wrong_nonce(ns)
 		end
-		local old = redis.call('HGET', state_key(ns), FIELD .. template)
-		if old then
-			floor = latest(floor, sub(old, 1, 24))
-			since = before(since, sub(old, 25, 48)) and since or sub(old, 25, 48)
-		end
 		local value = floor .. since .. args[4]
 		redis.call('HSET', state_key(ns), FIELD .. template, value, 'template ' .. template, '')
-		enter(ns, template, value)
+		near.purged(ns, enter(ns, template, value))
 		return redis.status_reply('OK')
 	end
 

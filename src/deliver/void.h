@@ -1,0 +1,28 @@
+/*-------------------------------------------------------------------------
+ *
+ * deliver/void.h
+ *	  Purges of a rule that go on between deliveries.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_DELIVER_VOID_H
+#define MLC_DELIVER_VOID_H
+
+#include "postgres.h"
+
+#include "deliver/destination.h"
+
+/*
+ * Makes the entries of a purge's rule void, and leaves their removal to
+ * mlc_void_run().  False: the caller must remove them now.  Either way nothing is
+ * in flight afterwards to the targets that the purge concerns.
+ */
+extern bool mlc_void_begin(MlcDestination *destination, MlcBatchEvent *purge);
+
+/* A target has become live.  It may know of floors, or lack some.  Waits. */
+extern bool mlc_void_join(MlcDestination *destination, MlcTarget *target);
+
+/* Sends the next steps, and does not wait.  behind: turns are long at present. */
+extern void mlc_void_run(bool behind);
+
+#endif							/* MLC_DELIVER_VOID_H */
