@@ -119,8 +119,10 @@ await_holders(MlcDirectory *directory, List *holders)
 	}
 	LWLockRelease(mlc_holds->lock);
 	foreach(lc, holders)
+	{
 		if (((MlcHolder *) lfirst(lc))->until > now)
-		timeout |= !await_holder(directory, lfirst(lc));
+			timeout |= !await_holder(directory, lfirst(lc));
+	}
 	ConditionVariableCancelSleep();
 	count_wait(directory, start, timeout);
 }

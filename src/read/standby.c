@@ -30,8 +30,7 @@
 
 #define KEYS_A_CALL 100
 #define FIRST_PATIENCE 50		/* ms that leases are kept while we catch up */
-#define MAX_LAG 1000			/* ms; a standby that lags more keeps none
-								 * longer */
+#define MAX_LAG 1000			/* ms of steady lag that this grows to cover */
 #define LONGEST_PAUSE 20		/* ms between two attempts */
 
 /* ---- copies ---- */
@@ -51,7 +50,7 @@ enter(MlcRead **call, int count)
 	MlcLink    *link = call[0]->link;
 	MlcArgs    *keys = mlc_call_args(NULL, 0);
 	MlcReply   *reply = NULL;
-	MlcFollowing state;
+	MlcFollowing state = {0};
 
 	for (int i = 0; i < count; i++)
 		mlc_command_add(keys, call[i]->key, call[i]->keylen);
@@ -155,8 +154,10 @@ wait_for_lag(List *missing, int64 deadline)
 	ListCell   *lc;
 
 	foreach(lc, missing)
+	{
 		if (((MlcRead *) lfirst(lc))->state == MLC_READ_LEASE)
-		mlc_get_give_back(lfirst(lc));
+			mlc_get_give_back(lfirst(lc));
+	}
 	return catch_up(deadline);
 }
 

@@ -149,6 +149,14 @@ for (
 }
 
 $x = MlcNear->new($t, 'x')->hold('count:0');
+$writer->begin("SELECT FROM mlcache.enable('a')");
+is($x->told, 'all', 'enable() closes the whole server');
+ok(waits($writer), 'and waits for all holders');
+$x->leave;
+$writer->ask('');
+$t->wait_published;
+
+$x = MlcNear->new($t, 'x')->hold('count:0');
 $t->redis->command('FLUSHALL');
 is($x->told, 'all', 'a flushed Redis empties its caches');
 $x->leave;
