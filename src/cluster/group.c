@@ -113,17 +113,15 @@ purge_everywhere(MlcDestination *destination, MlcBatchEvent *purge)
 static bool
 queue_share(MlcTarget *target, MlcBatch *batch)
 {
-	List	   *all = mlc_send_select(target, batch);
 	List	   *share = NIL;
 
-	foreach_ptr(MlcBatchEvent, event, all)
+	foreach_ptr(MlcBatchEvent, event, mlc_send_select(target, batch))
 	{
 		if (event->op == MLC_OP_TRUNCATE || mlc_event_is_bulk(event->op) ||
 			mlc_map_owns(target, mlc_map_hash_slot(event)))
 			share = lappend(share, event);
 	}
-	return mlc_send_queue(target, share,
-						  mlc_map_holds(target, MLC_STREAM, strlen(MLC_STREAM)) ? all : NIL);
+	return mlc_send_queue(target, share, NIL);
 }
 
 /*
@@ -206,7 +204,6 @@ static bool
 scan_again(MlcGroup *group)
 {
 	MlcBatch   *batch = group->batch;
-	MemoryContext old;
 	bool		any = false;
 	bool		sent = false;
 
@@ -214,7 +211,6 @@ scan_again(MlcGroup *group)
 		any |= batch->events[i].op == MLC_OP_PATTERN;
 	if (!any || !may_have_passed(group))
 		return false;
-	old = MemoryContextSwitchTo(batch->context);
 	foreach_ptr(MlcTarget, target, group->destination.targets)
 	{
 		if (!mlc_target_is_reached(target))
@@ -226,23 +222,38 @@ scan_again(MlcGroup *group)
 		}
 		sent |= mlc_pipeline_push(target);
 	}
-	MemoryContextSwitchTo(old);
 	return sent;
+}
+
+/* One master has the stream.  It must not tell of what the others have yet to do. */
+static bool
+send_stream(MlcDestination *destination, MlcBatch *batch)
+{
+	foreach_ptr(MlcTarget, target, destination->targets)
+	{
+		if (mlc_target_is_reached(target) && mlc_map_holds(target, MLC_STREAM, strlen(MLC_STREAM)))
+		{
+			mlc_send_stream(target, batch);
+			return true;
+		}
+	}
+	return false;
 }
 
 static bool
 poll_batch(MlcDestination *destination)
 {
 	MlcGroup   *group = (MlcGroup *) destination;
+	MlcBatch   *batch = group->batch;
 
-	if (group->batch == NULL)
+	if (batch == NULL)
 		return true;
 	if (scan_again(group))
 		return false;
 	if (!mlc_detour_deliver(group))
 		fail_batch(group);
 	group->batch = NULL;
-	return true;
+	return destination->server->stream == 0 || !send_stream(destination, batch);
 }
 
 static bool

@@ -27,13 +27,8 @@ typedef struct MlcDestinationKind
 	/* Makes a target live whose connection has just opened.  Waits. */
 	bool		(*connect) (MlcDestination *destination, MlcTarget *target);
 
-	/*
-	 * Sends a batch to the targets that are reached.  Runs in the batch's
-	 * context.
-	 */
+	/* Sends a batch.  This and poll run in the batch's memory context. */
 	void		(*send) (MlcDestination *destination, MlcBatch *batch);
-
-	/* A kind with one fixed target leaves all that follows NULL. */
 
 	/*
 	 * All replies are in.  Is the batch done?  If not, more has just been
@@ -43,6 +38,8 @@ typedef struct MlcDestinationKind
 
 	/* May what has been answered be called applied? */
 	bool		(*applied) (MlcDestination *destination);
+
+	/* A kind with one fixed target leaves all that follows NULL. */
 
 	/* Changes are about to be delivered again. */
 	void		(*rewound) (MlcDestination *destination);

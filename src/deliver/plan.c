@@ -4,8 +4,8 @@
  *	  Sorts the events of a batch into parcels, of which each becomes one command.
  *
  * Stale copies are made first.  Then come the keys, in any order, since each has only
- * one event.  Tags, patterns and touches follow, and the stream is last, so that who
- * reads an event there finds it applied.  This file does no I/O.
+ * one event.  Tags, patterns and touches follow, and the stream is last.
+ * This file does no I/O.
  *
  *-------------------------------------------------------------------------
  */

@@ -95,6 +95,12 @@ mlc_send_flush(MlcTarget *target, bool complete)
 		mlc_target_fail(target, "Redis is out of memory; replicated values and the stream are held back.");
 }
 
+void
+mlc_send_stream(MlcTarget *target, const MlcBatch *batch)
+{
+	mlc_send_flush(target, mlc_send_queue(target, NIL, mlc_send_select(target, batch)));
+}
+
 MlcAddress
 mlc_send_address(MlcTarget *target)
 {

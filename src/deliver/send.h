@@ -26,6 +26,9 @@ extern bool mlc_send_queue(MlcTarget *target, List *events, List *streamed);
 /* Lets the commands go.  complete is what mlc_send_queue() has returned. */
 extern void mlc_send_flush(MlcTarget *target, bool complete);
 
+/* Does both for the stream alone, once the batch has been applied. */
+extern void mlc_send_stream(MlcTarget *target, const MlcBatch *batch);
+
 /* For dialects: a target's address, and the reader for the reply to a parcel. */
 extern MlcAddress mlc_send_address(MlcTarget *target);
 extern bool mlc_send_read(MlcTarget *target, MlcReply *reply, void *arg);

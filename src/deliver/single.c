@@ -23,6 +23,12 @@
 #include "miscadmin.h"
 #include "redis/index.h"
 
+typedef struct Single
+{
+	MlcDestination destination;
+	MlcBatch   *unstreamed;		/* a batch that is not in the stream yet */
+} Single;
+
 static void queue_bulk(MlcTarget *target, MlcBatchEvent *event);
 static void queue_step(MlcTarget *target, MlcBulk *bulk, const char *cursor);
 
@@ -31,6 +37,7 @@ connect_target(MlcDestination *destination, MlcTarget *target)
 {
 	bool		purged;
 
+	((Single *) destination)->unstreamed = NULL;
 	return mlc_arming_connect(target, &purged);
 }
 
@@ -39,6 +46,7 @@ static void
 send_batch(MlcDestination *destination, MlcBatch *batch)
 {
 	MlcTarget  *target = linitial(destination->targets);
+	bool		stream_later = destination->server->stream > 0 && batch->nlast > 0;
 	List	   *events;
 
 	if (!mlc_target_is_reached(target))
@@ -54,7 +62,29 @@ send_batch(MlcDestination *destination, MlcBatch *batch)
 			return;
 	}
 	events = mlc_send_select(target, batch);
-	mlc_send_flush(target, mlc_send_queue(target, events, events));
+	((Single *) destination)->unstreamed = stream_later ? batch : NULL;
+	mlc_send_flush(target, mlc_send_queue(target, events, stream_later ? NIL : events));
+}
+
+/* Tags and patterns take several steps, and the stream must not tell of them before. */
+static bool
+poll_batch(MlcDestination *destination)
+{
+	Single	   *single = (Single *) destination;
+	MlcTarget  *target = linitial(destination->targets);
+
+	if (single->unstreamed == NULL || !mlc_target_is_reached(target))
+		return true;
+	mlc_send_stream(target, single->unstreamed);
+	single->unstreamed = NULL;
+	return false;
+}
+
+/* If it was set aside before that, it must get the whole batch again. */
+static bool
+is_applied(MlcDestination *destination)
+{
+	return ((Single *) destination)->unstreamed == NULL;
 }
 
 static void
@@ -188,9 +218,11 @@ static const MlcDialect dialect = {
 };
 
 const MlcDestinationKind mlc_single_kind = {
-	.size = sizeof(MlcDestination),
+	.size = sizeof(Single),
 	.target_size = sizeof(MlcTarget),
 	.dialect = &dialect,
 	.connect = connect_target,
-	.send = send_batch
+	.send = send_batch,
+	.poll = poll_batch,
+	.applied = is_applied
 };

@@ -57,18 +57,12 @@ mlc_flow_send(MlcBatch *batch, MlcVersion end)
 	sent_at = GetCurrentTimestamp();
 }
 
-static bool
-has_applied(MlcDestination *destination)
-{
-	return destination->kind->applied == NULL || destination->kind->applied(destination);
-}
-
 static void
 advance_all(MlcVersion end, const MlcBatch *batch)
 {
 	foreach_ptr(MlcDestination, destination, mlc_destinations)
 	{
-		if (!has_applied(destination))
+		if (!destination->kind->applied(destination))
 			continue;
 		foreach_ptr(MlcTarget, target, destination->targets)
 		{
@@ -105,13 +99,16 @@ first_awaited(void)
 static void
 land(void)
 {
+	MemoryContext old;
 	bool		done = true;
 
 	mlc_aside_put_overdue(flight_end);
 	if (first_awaited() != NULL)
 		return;
+	old = MemoryContextSwitchTo(flight->context);
 	foreach_ptr(MlcDestination, destination, mlc_destinations)
-		done &= destination->kind->poll == NULL || destination->kind->poll(destination);
+		done &= destination->kind->poll(destination);
+	MemoryContextSwitchTo(old);
 	if (!done)
 		return;
 	in_flight = false;
@@ -143,7 +140,7 @@ send_missed(void)
 		{
 			if (!mlc_aside_has_answered(target, &end))
 				continue;
-			if (has_applied(destination))
+			if (destination->kind->applied(destination))
 				mlc_frontier_advance(target, end, NULL);
 			targets = lappend(targets, target);
 			destinations = list_append_unique_ptr(destinations, destination);
