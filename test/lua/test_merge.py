@@ -73,6 +73,20 @@ class Operands(MergeTest):
                 self.assertEqual(self.merge("any", operand), "ok")
                 self.assertEqual(self.shown(), '{"any":%s}' % format(total, "f"))
 
+    def test_counters(self):
+        rnd, sums = random.Random(2), {"n": 0, "small": 0}
+        self.put('{"n":0,"small":0}')
+        for big in [10**5, 2**30 - 10**5, 2**60, -2**60, -2**31, 2**30]:
+            self.merge("n", big)
+            sums["n"] += big
+            for _ in range(30):
+                change = {c: rnd.randint(-2, 2) for c in rnd.sample(list(sums), rnd.randint(1, 2))}
+                self.merge(*[item for pair in change.items() for item in pair])
+                sums = {c: sums[c] + change.get(c, 0) for c in sums}
+                self.assertEqual(self.shown(), '{"n":%(n)d,"small":%(small)d}' % sums)
+        self.refuses("MLCARG", "mlc_merge", ["p:1"], "db", "n", 1, "n", 1)
+        self.assertEqual(self.step("seal")["changes"], 186)
+
     def test_each_rule(self):
         for i, (column, old, operands, new) in enumerate([
             ("n", 2**53, [1, 2**62, -2**62], 2**53 + 1), ("n", "null", [3, -3], 0),
@@ -133,13 +147,16 @@ class Batches(MergeTest):
             ("term", lambda: self.fcall("mlc_prolong", [], "db", "n1", 1)),
             ("flushed", self.r.flushall), ("taken over", lambda: self.claim("them")),
             ("restarted", lambda: (self.load(self.r), self.arm())),
+            ("sealed elsewhere", lambda: self.r.hdel(HEAD + "/1", "open")),
             ("closed", lambda: self.step(keys=0)),
         ]:
             with self.subTest(name):
                 self.setUp()
-                self.assertEqual(self.merge("n", 1), "ok")
+                self.assertEqual([self.merge("n", 1) for _ in range(3)], ["ok"] * 3)
                 spoil()
+                before = self.r.hgetall(HEAD + "/1")
                 self.assertEqual(self.merge("n", 1), "unarmed")
+                self.assertEqual(self.r.hgetall(HEAD + "/1"), before)
 
     def test_eviction(self):
         self.addCleanup(self.r.config_set, "maxmemory-policy", "noeviction")

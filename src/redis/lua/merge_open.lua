@@ -31,6 +31,7 @@ merging.batch = (function()
 	function batch.add_column(columns, column)
 		local form = column.how == 'last' and '@' or column.combine and '' or '#'
 		column.field = column.name .. '\1' .. form .. '\1'
+		column.counts = column.how == 'sum' and column.kind_name == 'integer'
 		columns[#columns + 1], columns[column.name] = column, column
 	end
 
@@ -114,9 +115,73 @@ merging.batch = (function()
 				n, value = n + 2, format('%d', number)
 			end
 			written[n + 1], written[n + 2] = asked[i], value
-			n, bytes = n + 2, bytes + #value + (old and -#old or FIELD_BYTES + #asked[i])
+			n, bytes = n + 2, bytes + (old and 0 or FIELD_BYTES + #asked[i])
+			if not column.counts then		-- these grow in count_on(), too
+				bytes = bytes + #value - (old and #old or 0)
+			end
 		end
 		return n, bytes
+	end
+
+	-- Most calls add a small number to an integer that the open batch has already.
+	-- Such sums are remembered, so that the call needs one command and no parsing.
+	local MAX_COUNTED_KEYS = 20000
+	local MAX_SUM = 2 ^ 30
+	local steps = {}			-- the numbers that short operands stand for
+
+	local function remember(open, columns, key, args, found)
+		local counters = open.counters[key] or open.keys <= MAX_COUNTED_KEYS and {}
+		for i = 3, counters and #found or 0 do
+			local name, text = args[2 * i - 4], args[2 * i - 3]
+			counters[name] = nil
+			if columns[name].counts and #text <= 4 then
+				steps[text], open.counters[key] = tonumber(text), counters
+				counters[name] = {field = asked[i], sum = (found[i] or 0) + text, call = 0}
+			end
+		end
+	end
+
+	-- Takes back a write to a batch that had been removed, or sealed elsewhere.
+	local function retract(open, counters, args, removed)
+		open.counters = {}
+		redis.call('HDEL', open.name, 'open')
+		for i = 2, #args, 2 do
+			local counter = counters[args[i]]
+			if removed then
+				redis.call('HDEL', open.name, counter.field)
+			else
+				redis.call('HSET', open.name, counter.field, format('%d', counter.sum))
+			end
+		end
+	end
+
+	-- Adds to remembered sums.  False: nothing is changed, and take() must do it.
+	local function count_on(open, counters, args)
+		local n = #args + 1
+		calls = calls + 1
+		for i = 2, n - 2, 2 do
+			local counter, step = counters[args[i]], steps[args[i + 1]]
+			local sum = counter and step and counter.call ~= calls and counter.sum + step
+			if not sum or sum > MAX_SUM or sum < -MAX_SUM then
+				return false
+			end
+			counter.call, counter.new = calls, sum
+			written[i + 1], written[i + 2] = counter.field, format('%d', sum)
+		end
+		written[2] = format(open.layout, open.changes + 1)
+		local created = redis.pcall('HSET', open.name, unpack(written, 1, n))
+		if created ~= 0 then
+			if type(created) == 'number' then
+				retract(open, counters, args, created > 1)
+			end
+			return false
+		end
+		for i = 2, n - 2, 2 do
+			local counter = counters[args[i]]
+			counter.sum = counter.new
+		end
+		open.header, open.changes = written[2], open.changes + 1
+		return true
 	end
 
 	-- One command writes all of a change, so a call that fails has written nothing.
@@ -142,14 +207,14 @@ merging.batch = (function()
 			written[n + 1], written[n + 2] = 'since', since
 			n = n + 2
 		end
-		if added ~= 0 or keys ~= open.keys then
-			open.layout = nil
-		end
-		local layout = open.layout or format('%%d %d %d', keys, bytes)
+		local layout = added == 0 and open.layout or format('%%d %d %d', keys, bytes)
 		written[2] = format(layout, open.changes + 1)
 		redis.call('HSET', open.name, unpack(written, 1, n))
 		open.header, open.layout, open.changes = written[2], layout, open.changes + 1
 		open.keys, open.bytes, open.since = keys, bytes, since
+		if found[2] then
+			remember(open, columns, key, args, found)
+		end
 		return 'ok'
 	end
 
@@ -164,6 +229,10 @@ merging.batch = (function()
 		if not (buffer and buffer.takes and armed[ns] and claim and claim.holder == buffer.holder) or
 			terms[ns] and has_run_out(ns) then
 			return 'unarmed'
+		end
+		local counters = buffer.open.counters[key]
+		if counters and count_on(buffer.open, counters, args) then
+			return 'ok'
 		end
 		local columns, misspelled = buffer.known[key], false
 		if not columns then

@@ -57,7 +57,7 @@
 			redis.call('UNLINK', old.name)
 		end
 		redis.call('HSET', buffer.head, 'number', digits(number), 'total', digits(buffer.total))
-		buffer.open = new
+		buffer.open, old.counters, new.counters = new, nil, {}
 	end
 
 	-- The batches up to this number were committed no later than the version.
