@@ -124,7 +124,7 @@ standbys_have(void)
 	if (now < asked_at || TimestampDifferenceExceeds(asked_at, now, STANDBYS_INTERVAL))
 	{
 		mlc_drain_begin();
-		position = MLC_FAULT_SKIP("buffer-standbys") ? mlc_wal_insert_end() : mlc_registry_standbys();
+		position = mlc_registry_standbys();
 		mlc_drain_commit();
 		asked_at = now;
 	}
@@ -244,7 +244,7 @@ adopt(MlcBuffer *buffer, List *all)
 	mlc_ledger_count(record->writer, 0, 0, 0);
 	CommandCounterIncrement();
 	UpdateActiveSnapshotCommandId();
-	adoption.applied = MLC_FAULT_SKIP("buffer-number") ? 0 : mlc_ledger_applied(record->writer);
+	adoption.applied = mlc_ledger_applied(record->writer);
 	adoption.lineage = mlc_registry_lineage();
 	mlc_drain_commit();
 
@@ -271,9 +271,16 @@ adopt(MlcBuffer *buffer, List *all)
 static void
 commit_up_to(MlcBuffer *buffer, int64 total, int64 arrived, MlcApplied applied)
 {
-	int64		lost = Max(0, total - arrived - buffer->accounted);
+	MlcBufferRecord *record = mlc_registry_find(buffer->id);
+	int64		lost;
 
-	total = Max(total, buffer->accounted);
+	if (record == NULL)
+	{
+		buffer->adopted = false;
+		elog(ERROR, "the row of writer \"%s\" is missing from mlcache.buffer", buffer->writer);
+	}
+	lost = Max(0, total - arrived - record->changes);
+	total = Max(total, record->changes);
 	mlc_ledger_count(buffer->writer, applied.rows, applied.refused, lost);
 	mlc_registry_account(buffer->id, total);
 	MLC_FAULT("buffer-before-commit");
@@ -391,7 +398,7 @@ drain_old_master(MlcBuffer *buffer)
 	options.nsentinels = 0;
 	options.host = old.master_host;
 	options.port = old.master_port;
-	if (old.adopted && !MLC_FAULT_SKIP("buffer-old-master"))
+	if (old.adopted)
 	{
 		old.conn = mlc_conn_create(CurrentMemoryContext, &options);
 		if (mlc_conn_open(old.conn))

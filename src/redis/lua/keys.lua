@@ -165,6 +165,9 @@ do
 		local shape = known[ns] and known[ns].by_rule[rule]
 		if not shape or sub(key, 1, #shape.head) ~= shape.head then
 			return false
+		elseif #shape == 1 and shape[1].kind == KINDS.integer and shape[1].after == '' and
+			find(key, '^[1-9]%d*$', #shape.head + 1) then
+			return true, true		-- the usual key, without taking it apart
 		end
 		local texts, escaped = split(shape, key)
 		for i, column in ipairs(escaped and shape or {}) do

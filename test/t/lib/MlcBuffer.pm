@@ -4,7 +4,7 @@
 # Transfer i adds i to one account and takes i from another, and enters i and -i
 # into their sets.  So each balance is a counter that must equal the sum of its set
 # (nothing twice), the sets say which transfers have arrived (nothing lost), and all
-# balances add up to 0 (the bank).
+# balances add up to 0 (the bank).  MLC_BUFFER_SCALE multiplies the transfers.
 package MlcBuffer;
 
 use strict;
