@@ -27,15 +27,14 @@
 #include "utils/memutils.h"
 
 #define VACUUM_ROWS 10000
-#define IDLE_ROUNDS 3
+#define SMALL_BYTES 65536		/* a table of this size is not shrunk */
 
 static const MlcTroubleKind full = {.name = "merge queue is full",.lifetime = 10};
 static const MlcTroubleKind waiting = {.name = "changes wait"};
 static const MlcTroubleKind rejected = {.name = "changes rejected"};
 
 static int64 dead_rows = 0;		/* since the last vacuum */
-static int	idle_rounds = IDLE_ROUNDS;
-static bool has_grown = false;
+static uint64 idle_rounds = 0;
 
 /* Returns the stamp of the oldest change. */
 static MlcStamp
@@ -105,17 +104,26 @@ is_unused(const char *name)
 	return users == 0;
 }
 
+static bool
+is_large(const char *name)
+{
+	return DatumGetInt64(DirectFunctionCall2(pg_relation_size, ObjectIdGetDatum(mlc_merge_relid(name)),
+											 CStringGetTextDatum("main"))) > SMALL_BYTES;
+}
+
 static void
 vacuum_tables(void *arg)
 {
-	bool		shrink = idle_rounds >= IDLE_ROUNDS && is_unused("merge_queue") && is_unused("merge_stamp");
+	bool		shrink = *(bool *) arg && (is_large("merge_queue") || is_large("merge_stamp")) &&
+	is_unused("merge_queue") && is_unused("merge_stamp");
 	const char *sql = "VACUUM (SKIP_LOCKED, PARALLEL 0, TRUNCATE %d) mlcache.merge_queue, mlcache.merge_stamp";
 	RawStmt    *parsed;
 
+	if (!shrink && dead_rows < VACUUM_ROWS)
+		return;
 	MemoryContextSwitchTo(PortalContext);
 	parsed = linitial(pg_parse_query(psprintf(sql, shrink)));
 	ExecVacuum(make_parsestate(NULL), castNode(VacuumStmt, parsed->stmt), true);
-	has_grown = idle_rounds < IDLE_ROUNDS;
 	dead_rows = 0;
 }
 
@@ -124,14 +132,18 @@ mlc_merge_upkeep(MlcStamp horizon, int64 taken)
 {
 	int64		before = dead_rows;
 	ErrorData  *error = mlc_attempt_transaction(look, &horizon);
+	bool		shrink;
 
 	dead_rows += taken;
-	idle_rounds = dead_rows > before ? 0 : Min(idle_rounds + 1, IDLE_ROUNDS);
-	if (error == NULL && (dead_rows >= VACUUM_ROWS || (has_grown && idle_rounds == IDLE_ROUNDS)))
+	idle_rounds = dead_rows > before ? 0 : idle_rounds + 1;
+
+	/* An old snapshot may be in the way, so it is tried at doubling intervals. */
+	shrink = idle_rounds > 1 && (idle_rounds & (idle_rounds - 1)) == 0;
+	if (error == NULL && (dead_rows >= VACUUM_ROWS || shrink))
 	{
 		/* VACUUM keeps there what outlasts its transactions. */
 		PortalContext = CurrentMemoryContext;
-		error = mlc_attempt_transaction(vacuum_tables, NULL);
+		error = mlc_attempt_transaction(vacuum_tables, &shrink);
 		PortalContext = NULL;
 	}
 	mlc_pass_report("upkeep", error);

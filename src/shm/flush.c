@@ -179,19 +179,24 @@ mlc_flush_await(int patience)
 	uint64		target = mlc_flush_stamp();
 	TimestampTz began = GetCurrentTimestamp();
 	TimestampTz asked_at = 0;
+	uint64		asked = 0;
 
-	while (pg_atomic_read_u64(&shared->served) < target)
+	for (;;)
 	{
 		TimestampTz now = GetCurrentTimestamp();
+		uint64		tried = pg_atomic_read_u64(&shared->tried);
 
-		if (TimestampDifferenceExceeds(began, now, patience) &&
-			(pg_atomic_read_u32(&shared->pid) == 0 || pg_atomic_read_u64(&shared->tried) >= target))
+		pg_read_barrier();
+		if (pg_atomic_read_u64(&shared->served) >= target ||
+			(TimestampDifferenceExceeds(began, now, patience) &&
+			 (pg_atomic_read_u32(&shared->pid) == 0 || tried >= target)))
 			break;
-		if (TimestampDifferenceExceeds(asked_at, now, RETRY))
+		mlc_flush_want();
+		if (tried >= asked && TimestampDifferenceExceeds(asked_at, now, RETRY))
 		{
 			asked_at = now;
-			mlc_flush_want();
-			raise_to(&shared->asked, mlc_flush_stamp());
+			asked = mlc_flush_stamp();
+			raise_to(&shared->asked, asked);
 			if (shared->latch)
 				SetLatch(shared->latch);
 		}
