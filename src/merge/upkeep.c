@@ -137,7 +137,10 @@ mlc_merge_upkeep(MlcStamp horizon, int64 taken)
 	dead_rows += taken;
 	idle_rounds = dead_rows > before ? 0 : idle_rounds + 1;
 
-	/* An old snapshot may be in the way, so it is tried at doubling intervals. */
+	/*
+	 * An old snapshot may be in the way, so it is tried at doubling
+	 * intervals.
+	 */
 	shrink = idle_rounds > 1 && (idle_rounds & (idle_rounds - 1)) == 0;
 	if (error == NULL && (dead_rows >= VACUUM_ROWS || shrink))
 	{

@@ -10,7 +10,8 @@ SELECT mlcache.attach('pgbench_accounts', key => 'account:{aid}', action => 'upd
 SELECT mlcache.attach('pgbench_tellers', key => 'teller:{tid}', action => 'replicate') AS rule \gset
 -- removed, and read again by whoever needs it
 SELECT mlcache.attach('pgbench_branches', key => 'branch:{bid}') AS rule \gset
-SELECT mlcache.attach('product', key => 'product:{id}', action => 'update') AS rule \gset
+-- views and stock also take changes that lock no row, in SQL and in Redis
+SELECT mlcache.attach('product', key => 'product:{id}', action => 'update', merge => '{"views": "sum", "stock": "sum"}') AS rule \gset
 -- a list: a product that moves is in the old and in the new category's
 SELECT mlcache.attach('product', key => 'category:{category_id}', loader => 'SELECT category_list($1)') AS rule \gset
 -- a document of two tables, reloaded after it was removed

@@ -8,8 +8,11 @@ CREATE TABLE product (
 	category_id int NOT NULL REFERENCES category,
 	name text NOT NULL,
 	price numeric(10,2) NOT NULL,
-	stock int NOT NULL
+	stock int NOT NULL,
+	views bigint NOT NULL DEFAULT 0
 );
+-- Each view and sale once more, to check the sums in product against.
+CREATE TABLE journal (product_id int, views int, sold int);
 CREATE INDEX ON product (category_id);
 CREATE TABLE orders (
 	id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
