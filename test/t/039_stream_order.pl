@@ -42,6 +42,7 @@ sub set_aside
 	my $url = $other->url;
 	my $is = sub { $t->sql("SELECT $_[0] FROM mlcache.stat_servers WHERE server = 'other'") eq 't' };
 
+	$other->start;
 	$t->clear_fault;
 	$t->sql("CREATE SERVER other FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url')");
 	$t->wait_for('the other server', sub { $is->("state = 'armed'") });
