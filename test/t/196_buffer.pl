@@ -33,8 +33,8 @@ $t->wait_published;
 
 my $committed = get('product:1');
 
-is($t->sql("SELECT FROM mlcache.get('product:1'); SELECT source FROM mlcache.last_read()"),
-	'L1', 'with nothing pending, L1 serves');
+$t->wait_for('L1 to serve while nothing is pending',
+	sub { $t->sql("SELECT FROM mlcache.get('product:1'); SELECT source FROM mlcache.last_read()") eq 'L1' });
 $load->merge('product:1', views => 1, price => '12345678901234567890.1', low => 7 - $_, title => "é \"$_\"",
 	'seen at' => "2026-12-18 10:0$_+02", tags => qq(["z", "a$_"]), doc => qq({"$_": true})) for 3, 1, 2;
 my @shown = (peek('product:1'), get('product:1'),
@@ -125,7 +125,7 @@ is($latin->sql('SELECT ascii(w), n, ascii(said) FROM word ORDER BY n; SELECT key
 my $second = MlcRedis->new('second')->start;
 my @acl = PostgreSQL::Test::Utils::slurp_file("$FindBin::RealBin/../../docs/redis.md") =~ /^(ACL SETUSER .*)$/mg;
 
-$second->command(split ' ') for @acl[ 0, 1 ], grep { /mlc_merge/ } @acl;
+$second->command(split ' ') for grep { /SETUSER mlcache|app on|mlc_merge/ } @acl;
 $second->command(qw(ACL SETUSER mlcache ~a:*));
 $t->sql(<<"SQL");
 BEGIN;

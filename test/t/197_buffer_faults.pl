@@ -43,6 +43,7 @@ $load->pause;
 $load->transfer;
 $redis->command('SAVE');
 $load->forgo($load->transfer(7));
+$load->wait_look for 1, 2;
 is($load->finding('changes lost'), '', 'nothing is lost so far');
 $redis->kill9;
 $redis->start;

@@ -70,9 +70,15 @@ sub flush
 	my $t = $_[0]{t};
 
 	$t->wait_for('a flush', sub { eval { $t->sql("SELECT mlcache.flush('account')"); 1 } });
-	return unless $_[0]{pauses};
 
 	# A slow flush() may have asked for one more turn, which must be over.
+	$_[0]->wait_look if $_[0]{pauses};
+}
+
+# Until the paused flusher begins a look at Redis.
+sub wait_look
+{
+	my $t = $_[0]{t};
 	my $holder = $t->hold('buffer-watch');
 
 	$t->wait_held('buffer-watch');
