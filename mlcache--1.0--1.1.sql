@@ -731,6 +731,793 @@ SELECT pg_catalog.pg_extension_config_dump('mlcache.buffer', '');
 -- Sites
 -- ---------------------------------------------------------------------
 
+-- A site's id is its name, a slash and a random suffix, so that one that begins
+-- anew under its old name is a new origin of batches.  Whoever changes the next
+-- two tables holds site_lock().
+CREATE TABLE mlcache.site_self (
+	id			text COLLATE "C" PRIMARY KEY,
+	place		bigint NOT NULL,	-- site_place() where it was named
+	state		text NOT NULL DEFAULT 'member',
+	reason		text,
+	notes		jsonb NOT NULL DEFAULT '{}',	-- for the next batch
+	owes		smallint,			-- the urge of the answer that is due
+	forgotten	jsonb NOT NULL DEFAULT '{}',	-- the vector of what is no longer kept
+	shape		text				-- a digest of site_name
+);
+COMMENT ON TABLE mlcache.site_self IS 'internal: one row if this database is a site';
+
+CREATE TABLE mlcache.site_peer (
+	id			text COLLATE "C" PRIMARY KEY,
+	state		text NOT NULL DEFAULT 'member',
+	reason		text,
+	number		bigint NOT NULL DEFAULT 0,	-- these four are of its last applied batch
+	clock		bigint NOT NULL DEFAULT 0,
+	vector		jsonb NOT NULL DEFAULT '{}',
+	heard_at	timestamptz NOT NULL DEFAULT pg_catalog.now(),
+	slots		jsonb NOT NULL DEFAULT '[]',	-- of its subscriptions
+	gone_at		bigint				-- our first batch that knows of its departure
+);
+COMMENT ON TABLE mlcache.site_peer IS 'internal: all sites, this one included; see mlcache.sites';
+
+-- There is no unique index, on which the workers of two subscriptions would wait
+-- for each other and fail.  A batch that arrives on two links at once is kept twice.
+CREATE TABLE mlcache.site_batch (
+	origin		text COLLATE "C" NOT NULL,
+	number		bigint NOT NULL,
+	part		int NOT NULL,
+	changes		bytea NOT NULL,
+	-- only in part 0:
+	parts		int,
+	rows		bigint,
+	directory	bytea,
+	vector		jsonb,
+	clock		bigint,
+	previous	bigint,				-- the clock of the batch before
+	sealed_at	timestamptz,
+	urge		smallint,			-- above 0 it is answered, with an urge of one less
+	notes		jsonb
+);
+ALTER TABLE mlcache.site_batch ALTER changes SET STORAGE EXTERNAL, REPLICA IDENTITY FULL;
+CREATE INDEX site_batch_order ON mlcache.site_batch (origin, number, part);
+CREATE INDEX site_batch_notes ON mlcache.site_batch (origin, number) WHERE notes IS NOT NULL;
+COMMENT ON TABLE mlcache.site_batch IS 'internal: the published table, with the batches that some site may lack';
+
+CREATE TABLE mlcache.site_outbox (
+	stamp		bigint NOT NULL,
+	place		bigint NOT NULL,
+	relation	regclass NOT NULL,
+	event		"char" NOT NULL,
+	key			bytea NOT NULL,
+	detail		bytea NOT NULL
+);
+ALTER TABLE mlcache.site_outbox REPLICA IDENTITY FULL;
+COMMENT ON TABLE mlcache.site_outbox IS 'internal: what this site has written and not sealed yet';
+
+-- A row stays until all sites have our batch of that number.  NULL: it holds values
+-- for a column that is missing here.  0: that column may have been added.
+CREATE TABLE mlcache.site_stamp (
+	number		bigint,
+	relation	regclass,
+	digest		bytea,
+	key			bytea,
+	marks		bytea NOT NULL,
+	PRIMARY KEY (relation, digest)
+);
+CREATE INDEX site_stamp_number ON mlcache.site_stamp (number);
+COMMENT ON TABLE mlcache.site_stamp IS 'internal: stamps and tombstones of rows whose changes some site may lack';
+
+CREATE TABLE mlcache.site_name (
+	relation	regclass,			-- NULL: it was dropped
+	attnum		smallint,			-- 0: the table itself
+	name		text COLLATE "C" NOT NULL,
+	present		text COLLATE "C"	-- NULL: it was dropped
+);
+ALTER TABLE mlcache.site_name REPLICA IDENTITY FULL;
+COMMENT ON TABLE mlcache.site_name IS 'internal: every name that a shared table or its columns have had';
+
+SELECT pg_catalog.pg_extension_config_dump('mlcache.site_self', '');
+SELECT pg_catalog.pg_extension_config_dump('mlcache.site_peer', '');
+SELECT pg_catalog.pg_extension_config_dump('mlcache.site_batch', '');
+SELECT pg_catalog.pg_extension_config_dump('mlcache.site_outbox', '');
+SELECT pg_catalog.pg_extension_config_dump('mlcache.site_stamp', '');
+SELECT pg_catalog.pg_extension_config_dump('mlcache.site_name', '');
+-- site() takes this back for those that hold the data of rows.
+GRANT SELECT ON mlcache.site_self, mlcache.site_peer, mlcache.site_batch, mlcache.site_outbox,
+	mlcache.site_stamp, mlcache.site_name TO pg_database_owner;
+
+CREATE FUNCTION mlcache.site_place() RETURNS bigint
+AS 'MODULE_PATHNAME', 'mlc_sql_site_place'
+LANGUAGE C STABLE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.site_place
+IS 'internal: a number that differs between a database and its restored dump';
+REVOKE ALL ON FUNCTION mlcache.site_place FROM PUBLIC;
+
+CREATE FUNCTION mlcache.site_lock() RETURNS void
+AS 'MODULE_PATHNAME', 'mlc_sql_site_lock'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.site_lock
+IS 'internal: holds off sealing and applying until the transaction ends';
+REVOKE ALL ON FUNCTION mlcache.site_lock FROM PUBLIC;
+
+CREATE FUNCTION mlcache.site_disown() RETURNS void
+AS 'MODULE_PATHNAME', 'mlc_sql_site_disown'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.site_disown
+IS 'internal: takes back what the original of a copy had not sealed';
+REVOKE ALL ON FUNCTION mlcache.site_disown FROM PUBLIC;
+
+CREATE FUNCTION mlcache.site_capture() RETURNS trigger
+AS 'MODULE_PATHNAME', 'mlc_sql_site_capture'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.site_capture
+IS 'trigger: notes the changes of a table for the other sites';
+REVOKE ALL ON FUNCTION mlcache.site_capture FROM PUBLIC;
+
+CREATE FUNCTION mlcache.site_send(relation regclass) RETURNS bigint
+AS 'MODULE_PATHNAME', 'mlc_sql_site_send'
+LANGUAGE C VOLATILE STRICT PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.site_send
+IS 'sends every row of a table to all sites, in place of theirs with the same key; returns how many';
+REVOKE ALL ON FUNCTION mlcache.site_send FROM PUBLIC;
+
+CREATE VIEW mlcache.site_origin AS
+WITH RECURSIVE heard (id) AS (
+	SELECT min(origin) FROM mlcache.site_batch
+	UNION ALL
+	SELECT (SELECT min(origin) FROM mlcache.site_batch WHERE origin > id) FROM heard WHERE id IS NOT NULL)
+SELECT id, coalesce(p.number, 0) AS applied, coalesce(p.clock, 0) AS clock, p.gone_at IS NULL AS member,
+	greatest(p.number, (SELECT max(number) FROM mlcache.site_batch WHERE origin = id)) AS received
+FROM heard FULL JOIN mlcache.site_peer p USING (id) WHERE id IS NOT NULL;
+COMMENT ON VIEW mlcache.site_origin IS 'internal: the sites that are known or have sent a batch';
+
+CREATE VIEW mlcache.sites AS
+SELECT split_part(o.id, '/', 1) AS name, o.id = s.id AS local,
+	CASE WHEN o.id = s.id THEN s.state ELSE coalesce(p.state, 'expected') END AS state,
+	o.received, o.applied, k.confirmed,
+	CASE WHEN o.member THEN coalesce((
+		SELECT clock_timestamp() - sealed_at FROM mlcache.site_batch
+		WHERE origin = s.id AND number > k.confirmed AND urge > 0 ORDER BY number LIMIT 1), '0') END AS lag,
+	p.heard_at, p.vector, o.id
+FROM (TABLE mlcache.site_self LIMIT 1) s, mlcache.site_origin o LEFT JOIN mlcache.site_peer p USING (id),
+	LATERAL (SELECT CASE WHEN o.id = s.id THEN o.applied ELSE coalesce((p.vector ->> s.id)::bigint, 0) END) k (confirmed);
+COMMENT ON VIEW mlcache.sites IS 'one row a site: how far it is, as this one knows';
+GRANT SELECT ON mlcache.sites TO pg_monitor, mlcache_admin;
+
+CREATE VIEW mlcache.site_table AS
+SELECT c.oid::regclass AS relation, format('%I.%I', n.nspname, c.relname) AS name, r.id AS rule, r.key
+FROM mlcache.rule r JOIN pg_class c ON c.oid = r.relation JOIN pg_namespace n ON n.oid = c.relnamespace
+WHERE r.id IN (SELECT rule FROM mlcache.merge_column);
+COMMENT ON VIEW mlcache.site_table IS 'internal: the tables that a site shares';
+
+CREATE VIEW mlcache.site_slot AS
+SELECT p.id, s.slot_name, s.active, s.confirmed_flush_lsn,
+	pg_current_wal_lsn() - s.confirmed_flush_lsn AS retained
+FROM mlcache.site_peer p JOIN pg_replication_slots s ON p.slots ? s.slot_name
+WHERE s.database = current_database() AND s.plugin = 'pgoutput' AND s.wal_status <> 'lost'
+	AND p.id NOT IN (SELECT id FROM mlcache.site_self);
+COMMENT ON VIEW mlcache.site_slot IS 'internal: the replication slots through which other sites hear from this one';
+
+CREATE FUNCTION mlcache.site_receive()
+RETURNS trigger LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
+SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	IF EXISTS (SELECT FROM mlcache.site_batch
+			   WHERE origin = NEW.origin AND number = NEW.number AND part = NEW.part)
+		OR EXISTS (SELECT FROM mlcache.site_self s LEFT JOIN mlcache.site_peer p ON p.id = NEW.origin
+				   WHERE s.place = mlcache.site_place()
+					   AND (NEW.number <= p.number OR p.gone_at <= (s.forgotten ->> s.id)::bigint
+							OR s.state NOT IN ('member', 'leaving'))) THEN
+		RETURN NULL;
+	END IF;
+	RETURN NEW;
+END
+$$;
+COMMENT ON FUNCTION mlcache.site_receive
+IS 'trigger: drops a batch that this site has had, so that it is not passed on again';
+REVOKE ALL ON FUNCTION mlcache.site_receive FROM PUBLIC;
+CREATE TRIGGER receive BEFORE INSERT ON mlcache.site_batch
+	FOR EACH ROW EXECUTE FUNCTION mlcache.site_receive();
+ALTER TABLE mlcache.site_batch ENABLE ALWAYS TRIGGER receive;
+
+CREATE FUNCTION mlcache.site_publish(stamp bigint, part_count bigint, row_count bigint, names bytea, body bytea)
+RETURNS void LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
+SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	me mlcache.site_self := (SELECT s FROM mlcache.site_self s);
+	seen jsonb := (SELECT coalesce(jsonb_object_agg(id, number), '{}') FROM mlcache.site_peer WHERE number > 0);
+BEGIN
+	INSERT INTO mlcache.site_batch
+	SELECT id, number + 1, 0, body, part_count, row_count, names, seen, stamp, clock, clock_timestamp(),
+		CASE WHEN row_count > 0 OR me.notes <> '{}' THEN 2 ELSE me.owes END, nullif(me.notes, '{}')
+	FROM mlcache.site_peer WHERE id = me.id;
+	UPDATE mlcache.site_peer SET number = number + 1, clock = stamp, vector = seen, heard_at = now()
+	WHERE id = me.id;
+	UPDATE mlcache.site_self SET notes = '{}', owes = NULL, state = replace(state, 'leaving', 'left')
+	WHERE notes <> '{}' OR owes IS NOT NULL;
+END
+$$;
+COMMENT ON FUNCTION mlcache.site_publish
+IS 'internal: completes this site''s next batch';
+REVOKE ALL ON FUNCTION mlcache.site_publish FROM PUBLIC;
+
+CREATE FUNCTION mlcache.site_announce(who text, what text, why text)
+RETURNS void LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
+SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	UPDATE mlcache.site_self SET notes = notes || jsonb_build_object(who, jsonb_build_array(what, why));
+END
+$$;
+COMMENT ON FUNCTION mlcache.site_announce
+IS 'internal: has the next batch tell the new state of a site';
+REVOKE ALL ON FUNCTION mlcache.site_announce FROM PUBLIC;
+
+CREATE FUNCTION mlcache.site_dismiss(who text, what text, why text, announce boolean)
+RETURNS void LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
+SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	UPDATE mlcache.site_self SET state = what, reason = why WHERE id = who;
+	IF FOUND THEN
+		RETURN;
+	END IF;
+	INSERT INTO mlcache.site_peer AS p (id, state, reason, gone_at)
+	SELECT who, what, why, number + 1 FROM mlcache.site_peer JOIN mlcache.site_self USING (id)
+	ON CONFLICT (id) DO UPDATE SET state = what, reason = why, gone_at = coalesce(p.gone_at, excluded.gone_at)
+	WHERE p.state NOT IN ('left', 'removed');
+	IF announce THEN
+		PERFORM mlcache.site_announce(who, what, why);
+	END IF;
+END
+$$;
+COMMENT ON FUNCTION mlcache.site_dismiss
+IS 'internal: ends the membership of a site, which may be this one';
+REVOKE ALL ON FUNCTION mlcache.site_dismiss FROM PUBLIC;
+
+CREATE FUNCTION mlcache.site_advance(who text, batch bigint)
+RETURNS void LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
+SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	b record;
+BEGIN
+	SELECT clock, vector, urge, notes INTO b FROM mlcache.site_batch
+	WHERE origin = who AND number = batch AND part = 0;
+	IF batch = 1 THEN
+		INSERT INTO mlcache.site_peer (id) VALUES (who) ON CONFLICT DO NOTHING;
+		PERFORM mlcache.site_dismiss(id, 'removed', 'Another site has taken its name.', true)
+		FROM mlcache.site_peer
+		WHERE id <> who AND split_part(id, '/', 1) = split_part(who, '/', 1) AND state IN ('expected', 'given up');
+	END IF;
+	UPDATE mlcache.site_peer SET number = batch, clock = b.clock, vector = b.vector, heard_at = now(),
+		state = replace(state, 'expected', 'member'), slots = coalesce(b.notes -> 'slots', slots)
+	WHERE id = who;
+	UPDATE mlcache.site_self SET owes = b.urge - 1 WHERE b.urge - 1 > coalesce(owes, -1);
+	IF b.notes IS NOT NULL THEN
+		INSERT INTO mlcache.site_peer (id, state)
+		SELECT key, 'expected' FROM jsonb_each(b.notes - 'slots') WHERE value ->> 0 = 'expected'
+		ON CONFLICT DO NOTHING;
+		PERFORM mlcache.site_dismiss(key, value ->> 0, value ->> 1, false)
+		FROM jsonb_each(b.notes - 'slots') WHERE value ->> 0 <> 'expected';
+	END IF;
+END
+$$;
+COMMENT ON FUNCTION mlcache.site_advance
+IS 'internal: raises the vector, and follows the notes of the batch';
+REVOKE ALL ON FUNCTION mlcache.site_advance FROM PUBLIC;
+
+-- A site that has applied our batch n has all that we had then, and we have all
+-- that it wrote before.  A departed site counts until all know of its departure,
+-- since up to then any of them may apply another batch of it.
+CREATE FUNCTION mlcache.site_forget(grace interval, most bigint)
+RETURNS boolean LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
+SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	me mlcache.site_self := (SELECT s FROM mlcache.site_self s);
+	done bigint := coalesce((me.forgotten ->> me.id)::bigint, 0);
+	known bigint := (SELECT min(confirmed) FROM mlcache.sites WHERE state IN ('member', 'expected'));
+	seen jsonb;
+	other record;
+	removed bigint;
+BEGIN
+	-- Until somebody has written and somebody has listened, any site may still come.
+	IF done = 0 AND (NOT EXISTS (SELECT FROM mlcache.site_batch WHERE rows > 0)
+			OR (SELECT count(*) FROM mlcache.site_peer) = 1
+				AND (pg_table_size('mlcache.site_batch') > most) IS NOT TRUE) THEN
+		RETURN false;
+	END IF;
+	known := least(known, (SELECT min(coalesce((vector ->> me.id)::bigint, 0))
+						   FROM mlcache.site_peer WHERE gone_at > known));
+	SELECT vector || jsonb_build_object(me.id, number) INTO seen FROM mlcache.site_batch
+	WHERE origin = me.id AND number > done AND number <= least(known, done + 500) AND sealed_at < now() - grace
+	ORDER BY number DESC LIMIT 1;
+	IF FOUND THEN
+		done := seen ->> me.id;
+		UPDATE mlcache.site_self SET forgotten = seen;
+		FOR other IN SELECT id, gone_at FROM mlcache.site_peer LOOP
+			DELETE FROM mlcache.site_batch WHERE origin = other.id AND number <=
+				CASE WHEN other.gone_at <= done THEN 9223372036854775807 ELSE (seen ->> other.id)::bigint END;
+		END LOOP;
+	END IF;
+	DELETE FROM mlcache.site_stamp WHERE ctid = ANY (ARRAY(
+		SELECT ctid FROM mlcache.site_stamp WHERE number BETWEEN 1 AND done ORDER BY number LIMIT 20000));
+	GET DIAGNOSTICS removed = ROW_COUNT;
+	RETURN removed = 20000;
+END
+$$;
+COMMENT ON FUNCTION mlcache.site_forget
+IS 'internal: removes batches and stamps that all sites have; true if there are more';
+REVOKE ALL ON FUNCTION mlcache.site_forget FROM PUBLIC;
+
+-- Only a side with at least half of the members gives others up.  Otherwise one site
+-- that was cut off would dismiss all the rest.
+CREATE FUNCTION mlcache.site_give_up(grace interval, most bigint)
+RETURNS void LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
+SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	away text[] := ARRAY(
+		SELECT id FROM mlcache.sites s,
+			LATERAL (SELECT bool_or(active) AS listens FROM mlcache.site_slot WHERE id = s.id) l
+		WHERE NOT local AND state IN ('member', 'expected') AND (lag > '5 s' OR NOT listens));
+	other mlcache.site_peer;
+	listens boolean;
+	held numeric;
+BEGIN
+	IF away = '{}' OR (SELECT avg((id = ANY (away))::int) > 0.5 FROM mlcache.site_peer WHERE state = 'member') THEN
+		RETURN;
+	END IF;
+	FOR other IN SELECT * FROM mlcache.site_peer WHERE id = ANY (away) LOOP
+		SELECT bool_or(active), max(retained) INTO listens, held FROM mlcache.site_slot WHERE id = other.id;
+		-- One that may be connected may be busy with a large batch.
+		CONTINUE WHEN now() - other.heard_at < greatest('10 s', CASE WHEN listens IS NOT FALSE THEN grace END);
+		IF (held > most) IS NOT TRUE AND pg_table_size('mlcache.site_batch') > most THEN
+			SELECT sum(length(changes) + 200) INTO held FROM mlcache.site_batch
+			WHERE origin <> other.id AND number > coalesce((other.vector ->> origin)::bigint, 0);
+		END IF;
+		IF held > most THEN
+			PERFORM mlcache.site_dismiss(other.id, 'given up',
+				'It was away, and more than mlcache.slot_max_retained was held for it.', true);
+		END IF;
+	END LOOP;
+END
+$$;
+COMMENT ON FUNCTION mlcache.site_give_up
+IS 'internal: gives up the sites that are away and hold more than the limit';
+REVOKE ALL ON FUNCTION mlcache.site_give_up FROM PUBLIC;
+
+-- The slot is not dropped, so that the site can come back and be told.
+CREATE FUNCTION mlcache.site_release_wal(most bigint)
+RETURNS void LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
+SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	PERFORM pg_replication_slot_advance(slot_name, confirmed_flush_lsn + least(retained, 268435456))
+	FROM (SELECT slot_name, min(confirmed_flush_lsn) AS confirmed_flush_lsn, min(retained) AS retained
+		  FROM mlcache.site_slot JOIN mlcache.site_peer USING (id)
+		  GROUP BY slot_name HAVING every(gone_at IS NOT NULL AND NOT active AND retained > most)) departed;
+END
+$$;
+COMMENT ON FUNCTION mlcache.site_release_wal
+IS 'internal: moves on the slots of departed sites that hold more than the limit';
+REVOKE ALL ON FUNCTION mlcache.site_release_wal FROM PUBLIC;
+
+CREATE FUNCTION mlcache.site_tend(grace interval, most bigint)
+RETURNS boolean LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
+SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	me mlcache.site_peer := (SELECT p FROM mlcache.site_peer p JOIN mlcache.site_self USING (id));
+	subscribed jsonb := to_jsonb(ARRAY(
+		SELECT subslotname FROM pg_subscription JOIN pg_database d ON d.oid = subdbid
+		WHERE datname = current_database() AND 'mlcache' = ANY (subpublications) ORDER BY 1));
+	names text := (SELECT md5(string_agg(n::text, '' ORDER BY n)) FROM mlcache.site_name n);
+BEGIN
+	-- A batch that tells of our own end may be one that can never be applied.
+	PERFORM mlcache.site_dismiss(me.id, notes -> me.id ->> 0, notes -> me.id ->> 1, false)
+	FROM mlcache.site_origin o JOIN mlcache.site_batch ON origin = o.id AND number > o.applied
+	WHERE o.member AND notes IS NOT NULL AND notes -> me.id ->> 0 <> 'expected';
+	PERFORM mlcache.site_dismiss(me.id, 'given up', 'It has lost batches that it had sent.', false)
+	FROM mlcache.site_origin o JOIN mlcache.site_batch ON origin = o.id AND number = o.received
+	WHERE (vector ->> me.id)::bigint > me.number;
+	IF (SELECT state <> 'member' FROM mlcache.site_self) THEN
+		RETURN false;
+	END IF;
+
+	IF subscribed <> me.slots THEN
+		UPDATE mlcache.site_peer SET slots = subscribed WHERE id = me.id;
+		UPDATE mlcache.site_self SET notes = notes || jsonb_build_object('slots', subscribed);
+	END IF;
+	UPDATE mlcache.site_self SET shape = names WHERE shape IS DISTINCT FROM names;
+	IF FOUND THEN
+		DELETE FROM mlcache.site_stamp
+		WHERE (number IS NULL OR number = 0) AND relation NOT IN (SELECT relation FROM mlcache.site_table);
+		UPDATE mlcache.site_stamp SET number = 0 WHERE number IS NULL;
+		UPDATE mlcache.site_self SET owes = 1;
+	END IF;
+	PERFORM mlcache.site_give_up(grace, most);
+
+	-- A site that was given up may have missed that, so it is said again.
+	PERFORM mlcache.site_announce(id, state, reason) FROM mlcache.site_peer
+	WHERE state = 'given up' AND NOT EXISTS (SELECT FROM mlcache.site_batch
+		WHERE origin = me.id AND notes IS NOT NULL AND sealed_at > now() - interval '5 s');
+	RETURN mlcache.site_forget(grace, most);
+END
+$$;
+COMMENT ON FUNCTION mlcache.site_tend
+IS 'internal: what a site does once a second; true if there is more to do';
+REVOKE ALL ON FUNCTION mlcache.site_tend FROM PUBLIC;
+
+CREATE FUNCTION mlcache.site_findings(OUT finding text, OUT subject text, OUT detail text, OUT advice text)
+RETURNS SETOF record LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
+SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	me mlcache.site_self := (SELECT s FROM mlcache.site_self s);
+BEGIN
+	IF me.place <> mlcache.site_place() THEN
+		RETURN QUERY SELECT 'copy of a site', split_part(me.id, '/', 1),
+			'This database was restored from a site. It neither sends nor applies changes, and write-back waits.',
+			'SELECT mlcache.site(name), with a new name to join or the old one to replace the original; or SELECT mlcache.site_leave();';
+	ELSIF me.state IN ('given up', 'removed') THEN
+		RETURN QUERY SELECT 'this site was given up', split_part(me.id, '/', 1),
+			me.reason || ' What is written here reaches no other site.',
+			'Begin from a copy of another site, or SELECT mlcache.site_leave();';
+	ELSIF me.state = 'member' THEN
+		RETURN QUERY SELECT 'site was given up', n, reason,
+			format('Have it begin from a copy, or SELECT mlcache.site_remove(%L);', n)
+		FROM mlcache.site_peer, split_part(id, '/', 1) n WHERE state = 'given up'
+		UNION ALL
+		SELECT 'site is behind', name, format('It has not confirmed what was sealed here %s ago.', date_trunc('second', lag)),
+			format('See mlcache.health() and pg_stat_subscription there and here. If it is gone for good: SELECT mlcache.site_remove(%L);', name)
+		FROM mlcache.sites WHERE lag > '10 s'
+		UNION ALL
+		SELECT 'batches of a site are missing', split_part(id, '/', 1),
+			format('Batch %s has arrived, but batch %s has not.', received, applied + 1),
+			'Create the subscription again, with copy_data. If no site keeps the batch any more, begin from a copy.'
+		FROM mlcache.site_origin WHERE member AND received > applied
+			AND NOT EXISTS (SELECT FROM mlcache.site_batch WHERE origin = id AND number = applied + 1)
+		UNION ALL
+		SELECT 'sites differ', relation::text, 'The table has refused a change that other sites have applied.',
+			'Remove the cause, then SELECT mlcache.retry(id) FROM mlcache.rejected ORDER BY id;'
+		FROM (SELECT relation FROM mlcache.merge_rejected WHERE patch IS NOT NULL LIMIT 1) refused
+		UNION ALL
+		SELECT 'column is missing at this site', relation::text,
+			'Other sites write a column that the table lacks here. Its values are kept.', 'Add the column.'
+		FROM (SELECT relation FROM mlcache.site_stamp WHERE number IS NULL ORDER BY number LIMIT 1) waiting;
+	END IF;
+END
+$$;
+COMMENT ON FUNCTION mlcache.site_findings
+IS 'internal: what health() says of sites';
+REVOKE ALL ON FUNCTION mlcache.site_findings FROM PUBLIC;
+
+CREATE FUNCTION mlcache.site_note_names()
+RETURNS void LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
+SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	UPDATE mlcache.site_name SET relation = NULL, present = NULL
+	WHERE relation IS NOT NULL AND NOT EXISTS (SELECT FROM pg_class WHERE oid = relation);
+	WITH actual AS (
+		SELECT relation, 0 AS attnum, name COLLATE "C" FROM mlcache.site_table
+		UNION ALL
+		SELECT relation, attnum, CASE WHEN NOT attisdropped THEN attname::text END
+		FROM mlcache.site_table JOIN pg_attribute ON attrelid = relation AND attnum > 0
+	), taken AS (
+		DELETE FROM mlcache.site_name n USING actual a
+		WHERE n.name = a.name AND (n.relation = a.relation OR n.attnum = 0 AND a.attnum = 0)
+			AND (n.relation, n.attnum) IS DISTINCT FROM (a.relation, a.attnum)
+		RETURNING n.ctid AS place
+	), renamed AS (
+		UPDATE mlcache.site_name n SET present = a.name FROM actual a
+		WHERE (n.relation, n.attnum) = (a.relation, a.attnum) AND n.present IS DISTINCT FROM a.name
+			AND n.ctid NOT IN (TABLE taken)
+	)
+	INSERT INTO mlcache.site_name SELECT relation, attnum, name, name FROM actual WHERE name IS NOT NULL
+	EXCEPT SELECT relation, attnum, name, name FROM mlcache.site_name;
+END
+$$;
+COMMENT ON FUNCTION mlcache.site_note_names
+IS 'internal: brings site_name up to date';
+REVOKE ALL ON FUNCTION mlcache.site_note_names FROM PUBLIC;
+
+-- A copy is left alone, since its triggers may be yet to come from the dump.
+CREATE FUNCTION mlcache.site_misfits(OUT relid oid, OUT to_drop oid, OUT to_make name)
+RETURNS SETOF record LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
+SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	me mlcache.site_self := (SELECT s FROM mlcache.site_self s);
+BEGIN
+	IF me.place <> mlcache.site_place() THEN
+		RETURN;
+	END IF;
+	IF me.state = 'member' THEN
+		PERFORM mlcache.site_note_names();
+	END IF;
+	RETURN QUERY
+	WITH RECURSIVE tree (oid) AS (
+		SELECT relation::oid FROM mlcache.site_table WHERE me.state = 'member'
+		UNION ALL
+		SELECT c.oid FROM tree JOIN pg_inherits ON inhparent = tree.oid
+			JOIN pg_class c ON c.oid = inhrelid AND c.relispartition
+	), wanted AS (
+		SELECT oid AS tgrelid, unnest('{mlcache_site, mlcache_site_truncate}'::name[]) AS tgname
+		FROM tree JOIN pg_class USING (oid) WHERE relkind = 'r')
+	SELECT tgrelid, t.oid, wanted.tgname
+	FROM wanted FULL JOIN (SELECT * FROM pg_trigger
+		WHERE tgfoid = 'mlcache.site_capture'::regproc AND tgparentid = 0) t USING (tgrelid, tgname)
+	WHERE wanted.tgname IS NULL OR tgenabled IS DISTINCT FROM 'A' ORDER BY 1;
+END
+$$;
+COMMENT ON FUNCTION mlcache.site_misfits
+IS 'internal: notes the names of shared tables, and lists the triggers that are missing, off or needless';
+REVOKE ALL ON FUNCTION mlcache.site_misfits FROM PUBLIC;
+
+CREATE FUNCTION mlcache.site_on_ddl() RETURNS event_trigger
+AS 'MODULE_PATHNAME', 'mlc_sql_site_on_ddl'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.site_on_ddl
+IS 'event trigger: keeps the triggers and names of shared tables up to date';
+REVOKE ALL ON FUNCTION mlcache.site_on_ddl FROM PUBLIC;
+
+CREATE FUNCTION mlcache.site_on_attach() RETURNS trigger
+AS 'MODULE_PATHNAME', 'mlc_sql_site_on_ddl'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.site_on_attach
+IS 'trigger: shares a table that gets merge rules, and ends that when it loses them';
+REVOKE ALL ON FUNCTION mlcache.site_on_attach FROM PUBLIC;
+CREATE TRIGGER site_on_attach AFTER INSERT OR DELETE ON mlcache.merge_column
+	EXECUTE FUNCTION mlcache.site_on_attach();
+ALTER TABLE mlcache.merge_column ENABLE ALWAYS TRIGGER site_on_attach;
+
+CREATE FUNCTION mlcache.site_new_id(name text)
+RETURNS text LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
+SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	IF (name COLLATE "C" ~ '^[A-Za-z0-9_.-]{1,63}$') IS NOT TRUE THEN
+		RAISE invalid_parameter_value USING MESSAGE = 'invalid name of a site',
+			DETAIL = 'A name has 1 to 63 ASCII letters, digits, underscores, dots or hyphens.';
+	END IF;
+	IF EXISTS (SELECT FROM mlcache.site_peer WHERE split_part(id, '/', 1) = name AND state = 'member') THEN
+		RAISE duplicate_object USING MESSAGE = format('site "%s" exists already', name),
+			HINT = format('If it is gone for good: SELECT mlcache.site_remove(%L);', name);
+	END IF;
+	RETURN coalesce((SELECT min(id) FROM mlcache.site_peer WHERE split_part(id, '/', 1) = name AND state = 'expected'),
+		name || '/' || left(gen_random_uuid()::text, 6));
+END
+$$;
+COMMENT ON FUNCTION mlcache.site_new_id
+IS 'internal: checks the name of a new site, and returns its id';
+REVOKE ALL ON FUNCTION mlcache.site_new_id FROM PUBLIC;
+
+CREATE FUNCTION mlcache.site(name text)
+RETURNS void LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
+SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	me mlcache.site_self;
+	new_id text;
+BEGIN
+	PERFORM mlcache.site_lock();
+	SELECT * INTO me FROM mlcache.site_self;
+	IF me.state <> 'member' THEN
+		RAISE object_not_in_prerequisite_state USING MESSAGE = 'this database is no longer one of the sites',
+			HINT = 'Begin from a copy of one that is.';
+	END IF;
+	IF me.place <> mlcache.site_place() THEN
+		-- A dump leaves out dropped columns, so the others have new numbers.
+		UPDATE mlcache.site_name n SET attnum = (SELECT a.attnum FROM pg_attribute a
+			WHERE attrelid = relation AND attname = present) WHERE n.attnum > 0;
+	END IF;
+	IF split_part(me.id, '/', 1) = name THEN
+		UPDATE mlcache.site_self SET place = mlcache.site_place(), owes = 1;
+	ELSIF me.place = mlcache.site_place() THEN
+		RAISE duplicate_object USING MESSAGE = format('this database is site "%s" already', split_part(me.id, '/', 1)),
+			HINT = 'A new site begins from a dump, restored into a database of its own.';
+	ELSE
+		new_id := mlcache.site_new_id(name);
+		IF me.id IS NOT NULL THEN
+			-- The original sends what it had queued or not sealed yet.
+			DELETE FROM mlcache.merge_queue;
+			PERFORM mlcache.site_disown();
+			UPDATE mlcache.site_stamp SET number = 1 WHERE number > 1;
+			UPDATE mlcache.site_peer SET heard_at = now(), gone_at = sign(gone_at);
+			DELETE FROM mlcache.site_peer WHERE id = new_id;
+			DELETE FROM mlcache.site_self;
+		END IF;
+		INSERT INTO mlcache.site_self (id, place, notes, forgotten)
+		VALUES (new_id, mlcache.site_place(), coalesce(me.notes, '{}') || '{"slots": []}', coalesce(me.forgotten, '{}'));
+		INSERT INTO mlcache.site_peer (id) VALUES (new_id);
+	END IF;
+
+	REVOKE SELECT ON mlcache.site_batch, mlcache.site_outbox, mlcache.site_stamp FROM pg_database_owner;
+	IF NOT EXISTS (SELECT FROM pg_publication WHERE pubname = 'mlcache') THEN
+		CREATE PUBLICATION mlcache WITH (publish = 'insert');
+	ELSIF EXISTS (SELECT FROM pg_publication WHERE pubname = 'mlcache' AND (pubdelete OR NOT pubinsert)) THEN
+		RAISE duplicate_object USING MESSAGE = 'publication "mlcache" exists for another purpose';
+	END IF;
+	IF NOT EXISTS (SELECT FROM pg_publication_tables WHERE pubname = 'mlcache' AND tablename = 'site_batch') THEN
+		ALTER PUBLICATION mlcache ADD TABLE mlcache.site_batch;
+	END IF;
+	IF NOT EXISTS (SELECT FROM pg_event_trigger WHERE evtname = 'mlcache_site') THEN
+		CREATE EVENT TRIGGER mlcache_site ON ddl_command_end EXECUTE FUNCTION mlcache.site_on_ddl();
+	END IF;
+	ALTER EVENT TRIGGER mlcache_site ENABLE ALWAYS;
+	PERFORM mlcache.site_refit();
+END
+$$;
+COMMENT ON FUNCTION mlcache.site
+IS 'names this database as one of several sites that all write, and publishes its changes';
+REVOKE ALL ON FUNCTION mlcache.site FROM PUBLIC;
+
+CREATE FUNCTION mlcache.site_refit() RETURNS void
+AS 'MODULE_PATHNAME', 'mlc_sql_site_refit'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.site_refit
+IS 'internal: gives the shared tables their triggers, and takes them from all others';
+REVOKE ALL ON FUNCTION mlcache.site_refit FROM PUBLIC;
+
+CREATE FUNCTION mlcache.site_expect(name text)
+RETURNS void LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
+SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	new_id text;
+BEGIN
+	PERFORM mlcache.site_lock();
+	IF NOT EXISTS (SELECT FROM mlcache.site_self WHERE state = 'member') THEN
+		RAISE object_not_in_prerequisite_state USING MESSAGE = 'this database is not a site',
+			HINT = 'Name it with mlcache.site().';
+	END IF;
+	new_id := mlcache.site_new_id(name);
+	INSERT INTO mlcache.site_peer (id, state) VALUES (new_id, 'expected') ON CONFLICT DO NOTHING;
+	PERFORM mlcache.site_announce(new_id, 'expected', NULL);
+END
+$$;
+COMMENT ON FUNCTION mlcache.site_expect
+IS 'has all sites keep what a new site will need, however long its copy takes';
+REVOKE ALL ON FUNCTION mlcache.site_expect FROM PUBLIC;
+
+CREATE FUNCTION mlcache.site_remove(name text)
+RETURNS void LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
+SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	PERFORM mlcache.site_lock();
+	PERFORM mlcache.site_dismiss(s.id, 'removed', 'It was removed with mlcache.site_remove().', true)
+	FROM mlcache.sites s WHERE s.name = site_remove.name AND NOT s.local;
+	IF NOT FOUND THEN
+		RAISE undefined_object USING MESSAGE = format('there is no other site "%s"', name),
+			HINT = 'See mlcache.sites. This site leaves with mlcache.site_leave().';
+	END IF;
+END
+$$;
+COMMENT ON FUNCTION mlcache.site_remove
+IS 'tells all sites that another one is gone for good';
+REVOKE ALL ON FUNCTION mlcache.site_remove FROM PUBLIC;
+
+CREATE FUNCTION mlcache.site_leave()
+RETURNS void LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
+SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	PERFORM mlcache.site_lock();
+	UPDATE mlcache.site_self SET state = 'leaving'
+	WHERE state IN ('member', 'leaving') AND place = mlcache.site_place();
+	IF FOUND THEN
+		PERFORM mlcache.site_announce(id, 'left', NULL) FROM mlcache.site_self;
+	ELSE
+		DELETE FROM mlcache.site_self;
+	END IF;
+	-- Dropping the triggers waits for the last writers.
+	PERFORM mlcache.site_refit();
+	IF NOT EXISTS (SELECT FROM mlcache.site_self) THEN
+		DROP EVENT TRIGGER IF EXISTS mlcache_site;
+		IF EXISTS (SELECT FROM pg_publication WHERE pubname = 'mlcache' AND NOT pubdelete) THEN
+			DROP PUBLICATION mlcache;
+		END IF;
+		TRUNCATE mlcache.site_peer, mlcache.site_batch, mlcache.site_outbox, mlcache.site_stamp, mlcache.site_name;
+		GRANT SELECT ON mlcache.site_batch, mlcache.site_outbox, mlcache.site_stamp TO pg_database_owner;
+	END IF;
+END
+$$;
+COMMENT ON FUNCTION mlcache.site_leave
+IS 'sends this site''s last changes and ends its membership; where that is over, forgets all about sites';
+REVOKE ALL ON FUNCTION mlcache.site_leave FROM PUBLIC;
+
+CREATE FUNCTION mlcache.site_obstacles(shared regclass, key_columns smallint[], OUT detail text, OUT fix text)
+RETURNS SETOF record LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
+SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	family regclass[] := shared || ARRAY(SELECT relid FROM pg_partition_tree(shared));
+	key_names name[] := ARRAY(SELECT attname FROM pg_attribute WHERE attrelid = shared AND attnum = ANY (key_columns));
+BEGIN
+	RETURN QUERY
+	SELECT format('The %s %s is beside the key. Two sites can each accept a row that the other then rejects.',
+			CASE WHEN indisexclusion THEN 'exclusion constraint' ELSE 'unique constraint' END, indexrelid::regclass),
+		'Drop it, or let only one site write its columns.'
+	FROM pg_index JOIN pg_class c ON c.oid = indexrelid
+	WHERE indrelid = ANY (family) AND (indisunique OR indisexclusion) AND NOT c.relispartition
+		AND NOT key_names <@ ARRAY(SELECT attname FROM pg_attribute
+			WHERE attrelid = indrelid AND attnum = ANY (indkey[0:indnkeyatts - 1]))
+	UNION ALL
+	SELECT format('The foreign key %I of %s is not checked across sites. One can delete a row while another refers to it.',
+			conname, conrelid::regclass),
+		'Drop it, or never delete the rows that it refers to.'
+	FROM pg_constraint WHERE contype = 'f' AND conparentid = 0 AND ARRAY[conrelid, confrelid]::regclass[] && family
+	UNION ALL
+	SELECT format('The sequence %s gives the same numbers at several sites.', seqrelid::regclass),
+		format('ALTER SEQUENCE %s INCREMENT 100 RESTART n; with an n above all its numbers that ends in other digits at each site.',
+			seqrelid::regclass)
+	FROM pg_sequence
+	WHERE abs(seqincrement) < greatest(2, (SELECT count(*) FROM mlcache.site_peer WHERE gone_at IS NULL))
+		AND seqrelid IN (
+			SELECT refobjid FROM pg_depend JOIN pg_attrdef d ON d.oid = objid
+			WHERE classid = 'pg_attrdef'::regclass AND adrelid = shared
+			UNION ALL
+			SELECT objid FROM pg_depend WHERE classid = 'pg_class'::regclass AND refobjid = shared AND deptype = 'i')
+	UNION ALL
+	SELECT format(k.what, attname), k.remedy
+	FROM pg_attribute a JOIN pg_type t ON t.oid = atttypid
+		JOIN pg_type b ON b.oid = coalesce(nullif(t.typbasetype, 0), t.oid)
+		LEFT JOIN pg_collation l ON l.oid = attcollation,
+		LATERAL (SELECT attnum = ANY (key_columns), EXISTS (
+			SELECT FROM mlcache.site_table s JOIN mlcache.merge_column m USING (rule)
+			WHERE s.relation = shared AND m.name = attname AND m.how = 'sum')) r (is_key, is_sum),
+		LATERAL (VALUES
+			(is_key AND NOT attnotnull, 'Rows whose key column %I is NULL stay at their site.', 'Make it NOT NULL.'),
+			(is_key AND (NOT l.collisdeterministic OR b.typname IN ('citext', 'interval')
+					OR b.typname = 'numeric' AND greatest(atttypmod, t.typtypmod) < 0),
+				'Equal values of key column %I can be spelled differently. Two sites that insert them reject each other''s row.',
+				'Use a type with one spelling, or always write the same one.'),
+			(is_sum AND b.typname IN ('float4', 'float8'),
+				'Sites round the sum %I differently, since they add in different orders.', 'Make it numeric.'),
+			(is_sum AND EXISTS (SELECT FROM pg_constraint WHERE conrelid = shared AND contype = 'c' AND attnum = ANY (conkey)),
+				'The sum %I has a check constraint. Changes that pass it at their sites can break it together.',
+				'Drop it, or watch mlcache.rejected.')) k (applies, what, remedy)
+	WHERE attrelid = shared AND k.applies
+	ORDER BY 1;
+END
+$$;
+COMMENT ON FUNCTION mlcache.site_obstacles
+IS 'internal: what check_setup() says of a shared table';
+REVOKE ALL ON FUNCTION mlcache.site_obstacles FROM PUBLIC;
+
+CREATE FUNCTION mlcache.site_prerequisites(OUT item text, OUT ok boolean, OUT detail text, OUT fix text)
+RETURNS SETOF record LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
+SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	links bigint := (SELECT count(*) FROM pg_subscription JOIN pg_database d ON d.oid = subdbid
+		WHERE datname = current_database() AND subenabled AND 'mlcache' = ANY (subpublications));
+	-- A new subscription needs a second worker for its first copy.
+	workers bigint := (SELECT count(*) + 1 FROM pg_subscription WHERE subenabled);
+BEGIN
+	RETURN QUERY VALUES
+		('site', EXISTS (SELECT FROM mlcache.site_self WHERE place = mlcache.site_place() AND state = 'member')
+				AND EXISTS (SELECT FROM pg_publication_tables WHERE pubname = 'mlcache' AND tablename = 'site_batch'),
+			'A site must be named, be a member and have the publication mlcache.',
+			'SELECT mlcache.site(name); see also mlcache.health().'),
+		('site subscriptions', links > 0, format('It subscribes to %s other sites.', links),
+			'CREATE SUBSCRIPTION here_from_there CONNECTION ''host=there dbname=...'' PUBLICATION mlcache;'),
+		('site workers', current_setting('max_logical_replication_workers')::int >= workers
+				AND current_setting('max_worker_processes')::int >= workers + 6,
+			format('The subscriptions need %s worker processes, beside 6 for mlcache and the launchers.', workers),
+			format('Raise max_logical_replication_workers to %s and max_worker_processes to %s, then restart the server.',
+				workers + 4, workers + 12));
+END
+$$;
+COMMENT ON FUNCTION mlcache.site_prerequisites
+IS 'internal: what check_setup() says of a site';
+REVOKE ALL ON FUNCTION mlcache.site_prerequisites FROM PUBLIC;
+
 -- ---------------------------------------------------------------------
 -- Near caches
 -- ---------------------------------------------------------------------

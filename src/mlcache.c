@@ -38,6 +38,7 @@
 #include "shm/stats.h"
 #include "shm/taken.h"
 #include "shm/trouble.h"
+#include "site/outbox.h"
 
 PG_MODULE_MAGIC;
 
@@ -70,6 +71,7 @@ _PG_init(void)
 	mlc_xact_init();
 	mlc_attach_init();
 	mlc_merge_ddl_init();
+	mlc_outbox_init();
 	mlc_lock_init();
 	mlc_uninstall_init();
 	mlc_launcher_register();

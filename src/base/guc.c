@@ -19,6 +19,7 @@
 int			mlc_weak_window = 500;
 int			mlc_redelivery_window = 60000;
 int			mlc_slot_max_retained = 16384;
+int			mlc_site_grace = 600;
 int			mlc_relay_work_mem = 65536;
 int			mlc_capture_work_mem = 65536;
 int			mlc_quarantine_max_keys = 10000;
@@ -142,6 +143,12 @@ mlc_guc_define(void)
 							"Past it the server is given up and purged when it returns. -1 means no limit.",
 							&mlc_slot_max_retained, 16384, -1, MAX_KILOBYTES,
 							PGC_SIGHUP, GUC_UNIT_MB, NULL, NULL, NULL);
+
+	DefineCustomIntVariable("mlcache.site_grace",
+							"How long batches and stamps are kept for a site that is not known yet.",
+							NULL,
+							&mlc_site_grace, 600, 0, 30 * 86400,
+							PGC_SIGHUP, GUC_UNIT_S, NULL, NULL, NULL);
 
 	DefineCustomIntVariable("mlcache.relay_work_mem",
 							"Memory the relay may use for the events of one transaction before it spills to disk.",

@@ -30,6 +30,8 @@
 #include "postmaster/interrupt.h"
 #include "shm/flush.h"
 #include "shm/trouble.h"
+#include "site/seal.h"
+#include "site/turn.h"
 #include "storage/ipc.h"
 #include "storage/lmgr.h"
 #include "utils/guc.h"
@@ -44,6 +46,7 @@
 /* The writers other than the queue. */
 static const MlcWriter *const writers[] = {
 	&mlc_buffer_writer,
+	&mlc_site_writer,
 	NULL
 };
 
@@ -265,8 +268,8 @@ keep_up(void)
 		proc_exit(0);
 	}
 	mlc_pass_report("writers", error ? error : mlc_attempt_transaction(find_horizon, &horizon));
-	mlc_merge_upkeep(horizon, taken);
-	taken = 0;
+	mlc_merge_upkeep(horizon, taken + mlc_seal_taken);
+	taken = mlc_seal_taken = 0;
 }
 
 /* A clock in ms that is never set back. */

@@ -21,6 +21,7 @@
 #include "miscadmin.h"
 #include "shm/flush.h"
 #include "shm/trouble.h"
+#include "site/state.h"
 #include "utils/inval.h"
 #include "utils/timestamp.h"
 
@@ -92,7 +93,7 @@ apply_batch(void *arg)
 
 	if (table)
 		work->subject = MemoryContextStrdup(work->context, mlc_merge_table_name(table));
-	if (mlc_queue_is_being_restored() || (table && mlc_apply_lock(table, false) == NULL))
+	if (mlc_queue_is_being_restored() || mlc_site_is_copy() || (table && mlc_apply_lock(table, false) == NULL))
 		return;
 	work->tried = true;
 	changes = mlc_queue_take(&work->take);

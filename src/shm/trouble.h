@@ -26,7 +26,7 @@
 #include "datatype/timestamp.h"
 #include "nodes/pg_list.h"
 
-#define MLC_TROUBLE_KINDS 32
+#define MLC_TROUBLE_KINDS 64
 
 typedef struct MlcTroubleKind
 {

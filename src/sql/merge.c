@@ -14,6 +14,7 @@
 #include "merge/write.h"
 #include "miscadmin.h"
 #include "shm/flush.h"
+#include "site/patch.h"
 #include "sql/attach.h"
 #include "utils/builtins.h"
 #include "utils/inval.h"
@@ -85,7 +86,10 @@ mlc_sql_flush(PG_FUNCTION_ARGS)
 Datum
 mlc_sql_retry(PG_FUNCTION_ARGS)
 {
-	mlc_write_retry(DatumGetInt64(required(fcinfo, 0, "id")), PG_ARGISNULL(1) ? NULL : PG_GETARG_JSONB_P(1));
+	int64		id = DatumGetInt64(required(fcinfo, 0, "id"));
+
+	if (!mlc_patch_retry(id, !PG_ARGISNULL(1)))
+		mlc_write_retry(id, PG_ARGISNULL(1) ? NULL : PG_GETARG_JSONB_P(1));
 	PG_RETURN_VOID();
 }
 
@@ -93,7 +97,10 @@ mlc_sql_retry(PG_FUNCTION_ARGS)
 Datum
 mlc_sql_undo(PG_FUNCTION_ARGS)
 {
-	mlc_write_undo(DatumGetInt64(required(fcinfo, 0, "id")));
+	int64		id = DatumGetInt64(required(fcinfo, 0, "id"));
+
+	if (!mlc_patch_undo(id))
+		mlc_write_undo(id);
 	PG_RETURN_VOID();
 }
 

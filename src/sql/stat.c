@@ -32,6 +32,7 @@
 #include "shm/l1.h"
 #include "shm/segment.h"
 #include "shm/stats.h"
+#include "site/setup.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/tuplestore.h"
@@ -540,5 +541,6 @@ mlc_check_setup(PG_FUNCTION_ARGS)
 		check_http(rsinfo, lfirst(lc));
 	if (mlc_shared)
 		check_relay(rsinfo);
+	mlc_site_check(rsinfo);
 	return (Datum) 0;
 }

@@ -1,0 +1,22 @@
+/*-------------------------------------------------------------------------
+ *
+ * site/apply.h
+ *	  Applies the batches of other sites.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_SITE_APPLY_H
+#define MLC_SITE_APPLY_H
+
+#include "postgres.h"
+
+#include "site/state.h"
+
+/*
+ * Seals, and applies what is ready.  Returns true if more may be.  With exclusive it
+ * holds off all writers of the tables.  Needs SPI and mlc_site_lock().  Raises 40001
+ * or 55P03 where a writer was in the way; the transaction is then to be repeated.
+ */
+extern bool mlc_site_apply(MlcSiteSelf *self, bool exclusive);
+
+#endif							/* MLC_SITE_APPLY_H */

@@ -1,0 +1,32 @@
+/*-------------------------------------------------------------------------
+ *
+ * site/inbox.h
+ *	  Which of the batches that have arrived can be applied, and in which order.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_SITE_INBOX_H
+#define MLC_SITE_INBOX_H
+
+#include "postgres.h"
+
+#include "site/judge.h"
+
+typedef struct MlcSiteBatch
+{
+	MlcSiteSource source;
+	int64		clock;
+	int			parts;
+	MlcSiteWire wire;
+} MlcSiteBatch;
+
+/*
+ * Returns batches for one transaction, in causal order.  One with several parts comes
+ * alone.  Sets *more if others may be ready after them.  Needs SPI.
+ */
+extern List *mlc_inbox_choose(bool *more);
+
+/* The changes in one part of a batch. */
+extern List *mlc_inbox_read(MlcSiteBatch *batch, int part);
+
+#endif							/* MLC_SITE_INBOX_H */

@@ -1,0 +1,25 @@
+/*-------------------------------------------------------------------------
+ *
+ * site/loss.h
+ *	  Keeps writes that have lost, and changes that a table has refused.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_SITE_LOSS_H
+#define MLC_SITE_LOSS_H
+
+#include "postgres.h"
+
+#include "site/row.h"
+
+/* These two add to the row's losses, unless nothing is lost by it. */
+extern void mlc_loss_of_value(MlcSiteRow *row, const MlcSiteCell *cell,
+							  const MlcSiteMark *loser, const char *lost,
+							  const MlcSiteMark *winner, const char *won);
+extern void mlc_loss_of_row(MlcSiteRow *row, const MlcSiteMark *loser, MlcSiteRow *lost,
+							const MlcSiteMark *winner, MlcSiteRow *won);
+
+/* Enters its losses in mlcache.conflicts, and its error in mlcache.rejected. */
+extern void mlc_loss_record(MlcSiteRow *row);
+
+#endif							/* MLC_SITE_LOSS_H */

@@ -1,0 +1,326 @@
+/*-------------------------------------------------------------------------
+ *
+ * site/outbox.c
+ *	  Notes what this site writes, until it is sealed.
+ *
+ * An entry says which columns of which row were written, and what was added to sums.
+ * The values are read from the table when the batch is sealed.  So the order of
+ * entries does not matter, which is as well: triggers that write make AFTER triggers
+ * fire out of order.  The outbox has no index, and writers never wait there.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/heapam.h"
+#include "access/sysattr.h"
+#include "executor/executor.h"
+#include "merge/apply.h"
+#include "miscadmin.h"
+#include "model/disguise.h"
+#include "parser/parse_relation.h"
+#include "shm/flush.h"
+#include "site/bytes.h"
+#include "site/outbox.h"
+#include "site/row.h"
+#include "site/state.h"
+#include "site/sum.h"
+#include "utils/datum.h"
+#include "utils/memutils.h"
+#include "utils/snapmgr.h"
+
+/* A table or partition whose rows are noted. */
+typedef struct OutboxSource
+{
+	MlcSiteTable *table;		/* NULL: it is not shared */
+	AttrNumber *attnums;		/* of the table's columns in this relation */
+	Oid			outbox;
+	bool		plain;			/* no setting changes the text of key or sums */
+} OutboxSource;
+
+static ExecutorFinish_hook_type next_finish = NULL;
+static PlannedStmt *finishing = NULL;	/* whose AFTER triggers fire */
+static bool bypassed = false;
+
+static void
+finish(QueryDesc *query)
+{
+	PlannedStmt *outer = finishing;
+
+	if (query->operation == CMD_SELECT && !query->plannedstmt->hasModifyingCTE)
+	{
+		next_finish(query);
+		return;
+	}
+	finishing = query->plannedstmt;
+	PG_TRY();
+	{
+		next_finish(query);
+	}
+	PG_FINALLY();
+	{
+		finishing = outer;
+	}
+	PG_END_TRY();
+}
+
+void
+mlc_outbox_init(void)
+{
+	next_finish = ExecutorFinish_hook ? ExecutorFinish_hook : standard_ExecutorFinish;
+	ExecutorFinish_hook = finish;
+}
+
+void
+mlc_outbox_bypass(void (*work) (void *), void *argument)
+{
+	int			role = SessionReplicationRole;
+	bool		outer = bypassed;
+
+	/* Going through the setting would discard every plan of the process. */
+	SessionReplicationRole = SESSION_REPLICATION_ROLE_REPLICA;
+	bypassed = true;
+	PG_TRY();
+	{
+		work(argument);
+	}
+	PG_FINALLY();
+	{
+		SessionReplicationRole = role;
+		bypassed = outer;
+	}
+	PG_END_TRY();
+}
+
+/* Did the statement that has inserted a row allow for its being there? */
+static char
+insert_event(const MlcSiteTable *table)
+{
+	ListCell   *lc;
+
+	if (finishing == NULL)
+		return MLC_OUTBOX_INSERT;
+	foreach(lc, lcons(finishing->planTree, list_copy(finishing->subplans)))
+	{
+		ModifyTable *plan = lfirst(lc);
+		RangeTblEntry *target;
+		MlcMergeTable *merge;
+
+		if (plan == NULL || !IsA(plan, ModifyTable))
+			continue;
+		target = list_nth(finishing->rtable, plan->nominalRelation - 1);
+		merge = mlc_merge_table_of_relation(target->relid);
+		if (merge == NULL || merge->rule->relid != table->relid)
+			continue;
+		if (mlc_apply_writer || plan->operation == CMD_MERGE || plan->onConflictAction == ONCONFLICT_UPDATE)
+			return MLC_OUTBOX_UPSERT;
+		if (plan->onConflictAction == ONCONFLICT_NOTHING)
+			return MLC_OUTBOX_ENSURE;
+	}
+	return MLC_OUTBOX_INSERT;
+}
+
+static OutboxSource *
+describe(Relation relation)
+{
+	OutboxSource *source = palloc0(sizeof(OutboxSource));
+
+	if ((source->table = mlc_site_table_describe(RelationGetRelid(relation))) == NULL)
+		return source;
+	source->outbox = mlc_merge_relid("site_outbox");
+	source->attnums = palloc(source->table->ncolumns * sizeof(AttrNumber));
+	source->plain = true;
+	for (int i = 0; i < source->table->ncolumns; i++)
+	{
+		MlcMergeColumn *column = &source->table->columns[i].merge;
+		Oid			type = column->type;
+
+		source->attnums[i] = source->table->relid == RelationGetRelid(relation) ?
+			column->attnum : attnameAttNum(relation, column->name, false);
+		if (i < source->table->nkeys || column->how == MLC_MERGE_SUM)
+			source->plain &= type == INT2OID || type == INT4OID || type == INT8OID ||
+				type == NUMERICOID || type == TEXTOID || type == VARCHAROID || type == UUIDOID;
+	}
+	return source;
+}
+
+/* NULL: a column of the key is NULL, and no other site could find the row. */
+static MlcSiteRow *
+row_of(OutboxSource *source, TupleTableSlot *slot)
+{
+	MlcSiteTable *table = source->table;
+	MlcSiteRow *row = mlc_site_row_make(table, makeStringInfo());
+
+	row->stored = palloc(table->ncolumns * sizeof(NullableDatum));
+	row->exists = true;
+	for (int i = 0; i < table->ncolumns; i++)
+		row->stored[i].value = slot_getattr(slot, source->attnums[i], &row->stored[i].isnull);
+	for (int i = 0; i < table->nkeys; i++)
+	{
+		if (row->stored[i].isnull)
+			return NULL;
+		mlc_bytes_put_string(row->key, mlc_site_row_stored(row, &table->columns[i]));
+	}
+	return row;
+}
+
+static void
+note(OutboxSource *source, MlcSiteRow *row, char event, StringInfo detail)
+{
+	Relation	outbox = table_open(source->outbox, RowExclusiveLock);
+	Datum		values[] = {
+		Int64GetDatum(mlc_flush_stamp()), Int64GetDatum(mlc_site_place()),
+		ObjectIdGetDatum(source->table->relid), CharGetDatum(event),
+		mlc_bytes_datum(row->key), mlc_bytes_datum(detail)
+	};
+	bool		nulls[lengthof(values)] = {0};
+
+	simple_heap_insert(outbox, heap_form_tuple(RelationGetDescr(outbox), values, nulls));
+	table_close(outbox, NoLock);
+}
+
+static void
+note_row(OutboxSource *source, MlcSiteRow *row, char event)
+{
+	StringInfo	detail = makeStringInfo();
+
+	if (row == NULL)
+		return;
+	if (event == MLC_OUTBOX_DELETE)
+	{
+		int			nestlevel = mlc_disguise_pin_formats();
+
+		mlc_bytes_put_string(detail, mlc_site_row_json(row));
+		mlc_disguise_unpin(nestlevel);
+	}
+	note(source, row, event, detail);
+}
+
+/* What was added to the column; NULL if its change is no addition. */
+static const char *
+difference(MlcSiteColumn *column, MlcSiteRow *old, MlcSiteRow *new)
+{
+	const char *before;
+	const char *after;
+
+	if (column->merge.how != MLC_MERGE_SUM)
+		return NULL;
+	before = mlc_sum_amount(column->merge.type, mlc_site_row_stored(old, column));
+	after = mlc_sum_amount(column->merge.type, mlc_site_row_stored(new, column));
+	if (after == NULL || !mlc_sum_is_finite(before) || !mlc_sum_is_finite(after))
+		return NULL;
+	return mlc_sum_subtract(after, before);
+}
+
+static bool
+is_unchanged(Form_pg_attribute attribute, NullableDatum old, NullableDatum new)
+{
+	if (old.isnull || new.isnull)
+		return old.isnull == new.isnull;
+
+	/* The first test spares reading a large value that was left alone. */
+	return datumIsEqual(old.value, new.value, attribute->attbyval, attribute->attlen) ||
+		datum_image_eq(old.value, new.value, attribute->attbyval, attribute->attlen);
+}
+
+static void
+note_update(OutboxSource *source, MlcSiteRow *old, MlcSiteRow *new, const Bitmapset *named)
+{
+	StringInfo	detail = makeStringInfo();
+
+	if (old == NULL || new == NULL || !mlc_bytes_equal(old->key, new->key))
+	{
+		note_row(source, old, MLC_OUTBOX_DELETE);
+		note_row(source, new, MLC_OUTBOX_INSERT);
+		return;
+	}
+	for (int i = source->table->nkeys; i < source->table->ncolumns; i++)
+	{
+		MlcSiteColumn *column = &source->table->columns[i];
+
+		/*
+		 * As in write-back, to name a "last" column in plain SQL is to write
+		 * it.
+		 */
+		bool		restated = column->has_rule && column->merge.how == MLC_MERGE_LAST && !mlc_apply_writer &&
+		bms_is_member(source->attnums[i] - FirstLowInvalidHeapAttributeNumber, named);
+
+		if (!restated && is_unchanged(column->attribute, old->stored[i], new->stored[i]))
+			continue;
+		mlc_bytes_put_string(detail, column->merge.name);
+		mlc_bytes_put_string(detail, difference(column, old, new));
+	}
+	if (detail->len > 0)
+		note(source, new, MLC_OUTBOX_UPDATE, detail);
+}
+
+int64
+mlc_outbox_note_all(Relation relation, char event)
+{
+	OutboxSource *source = describe(relation);
+	MemoryContext context;
+	Snapshot	snapshot;
+	TableScanDesc scan;
+	TupleTableSlot *slot;
+	int			nestlevel;
+	int64		count = 0;
+
+	if (source->table == NULL || relation->rd_rel->relkind != RELKIND_RELATION)
+		return 0;
+	context = AllocSetContextCreate(CurrentMemoryContext, "mlcache outbox", ALLOCSET_DEFAULT_SIZES);
+	nestlevel = mlc_disguise_pin_formats();
+
+	/* TRUNCATE also removes rows that the transaction does not see. */
+	snapshot = RegisterSnapshot(GetLatestSnapshot());
+	scan = table_beginscan(relation, snapshot, 0, NULL);
+	slot = table_slot_create(relation, NULL);
+	for (; table_scan_getnextslot(scan, ForwardScanDirection, slot); count++)
+	{
+		MemoryContext old = MemoryContextSwitchTo(context);
+
+		note_row(source, row_of(source, slot), event);
+		MemoryContextSwitchTo(old);
+		MemoryContextReset(context);
+	}
+	ExecDropSingleTupleTableSlot(slot);
+	table_endscan(scan);
+	UnregisterSnapshot(snapshot);
+	mlc_disguise_unpin(nestlevel);
+	MemoryContextDelete(context);
+	return count;
+}
+
+void
+mlc_outbox_trigger(TriggerData *trigger, FmgrInfo *function)
+{
+	OutboxSource *source = function->fn_extra;
+	MlcSiteRow *row;
+	int			nestlevel;
+
+	if (bypassed)
+		return;
+	if (TRIGGER_FIRED_BY_TRUNCATE(trigger->tg_event))
+	{
+		(void) mlc_outbox_note_all(trigger->tg_relation, MLC_OUTBOX_DELETE);
+		return;
+	}
+	if (source == NULL)
+	{
+		MemoryContext old = MemoryContextSwitchTo(function->fn_mcxt);
+
+		function->fn_extra = source = describe(trigger->tg_relation);
+		MemoryContextSwitchTo(old);
+	}
+	if (source->table == NULL)
+		return;
+	nestlevel = source->plain ? 0 : mlc_disguise_pin_formats();
+	row = row_of(source, trigger->tg_trigslot);
+	if (TRIGGER_FIRED_BY_UPDATE(trigger->tg_event))
+		note_update(source, row, row_of(source, trigger->tg_newslot), trigger->tg_updatedcols);
+	else if (TRIGGER_FIRED_BY_DELETE(trigger->tg_event))
+		note_row(source, row, MLC_OUTBOX_DELETE);
+	else
+		note_row(source, row, insert_event(source->table));
+	if (!source->plain)
+		mlc_disguise_unpin(nestlevel);
+}

@@ -1,0 +1,42 @@
+/*-------------------------------------------------------------------------
+ *
+ * site/outbox.h
+ *	  Notes what this site writes, until it is sealed.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_SITE_OUTBOX_H
+#define MLC_SITE_OUTBOX_H
+
+#include "postgres.h"
+
+#include "commands/trigger.h"
+
+/*
+ * The column "event" of mlcache.site_outbox.  The detail of an update is a series
+ * of column names, each with the amount that was added, or NULL if it was assigned.
+ * That of a delete is the row, as JSON.
+ */
+#define MLC_OUTBOX_UPDATE	'u'
+#define MLC_OUTBOX_DELETE	'd'
+#define MLC_OUTBOX_INSERT	'i'
+#define MLC_OUTBOX_ENSURE	'e' /* inserted ON CONFLICT DO NOTHING */
+#define MLC_OUTBOX_UPSERT	'a' /* inserted in place of an update */
+#define MLC_OUTBOX_SEND		's' /* unchanged, but to be sent as a new row */
+
+/* From _PG_init. */
+extern void mlc_outbox_init(void);
+
+/* The body of the trigger, for rows and for TRUNCATE. */
+extern void mlc_outbox_trigger(TriggerData *trigger, FmgrInfo *function);
+
+/* Notes an event for each row of a locked table or partition; returns how many. */
+extern int64 mlc_outbox_note_all(Relation relation, char event);
+
+/*
+ * Runs work that writes what other sites have written.  Nothing is noted, and as in
+ * logical replication ordinary triggers and foreign keys do not fire.
+ */
+extern void mlc_outbox_bypass(void (*work) (void *), void *argument);
+
+#endif							/* MLC_SITE_OUTBOX_H */

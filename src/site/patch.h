@@ -1,0 +1,22 @@
+/*-------------------------------------------------------------------------
+ *
+ * site/patch.h
+ *	  Puts back a write that has lost, or tries a rejected change again.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_SITE_PATCH_H
+#define MLC_SITE_PATCH_H
+
+#include "postgres.h"
+
+/*
+ * Both return false unless the record is there and has come from sites.  This one is
+ * an ordinary write by the current role, which all sites get.
+ */
+extern bool mlc_patch_undo(int64 id);
+
+/* This write stays here, since the others have it.  It is for the table's owner. */
+extern bool mlc_patch_retry(int64 id, bool with_changes);
+
+#endif							/* MLC_SITE_PATCH_H */

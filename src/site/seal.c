@@ -1,0 +1,378 @@
+/*-------------------------------------------------------------------------
+ *
+ * site/seal.c
+ *	  Turns the outbox into this site's next batch.
+ *
+ * The outbox and the rows are read with one snapshot, so a batch holds whole
+ * transactions.  Entries are sorted by row, and those of a row become one change.  A
+ * large batch goes out in parts, so that neither end holds it in memory.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/heapam.h"
+#include "catalog/pg_inherits.h"
+#include "shm/flush.h"
+#include "site/bytes.h"
+#include "site/judge.h"
+#include "site/outbox.h"
+#include "site/seal.h"
+#include "site/store.h"
+#include "site/sum.h"
+#include "utils/memutils.h"
+#include "utils/snapmgr.h"
+
+#define PART_ROWS 5000
+#define PART_BYTES (1024 * 1024)
+
+typedef struct ColumnSummary
+{
+	int64		assigned_at;	/* 0: it was not */
+	char	   *added;
+} ColumnSummary;
+
+/* All entries of one row. */
+typedef struct RowSummary
+{
+	MlcSiteRow *row;
+	int			balance;		/* inserts less deletes */
+	char		arrival;		/* the event by which it came, or 0 */
+	int64		arrived_at;
+	int64		deleted_at;
+	char	   *tombstone;
+	ColumnSummary *columns;
+} RowSummary;
+
+typedef struct Sealing
+{
+	MlcSiteSource source;
+	MlcSiteWire wire;
+	int64		rows;
+	int64		parts;
+} Sealing;
+
+typedef void (*RowVisitor) (RowSummary *summary, Sealing *sealing);
+
+int64		mlc_seal_taken = 0;
+
+/* ---- reading the outbox ---- */
+
+/* Replaces a string of a summary, so that a hot row takes no more memory than others. */
+static void
+keep(RowSummary *summary, char **place, const char *string)
+{
+	char	   *copy = MemoryContextStrdup(GetMemoryChunkContext(summary), string);
+
+	if (*place)
+		pfree(*place);
+	*place = copy;
+}
+
+static void
+add_update(RowSummary *summary, int64 stamp, StringInfo detail)
+{
+	while (detail->cursor < detail->len)
+	{
+		MlcSiteColumn *column = mlc_site_table_column(summary->row->table, mlc_bytes_name(detail));
+		const char *amount = mlc_bytes_string(detail);
+		ColumnSummary *written;
+
+		if (column == NULL)
+			continue;
+		written = &summary->columns[column->number];
+		if (amount && mlc_sum_fits(column->merge.type, amount))
+			keep(summary, &written->added, mlc_sum_add(written->added, amount));
+		else
+			written->assigned_at = Max(written->assigned_at, stamp);
+	}
+}
+
+static void
+add_entry(RowSummary *summary, char event, int64 stamp, StringInfo detail)
+{
+	if (event == MLC_OUTBOX_UPDATE)
+		add_update(summary, stamp, detail);
+	else if (event == MLC_OUTBOX_DELETE)
+	{
+		summary->balance--;
+		if (stamp > summary->deleted_at)
+			keep(summary, &summary->tombstone, mlc_bytes_name(detail));
+		summary->deleted_at = Max(summary->deleted_at, stamp);
+	}
+	else
+	{
+		summary->balance += event != MLC_OUTBOX_SEND;
+		summary->arrival = summary->arrival || event == MLC_OUTBOX_SEND ? MLC_OUTBOX_INSERT : event;
+		summary->arrived_at = Max(summary->arrived_at, stamp);
+	}
+}
+
+/*
+ * Pushes a snapshot that was taken while the tables of all its entries were locked.
+ * An earlier one would find a table empty that has been rewritten or truncated.
+ */
+static void
+push_snapshot(void)
+{
+	List	   *locked = NIL;
+
+	for (;;)
+	{
+		int			before = list_length(locked);
+		SPITupleTable *tables;
+
+		CommandCounterIncrement();
+		PushCopiedSnapshot(GetLatestSnapshot());
+		tables = mlc_site_query("SELECT DISTINCT relation FROM mlcache.site_outbox", "");
+		for (uint64 i = 0; i < tables->numvals; i++)
+			locked = list_append_unique_oid(locked, DatumGetObjectId(mlc_site_field(tables, i, 0)));
+		if (list_length(locked) == before)
+			return;
+		for (int i = before; i < list_length(locked); i++)
+			if (mlc_site_table_open(list_nth_oid(locked, i)))
+				(void) find_all_inheritors(list_nth_oid(locked, i), AccessShareLock, NULL);
+		PopActiveSnapshot();
+	}
+}
+
+typedef struct OutboxWalk
+{
+	RowVisitor	visit;
+	Sealing    *sealing;
+	MemoryContext row_context;
+	RowSummary *summary;		/* of the row whose entries are being read */
+} OutboxWalk;
+
+static void
+end_row(OutboxWalk *walk)
+{
+	MemoryContext old = MemoryContextSwitchTo(walk->row_context);
+
+	if (walk->summary)
+		walk->visit(walk->summary, walk->sealing);
+	walk->summary = NULL;
+	MemoryContextSwitchTo(old);
+	MemoryContextReset(walk->row_context);
+}
+
+static void
+take_entry(OutboxWalk *walk, SPITupleTable *entries, uint64 i)
+{
+	MlcSiteTable *table = mlc_site_table_open(DatumGetObjectId(mlc_site_field(entries, i, 1)));
+	Datum		key = mlc_site_field(entries, i, 2);
+
+	if (table == NULL)
+		return;
+	if (walk->summary == NULL || walk->summary->row->table != table ||
+		!mlc_bytes_equal(walk->summary->row->key, mlc_bytes_of(key)))
+	{
+		MemoryContext old;
+
+		end_row(walk);
+		old = MemoryContextSwitchTo(walk->row_context);
+		walk->summary = palloc0(sizeof(RowSummary));
+		walk->summary->row = mlc_site_row_make(table, mlc_bytes_of(key));
+		walk->summary->columns = palloc0(table->ncolumns * sizeof(ColumnSummary));
+		MemoryContextSwitchTo(old);
+	}
+	add_entry(walk->summary, DatumGetChar(mlc_site_field(entries, i, 3)),
+			  DatumGetInt64(mlc_site_field(entries, i, 4)), mlc_bytes_of(mlc_site_field(entries, i, 5)));
+}
+
+/* Removes the entries that meet a condition, and visits each of their rows. */
+static void
+drain(const char *condition, RowVisitor visit, Sealing *sealing)
+{
+	MemoryContext outer = CurrentMemoryContext;
+	MemoryContext context = AllocSetContextCreate(outer, "mlcache outbox entry", ALLOCSET_DEFAULT_SIZES);
+	OutboxWalk	walk = {.visit = visit,.sealing = sealing};
+	Relation	outbox = table_open(mlc_merge_relid("site_outbox"), RowExclusiveLock);
+	Portal		cursor;
+	uint64		count;
+
+	walk.row_context = AllocSetContextCreate(outer, "mlcache outbox row", ALLOCSET_DEFAULT_SIZES);
+	push_snapshot();
+	cursor = SPI_cursor_open_with_args(NULL, psprintf("SELECT ctid, relation, key, event, stamp, detail"
+													  " FROM mlcache.site_outbox WHERE %s ORDER BY 2, 3", condition),
+									   0, NULL, NULL, NULL, true, CURSOR_OPT_NO_SCROLL);
+	do
+	{
+		SPITupleTable *entries;
+
+		SPI_cursor_fetch(cursor, true, 1000);
+		entries = SPI_tuptable;
+		count = SPI_processed;
+		mlc_seal_taken += count;
+		MemoryContextSwitchTo(context);
+		for (uint64 i = 0; i < count; i++)
+		{
+			take_entry(&walk, entries, i);
+			simple_heap_delete(outbox, (ItemPointer) DatumGetPointer(mlc_site_field(entries, i, 0)));
+			MemoryContextReset(context);
+		}
+		SPI_freetuptable(entries);
+	} while (count > 0);
+	MemoryContextSwitchTo(outer);
+	end_row(&walk);
+	mlc_site_table_become(NULL);
+	SPI_cursor_close(cursor);
+	PopActiveSnapshot();
+	table_close(outbox, NoLock);
+}
+
+/* ---- making changes ---- */
+
+static MlcSiteVerb
+verb_of(const MlcSiteColumn *column)
+{
+	MlcMergeHow how = column->merge.how;
+
+	return how == MLC_MERGE_GREATEST ? MLC_SITE_GREATEST : how == MLC_MERGE_LEAST ? MLC_SITE_LEAST :
+		how == MLC_MERGE_UNION ? MLC_SITE_UNION : MLC_SITE_SET;
+}
+
+static void
+add_amount(MlcSiteChange *change, MlcSiteRow *row, MlcSiteColumn *column, const char *amount)
+{
+	if (amount == NULL)
+		return;
+	mlc_site_wire_add_step(change, column, MLC_SITE_ADD, 0, amount);
+
+	/* 1.50 and 0.50 make 2.00, but 2 may have been written. */
+	if (column->merge.type == NUMERICOID && column->merge.typmod < 0 && strchr(amount, '.'))
+		mlc_site_wire_add_step(change, column, MLC_SITE_SPELL, 0, mlc_site_row_stored(row, column));
+}
+
+static void
+add_upserted(MlcSiteChange *change, RowSummary *summary, MlcSiteColumn *column)
+{
+	const char *value = mlc_site_row_stored(summary->row, column);
+	const char *usual = mlc_site_table_constant(change->table, column);
+	const char *added = summary->columns[column->number].added;
+	bool		is_usual = mlc_site_same(value, usual);
+	const char *base;
+
+	if (column->merge.how != MLC_MERGE_SUM || !mlc_sum_is_finite(value) || !mlc_sum_is_finite(usual))
+	{
+		mlc_site_wire_add_step(change, column, verb_of(column), is_usual ? 0 : summary->arrived_at, value);
+		return;
+	}
+	value = mlc_sum_amount(column->merge.type, value);
+	if (summary->arrival == MLC_OUTBOX_UPSERT && value)
+	{
+		base = mlc_sum_amount(column->merge.type, usual);
+		added = is_usual ? NULL : mlc_sum_subtract(value, base);
+	}
+	else
+		base = mlc_sum_subtract(value, added);
+	mlc_site_wire_add_step(change, column, MLC_SITE_BASE,
+						   summary->arrival == MLC_OUTBOX_UPSERT || is_usual ? 0 : summary->arrived_at, base);
+	add_amount(change, summary->row, column, added);
+}
+
+static void
+add_steps(MlcSiteChange *change, RowSummary *summary)
+{
+	for (int i = change->table->nkeys; i < change->table->ncolumns; i++)
+	{
+		MlcSiteColumn *column = &change->table->columns[i];
+		ColumnSummary *written = &summary->columns[i];
+
+		if (change->kind == MLC_SITE_INSERT)
+			mlc_site_wire_add_step(change, column, MLC_SITE_SET, 0, mlc_site_row_stored(summary->row, column));
+		else if (written->assigned_at)
+			mlc_site_wire_add_step(change, column, verb_of(column), written->assigned_at,
+								   mlc_site_row_stored(summary->row, column));
+		else if (change->kind == MLC_SITE_UPSERT)
+			add_upserted(change, summary, column);
+		else
+			add_amount(change, summary->row, column, written->added);
+	}
+}
+
+static void
+seal_row(RowSummary *summary, Sealing *sealing)
+{
+	MlcSiteRow *row = summary->row;
+	MlcSiteChange change = {.table = row->table,.key = row->key};
+
+	mlc_site_store_read(row);
+	if (!row->exists && summary->balance >= 0)
+		return;					/* it came and went */
+	if (summary->deleted_at || summary->arrival == MLC_OUTBOX_INSERT)
+	{
+		change.kind = row->exists ? MLC_SITE_INSERT : MLC_SITE_DELETE;
+		change.stamp = Max(summary->arrived_at, summary->deleted_at);
+	}
+	else
+		change.kind = summary->arrival ? MLC_SITE_UPSERT : MLC_SITE_UPDATE;
+	if (row->exists)
+		add_steps(&change, summary);
+
+	mlc_site_row_recall(row);
+	mlc_judge_local(row, &sealing->source, &change);
+	row->tombstone = row->exists ? NULL : summary->tombstone;
+	mlc_site_row_remember(row, sealing->source.number);
+
+	mlc_site_wire_put(&sealing->wire, &change);
+	if (++sealing->rows % PART_ROWS == 0 || sealing->wire.part.len > PART_BYTES)
+	{
+		mlc_site_table_become(NULL);
+		(void) mlc_site_query("INSERT INTO mlcache.site_batch (origin, number, part, changes) VALUES ($1, $2, $3, $4)",
+							  "tiib", sealing->source.origin, sealing->source.number, sealing->parts++,
+							  mlc_site_wire_end_part(&sealing->wire));
+	}
+}
+
+int64
+mlc_seal(MlcSiteSelf *self)
+{
+	Sealing		sealing = {.source = {self->id, self->next, NIL, true},.parts = 1};
+
+	sealing.wire.context = CurrentMemoryContext;
+	if (mlc_site_query("SELECT FROM mlcache.site_outbox LIMIT 1", "")->numvals > 0)
+		drain("true", seal_row, &sealing);
+	if (sealing.rows == 0 && !self->must_speak)
+		return 0;
+	(void) mlc_site_query("SELECT mlcache.site_publish($1, $2, $3, $4, $5)", "iiibb",
+						  mlc_flush_stamp(), sealing.parts, sealing.rows,
+						  mlc_site_wire_directory(&sealing.wire), mlc_site_wire_end_part(&sealing.wire));
+	if (sealing.rows > 0)
+		mlc_site_fault("site-sealed");
+	self->next++;
+	self->must_speak = false;
+	return sealing.rows;
+}
+
+static void
+disown_row(RowSummary *summary, Sealing *unused)
+{
+	MlcSiteRow *row = summary->row;
+
+	mlc_site_store_lock(list_make1(row));
+	if (summary->balance > 0)
+		row->exists = false;
+	for (int i = 0; !summary->deleted_at && i < row->table->ncolumns; i++)
+		if (!summary->columns[i].assigned_at)
+			mlc_site_row_cell(row, NULL, &row->table->columns[i])->added =
+				mlc_sum_subtract(NULL, summary->columns[i].added);
+	(void) mlc_site_store_write(list_make1(row));
+	if (row->error)
+		ereport(ERROR,
+				(errcode(row->sqlstate),
+				 errmsg("could not take back an unsealed change of table %s: %s", row->table->name, row->error),
+				 errhint("Begin from a newer copy.")));
+}
+
+static void
+disown(void *unused)
+{
+	drain("place <> mlcache.site_place()", disown_row, NULL);
+}
+
+void
+mlc_seal_disown(void)
+{
+	mlc_outbox_bypass(disown, NULL);
+}

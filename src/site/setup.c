@@ -1,0 +1,92 @@
+/*-------------------------------------------------------------------------
+ *
+ * site/setup.c
+ *	  Keeps shared tables fit for sharing, and says what stands in the way.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "catalog/dependency.h"
+#include "catalog/pg_trigger.h"
+#include "commands/trigger.h"
+#include "model/disguise.h"
+#include "site/setup.h"
+#include "site/state.h"
+#include "site/table.h"
+#include "utils/tuplestore.h"
+
+/* SQL could not do this while attach() has the table open. */
+static void
+make_trigger(Oid relid, char *name)
+{
+	CreateTrigStmt *stmt = makeNode(CreateTrigStmt);
+
+	stmt->trigname = name;
+	stmt->funcname = list_make2(makeString("mlcache"), makeString("site_capture"));
+	stmt->row = strcmp(name, "mlcache_site") == 0;
+	stmt->timing = stmt->row ? TRIGGER_TYPE_AFTER : TRIGGER_TYPE_BEFORE;
+	stmt->events = stmt->row ? TRIGGER_TYPE_INSERT | TRIGGER_TYPE_UPDATE | TRIGGER_TYPE_DELETE : TRIGGER_TYPE_TRUNCATE;
+	(void) CreateTriggerFiringOn(stmt, NULL, relid, InvalidOid, InvalidOid, InvalidOid, InvalidOid,
+								 InvalidOid, NULL, false, false, TRIGGER_FIRES_ALWAYS);
+	CommandCounterIncrement();
+}
+
+void
+mlc_site_refit(void)
+{
+	MlcDisguise disguise;
+	SPITupleTable *misfits;
+
+	mlc_disguise_put_on(&disguise, mlc_merge_relid("site_self"));
+	SPI_connect();
+	misfits = mlc_site_query("SELECT * FROM mlcache.site_misfits()", "");
+	for (uint64 i = 0; i < misfits->numvals; i++)
+	{
+		ObjectAddress old = {TriggerRelationId, DatumGetObjectId(mlc_site_field(misfits, i, 1)), 0};
+		char	   *name = mlc_site_text(misfits, i, 2);
+
+		if (OidIsValid(old.objectId))
+			performDeletion(&old, DROP_RESTRICT, PERFORM_DELETION_INTERNAL);
+		if (name)
+			make_trigger(DatumGetObjectId(mlc_site_field(misfits, i, 0)), name);
+	}
+	SPI_finish();
+	mlc_disguise_take_off(&disguise);
+}
+
+static void
+add_rows(ReturnSetInfo *result, SPITupleTable *rows)
+{
+	for (uint64 i = 0; i < rows->numvals; i++)
+		tuplestore_puttuple(result->setResult, rows->vals[i]);
+}
+
+void
+mlc_site_check(ReturnSetInfo *result)
+{
+	MlcDisguise disguise;
+	ListCell   *lc;
+
+	if (!mlc_site_exists())
+		return;
+	mlc_disguise_put_on(&disguise, mlc_merge_relid("site_self"));
+	SPI_connect();
+	add_rows(result, mlc_site_query("SELECT item, ok, detail, CASE WHEN NOT ok THEN fix END"
+									" FROM mlcache.site_prerequisites()", ""));
+	foreach(lc, mlc_merge_tables())
+	{
+		MlcMergeTable *table = lfirst(lc);
+		StringInfo	keys = makeStringInfo();
+
+		for (int i = 0; i < table->nkeys; i++)
+			appendStringInfo(keys, "%s%d", i ? "," : "", table->keys[i].attnum);
+		add_rows(result, mlc_site_query("SELECT 'shared table ' || $1::oid::regclass, detail IS NULL,"
+										" coalesce(detail, 'All of its changes can be merged.'), fix"
+										" FROM (SELECT) one LEFT JOIN mlcache.site_obstacles($1::oid, $2::smallint[]) ON true",
+										"it", (int64) table->rule->relid, psprintf("{%s}", keys->data)));
+	}
+	SPI_finish();
+	mlc_disguise_take_off(&disguise);
+}

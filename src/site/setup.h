@@ -1,0 +1,23 @@
+/*-------------------------------------------------------------------------
+ *
+ * site/setup.h
+ *	  Keeps shared tables fit for sharing, and says what stands in the way.
+ *
+ * Both functions run with the rights of the extension's owner.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_SITE_SETUP_H
+#define MLC_SITE_SETUP_H
+
+#include "postgres.h"
+
+#include "nodes/execnodes.h"
+
+/* After DDL, attach and detach: brings triggers and names up to date. */
+extern void mlc_site_refit(void);
+
+/* Adds the rows of check_setup(), if this is a site. */
+extern void mlc_site_check(ReturnSetInfo *result);
+
+#endif							/* MLC_SITE_SETUP_H */

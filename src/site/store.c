@@ -1,0 +1,377 @@
+/*-------------------------------------------------------------------------
+ *
+ * site/store.c
+ *	  Reads and writes the rows of shared tables, as their owners.
+ *
+ * Each row takes one prepared statement.  Many run in one subtransaction, and if that
+ * fails each half is tried on its own.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/htup_details.h"
+#include "miscadmin.h"
+#include "read/equal.h"
+#include "site/state.h"
+#include "site/store.h"
+#include "site/sum.h"
+#include "utils/builtins.h"
+#include "utils/lsyscache.h"
+
+#define MAX_PLANS 64			/* for each table */
+
+typedef enum StoreStatement
+{
+	STORE_READ,
+	STORE_LOCK,
+	STORE_DELETE,
+	STORE_UPDATE,
+	STORE_INSERT
+} StoreStatement;
+
+typedef struct StorePlan
+{
+	StoreStatement statement;
+	Bitmapset  *columns;		/* that an UPDATE names */
+	SPIPlanPtr	plan;
+} StorePlan;
+
+typedef struct StoreRun
+{
+	List	   *rows;
+	int			from;
+	int			to;
+	void		(*act) (MlcSiteRow *row);
+} StoreRun;
+
+/* Parameter n is column n of the table's description. */
+static char *
+text_of(const MlcSiteTable *table, StoreStatement statement, const Bitmapset *columns)
+{
+	const char *only = get_rel_relkind(table->relid) == RELKIND_RELATION ? "ONLY " : "";
+	StringInfo	names = makeStringInfo();
+	StringInfo	values = makeStringInfo();
+	StringInfo	where = makeStringInfo();
+
+	for (int i = 0; i < table->ncolumns; i++)
+	{
+		MlcSiteColumn *column = &table->columns[i];
+		const char *name = quote_identifier(column->merge.name);
+
+		if (i < table->nkeys)
+		{
+			appendStringInfoString(where, i ? " AND " : "");
+			mlc_equal_append(table->merge->rule, i, psprintf("$%d", i + 1), where);
+		}
+		if ((statement == STORE_UPDATE && !bms_is_member(i, columns)) ||
+			(statement == STORE_INSERT && column->attribute->attgenerated))
+			continue;
+		appendStringInfo(names, "%s%s", names->len ? ", " : "", name);
+		appendStringInfo(values, "%s$%d", values->len ? ", " : "", i + 1);
+	}
+	if (statement == STORE_INSERT)
+		return psprintf("INSERT INTO %s (%s) OVERRIDING SYSTEM VALUE VALUES (%s)", table->name, names->data, values->data);
+	if (statement == STORE_UPDATE)
+		return psprintf("UPDATE %s%s r SET (%s) = ROW(%s) WHERE %s", only, table->name, names->data, values->data, where->data);
+	if (statement == STORE_DELETE)
+		return psprintf("DELETE FROM %s%s r WHERE %s", only, table->name, where->data);
+	return psprintf("SELECT %s FROM %s%s r WHERE %s%s", names->data, only, table->name, where->data,
+					statement == STORE_LOCK ? " FOR NO KEY UPDATE" : "");
+}
+
+/* The plan lasts as long as the connection to SPI. */
+static SPIPlanPtr
+plan_of(MlcSiteTable *table, StoreStatement statement, const Bitmapset *columns, int n)
+{
+	MemoryContext old = CurrentMemoryContext;
+	StorePlan  *entry;
+	SPIPlanPtr	plan;
+	Oid		   *types;
+	ListCell   *lc;
+
+	foreach(lc, table->plans)
+	{
+		entry = lfirst(lc);
+		if (entry->statement == statement && bms_equal(entry->columns, columns))
+			return entry->plan;
+	}
+	types = palloc(n * sizeof(Oid));
+	for (int i = 0; i < n; i++)
+		types[i] = table->columns[i].attribute->atttypid;
+	plan = SPI_prepare_cursor(text_of(table, statement, columns), n, types, CURSOR_OPT_GENERIC_PLAN);
+	MemoryContextSwitchTo(table->context);
+	if (list_length(table->plans) == MAX_PLANS)
+	{
+		SPI_freeplan(((StorePlan *) linitial(table->plans))->plan);
+		table->plans = list_delete_first(table->plans);
+	}
+	entry = palloc(sizeof(StorePlan));
+	entry->statement = statement;
+	entry->columns = bms_copy(columns);
+	entry->plan = plan;
+	table->plans = lappend(table->plans, entry);
+	MemoryContextSwitchTo(old);
+	return plan;
+}
+
+static NullableDatum
+new_value(MlcSiteRow *row, MlcSiteColumn *column)
+{
+	MlcSiteCell *cell = mlc_site_row_cell(row, NULL, column);
+
+	if (cell->added && !mlc_sum_fits(column->merge.type, cell->added))
+		ereport(ERROR,
+				(errcode(ERRCODE_DATATYPE_MISMATCH),
+				 errmsg("cannot add to column \"%s\" of type %s", cell->name, format_type_be(column->merge.type))));
+	if (mlc_site_cell_is_pending(cell))
+		return mlc_site_table_parse(row->table, column, mlc_site_row_value(row, cell));
+	return row->fresh ? mlc_site_table_default(row->table, column) : row->stored[column->number];
+}
+
+static void
+execute(MlcSiteRow *row, StoreStatement statement, const Bitmapset *columns)
+{
+	MemoryContext context = CurrentMemoryContext;
+	MlcSiteTable *table = row->table;
+	int			n = statement >= STORE_UPDATE ? table->ncolumns : table->nkeys;
+	Datum	   *values = palloc(n * sizeof(Datum));
+	char	   *nulls = palloc(n);
+	char	  **key = mlc_site_row_key(row);
+
+	CHECK_FOR_INTERRUPTS();
+	for (int i = 0; i < n; i++)
+	{
+		NullableDatum value = i < table->nkeys ?
+		mlc_site_table_parse(table, &table->columns[i], key[i]) : new_value(row, &table->columns[i]);
+
+		values[i] = value.value;
+		nulls[i] = value.isnull ? 'n' : ' ';
+	}
+	if (SPI_execute_plan(plan_of(table, statement, columns, n), values, nulls, statement == STORE_READ, 0) < 0)
+		elog(ERROR, "could not run a statement on table %s", table->name);
+	MemoryContextSwitchTo(context);
+	if (statement >= STORE_DELETE && SPI_processed != 1)
+		ereport(ERROR,
+				(errcode(ERRCODE_TRIGGERED_ACTION_EXCEPTION),
+				 errmsg("a trigger or rule of table %s has suppressed the change", table->name)));
+}
+
+/* Is it the row's own key?  An equal one may be spelled otherwise, as 1.0 and 1.00. */
+static bool
+has_key(MlcSiteRow *row)
+{
+	char	  **key = mlc_site_row_key(row);
+
+	for (int i = 0; i < row->table->nkeys; i++)
+		if (strcmp(key[i], mlc_site_row_stored(row, &row->table->columns[i])) != 0)
+			return false;
+	return true;
+}
+
+static void
+fetch(MlcSiteRow *row, StoreStatement statement)
+{
+	execute(row, statement, NULL);
+	row->stored = NULL;
+	if (SPI_processed > 0)
+	{
+		HeapTuple	tuple = heap_copytuple(SPI_tuptable->vals[0]);
+
+		row->stored = palloc(row->table->ncolumns * sizeof(NullableDatum));
+		for (int i = 0; i < row->table->ncolumns; i++)
+			row->stored[i].value = heap_getattr(tuple, i + 1, SPI_tuptable->tupdesc, &row->stored[i].isnull);
+		if (!has_key(row))
+			row->stored = NULL;
+	}
+	row->exists = row->stored != NULL;
+	SPI_freetuptable(SPI_tuptable);
+}
+
+void
+mlc_site_store_read(MlcSiteRow *row)
+{
+	mlc_site_table_become(row->table);
+	fetch(row, STORE_READ);
+}
+
+static void
+act_on_all(void *argument)
+{
+	StoreRun   *run = argument;
+
+	for (int i = run->from; i < run->to; i++)
+		run->act(list_nth(run->rows, i));
+}
+
+static void
+bisect(StoreRun run)
+{
+	ErrorData  *error = mlc_site_attempt(act_on_all, &run);
+	StoreRun	rest = run;
+
+	if (error && run.to - run.from == 1)
+	{
+		MlcSiteRow *row = list_nth(run.rows, run.from);
+
+		row->sqlstate = error->sqlerrcode;
+		row->error = error->message;
+	}
+	else if (error)
+	{
+		run.to = rest.from = (run.from + run.to) / 2;
+		bisect(run);
+		bisect(rest);
+	}
+}
+
+/* Moves on to the rows of the next table, and becomes its owner. */
+static bool
+next_table(StoreRun *run)
+{
+	MlcSiteRow *first;
+
+	if ((run->from = run->to) == list_length(run->rows))
+		return false;
+	first = list_nth(run->rows, run->from);
+	while (run->to < list_length(run->rows) &&
+		   ((MlcSiteRow *) list_nth(run->rows, run->to))->table == first->table)
+		run->to++;
+	mlc_site_table_become(first->table);
+	return true;
+}
+
+static void
+act_on_each(List *rows, void (*act) (MlcSiteRow *row))
+{
+	StoreRun	run = {.rows = rows,.act = act};
+
+	while (next_table(&run))
+		bisect(run);
+	mlc_site_table_become(NULL);
+}
+
+void
+mlc_site_store_lock_one(MlcSiteRow *row)
+{
+	fetch(row, STORE_LOCK);
+}
+
+void
+mlc_site_store_lock(List *rows)
+{
+	List	   *missing = NIL;
+	ListCell   *lc;
+
+	foreach(lc, rows)
+		if (((MlcSiteRow *) lfirst(lc))->stored == NULL)
+		missing = lappend(missing, lfirst(lc));
+	act_on_each(missing, mlc_site_store_lock_one);
+}
+
+static void
+delete_row(MlcSiteRow *row)
+{
+	if (row->stored)
+		execute(row, STORE_DELETE, NULL);
+}
+
+static void
+insert_row(MlcSiteRow *row)
+{
+	execute(row, STORE_INSERT, NULL);
+}
+
+void
+mlc_site_store_write_one(MlcSiteRow *row)
+{
+	Bitmapset  *columns = NULL;
+	bool		in_place = row->stored != NULL;
+
+	for (int i = row->table->nkeys; row->exists && in_place && i < row->table->ncolumns; i++)
+	{
+		MlcSiteColumn *column = &row->table->columns[i];
+		MlcSiteCell *cell = mlc_site_row_cell(row, NULL, column);
+
+		if (!row->fresh && !mlc_site_cell_is_pending(cell))
+			continue;
+		if (column->attribute->attidentity == ATTRIBUTE_IDENTITY_ALWAYS)
+			in_place = mlc_site_same(cell->value, mlc_site_row_stored(row, column));
+		else
+			columns = bms_add_member(columns, i);
+	}
+	if (!row->exists)
+		delete_row(row);
+	else if (in_place && columns)
+		execute(row, STORE_UPDATE, columns);
+	else if (!in_place)
+	{
+		delete_row(row);
+		insert_row(row);
+	}
+}
+
+static List *
+colliding(List *rows)
+{
+	List	   *found = NIL;
+	ListCell   *lc;
+
+	foreach(lc, rows)
+	{
+		MlcSiteRow *row = lfirst(lc);
+
+		if (row->error && (row->sqlstate == ERRCODE_UNIQUE_VIOLATION || row->sqlstate == ERRCODE_EXCLUSION_VIOLATION))
+			found = lappend(found, row);
+	}
+	return found;
+}
+
+List *
+mlc_site_store_write(List *rows)
+{
+	List	   *going = NIL;
+	List	   *staying = NIL;
+	ListCell   *lc;
+
+	foreach(lc, rows)
+	{
+		MlcSiteRow *row = lfirst(lc);
+
+		if (row->error == NULL && row->exists)
+			staying = lappend(staying, row);
+		else if (row->error == NULL)
+			going = lappend(going, row);
+	}
+	act_on_each(going, delete_row);
+	act_on_each(staying, mlc_site_store_write_one);
+	return colliding(staying);
+}
+
+static void
+replace_all(void *argument)
+{
+	StoreRun   *run = argument;
+
+	run->act = delete_row;
+	act_on_all(run);
+	run->act = insert_row;
+	act_on_all(run);
+}
+
+void
+mlc_site_store_untangle(List *rows)
+{
+	StoreRun	run = {.rows = rows};
+
+	while (next_table(&run))
+	{
+		for (int i = run.from; i < run.to; i++)
+			((MlcSiteRow *) list_nth(rows, i))->error = NULL;
+		if (mlc_site_attempt(replace_all, &run) == NULL)
+			continue;
+		run.act = mlc_site_store_write_one;
+		bisect(run);
+	}
+	mlc_site_table_become(NULL);
+}

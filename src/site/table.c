@@ -1,0 +1,266 @@
+/*-------------------------------------------------------------------------
+ *
+ * site/table.c
+ *	  A table that the sites share: its key, its columns and their names.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/table.h"
+#include "executor/executor.h"
+#include "model/disguise.h"
+#include "optimizer/optimizer.h"
+#include "rewrite/rewriteHandler.h"
+#include "site/state.h"
+#include "site/table.h"
+#include "utils/builtins.h"
+#include "utils/datum.h"
+#include "utils/lsyscache.h"
+#include "utils/memutils.h"
+#include "utils/rel.h"
+
+/* The end of the transaction resets both. */
+static List *opened = NIL;
+static const MlcSiteTable *disguised_as = NULL;
+
+static void
+add_column(MlcSiteTable *table, Form_pg_attribute attribute)
+{
+	MlcSiteColumn *column = &table->columns[table->ncolumns];
+
+	column->number = table->ncolumns++;
+	column->attribute = attribute;
+	column->merge.name = NameStr(attribute->attname);
+	column->merge.attnum = attribute->attnum;
+	column->merge.typmod = attribute->atttypmod;
+	column->merge.type = getBaseTypeAndTypmod(attribute->atttypid, &column->merge.typmod);
+	column->merge.collation = attribute->attcollation;
+	column->merge.how = MLC_MERGE_LAST;
+	for (int i = 0; i < table->merge->ncolumns; i++)
+		if (table->merge->columns[i].attnum == attribute->attnum)
+		{
+			column->merge.how = table->merge->columns[i].how;
+			column->has_rule = true;
+		}
+}
+
+MlcSiteTable *
+mlc_site_table_describe(Oid relid)
+{
+	MlcMergeTable *merge = mlc_merge_table_of_relation(relid);
+	Bitmapset  *keys = NULL;
+	MlcSiteTable *table;
+	Relation	relation;
+	TupleDesc	desc;
+
+	if (merge == NULL || (relation = try_table_open(merge->rule->relid, AccessShareLock)) == NULL)
+		return NULL;
+	desc = CreateTupleDescCopyConstr(RelationGetDescr(relation));
+	table_close(relation, NoLock);
+
+	/* Whoever held the lock may have changed the rules. */
+	if ((merge = mlc_merge_table_of_relation(relid)) == NULL)
+		return NULL;
+	table = palloc0(sizeof(MlcSiteTable));
+	table->relid = merge->rule->relid;
+	table->merge = merge;
+	table->context = CurrentMemoryContext;
+	table->nkeys = merge->nkeys;
+	table->columns = palloc0(desc->natts * sizeof(MlcSiteColumn));
+	for (int i = 0; i < merge->nkeys; i++)
+	{
+		add_column(table, TupleDescAttr(desc, merge->keys[i].attnum - 1));
+		keys = bms_add_member(keys, merge->keys[i].attnum);
+	}
+	for (int i = 0; i < desc->natts; i++)
+	{
+		Form_pg_attribute attribute = TupleDescAttr(desc, i);
+
+		if (!attribute->attisdropped && !attribute->attgenerated && !bms_is_member(i + 1, keys))
+			add_column(table, attribute);
+	}
+	return table;
+}
+
+static void
+read_names(MlcSiteTable *table)
+{
+	SPITupleTable *names = mlc_site_query("SELECT name, present, attnum = 0 FROM mlcache.site_name"
+										  " WHERE relation = $1::oid AND name IS DISTINCT FROM present", "i", (int64) table->relid);
+
+	table->name = quote_qualified_identifier(get_namespace_name(get_rel_namespace(table->relid)),
+											 get_rel_name(table->relid));
+	for (uint64 i = 0; i < names->numvals; i++)
+	{
+		char	   *name = mlc_site_text(names, i, 0);
+		char	   *present = mlc_site_text(names, i, 1);
+		MlcSiteColumn *column = present ? mlc_site_table_column(table, present) : NULL;
+
+		if (DatumGetBool(mlc_site_field(names, i, 2)))
+			table->former = lappend(table->former, name);
+		else if (column)
+			column->merge.former = lappend(column->merge.former, name);
+		else
+			table->dropped = lappend(table->dropped, name);
+	}
+}
+
+static void
+forget(void *unused)
+{
+	opened = NIL;
+	disguised_as = NULL;
+}
+
+void
+mlc_site_table_close_all(void)
+{
+	forget(NULL);
+}
+
+MlcSiteTable *
+mlc_site_table_open(Oid relid)
+{
+	MlcSiteTable *table;
+	MemoryContext old;
+	ListCell   *lc;
+
+	foreach(lc, opened)
+		if (((MlcSiteTable *) lfirst(lc))->relid == relid)
+		return lfirst(lc);
+	mlc_site_table_become(NULL);
+	old = MemoryContextSwitchTo(TopTransactionContext);
+	if ((table = mlc_site_table_describe(relid)) != NULL)
+	{
+		MemoryContextCallback *callback = palloc0(sizeof(MemoryContextCallback));
+
+		callback->func = forget;
+		MemoryContextRegisterResetCallback(TopTransactionContext, callback);
+		read_names(table);
+		opened = lappend(opened, table);
+	}
+	MemoryContextSwitchTo(old);
+	return table;
+}
+
+static bool
+is_among(const char *name, const List *names)
+{
+	ListCell   *lc;
+
+	foreach(lc, names)
+		if (strcmp(name, lfirst(lc)) == 0)
+		return true;
+	return false;
+}
+
+MlcSiteColumn *
+mlc_site_table_column(const MlcSiteTable *table, const char *name)
+{
+	for (int i = 0; i < table->ncolumns; i++)
+		if (strcmp(table->columns[i].merge.name, name) == 0 ||
+			is_among(name, table->columns[i].merge.former))
+			return &table->columns[i];
+	return NULL;
+}
+
+bool
+mlc_site_table_dropped(const MlcSiteTable *table, const char *name)
+{
+	return is_among(name, table->dropped);
+}
+
+char *
+mlc_site_table_print(MlcSiteTable *table, MlcSiteColumn *column, NullableDatum value)
+{
+	if (value.isnull)
+		return NULL;
+	if (!OidIsValid(column->output.fn_oid))
+	{
+		Oid			function;
+		bool		varlena;
+
+		getTypeOutputInfo(column->merge.type, &function, &varlena);
+		fmgr_info_cxt(function, &column->output, table->context);
+	}
+	return OutputFunctionCall(&column->output, value.value);
+}
+
+NullableDatum
+mlc_site_table_parse(MlcSiteTable *table, MlcSiteColumn *column, const char *text)
+{
+	NullableDatum value = {.isnull = text == NULL};
+
+	if (!OidIsValid(column->input.fn_oid))
+	{
+		Oid			function;
+
+		getTypeInputInfo(column->attribute->atttypid, &function, &column->ioparam);
+		fmgr_info_cxt(function, &column->input, table->context);
+	}
+	value.value = InputFunctionCall(&column->input, unconstify(char *, text),
+									column->ioparam, column->attribute->atttypmod);
+	return value;
+}
+
+static Expr *
+default_of(MlcSiteTable *table, MlcSiteColumn *column)
+{
+	if (!column->knows_default)
+	{
+		MemoryContext old = MemoryContextSwitchTo(table->context);
+		Relation	relation = table_open(table->relid, NoLock);
+		Expr	   *expr = (Expr *) build_column_default(relation, column->merge.attnum);
+
+		column->default_expr = expr ? expression_planner(expr) : NULL;
+		column->knows_default = true;
+		table_close(relation, NoLock);
+		MemoryContextSwitchTo(old);
+	}
+	return column->default_expr;
+}
+
+NullableDatum
+mlc_site_table_default(MlcSiteTable *table, MlcSiteColumn *column)
+{
+	Expr	   *expr = default_of(table, column);
+	Const	   *result;
+	NullableDatum value;
+
+	if (expr == NULL)
+		return mlc_site_table_parse(table, column, NULL);
+	result = (Const *) evaluate_expr(expr, column->attribute->atttypid, -1, InvalidOid);
+	value.value = result->constvalue;
+	value.isnull = result->constisnull;
+	return value;
+}
+
+char *
+mlc_site_table_constant(MlcSiteTable *table, MlcSiteColumn *column)
+{
+	Expr	   *expr = default_of(table, column);
+	NullableDatum value;
+
+	while (expr && IsA(expr, CoerceToDomain))
+		expr = ((CoerceToDomain *) expr)->arg;
+	if (expr == NULL || !IsA(expr, Const))
+		return NULL;
+	value.value = ((Const *) expr)->constvalue;
+	value.isnull = ((Const *) expr)->constisnull;
+	return mlc_site_table_print(table, column, value);
+}
+
+void
+mlc_site_table_become(const MlcSiteTable *table)
+{
+	static MlcDisguise disguise;
+
+	if (table == disguised_as)
+		return;
+	if (disguised_as)
+		mlc_disguise_take_off(&disguise);
+	disguised_as = table;
+	if (table)
+		mlc_disguise_put_on(&disguise, table->relid);
+}

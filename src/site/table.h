@@ -1,0 +1,77 @@
+/*-------------------------------------------------------------------------
+ *
+ * site/table.h
+ *	  A table that the sites share: its key, its columns and their names.
+ *
+ * A description is good until the transaction ends.  Values are text under the
+ * pinned formats, and a NULL pointer is SQL's NULL.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_SITE_TABLE_H
+#define MLC_SITE_TABLE_H
+
+#include "postgres.h"
+
+#include "executor/spi.h"
+#include "merge/table.h"
+
+typedef struct MlcSiteColumn
+{
+	MlcMergeColumn merge;		/* "last" if it has no rule */
+	Form_pg_attribute attribute;
+	bool		has_rule;
+	int			number;			/* its place in MlcSiteTable.columns */
+	FmgrInfo	input;			/* these are looked up when first needed */
+	Oid			ioparam;
+	FmgrInfo	output;
+	bool		knows_default;
+	Expr	   *default_expr;
+} MlcSiteColumn;
+
+typedef struct MlcSiteTable
+{
+	Oid			relid;
+	const char *name;			/* qualified and quoted */
+	const MlcMergeTable *merge;
+	MemoryContext context;
+	int			nkeys;			/* the key's columns come first */
+	int			ncolumns;		/* other generated columns are left out */
+	MlcSiteColumn *columns;
+	List	   *former;			/* earlier names of the table */
+	List	   *dropped;		/* names of columns that it no longer has */
+	List	   *plans;			/* see site/store.c */
+} MlcSiteTable;
+
+/* Describes a table, or the one it is a partition of.  NULL: it is not shared. */
+extern MlcSiteTable *mlc_site_table_describe(Oid relid);
+
+/* The same with earlier names, once in a transaction.  Needs SPI. */
+extern MlcSiteTable *mlc_site_table_open(Oid relid);
+
+/* Forgets the open tables, whose plans have gone with their connection to SPI. */
+extern void mlc_site_table_close_all(void);
+
+/* The column with this present or earlier name, or NULL. */
+extern MlcSiteColumn *mlc_site_table_column(const MlcSiteTable *table, const char *name);
+extern bool mlc_site_table_dropped(const MlcSiteTable *table, const char *name);
+
+static inline bool
+mlc_site_same(const char *a, const char *b)
+{
+	return a && b ? strcmp(a, b) == 0 : a == b;
+}
+
+extern char *mlc_site_table_print(MlcSiteTable *table, MlcSiteColumn *column, NullableDatum value);
+extern NullableDatum mlc_site_table_parse(MlcSiteTable *table, MlcSiteColumn *column, const char *text);
+
+/* These two evaluate a default, and must run as the table's owner. */
+extern NullableDatum mlc_site_table_default(MlcSiteTable *table, MlcSiteColumn *column);
+
+/* NULL unless it is a constant. */
+extern char *mlc_site_table_constant(MlcSiteTable *table, MlcSiteColumn *column);
+
+/* Runs as the owner of this table from here on; with NULL, as before. */
+extern void mlc_site_table_become(const MlcSiteTable *table);
+
+#endif							/* MLC_SITE_TABLE_H */

@@ -1,0 +1,82 @@
+/*-------------------------------------------------------------------------
+ *
+ * site/wire.h
+ *	  Changes as they travel between sites.
+ *
+ * The numbers of both enums are stored and sent, so they never change.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_SITE_WIRE_H
+#define MLC_SITE_WIRE_H
+
+#include "postgres.h"
+
+#include "site/table.h"
+
+typedef enum MlcSiteKind
+{
+	MLC_SITE_UPDATE,
+	MLC_SITE_UPSERT,			/* an update that makes the row if need be */
+	MLC_SITE_INSERT,			/* a new row, in place of any with its key */
+	MLC_SITE_DELETE
+} MlcSiteKind;
+
+typedef enum MlcSiteVerb
+{
+	MLC_SITE_SET,
+	MLC_SITE_ADD,
+	MLC_SITE_BASE,				/* what the sum of an upserted row began with */
+	MLC_SITE_SPELL,				/* how to spell a sum if it has this value */
+	MLC_SITE_GREATEST,
+	MLC_SITE_LEAST,
+	MLC_SITE_UNION
+} MlcSiteVerb;
+
+/* What a change does to one column. */
+typedef struct MlcSiteStep
+{
+	const char *name;
+	MlcSiteColumn *column;		/* NULL: this site does not have it yet */
+	MlcSiteVerb verb;
+	int64		stamp;			/* 0: none, or a default that yields to all */
+	const char *value;
+} MlcSiteStep;
+
+/* All that a batch does to one row. */
+typedef struct MlcSiteChange
+{
+	MlcSiteTable *table;
+	StringInfo	key;			/* a string of site/bytes for each column */
+	MlcSiteKind kind;
+	int64		stamp;
+	List	   *steps;
+	bool		garbled;		/* see mlc_bytes_garbled */
+} MlcSiteChange;
+
+/* A batch that is being written or read.  It begins zeroed but for context. */
+typedef struct MlcSiteWire
+{
+	MemoryContext context;		/* lasts for all parts */
+	List	   *directory;
+	StringInfoData part;
+	int64		stamp;			/* the last one in the part */
+} MlcSiteWire;
+
+extern void mlc_site_wire_add_step(MlcSiteChange *change, MlcSiteColumn *column, MlcSiteVerb verb, int64 stamp, const char *value);
+
+extern void mlc_site_wire_put(MlcSiteWire *wire, const MlcSiteChange *change);
+
+/* Returns what has been put, compressed, and begins the next part. */
+extern StringInfo mlc_site_wire_end_part(MlcSiteWire *wire);
+
+/* The names of the tables and columns that the parts refer to. */
+extern StringInfo mlc_site_wire_directory(const MlcSiteWire *wire);
+
+/* Finds those tables here.  Returns NULL, or why the batch must wait. */
+extern const char *mlc_site_wire_open(MlcSiteWire *wire, StringInfo directory);
+
+/* The changes of a part, without those of dropped tables and columns. */
+extern List *mlc_site_wire_read(MlcSiteWire *wire, StringInfo part);
+
+#endif							/* MLC_SITE_WIRE_H */

@@ -1,0 +1,267 @@
+"""Sites on one machine: each a PostgreSQL and a Redis, with links that can be cut.
+
+A link is a symbolic link to the directory of the other server's socket.  Cutting it removes
+that and ends the connection, so the subscriber keeps trying as it would across a network.
+"""
+import os
+import shutil
+import signal
+import subprocess
+import time
+from contextlib import closing, contextmanager, suppress
+from pathlib import Path
+
+import psycopg2
+import redis
+
+BIN = Path(os.environ["MLC_PG_BINDIR"])
+WORK = Path(os.environ["MLC_WORK"])
+PATIENCE = int(os.environ.get("SITES_PATIENCE", 180))
+NAMES = ["ams", "fra", "nyc", "sfo", "syd"]
+servers = {}
+sites = []
+
+
+def run(program, *arguments, **options):
+    return subprocess.run([BIN / program, *map(str, arguments)], check=True,
+                          stdout=subprocess.PIPE, **options).stdout
+
+
+def until(what, condition, pause=0.03):
+    deadline = time.monotonic() + PATIENCE
+    while True:
+        with suppress(psycopg2.OperationalError, redis.ConnectionError):  # A server is starting.
+            if found := condition():
+                return found
+        assert time.monotonic() < deadline, f"waited in vain for {what}"
+        time.sleep(pause)
+
+
+class Session:
+    def __init__(self, dsn):
+        self.dsn, self.connection = dsn, None
+
+    def rows(self, query, *arguments):
+        if not self.connection or self.connection.closed:
+            self.connection = psycopg2.connect(self.dsn, client_encoding="UTF8",
+                                               options=f"-c statement_timeout={PATIENCE}s")
+            self.connection.autocommit = True
+        with self.connection.cursor() as cursor:
+            try:
+                cursor.execute(query, arguments or None)
+            except psycopg2.DatabaseError as error:
+                if error.pgcode and not error.pgcode.startswith("57P"):
+                    raise
+                self.close()
+                raise psycopg2.OperationalError(error)
+            return cursor.fetchall() if cursor.description else []
+
+    def __call__(self, query, *arguments):
+        """Returns the first value of the result."""
+        rows = self.rows(query, *arguments)
+        return rows[0][0] if rows else None
+
+    def close(self):
+        if self.connection:
+            self.connection.close()
+
+
+class Server(Session):
+    def __init__(self, name, skew):
+        self.home, self.skew = WORK / name, skew
+        super().__init__(f"host={self.home} dbname=postgres")
+        shutil.copytree(WORK / "template/data", self.home / "data")
+        self.start()
+
+    def start(self):
+        environment = dict(os.environ)
+        if self.skew:
+            (self.home / "clock").write_text(str(self.skew))
+            environment.update(LD_PRELOAD=f"{os.environ.get('LD_PRELOAD', '')} {WORK}/clock.so",
+                               MLC_CLOCK=self.home / "clock")
+        with open(self.home / "log", "ab") as log:
+            self.process = subprocess.Popen(
+                [BIN / "postgres", "-D", self.home / "data", "-k", self.home],
+                stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment)
+        until("PostgreSQL", lambda: self("SELECT true"))
+
+    def stop(self):
+        """Without a checkpoint, as in a crash."""
+        self.process.send_signal(signal.SIGQUIT)
+        self.process.wait()
+        self.close()
+
+    def configure(self, setting, value):
+        self(f"ALTER SYSTEM SET {setting} = %s", value)
+        self("SELECT pg_reload_conf()")
+        until(setting, lambda: self(f"SHOW {setting}") == value)
+
+    def log(self):
+        return (self.home / "log").read_text(errors="replace")
+
+
+class Site(Session):
+    """A database on the server of that name.  It is empty, or else restored from a dump."""
+
+    def __init__(self, name, schema="", dump=None, skew=0, encoding="UTF8"):
+        if name not in servers:
+            servers[name] = Server(name, skew)
+        self.name, self.server, self.hears = name, servers[name], []
+        self.database = f"shop{len(sites)}"
+        sites.append(self)
+        super().__init__(f"host={self.server.home} dbname={self.database}")
+        self.server(f"CREATE DATABASE {self.database} TEMPLATE template0 ENCODING '{encoding}'")
+        self.socket = f"{WORK}/{self.database}.sock"
+        self.redis = redis.Redis(unix_socket_path=self.socket, decode_responses=True)
+        self.start_redis()
+        if dump:
+            run("psql", "-Xq", "-v", "ON_ERROR_STOP=1", self.dsn, input=dump)
+            self("ALTER SERVER redis OPTIONS (SET url %s)", f"unix://{self.socket}")
+            return
+        self("CREATE EXTENSION mlcache VERSION '1.0'; ALTER EXTENSION mlcache UPDATE")
+        self("CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url %s, timeout '60000')",
+             f"unix://{self.socket}")
+        self.script(schema)
+        self("SELECT mlcache.site(%s)", name)
+
+    def script(self, text):
+        run("psql", "-Xq", "-v", "ON_ERROR_STOP=1", self.dsn, input=text.encode())
+
+    def start_redis(self):
+        self.redis_process = subprocess.Popen(
+            [os.environ["MLC_REDIS_SERVER"], "--port", "0", "--unixsocket", self.socket,
+             "--save", ""], stdout=subprocess.DEVNULL)
+        until("Redis", self.redis.ping)
+
+    def stop_redis(self):
+        self.redis_process.kill()
+        self.redis_process.wait()
+
+    def link(self, other):
+        return WORK / f"{self.database}_from_{other.database}"
+
+    def subscribe(self, other, options="binary"):
+        self.link(other).symlink_to(other.server.home)
+        self(f"CREATE SUBSCRIPTION {self.link(other).name} CONNECTION %s PUBLICATION mlcache"
+             f" WITH ({options})", f"host={self.link(other)} dbname={other.database}")
+        self.hears.append(other)
+
+    def unsubscribe(self, other):
+        self(f"DROP SUBSCRIPTION {self.link(other).name}")
+        self.link(other).unlink()
+        self.hears.remove(other)
+
+    def deafen(self, other):
+        """Cuts the link on which this site hears from the other."""
+        self.link(other).unlink(missing_ok=True)
+        until("the link to end", lambda: not self(
+            "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_subscription WHERE subname = %s",
+            self.link(other).name), 0.005)
+
+    def dump(self):
+        return run("pg_dump", "--no-subscriptions", self.dsn)
+
+    def finding(self, name):
+        return self("SELECT h::text FROM mlcache.health() h WHERE finding = %s", name)
+
+    def state_of(self, name):
+        return self("SELECT string_agg(state, ', ' ORDER BY state) FROM mlcache.sites"
+                    " WHERE name = %s", name)
+
+    def flusher(self):
+        return until("the flusher", lambda: self(
+            "SELECT pid FROM pg_stat_activity WHERE backend_type = 'mlcache flusher'"
+            " AND datname = current_database()"))
+
+    def sealed(self):
+        """Waits until all is sealed; returns this site's id and its last batch."""
+        return until(f"{self.name} to seal", lambda: self.rows(
+            "SELECT id, applied FROM mlcache.sites WHERE local AND applied > 0 AND NOT EXISTS"
+            " (SELECT FROM mlcache.site_outbox UNION ALL SELECT FROM mlcache.merge_queue)"))[0]
+
+    def has(self, origin, number):
+        return self("SELECT applied >= %s FROM mlcache.sites WHERE id = %s", number, origin)
+
+
+def connect(*pairs):
+    for one, other in pairs:
+        one.subscribe(other)
+        other.subscribe(one)
+
+
+def partition(*sides):
+    for side in sides:
+        for site in side:
+            for other in site.hears:
+                if other not in side:
+                    site.deafen(other)
+
+
+def heal():
+    for site in sites:
+        for other in site.hears:
+            if not site.link(other).is_symlink():
+                site.link(other).symlink_to(other.server.home)
+
+
+def settle(group):
+    """Waits until each of these sites has applied what all of them have written."""
+    for origin, number in [site.sealed() for site in group]:
+        for site in group:
+            until(f"{site.name} to apply {origin} {number}", lambda: site.has(origin, number))
+
+
+def agreed(group, query):
+    """The rows that the query gives at all of these sites."""
+    settle(group)
+    results = {site.name: site.rows(query) for site in group}
+    assert all(rows == results[group[0].name] for rows in results.values()), results
+    return results[group[0].name]
+
+
+def end():
+    for server in servers.values():
+        server.stop()
+    for site in sites:
+        site.stop_redis()
+
+
+@contextmanager
+def apart(group):
+    """Meanwhile none of these sites hears from another."""
+    settle(group)
+    partition(*([site] for site in group))
+    yield
+    heal()
+    settle(group)
+
+
+@contextmanager
+def stop_at(site, point):
+    """Holds the flusher at a fault point; gives a function that waits until it is there."""
+    def reached():
+        until(point, lambda: site(
+            "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"))
+
+    call = "SELECT pg_advisory_{}(classid, objid) FROM mlcache.fault_lock('{}')"
+    with closing(Session(site.dsn)) as holder:
+        for name in "site-turn", point:
+            holder(call.format("lock", name))
+        site.server.configure("mlcache.fault_points",
+                              f"site-turn=wait, {point}=wait, site-exclusive=skip")
+        reached()       # So it knows the setting.
+        holder(call.format("unlock", "site-turn"))
+        yield reached
+    site.server.configure("mlcache.fault_points", "")
+
+
+def same(found, expected):
+    assert found == expected, f"found {found!r}, expected {expected!r}"
+
+
+def refusal(session, query, *arguments):
+    try:
+        session(query, *arguments)
+    except psycopg2.Error as error:
+        return error.pgcode
+    return None
