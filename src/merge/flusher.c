@@ -140,7 +140,8 @@ static void
 find_work(void *arg)
 {
 	bool	   *found = arg;
-	const char *sql = "SELECT WHERE EXISTS (TABLE mlcache.merge_column) OR EXISTS (TABLE mlcache.merge_queue)";
+	const char *sql = "SELECT WHERE EXISTS (TABLE mlcache.merge_column) OR EXISTS (TABLE mlcache.merge_queue)"
+	" OR EXISTS (TABLE mlcache.merge_rejected)";
 
 	/* Whoever is writing merge rules has asked for us before committing. */
 	*found = mlc_merge_tables() != NIL ||
@@ -263,6 +264,7 @@ keep_up(void)
 	if (error == NULL && !needed)
 	{
 		mlc_merge_upkeep(began, taken);
+		mlc_merge_upkeep_end();
 		pg_atomic_write_u64(&shared->retired, began);
 		tell_progress();
 		proc_exit(0);

@@ -151,3 +151,11 @@ mlc_merge_upkeep(MlcStamp horizon, int64 taken)
 	}
 	mlc_pass_report("upkeep", error);
 }
+
+void
+mlc_merge_upkeep_end(void)
+{
+	mlc_trouble_clear(MyDatabaseId, &waiting, NULL);
+	mlc_trouble_clear(MyDatabaseId, &rejected, NULL);
+	mlc_pass_report(NULL, NULL);
+}

@@ -19,4 +19,7 @@
  */
 extern void mlc_merge_upkeep(MlcStamp horizon, int64 taken);
 
+/* Withdraws the findings of a flusher that is no longer needed. */
+extern void mlc_merge_upkeep_end(void);
+
 #endif							/* MLC_MERGE_UPKEEP_H */

@@ -104,4 +104,14 @@ becomes("SELECT pg_relation_size('mlcache.merge_queue') < 100000", 't', 'the que
 
 $t->sql('DROP TABLE t, u');
 becomes("SELECT count(*) $flushers", 0, 'the flusher leaves with the last merge rule');
+
+$t->sql(<<'SQL');
+CREATE TABLE t (id int PRIMARY KEY, n int CHECK (n < 0));
+SELECT mlcache.attach('t', 't:{id}', merge => '{"n": "sum"}');
+SQL
+$t->sql(add('t:1'));
+becomes(found('changes rejected'), 1, 'and comes back with the next');
+$t->sql('DROP EXTENSION mlcache CASCADE');
+becomes("SELECT count(*) $flushers", 0, 'it leaves with the extension');
+is($t->sql('CREATE EXTENSION mlcache;' . found('changes rejected')), 0, 'and takes its findings along');
 done_testing();
