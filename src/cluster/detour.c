@@ -401,8 +401,10 @@ touch(MlcGroup *group, MlcBatchEvent *event)
 		return false;
 	if (!mlc_event_body_open(&body, event->payload, event->payloadlen))
 		return true;
-	reply = mlc_call_ask(target->conn, mlc_call_touch(mlc_call_args(event->key, event->keylen), target->server->ns,
-													  target->frontier->nonce, event->version, body.ttl));
+	reply = mlc_call_ask(target->conn,
+						 mlc_call_touch(mlc_call_args(event->key, event->keylen), target->server->ns,
+										target->frontier->nonce, event->version,
+										body.ttl));
 	return (reply && mlc_cluster_is_redirect(reply)) ||
 		mlc_target_good(target, reply, "touch");
 }

@@ -77,7 +77,8 @@ queue_scan(MlcTarget *target, MlcBulk *bulk, const char *cursor)
 {
 	mlc_pipeline_ask(target, mlc_call_plain("ASKING", "+"), NULL, NULL);
 	mlc_pipeline_ask(target,
-					 mlc_call_purge(target->server->ns, cursor, MLC_BULK_SCAN, bulk->name, bulk->version),
+					 mlc_call_purge(target->server->ns, cursor, MLC_BULK_SCAN, bulk->name,
+									bulk->version),
 					 read_step, bulk);
 }
 
@@ -164,7 +165,8 @@ has_free_keys(MlcTarget *target)
 
 	while (list_stretch(target, &hash_slot, &tags) > 0)
 	{
-		MlcReply   *reply = mlc_call_ask(target->conn, mlc_call_indexes(target->server->ns, "f", tags.data));
+		MlcReply   *reply = mlc_call_ask(target->conn,
+										 mlc_call_indexes(target->server->ns, "f", tags.data));
 
 		if (reply == NULL || reply->type != MLC_REPLY_INTEGER || reply->integer > 0)
 			return true;

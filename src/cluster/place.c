@@ -155,7 +155,8 @@ replace_state(MlcTarget *target, bool *replaced)
 
 	set_tag(target, pick_hash_slot(target));
 	reply = mlc_target_call(target,
-							mlc_call_replace(target->server->ns, target->frontier->nonce, nonce, master->tag,
+							mlc_call_replace(target->server->ns, target->frontier->nonce, nonce,
+											 master->tag,
 											 psprintf(UINT64_FORMAT, GetSystemIdentifier()),
 											 target->frontier->applied));
 	if (reply == NULL)

@@ -130,7 +130,8 @@ adopt(MlcTarget *target, MlcStateAnswer *state, MlcVersion applied, bool *armed)
 
 	if (!redelivery_shows(target, state) && mlc_term_may_adopt(target))
 	{
-		MlcReply   *reply = mlc_target_call(target, mlc_call_adopt(target->server->ns, state->nonce, nonce));
+		MlcReply   *reply = mlc_target_call(target,
+											mlc_call_adopt(target->server->ns, state->nonce, nonce));
 
 		if (reply == NULL)
 			return false;
@@ -224,7 +225,8 @@ void
 mlc_arming_go_back(MlcTarget *target, MlcVersion applied, const char *reason)
 {
 	if (mlc_pipeline_drain(target) &&
-		(reason ? start_over(target, applied, reason) : begin(target, mlc_frontier_new_nonce(), applied)))
+		(reason ? start_over(target, applied, reason) : begin(target, mlc_frontier_new_nonce(),
+															  applied)))
 		go_live(target, false);
 }
 

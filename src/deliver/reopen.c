@@ -92,7 +92,8 @@ reopen(MlcTarget *target)
 	MlcReply   *reply;
 
 	mlc_version_print(target->frontier->applied, applied);
-	reply = mlc_target_call(target, mlc_call_reopen(target->server->ns, applied, target->reopen->closers));
+	reply = mlc_target_call(target, mlc_call_reopen(target->server->ns, applied,
+													target->reopen->closers));
 	list_free_deep(target->reopen->closers);
 	target->reopen->closers = NIL;
 	return reply != NULL;
@@ -105,7 +106,8 @@ mlc_reopen_run(MlcTarget *target)
 		return;
 	if (target->reopen->closers == NIL)
 		ask_for_closers(target);
-	if (target->reopen->closers != NIL && target->frontier->applied.lsn >= target->reopen->until && reopen(target))
+	if (target->reopen->closers != NIL && target->frontier->applied.lsn >= target->reopen->until &&
+		reopen(target))
 		ask_for_closers(target);
 }
 

@@ -104,7 +104,8 @@ mlc_send_stream(MlcTarget *target, const MlcBatch *batch)
 MlcAddress
 mlc_send_address(MlcTarget *target)
 {
-	MlcAddress	to = {target->server->ns, target->frontier->nonce, target->server->stream, MLC_NO_HASH_SLOT};
+	MlcAddress	to = {target->server->ns, target->frontier->nonce, target->server->stream,
+	MLC_NO_HASH_SLOT};
 
 	return to;
 }

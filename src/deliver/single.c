@@ -92,7 +92,8 @@ queue_parcel(MlcTarget *target, MlcParcel *parcel)
 {
 	MlcAddress	to = mlc_send_address(target);
 	MlcParcelKind kind = parcel->kind;
-	bool		free_key = kind == MLC_PARCEL_SET || kind == MLC_PARCEL_UNSET || kind == MLC_PARCEL_TOUCH;
+	bool		free_key = kind == MLC_PARCEL_SET || kind == MLC_PARCEL_UNSET ||
+	kind == MLC_PARCEL_TOUCH;
 
 	if (kind == MLC_PARCEL_BULK)
 		queue_bulk(target, parcel->events[0]);
@@ -114,7 +115,8 @@ holds(MlcTarget *target, const char *key, uint32 keylen)
 static bool
 remove_keys(MlcTarget *target, const MlcArgs *keys, const char *owner)
 {
-	return mlc_target_call(target, mlc_call_invalidate(keys, target->server->ns, owner, NULL)) != NULL;
+	return mlc_target_call(target, mlc_call_invalidate(keys, target->server->ns, owner,
+													   NULL)) != NULL;
 }
 
 /* ---- tags and patterns ---- */

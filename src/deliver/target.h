@@ -39,7 +39,7 @@ typedef struct MlcTarget
 	TimestampTz retry_at;
 	int			backoff;		/* ms */
 
-	/* Each of these is written only by the file of its name. */
+	/* Each of these belongs to the file of its name. */
 	struct MlcPipeline *pipeline;
 	struct MlcFrontier *frontier;
 	struct MlcTerm *term;

@@ -258,7 +258,8 @@ mlc_tenure_stolen(MlcTarget *target)
 	target->tenure->stolen_at = mlc_grants_now();
 	if (before == 0 || target->tenure->stolen_at - before > THEFT_MEMORY)
 		return true;
-	if (mlc_target_call(target, mlc_call_evict(target->server->ns, target->options.database, "nobody")))
+	if (mlc_target_call(target, mlc_call_evict(target->server->ns, target->options.database,
+											   "nobody")))
 		mlc_target_put_off(target, 0, NULL);
 	return false;
 }

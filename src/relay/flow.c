@@ -200,7 +200,8 @@ mlc_flow_publish(void)
 		if (in_flight || !mlc_pipeline_is_idle(target))
 			continue;
 		if (beat ||
-			(news && (after_batch || TimestampDifferenceExceeds(published_at, now, MLC_PUBLISH_PAUSE))))
+			(news && (after_batch ||
+					  TimestampDifferenceExceeds(published_at, now, MLC_PUBLISH_PAUSE))))
 		{
 			mlc_frontier_publish(target, frontier->applied);
 			(void) mlc_pipeline_push(target);

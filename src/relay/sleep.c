@@ -126,7 +126,8 @@ rest(void)
 	bool		rested = false;
 
 	(void) pg_atomic_exchange_u32(&mlc_relay->sleeping, MLC_SLEEP_NAP);
-	while (pg_atomic_read_u64(&mlc_relay->hurry_lsn) + LEISURE_WAL < pg_atomic_read_u64(&mlc_relay->want_lsn) &&
+	while (pg_atomic_read_u64(&mlc_relay->hurry_lsn) + LEISURE_WAL <
+		   pg_atomic_read_u64(&mlc_relay->want_lsn) &&
 		   pg_atomic_read_u32(&mlc_relay->hurry) == 0)
 	{
 		long		left = TimestampDifferenceMilliseconds(GetCurrentTimestamp(), until);
