@@ -27,6 +27,7 @@
 #include "miscadmin.h"
 #include "model/bind.h"
 #include "model/tag.h"
+#include "storage/lmgr.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
@@ -356,6 +357,36 @@ secret_mask(void)
 }
 
 /*
+ * A historic snapshot finds the present file of a user catalog table, but the
+ * file that its index had then, which REINDEX or VACUUM FULL may have removed.
+ * The caller has locked the index.
+ */
+static bool
+index_is_usable(Oid index)
+{
+	Relation	classes;
+	Snapshot	present;
+	SysScanDesc scan;
+	ScanKeyData key;
+	HeapTuple	tuple;
+	Oid			file = InvalidOid;
+
+	if (!OidIsValid(index) || !HistoricSnapshotActive())
+		return OidIsValid(index);
+	classes = table_open(RelationRelationId, AccessShareLock);
+	present = RegisterSnapshot(GetNonHistoricCatalogSnapshot(RelationRelationId));
+	ScanKeyInit(&key, Anum_pg_class_oid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(index));
+	scan = systable_beginscan(classes, ClassOidIndexId, true, present, 1, &key);
+	if (HeapTupleIsValid(tuple = systable_getnext(scan)))
+		file = ((Form_pg_class) GETSTRUCT(tuple))->relfilenode;
+	systable_endscan(scan);
+	UnregisterSnapshot(present);
+	table_close(classes, AccessShareLock);
+	return OidIsValid(file) &&
+		file == GetSysCacheOid1(RELOID, Anum_pg_class_relfilenode, ObjectIdGetDatum(index));
+}
+
+/*
  * Rules whose column attnum equals value, or all when attnum is 0, in the
  * current context.  The index is used where the column has one.
  */
@@ -387,7 +418,9 @@ scan(Oid catalog, int attnum, Datum value)
 		ScanKeyInit(&key, attnum, BTEqualStrategyNumber, F_INT4EQ, value);
 	}
 
-	scan = systable_beginscan(relation, index, OidIsValid(index), NULL,
+	if (OidIsValid(index))
+		LockRelationOid(index, AccessShareLock);
+	scan = systable_beginscan(relation, index, index_is_usable(index), NULL,
 							  attnum == 0 ? 0 : 1, &key);
 	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
 	{
@@ -397,6 +430,8 @@ scan(Oid catalog, int attnum, Datum value)
 		rules = lappend(rules, rule);
 	}
 	systable_endscan(scan);
+	if (OidIsValid(index))
+		UnlockRelationOid(index, AccessShareLock);
 	table_close(relation, AccessShareLock);
 	return rules;
 }
