@@ -393,7 +393,7 @@ MUTANTS = mutants_merge.MUTANTS + [
      "	return is_entry(text) and not before(sub(text, 1, 24), version)", "	return is_entry(text)",
      ["Released.test_goes_for_a_later_commit"]),
     ("versions of removals are not looked at",
-     "	if versions and find(concat(args, '', 3), '[^0-9a-f]') then", "	if false then",
+     "	if versions and not find(concat(args, '', 3), '^[0-9a-f]*$') then", "	if false then",
      ["Released.test_arguments"]),
     ("lengths of versions of removals are not looked at",
      "		if #args[i] ~= 24 then\n			need_version('version', args[i])\n		end\n", "",
