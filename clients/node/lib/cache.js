@@ -1,13 +1,15 @@
 'use strict';
 // Guarded reads: from the near cache, then from Redis, then from PostgreSQL.
 const { randomUUID } = require('node:crypto');
-const { setTimeout: sleep } = require('node:timers/promises');
+const { setImmediate: nextTurn, setTimeout: sleep } = require('node:timers/promises');
+const { Holder } = require('./holder');
 const { tagIndex } = require('./keys');
 const { Lock } = require('./lock');
-const { ANY_TAG, Near } = require('./near');
+const { MergeUnknown, Merger, json, wordsOf } = require('./merge');
+const { ANY_TAG, Near, evict } = require('./near');
 const { checkInteger, withDefaults } = require('./options');
-const { hasOwnView, load, lookUpServer, select } = require('./postgres');
-const { Redis, messageOf } = require('./redis');
+const { hasOwnView, load, lookUpServer, mayBeInTransaction, select } = require('./postgres');
+const { Redis, isReply, messageOf } = require('./redis');
 
 /** @import * as api from './index' */
 /** @import { Copy } from './near' */
@@ -15,6 +17,17 @@ const { Redis, messageOf } = require('./redis');
  * With the near cache's generation at the time when PostgreSQL was asked.
  * @typedef {import('./postgres').Server & {generation: number}} Server
  */
+
+// Ends the replies for a key with merge rules, which changes without events.
+const MERGING = 'merging';
+// Hits do not return to the event loop, so a loop of them would keep invalidations, and with
+// them writers, waiting.
+const HITS_IN_A_TURN = 1024;
+
+/** @param {unknown} key */
+function checkKey(key) {
+  if (typeof key !== 'string') throw new TypeError(`a key must be a string, not ${typeof key}`);
+}
 
 /**
  * The copy in Redis' reply, if there is one and it is new enough.
@@ -25,7 +38,8 @@ function cached(reply, { minVersion }) {
   const value = reply[0] === 'hit' ? reply[1] : null;
   const [lo, , applied] = reply.slice(value === null ? 1 : 2);
   const version = lo > applied ? lo : applied;
-  return version >= (minVersion ?? '') ? { value, version } : null;
+  if (version < (minVersion ?? '')) return null;
+  return { value, version: reply.at(-1) === MERGING ? '' : version };
 }
 
 /** @implements {api.Cache} */
@@ -34,6 +48,12 @@ class Cache {
   #database;
   #settings;
   #near;
+  #holder;
+  #merger;
+  #follows = false; // Has a key been read that needs the stream?
+  #hits = 0;
+  /** Until when, by key. @type {Map<string, number>} */
+  #queued = new Map();
   /** @type {Server | null} */
   #server = null;
   #nextLookup = 0;
@@ -51,19 +71,28 @@ class Cache {
     this.#redis = new Redis(redis, this.#settings.timeout);
     this.#database = database;
     this.#near = new Near(this.#redis, this.#settings);
+    this.#holder = new Holder(this.#redis, this.#settings);
+    this.#merger = new Merger(this.#redis);
     // Without a listener, node-redis ends the process when it loses its connection.
     this.#redis.client.on('error', this.#onError);
   }
 
   /** @param {string} key @param {api.ReadOptions} options */
   async get(key, options = {}) {
-    return this.#read(key, [ANY_TAG], options, async (server) => {
-      const reply = server && await this.#fcall('mlc_peek', [key], server.namespace, 1);
+    if ((this.#settings.hold || options.near) && options.minVersion === undefined) {
+      const held = this.#holder.hold.hit(key);
+      if (held && !mayBeInTransaction(this.#database)) return this.#serve(held);
+    }
+    return this.#get(key, options);
+  }
+
+  /** @param {string} key @param {api.ReadOptions} options */
+  #get(key, options) {
+    return this.#read(key, [ANY_TAG], options, async (server, reply) => {
+      reply ??= server && await this.#fcall('mlc_peek', [key], server.namespace, 1);
       const copy = cached(reply, options);
       if (copy) return reply[5]?.length > 1 ? { ...copy, tags: [ANY_TAG] } : copy;
-      const value = await select(
-        this.#database, 'mlcache.get($1, min_version => $2)', key, options.minVersion);
-      return { value, version: '' };
+      return this.#select(key, options);
     });
   }
 
@@ -73,11 +102,18 @@ class Cache {
     if (typeof options.tags === 'string') throw new TypeError('tags must be an array of strings');
     if (ttl !== undefined) checkInteger('ttl', ttl);
     const tags = [...options.tags ?? []];
-    return this.#read(key, tags, options, async (server) => {
+    return this.#read(key, tags, options, async (server, reply) => {
       const token = randomUUID();
-      const reply = server && await this.#ask(server, key, token, tags, ttl ?? 0);
+      if (server && !cached(reply, options)) {
+        reply = await this.#ask(server, key, token, tags, ttl ?? 0);
+      }
       const copy = cached(reply, options);
       if (copy) return { ...copy, tags };
+      if (server && reply?.at(-1) === MERGING) {
+        // The loader would miss the changes that are not in the table yet.
+        if (reply[0] === 'lease') await this.#giveBack(server, key, token);
+        return this.#select(key, options);
+      }
       if (!server || reply?.[0] !== 'lease') {
         return { value: (await load(this.#database, loader, params, false)).value, version: '' };
       }
@@ -89,10 +125,24 @@ class Cache {
           life === Infinity ? 0 : life, reply[1], bound, Number(value === null), server.namespace);
         return { value, version: filled ? reply[1] : '', tags };
       } finally {
-        // Cuts the lease to 1 ms, so that nobody waits for a fill that will not come.
-        if (!filled) await this.#fcall('mlc_get', [key], token, 1, server.namespace);
+        if (!filled) await this.#giveBack(server, key, token);
       }
     });
+  }
+
+  /** @param {string} key @param {api.Changes} changes */
+  async merge(key, changes) {
+    checkKey(key);
+    const [words, document] = [wordsOf(changes), json(changes)];
+    // Redis has no word for NULL, and cannot roll back.
+    if (!Object.values(changes).includes(null) && !mayBeInTransaction(this.#database)) {
+      if (await this.#offer(key, words)) return 'redis';
+    }
+    await select(this.#database, 'mlcache.merge($1, $2::jsonb)', key, document);
+    // Redis does not see PostgreSQL's queue, so it is passed by until the flusher has come.
+    this.#queued.set(key, performance.now() + this.#settings.queueTime);
+    evict(this.#queued, this.#settings.nearSize, (oldest) => this.#queued.delete(oldest));
+    return 'postgres';
   }
 
   /** @returns {Promise<string>} */
@@ -117,19 +167,64 @@ class Cache {
   }
 
   async close() {
-    await this.#near.close();
+    await Promise.all([this.#near.close(), this.#holder.close(), this.#merger.close()]);
     this.#redis.client.off('error', this.#onError);
   }
 
   /**
-   * Puts the near cache before read(), which gets no server if it must bypass Redis.
+   * Returns false only where it is certain that Redis has not taken the change.
+   * @param {string} key @param {string[]} words
+   */
+  async #offer(key, words) {
+    const { namespace, cluster } = this.#server ?? await this.#lookUp();
+    if (this.#isAway()) return false;
+    try {
+      const reply = await this.#merger.send(key, namespace, words);
+      this.#answered(reply);
+      return reply === 'ok';
+    } catch (error) {
+      if (messageOf(error).startsWith('MLCARG')) throw new RangeError(messageOf(error));
+      // The driver mends its map of the slots only for commands that it routes itself.
+      if (cluster) await this.#fcall('mlc_peek', [key], namespace);
+      this.#failed('merging without Redis', error);
+      if (error instanceof MergeUnknown) throw error;
+      return false;
+    }
+  }
+
+  /** @param {string} key @param {api.ReadOptions} options @returns {Promise<Copy>} */
+  async #select(key, { minVersion }) {
+    const value = await select(this.#database, 'mlcache.get($1, min_version => $2)', key, minVersion);
+    return { value, version: '' };
+  }
+
+  /**
+   * Cuts the lease to 1 ms, so that nobody waits for a fill that will not come.
+   * @param {Server} server @param {string} key @param {string} token
+   */
+  #giveBack(server, key, token) {
+    return this.#fcall('mlc_get', [key], token, 1, server.namespace);
+  }
+
+  /** @param {Copy} copy */
+  #serve({ value }) {
+    this.#hits = (this.#hits + 1) % HITS_IN_A_TURN;
+    return this.#hits === 0 ? nextTurn(value) : value;
+  }
+
+  /**
+   * Puts the near cache before read(), which gets no server if it must bypass Redis, and
+   * mlc_peek's reply if that has been asked for already.
    * @param {string} key @param {string[]} tags @param {api.LoadOptions} options
-   * @param {(server: Server | null) => Promise<Copy>} read
+   * @param {(server: Server | null, reply?: any) => Promise<Copy>} read
    */
   async #read(key, tags, { minVersion = null, near, ttl }, read) {
-    if (typeof key !== 'string') throw new TypeError(`a key must be a string, not ${typeof key}`);
+    checkKey(key);
     if (minVersion !== null && !/^[0-9a-f]{24}$/.test(minVersion)) {
       throw new RangeError('minVersion must be 24 lower-case hex digits, as from version()');
+    }
+    if (this.#queued.size > 0 && performance.now() < (this.#queued.get(key) ?? 0)) {
+      return (await this.#select(key, { minVersion })).value;
     }
     if (await hasOwnView(this.#database)) return (await read(null)).value;
     let server = this.#server;
@@ -137,13 +232,51 @@ class Cache {
     if (!server || (near && server.generation !== this.#near.generation)) {
       server = await this.#lookUp();
     }
-    // Events name the key as Redis got it, where half a surrogate pair is U+FFFD.
-    const line = near && !/\p{Surrogate}/u.test(key) ? this.#nearLine(server, key, tags) : null;
-    if (line?.copy && line.copy.version >= (minVersion ?? '')) return line.copy.value;
-    const copy = await read(server);
-    const life = Math.min(this.#life(copy.value, ttl), this.#settings.nearTtl);
-    if (line) this.#near.keep(key, line, copy, life);
+    // Invalidations name the key as Redis got it, where half a surrogate pair is U+FFFD.
+    const keeps = (near || this.#settings.hold) && !/\p{Surrogate}/u.test(key);
+    if (keeps && server.cluster) {
+      this.#warn('the near cache is off: it needs a server that is no cluster');
+    }
+    if (!keeps || server.cluster) return (await read(server)).value;
+    const held = this.#holder.hold.hit(key);
+    if (held && held.version >= (minVersion ?? '')) return this.#serve(held);
+    const line = near && this.#follows ? this.#nearLine(server, key, tags) : null;
+    if (line?.copy && line.copy.version >= (minVersion ?? '')) return this.#serve(line.copy);
+    const { kind, reply } = await this.#peekAndHold(server, key);
+    const copy = await read(server, reply);
+    if (kind === 'eventual' && line) {
+      this.#near.keep(key, line, copy, Math.min(this.#life(copy.value, ttl), this.#settings.nearTtl));
+    } else if (kind === 'eventual' && near && !this.#follows) {
+      this.#follows = true;
+      this.#nearLine(server, key, tags);
+    }
     return copy.value;
+  }
+
+  /**
+   * Returns how the key may be kept, and mlc_peek's reply. Keeps a strong key's copy.
+   * @param {Server} server @param {string} key
+   */
+  async #peekAndHold({ namespace }, key) {
+    const { hold } = this.#holder;
+    const [asked, ticket] = [performance.now(), hold.ticket(key)];
+    let held = null;
+    try {
+      const answer = await this.#fcall('mlc_near_peek', [key], namespace, hold.id);
+      if (!answer) return { kind: 'no' };
+      const [kind, ttl, reply] = answer;
+      this.#answered(reply[0]);
+      const copy = cached(reply, {});
+      if (kind === 'held' && copy?.version) {
+        const life = Math.min(Number(ttl) || Infinity, this.#settings.nearTtl);
+        held = { value: copy.value, version: copy.version, expires: asked + life };
+      } else if (kind === 'no' && copy?.version) {
+        this.#holder.keepRunning(namespace);
+      }
+      return { kind, reply };
+    } finally {
+      hold.redeem(key, ticket, held);
+    }
   }
 
   /** @param {string | null} value */
@@ -153,11 +286,9 @@ class Cache {
 
   /** @param {Server} server @param {string} key @param {string[]} tags */
   #nearLine(server, key, tags) {
-    if (!server.cluster) {
-      this.#near.keepRunning(server.namespace);
-      if (server.stream) return this.#near.line(key, tags, server.generation);
-    }
-    this.#warn('the near cache is off: it needs a server with a stream, and no cluster');
+    this.#near.keepRunning(server.namespace);
+    if (server.stream) return this.#near.line(key, tags, server.generation);
+    this.#warn('the near cache keeps strong keys only: others need a server with a stream');
     return null;
   }
 
@@ -190,25 +321,40 @@ class Cache {
    * @param {string} name @param {string[]} keys @param {(string | number)[]} args
    */
   async #fcall(name, keys, ...args) {
-    if (this.#awayUntil) {
-      if (performance.now() < this.#awayUntil) return null;
-      this.#awayUntil = performance.now() + this.#settings.retryAfter; // one read tries
-    }
-    let reply;
+    if (this.#isAway()) return null;
     try {
-      reply = await this.#redis.fcall(name, keys, ...args);
+      const reply = await this.#redis.fcall(name, keys, ...args);
+      this.#answered(reply[0]);
+      return reply;
     } catch (error) {
-      const message = messageOf(error);
-      const answered = /^[A-Z]{3,} /.test(message); // Redis' errors begin with a code
-      this.#awayUntil = answered ? 0 : performance.now() + this.#settings.retryAfter;
-      if (message.startsWith('MLCARG') && name !== 'mlc_fill') throw new RangeError(message);
-      this.#onError(error);
+      if (messageOf(error).startsWith('MLCARG') && name !== 'mlc_fill') {
+        this.#awayUntil = 0;
+        throw new RangeError(messageOf(error));
+      }
+      const onlyNear = name === 'mlc_near_peek' && isReply(error);
+      this.#failed(onlyNear ? 'the near cache is off' : 'reading without Redis', error);
       return null;
     }
+  }
+
+  #isAway() {
+    if (!this.#awayUntil) return false;
+    if (performance.now() < this.#awayUntil) return true;
+    this.#awayUntil = performance.now() + this.#settings.retryAfter; // one call tries
+    return false;
+  }
+
+  /** @param {string} word */
+  #answered(word) {
     this.#awayUntil = 0;
     // A restored database has another namespace.
-    if (reply[0] === 'unarmed' && performance.now() >= this.#nextLookup) this.#server = null;
-    return reply;
+    if (word === 'unarmed' && performance.now() >= this.#nextLookup) this.#server = null;
+  }
+
+  /** @param {string} what @param {unknown} error */
+  #failed(what, error) {
+    this.#awayUntil = isReply(error) ? 0 : performance.now() + this.#settings.retryAfter;
+    this.#warn(`${what}: ${messageOf(error)}`);
   }
 
   /** @param {string} message */

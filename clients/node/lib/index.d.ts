@@ -23,7 +23,11 @@ export interface Options {
   patience?: number;
   /** How long it is remembered that a loader found nothing (30000). */
   negativeTtl?: number;
-  /** How many keys the near cache holds (10000). */
+  /** How long reads of a key go to PostgreSQL after merge() has left a change of it there (5000). */
+  queueTime?: number;
+  /** Whether every read of a strong key keeps a copy in this process, as with near (false). */
+  hold?: boolean;
+  /** How many strong keys the near cache keeps, and how many others (10000). */
   nearSize?: number;
   /** How long the near cache keeps a copy (60000). */
   nearTtl?: number;
@@ -36,7 +40,7 @@ export interface Options {
 export interface ReadOptions {
   /** What version() returned. The value is no older. */
   minVersion?: string | null;
-  /** Keeps a copy in this process. Do not use it for strong rules. */
+  /** Keeps a copy in this process. That of a strong key is never stale. */
   near?: boolean;
 }
 
@@ -51,6 +55,13 @@ export interface LoadOptions extends ReadOptions {
 
 /** A query for one value, or a function that reads through the connection it is given. */
 export type Loader = string | ((connection: Database) => Promise<string | null> | string | null);
+
+/** Pass a decimal as a string to keep all its digits. */
+export type Operand = string | number | bigint | boolean | Date | null
+  | readonly Operand[] | ReadonlySet<Operand> | { readonly [name: string]: Operand };
+
+/** For each column, an operand of its merge rule. */
+export type Changes = Readonly<Record<string, Operand>>;
 
 export interface LockOptions {
   /** How long the lock lasts unless it is renewed (30000). */
@@ -92,6 +103,12 @@ export class Cache {
   get(key: string, options?: ReadOptions): Promise<string | null>;
   /** Like get(), but a miss is loaded by the application, under a lease. */
   getOrLoad(key: string, loader: Loader, options?: LoadOptions): Promise<string | null>;
+  /**
+   * Changes columns of the key's row by their merge rules, and says who took the change. That
+   * is Redis if it can, and PostgreSQL otherwise or inside a transaction. Throws MergeUnknown
+   * if Redis' answer is lost: the change is never sent twice.
+   */
+  merge(key: string, changes: Changes): Promise<'redis' | 'postgres'>;
   /** Returns a minVersion with which reads see everything committed so far. */
   version(): Promise<string>;
   /** Has the key removed from every cache once the transaction commits. */
@@ -114,6 +131,9 @@ export type KeyValue = string | number | bigint | boolean | Date | Uint8Array;
  * a missing value, or one whose spelling is not known.
  */
 export function key(template: string, values: Readonly<Record<string, KeyValue>>): string;
+
+/** Redis was sent the change and did not answer. Sending it again may double it. */
+export class MergeUnknown extends Error {}
 
 /** What can go wrong with a lock while both servers answer. */
 export class LockError extends Error {}

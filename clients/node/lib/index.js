@@ -3,5 +3,6 @@
 const { Cache } = require('./cache');
 const { key } = require('./keys');
 const { Deadlock, LockError, LockLost, LockTimeout } = require('./lock');
+const { MergeUnknown } = require('./merge');
 
-module.exports = { Cache, Deadlock, LockError, LockLost, LockTimeout, key };
+module.exports = { Cache, Deadlock, LockError, LockLost, LockTimeout, MergeUnknown, key };

@@ -60,4 +60,4 @@ function tagIndex(tag, member, { namespace, cluster }) {
   return cluster ? `mlc:state:{${slotNumber(slot(member))}}${name}` : `mlc:${name}`;
 }
 
-module.exports = { key, tagIndex };
+module.exports = { key, slot, tagIndex };

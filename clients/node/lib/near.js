@@ -12,7 +12,7 @@ const { messageOf } = require('./redis');
 /**
  * @typedef {object} Copy
  * @property {string | null} value
- * @property {string} version It is no older than this. Empty if Redis does not hold it.
+ * @property {string} version It is no older than this. Empty if it must not be kept.
  * @property {readonly string[]} [tags]
  */
 /**
@@ -30,6 +30,18 @@ function fields(pairs) {
   const result = {};
   for (let i = 0; i < pairs.length; i += 2) result[pairs[i]] = pairs[i + 1];
   return result;
+}
+
+/**
+ * The oldest go in a batch, since finding a Map's first key steps over all deleted ones.
+ * @param {Map<string, unknown>} map @param {number} size @param {(key: string) => void} drop
+ */
+function evict(map, size, drop) {
+  if (map.size <= size) return;
+  for (const key of map.keys()) {
+    if (map.size <= Math.ceil(size * 0.95)) break;
+    drop(key);
+  }
 }
 
 class Near {
@@ -85,17 +97,8 @@ class Near {
     this.#drop(key);
     this.#lines.set(key, line);
     for (const tag of line.tags) this.#tagged.set(tag, (this.#tagged.get(tag) ?? new Set()).add(key));
-    if (this.#lines.size > this.settings.nearSize) this.#evict();
+    evict(this.#lines, this.settings.nearSize, (oldest) => this.#drop(oldest));
     return line;
-  }
-
-  /** The oldest go in a batch, since finding a Map's first key steps over all deleted ones. */
-  #evict() {
-    const stay = Math.ceil(this.settings.nearSize * 0.95);
-    for (const key of this.#lines.keys()) {
-      if (this.#lines.size <= stay) break;
-      this.#drop(key);
-    }
   }
 
   /** @param {string} key */
@@ -183,4 +186,4 @@ class Near {
   }
 }
 
-module.exports = { ANY_TAG, Near };
+module.exports = { ANY_TAG, Near, evict };

@@ -11,6 +11,8 @@ const DEFAULTS = {
   lease: 5000,
   patience: 1000,
   negativeTtl: 30000,
+  queueTime: 5000,
+  hold: false,
   nearSize: 10000,
   nearTtl: 60000,
   nearSilence: 1000,
@@ -29,7 +31,7 @@ function withDefaults(options) {
   const given = Object.entries(options).filter(([, value]) => value !== undefined);
   for (const [name, value] of given) {
     if (!Object.hasOwn(DEFAULTS, name)) throw new TypeError(`there is no option ${name}`);
-    if (name !== 'server' && name !== 'onWarning') {
+    if (!['server', 'hold', 'onWarning'].includes(name)) {
       checkInteger(name, value, name === 'retryAfter' || name === 'patience' ? 0 : 1);
     }
   }

@@ -84,4 +84,4 @@ async function load(database, loader, params, toFill) {
   });
 }
 
-module.exports = { hasOwnView, isPool, load, lookUpServer, select };
+module.exports = { hasOwnView, isPool, load, lookUpServer, mayBeInTransaction, select };

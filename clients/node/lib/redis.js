@@ -1,6 +1,7 @@
 'use strict';
 // One way to talk to ioredis and node-redis. Both hold commands back for as long as Redis is
 // away, so every command gets a deadline here.
+const { slot } = require('./keys');
 
 /** A reply of RESP2 or RESP3 as arrays, strings and numbers. @param {any} reply @returns {any} */
 function plain(reply) {
@@ -13,7 +14,11 @@ function plain(reply) {
 /** @param {unknown} error */
 const messageOf = (error) => (error instanceof Error && error.message) || String(error);
 
+/** Redis' own errors begin with a code. @param {unknown} error */
+const isReply = (error) => /^[A-Z]{3,} /.test(messageOf(error));
+
 class Redis {
+  #onEnd = () => {};
   #peeksReadOnly = false; // ACLs may allow only one of FCALL and FCALL_RO.
 
   /** @param {any} client @param {number} timeout */
@@ -63,8 +68,9 @@ class Redis {
   /** @param {Promise<unknown>} answer */
   #inTime(answer) {
     return new Promise((resolve, reject) => {
-      const timer = setTimeout(
-        () => reject(new Error(`Redis did not answer within ${this.timeout} ms`)), this.timeout);
+      // After a blocked event loop, timers run before an answer that has long been there is read.
+      const timer = setTimeout(() => setImmediate(
+        reject, new Error(`Redis did not answer within ${this.timeout} ms`)), this.timeout);
       answer.then(resolve, reject).finally(() => clearTimeout(timer));
     });
   }
@@ -74,20 +80,80 @@ class Redis {
    * @param {(link: Redis) => Promise<void>} work
    */
   async withLink(work) {
-    if (!this.client.duplicate) throw new TypeError('this kind of client cannot be duplicated');
-    const client = this.isIoredis
-      ? this.client.duplicate({ lazyConnect: true, retryStrategy: null })
-      : this.client.duplicate({
-        socket: { ...this.client.options?.socket, reconnectStrategy: false },
-      });
-    client.on('error', () => {}); // The command under way fails with it.
+    const link = await this.openLink(await this.master(''));
+    try {
+      await work(link);
+    } finally {
+      await link.#disconnect();
+    }
+  }
+
+  /** The driver's client for the one server that has the key. @param {string} key */
+  async master(key) {
+    const { client } = this;
+    if ('getSlotMaster' in client) {
+      return this.#inTime(Promise.resolve(client.nodeClient(client.getSlotMaster(slot(key)))));
+    }
+    if ('getSentinelNode' in client) {
+      // No public call tells with which options a Sentinel client reaches its master.
+      return this.#inTime(client._execute(false, (/** @type {unknown} */ master) => master));
+    }
+    if (!client.isCluster) return client;
+    if (client.status !== 'ready') await this.send(['ping']);
+    return client.nodes().find((/** @type {any} */ { options }) =>
+      `${options.host}:${options.port}` === client.slots[slot(key)]?.[0]);
+  }
+
+  /** Opens a link: another connection to a master, which never reconnects. @param {any} master */
+  async openLink(master) {
+    if (!master?.duplicate) throw new Error('the driver has no client for the master');
+    const client = master.duplicate(this.isIoredis
+      ? { lazyConnect: true, retryStrategy: null }
+      : { socket: { ...master.options?.socket, reconnectStrategy: false } });
+    const link = new Redis(client, this.timeout);
+    // The commands under way fail with the error.
+    client.on('error', () => link.#onEnd()).on('end', () => link.#onEnd());
     try {
       await this.#inTime(client.connect());
-      await work(new Redis(client, this.timeout));
-    } finally {
-      if (this.isIoredis || client.isOpen) await (client.destroy ?? client.disconnect).call(client);
+    } catch (error) {
+      await link.#disconnect();
+      throw error;
     }
+    return link;
+  }
+
+  // The methods below are for links.
+
+  /** @param {() => void} listener */
+  onEnd(listener) {
+    this.#onEnd = listener;
+  }
+
+  /** @param {string} channel @param {(message: string) => void} listener */
+  subscribe(channel, listener) {
+    const { client } = this;
+    if (!this.isIoredis) return this.#inTime(client.subscribe(channel, listener));
+    client.on('message', (/** @type {string[]} */ ...args) => listener(args[1]));
+    return this.#inTime(client.subscribe(channel));
+  }
+
+  /** Lets the process end while the link is idle. */
+  unref() {
+    (this.isIoredis ? this.client.stream : this.client).unref();
+    return this;
+  }
+
+  /** Ends the link when the commands under way have had their answers, or their time. */
+  async retire() {
+    this.#onEnd();
+    await Promise.allSettled([this.send(['ping'])]);
+    await this.#disconnect();
+  }
+
+  async #disconnect() {
+    const { client } = this;
+    if (this.isIoredis || client.isOpen) await (client.destroy ?? client.disconnect).call(client);
   }
 }
 
-module.exports = { Redis, messageOf };
+module.exports = { Redis, isReply, messageOf };

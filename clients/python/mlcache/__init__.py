@@ -9,7 +9,8 @@ from ._asyncio import AsyncCache, AsyncLock
 from ._blocking import Cache, Lock
 from ._keys import key
 from ._locks import Deadlock, LockError, LockLost, LockTimeout
+from ._merge import MergeUnknown
 from ._options import Options
 
 __all__ = ["AsyncCache", "AsyncLock", "Cache", "Deadlock", "Lock", "LockError", "LockLost",
-           "LockTimeout", "Options", "key"]
+           "LockTimeout", "MergeUnknown", "Options", "key"]

@@ -1,14 +1,19 @@
 """The interface for asyncio: AsyncCache and AsyncLock."""
 import asyncio
 import contextlib
-from typing import Any, AsyncIterator, Awaitable, Callable, Coroutine, Sequence
+from typing import Any, AsyncIterator, Awaitable, Callable, Mapping, Sequence
 
-from redis.asyncio import Redis
+from redis.asyncio import ConnectionPool, Redis
 
-from ._io import Argument, Params, columns, is_pool, plain, timeout_of, timeouts
+from ._io import (PURPOSE, REDIS_ERRORS, Argument, Job, Params, Receive, Unsent, columns, is_pool,
+                  plain, published, timeout_of, timeouts)
 from ._locks import BaseLock
+from ._merge import Taker, merge
 from ._options import Options
 from ._reader import Reader
+
+# Hits do not suspend, so a loop of them would keep invalidations, and with them writers, waiting.
+READS_IN_A_TURN = 256
 
 
 class AsyncIo:
@@ -19,10 +24,52 @@ class AsyncIo:
         self.timeout = timeout_of(self.client)
         self.database = database
         self.own_connection: Any = None if is_pool(database) else database
-        self.task: asyncio.Task[None] | None = None
+        self.node_pools: dict[str, Any] = {}
+        self.forget_jobs()
 
     async def redis(self, *command: Argument) -> Any:
         return plain(await self.client.execute_command(*command))
+
+    @contextlib.asynccontextmanager
+    async def link(self, key: str = "") -> AsyncIterator[Any]:
+        try:
+            pool = await self._pool(key)
+            link = await pool.get_connection(*PURPOSE)
+        except REDIS_ERRORS as error:
+            raise Unsent(str(error)) from error
+        try:
+            yield link
+        except BaseException:
+            await link.disconnect()     # else its next user might get our replies
+            raise
+        finally:
+            await pool.release(link)
+
+    async def send(self, link: Any, *command: Argument) -> None:
+        await link.send_command(*command, check_health=False)
+
+    async def reply(self, link: Any) -> Any:
+        return plain(await link.read_response())
+
+    async def _pool(self, key: str) -> Any:
+        if not hasattr(self.client, "get_node_from_key"):
+            return self.client.connection_pool
+        node = (await self.client.initialize()).get_node_from_key(key)
+        if node.name not in self.node_pools:    # the nodes of a cluster have no pool to lend
+            self.node_pools[node.name] = ConnectionPool(
+                connection_class=node.connection_class, **node.connection_kwargs)
+        return self.node_pools[node.name]
+
+    @contextlib.asynccontextmanager
+    async def subscription(self, channel: str) -> AsyncIterator[Receive]:
+        async def receive(seconds: float) -> str | None:
+            return published(await link.get_message(timeout=seconds))
+
+        async with self.client.pubsub() as link:
+            await link.subscribe(channel)
+            if not await link.get_message(timeout=self.timeout):
+                raise TimeoutError("Redis did not confirm the subscription")
+            yield receive
 
     @contextlib.asynccontextmanager
     async def connection(self) -> AsyncIterator[Any]:
@@ -43,13 +90,17 @@ class AsyncIo:
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
 
-    def keep_running(self, job: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        if self.task is None or self.task.done():
-            self.task = asyncio.create_task(job(), name="mlcache")
+    def keep_running(self, job: Job) -> None:
+        if job not in self.tasks or self.tasks[job].done():
+            self.tasks[job] = asyncio.create_task(job(), name="mlcache")
+
+    def forget_jobs(self) -> None:
+        self.tasks: dict[Job, asyncio.Task[None]] = {}
 
     async def close(self) -> None:
-        if self.task:
-            await self.task
+        await asyncio.gather(*self.tasks.values())
+        for pool in self.node_pools.values():
+            await pool.disconnect()
         if self.owns_client:
             await self.client.connection_pool.disconnect()
 
@@ -87,16 +138,33 @@ class AsyncCache:
     def __init__(self, redis: object, database: object, options: Options = Options()) -> None:
         self._io = AsyncIo(redis, database, options.timeout)
         self._reader = Reader(self._io, options)
+        self._holds = options.hold
+        self._reads = 0
 
     async def get(self, key: str, *, min_version: str | None = None,
                   near: bool = False) -> str | None:
+        self._reads += 1
+        if self._reads >= READS_IN_A_TURN:
+            await self._give_way()
+        if (near or self._holds) and min_version is None and (copy := self._reader.holder.hit(key)):
+            return copy[0]
         return await self._reader.get(key, min_version, near)
 
     async def get_or_load(self, key: str, loader: str | Callable[[Any], Awaitable[str | None]],
                           params: Params = None, *, tags: Sequence[str] = (),
                           ttl: float | None = None, min_version: str | None = None,
                           near: bool = False) -> str | None:
+        self._reads += 1
+        if self._reads >= READS_IN_A_TURN:
+            await self._give_way()
         return await self._reader.get_or_load(key, loader, params, tags, ttl, min_version, near)
+
+    async def _give_way(self) -> None:
+        self._reads = 0
+        await asyncio.sleep(0)
+
+    async def merge(self, key: str, changes: Mapping[str, object]) -> Taker:
+        return await merge(self._reader, key, changes)
 
     async def version(self) -> str:
         return await self._reader.version()
@@ -112,7 +180,7 @@ class AsyncCache:
         return AsyncLock(self._io, name, ttl, wait, shared, owner)
 
     async def close(self) -> None:
-        self._reader.near.closed = True
+        await self._reader.close()
         await self._io.close()
 
     async def __aenter__(self) -> "AsyncCache":

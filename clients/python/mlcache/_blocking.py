@@ -1,13 +1,17 @@
 """The blocking interface: Cache and Lock."""
+import atexit
 import contextlib
 import threading
 import time
-from typing import Any, AsyncIterator, Callable, Coroutine, Sequence, TypeVar, cast
+import weakref
+from typing import Any, AsyncIterator, Callable, Coroutine, Mapping, Sequence, TypeVar, cast
 
 from redis import Redis
 
-from ._io import Argument, Params, columns, is_pool, plain, timeout_of, timeouts
+from ._io import (PURPOSE, REDIS_ERRORS, Argument, Job, Params, Receive, Unsent, columns, is_pool,
+                  plain, published, timeout_of, timeouts)
 from ._locks import BaseLock
+from ._merge import Taker, merge
 from ._options import Options
 from ._reader import Reader
 
@@ -23,6 +27,16 @@ def run(coroutine: Coroutine[Any, Any, T]) -> T:
     raise RuntimeError("a blocking call was suspended")
 
 
+readers: weakref.WeakSet[Reader] = weakref.WeakSet()
+
+
+@atexit.register
+def give_holds_back() -> None:
+    """Writers would wait for a process that has ended without close()."""
+    for reader in list(readers):
+        run(reader.close())
+
+
 class BlockingIo:
     def __init__(self, redis: Any, database: Any, timeout: float) -> None:
         self.owns_client = isinstance(redis, str)
@@ -31,11 +45,48 @@ class BlockingIo:
         self.timeout = timeout_of(self.client)
         self.database = database
         self.own_connection: Any = None if is_pool(database) else database
-        self.thread: threading.Thread | None = None
-        self.starting = threading.Lock()
+        self.forget_jobs()
 
     async def redis(self, *command: Argument) -> Any:
         return plain(self.client.execute_command(*command))
+
+    @contextlib.asynccontextmanager
+    async def link(self, key: str = "") -> AsyncIterator[Any]:
+        try:
+            pool = self._pool(key)
+            link = pool.get_connection(*PURPOSE)
+        except REDIS_ERRORS as error:
+            raise Unsent(str(error)) from error
+        try:
+            yield link
+        except BaseException:
+            link.disconnect()     # else its next user might get our replies
+            raise
+        finally:
+            pool.release(link)
+
+    async def send(self, link: Any, *command: Argument) -> None:
+        link.send_command(*command, check_health=False)
+
+    async def reply(self, link: Any) -> Any:
+        return plain(link.read_response())
+
+    def _pool(self, key: str) -> Any:
+        client = self.client
+        if hasattr(client, "get_node_from_key"):
+            client = client.get_redis_connection(client.get_node_from_key(key))
+        return client.connection_pool
+
+    @contextlib.asynccontextmanager
+    async def subscription(self, channel: str) -> AsyncIterator[Receive]:
+        async def receive(seconds: float) -> str | None:
+            return published(link.get_message(timeout=seconds))
+
+        with self.client.pubsub() as link:
+            link.subscribe(channel)
+            if not link.get_message(timeout=self.timeout):
+                raise TimeoutError("Redis did not confirm the subscription")
+            yield receive
 
     @contextlib.asynccontextmanager
     async def connection(self) -> AsyncIterator[Any]:
@@ -56,18 +107,22 @@ class BlockingIo:
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)
 
-    def keep_running(self, job: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        thread = self.thread
+    def keep_running(self, job: Job) -> None:
+        thread = self.threads.get(job)
         if thread is None or not thread.is_alive():
             with self.starting:
-                if self.thread is thread:
+                if self.threads.get(job) is thread:
                     thread = threading.Thread(target=run, args=[job()], name="mlcache", daemon=True)
                     thread.start()
-                    self.thread = thread
+                    self.threads[job] = thread
+
+    def forget_jobs(self) -> None:
+        self.threads: dict[Job, threading.Thread] = {}
+        self.starting = threading.Lock()
 
     def close(self) -> None:
-        if self.thread:
-            self.thread.join()
+        for thread in list(self.threads.values()):
+            thread.join()
         if self.owns_client:
             self.client.connection_pool.disconnect()
 
@@ -113,13 +168,17 @@ class Cache:
     def __init__(self, redis: object, database: object, options: Options = Options()) -> None:
         self._io = BlockingIo(redis, database, options.timeout)
         self._reader = Reader(self._io, options)
+        self._holds = options.hold
+        readers.add(self._reader)
 
     def get(self, key: str, *, min_version: str | None = None, near: bool = False) -> str | None:
         """Returns the value of a rule's key or of mlcache.set(), or None if there is none.
 
         On a miss PostgreSQL loads and caches it as the rule says.  The value is no older than
-        min_version.  near keeps a copy in this process; do not use it for strong rules.
+        min_version.  near keeps a copy in this process; that of a strong key is never stale.
         """
+        if (near or self._holds) and min_version is None and (copy := self._reader.holder.hit(key)):
+            return copy[0]
         return run(self._reader.get(key, min_version, near))
 
     def get_or_load(self, key: str, loader: str | Callable[[Any], str | None],
@@ -132,6 +191,14 @@ class Cache:
         of its tags is invalidated.  Always name the same tags for a key.
         """
         return run(self._reader.get_or_load(key, loader, params, tags, ttl, min_version, near))
+
+    def merge(self, key: str, changes: Mapping[str, object]) -> Taker:
+        """Changes columns of the key's row by their merge rules, and says who took the change.
+
+        That is Redis if it can, and PostgreSQL otherwise or inside a transaction.  Raises
+        MergeUnknown if Redis' answer is lost: the change is never sent twice.
+        """
+        return run(merge(self._reader, key, changes))
 
     def version(self) -> str:
         """Returns a min_version with which reads see everything committed so far."""
@@ -152,7 +219,7 @@ class Cache:
 
     def close(self) -> None:
         """Stops the near cache.  Clients and connections that were passed in stay open."""
-        self._reader.near.closed = True
+        run(self._reader.close())
         self._io.close()
 
     def __enter__(self) -> "Cache":

@@ -5,16 +5,26 @@ they really wait.  The blocking Io never suspends, so there they run to their en
 step, without an event loop.
 """
 import logging
-from typing import Any, AsyncContextManager, Callable, Coroutine, Mapping, Protocol, Sequence
+from typing import (Any, AsyncContextManager, Awaitable, Callable, Coroutine, Mapping, Protocol,
+                    Sequence)
 
+import redis
 from redis.exceptions import RedisClusterException, RedisError
 
 REDIS_ERRORS = (RedisError, RedisClusterException, OSError)
+# Since redis-py 5.3, a pool warns if it is told what the connection is for.
+PURPOSE = () if getattr(redis, "VERSION")[:2] >= (5, 3) else ("FCALL",)
 
 Params = Sequence[object] | Mapping[str, object] | None
 Argument = str | bytes | int
+Job = Callable[[], Coroutine[Any, Any, None]]
+Receive = Callable[[float], Awaitable[str | None]]
 
 log = logging.getLogger("mlcache")
+
+
+class Unsent(RedisError):
+    """There was no connection to send the command on."""
 
 
 class Io(Protocol):
@@ -25,6 +35,21 @@ class Io(Protocol):
 
     async def redis(self, *command: Argument) -> Any:
         """Sends a command, and returns its reply as plain() makes it."""
+
+    def link(self, key: str = "") -> AsyncContextManager[Any]:
+        """Lends a connection to the key's master, which repeats no command.  May raise Unsent.
+
+        Read every reply, unless you leave by an exception.
+        """
+
+    async def send(self, link: Any, *command: Argument) -> None:
+        """Sends a command without waiting for its reply."""
+
+    async def reply(self, link: Any) -> Any:
+        """Returns the next reply as plain() makes it."""
+
+    def subscription(self, channel: str) -> AsyncContextManager[Receive]:
+        """Subscribes, and lends a function that waits so many seconds for the next message."""
 
     def connection(self) -> AsyncContextManager[Any]:
         """Lends a connection to PostgreSQL."""
@@ -38,8 +63,11 @@ class Io(Protocol):
     async def sleep(self, seconds: float) -> None:
         """Waits."""
 
-    def keep_running(self, job: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        """Starts the background job, unless it runs in this process."""
+    def keep_running(self, job: Job) -> None:
+        """Starts the background job, unless it runs."""
+
+    def forget_jobs(self) -> None:
+        """Is called after a fork, which leaves the jobs behind."""
 
 
 async def select(io: Io, query: str, *params: object) -> Sequence[Any]:
@@ -58,6 +86,11 @@ def plain(reply: Any) -> Any:
     return reply
 
 
+def published(message: Any) -> str | None:
+    """The text in what PubSub.get_message() has returned."""
+    return str(plain(message["data"])) if message and message["type"] == "message" else None
+
+
 def columns(row: Any) -> Sequence[Any]:
     """The values of a row, whether the connection makes tuples or dictionaries."""
     return tuple(row.values() if isinstance(row, Mapping) else row or ())
@@ -74,7 +107,16 @@ def is_pool(database: Any) -> bool:
 def in_transaction(connection: Any) -> bool:
     """Asks the driver, not the server.  Django's wrapper holds None until it has connected."""
     driver = getattr(connection, "connection", connection)
-    return driver is not None and not driver.closed and driver.info.transaction_status != 0
+    if driver is None:
+        return False
+    state = getattr(driver, "pgconn", None) or driver.info      # psycopg 3 is slow to make an info
+    return state.transaction_status != 0 and not driver.closed
+
+
+def awaits_commit(connection: Any) -> bool:
+    """Would a statement be part of a transaction that the application ends?"""
+    driver = getattr(connection, "connection", connection)
+    return driver is not None and (not driver.autocommit or in_transaction(connection))
 
 
 def timeouts(url: str, seconds: float) -> dict[str, Any]:

@@ -23,7 +23,7 @@ ANY_TAG = ""            # stands for tags whose names the reader does not know
 
 class Copy(NamedTuple):
     value: str | None
-    version: str = ""   # it is no older than this; empty if Redis does not hold it
+    version: str = ""   # it is no older than this; empty if it must not be kept
     tags: Sequence[str] = ()
 
 

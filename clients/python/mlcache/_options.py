@@ -19,8 +19,12 @@ class Options:
     """How long a reader waits for another one's load before it loads by itself."""
     negative_ttl: float = 30.0
     """How long it is remembered that a loader found nothing."""
+    queue_time: float = 5.0
+    """How long reads of a key go to PostgreSQL after merge() has left a change of it there."""
+    hold: bool = False
+    """Whether every read of a strong key keeps a copy in this process, as with near=True."""
     near_size: int = 10_000
-    """How many keys the near cache holds."""
+    """How many strong keys the near cache keeps, and how many others."""
     near_ttl: float = 60.0
     """How long the near cache keeps a copy."""
     near_silence: float = 1.0
@@ -28,7 +32,8 @@ class Options:
 
     def __post_init__(self) -> None:
         for name, value in vars(self).items():
-            if name != "server" and not (value == 0 and name in ("retry_after", "patience")):
+            may_be_zero = name in ("retry_after", "patience")
+            if name not in ("server", "hold") and not (may_be_zero and value == 0):
                 positive(name, value)
 
 

@@ -1,0 +1,83 @@
+'use strict';
+// Changes for write-back: how they are spelled, and how they are sent to Redis at most once.
+//
+// After a reconnect, ioredis and node-redis' Sentinel client repeat the commands that got no
+// answer, which would double a sum. So changes go over connections that never reconnect.
+const { isReply, messageOf } = require('./redis');
+
+/** @import { Redis } from './redis' */
+
+class MergeUnknown extends Error {
+  name = 'MergeUnknown';
+}
+
+/**
+ * Unlike JSON.stringify(), this takes a bigint, and turns nothing into null.
+ * @param {unknown} value @returns {string}
+ */
+function json(value) {
+  if (typeof value === 'bigint' || typeof value === 'boolean' || value === null) return `${value}`;
+  if (typeof value === 'string' || Number.isFinite(value)) return JSON.stringify(value);
+  if (value instanceof Date) return json(value.toISOString());
+  if (Array.isArray(value) || value instanceof Set) return `[${[...value].map(json)}]`;
+  if (!isRecord(value)) throw new TypeError(`cannot merge ${String(value)}`);
+  return `{${Object.entries(value).map((pair) => pair.map(json).join(':'))}}`;
+}
+
+/** @param {unknown} value @returns {value is object} */
+const isRecord = (value) => Object.prototype.toString.call(value) === '[object Object]';
+
+/**
+ * Columns and operands in turn, as PostgreSQL's operator ->> would take them out of the JSON.
+ * @param {unknown} changes @returns {string[]}
+ */
+function wordsOf(changes) {
+  const words = isRecord(changes) ? Object.entries(changes).flat().map(json) : [];
+  if (words.length === 0) {
+    throw new TypeError('changes must map one column or more to their operands');
+  }
+  return words.map((word) => (word[0] === '"' ? JSON.parse(word) : word));
+}
+
+class Merger {
+  /** By the driver's client of each master. @type {Map<unknown, Promise<Redis>>} */
+  #links = new Map();
+
+  /** @param {Redis} redis */
+  constructor(redis) {
+    this.redis = redis;
+  }
+
+  /**
+   * Returns Redis' answer. After any error but MergeUnknown, Redis has not taken the change.
+   * @param {string} key @param {string} namespace @param {string[]} words
+   */
+  async send(key, namespace, words) {
+    const link = await this.#link(await this.redis.master(key));
+    try {
+      return await link.fcall('mlc_merge', [key], namespace, ...words);
+    } catch (cause) {
+      const message = messageOf(cause);
+      if (!isReply(cause) || message.startsWith('READONLY')) link.retire();
+      if (isReply(cause)) throw cause;
+      throw new MergeUnknown(`Redis may or may not have the change of '${key}': ${message}`, { cause });
+    }
+  }
+
+  async close() {
+    await Promise.allSettled([...this.#links.values()].map(async (link) => (await link).retire()));
+  }
+
+  /** @param {unknown} master */
+  #link(master) {
+    const known = this.#links.get(master);
+    if (known) return known;
+    const opening = this.redis.openLink(master);
+    const forget = () => this.#links.get(master) === opening && this.#links.delete(master);
+    this.#links.set(master, opening);
+    opening.then((link) => link.unref().onEnd(forget), forget);
+    return opening;
+  }
+}
+
+module.exports = { MergeUnknown, Merger, json, wordsOf };

@@ -1,0 +1,82 @@
+"""Changes for write-back: to Redis if it takes them, else to PostgreSQL, and never to both."""
+import json
+from datetime import date, time
+from decimal import Decimal
+from typing import Literal, Mapping
+from uuid import UUID
+
+from redis.exceptions import AuthenticationError, BusyLoadingError, ReadOnlyError, ResponseError
+
+from ._io import REDIS_ERRORS, Unsent, awaits_commit, select
+from ._reader import Reader
+
+Taker = Literal["redis", "postgres"]
+
+
+class MergeUnknown(Exception):
+    """Redis was sent the change and did not answer.  Sending it again may double it."""
+
+
+async def merge(reader: Reader, key: str, changes: Mapping[str, object]) -> Taker:
+    if not isinstance(key, str):
+        raise TypeError(f"a key must be a string, not {type(key).__name__}")
+    if not isinstance(changes, Mapping) or not changes:
+        raise TypeError("changes must map one column or more to their operands")
+    words = [_operand(word) for pair in changes.items() for word in pair]
+    # Redis has no word for NULL, and cannot roll back.
+    if None not in changes.values() and not awaits_commit(reader.io.own_connection):
+        if await _offer(reader, key, words):
+            return "redis"
+    await select(reader.io, "SELECT mlcache.merge(%s, %s::jsonb)", key, _json(changes))
+    reader.note_queued(key)
+    return "postgres"
+
+
+async def _offer(reader: Reader, key: str, words: list[str]) -> bool:
+    """Returns False only where it is certain that Redis has not taken the change."""
+    server = reader.server or await reader.look_up()
+    if reader.is_away():
+        return False
+    try:
+        async with reader.io.link(key) as link:
+            await reader.io.send(link, "FCALL", "mlc_merge", 1, key, server.namespace, *words)
+            reply: str = await reader.io.reply(link)
+    except REDIS_ERRORS as error:
+        if str(error).startswith("MLCARG"):
+            raise ValueError(str(error)) from None
+        if server.cluster:
+            # The driver mends its map of the slots only for commands that it routes itself.
+            await reader.fcall("mlc_peek", 1, key, server.namespace)
+        reader.failed("merging without Redis", error)
+        if _is_refusal(error):
+            return False
+        raise MergeUnknown(f"Redis may or may not have the change of {key!r}: {error}") from error
+    reader.answered(reply)
+    return reply == "ok"
+
+
+def _is_refusal(error: Exception) -> bool:
+    # A connection from Sentinel turns READONLY into a ConnectionError.
+    return (isinstance(error, (Unsent, ResponseError, BusyLoadingError, AuthenticationError))
+            or isinstance(error.__context__, ReadOnlyError) and "previous master" in str(error))
+
+
+def _operand(value: object) -> str:
+    """The value as PostgreSQL's operator ->> would take it out of the JSON."""
+    text = _json(value)
+    return str(json.loads(text)) if text[0] == '"' else text
+
+
+def _json(value: object) -> str:
+    """Unlike json.dumps(), this keeps all digits of a Decimal."""
+    if isinstance(value, Mapping):
+        return "{%s}" % ",".join(f"{_json(str(k))}:{_json(v)}" for k, v in value.items())
+    if isinstance(value, (list, tuple, set, frozenset)):
+        return "[%s]" % ",".join(map(_json, value))
+    if isinstance(value, (Decimal, float)):
+        if not Decimal(value).is_finite():
+            raise ValueError(f"an operand must be finite, not {value}")
+        return str(value)
+    if isinstance(value, (date, time)):
+        value = value.isoformat()
+    return json.dumps(str(value) if isinstance(value, UUID) else value, ensure_ascii=False)
