@@ -1,6 +1,7 @@
 'use strict';
 // Makes the calls of conformance.py with the Node client: agent.js ioredis|node-redis.
 // Requests come with Python's names and in seconds.
+const fs = require('node:fs');
 const readline = require('node:readline');
 const { Cache, key } = require('mlcache');
 const pg = require('pg');
@@ -27,6 +28,7 @@ async function connect(address, username) {
 let redis, database, cache, locks, warnings;
 const agent = {
   async open(address, postgres, pool, user, options) {
+    delete options.retries; // ioredis needs no asking
     [locks, warnings] = [{}, []];
     database = pool ? new pg.Pool(postgres) : new pg.Client(postgres);
     if (!pool) await database.connect();
@@ -43,6 +45,20 @@ const agent = {
   byFunction: (name, text, options) => cache.getOrLoad(name,
     async (db) => (await db.query({ text, rowMode: 'array' })).rows[0]?.[0] ?? null, options),
   keyOfRow: async (template, query) => key(template, (await database.query(query)).rows[0]),
+  mergeRow: async (name, query) => cache.merge(name, (await database.query(query)).rows[0]),
+  async getUntil(name, word) {
+    while (!(await cache.get(name, { near: true })).includes(word));
+  },
+  // Blocks the event loop, and stops the steady clock, for as long as the file is there.
+  getAfterSuspend(name, flag) {
+    const now = performance.now.bind(performance);
+    const began = now();
+    fs.writeFileSync(flag, '');
+    while (fs.existsSync(flag)) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 10);
+    const missed = now() - began;
+    performance.now = () => now() - missed;
+    return cache.get(name, { near: true });
+  },
   newLock(handle, name, options) { locks[handle] = cache.lock(name, options); },
   onLock: (handle, method) => locks[handle][method](database),
   hold: (name, query) => cache.lock(name).hold(() => agent.sql(query)),

@@ -6,7 +6,10 @@ import asyncio
 import inspect
 import json
 import logging
+import os
+import pathlib
 import sys
+import time
 
 import mlcache
 import psycopg
@@ -27,7 +30,7 @@ class Agent(logging.Filter):
     def warnings(self):
         return self.logged
 
-    async def open(self, address, postgres, pool, user, **options):
+    async def open(self, address, postgres, pool, user, retries=False, **options):
         self.locks, self.logged = {}, []
         if pool:
             kind = psycopg_pool.AsyncConnectionPool if ASYNC else psycopg_pool.ConnectionPool
@@ -37,14 +40,19 @@ class Agent(logging.Filter):
             kind = psycopg.AsyncConnection if ASYNC else psycopg.Connection
             self.database = await done(kind.connect(
                 autocommit=True, row_factory=psycopg.rows.dict_row, **postgres))
-        self.cluster = isinstance(address, int) and (
+        self.client = isinstance(address, int) and (
             redis.asyncio if ASYNC else redis).RedisCluster("127.0.0.1", address, socket_timeout=30)
         url = f"unix://{user}:secret@{address}" if user else f"unix://{address}"
+        if retries:         # as redis-py 6 does by default
+            driver = redis.asyncio if ASYNC else redis
+            self.client = driver.Redis.from_url(
+                url, socket_timeout=600, retry=driver.retry.Retry(redis.backoff.NoBackoff(), 3),
+                retry_on_error=[redis.ConnectionError])
         self.cache = (mlcache.AsyncCache if ASYNC else mlcache.Cache)(
-            self.cluster or url, self.database, mlcache.Options(**options))
+            self.client or url, self.database, mlcache.Options(**options))
 
     async def end(self):
-        for thing in filter(None, (self.cache, self.database, self.cluster)):
+        for thing in filter(None, (self.cache, self.database, self.client)):
             await done(thing.close())
 
     async def sql(self, query):
@@ -67,6 +75,21 @@ class Agent(logging.Filter):
     async def key_of_row(self, template, query):
         cursor = await done(self.database.execute(query))
         return mlcache.key(template, **await done(cursor.fetchone()))
+
+    async def merge_row(self, key, query):
+        cursor = await done(self.database.execute(query))
+        return await done(self.cache.merge(key, await done(cursor.fetchone())))
+
+    async def get_until(self, key, word):
+        while word not in await done(self.cache.get(key, near=True)):
+            pass
+
+    def get_after_suspend(self, key, flag):
+        """Blocks the event loop for as long as the file is there."""
+        pathlib.Path(flag).touch()
+        while os.path.exists(flag):
+            time.sleep(0.01)
+        return self.cache.get(key, near=True)
 
     def new_lock(self, handle, name, **options):
         self.locks[handle] = self.cache.lock(name, **options)

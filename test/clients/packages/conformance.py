@@ -2,57 +2,10 @@
 
 With MLC_CLUSTER, the port of a node, the scenarios are those for a Redis Cluster.
 """
-import contextlib
-import json
 import os
-import re
-import unittest
 
-from rig import HERE, REDIS, Agent, Failed, Wire, applied, main, make_shop, sql, until
-
-CLIENTS = os.environ.get("MLC_CLIENTS", "blocking asyncio ioredis node-redis").split()
-CLUSTER = int(os.environ.get("MLC_CLUSTER", 0))
-WIRE = Wire()
-# No time runs out unless a test wants it to.
-TIMES = dict(timeout=600, lease=600, patience=600, retry_after=0, negative_ttl=600,
-             near_ttl=600, near_silence=600)
-
-
-class Scenario:
-    @classmethod
-    def setUpClass(cls):
-        cls.cache = Agent(cls.client)
-        cls.addClassCleanup(cls.cache.stop)
-
-    def open(self, pool=True, postgres={}, user=None, **options):
-        """Makes a cache, and a product whose name is "old"."""
-        applied("INSERT INTO product (name) VALUES ('old')")
-        self.number = sql("SELECT max(id) FROM product")
-        self.key, self.free = f"product:{self.number}", f"free:{self.number}"
-        self.query = f"SELECT row_to_json(p)::text FROM product p WHERE id = {self.number}"
-        self.change = f"UPDATE product SET name = 'new' WHERE id = {self.number}"
-        self.cache.open(CLUSTER or WIRE.path, postgres, pool, user, **{**TIMES, **options})
-        self.addCleanup(self.cache.end)
-
-    def readers(self):
-        return [lambda **o: self.cache.get(self.key, **o),
-                lambda **o: self.cache.by_query(self.key, self.query, **o),
-                lambda **o: self.cache.by_function(self.free, self.query, tags=["search"], **o)]
-
-    def all_read(self, name, **options):
-        self.assertEqual([json.loads(read(**options))["name"] for read in self.readers()],
-                         [name] * 3)
-
-    def fill(self, key, query, **options):
-        """Reads until Redis answers, as a second loader shows that is not run."""
-        def hit():
-            value = self.cache.by_query(key, query, **options)
-            with contextlib.suppress(Failed):
-                return self.cache.by_query(key, "SELECT 1 / 0", **options) == value
-        until(hit)
-
-    def fails(self, pattern, call, *args, **options):
-        self.assertRaisesRegex(Failed, pattern, call, *args, **options)
+from rig import REDIS, applied, main, sql, until
+from scenarios import CLUSTER, WIRE, Scenario, for_each_client, open_shop
 
 
 class Anywhere(Scenario):
@@ -110,16 +63,8 @@ class InCluster(Anywhere):
 
 
 class Reads(Scenario):
-    def allow(self, lines):
-        """Gives the user "app" the first so many of the manual's ACL lines."""
-        manual = (HERE.parents[2] / "docs/redis.md").read_text("utf-8")
-        REDIS.acl_deluser("app")
-        for line in re.findall("^ACL SETUSER app .*", manual, re.M)[:lines]:
-            REDIS.execute_command(*line.split())
-        return "app"
-
     def test_the_acls_of_the_manual_suffice(self):
-        self.open(pool=False, user=self.allow(5))
+        self.open(pool=False, user=self.allow())
         self.keep_near(self.readers()[1])
         applied(self.change)
         self.fill(self.key, self.query, tags=["search"])
@@ -255,14 +200,6 @@ class Reads(Scenario):
 
 
 class NearCache(Scenario):
-    def is_near(self, read):
-        WIRE.commands.clear()
-        read(near=True)
-        return WIRE.count(b"mlc_peek") + WIRE.count(b"mlc_get") == 0
-
-    def keep_near(self, read):
-        until(lambda: self.is_near(read))
-
     def open_near(self, **options):
         self.open(**options)
         self.keep_near(self.readers()[1])
@@ -286,7 +223,7 @@ class NearCache(Scenario):
         self.open()
         self.keep_near(self.readers()[2])
         self.fill(self.key, self.query)
-        with WIRE.holding(b"mlc_peek", reply=True) as held:
+        with WIRE.holding(b"mlc_near_peek", reply=True) as held:
             self.cache.begin("get", self.key, near=True)
             until(held)
             applied(self.change)
@@ -386,11 +323,7 @@ class Locks(Scenario):
         self.fails("Deadlock.*waits for", self.take, "b", self.free, owner=self.key, wait=30)
 
 
-if CLUSTER:
-    make_shop(f"url 'redis://127.0.0.1:{CLUSTER}', cluster 'true', stream '10000'")
-else:
-    make_shop()
+open_shop()
 SUITES = (InCluster,) if CLUSTER else (Anywhere, Reads, NearCache, Locks)
-globals().update({client: type(client, (*SUITES, unittest.TestCase), {"client": client})
-                  for client in CLIENTS})
+globals().update(for_each_client(*SUITES))
 main()

@@ -117,7 +117,8 @@ class Examples(unittest.TestCase):
             "import mlcache, psycopg",
             "connection = psycopg.connect(autocommit=True)",
             f"cache = mlcache.Cache('unix://{WIRE.path}', connection, mlcache.Options(timeout=60))",
-            *map(code, ["Reading your own writes", "The near cache", "Locks"])]))
+            *map(code, ["Reading your own writes", "The near cache", "Locks", "Merging",
+                        "Holding strong keys"])]))
         self.assertEqual(sql("SELECT name FROM product"), "sandal")
 
     def test_the_manifests_agree(self):

@@ -39,11 +39,18 @@ def applied(change, *params):
     until(lambda: sql("SELECT bool_and(state = 'armed') FROM mlcache.stat_servers"))
 
 
+def configure(setting, value):
+    sql(f"ALTER SYSTEM SET {setting} = '{value}'")
+    sql("SELECT pg_reload_conf()")
+    until(lambda: sql(f"SHOW {setting}") == value)
+
+
 def make_shop(server_options=f"url '{os.environ['MLC_REDIS_URL']}', stream '10000'"):
     if sql("SELECT to_regclass('product')"):
         return
     sql(f"""CREATE EXTENSION mlcache;
-            CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS ({server_options});
+            CREATE SERVER redis FOREIGN DATA WRAPPER mlcache
+                OPTIONS ({server_options}, timeout '60000', connect_timeout '60000');
             CREATE TABLE product (id serial PRIMARY KEY, name text)""")
     sql("SELECT mlcache.attach('product', key => 'product:{id}')")
     applied("SELECT mlcache.attach('product', tag => 'search')")
@@ -104,7 +111,7 @@ class Wire:
         self.listener.listen()
         self.sockets = set()
         self.commands = []
-        self.hold = None
+        self.hold = self.loss = None
         threading.Thread(target=self._accept, daemon=True).start()
 
     def count(self, word):
@@ -120,6 +127,15 @@ class Wire:
         finally:
             self.hold = None
             go.set()
+
+    @contextlib.contextmanager
+    def losing(self, word):
+        """Loses what Redis sends with this word.  Yields: has something been lost?"""
+        self.loss = word, (lost := threading.Event())
+        try:
+            yield lost.is_set
+        finally:
+            self.loss = None
 
     @contextlib.contextmanager
     def cut(self):
@@ -145,10 +161,16 @@ class Wire:
             while data := (source := select.select([client, server], [], [])[0][0]).recv(65536):
                 if source is client:
                     self.commands.append(command := data.lower())
+                elif (loss := self.loss) and loss[0] in data:
+                    loss[1].set()
+                    continue
                 if hold := self.hold:
                     word, reply, came, go = hold
                     if word in command and reply == (source is server):
                         came.set()
-                        go.wait()
+                        while not go.wait(0.005):
+                            # Later commands pass a reply that is held up.
+                            if reply and select.select([client], [], [], 0)[0]:
+                                server.sendall(client.recv(65536))
                 (server if source is client else client).sendall(data)
         self.sockets.remove(client)

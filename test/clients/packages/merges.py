@@ -1,0 +1,103 @@
+"""merge() of every client, on one Redis or with MLC_CLUSTER on a cluster."""
+import json
+
+from rig import REDIS, applied, configure, main, sql, until
+from scenarios import CLUSTER, WIRE, Scenario, for_each_client, open_shop
+
+
+class Anywhere(Scenario):
+    table = "item"
+
+    def open(self, **options):
+        super().open(**options)
+        until(lambda: all(self.cache.merge(f"item:-{n}", {"views": 0}) == "redis"
+                          for n in range(1, 5)))        # at each master of a cluster
+
+    def add(self, views):
+        return self.cache.merge(self.key, {"views": views})
+
+    def stored(self, columns="views"):
+        sql("SELECT mlcache.flush('item')")
+        return sql(f"SELECT concat_ws(' ', {columns}) FROM item WHERE id = %s", self.number)
+
+    def test_operands_mean_the_same_on_both_ways(self):
+        for begin, taker in ("SELECT", "redis"), ("BEGIN", "postgres"):
+            self.open(pool=False)
+            self.cache.sql(begin)
+            self.assertEqual(self.cache.merge_row(self.key, """
+                SELECT 9007199254740993 AS views, 0.10000000000000000001 AS price,
+                       '2030-01-02 03:04:05.25+02'::timestamptz AS seen, ARRAY['ü', 'a"'] AS tags,
+                       '"%s" 👟' AS name"""), taker)
+            self.cache.sql("COMMIT")
+            self.assertEqual(self.stored("views, price, seen AT TIME ZONE 'UTC', tags, name"),
+                             '9007199254740993 0.10000000000000000001 2030-01-02 01:04:05.25 '
+                             '{"a\\"",ü} "%s" 👟')
+            self.doCleanups()
+
+    def test_reads_show_what_is_pending(self):
+        self.open(hold=True)
+        self.stored()
+        configure("mlcache.fault_points", "flusher-turn=skip")
+        self.addCleanup(configure, "mlcache.fault_points", "")
+        if not CLUSTER:
+            self.keep_near(self.readers()[2])
+        for n, read in enumerate(self.readers()[1::-1] * 3, 1):
+            self.assertEqual(self.add(1), "redis")
+            self.assertEqual(json.loads(read(near=True))["views"], n)
+        self.assertEqual(self.cache.merge(self.key, {"views": 1, "name": None}), "postgres")
+        self.assertEqual(json.loads(self.cache.get(self.key))["views"], 7)
+
+
+class OnOneRedis(Anywhere):
+    def test_a_lost_answer_is_told_and_the_change_not_repeated(self):
+        self.open(retries=True)
+        with WIRE.losing(b"ok\r\n") as lost:
+            self.cache.begin("merge", self.key, {"views": 1})
+            until(lost)
+        with WIRE.cut():
+            pass
+        self.fails("MergeUnknown", self.cache.answer)
+        self.assertEqual(self.add(10), "redis")
+        self.assertEqual(self.stored(), "11")
+
+    def test_what_redis_does_not_take_goes_through_sql(self):
+        self.open(user=self.allow())
+        self.assertEqual(self.cache.merge(self.key, {"views": 1, "name": None}), "postgres")
+        REDIS.execute_command("ACL", "SETUSER", "app", "clearselectors")
+        self.assertEqual(self.add(10), "postgres")
+        with WIRE.cut():
+            self.cache.version()        # meanwhile the client sees its connection end
+            self.assertEqual(self.add(100), "postgres")
+        self.assertEqual(self.stored("views, name"), "111")
+
+    def test_a_full_buffer_is_passed_by(self):
+        self.open()
+        configure("mlcache.buffer_keys", "1")
+        self.addCleanup(configure, "mlcache.buffer_keys", "100000")
+        takers = []
+        until(lambda: self.cache.merge("item:-1", {"views": 1})
+              and takers.append(self.add(1)) or "postgres" in takers)
+        self.assertEqual(self.stored(), str(len(takers)))
+
+    def test_a_rollback_takes_the_change_back(self):
+        self.open(pool=False)
+        self.cache.sql("BEGIN")
+        self.add(1)
+        self.assertEqual(json.loads(self.cache.get(self.key))["views"], 1)
+        self.cache.sql("ROLLBACK")
+        self.assertEqual(self.stored(), "0")
+
+    def test_wrong_changes_are_refused(self):
+        self.open()
+        self.fails("MLCARG", self.add, "many")
+        self.fails("changes must", self.cache.merge, self.key, {})
+        self.fails("merge", self.cache.merge, "product:1", {"name": "x"})
+
+
+open_shop()
+sql("""CREATE TABLE item (id serial PRIMARY KEY, name text, views int8 DEFAULT 0, price numeric,
+                          seen timestamptz, tags text[])""")
+applied("SELECT mlcache.attach('item', key => 'item:{id}', merge => %s)", json.dumps(dict(
+    name="last", views="sum", price="sum", seen="greatest", tags="union")))
+globals().update(for_each_client(Anywhere if CLUSTER else OnOneRedis))
+main()
