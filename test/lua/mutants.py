@@ -4,8 +4,9 @@ Each entry: name, text in mlcache.lua (must stand there exactly once), what
 replaces it, and the tests (Class.test) that must fail.
 """
 import mutants_merge
+import mutants_near
 
-MUTANTS = mutants_merge.MUTANTS + [
+MUTANTS = mutants_merge.MUTANTS + mutants_near.MUTANTS + [
     # -- floors
     ("a void entry is a hit",
      "text, purged, total = voids.judge(ns, key, text)", "",

@@ -29,6 +29,23 @@ SELECT mlcache.attach('e', key => 'e:{id}');
 SQL
 $t->wait_published;
 
+# The functions that one commit of the writer calls in Redis.
+sub calls_of
+{
+	my @calls;
+
+	$t->redis->command(qw(CONFIG SET slowlog-log-slower-than 0 slowlog-max-len 10000));
+	$t->redis->command(qw(SLOWLOG RESET));
+	$writer->ask($_[0]);
+	$t->wait_for('the release', sub {
+		@calls = map { $_->[3][1] } grep { $_->[5] =~ /:$pid{$writer}$/ && $_->[3][0] =~ /^FCALL/ }
+		  reverse @{ $t->redis->command(qw(SLOWLOG GET -1)) };
+		grep { $_ eq 'mlc_release' } @calls });
+
+	# A session asks whose the server is when the relay has been slow to say so.
+	return join ' ', grep { $_ ne 'mlc_holds' } @calls;
+}
+
 sub lines { return $s->ask("SELECT string_agg(kind || ' ' || state, ', ' ORDER BY kind) FROM mlcache.lines('$_[0]')") }
 sub counter { return $s->ask("SELECT $_[0] FROM mlcache.stat_near") }
 
@@ -59,6 +76,8 @@ is($s->ask('SELECT string_agg(name, \',\' ORDER BY name) FROM mlcache.near_cache
 is(lines('a:1'), 'L1 Invalid, near cache Shared, near cache Shared, redis Shared', 'and share the key');
 cmp_ok($x->peek('a:1')->[1], '>', 0, 'a copy is told its time to live');
 is($writer->ask('UPDATE a SET n = 1 WHERE id = 2') . counter('waits'), 0, 'other keys wait for nobody');
+$t->wait_applied;
+is(calls_of('UPDATE a SET n = 2 WHERE id = 2'), 'mlc_quarantine mlc_release', 'and cost no call more');
 
 # ---------- a commit waits for each holder ----------
 
@@ -164,6 +183,19 @@ $x = MlcNear->new($t, 'x')->hold('count:0');
 $t->sql("SELECT mlcache.detach('b')");
 like($x->told, qr/^(all|drop count:0)$/, 'the keys of a detached rule go');
 is(counter('timeouts'), 0, 'no commit has waited for the end of a hold');
+
+$x->leave;
+$t->sql(<<'SQL');
+CREATE TABLE lax (LIKE e INCLUDING ALL);
+INSERT INTO lax VALUES (1, 0);
+SELECT mlcache.attach('lax', 'lax:{id}', consistency => 'strong', action => 'update', on_unreachable => 'degrade');
+SQL
+$t->wait_published;
+$x = MlcNear->new($t, 'x')->hold('lax:1');
+$t->sql("SET mlcache.fault_points = 'strong-quarantine=skip,strong-release=skip'; UPDATE lax SET n = 1");
+$t->wait_applied;
+$x->listen;
+is("@{ $x->{told} }", 'drop lax:1', 'the row of a commit that has degraded ends the copies');
 
 $x->leave;
 $t->sql(q{CREATE TABLE m (LIKE e INCLUDING ALL); SELECT mlcache.attach('m', 'm:{id}', merge => '{"n": "sum"}')});

@@ -179,6 +179,7 @@
 		if next(buffer.rules) then
 			merging.serve(buffer)
 			buffers[buffer.ns] = buffer
+			near.buffered(buffer.ns, buffer.rules)
 		end
 		return {}
 	end

@@ -813,6 +813,8 @@ local function mlc_apply(keys, args)
 	if not ascending or #plan.puts > 0 or #plan.drops > 0 and nsets > 0 then
 		need_distinct(keys)
 	end
+	-- A strong commit that has degraded has told no near cache.
+	near.removed(args[1], sets, 4)
 	-- An entry can be gone (evicted, deleted by hand) while its guard stays:
 	-- an update must not bring it back.
 	if nprobes > 0 and redis.call('EXISTS', unpack(probes)) < nprobes then

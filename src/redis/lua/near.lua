@@ -81,9 +81,9 @@ do
 	end
 
 	-- Returns the caches that may still have one of the keys, as a table's keys.
-	local function recall_keys(dir, keys)
+	local function recall_keys(dir, keys, step)
 		local lists = {}
-		for i = 1, #keys do
+		for i = 1, #keys, step or 1 do
 			local key = keys[i]
 			if dir.lines[key] then
 				for cache in pairs(dir.lines[key]) do
@@ -218,10 +218,20 @@ do
 		return directories[ns] and tonumber(directories[ns].number) or 0
 	end
 
-	-- These two are for removals that nobody waits for.
-	function near.removed(ns, keys)
+	-- These three are for changes that nobody waits for.  With a step, only every
+	-- step-th element of the list is a key.
+	function near.removed(ns, keys, step)
 		if directories[ns] then
-			recall_keys(directories[ns], keys)
+			recall_keys(directories[ns], keys, step)
+		end
+	end
+
+	-- From now on merged changes reach the keys of these rules without a commit.
+	function near.buffered(ns, rules)
+		for rule in pairs(directories[ns] and rules or {}) do
+			if directories[ns].rules[rule] then
+				return recall_prefix(directories[ns], '')
+			end
 		end
 	end
 
@@ -394,9 +404,12 @@ do
 		return answers
 	end
 
-	-- What mlc_get answers if it is cached that there is no such row.
+	-- What mlc_get answers if it is cached that there is no such row.  It is not asked
+	-- where it would give a lease, since the caller may have no right to write.
 	local function absence(ns, key)
-		local guard = parse_guard(redis.call('MGET', guard_name(key))[1])
+		local payload, text = unpack(redis.call('MGET', key, guard_name(key)))
+		local void = voids.floors[ns] and not voids.judge(ns, key, text)
+		local guard = not (payload or void or keyspace.is_stamped_by_other(ns, text)) and parse_guard(text)
 		local answer = guard and guard.absent and mlc_mget({key}, {'near', '1', ns})[1]
 		return answer and answer[1] == 'absent' and answer
 	end
