@@ -90,15 +90,6 @@ describe(const MlcRule *rule, const MlcMergeColumn *column)
 								  pstrdup(mlc_merge_how_name(column->how))), words);
 }
 
-static bool
-goes_to(const MlcRule *rule, const char *server)
-{
-	for (int i = 0; i < rule->nservers; i++)
-		if (strcmp(rule->servers[i], server) == 0)
-			return true;
-	return rule->nservers == 0;
-}
-
 List *
 mlc_describe_columns(const char *server)
 {
@@ -109,7 +100,7 @@ mlc_describe_columns(const char *server)
 	{
 		MlcMergeTable *table = lfirst(lc);
 
-		if (!goes_to(table->rule, server))
+		if (!mlc_rule_names(table->rule->servers, table->rule->nservers, server))
 			continue;
 		/* The byte 1 separates the parts of a field's name in a batch. */
 		for (int i = 0; i < table->ncolumns; i++)
