@@ -1,13 +1,13 @@
 """A day's worth of changes (115 a second, all day): is the relay's memory flat?"""
 import time
 
-from harness import CACHE, PREFIX, Database, create_table, driver
+from harness import CACHE, PREFIX, QUICK, Database, create_table, driver
 from memory import BYTES, memory
 
-CHANGES = 10_000_000
-ROWS = 500_000
+ROWS = 50_000 if QUICK else 500_000
+CHANGES = 20 * ROWS
 A_TRANSACTION = 100
-A_LINE = 1_000_000
+A_LINE = 2 * ROWS
 
 
 def run(db):

@@ -1,12 +1,12 @@
 """Whether a change costs more where there are more rules."""
 import time
 
-from harness import (CACHE, PREFIX, REPETITIONS, Table, boost, create_slot, create_table, driver,
-                     drop_slot, in_turn)
+from harness import (CACHE, PREFIX, QUICK, REPETITIONS, Table, boost, create_slot, create_table,
+                     driver, drop_slot, in_turn)
 from drain import time_decoder, time_mlcache, write_backlog
 
-RULES = (10, 1000, 10_000)
-ROWS = 100_000
+RULES = (10, 1000) if QUICK else (10, 1000, 10_000)
+ROWS = 30_000 if QUICK else 100_000
 BYTES = 128
 
 

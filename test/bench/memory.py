@@ -3,11 +3,11 @@ import os
 import threading
 import time
 
-from harness import CACHE, PREFIX, Database, create_table, driver
+from harness import CACHE, PREFIX, QUICK, Database, create_table, driver
 
-CHANGES = 2_000_000
-ROWS = 500_000
-LARGE = (250_000, 500_000, 1_000_000, 2_000_000)
+ROWS = 50_000 if QUICK else 500_000
+CHANGES = 4 * ROWS
+LARGE = (ROWS // 2, ROWS, 2 * ROWS, 4 * ROWS)
 BYTES = 128
 
 
