@@ -92,6 +92,11 @@ BEGIN; CREATE TABLE new$skip (id int PRIMARY KEY); INSERT INTO new$skip VALUES (
 	SELECT replicate('new$skip'); INSERT INTO new$skip VALUES (3); COMMIT;
 BEGIN; CREATE TABLE twig$skip PARTITION OF tree FOR VALUES FROM (1$skip) TO (1$skip + 1);
 	INSERT INTO tree VALUES (1$skip); COMMIT;
+SQL
+
+	# In one batch with them, the TRUNCATE would take the place of those rows.
+	$t->wait_applied;
+	$t->sql(<<"SQL");
 BEGIN; TRUNCATE twig$skip, new$skip; INSERT INTO new$skip VALUES (4); COMMIT;
 BEGIN; CLUSTER new$skip USING new${skip}_pkey; INSERT INTO new$skip VALUES (5);
 	PREPARE TRANSACTION 'p'; COMMIT PREPARED 'p';
