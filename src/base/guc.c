@@ -24,6 +24,7 @@ int			mlc_relay_work_mem = 65536;
 int			mlc_capture_work_mem = 65536;
 int			mlc_quarantine_max_keys = 10000;
 bool		mlc_standby_l1 = true;
+bool		mlc_standby_l1_eventual = false;
 int			mlc_standby_wait = 3000;
 int			mlc_hold_time = 1000;
 int			mlc_near_directory_size = 65536;
@@ -174,6 +175,11 @@ mlc_guc_define(void)
 							 &mlc_standby_l1, true,
 							 PGC_SIGHUP, 0, NULL, NULL, NULL);
 
+	DefineCustomBoolVariable("mlcache.standby_l1_eventual",
+							 "Lets the L1 of a standby keep eventual and weak keys by the stream.",
+							 "It hears of a change a moment after Redis has applied it.",
+							 &mlc_standby_l1_eventual, false,
+							 PGC_SIGHUP, 0, NULL, NULL, NULL);
 	DefineCustomIntVariable("mlcache.standby_wait",
 							"How long a standby tries to load a strong key that is not cached.",
 							"After that the read is an error.",

@@ -18,6 +18,7 @@ extern int	mlc_relay_work_mem; /* kB */
 extern int	mlc_capture_work_mem;	/* kB */
 extern int	mlc_quarantine_max_keys;
 extern bool mlc_standby_l1;
+extern bool mlc_standby_l1_eventual;
 extern int	mlc_standby_wait;	/* ms */
 extern int	mlc_hold_time;		/* ms */
 extern int	mlc_near_directory_size;	/* kB */

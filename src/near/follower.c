@@ -274,7 +274,7 @@ follow_stream(void)
 {
 	const char *error = mlc_events_follow(&events, relay);
 	int64		now = mlc_grants_now();
-	bool		streams = events.current_at != 0 &&
+	bool		streams = mlc_standby_l1_eventual && events.current_at != 0 &&
 	now - events.current_at < Max(STREAM_LAG, hold_length);
 
 	if (error || now - events.heard_at > SILENCE)

@@ -39,7 +39,7 @@ static bool
 is_followed(MlcRead *read, MlcFollowing *state)
 {
 	return read->state != MLC_READ_DONE && read->link && !mlc_link_is_cluster(read->link) &&
-		(read->rule->consistency == MLC_STRONG || read->link->streams) &&
+		(read->rule->consistency == MLC_STRONG || (read->link->streams && mlc_standby_l1_eventual)) &&
 		mlc_conn_is_open(read->link->conn) && mlc_standby_follow(read->link->serverid, state);
 }
 

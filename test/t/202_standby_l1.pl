@@ -93,7 +93,11 @@ $s->ask('RESET mlcache.standby_wait; SELECT pg_wal_replay_resume()');
 
 # ---------- eventual keys ----------
 
-ok(in_l1('e:1'), 'an eventual key is kept');
+$t->wait_for('a hit', sub { n('e:1'); $s->ask('SELECT source FROM mlcache.last_read()') =~ /^L[12]$/ });
+n('e:1');
+is($s->ask('SELECT source FROM mlcache.last_read()'), 'L2', 'an eventual key comes from Redis, as in 1.0');
+$s->ask('ALTER SYSTEM SET mlcache.standby_l1_eventual = on; SELECT pg_reload_conf()');
+ok(in_l1('e:1'), 'it is kept on request');
 $t->sql('UPDATE e SET n = 1 WHERE id = 1');
 ok($t->wait_for('the change', sub { n('e:1') eq 1 }), 'until the stream names it');
 
