@@ -13,7 +13,9 @@
 
 #include "access/heapam.h"
 #include "catalog/pg_inherits.h"
+#include "miscadmin.h"
 #include "shm/flush.h"
+#include "shm/trouble.h"
 #include "site/bytes.h"
 #include "site/judge.h"
 #include "site/outbox.h"
@@ -50,11 +52,14 @@ typedef struct Sealing
 	MlcSiteWire wire;
 	int64		rows;
 	int64		parts;
+	bool		careful;		/* each row is read in a subtransaction */
 } Sealing;
 
 typedef void (*RowVisitor) (RowSummary *summary, Sealing *sealing);
 
 int64		mlc_seal_taken = 0;
+
+static const MlcTroubleKind unsent = {.name = "change was not sent",.critical = true,.lifetime = 3600};
 
 /* ---- reading the outbox ---- */
 
@@ -292,12 +297,36 @@ add_steps(MlcSiteChange *change, RowSummary *summary)
 }
 
 static void
+read_row(void *row)
+{
+	mlc_site_store_read(row);
+}
+
+/* False: DDL has made the key invalid since it was noted.  That stops no other row. */
+static bool
+find_row(MlcSiteRow *row, bool careful)
+{
+	mlc_site_table_become(row->table);
+	if (!careful)
+		read_row(row);
+	else if (mlc_site_attempt(read_row, row) != NULL)
+	{
+		(void) mlc_trouble_report(MyDatabaseId, &unsent, row->table->name,
+								  "The table's key was altered before a change of it was sealed.",
+								  "Compare the table with the other sites. mlcache.site_send() sends all of its rows.");
+		return false;
+	}
+	return true;
+}
+
+static void
 seal_row(RowSummary *summary, Sealing *sealing)
 {
 	MlcSiteRow *row = summary->row;
 	MlcSiteChange change = {.table = row->table,.key = row->key};
 
-	mlc_site_store_read(row);
+	if (!find_row(row, sealing->careful))
+		return;
 	if (!row->exists && summary->balance >= 0)
 		return;					/* it came and went */
 	if (summary->deleted_at || summary->arrival == MLC_OUTBOX_INSERT)
@@ -328,11 +357,15 @@ seal_row(RowSummary *summary, Sealing *sealing)
 int64
 mlc_seal(MlcSiteSelf *self)
 {
+	static bool failed = false; /* an error leaves it true */
 	Sealing		sealing = {.source = {self->id, self->next, NIL, true},.parts = 1};
 
 	sealing.wire.context = CurrentMemoryContext;
+	sealing.careful = failed;
+	failed = true;
 	if (mlc_site_query("SELECT FROM mlcache.site_outbox LIMIT 1", "")->numvals > 0)
 		drain("true", seal_row, &sealing);
+	failed = false;
 	if (sealing.rows == 0 && !self->must_speak)
 		return 0;
 	(void) mlc_site_query("SELECT mlcache.site_publish($1, $2, $3, $4, $5)", "iiibb",

@@ -191,7 +191,6 @@ fetch(MlcSiteRow *row, StoreStatement statement)
 void
 mlc_site_store_read(MlcSiteRow *row)
 {
-	mlc_site_table_become(row->table);
 	fetch(row, STORE_READ);
 }
 

@@ -15,7 +15,7 @@
 
 #include "site/row.h"
 
-/* Sets stored and exists, as the active snapshot sees the row. */
+/* Sets stored and exists, as the current role and the active snapshot see the row. */
 extern void mlc_site_store_read(MlcSiteRow *row);
 
 /* The same for the newest versions, which it locks.  Skips rows found before. */

@@ -147,6 +147,14 @@ def test_text_that_the_encoding_lacks():
     same(fra.rows("SELECT key, sqlstate FROM mlcache.rejected"), [("words:2", "22P05")])
 
 
+def test_a_key_that_ddl_makes_invalid_stops_no_other():
+    share("narrow")
+    ams("INSERT INTO narrow VALUES (1, 1), (99999, 1); DELETE FROM narrow WHERE id > 1;"
+        "ALTER TABLE narrow ALTER id TYPE smallint")
+    same(rows("narrow"), ["(1,1)"])
+    assert ams.finding("change was not sent")
+
+
 def test_check_setup():
     def obstacles():
         return [detail.split()[1] for detail, in ams.rows(
@@ -165,3 +173,9 @@ def test_names_of_sites():
         "site('ams')", "site('other')", "site_expect('a/b')", "site_expect(NULL)",
         "site_expect('fra')", "site_remove('ams')", "site_send('pg_class')")],
         [None, "42710", "22023", "22023", "42710", "42704", "55000"])
+
+
+def test_the_extension_can_be_dropped():
+    fra.unsubscribe(ams)
+    fra("DROP EXTENSION mlcache CASCADE")
+    same(fra("CREATE TABLE free (); UPDATE parent SET n = 9 RETURNING n"), 9)
