@@ -1067,9 +1067,6 @@ DECLARE
 	listens boolean;
 	held numeric;
 BEGIN
-	IF away = '{}' OR (SELECT avg((id = ANY (away))::int) > 0.5 FROM mlcache.site_peer WHERE state = 'member') THEN
-		RETURN;
-	END IF;
 	FOR other IN SELECT * FROM mlcache.site_peer WHERE id = ANY (away) LOOP
 		SELECT bool_or(active), max(retained) INTO listens, held FROM mlcache.site_slot WHERE id = other.id;
 		-- One that may be connected may be busy with a large batch.
@@ -1078,7 +1075,11 @@ BEGIN
 			SELECT sum(length(changes) + 200) INTO held FROM mlcache.site_batch
 			WHERE origin <> other.id AND number > coalesce((other.vector ->> origin)::bigint, 0);
 		END IF;
-		IF held > most THEN
+		CONTINUE WHEN (held > most) IS NOT TRUE;
+		-- Idle sites are silent, so they are asked for an answer.
+		UPDATE mlcache.site_self SET owes = 1;
+		IF (SELECT avg((local OR heard_at > now() - interval '5 s')::int) >= 0.5
+			FROM mlcache.sites WHERE state = 'member') THEN
 			PERFORM mlcache.site_dismiss(other.id, 'given up',
 				'It was away, and more than mlcache.slot_max_retained was held for it.', true);
 		END IF;

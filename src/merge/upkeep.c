@@ -114,7 +114,7 @@ is_large(const char *name)
 static void
 vacuum_tables(void *arg)
 {
-	bool		shrink = *(bool *) arg && (is_large("merge_queue") || is_large("merge_stamp")) &&
+	bool		shrink = *(bool *) arg && (is_large("merge_queue") || is_large("merge_stamp") || is_large("site_outbox")) &&
 	is_unused("merge_queue") && is_unused("merge_stamp") && is_unused("site_outbox");
 	const char *sql = "VACUUM (SKIP_LOCKED, PARALLEL 0, TRUNCATE %d) mlcache.merge_queue, mlcache.merge_stamp, mlcache.site_outbox";
 	RawStmt    *parsed;

@@ -33,7 +33,7 @@ def measure(table, publication, source, target, key):
     source("SELECT pg_create_logical_replication_slot('meter', 'pgoutput')")
     began = time.monotonic()
     if key:
-        (WORK / "load").write_text(f"\\set k {key}\nUPDATE {table} SET n = n + 1 WHERE id = :k")
+        (WORK / "load").write_text(f"\\set k {key}\nUPDATE {table} SET n = n + 1 WHERE id = :k;\n")
         report = run("pgbench", "-n", "-c4", "-T2", "-Mprepared", "-f", WORK / "load", source.dsn)
         changes = int(re.search(rb"processed: (\d+)", report)[1])
     else:

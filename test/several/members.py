@@ -82,14 +82,17 @@ def test_a_site_that_is_away_beyond_the_limit():
     nyc = members.pop()
     partition(members, [nyc])
     for site in fra, nyc:
-        site.server.configure("mlcache.slot_max_retained", "4MB")
-        add(site, 1)
         site("SELECT pg_logical_emit_message(true, 'filler', repeat('x', 5000000))")
+    add(fra, 1)
+    until("the finding", lambda: ams.finding("site is behind"), 0.2)
+    for site in fra, nyc:
+        site.server.configure("mlcache.slot_max_retained", "4MB")
     until("the verdict", lambda: ams.finding("site was given up"), 0.2)
     until("the WAL to be let go", lambda: fra(
         "SELECT max(retained) < 4e6 FROM mlcache.site_slot"))
     forgets_all()
-    until("the finding", lambda: nyc.finding("site is behind"), 0.2)
+    until("its questions", lambda: nyc("SELECT max(lag) > '2 s' FROM mlcache.sites"))
+    add(nyc, 1)
     same(nyc.state_of("fra"), "member")
     heal()
     assert "copy" in until("it to be told", lambda: nyc.finding("this site was given up"), 0.2)

@@ -1,4 +1,5 @@
 """How concurrent changes come together, on three sites in a line.  The last is 30 s ahead."""
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 from world import (Session, Site, agreed, apart, connect, refusal, same, settle,
@@ -153,6 +154,24 @@ def test_an_open_transaction_is_concurrent():
         slow("COMMIT")
     same(item(12, "title"), ("remote",))
     same(losers(ams, 12), [("site ams", "title", "open")])
+
+
+def test_busy_rows_do_not_starve_a_batch():
+    def hold(key):
+        with closing(Session(ams.dsn)) as session:
+            while busy:
+                session("UPDATE item SET n = n + 1 WHERE id = %s; SELECT pg_sleep(0.15)", key)
+
+    busy = True
+    with ThreadPoolExecutor(16) as pool:
+        holders = [pool.submit(hold, 20 + i % 8) for i in range(16)]
+        try:
+            until("the writers", lambda: fra("SELECT min(n) > 100 FROM item WHERE id / 4 = 6"))
+            fra("UPDATE item SET note = 'through' WHERE id BETWEEN 20 AND 27")
+            until("the batch", lambda: ams("SELECT note FROM item WHERE id = 20"))
+        finally:
+            busy = False
+    same([holder.exception() for holder in holders], [None] * 16)
 
 
 def test_a_row_that_appears_while_it_is_applied():
