@@ -22,8 +22,8 @@ def pgbench(db, table, clients):
         [f'{BINDIR}/pgbench', '-n', '-M', 'prepared', '-T', str(SECONDS), '-c', str(clients),
          '-j', str(min(clients, 2)), '-f', script],
         stdout=subprocess.PIPE, text=True, preexec_fn=renice)
-    wait_for(lambda: db.value("SELECT count(*) FROM pg_stat_activity "
-                              "WHERE application_name = 'pgbench'") == clients)
+    wait_for(lambda: process.poll() is not None or db.value(
+        "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'pgbench'") == clients)
     db.run("SELECT pid FROM pg_stat_activity WHERE application_name = 'pgbench'")
     for pid, in db.cursor.fetchall():
         boost(pid)
