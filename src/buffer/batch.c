@@ -48,10 +48,13 @@ read_field(MlcSealedBatch *batch, MlcReply *name, MlcReply *value)
 
 	if (form == NULL && strcmp(name->str, "sealed") == 0)
 		batch->is_there = true;
-	if (key == NULL || form[0] == '#')
+	if (key == NULL || (form[0] == '#' && (name->str[0] || !valid_name)))
 		return;
 	change = mlc_change_make(key);
-	if (form[0] == '@')
+	change->since = PG_INT64_MAX;
+	if (form[0] == '#')
+		change->since = strtoi64(value->str, NULL, 10);
+	else if (form[0] == '@')
 	{
 		MlcStamp	stamp = strtoi64(value->str, NULL, 10);
 
@@ -73,8 +76,19 @@ MlcSealedBatch
 mlc_sealed_read(MlcReply *fields)
 {
 	MlcSealedBatch batch = {0};
+	List	   *gathered;
+	ListCell   *lc;
 
 	for (size_t i = 0; i + 1 < fields->nelements; i += 2)
 		read_field(&batch, fields->elements[i], fields->elements[i + 1]);
+
+	/* This joins the stamp of each key to its operands, if any are readable. */
+	gathered = mlc_change_gather(batch.changes);
+	batch.changes = NIL;
+	foreach(lc, gathered)
+	{
+		if (((MlcChange *) lfirst(lc))->operands != NIL)
+			batch.changes = lappend(batch.changes, lfirst(lc));
+	}
 	return batch;
 }

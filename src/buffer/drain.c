@@ -303,13 +303,11 @@ count_lost(MlcBuffer *buffer, int64 total)
 }
 
 static MlcApplied
-apply_changes(const char *writer, const MlcSealedBatch *batch, MlcStamp since)
+apply_changes(const char *writer, const MlcSealedBatch *batch)
 {
 	MlcApplied	applied;
 	ListCell   *lc;
 
-	foreach(lc, batch->changes)
-		((MlcChange *) lfirst(lc))->since = since;
 	applied = mlc_apply_changes(writer, batch->changes, false);
 	foreach(lc, batch->unreadable)
 	{
@@ -339,7 +337,7 @@ apply_batch(MlcBuffer *buffer, const MlcBufferState *state)
 	mlc_drain_begin();
 	if (mlc_ledger_advance(buffer->writer, state->batch))
 		commit_up_to(buffer, state->batch_total, batch.is_there ? state->batch_changes : 0,
-					 apply_changes(buffer->writer, &batch, state->oldest));
+					 apply_changes(buffer->writer, &batch));
 	else
 		mlc_drain_commit();
 	buffer->done = state->batch;

@@ -23,6 +23,7 @@
 #include "merge/attempt.h"
 #include "merge/ledger.h"
 #include "merge/queue.h"
+#include "merge/removal.h"
 #include "merge/rows.h"
 #include "merge/stamp.h"
 #include "miscadmin.h"
@@ -206,6 +207,26 @@ by_columns(const ListCell *a, const ListCell *b)
 	return bms_compare(((MlcMergeRow *) lfirst(a))->columns, ((MlcMergeRow *) lfirst(b))->columns);
 }
 
+/* Operands that are known to be later than the removal wait for the next pass. */
+static void
+refuse_outdated(const ApplyWork *work, const MlcMergeRow *row)
+{
+	ErrorData	removed = {.sqlerrcode = ERRCODE_NO_DATA_FOUND,.message = "the row was deleted or truncated while the change was pending"};
+	MlcChange	earlier = {.key = row->change->key,.operands = mlc_removal_select(row->change, row->removed, true)};
+	List	   *later = mlc_removal_select(row->change, row->removed, false);
+
+	if (earlier.operands == NIL)
+		return;
+	if (later == NIL)
+	{
+		refuse(row->change, &removed);
+		return;
+	}
+	refuse(&earlier, &removed);
+	mlc_ledger_reject(work->table, work->writer, &earlier);
+	row->change->operands = later;
+}
+
 static void
 write_all(ApplyWork *work)
 {
@@ -235,6 +256,7 @@ write_all(ApplyWork *work)
 			continue;
 		if (strcmp(work->writer, MLC_QUEUE_WRITER) == 0)
 			change->operands = mlc_stamp_survivors(change);
+		refuse_outdated(work, lfirst(lc));
 		if (change->operands == NIL)
 			change->outcome = MLC_CHANGE_APPLIED;
 		mlc_value_unfold(work->table, mlc_value_fold(work->table, change), change);

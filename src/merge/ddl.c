@@ -12,23 +12,20 @@
  */
 #include "postgres.h"
 
-#include "access/table.h"
 #include "access/xact.h"
 #include "catalog/objectaccess.h"
 #include "catalog/pg_class.h"
 #include "document/catalog.h"
-#include "executor/executor.h"
 #include "merge/attempt.h"
 #include "merge/ddl.h"
 #include "merge/declare.h"
+#include "merge/removal.h"
 #include "merge/value.h"
 #include "merge/write.h"
 #include "miscadmin.h"
 #include "model/disguise.h"
 #include "tcop/utility.h"
 #include "utils/lsyscache.h"
-#include "utils/partcache.h"
-#include "utils/rel.h"
 #include "utils/syscache.h"
 
 /* A merging column before the statement, which may outlast the transaction. */
@@ -52,9 +49,7 @@ typedef struct MergeStatement
 typedef struct PartitionTest
 {
 	const MlcMergeTable *table;
-	Oid			partition;
-	ExprState  *bounds;
-	ExprContext *context;
+	MlcRemovalBounds *bounds;
 	const char *key;
 	bool		inside;
 } PartitionTest;
@@ -123,24 +118,14 @@ follow_column(const NotedColumn *noted)
 		mlc_value_require_fit(column);
 }
 
-/* The key has the columns of a unique index, and so those of the partition key. */
 static void
 test_key(void *arg)
 {
 	PartitionTest *test = arg;
-	TupleTableSlot *slot = ExecStoreAllNullTuple(test->context->ecxt_scantuple);
 	Datum		values[MLC_KEY_MAX_COLUMNS];
 
 	(void) mlc_value_key(test->table, test->key, values);
-	for (int i = 0; i < test->table->nkeys; i++)
-	{
-		int			at = get_attnum(test->partition, test->table->keys[i].name) - 1;
-
-		slot->tts_values[at] = values[i];
-		slot->tts_isnull[at] = false;
-	}
-	ResetExprContext(test->context);
-	test->inside = ExecCheck(test->bounds, test->context);
+	test->inside = mlc_removal_covers(test->bounds, values);
 }
 
 /* A key that cannot be read stays, to be rejected. */
@@ -156,20 +141,14 @@ is_in_partition(const MlcChange *change, void *arg)
 static void
 truncate_partition(const MlcMergeTable *table, Oid relid)
 {
-	Relation	partition = table_open(relid, AccessShareLock);
-	EState	   *estate = CreateExecutorState();
-	PartitionTest test = {.table = table,.partition = relid,.context = GetPerTupleExprContext(estate)};
+	PartitionTest test = {.table = table};
 	MlcQueueTake take = {.rule = table->rule->id,.filter = is_in_partition,.arg = &test};
 	MlcDisguise disguise;
 
 	mlc_disguise_put_on(&disguise, table->rule->relid);
-	test.bounds = ExecPrepareCheck(RelationGetPartitionQual(partition), estate);
-	test.context->ecxt_scantuple = MakeSingleTupleTableSlot(RelationGetDescr(partition), &TTSOpsVirtual);
+	test.bounds = mlc_removal_bounds(table, relid);
 	mlc_write_drain(&take, false);
-	ExecDropSingleTupleTableSlot(test.context->ecxt_scantuple);
-	FreeExecutorState(estate);
 	mlc_disguise_take_off(&disguise);
-	table_close(partition, NoLock);
 }
 
 static void
@@ -191,6 +170,9 @@ follow(const MergeStatement *statement)
 			mlc_write_drain(&take, false);
 		else if (table && !list_member_oid(statement->truncated, table->rule->relid))
 			truncate_partition(table, lfirst_oid(lc));
+		else
+			continue;
+		mlc_removal_note_truncate(table, lfirst_oid(lc));
 	}
 }
 

@@ -21,6 +21,7 @@
 #include "merge/attempt.h"
 #include "merge/overlay.h"
 #include "merge/queue.h"
+#include "merge/removal.h"
 #include "merge/rows.h"
 #include "merge/stamp.h"
 #include "model/disguise.h"
@@ -218,7 +219,16 @@ show(void *arg)
 
 	/* Under a filter, the row may exist although it is not shown. */
 	if (json == NULL && work->change->may_insert && table->rule->filter == NULL)
-		json = fresh_row(table, row);
+	{
+		MlcChange  *change = work->change;
+		MlcStamp	removed = mlc_removal_time(mlc_removal_truncations(table), change, row->keys);
+
+		change->operands = mlc_removal_select(change, removed, false);
+		if (removed != 0)
+			row = mlc_rows_read(table, change);
+		if (change->operands != NIL)
+			json = fresh_row(table, row);
+	}
 	for (int i = 0; json && i < table->ncolumns; i++)
 		if (row->values[i].present && mlc_stamp_beats(row->key, &table->columns[i], row->values[i].stamp) == 0)
 			json = merge_member(json, table->rule->relid, &table->columns[i], &row->values[i]);

@@ -20,6 +20,7 @@
 #include "executor/spi.h"
 #include "merge/ledger.h"
 #include "merge/queue.h"
+#include "merge/removal.h"
 #include "merge/rows.h"
 #include "merge/stamp.h"
 #include "miscadmin.h"
@@ -276,6 +277,8 @@ static List *
 merge_rows(RowsWork *work, List *numbers, bool exist)
 {
 	bool		queued = work->writer && strcmp(work->writer, MLC_QUEUE_WRITER) == 0;
+	bool		inserts = work->writer && !exist && numbers != NIL;
+	List	   *truncations = inserts ? mlc_removal_truncations(work->table) : NIL;
 	List	   *changed = NIL;
 	ListCell   *lc;
 
@@ -285,8 +288,12 @@ merge_rows(RowsWork *work, List *numbers, bool exist)
 		NullableDatum *values = work->values[lfirst_int(lc)];
 		bool		any = false;
 
+		row->removed = inserts ? mlc_removal_time(truncations, row->change, row->keys) : 0;
+
 		/* Its row was deleted since.  merge/apply keeps what came after that. */
 		if (queued && list_length(mlc_stamp_survivors(row->change)) < list_length(row->change->operands))
+			continue;
+		if (mlc_removal_select(row->change, row->removed, true) != NIL)
 			continue;
 		if (!exist && !row->change->may_insert)
 			ereport(ERROR,

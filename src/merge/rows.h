@@ -20,6 +20,7 @@ typedef struct MlcMergeRow
 	Datum	   *keys;
 	MlcMergeValue *values;
 	Bitmapset  *columns;		/* which of the values are present */
+	MlcStamp	removed;		/* if it was found missing; 0: unknown */
 } MlcMergeRow;
 
 extern MlcMergeRow *mlc_rows_read(const MlcMergeTable *table, MlcChange *change);

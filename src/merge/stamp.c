@@ -32,7 +32,7 @@ enum
 static const char *
 identify(const char *key)
 {
-	MlcMergeTable *table = mlc_merge_table_of_key(key, strlen(key));
+	MlcMergeTable *table = key[0] ? mlc_merge_table_of_key(key, strlen(key)) : NULL;
 	char	   *texts[MLC_KEY_MAX_COLUMNS];
 	StringInfoData out;
 

@@ -16,7 +16,6 @@
 #include "catalog/pg_trigger.h"
 #include "executor/tuptable.h"
 #include "merge/apply.h"
-#include "merge/queue.h"
 #include "merge/stamp.h"
 #include "merge/trigger.h"
 #include "model/bind.h"
@@ -98,10 +97,9 @@ stamp_row(TriggerData *data, const MlcMergeTable *table, MlcBinding *binding)
 
 	if (TRIGGER_FIRED_BY_DELETE(data->tg_event))
 	{
+		/* Redis may hold a change of any row, so each one is stamped. */
 		key = key_of(data, binding);
-		if (key && (mlc_shared == NULL || table->loose ||
-					mlc_flush_touched(mlc_queue_hash(key, strlen(key))) >=
-					pg_atomic_read_u64(&mlc_flush_lane(table->rule->id)->emptied)))
+		if (key)
 			mlc_stamp_note(key, MLC_STAMP_DELETED, mlc_flush_stamp());
 		return;
 	}

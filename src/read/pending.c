@@ -160,8 +160,10 @@ mlc_pending_show(const MlcPending *pending, text * row)
 		if (operand->writer != writer && !MLC_FAULT_SKIP("get-batch-number"))
 			applied = mlc_ledger_applied(operand->writer);
 		writer = operand->writer;
-		if (operand->batch > applied)
-			mlc_change_add(change, operand->column->str, operand->value->str, operand->stamp);
+		if (operand->batch <= applied)
+			continue;
+		change->since = change->operands ? Min(change->since, operand->stamp) : operand->stamp;
+		mlc_change_add(change, operand->column->str, operand->value->str, operand->stamp);
 	}
 	return mlc_overlay(pending->table, pending->key, pending->keylen, row,
 					   change->operands ? list_make1(change) : NIL, true);

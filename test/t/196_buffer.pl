@@ -76,6 +76,51 @@ for my $skip ('', ',get-batch-number=skip')
 	$reader->quit;
 }
 
+# ---------- a change does not bring back a row that was removed after it ----------
+
+$t->sql(<<'SQL');
+CREATE TABLE page (id int PRIMARY KEY, n int, title text) PARTITION BY RANGE (id);
+CREATE TABLE page_low PARTITION OF page FOR VALUES FROM (0) TO (10);
+CREATE TABLE page_high PARTITION OF page DEFAULT;
+SELECT mlcache.attach('page', key => 'page:{id}', merge => '{"n": "sum", "title": "last"}');
+SQL
+$load->flush;
+
+# In an open transaction the removal holds locks, which send the changes to the queue.
+for my $removal ('DELETE FROM page', 'TRUNCATE page_low', 'TRUNCATE page')
+{
+	for my $open (0, 1)
+	{
+		my $remover = MlcSession->new($t);
+		my $name = $removal . ($open ? ', during a flush' : '');
+		my ($kept, $refused) = $removal eq 'TRUNCATE page' ? ('', ' page:11') : (' 11=1', '');
+		my $list = "SELECT string_agg(concat(id, '=', n), ' ' ORDER BY id) FROM";
+
+		$t->sql('DELETE FROM mlcache.rejected; DELETE FROM page; INSERT INTO page SELECT generate_series(1, 4), 100');
+		$load->merge("page:$_", n => 1) for 1, 3, 11;
+		$load->merge('page:4', title => 'earlier');
+		$remover->ask("BEGIN; $removal");
+		$load->flush if $open;
+		$remover->ask('COMMIT');
+		$remover->quit;
+		$load->merge('page:2', n => 2);
+		$t->sql(q(SELECT mlcache.merge('page:3', '{"n": 3}'))) if $open;
+		$kept = ($open ? '2=2 3=3' : '2=2') . $kept;
+		$t->wait_published;
+		is($t->sql("$list generate_series(1, 11) g, mlcache.get_row(NULL::page, g) WHERE id > 0"),
+			$kept, "$name: reads show only later changes");
+		$t->sql("SELECT mlcache.flush('page')");
+		$load->flush;
+		is($t->sql("$list page"), $kept, '...only those insert rows');
+		is( $t->sql("SELECT string_agg(key, ' ' ORDER BY length(key), key) FROM mlcache.rejected"
+				  . " WHERE sqlstate = 'P0002' AND key <> 'page:4'"),
+			"page:1 page:3$refused", '...and the earlier sums are rejected');
+	}
+}
+$t->sql("SELECT mlcache.retry(id) FROM mlcache.rejected WHERE key = 'page:1'");
+is($t->sql('SELECT n FROM page WHERE id = 1'), 1, 'retry() inserts the row');
+$t->sql('DROP TABLE page');
+
 # ---------- pending changes are no cache ----------
 
 $load->transfer;

@@ -9,7 +9,7 @@
 --	 open			 "changes keys bytes", until it is sealed
 --	 sealed			 the same, afterwards
 --	 since			 the stamp of its first change
---	 |#|key			 the key has changes here
+--	 |#|key			 the stamp of the key's first change here
 --	 column||key	 the column's operands, combined
 --	 column|@|key	 "stamp version operand" under the rule "last".  What was
 --					 committed up to the version was written before the operand.
@@ -191,11 +191,12 @@ merging.batch = (function()
 		if found[1] ~= open.header then
 			return 'unarmed'	-- the data is not what the flusher has looked at
 		end
+		local first = not found[2] and stamp(buffer)
 		local n, added = combine(buffer, columns, key, args, found)
 		local keys, since = open.keys, open.since
-		if not found[2] then
-			written[n + 1], written[n + 2] = asked[2], ''
-			n, keys, added = n + 2, keys + 1, added + FIELD_BYTES + #key
+		if first then
+			written[n + 1], written[n + 2] = asked[2], first
+			n, keys, added = n + 2, keys + 1, added + FIELD_BYTES + #key + #first
 		end
 		local bytes = open.bytes + added
 		if keys > buffer.room_keys or bytes > buffer.room_bytes then
@@ -203,7 +204,7 @@ merging.batch = (function()
 			return 'full'
 		end
 		if open.changes == 0 then
-			since = stamp(buffer)
+			since = first
 			written[n + 1], written[n + 2] = 'since', since
 			n = n + 2
 		end
@@ -244,7 +245,8 @@ merging.batch = (function()
 		return columns and take(buffer, columns, key, args) or 'unarmed'
 	end
 
-	-- Has the batch changes of the key?  One whose slot has left has none here.
+	-- The stamp of the key's first change, if the batch has one.  A batch whose slot
+	-- has left has none here.
 	function batch.has(which, key)
 		return which.changes > 0 and redis.pcall('HMGET', which.name, KEY_FIELD .. key)[1]
 	end

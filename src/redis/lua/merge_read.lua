@@ -103,7 +103,7 @@ merging.serve = (function()
 	-- Any number of keys; ns -> {writer, then for each operand: the key's position,
 	-- batch, column, operand, stamp}, or {} without a buffer.  It leaves out the
 	-- batches that are committed, but names their keys with the batch 0 as long as
-	-- caches may lack them.
+	-- caches may lack them.  An operand without a stamp gets that of its key.
 	local function mlc_pending(keys, args)
 		need_args(args, 1, 1)
 		local buffer = buffers[args[1]]
@@ -121,8 +121,9 @@ merging.serve = (function()
 				add(i, 0, '', '', '0')
 				for at = buffer.next, buffer.last + 1 do
 					local which = buffer.sealed[at] or buffer.open
+					local first = batch.has(which, key)
 					batch.read(which, columns, key, math.huge, function(column, operand, stamp)
-						add(i, which.number, column.name, operand, stamp or '0')
+						add(i, which.number, column.name, operand, stamp or first)
 					end)
 				end
 			end
