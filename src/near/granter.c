@@ -222,11 +222,7 @@ open_directory(void)
 static bool
 is_served_here(MlcRule *rule)
 {
-	bool		named = rule->nservers == 0;
-
-	for (int i = 0; i < rule->nservers; i++)
-		named |= strcmp(rule->servers[i], server->name) == 0;
-	return named && !mlc_disabled_rule(rule->id);
+	return mlc_rule_names(rule->servers, rule->nservers, server->name) && !mlc_disabled_rule(rule->id);
 }
 
 static void
