@@ -7,11 +7,53 @@ use MlcBuffer;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('buffer_faults', no_tables => 1);
+my $t = MlcTest->new('buffer_faults', no_tables => 1, server => "timeout '60000'");
 my $load = MlcBuffer->new($t);
 my $redis = $t->redis;
 
 sub batches { return scalar @{ $redis->command('KEYS', 'mlc:state:buffer/*/*') } }
+
+# ---------- several writers and a reader, while the flusher runs ----------
+
+$t->sql(<<'SQL');
+CREATE TABLE counter (id int PRIMARY KEY, n bigint);
+INSERT INTO counter VALUES (1, 0);
+SELECT mlcache.attach('counter', key => 'c:{id}', action => 'update', merge => '{"n": "sum"}');
+SQL
+$load->merge('c:1', n => 0);
+
+# All writers are set going, the reader reads, and only then are their answers taken.
+{
+	my @clients = map { bless { dir => $redis->{dir} }, 'MlcRedis' } 1 .. 3;
+	my ($reader, $queuer, $updater) = map { MlcSession->new($t) } 1 .. 3;
+	my ($done, $shown, @wrong) = (0, 0);
+
+	for my $round (1 .. 12 * ($ENV{MLC_BUFFER_SCALE} // 1))
+	{
+		my $least = $done;
+
+		$queuer->begin(q(SELECT FROM mlcache.merge('c:1', '{"n": 1}')));
+		$updater->begin($round % 2 ? 'UPDATE counter SET n = n' : "SELECT FROM mlcache.flush('counter')");
+		$_->send('FCALL', 'mlc_merge', 1, 'c:1', $t->ns, n => 1) for (@clients) x 5;
+		my @reads = split /\n/, $reader->ask("SELECT mlcache.get('c:1')::json ->> 'n';\n" x 10);
+
+		$done += 1 + grep { $_->receive eq 'ok' } (@clients) x 5;
+		$_->ask('SELECT 1') for $queuer, $updater;
+		push @wrong, "round $round: @reads" if @reads != 10;
+		for my $read (@reads)
+		{
+			push @wrong, "$read after $shown, not within $least .. $done"
+			  if $read < $shown || $read < $least || $read > $done;
+			$shown = $read;
+		}
+	}
+	$_->quit for $reader, $queuer, $updater;
+	is(join("\n", @wrong), '', 'a counter is never shown too high or too low, and never goes back');
+	is($t->sql("SELECT FROM mlcache.flush('counter'); SELECT n FROM counter"), $done, '...and ends at the sum');
+}
+
+# Those reads had to wait for a slow Redis.  From here on a silent one must be noticed.
+$t->sql('ALTER SERVER redis OPTIONS (DROP timeout)');
 
 # ---------- PostgreSQL dies ----------
 
