@@ -77,5 +77,22 @@ $cluster->move_slot($cluster->slot('item:5'), $new, batch => 1, between => sub {
 });
 is_deeply([ map { @{ $_->command('FCALL', 'mlc_voids', 0, $t->ns) } } $cluster->masters ], [], 'no floor stays');
 
+# Any other removal must find such a key, too, after one of another slot.
+my ($before, $moving) = sort { $cluster->slot($a) <=> $cluster->slot($b) }
+  grep { owner($_) == owner('a') } map { "other:$_" } 1 .. 30;
+my $source = owner($moving);
+$source->command('UNLINK', map { "{a}$_" } 1 .. 20_000);
+for my $call ([ 'mlc_remove', 0, $t->ns, '', $before, $moving ], [ 'mlc_purge', 0, $t->ns, 0, 1000, 'other:*' ])
+{
+	$source->command('MSET', $_, 1, "mlc:{$_}", 1) for $before, $moving;
+	$source->command('CLUSTER', 'SETSLOT', $cluster->slot($moving), 'MIGRATING', $new->command('CLUSTER', 'MYID'));
+	while (my $cursor = $source->command('FCALL', @$call)->[0])
+	{
+		$call->[3] = $cursor;
+	}
+	is_deeply($source->command('KEYS', '*other:*'), [], "$call->[0] removes a key that has yet to move");
+	$source->command('CLUSTER', 'SETSLOT', $cluster->slot($moving), 'STABLE');
+}
+
 $t->stop;
-done_testing(9);
+done_testing(11);

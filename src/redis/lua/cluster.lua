@@ -188,7 +188,7 @@ local function mlc_remove(keys, args)
 	local result = {0, 0, 0}
 	for i = 3, #args do
 		local name = guard_name(args[i])
-		if remove(args[i], name, redis.pcall('GET', name), owner, now) then
+		if remove(args[i], name, try_in_slot('GET', name), owner, now) then
 			result[3] = result[3] + 1
 		else
 			result[#result + 1] = i - 2

@@ -1270,6 +1270,17 @@ local function need_cursor(cursor, count)
 	return number
 end
 
+-- redis.pcall for the first command in a slot.  Where that slot is on its way,
+-- Redis 8 looks for the key in the slot of the command before, unless that had none.
+local function try_in_slot(command, name)
+	local reply = redis.pcall(command, name)
+	if type(reply) == 'table' and reply.err then
+		redis.call('TIME')
+		return redis.pcall(command, name)
+	end
+	return reply
+end
+
 local function scan(args, pattern)
 	local count = need_cursor(args[2], args[3])
 	local page = redis.call('SCAN', args[2], 'MATCH', pattern, 'COUNT', count)
@@ -1291,7 +1302,7 @@ local function mlc_sweep(keys, args)
 	for _, name in ipairs(names) do
 		local key = key_of_guard(name)
 		-- one may have been left behind where its slot is no longer
-		local texts = key and redis.pcall('MGET', name)
+		local texts = key and try_in_slot('MGET', name)
 		local guard = texts and not texts.err and parse_guard(texts[1])
 		if guard and guard.standing > 0 then
 			local overdue = end_overdue(guard, now)
@@ -1334,7 +1345,7 @@ local function mlc_purge(keys, args)
 		if key and name then
 			-- key by key: in a cluster, a command is for one slot, and each
 			-- of the two may be elsewhere while the slot is on its way
-			local texts = redis.pcall('MGET', name)
+			local texts = try_in_slot('MGET', name)
 			local guard = not texts.err and parse_marked_guard(texts[1], now)
 			if (not version or not guard or guard.lo == '' or before(guard.lo, version)) and
 				not keyspace.is_foreign(args[1], key, texts[1]) then

@@ -159,7 +159,7 @@ do
 
 	-- In a cluster a command is for one slot, and its key may be on another node.
 	local function if_here(command, name)
-		local reply = redis.pcall(command, name)
+		local reply = try_in_slot(command, name)
 		if type(reply) ~= 'table' or not reply.err then
 			return reply
 		elseif not find(reply.err, 'non local key', 1, true) then
