@@ -29,6 +29,10 @@ def until(what, condition):
                 return found
         except (psycopg2.OperationalError, OSError) as error:
             found = error       # A server is starting.
+        except psycopg2.DatabaseError as error:
+            if error.pgcode:
+                raise
+            found = error       # It has crashed in the middle of the query.
         assert time.monotonic() < deadline, (
             what, found, sql("SELECT json_agg(s) FROM mlcache.stat_servers s"))
         time.sleep(0.01)
