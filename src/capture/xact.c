@@ -16,6 +16,7 @@
 
 #include "access/xact.h"
 #include "access/xlog.h"
+#include "base/atomic.h"
 #include "base/compat.h"
 #include "base/fault.h"
 #include "capture/dirty.h"
@@ -315,15 +316,6 @@ release_commit(void)
 	return mlc_strong_release(&version) && only_strong;
 }
 
-static void
-raise_to(pg_atomic_uint64 *position, XLogRecPtr to)
-{
-	uint64		now = pg_atomic_read_u64(position);
-
-	while (now < to && !pg_atomic_compare_exchange_u64(position, &now, to))
-		;
-}
-
 /*
  * Tells the relay how far WAL has to be read, and wakes it; what is in no
  * hurry does not shorten its nap.  A transaction without an xid of its own may
@@ -340,10 +332,10 @@ notice_commit(bool hurry)
 	relay = mlc_segment_my_relay();
 	if (relay == NULL)
 		return;
-	raise_to(&relay->want_lsn, last_commit);
+	mlc_atomic_raise(&relay->want_lsn, last_commit);
 	if (hurry)
 	{
-		raise_to(&relay->hurry_lsn, last_commit);
+		mlc_atomic_raise(&relay->hurry_lsn, last_commit);
 		mlc_segment_wake(relay);
 	}
 	else

@@ -13,6 +13,7 @@
 #include <signal.h>
 
 #include "access/xact.h"
+#include "base/atomic.h"
 #include "base/fault.h"
 #include "base/guc.h"
 #include "base/process.h"
@@ -222,6 +223,7 @@ go_round(bool all)
 	return more || pass.more;
 }
 
+/* A new flusher must not take back what the last one has told. */
 static void
 tell_progress(void)
 {
@@ -233,8 +235,8 @@ tell_progress(void)
 		tried = Min(tried, states[i].tried);
 		served = Min(served, states[i].served);
 	}
-	pg_atomic_exchange_u64(&shared->served, served);
-	pg_atomic_exchange_u64(&shared->tried, tried);
+	mlc_atomic_raise(&shared->served, served);
+	mlc_atomic_raise(&shared->tried, tried);
 	ConditionVariableBroadcast(&shared->progress);
 }
 

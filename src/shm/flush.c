@@ -10,6 +10,7 @@
 #include "postgres.h"
 
 #include "base/area.h"
+#include "base/atomic.h"
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "pgstat.h"
@@ -106,15 +107,6 @@ mlc_flush_here(void)
 	return here;
 }
 
-static void
-raise_to(pg_atomic_uint64 *value, uint64 least)
-{
-	uint64		seen = pg_atomic_read_u64(value);
-
-	while (seen < least && !pg_atomic_compare_exchange_u64(value, &seen, least))
-		continue;
-}
-
 int64
 mlc_flush_stamp(void)
 {
@@ -122,7 +114,7 @@ mlc_flush_stamp(void)
 
 	if (area == NULL)
 		return now;
-	raise_to(&area->clock, now - 1);
+	mlc_atomic_raise(&area->clock, now - 1);
 	return pg_atomic_add_fetch_u64(&area->clock, 1);
 }
 
@@ -130,7 +122,7 @@ void
 mlc_flush_witness(int64 stamp)
 {
 	if (area && stamp > 0)
-		raise_to(&area->clock, stamp);
+		mlc_atomic_raise(&area->clock, stamp);
 }
 
 TimestampTz
@@ -142,7 +134,7 @@ mlc_flush_time(int64 stamp)
 void
 mlc_flush_touch(uint32 hash, int64 position)
 {
-	raise_to(&area->touched[(hash ^ MyDatabaseId) % BUCKETS], position);
+	mlc_atomic_raise(&area->touched[(hash ^ MyDatabaseId) % BUCKETS], position);
 }
 
 uint64
@@ -157,7 +149,7 @@ mlc_flush_want(void)
 	MlcFlushShared *shared = mlc_flush_here();
 	bool		news = pg_atomic_read_u64(&shared->wanted) <= pg_atomic_read_u64(&shared->retired);
 
-	raise_to(&shared->wanted, mlc_flush_stamp());
+	mlc_atomic_raise(&shared->wanted, mlc_flush_stamp());
 	if (news)
 		mlc_segment_wake_launcher();
 }
@@ -196,7 +188,7 @@ mlc_flush_await(int patience)
 		{
 			asked_at = now;
 			asked = mlc_flush_stamp();
-			raise_to(&shared->asked, asked);
+			mlc_atomic_raise(&shared->asked, asked);
 			if (shared->latch)
 				SetLatch(shared->latch);
 		}

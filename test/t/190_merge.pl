@@ -46,6 +46,10 @@ becomes(counts('t'), '12 1 11 1', 'what waited is added to what the lock holder 
 
 $t->set_fault('flusher-turn=skip');
 $t->sql("SELECT mlcache.flush('t');" . add('t:2', 'u:1'));
+my $ended = $t->sql("SELECT pid $flushers");
+$t->sql("SELECT pg_terminate_backend($ended)");
+$t->wait_for('the next flusher to rest', sub { $t->sql("SELECT 1 $flushers AND pid <> $ended AND wait_event = 'Extension'") });
+is($t->sql('SELECT count(*) FROM mlcache.merge_queue'), 2, 'a new flusher does not repeat a flush() that was served');
 $other->ask('BEGIN; LOCK t');
 $t->clear_fault;
 becomes(counts('u'), 1, 'a locked table holds up no other');
