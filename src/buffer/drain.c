@@ -23,33 +23,17 @@
 #include "buffer/drain.h"
 #include "buffer/registry.h"
 #include "buffer/report.h"
-#include "catalog/pg_extension.h"
-#include "commands/extension.h"
 #include "merge/apply.h"
+#include "merge/attempt.h"
 #include "merge/ledger.h"
 #include "redis/claim.h"
 #include "shm/taken.h"
-#include "storage/lmgr.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
 
 #define UNARMED "MLCNONCE"
 #define OPEN_PATIENCE 50		/* ms that a silent server holds up the others */
 #define STANDBYS_INTERVAL 500	/* ms between two looks at them */
-
-void
-mlc_drain_begin(void)
-{
-	MemoryContext context = CurrentMemoryContext;
-
-	SetCurrentStatementStartTimestamp();
-	StartTransactionCommand();
-
-	/* This keeps DROP EXTENSION out, as in mlc_attempt_transaction(). */
-	LockDatabaseObject(ExtensionRelationId, get_extension_oid("mlcache", true), 0, AccessShareLock);
-	PushActiveSnapshot(GetTransactionSnapshot());
-	MemoryContextSwitchTo(context);
-}
 
 /* Redis must not hear of a commit that a crash can undo. */
 void
@@ -123,7 +107,7 @@ standbys_have(void)
 
 	if (now < asked_at || TimestampDifferenceExceeds(asked_at, now, STANDBYS_INTERVAL))
 	{
-		mlc_drain_begin();
+		mlc_attempt_begin();
 		position = mlc_registry_standbys();
 		mlc_drain_commit();
 		asked_at = now;
@@ -238,7 +222,7 @@ adopt(MlcBuffer *buffer, List *all)
 	if (is_copy(buffer, head->elements[MLC_HEAD_ID]->str, all))
 		return fail(buffer, "it holds a copy of the buffer of another server");
 
-	mlc_drain_begin();
+	mlc_attempt_begin();
 	record = identify(buffer, head->elements);
 	mlc_registry_open(record->id, buffer->server);
 	mlc_ledger_count(record->writer, 0, 0, 0);
@@ -298,7 +282,7 @@ count_lost(MlcBuffer *buffer, int64 total)
 
 	if (total <= buffer->accounted)
 		return;
-	mlc_drain_begin();
+	mlc_attempt_begin();
 	commit_up_to(buffer, total, 0, nothing);
 }
 
@@ -334,7 +318,7 @@ apply_batch(MlcBuffer *buffer, const MlcBufferState *state)
 		return fail(buffer, "a batch is not a hash");
 	batch = mlc_sealed_read(fields);
 
-	mlc_drain_begin();
+	mlc_attempt_begin();
 	if (mlc_ledger_advance(buffer->writer, state->batch))
 		commit_up_to(buffer, state->batch_total, batch.is_there ? state->batch_changes : 0,
 					 apply_changes(buffer->writer, &batch));
@@ -439,7 +423,7 @@ mlc_drain_leave(MlcBuffer *buffer)
 		!(mlc_conn_is_open(buffer->conn) && is_gone(buffer)))
 		return false;
 	count_lost(buffer, mlc_taken_raise(buffer->id, 0));
-	mlc_drain_begin();
+	mlc_attempt_begin();
 	mlc_registry_close(buffer->id, true);
 	mlc_drain_commit();
 	return true;

@@ -52,8 +52,7 @@ typedef struct MlcBuffer
 	char		error[256];
 } MlcBuffer;
 
-/* A transaction with a snapshot, which leaves the current context as it is. */
-extern void mlc_drain_begin(void);
+/* Commits what mlc_attempt_begin() began, and stays in the memory context. */
 extern void mlc_drain_commit(void);
 
 /*

@@ -20,6 +20,7 @@
 #include "buffer/registry.h"
 #include "buffer/report.h"
 #include "buffer/writer.h"
+#include "merge/attempt.h"
 #include "merge/table.h"
 #include "miscadmin.h"
 #include "shm/flush.h"
@@ -196,7 +197,7 @@ match_record(MlcBufferRecord *record)
 	}
 	if (record->open && (buffer == NULL || strcmp(buffer->id, record->id) != 0))
 	{
-		mlc_drain_begin();
+		mlc_attempt_begin();
 		mlc_registry_close(record->id, false);
 		mlc_drain_commit();
 		mlc_buffer_report_left(record->writer);
@@ -239,7 +240,7 @@ survey(void)
 	ListCell   *lc;
 	ListCell   *lc2;
 
-	mlc_drain_begin();
+	mlc_attempt_begin();
 	records = open_records();
 	any_open = records != NIL;
 	foreach(lc, mlc_server_all())

@@ -101,16 +101,6 @@ mlc_apply_lock(const MlcMergeTable *table, bool wait)
 	return restored ? table : NULL;
 }
 
-/* Is the error due to the moment, not to the row? */
-static bool
-is_transient(const ErrorData *error)
-{
-	int			class = ERRCODE_TO_CATEGORY(error->sqlerrcode);
-
-	return error->sqlerrcode == ERRCODE_LOCK_NOT_AVAILABLE || class == ERRCODE_TRANSACTION_ROLLBACK ||
-		class == ERRCODE_INSUFFICIENT_RESOURCES || class == ERRCODE_SYSTEM_ERROR;
-}
-
 static void
 refuse(MlcChange *change, const ErrorData *error)
 {
@@ -136,7 +126,7 @@ read_all(ApplyWork *work)
 
 	while ((error = mlc_attempt(read_rows, work)) != NULL)
 	{
-		if (is_transient(error))
+		if (mlc_attempt_may_pass(error))
 			ReThrowError(error);
 		refuse(list_nth(work->changes, work->next++), error);
 	}
@@ -182,21 +172,21 @@ write_by_halves(ApplyWork *work, List *rows)
 
 	if (work->setbacks >= MAX_SETBACKS || (error = try_rows_twice(work, rows)) == NULL)
 		return;
-	if (is_transient(error) && work->wait)
+	if (mlc_attempt_may_pass(error) && work->wait)
 		ReThrowError(error);
-	work->setbacks += is_transient(error);
+	work->setbacks += mlc_attempt_may_pass(error);
 	if (list_length(rows) > 1)
 	{
 		int			half = list_length(rows) / 2;
 		List	   *halves[] = {list_truncate(list_copy(rows), half), list_copy_tail(rows, half)};
 
 		/* By chance, so that the same rows are not left over each time. */
-		bool		first = is_transient(error) && pg_prng_bool(&pg_global_prng_state);
+		bool		first = mlc_attempt_may_pass(error) && pg_prng_bool(&pg_global_prng_state);
 
 		write_by_halves(work, halves[first]);
 		write_by_halves(work, halves[!first]);
 	}
-	else if (!is_transient(error))
+	else if (!mlc_attempt_may_pass(error))
 		refuse(((MlcMergeRow *) linitial(rows))->change, error);
 	FreeErrorData(error);
 }

@@ -14,6 +14,7 @@
 #include "merge/table.h"
 #include "miscadmin.h"
 #include "storage/lmgr.h"
+#include "utils/memutils.h"
 #include "utils/resowner.h"
 #include "utils/snapmgr.h"
 
@@ -70,10 +71,22 @@ mlc_attempt_outside(void (*work) (void *), void *arg)
 	return catch_error(work, arg, AbortOutOfAnyTransaction);
 }
 
-static void
-transact(void *arg)
+bool
+mlc_attempt_may_pass(const ErrorData *error)
 {
-	AttemptWork *inner = arg;
+	int			category = ERRCODE_TO_CATEGORY(error->sqlerrcode);
+
+	return error->sqlerrcode == ERRCODE_LOCK_NOT_AVAILABLE ||
+		category == ERRCODE_TRANSACTION_ROLLBACK ||
+		category == ERRCODE_INSUFFICIENT_RESOURCES ||
+		category == ERRCODE_OPERATOR_INTERVENTION ||
+		category == ERRCODE_SYSTEM_ERROR;
+}
+
+void
+mlc_attempt_begin(void)
+{
+	MemoryContext context = CurrentMemoryContext;
 
 	SetCurrentStatementStartTimestamp();
 	StartTransactionCommand();
@@ -81,6 +94,16 @@ transact(void *arg)
 	/* DROP EXTENSION locks this first, so it cannot deadlock with us. */
 	LockDatabaseObject(ExtensionRelationId, get_extension_oid("mlcache", true), 0, AccessShareLock);
 	PushActiveSnapshot(GetTransactionSnapshot());
+	MemoryContextSwitchTo(context);
+}
+
+static void
+transact(void *arg)
+{
+	AttemptWork *inner = arg;
+
+	mlc_attempt_begin();
+	MemoryContextSwitchTo(CurTransactionContext);
 	if (OidIsValid(mlc_merge_relid("merge_queue")))
 		inner->work(inner->arg);
 

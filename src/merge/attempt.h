@@ -22,4 +22,10 @@ extern ErrorData *mlc_attempt_outside(void (*work) (void *), void *arg);
 /* The same in a transaction of its own, unless the extension has been dropped. */
 extern ErrorData *mlc_attempt_transaction(void (*work) (void *), void *arg);
 
+/* Begins such a transaction, with a snapshot, and stays in the memory context. */
+extern void mlc_attempt_begin(void);
+
+/* Is the error due to the moment, not to the row? */
+extern bool mlc_attempt_may_pass(const ErrorData *error);
+
 #endif							/* MLC_MERGE_ATTEMPT_H */

@@ -18,10 +18,10 @@
 #include "merge/apply.h"
 #include "merge/stamp.h"
 #include "merge/trigger.h"
+#include "merge/value.h"
 #include "model/bind.h"
 #include "model/disguise.h"
 #include "shm/flush.h"
-#include "utils/datum.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
 
@@ -66,10 +66,7 @@ is_written(TriggerData *data, const MlcMergeColumn *column)
 		return true;
 	old.value = slot_getattr(data->tg_trigslot, attnum, &old.isnull);
 	new.value = slot_getattr(data->tg_newslot, attnum, &new.isnull);
-	if (old.isnull || new.isnull)
-		return old.isnull != new.isnull;
-	return !datumIsEqual(old.value, new.value, form->attbyval, form->attlen) &&
-		!datum_image_eq(old.value, new.value, form->attbyval, form->attlen);
+	return !mlc_value_is_unchanged(form, old, new);
 }
 
 /* NULL if the row has no key. */

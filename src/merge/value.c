@@ -19,6 +19,7 @@
 #include "optimizer/optimizer.h"
 #include "rewrite/rewriteHandler.h"
 #include "utils/builtins.h"
+#include "utils/datum.h"
 #include "utils/lsyscache.h"
 #include "utils/numeric.h"
 #include "utils/typcache.h"
@@ -395,4 +396,22 @@ mlc_value_default(Relation relation, AttrNumber attnum, bool stable)
 	if (!(stable ? contain_volatile_functions(expr) : contain_mutable_functions(expr)))
 		value.value = ExecEvalExpr(ExecInitExpr((Expr *) expr, NULL), CreateStandaloneExprContext(), &value.isnull);
 	return value;
+}
+
+bool
+mlc_value_is_plain(Oid type)
+{
+	return type == INT8OID || type == INT4OID || type == INT2OID || type == NUMERICOID ||
+		type == TEXTOID || type == VARCHAROID || type == UUIDOID || type == JSONBOID;
+}
+
+bool
+mlc_value_is_unchanged(Form_pg_attribute attribute, NullableDatum old, NullableDatum new)
+{
+	if (old.isnull || new.isnull)
+		return old.isnull == new.isnull;
+
+	/* The first test spares reading a large value that was left alone. */
+	return datumIsEqual(old.value, new.value, attribute->attbyval, attribute->attlen) ||
+		datum_image_eq(old.value, new.value, attribute->attbyval, attribute->attlen);
 }

@@ -63,4 +63,10 @@ extern char *mlc_value_key(const MlcMergeTable *table, const char *key, Datum *v
 /* A column's default if it is immutable, or with stable also if it is that; else NULL. */
 extern NullableDatum mlc_value_default(Relation relation, AttrNumber attnum, bool stable);
 
+/* Is the text of the type the same under all settings?  Pinning them takes time. */
+extern bool mlc_value_is_plain(Oid type);
+
+/* Has an UPDATE left the column as it was, byte for byte? */
+extern bool mlc_value_is_unchanged(Form_pg_attribute attribute, NullableDatum old, NullableDatum new);
+
 #endif							/* MLC_MERGE_VALUE_H */

@@ -48,14 +48,6 @@ lock_table_of(const char *key)
 	}
 }
 
-/* Is the text of the type the same under all settings?  Pinning them takes time. */
-static bool
-is_plain(Oid type)
-{
-	return type == INT8OID || type == INT4OID || type == INT2OID || type == NUMERICOID ||
-		type == TEXTOID || type == VARCHAROID || type == UUIDOID || type == JSONBOID;
-}
-
 static MlcChange *
 from_json(const MlcMergeTable *table, const char *key, Jsonb *changes, MlcStamp stamp)
 {
@@ -88,11 +80,11 @@ read_row(const MlcMergeTable *table, MlcChange *change)
 	row->change = change;
 	row->values = mlc_value_fold(table, change);
 	for (int i = 0; i < table->nkeys; i++)
-		plain &= is_plain(table->keys[i].type);
+		plain &= mlc_value_is_plain(table->keys[i].type);
 	for (int i = 0; i < table->ncolumns; i++)
 		if (row->values[i].present)
 		{
-			plain &= is_plain(table->columns[i].type);
+			plain &= mlc_value_is_plain(table->columns[i].type);
 			row->columns = bms_add_member(row->columns, i);
 		}
 	nestlevel = plain ? 0 : mlc_disguise_pin_formats();

@@ -16,6 +16,7 @@
 #include "access/sysattr.h"
 #include "executor/executor.h"
 #include "merge/apply.h"
+#include "merge/value.h"
 #include "miscadmin.h"
 #include "model/disguise.h"
 #include "parser/parse_relation.h"
@@ -25,7 +26,6 @@
 #include "site/row.h"
 #include "site/state.h"
 #include "site/sum.h"
-#include "utils/datum.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
 
@@ -133,13 +133,11 @@ describe(Relation relation)
 	for (int i = 0; i < source->table->ncolumns; i++)
 	{
 		MlcMergeColumn *column = &source->table->columns[i].merge;
-		Oid			type = column->type;
 
 		source->attnums[i] = source->table->relid == RelationGetRelid(relation) ?
 			column->attnum : attnameAttNum(relation, column->name, false);
 		if (i < source->table->nkeys || column->how == MLC_MERGE_SUM)
-			source->plain &= type == INT2OID || type == INT4OID || type == INT8OID ||
-				type == NUMERICOID || type == TEXTOID || type == VARCHAROID || type == UUIDOID;
+			source->plain &= mlc_value_is_plain(column->type);
 	}
 	return source;
 }
@@ -212,17 +210,6 @@ difference(MlcSiteColumn *column, MlcSiteRow *old, MlcSiteRow *new)
 	return mlc_sum_subtract(after, before);
 }
 
-static bool
-is_unchanged(Form_pg_attribute attribute, NullableDatum old, NullableDatum new)
-{
-	if (old.isnull || new.isnull)
-		return old.isnull == new.isnull;
-
-	/* The first test spares reading a large value that was left alone. */
-	return datumIsEqual(old.value, new.value, attribute->attbyval, attribute->attlen) ||
-		datum_image_eq(old.value, new.value, attribute->attbyval, attribute->attlen);
-}
-
 static void
 note_update(OutboxSource *source, MlcSiteRow *old, MlcSiteRow *new, const Bitmapset *named)
 {
@@ -245,7 +232,7 @@ note_update(OutboxSource *source, MlcSiteRow *old, MlcSiteRow *new, const Bitmap
 		bool		restated = column->has_rule && column->merge.how == MLC_MERGE_LAST && !mlc_apply_writer &&
 		bms_is_member(source->attnums[i] - FirstLowInvalidHeapAttributeNumber, named);
 
-		if (!restated && is_unchanged(column->attribute, old->stored[i], new->stored[i]))
+		if (!restated && mlc_value_is_unchanged(column->attribute, old->stored[i], new->stored[i]))
 			continue;
 		mlc_bytes_put_string(detail, column->merge.name);
 		mlc_bytes_put_string(detail, difference(column, old, new));

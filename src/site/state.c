@@ -208,24 +208,12 @@ mlc_site_count(const List *vector, const char *site)
 	return 0;
 }
 
-static bool
-may_pass(int sqlstate)
-{
-	int			category = ERRCODE_TO_CATEGORY(sqlstate);
-
-	return sqlstate == ERRCODE_LOCK_NOT_AVAILABLE ||
-		category == ERRCODE_TRANSACTION_ROLLBACK ||
-		category == ERRCODE_INSUFFICIENT_RESOURCES ||
-		category == ERRCODE_OPERATOR_INTERVENTION ||
-		category == ERRCODE_SYSTEM_ERROR;
-}
-
 ErrorData *
 mlc_site_attempt(void (*work) (void *), void *argument)
 {
 	ErrorData  *error = mlc_attempt(work, argument);
 
-	if (error && may_pass(error->sqlerrcode))
+	if (error && mlc_attempt_may_pass(error))
 		ReThrowError(error);
 	return error;
 }
