@@ -13,6 +13,7 @@
 #include "base/compat.h"
 #include "base/guc.h"
 #include "capture/attach.h"
+#include "capture/roster.h"
 #include "capture/xact.h"
 #include "fmgr.h"
 #include "launch/launcher.h"
@@ -70,6 +71,7 @@ _PG_init(void)
 	mlc_consistency_init();
 	mlc_xact_init();
 	mlc_attach_init();
+	mlc_roster_init();
 	mlc_merge_ddl_init();
 	mlc_outbox_init();
 	mlc_lock_init();

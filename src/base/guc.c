@@ -22,6 +22,7 @@ int			mlc_slot_max_retained = 16384;
 int			mlc_site_grace = 600;
 int			mlc_relay_work_mem = 65536;
 int			mlc_capture_work_mem = 65536;
+int			mlc_purge_roster_size = 32 * 1024 * 1024 / BLCKSZ;
 int			mlc_quarantine_max_keys = 10000;
 bool		mlc_standby_l1 = true;
 bool		mlc_standby_l1_eventual = false;
@@ -162,6 +163,12 @@ mlc_guc_define(void)
 							"Past it the transaction invalidates whole rules instead of single keys.",
 							&mlc_capture_work_mem, 65536, 64, MAX_KILOBYTES,
 							PGC_USERSET, GUC_UNIT_KB, NULL, NULL, NULL);
+
+	DefineCustomIntVariable("mlcache.purge_roster_size",
+							"Size of the largest table whose rows are read to speed up a purge.",
+							"The entries of larger tables are found by a scan of Redis.",
+							&mlc_purge_roster_size, 32 * 1024 * 1024 / BLCKSZ, 0, PG_INT32_MAX,
+							PGC_USERSET, GUC_UNIT_BLOCKS, NULL, NULL, NULL);
 
 	DefineCustomIntVariable("mlcache.quarantine_max_keys",
 							"How many keys of a strong rule a commit puts under quarantine one by one.",

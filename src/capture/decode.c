@@ -28,6 +28,7 @@
 #include "capture/handover.h"
 #include "capture/payload.h"
 #include "capture/render.h"
+#include "capture/roster.h"
 #include "model/bind.h"
 #include "model/disguise.h"
 #include "read/match.h"
@@ -316,15 +317,6 @@ admit_row_tag(LogicalDecodingContext *ctx, const MlcRule *rule)
 	return true;
 }
 
-static bool
-key_is_missing(MlcBinding *binding, HeapTuple tuple, TupleDesc desc)
-{
-	for (int i = 0; i < binding->rule->template->ncolumns; i++)
-		if (mlc_payload_is_missing(tuple, desc, binding->attnums[i]))
-			return true;
-	return false;
-}
-
 /* Renders; false, after counting or purging, when there is no key. */
 static bool
 render(LogicalDecodingContext *ctx, MlcBinding *binding, HeapTuple tuple,
@@ -334,7 +326,7 @@ render(LogicalDecodingContext *ctx, MlcBinding *binding, HeapTuple tuple,
 	MlcRendering job = {.binding = binding,.tuple = tuple,.desc = desc,.out = out};
 
 	resetStringInfo(out);
-	if (key_is_missing(binding, tuple, desc))
+	if (mlc_payload_lacks_key(binding, tuple, desc))
 	{
 		purge(ctx, binding->rule);
 		return false;
@@ -480,7 +472,7 @@ apply_binding(LogicalDecodingContext *ctx, MlcBinding *binding,
 			 * lies in TOAST; a key column that is missing from the new tuple
 			 * is unchanged, and then in the old one.
 			 */
-			if (oldtuple && key_is_missing(binding, newtuple, desc))
+			if (oldtuple && mlc_payload_lacks_key(binding, newtuple, desc))
 			{
 				if (render(ctx, binding, oldtuple, desc, &data->oldkey))
 					emit_old(ctx, binding, oldtuple, relation, &data->oldkey);
@@ -658,6 +650,8 @@ message_cb(LogicalDecodingContext *ctx, ReorderBufferTXN *txn, XLogRecPtr lsn,
 	bool		probe = strcmp(prefix, MLC_PROBE_PREFIX) == 0;
 	int			result;
 
+	if (transactional && data->sink && strcmp(prefix, MLC_ROSTER_PREFIX) == 0)
+		data->sink->roster(content, size);
 	if (!transactional ||
 		(strcmp(prefix, MLC_MESSAGE_PREFIX) != 0 && !probe) ||
 		(probe && data->sink == NULL) ||

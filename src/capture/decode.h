@@ -30,6 +30,7 @@ typedef struct MlcSink
 	void		(*event) (const MlcEvent *event,
 						  const MlcRule *rule);
 	void		(*commit) (void);
+	void		(*roster) (const char *keys, Size len);
 } MlcSink;
 
 /* Set by the relay around CreateDecodingContext(); NULL elsewhere. */

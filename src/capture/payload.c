@@ -59,6 +59,15 @@ mlc_payload_is_missing(HeapTuple tuple, TupleDesc desc, AttrNumber attnum)
 	return is_external(TupleDescAttr(desc, attnum - 1), value, isnull);
 }
 
+bool
+mlc_payload_lacks_key(MlcBinding *binding, HeapTuple tuple, TupleDesc desc)
+{
+	for (int i = 0; i < binding->rule->template->ncolumns; i++)
+		if (mlc_payload_is_missing(tuple, desc, binding->attnums[i]))
+			return true;
+	return false;
+}
+
 /* Gives up before seconds and gigabytes are spent on what nobody will send. */
 static void
 check_size(size_t at_least)

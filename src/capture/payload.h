@@ -18,6 +18,9 @@
 extern bool mlc_payload_is_missing(HeapTuple tuple, TupleDesc desc,
 								   AttrNumber attnum);
 
+/* The same for any column of the key. */
+extern bool mlc_payload_lacks_key(MlcBinding *binding, HeapTuple tuple, TupleDesc desc);
+
 /* Does its text depend on settings of the session, as far as types tell? */
 extern bool mlc_payload_wants_pin(MlcBinding *binding, TupleDesc desc);
 

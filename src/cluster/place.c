@@ -222,7 +222,7 @@ mlc_place_recall(MlcTarget *target)
 	{
 		MlcReply   *names;
 
-		if ((reply = mlc_target_call(target, mlc_call_scan(cursor, glob))) == NULL)
+		if ((reply = mlc_target_call(target, mlc_call_scan(cursor, glob, MLC_SCAN_COUNT))) == NULL)
 			return false;
 		cursor = reply->elements[0]->str;
 		names = reply->elements[1];

@@ -40,6 +40,7 @@ typedef struct MlcBatch
 	Size		bytes;
 	void	   *table;			/* key -> event */
 	List	   *purges;			/* of MlcBatchEvent; they come first */
+	StringInfo	roster;			/* keys of truncated rows, or NULL */
 	int			nlast;			/* events that go last */
 	int			nxids;
 	int			xids_size;

@@ -20,6 +20,7 @@
 
 #include "base/fault.h"
 #include "base/guc.h"
+#include "capture/roster.h"
 #include "decode/catalogs.h"
 #include "decode/intake.h"
 #include "decode/once.h"
@@ -278,6 +279,17 @@ mlc_intake_add(const MlcEvent *event, const MlcRule *rule)
 		return true;
 	}
 	return false;
+}
+
+void
+mlc_intake_roster(const char *keys, Size len)
+{
+	MemoryContext old = MemoryContextSwitchTo(current->context);
+
+	if (current->roster == NULL)
+		current->roster = makeStringInfo();
+	mlc_roster_keep(current->roster, keys, len);
+	MemoryContextSwitchTo(old);
 }
 
 void

@@ -30,6 +30,7 @@ extern MlcVersion mlc_intake_limit(MlcVersion end);
 
 extern void mlc_intake_begin(const struct ReorderBufferTXN *txn, MlcVersion version);
 extern void mlc_intake_commit(void);
+extern void mlc_intake_roster(const char *keys, Size len);
 
 /* Adds an event.  True: the batch is full and visible, and is to be sent now. */
 extern bool mlc_intake_add(const MlcEvent *event, const MlcRule *rule);

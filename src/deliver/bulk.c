@@ -72,7 +72,7 @@ mlc_bulk_purge(MlcTarget *target, const char *prefix, const char *glob,
 
 		CHECK_FOR_INTERRUPTS();
 		MemoryContextReset(context);
-		page = mlc_target_call(target, mlc_call_scan(cursor, match->data));
+		page = mlc_target_call(target, mlc_call_scan(cursor, match->data, MLC_SCAN_COUNT));
 		good = page != NULL;
 		if (good)
 			strlcpy(cursor, page->elements[0]->str, sizeof(cursor));

@@ -8,7 +8,8 @@
  * readers, and its batch is applied.  A pass over the keyspace then removes them, a
  * step each turn, and lifts the floor.  One pass serves all purges that came before
  * it began.  A bare GET knows nothing of floors, so wait_applied() is told of no
- * progress past a purge until its pass is over.
+ * progress past a purge until its pass is over.  Most entries go much earlier, since
+ * the keys of the rule's rows are tried beside the first steps (deliver/shortlist.c).
  *
  * Floors are kept in Redis and cursors are not: after any new connection the pass
  * begins again.  All masters of a cluster have every floor until all have been
@@ -33,6 +34,7 @@
 #include "deliver/purge.h"
 #include "deliver/send.h"
 #include "deliver/shape.h"
+#include "deliver/shortlist.h"
 #include "deliver/term.h"
 #include "deliver/void.h"
 #include "miscadmin.h"
@@ -84,6 +86,7 @@ typedef struct MlcVoids
 	bool		lifting;
 	uint64		moves;			/* of the destination, when the round began */
 	List	   *in_pass;		/* of MlcTemplate */
+	MlcShortlist *shortlist;
 	VoidWalk	walks[MLC_MAX_TARGETS];
 } MlcVoids;
 
@@ -134,6 +137,7 @@ add_floor(MlcDestination *destination, const char *text, VoidFloor floor)
 
 		destination->voids = MemoryContextAllocZero(context, sizeof(MlcVoids));
 		destination->voids->context = context;
+		destination->voids->shortlist = mlc_shortlist_create(context);
 	}
 	if (entry == NULL)
 	{
@@ -257,9 +261,9 @@ read_page(MlcTarget *target, MlcReply *reply, void *arg)
 }
 
 static void
-remove_found(MlcVoids *voids, MlcTarget *target, VoidWalk *walk)
+reap(MlcVoids *voids, MlcTarget *target, List *keys)
 {
-	for (List *rest = walk->keys; rest != NIL; rest = list_copy_tail(rest, KEYS_A_CALL))
+	for (List *rest = keys; rest != NIL; rest = list_copy_tail(rest, KEYS_A_CALL))
 	{
 		/* A master may be receiving some of them. */
 		if (target->server->options.nseeds > 0)
@@ -267,6 +271,12 @@ remove_found(MlcVoids *voids, MlcTarget *target, VoidWalk *walk)
 		ask(voids, target, mlc_call_reap(target->server->ns, target->frontier->nonce,
 										 list_copy_head(rest, KEYS_A_CALL)), read_done);
 	}
+}
+
+static void
+remove_found(MlcVoids *voids, MlcTarget *target, VoidWalk *walk)
+{
+	reap(voids, target, walk->keys);
 	foreach_ptr(char, name, walk->kept)
 	{
 		MlcCall    *call = mlc_call_plain("UNLINK", "i");
@@ -280,20 +290,13 @@ remove_found(MlcVoids *voids, MlcTarget *target, VoidWalk *walk)
 static void
 ask_for_page(MlcVoids *voids, MlcTarget *target, const char *cursor, int count)
 {
-	MlcCall    *call = mlc_call_plain("SCAN", "[sS");
+	StringInfo	glob = makeStringInfo();
 
-	mlc_command_add_cstr(&call->cmd, cursor);
-	mlc_command_add_cstr(&call->cmd, "COUNT");
-	mlc_command_add_int(&call->cmd, count);
 	if (list_length(voids->in_pass) == 1)
-	{
-		StringInfo	glob = makeStringInfo();
-
 		mlc_key_names_glob(linitial(voids->in_pass), glob);
-		mlc_command_add_cstr(&call->cmd, "MATCH");
-		mlc_command_add_cstr(&call->cmd, glob->data);
-	}
-	ask(voids, target, call, read_page);
+	else
+		appendStringInfoChar(glob, '*');
+	ask(voids, target, mlc_call_scan(cursor, glob->data, count), read_page);
 }
 
 /* Removes what the last step found, and looks for more.  False: its round is over. */
@@ -457,7 +460,7 @@ step(MlcDestination *destination, int count)
 	List	   *targets = targets_to_scan(destination, &all);
 	bool		walking = false;
 
-	if (targets == NIL || MLC_FAULT_SKIP("void-step"))
+	if (targets == NIL || MLC_FAULT_SKIP("void-step") || MLC_FAULT_SKIP("void-scan"))
 		return false;
 	if (voids->round == 0)
 		begin_pass(destination);
@@ -483,6 +486,42 @@ step(MlcDestination *destination, int count)
 	return true;
 }
 
+/* Anybody may have written a roster, and Redis refuses what cannot be a key. */
+static bool
+has_floor(MlcVoids *voids, const char *key)
+{
+	char	   *values[MLC_KEY_MAX_COLUMNS];
+
+	foreach_ptr(VoidTemplate, entry, voids->templates)
+	{
+		if (mlc_key_match(entry->template, key, strlen(key), values))
+			return true;
+	}
+	return false;
+}
+
+static void
+try_shortlist(MlcDestination *destination, int count)
+{
+	MlcVoids   *voids = destination->voids;
+	List	   *shortlist = mlc_shortlist_next(voids->shortlist, count);
+
+	foreach_ptr(MlcTarget, target, destination->targets)
+	{
+		List	   *keys = NIL;
+
+		foreach_ptr(char, key, mlc_target_is_reached(target) ? shortlist : NIL)
+		{
+			if (target->dialect->holds(target, key, strlen(key)) && has_floor(voids, key))
+				keys = lappend(keys, key);
+		}
+		if (keys == NIL)
+			continue;
+		reap(voids, target, keys);
+		(void) mlc_pipeline_push(target);
+	}
+}
+
 /* Targets keep in step, since a batch ends only at a moment when all are idle. */
 void
 mlc_void_run(bool behind)
@@ -500,6 +539,8 @@ mlc_void_run(bool behind)
 	{
 		if (destination->voids)
 			(void) step(destination, behind ? LONG_STEP : STEP);
+		if (destination->voids && !MLC_FAULT_SKIP("void-step"))
+			try_shortlist(destination, behind ? LONG_STEP : STEP);
 	}
 }
 
@@ -586,6 +627,7 @@ mlc_void_begin(MlcDestination *destination, MlcBatchEvent *purge)
 
 	entry = add_floor(destination, rule->key, floor);
 	entry->last = purge->version;
+	mlc_shortlist_add_rule(destination->voids->shortlist, rule->id);
 	show_floors(destination);
 	foreach_ptr(MlcTarget, target, destination->targets)
 	{
@@ -593,6 +635,16 @@ mlc_void_begin(MlcDestination *destination, MlcBatchEvent *purge)
 			target->stat->purges++;
 	}
 	return true;
+}
+
+void
+mlc_void_take_roster(MlcBatch *batch)
+{
+	foreach_ptr(MlcDestination, destination, batch->roster ? mlc_destinations : NIL)
+	{
+		if (destination->voids)
+			mlc_shortlist_add_keys(destination->voids->shortlist, batch->roster->data, batch->roster->len);
+	}
 }
 
 bool

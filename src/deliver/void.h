@@ -19,6 +19,9 @@
  */
 extern bool mlc_void_begin(MlcDestination *destination, MlcBatchEvent *purge);
 
+/* After a batch's purges have begun: has the keys of its roster tried first. */
+extern void mlc_void_take_roster(MlcBatch *batch);
+
 /* A target has become live.  It may know of floors, or lack some.  Waits. */
 extern bool mlc_void_join(MlcDestination *destination, MlcTarget *target);
 

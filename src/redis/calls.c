@@ -101,13 +101,14 @@ mlc_call_plain(const char *command, const char *answer)
 }
 
 MlcCall *
-mlc_call_scan(const char *cursor, const char *glob)
+mlc_call_scan(const char *cursor, const char *glob, int count)
 {
-	const char *args[] = {cursor, "MATCH", glob, "COUNT", "1000"};
+	const char *args[] = {cursor, "MATCH", glob, "COUNT"};
 	MlcCall    *call = mlc_call_plain("SCAN", "[sS");
 
 	for (size_t i = 0; i < lengthof(args); i++)
 		mlc_command_add_cstr(&call->cmd, args[i]);
+	mlc_command_add_int(&call->cmd, count);
 	return call;
 }
 

@@ -85,7 +85,7 @@ take_event(const MlcEvent *event, const MlcRule *rule)
 		send_batch(mlc_intake_position());
 }
 
-static MlcSink sink = {mlc_intake_begin, take_event, mlc_intake_commit};
+static MlcSink sink = {mlc_intake_begin, take_event, mlc_intake_commit, mlc_intake_roster};
 
 /*
  * Under load, batches keep a distance: the more commits share one the less each

@@ -17,6 +17,7 @@
 #include "deliver/frontier.h"
 #include "deliver/pipeline.h"
 #include "deliver/term.h"
+#include "deliver/void.h"
 #include "relay/edge.h"
 #include "relay/flow.h"
 #include "relay/readers.h"
@@ -53,6 +54,7 @@ mlc_flow_send(MlcBatch *batch, MlcVersion end)
 	flight_end = end;
 	mlc_readers_close(flight);
 	take_off(mlc_destinations);
+	mlc_void_take_roster(flight);
 	mlc_edge_note(flight);
 	sent_at = GetCurrentTimestamp();
 }

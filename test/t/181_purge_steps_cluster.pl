@@ -64,6 +64,15 @@ is($t->sql("SELECT mlcache.wait_applied('$version', '0 s')"), 'f', 'wait_applied
 $t->clear_fault;
 $t->wait_applied;
 
+$t->sql("INSERT INTO item SELECT generate_series(2, 300), 'old'");
+$t->wait_applied;
+$t->set_relay_fault('void-scan=skip');
+$t->sql("TRUNCATE item; INSERT INTO item VALUES (1, 'new')");
+$t->wait_for('the roster', sub { entries() <= 1 });
+is_deeply([ entries() ], ['item:1'], 'every master removes the keys of truncated rows without a scan');
+$t->clear_fault;
+$t->wait_applied;
+
 # An entry and its guard are on different masters for the whole of a purge.
 $t->sql("INSERT INTO item SELECT generate_series(2, 300), 'old'");
 $t->wait_applied;
@@ -95,4 +104,4 @@ for my $call ([ 'mlc_remove', 0, $t->ns, '', $before, $moving ], [ 'mlc_purge', 
 }
 
 $t->stop;
-done_testing(11);
+done_testing(12);
