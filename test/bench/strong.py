@@ -1,14 +1,22 @@
 """What a strong commit costs, beside a trigger that deletes, with pgbench."""
 import os
+import re
 
 from harness import (BIN, CACHE, GLUE, PREFIX, QUICK, REPETITIONS, Table, boost, create_table,
-                     driver, in_turn, log, pgbench, quantile)
+                     driver, in_turn, log, pgbench, quantile, redis_client)
 
 ROWS = 100_000
 BYTES = 128
 CLIENTS = (1, 16)
 SECONDS = 2 if QUICK else 4
 MEMCACHED = os.environ.get('MLC_MEMCACHED_SOCKET')
+HOLLOW = {
+    'mlc_quarantine': "redis.call('UNLINK', unpack(keys)) return 1",
+    'mlc_quarantine_many': "redis.call('UNLINK', unpack(keys)) return string.rep('1', #keys)",
+    'mlc_release': 'return {0, #keys, 0}',
+    'mlc_release_many': 'return #keys',
+    'mlc_invalidate': 'return #keys',
+}
 
 
 def update(db, table, clients):
@@ -34,6 +42,22 @@ def ungrouped(db, clients):
     return figures
 
 
+def unmarked(db, clients):
+    """A bound for any tuning of the Lua library: entries go, and nothing is marked."""
+    cache = redis_client(CACHE)
+    real = hollow = cache.execute_command('FUNCTION LIST WITHCODE')[0][-1].decode()
+    for name, body in HOLLOW.items():
+        hollow, found = re.subn(rf'local function {name}\(.*\)', rf'\g<0> do {body} end', hollow)
+        if found != 1:
+            raise RuntimeError(f'the library has no function {name}')
+    cache.execute_command('FUNCTION LOAD REPLACE', hollow)
+    figures = with_mlcache(db, 'strong_strong', PREFIX, clients)
+    if cache.execute_command('FUNCTION LIST WITHCODE')[0][-1].decode() != hollow:
+        raise RuntimeError('the relay has loaded its own library again')
+    cache.execute_command('FUNCTION LOAD REPLACE', real)
+    return figures
+
+
 def with_delete(db, clients):
     driver(GLUE, 'fill', PREFIX, ROWS, BYTES, 0)
     return update(db, 'strong_delete', clients)
@@ -55,6 +79,7 @@ def run(db):
         'DEL in a trigger': lambda c: with_delete(db, c),
         'mlcache, strong': lambda c: with_mlcache(db, 'strong_strong', PREFIX, c),
         'mlcache, strong, ungrouped': lambda c: ungrouped(db, c),
+        'mlcache, strong, no marks': lambda c: unmarked(db, c),
         'mlcache, eventual, trigger': lambda c: with_mlcache(db, 'strong_eventual', 'eventual:', c),
     }
     if MEMCACHED:
