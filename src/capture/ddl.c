@@ -17,6 +17,7 @@
 #include "capture/ddl.h"
 #include "capture/depend.h"
 #include "capture/firing.h"
+#include "capture/grant.h"
 #include "capture/holder.h"
 #include "catalog/dependency.h"
 #include "catalog/namespace.h"
@@ -202,6 +203,8 @@ before(PlannedStmt *pstmt)
 	else if (IsA(node, AlterObjectSchemaStmt))
 		before_rename(((AlterObjectSchemaStmt *) node)->objectType,
 					  ((AlterObjectSchemaStmt *) node)->relation);
+	else if (IsA(node, GrantStmt))
+		pstmt = mlc_grant_spell_out(pstmt);
 	else if (IsA(node, CreateFunctionStmt) && is_restored_holder((CreateFunctionStmt *) node))
 	{
 		mlc_holder_lock();
