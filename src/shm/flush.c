@@ -187,7 +187,7 @@ mlc_flush_await(int patience)
 		if (tried >= asked && TimestampDifferenceExceeds(asked_at, now, RETRY))
 		{
 			asked_at = now;
-			asked = mlc_flush_stamp();
+			asked = asked == 0 ? target : (uint64) mlc_flush_stamp();
 			mlc_atomic_raise(&shared->asked, asked);
 			if (shared->latch)
 				SetLatch(shared->latch);
