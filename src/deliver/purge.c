@@ -334,7 +334,7 @@ remember(MlcTarget *target, MlcRelayRule **rules, int nrules, bool only,
 
 	for (int i = 0; i < nrules; i++)
 		templates = lappend(templates, unconstify(char *, rules[i]->key));
-	reply = mlc_target_call(target, mlc_call_templates(target->server->ns, only, templates));
+	reply = mlc_target_call(target, mlc_call_templates(target->server->ns, only, known != NULL, templates));
 	if (known)
 		*known = reply;
 	return reply != NULL;

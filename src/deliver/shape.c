@@ -150,7 +150,7 @@ mlc_shape_tell(MlcTarget *target, int32 id)
 	if (id == ALL_RULES)
 		append_all(target);
 	else
-		append_call(target, id, mlc_rule_by_id(id));
+		append_call(target, id, mlc_rule_read(id));
 	if (!decoding)
 	{
 		mlc_catalogs_end();

@@ -54,7 +54,7 @@ mlc_shortlist_add_rule(MlcShortlist *shortlist, int32 rule)
 static void
 begin_table(MlcShortlist *shortlist)
 {
-	MlcRule    *rule = mlc_rule_by_id(linitial_int(shortlist->rules));
+	MlcRule    *rule = mlc_rule_read(linitial_int(shortlist->rules));
 	List	   *relids = rule ? find_all_inheritors(rule->relid, NoLock, NULL) : NIL;
 	MemoryContext old = MemoryContextSwitchTo(shortlist->context);
 

@@ -84,10 +84,11 @@ mlc_call_replace(const char *ns, const char *old, const char *nonce, const char 
 	return mlc_call("mlc_replace", "i", "sssssv", ns, old, nonce, tag, sysid, applied);
 }
 
+/* Unless listed is set, the answer may be empty. */
 static inline MlcCall *
-mlc_call_templates(const char *ns, bool only, const List *templates)
+mlc_call_templates(const char *ns, bool only, bool listed, const List *templates)
 {
-	return mlc_call("mlc_templates", "S", "sdL", ns, only, templates);
+	return mlc_call("mlc_templates", "S", "ssL", ns, only ? "1" : listed ? "0" : "add", templates);
 }
 
 static inline MlcCall *

@@ -46,6 +46,8 @@ class State(LibraryTest):
         self.fcall("mlc_begin", [], "db", "n2", "sys", V(1))
         self.assertEqual(known(1, "c:{id}"), ["a:{id}", "b:{id}"])
         self.assertEqual(known(0), ["c:{id}"])
+        self.assertEqual(known("add", "z:{id}"), [])
+        self.assertIn("z:{id}", known(0))
         self.assertEqual(self.fcall("mlc_templates", [], "other", 0), [])
         self.refuses("MLCARG", "mlc_templates", [], "db")
         self.refuses("MLCARG", "mlc_templates", [], "db", "x")

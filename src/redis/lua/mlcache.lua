@@ -545,21 +545,23 @@ end
 
 -- 0 keys; ns, only, template...: what keys the rules give that have entries
 -- here, for a relay that knows of a rule no more.  Adds these; only 1: forgets
--- all others.  -> those that were known.
+-- all others.  -> those that were known.  only 'add' is 0 without that answer, whose
+-- length would make many new rules cost the square of their number.
 local function mlc_templates(keys, args)
 	need_keys(keys, 0, 0)
 	need_args(args, 2, 1000000)
 	local key = state_key(args[1])
-	need_flag('only', args[2])
-	local fields = redis.pcall('HGETALL', key)
+	local adds = args[2] == 'add'
+	local only = not adds and need_flag('only', args[2])
+	local fields = adds and redis.pcall('HMGET', key, 'nonce') or redis.pcall('HGETALL', key)
 	local known = {}
 	if fields.err then
 		return known				-- the slot of the state has left
 	end
-	for i = 1, #fields, 2 do
+	for i = 1, adds and 0 or #fields, 2 do
 		if sub(fields[i], 1, 9) == 'template ' then
 			known[#known + 1] = sub(fields[i], 10)
-			if args[2] == '1' then
+			if only then
 				redis.call('HDEL', key, fields[i])
 			end
 		end
