@@ -19,6 +19,7 @@
 
 #include "access/xact.h"
 #include "base/area.h"
+#include "base/atomic.h"
 #include "miscadmin.h"
 #include "port/pg_bitutils.h"
 #include "shm/stats.h"
@@ -170,13 +171,9 @@ middle_of(int bucket)
 static void
 time_one(Histogram *histogram, uint64 ns)
 {
-	uint64		max = pg_atomic_read_u64(&histogram->max);
-
 	pg_atomic_fetch_add_u64(&histogram->sum, ns);
 	pg_atomic_fetch_add_u64(&histogram->buckets[bucket_of(ns)], 1);
-	while (ns > max &&
-		   !pg_atomic_compare_exchange_u64(&histogram->max, &max, ns))
-		;
+	mlc_atomic_raise(&histogram->max, ns);
 }
 
 void

@@ -76,7 +76,7 @@ $t->sql(q{
 leaves('day', '', 'truncated rows go without a scan, whatever the settings of the session');
 leaves('item', 'item:0 item:1', '...as do rows deleted just before, while a new row stays');
 is($redis->command('GET', 'other:1'), 'x', 'a made-up roster removes nothing');
-unlike(substr(PostgreSQL::Test::Utils::slurp_file($t->node->logfile), $position), qr/MLCARG/, '...and causes no error');
+is($t->count_log(qr/MLCARG/, $position), 0, '...and causes no error');
 
 prepare($fill);
 is($redis->command('EXISTS', 'item:0'), 0, 'the scan finds what belongs to no row');
