@@ -81,7 +81,7 @@ MUTANTS = mutants_merge.MUTANTS + mutants_near.MUTANTS + [
      "	redis.call('HDEL', key, 'applied', 'applying')\n", "",
      ["State.test_disarm", "State.test_publish_after_disarm"]),
     ("templates are never forgotten",
-     "			if args[2] == '1' then\n", "			if false then\n",
+     "			if only then\n", "			if false then\n",
      ["State.test_templates"]),
     ("arming without the nonce",
      "	if nonce ~= need_name('nonce', args[2]) then\n		return wrong_nonce(args[1])\n	end\n", "",
