@@ -41,6 +41,7 @@ int			mlc_max_hot_keys = 4096;
 int			mlc_refresh_timeout = 1000;
 int			mlc_document_timeout = 500;
 int			mlc_flush_interval = 100;
+int			mlc_flush_interval_max = 2000;
 int			mlc_merge_queue_limit = 1000000;
 int			mlc_buffer_keys = 100000;
 int			mlc_buffer_size = 32768;
@@ -114,6 +115,12 @@ mlc_guc_define(void)
 							"How long merged changes add up before they are applied to their tables.",
 							NULL,
 							&mlc_flush_interval, 100, 1, 86400000,
+							PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
+
+	DefineCustomIntVariable("mlcache.flush_interval_max",
+							"How long changes may add up in a Redis that keeps getting them for the same keys.",
+							"With 0 they are applied every mlcache.flush_interval.",
+							&mlc_flush_interval_max, 2000, 0, 86400000,
 							PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
 
 	DefineCustomIntVariable("mlcache.merge_queue_limit",

@@ -35,6 +35,7 @@ extern int	mlc_max_hot_keys;	/* 0: none are counted */
 extern bool mlc_warm_on_start;
 extern int	mlc_refresh_timeout;	/* ms */
 extern int	mlc_flush_interval; /* ms */
+extern int	mlc_flush_interval_max; /* ms */
 extern int	mlc_merge_queue_limit;
 extern int	mlc_buffer_keys;
 extern int	mlc_buffer_size;	/* kB */

@@ -35,6 +35,12 @@
 #define OPEN_PATIENCE 50		/* ms that a silent server holds up the others */
 #define STANDBYS_INTERVAL 500	/* ms between two looks at them */
 
+/* See pays_to_wait(). */
+#define FEW_KEYS 100
+#define LEAST_REPEAT 1.25		/* changes for each key */
+#define ENOUGH_REPEAT 10
+#define MOST_PERCENT 25			/* of the buffer's room */
+
 /* Redis must not hear of a commit that a crash can undo. */
 void
 mlc_drain_commit(void)
@@ -354,13 +360,33 @@ drain(MlcBuffer *buffer, bool takes)
 	return good;
 }
 
+/*
+ * A batch costs one write for each of its keys, however many changes it holds.  So
+ * it stays open while changes keep coming for many keys that it has already.  Most of
+ * the buffer must remain free for what comes while it is applied.
+ */
 static bool
-tend_adopted(MlcBuffer *buffer, bool flush)
+pays_to_wait(MlcBuffer *buffer, const MlcBufferState *state)
 {
+	int64		before = buffer->taken;
+
+	buffer->taken = state->total + state->open;
+	return buffer->taken > before && state->batch == 0 && state->keys > FEW_KEYS &&
+		state->open >= LEAST_REPEAT * state->keys && state->open < ENOUGH_REPEAT * state->keys &&
+		state->percent < MOST_PERCENT &&
+		unix_time() - state->oldest < mlc_flush_interval_max * INT64CONST(1000);
+}
+
+static bool
+tend_adopted(MlcBuffer *buffer, MlcDrainTask task)
+{
+	bool		takes = buffer->columns != NIL;
 	MlcBufferState state;
 
-	return flush ? drain(buffer, buffer->columns != NIL) :
-		step(buffer, "look", buffer->columns != NIL, &state);
+	if (task != MLC_DRAIN_ALL && !step(buffer, "look", takes, &state))
+		return false;
+	buffer->postponed = task == MLC_DRAIN_NONE || (task == MLC_DRAIN_RIPE && pays_to_wait(buffer, &state));
+	return buffer->postponed || drain(buffer, takes);
 }
 
 /*
@@ -392,15 +418,15 @@ drain_old_master(MlcBuffer *buffer)
 }
 
 bool
-mlc_drain_tend(MlcBuffer *buffer, List *all, bool flush)
+mlc_drain_tend(MlcBuffer *buffer, List *all, MlcDrainTask task)
 {
 	if (!reach(buffer))
 		return false;
 	if (buffer->server->options.sentinel)
 		drain_old_master(buffer);
-	if (buffer->adopted && tend_adopted(buffer, flush))
+	if (buffer->adopted && tend_adopted(buffer, task))
 		return true;
-	return !buffer->adopted && adopt(buffer, all) && tend_adopted(buffer, flush);
+	return !buffer->adopted && adopt(buffer, all) && tend_adopted(buffer, task);
 }
 
 /* The farewell to a Redis removes a buffer that has nothing pending. */

@@ -20,6 +20,14 @@
 
 #define MLC_BUFFER_ID_LEN 16
 
+/* What is to be done with the changes that a buffer has taken. */
+typedef enum MlcDrainTask
+{
+	MLC_DRAIN_NONE,
+	MLC_DRAIN_RIPE,				/* apply them, unless waiting saves writes */
+	MLC_DRAIN_ALL
+} MlcDrainTask;
+
 typedef struct MlcBuffer
 {
 	/* where it is, and what it is to take: set by buffer/writer */
@@ -48,6 +56,8 @@ typedef struct MlcBuffer
 	XLogRecPtr	done_at;		/* no later than this */
 	int64		skew;			/* microseconds that Redis' clock is behind */
 	bool		keeps;			/* Redis still has batches that are committed */
+	int64		taken;			/* Redis' count of changes at the last turn */
+	bool		postponed;		/* the last task did not apply its changes */
 	TimestampTz seen_at;
 	char		error[256];
 } MlcBuffer;
@@ -56,10 +66,10 @@ typedef struct MlcBuffer
 extern void mlc_drain_commit(void);
 
 /*
- * Sees to it that the buffer takes changes.  If flush is set, also applies all
- * that it has taken so far.  all: the buffers of this flusher.
+ * Sees to it that the buffer takes changes, and does the task.  all: the buffers
+ * of this flusher.
  */
-extern bool mlc_drain_tend(MlcBuffer *buffer, List *all, bool flush);
+extern bool mlc_drain_tend(MlcBuffer *buffer, List *all, MlcDrainTask task);
 
 /* Stops it from taking changes, applies what it has, and removes it from Redis. */
 extern bool mlc_drain_leave(MlcBuffer *buffer);

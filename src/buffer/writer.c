@@ -284,21 +284,21 @@ is_overdue(MlcBuffer *buffer, bool good)
 	return !good && TimestampDifferenceExceeds(buffer->failing_since, now, PATIENCE);
 }
 
-static bool
+static MlcTurn
 leave(MlcBuffer *buffer)
 {
 	if (buffer->id[0] && !mlc_drain_leave(buffer) && !is_overdue(buffer, false))
 	{
 		buffer->raised = false;
-		return false;
+		return MLC_TURN_STUCK;
 	}
 	forget(buffer);
-	return true;
+	return MLC_TURN_DONE;
 }
 
-/* False: it may hold changes that could not be applied. */
-static bool
-serve(MlcBuffer *buffer, bool flush)
+/* Stuck: it may hold changes that could not be applied. */
+static MlcTurn
+serve(MlcBuffer *buffer, MlcDrainTask task)
 {
 	MlcStamp	began = mlc_flush_stamp();
 	bool		good;
@@ -306,15 +306,18 @@ serve(MlcBuffer *buffer, bool flush)
 	buffer->raised = true;
 	if (!buffer->wanted)
 		return leave(buffer);
-	good = mlc_drain_tend(buffer, buffers, flush);
+	good = mlc_drain_tend(buffer, buffers, task);
 	buffer->raised = false;
 	if (buffer->id[0] == '\0')
-		return true;
+		return MLC_TURN_DONE;
 	if (is_overdue(buffer, good) || good)
 		mlc_buffer_report_stuck(buffer->writer, good ? NULL : buffer->error);
-	if (good && flush)
-		buffer->horizon = began - STAMP_MARGIN;
-	return good && flush && buffer->columns == NIL && !buffer->keeps ? leave(buffer) : good;
+	if (!good)
+		return MLC_TURN_STUCK;
+	if (buffer->postponed)
+		return MLC_TURN_LATER;
+	buffer->horizon = began - STAMP_MARGIN;
+	return buffer->columns == NIL && !buffer->keeps ? leave(buffer) : MLC_TURN_DONE;
 }
 
 /*
@@ -330,30 +333,36 @@ compare_urgency(const ListCell *a, const ListCell *b)
 	return x->raised != y->raised ? x->raised - y->raised : x->wanted - y->wanted;
 }
 
-static bool
-serve_all(bool flush)
+/* Returns the worst turn of any buffer. */
+static MlcTurn
+serve_all(MlcDrainTask task)
 {
-	bool		good = true;
+	MlcTurn		worst = MLC_TURN_DONE;
 	ListCell   *lc;
 
 	survey();
 	list_sort(buffers, compare_urgency);
 	foreach(lc, list_copy(buffers))
-		good &= serve(lfirst(lc), flush);
-	return good && !unlocated;
+	{
+		MlcTurn		its = serve(lfirst(lc), task);
+
+		worst = Max(worst, its);
+	}
+	return unlocated ? MLC_TURN_STUCK : worst;
 }
 
 static MlcTurn
-turn(void)
+turn(bool asked)
 {
-	return serve_all(true) ? MLC_TURN_DONE : MLC_TURN_STUCK;
+	MLC_FAULT("buffer-turn");
+	return serve_all(asked ? MLC_DRAIN_ALL : MLC_DRAIN_RIPE);
 }
 
 static void
 watch(void)
 {
 	MLC_FAULT("buffer-watch");
-	(void) serve_all(false);
+	(void) serve_all(MLC_DRAIN_NONE);
 }
 
 static MlcStamp

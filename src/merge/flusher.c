@@ -171,12 +171,18 @@ leave(int code, Datum arg)
 
 /* ---- the loop ---- */
 
+static bool
+is_asked(void)
+{
+	return pg_atomic_read_u64(&shared->asked) > pg_atomic_read_u64(&shared->tried);
+}
+
 static void
 take_turn(void *arg)
 {
 	WriterState *state = arg;
 
-	state->turn = state->writer->turn();
+	state->turn = state->writer->turn(is_asked());
 }
 
 static void
@@ -210,7 +216,7 @@ go_round(bool all)
 		mlc_pass_report(writers[i]->name, mlc_attempt_outside(take_turn, state));
 		if (state->turn == MLC_TURN_MORE)
 			more = true;
-		else
+		else if (state->turn != MLC_TURN_LATER)
 			state->tried = began;
 		if (state->turn == MLC_TURN_DONE)
 			state->served = began;
@@ -284,12 +290,6 @@ uptime(void)
 
 	INSTR_TIME_SET_CURRENT(now);
 	return (int64) INSTR_TIME_GET_MILLISEC(now);
-}
-
-static bool
-is_asked(void)
-{
-	return pg_atomic_read_u64(&shared->asked) > pg_atomic_read_u64(&shared->tried);
 }
 
 /* Does what is due, and returns the ms to sleep. */

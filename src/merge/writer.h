@@ -21,10 +21,12 @@
 
 #include "merge/change.h"
 
+/* From best to worst. */
 typedef enum MlcTurn
 {
 	MLC_TURN_DONE,				/* all from before the turn is disposed of */
 	MLC_TURN_MORE,				/* not yet: the next turn follows at once */
+	MLC_TURN_LATER,				/* not yet, since waiting saves writes */
 	MLC_TURN_STUCK				/* it cannot be, as when a server is away */
 } MlcTurn;
 
@@ -36,8 +38,9 @@ typedef struct MlcWriter
 	 * Called every mlcache.flush_interval and for mlcache.flush(), outside a
 	 * transaction, in a context that is reset afterwards.  An error aborts
 	 * the transaction, is reported to health(), and counts as MLC_TURN_STUCK.
+	 * If mlcache.flush() has asked, the answer is never MLC_TURN_LATER.
 	 */
-	MlcTurn		(*turn) (void);
+	MlcTurn		(*turn) (bool asked);
 
 	/*
 	 * The next two may be NULL, and are called in a transaction.  No operand

@@ -186,7 +186,7 @@ apply_with_locks(void)
 }
 
 static MlcTurn
-turn(void)
+turn(bool asked)
 {
 	static bool applied = true; /* an error leaves it false */
 	TimestampTz began = GetCurrentTimestamp();
