@@ -1,8 +1,10 @@
 """Sites that join, leave and are given up.  Each test goes on from the one before."""
 import shutil
+import signal
+from contextlib import contextmanager
 
-from world import (Site, agreed, connect, heal, partition, refusal, same, settle, stop_at,
-                   until)
+from world import (BIN, Site, agreed, connect, heal, partition, refusal, run, same, settle,
+                   stop_at, until)
 
 SCHEMA = """
 CREATE TABLE item (gone int, id int PRIMARY KEY, n int DEFAULT 0);
@@ -117,11 +119,75 @@ def test_a_site_moves_by_dump_and_restore():
     same(items()[1], 11116)
 
 
+@contextmanager
+def with_unsent_changes(site):
+    """Item 3 gets 111 in this site's table, queue and Redis, and 1000 at another site."""
+    def merge_in_redis(amount):
+        return site.redis.execute_command(
+            "FCALL", "mlc_merge", 1, "item:3", site.namespace(), "n", amount)
+
+    goal = items()[3] + 1111
+    until("Redis to take changes", lambda: merge_in_redis(0) == "ok")
+    with stop_at(site, "site-turn"):
+        site("UPDATE item SET n = n + 1 WHERE id = 3")
+        site("""SELECT mlcache.merge('item:3', '{"n": 10}')""")
+        same(merge_in_redis(100), "ok")
+        ams("UPDATE item SET n = n + 1000 WHERE id = 3")
+        yield
+    until("the changes", lambda: site("SELECT n >= %s FROM item WHERE id = 3", goal))
+    site("SELECT mlcache.flush('item')")
+    same(items()[3], goal)
+
+
+def go_on_from(site, data):
+    """Starts the stopped server with this data directory in place of its own."""
+    shutil.rmtree(site.server.home / "data")
+    data.rename(site.server.home / "data")
+    site.server.start()
+    until("a session", lambda: site("SELECT true"))
+
+
+def test_a_site_fails_over():
+    nyc = members[-1]
+    standby, link = nyc.server.home / "standby", fra.link(nyc).name
+    with with_unsent_changes(nyc):
+        run("pg_basebackup", "-d", nyc.dsn, "-D", standby, "--checkpoint=fast", "--no-sync")
+        (standby / "standby.signal").touch()
+        nyc.server.stop()
+        go_on_from(nyc, standby)
+        nyc("SELECT pg_promote()")
+        fra(f"ALTER SUBSCRIPTION {link} DISABLE; ALTER SUBSCRIPTION {link} SET (slot_name = NONE)")
+        fra.unsubscribe(nyc)
+        fra.subscribe(nyc)
+        nyc.unsubscribe(fra)
+        nyc.subscribe(fra)
+
+
+def test_a_site_goes_through_pg_upgrade():
+    nyc = members[-1]
+    old, new = nyc.server.home / "data", nyc.server.home / "new"
+    run("initdb", "-D", new, "-U", "postgres", "-A", "trust", "-N", "--no-locale", "-E", "UTF8")
+    shutil.copy(old / "postgresql.conf", new)
+    with with_unsent_changes(nyc):
+        disconnect(nyc)
+        nyc.server.configure("mlcache.relay_enabled", "off")
+        until("the slots to go", lambda: not nyc.rows(
+            "SELECT CASE WHEN NOT active THEN pg_drop_replication_slot(slot_name) END"
+            " FROM pg_replication_slots"))
+        nyc.server.stop(signal.SIGINT)
+        run("pg_upgrade", "-b", BIN, "-d", old, "-D", new, "-U", "postgres", "--no-sync",
+            cwd=nyc.server.home)
+        go_on_from(nyc, new)
+        until("the finding", lambda: nyc.finding("copy of a site"))
+        nyc("SELECT mlcache.site('nyc')")
+        connect((nyc, fra))
+
+
 def test_a_site_that_has_lost_what_it_sent():
     nyc = members[-1]
-    data = nyc.server.home / "data"
+    backup = nyc.server.home / "backup"
     nyc.server.stop()
-    shutil.copytree(data, data.with_name("backup"))
+    shutil.copytree(nyc.server.home / "data", backup)
     nyc.server.start()
     until("a session", lambda: nyc("SELECT true"))
     add(nyc, 1)
@@ -130,9 +196,7 @@ def test_a_site_that_has_lost_what_it_sent():
     fra.unsubscribe(nyc)
     nyc.link(fra).unlink()
     nyc.server.stop()
-    shutil.rmtree(data)
-    data.with_name("backup").rename(data)
-    nyc.server.start()
+    go_on_from(nyc, backup)
     while fra.has(*nyc.sealed()):
         add(nyc, 500)
     nyc("SELECT pg_drop_replication_slot(%s)", fra.link(nyc).name)

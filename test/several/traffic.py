@@ -65,7 +65,7 @@ class Writer(threading.Thread):
     def __init__(self, site):
         super().__init__(daemon=True)
         self.site, self.session = site, Session(site.dsn)
-        self.namespace = site("SELECT 'db' || oid FROM pg_database WHERE datname = current_catalog")
+        self.namespace = site.namespace()
         self.may_use_redis = threading.Lock()
         self.going, self.writes, self.in_redis, self.problems = True, 0, 0, []
         self.start()

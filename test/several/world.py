@@ -85,9 +85,9 @@ class Server(Session):
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment)
         until("PostgreSQL", lambda: self("SELECT true"))
 
-    def stop(self):
-        """Without a checkpoint, as in a crash."""
-        self.process.send_signal(signal.SIGQUIT)
+    def stop(self, how=signal.SIGQUIT):
+        """By default without a checkpoint, as in a crash."""
+        self.process.send_signal(how)
         self.process.wait()
         self.close()
 
@@ -136,6 +136,9 @@ class Site(Session):
     def stop_redis(self):
         self.redis_process.kill()
         self.redis_process.wait()
+
+    def namespace(self):
+        return self("SELECT 'db' || oid FROM pg_database WHERE datname = current_catalog")
 
     def link(self, other):
         return WORK / f"{self.database}_from_{other.database}"
