@@ -92,19 +92,10 @@ receive_array(MlcRemote *remote, size_t n)
 static void
 append_page(MlcRemote *remote, MlcQuestion *question)
 {
-	MlcCommand	cmd;
-
 	if (remote->cursor_is_old)
 		question->cursor = "0";
 	remote->cursor_is_old = false;
-	mlc_command_init(&cmd);
-	mlc_command_add_cstr(&cmd, "SCAN");
-	mlc_command_add_cstr(&cmd, question->cursor);
-	mlc_command_add_cstr(&cmd, "MATCH");
-	mlc_command_add_cstr(&cmd, question->pattern);
-	mlc_command_add_cstr(&cmd, "COUNT");
-	mlc_command_add_int(&cmd, question->n);
-	mlc_command_append(&cmd, remote->link->conn);
+	mlc_call_append(remote->link->conn, mlc_call_scan(question->cursor, question->pattern, question->n));
 }
 
 /* MGET of entries and guards, or EXISTS of guards. */

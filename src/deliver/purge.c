@@ -35,7 +35,6 @@
 #include "redis/cluster.h"
 #include "utils/memutils.h"
 
-#define SCAN_COUNT "1000"
 #define KEYS_A_CALL 500			/* of mlc_remove */
 
 /* The key that a guard belongs to, in the current context; NULL: none. */
@@ -255,17 +254,10 @@ static bool
 step(MlcTarget *target, char *cursor, size_t size, const char *glob,
 	 MlcRelayRule **rules, int nrules)
 {
-	MlcReply   *reply;
+	MlcReply   *reply = mlc_target_call(target, mlc_call_scan(cursor, glob, MLC_SCAN_COUNT));
 
-	reply = mlc_command_simple(target->conn, "SCAN", cursor, "MATCH", glob,
-							   "COUNT", SCAN_COUNT, NULL);
-	if (!mlc_target_good(target, reply, "SCAN"))
+	if (reply == NULL)
 		return false;
-	if (!mlc_call_fits(reply, "[sS"))
-	{
-		mlc_target_fail(target, "SCAN: unexpected reply");
-		return false;
-	}
 	strlcpy(cursor, reply->elements[0]->str, size);
 	return remove_names(target, reply->elements[1], rules, nrules);
 }

@@ -314,9 +314,8 @@ mlc_remote_scan(uint64 *cursor, List **errands)
 	if (!make_ready(link))
 		return false;
 	prefix = psprintf("mlc:lock:%s|", namespace_of(link));
-	page = mlc_command_simple(link->conn, "SCAN", psprintf(UINT64_FORMAT, *cursor),
-							  "MATCH", psprintf("%s*", prefix), "COUNT", "2000", NULL);
-	if (page == NULL || !mlc_call_fits(page, "[sS"))
+	page = mlc_call_ask(link->conn, mlc_call_scan(psprintf(UINT64_FORMAT, *cursor), psprintf("%s*", prefix), 2000));
+	if (page == NULL || page->type == MLC_REPLY_ERROR)
 		return false;
 	keys = page->elements[1];
 	for (size_t i = 0; i < keys->nelements; i++)
