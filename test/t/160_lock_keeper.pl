@@ -56,7 +56,8 @@ ok(waits('a', 4), 'a path waits for a transaction that has checked a name below'
 ok(waits('b:1', 4), 'and a name for one that has checked the path');
 ok(waits('again', 4), 'also where the token had been seen before');
 ok(waits('s', 4), 'an exclusive holder waits for a sharer');
-is(error_of(check('a:2', 4) . check('s', 2)), '', 'neighbours and sharers do not wait');
+is(error_of("SET lock_timeout = '1 min';" . check('a:2', 4) . check('s', 2)), '',
+	'neighbours and sharers do not wait');
 like(error_of(check('a', 0)), qr/held by somebody else/, 'an older token is refused at once');
 $holder->quit;
 

@@ -56,6 +56,27 @@ becomes(counts('u'), 1, 'a locked table holds up no other');
 $other->ask('COMMIT');
 becomes(counts('t'), '12 2 11 1', 'and gets its changes afterwards');
 
+# An error that says nothing about the row is no reason to reject its changes.
+$t->sql(<<'SQL');
+CREATE TABLE v (LIKE t INCLUDING ALL);
+CREATE SEQUENCE tries;
+CREATE FUNCTION fail_at_first() RETURNS trigger LANGUAGE plpgsql AS $$
+DECLARE
+	code text := ('{55P03, 40P01, 53100, 57P03, 58030}'::text[])[nextval('tries')];
+BEGIN
+	IF code IS NOT NULL THEN
+		RAISE USING ERRCODE = code;
+	END IF;
+	RETURN NEW;
+END $$;
+CREATE TRIGGER fail BEFORE INSERT ON v FOR EACH ROW EXECUTE FUNCTION fail_at_first();
+SELECT mlcache.attach('v', 'v:{id}', merge => '{"n": "sum"}');
+SQL
+$t->sql(add('v:1'));
+$t->wait_for('the queue to empty', sub { $t->sql('SELECT count(*) FROM mlcache.merge_queue') == 0 });
+is($t->sql(counts('v') . '; SELECT last_value FROM tries; DROP TABLE v'), "1\n6",
+	'a change outlasts errors that may pass');
+
 # The flusher passes positions that are committed only later, and prunes stamps.
 $t->sql(q{BEGIN; SELECT mlcache.merge('u:1', '{"n": 10, "s": "early"}'); PREPARE TRANSACTION 'p'});
 $t->sql("UPDATE u SET s = 'later'; UPDATE u SET s = 'late';" . add('u:1'));
