@@ -383,10 +383,18 @@ tend_adopted(MlcBuffer *buffer, MlcDrainTask task)
 	bool		takes = buffer->columns != NIL;
 	MlcBufferState state;
 
-	if (task != MLC_DRAIN_ALL && !step(buffer, "look", takes, &state))
+	buffer->postponed = false;
+	if (task == MLC_DRAIN_ALL)
+		return drain(buffer, takes);
+	if (!step(buffer, "look", takes, &state))
 		return false;
-	buffer->postponed = task == MLC_DRAIN_NONE || (task == MLC_DRAIN_RIPE && pays_to_wait(buffer, &state));
-	return buffer->postponed || drain(buffer, takes);
+	buffer->postponed = task == MLC_DRAIN_NONE || pays_to_wait(buffer, &state);
+	if (buffer->postponed)
+		return true;
+	if (state.open > 0 || state.batch != 0)
+		return drain(buffer, takes);
+	count_lost(buffer, state.total);
+	return true;
 }
 
 /*
