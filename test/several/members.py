@@ -55,7 +55,7 @@ def test_a_site_brings_rows_of_its_own():
 def test_a_site_leaves_with_its_last_changes():
     nyc = members.pop()
     nyc("UPDATE item SET n = n + 1 WHERE id = 1; SELECT mlcache.site_leave()")
-    until("the farewell", lambda: ams.state_of("nyc") == "left")
+    until("the farewell", lambda: all(site.state_of("nyc") == "left" for site in members))
     add(nyc, 1000)
     same(items()[1], 2)
     disconnect(nyc)
