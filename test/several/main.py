@@ -3,6 +3,7 @@ import importlib
 import os
 import signal
 import sys
+import textwrap
 import traceback
 
 import world
@@ -20,7 +21,7 @@ def run_tests(part, wanted):
         except Exception:
             failed = True
             print(f"not ok {number} - {name}")
-            traceback.print_exc()
+            print(textwrap.indent(traceback.format_exc(), "# "), end="")
             if "SITES_GO_ON" not in os.environ:
                 break
             world.heal()
