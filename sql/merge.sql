@@ -46,9 +46,41 @@ SELECT relation, key, writer, changes, sqlstate FROM mlcache.rejected ORDER BY k
 SELECT mlcache.retry(id) FROM mlcache.rejected WHERE key = 'product:2';
 UPDATE product SET stock = 8 WHERE id = 2;
 SELECT mlcache.retry(id) FROM mlcache.rejected WHERE key = 'product:2';
-SELECT mlcache.retry(id, changes - 'title') FROM mlcache.rejected WHERE key = 'product:7';
+SELECT mlcache.retry(id, '{"title": "seven"}') FROM mlcache.rejected WHERE key = 'product:7';
 DELETE FROM mlcache.rejected RETURNING key;
-SELECT id, stock FROM product WHERE id IN (2, 7) ORDER BY id;
+SELECT id, stock, title FROM product WHERE id IN (2, 7) ORDER BY id;
+
+-- One bad change among the thousands of a row is rejected alone.
+CREATE VIEW outcome AS SELECT count(*) AS entries, sum((changes ->> 'stock')::int) AS stock,
+	sum((changes ->> 'views')::int) AS views FROM mlcache.rejected;
+SELECT count(mlcache.merge('product:10', jsonb_build_object('views', 1, 'stock', CASE i WHEN 1234 THEN -9999 ELSE 1 END)))
+FROM generate_series(1, 3000) i;
+SELECT mlcache.flush('product');
+SELECT views, stock FROM product WHERE id = 10;
+TABLE outcome;
+DELETE FROM mlcache.rejected;
+
+-- A run on an item gets its stock in order, and spares its views.  Most of the
+-- other sales are rejected together.
+SELECT count(mlcache.merge('product:11', CASE i % 2 WHEN 0 THEN '{"views": 1}' ELSE '{"stock": -1}' END::jsonb))
+FROM generate_series(1, 2000) i;
+SELECT mlcache.flush('product');
+SELECT views, stock FROM product WHERE id = 11;
+SELECT entries <= 65, stock, views FROM outcome;
+DELETE FROM mlcache.rejected;
+
+-- Changes tie the title to the views and these to the stock, so all keep their order.
+SELECT count(mlcache.merge('product:11', changes::jsonb)) FROM unnest(ARRAY['{"title": "a"}',
+	'{"stock": 1}', '{"stock": -1, "views": 1}', '{"views": 1, "title": "b"}', '{"stock": -1}']) changes;
+SELECT mlcache.flush('product');
+SELECT views, stock, title FROM product WHERE id = 11;
+DELETE FROM mlcache.rejected RETURNING changes;
+
+-- Too many refused rows are not divided at all.
+SELECT count(mlcache.merge('product:' || i, '{"stock": -9}')) FROM generate_series(101, 165) i, generate_series(1, 2);
+SELECT mlcache.flush('product');
+TABLE outcome;
+DELETE FROM mlcache.rejected;
 
 -- The later write wins, even if it writes what was there.
 UPDATE product SET title = 'early' WHERE id = 1;

@@ -4,7 +4,7 @@
  *	  Applies a batch so that a bad or locked row costs only itself.
  *
  * Rows are tried together in a subtransaction.  If that fails they are tried by
- * halves, down to the single row that is to blame.
+ * halves, down to the single row that is to blame, and then its changes are divided.
  *
  * Triggers and constraints run as the table's owner and restricted, as they do for
  * VACUUM.  Deferred ones would run at the commit, as the flusher and outside any
@@ -16,11 +16,13 @@
 
 #include "access/table.h"
 #include "access/xact.h"
+#include "base/list.h"
 #include "catalog/pg_inherits.h"
 #include "commands/trigger.h"
 #include "common/pg_prng.h"
 #include "merge/apply.h"
 #include "merge/attempt.h"
+#include "merge/divide.h"
 #include "merge/ledger.h"
 #include "merge/queue.h"
 #include "merge/removal.h"
@@ -39,6 +41,7 @@
 /* For locks that cannot be skipped, as those of triggers and foreign keys. */
 #define LOCK_PATIENCE "5ms"
 #define MAX_SETBACKS 32			/* of a batch, before the rest of it waits */
+#define MAX_DIVISIONS 64		/* which the refused rows of a table share */
 
 typedef struct ApplyWork
 {
@@ -320,28 +323,67 @@ defer(const MlcMergeTable *table, const char *writer, MlcChange *change)
 	mlc_queue_add(table->rule->id, change);
 }
 
-/* table is NULL for keys that no rule gives. */
+/* The changes of one table, or of none, on their way to where they end up. */
+typedef struct Disposal
+{
+	const MlcMergeTable *table; /* NULL for keys that no rule gives */
+	const char *writer;
+	bool		wait;
+	int			divisions;		/* that are left for the present row */
+	MlcApplied *done;
+} Disposal;
+
+/* Acts on the outcome of a change that has been tried. */
 static void
-dispose(const MlcMergeTable *table, const char *writer, List *changes, bool wait, MlcApplied *done)
+settle(Disposal *work, MlcChange *change)
+{
+	if (change->outcome == MLC_CHANGE_REFUSED && list_length(change->parts) > 1 && work->divisions > 0)
+	{
+		List	   *sides[2];
+
+		work->divisions--;
+		mlc_divide_changes(work->table, change->parts, sides);
+		for (size_t i = 0; i < lengthof(sides); i++)
+		{
+			List	   *gathered = mlc_change_gather(sides[i]);
+
+			mlc_apply_rows(work->table, work->writer, gathered, work->wait);
+			settle(work, linitial(gathered));
+		}
+	}
+	else if (change->outcome == MLC_CHANGE_REFUSED)
+	{
+		mlc_ledger_reject(work->table, work->writer, change);
+		work->done->refused++;
+	}
+	else if (change->outcome == MLC_CHANGE_WAITS)
+	{
+		defer(work->table, work->writer, change);
+		work->done->deferred++;
+	}
+	else
+		work->done->rows++;
+}
+
+static void
+dispose(Disposal *work, List *changes)
 {
 	ErrorData	no_rule = {.sqlerrcode = ERRCODE_UNDEFINED_OBJECT,.message = "no table with merge rules has this key"};
-	ListCell   *lc;
+	int			divisible = 0;
 
-	if (table)
-		mlc_apply_rows(table, writer, changes, wait);
-	foreach(lc, changes)
+	if (work->table)
+		mlc_apply_rows(work->table, work->writer, changes, work->wait);
+	foreach_ptr(MlcChange, change, changes)
 	{
-		MlcChange  *change = lfirst(lc);
-
-		if (table == NULL)
+		if (work->table == NULL)
 			refuse(change, &no_rule);
-		if (change->outcome == MLC_CHANGE_REFUSED)
-			mlc_ledger_reject(table, writer, change);
-		else if (change->outcome == MLC_CHANGE_WAITS)
-			defer(table, writer, change);
-		done->rows += change->outcome == MLC_CHANGE_APPLIED;
-		done->refused += change->outcome == MLC_CHANGE_REFUSED;
-		done->deferred += change->outcome == MLC_CHANGE_WAITS;
+		else if (change->outcome == MLC_CHANGE_REFUSED && list_length(change->parts) > 1)
+			divisible++;
+	}
+	foreach_ptr(MlcChange, change, changes)
+	{
+		work->divisions = divisible > 0 ? MAX_DIVISIONS / divisible : 0;
+		settle(work, change);
 	}
 }
 
@@ -356,6 +398,7 @@ mlc_apply_changes(const char *writer, List *changes, bool wait)
 	{
 		const char *key = ((MlcChange *) linitial(rest))->key;
 		MlcMergeTable *table = mlc_merge_table_of_key(key, strlen(key));
+		Disposal	work = {.table = table,.writer = writer,.wait = wait,.done = &done};
 		List	   *own = NIL;
 		List	   *others = NIL;
 		ListCell   *lc;
@@ -368,7 +411,7 @@ mlc_apply_changes(const char *writer, List *changes, bool wait)
 			else
 				others = lappend(others, lfirst(lc));
 		}
-		dispose(table, writer, own, wait, &done);
+		dispose(&work, own);
 		rest = others;
 	}
 	return done;

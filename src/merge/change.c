@@ -67,6 +67,7 @@ mlc_change_gather(List *changes)
 			gathered = lappend(gathered, whole);
 		}
 		whole->operands = list_concat(whole->operands, part->operands);
+		whole->parts = lappend(whole->parts, part);
 		whole->may_insert |= part->may_insert;
 		whole->since = Min(whole->since, part->since);
 	}

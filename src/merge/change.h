@@ -41,6 +41,7 @@ typedef struct MlcChange
 	bool		may_insert;		/* a missing row; true unless it is cleared */
 	MlcStamp	since;			/* when its oldest part was written; 0:
 								 * unknown */
+	List	   *parts;			/* the changes that it was gathered from */
 
 	/* set by merge/apply */
 	MlcOutcome	outcome;
