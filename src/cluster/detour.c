@@ -120,6 +120,13 @@ send_asking(MlcTarget *target)
 	return mlc_target_call(target, mlc_call_plain("ASKING", "+")) != NULL;
 }
 
+void
+mlc_detour_ask(MlcTarget *target, MlcCall *call, MlcReader reader, void *arg)
+{
+	mlc_pipeline_ask(target, mlc_call_plain("ASKING", "+"), NULL, NULL);
+	mlc_pipeline_ask(target, call, reader, arg);
+}
+
 MlcReply *
 mlc_detour_call(MlcTarget *target, MlcCall *call)
 {
@@ -186,8 +193,7 @@ remove_everywhere(MlcGroup *group)
 
 			for (int i = from; i < Min(from + REMOVE_KEYS, list_length(keys)); i++)
 				mlc_command_add_cstr(some, list_nth(keys, i));
-			mlc_pipeline_ask(target, mlc_call_plain("ASKING", "+"), NULL, NULL);
-			mlc_pipeline_ask(target, mlc_call_remove(some, target->server->ns, ""), NULL, NULL);
+			mlc_detour_ask(target, mlc_call_remove(some, target->server->ns, ""), NULL, NULL);
 		}
 		(void) mlc_pipeline_push(target);
 		asked = lappend(asked, target);

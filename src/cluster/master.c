@@ -75,11 +75,8 @@ queue_untag(MlcTarget *target, MasterBulk *walk, const char *cursor)
 static void
 queue_scan(MlcTarget *target, MlcBulk *bulk, const char *cursor)
 {
-	mlc_pipeline_ask(target, mlc_call_plain("ASKING", "+"), NULL, NULL);
-	mlc_pipeline_ask(target,
-					 mlc_call_purge(target->server->ns, cursor, MLC_BULK_SCAN, bulk->name,
-									bulk->version),
-					 read_step, bulk);
+	mlc_detour_ask(target, mlc_call_purge(target->server->ns, cursor, MLC_BULK_SCAN, bulk->name, bulk->version),
+				   read_step, bulk);
 }
 
 static bool
@@ -252,6 +249,7 @@ const MlcDialect mlc_master_dialect = {
 	.limits = {[MLC_PARCEL_STRONG] = 64,[MLC_PARCEL_APPLY] = 64,[MLC_PARCEL_UNSET] = 64},
 	.queue = queue_parcel,
 	.holds = mlc_map_holds,
+	.ask = mlc_detour_ask,
 	.call = mlc_detour_call,
 	.remove = remove_keys,
 	.purge_tags = purge_tags,

@@ -4,7 +4,7 @@
  *	  How keys are addressed on one kind of target.
  *
  * deliver/single.c speaks to a Redis that holds all keys, and cluster/master.c to one
- * that holds a part.  All but the first two functions wait, and need an idle target.
+ * that holds a part.  All but the first three functions wait, and need an idle target.
  *
  *-------------------------------------------------------------------------
  */
@@ -13,6 +13,7 @@
 
 #include "postgres.h"
 
+#include "deliver/pipeline.h"
 #include "deliver/plan.h"
 #include "deliver/target.h"
 
@@ -29,7 +30,11 @@ typedef struct MlcDialect
 	/* Does the key belong on this target? */
 	bool		(*holds) (MlcTarget *target, const char *key, uint32 keylen);
 
-	/* As mlc_target_call(), for a call about whatever keys the target has. */
+	/*
+	 * As mlc_pipeline_ask() and mlc_target_call(), for whatever keys the
+	 * target has.
+	 */
+	void		(*ask) (MlcTarget *target, MlcCall *call, MlcReader reader, void *arg);
 	MlcReply   *(*call) (MlcTarget *target, MlcCall *call);
 
 	/* Removes entries and leases.  Of the marks only those of owner go. */

@@ -26,6 +26,7 @@
 #include "base/list.h"
 #include "base/utf8.h"
 #include "deliver/dialect.h"
+#include "deliver/layout.h"
 #include "deliver/purge.h"
 #include "deliver/shape.h"
 #include "deliver/tenure.h"
@@ -39,126 +40,57 @@
 
 /* The key that a guard belongs to, in the current context; NULL: none. */
 static char *
-key_of_guard(const char *guard, size_t len, size_t *keylen)
+key_of_guard(const char *guard)
 {
+	const char *rest = guard + strlen("mlc:");
+	int			len = strlen(rest);
 	StringInfoData again;
-	const char *candidates[2];
-	size_t		lens[2];
-	int			n = 0;
 
-	if (len < 5 || memcmp(guard, "mlc:", 4) != 0)
-		return NULL;
-	if (guard[4] == '{' && guard[len - 1] == '}')
-	{
-		candidates[n] = guard + 5;
-		lens[n++] = len - 6;
-	}
-	candidates[n] = guard + 4;
-	lens[n++] = len - 4;
-
+	/* The key stands in braces unless it has a hash tag. */
 	initStringInfo(&again);
-	for (int i = 0; i < n; i++)
+	for (int brace = len >= 2 ? 1 : 0; brace >= 0; brace--)
 	{
 		resetStringInfo(&again);
-		mlc_key_guard(candidates[i], lens[i], &again);
-		if (again.len == (int) len && memcmp(again.data, guard, len) == 0)
-		{
-			*keylen = lens[i];
-			return pnstrdup(candidates[i], lens[i]);
-		}
+		mlc_key_guard(rest + brace, len - 2 * brace, &again);
+		if (strcmp(again.data, guard) == 0)
+			return pnstrdup(rest + brace, len - 2 * brace);
 	}
 	return NULL;
 }
 
-bool
-mlc_purge_is_kept(MlcReply *name)
-{
-	return name->len > 8 && memcmp(name->str, "mlc:mlc:", 8) == 0;
-}
-
-char *
-mlc_purge_key_of(MlcReply *name, List *templates, size_t *keylen)
+static bool
+matches(List *templates, const char *key)
 {
 	char	   *values[MLC_KEY_MAX_COLUMNS];
-	char	   *key = name->str;
 
-	*keylen = name->len;
-	if (mlc_purge_is_kept(name))
-		key = key_of_guard(name->str + 4, name->len - 4, keylen);
-	else if (name->len > 4 && memcmp(name->str, "mlc:", 4) == 0)
-		key = key_of_guard(name->str, name->len, keylen);
-	for (int i = 0; key && i < list_length(templates); i++)
-		if (mlc_key_match(list_nth(templates, i), key, *keylen, values))
-			return key;
-	return NULL;
-}
-
-/* Strong keys may carry marks, which must stay. */
-static bool
-any_strong(MlcRelayRule **rules, int nrules)
-{
-	for (int i = 0; i < nrules; i++)
-		if (rules[i]->consistency == MLC_STRONG)
+	foreach_ptr(MlcTemplate, template, templates)
+	{
+		if (mlc_key_match(template, key, strlen(key), values))
 			return true;
+	}
 	return false;
 }
 
-typedef struct KeyName
+MlcFound
+mlc_purge_find(const MlcReply *names, List *templates)
 {
-	const char *str;
-	size_t		len;
-} KeyName;
+	MlcFound	found = {NIL, NIL};
 
-static int
-compare_names(const void *a, const void *b)
-{
-	const KeyName *x = a;
-	const KeyName *y = b;
-	int			order = memcmp(x->str, y->str, Min(x->len, y->len));
-
-	return order != 0 ? order : (x->len > y->len) - (x->len < y->len);
-}
-
-/* A key is met by its entry and by its guard.  How many are left. */
-static int
-without_duplicates(KeyName *keys, int n)
-{
-	int			last = 0;
-
-	if (n < 2)
-		return n;
-	qsort(keys, n, sizeof(KeyName), compare_names);
-	for (int i = 1; i < n; i++)
-		if (compare_names(&keys[last], &keys[i]) != 0)
-			keys[++last] = keys[i];
-	return last + 1;
-}
-
-static void
-add_names(MlcCommand *cmd, KeyName *names, int n)
-{
-	for (int i = 0; i < n; i++)
-		mlc_command_add(cmd, names[i].str, names[i].len);
-}
-
-/* Entries and their guards. */
-static bool
-unlink_keys(MlcTarget *target, KeyName *keys, int n)
-{
-	StringInfoData guard;
-	MlcCommand	cmd;
-
-	mlc_command_init(&cmd);
-	mlc_command_add_cstr(&cmd, "UNLINK");
-	for (int i = 0; i < n; i++)
+	for (size_t i = 0; i < names->nelements; i++)
 	{
-		initStringInfo(&guard);
-		mlc_key_guard(keys[i].str, keys[i].len, &guard);
-		mlc_command_add(&cmd, keys[i].str, keys[i].len);
-		mlc_command_add(&cmd, guard.data, guard.len);
+		char	   *name = names->elements[i]->str;
+		bool		kept = strncmp(name, "mlc:mlc:", 8) == 0;
+		char	   *key = strncmp(name, "mlc:", 4) != 0 ? name : key_of_guard(kept ? name + 4 : name);
+
+		/* A name with a zero byte stays, since only its first part is used. */
+		if (key == NULL || !matches(templates, key))
+			continue;
+		if (kept)
+			found.kept = lappend(found.kept, pstrdup(name));
+		else
+			found.keys = lappend(found.keys, pstrdup(key));
 	}
-	return n == 0 || mlc_target_good(target, mlc_command_call(&cmd, target->conn),
-									 "removal");
+	return found;
 }
 
 /* Can UNLINK take only one key, with its guard? */
@@ -168,98 +100,83 @@ unlinks_singly(MlcTarget *target)
 	return target->dialect->limits[MLC_PARCEL_UNLINK] <= 1;
 }
 
-/* Entries and leases; marks stay. */
-static bool
-remove_keys(MlcTarget *target, KeyName *keys, int n)
+/* Arguments from a stretch of a list of strings, behind the first one if that is given. */
+static MlcArgs *
+args_of(const char *first, List *names, int from, int most)
 {
-	MlcCommand	cmd;
+	MlcArgs    *args = mlc_call_args(first, first ? strlen(first) : 0);
 
-	mlc_command_init(&cmd);
-	for (int from = 0; from < n; from += KEYS_A_CALL)
+	for (int i = from; i < Min(from + most, list_length(names)); i++)
+		mlc_command_add_cstr(args, list_nth(names, i));
+	return args;
+}
+
+/* A name that has left with its hash slot is left to its time to live. */
+static bool
+unlink_names(MlcTarget *target, List *names)
+{
+	int			step = unlinks_singly(target) ? 1 : list_length(names);
+
+	for (int from = 0; from < list_length(names); from += step)
 	{
-		int			count = Min(KEYS_A_CALL, n - from);
+		MlcReply   *reply = mlc_command_call(args_of("UNLINK", names, from, step), target->conn);
 
-		mlc_command_reset(&cmd);
-		add_names(&cmd, keys + from, count);
-		if (!target->dialect->remove(target, &cmd, ""))
+		if (!(reply && unlinks_singly(target) && mlc_cluster_is_redirect(reply)) &&
+			!mlc_target_good(target, reply, "removal"))
 			return false;
 	}
 	return true;
 }
 
-/*
- * Copies that are kept.  In a cluster they lie in many slots; one that has gone
- * with its slot is left to its time to live.
- */
+/* Removes entries and leases, and leaves the marks. */
 static bool
-remove_kept(MlcTarget *target, KeyName *names, int n)
+remove_keys(MlcTarget *target, List *keys)
 {
-	int			step = unlinks_singly(target) ? 1 : n;
-	MlcCommand	cmd;
-
-	mlc_command_init(&cmd);
-	for (int from = 0; from < n; from += step)
-	{
-		MlcReply   *reply;
-
-		mlc_command_reset(&cmd);
-		mlc_command_add_cstr(&cmd, "UNLINK");
-		add_names(&cmd, names + from, step);
-		reply = mlc_command_call(&cmd, target->conn);
-		if (reply && unlinks_singly(target) && mlc_cluster_is_redirect(reply))
-			continue;
-		if (!mlc_target_good(target, reply, "removal"))
+	for (int from = 0; from < list_length(keys); from += KEYS_A_CALL)
+		if (!target->dialect->remove(target, args_of(NULL, keys, from, KEYS_A_CALL), ""))
 			return false;
-	}
 	return true;
 }
 
-/* Removes what belongs to the rules. */
+/* Removes those of the names that belong to the rules. */
 static bool
-remove_names(MlcTarget *target, MlcReply *names, MlcRelayRule **rules, int nrules)
+remove_names(MlcTarget *target, MlcReply *names, List *rules)
 {
-	KeyName    *keys = palloc(sizeof(KeyName) * Max(names->nelements, 1));
-	KeyName    *kept = palloc(sizeof(KeyName) * Max(names->nelements, 1));
-	int			nkeys = 0;
-	int			nkept = 0;
 	List	   *templates = NIL;
+	List	   *pairs = NIL;
+	bool		marks_stay = false;
+	MlcFound	found;
 
-	for (int i = 0; i < nrules; i++)
-		templates = lappend(templates, rules[i]->template);
-	for (size_t i = 0; i < names->nelements; i++)
+	foreach_ptr(MlcRelayRule, rule, rules)
 	{
-		MlcReply   *name = names->elements[i];
-		KeyName		key;
-
-		key.str = mlc_purge_key_of(name, templates, &key.len);
-		if (key.str == NULL)
-			continue;
-		if (!mlc_purge_is_kept(name))
-			keys[nkeys++] = key;
-		else
-		{
-			kept[nkept].str = name->str;
-			kept[nkept++].len = name->len;
-		}
+		templates = lappend(templates, rule->template);
+		marks_stay |= rule->consistency == MLC_STRONG && !target->tenure->leaving;
 	}
-	nkeys = without_duplicates(keys, nkeys);
-	return (unlinks_singly(target) || (any_strong(rules, nrules) && !target->tenure->leaving) ?
-			remove_keys(target, keys, nkeys) :
-			unlink_keys(target, keys, nkeys)) &&
-		remove_kept(target, kept, nkept);
+	found = mlc_purge_find(names, templates);
+	if (marks_stay || unlinks_singly(target))
+		return remove_keys(target, found.keys) && unlink_names(target, found.kept);
+
+	/* An entry and its guard go in one command. */
+	foreach_ptr(char, key, found.keys)
+	{
+		StringInfo	guard = makeStringInfo();
+
+		mlc_key_guard(key, strlen(key), guard);
+		pairs = lappend(lappend(pairs, key), guard->data);
+	}
+	return unlink_names(target, list_concat(pairs, found.kept));
 }
 
 /* One step of a scan.  The next cursor is copied; false: the target is down. */
 static bool
-step(MlcTarget *target, char *cursor, size_t size, const char *glob,
-	 MlcRelayRule **rules, int nrules)
+step(MlcTarget *target, char *cursor, size_t size, const char *glob, List *rules)
 {
 	MlcReply   *reply = mlc_target_call(target, mlc_call_scan(cursor, glob, MLC_SCAN_COUNT));
 
 	if (reply == NULL)
 		return false;
 	strlcpy(cursor, reply->elements[0]->str, size);
-	return remove_names(target, reply->elements[1], rules, nrules);
+	return remove_names(target, reply->elements[1], rules);
 }
 
 /* One step of mlc_leave.  NULL: the target is down. */
@@ -291,7 +208,7 @@ stay(MlcTarget *target)
 }
 
 static bool
-scan(MlcTarget *target, const char *glob, MlcRelayRule **rules, int nrules)
+scan(MlcTarget *target, const char *glob, List *rules)
 {
 	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext,
 												  "mlcache purge",
@@ -304,7 +221,7 @@ scan(MlcTarget *target, const char *glob, MlcRelayRule **rules, int nrules)
 	{
 		CHECK_FOR_INTERRUPTS();
 		MemoryContextReset(context);
-		done = stay(target) && step(target, cursor, sizeof(cursor), glob, rules, nrules);
+		done = stay(target) && step(target, cursor, sizeof(cursor), glob, rules);
 	} while (done && strcmp(cursor, "0") != 0);
 	MemoryContextSwitchTo(old);
 	MemoryContextDelete(context);
@@ -313,62 +230,47 @@ scan(MlcTarget *target, const char *glob, MlcRelayRule **rules, int nrules)
 
 /* ---- what a server may hold ---- */
 
-/*
- * Has the server remember the rules' templates, and these only if asked to;
- * *known: those that it knew, as texts.
- */
+/* Has the server remember the rules' templates, and these only if asked to. */
 static bool
-remember(MlcTarget *target, MlcRelayRule **rules, int nrules, bool only,
-		 MlcReply **known)
+remember(MlcTarget *target, List *rules, bool only)
 {
 	List	   *templates = NIL;
-	MlcReply   *reply;
 
-	for (int i = 0; i < nrules; i++)
-		templates = lappend(templates, unconstify(char *, rules[i]->key));
-	reply = mlc_target_call(target, mlc_call_templates(target->server->ns, only, known != NULL, templates));
-	if (known)
-		*known = reply;
-	return reply != NULL;
+	foreach_ptr(MlcRelayRule, rule, rules)
+		templates = lappend(templates, unconstify(char *, rule->key));
+	return mlc_target_call(target, mlc_call_templates(target->server->ns, only, false, templates)) != NULL;
 }
 
-/* The rules that give keys; with room for some more. */
-static MlcRelayRule **
-with_keys(int more, int *nrules)
+static List *
+rules_with_keys(void)
 {
-	MlcRelayRule **all = palloc(sizeof(MlcRelayRule *) * (list_length(mlc_rulebook_all()) + more));
+	List	   *rules = NIL;
 
-	*nrules = 0;
 	foreach_ptr(MlcRelayRule, rule, mlc_rulebook_all())
 	{
 		if (rule->template)
-			all[(*nrules)++] = rule;
+			rules = lappend(rules, rule);
 	}
-	return all;
+	return rules;
 }
 
 bool
 mlc_purge_remember(MlcTarget *target)
 {
-	int			nrules;
-	MlcRelayRule **all = with_keys(0, &nrules);
-
-	return remember(target, all, nrules, false, NULL);
+	return remember(target, rules_with_keys(), false);
 }
 
 /* Adds a rule of which only the template is known, if it is one. */
-static void
-add_forgotten(MlcRelayRule **rules, int *nrules, const char *key)
+static List *
+add_forgotten(List *rules, const char *key)
 {
 	MlcKeyError error;
-	MlcTemplate *template = mlc_key_parse_any(key, &error);
+	MlcRelayRule *rule = palloc0(sizeof(MlcRelayRule));
 
-	if (template == NULL)
-		return;
-	rules[*nrules] = palloc0(sizeof(MlcRelayRule));
-	rules[*nrules]->template = template;
-	rules[*nrules]->key = key;
-	rules[(*nrules)++]->consistency = MLC_EVENTUAL;
+	rule->template = mlc_key_parse_any(key, &error);
+	rule->key = key;
+	rule->consistency = MLC_EVENTUAL;
+	return rule->template ? lappend(rules, rule) : rules;
 }
 
 /* ---- what others hold ---- */
@@ -403,11 +305,10 @@ list_neighbors(MlcTarget *target, List **neighbors)
 static bool
 remove_stream(MlcTarget *target)
 {
-	KeyName		stream = {"mlc:events", strlen("mlc:events")};
 	List	   *neighbors;
 
 	return list_neighbors(target, &neighbors) &&
-		(neighbors != NIL || remove_kept(target, &stream, 1));
+		(neighbors != NIL || unlink_names(target, list_make1(MLC_STREAM)));
 }
 
 /* ---- purges ---- */
@@ -419,20 +320,20 @@ mlc_purge_rule(MlcTarget *target, MlcRelayRule *rule)
 		return target->dialect->purge_tags(target, rule->tag_glob);
 	if (!mlc_shape_tell(target, rule->id))
 		return false;
-	return scan(target, rule->names_glob, &rule, 1) &&
-		(rule->template == NULL || remember(target, &rule, 1, false, NULL));
+	return scan(target, rule->names_glob, list_make1(rule)) &&
+		(rule->template == NULL || remember(target, list_make1(rule), false));
 }
 
 /* Format 1.0 wrote names in the database's encoding.  This finds those. */
 static bool
-purge_unconverted(MlcTarget *target, MlcRelayRule **rules, int nrules)
+purge_unconverted(MlcTarget *target, List *rules)
 {
 	bool		done;
 
 	if (!mlc_utf8_converts)
 		return true;
 	mlc_utf8_converts = false;
-	done = target->dialect->purge_tags(target, NULL) && scan(target, "*", rules, nrules);
+	done = target->dialect->purge_tags(target, NULL) && scan(target, "*", rules);
 	mlc_utf8_converts = true;
 	return done;
 }
@@ -442,46 +343,40 @@ purge_unconverted(MlcTarget *target, MlcRelayRule **rules, int nrules)
  * other servers, may be a neighbor's here, and then stay.
  */
 static bool
-scan_own(MlcTarget *target, MlcRelayRule **rules, int nrules)
+scan_own(MlcTarget *target, List *rules)
 {
-	MlcRelayRule **own = palloc(sizeof(MlcRelayRule *) * (nrules + 1));
-	int			nown = 0;
+	List	   *own = NIL;
 	List	   *neighbors;
-	ListCell   *lc;
 
 	if (!list_neighbors(target, &neighbors))
 		return false;
-	for (int i = 0; i < nrules; i++)
+	foreach_ptr(MlcRelayRule, rule, rules)
 	{
 		bool		theirs = false;
 
-		foreach(lc, neighbors)
-			theirs |= mlc_claim_overlap(lfirst(lc), rules[i]->key) != NULL;
+		foreach_ptr(MlcClaim, neighbor, neighbors)
+			theirs |= mlc_claim_overlap(neighbor, rule->key) != NULL;
 		if (!theirs)
-			own[nown++] = rules[i];
+			own = lappend(own, rule);
 	}
-	return scan(target, "*", own, nown) && purge_unconverted(target, own, nown);
+	return scan(target, "*", own) && purge_unconverted(target, own);
 }
 
 bool
 mlc_purge_all(MlcTarget *target)
 {
-	int			nknown;
-	int			nrules;
-	MlcReply   *known;
-	MlcRelayRule **all;
+	MlcReply   *known = mlc_target_call(target, mlc_call_templates(target->server->ns, false, true, NIL));
+	List	   *present = rules_with_keys();
+	List	   *all = list_copy(present);
 
-	if (!remember(target, NULL, 0, false, &known))
+	if (known == NULL)
 		return false;
-	all = with_keys((int) known->nelements, &nknown);
-	nrules = nknown;
 	for (size_t i = 0; i < known->nelements; i++)
 		if (strlen(known->elements[i]->str) == known->elements[i]->len &&
 			!MLC_FAULT_SKIP("relay-templates"))
-			add_forgotten(all, &nrules, pstrdup(known->elements[i]->str));
-	return target->dialect->purge_tags(target, NULL) &&
-		scan_own(target, all, nrules) &&
-		remember(target, all, nknown, true, NULL);
+			all = add_forgotten(all, pstrdup(known->elements[i]->str));
+	return target->dialect->purge_tags(target, NULL) && scan_own(target, all) &&
+		remember(target, present, true);
 }
 
 bool

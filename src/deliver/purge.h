@@ -34,10 +34,13 @@ extern bool mlc_purge_all(MlcTarget *target);
  */
 extern bool mlc_purge_depart(MlcTarget *target);
 
-/* The key that a name in Redis stands for, if one of the templates gives it; else NULL. */
-extern char *mlc_purge_key_of(MlcReply *name, List *templates, size_t *keylen);
+/* What a page of SCAN has of some templates.  Both are lists of strings. */
+typedef struct MlcFound
+{
+	List	   *keys;			/* twice, if entry and guard were met */
+	List	   *kept;			/* names of stale copies */
+} MlcFound;
 
-/* Is it the name of a copy that is kept for readers who may have it stale? */
-extern bool mlc_purge_is_kept(MlcReply *name);
+extern MlcFound mlc_purge_find(const MlcReply *names, List *templates);
 
 #endif							/* MLC_DELIVER_PURGE_H */

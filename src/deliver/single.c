@@ -213,6 +213,7 @@ static const MlcDialect dialect = {
 	.limits = {[MLC_PARCEL_UNLINK] = 256,[MLC_PARCEL_STRONG] = 256,[MLC_PARCEL_APPLY] = 64},
 	.queue = queue_parcel,
 	.holds = holds,
+	.ask = mlc_pipeline_ask,
 	.call = mlc_target_call,
 	.remove = remove_keys,
 	.purge_tags = purge_tags,

@@ -72,8 +72,7 @@ typedef struct VoidWalk
 {
 	MemoryContext context;		/* of the lists */
 	char		cursor[32];		/* "": the scan is over */
-	List	   *keys;			/* found, and to be reaped with the next step */
-	List	   *kept;			/* names of stale copies, likewise */
+	MlcFound	found;			/* to be removed with the next step */
 	int			unanswered;
 } VoidWalk;
 
@@ -245,17 +244,7 @@ read_page(MlcTarget *target, MlcReply *reply, void *arg)
 	if (strcmp(walk->cursor, "0") == 0)
 		walk->cursor[0] = '\0';
 	old = MemoryContextSwitchTo(walk->context);
-	for (size_t i = 0; i < reply->elements[1]->nelements; i++)
-	{
-		MlcReply   *name = reply->elements[1]->elements[i];
-		size_t		len;
-		char	   *key = mlc_purge_key_of(name, voids->in_pass, &len);
-
-		if (key && mlc_purge_is_kept(name))
-			walk->kept = lappend(walk->kept, pstrdup(name->str));
-		else if (key)
-			walk->keys = lappend(walk->keys, pnstrdup(key, len));
-	}
+	walk->found = mlc_purge_find(reply->elements[1], voids->in_pass);
 	MemoryContextSwitchTo(old);
 	return true;
 }
@@ -265,26 +254,24 @@ reap(MlcVoids *voids, MlcTarget *target, List *keys)
 {
 	for (List *rest = keys; rest != NIL; rest = list_copy_tail(rest, KEYS_A_CALL))
 	{
-		/* A master may be receiving some of them. */
-		if (target->server->options.nseeds > 0)
-			ask(voids, target, mlc_call_plain("ASKING", "+"), read_done);
-		ask(voids, target, mlc_call_reap(target->server->ns, target->frontier->nonce,
-										 list_copy_head(rest, KEYS_A_CALL)), read_done);
+		voids->walks[target->number].unanswered++;
+		target->dialect->ask(target, mlc_call_reap(target->server->ns, target->frontier->nonce,
+												   list_copy_head(rest, KEYS_A_CALL)), read_done, voids);
 	}
 }
 
 static void
 remove_found(MlcVoids *voids, MlcTarget *target, VoidWalk *walk)
 {
-	reap(voids, target, walk->keys);
-	foreach_ptr(char, name, walk->kept)
+	reap(voids, target, walk->found.keys);
+	foreach_ptr(char, name, walk->found.kept)
 	{
 		MlcCall    *call = mlc_call_plain("UNLINK", "i");
 
 		mlc_command_add_cstr(&call->cmd, name);
 		ask(voids, target, call, read_attempt);
 	}
-	walk->keys = walk->kept = NIL;
+	walk->found.keys = walk->found.kept = NIL;
 }
 
 static void
