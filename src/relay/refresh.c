@@ -50,7 +50,7 @@
 #define TAKE_MORE 20			/* ms that they took, up to which more are */
 #define TAKE_LESS 100			/* or less, so that leases do not grow old */
 #define BUDGET 3				/* ms a turn while WAL waits */
-#define LEASE_WAIT 500			/* ms that others wait for a server's leases */
+#define ANSWER_WAIT 500			/* ms that others wait for a server */
 #define LEASE_MS 5000
 #define WARN_PAUSE 60000		/* ms */
 
@@ -102,6 +102,7 @@ static Lease *leases = NULL;
 static int	nleases = 0;
 static int	leases_size = 0;
 static int	nwaiting = 0;
+static TimestampTz sent_at;		/* of the last question or fill */
 static bool asking = false;		/* what is waited for is leases */
 static uint32 first_number = 0; /* of leases[0], among all there ever were */
 
@@ -256,15 +257,12 @@ forget_closed(void)
 		}
 }
 
-/* Leases of a server that keeps the others waiting are not waited for. */
+/* Nobody waits for a server that is set aside or late, be it for leases or for fills. */
 static void
-forgo_late_leases(void)
+forgo_late_answers(void)
 {
-	bool		late;
+	bool		late = nwaiting > 0 && TimestampDifferenceExceeds(sent_at, GetCurrentTimestamp(), ANSWER_WAIT);
 
-	if (!asking || nwaiting == 0)
-		return;
-	late = TimestampDifferenceExceeds(asked_at, GetCurrentTimestamp(), LEASE_WAIT);
 	for (int i = 0; i < nleases; i++)
 		if (leases[i].waiting && (late || leases[i].target->aside))
 			stop_waiting(&leases[i]);
@@ -287,6 +285,7 @@ send_call(Lease *lease, MlcCall *call)
 	mlc_pipeline_ask(lease->target, call, read_answer, (void *) number);
 	lease->waiting = true;
 	nwaiting++;
+	sent_at = GetCurrentTimestamp();
 }
 
 static Lease *
@@ -603,7 +602,7 @@ void
 mlc_refresh_run(void)
 {
 	forget_closed();
-	forgo_late_leases();
+	forgo_late_answers();
 	if (ntaken == 0 && mlc_refresh_pending() > 0 && !awaits_arming())
 	{
 		take();

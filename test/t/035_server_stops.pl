@@ -164,6 +164,14 @@ $t->sql('CREATE TABLE d (id int PRIMARY KEY, n int); INSERT INTO d VALUES (1, 0)
 	  . "SELECT mlcache.attach('d', key => 'd:{id}', action => 'refresh')");
 wait_eu($t->wait_applied);
 
+sub wait_for_document
+{
+	my ($n) = @_;
+
+	$t->wait_for("document $n",
+		sub { ($t->redis->command('GET', 'd:1') // '') eq qq({"id":1,"n":$n}) });
+}
+
 # It stops while the relay is held at a point before or in a reload.
 sub stops_at
 {
@@ -178,9 +186,10 @@ sub stops_at
 	$t->clear_fault;
 	$holder->quit;
 	others_go_on("$what: changes do not wait", 2);
-	$t->wait_for("$what: the document",
-		sub { ($t->redis->command('GET', 'd:1') // '') eq qq({"id":1,"n":$n}) });
+	wait_for_document($n);
 	pass("$what: nor does the document");
+	wait_for_document($t->sql('UPDATE d SET n = n + 1 RETURNING n'));
+	pass("$what: nor the next one");
 	$eu->thaw;
 	wait_eu($t->wait_applied);
 }
@@ -196,12 +205,10 @@ $t->wait_held('relay-reload');
 $eu->freeze;
 $t->clear_fault;
 $holder->quit;
-$t->wait_for('the document',
-	sub { ($t->redis->command('GET', 'd:1') // '') eq '{"id":1,"n":7}' });
+wait_for_document(7);
 $t->sql("SELECT mlcache.pause('eu')");
 $t->sql('UPDATE d SET n = 8');
-$t->wait_for('the next one',
-	sub { ($t->redis->command('GET', 'd:1') // '') eq '{"id":1,"n":8}' });
+wait_for_document(8);
 pass('documents do not wait for a server that is paused');
 $eu->thaw;
 $t->sql("SELECT mlcache.resume('eu')");
