@@ -8,7 +8,7 @@ use MlcTest;
 use Test::More;
 
 my $t = MlcTest->new('large_values', no_tables => 1, server => "timeout '60000', stream '100'",
-	conf => "mlcache.refresh_timeout = '60 s'\nmlcache.lease_timeout = '10 min'");
+	conf => "mlcache.refresh_timeout = 4s\nmlcache.lease_timeout = '10 min'");
 my $redis = $t->redis;
 
 $t->sql(<<'SQL');

@@ -8,7 +8,7 @@ use MlcTest;
 use Test::More;
 
 my $t = MlcTest->new('rendering', no_tables => 1, server => "timeout '60000'",
-	conf => "mlcache.refresh_timeout = '60 s'");
+	conf => "mlcache.refresh_timeout = 4s");
 my $redis = $t->redis;
 
 # Types that are text inside, with built-in functions that fail for some values.
