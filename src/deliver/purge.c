@@ -71,6 +71,27 @@ matches(List *templates, const char *key)
 	return false;
 }
 
+static int
+by_text(const ListCell *a, const ListCell *b)
+{
+	return strcmp(lfirst(a), lfirst(b));
+}
+
+/* A key may be met by its entry and by its guard. */
+static List *
+without_duplicates(List *keys)
+{
+	List	   *distinct = NIL;
+
+	list_sort(keys, by_text);
+	foreach_ptr(char, key, keys)
+	{
+		if (distinct == NIL || strcmp(llast(distinct), key) != 0)
+			distinct = lappend(distinct, key);
+	}
+	return distinct;
+}
+
 MlcFound
 mlc_purge_find(const MlcReply *names, List *templates)
 {
@@ -90,6 +111,7 @@ mlc_purge_find(const MlcReply *names, List *templates)
 		else
 			found.keys = lappend(found.keys, pstrdup(key));
 	}
+	found.keys = without_duplicates(found.keys);
 	return found;
 }
 

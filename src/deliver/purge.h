@@ -37,7 +37,7 @@ extern bool mlc_purge_depart(MlcTarget *target);
 /* What a page of SCAN has of some templates.  Both are lists of strings. */
 typedef struct MlcFound
 {
-	List	   *keys;			/* twice, if entry and guard were met */
+	List	   *keys;
 	List	   *kept;			/* names of stale copies */
 } MlcFound;
 
