@@ -137,7 +137,10 @@ is(source('document(2)'), 'L2', 'and it is cached again');
 	my $to = $cluster->other_master($key);
 	my $step = 0;
 	my $hits = 0;
+	# Names move in any order, and a step removes some.  These make sure of four steps.
+	my @ballast = map { ("{$key}:ballast:$_" => 'x') } 1 .. 3;
 
+	$cluster->command('MSET', @ballast);
 	run("SELECT mlcache.set('$key', 'old', NULL, '{here,all}'), mlcache.set('{$key}:2', 'old', NULL, '{here}')");
 	$cluster->move_slot($cluster->slot($key), $to, batch => 1, between => sub {
 		$step++;
