@@ -51,8 +51,8 @@ $position = $t->log_position;
 $t->sql("ALTER SERVER redis OPTIONS (ADD arming_timeout '0')");
 $t->wait_log(qr/server "redis" is connected/, $position);
 
-# Idle sessions are connected to it.  It goes on where it was stopped, while
-# nobody tells it that it has been replaced.
+# Idle sessions are connected to it.  It goes on where it was stopped, and its ACL
+# keeps the sentinels from making it a replica.
 my @session = map { $t->node->background_psql('postgres') } 0 .. 1;
 my @read = map { "SELECT mlcache.get('i:$_')::json->>'n'" } 1001, 1002;	# not from L1
 
@@ -72,12 +72,12 @@ for my $n (0, 1)
 	is($session[$n]->query_safe($read[$n]), '1', 'a session reads');
 }
 $old = $set->master;
+$old->command(qw(ACL SETUSER default -slaveof -replicaof));
 $position = $t->log_position;
 $old->freeze;
 $new = $set->wait_master_is_not($old);
 $t->{redis} = $new;
 $t->wait_log(qr/server "redis" is armed/, $position);
-$_->freeze for $set->sentinels;
 $t->sql('UPDATE i SET n = 2 WHERE id IN (1001, 1002)');
 $t->wait_applied;
 $old->thaw;
@@ -88,7 +88,7 @@ my $commands = commands($old);
 $t->sql('UPDATE i SET n = 3 WHERE id IN (1001, 1002)');
 $t->wait_applied;
 is(commands($old), $commands, 'and nobody writes to the old master');
-$_->thaw for $set->sentinels;
+$old->command(qw(ACL SETUSER default +slaveof +replicaof));
 $_->quit for @session;
 
 # ---------- a master that is none ----------
