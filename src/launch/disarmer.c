@@ -163,8 +163,11 @@ disarm_destination(MlcDestination *destination, MlcOutage outage)
 			continue;
 		done = false;
 
-		/* Another database feeds it, and health() says so. */
-		if (!target->tenure->refused)
+		/*
+		 * Nothing is known while the first connection is being opened.  If
+		 * another database feeds it, health() says that instead.
+		 */
+		if (target->connection != 0 && !target->tenure->refused)
 			error = target->stat->error;
 	}
 	if (error)

@@ -9,7 +9,7 @@ use MlcTest;
 use Test::More;
 
 my $t = MlcTest->new('refusals', no_tables => 1, server => "timeout '60000'",
-	conf => "mlcache.alert_pause = 0\nmlcache.fault_points = 'monitor-second=skip'");
+	conf => "mlcache.alert_pause = 0\nmlcache.fault_points = 'monitor-second=skip,disarmer=skip'");
 my $redis = $t->redis;
 
 sub health { return $t->sql('SELECT ' . ($_[0] // 'finding') . ' FROM mlcache.health()') }
@@ -37,8 +37,17 @@ SELECT mlcache.attach('s', key => 's:{id}', consistency => 'strong');
 SELECT mlcache.attach('other', key => 'other:{id}', consistency => 'strong');
 COMMIT;
 SQL
-$t->wait_for('a finding', sub { health() !~ /^(relay down)?$|Redis serves without a relay/ });
+$t->wait_for('a finding', sub { health() !~ /^(relay down)?$/ });
 is(health(), 'waiting for the slot', 'health() tells what the relay waits for');
+
+# The disarmer starts now, and has to wait for its first connection.
+$redis->freeze;
+$t->node->append_conf('postgresql.conf', "mlcache.fault_points = 'monitor-second=skip'");
+$t->node->reload;
+$t->wait_for('a disarmer that waits', sub {
+	$t->sql("SELECT wait_event_type FROM pg_stat_activity WHERE backend_type = 'mlcache disarmer'") eq 'Extension' });
+is(health(), 'waiting for the slot', 'a disarming that has not failed is no finding');
+$redis->thaw;
 is($t->stat('state'), 'starting', 'the server is not called down');
 my $pid = $session->ask('SELECT pg_backend_pid()');
 like($t->sql(health('advice')), qr/^$pid\|/m, 'the advice shows who is in the way');
