@@ -1,7 +1,7 @@
 """The tests of mlcache_local.py and .js; test/clients/run starts the servers.
 
-Its link goes through a proxy, which can be cut, frozen and mended.  Each
-safeguard is taken out once, and its scenario must then be seen to fail.
+Its link goes through a proxy, which can be cut, frozen and mended.  With
+MLC_LONG=1 each safeguard is taken out once, and its scenario must then be seen to fail.
 """
 import itertools
 import json
@@ -602,7 +602,8 @@ def main():
     passed = result.testsRun - failed
 
     scenario.PATIENCE = 5
-    for language, (taken_out, name) in itertools.product((Python, Node), TAKEN_OUT):
+    mutants = TAKEN_OUT if os.environ.get("MLC_LONG") else ()
+    for language, (taken_out, name) in itertools.product((Python, Node), mutants):
         case = type("TakenOut", (language,), {"taken_out": taken_out})
         result = unittest.TestResult()
         unittest.TestSuite([case(name)]).run(result)

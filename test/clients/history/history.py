@@ -23,6 +23,7 @@ from sentinel import Sentinel, spawn, until
 HERE = pathlib.Path(__file__).resolve().parent
 ROUNDS = int(sys.argv.pop())
 CLIENTS = ["blocking", "asyncio", "ioredis", "node-redis"]
+EACH = 5 if os.environ.get("MLC_LONG") else 2   # a fault hits one, and the others go on
 KEYS = 6
 signal.signal(signal.SIGTERM, signal.default_int_handler)   # so that the children are ended
 SENTINEL = Sentinel()
@@ -183,7 +184,7 @@ class Faults(Load):
 
 class Histories(Faults):
     def test_no_read_is_stale(self):
-        self.begin(CLIENTS * 5 + ["standby"])
+        self.begin(CLIENTS * EACH + ["standby"])
         for fault in ROUNDS * [self.kill_caches, self.pause_caches, self.block_event_loops,
                                self.cut_channels, self.stop_replay, self.depose_master,
                                self.kill_master, self.crash_postgres]:
