@@ -155,13 +155,16 @@ mlc_watch()						# PID LOG
 {
 	local began=$SECONDS told=$SECONDS
 
+	# Nobody writes to it: a read that times out is a sleep that starts no process.
+	[ -p "$2.idle" ] || mkfifo "$2.idle"
 	while kill -0 "$1" 2>/dev/null; do
-		sleep 0.2
+		read -rt 0.2 <>"$2.idle" || true
 		[ $((SECONDS - told)) -ge "${MLC_PROGRESS:-15}" ] || continue
 		told=$SECONDS
 		printf '  %s, %d s: %.70s\n' "$(basename "$2" .log)" $((told - began)) \
 			"$(tail -n 1 "$2" | tr -cd ' -~' | sed 's/.* -c -o /compiling /')"
 	done
+	rm -f "$2.idle"
 	wait "$1"
 }
 
