@@ -180,6 +180,24 @@ class Batches(MergeTest):
                 self.assertEqual(self.merge(*change), "unarmed")
                 self.assertEqual(self.r.hgetall(HEAD + "/1"), before)
 
+    def test_a_term_runs_out_between_two_changes(self):
+        for term in (50, 500, 5000):        # the shortest that this machine can use
+            deadline = self.now() + term
+            self.fcall("mlc_prolong", [], "db", "n1", deadline)
+            answers = [self.merge("n", 1) for _ in range(3)]
+            if self.now() < deadline:
+                break
+        self.assertEqual(answers, ["ok"] * 3)
+        self.wait_past(deadline)
+        self.assertEqual(self.merge("n", 1), "unarmed")
+
+    def test_a_large_batch_is_followed_by_a_hash_table(self):
+        for i in range(9):
+            self.merge("n", 1, key="p:%d" % i)
+        self.step("seal")
+        self.assertEqual(self.r.object("encoding", HEAD + "/2"), b"hashtable")
+        self.assertEqual(self.merge("n", 1), "ok")
+
     def test_a_closed_rule_is_shown_but_takes_nothing(self):
         self.put('{"n":0}')
         self.adopt(more=[("", "closed", "", "", "")])
@@ -224,6 +242,62 @@ class Batches(MergeTest):
         self.assertEqual((self.shown(), self.step("seal")["changes"]), ('{"n":3999600}', 1800))
         self.assertEqual([self.merge("n", 1) for _ in range(3)], ["ok"] * 3)
         self.assertEqual(self.shown(), '{"n":3999603}')
+
+    def count_in_the_batch_before(self, *keys):
+        for key in keys * 2:
+            self.merge("n", 1, "small", 1, key=key)
+        self.step("seal")
+        self.step(done=1, to=110)
+        self.merge("n", 1, key="p:9")
+
+    def test_a_hot_key_in_the_next_batch(self):
+        self.count_in_the_batch_before("p:1", "p:2")
+        self.put('{"n":0,"small":0}', 110, 110)
+        for change, shown in [(("n", 1), (1, 0)), (("n", 1), (2, 0)), (("small", 1), (2, 1)),
+                              (("n", 1, "small", 1), (3, 2)), (("n", 10**6), (1000003, 2))]:
+            self.assertEqual(self.merge(*change), "ok")
+            self.assertEqual(self.shown(), '{"n":%d,"small":%d}' % shown)
+        self.assertTrue(self.r.hexists(HEAD + "/2", "n\1&small\1p:1"))
+        before = self.now()
+        self.merge("n", 1, key="p:2")
+        self.assertTrue(before <= int(self.r.hget(HEAD + "/2", "\1#\1p:2")) // 1000 <= self.now())
+        self.assertEqual(self.step()["keys"], 3)
+        self.load(self.r)
+        self.arm()
+        state = self.adopt(known=1)
+        self.assertEqual((state["changes"], state["keys"]), (7, 3))
+        self.assertEqual(self.fcall("mlc_pending", ["p:2"], "db")[-2], "1")
+
+    def test_a_hot_key_begins_a_batch(self):
+        self.count_in_the_batch_before("p:1")
+        self.merge("n", 1)
+        self.step("seal", done=1, to=110)
+        self.merge("n", 1)
+        self.assertEqual(self.r.hmget(HEAD + "/3", "since", "ties"),
+                         [self.r.hget(HEAD + "/3", "\1#\1p:1"), b""])
+
+    def test_a_hot_key_is_refused_like_any(self):
+        for answer, spoil in [("full", lambda: self.step(keys=1)),
+                              ("full", lambda: self.step(size=1)),
+                              ("unarmed", lambda: self.r.hdel(HEAD + "/2", "open"))]:
+            self.setUp()
+            self.count_in_the_batch_before("p:1")
+            spoil()
+            before = self.dump()
+            self.assertEqual(self.merge("n", 1), answer)
+            self.assertEqual(self.dump(), before)
+
+    def test_only_a_busy_buffer_gets_the_ballast(self):
+        def heap_after(changes, done):
+            pipe = self.r.pipeline(transaction=False)
+            for _ in range(changes):
+                pipe.execute_command("FCALL", "mlc_merge", 1, "p:1", "db", "n", 1)
+            pipe.execute()
+            self.step("seal", done=done, to=110)
+            return self.r.info("memory")["used_memory_vm_functions"]
+
+        self.assertLess(heap_after(999, 0), 4 * 2**20)
+        self.assertGreater(heap_after(1000, 1), 4 * 2**20)
 
     def test_a_batch_of_version_1_1(self):
         self.r.hset(HEAD + "/1", mapping={"open": "3 1 120", "since": 5, "n\1\1p:1": 3})

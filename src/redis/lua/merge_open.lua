@@ -16,7 +16,8 @@
 --					 refuses one column, those that are not tied to it go on.
 --	 |#|key			 the stamp of the key's first change here
 --	 column||key	 the column's operands, combined
---	 column|+|key	 the latest of these, for a sum of integers
+--	 column|+|key	 further operands of a sum of integers, combined.  Either of
+--					 the two fields can be there without the other.
 --	 column|@|key	 "stamp version operand" under the rule "last".  What was
 --					 committed up to the version was written before the operand.
 --	 column|#|key	 how many operands there are, where they cannot be combined
@@ -67,11 +68,14 @@ merging.batch = (function()
 		return nil, misspelled
 	end
 
-	-- Microseconds since 1970, by the clock of PostgreSQL.
+	-- Microseconds since 1970, by the clock of PostgreSQL.  Two halves are printed,
+	-- since '%.0f' is slow and '%d' may have only 32 bits.
 	local function stamp(buffer)
 		local time = redis.call('TIME')
-		buffer.stamp = math.max(buffer.stamp + 1, time[1] * 1000000 + time[2] + buffer.skew)
-		return format('%.0f', buffer.stamp)
+		local now = math.max(buffer.stamp + 1, time[1] * 1000000 + time[2] + buffer.skew)
+		local low = now % 1e8
+		buffer.stamp = now
+		return format('%d%08d', (now - low) / 1e8, low)
 	end
 
 	-- A version that PostgreSQL is known to have reached.
@@ -113,7 +117,6 @@ merging.batch = (function()
 	-- Lists the fields to write.  -> how many items that makes, and the bytes added.
 	local function combine(buffer, columns, key, args, found)
 		local n, bytes = 2, 0
-		local counters = buffer.open.counters[key]
 		local last = (#args + 3) / 2	-- of the columns' fields; the ties follow
 		for i = last + 1, #found do
 			if not found[i] then
@@ -124,9 +127,10 @@ merging.batch = (function()
 		for i = 3, last do
 			local column, value, old = columns[args[2 * i - 4]], args[2 * i - 3], found[i]
 			if column.combine then
-				local counter = counters and counters[column.name]
+				local counter = buffer.open.counters[column.name]
+				local sum = counter and counter.sums[key]
 				value = old and column.combine(old, value) or value
-				value = counter and column.combine(format('%d', counter.sum), value) or value
+				value = sum and column.combine(format('%d', sum), value) or value
 			elseif column.how == 'last' then
 				value = stamp(buffer) .. ' ' .. reached(buffer, key) .. ' ' .. value
 			else
@@ -148,6 +152,11 @@ merging.batch = (function()
 	-- That goes into a second field, whose value is remembered, so that the call needs
 	-- one command and no parsing.  Making the text of a number would cost as much as
 	-- the command.  So take() empties that field before it outgrows "texts".
+	--
+	-- A batch has one counter for each such column, in "counters", and those of the
+	-- batch before in "counted".  A counter holds by key the name of the field, its
+	-- value, and the column that it is tied to.  A table for each key would cost more
+	-- cache misses.
 	local MAX_COUNTED_KEYS = 20000
 	local MAX_SUM = 2 ^ 30
 	local MAX_TEXT = 300
@@ -162,77 +171,112 @@ merging.batch = (function()
 		try = redis.pcall
 	end
 
-	-- Lists the second fields to write, as combine() has added them to the first.
-	-- -> how many items there are then, the bytes added, and the counters to remember.
-	local function reset_counters(open, columns, key, args, n)
-		local old, new, bytes = open.counters[key], nil, 0
-		for i = 2, (old or open.keys <= MAX_COUNTED_KEYS) and #args or 0, 2 do
-			local name, text = args[i], args[i + 1]
-			local counter = old and old[name]
-			if counter or columns[name].counts and #text <= 4 then
-				local field = columns[name].recent .. key
-				new = new or {}
-				new[name] = {field = field, sum = 0, call = 0, tied = i > 2 and args[2] or counter and counter.tied}
-				steps[text] = #text <= 4 and tonumber(text) or nil
-				written[n + 1], written[n + 2] = field, '0'
-				n, bytes = n + 2, bytes + (counter and 0 or FIELD_BYTES + #field)
-			end
-		end
-		return n, bytes, new
+	-- The name of the key's second field, if one of these counters has it.
+	local function field_in(counters, name, key)
+		return counters[name] and counters[name].fields[key]
 	end
 
-	local function remember(open, key, new)
-		local counters = open.counters[key] or new
-		for name, counter in pairs(new) do
-			counters[name] = counter
+	-- Lists the second fields to write, as combine() has added them to the first.  A
+	-- key gets one with its second change, or at once if it had one in the batch before.
+	-- -> how many items there are then, the bytes added, and the fields by argument.
+	local function reset_counters(open, columns, key, args, n, first)
+		local fields, bytes = nil, 0
+		for i = 2, #args, 2 do
+			local name, text = args[i], args[i + 1]
+			local old = field_in(open.counters, name, key)
+			if old or columns[name].counts and #text <= 4 and open.keys <= MAX_COUNTED_KEYS and
+				(not first or field_in(open.counted, name, key)) then
+				fields = fields or {}
+				fields[i] = old or columns[name].recent .. key
+				steps[text] = #text <= 4 and tonumber(text) or nil
+				written[n + 1], written[n + 2] = fields[i], '0'
+				n, bytes = n + 2, bytes + (old and 0 or FIELD_BYTES + #fields[i])
+			end
 		end
-		open.counters[key] = counters
+		return n, bytes, fields
+	end
+
+	local function remember(open, name, key, field, sum, tie)
+		local counter = open.counters[name] or {fields = {}, sums = {}, ties = {}, call = 0, new = 0}
+		open.counters[name], counter.fields[key], counter.sums[key] = counter, field, sum
+		if tie then
+			counter.ties[key] = tie
+		end
 		if not try then
 			prepare()
 		end
 	end
 
 	-- Takes back a write to a batch that had been removed, or sealed elsewhere.
-	local function retract(open, counters, args, removed)
+	local function retract(open, key, args, removed)
+		local counters = open.counters
 		open.counters = {}
 		redis.call('HDEL', open.name, 'open')
 		for i = 2, #args, 2 do
 			local counter = counters[args[i]]
 			if removed then
-				redis.call('HDEL', open.name, counter.field)
+				redis.call('HDEL', open.name, counter.fields[key])
 			else
-				redis.call('HSET', open.name, counter.field, format('%d', counter.sum))
+				redis.call('HSET', open.name, counter.fields[key], format('%d', counter.sums[key]))
 			end
 		end
 	end
 
 	-- Adds to remembered sums.  False: nothing is changed, and take() must do it.
-	local function count_on(open, counters, args)
-		local n = #args + 1
+	local function count_on(open, key, args)
+		local counters, n = open.counters, #args + 1
 		calls = calls + 1
 		for i = 2, n - 2, 2 do
 			local counter, step = counters[args[i]], steps[args[i + 1]]
-			local sum = counter and step and counter.call ~= calls and counter.sum + step
-			if not sum or sum > MAX_SUM or sum < -MAX_SUM or i > 2 and counter.tied ~= args[2] or
+			local old = counter and step and counter.call ~= calls and counter.sums[key]
+			local sum = old and old + step
+			if not sum or sum > MAX_SUM or sum < -MAX_SUM or i > 2 and counter.ties[key] ~= args[2] or
 				not texts[sum] and step * step == 1 then
 				return false
 			end
 			counter.call, counter.new = calls, sum
-			written[i + 1], written[i + 2] = counter.field, texts[sum] or format('%d', sum)
+			written[i + 1], written[i + 2] = counter.fields[key], texts[sum] or format('%d', sum)
 		end
 		written[2] = texts[open.changes + 1 - open.base]
 		local created = written[2] and try('HSET', open.name, unpack(written, 1, n))
 		if created ~= 0 then
 			if type(created) == 'number' then
-				retract(open, counters, args, created > 1)
+				retract(open, key, args, created > 1)
 			end
 			return false
 		end
 		for i = 2, n - 2, 2 do
 			local counter = counters[args[i]]
-			counter.sum = counter.new
+			counter.sums[key] = counter.new
 		end
 		open.header, open.changes = written[2], open.changes + 1
+		return true
+	end
+
+	-- Takes a key's first change in a batch, if the batch before has counted this
+	-- column of it.  Then the key has been checked, and an operand in "steps" needs no
+	-- parsing.  False: nothing is changed, and take() must do it.
+	local function resume(buffer, key, name, text)
+		local open = buffer.open
+		local field = open.changes > 0 and field_in(open.counted, name, key)
+		if not field then
+			return false
+		end
+		local key_field = KEY_FIELD .. key
+		local stored = try('HMGET', open.name, 'open', key_field)
+		if stored[1] ~= open.header or stored[2] then
+			return false
+		end
+		local first = stamp(buffer)
+		local changes, keys = open.changes + 1, open.keys + 1
+		local bytes = open.bytes + 2 * FIELD_BYTES + #key + #first + #field
+		if keys > buffer.room_keys or bytes > buffer.room_bytes then
+			return false
+		end
+		local header = format('%d %d %d', changes, keys, bytes)
+		redis.call('HSET', open.name, 'open', header, 'base', header, key_field, first, field, text)
+		open.header, open.changes, open.base, open.keys, open.bytes = header, changes, changes, keys, bytes
+		remember(open, name, key, field, steps[text])
 		return true
 	end
 
@@ -245,16 +289,13 @@ merging.batch = (function()
 		end
 		local first = not found[2] and stamp(buffer)
 		local n, added = combine(buffer, columns, key, args, found)
-		local keys, since, more, counters = open.keys, open.since, nil, nil
+		local keys, since, more, fields = open.keys, open.since, nil, nil
 		if first then
 			written[n + 1], written[n + 2] = asked[2], first
 			n, keys, added = n + 2, keys + 1, added + FIELD_BYTES + #key + #first
 		end
-		if not first or open.counted[key] then
-			n, more, counters = reset_counters(open, columns, key, args, n)
-			added = added + more
-		end
-		local bytes = open.bytes + added
+		n, more, fields = reset_counters(open, columns, key, args, n, first)
+		local bytes = open.bytes + added + more
 		if keys > buffer.room_keys or bytes > buffer.room_bytes then
 			buffer.full = true
 			return 'full'
@@ -270,10 +311,27 @@ merging.batch = (function()
 		redis.call('HSET', open.name, unpack(written, 1, n + 2))
 		open.header, open.changes = written[2], open.changes + 1
 		open.keys, open.bytes, open.since, open.base = keys, bytes, since, open.changes
-		if counters then
-			remember(open, key, counters)
+		for i = 2, fields and #args or 0, 2 do
+			if fields[i] then
+				remember(open, args[i], key, fields[i], 0, i > 2 and args[2])
+			end
 		end
 		return 'ok'
+	end
+
+	-- Does the namespace take changes?  If so, "taking" is its open batch.  Only a term
+	-- that runs out or a call of another function can change either, so without a term
+	-- the answer is kept in "taking_ns", which register() resets.
+	local taking
+
+	local function takes_changes(ns)
+		local buffer, claim = buffers[ns], claims[ns]
+		if not (buffer and buffer.takes and armed[ns] and claim and claim.holder == buffer.holder) or
+			terms[ns] and has_run_out(ns) then
+			return false
+		end
+		taking, taking_ns = buffer.open, not terms[ns] and ns
+		return true
 	end
 
 	local function merge(keys, args)
@@ -283,14 +341,10 @@ merging.batch = (function()
 		if #keys ~= 1 or #args < 3 or #args % 2 == 0 or #args > MAX_ARGS then
 			arg_error('expected a key, the namespace, and pairs of a column and its operand')
 		end
-		local key, ns = keys[1], args[1]
-		local buffer, claim = buffers[ns], claims[ns]
-		if not (buffer and buffer.takes and armed[ns] and claim and claim.holder == buffer.holder) or
-			terms[ns] and has_run_out(ns) then
+		local key, buffer = keys[1], buffers[args[1]]
+		if not takes_changes(args[1]) then
 			return 'unarmed'
-		end
-		local counters = buffer.open.counters[key]
-		if counters and count_on(buffer.open, counters, args) then
+		elseif count_on(buffer.open, key, args) then
 			return 'ok'
 		end
 		local columns, misspelled = buffer.known[key], false
@@ -307,25 +361,29 @@ merging.batch = (function()
 	-- 'unarmed', after which the caller writes through mlcache.merge().
 	--
 	-- This is count_on() for one column, with the least work: it makes no string and
-	-- calls no function of ours.  Anything else is left to merge().
+	-- calls no function of ours.  Anything else is left to resume() and merge().
 	local function mlc_merge(keys, args)
-		local ns = args[1]
-		local buffer, claim, step = buffers[ns], claims[ns], steps[args[3]]
-		if step and buffer and claim and #args == 3 and #keys == 1 and buffer.takes and armed[ns] and
-			claim.holder == buffer.holder and not (terms[ns] and has_run_out(ns)) then
-			local open = buffer.open
-			local counters = open.counters[keys[1]]
-			local counter = counters and counters[args[2]]
-			if counter then
-				local sum, changes = counter.sum + step, open.changes + 1
+		local step = steps[args[3]]
+		if step and #args == 3 and #keys == 1 and (args[1] == taking_ns or takes_changes(args[1])) then
+			local open, key = taking, keys[1]
+			local counter = open.counters[args[2]]
+			local old = counter and counter.sums[key]
+			if old then
+				local sum, changes = old + step, open.changes + 1
 				local text, header = texts[sum], texts[changes - open.base]
-				local created = text and header and try('HSET', open.name, 'open', header, counter.field, text)
-				if created == 0 then
-					counter.sum, open.changes, open.header = sum, changes, header
-					return 'ok'
-				elseif type(created) == 'number' then
-					retract(open, counters, args, created > 1)
+				if text and header then
+					local created = try('HSET', open.name, 'open', header, counter.fields[key], text)
+					if created == 0 then
+						counter.sums[key] = sum
+						open.changes = changes
+						open.header = header
+						return 'ok'
+					elseif type(created) == 'number' then
+						retract(open, key, args, created > 1)
+					end
 				end
+			elseif resume(buffers[args[1]], key, args[2], args[3]) then
+				return 'ok'
 			end
 		end
 		return merge(keys, args)
@@ -348,9 +406,11 @@ merging.batch = (function()
 		for i, value in ipairs(redis.call('HMGET', which.name, unpack(fields))) do
 			local column = columns[i]
 			local enough = false
-			if value and column.combine then
-				local recent = column.recent and redis.call('HMGET', which.name, column.recent .. key)[1]
-				enough = visit(column, recent and column.combine(recent, value) or value)
+			local recent = column.recent and redis.call('HMGET', which.name, column.recent .. key)[1]
+			if recent then
+				enough = visit(column, value and column.combine(recent, value) or recent)
+			elseif value and column.combine then
+				enough = visit(column, value)
 			elseif value and column.how == 'last' then
 				local _, at, time, version = find(value, '^(%d+) (%x+) ')
 				enough = visit(column, sub(value, at + 1), time, version)

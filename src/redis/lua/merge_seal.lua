@@ -24,6 +24,12 @@
 	local BATCH_BYTES = 1024	-- what a kept batch counts beside its changes
 	local DROPS_A_CALL = 100
 
+	-- Redis searches a hash linearly until it has hundreds of fields, or has had a
+	-- value above hash-max-listpack-value.  A batch that is likely to get more than a
+	-- few keys is given such a value for a moment.
+	local LISTPACK_KEYS = 8
+	local LISTPACK_VALUE = 64
+
 	local adopted = {}			-- by head; "buffers" has those that take changes
 	local waiting = {}			-- by head: the token under which each key was told
 
@@ -46,6 +52,9 @@
 	local function seal(buffer, number, version)
 		local old, new = buffer.open, new_batch(buffer.head, number, EMPTY, '0')
 		redis.call('UNLINK', new.name)
+		if old.keys > LISTPACK_KEYS then
+			redis.call('HSET', new.name, 'open', string.rep(' ', LISTPACK_VALUE + 1))
+		end
 		redis.call('HSET', new.name, 'open', EMPTY)
 		if old.changes > 0 then
 			buffer.total, buffer.last = buffer.total + old.changes, buffer.last + 1
@@ -61,6 +70,7 @@
 		redis.call('HSET', buffer.head, 'number', digits(number), 'total', digits(buffer.total))
 		new.counters, new.counted = {}, old.counters or {}	-- keys that were hot are likely to stay so
 		buffer.open, old.counters, old.counted = new, nil, nil
+		merging.add_ballast(old.changes)
 	end
 
 	-- The batches up to this number were committed no later than the version.

@@ -58,6 +58,7 @@ local terms = {}			-- of armings that run out
 local claims = {}			-- whose the namespaces are
 local tags = {}				-- of state keys, where the relay has said so
 local buffers = {}			-- of write-back, by namespace (merge_seal.lua)
+local taking_ns				-- see takes_changes() in merge_open.lua
 local keyspace = {}			-- functions of keys.lua
 local near = {directories = {}}		-- and of near.lua
 
@@ -1395,6 +1396,7 @@ local function register(name, callback, ...)
 			if not before then
 				bind()
 			end
+			taking_ns = false
 			return callback(keys, args)
 		end,
 		flags = {'allow-cross-slot-keys', ...}
