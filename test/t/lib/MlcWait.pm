@@ -5,9 +5,18 @@ package MlcWait;
 use strict;
 use warnings;
 use List::Util qw(max);
+use POSIX ();
 use Time::HiRes qw(usleep time);
 
 my $cpus = `getconf _NPROCESSORS_ONLN` || 1;
+
+# Linux may share the CPUs out by session, and each backend has its own.  In one
+# session all test files together would get as much as one backend of a load.
+# A signal to the harness then misses this process, which ends when it finds the
+# harness gone: by die, so that END blocks stop its servers.
+my $harness = getppid();
+
+POSIX::setsid();
 
 # Seconds for any condition: a minute, or PG_TEST_TIMEOUT_DEFAULT, and more in
 # proportion where over two processes compete for each CPU.
@@ -32,6 +41,7 @@ sub comes_true
 
 	while (!$condition->())
 	{
+		die 'the harness has gone' if getppid() != $harness;
 		$limit = max($limit, limit());
 		return 0 if time() > $began + $limit;
 		# A condition may start a session, which would keep a CPU busy through a long wait.
