@@ -20,8 +20,8 @@
  *	  out=FILE
  *
  * Runs until standard input says "stop"; "redis SOCKET" sends those outside to
- * another server.  From 0.2 s after "calm" up to "hurry", sessions think
- * twelve times as long.  Every connection that is lost is made again.
+ * another server.  From sixty writes after "calm" up to "hurry", sessions think
+ * fifty times as long.  Every connection that is lost is made again.
  *
  * A line of the record, times in ns of one clock, "-" for what is not known:
  *
@@ -65,6 +65,9 @@
 #define MAX_KEYS 64
 #define ADDRESS_LEN 64
 #define REDIRECTIONS 8
+#define BURST 60				/* writes at full speed after "calm" */
+#define CALM_FACTOR 50
+#define SURPLUS_FACTOR 12
 
 typedef enum Role
 {
@@ -123,7 +126,11 @@ static int	think = 1000;
 static int	ttl = 0;
 static bool naive = false;
 static atomic_bool stop;
-static _Atomic int64_t calm_from = INT64_MAX;
+static _Atomic int64_t calm_from = INT64_MAX;	/* a value of next_op */
+static pthread_mutex_t pace_lock = PTHREAD_MUTEX_INITIALIZER;
+static pthread_cond_t pace_changed = PTHREAD_COND_INITIALIZER;
+static pthread_mutex_t ping_lock = PTHREAD_MUTEX_INITIALIZER;
+static atomic_bool pg_down;
 static atomic_long next_op = 1;
 static atomic_long surplus;		/* reads beyond eight for each write */
 
@@ -216,6 +223,7 @@ lose_pg(Session *s)
 	PQfinish(s->pg);
 	s->pg = NULL;
 	s->lost++;
+	pg_down = true;
 }
 
 /* A server that crashes tells every session so; nobody reads that. */
@@ -226,6 +234,19 @@ ignore_notice(void *arg, const char *message)
 	(void) message;
 }
 
+/* One session asks for all, since each attempt costs the server a process. */
+static void
+await_pg(void)
+{
+	pthread_mutex_lock(&ping_lock);
+	while (pg_down && !stop)
+	{
+		usleep(RECONNECT_PAUSE);
+		pg_down = PQping(pg_info) != PQPING_OK;
+	}
+	pthread_mutex_unlock(&ping_lock);
+}
+
 static bool
 have_pg(Session *s)
 {
@@ -234,6 +255,7 @@ have_pg(Session *s)
 
 	while (s->pg == NULL && !stop)
 	{
+		await_pg();
 		s->pg = PQconnectdb(pg_info);
 		PQsetNoticeProcessor(s->pg, ignore_notice, NULL);
 		for (int i = 0; PQstatus(s->pg) == CONNECTION_OK && (name = prepared(i, sql)); i++)
@@ -253,7 +275,7 @@ have_pg(Session *s)
 		}
 		PQfinish(s->pg);
 		s->pg = NULL;
-		usleep(RECONNECT_PAUSE);
+		pg_down = true;
 	}
 	return s->pg != NULL;
 }
@@ -743,11 +765,34 @@ give_up:
 
 /* ---- the run ---- */
 
-/* Readers also hold back when they take the CPU from writers that queue for rows. */
-static bool
-is_calm(Session *s)
+static void
+set_pace(int64_t from)
 {
-	return now() > calm_from || (s->role != WRITER && surplus > 1000);
+	pthread_mutex_lock(&pace_lock);
+	calm_from = from;
+	pthread_cond_broadcast(&pace_changed);
+	pthread_mutex_unlock(&pace_lock);
+}
+
+/* The pause between two things that a session does. */
+static void
+rest(Session *s)
+{
+	int64_t		pause = draw(s, 2 * think);
+	struct timespec until;
+
+	/* Readers hold back when they take the CPU from writers that queue for rows. */
+	usleep(s->role != WRITER && surplus > 1000 ? SURPLUS_FACTOR * pause : pause);
+	if (next_op < calm_from)
+		return;
+	clock_gettime(CLOCK_REALTIME, &until);
+	pause = until.tv_nsec + pause * CALM_FACTOR * 1000;
+	until.tv_sec += pause / 1000000000;
+	until.tv_nsec = pause % 1000000000;
+	pthread_mutex_lock(&pace_lock);
+	if (next_op >= calm_from)
+		pthread_cond_timedwait(&pace_changed, &pace_lock, &until);
+	pthread_mutex_unlock(&pace_lock);
 }
 
 static void *
@@ -762,8 +807,8 @@ session_main(void *arg)
 		else
 			read_once(s);
 		surplus += s->role == WRITER ? -8 : 1;
-		for (int i = 0; think > 0 && i < (is_calm(s) ? 12 : 1); i++)
-			usleep(draw(s, 2 * think));
+		if (think > 0)
+			rest(s);
 	}
 	if (s->pg)
 		PQfinish(s->pg);
@@ -849,13 +894,14 @@ listen_to_stdin(void)
 			pthread_mutex_unlock(&redis_lock);
 		}
 		else if (strcmp(line, "calm") == 0)
-			calm_from = now() + 200000000;
+			set_pace(next_op + BURST);
 		else if (strcmp(line, "hurry") == 0)
-			calm_from = INT64_MAX;
+			set_pace(INT64_MAX);
 		else if (strcmp(line, "stop") == 0)
 			break;
 	}
 	stop = true;
+	set_pace(INT64_MAX);
 }
 
 int

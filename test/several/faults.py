@@ -1,4 +1,5 @@
 """The workloads while links are cut and processes are killed.  Output is TAP."""
+import math
 import os
 import random
 import signal
@@ -7,11 +8,16 @@ import time
 from traffic import Writer, five_sites, stop, verdicts
 from world import heal, partition, settle, until
 
+LONG = os.environ.get("MLC_LONG") == "1"
 dice = random.Random(int(os.environ.get("SITES_SEED", 1)))
 
 
 def go_on(writers, writes=25):
-    for writer, goal in [(writer, writer.writes + writes) for writer in writers]:
+    """Waits for so many more writes.  The next fault meets some more at full speed."""
+    goals = [(writer, writer.writes + writes) for writer in writers]
+    for writer, goal in goals:
+        writer.calm_from = math.inf if LONG else goal + 10
+    for writer, goal in goals:
         until("writes", lambda: writer.writes >= goal)
 
 

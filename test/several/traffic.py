@@ -9,6 +9,7 @@ A transaction also writes what it did to a table that is not shared.  So it is k
 committed, even if the server died before it could answer.
 """
 import json
+import math
 import random
 import threading
 import time
@@ -68,6 +69,7 @@ class Writer(threading.Thread):
         self.namespace = site.namespace()
         self.may_use_redis = threading.Lock()
         self.going, self.writes, self.in_redis, self.problems = True, 0, 0, []
+        self.calm_from = math.inf  # After so many writes it leaves the CPU to others.
         self.start()
 
     def step(self, dice, value):
@@ -91,7 +93,7 @@ class Writer(threading.Thread):
                     self.problems.append(error)
             except Exception as error:
                 self.problems.append(error)
-            time.sleep(0.02)
+            time.sleep(0.02 if self.writes < self.calm_from else 0.25)
 
 
 def stop(writers):

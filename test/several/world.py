@@ -35,6 +35,7 @@ def until(what, condition, pause=0.03):
                 return found
         assert time.monotonic() < deadline, f"waited in vain for {what}"
         time.sleep(pause)
+        pause = max(pause, min(1.2 * pause, 0.15))
 
 
 class Session:
@@ -79,10 +80,12 @@ class Server(Session):
             (self.home / "clock").write_text(str(self.skew))
             environment.update(LD_PRELOAD=f"{os.environ.get('LD_PRELOAD', '')} {WORK}/clock.so",
                                MLC_CLOCK=self.home / "clock")
+        # Linux may share the CPUs out by session, and each backend has its own.
         with open(self.home / "log", "ab") as log:
             self.process = subprocess.Popen(
                 [self.programs / "postgres", "-D", self.home / "data", "-k", self.home],
-                stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment)
+                stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment,
+                start_new_session=True)
         until("PostgreSQL", lambda: self("SELECT true"))
 
     def stop(self, how=signal.SIGQUIT):
@@ -112,7 +115,7 @@ class Site(Session):
         sites.append(self)
         super().__init__(f"host={self.server.home} dbname={self.database}")
         self.server(f"CREATE DATABASE {self.database} TEMPLATE template0 ENCODING '{encoding}'"
-                    f" {options}")
+                    f" STRATEGY file_copy {options}")
         self.socket = f"{WORK}/{self.database}.sock"
         self.redis = redis.Redis(unix_socket_path=self.socket, decode_responses=True)
         self.start_redis()
@@ -133,7 +136,7 @@ class Site(Session):
     def start_redis(self):
         self.redis_process = subprocess.Popen(
             [os.environ["MLC_REDIS_SERVER"], "--port", "0", "--unixsocket", self.socket,
-             "--save", ""], stdout=subprocess.DEVNULL)
+             "--save", ""], stdout=subprocess.DEVNULL, start_new_session=True)
         until("Redis", self.redis.ping)
 
     def stop_redis(self):

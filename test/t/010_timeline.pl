@@ -49,7 +49,7 @@ is($t->sql("SELECT count(*) FROM pg_replication_slots WHERE slot_name ~ '^mlcach
 	1, 'the relay has made a slot');
 
 $t->start_load;
-$t->let_write(3000);
+$t->let_write(MlcTest::LONG ? 3000 : 600);
 $t->finish_load('another timeline', purged => 1);
 
 # ---------- without looking at the gap ----------

@@ -49,7 +49,7 @@ unlike($t->row($key), qr/"n":4711/, 'the commit was undone');
 is($t->look_up($key), 'lease', 'and is not cached any more');
 
 $t->start_load;
-$t->let_write(2000);
+$t->let_write(MlcTest::LONG ? 2000 : 600);
 $t->finish_load('recovered to the middle', purged => 1);
 $t->stop;
 done_testing();

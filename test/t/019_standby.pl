@@ -87,7 +87,7 @@ $t->wait_armed;
 is($t->purges($log), 1, 'purged: it is another timeline, and the slot was not there');
 like($t->stat('applied'), qr/^00000002/, 'applied is of the new timeline');
 $t->start_load;
-$t->let_write(2000);
+$t->let_write(MlcTest::LONG ? 2000 : 600);
 $t->finish_load('promoted', purged => 1);
 $t->stop;
 done_testing();

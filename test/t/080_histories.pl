@@ -21,7 +21,7 @@ command_ok([ $python, "$top/test/history/check.py", '--self-test' ], 'the checke
 my $port = MlcRedis::free_port();
 my $t = MlcTest->new('histories', no_tables => 1,
 	redis => [ '--port', $port ],
-	conf => "mlcache.l1_size = 4MB\nmax_connections = 280\n");
+	conf => "mlcache.l1_size = 4MB\nmax_connections = " . (MlcTest::LONG ? 280 : 100));
 $t->sql('CREATE TABLE fence (n int)');
 my $history = MlcHistory->new($t);
 
@@ -90,16 +90,18 @@ sub run_with_faults
 	return;
 }
 
-for my $sessions (10, 100, 200)
+my ($few, $more, $most) = MlcTest::LONG ? (10, 100, 200) : (10, 20, 40);
+
+for my $sessions ($few, $more, $most)
 {
 	run_with_faults('eventual', 'eventual', $sessions,
-		rule => "action => '" . ($sessions == 100 ? 'update' : 'invalidate') . "'");
+		rule => "action => '" . ($sessions == $more ? 'update' : 'invalidate') . "'");
 }
 
-for my $sessions (10, 100, 200)
+for my $sessions ($few, $more, $most)
 {
 	run_with_faults('strong', 'strong', $sessions,
-		rule => "consistency => 'strong', action => '" . ($sessions == 200 ? 'invalidate' : 'update') . "'");
+		rule => "consistency => 'strong', action => '" . ($sessions == $most ? 'invalidate' : 'update') . "'");
 }
 
 # ---------- readers through the clients, in Python and in Node ----------

@@ -8,6 +8,8 @@ use warnings;
 use IPC::Run;
 use Test::More;
 
+use MlcTest;
+
 my $sql = <<'SQL';
 CREATE TABLE fence (n int);
 CREATE TABLE doc (id int PRIMARY KEY, grp int, ver bigint NOT NULL);
@@ -22,6 +24,15 @@ INSERT INTO free_ack SELECT 'note:' || id, 0 FROM note;
 CREATE TABLE stop (n int);
 CREATE TABLE violation (grp int, ver bigint, ack bigint, source text);
 CREATE TABLE sources (source text, n bigint);
+
+-- Sessions are slow from some changes after let_write() up to the next wait for them.
+CREATE SEQUENCE changes;
+CREATE SEQUENCE calm_from;
+CREATE PROCEDURE rest(seconds float8) LANGUAGE plpgsql AS $$
+BEGIN
+	PERFORM pg_sleep(CASE WHEN c.last_value < f.last_value THEN seconds ELSE 0.02 + 50 * seconds END)
+	FROM changes c, calm_from f;
+END $$;
 
 CREATE FUNCTION document(g int) RETURNS json LANGUAGE sql VOLATILE AS $$
 	SELECT mlcache.fetch('doc:' || g, 'SELECT sum(ver) AS ver, json_agg(id ORDER BY id) AS ids FROM doc WHERE grp = $1',
@@ -61,6 +72,8 @@ BEGIN
 			COMMIT;
 			n := '{}';
 		END IF;
+		CALL rest(READER_REST);
+		COMMIT;
 	END LOOP;
 END $$;
 
@@ -89,7 +102,8 @@ BEGIN
 			UPDATE free_ack SET ver = greatest(free_ack.ver, v) WHERE key = 'free:' || chosen;
 			COMMIT;
 		END IF;
-		PERFORM pg_sleep(0.002);
+		PERFORM nextval('changes');
+		CALL rest(0.002);
 		COMMIT;
 	END LOOP;
 END $$;
@@ -108,7 +122,8 @@ BEGIN
 			UPDATE free_ack SET ver = greatest(free_ack.ver, v) WHERE key = 'note:' || chosen;
 			COMMIT;
 		END IF;
-		PERFORM pg_sleep(0.002);
+		PERFORM nextval('changes');
+		CALL rest(0.002);
 		COMMIT;
 	END LOOP;
 END $$;
@@ -120,7 +135,7 @@ sub new
 {
 	my ($class, $t) = @_;
 
-	$t->sql($sql);
+	$t->sql($sql =~ s/READER_REST/MlcTest::LONG ? 0 : 0.001/er);
 	$t->wait_armed;
 	$t->wait_applied;
 	return bless { t => $t, running => [] }, $class;
@@ -135,10 +150,11 @@ sub start
 
 	@calls = qw(reader reader reader writer writer noter) unless @calls;
 	$self->{t}->sql_patiently('TRUNCATE stop, violation, sources');
+	$self->hurry;
 	for my $call (@calls)
 	{
 		push @{ $self->{running} }, IPC::Run::start([ 'sh', '-c',
-				"until $psql -c 'CALL $call()' 2>/dev/null; do kill -0 $$ 2>/dev/null || exit; sleep 0.05; done" ]);
+				"until $psql -c 'CALL $call()' 2>/dev/null; do kill -0 $$ 2>/dev/null || exit; sleep 0.2; done" ]);
 	}
 	return;
 }
@@ -153,12 +169,17 @@ sub stop
 	return;
 }
 
-# Lets it run until so many more changes have been made.
+sub hurry { return $_[0]->{t}->sql_patiently("SELECT setval('calm_from', 1e18::bigint)") }
+
+# Lets it run until so many more changes have been made.  The next fault meets that speed.
 sub let_write
 {
 	my ($self, $n) = @_;
 
-	return $self->{t}->let_grow('SELECT (SELECT sum(ver) FROM doc) + (SELECT sum(ver) FROM note)', $n);
+	$self->hurry;
+	$self->{t}->let_grow('SELECT (SELECT sum(ver) FROM doc) + (SELECT sum(ver) FROM note)', $n);
+	$self->{t}->sql_patiently("SELECT setval('calm_from', last_value + 10) FROM changes");
+	return;
 }
 
 # Lets it run until there have been enough reads from each of these.
@@ -166,6 +187,7 @@ sub let_read
 {
 	my ($self, @sources) = @_;
 
+	$self->hurry;
 	for my $source (@sources)
 	{
 		$self->{t}->wait_for("reads from $source",

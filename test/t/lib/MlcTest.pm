@@ -17,6 +17,7 @@ use Cwd qw(abs_path);
 use File::Basename qw(dirname);
 use IPC::Run;
 use JSON::PP;
+use List::Util qw(min);
 use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Test::More;
@@ -25,6 +26,9 @@ use MlcCluster;
 use MlcNode;
 use MlcRedis;
 use MlcWait;
+
+# MLC_LONG=1 asks for heavier loads and longer random runs.
+use constant LONG => ($ENV{MLC_LONG} // '') eq '1';
 
 my $dir = dirname(abs_path(__FILE__));
 my $python = $ENV{MLC_PYTHON} // '/usr/bin/python3';
@@ -330,10 +334,11 @@ sub state_of_affairs
 sub let_grow
 {
 	my ($self, $sql, $n) = @_;
-	my $now = $self->sql_patiently($sql);
-	my $goal = $now + $n;
 
 	MlcNode::polling(sub {
+		my $now = $self->sql_patiently($sql);
+		my $goal = $now + $n;
+
 		while ($now < $goal)
 		{
 			my $last = $now;
@@ -354,7 +359,10 @@ sub wait_armed
 {
 	my ($self, $server) = @_;
 
-	$self->in_a_hurry(sub { $self->wait_state('armed', $server) });
+	# Either word lets the recovery meet a load at full speed; "calm" only briefly.
+	$self->tell_load(LONG ? 'hurry' : 'calm');
+	$self->wait_state('armed', $server);
+	$self->tell_load('calm');
 }
 
 # A commit, and everything up to it has reached the armed Redis.
@@ -538,7 +546,7 @@ sub options
 			pg => $self->{node}->connstr('postgres'),
 			redis => $self->{redis}->socket,
 			ns => $self->ns,
-			cold => $self->{cold},
+			cold => LONG ? $self->{cold} : min($self->{cold}, 300),
 			prepared => JSON::PP::true,
 			%more }) . "\n";
 }
@@ -587,9 +595,9 @@ sub tell_load
 	$load->{harness}->pump_nb;
 }
 
-# The load runs at full speed while the test waits for writes or for a server to
-# recover, and for half a second more, in which the next fault comes.  While the
-# test waits for anything else, such as a timeout, it leaves the CPU to other tests.
+# The load runs at full speed while the test waits for writes, and for some
+# transactions more, among which the next fault comes.  While the test waits for
+# anything else, such as a timeout, it leaves the CPU to other tests.
 sub in_a_hurry
 {
 	my ($self, $code) = @_;

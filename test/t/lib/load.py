@@ -3,8 +3,8 @@
 
 	load.py run     writers, readers and a watcher until standard input ends or
 	                says "stop"; a line "redis PATH" sends readers and watcher
-	                elsewhere.  Prints one JSON object at the end.  From half a second
-	                after a line "calm" up to a line "hurry" it takes a fifth of the CPU.
+	                elsewhere.  Prints one JSON object at the end.  Some transactions
+	                after a line "calm", and up to a line "hurry", writers are slow.
 	load.py fill    fills every key of the fillable rules through the protocol
 	load.py compare compares every cached copy with its row, prints JSON
 
@@ -27,7 +27,13 @@ a later one.
 Readers are what an application is: mlc_get, and with a lease load the row in a
 new snapshot, read the insert position (hi) after it, wait until that is
 flushed, mlc_fill.  They work on many keys a round trip.
+
+Readers and watcher keep step with the writers, so a load costs CPU in proportion
+to its transactions, however busy the machine is.  With MLC_LONG=1 in the
+environment nobody rests in a hurry, and the watcher always looks at all hot keys.
 """
+import collections
+import itertools
 import json
 import math
 import os
@@ -47,7 +53,12 @@ CATEGORIES = 12
 ROW_TABLES = ("r", "u", "i", "w", "p")
 FILLED = ("u", "i", "w", "p")	# rules that need a reader to have entries
 LEASE_MS = 3000
-REST = 30			# times the CPU time of a round, for each of six threads
+LONG = os.environ.get("MLC_LONG") == "1"
+BURST = 200 if LONG else 40	# transactions at full speed after "calm"
+HURRIED_REST = 0.005	# seconds between a writer's transactions
+CALM_REST = 0.15
+IDLE_REST = 0.3		# seconds between the rounds of others while nothing is written
+WATCHED = 20		# keys a round that were just changed, and as many of the rest
 
 
 def connect_redis(path):
@@ -70,15 +81,37 @@ class World:
         self.counts = {}
         self.violations = []
         self.calm_from = math.inf
-        self.own = threading.local()
+        self.hurry = threading.Event()
+        self.written = threading.Condition()
+        self.changed = collections.deque(maxlen=WATCHED)
 
-    def goes_on(self):
-        """Each thread asks before each of its rounds, and may get a rest."""
-        used = time.thread_time() - getattr(self.own, "used", 0)
-        self.own.used = time.thread_time()
-        if time.monotonic() > self.calm_from:
-            self.stop_event.wait(min(REST * used, 0.5))
+    def transactions(self):
+        return self.counts.get("transactions", 0)
+
+    def calm_after(self, transactions):
+        with self.written:
+            self.calm_from = self.transactions() + transactions
+            self.hurry.set()
+
+    def writer_goes_on(self):
+        """A writer asks before each transaction, and may get a rest."""
+        with self.written:
+            self.written.notify_all()
+            if self.transactions() >= self.calm_from:
+                self.hurry.clear()
+        if self.hurry.wait(CALM_REST) and not LONG:
+            time.sleep(HURRIED_REST)
         return not self.stop_event.is_set()
+
+    def rounds(self, transactions):
+        """Yields once for so many transactions, until the run ends."""
+        while not self.stop_event.is_set():
+            goal = self.transactions() + transactions
+            yield
+            if not (LONG and self.hurry.is_set()):
+                with self.written:
+                    self.written.wait_for(lambda goal=goal: self.transactions() >= goal or
+                                          self.stop_event.is_set(), IDLE_REST)
 
     def count(self, what, n=1):
         with self.lock:
@@ -110,7 +143,7 @@ class Writer(threading.Thread):
 
     def run(self):
         conn = None
-        while self.world.goes_on():
+        while self.world.writer_goes_on():
             try:
                 if conn is None:
                     conn = psycopg2.connect(self.world.pg)
@@ -122,7 +155,7 @@ class Writer(threading.Thread):
                     conn.rollback()
                 except (psycopg2.Error, AttributeError):
                     conn = None
-                    time.sleep(0.02)
+                    time.sleep(0.05)
         if conn is not None:
             conn.close()
 
@@ -187,6 +220,8 @@ class Writer(threading.Thread):
     def update(self, cur, table, key):
         cur.execute(f"UPDATE {table} SET n = n + 1, ver = nextval('ver') WHERE id = %s",
                     (key,))
+        if key <= HOT_SPACE:
+            self.world.changed.append(f"{table}:{key}")
 
     def insert(self, cur, table):
         key = self.hot()
@@ -352,10 +387,12 @@ class Reader(threading.Thread):
     def run(self):
         keys = all_keys(self.world.options.get("cold", 0))
         hot = all_keys(0)
-        while self.world.goes_on():
+        for _ in self.world.rounds(10):
+            # A fill races with a change only where there has just been one.
+            changed = [key for key in self.world.changed.copy() if key[0] in FILLED]
             try:
-                self.loader.read(self.random.sample(keys, min(30, len(keys))) +
-                                 self.random.sample(hot, 10))
+                self.loader.read(self.random.sample(keys, 30 if LONG else 15) +
+                                 self.random.sample(hot, 10) + changed[-5:])
             except (redis.RedisError, psycopg2.Error, OSError) as error:
                 self.world.count("reader " + type(error).__name__)
                 self.loader.close()
@@ -383,12 +420,14 @@ class Watcher(threading.Thread):
         keys = [f"{prefix}:{n}" for prefix in ROW_TABLES for n in range(1, HOT_SPACE + 1)]
         client = None
         path = None
-        while self.world.goes_on():
+        in_turn = itertools.cycle(keys)
+        for _ in self.world.rounds(5):
+            some = {*self.world.changed.copy(), *itertools.islice(in_turn, WATCHED)}
             try:
                 if client is None or path != self.world.redis_path:
                     path = self.world.redis_path
                     client = connect_redis(path)
-                self.look(client, keys)
+                self.look(client, keys if LONG else list(some))
             except (redis.RedisError, OSError):
                 client = None
                 time.sleep(0.02)
@@ -514,18 +553,20 @@ def run(options):
         if words[:1] == ["redis"]:
             world.redis_path = words[1]
         elif words[:1] == ["calm"]:
-            world.calm_from = time.monotonic() + 0.5
+            world.calm_after(BURST)
         elif words[:1] == ["hurry"]:
-            world.calm_from = math.inf
+            world.calm_after(math.inf)
         elif words[:1] == ["stop"]:
             break
-    world.calm_from = math.inf
+    world.calm_after(math.inf)
     # on a busy machine one or the other may hardly have had its turn
     patience = time.monotonic() + 60
     while time.monotonic() < patience and (world.counts.get("watched", 0) <= 20 or
                                            world.counts.get("transactions", 0) <= 100):
         time.sleep(0.01)
     world.stop_event.set()
+    with world.written:
+        world.written.notify_all()
     for thread in threads:
         thread.join()
     return {"counts": world.counts, "violations": world.violations,

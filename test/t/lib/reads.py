@@ -14,6 +14,7 @@ what it got and where that came from.  Two things are judged:
   none    a read gave nothing, though every row is always there
 """
 import json
+import os
 import random
 import sys
 import threading
@@ -24,6 +25,7 @@ import psycopg2
 options = json.loads(sys.stdin.readline())
 KEYS = options["keys"]
 TABLES = options["tables"]
+LONG = os.environ.get("MLC_LONG") == "1"   # readers never rest
 GHOST = 1000000000
 stop = threading.Event()
 lock = threading.Lock()
@@ -106,6 +108,8 @@ def reader(number):
         source = cursor.fetchone()[0]
         with lock:
             reads.append((number, n, key, ver, applied, source))
+        if not LONG:
+            time.sleep(random.random() * 0.004)
     return read
 
 

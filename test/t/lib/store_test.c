@@ -182,12 +182,13 @@ search_noise(uint64 seed)
 }
 
 int
-main(void)
+main(int argc, char **argv)
 {
 	static const uint32 sizes[] = {16 * 1024, 100 * 1024, 1024 * 1024};
+	uint64		seeds = argc > 1 ? strtoull(argv[1], NULL, 10) : 1;
 
 	for (int i = 0; i < 3; i++)
-		for (uint64 seed = 1; seed <= 6; seed++)
+		for (uint64 seed = 1; seed <= seeds; seed++)
 			run(sizes[i], seed, 200000);
 
 	for (uint64 seed = 1; seed <= 50; seed++)
