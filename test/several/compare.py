@@ -8,7 +8,8 @@ from contextlib import closing, contextmanager
 
 import psycopg2
 
-from world import Session, Site, agreed, connect, heal, partition, refusal, same, settle, until
+from world import (LONG, Session, Site, agreed, connect, heal, partition, refusal, same, settle,
+                   until)
 
 SCHEMA = """
 CREATE TABLE item (id int PRIMARY KEY, n bigint DEFAULT 0, price numeric, high int, tags text[],
@@ -139,7 +140,7 @@ class Writer(threading.Thread):
                     write = dice.choice(self.WRITES).format(
                         k=dice.randint(1, 4), d=amount, v=dice.randrange(10**6))
                     self.added += amount * len(session.rows(write))
-                    time.sleep(0.004)
+                    time.sleep(0.004 if LONG else 0.015)
                 except psycopg2.Error as error:
                     self.problem = error
 

@@ -6,9 +6,8 @@ import signal
 import time
 
 from traffic import Writer, five_sites, stop, verdicts
-from world import heal, partition, settle, until
+from world import LONG, heal, partition, settle, until
 
-LONG = os.environ.get("MLC_LONG") == "1"
 dice = random.Random(int(os.environ.get("SITES_SEED", 1)))
 
 

@@ -17,6 +17,7 @@ import redis
 BIN = Path(os.environ["MLC_PG_BINDIR"])
 WORK = Path(os.environ["MLC_WORK"])
 PATIENCE = int(os.environ.get("SITES_PATIENCE", 180))
+LONG = bool(os.environ.get("MLC_LONG"))
 NAMES = ["ams", "fra", "nyc", "sfo", "syd"]
 servers = {}
 sites = []

@@ -17,5 +17,5 @@ command_ok(
 		"$FindBin::RealBin/lib/store_test.c", "$top/src/shm/store.c"
 	],
 	'the store compiles alone');
-command_ok([ $program, ($ENV{MLC_LONG} // '') eq '1' ? 6 : 1 ], 'finds what was put, and nothing else');
+command_ok([ $program, $ENV{MLC_LONG} ? 6 : 1 ], 'finds what was put, and nothing else');
 done_testing();

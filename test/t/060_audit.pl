@@ -86,8 +86,8 @@ my %load;
 sub start_load
 {
 	%load = (out => '', err => '');
-	$load{run} = IPC::Run::start([ 'pgbench', '-n', '-c', 4, '-j', 2, '-R', 100, '-T', 600, '-f', $script,
-			'-h', $t->node->host, '-p', $t->node->port, 'postgres' ],
+	$load{run} = IPC::Run::start([ 'pgbench', '-n', '-c', 4, '-j', 2, '-R', MlcTest::LONG ? 100 : 25,
+			'-T', 600, '-f', $script, '-h', $t->node->host, '-p', $t->node->port, 'postgres' ],
 		'<', \undef, '>', \$load{out}, '2>', \$load{err});
 }
 

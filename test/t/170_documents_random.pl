@@ -10,7 +10,7 @@ use MlcQueries;
 use MlcTest;
 use Test::More;
 
-my ($first, $last) = split /-/, $ENV{MLC_DOCUMENT_SEEDS} // '1-2';
+my ($first, $last) = split /-/, $ENV{MLC_DOCUMENT_SEEDS} // (MlcTest::LONG ? '1-2' : '1-1');
 my $t = MlcTest->new('documents_random', no_tables => 1, server => "timeout '60000'", conf => <<'CONF');
 jit = off
 mlcache.document_timeout = 5min

@@ -10,7 +10,7 @@ use List::Util qw(shuffle);
 use MlcTest;
 use Test::More;
 
-my ($first, $last) = split /-/, $ENV{MLC_DDL_SEEDS} // '1-2';
+my ($first, $last) = split /-/, $ENV{MLC_DDL_SEEDS} // (MlcTest::LONG ? '1-2' : '1-1');
 my $t = MlcTest->new('random_ddl', no_tables => 1, server => "timeout '60000'", conf => <<'CONF');
 jit = off
 client_min_messages = error

@@ -28,7 +28,7 @@ use MlcRedis;
 use MlcWait;
 
 # MLC_LONG=1 asks for heavier loads and longer random runs.
-use constant LONG => ($ENV{MLC_LONG} // '') eq '1';
+use constant LONG => !!$ENV{MLC_LONG};
 
 my $dir = dirname(abs_path(__FILE__));
 my $python = $ENV{MLC_PYTHON} // '/usr/bin/python3';

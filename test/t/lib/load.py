@@ -53,7 +53,7 @@ CATEGORIES = 12
 ROW_TABLES = ("r", "u", "i", "w", "p")
 FILLED = ("u", "i", "w", "p")	# rules that need a reader to have entries
 LEASE_MS = 3000
-LONG = os.environ.get("MLC_LONG") == "1"
+LONG = bool(os.environ.get("MLC_LONG"))
 BURST = 200 if LONG else 40	# transactions at full speed after "calm"
 HURRIED_REST = 0.005	# seconds between a writer's transactions
 CALM_REST = 0.15

@@ -25,7 +25,7 @@ import psycopg2
 options = json.loads(sys.stdin.readline())
 KEYS = options["keys"]
 TABLES = options["tables"]
-LONG = os.environ.get("MLC_LONG") == "1"   # readers never rest
+LONG = bool(os.environ.get("MLC_LONG"))   # readers never rest
 GHOST = 1000000000
 stop = threading.Event()
 lock = threading.Lock()
