@@ -19,8 +19,8 @@
 
 #include "audit/audit.h"
 #include "audit/walk.h"
+#include "l1/l1.h"
 #include "miscadmin.h"
-#include "shm/l1.h"
 #include "shm/progress.h"
 #include "utils/memutils.h"
 

@@ -13,7 +13,7 @@
 #include "audit/copy.h"
 #include "audit/remote.h"
 #include "datatype/timestamp.h"
-#include "model/rule.h"
+#include "rule/rule.h"
 
 /* A copy that is proven not to be what it should. */
 typedef struct MlcFinding
@@ -48,7 +48,7 @@ typedef struct MlcAudit
 	int64		unsettled;		/* nobody can say: the relay was too far
 								 * behind */
 
-	/* of those, what shm/consistency has been told of */
+	/* of those, what audit/consistency has been told of */
 	int64		told_checked;
 	int64		told_violations;
 } MlcAudit;

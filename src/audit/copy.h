@@ -11,9 +11,9 @@
 
 #include "postgres.h"
 
-#include "model/rule.h"
+#include "l1/l1.h"
 #include "model/version.h"
-#include "shm/l1.h"
+#include "rule/rule.h"
 #include "storage/itemptr.h"
 
 typedef enum MlcVerdict

@@ -10,8 +10,8 @@
 
 #include "postgres.h"
 
+#include "audit/history.h"
 #include "nodes/pg_list.h"
-#include "shm/history.h"
 #include "shm/trouble.h"
 
 typedef enum MlcFindingKind

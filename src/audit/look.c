@@ -19,9 +19,9 @@
 #include "audit/look.h"
 #include "base/guc.h"
 #include "buffer/report.h"
-#include "read/refusal.h"
 #include "redis/calls.h"
 #include "redis/cluster.h"
+#include "session/refusal.h"
 #include "utils/timestamp.h"
 
 #define PATIENCE 1000			/* ms that a Redis may take */

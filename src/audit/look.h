@@ -10,8 +10,8 @@
 
 #include "postgres.h"
 
+#include "audit/history.h"
 #include "redis/server.h"
-#include "shm/history.h"
 
 /*
  * Looks at every Redis that the relay can reach: connects, asks, disconnects.

@@ -12,9 +12,9 @@
 #include "postgres.h"
 
 #include "audit/copy.h"
-#include "model/rule.h"
-#include "read/link.h"
 #include "redis/conn.h"
+#include "rule/rule.h"
+#include "session/link.h"
 
 #define MLC_REMOTE_PAGE 512		/* names a step of a scan looks at */
 #define MLC_REMOTE_ASKED 4		/* questions under way at most */

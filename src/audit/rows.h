@@ -11,7 +11,7 @@
 #include "postgres.h"
 
 #include "audit/copy.h"
-#include "model/rule.h"
+#include "rule/rule.h"
 
 typedef struct MlcRows MlcRows;
 

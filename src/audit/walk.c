@@ -12,11 +12,11 @@
 #include "postgres.h"
 
 #include "access/xlog.h"
+#include "audit/consistency.h"
 #include "audit/walk.h"
 #include "base/compat.h"
 #include "base/wal.h"
 #include "common/hashfn.h"
-#include "shm/consistency.h"
 #include "utils/snapmgr.h"
 
 void

@@ -16,7 +16,7 @@
 #include "audit/remote.h"
 #include "audit/rows.h"
 #include "audit/seen.h"
-#include "read/link.h"
+#include "session/link.h"
 
 #define MLC_WALK_ROWS 500		/* a batch */
 #define MLC_WALK_SUSPECTS 256	/* settled together */

@@ -18,16 +18,16 @@
 
 #include "access/xact.h"
 #include "base/fault.h"
+#include "base/subxact.h"
 #include "base/wal.h"
 #include "buffer/batch.h"
 #include "buffer/drain.h"
 #include "buffer/registry.h"
 #include "buffer/report.h"
+#include "buffer/taken.h"
 #include "merge/apply.h"
-#include "merge/attempt.h"
 #include "merge/ledger.h"
 #include "redis/claim.h"
-#include "shm/taken.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
 

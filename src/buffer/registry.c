@@ -13,9 +13,9 @@
 
 #include "access/xlog.h"
 #include "buffer/registry.h"
-#include "document/catalog.h"
 #include "miscadmin.h"
-#include "model/rule.h"
+#include "rule/rule.h"
+#include "rule/spi.h"
 #include "utils/builtins.h"
 #include "utils/pg_lsn.h"
 

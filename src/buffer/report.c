@@ -8,11 +8,11 @@
 #include "postgres.h"
 
 #include "buffer/report.h"
+#include "buffer/taken.h"
+#include "merge/flush.h"
 #include "merge/table.h"
 #include "miscadmin.h"
 #include "redis/claim.h"
-#include "shm/flush.h"
-#include "shm/taken.h"
 #include "shm/trouble.h"
 
 #define NEARLY_FULL 80			/* percent */

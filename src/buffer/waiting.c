@@ -11,8 +11,8 @@
 
 #include "base/list.h"
 #include "buffer/waiting.h"
-#include "document/catalog.h"
 #include "merge/queue.h"
+#include "rule/spi.h"
 #include "utils/hsearch.h"
 #include "utils/memutils.h"
 

@@ -15,15 +15,15 @@
 #include "postgres.h"
 
 #include "base/fault.h"
+#include "base/subxact.h"
 #include "buffer/describe.h"
 #include "buffer/drain.h"
 #include "buffer/registry.h"
 #include "buffer/report.h"
 #include "buffer/writer.h"
-#include "merge/attempt.h"
+#include "merge/flush.h"
 #include "merge/table.h"
 #include "miscadmin.h"
-#include "shm/flush.h"
 #include "utils/memutils.h"
 
 #define PATIENCE 5000			/* ms until a failure is told, or a buffer

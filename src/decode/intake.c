@@ -20,10 +20,10 @@
 
 #include "base/fault.h"
 #include "base/guc.h"
-#include "capture/roster.h"
 #include "decode/catalogs.h"
 #include "decode/intake.h"
 #include "decode/once.h"
+#include "decode/roster.h"
 #include "decode/slot.h"
 #include "decode/spool.h"
 #include "miscadmin.h"
@@ -268,7 +268,7 @@ mlc_intake_add(const MlcEvent *event, const MlcRule *rule)
 
 	xact.had_events = true;
 	if (mlc_rule_is_source(rule))
-		return false;			/* document/round.c finds its keys later */
+		return false;			/* relay/round.c finds its keys later */
 	if (event->op == MLC_OP_TRUNCATE)
 	{
 /* Its keys may hold foreign entries, or values of this very version. */

@@ -10,7 +10,7 @@
 
 #include "postgres.h"
 
-#include "model/rule.h"
+#include "rule/rule.h"
 
 /* What sending needs to know of a rule; lives as long as the relay. */
 typedef struct MlcRelayRule

@@ -11,7 +11,7 @@
 #include "postgres.h"
 
 #include "access/xlogdefs.h"
-#include "capture/decode.h"
+#include "decode/plugin.h"
 
 /* "mlcache_<oid of the database>", in a static buffer. */
 extern const char *mlc_slot_name(Oid dbid);

@@ -18,8 +18,8 @@
 #include "catalog/pg_type.h"
 #include "decode/catalogs.h"
 #include "deliver/shape.h"
-#include "model/rule.h"
 #include "redis/calls_state.h"
+#include "rule/rule.h"
 #include "utils/lsyscache.h"
 
 #define ALL_RULES (-1)

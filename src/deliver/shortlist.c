@@ -10,11 +10,11 @@
  */
 #include "postgres.h"
 
-#include "capture/roster.h"
 #include "catalog/pg_inherits.h"
 #include "decode/catalogs.h"
+#include "decode/roster.h"
 #include "deliver/shortlist.h"
-#include "model/rule.h"
+#include "rule/rule.h"
 
 struct MlcShortlist
 {

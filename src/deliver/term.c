@@ -8,7 +8,7 @@
  * ends at a deadline that the relay keeps moving.  The relay notes each deadline
  * in shared memory before Redis hears of it.  A new master is not delivered to
  * before the old one has confirmed that it is disarmed or its term is over, and
- * strong commits wait for the same (read/standing.c).
+ * strong commits wait for the same (session/standing.c).
  *
  * A deadline is a time on the clock of Redis, counted from a reading of that clock
  * that the relay has received.  The two clocks need not agree; they only have to

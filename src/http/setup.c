@@ -10,12 +10,12 @@
 #include "access/xlog.h"
 #include "base/list.h"
 #include "http/complaint.h"
+#include "http/edges.h"
 #include "http/options.h"
 #include "http/owner.h"
 #include "http/setup.h"
 #include "lib/stringinfo.h"
-#include "model/rule.h"
-#include "shm/edges.h"
+#include "rule/rule.h"
 #include "utils/builtins.h"
 
 static MlcHttpCheck *

@@ -15,10 +15,10 @@
 #include "postgres.h"
 
 #include "lock/remote.h"
-#include "read/link.h"
 #include "redis/calls_lock.h"
 #include "redis/cluster.h"
 #include "redis/script.h"
+#include "session/link.h"
 
 #define MISSING_FUNCTION "ERR Function not found"
 

@@ -4,7 +4,7 @@
  *	  A change: columns of one row, each with an operand of its merge rule.
  *
  * Operands travel as text in the database's encoding, as the column's type reads
- * it under the pinned formats of model/disguise.h.  An array may also be a JSON
+ * it under the pinned formats of rule/disguise.h.  An array may also be a JSON
  * array.  The operand of a sum is a decimal number of any size, or an interval.
  * A column may occur several times in a change, and a key in several changes.
  *

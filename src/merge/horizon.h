@@ -14,7 +14,7 @@
 
 #include "postgres.h"
 
-#include "shm/flush.h"
+#include "merge/flush.h"
 
 /*
  * For the flusher, in a transaction.  Returns a position before which no open

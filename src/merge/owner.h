@@ -5,7 +5,7 @@
  *
  * A write that the flusher makes fires triggers and computes defaults.  These must
  * see the time zone, search_path and so on of a new session of the owner, while keys
- * and operands are read and printed under the pinned formats of model/disguise.h:
+ * and operands are read and printed under the pinned formats of rule/disguise.h:
  *
  * 	mlc_disguise_put_on(&disguise, relid);
  * 	settings = mlc_owner_settings(relid);
@@ -23,8 +23,8 @@
 #include "postgres.h"
 
 #include "merge/table.h"
-#include "model/disguise.h"
 #include "nodes/pg_list.h"
+#include "rule/disguise.h"
 
 extern Oid	mlc_owner_of(Oid relid);
 

@@ -15,8 +15,8 @@
 #include "postgres.h"
 
 #include "merge/change.h"
+#include "merge/flush.h"
 #include "merge/table.h"
-#include "shm/flush.h"
 
 /* The queue's name among the writers. */
 #define MLC_QUEUE_WRITER "queue"

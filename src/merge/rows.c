@@ -28,7 +28,7 @@
 #include "merge/rows.h"
 #include "merge/stamp.h"
 #include "miscadmin.h"
-#include "read/equal.h"
+#include "rule/equal.h"
 #include "storage/lmgr.h"
 #include "utils/builtins.h"
 #include "utils/memutils.h"

@@ -14,7 +14,7 @@
 
 #include "postgres.h"
 
-#include "model/rule.h"
+#include "rule/rule.h"
 
 typedef enum MlcMergeHow
 {

@@ -13,11 +13,11 @@
 #include "access/xact.h"
 #include "base/compat.h"
 #include "base/list.h"
-#include "document/catalog.h"
 #include "merge/owner.h"
 #include "merge/uninstall.h"
 #include "merge/write.h"
 #include "miscadmin.h"
+#include "rule/spi.h"
 #include "storage/lmgr.h"
 
 #define MAX_ROUNDS 8			/* of triggers that merge into other tables */

@@ -16,10 +16,10 @@
 #include "postgres.h"
 
 #include "base/fault.h"
+#include "l1/l1.h"
 #include "near/events.h"
 #include "redis/calls_near.h"
 #include "shm/grants.h"
-#include "shm/l1.h"
 
 #define PAGE 256				/* entries */
 

@@ -26,9 +26,9 @@
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "read/ask.h"
-#include "read/standing.h"
 #include "redis/calls.h"
 #include "redis/cluster.h"
+#include "session/standing.h"
 #include "storage/latch.h"
 #include "utils/timestamp.h"
 

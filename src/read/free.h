@@ -13,9 +13,9 @@
 
 #include "lib/stringinfo.h"
 #include "model/version.h"
-#include "read/link.h"
 #include "redis/command.h"
 #include "redis/index.h"
+#include "session/link.h"
 
 /* Begins the keys of what mlcache.fetch() caches, and no others. */
 #define MLC_FETCH_PREFIX '#'
@@ -30,11 +30,11 @@ extern bool mlc_free_is_readable(void);
 
 /*
  * What this transaction has made of a free key: *value, NULL where it is gone;
- * false: nothing.  Set by capture/xact, which knows.
+ * false: nothing.  Set by commit/xact, which knows.
  */
 extern bool (*mlc_free_pending) (const char *key, uint32 keylen, text * *value);
 
-/* Has this transaction called anything of capture/write?	The same. */
+/* Has this transaction called anything of commit/write?	The same. */
 extern bool (*mlc_free_is_writing) (void);
 
 /*

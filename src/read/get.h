@@ -10,9 +10,9 @@
 
 #include "postgres.h"
 
+#include "l1/l1.h"
 #include "model/version.h"
-#include "read/link.h"
-#include "shm/l1.h"
+#include "session/link.h"
 
 /* Where a value came from. */
 typedef enum MlcSource

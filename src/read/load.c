@@ -7,7 +7,7 @@
  * loader.  Without a loader of its own a rule caches the row as JSON, the same
  * text that decoding makes of a changed row.
  *
- * The loader runs as the owner of the table (see read/access.c for documents) in
+ * The loader runs as the owner of the table (see rule/access.c for documents) in
  * a security-restricted context, whoever asked: the caller's rights are the
  * caller's business to check.
  *
@@ -34,13 +34,13 @@
 #include "document/view.h"
 #include "executor/spi.h"
 #include "miscadmin.h"
-#include "model/bind.h"
-#include "model/bound.h"
-#include "model/disguise.h"
-#include "read/access.h"
-#include "read/equal.h"
 #include "read/load.h"
-#include "read/match.h"
+#include "rule/access.h"
+#include "rule/bind.h"
+#include "rule/bound.h"
+#include "rule/disguise.h"
+#include "rule/equal.h"
+#include "rule/match.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/hsearch.h"

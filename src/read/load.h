@@ -10,7 +10,7 @@
 
 #include "postgres.h"
 
-#include "model/rule.h"
+#include "rule/rule.h"
 
 typedef enum MlcLoad
 {

@@ -21,12 +21,12 @@
 #include "mb/pg_wchar.h"
 #include "merge/ledger.h"
 #include "merge/overlay.h"
-#include "read/disabled.h"
-#include "read/match.h"
 #include "read/pending.h"
-#include "read/standing.h"
 #include "redis/calls_buffer.h"
 #include "redis/cluster.h"
+#include "rule/disabled.h"
+#include "rule/match.h"
+#include "session/standing.h"
 
 #define KEYS_A_CALL 100
 

@@ -8,7 +8,7 @@
  * always has the query as it would run now, also when the answer comes from
  * the cache: its rights are checked as the executor checks them, and whether
  * the result is the same for everybody with this role.  What its functions do
- * inside is told by model/uses.c.
+ * inside is told by rule/uses.c.
  *
  * Parameters are texts, whose types the query decides, as in the extended
  * protocol.
@@ -36,7 +36,7 @@
 #include "parser/analyze.h"
 #include "parser/parser.h"
 #include "read/query.h"
-#include "read/watch.h"
+#include "rule/inval.h"
 #include "utils/builtins.h"
 #include "utils/fmgrprotos.h"
 #include "utils/hsearch.h"

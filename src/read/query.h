@@ -10,7 +10,7 @@
 
 #include "postgres.h"
 
-#include "model/uses.h"
+#include "rule/uses.h"
 
 typedef struct MlcQuery MlcQuery;
 

@@ -10,7 +10,7 @@
 
 #include "postgres.h"
 
-#include "model/rule.h"
+#include "rule/rule.h"
 
 /* Do the types of the table's columns let its rows be parsed from JSON? */
 extern bool mlc_row_survives_json(Oid relid);

@@ -12,8 +12,8 @@
  */
 #include "postgres.h"
 
-#include "read/disabled.h"
 #include "read/tally.h"
+#include "rule/disabled.h"
 #include "shm/stats.h"
 
 void

@@ -7,7 +7,7 @@
  * filled under leases, or not at all.  Rows are only read, so no writer waits.
  *
  * After a start a worker of each database waits until a server is armed, then
- * reads the keys that were hot before (shm/heat.c), hottest first.
+ * reads the keys that were hot before (l1/heat.c), hottest first.
  *
  * Locks: none are held across a batch, other than the relation's for reading.
  *
@@ -22,17 +22,17 @@
 #include "catalog/pg_inherits.h"
 #include "common/hashfn.h"
 #include "executor/spi.h"
+#include "l1/heat.h"
 #include "miscadmin.h"
-#include "model/disguise.h"
-#include "model/hint.h"
 #include "pgstat.h"
 #include "postmaster/bgworker.h"
 #include "postmaster/interrupt.h"
 #include "read/get.h"
 #include "read/load.h"
-#include "read/match.h"
 #include "read/warm.h"
-#include "shm/heat.h"
+#include "rule/disguise.h"
+#include "rule/hint.h"
+#include "rule/match.h"
 #include "shm/progress.h"
 #include "storage/ipc.h"
 #include "storage/latch.h"

@@ -13,7 +13,7 @@
  * the address of a name.  If the answer is late, or the resolver is out of
  * order, the last known address is used, as in RFC 8767.
  *
- * Locks: that of shm/hosts.  Must not: wait.
+ * Locks: that of redis/hosts.  Must not: wait.
  *
  *-------------------------------------------------------------------------
  */

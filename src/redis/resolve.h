@@ -11,7 +11,7 @@
 #include "postgres.h"
 
 #include "redis/conn.h"
-#include "shm/hosts.h"
+#include "redis/hosts.h"
 
 /* Is the host an IP address, which needs no lookup? */
 extern bool mlc_resolve_is_address(const char *host);

@@ -12,9 +12,9 @@
 #include "postgres.h"
 
 #include "foreign/foreign.h"
-#include "model/rule.h"
 #include "nodes/pg_list.h"
 #include "redis/conn.h"
+#include "rule/rule.h"
 
 typedef struct MlcServer
 {
@@ -50,7 +50,7 @@ extern MlcServer *mlc_server_make(Oid dbid, Oid serverid, char *name,
 /* A hash that tells the Redis processes of the server at a place apart. */
 extern uint64 mlc_server_node(uint64 place, MlcConn *conn);
 
-/* Oids of the barred servers (model/trust.h), HTTP caches included. */
+/* Oids of the barred servers (rule/trust.h), HTTP caches included. */
 extern List *mlc_server_all_barred(void);
 
 /* Raises 42501 if a new rule would bar a server. */

@@ -10,7 +10,7 @@
 
 #include "postgres.h"
 
-#include "read/link.h"
+#include "session/link.h"
 
 typedef enum MlcRowOutcome
 {

@@ -9,7 +9,7 @@
  *
  * Keys and tags are taken from the batches.  Purges of rules and patterns are
  * taken as they are decoded, and judged at their commit: where the transaction has
- * listed their keys (capture/listing.c), a CDN gets those and is not emptied.
+ * listed their keys (http/listing.c), a CDN gets those and is not emptied.
  *
  *-------------------------------------------------------------------------
  */
@@ -17,10 +17,10 @@
 
 #include "base/fault.h"
 #include "base/list.h"
-#include "capture/listing.h"
 #include "decode/intake.h"
 #include "deliver/frontier.h"
 #include "deliver/tenure.h"
+#include "http/listing.h"
 #include "http/options.h"
 #include "http/owner.h"
 #include "http/position.h"
@@ -151,7 +151,7 @@ mlc_edge_hear(const MlcEvent *event, const MlcRule *rule)
 	old = switch_to_decoded();
 	purged = list_append_unique_ptr(purged, copy);
 
-	/* Documents are also purged after decoding, by document/round.c. */
+	/* Documents are also purged after decoding, by relay/round.c. */
 	MemoryContextSwitchTo(TopMemoryContext);
 	if (rule->document == 0)
 		judged = list_append_unique_ptr(judged, copy);

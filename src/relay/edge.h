@@ -16,7 +16,7 @@
 extern void mlc_edge_load(void);
 
 /*
- * For the output plugin's sink: an event, a message of capture/listing.h, and the
+ * For the output plugin's sink: an event, a message of http/listing.h, and the
  * end of their transaction.
  */
 extern void mlc_edge_hear(const MlcEvent *event, const MlcRule *rule);

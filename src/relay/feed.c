@@ -18,11 +18,11 @@
 #include "deliver/aside.h"
 #include "deliver/destination.h"
 #include "deliver/frontier.h"
-#include "document/round.h"
 #include "miscadmin.h"
 #include "relay/edge.h"
 #include "relay/feed.h"
 #include "relay/flow.h"
+#include "relay/round.h"
 
 #define RECORDS_A_TURN 50000	/* of WAL, before the relay does anything else */
 #define POLL_EVERY 256			/* records or events between looks at the

@@ -13,9 +13,9 @@
 #include "base/wal.h"
 #include "decode/intake.h"
 #include "deliver/frontier.h"
+#include "l1/l1.h"
 #include "redis/index.h"
 #include "relay/readers.h"
-#include "shm/l1.h"
 
 static bool l1_serves = false;
 static TimestampTz age_at;		/* what was visible then lies before age_lsn */

@@ -19,12 +19,12 @@
 #include "deliver/aside.h"
 #include "deliver/frontier.h"
 #include "deliver/pipeline.h"
-#include "document/round.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "relay/edge.h"
 #include "relay/flow.h"
 #include "relay/refresh.h"
+#include "relay/round.h"
 #include "relay/sleep.h"
 #include "storage/latch.h"
 

@@ -43,7 +43,7 @@ extern MlcCommits *mlc_commits_snapshot(MemoryContext context, Oid dbid);
 extern bool mlc_commits_are_over(MlcCommits *commits);
 
 /*
- * Is the transaction over that the owner of a mark names (capture/marks.c)?  In
+ * Is the transaction over that the owner of a mark names (commit/marks.c)?  In
  * a transaction with a snapshot.
  */
 extern bool mlc_commits_owner_is_gone(const char *owner);

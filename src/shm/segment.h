@@ -167,7 +167,7 @@ typedef struct MlcRuleStat
 	pg_atomic_uint64 events;	/* relay: decoded */
 	pg_atomic_uint64 null_keys; /* changes skipped for a NULL in the key */
 	pg_atomic_uint64 purges;
-	pg_atomic_uint32 inheriting;	/* sessions: see read/succession.c */
+	pg_atomic_uint32 inheriting;	/* sessions: see rule/succession.c */
 	pg_atomic_uint64 inherited_at;	/* the same */
 	pg_atomic_uint64 counters[MLC_RULE_COUNTERS];	/* readers; shm/stats.h */
 } MlcRuleStat;

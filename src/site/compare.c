@@ -21,7 +21,7 @@
 #include "common/pg_prng.h"
 #include "lib/qunique.h"
 #include "libpq/pqformat.h"
-#include "shm/flush.h"
+#include "merge/flush.h"
 #include "site/bytes.h"
 #include "site/compare.h"
 #include "site/compare_digest.h"

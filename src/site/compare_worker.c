@@ -14,8 +14,8 @@
 
 #include "base/guc.h"
 #include "base/process.h"
-#include "launch/capacity.h"
-#include "merge/attempt.h"
+#include "base/subxact.h"
+#include "ddl/capacity.h"
 #include "miscadmin.h"
 #include "shm/trouble.h"
 #include "site/bytes.h"

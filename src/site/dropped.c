@@ -11,7 +11,7 @@
 #include "postgres.h"
 
 #include "merge/apply.h"
-#include "model/disguise.h"
+#include "rule/disguise.h"
 #include "site/bytes.h"
 #include "site/dropped.h"
 #include "site/loss.h"

@@ -15,7 +15,7 @@
  */
 #include "postgres.h"
 
-#include "shm/flush.h"
+#include "merge/flush.h"
 #include "site/bytes.h"
 #include "site/inbox.h"
 #include "site/loss.h"

@@ -13,8 +13,8 @@
 
 #include "access/heapam.h"
 #include "catalog/pg_inherits.h"
+#include "merge/flush.h"
 #include "miscadmin.h"
-#include "shm/flush.h"
 #include "shm/trouble.h"
 #include "site/bytes.h"
 #include "site/judge.h"

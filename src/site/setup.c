@@ -11,7 +11,7 @@
 #include "catalog/dependency.h"
 #include "catalog/pg_trigger.h"
 #include "commands/trigger.h"
-#include "model/disguise.h"
+#include "rule/disguise.h"
 #include "site/migration.h"
 #include "site/pending.h"
 #include "site/setup.h"

@@ -14,7 +14,7 @@
 #include "commands/trigger.h"
 #include "merge/owner.h"
 #include "miscadmin.h"
-#include "read/equal.h"
+#include "rule/equal.h"
 #include "site/bytes.h"
 #include "site/state.h"
 #include "site/store.h"

@@ -13,7 +13,7 @@
 #include "postgres.h"
 
 #include "base/fault.h"
-#include "merge/attempt.h"
+#include "base/subxact.h"
 #include "miscadmin.h"
 #include "shm/trouble.h"
 #include "site/apply.h"

@@ -8,10 +8,10 @@
 #include "postgres.h"
 
 #include "catalog/pg_type.h"
-#include "document/catalog.h"
-#include "document/ddl.h"
-#include "document/document.h"
+#include "ddl/document.h"
+#include "ddl/document_ddl.h"
 #include "funcapi.h"
+#include "rule/spi.h"
 #include "sql/attach.h"
 #include "utils/array.h"
 #include "utils/builtins.h"

@@ -9,11 +9,11 @@
 
 #include "access/xlog.h"
 #include "audit/health.h"
+#include "audit/history.h"
 #include "audit/report.h"
 #include "fmgr.h"
 #include "funcapi.h"
 #include "launch/scout.h"
-#include "shm/history.h"
 #include "utils/builtins.h"
 #include "utils/tuplestore.h"
 

@@ -7,7 +7,7 @@
  */
 #include "postgres.h"
 
-#include "capture/switch.h"
+#include "ddl/switch.h"
 #include "fmgr.h"
 #include "miscadmin.h"
 #include "shm/segment.h"

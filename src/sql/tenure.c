@@ -7,10 +7,10 @@
  */
 #include "postgres.h"
 
-#include "capture/listing.h"
-#include "capture/xact.h"
+#include "commit/xact.h"
 #include "fmgr.h"
 #include "foreign/foreign.h"
+#include "http/listing.h"
 #include "http/options.h"
 #include "http/owner.h"
 #include "launch/farewell.h"

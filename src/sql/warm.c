@@ -9,9 +9,9 @@
 
 #include "fmgr.h"
 #include "funcapi.h"
+#include "l1/heat.h"
 #include "miscadmin.h"
 #include "read/warm.h"
-#include "shm/heat.h"
 #include "shm/segment.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"

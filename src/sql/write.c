@@ -10,8 +10,8 @@
 
 #include "base/compat.h"
 #include "base/interval.h"
-#include "capture/write.h"
 #include "catalog/pg_type.h"
+#include "commit/write.h"
 #include "fmgr.h"
 #include "read/fetch.h"
 #include "shm/segment.h"

@@ -14,7 +14,7 @@ command_ok(
 	[
 		$cc, '-O1', '-g', '-DFRONTEND', '-fsanitize=address,undefined', '-fno-sanitize-recover=all',
 		'-I', "$top/src", '-I', $include, '-o', $program,
-		"$FindBin::RealBin/lib/store_test.c", "$top/src/shm/store.c"
+		"$FindBin::RealBin/lib/store_test.c", "$top/src/l1/store.c"
 	],
 	'the store compiles alone');
 command_ok([ $program, $ENV{MLC_LONG} ? 6 : 1 ], 'finds what was put, and nothing else');

@@ -74,7 +74,7 @@ end
 local TAG_SEED = 116		-- 't', the kind of index
 
 -- The number of the tag whose index it is, nil where it is no tag's: as
--- mlc_l1_tag() in shm/gate.c counts it, and the two must agree.
+-- mlc_l1_tag() in l1/gate.c counts it, and the two must agree.
 local function tag_of(index, ns)
 	local prefix = ns .. ':t:'
 	local rest = match(index, '^mlc:tag:(.*)$') or match(index, '^mlc:state:{%d+}tag:(.*)$')

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * test/bench/read/policy.c
- *	  Hit ratios of L1's store (src/shm/store.c, compiled alone) and of LRU
+ *	  Hit ratios of L1's store (src/l1/store.c, compiled alone) and of LRU
  *	  with the same memory, on made traces.
  *
  *	  policy [bytes of memory [requests]]
@@ -17,7 +17,7 @@
  *
  *-------------------------------------------------------------------------
  */
-#include "shm/store.h"
+#include "l1/store.h"
 
 #include <math.h>
 #include <stdio.h>

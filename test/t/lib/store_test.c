@@ -7,7 +7,7 @@
  *
  *-------------------------------------------------------------------------
  */
-#include "shm/store.h"
+#include "l1/store.h"
 
 #include <stdio.h>
 #include <stdlib.h>

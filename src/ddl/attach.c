@@ -1,0 +1,684 @@
+/*-------------------------------------------------------------------------
+ *
+ * ddl/attach.c
+ *	  From attach() to a stored rule, and from detach() to none.
+ *
+ * attach() sees to it that the relay has its slot, and holds off writers of the
+ * table while it stores the rule, so every later change commits after the rule
+ * did and is decoded with it.  The rule's
+ * row in WAL makes the relay purge the key space, so a rule starts with
+ * nothing cached; the same goes for detach().
+ *
+ * The checks are in ddl/check.c, and DDL is in ddl/table_ddl.c.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/genam.h"
+#include "access/htup_details.h"
+#include "access/table.h"
+#include "access/xact.h"
+#include "base/compat.h"
+#include "base/fault.h"
+#include "base/guc.h"
+#include "catalog/dependency.h"
+#include "catalog/indexing.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_class.h"
+#include "catalog/pg_inherits.h"
+#include "catalog/pg_trigger.h"
+#include "commands/sequence.h"
+#include "commands/trigger.h"
+#include "commit/xact.h"
+#include "ddl/attach.h"
+#include "ddl/capacity.h"
+#include "ddl/check.h"
+#include "ddl/declare.h"
+#include "ddl/firing.h"
+#include "ddl/holder.h"
+#include "ddl/ready.h"
+#include "ddl/repair.h"
+#include "ddl/unique.h"
+#include "funcapi.h"
+#include "http/listing.h"
+#include "merge/flush.h"
+#include "merge/write.h"
+#include "miscadmin.h"
+#include "nodes/makefuncs.h"
+#include "redis/server.h"
+#include "rule/bind.h"
+#include "rule/detached.h"
+#include "rule/succession.h"
+#include "storage/lmgr.h"
+#include "utils/array.h"
+#include "utils/builtins.h"
+#include "utils/fmgroids.h"
+#include "utils/inval.h"
+#include "utils/lsyscache.h"
+#include "utils/rel.h"
+#include "utils/timestamp.h"
+
+#define SLOT_TIMEOUT 3000		/* ms that attach() waits for the slot */
+#define FLUSH_PATIENCE 3000		/* ms that detach() waits for a stuck writer */
+#define RESTORE_RETREATS 1000	/* see lock_out_writers() */
+
+/* Bytes of a rule's row; past toast_tuple_target it would be moved out of line. */
+#define RULE_SIZE_MAX 8000
+
+/* ---- the catalog ---- */
+
+static Datum
+names_datum(int n, char **names, bool *isnull)
+{
+	Datum	   *elems = palloc(sizeof(Datum) * Max(n, 1));
+
+	*isnull = n == 0;
+	if (n == 0)
+		return (Datum) 0;
+	for (int i = 0; i < n; i++)
+	{
+		Name		name = palloc0(sizeof(NameData));
+
+		namestrcpy(name, names[i]);
+		elems[i] = NameGetDatum(name);
+	}
+	return PointerGetDatum(construct_array(elems, n, NAMEOID, NAMEDATALEN,
+										   false, TYPALIGN_CHAR));
+}
+
+static Datum
+text_datum(const char *text, bool *isnull)
+{
+	*isnull = text == NULL;
+	return text ? CStringGetTextDatum(text) : (Datum) 0;
+}
+
+static int64
+random_secret(void)
+{
+	int64		secret;
+
+	if (!pg_strong_random(&secret, sizeof(secret)))
+		ereport(ERROR,
+				(errcode(ERRCODE_INTERNAL_ERROR),
+				 errmsg("could not generate a random number")));
+	return secret;
+}
+
+/*
+ * A row of mlcache.rule as one of the view mlcache.rules, which has fewer
+ * columns, and intervals for ms.
+ */
+static Datum
+as_seen(HeapTuple tuple, TupleDesc catalog, TupleDesc view)
+{
+	Datum	   *values = palloc(sizeof(Datum) * view->natts);
+	bool	   *nulls = palloc(sizeof(bool) * view->natts);
+
+	for (int i = 0; i < view->natts; i++)
+	{
+		int			n = 0;
+
+		while (strcmp(NameStr(TupleDescAttr(catalog, n)->attname),
+					  NameStr(TupleDescAttr(view, i)->attname)) != 0)
+			if (++n == catalog->natts)
+				elog(ERROR, "mlcache.rule has no column \"%s\"",
+					 NameStr(TupleDescAttr(view, i)->attname));
+		values[i] = heap_getattr(tuple, n + 1, catalog, &nulls[i]);
+		if (TupleDescAttr(view, i)->atttypid == INTERVALOID && !nulls[i])
+		{
+			Interval   *interval = palloc0(sizeof(Interval));
+
+			interval->time = DatumGetInt64(values[i]) * 1000;
+			values[i] = IntervalPGetDatum(interval);
+		}
+	}
+	return HeapTupleGetDatum(heap_form_tuple(view, values, nulls));
+}
+
+/* Holders that are there already come from a dump of the schema alone. */
+static void
+bind_texts(const MlcRule *rule)
+{
+	mlc_holder_drop(rule);
+	if (rule->loader)
+		mlc_holder_bind(rule, MLC_BOUND_LOADER);
+	if (rule->filter)
+		mlc_holder_bind(rule, MLC_BOUND_FILTER);
+	mlc_server_check_rule(rule);
+}
+
+/* The rule as a row of the view. */
+static Datum
+store(const MlcAttach *attach, MlcCapture capture, TupleDesc view)
+{
+	Oid			nsp = get_namespace_oid("mlcache", false);
+	Relation	catalog = table_open(mlc_rule_relid(), RowExclusiveLock);
+	Datum		values[MLC_RULE_NATTS];
+	bool		nulls[MLC_RULE_NATTS] = {false};
+	int32		id;
+	HeapTuple	tuple;
+	MlcRule    *rule;
+	Datum		row;
+
+	if (RelationGetNumberOfAttributes(catalog) != MLC_RULE_NATTS)
+		elog(ERROR, "mlcache.rule has %d columns, expected %d",
+			 RelationGetNumberOfAttributes(catalog), MLC_RULE_NATTS);
+
+	id = (int32) nextval_internal(get_relname_relid("rule_id_seq", nsp), false);
+#define SET(attnum, value) values[(attnum) - 1] = (value)
+#define NULLS(attnum) &nulls[(attnum) - 1]
+	SET(MLC_RULE_ID, Int32GetDatum(id));
+	SET(MLC_RULE_RELATION, ObjectIdGetDatum(attach->relid));
+	SET(MLC_RULE_KEY, text_datum(attach->key, NULLS(MLC_RULE_KEY)));
+	SET(MLC_RULE_ACTION, CStringGetTextDatum(attach->action));
+	SET(MLC_RULE_CONSISTENCY, CStringGetTextDatum(attach->consistency));
+	SET(MLC_RULE_CAPTURE, CStringGetTextDatum(mlc_check_capture_name(capture)));
+	SET(MLC_RULE_TTL, Int64GetDatum(attach->ttl));
+	*NULLS(MLC_RULE_TTL) = attach->ttl == 0;
+	SET(MLC_RULE_NEGATIVE_TTL, Int64GetDatum(attach->negative_ttl));
+	*NULLS(MLC_RULE_NEGATIVE_TTL) = attach->negative_ttl == 0;
+	SET(MLC_RULE_COLUMNS, names_datum(attach->ncolumns, attach->columns,
+									  NULLS(MLC_RULE_COLUMNS)));
+	SET(MLC_RULE_LOADER, text_datum(attach->loader, NULLS(MLC_RULE_LOADER)));
+	SET(MLC_RULE_FILTER, text_datum(attach->filter, NULLS(MLC_RULE_FILTER)));
+	SET(MLC_RULE_ON_UNREACHABLE, CStringGetTextDatum(attach->on_unreachable));
+	SET(MLC_RULE_SERVERS, names_datum(attach->nservers, attach->servers,
+									  NULLS(MLC_RULE_SERVERS)));
+	SET(MLC_RULE_SECRET, Int64GetDatum(random_secret()));
+	SET(MLC_RULE_STALE, Int64GetDatum(attach->stale));
+	*NULLS(MLC_RULE_STALE) = attach->stale == 0;
+	SET(MLC_RULE_TAG, text_datum(attach->tag, NULLS(MLC_RULE_TAG)));
+#undef SET
+#undef NULLS
+
+	tuple = heap_form_tuple(RelationGetDescr(catalog), values, nulls);
+	if (tuple->t_len > RULE_SIZE_MAX)
+		ereport(ERROR,
+				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+				 errmsg("cache rule is too large"),
+				 errdetail("Its texts and names take %u bytes; at most %d are possible.",
+						   tuple->t_len, RULE_SIZE_MAX),
+				 errhint("Make the loader a function, or name fewer columns.")));
+	CatalogTupleInsert(catalog, tuple);
+	rule = mlc_rule_from_tuple(tuple, RelationGetDescr(catalog));
+	bind_texts(rule);
+	mlc_succession_rule_stored(rule);
+	mlc_listing_attach(rule);
+	row = as_seen(tuple, RelationGetDescr(catalog), view);
+	table_close(catalog, NoLock);
+	return row;
+}
+
+void
+mlc_attach_forget(Oid relid)
+{
+	List	   *tree = find_all_inheritors(relid, NoLock, NULL);
+	ListCell   *lc;
+
+	foreach(lc, tree)
+		CacheInvalidateRelcacheByRelid(lfirst_oid(lc));
+	CacheInvalidateRelcacheByRelid(mlc_rule_relid());
+}
+
+void
+mlc_attach_purge(const MlcRule *rule)
+{
+	mlc_attach_forget(rule->relid);
+	if (mlc_shared)
+		mlc_xact_add_all(rule);
+	else
+		mlc_repair_purge_later(rule);
+}
+
+/* The tables, with their partitions, of the rules that this transaction has stored. */
+static List *
+newly_ruled_tables(void)
+{
+	Relation	catalog = table_open(mlc_rule_relid(), AccessShareLock);
+	SysScanDesc scan = systable_beginscan(catalog, InvalidOid, false, NULL, 0, NULL);
+	List	   *tables = NIL;
+	HeapTuple	tuple;
+
+	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
+	{
+		Oid			relid = mlc_rule_from_tuple(tuple, RelationGetDescr(catalog))->relid;
+		char		kind = get_rel_relkind(relid);
+
+		if ((kind == RELKIND_RELATION || kind == RELKIND_PARTITIONED_TABLE) &&
+			TransactionIdIsCurrentTransactionId(HeapTupleHeaderGetXmin(tuple->t_data)))
+			tables = list_concat(tables, find_all_inheritors(relid, NoLock, NULL));
+	}
+	systable_endscan(scan);
+	table_close(catalog, AccessShareLock);
+	return tables;
+}
+
+/*
+ * Other workers of a parallel restore lock two tables at once, so this waits for
+ * a table without holding any other.  Only where writers keep coming does it
+ * hold on to those that it has.
+ */
+static void
+lock_out_writers(List *tables)
+{
+	int			held = 0;
+	int			retreats = 0;
+
+	while (held < list_length(tables))
+	{
+		Oid			relid = list_nth_oid(tables, held);
+
+		if (held == 0 || retreats == RESTORE_RETREATS)
+			LockRelationOid(relid, ShareLock);
+		else if (!ConditionalLockRelationOid(relid, ShareLock))
+		{
+			tables = lcons_oid(relid, list_delete_nth_cell(tables, held));
+			for (; held > 0; held--)
+				UnlockRelationOid(list_nth_oid(tables, held), ShareLock);
+			retreats++;
+			continue;
+		}
+		held++;
+	}
+}
+
+void
+mlc_attach_restored(bool inserted)
+{
+	ListCell   *lc;
+
+	CommandCounterIncrement();
+	if (inserted && OidIsValid(mlc_rule_relid()))
+		lock_out_writers(newly_ruled_tables());
+	foreach(lc, mlc_rule_every())
+	{
+		mlc_attach_forget(((MlcRule *) lfirst(lc))->relid);
+		if (mlc_shared == NULL)
+			mlc_holder_adopt_all(lfirst(lc));
+	}
+	(void) mlc_holder_bind_missing(DEBUG1, false);
+
+	/* without the library the launcher will look at its start */
+	if (mlc_shared == NULL)
+		return;
+	(void) mlc_segment_relay(MyDatabaseId, true);
+	mlc_xact_wake_at_commit();
+}
+
+/* Rules whose relation is relid, in the current context. */
+static List *
+rules_of(Oid relid)
+{
+	List	   *found = NIL;
+	ListCell   *lc;
+
+	foreach(lc, mlc_rule_every())
+	{
+		MlcRule    *rule = lfirst(lc);
+
+		/* The rule on the view of a document is left to ddl/document_ddl.c. */
+		if (rule->relid == relid && rule->document != rule->id)
+			found = lappend(found, rule);
+	}
+	return found;
+}
+
+/* ---- the trigger ---- */
+
+/* Was the trigger made for a table of which this one is a partition? */
+static bool
+is_cloned(Oid trigger)
+{
+	Relation	catalog = table_open(TriggerRelationId, AccessShareLock);
+	SysScanDesc scan;
+	ScanKeyData key;
+	HeapTuple	tuple;
+	bool		cloned = false;
+
+	ScanKeyInit(&key, Anum_pg_trigger_oid, BTEqualStrategyNumber, F_OIDEQ,
+				ObjectIdGetDatum(trigger));
+	scan = systable_beginscan(catalog, TriggerOidIndexId, true, NULL, 1, &key);
+	tuple = systable_getnext(scan);
+	if (HeapTupleIsValid(tuple))
+		cloned = OidIsValid(((Form_pg_trigger) GETSTRUCT(tuple))->tgparentid);
+	systable_endscan(scan);
+	table_close(catalog, AccessShareLock);
+	return cloned;
+}
+
+/* Removes the table's own trigger, and so those of its partitions. */
+static void
+drop_trigger(Oid relid)
+{
+	ObjectAddress address;
+	Oid			trigger = get_trigger_oid(relid, MLC_TRIGGER_NAME, true);
+
+	if (!OidIsValid(trigger) || is_cloned(trigger))
+		return;
+	ObjectAddressSet(address, TriggerRelationId, trigger);
+	performDeletion(&address, DROP_RESTRICT, PERFORM_DELETION_INTERNAL);
+	CommandCounterIncrement();
+}
+
+/* The table's partitions, upper ones first; locked against writers. */
+static List *
+partitions(Oid relid)
+{
+	if (get_rel_relkind(relid) != RELKIND_PARTITIONED_TABLE)
+		return NIL;
+	return list_delete_oid(find_all_inheritors(relid, ShareRowExclusiveLock,
+											   NULL), relid);
+}
+
+void
+mlc_attach_lock_writers(Oid relid)
+{
+	LockRelationOid(relid, ShareRowExclusiveLock);
+
+	/* A writer that names a partition has no lock on its root. */
+	(void) partitions(relid);
+}
+
+/*
+ * The trigger of a partitioned table is cloned to its partitions, where one
+ * of their own would be in the way.
+ */
+static void
+make_trigger(Relation relation)
+{
+	CreateTrigStmt *stmt;
+	ListCell   *lc;
+
+	if (OidIsValid(get_trigger_oid(RelationGetRelid(relation), MLC_TRIGGER_NAME,
+								   true)))
+		return;
+	foreach(lc, partitions(RelationGetRelid(relation)))
+		drop_trigger(lfirst_oid(lc));
+
+	stmt = makeNode(CreateTrigStmt);
+	stmt->trigname = MLC_TRIGGER_NAME;
+	stmt->relation = NULL;
+	stmt->funcname = list_make2(makeString("mlcache"), makeString("capture"));
+	stmt->row = true;
+	stmt->timing = TRIGGER_TYPE_AFTER;
+	stmt->events = TRIGGER_TYPE_INSERT | TRIGGER_TYPE_UPDATE |
+		TRIGGER_TYPE_DELETE;
+	(void) CreateTriggerFiringOn(stmt, NULL, RelationGetRelid(relation),
+								 InvalidOid, InvalidOid, InvalidOid,
+								 InvalidOid, InvalidOid, NULL, false, false,
+								 TRIGGER_FIRES_ALWAYS);
+	CommandCounterIncrement();
+}
+
+void
+mlc_attach_renew_trigger(Relation relation)
+{
+	drop_trigger(RelationGetRelid(relation));
+	make_trigger(relation);
+}
+
+static bool
+has_trigger_rules(Oid relid)
+{
+	ListCell   *lc;
+
+	foreach(lc, rules_of(relid))
+		if (((MlcRule *) lfirst(lc))->capture == MLC_CAPTURE_TRIGGER)
+		return true;
+	return false;
+}
+
+/* Removes the trigger; partitions with rules of their own get their own. */
+static void
+forgo_trigger(Oid relid)
+{
+	ListCell   *lc;
+
+	drop_trigger(relid);
+	foreach(lc, partitions(relid))
+	{
+		Relation	partition;
+
+		if (!has_trigger_rules(lfirst_oid(lc)))
+			continue;
+		partition = table_open(lfirst_oid(lc), NoLock);
+		make_trigger(partition);
+		table_close(partition, NoLock);
+	}
+}
+
+void
+mlc_attach_fit_trigger(Oid relid)
+{
+	Relation	relation = table_open(relid, NoLock);
+
+	if (has_trigger_rules(relid))
+		make_trigger(relation);
+	else
+		forgo_trigger(relid);
+	table_close(relation, NoLock);
+	mlc_attach_forget(relid);
+}
+
+/* ---- attach and detach ---- */
+
+/* What has held the slot up for one attach() would do so for each of the next. */
+static bool
+wait_once(MlcRelayShared *relay, int timeout)
+{
+	LWLockAcquire(mlc_shared->lock, LW_SHARED);
+	if (relay->awaited)
+		timeout = 0;
+	LWLockRelease(mlc_shared->lock);
+	if (mlc_segment_await_slot(relay, timeout))
+		return true;
+	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
+	relay->awaited |= timeout > 0 && !relay->ready;
+	LWLockRelease(mlc_shared->lock);
+	return false;
+}
+
+/*
+ * The relay's slot comes before the rule: then nothing that changes once the
+ * table is attached is missed.  The slot waits for the transactions that write
+ * when it is made, so this comes before we are one of them, and before we hold
+ * a lock that one of them might wait for.  Locks taken earlier in the
+ * transaction are why it does not wait for ever.
+ */
+void
+mlc_attach_await_slot(const MlcAttach *attach)
+{
+	MlcRelayShared *relay;
+	bool		writes = TransactionIdIsValid(GetTopTransactionIdIfAny());
+
+	mlc_ready_prerequisites();
+
+	/* who may not attach is told so later, and starts nothing */
+	if (!mlc_is_table_owner(attach->relid, GetUserId()) ||
+		!mlc_relay_enabled || MLC_FAULT_SKIP("attach-slot"))
+		return;
+	relay = mlc_segment_relay(MyDatabaseId, true);
+	mlc_xact_hold_relay(relay);
+	if (wait_once(relay, writes ? 0 :
+				  MLC_FAULT_SKIP("attach-deadline") ? PG_INT32_MAX :
+				  SLOT_TIMEOUT) ||
+		strcmp(attach->action, "replicate") != 0)
+		return;
+	ereport(NOTICE,
+			(errmsg("rows are replicated from the moment the replication slot exists"),
+			 writes ?
+			 errdetail("It is made after this transaction, since that has written already.") :
+			 errdetail("It waits for transactions that have begun before."),
+			 errhint("SELECT mlcache.wait_applied(mlcache.last_commit_version()) waits for it.")));
+}
+
+static void
+declare_merge(const MlcAttach *attach)
+{
+	MlcRule    *rule = NULL;
+	ListCell   *lc;
+
+	foreach(lc, mlc_rule_of_table(attach->relid))
+		if (rule == NULL || ((MlcRule *) lfirst(lc))->id > rule->id)
+		rule = lfirst(lc);
+	mlc_declare_merge(rule, attach->merge);
+	if (!mlc_unique_is_kept(rule))
+		mlc_declare_refuse_key(rule);
+}
+
+Datum
+mlc_attach_rule(const MlcAttach *attach, TupleDesc view)
+{
+	Relation	relation;
+	MlcCapture	capture;
+	Datum		rule;
+
+	mlc_segment_require();
+	mlc_attach_await_slot(attach);
+	mlc_attach_lock_writers(attach->relid);
+	relation = table_open(attach->relid, NoLock);
+
+	/* one at a time, so that each sees the rules that are there */
+	LockRelationOid(mlc_rule_relid(), ShareUpdateExclusiveLock);
+	capture = mlc_check_attach(attach, relation);
+
+	rule = store(attach, capture, view);
+	CommandCounterIncrement();
+	if (attach->merge)
+		declare_merge(attach);
+	if (capture == MLC_CAPTURE_TRIGGER)
+		(void) mlc_firing_mend(attach->relid, MLC_FIRING_ALL);
+	mlc_attach_forget(attach->relid);
+
+	/* The rest of the calling statement is to know the rule. */
+	CommandCounterIncrement();
+	table_close(relation, NoLock);
+
+	(void) mlc_segment_relay(MyDatabaseId, true);
+	mlc_xact_wake_at_commit();
+	mlc_capacity_warn();
+	return rule;
+}
+
+/* Is it the one with this key, or this tag?  Without either any will do. */
+static bool
+is_named(const MlcRule *rule, const char *key, const char *tag)
+{
+	if (rule->document)
+		return false;
+	if (key)
+		return rule->tag == NULL && strcmp(rule->key, key) == 0;
+	return tag == NULL || (rule->tag && strcmp(rule->tag, tag) == 0);
+}
+
+/* The table's merge rules, if they belong to a rule that is named. */
+static MlcMergeTable *
+named_merges(Oid relid, const char *key, const char *tag)
+{
+	MlcMergeTable *table = mlc_merge_table_of_relation(relid);
+
+	return table && table->rule->relid == relid && is_named(table->rule, key, tag) ? table : NULL;
+}
+
+/* The table is locked against writers. */
+static int
+delete_rules(Oid relid, const char *key, const char *tag)
+{
+	Relation	catalog;
+	SysScanDesc scan;
+	ScanKeyData scankey;
+	HeapTuple	tuple;
+	int			removed = 0;
+	bool		needs_trigger = false;
+
+	catalog = table_open(mlc_rule_relid(), RowExclusiveLock);
+	ScanKeyInit(&scankey, MLC_RULE_RELATION, BTEqualStrategyNumber, F_OIDEQ,
+				ObjectIdGetDatum(relid));
+	scan = systable_beginscan(catalog, InvalidOid, false, NULL, 1, &scankey);
+	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
+	{
+		MlcRule    *rule = mlc_rule_from_tuple(tuple, RelationGetDescr(catalog));
+
+		if (is_named(rule, key, tag))
+		{
+			mlc_listing_detach(rule);
+			mlc_detached_add(rule);
+			CatalogTupleDelete(catalog, &tuple->t_self);
+			mlc_holder_drop(rule);
+			removed++;
+		}
+		else if (rule->capture == MLC_CAPTURE_TRIGGER)
+			needs_trigger = true;
+	}
+	systable_endscan(scan);
+	table_close(catalog, NoLock);
+
+	if (removed > 0)
+	{
+		CommandCounterIncrement();
+		if (!needs_trigger)
+			forgo_trigger(relid);
+		mlc_attach_forget(relid);
+		mlc_xact_wake_at_commit();
+	}
+	return removed;
+}
+
+int
+mlc_attach_remove(Oid relid, const char *key, const char *tag)
+{
+	MlcMergeTable *merges;
+	int			removed;
+
+	mlc_segment_require();
+
+	/* What a Redis out of reach sends later is kept in mlcache.rejected. */
+	merges = named_merges(relid, key, tag);
+	if (merges && mlc_is_table_owner(relid, GetUserId()))
+	{
+		mlc_write_close(merges);
+		(void) mlc_flush_await(FLUSH_PATIENCE);
+	}
+	LockRelationOid(relid, ShareRowExclusiveLock);
+	if (!mlc_is_table_owner(relid, GetUserId()))
+		aclcheck_error(ACLCHECK_NOT_OWNER, OBJECT_TABLE, get_rel_name(relid));
+	merges = named_merges(relid, key, tag);
+	if (merges)
+		mlc_write_flush(merges);
+	removed = delete_rules(relid, key, tag);
+	CommandCounterIncrement();
+	if (merges)
+		mlc_declare_forget(merges->rule->id, relid, NULL);
+	return removed;
+}
+
+void
+mlc_attach_remove_rule(const MlcRule *rule)
+{
+	LockRelationOid(rule->relid, ShareRowExclusiveLock);
+	(void) delete_rules(rule->relid, rule->tag ? NULL : rule->key, rule->tag);
+}
+
+void
+mlc_attach_table_gone(Oid relid)
+{
+	Relation	catalog = table_open(mlc_rule_relid(), RowExclusiveLock);
+	SysScanDesc scan;
+	ScanKeyData scankey;
+	HeapTuple	tuple;
+
+	ScanKeyInit(&scankey, MLC_RULE_RELATION, BTEqualStrategyNumber, F_OIDEQ,
+				ObjectIdGetDatum(relid));
+	scan = systable_beginscan(catalog, InvalidOid, false, NULL, 1, &scankey);
+	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
+	{
+		mlc_detached_add(mlc_rule_from_tuple(tuple, RelationGetDescr(catalog)));
+		CatalogTupleDelete(catalog, &tuple->t_self);
+		CacheInvalidateRelcache(catalog);
+		mlc_xact_wake_at_commit();
+	}
+	systable_endscan(scan);
+	table_close(catalog, NoLock);
+}

@@ -1,0 +1,495 @@
+/*-------------------------------------------------------------------------
+ *
+ * ddl/depend.c
+ *	  Purging the rules whose documents depend on something that DDL changed.
+ *
+ * Before the commit, pg_depend is followed from each changed object to all that
+ * uses it, until it leads to the holder of a loader or filter, or to a column of
+ * a table with rules.  PostgreSQL does not know what a function uses whose body
+ * is a string.  Such a function counts as using every object whose name is a word
+ * of that string, which may purge more than is needed.  Nor does it know which
+ * objects the values of a column such as regclass name, so there any object of
+ * that kind counts.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/genam.h"
+#include "access/htup_details.h"
+#include "access/table.h"
+#include "access/transam.h"
+#include "access/xact.h"
+#include "base/fault.h"
+#include "catalog/namespace.h"
+#include "catalog/objectaddress.h"
+#include "catalog/pg_authid.h"
+#include "catalog/pg_cast.h"
+#include "catalog/pg_collation.h"
+#include "catalog/pg_depend.h"
+#include "catalog/pg_inherits.h"
+#include "catalog/pg_language.h"
+#include "catalog/pg_namespace.h"
+#include "catalog/pg_operator.h"
+#include "catalog/pg_policy.h"
+#include "catalog/pg_proc.h"
+#include "catalog/pg_rewrite.h"
+#include "catalog/pg_ts_config.h"
+#include "catalog/pg_ts_dict.h"
+#include "catalog/pg_type.h"
+#include "commands/extension.h"
+#include "ddl/attach.h"
+#include "ddl/depend.h"
+#include "ddl/holder.h"
+#include "miscadmin.h"
+#include "rule/succession.h"
+#include "storage/lmgr.h"
+#include "utils/builtins.h"
+#include "utils/fmgroids.h"
+#include "utils/formatting.h"
+#include "utils/hsearch.h"
+#include "utils/lsyscache.h"
+#include "utils/memutils.h"
+#include "utils/rel.h"
+#include "utils/snapmgr.h"
+#include "utils/syscache.h"
+
+typedef struct ChangedObject
+{
+	Oid			classid;
+	Oid			objectid;
+	SubTransactionId subxact;
+	bool		by_name;		/* look for its name in function bodies */
+	char	   *old_name;		/* if that is all that has changed */
+} ChangedObject;
+
+/* A function whose body is a string. */
+typedef struct StringBody
+{
+	Oid			function;
+	char	   *text;			/* in lower case */
+} StringBody;
+
+typedef struct DependWalk
+{
+	HTAB	   *seen;			/* of class and object */
+	List	   *bodies;
+	List	   *outdated;		/* rules */
+	const ChangedObject *origin;
+} DependWalk;
+
+static List *changes = NIL;		/* in TopTransactionContext */
+
+static void visit(DependWalk *walk, Oid classid, Oid objectid);
+
+List *
+mlc_depend_on(Oid classid, Oid objectid)
+{
+	Relation	catalog = table_open(DependRelationId, AccessShareLock);
+	List	   *objects = NIL;
+	ScanKeyData keys[2];
+	SysScanDesc scan;
+	HeapTuple	tuple;
+
+	ScanKeyInit(&keys[0], Anum_pg_depend_refclassid, BTEqualStrategyNumber,
+				F_OIDEQ, ObjectIdGetDatum(classid));
+	ScanKeyInit(&keys[1], Anum_pg_depend_refobjid, BTEqualStrategyNumber,
+				F_OIDEQ, ObjectIdGetDatum(objectid));
+	scan = systable_beginscan(catalog, DependReferenceIndexId, true, NULL, 2, keys);
+	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
+	{
+		Form_pg_depend form = (Form_pg_depend) GETSTRUCT(tuple);
+		ObjectAddress *object = palloc(sizeof(ObjectAddress));
+
+		ObjectAddressSubSet(*object, form->classid, form->objid, form->objsubid);
+		objects = lappend(objects, object);
+	}
+	systable_endscan(scan);
+	table_close(catalog, AccessShareLock);
+	return objects;
+}
+
+/*
+ * A view's rule and a policy stand for their relation, and a cast to JSON for
+ * its type.  False if the object is gone, or is a cast to something else.
+ */
+static bool
+find_subject(Oid *classid, Oid *objectid)
+{
+	Relation	catalog;
+	HeapTuple	tuple;
+
+	if (*classid != RewriteRelationId && *classid != PolicyRelationId &&
+		*classid != CastRelationId)
+		return true;
+	catalog = table_open(*classid, AccessShareLock);
+	tuple = get_catalog_object_by_oid(catalog, get_object_attnum_oid(*classid), *objectid);
+	table_close(catalog, AccessShareLock);
+	if (!HeapTupleIsValid(tuple))
+		return false;
+	if (*classid == CastRelationId)
+	{
+		*classid = TypeRelationId;
+		*objectid = ((Form_pg_cast) GETSTRUCT(tuple))->castsource;
+		return ((Form_pg_cast) GETSTRUCT(tuple))->casttarget == JSONOID;
+	}
+	*objectid = *classid == RewriteRelationId ?
+		((Form_pg_rewrite) GETSTRUCT(tuple))->ev_class :
+		((Form_pg_policy) GETSTRUCT(tuple))->polrelid;
+	*classid = RelationRelationId;
+	return true;
+}
+
+/* ---- bodies that are strings ---- */
+
+static List *
+read_bodies(void)
+{
+	Relation	catalog = table_open(ProcedureRelationId, AccessShareLock);
+	Oid			ours = get_namespace_oid("mlcache", true);
+	List	   *bodies = NIL;
+	ScanKeyData key;
+	SysScanDesc scan;
+	HeapTuple	tuple;
+
+	ScanKeyInit(&key, Anum_pg_proc_oid, BTGreaterEqualStrategyNumber, F_OIDGE,
+				ObjectIdGetDatum(FirstNormalObjectId));
+	scan = systable_beginscan(catalog, ProcedureOidIndexId, true, NULL, 1, &key);
+	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
+	{
+		Form_pg_proc form = (Form_pg_proc) GETSTRUCT(tuple);
+		StringBody *body;
+		bool		isnull;
+
+		if (form->prolang == ClanguageId || form->prolang == INTERNALlanguageId ||
+			form->pronamespace == ours || form->prorettype == TRIGGEROID)
+			continue;
+		body = palloc(sizeof(StringBody));
+		body->function = form->oid;
+		body->text = TextDatumGetCString(heap_getattr(tuple, Anum_pg_proc_prosrc,
+													  RelationGetDescr(catalog), &isnull));
+		for (char *c = body->text; *c; c++)
+			*c = pg_ascii_tolower(*c);
+		bodies = lappend(bodies, body);
+	}
+	systable_endscan(scan);
+	table_close(catalog, AccessShareLock);
+	return bodies;
+}
+
+static bool
+is_word_byte(char c)
+{
+	return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '_';
+}
+
+static bool
+has_word(const char *text, const char *word)
+{
+	for (const char *at = strstr(text, word); at; at = strstr(at + 1, word))
+		if ((at == text || !is_word_byte(at[-1])) && !is_word_byte(at[strlen(word)]))
+			return true;
+	return false;
+}
+
+/* The name in lower case; NULL if it is gone, temporary or one of ours. */
+static char *
+name_of(Oid classid, Oid objectid)
+{
+	int			cache = get_object_catcache_oid(classid);
+	HeapTuple	tuple = SearchSysCacheCopy1(cache, ObjectIdGetDatum(objectid));
+	bool		isnull;
+	Oid			nsp = InvalidOid;
+	Name		name;
+
+	if (!HeapTupleIsValid(tuple))
+		return NULL;
+	if (get_object_attnum_namespace(classid) != InvalidAttrNumber)
+		nsp = DatumGetObjectId(SysCacheGetAttr(cache, tuple,
+											   get_object_attnum_namespace(classid), &isnull));
+	if (isTempNamespace(nsp) || nsp == get_namespace_oid("mlcache", true))
+		return NULL;
+	name = DatumGetName(SysCacheGetAttr(cache, tuple, get_object_attnum_name(classid), &isnull));
+	return asc_tolower(NameStr(*name), strlen(NameStr(*name)));
+}
+
+static void
+visit_bodies(DependWalk *walk, const char *name)
+{
+	ListCell   *lc;
+
+	foreach(lc, name ? walk->bodies : NIL)
+	{
+		StringBody *body = lfirst(lc);
+
+		if (has_word(body->text, name))
+			visit(walk, ProcedureRelationId, body->function);
+	}
+}
+
+/* ---- the walk ---- */
+
+static void
+visit_column(DependWalk *walk, Oid relid, AttrNumber attnum)
+{
+	char	   *name = get_attname(relid, attnum, true);
+	ListCell   *lc;
+
+	foreach(lc, name ? mlc_rule_of_table(relid) : NIL)
+	{
+		MlcRule    *rule = lfirst(lc);
+
+		if (rule->ncolumns == 0 || mlc_rule_names_column(rule, name))
+			walk->outdated = lappend(walk->outdated, rule);
+	}
+}
+
+static void
+visit_dependent(DependWalk *walk, Oid used_class, const ObjectAddress *object)
+{
+	MlcBoundKind kind;
+	MlcRule    *rule;
+
+	switch (object->classId)
+	{
+		case ProcedureRelationId:
+			rule = mlc_holder_rule(object->objectId, &kind);
+			if (rule == NULL)
+				break;
+
+			/* Writers that have judged rows by the old filter come first. */
+			if (kind == MLC_BOUND_FILTER && walk->origin->classid != RelationRelationId)
+			{
+				LockRelationOid(rule->relid, ShareLock);
+				(void) find_all_inheritors(rule->relid, ShareLock, NULL);
+			}
+			walk->outdated = lappend(walk->outdated, rule);
+			return;
+		case RelationRelationId:
+			if (used_class != TypeRelationId || object->objectSubId == 0)
+				return;
+			visit_column(walk, object->objectId, object->objectSubId);
+			break;
+		case CastRelationId:
+		case OperatorRelationId:
+		case PolicyRelationId:
+		case RewriteRelationId:
+		case TSConfigRelationId:
+		case TypeRelationId:
+			break;
+		default:
+			return;
+	}
+	visit(walk, object->classId, object->objectId);
+}
+
+static void
+visit(DependWalk *walk, Oid classid, Oid objectid)
+{
+	Oid			key[2] = {classid, objectid};
+	bool		seen;
+	ListCell   *lc;
+
+	check_stack_depth();
+	CHECK_FOR_INTERRUPTS();
+	if (!find_subject(&key[0], &key[1]) || !OidIsValid(key[1]))
+		return;
+	(void) hash_search(walk->seen, key, HASH_ENTER, &seen);
+	if (seen)
+		return;
+	foreach(lc, mlc_depend_on(key[0], key[1]))
+		visit_dependent(walk, key[0], lfirst(lc));
+	if (key[0] == RelationRelationId)
+		visit(walk, TypeRelationId, get_rel_type_id(key[1]));
+	if (walk->origin->by_name && key[0] != OperatorRelationId)
+		visit_bodies(walk, name_of(key[0], key[1]));
+}
+
+/* ---- columns that show names ---- */
+
+/* The types whose text is the name of an object, and the catalogs of these. */
+static const struct
+{
+	Oid			type;
+	Oid			classid;
+}			name_types[] = {
+	{REGCLASSOID, RelationRelationId},
+	{REGCOLLATIONOID, CollationRelationId},
+	{REGCONFIGOID, TSConfigRelationId},
+	{REGDICTIONARYOID, TSDictionaryRelationId},
+	{REGNAMESPACEOID, NamespaceRelationId},
+	{REGOPERATOROID, OperatorRelationId},
+	{REGOPEROID, OperatorRelationId},
+	{REGPROCEDUREOID, ProcedureRelationId},
+	{REGPROCOID, ProcedureRelationId},
+	{REGROLEOID, AuthIdRelationId},
+	{REGTYPEOID, TypeRelationId},
+};
+
+static bool table_shows_names(Oid relid, const List *classes);
+
+/* A name may come with that of its schema. */
+static bool
+type_shows_names(Oid type, const List *classes)
+{
+	check_stack_depth();
+	type = getBaseType(type);
+	for (size_t i = 0; i < lengthof(name_types); i++)
+		if (type == name_types[i].type)
+			return list_member_oid(classes, name_types[i].classid) ||
+				list_member_oid(classes, NamespaceRelationId);
+	if (type_is_array(type))
+		return type_shows_names(get_element_type(type), classes);
+	return type >= FirstNormalObjectId && table_shows_names(get_typ_typrelid(type), classes);
+}
+
+static bool
+table_shows_names(Oid relid, const List *classes)
+{
+	for (AttrNumber attnum = 1; SearchSysCacheExists2(ATTNUM, ObjectIdGetDatum(relid), Int16GetDatum(attnum)); attnum++)
+	{
+		Oid			type = get_atttype(relid, attnum);
+
+		if (OidIsValid(type) && type_shows_names(type, classes))
+			return true;
+	}
+	return false;
+}
+
+/* What the rule has cached may be wrong once this transaction commits. */
+static void
+rule_outdated(MlcRule *rule)
+{
+	mlc_bound_close_gate(rule);
+	mlc_attach_purge(rule);
+
+	/* Its readers are judged by what the loader reads now. */
+	if (rule->loader)
+		mlc_succession_rule_stored(rule);
+}
+
+static int
+by_id(const ListCell *a, const ListCell *b)
+{
+	return ((MlcRule *) lfirst(a))->id - ((MlcRule *) lfirst(b))->id;
+}
+
+static void
+purge_dependents(void)
+{
+	List	   *rules = mlc_rule_every();
+	HASHCTL		ctl = {.keysize = 2 * sizeof(Oid),.entrysize = 2 * sizeof(Oid),.hcxt = CurrentMemoryContext};
+	DependWalk	walk = {0};
+	List	   *renamed = NIL;	/* Oids of catalogs */
+	bool		any_text = false;
+	ListCell   *lc;
+
+	if (rules == NIL)
+		return;
+	foreach(lc, rules)
+		any_text |= ((MlcRule *) lfirst(lc))->loader || ((MlcRule *) lfirst(lc))->filter;
+	walk.bodies = any_text ? read_bodies() : NIL;
+	walk.seen = hash_create("mlcache dependents", 64, &ctl,
+							HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	foreach(lc, changes)
+	{
+		walk.origin = lfirst(lc);
+		if (walk.origin->old_name == NULL)
+		{
+			visit(&walk, walk.origin->classid, walk.origin->objectid);
+			continue;
+		}
+		renamed = list_append_unique_oid(renamed, walk.origin->classid);
+		visit_bodies(&walk, walk.origin->by_name ? walk.origin->old_name : NULL);
+	}
+	foreach(lc, renamed ? rules : NIL)
+	{
+		if (table_shows_names(((MlcRule *) lfirst(lc))->relid, renamed))
+			walk.outdated = lappend(walk.outdated, lfirst(lc));
+	}
+	list_sort(walk.outdated, by_id);
+	foreach(lc, walk.outdated)
+	{
+		int			i = foreach_current_index(lc);
+
+		if (i == 0 || by_id(lc, list_nth_cell(walk.outdated, i - 1)) != 0)
+			rule_outdated(lfirst(lc));
+	}
+}
+
+/* ---- the changes of a transaction ---- */
+
+void
+mlc_depend_changed(Oid classid, Oid objectid)
+{
+	MemoryContext old = MemoryContextSwitchTo(TopTransactionContext);
+	ChangedObject *change = palloc0(sizeof(ChangedObject));
+
+	change->classid = classid;
+	change->objectid = objectid;
+	change->subxact = GetCurrentSubTransactionId();
+
+	/* The thousand names of an extension would match something by chance. */
+	change->by_name = !creating_extension;
+	changes = lappend(changes, change);
+	MemoryContextSwitchTo(old);
+}
+
+void
+mlc_depend_dropping(Oid classid, Oid objectid)
+{
+	if (find_subject(&classid, &objectid))
+		mlc_depend_changed(classid, objectid);
+}
+
+void
+mlc_depend_name_going(Oid classid, Oid objectid)
+{
+	char		kind = classid == RelationRelationId ? get_rel_relkind(objectid) : '\0';
+	char	   *name = NULL;
+
+	/* These come and go with any rewrite of a table. */
+	if (kind == RELKIND_INDEX || kind == RELKIND_TOASTVALUE)
+		return;
+	for (size_t i = 0; i < lengthof(name_types) && name == NULL; i++)
+		if (classid == name_types[i].classid)
+			name = name_of(classid, objectid);
+	if (name == NULL)
+		return;
+	mlc_depend_changed(classid, objectid);
+	((ChangedObject *) llast(changes))->old_name = MemoryContextStrdup(TopTransactionContext, name);
+}
+
+static void
+xact_callback(XactEvent event, void *arg)
+{
+	if (changes != NIL && !IsBinaryUpgrade &&
+		(event == XACT_EVENT_PRE_COMMIT || event == XACT_EVENT_PRE_PREPARE) &&
+		!MLC_FAULT_SKIP("ddl-dependents"))
+	{
+		MemoryContext old = MemoryContextSwitchTo(TopTransactionContext);
+
+		CommandCounterIncrement();
+		PushActiveSnapshot(GetTransactionSnapshot());
+		purge_dependents();
+		PopActiveSnapshot();
+		MemoryContextSwitchTo(old);
+	}
+	changes = NIL;
+}
+
+static void
+subxact_callback(SubXactEvent event, SubTransactionId subxact,
+				 SubTransactionId parent, void *arg)
+{
+	while (event == SUBXACT_EVENT_ABORT_SUB && changes != NIL &&
+		   ((ChangedObject *) llast(changes))->subxact >= subxact)
+		changes = list_delete_last(changes);
+}
+
+void
+mlc_depend_init(void)
+{
+	RegisterXactCallback(xact_callback, NULL);
+	RegisterSubXactCallback(subxact_callback, NULL);
+}

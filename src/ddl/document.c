@@ -1,0 +1,493 @@
+/*-------------------------------------------------------------------------
+ *
+ * ddl/document.c
+ *	  Attaching and detaching queries, and keeping their sources up to date.
+ *
+ * Locks: attaching and detaching exclude each other, and DDL that is yet to
+ * commit, by a lock on mlcache.document.  Writers of a table are held off while
+ * its sources change, so each change is captured by the old ones or the new.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/relation.h"
+#include "access/xact.h"
+#include "base/compat.h"
+#include "base/guc.h"
+#include "catalog/catalog.h"
+#include "catalog/dependency.h"
+#include "catalog/pg_inherits.h"
+#include "ddl/capacity.h"
+#include "ddl/check.h"
+#include "ddl/document.h"
+#include "ddl/firing.h"
+#include "ddl/ready.h"
+#include "document/view.h"
+#include "http/listing.h"
+#include "miscadmin.h"
+#include "redis/server.h"
+#include "rule/access.h"
+#include "rule/bind.h"
+#include "rule/detached.h"
+#include "rule/spi.h"
+#include "rule/succession.h"
+#include "storage/lmgr.h"
+#include "tcop/utility.h"
+#include "utils/inval.h"
+#include "utils/lsyscache.h"
+#include "utils/rel.h"
+
+#define SOURCES_MAX 256
+#define COLUMNS_MAX 64			/* names that a rule has room for */
+
+#define NEW_SECRET "('x' || left(md5(gen_random_uuid()::text), 16))::bit(64)::bigint"
+
+/* ---- checks ---- */
+
+static void
+check_word(const char *name, const char *word, const char *one, const char *other)
+{
+	if (word && strcmp(word, one) != 0 && strcmp(word, other) != 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("%s of a document must be %s or %s, not \"%s\"", name, one, other, word)));
+}
+
+static void
+check_options(const MlcAttach *rule)
+{
+	check_word("action", rule->action, "invalidate", "refresh");
+	check_word("consistency", rule->consistency, "eventual", "strong");
+	check_word("capture", rule->capture, "wal", "trigger");
+	check_word("on_unreachable", rule->on_unreachable, "error", "degrade");
+	if (rule->stale > 0 && strcmp(rule->consistency, "strong") == 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("a strong document takes no stale")));
+	mlc_ready_prerequisites();
+}
+
+static void
+check_key_is_free(const MlcDraft *draft)
+{
+	ListCell   *lc;
+
+	foreach(lc, mlc_rule_all())
+	{
+		MlcRule    *other = lfirst(lc);
+
+		if (mlc_key_overlap(draft->template, other->template))
+			ereport(ERROR,
+					(errcode(ERRCODE_DUPLICATE_OBJECT),
+					 errmsg("key template '%s' may give the same keys as '%s'", draft->key, other->key),
+					 errhint("Detach that one first, or use another prefix.")));
+	}
+}
+
+/* The sources of a tree, if changes of all their tables can be captured. */
+static List *
+checked_sources(MlcTree *tree, const MlcTemplate *template)
+{
+	List	   *sources = mlc_source_all(tree, template);
+	ListCell   *lc;
+
+	if (list_length(sources) > SOURCES_MAX)
+		ereport(ERROR,
+				(errcode(ERRCODE_STATEMENT_TOO_COMPLEX),
+				 errmsg("the query of a document has more than %d sources", SOURCES_MAX)));
+	foreach(lc, sources)
+	{
+		Relation	relation = relation_open(((MlcSource *) lfirst(lc))->relid, NoLock);
+
+		if (IsCatalogRelation(relation) ||
+			RelationGetNamespace(relation) == get_rel_namespace(mlc_rule_relid()))
+			ereport(ERROR,
+					(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+					 errmsg("the query of a document cannot read catalog \"%s\"",
+							RelationGetRelationName(relation))));
+		mlc_check_table(relation);
+		relation_close(relation, NoLock);
+	}
+	return sources;
+}
+
+static void
+check_owner(Oid relid, Oid role)
+{
+	if (!mlc_is_table_owner(relid, role))
+		aclcheck_error(ACLCHECK_NOT_OWNER, get_relkind_objtype(get_rel_relkind(relid)),
+					   get_rel_name(relid));
+}
+
+/* ---- sources as rules ---- */
+
+/* The names of the columns read; NIL where a change of any column counts. */
+static List *
+column_names(const MlcSource *source)
+{
+	List	   *names = NIL;
+
+	if (bms_is_member(0, source->columns) || bms_num_members(source->columns) > COLUMNS_MAX)
+		return NIL;
+	for (int attnum = 0; (attnum = bms_next_member(source->columns, attnum)) >= 0;)
+		names = lappend(names, get_attname(source->relid, attnum, false));
+	return names;
+}
+
+static char *
+sources_sql(List *sources)
+{
+	StringInfoData out;
+	ListCell   *lc;
+
+	initStringInfo(&out);
+	foreach(lc, sources)
+	{
+		MlcSource  *source = lfirst(lc);
+
+		appendStringInfo(&out, "%s(%u::oid, '%s', %s, %s, %s, nullif(%s, '{}'), %d, %s, %s)",
+						 out.len > 0 ? ", " : "", source->relid, source->reach,
+						 mlc_catalog_text(source->detail), mlc_catalog_text(source->key),
+						 mlc_catalog_text(source->filter), mlc_catalog_texts(column_names(source)),
+						 source->depth, mlc_catalog_relations(source->searched_tables),
+						 mlc_catalog_texts(source->searched_columns));
+	}
+	return psprintf("ARRAY[%s]::mlcache.document_source[]", out.data);
+}
+
+/* Does WAL tell the source's key as it was before a change? */
+static bool
+is_in_wal(const MlcSource *source)
+{
+	MlcKeyError error;
+	MlcRule		rule = {.relid = source->relid,.action = MLC_OP_INVALIDATE};
+	Relation	relation = relation_open(source->relid, NoLock);
+	bool		covered;
+
+	rule.template = mlc_key_parse_any(source->key, &error);
+	if (rule.template == NULL)
+		elog(ERROR, "invalid key template '%s': %s", source->key, error.detail);
+	covered = strcmp(source->reach, "all") == 0 || mlc_check_identity_covers(&rule, relation);
+	relation_close(relation, NoLock);
+	return covered;
+}
+
+/* Can a trigger pass over changes that WAL would have to report? */
+static bool
+is_selective(const MlcSource *source)
+{
+	Relation	relation = relation_open(source->relid, NoLock);
+	TupleDesc	desc = RelationGetDescr(relation);
+	bool		unread = false;
+
+	for (int i = 0; i < desc->natts; i++)
+		unread |= !TupleDescAttr(desc, i)->attisdropped && !bms_is_member(i + 1, source->columns);
+	relation_close(relation, NoLock);
+	return source->filter != NULL || (unread && column_names(source) != NIL);
+}
+
+static char *
+pick_capture(const MlcRule *rule, const MlcSource *source, const char *wish)
+{
+	bool		wanted = wish ? strcmp(wish, "trigger") == 0 : is_selective(source);
+
+	if (rule->consistency == MLC_STRONG && strcmp(source->reach, "column") != 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 errmsg("document '%s' cannot be strong", rule->key),
+				 errdetail("Table \"%s\" has the reach \"%s\", and only \"column\" names a key before the commit.",
+						   get_rel_name(source->relid), source->reach)));
+	return wanted || rule->consistency == MLC_STRONG || !is_in_wal(source) ? "trigger" : "wal";
+}
+
+/* The tables, as far as they still exist, that the document has rules on. */
+static List *
+watched_tables(int32 id)
+{
+	List	   *tables = NIL;
+	ListCell   *lc;
+
+	foreach(lc, mlc_rule_sources(id))
+	{
+		if (get_rel_name(((MlcRule *) lfirst(lc))->relid))
+			tables = list_append_unique_oid(tables, ((MlcRule *) lfirst(lc))->relid);
+	}
+	return tables;
+}
+
+/* Runs a statement that changes the rules of these tables. */
+static void
+change_rules(List *tables, const char *sql)
+{
+	MlcDisguise disguise;
+	ListCell   *lc;
+
+	list_sort(tables, list_oid_cmp);
+	foreach(lc, tables)
+	{
+		LockRelationOid(lfirst_oid(lc), ShareRowExclusiveLock);
+		(void) find_all_inheritors(lfirst_oid(lc), ShareRowExclusiveLock, NULL);
+	}
+	(void) mlc_catalog_run(sql);
+	CacheInvalidateRelcacheByRelid(mlc_rule_relid());
+	foreach(lc, tables)
+	{
+		/* Reading a partition key runs functions of the table's owner. */
+		mlc_disguise_put_on(&disguise, lfirst_oid(lc));
+		mlc_attach_fit_trigger(lfirst_oid(lc));
+		mlc_disguise_take_off(&disguise);
+	}
+}
+
+/* Stores the sources and makes a rule of each, in place of the old ones. */
+#define REPLACE_SOURCES \
+	"WITH d AS (UPDATE mlcache.document SET sources = %s, source_rules =" \
+	"    ARRAY(SELECT nextval('mlcache.rule_id_seq') FROM generate_series(1, %d))" \
+	"    WHERE rule = %d RETURNING *)," \
+	"  head AS (SELECT r.* FROM mlcache.rule r JOIN d ON r.id = d.rule)," \
+	"  gone AS (DELETE FROM mlcache.rule r USING head h WHERE r.loader = h.loader AND r.id <> h.id)" \
+	" INSERT INTO mlcache.rule (id, relation, key, action, consistency, capture, columns," \
+	"    loader, filter, on_unreachable, servers, secret)" \
+	" SELECT s.id, s.relation, s.key, 'invalidate', h.consistency, s.capture, s.columns, h.loader," \
+	"    CASE s.capture WHEN 'trigger' THEN s.filter END, h.on_unreachable, h.servers, " NEW_SECRET \
+	" FROM d, head h, unnest(d.source_rules, %s, d.sources) s (id, capture)"
+
+List *
+mlc_document_follow(const MlcRule *rule, MlcTree *tree, bool by_user)
+{
+	List	   *sources = checked_sources(tree, rule->template);
+	char	   *array = sources_sql(sources);
+	List	   *tables = watched_tables(rule->id);
+	List	   *captures = NIL;
+	char	  **row;
+	ListCell   *lc;
+
+	row = linitial(mlc_catalog_run(psprintf("UPDATE mlcache.document SET relations = %s, late_bound = '%d'"
+											" FROM pg_class c WHERE rule = %d AND c.oid = %u"
+											" RETURNING sources = %s, capture, c.relowner",
+											mlc_catalog_relations(lappend_oid(tree->relations, rule->relid)),
+											tree->late_bound, rule->id, rule->relid, array)));
+	if (strcmp(row[0], "t") == 0)
+		return sources;
+	foreach(lc, sources)
+	{
+		MlcSource  *source = lfirst(lc);
+
+		if (!list_member_oid(tables, source->relid) &&
+			!(by_user && mlc_is_table_owner(source->relid, GetUserId())))
+			check_owner(source->relid, atooid(row[2]));
+		tables = list_append_unique_oid(tables, source->relid);
+		captures = lappend(captures, pick_capture(rule, source, row[1]));
+	}
+	change_rules(tables, psprintf(REPLACE_SOURCES, array, list_length(sources), rule->id,
+								  mlc_catalog_texts(captures)));
+	return sources;
+}
+
+/* ---- attach and detach ---- */
+
+List *
+mlc_document_rules(void)
+{
+	List	   *rules = NIL;
+	ListCell   *lc;
+
+	foreach(lc, mlc_rule_all())
+	{
+		if (((MlcRule *) lfirst(lc))->document)
+			rules = lappend(rules, lfirst(lc));
+	}
+	return rules;
+}
+
+static MlcRule *
+rule_of(const char *key)
+{
+	ListCell   *lc;
+
+	foreach(lc, mlc_document_rules())
+	{
+		if (strcmp(((MlcRule *) lfirst(lc))->key, key) == 0)
+			return lfirst(lc);
+	}
+	ereport(ERROR,
+			(errcode(ERRCODE_UNDEFINED_OBJECT),
+			 errmsg("no query is attached as '%s'", key),
+			 errhint("SELECT key FROM mlcache.documents;")));
+}
+
+MlcTree *
+mlc_document_read(const MlcRule *rule)
+{
+	MlcTree    *tree = palloc0(sizeof(MlcTree));
+	List	   *named = mlc_catalog_run(psprintf("SELECT name::regclass::oid FROM mlcache.document"
+												 " LEFT JOIN unnest(reads) name ON true"
+												 " WHERE rule = %d AND reads IS NOT NULL", rule->id));
+	MlcDisguise disguise;
+	ListCell   *lc;
+
+	tree->has_ttl = rule->ttl > 0;
+	tree->has_reads = named != NIL;
+
+	/*
+	 * Names in the bodies of functions must mean what they mean to the
+	 * loader.
+	 */
+	mlc_access_put_on(&disguise, rule);
+	mlc_tree_add_query(tree, mlc_view_query(rule->relid));
+	foreach(lc, named)
+	{
+		char	  **row = lfirst(lc);
+
+		if (row[0])
+			mlc_tree_add_named(tree, atooid(row[0]));
+	}
+	mlc_disguise_take_off(&disguise);
+	return tree;
+}
+
+static List *
+sources_of_draft(const MlcDeclaration *declaration, const MlcDraft *draft)
+{
+	MlcTree		tree = {.has_ttl = declaration->rule.ttl > 0,.has_reads = declaration->has_reads,.is_draft = true};
+	List	   *sources;
+	ListCell   *lc;
+
+	mlc_tree_add_query(&tree, draft->query);
+	foreach(lc, declaration->reads)
+		mlc_tree_add_named(&tree, lfirst_oid(lc));
+	sources = checked_sources(&tree, draft->template);
+	if (sources == NIL)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("the query of a document must read a table"),
+				 errhint("mlcache.fetch() caches the result of any query.")));
+	return sources;
+}
+
+List *
+mlc_document_explain(const MlcDeclaration *declaration)
+{
+	return sources_of_draft(declaration, mlc_view_draft(declaration->rule.key, declaration->query));
+}
+
+/*
+ * The tables in reads are kept by name, which is how functions find them.  That
+ * there is no document must not be believed for longer than a document would.
+ */
+static void
+store(const MlcDeclaration *declaration, Oid view)
+{
+	const MlcAttach *rule = &declaration->rule;
+	int64		negative_ttl = rule->negative_ttl;
+	List	   *servers = NIL;
+
+	if (negative_ttl == 0 && rule->ttl < mlc_negative_ttl)
+		negative_ttl = rule->ttl;
+	for (int i = 0; i < rule->nservers; i++)
+		servers = lappend(servers, rule->servers[i]);
+	(void) mlc_catalog_run(psprintf("WITH d AS (INSERT INTO mlcache.document (rule, query, shape, capture, reads)"
+									"  VALUES (nextval('mlcache.rule_id_seq'), %s, %s, %s, %s::text[]) RETURNING rule)"
+									" INSERT INTO mlcache.rule (id, relation, key, action, consistency, capture,"
+									"  ttl, negative_ttl, stale, loader, on_unreachable, servers, secret)"
+									" SELECT rule, %u::oid, %s, %s, %s, 'wal', nullif(%lld, 0), nullif(%lld, 0),"
+									"  nullif(%lld, 0), '" MLC_RULE_DOCUMENT "' || rule, %s, nullif(%s, '{}'), "
+									NEW_SECRET " FROM d",
+									mlc_catalog_text(declaration->query),
+									mlc_catalog_text(declaration->shape),
+									mlc_catalog_text(rule->capture),
+									declaration->has_reads ? mlc_catalog_relations(declaration->reads) : "NULL",
+									view, mlc_catalog_text(rule->key), mlc_catalog_text(rule->action),
+									mlc_catalog_text(rule->consistency), (long long) rule->ttl,
+									(long long) negative_ttl, (long long) rule->stale,
+									mlc_catalog_text(rule->on_unreachable), mlc_catalog_texts(servers)));
+}
+
+List *
+mlc_document_attach(const MlcDeclaration *declaration)
+{
+	MlcAttach	attach = declaration->rule;
+	MlcDraft   *draft;
+	List	   *sources;
+	List	   *tables = NIL;
+	MlcRule    *rule;
+	MlcObstacle obstacle;
+	ListCell   *lc;
+
+	mlc_segment_require();
+	PreventCommandIfReadOnly("attach_query()");
+	check_options(&attach);
+	draft = mlc_view_draft(attach.key, declaration->query);
+	foreach(lc, sources_of_draft(declaration, draft))
+	{
+		attach.relid = ((MlcSource *) lfirst(lc))->relid;
+		check_owner(attach.relid, GetUserId());
+		tables = lappend_oid(tables, attach.relid);
+	}
+	mlc_ready_servers(attach.servers, attach.nservers, attach.key);
+	mlc_attach_await_slot(&attach);
+	LockRelationOid(mlc_catalog_relid(), ShareRowExclusiveLock);
+	LockRelationOid(mlc_rule_relid(), ShareUpdateExclusiveLock);
+	check_key_is_free(draft);
+	store(declaration, mlc_view_create(draft, declaration->shape));
+	rule = rule_of(attach.key);
+	mlc_succession_rule_stored(rule);
+	mlc_listing_attach(rule);
+	mlc_access_hand_over(rule, tables);
+	sources = mlc_document_follow(rule, mlc_document_read(rule), true);
+	CommandCounterIncrement();
+	if ((obstacle = mlc_access_obstacle(rule)).detail != NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("permission denied for document '%s'", rule->key),
+				 errdetail("%s", obstacle.detail), errhint("%s", obstacle.advice)));
+	mlc_server_check_rule(rule);
+	foreach(lc, rule->consistency == MLC_STRONG ? sources : NIL)
+		(void) mlc_firing_mend(((MlcSource *) lfirst(lc))->relid, MLC_FIRING_ALL);
+	mlc_capacity_warn();
+	return sources;
+}
+
+void
+mlc_document_forget(const MlcRule *rule)
+{
+	int32		id = rule->id;
+
+	mlc_listing_detach(rule);
+	mlc_detached_add(rule);
+	change_rules(watched_tables(id),
+				 psprintf("WITH d AS (DELETE FROM mlcache.document WHERE rule = %d)"
+						  " DELETE FROM mlcache.rule WHERE loader = '" MLC_RULE_DOCUMENT "%d'", id, id));
+}
+
+static MlcRule *
+detachable(const char *key)
+{
+	MlcRule    *rule = rule_of(key);
+
+	if (!mlc_access_may_detach(rule, GetUserId()))
+		check_owner(rule->relid, GetUserId());
+	return rule;
+}
+
+void
+mlc_document_detach(const char *key)
+{
+	ObjectAddress view;
+	MlcRule    *rule;
+
+	/*
+	 * Who may not detach gets no lock, and the lock may have to be waited
+	 * for.
+	 */
+	(void) detachable(key);
+	LockRelationOid(mlc_catalog_relid(), ShareRowExclusiveLock);
+	rule = detachable(key);
+
+	/* Readers lock the view before the tables. */
+	LockRelationOid(rule->relid, AccessExclusiveLock);
+	mlc_document_forget(rule);
+	ObjectAddressSet(view, RelationRelationId, rule->relid);
+	performDeletion(&view, DROP_RESTRICT, 0);
+}

@@ -1,0 +1,149 @@
+/*-------------------------------------------------------------------------
+ *
+ * ddl/firing.c
+ *	  Keeping the capture trigger of a table firing.
+ *
+ * Fixtures and pg_restore disable all triggers of a table, and enabling them again
+ * leaves ours firing on the origin only.  A strong rule cannot do without its
+ * trigger for a single commit, so there the statement is undone at once.  Other
+ * rules can, since decoding purges a rule whose trigger was silent.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/htup_details.h"
+#include "access/table.h"
+#include "access/xact.h"
+#include "base/fault.h"
+#include "catalog/indexing.h"
+#include "catalog/objectaddress.h"
+#include "catalog/pg_inherits.h"
+#include "catalog/pg_trigger.h"
+#include "commands/trigger.h"
+#include "ddl/attach.h"
+#include "ddl/firing.h"
+#include "rule/bind.h"
+#include "rule/disguise.h"
+#include "storage/lmgr.h"
+#include "utils/inval.h"
+#include "utils/lsyscache.h"
+#include "utils/rel.h"
+
+bool
+mlc_firing_is_needed(Oid relid, bool *strong)
+{
+	List	   *rules = mlc_rule_with_ancestors(relid);
+	bool		needed = false;
+	ListCell   *lc;
+
+	*strong = false;
+	foreach(lc, get_rel_relkind(relid) == RELKIND_VIEW ? NIL : rules)
+	{
+		MlcRule    *rule = lfirst(lc);
+
+		needed |= rule->capture == MLC_CAPTURE_TRIGGER;
+		*strong |= rule->consistency == MLC_STRONG;
+	}
+	return needed;
+}
+
+static void
+fire_always(Relation relation, Oid trigger)
+{
+	Relation	catalog = table_open(TriggerRelationId, RowExclusiveLock);
+	HeapTuple	tuple = get_catalog_object_by_oid(catalog, Anum_pg_trigger_oid, trigger);
+
+	((Form_pg_trigger) GETSTRUCT(tuple))->tgenabled = TRIGGER_FIRES_ALWAYS;
+	CatalogTupleUpdate(catalog, &tuple->t_self, tuple);
+	table_close(catalog, RowExclusiveLock);
+	CacheInvalidateRelcache(relation);
+	CommandCounterIncrement();
+}
+
+static bool
+is_to_mend(char state, bool strong, MlcFiringMend how)
+{
+	if (state == TRIGGER_FIRES_ALWAYS || (state == '\0' && how == MLC_FIRING_STATES))
+		return false;
+	return strong || state == TRIGGER_FIRES_ON_ORIGIN || how == MLC_FIRING_ALL;
+}
+
+/* *undone is set if it had been turned off. */
+static bool
+mend(Relation relation, bool strong, MlcFiringMend how, bool *undone)
+{
+	Oid			trigger = InvalidOid;
+	MlcDisguise disguise;
+
+	if (!is_to_mend(mlc_bind_trigger_state(relation, NULL), strong, how))
+		return false;
+	LockRelation(relation, ShareRowExclusiveLock);
+	*undone |= mlc_bind_trigger_state(relation, &trigger) != TRIGGER_FIRES_ON_ORIGIN;
+	if (OidIsValid(trigger))
+	{
+		fire_always(relation, trigger);
+		return true;
+	}
+	mlc_disguise_put_on(&disguise, RelationGetRelid(relation));
+	mlc_attach_renew_trigger(relation);
+	mlc_disguise_take_off(&disguise);
+	return true;
+}
+
+int
+mlc_firing_mend(Oid relid, MlcFiringMend how)
+{
+	int			mended = 0;
+	bool		undone = false;
+	ListCell   *lc;
+
+	if (!OidIsValid(relid) || MLC_FAULT_SKIP("trigger-mend"))
+		return 0;
+	foreach(lc, find_all_inheritors(relid, NoLock, NULL))
+	{
+		Relation	relation;
+		bool		strong;
+
+		if (!mlc_firing_is_needed(lfirst_oid(lc), &strong))
+			continue;
+		relation = table_open(lfirst_oid(lc), AccessShareLock);
+		mended += mend(relation, strong, how, &undone);
+		table_close(relation, NoLock);
+	}
+	if (undone && how != MLC_FIRING_ALL)
+		ereport(WARNING,
+				(errcode(ERRCODE_WARNING),
+				 errmsg("the capture trigger of \"%s\" stays on, because a strong cache rule needs it",
+						get_rel_name(relid)),
+				 errhint("To write without Redis, call mlcache.disable() or detach the rule.")));
+	return mended;
+}
+
+Oid
+mlc_firing_find_silent(Oid relid)
+{
+	Relation	relation;
+	List	   *partitions = NIL;
+	Oid			silent = InvalidOid;
+	ListCell   *lc;
+
+	if (!ConditionalLockRelationOid(relid, AccessShareLock))
+		return InvalidOid;
+	relation = try_table_open(relid, NoLock);
+	if (relation)
+	{
+		if (relation->rd_rel->relkind != RELKIND_VIEW &&
+			mlc_bind_trigger_state(relation, NULL) != TRIGGER_FIRES_ALWAYS)
+			silent = relid;
+		partitions = find_inheritance_children(relid, NoLock);
+		table_close(relation, NoLock);
+	}
+	UnlockRelationOid(relid, AccessShareLock);
+	foreach(lc, partitions)
+	{
+		if (!OidIsValid(silent))
+			silent = mlc_firing_find_silent(lfirst_oid(lc));
+	}
+	return silent;
+}

@@ -1,0 +1,32 @@
+/*-------------------------------------------------------------------------
+ *
+ * ddl/firing.h
+ *	  Keeping the capture trigger of a table firing.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_DDL_FIRING_H
+#define MLC_DDL_FIRING_H
+
+#include "postgres.h"
+
+typedef enum MlcFiringMend
+{
+	MLC_FIRING_STATES,			/* after ALTER TABLE: makes no trigger */
+	MLC_FIRING_STRONG,			/* also makes one that a strong rule lacks */
+	MLC_FIRING_ALL				/* makes and enables those of all rules */
+} MlcFiringMend;
+
+/* Puts the triggers of a table and its partitions right; returns how many. */
+extern int	mlc_firing_mend(Oid relid, MlcFiringMend how);
+
+/*
+ * The first of a table and its partitions whose trigger does not always fire,
+ * or InvalidOid.  Passes over those that it would have to wait for.
+ */
+extern Oid	mlc_firing_find_silent(Oid relid);
+
+/* Does a rule of the table, or of one that it is a partition of, need it? */
+extern bool mlc_firing_is_needed(Oid relid, bool *strong);
+
+#endif							/* MLC_DDL_FIRING_H */

@@ -1,0 +1,267 @@
+/*-------------------------------------------------------------------------
+ *
+ * ddl/holder.c
+ *	  Making and dropping the functions that hold loaders and filters.
+ *
+ * A holder (see rule/bound.c) belongs to the owner of the extension, but is no
+ * member of it, since dumps leave members out.  It goes by itself when its table
+ * or the extension is dropped, and keeps anything else that it uses from being
+ * dropped without CASCADE.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "base/compat.h"
+#include "catalog/dependency.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_extension.h"
+#include "catalog/pg_language.h"
+#include "catalog/pg_proc.h"
+#include "catalog/pg_type.h"
+#include "commands/comment.h"
+#include "commands/extension.h"
+#include "ddl/attach.h"
+#include "ddl/depend.h"
+#include "ddl/holder.h"
+#include "storage/lmgr.h"
+#include "utils/builtins.h"
+#include "utils/guc.h"
+#include "utils/lsyscache.h"
+#include "utils/resowner.h"
+
+/* A loader or filter while its table is altered. */
+typedef struct Aside
+{
+	MlcRule    *rule;
+	MlcBoundKind kind;
+	char	   *text;
+} Aside;
+
+static void
+drop_function(Oid function)
+{
+	ObjectAddress address;
+
+	if (!OidIsValid(function))
+		return;
+	ObjectAddressSet(address, ProcedureRelationId, function);
+	performDeletion(&address, DROP_RESTRICT, PERFORM_DELETION_INTERNAL);
+	CommandCounterIncrement();
+}
+
+void
+mlc_holder_drop(const MlcRule *rule)
+{
+	drop_function(mlc_bound_function(rule, MLC_BOUND_LOADER));
+	drop_function(mlc_bound_function(rule, MLC_BOUND_FILTER));
+}
+
+void
+mlc_holder_adopt(Oid function)
+{
+	MlcHolder	holder;
+	ObjectAddress self;
+	ObjectAddress table;
+
+	if (!mlc_bound_identify(function, &holder))
+		return;
+	ObjectAddressSet(self, ProcedureRelationId, function);
+	ObjectAddressSet(table, RelationRelationId, holder.relid);
+	deleteDependencyRecordsForClass(ProcedureRelationId, function,
+									RelationRelationId, DEPENDENCY_AUTO);
+	recordDependencyOn(&self, &table, DEPENDENCY_AUTO);
+	mlc_attach_forget(holder.relid);
+	CommandCounterIncrement();
+}
+
+void
+mlc_holder_adopt_all(const MlcRule *rule)
+{
+	mlc_holder_adopt(mlc_bound_function(rule, MLC_BOUND_LOADER));
+	mlc_holder_adopt(mlc_bound_function(rule, MLC_BOUND_FILTER));
+}
+
+static void
+create(const MlcBoundSource *source, Query *query)
+{
+	const MlcHolder *holder = &source->holder;
+	int			nargs = holder->kind == MLC_BOUND_LOADER ? source->nargs : 0;
+	Oid			types[MLC_KEY_MAX_COLUMNS + 1];
+	ObjectAddress self;
+	ObjectAddress extension;
+
+	memcpy(types, source->types, sizeof(Oid) * nargs);
+	types[nargs] = get_rel_type_id(holder->relid);
+	self = MLC_PROCEDURE_CREATE(mlc_bound_name(holder->rule, holder->kind),
+								get_namespace_oid("mlcache", false), false, false,
+								VOIDOID, mlc_rule_owner(), SQLlanguageId, InvalidOid,
+								"", NULL, (Node *) list_make1(list_make1(query)),
+								PROKIND_FUNCTION, false, false, false,
+								PROVOLATILE_STABLE, PROPARALLEL_UNSAFE,
+								buildoidvector(types, nargs + 1));
+	CommandCounterIncrement();
+
+	/* Within the script of an extension it has become a member. */
+	deleteDependencyRecordsForClass(ProcedureRelationId, self.objectId,
+									ExtensionRelationId, DEPENDENCY_EXTENSION);
+	ObjectAddressSet(extension, ExtensionRelationId, get_extension_oid("mlcache", false));
+	recordDependencyOn(&self, &extension, DEPENDENCY_AUTO_EXTENSION);
+	CreateComments(self.objectId, ProcedureRelationId, 0,
+				   psprintf("holds the %s of cache rule %d; see mlcache.rules",
+							mlc_bound_kind_name(holder->kind), holder->rule));
+	mlc_holder_adopt(self.objectId);
+}
+
+void
+mlc_holder_bind(const MlcRule *rule, MlcBoundKind kind)
+{
+	MlcBoundSource *source = mlc_bound_source(rule, kind);
+
+	create(source, mlc_bound_parse(source));
+}
+
+bool
+mlc_holder_is_missing(const MlcRule *rule, MlcBoundKind kind)
+{
+	return !rule->document && mlc_bound_text(rule, kind) &&
+		!OidIsValid(mlc_bound_function(rule, kind));
+}
+
+void
+mlc_holder_lock(void)
+{
+	LockDatabaseObject(ProcedureRelationId, InvalidOid, 0, ExclusiveLock);
+}
+
+static bool
+try_bind(const MlcRule *rule, MlcBoundKind kind, int elevel, bool patient)
+{
+	MemoryContext context = CurrentMemoryContext;
+	ResourceOwner owner = CurrentResourceOwner;
+	ErrorData  *volatile error = NULL;
+
+	BeginInternalSubTransaction(NULL);
+	MemoryContextSwitchTo(context);
+	PG_TRY();
+	{
+		int			nestlevel = NewGUCNestLevel();
+
+		/* The workers of a parallel restore must not deadlock over this. */
+		if (!patient)
+			(void) set_config_option("lock_timeout", "100", PGC_USERSET,
+									 PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+		mlc_holder_lock();
+		mlc_holder_bind(rule, kind);
+		AtEOXact_GUC(true, nestlevel);
+		ReleaseCurrentSubTransaction();
+	}
+	PG_CATCH();
+	{
+		MemoryContextSwitchTo(context);
+		error = CopyErrorData();
+		FlushErrorState();
+		RollbackAndReleaseCurrentSubTransaction();
+	}
+	PG_END_TRY();
+	MemoryContextSwitchTo(context);
+	CurrentResourceOwner = owner;
+	if (error == NULL)
+		return true;
+	if (error->sqlerrcode == ERRCODE_QUERY_CANCELED)
+		ReThrowError(error);
+	ereport(elevel,
+			(errcode(error->sqlerrcode),
+			 errmsg("the %s of cache rule '%s' cannot be bound: %s",
+					mlc_bound_kind_name(kind), rule->key, error->message),
+			 errhint("Provide what it needs and call mlcache.repair_rules(), or detach it.")));
+	return false;
+}
+
+int
+mlc_holder_bind_missing(int elevel, bool patient)
+{
+	int			bound = 0;
+	ListCell   *lc;
+
+	foreach(lc, mlc_rule_every())
+	{
+		MlcRule    *rule = lfirst(lc);
+
+		for (int kind = MLC_BOUND_LOADER; kind <= MLC_BOUND_FILTER; kind++)
+			if (mlc_holder_is_missing(rule, kind))
+				bound += try_bind(rule, kind, elevel, patient);
+	}
+	return bound;
+}
+
+List *
+mlc_holder_of_relation(Oid relid)
+{
+	List	   *functions = NIL;
+	ListCell   *lc;
+
+	foreach(lc, mlc_depend_on(RelationRelationId, relid))
+	{
+		ObjectAddress *object = lfirst(lc);
+		MlcHolder	holder;
+
+		if (object->classId == ProcedureRelationId &&
+			mlc_bound_identify(object->objectId, &holder))
+			functions = list_append_unique_oid(functions, object->objectId);
+	}
+	return functions;
+}
+
+List *
+mlc_holder_set_aside(List *relids)
+{
+	List	   *functions = NIL;
+	List	   *all = NIL;
+	ListCell   *lc;
+
+	foreach(lc, relids)
+		functions = list_concat_unique_oid(functions, mlc_holder_of_relation(lfirst_oid(lc)));
+	foreach(lc, functions)
+	{
+		Aside	   *aside = palloc(sizeof(Aside));
+
+		/* A dump of the schema alone leaves holders without rules. */
+		aside->rule = mlc_holder_rule(lfirst_oid(lc), &aside->kind);
+		if (aside->rule)
+		{
+			aside->text = mlc_bound_deparse(aside->rule, mlc_bound_query(aside->rule, aside->kind));
+			all = lappend(all, aside);
+		}
+		drop_function(lfirst_oid(lc));
+	}
+	return all;
+}
+
+void
+mlc_holder_put_back(List *aside)
+{
+	ListCell   *lc;
+
+	foreach(lc, aside)
+	{
+		Aside	   *one = lfirst(lc);
+		MlcBoundSource *source = mlc_bound_source(one->rule, one->kind);
+
+		create(source, mlc_bound_reparse(source, one->text));
+	}
+}
+
+MlcRule *
+mlc_holder_rule(Oid function, MlcBoundKind *kind)
+{
+	MlcHolder	holder;
+	MlcRule    *rule;
+
+	if (!mlc_bound_identify(function, &holder))
+		return NULL;
+	*kind = holder.kind;
+	rule = mlc_rule_read(holder.rule);
+	return rule && rule->relid == holder.relid && mlc_bound_text(rule, *kind) ? rule : NULL;
+}

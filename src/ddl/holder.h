@@ -1,0 +1,52 @@
+/*-------------------------------------------------------------------------
+ *
+ * ddl/holder.h
+ *	  Making and dropping the functions that hold loaders and filters.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_DDL_HOLDER_H
+#define MLC_DDL_HOLDER_H
+
+#include "postgres.h"
+
+#include "rule/bound.h"
+
+/* Binds the text of the rule's loader or filter; raises what parsing raises. */
+extern void mlc_holder_bind(const MlcRule *rule, MlcBoundKind kind);
+
+/*
+ * Binds what is not bound yet of all rules, and returns how many texts that
+ * were.  A text that cannot be bound is reported at elevel and stays as it is.
+ * Unless patient, that includes one whose tables somebody else has locked.
+ */
+extern int	mlc_holder_bind_missing(int elevel, bool patient);
+
+/* Has the rule a text of this kind that is yet to be bound? */
+extern bool mlc_holder_is_missing(const MlcRule *rule, MlcBoundKind kind);
+
+/* Keeps two workers of a restore from making the same holder. */
+extern void mlc_holder_lock(void);
+
+/* Drops the rule's holders. */
+extern void mlc_holder_drop(const MlcRule *rule);
+
+/* The holders that depend on a relation, as a list of Oids. */
+extern List *mlc_holder_of_relation(Oid relid);
+
+/* The rule whose loader or filter the function holds, or NULL. */
+extern MlcRule *mlc_holder_rule(Oid function, MlcBoundKind *kind);
+
+/* Makes a holder go with its table.  A dump cannot express that. */
+extern void mlc_holder_adopt(Oid function);
+extern void mlc_holder_adopt_all(const MlcRule *rule);
+
+/*
+ * PostgreSQL refuses to change the type of a column that a function body uses.
+ * The first of these drops the holders that depend on the relations, which are
+ * locked.  The second makes them again, or raises if they no longer fit.
+ */
+extern List *mlc_holder_set_aside(List *relids);
+extern void mlc_holder_put_back(List *aside);
+
+#endif							/* MLC_DDL_HOLDER_H */

@@ -1,0 +1,278 @@
+/*-------------------------------------------------------------------------
+ *
+ * ddl/merge_ddl.c
+ *	  What DDL and TRUNCATE mean for merge rules and queued changes.
+ *
+ * The merge rules are noted before a statement and compared after it.  A renamed
+ * column keeps its rule and answers to its old name, too, since changes that use
+ * the old name may be in Redis.  TRUNCATE drops the queued changes of its rows, as
+ * it would have dropped their effect.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "base/compat.h"
+#include "base/list.h"
+#include "base/subxact.h"
+#include "catalog/namespace.h"
+#include "catalog/objectaccess.h"
+#include "catalog/pg_class.h"
+#include "ddl/declare.h"
+#include "ddl/merge_ddl.h"
+#include "merge/owner.h"
+#include "merge/removal.h"
+#include "merge/uninstall.h"
+#include "merge/value.h"
+#include "merge/write.h"
+#include "miscadmin.h"
+#include "rule/disguise.h"
+#include "rule/spi.h"
+#include "storage/lmgr.h"
+#include "tcop/utility.h"
+#include "utils/lsyscache.h"
+#include "utils/syscache.h"
+
+/* A merging column before the statement, which may outlast the transaction. */
+typedef struct NotedColumn
+{
+	int32		rule;
+	Oid			relid;
+	AttrNumber	attnum;
+	Oid			type;
+	char	   *name;
+} NotedColumn;
+
+typedef struct MergeStatement
+{
+	MemoryContext context;
+	List	   *columns;
+	List	   *truncated;
+} MergeStatement;
+
+/* Finds out whether a key belongs to a partition. */
+typedef struct PartitionTest
+{
+	const MlcMergeTable *table;
+	MlcRemovalBounds *bounds;
+	const char *key;
+	bool		inside;
+} PartitionTest;
+
+static MergeStatement *current = NULL;
+static object_access_hook_type prev_object_access = NULL;
+static ProcessUtility_hook_type prev_process_utility = NULL;
+
+static List *
+note_columns(void)
+{
+	List	   *columns = NIL;
+	ListCell   *lc;
+
+	foreach(lc, mlc_merge_tables())
+	{
+		MlcMergeTable *table = lfirst(lc);
+
+		for (int i = 0; i < table->ncolumns; i++)
+		{
+			NotedColumn *noted = palloc(sizeof(NotedColumn));
+
+			noted->rule = table->rule->id;
+			noted->relid = table->rule->relid;
+			noted->attnum = table->columns[i].attnum;
+			noted->type = table->columns[i].type;
+			noted->name = pstrdup(table->columns[i].name);
+			columns = lappend(columns, noted);
+		}
+	}
+	return columns;
+}
+
+static void
+rename_column(const NotedColumn *noted, const char *name)
+{
+	const char *sql =
+	"WITH r (id, rel, was, now) AS (VALUES (%d, %u::oid, %s, %s)),"
+	" c AS (UPDATE mlcache.merge_column SET name = now, former = array_remove(former, was) || was"
+	"  FROM r WHERE rule = id AND name = was),"
+	" q AS (UPDATE mlcache.merge_queue SET columns = array_replace(columns, was, now)"
+	"  FROM r WHERE rule = id AND was = ANY (columns)),"
+	" j AS (UPDATE mlcache.merge_rejected SET columns = array_replace(columns, was, now)"
+	"  FROM r WHERE relation = rel AND was = ANY (columns))"
+	" UPDATE mlcache.merge_conflict SET column_name = now FROM r WHERE relation = rel AND column_name = was";
+
+	(void) mlc_catalog_run(psprintf(sql, noted->rule, noted->relid,
+									mlc_catalog_text(noted->name), mlc_catalog_text(name)));
+	CommandCounterIncrement();
+}
+
+static void
+follow_column(const NotedColumn *noted)
+{
+	char	   *name = get_attname(noted->relid, noted->attnum, true);
+	MlcMergeTable *table;
+	MlcMergeColumn *column;
+
+	if (name && strcmp(name, noted->name) != 0 && SearchSysCacheExistsAttName(noted->relid, name))
+		rename_column(noted, name);
+	table = mlc_merge_table_of_rule(noted->rule);
+	column = table && name ? mlc_merge_column(table, name) : NULL;
+	if (column == NULL)
+		mlc_declare_forget(noted->rule, noted->relid, noted->name);
+	else if (column->type != noted->type)
+		mlc_value_require_fit(column);
+}
+
+static void
+test_key(void *arg)
+{
+	PartitionTest *test = arg;
+	Datum		values[MLC_KEY_MAX_COLUMNS];
+
+	(void) mlc_value_key(test->table, test->key, values);
+	test->inside = mlc_removal_covers(test->bounds, values);
+}
+
+/* A key that cannot be read stays, to be rejected. */
+static bool
+is_in_partition(const MlcChange *change, void *arg)
+{
+	PartitionTest *test = arg;
+
+	test->key = change->key;
+	return mlc_attempt(test_key, test) == NULL && test->inside;
+}
+
+static void
+truncate_partition(const MlcMergeTable *table, Oid relid)
+{
+	PartitionTest test = {.table = table};
+	MlcQueueTake take = {.rule = table->rule->id,.filter = is_in_partition,.arg = &test};
+	MlcDisguise disguise;
+
+	mlc_owner_put_on(&disguise, table);
+	test.bounds = mlc_removal_bounds(table, relid);
+	mlc_write_drain(&take, false);
+	mlc_disguise_take_off(&disguise);
+}
+
+static void
+follow(const MergeStatement *statement)
+{
+	ListCell   *lc;
+
+	CommandCounterIncrement();
+	if (!OidIsValid(mlc_merge_relid("merge_column")))
+		return;
+	foreach(lc, statement->columns)
+		follow_column(lfirst(lc));
+	foreach(lc, statement->truncated)
+	{
+		MlcMergeTable *table = mlc_merge_table_of_relation(lfirst_oid(lc));
+		MlcQueueTake take = {.rule = table ? table->rule->id : 0};
+
+		if (table && table->rule->relid == lfirst_oid(lc))
+			mlc_write_drain(&take, false);
+		else if (table && !list_member_oid(statement->truncated, table->rule->relid))
+			truncate_partition(table, lfirst_oid(lc));
+		else
+			continue;
+		mlc_removal_note_truncate(table, lfirst_oid(lc));
+	}
+}
+
+/* owned is the table that the statement needs the role to own. */
+static void
+flush_for_partition(RangeVar *partition, RangeVar *owned)
+{
+	Oid			relid = RangeVarGetRelid(partition, NoLock, true);
+	Oid			owned_id = RangeVarGetRelid(owned, NoLock, true);
+	MlcMergeTable *table = OidIsValid(relid) && OidIsValid(owned_id) ? mlc_merge_table_of_relation(relid) : NULL;
+
+	if (table == NULL || table->rule->relid == relid || !mlc_is_table_owner(owned_id, GetUserId()))
+		return;
+	mlc_write_close(table);
+	(void) mlc_flush_await(MLC_WRITE_PATIENCE);
+	LockRelationOid(table->rule->relid, AccessExclusiveLock);
+	mlc_write_flush(table);
+}
+
+/* Changes must reach a partition before it leaves, or they would make rows in another. */
+static void
+flush_for_partitions(Node *statement)
+{
+	if (IsA(statement, DropStmt) && ((DropStmt *) statement)->removeType == OBJECT_TABLE)
+	{
+		foreach_ptr(List, name, ((DropStmt *) statement)->objects)
+			flush_for_partition(makeRangeVarFromNameList(name), makeRangeVarFromNameList(name));
+	}
+	else if (IsA(statement, AlterTableStmt))
+	{
+		foreach_ptr(AlterTableCmd, command, ((AlterTableStmt *) statement)->cmds)
+			if (command->subtype == AT_DetachPartition && !((PartitionCmd *) command->def)->concurrent)
+			flush_for_partition(((PartitionCmd *) command->def)->name, ((AlterTableStmt *) statement)->relation);
+	}
+}
+
+static void
+object_access(ObjectAccessType access, Oid classid, Oid objectid, int subid, void *arg)
+{
+	if (prev_object_access)
+		prev_object_access(access, classid, objectid, subid, arg);
+	if (current && access == OAT_TRUNCATE)
+	{
+		MemoryContext old = MemoryContextSwitchTo(current->context);
+
+		current->truncated = list_append_unique_oid(current->truncated, objectid);
+		MemoryContextSwitchTo(old);
+	}
+}
+
+static void
+process_utility(PlannedStmt *pstmt, const char *query, bool read_only,
+				ProcessUtilityContext context, ParamListInfo params,
+				QueryEnvironment *env, DestReceiver *dest, QueryCompletion *qc)
+{
+	NodeTag		tag = nodeTag(pstmt->utilityStmt);
+	MergeStatement statement = {.context = CurrentMemoryContext};
+	MergeStatement *outer = current;
+	bool		finishes = tag == T_TransactionStmt &&
+	((TransactionStmt *) pstmt->utilityStmt)->kind == TRANS_STMT_COMMIT_PREPARED;
+
+	if ((tag == T_DropStmt || tag == T_DropOwnedStmt) && !IsBinaryUpgrade)
+		mlc_merge_uninstall(pstmt->utilityStmt);
+	if ((tag == T_AlterTableStmt || tag == T_RenameStmt || tag == T_DropStmt ||
+		 tag == T_DropOwnedStmt || tag == T_TruncateStmt) && !IsBinaryUpgrade)
+		statement.columns = note_columns();
+	if (statement.columns == NIL)
+	{
+		prev_process_utility(pstmt, query, read_only, context, params, env, dest, qc);
+		if (finishes)
+			mlc_stamp_note_finished();
+		return;
+	}
+	if (mlc_shared && !XactReadOnly)
+		flush_for_partitions(pstmt->utilityStmt);
+	current = &statement;
+	PG_TRY();
+	{
+		prev_process_utility(pstmt, query, read_only, context, params, env, dest, qc);
+		follow(&statement);
+	}
+	PG_FINALLY();
+	{
+		current = outer;
+	}
+	PG_END_TRY();
+}
+
+void
+mlc_merge_ddl_init(void)
+{
+	prev_process_utility = ProcessUtility_hook ? ProcessUtility_hook : standard_ProcessUtility;
+	ProcessUtility_hook = process_utility;
+	prev_object_access = object_access_hook;
+	object_access_hook = object_access;
+	mlc_removal_init();
+}

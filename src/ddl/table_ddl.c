@@ -1,0 +1,344 @@
+/*-------------------------------------------------------------------------
+ *
+ * ddl/table_ddl.c
+ *	  What DDL on a table means for its rules.
+ *
+ * ddl/altered.c says what a statement has changed.  From that follow the rules
+ * that must still fit their tables, and those whose entries go with the commit.  A
+ * partition that comes or goes without rows changes no entry.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/sysattr.h"
+#include "access/table.h"
+#include "access/tableam.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_inherits.h"
+#include "commit/xact.h"
+#include "ddl/altered.h"
+#include "ddl/attach.h"
+#include "ddl/check.h"
+#include "ddl/depend.h"
+#include "ddl/firing.h"
+#include "ddl/identity.h"
+#include "ddl/table_ddl.h"
+#include "miscadmin.h"
+#include "optimizer/optimizer.h"
+#include "rule/bind.h"
+#include "rule/bound.h"
+#include "rule/hint.h"
+#include "utils/lsyscache.h"
+#include "utils/rel.h"
+#include "utils/snapmgr.h"
+
+/* Rules, each of them once. */
+typedef struct RuleSet
+{
+	List	   *rules;
+	Bitmapset  *ids;
+} RuleSet;
+
+/* What is to be done after a statement. */
+typedef struct DdlOutcome
+{
+	RuleSet		check;
+	RuleSet		purge;
+} DdlOutcome;
+
+/* The rule on the view of a document is left to ddl/document_ddl.c. */
+static void
+add_rules(RuleSet *set, List *rules)
+{
+	ListCell   *lc;
+
+	foreach(lc, rules)
+	{
+		MlcRule    *rule = lfirst(lc);
+
+		if (rule->document == rule->id || bms_is_member(rule->id, set->ids))
+			continue;
+		set->ids = bms_add_member(set->ids, rule->id);
+		set->rules = lappend(set->rules, rule);
+	}
+}
+
+/* Rules of the table, of what it is a partition of, and of its descendants. */
+static List *
+rules_around(Oid relid)
+{
+	RuleSet		set = {0};
+	ListCell   *lc;
+
+	add_rules(&set, mlc_rule_with_ancestors(relid));
+	foreach(lc, find_all_inheritors(relid, NoLock, NULL))
+		add_rules(&set, mlc_rule_of_table(lfirst_oid(lc)));
+	return set.rules;
+}
+
+static bool
+leaf_has_rows(Oid relid, Snapshot snapshot)
+{
+	Relation	relation = table_open(relid, AccessShareLock);
+	bool		found = relation->rd_rel->relkind != RELKIND_PARTITIONED_TABLE;
+
+	if (relation->rd_rel->relkind == RELKIND_RELATION && !RELATION_IS_OTHER_TEMP(relation))
+	{
+		TupleTableSlot *slot = table_slot_create(relation, NULL);
+		TableScanDesc scan = table_beginscan(relation, snapshot, 0, NULL);
+
+		found = table_scan_getnextslot(scan, ForwardScanDirection, slot);
+		table_endscan(scan);
+		ExecDropSingleTupleTableSlot(slot);
+	}
+	table_close(relation, NoLock);
+	return found;
+}
+
+/* The caller keeps writers out.  Rows that were deleted have had their events. */
+static bool
+has_rows(Oid relid)
+{
+	List	   *tree = find_all_inheritors(relid, AccessShareLock, NULL);
+	Snapshot	snapshot = RegisterSnapshot(GetLatestSnapshot());
+	bool		found = false;
+
+	for (int i = 0; !found && i < list_length(tree); i++)
+		found = leaf_has_rows(list_nth_oid(tree, i), snapshot);
+	UnregisterSnapshot(snapshot);
+	return found;
+}
+
+static void
+refuse_column(const MlcRule *rule, const char *name)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_DEPENDENT_OBJECTS_STILL_EXIST),
+			 errmsg("column \"%s\" of table \"%s\" is used by cache rule '%s'",
+					name, get_rel_name(rule->relid), rule->key),
+			 errhint("%s Then change the table, and attach it again.", mlc_hint_detach(rule))));
+}
+
+/* The columns of a filter or tag keep their names, as those of a key do. */
+static void
+check_old_names(MlcRule *rule, List *old_names)
+{
+	Bitmapset  *used = NULL;
+	ListCell   *lc;
+
+	if (rule->filter && OidIsValid(mlc_bound_function(rule, MLC_BOUND_FILTER)))
+		pull_varattnos(mlc_bound_filter(rule), 1, &used);
+	foreach(lc, old_names)
+	{
+		MlcOldName *old = lfirst(lc);
+
+		if (mlc_rule_names_column(rule, NameStr(old->name)) ||
+			bms_is_member(old->attnum - FirstLowInvalidHeapAttributeNumber, used))
+			refuse_column(rule, NameStr(old->name));
+	}
+}
+
+static void
+check_rule(MlcRule *rule, bool with_filter)
+{
+	Relation	relation = table_open(rule->relid, AccessShareLock);
+	MlcBinding	binding;
+	const char *missing;
+
+	if (!mlc_bind_rule(rule, relation, &binding, &missing) && rule->tag == NULL)
+		refuse_column(rule, missing);
+
+	/* pg_depend does not protect a filter that is not bound yet. */
+	if (rule->filter && with_filter)
+		(void) mlc_bound_filter(rule);
+	mlc_check_table(relation);
+	table_close(relation, NoLock);
+}
+
+/* Loaders and filters run as the owner, and may see who that is. */
+static bool
+depends_on_owner(MlcRule *rule)
+{
+	return rule->loader || (rule->filter && contain_mutable_functions(mlc_bound_filter(rule)));
+}
+
+/* The table has become, or has ceased to be, a child of these parents. */
+static void
+follow_parents(const MlcAltered *table, DdlOutcome *outcome)
+{
+	List	   *parents = list_concat_copy(table->joined, table->left);
+	bool		with_rows = parents != NIL && has_rows(table->relid);
+	ListCell   *lc;
+
+	foreach(lc, table->joined)
+		add_rules(&outcome->check, mlc_rule_with_ancestors(lfirst_oid(lc)));
+	foreach(lc, with_rows ? parents : NIL)
+	{
+		add_rules(&outcome->purge, mlc_rule_with_ancestors(lfirst_oid(lc)));
+		mlc_depend_changed(RelationRelationId, lfirst_oid(lc));
+	}
+	if (parents != NIL && !table->created)
+		mlc_attach_forget(table->relid);
+}
+
+static void
+follow_table(const MlcAltered *table, DdlOutcome *outcome)
+{
+	List	   *rules = mlc_rule_with_ancestors(table->relid);
+	ListCell   *lc;
+
+	if ((table->created || table->rows) && get_rel_persistence(table->relid) != RELPERSISTENCE_TEMP)
+		mlc_depend_changed(RelationRelationId, table->relid);
+	follow_parents(table, outcome);
+	if (rules == NIL)
+		return;
+	if (table->triggers)
+		(void) mlc_firing_mend(table->relid, MLC_FIRING_STATES);
+	if (table->identity || table->joined != NIL)
+		mlc_identity_changed(table->relid);
+	if (table->rows)
+	{
+		add_rules(&outcome->check, rules);
+		add_rules(&outcome->purge, rules);
+	}
+	foreach(lc, rules)
+	{
+		MlcRule    *rule = lfirst(lc);
+
+		if (rule->relid != table->relid)
+			continue;
+		if (table->old_names != NIL)
+			check_old_names(rule, table->old_names);
+		if (table->renamed || (table->owner && depends_on_owner(rule)))
+			add_rules(&outcome->purge, list_make1(rule));
+	}
+}
+
+void
+mlc_table_ddl_follow(List *tables, bool rebinding)
+{
+	DdlOutcome	outcome = {0};
+	ListCell   *lc;
+
+	foreach(lc, tables)
+		follow_table(lfirst(lc), &outcome);
+	foreach(lc, outcome.check.rules)
+		check_rule(lfirst(lc), !rebinding);
+	foreach(lc, outcome.purge.rules)
+		mlc_attach_purge(lfirst(lc));
+}
+
+/* The rules of the tables that this one inherits from. */
+static List *
+rules_of_parents(Oid relid)
+{
+	List	   *found = NIL;
+	ListCell   *lc;
+
+	foreach(lc, mlc_rule_every())
+	{
+		MlcRule    *rule = lfirst(lc);
+
+		if (list_member_oid(find_inheritance_children(rule->relid, NoLock), relid))
+			found = lappend(found, rule);
+	}
+	return found;
+}
+
+void
+mlc_table_ddl_unseen(Oid relid, bool purge)
+{
+	ListCell   *lc;
+
+	if (!OidIsValid(mlc_rule_relid()) || IsBinaryUpgrade)
+		return;
+	foreach(lc, has_superclass(relid) ? rules_of_parents(relid) : NIL)
+		check_rule(lfirst(lc), false);
+	(void) mlc_firing_mend(relid, MLC_FIRING_STATES);
+	foreach(lc, rules_around(relid))
+	{
+		check_rule(lfirst(lc), false);
+		if (purge)
+			mlc_attach_purge(lfirst(lc));
+	}
+}
+
+void
+mlc_table_ddl_gone(Oid relid)
+{
+	List	   *rules;
+	ListCell   *lc;
+
+	mlc_attach_table_gone(relid);
+
+	/* The rows of a partition vanish from its root. */
+	rules = get_rel_relispartition(relid) ? mlc_rule_with_ancestors(relid) : NIL;
+	foreach(lc, rules != NIL && has_rows(relid) ? rules : NIL)
+		mlc_xact_add_all(lfirst(lc));
+}
+
+void
+mlc_table_ddl_column_dropped(Oid relid, AttrNumber attnum)
+{
+	char	   *name = get_attname(relid, attnum, true);
+	ListCell   *lc;
+
+	foreach(lc, name ? mlc_rule_of_table(relid) : NIL)
+	{
+		MlcRule    *rule = lfirst(lc);
+
+		if (mlc_rule_names_column(rule, name) && !rule->document)
+			ereport(ERROR,
+					(errcode(ERRCODE_DEPENDENT_OBJECTS_STILL_EXIST),
+					 errmsg("cannot drop column \"%s\" of table \"%s\" because cache rule '%s' uses it",
+							name, get_rel_name(relid), rule->key),
+					 errhint("%s", mlc_hint_detach(rule))));
+	}
+}
+
+/*
+ * Decoding hears of a TRUNCATE after the commit, strong rules have to know
+ * before.  The first call for a table named in the command comes without a
+ * lock; where that had to be waited for there is a second one, which sees what
+ * others have committed meanwhile.
+ */
+void
+mlc_table_ddl_truncated(Oid relid)
+{
+	ListCell   *lc;
+
+	foreach(lc, rules_around(relid))
+	{
+		MlcRule    *rule = lfirst(lc);
+
+		if (rule->consistency == MLC_STRONG)
+			mlc_xact_add_all(rule);
+	}
+}
+
+/* It takes the rows away in a transaction of its own, before the statement ends. */
+void
+mlc_table_ddl_check_detach(const AlterTableStmt *stmt)
+{
+	bool		concurrent = false;
+	List	   *rules;
+	Oid			relid;
+	ListCell   *lc;
+
+	foreach(lc, stmt->cmds)
+	{
+		AlterTableCmd *cmd = lfirst_node(AlterTableCmd, lc);
+
+		concurrent |= cmd->subtype == AT_DetachPartition && castNode(PartitionCmd, cmd->def)->concurrent;
+	}
+	relid = concurrent ? RangeVarGetRelid(stmt->relation, NoLock, true) : InvalidOid;
+	rules = OidIsValid(relid) ? mlc_rule_with_ancestors(relid) : NIL;
+	if (rules != NIL)
+		ereport(ERROR,
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 errmsg("cannot detach a partition of \"%s\" concurrently because \"%s\" has cache rules",
+						get_rel_name(relid), get_rel_name(((MlcRule *) linitial(rules))->relid)),
+				 errdetail("The partition's rows would go while their entries are still in the cache."),
+				 errhint("Leave out CONCURRENTLY.")));
+}

@@ -1,0 +1,52 @@
+/*-------------------------------------------------------------------------
+ *
+ * decode/plugin.h
+ *	  The output plugin: decoded changes become events.
+ *
+ * Any logical consumer gets JSON lines.  The relay sets a sink before it
+ * creates its decoding context and gets the events as structures instead.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_DECODE_PLUGIN_H
+#define MLC_DECODE_PLUGIN_H
+
+#include "postgres.h"
+
+#include "model/event.h"
+#include "rule/rule.h"
+#include "utils/timestamp.h"
+
+struct ReorderBufferTXN;
+
+/*
+ * Where events go inside the relay.  Called under a historic snapshot: no
+ * SPI, no waiting.  What the pointers reach is good during the call only.
+ */
+typedef struct MlcSink
+{
+	void		(*begin) (const struct ReorderBufferTXN *txn,
+						  MlcVersion version);
+	void		(*event) (const MlcEvent *event,
+						  const MlcRule *rule);
+	void		(*commit) (void);
+	void		(*roster) (const char *keys, Size len);
+	void		(*listing) (const char *message, Size len);
+} MlcSink;
+
+/* Set by the relay around CreateDecodingContext(); NULL elsewhere. */
+extern MlcSink *mlc_decode_sink;
+
+/* Can a changed row of this relation make an event?  Others are not queued. */
+extern bool mlc_decode_wants(Relation relation);
+
+/* Of one that is wanted: does it matter which of its rows have changed? */
+extern bool mlc_decode_reads_rows(Relation relation);
+
+/* The timeline that a position of WAL belongs to. */
+extern TimeLineID mlc_decode_timeline(XLogRecPtr lsn);
+
+/* Where the timeline that this server is on began; 0/0 for the first one. */
+extern XLogRecPtr mlc_decode_timeline_begin(void);
+
+#endif							/* MLC_DECODE_PLUGIN_H */

@@ -1,0 +1,161 @@
+/*-------------------------------------------------------------------------
+ *
+ * flusher/upkeep.c
+ *	  The flusher's housekeeping: health, old stamps, vacuum.
+ *
+ * Autovacuum comes once a minute at best, by when a busy queue has millions of dead
+ * rows.  So the flusher vacuums its tables itself, and shrinks them once it is idle.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/guc.h"
+#include "base/subxact.h"
+#include "commands/vacuum.h"
+#include "flusher/pass.h"
+#include "flusher/upkeep.h"
+#include "merge/flush.h"
+#include "merge/queue.h"
+#include "merge/stamp.h"
+#include "miscadmin.h"
+#include "rule/spi.h"
+#include "shm/trouble.h"
+#include "storage/lmgr.h"
+#include "tcop/tcopprot.h"
+#include "utils/builtins.h"
+#include "utils/memutils.h"
+
+#define VACUUM_ROWS 10000
+#define SMALL_BYTES 65536		/* a table of this size is not shrunk */
+
+static const MlcTroubleKind full = {.name = "merge queue is full",.lifetime = 10};
+static const MlcTroubleKind waiting = {.name = "changes wait"};
+static const MlcTroubleKind rejected = {.name = "changes rejected"};
+
+static int64 dead_rows = 0;		/* since the last vacuum */
+static uint64 idle_rounds = 0;
+
+/* Returns the stamp of the oldest change. */
+static MlcStamp
+look_at_queue(void)
+{
+	const char *sql =
+	"SELECT sum(n) OVER (), since, relation FROM"
+	" (SELECT rule, count(*) n, min(since) since FROM mlcache.merge_queue GROUP BY 1) q"
+	" LEFT JOIN mlcache.rule r ON r.id = q.rule ORDER BY since LIMIT 1";
+	List	   *rows = mlc_catalog_run(sql);
+	char	  **row = rows != NIL ? linitial(rows) : NULL;
+	int64		count = row ? pg_strtoint64(row[0]) : 0;
+	MlcStamp	oldest = row ? pg_strtoint64(row[1]) : PG_INT64_MAX;
+	int64		age = (mlc_flush_stamp() - oldest) / 1000;
+
+	/* The running count knows nothing of rollbacks. */
+	pg_atomic_write_u64(&mlc_flush_here()->backlog, count);
+	if (count > 0 && count >= mlc_merge_queue_limit)
+		(void) mlc_trouble_report(MyDatabaseId, &full, MLC_QUEUE_WRITER,
+								  "mlcache.merge() locks and updates rows itself until there is room.",
+								  "SELECT * FROM mlcache.stat_writers; -- or raise mlcache.merge_queue_limit");
+	if (row && mlc_alert_lag > 0 && age > (int64) mlc_alert_lag + mlc_flush_interval)
+		(void) mlc_trouble_report(MyDatabaseId, &waiting, MLC_QUEUE_WRITER,
+								  psprintf("A change of %s has waited for %lld s. %s", row[2] ? row[2] : "a table", (long long) age / 1000,
+										   mlc_queue_is_being_restored() ? "The session that restored it is still open." :
+										   "Its row or table is locked, or the flusher cannot keep up."),
+								  "SELECT pid, xact_start, query FROM pg_stat_activity ORDER BY xact_start;");
+	else
+		mlc_trouble_clear(MyDatabaseId, &waiting, NULL);
+	return oldest;
+}
+
+static void
+look_at_rejected(void)
+{
+	const char *sql =
+	"SELECT count(*), string_agg(DISTINCT coalesce(relation::text, 'no table'), ', ')"
+	" FROM (SELECT relation FROM mlcache.merge_rejected LIMIT 1000) r";
+	char	  **row = linitial(mlc_catalog_run(sql));
+
+	if (row[1])
+		(void) mlc_trouble_report(MyDatabaseId, &rejected, "mlcache.rejected",
+								  psprintf("Changes of %s were refused, %s of them at least.", row[1], row[0]),
+								  "SELECT * FROM mlcache.rejected; -- then mlcache.retry(id), or DELETE them");
+	else
+		mlc_trouble_clear(MyDatabaseId, &rejected, NULL);
+}
+
+static void
+look(void *horizon)
+{
+	MlcStamp	oldest = look_at_queue();
+
+	look_at_rejected();
+	dead_rows += mlc_stamp_prune(Min(oldest, *(MlcStamp *) horizon));
+}
+
+/* VACUUM would wait five seconds for the lock that it shrinks a table under. */
+static bool
+is_unused(const char *name)
+{
+	LOCKTAG		tag;
+	int			users;
+
+	SET_LOCKTAG_RELATION(tag, MyDatabaseId, mlc_merge_relid(name));
+	(void) GetLockConflicts(&tag, AccessExclusiveLock, &users);
+	return users == 0;
+}
+
+static bool
+is_large(const char *name)
+{
+	return DatumGetInt64(DirectFunctionCall2(pg_relation_size, ObjectIdGetDatum(mlc_merge_relid(name)),
+											 CStringGetTextDatum("main"))) > SMALL_BYTES;
+}
+
+static void
+vacuum_tables(void *arg)
+{
+	bool		shrink = *(bool *) arg && (is_large("merge_queue") || is_large("merge_stamp") || is_large("site_outbox")) &&
+	is_unused("merge_queue") && is_unused("merge_stamp") && is_unused("site_outbox");
+	const char *sql = "VACUUM (SKIP_LOCKED, PARALLEL 0, TRUNCATE %d) mlcache.merge_queue, mlcache.merge_stamp, mlcache.site_outbox";
+	RawStmt    *parsed;
+
+	if (!shrink && dead_rows < VACUUM_ROWS)
+		return;
+	MemoryContextSwitchTo(PortalContext);
+	parsed = linitial(pg_parse_query(psprintf(sql, shrink)));
+	ExecVacuum(make_parsestate(NULL), castNode(VacuumStmt, parsed->stmt), true);
+	dead_rows = 0;
+}
+
+void
+mlc_merge_upkeep(MlcStamp horizon, int64 taken)
+{
+	int64		before = dead_rows;
+	ErrorData  *error = mlc_attempt_transaction(look, &horizon);
+	bool		shrink;
+
+	dead_rows += taken;
+	idle_rounds = dead_rows > before ? 0 : idle_rounds + 1;
+
+	/*
+	 * An old snapshot may be in the way, so it is tried at doubling
+	 * intervals.
+	 */
+	shrink = idle_rounds > 1 && (idle_rounds & (idle_rounds - 1)) == 0;
+	if (error == NULL && (dead_rows >= VACUUM_ROWS || shrink))
+	{
+		/* VACUUM keeps there what outlasts its transactions. */
+		PortalContext = CurrentMemoryContext;
+		error = mlc_attempt_transaction(vacuum_tables, &shrink);
+		PortalContext = NULL;
+	}
+	mlc_pass_report("upkeep", error);
+}
+
+void
+mlc_merge_upkeep_end(void)
+{
+	mlc_trouble_clear(MyDatabaseId, &waiting, NULL);
+	mlc_trouble_clear(MyDatabaseId, &rejected, NULL);
+	mlc_pass_report(NULL, NULL);
+}

@@ -1,0 +1,24 @@
+/*-------------------------------------------------------------------------
+ *
+ * redis/hosts.h
+ *	  The address that each host name had last, for all processes.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_REDIS_HOSTS_H
+#define MLC_REDIS_HOSTS_H
+
+#include "postgres.h"
+
+#define MLC_ADDRESS_LEN 64		/* an IPv6 address with its zone, as text */
+
+/* From _PG_init only. */
+extern void mlc_hosts_init(void);
+
+/* Records the address of a name.  An empty address forgets the name. */
+extern void mlc_hosts_remember(const char *host, const char *address);
+
+/* Copies the last address of a name.  Returns false if none is known. */
+extern bool mlc_hosts_recall(const char *host, char *address);
+
+#endif							/* MLC_REDIS_HOSTS_H */

@@ -1,0 +1,349 @@
+/*-------------------------------------------------------------------------
+ *
+ * rule/access.c
+ *	  As whom a loader or document runs, and who may see its result.
+ *
+ * A loader runs as the owner of its table, and so does a document whose view
+ * belongs to the owner of one of its tables.  Any other document, and any of a
+ * superuser, was attached by somebody with more rights than the authors of its
+ * code.  It runs as the author whose rights all the other authors have, so that
+ * nobody gains by changing a view or function.  This is decided when it runs,
+ * since a restore or REASSIGN OWNED changes owners without telling us.
+ *
+ * What is found out about a rule is kept until a catalog changes.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/htup_details.h"
+#include "access/xact.h"
+#include "base/compat.h"
+#include "base/list.h"
+#include "catalog/objectaddress.h"
+#include "commands/tablecmds.h"
+#include "miscadmin.h"
+#include "rule/access.h"
+#include "rule/hint.h"
+#include "rule/inval.h"
+#include "rule/spi.h"
+#include "rule/uses.h"
+#include "utils/builtins.h"
+#include "utils/guc_tables.h"
+#include "utils/hsearch.h"
+#include "utils/lsyscache.h"
+#include "utils/syscache.h"
+
+typedef struct RuleAccess
+{
+	int32		rule;			/* hash key */
+	uint64		known_at;		/* mlc_watch_changes */
+	MemoryContext context;		/* of uses and tables */
+	MlcUses    *uses;
+	List	   *tables;			/* Oids of a document's sources */
+	Oid			owner;
+	Oid			runner;
+	const MlcUse *rival;		/* code whose owner lacks the runner's rights */
+	bool		guarded;		/* see MLC_GUARD_FOREIGN */
+	bool		personal;		/* the result depends on the session */
+	bool		asked;			/* the next one is known */
+	bool		unfollowed;		/* DDL has made the sources doubtful */
+} RuleAccess;
+
+bool		mlc_access_varies = false;
+
+static Oid
+owner_of(Oid relid)
+{
+	return GetSysCacheOid1(RELOID, Anum_pg_class_relowner, ObjectIdGetDatum(relid));
+}
+
+static void
+choose_runner(RuleAccess *access)
+{
+	ListCell   *lc;
+
+	/* It is being attached, and is looked at again once it has sources. */
+	if (access->tables == NIL && !superuser_arg(access->owner))
+		return;
+	foreach(lc, superuser_arg(access->owner) ? NIL : access->tables)
+	{
+		if (owner_of(lfirst_oid(lc)) == access->owner)
+			return;
+	}
+	access->guarded = true;
+	foreach_ptr(MlcUse, use, access->uses->all)
+	{
+		if (use->is_code && !has_privs_of_role(use->owner, access->runner) &&
+			has_privs_of_role(access->runner, use->owner))
+			access->runner = use->owner;
+	}
+	foreach_ptr(MlcUse, use, access->uses->all)
+	{
+		if (use->is_code && !has_privs_of_role(use->owner, access->runner))
+			access->rival = use;
+	}
+}
+
+static void
+find_out(RuleAccess *access, const MlcRule *rule)
+{
+	access->uses = mlc_uses_of_rule(rule);
+	access->runner = access->owner = owner_of(rule->relid);
+	if (rule->document)
+	{
+		foreach_ptr(MlcRule, source, mlc_rule_sources(rule->id))
+			access->tables = list_append_unique_oid(access->tables, source->relid);
+		choose_runner(access);
+	}
+	access->personal = (access->uses->sees & (MLC_SEES_LOGIN | MLC_SEES_SETTING |
+											  MLC_SEES_SESSION | MLC_SEES_TEMPORARY)) != 0;
+
+	mlc_access_varies |= access->uses->settings != NIL;
+
+	/* A policy may look at the session, too. */
+	foreach_ptr(MlcUse, use, access->uses->all)
+		access->personal |= mlc_use_has_row_security(use, access->runner);
+}
+
+/* The result is good until the next call for the same rule. */
+static RuleAccess *
+look_up(const MlcRule *rule)
+{
+	static HTAB *known = NULL;
+	RuleAccess	fresh = {.rule = rule->id};
+	RuleAccess *access;
+	MemoryContext old;
+	bool		found;
+
+	if (known == NULL)
+	{
+		HASHCTL		ctl = {.keysize = sizeof(int32),.entrysize = sizeof(RuleAccess)};
+
+		mlc_watch_catch_up();
+		known = hash_create("mlcache access", 16, &ctl, HASH_ELEM | HASH_BLOBS);
+	}
+	access = hash_search(known, &rule->id, HASH_FIND, NULL);
+	if (access && access->known_at == mlc_watch_changes)
+		return access;
+
+	fresh.known_at = mlc_watch_changes;
+	fresh.context = AllocSetContextCreate(CurrentMemoryContext, "mlcache access", ALLOCSET_SMALL_SIZES);
+	old = MemoryContextSwitchTo(fresh.context);
+	find_out(&fresh, rule);
+	MemoryContextSwitchTo(old);
+	access = hash_search(known, &rule->id, HASH_ENTER, &found);
+	if (found)
+		MemoryContextDelete(access->context);
+	MemoryContextSetParent(fresh.context, CacheMemoryContext);
+	*access = fresh;
+	return access;
+}
+
+static char *
+describe(const MlcUse *use)
+{
+	ObjectAddress address;
+
+	ObjectAddressSet(address, use->class, use->object);
+	return getObjectDescription(&address, false);
+}
+
+/* ---- readers ---- */
+
+static void
+refuse(const MlcRule *rule, const char *detail, const char *hint)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+			 errmsg("permission denied for cache rule '%s'", rule->key),
+			 errdetail("%s", detail),
+			 hint ? errhint("%s", hint) : 0));
+}
+
+/*
+ * Does a document read no table but its sources?  Whoever may read those can
+ * then compute its views, too.
+ */
+static bool
+reads_only_sources(const RuleAccess *access)
+{
+	foreach_ptr(MlcUse, use, access->uses->all)
+	{
+		if (use->class == RelationRelationId && get_rel_relkind(use->object) != RELKIND_VIEW &&
+			!list_member_oid(access->tables, use->object))
+			return false;
+	}
+	return true;
+}
+
+void
+mlc_access_check(const MlcRule *rule)
+{
+	const RuleAccess *access;
+	Oid			reader = GetUserId();
+	bool		has_sources;
+	bool		only_sources;
+
+	if (rule->loader == NULL || mlc_rule_is_source(rule))
+		return;
+	has_sources = rule->document && mlc_access_is_shared(rule);
+	access = look_up(rule);
+	only_sources = has_sources && reads_only_sources(access);
+	foreach_ptr(MlcUse, use, access->uses->all)
+	{
+		bool		covered = use->class == RelationRelationId &&
+		(only_sources || (has_sources && list_member_oid(access->tables, use->object)));
+		char	   *grant = covered ? NULL : mlc_use_missing_grant(use, reader);
+
+		if (grant)
+			refuse(rule, psprintf("Its query uses %s, which this role may not use.", describe(use)), grant);
+		if (reader != access->runner && !superuser() && mlc_use_has_row_security(use, reader))
+			refuse(rule, psprintf("Its query reads %s, whose row security a shared copy cannot keep.", describe(use)),
+				   "Run the query itself.");
+	}
+	if ((access->uses->sees & MLC_SEES_ANY_TABLE) && !has_privs_of_role(reader, access->runner))
+		refuse(rule, "Its query reads tables that are known only when it runs, so the rights on them cannot be checked.",
+			   "If all readers may see the result, have a SECURITY DEFINER function compute it.");
+	if ((access->uses->sees & (MLC_SEES_ROLE | MLC_SEES_RIGHTS)) && !has_privs_of_role(reader, access->runner))
+		refuse(rule, psprintf("Its query looks at the current role, and runs as \"%s\".",
+							  GetUserNameFromId(access->runner, false)),
+			   "Run the query itself, or make the role a parameter of the key.");
+}
+
+/* Does one of the settings come from the session or its role? */
+static bool
+has_own_value(List *names)
+{
+	int			count = 0;
+	struct config_generic **all = names != NIL ? MLC_ALL_SETTINGS(&count) : NULL;
+
+	for (int i = 0; i < count; i++)
+	{
+		foreach_ptr(char, name, all[i]->source > PGC_S_DATABASE ? names : NIL)
+		{
+			if (pg_strcasecmp(name, all[i]->name) == 0)
+				return true;
+		}
+	}
+	return false;
+}
+
+bool
+mlc_access_is_shared(const MlcRule *rule)
+{
+	RuleAccess *access = rule && rule->loader ? look_up(rule) : NULL;
+
+	/* This takes a query, which a way back is spared. */
+	if (access && rule->document && !access->asked)
+	{
+		access->unfollowed = mlc_catalog_is_unfollowed(rule->id);
+		access->asked = true;
+	}
+	return access == NULL || !(access->personal || access->unfollowed || has_own_value(access->uses->settings));
+}
+
+/* ---- the role that runs it ---- */
+
+static MlcObstacle
+rival_obstacle(const RuleAccess *access)
+{
+	MlcObstacle obstacle;
+
+	obstacle.detail = psprintf("Role \"%s\" can change %s, which would run as \"%s\".",
+							   GetUserNameFromId(access->rival->owner, false), describe(access->rival),
+							   GetUserNameFromId(access->runner, false));
+	obstacle.advice = pstrdup("Give its tables one owner, or its views and functions; or make the functions SECURITY DEFINER.");
+	return obstacle;
+}
+
+void
+mlc_access_put_on(MlcDisguise *disguise, const MlcRule *rule)
+{
+	const RuleAccess *access = rule->document ? look_up(rule) : NULL;
+
+	if (access && access->rival)
+		refuse(rule, rival_obstacle(access).detail, rival_obstacle(access).advice);
+	mlc_disguise_put_on(disguise, rule->relid);
+	if (access && access->guarded)
+		mlc_disguise_narrow(access->runner, MLC_GUARD_FOREIGN);
+}
+
+/* The first GRANT that the role lacks to run the query, or NULL. */
+static char *
+missing_grant(const RuleAccess *access, Oid role)
+{
+	foreach_ptr(MlcUse, use, access->uses->all)
+	{
+		/* The columns that a body reads of a source are not known here. */
+		MlcUse		lenient = *use;
+		char	   *grant;
+
+		lenient.columns = use->in_text ? NULL : use->columns;
+		if ((grant = mlc_use_missing_grant(&lenient, role)) != NULL)
+			return grant;
+	}
+	return NULL;
+}
+
+MlcObstacle
+mlc_access_obstacle(const MlcRule *rule)
+{
+	const RuleAccess *access = rule->document == rule->id ? look_up(rule) : NULL;
+	MlcObstacle obstacle = {NULL, NULL};
+
+	if (access == NULL)
+		return obstacle;
+	if (access->rival)
+		return rival_obstacle(access);
+	obstacle.advice = missing_grant(access, access->runner);
+	if (obstacle.advice)
+		obstacle.detail = psprintf("Its query runs as \"%s\", and a right is missing for that.",
+								   GetUserNameFromId(access->runner, false));
+	else if (mlc_catalog_is_unfollowed(rule->id))
+	{
+		obstacle.detail = pstrdup("After a change of the schema its query could not be analyzed, so reads in SQL do not cache it.");
+		obstacle.advice = psprintf("Mend what the query uses and SELECT mlcache.repair_rules(); or %s",
+								   mlc_hint_detach(rule));
+	}
+	return obstacle;
+}
+
+/* ---- owners ---- */
+
+void
+mlc_access_hand_over(const MlcRule *rule, List *tables)
+{
+	const RuleAccess *access = look_up(rule);
+	Oid			heir = InvalidOid;
+	ListCell   *lc;
+
+	foreach(lc, tables != NIL ? tables : access->tables)
+	{
+		if (OidIsValid(heir) && heir != owner_of(lfirst_oid(lc)))
+			return;
+		heir = owner_of(lfirst_oid(lc));
+	}
+	if (!OidIsValid(heir) || heir == access->owner || superuser_arg(heir) ||
+		!has_privs_of_role(GetUserId(), heir) ||
+		(has_privs_of_role(access->owner, heir) && missing_grant(access, heir)))
+		return;
+
+	/*
+	 * Readers lock the view before its tables, so they must not be waited
+	 * for.
+	 */
+	ATExecChangeOwner(rule->relid, heir, true, ShareUpdateExclusiveLock);
+	CommandCounterIncrement();
+}
+
+bool
+mlc_access_may_detach(const MlcRule *rule, Oid role)
+{
+	foreach_ptr(MlcRule, source, mlc_rule_sources(rule->id))
+	{
+		if (has_privs_of_role(role, owner_of(source->relid)))
+			return true;
+	}
+	return mlc_is_table_owner(rule->relid, role);
+}

@@ -1,0 +1,54 @@
+/*-------------------------------------------------------------------------
+ *
+ * rule/access.h
+ *	  As whom a loader or document runs, and who may see its result.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_RULE_ACCESS_H
+#define MLC_RULE_ACCESS_H
+
+#include "postgres.h"
+
+#include "rule/disguise.h"
+#include "rule/rule.h"
+
+/*
+ * Raises 42501 unless the current role could run the loader of the rule itself,
+ * and would get the same rows.  The rights on the rule's own table, and on the
+ * sources of a document, are rule/match.c's to check.
+ */
+extern void mlc_access_check(const MlcRule *rule);
+
+/* Does this session load what the others would, and is that kept up to date? */
+extern bool mlc_access_is_shared(const MlcRule *rule);
+
+/* Set once a rule has been checked for which that differs between sessions. */
+extern bool mlc_access_varies;
+
+/*
+ * As mlc_disguise_put_on(), with the role that the rule's loader runs as.  Raises
+ * 42501 for a document that no role may run.
+ */
+extern void mlc_access_put_on(MlcDisguise *disguise, const MlcRule *rule);
+
+/* What is wrong with a document, and the line that mends it. */
+typedef struct MlcObstacle
+{
+	char	   *detail;			/* sentences; NULL if nothing is wrong */
+	char	   *advice;
+} MlcObstacle;
+
+/* What keeps a document from being loaded or cached, in the current context. */
+extern MlcObstacle mlc_access_obstacle(const MlcRule *rule);
+
+/*
+ * Gives a document to the owner of its tables, if that is one role, no superuser,
+ * and the current role has its rights.  tables: Oids, or NIL for its sources.
+ */
+extern void mlc_access_hand_over(const MlcRule *rule, List *tables);
+
+/* Does the role own the document, or one of its tables? */
+extern bool mlc_access_may_detach(const MlcRule *rule, Oid role);
+
+#endif							/* MLC_RULE_ACCESS_H */

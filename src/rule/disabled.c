@@ -1,0 +1,127 @@
+/*-------------------------------------------------------------------------
+ *
+ * rule/disabled.c
+ *	  Which rules mlcache.disable() has turned off.
+ *
+ * Each process keeps a copy of the table mlcache.disabled_rule.  Whoever changes
+ * the table invalidates the rules, which also outdates the copies, on standbys
+ * as well.
+ *
+ * Locks: none are kept.  Must not: write (ddl/switch.c does).
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/genam.h"
+#include "access/htup_details.h"
+#include "access/table.h"
+#include "catalog/namespace.h"
+#include "rule/disabled.h"
+#include "rule/inval.h"
+#include "utils/lsyscache.h"
+#include "utils/memutils.h"
+#include "utils/rel.h"
+
+static uint64 loaded_at = PG_UINT64_MAX;	/* mlc_rule_changes */
+static bool all = false;
+static List *disabled = NIL;	/* ids, in TopMemoryContext */
+
+Oid
+mlc_disabled_relid(void)
+{
+	Oid			rules = mlc_rule_relid();
+
+	return OidIsValid(rules) ?
+		get_relname_relid("disabled_rule", get_rel_namespace(rules)) : InvalidOid;
+}
+
+List *
+mlc_disabled_family(List *ids)
+{
+	List	   *family = NIL;
+	List	   *others = NIL;
+	ListCell   *lc;
+
+	foreach(lc, mlc_rule_all())
+	{
+		MlcRule    *rule = lfirst(lc);
+
+		if (list_member_int(ids, rule->id))
+			family = lappend(family, rule);
+		else
+			others = lappend(others, rule);
+	}
+	for (int i = 0; i < list_length(family); i++)
+	{
+		MlcRule    *member = list_nth(family, i);
+
+		foreach(lc, others)
+		{
+			MlcRule    *other = lfirst(lc);
+
+			if (!mlc_key_overlap(member->template, other->template))
+				continue;
+			family = lappend(family, other);
+			others = foreach_delete_current(others, lc);
+		}
+		if (member->document == member->id)
+			family = list_concat(family, mlc_rule_sources(member->id));
+	}
+	return family;
+}
+
+static List *
+stored_ids(Oid relid)
+{
+	Relation	relation = table_open(relid, AccessShareLock);
+	SysScanDesc scan = systable_beginscan(relation, InvalidOid, false, NULL, 0, NULL);
+	List	   *ids = NIL;
+	HeapTuple	tuple;
+	bool		isnull;
+
+	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
+		ids = lappend_int(ids, DatumGetInt32(heap_getattr(tuple, 1, RelationGetDescr(relation),
+														  &isnull)));
+	systable_endscan(scan);
+	table_close(relation, AccessShareLock);
+	return ids;
+}
+
+static void
+load(void)
+{
+	uint64		changes = mlc_rule_changes;
+	Oid			relid = mlc_disabled_relid();
+	List	   *ids = OidIsValid(relid) ? stored_ids(relid) : NIL;
+	List	   *family;
+	MemoryContext old;
+	ListCell   *lc;
+
+	all = list_member_int(ids, MLC_DISABLED_ALL);
+
+	/* A rule that was attached later may have joined a family. */
+	family = ids == NIL || all ? NIL : mlc_disabled_family(ids);
+	list_free(disabled);
+	disabled = NIL;
+	old = MemoryContextSwitchTo(TopMemoryContext);
+	foreach(lc, family)
+		disabled = lappend_int(disabled, ((MlcRule *) lfirst(lc))->id);
+	MemoryContextSwitchTo(old);
+	loaded_at = changes;
+}
+
+bool
+mlc_disabled_refresh(void)
+{
+	mlc_watch_catch_up();
+	while (unlikely(loaded_at != mlc_rule_changes))
+		load();
+	return all;
+}
+
+bool
+mlc_disabled_rule(int32 id)
+{
+	return all || (disabled != NIL && list_member_int(disabled, id));
+}

@@ -1,0 +1,38 @@
+/*-------------------------------------------------------------------------
+ *
+ * rule/disabled.h
+ *	  Which rules mlcache.disable() has turned off.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_RULE_DISABLED_H
+#define MLC_RULE_DISABLED_H
+
+#include "postgres.h"
+
+#include "rule/rule.h"
+
+/* In mlcache.disabled_rule, this id stands for the whole database. */
+#define MLC_DISABLED_ALL 0
+
+/* The Oid of mlcache.disabled_rule; InvalidOid with the objects of 1.0. */
+extern Oid	mlc_disabled_relid(void);
+
+/*
+ * Learns of every switch that has been committed, and returns whether the
+ * whole database is disabled.  Needs a transaction and includes
+ * mlc_watch_catch_up(), so call it before looking rules up.
+ */
+extern bool mlc_disabled_refresh(void);
+
+/* Was the rule disabled at the last refresh? */
+extern bool mlc_disabled_rule(int32 id);
+
+/*
+ * Returns the rules (MlcRule) with these ids and all that share keys with
+ * them, directly or through others.  They are switched together, since a copy
+ * depends on every rule that feeds its key.
+ */
+extern List *mlc_disabled_family(List *ids);
+
+#endif							/* MLC_RULE_DISABLED_H */

@@ -1,0 +1,46 @@
+/*-------------------------------------------------------------------------
+ *
+ * rule/equal.c
+ *	  Compares a column of a key by the equality of its own type.
+ *
+ * The "=" of pg_catalog compares citext as text, which misses both the index and
+ * the row, and it does not compare most other types of extensions at all.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/transam.h"
+#include "base/compat.h"
+#include "catalog/pg_operator.h"
+#include "miscadmin.h"
+#include "rule/equal.h"
+#include "utils/builtins.h"
+#include "utils/lsyscache.h"
+#include "utils/syscache.h"
+#include "utils/typcache.h"
+
+static bool
+may_name(Oid operator)
+{
+	Oid			schema = GetSysCacheOid1(OPEROID, Anum_pg_operator_oprnamespace,
+										 ObjectIdGetDatum(operator));
+
+	return mlc_schema_aclcheck(schema, GetUserId(), ACL_USAGE) == ACLCHECK_OK;
+}
+
+void
+mlc_equal_append(const MlcRule *rule, int column, const char *value,
+				 StringInfo query)
+{
+	const char *name = rule->template->columns[column];
+	char	   *left = psprintf("r.%s", quote_identifier(name));
+	Oid			type = get_atttype(rule->relid, get_attnum(rule->relid, name));
+	Oid			equal = lookup_type_cache(type, TYPECACHE_EQ_OPR)->eq_opr;
+
+	/* This casts both sides, so that no operator made later fits better. */
+	if (equal >= FirstNormalObjectId && may_name(equal))
+		generate_operator_clause(query, left, type, equal, value, type);
+	else
+		appendStringInfo(query, "%s OPERATOR(pg_catalog.=) %s", left, value);
+}

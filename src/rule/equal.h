@@ -1,0 +1,23 @@
+/*-------------------------------------------------------------------------
+ *
+ * rule/equal.h
+ *	  Compares a column of a key by the equality of its own type.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_RULE_EQUAL_H
+#define MLC_RULE_EQUAL_H
+
+#include "postgres.h"
+
+#include "rule/rule.h"
+
+/*
+ * Appends the condition that a column of the rule's template, in the table
+ * called r, equals an expression of the column's type or of its base type.  The
+ * current user must be the one who will parse the query.
+ */
+extern void mlc_equal_append(const MlcRule *rule, int column, const char *value,
+							 StringInfo query);
+
+#endif							/* MLC_RULE_EQUAL_H */

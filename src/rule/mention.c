@@ -1,0 +1,282 @@
+/*-------------------------------------------------------------------------
+ *
+ * rule/mention.c
+ *	  The names of relations, functions and operators in a body that is a string.
+ *
+ * PostgreSQL records no dependencies for such a body.  Parsing it would take its
+ * language's compiler, could fail, and would run the checks of domains.  So this
+ * only splits it into tokens, and judges a name by its neighbours.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include <ctype.h>
+
+#include "lib/stringinfo.h"
+#include "miscadmin.h"
+#include "parser/scansup.h"
+#include "rule/mention.h"
+
+#define DEPTH_MAX 64			/* parentheses whose clause is remembered */
+#define BLANKS " \t\n\r\f"
+#define OPERATOR_SIGNS "+-*/<>=~!@#%^&|`?"
+
+typedef struct MentionScan
+{
+	const char *at;
+	bool		in_strings;
+	bool		expects_relation;
+	bool		in_message;		/* after RAISE, which adds nothing to a result */
+	int			depth;
+	bool		in_from[DEPTH_MAX]; /* a comma begins another relation */
+} MentionScan;
+
+static bool
+begins_name(char c)
+{
+	return c == '"' || c == '_' || IS_HIGHBIT_SET(c) || isalpha((unsigned char) c);
+}
+
+static const char *
+skip_string(const char *at, bool escapes)
+{
+	for (at++; *at && (*at != '\'' || at[1] == '\''); at++)
+		if (*at == '\'' || (escapes && *at == '\\' && at[1]))
+			at++;
+	return *at ? at + 1 : at;
+}
+
+/* Skips a string in dollar quotes, or else just the dollar. */
+static const char *
+skip_dollars(const char *at)
+{
+	const char *end = at + 1;
+
+	while (*end != '"' && (begins_name(*end) || (end > at + 1 && isdigit((unsigned char) *end))))
+		end++;
+	if (*end != '$')
+		return at + 1;
+	for (const char *close = end + 1; (close = strchr(close, '$')) != NULL; close++)
+	{
+		CHECK_FOR_INTERRUPTS();
+		if (strncmp(close, at, end + 1 - at) == 0)
+			return close + (end + 1 - at);
+	}
+	return at + strlen(at);
+}
+
+static const char *
+skip_comment(const char *at)
+{
+	int			depth = 0;
+
+	do
+	{
+		int			step = strncmp(at, "/*", 2) == 0 ? 1 : strncmp(at, "*/", 2) == 0 ? -1 : 0;
+
+		depth += step;
+		at += step != 0 ? 2 : 1;
+	} while (*at && depth > 0);
+	return at;
+}
+
+/* Skips white space, and the comments that do not count. */
+static void
+skip_blanks(MentionScan *scan)
+{
+	for (;;)
+	{
+		scan->at += strspn(scan->at, BLANKS);
+		if (!scan->in_strings && strncmp(scan->at, "--", 2) == 0)
+			scan->at += strcspn(scan->at, "\n\r");
+		else if (!scan->in_strings && strncmp(scan->at, "/*", 2) == 0)
+			scan->at = skip_comment(scan->at);
+		else
+			return;
+	}
+}
+
+/* Reads an identifier, and the blanks after it. */
+static char *
+read_name(MentionScan *scan)
+{
+	const char *at = scan->at;
+	StringInfoData name;
+
+	if (*at == '"')
+	{
+		initStringInfo(&name);
+		for (at++; *at && (*at != '"' || at[1] == '"'); at++)
+		{
+			at += *at == '"';
+			appendStringInfoChar(&name, *at);
+		}
+		at += *at == '"';
+		truncate_identifier(name.data, name.len, false);
+	}
+	else
+	{
+		while (*at != '"' && (begins_name(*at) || isdigit((unsigned char) *at) || (*at == '$' && !scan->in_strings)))
+			at++;
+		name.data = downcase_truncate_identifier(scan->at, (int) (at - scan->at), false);
+	}
+	scan->at = at;
+	skip_blanks(scan);
+	return name.data;
+}
+
+static bool
+is_one_of(const char *word, const char *words)
+{
+	char		padded[NAMEDATALEN + 2];
+
+	snprintf(padded, sizeof(padded), " %s ", word);
+	return strstr(words, padded) != NULL;
+}
+
+static bool *
+in_from(MentionScan *scan)
+{
+	return &scan->in_from[Min(scan->depth, DEPTH_MAX - 1)];
+}
+
+/* Follows a keyword that begins or ends FROM.  False if the word is none. */
+static bool
+follow_keyword(MentionScan *scan, const char *word)
+{
+	if (is_one_of(word, " from join table "))
+		*in_from(scan) = scan->expects_relation = true;
+	else if (is_one_of(word, " select perform values with where group having window order limit into loop "))
+		*in_from(scan) = scan->expects_relation = false;
+	else
+		return is_one_of(word, " only lateral ");
+	return true;
+}
+
+static void
+follow_sign(MentionScan *scan)
+{
+	char		sign = *scan->at;
+
+	scan->at = sign == '\'' && !scan->in_strings ? skip_string(scan->at, false) : scan->at + 1;
+	if (sign == '(')
+	{
+		scan->depth++;
+		*in_from(scan) = scan->expects_relation;
+		return;
+	}
+	if (sign == ')' && scan->depth > 0)
+		scan->depth--;
+	else if (sign == ';')
+		*in_from(scan) = scan->in_message = false;
+	scan->expects_relation = sign == ',' && *in_from(scan);
+}
+
+/* It ends as in PostgreSQL's scanner: "a<-1" has the operator "<". */
+static MlcMention *
+read_operator(MentionScan *scan)
+{
+	MlcMention *mention = palloc0(sizeof(MlcMention));
+	const char *at = scan->at;
+	size_t		len = 1;
+
+	while (len < NAMEDATALEN - 1 && at[len] && strchr(OPERATOR_SIGNS, at[len]) &&
+		   strncmp(at + len, "--", 2) != 0 && strncmp(at + len, "/*", 2) != 0)
+		len++;
+	while (len > 1 && strchr("+-", at[len - 1]) && strspn(at, "+-*/<>=") >= len)
+		len--;
+	mention->kind = MLC_MENTION_OPERATOR;
+	mention->name = pnstrdup(at, len);
+	scan->at += len;
+	return mention;
+}
+
+/* What "('a.b')" or "('a.b', ..." has in quotes; otherwise NULL. */
+static char *
+first_argument(const char *at)
+{
+	const char *text = at + 1 + strspn(at + 1, BLANKS);
+	const char *end;
+	char		next;
+
+	if (*text++ != '\'' || (end = strchr(text, '\'')) == NULL)
+		return NULL;
+	next = end[1 + strspn(end + 1, BLANKS)];
+	return next == ')' || next == ',' ? pnstrdup(text, Min(end - text, 1000)) : NULL;
+}
+
+/* Reads a name with its qualifiers.  NULL if it says nothing. */
+static MlcMention *
+read_mention(MentionScan *scan, char before)
+{
+	MlcMention *mention = palloc0(sizeof(MlcMention));
+	const char *start = scan->at;
+	bool		quoted = *scan->at == '"';
+
+	mention->name = read_name(scan);
+	while (*scan->at == '.')
+	{
+		scan->at++;
+		skip_blanks(scan);
+
+		/* The rest of a relation's name is yet to be filled in. */
+		if (!begins_name(*scan->at) && scan->expects_relation)
+			return NULL;
+		if (!begins_name(*scan->at))
+			break;
+		mention->schema = mention->name;
+		mention->name = read_name(scan);
+	}
+	quoted |= mention->schema != NULL;
+	if (!quoted && follow_keyword(scan, mention->name))
+		return NULL;
+	mention->kind = *scan->at == '(' ? MLC_MENTION_FUNCTION :
+		scan->expects_relation ? MLC_MENTION_RELATION : MLC_MENTION_WORD;
+	mention->argument = *scan->at == '(' ? first_argument(scan->at) : NULL;
+	scan->expects_relation = false;
+	scan->in_message |= !quoted && strcmp(mention->name, "raise") == 0;
+	if (mention->kind != MLC_MENTION_WORD)
+		return mention;
+	if (before == '\'' && *scan->at == '\'' && scan->in_strings)
+	{
+		mention->kind = MLC_MENTION_STRING;
+		mention->argument = pnstrdup(start, Min(scan->at - start, NAMEDATALEN - 1));
+	}
+	else if (mention->schema || before == '.')
+		mention->kind = MLC_MENTION_FIELD;
+	return scan->in_message || (quoted && mention->kind == MLC_MENTION_WORD) ? NULL : mention;
+}
+
+List *
+mlc_mention_all(const char *text, bool in_strings)
+{
+	MentionScan scan = {.at = text,.in_strings = in_strings};
+	List	   *mentions = NIL;
+
+	for (skip_blanks(&scan); *scan.at; skip_blanks(&scan))
+	{
+		MlcMention *mention;
+
+		CHECK_FOR_INTERRUPTS();
+		if (in_strings && scan.expects_relation && !scan.in_message && strchr("%'$", *scan.at))
+		{
+			mention = palloc0(sizeof(MlcMention));
+			mention->kind = MLC_MENTION_GAP;
+			mention->name = "";
+			mentions = lappend(mentions, mention);
+			scan.expects_relation = false;
+		}
+		if (!in_strings && pg_strncasecmp(scan.at, "e'", 2) == 0)
+			scan.at = skip_string(scan.at + 1, true);
+		else if (!in_strings && *scan.at == '$')
+			scan.at = skip_dollars(scan.at);
+		else if (strchr(OPERATOR_SIGNS, *scan.at))
+			mentions = lappend(mentions, read_operator(&scan));
+		else if (!begins_name(*scan.at))
+			follow_sign(&scan);
+		else if ((mention = read_mention(&scan, scan.at > text ? scan.at[-1] : ' ')) != NULL)
+			mentions = lappend(mentions, mention);
+	}
+	return mentions;
+}

@@ -1,0 +1,41 @@
+/*-------------------------------------------------------------------------
+ *
+ * rule/mention.h
+ *	  The names of relations, functions and operators in a body that is a string.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_RULE_MENTION_H
+#define MLC_RULE_MENTION_H
+
+#include "postgres.h"
+
+#include "nodes/pg_list.h"
+
+typedef enum MlcMentionKind
+{
+	MLC_MENTION_RELATION,		/* a name in FROM */
+	MLC_MENTION_FUNCTION,		/* a name before a parenthesis */
+	MLC_MENTION_FIELD,			/* a name after a dot: a column, or a call */
+	MLC_MENTION_STRING,			/* a name that is a whole string */
+	MLC_MENTION_GAP,			/* a relation in FROM that is filled in later */
+	MLC_MENTION_OPERATOR,		/* a run of the signs that operators have */
+	MLC_MENTION_WORD			/* any other plain word, except in RAISE */
+} MlcMentionKind;
+
+typedef struct MlcMention
+{
+	MlcMentionKind kind;
+	char	   *schema;			/* NULL if the name is not qualified */
+	char	   *name;
+	char	   *argument;		/* a call's first, if that is a plain string;
+								 * or a STRING as it is spelled */
+} MlcMention;
+
+/*
+ * The MlcMentions of a text in SQL or PL/pgSQL, in the current context.  Strings
+ * and comments count only if in_strings is set.  Any text is accepted.
+ */
+extern List *mlc_mention_all(const char *text, bool in_strings);
+
+#endif							/* MLC_RULE_MENTION_H */

@@ -1,0 +1,185 @@
+/*-------------------------------------------------------------------------
+ *
+ * rule/render.c
+ *	  Rendering the key or value of a row without letting an error escape.
+ *
+ * An error during decoding ends the relay, and ends the next one at the same
+ * row.  So errors are caught here.  Functions of extensions and users may hold
+ * anything when they fail, and get a subtransaction.  The output functions of
+ * built-in types hold only memory, so most rows are spared that cost.
+ *
+ * Nothing tells whether a function in C runs queries: PostGIS does for some
+ * values only.  A query is unsafe under a historic snapshot, so it is stopped
+ * before it is planned or run, and the row is left to a loader.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "executor/executor.h"
+#include "optimizer/planner.h"
+#include "rule/payload.h"
+#include "rule/render.h"
+#include "shm/uncached.h"
+#include "utils/resowner.h"
+#include "utils/snapmgr.h"
+
+static bool no_queries = false;
+static bool wanted_query = false;
+static planner_hook_type prev_planner = NULL;
+static ExecutorStart_hook_type prev_start = NULL;
+
+static void
+check_query(void)
+{
+	if (!no_queries)
+		return;
+	wanted_query = true;
+	ereport(ERROR,
+			(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+			 errmsg("cannot run a query while changes are decoded")));
+}
+
+static PlannedStmt *
+plan_query(Query *parse, const char *text, int options, ParamListInfo params)
+{
+	check_query();
+	return (prev_planner ? prev_planner : standard_planner) (parse, text, options, params);
+}
+
+static void
+start_query(QueryDesc *query, int flags)
+{
+	check_query();
+	(prev_start ? prev_start : standard_ExecutorStart) (query, flags);
+}
+
+/* Only processes that decode such types get the hooks. */
+static void
+forbid_queries(void)
+{
+	static bool hooked = false;
+
+	no_queries = true;
+	if (hooked)
+		return;
+	hooked = true;
+	prev_planner = planner_hook;
+	planner_hook = plan_query;
+	prev_start = ExecutorStart_hook;
+	ExecutorStart_hook = start_query;
+}
+
+static void
+render_key(MlcRendering *job)
+{
+	job->key = mlc_bind_render(job->binding, job->tuple, job->desc, job->out);
+}
+
+static void
+render_row(MlcRendering *job)
+{
+	if (!mlc_payload_render(job->binding, job->tuple, job->desc, job->out))
+		job->failure = MLC_FAILURE_NOT_HERE;
+}
+
+/* Returns MLC_FAILURE_NONE for an error that must be raised again. */
+static MlcFailure
+classify(int code, bool isolated)
+{
+	int			category = ERRCODE_TO_CATEGORY(code);
+
+	if (category == ERRCODE_OPERATOR_INTERVENTION ||
+		category == ERRCODE_TRANSACTION_ROLLBACK)
+		return MLC_FAILURE_NONE;
+	if (wanted_query)
+		return MLC_FAILURE_NOT_HERE;
+	if (category == ERRCODE_DATA_EXCEPTION || code == ERRCODE_PROGRAM_LIMIT_EXCEEDED)
+		return MLC_FAILURE_DATA;
+
+	/* An allocation of more than 1 GB counts as an internal error. */
+	if (isolated || code == ERRCODE_OUT_OF_MEMORY ||
+		code == ERRCODE_STATEMENT_TOO_COMPLEX || code == ERRCODE_INTERNAL_ERROR)
+		return MLC_FAILURE_OTHER;
+	return MLC_FAILURE_NONE;
+}
+
+/* Returns the error, in the current context, or NULL. */
+static ErrorData *
+catch_error(void (*render) (MlcRendering *), MlcRendering *job)
+{
+	MemoryContext context = CurrentMemoryContext;
+	ErrorData  *volatile error = NULL;
+
+	PG_TRY();
+	{
+		render(job);
+	}
+	PG_CATCH();
+	{
+		MemoryContextSwitchTo(context);
+		error = CopyErrorData();
+		FlushErrorState();
+	}
+	PG_END_TRY();
+	return error;
+}
+
+static ErrorData *
+catch_isolated(void (*render) (MlcRendering *), MlcRendering *job)
+{
+	MemoryContext context = CurrentMemoryContext;
+	ResourceOwner owner = CurrentResourceOwner;
+	ErrorData  *error;
+
+	BeginInternalSubTransaction(NULL);
+	MemoryContextSwitchTo(context);
+	if (HistoricSnapshotActive())
+		forbid_queries();
+	error = catch_error(render, job);
+	no_queries = false;
+	if (error)
+		RollbackAndReleaseCurrentSubTransaction();
+	else
+		ReleaseCurrentSubTransaction();
+	MemoryContextSwitchTo(context);
+	CurrentResourceOwner = owner;
+	return error;
+}
+
+static bool
+attempt(void (*render) (MlcRendering *), MlcRendering *job, bool isolated)
+{
+	ErrorData  *error;
+
+	wanted_query = false;
+	error = isolated ? catch_isolated(render, job) : catch_error(render, job);
+	if (unlikely(error != NULL))
+	{
+		job->failure = classify(error->sqlerrcode, isolated);
+		if (job->failure == MLC_FAILURE_NONE)
+			ReThrowError(error);
+		job->reason = mlc_uncached_explain(error);
+	}
+	return job->failure == MLC_FAILURE_NONE;
+}
+
+bool
+mlc_render_key(MlcRendering *job)
+{
+	return attempt(render_key, job, job->binding->pin_format && job->binding->disguise);
+}
+
+bool
+mlc_render_row(MlcRendering *job)
+{
+	bool		interpreted = mlc_payload_runs_functions(job->binding, job->desc);
+
+	if (interpreted && HistoricSnapshotActive())
+	{
+		job->failure = MLC_FAILURE_NOT_HERE;
+		return false;
+	}
+	return attempt(render_row, job, interpreted || job->binding->disguise);
+}

@@ -1,0 +1,92 @@
+/*-------------------------------------------------------------------------
+ *
+ * rule/spi.c
+ *	  Statements on the extension's own tables.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "catalog/namespace.h"
+#include "executor/spi.h"
+#include "rule/disguise.h"
+#include "rule/rule.h"
+#include "rule/spi.h"
+#include "utils/builtins.h"
+#include "utils/lsyscache.h"
+#include "utils/snapmgr.h"
+
+Oid
+mlc_catalog_relid(void)
+{
+	return get_relname_relid("document", get_namespace_oid("mlcache", true));
+}
+
+List *
+mlc_catalog_run(const char *sql)
+{
+	MemoryContext caller = CurrentMemoryContext;
+	MlcDisguise disguise;
+	List	   *rows = NIL;
+	int			result;
+
+	mlc_disguise_put_on(&disguise, mlc_rule_relid());
+	PushActiveSnapshot(GetLatestSnapshot());
+	SPI_connect();
+	result = SPI_execute_snapshot(SPI_prepare(sql, 0, NULL), NULL, NULL, GetActiveSnapshot(),
+								  InvalidSnapshot, false, true, 0);
+	if (result < 0)
+		elog(ERROR, "could not read or write documents: %s", SPI_result_code_string(result));
+	MemoryContextSwitchTo(caller);
+	for (uint64 i = 0; SPI_tuptable && i < SPI_processed; i++)
+	{
+		TupleDesc	desc = SPI_tuptable->tupdesc;
+		char	  **row = palloc(sizeof(char *) * desc->natts);
+
+		for (int j = 0; j < desc->natts; j++)
+			row[j] = SPI_getvalue(SPI_tuptable->vals[i], desc, j + 1);
+		rows = lappend(rows, row);
+	}
+	SPI_finish();
+	PopActiveSnapshot();
+	mlc_disguise_take_off(&disguise);
+	return rows;
+}
+
+/* After an analysis the relations include at least the document's own view. */
+bool
+mlc_catalog_is_unfollowed(int32 rule)
+{
+	return OidIsValid(mlc_catalog_relid()) &&
+		mlc_catalog_run(psprintf("SELECT FROM mlcache.document WHERE rule = %d"
+								 " AND relations = '{}' AND sources <> '{}'", rule)) != NIL;
+}
+
+const char *
+mlc_catalog_text(const char *text)
+{
+	return text ? quote_literal_cstr(text) : "NULL";
+}
+
+const char *
+mlc_catalog_texts(List *texts)
+{
+	StringInfoData out;
+	ListCell   *lc;
+
+	initStringInfo(&out);
+	foreach(lc, texts)
+		appendStringInfo(&out, "%s%s", out.len > 0 ? ", " : "", mlc_catalog_text(lfirst(lc)));
+	return psprintf("ARRAY[%s]::text[]", out.data);
+}
+
+const char *
+mlc_catalog_relations(List *relids)
+{
+	List	   *texts = NIL;
+	ListCell   *lc;
+
+	foreach(lc, relids)
+		texts = lappend(texts, psprintf("%u", lfirst_oid(lc)));
+	return psprintf("%s::oid[]::regclass[]", mlc_catalog_texts(texts));
+}

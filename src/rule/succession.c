@@ -1,0 +1,126 @@
+/*-------------------------------------------------------------------------
+ *
+ * rule/succession.c
+ *	  Keys that pass from one rule to another.
+ *
+ * A reader's rights are checked against the rule that gives a key now, but Redis
+ * keeps the entries of an earlier rule until the relay has purged them.  So a rule
+ * that is new, or that inherits keys from one that is gone, reads rows until its
+ * server has applied that commit.  Lines of L1 name their rule, and need no such
+ * care.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "access/xlog.h"
+#include "base/atomic.h"
+#include "base/fault.h"
+#include "rule/succession.h"
+#include "utils/memutils.h"
+
+/* Both are in TopTransactionContext. */
+static List *departed = NIL;	/* key templates, as texts */
+static List *heirs = NIL;		/* MlcRuleStat, each counted in "inheriting" */
+
+void
+mlc_succession_rule_gone(const MlcRule *rule)
+{
+	MemoryContext old;
+
+	if (mlc_shared == NULL || rule->tag || mlc_rule_is_source(rule))
+		return;
+	old = MemoryContextSwitchTo(TopTransactionContext);
+	departed = lappend(departed, pstrdup(rule->key));
+	MemoryContextSwitchTo(old);
+}
+
+void
+mlc_succession_rule_stored(const MlcRule *rule)
+{
+	MemoryContext old;
+
+	if (rule->stat == NULL)
+		return;
+	old = MemoryContextSwitchTo(TopTransactionContext);
+	heirs = lappend(heirs, rule->stat);
+	pg_atomic_fetch_add_u32(&rule->stat->inheriting, 1);
+	MemoryContextSwitchTo(old);
+}
+
+static void
+find_heirs(void)
+{
+	List	   *rules = mlc_rule_all();
+	ListCell   *gone;
+	ListCell   *lc;
+
+	foreach(gone, departed)
+	{
+		MlcKeyError error;
+		MlcTemplate *template = mlc_key_parse_any(lfirst(gone), &error);
+
+		foreach(lc, template ? rules : NIL)
+		{
+			if (mlc_key_overlap(template, ((MlcRule *) lfirst(lc))->template))
+				mlc_succession_rule_stored(lfirst(lc));
+		}
+	}
+}
+
+static void
+xact_callback(XactEvent event, void *arg)
+{
+	ListCell   *lc;
+
+	if (event == XACT_EVENT_PRE_COMMIT && departed != NIL)
+		find_heirs();
+	if (event != XACT_EVENT_COMMIT && event != XACT_EVENT_ABORT && event != XACT_EVENT_PREPARE)
+		return;
+	foreach(lc, heirs)
+	{
+		MlcRuleStat *stat = lfirst(lc);
+
+		if (event == XACT_EVENT_COMMIT)
+			mlc_atomic_raise(&stat->inherited_at, XactLastCommitEnd);
+		pg_atomic_fetch_sub_u32(&stat->inheriting, 1);
+	}
+	departed = heirs = NIL;
+}
+
+bool
+mlc_succession_is_pending(const MlcRule *rule, Oid serverid)
+{
+	MlcRelayShared *relay = mlc_segment_my_relay();
+	XLogRecPtr	since;
+	bool		pending = false;
+	bool		known = false;
+
+	if (rule->stat == NULL || relay == NULL)
+		return false;
+	if (pg_atomic_read_u32(&rule->stat->inheriting) > 0)
+		return true;
+	pg_read_barrier();
+	since = pg_atomic_read_u64(&rule->stat->inherited_at);
+	if (likely(since <= pg_atomic_read_u64(&relay->passed_lsn)) || MLC_FAULT_SKIP("get-succession"))
+		return false;
+	LWLockAcquire(mlc_shared->lock, LW_SHARED);
+	for (int i = 0; i < MLC_MAX_TARGETS; i++)
+	{
+		MlcTargetStat *target = &relay->targets[i];
+
+		if (target->state == MLC_TARGET_UNUSED || target->serverid != serverid)
+			continue;
+		known = true;
+		pending |= target->applied_lsn < since;
+	}
+	LWLockRelease(mlc_shared->lock);
+	return pending || !known;
+}
+
+void
+mlc_succession_init(void)
+{
+	RegisterXactCallback(xact_callback, NULL);
+}

@@ -1,0 +1,725 @@
+/*-------------------------------------------------------------------------
+ *
+ * rule/uses.c
+ *	  What a query uses, through all its views and functions.
+ *
+ * A hit runs no query, so PostgreSQL checks no rights for it, and nothing tells
+ * whether the result was meant for one session.  This finds what a run would
+ * touch, and with whose rights.  Stored trees are followed exactly, and bodies
+ * that are strings by the names in them (rule/mention.c).  Each view and
+ * function is entered once for each role that it can run as.
+ *
+ * Locks: none.  Must not: run code of users.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/htup_details.h"
+#include "access/reloptions.h"
+#include "access/sysattr.h"
+#include "access/transam.h"
+#include "base/compat.h"
+#include "base/list.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_aggregate.h"
+#include "catalog/pg_cast.h"
+#include "catalog/pg_language.h"
+#include "catalog/pg_operator.h"
+#include "catalog/pg_proc.h"
+#include "catalog/pg_rewrite.h"
+#include "catalog/pg_type.h"
+#include "commands/defrem.h"
+#include "common/hashfn.h"
+#include "miscadmin.h"
+#include "model/glob.h"
+#include "nodes/nodeFuncs.h"
+#include "rewrite/rewriteSupport.h"
+#include "rule/bound.h"
+#include "rule/disguise.h"
+#include "rule/mention.h"
+#include "rule/uses.h"
+#include "utils/builtins.h"
+#include "utils/catcache.h"
+#include "utils/fmgroids.h"
+#include "utils/hsearch.h"
+#include "utils/lsyscache.h"
+#include "utils/regproc.h"
+#include "utils/rls.h"
+#include "utils/syscache.h"
+#include "utils/varlena.h"
+
+#define WHOLE_ROW (0 - FirstLowInvalidHeapAttributeNumber)
+#define RUNS_QUERY (MLC_SEES_UNKNOWN | MLC_SEES_ANY_TABLE)
+
+/* Where in the query the walk stands. */
+typedef struct UseScope
+{
+	MlcUses    *uses;
+	HTAB	   *entered;
+	Oid			definer;		/* of the SECURITY DEFINER function around */
+	Oid			reader;			/* whose rights on relations count */
+	bool		bound;			/* names were resolved long ago */
+	bool		in_text;
+	bool		in_loader;		/* in its own text, which means the owner */
+	const char *path;
+	Oid			user;			/* what "$user" in the path means */
+} UseScope;
+
+/* Built-in functions whose result is not the same for everybody. */
+static const struct
+{
+	const char *glob;
+	int			sees;
+}			personal[] =
+
+{
+	{"current_user", MLC_SEES_ROLE},
+	{"current_role", MLC_SEES_ROLE},
+	{"getpgusername", MLC_SEES_ROLE},
+	{"session_user", MLC_SEES_LOGIN},
+	{"has_*_privilege", MLC_SEES_RIGHTS},
+	{"pg_has_role", MLC_SEES_RIGHTS},
+	{"pg_stat_get_activity", MLC_SEES_RIGHTS},
+	{"row_security_active", MLC_SEES_RIGHTS},
+	{"current_setting", MLC_SEES_SETTING},
+	{"pg_show_all_settings", MLC_SEES_SETTING},
+	{"set_config", MLC_SEES_SETTING},
+	{"system_user", MLC_SEES_SESSION},
+	{"inet_client_*", MLC_SEES_SESSION},
+	{"pg_backend_pid", MLC_SEES_SESSION},
+	{"current_query", MLC_SEES_SESSION},
+	{"currval", MLC_SEES_SESSION},
+	{"lastval", MLC_SEES_SESSION},
+	{"*_to_xml*", RUNS_QUERY},
+	{"ts_stat", RUNS_QUERY},
+	{"ts_rewrite", RUNS_QUERY},
+	{"lo_get", RUNS_QUERY},
+	{"lo_open", RUNS_QUERY},
+};
+
+static bool walk(Node *node, void *arg);
+static void use_function(UseScope *scope, Oid function, bool needs_right);
+
+static void
+digest(UseScope *scope, const void *bytes, size_t len)
+{
+	scope->uses->digest = hash_bytes_extended(bytes, (int) len, scope->uses->digest);
+}
+
+static void
+note_seen(UseScope *scope, int sees)
+{
+	if (OidIsValid(scope->definer))
+		sees &= ~MLC_SEES_ANY_TABLE;
+
+	/* There the role is meant to be the same for all callers. */
+	scope->uses->sees |= OidIsValid(scope->definer) || scope->in_loader ? sees & ~MLC_SEES_ROLE : sees;
+}
+
+static void
+note_built_in(UseScope *scope, const char *name)
+{
+	for (int i = 0; i < (int) lengthof(personal); i++)
+		if (mlc_glob_match(personal[i].glob, strlen(personal[i].glob), name, strlen(name)))
+			note_seen(scope, personal[i].sees);
+}
+
+static bool
+reads_setting(Oid function)
+{
+	return function == F_CURRENT_SETTING_TEXT || function == F_CURRENT_SETTING_TEXT_BOOL;
+}
+
+/* Pinned settings are the same for all who share a copy. */
+static void
+note_setting(UseScope *scope, char *name)
+{
+	if (strchr(name, '.'))
+		scope->uses->settings = lappend(scope->uses->settings, name);
+	else if (!mlc_disguise_pins(name))
+		note_seen(scope, MLC_SEES_SETTING);
+}
+
+static MlcUse *
+add_use(UseScope *scope, Oid class, Oid object, Oid owner)
+{
+	MlcUse	   *use = palloc0(sizeof(MlcUse));
+
+	use->class = class;
+	use->object = object;
+	use->owner = owner;
+	use->role = scope->definer;
+	use->in_text = scope->in_text;
+	scope->uses->all = lappend(scope->uses->all, use);
+	digest(scope, &object, sizeof(object));
+	digest(scope, &owner, sizeof(owner));
+	return use;
+}
+
+/* True the first time for an object, a role and a search path. */
+static bool
+enter(UseScope *scope, Oid class, Oid object)
+{
+	uint32		key[4] = {class, object, scope->definer,
+	hash_bytes((const unsigned char *) scope->path, (int) strlen(scope->path))};
+	bool		found;
+
+	(void) hash_search(scope->entered, key, HASH_ENTER, &found);
+	return !found;
+}
+
+/* A text column of a catalog, which becomes part of the digest; or NULL. */
+static char *
+read_text(UseScope *scope, int cache, HeapTuple tuple, AttrNumber column)
+{
+	bool		isnull;
+	Datum		value = SysCacheGetAttr(cache, tuple, column, &isnull);
+	char	   *content = isnull ? NULL : TextDatumGetCString(value);
+
+	if (content)
+		digest(scope, content, strlen(content));
+	return content;
+}
+
+/* Walks a column that holds a tree.  False if it is NULL. */
+static bool
+walk_stored(UseScope *scope, int cache, HeapTuple tuple, AttrNumber column)
+{
+	char	   *content = read_text(scope, cache, tuple, column);
+
+	if (content)
+		(void) walk(stringToNode(content), scope);
+	return content != NULL;
+}
+
+/* An entry in an array of "name=value", or NULL. */
+static DefElem *
+listed_option(int cache, HeapTuple tuple, AttrNumber column, const char *name)
+{
+	bool		isnull;
+	Datum		options = SysCacheGetAttr(cache, tuple, column, &isnull);
+
+	foreach_ptr(DefElem, option, isnull ? NIL : untransformRelOptions(options))
+	{
+		if (strcmp(option->defname, name) == 0)
+			return option;
+	}
+	return NULL;
+}
+
+/* ---- types and relations ---- */
+
+/* Turning a value into JSON calls the casts of its type and of all its parts. */
+static void
+use_type(UseScope *scope, Oid type)
+{
+	HeapTuple	tuple;
+	Form_pg_type form;
+
+	check_stack_depth();
+	if (type < FirstNormalObjectId || !enter(scope, TypeRelationId, type) ||
+		(tuple = SearchSysCacheCopy1(TYPEOID, ObjectIdGetDatum(type))) == NULL)
+		return;
+	form = (Form_pg_type) GETSTRUCT(tuple);
+	use_type(scope, form->typelem);
+	use_type(scope, form->typbasetype);
+	for (int16 i = 1; (tuple = SearchSysCacheCopy2(ATTNUM, ObjectIdGetDatum(form->typrelid), Int16GetDatum(i))) != NULL; i++)
+	{
+		Form_pg_attribute column = (Form_pg_attribute) GETSTRUCT(tuple);
+
+		digest(scope, &column->attname, sizeof(column->attname));
+		use_type(scope, column->atttypid);
+	}
+	tuple = SearchSysCacheCopy2(CASTSOURCETARGET, ObjectIdGetDatum(type), ObjectIdGetDatum(JSONOID));
+	if (tuple)
+		use_function(scope, ((Form_pg_cast) GETSTRUCT(tuple))->castfunc, false);
+}
+
+static void
+use_domain(UseScope *scope, Oid type)
+{
+	Oid			owner = GetSysCacheOid1(TYPEOID, Anum_pg_type_typowner, ObjectIdGetDatum(type));
+
+	if (OidIsValid(owner))
+		add_use(scope, TypeRelationId, type, owner)->is_code = !OidIsValid(scope->definer);
+}
+
+/* Walks the query of a view.  reader is whose rights count in it. */
+static void
+enter_view(UseScope scope, Oid view, Oid reader)
+{
+	HeapTuple	rule = SearchSysCacheCopy2(RULERELNAME, ObjectIdGetDatum(view),
+										   CStringGetDatum(ViewSelectRuleName));
+
+	scope.reader = reader;
+	scope.in_loader = false;
+	if (rule && enter(&scope, RelationRelationId, view))
+		(void) walk_stored(&scope, RULERELNAME, rule, Anum_pg_rewrite_ev_action);
+}
+
+static void
+use_relation(UseScope *scope, Oid relid, Bitmapset *columns)
+{
+	HeapTuple	tuple = SearchSysCacheCopy1(RELOID, ObjectIdGetDatum(relid));
+	UseScope	inside = *scope;
+	Form_pg_class form;
+	DefElem    *invoker;
+	bool		is_invoker = false;
+	MlcUse	   *use;
+
+	if (tuple == NULL)
+		return;
+	form = (Form_pg_class) GETSTRUCT(tuple);
+	use = add_use(scope, RelationRelationId, relid, form->relowner);
+	use->role = scope->reader;
+	use->schema = scope->bound ? InvalidOid : form->relnamespace;
+	use->needs_right = true;
+	use->columns = columns;
+	if (form->relpersistence == RELPERSISTENCE_TEMP)
+		note_seen(scope, MLC_SEES_TEMPORARY);
+
+	/* The role decides which user mapping is taken. */
+	if (form->relkind == RELKIND_FOREIGN_TABLE && !OidIsValid(scope->reader))
+		scope->uses->sees |= MLC_SEES_ROLE;
+	if (form->relkind != RELKIND_VIEW)
+		return;
+	use->is_code = !OidIsValid(scope->definer);
+	invoker = listed_option(RELOID, tuple, Anum_pg_class_reloptions, "security_invoker");
+	if (invoker)
+		(void) parse_bool(defGetString(invoker), &is_invoker);
+	inside.bound = true;
+	enter_view(inside, relid, is_invoker ? scope->definer : form->relowner);
+}
+
+/* ---- functions ---- */
+
+/* The schemas in which a name in a body is looked for, in order. */
+static List *
+schemas_for(const UseScope *scope, const MlcMention *mention)
+{
+	List	   *names = list_make1(mention->schema);
+	List	   *schemas = NIL;
+
+	if (mention->schema == NULL)
+	{
+		(void) SplitIdentifierString(psprintf("pg_temp, pg_catalog, %s", scope->path), ',', &names);
+		if (strstr(scope->path, "pg_temp"))
+			names = list_delete_first(names);
+	}
+	foreach_ptr(char, name, names)
+	{
+		Oid			role = OidIsValid(scope->definer) ? scope->definer : scope->user;
+
+		schemas = lappend_oid(schemas, strcmp(name, "pg_temp") == 0 ? LookupNamespaceNoError(name) :
+							  get_namespace_oid(strcmp(name, "$user") == 0 ?
+												GetUserNameFromId(role, false) : name, true));
+	}
+	return schemas;
+}
+
+/* False if there is none of this name. */
+static bool
+use_mentioned_relation(UseScope *scope, const MlcMention *mention)
+{
+	ListCell   *lc;
+
+	foreach(lc, schemas_for(scope, mention))
+	{
+		Oid			relid = get_relname_relid(mention->name, lfirst_oid(lc));
+
+		if (!OidIsValid(relid))
+			continue;
+		use_relation(scope, relid, bms_make_singleton(WHOLE_ROW));
+		use_type(scope, get_rel_type_id(relid));
+
+		/* Other sessions mean the table that a temporary one stands before. */
+		if (!isTempNamespace(lfirst_oid(lc)))
+			return true;
+	}
+	return false;
+}
+
+/* Any overload may be meant, so a right is asked only where there is one. */
+static void
+use_mentioned_function(UseScope *scope, const MlcMention *mention)
+{
+	List	   *schemas = schemas_for(scope, mention);
+	CatCList   *named = SearchSysCacheList1(PROCNAMEARGSNSP, CStringGetDatum(mention->name));
+	List	   *functions = NIL;
+	ListCell   *lc;
+
+	for (int i = 0; i < named->n_members; i++)
+	{
+		Form_pg_proc form = (Form_pg_proc) GETSTRUCT(&named->members[i]->tuple);
+
+		if (list_member_oid(schemas, form->pronamespace))
+			functions = lappend_oid(functions, form->oid);
+	}
+	ReleaseSysCacheList(named);
+	foreach(lc, functions)
+	{
+		if (reads_setting(lfirst_oid(lc)) && mention->argument)
+			note_setting(scope, mention->argument);
+		else
+			use_function(scope, lfirst_oid(lc), list_length(functions) == 1);
+	}
+}
+
+/* "t.name" calls name(t), unless t has such a column. */
+static void
+use_mentioned_field(UseScope *scope, const MlcMention *mention)
+{
+	MlcMention	bare = {.name = mention->name};
+	List	   *schemas = schemas_for(scope, &bare);
+	CatCList   *named = SearchSysCacheList1(PROCNAMEARGSNSP, CStringGetDatum(mention->name));
+
+	for (int i = 0; i < named->n_members; i++)
+	{
+		Form_pg_proc form = (Form_pg_proc) GETSTRUCT(&named->members[i]->tuple);
+		Oid			type = form->pronargs > 0 ? form->proargtypes.values[0] : InvalidOid;
+		Oid			table = get_typ_typrelid(type);
+
+		if (form->oid >= FirstNormalObjectId && form->pronargs - form->pronargdefaults <= 1 &&
+			list_member_oid(schemas, form->pronamespace) &&
+			(OidIsValid(table) ? get_attnum(table, mention->name) == InvalidAttrNumber :
+			 type == RECORDOID || IsPolymorphicType(type)))
+			use_function(scope, form->oid, OidIsValid(table));
+	}
+	ReleaseSysCacheList(named);
+}
+
+/* The types of the operands are not known, so all of this name are taken. */
+static void
+use_mentioned_operator(UseScope *scope, const MlcMention *mention)
+{
+	List	   *schemas = schemas_for(scope, mention);
+	CatCList   *named = SearchSysCacheList1(OPERNAMENSP, CStringGetDatum(mention->name));
+
+	for (int i = 0; i < named->n_members; i++)
+	{
+		Form_pg_operator form = (Form_pg_operator) GETSTRUCT(&named->members[i]->tuple);
+
+		if (form->oid >= FirstNormalObjectId && list_member_oid(schemas, form->oprnamespace) &&
+			enter(scope, OperatorRelationId, form->oid))
+			use_function(scope, form->oprcode, false);
+	}
+	ReleaseSysCacheList(named);
+}
+
+static void
+enter_text(UseScope *scope, const char *body, bool is_sql)
+{
+	List	   *mentions = mlc_mention_all(body, false);
+	bool		dynamic = !is_sql;
+	List	   *strings = NIL;
+	bool		has_gap = false;
+	bool		filled = false;
+
+	foreach_ptr(MlcMention, mention, mentions)
+		dynamic |= strcmp(mention->name, "execute") == 0;
+	if (dynamic)
+		note_seen(scope, MLC_SEES_UNKNOWN);
+	scope->bound = false;
+	scope->in_text = true;
+	foreach_ptr(MlcMention, mention, dynamic ? mlc_mention_all(body, true) : mentions)
+	{
+		if (mention->kind == MLC_MENTION_RELATION)
+			(void) use_mentioned_relation(scope, mention);
+		else if (mention->kind == MLC_MENTION_FIELD)
+			use_mentioned_field(scope, mention);
+		else if (mention->kind == MLC_MENTION_STRING)
+			strings = lappend(strings, mention);
+		else if (mention->kind == MLC_MENTION_GAP)
+			has_gap = true;
+		else if (mention->kind == MLC_MENTION_FUNCTION)
+			use_mentioned_function(scope, mention);
+		else if (mention->kind == MLC_MENTION_OPERATOR)
+			use_mentioned_operator(scope, mention);
+		else if (strcmp(mention->name, "show") == 0)
+			note_seen(scope, MLC_SEES_SETTING);
+		else if (strcmp(mention->name, "user") == 0)
+			note_seen(scope, MLC_SEES_ROLE);
+		else if (strstr(mention->name, "_user") || strstr(mention->name, "_role"))
+			note_built_in(scope, mention->name);
+	}
+
+	/* As in format('... FROM %I', 'name'). */
+	foreach_ptr(MlcMention, string, has_gap ? strings : NIL)
+	{
+		MlcMention	spelled = {.name = string->argument};
+
+		filled |= use_mentioned_relation(scope, string);
+		filled |= use_mentioned_relation(scope, &spelled);
+	}
+	if (has_gap && !filled)
+		note_seen(scope, MLC_SEES_ANY_TABLE);
+}
+
+static void
+enter_aggregate(UseScope *scope, Oid function)
+{
+	HeapTuple	tuple = SearchSysCacheCopy1(AGGFNOID, ObjectIdGetDatum(function));
+	Form_pg_aggregate form;
+
+	if (tuple == NULL)
+		return;
+	form = (Form_pg_aggregate) GETSTRUCT(tuple);
+	(void) read_text(scope, AGGFNOID, tuple, Anum_pg_aggregate_agginitval);
+	use_function(scope, form->aggtransfn, false);
+	use_function(scope, form->aggfinalfn, false);
+	use_function(scope, form->aggcombinefn, false);
+	use_function(scope, form->aggmtransfn, false);
+	use_function(scope, form->aggminvtransfn, false);
+	use_function(scope, form->aggmfinalfn, false);
+}
+
+/* Our own reads, and those functions of contrib that take a query. */
+static bool
+runs_query(Form_pg_proc form)
+{
+	static const char *const ours[] = {"get", "mget", "exists", "get_row", "fetch"};
+	const char *name = NameStr(form->proname);
+
+	for (int i = 0; i < (int) lengthof(ours); i++)
+		if (strcmp(name, ours[i]) == 0)
+			return form->pronamespace == get_namespace_oid("mlcache", true);
+	return strncmp(name, "crosstab", 8) == 0 || strncmp(name, "dblink", 6) == 0 || strcmp(name, "connectby") == 0;
+}
+
+static void
+enter_function(UseScope scope, HeapTuple tuple)
+{
+	Form_pg_proc form = (Form_pg_proc) GETSTRUCT(tuple);
+	DefElem    *path = listed_option(PROCOID, tuple, Anum_pg_proc_proconfig, "search_path");
+	char	   *body = read_text(&scope, PROCOID, tuple, Anum_pg_proc_prosrc);
+	bool		isnull;
+	Datum		settings = SysCacheGetAttr(PROCOID, tuple, Anum_pg_proc_proconfig, &isnull);
+
+	if (!isnull)
+		digest(&scope, VARDATA_ANY(PG_DETOAST_DATUM(settings)), VARSIZE_ANY_EXHDR(PG_DETOAST_DATUM(settings)));
+	digest(&scope, &form->prosecdef, sizeof(form->prosecdef));
+	digest(&scope, &form->proisstrict, sizeof(form->proisstrict));
+	(void) walk_stored(&scope, PROCOID, tuple, Anum_pg_proc_proargdefaults);
+	scope.definer = scope.reader = form->prosecdef ? form->proowner : scope.definer;
+	scope.path = path ? defGetString(path) : scope.path;
+	scope.bound = true;
+	scope.in_loader = false;
+	if (form->prokind == PROKIND_AGGREGATE)
+		enter_aggregate(&scope, form->oid);
+	else if (form->prolang == ClanguageId || form->prolang == INTERNALlanguageId)
+		note_seen(&scope, runs_query(form) ? RUNS_QUERY : form->provolatile == PROVOLATILE_IMMUTABLE ? 0 : MLC_SEES_UNKNOWN);
+	else if (!walk_stored(&scope, PROCOID, tuple, Anum_pg_proc_prosqlbody))
+		enter_text(&scope, body, form->prolang == SQLlanguageId ||
+				   strcmp(get_language_name(form->prolang, false), "plpgsql") == 0);
+}
+
+static void
+use_function(UseScope *scope, Oid function, bool needs_right)
+{
+	HeapTuple	tuple = SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(function));
+	Form_pg_proc form;
+	MlcUse	   *use;
+
+	check_stack_depth();
+	if (tuple == NULL)
+		return;
+	form = (Form_pg_proc) GETSTRUCT(tuple);
+	if (function < FirstNormalObjectId)
+		note_built_in(scope, NameStr(form->proname));
+
+	/* Everybody may call a built-in function that has no privileges listed. */
+	if (function < FirstNormalObjectId && heap_attisnull(tuple, Anum_pg_proc_proacl, NULL))
+		return;
+	use = add_use(scope, ProcedureRelationId, function, form->proowner);
+	use->needs_right = needs_right;
+	use->schema = scope->in_text && !scope->bound ? form->pronamespace : InvalidOid;
+	use->is_code = !OidIsValid(scope->definer) && !form->prosecdef;
+	if (function >= FirstNormalObjectId && enter(scope, ProcedureRelationId, function))
+		enter_function(*scope, tuple);
+}
+
+/* ---- trees ---- */
+
+static bool
+use_called(Oid function, void *scope)
+{
+	use_function(scope, function, true);
+	return false;
+}
+
+static bool
+takes_query(Oid function)
+{
+	return function == F_QUERY_TO_XML || function == F_QUERY_TO_XML_AND_XMLSCHEMA;
+}
+
+/* Notes a call of current_setting() with a constant name.  False if it is none. */
+static bool
+use_named_setting(UseScope *scope, Node *node)
+{
+	FuncExpr   *call = (FuncExpr *) node;
+	Const	   *name;
+
+	if (!IsA(node, FuncExpr) || !reads_setting(call->funcid) || !IsA(linitial(call->args), Const))
+		return false;
+	name = linitial(call->args);
+	if (!name->constisnull)
+		note_setting(scope, TextDatumGetCString(name->constvalue));
+	return true;
+}
+
+static bool
+walk(Node *node, void *arg)
+{
+	UseScope   *scope = arg;
+
+	CHECK_FOR_INTERRUPTS();
+	if (node == NULL)
+		return false;
+	switch (nodeTag(node))
+	{
+		case T_Query:
+			foreach_ptr(RangeTblEntry, rte, ((Query *) node)->rtable)
+			{
+				/* Up to PostgreSQL 15 a view's query lists the view itself. */
+				if (rte->rtekind == RTE_RELATION && rte->inFromCl)
+					use_relation(scope, rte->relid, MLC_SELECTED_COLUMNS((Query *) node, rte));
+			}
+			return query_tree_walker((Query *) node, walk, scope, 0);
+		case T_SQLValueFunction:
+			if (((SQLValueFunction *) node)->op == SVFOP_SESSION_USER)
+				note_seen(scope, MLC_SEES_LOGIN);
+			else if (((SQLValueFunction *) node)->op == SVFOP_CURRENT_ROLE ||
+					 ((SQLValueFunction *) node)->op == SVFOP_CURRENT_USER ||
+					 ((SQLValueFunction *) node)->op == SVFOP_USER)
+				note_seen(scope, MLC_SEES_ROLE);
+			break;
+		case T_CoerceToDomain:
+			use_domain(scope, exprType(node));
+			break;
+		case T_Var:
+		case T_Const:
+		case T_FuncExpr:
+		case T_CoerceViaIO:
+		case T_RowExpr:
+			use_type(scope, exprType(node));
+			break;
+		default:
+			break;
+	}
+
+	/* A query that is given as a constant may look at the session. */
+	foreach_ptr(Const, query, IsA(node, FuncExpr) && takes_query(((FuncExpr *) node)->funcid) ?
+				((FuncExpr *) node)->args : NIL)
+	{
+		UseScope	inside = *scope;
+
+		if (IsA(query, Const) && query->consttype == TEXTOID && !query->constisnull)
+			enter_text(&inside, text_to_cstring(DatumGetTextPP(query->constvalue)), true);
+	}
+
+	/* Nobody needs a right on the input and output functions of a type. */
+	if (!IsA(node, CoerceViaIO) && !use_named_setting(scope, node))
+		(void) check_functions_in_node(node, use_called, scope);
+	return expression_tree_walker(node, walk, scope);
+}
+
+static UseScope
+begin(const char *path, Oid user)
+{
+	HASHCTL		ctl = {.keysize = 4 * sizeof(uint32),.entrysize = 4 * sizeof(uint32),.hcxt = CurrentMemoryContext};
+	UseScope	scope = {.uses = palloc0(sizeof(MlcUses)),.path = path,.user = user};
+
+	scope.entered = hash_create("mlcache uses", 16, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	return scope;
+}
+
+MlcUses *
+mlc_uses_of_query(Node *query, const char *path)
+{
+	UseScope	scope = begin(path, GetUserId());
+
+	(void) walk(query, &scope);
+	hash_destroy(scope.entered);
+	return scope.uses;
+}
+
+MlcUses *
+mlc_uses_of_rule(const MlcRule *rule)
+{
+	UseScope	scope = begin(mlc_disguise_path(rule->relid),
+							  GetSysCacheOid1(RELOID, Anum_pg_class_relowner, ObjectIdGetDatum(rule->relid)));
+
+	scope.in_loader = true;
+	if (rule->document)
+		enter_view(scope, rule->relid, InvalidOid);
+	else if (rule->loader)
+		(void) walk((Node *) mlc_bound_peek(rule), &scope);
+	hash_destroy(scope.entered);
+	return scope.uses;
+}
+
+/* ---- rights ---- */
+
+MlcUse *
+mlc_use_of_table(Oid relid)
+{
+	MlcUse	   *use = palloc0(sizeof(MlcUse));
+
+	use->class = RelationRelationId;
+	use->object = relid;
+	use->schema = get_rel_namespace(relid);
+	use->needs_right = true;
+	use->columns = bms_make_singleton(WHOLE_ROW);
+	return use;
+}
+
+/* The same test as the executor's.  A relation that is gone passes. */
+static bool
+may_select(const MlcUse *use, Oid role)
+{
+	bool		gone = false;
+
+	if (pg_class_aclcheck_ext(use->object, role, ACL_SELECT, &gone) == ACLCHECK_OK || gone)
+		return true;
+	if (bms_is_empty(use->columns) || bms_is_member(WHOLE_ROW, use->columns))
+		return pg_attribute_aclcheck_all(use->object, role, ACL_SELECT,
+										 bms_is_empty(use->columns) ? ACLMASK_ANY : ACLMASK_ALL) == ACLCHECK_OK;
+	for (int bit = -1; (bit = bms_next_member(use->columns, bit)) >= 0;)
+		if (pg_attribute_aclcheck_ext(use->object, (AttrNumber) (bit - WHOLE_ROW), role, ACL_SELECT, &gone) != ACLCHECK_OK)
+			return gone;
+	return true;
+}
+
+static char *
+grant(const char *what, const char *object, Oid role)
+{
+	return psprintf("GRANT %s %s TO %s;", what, object, quote_identifier(GetUserNameFromId(role, false)));
+}
+
+char *
+mlc_use_missing_grant(const MlcUse *use, Oid caller)
+{
+	Oid			role = OidIsValid(use->role) ? use->role : caller;
+	char	   *schema = get_namespace_name(use->schema);
+
+	if (!use->needs_right)
+		return NULL;
+	if (schema && mlc_schema_aclcheck(use->schema, role, ACL_USAGE) != ACLCHECK_OK)
+		return grant("USAGE ON SCHEMA", quote_identifier(schema), role);
+	if (use->class == RelationRelationId && !may_select(use, role))
+		return grant("SELECT ON", quote_qualified_identifier(get_namespace_name(get_rel_namespace(use->object)),
+															 get_rel_name(use->object)), role);
+	if (use->class == ProcedureRelationId && SearchSysCacheExists1(PROCOID, ObjectIdGetDatum(use->object)) &&
+		mlc_function_aclcheck(use->object, role, ACL_EXECUTE) != ACLCHECK_OK)
+		return grant("EXECUTE ON FUNCTION", format_procedure_qualified(use->object), role);
+	return NULL;
+}
+
+bool
+mlc_use_has_row_security(const MlcUse *use, Oid caller)
+{
+	return use->class == RelationRelationId &&
+		check_enable_rls(use->object, OidIsValid(use->role) ? use->role : caller, true) == RLS_ENABLED;
+}

@@ -1,0 +1,164 @@
+/*-------------------------------------------------------------------------
+ *
+ * session/refusal.c
+ *	  What fails for sessions on a server that still serves the relay.
+ *
+ * The relay keeps one old connection and sets no marks, so it notices neither a
+ * rotated password, nor maxclients, nor a refused quarantine.  Sessions and the
+ * monitor report these through shm/trouble.  A report ends with the next
+ * success of the same kind.  It also stops counting when the relay finds the
+ * server down, which says more, or has connected since.
+ *
+ * Locks: MlcShared.lock and that of shm/trouble, one at a time.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "foreign/foreign.h"
+#include "miscadmin.h"
+#include "redis/conn.h"
+#include "session/refusal.h"
+#include "utils/builtins.h"
+
+#define CHECK_SETUP "SELECT * FROM mlcache.check_setup();"
+#define RULE_SUFFIX ", rule "
+
+static const MlcTroubleKind no_connection = {
+	.name = "connections fail",
+	.critical = true,
+	.lifetime = 30
+};
+
+/* An error of Redis may quote a key. */
+static const MlcTroubleKind no_quarantine = {
+	.name = "quarantine failed",
+	.critical = true,
+	.lifetime = 30,
+	.confidential = true
+};
+
+char *
+mlc_refusal_label(const char *server, const char *node)
+{
+	return node[0] != '\0' ? psprintf("%s (%s)", server, node) : pstrdup(server);
+}
+
+char *
+mlc_refusal_cure(const char *server, const char *error)
+{
+	if (strstr(error, MLC_CONN_FULL))
+		return psprintf("CONFIG SET maxclients N, in Redis, with room for %d connections from this PostgreSQL",
+						MaxBackends);
+	if (strstr(error, "refused to log in"))
+		return psprintf("ALTER USER MAPPING FOR PUBLIC SERVER %s OPTIONS (SET password '...');",
+						quote_identifier(server));
+	if (strstr(error, "asks for a password"))
+		return psprintf("CREATE USER MAPPING FOR PUBLIC SERVER %s OPTIONS (password '...');",
+						quote_identifier(server));
+	return NULL;
+}
+
+void
+mlc_refusal_connected(const char *server, const char *label, const char *error)
+{
+	char	   *cure;
+
+	if (error == NULL)
+	{
+		mlc_trouble_clear(MyDatabaseId, &no_connection, label);
+		return;
+	}
+	cure = mlc_refusal_cure(server, error);
+	(void) mlc_trouble_report(MyDatabaseId, &no_connection, label,
+							  psprintf("Sessions cannot connect, so they read rows and their strong commits fail or degrade: %s",
+									   error),
+							  cure ? cure : CHECK_SETUP);
+}
+
+void
+mlc_refusal_quarantined(const char *label, int32 rule, const char *error)
+{
+	char		subject[sizeof(((MlcTrouble *) NULL)->subject)];
+
+	if (error == NULL && !mlc_trouble_any(&no_quarantine))
+		return;
+
+	/* The commits of other rules may succeed, and must not hide this one. */
+	snprintf(subject, sizeof(subject), "%s" RULE_SUFFIX "%d", label, rule);
+	if (error == NULL)
+		mlc_trouble_clear(MyDatabaseId, &no_quarantine, subject);
+	else
+		(void) mlc_trouble_report(MyDatabaseId, &no_quarantine, subject,
+								  psprintf("Strong commits fail or degrade: %s", error),
+								  CHECK_SETUP " -- to go on without the cache: SELECT mlcache.disable();");
+}
+
+static bool
+is_refusal(const MlcTrouble *trouble)
+{
+	const char *name = mlc_trouble_kind(trouble->kind)->name;
+
+	return strcmp(name, no_connection.name) == 0 || strcmp(name, no_quarantine.name) == 0;
+}
+
+static bool
+is_about(const MlcTrouble *trouble, const char *label)
+{
+	size_t		len = strlen(label);
+
+	return strncmp(trouble->subject, label, len) == 0 &&
+		(trouble->subject[len] == '\0' ||
+		 strncmp(trouble->subject + len, RULE_SUFFIX, strlen(RULE_SUFFIX)) == 0);
+}
+
+/* Does it count for this server (InvalidOid: any) and node (NULL: any)? */
+static bool
+counts(const MlcTrouble *trouble, Oid serverid, const char *node)
+{
+	MlcRelayShared *relay = mlc_segment_my_relay();
+
+	for (int i = 0; relay && i < MLC_MAX_TARGETS; i++)
+	{
+		MlcTargetStat stat;
+		ForeignServer *server;
+
+		LWLockAcquire(mlc_shared->lock, LW_SHARED);
+		stat = relay->targets[i];
+		LWLockRelease(mlc_shared->lock);
+		if (stat.state == MLC_TARGET_UNUSED || stat.state == MLC_TARGET_DOWN ||
+			stat.state == MLC_TARGET_GIVEN_UP || stat.catch_up_at > trouble->last_at)
+			continue;
+		if ((OidIsValid(serverid) && stat.serverid != serverid) ||
+			(node && strcmp(stat.node, node) != 0))
+			continue;
+		server = GetForeignServerExtended(stat.serverid, FSV_MISSING_OK);
+		if (server && (is_about(trouble, server->servername) ||
+					   is_about(trouble, mlc_refusal_label(server->servername, stat.node))))
+			return true;
+	}
+	return false;
+}
+
+bool
+mlc_refusal_is_outdated(const MlcTrouble *trouble)
+{
+	return is_refusal(trouble) && !counts(trouble, InvalidOid, NULL);
+}
+
+MlcTrouble *
+mlc_refusal_find(Oid serverid, const char *node)
+{
+	MlcTrouble *latest = NULL;
+	ListCell   *lc;
+
+	foreach(lc, mlc_trouble_list())
+	{
+		MlcTrouble *trouble = lfirst(lc);
+
+		if (is_refusal(trouble) && counts(trouble, serverid, node) &&
+			(latest == NULL || trouble->last_at > latest->last_at))
+			latest = trouble;
+	}
+	return latest;
+}
