@@ -160,7 +160,7 @@ look_at_columns(MlcRows *rows)
 		getTypeOutputInfo(att->atttypid, &function, &varlena);
 		fmgr_info_cxt(function, &column->output, rows->context);
 		rows->exact = rows->exact &&
-			mlc_load_is_exact(att->atttypid, att->attcollation);
+			mlc_equal_is_exact(att->atttypid, att->attcollation);
 	}
 	rows->comparable = rows->rule->loader != NULL ||
 		mlc_unique_covers(rows->relation, binding.attnums, rows->ncolumns);

@@ -18,7 +18,6 @@
 
 #include "access/xact.h"
 #include "base/fault.h"
-#include "base/subxact.h"
 #include "base/wal.h"
 #include "buffer/batch.h"
 #include "buffer/drain.h"
@@ -27,6 +26,7 @@
 #include "buffer/taken.h"
 #include "merge/apply.h"
 #include "merge/ledger.h"
+#include "merge/transaction.h"
 #include "redis/claim.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
@@ -114,7 +114,7 @@ standbys_have(void)
 
 	if (now < asked_at || TimestampDifferenceExceeds(asked_at, now, STANDBYS_INTERVAL))
 	{
-		mlc_attempt_begin();
+		mlc_transaction_begin();
 		position = mlc_registry_standbys();
 		mlc_drain_commit();
 		asked_at = now;
@@ -261,7 +261,7 @@ adopt(MlcBuffer *buffer, List *all)
 	if (is_copy(buffer, head->elements[MLC_HEAD_ID]->str, all))
 		return fail(buffer, "it holds a copy of the buffer of another server");
 
-	mlc_attempt_begin();
+	mlc_transaction_begin();
 	record = identify(buffer, head->elements);
 	mlc_registry_open(record->id, buffer->server);
 	mlc_ledger_count(record->writer, 0, 0, 0);
@@ -326,7 +326,7 @@ count_lost(MlcBuffer *buffer, int64 total)
 
 	if (total <= buffer->accounted)
 		return;
-	mlc_attempt_begin();
+	mlc_transaction_begin();
 	commit_up_to(buffer, total, 0, nothing);
 }
 
@@ -365,7 +365,7 @@ apply_batch(MlcBuffer *buffer, const MlcBufferState *state)
 		return fail(buffer, "a batch is not a hash");
 	batch = mlc_sealed_read(fields);
 
-	mlc_attempt_begin();
+	mlc_transaction_begin();
 	if (mlc_ledger_advance(buffer->writer, state->batch))
 		commit_up_to(buffer, state->batch_total, batch.is_there ? state->batch_changes : 0,
 					 apply_changes(buffer, &batch));
@@ -498,7 +498,7 @@ mlc_drain_leave(MlcBuffer *buffer)
 		!(mlc_conn_is_open(buffer->conn) && is_gone(buffer)))
 		return false;
 	count_lost(buffer, mlc_taken_raise(buffer->id, 0));
-	mlc_attempt_begin();
+	mlc_transaction_begin();
 	mlc_registry_close(buffer->id, true);
 	mlc_drain_commit();
 	return true;

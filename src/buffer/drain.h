@@ -64,7 +64,7 @@ typedef struct MlcBuffer
 	char		error[256];
 } MlcBuffer;
 
-/* Commits what mlc_attempt_begin() began, and stays in the memory context. */
+/* Commits what mlc_transaction_begin() began, and stays in the memory context. */
 extern void mlc_drain_commit(void);
 
 /*

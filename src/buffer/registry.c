@@ -19,8 +19,8 @@
 #include "utils/builtins.h"
 #include "utils/pg_lsn.h"
 
-#define run(...) mlc_catalog_run(psprintf(__VA_ARGS__))
-#define quoted(text) mlc_catalog_text(text)
+#define run(...) mlc_spi_run(psprintf(__VA_ARGS__))
+#define quoted(text) mlc_spi_text(text)
 #define SELECT_RECORDS "SELECT id, writer, place, slot, changes, state = 'open' FROM mlcache.buffer "
 
 static MlcBufferRecord *

@@ -74,7 +74,7 @@ mlc_waiting_add(MlcWaiting *waiting, List *keys)
 MlcWaiting *
 mlc_waiting_recall(MemoryContext parent)
 {
-	List	   *rows = mlc_catalog_run("SELECT DISTINCT key FROM mlcache.merge_queue WHERE position < 0 OR 0 = ANY (stamps)");
+	List	   *rows = mlc_spi_run("SELECT DISTINCT key FROM mlcache.merge_queue WHERE position < 0 OR 0 = ANY (stamps)");
 	MemoryContext context = AllocSetContextCreate(parent, "mlcache waiting keys", ALLOCSET_SMALL_SIZES);
 	MlcWaiting *waiting = MemoryContextAllocZero(context, sizeof(MlcWaiting));
 	HASHCTL		ctl = {.keysize = sizeof(char *),.entrysize = sizeof(WaitingKey),.hash = hash_key,.match = compare_keys,.hcxt = context};

@@ -15,7 +15,6 @@
 #include "postgres.h"
 
 #include "base/fault.h"
-#include "base/subxact.h"
 #include "buffer/describe.h"
 #include "buffer/drain.h"
 #include "buffer/registry.h"
@@ -23,6 +22,7 @@
 #include "buffer/writer.h"
 #include "merge/flush.h"
 #include "merge/table.h"
+#include "merge/transaction.h"
 #include "miscadmin.h"
 #include "utils/memutils.h"
 
@@ -198,7 +198,7 @@ match_record(MlcBufferRecord *record)
 	}
 	if (record->open && (buffer == NULL || strcmp(buffer->id, record->id) != 0))
 	{
-		mlc_attempt_begin();
+		mlc_transaction_begin();
 		mlc_registry_close(record->id, false);
 		mlc_drain_commit();
 		mlc_buffer_report_left(record->writer);
@@ -241,7 +241,7 @@ survey(void)
 	ListCell   *lc;
 	ListCell   *lc2;
 
-	mlc_attempt_begin();
+	mlc_transaction_begin();
 	records = open_records();
 	any_open = records != NIL;
 	foreach(lc, mlc_server_all())

@@ -31,15 +31,16 @@
 
 #include "access/transam.h"
 #include "access/xact.h"
+#include "base/clock.h"
 #include "base/fault.h"
 #include "commit/convoy.h"
 #include "commit/marks.h"
-#include "ddl/switch.h"
 #include "l1/l1.h"
 #include "miscadmin.h"
 #include "redis/calls_strong.h"
 #include "redis/cluster.h"
 #include "redis/script.h"
+#include "rule/disabled.h"
 #include "session/refusal.h"
 #include "session/standing.h"
 #include "shm/commits.h"
@@ -209,7 +210,7 @@ report(MlcStrongServer *server, const char *wrong)
 				 errmsg("could not put changed keys under quarantine"),
 				 errdetail("%s", wrong),
 				 errhint("The rule is strong: a commit needs its Redis. To go on without the cache: %s",
-						 mlc_switch_advice())));
+						 mlc_disabled_advice())));
 }
 
 /*
@@ -513,7 +514,7 @@ mlc_strong_quarantine(MlcStrongRule *rules, int nrules, bool prepare)
 		mlc_marks_lay_out(commit, &commit->servers[i]);
 	MLC_FAULT("strong-before-quarantine");
 	close_l1(rules, nrules);
-	mine->start = mlc_stats_now();
+	mine->start = mlc_clock_ns();
 	if (!MLC_FAULT_SKIP("strong-quarantine"))
 	{
 		mlc_convoy_quarantine(commit);
@@ -578,7 +579,7 @@ want_reopening(void)
 bool
 mlc_strong_release(const MlcVersion *version)
 {
-	uint64		start = mlc_stats_now();
+	uint64		start = mlc_clock_ns();
 	bool		released = true;
 	bool		posted = false;
 

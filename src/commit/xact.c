@@ -22,11 +22,11 @@
 #include "commit/dirty.h"
 #include "commit/strong.h"
 #include "commit/xact.h"
-#include "ddl/switch.h"
 #include "http/listing.h"
 #include "miscadmin.h"
 #include "read/free.h"
 #include "replication/message.h"
+#include "rule/disabled.h"
 #include "utils/memutils.h"
 
 /* A message is cut where it grows past this. */
@@ -265,7 +265,7 @@ collect_strong(MlcDirtySet *set, int ruleno, MlcStrongRule *strong)
 static bool
 collect_closing(int32 id, MlcStrongRule *strong)
 {
-	MlcRule    *rule = mlc_switch_spares(id) ? NULL : mlc_rule_by_id(id);
+	MlcRule    *rule = mlc_disabled_spares(id) ? NULL : mlc_rule_by_id(id);
 
 	if (rule == NULL)
 		return false;
@@ -294,7 +294,7 @@ quarantine(bool prepare)
 		n += collect_closing(lfirst_int(lc), &strong[n]);
 	for (int i = 0; i < dirty->nrules; i++)
 	{
-		if (!dirty->rules[i].strong || mlc_switch_spares(dirty->rules[i].id))
+		if (!dirty->rules[i].strong || mlc_disabled_spares(dirty->rules[i].id))
 			continue;
 		collect_strong(dirty, i, &strong[n]);
 		if (strong[n].all || strong[n].nkeys > 0)

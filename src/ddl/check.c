@@ -19,6 +19,7 @@
 #include "ddl/ready.h"
 #include "ddl/unique.h"
 #include "miscadmin.h"
+#include "model/key.h"
 #include "model/tag.h"
 #include "read/free.h"
 #include "rule/bind.h"

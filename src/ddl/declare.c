@@ -80,8 +80,8 @@ declare_column(const MlcRule *rule, const char *name, const char *how)
 						name, in_key ? "part of the key" : "generated")));
 	column.how = mlc_merge_how_parse(how);
 	mlc_value_require_fit(&column);
-	(void) mlc_catalog_run(psprintf("INSERT INTO mlcache.merge_column VALUES (%d, %s, %s)",
-									rule->id, mlc_catalog_text(name), mlc_catalog_text(how)));
+	(void) mlc_spi_run(psprintf("INSERT INTO mlcache.merge_column VALUES (%d, %s, %s)",
+								rule->id, mlc_spi_text(name), mlc_spi_text(how)));
 }
 
 static void
@@ -92,16 +92,16 @@ declare_update_only(const MlcRule *rule)
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("\"insert\": false needs version 1.2 of the extension"),
 				 errhint("ALTER EXTENSION mlcache UPDATE;")));
-	(void) mlc_catalog_run(psprintf("INSERT INTO mlcache.merge_update_only VALUES (%d)", rule->id));
+	(void) mlc_spi_run(psprintf("INSERT INTO mlcache.merge_update_only VALUES (%d)", rule->id));
 }
 
 /* Sites share a table by its rows in merge_column.  Gives it one if it has none but this. */
 static void
 declare_no_column(int32 rule, const char *going)
 {
-	(void) mlc_catalog_run(psprintf("INSERT INTO mlcache.merge_column SELECT %d, '', 'last' WHERE NOT EXISTS"
-									" (SELECT FROM mlcache.merge_column WHERE rule = %d AND name IS DISTINCT FROM %s)",
-									rule, rule, mlc_catalog_text(going)));
+	(void) mlc_spi_run(psprintf("INSERT INTO mlcache.merge_column SELECT %d, '', 'last' WHERE NOT EXISTS"
+								" (SELECT FROM mlcache.merge_column WHERE rule = %d AND name IS DISTINCT FROM %s)",
+								rule, rule, mlc_spi_text(going)));
 }
 
 static void
@@ -155,7 +155,7 @@ mlc_declare_refuse_key(const MlcRule *rule)
 	ListCell   *lc;
 
 	initStringInfo(&others);
-	foreach(lc, mlc_catalog_run(psprintf(sql, rule->relid)))
+	foreach(lc, mlc_spi_run(psprintf(sql, rule->relid)))
 		appendStringInfo(&others, " Index %s does not count, since it %s.", ((char **) lfirst(lc))[0], ((char **) lfirst(lc))[1]);
 	ereport(ERROR,
 			(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
@@ -175,12 +175,12 @@ mlc_declare_forget(int32 rule, Oid relid, const char *column)
 		declare_no_column(rule, column);
 
 	/* Nothing is found if it was another session that dropped them. */
-	if (mlc_catalog_run(psprintf("DELETE FROM mlcache.merge_column WHERE rule = %d AND name = coalesce(%s, name) RETURNING 1",
-								 rule, mlc_catalog_text(column))) == NIL)
+	if (mlc_spi_run(psprintf("DELETE FROM mlcache.merge_column WHERE rule = %d AND name = coalesce(%s, name) RETURNING 1",
+							 rule, mlc_spi_text(column))) == NIL)
 		return;
 	if (OidIsValid(mlc_merge_relid("merge_update_only")))
-		(void) mlc_catalog_run(psprintf("DELETE FROM mlcache.merge_update_only u WHERE rule = %d"
-										" AND NOT EXISTS (SELECT FROM mlcache.merge_column WHERE rule = u.rule)", rule));
+		(void) mlc_spi_run(psprintf("DELETE FROM mlcache.merge_update_only u WHERE rule = %d"
+									" AND NOT EXISTS (SELECT FROM mlcache.merge_column WHERE rule = u.rule)", rule));
 	CommandCounterIncrement();
 	if (get_rel_name(relid))
 	{
@@ -188,6 +188,6 @@ mlc_declare_forget(int32 rule, Oid relid, const char *column)
 		return;
 	}
 	mlc_write_drain(&take, false);
-	(void) mlc_catalog_run(psprintf("DELETE FROM mlcache.merge_rejected WHERE relation = %u::oid;"
-									"DELETE FROM mlcache.merge_conflict WHERE relation = %u::oid", relid, relid));
+	(void) mlc_spi_run(psprintf("DELETE FROM mlcache.merge_rejected WHERE relation = %u::oid;"
+								"DELETE FROM mlcache.merge_conflict WHERE relation = %u::oid", relid, relid));
 }

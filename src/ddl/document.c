@@ -148,10 +148,10 @@ sources_sql(List *sources)
 
 		appendStringInfo(&out, "%s(%u::oid, '%s', %s, %s, %s, nullif(%s, '{}'), %d, %s, %s)",
 						 out.len > 0 ? ", " : "", source->relid, source->reach,
-						 mlc_catalog_text(source->detail), mlc_catalog_text(source->key),
-						 mlc_catalog_text(source->filter), mlc_catalog_texts(column_names(source)),
-						 source->depth, mlc_catalog_relations(source->searched_tables),
-						 mlc_catalog_texts(source->searched_columns));
+						 mlc_spi_text(source->detail), mlc_spi_text(source->key),
+						 mlc_spi_text(source->filter), mlc_spi_texts(column_names(source)),
+						 source->depth, mlc_spi_relations(source->searched_tables),
+						 mlc_spi_texts(source->searched_columns));
 	}
 	return psprintf("ARRAY[%s]::mlcache.document_source[]", out.data);
 }
@@ -229,7 +229,7 @@ change_rules(List *tables, const char *sql)
 		LockRelationOid(lfirst_oid(lc), ShareRowExclusiveLock);
 		(void) find_all_inheritors(lfirst_oid(lc), ShareRowExclusiveLock, NULL);
 	}
-	(void) mlc_catalog_run(sql);
+	(void) mlc_spi_run(sql);
 	CacheInvalidateRelcacheByRelid(mlc_rule_relid());
 	foreach(lc, tables)
 	{
@@ -263,11 +263,11 @@ mlc_document_follow(const MlcRule *rule, MlcTree *tree, bool by_user)
 	char	  **row;
 	ListCell   *lc;
 
-	row = linitial(mlc_catalog_run(psprintf("UPDATE mlcache.document SET relations = %s, late_bound = '%d'"
-											" FROM pg_class c WHERE rule = %d AND c.oid = %u"
-											" RETURNING sources = %s, capture, c.relowner",
-											mlc_catalog_relations(lappend_oid(tree->relations, rule->relid)),
-											tree->late_bound, rule->id, rule->relid, array)));
+	row = linitial(mlc_spi_run(psprintf("UPDATE mlcache.document SET relations = %s, late_bound = '%d'"
+										" FROM pg_class c WHERE rule = %d AND c.oid = %u"
+										" RETURNING sources = %s, capture, c.relowner",
+										mlc_spi_relations(lappend_oid(tree->relations, rule->relid)),
+										tree->late_bound, rule->id, rule->relid, array)));
 	if (strcmp(row[0], "t") == 0)
 		return sources;
 	foreach(lc, sources)
@@ -281,7 +281,7 @@ mlc_document_follow(const MlcRule *rule, MlcTree *tree, bool by_user)
 		captures = lappend(captures, pick_capture(rule, source, row[1]));
 	}
 	change_rules(tables, psprintf(REPLACE_SOURCES, array, list_length(sources), rule->id,
-								  mlc_catalog_texts(captures)));
+								  mlc_spi_texts(captures)));
 	return sources;
 }
 
@@ -321,9 +321,9 @@ MlcTree *
 mlc_document_read(const MlcRule *rule)
 {
 	MlcTree    *tree = palloc0(sizeof(MlcTree));
-	List	   *named = mlc_catalog_run(psprintf("SELECT name::regclass::oid FROM mlcache.document"
-												 " LEFT JOIN unnest(reads) name ON true"
-												 " WHERE rule = %d AND reads IS NOT NULL", rule->id));
+	List	   *named = mlc_spi_run(psprintf("SELECT name::regclass::oid FROM mlcache.document"
+											 " LEFT JOIN unnest(reads) name ON true"
+											 " WHERE rule = %d AND reads IS NOT NULL", rule->id));
 	MlcDisguise disguise;
 	ListCell   *lc;
 
@@ -387,21 +387,21 @@ store(const MlcDeclaration *declaration, Oid view)
 		negative_ttl = rule->ttl;
 	for (int i = 0; i < rule->nservers; i++)
 		servers = lappend(servers, rule->servers[i]);
-	(void) mlc_catalog_run(psprintf("WITH d AS (INSERT INTO mlcache.document (rule, query, shape, capture, reads)"
-									"  VALUES (nextval('mlcache.rule_id_seq'), %s, %s, %s, %s::text[]) RETURNING rule)"
-									" INSERT INTO mlcache.rule (id, relation, key, action, consistency, capture,"
-									"  ttl, negative_ttl, stale, loader, on_unreachable, servers, secret)"
-									" SELECT rule, %u::oid, %s, %s, %s, 'wal', nullif(%lld, 0), nullif(%lld, 0),"
-									"  nullif(%lld, 0), '" MLC_RULE_DOCUMENT "' || rule, %s, nullif(%s, '{}'), "
-									NEW_SECRET " FROM d",
-									mlc_catalog_text(declaration->query),
-									mlc_catalog_text(declaration->shape),
-									mlc_catalog_text(rule->capture),
-									declaration->has_reads ? mlc_catalog_relations(declaration->reads) : "NULL",
-									view, mlc_catalog_text(rule->key), mlc_catalog_text(rule->action),
-									mlc_catalog_text(rule->consistency), (long long) rule->ttl,
-									(long long) negative_ttl, (long long) rule->stale,
-									mlc_catalog_text(rule->on_unreachable), mlc_catalog_texts(servers)));
+	(void) mlc_spi_run(psprintf("WITH d AS (INSERT INTO mlcache.document (rule, query, shape, capture, reads)"
+								"  VALUES (nextval('mlcache.rule_id_seq'), %s, %s, %s, %s::text[]) RETURNING rule)"
+								" INSERT INTO mlcache.rule (id, relation, key, action, consistency, capture,"
+								"  ttl, negative_ttl, stale, loader, on_unreachable, servers, secret)"
+								" SELECT rule, %u::oid, %s, %s, %s, 'wal', nullif(%lld, 0), nullif(%lld, 0),"
+								"  nullif(%lld, 0), '" MLC_RULE_DOCUMENT "' || rule, %s, nullif(%s, '{}'), "
+								NEW_SECRET " FROM d",
+								mlc_spi_text(declaration->query),
+								mlc_spi_text(declaration->shape),
+								mlc_spi_text(rule->capture),
+								declaration->has_reads ? mlc_spi_relations(declaration->reads) : "NULL",
+								view, mlc_spi_text(rule->key), mlc_spi_text(rule->action),
+								mlc_spi_text(rule->consistency), (long long) rule->ttl,
+								(long long) negative_ttl, (long long) rule->stale,
+								mlc_spi_text(rule->on_unreachable), mlc_spi_texts(servers)));
 }
 
 List *
@@ -427,7 +427,7 @@ mlc_document_attach(const MlcDeclaration *declaration)
 	}
 	mlc_ready_servers(attach.servers, attach.nservers, attach.key);
 	mlc_attach_await_slot(&attach);
-	LockRelationOid(mlc_catalog_relid(), ShareRowExclusiveLock);
+	LockRelationOid(mlc_spi_document_relid(), ShareRowExclusiveLock);
 	LockRelationOid(mlc_rule_relid(), ShareUpdateExclusiveLock);
 	check_key_is_free(draft);
 	store(declaration, mlc_view_create(draft, declaration->shape));
@@ -482,7 +482,7 @@ mlc_document_detach(const char *key)
 	 * for.
 	 */
 	(void) detachable(key);
-	LockRelationOid(mlc_catalog_relid(), ShareRowExclusiveLock);
+	LockRelationOid(mlc_spi_document_relid(), ShareRowExclusiveLock);
 	rule = detachable(key);
 
 	/* Readers lock the view before the tables. */

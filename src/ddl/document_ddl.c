@@ -144,10 +144,10 @@ read_change(EventTriggerData *event, DdlChange *change)
 
 	/* CREATE RULE can redefine a view. */
 	change->anything = IsA(stmt, RuleStmt) && ((RuleStmt *) stmt)->event == CMD_SELECT;
-	foreach(lc, mlc_catalog_run(dropped ?
-								"SELECT classid, objid FROM pg_event_trigger_dropped_objects() WHERE NOT is_temporary" :
-								"SELECT classid, objid FROM pg_event_trigger_ddl_commands()"
-								" WHERE objid IS NOT NULL AND schema_name IS DISTINCT FROM 'pg_temp'"))
+	foreach(lc, mlc_spi_run(dropped ?
+							"SELECT classid, objid FROM pg_event_trigger_dropped_objects() WHERE NOT is_temporary" :
+							"SELECT classid, objid FROM pg_event_trigger_ddl_commands()"
+							" WHERE objid IS NOT NULL AND schema_name IS DISTINCT FROM 'pg_temp'"))
 	{
 		char	  **row = lfirst(lc);
 
@@ -162,9 +162,9 @@ is_concerned(Renewal *renewal)
 {
 	const DdlChange *change = renewal->change;
 	MlcRule    *rule = renewal->rule;
-	List	   *rows = mlc_catalog_run(psprintf("SELECT relations && %s, late_bound"
-												" FROM mlcache.document WHERE rule = %d",
-												mlc_catalog_relations(change->relations), rule->id));
+	List	   *rows = mlc_spi_run(psprintf("SELECT relations && %s, late_bound"
+											" FROM mlcache.document WHERE rule = %d",
+											mlc_spi_relations(change->relations), rule->id));
 	char	  **row;
 
 	/* A restore is yet to bring the row. */
@@ -222,14 +222,14 @@ renew(MlcRule *rule, const DdlChange *change)
 
 	if (!check_function_bodies && mlc_view_is_stand_in(mlc_view_definition(rule->relid)))
 		return;
-	unfollowed = mlc_catalog_is_unfollowed(rule->id);
+	unfollowed = mlc_spi_is_unfollowed(rule->id);
 	if (!is_concerned(&renewal) && !unfollowed)
 		return;
 
 	/* Of two commands at once, the second sees what the first has done. */
 	LockRelationOid(rule->relid, ShareUpdateExclusiveLock);
-	error = mlc_attempt(analyze, &renewal);
-	if (error && (mlc_attempt_may_pass(error) || (!unfollowed && is_refused(&renewal, error))))
+	error = mlc_subxact_try(analyze, &renewal);
+	if (error && (mlc_subxact_is_transient(error) || (!unfollowed && is_refused(&renewal, error))))
 		ReThrowError(error);
 	if (error && unfollowed)
 		return;
@@ -238,13 +238,13 @@ renew(MlcRule *rule, const DdlChange *change)
 		ereport(WARNING,
 				(errcode(error->sqlerrcode),
 				 errmsg("document '%s' is not cached until it can be analyzed again: %s", rule->key, error->message)));
-		(void) mlc_catalog_run(psprintf("UPDATE mlcache.document SET relations = '{}' WHERE rule = %d", rule->id));
+		(void) mlc_spi_run(psprintf("UPDATE mlcache.document SET relations = '{}' WHERE rule = %d", rule->id));
 	}
 	mlc_bound_close_gate(rule);
 	mlc_succession_rule_stored(rule);
 
 	/* A rule whose row changes is emptied, and its loader is prepared anew. */
-	(void) mlc_catalog_run(psprintf("UPDATE mlcache.rule SET id = id WHERE id = %d", rule->id));
+	(void) mlc_spi_run(psprintf("UPDATE mlcache.rule SET id = id WHERE id = %d", rule->id));
 	mlc_listing_purge(rule);
 	if (mlc_shared && rule->consistency == MLC_STRONG)
 		mlc_xact_add_all(rule);
@@ -259,7 +259,7 @@ name_document(void *key)
 static void
 follow_change(const DdlChange *change)
 {
-	LockRelationOid(mlc_catalog_relid(), RowExclusiveLock);
+	LockRelationOid(mlc_spi_document_relid(), RowExclusiveLock);
 	foreach_ptr(MlcRule, rule, mlc_rule_orphans())
 	{
 		if (rule->document == rule->id)
@@ -285,7 +285,7 @@ mlc_document_on_ddl(EventTriggerData *event)
 {
 	DdlChange	change = {0};
 
-	if (OidIsValid(mlc_catalog_relid()) && read_change(event, &change))
+	if (OidIsValid(mlc_spi_document_relid()) && read_change(event, &change))
 		follow_change(&change);
 }
 
@@ -294,6 +294,6 @@ mlc_document_repair(void)
 {
 	DdlChange	change = {.owners = true};
 
-	if (OidIsValid(mlc_catalog_relid()))
+	if (OidIsValid(mlc_spi_document_relid()))
 		follow_change(&change);
 }

@@ -102,8 +102,8 @@ rename_column(const NotedColumn *noted, const char *name)
 	"  FROM r WHERE relation = rel AND was = ANY (columns))"
 	" UPDATE mlcache.merge_conflict SET column_name = now FROM r WHERE relation = rel AND column_name = was";
 
-	(void) mlc_catalog_run(psprintf(sql, noted->rule, noted->relid,
-									mlc_catalog_text(noted->name), mlc_catalog_text(name)));
+	(void) mlc_spi_run(psprintf(sql, noted->rule, noted->relid,
+								mlc_spi_text(noted->name), mlc_spi_text(name)));
 	CommandCounterIncrement();
 }
 
@@ -141,7 +141,7 @@ is_in_partition(const MlcChange *change, void *arg)
 	PartitionTest *test = arg;
 
 	test->key = change->key;
-	return mlc_attempt(test_key, test) == NULL && test->inside;
+	return mlc_subxact_try(test_key, test) == NULL && test->inside;
 }
 
 static void

@@ -29,42 +29,10 @@
 #include "miscadmin.h"
 #include "rule/disabled.h"
 #include "session/link.h"
-#include "storage/lock.h"
 #include "utils/fmgroids.h"
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
-
-/* Waits only for an exclusive lock; returns whether it was granted. */
-static bool
-lock_switch(int32 id, LOCKMODE mode)
-{
-	LOCKTAG		tag;
-
-	SET_LOCKTAG_OBJECT(tag, MyDatabaseId, mlc_rule_relid(), id, 0);
-	return LockAcquire(&tag, mode, false, mode != ExclusiveLock) != LOCKACQUIRE_NOT_AVAIL;
-}
-
-static bool
-is_disabled_now(int32 id)
-{
-	return mlc_disabled_refresh() || mlc_disabled_rule(id);
-}
-
-bool
-mlc_switch_spares(int32 rule)
-{
-	/* It may have been enabled before the locks were granted. */
-	return is_disabled_now(rule) && lock_switch(MLC_DISABLED_ALL, ShareLock) &&
-		lock_switch(rule, ShareLock) && is_disabled_now(rule);
-}
-
-const char *
-mlc_switch_advice(void)
-{
-	return OidIsValid(mlc_disabled_relid()) ? "SELECT mlcache.disable();" :
-		"ALTER EXTENSION mlcache UPDATE; SELECT mlcache.disable();";
-}
 
 /* The rules (MlcRule) that a call is about. */
 static List *
@@ -210,7 +178,7 @@ mlc_switch_on(Oid relid, const char *key)
 	if (rules != NIL)
 		require_servers(links);
 	if (!OidIsValid(relid))
-		(void) lock_switch(MLC_DISABLED_ALL, ExclusiveLock);
+		(void) mlc_disabled_lock(MLC_DISABLED_ALL, ExclusiveLock);
 	if (all)
 		erase(table, MLC_DISABLED_ALL);
 	if (all && rules != NIL)
@@ -220,7 +188,7 @@ mlc_switch_on(Oid relid, const char *key)
 		MlcRule    *rule = lfirst(lc);
 
 		if (OidIsValid(relid))
-			(void) lock_switch(rule->id, ExclusiveLock);
+			(void) mlc_disabled_lock(rule->id, ExclusiveLock);
 		if (!all)
 		{
 			erase(table, rule->id);

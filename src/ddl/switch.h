@@ -19,13 +19,4 @@
 extern int	mlc_switch_off(Oid relid, const char *key);
 extern int	mlc_switch_on(Oid relid, const char *key);
 
-/*
- * At PRE_COMMIT: may this transaction do without the quarantine of a strong
- * rule?  If so, the rule stays disabled until the transaction is over.
- */
-extern bool mlc_switch_spares(int32 rule);
-
-/* The statements that disable everything, for hints.  In a transaction. */
-extern const char *mlc_switch_advice(void);
-
 #endif							/* MLC_DDL_SWITCH_H */

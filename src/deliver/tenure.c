@@ -20,6 +20,7 @@
 #include <unistd.h>
 
 #include "access/xlog.h"
+#include "base/clock.h"
 #include "base/list.h"
 #include "commands/dbcommands.h"
 #include "common/hashfn.h"
@@ -255,7 +256,7 @@ mlc_tenure_stolen(MlcTarget *target)
 {
 	int64		before = target->tenure->stolen_at;
 
-	target->tenure->stolen_at = mlc_grants_now();
+	target->tenure->stolen_at = mlc_clock_ms();
 	if (before == 0 || target->tenure->stolen_at - before > THEFT_MEMORY)
 		return true;
 	if (mlc_target_call(target, mlc_call_evict(target->server->ns, target->options.database,

@@ -23,6 +23,7 @@
  */
 #include "postgres.h"
 
+#include "base/clock.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "deliver/frontier.h"
@@ -44,7 +45,7 @@
 
 static const MlcTroubleKind run_out = {.name = "arming ran out",.lifetime = 10};
 
-/* Times are those of mlc_grants_now(). */
+/* Times are those of mlc_clock_ms(). */
 struct MlcTerm
 {
 	MlcGrant   *grant;			/* NULL: it has no term, or no node yet */
@@ -181,13 +182,13 @@ mlc_term_may_connect(MlcTarget *target)
 	}
 	while (mlc_grants_find_deposed(target->server->serverid, &deposed))
 	{
-		if (mlc_grants_now() < target->term->dismiss_at)
+		if (mlc_clock_ms() < target->term->dismiss_at)
 		{
 			mlc_target_put_off(target, LOOK_AGAIN, NULL);
 			return false;
 		}
 		dismiss(target, &deposed);
-		target->term->dismiss_at = mlc_grants_now() + DISMISS_AGAIN;
+		target->term->dismiss_at = mlc_clock_ms() + DISMISS_AGAIN;
 	}
 	return true;
 }
@@ -215,7 +216,7 @@ append_prolong(MlcTarget *target, MlcConn *conn)
 	int			length = target->server->term;
 	int64		deadline = 0;
 
-	term->asked_at = mlc_grants_now();
+	term->asked_at = mlc_clock_ms();
 	if (length > 0)
 	{
 		if (!mlc_grants_prolong(term->grant, term->asked_at + length + length / MARGIN))
@@ -233,7 +234,7 @@ append_prolong(MlcTarget *target, MlcConn *conn)
 static void
 read_clock(MlcTerm *term, int64 time)
 {
-	int64		least = time - mlc_grants_now();
+	int64		least = time - mlc_clock_ms();
 
 	if (term->offset < least || term->offset > time - term->asked_at)
 		term->offset = least;
@@ -249,7 +250,7 @@ mlc_term_begin(MlcTarget *target)
 
 		if (reply == NULL)
 			return false;
-		target->term->offset = reply->integer - mlc_grants_now();
+		target->term->offset = reply->integer - mlc_clock_ms();
 	}
 	hang_up(target);
 	if (append_prolong(target, target->conn))
@@ -268,7 +269,7 @@ take_answer(MlcTarget *target)
 	if (!mlc_conn_push(term->conn))
 		return false;
 	if (!mlc_conn_ready(term->conn))
-		return mlc_grants_now() - term->asked_at < target->options.timeout;
+		return mlc_clock_ms() - term->asked_at < target->options.timeout;
 	reply = mlc_conn_reply(term->conn);
 	if (reply == NULL || reply->type != MLC_REPLY_INTEGER)
 		return false;
@@ -314,7 +315,7 @@ mlc_term_prolong(void)
 		if (target->term->grant == NULL || target->state != MLC_TARGET_ARMED ||
 			!mlc_conn_is_current(target->conn))
 			continue;
-		now = mlc_grants_now();
+		now = mlc_clock_ms();
 		if (now < target->term->retry_at || prolong(target, now))
 			continue;
 		if (now > target->term->grant->until)

@@ -18,16 +18,16 @@
 #include "document/view.h"
 #include "executor/spi.h"
 #include "miscadmin.h"
+#include "model/key.h"
 #include "nodes/makefuncs.h"
 #include "nodes/nodeFuncs.h"
 #include "optimizer/optimizer.h"
 #include "parser/analyze.h"
 #include "parser/parsetree.h"
 #include "parser/scanner.h"
-#include "read/free.h"
-#include "read/load.h"
 #include "rewrite/rewriteHandler.h"
 #include "rule/disguise.h"
+#include "rule/equal.h"
 #include "tcop/tcopprot.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
@@ -36,7 +36,7 @@
 bool
 mlc_view_is_exact(Node *expression)
 {
-	return mlc_load_is_exact(getBaseType(exprType(expression)), exprCollation(expression));
+	return mlc_equal_is_exact(getBaseType(exprType(expression)), exprCollation(expression));
 }
 
 /* ---- from text to a view ---- */
@@ -125,7 +125,7 @@ parse_key(const char *key)
 static void
 check_type(const char *name, Oid type)
 {
-	if (!mlc_load_is_exact(type, InvalidOid))
+	if (!mlc_equal_is_exact(type, InvalidOid))
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("parameter {%s} cannot be of type %s", name, format_type_be(type)),

@@ -14,6 +14,7 @@
 
 #include "access/xact.h"
 #include "base/atomic.h"
+#include "base/clock.h"
 #include "base/fault.h"
 #include "base/guc.h"
 #include "base/process.h"
@@ -25,6 +26,7 @@
 #include "merge/flush.h"
 #include "merge/owner.h"
 #include "merge/table.h"
+#include "merge/transaction.h"
 #include "merge/writer.h"
 #include "miscadmin.h"
 #include "pgstat.h"
@@ -150,7 +152,7 @@ find_work(void *arg)
 	/* Whoever is writing merge rules has asked for us before committing. */
 	*found = mlc_merge_tables() != NIL ||
 		!ConditionalLockRelationOid(mlc_merge_relid("merge_column"), ShareLock) ||
-		mlc_catalog_run(sql) != NIL;
+		mlc_spi_run(sql) != NIL;
 	for (int i = 0; writers[i] && !*found; i++)
 		*found = writers[i]->has_work && writers[i]->has_work();
 }
@@ -209,14 +211,14 @@ go_round(bool all)
 		SetCurrentStatementStartTimestamp();
 		if (!all && state->turn != MLC_TURN_MORE)
 		{
-			ErrorData  *error = writers[i]->watch ? mlc_attempt_outside(watch, state) : NULL;
+			ErrorData  *error = writers[i]->watch ? mlc_subxact_try_outside(watch, state) : NULL;
 
 			if (error)
 				mlc_pass_report(writers[i]->name, error);
 			continue;
 		}
 		state->turn = MLC_TURN_STUCK;
-		mlc_pass_report(writers[i]->name, mlc_attempt_outside(take_turn, state));
+		mlc_pass_report(writers[i]->name, mlc_subxact_try_outside(take_turn, state));
 		if (state->turn == MLC_TURN_MORE)
 			more = true;
 		else if (state->turn != MLC_TURN_LATER)
@@ -285,7 +287,7 @@ keep_up(void)
 	MlcStamp	horizon = 0;
 	bool		awaited = is_wanted_by_open_transaction();
 	bool		needed = false;
-	ErrorData  *error = mlc_attempt_transaction(find_work, &needed);
+	ErrorData  *error = mlc_transaction_try(find_work, &needed);
 
 	if (error == NULL && !needed && !awaited)
 	{
@@ -295,19 +297,9 @@ keep_up(void)
 		tell_progress();
 		proc_exit(0);
 	}
-	mlc_pass_report("writers", error ? error : mlc_attempt_transaction(find_horizon, &horizon));
+	mlc_pass_report("writers", error ? error : mlc_transaction_try(find_horizon, &horizon));
 	mlc_merge_upkeep(horizon, taken + mlc_seal_taken);
 	taken = mlc_seal_taken = 0;
-}
-
-/* A clock in ms that is never set back. */
-static int64
-uptime(void)
-{
-	instr_time	now;
-
-	INSTR_TIME_SET_CURRENT(now);
-	return (int64) INSTR_TIME_GET_MILLISEC(now);
 }
 
 /* Does what is due, and returns the ms to sleep. */
@@ -319,20 +311,20 @@ work(void)
 	static int64 upkeep_took = 0;
 	bool		asked = is_asked();
 	bool		held = MLC_FAULT_SKIP("flusher-turn");
-	bool		due = asked || (!held && uptime() >= round_at + mlc_flush_interval);
+	bool		due = asked || (!held && mlc_clock_ms() >= round_at + mlc_flush_interval);
 	bool		more;
 	int64		now;
 
 	if (due)
-		round_at = uptime();
+		round_at = mlc_clock_ms();
 	more = go_round(due);
 	mlc_pass_show();
-	now = uptime();
+	now = mlc_clock_ms();
 	if (now >= upkeep_at + Max(UPKEEP, upkeep_took * UPKEEP_SHARE))
 	{
 		upkeep_at = now;
 		keep_up();
-		upkeep_took = uptime() - now;
+		upkeep_took = mlc_clock_ms() - now;
 	}
 	tell_progress();
 

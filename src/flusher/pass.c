@@ -12,7 +12,6 @@
 
 #include "access/xlog.h"
 #include "base/fault.h"
-#include "base/subxact.h"
 #include "flusher/pass.h"
 #include "merge/apply.h"
 #include "merge/flush.h"
@@ -20,6 +19,7 @@
 #include "merge/ledger.h"
 #include "merge/parked.h"
 #include "merge/queue.h"
+#include "merge/transaction.h"
 #include "miscadmin.h"
 #include "rule/spi.h"
 #include "shm/trouble.h"
@@ -92,7 +92,7 @@ list_rules(void *arg)
 	 * Changes whose rule has gone find a new one by their key, or are
 	 * rejected.
 	 */
-	foreach(lc, work->anew ? mlc_catalog_run("SELECT DISTINCT rule FROM mlcache.merge_queue") : NIL)
+	foreach(lc, work->anew ? mlc_spi_run("SELECT DISTINCT rule FROM mlcache.merge_queue") : NIL)
 		work->rules = list_append_unique_int(work->rules, atoi(((char **) lfirst(lc))[0]));
 	if (work->anew)
 		mlc_parked_reset(work->rules);
@@ -133,7 +133,7 @@ pass_rule(PassWork *work, int32 rule)
 	work->take = take;
 	work->subject = NULL;
 	work->tried = false;
-	error = mlc_attempt_transaction(apply_batch, work);
+	error = mlc_transaction_try(apply_batch, work);
 	mlc_parked_end(error == NULL);
 	mlc_pass_report(work->subject ? work->subject : MLC_QUEUE_WRITER, error);
 
@@ -160,7 +160,7 @@ mlc_pass_run(void)
 {
 	MlcFlushShared *shared = mlc_flush_here();
 	PassWork	work = {.context = CurrentMemoryContext,.pass.reached = mlc_flush_stamp()};
-	ErrorData  *error = mlc_attempt_transaction(list_rules, &work);
+	ErrorData  *error = mlc_transaction_try(list_rules, &work);
 	int64		least = work.pass.horizon;
 
 	if (error)

@@ -11,13 +11,13 @@
 #include "postgres.h"
 
 #include "base/guc.h"
-#include "base/subxact.h"
 #include "commands/vacuum.h"
 #include "flusher/pass.h"
 #include "flusher/upkeep.h"
 #include "merge/flush.h"
 #include "merge/queue.h"
 #include "merge/stamp.h"
+#include "merge/transaction.h"
 #include "miscadmin.h"
 #include "rule/spi.h"
 #include "shm/trouble.h"
@@ -44,7 +44,7 @@ look_at_queue(void)
 	"SELECT sum(n) OVER (), since, relation FROM"
 	" (SELECT rule, count(*) n, min(since) since FROM mlcache.merge_queue GROUP BY 1) q"
 	" LEFT JOIN mlcache.rule r ON r.id = q.rule ORDER BY since LIMIT 1";
-	List	   *rows = mlc_catalog_run(sql);
+	List	   *rows = mlc_spi_run(sql);
 	char	  **row = rows != NIL ? linitial(rows) : NULL;
 	int64		count = row ? pg_strtoint64(row[0]) : 0;
 	MlcStamp	oldest = row ? pg_strtoint64(row[1]) : PG_INT64_MAX;
@@ -73,7 +73,7 @@ look_at_rejected(void)
 	const char *sql =
 	"SELECT count(*), string_agg(DISTINCT coalesce(relation::text, 'no table'), ', ')"
 	" FROM (SELECT relation FROM mlcache.merge_rejected LIMIT 1000) r";
-	char	  **row = linitial(mlc_catalog_run(sql));
+	char	  **row = linitial(mlc_spi_run(sql));
 
 	if (row[1])
 		(void) mlc_trouble_report(MyDatabaseId, &rejected, "mlcache.rejected",
@@ -131,7 +131,7 @@ void
 mlc_merge_upkeep(MlcStamp horizon, int64 taken)
 {
 	int64		before = dead_rows;
-	ErrorData  *error = mlc_attempt_transaction(look, &horizon);
+	ErrorData  *error = mlc_transaction_try(look, &horizon);
 	bool		shrink;
 
 	dead_rows += taken;
@@ -146,7 +146,7 @@ mlc_merge_upkeep(MlcStamp horizon, int64 taken)
 	{
 		/* VACUUM keeps there what outlasts its transactions. */
 		PortalContext = CurrentMemoryContext;
-		error = mlc_attempt_transaction(vacuum_tables, &shrink);
+		error = mlc_transaction_try(vacuum_tables, &shrink);
 		PortalContext = NULL;
 	}
 	mlc_pass_report("upkeep", error);

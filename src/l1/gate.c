@@ -43,9 +43,8 @@
  */
 #include "postgres.h"
 
-#include <time.h>
-
 #include "access/xlog.h"
+#include "base/clock.h"
 #include "base/fault.h"
 #include "base/utf8.h"
 #include "common/hashfn.h"
@@ -241,19 +240,6 @@ mlc_l1_writer_open_all(void)
 
 /* ---- standbys ---- */
 
-int64
-mlc_l1_hold_clock(void)
-{
-	struct timespec now;
-
-#ifdef CLOCK_BOOTTIME
-	(void) clock_gettime(CLOCK_BOOTTIME, &now);
-#else
-	(void) clock_gettime(CLOCK_MONOTONIC, &now);
-#endif
-	return (int64) now.tv_sec * 1000 + now.tv_nsec / 1000000;
-}
-
 bool
 mlc_l1_is_held(MlcL1Database *database)
 {
@@ -261,7 +247,7 @@ mlc_l1_is_held(MlcL1Database *database)
 
 	pg_read_barrier();
 	return until != 0 && RecoveryInProgress() &&
-		(mlc_l1_hold_clock() < until || MLC_FAULT_SKIP("l1-hold"));
+		(mlc_clock_boot_ms() < until || MLC_FAULT_SKIP("l1-hold"));
 }
 
 void

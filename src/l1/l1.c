@@ -16,32 +16,13 @@
  */
 #include "postgres.h"
 
-#include <time.h>
-
+#include "base/clock.h"
 #include "base/compat.h"
 #include "base/fault.h"
 #include "l1/l1.h"
 #include "l1/partition.h"
 #include "l1/store.h"
 #include "storage/lwlock.h"
-
-/*
- * Milliseconds of a clock that all processes share and nobody sets.  A few ms
- * of error do not matter to a time to live; the coarse clock is four times as
- * cheap.
- */
-static int64
-now_ms(void)
-{
-	struct timespec now;
-
-#ifdef CLOCK_MONOTONIC_COARSE
-	(void) clock_gettime(CLOCK_MONOTONIC_COARSE, &now);
-#else
-	(void) clock_gettime(CLOCK_MONOTONIC, &now);
-#endif
-	return (int64) now.tv_sec * 1000 + now.tv_nsec / 1000000;
-}
 
 /* ---- tags ---- */
 
@@ -123,7 +104,7 @@ copy_line(MlcStore *store, const MlcLine *line, uint16 db, uint32 keylen,
 		!tags_are_good(database, value + vallen, ntags) ||
 		(line->epoch != pg_atomic_read_u32(&database->epoch) &&
 		 !MLC_FAULT_SKIP("l1-epoch")) ||
-		(expiry != 0 && now_ms() >= expiry))
+		(expiry != 0 && mlc_clock_coarse_ms() >= expiry))
 		return false;
 	hit->rule = line->rule;
 	hit->absent = line->absent;
@@ -391,7 +372,7 @@ mlc_l1_fill(MlcL1Ticket *ticket, const char *key, uint32 keylen, int32 rule,
 	like.ntags = ntags;
 	like.absent = value == NULL;
 	like.rule = rule;
-	like.expiry = ttl == 0 ? 0 : now_ms() + ttl;
+	like.expiry = ttl == 0 ? 0 : mlc_clock_coarse_ms() + ttl;
 	like.lo_tli = lo.tli;
 	like.lo_lsn = lo.lsn;
 	database = &mlc_l1->databases[like.db];

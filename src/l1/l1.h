@@ -133,9 +133,6 @@ extern void mlc_l1_writer_open_all(void);
 
 /* ---- standbys, of this database ---- */
 
-/* Milliseconds of a clock that goes on while the machine is suspended. */
-extern int64 mlc_l1_hold_clock(void);
-
 /* L1 serves until then.  It begins empty unless the last hold still lasts. */
 extern void mlc_l1_hold(MlcRelayShared *relay, int64 until);
 

@@ -17,6 +17,7 @@
  */
 #include "postgres.h"
 
+#include "base/clock.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "base/process.h"
@@ -196,7 +197,7 @@ mlc_farewell_tend(bool (*database_exists) (Oid dbid))
 	static BackgroundWorkerHandle *handle = NULL;
 	static uint64 tried = 0;
 	static int64 retry_at = 0;
-	int64		now = mlc_grants_now();
+	int64		now = mlc_clock_ms();
 	uint64		work;
 
 	if (mlc_process_runs(&handle))

@@ -132,9 +132,9 @@ read_all(ApplyWork *work)
 {
 	ErrorData  *error;
 
-	while ((error = mlc_attempt(read_rows, work)) != NULL)
+	while ((error = mlc_subxact_try(read_rows, work)) != NULL)
 	{
-		if (mlc_attempt_may_pass(error))
+		if (mlc_subxact_is_transient(error))
 			ReThrowError(error);
 		refuse(list_nth(work->changes, work->next++), error);
 	}
@@ -156,7 +156,7 @@ try_rows(ApplyWork *work, List *rows)
 	ListCell   *lc;
 
 	work->rows = rows;
-	error = mlc_attempt(write_rows, work);
+	error = mlc_subxact_try(write_rows, work);
 	foreach(lc, error ? rows : NIL)
 		((MlcMergeRow *) lfirst(lc))->change->outcome = MLC_CHANGE_WAITS;
 	return error;
@@ -182,21 +182,21 @@ write_by_halves(ApplyWork *work, List *rows)
 		row->change->setback = work->setbacks >= MAX_SETBACKS;
 	if (work->setbacks >= MAX_SETBACKS || (error = try_rows_twice(work, rows)) == NULL)
 		return;
-	if (mlc_attempt_may_pass(error) && work->wait)
+	if (mlc_subxact_is_transient(error) && work->wait)
 		ReThrowError(error);
-	work->setbacks += mlc_attempt_may_pass(error);
+	work->setbacks += mlc_subxact_is_transient(error);
 	if (list_length(rows) > 1)
 	{
 		int			half = list_length(rows) / 2;
 		List	   *halves[] = {list_truncate(list_copy(rows), half), list_copy_tail(rows, half)};
 
 		/* By chance, so that the same rows are not left over each time. */
-		bool		first = mlc_attempt_may_pass(error) && pg_prng_bool(&pg_global_prng_state);
+		bool		first = mlc_subxact_is_transient(error) && pg_prng_bool(&pg_global_prng_state);
 
 		write_by_halves(work, halves[first]);
 		write_by_halves(work, halves[!first]);
 	}
-	else if (mlc_attempt_may_pass(error))
+	else if (mlc_subxact_is_transient(error))
 		((MlcMergeRow *) linitial(rows))->change->setback = true;
 	else
 		refuse(((MlcMergeRow *) linitial(rows))->change, error);

@@ -51,7 +51,7 @@ mlc_ledger_advance(const char *writer, int64 number)
 	" SET number = excluded.number, batches = a.batches + 1, applied_at = excluded.applied_at"
 	" WHERE a.number < excluded.number RETURNING 1";
 
-	return mlc_catalog_run(psprintf(sql, mlc_catalog_text(writer), (long long) number)) != NIL;
+	return mlc_spi_run(psprintf(sql, mlc_spi_text(writer), (long long) number)) != NIL;
 }
 
 void
@@ -63,8 +63,8 @@ mlc_ledger_count(const char *writer, int64 rows, int64 refused, int64 lost)
 	" SET rows = a.rows + excluded.rows, refused = a.refused + excluded.refused,"
 	" lost = a.lost + excluded.lost";
 
-	(void) mlc_catalog_run(psprintf(sql, mlc_catalog_text(writer),
-									(long long) rows, (long long) refused, (long long) lost));
+	(void) mlc_spi_run(psprintf(sql, mlc_spi_text(writer),
+								(long long) rows, (long long) refused, (long long) lost));
 }
 
 void
@@ -84,11 +84,11 @@ mlc_ledger_reject(const MlcMergeTable *table, const char *writer, const MlcChang
 		columns = lappend(columns, unconstify(char *, operand->column));
 		operands = lappend(operands, unconstify(char *, operand->value));
 	}
-	(void) mlc_catalog_run(psprintf(sql, table ? table->rule->relid : InvalidOid,
-									mlc_catalog_text(change->key), mlc_catalog_text(writer),
-									mlc_catalog_texts(columns), mlc_catalog_texts(operands),
-									mlc_catalog_text(unpack_sql_state(change->sqlstate)),
-									mlc_catalog_text(change->error)));
+	(void) mlc_spi_run(psprintf(sql, table ? table->rule->relid : InvalidOid,
+								mlc_spi_text(change->key), mlc_spi_text(writer),
+								mlc_spi_texts(columns), mlc_spi_texts(operands),
+								mlc_spi_text(unpack_sql_state(change->sqlstate)),
+								mlc_spi_text(change->error)));
 }
 
 void
@@ -99,8 +99,8 @@ mlc_ledger_conflict(const MlcMergeTable *table, const char *key, const char *wri
 	"INSERT INTO mlcache.merge_conflict (relation, key, column_name, writer, lost, lost_at, won, won_at)"
 	" VALUES (%u::oid, %s, %s, %s, %s, to_timestamp(%lld / 1e6::float8), %s, to_timestamp(%lld / 1e6::float8))";
 
-	(void) mlc_catalog_run(psprintf(sql, table->rule->relid, mlc_catalog_text(key),
-									mlc_catalog_text(loser->column), mlc_catalog_text(writer),
-									mlc_catalog_text(loser->value), (long long) loser->stamp,
-									mlc_catalog_text(winner->value), (long long) winner->stamp));
+	(void) mlc_spi_run(psprintf(sql, table->rule->relid, mlc_spi_text(key),
+								mlc_spi_text(loser->column), mlc_spi_text(writer),
+								mlc_spi_text(loser->value), (long long) loser->stamp,
+								mlc_spi_text(winner->value), (long long) winner->stamp));
 }

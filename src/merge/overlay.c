@@ -257,7 +257,7 @@ static void
 show_parts(OverlayWork *work, List *parts)
 {
 	work->change = linitial(mlc_change_gather(parts));
-	if (mlc_attempt(show, work) == NULL)
+	if (mlc_subxact_try(show, work) == NULL)
 		return;
 	work->change = linitial(mlc_change_gather(parts));
 	foreach_ptr(List, side, mlc_divide(work->table, work->change, &work->halvings))

@@ -53,7 +53,7 @@ drain_buffers(void)
 	foreach_ptr(MlcMergeTable, table, mlc_merge_tables())
 		mlc_write_close(table);
 	if (mlc_merge_tables() != NIL && !mlc_flush_await(MLC_WRITE_PATIENCE) &&
-		mlc_catalog_run("SELECT FROM mlcache.buffer WHERE state = 'open'") != NIL)
+		mlc_spi_run("SELECT FROM mlcache.buffer WHERE state = 'open'") != NIL)
 		ereport(WARNING,
 				(errmsg("merged changes may be left in Redis"),
 				 errdetail("A Redis is out of reach, or no flusher runs. What it has taken stays in keys that match mlc:state:*buffer/*.")));
@@ -64,7 +64,7 @@ drain_queue(void)
 {
 	foreach_ptr(MlcMergeTable, table, mlc_merge_tables())
 		LockRelationOid(table->rule->relid, AccessExclusiveLock);
-	for (int round = 0; round < MAX_ROUNDS && mlc_catalog_run("SELECT FROM mlcache.merge_queue LIMIT 1") != NIL; round++)
+	for (int round = 0; round < MAX_ROUNDS && mlc_spi_run("SELECT FROM mlcache.merge_queue LIMIT 1") != NIL; round++)
 		foreach_ptr(MlcMergeTable, table, mlc_merge_tables())
 			mlc_write_flush(table);
 }
@@ -77,7 +77,7 @@ list_unapplied(void)
 	"SELECT count(*) OVER (), format('%s %s %s: %s', key, columns, operands, error) FROM"
 	" (SELECT id, key, columns, operands, error FROM mlcache.merge_rejected UNION ALL"
 	"  SELECT NULL, key COLLATE \"default\", columns, operands, 'queued' FROM mlcache.merge_queue) c ORDER BY id LIMIT 1000";
-	List	   *rows = mlc_catalog_run(sql);
+	List	   *rows = mlc_spi_run(sql);
 	StringInfoData list;
 	ListCell   *lc;
 

@@ -223,7 +223,7 @@ mlc_write_merge(const char *key, Jsonb *changes)
 static MlcChange *
 take_record(const char *view, const char *query, int64 id)
 {
-	List	   *rows = mlc_catalog_run(psprintf("%s WHERE id = %lld", query, (long long) id));
+	List	   *rows = mlc_spi_run(psprintf("%s WHERE id = %lld", query, (long long) id));
 	MlcChange  *change;
 	ListCell   *lc;
 

@@ -37,6 +37,9 @@
 #endif
 #include "lib/stringinfo.h"
 
+/* Begins the keys of what mlcache.fetch() caches, and no others. */
+#define MLC_FETCH_PREFIX '#'
+
 #define MLC_KEY_MAX_COLUMNS 16
 #define MLC_KEY_MAX_LEN 65535	/* bytes in a rendered key */
 #define MLC_KEY_MAX_LITERAL 1024	/* bytes of literal text in a template */

@@ -15,6 +15,7 @@
  */
 #include "postgres.h"
 
+#include "base/clock.h"
 #include "base/fault.h"
 #include "l1/l1.h"
 #include "near/events.h"
@@ -82,7 +83,7 @@ take_oldest(MlcEvents *events, MlcReply *entries, MlcRelayShared *relay)
 		!MLC_FAULT_SKIP("near-trimmed"))
 		mlc_l1_drop(relay, NULL, 0);
 	if (events->at_end)
-		events->current_at = mlc_grants_now();
+		events->current_at = mlc_clock_ms();
 }
 
 static void
@@ -95,7 +96,7 @@ ask_for_more(MlcEvents *events)
 
 	mlc_conn_append(events->conn, lengthof(page), page, NULL);
 	mlc_conn_append(events->conn, lengthof(oldest), oldest, NULL);
-	events->heard_at = mlc_grants_now();
+	events->heard_at = mlc_clock_ms();
 }
 
 const char *

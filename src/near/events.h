@@ -26,7 +26,7 @@ typedef struct MlcEvents
 	MlcStreamId last;			/* the last entry that was handled */
 	MlcStreamId before;			/* what that was before the last page */
 	bool		at_end;			/* that page was not full */
-	int64		heard_at;		/* the last answer, by mlc_grants_now() */
+	int64		heard_at;		/* the last answer, by mlc_clock_ms() */
 	int64		current_at;		/* when nothing was missing */
 } MlcEvents;
 

@@ -20,6 +20,7 @@
 
 #include "access/xact.h"
 #include "access/xlog.h"
+#include "base/clock.h"
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/process.h"
@@ -57,7 +58,7 @@ static MlcConn *inbox;
 static MlcEvents events;
 static char id[MLC_STANDBY_ID_LEN + 1];
 static int64 handled = 0;		/* the last message */
-static int64 held_until = 0;	/* by mlc_l1_hold_clock() */
+static int64 held_until = 0;	/* by mlc_clock_boot_ms() */
 static int64 passed_on = 0;		/* wishes for a position that Redis has heard
 								 * of */
 static int	hold_length = 0;
@@ -68,7 +69,7 @@ static int	pause_after = AFTER_FAILURE;
 static void
 leave(int code, Datum arg)
 {
-	int64		now = mlc_grants_now();
+	int64		now = mlc_clock_ms();
 
 	mlc_l1_hold(relay, 0);
 	SpinLockAcquire(&standby->mutex);
@@ -180,7 +181,7 @@ static void
 ask_if_due(const char *name)
 {
 	static int64 asked_at = 0;
-	int64		now = mlc_l1_hold_clock();
+	int64		now = mlc_clock_boot_ms();
 	MlcFollowing state;
 	char	   *question;
 	MlcReply   *reply;
@@ -205,7 +206,7 @@ static void
 take_hold(char *rest)
 {
 	char	   *question = mlc_near_word(&rest);
-	int64		now = mlc_grants_now();
+	int64		now = mlc_clock_ms();
 	long long	asked_at;
 	long long	wanted;
 	char	   *printed;
@@ -273,7 +274,7 @@ static void
 follow_stream(void)
 {
 	const char *error = mlc_events_follow(&events, relay);
-	int64		now = mlc_grants_now();
+	int64		now = mlc_clock_ms();
 	bool		streams = mlc_standby_l1_eventual && events.current_at != 0 &&
 	now - events.current_at < Max(STREAM_LAG, hold_length);
 
@@ -336,9 +337,9 @@ mlc_follower_main(Datum arg)
 		ask_if_due(name);
 		if (events.conn)
 			follow_stream();
-		if (mlc_grants_now() - looked_at > LOOK_AGAIN)
+		if (mlc_clock_ms() - looked_at > LOOK_AGAIN)
 		{
-			looked_at = mlc_grants_now();
+			looked_at = mlc_clock_ms();
 			(void) read_server();
 
 			/* It may be with a master that has been replaced. */

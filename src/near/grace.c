@@ -18,6 +18,7 @@
 
 #include "access/xlog.h"
 #include "base/area.h"
+#include "base/clock.h"
 #include "base/guc.h"
 #include "near/grace.h"
 #include "near/holds.h"
@@ -63,7 +64,7 @@ read_record(void)
 static uint64
 end_after(int length)
 {
-	return length > 0 ? mlc_grants_now() + mlc_holds_with_drift(length) : 0;
+	return length > 0 ? mlc_clock_ms() + mlc_holds_with_drift(length) : 0;
 }
 
 static void
@@ -134,7 +135,7 @@ any_holds(int64 now)
 void
 mlc_grace_tend(void)
 {
-	int64		now = mlc_grants_now();
+	int64		now = mlc_clock_ms();
 
 	if (mlc_grace_end() > now)
 		return;

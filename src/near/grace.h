@@ -13,7 +13,7 @@
 /* From _PG_init. */
 extern void mlc_grace_init(void);
 
-/* When those holds are over, by mlc_grants_now(); 0: they are.  Not in recovery. */
+/* When those holds are over, by mlc_clock_ms(); 0: they are.  Not in recovery. */
 extern int64 mlc_grace_end(void);
 
 /* For a granter, before it grants holds of so many ms.  Raises errors of files. */

@@ -19,6 +19,7 @@
 
 #include "access/xact.h"
 #include "access/xlog.h"
+#include "base/clock.h"
 #include "base/guc.h"
 #include "base/process.h"
 #include "base/wal.h"
@@ -65,7 +66,7 @@ mlc_granter_tend(void)
 	{
 		MlcDirectory *entry = &mlc_holds->directories[i];
 		MlcRelayShared *asker = mlc_segment_relay(entry->dbid, false);
-		int64		now = mlc_grants_now();
+		int64		now = mlc_clock_ms();
 		bool		due;
 
 		LWLockAcquire(mlc_holds->lock, LW_EXCLUSIVE);
@@ -191,7 +192,7 @@ open_directory(void)
 	(void) answer(inbox);
 
 	/* Holds of the last directory must be over, here and in Redis. */
-	while (directory->until > mlc_grants_now())
+	while (directory->until > mlc_clock_ms())
 		pause_briefly();
 	for (;;)
 	{
@@ -289,7 +290,7 @@ tick(void)
 		proc_exit(0);
 	LWLockAcquire(mlc_holds->lock, LW_EXCLUSIVE);
 	directory->bytes = figures.bytes;
-	directory->listens_until = mlc_grants_now() + 3 * TICK;
+	directory->listens_until = mlc_clock_ms() + 3 * TICK;
 	LWLockRelease(mlc_holds->lock);
 	mlc_holds_count(directory, MLC_NEAR_INVALIDATIONS, figures.told);
 	mlc_holds_count(directory, MLC_NEAR_ACKNOWLEDGEMENTS, figures.acked);
@@ -379,10 +380,10 @@ mlc_granter_main(Datum arg)
 	mlc_grace_record(mlc_hold_time);
 	open_directory();
 
-	needed_at = mlc_grants_now();
+	needed_at = mlc_clock_ms();
 	for (;;)
 	{
-		int64		now = mlc_grants_now();
+		int64		now = mlc_clock_ms();
 
 		next_turn();
 		if (now >= tick_at)

@@ -15,6 +15,7 @@
 #include "postgres.h"
 
 #include "base/area.h"
+#include "base/clock.h"
 #include "base/guc.h"
 #include "miscadmin.h"
 #include "near/holds.h"
@@ -88,7 +89,7 @@ free_directory(void)
 	{
 		MlcDirectory *directory = &mlc_holds->directories[i];
 
-		if (directory->pid == 0 && !directory->wanted && directory->until <= mlc_grants_now())
+		if (directory->pid == 0 && !directory->wanted && directory->until <= mlc_clock_ms())
 			return directory;
 	}
 	return NULL;
@@ -161,7 +162,7 @@ mlc_holds_grant(MlcDirectory *directory, int64 number, const char *name, int len
 	int64		now;
 
 	LWLockAcquire(mlc_holds->lock, LW_EXCLUSIVE);
-	now = mlc_grants_now();
+	now = mlc_clock_ms();
 	if (!directory->revoked)
 		seat = number == 0 ? new_seat(directory, name, now) : mlc_holds_seat(number);
 
@@ -196,7 +197,7 @@ mlc_holds_acknowledge(MlcDirectory *directory, int64 number, int64 message)
 int
 mlc_holds_expire(MlcDirectory *directory, int64 seats[MLC_MAX_SEATS])
 {
-	int64		now = mlc_grants_now();
+	int64		now = mlc_clock_ms();
 	int			n = 0;
 
 	LWLockAcquire(mlc_holds->lock, LW_EXCLUSIVE);

@@ -3,7 +3,7 @@
  * near/holds.h
  *	  The holds that this server has granted, in shared memory.
  *
- * Times are milliseconds of mlc_grants_now().
+ * Times are milliseconds of mlc_clock_ms().
  *
  *-------------------------------------------------------------------------
  */

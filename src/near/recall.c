@@ -15,6 +15,7 @@
  */
 #include "postgres.h"
 
+#include "base/clock.h"
 #include "base/fault.h"
 #include "base/process.h"
 #include "miscadmin.h"
@@ -47,7 +48,7 @@ mlc_recall_note(MlcRecall *recall, MlcReply *reply)
 static void
 sleep_until(int64 end)
 {
-	for (int64 left; end > 0 && (left = end - mlc_grants_now()) > 0;)
+	for (int64 left; end > 0 && (left = end - mlc_clock_ms()) > 0;)
 		mlc_process_nap(left);
 }
 
@@ -77,11 +78,11 @@ await_holder(MlcDirectory *directory, MlcHolder *holder)
 		LWLockAcquire(mlc_holds->lock, LW_SHARED);
 		if ((seat = mlc_holds_seat(holder->seat)) != NULL)
 			copy = *seat;
-		listened = directory->listens_until > mlc_grants_now();
+		listened = directory->listens_until > mlc_clock_ms();
 		LWLockRelease(mlc_holds->lock);
 		if (copy.acked >= holder->message)
 			return true;
-		left = holder->until - mlc_grants_now();
+		left = holder->until - mlc_clock_ms();
 		if (left <= 0)
 		{
 			if (listened)
@@ -104,7 +105,7 @@ static void
 await_holders(MlcDirectory *directory, List *holders)
 {
 	TimestampTz start = GetCurrentTimestamp();
-	int64		now = mlc_grants_now();
+	int64		now = mlc_clock_ms();
 	bool		timeout = false;
 	ListCell   *lc;
 
@@ -157,11 +158,11 @@ mlc_recall_await(Oid serverid, MlcRecall *recall)
 		LWLockAcquire(mlc_holds->lock, LW_SHARED);
 		directory = mlc_holds_directory(serverid);
 		ours = directory && recall->directory != 0 && directory->number == recall->directory;
-		lost = directory && !ours && directory->until > mlc_grants_now();
+		lost = directory && !ours && directory->until > mlc_clock_ms();
 		LWLockRelease(mlc_holds->lock);
 	}
 	if (!ours && recall->longest > 0 && !MLC_FAULT_SKIP("near-foreign"))
-		foreign_end = mlc_grants_now() + recall->longest;
+		foreign_end = mlc_clock_ms() + recall->longest;
 	if (ours && recall->holders != NIL && !MLC_FAULT_SKIP("near-wait"))
 		await_holders(directory, recall->holders);
 	if (lost && !MLC_FAULT_SKIP("near-lost"))

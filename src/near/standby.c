@@ -13,6 +13,7 @@
 #include "postgres.h"
 
 #include "base/area.h"
+#include "base/clock.h"
 #include "base/process.h"
 #include "miscadmin.h"
 #include "near/standby.h"
@@ -61,7 +62,7 @@ bool
 mlc_standby_follow(Oid serverid, MlcFollowing *copy)
 {
 	MlcRelayShared *relay = mlc_segment_my_relay();
-	int64		now = mlc_grants_now();
+	int64		now = mlc_clock_ms();
 	MlcStandby *standby;
 	bool		start;
 
@@ -105,7 +106,7 @@ mlc_standby_position(int64 deadline, MlcVersion *position)
 	SpinLockRelease(&standby->mutex);
 	if (state.latch)
 		SetLatch(state.latch);
-	while (state.answered < mine && (left = deadline - mlc_grants_now()) > 0)
+	while (state.answered < mine && (left = deadline - mlc_clock_ms()) > 0)
 	{
 		(void) ConditionVariableTimedSleep(&standby->answer, left, PG_WAIT_EXTENSION);
 		SpinLockAcquire(&standby->mutex);

@@ -19,7 +19,7 @@
 /* For so many ms after its start or its last hold, a follower is waited for. */
 #define MLC_STANDBY_HOPE 5000
 
-/* Times are of mlc_grants_now(). */
+/* Times are of mlc_clock_ms(). */
 typedef struct MlcFollowing
 {
 	Oid			serverid;

@@ -32,6 +32,7 @@
 #include "access/transam.h"
 #include "access/xact.h"
 #include "access/xlog.h"
+#include "base/clock.h"
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/guc.h"
@@ -616,7 +617,7 @@ mlc_fetch(const MlcFetch *fetch)
 {
 	Call		call;
 	bool		may_cache = !must_run();
-	uint64		start = mlc_stats_now();
+	uint64		start = mlc_clock_ns();
 
 	mlc_free_check_key(fetch->key, fetch->keylen);
 	memset(&call, 0, sizeof(call));

@@ -17,9 +17,6 @@
 #include "redis/index.h"
 #include "session/link.h"
 
-/* Begins the keys of what mlcache.fetch() caches, and no others. */
-#define MLC_FETCH_PREFIX '#'
-
 /*
  * ERROR 22023 for what cannot be the key of an entry, or is kept for fetch().
  */

@@ -28,6 +28,7 @@
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "access/xlogrecovery.h"
+#include "base/clock.h"
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/guc.h"
@@ -323,7 +324,7 @@ static void
 fill_link(MlcLink *link, MlcRead *reads, int n, const char *token,
 		  MlcVersion hi)
 {
-	uint64		start = mlc_stats_now();
+	uint64		start = mlc_clock_ns();
 
 	if (!mlc_conn_is_open(link->conn) || !mlc_link_drain(link))
 		return;
@@ -721,7 +722,7 @@ mlc_get_many(MlcRead *reads, int n, MlcBound *bound)
 		all_done &= reads[i].state == MLC_READ_DONE;
 	}
 	if (!all_done && start == 0)
-		start = mlc_stats_now();
+		start = mlc_clock_ns();
 	if (!all_done)
 		go_on(reads, n, !row, bound, rules_seen);
 	mlc_tally_reads(reads, n, cached, start);

@@ -192,35 +192,6 @@ init(void)
 	CacheRegisterSyscacheCallback(NAMESPACEOID, schema_changed, (Datum) 0);
 }
 
-bool
-mlc_load_is_exact(Oid type, Oid collation)
-{
-	switch (type)
-	{
-		case BOOLOID:
-		case CHAROID:
-		case NAMEOID:
-		case INT2OID:
-		case INT4OID:
-		case INT8OID:
-		case OIDOID:
-		case UUIDOID:
-		case BYTEAOID:
-		case DATEOID:
-		case TIMEOID:
-		case TIMESTAMPOID:
-		case TIMESTAMPTZOID:
-		case MACADDROID:
-			return true;
-		case TEXTOID:
-		case VARCHAROID:
-			return !OidIsValid(collation) ||
-				get_collation_isdeterministic(collation);
-		default:
-			return get_typtype(type) == TYPTYPE_ENUM;
-	}
-}
-
 /* Prepares; in the disguise, connected to SPI. */
 static void
 fill_loader(Loader *loader, MlcRule *rule, Relation relation)
@@ -256,7 +227,7 @@ fill_loader(Loader *loader, MlcRule *rule, Relation relation)
 			loader->types[i] = att->atttypid;
 			loader->typmods[i] = att->atttypmod;
 			loader->exact = loader->exact &&
-				mlc_load_is_exact(att->atttypid, att->attcollation);
+				mlc_equal_is_exact(att->atttypid, att->attcollation);
 			getTypeInputInfo(att->atttypid, &function, &loader->ioparams[i]);
 			fmgr_info_cxt(function, &loader->input[i], loader->context);
 			getTypeOutputInfo(att->atttypid, &function, &varlena);

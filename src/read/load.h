@@ -24,9 +24,6 @@ typedef enum MlcLoad
 extern void mlc_load_payload(MlcRule *rule, StringInfo query);
 extern void mlc_load_table(MlcRule *rule, StringInfo query);
 
-/* Has every value of the type one text, so that "=" means the same letters? */
-extern bool mlc_load_is_exact(Oid type, Oid collation);
-
 /*
  * Loads the payload of a key with the active snapshot, as the owner of the
  * rule's table, search_path and formats pinned.  *payload is allocated in the

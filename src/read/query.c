@@ -60,11 +60,11 @@ struct MlcQuery
 	Oid		   *types;
 	Oid		   *ioparams;
 	FmgrInfo   *input;
-	uint64		rights;			/* mlc_watch_rights when it was prepared */
+	uint64		rights;			/* mlc_inval_rights when it was prepared */
 	int			started;		/* generation of the plan that check_execute()
 								 * has passed for good; 0: none */
 
-	/* what it uses, as of a generation of the plan and of mlc_watch_changes */
+	/* what it uses, as of a generation of the plan and of mlc_inval_changes */
 	int			used_by;
 	uint64		used_at;
 	MemoryContext use_context;
@@ -161,7 +161,7 @@ static void
 find_uses(MlcQuery *query)
 {
 	CachedPlanSource *source = source_of(query);
-	uint64		changes = mlc_watch_changes;
+	uint64		changes = mlc_inval_changes;
 	MemoryContext old;
 	char	   *tree;
 
@@ -327,7 +327,7 @@ find(const char *text)
 		if (query == NULL || is_same(query, text))
 			break;
 	}
-	if (query && (query->rights == mlc_watch_rights || query->busy > 0))
+	if (query && (query->rights == mlc_inval_rights || query->busy > 0))
 		return query;
 
 	/* Parsing checks USAGE, and planning checks the functions that it folds. */
@@ -347,7 +347,7 @@ find(const char *text)
 		query->text = MemoryContextStrdup(query->context, text);
 		query->path = MemoryContextStrdup(query->context, namespace_search_path);
 		query->role = GetUserId();
-		query->rights = mlc_watch_rights;
+		query->rights = mlc_inval_rights;
 		query->told = told;
 		query->busy++;			/* planning may run functions that fetch */
 		prepare(query);
@@ -462,7 +462,7 @@ mlc_query_open(const char *text, int nparams, char **params)
 	MemoryContext caller = CurrentMemoryContext;
 	MlcQuery   *query;
 
-	mlc_watch_catch_up();
+	mlc_inval_catch_up();
 	SPI_connect();
 	query = find(text);
 	if (query->nparams != nparams)

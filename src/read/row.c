@@ -125,7 +125,7 @@ mlc_row_survives_json(Oid relid)
 	static uint64 known_at[KNOWN_TABLES];
 	static bool survives[KNOWN_TABLES];
 	int			at = relid % KNOWN_TABLES;
-	uint64		changes = mlc_watch_changes;
+	uint64		changes = mlc_inval_changes;
 
 	if (tables[at] != relid || known_at[at] != changes)
 	{

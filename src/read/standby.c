@@ -20,6 +20,7 @@
 
 #include "access/xlog.h"
 #include "access/xlogrecovery.h"
+#include "base/clock.h"
 #include "base/fault.h"
 #include "base/process.h"
 #include "near/standby.h"
@@ -103,7 +104,7 @@ await_replay(MlcVersion position, int64 deadline)
 		replayed.lsn = GetXLogReplayRecPtr(&replayed.tli);
 		if (replayed.tli == position.tli && replayed.lsn >= position.lsn)
 			break;
-		if (mlc_grants_now() >= deadline || !RecoveryInProgress())
+		if (mlc_clock_ms() >= deadline || !RecoveryInProgress())
 			return false;
 		mlc_process_nap(1);
 	}
@@ -165,14 +166,14 @@ void
 mlc_standby_ask(MlcRead *reads, int n, const char *token, const MlcBound *bound,
 				uint64 rules_seen)
 {
-	int64		deadline = mlc_grants_now() + mlc_standby_wait;
+	int64		deadline = mlc_clock_ms() + mlc_standby_wait;
 	int64		patience = FIRST_PATIENCE;
 	bool		hopeful = true;
 
 	enter_and_ask(reads, n, token, bound);
 	for (int attempt = 1; hopeful && RecoveryInProgress(); attempt++)
 	{
-		int64		start = mlc_grants_now();
+		int64		start = mlc_clock_ms();
 		List	   *missing = NIL;
 		bool		leases = false;
 		MlcFollowing state;
@@ -191,7 +192,7 @@ mlc_standby_ask(MlcRead *reads, int n, const char *token, const MlcBound *bound,
 		else if (catch_up(Min(start + patience, deadline)))
 			hopeful = fill(missing, token, rules_seen);
 		else if (wait_for_lag(missing, Min(start + MAX_LAG, deadline)))
-			patience = 2 * (mlc_grants_now() - start);
+			patience = 2 * (mlc_clock_ms() - start);
 		foreach(lc, missing)
 		{
 			MlcRead    *read = lfirst(lc);

@@ -14,7 +14,7 @@
 
 /*
  * A call has been answered; cached: it might use the cache; start: of
- * mlc_stats_now(), 0: it is not timed.  Hits in L1 were counted by rule when
+ * mlc_clock_ns(), 0: it is not timed.  Hits in L1 were counted by rule when
  * they were found.
  */
 extern void mlc_tally_reads(const MlcRead *reads, int n, bool cached,

@@ -27,6 +27,7 @@
 
 #include "access/xact.h"
 #include "access/xlog.h"
+#include "base/clock.h"
 #include "common/hashfn.h"
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
@@ -376,13 +377,13 @@ void
 mlc_claim_heard(MlcConn *conn, uint64 place, int64 age)
 {
 	if (age < MLC_CLAIM_TRUST)
-		mlc_grants_set_ours(hash_of(conn, place), mlc_grants_now() - age + MLC_CLAIM_TRUST);
+		mlc_grants_set_ours(hash_of(conn, place), mlc_clock_ms() - age + MLC_CLAIM_TRUST);
 }
 
 MlcHolding
 mlc_claim_ask(MlcConn *conn, uint64 place, const char *ns)
 {
-	int64		start = mlc_grants_now();
+	int64		start = mlc_clock_ms();
 	char	   *holder = pnstrdup(mlc_claim_holder(),
 								  RecoveryInProgress() ? DISK_AT : HOLDER_LEN);
 	MlcReply   *reply = mlc_call_ask(conn, mlc_call_holds(ns, holder));
@@ -391,6 +392,6 @@ mlc_claim_ask(MlcConn *conn, uint64 place, const char *ns)
 		return MLC_HELD_BY_NOBODY;
 	if (reply->integer < 0)
 		return MLC_HELD_BY_OTHER;
-	mlc_claim_heard(conn, place, mlc_grants_now() - start);
+	mlc_claim_heard(conn, place, mlc_clock_ms() - start);
 	return MLC_HELD_BY_US;
 }

@@ -23,6 +23,7 @@
 
 #include <sys/socket.h>
 
+#include "base/clock.h"
 #include "base/utf8.h"
 #include "miscadmin.h"
 #include "redis/wire.h"
@@ -265,7 +266,7 @@ static void
 look_for_demotion(MlcConn *conn, const MlcReply *reply)
 {
 	if (strncmp(reply->str, "READONLY ", 9) != 0 ||
-		(!conn->options.sentinel && (uint32) mlc_wire_elapsed_ms(conn->since) < JUST_MADE))
+		(!conn->options.sentinel && (uint32) mlc_clock_ms_since(conn->since) < JUST_MADE))
 		return;
 	mlc_wire_set_error(conn, ERRCODE_CONNECTION_FAILURE,
 					   "Redis at %s is not the master any more", conn->where);
@@ -308,9 +309,9 @@ take_reply(MlcConn *conn)
 static void
 wait_reply(MlcConn *conn)
 {
-	instr_time	start;
+	int64		start;
 
-	INSTR_TIME_SET_CURRENT(start);
+	start = mlc_clock_us();
 	while (!conn->dead && !reply_complete(conn))
 	{
 		size_t		unsent = mlc_conn_unsent(conn);
@@ -331,7 +332,7 @@ wait_reply(MlcConn *conn)
 		(void) mlc_wire_read(conn);
 		if (mlc_conn_unsent(conn) < unsent ||
 			conn->redis->reader->len != received)
-			INSTR_TIME_SET_CURRENT(start);
+			start = mlc_clock_us();
 	}
 }
 

@@ -25,6 +25,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "base/clock.h"
 #include "base/fault.h"
 #include "common/hashfn.h"
 #include "miscadmin.h"
@@ -178,7 +179,7 @@ begin_phase(MlcConn *conn, MlcConnPhase phase, uint32 awaits)
 {
 	/* connecting and the TLS handshake share a timeout */
 	if (phase != MLC_PHASE_TLS)
-		INSTR_TIME_SET_CURRENT(conn->since);
+		conn->since = mlc_clock_us();
 	conn->phase = phase;
 	conn->awaits = awaits;
 	return true;
@@ -507,7 +508,7 @@ go_on_logging_in(MlcConn *conn)
 
 		if (reply == NULL || !accept_login(conn, reply))
 			return false;
-		INSTR_TIME_SET_CURRENT(conn->since);
+		conn->since = mlc_clock_us();
 	}
 	if (conn->login == MLC_LOGIN_DONE)
 		return begin_phase(conn, MLC_PHASE_OPEN, 0);
@@ -547,7 +548,7 @@ go_on_opening(MlcConn *conn)
 	/* a search and a lookup keep their own time */
 	if (conn->phase == MLC_PHASE_OPEN || conn->phase == MLC_PHASE_SEARCH ||
 		conn->phase == MLC_PHASE_RESOLVE ||
-		mlc_wire_elapsed_ms(conn->since) < phase_timeout(conn))
+		mlc_clock_ms_since(conn->since) < phase_timeout(conn))
 		return true;
 	if (conn->phase == MLC_PHASE_LOGIN)
 		mlc_wire_set_error(conn, ERRCODE_CONNECTION_FAILURE,
@@ -662,7 +663,7 @@ static void
 wait_opening(MlcConn *conn, int ms)
 {
 	MlcConn    *waiter = conn->search ? mlc_sentinel_conn(conn->search) : conn;
-	int			step = mlc_wire_elapsed_ms(conn->since) + WAIT_STEP;
+	int			step = mlc_clock_ms_since(conn->since) + WAIT_STEP;
 
 	(void) mlc_wire_wait(waiter, conn->awaits, conn->since, Min(step, ms));
 }
@@ -729,7 +730,7 @@ mlc_conn_open_within(MlcConn *conn, int patience)
 	MlcConnOpening opening;
 
 	while ((opening = mlc_conn_open_nowait(conn)) == MLC_CONN_OPENING &&
-		   mlc_wire_elapsed_ms(conn->since) < patience)
+		   mlc_clock_ms_since(conn->since) < patience)
 		wait_opening(conn, patience);
 	return opening;
 }

@@ -25,6 +25,7 @@
 
 #include <sys/resource.h>
 
+#include "base/clock.h"
 #include "base/compat.h"
 #include "base/guc.h"
 #include "miscadmin.h"
@@ -114,16 +115,6 @@ mlc_wire_set_dead(MlcConn *conn, const char *what)
 	conn->dead = true;
 }
 
-int
-mlc_wire_elapsed_ms(instr_time start)
-{
-	instr_time	now;
-
-	INSTR_TIME_SET_CURRENT(now);
-	INSTR_TIME_SUBTRACT(now, start);
-	return (int) INSTR_TIME_GET_MILLISEC(now);
-}
-
 /* Makes the wait event set say what we wait for.  May throw. */
 static void
 prepare_waits(MlcConn *conn, uint32 events)
@@ -175,14 +166,14 @@ mlc_wire_wait_once(MlcConn *conn, uint32 events, long timeout)
  * set for somebody else is set again, so that no wakeup is swallowed.
  */
 bool
-mlc_wire_wait(MlcConn *conn, uint32 events, instr_time start, int timeout)
+mlc_wire_wait(MlcConn *conn, uint32 events, int64 start, int timeout)
 {
 	bool		woken = false;
 	bool		ready = false;
 
 	for (;;)
 	{
-		int			left = timeout - mlc_wire_elapsed_ms(start);
+		int			left = timeout - mlc_clock_ms_since(start);
 		uint32		occurred;
 
 		CHECK_FOR_INTERRUPTS();
@@ -278,19 +269,15 @@ static bool
 look(MlcConn *conn)
 {
 	size_t		before = conn->redis->reader->len;
-	instr_time	start;
-	instr_time	now;
+	int64		start = mlc_clock_us();
 
-	INSTR_TIME_SET_CURRENT(start);
 	do
 	{
 		if (!mlc_wire_read(conn))
 			return false;
 		if (conn->redis->reader->len > before)
 			return true;
-		INSTR_TIME_SET_CURRENT(now);
-		INSTR_TIME_SUBTRACT(now, start);
-	} while ((int64) INSTR_TIME_GET_MICROSEC(now) < mlc_redis_spin);
+	} while (mlc_clock_us() - start < mlc_redis_spin);
 	return false;
 }
 

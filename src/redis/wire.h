@@ -14,7 +14,6 @@
 #include "postgres.h"
 
 #include "port/atomics.h"
-#include "portability/instr_time.h"
 #include "redis/conn.h"
 #include "redis/reply.h"
 #include "redis/size.h"
@@ -50,7 +49,7 @@ struct MlcConn
 	redisContext *redis;		/* NULL when closed */
 	struct MlcTls *tls;			/* of redis; NULL: plain text */
 	MlcConnPhase phase;
-	instr_time	since;			/* opening: when this phase began, or a reply
+	int64		since;			/* opening: when this phase began, or a reply
 								 * came */
 	uint32		awaits;			/* opening: events on the socket */
 	MlcConnLogin login;			/* the reply that comes next */
@@ -91,8 +90,6 @@ extern void mlc_wire_set_error(MlcConn *conn, int sqlstate, const char *fmt,...)
  */
 extern void mlc_wire_set_dead(MlcConn *conn, const char *what);
 
-extern int	mlc_wire_elapsed_ms(instr_time start);
-
 /* Waits once, up to timeout ms: WL_LATCH_SET, socket events, or 0. */
 extern uint32 mlc_wire_wait_once(MlcConn *conn, uint32 events, long timeout);
 
@@ -100,7 +97,7 @@ extern uint32 mlc_wire_wait_once(MlcConn *conn, uint32 events, long timeout);
  * Waits until the socket is ready for one of events, or timeout ms have
  * passed since start: false.  May throw on an interrupt.
  */
-extern bool mlc_wire_wait(MlcConn *conn, uint32 events, instr_time start,
+extern bool mlc_wire_wait(MlcConn *conn, uint32 events, int64 start,
 						  int timeout);
 
 /* Writes what the socket takes.  False: dead. */

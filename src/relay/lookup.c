@@ -40,9 +40,9 @@ static const MlcTroubleKind failed = {.name = "way back failed",.lifetime = 300,
 static char **
 read_source(const MlcLookup *lookup, const char *columns)
 {
-	List	   *rows = !OidIsValid(mlc_catalog_relid()) ? NIL :
-	mlc_catalog_run(psprintf("SELECT %s FROM mlcache.document_sources WHERE rule = %d",
-							 columns, lookup->source));
+	List	   *rows = !OidIsValid(mlc_spi_document_relid()) ? NIL :
+	mlc_spi_run(psprintf("SELECT %s FROM mlcache.document_sources WHERE rule = %d",
+						 columns, lookup->source));
 
 	return rows ? linitial(rows) : NULL;
 }

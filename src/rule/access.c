@@ -37,7 +37,7 @@
 typedef struct RuleAccess
 {
 	int32		rule;			/* hash key */
-	uint64		known_at;		/* mlc_watch_changes */
+	uint64		known_at;		/* mlc_inval_changes */
 	MemoryContext context;		/* of uses and tables */
 	MlcUses    *uses;
 	List	   *tables;			/* Oids of a document's sources */
@@ -120,14 +120,14 @@ look_up(const MlcRule *rule)
 	{
 		HASHCTL		ctl = {.keysize = sizeof(int32),.entrysize = sizeof(RuleAccess)};
 
-		mlc_watch_catch_up();
+		mlc_inval_catch_up();
 		known = hash_create("mlcache access", 16, &ctl, HASH_ELEM | HASH_BLOBS);
 	}
 	access = hash_search(known, &rule->id, HASH_FIND, NULL);
-	if (access && access->known_at == mlc_watch_changes)
+	if (access && access->known_at == mlc_inval_changes)
 		return access;
 
-	fresh.known_at = mlc_watch_changes;
+	fresh.known_at = mlc_inval_changes;
 	fresh.context = AllocSetContextCreate(CurrentMemoryContext, "mlcache access", ALLOCSET_SMALL_SIZES);
 	old = MemoryContextSwitchTo(fresh.context);
 	find_out(&fresh, rule);
@@ -237,7 +237,7 @@ mlc_access_is_shared(const MlcRule *rule)
 	/* This takes a query, which a way back is spared. */
 	if (access && rule->document && !access->asked)
 	{
-		access->unfollowed = mlc_catalog_is_unfollowed(rule->id);
+		access->unfollowed = mlc_spi_is_unfollowed(rule->id);
 		access->asked = true;
 	}
 	return access == NULL || !(access->personal || access->unfollowed || has_own_value(access->uses->settings));
@@ -300,7 +300,7 @@ mlc_access_obstacle(const MlcRule *rule)
 	if (obstacle.advice)
 		obstacle.detail = psprintf("Its query runs as \"%s\", and a right is missing for that.",
 								   GetUserNameFromId(access->runner, false));
-	else if (mlc_catalog_is_unfollowed(rule->id))
+	else if (mlc_spi_is_unfollowed(rule->id))
 	{
 		obstacle.detail = pstrdup("After a change of the schema its query could not be analyzed, so reads in SQL do not cache it.");
 		obstacle.advice = psprintf("Mend what the query uses and SELECT mlcache.repair_rules(); or %s",

@@ -41,7 +41,7 @@ typedef struct Former
 
 static MemoryContext context = NULL;
 static List *formers = NIL;
-static uint64 read_at = 0;		/* mlc_watch_changes when they were read */
+static uint64 read_at = 0;		/* mlc_inval_changes when they were read */
 
 /* Opens the table and reads it into formers.  NULL: there is no such table. */
 static Relation
@@ -49,7 +49,7 @@ open_and_read(LOCKMODE mode)
 {
 	Oid			relid = get_relname_relid("detached", get_namespace_oid("mlcache", true));
 	Relation	table = OidIsValid(relid) ? try_table_open(relid, mode) : NULL;
-	uint64		changes = mlc_watch_changes;
+	uint64		changes = mlc_inval_changes;
 	SysScanDesc scan;
 	HeapTuple	tuple;
 
@@ -96,8 +96,8 @@ find(const char *key, uint32 keylen, bool anew)
 {
 	ListCell   *lc;
 
-	mlc_watch_catch_up();
-	if (anew || read_at != mlc_watch_changes)
+	mlc_inval_catch_up();
+	if (anew || read_at != mlc_inval_changes)
 	{
 		Relation	table = open_and_read(AccessShareLock);
 

@@ -17,8 +17,10 @@
 #include "access/htup_details.h"
 #include "access/table.h"
 #include "catalog/namespace.h"
+#include "miscadmin.h"
 #include "rule/disabled.h"
 #include "rule/inval.h"
+#include "storage/lock.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/rel.h"
@@ -114,7 +116,7 @@ load(void)
 bool
 mlc_disabled_refresh(void)
 {
-	mlc_watch_catch_up();
+	mlc_inval_catch_up();
 	while (unlikely(loaded_at != mlc_rule_changes))
 		load();
 	return all;
@@ -124,4 +126,34 @@ bool
 mlc_disabled_rule(int32 id)
 {
 	return all || (disabled != NIL && list_member_int(disabled, id));
+}
+
+bool
+mlc_disabled_lock(int32 id, LOCKMODE mode)
+{
+	LOCKTAG		tag;
+
+	SET_LOCKTAG_OBJECT(tag, MyDatabaseId, mlc_rule_relid(), id, 0);
+	return LockAcquire(&tag, mode, false, mode != ExclusiveLock) != LOCKACQUIRE_NOT_AVAIL;
+}
+
+static bool
+is_disabled_now(int32 id)
+{
+	return mlc_disabled_refresh() || mlc_disabled_rule(id);
+}
+
+bool
+mlc_disabled_spares(int32 rule)
+{
+	/* It may have been enabled before the locks were granted. */
+	return is_disabled_now(rule) && mlc_disabled_lock(MLC_DISABLED_ALL, ShareLock) &&
+		mlc_disabled_lock(rule, ShareLock) && is_disabled_now(rule);
+}
+
+const char *
+mlc_disabled_advice(void)
+{
+	return OidIsValid(mlc_disabled_relid()) ? "SELECT mlcache.disable();" :
+		"ALTER EXTENSION mlcache UPDATE; SELECT mlcache.disable();";
 }

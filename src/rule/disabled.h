@@ -11,6 +11,7 @@
 #include "postgres.h"
 
 #include "rule/rule.h"
+#include "storage/lockdefs.h"
 
 /* In mlcache.disabled_rule, this id stands for the whole database. */
 #define MLC_DISABLED_ALL 0
@@ -21,7 +22,7 @@ extern Oid	mlc_disabled_relid(void);
 /*
  * Learns of every switch that has been committed, and returns whether the
  * whole database is disabled.  Needs a transaction and includes
- * mlc_watch_catch_up(), so call it before looking rules up.
+ * mlc_inval_catch_up(), so call it before looking rules up.
  */
 extern bool mlc_disabled_refresh(void);
 
@@ -34,5 +35,17 @@ extern bool mlc_disabled_rule(int32 id);
  * depends on every rule that feeds its key.
  */
 extern List *mlc_disabled_family(List *ids);
+
+/* Takes the lock of ddl/switch.c.  Waits only for an exclusive one; false if not granted. */
+extern bool mlc_disabled_lock(int32 id, LOCKMODE mode);
+
+/*
+ * At PRE_COMMIT: may this transaction do without the quarantine of a strong
+ * rule?  If so, the rule stays disabled until the transaction is over.
+ */
+extern bool mlc_disabled_spares(int32 rule);
+
+/* The statements that disable everything, for hints.  In a transaction. */
+extern const char *mlc_disabled_advice(void);
 
 #endif							/* MLC_RULE_DISABLED_H */

@@ -13,6 +13,7 @@
 #include "access/transam.h"
 #include "base/compat.h"
 #include "catalog/pg_operator.h"
+#include "catalog/pg_type.h"
 #include "miscadmin.h"
 #include "rule/equal.h"
 #include "utils/builtins.h"
@@ -43,4 +44,33 @@ mlc_equal_append(const MlcRule *rule, int column, const char *value,
 		generate_operator_clause(query, left, type, equal, value, type);
 	else
 		appendStringInfo(query, "%s OPERATOR(pg_catalog.=) %s", left, value);
+}
+
+bool
+mlc_equal_is_exact(Oid type, Oid collation)
+{
+	switch (type)
+	{
+		case BOOLOID:
+		case CHAROID:
+		case NAMEOID:
+		case INT2OID:
+		case INT4OID:
+		case INT8OID:
+		case OIDOID:
+		case UUIDOID:
+		case BYTEAOID:
+		case DATEOID:
+		case TIMEOID:
+		case TIMESTAMPOID:
+		case TIMESTAMPTZOID:
+		case MACADDROID:
+			return true;
+		case TEXTOID:
+		case VARCHAROID:
+			return !OidIsValid(collation) ||
+				get_collation_isdeterministic(collation);
+		default:
+			return get_typtype(type) == TYPTYPE_ENUM;
+	}
 }

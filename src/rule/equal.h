@@ -20,4 +20,7 @@
 extern void mlc_equal_append(const MlcRule *rule, int column, const char *value,
 							 StringInfo query);
 
+/* Has every value of the type one text, so that "=" means the same letters? */
+extern bool mlc_equal_is_exact(Oid type, Oid collation);
+
 #endif							/* MLC_RULE_EQUAL_H */

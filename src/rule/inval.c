@@ -14,37 +14,37 @@
 #include "utils/inval.h"
 #include "utils/syscache.h"
 
-uint64		mlc_watch_rights = 0;
-uint64		mlc_watch_changes = 0;
+uint64		mlc_inval_rights = 0;
+uint64		mlc_inval_changes = 0;
 
 static void
 relation_changed(Datum arg, Oid relid)
 {
-	mlc_watch_changes++;
+	mlc_inval_changes++;
 }
 
 static void
 type_changed(Datum arg, int cacheid, uint32 hash)
 {
-	mlc_watch_changes++;
+	mlc_inval_changes++;
 }
 
 static void
 rights_changed(Datum arg, int cacheid, uint32 hash)
 {
-	mlc_watch_rights++;
-	mlc_watch_changes++;
+	mlc_inval_rights++;
+	mlc_inval_changes++;
 }
 
 void
-mlc_watch_catch_up(void)
+mlc_inval_catch_up(void)
 {
 	/* pg_database decides who is a member of pg_database_owner. */
 	static const int caches[] = {
 		AUTHOID, AUTHMEMROLEMEM, DATABASEOID, NAMESPACEOID, PROCOID
 	};
 
-	if (unlikely(mlc_watch_changes == 0))
+	if (unlikely(mlc_inval_changes == 0))
 	{
 		CacheRegisterRelcacheCallback(relation_changed, (Datum) 0);
 		CacheRegisterSyscacheCallback(CASTSOURCETARGET, type_changed, (Datum) 0);
@@ -53,7 +53,7 @@ mlc_watch_catch_up(void)
 		CacheRegisterSyscacheCallback(CONSTROID, type_changed, (Datum) 0);
 		for (int i = 0; i < (int) lengthof(caches); i++)
 			CacheRegisterSyscacheCallback(caches[i], rights_changed, (Datum) 0);
-		mlc_watch_rights = mlc_watch_changes = 1;
+		mlc_inval_rights = mlc_inval_changes = 1;
 	}
 
 	/* PostgreSQL does this when it takes a new lock, and a hit takes none. */

@@ -11,15 +11,15 @@
 #include "postgres.h"
 
 /* Moves when roles, or rights on schemas or functions, may have changed. */
-extern uint64 mlc_watch_rights;
+extern uint64 mlc_inval_rights;
 
-/* Moves with mlc_watch_rights, and when a relation or a type may have changed. */
-extern uint64 mlc_watch_changes;
+/* Moves with mlc_inval_rights, and when a relation or a type may have changed. */
+extern uint64 mlc_inval_changes;
 
 /*
  * Brings the counters up to date with what other sessions have committed.
  * Neither is 0 afterwards.  Needs a transaction.
  */
-extern void mlc_watch_catch_up(void);
+extern void mlc_inval_catch_up(void);
 
 #endif							/* MLC_RULE_INVAL_H */

@@ -302,11 +302,11 @@ mlc_match_check(int32 id)
 	MlcRule    *rule;
 
 	if (likely(verdict->rule == id && verdict->role == GetUserId() &&
-			   verdict->generation == mlc_watch_changes))
+			   verdict->generation == mlc_inval_changes))
 		return true;
 
-	mlc_watch_catch_up();
-	before = mlc_watch_changes;
+	mlc_inval_catch_up();
+	before = mlc_inval_changes;
 	rule = mlc_rule_by_id(id);
 	if (rule == NULL || get_rel_name(rule->relid) == NULL)
 		return false;

@@ -17,13 +17,13 @@
 #include "utils/snapmgr.h"
 
 Oid
-mlc_catalog_relid(void)
+mlc_spi_document_relid(void)
 {
 	return get_relname_relid("document", get_namespace_oid("mlcache", true));
 }
 
 List *
-mlc_catalog_run(const char *sql)
+mlc_spi_run(const char *sql)
 {
 	MemoryContext caller = CurrentMemoryContext;
 	MlcDisguise disguise;
@@ -55,38 +55,38 @@ mlc_catalog_run(const char *sql)
 
 /* After an analysis the relations include at least the document's own view. */
 bool
-mlc_catalog_is_unfollowed(int32 rule)
+mlc_spi_is_unfollowed(int32 rule)
 {
-	return OidIsValid(mlc_catalog_relid()) &&
-		mlc_catalog_run(psprintf("SELECT FROM mlcache.document WHERE rule = %d"
-								 " AND relations = '{}' AND sources <> '{}'", rule)) != NIL;
+	return OidIsValid(mlc_spi_document_relid()) &&
+		mlc_spi_run(psprintf("SELECT FROM mlcache.document WHERE rule = %d"
+							 " AND relations = '{}' AND sources <> '{}'", rule)) != NIL;
 }
 
 const char *
-mlc_catalog_text(const char *text)
+mlc_spi_text(const char *text)
 {
 	return text ? quote_literal_cstr(text) : "NULL";
 }
 
 const char *
-mlc_catalog_texts(List *texts)
+mlc_spi_texts(List *texts)
 {
 	StringInfoData out;
 	ListCell   *lc;
 
 	initStringInfo(&out);
 	foreach(lc, texts)
-		appendStringInfo(&out, "%s%s", out.len > 0 ? ", " : "", mlc_catalog_text(lfirst(lc)));
+		appendStringInfo(&out, "%s%s", out.len > 0 ? ", " : "", mlc_spi_text(lfirst(lc)));
 	return psprintf("ARRAY[%s]::text[]", out.data);
 }
 
 const char *
-mlc_catalog_relations(List *relids)
+mlc_spi_relations(List *relids)
 {
 	List	   *texts = NIL;
 	ListCell   *lc;
 
 	foreach(lc, relids)
 		texts = lappend(texts, psprintf("%u", lfirst_oid(lc)));
-	return psprintf("%s::oid[]::regclass[]", mlc_catalog_texts(texts));
+	return psprintf("%s::oid[]::regclass[]", mlc_spi_texts(texts));
 }

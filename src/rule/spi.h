@@ -13,21 +13,21 @@
 #include "nodes/pg_list.h"
 
 /* The Oid of mlcache.document, or InvalidOid. */
-extern Oid	mlc_catalog_relid(void);
+extern Oid	mlc_spi_document_relid(void);
 
 /*
  * Runs a statement as the extension's owner, and sees all that is committed at
  * any isolation level.  Returns the rows, each an array of texts, in the current
  * context.  Values in the statement must have been quoted by the functions below.
  */
-extern List *mlc_catalog_run(const char *sql);
+extern List *mlc_spi_run(const char *sql);
 
 /* Has DDL left the document with a query that could not be analyzed? */
-extern bool mlc_catalog_is_unfollowed(int32 rule);
+extern bool mlc_spi_is_unfollowed(int32 rule);
 
 /* SQL for a text or NULL, for an array of texts, and for one of relations. */
-extern const char *mlc_catalog_text(const char *text);
-extern const char *mlc_catalog_texts(List *texts);
-extern const char *mlc_catalog_relations(List *relids);
+extern const char *mlc_spi_text(const char *text);
+extern const char *mlc_spi_texts(List *texts);
+extern const char *mlc_spi_relations(List *relids);
 
 #endif							/* MLC_RULE_SPI_H */

@@ -19,6 +19,7 @@
 #include "postgres.h"
 
 #include "access/xlog.h"
+#include "base/clock.h"
 #include "base/fault.h"
 #include "base/process.h"
 #include "redis/endpoint.h"
@@ -115,7 +116,7 @@ mlc_standing_outwait_others(MlcLink *link)
 	bool		current;
 
 	/* so long the relay may take to hear of this master, too */
-	int64		patience = mlc_grants_now() + whole->term;
+	int64		patience = mlc_clock_ms() + whole->term;
 
 	if (MLC_FAULT_SKIP("strong-outwait"))
 		return;
@@ -123,7 +124,7 @@ mlc_standing_outwait_others(MlcLink *link)
 		node += announce_process(link);
 	if (whole->term == 0)
 		return;
-	while (mlc_grants_others_serve(whole->serverid, node, mlc_grants_now() >= patience,
+	while (mlc_grants_others_serve(whole->serverid, node, mlc_clock_ms() >= patience,
 								   &current) > 0)
 		mlc_process_nap(LOOK_AGAIN);
 	if (!current)

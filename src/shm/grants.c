@@ -13,9 +13,9 @@
 #include "postgres.h"
 
 #include "base/area.h"
+#include "base/clock.h"
 #include "miscadmin.h"
 #include "port/atomics.h"
-#include "portability/instr_time.h"
 #include "shm/grants.h"
 
 #define MAX_GRANTS 1024
@@ -64,15 +64,6 @@ mlc_grants_init(void)
 	mlc_area_want(&area);
 }
 
-int64
-mlc_grants_now(void)
-{
-	instr_time	now;
-
-	INSTR_TIME_SET_CURRENT(now);
-	return (int64) (INSTR_TIME_GET_MICROSEC(now) / 1000);
-}
-
 /* The server's next entry after this one, or its first after NULL. */
 static MlcGrant *
 next_of(Oid serverid, MlcGrant *grant)
@@ -97,7 +88,7 @@ find(Oid serverid, uint64 node)
 static MlcGrant *
 find_free(void)
 {
-	int64		now = mlc_grants_now();
+	int64		now = mlc_clock_ms();
 
 	for (int i = 0; i < table->used; i++)
 		if (!table->grants[i].current && table->grants[i].until <= now)
@@ -140,7 +131,7 @@ mlc_grants_depose(MlcGrant *grant)
 bool
 mlc_grants_find_deposed(Oid serverid, MlcGrant *copy)
 {
-	int64		now = mlc_grants_now();
+	int64		now = mlc_clock_ms();
 	MlcGrant   *grant;
 
 	LWLockAcquire(lock, LW_SHARED);
@@ -196,7 +187,7 @@ int64
 mlc_grants_others_serve(Oid serverid, uint64 node, bool revoke, bool *current)
 {
 	int64		until = 0;
-	int64		now = mlc_grants_now();
+	int64		now = mlc_clock_ms();
 	MlcGrant   *grant;
 
 	LWLockAcquire(lock, LW_EXCLUSIVE);
@@ -228,5 +219,5 @@ mlc_grants_is_ours(uint64 claim)
 	uint64		word = table ? pg_atomic_read_u64(&table->ours[claim % MAX_CLAIMS]) : 0;
 
 	return (word & ~TIME_MASK) == (claim & ~TIME_MASK) &&
-		(word & TIME_MASK) > (mlc_grants_now() & TIME_MASK);
+		(word & TIME_MASK) > (mlc_clock_ms() & TIME_MASK);
 }

@@ -4,7 +4,7 @@
  *	  What sessions must know of the relay's dealings with each Redis: until when
  *	  it may serve, and until when it is certainly this database's.
  *
- * Times are milliseconds of mlc_grants_now().
+ * Times are milliseconds of mlc_clock_ms().
  *
  *-------------------------------------------------------------------------
  */
@@ -28,9 +28,6 @@ typedef struct MlcGrant
 
 /* From _PG_init. */
 extern void mlc_grants_init(void);
-
-/* A clock that is the same in all processes and is never set back. */
-extern int64 mlc_grants_now(void);
 
 /* ---- for the relay ---- */
 

@@ -23,9 +23,9 @@
 #include "postgres.h"
 
 #include <semaphore.h>
-#include <time.h>
 
 #include "base/area.h"
+#include "base/clock.h"
 #include "base/compat.h"
 #include "base/fault.h"
 #include "lib/ilist.h"
@@ -123,15 +123,6 @@ mlc_lanes_init(void)
 	mlc_area_want(&area);
 }
 
-static int64
-now_us(void)
-{
-	instr_time	now;
-
-	INSTR_TIME_SET_CURRENT(now);
-	return INSTR_TIME_GET_MICROSEC(now);
-}
-
 static bool
 is_long_ago(int64 then, int64 now)
 {
@@ -200,12 +191,8 @@ claim(Lane *lane, uint64 route)
 static void
 doze(Seat *seat)
 {
-	struct timespec until;
+	struct timespec until = mlc_clock_deadline(PATIENCE);
 
-	(void) clock_gettime(CLOCK_REALTIME, &until);
-	until.tv_nsec += PATIENCE * 1000000L;
-	until.tv_sec += until.tv_nsec / 1000000000L;
-	until.tv_nsec %= 1000000000L;
 	pgstat_report_wait_start(PG_WAIT_EXTENSION);
 	(void) sem_timedwait(&seat->bell, &until);
 	pgstat_report_wait_end();
@@ -216,7 +203,7 @@ mlc_lanes_join(uint64 route, const MlcLoad *request)
 {
 	Lane	   *lane = &lanes[route % LANES];
 	Seat	   *seat = &seats[mlc_my_proc_number()];
-	int64		start = now_us();
+	int64		start = mlc_clock_us();
 	bool		leads;
 
 	Assert(my_lane == NULL && route != 0 && request->len <= MLC_LANES_REQUEST);
@@ -237,7 +224,7 @@ mlc_lanes_join(uint64 route, const MlcLoad *request)
 		dlist_push_tail(&lane->queue, &seat->node);
 	while ((seat->state == SEAT_QUEUED ||
 			(seat->state == SEAT_TAKEN && !MLC_FAULT_SKIP("convoy-follow"))) &&
-		   !is_long_ago(start, now_us()))
+		   !is_long_ago(start, mlc_clock_us()))
 	{
 		LWLockRelease(lane->lock);
 		CHECK_FOR_INTERRUPTS();
@@ -247,7 +234,7 @@ mlc_lanes_join(uint64 route, const MlcLoad *request)
 	if (seat->state == SEAT_QUEUED)
 	{
 		dlist_delete(&seat->node);
-		appoint(lane, seat, now_us());
+		appoint(lane, seat, mlc_clock_us());
 	}
 	leads = seat->state == SEAT_LEADING;
 	LWLockRelease(lane->lock);
@@ -277,7 +264,7 @@ mlc_lanes_collect(MlcConvoy *convoy, MlcLoad *releases)
 	}
 	take_releases(my_lane, releases);
 	LWLockRelease(my_lane->lock);
-	departed_at = now_us();
+	departed_at = mlc_clock_us();
 }
 
 void
@@ -328,7 +315,7 @@ mlc_lanes_leave(MlcConvoy *convoy, MlcLoad *releases)
 	releases->len = 0;
 	if (lane == NULL)
 		return false;
-	now = now_us();
+	now = mlc_clock_us();
 	LWLockAcquire(lane->lock, LW_EXCLUSIVE);
 	if (seat->state == SEAT_QUEUED || seat->state == SEAT_TAKEN)
 		dlist_delete(&seat->node);
@@ -360,7 +347,7 @@ bool
 mlc_lanes_post(uint64 route, const MlcLoad *releases)
 {
 	Lane	   *lane = &lanes[route % LANES];
-	int64		now = now_us();
+	int64		now = mlc_clock_us();
 	bool		posted;
 
 	LWLockAcquire(lane->lock, LW_EXCLUSIVE);

@@ -15,11 +15,10 @@
  */
 #include "postgres.h"
 
-#include <time.h>
-
 #include "access/xact.h"
 #include "base/area.h"
 #include "base/atomic.h"
+#include "base/clock.h"
 #include "miscadmin.h"
 #include "port/pg_bitutils.h"
 #include "shm/stats.h"
@@ -131,15 +130,6 @@ my_histogram(MlcOperation operation)
 
 /* ---- adding ---- */
 
-uint64
-mlc_stats_now(void)
-{
-	struct timespec now;
-
-	(void) clock_gettime(CLOCK_MONOTONIC, &now);
-	return ((uint64) now.tv_sec * 1000000000 + now.tv_nsec) | 1;
-}
-
 static inline int
 bucket_of(uint64 ns)
 {
@@ -196,7 +186,7 @@ mlc_stats_since(MlcOperation operation, uint64 start)
 		return;
 	pg_atomic_fetch_add_u64(&histogram->count, 1);
 	if (start != 0)
-		time_one(histogram, mlc_stats_now() - start);
+		time_one(histogram, mlc_clock_ns() - start);
 }
 
 /* ---- hits in L1, kept in this process for a while ---- */
@@ -268,7 +258,7 @@ mlc_stats_hit_call(uint64 start)
 		Histogram  *histogram = my_histogram(MLC_TIME_GET_L1);
 
 		if (histogram)
-			time_one(histogram, mlc_stats_now() - start);
+			time_one(histogram, mlc_clock_ns() - start);
 	}
 }
 

@@ -18,6 +18,7 @@
 
 #include "postgres.h"
 
+#include "base/clock.h"
 #include "datatype/timestamp.h"
 #include "shm/segment.h"
 
@@ -75,22 +76,19 @@ extern uint32 mlc_stats_turn;
 /* Hooks for shared memory.  From _PG_init only. */
 extern void mlc_stats_init(void);
 
-/* ns of a clock that nobody sets; never 0. */
-extern uint64 mlc_stats_now(void);
-
 /* Counts an operation and how long it took, ns. */
 extern void mlc_stats_add(MlcOperation operation, uint64 ns);
 
 /* The same, since start; start 0: it was not timed. */
 extern void mlc_stats_since(MlcOperation operation, uint64 start);
 
-/* For what is timed once in a while: mlc_stats_now() then, else 0. */
+/* For what is timed once in a while: mlc_clock_ns() then, else 0. */
 static inline uint64
 mlc_stats_sample(void)
 {
 	if (likely((++mlc_stats_turn & (MLC_STATS_SAMPLE - 1)) != 0))
 		return 0;
-	return mlc_stats_now();
+	return mlc_clock_ns();
 }
 
 /* Counts one hit in L1; reported when the transaction ends. */

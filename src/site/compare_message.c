@@ -15,10 +15,10 @@
 #include "access/xlog.h"
 #include "base/compat.h"
 #include "base/process.h"
-#include "base/subxact.h"
 #include "catalog/pg_inherits.h"
 #include "libpq/pqformat.h"
 #include "merge/flush.h"
+#include "merge/transaction.h"
 #include "miscadmin.h"
 #include "postmaster/interrupt.h"
 #include "rule/disguise.h"
@@ -114,7 +114,7 @@ mlc_message_run(void (*work) (void *), void *argument, int64 patience)
 			ConfigReloadPending = false;
 			ProcessConfigFile(PGC_SIGHUP);
 		}
-		error = mlc_attempt_transaction(transact, &inner);
+		error = mlc_transaction_try(transact, &inner);
 		if (error == NULL && inner.work != NULL)
 			proc_exit(0);		/* the extension was dropped */
 		XLogFlush(XactLastCommitEnd);

@@ -127,7 +127,7 @@ mlc_compare_call_main(Datum arg)
 	comparison.timeout = call->timeout;
 	mlc_message_connect(call->dbid);
 	MemoryContextSwitchTo(TopMemoryContext);
-	error = mlc_attempt_outside(compare, &comparison);
+	error = mlc_subxact_try_outside(compare, &comparison);
 	out = begin_news(error ? COMPARE_ERROR : COMPARE_END);
 	if (error)
 	{
@@ -315,7 +315,7 @@ mlc_compare_answer_main(Datum arg)
 			mlc_message_pause(POLL);
 			continue;
 		}
-		error = mlc_attempt_outside(work_out, &reply);
+		error = mlc_subxact_try_outside(work_out, &reply);
 		mlc_message_answer(&reply.question, reply.answer, error ? reason_of(error) : NULL);
 		busy_at = GetCurrentTimestamp();
 	}

@@ -248,8 +248,8 @@ touch(const char *verb, const char *view, int64 id)
 static bool
 find(Patching *work, const char *table, const char *verb, const char *view, int64 id)
 {
-	List	   *rows = mlc_catalog_run(psprintf("SELECT relation::oid, patch FROM mlcache.%s"
-												" WHERE id = " INT64_FORMAT " AND patch IS NOT NULL", table, id));
+	List	   *rows = mlc_spi_run(psprintf("SELECT relation::oid, patch FROM mlcache.%s"
+											" WHERE id = " INT64_FORMAT " AND patch IS NOT NULL", table, id));
 	MlcDisguise disguise;
 	char	  **record;
 
@@ -282,7 +282,7 @@ apply_as_owner(Patching *work)
 
 	work->table->has_code = true;
 	mlc_site_table_become(work->table);
-	error = mlc_attempt(apply, work);
+	error = mlc_subxact_try(apply, work);
 
 	/* With this code a restricted write refuses to defer a trigger. */
 	if (error && error->sqlerrcode == ERRCODE_INSUFFICIENT_PRIVILEGE)
@@ -290,7 +290,7 @@ apply_as_owner(Patching *work)
 		mlc_site_table_become(NULL);
 		AfterTriggerSetState(makeNode(ConstraintsSetStmt));
 		mlc_site_table_become(work->table);
-		error = mlc_attempt(apply, work);
+		error = mlc_subxact_try(apply, work);
 	}
 	mlc_site_table_become(NULL);
 	if (error)

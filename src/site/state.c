@@ -231,9 +231,9 @@ mlc_site_count(const List *vector, const char *site)
 ErrorData *
 mlc_site_attempt(void (*work) (void *), void *argument)
 {
-	ErrorData  *error = mlc_attempt(work, argument);
+	ErrorData  *error = mlc_subxact_try(work, argument);
 
-	if (error && mlc_attempt_may_pass(error))
+	if (error && mlc_subxact_is_transient(error))
 		ReThrowError(error);
 	return error;
 }

@@ -13,7 +13,7 @@
 #include "postgres.h"
 
 #include "base/fault.h"
-#include "base/subxact.h"
+#include "merge/transaction.h"
 #include "miscadmin.h"
 #include "shm/trouble.h"
 #include "site/apply.h"
@@ -110,7 +110,7 @@ static int
 run(SiteTask task, int patience, bool watched)
 {
 	SiteRun		work = {task, watched && !exclusive ? patience : Min(patience, DeadlockTimeout / 2 + 1), watched};
-	ErrorData  *error = mlc_attempt_transaction(run_task, &work);
+	ErrorData  *error = mlc_transaction_try(run_task, &work);
 
 	mlc_site_wait_unwatch();
 	if (error && error->sqlerrcode != ERRCODE_LOCK_NOT_AVAILABLE &&

@@ -73,9 +73,9 @@ tell_missing_indexes(const char *key)
 {
 	ListCell   *lc;
 
-	foreach(lc, mlc_catalog_run(psprintf("SELECT DISTINCT relation::text, missing_index FROM mlcache.document_sources"
-										 " WHERE key = %s AND missing_index IS NOT NULL ORDER BY 1, 2",
-										 mlc_catalog_text(key))))
+	foreach(lc, mlc_spi_run(psprintf("SELECT DISTINCT relation::text, missing_index FROM mlcache.document_sources"
+									 " WHERE key = %s AND missing_index IS NOT NULL ORDER BY 1, 2",
+									 mlc_spi_text(key))))
 	{
 		char	  **row = lfirst(lc);
 

@@ -8,6 +8,7 @@
  */
 #include "postgres.h"
 
+#include "base/clock.h"
 #include "base/interval.h"
 #include "fmgr.h"
 #include "funcapi.h"
@@ -78,7 +79,7 @@ acquire(FunctionCallInfo fcinfo, bool xact)
 	request.wait = need_ms(fcinfo, 2, "wait", 0);
 	request.shared = !PG_ARGISNULL(3) && PG_GETARG_BOOL(3);
 	request.xact = xact;
-	start = mlc_stats_now();
+	start = mlc_clock_ns();
 	token = mlc_lock_acquire(&request);
 	if (token == 0)
 		PG_RETURN_NULL();

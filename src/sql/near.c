@@ -7,6 +7,7 @@
  */
 #include "postgres.h"
 
+#include "base/clock.h"
 #include "fmgr.h"
 #include "funcapi.h"
 #include "l1/l1.h"
@@ -119,7 +120,7 @@ mlc_stat_get_near(PG_FUNCTION_ARGS)
 {
 	ReturnSetInfo *rsinfo = (ReturnSetInfo *) fcinfo->resultinfo;
 	MlcHolds   *holds = copy_holds(fcinfo);
-	int64		now = mlc_grants_now();
+	int64		now = mlc_clock_ms();
 
 	for (int i = 0; i < MLC_MAX_DIRECTORIES; i++)
 	{
@@ -148,7 +149,7 @@ mlc_stat_get_near_caches(PG_FUNCTION_ARGS)
 {
 	ReturnSetInfo *rsinfo = (ReturnSetInfo *) fcinfo->resultinfo;
 	MlcHolds   *holds = copy_holds(fcinfo);
-	int64		now = mlc_grants_now();
+	int64		now = mlc_clock_ms();
 
 	for (int i = 0; i < MLC_MAX_SEATS; i++)
 	{

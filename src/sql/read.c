@@ -246,7 +246,7 @@ mlc_sql_get_row(PG_FUNCTION_ARGS)
 	mlc_segment_require();
 	if (call == NULL)
 		call = prepare_row_call(fcinfo);
-	mlc_watch_catch_up();
+	mlc_inval_catch_up();
 	rule = mlc_match_relation(call->relid, call->nkeys);
 	if (rule == NULL || !mlc_match_check(rule->id))
 		ereport(ERROR,
