@@ -28,6 +28,7 @@
 #include "audit/remote.h"
 #include "audit/worker.h"
 #include "base/guc.h"
+#include "base/subxact.h"
 #include "commit/xact.h"
 #include "foreign/foreign.h"
 #include "miscadmin.h"
@@ -155,36 +156,16 @@ rule_of(const MlcReply *name)
 static void
 attempt(void (*step) (void *arg), void *arg, MlcLink *link, const char *what)
 {
-	MemoryContext context = CurrentMemoryContext;
-	ResourceOwner owner = CurrentResourceOwner;
+	ErrorData  *error = mlc_subxact_catch(step, arg);
 
-	BeginInternalSubTransaction(NULL);
-	MemoryContextSwitchTo(context);
-	PG_TRY();
-	{
-		step(arg);
-		ReleaseCurrentSubTransaction();
-	}
-	PG_CATCH();
-	{
-		ErrorData  *error;
-
-		MemoryContextSwitchTo(context);
-		error = CopyErrorData();
-		FlushErrorState();
-		RollbackAndReleaseCurrentSubTransaction();
-		MemoryContextSwitchTo(context);
-		if (link)
-			mlc_conn_close(link->conn);
-		ereport(LOG,
-				(errcode(error->sqlerrcode),
-				 errmsg("mlcache: %s could not be audited: %s", what,
-						error->message),
-				 error->detail ? errdetail("%s", error->detail) : 0));
-	}
-	PG_END_TRY();
-	MemoryContextSwitchTo(context);
-	CurrentResourceOwner = owner;
+	if (error == NULL)
+		return;
+	if (link)
+		mlc_conn_close(link->conn);
+	ereport(LOG,
+			(errcode(error->sqlerrcode),
+			 errmsg("mlcache: %s could not be audited: %s", what, error->message),
+			 error->detail ? errdetail("%s", error->detail) : 0));
 }
 
 /* What the names of one rule stand for. */

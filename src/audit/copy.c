@@ -14,16 +14,15 @@
  */
 #include "postgres.h"
 
-#include "access/xact.h"
 #include "audit/copy.h"
 #include "audit/seen.h"
 #include "base/compat.h"
+#include "base/subxact.h"
 #include "common/hashfn.h"
 #include "mb/pg_wchar.h"
 #include "utils/builtins.h"
 #include "utils/jsonb.h"
 #include "utils/memutils.h"
-#include "utils/resowner.h"
 
 #define GUARD_PREFIX "mlc:"
 #define GUARD_PREFIX_LEN 4
@@ -206,45 +205,33 @@ is_json(const char *text, size_t len)
 		mlc_json_is_valid(text, len);
 }
 
-/* Both are valid JSON: do they say the same? */
-static bool
-mean_the_same(const char *a, size_t alen, const char *b, size_t blen)
+typedef struct JsonComparison
 {
-	MemoryContext context = CurrentMemoryContext;
-	ResourceOwner owner = CurrentResourceOwner;
-	volatile bool same = false;
+	const MlcCopy *copy;
+	bool		same;
+} JsonComparison;
 
-	/* jsonb refuses more than JSON does, by an error */
-	BeginInternalSubTransaction(NULL);
-	MemoryContextSwitchTo(context);
-	PG_TRY();
-	{
-		Datum		x = DirectFunctionCall1(jsonb_in, CStringGetDatum(pnstrdup(a, alen)));
-		Datum		y = DirectFunctionCall1(jsonb_in, CStringGetDatum(pnstrdup(b, blen)));
+static JsonbContainer *
+parse_json(const char *text, size_t len)
+{
+	return &DatumGetJsonbP(DirectFunctionCall1(jsonb_in, CStringGetDatum(pnstrdup(text, len))))->root;
+}
 
-		same = compareJsonbContainers(&DatumGetJsonbP(x)->root,
-									  &DatumGetJsonbP(y)->root) == 0;
-		ReleaseCurrentSubTransaction();
-	}
-	PG_CATCH();
-	{
-		MemoryContextSwitchTo(context);
-		if (geterrcode() == ERRCODE_QUERY_CANCELED)
-			PG_RE_THROW();
-		FlushErrorState();
-		RollbackAndReleaseCurrentSubTransaction();
-		same = false;
-	}
-	PG_END_TRY();
-	MemoryContextSwitchTo(context);
-	CurrentResourceOwner = owner;
-	return same;
+/* Entry and row are valid JSON.  This may raise all the same: jsonb refuses more. */
+static void
+compare_json(void *arg)
+{
+	JsonComparison *json = arg;
+
+	json->same = compareJsonbContainers(parse_json(json->copy->entry, json->copy->entrylen),
+										parse_json(json->copy->row.payload, json->copy->row.len)) == 0;
 }
 
 static MlcVerdict
 compare(const MlcCopy *copy)
 {
 	const MlcRow *row = &copy->row;
+	JsonComparison json = {.copy = copy};
 
 	if (copy->entrylen == row->len &&
 		memcmp(copy->entry, row->payload, row->len) == 0)
@@ -253,7 +240,7 @@ compare(const MlcCopy *copy)
 		return MLC_VERDICT_STALE;
 	if (!is_json(copy->entry, copy->entrylen))
 		return MLC_VERDICT_CORRUPT;
-	if (mean_the_same(copy->entry, copy->entrylen, row->payload, row->len))
+	if (mlc_subxact_try(compare_json, &json) == NULL && json.same)
 		return MLC_VERDICT_FRESH;
 	return MLC_VERDICT_STALE;
 }

@@ -16,9 +16,9 @@
 
 #include "access/table.h"
 #include "access/tableam.h"
-#include "access/xact.h"
 #include "audit/rows.h"
 #include "base/compat.h"
+#include "base/subxact.h"
 #include "catalog/pg_inherits.h"
 #include "ddl/unique.h"
 #include "executor/spi.h"
@@ -33,7 +33,6 @@
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
-#include "utils/resowner.h"
 #include "utils/snapmgr.h"
 
 /* A column of the key. */
@@ -245,48 +244,39 @@ read_key(MlcRows *rows, const MlcCopy *copy, Datum *values)
 	return renders_again(rows, texts, copy);
 }
 
-/*
- * Reads keys until one raises an error that tells of a bad value; returns how
- * many were read.  values[column][number].
- */
-static int
-read_keys(MlcRows *rows, MlcCopy **copies, int n, Datum **values)
+/* The keys of a batch, as far as they have been read. */
+typedef struct KeyBatch
 {
-	MemoryContext context = CurrentMemoryContext;
-	ResourceOwner owner = CurrentResourceOwner;
-	volatile int done = 0;
+	MlcRows    *rows;
+	MlcCopy    *copies;
+	int			ncopies;
+	int			next;			/* the copy to read next */
+	int			nkeys;			/* that a row can have */
+	MlcCopy   **wanted;			/* their copies */
+	Datum	   *values[MLC_KEY_MAX_COLUMNS];	/* [column][key] */
+} KeyBatch;
 
-	BeginInternalSubTransaction(NULL);
-	MemoryContextSwitchTo(context);
-	PG_TRY();
+/* If this raises, the next copy is to blame, and has been marked as foreign. */
+static void
+read_keys(void *arg)
+{
+	KeyBatch   *keys = arg;
+
+	for (; keys->next < keys->ncopies; keys->next++)
 	{
-		while (done < n)
-		{
-			Datum		row[MLC_KEY_MAX_COLUMNS];
+		MlcCopy    *copy = &keys->copies[keys->next];
+		Datum		row[MLC_KEY_MAX_COLUMNS];
 
-			copies[done]->row.state = read_key(rows, copies[done], row) ?
-				MLC_ROW_NONE : MLC_ROW_FOREIGN;
-			for (int i = 0; i < rows->ncolumns; i++)
-				values[i][done] = copies[done]->row.state == MLC_ROW_NONE ? row[i] : 0;
-			done++;
-		}
-		ReleaseCurrentSubTransaction();
+		if (!mlc_copy_needs_row(copy))
+			continue;
+		copy->row.state = MLC_ROW_FOREIGN;
+		if (!read_key(keys->rows, copy, row))
+			continue;
+		copy->row.state = MLC_ROW_NONE;
+		for (int i = 0; i < keys->rows->ncolumns; i++)
+			keys->values[i][keys->nkeys] = row[i];
+		keys->wanted[keys->nkeys++] = copy;
 	}
-	PG_CATCH();
-	{
-		int			class = ERRCODE_TO_CATEGORY(geterrcode());
-
-		MemoryContextSwitchTo(context);
-		if (class != ERRCODE_DATA_EXCEPTION &&
-			class != ERRCODE_INTEGRITY_CONSTRAINT_VIOLATION)
-			PG_RE_THROW();
-		FlushErrorState();
-		RollbackAndReleaseCurrentSubTransaction();
-	}
-	PG_END_TRY();
-	MemoryContextSwitchTo(context);
-	CurrentResourceOwner = owner;
-	return done;
 }
 
 /* ---- from values to rows ---- */
@@ -388,10 +378,8 @@ load_one(MlcRows *rows, MlcCopy *copy)
 void
 mlc_rows_load(MlcRows *rows, MlcCopy *copies, int n)
 {
-	MlcCopy   **wanted;
-	Datum	   *values[MLC_KEY_MAX_COLUMNS];
-	int			nwanted = 0;
-	int			nkeys = 0;
+	KeyBatch	keys = {.rows = rows,.copies = copies,.ncopies = n};
+	ErrorData  *error;
 	MemoryContext old;
 	MlcDisguise disguise;
 
@@ -402,40 +390,23 @@ mlc_rows_load(MlcRows *rows, MlcCopy *copies, int n)
 		return;
 	MemoryContextReset(rows->batch);
 	old = MemoryContextSwitchTo(rows->batch);
-	wanted = palloc(sizeof(MlcCopy *) * n);
-	for (int i = 0; i < n; i++)
-		if (mlc_copy_needs_row(&copies[i]))
-			wanted[nwanted++] = &copies[i];
+	keys.wanted = palloc(sizeof(MlcCopy *) * n);
 	for (int i = 0; i < rows->ncolumns; i++)
-		values[i] = palloc(sizeof(Datum) * n);
+		keys.values[i] = palloc(sizeof(Datum) * n);
 
 	put_on(&disguise, rows);
-	for (int done = 0; done < nwanted;)
+	for (; (error = mlc_subxact_try(read_keys, &keys)) != NULL; keys.next++)
 	{
-		Datum	   *rest[MLC_KEY_MAX_COLUMNS];
+		int			class = ERRCODE_TO_CATEGORY(error->sqlerrcode);
 
-		for (int i = 0; i < rows->ncolumns; i++)
-			rest[i] = values[i] + done;
-		done += read_keys(rows, wanted + done, nwanted - done, rest);
-		if (done < nwanted)
-			wanted[done++]->row.state = MLC_ROW_FOREIGN;
+		if (class != ERRCODE_DATA_EXCEPTION && class != ERRCODE_INTEGRITY_CONSTRAINT_VIOLATION)
+			ReThrowError(error);
 	}
-
-	/* only keys that a row can have */
-	for (int i = 0; i < nwanted; i++)
-	{
-		if (wanted[i]->row.state == MLC_ROW_FOREIGN)
-			continue;
-		wanted[nkeys] = wanted[i];
-		for (int j = 0; j < rows->ncolumns; j++)
-			values[j][nkeys] = values[j][i];
-		nkeys++;
-	}
-	if (rows->plan && nkeys > 0)
-		join(rows, wanted, nkeys, values);
+	if (rows->plan && keys.nkeys > 0)
+		join(rows, keys.wanted, keys.nkeys, keys.values);
 	mlc_disguise_take_off(&disguise);
-	for (int i = 0; i < nkeys && !rows->plan; i++)
-		load_one(rows, wanted[i]);
+	for (int i = 0; i < keys.nkeys && !rows->plan; i++)
+		load_one(rows, keys.wanted[i]);
 	MemoryContextSwitchTo(old);
 }
 

@@ -9,8 +9,8 @@
 
 #include "access/xact.h"
 #include "base/subxact.h"
+#include "common/pg_prng.h"
 #include "miscadmin.h"
-#include "utils/memutils.h"
 #include "utils/resowner.h"
 
 static ErrorData *
@@ -25,10 +25,13 @@ catch_error(void (*work) (void *), void *arg, void (*abort) (void))
 	}
 	PG_CATCH();
 	{
+		HOLD_INTERRUPTS();
 		MemoryContextSwitchTo(context);
 		error = CopyErrorData();
 		FlushErrorState();
-		abort();
+		if (abort)
+			abort();
+		RESUME_INTERRUPTS();
 	}
 	PG_END_TRY();
 	MemoryContextSwitchTo(context);
@@ -36,7 +39,7 @@ catch_error(void (*work) (void *), void *arg, void (*abort) (void))
 }
 
 ErrorData *
-mlc_subxact_try(void (*work) (void *), void *arg)
+mlc_subxact_catch(void (*work) (void *), void *arg)
 {
 	MemoryContext context = CurrentMemoryContext;
 	ResourceOwner owner = CurrentResourceOwner;
@@ -49,6 +52,14 @@ mlc_subxact_try(void (*work) (void *), void *arg)
 		ReleaseCurrentSubTransaction();
 	MemoryContextSwitchTo(context);
 	CurrentResourceOwner = owner;
+	return error;
+}
+
+ErrorData *
+mlc_subxact_try(void (*work) (void *), void *arg)
+{
+	ErrorData  *error = mlc_subxact_catch(work, arg);
+
 	if (error && error->sqlerrcode == ERRCODE_QUERY_CANCELED)
 		ReThrowError(error);
 	return error;
@@ -58,6 +69,29 @@ ErrorData *
 mlc_subxact_try_outside(void (*work) (void *), void *arg)
 {
 	return catch_error(work, arg, AbortOutOfAnyTransaction);
+}
+
+ErrorData *
+mlc_subxact_try_pure(void (*work) (void *), void *arg)
+{
+	return catch_error(work, arg, NULL);
+}
+
+void
+mlc_subxact_bisect(ErrorData *(*attempt) (void *, int, int), void *arg, int from, int to)
+{
+	ErrorData  *error = attempt(arg, from, to);
+	int			bounds[] = {from, (from + to) / 2, to};
+	int			first;
+
+	if (error == NULL || to - from <= 1)
+		return;
+
+	/* By chance, so that the same items are not left over each time. */
+	first = mlc_subxact_is_transient(error) && pg_prng_bool(&pg_global_prng_state);
+	FreeErrorData(error);
+	mlc_subxact_bisect(attempt, arg, bounds[first], bounds[first + 1]);
+	mlc_subxact_bisect(attempt, arg, bounds[!first], bounds[!first + 1]);
 }
 
 bool

@@ -16,8 +16,24 @@
  */
 extern ErrorData *mlc_subxact_try(void (*work) (void *), void *arg);
 
-/* The same outside a transaction, in a worker.  A failure aborts what work began. */
+/* The same, but a cancellation is returned too: for workers that set timeouts. */
+extern ErrorData *mlc_subxact_catch(void (*work) (void *), void *arg);
+
+/* Like mlc_subxact_catch(), outside a transaction.  A failure aborts what work began. */
 extern ErrorData *mlc_subxact_try_outside(void (*work) (void *), void *arg);
+
+/*
+ * Without a subtransaction, for work that holds nothing but memory.  Nothing is
+ * rolled back, so the caller must raise again any error that it does not expect.
+ */
+extern ErrorData *mlc_subxact_try_pure(void (*work) (void *), void *arg);
+
+/*
+ * Calls attempt(arg, from, to) for the items from..to-1 of a batch.  If it returns an
+ * error, each half is tried in the same way, down to single items.  The halves go in
+ * order unless the error is transient.  The error of a single item is not freed.
+ */
+extern void mlc_subxact_bisect(ErrorData *(*attempt) (void *, int, int), void *arg, int from, int to);
 
 /* Is the error due to the moment, not to the row? */
 extern bool mlc_subxact_is_transient(const ErrorData *error);

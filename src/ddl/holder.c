@@ -14,6 +14,7 @@
 
 #include "access/xact.h"
 #include "base/compat.h"
+#include "base/subxact.h"
 #include "catalog/dependency.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_extension.h"
@@ -29,7 +30,6 @@
 #include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
-#include "utils/resowner.h"
 
 /* A loader or filter while its table is altered. */
 typedef struct Aside
@@ -135,42 +135,36 @@ mlc_holder_lock(void)
 	LockDatabaseObject(ProcedureRelationId, InvalidOid, 0, ExclusiveLock);
 }
 
+typedef struct BindCall
+{
+	const MlcRule *rule;
+	MlcBoundKind kind;
+	bool		patient;
+} BindCall;
+
+static void
+lock_and_bind(void *arg)
+{
+	BindCall   *call = arg;
+	int			nestlevel = NewGUCNestLevel();
+
+	/* The workers of a parallel restore must not deadlock over this. */
+	if (!call->patient)
+		(void) set_config_option("lock_timeout", "100", PGC_USERSET,
+								 PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+	mlc_holder_lock();
+	mlc_holder_bind(call->rule, call->kind);
+	AtEOXact_GUC(true, nestlevel);
+}
+
 static bool
 try_bind(const MlcRule *rule, MlcBoundKind kind, int elevel, bool patient)
 {
-	MemoryContext context = CurrentMemoryContext;
-	ResourceOwner owner = CurrentResourceOwner;
-	ErrorData  *volatile error = NULL;
+	BindCall	call = {rule, kind, patient};
+	ErrorData  *error = mlc_subxact_try(lock_and_bind, &call);
 
-	BeginInternalSubTransaction(NULL);
-	MemoryContextSwitchTo(context);
-	PG_TRY();
-	{
-		int			nestlevel = NewGUCNestLevel();
-
-		/* The workers of a parallel restore must not deadlock over this. */
-		if (!patient)
-			(void) set_config_option("lock_timeout", "100", PGC_USERSET,
-									 PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
-		mlc_holder_lock();
-		mlc_holder_bind(rule, kind);
-		AtEOXact_GUC(true, nestlevel);
-		ReleaseCurrentSubTransaction();
-	}
-	PG_CATCH();
-	{
-		MemoryContextSwitchTo(context);
-		error = CopyErrorData();
-		FlushErrorState();
-		RollbackAndReleaseCurrentSubTransaction();
-	}
-	PG_END_TRY();
-	MemoryContextSwitchTo(context);
-	CurrentResourceOwner = owner;
 	if (error == NULL)
 		return true;
-	if (error->sqlerrcode == ERRCODE_QUERY_CANCELED)
-		ReThrowError(error);
 	ereport(elevel,
 			(errcode(error->sqlerrcode),
 			 errmsg("the %s of cache rule '%s' cannot be bound: %s",

@@ -20,7 +20,6 @@
 #include "base/subxact.h"
 #include "catalog/pg_inherits.h"
 #include "commands/trigger.h"
-#include "common/pg_prng.h"
 #include "merge/apply.h"
 #include "merge/divide.h"
 #include "merge/ledger.h"
@@ -56,6 +55,7 @@ typedef struct ApplyWork
 	int			setbacks;
 	List	   *changes;
 	int			next;			/* the change to read next */
+	List	   *alike;			/* rows with the same columns */
 	List	   *rows;
 } ApplyWork;
 
@@ -173,34 +173,30 @@ try_rows_twice(ApplyWork *work, List *rows)
 	return error;
 }
 
-static void
-write_by_halves(ApplyWork *work, List *rows)
+static ErrorData *
+write_range(void *arg, int from, int to)
 {
+	ApplyWork  *work = arg;
+	List	   *rows = NIL;
 	ErrorData  *error;
 
+	for (int i = from; i < to; i++)
+		rows = lappend(rows, list_nth(work->alike, i));
 	foreach_ptr(MlcMergeRow, row, rows)
 		row->change->setback = work->setbacks >= MAX_SETBACKS;
 	if (work->setbacks >= MAX_SETBACKS || (error = try_rows_twice(work, rows)) == NULL)
-		return;
+		return NULL;
 	if (mlc_subxact_is_transient(error) && work->wait)
 		ReThrowError(error);
 	work->setbacks += mlc_subxact_is_transient(error);
 	if (list_length(rows) > 1)
-	{
-		int			half = list_length(rows) / 2;
-		List	   *halves[] = {list_truncate(list_copy(rows), half), list_copy_tail(rows, half)};
-
-		/* By chance, so that the same rows are not left over each time. */
-		bool		first = mlc_subxact_is_transient(error) && pg_prng_bool(&pg_global_prng_state);
-
-		write_by_halves(work, halves[first]);
-		write_by_halves(work, halves[!first]);
-	}
-	else if (mlc_subxact_is_transient(error))
+		return error;
+	if (mlc_subxact_is_transient(error))
 		((MlcMergeRow *) linitial(rows))->change->setback = true;
 	else
 		refuse(((MlcMergeRow *) linitial(rows))->change, error);
 	FreeErrorData(error);
+	return NULL;
 }
 
 static int
@@ -247,18 +243,17 @@ static void
 write_all(ApplyWork *work)
 {
 	List	   *rows = read_all(work);
-	List	   *alike = NIL;
 	ListCell   *lc;
 
 	list_sort(rows, by_columns);
 	foreach(lc, rows)
 	{
-		alike = lappend(alike, lfirst(lc));
+		work->alike = lappend(work->alike, lfirst(lc));
 		if (lnext(rows, lc) == NULL || by_columns(lc, lnext(rows, lc)) != 0)
 		{
 			work->setbacks = 0;
-			write_by_halves(work, alike);
-			alike = NIL;
+			mlc_subxact_bisect(write_range, work, 0, list_length(work->alike));
+			work->alike = NIL;
 		}
 	}
 

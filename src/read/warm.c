@@ -18,6 +18,7 @@
 #include "access/xact.h"
 #include "base/guc.h"
 #include "base/process.h"
+#include "base/subxact.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_inherits.h"
 #include "common/hashfn.h"
@@ -43,7 +44,6 @@
 #include "utils/hsearch.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
-#include "utils/resowner.h"
 #include "utils/snapmgr.h"
 #include "utils/syscache.h"
 
@@ -121,39 +121,30 @@ count_filled(MlcRead *reads, int n, bool *vain)
 	return filled;
 }
 
+typedef struct ReadBatch
+{
+	MlcRead    *reads;
+	int			n;
+} ReadBatch;
+
+static void
+get_ahead(void *arg)
+{
+	ReadBatch  *batch = arg;
+
+	mlc_get_ahead(batch->reads, batch->n);
+}
+
 /* Fills the keys.  False: one has several rows, and none was filled. */
 static bool
 try_ahead(MlcRead *reads, int n)
 {
-	MemoryContext context = CurrentMemoryContext;
-	ResourceOwner owner = CurrentResourceOwner;
-	volatile bool done = false;
+	ReadBatch	batch = {reads, n};
+	ErrorData  *error = mlc_subxact_try(get_ahead, &batch);
 
-	BeginInternalSubTransaction(NULL);
-	MemoryContextSwitchTo(context);
-	PG_TRY();
-	{
-		mlc_get_ahead(reads, n);
-		ReleaseCurrentSubTransaction();
-		done = true;
-	}
-	PG_CATCH();
-	{
-		ErrorData  *error;
-
-		MemoryContextSwitchTo(context);
-		error = CopyErrorData();
-		FlushErrorState();
-		RollbackAndReleaseCurrentSubTransaction();
-		MemoryContextSwitchTo(context);
-		CurrentResourceOwner = owner;
-		if (error->sqlerrcode != ERRCODE_CARDINALITY_VIOLATION)
-			ReThrowError(error);
-	}
-	PG_END_TRY();
-	MemoryContextSwitchTo(context);
-	CurrentResourceOwner = owner;
-	return done;
+	if (error && error->sqlerrcode != ERRCODE_CARDINALITY_VIOLATION)
+		ReThrowError(error);
+	return error == NULL;
 }
 
 /* Looks a key up in, or enters it into, the set of those that are left out. */
@@ -411,10 +402,20 @@ wait_for_server(void)
 	return false;
 }
 
-/* One batch; keys whose rule is gone are left out. */
-static int
-warm_keys(MlcHotKey *keys, int n)
+typedef struct HotBatch
 {
+	MlcHotKey  *keys;
+	int			from;
+	int			to;
+	int			filled;			/* in all batches so far */
+} HotBatch;
+
+/* One batch; keys whose rule is gone are left out. */
+static void
+warm_keys(void *arg)
+{
+	HotBatch   *hot = arg;
+	MlcHotKey  *keys = hot->keys;
 	MlcRead		reads[BATCH];
 	int			nreads = 0;
 	int			filled;
@@ -422,7 +423,7 @@ warm_keys(MlcHotKey *keys, int n)
 
 	StartTransactionCommand();
 	PushActiveSnapshot(GetTransactionSnapshot());
-	for (int i = 0; i < n; i++)
+	for (int i = hot->from; i < hot->to; i++)
 	{
 		if (mlc_match_key(keys[i].key, keys[i].keylen) == NULL)
 			continue;
@@ -434,41 +435,33 @@ warm_keys(MlcHotKey *keys, int n)
 	filled = count_filled(reads, nreads, &vain);
 	PopActiveSnapshot();
 	CommitTransactionCommand();
-	return filled;
+	hot->filled += filled;
 }
 
 /* The same; a key that fails to load costs itself and a line in the log. */
-static int
-try_keys(MlcHotKey *keys, int n)
+static ErrorData *
+try_keys(void *arg, int from, int to)
 {
-	volatile int filled = -1;
+	HotBatch   *hot = arg;
+	ErrorData  *error;
 
-	PG_TRY();
+	hot->from = from;
+	hot->to = to;
+	error = mlc_subxact_try_outside(warm_keys, hot);
+	if (error && to - from == 1)
 	{
-		filled = warm_keys(keys, n);
+		error->elevel = LOG;
+		ThrowErrorData(error);
 	}
-	PG_CATCH();
-	{
-		HOLD_INTERRUPTS();
-		if (n == 1)
-			EmitErrorReport();
-		FlushErrorState();
-		AbortCurrentTransaction();
-		RESUME_INTERRUPTS();
-	}
-	PG_END_TRY();
-	if (filled >= 0 || n == 1)
-		return Max(filled, 0);
-	return try_keys(keys, n / 2) + try_keys(keys + n / 2, n - n / 2);
+	return error;
 }
 
 void
 mlc_warm_main(Datum arg)
 {
 	MemoryContext context;
-	MlcHotKey  *keys;
+	HotBatch	hot = {0};
 	int			n;
-	int			filled = 0;
 
 	mlc_process_connect(DatumGetObjectId(arg));
 	context = AllocSetContextCreate(TopMemoryContext, "mlcache warmer",
@@ -476,16 +469,15 @@ mlc_warm_main(Datum arg)
 	MemoryContextSwitchTo(context);
 
 	/* as they were before anybody reads anew */
-	n = mlc_heat_top(MyDatabaseId, INT_MAX, &keys);
+	n = mlc_heat_top(MyDatabaseId, INT_MAX, &hot.keys);
 	if (n == 0 || !wait_for_server())
 		return;
 	for (int at = 0; at < n; at += BATCH)
 	{
 		CHECK_FOR_INTERRUPTS();
-		filled += try_keys(&keys[at], Min(BATCH, n - at));
-		MemoryContextSwitchTo(context);
+		mlc_subxact_bisect(try_keys, &hot, at, Min(at + BATCH, n));
 	}
 	ereport(LOG,
 			(errmsg("mlcache: of %d keys that were hot, %d have been filled",
-					n, filled)));
+					n, hot.filled)));
 }

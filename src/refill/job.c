@@ -15,6 +15,7 @@
 #include "audit/recheck.h"
 #include "base/fault.h"
 #include "base/list.h"
+#include "base/subxact.h"
 #include "base/wal.h"
 #include "foreign/foreign.h"
 #include "miscadmin.h"
@@ -310,39 +311,39 @@ after_error(MlcRefill *job, MlcRefillRound *round, ErrorData *error)
 	return fail(job, mlc_uncached_explain(error));
 }
 
+typedef struct StepCall
+{
+	MlcRefill  *job;
+	MlcRefillRound round;
+	uint64		asked;
+	MlcRefillStep step;
+} StepCall;
+
+static void
+step_in_transaction(void *arg)
+{
+	StepCall   *call = arg;
+	MemoryContext context = CurrentMemoryContext;
+
+	StartTransactionCommand();
+	XactReadOnly = true;
+	(void) set_config_option("lock_timeout", LOCK_WAIT, PGC_SUSET, PGC_S_SESSION,
+							 GUC_ACTION_LOCAL, true, 0, false);
+	MemoryContextSwitchTo(context);
+	call->step = take_step(call->job, &call->round, call->asked);
+	if (IsTransactionState())
+		CommitTransactionCommand();
+}
+
 MlcRefillStep
 mlc_refill_step(MlcRefill *job, uint64 asked)
 {
-	MemoryContext context = CurrentMemoryContext;
-	MlcRefillRound *round = palloc0(sizeof(MlcRefillRound));
-	volatile MlcRefillStep step = MLC_REFILL_WAIT;
-	ErrorData  *volatile error = NULL;
+	StepCall	call = {.job = job,.asked = asked};
+	ErrorData  *error = mlc_subxact_try_outside(step_in_transaction, &call);
 
-	PG_TRY();
-	{
-		StartTransactionCommand();
-		XactReadOnly = true;
-		(void) set_config_option("lock_timeout", LOCK_WAIT, PGC_SUSET, PGC_S_SESSION,
-								 GUC_ACTION_LOCAL, true, 0, false);
-		MemoryContextSwitchTo(context);
-		step = take_step(job, round, asked);
-		if (IsTransactionState())
-			CommitTransactionCommand();
-	}
-	PG_CATCH();
-	{
-		HOLD_INTERRUPTS();
-		MemoryContextSwitchTo(context);
-		error = CopyErrorData();
-		FlushErrorState();
-		AbortOutOfAnyTransaction();
-		RESUME_INTERRUPTS();
-	}
-	PG_END_TRY();
-	MemoryContextSwitchTo(context);
 	if (error)
-		return after_error(job, round, error);
-	if (step == MLC_REFILL_DONE && job->subject)
+		return after_error(job, &call.round, error);
+	if (call.step == MLC_REFILL_DONE && job->subject)
 		mlc_trouble_clear(MyDatabaseId, &incomplete, job->subject);
-	return step;
+	return call.step;
 }

@@ -14,10 +14,10 @@
  */
 #include "postgres.h"
 
-#include "access/xact.h"
 #include "access/xlog.h"
 #include "audit/recheck.h"
 #include "base/fault.h"
+#include "base/subxact.h"
 #include "base/wal.h"
 #include "common/pg_prng.h"
 #include "read/load.h"
@@ -28,7 +28,6 @@
 #include "session/standing.h"
 #include "utils/inval.h"
 #include "utils/memutils.h"
-#include "utils/resowner.h"
 #include "utils/snapmgr.h"
 #include "utils/timeout.h"
 
@@ -246,45 +245,40 @@ mlc_refill_store(MlcRefillRound *round)
 
 /* ---- rows ---- */
 
-/* Returns the error of the loader, or NULL. */
-static ErrorData *
-try_load(MlcRefillRound *round, MlcRefillRow *row)
+typedef struct RowLoad
 {
-	MemoryContext context = CurrentMemoryContext;
-	ResourceOwner owner = CurrentResourceOwner;
-	ErrorData  *volatile error = NULL;
+	MlcRefillRound *round;
+	MlcRefillRow *row;
+} RowLoad;
 
-	BeginInternalSubTransaction(NULL);
-	MemoryContextSwitchTo(context);
+static void
+run_loader(void *arg)
+{
+	RowLoad    *load = arg;
+	MlcRefillRow *row = load->row;
+
+	enable_timeout_after(STATEMENT_TIMEOUT, row_timeout(load->round));
 	PG_TRY();
 	{
-		enable_timeout_after(STATEMENT_TIMEOUT, row_timeout(round));
-		if (mlc_load_key(round->rule, row->key, strlen(row->key), &row->payload,
+		if (mlc_load_key(load->round->rule, row->key, strlen(row->key), &row->payload,
 						 &row->payloadlen) != MLC_LOAD_FOUND)
 			row->payload = NULL;
-		disable_timeout(STATEMENT_TIMEOUT, false);
-		ReleaseCurrentSubTransaction();
 	}
-	PG_CATCH();
+	PG_FINALLY();
 	{
 		disable_timeout(STATEMENT_TIMEOUT, false);
-		MemoryContextSwitchTo(context);
-		error = CopyErrorData();
-		FlushErrorState();
-		RollbackAndReleaseCurrentSubTransaction();
-		row->payload = NULL;
 	}
 	PG_END_TRY();
-	MemoryContextSwitchTo(context);
-	CurrentResourceOwner = owner;
-	return error;
 }
 
 static void
 load_row(MlcRefillRound *round, MlcRefillRow *row)
 {
-	ErrorData  *error = try_load(round, row);
+	RowLoad		load = {round, row};
+	ErrorData  *error = mlc_subxact_catch(run_loader, &load);
 
+	if (error)
+		row->payload = NULL;
 	if (error == NULL)
 	{
 		if (row->payload && !mlc_size_fits(row->node->conn, row->key, strlen(row->key),

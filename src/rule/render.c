@@ -16,13 +16,12 @@
  */
 #include "postgres.h"
 
-#include "access/xact.h"
+#include "base/subxact.h"
 #include "executor/executor.h"
 #include "optimizer/planner.h"
 #include "rule/payload.h"
 #include "rule/render.h"
 #include "shm/uncached.h"
-#include "utils/resowner.h"
 #include "utils/snapmgr.h"
 
 static bool no_queries = false;
@@ -72,14 +71,18 @@ forbid_queries(void)
 }
 
 static void
-render_key(MlcRendering *job)
+render_key(void *arg)
 {
+	MlcRendering *job = arg;
+
 	job->key = mlc_bind_render(job->binding, job->tuple, job->desc, job->out);
 }
 
 static void
-render_row(MlcRendering *job)
+render_row(void *arg)
 {
+	MlcRendering *job = arg;
+
 	if (!mlc_payload_render(job->binding, job->tuple, job->desc, job->out))
 		job->failure = MLC_FAILURE_NOT_HERE;
 }
@@ -105,56 +108,16 @@ classify(int code, bool isolated)
 	return MLC_FAILURE_NONE;
 }
 
-/* Returns the error, in the current context, or NULL. */
-static ErrorData *
-catch_error(void (*render) (MlcRendering *), MlcRendering *job)
-{
-	MemoryContext context = CurrentMemoryContext;
-	ErrorData  *volatile error = NULL;
-
-	PG_TRY();
-	{
-		render(job);
-	}
-	PG_CATCH();
-	{
-		MemoryContextSwitchTo(context);
-		error = CopyErrorData();
-		FlushErrorState();
-	}
-	PG_END_TRY();
-	return error;
-}
-
-static ErrorData *
-catch_isolated(void (*render) (MlcRendering *), MlcRendering *job)
-{
-	MemoryContext context = CurrentMemoryContext;
-	ResourceOwner owner = CurrentResourceOwner;
-	ErrorData  *error;
-
-	BeginInternalSubTransaction(NULL);
-	MemoryContextSwitchTo(context);
-	if (HistoricSnapshotActive())
-		forbid_queries();
-	error = catch_error(render, job);
-	no_queries = false;
-	if (error)
-		RollbackAndReleaseCurrentSubTransaction();
-	else
-		ReleaseCurrentSubTransaction();
-	MemoryContextSwitchTo(context);
-	CurrentResourceOwner = owner;
-	return error;
-}
-
 static bool
-attempt(void (*render) (MlcRendering *), MlcRendering *job, bool isolated)
+attempt(void (*render) (void *), MlcRendering *job, bool isolated)
 {
 	ErrorData  *error;
 
 	wanted_query = false;
-	error = isolated ? catch_isolated(render, job) : catch_error(render, job);
+	if (isolated && HistoricSnapshotActive())
+		forbid_queries();
+	error = isolated ? mlc_subxact_catch(render, job) : mlc_subxact_try_pure(render, job);
+	no_queries = false;
 	if (unlikely(error != NULL))
 	{
 		job->failure = classify(error->sqlerrcode, isolated);

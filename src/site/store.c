@@ -11,6 +11,7 @@
 #include "postgres.h"
 
 #include "access/htup_details.h"
+#include "base/subxact.h"
 #include "commands/trigger.h"
 #include "merge/owner.h"
 #include "miscadmin.h"
@@ -252,25 +253,23 @@ act_and_check(void *run)
 	mlc_unique_check(mlc_unique_defer(NIL, act_on_all, run));
 }
 
-static void
-bisect(StoreRun run)
+static ErrorData *
+try_range(void *argument, int from, int to)
 {
-	ErrorData  *error = mlc_site_attempt(act_and_check, &run);
-	StoreRun	rest = run;
+	StoreRun	run = *(StoreRun *) argument;
+	ErrorData  *error;
 
-	if (error && run.to - run.from == 1)
+	run.from = from;
+	run.to = to;
+	error = mlc_site_attempt(act_and_check, &run);
+	if (error && to - from == 1)
 	{
-		MlcSiteRow *row = list_nth(run.rows, run.from);
+		MlcSiteRow *row = list_nth(run.rows, from);
 
 		row->sqlstate = error->sqlerrcode;
 		row->error = error->message;
 	}
-	else if (error)
-	{
-		run.to = rest.from = (run.from + run.to) / 2;
-		bisect(run);
-		bisect(rest);
-	}
+	return error;
 }
 
 /* Moves on to the rows of the next table, and becomes its owner. */
@@ -295,7 +294,7 @@ act_on_each(List *rows, void (*act) (MlcSiteRow *row))
 	StoreRun	run = {.rows = rows,.act = act};
 
 	while (next_table(&run))
-		bisect(run);
+		mlc_subxact_bisect(try_range, &run, run.from, run.to);
 	mlc_site_table_become(NULL);
 }
 
