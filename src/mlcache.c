@@ -23,7 +23,7 @@
 #include "fmgr.h"
 #include "http/edges.h"
 #include "l1/heat.h"
-#include "l1/l1.h"
+#include "l1/partition.h"
 #include "launch/launcher.h"
 #include "launch/uninstall.h"
 #include "lock/lock.h"

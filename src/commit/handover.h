@@ -10,7 +10,7 @@
 
 #include "postgres.h"
 
-#include "rule/bind.h"
+#include "rule/rule.h"
 #include "utils/hsearch.h"
 
 /* Of one decoded transaction: which row came last to each key. */

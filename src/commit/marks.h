@@ -10,11 +10,38 @@
 
 #include "postgres.h"
 
-#include "commit/strong.h"
 #include "near/recall.h"
 #include "redis/calls_convoy.h"
 #include "redis/command.h"
 #include "session/link.h"
+
+/*
+ * Bytes of rows that a commit writes through to a server: so much goes into a
+ * socket at once, and what does not is no release.
+ */
+#define MLC_STRONG_PAYLOADS (16 * 1024)
+
+typedef struct MlcStrongKey
+{
+	const char *key;
+	uint32		len;
+	uint32		payloadlen;
+	const char *payload;		/* the row; NULL: the key is only released */
+	int64		ttl;			/* ms; 0: none */
+} MlcStrongKey;
+
+/* What the transaction changed under one strong rule. */
+typedef struct MlcStrongRule
+{
+	int32		id;
+	int			nservers;		/* 0: all */
+	char	  **servers;
+	bool		degrade;		/* on_unreachable */
+	bool		all;			/* the whole rule, not keys */
+	bool		servers_too;	/* with all: whatever else its servers hold */
+	int			nkeys;
+	MlcStrongKey *keys;
+} MlcStrongRule;
 
 /* One Redis that this commit concerns. */
 typedef struct MlcStrongServer

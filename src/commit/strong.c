@@ -35,6 +35,7 @@
 #include "base/fault.h"
 #include "commit/convoy.h"
 #include "commit/marks.h"
+#include "commit/strong.h"
 #include "l1/l1.h"
 #include "miscadmin.h"
 #include "redis/calls_strong.h"

@@ -11,35 +11,7 @@
 
 #include "postgres.h"
 
-#include "model/version.h"
-
-/*
- * Bytes of rows that a commit writes through to a server: so much goes into a
- * socket at once, and what does not is no release.
- */
-#define MLC_STRONG_PAYLOADS (16 * 1024)
-
-typedef struct MlcStrongKey
-{
-	const char *key;
-	uint32		len;
-	uint32		payloadlen;
-	const char *payload;		/* the row; NULL: the key is only released */
-	int64		ttl;			/* ms; 0: none */
-} MlcStrongKey;
-
-/* What the transaction changed under one strong rule. */
-typedef struct MlcStrongRule
-{
-	int32		id;
-	int			nservers;		/* 0: all */
-	char	  **servers;
-	bool		degrade;		/* on_unreachable */
-	bool		all;			/* the whole rule, not keys */
-	bool		servers_too;	/* with all: whatever else its servers hold */
-	int			nkeys;
-	MlcStrongKey *keys;
-} MlcStrongRule;
+#include "commit/marks.h"
 
 /*
  * At PRE_COMMIT or PRE_PREPARE: puts this transaction's mark on every key, on

@@ -24,7 +24,6 @@
 #include "fmgr.h"
 #include "miscadmin.h"
 #include "optimizer/optimizer.h"
-#include "rule/bind.h"
 #include "rule/bound.h"
 #include "rule/disguise.h"
 #include "rule/payload.h"

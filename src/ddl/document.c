@@ -28,8 +28,8 @@
 #include "miscadmin.h"
 #include "redis/server.h"
 #include "rule/access.h"
-#include "rule/bind.h"
 #include "rule/detached.h"
+#include "rule/rule.h"
 #include "rule/spi.h"
 #include "rule/succession.h"
 #include "storage/lmgr.h"
@@ -267,7 +267,7 @@ mlc_document_follow(const MlcRule *rule, MlcTree *tree, bool by_user)
 										" FROM pg_class c WHERE rule = %d AND c.oid = %u"
 										" RETURNING sources = %s, capture, c.relowner",
 										mlc_spi_relations(lappend_oid(tree->relations, rule->relid)),
-										tree->late_bound, rule->id, rule->relid, array)));
+										tree->functions.late_bound, rule->id, rule->relid, array)));
 	if (strcmp(row[0], "t") == 0)
 		return sources;
 	foreach(lc, sources)
@@ -327,8 +327,8 @@ mlc_document_read(const MlcRule *rule)
 	MlcDisguise disguise;
 	ListCell   *lc;
 
-	tree->has_ttl = rule->ttl > 0;
-	tree->has_reads = named != NIL;
+	tree->functions.has_ttl = rule->ttl > 0;
+	tree->functions.has_reads = named != NIL;
 
 	/*
 	 * Names in the bodies of functions must mean what they mean to the
@@ -350,7 +350,7 @@ mlc_document_read(const MlcRule *rule)
 static List *
 sources_of_draft(const MlcDeclaration *declaration, const MlcDraft *draft)
 {
-	MlcTree		tree = {.has_ttl = declaration->rule.ttl > 0,.has_reads = declaration->has_reads,.is_draft = true};
+	MlcTree		tree = {.functions = {.has_ttl = declaration->rule.ttl > 0,.has_reads = declaration->has_reads,.is_draft = true}};
 	List	   *sources;
 	ListCell   *lc;
 

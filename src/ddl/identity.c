@@ -22,7 +22,7 @@
 #include "ddl/attach.h"
 #include "ddl/firing.h"
 #include "ddl/identity.h"
-#include "rule/bind.h"
+#include "rule/rule.h"
 #include "storage/lmgr.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"

@@ -59,9 +59,9 @@ is_among(const char *name, const char *const *globs)
 }
 
 static void
-need_ttl(MlcTree *tree, const char *what)
+need_ttl(MlcFunctionCheck *check, const char *what)
 {
-	if (!tree->has_ttl)
+	if (!check->has_ttl)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("a document that uses %s needs a ttl", what),
@@ -70,9 +70,9 @@ need_ttl(MlcTree *tree, const char *what)
 }
 
 static void
-need_reads(MlcTree *tree, const char *what)
+need_reads(MlcFunctionCheck *check, const char *what)
 {
-	if (!tree->has_reads)
+	if (!check->has_reads)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("cannot tell which tables function %s reads", what),
@@ -91,15 +91,15 @@ refuse_session(const char *what)
 }
 
 void
-mlc_function_check_keyword(MlcTree *tree, SQLValueFunction *keyword)
+mlc_function_check_keyword(MlcFunctionCheck *check, SQLValueFunction *keyword)
 {
 	if (keyword->type == NAMEOID)
 		refuse_session("the current role, schema or database");
-	need_ttl(tree, "the current date or time");
+	need_ttl(check, "the current date or time");
 }
 
 static void
-check_built_in(MlcTree *tree, Form_pg_proc form)
+check_built_in(MlcFunctionCheck *check, Form_pg_proc form)
 {
 	const char *name = NameStr(form->proname);
 
@@ -108,10 +108,10 @@ check_built_in(MlcTree *tree, Form_pg_proc form)
 	if (is_among(name, of_session))
 		refuse_session(format_procedure(form->oid));
 	if (is_among(name, of_tables))
-		need_reads(tree, format_procedure(form->oid));
+		need_reads(check, format_procedure(form->oid));
 	if (form->provolatile == PROVOLATILE_VOLATILE ||
 		is_among(name, of_clock) || is_among(name, of_server))
-		need_ttl(tree, format_procedure(form->oid));
+		need_ttl(check, format_procedure(form->oid));
 }
 
 static void
@@ -182,7 +182,7 @@ is_compiled(Form_pg_proc form)
 }
 
 static Query *
-open_users(MlcTree *tree, HeapTuple tuple, FuncExpr *call)
+open_users(MlcFunctionCheck *check, HeapTuple tuple, FuncExpr *call)
 {
 	Form_pg_proc form = (Form_pg_proc) GETSTRUCT(tuple);
 	bool		is_text;
@@ -192,14 +192,14 @@ open_users(MlcTree *tree, HeapTuple tuple, FuncExpr *call)
 	/* With a role or settings of its own, its names may mean other tables. */
 	if (form->prolang == SQLlanguageId && !form->prosecdef &&
 		heap_attisnull(tuple, Anum_pg_proc_proconfig, NULL) &&
-		!list_member_oid(tree->calling, form->oid))
+		!list_member_oid(check->calling, form->oid))
 		body = !is_text ? stored_body(stored) :
-			tree->is_draft ? parse_guarded(tuple, call) : parse_body(tuple, call);
-	tree->late_bound |= !is_compiled(form) && (is_text || body == NULL);
+			check->is_draft ? parse_guarded(tuple, call) : parse_body(tuple, call);
+	check->late_bound |= !is_compiled(form) && (is_text || body == NULL);
 	if (body == NULL && form->provolatile != PROVOLATILE_IMMUTABLE)
-		need_reads(tree, format_procedure(form->oid));
+		need_reads(check, format_procedure(form->oid));
 	if (body == NULL && form->provolatile == PROVOLATILE_VOLATILE)
-		need_ttl(tree, psprintf("volatile function %s", format_procedure(form->oid)));
+		need_ttl(check, psprintf("volatile function %s", format_procedure(form->oid)));
 	return body;
 }
 
@@ -214,13 +214,13 @@ look_up(Oid function)
 }
 
 Query *
-mlc_function_open(MlcTree *tree, Oid function, FuncExpr *call)
+mlc_function_open(MlcFunctionCheck *check, Oid function, FuncExpr *call)
 {
 	HeapTuple	tuple = look_up(function);
 
 	if (function >= FirstNormalObjectId)
-		return open_users(tree, tuple, call);
-	check_built_in(tree, (Form_pg_proc) GETSTRUCT(tuple));
+		return open_users(check, tuple, call);
+	check_built_in(check, (Form_pg_proc) GETSTRUCT(tuple));
 	return NULL;
 }
 

@@ -10,17 +10,27 @@
 
 #include "postgres.h"
 
-#include "document/tree.h"
+#include "nodes/parsenodes.h"
+
+
+typedef struct MlcFunctionCheck
+{
+	bool		has_ttl;		/* set by the caller: the clock may be read */
+	bool		has_reads;		/* likewise: functions are vouched for */
+	bool		is_draft;		/* likewise: it is read as whoever asked */
+	bool		late_bound;		/* a function looks names up when it runs */
+	List	   *calling;		/* Oids of the functions being read */
+} MlcFunctionCheck;
 
 /*
- * Notes a function in the tree.  Returns its body where that is one SELECT in
+ * Checks a function.  Returns its body where that is one SELECT in
  * SQL, and NULL where nothing in it needs following.  Raises 0A000 where its
  * result could change unnoticed.  call may be NULL.
  */
-extern Query *mlc_function_open(MlcTree *tree, Oid function, FuncExpr *call);
+extern Query *mlc_function_open(MlcFunctionCheck *check, Oid function, FuncExpr *call);
 
 /* The same check for CURRENT_DATE, SESSION_USER and the like. */
-extern void mlc_function_check_keyword(MlcTree *tree, SQLValueFunction *keyword);
+extern void mlc_function_check_keyword(MlcFunctionCheck *check, SQLValueFunction *keyword);
 
 /* The default arguments of a call that leaves some out, or NULL. */
 extern Node *mlc_function_defaults(FuncExpr *call);

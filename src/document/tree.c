@@ -14,7 +14,6 @@
 #include "access/relation.h"
 #include "access/sysattr.h"
 #include "base/compat.h"
-#include "document/function.h"
 #include "document/tree.h"
 #include "document/view.h"
 #include "miscadmin.h"
@@ -237,7 +236,7 @@ read_sublink(SubLink *link, Scope *scope, Node **test)
 static List *
 read_function(MlcTree *tree, Oid function, FuncExpr *call)
 {
-	Query	   *body = mlc_function_open(tree, function, call);
+	Query	   *body = mlc_function_open(&tree->functions, function, call);
 	Scope		scope = {.tree = tree,.in_function = true};
 	List	   *branches;
 	ListCell   *lc;
@@ -249,9 +248,9 @@ read_function(MlcTree *tree, Oid function, FuncExpr *call)
 	if (body == NULL)
 		return NIL;
 	scope.arguments = call ? call->args : NIL;
-	tree->calling = lappend_oid(tree->calling, function);
+	tree->functions.calling = lappend_oid(tree->functions.calling, function);
 	branches = read_query(body, &scope);
-	tree->calling = list_delete_last(tree->calling);
+	tree->functions.calling = list_delete_last(tree->functions.calling);
 	return branches;
 }
 
@@ -287,7 +286,7 @@ resolve(Node *node, void *arg)
 			column_of(root->item, 1, node) : mlc_tree_unknown(node);
 	}
 	if (IsA(node, SQLValueFunction))
-		mlc_function_check_keyword(scope->tree, (SQLValueFunction *) node);
+		mlc_function_check_keyword(&scope->tree->functions, (SQLValueFunction *) node);
 
 	copy = expression_tree_mutator(node, resolve, scope);
 	known = !IsA(node, Aggref) && !IsA(node, WindowFunc) &&

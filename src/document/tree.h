@@ -16,6 +16,7 @@
 
 #include "postgres.h"
 
+#include "document/function.h"
 #include "nodes/parsenodes.h"
 
 /* One mention of a table, of a subquery, or of any other source of rows. */
@@ -49,16 +50,11 @@ typedef struct MlcBranch
 
 typedef struct MlcTree
 {
-	bool		has_ttl;		/* set by the caller: the clock may be read */
-	bool		has_reads;		/* likewise: functions are vouched for */
-	bool		is_draft;		/* likewise: it is read as whoever asked */
-
+	MlcFunctionCheck functions;
 	List	   *items;			/* MlcItem, numbered from 1 */
 	List	   *roots;			/* MlcJoin of each query that is in no FROM */
 	List	   *relations;		/* Oids of all tables and views */
-	bool		late_bound;		/* a function looks names up when it runs */
 	bool		has_stand_in;	/* a view is what pg_dump puts in its place */
-	List	   *calling;		/* Oids of the functions being read */
 	Size		memory_limit;	/* see mlc_tree_step() */
 } MlcTree;
 

@@ -48,6 +48,7 @@
 #include "base/fault.h"
 #include "base/utf8.h"
 #include "common/hashfn.h"
+#include "l1/l1.h"
 #include "l1/partition.h"
 #include "storage/lwlock.h"
 

@@ -14,6 +14,7 @@
 
 #include "postgres.h"
 
+#include "model/tag.h"
 #include "model/version.h"
 #include "shm/segment.h"
 
@@ -26,15 +27,6 @@ typedef struct MlcL1Ticket
 	uint64		clock;			/* see tags */
 } MlcL1Ticket;
 
-/*
- * ---- tags: what makes lines void beside their key ----
- *
- * A tag is a name of some kind, and known by a number that others may share.
- * Lines whose tags nobody knows have MLC_L1_ANY_TAG, which is no tag's number.
- */
-typedef uint16 MlcL1Tag;
-
-#define MLC_L1_ANY_TAG ((MlcL1Tag) 0xffff)
 #define MLC_L1_MAX_TAGS 100		/* of a line */
 
 /* Needs no shared memory. */
@@ -63,9 +55,6 @@ typedef struct MlcL1Stat
 	int64		evictions;
 	int64		closed;			/* lines that the relay removed */
 } MlcL1Stat;
-
-/* Hooks for shared memory.  From _PG_init only. */
-extern void mlc_l1_init(void);
 
 /* Does this database have an L1 that is open?  Cheap. */
 extern bool mlc_l1_is_open(void);

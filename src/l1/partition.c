@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * l1/partition.c
- *	  L1: how its memory is laid out, its locks, its counters.
+ *	  L1: how its memory is laid out, and its locks.
  *
  * The memory is cut into partitions by the hash of the key, each a store
  * (l1/store.c) with a lock.  Writers take it, and count up before and after
@@ -142,72 +142,4 @@ mlc_partition_end(int number)
 	pg_atomic_write_u32(&partition->changes,
 						pg_atomic_read_u32(&partition->changes) + 1);
 	LWLockRelease(mlc_partition_lock(number));
-}
-
-/* ---- statistics ---- */
-
-static void
-sum_counters(MlcL1Counters *sum)
-{
-	memset(sum, 0, sizeof(*sum));
-	for (int i = 0; i < mlc_l1->ncounters; i++)
-	{
-		volatile MlcL1Counters *counters = mlc_l1_counters_at(i);
-
-		sum->hits += counters->hits;
-		sum->misses += counters->misses;
-		sum->fills += counters->fills;
-		sum->refused += counters->refused;
-	}
-}
-
-void
-mlc_l1_stat(MlcL1Stat *stat)
-{
-	MlcL1Counters sum;
-
-	memset(stat, 0, sizeof(*stat));
-	if (mlc_l1 == NULL)
-		return;
-	stat->budget = mlc_l1->budget;
-	sum_counters(&sum);
-	stat->hits = sum.hits - pg_atomic_read_u64(&mlc_l1->zero[0]);
-	stat->misses = sum.misses - pg_atomic_read_u64(&mlc_l1->zero[1]);
-	stat->fills = sum.fills - pg_atomic_read_u64(&mlc_l1->zero[2]);
-	stat->refused = sum.refused - pg_atomic_read_u64(&mlc_l1->zero[3]);
-	for (int i = 0; i < mlc_l1->npartitions; i++)
-	{
-		MlcPartition *partition = mlc_partition_at(i);
-		MlcStore   *store = mlc_partition_store(partition);
-
-		LWLockAcquire(mlc_partition_lock(i), LW_SHARED);
-		stat->used += store->small.used + store->main.used;
-		stat->lines += store->lines;
-		stat->line_bytes += store->bytes;
-		stat->payload += store->payload;
-		stat->evictions += store->evictions;
-		stat->closed += partition->closed;
-		LWLockRelease(mlc_partition_lock(i));
-	}
-}
-
-void
-mlc_l1_reset_stat(void)
-{
-	MlcL1Counters sum;
-
-	if (mlc_l1 == NULL)
-		return;
-	sum_counters(&sum);
-	pg_atomic_write_u64(&mlc_l1->zero[0], sum.hits);
-	pg_atomic_write_u64(&mlc_l1->zero[1], sum.misses);
-	pg_atomic_write_u64(&mlc_l1->zero[2], sum.fills);
-	pg_atomic_write_u64(&mlc_l1->zero[3], sum.refused);
-	for (int i = 0; i < mlc_l1->npartitions; i++)
-	{
-		LWLockAcquire(mlc_partition_lock(i), LW_EXCLUSIVE);
-		mlc_partition_store(mlc_partition_at(i))->evictions = 0;
-		mlc_partition_at(i)->closed = 0;
-		LWLockRelease(mlc_partition_lock(i));
-	}
 }

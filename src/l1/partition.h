@@ -15,9 +15,10 @@
 
 #include "base/compat.h"
 #include "common/hashfn.h"
-#include "l1/l1.h"
 #include "l1/store.h"
 #include "miscadmin.h"
+#include "model/tag.h"
+#include "shm/segment.h"
 #include "storage/lwlock.h"
 #include "storage/proc.h"
 
@@ -86,13 +87,6 @@ typedef struct MlcL1Memory
 												 * who have closed it */
 	MlcL1Database databases[MLC_MAX_RELAYS];
 } MlcL1Memory;
-
-/*
- * The tail of a line that has tags, not aligned: the clock of its ticket, then
- * their numbers.
- */
-#define MLC_L1_TAIL_LEN(ntags) \
-	((ntags) == 0 ? 0 : sizeof(uint64) + (ntags) * sizeof(MlcL1Tag))
 
 /* NULL: there is none. */
 extern MlcL1Memory *mlc_l1;
@@ -175,6 +169,9 @@ mlc_l1_counters(void)
 	Assert(mlc_my_proc_number() < mlc_l1->ncounters);
 	return mlc_l1_counters_at(mlc_my_proc_number());
 }
+
+/* Asks for the shared memory.  From _PG_init only. */
+extern void mlc_l1_init(void);
 
 /* To change something in a partition.  Nothing may throw in between. */
 extern MlcPartition *mlc_partition_begin(int number);

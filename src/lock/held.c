@@ -17,7 +17,6 @@
 #include "access/xact.h"
 #include "base/fault.h"
 #include "lock/held.h"
-#include "lock/lock.h"
 #include "lock/manager.h"
 #include "lock/orphan.h"
 #include "lock/remote.h"

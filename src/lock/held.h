@@ -14,6 +14,9 @@
 #include "nodes/pg_list.h"
 #include "utils/hsearch.h"
 
+/* A lock that Redis forgot, or that the clock says it may have forgotten. */
+#define MLC_ERRCODE_LOCK_LOST MAKE_SQLSTATE('M', 'L', '0', '0', '1')
+
 typedef struct MlcHeld
 {
 	char		name[MLC_LOCK_NAME_LEN];	/* hash key */

@@ -13,9 +13,6 @@
 
 #include "lock/registry.h"
 
-/* A lock that Redis forgot, or that the clock says it may have forgotten. */
-#define MLC_ERRCODE_LOCK_LOST MAKE_SQLSTATE('M', 'L', '0', '0', '1')
-
 typedef struct MlcLockRequest
 {
 	const char *name;			/* a path: "account:42" */

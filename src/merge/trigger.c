@@ -20,8 +20,8 @@
 #include "merge/stamp.h"
 #include "merge/trigger.h"
 #include "merge/value.h"
-#include "rule/bind.h"
 #include "rule/disguise.h"
+#include "rule/rule.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
 

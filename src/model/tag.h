@@ -30,4 +30,12 @@ extern MlcRender mlc_tag_render(const char *tag, const MlcTemplate *template,
 /* A Redis glob, with a star for each column, in the current context. */
 extern char *mlc_tag_glob(const char *tag);
 
+/*
+ * In L1 a tag of any kind is known by a number that others may share.
+ * Lines whose tags nobody knows have MLC_L1_ANY_TAG, which is no tag's number.
+ */
+typedef uint16 MlcL1Tag;
+
+#define MLC_L1_ANY_TAG ((MlcL1Tag) 0xffff)
+
 #endif							/* MLC_MODEL_TAG_H */

@@ -41,13 +41,6 @@
 #define ENTRY_REST "||||||"
 #define ABSENT_REST "||A||||"
 
-bool
-mlc_ask_new_enough(const MlcBound *bound, MlcVersion version)
-{
-	return bound == NULL || !bound->has_version || bound->met ||
-		mlc_version_compare(version, bound->version) >= 0;
-}
-
 /* ---- calls ---- */
 
 /* Does the answer come with how long the copy in L1 may live? */
@@ -140,7 +133,7 @@ finish_hit(MlcRead *read, MlcVersion lo, const MlcBound *bound)
 	read->lo = lo;
 	read->source = MLC_FROM_L2;
 	read->state = MLC_READ_DONE;
-	if (!mlc_ask_new_enough(bound, lo))
+	if (!mlc_read_new_enough(bound, lo))
 	{
 		read->value = NULL;
 		read->source = MLC_FROM_NOWHERE;

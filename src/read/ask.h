@@ -10,7 +10,8 @@
 
 #include "postgres.h"
 
-#include "read/get.h"
+#include "read/read.h"
+
 
 /* Redis takes strings up to 512 MB; this leaves room for the rest. */
 #define MLC_FILL_MAX ((uint32) 511 * 1024 * 1024)
@@ -23,8 +24,5 @@
  */
 extern void mlc_ask(MlcRead *reads, int n, const char *token,
 					const MlcBound *bound);
-
-/* Does content that is no older than version meet the bound? */
-extern bool mlc_ask_new_enough(const MlcBound *bound, MlcVersion version);
 
 #endif							/* MLC_READ_ASK_H */

@@ -247,7 +247,7 @@ static void
 came_from(Call *call, MlcSource source, MlcVersion lo)
 {
 	call->source = source;
-	mlc_get_set_last(source, lo);
+	mlc_read_set_last(source, lo);
 }
 
 /* ---- L1 ---- */

@@ -266,6 +266,6 @@ mlc_row_read(MlcRule *rule, const char *key, uint32 keylen)
 		check_vouched(row, key, keylen);
 	mlc_disguise_take_off(&disguise);
 	mlc_stats_rule(rule->id, MLC_RULE_BYPASSED, 1);
-	mlc_get_set_last(MLC_FROM_ROW, unknown);
+	mlc_read_set_last(MLC_FROM_ROW, unknown);
 	return row;
 }

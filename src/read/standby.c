@@ -25,6 +25,7 @@
 #include "base/process.h"
 #include "near/standby.h"
 #include "read/ask.h"
+#include "read/fill.h"
 #include "read/standby.h"
 #include "redis/calls_near.h"
 #include "shm/grants.h"
@@ -137,7 +138,7 @@ fill(List *missing, const char *token, uint64 rules_seen)
 		leased[n++] = *read;
 		read->own = true;
 	}
-	mlc_get_fill(leased, n, token, rules_seen);
+	mlc_fill_reads(leased, n, token, true, rules_seen);
 	for (int i = 0; i < n; i++)
 	{
 		cachable &= leased[i].state != MLC_READ_ROW;
@@ -157,7 +158,7 @@ wait_for_lag(List *missing, int64 deadline)
 	foreach(lc, missing)
 	{
 		if (((MlcRead *) lfirst(lc))->state == MLC_READ_LEASE)
-			mlc_get_give_back(lfirst(lc));
+			mlc_fill_give_back(lfirst(lc));
 	}
 	return catch_up(deadline);
 }

@@ -10,7 +10,8 @@
 
 #include "postgres.h"
 
-#include "read/get.h"
+#include "read/read.h"
+
 
 /*
  * Stands in for mlc_ask() during recovery.  Gives the reads their tickets of L1,

@@ -10,7 +10,8 @@
 
 #include "postgres.h"
 
-#include "read/get.h"
+#include "read/read.h"
+
 
 /*
  * A call has been answered; cached: it might use the cache; start: of

@@ -322,7 +322,7 @@ mlc_warm_relation(Oid relid, const char *filter, int64 limit)
 	bool		vain = false;
 	ListCell   *lc;
 
-	if (!mlc_get_may_fill())
+	if (mlc_read_bypasses())
 		ereport(ERROR,
 				(errcode(ERRCODE_ACTIVE_SQL_TRANSACTION),
 				 errmsg("warm() cannot run in a transaction that has written or keeps a snapshot"),

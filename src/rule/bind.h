@@ -13,7 +13,7 @@
 #include "access/htup.h"
 #include "access/tupdesc.h"
 #include "fmgr.h"
-#include "rule/rule.h"
+#include "model/rule.h"
 #include "utils/relcache.h"
 
 /* How one column of a key is turned into text. */

@@ -11,7 +11,6 @@
 #include "postgres.h"
 
 #include "lib/stringinfo.h"
-#include "rule/bind.h"
 #include "rule/rule.h"
 
 /* Is this column's value left out of the WAL record (unchanged TOAST)? */

@@ -10,7 +10,8 @@
 
 #include "postgres.h"
 
-#include "rule/bind.h"
+#include "rule/rule.h"
+
 
 typedef enum MlcFailure
 {

@@ -28,7 +28,7 @@
 #include "commands/extension.h"
 #include "miscadmin.h"
 #include "model/tag.h"
-#include "rule/bind.h"
+#include "rule/rule.h"
 #include "storage/lmgr.h"
 #include "utils/array.h"
 #include "utils/builtins.h"

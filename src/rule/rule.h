@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * rule/rule.h
- *	  Rules: what attach stored, and the cache that finds them by relation.
+ *	  Reads rules from the catalog, and finds them by relation.
  *
  * Rules live in mlcache.rule, a user catalog table, so that the same lookup
  * works with the snapshot of a session and with the historic snapshot of
@@ -16,9 +16,9 @@
 
 #include "access/htup.h"
 #include "access/tupdesc.h"
-#include "model/event.h"
-#include "model/key.h"
+#include "model/rule.h"
 #include "nodes/pg_list.h"
+#include "rule/bind.h"
 #include "shm/segment.h"
 #include "utils/relcache.h"
 
@@ -41,72 +41,6 @@
 #define MLC_RULE_STALE 16		/* ms */
 #define MLC_RULE_NATTS 16
 
-/*
- * The id of a row of mlcache.rule that is no rule: it stands for the keys that
- * no rule gives, and has the secret of the messages that set them.
- */
-#define MLC_RULE_FREE 0
-
-/* For counters and lines of L1: stands for what mlcache.fetch() has cached. */
-#define MLC_RULE_FETCHED (-1)
-
-/*
- * The rules that attach_query() makes have this comment for a loader, followed
- * by the id of the one that readers use.  See ddl/document.h.
- */
-#define MLC_RULE_DOCUMENT "-- document "
-
-typedef enum MlcConsistency
-{
-	MLC_STRONG = 's',
-	MLC_EVENTUAL = 'e',
-	MLC_WEAK = 'w'
-} MlcConsistency;
-
-typedef enum MlcCapture
-{
-	MLC_CAPTURE_WAL = 'w',
-	MLC_CAPTURE_TRIGGER = 't'
-} MlcCapture;
-
-typedef struct MlcRule
-{
-	int32		id;
-	Oid			relid;			/* the relation named in attach */
-	char	   *key;			/* the template's text; the tag of a rule by
-								 * tag; "" for MLC_RULE_FREE */
-	MlcTemplate *template;		/* without parts unless the rule gives keys */
-	char	   *tag;			/* NULL unless this is a rule by tag */
-	MlcOp		action;
-	MlcConsistency consistency;
-	MlcCapture	capture;
-	int64		ttl;			/* ms; 0: none */
-	int64		negative_ttl;	/* ms; 0: none */
-	int64		stale;			/* ms that a removed copy may be read; 0: none */
-	int			ncolumns;		/* payload columns; 0: all */
-	char	  **columns;
-	char	   *loader;			/* a query, or NULL: the row */
-	char	   *filter;			/* an expression, or NULL */
-	int			nservers;		/* 0: all */
-	char	  **servers;
-	bool		degrade;		/* on_unreachable: strong commits go on */
-	int64		secret;
-	int32		document;		/* see MLC_RULE_DOCUMENT; 0: of none */
-	bool		is_new;			/* decoded from the insertion of its row */
-	bool		is_gone;		/* or from its deletion */
-	MlcRuleStat *stat;			/* may be NULL */
-} MlcRule;
-
-/* Is a rule with these servers for the one of this name? */
-static inline bool
-mlc_rule_names(char *const *servers, int nservers, const char *name)
-{
-	for (int i = 0; i < nservers; i++)
-		if (strcmp(servers[i], name) == 0)
-			return true;
-	return nservers == 0;
-}
-
 /* The rules that concern a relation. */
 typedef struct MlcRelationRules
 {
@@ -114,7 +48,7 @@ typedef struct MlcRelationRules
 	bool		valid;
 	MemoryContext context;		/* NULL while there are no rules */
 	int			nbindings;
-	struct MlcBinding *bindings;	/* see rule/bind.h */
+	MlcBinding *bindings;
 } MlcRelationRules;
 
 /*
@@ -186,48 +120,6 @@ extern List *mlc_rule_orphans(void);
 
 /* The rules that report changes to this document. */
 extern List *mlc_rule_sources(int32 document);
-
-/* Does it only report the changes of a table to a document? */
-static inline bool
-mlc_rule_is_source(const MlcRule *rule)
-{
-	return rule->document != 0 && rule->document != rule->id;
-}
-
-/* Is it a source whose keys are not those of its document? */
-static inline bool
-mlc_rule_is_indirect(const MlcRule *rule)
-{
-	return rule->document != 0 && rule->key[0] == '#';
-}
-
-/* Is it a rule by tag whose tag depends on the row? */
-static inline bool
-mlc_rule_tags_rows(const MlcRule *rule)
-{
-	return rule->tag && rule->template->ncolumns > 0;
-}
-
-/*
- * What happens to a key that a row left: a derived document is made again,
- * everything else goes.
- */
-static inline MlcOp
-mlc_rule_leave_op(const MlcRule *rule)
-{
-	return rule->action == MLC_OP_REFRESH ? MLC_OP_REFRESH : MLC_OP_INVALIDATE;
-}
-
-/*
- * May the release of a commit put the new row where its quarantine has removed
- * the old one?  Not where others may commit without a quarantine.
- */
-static inline bool
-mlc_rule_writes_through(const MlcRule *rule)
-{
-	return rule->consistency == MLC_STRONG && rule->action == MLC_OP_UPDATE &&
-		!rule->degrade;
-}
 
 /* One letter of the catalog to a word and back; -1 for an unknown word. */
 extern const char *mlc_rule_consistency_name(MlcConsistency consistency);

@@ -326,7 +326,7 @@ mlc_sql_last_read(PG_FUNCTION_ARGS)
 
 	if (get_call_result_type(fcinfo, NULL, &desc) != TYPEFUNC_COMPOSITE)
 		elog(ERROR, "return type must be a row type");
-	mlc_get_last(&source, &lo);
+	mlc_read_last(&source, &lo);
 	nulls[0] = source_name(source) == NULL;
 	if (!nulls[0])
 		values[0] = CStringGetTextDatum(source_name(source));

@@ -1,0 +1,285 @@
+/*-------------------------------------------------------------------------
+ *
+ * read/fill.c
+ *	  Loads what no cache had, and fills under the leases.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "access/xlog.h"
+#include "base/clock.h"
+#include "base/fault.h"
+#include "base/guc.h"
+#include "read/fill.h"
+#include "read/load.h"
+#include "read/rewrite.h"
+#include "redis/calls.h"
+#include "redis/size.h"
+#include "shm/stats.h"
+#include "utils/builtins.h"
+#include "utils/inval.h"
+#include "utils/snapmgr.h"
+
+/*
+ * A standby may fill only if it has replayed what may be in Redis already,
+ * and if Redis speaks of its own timeline.
+ */
+static bool
+may_fill(MlcRead *read)
+{
+	MlcVersion	end;
+
+	if (!RecoveryInProgress() || MLC_FAULT_SKIP("get-standby"))
+		return true;
+	end = mlc_read_end_of_wal();
+	return end.tli == read->applied.tli &&
+		mlc_version_compare(end, mlc_version_later(read->applied, read->applying)) >= 0;
+}
+
+void
+mlc_fill_give_back(MlcRead *read)
+{
+	mlc_call_append(read->link->conn, mlc_call_invalidate(mlc_call_args(read->key, read->keylen),
+														  read->link->ns, "", NULL));
+	(void) mlc_conn_push(read->link->conn);
+}
+
+void
+mlc_fill_load(MlcRead *read)
+{
+	char	   *payload = NULL;
+	uint32		len = 0;
+	MlcLoad		found;
+
+	found = mlc_load_row(read->rule, read->key, read->keylen, &payload, &len,
+						 &read->own);
+	read->value = NULL;
+	if (found == MLC_LOAD_FOUND)
+	{
+		read->value = cstring_to_text_with_len(payload, len);
+		pfree(payload);
+	}
+	else if (found == MLC_LOAD_FOREIGN)
+		read->own = false;
+	read->source = MLC_FROM_ROW;
+	read->lo = (MlcVersion)
+	{
+		0, 0
+	};
+}
+
+/*
+ * Loads what is left, all with one snapshot.  Returns the end of WAL read after
+ * it was taken: it has seen no more.
+ */
+static MlcVersion
+load(MlcRead *reads, int n, bool own_snapshot)
+{
+	MlcVersion	hi;
+
+	MLC_FAULT("get-before-load");
+	if (own_snapshot && !MLC_FAULT_SKIP("get-fresh-snapshot"))
+		PushActiveSnapshot(GetLatestSnapshot());
+	else if (own_snapshot)
+		PushActiveSnapshot(GetActiveSnapshot());
+	else
+	{
+		/* our own writes, those of the statement that calls us too */
+		CommandCounterIncrement();
+		PushActiveSnapshot(GetTransactionSnapshot());
+	}
+	hi = mlc_read_end_of_wal();
+	for (int i = 0; i < n; i++)
+		if (reads[i].state != MLC_READ_DONE)
+			mlc_fill_load(&reads[i]);
+	PopActiveSnapshot();
+	return hi;
+}
+
+/* The same; where a loader fails, others need not wait for our leases. */
+static MlcVersion
+load_or_give_back(MlcRead *reads, int n, bool own_snapshot)
+{
+	MlcVersion	hi;
+
+	PG_TRY();
+	{
+		MlcRewriteWatch watch;
+
+		mlc_rewrite_watch(&watch);
+		do
+			hi = load(reads, n, own_snapshot);
+		while (mlc_rewrite_missed(&watch));
+	}
+	PG_CATCH();
+	{
+		for (int i = 0; i < n; i++)
+			if (reads[i].state == MLC_READ_LEASE)
+				mlc_fill_give_back(&reads[i]);
+		PG_RE_THROW();
+	}
+	PG_END_TRY();
+	return hi;
+}
+
+static void
+append_fill(MlcRead *read, const char *token, MlcVersion hi)
+{
+	const char *payload = read->value ? VARDATA_ANY(read->value) : NULL;
+	uint32		len = read->value ? VARSIZE_ANY_EXHDR(read->value) : 0;
+
+	if (payload)
+		mlc_size_sent(read->link->conn, read->key, read->keylen, len);
+	mlc_call_append(read->link->conn,
+					mlc_call_fill(read->key, read->keylen, token, payload, len, read->pttl,
+								  read->applied, hi, read->link->ns));
+}
+
+/* How long what was loaded may be cached, ms; 0: no limit. */
+static int64
+time_to_live(MlcRead *read)
+{
+	if (read->value != NULL)
+		return read->rule->ttl;
+	return read->rule->negative_ttl > 0 ? read->rule->negative_ttl :
+		mlc_negative_ttl;
+}
+
+static bool
+is_fill(MlcRead *read, MlcLink *link)
+{
+	return read->state == MLC_READ_LEASE && read->link == link;
+}
+
+/* Fills one server with what was loaded under its leases. */
+static void
+fill_link(MlcLink *link, MlcRead *reads, int n, const char *token,
+		  MlcVersion hi)
+{
+	uint64		start = mlc_clock_ns();
+
+	if (!mlc_conn_is_open(link->conn) || !mlc_link_drain(link))
+		return;
+	for (int i = 0; i < n; i++)
+		if (is_fill(&reads[i], link))
+		{
+			reads[i].pttl = time_to_live(&reads[i]);
+			append_fill(&reads[i], token, hi);
+		}
+	for (int i = 0; i < n; i++)
+	{
+		MlcReply   *reply;
+
+		if (!is_fill(&reads[i], link))
+			continue;
+		reply = mlc_conn_reply(link->conn);
+		if (mlc_size_was_refused(link->conn, reply))
+		{
+			for (; i < n; i++)
+				if (is_fill(&reads[i], link))
+				{
+					mlc_fill_give_back(&reads[i]);
+					reads[i].state = MLC_READ_ROW;
+				}
+			return;
+		}
+		if (reply == NULL)
+		{
+			mlc_link_fail(link);
+			return;
+		}
+		reads[i].state = MLC_READ_DONE;
+		if (reply->type != MLC_REPLY_STRING || strcmp(reply->str, "ok") != 0)
+		{
+			mlc_stats_rule(reads[i].rule->id, MLC_RULE_REFUSED, 1);
+			continue;
+		}
+		mlc_stats_rule(reads[i].rule->id, MLC_RULE_FILLS, 1);
+		reads[i].source = MLC_FROM_LOAD;
+		reads[i].lo = reads[i].applied;
+		if (reads[i].pttl == 0)
+			reads[i].pttl = -1;
+	}
+	mlc_stats_since(MLC_TIME_FILL, start);
+}
+
+/*
+ * The relay has purged a rule that is detached, maybe before we got our leases,
+ * and will not come back to its keys.  Whoever holds a lock on the table already
+ * hears of it here only.
+ */
+static void
+forgo_detached(MlcRead *reads, int n, uint64 rules_seen)
+{
+	AcceptInvalidationMessages();
+	if (mlc_rule_changes == rules_seen || MLC_FAULT_SKIP("get-detached"))
+		return;
+	for (int i = 0; i < n; i++)
+		if (reads[i].state == MLC_READ_LEASE &&
+			!mlc_rule_exists(reads[i].rule->id))
+			reads[i].own = false;
+}
+
+void
+mlc_fill_reads(MlcRead *reads, int n, const char *token, bool own_snapshot,
+			   uint64 rules_seen)
+{
+	MlcVersion	hi;
+	bool		flushed = false;
+
+	for (int i = 0; i < n; i++)
+		if (reads[i].state == MLC_READ_LEASE && !may_fill(&reads[i]))
+		{
+			mlc_fill_give_back(&reads[i]);
+			reads[i].state = MLC_READ_ROW;
+		}
+	hi = load_or_give_back(reads, n, own_snapshot);
+	if (token)
+		forgo_detached(reads, n, rules_seen);
+	for (int i = 0; i < n; i++)
+	{
+		MlcRead    *read = &reads[i];
+
+		if (read->state != MLC_READ_LEASE)
+			continue;
+		if (!read->own || (read->value &&
+						   !mlc_size_fits(read->link->conn, read->key, read->keylen,
+										  VARDATA_ANY(read->value),
+										  VARSIZE_ANY_EXHDR(read->value))))
+		{
+			mlc_fill_give_back(read);
+			read->state = MLC_READ_ROW;
+		}
+		else if (!flushed)
+		{
+			/* a commit that nobody has flushed may yet be lost in a crash */
+			if (!RecoveryInProgress() && !MLC_FAULT_SKIP("get-flush"))
+				XLogFlush(hi.lsn);
+			flushed = true;
+			MLC_FAULT("get-before-fill");
+		}
+	}
+	for (int i = 0; i < n; i++)
+		if (reads[i].state == MLC_READ_LEASE)
+			fill_link(reads[i].link, reads, n, token, hi);
+}
+
+void
+mlc_fill_l1(MlcRead *read)
+{
+	int64		ttl = read->pttl;
+
+	if (read->ticket.token == 0 ||
+		(read->source != MLC_FROM_L2 && read->source != MLC_FROM_LOAD))
+		return;
+	if (ttl == -2 || ttl == 0)
+		return;					/* gone meanwhile */
+	if (ttl < 0)
+		ttl = read->value == NULL ? time_to_live(read) : 0;
+	(void) mlc_l1_fill(&read->ticket, read->key, read->keylen, read->rule->id,
+					   read->value ? VARDATA_ANY(read->value) : NULL,
+					   read->value ? VARSIZE_ANY_EXHDR(read->value) : 0,
+					   read->lo, ttl, NULL, 0);
+}

@@ -1,0 +1,123 @@
+/*-------------------------------------------------------------------------
+ *
+ * read/read.c
+ *	  What all kinds of read share: when a cache may answer, and how the last one went.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "access/xlog.h"
+#include "access/xlogrecovery.h"
+#include "base/fault.h"
+#include "base/wal.h"
+#include "read/read.h"
+#include "utils/timestamp.h"
+
+static MlcSource last_source = MLC_FROM_NOWHERE;
+static MlcVersion last_lo;
+
+bool
+mlc_read_bypasses(void)
+{
+	if (MLC_FAULT_SKIP("get-own-writes"))
+		return false;
+	return TransactionIdIsValid(GetTopTransactionIdIfAny()) ||
+		IsolationUsesXactSnapshot();
+}
+
+bool
+mlc_read_young_enough(const MlcBound *bound)
+{
+	MlcRelayShared *relay;
+	TimestampTz fresh_at;
+
+	if (bound == NULL || !bound->has_age)
+		return true;
+	if (RecoveryInProgress())
+		ereport(ERROR,
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 errmsg("max_age cannot be kept on a standby"),
+				 errdetail("A standby does not know how old its rows are."),
+				 errhint("Use min_version, or read from the primary.")));
+	relay = mlc_segment_my_relay();
+	if (relay == NULL)
+		return false;
+	fresh_at = (TimestampTz) pg_atomic_read_u64(&relay->fresh_at);
+	return fresh_at != 0 &&
+		(GetCurrentTimestamp() - fresh_at) / 1000.0 <= bound->age;
+}
+
+/*
+ * Has the relay applied the bound's version everywhere?  Then any hit from now
+ * on will do: asked before the first look, since what was looked up before may
+ * have gone meanwhile.
+ */
+static bool
+is_applied(MlcVersion version)
+{
+	MlcRelayShared *relay = mlc_segment_my_relay();
+	MlcVersion	safe;
+
+	if (relay == NULL || RecoveryInProgress())
+		return false;
+	safe.lsn = pg_atomic_read_u64(&relay->safe_lsn);
+	safe.tli = GetWALInsertionTimeLine();
+	pg_read_barrier();
+	return safe.lsn != InvalidXLogRecPtr &&
+		mlc_version_compare(version, safe) <= 0;
+}
+
+MlcVersion
+mlc_read_end_of_wal(void)
+{
+	MlcVersion	end;
+
+	if (RecoveryInProgress())
+		end.lsn = GetXLogReplayRecPtr(&end.tli);
+	else
+	{
+		end.lsn = mlc_wal_insert_end();
+		end.tli = GetWALInsertionTimeLine();
+	}
+	return end;
+}
+
+void
+mlc_read_check_bound(MlcBound *bound)
+{
+	char		text[MLC_VERSION_LEN + 1];
+
+	if (bound == NULL || !bound->has_version)
+		return;
+	if (mlc_read_new_enough(bound, mlc_read_end_of_wal()))
+	{
+		bound->met = is_applied(bound->version);
+		return;
+	}
+	mlc_version_print(bound->version, text);
+	if (RecoveryInProgress())
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("version %s has not arrived at this standby", text),
+				 errhint("Try again, or read from the primary.")));
+	ereport(ERROR,
+			(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+			 errmsg("version %s is yet to come", text),
+			 errhint("Take it from mlcache.last_commit_version().")));
+}
+
+void
+mlc_read_set_last(MlcSource source, MlcVersion lo)
+{
+	last_source = source;
+	last_lo = lo;
+}
+
+void
+mlc_read_last(MlcSource *source, MlcVersion *lo)
+{
+	*source = last_source;
+	*lo = last_lo;
+}

@@ -1,0 +1,94 @@
+/*-------------------------------------------------------------------------
+ *
+ * read/read.h
+ *	  What all kinds of read share.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_READ_READ_H
+#define MLC_READ_READ_H
+
+#include "postgres.h"
+
+#include "l1/l1.h"
+#include "model/version.h"
+#include "session/link.h"
+
+/* Where a value came from. */
+typedef enum MlcSource
+{
+	MLC_FROM_NOWHERE,			/* the key was NULL */
+	MLC_FROM_L1,
+	MLC_FROM_L2,
+	MLC_FROM_STALE,				/* what was removed, while somebody else loads */
+	MLC_FROM_LOAD,				/* the row, and the cache was filled with it */
+	MLC_FROM_ROW				/* the row; nothing was cached */
+} MlcSource;
+
+/* What a read may not be older than. */
+typedef struct MlcBound
+{
+	bool		has_version;
+	MlcVersion	version;
+	bool		met;			/* by whatever is found from now on */
+	bool		has_age;
+	int64		age;			/* ms */
+} MlcBound;
+
+/* How far a read has come. */
+typedef enum MlcReadState
+{
+	MLC_READ_ASK,				/* Redis is to be asked */
+	MLC_READ_LEASE,				/* we load and fill */
+	MLC_READ_ROW,				/* we load */
+	MLC_READ_DONE
+} MlcReadState;
+
+typedef struct MlcRead
+{
+	const char *key;			/* the caller's; NULL: no key */
+	uint32		keylen;
+
+	/* the answer */
+	text	   *value;			/* NULL: there is no such row */
+	MlcSource	source;
+	MlcVersion	lo;				/* no older; lsn 0 where it is not known */
+
+	/* on the way */
+	MlcReadState state;
+	MlcRule    *rule;
+	MlcLink    *link;
+	MlcL1Ticket ticket;
+	MlcVersion	applied;		/* as the lease said */
+	MlcVersion	applying;
+	bool		moved;			/* another node of the cluster has it */
+	int64		busy;			/* ms that somebody else's lease lasts */
+	int64		pttl;			/* ms that the entry lives; -1: for ever */
+	bool		own;			/* what was loaded may be cached */
+} MlcRead;
+
+/* Must this transaction see more, or less, than a cache shows? */
+extern bool mlc_read_bypasses(void);
+
+/* Had everything older than the bound's age been applied a moment ago? */
+extern bool mlc_read_young_enough(const MlcBound *bound);
+
+/* Before the first look: raises 22023 for a version that is yet to come, and sets "met". */
+extern void mlc_read_check_bound(MlcBound *bound);
+
+/* Does content that is no older than version meet the bound? */
+static inline bool
+mlc_read_new_enough(const MlcBound *bound, MlcVersion version)
+{
+	return bound == NULL || !bound->has_version || bound->met ||
+		mlc_version_compare(version, bound->version) >= 0;
+}
+
+/* What a snapshot taken before this call can have seen at most. */
+extern MlcVersion mlc_read_end_of_wal(void);
+
+/* How this session's last read went; of several keys, the last one. */
+extern void mlc_read_set_last(MlcSource source, MlcVersion lo);
+extern void mlc_read_last(MlcSource *source, MlcVersion *lo);
+
+#endif							/* MLC_READ_READ_H */
