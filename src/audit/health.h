@@ -10,61 +10,8 @@
 
 #include "postgres.h"
 
+#include "audit/finding.h"
 #include "audit/history.h"
-#include "nodes/pg_list.h"
-#include "shm/trouble.h"
-
-typedef enum MlcFindingKind
-{
-	MLC_FINDING_RELAY,
-	MLC_FINDING_SERVER_DOWN,
-	MLC_FINDING_GIVEN_UP,
-	MLC_FINDING_SLOT,
-	MLC_FINDING_POLICY,
-	MLC_FINDING_SEEDS_GONE,
-	MLC_FINDING_VIOLATIONS,
-	MLC_FINDING_NOT_UNIQUE,
-	MLC_FINDING_NO_SLOT,
-	MLC_FINDING_LAG,
-	MLC_FINDING_RETAINED,
-	MLC_FINDING_MEMORY,
-	MLC_FINDING_SEEDS_FEW,
-	MLC_FINDING_CLOCK,
-	MLC_FINDING_HIT_RATIO,
-	MLC_FINDING_LOCKS,
-	MLC_FINDING_TRIGGER_OFF,
-	MLC_FINDING_IDENTITY,
-	MLC_FINDING_NO_RULE,
-	MLC_FINDING_NO_TABLE,
-	MLC_FINDING_NOT_BOUND,
-	MLC_FINDING_DOCUMENT,
-	MLC_FINDING_BARRED,
-	MLC_FINDING_PAUSED,
-	MLC_FINDING_DISABLED,
-	MLC_FINDING_FRAGMENTATION,
-	MLC_FINDING_L1,
-	MLC_FINDING_NEVER_HIT,
-	MLC_FINDING_CATCH_UP,
-	MLC_FINDING_NEVER_READ,
-
-	/* the kinds of shm/trouble follow by their numbers; keep these last */
-	MLC_FINDING_TROUBLE,
-	MLC_FINDING_LAST = MLC_FINDING_TROUBLE + MLC_TROUBLE_KINDS - 1
-} MlcFindingKind;
-
-typedef struct MlcHealthFinding
-{
-	MlcFindingKind kind;
-	const char *subject;		/* a server, a rule's key, ... */
-	char	   *detail;			/* sentences */
-	char	   *advice;			/* the line to type */
-} MlcHealthFinding;
-
-extern const char *mlc_finding_name(MlcFindingKind kind);
-extern const char *mlc_finding_severity(MlcFindingKind kind);
-
-/* Does the monitor raise an alert for it? */
-extern bool mlc_finding_alerts(MlcFindingKind kind);
 
 /* Is it raised already?  It then ends a little below where it began. */
 typedef bool (*MlcFindingRaised) (MlcFindingKind kind, const char *subject);

@@ -29,18 +29,6 @@
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
 
-static void
-note(List **findings, MlcFindingKind kind, const char *subject, char *detail, char *advice)
-{
-	MlcHealthFinding *finding = palloc0(sizeof(MlcHealthFinding));
-
-	*finding = (MlcHealthFinding)
-	{
-		.kind = kind,.subject = subject,.detail = detail,.advice = advice
-	};
-	*findings = lappend(*findings, finding);
-}
-
 static char *
 table_name(Oid relid)
 {
@@ -66,22 +54,22 @@ check_rule(List **findings, MlcRule *rule)
 	MlcObstacle obstacle = mlc_access_obstacle(rule);
 
 	if (OidIsValid(uncovered))
-		note(findings, MLC_FINDING_IDENTITY, rule->key,
-			 psprintf("The replica identity of %s does not hold every column of the key, so each UPDATE or DELETE removes all entries of the rule.",
-					  table_name(uncovered)), repair_advice());
+		mlc_finding_add(findings, MLC_FINDING_IDENTITY, rule->key,
+						psprintf("The replica identity of %s does not hold every column of the key, so each UPDATE or DELETE removes all entries of the rule.",
+								 table_name(uncovered)), repair_advice());
 	if (obstacle.detail)
-		note(findings, MLC_FINDING_DOCUMENT, rule->key, obstacle.detail, obstacle.advice);
+		mlc_finding_add(findings, MLC_FINDING_DOCUMENT, rule->key, obstacle.detail, obstacle.advice);
 	if (OidIsValid(silent))
-		note(findings, MLC_FINDING_TRIGGER_OFF, rule->key,
-			 psprintf("The capture trigger of %s is missing, or does not always fire. A change that it misses removes all entries of the rule%s.",
-					  table_name(silent),
-					  rule->consistency == MLC_STRONG ? ", but only after the commit, so reads in Redis are not strong" : ""),
-			 repair_advice());
+		mlc_finding_add(findings, MLC_FINDING_TRIGGER_OFF, rule->key,
+						psprintf("The capture trigger of %s is missing, or does not always fire. A change that it misses removes all entries of the rule%s.",
+								 table_name(silent),
+								 rule->consistency == MLC_STRONG ? ", but only after the commit, so reads in Redis are not strong" : ""),
+						repair_advice());
 	for (int kind = MLC_BOUND_LOADER; kind <= MLC_BOUND_FILTER; kind++)
 		if (mlc_holder_is_missing(rule, kind))
-			note(findings, MLC_FINDING_NOT_BOUND, rule->key,
-				 psprintf("Its %s is parsed anew for each use, so objects that are made later can change its meaning.",
-						  mlc_bound_kind_name(kind)), repair_advice());
+			mlc_finding_add(findings, MLC_FINDING_NOT_BOUND, rule->key,
+							psprintf("Its %s is parsed anew for each use, so objects that are made later can change its meaning.",
+									 mlc_bound_kind_name(kind)), repair_advice());
 }
 
 static void
@@ -98,10 +86,10 @@ check_trigger(List **findings, Oid trigger)
 		mlc_firing_is_needed(form->tgrelid, &strong))
 		return;
 	table = table_name(form->tgrelid);
-	note(findings, MLC_FINDING_NO_RULE, table,
-		 pstrdup("The table has a capture trigger but no rule that uses it, as after a restore of the table alone. What applications cache of it is not invalidated."),
-		 psprintf("SELECT mlcache.attach(%s, key => '...'); -- or DROP TRIGGER %s ON %s;",
-				  quote_literal_cstr(table), quote_identifier(NameStr(form->tgname)), table));
+	mlc_finding_add(findings, MLC_FINDING_NO_RULE, table,
+					pstrdup("The table has a capture trigger but no rule that uses it, as after a restore of the table alone. What applications cache of it is not invalidated."),
+					psprintf("SELECT mlcache.attach(%s, key => '...'); -- or DROP TRIGGER %s ON %s;",
+							 quote_literal_cstr(table), quote_identifier(NameStr(form->tgname)), table));
 }
 
 List *
@@ -113,13 +101,13 @@ mlc_rules_findings(void)
 	foreach(lc, mlc_rule_every())
 		check_rule(&findings, lfirst(lc));
 	foreach(lc, mlc_server_all_barred())
-		note(&findings, MLC_FINDING_BARRED, GetForeignServer(lfirst_oid(lc))->servername,
-			 pstrdup("Its owner may not read all that the rules would send there, so it is not used."),
-			 mlc_trust_missing_grant(lfirst_oid(lc)));
+		mlc_finding_add(&findings, MLC_FINDING_BARRED, GetForeignServer(lfirst_oid(lc))->servername,
+						pstrdup("Its owner may not read all that the rules would send there, so it is not used."),
+						mlc_trust_missing_grant(lfirst_oid(lc)));
 	foreach(lc, mlc_rule_orphans())
-		note(&findings, MLC_FINDING_NO_TABLE, ((MlcRule *) lfirst(lc))->key,
-			 pstrdup("Its table was dropped while the library was not preloaded, and its entries may still be in Redis."),
-			 repair_advice());
+		mlc_finding_add(&findings, MLC_FINDING_NO_TABLE, ((MlcRule *) lfirst(lc))->key,
+						pstrdup("Its table was dropped while the library was not preloaded, and its entries may still be in Redis."),
+						repair_advice());
 	foreach(lc, mlc_depend_on(ProcedureRelationId, mlc_bind_capture_function()))
 	{
 		ObjectAddress *object = lfirst(lc);

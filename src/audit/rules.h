@@ -10,7 +10,7 @@
 
 #include "postgres.h"
 
-#include "audit/health.h"
+#include "audit/finding.h"
 
 /* A list of MlcHealthFinding, in the current context.  Waits for no table. */
 extern List *mlc_rules_findings(void);

@@ -11,7 +11,6 @@
 
 #include "postgres.h"
 
-#include "audit/audit.h"
 #include "audit/recheck.h"
 #include "audit/remote.h"
 #include "audit/rows.h"
