@@ -154,19 +154,6 @@ mlc_flush_stamp(void)
 }
 
 void
-mlc_flush_witness(int64 stamp)
-{
-	if (area && stamp > 0)
-		mlc_atomic_raise(&area->clock, stamp);
-}
-
-TimestampTz
-mlc_flush_time(int64 stamp)
-{
-	return stamp - UNIX_OFFSET;
-}
-
-void
 mlc_flush_touch(uint32 hash, int64 position)
 {
 	mlc_atomic_raise(&area->touched[(hash ^ MyDatabaseId) % BUCKETS], position);

@@ -95,10 +95,8 @@ mlc_flush_lane(int32 rule)
 extern void mlc_flush_set_sweep(const MlcFlushSweep *sweep);
 extern void mlc_flush_get_sweep(MlcFlushSweep *sweep);
 
-/* Microseconds since 1970, later than any stamp given or witnessed before. */
+/* Microseconds since 1970, later than any stamp given before. */
 extern int64 mlc_flush_stamp(void);
-extern void mlc_flush_witness(int64 stamp);
-extern TimestampTz mlc_flush_time(int64 stamp);
 
 /* The latest position that a key with this hash, or a similar one, was queued at. */
 extern void mlc_flush_touch(uint32 hash, int64 position);

@@ -218,21 +218,6 @@ mlc_rule_look_at_present(void)
 	present_is_known = true;
 }
 
-const char *
-mlc_rule_consistency_name(MlcConsistency consistency)
-{
-	switch (consistency)
-	{
-		case MLC_STRONG:
-			return "strong";
-		case MLC_EVENTUAL:
-			return "eventual";
-		case MLC_WEAK:
-			return "weak";
-	}
-	return "?";
-}
-
 int
 mlc_rule_consistency_parse(const char *name)
 {

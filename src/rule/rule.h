@@ -121,8 +121,7 @@ extern List *mlc_rule_orphans(void);
 /* The rules that report changes to this document. */
 extern List *mlc_rule_sources(int32 document);
 
-/* One letter of the catalog to a word and back; -1 for an unknown word. */
-extern const char *mlc_rule_consistency_name(MlcConsistency consistency);
+/* The letter in the catalog for a word; -1 for an unknown word. */
 extern int	mlc_rule_consistency_parse(const char *name);
 extern int	mlc_rule_action_parse(const char *name);
 
