@@ -233,13 +233,9 @@ compare_server(void *arg)
 	ServerStep *step = arg;
 	int			rate = step->rate;
 	Position   *position = position_of(step->link);
-	MlcAudit	audit;
+	MlcAudit	audit = {.sample = 1.0,.timeout = Min(mlc_audit_timeout, TICK),.report = log_finding};
 	MlcRemote	remote;
 
-	memset(&audit, 0, sizeof(audit));
-	audit.sample = 1.0;
-	audit.timeout = Min(mlc_audit_timeout, TICK);
-	audit.report = log_finding;
 	mlc_remote_open(&remote, step->link, 0);
 	for (int i = 0; i < STEPS_MAX && audit.compared < rate; i++)
 	{
@@ -281,17 +277,13 @@ compare_l1(int rate)
 	static MlcL1Cursor cursor;
 	MlcL1Copy  *lines = palloc(sizeof(MlcL1Copy) * rate);
 	MlcL1Copy  *own = palloc(sizeof(MlcL1Copy) * rate);
-	MlcAudit	audit;
+	MlcAudit	audit = {.sample = 1.0,.timeout = Min(mlc_audit_timeout, TICK),.report = log_finding};
 	int			n = 0;
 
 	for (int i = 0; i < STEPS_MAX && n == 0; i++)
 		n = mlc_l1_walk(&cursor, 0, lines, rate);
 	if (n < 0)
 		memset(&cursor, 0, sizeof(cursor));
-	memset(&audit, 0, sizeof(audit));
-	audit.sample = 1.0;
-	audit.timeout = Min(mlc_audit_timeout, TICK);
-	audit.report = log_finding;
 	for (int i = 0; i < n; i++)
 	{
 		L1Step		step = {&audit, mlc_rule_by_id(lines[i].hit.rule), own, 0};

@@ -76,7 +76,7 @@ find_unguarded(MlcWalk *walk, MlcWalkPage *page, int64 nguards)
 		if (page->entries[i].guard == NULL)
 			page->entries[n++] = page->entries[i];
 	page->nentries = n;
-	mlc_walk_parse_guards(page->entries, n);
+	mlc_copy_parse_guards(page->entries, n);
 }
 
 static void
@@ -173,7 +173,7 @@ mlc_cached_walk(MlcWalk *walk)
 			MemoryContextSwitchTo(page->context);
 		}
 		mlc_remote_copies(walk->remote, page->guards, page->nguards);
-		mlc_walk_parse_guards(page->guards, page->nguards);
+		mlc_copy_parse_guards(page->guards, page->nguards);
 		nguards = mlc_remote_guards(walk->remote, page->nentries);
 		adapt(walk, page);
 		find_unguarded(walk, page, nguards);
@@ -205,7 +205,7 @@ mlc_cached_names(MlcWalk *walk, MlcReply **names, size_t n)
 	mlc_remote_ask_copies(walk->remote, page.guards, page.nguards);
 	mlc_remote_ask_guards(walk->remote, page.entries, page.nentries);
 	mlc_remote_copies(walk->remote, page.guards, page.nguards);
-	mlc_walk_parse_guards(page.guards, page.nguards);
+	mlc_copy_parse_guards(page.guards, page.nguards);
 	nguards = mlc_remote_guards(walk->remote, page.nentries);
 	find_unguarded(walk, &page, nguards);
 	finish_page(walk, &page);

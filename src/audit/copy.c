@@ -14,6 +14,7 @@
  */
 #include "postgres.h"
 
+#include "access/xlog.h"
 #include "audit/copy.h"
 #include "audit/seen.h"
 #include "base/compat.h"
@@ -91,8 +92,8 @@ has_only(const char *text, size_t len, const char *allowed)
 	return true;
 }
 
-void
-mlc_copy_parse_guard(MlcCopy *copy, MlcVersion future)
+static void
+parse_guard(MlcCopy *copy, MlcVersion future)
 {
 	const char *field[8];
 	size_t		len[8];
@@ -147,6 +148,16 @@ mlc_copy_parse_guard(MlcCopy *copy, MlcVersion future)
 }
 
 void
+mlc_copy_parse_guards(MlcCopy *copies, int n)
+{
+	/* read after the guards: none of them can know of anything later */
+	MlcVersion	future = {.tli = GetWALInsertionTimeLine(),.lsn = GetXLogInsertRecPtr()};
+
+	for (int i = 0; i < n; i++)
+		parse_guard(&copies[i], future);
+}
+
+void
 mlc_copy_from_l1(MlcCopy *copy, MlcRule *rule, const MlcL1Hit *hit)
 {
 	MlcL1Hit	now;
@@ -182,19 +193,20 @@ is_vouched_for(const MlcCopy *copy)
 	return copy->kind == MLC_GUARD_ENTRY;
 }
 
+/* Its row is to be kept cached, and nothing says why it is not. */
+static bool
+may_be_missing(const MlcCopy *copy)
+{
+	return copy->kept && copy->entry == NULL &&
+		(copy->kind == MLC_GUARD_NONE || copy->kind == MLC_GUARD_ENTRY);
+}
+
 bool
 mlc_copy_needs_row(const MlcCopy *copy)
 {
 	if (copy->entry)
 		return is_vouched_for(copy);
-	return copy->kind == MLC_GUARD_ABSENT || mlc_copy_may_be_missing(copy);
-}
-
-bool
-mlc_copy_may_be_missing(const MlcCopy *copy)
-{
-	return copy->kept && copy->entry == NULL &&
-		(copy->kind == MLC_GUARD_NONE || copy->kind == MLC_GUARD_ENTRY);
+	return copy->kind == MLC_GUARD_ABSENT || may_be_missing(copy);
 }
 
 static bool
@@ -256,7 +268,7 @@ mlc_copy_judge(const MlcCopy *copy, bool comparable)
 		return MLC_VERDICT_UNGUARDED;
 	if (!mlc_copy_needs_row(copy))
 		return MLC_VERDICT_NOTHING;
-	if (mlc_copy_may_be_missing(copy))
+	if (may_be_missing(copy))
 		return copy->row.state == MLC_ROW_FOUND ? MLC_VERDICT_MISSING :
 			MLC_VERDICT_NOTHING;
 	if (!comparable || copy->row.state == MLC_ROW_MANY)

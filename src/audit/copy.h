@@ -95,11 +95,8 @@ extern void mlc_copy_key(MlcCopy *copy, const char *key, uint32 keylen);
  */
 extern void mlc_copy_from_l1(MlcCopy *copy, MlcRule *rule, const MlcL1Hit *hit);
 
-/* Reads the guard's text; future is a position that no guard can know of. */
-extern void mlc_copy_parse_guard(MlcCopy *copy, MlcVersion future);
-
-/* Its row is to be kept cached, and nothing says why it is not. */
-extern bool mlc_copy_may_be_missing(const MlcCopy *copy);
+/* Parses the guards of copies that have just been read from Redis. */
+extern void mlc_copy_parse_guards(MlcCopy *copies, int n);
 
 /* Does the verdict depend on the row? */
 extern bool mlc_copy_needs_row(const MlcCopy *copy);

@@ -70,7 +70,7 @@ receive_copies(MlcWalk *walk, MlcWalkPage *page)
 	if (page->asked)
 	{
 		mlc_remote_copies(walk->remote, page->guards, page->nguards);
-		mlc_walk_parse_guards(page->guards, page->nguards);
+		mlc_copy_parse_guards(page->guards, page->nguards);
 	}
 	page->asked = false;
 }

@@ -357,8 +357,6 @@ look_for_types(MlcSuspects *suspects, MlcCopy *copies, int n)
 static void
 read_again(MlcSuspects *suspects, MlcCopy *copies, int n)
 {
-	MlcVersion	future;
-
 	if (suspects->remote->link == NULL)
 	{
 		for (int i = 0; i < n; i++)
@@ -367,10 +365,7 @@ read_again(MlcSuspects *suspects, MlcCopy *copies, int n)
 	}
 	mlc_remote_ask_copies(suspects->remote, copies, n);
 	mlc_remote_copies(suspects->remote, copies, n);
-	future.tli = GetWALInsertionTimeLine();
-	future.lsn = GetXLogInsertRecPtr();
-	for (int i = 0; i < n; i++)
-		mlc_copy_parse_guard(&copies[i], future);
+	mlc_copy_parse_guards(copies, n);
 	look_for_types(suspects, copies, n);
 }
 

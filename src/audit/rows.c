@@ -64,12 +64,12 @@ struct MlcRows
 	Portal		portal;			/* of the walk */
 };
 
-/* What the join gives before the key's columns. */
-#define JOIN_NUMBER 1
-#define JOIN_XMIN 2
-#define JOIN_TID 3
-#define JOIN_TABLEOID 4
-#define JOIN_PAYLOAD 5
+/* What the join and the walk give before the key's columns. */
+#define ATT_XMIN 1
+#define ATT_TID 2
+#define ATT_TABLEOID 3
+#define ATT_PAYLOAD 4
+#define JOIN_NUMBER 5
 
 /* As the owner; and the few keys of a page are looked up, whatever it costs. */
 static void
@@ -89,8 +89,9 @@ join_query(MlcRows *rows)
 	StringInfoData query;
 
 	initStringInfo(&query);
-	appendStringInfoString(&query, "SELECT k.n, r.xmin, r.ctid, r.tableoid, ");
+	appendStringInfoString(&query, "SELECT r.xmin, r.ctid, r.tableoid, ");
 	mlc_load_payload(rule, &query);
+	appendStringInfoString(&query, ", k.n");
 	for (int i = 0; i < rows->ncolumns && !rows->exact; i++)
 		appendStringInfo(&query, ", r.%s",
 						 quote_identifier(rule->template->columns[i]));
@@ -109,6 +110,17 @@ join_query(MlcRows *rows)
 	return query.data;
 }
 
+static SPIPlanPtr
+check_plan(MlcRows *rows, SPIPlanPtr plan)
+{
+	if (plan == NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_INTERNAL_ERROR),
+				 errmsg("could not prepare the audit of cache rule %d: %s",
+						rows->rule->id, SPI_result_code_string(SPI_result))));
+	return plan;
+}
+
 static void
 prepare_join(MlcRows *rows)
 {
@@ -120,12 +132,7 @@ prepare_join(MlcRows *rows)
 		if (!OidIsValid(types[i]))
 			return;				/* key by key, then */
 	}
-	rows->plan = SPI_prepare(join_query(rows), rows->ncolumns, types);
-	if (rows->plan == NULL)
-		ereport(ERROR,
-				(errcode(ERRCODE_INTERNAL_ERROR),
-				 errmsg("could not prepare the audit of cache rule %d: %s",
-						rows->rule->id, SPI_result_code_string(SPI_result))));
+	rows->plan = check_plan(rows, SPI_prepare(join_query(rows), rows->ncolumns, types));
 }
 
 static void
@@ -296,6 +303,21 @@ column_texts(MlcRows *rows, HeapTuple tuple, TupleDesc desc, int first,
 	}
 }
 
+/* The payload may point into the tuple. */
+static void
+read_row(HeapTuple tuple, TupleDesc desc, MlcRow *row)
+{
+	bool		isnull;
+	text	   *payload = DatumGetTextPP(SPI_getbinval(tuple, desc, ATT_PAYLOAD, &isnull));
+
+	row->state = MLC_ROW_FOUND;
+	row->xmin = DatumGetTransactionId(SPI_getbinval(tuple, desc, ATT_XMIN, &isnull));
+	row->tid = *(ItemPointer) DatumGetPointer(SPI_getbinval(tuple, desc, ATT_TID, &isnull));
+	row->tableoid = DatumGetObjectId(SPI_getbinval(tuple, desc, ATT_TABLEOID, &isnull));
+	row->payload = VARDATA_ANY(payload);
+	row->len = VARSIZE_ANY_EXHDR(payload);
+}
+
 static void
 take_row(MlcRows *rows, HeapTuple tuple, MlcCopy **copies)
 {
@@ -303,31 +325,19 @@ take_row(MlcRows *rows, HeapTuple tuple, MlcCopy **copies)
 	bool		isnull;
 	int64		number = DatumGetInt64(SPI_getbinval(tuple, desc, JOIN_NUMBER, &isnull));
 	MlcCopy    *copy = copies[number - 1];
-	MlcRow	   *row = &copy->row;
-	Datum		payload;
-	text	   *value;
 
 	if (!rows->exact)
 	{
 		char	   *texts[MLC_KEY_MAX_COLUMNS];
 
-		column_texts(rows, tuple, desc, JOIN_PAYLOAD + 1, texts);
+		column_texts(rows, tuple, desc, JOIN_NUMBER + 1, texts);
 		if (!renders_again(rows, texts, copy))
 			return;
 	}
-	if (row->state != MLC_ROW_NONE)
-	{
-		row->state = MLC_ROW_MANY;
-		return;
-	}
-	row->state = MLC_ROW_FOUND;
-	row->xmin = DatumGetTransactionId(SPI_getbinval(tuple, desc, JOIN_XMIN, &isnull));
-	row->tid = *(ItemPointer) DatumGetPointer(SPI_getbinval(tuple, desc, JOIN_TID, &isnull));
-	row->tableoid = DatumGetObjectId(SPI_getbinval(tuple, desc, JOIN_TABLEOID, &isnull));
-	payload = SPI_getbinval(tuple, desc, JOIN_PAYLOAD, &isnull);
-	value = DatumGetTextPP(payload);
-	row->payload = VARDATA_ANY(value);
-	row->len = VARSIZE_ANY_EXHDR(value);
+	if (copy->row.state == MLC_ROW_NONE)
+		read_row(tuple, desc, &copy->row);
+	else
+		copy->row.state = MLC_ROW_MANY;
 }
 
 static void
@@ -464,12 +474,7 @@ open_walk(MlcRows *rows)
 		appendStringInfoString(&query, " WHERE $0");
 	plan = SPI_prepare_params(query.data, mlc_bound_parser_setup,
 							  mlc_bound_source(rule, MLC_BOUND_FILTER), 0);
-	if (plan == NULL)
-		ereport(ERROR,
-				(errcode(ERRCODE_INTERNAL_ERROR),
-				 errmsg("could not prepare the audit of cache rule %d: %s",
-						rule->id, SPI_result_code_string(SPI_result))));
-	rows->portal = SPI_cursor_open(NULL, plan, NULL, NULL, true);
+	rows->portal = SPI_cursor_open(NULL, check_plan(rows, plan), NULL, NULL, true);
 }
 
 int
@@ -493,22 +498,15 @@ mlc_rows_next(MlcRows *rows, MlcCopy *copies, int max, bool *more)
 		TupleDesc	desc = SPI_tuptable->tupdesc;
 		char	   *texts[MLC_KEY_MAX_COLUMNS];
 		MlcCopy    *copy = &copies[n];
-		text	   *payload;
-		bool		isnull;
 
-		column_texts(rows, tuple, desc, 5, texts);
+		column_texts(rows, tuple, desc, ATT_PAYLOAD + 1, texts);
 		resetStringInfo(&key);
 		if (mlc_key_render(rows->rule->template, (const char *const *) texts,
 						   &key) != MLC_RENDER_OK)
 			continue;
 		mlc_copy_key(copy, pnstrdup(key.data, key.len), key.len);
-		copy->row.state = MLC_ROW_FOUND;
-		copy->row.xmin = DatumGetTransactionId(SPI_getbinval(tuple, desc, 1, &isnull));
-		copy->row.tid = *(ItemPointer) DatumGetPointer(SPI_getbinval(tuple, desc, 2, &isnull));
-		copy->row.tableoid = DatumGetObjectId(SPI_getbinval(tuple, desc, 3, &isnull));
-		payload = DatumGetTextPP(SPI_getbinval(tuple, desc, 4, &isnull));
-		copy->row.len = VARSIZE_ANY_EXHDR(payload);
-		copy->row.payload = pnstrdup(VARDATA_ANY(payload), copy->row.len);
+		read_row(tuple, desc, &copy->row);
+		copy->row.payload = pnstrdup(copy->row.payload, copy->row.len);
 		n++;
 	}
 	SPI_freetuptable(SPI_tuptable);

@@ -11,10 +11,8 @@
  */
 #include "postgres.h"
 
-#include "access/xlog.h"
 #include "audit/consistency.h"
 #include "audit/walk.h"
-#include "base/compat.h"
 #include "base/wal.h"
 #include "common/hashfn.h"
 #include "utils/snapmgr.h"
@@ -56,18 +54,6 @@ mlc_walk_in_sample(MlcAudit *audit, const char *key, uint32 keylen)
 	return audit->sample >= 1.0 ||
 		hash_bytes_extended((const unsigned char *) key, keylen, 0) <
 		(uint64) (audit->sample * (double) PG_UINT64_MAX);
-}
-
-void
-mlc_walk_parse_guards(MlcCopy *copies, int n)
-{
-	MlcVersion	future;
-
-	/* read after the guards: none of them can know of anything later */
-	future.tli = GetWALInsertionTimeLine();
-	future.lsn = GetXLogInsertRecPtr();
-	for (int i = 0; i < n; i++)
-		mlc_copy_parse_guard(&copies[i], future);
 }
 
 bool

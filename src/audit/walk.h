@@ -62,9 +62,6 @@ extern bool mlc_walk_is_ours(MlcWalk *walk, const MlcCopy *copy);
 
 extern bool mlc_walk_in_sample(MlcAudit *audit, const char *key, uint32 keylen);
 
-/* What the guards of copies say that have just been read. */
-extern void mlc_walk_parse_guards(MlcCopy *copies, int n);
-
 /* False: there was nothing to judge.  ordered: see mlc_recheck_add(). */
 extern bool mlc_walk_judge(MlcWalk *walk, const MlcCopy *copy,
 						   XLogRecPtr position, bool ordered);
