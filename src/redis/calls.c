@@ -9,8 +9,7 @@
  */
 #include "postgres.h"
 
-#include "redis/calls_deliver.h"
-#include "redis/calls_state.h"
+#include "redis/calls.h"
 #include "utils/builtins.h"
 
 #define FIRST_KEY 3				/* behind the command, the name and the count */
@@ -211,33 +210,4 @@ mlc_call_read_key(const MlcReply *reply)
 		answer.payload = string_at(reply, 2);
 	}
 	return answer;
-}
-
-MlcStateAnswer *
-mlc_call_read_state(const MlcReply *reply)
-{
-	MlcStateAnswer *state = palloc(sizeof(MlcStateAnswer));
-
-	state->sysid = reply->elements[0]->str;
-	state->applied = reply->elements[1]->str;
-	state->applying = reply->elements[2]->str;
-	state->nonce = reply->elements[3]->str;
-	state->armed = reply->elements[4]->integer == 1;
-	return state;
-}
-
-bool
-mlc_call_read_step(const MlcReply *reply, MlcStepAnswer *step)
-{
-	static const MlcReply none = {.type = MLC_REPLY_ARRAY};
-	size_t		n = reply ? reply->nelements : 0;
-
-	if (reply == NULL || !mlc_call_fits(reply, n > 3 ? "[siSiS" : n > 2 ? "[siS" : "[si"))
-		return false;
-	strlcpy(step->cursor, reply->elements[0]->str, sizeof(step->cursor));
-	step->removed = reply->elements[1]->integer;
-	step->keys = n > 2 ? reply->elements[2] : &none;
-	step->slots_done = n > 3 ? reply->elements[3]->integer : 0;
-	step->slots_missing = n > 3 ? reply->elements[4] : &none;
-	return true;
 }

@@ -77,7 +77,21 @@ typedef struct MlcStepAnswer
 } MlcStepAnswer;
 
 /* False if reply is NULL or no such answer. */
-extern bool mlc_call_read_step(const MlcReply *reply, MlcStepAnswer *step);
+static inline bool
+mlc_call_read_step(const MlcReply *reply, MlcStepAnswer *step)
+{
+	static const MlcReply none = {.type = MLC_REPLY_ARRAY};
+	size_t		n = reply ? reply->nelements : 0;
+
+	if (reply == NULL || !mlc_call_fits(reply, n > 3 ? "[siSiS" : n > 2 ? "[siS" : "[si"))
+		return false;
+	strlcpy(step->cursor, reply->elements[0]->str, sizeof(step->cursor));
+	step->removed = reply->elements[1]->integer;
+	step->keys = n > 2 ? reply->elements[2] : &none;
+	step->slots_done = n > 3 ? reply->elements[3]->integer : 0;
+	step->slots_missing = n > 3 ? reply->elements[4] : &none;
+	return true;
+}
 
 static inline MlcCall *
 mlc_call_untag(const char *index, const char *ns, const char *cursor, const char *count,

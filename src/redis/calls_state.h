@@ -20,7 +20,18 @@ typedef struct MlcStateAnswer
 	bool		armed;
 } MlcStateAnswer;
 
-extern MlcStateAnswer *mlc_call_read_state(const MlcReply *reply);
+static inline MlcStateAnswer *
+mlc_call_read_state(const MlcReply *reply)
+{
+	MlcStateAnswer *state = palloc(sizeof(MlcStateAnswer));
+
+	state->sysid = reply->elements[0]->str;
+	state->applied = reply->elements[1]->str;
+	state->applying = reply->elements[2]->str;
+	state->nonce = reply->elements[3]->str;
+	state->armed = reply->elements[4]->integer == 1;
+	return state;
+}
 
 static inline MlcCall *
 mlc_call_state(const char *ns)

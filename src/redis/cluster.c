@@ -21,6 +21,7 @@
 #include "base/utf8.h"
 #include "redis/cluster.h"
 #include "redis/command.h"
+#include "redis/open.h"
 #include "utils/builtins.h"
 #include "utils/memutils.h"
 

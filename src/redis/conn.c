@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * redis/conn.c
- *	  One connection to one Redis server: commands and replies.
+ *	  One connection to one Redis server: its life, its commands and its replies.
  *
  * A reply is parsed only once it is complete (redis/reply.c), straight into
  * the caller's memory context.  So an interrupt that is thrown out of a wait
@@ -22,17 +22,184 @@
 #include "postgres.h"
 
 #include <sys/socket.h>
+#include <unistd.h>
 
 #include "base/clock.h"
+#include "base/fault.h"
 #include "base/utf8.h"
+#include "common/hashfn.h"
 #include "miscadmin.h"
+#include "redis/conn.h"
 #include "redis/wire.h"
+#include "shm/segment.h"
+#include "storage/fd.h"
 #include "utils/builtins.h"
+#include "utils/memutils.h"
 
 /* An output buffer larger than this is not kept once it is empty. */
 #define KEEP_SIZE (1024 * 1024)
 
 #define JUST_MADE 1000			/* ms */
+
+void
+mlc_conn_close(MlcConn *conn)
+{
+	mlc_wire_forget_waits(conn);
+	if (conn->phase == MLC_PHASE_RESOLVE)
+		close(conn->resolver);
+	if (conn->redis != NULL)
+	{
+		redisFree(conn->redis);
+		ReleaseExternalFD();
+	}
+	if (conn->search != NULL)
+		MemoryContextDelete(conn->search->context);
+	conn->redis = NULL;
+	conn->search = NULL;
+	conn->tls = NULL;
+	conn->phase = MLC_PHASE_CLOSED;
+	conn->awaits = 0;
+	free(conn->out);
+	conn->out = NULL;
+	conn->out_size = conn->out_start = conn->out_end = 0;
+	conn->dead = false;
+	conn->pending = 0;
+	mlc_reply_scan_begin(&conn->scan);
+}
+
+static void
+close_on_reset(void *arg)
+{
+	mlc_conn_close(arg);
+}
+
+/* A name for the slot in shared memory: all that tells one master from others. */
+static uint64
+name_of(const MlcRedisOptions *options)
+{
+	uint64		sum = 0;
+	uint64		hash;
+
+	/* in any order: redis/sentinel.c moves them about */
+	for (int i = 0; i < options->nsentinels; i++)
+	{
+		MlcSeed    *seed = &options->sentinels[i];
+
+		sum += hash_bytes_extended((unsigned char *) seed->host,
+								   strlen(seed->host), seed->port);
+	}
+	hash = hash_bytes_extended((unsigned char *) options->sentinel,
+							   strlen(options->sentinel), sum);
+	return hash != 0 ? hash : 1;
+}
+
+/*
+ * The highest epoch that any process has heard of for these sentinels and this name,
+ * or NULL if there is no room.  Slots are claimed by compare-and-set and never freed.
+ */
+static pg_atomic_uint64 *
+sentinel_epoch(const MlcRedisOptions *options)
+{
+	uint64		name = name_of(options);
+
+	for (int i = 0; i < MLC_MAX_SENTINELS; i++)
+	{
+		MlcSentinelEpoch *slot = &mlc_shared->sentinels[i];
+		uint64		expected = 0;
+
+		if (pg_atomic_compare_exchange_u64(&slot->name, &expected, name) ||
+			expected == name)
+			return &slot->epoch;
+	}
+	return NULL;
+}
+
+/* See redis/endpoint.c. */
+static void
+follow_address(MlcConn *conn)
+{
+	const char *place = conn->options.path ? conn->options.path : conn->options.host;
+
+	conn->address = hash_bytes_extended((const unsigned char *) place, strlen(place), conn->options.port) | 1;
+	conn->epoch_now = &mlc_shared->endpoint_epochs[conn->address / 2 % MLC_ENDPOINT_EPOCHS];
+}
+
+MlcConn *
+mlc_conn_create(MemoryContext context, const MlcRedisOptions *options)
+{
+	MlcConn    *conn = MemoryContextAllocZero(context, sizeof(MlcConn));
+	MlcRedisOptions *copy = &conn->options;
+	char	  **strings[] = {
+		&copy->host, &copy->path, &copy->username, &copy->password, &copy->ca_file,
+		&copy->cert_file, &copy->key_file, &copy->server_name, &copy->sentinel,
+		&copy->sentinel_username, &copy->sentinel_password
+	};
+
+	Assert((options->host == NULL) != (options->path == NULL));
+	conn->context = context;
+	*copy = *options;
+	copy->nseeds = 0;
+	copy->seeds = NULL;
+	for (size_t i = 0; i < lengthof(strings); i++)
+		if (*strings[i] != NULL)
+			*strings[i] = MemoryContextStrdup(context, *strings[i]);
+	if (options->sentinel != NULL)
+	{
+		copy->sentinels = MemoryContextAlloc(context, options->nsentinels * sizeof(MlcSeed));
+		for (int i = 0; i < options->nsentinels; i++)
+		{
+			copy->sentinels[i].host = MemoryContextStrdup(context, options->sentinels[i].host);
+			copy->sentinels[i].port = options->sentinels[i].port;
+		}
+		conn->epoch_now = mlc_shared ? sentinel_epoch(copy) : NULL;
+	}
+	else if (mlc_shared != NULL)
+		follow_address(conn);
+	mlc_wire_set_where(conn);
+	mlc_reply_scan_begin(&conn->scan);
+	conn->on_reset.func = close_on_reset;
+	conn->on_reset.arg = conn;
+	MemoryContextRegisterResetCallback(context, &conn->on_reset);
+	return conn;
+}
+
+void
+mlc_conn_set_role(MlcConn *conn, const char *role)
+{
+	conn->role = role;
+}
+
+bool
+mlc_conn_is_open(MlcConn *conn)
+{
+	return conn->phase == MLC_PHASE_OPEN && !conn->dead;
+}
+
+bool
+mlc_conn_is_current(MlcConn *conn)
+{
+	return conn->epoch_now == NULL || conn->stays ||
+		pg_atomic_read_u64(conn->epoch_now) == conn->epoch ||
+		MLC_FAULT_SKIP("conn-current");
+}
+
+const char *
+mlc_conn_host(MlcConn *conn)
+{
+	return conn->options.host;
+}
+
+int
+mlc_conn_port(MlcConn *conn)
+{
+	return conn->options.port;
+}
+
+pgsocket
+mlc_conn_socket(MlcConn *conn)
+{
+	return mlc_wire_socket(conn);
+}
 
 const char *
 mlc_conn_error(MlcConn *conn)
@@ -205,14 +372,9 @@ mlc_conn_pending(MlcConn *conn)
 bool
 mlc_conn_push(MlcConn *conn)
 {
-	if (conn->redis == NULL)
-		return false;
-	if (conn->dead || !mlc_wire_write(conn) || !mlc_wire_read(conn))
-	{
-		mlc_conn_close(conn);
-		return false;
-	}
-	return true;
+	if (conn->redis != NULL && !conn->dead)
+		(void) mlc_wire_write(conn);
+	return mlc_conn_receive(conn);
 }
 
 bool

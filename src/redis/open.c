@@ -1,14 +1,10 @@
 /*-------------------------------------------------------------------------
  *
  * redis/open.c
- *	  Making a connection, opening it and closing it.
+ *	  Opens a connection: asks Sentinel for the address if need be, then connects.
  *
- * Opening goes in phases: where the master is (Sentinel only), the address of
- * a host name, connect, TLS, login.  Each goes as far as it can without
- * waiting, so that the relay can open many at once.
- *
- * What the server answers to AUTH is never quoted, since a server that does
- * not know the command quotes its arguments.
+ * Each step goes as far as it can without waiting, so that the relay can open many
+ * connections at once.
  *
  * Locks: none.  Must not: touch catalogs, need a transaction, or block but in
  * mlc_conn_open() and mlc_conn_open_within().
@@ -17,627 +13,17 @@
  */
 #include "postgres.h"
 
-#include <fcntl.h>
 #include <limits.h>
-#include <netinet/in.h>
-#include <netinet/tcp.h>
-#include <poll.h>
-#include <sys/socket.h>
-#include <unistd.h>
 
 #include "base/clock.h"
-#include "base/fault.h"
-#include "common/hashfn.h"
-#include "miscadmin.h"
-#include "postmaster/bgworker.h"
-#include "redis/resolve.h"
+#include "redis/connect.h"
+#include "redis/open.h"
 #include "redis/sentinel.h"
-#include "redis/tls.h"
 #include "redis/wire.h"
-#include "shm/segment.h"
-#include "storage/fd.h"
 #include "utils/memutils.h"
 
 /* How long opening waits before its timeouts are looked at, in ms. */
 #define WAIT_STEP 50
-
-/* Idle seconds between keepalives; load balancers forget after a few minutes. */
-#define KEEPALIVE_IDLE 60
-
-/* The wait event set is made for one socket. */
-static void
-forget_waits(MlcConn *conn)
-{
-	if (conn->waits != NULL)
-		FreeWaitEventSet(conn->waits);
-	conn->waits = NULL;
-}
-
-void
-mlc_conn_close(MlcConn *conn)
-{
-	forget_waits(conn);
-	if (conn->phase == MLC_PHASE_RESOLVE)
-		close(conn->resolver);
-	if (conn->redis != NULL)
-	{
-		redisFree(conn->redis);
-		ReleaseExternalFD();
-	}
-	if (conn->search != NULL)
-		mlc_sentinel_end(conn->search);
-	conn->redis = NULL;
-	conn->search = NULL;
-	conn->tls = NULL;
-	conn->phase = MLC_PHASE_CLOSED;
-	conn->awaits = 0;
-	free(conn->out);
-	conn->out = NULL;
-	conn->out_size = conn->out_start = conn->out_end = 0;
-	conn->dead = false;
-	conn->pending = 0;
-	mlc_reply_scan_begin(&conn->scan);
-}
-
-static void
-close_on_reset(void *arg)
-{
-	mlc_conn_close(arg);
-}
-
-/* The first word of an error reply ("WRONGPASS"). */
-static const char *
-error_code(const MlcReply *reply, char *buf, size_t size)
-{
-	size_t		i;
-
-	for (i = 0; i < size - 1 && i < reply->len; i++)
-	{
-		if (reply->str[i] < 'A' || reply->str[i] > 'Z')
-			break;
-		buf[i] = reply->str[i];
-	}
-	buf[i] = '\0';
-	return buf;
-}
-
-/*
- * What may be quoted of the answer to AUTH: the texts that we know, or else
- * the first word.
- */
-static const char *
-auth_error(const MlcReply *reply, char *buf, size_t size)
-{
-	static const char *const known[] = {
-		"ERR AUTH <password> called without any password configured",
-		"WRONGPASS invalid username-password pair or user is disabled."
-	};
-
-	if (reply->type != MLC_REPLY_ERROR)
-		return "no status";
-	for (size_t i = 0; i < lengthof(known); i++)
-	{
-		if (strncmp(reply->str, known[i], strlen(known[i])) == 0)
-			return known[i];
-	}
-	return error_code(reply, buf, size);
-}
-
-static void
-keep_alive(pgsocket socket)
-{
-	int			value = 1;
-
-	(void) setsockopt(socket, SOL_SOCKET, SO_KEEPALIVE, &value, sizeof(value));
-#ifdef TCP_KEEPIDLE
-	value = KEEPALIVE_IDLE;
-	(void) setsockopt(socket, IPPROTO_TCP, TCP_KEEPIDLE, &value, sizeof(value));
-#endif
-}
-
-/* The address is numeric, or NULL for a unix socket. */
-static bool
-start_connecting(MlcConn *conn, const char *address)
-{
-	const MlcRedisOptions *options = &conn->options;
-
-	if (!AcquireExternalFD())
-	{
-		mlc_wire_set_error(conn, ERRCODE_INSUFFICIENT_RESOURCES,
-						   "could not connect to Redis at %s: too many open files",
-						   conn->where);
-		return false;
-	}
-	if (options->path != NULL)
-		conn->redis = redisConnectUnixNonBlock(options->path);
-	else
-		conn->redis = redisConnectNonBlock(address, options->port);
-	if (conn->redis == NULL)
-	{
-		ReleaseExternalFD();
-		mlc_wire_set_error(conn, ERRCODE_OUT_OF_MEMORY,
-						   "could not connect to Redis at %s: out of memory",
-						   conn->where);
-		return false;
-	}
-	if (conn->redis->err != 0)
-	{
-		mlc_wire_set_error(conn, ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION,
-						   "could not connect to Redis at %s: %s",
-						   conn->where, conn->redis->errstr);
-		return false;
-	}
-	mlc_reply_install(conn->redis->reader);
-	(void) fcntl(conn->redis->fd, F_SETFD, FD_CLOEXEC);
-	if (options->path == NULL)
-		keep_alive(conn->redis->fd);
-	return true;
-}
-
-static bool
-begin_phase(MlcConn *conn, MlcConnPhase phase, uint32 awaits)
-{
-	/* connecting and the TLS handshake share a timeout */
-	if (phase != MLC_PHASE_TLS)
-		conn->since = mlc_clock_us();
-	conn->phase = phase;
-	conn->awaits = awaits;
-	return true;
-}
-
-static int
-phase_timeout(MlcConn *conn)
-{
-	return conn->phase == MLC_PHASE_LOGIN ? conn->options.timeout :
-		conn->options.connect_timeout;
-}
-
-/* A NULL reason means that the time is up. */
-static bool
-fail_resolving(MlcConn *conn, const char *reason)
-{
-	const int	sqlstate = ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION;
-
-	if (reason)
-		mlc_wire_set_error(conn, sqlstate, "could not resolve the name of Redis at %s: %s",
-						   conn->where, reason);
-	else
-		mlc_wire_set_error(conn, sqlstate, "could not resolve the name of Redis at %s within %d ms",
-						   conn->where, conn->options.connect_timeout);
-	return false;
-}
-
-/* The first phase once it is known which server is meant. */
-static bool
-begin_reaching(MlcConn *conn)
-{
-	const char *host = conn->options.host;
-
-	if (conn->options.path != NULL || mlc_resolve_is_address(host))
-		return start_connecting(conn, host) &&
-			begin_phase(conn, MLC_PHASE_CONNECT, WL_SOCKET_WRITEABLE);
-	conn->resolver = mlc_resolve_begin(host);
-	if (conn->resolver == PGINVALID_SOCKET)
-		return fail_resolving(conn, strerror(errno));
-	return begin_phase(conn, MLC_PHASE_RESOLVE, WL_SOCKET_READABLE);
-}
-
-/*
- * Names the connection for CLIENT LIST, as in "mlcache:relay:db5:4711".  HELLO
- * does what CLIENT SETNAME does, and every user may call it whatever the ACL.
- */
-static void
-append_name(MlcConn *conn)
-{
-	char		name[BGW_MAXLEN + 40];
-	const char *argv[] = {"HELLO", "2", "SETNAME", name};
-	const char *role = "session";
-
-	if (conn->role != NULL)
-		role = conn->role;
-	else if (MyBgworkerEntry && strncmp(MyBgworkerEntry->bgw_type, "mlcache ", 8) == 0)
-		role = strrchr(MyBgworkerEntry->bgw_type, ' ') + 1;
-	snprintf(name, sizeof(name), "mlcache:%s:db%u:%d", role, MyDatabaseId, MyProcPid);
-	mlc_conn_append(conn, lengthof(argv), argv, NULL);
-}
-
-/*
- * AUTH, SELECT and PING in one round trip.  PING tells a server that wants a
- * password from us, is loading, or has no room, before anybody counts on it.
- */
-static bool
-begin_login(MlcConn *conn)
-{
-	const MlcRedisOptions *options = &conn->options;
-	const char *argv[3];
-	int			argc = 0;
-
-	MLC_FAULT("conn-before-login");
-	(void) begin_phase(conn, MLC_PHASE_LOGIN, WL_SOCKET_READABLE);
-	if (options->password != NULL)
-	{
-		argv[argc++] = "AUTH";
-		if (options->username != NULL)
-			argv[argc++] = options->username;
-		argv[argc++] = options->password;
-		mlc_conn_append(conn, argc, argv, NULL);
-	}
-	if (options->database != 0)
-	{
-		char		number[16];
-
-		snprintf(number, sizeof(number), "%d", options->database);
-		argv[0] = "SELECT";
-		argv[1] = number;
-		mlc_conn_append(conn, 2, argv, NULL);
-	}
-	argv[0] = "PING";
-	mlc_conn_append(conn, 1, argv, NULL);
-	append_name(conn);
-	if (options->sentinel != NULL)
-	{
-		argv[0] = "ROLE";
-		mlc_conn_append(conn, 1, argv, NULL);
-	}
-
-	conn->login = options->password != NULL ? MLC_LOGIN_AUTH :
-		options->database != 0 ? MLC_LOGIN_SELECT : MLC_LOGIN_PING;
-	return true;
-}
-
-/* Sentinel may be behind: the server itself must say that it is a master. */
-static bool
-accept_role(MlcConn *conn, const MlcReply *reply)
-{
-	if (reply->type == MLC_REPLY_ARRAY && reply->nelements > 0 &&
-		reply->elements[0]->str &&
-		strcmp(reply->elements[0]->str, "master") == 0)
-		return true;
-	if (MLC_FAULT_SKIP("conn-role"))
-		return true;
-	if (reply->type == MLC_REPLY_ERROR)
-		mlc_wire_set_error(conn, ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION,
-						   "Redis at %s does not say whether it is the master: %s",
-						   conn->where, reply->str);
-	else
-		mlc_wire_set_error(conn, ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION,
-						   "Redis at %s is not the master", conn->where);
-	return false;
-}
-
-/* Is the answer to a part of the login good? */
-static bool
-accept_login(MlcConn *conn, const MlcReply *reply)
-{
-	const int	refused = ERRCODE_SQLSERVER_REJECTED_ESTABLISHMENT_OF_SQLCONNECTION;
-	char		code[32];
-
-	/* This comes unasked, whatever the first command was. */
-	if (reply->type == MLC_REPLY_ERROR &&
-		strncmp(reply->str, "ERR max number of clients", 25) == 0)
-	{
-		mlc_wire_set_error(conn, refused, "Redis at %s does not serve: ERR " MLC_CONN_FULL,
-						   conn->where);
-		return false;
-	}
-	switch (conn->login)
-	{
-		case MLC_LOGIN_AUTH:
-			if (reply->type != MLC_REPLY_STATUS)
-			{
-				mlc_wire_set_error(conn, refused, "Redis at %s refused to log in: %s",
-								   conn->where, auth_error(reply, code, sizeof(code)));
-				return false;
-			}
-			conn->login = conn->options.database != 0 ? MLC_LOGIN_SELECT : MLC_LOGIN_PING;
-			return true;
-
-		case MLC_LOGIN_SELECT:
-			if (reply->type == MLC_REPLY_ERROR &&
-				strcmp(error_code(reply, code, sizeof(code)), "NOAUTH") != 0)
-			{
-				mlc_wire_set_error(conn, refused, "Redis at %s refused database %d: %s",
-								   conn->where, conn->options.database, reply->str);
-				return false;
-			}
-			conn->login = MLC_LOGIN_PING;
-			return true;
-
-		case MLC_LOGIN_NAME:
-			/* A connection serves without a name, too. */
-			conn->login = conn->options.sentinel != NULL ? MLC_LOGIN_ROLE : MLC_LOGIN_DONE;
-			return true;
-
-		case MLC_LOGIN_ROLE:
-			conn->login = MLC_LOGIN_DONE;
-			return accept_role(conn, reply);
-
-		case MLC_LOGIN_PING:
-		case MLC_LOGIN_DONE:
-			break;
-	}
-	conn->login = MLC_LOGIN_NAME;
-	if (reply->type != MLC_REPLY_ERROR)
-		return true;
-	error_code(reply, code, sizeof(code));
-	if (strcmp(code, "NOPERM") == 0)
-		return true;
-	if (strcmp(code, "NOAUTH") == 0)
-		mlc_wire_set_error(conn, refused, "Redis at %s asks for a password and none is given",
-						   conn->where);
-	else
-		mlc_wire_set_error(conn, refused, "Redis at %s does not serve: %s", conn->where,
-						   reply->str);
-	return false;
-}
-
-static bool
-begin_tls(MlcConn *conn)
-{
-	char		error[256];
-
-	conn->tls = mlc_tls_start(conn->redis, &conn->options, error, sizeof(error));
-	if (conn->tls != NULL)
-		return begin_phase(conn, MLC_PHASE_TLS, 0);
-	mlc_wire_set_error(conn, ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION,
-					   "could not connect to Redis at %s: %s", conn->where, error);
-	return false;
-}
-
-static void
-set_where(MlcConn *conn)
-{
-	const MlcRedisOptions *options = &conn->options;
-
-	if (options->path != NULL)
-		snprintf(conn->where, sizeof(conn->where), "%s", options->path);
-	else
-		snprintf(conn->where, sizeof(conn->where),
-				 strchr(options->host, ':') ? "[%s]:%d" : "%s:%d",
-				 options->host, options->port);
-}
-
-/*
- * The phases.  Each goes as far as it can without waiting, and begins the next
- * one when it is over.  False: failed.
- */
-static bool
-go_on_searching(MlcConn *conn)
-{
-	MlcMaster	master;
-
-	switch (mlc_sentinel_go_on(conn->search, &master))
-	{
-		case MLC_CONN_OPENING:
-			conn->awaits = mlc_sentinel_awaits(conn->search);
-			return true;
-		case MLC_CONN_FAILED:
-			mlc_wire_set_error(conn, ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION,
-							   "no sentinel tells where \"%s\" is: %s",
-							   conn->options.sentinel, mlc_sentinel_error(conn->search));
-			return false;
-		case MLC_CONN_OPENED:
-			break;
-	}
-	conn->epoch = master.epoch;
-	conn->options.port = master.port;
-	pfree(conn->options.host);
-	conn->options.host = MemoryContextStrdup(conn->context, master.host);
-	set_where(conn);
-	mlc_sentinel_end(conn->search);
-	conn->search = NULL;
-	return begin_reaching(conn);
-}
-
-static bool
-go_on_resolving(MlcConn *conn)
-{
-	char		address[MLC_ADDRESS_LEN];
-	const char *reason;
-
-	switch (mlc_resolve_go_on(conn->options.host, conn->options.connect_timeout,
-							  address, &reason))
-	{
-		case MLC_CONN_OPENING:
-			return true;
-		case MLC_CONN_FAILED:
-			return fail_resolving(conn, reason);
-		case MLC_CONN_OPENED:
-			break;
-	}
-
-	/* In this order the relay sees by its number that the socket is new. */
-	if (!start_connecting(conn, address))
-		return false;
-	forget_waits(conn);
-	close(conn->resolver);
-	return begin_phase(conn, MLC_PHASE_CONNECT, WL_SOCKET_WRITEABLE);
-}
-
-static bool
-go_on_connecting(MlcConn *conn)
-{
-	struct pollfd poll_fd = {.fd = conn->redis->fd,.events = POLLOUT};
-	int			err = 0;
-	socklen_t	len = sizeof(err);
-
-	if (poll(&poll_fd, 1, 0) <= 0)
-		return true;
-	if (getsockopt(conn->redis->fd, SOL_SOCKET, SO_ERROR, &err, &len) != 0)
-		err = errno;
-	if (err == 0)
-		return conn->options.tls ? begin_tls(conn) : begin_login(conn);
-	mlc_wire_set_error(conn, ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION,
-					   "could not connect to Redis at %s: %s", conn->where,
-					   strerror(err));
-	return false;
-}
-
-static bool
-go_on_shaking_hands(MlcConn *conn)
-{
-	char		error[256];
-	int			events = mlc_tls_handshake(conn->tls, error, sizeof(error));
-
-	if (events == 0)
-		return begin_login(conn);
-	conn->awaits = events;
-	if (events > 0)
-		return true;
-	mlc_wire_set_error(conn, ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION,
-					   "could not connect to Redis at %s: %s", conn->where, error);
-	return false;
-}
-
-static bool
-go_on_logging_in(MlcConn *conn)
-{
-	if (!conn->dead)
-	{
-		(void) mlc_wire_write(conn);
-		(void) mlc_wire_read(conn);
-	}
-
-	/* What a server said before it hung up tells more than a broken pipe. */
-	if (conn->dead && mlc_conn_ready(conn) &&
-		conn->redis->reader->buf[conn->redis->reader->pos] == '-')
-		conn->error[0] = '\0';
-	while (conn->login != MLC_LOGIN_DONE && mlc_conn_ready(conn))
-	{
-		MlcReply   *reply = mlc_conn_reply(conn);
-
-		if (reply == NULL || !accept_login(conn, reply))
-			return false;
-		conn->since = mlc_clock_us();
-	}
-	if (conn->login == MLC_LOGIN_DONE)
-		return begin_phase(conn, MLC_PHASE_OPEN, 0);
-	conn->awaits = WL_SOCKET_READABLE |
-		(mlc_conn_unsent(conn) > 0 ? WL_SOCKET_WRITEABLE : 0);
-	if (conn->dead)
-		mlc_wire_set_error(conn, ERRCODE_CONNECTION_FAILURE,
-						   "Redis at %s closed the connection during the login", conn->where);
-	return !conn->dead;
-}
-
-/* Never waits.  What it allocates is left in the current context. */
-static bool
-go_on_opening(MlcConn *conn)
-{
-	MlcConnPhase before;
-
-	do
-	{
-		bool		good = true;
-
-		before = conn->phase;
-		if (before == MLC_PHASE_SEARCH)
-			good = go_on_searching(conn);
-		else if (before == MLC_PHASE_RESOLVE)
-			good = go_on_resolving(conn);
-		else if (before == MLC_PHASE_CONNECT)
-			good = go_on_connecting(conn);
-		else if (before == MLC_PHASE_TLS)
-			good = go_on_shaking_hands(conn);
-		else if (before == MLC_PHASE_LOGIN)
-			good = go_on_logging_in(conn);
-		if (!good)
-			return false;
-	} while (conn->phase != before);
-
-	/* a search and a lookup keep their own time */
-	if (conn->phase == MLC_PHASE_OPEN || conn->phase == MLC_PHASE_SEARCH ||
-		conn->phase == MLC_PHASE_RESOLVE ||
-		mlc_clock_ms_since(conn->since) < phase_timeout(conn))
-		return true;
-	if (conn->phase == MLC_PHASE_LOGIN)
-		mlc_wire_set_error(conn, ERRCODE_CONNECTION_FAILURE,
-						   "Redis at %s did not answer within %d ms", conn->where,
-						   conn->options.timeout);
-	else
-		mlc_wire_set_error(conn, ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION,
-						   conn->phase == MLC_PHASE_TLS ?
-						   "Redis at %s did not finish the TLS handshake within %d ms" :
-						   "could not connect to Redis at %s within %d ms",
-						   conn->where, conn->options.connect_timeout);
-	return false;
-}
-
-static void
-copy_sentinels(MlcConn *conn, const MlcRedisOptions *options)
-{
-	MlcRedisOptions *copy = &conn->options;
-	MemoryContext old = MemoryContextSwitchTo(conn->context);
-
-	copy->sentinel = pstrdup(options->sentinel);
-	copy->sentinels = palloc(options->nsentinels * sizeof(MlcSeed));
-	for (int i = 0; i < options->nsentinels; i++)
-	{
-		copy->sentinels[i].host = pstrdup(options->sentinels[i].host);
-		copy->sentinels[i].port = options->sentinels[i].port;
-	}
-	if (options->sentinel_username)
-		copy->sentinel_username = pstrdup(options->sentinel_username);
-	if (options->sentinel_password)
-		copy->sentinel_password = pstrdup(options->sentinel_password);
-	MemoryContextSwitchTo(old);
-	conn->epoch_now = mlc_sentinel_epoch(copy);
-}
-
-/* See redis/endpoint.c. */
-static void
-follow_address(MlcConn *conn)
-{
-	const char *place = conn->options.path ? conn->options.path : conn->options.host;
-
-	conn->address = hash_bytes_extended((const unsigned char *) place, strlen(place), conn->options.port) | 1;
-	conn->epoch_now = &mlc_shared->endpoint_epochs[conn->address / 2 % MLC_ENDPOINT_EPOCHS];
-}
-
-MlcConn *
-mlc_conn_create(MemoryContext context, const MlcRedisOptions *options)
-{
-	MlcConn    *conn = MemoryContextAllocZero(context, sizeof(MlcConn));
-	MlcRedisOptions *copy = &conn->options;
-
-	Assert((options->host == NULL) != (options->path == NULL));
-	conn->context = context;
-	*copy = *options;
-	copy->nseeds = 0;
-	copy->seeds = NULL;
-	if (options->sentinel != NULL)
-		copy_sentinels(conn, options);
-	else if (mlc_shared != NULL)
-		follow_address(conn);
-	if (options->host != NULL)
-		copy->host = MemoryContextStrdup(context, options->host);
-	if (options->path != NULL)
-		copy->path = MemoryContextStrdup(context, options->path);
-	if (options->username != NULL)
-		copy->username = MemoryContextStrdup(context, options->username);
-	if (options->password != NULL)
-		copy->password = MemoryContextStrdup(context, options->password);
-	if (options->ca_file != NULL)
-		copy->ca_file = MemoryContextStrdup(context, options->ca_file);
-	if (options->cert_file != NULL)
-		copy->cert_file = MemoryContextStrdup(context, options->cert_file);
-	if (options->key_file != NULL)
-		copy->key_file = MemoryContextStrdup(context, options->key_file);
-	if (options->server_name != NULL)
-		copy->server_name = MemoryContextStrdup(context, options->server_name);
-	set_where(conn);
-	mlc_reply_scan_begin(&conn->scan);
-	conn->on_reset.func = close_on_reset;
-	conn->on_reset.arg = conn;
-	MemoryContextRegisterResetCallback(context, &conn->on_reset);
-	return conn;
-}
-
-void
-mlc_conn_set_role(MlcConn *conn, const char *role)
-{
-	conn->role = role;
-}
 
 /* Begins to open what is not being opened yet. */
 static bool
@@ -650,55 +36,12 @@ begin_opening(MlcConn *conn)
 	conn->sqlstate = 0;
 	if (conn->options.sentinel != NULL)
 	{
-		conn->search = mlc_sentinel_begin(&conn->options);
-		return begin_phase(conn, MLC_PHASE_SEARCH, 0);
+		mlc_sentinel_begin(conn);
+		return true;
 	}
 	if (conn->epoch_now != NULL)
 		conn->epoch = pg_atomic_read_u64(conn->epoch_now);
-	return begin_reaching(conn);
-}
-
-/* Waits a step for what it awaits, but not past ms into the phase. */
-static void
-wait_opening(MlcConn *conn, int ms)
-{
-	MlcConn    *waiter = conn->search ? mlc_sentinel_conn(conn->search) : conn;
-	int			step = mlc_clock_ms_since(conn->since) + WAIT_STEP;
-
-	(void) mlc_wire_wait(waiter, conn->awaits, conn->since, Min(step, ms));
-}
-
-bool
-mlc_conn_open(MlcConn *conn)
-{
-	MemoryContext scratch;
-	MemoryContext old;
-	volatile bool ok = false;
-
-	if (mlc_conn_is_open(conn))
-		return true;
-	scratch = AllocSetContextCreate(CurrentMemoryContext, "mlcache login",
-									ALLOCSET_SMALL_SIZES);
-	old = MemoryContextSwitchTo(scratch);
-	PG_TRY();
-	{
-		ok = begin_opening(conn) && go_on_opening(conn);
-		while (ok && conn->phase != MLC_PHASE_OPEN)
-		{
-			wait_opening(conn, conn->search ? INT_MAX : phase_timeout(conn));
-			ok = go_on_opening(conn);
-		}
-	}
-	PG_FINALLY();
-	{
-		/* half logged in is not open */
-		if (!ok || conn->phase != MLC_PHASE_OPEN)
-			mlc_conn_close(conn);
-		MemoryContextSwitchTo(old);
-		MemoryContextDelete(scratch);
-	}
-	PG_END_TRY();
-	return ok;
+	return mlc_connect_begin(conn);
 }
 
 MlcConnOpening
@@ -713,7 +56,11 @@ mlc_conn_open_nowait(MlcConn *conn)
 	scratch = AllocSetContextCreate(CurrentMemoryContext, "mlcache login",
 									ALLOCSET_SMALL_SIZES);
 	old = MemoryContextSwitchTo(scratch);
-	ok = begin_opening(conn) && go_on_opening(conn);
+	ok = begin_opening(conn);
+	if (ok && conn->search != NULL)
+		ok = mlc_sentinel_go_on(conn);
+	if (ok && conn->search == NULL)
+		ok = mlc_connect_go_on(conn);
 	MemoryContextSwitchTo(old);
 	MemoryContextDelete(scratch);
 	if (!ok)
@@ -722,6 +69,36 @@ mlc_conn_open_nowait(MlcConn *conn)
 		return MLC_CONN_FAILED;
 	}
 	return conn->phase == MLC_PHASE_OPEN ? MLC_CONN_OPENED : MLC_CONN_OPENING;
+}
+
+/* Waits a step for what it awaits, but not past ms into the phase. */
+static void
+wait_opening(MlcConn *conn, int ms)
+{
+	MlcConn    *waiter = conn->search ? conn->search->conn : conn;
+	int			step = mlc_clock_ms_since(conn->since) + WAIT_STEP;
+
+	(void) mlc_wire_wait(waiter, conn->awaits, conn->since, Min(step, ms));
+}
+
+bool
+mlc_conn_open(MlcConn *conn)
+{
+	if (mlc_conn_is_open(conn))
+		return true;
+	PG_TRY();
+	{
+		while (mlc_conn_open_nowait(conn) == MLC_CONN_OPENING)
+			wait_opening(conn, conn->search ? INT_MAX : mlc_connect_timeout(conn));
+	}
+	PG_CATCH();
+	{
+		/* half logged in is not open */
+		mlc_conn_close(conn);
+		PG_RE_THROW();
+	}
+	PG_END_TRY();
+	return conn->phase == MLC_PHASE_OPEN;
 }
 
 MlcConnOpening
@@ -739,40 +116,4 @@ uint32
 mlc_conn_awaits(MlcConn *conn)
 {
 	return conn->awaits;
-}
-
-bool
-mlc_conn_is_open(MlcConn *conn)
-{
-	return conn->phase == MLC_PHASE_OPEN && !conn->dead;
-}
-
-bool
-mlc_conn_is_current(MlcConn *conn)
-{
-	return conn->epoch_now == NULL || conn->stays ||
-		pg_atomic_read_u64(conn->epoch_now) == conn->epoch ||
-		MLC_FAULT_SKIP("conn-current");
-}
-
-const char *
-mlc_conn_host(MlcConn *conn)
-{
-	return conn->options.host;
-}
-
-int
-mlc_conn_port(MlcConn *conn)
-{
-	return conn->options.port;
-}
-
-pgsocket
-mlc_conn_socket(MlcConn *conn)
-{
-	if (conn->search)
-		return mlc_conn_socket(mlc_sentinel_conn(conn->search));
-	if (conn->phase == MLC_PHASE_RESOLVE)
-		return conn->resolver;
-	return conn->redis != NULL ? conn->redis->fd : PGINVALID_SOCKET;
 }

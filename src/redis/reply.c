@@ -21,6 +21,8 @@
  */
 #include "postgres.h"
 
+#include <hiredis/hiredis.h>
+
 #include "base/compat.h"
 #include "base/utf8.h"
 #include "utils/memutils.h"

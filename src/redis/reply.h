@@ -1,16 +1,50 @@
 /*-------------------------------------------------------------------------
  *
  * redis/reply.h
- *	  Between hiredis' reader and MlcReply: for redis/wire.h only.
+ *	  A reply of Redis, and how a connection gets one out of hiredis' reader.
  *
  *-------------------------------------------------------------------------
  */
 #ifndef MLC_REDIS_REPLY_H
 #define MLC_REDIS_REPLY_H
 
-#include <hiredis/hiredis.h>
+#include "postgres.h"
 
-#include "redis/conn.h"
+typedef enum MlcReplyType
+{
+	MLC_REPLY_STRING,
+	MLC_REPLY_STATUS,
+	MLC_REPLY_ERROR,
+	MLC_REPLY_INTEGER,
+	MLC_REPLY_NIL,
+	MLC_REPLY_ARRAY
+} MlcReplyType;
+
+typedef struct MlcReply
+{
+	MlcReplyType type;
+	int64		integer;
+	char	   *str;			/* string, status, error; NUL-terminated */
+	size_t		len;
+	size_t		nelements;
+	struct MlcReply **elements;
+} MlcReply;
+
+/* A string as a text, in the reply's own memory: valid as long as that is. */
+static inline text *
+mlc_reply_text(const MlcReply *reply)
+{
+	return (text *) (reply->str - VARHDRSZ);
+}
+
+/* Is it an error that begins with these words? */
+static inline bool
+mlc_reply_is_error(const MlcReply *reply, const char *words)
+{
+	return reply->type == MLC_REPLY_ERROR && strncmp(reply->str, words, strlen(words)) == 0;
+}
+
+struct redisReader;
 
 /* How far the next reply is known to be complete, and what it will take. */
 typedef struct MlcReplyScan
@@ -28,16 +62,16 @@ typedef enum MlcReplyState
 } MlcReplyState;
 
 /* From now on reader builds MlcReply trees, by mlc_reply_take() only. */
-extern void mlc_reply_install(redisReader *reader);
+extern void mlc_reply_install(struct redisReader *reader);
 
 extern void mlc_reply_scan_begin(MlcReplyScan *scan);
 extern MlcReplyState mlc_reply_scan(MlcReplyScan *scan,
-									const redisReader *reader);
+									const struct redisReader *reader);
 
 /*
  * Takes the complete reply out of reader: a tree in one piece of memory, in the
  * current context.  NULL: reader->err says why, or there is no memory.
  */
-extern MlcReply *mlc_reply_take(const MlcReplyScan *scan, redisReader *reader);
+extern MlcReply *mlc_reply_take(const MlcReplyScan *scan, struct redisReader *reader);
 
 #endif							/* MLC_REDIS_REPLY_H */

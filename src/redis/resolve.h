@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * redis/resolve.h
- *	  Finds the address of a host name without blocking.  For redis/open.
+ *	  Finds the address of a host name without blocking.  For redis/connect.
  *
  *-------------------------------------------------------------------------
  */

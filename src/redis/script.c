@@ -32,12 +32,6 @@ own_version(void)
 	return atoi(mark + strlen(MLC_SCRIPT_VERSION_MARK));
 }
 
-static bool
-starts_with(const MlcReply *reply, const char *prefix)
-{
-	return strncmp(reply->str, prefix, strlen(prefix)) == 0;
-}
-
 /*
  * What the server runs: its version, 0 for nothing.  False with *error when
  * it cannot tell.
@@ -60,12 +54,12 @@ loaded_version(MlcConn *conn, int64 *version, char **error)
 	}
 	if (reply->type != MLC_REPLY_ERROR)
 		*error = pstrdup("the function library's version is not a number");
-	else if (starts_with(reply, "ERR Function not found"))
+	else if (mlc_reply_is_error(reply, "ERR Function not found"))
 	{
 		*version = 0;
 		return true;
 	}
-	else if (starts_with(reply, "ERR unknown command"))
+	else if (mlc_reply_is_error(reply, "ERR unknown command"))
 		*error = pstrdup("the server has no functions: it must be Redis 7.0 or later");
 	else
 		*error = psprintf("could not ask for the function library's version: %s",
@@ -90,7 +84,7 @@ load(MlcConn *conn, bool replace, char **error)
 		return false;
 	}
 	if (reply->type == MLC_REPLY_ERROR &&
-		(replace || !starts_with(reply, "ERR Library 'mlcache' already exists")))
+		(replace || !mlc_reply_is_error(reply, "ERR Library 'mlcache' already exists")))
 	{
 		*error = psprintf("could not load the function library: %s",
 						  reply->str);

@@ -4,7 +4,7 @@
  *	  Redis Sentinel: which server is the master just now.
  *
  * A sentinel is asked whenever a connection is made, and the server it names
- * must say of itself that it is a master (redis/open.c) before it is used.
+ * must say of itself that it is a master (redis/connect.c) before it is used.
  *
  * During a failover SENTINEL MASTER tells the new epoch with the old address, so
  * the address is asked for by itself.  It is asked for second, and thus is never
@@ -17,73 +17,18 @@
  * no process uses a connection of an older one any more.  A sentinel that has
  * not heard of it yet is not believed.
  *
- * Locks: none; the slots in shared memory are claimed by compare-and-set and
- * never freed.
+ * Locks: none.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
-#include "common/hashfn.h"
+#include "base/clock.h"
+#include "redis/connect.h"
 #include "redis/sentinel.h"
-#include "shm/segment.h"
-#include "storage/latch.h"
+#include "redis/wire.h"
 #include "utils/memutils.h"
 #include "utils/timestamp.h"
-
-struct MlcSearch
-{
-	MemoryContext context;
-	MlcRedisOptions *options;
-	int			number;			/* of the sentinel that is being asked */
-	MlcConn    *conn;			/* to it; NULL: all have been asked */
-	bool		asked;			/* the answer is awaited, */
-	TimestampTz asked_at;		/* since then */
-	MlcMaster	first;			/* what the first of its two answers said */
-	MlcMaster	best;			/* that anybody behind has named; host NULL:
-								 * none */
-	char		error[256];		/* of the last one that did not know */
-};
-
-/* A name for the slot in shared memory: all that tells one master from others. */
-static uint64
-name_of(const MlcRedisOptions *options)
-{
-	uint64		sum = 0;
-	uint64		hash;
-
-	/* in any order: find() moves them about */
-	for (int i = 0; i < options->nsentinels; i++)
-	{
-		MlcSeed    *seed = &options->sentinels[i];
-
-		sum += hash_bytes_extended((unsigned char *) seed->host,
-								   strlen(seed->host), seed->port);
-	}
-	hash = hash_bytes_extended((unsigned char *) options->sentinel,
-							   strlen(options->sentinel), sum);
-	return hash != 0 ? hash : 1;
-}
-
-pg_atomic_uint64 *
-mlc_sentinel_epoch(const MlcRedisOptions *options)
-{
-	uint64		name;
-
-	if (mlc_shared == NULL)
-		return NULL;
-	name = name_of(options);
-	for (int i = 0; i < MLC_MAX_SENTINELS; i++)
-	{
-		MlcSentinelEpoch *slot = &mlc_shared->sentinels[i];
-		uint64		expected = 0;
-
-		if (pg_atomic_compare_exchange_u64(&slot->name, &expected, name) ||
-			expected == name)
-			return &slot->epoch;
-	}
-	return NULL;
-}
 
 /* Raises the epoch; false: somebody has heard of a newer one. */
 static bool
@@ -108,8 +53,8 @@ field(const MlcReply *reply, const char *name)
 	return NULL;
 }
 
-/* Begins with the next sentinel.  False: there is none left. */
-static bool
+/* Begins with the next sentinel, if one is left. */
+static void
 try_next(MlcSearch *search)
 {
 	MlcRedisOptions own = *search->options;
@@ -119,7 +64,7 @@ try_next(MlcSearch *search)
 	search->conn = NULL;
 	search->asked = false;
 	if (++search->number >= own.nsentinels)
-		return false;
+		return;
 	own.sentinel = NULL;
 	own.host = own.sentinels[search->number].host;
 	own.port = own.sentinels[search->number].port;
@@ -127,11 +72,10 @@ try_next(MlcSearch *search)
 	own.username = own.sentinel_username;
 	own.password = own.sentinel_password;
 	search->conn = mlc_conn_create(search->context, &own);
-	return true;
 }
 
-MlcSearch *
-mlc_sentinel_begin(MlcRedisOptions *options)
+void
+mlc_sentinel_begin(MlcConn *conn)
 {
 	MemoryContext context = AllocSetContextCreate(TopMemoryContext,
 												  "mlcache sentinel",
@@ -139,40 +83,18 @@ mlc_sentinel_begin(MlcRedisOptions *options)
 	MlcSearch  *search = MemoryContextAllocZero(context, sizeof(MlcSearch));
 
 	search->context = context;
-	search->options = options;
+	search->options = &conn->options;
 	search->number = -1;
 	snprintf(search->error, sizeof(search->error), "there are none");
-	(void) try_next(search);
-	return search;
-}
-
-void
-mlc_sentinel_end(MlcSearch *search)
-{
-	MemoryContextDelete(search->context);
-}
-
-MlcConn *
-mlc_sentinel_conn(MlcSearch *search)
-{
-	return search->conn;
-}
-
-uint32
-mlc_sentinel_awaits(MlcSearch *search)
-{
-	return search->asked ? WL_SOCKET_READABLE : mlc_conn_awaits(search->conn);
-}
-
-const char *
-mlc_sentinel_error(MlcSearch *search)
-{
-	return search->error;
+	try_next(search);
+	conn->search = search;
+	conn->phase = MLC_PHASE_SEARCH;
+	conn->since = mlc_clock_us();
 }
 
 /* The answer to SENTINEL MASTER.  False, with the reason in error: it is none. */
 static bool
-understand(MlcSearch *search, const MlcReply *reply, MlcMaster *heard)
+understand(MlcSearch *search, const MlcReply *reply, MlcSentinelAnswer *heard)
 {
 	const MlcSeed *seed = &search->options->sentinels[search->number];
 
@@ -197,7 +119,7 @@ understand(MlcSearch *search, const MlcReply *reply, MlcMaster *heard)
 
 /* Takes the second answer.  If the sentinel's ACL refuses it, the first stands. */
 static void
-correct_address(MlcSearch *search, const MlcReply *reply, MlcMaster *heard)
+correct_address(MlcSearch *search, const MlcReply *reply, MlcSentinelAnswer *heard)
 {
 	if (reply->type != MLC_REPLY_ARRAY || reply->nelements != 2 ||
 		reply->elements[0]->str == NULL || reply->elements[1]->str == NULL)
@@ -218,31 +140,24 @@ move_to_front(MlcSearch *search)
 
 /* Asks one sentinel.  FAILED: error says why. */
 static MlcConnOpening
-ask(MlcSearch *search, MlcMaster *heard)
+ask(MlcSearch *search, MlcSentinelAnswer *heard)
 {
 	MlcConn    *conn = search->conn;
+	bool		good = (conn->phase != MLC_PHASE_CLOSED || mlc_connect_begin(conn)) && mlc_connect_go_on(conn);
 
-	if (!search->asked)
+	if (good && !search->asked)
 	{
 		const char *argv[3] = {"SENTINEL", "MASTER", search->options->sentinel};
-		MlcConnOpening opening = mlc_conn_open_nowait(conn);
 
-		if (opening == MLC_CONN_OPENED)
-		{
-			mlc_conn_append(conn, lengthof(argv), argv, NULL);
-			argv[1] = "GET-MASTER-ADDR-BY-NAME";
-			mlc_conn_append(conn, lengthof(argv), argv, NULL);
-			search->asked = true;
-			search->asked_at = GetCurrentTimestamp();
-		}
-		else
-		{
-			if (opening == MLC_CONN_FAILED)
-				strlcpy(search->error, mlc_conn_error(conn), sizeof(search->error));
-			return opening;
-		}
+		if (conn->phase != MLC_PHASE_OPEN)
+			return MLC_CONN_OPENING;
+		mlc_conn_append(conn, lengthof(argv), argv, NULL);
+		argv[1] = "GET-MASTER-ADDR-BY-NAME";
+		mlc_conn_append(conn, lengthof(argv), argv, NULL);
+		search->asked = true;
+		search->asked_at = GetCurrentTimestamp();
 	}
-	if (!mlc_conn_push(conn))
+	if (!good || !mlc_conn_push(conn))
 	{
 		strlcpy(search->error, mlc_conn_error(conn), sizeof(search->error));
 		return MLC_CONN_FAILED;
@@ -268,25 +183,39 @@ ask(MlcSearch *search, MlcMaster *heard)
 	return MLC_CONN_FAILED;
 }
 
-MlcConnOpening
-mlc_sentinel_go_on(MlcSearch *search, MlcMaster *master)
+/* Ends the search, and begins to connect to the master. */
+static bool
+follow(MlcConn *conn, const MlcSentinelAnswer *master)
 {
-	pg_atomic_uint64 *epoch = mlc_sentinel_epoch(search->options);
+	conn->epoch = master->epoch;
+	conn->options.port = master->port;
+	pfree(conn->options.host);
+	conn->options.host = MemoryContextStrdup(conn->context, master->host);
+	mlc_wire_set_where(conn);
+	MemoryContextDelete(conn->search->context);
+	conn->search = NULL;
+	return mlc_connect_begin(conn);
+}
+
+bool
+mlc_sentinel_go_on(MlcConn *conn)
+{
+	MlcSearch  *search = conn->search;
 
 	while (search->conn)
 	{
-		MlcMaster	heard;
+		MlcSentinelAnswer heard;
 
 		switch (ask(search, &heard))
 		{
 			case MLC_CONN_OPENING:
-				return MLC_CONN_OPENING;
+				conn->awaits = search->asked ? WL_SOCKET_READABLE : search->conn->awaits;
+				return true;
 			case MLC_CONN_OPENED:
-				if (raise_epoch(epoch, heard.epoch))
+				if (raise_epoch(conn->epoch_now, heard.epoch))
 				{
 					move_to_front(search);
-					*master = heard;
-					return MLC_CONN_OPENED;
+					return follow(conn, &heard);
 				}
 				if (search->best.host == NULL || heard.epoch > search->best.epoch)
 					search->best = heard;
@@ -294,10 +223,14 @@ mlc_sentinel_go_on(MlcSearch *search, MlcMaster *master)
 			case MLC_CONN_FAILED:
 				break;
 		}
-		(void) try_next(search);
+		try_next(search);
 	}
 	if (search->best.host == NULL)
-		return MLC_CONN_FAILED;
+	{
+		mlc_wire_set_error(conn, ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION,
+						   "no sentinel tells where \"%s\" is: %s", conn->options.sentinel, search->error);
+		return false;
+	}
 
 	/*
 	 * All that answer are behind.  Either nobody who knows better can be
@@ -305,7 +238,6 @@ mlc_sentinel_go_on(MlcSearch *search, MlcMaster *master)
 	 * then MONITOR), which sets their epoch back; the first is over when
 	 * somebody answers again.
 	 */
-	pg_atomic_write_u64(epoch, search->best.epoch);
-	*master = search->best;
-	return MLC_CONN_OPENED;
+	pg_atomic_write_u64(conn->epoch_now, search->best.epoch);
+	return follow(conn, &search->best);
 }

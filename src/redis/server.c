@@ -122,9 +122,9 @@ parse_place(const char *url, List *others, MlcRedisOptions *options)
 
 	if (mlc_server_option(others, "sentinel"))
 		return cluster ? "A cluster has no sentinels: drop one of the two options." :
-			mlc_conn_parse_sentinels(url, options);
-	return cluster ? mlc_conn_parse_seeds(url, options) :
-		mlc_conn_parse_url(url, options);
+			mlc_url_parse_sentinels(url, options);
+	return cluster ? mlc_url_parse_seeds(url, options) :
+		mlc_url_parse(url, options);
 }
 
 static void

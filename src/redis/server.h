@@ -13,7 +13,7 @@
 
 #include "foreign/foreign.h"
 #include "nodes/pg_list.h"
-#include "redis/conn.h"
+#include "redis/open.h"
 #include "rule/rule.h"
 
 typedef struct MlcServer

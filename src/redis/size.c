@@ -18,6 +18,7 @@
 #include "base/guc.h"
 #include "base/utf8.h"
 #include "redis/command.h"
+#include "redis/open.h"
 #include "redis/size.h"
 #include "redis/wire.h"
 #include "utils/memutils.h"

@@ -14,30 +14,9 @@
 #include "postgres.h"
 
 #include "redis/conn.h"
-#include "shm/uncached.h"
 
 /* Every server takes so many bytes: Redis allows no limit below 1 MB. */
 #define MLC_SIZE_SAFE (512 * 1024)
-
-/* What a connection knows of its server.  It is kept across reconnections. */
-typedef struct MlcSizes
-{
-	/* what the server's configuration says */
-	TimestampTz asked_at;
-	const char *setting;		/* the tightest one; NULL: none is known */
-	size_t		configured;
-
-	/* the largest value that has not been answered yet */
-	size_t		sent;			/* 0: none above MLC_SIZE_SAFE */
-	char		key[MLC_UNCACHED_KEY];
-
-	/* what failures have shown */
-	size_t		suspect;		/* a size that has failed once; 0: none */
-	int			refusals;		/* 0: no limit has been learnt */
-	size_t		learnt;
-	TimestampTz learnt_at;
-	char		reason[400];
-} MlcSizes;
 
 /*
  * May this value be sent?  If not, health() is told why.  For a value above

@@ -29,12 +29,6 @@
 
 #include "storage/latch.h"
 
-bool
-mlc_tls_built_in(void)
-{
-	return true;
-}
-
 void
 mlc_tls_forget(void)
 {
@@ -198,12 +192,6 @@ mlc_tls_handshake(MlcTls *tls, char *error, size_t size)
 }
 
 #else							/* !MLC_USE_HIREDIS_SSL */
-
-bool
-mlc_tls_built_in(void)
-{
-	return false;
-}
 
 void
 mlc_tls_forget(void)

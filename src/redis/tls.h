@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * redis/tls.h
- *	  TLS on a connection to Redis.  For redis/wire and redis/open only.
+ *	  TLS on a connection to Redis.  For redis/wire and redis/connect only.
  *
  * Nothing here waits, throws or allocates with palloc.
  *
@@ -14,12 +14,9 @@
 
 #include <hiredis/hiredis.h>
 
-#include "redis/conn.h"
+#include "redis/url.h"
 
 typedef struct MlcTls MlcTls;
-
-/* False: built without a hiredis that can do it. */
-extern bool mlc_tls_built_in(void);
 
 /*
  * Begins TLS on a connected socket.  It belongs to redis and goes with it.

@@ -16,8 +16,7 @@
 #include <limits.h>
 #include <sys/un.h>
 
-#include "redis/conn.h"
-#include "redis/tls.h"
+#include "redis/url.h"
 
 #define MLC_CONN_DEFAULT_PORT 6379
 #define MLC_CONN_SENTINEL_PORT 26379
@@ -157,15 +156,17 @@ parse_url(const char *url, int default_port, MlcRedisOptions *options)
 	if (strncmp(url, "rediss://", 9) == 0)
 	{
 		options->tls = true;
-		if (!mlc_tls_built_in())
-			return "mlcache was built without TLS support, which takes hiredis 1.0 or later with hiredis_ssl.";
+#ifdef MLC_USE_HIREDIS_SSL
 		return parse_tcp(url + 9, options);
+#else
+		return "mlcache was built without TLS support, which takes hiredis 1.0 or later with hiredis_ssl.";
+#endif
 	}
 	return "The URL must begin with redis://, rediss:// or unix://.";
 }
 
 const char *
-mlc_conn_parse_url(const char *url, MlcRedisOptions *options)
+mlc_url_parse(const char *url, MlcRedisOptions *options)
 {
 	return parse_url(url, MLC_CONN_DEFAULT_PORT, options);
 }
@@ -211,7 +212,7 @@ parse_list(const char *url, int default_port, MlcRedisOptions *options,
 }
 
 const char *
-mlc_conn_parse_seeds(const char *url, MlcRedisOptions *options)
+mlc_url_parse_seeds(const char *url, MlcRedisOptions *options)
 {
 	MlcSeed    *seeds;
 	int			n;
@@ -227,7 +228,7 @@ mlc_conn_parse_seeds(const char *url, MlcRedisOptions *options)
 }
 
 const char *
-mlc_conn_parse_sentinels(const char *url, MlcRedisOptions *options)
+mlc_url_parse_sentinels(const char *url, MlcRedisOptions *options)
 {
 	MlcSeed    *sentinels;
 	int			n;

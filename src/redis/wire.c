@@ -50,7 +50,7 @@
 #define LOOK_DOUBT 4
 
 void
-mlc_wire_set_error(MlcConn *conn, int sqlstate, const char *fmt,...)
+mlc_wire_set_error(struct MlcConn *conn, int sqlstate, const char *fmt,...)
 {
 	va_list		args;
 
@@ -67,7 +67,7 @@ mlc_wire_set_error(MlcConn *conn, int sqlstate, const char *fmt,...)
  * line if the input ends with it.  Other lines might be part of a value.
  */
 static void
-take_last_words(MlcConn *conn, char *words, size_t size)
+take_last_words(struct MlcConn *conn, char *words, size_t size)
 {
 	redisReader *reader = conn->redis->reader;
 	size_t		before;
@@ -95,8 +95,8 @@ take_last_words(MlcConn *conn, char *words, size_t size)
  * The socket is of no more use, but complete replies may stand in the input
  * buffer ("max number of clients reached" comes with a hangup).
  */
-void
-mlc_wire_set_dead(MlcConn *conn, const char *what)
+static void
+set_dead(struct MlcConn *conn, const char *what)
 {
 	const char *reason = conn->tls ? mlc_tls_error() : NULL;
 	bool		malformed = conn->redis->err == REDIS_ERR_PROTOCOL;
@@ -115,9 +115,40 @@ mlc_wire_set_dead(MlcConn *conn, const char *what)
 	conn->dead = true;
 }
 
+void
+mlc_wire_set_where(struct MlcConn *conn)
+{
+	const MlcRedisOptions *options = &conn->options;
+
+	if (options->path != NULL)
+		snprintf(conn->where, sizeof(conn->where), "%s", options->path);
+	else
+		snprintf(conn->where, sizeof(conn->where),
+				 strchr(options->host, ':') ? "[%s]:%d" : "%s:%d",
+				 options->host, options->port);
+}
+
+pgsocket
+mlc_wire_socket(struct MlcConn *conn)
+{
+	if (conn->search)
+		return mlc_wire_socket(conn->search->conn);
+	if (conn->phase == MLC_PHASE_RESOLVE)
+		return conn->resolver;
+	return conn->redis != NULL ? conn->redis->fd : PGINVALID_SOCKET;
+}
+
+void
+mlc_wire_forget_waits(struct MlcConn *conn)
+{
+	if (conn->waits != NULL)
+		FreeWaitEventSet(conn->waits);
+	conn->waits = NULL;
+}
+
 /* Makes the wait event set say what we wait for.  May throw. */
 static void
-prepare_waits(MlcConn *conn, uint32 events)
+prepare_waits(struct MlcConn *conn, uint32 events)
 {
 	if (conn->waits == NULL)
 	{
@@ -129,7 +160,7 @@ prepare_waits(MlcConn *conn, uint32 events)
 			AddWaitEventToSet(conn->waits, WL_EXIT_ON_PM_DEATH,
 							  PGINVALID_SOCKET, NULL, NULL);
 		conn->waits_socket = AddWaitEventToSet(conn->waits, events,
-											   mlc_conn_socket(conn), NULL, NULL);
+											   mlc_wire_socket(conn), NULL, NULL);
 		conn->waits_events = events;
 	}
 	if (conn->waits_latch != MyLatch)
@@ -146,7 +177,7 @@ prepare_waits(MlcConn *conn, uint32 events)
 
 /* Waits once, up to timeout ms: WL_LATCH_SET, socket events, or 0. */
 uint32
-mlc_wire_wait_once(MlcConn *conn, uint32 events, long timeout)
+mlc_wire_wait_once(struct MlcConn *conn, uint32 events, long timeout)
 {
 	WaitEvent	occurred[3];
 	uint32		result = 0;
@@ -166,7 +197,7 @@ mlc_wire_wait_once(MlcConn *conn, uint32 events, long timeout)
  * set for somebody else is set again, so that no wakeup is swallowed.
  */
 bool
-mlc_wire_wait(MlcConn *conn, uint32 events, int64 start, int timeout)
+mlc_wire_wait(struct MlcConn *conn, uint32 events, int64 start, int timeout)
 {
 	bool		woken = false;
 	bool		ready = false;
@@ -199,7 +230,7 @@ mlc_wire_wait(MlcConn *conn, uint32 events, int64 start, int timeout)
 
 /* Writes what the socket takes.  False: dead. */
 bool
-mlc_wire_write(MlcConn *conn)
+mlc_wire_write(struct MlcConn *conn)
 {
 	redisContext *redis = conn->redis;
 
@@ -224,7 +255,7 @@ mlc_wire_write(MlcConn *conn)
 			mlc_tls_forget();
 		if (rc != REDIS_OK || redisBufferWrite(redis, &done) != REDIS_OK)
 		{
-			mlc_wire_set_dead(conn, "could not send to");
+			set_dead(conn, "could not send to");
 			return false;
 		}
 		if (!done)
@@ -234,7 +265,7 @@ mlc_wire_write(MlcConn *conn)
 
 /* Reads what has arrived, within reason.  False: dead. */
 bool
-mlc_wire_read(MlcConn *conn)
+mlc_wire_read(struct MlcConn *conn)
 {
 	redisReader *reader = conn->redis->reader;
 
@@ -246,7 +277,7 @@ mlc_wire_read(MlcConn *conn)
 			mlc_tls_forget();
 		if (redisBufferRead(conn->redis) != REDIS_OK)
 		{
-			mlc_wire_set_dead(conn, "could not read from");
+			set_dead(conn, "could not read from");
 			return false;
 		}
 		if (reader->len < before + READ_SIZE)
@@ -266,7 +297,7 @@ preemptions(void)
 
 /* Looks for input for mlcache.redis_spin us, if that long.  False: none, or dead. */
 static bool
-look(MlcConn *conn)
+look(struct MlcConn *conn)
 {
 	size_t		before = conn->redis->reader->len;
 	int64		start = mlc_clock_us();
@@ -289,7 +320,7 @@ look(MlcConn *conn)
  * look in LOOK_RETRY replies is what it costs.
  */
 void
-mlc_wire_look(MlcConn *conn)
+mlc_wire_look(struct MlcConn *conn)
 {
 	long		preempted;
 

@@ -1,10 +1,11 @@
 /*-------------------------------------------------------------------------
  *
  * redis/wire.h
- *	  The inside of a connection: shared by wire.c, open.c and conn.c only.
+ *	  The inside of a connection, for this room only.
  *
- * wire.c waits and moves bytes; open.c makes connections, opens and closes
- * them; conn.c lays out commands and takes replies.
+ * From the bottom: wire.c waits and moves bytes; conn.c lays out commands and takes
+ * replies; connect.c reaches one address; sentinel.c finds that address; open.c
+ * drives those two.
  *
  *-------------------------------------------------------------------------
  */
@@ -13,10 +14,13 @@
 
 #include "postgres.h"
 
+#include <hiredis/hiredis.h>
+
+#include "datatype/timestamp.h"
 #include "port/atomics.h"
-#include "redis/conn.h"
 #include "redis/reply.h"
-#include "redis/size.h"
+#include "redis/url.h"
+#include "shm/uncached.h"
 #include "storage/latch.h"
 
 /* How far opening has come. */
@@ -42,6 +46,48 @@ typedef enum MlcConnLogin
 	MLC_LOGIN_DONE
 } MlcConnLogin;
 
+typedef struct MlcSentinelAnswer
+{
+	char	   *host;
+	int			port;
+	uint64		epoch;			/* Sentinel's, of the failover that made it so */
+} MlcSentinelAnswer;
+
+/* A search for the master; see redis/sentinel.c. */
+typedef struct MlcSearch
+{
+	MemoryContext context;
+	MlcRedisOptions *options;
+	int			number;			/* of the sentinel that is being asked */
+	struct MlcConn *conn;		/* to it; NULL: all have been asked */
+	bool		asked;			/* the answer is awaited, */
+	TimestampTz asked_at;		/* since then */
+	MlcSentinelAnswer first;	/* what the first of its two answers said */
+	MlcSentinelAnswer best;		/* that anybody behind has named; host NULL:
+								 * none */
+	char		error[256];		/* of the last one that did not know */
+} MlcSearch;
+
+/* What a connection knows of its server, for redis/size.c.  It is kept across reconnections. */
+typedef struct MlcSizes
+{
+	/* what the server's configuration says */
+	TimestampTz asked_at;
+	const char *setting;		/* the tightest one; NULL: none is known */
+	size_t		configured;
+
+	/* the largest value that has not been answered yet */
+	size_t		sent;			/* 0: none above MLC_SIZE_SAFE */
+	char		key[MLC_UNCACHED_KEY];
+
+	/* what failures have shown */
+	size_t		suspect;		/* a size that has failed once; 0: none */
+	int			refusals;		/* 0: no limit has been learnt */
+	size_t		learnt;
+	TimestampTz learnt_at;
+	char		reason[400];
+} MlcSizes;
+
 struct MlcConn
 {
 	MemoryContext context;
@@ -66,7 +112,7 @@ struct MlcConn
 	Latch	   *waits_latch;
 	int			trust;			/* that mlc_wire_look() pays; 0: it does not */
 	unsigned int slept;			/* replies that it was not asked for since */
-	struct MlcSearch *search;	/* for the master; NULL but in its phase */
+	MlcSearch  *search;			/* for the master; NULL but in its phase */
 	pgsocket	resolver;		/* in MLC_PHASE_RESOLVE: see redis/resolve.h */
 	pg_atomic_uint64 *epoch_now;	/* Sentinel's or the address's; or NULL */
 	uint64		epoch;			/* of the master that this one was made to */
@@ -81,32 +127,34 @@ struct MlcConn
 };
 
 /* Keeps the first error of a connection; later ones follow from it. */
-extern void mlc_wire_set_error(MlcConn *conn, int sqlstate, const char *fmt,...) pg_attribute_printf(3, 4);
+extern void mlc_wire_set_error(struct MlcConn *conn, int sqlstate, const char *fmt,...) pg_attribute_printf(3, 4);
 
-/*
- * The socket is of no more use; what is for "could not send to", say.  Complete
- * replies may stand in the input buffer ("max number of clients reached" comes
- * with a hangup).
- */
-extern void mlc_wire_set_dead(MlcConn *conn, const char *what);
+/* Names the server in messages after what the options now say. */
+extern void mlc_wire_set_where(struct MlcConn *conn);
+
+/* What there is to wait on; PGINVALID_SOCKET when closed. */
+extern pgsocket mlc_wire_socket(struct MlcConn *conn);
+
+/* The wait event set is made for one socket, and must go with it. */
+extern void mlc_wire_forget_waits(struct MlcConn *conn);
 
 /* Waits once, up to timeout ms: WL_LATCH_SET, socket events, or 0. */
-extern uint32 mlc_wire_wait_once(MlcConn *conn, uint32 events, long timeout);
+extern uint32 mlc_wire_wait_once(struct MlcConn *conn, uint32 events, long timeout);
 
 /*
  * Waits until the socket is ready for one of events, or timeout ms have
  * passed since start: false.  May throw on an interrupt.
  */
-extern bool mlc_wire_wait(MlcConn *conn, uint32 events, int64 start,
+extern bool mlc_wire_wait(struct MlcConn *conn, uint32 events, int64 start,
 						  int timeout);
 
 /* Writes what the socket takes.  False: dead. */
-extern bool mlc_wire_write(MlcConn *conn);
+extern bool mlc_wire_write(struct MlcConn *conn);
 
 /* Reads what has arrived, within reason.  False: dead. */
-extern bool mlc_wire_read(MlcConn *conn);
+extern bool mlc_wire_read(struct MlcConn *conn);
 
 /* Looks for input for as long as going to sleep and waking up would take. */
-extern void mlc_wire_look(MlcConn *conn);
+extern void mlc_wire_look(struct MlcConn *conn);
 
 #endif							/* MLC_REDIS_WIRE_H */

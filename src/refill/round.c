@@ -24,6 +24,7 @@
 #include "read/rewrite.h"
 #include "redis/calls.h"
 #include "redis/size.h"
+#include "shm/uncached.h"
 #include "refill/round.h"
 #include "session/standing.h"
 #include "utils/inval.h"

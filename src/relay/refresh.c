@@ -38,6 +38,7 @@
 #include "read/rewrite.h"
 #include "redis/calls.h"
 #include "redis/size.h"
+#include "shm/uncached.h"
 #include "relay/refresh.h"
 #include "utils/hsearch.h"
 #include "utils/memutils.h"
