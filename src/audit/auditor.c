@@ -50,7 +50,6 @@
 								 * what is not ours */
 #define LOGGED_MAX 10			/* findings a tick */
 #define PROBE_TIMEOUT 10000		/* ms */
-#define CURSOR_LEN 24
 #define LOCK_TIMEOUT_MS "100"
 
 static MlcWorkerKind kind = {
@@ -65,7 +64,7 @@ static MlcWorkerKind kind = {
 typedef struct Position
 {
 	MlcLink    *link;
-	char		cursor[CURSOR_LEN];
+	MlcCursor	cursor;
 } Position;
 
 static MlcRelayShared *relay;
@@ -109,7 +108,7 @@ position_of(MlcLink *link)
 			return &positions[i];
 	position = &positions[next++ % MLC_MAX_TARGETS];
 	position->link = link;
-	strcpy(position->cursor, "0");
+	memset(&position->cursor, 0, sizeof(position->cursor));
 	return position;
 }
 
@@ -242,12 +241,11 @@ compare_server(void *arg)
 		MlcRemotePage page;
 
 		/* an entry has two names, its guard's and its own */
-		mlc_remote_ask_page(&remote, position->cursor, "*",
+		mlc_remote_ask_page(&remote, &position->cursor, "*",
 							Max(10, Min(MLC_REMOTE_PAGE, 2 * (rate - audit.compared))));
-		mlc_remote_page(&remote, &page);
-		strlcpy(position->cursor, page.cursor, CURSOR_LEN);
+		mlc_remote_page(&remote, &position->cursor, &page);
 		compare_page(&audit, &remote, &page);
-		if (strcmp(position->cursor, "0") == 0 || !mlc_conn_is_open(remote.link->conn))
+		if (position->cursor.done || !mlc_conn_is_open(remote.link->conn))
 			break;
 	}
 }

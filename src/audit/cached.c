@@ -128,6 +128,7 @@ mlc_cached_walk(MlcWalk *walk)
 	MlcWalkPage *page = &pages[0];
 	MlcWalkPage *last = &pages[1];
 	MemoryContext old = CurrentMemoryContext;
+	MlcCursor	cursor = {0};
 	MlcRemotePage names;
 	bool		more;
 	int			asked = walk->page;
@@ -141,17 +142,17 @@ mlc_cached_walk(MlcWalk *walk)
 												 "mlcache audit page",
 												 ALLOCSET_DEFAULT_SIZES);
 	MemoryContextSwitchTo(page->context);
-	mlc_remote_ask_page(walk->remote, "0", walk->pattern, asked);
-	mlc_remote_page(walk->remote, &names);
+	mlc_remote_ask_page(walk->remote, &cursor, walk->pattern, asked);
+	mlc_remote_page(walk->remote, &cursor, &names);
 	do
 	{
 		int64		nguards;
 		MlcWalkPage *swap;
 
 		CHECK_FOR_INTERRUPTS();
-		more = strcmp(names.cursor, "0") != 0;
+		more = !cursor.done;
 		if (more)
-			mlc_remote_ask_page(walk->remote, names.cursor, walk->pattern,
+			mlc_remote_ask_page(walk->remote, &cursor, walk->pattern,
 								walk->page);
 		mlc_remote_flush(walk->remote);
 
@@ -169,7 +170,7 @@ mlc_cached_walk(MlcWalk *walk)
 		if (more)
 		{
 			MemoryContextSwitchTo(last->context);
-			mlc_remote_page(walk->remote, &names);
+			mlc_remote_page(walk->remote, &cursor, &names);
 			MemoryContextSwitchTo(page->context);
 		}
 		mlc_remote_copies(walk->remote, page->guards, page->nguards);

@@ -93,9 +93,9 @@ static void
 append_page(MlcRemote *remote, MlcQuestion *question)
 {
 	if (remote->cursor_is_old)
-		question->cursor = "0";
+		memset(&question->cursor, 0, sizeof(question->cursor));
 	remote->cursor_is_old = false;
-	mlc_call_append(remote->link->conn, mlc_call_scan(question->cursor, question->pattern, question->n));
+	mlc_call_append(remote->link->conn, mlc_cursor_scan(&question->cursor, question->pattern, question->n));
 }
 
 /* MGET of entries and guards, or EXISTS of guards. */
@@ -290,12 +290,12 @@ mlc_remote_size(MlcRemote *remote)
 /* ---- scanning ---- */
 
 void
-mlc_remote_ask_page(MlcRemote *remote, const char *cursor,
+mlc_remote_ask_page(MlcRemote *remote, const MlcCursor *cursor,
 					const char *pattern, int count)
 {
 	MlcQuestion question = {
 		.kind = MLC_ASK_PAGE,
-		.cursor = cursor,
+		.cursor = *cursor,
 		.pattern = pattern,
 		.n = count
 	};
@@ -304,7 +304,7 @@ mlc_remote_ask_page(MlcRemote *remote, const char *cursor,
 }
 
 void
-mlc_remote_page(MlcRemote *remote, MlcRemotePage *page)
+mlc_remote_page(MlcRemote *remote, MlcCursor *cursor, MlcRemotePage *page)
 {
 	MlcReply   *reply;
 	MlcReply   *names;
@@ -312,14 +312,9 @@ mlc_remote_page(MlcRemote *remote, MlcRemotePage *page)
 	while ((reply = receive_array(remote, 2)) == NULL)
 		reconnect(remote);
 	answered(remote);
-	names = reply->elements[1];
-	if (reply->elements[0]->type != MLC_REPLY_STRING ||
-		names->type != MLC_REPLY_ARRAY)
+	if (!mlc_call_fits(reply, "[sS"))
 		unexpected(remote, reply);
-	for (size_t i = 0; i < names->nelements; i++)
-		if (names->elements[i]->type != MLC_REPLY_STRING)
-			unexpected(remote, names->elements[i]);
-	page->cursor = reply->elements[0]->str;
+	names = mlc_cursor_advance(cursor, reply);
 	page->n = names->nelements;
 	page->names = names->elements;
 }

@@ -12,7 +12,7 @@
 #include "postgres.h"
 
 #include "audit/copy.h"
-#include "redis/conn.h"
+#include "redis/cursor.h"
 #include "rule/rule.h"
 #include "session/link.h"
 
@@ -32,7 +32,7 @@ typedef struct MlcQuestion
 	MlcQuestionKind kind;
 	MlcCopy    *copies;
 	int			n;				/* of copies, or names to look at */
-	const char *cursor;			/* of a page */
+	MlcCursor	cursor;			/* of a page */
 	const char *pattern;
 } MlcQuestion;
 
@@ -53,10 +53,9 @@ typedef struct MlcRemote
 	MlcQuestion asked[MLC_REMOTE_ASKED];
 } MlcRemote;
 
-/* A step of a scan: names, and where to go on ("0": nowhere). */
+/* A step of a scan: its names. */
 typedef struct MlcRemotePage
 {
-	const char *cursor;
 	size_t		n;
 	MlcReply  **names;
 } MlcRemotePage;
@@ -85,9 +84,9 @@ extern int64 mlc_remote_size(MlcRemote *remote);
  * Asks; the answers are read in the order of the questions.  What is appended
  * is on its way after mlc_remote_flush().
  */
-extern void mlc_remote_ask_page(MlcRemote *remote, const char *cursor,
+extern void mlc_remote_ask_page(MlcRemote *remote, const MlcCursor *cursor,
 								const char *pattern, int count);
-extern void mlc_remote_page(MlcRemote *remote, MlcRemotePage *page);
+extern void mlc_remote_page(MlcRemote *remote, MlcCursor *cursor, MlcRemotePage *page);
 extern void mlc_remote_ask_copies(MlcRemote *remote, MlcCopy *copies, int n);
 extern void mlc_remote_copies(MlcRemote *remote, MlcCopy *copies, int n);
 extern void mlc_remote_ask_guards(MlcRemote *remote, MlcCopy *copies, int n);

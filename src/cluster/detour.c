@@ -25,7 +25,6 @@
 #include "deliver/frontier.h"
 #include "deliver/pipeline.h"
 #include "deliver/send.h"
-#include "miscadmin.h"
 #include "model/glob.h"
 #include "redis/index.h"
 #include "utils/memutils.h"
@@ -136,19 +135,20 @@ mlc_detour_call(MlcTarget *target, MlcCall *call)
 bool
 mlc_detour_untag(MlcTarget *target, const MlcBulk *bulk, const char *tag)
 {
-	MlcStepAnswer step = {.cursor = "0"};
+	MlcScan		scan = {0};
+	bool		good = true;
 
-	do
+	while (mlc_cursor_loop(&scan, good))
 	{
 		MlcCall    *call = mlc_call_untag_slots(target->server->ns, bulk->name, bulk->version,
-												MLC_BULK_UNTAG, 0, step.cursor, tag);
+												MLC_BULK_UNTAG, 0, &scan.cursor, tag);
+		MlcStepAnswer step;
 
-		CHECK_FOR_INTERRUPTS();
-		if (!mlc_call_read_step(mlc_detour_call(target, call), &step))
-			return false;
-		mlc_detour_add_keys(target, step.keys);
-	} while (strcmp(step.cursor, "0") != 0);
-	return true;
+		good = mlc_call_read_step(mlc_detour_call(target, call), &scan.cursor, &step);
+		if (good)
+			mlc_detour_add_keys(target, step.keys);
+	}
+	return good;
 }
 
 static bool

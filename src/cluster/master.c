@@ -59,7 +59,7 @@ list_stretch(MlcTarget *target, int *hash_slot, StringInfo tags)
 
 /* There is no ASKING here, since only a refusal tells us that an index is on its way. */
 static void
-queue_untag(MlcTarget *target, MasterBulk *walk, const char *cursor)
+queue_untag(MlcTarget *target, MasterBulk *walk)
 {
 	StringInfoData tags;
 
@@ -68,14 +68,14 @@ queue_untag(MlcTarget *target, MasterBulk *walk, const char *cursor)
 	if (walk->length > 0)
 		mlc_pipeline_ask(target,
 						 mlc_call_untag_slots(target->server->ns, walk->bulk.name, walk->bulk.version,
-											  MLC_BULK_UNTAG, walk->done, cursor, tags.data),
+											  MLC_BULK_UNTAG, walk->done, &walk->bulk.cursor, tags.data),
 						 read_step, walk);
 }
 
 static void
-queue_scan(MlcTarget *target, MlcBulk *bulk, const char *cursor)
+queue_scan(MlcTarget *target, MlcBulk *bulk)
 {
-	mlc_detour_ask(target, mlc_call_purge(target->server->ns, cursor, MLC_BULK_SCAN, bulk->name, bulk->version),
+	mlc_detour_ask(target, mlc_call_purge(target->server->ns, &bulk->cursor, MLC_BULK_SCAN, bulk->name, bulk->version),
 				   read_step, bulk);
 }
 
@@ -102,10 +102,10 @@ read_step(MlcTarget *target, MlcReply *reply, void *arg)
 			walk->first = walk->next;
 			walk->done = 0;
 		}
-		queue_untag(target, walk, step.cursor);
+		queue_untag(target, walk);
 	}
-	else if (strcmp(step.cursor, "0") != 0)
-		queue_scan(target, bulk, step.cursor);
+	else if (!bulk->cursor.done)
+		queue_scan(target, bulk);
 	else
 		MLC_FAULT("relay-swept");
 	if (mlc_conn_unsent(target->conn) > 0)
@@ -119,14 +119,14 @@ queue_bulk(MlcTarget *target, MlcBatchEvent *event)
 	if (event->op == MLC_OP_PATTERN)
 	{
 		foreach_ptr(char, glob, mlc_bulk_globs(event))
-			queue_scan(target, mlc_bulk_create(target, event, glob, sizeof(MlcBulk)), "0");
+			queue_scan(target, mlc_bulk_create(target, event, glob, sizeof(MlcBulk)));
 	}
 	else if (!MLC_FAULT_SKIP("relay-untag"))
 	{
 		StringInfo	name = makeStringInfo();
 
 		mlc_index_text(name, mlc_bulk_index_kind(event), event->key, event->keylen);
-		queue_untag(target, mlc_bulk_create(target, event, name->data, sizeof(MasterBulk)), "0");
+		queue_untag(target, mlc_bulk_create(target, event, name->data, sizeof(MasterBulk)));
 	}
 }
 

@@ -213,22 +213,20 @@ mlc_place_recall(MlcTarget *target)
 {
 	MlcMaster  *master = mlc_master(target);
 	char	   *glob = psprintf("mlc:state:{*}%s", target->server->ns);
-	const char *cursor = "0";
+	MlcScan		scan = {0};
+	bool		good = true;
+	bool		found = false;
 	MlcReply   *reply = mlc_call_ask(target->conn, mlc_call_placed(target->server->ns));
 
 	if (reply && reply->type == MLC_REPLY_STRING && reply->len > 0)
 		return true;
-	do
+	while (mlc_cursor_loop(&scan, good && !found))
 	{
-		MlcReply   *names;
+		MlcReply   *names = mlc_target_scan(target, &scan.cursor, glob);
 
-		if ((reply = mlc_target_call(target, mlc_call_scan(cursor, glob, MLC_SCAN_COUNT))) == NULL)
-			return false;
-		cursor = reply->elements[0]->str;
-		names = reply->elements[1];
-		if (names->nelements > 0 &&
-			sscanf(names->elements[0]->str, "mlc:state:{%11[0-9]", master->tag) == 1)
-			return mlc_target_call(target, mlc_call_place(target->server->ns, master->tag)) != NULL;
-	} while (strcmp(cursor, "0") != 0);
-	return true;
+		good = names != NULL;
+		found = good && names->nelements > 0 &&
+			sscanf(names->elements[0]->str, "mlc:state:{%11[0-9]", master->tag) == 1;
+	}
+	return found ? mlc_target_call(target, mlc_call_place(target->server->ns, master->tag)) != NULL : good;
 }

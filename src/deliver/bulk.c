@@ -11,7 +11,6 @@
 #include "deliver/pipeline.h"
 #include "miscadmin.h"
 #include "redis/index.h"
-#include "utils/memutils.h"
 
 void *
 mlc_bulk_create(MlcTarget *target, const MlcBatchEvent *event, const char *name, Size size)
@@ -42,7 +41,7 @@ mlc_bulk_read(MlcTarget *target, MlcBulk *bulk, MlcReply *reply, MlcStepAnswer *
 {
 	MlcRuleStat *fetched;
 
-	if (!mlc_call_read_step(reply, step))
+	if (!mlc_call_read_step(reply, &bulk->cursor, step))
 		return false;
 	target->stat->invalidated += step->removed;
 	fetched = bulk->by_index ? mlc_segment_rule_stat(MyDatabaseId, MLC_RULE_FETCHED) : NULL;
@@ -55,37 +54,26 @@ bool
 mlc_bulk_purge(MlcTarget *target, const char *prefix, const char *glob,
 			   bool (*purge) (MlcTarget *target, const char *index))
 {
-	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext, "mlcache purge",
-												  ALLOCSET_DEFAULT_SIZES);
-	MemoryContext old;
 	StringInfo	match = makeStringInfo();
-	char		cursor[MLC_CURSOR_LEN] = "0";
-	bool		good;
+	MlcScan		scan = {0};
+	bool		good = true;
 
 	appendStringInfo(match, "%s%s:%s", prefix, target->server->ns, glob ? "" : "*");
 	if (glob)
 		mlc_index_text(match, MLC_INDEX_TAG, glob, strlen(glob));
-	old = MemoryContextSwitchTo(context);
-	do
+	while (mlc_cursor_loop(&scan, good))
 	{
-		MlcReply   *page;
+		MlcReply   *names = mlc_target_scan(target, &scan.cursor, match->data);
 
-		CHECK_FOR_INTERRUPTS();
-		MemoryContextReset(context);
-		page = mlc_target_call(target, mlc_call_scan(cursor, match->data, MLC_SCAN_COUNT));
-		good = page != NULL;
-		if (good)
-			strlcpy(cursor, page->elements[0]->str, sizeof(cursor));
-		for (size_t i = 0; good && i < page->elements[1]->nelements; i++)
+		good = names != NULL;
+		for (size_t i = 0; good && i < names->nelements; i++)
 		{
-			MlcReply   *name = page->elements[1]->elements[i];
+			MlcReply   *name = names->elements[i];
 
 			/* No name of ours has a zero byte in it. */
 			good = strlen(name->str) != name->len || purge(target, name->str);
 		}
-	} while (good && strcmp(cursor, "0") != 0);
-	MemoryContextSwitchTo(old);
-	MemoryContextDelete(context);
+	}
 	return good;
 }
 
@@ -94,20 +82,16 @@ read_tidy(MlcTarget *target, MlcReply *reply, void *cursor)
 {
 	MlcStepAnswer step;
 
-	if (!mlc_call_read_step(reply, &step))
-		return false;
-	strlcpy(cursor, step.cursor, MLC_CURSOR_LEN);
-	return true;
+	return mlc_call_read_step(reply, cursor, &step);
 }
 
 /* The scan goes round for ever, so a new target may begin where an old one stopped. */
 void
 mlc_bulk_tidy(MlcTarget *target)
 {
-	static char cursors[MLC_MAX_TARGETS][MLC_CURSOR_LEN];
-	char	   *cursor = cursors[target->number];
+	static MlcCursor cursors[MLC_MAX_TARGETS];
+	MlcCursor  *cursor = &cursors[target->number];
 
-	mlc_pipeline_ask(target, mlc_call_tidy(target->server->ns, *cursor ? cursor : "0", MLC_BULK_SCAN),
-					 read_tidy, cursor);
+	mlc_pipeline_ask(target, mlc_call_tidy(target->server->ns, cursor, MLC_BULK_SCAN), read_tidy, cursor);
 	(void) mlc_pipeline_push(target);
 }

@@ -24,6 +24,7 @@ typedef struct MlcBulk
 	bool		by_index;
 	char	   *name;			/* of the index, or a glob of guards */
 	char		version[MLC_VERSION_LEN + 1];	/* what is no older stays */
+	MlcCursor	cursor;
 } MlcBulk;
 
 /* Makes one in the pipeline's memory.  size is that of a struct that begins with it. */
@@ -34,7 +35,7 @@ extern void *mlc_bulk_create(MlcTarget *target, const MlcBatchEvent *event, cons
 extern char mlc_bulk_index_kind(const MlcBatchEvent *event);
 extern List *mlc_bulk_globs(const MlcBatchEvent *event);
 
-/* Reads and counts the answer to a step.  False: it is none. */
+/* Reads and counts the answer to a step, and moves the cursor.  False: it is none. */
 extern bool mlc_bulk_read(MlcTarget *target, MlcBulk *bulk, MlcReply *reply, MlcStepAnswer *step);
 
 /*

@@ -34,7 +34,6 @@
 #include "miscadmin.h"
 #include "redis/calls_state.h"
 #include "redis/cluster.h"
-#include "utils/memutils.h"
 
 #define KEYS_A_CALL 500			/* of mlc_remove */
 
@@ -189,18 +188,6 @@ remove_names(MlcTarget *target, MlcReply *names, List *rules)
 	return unlink_names(target, list_concat(pairs, found.kept));
 }
 
-/* One step of a scan.  The next cursor is copied; false: the target is down. */
-static bool
-step(MlcTarget *target, char *cursor, size_t size, const char *glob, List *rules)
-{
-	MlcReply   *reply = mlc_target_call(target, mlc_call_scan(cursor, glob, MLC_SCAN_COUNT));
-
-	if (reply == NULL)
-		return false;
-	strlcpy(cursor, reply->elements[0]->str, size);
-	return remove_names(target, reply->elements[1], rules);
-}
-
 /* One step of mlc_leave.  NULL: the target is down. */
 static MlcReply *
 leave(MlcTarget *target, const char *what)
@@ -232,22 +219,16 @@ stay(MlcTarget *target)
 static bool
 scan(MlcTarget *target, const char *glob, List *rules)
 {
-	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext,
-												  "mlcache purge",
-												  ALLOCSET_DEFAULT_SIZES);
-	MemoryContext old = MemoryContextSwitchTo(context);
-	char		cursor[32] = "0";
-	bool		done;
+	MlcScan		walk = {0};
+	bool		good = true;
 
-	do
+	while (mlc_cursor_loop(&walk, good))
 	{
-		CHECK_FOR_INTERRUPTS();
-		MemoryContextReset(context);
-		done = stay(target) && step(target, cursor, sizeof(cursor), glob, rules);
-	} while (done && strcmp(cursor, "0") != 0);
-	MemoryContextSwitchTo(old);
-	MemoryContextDelete(context);
-	return done;
+		MlcReply   *names = stay(target) ? mlc_target_scan(target, &walk.cursor, glob) : NULL;
+
+		good = names != NULL && remove_names(target, names, rules);
+	}
+	return good;
 }
 
 /* ---- what a server may hold ---- */

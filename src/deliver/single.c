@@ -20,7 +20,6 @@
 #include "deliver/send.h"
 #include "deliver/single.h"
 #include "deliver/void.h"
-#include "miscadmin.h"
 #include "redis/index.h"
 
 typedef struct Single
@@ -30,7 +29,7 @@ typedef struct Single
 } Single;
 
 static void queue_bulk(MlcTarget *target, MlcBatchEvent *event);
-static void queue_step(MlcTarget *target, MlcBulk *bulk, const char *cursor);
+static void queue_step(MlcTarget *target, MlcBulk *bulk);
 
 static bool
 connect_target(MlcDestination *destination, MlcTarget *target)
@@ -140,50 +139,51 @@ queue_bulk(MlcTarget *target, MlcBatchEvent *event)
 	else
 		names = list_make1(index_name(target, mlc_bulk_index_kind(event), event->key, event->keylen));
 	foreach_ptr(char, name, names)
-		queue_step(target, mlc_bulk_create(target, event, name, sizeof(MlcBulk)), "0");
+		queue_step(target, mlc_bulk_create(target, event, name, sizeof(MlcBulk)));
 }
 
 static bool
-read_step(MlcTarget *target, MlcReply *reply, void *bulk)
+read_step(MlcTarget *target, MlcReply *reply, void *arg)
 {
+	MlcBulk    *bulk = arg;
 	MlcStepAnswer step;
 
 	if (!mlc_bulk_read(target, bulk, reply, &step))
 		return false;
-	if (strcmp(step.cursor, "0") != 0)
+	if (!bulk->cursor.done)
 	{
-		queue_step(target, bulk, step.cursor);
+		queue_step(target, bulk);
 		(void) mlc_pipeline_push(target);
 	}
 	return true;
 }
 
 static void
-queue_step(MlcTarget *target, MlcBulk *bulk, const char *cursor)
+queue_step(MlcTarget *target, MlcBulk *bulk)
 {
 	const char *ns = target->server->ns;
 
 	mlc_pipeline_ask(target, bulk->by_index ?
-					 mlc_call_untag(bulk->name, ns, cursor, MLC_BULK_UNTAG, bulk->version) :
-					 mlc_call_purge(ns, cursor, MLC_BULK_SCAN, bulk->name, bulk->version),
+					 mlc_call_untag(bulk->name, ns, &bulk->cursor, MLC_BULK_UNTAG, bulk->version) :
+					 mlc_call_purge(ns, &bulk->cursor, MLC_BULK_SCAN, bulk->name, bulk->version),
 					 read_step, bulk);
 }
 
 static bool
 empty_index(MlcTarget *target, const char *index)
 {
-	MlcStepAnswer step = {.cursor = "0"};
+	MlcScan		scan = {0};
+	bool		good = true;
 
-	do
+	while (mlc_cursor_loop(&scan, good))
 	{
-		MlcCall    *call = mlc_call_untag(index, target->server->ns, step.cursor, MLC_BULK_UNTAG,
+		MlcCall    *call = mlc_call_untag(index, target->server->ns, &scan.cursor, MLC_BULK_UNTAG,
 										  MLC_BULK_ANY_VERSION);
+		MlcStepAnswer step;
 
-		CHECK_FOR_INTERRUPTS();
-		if (!mlc_call_read_step(mlc_target_call(target, call), &step))
-			return false;
-	} while (strcmp(step.cursor, "0") != 0);
-	return true;
+		good = mlc_call_read_step(mlc_target_call(target, call), &scan.cursor, &step);
+	}
+	return good;
 }
 
 static bool

@@ -176,6 +176,14 @@ mlc_target_call(MlcTarget *target, MlcCall *call)
 	return mlc_target_good(target, reply, function) ? reply : NULL;
 }
 
+MlcReply *
+mlc_target_scan(MlcTarget *target, MlcCursor *cursor, const char *glob)
+{
+	MlcReply   *reply = mlc_target_call(target, mlc_cursor_scan(cursor, glob, MLC_SCAN_COUNT));
+
+	return reply ? mlc_cursor_advance(cursor, reply) : NULL;
+}
+
 bool
 mlc_target_good(MlcTarget *target, MlcReply *reply, const char *what)
 {

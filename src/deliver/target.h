@@ -13,7 +13,7 @@
 
 #include "postgres.h"
 
-#include "redis/calls.h"
+#include "redis/cursor.h"
 #include "redis/server.h"
 #include "shm/segment.h"
 
@@ -94,6 +94,9 @@ extern bool mlc_target_load_library(MlcTarget *target);
 
 /* One round trip, with nothing in flight.  An error fails the target. */
 extern MlcReply *mlc_target_call(MlcTarget *target, MlcCall *call);
+
+/* The same for a step of SCAN: moves the cursor, and returns the names. */
+extern MlcReply *mlc_target_scan(MlcTarget *target, MlcCursor *cursor, const char *glob);
 
 /* Is the reply there, and no error?  If not, fails the target and names what. */
 extern bool mlc_target_good(MlcTarget *target, MlcReply *reply, const char *what);

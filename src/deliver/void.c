@@ -71,7 +71,7 @@ typedef struct VoidTemplate
 typedef struct VoidWalk
 {
 	MemoryContext context;		/* of the lists */
-	char		cursor[32];		/* "": the scan is over */
+	MlcCursor	cursor;
 	MlcFound	found;			/* to be removed with the next step */
 	int			unanswered;
 } VoidWalk;
@@ -240,11 +240,8 @@ read_page(MlcTarget *target, MlcReply *reply, void *arg)
 
 	if (!read_done(target, reply, arg))
 		return false;
-	strlcpy(walk->cursor, reply->elements[0]->str, sizeof(walk->cursor));
-	if (strcmp(walk->cursor, "0") == 0)
-		walk->cursor[0] = '\0';
 	old = MemoryContextSwitchTo(walk->context);
-	walk->found = mlc_purge_find(reply->elements[1], voids->in_pass);
+	walk->found = mlc_purge_find(mlc_cursor_advance(&walk->cursor, reply), voids->in_pass);
 	MemoryContextSwitchTo(old);
 	return true;
 }
@@ -275,7 +272,7 @@ remove_found(MlcVoids *voids, MlcTarget *target, VoidWalk *walk)
 }
 
 static void
-ask_for_page(MlcVoids *voids, MlcTarget *target, const char *cursor, int count)
+ask_for_page(MlcVoids *voids, MlcTarget *target, const MlcCursor *cursor, int count)
 {
 	StringInfo	glob = makeStringInfo();
 
@@ -283,7 +280,7 @@ ask_for_page(MlcVoids *voids, MlcTarget *target, const char *cursor, int count)
 		mlc_key_names_glob(linitial(voids->in_pass), glob);
 	else
 		appendStringInfoChar(glob, '*');
-	ask(voids, target, mlc_call_scan(cursor, glob->data, count), read_page);
+	ask(voids, target, mlc_cursor_scan(cursor, glob->data, count), read_page);
 }
 
 /* Removes what the last step found, and looks for more.  False: its round is over. */
@@ -298,8 +295,8 @@ walk_on(MlcVoids *voids, MlcTarget *target, int count)
 											  ALLOCSET_DEFAULT_SIZES);
 	old = MemoryContextSwitchTo(walk->context);
 	remove_found(voids, target, walk);
-	if (walk->cursor[0] != '\0')
-		ask_for_page(voids, target, walk->cursor, count);
+	if (!walk->cursor.done)
+		ask_for_page(voids, target, &walk->cursor, count);
 	MemoryContextSwitchTo(old);
 	MemoryContextReset(walk->context);
 	if (walk->unanswered == 0)
@@ -364,7 +361,7 @@ begin_round(MlcDestination *destination)
 	for (int i = 0; i < MLC_MAX_TARGETS; i++)
 		voids->walks[i] = (VoidWalk)
 	{
-		.context = voids->walks[i].context,.cursor = "0"
+		.context = voids->walks[i].context
 	};
 }
 

@@ -313,7 +313,7 @@ static bool reaping = false;	/* is a walk over the orphans under way? */
 static bool
 reap_orphans(void)
 {
-	static uint64 cursor = 0;
+	static MlcCursor cursor;
 	static TimestampTz failed_at = 0;
 	bool		answered;
 
@@ -331,10 +331,10 @@ reap_orphans(void)
 	answered = mlc_orphan_step(&cursor);
 	CommitTransactionCommand();
 	if (answered)
-		reaping = cursor != 0;
+		reaping = !cursor.done;
 	else
 	{
-		cursor = 0;
+		memset(&cursor, 0, sizeof(cursor));
 		failed_at = GetCurrentTimestamp();
 	}
 	return answered;

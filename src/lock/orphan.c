@@ -58,7 +58,7 @@ is_orphan(const MlcLockErrand *errand)
 }
 
 bool
-mlc_orphan_step(uint64 *cursor)
+mlc_orphan_step(MlcCursor *cursor)
 {
 	List	   *found = NIL;
 	MlcLockErrand *orphans;

@@ -10,13 +10,15 @@
 
 #include "postgres.h"
 
+#include "redis/cursor.h"
+
 /* What the owner names of this database's sessions end with, on this server. */
 extern const char *mlc_orphan_mark(void);
 
 /*
- * One step of a walk that releases orphans; it begins and ends with *cursor 0.
+ * One step of a walk that releases orphans.
  * False: Redis did not answer, and the walk must begin anew.  In a transaction.
  */
-extern bool mlc_orphan_step(uint64 *cursor);
+extern bool mlc_orphan_step(MlcCursor *cursor);
 
 #endif							/* MLC_LOCK_ORPHAN_H */

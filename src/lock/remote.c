@@ -299,7 +299,7 @@ add_sessions(List *errands, const char *name, const MlcReply *hash)
 }
 
 bool
-mlc_remote_scan(uint64 *cursor, List **errands)
+mlc_remote_scan(MlcCursor *cursor, List **errands)
 {
 	MlcLink    *link = place_of_locks();
 	MlcReply   *page;
@@ -308,16 +308,19 @@ mlc_remote_scan(uint64 *cursor, List **errands)
 
 	if (link == NULL)
 	{
-		*cursor = 0;
+		*cursor = (MlcCursor)
+		{
+			.done = true
+		};
 		return true;
 	}
 	if (!make_ready(link))
 		return false;
 	prefix = psprintf("mlc:lock:%s|", namespace_of(link));
-	page = mlc_call_ask(link->conn, mlc_call_scan(psprintf(UINT64_FORMAT, *cursor), psprintf("%s*", prefix), 2000));
+	page = mlc_call_ask(link->conn, mlc_cursor_scan(cursor, psprintf("%s*", prefix), 2000));
 	if (page == NULL || page->type == MLC_REPLY_ERROR)
 		return false;
-	keys = page->elements[1];
+	keys = mlc_cursor_advance(cursor, page);
 	for (size_t i = 0; i < keys->nelements; i++)
 	{
 		const char *argv[] = {"HGETALL", keys->elements[i]->str};
@@ -334,7 +337,6 @@ mlc_remote_scan(uint64 *cursor, List **errands)
 			return false;
 		*errands = add_sessions(*errands, keys->elements[i]->str + strlen(prefix), hash);
 	}
-	*cursor = strtou64(page->elements[0]->str, NULL, 10);
 	return true;
 }
 

@@ -15,6 +15,7 @@
 
 #include "lock/registry.h"
 #include "nodes/pg_list.h"
+#include "redis/cursor.h"
 #include "redis/command.h"
 
 typedef enum MlcRemoteAnswer
@@ -59,10 +60,9 @@ extern void mlc_remote_run(MlcLockErrand *errands, int n);
 extern bool mlc_remote_provide(void);
 
 /*
- * One step of a walk over the locks that Redis has of sessions; it begins and
- * ends with *cursor 0.  Appends to *errands one that would release each.
- * False: Redis did not answer.
+ * One step of a walk over the locks that Redis has of sessions.  Appends to
+ * *errands one that would release each.  False: Redis did not answer.
  */
-extern bool mlc_remote_scan(uint64 *cursor, List **errands);
+extern bool mlc_remote_scan(MlcCursor *cursor, List **errands);
 
 #endif							/* MLC_LOCK_REMOTE_H */

@@ -99,18 +99,6 @@ mlc_call_plain(const char *command, const char *answer)
 	return call;
 }
 
-MlcCall *
-mlc_call_scan(const char *cursor, const char *glob, int count)
-{
-	const char *args[] = {cursor, "MATCH", glob, "COUNT"};
-	MlcCall    *call = mlc_call_plain("SCAN", "[sS");
-
-	for (size_t i = 0; i < lengthof(args); i++)
-		mlc_command_add_cstr(&call->cmd, args[i]);
-	mlc_command_add_int(&call->cmd, count);
-	return call;
-}
-
 MlcArgs *
 mlc_call_args(const char *first, size_t len)
 {

@@ -40,10 +40,6 @@ extern MlcCall *mlc_call(const char *function, const char *answer, const char *f
 /* Begins a command of Redis itself.  The caller adds its arguments to cmd. */
 extern MlcCall *mlc_call_plain(const char *command, const char *answer);
 
-/* A step of SCAN.  The answer is the next cursor and an array of names. */
-#define MLC_SCAN_COUNT 1000
-extern MlcCall *mlc_call_scan(const char *cursor, const char *glob, int count);
-
 /* A new list: empty if first is NULL. */
 extern MlcArgs *mlc_call_args(const char *first, size_t len);
 

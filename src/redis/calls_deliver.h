@@ -8,7 +8,7 @@
 #ifndef MLC_REDIS_CALLS_DELIVER_H
 #define MLC_REDIS_CALLS_DELIVER_H
 
-#include "redis/calls.h"
+#include "redis/cursor.h"
 
 /* With many_slots, for a master of a cluster, this is mlc_deliver. */
 static inline MlcCall *
@@ -64,29 +64,25 @@ mlc_call_indexes(const char *ns, const char *what, const char *slots)
 
 /* ---- walks ---- */
 
-#define MLC_CURSOR_LEN 24
-
 /* What one step says.  An array that its function does not give is empty. */
 typedef struct MlcStepAnswer
 {
-	char		cursor[MLC_CURSOR_LEN]; /* "0" at the end */
 	int64		removed;
 	const MlcReply *keys;		/* that may be on another node in part */
 	int64		slots_done;
 	const MlcReply *slots_missing;
 } MlcStepAnswer;
 
-/* False if reply is NULL or no such answer. */
+/* Moves the cursor.  False if reply is NULL or no such answer. */
 static inline bool
-mlc_call_read_step(const MlcReply *reply, MlcStepAnswer *step)
+mlc_call_read_step(const MlcReply *reply, MlcCursor *cursor, MlcStepAnswer *step)
 {
 	static const MlcReply none = {.type = MLC_REPLY_ARRAY};
 	size_t		n = reply ? reply->nelements : 0;
 
 	if (reply == NULL || !mlc_call_fits(reply, n > 3 ? "[siSiS" : n > 2 ? "[siS" : "[si"))
 		return false;
-	strlcpy(step->cursor, reply->elements[0]->str, sizeof(step->cursor));
-	step->removed = reply->elements[1]->integer;
+	step->removed = mlc_cursor_advance(cursor, reply)->integer;
 	step->keys = n > 2 ? reply->elements[2] : &none;
 	step->slots_done = n > 3 ? reply->elements[3]->integer : 0;
 	step->slots_missing = n > 3 ? reply->elements[4] : &none;
@@ -94,38 +90,38 @@ mlc_call_read_step(const MlcReply *reply, MlcStepAnswer *step)
 }
 
 static inline MlcCall *
-mlc_call_untag(const char *index, const char *ns, const char *cursor, const char *count,
+mlc_call_untag(const char *index, const char *ns, const MlcCursor *cursor, const char *count,
 			   const char *version)
 {
-	return mlc_call("mlc_untag", "[si", "s;ssss", index, ns, cursor, count, version);
+	return mlc_call("mlc_untag", "[si", "s;ssss", index, ns, mlc_cursor_text(cursor), count, version);
 }
 
 static inline MlcCall *
 mlc_call_untag_slots(const char *ns, const char *what, const char *version,
-					 const char *count, int skip, const char *cursor, const char *slots)
+					 const char *count, int skip, const MlcCursor *cursor, const char *slots)
 {
 	return mlc_call("mlc_untag_slots", "[siSiS", "ssssdss", ns, what, version, count, skip,
-					cursor, slots);
+					mlc_cursor_text(cursor), slots);
 }
 
 static inline MlcCall *
-mlc_call_purge(const char *ns, const char *cursor, const char *count, const char *glob,
+mlc_call_purge(const char *ns, const MlcCursor *cursor, const char *count, const char *glob,
 			   const char *version)
 {
-	return mlc_call("mlc_purge", "[si", "sssss", ns, cursor, count, glob, version);
+	return mlc_call("mlc_purge", "[si", "sssss", ns, mlc_cursor_text(cursor), count, glob, version);
 }
 
 static inline MlcCall *
-mlc_call_tidy(const char *ns, const char *cursor, const char *count)
+mlc_call_tidy(const char *ns, const MlcCursor *cursor, const char *count)
 {
-	return mlc_call("mlc_tidy", "[si", "sss", ns, cursor, count);
+	return mlc_call("mlc_tidy", "[si", "sss", ns, mlc_cursor_text(cursor), count);
 }
 
 /* In its answer, each key is followed by the owner of a mark. */
 static inline MlcCall *
-mlc_call_sweep(const char *ns, const char *cursor, const char *count)
+mlc_call_sweep(const char *ns, const MlcCursor *cursor, const char *count)
 {
-	return mlc_call("mlc_sweep", "[siS", "sss", ns, cursor, count);
+	return mlc_call("mlc_sweep", "[siS", "sss", ns, mlc_cursor_text(cursor), count);
 }
 
 #endif							/* MLC_REDIS_CALLS_DELIVER_H */

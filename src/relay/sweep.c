@@ -51,7 +51,7 @@ static struct
 	TimestampTz began;
 	bool		complete;		/* no server was left out */
 	int			ended;			/* marks */
-	char		cursor[MLC_MAX_TARGETS][MLC_CURSOR_LEN];	/* "": done */
+	MlcCursor	cursor[MLC_MAX_TARGETS];
 }			sweep;
 
 static uint64 asked = 0;		/* the last request that was noticed */
@@ -170,15 +170,13 @@ end_marks(MlcTarget *target, const MlcReply *marks)
 
 /* One step of the scan of one server. */
 static void
-scan_step(MlcTarget *target, char *cursor)
+scan_step(MlcTarget *target, MlcCursor *cursor)
 {
 	MlcCall    *call = mlc_call_sweep(target->server->ns, cursor, SCAN_COUNT);
 	MlcStepAnswer step;
 
-	if (!mlc_call_read_step(target->dialect->call(target, call), &step))
-		return;
-	strlcpy(cursor, strcmp(step.cursor, "0") == 0 ? "" : step.cursor, MLC_CURSOR_LEN);
-	end_marks(target, step.keys);
+	if (mlc_call_read_step(target->dialect->call(target, call), cursor, &step))
+		end_marks(target, step.keys);
 }
 
 static void
@@ -192,8 +190,7 @@ begin_scan(TimestampTz now)
 	sweep.ended = 0;
 	foreach_ptr(MlcTarget, target, mlc_targets)
 		mlc_reopen_doubt(target);
-	for (int i = 0; i < MLC_MAX_TARGETS; i++)
-		strcpy(sweep.cursor[i], "0");
+	memset(sweep.cursor, 0, sizeof(sweep.cursor));
 }
 
 static void
@@ -219,7 +216,7 @@ continue_scan(TimestampTz now)
 
 	foreach_ptr(MlcTarget, target, mlc_targets)
 	{
-		if (sweep.cursor[target->number][0] == '\0')
+		if (sweep.cursor[target->number].done)
 			continue;
 		if (!mlc_target_is_live(target) || target->aside)
 			sweep.complete = false;
@@ -227,7 +224,7 @@ continue_scan(TimestampTz now)
 		{
 			finished = false;
 			if (mlc_pipeline_is_idle(target))
-				scan_step(target, sweep.cursor[target->number]);
+				scan_step(target, &sweep.cursor[target->number]);
 		}
 	}
 	if (finished)
