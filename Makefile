@@ -1,6 +1,8 @@
 # mlcache: build, install and test.
 #
 #   make                 the library, against the pg_config of PATH (or PG_CONFIG=...)
+#   make TEST_BUILD=yes  the same with the switches by which tests take safeguards
+#                        out; give it to "make install", too
 #   make install         library, control file and install script
 #   make installcheck    sql/ and test/isolation/ against a running server, with
 #                        a private Redis
@@ -50,6 +52,13 @@ SHLIB_LINK = $(hiredis_libs) $(curl_libs) -pthread
 # Calls within the library go straight to their function, and not through the PLT.
 SHLIB_LINK += -Wl,-Bsymbolic-functions
 
+ifeq ($(TEST_BUILD),yes)
+PG_CPPFLAGS += -DMLC_TEST_BUILD
+mlc_stamp = src/test_build.stamp
+else
+mlc_stamp = src/plain_build.stamp
+endif
+
 # PGXS hands on the flags of the compiler PostgreSQL was built with, and its
 # headers say gnu_printf; clang does not know all of gcc's and would refuse
 # them under -Werror.
@@ -61,13 +70,18 @@ clang_cflags = $(if $(findstring clang,$(shell $(CC) --version 2>/dev/null)), \
 # the very clang PostgreSQL was built with.
 override with_llvm = no
 
-EXTRA_CLEAN = $(OBJS:.o=.d) src/redis/script_text.c src/audit/report_text.c
+EXTRA_CLEAN = $(OBJS:.o=.d) src/*.stamp src/redis/script_text.c src/audit/report_text.c
 
 PGXS := $(shell $(PG_CONFIG) --pgxs)
 ifeq ($(PGXS),)
 $(error $(PG_CONFIG) not found: install postgresql-server-dev, or name it: make PG_CONFIG=/path/to/pg_config)
 endif
 include $(PGXS)
+
+# Only one stamp exists at a time, so a change of TEST_BUILD compiles everything again.
+$(OBJS): $(mlc_stamp)
+$(mlc_stamp):
+	@rm -f src/*.stamp && touch $@
 
 # A text as a C string, a line a line.  Question marks are escaped lest two of
 # them make a trigraph.

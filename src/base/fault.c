@@ -90,7 +90,9 @@ mlc_fault_point(const char *name)
 		kill(getpid(), SIGKILL);
 }
 
-bool
+#ifdef MLC_TEST_BUILD
+/* Exported, so that scripts can tell a test build by this symbol. */
+PGDLLEXPORT bool
 mlc_fault_skip(const char *name)
 {
 	char		action[16];
@@ -98,3 +100,4 @@ mlc_fault_skip(const char *name)
 	return find_action(name, action, sizeof(action)) &&
 		strcmp(action, "skip") == 0;
 }
+#endif

@@ -10,7 +10,7 @@
  *	 name=error  raises ERROR
  *	 name=exit	 raises FATAL
  *	 name=kill	 SIGKILL to this very process
- *	 name=skip	 MLC_FAULT_SKIP("name") becomes true: a safeguard is left out
+ *	 name=skip	 MLC_FAULT_SKIP("name") becomes true, in a test build only
  *
  * The idea of waiting on an advisory lock is timescaledb's debug_point.c.
  *
@@ -33,7 +33,12 @@ extern void mlc_fault_lock_key(const char *name, uint32 *key1, uint32 *key2);
 			mlc_fault_point(name); \
 	} while (0)
 
+/* True if a test has taken this safeguard out.  That needs "make TEST_BUILD=yes". */
+#ifdef MLC_TEST_BUILD
 #define MLC_FAULT_SKIP(name) \
 	(unlikely(mlc_fault_points && mlc_fault_points[0]) && mlc_fault_skip(name))
+#else
+#define MLC_FAULT_SKIP(name) false
+#endif
 
 #endif							/* MLC_BASE_FAULT_H */

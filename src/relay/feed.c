@@ -57,6 +57,7 @@ send_batch(MlcVersion end)
 static bool
 is_lost(const MlcEvent *event)
 {
+#ifdef MLC_TEST_BUILD
 	char		name[64];
 
 	if (likely(mlc_fault_points == NULL || mlc_fault_points[0] == '\0') ||
@@ -64,6 +65,9 @@ is_lost(const MlcEvent *event)
 		return false;
 	snprintf(name, sizeof(name), "lose-%.*s", (int) event->keylen, event->key);
 	return mlc_fault_skip(name);
+#else
+	return false;
+#endif
 }
 
 /*

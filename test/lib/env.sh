@@ -213,6 +213,11 @@ mlc_wait_for()
 mlc_copy_tree()
 {
 	tar -C "$MLC_TOP" --exclude=./.git --exclude=./build --exclude='*.o' --exclude='*.d' --exclude='*.so' \
-		--exclude=__pycache__ --exclude=node_modules -cf - . | tar -C "$1" --no-same-owner -xf -
+		--exclude='*.stamp' --exclude=__pycache__ --exclude=node_modules -cf - . | tar -C "$1" --no-same-owner -xf -
 	chmod -R u+rwX,go+rX "$1"
 }
+
+# Was the installed library built with TEST_BUILD=yes?  In any other, "NAME=skip" in
+# mlcache.fault_points does nothing.
+mlc_has_switches() { grep -q mlc_fault_skip "$("$PG_CONFIG" --pkglibdir)/mlcache.so"; }
+mlc_need_switches() { mlc_has_switches || mlc_die "this needs a test build: make TEST_BUILD=yes install"; }

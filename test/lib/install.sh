@@ -53,8 +53,9 @@ mlc_build()						# DIR [MAKE-ARGUMENT...]
 	make -C "$1" -j "$(nproc)" PG_CONFIG="$PG_CONFIG" "${@:2}"
 }
 
-# Installs what mlc_build has built.  The servers may run as another user.
-mlc_install()					# DIR
+# Installs what mlc_build has built, given the same TEST_BUILD.  The servers may run
+# as another user.
+mlc_install()					# DIR [MAKE-ARGUMENT...]
 {
-	(umask 022 && make -C "$1" PG_CONFIG="$PG_CONFIG" install)
+	(umask 022 && make -C "$1" PG_CONFIG="$PG_CONFIG" "${@:2}" install)
 }

@@ -4,7 +4,6 @@
  */
 #include "postgres.h"
 
-#include "base/fault.h"
 #include "base/list.h"
 #include "deliver/layout.h"
 #include "fmgr.h"
@@ -12,14 +11,6 @@
 #include "utils/builtins.h"
 
 PG_MODULE_MAGIC;
-
-char	   *mlc_fault_points = NULL;
-
-bool
-mlc_fault_skip(const char *name)
-{
-	return false;
-}
 
 static char *elsewhere[] = {"another"};
 
