@@ -11,12 +11,17 @@
 
 MODULE_big = mlcache
 EXTENSION = mlcache
-DATA = $(sort mlcache--1.0.sql $(notdir $(wildcard $(mlc_top)/mlcache--*.sql))) \
+DATA = $(sort mlcache--1.0.sql $(notdir $(wildcard $(mlc_top)/mlcache--*--*.sql))) \
 	contrib/prometheus/mlcache_queries.yaml contrib/http/mlcache.vcl contrib/http/mlcache_nginx.lua
 
 # PGXS sets srcdir only once it is included; VPATH builds work all the same.
 mlc_top := $(if $(VPATH),$(VPATH),.)
 mlc_path = $(patsubst $(mlc_top)/%,%,$(wildcard $(mlc_top)/$(1)))
+
+# A fresh install runs the files of interface/, joined in the order of their names.
+mlc_version := $(shell sed -n "s/^default_version = '\(.*\)'/\1/p" $(mlc_top)/mlcache.control)
+mlc_interface := $(sort $(wildcard $(mlc_top)/interface/*.sql))
+DATA_built = mlcache--$(mlc_version).sql
 
 # The generated texts may lie in src/ already.
 OBJS := $(sort $(patsubst %.c,%.o,$(call mlc_path,src/*/*.c) src/mlcache.c) \
@@ -77,6 +82,14 @@ ifeq ($(PGXS),)
 $(error $(PG_CONFIG) not found: install postgresql-server-dev, or name it: make PG_CONFIG=/path/to/pg_config)
 endif
 include $(PGXS)
+
+# Compared each time, since no timestamp shows that a file has left interface/.
+mlc_join = { echo '/* Generated from interface/ by the Makefile: do not edit. */'; \
+	  awk 'FNR == 1 { print "" } { print }' $(mlc_interface) </dev/null; }
+.PHONY: mlc-always
+$(DATA_built): mlc-always
+	@test -n "$(mlc_interface)" || { echo "no SQL in interface/" >&2; exit 1; }
+	@$(mlc_join) | cmp -s - $@ || { $(mlc_join) > $@.tmp && mv $@.tmp $@; }
 
 # Only one stamp exists at a time, so a change of TEST_BUILD compiles everything again.
 $(OBJS): $(mlc_stamp)

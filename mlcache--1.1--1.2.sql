@@ -221,7 +221,7 @@ BEGIN
 END
 $$;
 COMMENT ON FUNCTION mlcache.site_restored
-IS 'trigger: marks what a dump brings as made elsewhere';
+IS 'internal: trigger: marks what a dump brings as made elsewhere';
 REVOKE ALL ON FUNCTION mlcache.site_restored FROM PUBLIC;
 CREATE TRIGGER restored BEFORE INSERT ON mlcache.site_self
 	FOR EACH ROW EXECUTE FUNCTION mlcache.site_restored();
@@ -477,7 +477,7 @@ BEGIN
 	RETURN NULL;
 END
 $$;
-COMMENT ON FUNCTION mlcache.site_audit_receive IS 'trigger: lists a question that is from this site or for it';
+COMMENT ON FUNCTION mlcache.site_audit_receive IS 'internal: trigger: lists a question that is from this site or for it';
 REVOKE ALL ON FUNCTION mlcache.site_audit_receive FROM PUBLIC;
 CREATE TRIGGER question AFTER INSERT ON mlcache.site_batch
 	FOR EACH ROW WHEN (NEW.part OPERATOR(pg_catalog.=) -1) EXECUTE FUNCTION mlcache.site_audit_receive();
@@ -654,3 +654,30 @@ FROM pg_catalog.pg_foreign_server s, pg_catalog.pg_foreign_data_wrapper w,
 WHERE w.oid OPERATOR(pg_catalog.=) s.srvfdw AND w.fdwname OPERATOR(pg_catalog.=) 'mlcache'
 	AND o.option_name OPERATOR(pg_catalog.=) 'url' AND o.option_value OPERATOR(pg_catalog.~) '^http'
 	AND d.datname OPERATOR(pg_catalog.=) pg_catalog.current_database();
+
+-- ---------------------------------------------------------------------
+-- Internal functions
+-- ---------------------------------------------------------------------
+
+-- The comment of a function that is not for users begins with "internal: ".
+DO $$
+DECLARE
+	path pg_catalog.text := pg_catalog.current_setting('search_path');
+	command pg_catalog.text;
+BEGIN
+	PERFORM pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true);
+	FOR command IN
+		SELECT format('COMMENT ON FUNCTION %s IS %L', oid::regprocedure, 'internal: ' || obj_description(oid, 'pg_proc'))
+		FROM pg_proc
+		WHERE pronamespace = 'mlcache'::regnamespace AND (starts_with(proname, 'stat_get_') OR proname IN (
+			'after_ddl', 'capture', 'documents_on_ddl', 'estimate_query', 'fault_lock', 'fdw_validator',
+			'fence_is_shared', 'fence_rival', 'lock_check', 'merge_stored', 'on_ddl', 'on_uninstall',
+			'on_unwatched_ddl', 'parameter', 'rules_restored', 'site_capture', 'site_on_attach',
+			'site_on_ddl', 'site_receive', 'stamp_write'))
+			AND oid IN (SELECT objid FROM pg_depend WHERE classid = 'pg_proc'::regclass AND deptype = 'e')
+	LOOP
+		EXECUTE command;
+	END LOOP;
+	PERFORM set_config('search_path', path, true);
+END
+$$;

@@ -1,0 +1,90 @@
+-- Attaching, detaching and disabling rules.
+
+-- The rules that only report changes to a document are not shown as rules.
+CREATE VIEW mlcache.rules AS
+SELECT id, relation, key, action, consistency, capture,
+	   ttl OPERATOR(pg_catalog.*) interval '1 ms' AS ttl,
+	   negative_ttl OPERATOR(pg_catalog.*) interval '1 ms' AS negative_ttl,
+	   columns, loader, filter, on_unreachable, servers, tag,
+	   stale OPERATOR(pg_catalog.*) interval '1 ms' AS stale
+FROM mlcache.rule
+WHERE id OPERATOR(pg_catalog.>) 0
+	AND id OPERATOR(pg_catalog.<>) ALL (SELECT pg_catalog.unnest(source_rules) FROM mlcache.document);
+COMMENT ON VIEW mlcache.rules
+IS 'cache rules, one row each';
+GRANT SELECT ON mlcache.rules TO pg_monitor, mlcache_admin;
+
+CREATE FUNCTION mlcache.attach(
+	relation regclass,
+	key text DEFAULT NULL,
+	consistency text DEFAULT 'eventual',
+	action text DEFAULT 'invalidate',
+	ttl interval DEFAULT NULL,
+	columns name[] DEFAULT NULL,
+	loader text DEFAULT NULL,
+	filter text DEFAULT NULL,
+	tag text DEFAULT NULL,
+	capture text DEFAULT NULL,
+	on_unreachable text DEFAULT 'error',
+	negative_ttl interval DEFAULT NULL,
+	servers name[] DEFAULT NULL,
+	stale interval DEFAULT NULL)
+RETURNS mlcache.rules
+AS 'MODULE_PATHNAME', 'mlc_attach'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.attach(regclass, text, text, text, interval, name[], text, text, text, text, text, interval, name[], interval)
+IS 'attaches a cache rule to a table; returns the rule, a row of mlcache.rules';
+
+CREATE FUNCTION mlcache.detach(relation regclass, key text DEFAULT NULL,
+	tag text DEFAULT NULL)
+RETURNS int
+AS 'MODULE_PATHNAME', 'mlc_detach'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.detach(regclass, text, text)
+IS 'removes a table''s cache rules, or the one with this key or tag, and their entries; returns how many';
+
+CREATE FUNCTION mlcache.disable() RETURNS int
+AS 'MODULE_PATHNAME', 'mlc_disable'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.disable()
+IS 'makes sessions read rows and commit without Redis';
+REVOKE ALL ON FUNCTION mlcache.disable() FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION mlcache.disable() TO mlcache_admin;
+
+CREATE FUNCTION mlcache.disable(relation regclass, key text DEFAULT NULL) RETURNS int
+AS 'MODULE_PATHNAME', 'mlc_disable'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.disable(regclass, text)
+IS 'turns caching off for the rules of a table, or for one of them';
+REVOKE ALL ON FUNCTION mlcache.disable(regclass, text) FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION mlcache.disable(regclass, text) TO mlcache_admin;
+
+CREATE FUNCTION mlcache.enable() RETURNS int
+AS 'MODULE_PATHNAME', 'mlc_enable'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.enable()
+IS 'turns on again all that disable() has turned off';
+REVOKE ALL ON FUNCTION mlcache.enable() FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION mlcache.enable() TO mlcache_admin;
+
+CREATE FUNCTION mlcache.enable(relation regclass, key text DEFAULT NULL) RETURNS int
+AS 'MODULE_PATHNAME', 'mlc_enable'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.enable(regclass, text)
+IS 'turns caching on again for the rules of a table, or for one of them';
+REVOKE ALL ON FUNCTION mlcache.enable(regclass, text) FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION mlcache.enable(regclass, text) TO mlcache_admin;
+
+CREATE FUNCTION mlcache.repair_rules() RETURNS int
+AS 'MODULE_PATHNAME', 'mlc_repair_rules'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.repair_rules()
+IS 'completes rules that an upgrade, a restore or DDL without the library has left incomplete; returns how many things it put right';
+REVOKE ALL ON FUNCTION mlcache.repair_rules() FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION mlcache.repair_rules() TO mlcache_admin;
+
+CREATE FUNCTION mlcache.capture() RETURNS trigger
+AS 'MODULE_PATHNAME', 'mlc_capture'
+LANGUAGE C;
+COMMENT ON FUNCTION mlcache.capture()
+IS 'internal: collects the keys of changed rows; its triggers are made by mlcache.attach()';

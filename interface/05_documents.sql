@@ -1,0 +1,165 @@
+-- Documents: the cached results of attached queries.
+
+CREATE FUNCTION mlcache.attach_query(
+	key text,
+	query text,
+	action text DEFAULT 'invalidate',
+	ttl interval DEFAULT NULL,
+	reads regclass[] DEFAULT NULL,
+	shape text DEFAULT 'rows',
+	consistency text DEFAULT 'eventual',
+	capture text DEFAULT NULL,
+	on_unreachable text DEFAULT 'error',
+	negative_ttl interval DEFAULT NULL,
+	servers name[] DEFAULT NULL,
+	stale interval DEFAULT NULL)
+RETURNS TABLE (relation regclass, reach text, detail text)
+AS 'MODULE_PATHNAME', 'mlc_sql_attach_query'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.attach_query(text, text, text, interval, regclass[], text, text, text, text, interval, name[], interval)
+IS 'caches the result of a query under a key template; returns how a changed row of each table finds its documents';
+
+CREATE FUNCTION mlcache.explain_query(key text, query text,
+	ttl interval DEFAULT NULL, reads regclass[] DEFAULT NULL)
+RETURNS TABLE (relation regclass, reach text, detail text)
+AS 'MODULE_PATHNAME', 'mlc_sql_explain_query'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.explain_query(text, text, interval, regclass[])
+IS 'what attach_query() would return, without attaching anything';
+
+CREATE FUNCTION mlcache.detach_query(key text) RETURNS void
+AS 'MODULE_PATHNAME', 'mlc_sql_detach_query'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.detach_query(text)
+IS 'removes an attached query and its documents';
+
+CREATE VIEW mlcache.documents AS
+SELECT r.key, d.query, d.shape, r.action, r.consistency, r.ttl, d.reads,
+	   r.relation AS view, d.rule
+FROM mlcache.document d JOIN mlcache.rules r ON r.id OPERATOR(pg_catalog.=) d.rule;
+COMMENT ON VIEW mlcache.documents
+IS 'attached queries, as they were written';
+GRANT SELECT ON mlcache.documents TO pg_monitor, mlcache_admin;
+
+CREATE VIEW mlcache.document_sources AS
+SELECT h.key, s.relation, s.reach, s.detail, s.depth, r.capture, s.columns, r.filter,
+	   (SELECT pg_catalog.string_agg(line, ' ' ORDER BY line)
+		FROM (SELECT pg_catalog.format('CREATE INDEX ON %s (%s);', t,
+				  pg_catalog.string_agg(DISTINCT pg_catalog.quote_ident(c), ', '))
+			  FROM ROWS FROM (pg_catalog.unnest(s.searched_tables),
+							  pg_catalog.unnest(s.searched_columns)) u (t, c)
+			  GROUP BY t
+			  HAVING NOT pg_catalog.bool_or(EXISTS (
+				  SELECT FROM pg_catalog.pg_index i, pg_catalog.pg_attribute a
+				  WHERE (i.indrelid, a.attrelid, a.attnum, a.attname)
+						OPERATOR(pg_catalog.=) (t::oid, t::oid, i.indkey[0], c)
+					  AND i.indisvalid))) m (line)) AS missing_index,
+	   s.rule
+FROM mlcache.document d
+	JOIN mlcache.rule h ON h.id OPERATOR(pg_catalog.=) d.rule
+	CROSS JOIN ROWS FROM (pg_catalog.unnest(d.source_rules), pg_catalog.unnest(d.sources)) s (rule)
+	JOIN mlcache.rule r ON r.id OPERATOR(pg_catalog.=) s.rule;
+COMMENT ON VIEW mlcache.document_sources
+IS 'for each table of an attached query, how a changed row finds its documents';
+GRANT SELECT ON mlcache.document_sources TO pg_monitor, mlcache_admin;
+
+CREATE FUNCTION mlcache.parameter(number int, type anyelement) RETURNS anyelement
+AS 'SELECT $2'
+LANGUAGE sql STABLE PARALLEL SAFE;
+COMMENT ON FUNCTION mlcache.parameter(int, anyelement)
+IS 'internal: stands for a parameter of the key in the view that keeps an attached query';
+
+-- The next two need the caller's search_path, by which statements find their tables.
+-- They pin their own for all but one statement, in which every name is qualified.
+CREATE FUNCTION mlcache.advise(n int DEFAULT 10)
+RETURNS TABLE (query text, calls bigint, total_ms numeric, changes bigint,
+	hit_ratio numeric, saved_ms numeric, attach text, obstacle text)
+LANGUAGE plpgsql STRICT VOLATILE PARALLEL UNSAFE
+AS $$
+DECLARE
+	path pg_catalog.text := pg_catalog.current_setting('search_path');
+	home pg_catalog.regnamespace;
+	statement record;
+	estimate record;
+	estimates pg_catalog.jsonb[];
+BEGIN
+	PERFORM pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true);
+	home := extnamespace FROM pg_extension WHERE extname = 'pg_stat_statements';
+	IF home IS NULL THEN
+		RAISE EXCEPTION 'mlcache.advise() needs pg_stat_statements'
+			USING ERRCODE = 'object_not_in_prerequisite_state',
+				  HINT = 'Add it to shared_preload_libraries, restart, and CREATE EXTENSION pg_stat_statements;';
+	END IF;
+	FOR statement IN EXECUTE format($q$
+		SELECT min(query) AS query, sum(calls)::bigint AS calls,
+			sum(total_exec_time + total_plan_time)::numeric AS ms
+		FROM %s.pg_stat_statements JOIN pg_database d ON d.oid = dbid
+		WHERE datname = current_database() AND toplevel AND calls > 1
+			AND query ~* '^(\s|\(|--[^\n]*\n|/\*.*\*/)*(select|with)\M.*\mfrom\M'
+			AND query !~* '\m(mlcache\.|information_schema\.|pg_)'
+		GROUP BY queryid ORDER BY ms DESC LIMIT greatest($1, 200) $q$, home) USING n
+	LOOP
+		PERFORM set_config('search_path', path, true);
+		SELECT * INTO estimate FROM mlcache.estimate_query(statement.query, statement.calls);
+		PERFORM pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true);
+		estimates := estimates || (to_jsonb(statement) || to_jsonb(estimate));
+	END LOOP;
+	RETURN QUERY
+	SELECT e.query, e.calls, round(e.ms, 1), e.changes, round(e.hit_ratio, 3),
+		round(e.ms * e.hit_ratio, 1), e.attach, e.obstacle
+	FROM jsonb_to_recordset(to_jsonb(estimates))
+		e (query text, calls bigint, ms numeric, changes bigint, hit_ratio numeric, attach text, obstacle text)
+	ORDER BY e.ms * e.hit_ratio DESC NULLS LAST, e.ms DESC LIMIT n;
+	PERFORM set_config('search_path', path, true);
+END
+$$;
+COMMENT ON FUNCTION mlcache.advise(int)
+IS 'the statements of pg_stat_statements that would gain most from attach_query(), each with the line to type';
+
+-- There are taken to be as many documents as the smallest table that names them
+-- has rows.  Of a document's reads and removals, a read hits if a read came last.
+CREATE FUNCTION mlcache.estimate_query(query text, calls bigint,
+	OUT changes bigint, OUT hit_ratio numeric, OUT attach text, OUT obstacle text)
+LANGUAGE plpgsql STRICT VOLATILE PARALLEL UNSAFE
+AS $$
+DECLARE
+	path pg_catalog.text := pg_catalog.current_setting('search_path');
+	key pg_catalog.text;
+	all_relations pg_catalog.regclass[];
+	all_reaches pg_catalog.text[];
+BEGIN
+	PERFORM pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true);
+	SELECT 'query' || to_hex(hashtext(query)) || coalesce(string_agg(':{p' || n || '}', '' ORDER BY n), '')
+	INTO key
+	FROM (SELECT DISTINCT m[1]::int FROM regexp_matches(query, '\$(\d+)', 'g') m) p (n);
+
+	PERFORM set_config('search_path', path, true);
+	SELECT pg_catalog.array_agg(relation), pg_catalog.array_agg(reach) INTO all_relations, all_reaches
+	FROM mlcache.explain_query(key, query);
+	PERFORM pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true);
+
+	WITH tables AS (
+		SELECT e.*, s.*
+		FROM (SELECT relation, array_agg(reach) AS reaches
+			  FROM unnest(all_relations, all_reaches) u (relation, reach) GROUP BY relation) e,
+			LATERAL (SELECT coalesce(sum(n_tup_ins + n_tup_upd + n_tup_del), 0) AS changed,
+						 greatest(sum(greatest(n_live_tup, reltuples::bigint)), 1) AS size
+					 FROM pg_stat_all_tables JOIN pg_class c ON c.oid = relid
+					 WHERE relkind = 'r' AND relid = ANY (relation::oid || ARRAY(
+						 SELECT t.relid::oid FROM pg_partition_tree(relation) t))) s)
+	SELECT sum(changed), calls / greatest(1, calls + sum(changed * CASE
+			WHEN 'all' = ANY (reaches) THEN documents
+			WHEN 'query' = ANY (reaches) THEN greatest(documents / size, 1)
+			ELSE 1 END))
+	INTO changes, hit_ratio
+	FROM tables, (SELECT coalesce(min(size) FILTER (WHERE 'column' = ANY (reaches)), max(size))
+				  FROM tables) d (documents);
+	attach := format('SELECT * FROM mlcache.attach_query(%L, %L);', key, query);
+	PERFORM set_config('search_path', path, true);
+EXCEPTION WHEN OTHERS THEN
+	-- One statement must not cost the advice on all the others.
+	obstacle := SQLERRM;
+END
+$$;
+COMMENT ON FUNCTION mlcache.estimate_query(text, bigint)
+IS 'internal: for advise(): the hit ratio that a statement would have as a document, or why it cannot be one';
