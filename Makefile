@@ -58,10 +58,8 @@ SHLIB_LINK = $(hiredis_libs) $(curl_libs) -pthread
 SHLIB_LINK += -Wl,-Bsymbolic-functions
 
 ifeq ($(TEST_BUILD),yes)
-PG_CPPFLAGS += -DMLC_TEST_BUILD
-mlc_stamp = src/test_build.stamp
-else
-mlc_stamp = src/plain_build.stamp
+test_cflags = -DMLC_TEST_BUILD
+PG_CPPFLAGS += $(test_cflags)
 endif
 
 # PGXS hands on the flags of the compiler PostgreSQL was built with, and its
@@ -75,7 +73,7 @@ clang_cflags = $(if $(findstring clang,$(shell $(CC) --version 2>/dev/null)), \
 # the very clang PostgreSQL was built with.
 override with_llvm = no
 
-EXTRA_CLEAN = $(OBJS:.o=.d) src/*.stamp src/redis/script_text.c src/audit/report_text.c
+EXTRA_CLEAN = $(OBJS:.o=.d) src/build.stamp src/redis/script_text.c src/audit/report_text.c
 
 PGXS := $(shell $(PG_CONFIG) --pgxs)
 ifeq ($(PGXS),)
@@ -91,10 +89,10 @@ $(DATA_built): mlc-always
 	@test -n "$(mlc_interface)" || { echo "no SQL in interface/" >&2; exit 1; }
 	@$(mlc_join) | cmp -s - $@ || { $(mlc_join) > $@.tmp && mv $@.tmp $@; }
 
-# Only one stamp exists at a time, so a change of TEST_BUILD compiles everything again.
-$(OBJS): $(mlc_stamp)
-$(mlc_stamp):
-	@rm -f src/*.stamp && touch $@
+# The stamp changes with TEST_BUILD, and then everything is compiled again.
+$(OBJS): src/build.stamp
+src/build.stamp: mlc-always
+	@echo '$(test_cflags)' | cmp -s - $@ || echo '$(test_cflags)' > $@
 
 # A text as a C string, a line a line.  Question marks are escaped lest two of
 # them make a trigraph.
