@@ -33,12 +33,10 @@
 #include "foreign/foreign.h"
 #include "miscadmin.h"
 #include "pgstat.h"
-#include "postmaster/interrupt.h"
 #include "redis/command.h"
 #include "rule/match.h"
 #include "session/link.h"
 #include "shm/segment.h"
-#include "storage/latch.h"
 #include "storage/lmgr.h"
 #include "utils/guc.h"
 #include "utils/memutils.h"
@@ -52,14 +50,6 @@
 #define PROBE_TIMEOUT 10000		/* ms */
 #define LOCK_TIMEOUT_MS "100"
 
-static MlcWorkerKind kind = {
-	.name = "mlcache auditor",
-	.function = "mlc_auditor_main",
-	.lack = "Nobody compares cached copies with rows there.",
-	.enabled = &mlc_relay_enabled,
-	.rate = &mlc_audit_rate
-};
-
 /* Where the scan of a server, or of a master of a cluster, stands. */
 typedef struct Position
 {
@@ -70,12 +60,6 @@ typedef struct Position
 static MlcRelayShared *relay;
 static Position positions[MLC_MAX_TARGETS];
 static int	logged;				/* in this tick */
-
-MlcWorkerKind *
-mlc_auditor_kind(void)
-{
-	return &kind;
-}
 
 static bool
 is_armed(Oid serverid)
@@ -463,35 +447,23 @@ probe(void)
 
 /* ---- the worker ---- */
 
+static int
+tick(void)
+{
+	logged = 0;
+	compare_all();
+	probe();
+	pgstat_report_stat(true);
+	return TICK;
+}
+
 void
 mlc_auditor_main(Datum arg)
 {
-	TimestampTz next = GetCurrentTimestamp();
-
-	relay = mlc_worker_begin(arg);
+	relay = &mlc_shared->relays[DatumGetInt32(arg)];
+	mlc_process_connect(relay->dbid);
 
 	/* of partitions: not to be in anybody's way, nor in a deadlock */
 	SetConfigOption("lock_timeout", LOCK_TIMEOUT_MS, PGC_SUSET, PGC_S_OVERRIDE);
-	while (mlc_worker_is_wanted(&kind, relay))
-	{
-		CHECK_FOR_INTERRUPTS();
-		if (ConfigReloadPending)
-		{
-			ConfigReloadPending = false;
-			ProcessConfigFile(PGC_SIGHUP);
-		}
-		if (GetCurrentTimestamp() >= next)
-		{
-			next = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), TICK);
-			logged = 0;
-			compare_all();
-			probe();
-			pgstat_report_stat(true);
-		}
-		(void) WaitLatch(MyLatch,
-						 WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH,
-						 TimestampDifferenceMilliseconds(GetCurrentTimestamp(), next) + 1,
-						 PG_WAIT_EXTENSION);
-		ResetLatch(MyLatch);
-	}
+	mlc_worker_loop(relay, mlc_auditor_is_enabled, tick);
 }

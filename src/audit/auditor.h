@@ -11,11 +11,6 @@
 
 #include "postgres.h"
 
-#include "audit/worker.h"
-
-/* For the launcher, which starts one beside each relay. */
-extern MlcWorkerKind *mlc_auditor_kind(void);
-
 extern PGDLLEXPORT void mlc_auditor_main(Datum arg);
 
 #endif							/* MLC_AUDIT_AUDITOR_H */

@@ -25,16 +25,12 @@
 #include "audit/monitor.h"
 #include "audit/worker.h"
 #include "base/fault.h"
-#include "base/guc.h"
 #include "base/wal.h"
 #include "l1/l1.h"
 #include "miscadmin.h"
 #include "pgstat.h"
-#include "postmaster/interrupt.h"
 #include "rule/rule.h"
 #include "shm/stats.h"
-#include "storage/latch.h"
-#include "utils/guc.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
 #include "utils/timestamp.h"
@@ -42,21 +38,6 @@
 #define TICK 1000				/* ms */
 #define LOOK_EVERY 5			/* ticks from look to look at Redis */
 #define MB (1024.0 * 1024.0)
-
-static MlcWorkerKind kind = {
-	.name = "mlcache monitor",
-	.function = "mlc_monitor_main",
-	.lack = "Nobody raises alerts there.",
-	.enabled = &mlc_monitor_enabled
-};
-
-MlcWorkerKind *
-mlc_monitor_kind(void)
-{
-	return &kind;
-}
-
-/* ---- the worker ---- */
 
 static MlcRelayShared *relay;
 static MlcHistory *history;
@@ -183,20 +164,15 @@ is_raised(MlcFindingKind kind, const char *subject)
 	return mlc_alert_is_raised(history, kind, subject);
 }
 
-/* Tests have no time: a tenth of a second then. */
 static int
-tick_ms(void)
+tick(void)
 {
-	return MLC_FAULT_SKIP("monitor-second") ? TICK / 10 : TICK;
-}
+	static uint32 ticks = 0;
 
-static void
-tick(bool look)
-{
 	StartTransactionCommand();
 	PushActiveSnapshot(GetTransactionSnapshot());
 	take_sample();
-	if (look)
+	if (ticks++ % LOOK_EVERY == 0)
 		look_at_redis();
 	mlc_alert_update(history, mlc_health_check(relay, history, history->looks,
 											   history->nlooks, is_raised));
@@ -204,36 +180,16 @@ tick(bool look)
 	MLC_FAULT("monitor-before-commit");
 	CommitTransactionCommand();
 	pgstat_report_stat(true);
+
+	/* Tests have no time: a tenth of a second then. */
+	return MLC_FAULT_SKIP("monitor-second") ? TICK / 10 : TICK;
 }
 
 void
 mlc_monitor_main(Datum arg)
 {
-	TimestampTz next = GetCurrentTimestamp();
-	uint32		ticks = 0;
-
-	relay = mlc_worker_begin(arg);
+	relay = &mlc_shared->relays[DatumGetInt32(arg)];
+	mlc_process_connect(relay->dbid);
 	history = mlc_history_mine(true);
-
-	while (mlc_worker_is_wanted(&kind, relay))
-	{
-		TimestampTz now = GetCurrentTimestamp();
-
-		CHECK_FOR_INTERRUPTS();
-		if (ConfigReloadPending)
-		{
-			ConfigReloadPending = false;
-			ProcessConfigFile(PGC_SIGHUP);
-		}
-		if (now >= next)
-		{
-			tick(ticks++ % LOOK_EVERY == 0);
-			next = TimestampTzPlusMilliseconds(now, tick_ms());
-		}
-		(void) WaitLatch(MyLatch,
-						 WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH,
-						 TimestampDifferenceMilliseconds(GetCurrentTimestamp(), next) + 1,
-						 PG_WAIT_EXTENSION);
-		ResetLatch(MyLatch);
-	}
+	mlc_worker_loop(relay, mlc_monitor_is_enabled, tick);
 }

@@ -11,11 +11,6 @@
 
 #include "postgres.h"
 
-#include "audit/worker.h"
-
-/* For the launcher, which starts one beside each relay. */
-extern MlcWorkerKind *mlc_monitor_kind(void);
-
 extern PGDLLEXPORT void mlc_monitor_main(Datum arg);
 
 #endif							/* MLC_AUDIT_MONITOR_H */

@@ -1,94 +1,75 @@
 /*-------------------------------------------------------------------------
  *
  * audit/worker.c
- *	  Workers that stand beside the relay of a database: how they are started.
+ *	  When the monitor and the auditor of a database run.
  *
- * The launcher starts them with the first relay of their database, and again
- * when they die; they leave when no relay is wanted any more.  Where worker
- * processes are scarce they give way to relays and lock keepers.
+ * They start with the first relay of their database, and leave when no relay is
+ * wanted any more.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
 #include "audit/worker.h"
-#include "base/process.h"
+#include "base/clock.h"
+#include "base/guc.h"
 
-#define LACK_PATIENCE 3000		/* ms without a process until that is told */
-
-static pid_t my_launcher = 0;
-
-static bool
-is_enabled(const MlcWorkerKind *kind)
+bool
+mlc_monitor_is_enabled(void)
 {
-	return *kind->enabled && (kind->rate == NULL || *kind->rate > 0);
+	return mlc_monitor_enabled;
 }
 
 bool
-mlc_worker_runs(MlcWorkerKind *kind, MlcRelayShared *relay)
+mlc_auditor_is_enabled(void)
 {
-	return mlc_process_runs(&kind->children[relay - mlc_shared->relays].handle);
+	return mlc_relay_enabled && mlc_audit_rate > 0;
 }
 
-bool
-mlc_worker_stop(MlcWorkerKind *kind, MlcRelayShared *relay)
+static MlcWant
+beside_relay(MlcDemand *demand, bool enabled)
 {
-	int			number = relay - mlc_shared->relays;
-
-	kind->children[number].started_at = 0;	/* it has not failed */
-	if (!mlc_worker_runs(kind, relay))
-		return false;
-	TerminateBackgroundWorker(kind->children[number].handle);
-	return true;
-}
-
-bool
-mlc_worker_tend(MlcWorkerKind *kind, MlcRelayShared *relay, bool crowded)
-{
-	int			number = relay - mlc_shared->relays;
-	TimestampTz *started_at = &kind->children[number].started_at;
-	TimestampTz *lacking_since = &kind->children[number].lacking_since;
-	TimestampTz now = GetCurrentTimestamp();
+	MlcRelayShared *relay = &mlc_shared->relays[demand->number];
 	bool		needed;
 
 	LWLockAcquire(mlc_shared->lock, LW_SHARED);
 	needed = relay->wanted && relay->settled;
 	LWLockRelease(mlc_shared->lock);
-	if (!mlc_worker_runs(kind, relay) && needed && is_enabled(kind) &&
-		TimestampDifferenceExceeds(*started_at, now, MLC_WORKER_RESTART))
+	return needed && enabled ? MLC_WANT_AFTER_DELAY : MLC_WANT_NONE;
+}
+
+MlcWant
+mlc_monitor_wanted(MlcDemand *demand)
+{
+	return beside_relay(demand, mlc_monitor_is_enabled());
+}
+
+MlcWant
+mlc_auditor_wanted(MlcDemand *demand)
+{
+	return beside_relay(demand, mlc_auditor_is_enabled());
+}
+
+void
+mlc_worker_loop(MlcRelayShared *relay, bool (*is_enabled) (void), int (*tick) (void))
+{
+	int64		next = 0;
+
+	for (;;)
 	{
-		if (crowded ||
-			!mlc_process_start(kind->name, kind->function, relay->dbid,
-							   Int32GetDatum(number), &kind->children[number].handle))
-		{
-			if (*lacking_since == 0)
-				*lacking_since = now;
-			return !TimestampDifferenceExceeds(*lacking_since, now, LACK_PATIENCE);
-		}
-		*started_at = now;
+		int64		now = mlc_clock_ms();
+		bool		wanted;
+
+		(void) mlc_process_reload();
+		LWLockAcquire(mlc_shared->lock, LW_SHARED);
+		/* A new launcher knows nothing of us, and starts another. */
+		wanted = relay->wanted && mlc_shared->launcher_pid == MyBgworkerEntry->bgw_notify_pid;
+		LWLockRelease(mlc_shared->lock);
+		if (!wanted || !is_enabled())
+			return;
+		if (now >= next)
+			next = now + tick();
+		now = mlc_clock_ms();
+		mlc_process_nap(Max(next - now, 0) + 1);
 	}
-	*lacking_since = 0;
-	return true;
-}
-
-bool
-mlc_worker_is_wanted(const MlcWorkerKind *kind, MlcRelayShared *relay)
-{
-	bool		wanted;
-
-	LWLockAcquire(mlc_shared->lock, LW_SHARED);
-	/* A new launcher knows nothing of us, and starts another. */
-	wanted = relay->wanted && my_launcher == mlc_shared->launcher_pid;
-	LWLockRelease(mlc_shared->lock);
-	return wanted && is_enabled(kind);
-}
-
-MlcRelayShared *
-mlc_worker_begin(Datum arg)
-{
-	MlcRelayShared *relay = &mlc_shared->relays[DatumGetInt32(arg)];
-
-	my_launcher = MyBgworkerEntry->bgw_notify_pid;
-	mlc_process_connect(relay->dbid);
-	return relay;
 }

@@ -7,6 +7,7 @@
  */
 #include "postgres.h"
 
+#include "access/xact.h"
 #include "access/xlog.h"
 #include "base/process.h"
 #include "catalog/pg_database.h"
@@ -18,6 +19,7 @@
 #include "tcop/tcopprot.h"
 #include "utils/guc.h"
 #include "utils/memutils.h"
+#include "utils/syscache.h"
 
 /*
  * What postgresql.conf, ALTER DATABASE and ALTER ROLE set for sessions must not
@@ -66,6 +68,25 @@ mlc_process_start(const char *type, const char *function, Oid dbid, Datum arg,
 	return started;
 }
 
+void
+mlc_process_report_lack(int elevel, const char *type, Oid dbid, const char *effect, const char *advice)
+{
+	ereport(elevel,
+			(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
+			 OidIsValid(dbid) ? errmsg("no free worker slot for the %s of database %u", type, dbid) :
+			 errmsg("no free worker slot for the %s", type),
+			 errdetail("%s", effect),
+			 errhint("%s", advice)));
+}
+
+char *
+mlc_process_advice(int needed)
+{
+	/* Lock keepers and parallel queries need some, too. */
+	return psprintf("ALTER SYSTEM SET max_worker_processes = %d; then restart the server.",
+					Max(needed, max_worker_processes) + 8);
+}
+
 bool
 mlc_process_runs(BackgroundWorkerHandle **handle)
 {
@@ -98,6 +119,41 @@ mlc_process_connect(Oid dbid)
 	/* Sessions that were there before ALLOW_CONNECTIONS false still write. */
 	BackgroundWorkerInitializeConnectionByOid(dbid, InvalidOid,
 											  BGWORKER_BYPASS_ALLOWCONN);
+}
+
+bool
+mlc_process_reload(void)
+{
+	if (!ConfigReloadPending)
+		return false;
+	ConfigReloadPending = false;
+	ProcessConfigFile(PGC_SIGHUP);
+	return true;
+}
+
+bool
+mlc_process_next_turn(void)
+{
+	static MemoryContext context = NULL;
+
+	if (context == NULL)
+		context = AllocSetContextCreate(TopMemoryContext, "mlcache turn", ALLOCSET_DEFAULT_SIZES);
+	MemoryContextSwitchTo(context);
+	MemoryContextReset(context);
+	return mlc_process_reload();
+}
+
+bool
+mlc_process_database_exists(Oid dbid)
+{
+	MemoryContext context = CurrentMemoryContext;
+	bool		exists;
+
+	StartTransactionCommand();
+	exists = SearchSysCacheExists1(DATABASEOID, ObjectIdGetDatum(dbid));
+	CommitTransactionCommand();
+	MemoryContextSwitchTo(context);
+	return exists;
 }
 
 bool

@@ -14,14 +14,14 @@
 #include "postgres.h"
 
 #include "base/guc.h"
+#include "base/process.h"
 #include "ddl/capacity.h"
 #include "decode/slot.h"
 #include "merge/flush.h"
 #include "miscadmin.h"
 #include "near/holds.h"
-#include "replication/logicallauncher.h"
-#include "replication/slot.h"
 #include "shm/segment.h"
+#include "utils/guc.h"
 
 /* Of the other databases, those whose relay runs, or else is wanted. */
 static int
@@ -46,7 +46,7 @@ count_other_relays(bool running)
 static int
 count_launchers(void)
 {
-	return max_logical_replication_workers > 0 ? 2 : 1;
+	return strcmp(GetConfigOption("max_logical_replication_workers", false, false), "0") != 0 ? 2 : 1;
 }
 
 bool
@@ -72,9 +72,11 @@ char *
 mlc_capacity_more_slots(void)
 {
 	int			waiting = count_other_relays(false) - count_other_relays(true);
+	int			max;
 
+	(void) mlc_slot_usage(MyDatabaseId, NULL, &max);
 	return psprintf("ALTER SYSTEM SET max_replication_slots = %d; then restart the server.",
-					max_replication_slots + waiting + 5);
+					max + waiting + 5);
 }
 
 char *
@@ -85,10 +87,7 @@ mlc_capacity_more_workers(void)
 
 	/* Each server with near caches has a granter. */
 	needed += mlc_holds ? pg_atomic_read_u32(&mlc_holds->ndirectories) : 0;
-
-	/* Lock keepers and parallel queries need some, too. */
-	return psprintf("ALTER SYSTEM SET max_worker_processes = %d; then restart the server.",
-					Max(needed, max_worker_processes) + 8);
+	return mlc_process_advice(needed);
 }
 
 void

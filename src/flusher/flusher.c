@@ -10,8 +10,6 @@
  */
 #include "postgres.h"
 
-#include <signal.h>
-
 #include "access/xact.h"
 #include "base/atomic.h"
 #include "base/clock.h"
@@ -30,7 +28,6 @@
 #include "merge/writer.h"
 #include "miscadmin.h"
 #include "pgstat.h"
-#include "postmaster/interrupt.h"
 #include "rule/disguise.h"
 #include "rule/spi.h"
 #include "shm/trouble.h"
@@ -40,10 +37,8 @@
 #include "storage/lmgr.h"
 #include "storage/procarray.h"
 #include "utils/guc.h"
-#include "utils/memutils.h"
 #include "utils/timestamp.h"
 
-#define RESTART 1000			/* ms between two starts */
 #define TICK 100				/* ms of sleep at most */
 #define UPKEEP 1000				/* ms between two rounds of upkeep at least */
 #define UPKEEP_SHARE 10			/* it takes one part in so many of the time */
@@ -63,38 +58,14 @@ typedef struct WriterState
 	MlcStamp	served;
 } WriterState;
 
-static const MlcTroubleKind no_worker = {.name = "no worker for the flusher",.critical = true,.lifetime = 3};
 static const MlcTroubleKind stalled = {.name = "flusher stalled",.critical = true};
 
-/* In the launcher. */
-static BackgroundWorkerHandle *handles[MLC_MAX_RELAYS];
-static TimestampTz started_at[MLC_MAX_RELAYS];
-
-/* In the flusher. */
 static MlcFlushShared *shared;
 static WriterState states[lengthof(writers)];
 static MlcPass pass;
 static int64 taken = 0;			/* from the queue since the last upkeep */
 
 /* ---- starting and stopping ---- */
-
-bool
-mlc_flusher_runs(MlcRelayShared *relay)
-{
-	return mlc_process_runs(&handles[relay - mlc_shared->relays]) ||
-		pg_atomic_read_u32(&mlc_flush_of(relay)->pid) != 0;
-}
-
-void
-mlc_flusher_stop(MlcRelayShared *relay)
-{
-	pid_t		pid = pg_atomic_read_u32(&mlc_flush_of(relay)->pid);
-
-	if (mlc_process_runs(&handles[relay - mlc_shared->relays]))
-		TerminateBackgroundWorker(handles[relay - mlc_shared->relays]);
-	else if (pid != 0)
-		(void) kill(pid, SIGTERM);
-}
 
 /* A flusher that hangs in a trigger, or keeps dying, cannot say so itself. */
 static void
@@ -110,36 +81,21 @@ check_progress(MlcFlushShared *its, int number, bool wanted, TimestampTz now)
 		moved_at[number] = now;
 		mlc_trouble_clear(its->dbid, &stalled, NULL);
 	}
-	else if (TimestampDifferenceExceeds(moved_at[number], now, Max(mlc_alert_lag, RESTART)))
+	else if (TimestampDifferenceExceeds(moved_at[number], now, Max(mlc_alert_lag, MLC_FLUSHER_RESTART)))
 		(void) mlc_trouble_report(its->dbid, &stalled, "mlcache flusher",
 								  "It has not finished a batch for longer than mlcache.alert_lag.",
 								  "SELECT pid, xact_start, wait_event FROM pg_stat_activity WHERE backend_type = 'mlcache flusher';");
 }
 
-bool
-mlc_flusher_tend(MlcRelayShared *relay, bool (*exists) (Oid))
+MlcWant
+mlc_flusher_wanted(MlcDemand *demand)
 {
-	MlcFlushShared *its = mlc_flush_of(relay);
-	int			number = relay - mlc_shared->relays;
-	TimestampTz now = GetCurrentTimestamp();
+	MlcFlushShared *its = mlc_flush_of(&mlc_shared->relays[demand->number]);
 	bool		wanted = pg_atomic_read_u64(&its->wanted) > pg_atomic_read_u64(&its->retired);
 
 	mlc_owner_share_defaults();
-	check_progress(its, number, wanted, now);
-	if (mlc_flusher_runs(relay) || !wanted ||
-		(now >= started_at[number] && !TimestampDifferenceExceeds(started_at[number], now, RESTART)) ||
-		!exists(relay->dbid))
-		return true;
-	if (!mlc_process_start("mlcache flusher", "mlc_flusher_main", relay->dbid, ObjectIdGetDatum(relay->dbid), &handles[number]))
-	{
-		(void) mlc_trouble_report(relay->dbid, &no_worker, "mlcache flusher",
-								  "All worker slots are in use. Merged changes do not reach their tables.",
-								  "Raise max_worker_processes, and restart the server.");
-		return false;
-	}
-	mlc_trouble_clear(relay->dbid, &no_worker, NULL);
-	started_at[number] = now;
-	return true;
+	check_progress(its, demand->number, wanted, GetCurrentTimestamp());
+	return wanted ? MLC_WANT_AFTER_DELAY : MLC_WANT_NONE;
 }
 
 static void
@@ -338,10 +294,9 @@ work(void)
 void
 mlc_flusher_main(Datum arg)
 {
-	MemoryContext context = AllocSetContextCreate(TopMemoryContext, "mlcache flusher", ALLOCSET_DEFAULT_SIZES);
 	uint32		nobody = 0;
 
-	mlc_process_connect(DatumGetObjectId(arg));
+	mlc_process_connect(mlc_shared->relays[DatumGetInt32(arg)].dbid);
 	mlc_disguise_pin_formats_for_process();
 	SetConfigOption("search_path", "pg_catalog, pg_temp", PGC_USERSET, PGC_S_SESSION);
 	SetConfigOption("jit", "off", PGC_USERSET, PGC_S_SESSION);
@@ -355,13 +310,7 @@ mlc_flusher_main(Datum arg)
 	mlc_atomic_raise(&shared->deleter, U64FromFullTransactionId(ReadNextFullTransactionId()));
 	for (;;)
 	{
-		MemoryContextSwitchTo(context);
-		MemoryContextReset(context);
-		if (ConfigReloadPending)
-		{
-			ConfigReloadPending = false;
-			ProcessConfigFile(PGC_SIGHUP);
-		}
+		(void) mlc_process_next_turn();
 		mlc_process_nap(work());
 		pg_atomic_fetch_add_u64(&shared->rounds, 1);
 	}

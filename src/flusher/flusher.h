@@ -10,12 +10,12 @@
 
 #include "postgres.h"
 
-#include "shm/segment.h"
+#include "base/process.h"
 
-/* For the launcher: starts it if it is wanted.  False: no worker process is free. */
-extern bool mlc_flusher_tend(MlcRelayShared *relay, bool (*exists) (Oid));
-extern bool mlc_flusher_runs(MlcRelayShared *relay);
-extern void mlc_flusher_stop(MlcRelayShared *relay);
+#define MLC_FLUSHER_RESTART 1000	/* ms between two starts */
+
+/* For the launcher.  It also reports a flusher that makes no progress. */
+extern MlcWant mlc_flusher_wanted(MlcDemand *demand);
 
 /* Asks for a flusher if this database has work for one.  In a transaction. */
 extern void mlc_flusher_resume(void);

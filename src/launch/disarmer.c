@@ -19,6 +19,7 @@
 #include "postgres.h"
 
 #include "access/xlog.h"
+#include "base/clock.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "base/process.h"
@@ -31,37 +32,14 @@
 #include "redis/calls_strong.h"
 #include "relay/upkeep.h"
 #include "utils/inval.h"
-#include "utils/memutils.h"
 #include "utils/resowner.h"
 
 #define GRACE 1000				/* ms that a relay has to get ready */
-#define RESTART 2000			/* ms from one start to the next */
 #define LOOK_AGAIN 200			/* ms */
 
-static const MlcTroubleKind unfed = {.name = "Redis serves without a relay",.critical = true,.lifetime = 10};
-
-/* The launcher's; same index as the relays. */
-static struct
-{
-	BackgroundWorkerHandle *handle;
-	TimestampTz started_at;
-	TimestampTz outage_since;	/* 0: there is none */
-}			children[MLC_MAX_RELAYS];
+const MlcTroubleKind mlc_disarmer_unfed = {.name = "Redis serves without a relay",.critical = true,.lifetime = 10};
 
 /* ---- in the launcher ---- */
-
-bool
-mlc_disarmer_runs(MlcRelayShared *relay)
-{
-	return mlc_process_runs(&children[relay - mlc_shared->relays].handle);
-}
-
-void
-mlc_disarmer_stop(MlcRelayShared *relay)
-{
-	if (mlc_disarmer_runs(relay))
-		TerminateBackgroundWorker(children[relay - mlc_shared->relays].handle);
-}
 
 /* Tells the worker of the outage.  Returns whether it has yet to deal with that. */
 static bool
@@ -79,35 +57,18 @@ note_outage(MlcRelayShared *relay, bool failing)
 	return news;
 }
 
-bool
-mlc_disarmer_tend(MlcRelayShared *relay, bool failing)
+MlcWant
+mlc_disarmer_wanted(MlcDemand *demand, bool failing)
 {
-	int			number = relay - mlc_shared->relays;
-	TimestampTz now = GetCurrentTimestamp();
-	TimestampTz *since = &children[number].outage_since;
+	static int64 outage_since[MLC_MAX_RELAYS];	/* 0: there is none */
+	int64	   *since = &outage_since[demand->number];
+	int64		now = mlc_clock_ms();
 
-	if (!note_outage(relay, failing) || MLC_FAULT_SKIP("disarmer"))
-	{
+	if (!note_outage(&mlc_shared->relays[demand->number], failing) || MLC_FAULT_SKIP("disarmer"))
 		*since = 0;
-		return true;
-	}
-	if (*since == 0 || now < *since)
+	else if (*since == 0)
 		*since = now;
-	if (mlc_disarmer_runs(relay) || !TimestampDifferenceExceeds(*since, now, GRACE) ||
-		(now >= children[number].started_at &&
-		 !TimestampDifferenceExceeds(children[number].started_at, now, RESTART)))
-		return true;
-	if (!mlc_process_start("mlcache disarmer", "mlc_disarmer_main", relay->dbid, Int32GetDatum(number),
-						   &children[number].handle))
-	{
-		(void) mlc_trouble_report(relay->dbid, &unfed, "max_worker_processes",
-								  "No worker process is free to disarm the Redis servers, so they may give old rows.",
-								  "Increase max_worker_processes and restart the server.");
-		return false;
-	}
-	mlc_trouble_clear(relay->dbid, &unfed, "max_worker_processes");
-	children[number].started_at = now;
-	return true;
+	return *since != 0 && now - *since >= GRACE ? MLC_WANT_AFTER_DELAY : MLC_WANT_NONE;
 }
 
 /* ---- the worker ---- */
@@ -144,7 +105,7 @@ disarm_target(MlcDestination *destination, MlcTarget *target, MlcOutage outage)
 static void
 report(MlcDestination *destination, const char *error)
 {
-	(void) mlc_trouble_report(MyDatabaseId, &unfed, destination->server->name,
+	(void) mlc_trouble_report(MyDatabaseId, &mlc_disarmer_unfed, destination->server->name,
 							  psprintf("It may give old rows, or those of commits that were lost, until it is disarmed. %s",
 									   error[0] ? error : "That is under way."),
 							  "SELECT * FROM mlcache.check_setup();");
@@ -173,7 +134,7 @@ disarm_destination(MlcDestination *destination, MlcOutage outage)
 	if (error)
 		report(destination, error);
 	else
-		mlc_trouble_clear(MyDatabaseId, &unfed, destination->server->name);
+		mlc_trouble_clear(MyDatabaseId, &mlc_disarmer_unfed, destination->server->name);
 	return done;
 }
 
@@ -194,7 +155,6 @@ void
 mlc_disarmer_main(Datum arg)
 {
 	MlcRelayShared *relay = &mlc_shared->relays[DatumGetInt32(arg)];
-	MemoryContext context = AllocSetContextCreate(TopMemoryContext, "mlcache disarmer", ALLOCSET_DEFAULT_SIZES);
 	MlcOutage	outage;
 
 	mlc_process_connect(relay->dbid);
@@ -205,8 +165,7 @@ mlc_disarmer_main(Datum arg)
 	{
 		bool		done = true;
 
-		MemoryContextSwitchTo(context);
-		MemoryContextReset(context);
+		(void) mlc_process_next_turn();
 		AcceptInvalidationMessages();
 		if (mlc_catalogs_have_changed())
 			mlc_upkeep_load_servers();
@@ -216,7 +175,7 @@ mlc_disarmer_main(Datum arg)
 			break;
 		mlc_process_nap(LOOK_AGAIN);
 	}
-	mlc_trouble_clear(MyDatabaseId, &unfed, NULL);
+	mlc_trouble_clear(MyDatabaseId, &mlc_disarmer_unfed, NULL);
 	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
 	if (!relay->ready)
 		relay->disarmed_for = outage;

@@ -10,17 +10,13 @@
 
 #include "postgres.h"
 
-#include "shm/segment.h"
+#include "base/process.h"
+#include "shm/trouble.h"
 
-/*
- * For the launcher: starts it where that is needed.  failing says that several
- * relays in a row have died.  False: no worker process is free.
- */
-extern bool mlc_disarmer_tend(MlcRelayShared *relay, bool failing);
+extern const MlcTroubleKind mlc_disarmer_unfed;
 
-/* For the launcher, too.  Neither waits. */
-extern bool mlc_disarmer_runs(MlcRelayShared *relay);
-extern void mlc_disarmer_stop(MlcRelayShared *relay);
+/* For the launcher.  failing says that several relays in a row have died. */
+extern MlcWant mlc_disarmer_wanted(MlcDemand *demand, bool failing);
 
 extern PGDLLEXPORT void mlc_disarmer_main(Datum arg);
 

@@ -17,7 +17,6 @@
  */
 #include "postgres.h"
 
-#include "base/clock.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "base/process.h"
@@ -29,15 +28,12 @@
 #include "redis/script.h"
 #include "redis/visit.h"
 #include "relay/upkeep.h"
-#include "shm/grants.h"
 #include "shm/trouble.h"
 #include "tcop/tcopprot.h"
 #include "utils/builtins.h"
 #include "utils/memutils.h"
 #include "utils/resowner.h"
 
-#define TRY_AGAIN 2000			/* ms */
-#define INSIST 30000			/* ms until a repeated try displaces a monitor */
 #define PATIENCE 5000			/* ms that one server may keep the others
 								 * waiting */
 
@@ -165,20 +161,16 @@ mlc_farewell_main(Datum arg)
 
 /* Returns a sum that changes with the work there is to do; 0: there is none. */
 static uint64
-look_for_work(bool (*database_exists) (Oid dbid))
+look_for_work(void)
 {
-	MemoryContext context = AllocSetContextCreate(TopMemoryContext, "mlcache visits",
-												  ALLOCSET_SMALL_SIZES);
-	MemoryContext old = MemoryContextSwitchTo(context);
 	uint64		sum = 0;
 	ListCell   *lc;
 
 	foreach(lc, mlc_visit_list(InvalidOid))
 	{
 		MlcVisit   *visit = lfirst(lc);
-		bool		orphan = visit->state != MLC_VISIT_LEFT && !database_exists(visit->dbid);
+		bool		orphan = visit->state != MLC_VISIT_LEFT && !mlc_process_database_exists(visit->dbid);
 
-		MemoryContextSwitchTo(context);
 		if (orphan && visit->state == MLC_VISIT_REFUSED)
 			mlc_visit_remove(visit);
 		else if (orphan)
@@ -186,34 +178,14 @@ look_for_work(bool (*database_exists) (Oid dbid))
 		if (mlc_visit_is_over(visit))
 			sum += visit->id + visit->state;
 	}
-	MemoryContextSwitchTo(old);
-	MemoryContextDelete(context);
 	return sum;
 }
 
-bool
-mlc_farewell_tend(bool (*database_exists) (Oid dbid))
+MlcWant
+mlc_farewell_wanted(MlcDemand *demand)
 {
-	static BackgroundWorkerHandle *handle = NULL;
-	static uint64 tried = 0;
-	static int64 retry_at = 0;
-	int64		now = mlc_clock_ms();
-	uint64		work;
-
-	if (mlc_process_runs(&handle))
-		return true;
-	work = look_for_work(database_exists);
-	if (work == 0 || MLC_FAULT_SKIP("farewell") || (work == tried && now < retry_at))
-		return true;
-	if (!mlc_process_start("mlcache farewell", "mlc_farewell_main", InvalidOid, (Datum) 0, &handle))
-	{
-		(void) mlc_trouble_report(InvalidOid, &mlc_tenure_uncleared, "max_worker_processes",
-								  "No worker process is free to clear a Redis that was left.",
-								  "Increase max_worker_processes and restart the server.");
-		return work == tried && now < retry_at + INSIST;
-	}
-	mlc_trouble_clear(InvalidOid, &mlc_tenure_uncleared, "max_worker_processes");
-	tried = work;
-	retry_at = now + TRY_AGAIN;
-	return true;
+	if (demand->runs)
+		return MLC_WANT_NONE;
+	demand->work = look_for_work();
+	return demand->work == 0 || MLC_FAULT_SKIP("farewell") ? MLC_WANT_NONE : MLC_WANT_AFTER_DELAY;
 }

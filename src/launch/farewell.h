@@ -10,11 +10,10 @@
 
 #include "postgres.h"
 
-/*
- * For the launcher: starts the worker if there is work.  False: room must be
- * made for it.
- */
-extern bool mlc_farewell_tend(bool (*database_exists) (Oid dbid));
+#include "base/process.h"
+
+/* For the launcher. */
+extern MlcWant mlc_farewell_wanted(MlcDemand *demand);
 
 /* Gives up on what this database has left under a name; returns how many. */
 extern int	mlc_farewell_forget(const char *name);

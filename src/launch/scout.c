@@ -61,19 +61,6 @@ static bool changed = true;		/* pg_database, since the last survey */
 
 /* ---------- the launcher's part ---------- */
 
-bool
-mlc_scout_database_exists(Oid dbid)
-{
-	MemoryContext context = CurrentMemoryContext;
-	bool		exists;
-
-	StartTransactionCommand();
-	exists = SearchSysCacheExists1(DATABASEOID, ObjectIdGetDatum(dbid));
-	CommitTransactionCommand();
-	MemoryContextSwitchTo(context);
-	return exists;
-}
-
 static void
 notice_change(Datum arg, int cacheid, uint32 hash)
 {
@@ -209,19 +196,21 @@ mlc_scout_survey(void)
 	}
 }
 
-bool
-mlc_scout_tend(void)
+MlcWant
+mlc_scout_wanted(MlcDemand *demand)
 {
-	static BackgroundWorkerHandle *handle = NULL;
 	TimestampTz now = GetCurrentTimestamp();
 	HASH_SEQ_STATUS status;
 	KnownDatabase *database;
 
-	if (mlc_process_runs(&handle))
-		return true;
-	database = hash_search(databases, &mlc_shared->scouted, HASH_FIND, NULL);
-	if (database)
-		database->visited = true;
+	if (demand->runs)
+		return MLC_WANT_NONE;
+	if (demand->ended && (database = hash_search(databases, &demand->dbid, HASH_FIND, NULL)) != NULL)
+	{
+		database->visited = mlc_shared->scouted == database->dbid;
+		database->pause = Min(Max(database->pause * 2, RETRY_MIN), RETRY_MAX);
+		database->retry_at = TimestampTzPlusMilliseconds(now, database->pause);
+	}
 	mlc_shared->scouted = InvalidOid;
 
 	hash_seq_init(&status, databases);
@@ -231,14 +220,10 @@ mlc_scout_tend(void)
 			mlc_process_is_unwelcome(database->dbid))
 			continue;
 		hash_seq_term(&status);
-		if (!mlc_process_start("mlcache scout", "mlc_scout_main", database->dbid,
-							   ObjectIdGetDatum(database->dbid), &handle))
-			return false;
-		database->pause = Min(Max(database->pause * 2, RETRY_MIN), RETRY_MAX);
-		database->retry_at = TimestampTzPlusMilliseconds(now, database->pause);
-		break;
+		demand->dbid = database->dbid;
+		return MLC_WANT_NOW;
 	}
-	return true;
+	return MLC_WANT_NONE;
 }
 
 /* ---------- inside a database ---------- */

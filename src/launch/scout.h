@@ -10,8 +10,7 @@
 
 #include "postgres.h"
 
-/* For the launcher, outside a transaction. */
-extern bool mlc_scout_database_exists(Oid dbid);
+#include "base/process.h"
 
 /*
  * For the launcher: notices the databases that have come or gone.  A new one that
@@ -19,8 +18,8 @@ extern bool mlc_scout_database_exists(Oid dbid);
  */
 extern void mlc_scout_survey(void);
 
-/* Sends a scout to the next new database.  False: no worker process is free. */
-extern bool mlc_scout_tend(void);
+/* For the launcher: names the next new database. */
+extern MlcWant mlc_scout_wanted(MlcDemand *demand);
 
 /*
  * Asks for a relay if this database has rules and no scout has come yet.  For

@@ -30,10 +30,8 @@
 #include "lock/orphan.h"
 #include "lock/remote.h"
 #include "miscadmin.h"
-#include "postmaster/interrupt.h"
 #include "shm/segment.h"
 #include "storage/ipc.h"
-#include "utils/guc.h"
 
 #define IDLE_MAX 2000			/* ms without a lock until it may leave */
 #define TICK 500				/* ms between two looks, at most */
@@ -49,7 +47,7 @@ static MlcKeeper *me = NULL;
 static bool
 start(MlcKeeper *keeper)
 {
-	if (mlc_process_start("mlcache lock keeper", "mlc_keeper_main", keeper->dbid,
+	if (mlc_process_start(MLC_KEEPER_TYPE, "mlc_keeper_main", keeper->dbid,
 						  Int32GetDatum((int32) (keeper - mlc_lock_shared->keepers)),
 						  NULL))
 		return true;
@@ -76,17 +74,17 @@ mlc_keeper_start(MlcKeeper *keeper)
 	return true;
 }
 
-/* False: somebody else has asked for it. */
-static bool
-want(MlcKeeper *keeper)
+bool
+mlc_keeper_revive(int number)
 {
+	MlcKeeper  *keeper = &mlc_lock_shared->keepers[number];
 	bool		mine;
 
 	LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
 	mine = !keeper->wanted;
 	keeper->wanted = true;
 	LWLockRelease(mlc_lock_shared->lock);
-	return mine;
+	return !mine || start(keeper);
 }
 
 /* Has the database a cell; with ended, be it of an ended lock?  Under the lock. */
@@ -113,42 +111,31 @@ has_relay(Oid dbid)
 	return relay != NULL && relay->latch != NULL;
 }
 
-bool
-mlc_keeper_revive(bool (*database_exists) (Oid dbid), bool crowded)
+MlcWant
+mlc_keeper_wanted(MlcDemand *demand)
 {
-	static TimestampTz started_at[MLC_MAX_KEEPERS];
-	uint32		n = pg_atomic_read_u32(&mlc_lock_shared->nkeepers);
-	TimestampTz now = GetCurrentTimestamp();
-	bool		served = true;
+	MlcKeeper  *keeper = &mlc_lock_shared->keepers[demand->number];
+	Oid			dbid;
+	bool		urgent;
+	bool		orphans;
+	bool		in_use;
 
-	mlc_lock_shared->crowded = crowded;
-	for (uint32 i = 0; i < n; i++)
-	{
-		MlcKeeper  *keeper = &mlc_lock_shared->keepers[i];
-		Oid			dbid;
-		bool		urgent;
-		bool		orphans;
-		bool		in_use;
+	LWLockAcquire(mlc_lock_shared->lock, LW_SHARED);
+	dbid = keeper->wanted ? InvalidOid : keeper->dbid;
+	urgent = OidIsValid(dbid) && has_cells(dbid, true);
+	orphans = keeper->orphans;
+	in_use = keeper->in_use;
+	LWLockRelease(mlc_lock_shared->lock);
 
-		LWLockAcquire(mlc_lock_shared->lock, LW_SHARED);
-		dbid = keeper->wanted ? InvalidOid : keeper->dbid;
-		urgent = OidIsValid(dbid) && has_cells(dbid, true);
-		orphans = keeper->orphans;
-		in_use = keeper->in_use;
-		LWLockRelease(mlc_lock_shared->lock);
-
-		if (!OidIsValid(dbid) || mlc_process_is_unwelcome(dbid))
-			continue;
-		if (!database_exists(dbid))
-			mlc_registry_forget(keeper);
-		else if (urgent)
-			served &= !want(keeper) || start(keeper);
-		else if (!crowded && (orphans || (in_use && !has_relay(dbid))) &&
-				 TimestampDifferenceExceeds(started_at[i], now, IDLE_MAX) &&
-				 want(keeper) && start(keeper))
-			started_at[i] = now;
-	}
-	return served;
+	if (!OidIsValid(dbid) || mlc_process_is_unwelcome(dbid))
+		return MLC_WANT_NONE;
+	if (!mlc_process_database_exists(dbid))
+		mlc_registry_forget(keeper);
+	else if (urgent)
+		return MLC_WANT_NOW;
+	else if (!mlc_lock_shared->crowded && (orphans || (in_use && !has_relay(dbid))))
+		return MLC_WANT_AFTER_DELAY;
+	return MLC_WANT_NONE;
 }
 
 void
@@ -419,11 +406,7 @@ mlc_keeper_main(Datum arg)
 		bool		hurry;
 		bool		useful;
 
-		if (ConfigReloadPending)
-		{
-			ConfigReloadPending = false;
-			ProcessConfigFile(PGC_SIGHUP);
-		}
+		(void) mlc_process_reload();
 		look(round);
 		if (mlc_process_is_unwelcome(MyDatabaseId) && leave(false))
 			return;

@@ -11,7 +11,10 @@
 
 #include "postgres.h"
 
+#include "base/process.h"
 #include "lock/registry.h"
+
+#define MLC_KEEPER_TYPE "mlcache lock keeper"
 
 /*
  * Has it started, for a session that has claimed a cell.  Where no worker is
@@ -19,12 +22,11 @@
  */
 extern bool mlc_keeper_start(MlcKeeper *keeper);
 
-/*
- * Starts the keepers that have work and do not run, and frees the entries of
- * dropped databases.  For the launcher.  crowded: others lack a worker, so idle
- * keepers are to leave.  False: a keeper that sessions need found no worker.
- */
-extern bool mlc_keeper_revive(bool (*database_exists) (Oid dbid), bool crowded);
+/* For the launcher.  It also frees the entry of a dropped database. */
+extern MlcWant mlc_keeper_wanted(MlcDemand *demand);
+
+/* For the launcher: starts one unless a session just has.  False: no worker is free. */
+extern bool mlc_keeper_revive(int number);
 
 /*
  * After a start of the server: if this database has used locks, has a keeper

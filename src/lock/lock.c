@@ -172,11 +172,7 @@ acquire_new(const MlcLockRequest *request)
 	PG_TRY();
 	{
 		if (start && !mlc_keeper_start(mlc_registry_keeper()))
-			ereport(ERROR,
-					(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
-					 errmsg("nobody could renew the lock"),
-					 errdetail("No worker process is free for the lock keeper."),
-					 errhint("Increase max_worker_processes and restart the server.")));
+			mlc_process_report_lack(ERROR, MLC_KEEPER_TYPE, MyDatabaseId, "Nobody could renew the lock.", mlc_process_advice(0));
 		if (mlc_manager_lock(request->name, request->shared, request->xact,
 							 attempt.until, enter_wait, &attempt))
 		{

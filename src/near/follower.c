@@ -30,7 +30,6 @@
 #include "near/events.h"
 #include "near/standby.h"
 #include "pgstat.h"
-#include "postmaster/interrupt.h"
 #include "postmaster/postmaster.h"
 #include "redis/calls_near.h"
 #include "redis/server.h"
@@ -327,11 +326,9 @@ mlc_follower_main(Datum arg)
 	events.conn = server->stream > 0 ? new_connection() : NULL;
 	set = new_wait_set();
 
-	MemoryContextSwitchTo(AllocSetContextCreate(TopMemoryContext, "mlcache follower",
-												ALLOCSET_DEFAULT_SIZES));
+	(void) mlc_process_next_turn();
 	while (RecoveryInProgress() && mlc_standby_l1)
 	{
-		MemoryContextReset(CurrentMemoryContext);
 		MLC_FAULT("follower-turn");
 		take_messages();
 		ask_if_due(name);
@@ -349,10 +346,6 @@ mlc_follower_main(Datum arg)
 		(void) WaitEventSetWait(set, time_to_sleep(), &event, 1, PG_WAIT_EXTENSION);
 		ResetLatch(MyLatch);
 		CHECK_FOR_INTERRUPTS();
-		if (ConfigReloadPending)
-		{
-			ConfigReloadPending = false;
-			ProcessConfigFile(PGC_SIGHUP);
-		}
+		(void) mlc_process_next_turn();
 	}
 }

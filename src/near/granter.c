@@ -28,7 +28,6 @@
 #include "near/grace.h"
 #include "near/granter.h"
 #include "near/holds.h"
-#include "postmaster/interrupt.h"
 #include "redis/calls_near.h"
 #include "redis/claim.h"
 #include "rule/disabled.h"
@@ -36,15 +35,13 @@
 #include "shm/grants.h"
 #include "shm/trouble.h"
 #include "storage/ipc.h"
-#include "utils/guc.h"
 #include "utils/memutils.h"
 
 #define TICK 200				/* ms between two looks at catalogs and seats */
 #define LOOK_AGAIN 10			/* ms, while it may not grant yet */
 #define IDLE 5000				/* ms without a cache until it leaves */
-#define RESTART 1000			/* ms from one start to the next, at least */
 
-static const MlcTroubleKind no_holds = {.name = "no holds for near caches",.lifetime = 10};
+const MlcTroubleKind mlc_granter_no_holds = {.name = "no holds for near caches",.lifetime = 10};
 
 static MlcDirectory *directory;
 static MlcRelayShared *relay;
@@ -52,43 +49,22 @@ static MlcServer *server;
 static int64 number;			/* of the directory that we open */
 static MlcConn *calls;
 static MlcConn *inbox;
-static MemoryContext turn;
 
 /* ---- in the launcher ---- */
 
-bool
-mlc_granter_tend(void)
+MlcWant
+mlc_granter_wanted(MlcDemand *demand)
 {
-	bool		served = true;
+	MlcDirectory *entry = &mlc_holds->directories[demand->number];
+	MlcRelayShared *asker = mlc_segment_relay(entry->dbid, false);
+	bool		wanted;
 
-	mlc_grace_tend();
-	for (uint32 i = 0; i < pg_atomic_read_u32(&mlc_holds->ndirectories); i++)
-	{
-		MlcDirectory *entry = &mlc_holds->directories[i];
-		MlcRelayShared *asker = mlc_segment_relay(entry->dbid, false);
-		int64		now = mlc_clock_ms();
-		bool		due;
-
-		LWLockAcquire(mlc_holds->lock, LW_EXCLUSIVE);
-		entry->wanted &= asker != NULL && asker->pid != 0;
-		due = entry->wanted && now >= entry->retry_at;
-		LWLockRelease(mlc_holds->lock);
-		if (!due)
-			continue;
-		if (mlc_process_start("mlcache granter", "mlc_granter_main", entry->dbid,
-							  Int32GetDatum(i), NULL))
-		{
-			entry->retry_at = now + RESTART;
-			mlc_trouble_clear(entry->dbid, &no_holds, "mlcache granter");
-			continue;
-		}
-		served = false;
-		(void) mlc_trouble_report(entry->dbid, &no_holds, "mlcache granter",
-								  "All worker slots are in use. Near caches read through Redis.",
-								  psprintf("ALTER SYSTEM SET max_worker_processes = %d; then restart the server.",
-										   max_worker_processes + 8));
-	}
-	return served;
+	LWLockAcquire(mlc_holds->lock, LW_EXCLUSIVE);
+	entry->wanted &= asker != NULL && asker->pid != 0;
+	wanted = entry->wanted;
+	demand->dbid = entry->dbid;
+	LWLockRelease(mlc_holds->lock);
+	return wanted ? MLC_WANT_AFTER_DELAY : MLC_WANT_NONE;
 }
 
 /* ---- beginning and end ---- */
@@ -127,7 +103,7 @@ take_office(void)
 static void
 give_up(const char *why)
 {
-	if (mlc_trouble_report(MyDatabaseId, &no_holds, server->name, why,
+	if (mlc_trouble_report(MyDatabaseId, &mlc_granter_no_holds, server->name, why,
 						   mlc_near_is_forbidden(why) ? MLC_NEAR_RIGHTS :
 						   "SELECT * FROM mlcache.stat_servers;"))
 		ereport(LOG,
@@ -160,14 +136,8 @@ connect_to_server(void)
 static void
 next_turn(void)
 {
-	MemoryContextSwitchTo(turn);
-	MemoryContextReset(turn);
-	if (ConfigReloadPending)
-	{
-		ConfigReloadPending = false;
-		ProcessConfigFile(PGC_SIGHUP);
+	if (mlc_process_next_turn())
 		mlc_grace_record(mlc_hold_time);
-	}
 	if (mlc_hold_time == 0 || !relay->wanted || relay->dropping ||
 		(relay->pid == 0 && mlc_process_is_unwelcome(MyDatabaseId)))
 		proc_exit(0);
@@ -215,7 +185,7 @@ open_directory(void)
 	directory->number = number;
 	directory->revoked = false;
 	LWLockRelease(mlc_holds->lock);
-	mlc_trouble_clear(MyDatabaseId, &no_holds, server->name);
+	mlc_trouble_clear(MyDatabaseId, &mlc_granter_no_holds, server->name);
 }
 
 /* ---- catalogs and seats ---- */
@@ -245,6 +215,7 @@ append_rules(void)
 static void
 read_catalogs(void)
 {
+	MemoryContext turn = CurrentMemoryContext;
 	static uint64 rules_seen = PG_UINT64_MAX;
 	MlcServer  *now;
 
@@ -368,7 +339,6 @@ mlc_granter_main(Datum arg)
 	directory = &mlc_holds->directories[DatumGetInt32(arg)];
 	take_office();
 	mlc_process_connect(directory->dbid);
-	turn = AllocSetContextCreate(TopMemoryContext, "mlcache granter", ALLOCSET_DEFAULT_SIZES);
 	StartTransactionCommand();
 	MemoryContextSwitchTo(TopMemoryContext);
 	server = mlc_server_find(directory->serverid);

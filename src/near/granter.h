@@ -10,8 +10,13 @@
 
 #include "postgres.h"
 
-/* For the launcher: starts those that are wanted.  False: one finds no process. */
-extern bool mlc_granter_tend(void);
+#include "base/process.h"
+#include "shm/trouble.h"
+
+extern const MlcTroubleKind mlc_granter_no_holds;
+
+/* For the launcher. */
+extern MlcWant mlc_granter_wanted(MlcDemand *demand);
 
 extern PGDLLEXPORT void mlc_granter_main(Datum arg);
 

@@ -39,7 +39,6 @@ typedef struct MlcDirectory
 	Oid			serverid;
 	bool		wanted;			/* the relay has asked for a granter */
 	pid_t		pid;			/* of the granter; 0: none runs */
-	int64		retry_at;		/* launcher alone: none is started before */
 	int64		number;			/* by which Redis names it */
 	int64		until;			/* no hold lasts longer */
 	bool		revoked;		/* a commit has not found it: no more grants */

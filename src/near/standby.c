@@ -20,6 +20,8 @@
 #include "pgstat.h"
 #include "shm/grants.h"
 
+#define FOLLOWER "mlcache follower"
+
 static MlcStandby *standbys = NULL;
 
 static Size
@@ -78,16 +80,14 @@ mlc_standby_follow(Oid serverid, MlcFollowing *copy)
 	}
 	*copy = standby->state;
 	SpinLockRelease(&standby->mutex);
-	if (start && !mlc_process_start("mlcache follower", "mlc_follower_main", MyDatabaseId,
+	if (start && !mlc_process_start(FOLLOWER, "mlc_follower_main", MyDatabaseId,
 									ObjectIdGetDatum(MyDatabaseId), NULL))
 	{
 		SpinLockAcquire(&standby->mutex);
 		copy->hope_until = standby->state.hope_until = 0;
 		SpinLockRelease(&standby->mutex);
-		ereport(LOG,
-				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
-				 errmsg("mlcache: no free worker slot, so this standby does not use L1"),
-				 errhint("Raise max_worker_processes, or turn mlcache.standby_l1 off.")));
+		mlc_process_report_lack(LOG, FOLLOWER, MyDatabaseId, "This standby does not use L1, as if mlcache.standby_l1 were off.",
+								mlc_process_advice(0));
 	}
 	return copy->serverid == serverid && now < copy->hope_until;
 }

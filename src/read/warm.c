@@ -360,18 +360,6 @@ mlc_warm_relation(Oid relid, const char *filter, int64 limit)
 
 /* ---- hot keys ---- */
 
-void
-mlc_warm_start(Oid dbid)
-{
-	if (!mlc_process_start("mlcache warmer", "mlc_warm_main", dbid,
-						   ObjectIdGetDatum(dbid), NULL))
-		ereport(WARNING,
-				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
-				 errmsg("no free worker slot for the mlcache warmer of database %u",
-						dbid),
-				 errhint("Increase max_worker_processes and restart the server.")));
-}
-
 static bool
 someone_serves(void)
 {

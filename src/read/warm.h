@@ -21,12 +21,7 @@
  */
 extern int64 mlc_warm_relation(Oid relid, const char *filter, int64 limit);
 
-/*
- * Has the hot keys of each database with any filled by a worker of its own, if
- * mlcache.warm_on_start says so.  For the launcher, at its start.
- */
-extern void mlc_warm_start(Oid dbid);
-
+/* The worker that fills the hot keys of a database when the launcher starts. */
 extern PGDLLEXPORT void mlc_warm_main(Datum arg);
 
 #endif							/* MLC_READ_WARM_H */

@@ -16,26 +16,21 @@
  */
 #include "postgres.h"
 
-#include <signal.h>
-
 #include "access/xact.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "base/process.h"
 #include "miscadmin.h"
-#include "postmaster/interrupt.h"
 #include "redis/server.h"
 #include "refill/job.h"
 #include "refill/worker.h"
 #include "rule/disguise.h"
 #include "rule/rule.h"
-#include "shm/trouble.h"
+#include "shm/segment.h"
 #include "storage/ipc.h"
 #include "utils/guc.h"
 #include "utils/memutils.h"
 
-#define RESTART 1000			/* ms from one start to the next, if it has
-								 * died */
 #define FIRST_PAUSE 10			/* ms, of a job that has to wait */
 #define LONGEST_PAUSE 500
 #define SERVER_WAIT 10000		/* ms that a job outlives its server's arming */
@@ -53,72 +48,27 @@ typedef struct RefillTurn
 	int			pause;			/* ms */
 } RefillTurn;
 
-static const MlcTroubleKind no_worker = {.name = "no worker for the refiller",.lifetime = 5};
-
-/* The launcher's; same index as the relays. */
-static struct
-{
-	BackgroundWorkerHandle *handle;
-	TimestampTz started_at;
-	uint64		seen;			/* refills_seen at that time */
-}			children[MLC_MAX_RELAYS];
-
-/* The refiller's. */
 static MlcRelayShared *my_relay = NULL;
 static List *turns = NIL;
 static TimestampTz retry_at = 0;	/* 0: nothing has failed */
 
 /* ---- in the launcher ---- */
 
-bool
-mlc_refiller_runs(MlcRelayShared *relay)
+MlcWant
+mlc_refiller_wanted(MlcDemand *demand)
 {
-	return mlc_process_runs(&children[relay - mlc_shared->relays].handle) || relay->refiller_pid != 0;
-}
-
-void
-mlc_refiller_stop(MlcRelayShared *relay)
-{
-	BackgroundWorkerHandle *handle = children[relay - mlc_shared->relays].handle;
-	pid_t		pid = relay->refiller_pid;
-
-	/* An earlier launcher may have started it. */
-	if (handle)
-		TerminateBackgroundWorker(handle);
-	else if (pid != 0)
-		(void) kill(pid, SIGTERM);
-}
-
-bool
-mlc_refiller_tend(MlcRelayShared *relay)
-{
-	int			number = relay - mlc_shared->relays;
+	MlcRelayShared *relay = &mlc_shared->relays[demand->number];
 	TimestampTz now = GetCurrentTimestamp();
-	uint64		seen;
 	bool		due;
 
-	if (mlc_refiller_runs(relay) || MLC_FAULT_SKIP("refill"))
-		return true;
+	if (demand->runs || MLC_FAULT_SKIP("refill"))
+		return MLC_WANT_NONE;
 	LWLockAcquire(mlc_shared->lock, LW_SHARED);
-	seen = relay->refills_seen;
-	due = relay->ready && (seen != pg_atomic_read_u64(&relay->refills_asked) ||
+	demand->work = relay->refills_seen; /* unchanged if the last one died */
+	due = relay->ready && (relay->refills_seen != pg_atomic_read_u64(&relay->refills_asked) ||
 						   (relay->refill_again_at != 0 && now >= relay->refill_again_at));
 	LWLockRelease(mlc_shared->lock);
-	if (!due || (seen == children[number].seen && now >= children[number].started_at &&
-				 !TimestampDifferenceExceeds(children[number].started_at, now, RESTART)))
-		return true;
-	if (!mlc_process_start("mlcache refiller", "mlc_refiller_main", relay->dbid, Int32GetDatum(number),
-						   &children[number].handle))
-	{
-		(void) mlc_trouble_report(relay->dbid, &no_worker, "mlcache refiller",
-								  "All worker slots are in use. Replicated rows that are missing do not come back.",
-								  "Increase max_worker_processes and restart the server.");
-		return false;
-	}
-	mlc_trouble_clear(relay->dbid, &no_worker, NULL);
-	children[number].started_at = now;
-	children[number].seen = seen;
-	return true;
+	return due ? MLC_WANT_AFTER_DELAY : MLC_WANT_NONE;
 }
 
 /* ---- jobs ---- */
@@ -277,7 +227,6 @@ announce_me(void)
 void
 mlc_refiller_main(Datum arg)
 {
-	MemoryContext context = AllocSetContextCreate(TopMemoryContext, "mlcache refiller", ALLOCSET_DEFAULT_SIZES);
 	uint64		seen = 0;
 
 	my_relay = &mlc_shared->relays[DatumGetInt32(arg)];
@@ -286,16 +235,11 @@ mlc_refiller_main(Datum arg)
 		return;
 	ProcessConfigFile(PGC_SIGHUP);
 	mlc_disguise_pin_formats_for_process();
-	MemoryContextSwitchTo(context);
 	do
 	{
 		uint64		asked = pg_atomic_read_u64(&my_relay->refills_asked);
 
-		if (ConfigReloadPending)
-		{
-			ConfigReloadPending = false;
-			ProcessConfigFile(PGC_SIGHUP);
-		}
+		(void) mlc_process_next_turn();
 		if (asked != seen || (retry_at != 0 && GetCurrentTimestamp() >= retry_at))
 		{
 			retry_at = 0;

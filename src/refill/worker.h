@@ -10,14 +10,10 @@
 
 #include "postgres.h"
 
-#include "shm/segment.h"
+#include "base/process.h"
 
-/* For the launcher: starts it if the relay has asked.  False: no worker process is free. */
-extern bool mlc_refiller_tend(MlcRelayShared *relay);
-
-/* For the launcher, too.  Neither waits. */
-extern bool mlc_refiller_runs(MlcRelayShared *relay);
-extern void mlc_refiller_stop(MlcRelayShared *relay);
+/* For the launcher. */
+extern MlcWant mlc_refiller_wanted(MlcDemand *demand);
 
 extern PGDLLEXPORT void mlc_refiller_main(Datum arg);
 

@@ -21,7 +21,6 @@
 #include "deliver/term.h"
 #include "deliver/void.h"
 #include "miscadmin.h"
-#include "postmaster/interrupt.h"
 #include "relay/confirm.h"
 #include "relay/edge.h"
 #include "relay/feed.h"
@@ -265,10 +264,8 @@ mlc_relay_main(Datum arg)
 	{
 		ResetLatch(MyLatch);
 		CHECK_FOR_INTERRUPTS();
-		if (ConfigReloadPending)
+		if (mlc_process_reload())
 		{
-			ConfigReloadPending = false;
-			ProcessConfigFile(PGC_SIGHUP);
 			if (!mlc_relay_enabled)
 				return;
 			mlc_slot_set_failover();

@@ -20,7 +20,6 @@
 #include "merge/flush.h"
 #include "merge/transaction.h"
 #include "miscadmin.h"
-#include "postmaster/interrupt.h"
 #include "rule/disguise.h"
 #include "site/bytes.h"
 #include "site/compare_message.h"
@@ -109,11 +108,7 @@ mlc_message_run(void (*work) (void *), void *argument, int64 patience)
 		MessageWork inner = {work, argument};
 		ErrorData  *error;
 
-		if (ConfigReloadPending)
-		{
-			ConfigReloadPending = false;
-			ProcessConfigFile(PGC_SIGHUP);
-		}
+		(void) mlc_process_reload();
 		error = mlc_transaction_try(transact, &inner);
 		if (error == NULL && inner.work != NULL)
 			proc_exit(0);		/* the extension was dropped */

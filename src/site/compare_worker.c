@@ -15,7 +15,6 @@
 #include "base/guc.h"
 #include "base/process.h"
 #include "base/subxact.h"
-#include "ddl/capacity.h"
 #include "miscadmin.h"
 #include "shm/trouble.h"
 #include "site/bytes.h"
@@ -30,6 +29,7 @@
 #include "utils/timestamp.h"
 
 #define WORKER "mlcache site auditor"
+#define NOT_COMPARED "This site is not compared with the others."
 #define QUEUE_SIZE 65536
 #define POLL 20					/* ms */
 #define LINGER 2000				/* ms for which the next question is awaited */
@@ -219,10 +219,7 @@ mlc_compare_in_worker(MlcComparison *comparison)
 	memcpy(dsm_segment_address(segment), &call, sizeof(call));
 	shm_mq_set_receiver(shm_mq_create(queue_of(segment), QUEUE_SIZE), MyProc);
 	if (!mlc_process_start(WORKER, "mlc_compare_call_main", MyDatabaseId, UInt32GetDatum(dsm_segment_handle(segment)), &handle))
-		ereport(ERROR,
-				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
-				 errmsg("no worker process is free to compare the sites"),
-				 errhint("%s", mlc_capacity_more_workers())));
+		mlc_process_report_lack(ERROR, WORKER, MyDatabaseId, NOT_COMPARED, mlc_process_advice(0));
 	on_dsm_detach(segment, end_worker, PointerGetDatum(handle));
 	queue = shm_mq_attach(queue_of(segment), segment, handle);
 	MemoryContextSwitchTo(context);
@@ -298,7 +295,6 @@ reason_of(const ErrorData *error)
 void
 mlc_compare_answer_main(Datum arg)
 {
-	MemoryContext context = AllocSetContextCreate(TopMemoryContext, "mlcache answer", ALLOCSET_DEFAULT_SIZES);
 	TimestampTz busy_at;
 
 	mlc_message_connect(DatumGetObjectId(arg));
@@ -308,8 +304,7 @@ mlc_compare_answer_main(Datum arg)
 		CompareReply reply = {0};
 		ErrorData  *error;
 
-		MemoryContextSwitchTo(context);
-		MemoryContextReset(context);
+		(void) mlc_process_next_turn();
 		if (!mlc_message_take(&reply.question, &reply.body))
 		{
 			mlc_message_pause(POLL);
@@ -331,9 +326,7 @@ start(const char *function, BackgroundWorkerHandle **handle)
 	if (mlc_process_start(WORKER, function, MyDatabaseId, ObjectIdGetDatum(MyDatabaseId), handle))
 		mlc_trouble_clear(MyDatabaseId, &few_workers, NULL);
 	else
-		(void) mlc_trouble_report(MyDatabaseId, &few_workers, WORKER,
-								  "All worker slots are in use. This site is not compared with the others.",
-								  mlc_capacity_more_workers());
+		(void) mlc_trouble_report(MyDatabaseId, &few_workers, WORKER, MLC_NO_WORKER NOT_COMPARED, mlc_process_advice(0));
 }
 
 int
