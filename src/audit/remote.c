@@ -27,10 +27,8 @@
 #include "foreign/foreign.h"
 #include "miscadmin.h"
 #include "pgstat.h"
-#include "redis/calls.h"
 #include "session/standing.h"
 #include "storage/latch.h"
-#include "utils/builtins.h"
 #include "utils/timestamp.h"
 
 #define KEYS_A_CALL 128			/* of one MGET; in a cluster, one */

@@ -92,21 +92,17 @@ look_for_state(MlcTarget *target, Whereabouts *result)
 static bool
 find_state(MlcTarget *target)
 {
-	MlcCommand	cmd;
+	const char *argv[] = {"HGET", NULL, "applied"};
 	char		best[MLC_VERSION_LEN + 1] = "";
 	int			found = -1;
 
-	mlc_command_init(&cmd);
 	for (int hash_slot = 0; hash_slot < MLC_SLOTS; hash_slot++)
 	{
 		if (!mlc_map_owns(target, hash_slot))
 			continue;
 		set_tag(target, hash_slot);
-		mlc_command_reset(&cmd);
-		mlc_command_add_cstr(&cmd, "HGET");
-		mlc_command_add_cstr(&cmd, state_key(target));
-		mlc_command_add_cstr(&cmd, "applied");
-		mlc_command_append(&cmd, target->conn);
+		argv[1] = state_key(target);
+		mlc_conn_append(target->conn, lengthof(argv), argv, NULL);
 	}
 	for (int hash_slot = 0; hash_slot < MLC_SLOTS; hash_slot++)
 	{

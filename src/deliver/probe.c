@@ -17,7 +17,6 @@
 #include "deliver/probe.h"
 #include "deliver/tenure.h"
 #include "deliver/term.h"
-#include "redis/calls_state.h"
 #include "redis/endpoint.h"
 
 #define PAUSE 1000				/* ms between two probes */
@@ -112,8 +111,7 @@ mlc_probe_leave(MlcTarget *target)
 			(errmsg("mlcache: another master answers at the address of server \"%s\"", target->label),
 			 errdetail("The old one is disarmed, and all connections are made anew.")));
 	if (!mlc_pipeline_drain(target) ||
-		!mlc_target_call(target, mlc_call_leave(target->server->ns, mlc_claim_visit(target->tenure->visit),
-												"close")))
+		!mlc_target_call(target, mlc_tenure_leave_call(target, "close")))
 		return;
 	mlc_term_dismissed(target);
 	mlc_target_put_off(target, 0, NULL);

@@ -31,7 +31,6 @@
 #include "deliver/shape.h"
 #include "deliver/tenure.h"
 #include "deliver/term.h"
-#include "miscadmin.h"
 #include "redis/calls_state.h"
 #include "redis/cluster.h"
 
@@ -188,14 +187,6 @@ remove_names(MlcTarget *target, MlcReply *names, List *rules)
 	return unlink_names(target, list_concat(pairs, found.kept));
 }
 
-/* One step of mlc_leave.  NULL: the target is down. */
-static MlcReply *
-leave(MlcTarget *target, const char *what)
-{
-	return mlc_target_call(target,
-						   mlc_call_leave(target->server->ns, mlc_claim_visit(target->tenure->visit), what));
-}
-
 /* A scan may take minutes, in which neither claim nor terms must run out. */
 static bool
 stay(MlcTarget *target)
@@ -203,7 +194,7 @@ stay(MlcTarget *target)
 	mlc_term_prolong();
 	if (target->tenure->leaving)
 	{
-		MlcReply   *reply = leave(target, "purge");
+		MlcReply   *reply = mlc_target_call(target, mlc_tenure_leave_call(target, "purge"));
 
 		if (reply == NULL || reply->integer == 1)
 			return reply != NULL;
@@ -385,11 +376,11 @@ mlc_purge_all(MlcTarget *target)
 bool
 mlc_purge_depart(MlcTarget *target)
 {
-	MlcReply   *reply = leave(target, "purge");
+	MlcReply   *reply = mlc_target_call(target, mlc_tenure_leave_call(target, "purge"));
 
 	if (reply == NULL || reply->integer != 1)
 		return reply != NULL;
 	target->tenure->leaving = true;
 	return mlc_purge_all(target) && remove_stream(target) &&
-		leave(target, "finish") != NULL;
+		mlc_target_call(target, mlc_tenure_leave_call(target, "finish")) != NULL;
 }

@@ -31,9 +31,7 @@
 #include "postmaster/postmaster.h"
 #include "redis/calls_state.h"
 #include "redis/visit.h"
-#include "shm/grants.h"
 #include "shm/trouble.h"
-#include "utils/lsyscache.h"
 #include "utils/memutils.h"
 
 #define LOOK_AGAIN 100			/* ms, while a holder may or may not live */
@@ -100,8 +98,8 @@ templates_of(MlcTarget *target, uint64 *hash)
 	return templates;
 }
 
-static MlcCall *
-leave(MlcTarget *target, const char *step)
+MlcCall *
+mlc_tenure_leave_call(MlcTarget *target, const char *step)
 {
 	return mlc_call_leave(target->server->ns, mlc_claim_visit(target->tenure->visit), step);
 }
@@ -119,7 +117,7 @@ static void
 stand_back(MlcTarget *target, MlcClaimVerdict *verdict)
 {
 	if (verdict->rivals != NIL && !is_evicted(verdict) &&
-		!mlc_target_call(target, leave(target, "resign")))
+		!mlc_target_call(target, mlc_tenure_leave_call(target, "resign")))
 		return;
 	if (verdict->outcome != MLC_CLAIM_TAKEN)
 	{
@@ -275,7 +273,7 @@ mlc_tenure_close(MlcTarget *target)
 		return;
 
 	/* launch/farewell does it again, and looks at the answer */
-	mlc_call_append(target->conn, leave(target, "close"));
+	mlc_call_append(target->conn, mlc_tenure_leave_call(target, "close"));
 	(void) mlc_conn_push(target->conn);
 }
 

@@ -60,4 +60,7 @@ extern void mlc_tenure_retire(void);
 /* Nothing is left to do for this record of the server of that name. */
 extern void mlc_tenure_settle(const MlcVisit *visit, const char *name);
 
+/* The call of one step of mlc_leave. */
+extern MlcCall *mlc_tenure_leave_call(MlcTarget *target, const char *step);
+
 #endif							/* MLC_DELIVER_TENURE_H */

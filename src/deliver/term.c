@@ -67,10 +67,7 @@ static void
 hang_up(MlcTarget *target)
 {
 	if (target->term->conn)
-	{
-		mlc_conn_close(target->term->conn);
 		MemoryContextDelete(target->term->context);
-	}
 	target->term->conn = NULL;
 }
 

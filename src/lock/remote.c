@@ -81,13 +81,6 @@ make_ready(MlcLink *link)
 	return mlc_link_insist(link) && mlc_link_drain(link);
 }
 
-static bool
-lacks_function(const MlcReply *reply)
-{
-	return reply->type == MLC_REPLY_ERROR &&
-		strncmp(reply->str, MISSING_FUNCTION, strlen(MISSING_FUNCTION)) == 0;
-}
-
 static MlcReply *
 call_or_load(MlcLink *link, MlcCommand *cmd, char **error)
 {
@@ -102,7 +95,7 @@ call_or_load(MlcLink *link, MlcCommand *cmd, char **error)
 		link = place_of_locks();
 		reply = mlc_link_call(link, cmd);
 	}
-	if (reply && lacks_function(reply) && mlc_script_ensure(link->conn, error))
+	if (reply && mlc_reply_is_error(reply, MISSING_FUNCTION) && mlc_script_ensure(link->conn, error))
 		reply = mlc_link_call(link, cmd);
 	return reply;
 }
@@ -224,7 +217,7 @@ run_once(MlcLink *link, MlcLockErrand *errands, int n)
 		}
 		if (reply->type == MLC_REPLY_INTEGER)
 			errand->answer = reply->integer == 1;
-		missing |= lacks_function(reply);
+		missing |= mlc_reply_is_error(reply, MISSING_FUNCTION);
 		moved |= mlc_cluster_is_redirect(reply);
 	}
 	mlc_link_good(link);

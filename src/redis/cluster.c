@@ -19,8 +19,8 @@
 #include "postgres.h"
 
 #include "base/utf8.h"
+#include "redis/calls.h"
 #include "redis/cluster.h"
-#include "redis/command.h"
 #include "redis/open.h"
 #include "utils/builtins.h"
 #include "utils/memutils.h"
@@ -104,17 +104,13 @@ static const char *
 host_of(MlcReply *node, const char *asked)
 {
 	MlcReply   *host = node->elements[0];
-	MlcReply   *more = node->nelements > 3 ? node->elements[3] : NULL;
+	const char *ip = node->nelements > 3 ? mlc_reply_field(node->elements[3], "ip") : NULL;
 
 	if (host->type != MLC_REPLY_STRING || host->len == 0)
 		return asked;
 	if (strcmp(host->str, "?") != 0)
 		return host->str;
-	for (size_t i = 0; more && more->type == MLC_REPLY_ARRAY && i + 1 < more->nelements; i += 2)
-		if (more->elements[i]->type == MLC_REPLY_STRING && strcmp(more->elements[i]->str, "ip") == 0 &&
-			more->elements[i + 1]->type == MLC_REPLY_STRING && more->elements[i + 1]->len > 0)
-			return more->elements[i + 1]->str;
-	return asked;
+	return ip && ip[0] != '\0' ? ip : asked;
 }
 
 /* The place of a node in the map, which it gets if it has none; -1: no room. */
@@ -148,10 +144,7 @@ take_range(MlcClusterMap *map, MlcReply *range, const char *asked)
 {
 	int			node;
 
-	if (range->type != MLC_REPLY_ARRAY || range->nelements < 3 ||
-		range->elements[0]->type != MLC_REPLY_INTEGER ||
-		range->elements[1]->type != MLC_REPLY_INTEGER ||
-		range->elements[0]->integer < 0 ||
+	if (!mlc_call_fits(range, "[ii[") || range->elements[0]->integer < 0 ||
 		range->elements[1]->integer >= MLC_SLOTS)
 		return false;
 	node = find_node(map, range->elements[2], asked);
@@ -166,8 +159,8 @@ take_range(MlcClusterMap *map, MlcReply *range, const char *asked)
 	return true;
 }
 
-MlcClusterMap *
-mlc_cluster_ask(MlcConn *conn, char **error)
+static MlcClusterMap *
+ask_for_map(MlcConn *conn, char **error)
 {
 	MlcReply   *reply = mlc_command_simple(conn, "CLUSTER", "SLOTS", NULL);
 
@@ -254,7 +247,7 @@ mlc_cluster_ask_node(const MlcRedisOptions *options, const MlcNode *node,
 	mlc_cluster_options(options, node, &its);
 	conn = mlc_conn_create(context, &its);
 	if (mlc_conn_open(conn))
-		map = mlc_cluster_ask(conn, error);
+		map = ask_for_map(conn, error);
 	else
 		*error = pstrdup(mlc_conn_error(conn));
 	MemoryContextDelete(context);
@@ -269,7 +262,7 @@ mlc_cluster_find(const MlcRedisOptions *options, MlcConn *conn,
 
 	*error = NULL;
 	if (conn && mlc_conn_is_open(conn))
-		map = mlc_cluster_ask(conn, error);
+		map = ask_for_map(conn, error);
 	for (int i = 0; old && map == NULL && i < old->nnodes; i++)
 		map = mlc_cluster_ask_node(options, &old->nodes[i], error);
 	for (int i = 0; map == NULL && i < options->nseeds; i++)

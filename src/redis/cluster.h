@@ -38,19 +38,16 @@ extern int	mlc_cluster_slot(const char *key, size_t len);
 extern uint32 mlc_cluster_tag(int slot);
 
 /*
- * Asks a node for the map, in the current context.  NULL with *error (current
- * context) when it does not answer, is in no cluster, or has more masters than
- * we can name.  Never throws for trouble with the network.
+ * Asks a node for the map, over a connection made for this one question.  NULL with
+ * *error when it does not answer, is in no cluster, or has more masters than we can
+ * name.  Both are in the current context.  Never throws for trouble with the network.
  */
-extern MlcClusterMap *mlc_cluster_ask(MlcConn *conn, char **error);
+extern MlcClusterMap *mlc_cluster_ask_node(const MlcRedisOptions *options,
+										   const MlcNode *node, char **error);
 
 /* What CLUSTER SLOTS has answered; asked: the host of the node that did. */
 extern MlcClusterMap *mlc_cluster_read(MlcReply *reply, const char *asked,
 									   char **error);
-
-/* As mlc_cluster_ask(), over a connection made for this one question. */
-extern MlcClusterMap *mlc_cluster_ask_node(const MlcRedisOptions *options,
-										   const MlcNode *node, char **error);
 
 /* Does the server run in cluster mode?  False where it does not say. */
 extern bool mlc_cluster_is_one(MlcConn *conn);

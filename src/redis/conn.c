@@ -427,7 +427,7 @@ reply_complete(MlcConn *conn)
 static void
 look_for_demotion(MlcConn *conn, const MlcReply *reply)
 {
-	if (strncmp(reply->str, "READONLY ", 9) != 0 ||
+	if (!mlc_reply_is_error(reply, "READONLY ") ||
 		(!conn->options.sentinel && (uint32) mlc_clock_ms_since(conn->since) < JUST_MADE))
 		return;
 	mlc_wire_set_error(conn, ERRCODE_CONNECTION_FAILURE,
@@ -462,8 +462,7 @@ take_reply(MlcConn *conn)
 		return NULL;
 	}
 	count_reply(conn);
-	if (reply->type == MLC_REPLY_ERROR)
-		look_for_demotion(conn, reply);
+	look_for_demotion(conn, reply);
 	return reply;
 }
 

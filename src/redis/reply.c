@@ -262,3 +262,13 @@ mlc_reply_take(const MlcReplyScan *scan, redisReader *reader)
 		return NULL;
 	return reply;
 }
+
+const char *
+mlc_reply_field(const MlcReply *reply, const char *name)
+{
+	for (size_t i = 0; i + 1 < reply->nelements; i += 2)
+		if (reply->elements[i]->str && reply->elements[i + 1]->str &&
+			strcmp(reply->elements[i]->str, name) == 0)
+			return reply->elements[i + 1]->str;
+	return NULL;
+}

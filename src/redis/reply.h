@@ -44,6 +44,9 @@ mlc_reply_is_error(const MlcReply *reply, const char *words)
 	return reply->type == MLC_REPLY_ERROR && strncmp(reply->str, words, strlen(words)) == 0;
 }
 
+/* The value of a field in a flat list of names and values, or NULL. */
+extern const char *mlc_reply_field(const MlcReply *reply, const char *name);
+
 struct redisReader;
 
 /* How far the next reply is known to be complete, and what it will take. */

@@ -42,17 +42,6 @@ raise_epoch(pg_atomic_uint64 *epoch, uint64 heard)
 	return known == heard;
 }
 
-/* The value of a field in a flat list of names and values, or NULL. */
-static const char *
-field(const MlcReply *reply, const char *name)
-{
-	for (size_t i = 0; i + 1 < reply->nelements; i += 2)
-		if (reply->elements[i]->str && reply->elements[i + 1]->str &&
-			strcmp(reply->elements[i]->str, name) == 0)
-			return reply->elements[i + 1]->str;
-	return NULL;
-}
-
 /* Begins with the next sentinel, if one is left. */
 static void
 try_next(MlcSearch *search)
@@ -104,16 +93,16 @@ understand(MlcSearch *search, const MlcReply *reply, MlcSentinelAnswer *heard)
 				 seed->port, reply->str);
 		return false;
 	}
-	if (reply->type != MLC_REPLY_ARRAY || !field(reply, "ip") ||
-		!field(reply, "port") || !field(reply, "config-epoch"))
+	if (!mlc_reply_field(reply, "ip") ||
+		!mlc_reply_field(reply, "port") || !mlc_reply_field(reply, "config-epoch"))
 	{
 		snprintf(search->error, sizeof(search->error), "%s:%d is no sentinel",
 				 seed->host, seed->port);
 		return false;
 	}
-	heard->host = MemoryContextStrdup(search->context, field(reply, "ip"));
-	heard->port = atoi(field(reply, "port"));
-	heard->epoch = strtoull(field(reply, "config-epoch"), NULL, 10);
+	heard->host = MemoryContextStrdup(search->context, mlc_reply_field(reply, "ip"));
+	heard->port = atoi(mlc_reply_field(reply, "port"));
+	heard->epoch = strtoull(mlc_reply_field(reply, "config-epoch"), NULL, 10);
 	return true;
 }
 

@@ -17,10 +17,8 @@
 #include "access/table.h"
 #include "base/utf8.h"
 #include "catalog/namespace.h"
-#include "catalog/pg_foreign_data_wrapper.h"
 #include "catalog/pg_foreign_server.h"
 #include "catalog/pg_user_mapping.h"
-#include "commands/dbcommands.h"
 #include "commands/defrem.h"
 #include "common/hashfn.h"
 #include "foreign/foreign.h"
@@ -103,7 +101,7 @@ is_cluster(List *options)
 	return false;
 }
 
-const char *
+char *
 mlc_server_option(List *options, const char *name)
 {
 	ListCell   *lc;
@@ -359,33 +357,23 @@ mlc_server_make(Oid dbid, Oid serverid, char *name, List *settings)
 			server->options.connect_timeout = atoi(value);
 		else if (strcmp(def->defname, "timeout") == 0)
 			server->options.timeout = atoi(value);
-		else if (strcmp(def->defname, "namespace") == 0)
-			server->ns = value;
 		else if (strcmp(def->defname, "stream") == 0)
 			server->stream = atoi(value);
-		else if (strcmp(def->defname, "sentinel") == 0)
-			server->options.sentinel = value;
-		else if (strcmp(def->defname, "tls_ca_file") == 0)
-			server->options.ca_file = value;
-		else if (strcmp(def->defname, "tls_server_name") == 0)
-			server->options.server_name = value;
 		else if (strcmp(def->defname, "tls_verify") == 0)
 			server->options.no_verify = !defGetBoolean(def);
 		else if (strcmp(def->defname, "arming_timeout") == 0)
 			server->term = atoi(value);
-		else if (strcmp(def->defname, "username") == 0)
-			server->options.username = value;
-		else if (strcmp(def->defname, "password") == 0)
-			server->options.password = value;
-		else if (strcmp(def->defname, "sentinel_username") == 0)
-			server->options.sentinel_username = value;
-		else if (strcmp(def->defname, "sentinel_password") == 0)
-			server->options.sentinel_password = value;
-		else if (strcmp(def->defname, "tls_cert_file") == 0)
-			server->options.cert_file = value;
-		else if (strcmp(def->defname, "tls_key_file") == 0)
-			server->options.key_file = value;
 	}
+	server->ns = mlc_server_option(settings, "namespace");
+	server->options.sentinel = mlc_server_option(settings, "sentinel");
+	server->options.ca_file = mlc_server_option(settings, "tls_ca_file");
+	server->options.server_name = mlc_server_option(settings, "tls_server_name");
+	server->options.username = mlc_server_option(settings, "username");
+	server->options.password = mlc_server_option(settings, "password");
+	server->options.sentinel_username = mlc_server_option(settings, "sentinel_username");
+	server->options.sentinel_password = mlc_server_option(settings, "sentinel_password");
+	server->options.cert_file = mlc_server_option(settings, "tls_cert_file");
+	server->options.key_file = mlc_server_option(settings, "tls_key_file");
 	if (server->ns == NULL)
 		server->ns = psprintf("db%u", dbid);
 	server->place = hash_text(server->ns, server->place);

@@ -63,7 +63,7 @@ extern List *mlc_server_all(void);
 extern List *mlc_server_all_http(void);
 
 /* The value of an option in a list of DefElem; NULL where it is not given. */
-extern const char *mlc_server_option(List *options, const char *name);
+extern char *mlc_server_option(List *options, const char *name);
 
 /* Raises HV024 unless the text of an option is a whole number in the range. */
 extern int	mlc_server_number(const char *name, const char *text, int min, int max);

@@ -38,8 +38,7 @@ ask_setting(MlcSizes *sizes, MlcConn *side, const char *setting, int shares,
 	MlcReply   *reply = mlc_command_simple(side, "CONFIG", "GET", setting, NULL);
 	uint64		limit;
 
-	if (reply == NULL || reply->type != MLC_REPLY_ARRAY || reply->nelements != 2 ||
-		reply->elements[1]->type != MLC_REPLY_STRING)
+	if (reply == NULL || reply->nelements != 2 || reply->elements[1]->type != MLC_REPLY_STRING)
 		return;
 	limit = Min(strtou64(reply->elements[1]->str, NULL, 10) / shares, MaxAllocSize);
 	if (limit > reserve &&
@@ -150,8 +149,7 @@ mlc_size_answered(MlcConn *conn)
 bool
 mlc_size_may_be_refusal(const MlcReply *reply)
 {
-	return reply->type == MLC_REPLY_ERROR &&
-		(strncmp(reply->str, "ERR ", 4) == 0 || strncmp(reply->str, "OOM ", 4) == 0);
+	return mlc_reply_is_error(reply, "ERR ") || mlc_reply_is_error(reply, "OOM ");
 }
 
 static void

@@ -175,7 +175,6 @@ prepare_waits(struct MlcConn *conn, uint32 events)
 	}
 }
 
-/* Waits once, up to timeout ms: WL_LATCH_SET, socket events, or 0. */
 uint32
 mlc_wire_wait_once(struct MlcConn *conn, uint32 events, long timeout)
 {
@@ -191,11 +190,7 @@ mlc_wire_wait_once(struct MlcConn *conn, uint32 events, long timeout)
 	return result;
 }
 
-/*
- * Waits until the socket is ready for one of events, or timeout ms have
- * passed since start: false.  May throw on an interrupt.  A latch that was
- * set for somebody else is set again, so that no wakeup is swallowed.
- */
+/* A latch that was set for somebody else is set again, so that no wakeup is swallowed. */
 bool
 mlc_wire_wait(struct MlcConn *conn, uint32 events, int64 start, int timeout)
 {
@@ -228,7 +223,6 @@ mlc_wire_wait(struct MlcConn *conn, uint32 events, int64 start, int timeout)
 	return ready;
 }
 
-/* Writes what the socket takes.  False: dead. */
 bool
 mlc_wire_write(struct MlcConn *conn)
 {
@@ -263,7 +257,6 @@ mlc_wire_write(struct MlcConn *conn)
 	}
 }
 
-/* Reads what has arrived, within reason.  False: dead. */
 bool
 mlc_wire_read(struct MlcConn *conn)
 {
