@@ -10,6 +10,7 @@
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "base/clock.h"
+#include "base/compat.h"
 #include "base/fault.h"
 #include "base/guc.h"
 #include "read/fill.h"
