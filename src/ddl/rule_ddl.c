@@ -1,6 +1,6 @@
 /*-------------------------------------------------------------------------
  *
- * ddl/hooks.c
+ * ddl/rule_ddl.c
  *	  What a DDL statement means for loaders, filters and cached documents.
  *
  * Hooks see each statement before and after it runs, and the objects that it
