@@ -17,17 +17,16 @@
 #include "buffer/taken.h"
 #include "commit/xact.h"
 #include "ddl/hooks.h"
-#include "ddl/listing_ddl.h"
-#include "ddl/merge_ddl.h"
-#include "decode/roster.h"
+#include "ddl/uninstall.h"
 #include "fmgr.h"
 #include "http/edges.h"
+#include "http/listing.h"
 #include "l1/heat.h"
 #include "l1/partition.h"
 #include "launch/launcher.h"
-#include "launch/uninstall.h"
 #include "lock/lock.h"
 #include "merge/flush.h"
+#include "merge/removal.h"
 #include "miscadmin.h"
 #include "near/grace.h"
 #include "near/holds.h"
@@ -75,12 +74,11 @@ _PG_init(void)
 	mlc_xact_init();
 	mlc_ddl_init();
 	mlc_succession_init();
-	mlc_roster_init();
-	mlc_merge_ddl_init();
+	mlc_removal_init();
 	mlc_outbox_init();
 	mlc_dropped_init();
 	mlc_lock_init();
 	mlc_uninstall_init();
-	mlc_listing_ddl_init();
+	mlc_listing_init();
 	mlc_launcher_register();
 }

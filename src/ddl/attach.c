@@ -22,30 +22,25 @@
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/guc.h"
-#include "catalog/dependency.h"
 #include "catalog/indexing.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_inherits.h"
-#include "catalog/pg_trigger.h"
 #include "commands/sequence.h"
-#include "commands/trigger.h"
 #include "commit/xact.h"
 #include "ddl/attach.h"
 #include "ddl/capacity.h"
-#include "ddl/check.h"
 #include "ddl/declare.h"
 #include "ddl/firing.h"
 #include "ddl/holder.h"
+#include "ddl/purge.h"
 #include "ddl/ready.h"
-#include "ddl/repair.h"
 #include "ddl/unique.h"
 #include "funcapi.h"
 #include "http/listing.h"
 #include "merge/flush.h"
 #include "merge/write.h"
 #include "miscadmin.h"
-#include "nodes/makefuncs.h"
 #include "redis/server.h"
 #include "rule/detached.h"
 #include "rule/rule.h"
@@ -149,9 +144,9 @@ bind_texts(const MlcRule *rule)
 	mlc_server_check_rule(rule);
 }
 
-/* The rule as a row of the view. */
-static Datum
-store(const MlcAttach *attach, MlcCapture capture, TupleDesc view)
+/* Also sets *row to the rule as a row of the view. */
+static MlcRule *
+store(const MlcAttach *attach, MlcCapture capture, TupleDesc view, Datum *row)
 {
 	Oid			nsp = get_namespace_oid("mlcache", false);
 	Relation	catalog = table_open(mlc_rule_relid(), RowExclusiveLock);
@@ -160,7 +155,6 @@ store(const MlcAttach *attach, MlcCapture capture, TupleDesc view)
 	int32		id;
 	HeapTuple	tuple;
 	MlcRule    *rule;
-	Datum		row;
 
 	if (RelationGetNumberOfAttributes(catalog) != MLC_RULE_NATTS)
 		elog(ERROR, "mlcache.rule has %d columns, expected %d",
@@ -206,30 +200,9 @@ store(const MlcAttach *attach, MlcCapture capture, TupleDesc view)
 	bind_texts(rule);
 	mlc_succession_rule_stored(rule);
 	mlc_listing_attach(rule);
-	row = as_seen(tuple, RelationGetDescr(catalog), view);
+	*row = as_seen(tuple, RelationGetDescr(catalog), view);
 	table_close(catalog, NoLock);
-	return row;
-}
-
-void
-mlc_attach_forget(Oid relid)
-{
-	List	   *tree = find_all_inheritors(relid, NoLock, NULL);
-	ListCell   *lc;
-
-	foreach(lc, tree)
-		CacheInvalidateRelcacheByRelid(lfirst_oid(lc));
-	CacheInvalidateRelcacheByRelid(mlc_rule_relid());
-}
-
-void
-mlc_attach_purge(const MlcRule *rule)
-{
-	mlc_attach_forget(rule->relid);
-	if (mlc_shared)
-		mlc_xact_add_all(rule);
-	else
-		mlc_repair_purge_later(rule);
+	return rule;
 }
 
 /* The tables, with their partitions, of the rules that this transaction has stored. */
@@ -294,7 +267,7 @@ mlc_attach_restored(bool inserted)
 		lock_out_writers(newly_ruled_tables());
 	foreach(lc, mlc_rule_every())
 	{
-		mlc_attach_forget(((MlcRule *) lfirst(lc))->relid);
+		mlc_ddl_invalidate(((MlcRule *) lfirst(lc))->relid);
 		if (mlc_shared == NULL)
 			mlc_holder_adopt_all(lfirst(lc));
 	}
@@ -305,161 +278,6 @@ mlc_attach_restored(bool inserted)
 		return;
 	(void) mlc_segment_relay(MyDatabaseId, true);
 	mlc_xact_wake_at_commit();
-}
-
-/* Rules whose relation is relid, in the current context. */
-static List *
-rules_of(Oid relid)
-{
-	List	   *found = NIL;
-	ListCell   *lc;
-
-	foreach(lc, mlc_rule_every())
-	{
-		MlcRule    *rule = lfirst(lc);
-
-		/* The rule on the view of a document is left to ddl/document_ddl.c. */
-		if (rule->relid == relid && rule->document != rule->id)
-			found = lappend(found, rule);
-	}
-	return found;
-}
-
-/* ---- the trigger ---- */
-
-/* Was the trigger made for a table of which this one is a partition? */
-static bool
-is_cloned(Oid trigger)
-{
-	Relation	catalog = table_open(TriggerRelationId, AccessShareLock);
-	SysScanDesc scan;
-	ScanKeyData key;
-	HeapTuple	tuple;
-	bool		cloned = false;
-
-	ScanKeyInit(&key, Anum_pg_trigger_oid, BTEqualStrategyNumber, F_OIDEQ,
-				ObjectIdGetDatum(trigger));
-	scan = systable_beginscan(catalog, TriggerOidIndexId, true, NULL, 1, &key);
-	tuple = systable_getnext(scan);
-	if (HeapTupleIsValid(tuple))
-		cloned = OidIsValid(((Form_pg_trigger) GETSTRUCT(tuple))->tgparentid);
-	systable_endscan(scan);
-	table_close(catalog, AccessShareLock);
-	return cloned;
-}
-
-/* Removes the table's own trigger, and so those of its partitions. */
-static void
-drop_trigger(Oid relid)
-{
-	ObjectAddress address;
-	Oid			trigger = get_trigger_oid(relid, MLC_TRIGGER_NAME, true);
-
-	if (!OidIsValid(trigger) || is_cloned(trigger))
-		return;
-	ObjectAddressSet(address, TriggerRelationId, trigger);
-	performDeletion(&address, DROP_RESTRICT, PERFORM_DELETION_INTERNAL);
-	CommandCounterIncrement();
-}
-
-/* The table's partitions, upper ones first; locked against writers. */
-static List *
-partitions(Oid relid)
-{
-	if (get_rel_relkind(relid) != RELKIND_PARTITIONED_TABLE)
-		return NIL;
-	return list_delete_oid(find_all_inheritors(relid, ShareRowExclusiveLock,
-											   NULL), relid);
-}
-
-void
-mlc_attach_lock_writers(Oid relid)
-{
-	LockRelationOid(relid, ShareRowExclusiveLock);
-
-	/* A writer that names a partition has no lock on its root. */
-	(void) partitions(relid);
-}
-
-/*
- * The trigger of a partitioned table is cloned to its partitions, where one
- * of their own would be in the way.
- */
-static void
-make_trigger(Relation relation)
-{
-	CreateTrigStmt *stmt;
-	ListCell   *lc;
-
-	if (OidIsValid(get_trigger_oid(RelationGetRelid(relation), MLC_TRIGGER_NAME,
-								   true)))
-		return;
-	foreach(lc, partitions(RelationGetRelid(relation)))
-		drop_trigger(lfirst_oid(lc));
-
-	stmt = makeNode(CreateTrigStmt);
-	stmt->trigname = MLC_TRIGGER_NAME;
-	stmt->relation = NULL;
-	stmt->funcname = list_make2(makeString("mlcache"), makeString("capture"));
-	stmt->row = true;
-	stmt->timing = TRIGGER_TYPE_AFTER;
-	stmt->events = TRIGGER_TYPE_INSERT | TRIGGER_TYPE_UPDATE |
-		TRIGGER_TYPE_DELETE;
-	(void) CreateTriggerFiringOn(stmt, NULL, RelationGetRelid(relation),
-								 InvalidOid, InvalidOid, InvalidOid,
-								 InvalidOid, InvalidOid, NULL, false, false,
-								 TRIGGER_FIRES_ALWAYS);
-	CommandCounterIncrement();
-}
-
-void
-mlc_attach_renew_trigger(Relation relation)
-{
-	drop_trigger(RelationGetRelid(relation));
-	make_trigger(relation);
-}
-
-static bool
-has_trigger_rules(Oid relid)
-{
-	ListCell   *lc;
-
-	foreach(lc, rules_of(relid))
-		if (((MlcRule *) lfirst(lc))->capture == MLC_CAPTURE_TRIGGER)
-		return true;
-	return false;
-}
-
-/* Removes the trigger; partitions with rules of their own get their own. */
-static void
-forgo_trigger(Oid relid)
-{
-	ListCell   *lc;
-
-	drop_trigger(relid);
-	foreach(lc, partitions(relid))
-	{
-		Relation	partition;
-
-		if (!has_trigger_rules(lfirst_oid(lc)))
-			continue;
-		partition = table_open(lfirst_oid(lc), NoLock);
-		make_trigger(partition);
-		table_close(partition, NoLock);
-	}
-}
-
-void
-mlc_attach_fit_trigger(Oid relid)
-{
-	Relation	relation = table_open(relid, NoLock);
-
-	if (has_trigger_rules(relid))
-		make_trigger(relation);
-	else
-		forgo_trigger(relid);
-	table_close(relation, NoLock);
-	mlc_attach_forget(relid);
 }
 
 /* ---- attach and detach ---- */
@@ -514,43 +332,34 @@ mlc_attach_await_slot(const MlcAttach *attach)
 			 errhint("SELECT mlcache.wait_applied(mlcache.last_commit_version()) waits for it.")));
 }
 
-static void
-declare_merge(const MlcAttach *attach)
-{
-	MlcRule    *rule = NULL;
-	ListCell   *lc;
-
-	foreach(lc, mlc_rule_of_table(attach->relid))
-		if (rule == NULL || ((MlcRule *) lfirst(lc))->id > rule->id)
-		rule = lfirst(lc);
-	mlc_declare_merge(rule, attach->merge);
-	if (!mlc_unique_is_kept(rule))
-		mlc_declare_refuse_key(rule);
-}
-
 Datum
 mlc_attach_rule(const MlcAttach *attach, TupleDesc view)
 {
 	Relation	relation;
 	MlcCapture	capture;
-	Datum		rule;
+	MlcRule    *rule;
+	Datum		row;
 
 	mlc_segment_require();
 	mlc_attach_await_slot(attach);
-	mlc_attach_lock_writers(attach->relid);
+	mlc_firing_lock_writers(attach->relid);
 	relation = table_open(attach->relid, NoLock);
 
 	/* one at a time, so that each sees the rules that are there */
 	LockRelationOid(mlc_rule_relid(), ShareUpdateExclusiveLock);
 	capture = mlc_check_attach(attach, relation);
 
-	rule = store(attach, capture, view);
+	rule = store(attach, capture, view, &row);
 	CommandCounterIncrement();
 	if (attach->merge)
-		declare_merge(attach);
+	{
+		mlc_declare_merge(rule, attach->merge);
+		if (!mlc_unique_is_kept(rule))
+			mlc_declare_refuse_key(rule);
+	}
 	if (capture == MLC_CAPTURE_TRIGGER)
 		(void) mlc_firing_mend(attach->relid, MLC_FIRING_ALL);
-	mlc_attach_forget(attach->relid);
+	mlc_ddl_invalidate(attach->relid);
 
 	/* The rest of the calling statement is to know the rule. */
 	CommandCounterIncrement();
@@ -559,7 +368,7 @@ mlc_attach_rule(const MlcAttach *attach, TupleDesc view)
 	(void) mlc_segment_relay(MyDatabaseId, true);
 	mlc_xact_wake_at_commit();
 	mlc_capacity_warn();
-	return rule;
+	return row;
 }
 
 /* Is it the one with this key, or this tag?  Without either any will do. */
@@ -619,8 +428,8 @@ delete_rules(Oid relid, const char *key, const char *tag)
 	{
 		CommandCounterIncrement();
 		if (!needs_trigger)
-			forgo_trigger(relid);
-		mlc_attach_forget(relid);
+			mlc_firing_fit(relid);
+		mlc_ddl_invalidate(relid);
 		mlc_xact_wake_at_commit();
 	}
 	return removed;

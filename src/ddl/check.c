@@ -280,6 +280,18 @@ check_template(const MlcAttach *attach, Relation relation)
 }
 
 static void
+refuse_overlap(const MlcRule *rule, const MlcRule *other, const char *why, const char *remedy)
+{
+	if (mlc_key_overlap(rule->template, other->template))
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("key template '%s' may give the same keys as rule '%s' of \"%s\"",
+						rule->key, other->key, get_rel_name(other->relid)),
+				 errdetail("%s", why),
+				 errhint("Use %s for both, or another prefix.", remedy)));
+}
+
+static void
 check_others(const MlcAttach *attach, MlcRule *rule, Relation relation)
 {
 	bool		has_values = rule->action == MLC_OP_UPDATE ||
@@ -299,30 +311,15 @@ check_others(const MlcAttach *attach, MlcRule *rule, Relation relation)
 					 errmsg("table \"%s\" already has the cache rule '%s'",
 							RelationGetRelationName(relation), rule->key),
 					 errhint("%s", mlc_hint_detach(other))));
-		if ((rule->consistency == MLC_STRONG) != (other->consistency == MLC_STRONG) &&
-			mlc_key_overlap(rule->template, other->template))
-			ereport(ERROR,
-					(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-					 errmsg("key template '%s' may give the same keys as rule '%s' of \"%s\"",
-							rule->key, other->key, get_rel_name(other->relid)),
-					 errdetail("A key is strong for all the rules that feed it, or for none."),
-					 errhint("Use one consistency for both, or another prefix.")));
-		if (rule->consistency == MLC_STRONG && degrade != other->degrade &&
-			mlc_key_overlap(rule->template, other->template))
-			ereport(ERROR,
-					(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-					 errmsg("key template '%s' may give the same keys as rule '%s' of \"%s\"",
-							rule->key, other->key, get_rel_name(other->relid)),
-					 errdetail("What happens to a key when its Redis is out of reach is the same for all the rules that feed it."),
-					 errhint("Use one on_unreachable for both, or another prefix.")));
-		if ((has_values || other_has_values) &&
-			mlc_key_overlap(rule->template, other->template))
-			ereport(ERROR,
-					(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-					 errmsg("key template '%s' may give the same keys as rule '%s' of \"%s\"",
-							rule->key, other->key, get_rel_name(other->relid)),
-					 errdetail("Actions update and replicate need keys that a single rule feeds."),
-					 errhint("Use action => 'invalidate' for both, or another prefix.")));
+		if ((rule->consistency == MLC_STRONG) != (other->consistency == MLC_STRONG))
+			refuse_overlap(rule, other, "A key is strong for all the rules that feed it, or for none.",
+						   "one consistency");
+		if (rule->consistency == MLC_STRONG && degrade != other->degrade)
+			refuse_overlap(rule, other, "What happens to a key when its Redis is out of reach is the same for all the rules that feed it.",
+						   "one on_unreachable");
+		if (has_values || other_has_values)
+			refuse_overlap(rule, other, "Actions update and replicate need keys that a single rule feeds.",
+						   "action => 'invalidate'");
 	}
 }
 
@@ -518,17 +515,11 @@ check_tag(const MlcAttach *attach, MlcRule *rule, Relation relation)
 
 /* ---- capture ---- */
 
-bool
-mlc_check_identity_covers(MlcRule *rule, Relation relation)
-{
-	return !OidIsValid(mlc_identity_find_uncovered(rule, RelationGetRelid(relation), true));
-}
-
 static MlcCapture
 pick_capture(const MlcAttach *attach, MlcRule *rule, Relation relation)
 {
 	bool		one_tag = rule->tag && !mlc_rule_tags_rows(rule);
-	bool		covers = mlc_check_identity_covers(rule, relation);
+	Oid			uncovered = mlc_identity_find_uncovered(rule, rule->relid, true);
 	MlcCapture	capture = MLC_CAPTURE_WAL;
 	const char *why = one_tag ?
 	"every change of the table is in WAL, so nothing runs on the write path." :
@@ -539,7 +530,7 @@ pick_capture(const MlcAttach *attach, MlcRule *rule, Relation relation)
 		capture = MLC_CAPTURE_TRIGGER;
 		why = "a filter has to be evaluated where the row changes.";
 	}
-	else if (!covers)
+	else if (OidIsValid(uncovered))
 	{
 		capture = MLC_CAPTURE_TRIGGER;
 		why = "the replica identity does not hold every column of the key.";
@@ -575,7 +566,7 @@ pick_capture(const MlcAttach *attach, MlcRule *rule, Relation relation)
 						RelationGetRelationName(relation)),
 				 errdetail("Otherwise WAL does not tell which key a changed row had before."),
 				 errhint("ALTER TABLE %s REPLICA IDENTITY FULL; or use capture => 'trigger'.",
-						 mlc_hint_table(mlc_identity_find_uncovered(rule, rule->relid, true)))));
+						 mlc_hint_table(uncovered))));
 	}
 	ereport(NOTICE,
 			(errmsg(rule->tag ? "cache rule by tag '%s' uses capture \"%s\"" :

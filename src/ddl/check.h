@@ -10,7 +10,30 @@
 
 #include "postgres.h"
 
-#include "ddl/attach.h"
+#include "rule/rule.h"
+#include "utils/jsonb.h"
+
+/* What the caller of attach() said; NULL where it said nothing. */
+typedef struct MlcAttach
+{
+	Oid			relid;
+	const char *key;			/* NULL: a rule by tag */
+	const char *tag;
+	const char *consistency;
+	const char *action;
+	int64		ttl;			/* ms; 0: none */
+	int64		negative_ttl;	/* ms; 0: none */
+	int64		stale;			/* ms; 0: none */
+	int			ncolumns;
+	char	  **columns;
+	const char *loader;
+	const char *filter;
+	const char *capture;
+	const char *on_unreachable;
+	int			nservers;
+	char	  **servers;
+	Jsonb	   *merge;
+} MlcAttach;
 
 /*
  * Raises ERROR for whatever cannot be right, connects to each server once,
@@ -25,8 +48,5 @@ extern MlcCapture mlc_check_attach(const MlcAttach *attach, Relation relation);
 extern void mlc_check_table(Relation relation);
 
 extern const char *mlc_check_capture_name(MlcCapture capture);
-
-/* Do all partitions identify rows by the key's columns? */
-extern bool mlc_check_identity_covers(MlcRule *rule, Relation relation);
 
 #endif							/* MLC_DDL_CHECK_H */

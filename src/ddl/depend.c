@@ -38,10 +38,10 @@
 #include "catalog/pg_ts_dict.h"
 #include "catalog/pg_type.h"
 #include "commands/extension.h"
-#include "ddl/attach.h"
 #include "ddl/depend.h"
-#include "ddl/holder.h"
+#include "ddl/purge.h"
 #include "miscadmin.h"
+#include "rule/bound.h"
 #include "rule/succession.h"
 #include "storage/lmgr.h"
 #include "utils/builtins.h"
@@ -253,7 +253,7 @@ visit_dependent(DependWalk *walk, Oid used_class, const ObjectAddress *object)
 	switch (object->classId)
 	{
 		case ProcedureRelationId:
-			rule = mlc_holder_rule(object->objectId, &kind);
+			rule = mlc_bound_rule(object->objectId, &kind);
 			if (rule == NULL)
 				break;
 
@@ -361,7 +361,7 @@ static void
 rule_outdated(MlcRule *rule)
 {
 	mlc_bound_close_gate(rule);
-	mlc_attach_purge(rule);
+	mlc_ddl_purge(rule);
 
 	/* Its readers are judged by what the loader reads now. */
 	if (rule->loader)
@@ -460,12 +460,10 @@ mlc_depend_name_going(Oid classid, Oid objectid)
 	((ChangedObject *) llast(changes))->old_name = MemoryContextStrdup(TopTransactionContext, name);
 }
 
-static void
-xact_callback(XactEvent event, void *arg)
+void
+mlc_depend_xact_event(bool committing)
 {
-	if (changes != NIL && !IsBinaryUpgrade &&
-		(event == XACT_EVENT_PRE_COMMIT || event == XACT_EVENT_PRE_PREPARE) &&
-		!MLC_FAULT_SKIP("ddl-dependents"))
+	if (changes != NIL && !IsBinaryUpgrade && committing && !MLC_FAULT_SKIP("ddl-dependents"))
 	{
 		MemoryContext old = MemoryContextSwitchTo(TopTransactionContext);
 
@@ -478,18 +476,11 @@ xact_callback(XactEvent event, void *arg)
 	changes = NIL;
 }
 
-static void
-subxact_callback(SubXactEvent event, SubTransactionId subxact,
-				 SubTransactionId parent, void *arg)
+void
+mlc_depend_subxact_event(SubXactEvent event, SubTransactionId subxact,
+						 SubTransactionId parent, void *arg)
 {
 	while (event == SUBXACT_EVENT_ABORT_SUB && changes != NIL &&
 		   ((ChangedObject *) llast(changes))->subxact >= subxact)
 		changes = list_delete_last(changes);
-}
-
-void
-mlc_depend_init(void)
-{
-	RegisterXactCallback(xact_callback, NULL);
-	RegisterSubXactCallback(subxact_callback, NULL);
 }

@@ -10,6 +10,7 @@
 
 #include "postgres.h"
 
+#include "access/xact.h"
 #include "nodes/pg_list.h"
 
 /* What pg_depend lists as depending on an object, as ObjectAddresses. */
@@ -24,7 +25,10 @@ extern void mlc_depend_dropping(Oid classid, Oid objectid);
 /* Notes that an object is about to lose its name, by a rename or by being dropped. */
 extern void mlc_depend_name_going(Oid classid, Oid objectid);
 
-/* From _PG_init only, after mlc_xact_init(), so that its callback runs first. */
-extern void mlc_depend_init(void);
+/* At each event of the transaction.  Purges the rules if it is about to commit. */
+extern void mlc_depend_xact_event(bool committing);
+
+/* A SubXactCallback: forgets the changes that are rolled back. */
+extern void mlc_depend_subxact_event(SubXactEvent event, SubTransactionId subxact, SubTransactionId parent, void *arg);
 
 #endif							/* MLC_DDL_DEPEND_H */

@@ -22,6 +22,7 @@
 #include "ddl/check.h"
 #include "ddl/document.h"
 #include "ddl/firing.h"
+#include "ddl/identity.h"
 #include "ddl/ready.h"
 #include "document/view.h"
 #include "http/listing.h"
@@ -162,15 +163,12 @@ is_in_wal(const MlcSource *source)
 {
 	MlcKeyError error;
 	MlcRule		rule = {.relid = source->relid,.action = MLC_OP_INVALIDATE};
-	Relation	relation = relation_open(source->relid, NoLock);
-	bool		covered;
 
 	rule.template = mlc_key_parse_any(source->key, &error);
 	if (rule.template == NULL)
 		elog(ERROR, "invalid key template '%s': %s", source->key, error.detail);
-	covered = strcmp(source->reach, "all") == 0 || mlc_check_identity_covers(&rule, relation);
-	relation_close(relation, NoLock);
-	return covered;
+	return strcmp(source->reach, "all") == 0 ||
+		!OidIsValid(mlc_identity_find_uncovered(&rule, source->relid, true));
 }
 
 /* Can a trigger pass over changes that WAL would have to report? */
@@ -235,7 +233,7 @@ change_rules(List *tables, const char *sql)
 	{
 		/* Reading a partition key runs functions of the table's owner. */
 		mlc_disguise_put_on(&disguise, lfirst_oid(lc));
-		mlc_attach_fit_trigger(lfirst_oid(lc));
+		mlc_firing_fit(lfirst_oid(lc));
 		mlc_disguise_take_off(&disguise);
 	}
 }

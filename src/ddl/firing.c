@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * ddl/firing.c
- *	  Keeping the capture trigger of a table firing.
+ *	  Makes and drops the capture trigger of a table, and keeps it firing.
  *
  * Fixtures and pg_restore disable all triggers of a table, and enabling them again
  * leaves ours firing on the origin only.  A strong rule cannot do without its
@@ -16,13 +16,15 @@
 #include "access/table.h"
 #include "access/xact.h"
 #include "base/fault.h"
+#include "base/list.h"
+#include "catalog/dependency.h"
 #include "catalog/indexing.h"
 #include "catalog/objectaddress.h"
 #include "catalog/pg_inherits.h"
 #include "catalog/pg_trigger.h"
 #include "commands/trigger.h"
-#include "ddl/attach.h"
 #include "ddl/firing.h"
+#include "ddl/purge.h"
 #include "rule/disguise.h"
 #include "rule/rule.h"
 #include "storage/lmgr.h"
@@ -30,18 +32,137 @@
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
 
+/* ---- making and dropping it ---- */
+
+/* Was the trigger made for a table of which this one is a partition? */
+static bool
+is_cloned(Oid trigger)
+{
+	Relation	catalog = table_open(TriggerRelationId, AccessShareLock);
+	HeapTuple	tuple = get_catalog_object_by_oid(catalog, Anum_pg_trigger_oid, trigger);
+
+	table_close(catalog, AccessShareLock);
+	return HeapTupleIsValid(tuple) && OidIsValid(((Form_pg_trigger) GETSTRUCT(tuple))->tgparentid);
+}
+
+/* Removes the table's own trigger, and so those of its partitions. */
+static void
+drop_trigger(Oid relid)
+{
+	ObjectAddress address;
+	Oid			trigger = get_trigger_oid(relid, MLC_TRIGGER_NAME, true);
+
+	if (!OidIsValid(trigger) || is_cloned(trigger))
+		return;
+	ObjectAddressSet(address, TriggerRelationId, trigger);
+	performDeletion(&address, DROP_RESTRICT, PERFORM_DELETION_INTERNAL);
+	CommandCounterIncrement();
+}
+
+/* The table's partitions, upper ones first; locked against writers. */
+static List *
+partitions(Oid relid)
+{
+	if (get_rel_relkind(relid) != RELKIND_PARTITIONED_TABLE)
+		return NIL;
+	return list_delete_oid(find_all_inheritors(relid, ShareRowExclusiveLock,
+											   NULL), relid);
+}
+
+void
+mlc_firing_lock_writers(Oid relid)
+{
+	LockRelationOid(relid, ShareRowExclusiveLock);
+
+	/* A writer that names a partition has no lock on its root. */
+	(void) partitions(relid);
+}
+
+/*
+ * The trigger of a partitioned table is cloned to its partitions, where one
+ * of their own would be in the way.
+ */
+static void
+make_trigger(Relation relation)
+{
+	CreateTrigStmt *stmt;
+	ListCell   *lc;
+
+	if (OidIsValid(get_trigger_oid(RelationGetRelid(relation), MLC_TRIGGER_NAME,
+								   true)))
+		return;
+	foreach(lc, partitions(RelationGetRelid(relation)))
+		drop_trigger(lfirst_oid(lc));
+
+	stmt = makeNode(CreateTrigStmt);
+	stmt->trigname = MLC_TRIGGER_NAME;
+	stmt->relation = NULL;
+	stmt->funcname = list_make2(makeString("mlcache"), makeString("capture"));
+	stmt->row = true;
+	stmt->timing = TRIGGER_TYPE_AFTER;
+	stmt->events = TRIGGER_TYPE_INSERT | TRIGGER_TYPE_UPDATE |
+		TRIGGER_TYPE_DELETE;
+	(void) CreateTriggerFiringOn(stmt, NULL, RelationGetRelid(relation),
+								 InvalidOid, InvalidOid, InvalidOid,
+								 InvalidOid, InvalidOid, NULL, false, false,
+								 TRIGGER_FIRES_ALWAYS);
+	CommandCounterIncrement();
+}
+
+static bool
+has_trigger_rules(Oid relid)
+{
+	foreach_ptr(MlcRule, rule, mlc_rule_of_table(relid))
+	{
+		if (rule->capture == MLC_CAPTURE_TRIGGER)
+			return true;
+	}
+	return false;
+}
+
+/* Removes the trigger; partitions with rules of their own get their own. */
+static void
+forgo_trigger(Oid relid)
+{
+	ListCell   *lc;
+
+	drop_trigger(relid);
+	foreach(lc, partitions(relid))
+	{
+		Relation	partition;
+
+		if (!has_trigger_rules(lfirst_oid(lc)))
+			continue;
+		partition = table_open(lfirst_oid(lc), NoLock);
+		make_trigger(partition);
+		table_close(partition, NoLock);
+	}
+}
+
+void
+mlc_firing_fit(Oid relid)
+{
+	Relation	relation = table_open(relid, NoLock);
+
+	if (has_trigger_rules(relid))
+		make_trigger(relation);
+	else
+		forgo_trigger(relid);
+	table_close(relation, NoLock);
+	mlc_ddl_invalidate(relid);
+}
+
+/* ---- keeping it on ---- */
+
 bool
 mlc_firing_is_needed(Oid relid, bool *strong)
 {
 	List	   *rules = mlc_rule_with_ancestors(relid);
 	bool		needed = false;
-	ListCell   *lc;
 
 	*strong = false;
-	foreach(lc, get_rel_relkind(relid) == RELKIND_VIEW ? NIL : rules)
+	foreach_ptr(MlcRule, rule, get_rel_relkind(relid) == RELKIND_VIEW ? NIL : rules)
 	{
-		MlcRule    *rule = lfirst(lc);
-
 		needed |= rule->capture == MLC_CAPTURE_TRIGGER;
 		*strong |= rule->consistency == MLC_STRONG;
 	}
@@ -86,7 +207,8 @@ mend(Relation relation, bool strong, MlcFiringMend how, bool *undone)
 		return true;
 	}
 	mlc_disguise_put_on(&disguise, RelationGetRelid(relation));
-	mlc_attach_renew_trigger(relation);
+	drop_trigger(RelationGetRelid(relation));
+	make_trigger(relation);
 	mlc_disguise_take_off(&disguise);
 	return true;
 }

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * ddl/firing.h
- *	  Keeping the capture trigger of a table firing.
+ *	  Makes and drops the capture trigger of a table, and keeps it firing.
  *
  *-------------------------------------------------------------------------
  */
@@ -10,12 +10,20 @@
 
 #include "postgres.h"
 
+#define MLC_TRIGGER_NAME "mlcache_capture"
+
 typedef enum MlcFiringMend
 {
 	MLC_FIRING_STATES,			/* after ALTER TABLE: makes no trigger */
 	MLC_FIRING_STRONG,			/* also makes one that a strong rule lacks */
 	MLC_FIRING_ALL				/* makes and enables those of all rules */
 } MlcFiringMend;
+
+/* Waits for the writers of a table and its partitions, and keeps others out. */
+extern void mlc_firing_lock_writers(Oid relid);
+
+/* Makes or drops the trigger of a locked table whose rules have changed. */
+extern void mlc_firing_fit(Oid relid);
 
 /* Puts the triggers of a table and its partitions right; returns how many. */
 extern int	mlc_firing_mend(Oid relid, MlcFiringMend how);

@@ -23,9 +23,9 @@
 #include "catalog/pg_type.h"
 #include "commands/comment.h"
 #include "commands/extension.h"
-#include "ddl/attach.h"
 #include "ddl/depend.h"
 #include "ddl/holder.h"
+#include "ddl/purge.h"
 #include "storage/lmgr.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
@@ -72,7 +72,7 @@ mlc_holder_adopt(Oid function)
 	deleteDependencyRecordsForClass(ProcedureRelationId, function,
 									RelationRelationId, DEPENDENCY_AUTO);
 	recordDependencyOn(&self, &table, DEPENDENCY_AUTO);
-	mlc_attach_forget(holder.relid);
+	mlc_ddl_invalidate(holder.relid);
 	CommandCounterIncrement();
 }
 
@@ -222,7 +222,7 @@ mlc_holder_set_aside(List *relids)
 		Aside	   *aside = palloc(sizeof(Aside));
 
 		/* A dump of the schema alone leaves holders without rules. */
-		aside->rule = mlc_holder_rule(lfirst_oid(lc), &aside->kind);
+		aside->rule = mlc_bound_rule(lfirst_oid(lc), &aside->kind);
 		if (aside->rule)
 		{
 			aside->text = mlc_bound_deparse(aside->rule, mlc_bound_query(aside->rule, aside->kind));
@@ -245,17 +245,4 @@ mlc_holder_put_back(List *aside)
 
 		create(source, mlc_bound_reparse(source, one->text));
 	}
-}
-
-MlcRule *
-mlc_holder_rule(Oid function, MlcBoundKind *kind)
-{
-	MlcHolder	holder;
-	MlcRule    *rule;
-
-	if (!mlc_bound_identify(function, &holder))
-		return NULL;
-	*kind = holder.kind;
-	rule = mlc_rule_read(holder.rule);
-	return rule && rule->relid == holder.relid && mlc_bound_text(rule, *kind) ? rule : NULL;
 }

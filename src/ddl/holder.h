@@ -34,9 +34,6 @@ extern void mlc_holder_drop(const MlcRule *rule);
 /* The holders that depend on a relation, as a list of Oids. */
 extern List *mlc_holder_of_relation(Oid relid);
 
-/* The rule whose loader or filter the function holds, or NULL. */
-extern MlcRule *mlc_holder_rule(Oid function, MlcBoundKind *kind);
-
 /* Makes a holder go with its table.  A dump cannot express that. */
 extern void mlc_holder_adopt(Oid function);
 extern void mlc_holder_adopt_all(const MlcRule *rule);

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * ddl/hooks.h
- *	  What a DDL statement means for loaders, filters and cached documents.
+ *	  The one place where DDL is noticed.
  *
  *-------------------------------------------------------------------------
  */
@@ -10,10 +10,7 @@
 
 #include "postgres.h"
 
-/* Is a statement running that the hooks will follow at its end? */
-extern bool mlc_ddl_is_watched(void);
-
-/* From _PG_init only. */
+/* From _PG_init only, after mlc_xact_init(), so that its callback runs first. */
 extern void mlc_ddl_init(void);
 
 #endif							/* MLC_DDL_HOOKS_H */

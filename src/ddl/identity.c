@@ -19,9 +19,9 @@
 #include "base/fault.h"
 #include "catalog/indexing.h"
 #include "catalog/pg_inherits.h"
-#include "ddl/attach.h"
 #include "ddl/firing.h"
 #include "ddl/identity.h"
+#include "ddl/purge.h"
 #include "rule/rule.h"
 #include "storage/lmgr.h"
 #include "utils/builtins.h"
@@ -104,11 +104,11 @@ mlc_identity_mend(MlcRule *rule, Oid relid)
 
 	if (!OidIsValid(uncovered))
 		return false;
-	mlc_attach_lock_writers(rule->relid);
+	mlc_firing_lock_writers(rule->relid);
 	if (!store_trigger_capture(rule->id))
 		return false;
 	(void) mlc_firing_mend(rule->relid, MLC_FIRING_ALL);
-	mlc_attach_forget(rule->relid);
+	mlc_ddl_invalidate(rule->relid);
 	CommandCounterIncrement();
 	document = rule->document ? mlc_rule_read(rule->document) : NULL;
 	ereport(NOTICE,
@@ -143,17 +143,10 @@ mend_changed(void)
 	PopActiveSnapshot();
 }
 
-static void
-xact_callback(XactEvent event, void *arg)
+void
+mlc_identity_xact_event(bool committing)
 {
-	if (changed != NIL && (event == XACT_EVENT_PRE_COMMIT || event == XACT_EVENT_PRE_PREPARE) &&
-		!MLC_FAULT_SKIP("ddl-identity"))
+	if (changed != NIL && committing && !MLC_FAULT_SKIP("ddl-identity"))
 		mend_changed();
 	changed = NIL;
-}
-
-void
-mlc_identity_init(void)
-{
-	RegisterXactCallback(xact_callback, NULL);
 }

@@ -25,7 +25,7 @@ extern bool mlc_identity_mend(MlcRule *rule, Oid relid);
 /* Does the same for all rules of the table before the transaction commits. */
 extern void mlc_identity_changed(Oid relid);
 
-/* From _PG_init only. */
-extern void mlc_identity_init(void);
+/* At each event of the transaction.  Mends the rules if it is about to commit. */
+extern void mlc_identity_xact_event(bool committing);
 
 #endif							/* MLC_DDL_IDENTITY_H */

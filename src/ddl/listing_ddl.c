@@ -16,43 +16,20 @@
 #include "base/compat.h"
 #include "base/list.h"
 #include "catalog/namespace.h"
-#include "catalog/objectaccess.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_inherits.h"
-#include "commands/extension.h"
 #include "commands/tablecmds.h"
 #include "ddl/listing_ddl.h"
-#include "executor/executor.h"
 #include "http/listing.h"
 #include "http/options.h"
 #include "http/owner.h"
 #include "miscadmin.h"
-#include "parser/parsetree.h"
 #include "redis/server.h"
 #include "storage/lmgr.h"
-#include "tcop/pquery.h"
-#include "tcop/utility.h"
 #include "utils/acl.h"
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
 #include "utils/rls.h"
-
-/* A statement that changes fewer rows is not worth a look at the servers. */
-#define MANY_ROWS 100
-
-static ExecutorEnd_hook_type prev_executor_end = NULL;
-static ProcessUtility_hook_type prev_process_utility = NULL;
-static object_access_hook_type prev_object_access = NULL;
-
-/* Inside ALTER TABLE the catalogs may be ahead of the rows, which then cannot be read. */
-static bool altering = false;
-
-static bool
-is_watched(void)
-{
-	return IsTransactionState() && !XactReadOnly && !IsBinaryUpgrade && !creating_extension &&
-		OidIsValid(mlc_rule_relid());
-}
 
 /* ---- tables ---- */
 
@@ -79,11 +56,14 @@ is_table(Oid relid)
 		get_rel_persistence(relid) != RELPERSISTENCE_TEMP;
 }
 
-static void
-read_before_removal(Oid relid, ObjectAccessType access)
+void
+mlc_listing_ddl_removing(ObjectAccessType access, Oid relid)
 {
 	LOCKTAG		tag;
 	bool		missing = false;
+
+	if (!mlc_listing_is_active() || !is_table(relid) || mlc_listing_cdns(NULL) == NIL)
+		return;
 
 	/*
 	 * For a table that it names, TRUNCATE calls us before it checks rights or
@@ -100,8 +80,8 @@ read_before_removal(Oid relid, ObjectAccessType access)
 	foreach_ptr(MlcRule, rule, rules_over(relid))
 	{
 		/*
-		 * Whether a dropped partition purges the rule is for
-		 * ddl/table_ddl.c to say.
+		 * Whether a dropped partition purges the rule is for ddl/table_ddl.c
+		 * to say.
 		 */
 		if (access == OAT_TRUNCATE || rule->relid == relid)
 			mlc_listing_purge(rule);
@@ -113,24 +93,6 @@ read_before_removal(Oid relid, ObjectAccessType access)
 }
 
 static void
-object_access(ObjectAccessType access, Oid classid, Oid objectid, int subid, void *arg)
-{
-	if ((access == OAT_TRUNCATE || access == OAT_DROP) && classid == RelationRelationId &&
-		subid == 0 && is_watched() && is_table(objectid) && mlc_listing_cdns(NULL) != NIL)
-		read_before_removal(objectid, access);
-	if (prev_object_access)
-		prev_object_access(access, classid, objectid, subid, arg);
-}
-
-static RangeVar *
-leaving_partition(AlterTableStmt *stmt)
-{
-	AlterTableCmd *cmd = linitial(stmt->cmds);
-
-	return cmd->subtype == AT_DetachPartition ? castNode(PartitionCmd, cmd->def)->name : NULL;
-}
-
-static void
 read_before_alter(AlterTableStmt *stmt)
 {
 	LOCKMODE	mode = AlterTableGetLockLevel(stmt->cmds);
@@ -139,7 +101,7 @@ read_before_alter(AlterTableStmt *stmt)
 	ListCell   *lc;
 	bool		any;
 
-	if (!OidIsValid(relid) || !is_table(relid) || mode != AccessExclusiveLock || leaving_partition(stmt))
+	if (!OidIsValid(relid) || !is_table(relid) || mode != AccessExclusiveLock)
 		return;
 	any = rules_over(relid) != NIL;
 	foreach(lc, find_all_inheritors(relid, NoLock, NULL))
@@ -158,12 +120,12 @@ read_before_alter(AlterTableStmt *stmt)
 
 /* Only now is the partition locked, and it still has its rows. */
 static void
-read_after_detach(AlterTableStmt *stmt)
+read_after_detach(const MlcStatement *statement)
 {
-	Oid			parent = RangeVarGetRelid(stmt->relation, NoLock, true);
+	Oid			parent = RangeVarGetRelid(statement->alter->relation, NoLock, true);
 
 	foreach_ptr(MlcRule, rule, OidIsValid(parent) ? rules_over(parent) : NIL)
-		mlc_listing_read(rule, RangeVarGetRelid(leaving_partition(stmt), AccessShareLock, false));
+		mlc_listing_read(rule, RangeVarGetRelid(statement->detach->name, AccessShareLock, false));
 }
 
 /* ---- servers ---- */
@@ -222,30 +184,6 @@ server_of(Node *stmt)
 	return IsA(stmt, AlterForeignServerStmt) ? ((AlterForeignServerStmt *) stmt)->servername : NULL;
 }
 
-static bool
-removes_rows(Node *stmt)
-{
-	if (IsA(stmt, DropStmt))
-		return ((DropStmt *) stmt)->removeType == OBJECT_TABLE && ((DropStmt *) stmt)->behavior == DROP_RESTRICT;
-	return IsA(stmt, TruncateStmt) ||
-		(IsA(stmt, AlterTableStmt) && leaving_partition((AlterTableStmt *) stmt));
-}
-
-/* Returns whether it alters a table in a database with a CDN. */
-static bool
-before_statement(Node *stmt)
-{
-	bool		of_table = IsA(stmt, AlterTableStmt) && ((AlterTableStmt *) stmt)->objtype != OBJECT_TYPE;
-
-	if ((IsA(stmt, AlterTableStmt) && !of_table) ||
-		(IsA(stmt, AlterEnumStmt) && ((AlterEnumStmt *) stmt)->oldVal))
-		mlc_listing_types_changed();
-	if (!of_table || mlc_listing_cdns(NULL) == NIL)
-		return false;
-	read_before_alter((AlterTableStmt *) stmt);
-	return true;
-}
-
 /* Only a restore copies into mlcache.rule. */
 static void
 after_copy(CopyStmt * stmt, uint64 rows)
@@ -254,71 +192,47 @@ after_copy(CopyStmt * stmt, uint64 rows)
 
 	if (relid == mlc_rule_relid())
 		renounce_all();
-	else if (rows >= MANY_ROWS && OidIsValid(relid))
+	else if (rows >= MLC_LISTING_MANY_ROWS && OidIsValid(relid))
 		mlc_listing_count(relid, rows);
 }
 
-static void
-executor_end(QueryDesc *query)
+static bool
+removes_rows(const MlcStatement *statement)
 {
-	PlannedStmt *stmt = query->plannedstmt;
+	Node	   *stmt = statement->node;
 
-	if (query->estate->es_processed >= MANY_ROWS && IsA(stmt->planTree, ModifyTable) && is_watched())
-		mlc_listing_count(rt_fetch(((ModifyTable *) stmt->planTree)->nominalRelation, stmt->rtable)->relid,
-						  query->estate->es_processed);
-	prev_executor_end(query);
-}
-
-static void
-process_utility(PlannedStmt *pstmt, const char *query, bool read_only_tree,
-				ProcessUtilityContext context, ParamListInfo params,
-				QueryEnvironment *env, DestReceiver *dest, QueryCompletion *qc)
-{
-	Node	   *stmt = pstmt->utilityStmt;
-	const char *server = server_of(stmt);
-	const char *old_url;
-	const char *new_url;
-	bool		of_table;
-	bool		only_removes;
-
-	if (altering || !PlannedStmtRequiresSnapshot(pstmt) || !is_watched())
-	{
-		prev_process_utility(pstmt, query, read_only_tree, context, params, env, dest, qc);
-		return;
-	}
-	only_removes = removes_rows(stmt) && !TransactionIdIsValid(GetTopTransactionIdIfAny());
-	old_url = url_of(server);
-	of_table = before_statement(stmt);
-	altering = IsA(stmt, AlterTableStmt);
-	PG_TRY();
-	{
-		prev_process_utility(pstmt, query, read_only_tree, context, params, env, dest, qc);
-	}
-	PG_FINALLY();
-	{
-		altering = false;
-	}
-	PG_END_TRY();
-	if (!is_watched())
-		return;
-	if (of_table && leaving_partition((AlterTableStmt *) stmt))
-		read_after_detach((AlterTableStmt *) stmt);
-	if ((new_url = url_of(server)) != NULL && (old_url == NULL || strcmp(old_url, new_url) != 0))
-		url_changed(server);
-	if (IsA(stmt, CopyStmt) && ((CopyStmt *) stmt)->is_from)
-		after_copy((CopyStmt *) stmt, qc ? qc->nprocessed : 0);
-	if (only_removes)
-		mlc_listing_only_removes();
-	mlc_listing_review();
+	if (IsA(stmt, DropStmt))
+		return ((DropStmt *) stmt)->removeType == OBJECT_TABLE && ((DropStmt *) stmt)->behavior == DROP_RESTRICT;
+	return IsA(stmt, TruncateStmt) || statement->detach;
 }
 
 void
-mlc_listing_ddl_init(void)
+mlc_listing_ddl_before(MlcStatement *statement)
 {
-	prev_process_utility = ProcessUtility_hook ? ProcessUtility_hook : standard_ProcessUtility;
-	ProcessUtility_hook = process_utility;
-	prev_executor_end = ExecutorEnd_hook ? ExecutorEnd_hook : standard_ExecutorEnd;
-	ExecutorEnd_hook = executor_end;
-	prev_object_access = object_access_hook;
-	object_access_hook = object_access;
+	Node	   *stmt = statement->node;
+
+	statement->only_removes = removes_rows(statement) && !TransactionIdIsValid(GetTopTransactionIdIfAny());
+	statement->old_url = url_of(server_of(stmt));
+	if ((statement->alter && statement->alter->objtype == OBJECT_TYPE) ||
+		(IsA(stmt, AlterEnumStmt) && ((AlterEnumStmt *) stmt)->oldVal))
+		mlc_listing_types_changed();
+	else if (statement->alter && !statement->detach && mlc_listing_cdns(NULL) != NIL)
+		read_before_alter(statement->alter);
+}
+
+void
+mlc_listing_ddl_after(const MlcStatement *statement, uint64 rows)
+{
+	Node	   *stmt = statement->node;
+	const char *url = url_of(server_of(stmt));
+
+	if (statement->detach && mlc_listing_cdns(NULL) != NIL)
+		read_after_detach(statement);
+	if (url && (statement->old_url == NULL || strcmp(statement->old_url, url) != 0))
+		url_changed(server_of(stmt));
+	if (IsA(stmt, CopyStmt) && ((CopyStmt *) stmt)->is_from)
+		after_copy((CopyStmt *) stmt, rows);
+	if (statement->only_removes)
+		mlc_listing_only_removes();
+	mlc_listing_review();
 }

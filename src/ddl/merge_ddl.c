@@ -17,20 +17,16 @@
 #include "base/list.h"
 #include "base/subxact.h"
 #include "catalog/namespace.h"
-#include "catalog/objectaccess.h"
-#include "catalog/pg_class.h"
 #include "ddl/declare.h"
 #include "ddl/merge_ddl.h"
 #include "merge/owner.h"
 #include "merge/removal.h"
-#include "merge/uninstall.h"
 #include "merge/value.h"
 #include "merge/write.h"
 #include "miscadmin.h"
 #include "rule/disguise.h"
 #include "rule/spi.h"
 #include "storage/lmgr.h"
-#include "tcop/utility.h"
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
 
@@ -44,13 +40,6 @@ typedef struct NotedColumn
 	char	   *name;
 } NotedColumn;
 
-typedef struct MergeStatement
-{
-	MemoryContext context;
-	List	   *columns;
-	List	   *truncated;
-} MergeStatement;
-
 /* Finds out whether a key belongs to a partition. */
 typedef struct PartitionTest
 {
@@ -60,20 +49,13 @@ typedef struct PartitionTest
 	bool		inside;
 } PartitionTest;
 
-static MergeStatement *current = NULL;
-static object_access_hook_type prev_object_access = NULL;
-static ProcessUtility_hook_type prev_process_utility = NULL;
-
 static List *
 note_columns(void)
 {
 	List	   *columns = NIL;
-	ListCell   *lc;
 
-	foreach(lc, mlc_merge_tables())
+	foreach_ptr(MlcMergeTable, table, mlc_merge_tables())
 	{
-		MlcMergeTable *table = lfirst(lc);
-
 		for (int i = 0; i < table->ncolumns; i++)
 		{
 			NotedColumn *noted = palloc(sizeof(NotedColumn));
@@ -157,8 +139,8 @@ truncate_partition(const MlcMergeTable *table, Oid relid)
 	mlc_disguise_take_off(&disguise);
 }
 
-static void
-follow(const MergeStatement *statement)
+void
+mlc_merge_ddl_after(const MlcStatement *statement)
 {
 	ListCell   *lc;
 
@@ -198,81 +180,36 @@ flush_for_partition(RangeVar *partition, RangeVar *owned)
 	mlc_write_flush(table);
 }
 
-/* Changes must reach a partition before it leaves, or they would make rows in another. */
-static void
-flush_for_partitions(Node *statement)
+bool
+mlc_merge_ddl_before(MlcStatement *statement)
 {
-	if (IsA(statement, DropStmt) && ((DropStmt *) statement)->removeType == OBJECT_TABLE)
+	Node	   *node = statement->node;
+
+	if (statement->alter || IsA(node, RenameStmt) || IsA(node, DropStmt) ||
+		IsA(node, DropOwnedStmt) || IsA(node, TruncateStmt))
+		statement->columns = note_columns();
+	if (statement->columns == NIL)
+		return false;
+
+	/*
+	 * Changes must reach a partition before it leaves, or they would make
+	 * rows in another.
+	 */
+	if (IsA(node, DropStmt) && ((DropStmt *) node)->removeType == OBJECT_TABLE)
 	{
-		foreach_ptr(List, name, ((DropStmt *) statement)->objects)
+		foreach_ptr(List, name, ((DropStmt *) node)->objects)
 			flush_for_partition(makeRangeVarFromNameList(name), makeRangeVarFromNameList(name));
 	}
-	else if (IsA(statement, AlterTableStmt))
-	{
-		foreach_ptr(AlterTableCmd, command, ((AlterTableStmt *) statement)->cmds)
-			if (command->subtype == AT_DetachPartition && !((PartitionCmd *) command->def)->concurrent)
-			flush_for_partition(((PartitionCmd *) command->def)->name, ((AlterTableStmt *) statement)->relation);
-	}
-}
-
-static void
-object_access(ObjectAccessType access, Oid classid, Oid objectid, int subid, void *arg)
-{
-	if (prev_object_access)
-		prev_object_access(access, classid, objectid, subid, arg);
-	if (current && access == OAT_TRUNCATE)
-	{
-		MemoryContext old = MemoryContextSwitchTo(current->context);
-
-		current->truncated = list_append_unique_oid(current->truncated, objectid);
-		MemoryContextSwitchTo(old);
-	}
-}
-
-static void
-process_utility(PlannedStmt *pstmt, const char *query, bool read_only,
-				ProcessUtilityContext context, ParamListInfo params,
-				QueryEnvironment *env, DestReceiver *dest, QueryCompletion *qc)
-{
-	NodeTag		tag = nodeTag(pstmt->utilityStmt);
-	MergeStatement statement = {.context = CurrentMemoryContext};
-	MergeStatement *outer = current;
-	bool		finishes = tag == T_TransactionStmt &&
-	((TransactionStmt *) pstmt->utilityStmt)->kind == TRANS_STMT_COMMIT_PREPARED;
-
-	if ((tag == T_DropStmt || tag == T_DropOwnedStmt) && !IsBinaryUpgrade)
-		mlc_merge_uninstall(pstmt->utilityStmt);
-	if ((tag == T_AlterTableStmt || tag == T_RenameStmt || tag == T_DropStmt ||
-		 tag == T_DropOwnedStmt || tag == T_TruncateStmt) && !IsBinaryUpgrade)
-		statement.columns = note_columns();
-	if (statement.columns == NIL)
-	{
-		prev_process_utility(pstmt, query, read_only, context, params, env, dest, qc);
-		if (finishes)
-			mlc_stamp_note_finished();
-		return;
-	}
-	if (mlc_shared && !XactReadOnly)
-		flush_for_partitions(pstmt->utilityStmt);
-	current = &statement;
-	PG_TRY();
-	{
-		prev_process_utility(pstmt, query, read_only, context, params, env, dest, qc);
-		follow(&statement);
-	}
-	PG_FINALLY();
-	{
-		current = outer;
-	}
-	PG_END_TRY();
+	else if (statement->alter && statement->detach && !statement->detach->concurrent)
+		flush_for_partition(statement->detach->name, statement->alter->relation);
+	return true;
 }
 
 void
-mlc_merge_ddl_init(void)
+mlc_merge_ddl_truncating(MlcStatement *statement, Oid relid)
 {
-	prev_process_utility = ProcessUtility_hook ? ProcessUtility_hook : standard_ProcessUtility;
-	ProcessUtility_hook = process_utility;
-	prev_object_access = object_access_hook;
-	object_access_hook = object_access;
-	mlc_removal_init();
+	MemoryContext old = MemoryContextSwitchTo(statement->context);
+
+	statement->truncated = list_append_unique_oid(statement->truncated, relid);
+	MemoryContextSwitchTo(old);
 }

@@ -10,7 +10,11 @@
 
 #include "postgres.h"
 
-/* From _PG_init. */
-extern void mlc_merge_ddl_init(void);
+#include "ddl/statement.h"
+
+/* Returns whether the statement may concern merge rules.  Only then are the others called. */
+extern bool mlc_merge_ddl_before(MlcStatement *statement);
+extern void mlc_merge_ddl_truncating(MlcStatement *statement, Oid relid);
+extern void mlc_merge_ddl_after(const MlcStatement *statement);
 
 #endif							/* MLC_DDL_MERGE_DDL_H */

@@ -12,13 +12,14 @@
 #include "postgres.h"
 
 #include "access/xact.h"
-#include "base/compat.h"
+#include "base/list.h"
+#include "catalog/pg_class.h"
 #include "ddl/attach.h"
 #include "ddl/firing.h"
 #include "ddl/holder.h"
 #include "ddl/identity.h"
+#include "ddl/purge.h"
 #include "ddl/repair.h"
-#include "replication/message.h"
 #include "utils/lsyscache.h"
 
 static int
@@ -39,30 +40,15 @@ int
 mlc_repair_all(void)
 {
 	int			repaired = remove_orphans();
-	ListCell   *lc;
 
-	foreach(lc, mlc_rule_every())
+	foreach_ptr(MlcRule, rule, mlc_rule_every())
 	{
-		MlcRule    *rule = lfirst(lc);
-
 		mlc_holder_adopt_all(rule);
 		repaired += mlc_identity_mend(rule, rule->relid);
 		if (rule->capture == MLC_CAPTURE_TRIGGER)
 			repaired += mlc_firing_mend(rule->relid, MLC_FIRING_ALL);
 	}
 	return repaired + mlc_holder_bind_missing(WARNING, true);
-}
-
-void
-mlc_repair_purge_later(const MlcRule *rule)
-{
-	MlcMessageSection section = {.rule = rule->id,.secret = rule->secret,.flags = MLC_MESSAGE_ALL};
-	StringInfoData message;
-
-	initStringInfo(&message);
-	mlc_event_message_begin(&message);
-	mlc_event_message_section(&message, &section);
-	(void) MLC_LOG_MESSAGE(MLC_MESSAGE_PREFIX, message.data, message.len, true);
 }
 
 /* May the statement have changed the columns of a table that it does not name? */
@@ -85,19 +71,15 @@ cascades(const Node *statement)
 void
 mlc_repair_unwatched_ddl(const Node *statement)
 {
-	ListCell   *lc;
-
 	(void) remove_orphans();
-	foreach(lc, mlc_rule_every())
+	foreach_ptr(MlcRule, rule, mlc_rule_every())
 	{
-		MlcRule    *rule = lfirst(lc);
-
 		/*
 		 * A function may have changed, or a trigger or partition may be gone.
 		 * For other rules mlc_table_ddl_unseen() sees enough.
 		 */
 		if (rule->loader || rule->filter || rule->consistency == MLC_STRONG || cascades(statement) ||
 			get_rel_relkind(rule->relid) == RELKIND_PARTITIONED_TABLE)
-			mlc_repair_purge_later(rule);
+			mlc_ddl_purge_later(rule);
 	}
 }

@@ -22,7 +22,4 @@ extern int	mlc_repair_all(void);
 /* After DDL in a server that has not preloaded the library. */
 extern void mlc_repair_unwatched_ddl(const Node *statement);
 
-/* There, leaves word in WAL that the rule is to be purged. */
-extern void mlc_repair_purge_later(const MlcRule *rule);
-
 #endif							/* MLC_DDL_REPAIR_H */

@@ -14,6 +14,10 @@
 #include "access/sysattr.h"
 #include "access/table.h"
 #include "access/tableam.h"
+#include "access/xact.h"
+#include "access/xlog.h"
+#include "base/compat.h"
+#include "base/list.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_inherits.h"
 #include "commit/xact.h"
@@ -23,12 +27,17 @@
 #include "ddl/depend.h"
 #include "ddl/firing.h"
 #include "ddl/identity.h"
+#include "ddl/purge.h"
 #include "ddl/table_ddl.h"
+#include "ddl/unique.h"
 #include "miscadmin.h"
 #include "optimizer/optimizer.h"
+#include "replication/message.h"
 #include "rule/bound.h"
 #include "rule/hint.h"
+#include "rule/roster.h"
 #include "rule/rule.h"
+#include "utils/acl.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
 #include "utils/snapmgr.h"
@@ -51,12 +60,9 @@ typedef struct DdlOutcome
 static void
 add_rules(RuleSet *set, List *rules)
 {
-	ListCell   *lc;
 
-	foreach(lc, rules)
+	foreach_ptr(MlcRule, rule, rules)
 	{
-		MlcRule    *rule = lfirst(lc);
-
 		if (rule->document == rule->id || bms_is_member(rule->id, set->ids))
 			continue;
 		set->ids = bms_add_member(set->ids, rule->id);
@@ -125,14 +131,11 @@ static void
 check_old_names(MlcRule *rule, List *old_names)
 {
 	Bitmapset  *used = NULL;
-	ListCell   *lc;
 
 	if (rule->filter && OidIsValid(mlc_bound_function(rule, MLC_BOUND_FILTER)))
 		pull_varattnos(mlc_bound_filter(rule), 1, &used);
-	foreach(lc, old_names)
+	foreach_ptr(MlcOldName, old, old_names)
 	{
-		MlcOldName *old = lfirst(lc);
-
 		if (mlc_rule_names_column(rule, NameStr(old->name)) ||
 			bms_is_member(old->attnum - FirstLowInvalidHeapAttributeNumber, used))
 			refuse_column(rule, NameStr(old->name));
@@ -179,14 +182,13 @@ follow_parents(const MlcAltered *table, DdlOutcome *outcome)
 		mlc_depend_changed(RelationRelationId, lfirst_oid(lc));
 	}
 	if (parents != NIL && !table->created)
-		mlc_attach_forget(table->relid);
+		mlc_ddl_invalidate(table->relid);
 }
 
 static void
 follow_table(const MlcAltered *table, DdlOutcome *outcome)
 {
 	List	   *rules = mlc_rule_with_ancestors(table->relid);
-	ListCell   *lc;
 
 	if ((table->created || table->rows) && get_rel_persistence(table->relid) != RELPERSISTENCE_TEMP)
 		mlc_depend_changed(RelationRelationId, table->relid);
@@ -202,10 +204,8 @@ follow_table(const MlcAltered *table, DdlOutcome *outcome)
 		add_rules(&outcome->check, rules);
 		add_rules(&outcome->purge, rules);
 	}
-	foreach(lc, rules)
+	foreach_ptr(MlcRule, rule, rules)
 	{
-		MlcRule    *rule = lfirst(lc);
-
 		if (rule->relid != table->relid)
 			continue;
 		if (table->old_names != NIL)
@@ -226,7 +226,7 @@ mlc_table_ddl_follow(List *tables, bool rebinding)
 	foreach(lc, outcome.check.rules)
 		check_rule(lfirst(lc), !rebinding);
 	foreach(lc, outcome.purge.rules)
-		mlc_attach_purge(lfirst(lc));
+		mlc_ddl_purge(lfirst(lc));
 }
 
 /* The rules of the tables that this one inherits from. */
@@ -234,12 +234,9 @@ static List *
 rules_of_parents(Oid relid)
 {
 	List	   *found = NIL;
-	ListCell   *lc;
 
-	foreach(lc, mlc_rule_every())
+	foreach_ptr(MlcRule, rule, mlc_rule_every())
 	{
-		MlcRule    *rule = lfirst(lc);
-
 		if (list_member_oid(find_inheritance_children(rule->relid, NoLock), relid))
 			found = lappend(found, rule);
 	}
@@ -260,12 +257,12 @@ mlc_table_ddl_unseen(Oid relid, bool purge)
 	{
 		check_rule(lfirst(lc), false);
 		if (purge)
-			mlc_attach_purge(lfirst(lc));
+			mlc_ddl_purge(lfirst(lc));
 	}
 }
 
-void
-mlc_table_ddl_gone(Oid relid)
+static void
+table_dropped(Oid relid)
 {
 	List	   *rules;
 	ListCell   *lc;
@@ -278,16 +275,13 @@ mlc_table_ddl_gone(Oid relid)
 		mlc_xact_add_all(lfirst(lc));
 }
 
-void
-mlc_table_ddl_column_dropped(Oid relid, AttrNumber attnum)
+static void
+column_dropped(Oid relid, AttrNumber attnum)
 {
 	char	   *name = get_attname(relid, attnum, true);
-	ListCell   *lc;
 
-	foreach(lc, name ? mlc_rule_of_table(relid) : NIL)
+	foreach_ptr(MlcRule, rule, name ? mlc_rule_of_table(relid) : NIL)
 	{
-		MlcRule    *rule = lfirst(lc);
-
 		if (mlc_rule_names_column(rule, name) && !rule->document)
 			ereport(ERROR,
 					(errcode(ERRCODE_DEPENDENT_OBJECTS_STILL_EXIST),
@@ -303,37 +297,70 @@ mlc_table_ddl_column_dropped(Oid relid, AttrNumber attnum)
  * lock; where that had to be waited for there is a second one, which sees what
  * others have committed meanwhile.
  */
-void
-mlc_table_ddl_truncated(Oid relid)
+static void
+table_truncated(Oid relid)
 {
-	ListCell   *lc;
-
-	foreach(lc, rules_around(relid))
+	foreach_ptr(MlcRule, rule, rules_around(relid))
 	{
-		MlcRule    *rule = lfirst(lc);
-
 		if (rule->consistency == MLC_STRONG)
 			mlc_xact_add_all(rule);
 	}
 }
 
+void
+mlc_table_ddl_removing(ObjectAccessType access, Oid relid, int attnum, const ObjectAccessDrop *drop)
+{
+	char		kind = get_rel_relkind(relid);
+
+	if ((kind == RELKIND_INDEX || kind == RELKIND_PARTITIONED_INDEX) && access == OAT_DROP)
+		mlc_unique_index_dropped(relid, drop->dropflags);
+	if (kind != RELKIND_RELATION && kind != RELKIND_PARTITIONED_TABLE)
+		return;
+	if (access == OAT_TRUNCATE)
+		table_truncated(relid);
+	else if (attnum == 0)
+		table_dropped(relid);
+	else
+		column_dropped(relid, attnum);
+}
+
+/*
+ * All tables of a statement share one limit.  For a table that it names, TRUNCATE
+ * calls this before it checks rights or locks.
+ */
+void
+mlc_table_ddl_write_roster(Oid relid)
+{
+	static TimestampTz statement = 0;
+	static int64 spent = 0;
+	MlcRosterScan scan = {.relids = list_make1_oid(relid)};
+	StringInfoData keys;
+	bool		missing = false;
+
+	if (!XLogLogicalInfoActive() ||
+		pg_class_aclcheck_ext(relid, GetUserId(), ACL_TRUNCATE, &missing) != ACLCHECK_OK)
+		return;
+	if (statement == GetCurrentStatementStartTimestamp())
+		scan.spent = spent;
+	initStringInfo(&keys);
+	while (scan.relids != NIL && mlc_roster_read(&scan, &keys))
+	{
+		if (keys.len > 0)
+			(void) MLC_LOG_MESSAGE(MLC_ROSTER_PREFIX, keys.data, keys.len, true);
+		resetStringInfo(&keys);
+	}
+	pfree(keys.data);
+	statement = GetCurrentStatementStartTimestamp();
+	spent = scan.spent;
+}
+
 /* It takes the rows away in a transaction of its own, before the statement ends. */
 void
-mlc_table_ddl_check_detach(const AlterTableStmt *stmt)
+mlc_table_ddl_check_concurrent_detach(const RangeVar *parent)
 {
-	bool		concurrent = false;
-	List	   *rules;
-	Oid			relid;
-	ListCell   *lc;
+	Oid			relid = RangeVarGetRelid(parent, NoLock, true);
+	List	   *rules = OidIsValid(relid) ? mlc_rule_with_ancestors(relid) : NIL;
 
-	foreach(lc, stmt->cmds)
-	{
-		AlterTableCmd *cmd = lfirst_node(AlterTableCmd, lc);
-
-		concurrent |= cmd->subtype == AT_DetachPartition && castNode(PartitionCmd, cmd->def)->concurrent;
-	}
-	relid = concurrent ? RangeVarGetRelid(stmt->relation, NoLock, true) : InvalidOid;
-	rules = OidIsValid(relid) ? mlc_rule_with_ancestors(relid) : NIL;
 	if (rules != NIL)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),

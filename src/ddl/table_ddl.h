@@ -10,6 +10,7 @@
 
 #include "postgres.h"
 
+#include "catalog/objectaccess.h"
 #include "nodes/parsenodes.h"
 
 /*
@@ -22,16 +23,18 @@ extern void mlc_table_ddl_follow(List *tables, bool rebinding);
 /* The same where no hook has seen the statement, so that anything may differ. */
 extern void mlc_table_ddl_unseen(Oid relid, bool purge);
 
-/* A table goes, or has gone, and its rules with it. */
-extern void mlc_table_ddl_gone(Oid relid);
+/*
+ * A relation or a column is about to be dropped or truncated, perhaps outside any DDL
+ * statement.  Rules go with their table, and strong ones are closed with the commit of
+ * a TRUNCATE.  Raises 2BP01 if a rule names the column.
+ */
+extern void mlc_table_ddl_removing(ObjectAccessType access, Oid relid, int attnum,
+								   const ObjectAccessDrop *drop);
 
-/* Raises 2BP01 if a rule names the column that is about to be dropped. */
-extern void mlc_table_ddl_column_dropped(Oid relid, AttrNumber attnum);
+/* Before a TRUNCATE: writes the keys of the rows into WAL (rule/roster.h). */
+extern void mlc_table_ddl_write_roster(Oid relid);
 
-/* Before a TRUNCATE: closes the strong rules around the table with the commit. */
-extern void mlc_table_ddl_truncated(Oid relid);
-
-/* Raises 0A000 for DETACH PARTITION CONCURRENTLY below a rule. */
-extern void mlc_table_ddl_check_detach(const AlterTableStmt *stmt);
+/* Raises 0A000 if the table, or one that it is a partition of, has rules. */
+extern void mlc_table_ddl_check_concurrent_detach(const RangeVar *parent);
 
 #endif							/* MLC_DDL_TABLE_DDL_H */

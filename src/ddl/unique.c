@@ -15,10 +15,9 @@
  */
 #include "postgres.h"
 
-#include "access/genam.h"
 #include "access/htup_details.h"
 #include "access/table.h"
-#include "access/xact.h"
+#include "base/list.h"
 #include "catalog/dependency.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_index.h"
@@ -167,31 +166,13 @@ mlc_unique_index_dropped(Oid indexid, int dropflags)
 	ReleaseSysCache(tuple);
 }
 
-static void
-xact_callback(XactEvent event, void *arg)
-{
-	ListCell   *lc;
-
-	switch (event)
-	{
-		case XACT_EVENT_PRE_COMMIT:
-		case XACT_EVENT_PRE_PREPARE:
-			if (losses != NIL && OidIsValid(mlc_rule_relid()))
-				foreach(lc, losses)
-					check_table(lfirst(lc), InvalidOid);
-			break;
-		case XACT_EVENT_COMMIT:
-		case XACT_EVENT_ABORT:
-		case XACT_EVENT_PREPARE:
-			losses = NIL;
-			break;
-		default:
-			break;
-	}
-}
-
 void
-mlc_unique_init(void)
+mlc_unique_xact_event(bool committing)
 {
-	RegisterXactCallback(xact_callback, NULL);
+	if (losses != NIL && committing && OidIsValid(mlc_rule_relid()))
+	{
+		foreach_ptr(Loss, loss, losses)
+			check_table(loss, InvalidOid);
+	}
+	losses = NIL;
 }

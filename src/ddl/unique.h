@@ -28,7 +28,7 @@ extern bool mlc_unique_is_kept(MlcRule *rule);
  */
 extern void mlc_unique_index_dropped(Oid indexid, int dropflags);
 
-/* From _PG_init only. */
-extern void mlc_unique_init(void);
+/* At each event of the transaction.  Raises if it is about to commit such a loss. */
+extern void mlc_unique_xact_event(bool committing);
 
 #endif							/* MLC_DDL_UNIQUE_H */

@@ -15,6 +15,7 @@
 #include "base/grow.h"
 #include "base/list.h"
 #include "common/hashfn.h"
+#include "base/guc.h"
 #include "decode/batch.h"
 #include "utils/memutils.h"
 
@@ -243,4 +244,11 @@ mlc_batch_swap(MlcBatch *a, MlcBatch *b)
 
 	*a = *b;
 	*b = was;
+}
+
+void
+mlc_batch_keep_roster(StringInfo kept, const char *keys, Size len)
+{
+	if (kept->len + len < Min((Size) mlc_relay_work_mem * 1024, MaxAllocSize))
+		appendBinaryStringInfo(kept, keys, len);
 }

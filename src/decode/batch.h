@@ -88,4 +88,7 @@ extern void mlc_batch_merge(MlcBatch *batch, MlcBatch *from);
 /* Exchanges the contents of two batches, without copying events. */
 extern void mlc_batch_swap(MlcBatch *a, MlcBatch *b);
 
+/* Appends the keys of a roster to those that are kept, unless that takes too much memory. */
+extern void mlc_batch_keep_roster(StringInfo kept, const char *keys, Size len);
+
 #endif							/* MLC_DECODE_BATCH_H */

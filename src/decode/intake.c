@@ -23,7 +23,6 @@
 #include "decode/catalogs.h"
 #include "decode/intake.h"
 #include "decode/once.h"
-#include "decode/roster.h"
 #include "decode/slot.h"
 #include "decode/spool.h"
 #include "miscadmin.h"
@@ -295,7 +294,7 @@ mlc_intake_roster(const char *keys, Size len)
 
 	if (current->roster == NULL)
 		current->roster = makeStringInfo();
-	mlc_roster_keep(current->roster, keys, len);
+	mlc_batch_keep_roster(current->roster, keys, len);
 	MemoryContextSwitchTo(old);
 }
 

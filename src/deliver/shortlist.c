@@ -11,9 +11,10 @@
 #include "postgres.h"
 
 #include "catalog/pg_inherits.h"
+#include "decode/batch.h"
 #include "decode/catalogs.h"
-#include "decode/roster.h"
 #include "deliver/shortlist.h"
+#include "rule/roster.h"
 #include "rule/rule.h"
 
 struct MlcShortlist
@@ -39,7 +40,7 @@ mlc_shortlist_create(MemoryContext context)
 void
 mlc_shortlist_add_keys(MlcShortlist *shortlist, const char *keys, int len)
 {
-	mlc_roster_keep(&shortlist->keys, keys, len);
+	mlc_batch_keep_roster(&shortlist->keys, keys, len);
 }
 
 void

@@ -16,7 +16,7 @@ typedef struct MlcShortlist MlcShortlist;
 
 extern MlcShortlist *mlc_shortlist_create(MemoryContext context);
 
-/* Adds the keys of a roster (decode/roster.h), or those of a rule's table. */
+/* Adds the keys of a roster (rule/roster.h), or those of a rule's table. */
 extern void mlc_shortlist_add_keys(MlcShortlist *shortlist, const char *keys, int len);
 extern void mlc_shortlist_add_rule(MlcShortlist *shortlist, int32 rule);
 

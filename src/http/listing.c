@@ -18,7 +18,8 @@
  */
 #include "postgres.h"
 
-#include "access/heapam.h"
+#include "access/relation.h"
+#include "access/tableam.h"
 #include "access/transam.h"
 #include "access/xact.h"
 #include "base/compat.h"
@@ -26,15 +27,17 @@
 #include "base/list.h"
 #include "base/utf8.h"
 #include "catalog/pg_inherits.h"
+#include "commands/extension.h"
 #include "common/hashfn.h"
+#include "executor/executor.h"
 #include "http/listing.h"
 #include "http/options.h"
 #include "miscadmin.h"
 #include "model/glob.h"
+#include "parser/parsetree.h"
 #include "replication/message.h"
-#include "rule/disguise.h"
 #include "rule/payload.h"
-#include "rule/render.h"
+#include "rule/roster.h"
 #include "storage/bufmgr.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
@@ -67,6 +70,7 @@ typedef struct Listings
 } Listings;
 
 static Listings *listings = NULL;	/* in TopTransactionContext */
+static ExecutorEnd_hook_type prev_executor_end = NULL;
 
 /* ---- the lists of a transaction ---- */
 
@@ -167,45 +171,23 @@ add_key(Listing *listing, const char *key, int len)
 		appendBinaryStringInfo(&listing->message, spelled, strlen(spelled) + 1);
 }
 
-static void
-add_row(Listing *listing, MlcBinding *binding, HeapTuple tuple, TupleDesc desc)
+/* Returns false once the list is given up. */
+static bool
+add_row(MlcRendering *job, void *arg)
 {
-	MlcRendering job = {.binding = binding,.tuple = tuple,.desc = desc,.out = makeStringInfo()};
+	Listing    *listing = arg;
+	MlcBinding *binding = job->binding;
 
 	/* A key in TOAST may be gone with its row. */
-	if (mlc_payload_lacks_key(binding, tuple, desc) ||
-		(!mlc_render_key(&job) && job.failure != MLC_FAILURE_DATA))
+	if (mlc_payload_lacks_key(binding, job->tuple, job->desc) ||
+		(!mlc_render_key(job) && job->failure != MLC_FAILURE_DATA))
 		give_up(listing, psprintf("A key of rule '%s' cannot be read.", binding->rule->key));
-	else if (job.failure == MLC_FAILURE_NONE && job.key == MLC_RENDER_OK && is_wanted(listing, job.out))
-		add_key(listing, job.out->data, job.out->len);
+	else if (job->failure == MLC_FAILURE_NONE && job->key == MLC_RENDER_OK && is_wanted(listing, job->out))
+		add_key(listing, job->out->data, job->out->len);
 	if (hash_get_num_entries(listing->seen) > listing->server->backlog)
 		give_up(listing, psprintf("Rule '%s' has more keys than the option \"backlog\" allows, which is %d.",
 								  binding->rule->key, listing->server->backlog));
-}
-
-static void
-read_rows(Listing *listing, Relation relation, MlcBinding *binding)
-{
-	MemoryContext outer = CurrentMemoryContext;
-	MemoryContext row = AllocSetContextCreate(outer, "mlcache listing", ALLOCSET_DEFAULT_SIZES);
-	SnapshotData snapshot = {0};
-	MlcDisguise disguise;
-	TableScanDesc heap;
-	HeapTuple	tuple;
-
-	InitNonVacuumableSnapshot(snapshot, GlobalVisTestFor(relation));
-	heap = table_beginscan_strat(relation, &snapshot, 0, NULL, true, false);
-	mlc_disguise_put_on(&disguise, binding->rule->relid);
-	while (listing->flaw == NULL && (tuple = heap_getnext(heap, ForwardScanDirection)) != NULL)
-	{
-		MemoryContextSwitchTo(row);
-		add_row(listing, binding, tuple, RelationGetDescr(relation));
-		MemoryContextSwitchTo(outer);
-		MemoryContextReset(row);
-	}
-	mlc_disguise_take_off(&disguise);
-	table_endscan(heap);
-	MemoryContextDelete(row);
+	return listing->flaw == NULL;
 }
 
 /* Has a type been altered that may spell the keys, or give the table its columns? */
@@ -242,7 +224,7 @@ read_relation(Listing *listing, const MlcRule *rule, Relation relation, int64 bl
 		give_up(listing, psprintf("The table of rule '%s' is larger than mlcache.purge_roster_size.",
 								  rule->key));
 	else
-		read_rows(listing, relation, &binding);
+		mlc_roster_visit(relation, &binding, 0, InvalidBlockNumber, add_row, listing);
 	return blocks;
 }
 
@@ -593,4 +575,30 @@ mlc_listing_write(bool prepare)
 			(void) MLC_LOG_MESSAGE(MLC_LISTING_PREFIX, listing->message.data, listing->message.len, true);
 	}
 	PopActiveSnapshot();
+}
+
+bool
+mlc_listing_is_active(void)
+{
+	return IsTransactionState() && !XactReadOnly && !IsBinaryUpgrade && !creating_extension &&
+		OidIsValid(mlc_rule_relid());
+}
+
+static void
+executor_end(QueryDesc *query)
+{
+	PlannedStmt *stmt = query->plannedstmt;
+
+	if (query->estate->es_processed >= MLC_LISTING_MANY_ROWS && IsA(stmt->planTree, ModifyTable) &&
+		mlc_listing_is_active())
+		mlc_listing_count(rt_fetch(((ModifyTable *) stmt->planTree)->nominalRelation, stmt->rtable)->relid,
+						  query->estate->es_processed);
+	prev_executor_end(query);
+}
+
+void
+mlc_listing_init(void)
+{
+	prev_executor_end = ExecutorEnd_hook ? ExecutorEnd_hook : standard_ExecutorEnd;
+	ExecutorEnd_hook = executor_end;
 }

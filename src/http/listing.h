@@ -15,6 +15,9 @@
 
 #define MLC_LISTING_PREFIX "mlcache.listing"
 
+/* A statement that changes fewer rows is not worth a look at the servers. */
+#define MLC_LISTING_MANY_ROWS 100
+
 /*
  * A logical message begins with this.  Keys follow, each ended by a NUL.  They are
  * all that the transaction's purge of the rule concerns on that server.
@@ -25,6 +28,12 @@ typedef struct MlcListingHead
 	Oid			serverid;
 	int32		rule;			/* MLC_RULE_FREE: it is about the patterns */
 } MlcListingHead;
+
+/* Has the rows that statements change counted.  From _PG_init only. */
+extern void mlc_listing_init(void);
+
+/* Can a statement concern HTTP caches now?  Not in pg_upgrade or an extension's script. */
+extern bool mlc_listing_is_active(void);
 
 /* The transaction purges the rule.  Reads no table, so DDL may be under way. */
 extern void mlc_listing_purge(const MlcRule *rule);

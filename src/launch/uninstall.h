@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * launch/uninstall.h
- *	  What DROP EXTENSION and DROP DATABASE need of the workers.
+ *	  Cleans up after a DROP EXTENSION that no relay has seen (ddl/uninstall.c).
  *
  *-------------------------------------------------------------------------
  */
@@ -11,9 +11,6 @@
 #include "postgres.h"
 
 #include "shm/segment.h"
-
-/* Installs the hook.  From _PG_init only. */
-extern void mlc_uninstall_init(void);
 
 /*
  * For the launcher, while no relay runs in the database: if the extension has

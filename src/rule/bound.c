@@ -426,3 +426,16 @@ mlc_bound_pass_gate(const MlcRule *rule)
 	LockDatabaseObject(ProcedureRelationId, rule->id, GATE, ShareLock);
 	UnlockDatabaseObject(ProcedureRelationId, rule->id, GATE, ShareLock);
 }
+
+MlcRule *
+mlc_bound_rule(Oid function, MlcBoundKind *kind)
+{
+	MlcHolder	holder;
+	MlcRule    *rule;
+
+	if (!mlc_bound_identify(function, &holder))
+		return NULL;
+	*kind = holder.kind;
+	rule = mlc_rule_read(holder.rule);
+	return rule && rule->relid == holder.relid && mlc_bound_text(rule, *kind) ? rule : NULL;
+}

@@ -63,6 +63,9 @@ extern Oid	mlc_bound_function(const MlcRule *rule, MlcBoundKind kind);
 /* Is the function a holder?  Its rule need not exist. */
 extern bool mlc_bound_identify(Oid function, MlcHolder *holder);
 
+/* The rule whose loader or filter the function holds, or NULL. */
+extern MlcRule *mlc_bound_rule(Oid function, MlcBoundKind *kind);
+
 /*
  * Resolves the names in source->text as the owner of the table, and raises what
  * the parser raises.  A filter becomes "SELECT (filter) IS TRUE FROM table".

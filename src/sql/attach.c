@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * sql/attach.c
- *	  SQL: attach, detach, after_ddl.
+ *	  SQL: attach, detach, repair_rules.
  *
  *-------------------------------------------------------------------------
  */
@@ -10,13 +10,10 @@
 #include "base/compat.h"
 #include "base/interval.h"
 #include "catalog/pg_type.h"
-#include "commands/event_trigger.h"
 #include "commands/trigger.h"
 #include "ddl/attach.h"
 #include "ddl/document_ddl.h"
-#include "ddl/hooks.h"
 #include "ddl/repair.h"
-#include "ddl/table_ddl.h"
 #include "fmgr.h"
 #include "funcapi.h"
 #include "miscadmin.h"
@@ -30,10 +27,8 @@
 
 PG_FUNCTION_INFO_V1(mlc_attach);
 PG_FUNCTION_INFO_V1(mlc_detach);
-PG_FUNCTION_INFO_V1(mlc_after_ddl);
 PG_FUNCTION_INFO_V1(mlc_rules_restored);
 PG_FUNCTION_INFO_V1(mlc_repair_rules);
-PG_FUNCTION_INFO_V1(mlc_on_unwatched_ddl);
 
 /* A text argument; NULL where there is none. */
 static char *
@@ -193,15 +188,6 @@ mlc_detach(PG_FUNCTION_ARGS)
 	PG_RETURN_INT32(removed);
 }
 
-/* mlcache.after_ddl(relation, purge): for the event trigger, where no hook watches. */
-Datum
-mlc_after_ddl(PG_FUNCTION_ARGS)
-{
-	if (!mlc_ddl_is_watched())
-		mlc_table_ddl_unseen(PG_GETARG_OID(0), PG_GETARG_BOOL(1));
-	PG_RETURN_VOID();
-}
-
 /* The trigger of mlcache.rule, for what attach and detach have not written. */
 Datum
 mlc_rules_restored(PG_FUNCTION_ARGS)
@@ -221,13 +207,4 @@ mlc_repair_rules(PG_FUNCTION_ARGS)
 	PreventCommandIfReadOnly("mlcache.repair_rules()");
 	mlc_document_repair();
 	PG_RETURN_INT32(mlc_repair_all());
-}
-
-/* The event trigger that stands in for the hooks where we are not preloaded. */
-Datum
-mlc_on_unwatched_ddl(PG_FUNCTION_ARGS)
-{
-	if (CALLED_AS_EVENT_TRIGGER(fcinfo) && mlc_shared == NULL && !IsBinaryUpgrade)
-		mlc_repair_unwatched_ddl(((EventTriggerData *) fcinfo->context)->parsetree);
-	PG_RETURN_VOID();
 }

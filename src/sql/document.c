@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * sql/document.c
- *	  SQL: attach_query, explain_query, detach_query, and their event trigger.
+ *	  SQL: attach_query, explain_query, detach_query.
  *
  *-------------------------------------------------------------------------
  */
@@ -9,7 +9,6 @@
 
 #include "catalog/pg_type.h"
 #include "ddl/document.h"
-#include "ddl/document_ddl.h"
 #include "funcapi.h"
 #include "rule/spi.h"
 #include "sql/attach.h"
@@ -20,7 +19,6 @@
 PG_FUNCTION_INFO_V1(mlc_sql_attach_query);
 PG_FUNCTION_INFO_V1(mlc_sql_explain_query);
 PG_FUNCTION_INFO_V1(mlc_sql_detach_query);
-PG_FUNCTION_INFO_V1(mlc_sql_documents_on_ddl);
 
 /* Reads key and query, and ttl and reads from the given position on. */
 static void
@@ -119,16 +117,5 @@ Datum
 mlc_sql_detach_query(PG_FUNCTION_ARGS)
 {
 	mlc_document_detach(mlc_arg_required(fcinfo, 0, "key"));
-	PG_RETURN_VOID();
-}
-
-Datum
-mlc_sql_documents_on_ddl(PG_FUNCTION_ARGS)
-{
-	if (!CALLED_AS_EVENT_TRIGGER(fcinfo))
-		ereport(ERROR,
-				(errcode(ERRCODE_E_R_I_E_EVENT_TRIGGER_PROTOCOL_VIOLATED),
-				 errmsg("documents_on_ddl() must be called as an event trigger")));
-	mlc_document_on_ddl((EventTriggerData *) fcinfo->context);
 	PG_RETURN_VOID();
 }

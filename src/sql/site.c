@@ -11,7 +11,6 @@
 #include "access/xact.h"
 #include "base/compat.h"
 #include "catalog/pg_inherits.h"
-#include "commands/extension.h"
 #include "merge/flush.h"
 #include "miscadmin.h"
 #include "site/outbox.h"
@@ -27,7 +26,6 @@ PG_FUNCTION_INFO_V1(mlc_sql_site_disown);
 PG_FUNCTION_INFO_V1(mlc_sql_site_capture);
 PG_FUNCTION_INFO_V1(mlc_sql_site_send);
 PG_FUNCTION_INFO_V1(mlc_sql_site_refit);
-PG_FUNCTION_INFO_V1(mlc_sql_site_on_ddl);
 
 Datum
 mlc_sql_site_place(PG_FUNCTION_ARGS)
@@ -104,19 +102,5 @@ Datum
 mlc_sql_site_refit(PG_FUNCTION_ARGS)
 {
 	mlc_site_refit();
-	PG_RETURN_VOID();
-}
-
-Datum
-mlc_sql_site_on_ddl(PG_FUNCTION_ARGS)
-{
-	/*
-	 * Our update script is not through, and a GRANT in it would not be
-	 * dumped.
-	 */
-	if (creating_extension && CurrentExtensionObject == get_extension_oid("mlcache", true))
-		PG_RETURN_VOID();
-	if (mlc_site_exists())
-		mlc_site_after_ddl();
 	PG_RETURN_VOID();
 }

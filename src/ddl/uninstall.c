@@ -1,10 +1,21 @@
 /*-------------------------------------------------------------------------
  *
- * merge/uninstall.c
- *	  Applies what is pending before the extension is dropped.
+ * ddl/uninstall.c
+ *	  What DROP EXTENSION and DROP DATABASE need of the workers.
  *
- * This has to come before the statement.  Once that has locked the extension the flusher
- * cannot work, and the hooks for dropped objects run when the queue may be gone.
+ * Merged changes that are pending are applied before the statement.  Once that has
+ * locked the extension the flusher cannot work, and the hooks for dropped objects run
+ * when the queue may be gone.
+ *
+ * A relay that finds the extension gone drops its slot.  But there may be no
+ * relay, because it is turned off or has no worker process, so the commit of
+ * DROP EXTENSION leaves word for the launcher.
+ *
+ * DROP DATABASE drops an idle slot by itself and fails at once on one that is in
+ * use, so it waits here until the launcher has ended the relay.  If it fails
+ * later, the relay comes back and nothing is lost.
+ *
+ * Locks: MlcShared.lock, briefly.
  *
  *-------------------------------------------------------------------------
  */
@@ -13,29 +24,38 @@
 #include "access/xact.h"
 #include "base/compat.h"
 #include "base/list.h"
+#include "base/process.h"
+#include "catalog/pg_database.h"
+#include "catalog/pg_extension.h"
+#include "commands/extension.h"
+#include "ddl/uninstall.h"
+#include "lock/keeper.h"
 #include "merge/owner.h"
-#include "merge/uninstall.h"
 #include "merge/write.h"
 #include "miscadmin.h"
 #include "rule/spi.h"
 #include "storage/lmgr.h"
 
 #define MAX_ROUNDS 8			/* of triggers that merge into other tables */
+#define LEAVE_WAIT 5000			/* ms; as long as PostgreSQL waits for
+								 * sessions */
+
+static bool extension_dropped = false;	/* any, in this transaction */
 
 /* Without CASCADE the triggers of merging tables make the statement fail. */
 static bool
 drops_extension(Node *statement)
 {
 	bool		named = false;
-	DropBehavior behavior;
+	DropBehavior behavior = DROP_RESTRICT;
 
 	if (IsA(statement, DropOwnedStmt))
 	{
 		behavior = ((DropOwnedStmt *) statement)->behavior;
 		foreach_ptr(RoleSpec, role, ((DropOwnedStmt *) statement)->roles)
-			named |= OidIsValid(mlc_rule_relid()) && get_rolespec_oid(role, true) == mlc_owner_of(mlc_rule_relid());
+			named |= get_rolespec_oid(role, true) == mlc_owner_of(mlc_rule_relid());
 	}
-	else
+	else if (IsA(statement, DropStmt))
 	{
 		DropStmt   *drop = castNode(DropStmt, statement);
 
@@ -43,7 +63,7 @@ drops_extension(Node *statement)
 		foreach_ptr(Node, name, drop->removeType == OBJECT_EXTENSION || drop->removeType == OBJECT_SCHEMA ? drop->objects : NIL)
 			named |= strcmp(strVal(name), "mlcache") == 0;
 	}
-	return named && OidIsValid(mlc_rule_relid()) && OidIsValid(mlc_merge_relid("merge_queue")) &&
+	return named && OidIsValid(mlc_merge_relid("merge_queue")) &&
 		(behavior == DROP_CASCADE || mlc_merge_tables() == NIL);
 }
 
@@ -93,12 +113,63 @@ list_unapplied(void)
 }
 
 void
-mlc_merge_uninstall(Node *statement)
+mlc_uninstall_before(Node *statement)
 {
-	if (mlc_shared == NULL || XactReadOnly || !drops_extension(statement) ||
-		!mlc_is_table_owner(mlc_rule_relid(), GetUserId()))
+	if (!drops_extension(statement) || !mlc_is_table_owner(mlc_rule_relid(), GetUserId()))
 		return;
 	drain_buffers();
 	drain_queue();
 	list_unapplied();
+}
+
+static void
+await_workers(Oid dbid)
+{
+	MlcRelayShared *relay = mlc_segment_relay(dbid, false);
+	TimestampTz began = GetCurrentTimestamp();
+
+	while (((relay && relay->attended) || mlc_keeper_runs(dbid)) &&
+		   !TimestampDifferenceExceeds(began, GetCurrentTimestamp(), LEAVE_WAIT))
+	{
+		if (relay)
+			relay->dropping = true;
+		mlc_segment_wake_launcher();
+		mlc_process_nap(10);
+	}
+}
+
+void
+mlc_uninstall_dropping(Oid classid, Oid objectid)
+{
+	if (classid == ExtensionRelationId)
+		extension_dropped = true;
+	else if (classid == DatabaseRelationId && objectid != MyDatabaseId)
+		await_workers(objectid);
+}
+
+static void
+xact_callback(XactEvent event, void *arg)
+{
+	MlcRelayShared *relay;
+
+	if (!extension_dropped)
+		return;
+	if (event == XACT_EVENT_PRE_COMMIT)
+	{
+		extension_dropped = !OidIsValid(get_extension_oid("mlcache", true));
+		return;
+	}
+	extension_dropped = false;
+	if (event != XACT_EVENT_COMMIT || (relay = mlc_segment_my_relay()) == NULL)
+		return;
+	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
+	relay->uninstalled = true;
+	LWLockRelease(mlc_shared->lock);
+	mlc_segment_wake_launcher();
+}
+
+void
+mlc_uninstall_init(void)
+{
+	RegisterXactCallback(xact_callback, NULL);
 }

@@ -1,17 +1,16 @@
 /*-------------------------------------------------------------------------
  *
- * decode/roster.h
+ * rule/roster.h
  *	  The keys of a table's rows, which a purge can remove without searching.
  *
  *-------------------------------------------------------------------------
  */
-#ifndef MLC_DECODE_ROSTER_H
-#define MLC_DECODE_ROSTER_H
+#ifndef MLC_RULE_ROSTER_H
+#define MLC_RULE_ROSTER_H
 
 #include "postgres.h"
 
-#include "lib/stringinfo.h"
-#include "nodes/pg_list.h"
+#include "rule/render.h"
 #include "storage/block.h"
 
 /* The prefix of logical messages that hold keys, each ended by a NUL. */
@@ -24,16 +23,18 @@ typedef struct MlcRosterScan
 	int64		spent;			/* blocks of mlcache.purge_roster_size */
 } MlcRosterScan;
 
-/* Has TRUNCATE write the keys of its rows into WAL.  From _PG_init only. */
-extern void mlc_roster_init(void);
-
 /*
  * Appends the keys that the rows of the next few blocks have under any rule, each
  * ended by a NUL.  False: the relation is locked, and the scan has not moved.
  */
 extern bool mlc_roster_read(MlcRosterScan *scan, StringInfo keys);
 
-/* Appends keys to those that are kept, unless that takes too much memory. */
-extern void mlc_roster_keep(StringInfo kept, const char *keys, Size len);
+/*
+ * Calls visit, as the table's owner, for each row in count blocks of a locked heap
+ * until it returns false.  A count of InvalidBlockNumber means all.  The job is ready
+ * for mlc_render_key(), and the current memory context is reset after each row.
+ */
+extern void mlc_roster_visit(Relation relation, MlcBinding *binding, BlockNumber first, BlockNumber count,
+							 bool (*visit) (MlcRendering *job, void *arg), void *arg);
 
-#endif							/* MLC_DECODE_ROSTER_H */
+#endif							/* MLC_RULE_ROSTER_H */

@@ -1,0 +1,253 @@
+/*-------------------------------------------------------------------------
+ *
+ * ddl/hooks.c
+ *	  The one place where DDL is noticed.
+ *
+ * The utility hook reports a statement to HTTP listings, merge rules and cache rules
+ * before it runs, and in the reverse order afterwards.  The object access hook reports
+ * what is touched in between.  Event triggers serve documents and sites, and stand in
+ * for the hooks where the library is not preloaded.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "base/list.h"
+#include "catalog/pg_class.h"
+#include "commands/extension.h"
+#include "ddl/depend.h"
+#include "ddl/document_ddl.h"
+#include "ddl/hooks.h"
+#include "ddl/identity.h"
+#include "ddl/listing_ddl.h"
+#include "ddl/merge_ddl.h"
+#include "ddl/repair.h"
+#include "ddl/rule_ddl.h"
+#include "ddl/table_ddl.h"
+#include "ddl/uninstall.h"
+#include "ddl/unique.h"
+#include "http/listing.h"
+#include "merge/stamp.h"
+#include "miscadmin.h"
+#include "shm/segment.h"
+#include "site/setup.h"
+#include "site/state.h"
+#include "tcop/pquery.h"
+#include "tcop/utility.h"
+
+PG_FUNCTION_INFO_V1(mlc_sql_documents_on_ddl);
+PG_FUNCTION_INFO_V1(mlc_sql_site_on_ddl);
+PG_FUNCTION_INFO_V1(mlc_after_ddl);
+PG_FUNCTION_INFO_V1(mlc_on_unwatched_ddl);
+
+/* Statements nest.  What a nested one touches counts for the innermost that is followed. */
+typedef struct Nesting
+{
+	MlcStatement *for_rules;	/* or NULL */
+	MlcStatement *for_merges;	/* or NULL */
+	bool		in_alter_table;
+} Nesting;
+
+static Nesting current;
+static ProcessUtility_hook_type prev_process_utility = NULL;
+static object_access_hook_type prev_object_access = NULL;
+
+/* ---- hooks ---- */
+
+static bool
+is_installed(void)
+{
+	return IsTransactionState() && OidIsValid(mlc_rule_relid());
+}
+
+static MlcStatement
+describe(Node *node)
+{
+	MlcStatement statement = {.node = node,.context = CurrentMemoryContext};
+
+	if (IsA(node, AlterTableStmt))
+	{
+		statement.alter = (AlterTableStmt *) node;
+		foreach_ptr(AlterTableCmd, command, statement.alter->cmds)
+		{
+			if (command->subtype == AT_DetachPartition)
+				statement.detach = castNode(PartitionCmd, command->def);
+		}
+	}
+	return statement;
+}
+
+/* The caller restores current after an error. */
+static void
+follow(MlcStatement *statement, PlannedStmt *pstmt, const char *query, bool read_only_tree,
+	   ProcessUtilityContext context, ParamListInfo params,
+	   QueryEnvironment *env, DestReceiver *dest, QueryCompletion *qc)
+{
+	Nesting		outer = current;
+
+	/*
+	 * Inside ALTER TABLE the catalogs may be ahead of the rows, which then
+	 * cannot be read.
+	 */
+	bool		listings = !outer.in_alter_table && mlc_listing_is_active();
+
+	if (listings)
+		mlc_listing_ddl_before(statement);
+	current.in_alter_table |= statement->alter != NULL;
+	if (!IsBinaryUpgrade)
+		mlc_uninstall_before(statement->node);
+	if (!IsBinaryUpgrade && mlc_merge_ddl_before(statement))
+		current.for_merges = statement;
+	if (GetCommandLogLevel(statement->node) == LOGSTMT_DDL)
+	{
+		current.for_rules = statement;
+		pstmt = mlc_rule_ddl_before(statement, pstmt);
+	}
+
+	prev_process_utility(pstmt, query, read_only_tree, context, params, env, dest, qc);
+
+	if (current.for_rules == statement)
+		mlc_rule_ddl_after(statement, context == PROCESS_UTILITY_TOPLEVEL);
+	current.for_rules = outer.for_rules;
+	if (current.for_merges == statement)
+		mlc_merge_ddl_after(statement);
+	current = outer;
+	if (listings && mlc_listing_is_active())
+		mlc_listing_ddl_after(statement, qc ? qc->nprocessed : 0);
+}
+
+static void
+process_utility(PlannedStmt *pstmt, const char *query, bool read_only_tree,
+				ProcessUtilityContext context, ParamListInfo params,
+				QueryEnvironment *env, DestReceiver *dest, QueryCompletion *qc)
+{
+	Node	   *node = pstmt->utilityStmt;
+	Nesting		outer = current;
+	MlcStatement statement;
+
+	/*
+	 * BEGIN, SET, LOCK and the like need no snapshot, and change nothing that
+	 * is cached.
+	 */
+	if (!PlannedStmtRequiresSnapshot(pstmt) || XactReadOnly || IsInParallelMode() || !is_installed())
+	{
+		bool		commits_prepared = IsA(node, TransactionStmt) &&
+		((TransactionStmt *) node)->kind == TRANS_STMT_COMMIT_PREPARED;
+
+		prev_process_utility(pstmt, query, read_only_tree, context, params, env, dest, qc);
+		if (commits_prepared)
+			mlc_stamp_note_finished();
+		return;
+	}
+	statement = describe(node);
+	PG_TRY();
+	{
+		follow(&statement, pstmt, query, read_only_tree, context, params, env, dest, qc);
+	}
+	PG_FINALLY();
+	{
+		current = outer;
+	}
+	PG_END_TRY();
+}
+
+/* Relations are also dropped and truncated outside any statement that is followed. */
+static void
+object_access(ObjectAccessType access, Oid classid, Oid objectid, int subid, void *arg)
+{
+	bool		removing = (access == OAT_DROP || access == OAT_TRUNCATE) &&
+	classid == RelationRelationId && is_installed();
+
+	if (removing && subid == 0)
+		mlc_listing_ddl_removing(access, objectid);
+	if (prev_object_access)
+		prev_object_access(access, classid, objectid, subid, arg);
+	if (removing && objectid != mlc_rule_relid())
+		mlc_table_ddl_removing(access, objectid, subid, arg);
+	if (current.for_rules)
+		mlc_rule_ddl_object(current.for_rules, access, classid, objectid, subid);
+	if (access == OAT_TRUNCATE && removing)
+		mlc_table_ddl_write_roster(objectid);
+	if (access == OAT_TRUNCATE && current.for_merges)
+		mlc_merge_ddl_truncating(current.for_merges, objectid);
+	if (access == OAT_DROP)
+		mlc_uninstall_dropping(classid, objectid);
+}
+
+static void
+relation_invalidated(Oid relid)
+{
+	if (current.for_rules)
+		mlc_rule_ddl_invalidated(current.for_rules, relid);
+}
+
+/* Some changes are judged only once the transaction has made them all. */
+static void
+xact_event(XactEvent event, void *arg)
+{
+	bool		committing = event == XACT_EVENT_PRE_COMMIT || event == XACT_EVENT_PRE_PREPARE;
+
+	mlc_depend_xact_event(committing);
+	mlc_unique_xact_event(committing);
+	mlc_identity_xact_event(committing);
+}
+
+void
+mlc_ddl_init(void)
+{
+	prev_process_utility = ProcessUtility_hook ? ProcessUtility_hook : standard_ProcessUtility;
+	ProcessUtility_hook = process_utility;
+	prev_object_access = object_access_hook;
+	object_access_hook = object_access;
+	mlc_rule_relation_hook = relation_invalidated;
+	RegisterXactCallback(xact_event, NULL);
+	RegisterSubXactCallback(mlc_depend_subxact_event, NULL);
+}
+
+/* ---- event triggers ---- */
+
+/* mlcache_attached_queries and mlcache_attached_queries_drop */
+Datum
+mlc_sql_documents_on_ddl(PG_FUNCTION_ARGS)
+{
+	if (!CALLED_AS_EVENT_TRIGGER(fcinfo))
+		ereport(ERROR,
+				(errcode(ERRCODE_E_R_I_E_EVENT_TRIGGER_PROTOCOL_VIOLATED),
+				 errmsg("documents_on_ddl() must be called as an event trigger")));
+	mlc_document_on_ddl((EventTriggerData *) fcinfo->context);
+	PG_RETURN_VOID();
+}
+
+/* mlcache_site */
+Datum
+mlc_sql_site_on_ddl(PG_FUNCTION_ARGS)
+{
+	/*
+	 * Our update script is not through, and a GRANT in it would not be
+	 * dumped.
+	 */
+	if (creating_extension && CurrentExtensionObject == get_extension_oid("mlcache", true))
+		PG_RETURN_VOID();
+	if (mlc_site_exists())
+		mlc_site_after_ddl();
+	PG_RETURN_VOID();
+}
+
+/* mlcache_ddl calls mlcache.after_ddl(relation, purge) for each table of a statement. */
+Datum
+mlc_after_ddl(PG_FUNCTION_ARGS)
+{
+	if (current.for_rules == NULL)
+		mlc_table_ddl_unseen(PG_GETARG_OID(0), PG_GETARG_BOOL(1));
+	PG_RETURN_VOID();
+}
+
+/* mlcache_unwatched_ddl */
+Datum
+mlc_on_unwatched_ddl(PG_FUNCTION_ARGS)
+{
+	if (CALLED_AS_EVENT_TRIGGER(fcinfo) && mlc_shared == NULL && !IsBinaryUpgrade)
+		mlc_repair_unwatched_ddl(((EventTriggerData *) fcinfo->context)->parsetree);
+	PG_RETURN_VOID();
+}

@@ -1,0 +1,24 @@
+/*-------------------------------------------------------------------------
+ *
+ * ddl/uninstall.h
+ *	  What DROP EXTENSION and DROP DATABASE need of the workers.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_DDL_UNINSTALL_H
+#define MLC_DDL_UNINSTALL_H
+
+#include "postgres.h"
+
+#include "nodes/nodes.h"
+
+/* Applies pending merged changes if the statement is about to take the extension along. */
+extern void mlc_uninstall_before(Node *statement);
+
+/* Any object is about to be dropped.  PostgreSQL has locked it and checked its owner. */
+extern void mlc_uninstall_dropping(Oid classid, Oid objectid);
+
+/* From _PG_init only. */
+extern void mlc_uninstall_init(void);
+
+#endif							/* MLC_DDL_UNINSTALL_H */
