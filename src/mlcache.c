@@ -15,6 +15,7 @@
 #include "base/compat.h"
 #include "base/guc.h"
 #include "buffer/taken.h"
+#include "commit/tags.h"
 #include "commit/xact.h"
 #include "ddl/hooks.h"
 #include "ddl/uninstall.h"
@@ -31,9 +32,12 @@
 #include "near/grace.h"
 #include "near/holds.h"
 #include "near/standby.h"
+#include "record/plan.h"
+#include "record/recording.h"
 #include "redis/hosts.h"
 #include "rule/succession.h"
 #include "shm/commits.h"
+#include "shm/directory.h"
 #include "shm/grants.h"
 #include "shm/lanes.h"
 #include "shm/progress.h"
@@ -71,7 +75,11 @@ _PG_init(void)
 	mlc_hosts_init();
 	mlc_progress_init();
 	mlc_consistency_init();
+	mlc_directory_init();
+	mlc_tags_init();
 	mlc_xact_init();
+	mlc_recording_init();
+	mlc_record_plan_init();
 	mlc_ddl_init();
 	mlc_succession_init();
 	mlc_removal_init();

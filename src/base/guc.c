@@ -38,6 +38,7 @@ int			mlc_negative_ttl = 30000;
 int			mlc_lease_timeout = 5000;
 int			mlc_lease_wait = 100;
 int			mlc_l1_size = 32768;
+int			mlc_read_set_size = 65536;
 int			mlc_max_hot_keys = 4096;
 int			mlc_refresh_timeout = 1000;
 int			mlc_document_timeout = 500;
@@ -267,6 +268,13 @@ mlc_guc_define(void)
 								"Shared memory for the cache within this server.",
 								"0 turns it off: every read asks Redis.",
 								&mlc_l1_size, 32768, 0, MAX_KILOBYTES,
+								PGC_POSTMASTER, GUC_UNIT_KB, NULL, NULL, NULL);
+
+	if (process_shared_preload_libraries_in_progress)
+		DefineCustomIntVariable("mlcache.read_set_size",
+								"Shared memory for the tags of cached queries and recordings.",
+								"When it is full, the oldest are removed from the cache. 0 means that none is cached.",
+								&mlc_read_set_size, 65536, 0, MAX_KILOBYTES,
 								PGC_POSTMASTER, GUC_UNIT_KB, NULL, NULL, NULL);
 
 	if (process_shared_preload_libraries_in_progress)

@@ -27,6 +27,7 @@
 #include "commit/handover.h"
 #include "decode/plugin.h"
 #include "http/listing.h"
+#include "model/readtag.h"
 #include "nodes/parsenodes.h"
 #include "replication/logical.h"
 #include "replication/output_plugin.h"
@@ -647,6 +648,15 @@ emit_free(LogicalDecodingContext *ctx, MlcRule *rule, MlcOp op,
 	emit(ctx, rule, op, key, &payload);
 }
 
+/* Was this message of tags written by commit/tags.c? */
+static bool
+has_secret(const char *content, Size size)
+{
+	MlcRule    *rule = mlc_rule_by_id(MLC_RULE_FREE);
+
+	return rule && size >= sizeof(MlcTagsHeader) && memcmp(content, &rule->secret, sizeof(rule->secret)) == 0;
+}
+
 static void
 message_cb(LogicalDecodingContext *ctx, ReorderBufferTXN *txn, XLogRecPtr lsn,
 		   bool transactional, const char *prefix, Size size,
@@ -663,6 +673,13 @@ message_cb(LogicalDecodingContext *ctx, ReorderBufferTXN *txn, XLogRecPtr lsn,
 		data->sink->roster(content, size);
 	if (transactional && data->sink && strcmp(prefix, MLC_LISTING_PREFIX) == 0)
 		data->sink->listing(content, size);
+	if (transactional && data->sink && strcmp(prefix, MLC_TAGS_PREFIX) == 0 && has_secret(content, size))
+	{
+		old = MemoryContextSwitchTo(data->change);
+		data->sink->tags(content, size, txn->xid);
+		MemoryContextSwitchTo(old);
+		MemoryContextReset(data->change);
+	}
 	if (!transactional ||
 		(strcmp(prefix, MLC_MESSAGE_PREFIX) != 0 && !probe) ||
 		(probe && data->sink == NULL) ||

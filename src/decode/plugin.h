@@ -32,6 +32,7 @@ typedef struct MlcSink
 	void		(*commit) (void);
 	void		(*roster) (const char *keys, Size len);
 	void		(*listing) (const char *message, Size len);
+	void		(*tags) (const char *message, Size len, TransactionId xid);
 } MlcSink;
 
 /* Set by the relay around CreateDecodingContext(); NULL elsewhere. */

@@ -32,6 +32,7 @@
 #include "miscadmin.h"
 #include "redis/visit.h"
 #include "rule/rule.h"
+#include "rule/watched.h"
 #include "shm/segment.h"
 #include "shm/stats.h"
 #include "shm/trouble.h"
@@ -234,7 +235,7 @@ mlc_scout_here(void)
 	MlcRelayShared *relay = mlc_segment_my_relay();
 
 	if (mlc_shared == NULL || (relay && relay->wanted) || RecoveryInProgress() ||
-		mlc_rule_every() == NIL)
+		(mlc_rule_every() == NIL && !mlc_watched_any()))
 		return;
 	relay = mlc_segment_relay(MyDatabaseId, true);
 	if (XLogLogicalInfoActive())

@@ -22,6 +22,7 @@
 #include "relay/edge.h"
 #include "relay/feed.h"
 #include "relay/flow.h"
+#include "relay/readsets.h"
 #include "relay/round.h"
 
 #define RECORDS_A_TURN 50000	/* of WAL, before the relay does anything else */
@@ -33,11 +34,11 @@
 
 static bool busy = false;
 
-/* What may be called applied.  Weak rules and the ways back of documents hold it back. */
+/* What may be called applied.  Weak rules, ways back and a purge of read sets hold it back. */
 static MlcVersion
 limit(MlcVersion end)
 {
-	return mlc_intake_limit(mlc_round_limit(end));
+	return mlc_intake_limit(mlc_round_limit(mlc_readsets_limit(end)));
 }
 
 MlcVersion
@@ -97,7 +98,13 @@ take_commit(void)
 	mlc_intake_commit();
 }
 
-static MlcSink sink = {mlc_intake_begin, take_event, take_commit, mlc_intake_roster, mlc_edge_listing};
+static void
+take_tags(const char *message, Size len, TransactionId xid)
+{
+	mlc_readsets_hear(message, len, xid, take_event);
+}
+
+static MlcSink sink = {mlc_intake_begin, take_event, take_commit, mlc_intake_roster, mlc_edge_listing, take_tags};
 
 /*
  * Under load, batches keep a distance: the more commits share one the less each
@@ -158,6 +165,7 @@ mlc_feed_dispatch(void)
 	if (mlc_flow_in_flight() && !mlc_intake_is_full())
 		return;
 	mlc_intake_advance();
+	mlc_readsets_advance();
 	if (!mlc_intake_has_spool())
 		mlc_round_run(batch);
 
@@ -202,6 +210,7 @@ mlc_feed_rewind(void)
 	mlc_catalogs_forget();
 	mlc_intake_reset();
 	mlc_round_reset();
+	mlc_readsets_rewound();
 	foreach_ptr(MlcDestination, destination, mlc_destinations)
 	{
 		destination->needs_rewind = false;

@@ -30,7 +30,9 @@
 #include "relay/edge.h"
 #include "relay/flow.h"
 #include "relay/readers.h"
+#include "relay/readsets.h"
 #include "relay/upkeep.h"
+#include "rule/watched.h"
 #include "utils/memutils.h"
 
 /* What the relay needs to know of the row that stands for free keys. */
@@ -106,12 +108,14 @@ bool
 mlc_upkeep_load(void)
 {
 	List	   *rules;
+	bool		watched;
 
 	mlc_catalogs_forget();
 	(void) mlc_catalogs_have_changed();
 	mlc_catalogs_begin();
 	mlc_rule_look_at_present();
 	rules = OidIsValid(get_extension_oid("mlcache", true)) ? mlc_rule_every() : NIL;
+	watched = mlc_watched_any();
 	has_strong = false;
 	foreach_ptr(MlcRule, rule, rules)
 	{
@@ -120,7 +124,7 @@ mlc_upkeep_load(void)
 	}
 
 	/* If the last rule went before we came, its keys are still to be purged. */
-	if (rules != NIL ||
+	if (rules != NIL || watched ||
 		(!mlc_relay->settled && OidIsValid(mlc_rule_relid()) &&
 		 mlc_slot_usage(MyDatabaseId, NULL, NULL) >= 0 && !MLC_FAULT_SKIP("relay-last-rule")))
 	{
@@ -129,9 +133,10 @@ mlc_upkeep_load(void)
 		mlc_edge_load();
 		mlc_tenure_loaded(rules);
 	}
+	mlc_readsets_load(watched);
 	mlc_catalogs_end();
 	mlc_catalogs_forget();
-	return rules != NIL;
+	return rules != NIL || watched;
 }
 
 void
@@ -286,4 +291,5 @@ mlc_upkeep_retire(void)
 				 errdetail("This database has no cache rules any more.")));
 	}
 	mlc_tenure_retire();
+	mlc_readsets_retire();
 }

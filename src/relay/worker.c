@@ -26,6 +26,7 @@
 #include "relay/feed.h"
 #include "relay/flow.h"
 #include "relay/readers.h"
+#include "relay/readsets.h"
 #include "relay/refresh.h"
 #include "relay/sleep.h"
 #include "relay/sweep.h"
@@ -241,7 +242,10 @@ start(void)
 	MLC_FAULT("relay-before-slot");
 	mlc_slot_check_deaths();
 	if (mlc_slot_acquire())
+	{
 		mlc_slot_wait_visible();
+		mlc_readsets_new_slot();
+	}
 	mlc_feed_rewind();
 	mlc_segment_set_ready(true);
 	return true;

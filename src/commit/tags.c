@@ -1,0 +1,250 @@
+/*-------------------------------------------------------------------------
+ *
+ * commit/tags.c
+ *	  The tags that a transaction names, from its trigger to its message in WAL.
+ *
+ * WAL lacks the old row, so a trigger names the values of the old and the new one.
+ * The message is transactional and has a secret, since anybody may write messages.
+ * What a savepoint takes back stays named, which costs a needless removal at most.
+ * Past a limit, a table's rows are no longer told apart.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "base/compat.h"
+#include "base/fault.h"
+#include "base/list.h"
+#include "commands/trigger.h"
+#include "commit/tags.h"
+#include "executor/tuptable.h"
+#include "miscadmin.h"
+#include "replication/message.h"
+#include "rule/rule.h"
+#include "rule/watched.h"
+#include "utils/datum.h"
+#include "utils/memutils.h"
+#include "utils/rel.h"
+
+#define TABLE_NAMES 65536		/* of one table in a transaction */
+#define MESSAGE_SIZE (8 * 1024 * 1024)
+#define RECENT 256
+
+PG_FUNCTION_INFO_V1(mlc_watch_rows);
+
+typedef struct TaggedTable
+{
+	Oid			root;
+	int			names;
+	uint64		overflow;		/* the columns of rows that were not named */
+} TaggedTable;
+
+static StringInfoData message;	/* no data: nothing is named */
+static List *tables = NIL;		/* of TaggedTable */
+static bool written = false;	/* this transaction's message */
+
+/* Tags that the message has, by their last bits.  Others may be repeated in it. */
+static MlcReadTag recent[RECENT];
+
+static MlcTagsHeader *
+need_message(void)
+{
+	if (message.data == NULL)
+	{
+		MemoryContext old = MemoryContextSwitchTo(TopTransactionContext);
+		MlcTagsHeader header = {0, 0};
+
+		initStringInfo(&message);
+		appendBinaryStringInfo(&message, (char *) &header, sizeof(header));
+		MemoryContextSwitchTo(old);
+		memset(recent, 0, sizeof(recent));
+	}
+	return (MlcTagsHeader *) message.data;
+}
+
+/* Adds a section with those of the names that are new, and returns how many they are. */
+static int
+add_section(Oid root, uint64 columns, uint64 *names, int count)
+{
+	MlcTagsSection section = {root, 0, columns};
+
+	(void) need_message();
+
+	/*
+	 * An error must not leave half a section, or a name that is only in
+	 * "recent".
+	 */
+	enlargeStringInfo(&message, (int) (sizeof(section) + count * sizeof(uint64)));
+	for (int i = 0; i < count; i++)
+	{
+		MlcReadTag *seen = &recent[names[i] % RECENT];
+
+		if (seen->name == names[i] && (columns & ~seen->columns) == 0)
+			continue;
+		seen->name = names[section.count++] = names[i];
+		seen->columns = columns;
+	}
+	if (section.count > 0)
+	{
+		appendBinaryStringInfo(&message, (char *) &section, sizeof(section));
+		appendBinaryStringInfo(&message, (char *) names, (int) (section.count * sizeof(uint64)));
+	}
+	return (int) section.count;
+}
+
+static void
+add_relation(Oid root, uint64 columns)
+{
+	uint64		name = mlc_readtag_relation(MyDatabaseId, root);
+
+	(void) add_section(root, columns, &name, 1);
+}
+
+static void
+write_message(void)
+{
+	MlcRule    *rule;
+
+	foreach_ptr(TaggedTable, table, tables)
+	{
+		if (table->overflow != 0 && !MLC_FAULT_SKIP("tags-overflow"))
+			add_relation(table->root, table->overflow);
+	}
+
+	/* Without that row the extension has been dropped. */
+	if (message.data && (rule = mlc_rule_by_id(MLC_RULE_FREE)) != NULL)
+	{
+		need_message()->secret = rule->secret;
+		(void) MLC_LOG_MESSAGE(MLC_TAGS_PREFIX, message.data, message.len, true);
+	}
+	message.data = NULL;
+	tables = NIL;
+}
+
+/* Another extension's callback may change rows after the message has been written. */
+static void
+write_if_late(void)
+{
+	if (unlikely(written))
+		write_message();
+}
+
+void
+mlc_tags_name_relation(Oid root)
+{
+	add_relation(root, MLC_COLUMNS_ALL);
+	mlc_tags_flag(MLC_TAGS_DDL);
+}
+
+void
+mlc_tags_flag(uint64 flags)
+{
+	need_message()->flags |= flags;
+	write_if_late();
+}
+
+static TaggedTable *
+table_of(Oid root)
+{
+	MemoryContext old;
+
+	foreach_ptr(TaggedTable, table, tables)
+	{
+		if (table->root == root)
+			return table;
+	}
+	old = MemoryContextSwitchTo(TopTransactionContext);
+	tables = lcons(palloc0(sizeof(TaggedTable)), tables);
+	MemoryContextSwitchTo(old);
+	((TaggedTable *) linitial(tables))->root = root;
+	return linitial(tables);
+}
+
+static bool
+differs(TupleTableSlot *row, TupleTableSlot *updated, int i)
+{
+	Form_pg_attribute attribute = TupleDescAttr(row->tts_tupleDescriptor, i);
+
+	if (row->tts_isnull[i] || updated->tts_isnull[i])
+		return row->tts_isnull[i] != updated->tts_isnull[i];
+	return !datumIsEqual(row->tts_values[i], updated->tts_values[i], attribute->attbyval, attribute->attlen);
+}
+
+/* updated is NULL for a row that was inserted or deleted. */
+static void
+name_row(const MlcWatched *watched, TupleTableSlot *row, TupleTableSlot *updated)
+{
+	int			natts = row->tts_tupleDescriptor->natts;
+	TaggedTable *table = table_of(watched->root);
+	uint64		columns = updated ? MLC_COLUMNS_SYSTEM : MLC_COLUMNS_ALL;
+	uint64	   *names;
+	int			count = 0;
+
+	slot_getallattrs(row);
+	if (updated)
+		slot_getallattrs(updated);
+	for (int i = 0; updated && i < natts; i++)
+		if (differs(row, updated, i))
+			columns |= watched->columns[i].bit;
+	if (table->names > TABLE_NAMES || (message.data && message.len > MESSAGE_SIZE))
+	{
+		table->overflow |= columns;
+		return;
+	}
+
+	names = palloc(sizeof(uint64) * (2 * natts + 1));
+	names[count++] = mlc_readtag_rows(watched->relation);
+	for (int i = 0; i < natts; i++)
+	{
+		const MlcHasher *hasher = &watched->columns[i].hasher;
+		bool		changed = updated && (columns & watched->columns[i].bit) != 0;
+
+		if (hasher->function == NULL)
+			continue;
+		if (!row->tts_isnull[i] && !(changed && MLC_FAULT_SKIP("tags-old-row")))
+			names[count++] = mlc_watched_name(hasher, row->tts_values[i]);
+		if (changed && !updated->tts_isnull[i])
+			names[count++] = mlc_watched_name(hasher, updated->tts_values[i]);
+	}
+	table->names += add_section(watched->root, columns, names, count);
+}
+
+/* mlcache.watch_rows(): AFTER INSERT OR UPDATE OR DELETE FOR EACH ROW. */
+Datum
+mlc_watch_rows(PG_FUNCTION_ARGS)
+{
+	TriggerData *trigger = (TriggerData *) fcinfo->context;
+
+	if (!CALLED_AS_TRIGGER(fcinfo) || !TRIGGER_FIRED_AFTER(trigger->tg_event) ||
+		!TRIGGER_FIRED_FOR_ROW(trigger->tg_event))
+		ereport(ERROR,
+				(errcode(ERRCODE_E_R_I_E_TRIGGER_PROTOCOL_VIOLATED),
+				 errmsg("mlcache.watch_rows() must be called as an AFTER ROW trigger"),
+				 errhint("Let mlcache.watch() create the trigger.")));
+
+	/* Preloading takes a restart, after which all read sets are purged. */
+	if (mlc_shared != NULL && RelationIsPermanent(trigger->tg_relation))
+	{
+		name_row(mlc_watched(trigger->tg_relation), trigger->tg_trigslot,
+				 TRIGGER_FIRED_BY_UPDATE(trigger->tg_event) ? trigger->tg_newslot : NULL);
+		write_if_late();
+	}
+	return PointerGetDatum(NULL);
+}
+
+static void
+xact_event(XactEvent event, void *arg)
+{
+	written = event == XACT_EVENT_PRE_COMMIT || event == XACT_EVENT_PRE_PREPARE;
+	if (written)
+		write_message();
+	message.data = NULL;
+	tables = NIL;
+}
+
+void
+mlc_tags_init(void)
+{
+	RegisterXactCallback(xact_event, NULL);
+}

@@ -1,0 +1,24 @@
+/*-------------------------------------------------------------------------
+ *
+ * commit/tags.h
+ *	  The tags that a transaction names, from its trigger to its message in WAL.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_COMMIT_TAGS_H
+#define MLC_COMMIT_TAGS_H
+
+#include "postgres.h"
+
+#include "model/readtag.h"
+
+/* Registers the transaction callback.  From _PG_init only, before those that name tags. */
+extern void mlc_tags_init(void);
+
+/* The commit is to remove all entries that have the relation in a plan.  For DDL. */
+extern void mlc_tags_name_relation(Oid root);
+
+/* Sets MLC_TAGS_... in the transaction's message, which it has even if flags is 0. */
+extern void mlc_tags_flag(uint64 flags);
+
+#endif							/* MLC_COMMIT_TAGS_H */

@@ -1,0 +1,113 @@
+/*-------------------------------------------------------------------------
+ *
+ * model/readtag.h
+ *	  The tags of read sets: what a load has read, and what a commit has changed.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_MODEL_READTAG_H
+#define MLC_MODEL_READTAG_H
+
+#include "postgres.h"
+
+#include "common/hashfn.h"
+
+/* A commit concerns a load if they share a name and one of its columns. */
+typedef struct MlcReadTag
+{
+	uint64		name;
+	uint64		columns;
+} MlcReadTag;
+
+/* Beside one bit for each column: which rows there are, and where they lie. */
+#define MLC_COLUMNS_ROWS (UINT64CONST(1) << 63)
+#define MLC_COLUMNS_SYSTEM (UINT64CONST(1) << 62)
+#define MLC_COLUMNS_ALL PG_UINT64_MAX
+
+/* An entry's key is this prefix, the namespace, a colon, and these bytes in hex. */
+#define MLC_READ_PREFIX "#r:"
+#define MLC_READ_KEY_LEN 16
+
+/* A page has two surrogate keys: this, and this with a colon and the same hex digits. */
+#define MLC_PAGE_PREFIX "#p"
+
+/* Of a column, by its number in the root of its partitions.  Wide tables share bits. */
+static inline uint64
+mlc_readtag_column(int attnum)
+{
+	return UINT64CONST(1) << (attnum - 1) % 62;
+}
+
+static inline uint64
+mlc_readtag_mix(uint64 bits)
+{
+	bits = (bits ^ bits >> 30) * UINT64CONST(0xbf58476d1ce4e5b9);
+	bits = (bits ^ bits >> 27) * UINT64CONST(0x94d049bb133111eb);
+	return bits ^ bits >> 31;
+}
+
+/* All names of one relation begin with the same bits. */
+#define MLC_READTAG_RELATION_BITS 12
+
+/*
+ * The name that every load carries for each relation in its plans.  DDL names it,
+ * and so does a transaction that has changed too many rows.
+ */
+static inline uint64
+mlc_readtag_relation(Oid dbid, Oid relid)
+{
+	return mlc_readtag_mix((uint64) dbid << 32 | relid);
+}
+
+/* The name of a value in a column of that relation. */
+static inline uint64
+mlc_readtag_value(uint64 relation, int attnum, uint32 hash)
+{
+	return relation ^ mlc_readtag_mix(relation + ((uint64) (attnum + 1) << 32 | hash)) >> MLC_READTAG_RELATION_BITS;
+}
+
+/* The name of all its rows, which every write names. */
+static inline uint64
+mlc_readtag_rows(uint64 relation)
+{
+	return mlc_readtag_value(relation, 0, 0);
+}
+
+/* The name that a load carries for another entry whose value it has used. */
+static inline uint64
+mlc_readtag_entry(Oid dbid, const uint8 *key)
+{
+	return hash_bytes_extended(key, MLC_READ_KEY_LEN, dbid);
+}
+
+/* For qsort() and bsearch(). */
+static inline int
+mlc_readtag_compare(const void *a, const void *b)
+{
+	uint64		x = ((const MlcReadTag *) a)->name;
+	uint64		y = ((const MlcReadTag *) b)->name;
+
+	return (x > y) - (x < y);
+}
+
+/* ---- in WAL: a header, and then sections, each followed by its names ---- */
+
+#define MLC_TAGS_PREFIX "mlcache-tags"
+
+#define MLC_TAGS_PURGE 0x01		/* all read sets go */
+#define MLC_TAGS_DDL 0x02		/* the transaction has changed catalogs */
+
+typedef struct MlcTagsHeader
+{
+	int64		secret;			/* that of MLC_RULE_FREE */
+	uint64		flags;
+} MlcTagsHeader;
+
+typedef struct MlcTagsSection
+{
+	Oid			relid;
+	uint32		count;
+	uint64		columns;
+} MlcTagsSection;
+
+#endif							/* MLC_MODEL_READTAG_H */

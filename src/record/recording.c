@@ -1,0 +1,167 @@
+/*-------------------------------------------------------------------------
+ *
+ * record/recording.c
+ *	  What the loads under way in this session have read.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "access/xlog.h"
+#include "base/fault.h"
+#include "lib/stringinfo.h"
+#include "miscadmin.h"
+#include "record/recording.h"
+#include "rule/disabled.h"
+#include "utils/builtins.h"
+#include "utils/inval.h"
+#include "utils/memutils.h"
+
+#define MAX_TAGS 16384
+
+MlcRecording *mlc_recording = NULL;
+
+/* Why this transaction sees more, or less, than a cache may show; or NULL. */
+static const char *
+why_transaction(void)
+{
+	if (RecoveryInProgress())
+		return "It ran on a standby.";
+	if (IsolationUsesXactSnapshot())
+		return "Its transaction keeps a snapshot.";
+	if (TransactionIdIsValid(GetTopTransactionIdIfAny()))
+		return "Its transaction has written.";
+	return mlc_disabled_refresh() ? "Caching is disabled." : NULL;
+}
+
+MlcRecording *
+mlc_recording_begin(void)
+{
+	MemoryContext context = AllocSetContextCreate(TopTransactionContext, "mlcache recording", ALLOCSET_DEFAULT_SIZES);
+	MlcRecording *recording = MemoryContextAllocZero(context, sizeof(MlcRecording));
+	HASHCTL		ctl = {.keysize = sizeof(uint64),.entrysize = sizeof(MlcReadTag),.hcxt = context};
+
+	recording->outer = mlc_recording;
+	recording->context = context;
+	recording->subxact = GetCurrentSubTransactionId();
+	recording->tags = hash_create("mlcache tags", 32, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	recording->since = mlc_directory_since();
+
+	/* DDL from before "since" must not stay unnoticed in a cached plan. */
+	AcceptInvalidationMessages();
+	recording->refusal = why_transaction();
+	return mlc_recording = recording;
+}
+
+void
+mlc_recording_end(MlcRecording *recording)
+{
+	bool		more = true;
+
+	while (more && mlc_recording != NULL)
+	{
+		MlcRecording *inner = mlc_recording;
+
+		more = inner != recording;
+		mlc_recording = inner->outer;
+		MemoryContextDelete(inner->context);
+	}
+}
+
+static void
+add_tag(MlcRecording *recording, uint64 name, uint64 columns)
+{
+	MlcReadTag *tag;
+	bool		found;
+
+	if (hash_get_num_entries(recording->tags) >= MAX_TAGS)
+	{
+		if (recording->refusal == NULL)
+			recording->refusal = "It has too many tags.";
+		return;
+	}
+	tag = hash_search(recording->tags, &name, HASH_ENTER, &found);
+	tag->columns = (found ? tag->columns : 0) | columns;
+}
+
+void
+mlc_recording_add(uint64 name, uint64 columns)
+{
+	for (MlcRecording *recording = mlc_recording; recording; recording = recording->outer)
+		add_tag(recording, name, columns);
+}
+
+void
+mlc_recording_refuse(const char *format,...)
+{
+	char		reason[512];
+	va_list		arguments;
+
+	va_start(arguments, format);
+	(void) vsnprintf(reason, sizeof(reason), format, arguments);
+	va_end(arguments);
+	for (MlcRecording *recording = mlc_recording; recording; recording = recording->outer)
+		if (recording->refusal == NULL)
+			recording->refusal = MemoryContextStrdup(recording->context, reason);
+}
+
+const char *
+mlc_recording_register(MlcRecording *recording, MlcRegistration *load)
+{
+	static const char *const reasons[] = {
+		[MLC_REGISTERED] = NULL,
+		[MLC_REGISTER_CHANGED] = "What it read was changed meanwhile.",
+		[MLC_REGISTER_FULL] = "There is no room for its tags in mlcache.read_set_size.",
+		[MLC_REGISTER_UNFOLLOWED] = "No relay follows watched tables."
+	};
+	HASH_SEQ_STATUS status;
+	const MlcReadTag *tag;
+
+	for (Size i = 0; i < (Size) load->ninner; i++)
+		add_tag(recording, mlc_readtag_entry(MyDatabaseId, load->inner + i * MLC_READ_KEY_LEN), MLC_COLUMNS_ALL);
+	if (recording->refusal == NULL)
+		recording->refusal = why_transaction();
+	if (recording->refusal != NULL)
+		return pstrdup(recording->refusal);
+
+	load->since = recording->since;
+	load->tags = MemoryContextAlloc(recording->context, sizeof(MlcReadTag) * hash_get_num_entries(recording->tags));
+	load->ntags = 0;
+	hash_seq_init(&status, recording->tags);
+	while ((tag = hash_seq_search(&status)) != NULL)
+		load->tags[load->ntags++] = *tag;
+	qsort(load->tags, load->ntags, sizeof(MlcReadTag), mlc_readtag_compare);
+	MLC_FAULT("recording-before-register");
+	return reasons[mlc_directory_register(load)];
+}
+
+char *
+mlc_recording_key(const char *ns, const uint8 *key)
+{
+	char		hex[2 * MLC_READ_KEY_LEN + 1] = "";
+
+	(void) hex_encode((const char *) key, MLC_READ_KEY_LEN, hex);
+	return psprintf(MLC_READ_PREFIX "%s:%s", ns, hex);
+}
+
+/* Their memory goes with the transaction. */
+static void
+xact_event(XactEvent event, void *arg)
+{
+	mlc_recording = NULL;
+}
+
+static void
+subxact_event(SubXactEvent event, SubTransactionId subxact, SubTransactionId parent, void *arg)
+{
+	while (event == SUBXACT_EVENT_ABORT_SUB && mlc_recording && mlc_recording->subxact >= subxact)
+		mlc_recording_end(mlc_recording);
+}
+
+void
+mlc_recording_init(void)
+{
+	RegisterXactCallback(xact_event, NULL);
+	RegisterSubXactCallback(subxact_event, NULL);
+}

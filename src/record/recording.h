@@ -1,0 +1,61 @@
+/*-------------------------------------------------------------------------
+ *
+ * record/recording.h
+ *	  What the loads under way in this session have read.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_RECORD_RECORDING_H
+#define MLC_RECORD_RECORDING_H
+
+#include "postgres.h"
+
+#include "nodes/pg_list.h"
+#include "shm/directory.h"
+#include "utils/hsearch.h"
+
+typedef struct MlcRecording
+{
+	struct MlcRecording *outer;
+	MemoryContext context;		/* goes with it */
+	SubTransactionId subxact;	/* in which it began */
+	uint64		since;			/* see shm/directory.h */
+	HTAB	   *tags;			/* MlcReadTag by name */
+	const char *refusal;		/* why it must not be cached, or NULL */
+	bool		has_ttl;		/* set by the caller: it may read the clock */
+	List	   *scope;			/* likewise: DefElem for all that its key
+								 * holds */
+} MlcRecording;
+
+/* The innermost that is open, or NULL. */
+extern MlcRecording *mlc_recording;
+
+/* From _PG_init only. */
+extern void mlc_recording_init(void);
+
+/*
+ * Opens a recording.  Its statements must take their snapshots after this.  It is
+ * closed at the latest when its transaction ends or its savepoint is rolled back.
+ */
+extern MlcRecording *mlc_recording_begin(void);
+
+/* Closes and frees it, with those inside it. */
+extern void mlc_recording_end(MlcRecording *recording);
+
+/* Adds a tag to all open recordings. */
+extern void mlc_recording_add(uint64 name, uint64 columns);
+
+/* None of the open recordings may be cached.  Each keeps its first reason, a sentence. */
+extern void mlc_recording_refuse(const char *format,...) pg_attribute_printf(1, 2);
+
+/*
+ * Enters a key into the directory with the recording's tags.  The caller has set
+ * all of the registration but "since" and the tags, and holds the key's lease.
+ * Returns NULL if the key may be filled, or else why not, in the current context.
+ */
+extern const char *mlc_recording_register(MlcRecording *recording, MlcRegistration *load);
+
+/* The key in Redis for these bytes, in the current context. */
+extern char *mlc_recording_key(const char *ns, const uint8 *key);
+
+#endif							/* MLC_RECORD_RECORDING_H */

@@ -1,0 +1,353 @@
+/*-------------------------------------------------------------------------
+ *
+ * relay/readsets.c
+ *	  Turns the tags of commits into removals of the entries that carry them.
+ *
+ * The removals are ordinary ones, of a rule that stands for all read sets of a
+ * server.  So nothing after the intake knows of tags.
+ *
+ * Looking a commit up changes the directory, and cannot be repeated.  When it is
+ * decoded again, its removals come from the directory's log.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "access/xlog.h"
+#include "base/fault.h"
+#include "base/list.h"
+#include "base/wal.h"
+#include "commit/tags.h"
+#include "decode/catalogs.h"
+#include "decode/intake.h"
+#include "deliver/destination.h"
+#include "miscadmin.h"
+#include "relay/readsets.h"
+#include "shm/directory.h"
+#include "storage/lmgr.h"
+#include "utils/builtins.h"
+#include "utils/guc.h"
+#include "utils/memutils.h"
+
+#define FIRST_RULE (MLC_RULE_FETCHED - 1)
+
+/* Stands for pages.  Its removals are for HTTP caches, and find nothing in Redis. */
+static const MlcRule page_rule = {
+	.id = FIRST_RULE,.tag = MLC_PAGE_PREFIX,.template = &(MlcTemplate) {0},
+	.action = MLC_OP_INVALIDATE,.consistency = MLC_EVENTUAL
+};
+
+static MlcDirectoryState *state = NULL;
+static bool followed = false;
+static List *rules = NIL;		/* MlcRule for the keys of each server */
+static List *known = NIL;		/* the same, with those of earlier servers */
+
+/* The logged removals that are to be sent again. */
+static MlcReadRemoval *replay = NULL;
+static int	nreplay = 0;
+static int	replayed = 0;
+
+static MlcVersion held_at;		/* nothing past it is applied, */
+static XLogRecPtr held_until = InvalidXLogRecPtr;	/* until this is decoded */
+static XLogRecPtr asked_at = InvalidXLogRecPtr; /* our last own commit */
+static List *altering = NIL;	/* xids that have changed catalogs */
+
+/* Keys have the namespace in them, so a purge takes none of another database. */
+static MlcRule *
+rule_for(const MlcServer *server)
+{
+	char	   *key = psprintf(MLC_READ_PREFIX "%s:{key}", server->ns);
+	MlcRule    *rule;
+	MlcKeyError error;
+
+	foreach_ptr(MlcRule, other, known)
+	{
+		if (strcmp(other->key, key) == 0 && strcmp(other->servers[0], server->name) == 0)
+		{
+			pfree(key);
+			return other;
+		}
+	}
+	rule = palloc0(sizeof(MlcRule));
+	known = lappend(known, rule);
+	rule->id = FIRST_RULE - list_length(known);
+	rule->key = key;
+	rule->template = mlc_key_parse_any(key, &error);
+	rule->action = MLC_OP_INVALIDATE;
+	rule->consistency = MLC_EVENTUAL;
+	rule->nservers = 1;
+	rule->servers = palloc(sizeof(char *));
+	rule->servers[0] = pstrdup(server->name);
+	(void) mlc_rulebook_enter(rule);
+	return rule;
+}
+
+void
+mlc_readsets_load(bool watched)
+{
+	MemoryContext old = MemoryContextSwitchTo(TopMemoryContext);
+
+	list_free(rules);
+	rules = NIL;
+	foreach_ptr(MlcDestination, destination, mlc_destinations)
+		rules = lappend(rules, rule_for(destination->server));
+	MemoryContextSwitchTo(old);
+	followed = watched;
+	state = mlc_directory_follow(watched, mlc_relay->ready);
+}
+
+/* Commits a message of our own, since Redis takes changes only under the version of a commit. */
+static XLogRecPtr
+commit_message(uint64 flags)
+{
+	mlc_catalogs_forget();
+	mlc_catalogs_begin();
+	(void) set_config_option("synchronous_commit", "local", PGC_SUSET, PGC_S_OVERRIDE, GUC_ACTION_SET, true, 0, false);
+	(void) GetTopTransactionId();
+	mlc_tags_flag(flags);
+	mlc_catalogs_end();
+	mlc_catalogs_forget();
+	XLogFlush(XactLastCommitEnd);
+	return asked_at = XactLastCommitEnd;
+}
+
+void
+mlc_readsets_new_slot(void)
+{
+	mlc_directory_purge();
+	state->lost = false;
+}
+
+/*
+ * A commit has removed the entries that the directory had then.  If those are no
+ * longer known, a server that lacks the commit must be purged before it is called applied.
+ */
+void
+mlc_readsets_rewound(void)
+{
+	MemoryContext old = MemoryContextSwitchTo(TopMemoryContext);
+	XLogRecPtr	forgotten;
+
+	held_at = mlc_intake_position();
+	if (replay)
+		pfree(replay);
+	replay = mlc_directory_log(held_at.lsn, &nreplay, &forgotten);
+	replayed = 0;
+	MemoryContextSwitchTo(old);
+
+	/*
+	 * If the last table was unwatched before the restart, a message has said
+	 * so.
+	 */
+	if (state->lost && !followed)
+		state->doubted = mlc_wal_insert_end();
+	else if ((state->lost && !MLC_FAULT_SKIP("readsets-lost")) ||
+			 (forgotten > Max(held_at.lsn, state->purged) && !MLC_FAULT_SKIP("readsets-forgotten")))
+		state->purged = commit_message(MLC_TAGS_PURGE);
+	state->lost = false;
+	held_until = state->purged;
+
+	/* WAL may have been passed over. */
+	mlc_directory_interrupt();
+	state = mlc_directory_follow(followed, true);
+}
+
+MlcVersion
+mlc_readsets_limit(MlcVersion end)
+{
+	if (mlc_intake_position().lsn >= held_until || MLC_FAULT_SKIP("readsets-hold"))
+		return end;
+	return mlc_version_compare(held_at, end) < 0 ? held_at : end;
+}
+
+/* ---- while a transaction is decoded ---- */
+
+static void
+send_key(const MlcRule *rule, const char *prefix, int len, const MlcReadRemoval *removal, MlcTakeEvent take)
+{
+	char		key[2 * NAMEDATALEN + 2 * MLC_READ_KEY_LEN];
+	MlcEvent	event = {.op = MLC_OP_INVALIDATE,.rule = rule->id,.key = key,.keylen = len};
+
+	memcpy(key, prefix, len);
+	if (removal)
+		event.keylen += hex_encode((const char *) removal->key, MLC_READ_KEY_LEN, key + len);
+	key[event.keylen] = '\0';
+	take(&event, rule);
+}
+
+static void
+send_removal(const MlcReadRemoval *removal, MlcTakeEvent take)
+{
+	foreach_ptr(MlcRule, rule, rules)
+		send_key(rule, rule->key, (int) strcspn(rule->key, "{"), removal, take);
+	if (removal->page)
+		send_key(&page_rule, MLC_PAGE_PREFIX ":", strlen(MLC_PAGE_PREFIX ":"), removal, take);
+}
+
+static void
+send_purge(MlcTakeEvent take)
+{
+	foreach_ptr(MlcRule, rule, rules)
+	{
+		MlcEvent	event = {.op = MLC_OP_TRUNCATE,.rule = rule->id};
+
+		take(&event, rule);
+	}
+	send_key(&page_rule, MLC_PAGE_PREFIX, strlen(MLC_PAGE_PREFIX), NULL, take);
+}
+
+/* Sends removals, and adds the names by which other entries depend on them to outer. */
+static void
+send_removals(const MlcReadRemoval *removals, int count, StringInfo outer, MlcTakeEvent take)
+{
+	for (int i = 0; i < count; i++)
+	{
+		uint64		name = mlc_readtag_entry(MyDatabaseId, removals[i].key);
+
+		send_removal(&removals[i], take);
+		appendBinaryStringInfo(outer, (char *) &name, sizeof(name));
+	}
+}
+
+/* relid is the table that has changed, or InvalidOid. */
+static void
+remove_named(const char *names, uint32 count, uint64 columns, Oid relid, StringInfo outer, MlcTakeEvent take)
+{
+	MlcReadRemoval removals[MLC_REMOVALS];
+
+	while (count > 0)
+	{
+		int			removed = mlc_directory_remove(&names, &count, columns, mlc_intake_version().lsn, removals);
+
+		if (removed > 0)
+			MLC_FAULT("readsets-removed");
+		send_removals(removals, removed, outer, take);
+		CHECK_FOR_INTERRUPTS();
+	}
+}
+
+/* Removes the entries that have used the hits of removed ones, and so on outwards. */
+static void
+remove_outer(StringInfo outer, MlcTakeEvent take)
+{
+	while (outer->len > 0 && !MLC_FAULT_SKIP("readsets-outer"))
+	{
+		StringInfoData names = *outer;
+
+		initStringInfo(outer);
+		remove_named(names.data, names.len / sizeof(uint64), MLC_COLUMNS_ALL, InvalidOid, outer, take);
+		pfree(names.data);
+	}
+}
+
+static void
+look_up(const char *sections, Size len, StringInfo outer, MlcTakeEvent take)
+{
+	MlcTagsSection section;
+
+	while (len >= sizeof(section))
+	{
+		Size		size;
+
+		memcpy(&section, sections, sizeof(section));
+		size = sizeof(section) + section.count * sizeof(uint64);
+		if (size > len)
+			break;
+		mlc_directory_name(sections + sizeof(section), section.count, section.columns);
+		remove_named(sections + sizeof(section), section.count, section.columns, section.relid, outer, take);
+		sections += size;
+		len -= size;
+	}
+}
+
+static void
+evict(StringInfo outer, MlcTakeEvent take)
+{
+	MlcReadRemoval removals[MLC_REMOVALS];
+
+	while (mlc_directory_is_crowded())
+		send_removals(removals, mlc_directory_evict(mlc_intake_version().lsn, removals), outer, take);
+}
+
+void
+mlc_readsets_hear(const char *message, Size len, TransactionId xid, MlcTakeEvent take)
+{
+	XLogRecPtr	commit = mlc_intake_version().lsn;
+	MlcTagsHeader header;
+	StringInfoData outer;
+	bool		purges;
+
+	memcpy(&header, message, sizeof(header));
+	purges = (header.flags & MLC_TAGS_PURGE) != 0 || commit <= state->doubted;
+	initStringInfo(&outer);
+	if (purges)
+		send_purge(take);
+	for (; replayed < nreplay && replay[replayed].commit <= commit; replayed++)
+		if (!MLC_FAULT_SKIP("readsets-replay"))
+			send_removals(&replay[replayed], 1, &outer, take);
+
+	/* A relay may have died in the middle of the highest commit. */
+	if (commit < state->highest)
+		return;
+	state->highest = commit;
+	if (header.flags & MLC_TAGS_DDL)
+	{
+		MemoryContext old = MemoryContextSwitchTo(TopMemoryContext);
+
+		altering = lappend_oid(altering, xid);
+		MemoryContextSwitchTo(old);
+	}
+	if (purges)
+	{
+		state->purged = Max(state->purged, commit);
+		mlc_directory_purge();
+	}
+	look_up(message + sizeof(header), len - sizeof(header), &outer, take);
+	evict(&outer, take);
+	remove_outer(&outer, take);
+}
+
+/* ---- between transactions ---- */
+
+/* Sessions hear of DDL a moment after it is visible, but before its locks are released. */
+static void
+await_invalidations(void)
+{
+	ListCell   *lc;
+
+	mlc_catalogs_begin();
+	foreach(lc, altering)
+		XactLockTableWait(lfirst_oid(lc), NULL, NULL, XLTW_None);
+	mlc_catalogs_end();
+	list_free(altering);
+	altering = NIL;
+}
+
+void
+mlc_readsets_advance(void)
+{
+	XLogRecPtr	position = mlc_intake_position().lsn;
+
+	if (altering != NIL)
+		await_invalidations();
+	if (position >= state->highest)
+		mlc_directory_seen();
+	if (!mlc_directory_is_crowded() || position < asked_at)
+		return;
+	if (state->lost)
+	{
+		state->lost = false;
+		state->purged = commit_message(MLC_TAGS_PURGE);
+	}
+	else
+		(void) commit_message(0);
+}
+
+void
+mlc_readsets_retire(void)
+{
+	state = mlc_directory_follow(false, false);
+	mlc_directory_purge();
+	state->lost = true;
+}

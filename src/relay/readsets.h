@@ -1,0 +1,39 @@
+/*-------------------------------------------------------------------------
+ *
+ * relay/readsets.h
+ *	  Turns the tags of commits into removals of the entries that carry them.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_RELAY_READSETS_H
+#define MLC_RELAY_READSETS_H
+
+#include "postgres.h"
+
+#include "model/rule.h"
+#include "model/version.h"
+
+typedef void (*MlcTakeEvent) (const MlcEvent *event, const MlcRule *rule);
+
+/* In a transaction, when the destinations have been loaded. */
+extern void mlc_readsets_load(bool watched);
+
+/* The slot is new, so every server will be purged as a whole. */
+extern void mlc_readsets_new_slot(void);
+
+/* Decoding begins again at the intake's position. */
+extern void mlc_readsets_rewound(void);
+
+/* Takes a message of the transaction that is being decoded.  Its secret has been checked. */
+extern void mlc_readsets_hear(const char *message, Size len, TransactionId xid, MlcTakeEvent take);
+
+/* Between transactions, when all that was decoded is visible. */
+extern void mlc_readsets_advance(void);
+
+/* The given position, or an earlier one while a purge is still to come. */
+extern MlcVersion mlc_readsets_limit(MlcVersion end);
+
+/* The relay retires, and has emptied its servers. */
+extern void mlc_readsets_retire(void);
+
+#endif							/* MLC_RELAY_READSETS_H */

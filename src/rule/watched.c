@@ -1,0 +1,238 @@
+/*-------------------------------------------------------------------------
+ *
+ * rule/watched.c
+ *	  Which tables are watched, and how the values of their columns are named.
+ *
+ * Writers and readers must agree without asking each other, so writers name every
+ * column whose type is cheap to hash.  Values are hashed by the type's hash family
+ * under the column's collation: 7::int2 meets 7::int8, and 1.5 meets 1.50.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/detoast.h"
+#include "access/genam.h"
+#include "access/htup_details.h"
+#include "access/table.h"
+#include "base/compat.h"
+#include "catalog/namespace.h"
+#include "catalog/partition.h"
+#include "catalog/pg_depend.h"
+#include "catalog/pg_language.h"
+#include "catalog/pg_proc.h"
+#include "catalog/pg_trigger.h"
+#include "catalog/pg_type.h"
+#include "commands/trigger.h"
+#include "miscadmin.h"
+#include "rule/inval.h"
+#include "rule/rule.h"
+#include "rule/watched.h"
+#include "utils/builtins.h"
+#include "utils/fmgroids.h"
+#include "utils/hsearch.h"
+#include "utils/lsyscache.h"
+#include "utils/memutils.h"
+#include "utils/rel.h"
+#include "utils/syscache.h"
+#include "utils/typcache.h"
+
+#define LONG_VALUE 256			/* bytes, past which all texts have one name */
+#define MAX_CACHED 8192			/* relations */
+
+static MemoryContext context = NULL;
+static HTAB *cache = NULL;
+
+Oid
+mlc_watched_function(void)
+{
+	if (!OidIsValid(mlc_rule_relid()))
+		return InvalidOid;
+	return GetSysCacheOid3(PROCNAMEARGSNSP, Anum_pg_proc_oid, CStringGetDatum("watch_rows"),
+						   PointerGetDatum(buildoidvector(NULL, 0)),
+						   ObjectIdGetDatum(get_namespace_oid("mlcache", true)));
+}
+
+bool
+mlc_watched_any(void)
+{
+	Oid			function = mlc_watched_function();
+	ScanKeyData keys[2];
+	Relation	depend;
+	SysScanDesc scan;
+	HeapTuple	tuple;
+	bool		found = false;
+
+	if (!OidIsValid(function))
+		return false;
+	ScanKeyInit(&keys[0], Anum_pg_depend_refclassid, BTEqualStrategyNumber, F_OIDEQ,
+				ObjectIdGetDatum(ProcedureRelationId));
+	ScanKeyInit(&keys[1], Anum_pg_depend_refobjid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(function));
+	depend = table_open(DependRelationId, AccessShareLock);
+	scan = systable_beginscan(depend, DependReferenceIndexId, true, NULL, 2, keys);
+	while (!found && HeapTupleIsValid(tuple = systable_getnext(scan)))
+		found = ((Form_pg_depend) GETSTRUCT(tuple))->classid == TriggerRelationId;
+	systable_endscan(scan);
+	table_close(depend, AccessShareLock);
+	return found;
+}
+
+Oid
+mlc_watched_root(Oid relid)
+{
+	List	   *ancestors = get_rel_relispartition(relid) ? get_partition_ancestors(relid) : NIL;
+
+	return ancestors != NIL ? llast_oid(ancestors) : relid;
+}
+
+/* Only a trigger that fires for every change, whatever the session's settings, will do. */
+static bool
+has_trigger(Relation relation)
+{
+	const int16 type = TRIGGER_TYPE_ROW | TRIGGER_TYPE_INSERT | TRIGGER_TYPE_UPDATE | TRIGGER_TYPE_DELETE;
+	Oid			function = mlc_watched_function();
+
+	for (int i = 0; relation->trigdesc && i < relation->trigdesc->numtriggers; i++)
+	{
+		const Trigger *trigger = &relation->trigdesc->triggers[i];
+
+		if (trigger->tgfoid == function && trigger->tgtype == type && trigger->tgenabled == TRIGGER_FIRES_ALWAYS &&
+			trigger->tgqual == NULL && trigger->tgnattr == 0)
+			return true;
+	}
+	return false;
+}
+
+static bool
+is_deterministic(Oid collation)
+{
+	return !OidIsValid(collation) || get_collation_isdeterministic(collation);
+}
+
+/* The type's entry if its hash function is cheap and runs no code of users, or NULL. */
+static TypeCacheEntry *
+hashable(Oid type)
+{
+	TypeCacheEntry *entry = lookup_type_cache(getBaseType(type), TYPECACHE_HASH_OPFAMILY | TYPECACHE_HASH_PROC_FINFO);
+	Oid			language;
+
+	if (!OidIsValid(entry->hash_proc) || entry->type_id == JSONBOID ||
+		(IsPolymorphicType(entry->hash_opintype) && entry->typtype != TYPTYPE_ENUM) ||
+		entry->hash_opintype == RECORDOID)
+		return NULL;
+	language = GetSysCacheOid1(PROCOID, Anum_pg_proc_prolang, ObjectIdGetDatum(entry->hash_proc));
+	return language == INTERNALlanguageId || language == ClanguageId ? entry : NULL;
+}
+
+static void
+set_type(MlcHasher *hasher, TypeCacheEntry *type)
+{
+	hasher->function = &type->hash_proc_finfo;
+	hasher->skips_long = (type->hash_opintype == TEXTOID || type->hash_opintype == BYTEAOID) &&
+		is_deterministic(hasher->collation);
+}
+
+static void
+describe(MlcWatched *table, Relation relation)
+{
+	TupleDesc	desc = RelationGetDescr(relation);
+
+	table->root = mlc_watched_root(table->relid);
+	table->relation = mlc_readtag_relation(MyDatabaseId, table->root);
+	table->watched = RelationIsPermanent(relation) && has_trigger(relation);
+	if (table->columns)
+		pfree(table->columns);
+	table->columns = NULL;		/* in case the allocation fails */
+	table->columns = MemoryContextAllocZero(context, sizeof(MlcWatchedColumn) * desc->natts);
+	for (int i = 0; i < desc->natts; i++)
+	{
+		Form_pg_attribute attribute = TupleDescAttr(desc, i);
+		MlcWatchedColumn *column = &table->columns[i];
+		TypeCacheEntry *type;
+
+		if (attribute->attisdropped)
+			continue;
+		column->hasher.attnum = attribute->attnum;
+		if (table->root != table->relid)
+			column->hasher.attnum = get_attnum(table->root, NameStr(attribute->attname));
+		column->hasher.collation = attribute->attcollation;
+		column->hasher.relation = table->relation;
+		column->bit = column->hasher.attnum > 0 ? mlc_readtag_column(column->hasher.attnum) : MLC_COLUMNS_ALL;
+		type = hashable(attribute->atttypid);
+		if (type == NULL)
+			continue;
+		column->family = type->hash_opf;
+		set_type(&column->hasher, type);
+	}
+}
+
+const MlcWatched *
+mlc_watched(Relation relation)
+{
+	Oid			relid = RelationGetRelid(relation);
+	MlcWatched *table;
+	uint64		changes;
+	bool		found;
+
+	/*
+	 * The first call starts the counter.  Later the lock on the relation
+	 * keeps it current.
+	 */
+	if (unlikely(context == NULL))
+	{
+		mlc_inval_catch_up();
+		context = AllocSetContextCreate(CacheMemoryContext, "mlcache watched tables", ALLOCSET_DEFAULT_SIZES);
+	}
+	if (unlikely(cache == NULL || hash_get_num_entries(cache) > MAX_CACHED))
+	{
+		HASHCTL		ctl = {.keysize = sizeof(Oid),.entrysize = sizeof(MlcWatched),.hcxt = context};
+
+		cache = NULL;
+		MemoryContextReset(context);
+		cache = hash_create("mlcache watched tables", 64, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	}
+	table = hash_search(cache, &relid, HASH_ENTER, &found);
+	if (!found)
+		*table = (MlcWatched)
+	{
+		.relid = relid
+	};
+	changes = mlc_inval_changes;
+	if (table->changes != changes)
+	{
+		describe(table, relation);
+		table->changes = changes;
+	}
+	return table;
+}
+
+bool
+mlc_watched_equality(Relation relation, AttrNumber attnum, Oid operator, Oid collation,
+					 Oid value_type, MlcHasher *hasher)
+{
+	TypeCacheEntry *type = hashable(value_type);
+	MlcWatchedColumn column;
+
+	if (attnum <= 0 || type == NULL)
+		return false;
+	column = mlc_watched(relation)->columns[attnum - 1];
+	if (column.hasher.function == NULL || type->hash_opf != column.family || !op_in_opfamily(operator, column.family))
+		return false;
+
+	/* Values that are equal byte for byte are equal under any collation. */
+	if (collation != column.hasher.collation && !is_deterministic(collation))
+		return false;
+	*hasher = column.hasher;
+	set_type(hasher, type);
+	return true;
+}
+
+uint64
+mlc_watched_name(const MlcHasher *hasher, Datum value)
+{
+	uint32		hash = 0;
+
+	if (!hasher->skips_long || toast_raw_datum_size(value) <= LONG_VALUE)
+		hash = DatumGetUInt32(FunctionCall1Coll(hasher->function, hasher->collation, value));
+	return mlc_readtag_value(hasher->relation, hasher->attnum, hash);
+}

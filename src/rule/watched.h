@@ -1,0 +1,66 @@
+/*-------------------------------------------------------------------------
+ *
+ * rule/watched.h
+ *	  Which tables are watched, and how the values of their columns are named.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_RULE_WATCHED_H
+#define MLC_RULE_WATCHED_H
+
+#include "postgres.h"
+
+#include "fmgr.h"
+#include "model/readtag.h"
+#include "utils/relcache.h"
+
+/* Makes the names of values of one type in one column.  It may be copied and kept. */
+typedef struct MlcHasher
+{
+	FmgrInfo   *function;		/* NULL: writers do not name this column */
+	Oid			collation;
+	bool		skips_long;		/* equal values have equal lengths */
+	AttrNumber	attnum;			/* in the root */
+	uint64		relation;
+} MlcHasher;
+
+typedef struct MlcWatchedColumn
+{
+	uint64		bit;			/* 0: it has been dropped */
+	Oid			family;			/* of hash operators */
+	MlcHasher	hasher;
+} MlcWatchedColumn;
+
+typedef struct MlcWatched
+{
+	Oid			relid;			/* hash key */
+	uint64		changes;		/* mlc_inval_changes when it was made */
+	Oid			root;			/* of its partitions, or itself */
+	uint64		relation;		/* mlc_readtag_relation() of the root */
+	bool		watched;		/* every change of its own rows is named */
+	MlcWatchedColumn *columns;	/* by its own attnum - 1 */
+} MlcWatched;
+
+/* Describes any relation.  Good until the next call. */
+extern const MlcWatched *mlc_watched(Relation relation);
+
+/* The topmost table that it is a partition of, or itself.  Takes no lock. */
+extern Oid	mlc_watched_root(Oid relid);
+
+/*
+ * For "column operator value" under a collation: sets up the hasher of the value.
+ * False if writers do not name the column, or rows that match may hash otherwise.
+ */
+extern bool mlc_watched_equality(Relation relation, AttrNumber attnum, Oid operator, Oid collation,
+								 Oid value_type, MlcHasher *hasher);
+
+/* The name of a value that is not NULL.  May allocate in the current context. */
+extern uint64 mlc_watched_name(const MlcHasher *hasher, Datum value);
+
+/* The Oid of mlcache.watch_rows(), or InvalidOid. */
+extern Oid	mlc_watched_function(void);
+
+/* Has any table of this database a trigger with that function? */
+extern bool mlc_watched_any(void);
+
+#endif							/* MLC_RULE_WATCHED_H */

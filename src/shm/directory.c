@@ -1,0 +1,550 @@
+/*-------------------------------------------------------------------------
+ *
+ * shm/directory.c
+ *	  Which entries carry which tags, for all databases.
+ *
+ * A load knows its tags only at its end, and a commit may have been decoded by then.
+ * So the relay notes each name in a ring before it looks for entries, and a load is
+ * registered only if none of its tags is in the ring since it began.  Either the
+ * relay finds the entry, or the load finds the name.
+ *
+ * An entry leaves only with a commit, and that is logged in a second ring.  A relay
+ * that decodes the commit again finds its removals there (relay/readsets.c).
+ *
+ * Locks: one of its own, a leaf.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/area.h"
+#include "base/fault.h"
+#include "base/guc.h"
+#include "miscadmin.h"
+#include "shm/directory.h"
+#include "shm/postings.h"
+#include "shm/segment.h"
+
+#define RELATIONS (1 << MLC_READTAG_RELATION_BITS)
+#define RING_SHARE 16			/* of the memory, for each of the two rings */
+#define MIN_SIZE ((Size) 64 * 1024)
+#define MAX_OF_KEY 256			/* registrations of one key */
+#define NAMES_A_CALL 1024		/* that are looked up under one hold of the
+								 * lock */
+
+/* Eviction begins when less than an eighth is free, and frees a 32nd. */
+#define LOW_WATER (directory->index.ncells / 8)
+#define HIGH_WATER (LOW_WATER + directory->index.ncells / 32)
+
+typedef struct DirectoryDatabase
+{
+	Oid			dbid;
+	bool		unwatched;		/* a relay has found no watched table */
+	bool		followed;		/* it has found some, and has a slot */
+	bool		crowded;		/* its relay is to evict */
+	uint64		unseen;			/* its first name that may not be visible; 0:
+								 * none */
+	uint64		floor;			/* loads from before are refused */
+	XLogRecPtr	last_removed;
+	XLogRecPtr	forgotten;		/* the last commit that the log has lost */
+	MlcIndexQueue queue;
+	MlcDirectoryState state;
+} DirectoryDatabase;
+
+typedef struct Directory
+{
+	LWLock	   *lock;
+	MlcIndex	index;
+	uint64		named;			/* the position of the next name; from 1 */
+	uint64		nnames;
+	MlcReadTag *names;			/* a ring */
+	uint64		named_at[RELATIONS];	/* the last position of each relation */
+	uint64		logged;
+	uint64		nlog;
+	MlcReadRemoval *log;		/* a ring */
+	DirectoryDatabase databases[MLC_MAX_RELAYS];
+} Directory;
+
+static Directory *directory = NULL;
+
+static Size
+directory_size(void)
+{
+	return mlc_read_set_size == 0 ? 0 : MAXALIGN(sizeof(Directory)) + Max((Size) mlc_read_set_size * 1024, MIN_SIZE);
+}
+
+static void
+attach(void *memory, bool found, LWLockPadded *locks)
+{
+	char	   *rest = (char *) memory + MAXALIGN(sizeof(Directory));
+	Size		size = directory_size() - MAXALIGN(sizeof(Directory));
+	Size		ring = size / RING_SHARE;
+
+	directory = memory;
+	if (found)
+		return;
+	memset(directory, 0, sizeof(Directory));
+	directory->lock = &locks->lock;
+	directory->named = 1;
+	directory->nnames = ring / sizeof(MlcReadTag);
+	directory->names = (MlcReadTag *) rest;
+	directory->nlog = ring / sizeof(MlcReadRemoval);
+	directory->log = (MlcReadRemoval *) (rest + ring);
+	mlc_postings_init(&directory->index, rest + 2 * ring, size - 2 * ring);
+}
+
+void
+mlc_directory_init(void)
+{
+	static const MlcArea area = {
+		.name = "mlcache read sets",.size = directory_size,.tranche = "mlcache_read_sets",.attach = attach
+	};
+
+	mlc_area_want(&area);
+}
+
+/* Takes the lock, unless there is no directory or no relay. */
+static DirectoryDatabase *
+lock_database(LWLockMode mode)
+{
+	MlcRelayShared *relay = directory ? mlc_segment_my_relay() : NULL;
+
+	if (relay == NULL)
+		return NULL;
+	LWLockAcquire(directory->lock, mode);
+	return &directory->databases[relay - mlc_shared->relays];
+}
+
+static uint8
+number_of(const DirectoryDatabase *database)
+{
+	return (uint8) (database - directory->databases);
+}
+
+static bool
+is_followed(const DirectoryDatabase *database)
+{
+	return database->dbid == MyDatabaseId && database->followed;
+}
+
+static const uint8 *
+key_of(uint32 entry)
+{
+	return directory->index.cells[directory->index.cells[entry].entry.key].key.bytes;
+}
+
+static void
+note_name(DirectoryDatabase *database, uint64 name, uint64 columns)
+{
+	if (database->unseen == 0)
+		database->unseen = directory->named;
+	directory->named_at[name >> (64 - MLC_READTAG_RELATION_BITS)] = directory->named;
+	directory->names[directory->named++ % directory->nnames] = (MlcReadTag)
+	{
+		name, columns
+	};
+}
+
+static void
+refuse_loads(DirectoryDatabase *database)
+{
+	note_name(database, 0, 0);
+	database->floor = directory->named;
+}
+
+/* Drops up to so many entries.  False: none is left. */
+static bool
+drop_entries(DirectoryDatabase *database, uint32 most)
+{
+	for (; most > 0 && database->queue.oldest != 0; most--)
+		mlc_postings_remove(&directory->index, &database->queue, database->queue.oldest);
+	return database->queue.oldest != 0;
+}
+
+/* ---- sessions ---- */
+
+uint64
+mlc_directory_since(void)
+{
+	DirectoryDatabase *database = lock_database(LW_SHARED);
+	uint64		since = 0;
+
+	if (database == NULL)
+		return 0;
+	if (is_followed(database))
+		since = database->unseen != 0 && !MLC_FAULT_SKIP("directory-unseen") ? database->unseen : directory->named;
+	LWLockRelease(directory->lock);
+	return since;
+}
+
+bool
+mlc_directory_may_follow(void)
+{
+	DirectoryDatabase *database = lock_database(LW_SHARED);
+	bool		may;
+
+	if (database == NULL)
+		return false;
+	may = database->dbid != MyDatabaseId || !database->unwatched;
+	LWLockRelease(directory->lock);
+	return may;
+}
+
+/* Where the ring does not reach back, any change of one of the load's relations counts. */
+static bool
+was_named(const MlcRegistration *load)
+{
+	bool		touched = false;
+
+	for (int i = 0; i < load->ntags; i++)
+		touched |= directory->named_at[load->tags[i].name >> (64 - MLC_READTAG_RELATION_BITS)] >= load->since;
+	if (!touched)
+		return false;
+	if (directory->named - load->since > directory->nnames)
+		return !MLC_FAULT_SKIP("directory-wrapped");
+	for (uint64 position = load->since; position < directory->named; position++)
+	{
+		const MlcReadTag *named = &directory->names[position % directory->nnames];
+		const MlcReadTag *tag = bsearch(named, load->tags, load->ntags, sizeof(MlcReadTag), mlc_readtag_compare);
+
+		if (tag && (tag->columns & named->columns) != 0)
+			return true;
+	}
+	return false;
+}
+
+/* May the hit of an inner entry have been older than a commit that has been looked up? */
+static bool
+lost_inner(const DirectoryDatabase *database, const MlcRegistration *load)
+{
+	uint64		first = directory->logged - Min(directory->logged, directory->nlog);
+
+	if (load->ninner == 0)
+		return false;
+	if (Max(database->forgotten, database->state.purged) > load->applied)
+		return true;
+	for (Size i = 0; i < (Size) load->ninner; i++)
+		if (mlc_postings_by_key(&directory->index, number_of(database), load->inner + i * MLC_READ_KEY_LEN, 0) == 0)
+			return true;
+	for (uint64 at = directory->logged; database->last_removed > load->applied && at > first; at--)
+	{
+		const MlcReadRemoval *removal = &directory->log[(at - 1) % directory->nlog];
+		MlcReadTag	tag = {mlc_readtag_entry(MyDatabaseId, removal->key), 0};
+
+		if (removal->dbid != MyDatabaseId)
+			continue;
+		if (removal->commit <= load->applied)
+			break;
+		if (bsearch(&tag, load->tags, load->ntags, sizeof(MlcReadTag), mlc_readtag_compare))
+			return true;
+	}
+	return false;
+}
+
+static void
+ask_to_evict(DirectoryDatabase *database)
+{
+	database->crowded = true;
+	mlc_segment_wake(&mlc_shared->relays[number_of(database)]);
+}
+
+static DirectoryDatabase *
+largest_database(void)
+{
+	DirectoryDatabase *largest = directory->databases;
+
+	for (int i = 1; i < MLC_MAX_RELAYS; i++)
+		if (directory->databases[i].queue.cells > largest->queue.cells)
+			largest = &directory->databases[i];
+	return largest;
+}
+
+/* The database with the most entries gives way.  Without a relay it loses them all. */
+static bool
+has_room(const DirectoryDatabase *database, uint32 cells)
+{
+	DirectoryDatabase *largest;
+
+	if (directory->index.nfree >= LOW_WATER + cells)
+		return true;
+	largest = largest_database();
+	ask_to_evict(largest);
+	if (directory->index.nfree < cells && largest != database && mlc_shared->relays[number_of(largest)].pid == 0)
+	{
+		largest->state.lost = true;
+		refuse_loads(largest);
+		(void) drop_entries(largest, PG_UINT32_MAX);
+	}
+	return directory->index.nfree >= cells;
+}
+
+/*
+ * A key may be registered by several loads, and then goes with the tags of any.
+ * None replaces another, since nobody knows whose fill Redis has taken.
+ */
+static MlcRegistered
+add_entry(DirectoryDatabase *database, const MlcRegistration *load)
+{
+	MlcIndex   *index = &directory->index;
+	uint64		digest = mlc_postings_digest(load->tags, load->ntags);
+	uint32		entry = 0;
+	int			others = 0;
+
+	while ((entry = mlc_postings_by_key(index, number_of(database), load->key, entry)) != 0 &&
+		   index->cells[index->cells[entry].entry.key].key.digest != digest)
+	{
+		if (++others < MAX_OF_KEY)
+			continue;
+		index->cells[entry].entry.doomed = true;
+		mlc_postings_move(index, &database->queue, entry, false);
+		ask_to_evict(database);
+		return MLC_REGISTER_FULL;
+	}
+	if (entry != 0)
+		mlc_postings_move(index, &database->queue, entry, !index->cells[entry].entry.doomed);
+	else if (MLC_INDEX_CELLS(load->ntags) <= LOW_WATER && has_room(database, MLC_INDEX_CELLS(load->ntags)))
+		entry = mlc_postings_add(index, &database->queue, number_of(database), load->key, load->tags, load->ntags);
+	else
+		return MLC_REGISTER_FULL;
+	index->cells[entry].entry.query = load->query;
+	index->cells[entry].entry.page |= load->page;
+	return MLC_REGISTERED;
+}
+
+MlcRegistered
+mlc_directory_register(const MlcRegistration *load)
+{
+	DirectoryDatabase *database = lock_database(LW_EXCLUSIVE);
+	MlcRegistered outcome;
+
+	if (database == NULL)
+		return MLC_REGISTER_UNFOLLOWED;
+	if (!is_followed(database) || load->since == 0)
+		outcome = MLC_REGISTER_UNFOLLOWED;
+	else if (load->since < database->floor || (was_named(load) && !MLC_FAULT_SKIP("directory-named")) ||
+			 (lost_inner(database, load) && !MLC_FAULT_SKIP("directory-inner")))
+		outcome = MLC_REGISTER_CHANGED;
+	else
+		outcome = add_entry(database, load);
+	LWLockRelease(directory->lock);
+	return outcome;
+}
+
+void
+mlc_directory_stat(MlcDirectoryStat *stat)
+{
+	DirectoryDatabase *database = lock_database(LW_SHARED);
+
+	memset(stat, 0, sizeof(*stat));
+	if (directory == NULL)
+		return;
+	stat->budget = (int64) (directory->index.ncells * sizeof(MlcIndexCell));
+	stat->used = stat->budget - (int64) (directory->index.nfree * sizeof(MlcIndexCell));
+	if (database == NULL)
+		return;
+	if (database->dbid == MyDatabaseId)
+	{
+		stat->used_here = (int64) (database->queue.cells * sizeof(MlcIndexCell));
+		stat->entries = database->queue.entries;
+	}
+	LWLockRelease(directory->lock);
+}
+
+/* ---- the relay ---- */
+
+MlcDirectoryState *
+mlc_directory_follow(bool watched, bool has_slot)
+{
+	static MlcDirectoryState without = {.lost = true};
+	DirectoryDatabase *database = lock_database(LW_EXCLUSIVE);
+
+	if (database == NULL)
+		return &without;
+	if (database->dbid != MyDatabaseId)
+	{
+		(void) drop_entries(database, PG_UINT32_MAX);
+		*database = (DirectoryDatabase)
+		{
+			.dbid = MyDatabaseId,.floor = directory->named,.state.lost = true
+		};
+	}
+	database->unwatched = !watched;
+	database->followed = watched && (has_slot || database->followed);
+	LWLockRelease(directory->lock);
+	return &database->state;
+}
+
+void
+mlc_directory_name(const char *names, uint32 count, uint64 columns)
+{
+	DirectoryDatabase *database = lock_database(LW_EXCLUSIVE);
+
+	if (database == NULL)
+		return;
+	for (Size i = 0; i < count; i++)
+	{
+		uint64		name;
+
+		memcpy(&name, names + i * sizeof(name), sizeof(name));
+		note_name(database, name, columns);
+	}
+	LWLockRelease(directory->lock);
+}
+
+static void
+log_removal(DirectoryDatabase *database, const MlcReadRemoval *removal)
+{
+	MlcReadRemoval *slot = &directory->log[directory->logged % directory->nlog];
+
+	for (int i = 0; directory->logged >= directory->nlog && i < MLC_MAX_RELAYS; i++)
+		if (directory->databases[i].dbid == slot->dbid)
+			directory->databases[i].forgotten = Max(directory->databases[i].forgotten, slot->commit);
+	*slot = *removal;
+	directory->logged++;
+	database->last_removed = removal->commit;
+}
+
+/* Removes the entry and the others of its key. */
+static MlcReadRemoval
+remove_key(DirectoryDatabase *database, uint32 entry, XLogRecPtr commit)
+{
+	MlcIndex   *index = &directory->index;
+	MlcReadRemoval removal = {.commit = commit,.dbid = database->dbid,.query = index->cells[entry].entry.query};
+
+	memcpy(removal.key, key_of(entry), MLC_READ_KEY_LEN);
+	while ((entry = mlc_postings_by_key(index, number_of(database), removal.key, 0)) != 0)
+	{
+		removal.page |= index->cells[entry].entry.page;
+		mlc_postings_remove(index, &database->queue, entry);
+	}
+	log_removal(database, &removal);
+	return removal;
+}
+
+int
+mlc_directory_remove(const char **names, uint32 *count, uint64 columns, XLogRecPtr commit, MlcReadRemoval *removals)
+{
+	DirectoryDatabase *database = lock_database(LW_EXCLUSIVE);
+	int			removed = 0;
+
+	if (database == NULL)
+	{
+		*count = 0;
+		return 0;
+	}
+	for (int looked = 0; *count > 0 && removed < MLC_REMOVALS && looked < NAMES_A_CALL; looked++)
+	{
+		uint64		name;
+		uint32		entry;
+
+		memcpy(&name, *names, sizeof(name));
+		entry = mlc_postings_by_tag(&directory->index, name, columns);
+
+		/* Two databases share a name only by a collision of hashes. */
+		if (entry != 0 && directory->index.cells[entry].entry.database != number_of(database))
+		{
+			DirectoryDatabase *other = &directory->databases[directory->index.cells[entry].entry.database];
+
+			other->state.lost = true;
+			mlc_postings_remove(&directory->index, &other->queue, entry);
+			ask_to_evict(other);
+		}
+		else if (entry != 0)
+			removals[removed++] = remove_key(database, entry, commit);
+		else
+		{
+			*names += sizeof(name);
+			(*count)--;
+		}
+	}
+	LWLockRelease(directory->lock);
+	return removed;
+}
+
+/* Without the lock: a request that is missed is seen in the next turn. */
+bool
+mlc_directory_is_crowded(void)
+{
+	return directory && directory->databases[mlc_relay - mlc_shared->relays].crowded;
+}
+
+int
+mlc_directory_evict(XLogRecPtr commit, MlcReadRemoval *removals)
+{
+	DirectoryDatabase *database = lock_database(LW_EXCLUSIVE);
+	bool		largest;
+	int			removed = 0;
+
+	if (database == NULL)
+		return 0;
+	largest = largest_database() == database;
+	while (removed < MLC_REMOVALS && database->queue.oldest != 0 &&
+		   (directory->index.cells[database->queue.oldest].entry.doomed ||
+			(largest && directory->index.nfree < HIGH_WATER)))
+		removals[removed++] = remove_key(database, database->queue.oldest, commit);
+	database->crowded = removed > 0;
+	LWLockRelease(directory->lock);
+	return removed;
+}
+
+void
+mlc_directory_interrupt(void)
+{
+	DirectoryDatabase *database = lock_database(LW_EXCLUSIVE);
+
+	if (database == NULL)
+		return;
+	refuse_loads(database);
+	LWLockRelease(directory->lock);
+}
+
+void
+mlc_directory_purge(void)
+{
+	DirectoryDatabase *database;
+	bool		more = true;
+
+	mlc_directory_interrupt();
+	while (more && (database = lock_database(LW_EXCLUSIVE)) != NULL)
+	{
+		more = drop_entries(database, MLC_REMOVALS);
+		LWLockRelease(directory->lock);
+	}
+}
+
+void
+mlc_directory_seen(void)
+{
+	DirectoryDatabase *database;
+
+	if (directory == NULL || directory->databases[mlc_relay - mlc_shared->relays].unseen == 0 ||
+		(database = lock_database(LW_EXCLUSIVE)) == NULL)
+		return;
+	database->unseen = 0;
+	LWLockRelease(directory->lock);
+}
+
+MlcReadRemoval *
+mlc_directory_log(XLogRecPtr start, int *count, XLogRecPtr *forgotten)
+{
+	DirectoryDatabase *database = lock_database(LW_SHARED);
+	MlcReadRemoval *removals = NULL;
+
+	*count = 0;
+	*forgotten = InvalidXLogRecPtr;
+	if (database == NULL)
+		return NULL;
+	*forgotten = database->forgotten;
+	if (database->last_removed > start)
+	{
+		uint64		kept = Min(directory->logged, directory->nlog);
+
+		removals = palloc_extended(sizeof(MlcReadRemoval) * kept, MCXT_ALLOC_HUGE);
+		for (uint64 at = directory->logged - kept; at < directory->logged; at++)
+			if (directory->log[at % directory->nlog].dbid == MyDatabaseId &&
+				directory->log[at % directory->nlog].commit > start)
+				removals[(*count)++] = directory->log[at % directory->nlog];
+	}
+	LWLockRelease(directory->lock);
+	return removals;
+}
