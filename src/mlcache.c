@@ -41,6 +41,8 @@
 #include "shm/grants.h"
 #include "shm/lanes.h"
 #include "shm/progress.h"
+#include "shm/queries.h"
+#include "shm/samples.h"
 #include "shm/segment.h"
 #include "shm/stats.h"
 #include "shm/trouble.h"
@@ -59,6 +61,8 @@ _PG_init(void)
 		return;
 	mlc_segment_init();
 	mlc_stats_init();
+	mlc_queries_init();
+	mlc_samples_init();
 	mlc_history_init();
 	mlc_trouble_init();
 	mlc_l1_init();

@@ -41,13 +41,38 @@
 #define ENTRY_REST "||||||"
 #define ABSENT_REST "||A||||"
 
+/*
+ * Tells our leases from everybody else's: random, and a counter.  By its first
+ * word lua/keys.lua knows that the spelling of the key has been checked.
+ */
+const char *
+mlc_ask_token(void)
+{
+	static char prefix[16 + 1];
+	static uint64 counter = 0;
+	static int	pid = 0;
+
+	if (pid != MyProcPid)
+	{
+		uint64		random;
+
+		if (!pg_strong_random(&random, sizeof(random)))
+			ereport(ERROR,
+					(errcode(ERRCODE_INTERNAL_ERROR),
+					 errmsg("could not generate a random token")));
+		snprintf(prefix, sizeof(prefix), "%016llx", (unsigned long long) random);
+		pid = MyProcPid;
+	}
+	return psprintf("mlcache-%s-%llx", prefix, (unsigned long long) ++counter);
+}
+
 /* ---- calls ---- */
 
 /* Does the answer come with how long the copy in L1 may live? */
 static bool
 with_pttl(MlcRead *read)
 {
-	return read->ticket.token != 0 && read->rule->ttl > 0;
+	return read->ticket.token != 0 && (read->rule ? read->rule->ttl : read->ttl) > 0;
 }
 
 /*
@@ -86,7 +111,13 @@ pttl_of(MlcReply *reply)
 static bool
 takes_stale(MlcRead *read, const MlcBound *bound)
 {
-	return read->rule->stale > 0 && bound == NULL;
+	return read->rule && read->rule->stale > 0 && bound == NULL;
+}
+
+static bool
+has_own_question(const MlcRead *read)
+{
+	return read->rule == NULL && read->question != NULL;
 }
 
 /* One key or many: they differ in the shape of the answer. */
@@ -103,7 +134,8 @@ append_call(MlcLink *link, MlcRead **call, int count, const char *token,
 		mlc_command_add(&cmd, call[i]->key, call[i]->keylen);
 		stale |= takes_stale(call[i], bound);
 	}
-	mlc_call_append(link->conn, mlc_call_get(&cmd, token, mlc_lease_timeout, link->ns, stale));
+	mlc_call_append(link->conn, has_own_question(call[0]) ? call[0]->question(call[0], token) :
+					mlc_call_get(&cmd, token, mlc_lease_timeout, link->ns, stale));
 	for (int i = 0; i < count; i++)
 		if (with_pttl(call[i]))
 		{
@@ -160,7 +192,7 @@ take_answer(MlcRead *read, MlcReply *reply, const MlcBound *bound)
 	}
 	else if (answer.kind == MLC_ANSWER_BUSY)
 	{
-		read->state = MLC_READ_ASK;
+		read->state = read->rule == NULL && read->impatient ? MLC_READ_ROW : MLC_READ_ASK;
 		read->busy = answer.busy;
 		if (answer.payload && takes_stale(read, bound) && take_value(read, answer.payload))
 		{
@@ -442,7 +474,7 @@ look_once(MlcRead *reads, int n, const char *token, const MlcBound *bound)
 		MlcLink    *link = reads[i].link;
 
 		if (reads[i].state != MLC_READ_ASK || link->look_round == round ||
-			link->no_look || mlc_link_is_cluster(link))
+			link->no_look || has_own_question(&reads[i]) || mlc_link_is_cluster(link))
 			continue;			/* in a cluster, MULTI is for one slot */
 		link->look_round = round;
 		talk(link, reads, n, token, bound, look_calls);
@@ -466,8 +498,8 @@ follow(MlcRead *reads, int n)
 		if (reads[i].state != MLC_READ_ROW || !reads[i].moved)
 			continue;
 		reads[i].moved = false;
-		reads[i].link = mlc_link_find(reads[i].rule, reads[i].key,
-									  reads[i].keylen);
+		reads[i].link = reads[i].rule ? mlc_link_find(reads[i].rule, reads[i].key, reads[i].keylen) :
+			mlc_link_node(mlc_link_whole(reads[i].link), reads[i].key, reads[i].keylen);
 		if (reads[i].link && mlc_link_open(reads[i].link))
 		{
 			reads[i].state = MLC_READ_ASK;

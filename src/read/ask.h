@@ -16,11 +16,15 @@
 /* Redis takes strings up to 512 MB; this leaves room for the rest. */
 #define MLC_FILL_MAX ((uint32) 511 * 1024 * 1024)
 
+/* A name for the leases of one call, in the current context. */
+extern const char *mlc_ask_token(void);
+
 /*
  * Asks for the reads whose state is MLC_READ_ASK, until each has an answer, or
  * those that somebody else loads have been waited for long enough
  * (mlcache.lease_wait).  Afterwards none is in that state.  The caller's leases
- * have the token's name.  Never throws for trouble with Redis.
+ * have the token's name.  A read without a rule must come alone.  Never throws
+ * for trouble with Redis.
  */
 extern void mlc_ask(MlcRead *reads, int n, const char *token,
 					const MlcBound *bound);

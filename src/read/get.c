@@ -53,31 +53,6 @@
 
 static const MlcVersion no_version = {0, 0};
 
-/*
- * Tells our leases from everybody else's: random, and a counter.  By its first
- * word lua/keys.lua knows that the spelling of the key has been checked.
- */
-static const char *
-new_token(void)
-{
-	static char prefix[16 + 1];
-	static uint64 counter = 0;
-	static int	pid = 0;
-
-	if (pid != MyProcPid)
-	{
-		uint64		random;
-
-		if (!pg_strong_random(&random, sizeof(random)))
-			ereport(ERROR,
-					(errcode(ERRCODE_INTERNAL_ERROR),
-					 errmsg("could not generate a random token")));
-		snprintf(prefix, sizeof(prefix), "%016llx", (unsigned long long) random);
-		pid = MyProcPid;
-	}
-	return psprintf("mlcache-%s-%llx", prefix, (unsigned long long) ++counter);
-}
-
 /* The rule that gives the key; NULL: it is a free key, to be read as such. */
 static MlcRule *
 find_rule(const char *key, uint32 keylen)
@@ -238,7 +213,7 @@ go_on(MlcRead *reads, int n, bool own_snapshot, const MlcBound *bound,
 	if (any_is(reads, n, MLC_READ_ASK))
 	{
 		MLC_FAULT("get-before-ask");
-		token = new_token();
+		token = mlc_ask_token();
 		if (unlikely(RecoveryInProgress()) && mlc_standby_l1)
 			mlc_standby_ask(reads, n, token, bound, rules_seen);
 		else

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * read/query.c
- *	  Queries that mlcache.fetch() is given: prepared, checked, run.
+ *	  Queries that mlcache.fetch() and mlcache.query() are given: prepared, checked, run.
  *
  * A query is prepared once a session, by its text; the plan cache plans it
  * again when a table, the search path or the role has changed.  So a session
@@ -9,6 +9,9 @@
  * the cache: its rights are checked as the executor checks them, and whether
  * the result is the same for everybody with this role.  What its functions do
  * inside is told by rule/uses.c.
+ *
+ * mlcache.query() repeats those checks only after a change in the catalogs, as
+ * get() does, so its hits neither enter SPI nor lock a table.
  *
  * Parameters are texts, whose types the query decides, as in the extended
  * protocol.
@@ -43,18 +46,20 @@
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/plancache.h"
+#include "utils/rls.h"
 #include "utils/snapmgr.h"
 
 #define QUERIES 256				/* that a session keeps */
 
 struct MlcQuery
 {
-	uint64		hash;			/* hash key: of all three that follow */
+	uint64		hash;			/* hash key: of text, path, role and recorded */
 	int			busy;			/* opened so often */
 	MemoryContext context;
 	char	   *text;
 	char	   *path;			/* search_path, by which parameters got types */
 	Oid			role;
+	bool		recorded;		/* for mlcache.query() */
 	SPIPlanPtr	plan;
 	int			nparams;
 	Oid		   *types;
@@ -71,8 +76,10 @@ struct MlcQuery
 	MlcUses    *uses;
 	bool		row_security;
 
-	/* of the last opening */
-	MemoryContext caller;
+	/* of the last check */
+	uint64		checked_at;		/* mlc_inval_changes before it; 0: it failed */
+	bool		checked_under;	/* the setting row_security */
+	const char *writes;			/* how it writes or locks: a sentence, or NULL */
 	const char *uncacheable;
 	bool		told;			/* that it is uncacheable */
 	bool		fresh;			/* prepared just now */
@@ -82,12 +89,18 @@ static HTAB *queries = NULL;
 
 /* ---- what the query is ---- */
 
+static const char *
+function_name(const MlcQuery *query)
+{
+	return query->recorded ? "mlcache.query()" : "mlcache.fetch()";
+}
+
 static void
-refuse(const char *why)
+refuse(const MlcQuery *query, const char *why)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-			 errmsg("mlcache.fetch() takes one query that only reads"),
+			 errmsg("%s takes one query that only reads", function_name(query)),
 			 errdetail("%s", why)));
 }
 
@@ -95,6 +108,7 @@ refuse(const char *why)
 typedef struct Findings
 {
 	const char *why;			/* its result is somebody's own: a sentence */
+	const char *writes;			/* it writes or locks: a sentence */
 	Oid			temp;			/* the session's schema of temporary tables */
 	bool		shadowed;		/* a table there may be meant by now */
 	bool		partitioned;	/* it reads a partitioned table */
@@ -132,9 +146,9 @@ look(Node *node, void *context)
 		Query	   *query = (Query *) node;
 
 		if (query->hasModifyingCTE)
-			refuse("It has a WITH clause that writes.");
+			found->writes = "It has a WITH clause that writes.";
 		if (query->rowMarks != NIL)
-			refuse("It locks rows.");
+			found->writes = "It locks rows.";
 		if (query->hasRowSecurity)
 			found->why = "It reads a table with row security.";
 		return query_tree_walker(query, look, found, QTW_EXAMINE_RTES_BEFORE);
@@ -204,14 +218,15 @@ why_personal(const MlcUses *uses)
 static void
 query_error(void *arg)
 {
+	const MlcQuery *query = arg;
 	int			position = geterrposition();
 
-	errcontext("query of mlcache.fetch()");
+	errcontext("query of %s", function_name(query));
 	if (position <= 0)
 		return;
 	errposition(0);
 	internalerrposition(position);
-	internalerrquery((const char *) arg);
+	internalerrquery(query->text);
 }
 
 static void
@@ -224,18 +239,18 @@ prepare(MlcQuery *query)
 	ErrorContextCallback callback;
 
 	callback.callback = query_error;
-	callback.arg = query->text;
+	callback.arg = query;
 	callback.previous = error_context_stack;
 	error_context_stack = &callback;
 	parsed = raw_parser(query->text, RAW_PARSE_DEFAULT);
 	if (list_length(parsed) != 1)
-		refuse("It is not one statement.");
+		refuse(query, "It is not one statement.");
 	if (!IsA(linitial_node(RawStmt, parsed)->stmt, SelectStmt))
-		refuse("It is no SELECT.");
+		refuse(query, "It is no SELECT.");
 	analyzed = parse_analyze_varparams(linitial_node(RawStmt, parsed),
 									   query->text, &types, &n, NULL);
 	if (analyzed->commandType != CMD_SELECT)
-		refuse("It makes a table.");
+		refuse(query, "It makes a table.");
 	error_context_stack = callback.previous;
 
 	query->nparams = n;
@@ -255,7 +270,7 @@ prepare(MlcQuery *query)
 	if (query->plan == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_INTERNAL_ERROR),
-				 errmsg("could not prepare the query of mlcache.fetch(): %s",
+				 errmsg("could not prepare the query of %s: %s", function_name(query),
 						SPI_result_code_string(SPI_result))));
 	SPI_keepplan(query->plan);
 }
@@ -288,21 +303,16 @@ prune(void)
 }
 
 static bool
-is_same(MlcQuery *query, const char *text)
+is_same(MlcQuery *query, const char *text, bool recorded)
 {
-	return query->role == GetUserId() && strcmp(query->text, text) == 0 &&
+	return query->role == GetUserId() && query->recorded == recorded && strcmp(query->text, text) == 0 &&
 		strcmp(query->path, namespace_search_path) == 0;
 }
 
-/* The query with this text, prepared. */
+/* The query with this text, or NULL.  Sets *hash to its place. */
 static MlcQuery *
-find(const char *text)
+look_up(const char *text, bool recorded, uint64 *hash)
 {
-	MlcQuery   *volatile query;
-	bool		found;
-	bool		told;
-	uint64		hash;
-
 	if (queries == NULL)
 	{
 		HASHCTL		ctl;
@@ -318,15 +328,26 @@ find(const char *text)
 	/* of two with one hash the second takes another */
 	for (uint64 seed = 0;; seed++)
 	{
-		hash = hash_bytes_extended((const unsigned char *) text, strlen(text),
-								   seed);
-		hash = hash_bytes_extended((const unsigned char *) namespace_search_path,
-								   strlen(namespace_search_path),
-								   hash + GetUserId());
-		query = hash_search(queries, &hash, HASH_FIND, NULL);
-		if (query == NULL || is_same(query, text))
-			break;
+		MlcQuery   *query;
+
+		*hash = hash_bytes_extended((const unsigned char *) text, (int) strlen(text), seed);
+		*hash = hash_bytes_extended((const unsigned char *) namespace_search_path,
+									(int) strlen(namespace_search_path), *hash + GetUserId()) + recorded;
+		query = hash_search(queries, hash, HASH_FIND, NULL);
+		if (query == NULL || is_same(query, text, recorded))
+			return query;
 	}
+}
+
+/* The query with this text, prepared. */
+static MlcQuery *
+find(const char *text, bool recorded)
+{
+	uint64		hash;
+	MlcQuery   *volatile query = look_up(text, recorded, &hash);
+	bool		found;
+	bool		told;
+
 	if (query && (query->rights == mlc_inval_rights || query->busy > 0))
 		return query;
 
@@ -347,6 +368,7 @@ find(const char *text)
 		query->text = MemoryContextStrdup(query->context, text);
 		query->path = MemoryContextStrdup(query->context, namespace_search_path);
 		query->role = GetUserId();
+		query->recorded = recorded;
 		query->rights = mlc_inval_rights;
 		query->told = told;
 		query->busy++;			/* planning may run functions that fetch */
@@ -420,11 +442,13 @@ check_execute(MlcQuery *query, PlannedStmt *stmt, char **params)
 static bool
 check(MlcQuery *query, char **params)
 {
-	Findings	found = {NULL, InvalidOid, false, false};
+	Findings	found = {0};
+	uint64		changes = mlc_inval_changes;
 	Oid			toast;
 	CachedPlanSource *source = source_of(query);
 	CachedPlan *plan = SPI_plan_get_cached_plan(query->plan);
 
+	query->checked_at = 0;
 	query->uncacheable = "It has no single plan.";
 	if (plan == NULL)
 		return true;
@@ -432,6 +456,9 @@ check(MlcQuery *query, char **params)
 		mlc_check_permissions(linitial_node(PlannedStmt, plan->stmt_list));
 	GetTempNamespaceState(&found.temp, &toast);
 	(void) look((Node *) linitial(source->query_list), &found);
+	if (found.writes && !query->recorded)
+		refuse(query, found.writes);
+	query->writes = found.writes;
 	if (query->started != plan->generation && !MLC_FAULT_SKIP("fetch-rights"))
 	{
 		check_execute(query, linitial_node(PlannedStmt, plan->stmt_list), params);
@@ -444,11 +471,13 @@ check(MlcQuery *query, char **params)
 	find_uses(query);
 	if (source->dependsOnRLS || query->row_security)
 		found.why = "It reads a table with row security.";
-	query->uncacheable = found.why ? found.why : why_personal(query->uses);
+	query->uncacheable = query->recorded ? found.writes : found.why ? found.why : why_personal(query->uses);
 	if (found.shadowed && query->busy == 0 && !query->fresh)
 		return false;
 	query->fresh = false;
-	if (query->uncacheable && !query->told)
+	query->checked_at = changes;
+	query->checked_under = row_security;
+	if (query->uncacheable && !query->told && !query->recorded)
 		ereport(NOTICE,
 				(errmsg("mlcache.fetch() does not cache the result of this query"),
 				 errdetail("%s", query->uncacheable)));
@@ -456,28 +485,46 @@ check(MlcQuery *query, char **params)
 	return true;
 }
 
-MlcQuery *
-mlc_query_open(const char *text, int nparams, char **params)
+static MlcQuery *
+open_checked(const char *text, bool recorded, int nparams, char **params)
 {
-	MemoryContext caller = CurrentMemoryContext;
 	MlcQuery   *query;
 
-	mlc_inval_catch_up();
 	SPI_connect();
-	query = find(text);
+	query = find(text, recorded);
 	if (query->nparams != nparams)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("the query of mlcache.fetch() has %d parameter(s), but %d were given",
-						query->nparams, nparams),
+				 errmsg("the query of %s has %d parameter(s), but %d were given",
+						function_name(query), query->nparams, nparams),
 				 errhint("params => ARRAY['text of $1', 'text of $2']")));
 	if (!check(query, params))
 	{
 		forget(query);
-		query = find(text);
+		query = find(text, recorded);
 		(void) check(query, params);
 	}
-	query->caller = caller;
+	SPI_finish();
+	query->busy++;
+	return query;
+}
+
+MlcQuery *
+mlc_query_open(const char *text, int nparams, char **params)
+{
+	mlc_inval_catch_up();
+	return open_checked(text, false, nparams, params);
+}
+
+MlcQuery *
+mlc_query_open_recorded(const char *text, int nparams, char **params)
+{
+	uint64		hash;
+	MlcQuery   *query = look_up(text, true, &hash);
+
+	if (query == NULL || query->nparams != nparams || query->checked_under != row_security ||
+		(query->checked_at != mlc_inval_changes && !MLC_FAULT_SKIP("query-check-again")))
+		return open_checked(text, true, nparams, params);
 	query->busy++;
 	return query;
 }
@@ -500,24 +547,25 @@ mlc_query_execute(MlcQuery *query, char **params, long limit)
 {
 	int			rc = SPI_execute_plan_with_paramlist(query->plan,
 													 parse_params(query, params),
-													 true, limit);
+													 query->writes == NULL, limit);
 
 	if (rc != SPI_OK_SELECT)
 		ereport(ERROR,
 				(errcode(ERRCODE_INTERNAL_ERROR),
-				 errmsg("the query of mlcache.fetch() failed: %s",
+				 errmsg("the query of %s failed: %s", function_name(query),
 						SPI_result_code_string(rc))));
 }
 
 text *
 mlc_query_run(MlcQuery *query, char **params)
 {
-	MemoryContext caller = query->caller;
+	MemoryContext caller = CurrentMemoryContext;
 	StringInfoData json;
 	TupleDesc	desc;
 	MemoryContext row;
 	text	   *result;
 
+	SPI_connect();
 	mlc_query_execute(query, params, 0);
 	desc = BlessTupleDesc(SPI_tuptable->tupdesc);
 	row = AllocSetContextCreate(CurrentMemoryContext, "mlcache row",
@@ -543,19 +591,12 @@ mlc_query_run(MlcQuery *query, char **params)
 	result = MemoryContextAllocHuge(caller, (Size) json.len + VARHDRSZ);
 	SET_VARSIZE(result, json.len + VARHDRSZ);
 	memcpy(VARDATA(result), json.data, json.len);
-	SPI_freetuptable(SPI_tuptable);
+	SPI_finish();
 	return result;
 }
 
 void
 mlc_query_close(MlcQuery *query)
-{
-	query->busy--;
-	SPI_finish();
-}
-
-void
-mlc_query_abandon(MlcQuery *query)
 {
 	query->busy--;
 }

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * read/query.h
- *	  Queries that mlcache.fetch() is given: prepared, checked, run.
+ *	  Queries that mlcache.fetch() and mlcache.query() are given: prepared, checked, run.
  *
  *-------------------------------------------------------------------------
  */
@@ -18,10 +18,17 @@ typedef struct MlcQuery MlcQuery;
  * Opens a query for the current role: prepares it where this session has not
  * done so before, and checks the role's rights on what it reads and calls, as
  * running it with these parameters would.  Raises what parsing and planning
- * raise, 42501, 0A000 for what is not one SELECT or locks rows.  Connects to
- * SPI; mlc_query_close() follows, or mlc_query_abandon().
+ * raise, 42501, 0A000 for what is not one SELECT or locks rows.
+ * mlc_query_close() must follow, also after an error.
  */
 extern MlcQuery *mlc_query_open(const char *text, int nparams, char **params);
+
+/*
+ * The same for a query whose reads will be recorded; call mlc_inval_catch_up()
+ * first.  It may lock rows or write, which alone makes it uncacheable here.  Its
+ * tables need not be locked on return.
+ */
+extern MlcQuery *mlc_query_open_recorded(const char *text, int nparams, char **params);
 
 /*
  * Why its result must not be cached, a sentence, NULL where it may: what it
@@ -37,18 +44,14 @@ extern const MlcUses *mlc_query_uses(MlcQuery *query);
 
 /*
  * Runs it as the current role, with the active snapshot.  params: texts, NULL
- * for SQL NULL.  Returns a JSON array of one object a row, in the context that
- * was current when the query was opened.  Raises 22xxx for a parameter that is
- * none of its type.
+ * for SQL NULL.  Returns a JSON array of one object a row, in the current context.
+ * Raises 22xxx for a parameter that is none of its type.
  */
 extern text * mlc_query_run(MlcQuery *query, char **params);
 
-/* The same, but leaves up to limit rows (0: all) in SPI_tuptable. */
+/* The same, for a caller connected to SPI: leaves up to limit rows (0: all) in SPI_tuptable. */
 extern void mlc_query_execute(MlcQuery *query, char **params, long limit);
 
 extern void mlc_query_close(MlcQuery *query);
-
-/* Instead, when an error is on its way. */
-extern void mlc_query_abandon(MlcQuery *query);
 
 #endif							/* MLC_READ_QUERY_H */

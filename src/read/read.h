@@ -65,6 +65,13 @@ typedef struct MlcRead
 	int64		busy;			/* ms that somebody else's lease lasts */
 	int64		pttl;			/* ms that the entry lives; -1: for ever */
 	bool		own;			/* what was loaded may be cached */
+
+	/* where rule is NULL, for the result of a query (read/result.h) */
+	int64		ttl;			/* ms; 0: none */
+	bool		impatient;		/* do not wait for another session's lease */
+
+	/* Makes the call that replaces both the look and mlc_get; or NULL. */
+	struct MlcCall *(*question) (struct MlcRead *read, const char *token);
 } MlcRead;
 
 /* Must this transaction see more, or less, than a cache shows? */

@@ -205,6 +205,8 @@ select_row(MlcRule *rule, char **texts, const MlcPending *pending)
 	{
 		bool		isnull;
 
+		SPI_connect();
+
 		/* The query has its locks by now, so no table is rewritten under it. */
 		CommandCounterIncrement();
 		PushActiveSnapshot(GetTransactionSnapshot());
@@ -221,14 +223,13 @@ select_row(MlcRule *rule, char **texts, const MlcPending *pending)
 		if (pending->any && pending->table->rule->id == rule->id)
 			row = with_pending(row, pending);
 		PopActiveSnapshot();
+		SPI_finish();
 	}
-	PG_CATCH();
+	PG_FINALLY();
 	{
-		mlc_query_abandon(query);
-		PG_RE_THROW();
+		mlc_query_close(query);
 	}
 	PG_END_TRY();
-	mlc_query_close(query);
 
 	/* Out of a tuple it may have a short header, which a row must not have. */
 	return row ? PointerGetDatum(PG_DETOAST_DATUM(row)) : row;

@@ -30,6 +30,7 @@
 #include "redis/script.h"
 #include "redis/server.h"
 #include "session/refusal.h"
+#include "shm/queries.h"
 #include "shm/segment.h"
 #include "shm/stats.h"
 #include "site/setup.h"
@@ -329,6 +330,7 @@ mlc_reset_stats(PG_FUNCTION_ARGS)
 	mlc_edges_each(reset_counters);
 	LWLockRelease(mlc_shared->lock);
 	mlc_stats_reset();
+	mlc_queries_reset();
 	mlc_l1_reset_stat();
 	mlc_consistency_reset();
 	mlc_holds_reset_stats();

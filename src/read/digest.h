@@ -1,0 +1,30 @@
+/*-------------------------------------------------------------------------
+ *
+ * read/digest.h
+ *	  The hash in the key of a cached result: who asked, and for what.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_READ_DIGEST_H
+#define MLC_READ_DIGEST_H
+
+#include "postgres.h"
+
+#include "lib/stringinfo.h"
+
+#define MLC_DIGEST_BYTES 16
+
+/* Appends one part, in a way that keeps it apart from the next.  text may be NULL. */
+extern void mlc_digest_put(StringInfo out, const void *data, int len);
+extern void mlc_digest_put_text(StringInfo out, const char *text);
+
+/* Appends the database, both roles, and the built-in settings that shape any result. */
+extern void mlc_digest_put_reader(StringInfo out);
+
+/* Appends every custom setting, and the session itself if it has temporary tables. */
+extern void mlc_digest_put_session(StringInfo out);
+
+/* The first bytes of the SHA-256 of all parts. */
+extern void mlc_digest_finish(const StringInfoData *parts, uint8 digest[MLC_DIGEST_BYTES]);
+
+#endif							/* MLC_READ_DIGEST_H */

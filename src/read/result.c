@@ -1,0 +1,272 @@
+/*-------------------------------------------------------------------------
+ *
+ * read/result.c
+ *	  The result of a query under a key: the steps that fetch() and query() share.
+ *
+ * The order is that of read/get.c: a ticket of L1, a lease, a new snapshot, hi =
+ * the end of WAL, the query, WAL flushed, the fill of Redis, and that of L1.
+ *
+ * A transaction that has an xid, keeps a snapshot, or has invalidated something
+ * runs the query and caches nothing.  So does a session that finds Redis out of
+ * reach or not armed, or another session running the query for longer than
+ * mlcache.lease_wait.  A standby takes no lease: it only looks.
+ *
+ * Locks: none are held across a wait.  Must not: throw for trouble with Redis.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "access/xlog.h"
+#include "base/compat.h"
+#include "base/fault.h"
+#include "read/ask.h"
+#include "read/fill.h"
+#include "read/free.h"
+#include "read/result.h"
+#include "read/rewrite.h"
+#include "redis/calls.h"
+#include "redis/size.h"
+#include "rule/disabled.h"
+#include "rule/trust.h"
+#include "shm/stats.h"
+#include "utils/snapmgr.h"
+
+#define TOO_LARGE "The result is too large for Redis."
+
+const char *
+mlc_result_bypass_reason(void)
+{
+	bool		disabled = mlc_disabled_refresh();
+
+	if (TransactionIdIsValid(GetTopTransactionIdIfAny()) || mlc_free_is_writing())
+		return "The transaction has written.";
+	if (IsolationUsesXactSnapshot())
+		return "The transaction keeps one snapshot.";
+	return disabled ? "Caching is disabled." : NULL;
+}
+
+/* ---- looking ---- */
+
+/* Finds the server, and returns why there is none that may be used, or NULL. */
+static const char *
+find_link(MlcResult *result)
+{
+	MlcRelayShared *relay = mlc_segment_my_relay();
+	const MlcUses *uses = mlc_query_uses(result->query);
+	MlcLink    *link;
+
+	result->digest = uses->digest;
+	if (!RecoveryInProgress() && (relay == NULL || !relay->wanted))
+		return "No table is watched or attached.";
+	link = mlc_free_link(result->read.key, result->read.keylen);
+	if (link == NULL)
+		return "There is no Redis server.";
+	if (!mlc_trust_may_hold(link->serverid, uses))
+		return "The owner of the Redis server may not read what the query reads.";
+	if (!mlc_read_young_enough(result->bound))
+		return "The cache is further behind than max_age.";
+	result->read.link = link;
+	return NULL;
+}
+
+static bool
+look_in_l1(MlcResult *result)
+{
+	MlcRead    *read = &result->read;
+	MlcL1Hit	hit;
+
+	if (!mlc_l1_get(read->key, read->keylen, &hit) || hit.rule != MLC_RULE_FETCHED ||
+		!mlc_read_new_enough(result->bound, hit.lo))
+		return false;
+	read->value = hit.value;
+	read->lo = hit.lo;
+	read->source = MLC_FROM_L1;
+	return true;
+}
+
+/* Copies what Redis holds now, for the rest of its life. */
+static void
+fill_l1(MlcResult *result)
+{
+	MlcRead    *read = &result->read;
+
+	MLC_FAULT("fetch-before-l1");
+	if (read->ticket.token == 0 || read->pttl == -2 || read->pttl == 0 || result->ntags > MLC_L1_MAX_TAGS)
+		return;
+	(void) mlc_l1_fill(&read->ticket, read->key, read->keylen, MLC_RULE_FETCHED,
+					   VARDATA_ANY(read->value), VARSIZE_ANY_EXHDR(read->value),
+					   read->lo, Max(read->pttl, 0), result->tags, result->ntags);
+}
+
+static MlcCall *
+peek(MlcRead *read, const char *token)
+{
+	return mlc_call_peek(read->key, read->keylen, read->link->ns, false);
+}
+
+bool
+mlc_result_look(MlcResult *result)
+{
+	MlcRead    *read = &result->read;
+
+	read->state = MLC_READ_ROW;
+	if (result->why == NULL)
+		result->why = find_link(result);
+	if (result->why)
+		return false;
+	MLC_FAULT("fetch-before-ask");
+	if (look_in_l1(result))
+		return true;
+
+	mlc_l1_begin(read->key, read->keylen, &read->ticket);
+	if (RecoveryInProgress())
+		read->question = peek;
+	read->state = MLC_READ_ASK;
+	read->pttl = -1;
+	result->token = mlc_ask_token();
+	mlc_ask(read, 1, result->token, result->bound);
+	if (read->value)
+	{
+		fill_l1(result);
+		return true;
+	}
+	if (read->state != MLC_READ_LEASE)
+		result->why = read->question == peek ? "This is a standby." :
+			"Redis gave no lease: another session has it, or Redis does not serve.";
+	return false;
+}
+
+/* ---- running and filling ---- */
+
+static void
+run_once(MlcResult *result)
+{
+	if (result->read.state != MLC_READ_LEASE)
+	{
+		/* our own writes, those of the statement that calls us too */
+		CommandCounterIncrement();
+		PushActiveSnapshot(GetTransactionSnapshot());
+	}
+	else
+	{
+		PushActiveSnapshot(MLC_FAULT_SKIP("fetch-fresh-snapshot") ? GetActiveSnapshot() : GetLatestSnapshot());
+		result->hi = mlc_read_end_of_wal();
+	}
+	result->read.value = mlc_query_run(result->query, result->params);
+	PopActiveSnapshot();
+}
+
+void
+mlc_result_run(MlcResult *result)
+{
+	MlcRewriteWatch watch;
+
+	MLC_FAULT("fetch-before-run");
+
+	/*
+	 * Tables may be locked after the snapshot is taken.  A query that may
+	 * have written is never run twice.
+	 */
+	mlc_rewrite_watch(&watch);
+	do
+		run_once(result);
+	while (!TransactionIdIsValid(GetTopTransactionIdIfAny()) && mlc_rewrite_missed(&watch));
+	result->read.source = MLC_FROM_ROW;
+	memset(&result->read.lo, 0, sizeof(result->read.lo));
+}
+
+void
+mlc_result_forgo(MlcResult *result, const char *why)
+{
+	if (result->read.state != MLC_READ_LEASE)
+		return;
+	result->read.state = MLC_READ_ROW;
+	result->why = why;
+	mlc_fill_give_back(&result->read);
+}
+
+static bool
+fill_redis(MlcResult *result)
+{
+	MlcRead    *read = &result->read;
+	MlcLink    *link = read->link;
+	uint32		len = VARSIZE_ANY_EXHDR(read->value);
+	MlcReply   *reply;
+
+	result->why = "The connection to Redis was lost.";
+	if (!mlc_conn_is_open(link->conn) || !mlc_link_drain(link))
+		return false;
+	mlc_size_sent(link->conn, result->name, result->namelen, len);
+	reply = mlc_call_ask(link->conn, mlc_call_fill(read->key, read->keylen, result->token, VARDATA_ANY(read->value),
+												   len, read->ttl, read->applied, result->hi, link->ns));
+	if (mlc_size_was_refused(link->conn, reply))
+		mlc_result_forgo(result, TOO_LARGE);
+	else if (reply == NULL)
+		mlc_link_fail(link);
+	else if (reply->type == MLC_REPLY_STRING && strcmp(reply->str, "ok") == 0)
+		result->why = NULL;
+	else
+	{
+		result->why = "Redis refused the fill: the lease had ended, or Redis is full.";
+		mlc_stats_rule(result->rule, MLC_RULE_REFUSED, 1);
+	}
+	return result->why == NULL;
+}
+
+bool
+mlc_result_fill(MlcResult *result)
+{
+	MlcRead    *read = &result->read;
+	bool		filled;
+
+	if (read->state != MLC_READ_LEASE)
+		return false;
+
+	/* A query that wrote has seen what may yet be rolled back. */
+	if (TransactionIdIsValid(GetTopTransactionIdIfAny()))
+		mlc_result_forgo(result, "It writes.");
+	else if (mlc_query_uses(result->query)->digest != result->digest)
+		mlc_result_forgo(result, "A view or function that it uses was replaced while it ran.");
+	else if (!mlc_size_fits(read->link->conn, result->name, result->namelen,
+							VARDATA_ANY(read->value), VARSIZE_ANY_EXHDR(read->value)))
+		mlc_result_forgo(result, TOO_LARGE);
+	if (read->state != MLC_READ_LEASE)
+		return false;
+
+	/* a commit that nobody has flushed may yet be lost in a crash */
+	XLogFlush(result->hi.lsn);
+	MLC_FAULT("fetch-before-fill");
+	filled = fill_redis(result);
+	read->state = MLC_READ_DONE;
+	if (!filled)
+		return false;
+	mlc_stats_rule(result->rule, MLC_RULE_FILLS, 1);
+	read->source = MLC_FROM_LOAD;
+	read->lo = read->applied;
+	read->pttl = read->ttl > 0 ? read->ttl : -1;
+	fill_l1(result);
+	return true;
+}
+
+void
+mlc_result_close(MlcResult *result)
+{
+	mlc_query_close(result->query);
+	mlc_result_forgo(result, NULL);
+}
+
+void
+mlc_result_count(const MlcResult *result, uint64 start)
+{
+	MlcSource	source = result->read.source;
+
+	mlc_read_set_last(source, result->read.lo);
+	mlc_stats_rule(result->rule, source == MLC_FROM_L1 ? MLC_RULE_HITS_L1 :
+				   source == MLC_FROM_L2 ? MLC_RULE_HITS_L2 :
+				   result->read.link ? MLC_RULE_MISSES : MLC_RULE_BYPASSED, 1);
+	mlc_stats_since(source == MLC_FROM_L1 ? MLC_TIME_FETCH_L1 :
+					source == MLC_FROM_L2 ? MLC_TIME_FETCH_L2 :
+					source == MLC_FROM_LOAD ? MLC_TIME_FETCH_LOAD : MLC_TIME_FETCH_ROW, start);
+}

@@ -1,0 +1,311 @@
+/*-------------------------------------------------------------------------
+ *
+ * shm/queries.c
+ *	  Counters for each query of mlcache.query(), and each named recording.
+ *
+ * A query's number is a hash of database, role and text, and picks a set of cells.
+ * A new query takes the cell of that set which was used longest ago.
+ *
+ * Locks: the area's lock guards which query a cell belongs to, and its texts.
+ * Counting takes no lock, so a count that meets a change of owner may go to the
+ * new one.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "base/area.h"
+#include "common/hashfn.h"
+#include "mb/pg_wchar.h"
+#include "miscadmin.h"
+#include "port/atomics.h"
+#include "shm/queries.h"
+
+#define SETS 128
+#define WAYS 8
+#define CELLS (SETS * WAYS)
+
+typedef struct QueryCell
+{
+	pg_atomic_uint64 used;		/* the start of the last statement that did */
+	pg_atomic_uint64 counters[MLC_QUERY_COUNTERS];
+	pg_atomic_uint32 refused;
+
+	/* written by the relay of the database; InvalidOid after the last one */
+	pg_atomic_uint32 tables[MLC_QUERY_TABLES];
+	pg_atomic_uint64 removed_by[MLC_QUERY_TABLES];
+
+	/* under the lock */
+	Oid			dbid;
+	Oid			role;
+	bool		is_recording;
+	char		text[MLC_QUERY_TEXT];
+	char		reason[MLC_QUERY_REASON];
+} QueryCell;
+
+typedef struct QueryTable
+{
+	pg_atomic_uint32 numbers[CELLS];	/* written under the lock; 0: free */
+	QueryCell	cells[CELLS];
+} QueryTable;
+
+static QueryTable *table = NULL;
+static LWLock *lock;
+
+static Size
+table_size(void)
+{
+	return sizeof(QueryTable);
+}
+
+static void
+attach(void *memory, bool found, LWLockPadded *locks)
+{
+	table = memory;
+	lock = &locks->lock;
+	for (int i = 0; i < CELLS && !found; i++)
+		pg_atomic_init_u32(&table->numbers[i], 0);
+}
+
+static const MlcArea area = {
+	.name = "mlcache queries",
+	.size = table_size,
+	.tranche = "mlcache queries",
+	.attach = attach
+};
+
+void
+mlc_queries_init(void)
+{
+	mlc_area_want(&area);
+}
+
+MlcQueryName
+mlc_queries_name(const char *text, bool is_recording)
+{
+	MlcQueryName name = {.role = GetUserId(),.is_recording = is_recording,.text = text};
+	uint64		seed = ((uint64) MyDatabaseId << 32 | name.role) * 2 + is_recording;
+
+	name.number = (uint32) hash_bytes_extended((const unsigned char *) text, (int) strlen(text), seed);
+	name.number += name.number == 0;
+	return name;
+}
+
+/* ---- cells ---- */
+
+static int
+first_of_set(uint32 number)
+{
+	return (int) (number % SETS) * WAYS;
+}
+
+static QueryCell *
+find(uint32 number)
+{
+	int			first = first_of_set(number);
+
+	for (int i = first; i < first + WAYS && number != 0; i++)
+		if (pg_atomic_read_u32(&table->numbers[i]) == number)
+		{
+			pg_read_barrier();
+			return &table->cells[i];
+		}
+	return NULL;
+}
+
+static int
+choose_victim(uint32 number)
+{
+	int			first = first_of_set(number);
+	int			oldest = first;
+
+	for (int i = first; i < first + WAYS; i++)
+	{
+		if (pg_atomic_read_u32(&table->numbers[i]) == 0)
+			return i;
+		if (pg_atomic_read_u64(&table->cells[i].used) < pg_atomic_read_u64(&table->cells[oldest].used))
+			oldest = i;
+	}
+	return oldest;
+}
+
+static void
+copy_clipped(char *to, const char *text, int size)
+{
+	int			len = pg_mbcliplen(text, (int) strnlen(text, size), size - 1);
+
+	memcpy(to, text, len);
+	to[len] = '\0';
+}
+
+/* The caller holds the lock exclusively. */
+static QueryCell *
+take_cell(const MlcQueryName *name)
+{
+	int			at = choose_victim(name->number);
+	QueryCell  *cell = &table->cells[at];
+
+	pg_atomic_write_u32(&table->numbers[at], 0);
+	pg_atomic_init_u64(&cell->used, GetCurrentStatementStartTimestamp());
+	pg_atomic_init_u32(&cell->refused, 0);
+	for (int i = 0; i < MLC_QUERY_COUNTERS; i++)
+		pg_atomic_init_u64(&cell->counters[i], 0);
+	for (int i = 0; i < MLC_QUERY_TABLES; i++)
+	{
+		pg_atomic_init_u32(&cell->tables[i], InvalidOid);
+		pg_atomic_init_u64(&cell->removed_by[i], 0);
+	}
+	cell->dbid = MyDatabaseId;
+	cell->role = name->role;
+	cell->is_recording = name->is_recording;
+	copy_clipped(cell->text, name->text, sizeof(cell->text));
+	cell->reason[0] = '\0';
+	pg_write_barrier();
+	pg_atomic_write_u32(&table->numbers[at], name->number);
+	return cell;
+}
+
+static QueryCell *
+enter(const MlcQueryName *name)
+{
+	QueryCell  *cell = find(name->number);
+
+	if (likely(cell != NULL))
+		return cell;
+	LWLockAcquire(lock, LW_EXCLUSIVE);
+	cell = find(name->number);
+	if (cell == NULL)
+		cell = take_cell(name);
+	LWLockRelease(lock);
+	return cell;
+}
+
+/* ---- sessions ---- */
+
+void
+mlc_queries_count(const MlcQueryName *name, MlcQueryCounter counter)
+{
+	QueryCell  *cell = enter(name);
+
+	pg_atomic_write_u64(&cell->used, GetCurrentStatementStartTimestamp());
+	pg_atomic_fetch_add_u64(&cell->counters[counter], 1);
+}
+
+void
+mlc_queries_not_cached(const MlcQueryName *name, const char *reason)
+{
+	char		clipped[MLC_QUERY_REASON];
+	QueryCell  *cell;
+
+	mlc_queries_count(name, MLC_QUERY_NOT_CACHED);
+	copy_clipped(clipped, reason, sizeof(clipped));
+
+	/* The reason seldom changes, and a wrong answer here costs only the lock. */
+	cell = find(name->number);
+	if (cell == NULL || strncmp(cell->reason, clipped, sizeof(clipped)) == 0)
+		return;
+	LWLockAcquire(lock, LW_EXCLUSIVE);
+	cell = find(name->number);
+
+	/* Numbers can collide, and a reason is shown to the cell's role. */
+	if (cell && cell->role == name->role && cell->dbid == MyDatabaseId)
+		strlcpy(cell->reason, clipped, sizeof(cell->reason));
+	LWLockRelease(lock);
+}
+
+void
+mlc_queries_set_refused(const MlcQueryName *name, bool refused)
+{
+	pg_atomic_write_u32(&enter(name)->refused, refused);
+}
+
+bool
+mlc_queries_was_refused(const MlcQueryName *name)
+{
+	QueryCell  *cell = find(name->number);
+
+	return cell && pg_atomic_read_u32(&cell->refused) != 0;
+}
+
+/* ---- the relay ---- */
+
+void
+mlc_queries_removed(uint32 number, Oid relid)
+{
+	QueryCell  *cell = find(number);
+
+	if (cell == NULL)
+		return;
+	pg_atomic_fetch_add_u64(&cell->counters[MLC_QUERY_REMOVED], 1);
+	for (int i = 0; i < MLC_QUERY_TABLES && OidIsValid(relid); i++)
+	{
+		Oid			there = pg_atomic_read_u32(&cell->tables[i]);
+
+		if (there != relid && OidIsValid(there))
+			continue;
+		pg_atomic_write_u32(&cell->tables[i], relid);
+		pg_atomic_fetch_add_u64(&cell->removed_by[i], 1);
+		break;
+	}
+}
+
+void
+mlc_queries_evicted(uint32 number)
+{
+	QueryCell  *cell = find(number);
+
+	if (cell)
+		pg_atomic_fetch_add_u64(&cell->counters[MLC_QUERY_EVICTED], 1);
+}
+
+/* ---- reading ---- */
+
+static bool
+is_of_this_database(int at)
+{
+	return pg_atomic_read_u32(&table->numbers[at]) != 0 && table->cells[at].dbid == MyDatabaseId;
+}
+
+static void
+copy_cell(QueryCell *cell, MlcQueryStat *stat)
+{
+	stat->role = cell->role;
+	stat->is_recording = cell->is_recording;
+	strlcpy(stat->text, cell->text, sizeof(stat->text));
+	strlcpy(stat->reason, cell->reason, sizeof(stat->reason));
+	for (int i = 0; i < MLC_QUERY_COUNTERS; i++)
+		stat->counters[i] = pg_atomic_read_u64(&cell->counters[i]);
+	stat->ntables = 0;
+	for (int i = 0; i < MLC_QUERY_TABLES; i++)
+	{
+		stat->tables[stat->ntables] = pg_atomic_read_u32(&cell->tables[i]);
+		stat->removed_by[stat->ntables] = pg_atomic_read_u64(&cell->removed_by[i]);
+		stat->ntables += OidIsValid(stat->tables[stat->ntables]);
+	}
+}
+
+bool
+mlc_queries_next(int *cursor, MlcQueryStat *stat)
+{
+	bool		found;
+
+	LWLockAcquire(lock, LW_SHARED);
+	while (*cursor < CELLS && !is_of_this_database(*cursor))
+		(*cursor)++;
+	found = *cursor < CELLS;
+	if (found)
+		copy_cell(&table->cells[(*cursor)++], stat);
+	LWLockRelease(lock);
+	return found;
+}
+
+void
+mlc_queries_reset(void)
+{
+	LWLockAcquire(lock, LW_EXCLUSIVE);
+	for (int i = 0; i < CELLS; i++)
+		if (is_of_this_database(i))
+			pg_atomic_write_u32(&table->numbers[i], 0);
+	LWLockRelease(lock);
+}

@@ -1,0 +1,27 @@
+/*-------------------------------------------------------------------------
+ *
+ * shm/samples.h
+ *	  The latest calls that mlcache.query() has cached, kept for audits.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_SHM_SAMPLES_H
+#define MLC_SHM_SAMPLES_H
+
+#include "postgres.h"
+
+#include "lib/stringinfo.h"
+
+/* From _PG_init only. */
+extern void mlc_samples_init(void);
+
+/*
+ * Keeps a sample of this database under a hash of its key, in place of the
+ * oldest ones.  One that is too long is left out.
+ */
+extern void mlc_samples_keep(uint64 hash, const StringInfoData *sample);
+
+/* Appends the next sample of this database; *cursor begins at 0.  False at the end. */
+extern bool mlc_samples_next(int *cursor, StringInfo sample);
+
+#endif							/* MLC_SHM_SAMPLES_H */
