@@ -691,3 +691,34 @@ AS 'MODULE_PATHNAME', 'mlc_watch_rows'
 LANGUAGE C;
 COMMENT ON FUNCTION mlcache.watch_rows()
 IS 'internal: names the tags of changed rows; its triggers are made by mlcache.watch()';
+
+CREATE FUNCTION mlcache.query(query text, params text[] DEFAULT NULL,
+	ttl interval DEFAULT NULL, max_age interval DEFAULT NULL,
+	min_version text DEFAULT NULL)
+RETURNS json
+AS 'MODULE_PATHNAME', 'mlc_sql_query'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.query(text, text[], interval, interval, text)
+IS 'the result of a query as a JSON array of its rows, cached for this role until something that it has read changes; params are the texts of $1, $2, ...';
+
+CREATE FUNCTION mlcache.stat_get_queries(
+	OUT roleid oid, OUT kind text, OUT query text, OUT hits_l1 bigint,
+	OUT hits_l2 bigint, OUT misses bigint, OUT fills bigint,
+	OUT not_cached bigint, OUT removed bigint, OUT evicted bigint,
+	OUT last_reason text, OUT tables oid[], OUT removals bigint[])
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mlc_stat_get_queries'
+LANGUAGE C STRICT VOLATILE PARALLEL RESTRICTED;
+COMMENT ON FUNCTION mlcache.stat_get_queries()
+IS 'internal: counters, one row for each role and query';
+
+CREATE VIEW mlcache.stat_queries AS
+SELECT roleid::pg_catalog.regrole AS role, kind, query, hits_l1, hits_l2, misses, fills,
+	   not_cached, last_reason, removed,
+	   (SELECT pg_catalog.jsonb_object_agg(t::pg_catalog.regclass::pg_catalog.text, n)
+		FROM ROWS FROM (pg_catalog.unnest(tables), pg_catalog.unnest(removals)) u (t, n)) AS removed_by,
+	   evicted
+FROM mlcache.stat_get_queries();
+COMMENT ON VIEW mlcache.stat_queries
+IS 'for each role and each text of mlcache.query() or named recording: hits, misses, fills, results that were not cached and the last reason, and entries that changes of each table removed; texts of other roles are for pg_read_all_stats';
+GRANT SELECT ON mlcache.stat_queries TO PUBLIC;

@@ -134,10 +134,10 @@ answer(const MlcFetch *fetch, MlcResult *result)
 text *
 mlc_fetch(const MlcFetch *fetch)
 {
-	uint64		start = mlc_clock_ns();
 	FetchCall	call = {
 		.result = {
 			.read = {.ttl = fetch->ttl,.question = make_question},
+			.start = mlc_clock_ns(),
 			.params = fetch->params,
 			.rule = MLC_RULE_FETCHED,
 			.name = fetch->key,
@@ -158,6 +158,6 @@ mlc_fetch(const MlcFetch *fetch)
 		mlc_result_close(&call.result);
 	}
 	PG_END_TRY();
-	mlc_result_count(&call.result, start);
+	mlc_result_count(&call.result);
 	return call.result.read.value;
 }

@@ -13,7 +13,7 @@
  * A transaction that has an xid reads the row and caches nothing, lest data
  * that is rolled back stays cached; it so reads its own writes, whatever key
  * they are under.  So does one that keeps a snapshot (REPEATABLE READ and
- * SERIALIZABLE), for which a cache is too new.
+ * SERIALIZABLE), for which a cache is too new, and a load that is being recorded.
  *
  * Several keys take the same steps together: one pipeline of requests, one
  * snapshot, one flush, one pipeline of fills.
@@ -40,6 +40,7 @@
 #include "read/rewrite.h"
 #include "read/standby.h"
 #include "read/tally.h"
+#include "record/recording.h"
 #include "rule/access.h"
 #include "rule/detached.h"
 #include "rule/disabled.h"
@@ -123,6 +124,8 @@ check_standby(MlcRead *reads, int n)
 static void
 read_free(MlcRead *read, bool l1, const MlcBound *bound)
 {
+	if (mlc_read_is_recorded())
+		mlc_recording_refuse("It reads a free key.");
 	if (mlc_free_pending(read->key, read->keylen, &read->value))
 		return;
 	if (!mlc_read_young_enough(bound) || mlc_disabled_rule(MLC_RULE_FREE))

@@ -22,6 +22,7 @@
 #include "merge/ledger.h"
 #include "merge/overlay.h"
 #include "read/pending.h"
+#include "record/recording.h"
 #include "redis/calls_buffer.h"
 #include "redis/cluster.h"
 #include "rule/disabled.h"
@@ -154,6 +155,8 @@ mlc_pending_show(const MlcPending *pending, text * row)
 	int64		applied = 0;
 	ListCell   *lc;
 
+	if (mlc_recording)
+		mlc_recording_refuse("It reads a row with a merged change that is not in its table yet.");
 	foreach(lc, pending->operands)
 	{
 		MlcPendingOperand *operand = lfirst(lc);

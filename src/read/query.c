@@ -60,6 +60,7 @@ struct MlcQuery
 	char	   *path;			/* search_path, by which parameters got types */
 	Oid			role;
 	bool		recorded;		/* for mlcache.query() */
+	MlcQueryName name;
 	SPIPlanPtr	plan;
 	int			nparams;
 	Oid		   *types;
@@ -369,6 +370,7 @@ find(const char *text, bool recorded)
 		query->path = MemoryContextStrdup(query->context, namespace_search_path);
 		query->role = GetUserId();
 		query->recorded = recorded;
+		query->name = mlc_queries_name(query->text, false);
 		query->rights = mlc_inval_rights;
 		query->told = told;
 		query->busy++;			/* planning may run functions that fetch */
@@ -540,6 +542,12 @@ mlc_query_uses(MlcQuery *query)
 {
 	find_uses(query);
 	return query->uses;
+}
+
+const MlcQueryName *
+mlc_query_name(MlcQuery *query)
+{
+	return &query->name;
 }
 
 void

@@ -11,6 +11,7 @@
 #include "postgres.h"
 
 #include "rule/uses.h"
+#include "shm/queries.h"
 
 typedef struct MlcQuery MlcQuery;
 
@@ -41,6 +42,9 @@ extern const char *mlc_query_uncacheable(MlcQuery *query);
  * meaning, and with the role's rights on what its functions use.
  */
 extern const MlcUses *mlc_query_uses(MlcQuery *query);
+
+/* What its calls are counted under. */
+extern const MlcQueryName *mlc_query_name(MlcQuery *query);
 
 /*
  * Runs it as the current role, with the active snapshot.  params: texts, NULL

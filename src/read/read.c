@@ -13,10 +13,18 @@
 #include "base/fault.h"
 #include "base/wal.h"
 #include "read/read.h"
+#include "record/recording.h"
 #include "utils/timestamp.h"
 
 static MlcSource last_source = MLC_FROM_NOWHERE;
 static MlcVersion last_lo;
+
+/* A standby caches no recording, and gives a strong key from Redis only. */
+bool
+mlc_read_is_recorded(void)
+{
+	return unlikely(mlc_recording != NULL) && !RecoveryInProgress() && !MLC_FAULT_SKIP("read-recorded");
+}
 
 bool
 mlc_read_bypasses(void)
@@ -24,7 +32,7 @@ mlc_read_bypasses(void)
 	if (MLC_FAULT_SKIP("get-own-writes"))
 		return false;
 	return TransactionIdIsValid(GetTopTransactionIdIfAny()) ||
-		IsolationUsesXactSnapshot();
+		IsolationUsesXactSnapshot() || mlc_read_is_recorded();
 }
 
 bool

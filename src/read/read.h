@@ -74,6 +74,9 @@ typedef struct MlcRead
 	struct MlcCall *(*question) (struct MlcRead *read, const char *token);
 } MlcRead;
 
+/* Is a recording open?  A hit reads no table, so it would add no tags. */
+extern bool mlc_read_is_recorded(void);
+
 /* Must this transaction see more, or less, than a cache shows? */
 extern bool mlc_read_bypasses(void);
 

@@ -42,6 +42,8 @@ mlc_result_bypass_reason(void)
 
 	if (TransactionIdIsValid(GetTopTransactionIdIfAny()) || mlc_free_is_writing())
 		return "The transaction has written.";
+	if (mlc_read_is_recorded())
+		return "It is part of another load.";
 	if (IsolationUsesXactSnapshot())
 		return "The transaction keeps one snapshot.";
 	return disabled ? "Caching is disabled." : NULL;
@@ -77,6 +79,7 @@ look_in_l1(MlcResult *result)
 	MlcRead    *read = &result->read;
 	MlcL1Hit	hit;
 
+	MLC_FAULT("fetch-before-ask");
 	if (!mlc_l1_get(read->key, read->keylen, &hit) || hit.rule != MLC_RULE_FETCHED ||
 		!mlc_read_new_enough(result->bound, hit.lo))
 		return false;
@@ -114,11 +117,12 @@ mlc_result_look(MlcResult *result)
 	read->state = MLC_READ_ROW;
 	if (result->why == NULL)
 		result->why = find_link(result);
+	if (result->why == NULL && look_in_l1(result))
+		return true;
+	if (result->start == 0)
+		result->start = mlc_clock_ns();
 	if (result->why)
 		return false;
-	MLC_FAULT("fetch-before-ask");
-	if (look_in_l1(result))
-		return true;
 
 	mlc_l1_begin(read->key, read->keylen, &read->ticket);
 	if (RecoveryInProgress())
@@ -258,7 +262,7 @@ mlc_result_close(MlcResult *result)
 }
 
 void
-mlc_result_count(const MlcResult *result, uint64 start)
+mlc_result_count(const MlcResult *result)
 {
 	MlcSource	source = result->read.source;
 
@@ -268,5 +272,5 @@ mlc_result_count(const MlcResult *result, uint64 start)
 				   result->read.link ? MLC_RULE_MISSES : MLC_RULE_BYPASSED, 1);
 	mlc_stats_since(source == MLC_FROM_L1 ? MLC_TIME_FETCH_L1 :
 					source == MLC_FROM_L2 ? MLC_TIME_FETCH_L2 :
-					source == MLC_FROM_LOAD ? MLC_TIME_FETCH_LOAD : MLC_TIME_FETCH_ROW, start);
+					source == MLC_FROM_LOAD ? MLC_TIME_FETCH_LOAD : MLC_TIME_FETCH_ROW, result->start);
 }

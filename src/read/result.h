@@ -26,6 +26,7 @@ typedef struct MlcResult
 	MlcRead		read;
 
 	/* set by the caller */
+	uint64		start;			/* mlc_clock_ns(); 0: do not time a hit in L1 */
 	MlcQuery   *query;
 	char	  **params;
 	const MlcBound *bound;		/* or NULL */
@@ -67,7 +68,7 @@ extern bool mlc_result_fill(MlcResult *result);
 /* Closes the query, and gives back a lease that an error has left. */
 extern void mlc_result_close(MlcResult *result);
 
-/* Counts the call, and sets last_read().  start is as for mlc_stats_since(). */
-extern void mlc_result_count(const MlcResult *result, uint64 start);
+/* Counts the call, and sets last_read(). */
+extern void mlc_result_count(const MlcResult *result);
 
 #endif							/* MLC_READ_RESULT_H */

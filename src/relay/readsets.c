@@ -25,6 +25,7 @@
 #include "miscadmin.h"
 #include "relay/readsets.h"
 #include "shm/directory.h"
+#include "shm/queries.h"
 #include "storage/lmgr.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
@@ -222,6 +223,8 @@ remove_named(const char *names, uint32 count, uint64 columns, Oid relid, StringI
 
 		if (removed > 0)
 			MLC_FAULT("readsets-removed");
+		for (int i = 0; i < removed; i++)
+			mlc_queries_removed(removals[i].query, relid);
 		send_removals(removals, removed, outer, take);
 		CHECK_FOR_INTERRUPTS();
 	}
@@ -267,7 +270,13 @@ evict(StringInfo outer, MlcTakeEvent take)
 	MlcReadRemoval removals[MLC_REMOVALS];
 
 	while (mlc_directory_is_crowded())
-		send_removals(removals, mlc_directory_evict(mlc_intake_version().lsn, removals), outer, take);
+	{
+		int			evicted = mlc_directory_evict(mlc_intake_version().lsn, removals);
+
+		for (int i = 0; i < evicted; i++)
+			mlc_queries_evicted(removals[i].query);
+		send_removals(removals, evicted, outer, take);
+	}
 }
 
 void

@@ -32,7 +32,7 @@ typedef enum MlcQueryCounter
 /* What is counted for: a text, as one role of one database uses it. */
 typedef struct MlcQueryName
 {
-	uint32		number;			/* what the directory keeps; never 0 */
+	uint32		hash;			/* never 0 */
 	Oid			role;
 	bool		is_recording;	/* the text names a kind of recording */
 	const char *text;			/* the caller's */
@@ -56,6 +56,9 @@ extern void mlc_queries_init(void);
 /* The name of a text for the current role and database. */
 extern MlcQueryName mlc_queries_name(const char *text, bool is_recording);
 
+/* May the current role see the texts of this one? */
+extern bool mlc_queries_may_see(Oid role);
+
 extern void mlc_queries_count(const MlcQueryName *name, MlcQueryCounter counter);
 
 /* A result was returned and not cached.  reason is a sentence without values of rows. */
@@ -65,16 +68,19 @@ extern void mlc_queries_not_cached(const MlcQueryName *name, const char *reason)
 extern void mlc_queries_set_refused(const MlcQueryName *name, bool refused);
 extern bool mlc_queries_was_refused(const MlcQueryName *name);
 
-/* A change of this table has removed an entry of the query with this number. */
-extern void mlc_queries_removed(uint32 number, Oid relid);
+/* The number by which the directory knows the query; never 0. */
+extern uint16 mlc_queries_number(const MlcQueryName *name);
+
+/* A change of this table, or of an entry (InvalidOid), has removed an entry of the query. */
+extern void mlc_queries_removed(uint16 number, Oid relid);
 
 /* The directory has evicted one. */
-extern void mlc_queries_evicted(uint32 number);
+extern void mlc_queries_evicted(uint16 number);
 
 /* Copies the next query of this database; *cursor begins at 0.  False at the end. */
 extern bool mlc_queries_next(int *cursor, MlcQueryStat *stat);
 
-/* Forgets the queries of this database. */
+/* Zeroes the counters of this database, which hides its queries until they count again. */
 extern void mlc_queries_reset(void);
 
 #endif							/* MLC_SHM_QUERIES_H */

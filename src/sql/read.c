@@ -9,7 +9,6 @@
 
 #include "access/transam.h"
 #include "base/compat.h"
-#include "base/interval.h"
 #include "catalog/pg_type.h"
 #include "fmgr.h"
 #include "funcapi.h"
@@ -20,6 +19,7 @@
 #include "rule/disguise.h"
 #include "rule/inval.h"
 #include "rule/match.h"
+#include "sql/arguments.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
@@ -33,35 +33,6 @@ PG_FUNCTION_INFO_V1(mlc_sql_mget);
 PG_FUNCTION_INFO_V1(mlc_sql_exists);
 PG_FUNCTION_INFO_V1(mlc_sql_last_read);
 PG_FUNCTION_INFO_V1(mlc_stat_get_l1);
-
-/* The arguments max_age and min_version; NULL when both are NULL. */
-static MlcBound *
-bound_args(FunctionCallInfo fcinfo, int age, int version, MlcBound *bound)
-{
-	memset(bound, 0, sizeof(*bound));
-	if (!PG_ARGISNULL(age))
-	{
-		bound->has_age = true;
-		bound->age = mlc_interval_ms(PG_GETARG_INTERVAL_P(age));
-		if (bound->age < 0)
-			ereport(ERROR,
-					(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-					 errmsg("max_age must not be negative")));
-	}
-	if (!PG_ARGISNULL(version))
-	{
-		char	   *input = text_to_cstring(PG_GETARG_TEXT_PP(version));
-
-		bound->has_version = true;
-		if (!mlc_version_parse(input, strlen(input), &bound->version))
-			ereport(ERROR,
-					(errcode(ERRCODE_INVALID_TEXT_REPRESENTATION),
-					 errmsg("invalid version \"%s\"", input),
-					 errdetail("A version has 24 lower-case hex digits."),
-					 errhint("Take it from mlcache.last_commit_version().")));
-	}
-	return bound->has_age || bound->has_version ? bound : NULL;
-}
 
 /* mlcache.get(key, max_age, min_version): NULL where there is no such row. */
 Datum
@@ -77,7 +48,7 @@ mlc_sql_get(PG_FUNCTION_ARGS)
 	key = PG_GETARG_TEXT_PP(0);
 	value = mlc_get_one(VARDATA_ANY(key), VARSIZE_ANY_EXHDR(key),
 						PG_ARGISNULL(1) && PG_ARGISNULL(2) ? NULL :
-						bound_args(fcinfo, 1, 2, &bound));
+						mlc_arg_bound(fcinfo, 1, 2, &bound));
 	if (value == NULL)
 		PG_RETURN_NULL();
 	PG_RETURN_TEXT_P(value);
@@ -121,7 +92,7 @@ mlc_sql_mget(PG_FUNCTION_ARGS)
 		if (key)
 			mlc_heat_note(reads[i].key, reads[i].keylen);
 	}
-	mlc_get_many(reads, n, bound_args(fcinfo, 1, 2, &bound));
+	mlc_get_many(reads, n, mlc_arg_bound(fcinfo, 1, 2, &bound));
 	for (int i = 0; i < n; i++)
 	{
 		Datum		values[2];

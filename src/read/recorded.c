@@ -1,0 +1,135 @@
+/*-------------------------------------------------------------------------
+ *
+ * read/recorded.c
+ *	  mlcache.query(): the result of any query, cached until what it has read changes.
+ *
+ * read/result.c has the steps.  Under its lease the query runs in a recording, whose
+ * tags are registered before the fill.  A commit that comes before the registration
+ * makes that fail, and a later one removes the key and with it the lease.
+ *
+ * A hit knows nothing of tags.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/fault.h"
+#include "read/digest.h"
+#include "read/recorded.h"
+#include "read/result.h"
+#include "record/recording.h"
+#include "shm/stats.h"
+
+/* Its counters beside those of rules, which the history sums up. */
+#define RULE_RECORDED (-2)
+
+StaticAssertDecl(MLC_READ_KEY_LEN == MLC_DIGEST_BYTES, "the directory keeps the digest");
+
+/* Hashes all that two calls must have in common to see one copy. */
+static void
+make_key(const MlcQueryCall *call, MlcResult *result, uint8 *digest)
+{
+	const MlcUses *uses = mlc_query_uses(result->query);
+	MlcLink    *link = mlc_link_default();
+	StringInfoData parts;
+
+	initStringInfo(&parts);
+	mlc_digest_put_reader(&parts);
+	mlc_digest_put_text(&parts, call->text);
+	mlc_digest_put(&parts, &uses->digest, sizeof(uses->digest));
+	mlc_digest_put(&parts, &call->ttl, sizeof(call->ttl));
+	for (int i = 0; i < call->nparams; i++)
+		mlc_digest_put_text(&parts, call->params[i]);
+	mlc_digest_put_session(&parts);
+	mlc_digest_finish(&parts, digest);
+	pfree(parts.data);
+	result->name = result->read.key = mlc_recording_key(link ? link->ns : "", digest);
+	result->namelen = result->read.keylen = strlen(result->read.key);
+}
+
+/* Runs the query under the lease, and gives that back unless the key is registered. */
+static void
+record(const MlcQueryCall *call, MlcResult *result, MlcRegistration *load)
+{
+	const MlcQueryName *name = mlc_query_name(result->query);
+	MlcRecording *recording = mlc_recording_begin();
+	const char *why;
+
+	recording->has_ttl = call->ttl > 0;
+	mlc_result_run(result);
+	load->query = mlc_queries_number(name);
+	why = MLC_FAULT_SKIP("query-register") ? NULL : mlc_recording_register(recording, load);
+	mlc_queries_set_refused(name, recording->refusal != NULL);
+	mlc_recording_end(recording);
+	if (why)
+		mlc_result_forgo(result, why);
+}
+
+static void
+answer(const MlcQueryCall *call, MlcResult *result)
+{
+	MlcRegistration load = {0};
+
+	if (result->why == NULL)
+		result->why = mlc_query_uncacheable(result->query);
+	if (result->why == NULL)
+		make_key(call, result, load.key);
+
+	/* Whoever has the lease will probably give it back without a fill. */
+	result->read.impatient = mlc_queries_was_refused(mlc_query_name(result->query)) &&
+		!MLC_FAULT_SKIP("query-impatient");
+	if (mlc_result_look(result))
+		return;
+	if (result->read.state == MLC_READ_LEASE)
+		record(call, result, &load);
+	else
+		mlc_result_run(result);
+	(void) mlc_result_fill(result);
+}
+
+static void
+count(const MlcResult *result)
+{
+	const MlcQueryName *name = mlc_query_name(result->query);
+	MlcSource	source = result->read.source;
+
+	if (source == MLC_FROM_L1 || source == MLC_FROM_L2)
+	{
+		mlc_queries_count(name, source == MLC_FROM_L1 ? MLC_QUERY_HITS_L1 : MLC_QUERY_HITS_L2);
+		return;
+	}
+	if (result->read.link)
+		mlc_queries_count(name, MLC_QUERY_MISSES);
+	if (source == MLC_FROM_LOAD)
+		mlc_queries_count(name, MLC_QUERY_FILLS);
+	else
+		mlc_queries_not_cached(name, result->why);
+}
+
+text *
+mlc_recorded_query(const MlcQueryCall *call, MlcBound *bound)
+{
+	MlcResult	result = {
+		.start = mlc_stats_sample(),
+		.read.ttl = call->ttl,
+		.params = call->params,
+		.bound = bound,
+		.rule = RULE_RECORDED,
+		.why = mlc_result_bypass_reason()
+	};
+
+	mlc_read_check_bound(bound);
+	result.query = mlc_query_open_recorded(call->text, call->nparams, call->params);
+	PG_TRY();
+	{
+		answer(call, &result);
+		count(&result);
+	}
+	PG_FINALLY();
+	{
+		mlc_result_close(&result);
+	}
+	PG_END_TRY();
+	mlc_result_count(&result);
+	return result.read.value;
+}

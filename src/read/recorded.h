@@ -1,0 +1,30 @@
+/*-------------------------------------------------------------------------
+ *
+ * read/recorded.h
+ *	  mlcache.query(): the result of any query, cached until what it has read changes.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_READ_RECORDED_H
+#define MLC_READ_RECORDED_H
+
+#include "postgres.h"
+
+#include "read/read.h"
+
+typedef struct MlcQueryCall
+{
+	const char *text;
+	int			nparams;
+	char	  **params;			/* NULL: SQL NULL */
+	int64		ttl;			/* ms; 0: none */
+} MlcQueryCall;
+
+/*
+ * The query's result as for mlc_fetch(), from a cache where the same role has made
+ * the same call under the same settings.  bound may be NULL.  Raises what the query
+ * raises, and never for trouble with Redis.
+ */
+extern text * mlc_recorded_query(const MlcQueryCall *call, MlcBound *bound);
+
+#endif							/* MLC_READ_RECORDED_H */
