@@ -92,32 +92,29 @@ CREATE OR REPLACE FUNCTION slowly(int) RETURNS text STABLE LANGUAGE sql AS
 	$$ SELECT 'document' FROM public.pace, pg_sleep(s) WHERE $1 IS NOT NULL $$;
 SQL
 
-# How many of ten documents there are, once one that was changed after them is.
+# How many of ten documents that were taken together there are, once one that was
+# changed after them is.
 sub slow_documents
 {
-	my $wait = sub { my $id = shift;
-		$t->wait_for("d:$id", sub { $t->redis->command('EXISTS', "d:$id") }) };
+	my (@faults) = @_;
+	my $wait = sub { my $key = shift; $t->wait_for($key, sub { $t->redis->command('EXISTS', $key) }) };
 
-	$t->sql('UPDATE pace SET s = 0');
-	# none takes long, so more and more are taken at a time
-	for (1 .. 2)
-	{
-		$t->sql('UPDATE d SET n = n + 1; UPDATE d SET n = n + 1 WHERE id = 200');
-		$t->wait_applied;
-		$wait->(200);
-	}
-	$t->sql('UPDATE pace SET s = 0.7');
-	$t->sql('UPDATE d SET n = n + 1 WHERE id <= 10');
+	$t->set_relay_fault('relay-refresh-budget=skip', @faults);
+	$t->sql('UPDATE pace SET s = 0; UPDATE d SET n = n + 1');
 	$t->wait_applied;
+	$t->wait_for('all documents', sub { documents() == @keys });
+	$t->sql('UPDATE pace SET s = 0.7; UPDATE d SET n = n + 1 WHERE id <= 10');
+	$t->wait_applied;
+	$wait->('d:1');
 	$t->sql('UPDATE d SET n = n + 1 WHERE id = 11');
 	$t->wait_applied;
-	$wait->(11);
+	$wait->('d:11');
 	return $t->redis->command('EXISTS', map { "d:$_" } 1 .. 10);
 }
 
 is(slow_documents(), 10, 'documents are loaded, however long the others take');
-$t->set_relay_fault('relay-refresh-old=skip');
-cmp_ok(slow_documents(), '<', 10, 'but for those whose leases have run out, without that safeguard');
+cmp_ok(slow_documents('relay-refresh-old=skip'),
+	'<', 10, 'but for those whose leases have run out, without that safeguard');
 $t->clear_fault;
 $t->sql('UPDATE pace SET s = 0');
 
