@@ -377,6 +377,7 @@ xact_callback(XactEvent event, void *arg)
 			break;
 
 		case XACT_EVENT_COMMIT:
+			MLC_FAULT("commit-before-invalidations");
 			if (wake_wanted)
 				mlc_segment_want_relay();
 			notice_commit(!release_commit());

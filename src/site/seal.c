@@ -23,6 +23,7 @@
 #include "site/seal.h"
 #include "site/store.h"
 #include "site/sum.h"
+#include "utils/inval.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
 
@@ -152,6 +153,19 @@ add_entry(RowSummary *summary, char event, int64 stamp, StringInfo detail)
 }
 
 /*
+ * A commit is visible before its invalidations are sent.  So a table that it has shared
+ * may be missing from our caches, and its entries must not be dropped for that.
+ */
+static void
+lock_table(Oid relid)
+{
+	if (mlc_merge_table_of_relation(relid) == NULL)
+		InvalidateSystemCaches();
+	if (mlc_site_table_open(relid))
+		(void) find_all_inheritors(relid, AccessShareLock, NULL);
+}
+
+/*
  * Pushes a snapshot that was taken while the tables of all its entries were locked.
  * An earlier one would find a table empty that has been rewritten or truncated.
  */
@@ -173,8 +187,7 @@ push_snapshot(void)
 		if (list_length(locked) == before)
 			return;
 		for (int i = before; i < list_length(locked); i++)
-			if (mlc_site_table_open(list_nth_oid(locked, i)))
-				(void) find_all_inheritors(list_nth_oid(locked, i), AccessShareLock, NULL);
+			lock_table(list_nth_oid(locked, i));
 		PopActiveSnapshot();
 	}
 }

@@ -261,6 +261,24 @@ def test_a_migration_that_fills_a_counter():
     same(rows("tally"), ["(1,3)"])
 
 
+def test_a_write_is_sealed_before_its_commit_has_announced_the_rule():
+    lock = "SELECT pg_advisory_{}(classid, objid) FROM mlcache.fault_lock('{}')"
+    point = "commit-before-invalidations"
+    share("early")
+    for site in ALL:
+        site("CREATE TABLE late (id int PRIMARY KEY, n int)")
+    for site in fra, nyc:
+        site(attach("late", n="sum"))
+    settle(ALL)
+    with ThreadPoolExecutor(1) as pool, closing(Session(ams.dsn)) as holder:
+        holder(lock.format("lock", point))
+        pool.submit(Session(ams.dsn), f"SET mlcache.fault_points = '{point}=wait';"
+                    + attach("late", n="sum") + "INSERT INTO late VALUES (1, 3)")
+        until("the commit", lambda: ams("SELECT count(*) FROM late"))
+        write(ams, "INSERT INTO early VALUES (1)")
+    same(rows("late"), ["(1,3)"])
+
+
 def test_counting_goes_on_between_the_runs_of_a_migration():
     share("post", after="; INSERT INTO post VALUES (0), (1)")
     steps = ["SELECT mlcache.detach('post');", "", "UPDATE post SET {0} = id * 10;"]
