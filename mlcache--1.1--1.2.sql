@@ -722,3 +722,37 @@ FROM mlcache.stat_get_queries();
 COMMENT ON VIEW mlcache.stat_queries
 IS 'for each role and each text of mlcache.query() or named recording: hits, misses, fills, results that were not cached and the last reason, and entries that changes of each table removed; texts of other roles are for pg_read_all_stats';
 GRANT SELECT ON mlcache.stat_queries TO PUBLIC;
+
+CREATE FUNCTION mlcache.watch(relation regclass) RETURNS int
+AS 'MODULE_PATHNAME', 'mlc_sql_watch'
+LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.watch(regclass)
+IS 'lets read sets follow a table, or the tables under a view; returns how many were not watched before';
+
+CREATE FUNCTION mlcache.unwatch(relation regclass) RETURNS int
+AS 'MODULE_PATHNAME', 'mlc_sql_unwatch'
+LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.unwatch(regclass)
+IS 'undoes mlcache.watch(), and removes the entries that have read the tables; returns how many were watched';
+
+CREATE FUNCTION mlcache.watch_schema(schema regnamespace) RETURNS int
+AS 'MODULE_PATHNAME', 'mlc_sql_watch_schema'
+LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.watch_schema(regnamespace)
+IS 'watches the tables that a schema has now; returns how many were not watched before';
+
+CREATE FUNCTION mlcache.unwatch_schema(schema regnamespace) RETURNS int
+AS 'MODULE_PATHNAME', 'mlc_sql_unwatch_schema'
+LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.unwatch_schema(regnamespace)
+IS 'unwatches the tables of a schema; returns how many were watched';
+
+CREATE VIEW mlcache.watched AS
+SELECT c.oid::pg_catalog.regclass AS relation,
+	   t.tgenabled OPERATOR(pg_catalog.=) 'A' AND c.relpersistence OPERATOR(pg_catalog.=) 'p'
+		   AND c.relkind OPERATOR(pg_catalog.<>) 'f' AS active
+FROM pg_catalog.pg_trigger t JOIN pg_catalog.pg_class c ON c.oid OPERATOR(pg_catalog.=) t.tgrelid
+WHERE t.tgfoid OPERATOR(pg_catalog.=) 'mlcache.watch_rows()'::pg_catalog.regprocedure::pg_catalog.oid;
+COMMENT ON VIEW mlcache.watched
+IS 'watched tables and their partitions; queries of one that is not active are not cached';
+GRANT SELECT ON mlcache.watched TO PUBLIC;

@@ -19,11 +19,12 @@
 #include "read/free.h"
 #include "rule/detached.h"
 #include "rule/match.h"
+#include "rule/watched.h"
 #include "session/link.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
 
-/* Without a rule there is no relay, and nobody would deliver. */
+/* Without a rule or a watched table there is no relay, and nobody would deliver. */
 static void
 check_relay(const char *function)
 {
@@ -32,7 +33,7 @@ check_relay(const char *function)
 	mlc_segment_require();
 	PreventCommandIfReadOnly(function);
 	relay = mlc_segment_my_relay();
-	if ((relay == NULL || !relay->wanted) && mlc_rule_every() == NIL)
+	if ((relay == NULL || !relay->wanted) && mlc_rule_every() == NIL && !mlc_watched_any())
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("%s needs a relay, and this database has none", function),

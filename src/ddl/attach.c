@@ -305,23 +305,28 @@ wait_once(MlcRelayShared *relay, int timeout)
  * a lock that one of them might wait for.  Locks taken earlier in the
  * transaction are why it does not wait for ever.
  */
+bool
+mlc_attach_make_slot(void)
+{
+	MlcRelayShared *relay;
+	bool		writes = TransactionIdIsValid(GetTopTransactionIdIfAny());
+
+	if (!mlc_relay_enabled || MLC_FAULT_SKIP("attach-slot"))
+		return true;
+	relay = mlc_segment_relay(MyDatabaseId, true);
+	mlc_xact_hold_relay(relay);
+	return wait_once(relay, writes ? 0 : MLC_FAULT_SKIP("attach-deadline") ? PG_INT32_MAX : SLOT_TIMEOUT);
+}
+
 void
 mlc_attach_await_slot(const MlcAttach *attach)
 {
-	MlcRelayShared *relay;
 	bool		writes = TransactionIdIsValid(GetTopTransactionIdIfAny());
 
 	mlc_ready_prerequisites();
 
 	/* who may not attach is told so later, and starts nothing */
-	if (!mlc_is_table_owner(attach->relid, GetUserId()) ||
-		!mlc_relay_enabled || MLC_FAULT_SKIP("attach-slot"))
-		return;
-	relay = mlc_segment_relay(MyDatabaseId, true);
-	mlc_xact_hold_relay(relay);
-	if (wait_once(relay, writes ? 0 :
-				  MLC_FAULT_SKIP("attach-deadline") ? PG_INT32_MAX :
-				  SLOT_TIMEOUT) ||
+	if (!mlc_is_table_owner(attach->relid, GetUserId()) || mlc_attach_make_slot() ||
 		strcmp(attach->action, "replicate") != 0)
 		return;
 	ereport(NOTICE,

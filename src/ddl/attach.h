@@ -20,6 +20,9 @@
  */
 extern Datum mlc_attach_rule(const MlcAttach *attach, TupleDesc view);
 
+/* Starts the relay, and waits a while for its slot.  False: that is still to come. */
+extern bool mlc_attach_make_slot(void);
+
 /* Has the relay's slot made, before a rule is stored and its table locked. */
 extern void mlc_attach_await_slot(const MlcAttach *attach);
 

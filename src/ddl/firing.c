@@ -169,8 +169,8 @@ mlc_firing_is_needed(Oid relid, bool *strong)
 	return needed;
 }
 
-static void
-fire_always(Relation relation, Oid trigger)
+void
+mlc_firing_always(Relation relation, Oid trigger)
 {
 	Relation	catalog = table_open(TriggerRelationId, RowExclusiveLock);
 	HeapTuple	tuple = get_catalog_object_by_oid(catalog, Anum_pg_trigger_oid, trigger);
@@ -203,7 +203,7 @@ mend(Relation relation, bool strong, MlcFiringMend how, bool *undone)
 	*undone |= mlc_bind_trigger_state(relation, &trigger) != TRIGGER_FIRES_ON_ORIGIN;
 	if (OidIsValid(trigger))
 	{
-		fire_always(relation, trigger);
+		mlc_firing_always(relation, trigger);
 		return true;
 	}
 	mlc_disguise_put_on(&disguise, RelationGetRelid(relation));

@@ -10,6 +10,8 @@
 
 #include "postgres.h"
 
+#include "utils/relcache.h"
+
 #define MLC_TRIGGER_NAME "mlcache_capture"
 
 typedef enum MlcFiringMend
@@ -24,6 +26,9 @@ extern void mlc_firing_lock_writers(Oid relid);
 
 /* Makes or drops the trigger of a locked table whose rules have changed. */
 extern void mlc_firing_fit(Oid relid);
+
+/* Makes a trigger of a locked table fire ALWAYS, but not its clones. */
+extern void mlc_firing_always(Relation relation, Oid trigger);
 
 /* Puts the triggers of a table and its partitions right; returns how many. */
 extern int	mlc_firing_mend(Oid relid, MlcFiringMend how);

@@ -3,8 +3,8 @@
  * ddl/hooks.c
  *	  The one place where DDL is noticed.
  *
- * The utility hook reports a statement to HTTP listings, merge rules and cache rules
- * before it runs, and in the reverse order afterwards.  The object access hook reports
+ * The utility hook reports a statement to HTTP listings, merge rules, cache rules and
+ * watched tables before it runs, and again afterwards.  The object access hook reports
  * what is touched in between.  Event triggers serve documents and sites, and stand in
  * for the hooks where the library is not preloaded.
  *
@@ -16,6 +16,7 @@
 #include "base/list.h"
 #include "catalog/pg_class.h"
 #include "commands/extension.h"
+#include "commit/invalidations.h"
 #include "ddl/depend.h"
 #include "ddl/document_ddl.h"
 #include "ddl/hooks.h"
@@ -27,6 +28,7 @@
 #include "ddl/table_ddl.h"
 #include "ddl/uninstall.h"
 #include "ddl/unique.h"
+#include "ddl/watch_ddl.h"
 #include "http/listing.h"
 #include "merge/stamp.h"
 #include "miscadmin.h"
@@ -47,6 +49,7 @@ typedef struct Nesting
 	MlcStatement *for_rules;	/* or NULL */
 	MlcStatement *for_merges;	/* or NULL */
 	bool		in_alter_table;
+	bool		in_vacuum;
 } Nesting;
 
 static Nesting current;
@@ -95,6 +98,7 @@ follow(MlcStatement *statement, PlannedStmt *pstmt, const char *query, bool read
 	if (listings)
 		mlc_listing_ddl_before(statement);
 	current.in_alter_table |= statement->alter != NULL;
+	current.in_vacuum = IsA(statement->node, VacuumStmt);
 	if (!IsBinaryUpgrade)
 		mlc_uninstall_before(statement->node);
 	if (!IsBinaryUpgrade && mlc_merge_ddl_before(statement))
@@ -103,12 +107,16 @@ follow(MlcStatement *statement, PlannedStmt *pstmt, const char *query, bool read
 	{
 		current.for_rules = statement;
 		pstmt = mlc_rule_ddl_before(statement, pstmt);
+		mlc_watch_ddl_before(statement->node);
 	}
 
 	prev_process_utility(pstmt, query, read_only_tree, context, params, env, dest, qc);
 
 	if (current.for_rules == statement)
+	{
 		mlc_rule_ddl_after(statement, context == PROCESS_UTILITY_TOPLEVEL);
+		mlc_watch_ddl_after(statement->node);
+	}
 	current.for_rules = outer.for_rules;
 	if (current.for_merges == statement)
 		mlc_merge_ddl_after(statement);
@@ -137,7 +145,10 @@ process_utility(PlannedStmt *pstmt, const char *query, bool read_only_tree,
 
 		prev_process_utility(pstmt, query, read_only_tree, context, params, env, dest, qc);
 		if (commits_prepared)
+		{
 			mlc_stamp_note_finished();
+			mlc_watch_ddl_prepared();
+		}
 		return;
 	}
 	statement = describe(node);
@@ -173,6 +184,7 @@ object_access(ObjectAccessType access, Oid classid, Oid objectid, int subid, voi
 		mlc_merge_ddl_truncating(current.for_merges, objectid);
 	if (access == OAT_DROP)
 		mlc_uninstall_dropping(classid, objectid);
+	mlc_invalidations_object(access, classid, objectid, subid);
 }
 
 static void
@@ -191,6 +203,7 @@ xact_event(XactEvent event, void *arg)
 	mlc_depend_xact_event(committing);
 	mlc_unique_xact_event(committing);
 	mlc_identity_xact_event(committing);
+	mlc_watch_ddl_xact_event(event, current.in_vacuum);
 }
 
 void
@@ -239,7 +252,10 @@ Datum
 mlc_after_ddl(PG_FUNCTION_ARGS)
 {
 	if (current.for_rules == NULL)
+	{
 		mlc_table_ddl_unseen(PG_GETARG_OID(0), PG_GETARG_BOOL(1));
+		mlc_watch_ddl_unseen(PG_GETARG_OID(0));
+	}
 	PG_RETURN_VOID();
 }
 

@@ -31,6 +31,7 @@
 #include "postmaster/postmaster.h"
 #include "redis/calls_state.h"
 #include "redis/visit.h"
+#include "rule/watched.h"
 #include "shm/trouble.h"
 #include "utils/memutils.h"
 
@@ -65,7 +66,7 @@ mlc_tenure_loaded(List *rules)
 	mlc_tenure_review();
 
 	/* the last rule's keys stay ours until they have been removed */
-	if (rules == NIL)
+	if (rules == NIL && !mlc_watched_any())
 		return;
 	list_free(present);
 	present = NIL;

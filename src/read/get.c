@@ -46,6 +46,7 @@
 #include "rule/disabled.h"
 #include "rule/match.h"
 #include "rule/succession.h"
+#include "rule/watched.h"
 #include "shm/stats.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
@@ -63,8 +64,8 @@ find_rule(const char *key, uint32 keylen)
 	if (rule == NULL)
 		mlc_detached_check(key, keylen);
 
-	/* Without any rule there is no relay, so there are no free keys either. */
-	if (rule == NULL && mlc_free_is_readable() && mlc_match_any_rule())
+	/* Free keys need the relay, which runs for rules and for watched tables. */
+	if (rule == NULL && mlc_free_is_readable() && (mlc_match_any_rule() || mlc_watched_any()))
 	{
 		mlc_free_check_key(key, keylen);
 		return NULL;

@@ -24,6 +24,7 @@
 #include "deliver/destination.h"
 #include "miscadmin.h"
 #include "relay/readsets.h"
+#include "rule/watched.h"
 #include "shm/directory.h"
 #include "shm/queries.h"
 #include "storage/lmgr.h"
@@ -319,6 +320,17 @@ mlc_readsets_hear(const char *message, Size len, TransactionId xid, MlcTakeEvent
 
 /* ---- between transactions ---- */
 
+/* Whoever waits until the first watch() is applied expects the next load to be cached. */
+static void
+notice_first_table(void)
+{
+	mlc_catalogs_forget();
+	mlc_catalogs_begin();
+	mlc_readsets_load(mlc_watched_any());
+	mlc_catalogs_end();
+	mlc_catalogs_forget();
+}
+
 /* Sessions hear of DDL a moment after it is visible, but before its locks are released. */
 static void
 await_invalidations(void)
@@ -331,6 +343,8 @@ await_invalidations(void)
 	mlc_catalogs_end();
 	list_free(altering);
 	altering = NIL;
+	if (!followed)
+		notice_first_table();
 }
 
 void

@@ -85,9 +85,8 @@ mlc_watched_root(Oid relid)
 	return ancestors != NIL ? llast_oid(ancestors) : relid;
 }
 
-/* Only a trigger that fires for every change, whatever the session's settings, will do. */
-static bool
-has_trigger(Relation relation)
+const Trigger *
+mlc_watched_trigger(Relation relation)
 {
 	const int16 type = TRIGGER_TYPE_ROW | TRIGGER_TYPE_INSERT | TRIGGER_TYPE_UPDATE | TRIGGER_TYPE_DELETE;
 	Oid			function = mlc_watched_function();
@@ -96,11 +95,19 @@ has_trigger(Relation relation)
 	{
 		const Trigger *trigger = &relation->trigdesc->triggers[i];
 
-		if (trigger->tgfoid == function && trigger->tgtype == type && trigger->tgenabled == TRIGGER_FIRES_ALWAYS &&
-			trigger->tgqual == NULL && trigger->tgnattr == 0)
-			return true;
+		if (trigger->tgfoid == function && trigger->tgtype == type && trigger->tgqual == NULL && trigger->tgnattr == 0)
+			return trigger;
 	}
-	return false;
+	return NULL;
+}
+
+/* Only a trigger that fires whatever the session's settings will do. */
+static bool
+has_trigger(Relation relation)
+{
+	const Trigger *trigger = mlc_watched_trigger(relation);
+
+	return trigger && trigger->tgenabled == TRIGGER_FIRES_ALWAYS;
 }
 
 static bool

@@ -13,6 +13,7 @@
 #include "fmgr.h"
 #include "model/readtag.h"
 #include "utils/relcache.h"
+#include "utils/reltrigger.h"
 
 /* Makes the names of values of one type in one column.  It may be copied and kept. */
 typedef struct MlcHasher
@@ -59,6 +60,9 @@ extern uint64 mlc_watched_name(const MlcHasher *hasher, Datum value);
 
 /* The Oid of mlcache.watch_rows(), or InvalidOid. */
 extern Oid	mlc_watched_function(void);
+
+/* Its trigger with that function for every change, enabled or not; NULL if it has none. */
+extern const Trigger *mlc_watched_trigger(Relation relation);
 
 /* Has any table of this database a trigger with that function? */
 extern bool mlc_watched_any(void);

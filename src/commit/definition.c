@@ -1,0 +1,234 @@
+/*-------------------------------------------------------------------------
+ *
+ * commit/definition.c
+ *	  The catalogs with and without the changes of this transaction.
+ *
+ * They are read with two copies of one snapshot, of which one sees none of the
+ * transaction's commands and the other all.  So savepoints that were rolled back
+ * and the work of other sessions make no difference.  Nor do the statistics that
+ * ANALYZE and CREATE INDEX write in place.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/genam.h"
+#include "access/htup_details.h"
+#include "access/table.h"
+#include "base/list.h"
+#include "catalog/objectaddress.h"
+#include "catalog/pg_attribute.h"
+#include "catalog/pg_class.h"
+#include "catalog/pg_constraint.h"
+#include "catalog/pg_index.h"
+#include "catalog/pg_inherits.h"
+#include "catalog/pg_policy.h"
+#include "catalog/pg_rewrite.h"
+#include "catalog/pg_trigger.h"
+#include "commit/definition.h"
+#include "rule/watched.h"
+#include "utils/datum.h"
+#include "utils/fmgroids.h"
+#include "utils/rel.h"
+#include "utils/snapmgr.h"
+
+/* Some of the catalog rows that define a relation. */
+typedef struct Aspect
+{
+	int			change;			/* the bit to report */
+	Oid			catalog;
+	Oid			index;
+	AttrNumber	key;			/* the column that has the relation's Oid */
+	bool		(*counts) (HeapTuple row);	/* NULL: every row does */
+	bool		only_losses;	/* a new row changes no result */
+
+	/*
+	 * The columns to compare, ended by 0.  With none, every write of a row
+	 * counts, also one that is undone later in the transaction.
+	 */
+	AttrNumber	columns[10];
+} Aspect;
+
+static Snapshot registered = NULL;
+static SnapshotData snapshots[MLC_AFTER + 1];
+
+/* Their options decide whose rights count, and each REFRESH writes the row. */
+static bool
+is_view(HeapTuple row)
+{
+	char		kind = ((Form_pg_class) GETSTRUCT(row))->relkind;
+
+	return kind == RELKIND_VIEW || kind == RELKIND_MATVIEW;
+}
+
+static bool
+is_watch_trigger(HeapTuple row)
+{
+	return ((Form_pg_trigger) GETSTRUCT(row))->tgfoid == mlc_watched_function();
+}
+
+/* The planner leaves out a table whose CHECK contradicts the query. */
+static bool
+is_check(HeapTuple row)
+{
+	return ((Form_pg_constraint) GETSTRUCT(row))->contype == CONSTRAINT_CHECK;
+}
+
+/* It also leaves out a join that can match only one row. */
+static bool
+is_unique(HeapTuple row)
+{
+	Form_pg_index index = (Form_pg_index) GETSTRUCT(row);
+
+	return index->indisunique && index->indisvalid;
+}
+
+static const Aspect aspects[] = {
+	{MLC_CHANGED_OTHER, RelationRelationId, ClassOidIndexId, Anum_pg_class_oid, NULL, false,
+		{Anum_pg_class_relname, Anum_pg_class_relnamespace, Anum_pg_class_relowner, Anum_pg_class_relacl,
+			Anum_pg_class_relpersistence, Anum_pg_class_relrowsecurity, Anum_pg_class_relforcerowsecurity,
+	Anum_pg_class_relispartition, Anum_pg_class_relfilenode}},
+	{MLC_CHANGED_OTHER, RelationRelationId, ClassOidIndexId, Anum_pg_class_oid, is_view, false, {0}},
+	{MLC_CHANGED_COLUMNS, AttributeRelationId, AttributeRelidNumIndexId, Anum_pg_attribute_attrelid, NULL, false,
+	{Anum_pg_attribute_attname, Anum_pg_attribute_atttypid, Anum_pg_attribute_atttypmod, Anum_pg_attribute_attcollation}},
+	{MLC_CHANGED_OTHER, AttributeRelationId, AttributeRelidNumIndexId, Anum_pg_attribute_attrelid, NULL, false,
+	{Anum_pg_attribute_attnotnull, Anum_pg_attribute_attacl}},
+	{MLC_CHANGED_OTHER, RewriteRelationId, RewriteRelRulenameIndexId, Anum_pg_rewrite_ev_class, NULL, false, {0}},
+	{MLC_CHANGED_OTHER, PolicyRelationId, PolicyPolrelidPolnameIndexId, Anum_pg_policy_polrelid, NULL, false, {0}},
+	{MLC_CHANGED_OTHER, InheritsRelationId, InheritsRelidSeqnoIndexId, Anum_pg_inherits_inhrelid, NULL, false, {0}},
+	{MLC_CHANGED_OTHER, InheritsRelationId, InheritsParentIndexId, Anum_pg_inherits_inhparent, NULL, false, {0}},
+	{MLC_CHANGED_OTHER, ConstraintRelationId, ConstraintRelidTypidNameIndexId, Anum_pg_constraint_conrelid, is_check, true,
+	{Anum_pg_constraint_oid}},
+	{MLC_CHANGED_OTHER, IndexRelationId, IndexIndrelidIndexId, Anum_pg_index_indrelid, is_unique, true,
+	{Anum_pg_index_indexrelid}},
+	{MLC_CHANGED_WATCH, TriggerRelationId, TriggerRelidNameIndexId, Anum_pg_trigger_tgrelid, is_watch_trigger, false, {0}}
+};
+
+void
+mlc_definition_begin(void)
+{
+	registered = RegisterSnapshot(GetLatestSnapshot());
+	snapshots[MLC_BEFORE] = snapshots[MLC_AFTER] = *registered;
+	snapshots[MLC_BEFORE].curcid = FirstCommandId;
+	snapshots[MLC_AFTER].curcid = InvalidCommandId;
+}
+
+void
+mlc_definition_end(void)
+{
+	UnregisterSnapshot(registered);
+	registered = NULL;
+}
+
+static List *
+scan_rows(MlcWhen when, Oid catalog, Oid index, ScanKey key)
+{
+	Relation	relation = table_open(catalog, AccessShareLock);
+	SysScanDesc scan = systable_beginscan(relation, index, true, &snapshots[when], 1, key);
+	List	   *rows = NIL;
+	HeapTuple	tuple;
+
+	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
+		rows = lappend(rows, heap_copytuple(tuple));
+	systable_endscan(scan);
+	table_close(relation, AccessShareLock);
+	return rows;
+}
+
+List *
+mlc_definition_rows(MlcWhen when, Oid catalog, Oid index, AttrNumber attnum, Oid oid)
+{
+	ScanKeyData key;
+
+	ScanKeyInit(&key, attnum, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(oid));
+	return scan_rows(when, catalog, index, &key);
+}
+
+List *
+mlc_definition_named(Oid catalog, Oid index, AttrNumber attnum, const NameData *name)
+{
+	ScanKeyData key;
+
+	ScanKeyInit(&key, attnum, BTEqualStrategyNumber, F_NAMEEQ, PointerGetDatum(name));
+	return scan_rows(MLC_AFTER, catalog, index, &key);
+}
+
+void *
+mlc_definition_form(MlcWhen when, Oid catalog, Oid oid)
+{
+	List	   *rows = mlc_definition_rows(when, catalog, get_object_oid_index(catalog),
+										   get_object_attnum_oid(catalog), oid);
+
+	return rows != NIL ? GETSTRUCT((HeapTuple) linitial(rows)) : NULL;
+}
+
+static List *
+rows_of(const Aspect *aspect, MlcWhen when, Oid relid)
+{
+	List	   *rows = NIL;
+
+	foreach_ptr(HeapTupleData, row, mlc_definition_rows(when, aspect->catalog, aspect->index, aspect->key, relid))
+	{
+		if (aspect->counts == NULL || aspect->counts(row))
+			rows = lappend(rows, row);
+	}
+	return rows;
+}
+
+static bool
+is_same(const Aspect *aspect, TupleDesc desc, HeapTuple was, HeapTuple is)
+{
+	if (ItemPointerEquals(&was->t_self, &is->t_self))
+		return true;
+	for (const AttrNumber *attnum = aspect->columns; *attnum != 0; attnum++)
+	{
+		Form_pg_attribute column = TupleDescAttr(desc, *attnum - 1);
+		bool		was_null;
+		bool		is_null;
+		Datum		old_value = heap_getattr(was, *attnum, desc, &was_null);
+		Datum		new_value = heap_getattr(is, *attnum, desc, &is_null);
+
+		if (was_null != is_null ||
+			(!is_null && !datum_image_eq(old_value, new_value, column->attbyval, column->attlen)))
+			return false;
+	}
+	return aspect->columns[0] != 0;
+}
+
+static bool
+is_among(const Aspect *aspect, TupleDesc desc, HeapTuple was, List *after)
+{
+	foreach_ptr(HeapTupleData, is, after)
+	{
+		if (is_same(aspect, desc, was, is))
+			return true;
+	}
+	return false;
+}
+
+static bool
+differs(const Aspect *aspect, Oid relid)
+{
+	Relation	catalog = table_open(aspect->catalog, AccessShareLock);
+	TupleDesc	desc = RelationGetDescr(catalog);
+	List	   *before = rows_of(aspect, MLC_BEFORE, relid);
+	List	   *after = rows_of(aspect, MLC_AFTER, relid);
+	bool		same = aspect->only_losses || list_length(before) == list_length(after);
+
+	for (int i = 0; same && i < list_length(before); i++)
+		same = aspect->only_losses ? is_among(aspect, desc, list_nth(before, i), after) :
+			is_same(aspect, desc, list_nth(before, i), list_nth(after, i));
+	table_close(catalog, AccessShareLock);
+	return !same;
+}
+
+int
+mlc_definition_changes(Oid relid, int wanted)
+{
+	int			changes = 0;
+
+	for (const Aspect *aspect = aspects; aspect < aspects + lengthof(aspects); aspect++)
+		if ((wanted & ~changes & aspect->change) && differs(aspect, relid))
+			changes |= aspect->change;
+	return changes;
+}

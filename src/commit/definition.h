@@ -1,0 +1,41 @@
+/*-------------------------------------------------------------------------
+ *
+ * commit/definition.h
+ *	  The catalogs with and without the changes of this transaction.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_COMMIT_DEFINITION_H
+#define MLC_COMMIT_DEFINITION_H
+
+#include "postgres.h"
+
+#include "access/attnum.h"
+#include "nodes/pg_list.h"
+
+typedef enum MlcWhen
+{
+	MLC_BEFORE,					/* without this transaction's changes */
+	MLC_AFTER
+} MlcWhen;
+
+/* What has changed of a relation, as bits. */
+#define MLC_CHANGED_COLUMNS 0x01
+#define MLC_CHANGED_WATCH 0x02	/* the trigger of mlcache.watch() */
+#define MLC_CHANGED_OTHER 0x04	/* anything else that a query can notice */
+
+/* The other functions are called between these two. */
+extern void mlc_definition_begin(void);
+extern void mlc_definition_end(void);
+
+/* Copies of the catalog rows (HeapTuple) whose indexed column has this Oid, or this name. */
+extern List *mlc_definition_rows(MlcWhen when, Oid catalog, Oid index, AttrNumber attnum, Oid oid);
+extern List *mlc_definition_named(Oid catalog, Oid index, AttrNumber attnum, const NameData *name);
+
+/* The fixed part of an object's row, such as a Form_pg_class; NULL if there is none. */
+extern void *mlc_definition_form(MlcWhen when, Oid catalog, Oid oid);
+
+/* Those of the wanted MLC_CHANGED_ bits that hold.  Takes no lock on the relation. */
+extern int	mlc_definition_changes(Oid relid, int wanted);
+
+#endif							/* MLC_COMMIT_DEFINITION_H */

@@ -1,0 +1,333 @@
+/*-------------------------------------------------------------------------
+ *
+ * ddl/watch.c
+ *	  Watching tables, so that read sets can follow them.
+ *
+ * A table's trigger is all the state there is.  Making it waits for the table's
+ * writers, so every change that commits later names its tags.  PostgreSQL clones the
+ * trigger of a partitioned table to its partitions, present and future.  The commit
+ * voids what read the table and has the relay started (ddl/watch_ddl.c).
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/genam.h"
+#include "access/htup_details.h"
+#include "access/relation.h"
+#include "access/table.h"
+#include "access/xact.h"
+#include "base/compat.h"
+#include "base/list.h"
+#include "catalog/catalog.h"
+#include "catalog/dependency.h"
+#include "catalog/namespace.h"
+#include "catalog/objectaddress.h"
+#include "catalog/partition.h"
+#include "catalog/pg_inherits.h"
+#include "catalog/pg_trigger.h"
+#include "commands/trigger.h"
+#include "ddl/attach.h"
+#include "ddl/firing.h"
+#include "ddl/ready.h"
+#include "ddl/watch.h"
+#include "miscadmin.h"
+#include "nodes/nodeFuncs.h"
+#include "rewrite/rewriteHandler.h"
+#include "rule/watched.h"
+#include "storage/lmgr.h"
+#include "utils/builtins.h"
+#include "utils/fmgroids.h"
+#include "utils/lsyscache.h"
+#include "utils/rel.h"
+#include "utils/syscache.h"
+
+#define TRIGGER_NAME "mlcache_watch"
+
+/* ---- the trigger ---- */
+
+/* Copies the trigger of a locked table.  False: it has none. */
+static bool
+find_trigger(Oid relid, Trigger *trigger)
+{
+	Relation	relation = table_open(relid, NoLock);
+	const Trigger *found = mlc_watched_trigger(relation);
+
+	if (found)
+		*trigger = *found;
+	table_close(relation, NoLock);
+	return found != NULL;
+}
+
+/* The table and its partitions, upper ones first, and locked. */
+static List *
+with_partitions(Oid relid, LOCKMODE mode)
+{
+	LockRelationOid(relid, mode);
+	if (get_rel_relkind(relid) != RELKIND_PARTITIONED_TABLE)
+		return list_make1_oid(relid);
+	return find_all_inheritors(relid, mode, NULL);
+}
+
+int
+mlc_watch_drop_own(Oid relid)
+{
+	int			dropped = 0;
+	ListCell   *lc;
+
+	foreach(lc, with_partitions(relid, AccessShareLock))
+	{
+		Trigger		trigger;
+		ObjectAddress address;
+
+		if (!find_trigger(lfirst_oid(lc), &trigger) || trigger.tgisclone)
+			continue;
+		ObjectAddressSet(address, TriggerRelationId, trigger.tgoid);
+		performDeletion(&address, DROP_RESTRICT, PERFORM_DELETION_INTERNAL);
+		CommandCounterIncrement();
+		dropped++;
+	}
+	return dropped;
+}
+
+bool
+mlc_watch_fire_always(Oid relid, bool disabled)
+{
+	Trigger		trigger;
+	Relation	relation;
+
+	if (!find_trigger(relid, &trigger) || trigger.tgenabled == TRIGGER_FIRES_ALWAYS ||
+		(trigger.tgenabled != TRIGGER_FIRES_ON_ORIGIN && !disabled))
+		return false;
+	relation = table_open(relid, ShareRowExclusiveLock);
+	mlc_firing_always(relation, trigger.tgoid);
+	table_close(relation, NoLock);
+	return true;
+}
+
+static void
+make_trigger(Oid relid)
+{
+	CreateTrigStmt *stmt = makeNode(CreateTrigStmt);
+
+	stmt->trigname = TRIGGER_NAME;
+	stmt->funcname = list_make2(makeString("mlcache"), makeString("watch_rows"));
+	stmt->row = true;
+	stmt->timing = TRIGGER_TYPE_AFTER;
+	stmt->events = TRIGGER_TYPE_INSERT | TRIGGER_TYPE_UPDATE | TRIGGER_TYPE_DELETE;
+	(void) CreateTriggerFiringOn(stmt, NULL, relid, InvalidOid, InvalidOid, InvalidOid, InvalidOid,
+								 InvalidOid, NULL, false, false, TRIGGER_FIRES_ALWAYS);
+	CommandCounterIncrement();
+}
+
+/* A table that is watched already is not locked against its writers. */
+static bool
+watch_table(Oid relid)
+{
+	Trigger		trigger;
+	bool		changed = false;
+	ListCell   *lc;
+
+	if (!find_trigger(relid, &trigger))
+		mlc_firing_lock_writers(relid);
+	if (!find_trigger(relid, &trigger))
+	{
+		/* The triggers of partitions would be in the way of the clones. */
+		(void) mlc_watch_drop_own(relid);
+		make_trigger(relid);
+		return true;
+	}
+	foreach(lc, with_partitions(relid, AccessShareLock))
+		changed |= mlc_watch_fire_always(lfirst_oid(lc), true);
+	return changed;
+}
+
+/* ---- which tables ---- */
+
+/* Why the relation cannot be watched, or unwatched; NULL if it can.  It is locked. */
+static const char *
+obstacle(Oid relid, bool on)
+{
+	char		kind = get_rel_relkind(relid);
+	Trigger		trigger;
+
+	if (kind == RELKIND_MATVIEW)
+		return "A materialized view needs no watching: REFRESH removes what has read it.";
+	if (kind == RELKIND_FOREIGN_TABLE)
+		return "The rows of a foreign table change outside this database.";
+	if (kind != RELKIND_RELATION && kind != RELKIND_PARTITIONED_TABLE)
+		return "It is neither a table nor a view.";
+	if (!on)
+		return find_trigger(relid, &trigger) && trigger.tgisclone ?
+			"It is a partition of a watched table." : NULL;
+	if (get_rel_persistence(relid) == RELPERSISTENCE_TEMP)
+		return "A temporary table belongs to one session.";
+	if (get_rel_persistence(relid) == RELPERSISTENCE_UNLOGGED)
+		return "A crash empties an unlogged table, and no trigger fires.";
+	if (relid < FirstNormalObjectId || get_rel_namespace(relid) == get_namespace_oid("mlcache", false))
+		return "The tables of the system and of mlcache are written without firing triggers.";
+	return NULL;
+}
+
+static void
+report(int elevel, Oid relid, bool on, const char *detail)
+{
+	ereport(elevel,
+			(errcode(ERRCODE_WRONG_OBJECT_TYPE),
+			 on ? errmsg("cannot watch \"%s\"", get_rel_name(relid)) :
+			 errmsg("cannot unwatch \"%s\"", get_rel_name(relid)),
+			 errdetail("%s", detail)));
+}
+
+/* False if it has been dropped meanwhile. */
+static bool
+lock_relation(Oid relid)
+{
+	LockRelationOid(relid, AccessShareLock);
+	return SearchSysCacheExists1(RELOID, ObjectIdGetDatum(relid));
+}
+
+static void collect(Oid relid, List **relids);
+
+static bool
+collect_from_query(Node *node, void *relids)
+{
+	if (node == NULL)
+		return false;
+	if (IsA(node, RangeTblEntry))
+	{
+		if (((RangeTblEntry *) node)->rtekind == RTE_RELATION)
+			collect(((RangeTblEntry *) node)->relid, relids);
+		return false;
+	}
+	if (IsA(node, Query))
+		return query_tree_walker((Query *) node, collect_from_query, relids, QTW_EXAMINE_RTES_BEFORE);
+	return expression_tree_walker(node, collect_from_query, relids);
+}
+
+/* Adds the relation, and those that a query of it reads.  Partitions go with their parent. */
+static void
+collect(Oid relid, List **relids)
+{
+	ListCell   *lc;
+
+	check_stack_depth();
+	if (list_member_oid(*relids, relid) || !lock_relation(relid))
+		return;
+	*relids = lappend_oid(*relids, relid);
+	if (get_rel_relkind(relid) == RELKIND_VIEW)
+	{
+		Relation	view = relation_open(relid, NoLock);
+		Query	   *query = copyObject(get_view_query(view));
+
+		relation_close(view, NoLock);
+		(void) collect_from_query((Node *) query, relids);
+	}
+	else if (get_rel_relkind(relid) != RELKIND_PARTITIONED_TABLE)
+		foreach(lc, find_inheritance_children(relid, NoLock))
+			collect(lfirst_oid(lc), relids);
+}
+
+static bool
+has_ancestor_among(Oid relid, List *relids)
+{
+	ListCell   *lc;
+
+	foreach(lc, get_rel_relispartition(relid) ? get_partition_ancestors(relid) : NIL)
+		if (list_member_oid(relids, lfirst_oid(lc)) && mlc_is_table_owner(lfirst_oid(lc), GetUserId()))
+		return true;
+	return false;
+}
+
+/* In the order of Oids, so that two calls do not deadlock. */
+static int
+change_tables(List *relids, bool on)
+{
+	int			changed = 0;
+	ListCell   *lc;
+
+	list_sort(relids, list_oid_cmp);
+	foreach(lc, relids)
+	{
+		Oid			relid = lfirst_oid(lc);
+		const char *detail;
+
+		if (!lock_relation(relid) || get_rel_relkind(relid) == RELKIND_VIEW ||
+			get_rel_relkind(relid) == RELKIND_MATVIEW || has_ancestor_among(relid, relids))
+			continue;
+		detail = mlc_is_table_owner(relid, GetUserId()) ? obstacle(relid, on) : "It belongs to another role.";
+		if (detail == NULL)
+			changed += on ? watch_table(relid) : mlc_watch_drop_own(relid);
+		else if (on || get_rel_relkind(relid) != RELKIND_FOREIGN_TABLE)
+			report(NOTICE, relid, on, detail);
+	}
+	return changed;
+}
+
+/* The slot comes before any lock, as in attach(). */
+static void
+prepare(bool on)
+{
+	if (!on)
+		return;
+	mlc_ready_prerequisites();
+	mlc_ready_servers(NULL, 0, NULL);
+	(void) mlc_attach_make_slot();
+}
+
+int
+mlc_watch_relation(Oid relid, bool on)
+{
+	List	   *relids = NIL;
+	const char *detail;
+
+	if (!mlc_is_table_owner(relid, GetUserId()))
+		aclcheck_error(ACLCHECK_NOT_OWNER, get_relkind_objtype(get_rel_relkind(relid)), get_rel_name(relid));
+	prepare(on);
+	collect(relid, &relids);
+	if (relids == NIL)
+		ereport(ERROR,
+				(errcode(ERRCODE_UNDEFINED_TABLE),
+				 errmsg("relation with OID %u does not exist", relid)));
+	detail = get_rel_relkind(relid) == RELKIND_VIEW ? NULL : obstacle(relid, on);
+	if (detail)
+		report(ERROR, relid, on, detail);
+	return change_tables(relids, on);
+}
+
+static List *
+tables_of(Oid schema)
+{
+	Relation	catalog = table_open(RelationRelationId, AccessShareLock);
+	List	   *relids = NIL;
+	ScanKeyData key;
+	SysScanDesc scan;
+	HeapTuple	tuple;
+
+	ScanKeyInit(&key, Anum_pg_class_relnamespace, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(schema));
+	scan = systable_beginscan(catalog, InvalidOid, false, NULL, 1, &key);
+	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
+	{
+		Form_pg_class class = (Form_pg_class) GETSTRUCT(tuple);
+
+		if (class->relkind == RELKIND_RELATION || class->relkind == RELKIND_PARTITIONED_TABLE ||
+			class->relkind == RELKIND_FOREIGN_TABLE)
+			relids = lappend_oid(relids, class->oid);
+	}
+	systable_endscan(scan);
+	table_close(catalog, AccessShareLock);
+	return relids;
+}
+
+int
+mlc_watch_schema(Oid schema, bool on)
+{
+	if (get_namespace_name(schema) == NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_UNDEFINED_SCHEMA),
+				 errmsg("schema with OID %u does not exist", schema)));
+	if (mlc_schema_aclcheck(schema, GetUserId(), ACL_USAGE) != ACLCHECK_OK)
+		aclcheck_error(ACLCHECK_NO_PRIV, OBJECT_SCHEMA, get_namespace_name(schema));
+	prepare(on);
+	return change_tables(tables_of(schema), on);
+}

@@ -1,0 +1,31 @@
+/*-------------------------------------------------------------------------
+ *
+ * ddl/watch.h
+ *	  Watching tables, so that read sets can follow them.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_DDL_WATCH_H
+#define MLC_DDL_WATCH_H
+
+#include "postgres.h"
+
+/*
+ * Watch, or cease to watch, a table with its descendants, the tables under a view,
+ * or those of a schema.  Return how many changed; a partitioned table counts once.
+ * ERROR if the named relation is another role's, or cannot be watched.  Such tables
+ * among the others are passed over with a notice.
+ */
+extern int	mlc_watch_relation(Oid relid, bool on);
+extern int	mlc_watch_schema(Oid schema, bool on);
+
+/* Drops the triggers that a table and its partitions did not get from a parent; how many. */
+extern int	mlc_watch_drop_own(Oid relid);
+
+/*
+ * Makes the table's trigger fire ALWAYS if it fires on the origin, or with "disabled"
+ * in any other case too.  The caller has locked the table.  False: nothing changed.
+ */
+extern bool mlc_watch_fire_always(Oid relid, bool disabled);
+
+#endif							/* MLC_DDL_WATCH_H */

@@ -1,0 +1,159 @@
+/*-------------------------------------------------------------------------
+ *
+ * ddl/watch_ddl.c
+ *	  What DDL means for watched tables.
+ *
+ * No statement is refused.  This file keeps the trigger out of the way and firing,
+ * and the relay running.  What is voided is decided in commit/invalidations.c.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/table.h"
+#include "access/xlog.h"
+#include "base/fault.h"
+#include "base/list.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_class.h"
+#include "catalog/pg_inherits.h"
+#include "commands/tablecmds.h"
+#include "commit/invalidations.h"
+#include "commit/tags.h"
+#include "commit/xact.h"
+#include "ddl/watch.h"
+#include "ddl/watch_ddl.h"
+#include "miscadmin.h"
+#include "rule/rule.h"
+#include "rule/watched.h"
+#include "utils/inval.h"
+#include "utils/lsyscache.h"
+
+/*
+ * The new partition gets a clone of its parent's trigger, whose name its own would
+ * have.  These are the statement's own locks and checks of ownership.
+ */
+static void
+make_room(AlterTableStmt *stmt, PartitionCmd *attach)
+{
+	Oid			relid = AlterTableLookupRelation(stmt, AlterTableGetLockLevel(stmt->cmds));
+	Relation	parent;
+	bool		watched;
+
+	if (get_rel_relkind(relid) != RELKIND_PARTITIONED_TABLE || MLC_FAULT_SKIP("watch-attach"))
+		return;
+	parent = table_open(relid, NoLock);
+	watched = mlc_watched_trigger(parent) != NULL;
+	table_close(parent, NoLock);
+	if (!watched)
+		return;
+	relid = RangeVarGetRelidExtended(attach->name, AccessExclusiveLock, 0, RangeVarCallbackOwnsRelation, NULL);
+	if (get_rel_relkind(relid) == RELKIND_RELATION || get_rel_relkind(relid) == RELKIND_PARTITIONED_TABLE)
+		(void) mlc_watch_drop_own(relid);
+}
+
+void
+mlc_watch_ddl_before(Node *statement)
+{
+	if (!IsA(statement, AlterTableStmt) || !OidIsValid(mlc_watched_function()))
+		return;
+	foreach_ptr(AlterTableCmd, command, ((AlterTableStmt *) statement)->cmds)
+	{
+		if (command->subtype == AT_AttachPartition)
+			make_room((AlterTableStmt *) statement, castNode(PartitionCmd, command->def));
+	}
+}
+
+/* Enabling or restoring a trigger leaves it firing on the origin only. */
+static void
+keep_firing(Oid relid, bool partitions)
+{
+	char		kind = get_rel_relkind(relid);
+	ListCell   *lc;
+
+	if ((kind != RELKIND_RELATION && kind != RELKIND_PARTITIONED_TABLE) || MLC_FAULT_SKIP("watch-always"))
+		return;
+	foreach(lc, partitions && kind == RELKIND_PARTITIONED_TABLE ?
+			find_all_inheritors(relid, AccessShareLock, NULL) : list_make1_oid(relid))
+		(void) mlc_watch_fire_always(lfirst_oid(lc), false);
+}
+
+static bool
+enables_triggers(const AlterTableStmt *stmt)
+{
+	foreach_ptr(AlterTableCmd, command, stmt->cmds)
+	{
+		if (command->subtype == AT_EnableTrig || command->subtype == AT_EnableTrigAll ||
+			command->subtype == AT_EnableTrigUser)
+			return true;
+	}
+	return false;
+}
+
+/* These change what queries may do or see, and their invalidation messages do not tell. */
+static bool
+voids_all(const Node *statement)
+{
+	return IsA(statement, AlterDomainStmt) ||
+		(IsA(statement, AlterOwnerStmt) && ((const AlterOwnerStmt *) statement)->objectType == OBJECT_DATABASE);
+}
+
+void
+mlc_watch_ddl_after(Node *statement)
+{
+	RangeVar   *table = NULL;
+
+	if (!OidIsValid(mlc_watched_function()))
+		return;
+	if (IsA(statement, CreateTrigStmt))
+		table = ((CreateTrigStmt *) statement)->relation;
+	else if (IsA(statement, AlterTableStmt) && enables_triggers((AlterTableStmt *) statement))
+		table = ((AlterTableStmt *) statement)->relation;
+	else if (voids_all(statement) && mlc_watched_any())
+		mlc_tags_flag(MLC_TAGS_PURGE | MLC_TAGS_DDL);
+	if (table)
+		keep_firing(RangeVarGetRelid(table, NoLock, true), table->inh);
+}
+
+void
+mlc_watch_ddl_unseen(Oid relid)
+{
+	if (OidIsValid(mlc_watched_function()) && !IsBinaryUpgrade)
+		keep_firing(relid, true);
+}
+
+/* A database that finds no room for its relay is restored all the same. */
+static bool
+needs_new_relay(void)
+{
+	MlcRelayShared *relay = mlc_watched_any() ? mlc_segment_claim(MyDatabaseId) : NULL;
+
+	return relay != NULL && XLogLogicalInfoActive() && !MLC_FAULT_SKIP("watch-relay");
+}
+
+void
+mlc_watch_ddl_xact_event(XactEvent event, bool in_vacuum)
+{
+	if (event != XACT_EVENT_PRE_COMMIT && event != XACT_EVENT_PRE_PREPARE)
+		mlc_invalidations_forget();
+	else if (mlc_invalidations_name(event == XACT_EVENT_PRE_PREPARE, in_vacuum))
+	{
+		/* The relay looks whether it is still needed. */
+		CacheInvalidateRelcacheByRelid(mlc_rule_relid());
+		mlc_tags_flag(MLC_TAGS_DDL);
+		if (event == XACT_EVENT_PRE_COMMIT && needs_new_relay())
+			mlc_xact_wake_at_commit();
+	}
+}
+
+void
+mlc_watch_ddl_prepared(void)
+{
+	MlcRelayShared *relay = mlc_segment_my_relay();
+
+	if (relay && relay->wanted)
+		return;
+	AcceptInvalidationMessages();
+	if (needs_new_relay())
+		mlc_segment_want_relay();
+}

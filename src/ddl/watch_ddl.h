@@ -1,0 +1,29 @@
+/*-------------------------------------------------------------------------
+ *
+ * ddl/watch_ddl.h
+ *	  What DDL means for watched tables.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_DDL_WATCH_DDL_H
+#define MLC_DDL_WATCH_DDL_H
+
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "nodes/nodes.h"
+
+/* Around a DDL statement. */
+extern void mlc_watch_ddl_before(Node *statement);
+extern void mlc_watch_ddl_after(Node *statement);
+
+/* After ALTER TABLE where the library is not preloaded. */
+extern void mlc_watch_ddl_unseen(Oid relid);
+
+/* in_vacuum: the transaction is one of VACUUM. */
+extern void mlc_watch_ddl_xact_event(XactEvent event, bool in_vacuum);
+
+/* After COMMIT PREPARED, whose transaction may have watched the first table. */
+extern void mlc_watch_ddl_prepared(void);
+
+#endif							/* MLC_DDL_WATCH_DDL_H */
