@@ -34,6 +34,7 @@
 #include "near/standby.h"
 #include "record/plan.h"
 #include "record/recording.h"
+#include "record/verdict.h"
 #include "redis/hosts.h"
 #include "rule/succession.h"
 #include "shm/commits.h"
@@ -84,6 +85,7 @@ _PG_init(void)
 	mlc_xact_init();
 	mlc_recording_init();
 	mlc_record_plan_init();
+	mlc_verdict_init();
 	mlc_ddl_init();
 	mlc_succession_init();
 	mlc_removal_init();

@@ -175,13 +175,13 @@ check_storage(Relation relation)
 }
 
 void
-mlc_check_table(Relation relation)
+mlc_check_table(Relation relation, bool by_tag)
 {
 	check_storage(relation);
 	if (relation->rd_rel->relkind == RELKIND_RELATION &&
 		find_inheritance_children(RelationGetRelid(relation), NoLock) != NIL)
 		refuse_table(relation, "Other tables inherit from it, and their rows would be missed; partitioned tables are fine.");
-	if (relation->rd_rel->relrowsecurity)
+	if (relation->rd_rel->relrowsecurity && !by_tag)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("\"%s\" cannot have cache rules",
@@ -191,7 +191,7 @@ mlc_check_table(Relation relation)
 }
 
 static void
-check_table(Relation relation)
+check_table(Relation relation, bool by_tag)
 {
 	if (!mlc_is_table_owner(RelationGetRelid(relation), GetUserId()))
 		aclcheck_error(ACLCHECK_NOT_OWNER, OBJECT_TABLE,
@@ -199,7 +199,7 @@ check_table(Relation relation)
 	if (IsCatalogRelation(relation) ||
 		RelationGetRelid(relation) == mlc_rule_relid())
 		refuse_table(relation, "It is a catalog.");
-	mlc_check_table(relation);
+	mlc_check_table(relation, by_tag);
 }
 
 /* ---- the template ---- */
@@ -584,7 +584,7 @@ mlc_check_attach(const MlcAttach *attach, Relation relation)
 	const char *missing;
 
 	mlc_ready_prerequisites();
-	check_table(relation);
+	check_table(relation, attach->tag != NULL);
 	check_words(attach);
 	check_sizes(attach);
 

@@ -43,9 +43,10 @@ extern MlcCapture mlc_check_attach(const MlcAttach *attach, Relation relation);
 
 /*
  * ERROR 42809 unless every change of the relation and its partitions is in
- * WAL, and nothing else inherits from it; 0A000 if it has row security.
+ * WAL, and nothing else inherits from it; 0A000 if it has row security, unless
+ * the rule is by tag and so caches no row.
  */
-extern void mlc_check_table(Relation relation);
+extern void mlc_check_table(Relation relation, bool by_tag);
 
 extern const char *mlc_check_capture_name(MlcCapture capture);
 

@@ -107,7 +107,7 @@ checked_sources(MlcTree *tree, const MlcTemplate *template)
 					(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 					 errmsg("the query of a document cannot read catalog \"%s\"",
 							RelationGetRelationName(relation))));
-		mlc_check_table(relation);
+		mlc_check_table(relation, false);
 		relation_close(relation, NoLock);
 	}
 	return sources;

@@ -32,6 +32,7 @@
 #include "http/listing.h"
 #include "merge/stamp.h"
 #include "miscadmin.h"
+#include "record/verdict.h"
 #include "shm/segment.h"
 #include "site/setup.h"
 #include "site/state.h"
@@ -133,6 +134,8 @@ process_utility(PlannedStmt *pstmt, const char *query, bool read_only_tree,
 	Node	   *node = pstmt->utilityStmt;
 	Nesting		outer = current;
 	MlcStatement statement;
+
+	mlc_verdict_utility(node);
 
 	/*
 	 * BEGIN, SET, LOCK and the like need no snapshot, and change nothing that

@@ -155,7 +155,7 @@ check_rule(MlcRule *rule, bool with_filter)
 	/* pg_depend does not protect a filter that is not bound yet. */
 	if (rule->filter && with_filter)
 		(void) mlc_bound_filter(rule);
-	mlc_check_table(relation);
+	mlc_check_table(relation, rule->tag != NULL);
 	table_close(relation, NoLock);
 }
 

@@ -39,6 +39,7 @@
 #include "parser/analyze.h"
 #include "parser/parser.h"
 #include "read/query.h"
+#include "record/verdict.h"
 #include "rule/inval.h"
 #include "utils/builtins.h"
 #include "utils/fmgrprotos.h"
@@ -398,6 +399,7 @@ parse_params(MlcQuery *query, char **params)
 	{
 		list->params[i].value = InputFunctionCall(&query->input[i], params[i],
 												  query->ioparams[i], -1);
+		mlc_verdict_input(query->types[i], params[i]);
 		list->params[i].isnull = params[i] == NULL;
 		list->params[i].pflags = PARAM_FLAG_CONST;
 		list->params[i].ptype = query->types[i];

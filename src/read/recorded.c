@@ -14,10 +14,13 @@
 #include "postgres.h"
 
 #include "base/fault.h"
+#include "base/list.h"
 #include "read/digest.h"
 #include "read/recorded.h"
 #include "read/result.h"
 #include "record/recording.h"
+#include "record/scope.h"
+#include "record/verdict.h"
 #include "shm/stats.h"
 
 /* Its counters beside those of rules, which the history sums up. */
@@ -25,12 +28,13 @@
 
 StaticAssertDecl(MLC_READ_KEY_LEN == MLC_DIGEST_BYTES, "the directory keeps the digest");
 
-/* Hashes all that two calls must have in common to see one copy. */
-static void
+/* Hashes all that two calls must have in common to see one copy.  Returns the scope in that. */
+static List *
 make_key(const MlcQueryCall *call, MlcResult *result, uint8 *digest)
 {
 	const MlcUses *uses = mlc_query_uses(result->query);
 	MlcLink    *link = mlc_link_default();
+	List	   *scope = mlc_scope_of_uses(uses);
 	StringInfoData parts;
 
 	initStringInfo(&parts);
@@ -40,22 +44,31 @@ make_key(const MlcQueryCall *call, MlcResult *result, uint8 *digest)
 	mlc_digest_put(&parts, &call->ttl, sizeof(call->ttl));
 	for (int i = 0; i < call->nparams; i++)
 		mlc_digest_put_text(&parts, call->params[i]);
-	mlc_digest_put_session(&parts);
+	foreach_ptr(MlcScopeItem, item, scope)
+	{
+		mlc_digest_put_text(&parts, item->name);
+		mlc_digest_put_text(&parts, MLC_FAULT_SKIP("query-scope") ? NULL : item->value);
+	}
+	if (uses->sees & MLC_SEES_ANY_TABLE)
+		mlc_digest_put_session(&parts);
 	mlc_digest_finish(&parts, digest);
 	pfree(parts.data);
 	result->name = result->read.key = mlc_recording_key(link ? link->ns : "", digest);
 	result->namelen = result->read.keylen = strlen(result->read.key);
+	return scope;
 }
 
 /* Runs the query under the lease, and gives that back unless the key is registered. */
 static void
-record(const MlcQueryCall *call, MlcResult *result, MlcRegistration *load)
+record(const MlcQueryCall *call, MlcResult *result, List *scope, MlcRegistration *load)
 {
 	const MlcQueryName *name = mlc_query_name(result->query);
 	MlcRecording *recording = mlc_recording_begin();
 	const char *why;
 
 	recording->has_ttl = call->ttl > 0;
+	recording->scope = scope;
+	mlc_verdict_uses(mlc_query_uses(result->query));
 	mlc_result_run(result);
 	load->query = mlc_queries_number(name);
 	why = MLC_FAULT_SKIP("query-register") ? NULL : mlc_recording_register(recording, load);
@@ -69,11 +82,12 @@ static void
 answer(const MlcQueryCall *call, MlcResult *result)
 {
 	MlcRegistration load = {0};
+	List	   *scope = NIL;
 
 	if (result->why == NULL)
 		result->why = mlc_query_uncacheable(result->query);
 	if (result->why == NULL)
-		make_key(call, result, load.key);
+		scope = make_key(call, result, load.key);
 
 	/* Whoever has the lease will probably give it back without a fill. */
 	result->read.impatient = mlc_queries_was_refused(mlc_query_name(result->query)) &&
@@ -81,7 +95,7 @@ answer(const MlcQueryCall *call, MlcResult *result)
 	if (mlc_result_look(result))
 		return;
 	if (result->read.state == MLC_READ_LEASE)
-		record(call, result, &load);
+		record(call, result, scope, &load);
 	else
 		mlc_result_run(result);
 	(void) mlc_result_fill(result);

@@ -25,8 +25,6 @@ read_relation(Oid relid)
 
 	mlc_recording_add(table->relation, MLC_COLUMNS_ALL);
 	mlc_recording_add(mlc_readtag_rows(table->relation), MLC_COLUMNS_ALL);
-	if (!table->watched && relation->rd_rel->relkind != RELKIND_VIEW)
-		mlc_recording_refuse("Table \"%s\" is not watched.", RelationGetRelationName(relation));
 	relation_close(relation, NoLock);
 }
 

@@ -12,6 +12,7 @@
 #include "base/fault.h"
 #include "lib/stringinfo.h"
 #include "miscadmin.h"
+#include "record/reader.h"
 #include "record/recording.h"
 #include "rule/disabled.h"
 #include "utils/builtins.h"
@@ -50,6 +51,7 @@ mlc_recording_begin(void)
 
 	/* DDL from before "since" must not stay unnoticed in a cached plan. */
 	AcceptInvalidationMessages();
+	recording->reader = mlc_reader_create(context, &recording->scope);
 	recording->refusal = why_transaction();
 	return mlc_recording = recording;
 }
@@ -122,6 +124,8 @@ mlc_recording_register(MlcRecording *recording, MlcRegistration *load)
 		add_tag(recording, mlc_readtag_entry(MyDatabaseId, load->inner + i * MLC_READ_KEY_LEN), MLC_COLUMNS_ALL);
 	if (recording->refusal == NULL)
 		recording->refusal = why_transaction();
+	if (recording->refusal == NULL)
+		recording->refusal = mlc_reader_settle(recording->reader);
 	if (recording->refusal != NULL)
 		return pstrdup(recording->refusal);
 

@@ -23,8 +23,8 @@ typedef struct MlcRecording
 	HTAB	   *tags;			/* MlcReadTag by name */
 	const char *refusal;		/* why it must not be cached, or NULL */
 	bool		has_ttl;		/* set by the caller: it may read the clock */
-	List	   *scope;			/* likewise: DefElem for all that its key
-								 * holds */
+	List	   *scope;			/* likewise: MlcScopeItems that its key holds */
+	struct MlcReader *reader;	/* compares that with what the load sees */
 } MlcRecording;
 
 /* The innermost that is open, or NULL. */

@@ -280,3 +280,24 @@ mlc_mention_all(const char *text, bool in_strings)
 	}
 	return mentions;
 }
+
+bool
+mlc_mention_is_clock(const char *input)
+{
+	static const char *const words[] = {"now", "today", "tomorrow", "yesterday"};
+
+	input += strspn(input, BLANKS);
+	for (int i = 0; i < (int) lengthof(words); i++)
+		if (pg_strncasecmp(input, words[i], strlen(words[i])) == 0)
+			return !isalpha((unsigned char) input[strlen(words[i])]);
+	return false;
+}
+
+bool
+mlc_mention_has_clock(const char *text)
+{
+	while ((text = strchr(text, '\'')) != NULL)
+		if (mlc_mention_is_clock(++text))
+			return true;
+	return false;
+}

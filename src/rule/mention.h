@@ -38,4 +38,10 @@ typedef struct MlcMention
  */
 extern List *mlc_mention_all(const char *text, bool in_strings);
 
+/* Is this input for a date or time relative to the clock, as "now" and "today" are? */
+extern bool mlc_mention_is_clock(const char *input);
+
+/* Does a string in this SQL text begin with such a word? */
+extern bool mlc_mention_has_clock(const char *text);
+
 #endif							/* MLC_RULE_MENTION_H */

@@ -7,25 +7,30 @@
  * whether the result was meant for one session.  This finds what a run would
  * touch, and with whose rights.  Stored trees are followed exactly, and bodies
  * that are strings by the names in them (rule/mention.c).  Each view and
- * function is entered once for each role that it can run as.
+ * function is entered once for each role that it can run as.  The policies of
+ * tables are followed too, except for rules, which do not cache such tables.
  *
- * Locks: none.  Must not: run code of users.
+ * Locks: on catalogs only.  Must not: run code of users.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include "access/genam.h"
 #include "access/htup_details.h"
 #include "access/reloptions.h"
 #include "access/sysattr.h"
+#include "access/table.h"
 #include "access/transam.h"
 #include "base/compat.h"
+#include "base/fault.h"
 #include "base/list.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_aggregate.h"
 #include "catalog/pg_cast.h"
 #include "catalog/pg_language.h"
 #include "catalog/pg_operator.h"
+#include "catalog/pg_policy.h"
 #include "catalog/pg_proc.h"
 #include "catalog/pg_rewrite.h"
 #include "catalog/pg_type.h"
@@ -34,17 +39,21 @@
 #include "miscadmin.h"
 #include "model/glob.h"
 #include "nodes/nodeFuncs.h"
+#include "parser/parse_coerce.h"
 #include "rewrite/rewriteSupport.h"
 #include "rule/bound.h"
 #include "rule/disguise.h"
 #include "rule/mention.h"
+#include "rule/opaque.h"
 #include "rule/uses.h"
+#include "utils/array.h"
 #include "utils/builtins.h"
 #include "utils/catcache.h"
 #include "utils/fmgroids.h"
 #include "utils/hsearch.h"
 #include "utils/lsyscache.h"
 #include "utils/regproc.h"
+#include "utils/rel.h"
 #include "utils/rls.h"
 #include "utils/syscache.h"
 #include "utils/varlena.h"
@@ -62,6 +71,8 @@ typedef struct UseScope
 	bool		bound;			/* names were resolved long ago */
 	bool		in_text;
 	bool		in_loader;		/* in its own text, which means the owner */
+	bool		policies;		/* are followed */
+	const char *immutable;		/* the IMMUTABLE function around, or NULL */
 	const char *path;
 	Oid			user;			/* what "$user" in the path means */
 } UseScope;
@@ -107,9 +118,35 @@ digest(UseScope *scope, const void *bytes, size_t len)
 	scope->uses->digest = hash_bytes_extended(bytes, (int) len, scope->uses->digest);
 }
 
+/* The format takes the name of a function. */
+static void
+note_obstacle(UseScope *scope, const char *format, const char *name)
+{
+	if (scope->uses->obstacle == NULL)
+		scope->uses->obstacle = psprintf(format, name);
+}
+
+/* A plan may hold what an immutable function returned earlier, or to another role. */
+static void
+note_mutable(UseScope *scope)
+{
+	if (scope->immutable && !MLC_FAULT_SKIP("uses-immutable"))
+		note_obstacle(scope, "It calls %s(), which is declared IMMUTABLE but reads a table, a setting or the role.",
+					  scope->immutable);
+}
+
+static void
+note_scope(UseScope *scope, const char *name)
+{
+	note_mutable(scope);
+	scope->uses->scope = lappend(scope->uses->scope, pstrdup(name));
+}
+
 static void
 note_seen(UseScope *scope, int sees)
 {
+	if (sees & (MLC_SEES_ROLE | MLC_SEES_LOGIN | MLC_SEES_ANY_TABLE))
+		note_mutable(scope);
 	if (OidIsValid(scope->definer))
 		sees &= ~MLC_SEES_ANY_TABLE;
 
@@ -135,10 +172,52 @@ reads_setting(Oid function)
 static void
 note_setting(UseScope *scope, char *name)
 {
+	note_scope(scope, name);
 	if (strchr(name, '.'))
 		scope->uses->settings = lappend(scope->uses->settings, name);
 	else if (!mlc_disguise_pins(name))
 		note_seen(scope, MLC_SEES_SETTING);
+}
+
+/* Notes what a function depends on that is built in or written in C. */
+static void
+note_opaque(UseScope *scope, HeapTuple tuple)
+{
+	Form_pg_proc form = (Form_pg_proc) GETSTRUCT(tuple);
+	const char *name = NameStr(form->proname);
+	char	   *library = form->provolatile == PROVOLATILE_STABLE ? mlc_opaque_library(tuple) : NULL;
+
+	switch (mlc_opaque_judge(tuple))
+	{
+		case MLC_OPAQUE_HARMLESS:
+			if (library)
+				scope->uses->scope = lappend(scope->uses->scope, psprintf("%s.", library));
+			break;
+		case MLC_OPAQUE_CLOCK:
+			scope->uses->clock = psprintf("%s()", name);
+			break;
+		case MLC_OPAQUE_SEARCH_PATH:
+			note_scope(scope, "search_path");
+			break;
+		case MLC_OPAQUE_GETS_SETTING:
+			note_scope(scope, "");
+			break;
+		case MLC_OPAQUE_SETS_SETTING:
+			scope->uses->sets = true;
+			break;
+		case MLC_OPAQUE_SEQUENCE:
+			note_obstacle(scope, "It uses a sequence through %s().", name);
+			break;
+		case MLC_OPAQUE_VOLATILE:
+			note_obstacle(scope, "It calls the volatile function %s().", name);
+			break;
+		case MLC_OPAQUE_SERVER:
+			note_obstacle(scope, "It calls %s(), which reads catalogs, statistics or the session.", name);
+			break;
+		case MLC_OPAQUE_UNKNOWN:
+			note_obstacle(scope, "It calls %s(), a function in C whose reads cannot be followed.", name);
+			break;
+	}
 }
 
 static MlcUse *
@@ -161,7 +240,7 @@ add_use(UseScope *scope, Oid class, Oid object, Oid owner)
 static bool
 enter(UseScope *scope, Oid class, Oid object)
 {
-	uint32		key[4] = {class, object, scope->definer,
+	uint32		key[4] = {scope->immutable ? ~class : class, object, scope->definer,
 	hash_bytes((const unsigned char *) scope->path, (int) strlen(scope->path))};
 	bool		found;
 
@@ -258,6 +337,73 @@ enter_view(UseScope scope, Oid view, Oid reader)
 		(void) walk_stored(&scope, RULERELNAME, rule, Anum_pg_rewrite_ev_action);
 }
 
+static bool
+policy_applies(Relation catalog, HeapTuple policy, Oid role)
+{
+	char		command = ((Form_pg_policy) GETSTRUCT(policy))->polcmd;
+	bool		isnull;
+	ArrayType  *roles = DatumGetArrayTypeP(heap_getattr(policy, Anum_pg_policy_polroles,
+														RelationGetDescr(catalog), &isnull));
+	Datum	   *elements;
+	int			count;
+
+	if (command != '*' && command != ACL_SELECT_CHR)
+		return false;
+	deconstruct_array(roles, OIDOID, sizeof(Oid), true, TYPALIGN_INT, &elements, NULL, &count);
+	for (int i = 0; i < count; i++)
+	{
+		Oid			named = DatumGetObjectId(elements[i]);
+
+		if (named == ACL_ID_PUBLIC || has_privs_of_role(role, named))
+			return true;
+	}
+	return false;
+}
+
+/* The conditions of the policies that apply when this role reads the table, as texts. */
+static List *
+read_policies(Oid relid, Oid role)
+{
+	Relation	catalog = table_open(PolicyRelationId, AccessShareLock);
+	List	   *conditions = NIL;
+	ScanKeyData key;
+	SysScanDesc scan;
+	HeapTuple	policy;
+
+	ScanKeyInit(&key, Anum_pg_policy_polrelid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(relid));
+	scan = systable_beginscan(catalog, PolicyPolrelidPolnameIndexId, true, NULL, 1, &key);
+	while ((policy = systable_getnext(scan)) != NULL)
+	{
+		bool		isnull;
+		Datum		condition = heap_getattr(policy, Anum_pg_policy_polqual, RelationGetDescr(catalog), &isnull);
+
+		if (!isnull && policy_applies(catalog, policy, role))
+			conditions = lappend(conditions, TextDatumGetCString(condition));
+	}
+	systable_endscan(scan);
+	table_close(catalog, AccessShareLock);
+	return conditions;
+}
+
+static void
+enter_policies(UseScope scope, Oid relid)
+{
+	Oid			role = OidIsValid(scope.reader) ? scope.reader : scope.user;
+	uint32		key[4] = {PolicyRelationId, relid, role, scope.definer};
+	bool		found;
+
+	(void) hash_search(scope.entered, key, HASH_ENTER, &found);
+	if (found || check_enable_rls(relid, role, true) != RLS_ENABLED)
+		return;
+	scope.bound = true;
+	digest(&scope, &role, sizeof(role));
+	foreach_ptr(char, condition, read_policies(relid, role))
+	{
+		digest(&scope, condition, strlen(condition));
+		(void) walk(stringToNode(condition), &scope);
+	}
+}
+
 static void
 use_relation(UseScope *scope, Oid relid, Bitmapset *columns)
 {
@@ -276,6 +422,9 @@ use_relation(UseScope *scope, Oid relid, Bitmapset *columns)
 	use->schema = scope->bound ? InvalidOid : form->relnamespace;
 	use->needs_right = true;
 	use->columns = columns;
+	note_mutable(scope);
+	if (form->relrowsecurity && scope->policies && !MLC_FAULT_SKIP("uses-policies"))
+		enter_policies(*scope, relid);
 	if (form->relpersistence == RELPERSISTENCE_TEMP)
 		note_seen(scope, MLC_SEES_TEMPORARY);
 
@@ -340,8 +489,11 @@ use_mentioned_relation(UseScope *scope, const MlcMention *mention)
 	return false;
 }
 
-/* Any overload may be meant, so a right is asked only where there is one. */
-static void
+/*
+ * Any overload may be meant, so a right is asked only where there is one.  False
+ * if there is none.
+ */
+static bool
 use_mentioned_function(UseScope *scope, const MlcMention *mention)
 {
 	List	   *schemas = schemas_for(scope, mention);
@@ -364,6 +516,7 @@ use_mentioned_function(UseScope *scope, const MlcMention *mention)
 		else
 			use_function(scope, lfirst_oid(lc), list_length(functions) == 1);
 	}
+	return functions != NIL;
 }
 
 /* "t.name" calls name(t), unless t has such a column. */
@@ -407,6 +560,24 @@ use_mentioned_operator(UseScope *scope, const MlcMention *mention)
 	ReleaseSysCacheList(named);
 }
 
+/* Follows a keyword that stands for a value, as current_user does. */
+static void
+use_mentioned_word(UseScope *scope, const char *word)
+{
+	if (strcmp(word, "user") == 0)
+		note_seen(scope, MLC_SEES_ROLE);
+	else if (strstr(word, "_user") || strstr(word, "_role"))
+		note_built_in(scope, word);
+	if (strcmp(word, "system_user") == 0)
+		note_obstacle(scope, "It calls %s(), which reads catalogs, statistics or the session.", word);
+	else if (strcmp(word, "current_schema") == 0)
+		note_scope(scope, "search_path");
+	else if (strcmp(word, "current_date") == 0 || strcmp(word, "current_time") == 0 ||
+			 strcmp(word, "current_timestamp") == 0 || strcmp(word, "localtime") == 0 ||
+			 strcmp(word, "localtimestamp") == 0)
+		scope->uses->clock = word;
+}
+
 static void
 enter_text(UseScope *scope, const char *body, bool is_sql)
 {
@@ -422,10 +593,16 @@ enter_text(UseScope *scope, const char *body, bool is_sql)
 		note_seen(scope, MLC_SEES_UNKNOWN);
 	scope->bound = false;
 	scope->in_text = true;
+	if (mlc_mention_has_clock(body))
+		scope->uses->clock = MLC_CLOCK_LITERAL;
 	foreach_ptr(MlcMention, mention, dynamic ? mlc_mention_all(body, true) : mentions)
 	{
+		/* A value follows FROM too, as in IS DISTINCT FROM current_user. */
 		if (mention->kind == MLC_MENTION_RELATION)
-			(void) use_mentioned_relation(scope, mention);
+		{
+			if (!use_mentioned_relation(scope, mention))
+				use_mentioned_word(scope, mention->name);
+		}
 		else if (mention->kind == MLC_MENTION_FIELD)
 			use_mentioned_field(scope, mention);
 		else if (mention->kind == MLC_MENTION_STRING)
@@ -433,15 +610,16 @@ enter_text(UseScope *scope, const char *body, bool is_sql)
 		else if (mention->kind == MLC_MENTION_GAP)
 			has_gap = true;
 		else if (mention->kind == MLC_MENTION_FUNCTION)
-			use_mentioned_function(scope, mention);
+		{
+			if (!use_mentioned_function(scope, mention))
+				use_mentioned_word(scope, mention->name);
+		}
 		else if (mention->kind == MLC_MENTION_OPERATOR)
 			use_mentioned_operator(scope, mention);
 		else if (strcmp(mention->name, "show") == 0)
 			note_seen(scope, MLC_SEES_SETTING);
-		else if (strcmp(mention->name, "user") == 0)
-			note_seen(scope, MLC_SEES_ROLE);
-		else if (strstr(mention->name, "_user") || strstr(mention->name, "_role"))
-			note_built_in(scope, mention->name);
+		else
+			use_mentioned_word(scope, mention->name);
 	}
 
 	/* As in format('... FROM %I', 'name'). */
@@ -488,6 +666,20 @@ runs_query(Form_pg_proc form)
 }
 
 static void
+enter_body(UseScope *scope, HeapTuple tuple, const char *body)
+{
+	Form_pg_proc form = (Form_pg_proc) GETSTRUCT(tuple);
+	bool		is_sql = form->prolang == SQLlanguageId || strcmp(get_language_name(form->prolang, false), "plpgsql") == 0;
+
+	if (!is_sql)
+		note_obstacle(scope, "It calls %s(), whose language cannot be seen into.", NameStr(form->proname));
+	if (form->provolatile == PROVOLATILE_IMMUTABLE)
+		scope->immutable = NameStr(form->proname);
+	if (!walk_stored(scope, PROCOID, tuple, Anum_pg_proc_prosqlbody))
+		enter_text(scope, body, is_sql);
+}
+
+static void
 enter_function(UseScope scope, HeapTuple tuple)
 {
 	Form_pg_proc form = (Form_pg_proc) GETSTRUCT(tuple);
@@ -508,10 +700,12 @@ enter_function(UseScope scope, HeapTuple tuple)
 	if (form->prokind == PROKIND_AGGREGATE)
 		enter_aggregate(&scope, form->oid);
 	else if (form->prolang == ClanguageId || form->prolang == INTERNALlanguageId)
+	{
 		note_seen(&scope, runs_query(form) ? RUNS_QUERY : form->provolatile == PROVOLATILE_IMMUTABLE ? 0 : MLC_SEES_UNKNOWN);
-	else if (!walk_stored(&scope, PROCOID, tuple, Anum_pg_proc_prosqlbody))
-		enter_text(&scope, body, form->prolang == SQLlanguageId ||
-				   strcmp(get_language_name(form->prolang, false), "plpgsql") == 0);
+		note_opaque(&scope, tuple);
+	}
+	else
+		enter_body(&scope, tuple, body);
 }
 
 static void
@@ -526,7 +720,10 @@ use_function(UseScope *scope, Oid function, bool needs_right)
 		return;
 	form = (Form_pg_proc) GETSTRUCT(tuple);
 	if (function < FirstNormalObjectId)
+	{
 		note_built_in(scope, NameStr(form->proname));
+		note_opaque(scope, tuple);
+	}
 
 	/* Everybody may call a built-in function that has no privileges listed. */
 	if (function < FirstNormalObjectId && heap_attisnull(tuple, Anum_pg_proc_proacl, NULL))
@@ -569,6 +766,43 @@ use_named_setting(UseScope *scope, Node *node)
 	return true;
 }
 
+static void
+use_value(UseScope *scope, SQLValueFunctionOp op)
+{
+	if (op == SVFOP_SESSION_USER)
+		note_seen(scope, MLC_SEES_LOGIN);
+	else if (op == SVFOP_CURRENT_ROLE || op == SVFOP_CURRENT_USER || op == SVFOP_USER)
+		note_seen(scope, MLC_SEES_ROLE);
+	else if (op == SVFOP_CURRENT_SCHEMA)
+		note_scope(scope, "search_path");
+	else if (op != SVFOP_CURRENT_CATALOG)
+		scope->uses->clock = op == SVFOP_CURRENT_DATE ? "current_date" : "the current time";
+}
+
+/* Is it 'now'::text::timestamptz or the like, which reads the clock at each run? */
+static bool
+casts_clock(CoerceViaIO * cast)
+{
+	Const	   *input = (Const *) cast->arg;
+
+	return IsA(input, Const) && input->consttype == TEXTOID && !input->constisnull &&
+		TypeCategory(cast->resulttype) == TYPCATEGORY_DATETIME &&
+		mlc_mention_is_clock(TextDatumGetCString(input->constvalue));
+}
+
+/* See mlc_uses_add_node(). */
+static bool
+use_node(UseScope *scope, Node *node)
+{
+	if (IsA(node, SQLValueFunction))
+		use_value(scope, ((SQLValueFunction *) node)->op);
+	else if (IsA(node, CoerceViaIO) && casts_clock((CoerceViaIO *) node))
+		scope->uses->clock = MLC_CLOCK_LITERAL;
+	else if (IsA(node, TableSampleClause))
+		note_obstacle(scope, "It reads a sample of a table with %s.", "TABLESAMPLE");
+	return use_named_setting(scope, node);
+}
+
 static bool
 walk(Node *node, void *arg)
 {
@@ -587,14 +821,6 @@ walk(Node *node, void *arg)
 					use_relation(scope, rte->relid, MLC_SELECTED_COLUMNS((Query *) node, rte));
 			}
 			return query_tree_walker((Query *) node, walk, scope, 0);
-		case T_SQLValueFunction:
-			if (((SQLValueFunction *) node)->op == SVFOP_SESSION_USER)
-				note_seen(scope, MLC_SEES_LOGIN);
-			else if (((SQLValueFunction *) node)->op == SVFOP_CURRENT_ROLE ||
-					 ((SQLValueFunction *) node)->op == SVFOP_CURRENT_USER ||
-					 ((SQLValueFunction *) node)->op == SVFOP_USER)
-				note_seen(scope, MLC_SEES_ROLE);
-			break;
 		case T_CoerceToDomain:
 			use_domain(scope, exprType(node));
 			break;
@@ -620,7 +846,7 @@ walk(Node *node, void *arg)
 	}
 
 	/* Nobody needs a right on the input and output functions of a type. */
-	if (!IsA(node, CoerceViaIO) && !use_named_setting(scope, node))
+	if (!use_node(scope, node) && !IsA(node, CoerceViaIO))
 		(void) check_functions_in_node(node, use_called, scope);
 	return expression_tree_walker(node, walk, scope);
 }
@@ -640,9 +866,29 @@ mlc_uses_of_query(Node *query, const char *path)
 {
 	UseScope	scope = begin(path, GetUserId());
 
+	scope.policies = true;
 	(void) walk(query, &scope);
 	hash_destroy(scope.entered);
 	return scope.uses;
+}
+
+MlcUses *
+mlc_uses_of_function(Oid function, const char *path)
+{
+	UseScope	scope = begin(path, GetUserId());
+
+	scope.policies = true;
+	use_function(&scope, function, true);
+	hash_destroy(scope.entered);
+	return scope.uses;
+}
+
+bool
+mlc_uses_add_node(MlcUses *uses, Node *node)
+{
+	UseScope	scope = {.uses = uses};
+
+	return use_node(&scope, node);
 }
 
 MlcUses *

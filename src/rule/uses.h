@@ -22,6 +22,9 @@
 #define MLC_SEES_UNKNOWN 0x40	/* dynamic SQL, or another language */
 #define MLC_SEES_ANY_TABLE 0x80 /* tables that cannot be told, as the caller */
 
+/* MlcUses.clock for a string that names a time. */
+#define MLC_CLOCK_LITERAL "a literal such as 'now' or 'today'"
+
 /* One way in which a relation, a function or a domain is used. */
 typedef struct MlcUse
 {
@@ -43,6 +46,15 @@ typedef struct MlcUses
 	int			sees;			/* MLC_SEES_... */
 	List	   *settings;		/* names of custom ones that it reads */
 	uint64		digest;			/* of the definitions of all of them */
+
+	/* for recordings */
+	List	   *scope;			/* names of all settings that it reads; ""
+								 * stands for any custom one, and "prefix."
+								 * for those of a library */
+	bool		sets;			/* it calls set_config() */
+	const char *clock;			/* how it reads the clock, or NULL */
+	const char *obstacle;		/* a sentence on what it does that no
+								 * recording can follow, or NULL */
 } MlcUses;
 
 /*
@@ -52,7 +64,16 @@ typedef struct MlcUses
  */
 extern MlcUses *mlc_uses_of_query(Node *query, const char *path);
 
-/* The same for the loader of a rule, or the query of a document. */
+/* The same for a call of a function by the current role. */
+extern MlcUses *mlc_uses_of_function(Oid function, const char *path);
+
+/*
+ * Adds what one node of an expression sees by itself, without its operands.
+ * True if that accounts for the functions that it calls.
+ */
+extern bool mlc_uses_add_node(MlcUses *uses, Node *node);
+
+/* What the loader of a rule uses, or the query of a document. */
 extern MlcUses *mlc_uses_of_rule(const MlcRule *rule);
 
 /* The GRANT without which the caller's query would fail, or NULL. */

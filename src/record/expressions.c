@@ -1,0 +1,143 @@
+/*-------------------------------------------------------------------------
+ *
+ * record/expressions.c
+ *	  Finds the expressions of a planned statement.
+ *
+ * PostgreSQL has no walker for this.  Expressions that repeat others, such as
+ * hash keys and the steps that prune partitions, are left out, and so are those
+ * of nodes that write.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "miscadmin.h"
+#include "record/expressions.h"
+
+#define VISIT(type, field) ((void) walker((Node *) ((type *) plan)->field, arg))
+
+static void
+walk_scan(Plan *plan, bool (*walker) (Node *, void *), void *arg)
+{
+	switch (nodeTag(plan))
+	{
+		case T_SampleScan:
+			VISIT(SampleScan, tablesample);
+			break;
+		case T_IndexScan:
+			VISIT(IndexScan, indexqualorig);
+			VISIT(IndexScan, indexorderbyorig);
+			break;
+		case T_IndexOnlyScan:
+			VISIT(IndexOnlyScan, indexqual);
+			VISIT(IndexOnlyScan, indexorderby);
+			break;
+		case T_BitmapIndexScan:
+			VISIT(BitmapIndexScan, indexqualorig);
+			break;
+		case T_TidScan:
+			VISIT(TidScan, tidquals);
+			break;
+		case T_TidRangeScan:
+			VISIT(TidRangeScan, tidrangequals);
+			break;
+		case T_FunctionScan:
+			VISIT(FunctionScan, functions);
+			break;
+		case T_ValuesScan:
+			VISIT(ValuesScan, values_lists);
+			break;
+		case T_TableFuncScan:
+			VISIT(TableFuncScan, tablefunc);
+			break;
+		case T_CustomScan:
+			VISIT(CustomScan, custom_exprs);
+			VISIT(CustomScan, custom_scan_tlist);
+			break;
+		default:
+			break;
+	}
+}
+
+static void
+walk_node(Plan *plan, bool (*walker) (Node *, void *), void *arg)
+{
+	VISIT(Plan, targetlist);
+	VISIT(Plan, qual);
+	switch (nodeTag(plan))
+	{
+		case T_Result:
+			VISIT(Result, resconstantqual);
+			break;
+		case T_NestLoop:
+			VISIT(Join, joinqual);
+			break;
+		case T_MergeJoin:
+			VISIT(Join, joinqual);
+			VISIT(MergeJoin, mergeclauses);
+			break;
+		case T_HashJoin:
+			VISIT(Join, joinqual);
+			VISIT(HashJoin, hashclauses);
+			break;
+		case T_WindowAgg:
+			VISIT(WindowAgg, startOffset);
+			VISIT(WindowAgg, endOffset);
+			VISIT(WindowAgg, runCondition);
+			break;
+		case T_Limit:
+			VISIT(Limit, limitOffset);
+			VISIT(Limit, limitCount);
+			break;
+		default:
+			walk_scan(plan, walker, arg);
+	}
+}
+
+/* The children of a node besides its left and right one. */
+static List *
+other_children(Plan *plan)
+{
+	switch (nodeTag(plan))
+	{
+		case T_Append:
+			return ((Append *) plan)->appendplans;
+		case T_MergeAppend:
+			return ((MergeAppend *) plan)->mergeplans;
+		case T_BitmapAnd:
+			return ((BitmapAnd *) plan)->bitmapplans;
+		case T_BitmapOr:
+			return ((BitmapOr *) plan)->bitmapplans;
+		case T_CustomScan:
+			return ((CustomScan *) plan)->custom_plans;
+		case T_SubqueryScan:
+			return list_make1(((SubqueryScan *) plan)->subplan);
+		default:
+			return NIL;
+	}
+}
+
+static void
+walk_tree(Plan *plan, bool (*walker) (Node *, void *), void *arg)
+{
+	ListCell   *lc;
+
+	if (plan == NULL)
+		return;
+	check_stack_depth();
+	walk_node(plan, walker, arg);
+	walk_tree(plan->lefttree, walker, arg);
+	walk_tree(plan->righttree, walker, arg);
+	foreach(lc, other_children(plan))
+		walk_tree(lfirst(lc), walker, arg);
+}
+
+void
+mlc_expressions_walk(PlannedStmt *stmt, bool (*walker) (Node *, void *), void *arg)
+{
+	ListCell   *lc;
+
+	walk_tree(stmt->planTree, walker, arg);
+	foreach(lc, stmt->subplans)
+		walk_tree(lfirst(lc), walker, arg);
+}

@@ -1,0 +1,21 @@
+/*-------------------------------------------------------------------------
+ *
+ * record/expressions.h
+ *	  Finds the expressions of a planned statement.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_RECORD_EXPRESSIONS_H
+#define MLC_RECORD_EXPRESSIONS_H
+
+#include "postgres.h"
+
+#include "nodes/plannodes.h"
+
+/*
+ * Calls the walker for each expression, or list of them, in all plan nodes and
+ * subplans.  It must accept NULL.  What it returns is ignored.
+ */
+extern void mlc_expressions_walk(PlannedStmt *stmt, bool (*walker) (Node *, void *), void *arg);
+
+#endif							/* MLC_RECORD_EXPRESSIONS_H */

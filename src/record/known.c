@@ -1,0 +1,165 @@
+/*-------------------------------------------------------------------------
+ *
+ * record/known.c
+ *	  What a session has found out about functions and tables.
+ *
+ * A recording asks about each function of each plan, so the answers are kept until
+ * a catalog changes.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/genam.h"
+#include "access/htup_details.h"
+#include "access/stratnum.h"
+#include "access/table.h"
+#include "access/transam.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_class.h"
+#include "catalog/pg_proc.h"
+#include "common/hashfn.h"
+#include "miscadmin.h"
+#include "record/known.h"
+#include "rule/inval.h"
+#include "utils/fmgroids.h"
+#include "utils/hsearch.h"
+#include "utils/lsyscache.h"
+#include "utils/memutils.h"
+
+/* Above this many bytes all is forgotten. */
+#define KNOWN_BYTES ((Size) 4 * 1024 * 1024)
+
+typedef struct KnownKey
+{
+	uint64		path;			/* hash of search_path */
+	Oid			class;
+	Oid			object;
+	uint64		role;			/* wide, so that there is no padding */
+} KnownKey;
+
+typedef struct Known
+{
+	KnownKey	key;
+	MlcUses		uses;			/* of a function, without its list "all" */
+	bool		has_namesake;	/* of a relation */
+} Known;
+
+static MemoryContext context = NULL;
+static HTAB *known = NULL;
+static uint64 known_at = 0;		/* mlc_inval_changes */
+
+static void
+forget(void)
+{
+	HASHCTL		ctl = {.keysize = sizeof(KnownKey),.entrysize = sizeof(Known)};
+
+	if (context == NULL)
+	{
+		mlc_inval_catch_up();
+		context = AllocSetContextCreate(CacheMemoryContext, "mlcache known", ALLOCSET_DEFAULT_SIZES);
+	}
+	known = NULL;
+	MemoryContextReset(context);
+	ctl.hcxt = context;
+	known = hash_create("mlcache known", 64, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	known_at = mlc_inval_changes;
+}
+
+/* NULL if it has yet to be found out. */
+static Known *
+find(const KnownKey *key)
+{
+	Known	   *entry;
+
+	if (known == NULL || known_at != mlc_inval_changes)
+		forget();
+	entry = hash_search(known, key, HASH_FIND, NULL);
+	if (entry == NULL && MemoryContextMemAllocated(context, true) > KNOWN_BYTES)
+		forget();
+	return entry;
+}
+
+/* Copies what a recording needs into the current context. */
+static MlcUses
+summarize(const MlcUses *uses)
+{
+	MlcUses		summary = {.sees = uses->sees,.sets = uses->sets};
+	ListCell   *lc;
+
+	summary.clock = uses->clock ? pstrdup(uses->clock) : NULL;
+	summary.obstacle = uses->obstacle ? pstrdup(uses->obstacle) : NULL;
+	foreach(lc, uses->scope)
+		summary.scope = lappend(summary.scope, pstrdup(lfirst(lc)));
+	return summary;
+}
+
+const MlcUses *
+mlc_known_function(Oid function)
+{
+	KnownKey	key = {.class = ProcedureRelationId,.object = function};
+	const char *path = namespace_search_path;
+	MemoryContext scratch;
+	MemoryContext old;
+	MlcUses    *uses;
+	MlcUses		summary;
+	Known	   *entry;
+
+	if (function >= FirstNormalObjectId)
+	{
+		key.role = GetUserId();
+		key.path = hash_bytes_extended((const unsigned char *) path, (int) strlen(path), 0);
+	}
+	if ((entry = find(&key)) != NULL)
+		return &entry->uses;
+	scratch = AllocSetContextCreate(CurrentMemoryContext, "mlcache uses", ALLOCSET_DEFAULT_SIZES);
+	old = MemoryContextSwitchTo(scratch);
+	uses = mlc_uses_of_function(function, path);
+	MemoryContextSwitchTo(context);
+	summary = summarize(uses);
+	MemoryContextSwitchTo(old);
+	MemoryContextDelete(scratch);
+	entry = hash_search(known, &key, HASH_ENTER, NULL);
+	entry->uses = summary;
+	return &entry->uses;
+}
+
+static bool
+find_namesake(Oid relid, const char *name)
+{
+	Relation	catalog = table_open(RelationRelationId, AccessShareLock);
+	bool		found = false;
+	ScanKeyData key;
+	SysScanDesc scan;
+	HeapTuple	tuple;
+
+	ScanKeyInit(&key, Anum_pg_class_relname, BTEqualStrategyNumber, F_NAMEEQ, CStringGetDatum(name));
+	scan = systable_beginscan(catalog, ClassNameNspIndexId, true, NULL, 1, &key);
+	while (!found && (tuple = systable_getnext(scan)) != NULL)
+	{
+		Form_pg_class form = (Form_pg_class) GETSTRUCT(tuple);
+
+		found = form->oid != relid && form->oid >= FirstNormalObjectId &&
+			form->relpersistence != RELPERSISTENCE_TEMP;
+	}
+	systable_endscan(scan);
+	table_close(catalog, AccessShareLock);
+	return found;
+}
+
+bool
+mlc_known_has_namesake(Oid relid)
+{
+	KnownKey	key = {.class = RelationRelationId,.object = relid};
+	Known	   *entry = find(&key);
+
+	if (entry == NULL)
+	{
+		char	   *name = get_rel_name(relid);
+		bool		found = name != NULL && find_namesake(relid, name);
+
+		entry = hash_search(known, &key, HASH_ENTER, NULL);
+		entry->has_namesake = found;
+	}
+	return entry->has_namesake;
+}

@@ -1,0 +1,24 @@
+/*-------------------------------------------------------------------------
+ *
+ * record/known.h
+ *	  What a session has found out about functions and tables.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_RECORD_KNOWN_H
+#define MLC_RECORD_KNOWN_H
+
+#include "postgres.h"
+
+#include "rule/uses.h"
+
+/*
+ * What a call by the current role may use, under the current search_path.  Good
+ * until the next call of a function here.
+ */
+extern const MlcUses *mlc_known_function(Oid function);
+
+/* Has another schema a relation of the same name, so that search_path decides? */
+extern bool mlc_known_has_namesake(Oid relid);
+
+#endif							/* MLC_RECORD_KNOWN_H */

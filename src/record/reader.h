@@ -1,0 +1,33 @@
+/*-------------------------------------------------------------------------
+ *
+ * record/reader.h
+ *	  Checks that the scope holds what a load has seen of its session.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_RECORD_READER_H
+#define MLC_RECORD_READER_H
+
+#include "postgres.h"
+
+#include "record/scope.h"
+
+/* Who runs a load.  Its functions return why it must not be cached, or NULL. */
+typedef struct MlcReader MlcReader;
+
+/* Lives in the context given.  The scope may be filled in later. */
+extern MlcReader *mlc_reader_create(MemoryContext context, List *const *scope);
+
+/* The load runs code with these uses. */
+extern const char *mlc_reader_uses(MlcReader *reader, const MlcUses *uses);
+
+/* The load reads this relation, which may have row security or be a tenant's own. */
+extern const char *mlc_reader_relation(MlcReader *reader, Oid relid, bool row_security);
+
+/* The load is about to change settings or the role. */
+extern void mlc_reader_unsettle(MlcReader *reader);
+
+/* If it ever may have done so, checks again all that it has depended on. */
+extern const char *mlc_reader_settle(MlcReader *reader);
+
+#endif							/* MLC_RECORD_READER_H */

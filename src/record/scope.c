@@ -1,0 +1,132 @@
+/*-------------------------------------------------------------------------
+ *
+ * record/scope.c
+ *	  The role and the settings that the key of an entry tells apart.
+ *
+ * Whoever makes a key declares its scope.  record/reader.c then refuses a load
+ * that depended on anything else about its session.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/compat.h"
+#include "base/list.h"
+#include "miscadmin.h"
+#include "record/scope.h"
+#include "utils/guc_tables.h"
+
+MlcScopeItem *
+mlc_scope_item(const char *name, const char *value)
+{
+	MlcScopeItem *item = palloc(sizeof(MlcScopeItem));
+
+	item->name = pstrdup(name);
+	item->value = value ? pstrdup(value) : NULL;
+	return item;
+}
+
+const MlcScopeItem *
+mlc_scope_find(List *scope, const char *name)
+{
+	foreach_ptr(MlcScopeItem, item, scope)
+	{
+		if (pg_strcasecmp(item->name, name) == 0)
+			return item;
+	}
+	return NULL;
+}
+
+char *
+mlc_scope_setting(const char *name)
+{
+	const char *value;
+
+	if ((GetConfigOptionFlags(name, true) & GUC_SUPERUSER_ONLY) == 0)
+		return GetConfigOptionByName(name, NULL, true);
+	value = GetConfigOption(name, true, false);
+	return value ? pstrdup(value) : NULL;
+}
+
+bool
+mlc_scope_is_own(const char *name)
+{
+	int			count;
+	struct config_generic **all = MLC_ALL_SETTINGS(&count);
+
+	for (int i = 0; i < count; i++)
+		if (pg_strcasecmp(all[i]->name, name) == 0)
+			return all[i]->source > PGC_S_DATABASE && !(all[i]->stack && all[i]->stack->state == GUC_SAVE);
+	return false;
+}
+
+/* What the server's files give to a library is the same for all sessions. */
+static bool
+is_set(const struct config_generic *setting)
+{
+	const char *value;
+
+	if (setting->source <= ((setting->flags & GUC_CUSTOM_PLACEHOLDER) ? PGC_S_DEFAULT : PGC_S_DATABASE))
+		return false;
+	value = GetConfigOption(setting->name, true, false);
+	return value != NULL && value[0] != '\0';
+}
+
+List *
+mlc_scope_expand(const char *name)
+{
+	size_t		len = strlen(name);
+	List	   *names = NIL;
+	struct config_generic **all;
+	int			count;
+
+	if (len > 0 && name[len - 1] != '.')
+		return list_make1(pstrdup(name));
+	all = MLC_ALL_SETTINGS(&count);
+	for (int i = 0; i < count; i++)
+	{
+		const char *other = all[i]->name;
+
+		if (strchr(other, '.') && pg_strncasecmp(other, name, len) == 0 &&
+			pg_strncasecmp(other, "mlcache.", strlen("mlcache.")) != 0 && is_set(all[i]))
+			names = lappend(names, pstrdup(other));
+	}
+	return names;
+}
+
+static List *
+add_settings(List *scope, const char *pattern)
+{
+	foreach_ptr(char, name, mlc_scope_expand(pattern))
+	{
+		/* A session spells a custom setting as it was first set there. */
+		for (char *c = name; *c; c++)
+			*c = (char) pg_ascii_tolower((unsigned char) *c);
+		if (mlc_scope_find(scope, name) == NULL)
+			scope = lappend(scope, mlc_scope_item(name, mlc_scope_setting(name)));
+	}
+	return scope;
+}
+
+static int
+compare_names(const ListCell *a, const ListCell *b)
+{
+	return strcmp(((MlcScopeItem *) lfirst(a))->name, ((MlcScopeItem *) lfirst(b))->name);
+}
+
+List *
+mlc_scope_of_uses(const MlcUses *uses)
+{
+	List	   *scope = list_make2(mlc_scope_item(MLC_SCOPE_ROLE, GetUserNameFromId(GetUserId(), false)),
+								   mlc_scope_item(MLC_SCOPE_LOGIN, GetUserNameFromId(GetSessionUserId(), false)));
+
+	scope = add_settings(scope, "search_path");
+	foreach_ptr(char, name, uses->scope)
+		scope = add_settings(scope, name);
+
+	/* The policies of a table that is not known may read any setting. */
+	if (uses->sees & MLC_SEES_ANY_TABLE)
+		scope = add_settings(scope, "");
+	list_sort(scope, compare_names);
+	return scope;
+}

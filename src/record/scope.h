@@ -1,0 +1,48 @@
+/*-------------------------------------------------------------------------
+ *
+ * record/scope.h
+ *	  The role and the settings that the key of an entry tells apart.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_RECORD_SCOPE_H
+#define MLC_RECORD_SCOPE_H
+
+#include "postgres.h"
+
+#include "rule/uses.h"
+
+/* The names that stand for current_user and session_user. */
+#define MLC_SCOPE_ROLE "role"
+#define MLC_SCOPE_LOGIN "session_authorization"
+
+/* A scope is a List of these. */
+typedef struct MlcScopeItem
+{
+	char	   *name;
+	char	   *value;			/* as current_setting() shows it; NULL: there
+								 * is no such setting */
+} MlcScopeItem;
+
+/* A new item with copies of both; value may be NULL. */
+extern MlcScopeItem *mlc_scope_item(const char *name, const char *value);
+
+/*
+ * The scope for a query with these uses, with the session's present values and in
+ * a fixed order: both roles, search_path, and the settings that it may read.
+ */
+extern List *mlc_scope_of_uses(const MlcUses *uses);
+
+/* The settings that an element of MlcUses.scope stands for in this session. */
+extern List *mlc_scope_expand(const char *name);
+
+/* What current_setting() would show, or NULL.  Checks no right. */
+extern char *mlc_scope_setting(const char *name);
+
+/* Has the session, its client or its role set it, and no SET clause of a function? */
+extern bool mlc_scope_is_own(const char *name);
+
+/* The item of this name, or NULL. */
+extern const MlcScopeItem *mlc_scope_find(List *scope, const char *name);
+
+#endif							/* MLC_RECORD_SCOPE_H */

@@ -1,0 +1,337 @@
+/*-------------------------------------------------------------------------
+ *
+ * record/verdict.c
+ *	  Finds out, while a load runs, whether its result may be cached.
+ *
+ * Three sources cover each other's gaps.  Every plan that starts shows its
+ * relations and expressions.  PL/pgSQL evaluates simple expressions without a
+ * plan, so a function is also judged by all that its body may use (rule/uses.c).
+ * The object access hook shows the calls that the planner folds into constants.
+ *
+ * Must not: raise an error that the load would not raise.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/relation.h"
+#include "access/transam.h"
+#include "access/xact.h"
+#include "base/fault.h"
+#include "base/list.h"
+#include "catalog/objectaccess.h"
+#include "catalog/pg_class.h"
+#include "catalog/pg_type.h"
+#include "commands/prepare.h"
+#include "executor/executor.h"
+#include "nodes/nodeFuncs.h"
+#include "parser/parse_coerce.h"
+#include "record/expressions.h"
+#include "record/known.h"
+#include "record/reader.h"
+#include "record/recording.h"
+#include "record/verdict.h"
+#include "rule/mention.h"
+#include "rule/watched.h"
+#include "tcop/pquery.h"
+#include "tcop/utility.h"
+#include "utils/builtins.h"
+#include "utils/fmgroids.h"
+#include "utils/lsyscache.h"
+#include "utils/rel.h"
+
+#define foreach_recording(var) \
+	for (MlcRecording *var = mlc_recording; var != NULL; var = var->outer)
+
+/* One pass over the expressions of a statement. */
+typedef struct JudgeWalk
+{
+	MlcUses		uses;			/* of the nodes themselves */
+	bool		has_clock_word; /* a string of its text is "now" or the like */
+	bool		has_clock_text; /* such a string has stayed text */
+	bool		has_time;		/* it has a constant date or time */
+} JudgeWalk;
+
+static ExecutorStart_hook_type prev_executor_start = NULL;
+static object_access_hook_type prev_object_access = NULL;
+
+/* Scope and ttl are a recording's own, so this leaves the others alone.  NULL is no reason. */
+static void
+refuse(MlcRecording *recording, const char *reason)
+{
+	if (reason && recording->refusal == NULL)
+		recording->refusal = MemoryContextStrdup(recording->context, reason);
+}
+
+/* Can any open recording still be cached? */
+static bool
+is_undecided(void)
+{
+	foreach_recording(recording)
+	{
+		if (recording->refusal == NULL)
+			return true;
+	}
+	return false;
+}
+
+static void
+settle(void)
+{
+	foreach_recording(recording)
+		refuse(recording, mlc_reader_settle(recording->reader));
+}
+
+/* ---- functions and expressions ---- */
+
+static void
+read_clock(const char *how)
+{
+	foreach_recording(recording)
+	{
+		if (!recording->has_ttl)
+			refuse(recording, psprintf("It reads the clock through %s, and has no ttl.", how));
+	}
+}
+
+void
+mlc_verdict_uses(const MlcUses *uses)
+{
+	if (uses->obstacle)
+		mlc_recording_refuse("%s", uses->obstacle);
+	if (uses->clock)
+		read_clock(uses->clock);
+	foreach_recording(recording)
+		refuse(recording, mlc_reader_uses(recording->reader, uses));
+}
+
+static bool
+is_time(Oid type)
+{
+	Oid			base = getBaseType(type);
+	Oid			part = type_is_range(base) ? get_range_subtype(base) : get_element_type(base);
+
+	return TypeCategory(OidIsValid(part) ? part : base) == TYPCATEGORY_DATETIME;
+}
+
+void
+mlc_verdict_input(Oid type, const char *input)
+{
+	if (input && mlc_recording && mlc_mention_is_clock(input) && is_time(type))
+		read_clock(MLC_CLOCK_LITERAL);
+}
+
+static bool
+judge_call(Oid function, void *arg)
+{
+	if (is_undecided())
+		mlc_verdict_uses(mlc_known_function(function));
+	return false;
+}
+
+static void
+judge_function(Oid function)
+{
+	/* The plan or the body that calls current_setting() has told the name. */
+	if (function != F_CURRENT_SETTING_TEXT && function != F_CURRENT_SETTING_TEXT_BOOL &&
+		!MLC_FAULT_SKIP("verdict-calls"))
+		(void) judge_call(function, NULL);
+}
+
+static void
+note_constant(JudgeWalk *walk, Const *constant)
+{
+	Oid			type = constant->consttype;
+
+	if (constant->constisnull)
+		return;
+	if (type == TEXTOID || type == VARCHAROID || type == BPCHAROID)
+		walk->has_clock_text |= mlc_mention_is_clock(TextDatumGetCString(constant->constvalue));
+	else
+		walk->has_time |= is_time(type);
+}
+
+static bool
+judge_node(Node *node, void *arg)
+{
+	JudgeWalk  *walk = arg;
+
+	if (node == NULL)
+		return false;
+	if (IsA(node, Query))
+		return query_tree_walker((Query *) node, judge_node, walk, 0);
+	if (IsA(node, Const) && walk->has_clock_word)
+		note_constant(walk, (Const *) node);
+	if (!mlc_uses_add_node(&walk->uses, node) && !MLC_FAULT_SKIP("verdict-plans"))
+		(void) check_functions_in_node(node, judge_call, NULL);
+	return expression_tree_walker(node, judge_node, walk);
+}
+
+static void
+judge_expressions(QueryDesc *desc)
+{
+	JudgeWalk	walk = {0};
+
+	walk.has_clock_word = desc->sourceText && mlc_mention_has_clock(desc->sourceText);
+	mlc_expressions_walk(desc->plannedstmt, judge_node, &walk);
+
+	/* The parser has made a constant of 'now', which may be folded since. */
+	if (walk.has_clock_word && (walk.has_time || !walk.has_clock_text))
+		walk.uses.clock = MLC_CLOCK_LITERAL;
+	mlc_verdict_uses(&walk.uses);
+}
+
+/* The plan of a prepared statement no longer shows the functions that were folded. */
+static void
+judge_prepared(const char *name)
+{
+	PreparedStatement *prepared = FetchPreparedStatement(name, false);
+	JudgeWalk	walk = {0};
+
+	if (prepared && prepared->plansource->invalItems != NIL && !MLC_FAULT_SKIP("verdict-prepared"))
+		(void) judge_node((Node *) prepared->plansource->query_list, &walk);
+}
+
+/* ---- relations ---- */
+
+/* A format for the relation's name that says why it cannot be followed, or NULL. */
+static const char *
+relation_obstacle(Relation relation, LOCKMODE lock)
+{
+	Form_pg_class form = relation->rd_rel;
+
+	if (lock >= RowExclusiveLock)
+		return "It writes to \"%s\".";
+	if (lock == RowShareLock)
+		return "It locks rows of \"%s\".";
+	if (form->oid < FirstNormalObjectId)
+		return "It reads the catalog \"%s\".";
+	if (form->relpersistence == RELPERSISTENCE_TEMP)
+		return "It reads the temporary relation \"%s\".";
+	if (form->relkind == RELKIND_SEQUENCE)
+		return "It reads the sequence \"%s\".";
+	if (form->relkind == RELKIND_FOREIGN_TABLE)
+		return "It reads the foreign table \"%s\".";
+	if (form->relpersistence == RELPERSISTENCE_UNLOGGED)
+		return "It reads the unlogged table \"%s\".";
+	if (form->relkind == RELKIND_VIEW || form->relkind == RELKIND_MATVIEW)
+		return NULL;
+	return mlc_watched(relation)->watched ? NULL : "Table \"%s\" is not watched.";
+}
+
+static void
+judge_relation(const RangeTblEntry *rte)
+{
+	Relation	relation = relation_open(rte->relid, AccessShareLock);
+	const char *obstacle = relation_obstacle(relation, rte->rellockmode);
+
+	if (obstacle)
+		mlc_recording_refuse(obstacle, RelationGetRelationName(relation));
+	foreach_recording(recording)
+		refuse(recording, mlc_reader_relation(recording->reader, rte->relid, relation->rd_rel->relrowsecurity));
+	relation_close(relation, NoLock);
+}
+
+/* ---- statements ---- */
+
+static void
+judge_statement(QueryDesc *desc)
+{
+	settle();
+
+	/* From PostgreSQL 16 on a view is a subquery that has a relid. */
+	foreach_ptr(RangeTblEntry, rte, desc->plannedstmt->rtable)
+	{
+		if (OidIsValid(rte->relid) && is_undecided())
+			judge_relation(rte);
+	}
+	if (is_undecided())
+		judge_expressions(desc);
+	if (ActivePortal && ActivePortal->prepStmtName && list_member_ptr(ActivePortal->stmts, desc->plannedstmt))
+		judge_prepared(ActivePortal->prepStmtName);
+}
+
+/* EXECUTE evaluates its arguments outside any plan. */
+static void
+judge_execute(ExecuteStmt *statement)
+{
+	PreparedStatement *prepared = FetchPreparedStatement(statement->name, false);
+
+	for (int i = 0; prepared && i < Min(list_length(statement->params), prepared->plansource->num_params); i++)
+	{
+		Node	   *argument = list_nth(statement->params, i);
+
+		while (IsA(argument, TypeCast))
+			argument = ((TypeCast *) argument)->arg;
+		if (!IsA(argument, A_Const))
+			mlc_recording_refuse("It runs EXECUTE with an argument that is not a constant.");
+		else if (!((A_Const *) argument)->isnull && IsA(&((A_Const *) argument)->val, String))
+			mlc_verdict_input(prepared->plansource->param_types[i], strVal(&((A_Const *) argument)->val));
+	}
+	judge_prepared(statement->name);
+}
+
+static void
+unsettle(void)
+{
+	foreach_recording(recording)
+		mlc_reader_unsettle(recording->reader);
+}
+
+void
+mlc_verdict_utility(Node *statement)
+{
+	if (!is_undecided())
+		return;
+
+	/* After an error catalogs cannot be read, and all that runs rolls back. */
+	if (IsTransactionState())
+		settle();
+	switch (nodeTag(statement))
+	{
+		case T_TransactionStmt:
+		case T_VariableSetStmt:
+			unsettle();
+			break;
+		case T_ExecuteStmt:
+			judge_execute((ExecuteStmt *) statement);
+			break;
+		case T_DeclareCursorStmt:
+		case T_FetchStmt:
+		case T_PrepareStmt:
+		case T_DeallocateStmt:
+		case T_ClosePortalStmt:
+		case T_ConstraintsSetStmt:
+			break;
+		default:
+			mlc_recording_refuse("It runs %s.", CreateCommandName(statement));
+	}
+}
+
+/* ---- hooks ---- */
+
+static void
+executor_start(QueryDesc *desc, int flags)
+{
+	if (unlikely(mlc_recording != NULL) && is_undecided())
+		judge_statement(desc);
+	prev_executor_start(desc, flags);
+}
+
+static void
+object_access(ObjectAccessType access, Oid class, Oid object, int subid, void *arg)
+{
+	if (unlikely(mlc_recording != NULL) && access == OAT_FUNCTION_EXECUTE)
+		judge_function(object);
+	if (prev_object_access)
+		prev_object_access(access, class, object, subid, arg);
+}
+
+void
+mlc_verdict_init(void)
+{
+	prev_executor_start = ExecutorStart_hook ? ExecutorStart_hook : standard_ExecutorStart;
+	ExecutorStart_hook = executor_start;
+	prev_object_access = object_access_hook;
+	object_access_hook = object_access;
+}

@@ -1,0 +1,30 @@
+/*-------------------------------------------------------------------------
+ *
+ * record/verdict.h
+ *	  Finds out, while a load runs, whether its result may be cached.
+ *
+ * Each function refuses the open recordings that must not be.  Without one it
+ * does nothing.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_RECORD_VERDICT_H
+#define MLC_RECORD_VERDICT_H
+
+#include "postgres.h"
+
+#include "rule/uses.h"
+
+/* Installs the hooks for plans and calls.  From _PG_init only. */
+extern void mlc_verdict_init(void);
+
+/* The load is about to run a utility statement, at any depth. */
+extern void mlc_verdict_utility(Node *statement);
+
+/* The load is about to run a query with these uses, whose plan may be an earlier one. */
+extern void mlc_verdict_uses(const MlcUses *uses);
+
+/* The load makes a value of this type from this text, which may be "now" or NULL. */
+extern void mlc_verdict_input(Oid type, const char *input);
+
+#endif							/* MLC_RECORD_VERDICT_H */
