@@ -70,3 +70,10 @@ WHERE t.tgfoid OPERATOR(pg_catalog.=) 'mlcache.watch_rows()'::pg_catalog.regproc
 COMMENT ON VIEW mlcache.watched
 IS 'watched tables and their partitions; queries of one that is not active are not cached';
 GRANT SELECT ON mlcache.watched TO PUBLIC;
+
+CREATE FUNCTION mlcache.explain_reads(query text, params text[] DEFAULT NULL)
+RETURNS TABLE (relation regclass, column_name text, value text, columns text[], reason text)
+AS 'MODULE_PATHNAME', 'mlc_sql_explain_reads'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.explain_reads(text, text[])
+IS 'runs a query and shows the tags of what it read, why it names a whole table, and why it would not be cached';

@@ -218,6 +218,15 @@ mlc_my_proc_number(void)
 #define MLC_ALL_SETTINGS(count) (*(count) = GetNumConfigOptions(), get_guc_variables())
 #endif
 
+/* The last argument of ExecutorRun(), which PostgreSQL 18 has dropped. */
+#if PG_VERSION_NUM >= 180000
+#define MLC_RUN_PARAMETER
+#define MLC_RUN_ARGUMENT
+#else
+#define MLC_RUN_PARAMETER , bool execute_once
+#define MLC_RUN_ARGUMENT , execute_once
+#endif
+
 /* PostgreSQL 17 has failover slots, and slots that are synchronized. */
 #if PG_VERSION_NUM >= 170000
 #define MLC_SLOT_CREATE(name, db_specific, persistency, two_phase, failover) \

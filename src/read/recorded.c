@@ -58,18 +58,27 @@ make_key(const MlcQueryCall *call, MlcResult *result, uint8 *digest)
 	return scope;
 }
 
-/* Runs the query under the lease, and gives that back unless the key is registered. */
-static void
-record(const MlcQueryCall *call, MlcResult *result, List *scope, MlcRegistration *load)
+/* Runs the query.  The caller ends the recording. */
+static MlcRecording *
+run_recorded(const MlcQueryCall *call, MlcResult *result, List *scope)
 {
-	const MlcQueryName *name = mlc_query_name(result->query);
 	MlcRecording *recording = mlc_recording_begin();
-	const char *why;
 
 	recording->has_ttl = call->ttl > 0;
 	recording->scope = scope;
 	mlc_verdict_uses(mlc_query_uses(result->query));
 	mlc_result_run(result);
+	return recording;
+}
+
+/* Runs the query under the lease, and gives that back unless the key is registered. */
+static void
+record(const MlcQueryCall *call, MlcResult *result, List *scope, MlcRegistration *load)
+{
+	const MlcQueryName *name = mlc_query_name(result->query);
+	MlcRecording *recording = run_recorded(call, result, scope);
+	const char *why;
+
 	load->query = mlc_queries_number(name);
 	why = MLC_FAULT_SKIP("query-register") ? NULL : mlc_recording_register(recording, load);
 	mlc_queries_set_refused(name, recording->refusal != NULL);
@@ -146,4 +155,43 @@ mlc_recorded_query(const MlcQueryCall *call, MlcBound *bound)
 	PG_END_TRY();
 	mlc_result_count(&result);
 	return result.read.value;
+}
+
+static const char *
+explain(const MlcQueryCall *call, MlcResult *result)
+{
+	const char *why = mlc_query_uncacheable(result->query);
+	uint8		digest[MLC_READ_KEY_LEN];
+	MlcRecording *recording = run_recorded(call, result, make_key(call, result, digest));
+
+	if (why == NULL && recording->refusal != NULL)
+		why = pstrdup(recording->refusal);
+	mlc_recording_end(recording);
+	return why;
+}
+
+const char *
+mlc_recorded_explain(const MlcQueryCall *call, MlcTrace *trace)
+{
+	MlcResult	result = {.params = call->params};
+	MlcTrace   *outer = mlc_trace;
+	const char *volatile why = mlc_result_bypass_reason();
+
+	result.query = mlc_query_open_recorded(call->text, call->nparams, call->params);
+	PG_TRY();
+	{
+		const char *refusal;
+
+		mlc_trace = trace;
+		refusal = explain(call, &result);
+		if (why == NULL)
+			why = refusal;
+	}
+	PG_FINALLY();
+	{
+		mlc_trace = outer;
+		mlc_result_close(&result);
+	}
+	PG_END_TRY();
+	return why;
 }

@@ -11,6 +11,7 @@
 #include "postgres.h"
 
 #include "read/read.h"
+#include "record/trace.h"
 
 typedef struct MlcQueryCall
 {
@@ -26,5 +27,8 @@ typedef struct MlcQueryCall
  * raises, and never for trouble with Redis.
  */
 extern text * mlc_recorded_query(const MlcQueryCall *call, MlcBound *bound);
+
+/* Runs the query under the trace, past all caches.  Returns why it would not be cached, or NULL. */
+extern const char *mlc_recorded_explain(const MlcQueryCall *call, MlcTrace *trace);
 
 #endif							/* MLC_READ_RECORDED_H */

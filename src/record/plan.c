@@ -1,47 +1,419 @@
 /*-------------------------------------------------------------------------
  *
  * record/plan.c
- *	  Turns what the executor reads under a recording into tags.
+ *	  Follows the executor under a recording.
+ *
+ * When a statement has started, we walk its plan and put our own function in place
+ * of that of each scan, and of the joins that cover scans (record/join.c).  A scan
+ * names its rows when it first returns, and then gets its own function back until a
+ * rescan with other parameters.  A node that never runs names nothing.
+ *
+ * Workers would run scans that we do not see, so a parallel plan runs without them.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
-#include "access/relation.h"
+#include "base/compat.h"
+#include "base/fault.h"
 #include "base/list.h"
 #include "executor/executor.h"
+#include "lib/ilist.h"
+#include "nodes/nodeFuncs.h"
+#include "record/join.h"
 #include "record/plan.h"
 #include "record/recording.h"
-#include "rule/watched.h"
-#include "utils/rel.h"
+#include "record/trace.h"
 
-static ExecutorStart_hook_type prev_executor_start = NULL;
+/* A node of a recorded plan. */
+typedef struct Step
+{
+	PlanState  *node;
+	ExecProcNodeMtd real;
+	MlcReadScan *scan;			/* if it scans a table */
+	bool		fresh;			/* that scan has yet to name its present pass */
+	MlcReadJoin *join;			/* if it is a join that covers scans */
+	MlcReadJoin *feeds;			/* if it is the source of one */
+} Step;
+
+/* A statement that was started under a recording.  It lives in its executor's memory. */
+typedef struct Statement
+{
+	dlist_node	link;
+	MemoryContextCallback freed;
+	EState	   *estate;
+	uint64		recording;		/* serial of the innermost then; 0: released */
+	Step	  **steps;			/* by plan_node_id */
+	int			size;
+	List	   *scans;			/* Steps */
+	List	   *joins;			/* Steps, children before their parents */
+} Statement;
+
+/* Where the walk through a plan stands. */
+typedef struct Walk
+{
+	Statement  *statement;
+	PlanState  *parent;
+	Plan	   *consumer;		/* of the parent's rows */
+	int			side;
+} Walk;
+
+static ExecutorStart_hook_type next_start = NULL;
+static ExecutorRun_hook_type next_run = NULL;
+static dlist_head statements = DLIST_STATIC_INIT(statements);	/* the latest used first */
+
+static Statement *
+find_statement(const EState *estate)
+{
+	dlist_iter	iter;
+
+	dlist_foreach(iter, &statements)
+	{
+		Statement  *statement = dlist_container(Statement, link, iter.cur);
+
+		if (statement->estate == estate)
+			return statement;
+	}
+	return NULL;
+}
+
+static MlcReadScan *
+scan_of(PlanState *node)
+{
+	Statement  *statement = find_statement(node->state);
+	int			id = node->plan->plan_node_id;
+
+	Assert(statement != NULL);
+	return id < statement->size && statement->steps[id] != NULL ? statement->steps[id]->scan : NULL;
+}
+
+/* ---- running ---- */
+
+static TupleTableSlot *run_step(PlanState *node);
 
 static void
-read_relation(Oid relid)
+rescanned(Datum arg)
 {
-	Relation	relation = relation_open(relid, AccessShareLock);
-	const MlcWatched *table = mlc_watched(relation);
+	Step	   *step = (Step *) DatumGetPointer(arg);
 
-	mlc_recording_add(table->relation, MLC_COLUMNS_ALL);
-	mlc_recording_add(mlc_readtag_rows(table->relation), MLC_COLUMNS_ALL);
-	relation_close(relation, NoLock);
+	step->fresh = true;
+	ExecSetExecProcNode(step->node, run_step);
+}
+
+static TupleTableSlot *
+run_join(Step *step)
+{
+	MlcReadJoin *join = step->join;
+	TupleTableSlot *slot;
+
+	if (join->input->chgParam != NULL)
+	{
+		mlc_join_settle(join);
+		join->complete = false;
+	}
+	slot = step->real(step->node);
+	join->due |= !join->streams || TupIsNull(slot);
+	return slot;
+}
+
+/* Stands in for the node's own function for as long as there is something to name. */
+static TupleTableSlot *
+run_step(PlanState *node)
+{
+	Statement  *statement = find_statement(node->state);
+	Step	   *step;
+	TupleTableSlot *slot;
+
+	Assert(statement != NULL);
+	step = statement->steps[node->plan->plan_node_id];
+	slot = step->join != NULL ? run_join(step) : step->real(node);
+	if (step->fresh)
+	{
+		step->fresh = false;
+		/* ExecReScan() runs the callbacks of a node's expression context. */
+		if (mlc_scan_name(step->scan, !TupIsNull(slot)) && !MLC_FAULT_SKIP("record-rescan"))
+			RegisterExprContextCallback(node->ps_ExprContext, rescanned, PointerGetDatum(step));
+		if (step->feeds == NULL)
+			ExecSetExecProcNode(node, step->real);
+	}
+	if (step->feeds != NULL && TupIsNull(slot))
+		step->feeds->complete = true;
+	else if (step->feeds != NULL)
+		mlc_join_name(step->feeds, slot);
+	return slot;
+}
+
+/* Gives the nodes their own functions back, for a cursor that outlives its recording. */
+static void
+release(Statement *statement)
+{
+	for (int id = 0; id < statement->size; id++)
+	{
+		Step	   *step = statement->steps[id];
+
+		if (step == NULL || (step->scan == NULL && step->join == NULL && step->feeds == NULL))
+			continue;
+		if (step->scan != NULL)
+			UnregisterExprContextCallback(step->node->ps_ExprContext, rescanned, PointerGetDatum(step));
+		ExecSetExecProcNode(step->node, step->real);
+	}
+	statement->size = 0;
+	statement->recording = 0;
+}
+
+static void
+executor_run(QueryDesc *query, ScanDirection direction, uint64 count MLC_RUN_PARAMETER)
+{
+	Statement  *statement = find_statement(query->estate);
+	PlannedStmt *planned = query->plannedstmt;
+	PlannedStmt serial;
+
+	/*
+	 * An open recording that is no younger than the statement has all its
+	 * tags so far.
+	 */
+	if (statement == NULL || mlc_recording == NULL || mlc_recording->serial > statement->recording)
+	{
+		if (statement != NULL)
+			release(statement);
+		if (mlc_recording != NULL && !ScanDirectionIsNoMovement(direction))
+			mlc_recording_refuse("It fetches from a statement that was started before the recording.");
+		next_run(query, direction, count MLC_RUN_ARGUMENT);
+		return;
+	}
+
+	dlist_move_head(&statements, &statement->link);
+	if (mlc_trace != NULL)
+		mlc_trace_statement(query);
+	if (planned->parallelModeNeeded && !MLC_FAULT_SKIP("record-no-workers"))
+	{
+		serial = *planned;
+		serial.parallelModeNeeded = false;
+		query->plannedstmt = &serial;
+	}
+	PG_TRY();
+	{
+		next_run(query, direction, count MLC_RUN_ARGUMENT);
+		foreach_ptr(Step, step, statement->joins)
+		{
+			if (step->join != NULL)
+				mlc_join_settle(step->join);
+		}
+	}
+	PG_CATCH();
+	{
+		query->plannedstmt = planned;
+
+		/*
+		 * A function may catch the error, which depends on rows that were not
+		 * named.
+		 */
+		if (statement->scans != NIL)
+			mlc_recording_refuse("It catches an error of a statement that reads a table.");
+		PG_RE_THROW();
+	}
+	PG_END_TRY();
+	query->plannedstmt = planned;
+}
+
+/* ---- starting ---- */
+
+static void
+forget_statement(void *arg)
+{
+	dlist_delete(&((Statement *) arg)->link);
+}
+
+/* Returns NULL if the node has its step already, as a subplan with two callers has. */
+static Step *
+add_step(Statement *statement, PlanState *node)
+{
+	int			id = node->plan->plan_node_id;
+	Step	   *step;
+
+	if (id >= statement->size)
+	{
+		int			size = Max(16, id * 2);
+		Step	  **steps = palloc0(size * sizeof(Step *));
+
+		for (int i = 0; i < statement->size; i++)
+			steps[i] = statement->steps[i];
+		statement->steps = steps;
+		statement->size = size;
+	}
+	if (statement->steps[id] != NULL)
+	{
+		if (statement->steps[id]->node != node)
+			mlc_recording_refuse("Its plan has two nodes with one number.");
+		return NULL;
+	}
+	step = statement->steps[id] = palloc0(sizeof(Step));
+	step->node = node;
+	step->real = node->ExecProcNodeReal;
+	return step;
+}
+
+/* Returns true, which ends the walk, at a node that cannot be followed. */
+static bool
+visit(PlanState *node, void *context)
+{
+	Walk	   *above = context;
+	Walk		walk = {above->statement, node, NULL, OUTER_VAR};
+	Step	   *step = add_step(walk.statement, node);
+
+	if (step == NULL)
+		return false;
+	if (above->parent != NULL && IsA(above->parent, MaterialState) && node == outerPlanState(above->parent))
+	{
+		walk.consumer = above->consumer;
+		walk.side = above->side;
+	}
+	else if (above->parent != NULL && (node == outerPlanState(above->parent) || node == innerPlanState(above->parent)))
+	{
+		walk.consumer = above->parent->plan;
+		walk.side = node == outerPlanState(above->parent) ? OUTER_VAR : INNER_VAR;
+	}
+
+	switch (nodeTag(node))
+	{
+		case T_BitmapHeapScanState:
+		case T_IndexOnlyScanState:
+		case T_IndexScanState:
+		case T_SampleScanState:
+		case T_SeqScanState:
+		case T_TidRangeScanState:
+		case T_TidScanState:
+			step->scan = mlc_scan_create((ScanState *) node, walk.consumer, walk.side);
+			walk.statement->scans = lappend(walk.statement->scans, step);
+			break;
+		case T_HashJoinState:
+		case T_MergeJoinState:
+		case T_NestLoopState:
+			if (planstate_tree_walker(node, visit, &walk))
+				return true;
+			walk.statement->joins = lappend(walk.statement->joins, step);
+			return false;
+		case T_AggState:
+		case T_AppendState:
+		case T_BitmapAndState:
+		case T_BitmapIndexScanState:
+		case T_BitmapOrState:
+		case T_CteScanState:
+		case T_FunctionScanState:
+		case T_GatherMergeState:
+		case T_GatherState:
+		case T_GroupState:
+		case T_HashState:
+		case T_IncrementalSortState:
+		case T_LimitState:
+		case T_MaterialState:
+		case T_MemoizeState:
+		case T_MergeAppendState:
+		case T_ProjectSetState:
+		case T_RecursiveUnionState:
+		case T_ResultState:
+		case T_SetOpState:
+		case T_SortState:
+		case T_SubqueryScanState:
+		case T_TableFuncScanState:
+		case T_UniqueState:
+		case T_ValuesScanState:
+		case T_WindowAggState:
+		case T_WorkTableScanState:
+			break;
+		case T_ForeignScanState:
+		case T_LockRowsState:
+		case T_ModifyTableState:
+			/* record/verdict.c refuses these by their relations. */
+			break;
+		default:
+			mlc_recording_refuse("Its plan has a node whose reads are unknown, such as a custom scan.");
+			return true;
+	}
+	return planstate_tree_walker(node, visit, &walk);
+}
+
+static void
+feed(Statement *statement, MlcReadJoin *join)
+{
+	if (join == NULL)
+		return;
+	statement->steps[join->source->plan->plan_node_id]->feeds = join;
+	ExecSetExecProcNode(join->source, run_step);
+}
+
+static void
+cover(Statement *statement, Step *step, bool anchored)
+{
+	if (step->join != NULL)
+		return;
+	step->join = mlc_join_create((JoinState *) step->node, scan_of, anchored);
+	if (step->join == NULL)
+		return;
+	feed(statement, step->join);
+	ExecSetExecProcNode(step->node, run_step);
+	if (MLC_FAULT_SKIP("record-one-side"))
+		feed(statement, mlc_join_create((JoinState *) step->node, scan_of, false));
+}
+
+static void
+follow(QueryDesc *query)
+{
+	EState	   *estate = query->estate;
+	Statement  *statement = palloc0(sizeof(Statement));
+	Walk		walk = {statement, NULL, NULL, OUTER_VAR};
+
+	statement->estate = estate;
+	statement->recording = mlc_recording->serial;
+	statement->freed.func = forget_statement;
+	statement->freed.arg = statement;
+	MemoryContextRegisterResetCallback(estate->es_query_cxt, &statement->freed);
+	dlist_push_head(&statements, &statement->link);
+
+	mlc_naming_relations(query->plannedstmt);
+	if (visit(query->planstate, &walk))
+		return;
+	foreach_ptr(PlanState, subplan, estate->es_subplanstates)
+	{
+		if (subplan != NULL && visit(subplan, &walk))
+			return;
+	}
+
+	/*
+	 * First let the restricted scans spread upwards through the joins.  Then
+	 * go down, since a join may have covered a scan of one below it.
+	 */
+	foreach_ptr(Step, step, statement->joins)
+		cover(statement, step, true);
+	for (int i = list_length(statement->joins) - 1; i >= 0; i--)
+		cover(statement, list_nth(statement->joins, i), false);
+
+	foreach_ptr(Step, step, statement->scans)
+	{
+		step->fresh = !step->scan->covered;
+		if (step->fresh)
+			ExecSetExecProcNode(step->node, run_step);
+	}
 }
 
 static void
 executor_start(QueryDesc *query, int flags)
 {
-	prev_executor_start(query, flags);
-	foreach_ptr(RangeTblEntry, entry, mlc_recording ? query->plannedstmt->rtable : NIL)
-	{
-		if (OidIsValid(entry->relid))
-			read_relation(entry->relid);
-	}
+	MemoryContext caller;
+
+	next_start(query, flags);
+	if (mlc_recording == NULL || (flags & EXEC_FLAG_EXPLAIN_ONLY))
+		return;
+	caller = MemoryContextSwitchTo(query->estate->es_query_cxt);
+	follow(query);
+	MemoryContextSwitchTo(caller);
 }
 
 void
 mlc_record_plan_init(void)
 {
-	prev_executor_start = ExecutorStart_hook ? ExecutorStart_hook : standard_ExecutorStart;
+	next_start = ExecutorStart_hook ? ExecutorStart_hook : standard_ExecutorStart;
 	ExecutorStart_hook = executor_start;
+	next_run = ExecutorRun_hook ? ExecutorRun_hook : standard_ExecutorRun;
+	ExecutorRun_hook = executor_run;
 }

@@ -20,8 +20,16 @@
 #include "utils/memutils.h"
 
 #define MAX_TAGS 16384
+#define MAX_VALUES 1000			/* of one relation */
+
+typedef struct Entry
+{
+	MlcReadTag	tag;
+	int			values;			/* of a relation: how many are named */
+} Entry;
 
 MlcRecording *mlc_recording = NULL;
+static uint64 begun = 0;
 
 /* Why this transaction sees more, or less, than a cache may show; or NULL. */
 static const char *
@@ -41,10 +49,11 @@ mlc_recording_begin(void)
 {
 	MemoryContext context = AllocSetContextCreate(TopTransactionContext, "mlcache recording", ALLOCSET_DEFAULT_SIZES);
 	MlcRecording *recording = MemoryContextAllocZero(context, sizeof(MlcRecording));
-	HASHCTL		ctl = {.keysize = sizeof(uint64),.entrysize = sizeof(MlcReadTag),.hcxt = context};
+	HASHCTL		ctl = {.keysize = sizeof(uint64),.entrysize = sizeof(Entry),.hcxt = context};
 
 	recording->outer = mlc_recording;
 	recording->context = context;
+	recording->serial = ++begun;
 	recording->subxact = GetCurrentSubTransactionId();
 	recording->tags = hash_create("mlcache tags", 32, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 	recording->since = mlc_directory_since();
@@ -71,20 +80,54 @@ mlc_recording_end(MlcRecording *recording)
 	}
 }
 
-static void
+/* Returns NULL if there is no room. */
+static Entry *
 add_tag(MlcRecording *recording, uint64 name, uint64 columns)
 {
-	MlcReadTag *tag;
+	Entry	   *entry;
 	bool		found;
 
 	if (hash_get_num_entries(recording->tags) >= MAX_TAGS)
 	{
 		if (recording->refusal == NULL)
 			recording->refusal = "It has too many tags.";
-		return;
+		return NULL;
 	}
-	tag = hash_search(recording->tags, &name, HASH_ENTER, &found);
-	tag->columns = (found ? tag->columns : 0) | columns;
+	entry = hash_search(recording->tags, &name, HASH_ENTER, &found);
+	entry->tag.columns = (found ? entry->tag.columns : 0) | columns;
+	if (!found)
+		entry->values = 0;
+	return entry;
+}
+
+static bool
+add_value(MlcRecording *recording, uint64 relation, uint64 name, uint64 columns)
+{
+	Entry	   *entry = hash_search(recording->tags, &name, HASH_FIND, NULL);
+
+	if (entry != NULL)
+	{
+		entry->tag.columns |= columns;
+		return true;
+	}
+	entry = add_tag(recording, relation, columns);
+	if (entry != NULL && entry->values < MAX_VALUES)
+	{
+		entry->values++;
+		return add_tag(recording, name, columns) != NULL;
+	}
+	add_tag(recording, mlc_readtag_rows(relation), columns);
+	return false;
+}
+
+bool
+mlc_recording_add_value(uint64 relation, uint64 name, uint64 columns)
+{
+	bool		precise = false;
+
+	for (MlcRecording *recording = mlc_recording; recording; recording = recording->outer)
+		precise |= add_value(recording, relation, name, columns);
+	return precise;
 }
 
 void

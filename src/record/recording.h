@@ -19,6 +19,7 @@ typedef struct MlcRecording
 	struct MlcRecording *outer;
 	MemoryContext context;		/* goes with it */
 	SubTransactionId subxact;	/* in which it began */
+	uint64		serial;			/* larger for a later one, never 0 */
 	uint64		since;			/* see shm/directory.h */
 	HTAB	   *tags;			/* MlcReadTag by name */
 	const char *refusal;		/* why it must not be cached, or NULL */
@@ -44,6 +45,12 @@ extern void mlc_recording_end(MlcRecording *recording);
 
 /* Adds a tag to all open recordings. */
 extern void mlc_recording_add(uint64 name, uint64 columns);
+
+/*
+ * The same for the name of a value in a relation.  A recording that has too many
+ * of that relation takes the name of all its rows instead.  False if all did.
+ */
+extern bool mlc_recording_add_value(uint64 relation, uint64 name, uint64 columns);
 
 /* None of the open recordings may be cached.  Each keeps its first reason, a sentence. */
 extern void mlc_recording_refuse(const char *format,...) pg_attribute_printf(1, 2);

@@ -16,6 +16,7 @@
 #include "access/htup_details.h"
 #include "access/table.h"
 #include "base/compat.h"
+#include "base/fault.h"
 #include "catalog/namespace.h"
 #include "catalog/partition.h"
 #include "catalog/pg_depend.h"
@@ -223,7 +224,10 @@ mlc_watched_equality(Relation relation, AttrNumber attnum, Oid operator, Oid col
 	if (attnum <= 0 || type == NULL)
 		return false;
 	column = mlc_watched(relation)->columns[attnum - 1];
-	if (column.hasher.function == NULL || type->hash_opf != column.family || !op_in_opfamily(operator, column.family))
+	if (column.hasher.function == NULL)
+		return false;
+	if ((type->hash_opf != column.family || !op_in_opfamily(operator, column.family)) &&
+		!MLC_FAULT_SKIP("record-hash-family"))
 		return false;
 
 	/* Values that are equal byte for byte are equal under any collation. */

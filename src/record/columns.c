@@ -1,0 +1,217 @@
+/*-------------------------------------------------------------------------
+ *
+ * record/columns.c
+ *	  The columns of a table on which a scan's result can depend.
+ *
+ * They are taken from the plan, since the range table lists neither the columns
+ * of row security policies nor only the used ones of a view.  A scan that saves
+ * its projection returns all columns, so its consumer tells which of them count.
+ * An index adds its keys, which order the rows, and its predicate, which the
+ * planner drops from the conditions.
+ *
+ * A partition key needs no place here: a row that moves is deleted and inserted.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/sysattr.h"
+#include "base/fault.h"
+#include "base/list.h"
+#include "nodes/nodeFuncs.h"
+#include "record/columns.h"
+#include "utils/rel.h"
+
+#define MEMBER(attno) ((attno) - FirstLowInvalidHeapAttributeNumber)
+
+/* The positions of a child's output that a node refers to. */
+typedef struct Outputs
+{
+	int			side;
+	Bitmapset  *positions;
+} Outputs;
+
+typedef struct Columns
+{
+	ScanState  *scan;
+	Bitmapset  *read;
+} Columns;
+
+Relation
+mlc_columns_index(PlanState *node)
+{
+	if (IsA(node, IndexScanState))
+		return ((IndexScanState *) node)->iss_RelationDesc;
+	if (IsA(node, IndexOnlyScanState))
+		return ((IndexOnlyScanState *) node)->ioss_RelationDesc;
+	if (IsA(node, BitmapIndexScanState))
+		return ((BitmapIndexScanState *) node)->biss_RelationDesc;
+	return NULL;
+}
+
+Var *
+mlc_columns_variable(Expr *expr)
+{
+	while (IsA(expr, RelabelType))
+		expr = ((RelabelType *) expr)->arg;
+	return IsA(expr, Var) ? (Var *) expr : NULL;
+}
+
+static Expr *
+index_expression(ScanState * scan, const Var *var)
+{
+	List	   *columns = castNode(IndexOnlyScan, scan->ps.plan)->indextlist;
+
+	return list_nth_node(TargetEntry, columns, var->varattno - 1)->expr;
+}
+
+AttrNumber
+mlc_columns_resolve(ScanState * scan, Expr *expr)
+{
+	Var		   *var = mlc_columns_variable(expr);
+
+	if (var != NULL && var->varno == INDEX_VAR)
+		var = mlc_columns_variable(index_expression(scan, var));
+	if (var == NULL || var->varattno < 0)
+		return InvalidAttrNumber;
+	return var->varattno;
+}
+
+static bool
+find_outputs(Node *node, void *context)
+{
+	Outputs    *outputs = context;
+
+	if (node == NULL)
+		return false;
+	if (!IsA(node, Var))
+		return expression_tree_walker(node, find_outputs, context);
+	if (((Var *) node)->varno == outputs->side)
+		outputs->positions = bms_add_member(outputs->positions, ((Var *) node)->varattno);
+	return false;
+}
+
+static void
+add_positions(Outputs *outputs, const AttrNumber *positions, int count)
+{
+	for (int i = 0; i < count; i++)
+		outputs->positions = bms_add_member(outputs->positions, positions[i]);
+}
+
+/* Finds what a node uses of its child's output.  False: it may use all. */
+static bool
+find_used(Plan *plan, Outputs *outputs)
+{
+	switch (nodeTag(plan))
+	{
+		case T_NestLoop:
+			foreach_ptr(NestLoopParam, param, ((NestLoop *) plan)->nestParams)
+				find_outputs((Node *) param->paramval, outputs);
+			find_outputs((Node *) ((Join *) plan)->joinqual, outputs);
+			break;
+		case T_HashJoin:
+			find_outputs((Node *) ((HashJoin *) plan)->hashclauses, outputs);
+			find_outputs((Node *) ((Join *) plan)->joinqual, outputs);
+			break;
+		case T_MergeJoin:
+			find_outputs((Node *) ((MergeJoin *) plan)->mergeclauses, outputs);
+			find_outputs((Node *) ((Join *) plan)->joinqual, outputs);
+			break;
+		case T_Agg:
+			if (((Agg *) plan)->groupingSets != NIL)
+				return false;
+			add_positions(outputs, ((Agg *) plan)->grpColIdx, ((Agg *) plan)->numCols);
+			break;
+		case T_Group:
+			add_positions(outputs, ((Group *) plan)->grpColIdx, ((Group *) plan)->numCols);
+			break;
+		case T_Result:
+		case T_ProjectSet:
+			break;
+		default:
+			return false;
+	}
+	find_outputs((Node *) plan->targetlist, outputs);
+	find_outputs((Node *) plan->qual, outputs);
+	return true;
+}
+
+static bool
+find_columns(Node *node, void *context)
+{
+	Columns    *columns = context;
+	Var		   *var = (Var *) node;
+
+	if (node == NULL)
+		return false;
+	if (!IsA(node, Var))
+		return expression_tree_walker(node, find_columns, context);
+	if (var->varno == INDEX_VAR)
+		return find_columns((Node *) index_expression(columns->scan, var), context);
+	columns->read = bms_add_member(columns->read, MEMBER(var->varattno));
+	return false;
+}
+
+static bool
+find_index_columns(PlanState *node, void *context)
+{
+	Columns    *columns = context;
+	Relation	index = mlc_columns_index(node);
+	bool		expressions = false;
+
+	if (IsA(node, BitmapAndState) || IsA(node, BitmapOrState))
+		return planstate_tree_walker(node, find_index_columns, context);
+	if (index == NULL)
+		return false;
+	find_columns((Node *) RelationGetIndexPredicate(index), columns);
+	if (IsA(node, BitmapIndexScanState))
+		return false;
+	for (int i = 0; i < IndexRelationGetNumberOfKeyAttributes(index); i++)
+	{
+		AttrNumber	attno = index->rd_index->indkey.values[i];
+
+		if (attno == InvalidAttrNumber)
+			expressions = true;
+		else
+			columns->read = bms_add_member(columns->read, MEMBER(attno));
+	}
+	if (expressions)
+		find_columns((Node *) RelationGetIndexExpressions(index), columns);
+	return false;
+}
+
+Bitmapset *
+mlc_columns_read(ScanState * scan, Plan *consumer, int side)
+{
+	Plan	   *plan = scan->ps.plan;
+	Columns		columns = {scan, NULL};
+	Outputs		outputs = {side, NULL};
+	bool		all = consumer == NULL || !find_used(consumer, &outputs);
+
+	foreach_ptr(TargetEntry, entry, plan->targetlist)
+	{
+		if (all || !IsA(entry->expr, Var) || bms_is_member(entry->resno, outputs.positions))
+			find_columns((Node *) entry->expr, &columns);
+	}
+	if (!MLC_FAULT_SKIP("record-filter-columns"))
+		find_columns((Node *) plan->qual, &columns);
+
+	switch (nodeTag(plan))
+	{
+		case T_SeqScan:
+			break;
+		case T_IndexScan:
+		case T_IndexOnlyScan:
+			find_index_columns(&scan->ps, &columns);
+			break;
+		case T_BitmapHeapScan:
+			find_columns((Node *) ((BitmapHeapScan *) plan)->bitmapqualorig, &columns);
+			find_index_columns(outerPlanState(scan), &columns);
+			break;
+		default:
+			/* TID and sample scans pick rows by where they lie. */
+			columns.read = bms_add_member(columns.read, MEMBER(SelfItemPointerAttributeNumber));
+			break;
+	}
+	return columns.read;
+}

@@ -1,0 +1,365 @@
+/*-------------------------------------------------------------------------
+ *
+ * record/join.c
+ *	  Names the rows of one side of a join by the values of the other.
+ *
+ * A row that matches nothing on the other side cannot alter the output of a join
+ * that drops such rows.  So the values of the other side, the source, name all
+ * rows that matter, and the scan is "covered".  Only one side is the source: two
+ * new rows may match only each other.
+ *
+ * The scan may lie deep in its side, if the nodes in between keep the rows of one
+ * value apart from all others.  An outer join does: all that it adds for a missing
+ * row has NULL in the column.
+ *
+ * A join may end before its source does, as when the covered side is empty.  Then
+ * the scan names its rows itself.  A join that is stopped early needs no more of
+ * the source than it has read, except a nested loop whose source is inner.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/fault.h"
+#include "base/list.h"
+#include "executor/executor.h"
+#include "nodes/nodeFuncs.h"
+#include "record/columns.h"
+#include "record/join.h"
+#include "utils/lsyscache.h"
+#include "utils/memutils.h"
+
+#define RECENT 64				/* values that a tap remembers */
+#define FEW_ROWS 100			/* of a source that may replace an equality */
+
+/* A column of the source, and the column of a table that it names. */
+typedef struct Tap
+{
+	AttrNumber	position;
+	MlcNamer	namer;
+	bool		byval;
+	ExprContext *context;		/* for hashing; made when first needed */
+	uint64		filled;			/* a bit for each element of recent[] */
+	Datum		recent[RECENT];
+} Tap;
+
+/* A scan that a column of the source could cover. */
+typedef struct Target
+{
+	MlcReadScan *scan;
+	AttrNumber	position;
+	MlcNamer	namer;
+} Target;
+
+/* What one side of a join would cover as its source. */
+typedef struct Search
+{
+	MlcScanLookup lookup;
+	PlanState  *input;
+	OpExpr	   *clause;			/* being followed */
+	Var		   *value;			/* its argument from the source */
+	Oid			type;			/* as which that is compared */
+	List	   *targets;
+	int			whole;			/* of them that would name their table */
+} Search;
+
+static void follow(Search *search, PlanState *node, AttrNumber position);
+
+/* ---- finding the scans ---- */
+
+static void
+consider(Search *search, MlcReadScan *scan, AttrNumber attno)
+{
+	Target		target = {.scan = scan,.position = search->value->varattno};
+	double		rows = search->input->plan->plan_rows;
+
+	if (scan->covered || attno == InvalidAttrNumber ||
+		!mlc_naming_init(&target.namer, &scan->table, attno, search->clause->opno,
+						 search->clause->inputcollid, search->type))
+		return;
+	if (scan->conditions != NIL &&
+		(rows > FEW_ROWS || rows / mlc_naming_distinct(&target.namer) >= mlc_scan_share(scan)))
+		return;
+
+	/* Of several clauses, that on the most selective column. */
+	foreach_ptr(Target, other, search->targets)
+	{
+		if (other->scan != scan)
+			continue;
+		if (mlc_naming_distinct(&target.namer) > mlc_naming_distinct(&other->namer))
+			*other = target;
+		return;
+	}
+	search->targets = lappend(search->targets, memcpy(palloc(sizeof(Target)), &target, sizeof(Target)));
+	search->whole += scan->conditions == NIL;
+}
+
+/* Are the rows of a group all equal in this column, as the join compares it? */
+static bool
+groups_by(Search *search, const Var *var, int count, const AttrNumber *positions,
+		  const Oid *operators, const Oid *collations)
+{
+	for (int i = 0; i < count; i++)
+	{
+		if (positions[i] == var->varattno)
+			return collations[i] == search->clause->inputcollid &&
+				equality_ops_are_compatible(operators[i], search->clause->opno);
+	}
+	return false;
+}
+
+/* Do the node's rows with one value in this column of its child depend on no others? */
+static bool
+keeps_apart(Search *search, Plan *plan, const Var *var)
+{
+	Agg		   *agg = (Agg *) plan;
+	Group	   *group = (Group *) plan;
+	Unique	   *unique = (Unique *) plan;
+
+	switch (nodeTag(plan))
+	{
+		case T_Gather:
+		case T_GatherMerge:
+		case T_Hash:
+		case T_HashJoin:
+		case T_IncrementalSort:
+		case T_Material:
+		case T_Memoize:
+		case T_MergeJoin:
+		case T_NestLoop:
+		case T_ProjectSet:
+		case T_Result:
+		case T_Sort:
+			return true;
+		case T_Agg:
+			return agg->groupingSets == NIL &&
+				groups_by(search, var, agg->numCols, agg->grpColIdx, agg->grpOperators, agg->grpCollations);
+		case T_Group:
+			return groups_by(search, var, group->numCols, group->grpColIdx, group->grpOperators, group->grpCollations);
+		case T_Unique:
+			return groups_by(search, var, unique->numCols, unique->uniqColIdx, unique->uniqOperators,
+							 unique->uniqCollations);
+		default:
+			return MLC_FAULT_SKIP("record-join-barrier") && (IsA(plan, Limit) || IsA(plan, WindowAgg));
+	}
+}
+
+static void
+follow_each(Search *search, PlanState **nodes, int count, AttrNumber position)
+{
+	for (int i = 0; i < count; i++)
+		follow(search, nodes[i], position);
+}
+
+/* Follows a column of a node's output down to the scans that it comes from. */
+static void
+follow(Search *search, PlanState *node, AttrNumber position)
+{
+	Expr	   *expr = list_nth_node(TargetEntry, node->plan->targetlist, position - 1)->expr;
+	Var		   *var = mlc_columns_variable(expr);
+	MlcReadScan *scan = search->lookup(node);
+
+	if (scan != NULL)
+		consider(search, scan, mlc_columns_resolve((ScanState *) node, expr));
+	else if (IsA(node, AppendState))
+		follow_each(search, ((AppendState *) node)->appendplans, ((AppendState *) node)->as_nplans, position);
+	else if (IsA(node, MergeAppendState))
+		follow_each(search, ((MergeAppendState *) node)->mergeplans, ((MergeAppendState *) node)->ms_nplans, position);
+	else if (var == NULL || var->varattno <= 0)
+		return;
+	else if (IsA(node, SubqueryScanState))
+		follow(search, ((SubqueryScanState *) node)->subplan, var->varattno);
+	else if (keeps_apart(search, node->plan, var))
+	{
+		PlanState  *child = var->varno == INNER_VAR ? innerPlanState(node) : outerPlanState(node);
+
+		/* A Result in place of an empty relation has no child. */
+		if (child != NULL)
+			follow(search, child, var->varattno);
+	}
+}
+
+static bool
+reads_whole_table(PlanState *node, void *context)
+{
+	MlcReadScan *scan = ((Search *) context)->lookup(node);
+
+	if (scan != NULL)
+		return scan->conditions == NIL && !scan->covered;
+	return planstate_tree_walker(node, reads_whole_table, context);
+}
+
+/* Does the join return the rows of this side that match nothing? */
+static bool
+keeps_unmatched(JoinType type, int side)
+{
+	bool		left = type == JOIN_LEFT || type == JOIN_ANTI;
+
+	if (MLC_FAULT_SKIP("record-kept-side"))
+		return false;
+	return side == OUTER_VAR ? left || type == JOIN_FULL : IS_OUTER_JOIN(type) && !left;
+}
+
+/*
+ * The join filter of a merge join is left out, since one that is stopped early
+ * may have read only some inner rows of its last key.
+ */
+static List *
+clauses_of(Plan *plan)
+{
+	if (IsA(plan, HashJoin))
+		return ((HashJoin *) plan)->hashclauses;
+	if (IsA(plan, MergeJoin))
+		return ((MergeJoin *) plan)->mergeclauses;
+	return ((Join *) plan)->joinqual;
+}
+
+/* Finds what the side OUTER_VAR or INNER_VAR would cover. */
+static Search
+search_from(JoinState * node, int side, MlcScanLookup lookup, bool anchored)
+{
+	Plan	   *plan = node->ps.plan;
+	int			other = side == OUTER_VAR ? INNER_VAR : OUTER_VAR;
+	Search		search = {.lookup = lookup,.input = side == OUTER_VAR ? outerPlanState(node) : innerPlanState(node)};
+
+	if (keeps_unmatched(node->jointype, other))
+		return search;
+	/* Such an inner side has other rows for each outer one. */
+	if (side == INNER_VAR && IsA(plan, NestLoop) && ((NestLoop *) plan)->nestParams != NIL)
+		return search;
+	if (anchored && reads_whole_table(search.input, &search))
+		return search;
+
+	foreach_ptr(OpExpr, clause, clauses_of(plan))
+	{
+		if (!IsA(clause, OpExpr) || list_length(clause->args) != 2)
+			continue;
+		for (int i = 0; i < 2; i++)
+		{
+			Var		   *column = mlc_columns_variable(list_nth(clause->args, 1 - i));
+
+			search.clause = clause;
+			search.value = mlc_columns_variable(list_nth(clause->args, i));
+			search.type = exprType(list_nth(clause->args, i));
+			if (search.value && search.value->varno == side && column && column->varno == other)
+				follow(&search, side == OUTER_VAR ? innerPlanState(node) : outerPlanState(node), column->varattno);
+		}
+	}
+	return search;
+}
+
+static bool
+is_better(const Search *a, const Search *b)
+{
+	if (a->targets == NIL || b->targets == NIL)
+		return a->targets != NIL;
+	if ((a->whole > 0) != (b->whole > 0))
+		return a->whole > 0;
+	return a->input->plan->plan_rows < b->input->plan->plan_rows;
+}
+
+/* The partitions of a table share one tap. */
+static void
+add_tap(MlcReadJoin *join, const Target *target)
+{
+	Tap		   *fresh;
+
+	foreach_ptr(Tap, tap, join->taps)
+	{
+		if (tap->position == target->position && mlc_naming_merge(&tap->namer, &target->namer))
+			return;
+	}
+	fresh = palloc(sizeof(Tap));
+	fresh->position = target->position;
+	fresh->namer = target->namer;
+	fresh->byval = get_typbyval(target->namer.type);
+	fresh->context = NULL;
+	fresh->filled = 0;
+	join->taps = lappend(join->taps, fresh);
+}
+
+MlcReadJoin *
+mlc_join_create(JoinState * node, MlcScanLookup lookup, bool anchored)
+{
+	Search		outer = search_from(node, OUTER_VAR, lookup, anchored);
+	Search		inner = search_from(node, INNER_VAR, lookup, anchored);
+	Search	   *best = is_better(&inner, &outer) ? &inner : &outer;
+	MlcReadJoin *join;
+
+	if (best->targets == NIL)
+		return NULL;
+	join = palloc0(sizeof(MlcReadJoin));
+	join->input = join->source = best->input;
+	while (IsA(join->source, HashState) || IsA(join->source, MaterialState))
+		join->source = outerPlanState(join->source);
+	join->streams = best == &outer || !IsA(node, NestLoopState) || MLC_FAULT_SKIP("record-early-stop");
+	foreach_ptr(Target, target, best->targets)
+	{
+		target->scan->covered = true;
+		join->scans = lappend(join->scans, target->scan);
+		add_tap(join, target);
+	}
+	return join;
+}
+
+/* ---- naming ---- */
+
+/* False if the table has been named instead. */
+static bool
+name_value(Tap *tap, Datum value)
+{
+	MemoryContext caller;
+	bool		precise;
+
+	if (tap->byval)
+	{
+		uint64		place = value % RECENT;
+
+		if ((tap->filled >> place & 1) && tap->recent[place] == value)
+			return true;
+		tap->filled |= UINT64CONST(1) << place;
+		tap->recent[place] = value;
+		return mlc_naming_value(&tap->namer, value);
+	}
+
+	/* Hashing may detoast.  The scan's own memory may hold its current row. */
+	if (tap->context == NULL)
+		tap->context = CreateExprContext(tap->namer.table->node->ps.state);
+	caller = MemoryContextSwitchTo(tap->context->ecxt_per_tuple_memory);
+	precise = mlc_naming_value(&tap->namer, value);
+	MemoryContextSwitchTo(caller);
+	ResetExprContext(tap->context);
+	return precise;
+}
+
+void
+mlc_join_name(MlcReadJoin *join, TupleTableSlot *slot)
+{
+	ListCell   *cell;
+
+	foreach(cell, join->taps)
+	{
+		Tap		   *tap = lfirst(cell);
+		bool		isnull;
+		Datum		value = slot_getattr(slot, tap->position, &isnull);
+
+		if (!isnull && !name_value(tap, value))
+			join->taps = foreach_delete_current(join->taps, cell);
+	}
+}
+
+void
+mlc_join_settle(MlcReadJoin *join)
+{
+	if (join->due && !join->complete && !MLC_FAULT_SKIP("record-unread-side"))
+	{
+		foreach_ptr(MlcReadScan, scan, join->scans)
+		{
+			scan->why = "A join ended before it had read the side that names these rows.";
+			(void) mlc_scan_name(scan, false);
+		}
+		join->scans = NIL;
+		join->taps = NIL;
+	}
+	join->due = false;
+}

@@ -1,0 +1,48 @@
+/*-------------------------------------------------------------------------
+ *
+ * record/join.h
+ *	  Names the rows of one side of a join by the values of the other.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_RECORD_JOIN_H
+#define MLC_RECORD_JOIN_H
+
+#include "postgres.h"
+
+#include "record/scan.h"
+
+typedef struct MlcReadJoin
+{
+	PlanState  *input;			/* the child whose rows name the other's */
+	PlanState  *source;			/* that node, or the one whose rows it stores */
+	List	   *taps;			/* its columns that still name rows */
+	List	   *scans;			/* the MlcReadScans that it covers */
+	bool		streams;		/* a prefix of the output needs no unread
+								 * source row */
+	bool		complete;		/* the source has ended under its present
+								 * parameters */
+	bool		due;			/* the output so far needs a complete source */
+} MlcReadJoin;
+
+/* The scan that a node is, or NULL. */
+typedef MlcReadScan *(*MlcScanLookup) (PlanState *node);
+
+/*
+ * Lets one side of a join name the scans of the other, and marks these as
+ * covered.  Returns NULL if that is unsound or gains nothing.  With "anchored",
+ * only a side that reads no whole table may name the other.
+ */
+extern MlcReadJoin *mlc_join_create(JoinState * node, MlcScanLookup lookup, bool anchored);
+
+/* Takes a row of the source. */
+extern void mlc_join_name(MlcReadJoin *join, TupleTableSlot *slot);
+
+/*
+ * If the join's output so far depends on source rows that were never read, lets
+ * the covered scans name their rows themselves.  Call it before the source runs
+ * with other parameters, and before the executor returns.
+ */
+extern void mlc_join_settle(MlcReadJoin *join);
+
+#endif							/* MLC_RECORD_JOIN_H */

@@ -1,0 +1,463 @@
+/*-------------------------------------------------------------------------
+ *
+ * record/scan.c
+ *	  Names what a scan reads by its own conditions.
+ *
+ * A condition is an equality, = ANY, or an OR of them.  Every row that the scan
+ * returns has one of the condition's values, so these name all rows that matter.
+ *
+ * We must not raise an error or call a function that the plan would not.  So the
+ * value of an index key is taken from the executor.  Any other is computed only if
+ * nobody can notice that, or if the scan has returned a row and so has computed it
+ * too.  Otherwise the next best condition names the rows, or the table is named.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/skey.h"
+#include "access/transam.h"
+#include "base/fault.h"
+#include "base/list.h"
+#include "catalog/pg_operator.h"
+#include "catalog/pg_type.h"
+#include "executor/executor.h"
+#include "nodes/makefuncs.h"
+#include "nodes/nodeFuncs.h"
+#include "optimizer/optimizer.h"
+#include "record/columns.h"
+#include "record/scan.h"
+#include "utils/array.h"
+#include "utils/fmgroids.h"
+#include "utils/lsyscache.h"
+#include "utils/rel.h"
+
+#define ARRAY_GUESS 10			/* elements of an array that is not known yet */
+
+/* column = value, or column = ANY (value) */
+typedef struct Term
+{
+	MlcNamer	namer;
+	Expr	   *value;
+	bool		array;
+	ScanKey		key;			/* where the executor keeps the value, or NULL */
+	ExprState  *state;			/* NULL for a key, a constant or a parameter */
+} Term;
+
+typedef struct Condition
+{
+	List	   *terms;			/* joined by OR */
+	bool		computed;		/* a row that passes has computed all values */
+	bool		varies;			/* between rescans */
+	double		share;			/* of the table; 0: not estimated yet */
+} Condition;
+
+static List *conditions_of(MlcReadScan *scan, List *found, List *quals, ScanKey keys);
+
+/* ---- values ---- */
+
+static bool
+is_plain(const Expr *value)
+{
+	return IsA(value, Const) || IsA(value, Param);
+}
+
+static bool
+depends_on_row(Node *node, void *context)
+{
+	if (node == NULL)
+		return false;
+	if (IsA(node, Var) || IsA(node, SubPlan))
+		return true;
+	return expression_tree_walker(node, depends_on_row, context);
+}
+
+static bool
+has_executor_param(Node *node, void *context)
+{
+	if (node == NULL)
+		return false;
+	if (IsA(node, Param))
+		return ((Param *) node)->paramkind != PARAM_EXTERN;
+	return expression_tree_walker(node, has_executor_param, context);
+}
+
+/* Does the value stand in the statement or its parameters? */
+static bool
+is_given(Expr *value)
+{
+	if (!IsA(value, ArrayExpr))
+		return is_plain(value) && !has_executor_param((Node *) value, NULL);
+	foreach_ptr(Expr, element, ((ArrayExpr *) value)->elements)
+	{
+		if (!is_given(element))
+			return false;
+	}
+	return true;
+}
+
+/* False if the parameter has no value yet, as that of an initplan that has not run. */
+static bool
+fetch_param(EState *estate, const Param *param, Datum *value, bool *isnull)
+{
+	ParamListInfo list = estate->es_param_list_info;
+	ParamExternData workspace;
+	ParamExternData *given;
+
+	if (param->paramkind == PARAM_EXEC)
+	{
+		ParamExecData *set = &estate->es_param_exec_vals[param->paramid];
+
+		*value = set->value;
+		*isnull = set->isnull;
+		return set->execPlan == NULL;
+	}
+	if (param->paramkind != PARAM_EXTERN || list == NULL || param->paramid > list->numParams)
+		return false;
+	given = list->paramFetch ? list->paramFetch(list, param->paramid, true, &workspace) :
+		&list->params[param->paramid - 1];
+	*value = given->value;
+	*isnull = given->isnull;
+	return given->ptype == param->paramtype;
+}
+
+/* Could evaluating the expression now raise an error, or run a user's code? */
+static bool
+is_noticeable(Node *node, void *estate)
+{
+	Datum		value;
+	bool		isnull;
+
+	if (node == NULL)
+		return false;
+	switch (nodeTag(node))
+	{
+		case T_Param:
+			return !fetch_param(estate, (Param *) node, &value, &isnull);
+		case T_FuncExpr:
+			if (((FuncExpr *) node)->funcid >= FirstGenbkiObjectId || !get_func_leakproof(((FuncExpr *) node)->funcid))
+				return true;
+			break;
+		case T_ArrayExpr:
+			if (((ArrayExpr *) node)->multidims)
+				return true;
+			break;
+		case T_ArrayCoerceExpr:
+		case T_CaseTestExpr:
+		case T_CoalesceExpr:
+		case T_Const:
+		case T_List:
+		case T_RelabelType:
+		case T_SQLValueFunction:
+			break;
+		default:
+			return true;
+	}
+	return expression_tree_walker(node, is_noticeable, estate);
+}
+
+/* Can all values be had, even if the scan has returned no row? */
+static bool
+is_available(MlcReadScan *scan, Condition *condition)
+{
+	foreach_ptr(Term, term, condition->terms)
+	{
+		if (term->key == NULL && is_noticeable((Node *) term->value, scan->table.node->ps.state))
+			return false;
+	}
+	return true;
+}
+
+/* ---- choosing ---- */
+
+static int
+count_values(const Term *term)
+{
+	Const	   *constant = (Const *) term->value;
+	ArrayType  *array;
+
+	if (!term->array)
+		return 1;
+	if (IsA(term->value, ArrayExpr))
+		return list_length(((ArrayExpr *) term->value)->elements);
+	if (!IsA(constant, Const) || constant->constisnull)
+		return ARRAY_GUESS;
+	array = DatumGetArrayTypeP(constant->constvalue);
+	return ArrayGetNItems(ARR_NDIM(array), ARR_DIMS(array));
+}
+
+static double
+share_of(Condition *condition)
+{
+	if (condition->share > 0)
+		return condition->share;
+	foreach_ptr(Term, term, condition->terms)
+		condition->share += count_values(term) / mlc_naming_distinct(&term->namer);
+	return condition->share;
+}
+
+/* Inserts a condition behind those that are as selective, so index keys win ties. */
+static List *
+add_condition(List *conditions, Condition *condition)
+{
+	int			place = 0;
+
+	if (condition == NULL)
+		return conditions;
+	while (place < list_length(conditions) && share_of(list_nth(conditions, place)) <= share_of(condition))
+		place++;
+	return list_insert_nth(conditions, place, condition);
+}
+
+/* ---- finding conditions ---- */
+
+static Condition *
+equality(MlcReadScan *scan, Expr *column, Oid opno, Oid collation, Expr *value, bool array, ScanKey key)
+{
+	AttrNumber	attno = mlc_columns_resolve(scan->table.node, column);
+	Term		term = {.array = array,.key = key};
+	Condition  *condition;
+	Oid			type;
+
+	if (attno == InvalidAttrNumber || depends_on_row((Node *) value, NULL))
+		return NULL;
+	type = array ? get_base_element_type(exprType((Node *) value)) : exprType((Node *) value);
+	while (IsA(value, RelabelType))
+		value = ((RelabelType *) value)->arg;
+	if (!is_plain(value) && contain_volatile_functions((Node *) value))
+		return NULL;
+	if (!mlc_naming_init(&term.namer, &scan->table, attno, opno, collation, type))
+	{
+		if (get_oprrest(opno) == F_EQSEL)
+			scan->why = "Writers name no values for the type, operator or collation of the equality.";
+		return NULL;
+	}
+	term.value = value;
+	term.namer.given = is_given(value);
+
+	/*
+	 * For an index that cannot search arrays, the key holds one element at a
+	 * time.
+	 */
+	if (array && key != NULL && !(key->sk_flags & SK_SEARCHARRAY))
+		term.key = NULL;
+
+	condition = palloc0(sizeof(Condition));
+	condition->terms = list_make1(memcpy(palloc(sizeof(Term)), &term, sizeof(Term)));
+	condition->computed = true;
+	condition->varies = has_executor_param((Node *) value, NULL);
+	return condition;
+}
+
+/* An OR, if each of its arms has a condition. */
+static Condition *
+disjunction(MlcReadScan *scan, List *arms)
+{
+	Condition  *condition = palloc0(sizeof(Condition));
+
+	foreach_ptr(Expr, arm, arms)
+	{
+		List	   *found = conditions_of(scan, NIL, make_ands_implicit(arm), NULL);
+		Condition  *best;
+
+		if (found == NIL)
+			return NULL;
+		best = linitial(found);
+		condition->terms = list_concat(condition->terms, best->terms);
+		condition->varies |= best->varies;
+	}
+	return condition;
+}
+
+static Condition *
+truth(MlcReadScan *scan, Expr *column, bool value)
+{
+	if (!IsA(column, Var))
+		return NULL;
+	return equality(scan, column, BooleanEqualOperator, InvalidOid, (Expr *) makeBoolConst(value, false), false, NULL);
+}
+
+static Condition *
+condition_of(MlcReadScan *scan, Expr *qual, ScanKey key)
+{
+	if (is_opclause(qual) && list_length(((OpExpr *) qual)->args) == 2)
+	{
+		OpExpr	   *op = (OpExpr *) qual;
+		int			column = mlc_columns_variable(linitial(op->args)) != NULL ? 0 : 1;
+
+		return equality(scan, list_nth(op->args, column), op->opno, op->inputcollid,
+						list_nth(op->args, 1 - column), false, key);
+	}
+	if (IsA(qual, ScalarArrayOpExpr) && ((ScalarArrayOpExpr *) qual)->useOr)
+	{
+		ScalarArrayOpExpr *op = (ScalarArrayOpExpr *) qual;
+
+		return equality(scan, linitial(op->args), op->opno, op->inputcollid, lsecond(op->args), true, key);
+	}
+	if (is_orclause(qual))
+		return disjunction(scan, ((BoolExpr *) qual)->args);
+	if (is_notclause(qual))
+		return truth(scan, get_notclausearg(qual), false);
+	return truth(scan, qual, true);
+}
+
+/* Adds the conditions among quals.  "keys" is NULL, or has a scan key for each. */
+static List *
+conditions_of(MlcReadScan *scan, List *found, List *quals, ScanKey keys)
+{
+	for (int i = 0; i < list_length(quals); i++)
+		found = add_condition(found, condition_of(scan, list_nth(quals, i), keys ? &keys[i] : NULL));
+	return found;
+}
+
+static List *
+index_conditions(MlcReadScan *scan, PlanState *node)
+{
+	List	   *found;
+
+	switch (nodeTag(node))
+	{
+		case T_IndexScanState:
+			found = conditions_of(scan, NIL, ((IndexScan *) node->plan)->indexqualorig,
+								  ((IndexScanState *) node)->iss_ScanKeys);
+			break;
+		case T_IndexOnlyScanState:
+			found = conditions_of(scan, NIL, ((IndexOnlyScan *) node->plan)->indexqual,
+								  ((IndexOnlyScanState *) node)->ioss_ScanKeys);
+			break;
+		case T_BitmapIndexScanState:
+			found = conditions_of(scan, NIL, ((BitmapIndexScan *) node->plan)->indexqualorig,
+								  ((BitmapIndexScanState *) node)->biss_ScanKeys);
+			break;
+		case T_BitmapHeapScanState:
+			if (IsA(outerPlanState(node), BitmapIndexScanState))
+				return index_conditions(scan, outerPlanState(node));
+			/* A BitmapAnd may stop before it has computed all keys. */
+			return conditions_of(scan, NIL, ((BitmapHeapScan *) node->plan)->bitmapqualorig, NULL);
+		default:
+			return NIL;
+	}
+	return conditions_of(scan, found, RelationGetIndexPredicate(mlc_columns_index(node)), NULL);
+}
+
+MlcReadScan *
+mlc_scan_create(ScanState * node, Plan *consumer, int side)
+{
+	MlcReadScan *scan = palloc0(sizeof(MlcReadScan));
+
+	mlc_naming_init_table(&scan->table, node, mlc_columns_read(node, consumer, side));
+	scan->why = "No equality or join restricts the scan.";
+	scan->conditions = conditions_of(scan, index_conditions(scan, &node->ps), node->ps.plan->qual, NULL);
+
+	/* Compile now: EXECUTE is checked for the role that starts the statement. */
+	for (int i = 0; i < list_length(scan->conditions); i++)
+	{
+		Condition  *condition = list_nth(scan->conditions, i);
+
+		foreach_ptr(Term, term, condition->terms)
+		{
+			if (term->key == NULL && !is_plain(term->value))
+				term->state = ExecInitExpr(term->value, NULL);
+		}
+		if (i + 1 < list_length(scan->conditions) && is_available(scan, condition))
+			scan->conditions = list_truncate(scan->conditions, i + 1);
+	}
+	return scan;
+}
+
+double
+mlc_scan_share(MlcReadScan *scan)
+{
+	Condition  *best;
+
+	if (scan->conditions == NIL)
+		return 1;
+	best = linitial(scan->conditions);
+	if (best->varies)
+		return 0;
+	foreach_ptr(Term, term, best->terms)
+	{
+		/* The key of a scan that has not run is not computed. */
+		if (is_noticeable((Node *) term->value, scan->table.node->ps.state) ||
+			(term->key != NULL && !is_plain(term->value)))
+			return 0;
+	}
+	return share_of(best);
+}
+
+/* ---- naming ---- */
+
+/* False if the table has been named instead. */
+static bool
+name_elements(Term *term, Datum value)
+{
+	ArrayIterator elements = array_create_iterator(DatumGetArrayTypeP(value), 0, NULL);
+	bool		isnull;
+	bool		precise = true;
+
+	while (precise && array_iterate(elements, &value, &isnull))
+		precise = isnull || mlc_naming_value(&term->namer, value);
+	array_free_iterator(elements);
+	return precise;
+}
+
+/* The same for a term.  Uses the current memory context. */
+static bool
+name_term(Term *term, ExprContext *context)
+{
+	Datum		value = 0;
+	bool		isnull = true;
+
+	if (IsA(term->value, Const))
+	{
+		value = ((Const *) term->value)->constvalue;
+		isnull = ((Const *) term->value)->constisnull;
+	}
+	else if (IsA(term->value, Param))
+	{
+		if (!fetch_param(context->ecxt_estate, (Param *) term->value, &value, &isnull))
+			elog(ERROR, "parameter of a recorded scan has no value");
+	}
+	else if (term->key != NULL)
+	{
+		value = term->key->sk_argument;
+		isnull = (term->key->sk_flags & SK_ISNULL) != 0;
+	}
+	else
+		value = ExecEvalExpr(term->state, context, &isnull);
+
+	if (isnull)
+		return true;
+	return term->array ? name_elements(term, value) : mlc_naming_value(&term->namer, value);
+}
+
+static bool
+name_condition(MlcReadScan *scan, Condition *condition)
+{
+	ExprContext *context = scan->table.node->ps.ps_ExprContext;
+	MemoryContext caller = MemoryContextSwitchTo(context->ecxt_per_tuple_memory);
+	bool		precise = true;
+
+	/* The scan resets this memory at its next call, or its rescan. */
+	foreach_ptr(Term, term, condition->terms)
+	{
+		precise = name_term(term, context) && precise;
+	}
+	MemoryContextSwitchTo(caller);
+	return precise;
+}
+
+bool
+mlc_scan_name(MlcReadScan *scan, bool found)
+{
+	if (!found && MLC_FAULT_SKIP("record-empty-scan"))
+		return true;
+	foreach_ptr(Condition, condition, scan->conditions)
+	{
+		if ((found && condition->computed) || is_available(scan, condition))
+			return name_condition(scan, condition) && condition->varies;
+	}
+	mlc_naming_table(&scan->table, scan->conditions == NIL ? scan->why :
+					 "The plan may not have computed the value of the equality.");
+	return false;
+}

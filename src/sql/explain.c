@@ -1,0 +1,77 @@
+/*-------------------------------------------------------------------------
+ *
+ * sql/explain.c
+ *	  SQL: explain_reads.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/sysattr.h"
+#include "base/list.h"
+#include "catalog/pg_type.h"
+#include "funcapi.h"
+#include "read/recorded.h"
+#include "shm/segment.h"
+#include "sql/arguments.h"
+#include "utils/array.h"
+#include "utils/builtins.h"
+#include "utils/lsyscache.h"
+
+PG_FUNCTION_INFO_V1(mlc_sql_explain_reads);
+
+static Datum
+column_names(const MlcTraceLine *line)
+{
+	ArrayBuildState *names = initArrayResult(TEXTOID, CurrentMemoryContext, false);
+
+	for (int i = bms_next_member(line->read, -1); i >= 0; i = bms_next_member(line->read, i))
+	{
+		AttrNumber	attnum = (AttrNumber) (i + FirstLowInvalidHeapAttributeNumber);
+		const char *name = attnum == InvalidAttrNumber ? "*" : get_attname(line->root, attnum, true);
+
+		if (name != NULL)
+			accumArrayResult(names, CStringGetTextDatum(name), false, TEXTOID, CurrentMemoryContext);
+	}
+	return makeArrayResult(names, CurrentMemoryContext);
+}
+
+static void
+put_line(ReturnSetInfo *result, const MlcTraceLine *line)
+{
+	const char *column = line->attnum > 0 ? get_attname(line->root, line->attnum, true) : NULL;
+	bool		nulls[] = {!OidIsValid(line->root), column == NULL, line->value == NULL, !OidIsValid(line->root), line->why == NULL};
+	Datum		values[] = {
+		ObjectIdGetDatum(line->root),
+		column ? CStringGetTextDatum(column) : 0,
+		line->value ? CStringGetTextDatum(line->value) : 0,
+		column_names(line),
+		line->why ? CStringGetTextDatum(line->why) : 0
+	};
+
+	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
+}
+
+/* mlcache.explain_reads(query, params) */
+Datum
+mlc_sql_explain_reads(PG_FUNCTION_ARGS)
+{
+	MlcTraceLine refusal = {0};
+	MlcQueryCall call = {0};
+	MlcTrace   *trace;
+
+	mlc_segment_require();
+	call.text = text_to_cstring(mlc_arg_text(fcinfo, 0, "query"));
+	call.nparams = mlc_arg_params(fcinfo, 1, &call.params);
+	InitMaterializedSRF(fcinfo, 0);
+	trace = mlc_trace_create(call.text);
+	refusal.why = mlc_recorded_explain(&call, trace);
+	foreach_ptr(MlcTraceLine, line, mlc_trace_lines(trace))
+		put_line((ReturnSetInfo *) fcinfo->resultinfo, line);
+	if (refusal.why != NULL)
+	{
+		refusal.why = psprintf("Not cached: %s", refusal.why);
+		put_line((ReturnSetInfo *) fcinfo->resultinfo, &refusal);
+	}
+	return (Datum) 0;
+}
