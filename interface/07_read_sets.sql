@@ -77,3 +77,20 @@ AS 'MODULE_PATHNAME', 'mlc_sql_explain_reads'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.explain_reads(text, text[])
 IS 'runs a query and shows the tags of what it read, why it names a whole table, and why it would not be cached';
+
+CREATE FUNCTION mlcache.begin_recording(name text, scope text[] DEFAULT NULL,
+	ttl interval DEFAULT NULL, label text DEFAULT NULL, page boolean DEFAULT false)
+RETURNS text
+AS 'MODULE_PATHNAME', 'mlc_sql_begin_recording'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.begin_recording(text, text[], interval, text, boolean)
+IS 'records what the following statements of this transaction read, for the value of this name, role and scope; returns its key';
+
+CREATE FUNCTION mlcache.end_recording(key text, used text[] DEFAULT NULL,
+	applied text DEFAULT NULL, keep boolean DEFAULT true,
+	OUT fill boolean, OUT hi text, OUT surrogate_keys text[], OUT reason text)
+RETURNS record
+AS 'MODULE_PATHNAME', 'mlc_sql_end_recording'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.end_recording(text, text[], text, boolean)
+IS 'ends a recording; if fill is true, a change of what it read, or of the entries in used, removes the key from now on';

@@ -68,15 +68,14 @@ mlc_recording_begin(void)
 void
 mlc_recording_end(MlcRecording *recording)
 {
-	bool		more = true;
-
-	while (more && mlc_recording != NULL)
+	for (MlcRecording **link = &mlc_recording; *link != NULL; link = &(*link)->outer)
 	{
-		MlcRecording *inner = mlc_recording;
-
-		more = inner != recording;
-		mlc_recording = inner->outer;
-		MemoryContextDelete(inner->context);
+		if (*link == recording)
+		{
+			*link = recording->outer;
+			MemoryContextDelete(recording->context);
+			return;
+		}
 	}
 }
 

@@ -20,6 +20,7 @@ typedef struct MlcRecording
 	MemoryContext context;		/* goes with it */
 	SubTransactionId subxact;	/* in which it began */
 	uint64		serial;			/* larger for a later one, never 0 */
+	struct MlcNamedLoad *named; /* if begin_recording() has opened it */
 	uint64		since;			/* see shm/directory.h */
 	HTAB	   *tags;			/* MlcReadTag by name */
 	const char *refusal;		/* why it must not be cached, or NULL */
@@ -40,7 +41,7 @@ extern void mlc_recording_init(void);
  */
 extern MlcRecording *mlc_recording_begin(void);
 
-/* Closes and frees it, with those inside it. */
+/* Closes and frees it.  Those that began after it stay open. */
 extern void mlc_recording_end(MlcRecording *recording);
 
 /* Adds a tag to all open recordings. */

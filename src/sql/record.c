@@ -1,0 +1,393 @@
+/*-------------------------------------------------------------------------
+ *
+ * sql/record.c
+ *	  SQL: begin_recording, end_recording.
+ *
+ * The application holds the lease and makes the fill, and computes the key by
+ * itself so that a hit needs no PostgreSQL.  We compute it again, from the current
+ * role and the scope that the recording is checked against, and vouch for no other.
+ * The key is also the recording's handle, so a caller that has lost track of its
+ * recordings cannot get the reads of one registered for another.
+ *
+ * Whatever depends on the data or the server is told as a reason, since an error
+ * would abort the application's transaction.  Only malformed arguments raise one.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/htup_details.h"
+#include "access/xlog.h"
+#include "base/fault.h"
+#include "base/list.h"
+#include "base/utf8.h"
+#include "catalog/pg_type.h"
+#include "funcapi.h"
+#include "miscadmin.h"
+#include "read/digest.h"
+#include "read/read.h"
+#include "record/recording.h"
+#include "record/scope.h"
+#include "session/link.h"
+#include "shm/queries.h"
+#include "shm/segment.h"
+#include "sql/arguments.h"
+#include "tcop/pquery.h"
+#include "utils/array.h"
+#include "utils/builtins.h"
+#include "utils/guc.h"
+
+#define HEX_LEN ((size_t) 2 * MLC_READ_KEY_LEN)
+
+/* What begin_recording() was told.  It lives in its recording's context. */
+typedef struct MlcNamedLoad
+{
+	uint8		key[MLC_READ_KEY_LEN];
+	bool		page;
+	List	   *scope;			/* of MlcScopeItem, the role first */
+	MlcQueryName label;			/* its text is NULL if there is none */
+} MlcNamedLoad;
+
+PG_FUNCTION_INFO_V1(mlc_sql_begin_recording);
+PG_FUNCTION_INFO_V1(mlc_sql_end_recording);
+
+/* ---- arguments ---- */
+
+/* The elements of a text[] as strings.  NULL counts as empty. */
+static List *
+text_list(FunctionCallInfo fcinfo, int n, const char *what)
+{
+	List	   *texts = NIL;
+	Datum	   *values;
+	bool	   *nulls;
+	int			count;
+
+	if (PG_ARGISNULL(n))
+		return NIL;
+	deconstruct_array(PG_GETARG_ARRAYTYPE_P(n), TEXTOID, -1, false, TYPALIGN_INT, &values, &nulls, &count);
+	for (int i = 0; i < count; i++)
+	{
+		if (nulls[i])
+			ereport(ERROR,
+					(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
+					 errmsg("%s must not contain nulls", what)));
+		texts = lappend(texts, TextDatumGetCString(values[i]));
+	}
+	return texts;
+}
+
+/* Adds an element "name=value", or "name", to a scope. */
+static List *
+add_to_scope(List *scope, const char *element)
+{
+	size_t		len = strcspn(element, "=");
+	char	   *name = pnstrdup(element, len);
+
+	CHECK_FOR_INTERRUPTS();
+	if (len == 0 || mlc_scope_find(scope, name) != NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("invalid name \"%s\" in scope", name),
+				 errdetail("A scope names each setting once, and has the current role already."),
+				 errhint("Write it like '{app.tenant=7}'.")));
+
+	/* This raises for a setting whose value the role may not try to guess. */
+	(void) GetConfigOption(name, true, true);
+	return lappend(scope, mlc_scope_item(name, element[len] ? element + len + 1 : NULL));
+}
+
+/* ---- keys ---- */
+
+static void
+put_field(StringInfo fields, const char *text)
+{
+	size_t		len = strlen(text);
+
+	enlargeStringInfo(fields, (int) Min(mlc_utf8_length(text, len), MaxAllocSize));
+	fields->len += (int) mlc_utf8_encode(text, len, fields->data + fields->len);
+	appendStringInfoChar(fields, '\0');
+}
+
+/*
+ * The form is that of docs/clients.md.  What mlcache.query() hashes begins with a
+ * small binary length, so it cannot begin with one of these words.
+ */
+static void
+compute_key(MlcNamedLoad *load, const char *role, const char *name, List *elements)
+{
+	StringInfoData fields;
+
+	mlc_utf8_prepare();
+	initStringInfo(&fields);
+	put_field(&fields, load->page ? "page" : "value");
+	put_field(&fields, role);
+	put_field(&fields, name);
+	foreach_ptr(char, element, elements)
+		put_field(&fields, element);
+	mlc_digest_finish(&fields, load->key);
+}
+
+/* Returns the namespace of a key and sets its bytes, or NULL for any other text. */
+static char *
+parse_key(const char *key, uint8 *bytes)
+{
+	const size_t start = strlen(MLC_READ_PREFIX);
+	const char *colon = strrchr(key, ':');
+
+	if (strncmp(key, MLC_READ_PREFIX, start) != 0 || colon < key + start ||
+		strlen(colon + 1) != HEX_LEN || strspn(colon + 1, "0123456789abcdef") != HEX_LEN)
+		return NULL;
+	(void) hex_decode(colon + 1, HEX_LEN, (char *) bytes);
+	return pnstrdup(key + start, colon - key - start);
+}
+
+static MlcRecording *
+find_recording(const uint8 *key)
+{
+	for (MlcRecording *recording = mlc_recording; recording; recording = recording->outer)
+		if (recording->named && memcmp(recording->named->key, key, MLC_READ_KEY_LEN) == 0)
+			return recording;
+	return NULL;
+}
+
+/* ---- beginning ---- */
+
+/* The scans of the client's statement have started already, and are not recorded. */
+static bool
+statement_reads_tables(void)
+{
+	foreach_ptr(PlannedStmt, statement, ActivePortal ? ActivePortal->stmts : NIL)
+	{
+		foreach_ptr(RangeTblEntry, rte, statement->rtable)
+		{
+			if (rte->rtekind == RTE_RELATION)
+				return true;
+		}
+	}
+	return false;
+}
+
+static void
+open_recording(const MlcNamedLoad *load, bool has_ttl, const char *label)
+{
+	MlcRecording *recording = mlc_recording_begin();
+	MemoryContext old = MemoryContextSwitchTo(recording->context);
+	MlcNamedLoad *named = palloc(sizeof(MlcNamedLoad));
+
+	*named = *load;
+	named->scope = NIL;
+	foreach_ptr(MlcScopeItem, item, load->scope)
+		named->scope = lappend(named->scope, mlc_scope_item(item->name, item->value));
+	if (label)
+		named->label = mlc_queries_name(pstrdup(label), true);
+	MemoryContextSwitchTo(old);
+	recording->named = named;
+	recording->scope = named->scope;
+	recording->has_ttl = has_ttl;
+	if (recording->refusal == NULL && statement_reads_tables())
+		recording->refusal = "It was begun in a statement that reads a table.";
+}
+
+/*
+ * mlcache.begin_recording(name, scope, ttl, label, page): the key, in the namespace
+ * of the first server.  If that key is being recorded already, the recording goes on:
+ * the first end gets the reads of both callers, and the second is told no.
+ */
+Datum
+mlc_sql_begin_recording(PG_FUNCTION_ARGS)
+{
+	char	   *name = text_to_cstring(mlc_arg_text(fcinfo, 0, "name"));
+	List	   *elements = text_list(fcinfo, 1, "scope");
+	char	   *role = GetUserNameFromId(GetUserId(), false);
+	bool		has_ttl = mlc_arg_call_ttl(fcinfo, 2) > 0;
+	MlcNamedLoad load = {.page = !PG_ARGISNULL(4) && PG_GETARG_BOOL(4)};
+	MlcLink    *link;
+
+	load.scope = list_make1(mlc_scope_item(MLC_SCOPE_ROLE, role));
+	foreach_ptr(char, element, elements)
+		load.scope = add_to_scope(load.scope, element);
+	compute_key(&load, role, name, elements);
+
+	mlc_segment_require();
+	link = mlc_link_default();
+	if (find_recording(load.key) == NULL)
+		open_recording(&load, has_ttl, PG_ARGISNULL(3) ? NULL : text_to_cstring(PG_GETARG_TEXT_PP(3)));
+	PG_RETURN_TEXT_P(cstring_to_text(mlc_recording_key(link ? link->ns : psprintf("db%u", MyDatabaseId), load.key)));
+}
+
+/* ---- ending ---- */
+
+static bool
+is_armed(Oid serverid)
+{
+	MlcRelayShared *relay = mlc_segment_my_relay();
+	bool		armed = false;
+
+	LWLockAcquire(mlc_shared->lock, LW_SHARED);
+	for (int i = 0; relay && i < MLC_MAX_TARGETS; i++)
+		armed |= relay->targets[i].serverid == serverid && relay->targets[i].state == MLC_TARGET_ARMED;
+	LWLockRelease(mlc_shared->lock);
+	return armed;
+}
+
+/*
+ * Would our relay remove a key of this namespace?  The program of a database's copy
+ * gets leases from the original's Redis, which that relay has not armed.
+ */
+static const char *
+why_namespace(const char *ns)
+{
+	const char *why = "No Redis server of this database has the key's namespace.";
+
+	foreach_ptr(MlcLink, link, mlc_link_all(0, NULL))
+	{
+		if (strcmp(link->ns, ns) != 0)
+			continue;
+		if (is_armed(link->serverid) || MLC_FAULT_SKIP("record-armed"))
+			return NULL;
+		why = "Redis is not armed for this database.";
+	}
+	return why;
+}
+
+/*
+ * Even a setting that no plan reads may shape the value, as DateStyle does.  A custom
+ * one that was set earlier in the session is empty from then on.
+ */
+static const char *
+why_scope(List *scope)
+{
+	ListCell   *lc;
+
+	for_each_from(lc, scope, 1)
+	{
+		const MlcScopeItem *item = lfirst(lc);
+		const char *value = mlc_scope_setting(item->name);
+
+		if (strcmp(value ? value : "", item->value ? item->value : "") != 0)
+			return psprintf("The scope has another value for \"%s\" than the session.", item->name);
+	}
+	return NULL;
+}
+
+/* Puts the hits that the load has used into its registration. */
+static const char *
+why_used(MlcRegistration *registration, const char *ns, List *used, MlcVersion applied)
+{
+	uint8	   *inner = palloc((Size) list_length(used) * MLC_READ_KEY_LEN);
+
+	registration->inner = inner;
+	registration->applied = applied.lsn;
+	foreach_ptr(char, key, used)
+	{
+		const char *inner_ns = parse_key(key, inner + (Size) registration->ninner++ * MLC_READ_KEY_LEN);
+
+		if (inner_ns == NULL || strcmp(inner_ns, ns) != 0)
+			return "It has used an entry that no recording in this namespace has made.";
+	}
+	if (used != NIL && applied.tli != mlc_read_end_of_wal().tli)
+		return "It has used an entry of another timeline.";
+	return NULL;
+}
+
+/* Returns why the value must not be cached, or NULL once its read set is registered. */
+static const char *
+register_load(MlcRecording *recording, const char *ns, List *used, MlcVersion applied)
+{
+	const MlcNamedLoad *load = recording->named;
+	MlcRegistration registration = {.page = load->page};
+	const char *why = recording->refusal ? pstrdup(recording->refusal) : why_scope(load->scope);
+
+	if (load->label.text)
+		registration.query = mlc_queries_number(&load->label);
+	memcpy(registration.key, load->key, MLC_READ_KEY_LEN);
+	why = why ? why : why_namespace(ns);
+	why = why ? why : why_used(&registration, ns, used, applied);
+	why = why ? why : mlc_recording_register(recording, &registration);
+	if (load->label.text)
+	{
+		mlc_queries_count(&load->label, MLC_QUERY_MISSES);
+		if (why)
+			mlc_queries_not_cached(&load->label, why);
+		else
+			mlc_queries_count(&load->label, MLC_QUERY_FILLS);
+	}
+	return why;
+}
+
+/* A commit that nobody has flushed may yet be lost in a crash. */
+static Datum
+flushed_version(void)
+{
+	MlcVersion	hi = mlc_read_end_of_wal();
+	char		text[MLC_VERSION_LEN + 1];
+
+	XLogFlush(hi.lsn);
+	mlc_version_print(hi, text);
+	return CStringGetTextDatum(text);
+}
+
+static Datum
+surrogate_keys(const char *key)
+{
+	Datum		keys[] = {
+		CStringGetTextDatum(psprintf(MLC_PAGE_PREFIX "%s", strrchr(key, ':'))),
+		CStringGetTextDatum(MLC_PAGE_PREFIX)
+	};
+
+	return PointerGetDatum(construct_array(keys, lengthof(keys), TEXTOID, -1, false, TYPALIGN_INT));
+}
+
+/* The row of end_recording(). */
+static Datum
+answer(FunctionCallInfo fcinfo, const char *key, bool page, const char *why)
+{
+	Datum		values[] = {BoolGetDatum(why == NULL), 0, 0, 0};
+	bool		nulls[] = {false, why != NULL, why != NULL || !page, why == NULL};
+	TupleDesc	desc;
+
+	if (get_call_result_type(fcinfo, NULL, &desc) != TYPEFUNC_COMPOSITE)
+		elog(ERROR, "return type must be a row type");
+	if (why)
+		values[3] = CStringGetTextDatum(why);
+	else
+		values[1] = flushed_version();
+	if (!nulls[2])
+		values[2] = surrogate_keys(key);
+	return HeapTupleGetDatum(heap_form_tuple(BlessTupleDesc(desc), values, nulls));
+}
+
+/* mlcache.end_recording(key, used, applied, keep): fill, hi, surrogate_keys, reason. */
+Datum
+mlc_sql_end_recording(PG_FUNCTION_ARGS)
+{
+	char	   *key = text_to_cstring(mlc_arg_text(fcinfo, 0, "key"));
+	List	   *used = text_list(fcinfo, 1, "used");
+	char	   *version = PG_ARGISNULL(2) ? "" : text_to_cstring(PG_GETARG_TEXT_PP(2));
+	MlcVersion	applied = {0};
+	uint8		bytes[MLC_READ_KEY_LEN];
+	const char *ns = parse_key(key, bytes);
+	MlcRecording *recording;
+	const char *why;
+	bool		page;
+
+	if (ns == NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("\"%s\" is not the key of a recording", key),
+				 errhint("Pass what mlcache.begin_recording() has returned.")));
+	if (used != NIL && !mlc_version_parse(version, strlen(version), &applied))
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("used needs a version as applied"),
+				 errhint("Pass what mlc_get has answered with the lease.")));
+	recording = find_recording(bytes);
+	if (recording == NULL)
+		return answer(fcinfo, key, false,
+					  "No recording of this key is open. It has ended with its transaction or savepoint,"
+					  " or the key was made for another role, name or scope.");
+	page = recording->named->page;
+	why = !PG_ARGISNULL(3) && PG_GETARG_BOOL(3) ? register_load(recording, ns, used, applied) : "It was not to be kept.";
+	mlc_recording_end(recording);
+	return answer(fcinfo, key, page, why);
+}
