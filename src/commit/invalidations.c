@@ -37,6 +37,7 @@
 #include "rule/watched.h"
 #include "storage/sinval.h"
 #include "utils/fmgroids.h"
+#include "utils/inval.h"
 #include "utils/memutils.h"
 #include "utils/syscache.h"
 
@@ -247,8 +248,12 @@ void_namesakes(Form_pg_class class)
 	{
 		Form_pg_class other = (Form_pg_class) GETSTRUCT(row);
 
-		if (other->oid != class->oid && other->relpersistence != RELPERSISTENCE_TEMP)
-			void_relation(other, false);
+		if (other->oid == class->oid || other->relpersistence == RELPERSISTENCE_TEMP)
+			continue;
+		void_relation(other, false);
+
+		/* PostgreSQL would keep the plans that read the hidden relation. */
+		CacheInvalidateRelcacheByTuple(row);
 	}
 }
 
