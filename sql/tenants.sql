@@ -109,6 +109,25 @@ RESET ROLE; SET mlcache.fault_points = 'reader-settle=skip'; SET ROLE regress_ap
 RESET ROLE; SET mlcache.fault_points = 'uses-policies=skip'; SET ROLE regress_app;
 SELECT ask('SELECT notes() AS again') FROM generate_series(1, 2);
 RESET ROLE; RESET mlcache.fault_points;
+
+-- Roles are also changed from other databases.  That removes all entries a moment later.
+SELECT ask('SELECT count(*) FROM open') FROM generate_series(1, 2);
+\set here :DBNAME
+\c postgres
+GRANT regress_lib TO regress_clerk;
+\c :here
+SET search_path = shop, mlctest;
+SET client_min_messages = warning;
+DO $$
+BEGIN
+	FOR i IN 1 .. 6000 LOOP
+		IF ask('SELECT count(*) FROM open') !~ 'hit' THEN
+			RETURN;
+		END IF;
+		PERFORM pg_sleep(0.01);
+	END LOOP;
+	RAISE 'the entry has stayed';
+END $$;
 DROP SCHEMA regress_app, second CASCADE;
 :done
 \i :end

@@ -15,6 +15,7 @@
 #include "base/compat.h"
 #include "base/guc.h"
 #include "buffer/taken.h"
+#include "commit/roles.h"
 #include "commit/tags.h"
 #include "commit/xact.h"
 #include "ddl/hooks.h"
@@ -86,6 +87,7 @@ _PG_init(void)
 	mlc_recording_init();
 	mlc_record_plan_init();
 	mlc_verdict_init();
+	mlc_roles_init();
 	mlc_ddl_init();
 	mlc_succession_init();
 	mlc_removal_init();

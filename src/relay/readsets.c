@@ -347,6 +347,21 @@ await_invalidations(void)
 		notice_first_table();
 }
 
+/* See commit/roles.c.  The request stays until the purge is committed. */
+static void
+follow_roles(void)
+{
+	TransactionId xid = InvalidTransactionId;
+
+	while (followed && TransactionIdIsValid(xid = mlc_directory_roles_told(xid)))
+	{
+		mlc_catalogs_begin();
+		XactLockTableWait(xid, NULL, NULL, XLTW_None);
+		mlc_catalogs_end();
+		state->purged = commit_message(MLC_TAGS_PURGE);
+	}
+}
+
 void
 mlc_readsets_advance(void)
 {
@@ -354,6 +369,7 @@ mlc_readsets_advance(void)
 
 	if (altering != NIL)
 		await_invalidations();
+	follow_roles();
 	if (position >= state->highest)
 		mlc_directory_seen();
 	if (!mlc_directory_is_crowded() || position < asked_at)

@@ -17,6 +17,7 @@
  */
 #include "postgres.h"
 
+#include "access/transam.h"
 #include "base/area.h"
 #include "base/fault.h"
 #include "base/guc.h"
@@ -47,6 +48,7 @@ typedef struct DirectoryDatabase
 	uint64		floor;			/* loads from before are refused */
 	XLogRecPtr	last_removed;
 	XLogRecPtr	forgotten;		/* the last commit that the log has lost */
+	TransactionId roles_xid;	/* has changed roles in another database */
 	MlcIndexQueue queue;
 	MlcDirectoryState state;
 } DirectoryDatabase;
@@ -547,4 +549,35 @@ mlc_directory_log(XLogRecPtr start, int *count, XLogRecPtr *forgotten)
 	}
 	LWLockRelease(directory->lock);
 	return removals;
+}
+
+void
+mlc_directory_tell_roles(TransactionId xid)
+{
+	if (directory == NULL)
+		return;
+	LWLockAcquire(directory->lock, LW_EXCLUSIVE);
+	for (int i = 0; i < MLC_MAX_RELAYS; i++)
+	{
+		if (!directory->databases[i].followed || directory->databases[i].dbid == MyDatabaseId)
+			continue;
+		directory->databases[i].roles_xid = xid;
+		mlc_segment_wake(&mlc_shared->relays[i]);
+	}
+	LWLockRelease(directory->lock);
+}
+
+TransactionId
+mlc_directory_roles_told(TransactionId handled)
+{
+	DirectoryDatabase *database = lock_database(TransactionIdIsValid(handled) ? LW_EXCLUSIVE : LW_SHARED);
+	TransactionId xid;
+
+	if (database == NULL)
+		return InvalidTransactionId;
+	if (TransactionIdIsValid(handled) && database->roles_xid == handled)
+		database->roles_xid = InvalidTransactionId;
+	xid = database->roles_xid;
+	LWLockRelease(directory->lock);
+	return xid;
 }

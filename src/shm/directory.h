@@ -76,6 +76,9 @@ extern bool mlc_directory_may_follow(void);
 
 extern void mlc_directory_stat(MlcDirectoryStat *stat);
 
+/* This committed transaction has changed roles.  Wakes the relays of other databases; never throws. */
+extern void mlc_directory_tell_roles(TransactionId xid);
+
 /* ---- the relay ---- */
 
 #define MLC_REMOVALS 256		/* that one call makes at most */
@@ -111,6 +114,9 @@ extern void mlc_directory_purge(void);
 
 /* Refuses the loads that are under way. */
 extern void mlc_directory_interrupt(void);
+
+/* The last transaction of mlc_directory_tell_roles(), unless that is handled; or invalid. */
+extern TransactionId mlc_directory_roles_told(TransactionId handled);
 
 /* All commits that have been named are visible. */
 extern void mlc_directory_seen(void);
