@@ -12,6 +12,7 @@
 #include "postgres.h"
 
 #include "access/xact.h"
+#include "base/fault.h"
 #include "commit/roles.h"
 #include "shm/directory.h"
 #include "storage/sinval.h"
@@ -35,7 +36,7 @@ xact_event(XactEvent event, void *arg)
 {
 	static TransactionId changer = InvalidTransactionId;
 
-	if (event == XACT_EVENT_COMMIT && TransactionIdIsValid(changer))
+	if (event == XACT_EVENT_COMMIT && TransactionIdIsValid(changer) && !MLC_FAULT_SKIP("roles-tell"))
 		mlc_directory_tell_roles(changer);
 	changer = event == XACT_EVENT_PRE_COMMIT && has_changed_roles() ? GetTopTransactionIdIfAny() : InvalidTransactionId;
 }

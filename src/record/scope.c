@@ -60,18 +60,6 @@ mlc_scope_is_own(const char *name)
 	return false;
 }
 
-/* What the server's files give to a library is the same for all sessions. */
-static bool
-is_set(const struct config_generic *setting)
-{
-	const char *value;
-
-	if (setting->source <= ((setting->flags & GUC_CUSTOM_PLACEHOLDER) ? PGC_S_DEFAULT : PGC_S_DATABASE))
-		return false;
-	value = GetConfigOption(setting->name, true, false);
-	return value != NULL && value[0] != '\0';
-}
-
 List *
 mlc_scope_expand(const char *name)
 {
@@ -87,8 +75,9 @@ mlc_scope_expand(const char *name)
 	{
 		const char *other = all[i]->name;
 
+		/* What the server or the database sets is the same for all sessions. */
 		if (strchr(other, '.') && pg_strncasecmp(other, name, len) == 0 &&
-			pg_strncasecmp(other, "mlcache.", strlen("mlcache.")) != 0 && is_set(all[i]))
+			pg_strncasecmp(other, "mlcache.", strlen("mlcache.")) != 0 && all[i]->source > PGC_S_DATABASE)
 			names = lappend(names, pstrdup(other));
 	}
 	return names;
