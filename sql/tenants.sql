@@ -109,14 +109,6 @@ RESET ROLE; SET mlcache.fault_points = 'reader-settle=skip'; SET ROLE regress_ap
 RESET ROLE; SET mlcache.fault_points = 'uses-policies=skip'; SET ROLE regress_app;
 SELECT ask('SELECT notes() AS again') FROM generate_series(1, 2);
 RESET ROLE; RESET mlcache.fault_points;
---TMP
-ALTER POLICY by_role ON own USING (tenant = current_user);
-SET mlcache.fault_points = 'reader-plans=skip'; SET ROLE regress_clerk;
-:owns
-RESET ROLE; GRANT regress_lib TO regress_clerk; SET ROLE regress_clerk;
-:owns
-RESET ROLE; REVOKE regress_lib FROM regress_clerk; RESET mlcache.fault_points; SELECT settle();
---END
 
 -- Roles are also changed from other databases.  That removes all entries a moment later.
 SELECT ask('SELECT count(*) FROM open') FROM generate_series(1, 2);

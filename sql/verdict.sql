@@ -35,7 +35,7 @@ CREATE FUNCTION stamp() RETURNS text LANGUAGE plpgsql AS 'BEGIN RETURN localtime
 CREATE FUNCTION midnight() RETURNS date LANGUAGE plpgsql AS $$ BEGIN RETURN 'Today'; END $$;
 CREATE FUNCTION folded() RETURNS float8 IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN random(); END';
 CREATE FUNCTION frozen() RETURNS bigint IMMUTABLE LANGUAGE sql AS 'SELECT count(*) FROM item';
-SELECT mlcache.watch('item'), mlcache.attach('item', key => 'item:{id}') IS NOT NULL;
+SELECT mlcache.watch('item'), count(mlcache.attach('item', key => 'item:{id}'));
 SELECT armed();
 
 -- Harmless things are cached.

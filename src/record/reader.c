@@ -39,14 +39,14 @@ runs_as_owner(void)
 	return InLocalUserIdChange() || InSecurityRestrictedOperation();
 }
 
-/* A cached plan keeps the policies of the memberships that its role had then. */
+/* A cached plan may keep the policies of memberships that its role has lost since. */
 static void
 drop_outdated_plans(void)
 {
 	static uint64 rights = 0;
 
 	mlc_inval_catch_up();
-	if (rights != mlc_inval_rights && !MLC_FAULT_SKIP("reader-plans"))
+	if (rights != mlc_inval_rights)
 		ResetPlanCache();
 	rights = mlc_inval_rights;
 }
