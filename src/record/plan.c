@@ -162,25 +162,20 @@ release(Statement *statement)
 }
 
 static void
-executor_run(QueryDesc *query, ScanDirection direction, uint64 count MLC_RUN_PARAMETER)
+settle_joins(Statement *statement)
 {
-	Statement  *statement = find_statement(query->estate);
+	foreach_ptr(Step, step, statement->joins)
+	{
+		if (step->join != NULL)
+			mlc_join_settle(step->join);
+	}
+}
+
+static pg_noinline void
+run_recorded(Statement *statement, QueryDesc *query, ScanDirection direction, uint64 count MLC_RUN_PARAMETER)
+{
 	PlannedStmt *planned = query->plannedstmt;
 	PlannedStmt serial;
-
-	/*
-	 * An open recording that is no younger than the statement has all its
-	 * tags so far.
-	 */
-	if (statement == NULL || mlc_recording == NULL || mlc_recording->serial > statement->recording)
-	{
-		if (statement != NULL)
-			release(statement);
-		if (mlc_recording != NULL && !ScanDirectionIsNoMovement(direction))
-			mlc_recording_refuse("It fetches from a statement that was started before the recording.");
-		next_run(query, direction, count MLC_RUN_ARGUMENT);
-		return;
-	}
 
 	dlist_move_head(&statements, &statement->link);
 	if (mlc_trace != NULL)
@@ -194,11 +189,7 @@ executor_run(QueryDesc *query, ScanDirection direction, uint64 count MLC_RUN_PAR
 	PG_TRY();
 	{
 		next_run(query, direction, count MLC_RUN_ARGUMENT);
-		foreach_ptr(Step, step, statement->joins)
-		{
-			if (step->join != NULL)
-				mlc_join_settle(step->join);
-		}
+		settle_joins(statement);
 	}
 	PG_CATCH();
 	{
@@ -214,6 +205,27 @@ executor_run(QueryDesc *query, ScanDirection direction, uint64 count MLC_RUN_PAR
 	}
 	PG_END_TRY();
 	query->plannedstmt = planned;
+}
+
+static void
+executor_run(QueryDesc *query, ScanDirection direction, uint64 count MLC_RUN_PARAMETER)
+{
+	Statement  *statement = find_statement(query->estate);
+
+	/*
+	 * An open recording that is no younger than the statement has all its
+	 * tags so far.
+	 */
+	if (statement != NULL && mlc_recording != NULL && mlc_recording->serial <= statement->recording)
+	{
+		run_recorded(statement, query, direction, count MLC_RUN_ARGUMENT);
+		return;
+	}
+	if (statement != NULL)
+		release(statement);
+	if (mlc_recording != NULL && !ScanDirectionIsNoMovement(direction))
+		mlc_recording_refuse("It fetches from a statement that was started before the recording.");
+	next_run(query, direction, count MLC_RUN_ARGUMENT);
 }
 
 /* ---- starting ---- */
