@@ -42,6 +42,17 @@ SELECT ask(sql) AS first, ask(sql) AS second FROM unnest(ARRAY[
 	'SELECT setting(''app.'' || ''tenant'')', 'SELECT first_of(''note'')', 'SELECT unseen()']) sql;
 GRANT SELECT ON mlctest.ways TO PUBLIC;
 
+-- A session without a tenant must not fill a key that tenants compute too.
+CREATE FUNCTION any_tenant(OUT name text) SECURITY DEFINER LANGUAGE plpgsql AS
+	$$ BEGIN EXECUTE 'SELECT set' || 'ting(''app.tenant'')' INTO name; END $$;
+SELECT settle();
+SELECT ask('SELECT any_tenant()');
+SET mlcache.fault_points = 'reader-unforeseen=skip';
+SELECT ask('SELECT any_tenant() AS unguarded');
+RESET mlcache.fault_points;
+SET app.tenant = 'a';
+SELECT ask('SELECT any_tenant()'), ask('SELECT any_tenant() AS unguarded');
+
 -- All share a role.  What the key could not foresee, the last way, is not cached.
 SET ROLE regress_app;
 SET app.tenant = 'a';

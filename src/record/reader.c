@@ -111,6 +111,9 @@ need_settings(MlcReader *reader, const char *pattern)
 	const char *cause = pattern[0] ? "It reads a setting" : "It reads a setting whose name is known only when it runs";
 	const char *why = NULL;
 
+	/* A session that has set one more would compute the same key. */
+	if (pattern[0] == '\0' && mlc_scope_find(*reader->scope, MLC_SCOPE_NAMED) && !MLC_FAULT_SKIP("reader-unforeseen"))
+		return psprintf("%s, in code that its text does not lead to.", cause);
 	foreach_ptr(char, name, mlc_scope_expand(pattern))
 		why = why ? why : need(reader, name, cause);
 

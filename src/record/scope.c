@@ -109,13 +109,18 @@ mlc_scope_of_uses(const MlcUses *uses)
 	List	   *scope = list_make2(mlc_scope_item(MLC_SCOPE_ROLE, GetUserNameFromId(GetUserId(), false)),
 								   mlc_scope_item(MLC_SCOPE_LOGIN, GetUserNameFromId(GetSessionUserId(), false)));
 
+	/* The policies of a table that is not known may read any setting. */
+	bool		all = (uses->sees & MLC_SEES_ANY_TABLE) != 0;
+
 	scope = add_settings(scope, "search_path");
 	foreach_ptr(char, name, uses->scope)
+	{
+		all |= name[0] == '\0';
 		scope = add_settings(scope, name);
-
-	/* The policies of a table that is not known may read any setting. */
-	if (uses->sees & MLC_SEES_ANY_TABLE)
+	}
+	if (all)
 		scope = add_settings(scope, "");
+	scope = lappend(scope, mlc_scope_item(all ? MLC_SCOPE_ALL : MLC_SCOPE_NAMED, NULL));
 	list_sort(scope, compare_names);
 	return scope;
 }

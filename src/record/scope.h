@@ -16,6 +16,10 @@
 #define MLC_SCOPE_ROLE "role"
 #define MLC_SCOPE_LOGIN "session_authorization"
 
+/* An automatic scope has one of these items: it holds all custom settings, or only those named. */
+#define MLC_SCOPE_ALL "(all)"
+#define MLC_SCOPE_NAMED "(named)"
+
 /* A scope is a List of these. */
 typedef struct MlcScopeItem
 {
