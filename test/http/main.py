@@ -2,7 +2,7 @@
 import sys
 import unittest
 
-ALL = ["gateways", "sites", "cdns", "migrations", "copies"]
+ALL = ["gateways", "sites", "cdns", "migrations", "copies", "recordings"]
 result = unittest.main(None, argv=["http", "-v", "-f", *(sys.argv[1:] or ALL)],
                        exit=False, warnings="ignore").result
 failed = len(result.errors) + len(result.failures)
