@@ -40,8 +40,9 @@
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
 
-#define foreach_recording(var) \
-	for (MlcRecording *var = mlc_recording; var != NULL; var = var->outer)
+/* Runs the variable "recording" through all that are open. */
+#define foreach_recording() \
+	for (MlcRecording *recording = mlc_recording; recording != NULL; recording = recording->outer)
 
 /* One pass over the expressions of a statement. */
 typedef struct JudgeWalk
@@ -67,7 +68,7 @@ refuse(MlcRecording *recording, const char *reason)
 static bool
 is_undecided(void)
 {
-	foreach_recording(recording)
+	foreach_recording()
 	{
 		if (recording->refusal == NULL)
 			return true;
@@ -78,7 +79,7 @@ is_undecided(void)
 static void
 settle(void)
 {
-	foreach_recording(recording)
+	foreach_recording()
 		refuse(recording, mlc_reader_settle(recording->reader));
 }
 
@@ -87,7 +88,7 @@ settle(void)
 static void
 read_clock(const char *how)
 {
-	foreach_recording(recording)
+	foreach_recording()
 	{
 		if (!recording->has_ttl)
 			refuse(recording, psprintf("It reads the clock through %s, and has no ttl.", how));
@@ -101,7 +102,7 @@ mlc_verdict_uses(const MlcUses *uses)
 		mlc_recording_refuse("%s", uses->obstacle);
 	if (uses->clock)
 		read_clock(uses->clock);
-	foreach_recording(recording)
+	foreach_recording()
 		refuse(recording, mlc_reader_uses(recording->reader, uses));
 }
 
@@ -227,7 +228,7 @@ judge_relation(const RangeTblEntry *rte)
 
 	if (obstacle)
 		mlc_recording_refuse(obstacle, RelationGetRelationName(relation));
-	foreach_recording(recording)
+	foreach_recording()
 		refuse(recording, mlc_reader_relation(recording->reader, rte->relid, relation->rd_rel->relrowsecurity));
 	relation_close(relation, NoLock);
 }
@@ -274,7 +275,7 @@ judge_execute(ExecuteStmt *statement)
 static void
 unsettle(void)
 {
-	foreach_recording(recording)
+	foreach_recording()
 		mlc_reader_unsettle(recording->reader);
 }
 
