@@ -701,6 +701,24 @@ LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.query(text, text[], interval, interval, text)
 IS 'the result of a query as a JSON array of its rows, cached for this role until something that it has read changes; params are the texts of $1, $2, ...';
 
+CREATE FUNCTION mlcache.stat_get_read_sets(
+	OUT budget bigint, OUT used bigint, OUT used_here bigint, OUT entries bigint,
+	OUT registered bigint, OUT overtaken bigint, OUT no_room bigint, OUT evicted bigint)
+RETURNS record
+AS 'MODULE_PATHNAME', 'mlc_stat_get_read_sets'
+LANGUAGE C STRICT VOLATILE PARALLEL RESTRICTED;
+COMMENT ON FUNCTION mlcache.stat_get_read_sets()
+IS 'internal: size and counters of the directory of read sets';
+REVOKE ALL ON FUNCTION mlcache.stat_get_read_sets() FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION mlcache.stat_get_read_sets() TO pg_monitor, mlcache_admin;
+
+CREATE VIEW mlcache.stat_read_sets AS
+SELECT budget, used, used_here, entries, registered, overtaken, no_room, evicted
+FROM mlcache.stat_get_read_sets();
+COMMENT ON VIEW mlcache.stat_read_sets
+IS 'the directory of read sets: its bytes, those used by all databases and by this one; of this database its entries, the loads registered, those refused because a change overtook them or for lack of room, and evictions';
+GRANT SELECT ON mlcache.stat_read_sets TO pg_monitor, mlcache_admin;
+
 CREATE FUNCTION mlcache.stat_get_queries(
 	OUT roleid oid, OUT kind text, OUT query text, OUT hits_l1 bigint,
 	OUT hits_l2 bigint, OUT misses bigint, OUT fills bigint,

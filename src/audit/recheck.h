@@ -20,7 +20,7 @@
 /* A copy that is proven not to be what it should. */
 typedef struct MlcFinding
 {
-	MlcRule    *rule;
+	MlcRule    *rule;			/* NULL: an entry of mlcache.query() */
 	const char *server;
 	const char *key;
 	uint32		keylen;

@@ -93,9 +93,8 @@ mlc_walk_compare(MlcWalk *walk, MlcCopy *copies, int n)
 	walk->remote->compared = walk->audit->compared;
 }
 
-/* Tells everybody what has been found so far. */
-static void
-publish(MlcAudit *audit)
+void
+mlc_walk_publish(MlcAudit *audit)
 {
 	int64		checked = audit->counts[MLC_VERDICT_FRESH];
 	int64		violations = 0;
@@ -115,5 +114,5 @@ mlc_walk_settle(MlcWalk *walk, bool all)
 {
 	if (all || mlc_recheck_count(walk->suspects) >= MLC_WALK_SUSPECTS)
 		mlc_recheck_settle(walk->suspects);
-	publish(walk->audit);
+	mlc_walk_publish(walk->audit);
 }

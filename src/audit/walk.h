@@ -89,4 +89,7 @@ extern bool mlc_ordered_pays(MlcWalk *walk);
  */
 extern void mlc_ordered_walk(MlcWalk *walk, bool keep);
 
+/* Adds what has been found so far to the view "consistency". */
+extern void mlc_walk_publish(MlcAudit *audit);
+
 #endif							/* MLC_AUDIT_WALK_H */

@@ -22,33 +22,81 @@
 #include "utils/guc.h"
 #include "utils/guc_tables.h"
 
-/* Settings that the text of a result, or what a query means, depends on. */
-static const char *const settings[] = {
+const char *const mlc_digest_settings[] = {
 	"search_path", "DateStyle", "IntervalStyle", "TimeZone",
 	"timezone_abbreviations", "extra_float_digits", "bytea_output",
 	"lc_monetary", "lc_numeric", "lc_time", "xmlbinary", "xmloption",
 	"default_text_search_config", "array_nulls", "transform_null_equals",
-	"standard_conforming_strings", "row_security"
+	"standard_conforming_strings", "row_security", NULL
 };
+
+#define SETTINGS ((int) lengthof(mlc_digest_settings) - 1)
 
 void
 mlc_digest_put(StringInfo out, const void *data, int len)
 {
-	appendBinaryStringInfo(out, (const char *) &len, sizeof(len));
-	appendBinaryStringInfo(out, data, len);
+	enlargeStringInfo(out, (int) sizeof(len) + len);
+	memcpy(out->data + out->len, &len, sizeof(len));
+	memcpy(out->data + out->len + sizeof(len), data, len);
+	out->len += (int) sizeof(len) + len;
 }
 
 void
 mlc_digest_put_text(StringInfo out, const char *text)
 {
 	if (text)
-		mlc_digest_put(out, text, strlen(text));
+		mlc_digest_put(out, text, (int) strlen(text));
 	else
 	{
 		int			none = -1;
 
 		appendBinaryStringInfo(out, (const char *) &none, sizeof(none));
 	}
+}
+
+/* Built-in settings stay where they are, so each is looked up by its name once. */
+static struct config_generic *const *
+find_settings(void)
+{
+	static struct config_generic *found[SETTINGS];
+	static bool done = false;
+	struct config_generic **all;
+	int			count;
+
+	if (likely(done))
+		return found;
+	all = MLC_ALL_SETTINGS(&count);
+	for (int i = 0; i < SETTINGS; i++)
+		for (int j = 0; j < count; j++)
+			if (strcmp(all[j]->name, mlc_digest_settings[i]) == 0)
+				found[i] = all[j];
+	done = true;
+	return found;
+}
+
+static void
+put_settings(StringInfo out)
+{
+	struct config_generic *const *settings = find_settings();
+	int			numbers[SETTINGS];
+	int			n = 0;
+
+	for (int i = 0; i < SETTINGS; i++)
+	{
+		const struct config_generic *setting = settings[i];
+
+		if (setting && setting->vartype == PGC_BOOL)
+			numbers[n++] = *((const struct config_bool *) setting)->variable;
+		else if (setting && setting->vartype == PGC_INT)
+			numbers[n++] = *((const struct config_int *) setting)->variable;
+		else if (setting && setting->vartype == PGC_ENUM)
+			numbers[n++] = *((const struct config_enum *) setting)->variable;
+		else if (setting && setting->vartype == PGC_STRING)
+			mlc_digest_put_text(out, *((const struct config_string *) setting)->variable);
+		else
+			mlc_digest_put_text(out, GetConfigOption(mlc_digest_settings[i], true, false));
+	}
+	mlc_digest_put(out, numbers, n * (int) sizeof(int));
 }
 
 void
@@ -64,8 +112,7 @@ mlc_digest_put_reader(StringInfo out)
 	if (MLC_FAULT_SKIP("fetch-role"))
 		roles[0] = roles[1] = InvalidOid;
 	mlc_digest_put(out, roles, sizeof(roles));
-	for (int i = 0; i < (int) lengthof(settings); i++)
-		mlc_digest_put_text(out, GetConfigOption(settings[i], true, false));
+	put_settings(out);
 }
 
 /*

@@ -14,11 +14,14 @@
 
 #define MLC_DIGEST_BYTES 16
 
+/* The settings that the text of any result, or what a query means, depends on; then NULL. */
+extern const char *const mlc_digest_settings[];
+
 /* Appends one part, in a way that keeps it apart from the next.  text may be NULL. */
 extern void mlc_digest_put(StringInfo out, const void *data, int len);
 extern void mlc_digest_put_text(StringInfo out, const char *text);
 
-/* Appends the database, both roles, and the built-in settings that shape any result. */
+/* Appends the database, both roles, and the values of those settings. */
 extern void mlc_digest_put_reader(StringInfo out);
 
 /* Appends every custom setting, and the session itself if it has temporary tables. */

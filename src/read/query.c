@@ -39,8 +39,10 @@
 #include "parser/analyze.h"
 #include "parser/parser.h"
 #include "read/query.h"
+#include "record/recording.h"
 #include "record/verdict.h"
 #include "rule/inval.h"
+#include "rule/mention.h"
 #include "utils/builtins.h"
 #include "utils/fmgrprotos.h"
 #include "utils/hsearch.h"
@@ -62,6 +64,8 @@ struct MlcQuery
 	Oid			role;
 	bool		recorded;		/* for mlcache.query() */
 	MlcQueryName name;
+	bool		ages;			/* the parser may have made a constant of
+								 * 'today' */
 	SPIPlanPtr	plan;
 	int			nparams;
 	Oid		   *types;
@@ -71,7 +75,10 @@ struct MlcQuery
 	int			started;		/* generation of the plan that check_execute()
 								 * has passed for good; 0: none */
 
-	/* what it uses, as of a generation of the plan and of mlc_inval_changes */
+	/*
+	 * what it uses, as of a generation of the generic plan and of
+	 * mlc_inval_changes
+	 */
 	int			used_by;
 	uint64		used_at;
 	MemoryContext use_context;
@@ -181,7 +188,7 @@ find_uses(MlcQuery *query)
 	MemoryContext old;
 	char	   *tree;
 
-	if (query->uses && query->used_at == changes && query->used_by == source->generation)
+	if (query->uses && query->used_at == changes)
 		return;
 	if (query->use_context == NULL)
 		query->use_context = AllocSetContextCreate(query->context, "mlcache uses", ALLOCSET_SMALL_SIZES);
@@ -199,7 +206,6 @@ find_uses(MlcQuery *query)
 		query->row_security |= mlc_use_has_row_security(use, query->role);
 	}
 	query->used_at = changes;
-	query->used_by = source->generation;
 }
 
 static const char *
@@ -350,7 +356,7 @@ find(const char *text, bool recorded)
 	bool		found;
 	bool		told;
 
-	if (query && (query->rights == mlc_inval_rights || query->busy > 0))
+	if (query && ((query->rights == mlc_inval_rights && !query->ages) || query->busy > 0))
 		return query;
 
 	/* Parsing checks USAGE, and planning checks the functions that it folds. */
@@ -371,6 +377,7 @@ find(const char *text, bool recorded)
 		query->path = MemoryContextStrdup(query->context, namespace_search_path);
 		query->role = GetUserId();
 		query->recorded = recorded;
+		query->ages = recorded && mlc_mention_has_clock(text);
 		query->name = mlc_queries_name(query->text, false);
 		query->rights = mlc_inval_rights;
 		query->told = told;
@@ -471,6 +478,9 @@ check(MlcQuery *query, char **params)
 		if (!found.partitioned || query->nparams == 0)
 			query->started = plan->generation;
 	}
+	if (query->used_by != plan->generation)
+		query->used_at = 0;
+	query->used_by = plan->generation;
 	ReleaseCachedPlan(plan, CurrentResourceOwner);
 	find_uses(query);
 	if (source->dependsOnRLS || query->row_security)
@@ -526,7 +536,7 @@ mlc_query_open_recorded(const char *text, int nparams, char **params)
 	uint64		hash;
 	MlcQuery   *query = look_up(text, true, &hash);
 
-	if (query == NULL || query->nparams != nparams || query->checked_under != row_security ||
+	if (query == NULL || query->ages || query->nparams != nparams || query->checked_under != row_security ||
 		(query->checked_at != mlc_inval_changes && !MLC_FAULT_SKIP("query-check-again")))
 		return open_checked(text, true, nparams, params);
 	query->busy++;
@@ -555,10 +565,12 @@ mlc_query_name(MlcQuery *query)
 void
 mlc_query_execute(MlcQuery *query, char **params, long limit)
 {
-	int			rc = SPI_execute_plan_with_paramlist(query->plan,
-													 parse_params(query, params),
-													 query->writes == NULL, limit);
+	int			rc;
 
+	/* The executor's hooks do not see what the planner has folded. */
+	if (mlc_recording)
+		mlc_verdict_uses(mlc_query_uses(query));
+	rc = SPI_execute_plan_with_paramlist(query->plan, parse_params(query, params), query->writes == NULL, limit);
 	if (rc != SPI_OK_SELECT)
 		ereport(ERROR,
 				(errcode(ERRCODE_INTERNAL_ERROR),

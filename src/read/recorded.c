@@ -18,9 +18,9 @@
 #include "read/digest.h"
 #include "read/recorded.h"
 #include "read/result.h"
+#include "read/sample.h"
 #include "record/recording.h"
 #include "record/scope.h"
-#include "record/verdict.h"
 #include "shm/stats.h"
 
 /* Its counters beside those of rules, which the history sums up. */
@@ -28,13 +28,16 @@
 
 StaticAssertDecl(MLC_READ_KEY_LEN == MLC_DIGEST_BYTES, "the directory keeps the digest");
 
-/* Hashes all that two calls must have in common to see one copy.  Returns the scope in that. */
+/*
+ * Hashes all that two calls must have in common to see one copy.  Returns the
+ * scope, or NIL for a query that sees nothing of its session.
+ */
 static List *
 make_key(const MlcQueryCall *call, MlcResult *result, uint8 *digest)
 {
 	const MlcUses *uses = mlc_query_uses(result->query);
 	MlcLink    *link = mlc_link_default();
-	List	   *scope = mlc_scope_of_uses(uses);
+	List	   *scope = uses->scope != NIL || uses->sees != 0 ? mlc_scope_of_uses(uses) : NIL;
 	StringInfoData parts;
 
 	initStringInfo(&parts);
@@ -62,16 +65,18 @@ make_key(const MlcQueryCall *call, MlcResult *result, uint8 *digest)
 static MlcRecording *
 run_recorded(const MlcQueryCall *call, MlcResult *result, List *scope)
 {
+	const MlcUses nothing = {0};
 	MlcRecording *recording = mlc_recording_begin();
 
 	recording->has_ttl = call->ttl > 0;
-	recording->scope = scope;
-	mlc_verdict_uses(mlc_query_uses(result->query));
+
+	/* Every key holds the roles and search_path. */
+	recording->scope = scope != NIL ? scope : mlc_scope_of_uses(&nothing);
 	mlc_result_run(result);
 	return recording;
 }
 
-/* Runs the query under the lease, and gives that back unless the key is registered. */
+/* Runs the query under the lease, and fills if its key can be registered. */
 static void
 record(const MlcQueryCall *call, MlcResult *result, List *scope, MlcRegistration *load)
 {
@@ -82,9 +87,12 @@ record(const MlcQueryCall *call, MlcResult *result, List *scope, MlcRegistration
 	load->query = mlc_queries_number(name);
 	why = MLC_FAULT_SKIP("query-register") ? NULL : mlc_recording_register(recording, load);
 	mlc_queries_set_refused(name, recording->refusal != NULL);
+	scope = recording->scope;
 	mlc_recording_end(recording);
 	if (why)
 		mlc_result_forgo(result, why);
+	if (mlc_result_fill(result))
+		mlc_sample_keep(result->read.key, call, mlc_query_uses(result->query), scope);
 }
 
 static void
@@ -107,7 +115,6 @@ answer(const MlcQueryCall *call, MlcResult *result)
 		record(call, result, scope, &load);
 	else
 		mlc_result_run(result);
-	(void) mlc_result_fill(result);
 }
 
 static void

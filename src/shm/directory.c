@@ -51,6 +51,8 @@ typedef struct DirectoryDatabase
 	TransactionId roles_xid;	/* has changed roles in another database */
 	MlcIndexQueue queue;
 	MlcDirectoryState state;
+	int64		outcomes[MLC_REGISTER_UNFOLLOWED + 1];
+	int64		evicted;
 } DirectoryDatabase;
 
 typedef struct Directory
@@ -328,6 +330,7 @@ mlc_directory_register(const MlcRegistration *load)
 		outcome = MLC_REGISTER_CHANGED;
 	else
 		outcome = add_entry(database, load);
+	database->outcomes[outcome]++;
 	LWLockRelease(directory->lock);
 	return outcome;
 }
@@ -348,7 +351,21 @@ mlc_directory_stat(MlcDirectoryStat *stat)
 	{
 		stat->used_here = (int64) (database->queue.cells * sizeof(MlcIndexCell));
 		stat->entries = database->queue.entries;
+		stat->evicted = database->evicted;
+		memcpy(stat->outcomes, database->outcomes, sizeof(stat->outcomes));
 	}
+	LWLockRelease(directory->lock);
+}
+
+void
+mlc_directory_reset_stat(void)
+{
+	DirectoryDatabase *database = lock_database(LW_EXCLUSIVE);
+
+	if (database == NULL)
+		return;
+	memset(database->outcomes, 0, sizeof(database->outcomes));
+	database->evicted = 0;
 	LWLockRelease(directory->lock);
 }
 
@@ -485,6 +502,7 @@ mlc_directory_evict(XLogRecPtr commit, MlcReadRemoval *removals)
 			(largest && directory->index.nfree < HIGH_WATER)))
 		removals[removed++] = remove_key(database, database->queue.oldest, commit);
 	database->crowded = removed > 0;
+	database->evicted += removed;
 	LWLockRelease(directory->lock);
 	return removed;
 }

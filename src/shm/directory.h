@@ -54,7 +54,9 @@ typedef struct MlcDirectoryStat
 	int64		budget;			/* bytes for entries of all databases */
 	int64		used;			/* by all databases */
 	int64		used_here;
-	int64		entries;		/* of this database */
+	int64		entries;		/* of this database, like all below */
+	int64		outcomes[MLC_REGISTER_UNFOLLOWED + 1];	/* of registrations */
+	int64		evicted;
 } MlcDirectoryStat;
 
 /* From _PG_init only. */
@@ -75,6 +77,7 @@ extern MlcRegistered mlc_directory_register(const MlcRegistration *load);
 extern bool mlc_directory_may_follow(void);
 
 extern void mlc_directory_stat(MlcDirectoryStat *stat);
+extern void mlc_directory_reset_stat(void);
 
 /* This committed transaction has changed roles.  Wakes the relays of other databases; never throws. */
 extern void mlc_directory_tell_roles(TransactionId xid);

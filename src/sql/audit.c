@@ -9,10 +9,12 @@
 
 #include <math.h>
 
+#include "access/relation.h"
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "audit/audit.h"
 #include "audit/consistency.h"
+#include "audit/results.h"
 #include "base/compat.h"
 #include "base/guc.h"
 #include "commit/xact.h"
@@ -20,6 +22,7 @@
 #include "funcapi.h"
 #include "miscadmin.h"
 #include "model/version.h"
+#include "rule/watched.h"
 #include "shm/progress.h"
 #include "shm/segment.h"
 #include "utils/acl.h"
@@ -154,7 +157,9 @@ put_finding(void *arg, const MlcFinding *finding)
 							 timestamptz_to_str(finding->committed));
 		appendStringInfoChar(&detail, '.');
 	}
-	if (report->repair)
+	if (report->repair && rule == NULL)
+		mlc_xact_add_free(MLC_OP_DELETE, finding->key, finding->keylen, NULL, 0);
+	else if (report->repair)
 		mlc_xact_add(rule, rule->action == MLC_OP_REPLICATE ||
 					 rule->action == MLC_OP_REFRESH ? MLC_OP_REFRESH :
 					 MLC_OP_INVALIDATE, finding->key, finding->keylen,
@@ -180,7 +185,8 @@ put_finding(void *arg, const MlcFinding *finding)
 							TimestampTzGetDatum(GetCurrentTimestamp()),
 							TimestampTzGetDatum(finding->committed));
 	values[n++] = CStringGetTextDatum(detail.data);
-	values[n++] = Int32GetDatum(rule->id);
+	nulls[n] = rule == NULL;
+	values[n++] = Int32GetDatum(rule ? rule->id : 0);
 	values[n++] = DirectFunctionCall1(namein, CStringGetDatum(finding->server));
 	Assert(n == AUDIT_COLUMNS);
 	tuplestore_putvalues(report->rsinfo->setResult, report->rsinfo->setDesc,
@@ -235,9 +241,19 @@ say_counts(Report *report)
 				 errhint("See mlcache.stat_servers, then call the function again.")));
 }
 
+static bool
+is_watched(Oid relid)
+{
+	Relation	relation = relation_open(relid, AccessShareLock);
+	bool		watched = mlc_watched(relation)->watched;
+
+	relation_close(relation, AccessShareLock);
+	return watched;
+}
+
 /*
  * mlcache.audit(relation, sample, repair): one row a copy that is not what it
- * should be.  ERROR 42704 where the table has no rules, 22023 for a sample
+ * should be.  ERROR 42704 where the table has no rules and is not watched, 22023 for a sample
  * that is no share, 42501 without the right, 25001 in a transaction that has
  * written, 25006 on a standby, class 08 when a Redis is lost.
  */
@@ -249,6 +265,9 @@ mlc_sql_audit(PG_FUNCTION_ARGS)
 	Report		report;
 	ErrorContextCallback context;
 	Oid			relid;
+	bool		watched;
+	int64		of_rules;
+	int64		skipped;
 	List	   *rules;
 	ListCell   *lc;
 
@@ -277,7 +296,8 @@ mlc_sql_audit(PG_FUNCTION_ARGS)
 	rules = rules_of(relid);
 	check_rights(relid, report.repair);
 	check_transaction();
-	if (rules == NIL)
+	watched = is_watched(relid);
+	if (rules == NIL && !watched)
 		ereport(ERROR,
 				(errcode(ERRCODE_UNDEFINED_OBJECT),
 				 errmsg("table \"%s\" has no cache rules", get_rel_name(relid)),
@@ -289,8 +309,14 @@ mlc_sql_audit(PG_FUNCTION_ARGS)
 	error_context_stack = &context;
 	foreach(lc, rules)
 		mlc_audit_rule(&audit, lfirst(lc));
+	of_rules = audit.compared;
+	skipped = watched ? mlc_audit_results(&audit, relid) : 0;
 	error_context_stack = context.previous;
 	say_counts(&report);
+	if (watched)
+		ereport(NOTICE,
+				(errmsg("of the latest entries of mlcache.query(), " INT64_FORMAT " were run again and " INT64_FORMAT " could not be",
+						audit.compared - of_rules, skipped)));
 	return (Datum) 0;
 }
 

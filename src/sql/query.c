@@ -1,16 +1,18 @@
 /*-------------------------------------------------------------------------
  *
  * sql/query.c
- *	  SQL: query, stat_get_queries.
+ *	  SQL: query, stat_get_queries, stat_get_read_sets.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include "access/htup_details.h"
 #include "base/compat.h"
 #include "catalog/pg_type.h"
 #include "funcapi.h"
 #include "read/recorded.h"
+#include "shm/directory.h"
 #include "shm/queries.h"
 #include "sql/arguments.h"
 #include "utils/array.h"
@@ -19,6 +21,7 @@
 
 PG_FUNCTION_INFO_V1(mlc_sql_query);
 PG_FUNCTION_INFO_V1(mlc_stat_get_queries);
+PG_FUNCTION_INFO_V1(mlc_stat_get_read_sets);
 
 #define STAT_COLUMNS (3 + MLC_QUERY_COUNTERS + 3)
 
@@ -79,4 +82,30 @@ mlc_stat_get_queries(PG_FUNCTION_ARGS)
 	while (mlc_queries_next(&cursor, &stat))
 		put_stat((ReturnSetInfo *) fcinfo->resultinfo, &stat);
 	return (Datum) 0;
+}
+
+/* mlcache.stat_get_read_sets() */
+Datum
+mlc_stat_get_read_sets(PG_FUNCTION_ARGS)
+{
+	TupleDesc	desc;
+	MlcDirectoryStat stat;
+	Datum		values[8];
+	bool		nulls[lengthof(values)] = {false};
+	int			n = 0;
+
+	if (get_call_result_type(fcinfo, NULL, &desc) != TYPEFUNC_COMPOSITE)
+		elog(ERROR, "return type must be a row type");
+	mlc_segment_require();
+	mlc_directory_stat(&stat);
+	values[n++] = Int64GetDatum(stat.budget);
+	values[n++] = Int64GetDatum(stat.used);
+	values[n++] = Int64GetDatum(stat.used_here);
+	values[n++] = Int64GetDatum(stat.entries);
+	values[n++] = Int64GetDatum(stat.outcomes[MLC_REGISTERED]);
+	values[n++] = Int64GetDatum(stat.outcomes[MLC_REGISTER_CHANGED]);
+	values[n++] = Int64GetDatum(stat.outcomes[MLC_REGISTER_FULL]);
+	values[n++] = Int64GetDatum(stat.evicted);
+	Assert(n == lengthof(values));
+	PG_RETURN_DATUM(HeapTupleGetDatum(heap_form_tuple(BlessTupleDesc(desc), values, nulls)));
 }

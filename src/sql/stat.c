@@ -30,6 +30,7 @@
 #include "redis/script.h"
 #include "redis/server.h"
 #include "session/refusal.h"
+#include "shm/directory.h"
 #include "shm/queries.h"
 #include "shm/segment.h"
 #include "shm/stats.h"
@@ -331,6 +332,7 @@ mlc_reset_stats(PG_FUNCTION_ARGS)
 	LWLockRelease(mlc_shared->lock);
 	mlc_stats_reset();
 	mlc_queries_reset();
+	mlc_directory_reset_stat();
 	mlc_l1_reset_stat();
 	mlc_consistency_reset();
 	mlc_holds_reset_stats();

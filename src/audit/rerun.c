@@ -1,0 +1,122 @@
+/*-------------------------------------------------------------------------
+ *
+ * audit/rerun.c
+ *	  Runs a sampled call of mlcache.query() again, as its role and under its settings.
+ *
+ * The role's code runs restricted and read-only, so it cannot harm the auditor.  The
+ * auditor sees neither its rows nor its errors and notices.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "audit/rerun.h"
+#include "base/fault.h"
+#include "base/list.h"
+#include "base/subxact.h"
+#include "catalog/namespace.h"
+#include "miscadmin.h"
+#include "read/query.h"
+#include "record/recording.h"
+#include "record/scope.h"
+#include "rule/disguise.h"
+#include "rule/inval.h"
+#include "tcop/tcopprot.h"
+#include "utils/acl.h"
+#include "utils/guc.h"
+#include "utils/snapmgr.h"
+
+typedef struct Rerun
+{
+	const MlcSampledCall *sample;
+	MlcQuery   *query;
+	text	   *value;
+} Rerun;
+
+/* Another role must not find the auditor's temporary views and run their code. */
+static bool
+may_become(Oid role)
+{
+	Oid			temp;
+	Oid			toast;
+
+	GetTempNamespaceState(&temp, &toast);
+	return !OidIsValid(temp) || has_privs_of_role(GetUserId(), role) || MLC_FAULT_SKIP("rerun-temporary");
+}
+
+static bool
+names_role(const MlcScopeItem *item)
+{
+	return strcmp(item->name, MLC_SCOPE_ROLE) == 0 || strcmp(item->name, MLC_SCOPE_LOGIN) == 0;
+}
+
+static void
+adopt(List *items)
+{
+	foreach_ptr(MlcScopeItem, item, MLC_FAULT_SKIP("rerun-settings") ? NIL : items)
+	{
+		const char *now = names_role(item) ? NULL : mlc_scope_setting(item->name);
+
+		if (!names_role(item) && item->value && (now == NULL || strcmp(now, item->value) != 0))
+			(void) set_config_option(item->name, item->value, PGC_USERSET, PGC_S_SESSION,
+									 GUC_ACTION_SAVE, true, 0, false);
+	}
+}
+
+/* The recording refuses a run that depends on what adopt() cannot set, such as session_user. */
+static void
+run(void *arg)
+{
+	Rerun	   *rerun = arg;
+	const MlcQueryCall *call = &rerun->sample->call;
+	MlcDisguise disguise;
+
+	XactReadOnly = true;
+	mlc_disguise_become(&disguise, rerun->sample->role);
+	adopt(rerun->sample->formats);
+	adopt(rerun->sample->scope);
+	mlc_inval_catch_up();
+	rerun->query = mlc_query_open_recorded(call->text, call->nparams, call->params);
+	if (mlc_query_uses(rerun->query)->digest == rerun->sample->digest)
+	{
+		MlcRecording *recording = mlc_recording_begin();
+		text	   *value;
+
+		/*
+		 * Nothing will be cached, so the state of the transaction is no
+		 * reason.
+		 */
+		recording->refusal = NULL;
+		recording->scope = rerun->sample->scope;
+		PushActiveSnapshot(GetLatestSnapshot());
+		value = mlc_query_run(rerun->query, call->params);
+		PopActiveSnapshot();
+		rerun->value = recording->refusal ? NULL : value;
+		mlc_recording_end(recording);
+	}
+	mlc_disguise_take_off(&disguise);
+}
+
+text *
+mlc_rerun(const MlcSampledCall *sample)
+{
+	Rerun		rerun = {.sample = sample};
+	CommandDest client = whereToSendOutput;
+	ErrorData  *error;
+
+	if (!may_become(sample->role))
+		return NULL;
+	whereToSendOutput = DestNone;
+	error = mlc_subxact_catch(run, &rerun);
+	whereToSendOutput = client;
+	if (rerun.query)
+		mlc_query_close(rerun.query);
+
+	/* The role's own code may have worded the error. */
+	if (error && error->sqlerrcode == ERRCODE_QUERY_CANCELED)
+		ereport(ERROR,
+				(errcode(ERRCODE_QUERY_CANCELED),
+				 errmsg("canceling the audit")));
+	return error ? NULL : rerun.value;
+}
