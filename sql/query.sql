@@ -34,8 +34,10 @@ INSERT INTO note VALUES (1, 'a');
 SELECT key FROM mlcache.attach('note', key => 'note:{id}', capture => 'wal');
 SELECT armed();
 SELECT redis('CONFIG RESETSTAT');
+SELECT settle();
 SELECT mlcache.query(:'one', '{1}'), came();
 SELECT split_part(line, ',', 1) FROM redis('INFO commandstats') line WHERE line LIKE 'cmdstat_mget:%';
+SELECT settle();
 
 -- other parameters, ttl or settings: another entry
 SELECT mlcache.query(:'one', '{2}'), came();
@@ -144,8 +146,9 @@ SELECT armed();
 
 -- an error gives the lease back
 SELECT count(*) AS guards FROM redis($$--scan --pattern 'mlc:{#r:*'$$) \gset
+SELECT settle();
 SELECT mlcache.query('SELECT 1 / (n - 7) FROM stock');
-SELECT mlcache.query('SELECT n FROM stock'), came();
+SELECT mlcache.query('SELECT n FROM stock'), came(), why('SELECT n FROM stock');
 SELECT count(*) - :guards FROM redis($$--scan --pattern 'mlc:{#r:*'$$);
 
 -- bad input

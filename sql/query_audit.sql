@@ -43,6 +43,13 @@ SELECT * FROM found();
 SELECT current_setting('app.tenant'), current_user = session_user, current_setting('transaction_read_only');
 SELECT count(*) FROM mlcache.audit('product', sample => 0);
 
+-- Without the safeguard, the auditor's settings give false findings.
+SET app.tenant = 't1';
+SET mlcache.fault_points = 'rerun-settings=skip';
+SELECT class, server FROM found();
+RESET mlcache.fault_points;
+SET app.tenant = 't0';
+
 -- Entries that were never registered go stale.
 SET mlcache.fault_points = 'query-register=skip';
 SELECT mlcache.query(:'one', '{3}'), came();
@@ -54,12 +61,6 @@ UPDATE product SET name = 'new' WHERE id > 2;
 SELECT settle();
 SELECT * FROM found();
 SELECT count(*) FROM mlcache.audit('other');
-
--- Without the safeguard, the auditor's settings give false findings.
-SET app.tenant = 't1';
-SET mlcache.fault_points = 'rerun-settings=skip';
-SELECT count(*) FROM found();
-RESET mlcache.fault_points;
 
 -- An auditor sees no text of other roles, and with temporary tables runs none.
 SET ROLE mlctest_admin;

@@ -15,6 +15,15 @@
 
 typedef struct MlcQuery MlcQuery;
 
+/* The arguments of mlcache.query() that its key holds. */
+typedef struct MlcQueryCall
+{
+	const char *text;
+	int			nparams;
+	char	  **params;			/* NULL: SQL NULL */
+	int64		ttl;			/* ms; 0: none */
+} MlcQueryCall;
+
 /*
  * Opens a query for the current role: prepares it where this session has not
  * done so before, and checks the role's rights on what it reads and calls, as

@@ -10,16 +10,9 @@
 
 #include "postgres.h"
 
+#include "read/query.h"
 #include "read/read.h"
 #include "record/trace.h"
-
-typedef struct MlcQueryCall
-{
-	const char *text;
-	int			nparams;
-	char	  **params;			/* NULL: SQL NULL */
-	int64		ttl;			/* ms; 0: none */
-} MlcQueryCall;
 
 /*
  * The query's result as for mlc_fetch(), from a cache where the same role has made

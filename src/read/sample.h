@@ -10,7 +10,7 @@
 
 #include "postgres.h"
 
-#include "read/recorded.h"
+#include "read/query.h"
 #include "rule/uses.h"
 
 typedef struct MlcSampledCall

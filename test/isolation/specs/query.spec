@@ -89,11 +89,15 @@ step freeaudit	{ SELECT free('audit-before-query'); }
 step holdmine	{ SELECT hold('of this test'); }
 step freemine	{ SELECT free('of this test'); }
 step why		{ SELECT last_reason FROM mlcache.stat_queries WHERE query LIKE '%sum(v)%'; }
+step lockrow	{ BEGIN; SELECT v FROM k WHERE id = 1 FOR UPDATE; }
+step unlockrow	{ ROLLBACK; }
 teardown		{ ALTER SYSTEM RESET mlcache.fault_points; }
 
 session w
 step change		{ UPDATE k SET v = v + 1 WHERE id = 1; }
 step settle		{ SELECT settle(); }
+step attach		{ SET client_min_messages = warning; SELECT 1 FROM mlcache.attach('k', key => 'k:' || chr(123) || 'id' || chr(125), merge => jsonb_build_object('v', 'sum')); }
+step merge		{ SELECT mlcache.merge('k:1', jsonb_build_object('v', 1)); }
 step own		{ SELECT * FROM read(min_version => mlcache.last_commit_version()); }
 teardown
 {
@@ -122,6 +126,8 @@ step read		{ SELECT * FROM read(); }
 step read2		{ SELECT * FROM read(); }
 step young		{ SELECT * FROM read(max_age => '0'); }
 step random		{ SELECT mlcache.query('SELECT random() < 2 AS x'); }
+step inner		{ SELECT mlcache.query('SELECT mlcache.get(''k:1'')::json->>''v'' AS v'), (mlcache.last_read()).source; }
+step innerwhy	{ SELECT last_reason FROM mlcache.stat_queries WHERE query LIKE '%k:1%'; }
 step oldsnapshot { SELECT v, source FROM stopped_read(); }
 teardown		{ SELECT pg_reload_conf(); }
 
@@ -140,3 +146,6 @@ permutation holdmine oldsnapshot change settle freemine holdrelay change caughtr
 
 # Nobody waits for the lease of a query that could not be cached the last time.
 permutation random holdrun srandom random freerun
+
+# A merged change that waits for its row is shown, and keeps the load from being cached.
+permutation attach settle lockrow merge inner innerwhy unlockrow
