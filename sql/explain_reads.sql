@@ -66,6 +66,19 @@ CREATE INDEX book_unsold ON book (lower(title)) WHERE price > 1;
 SELECT m, reads('SELECT id FROM book WHERE price > 1 AND lower(title) = ''b1''', NULL, m) FROM unnest('{indexscan, bitmapscan}'::text[]) m;
 DROP INDEX book_unsold;
 
+-- VACUUM FULL moves rows, which concerns only those who have read ctid
+INSERT INTO empty VALUES (1, 1), (2, 2);
+DELETE FROM empty WHERE id = 1;
+SELECT settle();
+SELECT mlcache.query('SELECT ctid FROM empty'), mlcache.query('SELECT id FROM empty');
+VACUUM FULL empty;
+UPDATE author SET name = name WHERE id = 20;	-- a commit to wait for
+SELECT settle();
+SELECT mlcache.query('SELECT ctid FROM empty') IS NOT NULL, (mlcache.last_read()).source;
+SELECT mlcache.query('SELECT id FROM empty'), (mlcache.last_read()).source <> 'load';
+TRUNCATE empty;
+ANALYZE empty;
+
 -- equalities that writers do not name
 SELECT reads('SELECT FROM author WHERE bio = ''{}''');
 SELECT reads('SELECT FROM author WHERE name::bpchar = ''a1 ''');

@@ -272,6 +272,8 @@ follow_relation(Oid relid, bool in_vacuum)
 
 	/* VACUUM FULL writes the same rows into a new file. */
 	changes = in_vacuum ? 0 : mlc_definition_changes(relid, ~0);
+	if (in_vacuum && was && is && was->relfilenode != is->relfilenode && !MLC_FAULT_SKIP("watch-moved"))
+		mlc_tags_name_moved(mlc_watched_root(relid));
 
 	/* Rows written while a column had another type were hashed as that. */
 	if (list_member_oid(touched.in_column, relid) && !MLC_FAULT_SKIP("watch-column"))

@@ -138,6 +138,13 @@ mlc_tags_name_relation(Oid root)
 }
 
 void
+mlc_tags_name_moved(Oid root)
+{
+	add_relation(root, MLC_COLUMNS_SYSTEM);
+	mlc_tags_flag(0);
+}
+
+void
 mlc_tags_flag(uint64 flags)
 {
 	need_message()->flags |= flags;

@@ -18,6 +18,9 @@ extern void mlc_tags_init(void);
 /* The commit is to remove all entries that have the relation in a plan.  For DDL. */
 extern void mlc_tags_name_relation(Oid root);
 
+/* The same for those that have read system columns, since its rows have moved. */
+extern void mlc_tags_name_moved(Oid root);
+
 /* Sets MLC_TAGS_... in the transaction's message, which it has even if flags is 0. */
 extern void mlc_tags_flag(uint64 flags);
 
