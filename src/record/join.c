@@ -293,6 +293,8 @@ mlc_join_create(JoinState * node, MlcScanLookup lookup, bool anchored)
 	while (IsA(join->source, HashState) || IsA(join->source, MaterialState))
 		join->source = outerPlanState(join->source);
 	join->streams = best == &outer || !IsA(node, NestLoopState) || MLC_FAULT_SKIP("record-early-stop");
+	join->exhausts = best == &outer &&
+		(IsA(node, NestLoopState) || node->jointype == JOIN_LEFT || node->jointype == JOIN_ANTI);
 	foreach_ptr(Target, target, best->targets)
 	{
 		target->scan->covered = true;
@@ -351,14 +353,14 @@ mlc_join_name(MlcReadJoin *join, TupleTableSlot *slot)
 void
 mlc_join_settle(MlcReadJoin *join)
 {
-	if (join->due && !join->complete && !MLC_FAULT_SKIP("record-unread-side"))
+	/* Without taps, the covered scans need the source no more. */
+	if (join->due && !join->complete && join->taps != NIL && !MLC_FAULT_SKIP("record-unread-side"))
 	{
 		foreach_ptr(MlcReadScan, scan, join->scans)
 		{
 			scan->why = "A join ended before it had read the side that names these rows.";
 			(void) mlc_scan_name(scan, false);
 		}
-		join->scans = NIL;
 		join->taps = NIL;
 	}
 	join->due = false;

@@ -20,6 +20,7 @@ typedef struct MlcReadJoin
 	List	   *scans;			/* the MlcReadScans that it covers */
 	bool		streams;		/* a prefix of the output needs no unread
 								 * source row */
+	bool		exhausts;		/* the join never ends before its source */
 	bool		complete;		/* the source has ended under its present
 								 * parameters */
 	bool		due;			/* the output so far needs a complete source */

@@ -33,6 +33,7 @@ typedef struct Step
 	MlcReadScan *scan;			/* if it scans a table */
 	bool		fresh;			/* that scan has yet to name its present pass */
 	MlcReadJoin *join;			/* if it is a join that covers scans */
+	bool		settled;		/* that join will never have to fall back */
 	MlcReadJoin *feeds;			/* if it is the source of one */
 } Step;
 
@@ -113,6 +114,10 @@ run_join(Step *step)
 	}
 	slot = step->real(step->node);
 	join->due |= !join->streams || TupIsNull(slot);
+
+	/* A source without parameters stays complete. */
+	if (join->taps == NIL || (join->complete && bms_is_empty(join->input->plan->extParam)))
+		step->settled = true;
 	return slot;
 }
 
@@ -126,19 +131,22 @@ run_step(PlanState *node)
 
 	Assert(statement != NULL);
 	step = statement->steps[node->plan->plan_node_id];
-	slot = step->join != NULL ? run_join(step) : step->real(node);
+	slot = step->join != NULL && !step->settled ? run_join(step) : step->real(node);
 	if (step->fresh)
 	{
 		step->fresh = false;
 		/* ExecReScan() runs the callbacks of a node's expression context. */
 		if (mlc_scan_name(step->scan, !TupIsNull(slot)) && !MLC_FAULT_SKIP("record-rescan"))
 			RegisterExprContextCallback(node->ps_ExprContext, rescanned, PointerGetDatum(step));
-		if (step->feeds == NULL)
+	}
+	if (step->feeds == NULL || step->feeds->taps == NIL)
+	{
+		if (step->join == NULL || step->settled)
 			ExecSetExecProcNode(node, step->real);
 	}
-	if (step->feeds != NULL && TupIsNull(slot))
+	else if (TupIsNull(slot))
 		step->feeds->complete = true;
-	else if (step->feeds != NULL)
+	else
 		mlc_join_name(step->feeds, slot);
 	return slot;
 }
@@ -363,6 +371,7 @@ cover(Statement *statement, Step *step, bool anchored)
 	if (step->join == NULL)
 		return;
 	feed(statement, step->join);
+	step->settled = step->join->exhausts;
 	ExecSetExecProcNode(step->node, run_step);
 	if (MLC_FAULT_SKIP("record-one-side"))
 		feed(statement, mlc_join_create((JoinState *) step->node, scan_of, false));
