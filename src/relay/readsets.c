@@ -52,6 +52,7 @@ static int	replayed = 0;
 
 static MlcVersion held_at;		/* nothing past it is applied, */
 static XLogRecPtr held_until = InvalidXLogRecPtr;	/* until this is decoded */
+static MlcVersion advanced_to;	/* the intake's position at the last advance */
 static XLogRecPtr asked_at = InvalidXLogRecPtr; /* our last own commit */
 static List *altering = NIL;	/* xids that have changed catalogs */
 
@@ -130,8 +131,9 @@ mlc_readsets_rewound(void)
 {
 	MemoryContext old = MemoryContextSwitchTo(TopMemoryContext);
 	XLogRecPtr	forgotten;
+	bool		lost = state->lost;
 
-	held_at = mlc_intake_position();
+	held_at = advanced_to = mlc_intake_position();
 	if (replay)
 		pfree(replay);
 	replay = mlc_directory_log(held_at.lsn, &nreplay, &forgotten);
@@ -142,12 +144,13 @@ mlc_readsets_rewound(void)
 	 * If the last table was unwatched before the restart, a message has said
 	 * so.
 	 */
-	if (state->lost && !followed)
+	if (lost && !followed)
 		state->doubted = mlc_wal_insert_end();
-	else if ((state->lost && !MLC_FAULT_SKIP("readsets-lost")) ||
+	else if ((lost && !MLC_FAULT_SKIP("readsets-lost")) ||
 			 (forgotten > Max(held_at.lsn, state->purged) && !MLC_FAULT_SKIP("readsets-forgotten")))
 		state->purged = commit_message(MLC_TAGS_PURGE);
-	state->lost = false;
+	if (lost)
+		state->lost = false;
 	held_until = state->purged;
 
 	/* WAL may have been passed over. */
@@ -291,16 +294,13 @@ mlc_readsets_hear(const char *message, Size len, TransactionId xid, MlcTakeEvent
 	memcpy(&header, message, sizeof(header));
 	purges = (header.flags & MLC_TAGS_PURGE) != 0 || commit <= state->doubted;
 	initStringInfo(&outer);
+	if (commit == held_until)
+		MLC_FAULT("readsets-purge");
 	if (purges)
 		send_purge(take);
 	for (; replayed < nreplay && replay[replayed].commit <= commit; replayed++)
 		if (!MLC_FAULT_SKIP("readsets-replay"))
 			send_removals(&replay[replayed], 1, &outer, take);
-
-	/* A relay may have died in the middle of the highest commit. */
-	if (commit < state->highest)
-		return;
-	state->highest = commit;
 	if (header.flags & MLC_TAGS_DDL)
 	{
 		MemoryContext old = MemoryContextSwitchTo(TopMemoryContext);
@@ -308,6 +308,15 @@ mlc_readsets_hear(const char *message, Size len, TransactionId xid, MlcTakeEvent
 		altering = lappend_oid(altering, xid);
 		MemoryContextSwitchTo(old);
 	}
+
+	/*
+	 * A relay may have died in the middle of the highest commit.  But a
+	 * server that has applied it would skip the removal of what was loaded
+	 * since.
+	 */
+	if (commit < state->highest || (commit == state->finished && !MLC_FAULT_SKIP("readsets-once")))
+		return;
+	state->highest = commit;
 	if (purges)
 	{
 		state->purged = Max(state->purged, commit);
@@ -347,6 +356,15 @@ await_invalidations(void)
 		notice_first_table();
 }
 
+/* Nothing that was decoded since the last advance is applied before this purge. */
+static void
+purge_and_hold(void)
+{
+	if (advanced_to.lsn >= held_until)
+		held_at = advanced_to;
+	held_until = state->purged = commit_message(MLC_TAGS_PURGE);
+}
+
 /* See commit/roles.c.  The request stays until the purge is committed. */
 static void
 follow_roles(void)
@@ -358,29 +376,36 @@ follow_roles(void)
 		mlc_catalogs_begin();
 		XactLockTableWait(xid, NULL, NULL, XLTW_None);
 		mlc_catalogs_end();
-		state->purged = commit_message(MLC_TAGS_PURGE);
+		purge_and_hold();
 	}
 }
 
 void
 mlc_readsets_advance(void)
 {
-	XLogRecPtr	position = mlc_intake_position().lsn;
+	MlcVersion	position = mlc_intake_position();
 
 	if (altering != NIL)
 		await_invalidations();
 	follow_roles();
-	if (position >= state->highest)
+	if (position.lsn >= state->highest)
+	{
+		state->finished = state->highest;
 		mlc_directory_seen();
-	if (!mlc_directory_is_crowded() || position < asked_at)
-		return;
+	}
+
+	/*
+	 * Another database has dropped our entries, so the last commits found
+	 * none.
+	 */
 	if (state->lost)
 	{
+		purge_and_hold();
 		state->lost = false;
-		state->purged = commit_message(MLC_TAGS_PURGE);
 	}
-	else
+	if (mlc_directory_is_crowded() && position.lsn >= asked_at)
 		(void) commit_message(0);
+	advanced_to = position;
 }
 
 void

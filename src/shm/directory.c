@@ -25,11 +25,13 @@
 #include "shm/directory.h"
 #include "shm/postings.h"
 #include "shm/segment.h"
+#include "utils/timestamp.h"
 
 #define RELATIONS (1 << MLC_READTAG_RELATION_BITS)
 #define RING_SHARE 16			/* of the memory, for each of the two rings */
 #define MIN_SIZE ((Size) 64 * 1024)
 #define MAX_OF_KEY 256			/* registrations of one key */
+#define PATIENCE 1000			/* ms that a relay has to begin evicting */
 #define NAMES_A_CALL 1024		/* that are looked up under one hold of the
 								 * lock */
 
@@ -43,6 +45,7 @@ typedef struct DirectoryDatabase
 	bool		unwatched;		/* a relay has found no watched table */
 	bool		followed;		/* it has found some, and has a slot */
 	bool		crowded;		/* its relay is to evict */
+	TimestampTz crowded_at;		/* when it was asked, or has last evicted */
 	uint64		unseen;			/* its first name that may not be visible; 0:
 								 * none */
 	uint64		floor;			/* loads from before are refused */
@@ -248,6 +251,8 @@ lost_inner(const DirectoryDatabase *database, const MlcRegistration *load)
 static void
 ask_to_evict(DirectoryDatabase *database)
 {
+	if (!database->crowded)
+		database->crowded_at = GetCurrentTimestamp();
 	database->crowded = true;
 	mlc_segment_wake(&mlc_shared->relays[number_of(database)]);
 }
@@ -263,22 +268,36 @@ largest_database(void)
 	return largest;
 }
 
-/* The database with the most entries gives way.  Without a relay it loses them all. */
+/* Drops its entries without removing them.  Its relay purges before it applies any more. */
+static void
+take_room(DirectoryDatabase *database)
+{
+	database->state.lost = true;
+	refuse_loads(database);
+	(void) drop_entries(database, PG_UINT32_MAX);
+}
+
+/*
+ * Dropped databases give way first, and then the one with the most entries.  That
+ * loses them all if its relay does not evict, as when its Redis is away.
+ */
 static bool
 has_room(const DirectoryDatabase *database, uint32 cells)
 {
 	DirectoryDatabase *largest;
 
+	for (int i = 0; i < MLC_MAX_RELAYS && directory->index.nfree < LOW_WATER + cells; i++)
+		if (directory->databases[i].queue.entries > 0 && directory->databases[i].dbid != mlc_shared->relays[i].dbid &&
+			!MLC_FAULT_SKIP("directory-dropped"))
+			take_room(&directory->databases[i]);
 	if (directory->index.nfree >= LOW_WATER + cells)
 		return true;
 	largest = largest_database();
 	ask_to_evict(largest);
-	if (directory->index.nfree < cells && largest != database && mlc_shared->relays[number_of(largest)].pid == 0)
-	{
-		largest->state.lost = true;
-		refuse_loads(largest);
-		(void) drop_entries(largest, PG_UINT32_MAX);
-	}
+	if (directory->index.nfree < cells && largest != database &&
+		TimestampDifferenceExceeds(largest->crowded_at, GetCurrentTimestamp(), PATIENCE) &&
+		!MLC_FAULT_SKIP("directory-stalled"))
+		take_room(largest);
 	return directory->index.nfree >= cells;
 }
 
@@ -503,6 +522,7 @@ mlc_directory_evict(XLogRecPtr commit, MlcReadRemoval *removals)
 		removals[removed++] = remove_key(database, database->queue.oldest, commit);
 	database->crowded = removed > 0;
 	database->evicted += removed;
+	database->crowded_at = GetCurrentTimestamp();
 	LWLockRelease(directory->lock);
 	return removed;
 }

@@ -91,6 +91,7 @@ typedef struct MlcDirectoryState
 {
 	bool		lost;			/* Redis may hold entries that are not here */
 	XLogRecPtr	highest;		/* the last commit that has been looked up */
+	XLogRecPtr	finished;		/* the same, once a server may have applied it */
 	XLogRecPtr	purged;			/* the last commit that purges */
 	XLogRecPtr	doubted;		/* any message up to here purges */
 } MlcDirectoryState;
