@@ -57,8 +57,8 @@ def renice():
 class Database:
     """One session, each statement its own transaction."""
 
-    def __init__(self):
-        self.conn = psycopg2.connect('')
+    def __init__(self, conninfo=''):
+        self.conn = psycopg2.connect(conninfo)
         self.conn.autocommit = True
         self.cursor = self.conn.cursor()
 

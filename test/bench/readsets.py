@@ -1,0 +1,234 @@
+"""Read sets: hits, recordings, writers, a backlog, and memory.
+
+Most figures are CPU time, which other work on the machine changes least.
+BENCH_PARTS chooses some of the parts.
+"""
+import os
+import resource
+import time
+from typing import Callable
+
+from harness import (CACHE, QUICK, REPETITIONS, Database, Table, boost, create_table, in_turn, pgbench,
+                     redis_client)
+
+ROWS = 20_000
+CALLS = 1000                    # of one contender in one turn
+SECONDS = 1 if QUICK else 3
+TICK = 1e6 / os.sysconf('SC_CLK_TCK')
+
+ONE = 'SELECT sum(v) FROM part WHERE id = $1'
+HUNDRED = 'SELECT sum((SELECT v FROM part WHERE id = g)) FROM generate_series(1, $1) g'
+QUERIES = {
+    'a row by its key': 'SELECT * FROM part WHERE id = $1',
+    'a join of 10 rows': 'SELECT * FROM part a JOIN part b ON b.id = a.v WHERE a.grp = $1',
+    'a sum over 20,000 rows': 'SELECT sum(v) FROM part WHERE v >= $1',
+}
+PARTS = f"""
+    CREATE TABLE part (id int PRIMARY KEY, grp int, v int);
+    INSERT INTO part SELECT g, 1 + g / 10, 1 + g * 7 % {ROWS} FROM generate_series(1, {ROWS}) g;
+    CREATE INDEX ON part (grp)"""
+
+
+def cpu(*pids: int) -> float:
+    """Microseconds that these processes have run."""
+    total = 0
+    for pid in pids:
+        with open(f'/proc/{pid}/schedstat', encoding='ascii') as stat:
+            total += int(stat.read().split()[0])
+    return total / 1000
+
+
+def redis_pid() -> int:
+    return int(redis_client(CACHE).info('server')['process_id'])
+
+
+def cost(db: Database, script: Callable[[int], list[str]], calls: int) -> float:
+    """The backend's CPU for each call, whose statements are sent one by one."""
+    pid = db.conn.get_backend_pid()
+    boost(pid)
+    began = cpu(pid)
+    for n in range(1, calls + 1):
+        for statement in script(n):
+            db.run(statement)
+    return (cpu(pid) - began) / calls
+
+
+def hits(db: Database) -> None:
+    contenders = {
+        'get': "mlcache.get('part:1')",
+        'fetch': f"mlcache.fetch('one', '{ONE}', '{{1}}')",
+        'query, 1 value': f"mlcache.query('{ONE}', '{{1}}')",
+        'query, 100 values': f"mlcache.query('{HUNDRED}', '{{100}}')",
+    }
+    db.run("SELECT mlcache.attach('part', key => 'part:{id}')")
+    db.wait_applied()
+    source = 'L2' if db.value('SHOW mlcache.l1_size') == '0' else 'L1'
+    figures = Table(f'a hit in {source}, prepared', 'us of the backend')
+    for number, call in enumerate(contenders.values()):
+        db.run(f'PREPARE hit{number} AS SELECT {call}; EXECUTE hit{number}')
+    for _ in range(3 * REPETITIONS):
+        for number, name in in_turn(enumerate(contenders)):
+            figures.add(name, cost(db, lambda n, number=number: [f'EXECUTE hit{number}'], CALLS))
+            if db.value('SELECT source FROM mlcache.last_read()') != source:
+                raise RuntimeError(f'{name} was not a hit')
+    figures.print(['get', 'fetch', 'query, 1 value'], digits=1)
+    db.run("SELECT mlcache.detach('part')")
+
+
+def recorded(db: Database, statement: str, calls: int) -> float:
+    db.run('BEGIN')
+    key = db.value("SELECT mlcache.begin_recording('bench')")
+    took = cost(db, lambda n: [statement % n], calls)
+    if not db.value('SELECT fill FROM mlcache.end_recording(%s)', key):
+        raise RuntimeError(f'{statement} was not cached')
+    db.run('COMMIT')
+    return took
+
+
+def unrecorded(db: Database, statement: str, calls: int) -> float:
+    db.run('BEGIN')
+    took = cost(db, lambda n: [statement % n], calls)
+    db.run('COMMIT')
+    return took
+
+
+def recording(db: Database) -> None:
+    bare = Database('host=' + os.environ['MLC_BARE_HOST'])
+    bare.run(PARTS)
+    bare.run('VACUUM ANALYZE part')
+    contenders = {'without mlcache': (unrecorded, bare), 'not recorded': (unrecorded, db), 'recorded': (recorded, db)}
+    for number, (title, query) in enumerate(QUERIES.items()):
+        for session in db, bare:
+            session.run(f'PREPARE query{number} (int) AS {query}')
+        for how, statement in ('prepared', f'EXECUTE query{number}(%d)'), ('planned', query.replace('$1', '%d')):
+            figures = Table(f'{title}, {how}', 'us of the backend')
+            for _ in range(3 * REPETITIONS):
+                for name, (measure, session) in in_turn(contenders.items()):
+                    figures.add(name, measure(session, statement, 10 if 'sum' in title else CALLS // 5))
+            figures.print(['without mlcache', 'not recorded'], digits=1)
+
+    ends = {
+        'two other statements': lambda n: ['BEGIN', f"SELECT md5('{n}')", f"SELECT md5('{n}')", 'COMMIT'],
+        'begin and end': lambda n: [
+            'BEGIN', f"SELECT set_config('bench.key', mlcache.begin_recording('{n}'), true)",
+            "SELECT fill FROM mlcache.end_recording(current_setting('bench.key'))", 'COMMIT'],
+    }
+    figures = Table('a recording of nothing', 'us of the backend')
+    for _ in range(3 * REPETITIONS):
+        for name in in_turn(ends):
+            figures.add(name, cost(db, ends[name], CALLS // 5))
+    figures.print(['two other statements'], digits=1)
+
+
+def fill(db: Database, table: str) -> None:
+    call = (f"mlcache.get('{table}:' || g)" if table == 'keyed' else
+            f"mlcache.query('SELECT * FROM {table} WHERE id = $1', ARRAY[g::text])")
+    db.wait_applied()
+    db.run(f'SELECT count({call}) FROM generate_series(1, {ROWS}) g')
+    if db.value('SELECT source FROM mlcache.last_read()') == 'row':
+        raise RuntimeError(f'{table} is not cached')
+
+
+def spent(db: Database) -> float:
+    """CPU so far of clients and backends that have ended, of the relay and of Redis."""
+    clients = resource.getrusage(resource.RUSAGE_CHILDREN)
+    with open(f'/proc/{db.conn.get_backend_pid()}/stat', encoding='ascii') as stat:
+        postmaster = stat.read().rsplit(')', 1)[1].split()[1]
+    with open(f'/proc/{postmaster}/stat', encoding='ascii') as stat:
+        backends = sum(map(int, stat.read().rsplit(')', 1)[1].split()[13:15])) * TICK
+    relay = db.relay_pid()
+    return (clients.ru_utime + clients.ru_stime) * 1e6 + backends + cpu(redis_pid(), *([relay] if relay else []))
+
+
+def writers(db: Database) -> None:
+    """The relay is stopped for the plain table, and the others are cached at the start."""
+    rates = Table('16 writers, fsync off', 'transactions/s')
+    costs = Table('CPU of clients, backends, relay and Redis', 'us a transaction')
+    for _ in range(REPETITIONS):
+        for table in in_turn(['plain', 'watched']):
+            if table == 'plain':
+                db.stop_relay()
+            else:
+                fill(db, table)
+                boost(db.relay_pid())
+            began = spent(db)
+            rate, (took,) = pgbench(
+                db, table, [(f'\\set id random(1, {ROWS})\nUPDATE {table} SET v = v + 1 WHERE id = :id;\n', 1)],
+                16, SECONDS)
+            while db.value("SELECT count(*) FROM pg_stat_activity WHERE application_name = 'pgbench'"):
+                time.sleep(0.01)
+            if table != 'plain':
+                db.wait_applied()
+            rates.add(table, rate)
+            costs.add(table, (spent(db) - began) / len(took))
+            db.start_relay()
+    rates.print(['plain'])
+    costs.print(['plain'], digits=1)
+
+
+def backlog(db: Database) -> None:
+    """Every change removes one entry."""
+    for rows in 1, 100:
+        rates = Table(f'a backlog in transactions of {rows}', 'changes/s')
+        costs = Table('CPU of the relay and Redis', 'us a change')
+        for _ in range(REPETITIONS):
+            for table in in_turn(['keyed', 'watched']):
+                fill(db, table)
+                db.pause()
+                db.run('SET synchronous_commit = off')
+                db.run('CALL bench_write(%s, %s, %s)', table, ROWS, rows)
+                version = db.commit_version()
+                pids = db.relay_pid(), redis_pid()
+                boost(pids[0])
+                began, ran = time.monotonic(), cpu(*pids)
+                db.run("SELECT mlcache.resume('redis')")
+                db.wait_applied(version)
+                rates.add(table, ROWS / (time.monotonic() - began))
+                costs.add(table, (cpu(*pids) - ran) / ROWS)
+        rates.print(['keyed'])
+        costs.print(['keyed'], digits=2)
+
+
+def own_memory(pid: int) -> float:
+    with open(f'/proc/{pid}/status', encoding='ascii') as status:
+        return next(int(line.split()[1]) for line in status if line.startswith('RssAnon')) / 1024
+
+
+def memory(db: Database) -> None:
+    """Recordings that each read one row by its key, and so have a tag of their own."""
+    db.run("""
+        CREATE PROCEDURE bench_record(first int, last int) LANGUAGE plpgsql AS $$
+        DECLARE
+            key text;
+        BEGIN
+            FOR n IN first .. last LOOP
+                key := mlcache.begin_recording(n::text, label => 'memory');
+                PERFORM v FROM part WHERE id = n;
+                key := (mlcache.end_recording(key)).reason;
+                COMMIT;
+            END LOOP;
+        END $$""")
+    boost(db.conn.get_backend_pid())
+    boost(db.relay_pid())
+    print('\n| registered | refused | evicted | shared, MB | relay, MB | backend, MB |\n|---|---|---|---|---|---|')
+    done = 0
+    for total in 10**4, 10**5, 10**6:
+        db.run('CALL bench_record(%s, %s)', done + 1, total)
+        db.wait_applied()
+        done = total
+        refused, evicted = db.row("SELECT not_cached, evicted FROM mlcache.stat_queries WHERE query = 'memory'")
+        shared = db.value("SELECT size FROM pg_shmem_allocations WHERE name = 'mlcache read sets'") / 2**20
+        print(f'| {total - refused:,} | {refused:,} | {evicted:,} | {shared:.1f} | {own_memory(db.relay_pid()):.1f} '
+              f'| {own_memory(db.conn.get_backend_pid()):.1f} |', flush=True)
+
+
+def run(db: Database) -> None:
+    parts = {part.__name__: part for part in (hits, recording, writers, backlog, memory)}
+    db.run(PARTS)
+    db.run('VACUUM ANALYZE part')
+    for table in 'plain', 'keyed', 'watched':
+        create_table(db, table, ROWS)
+    db.run("SELECT mlcache.watch('part'), mlcache.watch('watched'), mlcache.attach('keyed', key => 'keyed:{id}')")
+    db.wait_applied()
+    for name in os.environ.get('BENCH_PARTS', ' '.join(parts)).split():
+        parts[name](db)
