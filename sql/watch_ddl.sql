@@ -110,6 +110,15 @@ SELECT mlcache.watch('once');
 INSERT INTO probe VALUES ('join', 'SELECT b.id FROM b LEFT JOIN once USING (id) ORDER BY 1'), ('heir', 'SELECT id FROM a WHERE id = 7');
 CALL voids('ALTER TABLE once DROP CONSTRAINT one; INSERT INTO once VALUES (1), (1)');
 CALL voids('ALTER TABLE heir DROP CONSTRAINT low; INSERT INTO heir VALUES (7)');
+DELETE FROM once;
+DELETE FROM heir;
+ALTER TABLE once ADD CONSTRAINT one UNIQUE (id);
+ALTER TABLE heir ADD CONSTRAINT low CHECK (id < 5);
+SET mlcache.fault_points = 'watch-constraints=skip';
+CALL voids('ALTER TABLE once DROP CONSTRAINT one; INSERT INTO once VALUES (1), (1)');
+CALL voids('ALTER TABLE heir DROP CONSTRAINT low; INSERT INTO heir VALUES (7)');
+RESET mlcache.fault_points;
+CALL voids('TRUNCATE once, heir');
 
 -- prepared transactions
 BEGIN;

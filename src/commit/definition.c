@@ -15,6 +15,7 @@
 #include "access/genam.h"
 #include "access/htup_details.h"
 #include "access/table.h"
+#include "base/fault.h"
 #include "base/list.h"
 #include "catalog/objectaddress.h"
 #include "catalog/pg_attribute.h"
@@ -215,6 +216,8 @@ differs(const Aspect *aspect, Oid relid)
 	List	   *after = rows_of(aspect, MLC_AFTER, relid);
 	bool		same = aspect->only_losses || list_length(before) == list_length(after);
 
+	if (aspect->only_losses && MLC_FAULT_SKIP("watch-constraints"))
+		before = NIL;
 	for (int i = 0; same && i < list_length(before); i++)
 		same = aspect->only_losses ? is_among(aspect, desc, list_nth(before, i), after) :
 			is_same(aspect, desc, list_nth(before, i), list_nth(after, i));

@@ -128,7 +128,7 @@ needs_new_relay(void)
 {
 	MlcRelayShared *relay = mlc_watched_any() ? mlc_segment_claim(MyDatabaseId) : NULL;
 
-	return relay != NULL && XLogLogicalInfoActive() && !MLC_FAULT_SKIP("watch-relay");
+	return relay != NULL && XLogLogicalInfoActive();
 }
 
 void

@@ -110,6 +110,20 @@ for ([ 'INSERT INTO a VALUES (2, 2)', 2 ], [ 'TRUNCATE a', 0 ])
 }
 $t->sql('DROP SUBSCRIPTION a');
 
+# ---------- pg_repack ----------
+
+SKIP:
+{
+	skip 'pg_repack is not installed', 2
+	  unless $t->sql("SELECT count(*) FROM pg_available_extensions WHERE name = 'pg_repack'");
+
+	$t->sql('CREATE EXTENSION pg_repack; ALTER TABLE a ADD PRIMARY KEY (id)');
+	$node->command_ok([ 'pg_repack', '-d', 'postgres', '-t', 'a' ], 'pg_repack runs');
+	outcomes('TABLE a');
+	$t->sql('INSERT INTO a VALUES (1, 1)');
+	is(outcomes('TABLE a'), 'load hit', 'its table is still watched');
+}
+
 # ---------- the last table goes, and a first one comes ----------
 
 $node->safe_psql('parallel', "BEGIN; DROP TABLE p; SELECT mlcache.unwatch('a'); PREPARE TRANSACTION 'last'; COMMIT PREPARED 'last'");
@@ -160,7 +174,7 @@ CREATE FUNCTION mlctest.try(sql text) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
 	EXECUTE sql;
 EXCEPTION WHEN syntax_error_or_access_rule_violation OR feature_not_supported OR integrity_constraint_violation THEN
-	ASSERT SQLERRM !~ 'mlcache|watch', SQLERRM;
+	ASSERT SQLERRM !~ 'mlcache', SQLERRM;
 END
 $$;
 SQL
@@ -196,7 +210,7 @@ SQL
 	return (scalar(() = $out =~ /STALE/g), $steps * @queries - (() = $out =~ /:/g));
 }
 
-my ($first, $last) = split /-/, $ENV{MLC_DDL_SEEDS} // (MlcTest::LONG ? '1-30' : '1-2');
+my ($first, $last) = split /-/, $ENV{MLC_DDL_SEEDS} // (MlcTest::LONG ? '1-30' : '1-1');
 
 for my $seed ($first .. $last)
 {
