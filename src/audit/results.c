@@ -15,6 +15,7 @@
 #include "audit/rerun.h"
 #include "audit/results.h"
 #include "audit/walk.h"
+#include "base/compat.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "mb/pg_wchar.h"

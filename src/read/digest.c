@@ -15,12 +15,24 @@
 #include "base/fault.h"
 #include "catalog/namespace.h"
 #include "common/cryptohash.h"
+#include "common/hashfn.h"
 #include "common/sha2.h"
 #include "miscadmin.h"
 #include "read/digest.h"
 #include "session/link.h"
 #include "utils/guc.h"
 #include "utils/guc_tables.h"
+#include "utils/memutils.h"
+
+#define KNOWN 256				/* digests that a session remembers */
+#define KNOWN_MAX 2048			/* bytes of the parts of one */
+
+typedef struct KnownDigest
+{
+	uint8		digest[MLC_DIGEST_BYTES];
+	int			len;
+	char		parts[FLEXIBLE_ARRAY_MEMBER];
+} KnownDigest;
 
 const char *const mlc_digest_settings[] = {
 	"search_path", "DateStyle", "IntervalStyle", "TimeZone",
@@ -149,8 +161,8 @@ mlc_digest_put_session(StringInfo out)
 	}
 }
 
-void
-mlc_digest_finish(const StringInfoData *parts, uint8 digest[MLC_DIGEST_BYTES])
+static void
+compute(const StringInfoData *parts, uint8 *digest)
 {
 	uint8		whole[PG_SHA256_DIGEST_LENGTH];
 	pg_cryptohash_ctx *context = pg_cryptohash_create(PG_SHA256);
@@ -164,4 +176,33 @@ mlc_digest_finish(const StringInfoData *parts, uint8 digest[MLC_DIGEST_BYTES])
 				(errcode(ERRCODE_INTERNAL_ERROR),
 				 errmsg("could not compute a SHA-256 hash")));
 	memcpy(digest, whole, MLC_DIGEST_BYTES);
+}
+
+/* OpenSSL takes longer for one hash than L1 for a hit, so the latest are remembered. */
+void
+mlc_digest_finish(const StringInfoData *parts, uint8 digest[MLC_DIGEST_BYTES])
+{
+	static KnownDigest *known[KNOWN];
+	KnownDigest **place;
+	KnownDigest *fresh;
+
+	if (parts->len > KNOWN_MAX)
+	{
+		compute(parts, digest);
+		return;
+	}
+	place = &known[hash_bytes((const unsigned char *) parts->data, parts->len) % KNOWN];
+	if (*place && (*place)->len == parts->len && memcmp((*place)->parts, parts->data, parts->len) == 0)
+	{
+		memcpy(digest, (*place)->digest, MLC_DIGEST_BYTES);
+		return;
+	}
+	compute(parts, digest);
+	fresh = MemoryContextAlloc(TopMemoryContext, offsetof(KnownDigest, parts) + parts->len);
+	memcpy(fresh->digest, digest, MLC_DIGEST_BYTES);
+	memcpy(fresh->parts, parts->data, parts->len);
+	fresh->len = parts->len;
+	if (*place)
+		pfree(*place);
+	*place = fresh;
 }
