@@ -89,7 +89,7 @@ $hot->quit;
 $t->sql('CREATE TABLE pace (s float8); INSERT INTO pace VALUES (0)');
 $t->sql(<<'SQL');
 CREATE OR REPLACE FUNCTION slowly(int) RETURNS text STABLE LANGUAGE sql AS
-	$$ SELECT 'document' FROM public.pace, pg_sleep(s) WHERE $1 IS NOT NULL $$;
+	$$ SELECT 'document' FROM public.pace, pg_sleep(CASE WHEN $1 <= 10 THEN s ELSE 0 END) $$;
 SQL
 
 # How many of ten documents that were taken together there are, once one that was
@@ -97,18 +97,16 @@ SQL
 sub slow_documents
 {
 	my (@faults) = @_;
-	my $wait = sub { my $key = shift; $t->wait_for($key, sub { $t->redis->command('EXISTS', $key) }) };
 
 	$t->set_relay_fault('relay-refresh-budget=skip', @faults);
 	$t->sql('UPDATE pace SET s = 0; UPDATE d SET n = n + 1');
 	$t->wait_applied;
 	$t->wait_for('all documents', sub { documents() == @keys });
-	$t->sql('UPDATE pace SET s = 0.7; UPDATE d SET n = n + 1 WHERE id <= 10');
+	# 64 are taken at a time, so the last one has a lease of its own.
+	$t->sql('BEGIN; UPDATE pace SET s = 0.7; UPDATE d SET n = n + 1 WHERE id <= 64;'
+		  . ' UPDATE d SET n = n + 1 WHERE id = 65; COMMIT');
 	$t->wait_applied;
-	$wait->('d:1');
-	$t->sql('UPDATE d SET n = n + 1 WHERE id = 11');
-	$t->wait_applied;
-	$wait->('d:11');
+	$t->wait_for('d:65', sub { $t->redis->command('EXISTS', 'd:65') });
 	return $t->redis->command('EXISTS', map { "d:$_" } 1 .. 10);
 }
 
