@@ -34,6 +34,9 @@ BEGIN
 		got := mlcache.query(q.body, ARRAY[q.p::text])::json -> 0 ->> 'rows';
 		CONTINUE WHEN NOT compare OR (mlcache.last_read()).source NOT IN ('L1', 'L2');
 		EXECUTE format('SELECT truth%s($1)', q.n) INTO truth USING q.p;
+		IF got IS DISTINCT FROM truth THEN
+			RAISE LOG 'query % with %: cached %, but % under %', q.n, q.p, got, truth, current_setting('plan_cache_mode');
+		END IF;
 		RETURN NEXT CASE WHEN got IS DISTINCT FROM truth THEN q.n::text ELSE 'hit' END;
 	END LOOP;
 END $$;
