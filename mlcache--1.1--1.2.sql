@@ -683,6 +683,22 @@ END
 $$;
 
 -- ---------------------------------------------------------------------
+-- Clients
+-- ---------------------------------------------------------------------
+
+CREATE FUNCTION mlcache.claim_prefix() RETURNS text
+AS 'MODULE_PATHNAME', 'mlc_sql_claim_prefix'
+LANGUAGE C STRICT VOLATILE PARALLEL RESTRICTED;
+COMMENT ON FUNCTION mlcache.claim_prefix()
+IS 'how the name begins under which this database holds a namespace in Redis; a copy of the database has another';
+
+CREATE FUNCTION mlcache.is_strong(key text) RETURNS boolean
+AS 'MODULE_PATHNAME', 'mlc_sql_is_strong'
+LANGUAGE C STRICT STABLE PARALLEL RESTRICTED;
+COMMENT ON FUNCTION mlcache.is_strong(text)
+IS 'whether a strong rule gives this key';
+
+-- ---------------------------------------------------------------------
 -- Read sets
 -- ---------------------------------------------------------------------
 

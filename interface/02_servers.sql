@@ -46,6 +46,12 @@ COMMENT ON FUNCTION mlcache.take_over(name)
 IS 'takes the namespace and the keys of a server from the database that has them; false if none has';
 REVOKE ALL ON FUNCTION mlcache.take_over(name) FROM PUBLIC;
 
+CREATE FUNCTION mlcache.claim_prefix() RETURNS text
+AS 'MODULE_PATHNAME', 'mlc_sql_claim_prefix'
+LANGUAGE C STRICT VOLATILE PARALLEL RESTRICTED;
+COMMENT ON FUNCTION mlcache.claim_prefix()
+IS 'how the name begins under which this database holds a namespace in Redis; a copy of the database has another';
+
 CREATE FUNCTION mlcache.forget_server(server name) RETURNS int
 AS 'MODULE_PATHNAME', 'mlc_forget_server'
 LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE;

@@ -38,6 +38,12 @@ LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.fetch(text, text, text[], interval, text[])
 IS 'the result of a query as a JSON array of its rows, cached for this role until its ttl ends, the key or one of its tags is invalidated; params are the texts of $1, $2, ...';
 
+CREATE FUNCTION mlcache.is_strong(key text) RETURNS boolean
+AS 'MODULE_PATHNAME', 'mlc_sql_is_strong'
+LANGUAGE C STRICT STABLE PARALLEL RESTRICTED;
+COMMENT ON FUNCTION mlcache.is_strong(text)
+IS 'whether a strong rule gives this key';
+
 CREATE FUNCTION mlcache.last_read(OUT source text, OUT version text)
 RETURNS record
 AS 'MODULE_PATHNAME', 'mlc_sql_last_read'

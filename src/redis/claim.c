@@ -86,6 +86,12 @@ mlc_claim_holder(void)
 	return holder;
 }
 
+char *
+mlc_claim_prefix(void)
+{
+	return pnstrdup(mlc_claim_holder(), RecoveryInProgress() ? DISK_AT : HOLDER_LEN - 1);
+}
+
 /* A base backup has the records of the original, but must not end its visits. */
 char *
 mlc_claim_visit(uint64 id)

@@ -73,6 +73,12 @@ typedef enum MlcHolding
 /* The name of this database among holders; no copy of it has the same. */
 extern const char *mlc_claim_holder(void);
 
+/*
+ * The start of that name, for clients; on a standby, what it shares with its primary's.
+ * Never the whole name, with which a client would keep the claim of a dead database alive.
+ */
+extern char *mlc_claim_prefix(void);
+
 /* What Redis calls a visit (redis/visit.h) of this data directory. */
 extern char *mlc_claim_visit(uint64 id);
 

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * sql/read.c
- *	  SQL: get, get_row, mget, exists, last_read, stat_get_l1.
+ *	  SQL: get, get_row, mget, exists, is_strong, last_read, stat_get_l1.
  *
  *-------------------------------------------------------------------------
  */
@@ -31,6 +31,7 @@ PG_FUNCTION_INFO_V1(mlc_sql_get);
 PG_FUNCTION_INFO_V1(mlc_sql_get_row);
 PG_FUNCTION_INFO_V1(mlc_sql_mget);
 PG_FUNCTION_INFO_V1(mlc_sql_exists);
+PG_FUNCTION_INFO_V1(mlc_sql_is_strong);
 PG_FUNCTION_INFO_V1(mlc_sql_last_read);
 PG_FUNCTION_INFO_V1(mlc_stat_get_l1);
 
@@ -63,6 +64,16 @@ mlc_sql_exists(PG_FUNCTION_ARGS)
 	mlc_segment_require();
 	PG_RETURN_BOOL(mlc_get_one(VARDATA_ANY(key), VARSIZE_ANY_EXHDR(key),
 							   NULL) != NULL);
+}
+
+/* mlcache.is_strong(key) */
+Datum
+mlc_sql_is_strong(PG_FUNCTION_ARGS)
+{
+	char	   *key = text_to_cstring(PG_GETARG_TEXT_PP(0));
+	MlcRule    *rule = mlc_match_key(key, strlen(key));
+
+	PG_RETURN_BOOL(rule != NULL && rule->consistency == MLC_STRONG);
 }
 
 /* mlcache.mget(keys, max_age, min_version): one row a key, in their order. */

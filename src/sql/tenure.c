@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * sql/tenure.c
- *	  SQL: take_over, forget_server.
+ *	  SQL: take_over, forget_server, claim_prefix.
  *
  *-------------------------------------------------------------------------
  */
@@ -20,9 +20,11 @@
 #include "redis/cluster.h"
 #include "redis/script.h"
 #include "shm/segment.h"
+#include "utils/builtins.h"
 
 PG_FUNCTION_INFO_V1(mlc_take_over);
 PG_FUNCTION_INFO_V1(mlc_forget_server);
+PG_FUNCTION_INFO_V1(mlc_sql_claim_prefix);
 
 /* Evicts all who are in the way on one Redis.  Returns NULL, or what went wrong. */
 static const char *
@@ -118,4 +120,11 @@ Datum
 mlc_forget_server(PG_FUNCTION_ARGS)
 {
 	PG_RETURN_INT32(mlc_farewell_forget(NameStr(*PG_GETARG_NAME(0))));
+}
+
+/* mlcache.claim_prefix() */
+Datum
+mlc_sql_claim_prefix(PG_FUNCTION_ARGS)
+{
+	PG_RETURN_TEXT_P(cstring_to_text(mlc_claim_prefix()));
 }
