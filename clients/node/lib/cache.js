@@ -2,27 +2,31 @@
 // Guarded reads: from the near cache, then from Redis, then from PostgreSQL.
 const { randomUUID } = require('node:crypto');
 const { setImmediate: nextTurn, setTimeout: sleep } = require('node:timers/promises');
+const { Gateway } = require('./gateway');
 const { Holder } = require('./holder');
 const { tagIndex } = require('./keys');
 const { Lock } = require('./lock');
 const { MergeUnknown, Merger, json, sqlOf, wordsOf } = require('./merge');
+const { Monitor } = require('./monitor');
 const { ANY_TAG, Near, evict } = require('./near');
 const { checkInteger, withDefaults } = require('./options');
-const { hasOwnView, load, lookUpServer, mayBeInTransaction, select } = require('./postgres');
-const { Redis, isReply, messageOf } = require('./redis');
+const { currentLoan, mayBeInTransaction } = require('./pool');
+const { get, hasOwnView, isStrong, load, select } = require('./postgres');
+const { Redis, messageOf } = require('./redis');
 
 /** @import * as api from './index' */
 /** @import { Copy } from './near' */
-/**
- * With the near cache's generation at the time when PostgreSQL was asked.
- * @typedef {import('./postgres').Server & {generation: number}} Server
- */
+/** @import { Server } from './gateway' */
 
 // Ends the replies for a key with merge rules, which changes without events.
 const MERGING = 'merging';
 // Hits do not return to the event loop, so a loop of them would keep invalidations, and with
 // them writers, waiting.
 const HITS_IN_A_TURN = 1024;
+const SHORT_PATIENCE = 1000; // ms, where the other reader's load may never be filled
+
+/** The outcome of a read that went on to PostgreSQL after this reply. @param {string[]} [reply] */
+const outcomeOf = ([word] = ['']) => ({ lease: 'miss', hit: 'too_old', absent: 'too_old' })[word] ?? word;
 
 /** @param {unknown} key */
 function checkKey(key) {
@@ -31,7 +35,7 @@ function checkKey(key) {
 
 /**
  * The copy in Redis' reply, if there is one and it is new enough.
- * @param {string[] | null} reply @param {api.ReadOptions} options @returns {Copy | null}
+ * @param {string[] | undefined} reply @param {api.ReadOptions} options @returns {Copy | null}
  */
 function cached(reply, { minVersion }) {
   if (reply?.[0] !== 'hit' && reply?.[0] !== 'absent') return null;
@@ -39,7 +43,7 @@ function cached(reply, { minVersion }) {
   const [lo, , applied] = reply.slice(value === null ? 1 : 2);
   const version = lo > applied ? lo : applied;
   if (version < (minVersion ?? '')) return null;
-  return { value, version: reply.at(-1) === MERGING ? '' : version };
+  return { value, version: reply.at(-1) === MERGING ? '' : version, outcome: 'redis' };
 }
 
 /** @implements {api.Cache} */
@@ -47,6 +51,8 @@ class Cache {
   #redis;
   #database;
   #settings;
+  #monitor;
+  #gateway;
   #near;
   #holder;
   #merger;
@@ -54,13 +60,10 @@ class Cache {
   #hits = 0;
   /** Until when, by key. @type {Map<string, number>} */
   #queued = new Map();
-  /** @type {Server | null} */
-  #server = null;
-  #nextLookup = 0;
-  #awayUntil = 0;
-  #nextWarning = 0;
-  #onError = (/** @type {unknown} */ error) =>
-    this.#warn(`reading without Redis: ${messageOf(error)}`);
+  #onStandby = false; // Did the last load run on one?
+  #onError = (/** @type {unknown} */ error) => {
+    if (this.#settings.enabled) this.#monitor.warn('reading without Redis', error);
+  };
 
   /** @param {api.RedisClient} redis @param {api.Database} database @param {api.Options} options */
   constructor(redis, database, options = {}) {
@@ -70,6 +73,11 @@ class Cache {
     this.#settings = withDefaults(options);
     this.#redis = new Redis(redis, this.#settings.timeout);
     this.#database = database;
+    this.#monitor = new Monitor(this.#settings);
+    this.#gateway = new Gateway(this.#redis, database, this.#monitor, () => {
+      this.#redis.reconnect();
+      this.#merger.close();
+    });
     this.#near = new Near(this.#redis, this.#settings);
     this.#holder = new Holder(this.#redis, this.#settings);
     this.#merger = new Merger(this.#redis);
@@ -81,7 +89,7 @@ class Cache {
   async get(key, options = {}) {
     if ((this.#settings.hold || options.near) && options.minVersion === undefined) {
       const held = this.#holder.hold.hit(key);
-      if (held && !mayBeInTransaction(this.#database)) return this.#serve(held);
+      if (held && !mayBeInTransaction(this.#database)) return this.#serve(key, held);
     }
     return this.#get(key, options);
   }
@@ -89,16 +97,16 @@ class Cache {
   /** @param {string} key @param {api.ReadOptions} options */
   #get(key, options) {
     return this.#read(key, [ANY_TAG], options, async (server, reply) => {
-      reply ??= server && await this.#fcall('mlc_peek', [key], server.namespace, 1);
+      if (server) reply ??= await this.#gateway.fcall(server, 'mlc_peek', [key], server.namespace, 1);
       const copy = cached(reply, options);
       if (copy) return reply[5]?.length > 1 ? { ...copy, tags: [ANY_TAG] } : copy;
-      return this.#select(key, options);
+      return this.#select(key, options, outcomeOf(reply));
     });
   }
 
   /** @param {string} key @param {api.Loader} loader @param {api.LoadOptions} options */
   async getOrLoad(key, loader, options = {}) {
-    const { params, ttl } = options;
+    const { ttl } = options;
     if (typeof options.tags === 'string') throw new TypeError('tags must be an array of strings');
     if (ttl !== undefined) checkInteger('ttl', ttl);
     const tags = [...options.tags ?? []];
@@ -109,24 +117,28 @@ class Cache {
       }
       const copy = cached(reply, options);
       if (copy) return { ...copy, tags };
-      if (server && reply?.at(-1) === MERGING) {
-        // The loader would miss the changes that are not in the table yet.
-        if (reply[0] === 'lease') await this.#giveBack(server, key, token);
-        return this.#select(key, options);
-      }
-      if (!server || reply?.[0] !== 'lease') {
-        return { value: (await load(this.#database, loader, params, false)).value, version: '' };
-      }
+      const leased = reply?.[0] === 'lease';
       let filled = false;
       try {
-        const { value, bound } = await load(this.#database, loader, params, true);
-        const life = this.#life(value, ttl);
-        filled = bound !== null && 'ok' === await this.#fcall('mlc_fill', [key], token, value ?? '',
-          life === Infinity ? 0 : life, reply[1], bound, Number(value === null), server.namespace);
-        return { value, version: filled ? reply[1] : '', tags };
+        // The loader would miss merged changes that are not in the table yet.
+        if (reply?.at(-1) !== MERGING) {
+          const began = performance.now();
+          const loaded = await load(this.#database, loader, options, leased);
+          this.#onStandby = loaded.standby;
+          if (server && loaded.bound) {
+            filled = await this.#fill(server, key, token, loaded, ttl, reply[1], began);
+          }
+          // Only the extension can make a standby catch up for a strong key.
+          if (!(loaded.standby && await isStrong(this.#database, key))) {
+            const unfilled = loaded.standby ? 'standby' : 'not_stored';
+            const outcome = leased && !filled ? unfilled : outcomeOf(reply);
+            return { value: loaded.value, version: filled ? reply[1] : '', tags, outcome };
+          }
+        }
       } finally {
-        if (!filled) await this.#giveBack(server, key, token);
+        if (server && leased && !filled) await this.#giveBack(server, key, token);
       }
+      return this.#select(key, options, outcomeOf(reply));
     });
   }
 
@@ -136,7 +148,7 @@ class Cache {
     const [words, document] = [wordsOf(changes), json(changes)];
     // Redis has no word for NULL, and cannot roll back.
     if (!Object.values(changes).includes(null) && !mayBeInTransaction(this.#database)) {
-      if (await this.#offer(key, words)) return 'redis';
+      if (this.#settings.enabled && await this.#offer(key, words)) return 'redis';
     }
     await select(this.#database, sqlOf(words), key, document);
     // Redis does not see PostgreSQL's queue, so it is passed by until the flusher has come.
@@ -166,8 +178,13 @@ class Cache {
     return new Lock(this.#redis, this.#database, this.#settings.onWarning, name, options);
   }
 
+  stats() {
+    return this.#monitor.stats();
+  }
+
   async close() {
     await Promise.all([this.#near.close(), this.#holder.close(), this.#merger.close()]);
+    await this.#redis.close();
     this.#redis.client.off('error', this.#onError);
   }
 
@@ -176,26 +193,49 @@ class Cache {
    * @param {string} key @param {string[]} words
    */
   async #offer(key, words) {
-    const { namespace, cluster } = this.#server ?? await this.#lookUp();
-    if (this.#isAway()) return false;
+    const [gateway, server] = [this.#gateway, await this.#server()];
     try {
-      const reply = await this.#merger.send(key, namespace, words);
-      this.#answered(reply);
+      if (await gateway.obstacle(server, key)) return false;
+      const reply = await this.#merger.send(key, server.namespace, words);
+      gateway.answered(reply);
       return reply === 'ok';
     } catch (error) {
       if (messageOf(error).startsWith('MLCARG')) throw new RangeError(messageOf(error));
       // The driver mends its map of the slots only for commands that it routes itself.
-      if (cluster) await this.#fcall('mlc_peek', [key], namespace);
-      this.#failed('merging without Redis', error);
+      if (server.cluster) await gateway.fcall(server, 'mlc_peek', [key], server.namespace);
+      gateway.failed('merging without Redis', error);
       if (error instanceof MergeUnknown) throw error;
       return false;
     }
   }
 
-  /** @param {string} key @param {api.ReadOptions} options @returns {Promise<Copy>} */
-  async #select(key, { minVersion }) {
-    const value = await select(this.#database, 'mlcache.get($1, min_version => $2)', key, minVersion);
-    return { value, version: '' };
+  #server() {
+    return this.#gateway.server ?? this.#gateway.lookUp(this.#near.generation);
+  }
+
+  /**
+   * @param {string} key @param {api.ReadOptions} options @param {string} outcome
+   * @returns {Promise<Copy>}
+   */
+  async #select(key, { minVersion }, outcome) {
+    return { value: await get(this.#database, key, minVersion), version: '', outcome };
+  }
+
+  /**
+   * @param {Server} server @param {string} key @param {string} token
+   * @param {import('./postgres').Loaded} loaded @param {number | undefined} ttl
+   * @param {string} applied @param {number} began
+   */
+  async #fill(server, key, token, { value, bound }, ttl, applied, began) {
+    const life = this.#life(value, ttl);
+    const reply = await this.#gateway.fcall(server, 'mlc_fill', [key], token, value ?? '',
+      life === Infinity ? 0 : life, applied, bound ?? '', Number(value === null), server.namespace);
+    const took = Math.ceil(performance.now() - began);
+    if (reply !== 'ok' && took > this.#settings.lease) {
+      this.#monitor.warn('a value was not cached',
+        `its loader took ${took} ms, longer than the option lease`);
+    }
+    return reply === 'ok';
   }
 
   /**
@@ -203,13 +243,20 @@ class Cache {
    * @param {Server} server @param {string} key @param {string} token
    */
   #giveBack(server, key, token) {
-    return this.#fcall('mlc_get', [key], token, 1, server.namespace);
+    return this.#gateway.fcall(server, 'mlc_get', [key], token, 1, server.namespace);
   }
 
-  /** @param {Copy} copy */
-  #serve({ value }) {
+  /** @param {string} key @param {{value: string | null}} copy */
+  #serve(key, { value }) {
+    this.#monitor.count(key, 'near');
     this.#hits = (this.#hits + 1) % HITS_IN_A_TURN;
     return this.#hits === 0 ? nextTurn(value) : value;
+  }
+
+  /** @param {string} key @param {Copy} copy */
+  #count(key, copy, outcome = copy.outcome) {
+    this.#monitor.count(key, outcome);
+    return copy.value;
   }
 
   /**
@@ -224,24 +271,25 @@ class Cache {
       throw new RangeError('minVersion must be 24 lower-case hex digits, as from version()');
     }
     if (this.#queued.size > 0 && performance.now() < (this.#queued.get(key) ?? 0)) {
-      return (await this.#select(key, { minVersion })).value;
+      return this.#count(key, await this.#select(key, { minVersion }, 'queued'));
     }
-    if (await hasOwnView(this.#database)) return (await read(null)).value;
-    let server = this.#server;
+    if (!this.#settings.enabled) return this.#count(key, await read(null), 'off');
+    if (await hasOwnView(this.#database)) return this.#count(key, await read(null), 'transaction');
+    let { server } = this.#gateway;
     // A change of the server's options begins a new generation: the stream may be off now.
     if (!server || (near && server.generation !== this.#near.generation)) {
-      server = await this.#lookUp();
+      server = await this.#gateway.lookUp(this.#near.generation);
     }
     // Invalidations name the key as Redis got it, where half a surrogate pair is U+FFFD.
     const keeps = (near || this.#settings.hold) && !/\p{Surrogate}/u.test(key);
     if (keeps && server.cluster) {
-      this.#warn('the near cache is off: it needs a server that is no cluster');
+      this.#monitor.warn('the near cache is off', 'it needs a server that is no cluster');
     }
-    if (!keeps || server.cluster) return (await read(server)).value;
+    if (!keeps || server.cluster) return this.#count(key, await read(server));
     const held = this.#holder.hold.hit(key);
-    if (held && held.version >= (minVersion ?? '')) return this.#serve(held);
+    if (held && held.version >= (minVersion ?? '')) return this.#serve(key, held);
     const line = near && this.#follows ? this.#nearLine(server, key, tags) : null;
-    if (line?.copy && line.copy.version >= (minVersion ?? '')) return this.#serve(line.copy);
+    if (line?.copy && line.copy.version >= (minVersion ?? '')) return this.#serve(key, line.copy);
     const { kind, reply } = await this.#peekAndHold(server, key);
     const copy = await read(server, reply);
     if (kind === 'eventual' && line) {
@@ -250,22 +298,22 @@ class Cache {
       this.#follows = true;
       this.#nearLine(server, key, tags);
     }
-    return copy.value;
+    return this.#count(key, copy);
   }
 
   /**
    * Returns how the key may be kept, and mlc_peek's reply. Keeps a strong key's copy.
    * @param {Server} server @param {string} key
    */
-  async #peekAndHold({ namespace }, key) {
+  async #peekAndHold(server, key) {
+    const { namespace } = server;
     const { hold } = this.#holder;
     const [asked, ticket] = [performance.now(), hold.ticket(key)];
     let held = null;
     try {
-      const answer = await this.#fcall('mlc_near_peek', [key], namespace, hold.id);
-      if (!answer) return { kind: 'no' };
+      const answer = await this.#gateway.fcall(server, 'mlc_near_peek', [key], namespace, hold.id);
+      if (answer.length === 1) return { kind: 'no' };
       const [kind, ttl, reply] = answer;
-      this.#answered(reply[0]);
       const copy = cached(reply, {});
       if (kind === 'held' && copy?.version) {
         const life = Math.min(Number(ttl) || Infinity, this.#settings.nearTtl);
@@ -288,15 +336,8 @@ class Cache {
   #nearLine(server, key, tags) {
     this.#near.keepRunning(server.namespace);
     if (server.stream) return this.#near.line(key, tags, server.generation);
-    this.#warn('the near cache keeps strong keys only: others need a server with a stream');
+    this.#monitor.warn('the near cache keeps strong keys only', 'others need a server with a stream');
     return null;
-  }
-
-  async #lookUp() {
-    const { generation } = this.#near;
-    this.#server = { ...await lookUpServer(this.#database, this.#settings.server), generation };
-    this.#nextLookup = performance.now() + this.#settings.retryAfter;
-    return this.#server;
   }
 
   /**
@@ -307,61 +348,21 @@ class Cache {
   async #ask(server, key, token, tags, ttl) {
     const keys = [key, ...tags.map((tag) => tagIndex(tag, key, server))];
     const args = [token, this.#settings.lease, server.namespace];
-    const giveUp = performance.now() + this.#settings.patience;
+    const giveUp = performance.now() + this.#patience();
     for (let pause = 1; ; pause = Math.min(pause * 2, 50)) {
       const reply = await (tags.length > 0
-        ? this.#fcall('mlc_get_tagged', keys, ...args, ttl) : this.#fcall('mlc_get', keys, ...args));
-      if (reply?.[0] !== 'busy' || performance.now() >= giveUp) return reply;
+        ? this.#gateway.fcall(server, 'mlc_get_tagged', keys, ...args, ttl)
+        : this.#gateway.fcall(server, 'mlc_get', keys, ...args));
+      if (reply[0] !== 'busy' || performance.now() >= giveUp) return reply;
       await sleep(pause);
     }
   }
 
-  /**
-   * Returns null where Redis fails. Only a call that is itself wrong throws.
-   * @param {string} name @param {string[]} keys @param {(string | number)[]} args
-   */
-  async #fcall(name, keys, ...args) {
-    if (this.#isAway()) return null;
-    try {
-      const reply = await this.#redis.fcall(name, keys, ...args);
-      this.#answered(reply[0]);
-      return reply;
-    } catch (error) {
-      if (messageOf(error).startsWith('MLCARG') && name !== 'mlc_fill') {
-        this.#awayUntil = 0;
-        throw new RangeError(messageOf(error));
-      }
-      const onlyNear = name === 'mlc_near_peek' && isReply(error);
-      this.#failed(onlyNear ? 'the near cache is off' : 'reading without Redis', error);
-      return null;
-    }
-  }
-
-  #isAway() {
-    if (!this.#awayUntil) return false;
-    if (performance.now() < this.#awayUntil) return true;
-    this.#awayUntil = performance.now() + this.#settings.retryAfter; // one call tries
-    return false;
-  }
-
-  /** @param {string} word */
-  #answered(word) {
-    this.#awayUntil = 0;
-    // A restored database has another namespace.
-    if (word === 'unarmed' && performance.now() >= this.#nextLookup) this.#server = null;
-  }
-
-  /** @param {string} what @param {unknown} error */
-  #failed(what, error) {
-    this.#awayUntil = isReply(error) ? 0 : performance.now() + this.#settings.retryAfter;
-    this.#warn(`${what}: ${messageOf(error)}`);
-  }
-
-  /** @param {string} message */
-  #warn(message) {
-    if (performance.now() < this.#nextWarning) return;
-    this.#nextWarning = performance.now() + 60000;
-    this.#settings.onWarning(message);
+  #patience() {
+    const { patience, lease } = this.#settings;
+    // A standby fills nothing, and a loader may have the connection that the other one needs.
+    const isShort = this.#onStandby || currentLoan(this.#database);
+    return patience ?? (isShort ? Math.min(lease, SHORT_PATIENCE) : lease);
   }
 }
 

@@ -11,6 +11,8 @@ export interface Database {
 }
 
 export interface Options {
+  /** If false, reads and merges go to PostgreSQL, and only locks use Redis (true). */
+  enabled?: boolean;
   /** The foreign server that stands for this Redis. By default the first by name. */
   server?: string | null;
   /** How long Redis may take to answer (1000). */
@@ -19,8 +21,8 @@ export interface Options {
   retryAfter?: number;
   /** How long a loader may take (5000). The result of a slower one is not cached. */
   lease?: number;
-  /** How long a reader waits for another one's load before it loads by itself (1000). */
-  patience?: number;
+  /** How long a reader waits for another one's load. By default as long as a lease. */
+  patience?: number | null;
   /** How long it is remembered that a loader found nothing (30000). */
   negativeTtl?: number;
   /** How long reads of a key go to PostgreSQL after merge() has left a change of it there (5000). */
@@ -33,8 +35,17 @@ export interface Options {
   nearTtl?: number;
   /** How long the near cache serves without having heard from Redis (1000). */
   nearSilence?: number;
+  /** Is called with the key and the outcome of each read, as stats() counts it. */
+  onRead?: ((key: string, outcome: string) => unknown) | null;
   /** Is told of failures that cost only the cache. By default they are process warnings. */
   onWarning?: (message: string) => void;
+}
+
+export interface Stats {
+  hits: number;
+  misses: number;
+  /** How many reads ended with each outcome. */
+  reasons: Record<string, number>;
 }
 
 export interface ReadOptions {
@@ -117,6 +128,8 @@ export class Cache {
   invalidateTag(tag: string): Promise<void>;
   /** Returns a lock that is not yet acquired. */
   lock(name: string, options?: LockOptions): Lock;
+  /** Returns how many reads were hits and misses so far, and why. */
+  stats(): Stats;
   /** Stops the near cache. The clients that were passed in stay open. */
   close(): Promise<void>;
 }

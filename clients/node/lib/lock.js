@@ -7,7 +7,8 @@
 const { randomUUID } = require('node:crypto');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { checkInteger } = require('./options');
-const { isPool, select } = require('./postgres');
+const { isPool } = require('./pool');
+const { select } = require('./postgres');
 const { messageOf } = require('./redis');
 
 /** @import * as api from './index' */

@@ -14,6 +14,7 @@ const { messageOf } = require('./redis');
  * @property {string | null} value
  * @property {string} version It is no older than this. Empty if it must not be kept.
  * @property {readonly string[]} [tags]
+ * @property {string} outcome Of the read, for the counts.
  */
 /**
  * A key's place. Until it has a copy, it is the ticket of the reads under way.
@@ -127,7 +128,8 @@ class Near {
     while (!this.#closed) {
       try {
         await this.redis.withLink(async (link) => {
-          while (!this.#closed) {
+          // Ten tries, and then a new link: this one may lead to a master that was replaced.
+          for (let tries = 0; tries < 10 && !this.#closed; tries++) {
             await this.#followUntilGap(link).finally(() => { this.#servesUntil = 0; });
             await sleep(100);
           }

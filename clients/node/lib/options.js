@@ -5,17 +5,19 @@
 
 /** @type {Settings} */
 const DEFAULTS = {
+  enabled: true,
   server: null,
   timeout: 1000,
   retryAfter: 1000,
   lease: 5000,
-  patience: 1000,
+  patience: null,
   negativeTtl: 30000,
   queueTime: 5000,
   hold: false,
   nearSize: 10000,
   nearTtl: 60000,
   nearSilence: 1000,
+  onRead: null,
   onWarning: (message) => process.emitWarning(message, 'MlcacheWarning'),
 };
 
@@ -31,7 +33,11 @@ function withDefaults(options) {
   const given = Object.entries(options).filter(([, value]) => value !== undefined);
   for (const [name, value] of given) {
     if (!Object.hasOwn(DEFAULTS, name)) throw new TypeError(`there is no option ${name}`);
-    if (!['server', 'hold', 'onWarning'].includes(name)) {
+    if (name === 'enabled' && typeof value !== 'boolean') { // 'false' from the environment is true
+      throw new TypeError(`enabled must be true or false, not ${value}`);
+    }
+    const isNumber = !['enabled', 'server', 'hold', 'onRead', 'onWarning'].includes(name);
+    if (isNumber && !(name === 'patience' && value === null)) {
       checkInteger(name, value, name === 'retryAfter' || name === 'patience' ? 0 : 1);
     }
   }

@@ -1,33 +1,44 @@
 'use strict';
 // What the client asks of PostgreSQL, through a Pool or a Client of node-postgres.
+const { callLoader, currentLoan, isPool, mayBeInTransaction, withConnection } = require('./pool');
 
 /** @import { Database, Loader } from './index' */
-/** @typedef {{namespace: string, cluster: boolean, stream: boolean}} Server */
+/**
+ * claim is how this database's name begins in Redis, or empty if that is not known.
+ * @typedef {{namespace: string, cluster: boolean, stream: boolean, claim: string}} Server
+ */
+/**
+ * bound is the version to fill the value with, if it is safe to cache.
+ * @typedef {{value: string | null, bound: string | null, standby: boolean}} Loaded
+ */
 
 const SERVER = `
 SELECT coalesce(o ->> 'namespace', 'db' || d.oid) AS namespace,
        coalesce((o ->> 'cluster')::boolean, false) AS cluster,
-       coalesce((o ->> 'stream')::int, 0) > 0 AS stream
+       coalesce((o ->> 'stream')::int, 0) > 0 AS stream,
+       to_regprocedure('mlcache.claim_prefix()') IS NOT NULL AS has_prefix,
+       has_function_privilege('pg_control_system()', 'EXECUTE') AS has_control
 FROM pg_foreign_server s JOIN pg_foreign_data_wrapper w ON w.oid = srvfdw, pg_database d,
      LATERAL (SELECT json_object_agg(option_name, option_value) AS o
               FROM pg_options_to_table(srvoptions)) options
 WHERE fdwname = 'mlcache' AND datname = current_database()
   AND srvname = coalesce($1::name, srvname)
 ORDER BY srvname LIMIT 1`;
+// For servers before 1.2. It does not tell a base backup from its original.
+const OLD_CLAIM_PREFIX = `(
+SELECT lpad(to_hex(system_identifier), 16, '0') || '-' || lpad(to_hex(oid::int8), 8, '0')
+FROM pg_control_system(), pg_database WHERE datname = current_database())`;
 const UNWRITTEN = 'pg_current_xact_id_if_assigned() IS NULL';
 const SEES_THE_PRESENT = `${UNWRITTEN} AND current_setting('transaction_isolation') ~ '^read '`;
+// Raises the error of mlcache.get() on a standby that has not replayed the version.
+const CHECK_REPLAYED = `CASE WHEN pg_is_in_recovery()
+  THEN (SELECT count(*) FROM mlcache.mget('{}', min_version => $1)) END`;
+// The SQLSTATEs with which types and domains refuse a value.
+const BAD_VALUE = new Set(['22001', '22003', '22007', '22008', '22009', '22015', '22P02', '23514']);
 
 /** @param {Database} database @param {string} expression @param {unknown[]} params */
-async function select(database, expression, ...params) {
-  return (await database.query(`SELECT ${expression} AS value`, params)).rows[0].value;
-}
-
-/** @param {Database} database @returns {boolean} */
-const isPool = (database) => 'idleCount' in database;
-
-/** A Client of an older node-postgres does not tell. @param {any} database */
-const mayBeInTransaction = (database) =>
-  !isPool(database) && database.getTransactionStatus?.() !== 'I';
+const select = (database, expression, ...params) => withConnection(database,
+  async (connection) => (await connection.query(`SELECT ${expression} AS value`, params)).rows[0].value);
 
 /** Has its transaction written, or does it keep a snapshot? @param {Database} database */
 async function hasOwnView(database) {
@@ -35,53 +46,73 @@ async function hasOwnView(database) {
 }
 
 /** @param {Database} database @param {string | null} name @returns {Promise<Server>} */
-async function lookUpServer(database, name) {
-  const { rows } = await database.query(SERVER, [name]);
-  if (rows.length === 0) throw new Error(`this database has no mlcache server ${name ?? 'at all'}`);
-  return rows[0];
-}
+const lookUpServer = (database, name) => withConnection(database, async (connection) => {
+  const [row] = (await connection.query(SERVER, [name])).rows;
+  if (!row) throw new Error(`this database has no mlcache server ${name ?? 'at all'}`);
+  const prefix = row.has_prefix ? 'mlcache.claim_prefix()' : row.has_control && OLD_CLAIM_PREFIX;
+  const { namespace, cluster, stream } = row;
+  return { namespace, cluster, stream, claim: prefix ? await select(connection, prefix) : '' };
+});
 
-/** @template T @param {any} database @param {(connection: Database) => Promise<T>} work */
-async function withConnection(database, work) {
-  if (!isPool(database)) return work(database);
-  const connection = await database.connect();
-  const ignore = () => {}; // A lost connection fails its queries, and must not end the process.
-  let failed = true;
-  connection.on('error', ignore);
-  try {
-    const result = await work(connection);
-    failed = false;
-    return result;
-  } finally {
-    connection.off('error', ignore);
-    connection.release(failed);
-  }
+/** Servers before 1.2 do not tell. @param {Database} database @param {string} key */
+async function isStrong(database, key) {
+  return await select(database, "to_regprocedure('mlcache.is_strong(text)') IS NOT NULL")
+    && select(database, 'mlcache.is_strong($1)', key);
 }
 
 /**
- * Returns the value, and the version to fill it with if it is safe to cache. It is not if it
- * came from a standby, from a snapshot older than the lease, or from a transaction whose writes
- * may yet be rolled back.
- * @param {Database} database @param {Loader} loader
- * @param {unknown[] | undefined} params @param {boolean} toFill
- * @returns {Promise<{value: string | null, bound: string | null}>}
+ * An error of the rule's loader has a context. Only bytea refuses a value with 22023.
+ * @param {any} error
  */
-async function load(database, loader, params, toFill) {
-  const safe = mayBeInTransaction(database) ? SEES_THE_PRESENT : UNWRITTEN;
-  const bound = toFill
-    ? `CASE WHEN NOT pg_is_in_recovery() AND ${safe} THEN mlcache.fill_version() END` : 'NULL';
-  if (typeof loader === 'string') {
-    const query = loader.trimEnd().replace(/;$/, '');
-    return (await database.query(`SELECT (${query}\n)::text AS value, ${bound} AS bound`, params))
-      .rows[0];
+const isBadValue = ({ code, where, file }) =>
+  !where && (BAD_VALUE.has(code) || (code === '22023' && file === 'encode.c'));
+
+/**
+ * Calls mlcache.get(). A key with a value that its column cannot hold has no row.
+ * @param {Database} database @param {string} key @param {string | null | undefined} minVersion
+ * @returns {Promise<string | null>}
+ */
+const get = (database, key, minVersion) => withConnection(database, async (connection) => {
+  const guarded = connection.getTransactionStatus?.() === 'T';
+  let value = null;
+  if (guarded) await connection.query('SAVEPOINT mlcache');
+  try {
+    value = await select(connection, 'mlcache.get($1, min_version => $2)', key, minVersion);
+  } catch (error) {
+    if (!isBadValue(error)) throw error;
+    // The second fails if the error has aborted a transaction that the driver did not tell of.
+    await connection.query(guarded ? 'ROLLBACK TO mlcache' : 'SELECT').catch(() => { throw error; });
   }
+  if (guarded) await connection.query('RELEASE mlcache');
+  return value;
+});
+
+/**
+ * Runs the application's loader. Its value is not safe to cache if it came from a standby, from
+ * a snapshot older than the lease, or from a transaction whose writes may yet be rolled back.
+ * @param {Database} database @param {Loader} loader
+ * @param {import('./index').LoadOptions} options @param {boolean} toFill
+ * @returns {Promise<Loaded>}
+ */
+function load(database, loader, { params, minVersion }, toFill) {
+  const isShared = !isPool(database) || currentLoan(database);
   return withConnection(database, async (connection) => {
-    const value = await loader(connection);
+    const safe = isShared && mayBeInTransaction(connection) ? SEES_THE_PRESENT : UNWRITTEN;
+    const bound = toFill
+      ? `CASE WHEN NOT pg_is_in_recovery() AND ${safe} THEN mlcache.fill_version() END` : 'NULL';
+    const facts = `${bound} AS bound, pg_is_in_recovery() AS standby`;
+    // In a statement of its own, so that the loader's snapshot is later.
+    if (minVersion) await select(connection, CHECK_REPLAYED, minVersion);
+    if (typeof loader === 'string') {
+      const query = loader.trimEnd().replace(/;$/, '');
+      return (await connection.query(`SELECT (${query}\n)::text AS value, ${facts}`, params)).rows[0];
+    }
+    const value = await callLoader(database, connection, loader);
     if (value !== null && typeof value !== 'string') {
       throw new TypeError(`a loader must return a string or null, not ${typeof value}`);
     }
-    return { value, bound: toFill ? await select(connection, bound) : null };
+    return { value, ...(await connection.query(`SELECT ${facts}`)).rows[0] };
   });
 }
 
-module.exports = { hasOwnView, isPool, load, lookUpServer, mayBeInTransaction, select };
+module.exports = { get, hasOwnView, isStrong, load, lookUpServer, select };

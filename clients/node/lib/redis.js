@@ -20,6 +20,10 @@ const isReply = (error) => /^[A-Z]{3,} /.test(messageOf(error));
 class Redis {
   #onEnd = () => {};
   #peeksReadOnly = false; // ACLs may allow only one of FCALL and FCALL_RO.
+  /** @type {Promise<void> | null} */
+  #opening = null;
+  /** The link that has replaced the application's connection. @type {Redis | null} */
+  #fresh = null;
 
   /** @param {any} client @param {number} timeout */
   constructor(client, timeout) {
@@ -32,6 +36,7 @@ class Redis {
     this.client = client;
     this.timeout = timeout;
     this.isIoredis = typeof client.call === 'function';
+    this.isCluster = Boolean(client.isCluster) || 'getSlotMaster' in client;
   }
 
   /** @param {string} name @param {string[]} keys @param {(string | number)[]} args */
@@ -53,7 +58,34 @@ class Redis {
    * @param {string} [key] by which a cluster's client finds the master
    */
   async send(command, key) {
-    return plain(await this.#inTime(this.#dispatch(command.map(String), key)));
+    return plain(await this.#inTime((this.#fresh ?? this).#dispatch(command.map(String), key)));
+  }
+
+  /** For a command without keys. @param {(string | number)[]} command @param {string} key */
+  async sendToMaster(command, key) {
+    return new Redis(await this.master(key), this.timeout).send(command);
+  }
+
+  /**
+   * Has later commands use a new connection, and leaves the application's own as it is. If the
+   * new one cannot be opened or ends, they use the application's again.
+   */
+  reconnect() {
+    this.#opening ??= this.#replaceLink().catch(() => {}).finally(() => { this.#opening = null; });
+  }
+
+  async #replaceLink() {
+    const link = (await this.openLink(await this.master(''))).unref();
+    const old = this.#fresh;
+    link.onEnd(() => { if (this.#fresh === link) this.#fresh = null; });
+    this.#fresh = link;
+    await old?.retire();
+  }
+
+  /** Closes what reconnect() has opened. */
+  async close() {
+    await this.#opening;
+    await this.#fresh?.retire();
   }
 
   /** @param {string[]} args @param {string} [key] */

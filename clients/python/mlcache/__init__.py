@@ -10,7 +10,8 @@ from ._blocking import Cache, Lock
 from ._keys import key
 from ._locks import Deadlock, LockError, LockLost, LockTimeout
 from ._merge import MergeUnknown
+from ._monitor import Stats
 from ._options import Options
 
 __all__ = ["AsyncCache", "AsyncLock", "Cache", "Deadlock", "Lock", "LockError", "LockLost",
-           "LockTimeout", "MergeUnknown", "Options", "key"]
+           "LockTimeout", "MergeUnknown", "Options", "Stats", "key"]

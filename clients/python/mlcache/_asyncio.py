@@ -1,34 +1,75 @@
 """The interface for asyncio: AsyncCache and AsyncLock."""
 import asyncio
 import contextlib
-from typing import Any, AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from typing import Any, AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
 
-from redis.asyncio import ConnectionPool, Redis
+import redis.asyncio as driver
 
-from ._io import (PURPOSE, REDIS_ERRORS, Argument, Job, Params, Receive, Unsent, columns, is_pool,
-                  plain, published, timeout_of, timeouts)
+from ._database import own_connection
+from ._io import (PURPOSE, REDIS_ERRORS, Argument, Job, Params, Receive, Unsent, columns, plain,
+                  published)
 from ._locks import BaseLock
 from ._merge import Taker, merge
+from ._monitor import Stats
 from ._options import Options
 from ._reader import Reader
+from ._redis import own_client, pools_of, timeout_of
 
 # Hits do not suspend, so a loop of them would keep invalidations, and with them writers, waiting.
 READS_IN_A_TURN = 256
 
 
+class LoopClient:
+    """The connections to Redis that belong to one event loop."""
+
+    def __init__(self, given: Any, timeout: float) -> None:
+        self.given = given
+        self.client = own_client(driver, given, timeout)
+        self.node_pools: dict[str, Any] = {}
+        self.lifetime = self._last_until_shutdown()
+
+    async def _last_until_shutdown(self) -> AsyncGenerator[None, None]:
+        """A loop closes its generators before it ends, which is its only notice of that."""
+        try:
+            yield
+        finally:
+            await self.close()
+
+    async def close(self) -> None:
+        own = [] if self.client is self.given else pools_of(self.client)
+        for pool in *own, *self.node_pools.values():
+            await pool.disconnect()
+
+
 class AsyncIo:
     def __init__(self, redis: Any, database: Any, timeout: float) -> None:
-        self.owns_client = isinstance(redis, str)
-        self.client: Any = (Redis.from_url(redis, **timeouts(redis, timeout))
-                            if self.owns_client else redis)
-        self.timeout = timeout_of(self.client)
+        self.given = redis
+        self.timeout = timeout_of(own_client(driver, redis, timeout))
+        self.is_cluster = hasattr(redis, "get_node_from_key")
         self.database = database
-        self.own_connection: Any = None if is_pool(database) else database
-        self.node_pools: dict[str, Any] = {}
+        self.own_connection = own_connection(database)
+        self.loops: dict[asyncio.AbstractEventLoop, LoopClient] = {}
         self.forget_jobs()
 
+    async def _here(self) -> LoopClient:
+        loop = asyncio.get_running_loop()
+        if loop not in self.loops:
+            for other in list(self.loops):
+                if other.is_closed():
+                    self.loops.pop(other, None)
+            self.loops[loop] = LoopClient(self.given, self.timeout)
+            await anext(self.loops[loop].lifetime)
+        return self.loops[loop]
+
     async def redis(self, *command: Argument) -> Any:
-        return plain(await self.client.execute_command(*command))
+        return plain(await (await self._here()).client.execute_command(*command))
+
+    async def reconnect(self) -> None:
+        here = await self._here()
+        old, here.client = here.client, own_client(driver, self.given, self.timeout)
+        for pool in pools_of(old):
+            with contextlib.suppress(*REDIS_ERRORS):    # they are given up either way
+                await pool.disconnect(inuse_connections=False)
 
     @contextlib.asynccontextmanager
     async def link(self, key: str = "") -> AsyncIterator[Any]:
@@ -52,20 +93,21 @@ class AsyncIo:
         return plain(await link.read_response())
 
     async def _pool(self, key: str) -> Any:
-        if not hasattr(self.client, "get_node_from_key"):
-            return self.client.connection_pool
-        node = (await self.client.initialize()).get_node_from_key(key)
-        if node.name not in self.node_pools:    # the nodes of a cluster have no pool to lend
-            self.node_pools[node.name] = ConnectionPool(
+        here = await self._here()
+        if not self.is_cluster:
+            return here.client.connection_pool
+        node = (await here.client.initialize()).get_node_from_key(key)
+        if node.name not in here.node_pools:    # the nodes of a cluster have no pool to lend
+            here.node_pools[node.name] = driver.ConnectionPool(
                 connection_class=node.connection_class, **node.connection_kwargs)
-        return self.node_pools[node.name]
+        return here.node_pools[node.name]
 
     @contextlib.asynccontextmanager
     async def subscription(self, channel: str) -> AsyncIterator[Receive]:
         async def receive(seconds: float) -> str | None:
             return published(await link.get_message(timeout=seconds))
 
-        async with self.client.pubsub() as link:
+        async with (await self._here()).client.pubsub() as link:
             await link.subscribe(channel)
             if not await link.get_message(timeout=self.timeout):
                 raise TimeoutError("Redis did not confirm the subscription")
@@ -82,7 +124,7 @@ class AsyncIo:
     async def row(self, connection: Any, query: str, params: Params = None) -> Sequence[Any]:
         async with connection.cursor() as cursor:
             await cursor.execute(query, params)
-            return columns(await cursor.fetchone())
+            return columns(cursor.description and await cursor.fetchone())
 
     async def call(self, loader: Callable[[Any], Any], connection: Any) -> object:
         return await loader(connection)
@@ -91,18 +133,18 @@ class AsyncIo:
         await asyncio.sleep(seconds)
 
     def keep_running(self, job: Job) -> None:
-        if job not in self.tasks or self.tasks[job].done():
+        task = self.tasks.get(job)
+        if task is None or task.done() or task.get_loop().is_closed():
             self.tasks[job] = asyncio.create_task(job(), name="mlcache")
 
     def forget_jobs(self) -> None:
         self.tasks: dict[Job, asyncio.Task[None]] = {}
 
     async def close(self) -> None:
-        await asyncio.gather(*self.tasks.values())
-        for pool in self.node_pools.values():
-            await pool.disconnect()
-        if self.owns_client:
-            await self.client.connection_pool.disconnect()
+        loop = asyncio.get_running_loop()
+        await asyncio.gather(*(task for task in self.tasks.values() if task.get_loop() is loop))
+        if here := self.loops.pop(loop, None):
+            await here.lifetime.aclose()
 
 
 class AsyncLock(BaseLock):
@@ -147,6 +189,7 @@ class AsyncCache:
         if self._reads >= READS_IN_A_TURN:
             await self._give_way()
         if (near or self._holds) and min_version is None and (copy := self._reader.holder.hit(key)):
+            self._reader.monitor.count(key, "near")
             return copy[0]
         return await self._reader.get(key, min_version, near)
 
@@ -178,6 +221,9 @@ class AsyncCache:
     def lock(self, name: str, *, ttl: float = 30, wait: float = 0, shared: bool = False,
              owner: str | None = None) -> AsyncLock:
         return AsyncLock(self._io, name, ttl, wait, shared, owner)
+
+    def stats(self) -> Stats:
+        return self._reader.monitor.stats()
 
     async def close(self) -> None:
         await self._reader.close()

@@ -6,14 +6,18 @@ import time
 import weakref
 from typing import Any, AsyncIterator, Callable, Coroutine, Mapping, Sequence, TypeVar, cast
 
-from redis import Redis
+import redis as driver
 
-from ._io import (PURPOSE, REDIS_ERRORS, Argument, Job, Params, Receive, Unsent, columns, is_pool,
-                  plain, published, timeout_of, timeouts)
+from ._database import own_connection
+from ._io import (PURPOSE, REDIS_ERRORS, Argument, Job, Params, Receive, Unsent, columns, plain,
+                  published)
+from ._jobs import Worker
 from ._locks import BaseLock
 from ._merge import Taker, merge
+from ._monitor import Stats
 from ._options import Options
 from ._reader import Reader
+from ._redis import own_client, pools_of, timeout_of
 
 T = TypeVar("T")
 
@@ -39,16 +43,23 @@ def give_holds_back() -> None:
 
 class BlockingIo:
     def __init__(self, redis: Any, database: Any, timeout: float) -> None:
-        self.owns_client = isinstance(redis, str)
-        self.client: Any = (Redis.from_url(redis, **timeouts(redis, timeout))
-                            if self.owns_client else redis)
+        self.given = redis
+        self.client = own_client(driver, redis, timeout)
         self.timeout = timeout_of(self.client)
+        self.is_cluster = hasattr(self.client, "get_node_from_key")
         self.database = database
-        self.own_connection: Any = None if is_pool(database) else database
+        self.own_connection = own_connection(database)
         self.forget_jobs()
 
     async def redis(self, *command: Argument) -> Any:
         return plain(self.client.execute_command(*command))
+
+    async def reconnect(self) -> None:
+        old, self.client = self.client, own_client(driver, self.given, self.timeout)
+        for pool in pools_of(old):
+            # A blocking pool cannot spare the connections in use, so it is left to the collector.
+            if not isinstance(pool, driver.BlockingConnectionPool):
+                pool.disconnect(inuse_connections=False)
 
     @contextlib.asynccontextmanager
     async def link(self, key: str = "") -> AsyncIterator[Any]:
@@ -73,7 +84,7 @@ class BlockingIo:
 
     def _pool(self, key: str) -> Any:
         client = self.client
-        if hasattr(client, "get_node_from_key"):
+        if self.is_cluster:
             client = client.get_redis_connection(client.get_node_from_key(key))
         return client.connection_pool
 
@@ -99,7 +110,7 @@ class BlockingIo:
     async def row(self, connection: Any, query: str, params: Params = None) -> Sequence[Any]:
         with connection.cursor() as cursor:
             cursor.execute(query, params)
-            return columns(cursor.fetchone())
+            return columns(cursor.description and cursor.fetchone())
 
     async def call(self, loader: Callable[[Any], Any], connection: Any) -> object:
         return loader(connection)
@@ -108,23 +119,22 @@ class BlockingIo:
         time.sleep(seconds)
 
     def keep_running(self, job: Job) -> None:
-        thread = self.threads.get(job)
-        if thread is None or not thread.is_alive():
+        worker = self.workers.get(job)
+        if worker is None or not worker.is_alive():
             with self.starting:
-                if self.threads.get(job) is thread:
-                    thread = threading.Thread(target=run, args=[job()], name="mlcache", daemon=True)
-                    thread.start()
-                    self.threads[job] = thread
+                if self.workers.get(job) is worker:
+                    self.workers[job] = Worker(lambda: run(job()))
 
     def forget_jobs(self) -> None:
-        self.threads: dict[Job, threading.Thread] = {}
+        self.workers: dict[Job, Worker] = {}
         self.starting = threading.Lock()
 
     def close(self) -> None:
-        for thread in list(self.threads.values()):
-            thread.join()
-        if self.owns_client:
-            self.client.connection_pool.disconnect()
+        for worker in list(self.workers.values()):
+            worker.join()
+        if self.client is not self.given:
+            for pool in pools_of(self.client):
+                pool.disconnect()
 
 
 class Lock(BaseLock):
@@ -178,6 +188,7 @@ class Cache:
         min_version.  near keeps a copy in this process; that of a strong key is never stale.
         """
         if (near or self._holds) and min_version is None and (copy := self._reader.holder.hit(key)):
+            self._reader.monitor.count(key, "near")
             return copy[0]
         return run(self._reader.get(key, min_version, near))
 
@@ -216,6 +227,10 @@ class Cache:
              owner: str | None = None) -> Lock:
         """Returns a lock, not yet acquired, that lasts ttl seconds unless it is renewed."""
         return Lock(self._io, name, ttl, wait, shared, owner)
+
+    def stats(self) -> Stats:
+        """Returns how many reads were hits and misses so far, and why."""
+        return self._reader.monitor.stats()
 
     def close(self) -> None:
         """Stops the near cache.  Clients and connections that were passed in stay open."""

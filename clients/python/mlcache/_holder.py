@@ -17,7 +17,8 @@ from collections import OrderedDict
 from functools import partial
 from typing import Any, Iterable
 
-from ._io import REDIS_ERRORS, Argument, Io, Receive, in_transaction, log
+from ._database import in_transaction
+from ._io import REDIS_ERRORS, Argument, Io, Receive, log
 from ._options import Options
 
 FIRST_GRANT = 5.0       # seconds after which a channel that has brought no grant is given up
@@ -122,9 +123,14 @@ class Holder:
         self.options = options
         self.pid = pid[0] = os.getpid()
         self.namespace = ""
-        self.closed = False
+        self.stopped = False
         self.complaint = ""
         self.hold = Hold("", 0)
+
+    @property
+    def closed(self) -> bool:
+        """Green threads run on in a forked child, which must not speak for its parent."""
+        return self.stopped or self.pid != os.getpid()
 
     def hit(self, key: str, sees_the_present: bool = False) -> Held | None:
         hold = self.hold
@@ -144,7 +150,7 @@ class Holder:
             self.io.keep_running(self._run)
 
     async def close(self) -> None:
-        self.closed = True
+        self.stopped = True
         await self._leave(self.hold)
 
     async def _run(self) -> None:
@@ -183,6 +189,8 @@ class Holder:
         while not (hold.over or self.closed):
             wait = asked + (hold.length / 3 or 0.1) - clock()
             message = await receive(min(max(wait, 0), LONGEST_WAIT))
+            if self.pid != os.getpid():
+                return
             if message is not None and hold.hear(message):
                 await self.io.send(link, *hold.call("ack", hold.heard))
                 unread += 1

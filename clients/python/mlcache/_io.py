@@ -30,11 +30,17 @@ class Unsent(RedisError):
 class Io(Protocol):
     timeout: float
     """How long Redis may take to answer."""
+    is_cluster: bool
+    database: Any
+    """What the application gave."""
     own_connection: Any
     """The application's connection to PostgreSQL, or None where it gave a pool."""
 
     async def redis(self, *command: Argument) -> Any:
         """Sends a command, and returns its reply as plain() makes it."""
+
+    async def reconnect(self) -> None:
+        """Has later commands use new connections to Redis."""
 
     def link(self, key: str = "") -> AsyncContextManager[Any]:
         """Lends a connection to the key's master, which repeats no command.  May raise Unsent.
@@ -52,7 +58,7 @@ class Io(Protocol):
         """Subscribes, and lends a function that waits so many seconds for the next message."""
 
     def connection(self) -> AsyncContextManager[Any]:
-        """Lends a connection to PostgreSQL."""
+        """Lends a connection to PostgreSQL.  Use borrow(), which knows about running loaders."""
 
     async def row(self, connection: Any, query: str, params: Params = None) -> Sequence[Any]:
         """Returns the query's first row, which is empty if there is none."""
@@ -68,11 +74,6 @@ class Io(Protocol):
 
     def forget_jobs(self) -> None:
         """Is called after a fork, which leaves the jobs behind."""
-
-
-async def select(io: Io, query: str, *params: object) -> Sequence[Any]:
-    async with io.connection() as connection:
-        return await io.row(connection, query, params)
 
 
 def plain(reply: Any) -> Any:
@@ -94,40 +95,3 @@ def published(message: Any) -> str | None:
 def columns(row: Any) -> Sequence[Any]:
     """The values of a row, whether the connection makes tuples or dictionaries."""
     return tuple(row.values() if isinstance(row, Mapping) else row or ())
-
-
-def is_pool(database: Any) -> bool:
-    if hasattr(database, "cursor"):
-        return False
-    if hasattr(database, "connection"):
-        return True
-    raise TypeError("database must be a connection or a pool of psycopg, or Django's connection")
-
-
-def in_transaction(connection: Any) -> bool:
-    """Asks the driver, not the server.  Django's wrapper holds None until it has connected."""
-    driver = getattr(connection, "connection", connection)
-    if driver is None:
-        return False
-    state = getattr(driver, "pgconn", None) or driver.info      # psycopg 3 is slow to make an info
-    return state.transaction_status != 0 and not driver.closed
-
-
-def awaits_commit(connection: Any) -> bool:
-    """Would a statement be part of a transaction that the application ends?"""
-    driver = getattr(connection, "connection", connection)
-    return driver is not None and (not driver.autocommit or in_transaction(connection))
-
-
-def timeouts(url: str, seconds: float) -> dict[str, Any]:
-    if url.startswith("unix:"):
-        return {"socket_timeout": seconds}
-    return {"socket_timeout": seconds, "socket_connect_timeout": seconds}
-
-
-def timeout_of(client: Any) -> float:
-    timeout = client.get_connection_kwargs().get("socket_timeout")
-    if not timeout:
-        raise ValueError("a silent Redis would hang every read: "
-                         "give the client a socket_timeout, or pass a URL instead")
-    return float(timeout)

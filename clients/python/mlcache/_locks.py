@@ -10,8 +10,9 @@ import threading
 import time
 from typing import Any
 
-from ._io import REDIS_ERRORS, Argument, Io, log, select
+from ._io import REDIS_ERRORS, Argument, Io, log
 from ._options import ms, positive
+from ._postgres import select
 
 QUEUED_MS = 4000        # how long a waiter stays in the wait-for graph without asking again
 

@@ -8,7 +8,9 @@ from uuid import UUID
 
 from redis.exceptions import AuthenticationError, BusyLoadingError, ReadOnlyError, ResponseError
 
-from ._io import REDIS_ERRORS, Unsent, awaits_commit, select
+from ._database import awaits_commit
+from ._io import REDIS_ERRORS, Unsent
+from ._postgres import select
 from ._reader import Reader
 
 Taker = Literal["redis", "postgres"]
@@ -35,7 +37,7 @@ async def merge(reader: Reader, key: str, changes: Mapping[str, object]) -> Take
     words = [_operand(word) for pair in changes.items() for word in pair]
     # Redis has no word for NULL, and cannot roll back.
     if None not in changes.values() and not awaits_commit(reader.io.own_connection):
-        if await _offer(reader, key, words):
+        if reader.options.enabled and await _offer(reader, key, words):
             return "redis"
     query = MERGE_IN_UTC if any(map(MAY_BE_TIME.search, words)) else MERGE
     await select(reader.io, query, key, _json(changes))
@@ -45,8 +47,12 @@ async def merge(reader: Reader, key: str, changes: Mapping[str, object]) -> Take
 
 async def _offer(reader: Reader, key: str, words: list[str]) -> bool:
     """Returns False only where it is certain that Redis has not taken the change."""
-    server = reader.server or await reader.look_up()
-    if reader.is_away():
+    gateway, server = reader.gateway, await reader.server()
+    try:
+        if await gateway.obstacle(server, key):
+            return False
+    except REDIS_ERRORS as error:
+        await gateway.failed("merging without Redis", error)
         return False
     try:
         async with reader.io.link(key) as link:
@@ -57,12 +63,12 @@ async def _offer(reader: Reader, key: str, words: list[str]) -> bool:
             raise ValueError(str(error)) from None
         if server.cluster:
             # The driver mends its map of the slots only for commands that it routes itself.
-            await reader.fcall("mlc_peek", 1, key, server.namespace)
-        reader.failed("merging without Redis", error)
+            await gateway.fcall(server, "mlc_peek", [key], server.namespace)
+        await gateway.failed("merging without Redis", error)
         if _is_refusal(error):
             return False
         raise MergeUnknown(f"Redis may or may not have the change of {key!r}: {error}") from error
-    reader.answered(reply)
+    await gateway.answered(reply)
     return reply == "ok"
 
 

@@ -5,6 +5,7 @@ ticket before it asks Redis, an event voids the ticket, and only an answer whose
 still good is kept.  Copies are served only while the stream is known to have been read
 to its end a moment ago, and they all go whenever an event may have been missed.
 """
+import os
 import threading
 import time
 from collections import OrderedDict
@@ -25,6 +26,7 @@ class Copy(NamedTuple):
     value: str | None
     version: str = ""   # it is no older than this; empty if it must not be kept
     tags: Sequence[str] = ()
+    outcome: str = "redis"      # of the read, for the counts
 
 
 @dataclass
@@ -52,12 +54,18 @@ class Near:
         self.io = io
         self.options = options
         self.namespace = ""
-        self.closed = False
+        self.stopped = False
+        self.pid = os.getpid()
         self.generation = 0             # counts how often the stream was taken up
         self.serves_until = 0.0
         self.mutex = threading.Lock()   # of lines and tagged; never held while waiting
         self.lines: OrderedDict[str, Line] = OrderedDict()
         self.tagged: dict[str, set[str]] = {}
+
+    @property
+    def closed(self) -> bool:
+        """Green threads run on in a forked child, which has its parent's connections."""
+        return self.stopped or self.pid != os.getpid()
 
     def line(self, key: str, tags: Sequence[str], generation: int) -> Line | None:
         """The key's copy or a ticket for one.  None while the cache must not be used."""

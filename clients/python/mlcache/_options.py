@@ -1,12 +1,15 @@
 """What can be set for a cache."""
 import math
 from dataclasses import dataclass
+from typing import Callable
 
 
 @dataclass(frozen=True, kw_only=True)
 class Options:
     """Settings of a Cache or an AsyncCache.  Times are in seconds."""
 
+    enabled: bool = True
+    """If not, reads and merges go to PostgreSQL, and only locks use Redis."""
     server: str | None = None
     """The foreign server that stands for this Redis.  By default the first by name."""
     timeout: float = 1.0
@@ -15,8 +18,8 @@ class Options:
     """How long reads leave Redis alone after it could not be reached."""
     lease: float = 5.0
     """How long a loader may take.  The result of a slower one is not cached."""
-    patience: float = 1.0
-    """How long a reader waits for another one's load before it loads by itself."""
+    patience: float | None = None
+    """How long a reader waits for another one's load.  By default as long as a lease."""
     negative_ttl: float = 30.0
     """How long it is remembered that a loader found nothing."""
     queue_time: float = 5.0
@@ -29,11 +32,16 @@ class Options:
     """How long the near cache keeps a copy."""
     near_silence: float = 1.0
     """How long the near cache serves without having heard from Redis."""
+    on_read: Callable[[str, str], object] | None = None
+    """Is called with the key and the outcome of each read, as stats() counts it."""
 
     def __post_init__(self) -> None:
+        if not isinstance(self.enabled, int):       # "false" from the environment would be true
+            raise TypeError(f"enabled must be True or False, not {self.enabled!r}")
         for name, value in vars(self).items():
-            may_be_zero = name in ("retry_after", "patience")
-            if name not in ("server", "hold") and not (may_be_zero and value == 0):
+            is_number = name not in ("enabled", "server", "hold", "on_read")
+            if is_number and (name, value) not in (
+                    ("retry_after", 0), ("patience", 0), ("patience", None)):
                 positive(name, value)
 
 

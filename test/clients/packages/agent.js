@@ -25,12 +25,15 @@ async function connect(address, username) {
   return client;
 }
 
-let redis, database, cache, locks, warnings;
+let redis, database, cache, locks, warnings, heard;
 const agent = {
   async open(address, postgres, pool, user, options) {
     delete options.retries; // ioredis needs no asking
-    [locks, warnings] = [{}, []];
-    database = pool ? new pg.Pool(postgres) : new pg.Client(postgres);
+    const { hook } = options;
+    delete options.hook;
+    [locks, warnings, heard] = [{}, [], []];
+    if (hook) options.onRead = (...read) => heard.push(read) && hook === 'broken' && hook.missing();
+    database = pool ? new pg.Pool({ ...postgres, max: 1 }) : new pg.Client(postgres);
     if (!pool) await database.connect();
     redis = await connect(address, user);
     cache = new Cache(redis, database, { ...options, onWarning: (text) => warnings.push(text) });
@@ -44,6 +47,10 @@ const agent = {
   byQuery: (...args) => cache.getOrLoad(...args),
   byFunction: (name, text, options) => cache.getOrLoad(name,
     async (db) => (await db.query({ text, rowMode: 'array' })).rows[0]?.[0] ?? null, options),
+  // The loader reads through the cache, in every way that needs a connection.
+  nested: (name, inner) => cache.getOrLoad(name, async () => (await Promise.all(
+    [cache.version(), cache.get(inner), cache.getOrLoad(`${name}x`, "SELECT '!'")])).slice(1).join('')),
+  reads: () => heard,
   keyOfRow: async (template, query) => key(template, (await database.query(query)).rows[0]),
   mergeRow: async (name, query) => cache.merge(name, (await database.query(query)).rows[0]),
   async getUntil(name, word) {

@@ -30,11 +30,14 @@ class Agent(logging.Filter):
     def warnings(self):
         return self.logged
 
-    async def open(self, address, postgres, pool, user, retries=False, **options):
-        self.locks, self.logged = {}, []
+    async def open(self, address, postgres, pool, user, retries=False, hook=None, **options):
+        self.locks, self.logged, self.heard = {}, [], []
+        if hook:
+            options["on_read"] = lambda *read: self.heard.append(read) or 1 / (hook != "broken")
         if pool:
             kind = psycopg_pool.AsyncConnectionPool if ASYNC else psycopg_pool.ConnectionPool
-            self.database = kind(kwargs=postgres, min_size=1, open=False)
+            self.database = kind(kwargs=postgres, min_size=1, open=False,
+                                 timeout=600)
             await done(self.database.open())
         else:
             kind = psycopg.AsyncConnection if ASYNC else psycopg.Connection
@@ -71,6 +74,21 @@ class Agent(logging.Filter):
             return (await (await cursor.execute(query)).fetchone() or [None])[0]
 
         return self.cache.get_or_load(key, load_async if ASYNC else load, **options)
+
+    def nested(self, key, inner):
+        """The loader reads through the cache, in every way that needs a connection."""
+        def load(_):
+            self.cache.version()
+            return self.cache.get(inner) + self.cache.get_or_load(key + "x", "SELECT '!'")
+
+        async def load_async(_):
+            reads = self.cache.get(inner), self.cache.get_or_load(key + "x", "SELECT '!'")
+            return "".join((await asyncio.gather(self.cache.version(), *reads))[1:])
+
+        return self.cache.get_or_load(key, load_async if ASYNC else load)
+
+    def reads(self):
+        return self.heard
 
     async def key_of_row(self, template, query):
         cursor = await done(self.database.execute(query))

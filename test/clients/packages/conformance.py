@@ -2,10 +2,30 @@
 
 With MLC_CLUSTER, the port of a node, the scenarios are those for a Redis Cluster.
 """
+import functools
 import os
+import time
 
+import psycopg
 from rig import REDIS, applied, main, sql, until
 from scenarios import CLUSTER, WIRE, Scenario, for_each_client, open_shop
+
+DATABASE = {"blocking": "dbname", "asyncio": "dbname", "ioredis": "database",
+            "node-redis": "database"}
+
+
+@functools.cache
+def twin():
+    """Makes a database whose server has our namespace, as a copy's has.  Returns its name."""
+    name = sql("SELECT current_database() || '_twin'")
+    namespace = sql("SELECT 'db' || oid FROM pg_database WHERE datname = current_database()")
+    url = f"redis://127.0.0.1:{CLUSTER}" if CLUSTER else os.environ["MLC_REDIS_URL"]
+    sql(f"CREATE DATABASE {name}")
+    with psycopg.connect(dbname=name) as connection:
+        connection.execute(f"""CREATE EXTENSION mlcache;
+            CREATE SERVER redis FOREIGN DATA WRAPPER mlcache
+                OPTIONS (url '{url}', namespace '{namespace}', cluster '{bool(CLUSTER)}')""")
+    return name
 
 
 class Anywhere(Scenario):
@@ -36,6 +56,19 @@ class Anywhere(Scenario):
         self.cache.invalidate(self.free)
         applied(self.change)
         self.assertEqual(self.cache.by_query(self.free, "SELECT 3 -- three", tags=tags), "3")
+
+    def test_another_database_with_the_namespace_leaves_the_entries_alone(self):
+        self.open(pool=False)
+        self.fill(self.key, self.query)
+        self.cache.end()
+        self.cache.open(CLUSTER or WIRE.path, {DATABASE[self.client]: twin()}, False, None)
+        WIRE.commands.clear()
+        self.assertEqual(self.cache.by_query(self.key, "SELECT 'twin'"), "twin")
+        self.assertEqual(self.cache.by_query(self.free, "SELECT 'twin'"), "twin")
+        self.fails("no cache rule", self.cache.get, self.key, near=True)
+        self.fails("rule", self.cache.merge, self.key, {"name": "twin"})
+        self.assertEqual(WIRE.count(b"fcall"), 0)
+        self.assertEqual(self.cache.stats()["reasons"], {"foreign": 2})
 
     def test_a_lock_excludes_sessions(self):
         self.open(pool=False)
@@ -113,6 +146,100 @@ class Reads(Scenario):
         WIRE.commands.clear()
         self.assertEqual(self.cache.by_query(self.free, "SELECT 1"), "1")
         self.assertEqual(WIRE.count(b"mlc_fill"), 0)
+
+    def test_a_standby_that_lags_gives_nothing_too_old(self):
+        if not sql("SELECT to_regclass('account')"):
+            sql("CREATE TABLE account (id int PRIMARY KEY)")
+            sql("SELECT mlcache.attach('account', key => 'account:{id}', consistency => 'strong')")
+        host = os.environ["MLC_STANDBY"]
+        self.open(postgres={"host": host, "options": "-c mlcache.standby_wait=0"})
+        standby = psycopg.connect(host=host, autocommit=True)
+        self.addCleanup(standby.close)
+
+        def replayed():
+            version = sql("SELECT mlcache.fill_version()")
+            until(lambda: standby.execute("SELECT mlcache.fill_version()").fetchone()[0] >= version)
+            return version
+
+        replayed()
+        standby.execute("SELECT pg_wal_replay_pause()")
+        try:
+            sql(self.change)
+            version = sql("SELECT mlcache.fill_version()")
+            for read in self.readers():
+                self.fails("has not arrived", read, min_version=version)
+            for read in self.cache.by_query, self.cache.by_function:
+                self.fails("strong rule", read, f"account:{self.number}", "SELECT 'old'")
+        finally:
+            standby.execute("SELECT pg_wal_replay_resume()")
+        self.all_read("new", min_version=replayed())
+
+    def test_a_loader_reads_the_cache_on_a_pool_of_one(self):
+        self.open()
+        self.assertRegex(self.cache.nested(self.free, self.key), "old.*!")
+        self.assertTrue(REDIS.exists(self.free))
+
+    def test_a_slow_loader_is_waited_for_and_one_too_slow_is_told(self):
+        self.open(patience=None)
+        lease = REDIS.fcall("mlc_get", 1, self.free, "slow", 600_000)
+        self.cache.begin("by_query", self.free, "SELECT 'mine'")
+        time.sleep(1.2)     # longer than the patience of release 1.1
+        REDIS.fcall("mlc_fill", 1, self.free, "slow", "theirs", 0, lease[1],
+                    sql("SELECT mlcache.fill_version()"), 0)
+        self.assertEqual(self.cache.answer(), "theirs")
+        self.cache.end()
+        self.cache.open(WIRE.path, {}, False, None, lease=0.001, timeout=600)
+        self.cache.by_query(self.free + "x", "SELECT pg_sleep(0.02)")
+        self.assertIn("longer than the option lease", str(self.cache.warnings()))
+
+    def test_a_replaced_master_is_told_and_left(self):
+        real, WIRE.target = WIRE.target, os.environ["MLC_OLD_MASTER"]
+        try:
+            self.open()
+            until(lambda: time.sleep(0.2) or self.cache.get(self.key) and self.cache.warnings())
+        finally:
+            WIRE.target = real
+        self.assertIn("not armed", str(self.cache.warnings()))
+        self.assertEqual(list(self.cache.stats()["reasons"]), ["unarmed"])
+        until(lambda: time.sleep(0.2) or self.cache.get(self.key) and self.cache.stats()["hits"])
+
+    def test_reads_are_counted_and_a_broken_hook_fails_none(self):
+        self.open(pool=False, hook="broken")
+        for _ in range(2):
+            self.cache.by_query(self.free, "SELECT 1")
+        self.cache.sql("BEGIN; " + self.change)
+        self.cache.get(self.key)
+        self.cache.sql("ROLLBACK")
+        self.assertEqual(self.cache.reads(),
+                         [[self.free, "miss"], [self.free, "redis"], [self.key, "transaction"]])
+        self.assertEqual(self.cache.stats(), {
+            "hits": 1, "misses": 2, "reasons": {"miss": 1, "redis": 1, "transaction": 1}})
+        self.assertRegex(str(self.cache.warnings()), "on_?[rR]ead has failed")
+
+    def test_a_client_that_is_off_leaves_redis_alone(self):
+        self.open(enabled=False, hold=True)
+        WIRE.commands.clear()
+        self.all_read("old", near=True)
+        self.fails("rule", self.cache.merge, self.key, {"name": "new"})
+        self.assertEqual(WIRE.count(b"mlc"), 0)
+        self.assertEqual(self.cache.stats()["reasons"], {"off": 3})
+
+    def test_a_value_that_the_column_cannot_hold_is_no_row(self):
+        if not sql("SELECT to_regclass('odd')"):
+            sql("CREATE TABLE odd (id uuid, day date, data bytea, PRIMARY KEY (id, day, data))")
+            sql("SELECT mlcache.attach('odd', key => 'odd:{id}:{day}:{data}')")
+            sql("CREATE TABLE cast_off (id text PRIMARY KEY)")
+            sql("SELECT mlcache.attach('cast_off', key => 'cast:{id}', loader => 'SELECT $1::int')")
+        self.open(pool=False)
+        odd = "odd:" + "0" * 32
+        keys = ["product:99999999999", "product:x", "product:%00", "product:%FF",
+                "odd:1:2020-01-01:", odd + ":2020-02-30:", odd + ":2020-01-01:%5Cxz"]
+        for start in "SELECT", "BEGIN; " + self.change:
+            self.cache.sql(start)
+            self.assertEqual([self.cache.get(key) for key in keys], [None] * len(keys))
+        self.cache.sql("COMMIT")
+        self.assertIn("new", sql(self.query))
+        self.fails("invalid input", self.cache.get, "cast:x")
 
     def test_own_writes_are_read_while_the_near_cache_and_redis_lag(self):
         self.open()

@@ -109,6 +109,7 @@ class Wire:
         self.listener = socket.socket(socket.AF_UNIX)
         self.listener.bind(self.path)
         self.listener.listen()
+        self.target = os.environ["MLC_REDIS_SOCKET"]      # of new connections
         self.sockets = set()
         self.commands = []
         self.hold = self.loss = None
@@ -157,7 +158,7 @@ class Wire:
     def _carry(self, client):
         command = b""
         with client, socket.socket(socket.AF_UNIX) as server, contextlib.suppress(OSError):
-            server.connect(os.environ["MLC_REDIS_SOCKET"])
+            server.connect(self.target)
             while data := (source := select.select([client, server], [], [])[0][0]).recv(65536):
                 if source is client:
                     self.commands.append(command := data.lower())

@@ -27,13 +27,14 @@ class Scenario:
         cls.addClassCleanup(cls.cache.stop)
 
     def open(self, pool=True, postgres={}, user=None, **options):
-        """Makes a cache, and a row whose name is "old"."""
+        """Makes a cache, and a row whose name is "old".  An option of None has its default."""
         applied(f"INSERT INTO {self.table} (name) VALUES ('old')")
         self.number = sql(f"SELECT max(id) FROM {self.table}")
         self.key, self.free = f"{self.table}:{self.number}", f"free:{self.number}"
         self.query = f"SELECT row_to_json(p)::text FROM {self.table} p WHERE id = {self.number}"
         self.change = f"UPDATE {self.table} SET name = 'new' WHERE id = {self.number}"
-        self.cache.open(CLUSTER or WIRE.path, postgres, pool, user, **{**TIMES, **options})
+        options = {name: value for name, value in {**TIMES, **options}.items() if value is not None}
+        self.cache.open(CLUSTER or WIRE.path, postgres, pool, user, **options)
         self.addCleanup(self.cache.end)
 
     def readers(self):

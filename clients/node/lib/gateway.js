@@ -1,0 +1,160 @@
+'use strict';
+// Calls of Redis' functions, made only while Redis answers and belongs to this database.
+//
+// A call that is not made or fails gives a reply of one word, which says why: 'unreachable',
+// 'refused', 'foreign' or 'unarmed'.
+const { lookUpServer } = require('./postgres');
+const { isReply, messageOf } = require('./redis');
+
+/** @import { Database } from './index' */
+/** @import { Monitor } from './monitor' */
+/** @import { Redis } from './redis' */
+/**
+ * With the near cache's generation at the time when PostgreSQL was asked.
+ * @typedef {import('./postgres').Server & {generation: number}} Server
+ */
+
+// All in ms. A namespace changes hands only after five seconds of its holder's silence.
+const CLAIM_TRUST = 1000;
+const RECONNECT_AFTER = 1000; // of being unarmed, which a DDL statement causes for a moment
+const WARN_AFTER = 3000;
+
+class Gateway {
+  /** @type {Server | null} */
+  server = null;
+  #nextLookup = 0;
+  #awayUntil = 0;
+  #claim = { until: 0, claim: '', obstacle: '' };
+  #troubleSince = 0;
+  #troubleAt = 0;
+  #nextReconnect = 0;
+
+  /**
+   * @param {Redis} redis @param {Database} database @param {Monitor} monitor
+   * @param {() => void} reconnect
+   */
+  constructor(redis, database, monitor, reconnect) {
+    this.redis = redis;
+    this.database = database;
+    this.monitor = monitor;
+    this.settings = monitor.settings;
+    this.reconnect = reconnect;
+  }
+
+  /** @param {number} generation */
+  async lookUp(generation) {
+    this.server = { ...await lookUpServer(this.database, this.settings.server), generation };
+    this.#nextLookup = performance.now() + this.settings.retryAfter;
+    return this.server;
+  }
+
+  /**
+   * Only a call that is itself wrong throws.
+   * @param {Server} server @param {string} name @param {string[]} keys
+   * @param {(string | number)[]} args
+   */
+  async fcall(server, name, keys, ...args) {
+    try {
+      const obstacle = await this.obstacle(server, keys[0]);
+      if (obstacle) return [obstacle];
+      const reply = await this.redis.fcall(name, keys, ...args);
+      this.answered((name === 'mlc_near_peek' ? reply[2] : reply)[0]);
+      return reply;
+    } catch (error) {
+      if (messageOf(error).startsWith('MLCARG') && name !== 'mlc_fill') {
+        this.#awayUntil = 0;
+        throw new RangeError(messageOf(error));
+      }
+      const onlyNear = name === 'mlc_near_peek' && isReply(error);
+      return [this.failed(onlyNear ? 'the near cache is off' : 'reading without Redis', error)];
+    }
+  }
+
+  /**
+   * Why Redis must be left alone now, if it must. May throw the errors of Redis.
+   * @param {Server} server @param {string} key
+   */
+  async obstacle(server, key) {
+    const now = performance.now();
+    if (this.#awayUntil) {
+      if (now < this.#awayUntil) return 'unreachable';
+      this.#awayUntil = now + this.settings.retryAfter; // one call tries
+    }
+    let { obstacle } = this.#claim;
+    if (now >= this.#claim.until || this.#claim.claim !== server.claim) {
+      obstacle = await this.#checkClaim(server, key);
+      const until = obstacle === 'unarmed' ? 0 : now + CLAIM_TRUST;
+      this.#claim = { until, claim: server.claim, obstacle };
+    }
+    if (obstacle) this.answered(obstacle);
+    return obstacle;
+  }
+
+  /** @param {string} word */
+  answered(word) {
+    this.#awayUntil = 0;
+    if (word === 'unarmed' || word === 'foreign') this.#notServing(word);
+    else if (!this.redis.isCluster) this.#troubleSince = 0; // There, another master may be unarmed.
+  }
+
+  /** @param {string} what @param {unknown} error */
+  failed(what, error) {
+    this.#awayUntil = isReply(error) ? 0 : performance.now() + this.settings.retryAfter;
+    this.monitor.warn(what, error);
+    if (messageOf(error).startsWith('READONLY')) this.#notServing('unarmed');
+    if (isReply(error)) return 'refused';
+    this.#noteTrouble(); // The drivers keep a connection that has gone silent.
+    return 'unreachable';
+  }
+
+  /**
+   * A copy of a database has its original's namespace, but not its claim.
+   * @param {Server} server @param {string} key
+   */
+  async #checkClaim({ namespace, cluster, claim }, key) {
+    if (cluster) {
+      try {
+        const holds = await this.redis.sendToMaster(['fcall', 'mlc_holds', 0, namespace, claim], key);
+        return ['foreign', 'unarmed', ''][Number(holds) + 1];
+      } catch (error) {
+        if (isReply(error)) return ''; // release 1.0, or ACLs from before 1.2
+        // The driver mends its map of the slots only for commands that it routes itself.
+        await this.redis.fcall('mlc_peek', [key], namespace);
+        return 'unreachable';
+      }
+    }
+    const [holder, system] = await this.redis.send(
+      ['hmget', `mlc:state:${namespace}`, 'holder', 'sysid']);
+    if (holder) return holder.startsWith(claim) ? '' : 'foreign';
+    if (!system) return 'unarmed';
+    // Release 1.0 claims nothing.
+    return BigInt(system).toString(16).padStart(16, '0').startsWith(claim.slice(0, 16)) ? '' : 'foreign';
+  }
+
+  /** @param {string} word */
+  #notServing(word) {
+    // A restore changes the namespace, and a failover the claim.
+    if (performance.now() >= this.#nextLookup) this.server = null;
+    if (this.#noteTrouble() < WARN_AFTER) return;
+    this.monitor.warn(
+      word === 'unarmed' ? 'Redis is not armed for this database' : 'Redis is used by another database',
+      'reads go to PostgreSQL; see SELECT * FROM mlcache.health()');
+  }
+
+  /** Returns for how long Redis has not served. */
+  #noteTrouble() {
+    const [now, { isCluster }] = [performance.now(), this.redis];
+    if (!this.#troubleSince || (isCluster && now > this.#troubleAt + WARN_AFTER)) {
+      this.#troubleSince = now;
+    }
+    this.#troubleAt = now;
+    // The address may lead to a new master by now, while open connections stay on the old one.
+    if (now >= Math.max(this.#troubleSince + RECONNECT_AFTER, this.#nextReconnect) && !isCluster) {
+      this.#nextReconnect = now + WARN_AFTER;
+      this.reconnect();
+    }
+    return now - this.#troubleSince;
+  }
+}
+
+module.exports = { Gateway };

@@ -1,0 +1,61 @@
+"""What the application has passed as its database, and the state of its connections."""
+import importlib
+import sys
+import threading
+from typing import Any
+
+IDLE, ACTIVE, IN_TRANSACTION, FAILED = range(4)     # libpq's transaction states
+
+
+def own_connection(database: Any) -> Any:
+    """The connection whose transactions the cache follows, or None for a pool."""
+    if hasattr(database, "cursor"):
+        return _for_each_thread(database)
+    # A Session of SQLAlchemy has connection() too, but that lends nothing.
+    if callable(getattr(database, "connection", None)) and not hasattr(database, "commit"):
+        return None
+    raise TypeError("database must be a connection or a pool of psycopg, or Django's connection, "
+                    f"not {type(database).__name__}")
+
+
+def _for_each_thread(connection: Any) -> Any:
+    """Django's connections["alias"] belongs to one thread, so look it up again at each use."""
+    base = sys.modules.get("django.db.backends.base.base")
+    if not (base and isinstance(connection, base.BaseDatabaseWrapper)):
+        return connection
+    known = sys.modules["django.db"].connections
+    if connection.alias not in known or (known[connection.alias] is not connection
+                                         and connection._thread_ident == threading.get_ident()):
+        return connection       # the application has made it for itself
+    proxy = importlib.import_module("django.utils.connection").ConnectionProxy
+    return proxy(known, connection.alias)
+
+
+def status(connection: Any) -> int:
+    """Asks the driver, not the server.  Django's wrapper holds None until it has connected."""
+    driver = getattr(connection, "connection", connection)
+    if driver is None:
+        return IDLE
+    state = getattr(driver, "pgconn", None) or driver.info      # psycopg 3 is slow to make an info
+    found: int = state.transaction_status
+    return IDLE if found == IDLE or driver.closed else found
+
+
+def in_transaction(connection: Any) -> bool:
+    return status(connection) != IDLE
+
+
+def autocommits(connection: Any) -> bool:
+    driver = getattr(connection, "connection", connection)
+    return driver is None or bool(driver.autocommit)
+
+
+def awaits_commit(connection: Any) -> bool:
+    """Would a statement be part of a transaction that the application ends?"""
+    return not autocommits(connection) or in_transaction(connection)
+
+
+def has_room(pool: Any) -> bool:
+    """Is the pool known to have a connection to spare?"""
+    stats = pool.get_stats() if hasattr(pool, "get_stats") else None
+    return bool(stats and (stats["pool_available"] or stats["pool_size"] < stats["pool_max"]))

@@ -1,0 +1,136 @@
+"""Calls of Redis' functions, made only while Redis answers and belongs to this database.
+
+A call that is not made or fails gives a reply of one word, which says why: "unreachable",
+"refused", "foreign" or "unarmed".
+"""
+import time
+from typing import Any
+
+from redis.exceptions import NoPermissionError, ReadOnlyError, ResponseError
+
+from ._io import REDIS_ERRORS, Argument, Io
+from ._monitor import Monitor
+from ._options import Options
+from ._postgres import Server, look_up
+
+# All in seconds.  A namespace changes hands only after five seconds of its holder's silence.
+CLAIM_TRUST = 1
+RECONNECT_AFTER = 1     # of being unarmed, which a DDL statement causes for a moment
+WARN_AFTER = 3
+
+
+class Gateway:
+    def __init__(self, io: Io, options: Options, monitor: Monitor) -> None:
+        self.io = io
+        self.options = options
+        self.monitor = monitor
+        self.server: Server | None = None
+        self.next_lookup = 0.0
+        self.away_until = 0.0
+        self.claim = (0.0, "", "")      # until when, for which claim, and the obstacle if any
+        self.unarmed_since = 0.0
+        self.unarmed_at = 0.0
+        self.next_reconnect = 0.0
+        self.peeks_read_only = False    # ACLs may allow only one of FCALL and FCALL_RO
+
+    async def look_up(self, generation: int) -> Server:
+        self.server = server = await look_up(self.io, self.options.server, generation)
+        self.next_lookup = time.monotonic() + self.options.retry_after
+        return server
+
+    async def fcall(self, server: Server, function: str, keys: list[str], *args: Argument) -> Any:
+        """Only a call that is itself wrong raises."""
+        try:
+            if obstacle := await self.obstacle(server, keys[0]):
+                return [obstacle]
+            reply = await self._send(function, len(keys), *keys, *args)
+        except REDIS_ERRORS as error:
+            if str(error).startswith("MLCARG") and function != "mlc_fill":
+                self.away_until = 0
+                raise ValueError(str(error)) from None
+            only_near = function == "mlc_near_peek" and isinstance(error, ResponseError)
+            what = "the near cache is off" if only_near else "reading without Redis"
+            return [await self.failed(what, error)]
+        await self.answered((reply[2] if function == "mlc_near_peek" else reply)[0])
+        return reply
+
+    async def obstacle(self, server: Server, key: str) -> str:
+        """Why Redis must be left alone now, if it must.  May raise the errors of Redis."""
+        now = time.monotonic()
+        if self.away_until:
+            if now < self.away_until:
+                return "unreachable"
+            self.away_until = now + self.options.retry_after    # one call tries
+        until, claim, obstacle = self.claim
+        if now >= until or claim != server.claim:
+            obstacle = await self._check_claim(server, key)
+            self.claim = (0 if obstacle == "unarmed" else now + CLAIM_TRUST, server.claim, obstacle)
+        if obstacle:
+            await self.answered(obstacle)
+        return obstacle
+
+    async def _check_claim(self, server: Server, key: str) -> str:
+        """A copy of a database has its original's namespace, but not its claim."""
+        if server.cluster:
+            try:
+                async with self.io.link(key) as link:
+                    await self.io.send(
+                        link, "FCALL", "mlc_holds", 0, server.namespace, server.claim)
+                    return {1: "", 0: "unarmed", -1: "foreign"}[await self.io.reply(link)]
+            except REDIS_ERRORS as error:
+                if isinstance(error, ResponseError):    # release 1.0, or ACLs from before 1.2
+                    return ""
+                # The driver mends its map of the slots only for commands that it routes itself.
+                await self._send("mlc_peek", 1, key, server.namespace)
+                return "unreachable"
+        holder, system = await self.io.redis(
+            "HMGET", "mlc:state:" + server.namespace, "holder", "sysid")
+        if holder:
+            return "" if holder.startswith(server.claim) else "foreign"
+        if system:      # release 1.0 claims nothing
+            return "" if f"{int(system):016x}".startswith(server.claim[:16]) else "foreign"
+        return "unarmed"
+
+    async def answered(self, word: str) -> None:
+        self.away_until = 0
+        if word in ("unarmed", "foreign"):
+            await self._not_serving(word)
+        elif not self.io.is_cluster:    # there, another master may be unarmed
+            self.unarmed_since = 0
+
+    async def failed(self, what: str, error: Exception) -> str:
+        answered = isinstance(error, ResponseError)
+        self.away_until = 0 if answered else time.monotonic() + self.options.retry_after
+        self.monitor.warn(what, error)
+        if isinstance(error, ReadOnlyError):
+            await self._not_serving("unarmed")
+        return "refused" if answered else "unreachable"
+
+    async def _not_serving(self, word: str) -> None:
+        now = time.monotonic()
+        if now >= self.next_lookup:
+            self.server = None      # a restore changes the namespace, and a failover the claim
+        in_cluster = self.io.is_cluster
+        if not self.unarmed_since or in_cluster and now > self.unarmed_at + WARN_AFTER:
+            self.unarmed_since = now
+        self.unarmed_at = now
+        if now >= self.unarmed_since + WARN_AFTER:
+            self.monitor.warn(
+                "Redis is not armed for this database" if word == "unarmed"
+                else "Redis is used by another database",
+                "reads go to PostgreSQL; see SELECT * FROM mlcache.health()")
+        # The address may lead to a new master by now, while open connections stay on the old one.
+        if now >= max(self.unarmed_since + RECONNECT_AFTER, self.next_reconnect) and not in_cluster:
+            self.next_reconnect = now + WARN_AFTER
+            await self.io.reconnect()
+
+    async def _send(self, function: str, *args: Argument) -> Any:
+        read_only = function == "mlc_peek" and self.peeks_read_only
+        try:
+            return await self.io.redis("FCALL_RO" if read_only else "FCALL", function, *args)
+        except NoPermissionError:
+            if function != "mlc_peek":
+                raise
+        reply = await self.io.redis("FCALL" if read_only else "FCALL_RO", function, *args)
+        self.peeks_read_only = not read_only
+        return reply

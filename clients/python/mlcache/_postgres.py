@@ -1,0 +1,186 @@
+"""What a cache asks of PostgreSQL, and on which connection."""
+import contextlib
+from contextvars import ContextVar
+from dataclasses import dataclass
+from typing import Any, AsyncIterator, Callable, NamedTuple, Sequence
+
+from ._database import (ACTIVE, FAILED, IDLE, IN_TRANSACTION, autocommits, has_room,
+                        in_transaction, status)
+from ._io import Io, Params
+
+SERVER = """
+SELECT coalesce(o ->> 'namespace', 'db' || d.oid) AS namespace,
+       coalesce((o ->> 'cluster')::boolean, false) AS cluster,
+       coalesce((o ->> 'stream')::int, 0) > 0 AS stream,
+       to_regprocedure('mlcache.claim_prefix()') IS NOT NULL AS has_prefix,
+       has_function_privilege('pg_control_system()', 'EXECUTE') AS has_control
+FROM pg_foreign_server s JOIN pg_foreign_data_wrapper w ON w.oid = srvfdw, pg_database d,
+     LATERAL (SELECT json_object_agg(option_name, option_value) AS o
+              FROM pg_options_to_table(srvoptions)) options
+WHERE fdwname = 'mlcache' AND datname = current_database()
+  AND srvname = coalesce(%s::name, srvname)
+ORDER BY srvname LIMIT 1"""
+# For servers before 1.2.  It does not tell a base backup from its original.
+OLD_CLAIM_PREFIX = """
+SELECT lpad(to_hex(system_identifier), 16, '0') || '-' || lpad(to_hex(oid::int8), 8, '0')
+FROM pg_control_system(), pg_database WHERE datname = current_database()"""
+UNWRITTEN = "pg_current_xact_id_if_assigned() IS NULL"
+SEES_THE_PRESENT = f"{UNWRITTEN} AND current_setting('transaction_isolation') ~ '^read '"
+# Raises the error of mlcache.get() on a standby that has not replayed the version.
+CHECK_REPLAYED = """SELECT CASE WHEN pg_is_in_recovery()
+    THEN (SELECT count(*) FROM mlcache.mget('{}', min_version => %s)) END"""
+# The SQLSTATEs with which types and domains refuse a value.
+BAD_VALUE = {"22001", "22003", "22007", "22008", "22009", "22015", "22P02", "23514"}
+
+Loader = str | Callable[[Any], Any]
+
+
+class Server(NamedTuple):
+    namespace: str
+    cluster: bool
+    stream: bool
+    claim: str          # how this database's name begins in Redis; empty if that is not known
+    generation: int     # of the near cache, when PostgreSQL was asked
+
+
+class Loaded(NamedTuple):
+    value: str | None
+    bound: str | None   # the version to fill it with, if it is safe to cache
+    on_standby: bool
+
+
+@dataclass
+class Loan:
+    """A connection that a pool has lent to a running loader."""
+
+    pool: Any
+    connection: Any
+    users: int = 0      # calls inside the loader that are using it
+    over: bool = False
+
+
+loans: ContextVar[tuple[Loan, ...]] = ContextVar("mlcache.loans", default=())
+
+
+def current_loan(io: Io) -> Loan | None:
+    for loan in reversed(loans.get()):
+        if loan.pool is io.database and not loan.over:
+            return loan
+    return None
+
+
+@contextlib.asynccontextmanager
+async def borrow(io: Io) -> AsyncIterator[Any]:
+    """Lends a connection.  Inside a loader it is the loader's own.
+
+    Loaders that each waited for a second one would deadlock the pool.  The exception is a
+    loader's connection that is busy, since it may be streaming rows until this call returns.
+    """
+    loan = current_loan(io)
+    if loan is None or status(loan.connection) == ACTIVE and has_room(io.database):
+        async with io.connection() as connection:
+            yield connection
+        return
+    loan.users += 1
+    try:
+        yield loan.connection
+    finally:
+        loan.users -= 1
+
+
+async def call_loader(io: Io, loader: Callable[[Any], Any], connection: Any) -> object:
+    """Runs the application's function, whose calls of any cache on this pool use its connection."""
+    loan = Loan(io.database, connection)
+    token = loans.set((*loans.get(), loan))
+    try:
+        return await io.call(loader, connection)
+    finally:
+        loans.reset(token)
+        loan.over = True
+        while loan.users:       # a task that the loader started and did not wait for
+            await io.sleep(0.005)
+
+
+async def select(io: Io, query: str, *params: object) -> Sequence[Any]:
+    async with borrow(io) as connection:
+        return await io.row(connection, query, params)
+
+
+async def look_up(io: Io, name: str | None, generation: int) -> Server:
+    row = await select(io, SERVER, name)
+    if not row:
+        raise LookupError(f"this database has no mlcache server {name or 'at all'}")
+    query = "SELECT mlcache.claim_prefix()" if row[3] else OLD_CLAIM_PREFIX if row[4] else None
+    claim = (await select(io, query))[0] if query else ""
+    return Server(row[0], row[1], row[2], claim, generation)
+
+
+async def has_own_view(io: Io) -> bool:
+    """Has the application's transaction written, or does it keep a snapshot?"""
+    return (in_transaction(io.own_connection)
+            and not (await select(io, "SELECT " + SEES_THE_PRESENT))[0])
+
+
+async def is_strong(io: Io, key: str) -> bool:
+    """Servers before 1.2 do not tell."""
+    return bool((await select(io, "SELECT to_regprocedure('mlcache.is_strong(text)')::text"))[0]
+                and (await select(io, "SELECT mlcache.is_strong(%s)", key))[0])
+
+
+async def get(io: Io, key: str, min_version: str | None) -> str | None:
+    """Calls mlcache.get().  A key with a value that its column cannot hold has no row."""
+    async with borrow(io) as connection:
+        before = status(connection)
+        guarded = before == IN_TRANSACTION or (
+            connection is io.own_connection and not autocommits(connection))
+        if guarded:
+            await io.row(connection, "SAVEPOINT mlcache")
+        value: str | None = None
+        try:
+            value, = await io.row(connection, "SELECT mlcache.get(%s, min_version => %s)",
+                                  (key, min_version))
+        except Exception as error:
+            if not _is_bad_value(error):
+                raise
+            if guarded:
+                await io.row(connection, "ROLLBACK TO mlcache")
+            elif status(connection) == FAILED:
+                if before != IDLE:
+                    raise
+                await io.row(connection, "ROLLBACK")    # the transaction began with this read
+        if guarded:
+            await io.row(connection, "RELEASE mlcache")
+        return value
+
+
+def _is_bad_value(error: BaseException) -> bool:
+    """An error of the rule's loader has a context.  Only bytea refuses a value with 22023."""
+    found = getattr(error, "diag", None) or getattr(error.__cause__, "diag", None)   # Django wraps
+    return bool(found and not found.context and (
+        found.sqlstate in BAD_VALUE
+        or found.sqlstate == "22023" and found.source_file == "encode.c"))
+
+
+async def load(io: Io, loader: Loader, params: Params, min_version: str | None,
+               to_fill: bool) -> Loaded:
+    """Runs the application's loader.
+
+    Its value is not safe to cache if it came from a standby, from a snapshot older than the
+    lease, or from a transaction whose writes may yet be rolled back.
+    """
+    async with borrow(io) as connection:
+        safe = SEES_THE_PRESENT if in_transaction(connection) else UNWRITTEN
+        bound = (f"CASE WHEN NOT pg_is_in_recovery() AND {safe} THEN mlcache.fill_version() END"
+                 if to_fill else "NULL")
+        facts = f"{bound} AS bound, pg_is_in_recovery() AS standby"
+        if min_version:     # in a statement of its own, so that the loader's snapshot is later
+            await io.row(connection, CHECK_REPLAYED, (min_version,))
+        if isinstance(loader, str):
+            query = f"SELECT ({loader.rstrip().rstrip(';')}\n)::text AS value, {facts}"
+            return Loaded(*await io.row(connection, query, params))
+        value = await call_loader(io, loader, connection)
+        if not (value is None or isinstance(value, str)):
+            raise TypeError(f"a loader must return str or None, not {type(value).__name__}")
+        if status(connection) == FAILED:        # the loader has caught an error
+            return Loaded(value, None, False)
+        return Loaded(value, *await io.row(connection, "SELECT " + facts))

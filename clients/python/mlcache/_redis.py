@@ -1,0 +1,50 @@
+"""The cache's own clients of redis-py, blocking or for asyncio.
+
+They have the settings of the application's client, but never retry: recent versions of
+redis-py do so by default, with pauses that would hold a read up for many seconds.  The cache
+can also replace their connections without disturbing the application.
+"""
+import copy
+from typing import Any
+
+# The settings that ask for retries, or that tie a connection to the application's pool.
+NOT_COPIED = ("retry", "connection_pool", "cache", "maint", "orig_", "oss_cluster_maint")
+
+
+def own_client(driver: Any, given: Any, timeout: float) -> Any:
+    """driver is redis or redis.asyncio.  Returns given itself if it cannot be copied."""
+    if isinstance(given, str):
+        settings = {} if given.startswith("unix:") else {"socket_connect_timeout": timeout}
+        return driver.Redis.from_url(given, socket_timeout=timeout, **settings)
+    pool = getattr(given, "connection_pool", None)
+    kind: Any = type(pool)
+    if pool is None or not kind.__module__.startswith("redis."):     # a cluster, or a custom pool
+        return given
+    settings = {name: value for name, value in pool.connection_kwargs.items()
+                if not name.startswith(NOT_COPIED)}
+    settings.update(connection_class=pool.connection_class, max_connections=pool.max_connections)
+    if hasattr(pool, "sentinel_manager"):
+        manager = copy.copy(pool.sentinel_manager)
+        manager.sentinels = [own_client(driver, each, timeout) for each in manager.sentinels]
+        pool = kind(pool.service_name, manager, is_master=pool.is_master,
+                    check_connection=pool.check_connection, **settings)
+    elif isinstance(pool, driver.BlockingConnectionPool):
+        pool = kind(timeout=pool.timeout, **settings)
+    else:
+        pool = kind(**settings)
+    return driver.Redis(connection_pool=pool)
+
+
+def pools_of(client: Any) -> list[Any]:
+    """The pools to close with a client that own_client() has made."""
+    pool = client.connection_pool
+    sentinels = pool.sentinel_manager.sentinels if hasattr(pool, "sentinel_manager") else []
+    return [pool, *(each.connection_pool for each in sentinels)]
+
+
+def timeout_of(client: Any) -> float:
+    timeout = client.get_connection_kwargs().get("socket_timeout")
+    if not timeout:
+        raise ValueError("a silent Redis would hang every read: "
+                         "give the client a socket_timeout, or pass a URL instead")
+    return float(timeout)

@@ -1,0 +1,89 @@
+"""The Python client among Django, SQLAlchemy, gevent, event loops and redis-py's retries."""
+import asyncio
+import os
+import socket
+import subprocess
+import sys
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+
+import mlcache
+import psycopg
+import redis.asyncio.retry
+import redis.backoff
+import redis.retry
+from rig import HERE, PATIENCE, SESSION, applied, main, make_shop, sql
+
+URL = os.environ["MLC_REDIS_URL"]
+OPTIONS = mlcache.Options(timeout=PATIENCE)
+
+
+class Python(unittest.TestCase):
+    def setUp(self):
+        applied("INSERT INTO product (name) VALUES ('old')")
+        self.number = sql("SELECT max(id) FROM product")
+        self.key = f"product:{self.number}"
+
+    def test_a_django_alias_follows_the_thread_that_reads(self):
+        from django.conf import settings
+        from django.db import connections, transaction
+        settings.configure(DATABASES={"default": {}, "shop": {
+            "ENGINE": "django.db.backends.postgresql", "NAME": SESSION.info.dbname}})
+        cache = mlcache.Cache(URL, connections["shop"], OPTIONS)
+        self.assertIn("old", cache.get(self.key))
+
+        def request():
+            with transaction.atomic("shop"), connections["shop"].cursor() as cursor:
+                cursor.execute("UPDATE product SET name = 'new' WHERE id = %s", [self.number])
+                self.assertIn("new", cache.get(self.key))
+                self.assertIsNone(cache.get("product:99999999999"))
+                self.assertIn("new", cache.get(self.key))
+
+        ThreadPoolExecutor().submit(request).result()
+
+    def test_what_sqlalchemy_has_is_no_pool(self):
+        from sqlalchemy import create_engine, orm
+        engine = create_engine("postgresql+psycopg2://")
+        with engine.connect() as connection:
+            for wrong in orm.Session(engine), orm.scoped_session(orm.Session), connection, engine:
+                for kind in mlcache.Cache, mlcache.AsyncCache:
+                    self.assertRaisesRegex(TypeError, "database must be", kind, URL, wrong)
+
+    def test_one_event_loop_after_another_gets_hits(self):
+        connection = asyncio.run(psycopg.AsyncConnection.connect(autocommit=True))
+        for given in URL, redis.asyncio.Redis.from_url(URL, socket_timeout=PATIENCE):
+            cache = mlcache.AsyncCache(given, connection, OPTIONS)
+            self.assertEqual([asyncio.run(cache.get_or_load(f"loops:{id(cache)}", f"SELECT {n}"))
+                              for n in range(3)], ["0"] * 3)
+        asyncio.run(connection.close())
+
+    def test_the_retries_of_a_client_are_not_used(self):
+        class Pause(redis.backoff.NoBackoff):
+            def compute(self, failures):
+                raise AssertionError("the driver retries")
+
+        def client(driver):
+            return driver.Redis.from_url(
+                f"unix://{path}", socket_timeout=0.05, retry_on_timeout=True,
+                retry=driver.retry.Retry(Pause(), 3))
+
+        async def read():
+            async with await psycopg.AsyncConnection.connect(autocommit=True) as connection:
+                return await mlcache.AsyncCache(client(redis.asyncio), connection).get_or_load(
+                    "retried", "SELECT 1")
+
+        with socket.socket(socket.AF_UNIX) as silent:
+            silent.bind(path := os.path.join(os.environ["MLC_WORK"], f"silent.{os.getpid()}"))
+            silent.listen()
+            self.assertEqual(mlcache.Cache(client(redis), SESSION).get_or_load(
+                "retried", "SELECT 1"), "1")
+            self.assertEqual(asyncio.run(read()), "1")
+
+    def test_a_child_under_gevent_leaves_the_messages_to_its_parent(self):
+        sql("CREATE TABLE green (id int PRIMARY KEY, n int); INSERT INTO green VALUES (1, 0)")
+        applied("SELECT mlcache.attach('green', key => 'green:{id}', consistency => 'strong')")
+        subprocess.run([sys.executable, HERE / "green_fork.py"], check=True, timeout=PATIENCE)
+
+
+make_shop()
+main()
