@@ -8,12 +8,12 @@ import resource
 import time
 from typing import Callable
 
-from harness import (CACHE, QUICK, REPETITIONS, Database, Table, boost, create_table, in_turn, pgbench,
+from harness import (CACHE, REPETITIONS, Database, Table, boost, create_table, in_turn, pgbench,
                      redis_client)
 
 ROWS = 20_000
 CALLS = 1000                    # of one contender in one turn
-SECONDS = 1 if QUICK else 3
+SECONDS = 3
 TICK = 1e6 / os.sysconf('SC_CLK_TCK')
 
 ONE = 'SELECT sum(v) FROM part WHERE id = $1'
@@ -96,19 +96,23 @@ def recording(db: Database) -> None:
     bare = Database('host=' + os.environ['MLC_BARE_HOST'])
     bare.run(PARTS)
     bare.run('VACUUM ANALYZE part')
-    contenders = {'without mlcache': (unrecorded, bare), 'not recorded': (unrecorded, db), 'recorded': (recorded, db)}
+    contenders = {'without mlcache': (unrecorded, bare), 'not recorded': (unrecorded, db),
+                  'recorded': (recorded, db)}
     for number, (title, query) in enumerate(QUERIES.items()):
         for session in db, bare:
             session.run(f'PREPARE query{number} (int) AS {query}')
-        for how, statement in ('prepared', f'EXECUTE query{number}(%d)'), ('planned', query.replace('$1', '%d')):
+        forms = {'prepared': f'EXECUTE query{number}(%d)', 'planned': query.replace('$1', '%d')}
+        calls = 10 if 'sum' in title else CALLS // 5
+        for how, statement in forms.items():
             figures = Table(f'{title}, {how}', 'us of the backend')
             for _ in range(3 * REPETITIONS):
                 for name, (measure, session) in in_turn(contenders.items()):
-                    figures.add(name, measure(session, statement, 10 if 'sum' in title else CALLS // 5))
+                    figures.add(name, measure(session, statement, calls))
             figures.print(['without mlcache', 'not recorded'], digits=1)
 
     ends = {
-        'two other statements': lambda n: ['BEGIN', f"SELECT md5('{n}')", f"SELECT md5('{n}')", 'COMMIT'],
+        'two other statements': lambda n: [
+            'BEGIN', f"SELECT md5('{n}')", f"SELECT md5('{n}')", 'COMMIT'],
         'begin and end': lambda n: [
             'BEGIN', f"SELECT set_config('bench.key', mlcache.begin_recording('{n}'), true)",
             "SELECT fill FROM mlcache.end_recording(current_setting('bench.key'))", 'COMMIT'],
@@ -124,6 +128,7 @@ def fill(db: Database, table: str) -> None:
     call = (f"mlcache.get('{table}:' || g)" if table == 'keyed' else
             f"mlcache.query('SELECT * FROM {table} WHERE id = $1', ARRAY[g::text])")
     db.wait_applied()
+    boost(db.conn.get_backend_pid())
     db.run(f'SELECT count({call}) FROM generate_series(1, {ROWS}) g')
     if db.value('SELECT source FROM mlcache.last_read()') == 'row':
         raise RuntimeError(f'{table} is not cached')
@@ -137,7 +142,8 @@ def spent(db: Database) -> float:
     with open(f'/proc/{postmaster}/stat', encoding='ascii') as stat:
         backends = sum(map(int, stat.read().rsplit(')', 1)[1].split()[13:15])) * TICK
     relay = db.relay_pid()
-    return (clients.ru_utime + clients.ru_stime) * 1e6 + backends + cpu(redis_pid(), *([relay] if relay else []))
+    servers = cpu(redis_pid(), *([relay] if relay else []))
+    return (clients.ru_utime + clients.ru_stime) * 1e6 + backends + servers
 
 
 def writers(db: Database) -> None:
@@ -152,10 +158,10 @@ def writers(db: Database) -> None:
                 fill(db, table)
                 boost(db.relay_pid())
             began = spent(db)
-            rate, (took,) = pgbench(
-                db, table, [(f'\\set id random(1, {ROWS})\nUPDATE {table} SET v = v + 1 WHERE id = :id;\n', 1)],
-                16, SECONDS)
-            while db.value("SELECT count(*) FROM pg_stat_activity WHERE application_name = 'pgbench'"):
+            script = f'\\set id random(1, {ROWS})\nUPDATE {table} SET v = v + 1 WHERE id = :id;\n'
+            rate, (took,) = pgbench(db, table, [(script, 1)], 16, SECONDS)
+            while db.value("SELECT count(*) FROM pg_stat_activity "
+                           "WHERE application_name = 'pgbench'"):
                 time.sleep(0.01)
             if table != 'plain':
                 db.wait_applied()
@@ -210,15 +216,19 @@ def memory(db: Database) -> None:
         END $$""")
     boost(db.conn.get_backend_pid())
     boost(db.relay_pid())
-    print('\n| registered | refused | evicted | shared, MB | relay, MB | backend, MB |\n|---|---|---|---|---|---|')
+    print('\n| registered | refused | evicted | shared, MB | relay, MB | backend, MB |')
+    print('|---' * 6 + '|')
     done = 0
     for total in 10**4, 10**5, 10**6:
         db.run('CALL bench_record(%s, %s)', done + 1, total)
         db.wait_applied()
         done = total
-        refused, evicted = db.row("SELECT not_cached, evicted FROM mlcache.stat_queries WHERE query = 'memory'")
-        shared = db.value("SELECT size FROM pg_shmem_allocations WHERE name = 'mlcache read sets'") / 2**20
-        print(f'| {total - refused:,} | {refused:,} | {evicted:,} | {shared:.1f} | {own_memory(db.relay_pid()):.1f} '
+        refused, evicted = db.row(
+            "SELECT not_cached, evicted FROM mlcache.stat_queries WHERE query = 'memory'")
+        shared = db.value(
+            "SELECT size FROM pg_shmem_allocations WHERE name = 'mlcache read sets'") / 2**20
+        print(f'| {total - refused:,} | {refused:,} | {evicted:,} | {shared:.1f} '
+              f'| {own_memory(db.relay_pid()):.1f} '
               f'| {own_memory(db.conn.get_backend_pid()):.1f} |', flush=True)
 
 
@@ -228,7 +238,8 @@ def run(db: Database) -> None:
     db.run('VACUUM ANALYZE part')
     for table in 'plain', 'keyed', 'watched':
         create_table(db, table, ROWS)
-    db.run("SELECT mlcache.watch('part'), mlcache.watch('watched'), mlcache.attach('keyed', key => 'keyed:{id}')")
+    db.run("SELECT mlcache.watch('part'), mlcache.watch('watched')")
+    db.run("SELECT mlcache.attach('keyed', key => 'keyed:{id}')")
     db.wait_applied()
     for name in os.environ.get('BENCH_PARTS', ' '.join(parts)).split():
         parts[name](db)
