@@ -39,7 +39,8 @@ const char *const mlc_digest_settings[] = {
 	"timezone_abbreviations", "extra_float_digits", "bytea_output",
 	"lc_monetary", "lc_numeric", "lc_time", "xmlbinary", "xmloption",
 	"default_text_search_config", "array_nulls", "transform_null_equals",
-	"standard_conforming_strings", "row_security", NULL
+	"standard_conforming_strings", "row_security", "quote_all_identifiers",
+	"gin_fuzzy_search_limit", NULL
 };
 
 #define SETTINGS ((int) lengthof(mlc_digest_settings) - 1)
@@ -86,8 +87,8 @@ find_settings(void)
 	return found;
 }
 
-static void
-put_settings(StringInfo out)
+void
+mlc_digest_put_settings(StringInfo out)
 {
 	struct config_generic *const *settings = find_settings();
 	int			numbers[SETTINGS];
@@ -124,7 +125,7 @@ mlc_digest_put_reader(StringInfo out)
 	if (MLC_FAULT_SKIP("fetch-role"))
 		roles[0] = roles[1] = InvalidOid;
 	mlc_digest_put(out, roles, sizeof(roles));
-	put_settings(out);
+	mlc_digest_put_settings(out);
 }
 
 /*

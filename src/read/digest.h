@@ -21,7 +21,10 @@ extern const char *const mlc_digest_settings[];
 extern void mlc_digest_put(StringInfo out, const void *data, int len);
 extern void mlc_digest_put_text(StringInfo out, const char *text);
 
-/* Appends the database, both roles, and the values of those settings. */
+/* Appends the values of those settings. */
+extern void mlc_digest_put_settings(StringInfo out);
+
+/* Appends the database, both roles, and those values. */
 extern void mlc_digest_put_reader(StringInfo out);
 
 /* Appends every custom setting, and the session itself if it has temporary tables. */

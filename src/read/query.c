@@ -3,8 +3,11 @@
  * read/query.c
  *	  Queries that mlcache.fetch() and mlcache.query() are given: prepared, checked, run.
  *
- * A query is prepared once a session, by its text; the plan cache plans it
- * again when a table, the search path or the role has changed.  So a session
+ * A session prepares a query once for each role and each set of formats, since the
+ * parser reads literals under those.  The plan cache plans it again when a table has
+ * changed.  It keeps the types of parameters, and misses a renamed label of an enum
+ * or a table that comes to hide another.  So after any change in the catalogs the
+ * text is parsed again, and prepared anew if the tree differs.  A session thus
  * always has the query as it would run now, also when the answer comes from
  * the cache: its rights are checked as the executor checks them, and whether
  * the result is the same for everybody with this role.  What its functions do
@@ -38,6 +41,7 @@
 #include "nodes/nodeFuncs.h"
 #include "parser/analyze.h"
 #include "parser/parser.h"
+#include "read/digest.h"
 #include "read/query.h"
 #include "record/recording.h"
 #include "record/verdict.h"
@@ -49,18 +53,21 @@
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/plancache.h"
-#include "utils/rls.h"
 #include "utils/snapmgr.h"
 
 #define QUERIES 256				/* that a session keeps */
 
 struct MlcQuery
 {
-	uint64		hash;			/* hash key: of text, path, role and recorded */
+	uint64		hash;			/* hash key: of text, formats, role and
+								 * recorded */
 	int			busy;			/* opened so often */
 	MemoryContext context;
 	char	   *text;
-	char	   *path;			/* search_path, by which parameters got types */
+	char	   *formats;		/* from mlc_digest_put_settings() */
+	int			formats_len;
+	Query	   *tree;			/* as the parser gave it */
+	uint64		parsed_at;		/* mlc_inval_changes before it last did */
 	Oid			role;
 	bool		recorded;		/* for mlcache.query() */
 	MlcQueryName name;
@@ -86,12 +93,10 @@ struct MlcQuery
 	bool		row_security;
 
 	/* of the last check */
-	uint64		checked_at;		/* mlc_inval_changes before it; 0: it failed */
-	bool		checked_under;	/* the setting row_security */
+	uint64		checked_at;		/* parsed_at before it; 0: it failed */
 	const char *writes;			/* how it writes or locks: a sentence, or NULL */
 	const char *uncacheable;
 	bool		told;			/* that it is uncacheable */
-	bool		fresh;			/* prepared just now */
 };
 
 static HTAB *queries = NULL;
@@ -118,30 +123,8 @@ typedef struct Findings
 {
 	const char *why;			/* its result is somebody's own: a sentence */
 	const char *writes;			/* it writes or locks: a sentence */
-	Oid			temp;			/* the session's schema of temporary tables */
-	bool		shadowed;		/* a table there may be meant by now */
 	bool		partitioned;	/* it reads a partitioned table */
 } Findings;
-
-/*
- * The plan cache does not notice a table that comes to stand in front of
- * another; in a session's own schema that is an everyday thing.
- */
-static void
-look_at_table(RangeTblEntry *rte, Findings *found)
-{
-	char	   *name;
-	Oid			other;
-
-	if (rte->rtekind != RTE_RELATION)
-		return;
-	found->partitioned |= rte->relkind == RELKIND_PARTITIONED_TABLE;
-	if (!OidIsValid(found->temp))
-		return;
-	name = get_rel_name(rte->relid);
-	other = name ? get_relname_relid(name, found->temp) : InvalidOid;
-	found->shadowed |= OidIsValid(other) && other != rte->relid;
-}
 
 static bool
 look(Node *node, void *context)
@@ -164,7 +147,7 @@ look(Node *node, void *context)
 	}
 	if (IsA(node, RangeTblEntry))
 	{
-		look_at_table((RangeTblEntry *) node, found);
+		found->partitioned |= ((RangeTblEntry *) node)->relkind == RELKIND_PARTITIONED_TABLE;
 		return false;
 	}
 	return expression_tree_walker(node, look, found);
@@ -196,7 +179,7 @@ find_uses(MlcQuery *query)
 	MemoryContextReset(query->use_context);
 	tree = nodeToString(source->query_list);
 	old = MemoryContextSwitchTo(query->use_context);
-	query->uses = mlc_uses_of_query((Node *) source->query_list, query->path);
+	query->uses = mlc_uses_of_query((Node *) source->query_list, namespace_search_path);
 	MemoryContextSwitchTo(old);
 	query->uses->digest = hash_bytes_extended((unsigned char *) tree, strlen(tree), query->uses->digest);
 	query->row_security = false;
@@ -237,13 +220,12 @@ query_error(void *arg)
 	internalerrquery(query->text);
 }
 
-static void
-prepare(MlcQuery *query)
+/* Sets *types and *n, which must be NULL and 0, to those of the parameters. */
+static Query *
+parse(MlcQuery *query, Oid **types, int *n)
 {
 	List	   *parsed;
 	Query	   *analyzed;
-	Oid		   *types = NULL;
-	int			n = 0;
 	ErrorContextCallback callback;
 
 	callback.callback = query_error;
@@ -256,11 +238,40 @@ prepare(MlcQuery *query)
 	if (!IsA(linitial_node(RawStmt, parsed)->stmt, SelectStmt))
 		refuse(query, "It is no SELECT.");
 	analyzed = parse_analyze_varparams(linitial_node(RawStmt, parsed),
-									   query->text, &types, &n, NULL);
+									   query->text, types, n, NULL);
 	if (analyzed->commandType != CMD_SELECT)
 		refuse(query, "It makes a table.");
 	error_context_stack = callback.previous;
+	return analyzed;
+}
 
+/* Does the text still mean what it meant when it was prepared? */
+static bool
+is_current(MlcQuery *query)
+{
+	uint64		changes = mlc_inval_changes;
+	Oid		   *types = NULL;
+	int			n = 0;
+
+	/* Parsing checks USAGE, and planning checks the functions that it folds. */
+	if (query->rights != mlc_inval_rights || query->ages)
+		return false;
+	if (query->parsed_at != changes && !equal(parse(query, &types, &n), query->tree))
+		return false;
+	query->parsed_at = changes;
+	return true;
+}
+
+static void
+prepare(MlcQuery *query)
+{
+	Oid		   *types = NULL;
+	int			n = 0;
+	Query	   *tree = parse(query, &types, &n);
+	MemoryContext old = MemoryContextSwitchTo(query->context);
+
+	query->tree = copyObject(tree);
+	MemoryContextSwitchTo(old);
 	query->nparams = n;
 	query->types = MemoryContextAllocZero(query->context, sizeof(Oid) * Max(n, 1));
 	query->ioparams = MemoryContextAllocZero(query->context, sizeof(Oid) * Max(n, 1));
@@ -310,17 +321,37 @@ prune(void)
 			forget(query);
 }
 
+/* The settings under which a text is parsed now; good until the next call. */
+static const StringInfoData *
+current_formats(void)
+{
+	static StringInfoData formats;
+
+	if (unlikely(formats.data == NULL))
+	{
+		MemoryContext old = MemoryContextSwitchTo(TopMemoryContext);
+
+		initStringInfo(&formats);
+		MemoryContextSwitchTo(old);
+	}
+	resetStringInfo(&formats);
+	mlc_digest_put_settings(&formats);
+	return &formats;
+}
+
 static bool
-is_same(MlcQuery *query, const char *text, bool recorded)
+is_same(MlcQuery *query, const char *text, const StringInfoData *formats, bool recorded)
 {
 	return query->role == GetUserId() && query->recorded == recorded && strcmp(query->text, text) == 0 &&
-		strcmp(query->path, namespace_search_path) == 0;
+		query->formats_len == formats->len && memcmp(query->formats, formats->data, formats->len) == 0;
 }
 
 /* The query with this text, or NULL.  Sets *hash to its place. */
 static MlcQuery *
 look_up(const char *text, bool recorded, uint64 *hash)
 {
+	const StringInfoData *formats = current_formats();
+
 	if (queries == NULL)
 	{
 		HASHCTL		ctl;
@@ -339,10 +370,9 @@ look_up(const char *text, bool recorded, uint64 *hash)
 		MlcQuery   *query;
 
 		*hash = hash_bytes_extended((const unsigned char *) text, (int) strlen(text), seed);
-		*hash = hash_bytes_extended((const unsigned char *) namespace_search_path,
-									(int) strlen(namespace_search_path), *hash + GetUserId()) + recorded;
+		*hash = hash_bytes_extended((const unsigned char *) formats->data, formats->len, *hash + GetUserId()) + recorded;
 		query = hash_search(queries, hash, HASH_FIND, NULL);
-		if (query == NULL || is_same(query, text, recorded))
+		if (query == NULL || is_same(query, text, formats, recorded))
 			return query;
 	}
 }
@@ -356,10 +386,8 @@ find(const char *text, bool recorded)
 	bool		found;
 	bool		told;
 
-	if (query && ((query->rights == mlc_inval_rights && !query->ages) || query->busy > 0))
+	if (query && (query->busy > 0 || is_current(query)))
 		return query;
-
-	/* Parsing checks USAGE, and planning checks the functions that it folds. */
 	told = query && query->told;
 	if (query)
 		forget(query);
@@ -370,21 +398,24 @@ find(const char *text, bool recorded)
 		   sizeof(MlcQuery) - sizeof(query->hash));
 	PG_TRY();
 	{
+		const StringInfoData *formats = current_formats();
+
 		query->context = AllocSetContextCreate(CacheMemoryContext,
 											   "mlcache query",
 											   ALLOCSET_SMALL_SIZES);
 		query->text = MemoryContextStrdup(query->context, text);
-		query->path = MemoryContextStrdup(query->context, namespace_search_path);
+		query->formats = memcpy(MemoryContextAlloc(query->context, formats->len), formats->data, formats->len);
+		query->formats_len = formats->len;
 		query->role = GetUserId();
 		query->recorded = recorded;
 		query->ages = recorded && mlc_mention_has_clock(text);
 		query->name = mlc_queries_name(query->text, false);
 		query->rights = mlc_inval_rights;
+		query->parsed_at = mlc_inval_changes;
 		query->told = told;
 		query->busy++;			/* planning may run functions that fetch */
 		prepare(query);
 		query->busy--;
-		query->fresh = true;
 	}
 	PG_CATCH();
 	{
@@ -448,24 +479,21 @@ check_execute(MlcQuery *query, PlannedStmt *stmt, char **params)
 
 /*
  * Has the plan cache bring the query up to date, then checks the rights and
- * looks what it depends on.  False: it must be prepared again.
+ * looks what it depends on.
  */
-static bool
+static void
 check(MlcQuery *query, char **params)
 {
 	Findings	found = {0};
-	uint64		changes = mlc_inval_changes;
-	Oid			toast;
 	CachedPlanSource *source = source_of(query);
 	CachedPlan *plan = SPI_plan_get_cached_plan(query->plan);
 
 	query->checked_at = 0;
 	query->uncacheable = "It has no single plan.";
 	if (plan == NULL)
-		return true;
+		return;
 	if (!MLC_FAULT_SKIP("fetch-rights"))
 		mlc_check_permissions(linitial_node(PlannedStmt, plan->stmt_list));
-	GetTempNamespaceState(&found.temp, &toast);
 	(void) look((Node *) linitial(source->query_list), &found);
 	if (found.writes && !query->recorded)
 		refuse(query, found.writes);
@@ -486,17 +514,12 @@ check(MlcQuery *query, char **params)
 	if (source->dependsOnRLS || query->row_security)
 		found.why = "It reads a table with row security.";
 	query->uncacheable = query->recorded ? found.writes : found.why ? found.why : why_personal(query->uses);
-	if (found.shadowed && query->busy == 0 && !query->fresh)
-		return false;
-	query->fresh = false;
-	query->checked_at = changes;
-	query->checked_under = row_security;
+	query->checked_at = query->parsed_at;
 	if (query->uncacheable && !query->told && !query->recorded)
 		ereport(NOTICE,
 				(errmsg("mlcache.fetch() does not cache the result of this query"),
 				 errdetail("%s", query->uncacheable)));
 	query->told = query->uncacheable != NULL;
-	return true;
 }
 
 static MlcQuery *
@@ -512,12 +535,7 @@ open_checked(const char *text, bool recorded, int nparams, char **params)
 				 errmsg("the query of %s has %d parameter(s), but %d were given",
 						function_name(query), query->nparams, nparams),
 				 errhint("params => ARRAY['text of $1', 'text of $2']")));
-	if (!check(query, params))
-	{
-		forget(query);
-		query = find(text, recorded);
-		(void) check(query, params);
-	}
+	check(query, params);
 	SPI_finish();
 	query->busy++;
 	return query;
@@ -536,7 +554,7 @@ mlc_query_open_recorded(const char *text, int nparams, char **params)
 	uint64		hash;
 	MlcQuery   *query = look_up(text, true, &hash);
 
-	if (query == NULL || query->ages || query->nparams != nparams || query->checked_under != row_security ||
+	if (query == NULL || query->ages || query->nparams != nparams ||
 		(query->checked_at != mlc_inval_changes && !MLC_FAULT_SKIP("query-check-again")))
 		return open_checked(text, true, nparams, params);
 	query->busy++;

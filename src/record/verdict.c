@@ -19,6 +19,7 @@
 #include "access/xact.h"
 #include "base/fault.h"
 #include "base/list.h"
+#include "catalog/namespace.h"
 #include "catalog/objectaccess.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_type.h"
@@ -226,8 +227,11 @@ judge_relation(const RangeTblEntry *rte)
 	Relation	relation = relation_open(rte->relid, AccessShareLock);
 	const char *obstacle = relation_obstacle(relation, rte->rellockmode);
 
-	if (obstacle)
+	if (obstacle && RelationIsVisible(rte->relid))
 		mlc_recording_refuse(obstacle, RelationGetRelationName(relation));
+	else if (obstacle)
+		mlc_recording_refuse(obstacle, psprintf("%s.%s", get_namespace_name(RelationGetNamespace(relation)),
+												RelationGetRelationName(relation)));
 	foreach_recording()
 		refuse(recording, mlc_reader_relation(recording->reader, rte->relid, relation->rd_rel->relrowsecurity));
 	relation_close(relation, NoLock);

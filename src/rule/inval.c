@@ -39,9 +39,13 @@ rights_changed(Datum arg, int cacheid, uint32 hash)
 void
 mlc_inval_catch_up(void)
 {
-	/* pg_database decides who is a member of pg_database_owner. */
+	/*
+	 * pg_database decides who is a member of pg_database_owner.  Plans keep
+	 * the Oids of labels, collations and text search configurations, whatever
+	 * their names come to mean.
+	 */
 	static const int caches[] = {
-		AUTHOID, AUTHMEMROLEMEM, DATABASEOID, NAMESPACEOID, PROCOID
+		AUTHOID, AUTHMEMROLEMEM, DATABASEOID, NAMESPACEOID, PROCOID, ENUMOID, COLLOID, TSCONFIGOID
 	};
 
 	if (unlikely(mlc_inval_changes == 0))
