@@ -36,6 +36,7 @@ CALL voids('CREATE TEMP TABLE t (id serial PRIMARY KEY); ALTER TABLE t ADD v tex
 CALL voids('ALTER TABLE t ADD w text; TRUNCATE t');
 CALL voids('DROP TABLE t; CREATE TEMP TABLE t ON COMMIT DROP AS TABLE a');
 CALL voids('CREATE SCHEMA back; CREATE TABLE back.other (id int); CREATE FUNCTION back.g() RETURNS int RETURN 1');
+CALL voids('CREATE TYPE back.state AS ENUM (''on'', ''off'')');
 CALL voids('DO $$ BEGIN DROP TABLE p; ALTER TYPE mood RENAME TO m2; RAISE division_by_zero; EXCEPTION WHEN OTHERS THEN END $$');
 VACUUM a, b, p;
 VACUUM FULL a, b, p, m;
@@ -143,6 +144,9 @@ SET mlcache.fault_points = 'watch-column=skip';
 CALL voids(:'there_and_back');
 RESET mlcache.fault_points;
 CALL voids('TRUNCATE c');
+CREATE FUNCTION front.rows_of(name text, OUT n bigint) LANGUAGE plpgsql AS $$ BEGIN EXECUTE 'SELECT count(*) FROM ' || name INTO n; END $$;
+UPDATE probe SET query = $$SELECT rows_of('c')$$;
+CALL voids('CREATE TABLE rear.c ()');
 SET mlcache.fault_points = 'watch-shadow=skip';
 CALL voids('CREATE TABLE front.c AS SELECT 1');
 RESET mlcache.fault_points;

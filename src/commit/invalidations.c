@@ -25,6 +25,7 @@
 #include "catalog/namespace.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_depend.h"
+#include "catalog/pg_enum.h"
 #include "catalog/pg_inherits.h"
 #include "catalog/pg_namespace.h"
 #include "catalog/pg_proc.h"
@@ -145,7 +146,25 @@ is_harmless_type(Oid oid)
 	return true;
 }
 
-/* Is the message about one of the objects, and is that harmless? */
+/* The labels of the enums that this transaction has created. */
+static List *
+new_labels(void)
+{
+	List	   *labels = NIL;
+	ListCell   *lc;
+
+	foreach(lc, touched.types)
+	{
+		if (mlc_definition_form(MLC_BEFORE, TypeRelationId, lfirst_oid(lc)) != NULL)
+			continue;
+		foreach_ptr(HeapTupleData, row, mlc_definition_rows(MLC_AFTER, EnumRelationId, EnumTypIdLabelIndexId,
+															Anum_pg_enum_enumtypid, lfirst_oid(lc)))
+			labels = lappend_oid(labels, ((Form_pg_enum) GETSTRUCT(row))->oid);
+	}
+	return labels;
+}
+
+/* Is the message about one of the objects, and is that harmless?  With NULL, all are. */
 static bool
 is_excused(const SharedInvalCatcacheMsg * message, List *oids, bool (*is_harmless) (Oid))
 {
@@ -156,7 +175,7 @@ is_excused(const SharedInvalCatcacheMsg * message, List *oids, bool (*is_harmles
 	{
 		if (GetSysCacheHashValue1(message->id, ObjectIdGetDatum(lfirst_oid(lc))) != message->hashValue)
 			continue;
-		if (!is_harmless(lfirst_oid(lc)))
+		if (is_harmless && !is_harmless(lfirst_oid(lc)))
 			return false;
 		found = true;
 	}
@@ -164,7 +183,7 @@ is_excused(const SharedInvalCatcacheMsg * message, List *oids, bool (*is_harmles
 }
 
 static bool
-is_global(const SharedInvalidationMessage *message)
+is_global(const SharedInvalidationMessage *message, List *labels)
 {
 	bool		listed = false;
 
@@ -174,18 +193,21 @@ is_global(const SharedInvalidationMessage *message)
 		return !is_excused(&message->cc, touched.functions, is_harmless_function);
 	if (message->id == NAMESPACEOID)
 		return !is_excused(&message->cc, touched.schemas, is_new_schema);
+	if (message->id == ENUMOID)
+		return !is_excused(&message->cc, labels, NULL);
 	return listed;
 }
 
 static bool
 voids_all(const SharedInvalidationMessage *messages, int n)
 {
+	List	   *labels = new_labels();
 	ListCell   *lc;
 
 	for (int i = 0; i < n; i++)
 	{
 		CHECK_FOR_INTERRUPTS();
-		if (is_global(&messages[i]))
+		if (is_global(&messages[i], labels))
 			return true;
 	}
 	foreach(lc, touched.types)
