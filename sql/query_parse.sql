@@ -42,11 +42,16 @@ ALTER TYPE mood RENAME VALUE 'sad' TO 'glad';
 SELECT settle();
 SELECT ask(:'glad'), ask('SELECT glad()');
 
--- the fields of a composite type
-SELECT ask('SELECT (pair).* FROM event WHERE id = 1');
+-- the fields of a composite type, also in a function
+CREATE FUNCTION fields() RETURNS json LANGUAGE plpgsql AS $$
+BEGIN
+	RETURN (SELECT to_json(f) FROM (SELECT (pair).* FROM event WHERE id = 1) f);
+END $$;
+SELECT settle();
+SELECT ask('SELECT (pair).* FROM event WHERE id = 1'), ask('SELECT fields()');
 ALTER TYPE pair ADD ATTRIBUTE c int;
 SELECT settle();
-SELECT ask('SELECT (pair).* FROM event WHERE id = 1');
+SELECT ask('SELECT (pair).* FROM event WHERE id = 1'), ask('SELECT fields()');
 
 -- parameters take the new type of their column
 \set by_id 'SELECT day FROM event WHERE id = $1'
@@ -64,8 +69,25 @@ CREATE SCHEMA other;
 CREATE TABLE other.event (id int);
 SELECT reason FROM mlcache.explain_reads('TABLE other.event') WHERE relation IS NULL;
 
+-- a regclass shows the name of a relation that the query does not read
+ALTER TABLE event ADD origin regclass;
+SELECT reason FROM mlcache.explain_reads('SELECT origin FROM event') WHERE relation IS NULL;
+
+-- a setting of the database, which the query does not name
+CREATE EXTENSION pg_trgm SCHEMA public;
+SELECT settle();
+\set similar 'SELECT ''running'' % ''run'' AS similar'
+\c
+SELECT public.ask(:'similar');
+ALTER DATABASE :"DBNAME" SET pg_trgm.similarity_threshold = 0.9;
+\c
+SELECT public.ask(:'similar');
+ALTER DATABASE :"DBNAME" RESET pg_trgm.similarity_threshold;
+\c
+
+DROP EXTENSION pg_trgm;
 DROP TABLE event, other.event;
 DROP SCHEMA other;
-DROP FUNCTION glad, ask;
+DROP FUNCTION glad, fields, ask;
 DROP TYPE mood, pair;
 \i :end

@@ -95,9 +95,14 @@ mlc_invalidations_forget(void)
 	memset(&touched, 0, sizeof(touched));
 }
 
+/*
+ * PostgreSQL keeps plans through some of these changes, such as a renamed label of an
+ * enum, and a load would cache their old results again.  It drops all for a schema.
+ */
 static void
 void_all(void)
 {
+	CacheInvalidateCatalog(NamespaceRelationId);
 	mlc_tags_flag(MLC_TAGS_PURGE | MLC_TAGS_DDL);
 }
 

@@ -39,7 +39,7 @@ runs_as_owner(void)
 	return InLocalUserIdChange() || InSecurityRestrictedOperation();
 }
 
-/* A cached plan may keep the policies of a lost membership, or a renamed label of an enum. */
+/* A cached plan may keep the policies of memberships that its role has lost since. */
 static void
 drop_outdated_plans(void)
 {

@@ -60,8 +60,9 @@ mlc_scope_is_own(const char *name)
 	return false;
 }
 
-List *
-mlc_scope_expand(const char *name)
+/* Of a group of settings, those whose values come from a source above this. */
+static List *
+expand(const char *name, GucSource source)
 {
 	size_t		len = strlen(name);
 	List	   *names = NIL;
@@ -75,18 +76,25 @@ mlc_scope_expand(const char *name)
 	{
 		const char *other = all[i]->name;
 
-		/* What the server or the database sets is the same for all sessions. */
 		if (strchr(other, '.') && pg_strncasecmp(other, name, len) == 0 &&
-			pg_strncasecmp(other, "mlcache.", strlen("mlcache.")) != 0 && all[i]->source > PGC_S_DATABASE)
+			pg_strncasecmp(other, "mlcache.", strlen("mlcache.")) != 0 && all[i]->source > source)
 			names = lappend(names, pstrdup(other));
 	}
 	return names;
 }
 
+/* What the server or the database sets is the same for all sessions, so no application need list it. */
+List *
+mlc_scope_expand(const char *name)
+{
+	return expand(name, PGC_S_DATABASE);
+}
+
+/* An automatic scope takes those too, since they may be changed. */
 static List *
 add_settings(List *scope, const char *pattern)
 {
-	foreach_ptr(char, name, mlc_scope_expand(pattern))
+	foreach_ptr(char, name, expand(pattern, PGC_S_DEFAULT))
 	{
 		/* A session spells a custom setting as it was first set there. */
 		for (char *c = name; *c; c++)

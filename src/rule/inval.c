@@ -39,13 +39,9 @@ rights_changed(Datum arg, int cacheid, uint32 hash)
 void
 mlc_inval_catch_up(void)
 {
-	/*
-	 * pg_database decides who is a member of pg_database_owner.  Plans keep
-	 * the Oids of labels, collations and text search configurations, whatever
-	 * their names come to mean.
-	 */
+	/* pg_database decides who is a member of pg_database_owner. */
 	static const int caches[] = {
-		AUTHOID, AUTHMEMROLEMEM, DATABASEOID, NAMESPACEOID, PROCOID, ENUMOID, COLLOID, TSCONFIGOID
+		AUTHOID, AUTHMEMROLEMEM, DATABASEOID, NAMESPACEOID, PROCOID
 	};
 
 	if (unlikely(mlc_inval_changes == 0))
@@ -55,6 +51,9 @@ mlc_inval_catch_up(void)
 		CacheRegisterSyscacheCallback(TYPEOID, type_changed, (Datum) 0);
 		CacheRegisterSyscacheCallback(OPERNAMENSP, type_changed, (Datum) 0);
 		CacheRegisterSyscacheCallback(CONSTROID, type_changed, (Datum) 0);
+		CacheRegisterSyscacheCallback(ENUMOID, type_changed, (Datum) 0);
+		CacheRegisterSyscacheCallback(COLLOID, type_changed, (Datum) 0);
+		CacheRegisterSyscacheCallback(TSCONFIGOID, type_changed, (Datum) 0);
 		for (int i = 0; i < (int) lengthof(caches); i++)
 			CacheRegisterSyscacheCallback(caches[i], rights_changed, (Datum) 0);
 		mlc_inval_rights = mlc_inval_changes = 1;

@@ -10,7 +10,7 @@
 
 #include "postgres.h"
 
-/* Moves when roles, rights on schemas or functions, or names that plans have resolved may have changed. */
+/* Moves when roles, or rights on schemas or functions, may have changed. */
 extern uint64 mlc_inval_rights;
 
 /* Moves with mlc_inval_rights, and when a relation or a type may have changed. */

@@ -798,6 +798,9 @@ use_node(UseScope *scope, Node *node)
 		use_value(scope, ((SQLValueFunction *) node)->op);
 	else if (IsA(node, CoerceViaIO) && casts_clock((CoerceViaIO *) node))
 		scope->uses->clock = MLC_CLOCK_LITERAL;
+	else if (IsA(node, Var) && !IS_SPECIAL_VARNO(((Var *) node)->varno) &&
+			 (exprType(node) == REGCLASSOID || exprType(node) == REGCLASSARRAYOID))
+		note_obstacle(scope, "It reads a column of type %s, whose text changes with the catalogs.", "regclass");
 	else if (IsA(node, TableSampleClause))
 		note_obstacle(scope, "It reads a sample of a table with %s.", "TABLESAMPLE");
 	return use_named_setting(scope, node);
