@@ -89,11 +89,12 @@ COMMENT ON VIEW mlcache.watched
 IS 'watched tables and their partitions; queries of one that is not active are not cached';
 GRANT SELECT ON mlcache.watched TO PUBLIC;
 
-CREATE FUNCTION mlcache.explain_reads(query text, params text[] DEFAULT NULL)
+CREATE FUNCTION mlcache.explain_reads(query text, params text[] DEFAULT NULL,
+	ttl interval DEFAULT NULL)
 RETURNS TABLE (relation regclass, column_name text, value text, columns text[], reason text)
 AS 'MODULE_PATHNAME', 'mlc_sql_explain_reads'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
-COMMENT ON FUNCTION mlcache.explain_reads(text, text[])
+COMMENT ON FUNCTION mlcache.explain_reads(text, text[], interval)
 IS 'runs a query and shows the tags of what it read, why it names a whole table, and why it would not be cached';
 
 CREATE FUNCTION mlcache.begin_recording(name text, scope text[] DEFAULT NULL,

@@ -177,6 +177,10 @@ SET ROLE mlctest_reader;
 SELECT reads('SELECT name FROM book b JOIN author a ON a.id = b.author_id WHERE b.id = 1');
 RESET ROLE;
 
+-- With a ttl a query may read the clock.
+SELECT reason FROM mlcache.explain_reads('SELECT now()');
+SELECT count(*) FROM mlcache.explain_reads('SELECT now()', ttl => '1 min');
+
 DROP VIEW shelf;
 DROP TABLE author, book, sale, empty;
 DROP FUNCTION reads, loud, in_parallel, titles, names, next_of, catches, by_owner;

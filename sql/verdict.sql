@@ -130,6 +130,23 @@ SELECT settle();
 SELECT why('SELECT frozen()');
 RESET mlcache.fault_points;
 
+-- The rows of a held cursor were read before the recording.
+CREATE FUNCTION next_row(c refcursor) RETURNS int LANGUAGE plpgsql AS 'DECLARE n int; BEGIN FETCH c INTO n; RETURN n; END';
+CREATE FUNCTION own_row() RETURNS int LANGUAGE plpgsql AS
+	'DECLARE c CURSOR FOR SELECT id FROM item; BEGIN OPEN c; RETURN next_row(c); END';
+SELECT settle();
+DECLARE held CURSOR WITH HOLD FOR SELECT id FROM item, generate_series(1, 9);
+SELECT why('FETCH held');
+SELECT why($$ SELECT next_row('held') $$);
+SELECT ask($$ SELECT next_row('held') $$) FROM generate_series(1, 2);
+SELECT why('SELECT plain(1)');
+SET mlcache.fault_points = 'verdict-held=skip';
+SELECT why('FETCH held');
+SELECT why($$ SELECT next_row('held') $$);
+RESET mlcache.fault_points;
+CLOSE held;
+SELECT why('SELECT own_row()');
+
 DROP LANGUAGE other CASCADE;
 DROP TABLE mine;
 :done

@@ -84,7 +84,7 @@ find(const KnownKey *key)
 static MlcUses
 summarize(const MlcUses *uses)
 {
-	MlcUses		summary = {.sees = uses->sees,.sets = uses->sets};
+	MlcUses		summary = {.sees = uses->sees,.sets = uses->sets,.fetches = uses->fetches};
 	ListCell   *lc;
 
 	summary.clock = uses->clock ? pstrdup(uses->clock) : NULL;

@@ -39,6 +39,7 @@
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
+#include "utils/memutils.h"
 #include "utils/rel.h"
 
 /* Runs the variable "recording" through all that are open. */
@@ -84,6 +85,31 @@ settle(void)
 		refuse(recording, mlc_reader_settle(recording->reader));
 }
 
+/* ---- cursors ---- */
+
+/* A cursor whose rows are stored, as WITH HOLD does at commit, returns them without the executor. */
+static bool
+is_held(const char *cursor)
+{
+	Portal		portal = GetPortalByName(cursor);
+
+	return portal && portal->holdStore && portal->status != PORTAL_ACTIVE && !MLC_FAULT_SKIP("verdict-held");
+}
+
+/* PostgreSQL keeps its table of portals to itself, but the context of each bears its name. */
+static bool
+is_any_held(void)
+{
+	MemoryContext top = TopMemoryContext->firstchild;
+
+	while (top && strcmp(top->name, "TopPortalContext") != 0)
+		top = top->nextchild;
+	for (MemoryContext context = top ? top->firstchild : NULL; context; context = context->nextchild)
+		if (is_held(context->ident))
+			return true;
+	return false;
+}
+
 /* ---- functions and expressions ---- */
 
 static void
@@ -103,6 +129,8 @@ mlc_verdict_uses(const MlcUses *uses)
 		mlc_recording_refuse("%s", uses->obstacle);
 	if (uses->clock)
 		read_clock(uses->clock);
+	if (uses->fetches && is_any_held())
+		mlc_recording_refuse("It calls a function that fetches, and the session has a held cursor.");
 	foreach_recording()
 		refuse(recording, mlc_reader_uses(recording->reader, uses));
 }
@@ -301,8 +329,11 @@ mlc_verdict_utility(Node *statement)
 		case T_ExecuteStmt:
 			judge_execute((ExecuteStmt *) statement);
 			break;
-		case T_DeclareCursorStmt:
 		case T_FetchStmt:
+			if (is_held(((FetchStmt *) statement)->portalname))
+				mlc_recording_refuse("It fetches from a held cursor.");
+			break;
+		case T_DeclareCursorStmt:
 		case T_PrepareStmt:
 		case T_DeallocateStmt:
 		case T_ClosePortalStmt:

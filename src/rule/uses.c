@@ -588,7 +588,11 @@ enter_text(UseScope *scope, const char *body, bool is_sql)
 	bool		filled = false;
 
 	foreach_ptr(MlcMention, mention, mentions)
+	{
 		dynamic |= strcmp(mention->name, "execute") == 0;
+		if (mention->schema == NULL && (strcmp(mention->name, "fetch") == 0 || strcmp(mention->name, "move") == 0))
+			scope->uses->fetches = true;
+	}
 	if (dynamic)
 		note_seen(scope, MLC_SEES_UNKNOWN);
 	scope->bound = false;

@@ -52,6 +52,7 @@ typedef struct MlcUses
 								 * stands for any custom one, and "prefix."
 								 * for those of a library */
 	bool		sets;			/* it calls set_config() */
+	bool		fetches;		/* a body has FETCH or MOVE */
 	const char *clock;			/* how it reads the clock, or NULL */
 	const char *obstacle;		/* a sentence on what it does that no
 								 * recording can follow, or NULL */

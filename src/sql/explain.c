@@ -52,7 +52,7 @@ put_line(ReturnSetInfo *result, const MlcTraceLine *line)
 	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 }
 
-/* mlcache.explain_reads(query, params) */
+/* mlcache.explain_reads(query, params, ttl) */
 Datum
 mlc_sql_explain_reads(PG_FUNCTION_ARGS)
 {
@@ -63,6 +63,7 @@ mlc_sql_explain_reads(PG_FUNCTION_ARGS)
 	mlc_segment_require();
 	call.text = text_to_cstring(mlc_arg_text(fcinfo, 0, "query"));
 	call.nparams = mlc_arg_params(fcinfo, 1, &call.params);
+	call.ttl = mlc_arg_call_ttl(fcinfo, 2);
 	InitMaterializedSRF(fcinfo, 0);
 	trace = mlc_trace_create(call.text);
 	refusal.why = mlc_recorded_explain(&call, trace);
