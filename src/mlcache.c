@@ -33,6 +33,7 @@
 #include "near/grace.h"
 #include "near/holds.h"
 #include "near/standby.h"
+#include "record/always.h"
 #include "record/plan.h"
 #include "record/recording.h"
 #include "record/verdict.h"
@@ -96,5 +97,6 @@ _PG_init(void)
 	mlc_lock_init();
 	mlc_uninstall_init();
 	mlc_listing_init();
+	mlc_record_always_init();
 	mlc_launcher_register();
 }

@@ -72,7 +72,7 @@ is_undecided(void)
 {
 	foreach_recording()
 	{
-		if (recording->refusal == NULL)
+		if (recording->refusal == NULL || MLC_FAULT_SKIP("verdict-decided"))
 			return true;
 	}
 	return false;
