@@ -96,7 +96,8 @@ SELECT why('SET LOCAL ROLE regress_clerk; SELECT is_clerk()');
 SELECT why('SET LOCAL ROLE NONE; TABLE own');
 
 -- A cursor reads the setting when it is fetched.
-\set late 'SELECT why($$ DECLARE c CURSOR FOR SELECT current_setting(''app.tenant''); SET LOCAL app.tenant = b; MOVE c; SET LOCAL app.tenant = a $$, ''{app.tenant=a}'')'
+-- Without the empty SELECT, SET would reuse the snapshot of the cursor and fail an assertion of PostgreSQL.
+\set late 'SELECT why($$ DECLARE c CURSOR FOR SELECT current_setting(''app.tenant''); SELECT; SET LOCAL app.tenant = b; MOVE c; SET LOCAL app.tenant = a $$, ''{app.tenant=a}'')'
 :late;
 SELECT why($$ SELECT set_config('app.tenant', 'b', true), tenant() $$, '{app.tenant=a}');
 
