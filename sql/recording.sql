@@ -101,6 +101,7 @@ SELECT mlcache.begin_recording('a', '{primary_conninfo=guess}');
 SELECT mlcache.begin_recording('a', '{ROLE=postgres}');
 RESET ROLE;
 DROP ROLE regress_recorder;
+SELECT settle();
 
 -- hits that cannot be handed on
 SELECT reason FROM mlcache.end_recording(mlcache.begin_recording('a'), '{item:1}', mlcache.fill_version());

@@ -130,6 +130,27 @@ SELECT settle();
 SELECT why('SELECT frozen()');
 RESET mlcache.fault_points;
 
+-- What is remembered of a cached plan holds for no other scope, ttl or catalog.
+PREPARE dated AS SELECT now() > made FROM item;
+SELECT why('EXECUTE dated', ttl => '1 h'), why('EXECUTE dated');
+PREPARE tenant AS SELECT current_setting('app.tenant', true);
+SELECT why('EXECUTE tenant', '{app.tenant}'), why('EXECUTE tenant');
+CREATE SCHEMA second;
+PREPARE listed AS TABLE items;
+SELECT why('EXECUTE listed'), why('EXECUTE listed');
+CREATE TABLE second.items (id int);
+SELECT settle();
+SELECT why('EXECUTE listed', '{"search_path=shop, mlctest"}'), why('EXECUTE listed');
+DROP SCHEMA second CASCADE;
+
+-- Each recording gets the relations of a cached plan, a view among them.
+CREATE FUNCTION listing() RETURNS bigint STABLE LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT count(*) FROM items); END';
+SELECT settle();
+SELECT ask('SELECT listing()'), ask('SELECT listing() AS again'), ask('SELECT listing() AS again');
+ALTER VIEW items SET (check_option = local);
+SELECT settle();
+SELECT ask('SELECT listing() AS again');
+
 -- The rows of a held cursor were read before the recording.
 CREATE FUNCTION next_row(c refcursor) RETURNS int LANGUAGE plpgsql AS 'DECLARE n int; BEGIN FETCH c INTO n; RETURN n; END';
 CREATE FUNCTION own_row() RETURNS int LANGUAGE plpgsql AS

@@ -49,6 +49,9 @@ static MemoryContext context = NULL;
 static HTAB *known = NULL;
 static uint64 known_at = 0;		/* mlc_inval_changes */
 
+/* A bit for each built-in function. */
+static bits8 harmless[FirstNormalObjectId / BITS_PER_BYTE];
+
 static void
 forget(void)
 {
@@ -60,6 +63,7 @@ forget(void)
 		context = AllocSetContextCreate(CacheMemoryContext, "mlcache known", ALLOCSET_DEFAULT_SIZES);
 	}
 	known = NULL;
+	memset(harmless, 0, sizeof(harmless));
 	MemoryContextReset(context);
 	ctl.hcxt = context;
 	known = hash_create("mlcache known", 64, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
@@ -122,6 +126,27 @@ mlc_known_function(Oid function)
 	entry = hash_search(known, &key, HASH_ENTER, NULL);
 	entry->uses = summary;
 	return &entry->uses;
+}
+
+bool
+mlc_known_is_empty(const MlcUses *uses)
+{
+	return uses->sees == 0 && uses->scope == NIL && !uses->sets && !uses->fetches && !uses->clock && !uses->obstacle;
+}
+
+bool
+mlc_known_is_harmless(Oid function)
+{
+	bits8		bit = (bits8) (1 << function % BITS_PER_BYTE);
+
+	if (function >= FirstNormalObjectId)
+		return false;
+	if (known_at == mlc_inval_changes && (harmless[function / BITS_PER_BYTE] & bit))
+		return true;
+	if (!mlc_known_is_empty(mlc_known_function(function)))
+		return false;
+	harmless[function / BITS_PER_BYTE] |= bit;
+	return true;
 }
 
 static bool

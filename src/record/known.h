@@ -18,6 +18,12 @@
  */
 extern const MlcUses *mlc_known_function(Oid function);
 
+/* Do these uses leave a recording nothing to check? */
+extern bool mlc_known_is_empty(const MlcUses *uses);
+
+/* Is the function built in, with such uses? */
+extern bool mlc_known_is_harmless(Oid function);
+
 /* Has another schema a relation of the same name, so that search_path decides? */
 extern bool mlc_known_has_namesake(Oid relid);
 

@@ -14,10 +14,12 @@
 #include "base/list.h"
 #include "catalog/pg_statistic.h"
 #include "catalog/pg_type.h"
+#include "common/hashfn.h"
 #include "miscadmin.h"
 #include "record/naming.h"
 #include "record/recording.h"
 #include "record/trace.h"
+#include "rule/inval.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
 #include "utils/selfuncs.h"
@@ -25,10 +27,23 @@
 
 #define KEY_DISTINCT 1e6		/* of a table without statistics */
 #define ENUM_DISTINCT 5
+#define EQUALITIES 256			/* that a session remembers */
+
+/* What the catalogs say about "column opno value". */
+typedef struct Equality
+{
+	uint64		changes;		/* mlc_inval_changes before they were read */
+	Oid			key[5];
+	bool		names;			/* its values name all rows that match */
+	MlcHasher	hasher;
+} Equality;
 
 void
-mlc_naming_relations(const PlannedStmt *stmt)
+mlc_naming_relations(const PlannedStmt *stmt, MlcMemo *memo)
 {
+	/* The recordings around this one were open then too. */
+	if (memo && memo->named_in == mlc_recording->serial)
+		return;
 	foreach_ptr(RangeTblEntry, entry, stmt->rtable)
 	{
 		Relation	relation;
@@ -40,6 +55,8 @@ mlc_naming_relations(const PlannedStmt *stmt)
 		mlc_recording_add(mlc_watched(relation)->relation, MLC_COLUMNS_ROWS);
 		relation_close(relation, NoLock);
 	}
+	if (memo)
+		memo->named_in = mlc_recording->serial;
 }
 
 static uint64
@@ -87,14 +104,36 @@ mlc_naming_table(const MlcScanned *table, const char *why)
 		mlc_trace_table(table->node, table->read, why);
 }
 
+static const Equality *
+find_equality(Relation relation, AttrNumber attno, Oid opno, Oid collation, Oid type)
+{
+	static Equality known[EQUALITIES];
+	const Oid	key[5] = {RelationGetRelid(relation), (Oid) attno, opno, collation, type};
+	Equality   *equality = &known[murmurhash32(key[0] * 31 + key[1] + (opno << 16)) % EQUALITIES];
+	uint64		changes = mlc_inval_changes;
+	bool		trusted = !mlc_memo_is_off();
+
+	if (trusted && equality->changes == changes && memcmp(equality->key, key, sizeof(key)) == 0)
+		return equality;
+	equality->changes = 0;
+	memcpy(equality->key, key, sizeof(key));
+
+	/* NULL has no name, so it must match nothing. */
+	equality->names = mlc_watched_equality(relation, attno, opno, collation, type, &equality->hasher) && op_strict(opno);
+	if (trusted)
+		equality->changes = changes;
+	return equality;
+}
+
 bool
 mlc_naming_init(MlcNamer *namer, const MlcScanned *table, AttrNumber attno, Oid opno, Oid collation, Oid type)
 {
 	Relation	relation = table->node->ss_currentRelation;
+	const Equality *equality = find_equality(relation, attno, opno, collation, type);
 
-	/* NULL has no name, so it must match nothing. */
-	if (!mlc_watched_equality(relation, attno, opno, collation, type, &namer->hasher) || !op_strict(opno))
+	if (!equality->names)
 		return false;
+	namer->hasher = equality->hasher;
 	if (MLC_FAULT_SKIP("record-partition-root"))
 		namer->hasher.relation = mlc_readtag_relation(MyDatabaseId, RelationGetRelid(relation));
 	namer->table = table;

@@ -11,6 +11,7 @@
 #include "postgres.h"
 
 #include "nodes/execnodes.h"
+#include "record/memo.h"
 #include "rule/watched.h"
 
 /* A table as one scan reads it. */
@@ -35,8 +36,8 @@ typedef struct MlcNamer
 								 * the statement */
 } MlcNamer;
 
-/* Names every relation of a statement, so that DDL removes the entry. */
-extern void mlc_naming_relations(const PlannedStmt *stmt);
+/* Names every relation of a statement, so that DDL removes the entry.  The memo may be NULL. */
+extern void mlc_naming_relations(const PlannedStmt *stmt, MlcMemo *memo);
 
 extern void mlc_naming_init_table(MlcScanned *table, ScanState * node, Bitmapset *read);
 

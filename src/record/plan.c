@@ -43,6 +43,7 @@ typedef struct Statement
 	dlist_node	link;
 	MemoryContextCallback freed;
 	EState	   *estate;
+	MlcMemo    *memo;			/* of its plan, or NULL */
 	uint64		recording;		/* serial of the innermost then; 0: released */
 	Step	  **steps;			/* by plan_node_id */
 	int			size;
@@ -303,7 +304,7 @@ visit(PlanState *node, void *context)
 		case T_SeqScanState:
 		case T_TidRangeScanState:
 		case T_TidScanState:
-			step->scan = mlc_scan_create((ScanState *) node, walk.consumer, walk.side);
+			step->scan = mlc_scan_create((ScanState *) node, walk.consumer, walk.side, walk.statement->memo);
 			walk.statement->scans = lappend(walk.statement->scans, step);
 			break;
 		case T_HashJoinState:
@@ -385,13 +386,14 @@ follow(QueryDesc *query)
 	Walk		walk = {statement, NULL, NULL, OUTER_VAR};
 
 	statement->estate = estate;
+	statement->memo = mlc_memo_of(query->plannedstmt);
 	statement->recording = mlc_recording->serial;
 	statement->freed.func = forget_statement;
 	statement->freed.arg = statement;
 	MemoryContextRegisterResetCallback(estate->es_query_cxt, &statement->freed);
 	dlist_push_head(&statements, &statement->link);
 
-	mlc_naming_relations(query->plannedstmt);
+	mlc_naming_relations(query->plannedstmt, statement->memo);
 	if (visit(query->planstate, &walk))
 		return;
 	foreach_ptr(PlanState, subplan, estate->es_subplanstates)

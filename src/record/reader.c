@@ -86,9 +86,9 @@ holds(const MlcReader *reader, const MlcScopeItem *item)
 	return strcmp(value ? value : "", item->value ? item->value : "") == 0;
 }
 
-/* The cause is the beginning of a sentence. */
+/* Returns NULL if the scope has the present value, or else the end of a sentence. */
 static const char *
-need(MlcReader *reader, const char *name, const char *cause)
+check(MlcReader *reader, const char *name)
 {
 	const MlcScopeItem *item = mlc_scope_find(*reader->scope, name);
 	MemoryContext old;
@@ -96,13 +96,22 @@ need(MlcReader *reader, const char *name, const char *cause)
 	if (MLC_FAULT_SKIP("reader-scope"))
 		return NULL;
 	if (item == NULL)
-		return psprintf("%s, and the scope lacks \"%s\".", cause, name);
+		return psprintf("and the scope lacks \"%s\".", name);
 	if (!holds(reader, item))
-		return psprintf("%s, and the scope has another value for \"%s\".", cause, name);
+		return psprintf("and the scope has another value for \"%s\".", name);
 	old = MemoryContextSwitchTo(reader->context);
 	reader->needed = list_append_unique_ptr(reader->needed, unconstify(MlcScopeItem *, item));
 	MemoryContextSwitchTo(old);
 	return NULL;
+}
+
+/* The cause is the beginning of a sentence. */
+static const char *
+need(MlcReader *reader, const char *name, const char *cause)
+{
+	const char *fault = check(reader, name);
+
+	return fault ? psprintf("%s, %s", cause, fault) : NULL;
 }
 
 static const char *
@@ -146,31 +155,25 @@ mlc_reader_uses(MlcReader *reader, const MlcUses *uses)
 static const char *
 need_path(MlcReader *reader, Oid relid)
 {
-	char	   *cause = psprintf("Several schemas have a \"%s\"", get_rel_name(relid));
 	char	   *schema = get_namespace_name(get_rel_namespace(relid));
 	char	   *role = caller_name(reader);
-	const char *why = NULL;
-
-	if (mlc_scope_is_own("search_path"))
-		why = need(reader, "search_path", cause);
+	const char *fault = mlc_scope_has_own_path() ? check(reader, "search_path") : NULL;
 
 	/* The path may have "$user". */
-	if (why == NULL && schema && role && strcmp(schema, role) == 0)
-		why = need(reader, MLC_SCOPE_ROLE, cause);
-	return why;
+	if (fault == NULL && schema && role && strcmp(schema, role) == 0)
+		fault = check(reader, MLC_SCOPE_ROLE);
+	return fault ? psprintf("Several schemas have a \"%s\", %s", get_rel_name(relid), fault) : NULL;
 }
 
 const char *
 mlc_reader_relation(MlcReader *reader, Oid relid, bool row_security)
 {
-	const char *why = NULL;
-
 	/* The rows of a role that bypasses the policies are no less its own. */
-	if (row_security)
-		why = need(reader, MLC_SCOPE_ROLE, psprintf("Table \"%s\" has row security", get_rel_name(relid)));
-	if (why == NULL && mlc_known_has_namesake(relid) && RelationIsVisible(relid))
-		why = need_path(reader, relid);
-	return why;
+	const char *fault = row_security ? check(reader, MLC_SCOPE_ROLE) : NULL;
+
+	if (fault)
+		return psprintf("Table \"%s\" has row security, %s", get_rel_name(relid), fault);
+	return mlc_known_has_namesake(relid) && RelationIsVisible(relid) ? need_path(reader, relid) : NULL;
 }
 
 void

@@ -10,6 +10,7 @@
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "base/fault.h"
+#include "common/hashfn.h"
 #include "lib/stringinfo.h"
 #include "miscadmin.h"
 #include "record/reader.h"
@@ -26,7 +27,19 @@ typedef struct Entry
 {
 	MlcReadTag	tag;
 	int			values;			/* of a relation: how many are named */
+	char		status;
 } Entry;
+
+#define SH_PREFIX tagtable
+#define SH_ELEMENT_TYPE Entry
+#define SH_KEY_TYPE uint64
+#define SH_KEY tag.name
+#define SH_HASH_KEY(tb, key) murmurhash32((uint32) ((key) ^ (key) >> 32))
+#define SH_EQUAL(tb, a, b) ((a) == (b))
+#define SH_SCOPE static inline
+#define SH_DEFINE
+#define SH_DECLARE
+#include "lib/simplehash.h"
 
 MlcRecording *mlc_recording = NULL;
 static uint64 begun = 0;
@@ -49,13 +62,12 @@ mlc_recording_begin(void)
 {
 	MemoryContext context = AllocSetContextCreate(TopTransactionContext, "mlcache recording", ALLOCSET_DEFAULT_SIZES);
 	MlcRecording *recording = MemoryContextAllocZero(context, sizeof(MlcRecording));
-	HASHCTL		ctl = {.keysize = sizeof(uint64),.entrysize = sizeof(Entry),.hcxt = context};
 
 	recording->outer = mlc_recording;
 	recording->context = context;
 	recording->serial = ++begun;
 	recording->subxact = GetCurrentSubTransactionId();
-	recording->tags = hash_create("mlcache tags", 32, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	recording->tags = tagtable_create(context, 32, NULL);
 	recording->since = mlc_directory_since();
 
 	/* DDL from before "since" must not stay unnoticed in a cached plan. */
@@ -79,20 +91,20 @@ mlc_recording_end(MlcRecording *recording)
 	}
 }
 
-/* Returns NULL if there is no room. */
+/* Returns NULL if there is no room.  Other entries may move. */
 static Entry *
 add_tag(MlcRecording *recording, uint64 name, uint64 columns)
 {
 	Entry	   *entry;
 	bool		found;
 
-	if (hash_get_num_entries(recording->tags) >= MAX_TAGS)
+	if (recording->tags->members >= MAX_TAGS)
 	{
 		if (recording->refusal == NULL)
 			recording->refusal = "It has too many tags.";
 		return NULL;
 	}
-	entry = hash_search(recording->tags, &name, HASH_ENTER, &found);
+	entry = tagtable_insert(recording->tags, name, &found);
 	entry->tag.columns = (found ? entry->tag.columns : 0) | columns;
 	if (!found)
 		entry->values = 0;
@@ -102,7 +114,7 @@ add_tag(MlcRecording *recording, uint64 name, uint64 columns)
 static bool
 add_value(MlcRecording *recording, uint64 relation, uint64 name, uint64 columns)
 {
-	Entry	   *entry = hash_search(recording->tags, &name, HASH_FIND, NULL);
+	Entry	   *entry = tagtable_lookup(recording->tags, name);
 
 	if (entry != NULL)
 	{
@@ -159,8 +171,8 @@ mlc_recording_register(MlcRecording *recording, MlcRegistration *load)
 		[MLC_REGISTER_FULL] = "There is no room for its tags in mlcache.read_set_size.",
 		[MLC_REGISTER_UNFOLLOWED] = "No relay follows watched tables."
 	};
-	HASH_SEQ_STATUS status;
-	const MlcReadTag *tag;
+	tagtable_iterator iterator;
+	const Entry *entry;
 
 	for (Size i = 0; i < (Size) load->ninner; i++)
 		add_tag(recording, mlc_readtag_entry(MyDatabaseId, load->inner + i * MLC_READ_KEY_LEN), MLC_COLUMNS_ALL);
@@ -172,11 +184,11 @@ mlc_recording_register(MlcRecording *recording, MlcRegistration *load)
 		return pstrdup(recording->refusal);
 
 	load->since = recording->since;
-	load->tags = MemoryContextAlloc(recording->context, sizeof(MlcReadTag) * hash_get_num_entries(recording->tags));
+	load->tags = MemoryContextAlloc(recording->context, sizeof(MlcReadTag) * recording->tags->members);
 	load->ntags = 0;
-	hash_seq_init(&status, recording->tags);
-	while ((tag = hash_seq_search(&status)) != NULL)
-		load->tags[load->ntags++] = *tag;
+	tagtable_start_iterate(recording->tags, &iterator);
+	while ((entry = tagtable_iterate(recording->tags, &iterator)) != NULL)
+		load->tags[load->ntags++] = entry->tag;
 	qsort(load->tags, load->ntags, sizeof(MlcReadTag), mlc_readtag_compare);
 	MLC_FAULT("recording-before-register");
 	return reasons[mlc_directory_register(load)];
@@ -185,10 +197,12 @@ mlc_recording_register(MlcRecording *recording, MlcRegistration *load)
 char *
 mlc_recording_key(const char *ns, const uint8 *key)
 {
-	char		hex[2 * MLC_READ_KEY_LEN + 1] = "";
+	/* Every hit comes here, and psprintf() is slow. */
+	char	   *text = palloc(sizeof(MLC_READ_PREFIX ":") + strlen(ns) + (Size) 2 * MLC_READ_KEY_LEN);
+	char	   *hex = stpcpy(stpcpy(stpcpy(text, MLC_READ_PREFIX), ns), ":");
 
-	(void) hex_encode((const char *) key, MLC_READ_KEY_LEN, hex);
-	return psprintf(MLC_READ_PREFIX "%s:%s", ns, hex);
+	hex[hex_encode((const char *) key, MLC_READ_KEY_LEN, hex)] = '\0';
+	return text;
 }
 
 /* Their memory goes with the transaction. */

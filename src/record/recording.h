@@ -22,7 +22,7 @@ typedef struct MlcRecording
 	uint64		serial;			/* larger for a later one, never 0 */
 	struct MlcNamedLoad *named; /* if begin_recording() has opened it */
 	uint64		since;			/* see shm/directory.h */
-	HTAB	   *tags;			/* MlcReadTag by name */
+	struct tagtable_hash *tags; /* MlcReadTag by name */
 	const char *refusal;		/* why it must not be cached, or NULL */
 	bool		has_ttl;		/* set by the caller: it may read the clock */
 	List	   *scope;			/* likewise: MlcScopeItems that its key holds */

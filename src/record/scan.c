@@ -341,11 +341,17 @@ index_conditions(MlcReadScan *scan, PlanState *node)
 }
 
 MlcReadScan *
-mlc_scan_create(ScanState * node, Plan *consumer, int side)
+mlc_scan_create(ScanState * node, Plan *consumer, int side, MlcMemo *memo)
 {
 	MlcReadScan *scan = palloc0(sizeof(MlcReadScan));
+	Bitmapset  *read = mlc_memo_columns(memo, node->ps.plan);
 
-	mlc_naming_init_table(&scan->table, node, mlc_columns_read(node, consumer, side));
+	if (read == NULL)
+	{
+		read = mlc_columns_read(node, consumer, side);
+		mlc_memo_keep_columns(memo, node->ps.plan, read);
+	}
+	mlc_naming_init_table(&scan->table, node, read);
 	scan->why = "No equality or join restricts the scan.";
 	scan->conditions = conditions_of(scan, index_conditions(scan, &node->ps), node->ps.plan->qual, NULL);
 

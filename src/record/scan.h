@@ -21,7 +21,7 @@ typedef struct MlcReadScan
 } MlcReadScan;
 
 /* Analyzes a scan of a table.  "consumer" and "side": see mlc_columns_read(). */
-extern MlcReadScan *mlc_scan_create(ScanState * node, Plan *consumer, int side);
+extern MlcReadScan *mlc_scan_create(ScanState * node, Plan *consumer, int side, MlcMemo *memo);
 
 /*
  * The estimated share of its table that the scan names.  It is 0 if a join must

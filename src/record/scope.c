@@ -49,15 +49,21 @@ mlc_scope_setting(const char *name)
 }
 
 bool
-mlc_scope_is_own(const char *name)
+mlc_scope_has_own_path(void)
 {
-	int			count;
-	struct config_generic **all = MLC_ALL_SETTINGS(&count);
+	static const struct config_generic *path = NULL;
 
-	for (int i = 0; i < count; i++)
-		if (pg_strcasecmp(all[i]->name, name) == 0)
-			return all[i]->source > PGC_S_DATABASE && !(all[i]->stack && all[i]->stack->state == GUC_SAVE);
-	return false;
+	/* A built-in setting stays where it is. */
+	if (unlikely(path == NULL))
+	{
+		int			count;
+		struct config_generic **all = MLC_ALL_SETTINGS(&count);
+
+		while (strcmp((*all)->name, "search_path") != 0)
+			all++;
+		path = *all;
+	}
+	return path->source > PGC_S_DATABASE && !(path->stack && path->stack->state == GUC_SAVE);
 }
 
 /* Of a group of settings, those whose values come from a source above this. */

@@ -29,6 +29,7 @@
 #include "parser/parse_coerce.h"
 #include "record/expressions.h"
 #include "record/known.h"
+#include "record/memo.h"
 #include "record/reader.h"
 #include "record/recording.h"
 #include "record/verdict.h"
@@ -53,6 +54,7 @@ typedef struct JudgeWalk
 	bool		has_clock_word; /* a string of its text is "now" or the like */
 	bool		has_clock_text; /* such a string has stayed text */
 	bool		has_time;		/* it has a constant date or time */
+	bool		has_call;		/* of a function that is not harmless */
 } JudgeWalk;
 
 static ExecutorStart_hook_type prev_executor_start = NULL;
@@ -151,9 +153,14 @@ mlc_verdict_input(Oid type, const char *input)
 		read_clock(MLC_CLOCK_LITERAL);
 }
 
+/* The argument is a JudgeWalk, or NULL. */
 static bool
 judge_call(Oid function, void *arg)
 {
+	if (mlc_known_is_harmless(function))
+		return false;
+	if (arg != NULL)
+		((JudgeWalk *) arg)->has_call = true;
 	if (is_undecided())
 		mlc_verdict_uses(mlc_known_function(function));
 	return false;
@@ -193,11 +200,12 @@ judge_node(Node *node, void *arg)
 	if (IsA(node, Const) && walk->has_clock_word)
 		note_constant(walk, (Const *) node);
 	if (!mlc_uses_add_node(&walk->uses, node) && !MLC_FAULT_SKIP("verdict-plans"))
-		(void) check_functions_in_node(node, judge_call, NULL);
+		(void) check_functions_in_node(node, judge_call, walk);
 	return expression_tree_walker(node, judge_node, walk);
 }
 
-static void
+/* True if they depend on nothing but rows and parameters. */
+static bool
 judge_expressions(QueryDesc *desc)
 {
 	JudgeWalk	walk = {0};
@@ -209,6 +217,7 @@ judge_expressions(QueryDesc *desc)
 	if (walk.has_clock_word && (walk.has_time || !walk.has_clock_text))
 		walk.uses.clock = MLC_CLOCK_LITERAL;
 	mlc_verdict_uses(&walk.uses);
+	return !walk.has_call && mlc_known_is_empty(&walk.uses);
 }
 
 /* The plan of a prepared statement no longer shows the functions that were folded. */
@@ -249,11 +258,13 @@ relation_obstacle(Relation relation, LOCKMODE lock)
 	return mlc_watched(relation)->watched ? NULL : "Table \"%s\" is not watched.";
 }
 
-static void
+/* True if it is the same for all readers, and can be followed. */
+static bool
 judge_relation(const RangeTblEntry *rte)
 {
 	Relation	relation = relation_open(rte->relid, AccessShareLock);
 	const char *obstacle = relation_obstacle(relation, rte->rellockmode);
+	bool		row_security = relation->rd_rel->relrowsecurity;
 
 	if (obstacle && RelationIsVisible(rte->relid))
 		mlc_recording_refuse(obstacle, RelationGetRelationName(relation));
@@ -261,8 +272,24 @@ judge_relation(const RangeTblEntry *rte)
 		mlc_recording_refuse(obstacle, psprintf("%s.%s", get_namespace_name(RelationGetNamespace(relation)),
 												RelationGetRelationName(relation)));
 	foreach_recording()
-		refuse(recording, mlc_reader_relation(recording->reader, rte->relid, relation->rd_rel->relrowsecurity));
+		refuse(recording, mlc_reader_relation(recording->reader, rte->relid, row_security));
 	relation_close(relation, NoLock);
+	return obstacle == NULL && !row_security && !mlc_known_has_namesake(rte->relid);
+}
+
+static void
+judge_relations(const PlannedStmt *stmt, MlcMemo *memo)
+{
+	for (int i = 0; i < list_length(stmt->rtable); i++)
+	{
+		const RangeTblEntry *rte = list_nth(stmt->rtable, i);
+
+		/* From PostgreSQL 16 on a view is a subquery that has a relid. */
+		if (!OidIsValid(rte->relid) || (memo && memo->plain_relations[i]) || !is_undecided())
+			continue;
+		if (judge_relation(rte) && memo)
+			memo->plain_relations[i] = true;
+	}
 }
 
 /* ---- statements ---- */
@@ -270,16 +297,12 @@ judge_relation(const RangeTblEntry *rte)
 static void
 judge_statement(QueryDesc *desc)
 {
-	settle();
+	MlcMemo    *memo = mlc_memo_of(desc->plannedstmt);
 
-	/* From PostgreSQL 16 on a view is a subquery that has a relid. */
-	foreach_ptr(RangeTblEntry, rte, desc->plannedstmt->rtable)
-	{
-		if (OidIsValid(rte->relid) && is_undecided())
-			judge_relation(rte);
-	}
-	if (is_undecided())
-		judge_expressions(desc);
+	settle();
+	judge_relations(desc->plannedstmt, memo);
+	if (!(memo && memo->plain_expressions) && is_undecided() && judge_expressions(desc) && memo)
+		memo->plain_expressions = true;
 	if (ActivePortal && ActivePortal->prepStmtName && list_member_ptr(ActivePortal->stmts, desc->plannedstmt))
 		judge_prepared(ActivePortal->prepStmtName);
 }

@@ -43,6 +43,7 @@
 
 static MemoryContext context = NULL;
 static HTAB *cache = NULL;
+static MlcWatched *latest = NULL;	/* its entry that was returned last */
 
 Oid
 mlc_watched_function(void)
@@ -182,6 +183,10 @@ mlc_watched(Relation relation)
 	uint64		changes;
 	bool		found;
 
+	if (latest != NULL && latest->relid == relid && latest->changes == mlc_inval_changes)
+		return latest;
+	latest = NULL;
+
 	/*
 	 * The first call starts the counter.  Later the lock on the relation
 	 * keeps it current.
@@ -211,7 +216,7 @@ mlc_watched(Relation relation)
 		describe(table, relation);
 		table->changes = changes;
 	}
-	return table;
+	return latest = table;
 }
 
 bool

@@ -1,0 +1,81 @@
+/*-------------------------------------------------------------------------
+ *
+ * record/memo.c
+ *	  What recordings have found out about a cached plan.
+ *
+ * The address of a plan is reused once the plan is freed, so it cannot be a key.
+ * A memo lives in its plan's own memory context instead, and is found among that
+ * context's reset callbacks.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "record/memo.h"
+#include "rule/inval.h"
+#include "utils/memutils.h"
+
+/* Only its address matters. */
+static void
+mark(void *arg)
+{
+}
+
+static MlcMemo *
+find_or_create(MemoryContext context, const PlannedStmt *stmt)
+{
+	MlcMemo    *memo;
+
+	for (MemoryContextCallback *callback = context->reset_cbs; callback; callback = callback->next)
+	{
+		memo = callback->arg;
+		if (callback->func == mark && memo->stmt == stmt)
+			return memo;
+	}
+	if (strcmp(context->name, "CachedPlan") != 0)
+		return NULL;
+	memo = MemoryContextAllocZero(context, offsetof(MlcMemo, plain_relations) + list_length(stmt->rtable) * sizeof(bool));
+	memo->stmt = stmt;
+	memo->mark.func = mark;
+	memo->mark.arg = memo;
+	MemoryContextRegisterResetCallback(context, &memo->mark);
+	return memo;
+}
+
+MlcMemo *
+mlc_memo_of(PlannedStmt *stmt)
+{
+	MlcMemo    *memo;
+
+	if (mlc_memo_is_off())
+		return NULL;
+	memo = find_or_create(GetMemoryChunkContext(stmt), stmt);
+	if (memo && memo->changes != mlc_inval_changes)
+	{
+		memo->changes = mlc_inval_changes;
+		memo->plain_expressions = false;
+		memset(memo->plain_relations, 0, list_length(stmt->rtable) * sizeof(bool));
+		memo->named_in = 0;
+	}
+	return memo;
+}
+
+Bitmapset *
+mlc_memo_columns(const MlcMemo *memo, const Plan *scan)
+{
+	return memo && scan->plan_node_id < list_length(memo->columns) ? list_nth(memo->columns, scan->plan_node_id) : NULL;
+}
+
+void
+mlc_memo_keep_columns(MlcMemo *memo, const Plan *scan, const Bitmapset *columns)
+{
+	MemoryContext old;
+
+	if (memo == NULL)
+		return;
+	old = MemoryContextSwitchTo(GetMemoryChunkContext(memo));
+	while (list_length(memo->columns) <= scan->plan_node_id)
+		memo->columns = lappend(memo->columns, NULL);
+	lfirst(list_nth_cell(memo->columns, scan->plan_node_id)) = bms_copy(columns);
+	MemoryContextSwitchTo(old);
+}
