@@ -10,6 +10,11 @@
  */
 #include "postgres.h"
 
+#ifdef MLC_USE_HIREDIS_SSL
+#include <openssl/err.h>
+#include <openssl/evp.h>
+#endif
+
 #include "access/xlog.h"
 #include "base/compat.h"
 #include "base/fault.h"
@@ -45,10 +50,19 @@ const char *const mlc_digest_settings[] = {
 
 #define SETTINGS ((int) lengthof(mlc_digest_settings) - 1)
 
+/* The values of those settings at one time. */
+typedef struct Formats
+{
+	char	   *texts[SETTINGS];
+	int			numbers[SETTINGS];
+	uint8		digest[MLC_DIGEST_BYTES];
+} Formats;
+
 void
 mlc_digest_put(StringInfo out, const void *data, int len)
 {
-	enlargeStringInfo(out, (int) sizeof(len) + len);
+	if (unlikely(len >= out->maxlen - out->len - (int) sizeof(len)))
+		enlargeStringInfo(out, (int) sizeof(len) + len);
 	memcpy(out->data + out->len, &len, sizeof(len));
 	memcpy(out->data + out->len + sizeof(len), data, len);
 	out->len += (int) sizeof(len) + len;
@@ -87,29 +101,83 @@ find_settings(void)
 	return found;
 }
 
-void
-mlc_digest_put_settings(StringInfo out)
+/* The value of a setting: a text, or else NULL and a number. */
+static inline const char *
+read_setting(const struct config_generic *setting, const char *name, int *number)
+{
+	*number = 0;
+	if (setting && setting->vartype == PGC_STRING)
+		return *((const struct config_string *) setting)->variable;
+	if (setting && setting->vartype == PGC_BOOL)
+		*number = *((const struct config_bool *) setting)->variable;
+	else if (setting && setting->vartype == PGC_INT)
+		*number = *((const struct config_int *) setting)->variable;
+	else if (setting && setting->vartype == PGC_ENUM)
+		*number = *((const struct config_enum *) setting)->variable;
+	else
+		return GetConfigOption(name, true, false);
+	return NULL;
+}
+
+static bool
+are_current(const Formats *formats)
 {
 	struct config_generic *const *settings = find_settings();
-	int			numbers[SETTINGS];
-	int			n = 0;
 
 	for (int i = 0; i < SETTINGS; i++)
 	{
-		const struct config_generic *setting = settings[i];
+		int			number;
+		const char *text = read_setting(settings[i], mlc_digest_settings[i], &number);
+		const char *old = formats->texts[i];
 
-		if (setting && setting->vartype == PGC_BOOL)
-			numbers[n++] = *((const struct config_bool *) setting)->variable;
-		else if (setting && setting->vartype == PGC_INT)
-			numbers[n++] = *((const struct config_int *) setting)->variable;
-		else if (setting && setting->vartype == PGC_ENUM)
-			numbers[n++] = *((const struct config_enum *) setting)->variable;
-		else if (setting && setting->vartype == PGC_STRING)
-			mlc_digest_put_text(out, *((const struct config_string *) setting)->variable);
-		else
-			mlc_digest_put_text(out, GetConfigOption(mlc_digest_settings[i], true, false));
+		/*
+		 * A new text may have the address of the old one, so that tells
+		 * nothing.
+		 */
+		if (number != formats->numbers[i] || (text && old ? strcmp(text, old) != 0 : text != old))
+			return false;
 	}
-	mlc_digest_put(out, numbers, n * (int) sizeof(int));
+	return true;
+}
+
+/* Allocates in the current context. */
+static Formats *
+read_formats(void)
+{
+	struct config_generic *const *settings = find_settings();
+	Formats    *formats = palloc(sizeof(Formats));
+	StringInfoData parts;
+
+	initStringInfo(&parts);
+	for (int i = 0; i < SETTINGS; i++)
+	{
+		const char *text = read_setting(settings[i], mlc_digest_settings[i], &formats->numbers[i]);
+
+		formats->texts[i] = text ? pstrdup(text) : NULL;
+		mlc_digest_put_text(&parts, text);
+	}
+	mlc_digest_put(&parts, formats->numbers, sizeof(formats->numbers));
+	mlc_digest_finish(&parts, formats->digest);
+	return formats;
+}
+
+const uint8 *
+mlc_digest_formats(void)
+{
+	static MemoryContext context = NULL;
+	static Formats *last = NULL;
+	MemoryContext old;
+
+	if (likely(last != NULL && are_current(last)))
+		return last->digest;
+	if (context == NULL)
+		context = AllocSetContextCreate(TopMemoryContext, "mlcache formats", ALLOCSET_DEFAULT_SIZES);
+	last = NULL;
+	MemoryContextReset(context);
+	old = MemoryContextSwitchTo(context);
+	last = read_formats();
+	MemoryContextSwitchTo(old);
+	return last->digest;
 }
 
 void
@@ -125,7 +193,7 @@ mlc_digest_put_reader(StringInfo out)
 	if (MLC_FAULT_SKIP("fetch-role"))
 		roles[0] = roles[1] = InvalidOid;
 	mlc_digest_put(out, roles, sizeof(roles));
-	mlc_digest_put_settings(out);
+	mlc_digest_put(out, mlc_digest_formats(), MLC_DIGEST_BYTES);
 }
 
 /*
@@ -162,24 +230,55 @@ mlc_digest_put_session(StringInfo out)
 	}
 }
 
+#ifdef MLC_USE_HIREDIS_SSL
+
+/* A new context costs OpenSSL more than the hash does, so the session keeps one. */
+static bool
+sha256(const StringInfoData *parts, uint8 *whole)
+{
+	static EVP_MD_CTX * context = NULL;
+	const		EVP_MD *kind = context ? NULL : EVP_sha256();
+
+	if (context == NULL)
+		context = EVP_MD_CTX_new();
+	if (context && EVP_DigestInit_ex(context, kind, NULL) > 0 &&
+		EVP_DigestUpdate(context, parts->data, parts->len) > 0 && EVP_DigestFinal_ex(context, whole, NULL) > 0)
+		return true;
+	EVP_MD_CTX_free(context);
+	context = NULL;
+	ERR_clear_error();
+	return false;
+}
+
+#else
+
+static bool
+sha256(const StringInfoData *parts, uint8 *whole)
+{
+	pg_cryptohash_ctx *context = pg_cryptohash_create(PG_SHA256);
+	bool		failed = pg_cryptohash_init(context) < 0 ||
+	pg_cryptohash_update(context, (uint8 *) parts->data, parts->len) < 0 ||
+	pg_cryptohash_final(context, whole, PG_SHA256_DIGEST_LENGTH) < 0;
+
+	pg_cryptohash_free(context);
+	return !failed;
+}
+
+#endif
+
 static void
 compute(const StringInfoData *parts, uint8 *digest)
 {
 	uint8		whole[PG_SHA256_DIGEST_LENGTH];
-	pg_cryptohash_ctx *context = pg_cryptohash_create(PG_SHA256);
-	bool		failed = pg_cryptohash_init(context) < 0 ||
-	pg_cryptohash_update(context, (uint8 *) parts->data, parts->len) < 0 ||
-	pg_cryptohash_final(context, whole, sizeof(whole)) < 0;
 
-	pg_cryptohash_free(context);
-	if (failed)
+	if (!sha256(parts, whole))
 		ereport(ERROR,
 				(errcode(ERRCODE_INTERNAL_ERROR),
 				 errmsg("could not compute a SHA-256 hash")));
 	memcpy(digest, whole, MLC_DIGEST_BYTES);
 }
 
-/* OpenSSL takes longer for one hash than L1 for a hit, so the latest are remembered. */
+/* One hash may take longer than a hit in L1, so the latest are remembered. */
 void
 mlc_digest_finish(const StringInfoData *parts, uint8 digest[MLC_DIGEST_BYTES])
 {

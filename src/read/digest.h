@@ -21,10 +21,10 @@ extern const char *const mlc_digest_settings[];
 extern void mlc_digest_put(StringInfo out, const void *data, int len);
 extern void mlc_digest_put_text(StringInfo out, const char *text);
 
-/* Appends the values of those settings. */
-extern void mlc_digest_put_settings(StringInfo out);
+/* The digest of the present values of those settings.  Good until the next call. */
+extern const uint8 *mlc_digest_formats(void);
 
-/* Appends the database, both roles, and those values. */
+/* Appends the database, both roles, and that digest. */
 extern void mlc_digest_put_reader(StringInfo out);
 
 /* Appends every custom setting, and the session itself if it has temporary tables. */

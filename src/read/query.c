@@ -64,8 +64,8 @@ struct MlcQuery
 	int			busy;			/* opened so often */
 	MemoryContext context;
 	char	   *text;
-	char	   *formats;		/* from mlc_digest_put_settings() */
-	int			formats_len;
+	uint8		text_digest[MLC_DIGEST_BYTES];
+	uint8		formats[MLC_DIGEST_BYTES];	/* mlc_digest_formats() */
 	Query	   *tree;			/* as the parser gave it */
 	uint64		parsed_at;		/* mlc_inval_changes before it last did */
 	Oid			role;
@@ -321,36 +321,18 @@ prune(void)
 			forget(query);
 }
 
-/* The settings under which a text is parsed now; good until the next call. */
-static const StringInfoData *
-current_formats(void)
-{
-	static StringInfoData formats;
-
-	if (unlikely(formats.data == NULL))
-	{
-		MemoryContext old = MemoryContextSwitchTo(TopMemoryContext);
-
-		initStringInfo(&formats);
-		MemoryContextSwitchTo(old);
-	}
-	resetStringInfo(&formats);
-	mlc_digest_put_settings(&formats);
-	return &formats;
-}
-
 static bool
-is_same(MlcQuery *query, const char *text, const StringInfoData *formats, bool recorded)
+is_same(MlcQuery *query, const char *text, const uint8 *formats, bool recorded)
 {
 	return query->role == GetUserId() && query->recorded == recorded && strcmp(query->text, text) == 0 &&
-		query->formats_len == formats->len && memcmp(query->formats, formats->data, formats->len) == 0;
+		memcmp(query->formats, formats, MLC_DIGEST_BYTES) == 0;
 }
 
 /* The query with this text, or NULL.  Sets *hash to its place. */
 static MlcQuery *
 look_up(const char *text, bool recorded, uint64 *hash)
 {
-	const StringInfoData *formats = current_formats();
+	const uint8 *formats = mlc_digest_formats();
 
 	if (queries == NULL)
 	{
@@ -370,7 +352,7 @@ look_up(const char *text, bool recorded, uint64 *hash)
 		MlcQuery   *query;
 
 		*hash = hash_bytes_extended((const unsigned char *) text, (int) strlen(text), seed);
-		*hash = hash_bytes_extended((const unsigned char *) formats->data, formats->len, *hash + GetUserId()) + recorded;
+		*hash = hash_bytes_extended(formats, MLC_DIGEST_BYTES, *hash + GetUserId()) + recorded;
 		query = hash_search(queries, hash, HASH_FIND, NULL);
 		if (query == NULL || is_same(query, text, formats, recorded))
 			return query;
@@ -398,14 +380,14 @@ find(const char *text, bool recorded)
 		   sizeof(MlcQuery) - sizeof(query->hash));
 	PG_TRY();
 	{
-		const StringInfoData *formats = current_formats();
+		StringInfoData whole = {.data = unconstify(char *, text),.len = (int) strlen(text)};
 
 		query->context = AllocSetContextCreate(CacheMemoryContext,
 											   "mlcache query",
 											   ALLOCSET_SMALL_SIZES);
 		query->text = MemoryContextStrdup(query->context, text);
-		query->formats = memcpy(MemoryContextAlloc(query->context, formats->len), formats->data, formats->len);
-		query->formats_len = formats->len;
+		mlc_digest_finish(&whole, query->text_digest);
+		memcpy(query->formats, mlc_digest_formats(), MLC_DIGEST_BYTES);
 		query->role = GetUserId();
 		query->recorded = recorded;
 		query->ages = recorded && mlc_mention_has_clock(text);
@@ -572,6 +554,12 @@ mlc_query_uses(MlcQuery *query)
 {
 	find_uses(query);
 	return query->uses;
+}
+
+const uint8 *
+mlc_query_text_digest(MlcQuery *query)
+{
+	return query->text_digest;
 }
 
 const MlcQueryName *

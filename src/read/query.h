@@ -52,6 +52,9 @@ extern const char *mlc_query_uncacheable(MlcQuery *query);
  */
 extern const MlcUses *mlc_query_uses(MlcQuery *query);
 
+/* The MLC_DIGEST_BYTES that stand for its text in a key. */
+extern const uint8 *mlc_query_text_digest(MlcQuery *query);
+
 /* What its calls are counted under. */
 extern const MlcQueryName *mlc_query_name(MlcQuery *query);
 

@@ -42,7 +42,7 @@ make_key(const MlcQueryCall *call, MlcResult *result, uint8 *digest)
 
 	initStringInfo(&parts);
 	mlc_digest_put_reader(&parts);
-	mlc_digest_put_text(&parts, call->text);
+	mlc_digest_put(&parts, mlc_query_text_digest(result->query), MLC_DIGEST_BYTES);
 	mlc_digest_put(&parts, &uses->digest, sizeof(uses->digest));
 	mlc_digest_put(&parts, &call->ttl, sizeof(call->ttl));
 	for (int i = 0; i < call->nparams; i++)
