@@ -90,6 +90,23 @@ SELECT FROM mlcache.begin_recording('a', '{app.tenant=7}') \; SELECT FROM mlcach
 SELECT current_setting('app.tenant') \; SELECT reason FROM mlcache.end_recording(:'a') \;
 SELECT fill FROM mlcache.end_recording(:'tenant');
 
+-- a time zone of the session's own belongs in the scope of a load that computes in it
+SET TimeZone = 'Asia/Tokyo';
+CREATE FUNCTION day_of(at timestamptz) RETURNS date LANGUAGE plpgsql AS 'BEGIN RETURN at::date; END';
+CREATE FUNCTION stamp() RETURNS text LANGUAGE plpgsql AS 'BEGIN RETURN localtimestamp; END';
+CREATE FUNCTION refusal(expression text, scope text[] DEFAULT NULL) RETURNS text LANGUAGE plpgsql AS $$
+DECLARE
+	key text := mlcache.begin_recording('a', scope, '1 min');
+BEGIN
+	EXECUTE 'SELECT ' || expression;
+	RETURN (mlcache.end_recording(key)).reason;
+END $$;
+SELECT e, refusal(e), refusal(e, '{TimeZone=Asia/Tokyo}')
+FROM unnest(ARRAY['now()::date', 'current_date', 'day_of(now())', 'stamp()', $$now() AT TIME ZONE 'UTC'$$, 'current_timestamp']) e;
+SELECT count(*) FROM mlcache.explain_reads('SELECT to_timestamp(0)::date');
+RESET TimeZone;
+DROP FUNCTION day_of, stamp, refusal;
+
 -- any role records, but only its own keys, and guesses no secret
 CREATE ROLE regress_recorder;
 SET ROLE regress_recorder;

@@ -39,7 +39,8 @@ SELECT mlcache.watch('item'), count(mlcache.attach('item', key => 'item:{id}'));
 SELECT armed();
 
 -- Harmless things are cached.
-SELECT why($$ SELECT to_char(made + '1 day', 'YYYY'), date_trunc('day', made), made::date - 1, age(date '2020-01-01', '2019-01-01') FROM item $$);
+SELECT ARRAY['TimeZone=' || current_setting('TimeZone')] AS zone \gset
+SELECT why($$ SELECT to_char(made + '1 day', 'YYYY'), date_trunc('day', made), made::date - 1, age(date '2020-01-01', '2019-01-01') FROM item $$, :'zone');
 SELECT why($$ SELECT json_agg(i), jsonb_build_object('a', concat(1, format('%s', 2))), pg_typeof(1)::text FROM item i $$);
 SELECT why($$ SELECT ts_headline(name, to_tsquery('lamp')) FROM item WHERE to_tsvector(name) @@ plainto_tsquery('lamps') OR name::text = 'today' $$);
 SELECT why($$ SELECT mood::text::mood, enum_range(mood), unaccent(name) FROM item WHERE name = 'LAMP' AND name % 'lump' $$);
@@ -97,7 +98,7 @@ SELECT why('DO $$ BEGIN END $$');
 SELECT why('EXECUTE by_id (length(current_user))');
 
 -- The clock needs a ttl.
-SELECT sql, why(sql), why(sql, ttl => '1 min') FROM (VALUES
+SELECT sql, why(sql, :'zone'), why(sql, :'zone', '1 min') FROM (VALUES
 	('SELECT now()'), ('SELECT age(made) FROM item'), ('SELECT FROM item WHERE made < current_date'),
 	('SELECT 1 LIMIT extract(hour FROM localtime)'), ('SELECT FROM generate_series(current_date, current_date, ''1 day'')'),
 	('SELECT ''now''::timestamptz'), ('SELECT extract(day FROM date ''tomorrow'')'), ('SELECT ''now''::text::date'),

@@ -15,6 +15,7 @@
 #include "access/genam.h"
 #include "access/htup_details.h"
 #include "access/table.h"
+#include "access/xact.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "catalog/objectaddress.h"
@@ -125,7 +126,7 @@ static List *
 scan_rows(MlcWhen when, Oid catalog, Oid index, ScanKey key)
 {
 	Relation	relation = table_open(catalog, AccessShareLock);
-	SysScanDesc scan = systable_beginscan(relation, index, true, &snapshots[when], 1, key);
+	SysScanDesc scan = systable_beginscan(relation, index, key != NULL, &snapshots[when], key ? 1 : 0, key);
 	List	   *rows = NIL;
 	HeapTuple	tuple;
 
@@ -152,6 +153,20 @@ mlc_definition_named(Oid catalog, Oid index, AttrNumber attnum, const NameData *
 
 	ScanKeyInit(&key, attnum, BTEqualStrategyNumber, F_NAMEEQ, PointerGetDatum(name));
 	return scan_rows(MLC_AFTER, catalog, index, &key);
+}
+
+List *
+mlc_definition_written(MlcWhen when, Oid catalog)
+{
+	List	   *rows = NIL;
+
+	foreach_ptr(HeapTupleData, row, scan_rows(when, catalog, InvalidOid, NULL))
+	{
+		if (TransactionIdIsCurrentTransactionId(when == MLC_BEFORE ? HeapTupleHeaderGetUpdateXid(row->t_data) :
+												HeapTupleHeaderGetXmin(row->t_data)))
+			rows = lappend(rows, row);
+	}
+	return rows;
 }
 
 void *

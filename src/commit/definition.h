@@ -32,6 +32,9 @@ extern void mlc_definition_end(void);
 extern List *mlc_definition_rows(MlcWhen when, Oid catalog, Oid index, AttrNumber attnum, Oid oid);
 extern List *mlc_definition_named(Oid catalog, Oid index, AttrNumber attnum, const NameData *name);
 
+/* Copies of the rows that this transaction has removed (MLC_BEFORE) or added.  Reads the whole catalog. */
+extern List *mlc_definition_written(MlcWhen when, Oid catalog);
+
 /* The fixed part of an object's row, such as a Form_pg_class; NULL if there is none. */
 extern void *mlc_definition_form(MlcWhen when, Oid catalog, Oid oid);
 

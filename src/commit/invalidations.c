@@ -33,6 +33,7 @@
 #include "catalog/pg_type.h"
 #include "commit/definition.h"
 #include "commit/invalidations.h"
+#include "commit/roles.h"
 #include "commit/tags.h"
 #include "miscadmin.h"
 #include "rule/watched.h"
@@ -59,7 +60,7 @@ static Touched touched;
 
 /* The catalogs that can change any query's result, by one of their caches. */
 static const int global_caches[] = {
-	AGGFNOID, AMOPOPID, AMPROCNUM, AUTHMEMROLEMEM, AUTHOID, CASTSOURCETARGET, CLAOID, COLLOID, CONVOID,
+	AGGFNOID, AMOPOPID, AMPROCNUM, CASTSOURCETARGET, CLAOID, COLLOID, CONVOID,
 	ENUMOID, NAMESPACEOID, OPEROID, PROCOID, TRFOID, TSCONFIGMAP, TSCONFIGOID, TSDICTOID
 };
 
@@ -377,6 +378,8 @@ mlc_invalidations_name(bool prepare, bool in_vacuum)
 		return false;
 	relids = relations_of(messages, n);
 	watching = mlc_watched_any();
+	if ((watching || prepare) && mlc_roles_changed(prepare))
+		void_all();
 	mlc_definition_begin();
 
 	/* Nothing is voided while no table is watched, so all goes with the last. */

@@ -1,25 +1,36 @@
 /*-------------------------------------------------------------------------
  *
  * commit/roles.c
- *	  Tells the relays of other databases that roles have changed.
+ *	  Which changes of roles void the read sets of all databases.
  *
  * Roles and their memberships decide which policies apply, in every database.  A
  * relay decodes only the commits of its own, so it hears of the others through
  * shared memory, and then purges its read sets.  A crash purges them anyway.
  *
+ * Only what an existing role sees counts.  Where credentials are rotated, roles come,
+ * go and get new passwords all the time.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include "access/htup_details.h"
+#include "access/table.h"
 #include "access/xact.h"
 #include "base/fault.h"
+#include "base/list.h"
+#include "catalog/pg_auth_members.h"
+#include "catalog/pg_authid.h"
+#include "commit/definition.h"
 #include "commit/roles.h"
 #include "shm/directory.h"
 #include "storage/sinval.h"
+#include "utils/lsyscache.h"
+#include "utils/rel.h"
 #include "utils/syscache.h"
 
 static bool
-has_changed_roles(void)
+has_written_roles(void)
 {
 	SharedInvalidationMessage *messages;
 	bool		init_file;
@@ -31,6 +42,90 @@ has_changed_roles(void)
 	return false;
 }
 
+static Form_pg_authid
+role_at(MlcWhen when, Oid role)
+{
+	return mlc_definition_form(when, AuthIdRelationId, role);
+}
+
+static bool
+sees_the_same(Form_pg_authid was, Form_pg_authid is)
+{
+	return strcmp(NameStr(was->rolname), NameStr(is->rolname)) == 0 && was->rolsuper == is->rolsuper &&
+		was->rolinherit == is->rolinherit && was->rolbypassrls == is->rolbypassrls;
+}
+
+/*
+ * The key of a recording has its role's name, so a new role would get the values of a
+ * dropped one of that name.  The directory remembers these names, but would lose one
+ * in a restart while its transaction is prepared.
+ */
+static bool
+has_changed_role(bool prepare)
+{
+	bool		changed = false;
+
+	foreach_ptr(HeapTupleData, row, mlc_definition_written(MLC_BEFORE, AuthIdRelationId))
+	{
+		Form_pg_authid was = (Form_pg_authid) GETSTRUCT(row);
+		Form_pg_authid is = role_at(MLC_AFTER, was->oid);
+
+		if (is == NULL)
+			mlc_directory_drop_role(NameStr(was->rolname));
+		changed |= is ? !sees_the_same(was, is) : prepare;
+	}
+	foreach_ptr(HeapTupleData, row, mlc_definition_written(MLC_AFTER, AuthIdRelationId))
+	{
+		Form_pg_authid is = (Form_pg_authid) GETSTRUCT(row);
+
+		if (role_at(MLC_BEFORE, is->oid) == NULL && !MLC_FAULT_SKIP("roles-namesake"))
+			changed |= mlc_directory_had_role(NameStr(is->rolname));
+	}
+	return changed;
+}
+
+/* Where the catalog lacks the column, every membership has the option. */
+static bool
+has_option(HeapTuple membership, const char *column)
+{
+	AttrNumber	attnum = get_attnum(AuthMemRelationId, column);
+	Relation	catalog = table_open(AuthMemRelationId, AccessShareLock);
+	bool		isnull;
+	bool		has = attnum == InvalidAttrNumber ||
+	DatumGetBool(heap_getattr(membership, attnum, RelationGetDescr(catalog), &isnull));
+
+	table_close(catalog, AccessShareLock);
+	return has;
+}
+
+/* From PostgreSQL 16 on, a role's creator becomes a member that may only administer it. */
+static bool
+has_changed_membership(MlcWhen when)
+{
+	foreach_ptr(HeapTupleData, row, mlc_definition_written(when, AuthMemRelationId))
+	{
+		Oid			member = ((Form_pg_auth_members) GETSTRUCT(row))->member;
+
+		if (role_at(MLC_BEFORE, member) && role_at(MLC_AFTER, member) &&
+			(has_option(row, "inherit_option") || has_option(row, "set_option")))
+			return true;
+	}
+	return false;
+}
+
+bool
+mlc_roles_changed(bool prepare)
+{
+	bool		changed;
+
+	if (!has_written_roles())
+		return false;
+	mlc_definition_begin();
+	changed = has_changed_role(prepare) || has_changed_membership(MLC_BEFORE) || has_changed_membership(MLC_AFTER);
+	mlc_definition_end();
+	return changed;
+}
+
 static void
 xact_event(XactEvent event, void *arg)
 {
@@ -38,7 +133,10 @@ xact_event(XactEvent event, void *arg)
 
 	if (event == XACT_EVENT_COMMIT && TransactionIdIsValid(changer) && !MLC_FAULT_SKIP("roles-tell"))
 		mlc_directory_tell_roles(changer);
-	changer = event == XACT_EVENT_PRE_COMMIT && has_changed_roles() ? GetTopTransactionIdIfAny() : InvalidTransactionId;
+	changer = InvalidTransactionId;
+	if ((event == XACT_EVENT_PRE_COMMIT || event == XACT_EVENT_PRE_PREPARE) &&
+		mlc_roles_changed(event == XACT_EVENT_PRE_PREPARE))
+		changer = GetTopTransactionIdIfAny();
 }
 
 void

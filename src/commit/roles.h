@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * commit/roles.h
- *	  Tells the relays of other databases that roles have changed.
+ *	  Which changes of roles void the read sets of all databases.
  *
  *-------------------------------------------------------------------------
  */
@@ -9,6 +9,9 @@
 #define MLC_COMMIT_ROLES_H
 
 #include "postgres.h"
+
+/* Before a commit or PREPARE: may a role see other rows after this transaction? */
+extern bool mlc_roles_changed(bool prepare);
 
 /* From _PG_init only. */
 extern void mlc_roles_init(void);

@@ -88,7 +88,7 @@ find(const KnownKey *key)
 static MlcUses
 summarize(const MlcUses *uses)
 {
-	MlcUses		summary = {.sees = uses->sees,.sets = uses->sets,.fetches = uses->fetches};
+	MlcUses		summary = {.sees = uses->sees,.sets = uses->sets,.fetches = uses->fetches,.zone = uses->zone};
 	ListCell   *lc;
 
 	summary.clock = uses->clock ? pstrdup(uses->clock) : NULL;

@@ -151,6 +151,12 @@ mlc_reader_uses(MlcReader *reader, const MlcUses *uses)
 	return why;
 }
 
+const char *
+mlc_reader_zone(MlcReader *reader)
+{
+	return mlc_scope_is_own("TimeZone") ? need(reader, "TimeZone", "It computes in the session's own time zone") : NULL;
+}
+
 /* Where each tenant has a schema, one name means another table for each. */
 static const char *
 need_path(MlcReader *reader, Oid relid)

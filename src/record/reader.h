@@ -21,6 +21,9 @@ extern MlcReader *mlc_reader_create(MemoryContext context, List *const *scope);
 /* The load runs code with these uses. */
 extern const char *mlc_reader_uses(MlcReader *reader, const MlcUses *uses);
 
+/* The load computes in the session's time zone, which its key does not hold by itself. */
+extern const char *mlc_reader_zone(MlcReader *reader);
+
 /* The load reads this relation, which may have row security or be a tenant's own. */
 extern const char *mlc_reader_relation(MlcReader *reader, Oid relid, bool row_security);
 

@@ -134,7 +134,13 @@ mlc_verdict_uses(const MlcUses *uses)
 	if (uses->fetches && is_any_held())
 		mlc_recording_refuse("It calls a function that fetches, and the session has a held cursor.");
 	foreach_recording()
+	{
 		refuse(recording, mlc_reader_uses(recording->reader, uses));
+
+		/* The key of a query has all formats. */
+		if (uses->zone && recording->named)
+			refuse(recording, mlc_reader_zone(recording->reader));
+	}
 }
 
 static bool

@@ -575,7 +575,10 @@ use_mentioned_word(UseScope *scope, const char *word)
 	else if (strcmp(word, "current_date") == 0 || strcmp(word, "current_time") == 0 ||
 			 strcmp(word, "current_timestamp") == 0 || strcmp(word, "localtime") == 0 ||
 			 strcmp(word, "localtimestamp") == 0)
+	{
 		scope->uses->clock = word;
+		scope->uses->zone |= strcmp(word, "current_timestamp") != 0;
+	}
 }
 
 static void
@@ -712,6 +715,17 @@ enter_function(UseScope scope, HeapTuple tuple)
 		enter_body(&scope, tuple, body);
 }
 
+/* Of built-in functions.  Those that need no time zone are immutable, or take nothing. */
+static bool
+needs_zone(Form_pg_proc form)
+{
+	bool		needs = form->pronargs > 0 && form->prorettype == TIMESTAMPTZOID;
+
+	for (int i = 0; i < form->pronargs; i++)
+		needs |= form->proargtypes.values[i] == TIMESTAMPTZOID;
+	return needs && form->provolatile == PROVOLATILE_STABLE;
+}
+
 static void
 use_function(UseScope *scope, Oid function, bool needs_right)
 {
@@ -727,6 +741,7 @@ use_function(UseScope *scope, Oid function, bool needs_right)
 	{
 		note_built_in(scope, NameStr(form->proname));
 		note_opaque(scope, tuple);
+		scope->uses->zone |= needs_zone(form);
 	}
 
 	/* Everybody may call a built-in function that has no privileges listed. */
@@ -780,7 +795,10 @@ use_value(UseScope *scope, SQLValueFunctionOp op)
 	else if (op == SVFOP_CURRENT_SCHEMA)
 		note_scope(scope, "search_path");
 	else if (op != SVFOP_CURRENT_CATALOG)
+	{
 		scope->uses->clock = op == SVFOP_CURRENT_DATE ? "current_date" : "the current time";
+		scope->uses->zone |= op != SVFOP_CURRENT_TIMESTAMP && op != SVFOP_CURRENT_TIMESTAMP_N;
+	}
 }
 
 /* Is it 'now'::text::timestamptz or the like, which reads the clock at each run? */
@@ -794,6 +812,15 @@ casts_clock(CoerceViaIO * cast)
 		mlc_mention_is_clock(TextDatumGetCString(input->constvalue));
 }
 
+/* A type that prints the names of objects which can go without voiding all read sets, or NULL. */
+static const char *
+naming_type(Oid type)
+{
+	return type == REGCLASSOID || type == REGCLASSARRAYOID ? "regclass" :
+		type == REGROLEOID || type == REGROLEARRAYOID ? "regrole" :
+		type == ACLITEMOID || type == ACLITEMARRAYOID ? "aclitem" : NULL;
+}
+
 /* See mlc_uses_add_node(). */
 static bool
 use_node(UseScope *scope, Node *node)
@@ -802,9 +829,9 @@ use_node(UseScope *scope, Node *node)
 		use_value(scope, ((SQLValueFunction *) node)->op);
 	else if (IsA(node, CoerceViaIO) && casts_clock((CoerceViaIO *) node))
 		scope->uses->clock = MLC_CLOCK_LITERAL;
-	else if (IsA(node, Var) && !IS_SPECIAL_VARNO(((Var *) node)->varno) &&
-			 (exprType(node) == REGCLASSOID || exprType(node) == REGCLASSARRAYOID))
-		note_obstacle(scope, "It reads a column of type %s, whose text changes with the catalogs.", "regclass");
+	else if (IsA(node, Var) && !IS_SPECIAL_VARNO(((Var *) node)->varno) && naming_type(exprType(node)))
+		note_obstacle(scope, "It reads a column of type %s, whose text changes with the catalogs.",
+					  naming_type(exprType(node)));
 	else if (IsA(node, TableSampleClause))
 		note_obstacle(scope, "It reads a sample of a table with %s.", "TABLESAMPLE");
 	return use_named_setting(scope, node);

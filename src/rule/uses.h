@@ -53,6 +53,7 @@ typedef struct MlcUses
 								 * for those of a library */
 	bool		sets;			/* it calls set_config() */
 	bool		fetches;		/* a body has FETCH or MOVE */
+	bool		zone;			/* it computes in the session's time zone */
 	const char *clock;			/* how it reads the clock, or NULL */
 	const char *obstacle;		/* a sentence on what it does that no
 								 * recording can follow, or NULL */

@@ -21,6 +21,7 @@
 #include "base/area.h"
 #include "base/fault.h"
 #include "base/guc.h"
+#include "common/hashfn.h"
 #include "miscadmin.h"
 #include "shm/directory.h"
 #include "shm/postings.h"
@@ -34,6 +35,10 @@
 #define PATIENCE 1000			/* ms that a relay has to begin evicting */
 #define NAMES_A_CALL 1024		/* that are looked up under one hold of the
 								 * lock */
+
+/* The Bloom filter of dropped roles errs once in a hundred times after 10,000 names. */
+#define ROLE_BITS (128 * 1024)
+#define ROLE_PROBES 3
 
 /* Eviction begins when less than an eighth is free, and frees a 32nd. */
 #define LOW_WATER (directory->index.ncells / 8)
@@ -70,6 +75,7 @@ typedef struct Directory
 	uint64		nlog;
 	MlcReadRemoval *log;		/* a ring */
 	DirectoryDatabase databases[MLC_MAX_RELAYS];
+	uint8		dropped_roles[ROLE_BITS / BITS_PER_BYTE];
 } Directory;
 
 static Directory *directory = NULL;
@@ -603,6 +609,41 @@ mlc_directory_tell_roles(TransactionId xid)
 		mlc_segment_wake(&mlc_shared->relays[i]);
 	}
 	LWLockRelease(directory->lock);
+}
+
+/* Returns whether the filter had the name before. */
+static bool
+probe_role(const char *name, bool add)
+{
+	bool		found = true;
+
+	if (directory == NULL)
+		return false;
+	LWLockAcquire(directory->lock, LW_EXCLUSIVE);
+	for (int i = 0; i < ROLE_PROBES; i++)
+	{
+		uint64		bit = hash_bytes_extended((const unsigned char *) name, (int) strlen(name), i) % (uint64) ROLE_BITS;
+		uint8	   *byte = &directory->dropped_roles[bit / BITS_PER_BYTE];
+		uint8		mask = (uint8) (1U << (bit % BITS_PER_BYTE));
+
+		found &= (*byte & mask) != 0;
+		if (add)
+			*byte |= mask;
+	}
+	LWLockRelease(directory->lock);
+	return found;
+}
+
+void
+mlc_directory_drop_role(const char *name)
+{
+	(void) probe_role(name, true);
+}
+
+bool
+mlc_directory_had_role(const char *name)
+{
+	return probe_role(name, false);
 }
 
 TransactionId

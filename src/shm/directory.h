@@ -82,6 +82,10 @@ extern void mlc_directory_reset_stat(void);
 /* This committed transaction has changed roles.  Wakes the relays of other databases; never throws. */
 extern void mlc_directory_tell_roles(TransactionId xid);
 
+/* Notes the name of a dropped role, and tells whether a name may have been noted. */
+extern void mlc_directory_drop_role(const char *name);
+extern bool mlc_directory_had_role(const char *name);
+
 /* ---- the relay ---- */
 
 #define MLC_REMOVALS 256		/* that one call makes at most */
