@@ -125,9 +125,24 @@ keep_distance(void)
 		pg_usleep(left);
 }
 
+/* What all live targets have applied, or none if there is no such target. */
+static XLogRecPtr
+lowest_applied(XLogRecPtr none)
+{
+	XLogRecPtr	lowest = PG_UINT64_MAX;
+
+	foreach_ptr(MlcTarget, target, mlc_targets)
+	{
+		if (mlc_target_is_live(target))
+			lowest = Min(lowest, target->frontier->applied.lsn);
+	}
+	return lowest == PG_UINT64_MAX ? none : lowest;
+}
+
 bool
 mlc_feed_decode(void)
 {
+	mlc_readsets_catch_up(mlc_edge_rewind_to(lowest_applied(PG_UINT64_MAX)));
 	keep_distance();
 	for (int i = 0; i < RECORDS_A_TURN && !mlc_intake_is_full(); i++)
 	{
@@ -196,17 +211,9 @@ mlc_feed_needs_rewind(void)
 void
 mlc_feed_rewind(void)
 {
-	XLogRecPtr	start = InvalidXLogRecPtr;
-
 	mlc_flow_finish();
 	mlc_aside_drop(mlc_targets);
-	foreach_ptr(MlcTarget, target, mlc_targets)
-	{
-		if (mlc_target_is_live(target) &&
-			(start == InvalidXLogRecPtr || target->frontier->applied.lsn < start))
-			start = target->frontier->applied.lsn;
-	}
-	mlc_slot_rewind(&sink, mlc_edge_rewind_to(start));
+	mlc_slot_rewind(&sink, mlc_edge_rewind_to(lowest_applied(InvalidXLogRecPtr)));
 	mlc_catalogs_forget();
 	mlc_intake_reset();
 	mlc_round_reset();

@@ -49,6 +49,8 @@ static List *known = NIL;		/* the same, with those of earlier servers */
 static MlcReadRemoval *replay = NULL;
 static int	nreplay = 0;
 static int	replayed = 0;
+static XLogRecPtr forgotten = InvalidXLogRecPtr;	/* the last commit that
+													 * they lack */
 
 static MlcVersion held_at;		/* nothing past it is applied, */
 static XLogRecPtr held_until = InvalidXLogRecPtr;	/* until this is decoded */
@@ -122,15 +124,11 @@ mlc_readsets_new_slot(void)
 	state->lost = false;
 }
 
-/*
- * A commit has removed the entries that the directory had then.  If those are no
- * longer known, a server that lacks the commit must be purged before it is called applied.
- */
+/* A commit has removed the entries that the directory had then.  Its log knows which. */
 void
 mlc_readsets_rewound(void)
 {
 	MemoryContext old = MemoryContextSwitchTo(TopMemoryContext);
-	XLogRecPtr	forgotten;
 	bool		lost = state->lost;
 
 	held_at = advanced_to = mlc_intake_position();
@@ -146,8 +144,7 @@ mlc_readsets_rewound(void)
 	 */
 	if (lost && !followed)
 		state->doubted = mlc_wal_insert_end();
-	else if ((lost && !MLC_FAULT_SKIP("readsets-lost")) ||
-			 (forgotten > Max(held_at.lsn, state->purged) && !MLC_FAULT_SKIP("readsets-forgotten")))
+	else if (lost && !MLC_FAULT_SKIP("readsets-lost"))
 		state->purged = commit_message(MLC_TAGS_PURGE);
 	if (lost)
 		state->lost = false;
@@ -363,6 +360,18 @@ purge_and_hold(void)
 	if (advanced_to.lsn >= held_until)
 		held_at = advanced_to;
 	held_until = state->purged = commit_message(MLC_TAGS_PURGE);
+}
+
+/*
+ * A new relay decodes from the slot's position, which may be far behind every server.
+ * So removals that the log has lost count only if somebody lacks them.
+ */
+void
+mlc_readsets_catch_up(XLogRecPtr lowest)
+{
+	if (forgotten > Max(Max(lowest, mlc_intake_position().lsn), state->purged) &&
+		!MLC_FAULT_SKIP("readsets-forgotten"))
+		purge_and_hold();
 }
 
 /* See commit/roles.c.  The request stays until the purge is committed. */

@@ -24,6 +24,9 @@ extern void mlc_readsets_new_slot(void);
 /* Decoding begins again at the intake's position. */
 extern void mlc_readsets_rewound(void);
 
+/* Before more is decoded.  No live target and no HTTP cache lacks a commit up to lowest. */
+extern void mlc_readsets_catch_up(XLogRecPtr lowest);
+
 /* Takes a message of the transaction that is being decoded.  Its secret has been checked. */
 extern void mlc_readsets_hear(const char *message, Size len, TransactionId xid, MlcTakeEvent take);
 

@@ -213,6 +213,29 @@ depends_on('readsets-once', 'an entry is newer than the last commit that is deco
 });
 $t->sql('DROP SERVER second');
 
+cache_bystander();
+cache(1001, 1200);
+$t->sql('UPDATE item SET v = v + 1 WHERE id BETWEEN 1001 AND 1200');
+$t->wait_published;
+$t->exit_relay('relay-turn');
+$t->wait_applied;
+is($t->sql("SELECT source(1, 'bystander')"), 'L2', 'a new relay does not purge for forgotten removals that Redis has had');
+
+depends_on('readsets-forgotten', 'a new relay finds a Redis that lacks them', sub {
+	cache($id);
+	cache(1201, 1400);
+	$t->wait_published;
+	$t->redis->command('SAVE');
+	$t->sql(change() . '; UPDATE item SET v = v + 1 WHERE id BETWEEN 1201 AND 1400');
+	$t->wait_applied;
+	$t->set_conf('mlcache.relay_enabled = off');
+	$t->wait_for('the end of the relay', sub { $t->relay_pid eq '' });
+	$t->redis->kill9;
+	$t->redis->start;
+	$t->set_fault(@_);
+	$t->wait_published;
+});
+
 depends_on('readsets-forgotten', 'the log of removals does not reach back to the dump', sub {
 	cache($id);
 	cache(1001, 1200);
