@@ -46,6 +46,7 @@ static bool written = false;	/* this transaction's message */
 
 /* Tags that the message has, by their last bits.  Others may be repeated in it. */
 static MlcReadTag recent[RECENT];
+static bool is_recent[RECENT];	/* cheaper to clear for each transaction */
 
 static MlcTagsHeader *
 need_message(void)
@@ -58,7 +59,7 @@ need_message(void)
 		initStringInfo(&message);
 		appendBinaryStringInfo(&message, (char *) &header, sizeof(header));
 		MemoryContextSwitchTo(old);
-		memset(recent, 0, sizeof(recent));
+		memset(is_recent, 0, sizeof(is_recent));
 	}
 	return (MlcTagsHeader *) message.data;
 }
@@ -78,10 +79,12 @@ add_section(Oid root, uint64 columns, uint64 *names, int count)
 	enlargeStringInfo(&message, (int) (sizeof(section) + count * sizeof(uint64)));
 	for (int i = 0; i < count; i++)
 	{
-		MlcReadTag *seen = &recent[names[i] % RECENT];
+		uint64		place = names[i] % RECENT;
+		MlcReadTag *seen = &recent[place];
 
-		if (seen->name == names[i] && (columns & ~seen->columns) == 0)
+		if (is_recent[place] && seen->name == names[i] && (columns & ~seen->columns) == 0)
 			continue;
+		is_recent[place] = true;
 		seen->name = names[section.count++] = names[i];
 		seen->columns = columns;
 	}

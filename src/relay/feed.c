@@ -33,6 +33,9 @@
 #define BUSY_DISTANCE 1000		/* and after a busy one */
 
 static bool busy = false;
+static int	ntagged = 0;		/* commits of watched tables since the last
+								 * dispatch */
+static TimestampTz tagged_at = 0;	/* when decoding last caught up with them */
 
 /* What may be called applied.  Weak rules, ways back and a purge of read sets hold it back. */
 static MlcVersion
@@ -50,7 +53,8 @@ mlc_feed_sent(void)
 static void
 send_batch(MlcVersion end)
 {
-	busy = mlc_intake_batch()->transactions >= BUSY;
+	busy = Max(mlc_intake_batch()->transactions, ntagged) >= BUSY;
+	ntagged = 0;
 	mlc_flow_send(mlc_intake_batch(), limit(end));
 }
 
@@ -101,6 +105,7 @@ take_commit(void)
 static void
 take_tags(const char *message, Size len, TransactionId xid)
 {
+	ntagged++;
 	mlc_readsets_hear(message, len, xid, take_event);
 }
 
@@ -109,7 +114,8 @@ static MlcSink sink = {mlc_intake_begin, take_event, take_commit, mlc_intake_ros
 /*
  * Under load, batches keep a distance: the more commits share one the less each
  * costs, and nobody wakes a relay that is awake.  A batch after a quiet moment
- * goes at once.
+ * goes at once.  Most commits of a watched table remove nothing, and so make no
+ * batch.  They keep the same distance, or each of them would wake the relay.
  */
 static void
 keep_distance(void)
@@ -120,7 +126,7 @@ keep_distance(void)
 	/* somebody waits, or the clock was set back */
 	if (pg_atomic_read_u32(&mlc_relay->hurry) > 0)
 		return;
-	left = mlc_flow_sent_at() + distance - GetCurrentTimestamp();
+	left = Max(mlc_flow_sent_at(), tagged_at) + distance - GetCurrentTimestamp();
 	if (left > 0 && left <= distance)
 		pg_usleep(left);
 }
@@ -142,14 +148,19 @@ lowest_applied(XLogRecPtr none)
 bool
 mlc_feed_decode(void)
 {
+	int			before = ntagged;
+
 	mlc_readsets_catch_up(mlc_edge_rewind_to(lowest_applied(PG_UINT64_MAX)));
 	keep_distance();
 	for (int i = 0; i < RECORDS_A_TURN && !mlc_intake_is_full(); i++)
 	{
 		if (i % POLL_EVERY == 0)
 			mlc_flow_poll();
-		if (!mlc_slot_read())
-			return true;
+		if (mlc_slot_read())
+			continue;
+		if (ntagged != before)
+			tagged_at = GetCurrentTimestamp();
+		return true;
 	}
 	return false;
 }
@@ -193,6 +204,9 @@ mlc_feed_dispatch(void)
 		send_batch(mlc_intake_position());
 	else
 	{
+		if (ntagged > 0)
+			busy = ntagged >= BUSY;
+		ntagged = 0;
 		mlc_batch_reset(batch);
 		mlc_flow_pass(mlc_feed_sent());
 	}
