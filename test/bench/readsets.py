@@ -8,8 +8,8 @@ import resource
 import time
 from typing import Callable
 
-from harness import (CACHE, REPETITIONS, Database, Table, boost, create_table, in_turn, pgbench,
-                     redis_client)
+from harness import (BIN, CACHE, REPETITIONS, Database, Table, boost, create_table, in_turn,
+                     pgbench, redis_client)
 
 ROWS = 20_000
 CALLS = 1000                    # of one contender in one turn
@@ -125,7 +125,7 @@ def recording(db: Database) -> None:
 
 
 def fill(db: Database, table: str) -> None:
-    call = (f"mlcache.get('{table}:' || g)" if table == 'keyed' else
+    call = (f"mlcache.get('{table}:' || g)" if table != 'watched' else
             f"mlcache.query('SELECT * FROM {table} WHERE id = $1', ARRAY[g::text])")
     db.wait_applied()
     boost(db.conn.get_backend_pid())
@@ -134,7 +134,7 @@ def fill(db: Database, table: str) -> None:
         raise RuntimeError(f'{table} is not cached')
 
 
-def spent(db: Database) -> float:
+def spent(db: Database) -> dict[str, float]:
     """CPU so far of clients and backends that have ended, of the relay and of Redis."""
     clients = resource.getrusage(resource.RUSAGE_CHILDREN)
     with open(f'/proc/{db.conn.get_backend_pid()}/stat', encoding='ascii') as stat:
@@ -142,17 +142,26 @@ def spent(db: Database) -> float:
     with open(f'/proc/{postmaster}/stat', encoding='ascii') as stat:
         backends = sum(map(int, stat.read().rsplit(')', 1)[1].split()[13:15])) * TICK
     relay = db.relay_pid()
-    servers = cpu(redis_pid(), *([relay] if relay else []))
-    return (clients.ru_utime + clients.ru_stime) * 1e6 + backends + servers
+    return {'clients': (clients.ru_utime + clients.ru_stime) * 1e6, 'backends': backends,
+            'relay': cpu(relay) if relay else 0, 'Redis': cpu(redis_pid())}
 
 
 def writers(db: Database) -> None:
-    """The relay is stopped for the plain table, and the others are cached at the start."""
+    """The relay is stopped for the first two tables, and the others are cached at the start."""
+    uncached = ['plain', 'empty_trigger']
     rates = Table('16 writers, fsync off', 'transactions/s')
     costs = Table('CPU of clients, backends, relay and Redis', 'us a transaction')
+    parts = {part: Table(f'CPU of {part}', 'us a transaction') for part in spent(db)}
+    for table in 'empty_trigger', 'trigger_capture':
+        create_table(db, table, ROWS)
+    db.run(f"CREATE FUNCTION do_nothing() RETURNS trigger LANGUAGE c AS '{BIN}/delete'")
+    db.run('CREATE TRIGGER n AFTER UPDATE ON empty_trigger FOR EACH ROW '
+           'EXECUTE FUNCTION do_nothing()')
+    db.run("SELECT mlcache.attach('trigger_capture', key => 'trigger_capture:{id}', "
+           "capture => 'trigger')")
     for _ in range(REPETITIONS):
-        for table in in_turn(['plain', 'watched']):
-            if table == 'plain':
+        for table in in_turn([*uncached, 'trigger_capture', 'watched']):
+            if table in uncached:
                 db.stop_relay()
             else:
                 fill(db, table)
@@ -163,13 +172,18 @@ def writers(db: Database) -> None:
             while db.value("SELECT count(*) FROM pg_stat_activity "
                            "WHERE application_name = 'pgbench'"):
                 time.sleep(0.01)
-            if table != 'plain':
+            if table not in uncached:
                 db.wait_applied()
+            each = {part: (ran - began[part]) / len(took) for part, ran in spent(db).items()}
             rates.add(table, rate)
-            costs.add(table, (spent(db) - began) / len(took))
+            costs.add(table, sum(each.values()))
+            for part, figures in parts.items():
+                figures.add(table, each[part])
             db.start_relay()
     rates.print(['plain'])
     costs.print(['plain'], digits=1)
+    for figures in parts.values():
+        figures.print(digits=1)
 
 
 def backlog(db: Database) -> None:
