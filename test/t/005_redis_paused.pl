@@ -17,7 +17,7 @@ $t->start_load;
 $t->let_write(200);
 $t->redis->freeze;
 $began = time();
-$t->ok_soon(sub { $t->count_log(qr/Redis did not answer in time/, $log) },
+$t->ok_soon(sub { $t->count_log(qr/server "redis" is out of reach\n.* did not answer /, $log) },
 	'the relay notices that Redis does not answer');
 my $written = $t->sql('SELECT last_value FROM ver');
 $t->let_write(300);
@@ -53,7 +53,7 @@ for my $n (1 .. 5)
 	$position = $t->log_position;
 	$t->redis->freeze;
 	$t->sql("DELETE FROM late; INSERT INTO late SELECT g, -1, '' FROM generate_series(1, 10) g; DELETE FROM late");
-	$t->wait_log(qr/Redis did not answer in time/, $position);
+	$t->wait_log(qr/server "redis" is out of reach\n.* did not answer /, $position);
 	$t->sql("INSERT INTO late SELECT g, $n, repeat('x', 20) FROM generate_series(1, 3000) g");
 	$t->redis->thaw;
 	$t->wait_applied;

@@ -46,7 +46,7 @@ for my $n (1 .. 4)
 
 	$t->let_write(150);
 	network('catch');
-	$t->wait_log(qr/Redis did not answer in time/, $position);
+	$t->wait_log(qr/server "redis" is out of reach\n.* did not answer /, $position);
 	$t->wait_armed;
 	$t->let_write(150);
 	network('heal');
@@ -81,7 +81,7 @@ for my $skip (0, 0, 1)
 
 	# one batch in the old connection: a removal and a value
 	$t->sql('BEGIN; DELETE FROM r WHERE id = 7001; UPDATE r SET n = 1 WHERE id = 7002; COMMIT');
-	$t->wait_log(qr/Redis did not answer in time/, $position);
+	$t->wait_log(qr/server "redis" is out of reach\n.* did not answer /, $position);
 	$t->wait_applied;
 	$t->sql('INSERT INTO r VALUES (7001, 2, 0); UPDATE r SET n = 2 WHERE id = 7002');
 	$t->wait_applied;
