@@ -124,6 +124,43 @@ def recording(db: Database) -> None:
     figures.print(['two other statements'], digits=1)
 
 
+def loops(db: Database) -> None:
+    """Calls in a PL/pgSQL loop, where no round trip hides what they cost."""
+    def measure(name: str, statement: str, record: bool = False) -> Callable[[], float]:
+        db.run(f"""
+            CREATE FUNCTION {name}(first int, last int) RETURNS void LANGUAGE plpgsql AS $$
+            DECLARE
+                t text;
+            BEGIN
+                FOR n IN first .. last LOOP {statement}; END LOOP;
+            END $$""")
+        run_it = recorded if record else unrecorded
+        return lambda: run_it(db, f'SELECT {name}(%d, {CALLS})', 1) / CALLS
+
+    def compare(title: str, contenders: dict[str, Callable[[], float]]) -> None:
+        figures = Table(f'{title}, in a loop', 'us of the backend')
+        for contender in contenders.values():
+            contender()
+        for _ in range(5 * REPETITIONS):
+            for name in in_turn(contenders):
+                figures.add(name, contenders[name]())
+        figures.print(list(contenders)[:1], digits=2)
+
+    for number, (title, query) in enumerate(list(QUERIES.items())[:2]):
+        statement = query.replace('SELECT', 'PERFORM').replace('$1', 'n % 50 + 1')
+        compare(title, {'not recorded': measure(f'plain{number}', statement),
+                        'recorded': measure(f'recorded{number}', statement, True)})
+
+    db.run("SELECT mlcache.attach('part', key => 'part:{id}')")
+    db.wait_applied()
+    for keys in 1, CALLS:
+        key = f'(n % {keys} + 1)::text'
+        compare(f'hits of {keys} key(s)', {
+            'get': measure(f'get{keys}', f"t := mlcache.get('part:' || {key})"),
+            'query': measure(f'query{keys}', f"t := mlcache.query('{ONE}', ARRAY[{key}])")})
+    db.run("SELECT mlcache.detach('part')")
+
+
 def fill(db: Database, table: str) -> None:
     call = (f"mlcache.get('{table}:' || g)" if table != 'watched' else
             f"mlcache.query('SELECT * FROM {table} WHERE id = $1', ARRAY[g::text])")
@@ -247,7 +284,7 @@ def memory(db: Database) -> None:
 
 
 def run(db: Database) -> None:
-    parts = {part.__name__: part for part in (hits, recording, writers, backlog, memory)}
+    parts = {part.__name__: part for part in (hits, recording, loops, writers, backlog, memory)}
     db.run(PARTS)
     db.run('VACUUM ANALYZE part')
     for table in 'plain', 'keyed', 'watched':
