@@ -131,7 +131,8 @@ mlc_known_function(Oid function)
 bool
 mlc_known_is_empty(const MlcUses *uses)
 {
-	return uses->sees == 0 && uses->scope == NIL && !uses->sets && !uses->fetches && !uses->clock && !uses->obstacle;
+	return uses->sees == 0 && uses->scope == NIL && !uses->sets && !uses->fetches &&
+		!uses->zone && !uses->clock && !uses->obstacle;
 }
 
 bool

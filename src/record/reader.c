@@ -163,7 +163,7 @@ need_path(MlcReader *reader, Oid relid)
 {
 	char	   *schema = get_namespace_name(get_rel_namespace(relid));
 	char	   *role = caller_name(reader);
-	const char *fault = mlc_scope_has_own_path() ? check(reader, "search_path") : NULL;
+	const char *fault = mlc_scope_is_own("search_path") ? check(reader, "search_path") : NULL;
 
 	/* The path may have "$user". */
 	if (fault == NULL && schema && role && strcmp(schema, role) == 0)

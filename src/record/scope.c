@@ -15,6 +15,7 @@
 #include "miscadmin.h"
 #include "record/scope.h"
 #include "utils/guc_tables.h"
+#include "utils/memutils.h"
 
 MlcScopeItem *
 mlc_scope_item(const char *name, const char *value)
@@ -48,22 +49,39 @@ mlc_scope_setting(const char *name)
 	return value ? pstrdup(value) : NULL;
 }
 
-bool
-mlc_scope_has_own_path(void)
+/* Built-in settings stay where they are, so each is searched among all only once. */
+static const struct config_generic *
+find_built_in(const char *name)
 {
-	static const struct config_generic *path = NULL;
+	static List *found = NIL;
+	struct config_generic **all;
+	MemoryContext old;
+	int			count;
 
-	/* A built-in setting stays where it is. */
-	if (unlikely(path == NULL))
+	foreach_ptr(struct config_generic, setting, found)
 	{
-		int			count;
-		struct config_generic **all = MLC_ALL_SETTINGS(&count);
-
-		while (strcmp((*all)->name, "search_path") != 0)
-			all++;
-		path = *all;
+		if (strcmp(setting->name, name) == 0)
+			return setting;
 	}
-	return path->source > PGC_S_DATABASE && !(path->stack && path->stack->state == GUC_SAVE);
+	all = MLC_ALL_SETTINGS(&count);
+	for (int i = 0; i < count; i++)
+	{
+		if (strcmp(all[i]->name, name) != 0)
+			continue;
+		old = MemoryContextSwitchTo(TopMemoryContext);
+		found = lappend(found, all[i]);
+		MemoryContextSwitchTo(old);
+		return all[i];
+	}
+	elog(ERROR, "there is no built-in setting \"%s\"", name);
+}
+
+bool
+mlc_scope_is_own(const char *name)
+{
+	const struct config_generic *setting = find_built_in(name);
+
+	return setting->source > PGC_S_DATABASE && !(setting->stack && setting->stack->state == GUC_SAVE);
 }
 
 /* Of a group of settings, those whose values come from a source above this. */

@@ -43,8 +43,8 @@ extern List *mlc_scope_expand(const char *name);
 /* What current_setting() would show, or NULL.  Checks no right. */
 extern char *mlc_scope_setting(const char *name);
 
-/* Has the session, its client or its role set search_path, and no SET clause of a function? */
-extern bool mlc_scope_has_own_path(void);
+/* Has the session, its client or its role set this built-in setting, and no SET clause of a function? */
+extern bool mlc_scope_is_own(const char *name);
 
 /* The item of this name, or NULL. */
 extern const MlcScopeItem *mlc_scope_find(List *scope, const char *name);

@@ -47,7 +47,7 @@ typedef struct MlcUses
 	List	   *settings;		/* names of custom ones that it reads */
 	uint64		digest;			/* of the definitions of all of them */
 
-	/* for recordings */
+	/* for recordings; record/known.c must copy and test each of these */
 	List	   *scope;			/* names of all settings that it reads; ""
 								 * stands for any custom one, and "prefix."
 								 * for those of a library */
