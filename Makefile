@@ -51,9 +51,15 @@ curl_cflags := -DMLC_USE_CURL $(call mlc_pkg,--cflags libcurl)
 curl_libs := $(call mlc_pkg,--libs libcurl)
 endif
 
+# Keys are hashed faster with libcrypto, where it is found, than through PostgreSQL.
+ifeq ($(call mlc_pkg,--exists 'libcrypto >= 1.1' && echo yes),yes)
+crypto_cflags := -DMLC_USE_LIBCRYPTO $(call mlc_pkg,--cflags libcrypto)
+crypto_libs := $(call mlc_pkg,--libs libcrypto)
+endif
+
 PG_CPPFLAGS = -I$(srcdir)/src $(hiredis_cflags) $(curl_cflags)
 PG_CFLAGS = -Wall -Wextra -Werror -Wno-unused-parameter $(clang_cflags) -MMD -MP
-SHLIB_LINK = $(hiredis_libs) $(curl_libs) -pthread
+SHLIB_LINK = $(hiredis_libs) $(curl_libs) $(crypto_libs) -pthread
 # Calls within the library go straight to their function, and not through the PLT.
 SHLIB_LINK += -Wl,-Bsymbolic-functions
 
@@ -88,6 +94,8 @@ mlc_join = { echo '/* Generated from interface/ by the Makefile: do not edit. */
 $(DATA_built): mlc-always
 	@test -n "$(mlc_interface)" || { echo "no SQL in interface/" >&2; exit 1; }
 	@$(mlc_join) | cmp -s - $@ || { $(mlc_join) > $@.tmp && mv $@.tmp $@; }
+
+src/read/digest.o: override CPPFLAGS += $(crypto_cflags)
 
 # The stamp changes with TEST_BUILD, and then everything is compiled again.
 $(OBJS): src/build.stamp

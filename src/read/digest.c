@@ -10,7 +10,7 @@
  */
 #include "postgres.h"
 
-#ifdef MLC_USE_HIREDIS_SSL
+#ifdef MLC_USE_LIBCRYPTO
 #include <openssl/err.h>
 #include <openssl/evp.h>
 #endif
@@ -230,7 +230,7 @@ mlc_digest_put_session(StringInfo out)
 	}
 }
 
-#ifdef MLC_USE_HIREDIS_SSL
+#ifdef MLC_USE_LIBCRYPTO
 
 /* A new context costs OpenSSL more than the hash does, so the session keeps one. */
 static bool
