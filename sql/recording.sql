@@ -106,6 +106,7 @@ FROM unnest(ARRAY['now()::date', 'current_date', 'day_of(now())', 'stamp()', $$n
 SELECT count(*) FROM mlcache.explain_reads('SELECT to_timestamp(0)::date');
 RESET TimeZone;
 DROP FUNCTION day_of, stamp, refusal;
+SELECT settle();
 
 -- any role records, but only its own keys, and guesses no secret
 CREATE ROLE regress_recorder;
