@@ -43,10 +43,11 @@
 
 /*
  * Tells our leases from everybody else's: random, and a counter.  By its first
- * word lua/keys.lua knows that the spelling of the key has been checked.
+ * word lua/keys.lua knows a rule's key whose spelling has been checked.  Any other
+ * entry is stamped with its namespace, so that other databases leave it alone.
  */
 const char *
-mlc_ask_token(void)
+mlc_ask_token(bool of_rule)
 {
 	static char prefix[16 + 1];
 	static uint64 counter = 0;
@@ -63,7 +64,7 @@ mlc_ask_token(void)
 		snprintf(prefix, sizeof(prefix), "%016llx", (unsigned long long) random);
 		pid = MyProcPid;
 	}
-	return psprintf("mlcache-%s-%llx", prefix, (unsigned long long) ++counter);
+	return psprintf("%s-%s-%llx", of_rule ? "mlcache" : "result", prefix, (unsigned long long) ++counter);
 }
 
 /* ---- calls ---- */
@@ -324,6 +325,20 @@ serves(MlcReply *armed, MlcReply *state, MlcVersion *applied)
 		 memcmp(state->elements[0]->str, armed->str, armed->len) == 0);
 }
 
+/* Is this the rest of an entry's guard, with no stamp or with ours? */
+static bool
+is_own_entry(const char *rest, const char *ns)
+{
+	const size_t bars = strlen(ENTRY_REST) - 1;
+
+	if (strncmp(rest, ENTRY_REST, bars) != 0)
+		return false;
+	rest += bars;
+	if (rest[0] == '@' && strncmp(rest + 1, ns, strlen(ns)) == 0)
+		rest += 1 + strlen(ns);
+	return strcmp(rest, "|") == 0;
+}
+
 /* Entry and guard of one key: a hit, or nothing is said. */
 static void
 take_pair(MlcRead *read, MlcReply *payload, MlcReply *guard,
@@ -338,7 +353,7 @@ take_pair(MlcRead *read, MlcReply *payload, MlcReply *guard,
 		return;
 	if (payload->type == MLC_REPLY_STRING)
 	{
-		if (strcmp(guard->str + REST_AT, ENTRY_REST) != 0 ||
+		if (!is_own_entry(guard->str + REST_AT, read->link->ns) ||
 			!take_value(read, payload))
 			return;
 	}

@@ -17,7 +17,7 @@
 #define MLC_FILL_MAX ((uint32) 511 * 1024 * 1024)
 
 /* A name for the leases of one call, in the current context. */
-extern const char *mlc_ask_token(void);
+extern const char *mlc_ask_token(bool of_rule);
 
 /*
  * Asks for the reads whose state is MLC_READ_ASK, until each has an answer, or

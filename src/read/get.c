@@ -217,7 +217,7 @@ go_on(MlcRead *reads, int n, bool own_snapshot, const MlcBound *bound,
 	if (any_is(reads, n, MLC_READ_ASK))
 	{
 		MLC_FAULT("get-before-ask");
-		token = mlc_ask_token();
+		token = mlc_ask_token(true);
 		if (unlikely(RecoveryInProgress()) && mlc_standby_l1)
 			mlc_standby_ask(reads, n, token, bound, rules_seen);
 		else

@@ -129,7 +129,7 @@ mlc_result_look(MlcResult *result)
 		read->question = peek;
 	read->state = MLC_READ_ASK;
 	read->pttl = -1;
-	result->token = mlc_ask_token();
+	result->token = mlc_ask_token(false);
 	mlc_ask(read, 1, result->token, result->bound);
 	if (read->value)
 	{
