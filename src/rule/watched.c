@@ -211,7 +211,7 @@ mlc_watched(Relation relation)
 		.relid = relid
 	};
 	changes = mlc_inval_changes;
-	if (table->changes != changes)
+	if (table->columns == NULL || table->changes != changes)
 	{
 		describe(table, relation);
 		table->changes = changes;
