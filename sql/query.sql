@@ -142,6 +142,14 @@ SELECT mlcache.query(:'both'), came();
 SELECT mlcache.disable();
 SELECT mlcache.query(:'both'), came(), why(:'both');
 SELECT mlcache.enable();
+-- The relay may not know yet that this has closed the server.
+DO $$ BEGIN
+	LOOP
+		PERFORM mlcache.query('SELECT FROM stock');
+		EXIT WHEN (mlcache.last_read()).source <> 'row';
+		PERFORM pg_sleep(0.01);
+	END LOOP;
+END $$;
 SELECT armed();
 
 -- an error gives the lease back

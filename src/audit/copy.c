@@ -116,7 +116,7 @@ parse_guard(MlcCopy *copy, MlcVersion future)
 		at = bar + 1;
 	}
 
-	/* lo | hi | floor | flags | token | deadline | nonce | marks */
+	/* lo | hi | floor | flags | token | deadline | nonce or @stamp | marks */
 	tags = memchr(field[3], 'G', len[3]);
 	if (tags)
 	{
@@ -132,7 +132,7 @@ parse_guard(MlcCopy *copy, MlcVersion future)
 		if (!mlc_version_parse(field[0], len[0], &copy->lo) ||
 			!mlc_version_parse(field[1], len[1], &copy->hi) ||
 			mlc_version_compare(copy->lo, copy->hi) > 0 ||
-			len[4] != 0 || len[6] != 0 || len[7] != 0)
+			len[4] != 0 || (len[6] != 0 && field[6][0] != '@') || len[7] != 0)
 			return;
 
 		/* a version that is yet to come */

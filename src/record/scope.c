@@ -74,6 +74,7 @@ find_built_in(const char *name)
 		return all[i];
 	}
 	elog(ERROR, "there is no built-in setting \"%s\"", name);
+	return NULL;
 }
 
 bool
