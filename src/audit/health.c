@@ -31,6 +31,7 @@
 #include "rule/disabled.h"
 #include "rule/hint.h"
 #include "rule/rule.h"
+#include "rule/spi.h"
 #include "session/refusal.h"
 #include "storage/lmgr.h"
 #include "utils/builtins.h"
@@ -205,7 +206,8 @@ check_relay(Check *check)
 void
 mlc_health_look_at_slot(MlcSlotLook *look)
 {
-	static SPIPlanPtr plan = NULL;
+	Oid			type = NAMEOID;
+	SPIPlanPtr	plan;
 	NameData	name = {""};
 	Datum		arg = NameGetDatum(&name);
 
@@ -213,21 +215,13 @@ mlc_health_look_at_slot(MlcSlotLook *look)
 	look->lost = false;
 	if (SPI_connect() != SPI_OK_CONNECT)
 		elog(ERROR, "could not connect to SPI");
-	if (plan == NULL)
-	{
-		Oid			types[1] = {NAMEOID};
-
-		plan = SPI_prepare("SELECT pg_catalog.pg_wal_lsn_diff("
-						   "pg_catalog.pg_current_wal_lsn(), restart_lsn)::pg_catalog.int8,"
-						   " safe_wal_size,"
-						   " wal_status OPERATOR(pg_catalog.=) ANY ('{lost,unreserved}')"
-						   " FROM pg_catalog.pg_get_replication_slots()"
-						   " WHERE slot_name OPERATOR(pg_catalog.=) $1",
-						   1, types);
-		if (plan == NULL || SPI_keepplan(plan) != 0)
-			elog(ERROR, "could not prepare a query: %s",
-				 SPI_result_code_string(SPI_result));
-	}
+	plan = mlc_spi_plan("SELECT pg_catalog.pg_wal_lsn_diff("
+						"pg_catalog.pg_current_wal_lsn(), restart_lsn)::pg_catalog.int8,"
+						" safe_wal_size,"
+						" wal_status OPERATOR(pg_catalog.=) ANY ('{lost,unreserved}')"
+						" FROM pg_catalog.pg_get_replication_slots()"
+						" WHERE slot_name OPERATOR(pg_catalog.=) $1",
+						1, &type);
 	memset(&name, 0, sizeof(name));
 	snprintf(NameStr(name), NAMEDATALEN, "mlcache_%u", MyDatabaseId);
 	if (SPI_execute_plan(plan, &arg, NULL, true, 1) != SPI_OK_SELECT)

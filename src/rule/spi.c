@@ -14,12 +14,34 @@
 #include "rule/spi.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
+#include "utils/memutils.h"
 #include "utils/snapmgr.h"
 
 Oid
 mlc_spi_document_relid(void)
 {
 	return get_relname_relid("document", get_namespace_oid("mlcache", true));
+}
+
+SPIPlanPtr
+mlc_spi_plan(const char *query, int nargs, Oid *types)
+{
+	static List *queries = NIL;
+	static List *plans = NIL;
+	SPIPlanPtr	plan;
+	MemoryContext old;
+
+	for (int i = 0; i < list_length(queries); i++)
+		if (list_nth(queries, i) == query)
+			return list_nth(plans, i);
+	plan = SPI_prepare(query, nargs, types);
+	if (plan == NULL || SPI_keepplan(plan) != 0)
+		elog(ERROR, "could not prepare \"%s\"", query);
+	old = MemoryContextSwitchTo(TopMemoryContext);
+	plans = lappend(plans, plan);
+	queries = lappend(queries, unconstify(char *, query));
+	MemoryContextSwitchTo(old);
+	return plan;
 }
 
 List *

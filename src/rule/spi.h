@@ -10,6 +10,7 @@
 
 #include "postgres.h"
 
+#include "executor/spi.h"
 #include "nodes/pg_list.h"
 
 /* The Oid of mlcache.document, or InvalidOid. */
@@ -21,6 +22,9 @@ extern Oid	mlc_spi_document_relid(void);
  * context.  Values in the statement must have been quoted by the functions below.
  */
 extern List *mlc_spi_run(const char *sql);
+
+/* Prepares a query once in a session.  It must be a constant, since its address identifies it. */
+extern SPIPlanPtr mlc_spi_plan(const char *query, int nargs, Oid *types);
 
 /* Has DDL left the document with a query that could not be analyzed? */
 extern bool mlc_spi_is_unfollowed(int32 rule);

@@ -19,8 +19,10 @@
 #include "catalog/pg_type.h"
 #include "executor/spi.h"
 #include "rule/rule.h"
+#include "rule/spi.h"
 #include "rule/subscription.h"
 #include "rule/watched.h"
+#include "utils/fmgroids.h"
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
@@ -117,17 +119,22 @@ bool
 mlc_subscription_writes(Oid relid)
 {
 	Relation	catalog = table_open(SubscriptionRelRelationId, AccessShareLock);
-	SysScanDesc scan = systable_beginscan(catalog, InvalidOid, false, NULL, 0, NULL);
-	HeapTuple	tuple = systable_getnext(scan);
-	List	   *tree = tuple ? find_all_inheritors(relid, NoLock, NULL) : NIL;
-	bool		found;
+	List	   *tree = find_all_inheritors(relid, NoLock, NULL);
+	bool		found = false;
 
-	if (tuple && get_rel_relispartition(relid))
+	if (get_rel_relispartition(relid))
 		tree = list_concat(tree, get_partition_ancestors(relid));
-	while (tuple && !list_member_oid(tree, ((Form_pg_subscription_rel) GETSTRUCT(tuple))->srrelid))
-		tuple = systable_getnext(scan);
-	found = tuple != NULL;
-	systable_endscan(scan);
+	for (int i = 0; i < list_length(tree) && !found; i++)
+	{
+		ScanKeyData key;
+		SysScanDesc scan;
+
+		ScanKeyInit(&key, Anum_pg_subscription_rel_srrelid, BTEqualStrategyNumber, F_OIDEQ,
+					ObjectIdGetDatum(list_nth_oid(tree, i)));
+		scan = systable_beginscan(catalog, SubscriptionRelSrrelidSrsubidIndexId, true, NULL, 1, &key);
+		found = HeapTupleIsValid(systable_getnext(scan));
+		systable_endscan(scan);
+	}
 	table_close(catalog, AccessShareLock);
 	return found;
 }
@@ -160,22 +167,14 @@ position_at(uint64 row, int column)
 MlcArrival
 mlc_subscription_arrival(const MlcSubscription *subscription, XLogRecPtr position)
 {
-	static SPIPlanPtr plan = NULL;
+	Oid			type = OIDOID;
+	SPIPlanPtr	plan;
 	MlcArrival	arrival = MLC_ARRIVAL_STOPPED;
 	Datum		oid = ObjectIdGetDatum(subscription->oid);
 
 	SPI_connect();
-	if (plan == NULL)
-	{
-		Oid			type = OIDOID;
-		SPIPlanPtr	made = SPI_prepare("SELECT received_lsn, latest_end_lsn"
-									   " FROM pg_catalog.pg_stat_get_subscription($1) WHERE relid IS NULL",
-									   1, &type);
-
-		if (made == NULL || SPI_keepplan(made) != 0)
-			elog(ERROR, "could not prepare a query: %s", SPI_result_code_string(SPI_result));
-		plan = made;
-	}
+	plan = mlc_spi_plan("SELECT received_lsn, latest_end_lsn"
+						" FROM pg_catalog.pg_stat_get_subscription($1) WHERE relid IS NULL", 1, &type);
 	if (SPI_execute_plan(plan, &oid, NULL, true, 0) != SPI_OK_SELECT)
 		elog(ERROR, "could not read the state of subscription %u", subscription->oid);
 	for (uint64 row = 0; row < SPI_processed && arrival != MLC_ARRIVED; row++)

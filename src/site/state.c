@@ -17,12 +17,12 @@
 #include "base/subxact.h"
 #include "common/hashfn.h"
 #include "miscadmin.h"
+#include "rule/spi.h"
 #include "site/state.h"
 #include "storage/lmgr.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/jsonb.h"
-#include "utils/memutils.h"
 #include "utils/snapmgr.h"
 
 #define MAX_ARGUMENTS 10
@@ -115,27 +115,6 @@ mlc_site_self(MlcSiteSelf *self)
 	return true;
 }
 
-static SPIPlanPtr
-plan_of(const char *query, int n, Oid *types)
-{
-	static List *queries = NIL;
-	static List *plans = NIL;
-	SPIPlanPtr	plan;
-	MemoryContext old;
-
-	for (int i = 0; i < list_length(queries); i++)
-		if (list_nth(queries, i) == query)
-			return list_nth(plans, i);
-	plan = SPI_prepare(query, n, types);
-	if (plan == NULL || SPI_keepplan(plan) != 0)
-		elog(ERROR, "could not prepare \"%s\"", query);
-	old = MemoryContextSwitchTo(TopMemoryContext);
-	plans = lappend(plans, plan);
-	queries = lappend(queries, unconstify(char *, query));
-	MemoryContextSwitchTo(old);
-	return plan;
-}
-
 SPITupleTable *
 mlc_site_query(const char *query, const char *types,...)
 {
@@ -170,7 +149,7 @@ mlc_site_query(const char *query, const char *types,...)
 		}
 	}
 	va_end(arguments);
-	if (SPI_execute_plan(plan_of(query, n, oids), values, nulls, false, 0) < 0)
+	if (SPI_execute_plan(mlc_spi_plan(query, n, oids), values, nulls, false, 0) < 0)
 		elog(ERROR, "could not run \"%s\"", query);
 	MemoryContextSwitchTo(context);
 	return SPI_tuptable;
