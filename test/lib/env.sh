@@ -169,7 +169,7 @@ mlc_watch()						# PID LOG
 		[ $((SECONDS - told)) -ge "${MLC_PROGRESS:-15}" ] || continue
 		told=$SECONDS
 		printf '  %s, %d s: %.70s\n' "$(basename "$2" .log)" $((told - began)) \
-			"$(tail -n 1 "$2" | tr -cd ' -~' | sed 's/.* -c -o /compiling /')"
+			"$(tail -n 20 "$2" | sed -n '/[^[:space:]]/h; ${g; s/.* -c -o /compiling /; p}' | tr -cd ' -~')"
 	done
 	rm -f "$2.idle"
 	wait "$1"
