@@ -41,6 +41,8 @@ class MlcacheLocal {
       if (line && performance.now() < line.deadline) return line.value;
       ticket = [...tags];
       this.tickets.set(key, ticket); // before Redis is asked
+    } else {
+      this.drop([key]); // it may be older than what Redis says now
     }
     let value;
     let cached = false;

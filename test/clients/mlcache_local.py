@@ -51,6 +51,7 @@ class MlcacheLocal:
         with self.lock:
             if not self.serves():
                 ticket = None
+                self._drop([key])       # it may be older than what Redis says now
             else:
                 value, _, deadline = self.lines.get(key, (None, None, 0))
                 if time.monotonic() < deadline:

@@ -37,6 +37,7 @@ class Proxy:
         self.flows = threading.Event()
         self.flows.set()
         self.refuses = False
+        self.stop_word = None
         self.pairs = []
         self.listener = socket.socket(socket.AF_UNIX)
         self.listener.bind(path)
@@ -61,6 +62,8 @@ class Proxy:
     def pump(self, source, sink):
         try:
             while data := source.recv(65536):
+                if (word := self.stop_word) and word in data:
+                    self.freeze()
                 self.flows.wait()
                 sink.sendall(data)
         except OSError:
@@ -85,7 +88,14 @@ class Proxy:
         self.flows.clear()
 
     def thaw(self):
+        self.stop_word = None
         self.flows.set()
+
+    def flow_until(self, word):
+        """Returns when a command with this word has frozen it."""
+        self.stop_word = word
+        self.flows.set()
+        wait_until(lambda: not self.flows.is_set())
 
     def close(self):
         self.thaw()
@@ -365,6 +375,8 @@ class Python(Rows, unittest.TestCase):
 
     def test_cut(self):
         """Changes while the link is cut: none is missed, neither then nor later."""
+        unread = "page:%d" % self.id, ["things"]
+        self.settle(*unread)
         self.settle()
         self.proxy.cut()
         wait_until(lambda: not self.cache.serves())
@@ -375,6 +387,7 @@ class Python(Rows, unittest.TestCase):
         self.proxy.mend()
         self.opens()
         self.assertEqual(self.get()[0], "newer")
+        self.assertEqual(self.get(*unread)[0], "newer")
         self.settle()
         self.update("newest")
         self.comes("newest")
@@ -393,16 +406,19 @@ class Python(Rows, unittest.TestCase):
 
     def test_silent(self):
         """The network swallows everything, and nobody says so."""
-        self.start(silence=1_000)
+        self.start(silence=2_000)
         self.settle()
-        self.proxy.freeze()
+        turns = len(self.cache.turns)
+        wait_until(lambda: len(self.cache.turns) > turns + 1)       # one of them was idle
+        self.proxy.flow_until(b"XINFO")
         self.update()
-        frozen = time.monotonic()
-        wait_until(lambda: self.get()[0] == "new")
+        self.comes("new")
         self.assertFalse(self.cache.serves())
-        self.assertLess(time.monotonic() - frozen, scenario.PATIENCE / 2)
+        # The turn that ends now lets it serve a little longer, and has not told the change.
+        self.proxy.flow_until(b"XREAD")
+        self.assertEqual(self.get()[0], "new")
         self.proxy.thaw()
-        self.opens()
+        self.settle()
         self.assertEqual(self.get()[0], "new")
 
     def asks(self):

@@ -81,7 +81,10 @@ class Near {
    */
   line(key, tags, generation) {
     const now = performance.now();
-    if (now >= this.#servesUntil || generation !== this.generation) return null;
+    if (now >= this.#servesUntil || generation !== this.generation) {
+      this.#drop(key); // or it could be served after the newer value in Redis
+      return null;
+    }
     const line = this.#lines.get(key);
     return line && now < line.expires ? line : this.#put(key, { tags, expires: Infinity });
   }

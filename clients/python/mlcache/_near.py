@@ -72,6 +72,7 @@ class Near:
         with self.mutex:
             now = time.monotonic()
             if now >= self.serves_until or generation != self.generation:
+                self._drop(key)         # or it could be served after the newer value in Redis
                 return None
             line = self.lines.get(key)
             if line is None or line.copy and now >= line.expires:

@@ -2,6 +2,7 @@
 
 With MLC_CLUSTER, the port of a node, the scenarios are those for a Redis Cluster.
 """
+import contextlib
 import functools
 import os
 import time
@@ -399,8 +400,22 @@ class NearCache(Scenario):
             applied(self.change)
             self.becomes_new()
 
+    def test_a_late_answer_does_not_bring_the_old_copy_back(self):
+        self.open_near(near_silence=1)
+        WIRE.commands.clear()
+        until(lambda: WIRE.count(b"xread") > 1)     # so the next answer extends its time
+        with contextlib.ExitStack() as silence:
+            until(silence.enter_context(WIRE.holding(b"xinfo")))
+            applied(self.change)
+            self.becomes_new()
+            with WIRE.holding(b"xread") as held:
+                silence.close()
+                until(held)
+                self.assertIn("new", self.cache.get(self.key, near=True))
+
     def test_it_comes_back_empty_after_a_cut(self):
         self.open_near(timeout=0.5, lease=1, patience=0)
+        self.keep_near(self.readers()[2])       # and is not read during the cut
         with WIRE.cut():
             applied(self.change)
             self.becomes_new()

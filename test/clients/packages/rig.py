@@ -125,11 +125,12 @@ class Wire:
         With split, the commands before it in a pipeline have been answered by then.
         """
         came, go = threading.Event(), threading.Event()
-        self.hold = word, reply, split, came, go
+        self.hold = hold = word, reply, split, came, go
         try:
             yield came.is_set
         finally:
-            self.hold = None
+            if self.hold is hold:
+                self.hold = None
             go.set()
 
     @contextlib.contextmanager
