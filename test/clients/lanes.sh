@@ -22,7 +22,7 @@ lane()							# NAME RUNNER SUITE...
 	done &
 }
 
-# Waits for all lanes, and adds up the suites' counts.
+# Waits for all lanes, adds up the suites' counts, and repeats the end of each that has failed.
 join_lanes()
 {
 	local suite count='^([1-9][0-9]*) passed, ([0-9]+) failed$' bad
@@ -35,5 +35,6 @@ join_lanes()
 		fi
 		[ "$bad" -gt 0 ] || [ ! -e "$MLC_WORK/$suite.failed" ] || bad=1
 		failed=$((failed + bad))
+		[ "$bad" -eq 0 ] || tail -n 60 "$MLC_WORK/$suite.log" | sed "s/^/$suite has failed: /"
 	done
 }
