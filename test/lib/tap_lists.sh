@@ -10,6 +10,7 @@ declare -A MLC_TAP_LIST=(
 	# for test/matrix
 	[matrix]='004 010 011 014 030 093 100 101 104 143 163 181 182 185 272 277 300 310'
 	# For test/sanitize.  Between them these reach every worker, every kind of rule and every kind of Redis.
-	[central]='001 002 004 009 011 013 016 019 030 033 034 037 040 050 060 061 071 090 103
-		140 170 171 180 185 190 196 200 202 211 213 272 277'
+	# The first takes longest by far.
+	[central]='277 001 002 004 009 011 013 016 019 030 033 034 037 040 050 060 061 071 090 103
+		140 170 171 180 185 190 196 200 202 211 213 272'
 )
