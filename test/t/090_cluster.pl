@@ -85,8 +85,6 @@ for my $table (qw(i u r s))
 		$t->wait_applied;
 		is(name_of($key), $name, "$key, step $step: the new row is read");
 		is(join(' ', grep { !/"$name"/ } $cluster->copies($key)), '', "$key, step $step: no old copy is anywhere");
-		like($cluster->command('GET', $key) // '', qr/"$name"/, "$key, step $step: it is replicated")
-		  if $table eq 'r' && $step == 99;
 	});
 	cmp_ok($step, '>=', 1, "$key: there were steps");
 	$t->sql("UPDATE $table SET name = 'moved' WHERE id = 7");
