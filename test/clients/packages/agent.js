@@ -40,7 +40,9 @@ const agent = {
   },
   async end() {
     await cache.close();
-    await Promise.all([redis?.on('error', () => {}).disconnect(), database.end()]);
+    // node-redis leaves a socket open that was connecting at the time of disconnect().
+    const own = redis?.on('error', () => {}).on('connect', () => own.unref?.());
+    await Promise.all([own?.disconnect(), database.end()]);
   },
   warnings: () => warnings,
   async sql(query) { await database.query(query); },
