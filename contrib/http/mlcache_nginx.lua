@@ -8,6 +8,12 @@
 --
 -- Many keys share a hash.  So a key that a page names gets its own copy of the
 -- time, which only a purge of that very key removes.
+--
+-- Editions and copies hold only beside the clock that they were read from, and a
+-- reload can replace either dictionary alone.  So both hold the same random epoch,
+-- with which the names of editions and copies begin.  Where the two differ, a new
+-- epoch begins.  A worker from before the reload thus ends the new workers' epoch
+-- when it takes a purge that they cannot see.
 
 local pages = assert(ngx.shared.mlcache_pages, "lua_shared_dict mlcache_pages is missing")
 local purges = assert(ngx.shared.mlcache_purges, "lua_shared_dict mlcache_purges is missing")
@@ -15,8 +21,9 @@ local purges = assert(ngx.shared.mlcache_purges, "lua_shared_dict mlcache_purges
 -- A place takes 128 bytes, so the dictionary never fills and evicts nothing.
 local PLACES = math.floor(purges:capacity() / 256)
 local KEY = "[^%s,]+"
-local COPY = "\0"   -- In "pages", this and a key name the key's copy of the time.
+local COPY = "\0"   -- In "pages", this, the epoch and a key name its copy of the time.
 local LOCK = "\1"   -- This and a page name the lock of its entry.
+local EPOCH = "\2"  -- In both dictionaries, this names the epoch.
 local ENTRY = "^(%x+) (%d+) (.*)$"  -- edition, clock, keys
 local MOST_KEYS = 32768     -- bytes
 local HEADERS = {
@@ -27,6 +34,19 @@ local HEADERS = {
 
 local M = {}
 
+local epochs_begun = 0
+
+local function epoch()
+    local name = purges:get(EPOCH)
+    if not name or name ~= pages:get(EPOCH) then
+        epochs_begun = epochs_begun + 1
+        name = ngx.encode_base64(ngx.md5_bin(ngx.var.request_id .. epochs_begun)):sub(1, 8)
+        assert(purges:safe_set(EPOCH, name))
+        pages:set(EPOCH, name)
+    end
+    return name
+end
+
 local function clock()
     return purges:get("clock") or 0
 end
@@ -36,32 +56,33 @@ local function place_of(key)
 end
 
 -- Returns a time after which the key has not been purged.
-local function purged_at(key)
-    local time = pages:get(COPY .. key)
+local function purged_at(copies, key)
+    local time = pages:get(copies .. key)
     if time then
         return time
     end
     local place = place_of(key)
     time = purges:get(place) or 0
-    pages:add(COPY .. key, time)
+    pages:add(copies .. key, time)
 
     -- A purge in between has not found the copy.
     local again = purges:get(place) or 0
     if again ~= time then
-        pages:delete(COPY .. key)
+        pages:delete(copies .. key)
     end
     return again
 end
 
 local function watch(keys)
+    local copies = COPY .. epoch()
     for key in keys:gmatch(KEY) do
-        purged_at(key)
+        purged_at(copies, key)
     end
 end
 
-local function is_purged(keys, since)
+local function is_purged(copies, keys, since)
     for key in keys:gmatch(KEY) do
-        if purged_at(key) > since then
+        if purged_at(copies, key) > since then
             return true
         end
     end
@@ -104,8 +125,10 @@ function M.cache_key(page)
     elseif not ngx.var.http_mlcache_keys then
         ngx.req.set_header("Mlcache-Keys", own_mark())
     end
+    local current = epoch()
+    page = current .. page
     local edition, since, keys = (pages:get(page) or ""):match(ENTRY)
-    if not edition or is_purged(keys, tonumber(since)) then
+    if not edition or is_purged(COPY .. current, keys, tonumber(since)) then
         edition, since, keys = ngx.var.request_id, clock(), nil
     end
     ngx.ctx.mlcache = {page = page, edition = edition, since = since, keys = keys}
@@ -210,13 +233,14 @@ function M.purge(secret)
         ngx.status = ngx.HTTP_FORBIDDEN
         return ngx.say("mlcache: ", refused)
     end
+    local copies = COPY .. epoch()
     assert(purges:incr("clock", 1, 0))
     if ngx.var.http_xkey_purge_all then
         note_time("all")
     end
     for key in (ngx.var.http_xkey_purge or ""):gmatch(KEY) do
         note_time(place_of(key))
-        pages:delete(COPY .. key)
+        pages:delete(copies .. key)
     end
     ngx.say("mlcache: purged")
 end

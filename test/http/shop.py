@@ -115,14 +115,22 @@ class Gateway:
             subprocess.run(["varnishadm", "-t", "90", "-n", self.home, *command],
                            check=True, stdout=subprocess.DEVNULL)
 
+    def workers(self):
+        return set(subprocess.check_output(["pgrep", "-P", str(self.process.pid)]).split())
+
+    def reload(self, edit, staying=0):
+        """Returns when no more than so many of nginx's old processes are left."""
+        old = self.workers()
+        self.configure(edit)
+        self.process.send_signal(signal.SIGHUP)
+        until("the reload", lambda: len(old & self.workers()) <= staying)
+
     def start(self):
         self.process = subprocess.Popen(self.command)
         until("the gateway", lambda: self.page(1))
 
     def signal(self, number):
-        pid = self.process.pid
-        children = subprocess.check_output(["pgrep", "-P", str(pid)]).split()
-        for each in [pid, *map(int, children)]:
+        for each in [self.process.pid, *map(int, self.workers())]:
             try:
                 os.kill(each, number)
             except ProcessLookupError:

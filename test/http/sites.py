@@ -204,6 +204,43 @@ class Nginx(Site):
         self.assertEqual(page.made, 1)
         self.assert_purged_by(nginx, page, "article:29")
 
+    def test_a_dictionary_is_lost(self):
+        def sized(pages, purges):
+            return lambda text: text.replace("pages 32m", f"pages {pages}m").replace(
+                "purges 16m", f"purges {purges}m").replace("location / {", """
+                location = /flush { content_by_lua_block { ngx.shared.mlcache_purges:flush_all() } }
+                location = /late { content_by_lua_block {
+                    ngx.req.read_body() require("mlcache_nginx").purge() } }
+                location / {""")
+
+        nginx = self.gateway("nginx", sized(1, 1))
+        self.define(nginx)
+        page = Page(("Surrogate-Key", "a"))
+        for lose in (lambda: nginx.reload(sized(1, 2)), lambda: nginx.ask("/flush"),
+                     lambda: nginx.reload(sized(2, 2))):
+            for _ in range(3):
+                self.assert_purged_by(nginx, page, "a")
+            lose()
+        self.assert_purged_by(nginx, page, "a")
+        made = page.made
+        nginx.reload(sized(2, 2))
+        nginx.ask(page.path)
+        self.assertEqual(page.made, made)
+
+        # A worker from before the reload takes a purge, and has only one of the dictionaries.
+        for sizes in ((2, 1), (1, 1)):
+            with closing(HTTPConnection(nginx.address, timeout=90)) as late:
+                late.request("PURGE", "/late", headers={
+                    "xkey-purge": "a", "Connection": "mlcache-direct",
+                    "Content-Length": "1", "Expect": "100-continue"})
+                self.assertIn(b"100 Continue", late.sock.recv(100))
+                nginx.reload(sized(*sizes), staying=1)
+                self.assertEqual(nginx.ask(page.path).text, page.body)
+                page.body += "!"
+                late.send(b".")
+                self.assertEqual(late.getresponse().status, 200)
+            self.assertEqual(nginx.ask(page.path).text, page.body)
+
     def test_ssi_fragments_are_pages_of_their_own(self):
         varnish = self.gateway("varnish")
         fragments = [Page(("Surrogate-Key", name), body=name) for name in ("left", "right")]
