@@ -5,7 +5,8 @@
  *
  * A subscriber cannot tell an idle publisher from one that is cut off or slow to send.
  * So this worker notes the time, asks each publisher for its end of WAL, and waits until
- * the subscriptions have passed that.  Then all that was committed at that time is here.
+ * the subscriptions have passed that.  Then all that was committed at that time is here,
+ * unless the publisher has left a table out, which launch/coverage.c finds.
  *
  * It logs in as the subscription does, and calls only built-in functions.  Any error ends
  * it with a finding, and the launcher starts another.
@@ -21,6 +22,7 @@
 #include "catalog/pg_subscription.h"
 #include "catalog/pg_type.h"
 #include "executor/tuptable.h"
+#include "launch/coverage.h"
 #include "launch/tracker.h"
 #include "miscadmin.h"
 #include "replication/walreceiver.h"
@@ -29,6 +31,7 @@
 #include "shm/trouble.h"
 #include "storage/ipc.h"
 #include "utils/builtins.h"
+#include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/pg_lsn.h"
 #include "utils/snapmgr.h"
@@ -56,11 +59,13 @@ typedef struct Publisher
 	WalReceiverConn *conn;
 	XLogRecPtr	awaited;		/* its end of WAL at asked_at; the highest
 								 * value: not asked */
+	bool		covered;		/* up to there it has left no cached table out */
 } Publisher;
 
 static const MlcTroubleKind stopped = {.name = "subscription stopped",.critical = true,.lifetime = 30};
 static const MlcTroubleKind lags = {.name = "subscription lags",.lifetime = 30};
 static const MlcTroubleKind unreached = {.name = "publisher not reached",.lifetime = 30};
+static const MlcTroubleKind unreplicated = {.name = "table not replicated",.critical = true,.lifetime = 30};
 
 static MlcRelayShared *relay;
 static List *publishers = NIL;
@@ -119,6 +124,12 @@ connect_to(Publisher *publisher, Subscription *subscription)
 	MemoryContextSwitchTo(old);
 	if (publisher->conn == NULL)
 		ereport(ERROR, (errcode(ERRCODE_CONNECTION_FAILURE), errmsg("%s", error)));
+
+	/*
+	 * Estimates for its catalogs can be high enough to have each query
+	 * compiled.
+	 */
+	walrcv_clear_result(walrcv_exec(publisher->conn, "SET jit = off", 0, NULL));
 }
 
 static XLogRecPtr
@@ -142,13 +153,34 @@ end_of_wal(Publisher *publisher)
 	return lsn;
 }
 
+static void
+report_gaps(Publisher *publisher, List *relids)
+{
+	ListCell   *lc;
+
+	foreach(lc, relids)
+	{
+		char	   *table = get_rel_name(lfirst_oid(lc));
+
+		if (table == NULL)
+			continue;
+		table = quote_qualified_identifier(get_namespace_name(get_rel_namespace(lfirst_oid(lc))), table);
+		(void) mlc_trouble_report(MyDatabaseId, &unreplicated, table,
+								  psprintf("Subscription %s does not bring all of its changes, or has missed some. Reads with min_version or max_age fail.",
+										   quote_identifier(NameStr(publisher->name))),
+								  "Copy it again, as docs/managed.md says, or stop caching it and refresh the subscription.");
+	}
+}
+
 /* A subscription that is disabled may be meant to leave its publisher alone. */
 static void
 ask(Publisher *publisher)
 {
 	Subscription *subscription = GetSubscription(publisher->subscription.oid, true);
+	List	   *gaps;
 
 	publisher->awaited = PG_UINT64_MAX;
+	publisher->covered = false;
 	if (subscription == NULL)
 		return;
 	namestrcpy(&publisher->name, subscription->name);
@@ -158,9 +190,28 @@ ask(Publisher *publisher)
 	enable_timeout_after(STATEMENT_TIMEOUT, PATIENCE);
 	connect_to(publisher, subscription);
 	publisher->awaited = end_of_wal(publisher);
+	gaps = mlc_coverage_gaps(subscription, publisher->conn);
 	mlc_process_stop_timer();
 	asked = NULL;
+	publisher->covered = gaps == NIL;
+	report_gaps(publisher, gaps);
 	mlc_trouble_clear(MyDatabaseId, &unreached, NameStr(publisher->name));
+}
+
+static void
+ask_all(void)
+{
+	XLogRecPtr	covered = PG_UINT64_MAX;
+
+	asked_at = GetCurrentTimestamp();
+	foreach_ptr(Publisher, publisher, publishers)
+	{
+		ask(publisher);
+		covered = Min(covered, publisher->covered ? publisher->awaited : InvalidXLogRecPtr);
+	}
+	if (covered != InvalidXLogRecPtr)
+		mlc_trouble_clear(MyDatabaseId, &unreplicated, NULL);
+	pg_atomic_write_u64(&relay->covered_lsn, publishers != NIL ? covered : InvalidXLogRecPtr);
 }
 
 /* Keeps health() up to date.  lag is in ms. */
@@ -204,11 +255,7 @@ turn(void)
 	bool		standing = true;
 
 	if (asked_at == 0)
-	{
-		asked_at = GetCurrentTimestamp();
-		foreach_ptr(Publisher, publisher, publishers)
-			ask(publisher);
-	}
+		ask_all();
 	foreach_ptr(Publisher, publisher, publishers)
 	{
 		MlcArrival	arrival = mlc_subscription_arrival(&publisher->subscription, publisher->awaited);
@@ -217,7 +264,7 @@ turn(void)
 		standing &= is_as_asked(publisher);
 		all &= standing && arrival == MLC_ARRIVED;
 	}
-	if (all)
+	if (all && pg_atomic_read_u64(&relay->covered_lsn) != InvalidXLogRecPtr)
 	{
 		pg_atomic_write_u64(&relay->arrived_at, GetCurrentTimestamp());
 		pg_write_barrier();
@@ -240,6 +287,7 @@ forget_findings(void)
 	mlc_trouble_clear(MyDatabaseId, &stopped, NULL);
 	mlc_trouble_clear(MyDatabaseId, &lags, NULL);
 	mlc_trouble_clear(MyDatabaseId, &unreached, NULL);
+	mlc_trouble_clear(MyDatabaseId, &unreplicated, NULL);
 }
 
 static void
@@ -261,7 +309,12 @@ run(void)
 		mlc_process_nap(pause);
 	}
 	pg_atomic_write_u64(&relay->published_at, 0);
+	pg_atomic_write_u64(&relay->covered_lsn, InvalidXLogRecPtr);
 	forget_findings();
+	AbortOutOfAnyTransaction();
+	StartTransactionCommand();
+	mlc_coverage_sweep();
+	CommitTransactionCommand();
 }
 
 void
@@ -286,7 +339,7 @@ mlc_tracker_main(Datum arg)
 		error = CopyErrorData();
 		FlushErrorState();
 		(void) mlc_trouble_report(MyDatabaseId, &unreached, NameStr(asked->name),
-								  psprintf("Reads with max_age fail. The reason: %s",
+								  psprintf("Reads with min_version or max_age fail. The reason: %s",
 										   error->sqlerrcode == ERRCODE_QUERY_CANCELED ? "it does not answer" : error->message),
 								  "Check the subscription's connection, and max_wal_senders at the publisher.");
 	}

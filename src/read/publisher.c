@@ -98,12 +98,35 @@ has_arrived(XLogRecPtr position)
 	return true;
 }
 
+static void
+wake_tracker(MlcRelayShared *relay)
+{
+	Latch	   *tracker = relay->tracker;
+
+	if (tracker != NULL)
+		SetLatch(tracker);
+}
+
+/* A subscription also passes a position when the publisher has left a table out. */
+static bool
+is_covered(XLogRecPtr position)
+{
+	MlcRelayShared *relay = mlc_segment_my_relay();
+
+	if (relay == NULL)
+		return false;
+	if (pg_atomic_read_u64(&relay->covered_lsn) >= position)
+		return true;
+	wake_tracker(relay);
+	return false;
+}
+
 bool
 mlc_publisher_await(XLogRecPtr position, TimestampTz end)
 {
 	long		pause = 1;
 
-	while (!has_arrived(position))
+	while (!has_arrived(position) || !is_covered(position))
 		if (!pause_until(end, &pause))
 			return false;
 	return true;
@@ -118,7 +141,6 @@ await_time(TimestampTz wanted, TimestampTz end)
 	do
 	{
 		MlcRelayShared *relay = mlc_segment_my_relay();
-		Latch	   *tracker;
 
 		if (relay == NULL)
 			continue;
@@ -127,8 +149,7 @@ await_time(TimestampTz wanted, TimestampTz end)
 			pg_read_barrier();
 			return (TimestampTz) pg_atomic_read_u64(&relay->arrived_at);
 		}
-		if ((tracker = relay->tracker) != NULL)
-			SetLatch(tracker);
+		wake_tracker(relay);
 	} while (pause_until(end, &pause));
 	return 0;
 }

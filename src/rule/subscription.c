@@ -16,6 +16,7 @@
 #include "catalog/pg_class.h"
 #include "catalog/pg_inherits.h"
 #include "catalog/pg_subscription_rel.h"
+#include "catalog/pg_trigger.h"
 #include "catalog/pg_type.h"
 #include "executor/spi.h"
 #include "rule/rule.h"
@@ -60,32 +61,75 @@ note(Oid oid, bool copying)
 	MemoryContextSwitchTo(old);
 }
 
-/* A partitioned table counts in any case, since a partition may have a rule of its own. */
-static void
-read_catalog(bool watched)
+List *
+mlc_subscription_tables(void)
 {
 	Relation	catalog = table_open(SubscriptionRelRelationId, AccessShareLock);
 	SysScanDesc scan = systable_beginscan(catalog, InvalidOid, false, NULL, 0, NULL);
 	Oid			own_schema = get_namespace_oid("mlcache", true);
+	List	   *tables = NIL;
 	HeapTuple	tuple;
 
-	list_free_deep(known);
-	known = NIL;
-	has_tables = false;
 	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
 	{
-		Form_pg_subscription_rel table = (Form_pg_subscription_rel) GETSTRUCT(tuple);
-		char		kind = get_rel_relkind(table->srrelid);
+		Form_pg_subscription_rel row = (Form_pg_subscription_rel) GETSTRUCT(tuple);
+		char		kind = get_rel_relkind(row->srrelid);
+		MlcSubscribedTable *table;
 
 		if ((kind != RELKIND_RELATION && kind != RELKIND_PARTITIONED_TABLE) ||
-			get_rel_namespace(table->srrelid) == own_schema)
+			get_rel_namespace(row->srrelid) == own_schema)
 			continue;
-		has_tables = true;
-		if (watched || kind == RELKIND_PARTITIONED_TABLE || mlc_rule_with_ancestors(table->srrelid) != NIL)
-			note(table->srsubid, table->srsubstate != SUBREL_STATE_READY && table->srsubstate != SUBREL_STATE_SYNCDONE);
+		table = palloc(sizeof(MlcSubscribedTable));
+		table->subscription = row->srsubid;
+		table->relid = row->srrelid;
+		table->xmin = HeapTupleHeaderGetRawXmin(tuple->t_data);
+		table->copying = row->srsubstate != SUBREL_STATE_READY && row->srsubstate != SUBREL_STATE_SYNCDONE;
+		tables = lappend(tables, table);
 	}
 	systable_endscan(scan);
 	table_close(catalog, AccessShareLock);
+	return tables;
+}
+
+/* A partitioned table counts in any case, since a partition may have a rule of its own. */
+bool
+mlc_subscription_counts(Oid relid)
+{
+	return mlc_watched_any() || get_rel_relkind(relid) == RELKIND_PARTITIONED_TABLE ||
+		mlc_rule_with_ancestors(relid) != NIL;
+}
+
+bool
+mlc_subscription_is_cached(Oid relid)
+{
+	Oid			watcher = mlc_watched_function();
+	bool		cached = get_rel_relkind(relid) != '\0' && mlc_rule_with_ancestors(relid) != NIL;
+	Relation	catalog = table_open(TriggerRelationId, AccessShareLock);
+	ScanKeyData key;
+	SysScanDesc scan;
+	HeapTuple	tuple;
+
+	ScanKeyInit(&key, Anum_pg_trigger_tgrelid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(relid));
+	scan = systable_beginscan(catalog, TriggerRelidNameIndexId, true, NULL, 1, &key);
+	while (!cached && HeapTupleIsValid(tuple = systable_getnext(scan)))
+		cached = ((Form_pg_trigger) GETSTRUCT(tuple))->tgfoid == watcher;
+	systable_endscan(scan);
+	table_close(catalog, AccessShareLock);
+	return cached;
+}
+
+static void
+read_catalog(void)
+{
+	List	   *tables = mlc_subscription_tables();
+
+	list_free_deep(known);
+	known = NIL;
+	has_tables = tables != NIL;
+	foreach_ptr(MlcSubscribedTable, table, tables)
+		if (mlc_subscription_counts(table->relid))
+		note(table->subscription, table->copying);
+	list_free_deep(tables);
 }
 
 List *
@@ -108,7 +152,7 @@ mlc_subscriptions(void)
 	if (changes != read_at || watched != was_watched)
 	{
 		read_at = 0;
-		read_catalog(watched);
+		read_catalog();
 		read_at = changes;
 		was_watched = watched;
 	}

@@ -19,6 +19,14 @@ typedef struct MlcSubscription
 	bool		copying;		/* a cached table is not synchronized yet */
 } MlcSubscription;
 
+typedef struct MlcSubscribedTable
+{
+	Oid			subscription;
+	Oid			relid;
+	TransactionId xmin;			/* of its row in pg_subscription_rel */
+	bool		copying;
+} MlcSubscribedTable;
+
 typedef enum MlcArrival
 {
 	MLC_ARRIVED,
@@ -28,6 +36,15 @@ typedef enum MlcArrival
 
 /* Of MlcSubscription, without those of sites.  Needs a transaction; good until the next call. */
 extern List *mlc_subscriptions(void);
+
+/* Of MlcSubscribedTable, cached or not, in the current context. */
+extern List *mlc_subscription_tables(void);
+
+/* May a read with a bound see this subscribed table?  Any may while a table is watched. */
+extern bool mlc_subscription_counts(Oid relid);
+
+/* Has the table a rule, or is it watched?  Does not lock it. */
+extern bool mlc_subscription_is_cached(Oid relid);
 
 /* Does a subscription write the table, one of its partitions, or an ancestor? */
 extern bool mlc_subscription_writes(Oid relid);

@@ -42,6 +42,7 @@ init_relay(MlcRelayShared *relay)
 	pg_atomic_init_u64(&relay->fresh_at, 0);
 	pg_atomic_init_u64(&relay->published_at, 0);
 	pg_atomic_init_u64(&relay->arrived_at, 0);
+	pg_atomic_init_u64(&relay->covered_lsn, 0);
 	pg_atomic_init_u32(&relay->generation, 0);
 	pg_atomic_init_u32(&relay->hurry, 0);
 	pg_atomic_init_u32(&relay->reloads, 0);

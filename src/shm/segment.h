@@ -133,6 +133,8 @@ typedef struct MlcRelayShared
 	pg_atomic_uint64 published_at;	/* tracker: what the publishers had
 									 * committed at this time */
 	pg_atomic_uint64 arrived_at;	/* was visible here at that one */
+	pg_atomic_uint64 covered_lsn;	/* tracker: up to here the publisher sent
+									 * all changes of cached tables */
 	pg_atomic_uint32 generation;	/* bumped to make the relay reload */
 	pg_atomic_uint32 hurry;		/* waiters want all changes now */
 	pg_atomic_uint32 reloads;	/* relay: replicas that are to be loaded again */

@@ -152,11 +152,71 @@ $t->ok_soon(sub { findings() =~ /publisher not reached/ }, 'health() tells of a 
 $primary->start;
 is(get("max_age => '0'"), 9, 'until it is back');
 
+# ---------- a table is no longer replicated ----------
+
+my $price = 9;
+
+sub unreplicated { return $t->sql("SELECT string_agg(subject, ', ') FROM mlcache.health() WHERE finding = 'table not replicated'") }
+sub publish { $primary->safe_psql('postgres', $_) for @_; return }
+
+sub is_refused
+{
+	my ($what) = @_;
+	my $version = write_price(++$price);
+
+	is(get("min_version => '$version'", '30 ms') . get("max_age => '0'", '30 ms'),
+		"$behind min_version allows$behind max_age allows", "$what: bounds are refused");
+	$t->is_soon(\&unreplicated, 'public.product', "$what: health() names the table");
+	return;
+}
+
+sub copy_again
+{
+	publish('DROP PUBLICATION cached; CREATE PUBLICATION cached');
+	$t->sql('ALTER SUBSCRIPTION cached REFRESH PUBLICATION; TRUNCATE product');
+	publish('ALTER PUBLICATION cached ADD TABLE product');
+	$t->sql('ALTER SUBSCRIPTION cached REFRESH PUBLICATION');
+	is(get("min_version => '" . write_price(++$price) . "'") . unreplicated(), $price, 'a new copy mends it');
+	return;
+}
+
+# This table keeps the tracker running while the other is not subscribed.
+publish('CREATE PUBLICATION steady FOR TABLE other');
+$t->sql('ALTER SUBSCRIPTION cached ADD PUBLICATION steady');
+publish('CREATE TABLE shadow (LIKE product INCLUDING ALL); INSERT INTO shadow TABLE product;'
+	  . 'ALTER TABLE product RENAME TO former; ALTER TABLE shadow RENAME TO product');
+is_refused('swapped');
+publish('ALTER PUBLICATION cached SET TABLE product');
+is_refused('published again');
+copy_again();
+
+publish("ALTER PUBLICATION cached SET (publish = 'insert')");
+is_refused('only inserts');
+copy_again();
+
+publish('CREATE PUBLICATION second FOR TABLE product');
+$t->sql('ALTER SUBSCRIPTION cached ADD PUBLICATION second WITH (refresh = false)');
+is(get("min_version => '" . write_price(++$price) . "'"), $price, 'a second publication has the table');
+publish('ALTER PUBLICATION cached DROP TABLE product');
+is(get("min_version => '" . write_price(++$price) . "'"), $price, 'and takes it over');
+
+my $tracker = $t->sql("SELECT pid FROM pg_stat_activity WHERE backend_type = 'mlcache tracker'");
+
+$t->sql("SELECT pg_terminate_backend($tracker, 180000)");
+publish('ALTER PUBLICATION second DROP TABLE product', 'UPDATE product SET price = 0', 'ALTER PUBLICATION second ADD TABLE product');
+$t->is_soon(\&unreplicated, 'public.product', 'a new tracker notices that it was out for a moment');
+publish('ALTER PUBLICATION second DROP TABLE product');
+$t->sql('ALTER SUBSCRIPTION cached REFRESH PUBLICATION');
+is_refused('no longer subscribed');
+$t->sql("SELECT mlcache.detach('product'), mlcache.unwatch('product')");
+is($t->sql("SELECT mlcache.wait_applied('" . write_price(0) . "', '3 min')") . unreplicated(), 't', 'until it is not cached any more');
+$price = $t->sql("SELECT mlcache.attach('product', key => 'product:{id}'); SELECT price FROM product") =~ s/.*\n//sr;
+
 # ---------- no subscription ----------
 
 $t->sql('DROP SUBSCRIPTION cached');
 like(get("min_version => '$position'"), qr/^invalid version/, 'elsewhere a position is no version');
-is(get("max_age => '0'"), 9, 'and an age counts from here');
+is(get("max_age => '0'"), $price, 'and an age counts from here');
 $t->is_soon("SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'mlcache tracker'", 0, 'the tracker leaves');
 
 $primary->stop;

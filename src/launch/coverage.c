@@ -1,0 +1,223 @@
+/*-------------------------------------------------------------------------
+ *
+ * launch/coverage.c
+ *	  Whether a subscription has brought every change of the cached tables.
+ *
+ * A subscription advances all the same when its publisher stops sending a table, and what
+ * was left out is never sent later.  So the tracker asks for each table's memberships in
+ * the subscribed publications.  A membership is named by the catalog rows that make it, so
+ * one that ends and begins again has another name.  A table is covered while one of its
+ * memberships has lasted from each look to the next, since it was subscribed.
+ *
+ * The last look is kept in a file for each subscription, which only the tracker uses.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include <unistd.h>
+
+#include "base/list.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_type.h"
+#include "common/hashfn.h"
+#include "executor/tuptable.h"
+#include "launch/coverage.h"
+#include "rule/subscription.h"
+#include "storage/fd.h"
+#include "utils/builtins.h"
+#include "utils/hsearch.h"
+#include "utils/lsyscache.h"
+#include "utils/syscache.h"
+
+#define DIRECTORY "pg_stat"
+#define PREFIX "mlcache.subscription."
+#define MEMBERSHIPS 4			/* that are followed for one table */
+
+/*
+ * The view pg_publication_tables names no catalog rows, and from PostgreSQL 16 on waits
+ * for the locks of tables.  A row of pg_publication_rel is replaced when its filter or
+ * column list changes, and in a publication of all tables it is an exception.
+ */
+#define PUBLISHED \
+	"WITH RECURSIVE publication AS (SELECT oid, xmin, puballtables FROM pg_publication" \
+	"  WHERE pubname IN (%s) AND pubinsert AND pubupdate AND pubdelete AND pubtruncate)," \
+	" member (relid, membership) AS (" \
+	"  SELECT prrelid, concat_ws(' ', p.xmin, r.oid) FROM publication p" \
+	"  JOIN pg_publication_rel r ON prpubid = p.oid WHERE NOT puballtables" \
+	"  UNION ALL SELECT c.oid, concat_ws(' ', p.xmin, p.oid) FROM publication p, pg_class c" \
+	"  WHERE puballtables AND relkind IN ('r', 'p') AND NOT relispartition" \
+	"  AND NOT EXISTS (SELECT FROM pg_publication_rel WHERE prpubid = p.oid AND prrelid = c.oid) %s" \
+	"  UNION ALL SELECT inhrelid, concat_ws(' ', membership, i.xmin) FROM member" \
+	"  JOIN pg_inherits i ON inhparent = relid JOIN pg_class c ON c.oid = inhrelid WHERE relispartition)" \
+	" SELECT nspname::text, relname::text, concat_ws(' ', relid, membership) FROM member" \
+	" JOIN pg_class c ON c.oid = relid JOIN pg_namespace n ON n.oid = relnamespace" \
+	" WHERE relkind IN ('r', 'p') AND relpersistence = 'p' ORDER BY 3"
+#define PUBLISHED_BY_SCHEMA \
+	"UNION ALL SELECT c.oid, concat_ws(' ', p.xmin, s.oid) FROM publication p" \
+	" JOIN pg_publication_namespace s ON pnpubid = p.oid JOIN pg_class c ON relnamespace = pnnspid"
+
+/* A table of this database, in memory and in the file. */
+typedef struct TableCoverage
+{
+	Oid			relid;			/* hash key */
+	TransactionId subscribed;	/* xmin in pg_subscription_rel; 0: no row */
+	uint64		memberships[MEMBERSHIPS];	/* hashes, then zeros */
+} TableCoverage;
+
+static TableCoverage *
+enter(HTAB *tables, Oid relid)
+{
+	bool		found;
+	TableCoverage *table = hash_search(tables, &relid, HASH_ENTER, &found);
+
+	if (!found)
+		*table = (TableCoverage)
+	{
+		.relid = relid
+	};
+	return table;
+}
+
+static char *
+text_at(TupleTableSlot *slot, int column)
+{
+	bool		isnull;
+	Datum		value = slot_getattr(slot, column, &isnull);
+
+	return isnull ? "" : TextDatumGetCString(value);
+}
+
+static void
+add_membership(TableCoverage *table, const char *name)
+{
+	int			i = 0;
+
+	while (i < MEMBERSHIPS && table->memberships[i] != 0)
+		i++;
+	if (i < MEMBERSHIPS)
+		table->memberships[i] = hash_bytes_extended((const unsigned char *) name, (int) strlen(name), 0) | 1;
+}
+
+/* Tables are matched by name, as the apply worker does. */
+static void
+ask_publisher(HTAB *tables, const Subscription *subscription, WalReceiverConn *conn)
+{
+	const Oid	types[] = {TEXTOID, TEXTOID, TEXTOID};
+	char	   *names = "NULL";
+	WalRcvExecResult *result;
+	TupleTableSlot *slot;
+
+	foreach_ptr(String, name, subscription->publications)
+		names = psprintf("%s, %s", names, quote_literal_cstr(strVal(name)));
+	result = walrcv_exec(conn, psprintf(PUBLISHED, names, walrcv_server_version(conn) >= 150000 ? PUBLISHED_BY_SCHEMA : ""),
+						 lengthof(types), types);
+	if (result->status != WALRCV_OK_TUPLES)
+		ereport(ERROR, (errcode(ERRCODE_CONNECTION_FAILURE), errmsg("%s", result->err)));
+	slot = MakeSingleTupleTableSlot(result->tupledesc, &TTSOpsMinimalTuple);
+	while (tuplestore_gettupleslot(result->tuplestore, true, false, slot))
+	{
+		Oid			relid = get_relname_relid(text_at(slot, 2), get_namespace_oid(text_at(slot, 1), true));
+
+		if (OidIsValid(relid))
+			add_membership(enter(tables, relid), text_at(slot, 3));
+	}
+	ExecDropSingleTupleTableSlot(slot);
+	walrcv_clear_result(result);
+}
+
+static bool
+has_lasted(const TableCoverage *before, const TableCoverage *now)
+{
+	for (int i = 0; i < MEMBERSHIPS; i++)
+		for (int j = 0; j < MEMBERSHIPS; j++)
+			if (before->memberships[i] != 0 && before->memberships[i] == now->memberships[j])
+				return true;
+	return false;
+}
+
+/* A table that has had a gap keeps no membership, until it is subscribed anew. */
+static void
+compare_with_file(HTAB *tables, const char *path, StringInfo content)
+{
+	FILE	   *file = AllocateFile(path, PG_BINARY_R);
+	TableCoverage before;
+
+	if (file == NULL && errno == ENOENT)
+		return;
+	while (file != NULL && fread(&before, sizeof(before), 1, file) == 1)
+	{
+		TableCoverage *now = enter(tables, before.relid);
+
+		appendBinaryStringInfo(content, (char *) &before, sizeof(before));
+		if (now->subscribed == InvalidTransactionId || (now->subscribed == before.subscribed && !has_lasted(&before, now)))
+			memset(now->memberships, 0, sizeof(now->memberships));
+	}
+	if (file == NULL || ferror(file) || FreeFile(file) != 0)
+		ereport(ERROR, (errcode_for_file_access(), errmsg("could not read file \"%s\": %m", path)));
+}
+
+static void
+write_file(const char *path, StringInfo content)
+{
+	char	   *temporary = psprintf("%s.tmp", path);
+	FILE	   *file = AllocateFile(temporary, PG_BINARY_W);
+
+	if (file == NULL || fwrite(content->data, 1, content->len, file) != (size_t) content->len || FreeFile(file) != 0)
+		ereport(ERROR, (errcode_for_file_access(), errmsg("could not write file \"%s\": %m", temporary)));
+	(void) durable_rename(temporary, path, ERROR);
+}
+
+/* One that is published, or was subscribed, is not the subscriber's own while it is cached. */
+static bool
+has_gap(const TableCoverage *table)
+{
+	if (table->subscribed != InvalidTransactionId)
+		return table->memberships[0] == 0 && mlc_subscription_counts(table->relid);
+	return mlc_subscription_is_cached(table->relid) && !mlc_subscription_writes(table->relid);
+}
+
+List *
+mlc_coverage_gaps(const Subscription *subscription, WalReceiverConn *conn)
+{
+	HASHCTL		control = {.keysize = sizeof(Oid),.entrysize = sizeof(TableCoverage),.hcxt = CurrentMemoryContext};
+	HTAB	   *tables = hash_create("mlcache coverage", 64, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	char	   *path = psprintf(DIRECTORY "/" PREFIX "%u", subscription->oid);
+	StringInfo	before = makeStringInfo();
+	StringInfo	now = makeStringInfo();
+	List	   *gaps = NIL;
+	HASH_SEQ_STATUS scan;
+	TableCoverage *table;
+
+	foreach_ptr(MlcSubscribedTable, subscribed, mlc_subscription_tables())
+		if (subscribed->subscription == subscription->oid)
+		enter(tables, subscribed->relid)->subscribed = subscribed->xmin;
+	ask_publisher(tables, subscription, conn);
+	compare_with_file(tables, path, before);
+	hash_seq_init(&scan, tables);
+	while ((table = hash_seq_search(&scan)) != NULL)
+	{
+		bool		gap = has_gap(table);
+
+		if (gap)
+			gaps = lappend_oid(gaps, table->relid);
+		if (table->subscribed != InvalidTransactionId || (gap && table->memberships[0] == 0))
+			appendBinaryStringInfo(now, (char *) table, sizeof(*table));
+	}
+	if (now->len != before->len || memcmp(now->data, before->data, now->len) != 0)
+		write_file(path, now);
+	return gaps;
+}
+
+void
+mlc_coverage_sweep(void)
+{
+	DIR		   *directory = AllocateDir(DIRECTORY);
+	struct dirent *entry;
+
+	while ((entry = ReadDir(directory, DIRECTORY)) != NULL)
+		if (strncmp(entry->d_name, PREFIX, strlen(PREFIX)) == 0 &&
+			!SearchSysCacheExists1(SUBSCRIPTIONOID, ObjectIdGetDatum(atooid(entry->d_name + strlen(PREFIX)))))
+			(void) unlink(psprintf(DIRECTORY "/%s", entry->d_name));
+	FreeDir(directory);
+}
