@@ -77,7 +77,7 @@ clang_cflags = $(if $(findstring clang,$(shell $(CC) --version 2>/dev/null)), \
 # the very clang PostgreSQL was built with.
 override with_llvm = no
 
-EXTRA_CLEAN = $(OBJS:.o=.d) src/build.stamp src/redis/script_text.c src/audit/report_text.c
+EXTRA_CLEAN = $(OBJS:.o=.d) src/build.stamp src/redis/script_text.c src/audit/report_text.c $(mlc_outdated)
 
 PGXS := $(shell $(PG_CONFIG) --pgxs)
 ifeq ($(PGXS),)
@@ -92,6 +92,14 @@ mlc_join = { echo '/* Generated from interface/ by the Makefile: do not edit. */
 $(DATA_built): mlc-always
 	@test -n "$(mlc_interface)" || { echo "no SQL in interface/" >&2; exit 1; }
 	@$(mlc_join) | cmp -s - $@ || { $(mlc_join) > $@.tmp && mv $@.tmp $@; }
+
+# An earlier release has left its script for a fresh install, which PostgreSQL would
+# prefer to the update scripts.  That of 1.0 is where those begin.
+mlc_outdated = $(filter-out $(DATA),$(shell echo $(DATA) | tr ' ' '\n' | sed -n 's/^\(mlcache--.*\)--.*/\1.sql/p'))
+.PHONY: remove-outdated
+install uninstall: remove-outdated
+remove-outdated:
+	rm -f $(addprefix '$(DESTDIR)$(datadir)/extension'/,$(mlc_outdated))
 
 # Stops with the package to install if a header is missing.
 mlc_need = echo '\#include <$(1)>' | $(CC) $(CPPFLAGS) -E - >/dev/null 2>&1 || \
