@@ -1,4 +1,4 @@
-// A program for the Node client of 1.1: program.js CLIENT REDIS-SOCKET.  Prints what it sees.
+// A program for the Node clients from 1.1 on: program.js CLIENT REDIS-SOCKET.  Prints what it sees.
 'use strict';
 const { Redis } = require('ioredis');
 const { Pool } = require('pg');

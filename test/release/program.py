@@ -1,4 +1,4 @@
-"""A program for the Python client of 1.1: program.py REDIS-SOCKET.  Prints what it sees."""
+"""A program for the Python clients from 1.1 on: program.py REDIS-SOCKET.  Prints what it sees."""
 import json
 import sys
 

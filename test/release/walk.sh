@@ -6,6 +6,7 @@
 
 . "$MLC_TOP/test/lib/servers.sh"
 . "$MLC_TOP/test/lib/assert.sh"
+. "$MLC_TOP/test/npm/modules.sh"
 
 here=$MLC_TOP/test/release
 released=${1:?test/release/run starts the walks}
@@ -89,6 +90,41 @@ works()							# N WHEN
 	is "$(stored)" "$rules" "$2: the rules are the same"
 	is "$(interface | comm -23 promised -)" '' "$2: all of the interface is there, without new overloads"
 	is "$(narrowed)" '' "$2: the settings take all values that they took"
+}
+
+# A dump has neither.  Programs take locks, which needs mlcache_admin.
+ROLES='CREATE ROLE app LOGIN; CREATE ROLE program LOGIN IN ROLE app'
+MEMBERS='GRANT mlcache_writer TO app; GRANT mlcache_admin TO program'
+
+store_1_1()
+{
+	run_file store-1.0.sql >/dev/null
+	query "$ROLES; $MEMBERS"
+	run_file store-1.1.sql >/dev/null
+}
+
+documents() { query "TABLE my_documents ORDER BY key" && query "TABLE my_merge_rules ORDER BY 1, 2, 3"; }
+
+# What store-1.1.sql has made.  The walk has noted documents() in $documents.
+documents_work()				# N WHEN
+{
+	local key
+
+	applied "UPDATE actor SET n = $1"
+	for key in film:1 cast:1 actor:7 total; do
+		is "$(PGUSER=app read_n "product:$key")" "$1" "$2: the document $key follows its tables"
+		mlc_wait_for 60 cached "product:$key" || mlc_die "$2: the document $key is not cached"
+	done
+	is "$(documents)" "${documents:?}" "$2: documents and merge rules are the same"
+}
+
+# Runs PROGRAM.py and PROGRAM.js with the release's clients.  Call npm_modules first.
+clients_print()					# PROGRAM EXPECTED WHEN
+{
+	local socket=$MLC_WORK/redis/redis.sock clients=$released/source/clients
+
+	is "$(PYTHONPATH=$clients/python "$MLC_PYTHON" -B "$here/$1.py" "$socket" 2>&1)" "$2" "$3: the release's Python client runs $1"
+	is "$(NODE_PATH=$MLC_NODE_MODULES node "$here/$1.js" "$clients/node" "$socket" 2>&1)" "$2" "$3: the release's Node client runs $1"
 }
 
 # A worker that misses an object of the newest script fails, and is started again.

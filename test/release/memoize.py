@@ -1,0 +1,26 @@
+"""For the Python clients from 1.2 on: memoize.py REDIS-SOCKET.  Prints a value once it hits."""
+import sys
+import time
+
+import mlcache
+import psycopg2
+
+connection = psycopg2.connect(user="program")
+connection.autocommit = True
+options = mlcache.Options(server="redis", timeout=60)
+with mlcache.Cache(f"unix://app:secret@{sys.argv[1]}", connection, options) as cache:
+    runs = []
+
+    @cache.memoize()
+    def stock(item):
+        runs.append(item)
+        with connection.cursor() as cursor:
+            cursor.execute("SELECT n FROM stock WHERE id = %s", [item])
+            return cursor.fetchone()[0]
+
+    deadline = time.monotonic() + 60
+    seen = {stock(1)}
+    while runs and time.monotonic() < deadline:
+        runs.clear()
+        seen.add(stock(1))
+print(*seen, "miss" if runs else "hit")
