@@ -18,8 +18,8 @@
 #include "base/compat.h"
 #include "base/fault.h"
 #include "catalog/namespace.h"
-#include "catalog/partition.h"
 #include "catalog/pg_depend.h"
+#include "catalog/pg_inherits.h"
 #include "catalog/pg_language.h"
 #include "catalog/pg_proc.h"
 #include "catalog/pg_trigger.h"
@@ -79,12 +79,41 @@ mlc_watched_any(void)
 	return found;
 }
 
+/*
+ * DETACH CONCURRENTLY marks a partition while its writers go on.  Its root therefore
+ * changes only when that is finished, under an exclusive lock.  Sets *detaching if
+ * there is such a mark on the way.
+ */
+static Oid
+find_root(Oid relid, bool *detaching)
+{
+	Oid			parent = InvalidOid;
+	Relation	catalog;
+	ScanKeyData key;
+	SysScanDesc scan;
+	HeapTuple	tuple;
+
+	if (!get_rel_relispartition(relid))
+		return relid;
+	ScanKeyInit(&key, Anum_pg_inherits_inhrelid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(relid));
+	catalog = table_open(InheritsRelationId, AccessShareLock);
+	scan = systable_beginscan(catalog, InheritsRelidSeqnoIndexId, true, NULL, 1, &key);
+	if (HeapTupleIsValid(tuple = systable_getnext(scan)))
+	{
+		parent = ((Form_pg_inherits) GETSTRUCT(tuple))->inhparent;
+		*detaching |= ((Form_pg_inherits) GETSTRUCT(tuple))->inhdetachpending;
+	}
+	systable_endscan(scan);
+	table_close(catalog, AccessShareLock);
+	return OidIsValid(parent) ? find_root(parent, detaching) : relid;
+}
+
 Oid
 mlc_watched_root(Oid relid)
 {
-	List	   *ancestors = get_rel_relispartition(relid) ? get_partition_ancestors(relid) : NIL;
+	bool		detaching = false;
 
-	return ancestors != NIL ? llast_oid(ancestors) : relid;
+	return find_root(relid, &detaching);
 }
 
 const Trigger *
@@ -145,10 +174,16 @@ static void
 describe(MlcWatched *table, Relation relation)
 {
 	TupleDesc	desc = RelationGetDescr(relation);
+	bool		detaching = false;
 
-	table->root = mlc_watched_root(table->relid);
+	table->root = find_root(table->relid, &detaching);
 	table->relation = mlc_readtag_relation(MyDatabaseId, table->root);
-	table->watched = RelationIsPermanent(relation) && has_trigger(relation);
+
+	/*
+	 * DDL on the tables above neither locks nor alters a partition that is
+	 * marked.
+	 */
+	table->watched = RelationIsPermanent(relation) && has_trigger(relation) && !detaching;
 	if (table->columns)
 		pfree(table->columns);
 	table->columns = NULL;		/* in case the allocation fails */
@@ -219,6 +254,17 @@ mlc_watched(Relation relation)
 	return latest = table;
 }
 
+/*
+ * Under a collation that is not deterministic, the functions of one family need not
+ * agree with each other or with its operators.  That of the type name hashes bytes.
+ */
+static bool
+hash_alike(const MlcHasher *writer, Oid reader)
+{
+	return is_deterministic(writer->collation) ||
+		(writer->function->fn_oid == reader && (reader == F_HASHTEXT || reader == F_HASHBPCHAR));
+}
+
 bool
 mlc_watched_equality(Relation relation, AttrNumber attnum, Oid operator, Oid collation,
 					 Oid value_type, MlcHasher *hasher)
@@ -236,7 +282,8 @@ mlc_watched_equality(Relation relation, AttrNumber attnum, Oid operator, Oid col
 		return false;
 
 	/* Values that are equal byte for byte are equal under any collation. */
-	if (collation != column.hasher.collation && !is_deterministic(collation))
+	if ((collation != column.hasher.collation && !is_deterministic(collation)) ||
+		!hash_alike(&column.hasher, type->hash_proc))
 		return false;
 	*hasher = column.hasher;
 	set_type(hasher, type);
