@@ -38,6 +38,11 @@ CALL voids(format('ALTER ROLE %s NOINHERIT', :'user'));
 CALL voids(format('ALTER ROLE %s SUPERUSER', :'user'));
 CALL voids(format('ALTER ROLE %s RENAME TO regress_renamed', :'group'));
 
+-- The owner of a database is a member of pg_database_owner.
+CALL voids(format('ALTER DATABASE %I CONNECTION LIMIT -1', current_database()));
+CALL voids(format('ALTER DATABASE %I OWNER TO %s', current_database(), :'user'));
+CALL voids(format('REASSIGN OWNED BY %s TO current_user', :'user'));
+
 -- These columns would print a dropped role differently.
 ALTER TABLE item ADD owner regrole, ADD rights aclitem[];
 SELECT reason FROM mlcache.explain_reads('SELECT owner FROM item') WHERE relation IS NULL;

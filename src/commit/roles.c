@@ -3,7 +3,8 @@
  * commit/roles.c
  *	  Which changes of roles void the read sets of all databases.
  *
- * Roles and their memberships decide which policies apply, in every database.  A
+ * Roles and their memberships decide which rights and policies apply, in every
+ * database.  The owner of a database counts as a member of pg_database_owner.  A
  * relay decodes only the commits of its own, so it hears of the others through
  * shared memory, and then purges its read sets.  A crash purges them anyway.
  *
@@ -21,13 +22,21 @@
 #include "base/list.h"
 #include "catalog/pg_auth_members.h"
 #include "catalog/pg_authid.h"
+#include "catalog/pg_database.h"
 #include "commit/definition.h"
 #include "commit/roles.h"
 #include "shm/directory.h"
 #include "storage/sinval.h"
+#include "utils/inval.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
 #include "utils/syscache.h"
+
+/* The shared catalogs that say what a role may read, by one of their caches. */
+static const int role_caches[] = {AUTHOID, AUTHMEMROLEMEM, DATABASEOID};
+
+static bool invalidated = false;	/* one of them */
+static bool finishes_change = false;	/* this is the COMMIT PREPARED of one */
 
 static bool
 has_written_roles(void)
@@ -37,8 +46,9 @@ has_written_roles(void)
 	int			n = xactGetCommittedInvalidationMessages(&messages, &init_file);
 
 	for (int i = 0; i < n; i++)
-		if (messages[i].id == AUTHOID || messages[i].id == AUTHMEMROLEMEM)
-			return true;
+		for (int j = 0; j < (int) lengthof(role_caches); j++)
+			if (messages[i].id == role_caches[j])
+				return true;
 	return false;
 }
 
@@ -113,6 +123,20 @@ has_changed_membership(MlcWhen when)
 	return false;
 }
 
+static bool
+has_changed_database_owner(void)
+{
+	foreach_ptr(HeapTupleData, row, mlc_definition_written(MLC_BEFORE, DatabaseRelationId))
+	{
+		Form_pg_database was = (Form_pg_database) GETSTRUCT(row);
+		Form_pg_database is = mlc_definition_form(MLC_AFTER, DatabaseRelationId, was->oid);
+
+		if (is && is->datdba != was->datdba)
+			return true;
+	}
+	return false;
+}
+
 bool
 mlc_roles_changed(bool prepare)
 {
@@ -121,9 +145,31 @@ mlc_roles_changed(bool prepare)
 	if (!has_written_roles())
 		return false;
 	mlc_definition_begin();
-	changed = has_changed_role(prepare) || has_changed_membership(MLC_BEFORE) || has_changed_membership(MLC_AFTER);
+	changed = has_changed_role(prepare) || has_changed_membership(MLC_BEFORE) || has_changed_membership(MLC_AFTER) ||
+		has_changed_database_owner();
 	mlc_definition_end();
 	return changed;
+}
+
+static void
+note_invalidation(Datum arg, int cacheid, uint32 hash)
+{
+	invalidated = true;
+}
+
+/*
+ * What the prepared transaction has changed can no longer be compared, so any of its
+ * messages for these catalogs counts.  The relays are told at the end of the
+ * statement's own transaction, which needs an xid for that.
+ */
+void
+mlc_roles_commit_prepared(void)
+{
+	invalidated = false;
+	AcceptInvalidationMessages();
+	finishes_change = invalidated;
+	if (finishes_change)
+		(void) GetTopTransactionId();
 }
 
 static void
@@ -135,12 +181,15 @@ xact_event(XactEvent event, void *arg)
 		mlc_directory_tell_roles(changer);
 	changer = InvalidTransactionId;
 	if ((event == XACT_EVENT_PRE_COMMIT || event == XACT_EVENT_PRE_PREPARE) &&
-		mlc_roles_changed(event == XACT_EVENT_PRE_PREPARE))
+		(mlc_roles_changed(event == XACT_EVENT_PRE_PREPARE) || finishes_change))
 		changer = GetTopTransactionIdIfAny();
+	finishes_change = false;
 }
 
 void
 mlc_roles_init(void)
 {
 	RegisterXactCallback(xact_event, NULL);
+	for (int i = 0; i < (int) lengthof(role_caches); i++)
+		CacheRegisterSyscacheCallback(role_caches[i], note_invalidation, (Datum) 0);
 }

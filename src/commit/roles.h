@@ -13,6 +13,9 @@
 /* Before a commit or PREPARE: may a role see other rows after this transaction? */
 extern bool mlc_roles_changed(bool prepare);
 
+/* Right after COMMIT PREPARED, before invalidation messages are accepted. */
+extern void mlc_roles_commit_prepared(void);
+
 /* From _PG_init only. */
 extern void mlc_roles_init(void);
 

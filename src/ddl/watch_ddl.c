@@ -19,6 +19,7 @@
 #include "catalog/pg_inherits.h"
 #include "commands/tablecmds.h"
 #include "commit/invalidations.h"
+#include "commit/roles.h"
 #include "commit/tags.h"
 #include "commit/xact.h"
 #include "ddl/watch.h"
@@ -90,14 +91,6 @@ enables_triggers(const AlterTableStmt *stmt)
 	return false;
 }
 
-/* These change what queries may do or see, and their invalidation messages do not tell. */
-static bool
-voids_all(const Node *statement)
-{
-	return IsA(statement, AlterDomainStmt) ||
-		(IsA(statement, AlterOwnerStmt) && ((const AlterOwnerStmt *) statement)->objectType == OBJECT_DATABASE);
-}
-
 void
 mlc_watch_ddl_after(Node *statement)
 {
@@ -109,7 +102,9 @@ mlc_watch_ddl_after(Node *statement)
 		table = ((CreateTrigStmt *) statement)->relation;
 	else if (IsA(statement, AlterTableStmt) && enables_triggers((AlterTableStmt *) statement))
 		table = ((AlterTableStmt *) statement)->relation;
-	else if (voids_all(statement) && mlc_watched_any())
+
+	/* The invalidation messages of a domain's constraints do not tell. */
+	if (IsA(statement, AlterDomainStmt) && mlc_watched_any())
 		mlc_tags_flag(MLC_TAGS_PURGE | MLC_TAGS_DDL);
 	if (table)
 		keep_firing(RangeVarGetRelid(table, NoLock, true), table->inh);
@@ -151,9 +146,7 @@ mlc_watch_ddl_prepared(void)
 {
 	MlcRelayShared *relay = mlc_segment_my_relay();
 
-	if (relay && relay->wanted)
-		return;
-	AcceptInvalidationMessages();
-	if (needs_new_relay())
+	mlc_roles_commit_prepared();
+	if (!(relay && relay->wanted) && needs_new_relay())
 		mlc_segment_want_relay();
 }

@@ -41,7 +41,7 @@ right_changed(Datum arg, int cacheid, uint32 hash)
 static ForeignServer *
 find_ordinary(Oid serverid)
 {
-	static const int caches[] = {AUTHMEMROLEMEM, NAMESPACEOID, PROCOID, RELOID, ATTNUM, RULERELNAME};
+	static const int caches[] = {AUTHMEMROLEMEM, DATABASEOID, NAMESPACEOID, PROCOID, RELOID, ATTNUM, RULERELNAME};
 	static bool watching = false;
 	Oid			owner;
 

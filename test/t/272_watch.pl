@@ -5,6 +5,7 @@ use strict;
 use warnings;
 use FindBin;
 use lib "$FindBin::RealBin/lib";
+use MlcSession;
 use MlcTest;
 use PostgreSQL::Test::Utils;
 use Test::More;
@@ -91,6 +92,45 @@ $t->sql('CREATE DATABASE copy TEMPLATE parallel');
 $t->set_conf('');
 relays_are('copy parallel postgres', 'a copy of a template gets its relay');
 $t->sql('DROP DATABASE copy');
+
+# ---------- roles, changed from another database ----------
+
+$t->sql('CREATE ROLE heir');
+for my $change ('ALTER DATABASE postgres OWNER TO heir', 'REASSIGN OWNED BY heir TO current_user',
+	"BEGIN; ALTER ROLE heir BYPASSRLS; PREPARE TRANSACTION 'role'; COMMIT PREPARED 'role'")
+{
+	like(outcomes('TABLE a'), qr/ hit$/, 'cached');
+	$node->safe_psql('bare', $change);
+	is(outcomes('TABLE a'), 'load hit', "from another database: $change");
+}
+
+# ---------- a detach that is left pending ----------
+
+$t->sql(<<'SQL');
+CREATE TABLE top (id int, v int) PARTITION BY LIST (id);
+CREATE TABLE mid (id int, v int) PARTITION BY LIST (id);
+CREATE TABLE low PARTITION OF mid FOR VALUES IN (1) PARTITION BY LIST (v);
+CREATE TABLE leaf PARTITION OF low DEFAULT;
+INSERT INTO mid VALUES (1, 1);
+SELECT mlcache.watch('leaf');
+SQL
+is(outcomes('TABLE leaf'), 'load hit', 'a partition is cached');
+
+my $writer = MlcSession->new($t);
+
+$writer->ask('BEGIN; SELECT count(*) FROM mid; UPDATE leaf SET v = 2');
+like(($node->psql('postgres', "SET lock_timeout = '50 ms'; ALTER TABLE mid DETACH PARTITION low CONCURRENTLY"))[2],
+	qr/lock timeout/, 'its detach waits for a writer');
+is(outcomes('TABLE leaf'), 'row row', 'it is not cached while that is pending');
+$writer->ask('COMMIT');
+$writer->quit;
+$t->sql('ALTER TABLE top ATTACH PARTITION mid DEFAULT');
+is(outcomes('TABLE leaf'), 'row row', 'also when its parent gets another root');
+$t->sql('ALTER TABLE mid DETACH PARTITION low FINALIZE');
+is(outcomes('TABLE leaf'), 'load hit', 'FINALIZE ends that');
+$t->sql('UPDATE leaf SET v = 3');
+is(outcomes('TABLE leaf'), 'load hit', 'and writers name it again');
+$t->sql('DROP TABLE top, low');
 
 # ---------- logical replication ----------
 
