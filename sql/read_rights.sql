@@ -72,6 +72,51 @@ SELECT * FROM pay_row;
 SELECT mlcache.warm(:pay);
 RESET ROLE;
 
+-- An entry keeps the columns that it was made with, until the relay removes it.
+GRANT USAGE ON SCHEMA hr TO regress_group;
+CREATE TABLE hr.staff (id int PRIMARY KEY, name text, salary int, bonus int, debt int);
+INSERT INTO hr.staff SELECT i, 'Ann', 5000, 600, 70 FROM generate_series(1, 2) i;
+SELECT (mlcache.attach('hr.staff', key => 'staff:{id}')).key;
+SELECT count(*) FROM mlcache.attach_query('card:{id}', 'SELECT to_json(s) FROM hr.staff s WHERE id = {id}');
+SELECT armed();
+CREATE FUNCTION read_all() RETURNS SETOF text LANGUAGE sql AS $$
+	SELECT mlcache.get('staff:1') UNION ALL SELECT value FROM mlcache.mget('{staff:2}')
+	UNION ALL SELECT mlcache.get('card:1') FROM pg_class WHERE relname = 'card:{id}_document'
+	UNION ALL SELECT mlcache.get_row(NULL::hr.staff, 1)::text
+$$;
+-- The change is committed while the entries are cached and nothing is delivered.
+CREATE PROCEDURE hold_back() LANGUAGE plpgsql AS $$
+BEGIN
+	PERFORM mlcache.resume('redis');
+	COMMIT;
+	PERFORM armed();
+	PERFORM read_all() FROM generate_series(1, 2);
+	ASSERT (mlcache.last_read()).source ~ '^L';
+	PERFORM mlcache.pause('redis');
+	COMMIT;
+	PERFORM paused();
+END
+$$;
+CALL hold_back();
+ALTER TABLE hr.staff DROP salary, ADD salary int \; GRANT SELECT ON hr.staff TO regress_reader;
+SET ROLE regress_reader;
+SELECT read_all();
+RESET ROLE;
+REVOKE SELECT ON hr.staff FROM regress_reader;
+SELECT mlcache.detach_query('card:{id}');
+GRANT SELECT (id, name, salary, debt) ON hr.staff TO regress_reader;
+CALL hold_back();
+BEGIN;
+ALTER TABLE hr.staff DROP bonus;
+PREPARE TRANSACTION 'bonus';
+COMMIT PREPARED 'bonus';
+SET ROLE regress_reader;
+SELECT read_all();
+RESET ROLE;
+SELECT mlcache.resume('redis');
+SELECT armed();
+DROP ROUTINE read_all, hold_back;
+
 DROP SCHEMA hr CASCADE;
 DROP ROUTINE secret, folded, inlined, total, fetch_all CASCADE;
 DROP ROLE regress_reader, regress_group;

@@ -28,6 +28,7 @@
 #include "read/free.h"
 #include "replication/message.h"
 #include "rule/disabled.h"
+#include "rule/succession.h"
 #include "utils/memutils.h"
 
 /* A message is cut where it grows past this. */
@@ -36,6 +37,8 @@
 static MlcDirtySet *dirty = NULL;
 static bool written = false;	/* what there was to write for the commit */
 static List *closing = NIL;		/* ids of rules whose servers are to be closed */
+static List *purged = NIL;		/* ids of rules and documents that lose all
+								 * entries */
 static bool wake_wanted = false;
 static MlcRelayShared *held = NULL; /* the relay, for attach() */
 static XLogRecPtr last_commit = InvalidXLogRecPtr;
@@ -94,7 +97,26 @@ mlc_xact_last_op(const MlcRule *rule, const char *key, uint32 keylen, MlcOp *op)
 void
 mlc_xact_add_all(const MlcRule *rule)
 {
-	mlc_dirty_add_all(need_set(), rule);
+	MemoryContext old = MemoryContextSwitchTo(need_set()->context);
+
+	purged = list_append_unique_int(purged, rule->document ? rule->document : rule->id);
+	MemoryContextSwitchTo(old);
+	mlc_dirty_add_all(dirty, rule);
+}
+
+/* Their entries may have columns that no right is checked for after this commit. */
+static void
+close_purged(void)
+{
+	ListCell   *lc;
+
+	foreach(lc, purged)
+	{
+		MlcRule    *rule = mlc_rule_by_id(lfirst_int(lc));
+
+		if (rule)
+			mlc_succession_rule_stored(rule);
+	}
 }
 
 void
@@ -355,7 +377,7 @@ end_transaction(void)
 		pg_atomic_fetch_sub_u32(&held->holds, 1);
 	held = NULL;
 	dirty = NULL;
-	closing = NIL;
+	closing = purged = NIL;
 	written = wake_wanted = false;
 	mlc_rule_busy = 0;
 }
@@ -376,6 +398,7 @@ xact_callback(XactEvent event, void *arg)
 			quarantine(event == XACT_EVENT_PRE_PREPARE);
 			write_messages();
 			written = true;
+			close_purged();
 			mlc_strong_await();
 			break;
 

@@ -34,6 +34,7 @@
 #include "miscadmin.h"
 #include "read/ask.h"
 #include "read/fill.h"
+#include "read/former.h"
 #include "read/free.h"
 #include "read/get.h"
 #include "read/pending.h"
@@ -142,18 +143,22 @@ read_free(MlcRead *read, bool l1, const MlcBound *bound)
 
 /* May the caller see this line of L1? */
 static inline bool
-may_show(int32 rule)
+may_show(const MlcL1Hit *hit, XLogRecPtr applied)
 {
+	int32		rule = hit->rule;
+
 	if (unlikely(rule <= 0))
 		return rule == MLC_RULE_FREE && mlc_free_from_l1();
 	return !mlc_disabled_rule(rule) && mlc_match_check(rule) &&
-		(likely(!mlc_access_varies) || mlc_access_is_shared(mlc_rule_by_id(rule)));
+		(likely(!mlc_access_varies) || mlc_access_is_shared(mlc_rule_by_id(rule))) &&
+		!mlc_former_line(rule, hit->lo, applied) && !mlc_former_columns(rule, hit->value, hit->lo, applied);
 }
 
 /* The first look, without leaving this server; from_l1: L1 may answer. */
 static void
 look_up(MlcRead *read, bool cached, bool from_l1, const MlcBound *bound)
 {
+	XLogRecPtr	applied = mlc_former_applied(mlc_segment_my_relay());
 	MlcL1Hit	hit;
 
 	read->value = NULL;
@@ -165,7 +170,7 @@ look_up(MlcRead *read, bool cached, bool from_l1, const MlcBound *bound)
 		return;
 
 	if (from_l1 && l1_is_safe() && mlc_l1_get(read->key, read->keylen, &hit) &&
-		mlc_read_new_enough(bound, hit.lo) && may_show(hit.rule))
+		mlc_read_new_enough(bound, hit.lo) && may_show(&hit, applied))
 	{
 		read->value = hit.value;
 		read->source = MLC_FROM_L1;
@@ -209,6 +214,18 @@ any_is(MlcRead *reads, int n, MlcReadState state)
 	return false;
 }
 
+/* Takes back an answer of Redis that shows more than the rights were checked for. */
+static void
+check_columns(MlcRead *read, XLogRecPtr applied)
+{
+	if ((read->source != MLC_FROM_L2 && read->source != MLC_FROM_STALE) || read->rule == NULL ||
+		!mlc_former_columns(read->rule->id, read->value, read->lo, applied))
+		return;
+	read->value = NULL;
+	read->source = MLC_FROM_NOWHERE;
+	read->state = MLC_READ_ROW;
+}
+
 /* What the first look did not find. */
 static void
 go_on(MlcRead *reads, int n, bool own_snapshot, const MlcBound *bound,
@@ -218,12 +235,16 @@ go_on(MlcRead *reads, int n, bool own_snapshot, const MlcBound *bound,
 
 	if (any_is(reads, n, MLC_READ_ASK))
 	{
+		XLogRecPtr	applied = mlc_former_applied(mlc_segment_my_relay());
+
 		MLC_FAULT("get-before-ask");
 		token = mlc_ask_token(true);
 		if (unlikely(RecoveryInProgress()) && mlc_standby_l1)
 			mlc_standby_ask(reads, n, token, bound, rules_seen);
 		else
 			mlc_ask(reads, n, token, bound);
+		for (int i = 0; i < n; i++)
+			check_columns(&reads[i], applied);
 	}
 	check_standby(reads, n);
 	if (any_is(reads, n, MLC_READ_LEASE) || any_is(reads, n, MLC_READ_ROW))

@@ -6,8 +6,8 @@
  * A reader's rights are checked against the rule that gives a key now, but Redis
  * keeps the entries of an earlier rule until the relay has purged them.  So a rule
  * that is new, or that inherits keys from one that is gone, reads rows until its
- * server has applied that commit.  Lines of L1 name their rule, and need no such
- * care.
+ * server has applied that commit.  So does a rule that DDL has purged.  Lines of L1
+ * are left to read/former.c.
  *
  *-------------------------------------------------------------------------
  */
