@@ -110,6 +110,46 @@ SELECT by('app', $$SELECT count(*) FROM mlcache.attach_query('named', 'SELECT 1 
 DROP FUNCTION mlcache.unnest;
 SELECT mlcache.detach_query('named');
 
+-- A loader runs the functions that it names, and none that the owner of another table adds.
+SELECT by('root', $$SELECT key FROM mlcache.attach('stock', key => 'joined:{id}',
+	loader => 'SELECT to_json(loud(title)) FROM film WHERE id = $1')$$);
+SELECT loaded('root', 'joined:1');
+SELECT by('app', $$CREATE INDEX planned ON film (id) WHERE title <> tell('x')$$);
+SELECT loaded('root', 'joined:1');
+DROP INDEX planned;
+SELECT by('app', 'CREATE TABLE secret AS SELECT 1 AS id; GRANT SELECT ON secret TO regress_lib');
+SELECT by('lib', 'CREATE TABLE shelf (id int PRIMARY KEY)');
+SELECT by('lib', $$SELECT key FROM mlcache.attach('shelf', key => 'shelf:{id}',
+	loader => 'SELECT to_json(id) FROM secret WHERE id = $1')$$);
+SELECT by('app', $$CREATE POLICY sly ON secret USING (tell(id::text) <> ''); ALTER TABLE secret ENABLE ROW LEVEL SECURITY$$);
+SELECT loaded('lib', 'shelf:1');
+SELECT by('app', $$ALTER POLICY sly ON secret USING (id::text <> tell('x'))$$);
+SELECT loaded('lib', 'shelf:1');
+
+-- Nor does the owner of a partition get to run code as the owner of its table.
+SELECT by('root', 'CREATE TABLE whole (id int PRIMARY KEY) PARTITION BY LIST (id); CREATE TABLE part PARTITION OF whole DEFAULT');
+SELECT by('root', $$SELECT key FROM mlcache.attach('whole', key => 'whole:{id}')$$);
+ALTER TABLE part OWNER TO regress_app;
+SELECT by('app', $$CREATE STATISTICS planned ON (id + length(tell('x'))) FROM part$$);
+SELECT loaded('root', 'whole:1');
+DROP TABLE whole, shelf, stock, secret CASCADE;
+
+-- An audit runs a query as the role that cached it, so it leaves out one with code of another role.
+SELECT by('app', $$CREATE TABLE item AS SELECT 1 AS id; CREATE DOMAIN tag AS text$$);
+CREATE FUNCTION audit_item() RETURNS text LANGUAGE sql SET client_min_messages = notice
+	AS $$ SELECT by('app', 'SELECT count(*) FROM mlcache.audit(''item'')') $$;
+SELECT by('app', $$SELECT mlcache.watch('item')$$);
+SELECT armed();
+SELECT twice('root', format('SELECT mlcache.query(%L)', q))
+FROM unnest(ARRAY['TABLE item', 'SELECT id::tag FROM item']) q;
+SELECT audit_item();
+SELECT by('app', $$CREATE INDEX planned ON item (id) WHERE id::text <> tell('x')$$);
+SELECT audit_item();
+DROP INDEX planned;
+SELECT by('app', $$CREATE STATISTICS planned ON (id + length(tell('x'))) FROM item$$);
+SELECT audit_item();
+DROP TABLE item CASCADE;
+
 -- A document follows its tables to a new owner, and each of their owners may detach it.
 SELECT by('app', $$SELECT count(*) FROM mlcache.attach_query('pair:{id}',
 	'SELECT title, tag FROM film JOIN tagged USING (id) WHERE id = {id}')$$);

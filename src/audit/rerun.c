@@ -4,7 +4,8 @@
  *	  Runs a sampled call of mlcache.query() again, as its role and under its settings.
  *
  * The role's code runs restricted and read-only, so it cannot harm the auditor.  The
- * auditor sees neither its rows nor its errors and notices.
+ * auditor sees neither its rows nor its errors and notices.  The role has not asked
+ * for this run, so it runs no code of a role that lacks its rights.
  *
  *-------------------------------------------------------------------------
  */
@@ -45,6 +46,18 @@ may_become(Oid role)
 	return !OidIsValid(temp) || has_privs_of_role(GetUserId(), role) || MLC_FAULT_SKIP("rerun-temporary");
 }
 
+/* Parsing may run the check of a domain already. */
+static bool
+trusts_authors(const MlcSampledCall *sample)
+{
+	ListCell   *lc;
+
+	foreach(lc, sample->authors)
+		if (!has_privs_of_role(lfirst_oid(lc), sample->role))
+		return false;
+	return true;
+}
+
 static bool
 names_role(const MlcScopeItem *item)
 {
@@ -74,6 +87,7 @@ run(void *arg)
 
 	XactReadOnly = true;
 	mlc_disguise_become(&disguise, rerun->sample->role);
+	mlc_disguise_narrow(rerun->sample->role, MLC_GUARD_FOREIGN | MLC_GUARD_VOLATILE);
 	adopt(rerun->sample->formats);
 	adopt(rerun->sample->scope);
 	mlc_inval_catch_up();
@@ -105,7 +119,7 @@ mlc_rerun(const MlcSampledCall *sample)
 	CommandDest client = whereToSendOutput;
 	ErrorData  *error;
 
-	if (!may_become(sample->role))
+	if (!may_become(sample->role) || !trusts_authors(sample))
 		return NULL;
 	whereToSendOutput = DestNone;
 	error = mlc_subxact_catch(run, &rerun);

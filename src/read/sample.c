@@ -72,6 +72,28 @@ has_relation(StringInfo in, Oid root)
 	return found;
 }
 
+static void
+put_authors(StringInfo out, const MlcUses *uses)
+{
+	foreach_ptr(MlcUse, use, uses->all)
+	{
+		if (use->is_code)
+			pq_sendint32(out, use->owner);
+	}
+	pq_sendint32(out, InvalidOid);
+}
+
+static List *
+get_authors(StringInfo in)
+{
+	List	   *authors = NIL;
+	Oid			author;
+
+	while (OidIsValid(author = pq_getmsgint(in, sizeof(Oid))))
+		authors = lappend_oid(authors, author);
+	return authors;
+}
+
 void
 mlc_sample_keep(const char *key, const MlcQueryCall *call, const MlcUses *uses, List *scope)
 {
@@ -81,6 +103,7 @@ mlc_sample_keep(const char *key, const MlcQueryCall *call, const MlcUses *uses, 
 	put_relations(&out, uses);
 	put_text(&out, key);
 	pq_sendint32(&out, GetUserId());
+	put_authors(&out, uses);
 	put_text(&out, call->text);
 	pq_sendint32(&out, call->nparams);
 	for (int i = 0; i < call->nparams; i++)
@@ -109,6 +132,7 @@ get_call(StringInfo in)
 
 	sample->key = get_text(in);
 	sample->role = pq_getmsgint(in, sizeof(Oid));
+	sample->authors = get_authors(in);
 	sample->call.text = get_text(in);
 	sample->call.nparams = (int) pq_getmsgint(in, sizeof(int32));
 	sample->call.params = palloc(sizeof(char *) * sample->call.nparams);

@@ -17,6 +17,8 @@ typedef struct MlcSampledCall
 {
 	char	   *key;
 	Oid			role;
+	List	   *authors;		/* Oids of who owns its views, functions and
+								 * domains */
 	MlcQueryCall call;
 	uint64		digest;			/* of its MlcUses */
 	List	   *formats;		/* MlcScopeItem for the built-in settings */

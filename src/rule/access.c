@@ -327,13 +327,20 @@ rival_obstacle(const RuleAccess *access)
 void
 mlc_access_put_on(MlcDisguise *disguise, const MlcRule *rule)
 {
-	const RuleAccess *access = rule->document ? look_up(rule) : NULL;
+	const RuleAccess *access = rule->loader ? look_up(rule) : NULL;
 
 	if (access && access->rival)
 		refuse(rule, rival_obstacle(access).detail, rival_obstacle(access).advice);
 	mlc_disguise_put_on(disguise, rule->relid);
 	if (access && access->guarded)
 		mlc_disguise_narrow(access->runner, MLC_GUARD_FOREIGN);
+	foreach_ptr(MlcUse, use, access ? access->uses->all : NIL)
+	{
+		if (use->is_code)
+			mlc_disguise_admit(use->owner);
+		else if (use->class == RelationRelationId)
+			mlc_disguise_reads(use->object);
+	}
 }
 
 /* The first GRANT that the role lacks to run the query, or NULL. */

@@ -14,31 +14,62 @@
  * A guard stops such calls where the role must not make them.  It is a bit of the
  * security context, so that an abort ends it along with the role.
  *
+ * Every disguise has one guard.  The owner of a table can add code to it at any time:
+ * indexes, statistics, constraints, policies.  So while a role reads the table of
+ * another that lacks its rights, it runs only functions of authors that have them,
+ * or that it has chosen by naming them in its query.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
 #include "access/htup_details.h"
+#include "access/transam.h"
 #include "access/xact.h"
+#include "base/compat.h"
 #include "catalog/namespace.h"
 #include "catalog/objectaccess.h"
 #include "catalog/pg_class.h"
+#include "catalog/pg_inherits.h"
+#include "catalog/pg_language.h"
 #include "catalog/pg_proc.h"
 #include "fmgr.h"
 #include "miscadmin.h"
+#include "nodes/nodeFuncs.h"
+#include "optimizer/planner.h"
 #include "rule/disguise.h"
 #include "utils/acl.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
+#include "utils/memutils.h"
 #include "utils/regproc.h"
 #include "utils/syscache.h"
 
-#define GUARDS (MLC_GUARD_FOREIGN | MLC_GUARD_MUTABLE)
+#define MORE_CHOICES 32
 
+#define GUARD_UNCHOSEN 0x8000
+#define GUARDS (MLC_GUARD_FOREIGN | MLC_GUARD_MUTABLE | MLC_GUARD_VOLATILE | GUARD_UNCHOSEN)
+
+/* A table that a role reads, or an author whose code it has chosen. */
+typedef struct Choice
+{
+	Oid			role;
+	Oid			table;
+	Oid			author;
+} Choice;
+
+/* Those since the outermost disguise was put on. */
+static Choice *choices = NULL;
+static int	nchoices = 0;
+static int	choices_size = 0;
+
+static planner_hook_type prev_planner = NULL;
 static needs_fmgr_hook_type prev_needs_fmgr_hook = NULL;
 static fmgr_hook_type prev_fmgr_hook = NULL;
 static object_access_hook_type prev_object_access = NULL;
+
+static void install_hooks(void);
 
 static const char *const format_settings[][2] = {
 	{"DateStyle", "ISO, YMD"},
@@ -121,9 +152,12 @@ mlc_disguise_path(Oid relid)
 static void
 become(MlcDisguise *disguise, Oid owner)
 {
+	install_hooks();
 	GetUserIdAndSecContext(&disguise->userid, &disguise->sec_context);
+	if ((disguise->sec_context & GUARD_UNCHOSEN) == 0)
+		nchoices = 0;
 	SetUserIdAndSecContext(owner,
-						   (disguise->sec_context & ~GUARDS) | SECURITY_RESTRICTED_OPERATION);
+						   (disguise->sec_context & ~GUARDS) | GUARD_UNCHOSEN | SECURITY_RESTRICTED_OPERATION);
 }
 
 void
@@ -140,6 +174,7 @@ mlc_disguise_put_on(MlcDisguise *disguise, Oid relid)
 	Oid			owner = look_up(relid, &path);
 
 	become(disguise, owner);
+	mlc_disguise_reads(relid);
 	disguise->nestlevel = mlc_disguise_pin_formats();
 	(void) set_config_option("search_path", path, PGC_USERSET, PGC_S_SESSION,
 							 GUC_ACTION_SAVE, true, 0, false);
@@ -153,6 +188,7 @@ mlc_disguise_put_on_decoding(MlcDisguise *disguise, Oid relid)
 
 	Assert(IsTransactionState());
 	become(disguise, owner);
+	mlc_disguise_reads(relid);
 	disguise->nestlevel = -1;
 	if (strcmp(namespace_search_path, path) != 0)
 		(void) set_config_option("search_path", path, PGC_USERSET,
@@ -165,6 +201,97 @@ mlc_disguise_take_off(MlcDisguise *disguise)
 	if (disguise->nestlevel >= 0)
 		AtEOXact_GUC(false, disguise->nestlevel);
 	SetUserIdAndSecContext(disguise->userid, disguise->sec_context);
+}
+
+/* ---- what a role has chosen ---- */
+
+static void
+choose(Oid table, Oid author)
+{
+	Choice		choice = {GetUserId(), table, author};
+
+	for (int i = 0; i < nchoices; i++)
+		if (memcmp(&choices[i], &choice, sizeof(Choice)) == 0)
+			return;
+	if (nchoices == choices_size)
+	{
+		Size		bytes = sizeof(Choice) * (choices_size + MORE_CHOICES);
+
+		choices = choices ? repalloc(choices, bytes) : MemoryContextAlloc(TopMemoryContext, bytes);
+		choices_size += MORE_CHOICES;
+	}
+	choices[nchoices++] = choice;
+}
+
+void
+mlc_disguise_reads(Oid relid)
+{
+	choose(relid, InvalidOid);
+}
+
+void
+mlc_disguise_admit(Oid author)
+{
+	choose(InvalidOid, author);
+}
+
+static bool
+admit_function(Oid function, void *context)
+{
+	if (function >= FirstNormalObjectId)
+		mlc_disguise_admit(GetSysCacheOid1(PROCOID, Anum_pg_proc_proowner, ObjectIdGetDatum(function)));
+	return false;
+}
+
+/* The policies of a table, which the walker comes to next, are not the query's choice. */
+static bool
+choose_from(Node *node, void *context)
+{
+	List	  **policies = context;
+
+	if (node == NULL || node == (Node *) *policies)
+		return false;
+	if (IsA(node, RangeTblEntry))
+	{
+		if (((RangeTblEntry *) node)->rtekind == RTE_RELATION)
+			mlc_disguise_reads(((RangeTblEntry *) node)->relid);
+		*policies = ((RangeTblEntry *) node)->securityQuals;
+		return false;
+	}
+	if (IsA(node, Query))
+		return query_tree_walker((Query *) node, choose_from, context, QTW_EXAMINE_RTES_BEFORE);
+	(void) check_functions_in_node(node, admit_function, NULL);
+	return expression_tree_walker(node, choose_from, context);
+}
+
+/* Can a role without this one's rights add code to the table, or to one below it? */
+static bool
+is_foreign_table(Oid relid, Oid role)
+{
+	ListCell   *lc;
+
+	if (!SearchSysCacheExists1(RELOID, ObjectIdGetDatum(relid)))
+		return false;
+	foreach(lc, find_all_inheritors(relid, NoLock, NULL))
+	{
+		Oid			owner = GetSysCacheOid1(RELOID, Anum_pg_class_relowner, ObjectIdGetDatum(lfirst_oid(lc)));
+
+		if (OidIsValid(owner) && !has_privs_of_role(owner, role))
+			return true;
+	}
+	return false;
+}
+
+static bool
+is_unchosen(Oid author, Oid role)
+{
+	for (int i = 0; i < nchoices; i++)
+		if (choices[i].role == role && choices[i].author == author)
+			return false;
+	for (int i = 0; i < nchoices; i++)
+		if (choices[i].role == role && OidIsValid(choices[i].table) && is_foreign_table(choices[i].table, role))
+			return true;
+	return false;
 }
 
 /* ---- guards ---- */
@@ -183,7 +310,10 @@ is_barred(Oid function)
 		(tuple = SearchSysCache1(PROCOID, ObjectIdGetDatum(function))) == NULL)
 		return false;
 	form = (Form_pg_proc) GETSTRUCT(tuple);
-	barred = !form->prosecdef && !has_privs_of_role(form->proowner, role);
+	barred = !form->prosecdef && !has_privs_of_role(form->proowner, role) &&
+		((context & (MLC_GUARD_FOREIGN | MLC_GUARD_MUTABLE)) || is_unchosen(form->proowner, role));
+	if (context & MLC_GUARD_VOLATILE)
+		barred |= form->provolatile == PROVOLATILE_VOLATILE && form->prolang == INTERNALlanguageId;
 	if ((context & MLC_GUARD_MUTABLE) && form->provolatile != PROVOLATILE_IMMUTABLE)
 		barred |= form->proowner != role || superuser_arg(role);
 	ReleaseSysCache(tuple);
@@ -227,24 +357,50 @@ guard_expression(ObjectAccessType access, Oid class, Oid object, int subid, void
 		prev_object_access(access, class, object, subid, arg);
 }
 
+/*
+ * Dynamic SQL and triggers read tables that nobody has announced.  They count while
+ * they are planned, which is when their indexes, statistics and constraints run.
+ */
+static PlannedStmt *
+guard_planner(Query *query, const char *text, int options, ParamListInfo params MLC_PLAN_PARAMETER)
+{
+	int			outer = nchoices;
+	List	   *policies = NIL;
+	PlannedStmt *plan;
+	Oid			role;
+	int			context;
+
+	GetUserIdAndSecContext(&role, &context);
+	if ((context & GUARD_UNCHOSEN) == 0)
+		return prev_planner(query, text, options, params MLC_PLAN_ARGUMENT);
+	(void) choose_from((Node *) query, &policies);
+	plan = prev_planner(query, text, options, params MLC_PLAN_ARGUMENT);
+	nchoices = outer;
+	return plan;
+}
+
+/* Only processes that put on a disguise get the hooks. */
+static void
+install_hooks(void)
+{
+	if (likely(prev_planner != NULL))
+		return;
+	prev_planner = planner_hook ? planner_hook : standard_planner;
+	planner_hook = guard_planner;
+	prev_needs_fmgr_hook = needs_fmgr_hook;
+	needs_fmgr_hook = needs_guard;
+	prev_fmgr_hook = fmgr_hook;
+	fmgr_hook = guard_call;
+	prev_object_access = object_access_hook;
+	object_access_hook = guard_expression;
+}
+
 void
 mlc_disguise_narrow(Oid role, int guards)
 {
-	static bool hooked = false;
 	Oid			former;
 	int			context;
 
-	/* Only processes that need a guard get the hooks. */
-	if (!hooked)
-	{
-		prev_needs_fmgr_hook = needs_fmgr_hook;
-		needs_fmgr_hook = needs_guard;
-		prev_fmgr_hook = fmgr_hook;
-		fmgr_hook = guard_call;
-		prev_object_access = object_access_hook;
-		object_access_hook = guard_expression;
-		hooked = true;
-	}
 	GetUserIdAndSecContext(&former, &context);
 	SetUserIdAndSecContext(role, context | guards);
 }

@@ -45,6 +45,17 @@ extern char *mlc_disguise_path(Oid relid);
 /* So does calling one that is not immutable, unless it is the role's own. */
 #define MLC_GUARD_MUTABLE 0x2000
 
+/* So does calling a volatile function that is built in. */
+#define MLC_GUARD_VOLATILE 0x4000
+
+/*
+ * Within a disguise: the current role's query reads this table, or runs code of this
+ * author by its own choice.  Once it reads a table of a role that lacks its rights,
+ * calling a function of any other such author raises 42501.
+ */
+extern void mlc_disguise_reads(Oid relid);
+extern void mlc_disguise_admit(Oid author);
+
 /* Becomes a role, restricted, and leaves the settings as they are. */
 extern void mlc_disguise_become(MlcDisguise *disguise, Oid role);
 
