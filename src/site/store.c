@@ -33,6 +33,7 @@ typedef enum StoreStatement
 	STORE_LOCK,
 	STORE_DELETE,
 	STORE_UPDATE,
+	STORE_SWAP,					/* an UPDATE whose unique checks are put off */
 	STORE_INSERT
 } StoreStatement;
 
@@ -50,6 +51,14 @@ typedef struct StoreRun
 	int			to;
 	void		(*act) (MlcSiteRow *row);
 } StoreRun;
+
+/* A row that is written together with others. */
+typedef struct StoreSwap
+{
+	MlcSiteRow *row;
+	List	   *checks;
+	bool		missing;		/* it is yet to be inserted */
+} StoreSwap;
 
 /* Parameter n is column n of the table's description. */
 static char *
@@ -70,7 +79,7 @@ text_of(const MlcSiteTable *table, StoreStatement statement, const Bitmapset *co
 			appendStringInfoString(where, i ? " AND " : "");
 			mlc_equal_append(table->merge->rule, i, psprintf("$%d", i + 1), where);
 		}
-		if ((statement == STORE_UPDATE && !bms_is_member(i, columns)) ||
+		if (((statement == STORE_UPDATE || statement == STORE_SWAP) && !bms_is_member(i, columns)) ||
 			(statement == STORE_INSERT && column->attribute->attgenerated))
 			continue;
 		appendStringInfo(names, "%s%s", names->len ? ", " : "", name);
@@ -78,7 +87,7 @@ text_of(const MlcSiteTable *table, StoreStatement statement, const Bitmapset *co
 	}
 	if (statement == STORE_INSERT)
 		return psprintf("INSERT INTO %s (%s) OVERRIDING SYSTEM VALUE VALUES (%s)", table->name, names->data, values->data);
-	if (statement == STORE_UPDATE)
+	if (statement == STORE_UPDATE || statement == STORE_SWAP)
 		return psprintf("UPDATE %s%s r SET (%s) = ROW(%s) WHERE %s", only, table->name, names->data, values->data, where->data);
 	if (statement == STORE_DELETE)
 		return psprintf("DELETE FROM %s%s r WHERE %s", only, table->name, where->data);
@@ -150,22 +159,31 @@ new_value(MlcSiteRow *row, MlcSiteColumn *column)
 	return mlc_site_table_parse_exactly(row->table, column, text);
 }
 
-/* Checks and triggers must find the settings under which the origin's have run. */
-static int
-run_plan(MlcSiteTable *table, StoreStatement statement, SPIPlanPtr plan, Datum *values, const char *nulls)
+/* Returns the number of rows. */
+static uint64
+run_statement(MlcSiteTable *table, StoreStatement statement, const Bitmapset *columns, ParamListInfo params)
 {
+	SPIPlanPtr	plan = statement == STORE_SWAP ? NULL : plan_of(table, statement, columns, params->numParams);
+	char	   *sql = plan ? NULL : text_of(table, statement, columns);
+	bool		runs_code = statement >= STORE_DELETE && table->has_code;
 	int			role = SessionReplicationRole;
-	int			nestlevel;
-	int			result;
+	int			nestlevel = 0;
+	uint64		processed;
 
-	if (statement < STORE_DELETE || !table->has_code)
-		return SPI_execute_plan(plan, values, nulls, statement == STORE_READ, 0);
-	nestlevel = mlc_site_table_set(table);
+	/*
+	 * Checks and triggers must find the settings under which the origin's
+	 * have run.
+	 */
+	if (runs_code)
+		nestlevel = mlc_site_table_set(table);
 	SessionReplicationRole = role;
-	result = SPI_execute_plan(plan, values, nulls, false, 0);
-	mlc_owner_unset(nestlevel);
+	if (plan && SPI_execute_plan_with_paramlist(plan, params, statement == STORE_READ, 0) < 0)
+		elog(ERROR, "could not run a statement on table %s", table->name);
+	processed = plan ? SPI_processed : mlc_unique_update(sql, params);
+	if (runs_code)
+		mlc_owner_unset(nestlevel);
 	SessionReplicationRole = role;
-	return result;
+	return processed;
 }
 
 static void
@@ -174,9 +192,9 @@ execute(MlcSiteRow *row, StoreStatement statement, const Bitmapset *columns)
 	MemoryContext context = CurrentMemoryContext;
 	MlcSiteTable *table = row->table;
 	int			n = statement >= STORE_UPDATE ? table->ncolumns : table->nkeys;
-	Datum	   *values = palloc(n * sizeof(Datum));
-	char	   *nulls = palloc(n);
+	ParamListInfo params = makeParamList(n);
 	char	  **key = mlc_site_row_key(row);
+	uint64		processed;
 
 	if (mlc_bytes_garbled)
 		refuse_characters();
@@ -189,13 +207,14 @@ execute(MlcSiteRow *row, StoreStatement statement, const Bitmapset *columns)
 			value = mlc_site_table_parse_exactly(table, &table->columns[i], key[i]);
 		else if (statement == STORE_INSERT || bms_is_member(i, columns))
 			value = new_value(row, &table->columns[i]);
-		values[i] = value.value;
-		nulls[i] = value.isnull ? 'n' : ' ';
+		params->params[i].value = value.value;
+		params->params[i].isnull = value.isnull;
+		params->params[i].pflags = PARAM_FLAG_CONST;
+		params->params[i].ptype = table->columns[i].attribute->atttypid;
 	}
-	if (run_plan(table, statement, plan_of(table, statement, columns, n), values, nulls) < 0)
-		elog(ERROR, "could not run a statement on table %s", table->name);
+	processed = run_statement(table, statement, columns, params);
 	MemoryContextSwitchTo(context);
-	if (statement >= STORE_DELETE && SPI_processed != 1)
+	if (statement >= STORE_DELETE && processed != 1)
 		ereport(ERROR,
 				(errcode(ERRCODE_TRIGGERED_ACTION_EXCEPTION),
 				 errmsg("a trigger or rule of table %s has suppressed the change", table->name)));
@@ -250,7 +269,7 @@ act_on_all(void *argument)
 static void
 act_and_check(void *run)
 {
-	mlc_unique_check(mlc_unique_defer(NIL, act_on_all, run));
+	mlc_unique_check(mlc_unique_defer(act_on_all, run));
 }
 
 static ErrorData *
@@ -338,8 +357,9 @@ insert_row(MlcSiteRow *row)
 	execute(row, STORE_INSERT, NULL);
 }
 
-void
-mlc_site_store_write_one(MlcSiteRow *row)
+/* Updates the row, or else deletes it.  True if it is yet to be inserted. */
+static bool
+update_row(MlcSiteRow *row, StoreStatement update)
 {
 	Bitmapset  *columns = NULL;
 	bool		in_place = row->stored != NULL;
@@ -356,15 +376,18 @@ mlc_site_store_write_one(MlcSiteRow *row)
 		else
 			columns = bms_add_member(columns, i);
 	}
-	if (!row->exists)
+	if (!row->exists || !in_place)
 		delete_row(row);
-	else if (in_place && columns)
-		execute(row, STORE_UPDATE, columns);
-	else if (!in_place)
-	{
-		delete_row(row);
+	else if (columns)
+		execute(row, update, columns);
+	return row->exists && !in_place;
+}
+
+void
+mlc_site_store_write_one(MlcSiteRow *row)
+{
+	if (update_row(row, STORE_UPDATE))
 		insert_row(row);
-	}
 }
 
 static List *
@@ -405,37 +428,47 @@ mlc_site_store_write(List *rows)
 }
 
 static void
-write_row(void *row)
+begin_swap(void *argument)
 {
-	mlc_site_store_write_one(row);
+	StoreSwap  *swap = argument;
+
+	swap->missing = update_row(swap->row, STORE_SWAP);
 }
 
 static void
-check(void *checks)
+end_swap(void *argument)
 {
-	mlc_unique_check(checks);
+	StoreSwap  *swap = argument;
+	StoreRun	run = {.rows = list_make1(swap->row),.to = 1,.act = insert_row};
+
+	mlc_unique_check(swap->checks);
+	if (swap->missing)
+		act_and_check(&run);
 }
 
-/* Writes all rows before it checks any.  Sets the error of each that still collides. */
+/*
+ * Has all rows give up their values before it checks or inserts any.  Sets the error of
+ * each that still collides.
+ */
 static void
 write_together(void *argument)
 {
 	List	   *rows = argument;
-	List	   *indexes = mlc_unique_open(((MlcSiteRow *) linitial(rows))->table->relid);
-	List	   *checks = NIL;
+	StoreSwap  *swaps = palloc(list_length(rows) * sizeof(StoreSwap));
 	ErrorData  *last = NULL;
 
 	for (int i = 0; i < list_length(rows); i++)
-		checks = lappend(checks, mlc_unique_defer(indexes, write_row, list_nth(rows, i)));
-	mlc_unique_close(indexes);
+	{
+		swaps[i].row = list_nth(rows, i);
+		swaps[i].checks = mlc_unique_defer(begin_swap, &swaps[i]);
+	}
 	for (int i = 0; i < list_length(rows); i++)
 	{
-		MlcSiteRow *row = list_nth(rows, i);
-		ErrorData  *error = mlc_site_attempt(check, list_nth(checks, i));
+		ErrorData  *error = mlc_site_attempt(end_swap, &swaps[i]);
 
 		if (error)
 		{
-			row->error = error->message;
+			swaps[i].row->error = error->message;
 			last = error;
 		}
 	}

@@ -8,8 +8,9 @@
  *
  * Rows that swap unique values need the same for constraints that are not deferrable.
  * Deleting and inserting them would not do: an UPDATE that waits for such a row would find
- * none, and a queued merge would be dropped.  The executor takes the kind of check from the
- * relcache entry of the index, so that flag is changed in this process for one statement.
+ * none, and a queued merge would be dropped.  So the executor is told to leave these indexes
+ * out of one UPDATE, and the entries are made here, with the partial check that a
+ * deferrable index gets.  No trigger runs between the new tuple and its entries.
  *
  *-------------------------------------------------------------------------
  */
@@ -18,11 +19,14 @@
 #include "access/genam.h"
 #include "access/table.h"
 #include "access/tableam.h"
+#include "access/xact.h"
 #include "base/compat.h"
+#include "base/list.h"
 #include "catalog/index.h"
-#include "catalog/pg_inherits.h"
+#include "commands/async.h"
 #include "executor/executor.h"
 #include "site/unique.h"
+#include "tcop/tcopprot.h"
 #include "utils/fmgroids.h"
 #include "utils/rel.h"
 #include "utils/snapmgr.h"
@@ -36,94 +40,48 @@ typedef struct UniqueCheck
 typedef struct UniqueWatch
 {
 	MemoryContext context;
-	List	   *indexes;
 	List	   *checks;
 } UniqueWatch;
 
+/* Takes the rows that an UPDATE returns. */
+typedef struct UniqueReceiver
+{
+	DestReceiver receiver;
+	List	   *indexes;		/* Relations that the executor leaves out */
+} UniqueReceiver;
+
 static UniqueWatch *watch = NULL;
 
-/* Without our trigger nothing would be checked. */
-static bool
-is_watched(Relation relation)
-{
-	for (int i = 0; relation->trigdesc && i < relation->trigdesc->numtriggers; i++)
-		if (strcmp(relation->trigdesc->triggers[i].tgname, "mlcache_site") == 0)
-			return relation->trigdesc->triggers[i].tgenabled == TRIGGER_FIRES_ALWAYS;
-	return false;
-}
-
 List *
-mlc_unique_open(Oid relid)
+mlc_unique_defer(void (*work) (void *), void *argument)
 {
-	List	   *indexes = NIL;
-	ListCell   *lc;
-
-	foreach(lc, find_all_inheritors(relid, RowExclusiveLock, NULL))
-	{
-		Relation	relation = table_open(lfirst_oid(lc), RowExclusiveLock);
-		List	   *oids = is_watched(relation) ? RelationGetIndexList(relation) : NIL;
-
-		for (int i = 0; i < list_length(oids); i++)
-		{
-			Relation	index = index_open(list_nth_oid(oids, i), RowExclusiveLock);
-			Form_pg_index form = index->rd_index;
-
-			if ((form->indisunique || form->indisexclusion) && form->indimmediate && form->indisready)
-				indexes = lappend(indexes, index);
-			else
-				index_close(index, NoLock);
-		}
-		table_close(relation, NoLock);
-	}
-	return indexes;
-}
-
-void
-mlc_unique_close(List *indexes)
-{
-	for (int i = 0; i < list_length(indexes); i++)
-		index_close(list_nth(indexes, i), NoLock);
-}
-
-/* Inlined, its loop would make gcc doubt the variables of PG_TRY. */
-static pg_noinline void
-set_immediate(List *indexes, bool immediate)
-{
-	for (int i = 0; i < list_length(indexes); i++)
-		((Relation) list_nth(indexes, i))->rd_index->indimmediate = immediate;
-}
-
-List *
-mlc_unique_defer(List *indexes, void (*work) (void *), void *argument)
-{
-	UniqueWatch own = {CurrentMemoryContext, indexes, NIL};
+	UniqueWatch own = {CurrentMemoryContext, NIL};
 	UniqueWatch *outer = watch;
 
 	watch = &own;
-	set_immediate(indexes, false);
 	PG_TRY();
 	{
 		work(argument);
 	}
 	PG_FINALLY();
 	{
-		set_immediate(indexes, true);
 		watch = outer;
 	}
 	PG_END_TRY();
 	return own.checks;
 }
 
-static void
-add_check(Oid index, const TupleTableSlot *slot)
+static UniqueCheck *
+add_check(Oid index, const ItemPointerData *tid)
 {
 	MemoryContext old = MemoryContextSwitchTo(watch->context);
 	UniqueCheck *check = palloc(sizeof(UniqueCheck));
 
 	check->index = index;
-	check->tid = slot->tts_tid;
+	check->tid = *tid;
 	watch->checks = lappend(watch->checks, check);
 	MemoryContextSwitchTo(old);
+	return check;
 }
 
 void
@@ -137,19 +95,12 @@ mlc_unique_note(const TriggerData *trigger)
 		return;
 	for (int i = 0; i < triggers->numtriggers; i++)
 		if (triggers->triggers[i].tgfoid == F_UNIQUE_KEY_RECHECK)
-			add_check(triggers->triggers[i].tgconstrindid, slot);
-	for (int i = 0; i < list_length(watch->indexes); i++)
-	{
-		Relation	index = list_nth(watch->indexes, i);
-
-		if (index->rd_index->indrelid == RelationGetRelid(trigger->tg_relation))
-			add_check(RelationGetRelid(index), slot);
-	}
+			(void) add_check(triggers->triggers[i].tgconstrindid, &slot->tts_tid);
 }
 
 /* The index entry has the place root, and the slot has the live tuple of that HOT chain. */
 static void
-check_tuple(Relation relation, Relation index, ItemPointer root, TupleTableSlot *slot)
+visit_tuple(Relation relation, Relation index, ItemPointer root, TupleTableSlot *slot, bool insert)
 {
 	IndexInfo  *info = BuildIndexInfo(index);
 	EState	   *estate = CreateExecutorState();
@@ -164,7 +115,10 @@ check_tuple(Relation relation, Relation index, ItemPointer root, TupleTableSlot 
 		FormIndexDatum(info, slot, estate, values, nulls);
 		for (int i = 0; i < info->ii_NumIndexKeyAttrs; i++)
 			distinct |= nulls[i] && !info->ii_NullsNotDistinct;
-		if (info->ii_ExclusionOps)
+		if (insert)
+			(void) index_insert(index, values, nulls, root, relation,
+								info->ii_Unique ? UNIQUE_CHECK_PARTIAL : UNIQUE_CHECK_NO, false, info);
+		else if (info->ii_ExclusionOps)
 			check_exclusion_constraint(relation, index, info, &slot->tts_tid, values, nulls, estate, false);
 		else if (!distinct)
 			(void) index_insert(index, values, nulls, root, relation, UNIQUE_CHECK_EXISTING, false, info);
@@ -172,9 +126,12 @@ check_tuple(Relation relation, Relation index, ItemPointer root, TupleTableSlot 
 	FreeExecutorState(estate);
 }
 
-/* This follows unique_key_recheck() of PostgreSQL, which knows no partial indexes. */
+/*
+ * Makes the tuple's index entry, or checks it.  This follows unique_key_recheck() of
+ * PostgreSQL, which knows no partial indexes.
+ */
 static void
-run_check(UniqueCheck *check)
+visit(UniqueCheck *check, bool insert)
 {
 	Relation	index = index_open(check->index, RowExclusiveLock);
 	Relation	relation = table_open(index->rd_index->indrelid, NoLock);
@@ -188,7 +145,7 @@ run_check(UniqueCheck *check)
 	 * values alone.
 	 */
 	if (table_index_fetch_tuple(fetch, &tid, SnapshotSelf, slot, &again, NULL))
-		check_tuple(relation, index, &check->tid, slot);
+		visit_tuple(relation, index, &check->tid, slot, insert);
 	table_index_fetch_end(fetch);
 	ExecDropSingleTupleTableSlot(slot);
 	table_close(relation, NoLock);
@@ -199,5 +156,100 @@ void
 mlc_unique_check(List *checks)
 {
 	for (int i = 0; i < list_length(checks); i++)
-		run_check(list_nth(checks, i));
+		visit(list_nth(checks, i), false);
+}
+
+/* Returns the indexes that would be checked at once.  The IndexInfo is this run's own. */
+static List *
+leave_out_indexes(ModifyTableState *state)
+{
+	List	   *indexes = NIL;
+
+	for (int i = 0; i < state->mt_nrels; i++)
+	{
+		ResultRelInfo *table = &state->resultRelInfo[i];
+
+		if (table->ri_RelationDesc->rd_rel->relkind == RELKIND_RELATION && table->ri_IndexRelationDescs == NULL)
+			ExecOpenIndices(table, false);
+		for (int j = 0; j < table->ri_NumIndices; j++)
+		{
+			Relation	index = table->ri_IndexRelationDescs[j];
+			IndexInfo  *info = table->ri_IndexRelationInfo[j];
+
+			if ((info->ii_Unique || info->ii_ExclusionOps) && info->ii_ReadyForInserts && index->rd_index->indimmediate)
+			{
+				info->ii_ReadyForInserts = false;
+				indexes = lappend(indexes, index);
+			}
+		}
+	}
+	return indexes;
+}
+
+static bool
+insert_entries(TupleTableSlot *returned, DestReceiver *self)
+{
+	slot_getallattrs(returned);
+	foreach_ptr(RelationData, index, ((UniqueReceiver *) self)->indexes)
+	{
+		if (index->rd_index->indrelid == DatumGetObjectId(returned->tts_values[0]))
+			visit(add_check(RelationGetRelid(index), (ItemPointer) DatumGetPointer(returned->tts_values[1])), true);
+	}
+	return true;
+}
+
+static uint64
+run_update(PlannedStmt *statement, const char *sql, ParamListInfo params)
+{
+	UniqueReceiver receiver = {*None_Receiver, NIL};
+	QueryDesc  *query;
+	MemoryContext old;
+	uint64		processed;
+	bool		execute_once pg_attribute_unused() = true;
+
+	receiver.receiver.receiveSlot = insert_entries;
+	CommandCounterIncrement();
+	PushCopiedSnapshot(GetTransactionSnapshot());
+	UpdateActiveSnapshotCommandId();
+	query = CreateQueryDesc(statement, sql, GetActiveSnapshot(), InvalidSnapshot, &receiver.receiver, params, NULL, 0);
+	ExecutorStart(query, 0);
+	old = MemoryContextSwitchTo(query->estate->es_query_cxt);
+	if (statement->canSetTag && statement->commandType == CMD_UPDATE)
+		receiver.indexes = leave_out_indexes(castNode(ModifyTableState, query->planstate));
+	else
+		query->dest = None_Receiver;
+	MemoryContextSwitchTo(old);
+	ExecutorRun(query, ForwardScanDirection, 0 MLC_RUN_ARGUMENT);
+	processed = query->estate->es_processed;
+	ExecutorFinish(query);
+	ExecutorEnd(query);
+	FreeQueryDesc(query);
+	PopActiveSnapshot();
+	CommandCounterIncrement();
+	return processed;
+}
+
+uint64
+mlc_unique_update(const char *sql, ParamListInfo params)
+{
+	Oid		   *types = palloc(params->numParams * sizeof(Oid));
+	uint64		processed = 0;
+
+	for (int i = 0; i < params->numParams; i++)
+		types[i] = params->params[i].ptype;
+	sql = psprintf("%s RETURNING tableoid, ctid", sql);
+
+	/* Rules of the table may add statements. */
+	foreach_ptr(Query, query, pg_analyze_and_rewrite_fixedparams(linitial(pg_parse_query(sql)), sql, types, params->numParams, NULL))
+	{
+		NotifyStmt *notify = castNode(NotifyStmt, query->utilityStmt);
+		uint64		count = 0;
+
+		if (notify)
+			Async_Notify(notify->conditionname, notify->payload);
+		else
+			count = run_update(linitial(pg_plan_queries(list_make1(query), sql, 0, params)), sql, params);
+		processed += query->canSetTag ? count : 0;
+	}
+	return processed;
 }

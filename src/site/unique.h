@@ -13,18 +13,16 @@
 #include "commands/trigger.h"
 
 /*
- * Opens the indexes of a table and its partitions whose checks are to be put off.  The
- * table must be locked.
+ * Runs work, and returns the checks that are due for all deferrable indexes of shared
+ * tables.  They must pass before the subtransaction commits.
  */
-extern List *mlc_unique_open(Oid relid);
-extern void mlc_unique_close(List *indexes);
+extern List *mlc_unique_defer(void (*work) (void *), void *argument);
 
 /*
- * Runs work with these indexes, which may be NIL, as if they were deferrable.  Returns
- * the checks that are due for all deferrable indexes of shared tables.  They must pass
- * before the subtransaction commits.
+ * Within such work: runs an UPDATE without RETURNING as if all indexes of its table
+ * were deferrable.  Returns the number of rows.  Needs an active snapshot.
  */
-extern List *mlc_unique_defer(List *indexes, void (*work) (void *), void *argument);
+extern uint64 mlc_unique_update(const char *sql, ParamListInfo params);
 
 /* Raises 23505 or 23P01 unless they pass.  It must run as the table's owner. */
 extern void mlc_unique_check(List *checks);

@@ -184,6 +184,37 @@ def test_a_swap_is_an_update():
     same(refusal(ams, "UPDATE track SET place = 1 WHERE id = 1"), "23505")
 
 
+def test_a_swap_outlasts_a_reload_of_its_index():
+    share("stall", ", place int UNIQUE, span int4range, EXCLUDE USING gist (span WITH &&)",
+          "; INSERT INTO stall VALUES (1, 0, 1, '[1,2)'), (2, 0, 2, '[2,3)')")
+    # A change of the index's row in pg_class has the process read the index anew, as after ANALYZE.
+    ams("""CREATE FUNCTION reload() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$ BEGIN
+            UPDATE pg_class SET reltuples = reltuples WHERE relname ~ '^stall_'; PERFORM 1 FROM stall; RETURN NEW; END $$;
+        CREATE TRIGGER reload BEFORE UPDATE ON stall FOR EACH ROW EXECUTE FUNCTION reload();
+        CREATE RULE tell AS ON UPDATE TO stall DO ALSO NOTIFY stall;
+        ALTER TABLE stall ENABLE ALWAYS TRIGGER reload, ENABLE ALWAYS RULE tell""")
+    fra("UPDATE stall SET place = NULL, span = NULL; UPDATE stall SET place = 3 - id, span = int4range(3 - id, 4 - id)")
+    settle(ALL)
+    same(ams.rows("SELECT id, place FROM stall ORDER BY 1"), [(1, 2), (2, 1)])
+    same(refusal(ams, "INSERT INTO stall VALUES (3, 0, 1, NULL)"), "23505")
+    same(refusal(ams, "INSERT INTO stall VALUES (3, 0, 3, '[1,2)')"), "23P01")
+
+
+def test_a_swap_in_a_partition():
+    for site in ALL:
+        site("""CREATE TABLE berth (id int PRIMARY KEY, n int, place int) PARTITION BY RANGE (id);
+            CREATE TABLE berth_low PARTITION OF berth FOR VALUES FROM (0) TO (9);
+            CREATE TABLE berth_high PARTITION OF berth (UNIQUE (place)) DEFAULT;
+            SELECT mlcache.attach('berth', 'berth:{id}', merge => '{"n": "sum"}')""")
+    fra("INSERT INTO berth VALUES (11, 0, 1), (12, 0, 2), (13, 0, 3)")
+    settle(ALL)
+    fra("UPDATE berth SET place = -place; UPDATE berth SET place = 14 - id WHERE id > 11;"
+        "UPDATE berth SET place = 3 WHERE id = 11")
+    same(rows("berth"), ["(11,0,3)", "(12,0,2)", "(13,0,1)"])
+    for place in (1, 2, 3):
+        same(refusal(ams, f"INSERT INTO berth VALUES (14, 0, {place})"), "23505")
+
+
 def test_merges_that_a_delete_of_another_site_has_met():
     share("jar", ", tags text[], note text",
           "; INSERT INTO jar VALUES (1, 1, '{a}', 'kept'), (2, 2, NULL, NULL)", tags="union")
