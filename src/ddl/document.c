@@ -669,7 +669,7 @@ mlc_document_lock(const char *key)
 	LockRelationOid(mlc_spi_document_relid(), ShareRowExclusiveLock);
 	rule = rule_of(key);
 	check_owner(rule->relid, GetUserId());
-	LockRelationOid(rule->relid, ShareUpdateExclusiveLock);
+	LockRelationOid(rule->relid, AccessExclusiveLock);
 	row = linitial(mlc_spi_run(psprintf("SELECT shape, capture, reads IS NOT NULL FROM mlcache.document WHERE rule = %d", rule->id)));
 	declaration.rule = mlc_attach_describe(rule);
 	declaration.rule.capture = row[1];
@@ -777,7 +777,7 @@ mlc_document_detach(const char *key)
 	LockRelationOid(mlc_spi_document_relid(), ShareRowExclusiveLock);
 	rule = detachable(key);
 
-	/* Readers lock the view before the tables. */
+	/* Wait for readers before the writers of the tables are held off. */
 	LockRelationOid(rule->relid, AccessExclusiveLock);
 	mlc_document_forget(rule);
 	ObjectAddressSet(view, RelationRelationId, rule->relid);

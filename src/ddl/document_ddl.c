@@ -10,7 +10,7 @@
  *
  * Locks: a migration holds its own table, so it must not wait for the writers of
  * another, who may be waiting for that.  The monitor finishes what it leaves.  Nor may
- * it hold its table while it waits for a view that another migration has.
+ * it hold its table while it waits for a view that a reader or another migration has.
  *
  *-------------------------------------------------------------------------
  */
@@ -411,7 +411,7 @@ mlc_document_on_ddl(EventTriggerData *event)
 static LOCKMODE
 mode_of(Oid relid)
 {
-	return relid == mlc_spi_document_relid() ? RowExclusiveLock : ShareUpdateExclusiveLock;
+	return relid == mlc_spi_document_relid() ? RowExclusiveLock : AccessExclusiveLock;
 }
 
 /* Locks all of them, or else none and returns one that is busy. */
@@ -460,18 +460,17 @@ mlc_document_lock_ahead(Node *statement)
 	}
 	if (relids == NIL || !mlc_is_table_owner(table, GetUserId()))
 		return;
-	relids = lcons_oid(mlc_spi_document_relid(), relids);
-	for (;;)
+	relids = lcons_oid(table, lcons_oid(mlc_spi_document_relid(), relids));
+
+	/* Wait for one at a time, and hold none of the others meanwhile. */
+	for (Oid awaited = table; OidIsValid(awaited);)
 	{
 		Oid			busy;
 
-		LockRelationOid(table, AccessExclusiveLock);
+		LockRelationOid(awaited, mode_of(awaited));
 		busy = try_lock_all(relids);
-		if (!OidIsValid(busy))
-			return;
-		UnlockRelationOid(table, AccessExclusiveLock);
-		LockRelationOid(busy, mode_of(busy));
-		UnlockRelationOid(busy, mode_of(busy));
+		UnlockRelationOid(awaited, mode_of(awaited));
+		awaited = busy;
 	}
 }
 
@@ -485,7 +484,7 @@ mlc_document_step_aside(List *rules, bool adds_column)
 		MlcViewAside *aside;
 
 		LockRelationOid(mlc_spi_document_relid(), RowExclusiveLock);
-		LockRelationOid(rule->relid, ShareUpdateExclusiveLock);
+		LockRelationOid(rule->relid, AccessExclusiveLock);
 		if (mlc_rule_exists(rule->id) && (aside = mlc_rebind_step_aside(rule, adds_column)) != NULL)
 			all = lappend(all, aside);
 	}

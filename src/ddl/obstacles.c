@@ -12,6 +12,7 @@
 
 #include "access/htup_details.h"
 #include "access/table.h"
+#include "base/compat.h"
 #include "base/list.h"
 #include "catalog/dependency.h"
 #include "catalog/namespace.h"
@@ -19,6 +20,7 @@
 #include "catalog/pg_class.h"
 #include "catalog/pg_constraint.h"
 #include "catalog/pg_inherits.h"
+#include "catalog/pg_namespace.h"
 #include "catalog/pg_proc.h"
 #include "catalog/pg_rewrite.h"
 #include "commands/tablecmds.h"
@@ -27,7 +29,10 @@
 #include "miscadmin.h"
 #include "rule/bound.h"
 #include "rule/match.h"
+#include "storage/lmgr.h"
+#include "utils/acl.h"
 #include "utils/lsyscache.h"
+#include "utils/syscache.h"
 
 typedef struct ObstacleWalk
 {
@@ -119,6 +124,15 @@ visit_altered(ObstacleWalk *walk, AlterTableStmt *stmt)
 	}
 }
 
+static bool
+owns_schema_of(const ObjectAddress *object)
+{
+	Oid			schema = get_object_namespace(object);
+
+	return has_privs_of_role(GetUserId(), GetSysCacheOid1(NAMESPACEOID, Anum_pg_namespace_nspowner, ObjectIdGetDatum(schema)));
+}
+
+/* A role that may not drop the object must not get to lock the views of documents. */
 static void
 visit_dropped(ObstacleWalk *walk, DropStmt * stmt)
 {
@@ -131,6 +145,7 @@ visit_dropped(ObstacleWalk *walk, DropStmt * stmt)
 	{
 		Relation	unused;
 		ObjectAddress object;
+		int			known = list_length(walk->found.documents);
 
 		if (relations)
 			ObjectAddressSet(object, RelationRelationId,
@@ -138,6 +153,19 @@ visit_dropped(ObstacleWalk *walk, DropStmt * stmt)
 		else
 			object = get_object_address(type, name, &unused, AccessShareLock, true);
 		visit(walk, object.classId, object.objectId);
+		if (list_length(walk->found.documents) == known)
+			continue;
+		if (!relations && !owns_schema_of(&object))
+			check_object_ownership(GetUserId(), type, object, name, NULL);
+		else if (relations && !owns_schema_of(&object) && !mlc_is_table_owner(object.objectId, GetUserId()))
+			aclcheck_error(ACLCHECK_NOT_OWNER, type, get_rel_name(object.objectId));
+
+		/*
+		 * This is the statement's own lock.  Loads, too, take it before that
+		 * of the view.
+		 */
+		if (relations)
+			LockRelationOid(object.objectId, AccessExclusiveLock);
 	}
 
 	/* A loader or filter keeps the functions and types that it needs. */

@@ -8,9 +8,9 @@
  * document has drifted.  Where that query is gone too, the view stays empty and reads
  * fail.  A document of 1.1 prefers its last query, so that it shows nothing new.
  *
- * Locks: CREATE OR REPLACE VIEW would wait for readers, who lock the view and then wait
- * for a table that the migration holds.  So the catalogs are written here, under a lock
- * that lets readers pass.  They lock the tables before they read the view's query.
+ * Locks: a query is stored under an AccessExclusiveLock on the view, as by CREATE OR
+ * REPLACE VIEW, which cannot be used since it changes no column's type.  Looking at a
+ * query takes no lock, so it holds up no other migration.
  *
  *-------------------------------------------------------------------------
  */
@@ -39,7 +39,6 @@
 #include "nodes/nodeFuncs.h"
 #include "parser/analyze.h"
 #include "parser/parse_relation.h"
-#include "rewrite/rewriteHandler.h"
 #include "rewrite/rewriteManip.h"
 #include "rewrite/rewriteSupport.h"
 #include "rule/disguise.h"
@@ -47,6 +46,7 @@
 #include "rule/spi.h"
 #include "rule/uses.h"
 #include "rule/written.h"
+#include "storage/lmgr.h"
 #include "tcop/tcopprot.h"
 #include "utils/builtins.h"
 #include "utils/inval.h"
@@ -70,15 +70,24 @@ static List *worsened = NIL;	/* ids of documents, in TopTransactionContext */
 
 /* ---- the view in the catalogs ---- */
 
-/* It locks none of the query's tables. */
+static HeapTuple
+select_rule(Oid view)
+{
+	HeapTuple	tuple = SearchSysCacheCopy2(RULERELNAME, ObjectIdGetDatum(view), CStringGetDatum(ViewSelectRuleName));
+
+	if (tuple == NULL)
+		elog(ERROR, "cache lookup failed for the rule of view %u", view);
+	return tuple;
+}
+
+/* It locks neither the view nor the query's tables. */
 static Query *
 stored_query(Oid view)
 {
-	Relation	relation = relation_open(view, AccessShareLock);
-	Query	   *query = copyObject(get_view_query(relation));
+	bool		isnull;
+	Datum		action = SysCacheGetAttr(RULERELNAME, select_rule(view), Anum_pg_rewrite_ev_action, &isnull);
 
-	relation_close(relation, NoLock);
-	return query;
+	return linitial_node(Query, stringToNode(TextDatumGetCString(action)));
 }
 
 bool
@@ -97,16 +106,17 @@ depend_on(const ObjectAddress *object, Oid class, Oid referenced, DependencyType
 }
 
 static void
-store_column_type(Relation view, int attnum, Oid type)
+store_column_type(Relation view, int attnum, Oid type, int32 typmod)
 {
 	HeapTuple	tuple = SearchSysCacheCopy2(ATTNUM, ObjectIdGetDatum(RelationGetRelid(view)), Int16GetDatum(attnum));
 	Form_pg_attribute column = (Form_pg_attribute) GETSTRUCT(tuple);
 	Relation	catalog;
 
-	if (column->atttypid == type)
+	if (column->atttypid == type && column->atttypmod == typmod)
 		return;
 	find_composite_type_dependencies(view->rd_rel->reltype, view, NULL);
 	column->atttypid = type;
+	column->atttypmod = typmod;
 	column->attcollation = get_typcollation(type);
 	column->attstorage = get_typstorage(type);
 	get_typlenbyvalalign(type, &column->attlen, &column->attbyval, &column->attalign);
@@ -128,7 +138,7 @@ store_column_types(Oid view, Query *query)
 	deleteDependencyRecordsForClass(RelationRelationId, view, CollationRelationId, DEPENDENCY_NORMAL);
 	foreach_ptr(TargetEntry, target, query->targetList)
 	{
-		store_column_type(relation, target->resno, exprType((Node *) target->expr));
+		store_column_type(relation, target->resno, exprType((Node *) target->expr), exprTypmod((Node *) target->expr));
 		ObjectAddressSubSet(column, RelationRelationId, view, target->resno);
 		depend_on(&column, TypeRelationId, exprType((Node *) target->expr), DEPENDENCY_NORMAL);
 	}
@@ -152,16 +162,17 @@ as_stored(Oid view, Query *query)
 static void
 store_query(Oid view, Query *query)
 {
-	Relation	catalog = table_open(RewriteRelationId, RowExclusiveLock);
-	HeapTuple	tuple = SearchSysCacheCopy2(RULERELNAME, ObjectIdGetDatum(view), CStringGetDatum(ViewSelectRuleName));
+	Relation	catalog;
+	HeapTuple	tuple;
 	List	   *action = list_make1(query);
 	Datum		value = CStringGetTextDatum(nodeToString(action));
 	int			attnum = Anum_pg_rewrite_ev_action;
 	bool		isnull = false;
 	ObjectAddress rule;
 
-	if (tuple == NULL)
-		elog(ERROR, "cache lookup failed for the rule of view %u", view);
+	LockRelationOid(view, AccessExclusiveLock);
+	catalog = table_open(RewriteRelationId, RowExclusiveLock);
+	tuple = select_rule(view);
 	store_column_types(view, query);
 	CatalogTupleUpdate(catalog, &tuple->t_self,
 					   heap_modify_tuple_by_cols(tuple, RelationGetDescr(catalog), 1, &attnum, &value, &isnull));
@@ -246,7 +257,7 @@ store_empty(const MlcRule *rule)
 		Oid			type = get_atttype(rule->relid, (AttrNumber) (i + 1));
 
 		rebinding.sql = psprintf("%s%s NULL::%s AS %s", rebinding.sql, i > 0 ? "," : "",
-								 format_type_be_qualified(type < FirstNormalObjectId ? type : TEXTOID),
+								 mlc_view_type_name(type < FirstNormalObjectId ? type : TEXTOID),
 								 quote_identifier(rule->template->columns[i]));
 	}
 	store_query(rule->relid, parse(&rebinding));

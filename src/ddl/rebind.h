@@ -22,7 +22,7 @@ typedef struct MlcViewAside
 	List	   *path;			/* the likely search_path of a document of 1.1 */
 } MlcViewAside;
 
-/* All of these need a ShareUpdateExclusiveLock on the view. */
+/* All of these need a ShareUpdateExclusiveLock on the view, and raise it to change the view. */
 
 /*
  * Gives the view the query of the text, or raises what the parser raises; with

@@ -185,6 +185,12 @@ shape_expression(const MlcDraft *draft, const char *shape)
 }
 
 char *
+mlc_view_type_name(Oid type)
+{
+	return format_type_extended(type, -1, FORMAT_TYPE_TYPEMOD_GIVEN | FORMAT_TYPE_FORCE_QUALIFY);
+}
+
+char *
 mlc_view_select(const MlcDraft *draft, const char *shape)
 {
 	char	   *calls[MLC_KEY_MAX_COLUMNS] = {0};
@@ -193,7 +199,7 @@ mlc_view_select(const MlcDraft *draft, const char *shape)
 
 	for (int i = 0; i < draft->template->ncolumns; i++)
 	{
-		char	   *type = format_type_be_qualified(draft->types[i]);
+		char	   *type = mlc_view_type_name(draft->types[i]);
 
 		calls[i] = psprintf("mlcache.parameter(%d, NULL::%s)", i + 1, type);
 		sql = psprintf("%s%s NULL::%s AS %s", sql, i > 0 ? "," : "", type,

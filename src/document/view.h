@@ -29,6 +29,9 @@ typedef struct MlcDraft
 /* Parses both with the caller's search_path; raises 42xxx for bad input. */
 extern MlcDraft *mlc_view_draft(const char *key, const char *text);
 
+/* The name of a parameter's type: "bpchar", since "character" would mean a length of 1. */
+extern char *mlc_view_type_name(Oid type);
+
 /* The text of its view; and the view, created in the caller's current schema. */
 extern char *mlc_view_select(const MlcDraft *draft, const char *shape);
 extern Oid	mlc_view_create(const MlcDraft *draft, const char *shape);

@@ -40,6 +40,7 @@
 #include "rule/bound.h"
 #include "rule/disguise.h"
 #include "rule/equal.h"
+#include "rule/inval.h"
 #include "rule/match.h"
 #include "rule/rule.h"
 #include "storage/lmgr.h"
@@ -230,7 +231,9 @@ fill_loader(Loader *loader, MlcRule *rule, Relation relation)
 			bool		varlena;
 
 			loader->types[i] = att->atttypid;
-			loader->typmods[i] = att->atttypmod;
+
+			/* A parameter has no length, whatever a view made by 1.2 says. */
+			loader->typmods[i] = rule->document ? -1 : att->atttypmod;
 			loader->exact = loader->exact &&
 				(rule->document != 0 || mlc_equal_is_exact(att->atttypid, att->attcollation));
 			getTypeInputInfo(att->atttypid, &function, &loader->ioparams[i]);
@@ -288,12 +291,25 @@ recorded_tables(Loader *loader, const MlcRule *rule)
 
 /* ---- loading ---- */
 
+/*
+ * A migration locks a table and then the views of its documents, so a load must not
+ * hold the view while it waits for a table.
+ */
 static Relation
 open_relation(MlcRule *rule)
 {
 	LockRelationOid(rule->relid, AccessShareLock);
-	if (rule->document)
+	while (rule->document)
+	{
+		uint64		changes;
+
+		UnlockRelationOid(rule->relid, AccessShareLock);
 		mlc_access_lock_document(rule);
+		changes = mlc_inval_changes;
+		LockRelationOid(rule->relid, AccessShareLock);
+		if (changes == mlc_inval_changes)
+			break;
+	}
 	return table_open(rule->relid, NoLock);
 }
 

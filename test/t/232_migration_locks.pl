@@ -50,6 +50,26 @@ begin_waiting("SELECT mlcache.get('shop:1');");
 $migration->query_safe("ALTER TABLE shop ALTER id TYPE bigint, ALTER name TYPE varchar(9) USING 'b'; COMMIT");
 is($application->query_safe(''), 'b1', 'a reader that waits for the migration gets its result');
 
+# A query of the view itself must not get the old definition and then the new table.
+my $view = '"shop:{id}_document"';
+my $view_lock = "SELECT mode FROM pg_locks WHERE relation = '$view'::regclass AND NOT granted";
+for my $change ('ALTER TABLE shop ALTER name TYPE text', 'DROP TABLE visit',
+	q{SELECT mlcache.alter_query('shop:{id}', 'SELECT name FROM shop WHERE id = {id}')})
+{
+	$migration->query_safe("BEGIN; $change");
+	$application->query_until(qr/sent/, "\\echo sent\nSELECT count(*) FROM $view;\n");
+	$t->is_soon($view_lock, 'AccessShareLock', "a reader of the view waits for: $change");
+	$migration->query_safe('ROLLBACK');
+	$application->query_safe('');
+}
+
+# The migration lets a session that has the view go on to the table.
+$application->query_safe("BEGIN; COMMENT ON VIEW $view IS NULL");
+$migration->query_until(qr/sent/, "\\echo sent\nALTER TABLE shop ALTER name TYPE text;\n");
+$t->is_soon($view_lock, 'AccessExclusiveLock', 'a migration waits for the view');
+is($application->query_safe("SELECT count(*) FROM $view; COMMIT"), '0', 'and does not hold its table meanwhile');
+$migration->query_safe('');
+
 # DDL that has every document analyzed holds up no load.
 $t->sql("CREATE TYPE state AS ENUM ('open')");
 $migration->query_safe("BEGIN; ALTER TYPE state ADD VALUE 'closed'");
