@@ -77,6 +77,18 @@ SELECT mlcache.get('clock');
 UPDATE event SET at = now();
 SELECT mlcache.get('clock') FROM pg_current_xact_id();
 
+-- The clock may hide in a view or a function, also in one that is vouched for.
+CREATE VIEW cast_clock AS SELECT at < 'now'::text::timestamptz AS over FROM event;
+CREATE FUNCTION immutable_clock() RETURNS date IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN current_date; END';
+CREATE FUNCTION hidden_clock() RETURNS bool STABLE LANGUAGE plpgsql AS $$
+	DECLARE found bool; BEGIN EXECUTE 'TABLE cast_' || 'clock' INTO found; RETURN found; END $$;
+SELECT mlcache.attach_query('view', 'TABLE cast_clock');
+SELECT mlcache.attach_query('body', 'SELECT past(at) FROM event');
+SELECT mlcache.attach_query('immutable', 'SELECT immutable_clock() FROM event');
+SELECT mlcache.attach_query('vouched', 'SELECT hidden_clock()', reads => '{cast_clock}');
+SELECT count(*) FROM mlcache.attach_query('aging', 'TABLE cast_clock', ttl => '1 h');
+SELECT mlcache.alter_query('aging', reset => '{ttl}');
+
 -- A cast reads a table.
 CREATE TYPE stage AS ENUM ('open');
 CREATE TABLE task (id int PRIMARY KEY, stages stage[]);
@@ -90,6 +102,27 @@ CREATE CAST (stage AS json) WITH FUNCTION stage_json;
 SELECT shown('task:1');
 UPDATE label SET words = 'Waiting';
 SELECT shown('task:1');
+
+-- A key may have a type with a length, or a domain over one.
+CREATE DOMAIN code AS char(3);
+CREATE DOMAIN price AS numeric(5, 2);
+CREATE TABLE sized (c char(3), d code, v varchar(3), b bit(3), a char(3)[], p price, t time(1), n int);
+INSERT INTO sized VALUES ('EU', 'EUR', 'EUR', '101', '{EUR}', 1.5, '10:00:00.5', 1);
+CREATE TABLE spelled (name text, value text);
+INSERT INTO spelled VALUES ('c', 'EU%20'), ('d', 'EUR'), ('v', 'EUR'), ('b', '101'), ('a', '%7BEUR%7D'),
+	('p', '1.50'), ('t', '10%3A00%3A00.5');
+SELECT count(*) FROM spelled,
+	mlcache.attach_query(format('d%s:{k}', name), format('SELECT n FROM sized WHERE %s = {k}', name), shape => 'value');
+SELECT count(mlcache.attach('sized', format('r%s:{%1$s}', name), columns => '{n}')) FROM spelled;
+CREATE VIEW sized_reads AS
+	SELECT name, shown(format('d%s:%s', name, value)) AS document, shown(format('r%s:%s', name, value)) AS rule FROM spelled;
+TABLE sized_reads;
+SELECT shown('dc:EU'), mlcache.get('dc:EURO') IS NULL, mlcache.get('db:1') IS NULL;
+UPDATE sized SET n = 2;
+TABLE sized_reads;
+SELECT shown('dc:EU');
+ALTER TABLE sized ALTER v TYPE char(3), ALTER c TYPE char(4);
+SELECT shown('dv:EUR'), shown('dc:EU%20%20');
 
 :done
 \i :end

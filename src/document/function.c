@@ -5,8 +5,8 @@
  *
  * Most built-in STABLE functions (json_agg, to_char, concat) depend only on
  * formats, which are pinned while a document is loaded.  The others are told by
- * their names.  A user's function is read where it is SQL, believed where it is
- * IMMUTABLE, and otherwise needs its tables named.
+ * their names, and the clock by rule/uses.c.  A user's function is read where it
+ * is SQL, believed where it is IMMUTABLE, and otherwise needs its tables named.
  *
  *-------------------------------------------------------------------------
  */
@@ -14,6 +14,7 @@
 
 #include "access/htup_details.h"
 #include "access/transam.h"
+#include "catalog/namespace.h"
 #include "catalog/pg_aggregate.h"
 #include "catalog/pg_language.h"
 #include "catalog/pg_proc.h"
@@ -30,10 +31,6 @@
 #include "utils/builtins.h"
 #include "utils/regproc.h"
 #include "utils/syscache.h"
-
-static const char *const of_clock[] = {
-	"now", "statement_timestamp", "transaction_timestamp", "age", NULL
-};
 
 static const char *const of_session[] = {
 	"current_setting", "set_config", "current_query", "session_user",
@@ -77,7 +74,7 @@ need_reads(MlcFunctionCheck *check, const char *what)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("cannot tell which tables function %s reads", what),
-				 errdetail("Only a function in SQL or PL/pgSQL can be followed, and not one that has dynamic SQL, writes, depends on the session, or reads the clock without a ttl."),
+				 errdetail("Only a function in SQL or PL/pgSQL can be followed, and not one that has dynamic SQL, writes, or depends on the session."),
 				 errhint("Name them with reads => '{table, ...}', or say reads => '{}' if it reads none.")));
 }
 
@@ -92,11 +89,19 @@ refuse_session(const char *what)
 }
 
 void
-mlc_function_check_keyword(MlcFunctionCheck *check, SQLValueFunction *keyword)
+mlc_function_check_keyword(SQLValueFunction *keyword)
 {
 	if (keyword->type == NAMEOID)
 		refuse_session("the current role, schema or database");
-	need_ttl(check, "the current date or time");
+}
+
+void
+mlc_function_check_clock(MlcFunctionCheck *check, Query *query)
+{
+	const char *clock = check->has_ttl ? NULL : mlc_uses_of_query((Node *) query, namespace_search_path)->clock;
+
+	if (clock)
+		need_ttl(check, clock);
 }
 
 static void
@@ -110,8 +115,7 @@ check_built_in(MlcFunctionCheck *check, Form_pg_proc form)
 		refuse_session(format_procedure(form->oid));
 	if (is_among(name, of_tables))
 		need_reads(check, format_procedure(form->oid));
-	if (form->provolatile == PROVOLATILE_VOLATILE ||
-		is_among(name, of_clock) || is_among(name, of_server))
+	if (form->provolatile == PROVOLATILE_VOLATILE || is_among(name, of_server))
 		need_ttl(check, format_procedure(form->oid));
 }
 
@@ -196,9 +200,13 @@ open_users(MlcFunctionCheck *check, HeapTuple tuple, FuncExpr *call)
 		!list_member_oid(check->calling, form->oid))
 		body = !is_text ? stored_body(stored) :
 			check->is_draft ? parse_guarded(tuple, call) : parse_body(tuple, call);
+
+	/* Parsed, a body shows casts that its words do not. */
+	if (body != NULL && is_text)
+		mlc_function_check_clock(check, body);
 	check->late_bound |= !is_compiled(form) && (is_text || body == NULL);
 	if (body != NULL || form->provolatile == PROVOLATILE_IMMUTABLE ||
-		(!check->has_reads && mlc_uses_tell_reads(form->oid, check->has_ttl, &check->reads)))
+		(!check->has_reads && mlc_uses_tell_reads(form->oid, true, &check->reads)))
 		return body;
 	need_reads(check, format_procedure(form->oid));
 	if (form->provolatile == PROVOLATILE_VOLATILE)

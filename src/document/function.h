@@ -29,8 +29,11 @@ typedef struct MlcFunctionCheck
  */
 extern Query *mlc_function_open(MlcFunctionCheck *check, Oid function, FuncExpr *call);
 
-/* The same check for CURRENT_DATE, SESSION_USER and the like. */
-extern void mlc_function_check_keyword(MlcFunctionCheck *check, SQLValueFunction *keyword);
+/* The same check for SESSION_USER and the like. */
+extern void mlc_function_check_keyword(SQLValueFunction *keyword);
+
+/* Raises 0A000 if the query or anything that it uses reads the clock, and there is no ttl. */
+extern void mlc_function_check_clock(MlcFunctionCheck *check, Query *query);
 
 /* The default arguments of a call that leaves some out, or NULL. */
 extern Node *mlc_function_defaults(FuncExpr *call);

@@ -286,7 +286,7 @@ resolve(Node *node, void *arg)
 			column_of(root->item, 1, node) : mlc_tree_unknown(node);
 	}
 	if (IsA(node, SQLValueFunction))
-		mlc_function_check_keyword(&scope->tree->functions, (SQLValueFunction *) node);
+		mlc_function_check_keyword((SQLValueFunction *) node);
 
 	copy = expression_tree_mutator(node, resolve, scope);
 	known = !IsA(node, Aggref) && !IsA(node, WindowFunc) &&
@@ -616,6 +616,7 @@ mlc_tree_add_query(MlcTree *tree, Query *query)
 	Scope		scope = {.tree = tree};
 
 	(void) new_root(tree, read_query(query, &scope));
+	mlc_function_check_clock(&tree->functions, query);
 }
 
 void
@@ -626,4 +627,6 @@ mlc_tree_add_named(MlcTree *tree, Oid relid)
 	item->columns = bms_make_singleton(0);
 	item->named = true;
 	read_relation(tree, item, relid);
+	if (get_rel_relkind(relid) == RELKIND_VIEW)
+		mlc_function_check_clock(&tree->functions, mlc_view_definition(relid));
 }
