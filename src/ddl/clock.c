@@ -5,107 +5,70 @@
  *
  * The parser turns 'now' into the time of parsing.  The constant still knows its place
  * in the text, so it can be replaced by a cast from the string, which runs later.
+ * That is done wherever rule/uses.c says that the cast reads the clock.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include "base/list.h"
 #include "catalog/pg_collation.h"
 #include "catalog/pg_type.h"
-#include "common/keywords.h"
 #include "ddl/clock.h"
 #include "nodes/makefuncs.h"
 #include "nodes/nodeFuncs.h"
-#include "parser/parse_coerce.h"
-#include "parser/scanner.h"
-#include "rule/mention.h"
+#include "rule/uses.h"
+#include "tcop/tcopprot.h"
 #include "utils/builtins.h"
-#include "utils/lsyscache.h"
 
-typedef struct ClockSearch
-{
-	const char *sql;
-	bool		found;
-} ClockSearch;
-
-/* Is it a date or time, or an array or range of them? */
+/* Lists the string constants of a raw parse tree. */
 static bool
-holds_time(Oid type)
+collect_strings(Node *node, void *strings)
 {
-	type = getBaseType(type);
-	if (type_is_array(type))
-		return holds_time(get_element_type(type));
-	if (type_is_multirange(type))
-		return holds_time(get_multirange_range(type));
-	if (type_is_range(type))
-		return holds_time(get_range_subtype(type));
-	return TypeCategory(type) == TYPCATEGORY_DATETIME;
-}
-
-static bool
-names_clock(const char *input)
-{
-	for (const char *at = input; *at; at++)
-		if ((at == input || !isalpha((unsigned char) at[-1])) && mlc_mention_is_clock(at))
-			return true;
-	return false;
-}
-
-/* The string constant that the text begins with, or "". */
-static char *
-leading_string(const char *text)
-{
-	core_yy_extra_type extra;
-	core_yyscan_t scanner = scanner_init(text, &extra, &ScanKeywords, ScanKeywordTokens);
-	core_YYSTYPE value = {.str = ""};
-	YYLTYPE		location;
-
-	if (text[0] == '\'' || text[0] == '$' || (pg_ascii_tolower(text[0]) == 'e' && text[1] == '\''))
-		(void) core_yylex(&value, &location, scanner);
-	scanner_finish(scanner);
-	return value.str;
+	if (node && IsA(node, A_Const) && !((A_Const *) node)->isnull && IsA(&((A_Const *) node)->val, String))
+		*(List **) strings = lappend(*(List **) strings, node);
+	return raw_expression_tree_walker(node, collect_strings, strings);
 }
 
 static Node *
-unfreeze(Node *node, void *arg)
+cast_from(const char *input, Oid type)
 {
-	ClockSearch *search = arg;
-	Const	   *constant = (Const *) node;
-	CoerceViaIO *cast = (CoerceViaIO *) node;
-	char	   *input;
+	CoerceViaIO *cast = makeNode(CoerceViaIO);
 
-	if (node == NULL)
-		return NULL;
-	if (IsA(node, Query))
-		return (Node *) query_tree_mutator((Query *) node, unfreeze, arg, 0);
-	if (IsA(node, CoerceViaIO) && IsA(cast->arg, Const) && holds_time(cast->resulttype) &&
-		exprLocation((Node *) cast->arg) >= 0)
-		search->found |= names_clock(leading_string(search->sql + exprLocation((Node *) cast->arg)));
-	if (!IsA(node, Const) || constant->location < 0 || !holds_time(constant->consttype))
-		return expression_tree_mutator(node, unfreeze, arg);
-	input = leading_string(search->sql + constant->location);
-	if (!names_clock(input))
-		return node;
-	search->found = true;
-	cast = makeNode(CoerceViaIO);
 	cast->arg = (Expr *) makeConst(TEXTOID, -1, DEFAULT_COLLATION_OID, -1, CStringGetTextDatum(input), false, false);
-	cast->resulttype = constant->consttype;
+	cast->resulttype = type;
 	cast->coerceformat = COERCE_EXPLICIT_CAST;
 	cast->location = -1;
 	return (Node *) cast;
 }
 
-Query *
-mlc_clock_unfreeze(Query *query, const char *sql, bool has_ttl)
+static Node *
+unfreeze(Node *node, void *strings)
 {
-	ClockSearch search = {.sql = sql};
+	if (node && IsA(node, Query))
+		return (Node *) query_tree_mutator((Query *) node, unfreeze, strings, 0);
+	if (node == NULL || !IsA(node, Const) || exprLocation(node) < 0)
+		return expression_tree_mutator(node, unfreeze, strings);
+	foreach_ptr(A_Const, string, (List *) strings)
+	{
+		MlcUses		uses = {0};
+		Node	   *cast;
 
-	query = (Query *) unfreeze((Node *) query, &search);
-	if (search.found && !has_ttl)
-		ereport(ERROR,
-				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("a document that uses a literal such as 'now' or 'today' needs a ttl"),
-				 errdetail("Its result can change although no row does."),
-				 errhint("Say how old the document may get: ttl => '1 min'.")));
-	return query;
+		if (string->location != exprLocation(node))
+			continue;
+		cast = cast_from(strVal(&string->val), exprType(node));
+		(void) mlc_uses_add_node(&uses, cast);
+		if (uses.clock)
+			return cast;
+	}
+	return node;
+}
+
+Query *
+mlc_clock_unfreeze(Query *query, const char *sql)
+{
+	List	   *strings = NIL;
+
+	(void) collect_strings(linitial_node(RawStmt, pg_parse_query(sql))->stmt, &strings);
+	return (Query *) unfreeze((Node *) query, strings);
 }

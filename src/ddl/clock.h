@@ -12,10 +12,7 @@
 
 #include "nodes/parsenodes.h"
 
-/*
- * A copy of the query just parsed from sql, in which such literals are converted at
- * each run.  Raises 0A000 if there is one and the document has no ttl.
- */
-extern Query *mlc_clock_unfreeze(Query *query, const char *sql, bool has_ttl);
+/* A copy of the query just parsed from sql, in which such literals are converted at each run. */
+extern Query *mlc_clock_unfreeze(Query *query, const char *sql);
 
 #endif							/* MLC_DDL_CLOCK_H */

@@ -237,7 +237,7 @@ parse(const Rebinding *rebinding)
 	mlc_disguise_narrow(GetUserId(), MLC_GUARD_MUTABLE);
 	query = parse_analyze_fixedparams(linitial(pg_parse_query(sql)), sql, NULL, 0, NULL);
 	if (rebinding->sql == NULL)
-		query = mlc_clock_unfreeze(query, sql, rule->ttl > 0);
+		query = mlc_clock_unfreeze(query, sql);
 	mlc_disguise_take_off(&disguise);
 	if (query->commandType != CMD_SELECT || mlc_query_uses_temp(query))
 		ereport(ERROR,
