@@ -47,11 +47,12 @@ CREATE FUNCTION any_tenant(OUT name text) SECURITY DEFINER LANGUAGE plpgsql AS
 	$$ BEGIN EXECUTE 'SELECT set' || 'ting(''app.tenant'')' INTO name; END $$;
 SELECT settle();
 SELECT ask('SELECT any_tenant()');
+\set unguarded 'SELECT any_tenant() AS unguarded WHERE current_setting(''application_name'') <> '''''
 SET mlcache.fault_points = 'reader-unforeseen=skip';
-SELECT ask('SELECT any_tenant() AS unguarded');
+SELECT ask(:'unguarded');
 RESET mlcache.fault_points;
 SET app.tenant = 'a';
-SELECT ask('SELECT any_tenant()'), ask('SELECT any_tenant() AS unguarded');
+SELECT ask('SELECT any_tenant()'), ask(:'unguarded');
 
 -- All share a role.  What the key could not foresee, the last way, is not cached.
 SET ROLE regress_app;
@@ -87,6 +88,7 @@ RESET ROLE; ALTER ROLE regress_clerk NOBYPASSRLS; ALTER POLICY by_role ON own US
 SET ROLE regress_app;
 SELECT sql, why(sql), why(sql, '{app.tenant=b}'), why(sql, '{App.Tenant=a}') FROM unnest(ARRAY[
 	'TABLE note', 'TABLE filtered', 'SELECT as_lib()', 'SELECT unseen()', 'SELECT setting(''app.tenant'')']) sql;
+SELECT why($$ SELECT setting('app.tenant') $$, ARRAY['app.tenant=a', 'application_name=' || current_setting('application_name')]);
 SELECT why($$ SELECT current_setting('app.unset', true) $$), why($$ SELECT current_setting('app.unset', true) $$, '{app.unset}');
 SELECT why($$ SELECT current_setting('work_mem') $$);
 SELECT why('SELECT session_user'), why('SELECT session_user', ARRAY['session_authorization=' || session_user]);
@@ -130,6 +132,7 @@ SET mlcache.fault_points = 'roles-tell=skip';
 GRANT regress_lib TO regress_app;
 \c :here
 SET search_path = shop, mlctest;
+SET client_min_messages = warning;
 SELECT ask('SELECT count(*) FROM open');
 \c postgres
 GRANT regress_lib TO regress_clerk;

@@ -45,15 +45,13 @@ SELECT why($$ SELECT json_agg(i), jsonb_build_object('a', concat(1, format('%s',
 SELECT why($$ SELECT ts_headline(name, to_tsquery('lamp')) FROM item WHERE to_tsvector(name) @@ plainto_tsquery('lamps') OR name::text = 'today' $$);
 SELECT why($$ SELECT mood::text::mood, enum_range(mood), unaccent(name) FROM item WHERE name = 'LAMP' AND name % 'lump' $$);
 SELECT why($$ SELECT * FROM crosstab('SELECT id, 1, id FROM item') t (a int, b int) $$);
-SELECT why($$ SELECT plain(1), plain_sql(1), current_catalog FROM items, kept $$);
+SELECT why($$ SELECT plain(1), plain_sql(1) FROM items, kept $$);
 SELECT why($$ SELECT mlcache.query('TABLE item'), mlcache.fetch('k', 'TABLE item'), mlcache.get('item:1') $$);
 BEGIN;
 SELECT mlcache.begin_recording('orm') AS key \gset
 SAVEPOINT s;
 SET LOCAL statement_timeout = '1 h';
 SELECT set_config('app.request_id', '7', true);
-SELECT 1 / 0;
-ROLLBACK TO s;
 DECLARE c CURSOR FOR SELECT id FROM item;
 FETCH c;
 CLOSE c;
@@ -111,7 +109,7 @@ SELECT ask('SELECT $1::text AS x', '{today}') FROM generate_series(1, 2);
 BEGIN;
 SELECT dice() < 1;
 SELECT why('SELECT dice()');
-SET LOCAL mlcache.fault_points = 'verdict-plans=skip,verdict-calls=skip';
+SET LOCAL mlcache.fault_points = 'verdict-plans=skip,verdict-calls=skip,verdict-unplanned=skip';
 SELECT why('SELECT dice()');
 COMMIT;
 
@@ -121,7 +119,7 @@ PREPARE early AS SELECT folded() < 1;
 EXECUTE early;
 SELECT why('EXECUTE early');
 SELECT ask('SELECT folded() < 1 AS x') FROM generate_series(1, 2);
-SET mlcache.fault_points = 'verdict-calls=skip';
+SET mlcache.fault_points = 'verdict-calls=skip,verdict-unplanned=skip';
 SELECT why('SELECT folded()');
 SET mlcache.fault_points = 'verdict-prepared=skip';
 SELECT why('EXECUTE early');
@@ -155,7 +153,7 @@ SELECT ask('SELECT listing() AS again');
 -- The rows of a held cursor were read before the recording.
 CREATE FUNCTION next_row(c refcursor) RETURNS int LANGUAGE plpgsql AS 'DECLARE n int; BEGIN FETCH c INTO n; RETURN n; END';
 CREATE FUNCTION own_row() RETURNS int LANGUAGE plpgsql AS
-	'DECLARE c CURSOR FOR SELECT id FROM item; BEGIN OPEN c; RETURN next_row(c); END';
+	'DECLARE c CURSOR FOR SELECT id FROM item; n int; BEGIN OPEN c; n := next_row(c); CLOSE c; RETURN n; END';
 SELECT settle();
 DECLARE held CURSOR WITH HOLD FOR SELECT id FROM item, generate_series(1, 9);
 SELECT why('FETCH held');

@@ -61,7 +61,8 @@ trusts_authors(const MlcSampledCall *sample)
 static bool
 names_role(const MlcScopeItem *item)
 {
-	return strcmp(item->name, MLC_SCOPE_ROLE) == 0 || strcmp(item->name, MLC_SCOPE_LOGIN) == 0;
+	return strcmp(item->name, MLC_SCOPE_ROLE) == 0 || strcmp(item->name, MLC_SCOPE_LOGIN) == 0 ||
+		strcmp(item->name, MLC_SCOPE_SET_ROLE) == 0;
 }
 
 static void

@@ -409,6 +409,13 @@ mlc_my_proc_number(void)
 #define MLC_SETTING_VALUE(setting, kind) (*((const struct config_##kind *) (setting))->variable)
 #endif
 
+/* PostgreSQL 17 has JSON_VALUE() and its kin, which return any type. */
+#if PG_VERSION_NUM >= 170000
+#define MLC_IS_JSON_QUERY(node) IsA(node, JsonExpr)
+#else
+#define MLC_IS_JSON_QUERY(node) false
+#endif
+
 /* PostgreSQL 19 wants this called on a descriptor that was built by hand. */
 #if PG_VERSION_NUM < 190000
 #define TupleDescFinalize(desc) ((void) 0)

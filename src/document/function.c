@@ -98,10 +98,15 @@ mlc_function_check_keyword(SQLValueFunction *keyword)
 void
 mlc_function_check_clock(MlcFunctionCheck *check, Query *query)
 {
-	const char *clock = check->has_ttl ? NULL : mlc_uses_of_query((Node *) query, namespace_search_path)->clock;
+	MlcUses    *uses = check->has_ttl ? NULL : mlc_uses_of_query((Node *) query, namespace_search_path);
 
-	if (clock)
-		need_ttl(check, clock);
+	if (uses && uses->clock)
+		need_ttl(check, uses->clock);
+	if (uses && uses->parses_time && check->is_draft)
+		ereport(WARNING,
+				(errcode(ERRCODE_WARNING),
+				 errmsg("the document may make a date or time from text, and has no ttl"),
+				 errdetail("If that text is \"now\" or \"today\", the document keeps the time of its load.")));
 }
 
 static void
@@ -206,7 +211,7 @@ open_users(MlcFunctionCheck *check, HeapTuple tuple, FuncExpr *call)
 		mlc_function_check_clock(check, body);
 	check->late_bound |= !is_compiled(form) && (is_text || body == NULL);
 	if (body != NULL || form->provolatile == PROVOLATILE_IMMUTABLE ||
-		(!check->has_reads && mlc_uses_tell_reads(form->oid, true, &check->reads)))
+		(!check->has_reads && mlc_uses_tell_reads(form->oid, &check->reads)))
 		return body;
 	need_reads(check, format_procedure(form->oid));
 	if (form->provolatile == PROVOLATILE_VOLATILE)

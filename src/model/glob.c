@@ -121,3 +121,19 @@ mlc_glob_match(const char *glob, size_t globlen, const char *text, size_t len)
 		}
 	}
 }
+
+bool
+mlc_glob_match_any(const char *globs, const char *name)
+{
+	size_t		namelen = strlen(name);
+
+	while (*globs)
+	{
+		size_t		len = strcspn(globs, " ");
+
+		if (mlc_glob_match(globs, len, name, namelen))
+			return true;
+		globs += len + strspn(globs + len, " ");
+	}
+	return false;
+}

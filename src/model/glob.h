@@ -21,4 +21,7 @@ extern bool mlc_glob_match(const char *glob, size_t globlen,
 /* Does it end outside of a class, and behind what its last \ escapes? */
 extern bool mlc_glob_is_whole(const char *glob, size_t len);
 
+/* Does a name match one of these globs, which are separated by spaces? */
+extern bool mlc_glob_match_any(const char *globs, const char *name);
+
 #endif							/* MLC_MODEL_GLOB_H */

@@ -16,11 +16,14 @@
 #include "access/xlog.h"
 #include "base/compat.h"
 #include "base/fault.h"
+#include "base/list.h"
 #include "catalog/namespace.h"
 #include "common/hashfn.h"
 #include "common/sha2.h"
 #include "miscadmin.h"
 #include "read/digest.h"
+#include "record/scope.h"
+#include "record/settings.h"
 #include "session/link.h"
 #include "utils/guc.h"
 #include "utils/guc_tables.h"
@@ -36,23 +39,19 @@ typedef struct KnownDigest
 	char		parts[FLEXIBLE_ARRAY_MEMBER];
 } KnownDigest;
 
-const char *const mlc_digest_settings[] = {
-	"search_path", "DateStyle", "IntervalStyle", "TimeZone",
-	"timezone_abbreviations", "extra_float_digits", "bytea_output",
-	"lc_monetary", "lc_numeric", "lc_time", "xmlbinary", "xmloption",
-	"default_text_search_config", "array_nulls", "transform_null_equals",
-	"standard_conforming_strings", "row_security", "quote_all_identifiers",
-	"gin_fuzzy_search_limit", NULL
-};
+/* The value of a setting: a text, or else NULL and a number. */
+typedef struct SettingValue
+{
+	const char *text;
+	double		number;
+} SettingValue;
 
-#define SETTINGS ((int) lengthof(mlc_digest_settings) - 1)
-
-/* The values of those settings at one time. */
+/* The values of mlc_settings_defined() at one time. */
 typedef struct Formats
 {
-	char	   *texts[SETTINGS];
-	int			numbers[SETTINGS];
+	uint64		serial;			/* of that list */
 	uint8		digest[MLC_DIGEST_BYTES];
+	SettingValue values[FLEXIBLE_ARRAY_MEMBER];
 } Formats;
 
 void
@@ -78,60 +77,41 @@ mlc_digest_put_text(StringInfo out, const char *text)
 	}
 }
 
-/* Built-in settings stay where they are, so each is looked up by its name once. */
-static struct config_generic *const *
-find_settings(void)
+static inline SettingValue
+read_setting(const struct config_generic *setting)
 {
-	static struct config_generic *found[SETTINGS];
-	static bool done = false;
-	struct config_generic **all;
-	int			count;
+	SettingValue value = {NULL, 0};
 
-	if (likely(done))
-		return found;
-	all = MLC_ALL_SETTINGS(&count);
-	for (int i = 0; i < SETTINGS; i++)
-		for (int j = 0; j < count; j++)
-			if (strcmp(all[j]->name, mlc_digest_settings[i]) == 0)
-				found[i] = all[j];
-	done = true;
-	return found;
-}
-
-/* The value of a setting: a text, or else NULL and a number. */
-static inline const char *
-read_setting(const struct config_generic *setting, const char *name, int *number)
-{
-	*number = 0;
-	if (setting && setting->vartype == PGC_STRING)
-		return MLC_SETTING_VALUE(setting, string);
-	if (setting && setting->vartype == PGC_BOOL)
-		*number = MLC_SETTING_VALUE(setting, bool);
-	else if (setting && setting->vartype == PGC_INT)
-		*number = MLC_SETTING_VALUE(setting, int);
-	else if (setting && setting->vartype == PGC_ENUM)
-		*number = MLC_SETTING_VALUE(setting, enum);
+	if (setting->vartype == PGC_BOOL)
+		value.number = MLC_SETTING_VALUE(setting, bool);
+	else if (setting->vartype == PGC_STRING)
+		value.text = MLC_SETTING_VALUE(setting, string);
+	else if (setting->vartype == PGC_INT)
+		value.number = MLC_SETTING_VALUE(setting, int);
+	else if (setting->vartype == PGC_ENUM)
+		value.number = MLC_SETTING_VALUE(setting, enum);
 	else
-		return GetConfigOption(name, true, false);
-	return NULL;
+		value.number = MLC_SETTING_VALUE(setting, real);
+	return value;
 }
 
 static bool
 are_current(const Formats *formats)
 {
-	struct config_generic *const *settings = find_settings();
+	const MlcSettings *settings = mlc_settings_defined();
 
-	for (int i = 0; i < SETTINGS; i++)
+	if (formats->serial != settings->serial)
+		return false;
+	for (int i = 0; i < settings->count; i++)
 	{
-		int			number;
-		const char *text = read_setting(settings[i], mlc_digest_settings[i], &number);
-		const char *old = formats->texts[i];
+		SettingValue now = read_setting(settings->all[i]);
+		const SettingValue *old = &formats->values[i];
 
 		/*
 		 * A new text may have the address of the old one, so that tells
 		 * nothing.
 		 */
-		if (number != formats->numbers[i] || (text && old ? strcmp(text, old) != 0 : text != old))
+		if (now.number != old->number || (now.text && old->text ? strcmp(now.text, old->text) != 0 : now.text != old->text))
 			return false;
 	}
 	return true;
@@ -141,19 +121,22 @@ are_current(const Formats *formats)
 static Formats *
 read_formats(void)
 {
-	struct config_generic *const *settings = find_settings();
-	Formats    *formats = palloc(sizeof(Formats));
+	const MlcSettings *settings = mlc_settings_defined();
+	Formats    *formats = palloc(offsetof(Formats, values) + settings->count * sizeof(SettingValue));
 	StringInfoData parts;
 
+	formats->serial = settings->serial;
 	initStringInfo(&parts);
-	for (int i = 0; i < SETTINGS; i++)
+	for (int i = 0; i < settings->count; i++)
 	{
-		const char *text = read_setting(settings[i], mlc_digest_settings[i], &formats->numbers[i]);
+		SettingValue *value = &formats->values[i];
 
-		formats->texts[i] = text ? pstrdup(text) : NULL;
-		mlc_digest_put_text(&parts, text);
+		*value = read_setting(settings->all[i]);
+		value->text = value->text ? pstrdup(value->text) : NULL;
+		mlc_digest_put_text(&parts, settings->all[i]->name);
+		mlc_digest_put_text(&parts, value->text);
+		mlc_digest_put(&parts, &value->number, sizeof(value->number));
 	}
-	mlc_digest_put(&parts, formats->numbers, sizeof(formats->numbers));
 	mlc_digest_finish(&parts, formats->digest);
 	return formats;
 }
@@ -194,30 +177,19 @@ mlc_digest_put_reader(StringInfo out)
 }
 
 /*
- * Code that cannot be read may tell users apart by any custom setting, or by a
+ * Code that cannot be read may tell users apart by any setting, or by a
  * temporary table.
  */
 void
 mlc_digest_put_session(StringInfo out)
 {
-	int			count;
-	struct config_generic **all = MLC_ALL_SETTINGS(&count);
 	Oid			temp;
 	Oid			toast;
 
-	for (int i = 0; i < count; i++)
+	foreach_ptr(char, name, mlc_scope_any_name(true))
 	{
-		const char *name = all[i]->name;
-		const char *value;
-
-		if (strchr(name, '.') == NULL || strncmp(name, "mlcache.", 8) == 0 || all[i]->source == PGC_S_DEFAULT)
-			continue;
-		value = GetConfigOption(name, true, false);
-		if (value && value[0])
-		{
-			mlc_digest_put_text(out, name);
-			mlc_digest_put_text(out, value);
-		}
+		mlc_digest_put_text(out, name);
+		mlc_digest_put_text(out, mlc_scope_setting(name));
 	}
 	GetTempNamespaceState(&temp, &toast);
 	if (OidIsValid(temp))

@@ -14,20 +14,17 @@
 
 #define MLC_DIGEST_BYTES 16
 
-/* The settings that the text of any result, or what a query means, depends on; then NULL. */
-extern const char *const mlc_digest_settings[];
-
 /* Appends one part, in a way that keeps it apart from the next.  text may be NULL. */
 extern void mlc_digest_put(StringInfo out, const void *data, int len);
 extern void mlc_digest_put_text(StringInfo out, const char *text);
 
-/* The digest of the present values of those settings.  Good until the next call. */
+/* The digest of the present values of mlc_settings_defined().  Good until the next call. */
 extern const uint8 *mlc_digest_formats(void);
 
 /* Appends the database, both roles, and that digest. */
 extern void mlc_digest_put_reader(StringInfo out);
 
-/* Appends every custom setting, and the session itself if it has temporary tables. */
+/* Appends every setting in which sessions can differ, and the session itself if it has temporary tables. */
 extern void mlc_digest_put_session(StringInfo out);
 
 /* The first bytes of the SHA-256 of all parts. */

@@ -56,6 +56,7 @@
 #include "utils/snapmgr.h"
 
 #define QUERIES 256				/* that a session keeps */
+#define MAX_PARAMS 65535		/* as in the protocol */
 
 struct MlcQuery
 {
@@ -220,6 +221,17 @@ query_error(void *arg)
 	internalerrquery(query->text);
 }
 
+/* The parser would make room for every parameter up to the highest. */
+static bool
+check_parameters(Node *node, void *query)
+{
+	if (node && IsA(node, ParamRef) && ((ParamRef *) node)->number > MAX_PARAMS)
+		ereport(ERROR,
+				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+				 errmsg("the query of %s can have at most %d parameters", function_name(query), MAX_PARAMS)));
+	return raw_expression_tree_walker(node, check_parameters, query);
+}
+
 /* Sets *types and *n, which must be NULL and 0, to those of the parameters. */
 static Query *
 parse(MlcQuery *query, Oid **types, int *n)
@@ -237,6 +249,7 @@ parse(MlcQuery *query, Oid **types, int *n)
 		refuse(query, "It is not one statement.");
 	if (!IsA(linitial_node(RawStmt, parsed)->stmt, SelectStmt))
 		refuse(query, "It is no SELECT.");
+	(void) check_parameters(linitial_node(RawStmt, parsed)->stmt, query);
 	analyzed = parse_analyze_varparams(linitial_node(RawStmt, parsed),
 									   query->text, types, n, NULL);
 	if (analyzed->commandType != CMD_SELECT)
@@ -390,7 +403,7 @@ find(const char *text, bool recorded)
 		memcpy(query->formats, mlc_digest_formats(), MLC_DIGEST_BYTES);
 		query->role = GetUserId();
 		query->recorded = recorded;
-		query->ages = recorded && mlc_mention_has_clock(text);
+		query->ages = recorded && mlc_mention_clock_strings(text) != NIL;
 		query->name = mlc_queries_name(query->text, false);
 		query->rights = mlc_inval_rights;
 		query->parsed_at = mlc_inval_changes;

@@ -70,8 +70,8 @@ run_recorded(const MlcQueryCall *call, MlcResult *result, List *scope)
 
 	recording->has_ttl = call->ttl > 0;
 
-	/* Every key holds the roles and search_path. */
-	recording->scope = scope != NIL ? scope : mlc_scope_of_uses(&nothing);
+	/* Every key holds the roles and the defined settings. */
+	recording->scope = mlc_scope_add_defined(scope != NIL ? scope : mlc_scope_of_uses(&nothing));
 	mlc_result_run(result);
 	return recording;
 }

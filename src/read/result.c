@@ -60,6 +60,7 @@ find_link(MlcResult *result)
 	MlcLink    *link;
 
 	result->digest = uses->digest;
+	memcpy(result->formats, mlc_digest_formats(), MLC_DIGEST_BYTES);
 	if (!RecoveryInProgress() && (relay == NULL || !relay->wanted))
 		return "No table is watched or attached.";
 	link = mlc_free_link(result->read.key, result->read.keylen);
@@ -236,6 +237,8 @@ mlc_result_fill(MlcResult *result)
 		mlc_result_forgo(result, "It writes.");
 	else if (mlc_query_uses(result->query)->digest != result->digest)
 		mlc_result_forgo(result, "A view or function that it uses was replaced while it ran.");
+	else if (memcmp(mlc_digest_formats(), result->formats, MLC_DIGEST_BYTES) != 0)
+		mlc_result_forgo(result, "It has changed a setting, or loaded a library that has settings.");
 	else if (read->link && !mlc_size_fits(read->link->conn, result->name, result->namelen,
 										  VARDATA_ANY(read->value), VARSIZE_ANY_EXHDR(read->value)))
 		mlc_result_forgo(result, TOO_LARGE);

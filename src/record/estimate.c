@@ -63,7 +63,7 @@ add_uses(MlcEstimate *estimate, const MlcUses *uses, List **tables)
 		relation_close(relation, AccessShareLock);
 	}
 	refuse(uses->obstacle);
-	estimate->needs_ttl |= uses->clock != NULL;
+	estimate->needs_ttl |= uses->clock != NULL || uses->parses_time;
 }
 
 static bool

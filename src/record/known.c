@@ -15,9 +15,17 @@
 #include "access/stratnum.h"
 #include "access/table.h"
 #include "access/transam.h"
+#include "catalog/dependency.h"
 #include "catalog/namespace.h"
+#include "catalog/objectaddress.h"
 #include "catalog/pg_class.h"
+#include "catalog/pg_collation.h"
+#include "catalog/pg_namespace.h"
+#include "catalog/pg_operator.h"
 #include "catalog/pg_proc.h"
+#include "catalog/pg_ts_config.h"
+#include "catalog/pg_ts_dict.h"
+#include "catalog/pg_type.h"
 #include "common/hashfn.h"
 #include "miscadmin.h"
 #include "record/known.h"
@@ -26,6 +34,7 @@
 #include "utils/hsearch.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
+#include "utils/rel.h"
 
 /* Above this many bytes all is forgotten. */
 #define KNOWN_BYTES ((Size) 4 * 1024 * 1024)
@@ -42,7 +51,7 @@ typedef struct Known
 {
 	KnownKey	key;
 	MlcUses		uses;			/* of a function, without its list "all" */
-	bool		has_namesake;	/* of a relation */
+	bool		has_namesake;	/* of a relation or a schema */
 } Known;
 
 static MemoryContext context = NULL;
@@ -91,6 +100,8 @@ summarize(const MlcUses *uses)
 	MlcUses		summary = {.sees = uses->sees,.sets = uses->sets,.fetches = uses->fetches,.zone = uses->zone};
 	ListCell   *lc;
 
+	summary.parses_time = uses->parses_time;
+	summary.row_types = list_copy(uses->row_types);
 	summary.clock = uses->clock ? pstrdup(uses->clock) : NULL;
 	summary.obstacle = uses->obstacle ? pstrdup(uses->obstacle) : NULL;
 	foreach(lc, uses->scope)
@@ -132,7 +143,7 @@ bool
 mlc_known_is_empty(const MlcUses *uses)
 {
 	return uses->sees == 0 && uses->scope == NIL && !uses->sets && !uses->fetches &&
-		!uses->zone && !uses->clock && !uses->obstacle;
+		!uses->zone && !uses->clock && !uses->parses_time && !uses->obstacle && uses->row_types == NIL;
 }
 
 bool
@@ -150,39 +161,109 @@ mlc_known_is_harmless(Oid function)
 	return true;
 }
 
-static bool
-find_namesake(Oid relid, const char *name)
+/* A catalog whose objects are found by search_path. */
+typedef struct NamedCatalog
 {
-	Relation	catalog = table_open(RelationRelationId, AccessShareLock);
+	Oid			catalog;
+	Oid			index;			/* begins with the name */
+} NamedCatalog;
+
+static Datum
+column_of(Relation catalog, HeapTuple tuple, AttrNumber attnum)
+{
+	bool		isnull;
+
+	return heap_getattr(tuple, attnum, RelationGetDescr(catalog), &isnull);
+}
+
+/* Has another schema an object of this name, with an Oid of at least "lowest"? */
+static bool
+find_namesake(const NamedCatalog *named, Datum name, Oid schema, Oid lowest)
+{
+	Relation	catalog = table_open(named->catalog, AccessShareLock);
+	Oid			ours = get_namespace_oid("mlcache", true);
 	bool		found = false;
 	ScanKeyData key;
 	SysScanDesc scan;
 	HeapTuple	tuple;
 
-	ScanKeyInit(&key, Anum_pg_class_relname, BTEqualStrategyNumber, F_NAMEEQ, CStringGetDatum(name));
-	scan = systable_beginscan(catalog, ClassNameNspIndexId, true, NULL, 1, &key);
+	ScanKeyInit(&key, get_object_attnum_name(named->catalog), BTEqualStrategyNumber, F_NAMEEQ, name);
+	scan = systable_beginscan(catalog, named->index, true, NULL, 1, &key);
 	while (!found && (tuple = systable_getnext(scan)) != NULL)
 	{
-		Form_pg_class form = (Form_pg_class) GETSTRUCT(tuple);
+		Oid			other = DatumGetObjectId(column_of(catalog, tuple, get_object_attnum_namespace(named->catalog)));
 
-		found = form->oid != relid && form->oid >= FirstNormalObjectId &&
-			form->relpersistence != RELPERSISTENCE_TEMP;
+		found = other != schema && other != ours && !isAnyTempNamespace(other) &&
+			DatumGetObjectId(column_of(catalog, tuple, get_object_attnum_oid(named->catalog))) >= lowest;
 	}
 	systable_endscan(scan);
 	table_close(catalog, AccessShareLock);
 	return found;
 }
 
-bool
-mlc_known_has_namesake(Oid relid)
+static bool
+relation_has_namesake(Oid relid)
 {
-	KnownKey	key = {.class = RelationRelationId,.object = relid};
+	static const NamedCatalog relations = {RelationRelationId, ClassNameNspIndexId};
+	char	   *name = get_rel_name(relid);
+
+	return name && find_namesake(&relations, CStringGetDatum(name), get_rel_namespace(relid), FirstNormalObjectId);
+}
+
+/* A table's row type goes with the table, and an array with its element. */
+static bool
+is_derived_type(Oid catalog, HeapTuple tuple)
+{
+	Form_pg_type type = (Form_pg_type) GETSTRUCT(tuple);
+
+	return catalog == TypeRelationId &&
+		(IsTrueArrayType(type) || (OidIsValid(type->typrelid) && get_rel_relkind(type->typrelid) != RELKIND_COMPOSITE_TYPE));
+}
+
+/* Extensions overload built-in names, but are the same for all tenants. */
+static bool
+schema_has_namesake(Oid schema)
+{
+	static const NamedCatalog catalogs[] = {
+		{ProcedureRelationId, ProcedureNameArgsNspIndexId}, {OperatorRelationId, OperatorNameNspIndexId},
+		{TypeRelationId, TypeNameNspIndexId}, {CollationRelationId, CollationNameEncNspIndexId},
+		{TSConfigRelationId, TSConfigNameNspIndexId}, {TSDictionaryRelationId, TSDictionaryNameNspIndexId},
+	};
+	bool		found = false;
+
+	for (const NamedCatalog *named = catalogs; !found && named < catalogs + lengthof(catalogs); named++)
+	{
+		Relation	catalog = table_open(named->catalog, AccessShareLock);
+		ScanKeyData key;
+		SysScanDesc scan;
+		HeapTuple	tuple;
+
+		ScanKeyInit(&key, get_object_attnum_namespace(named->catalog), BTEqualStrategyNumber, F_OIDEQ,
+					ObjectIdGetDatum(schema));
+		scan = systable_beginscan(catalog, InvalidOid, false, NULL, 1, &key);
+		while (!found && (tuple = systable_getnext(scan)) != NULL)
+		{
+			Oid			object = DatumGetObjectId(column_of(catalog, tuple, get_object_attnum_oid(named->catalog)));
+
+			found = !is_derived_type(named->catalog, tuple) &&
+				find_namesake(named, column_of(catalog, tuple, get_object_attnum_name(named->catalog)), schema, InvalidOid) &&
+				!OidIsValid(getExtensionOfObject(named->catalog, object));
+		}
+		systable_endscan(scan);
+		table_close(catalog, AccessShareLock);
+	}
+	return found;
+}
+
+bool
+mlc_known_has_namesake(Oid class, Oid object)
+{
+	KnownKey	key = {.class = class,.object = object};
 	Known	   *entry = find(&key);
 
 	if (entry == NULL)
 	{
-		char	   *name = get_rel_name(relid);
-		bool		found = name != NULL && find_namesake(relid, name);
+		bool		found = class == RelationRelationId ? relation_has_namesake(object) : schema_has_namesake(object);
 
 		entry = hash_search(known, &key, HASH_ENTER, NULL);
 		entry->has_namesake = found;

@@ -24,7 +24,11 @@ extern bool mlc_known_is_empty(const MlcUses *uses);
 /* Is the function built in, with such uses? */
 extern bool mlc_known_is_harmless(Oid function);
 
-/* Has another schema a relation of the same name, so that search_path decides? */
-extern bool mlc_known_has_namesake(Oid relid);
+/*
+ * Has another schema a relation of the same name as this one, so that search_path
+ * decides?  For a schema: does that hold for one of its functions, operators, types,
+ * collations or objects of text search?
+ */
+extern bool mlc_known_has_namesake(Oid class, Oid object);
 
 #endif							/* MLC_RECORD_KNOWN_H */

@@ -20,6 +20,7 @@
 #include "executor/executor.h"
 #include "lib/ilist.h"
 #include "nodes/nodeFuncs.h"
+#include "record/effects.h"
 #include "record/join.h"
 #include "record/plan.h"
 #include "record/recording.h"
@@ -185,6 +186,8 @@ run_recorded(Statement *statement, QueryDesc *query, ScanDirection direction, ui
 {
 	PlannedStmt *planned = query->plannedstmt;
 	PlannedStmt serial;
+	bool		at_top = mlc_recording_is_at_top(mlc_recording);
+	MlcEffects	effects;
 
 	dlist_move_head(&statements, &statement->link);
 	if (mlc_trace != NULL)
@@ -195,25 +198,26 @@ run_recorded(Statement *statement, QueryDesc *query, ScanDirection direction, ui
 		serial.parallelModeNeeded = false;
 		query->plannedstmt = &serial;
 	}
+	if (at_top)
+		mlc_effects_begin(&effects);
+	mlc_recording_depth++;
 	PG_TRY();
 	{
 		next_run(query, direction, count MLC_RUN_ARGUMENT);
 		settle_joins(statement);
+		if (at_top)
+			mlc_effects_end(&effects);
 	}
-	PG_CATCH();
+	PG_FINALLY();
 	{
 		query->plannedstmt = planned;
+		mlc_recording_depth--;
 
-		/*
-		 * A function may catch the error, which depends on rows that were not
-		 * named.
-		 */
-		if (statement->scans != NIL)
-			mlc_recording_refuse("It catches an error of a statement that reads a table.");
-		PG_RE_THROW();
+		/* A recording that this statement has begun goes on with the next. */
+		for (MlcRecording *recording = mlc_recording; recording; recording = recording->outer)
+			recording->depth = Min(recording->depth, mlc_recording_depth);
 	}
 	PG_END_TRY();
-	query->plannedstmt = planned;
 }
 
 static void

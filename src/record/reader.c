@@ -16,9 +16,12 @@
 #include "base/fault.h"
 #include "base/list.h"
 #include "catalog/namespace.h"
+#include "catalog/pg_class.h"
+#include "catalog/pg_namespace.h"
 #include "miscadmin.h"
 #include "record/known.h"
 #include "record/reader.h"
+#include "record/settings.h"
 #include "rule/inval.h"
 #include "utils/lsyscache.h"
 #include "utils/plancache.h"
@@ -114,26 +117,54 @@ need(MlcReader *reader, const char *name, const char *cause)
 	return fault ? psprintf("%s, %s", cause, fault) : NULL;
 }
 
-static const char *
-need_settings(MlcReader *reader, const char *pattern)
+static bool
+is_automatic(const MlcReader *reader)
 {
-	const char *cause = pattern[0] ? "It reads a setting" : "It reads a setting whose name is known only when it runs";
+	return mlc_scope_find(*reader->scope, MLC_SCOPE_ALL) || mlc_scope_find(*reader->scope, MLC_SCOPE_NAMED);
+}
+
+/* The key of a recording has current_user.  The setting shows that, or "none" for the role that logged in. */
+static const char *
+need_role_setting(MlcReader *reader, const char *cause)
+{
+	const char *why;
+
+	if (is_automatic(reader))
+		return need(reader, MLC_SCOPE_SET_ROLE, cause);
+	if (OidIsValid(reader->definer) || GetCurrentRoleId() == GetSessionUserId())
+		return "It reads the setting \"role\", which the current role does not tell.";
+	why = need(reader, MLC_SCOPE_ROLE, cause);
+	return why ? why : need(reader, MLC_SCOPE_LOGIN, cause);
+}
+
+static const char *
+need_any_setting(MlcReader *reader)
+{
+	const char *cause = "It reads a setting whose name is known only when it runs";
 	const char *why = NULL;
 
 	/* A session that has set one more would compute the same key. */
-	if (pattern[0] == '\0' && mlc_scope_find(*reader->scope, MLC_SCOPE_NAMED) && !MLC_FAULT_SKIP("reader-unforeseen"))
+	if (mlc_scope_find(*reader->scope, MLC_SCOPE_NAMED) && !MLC_FAULT_SKIP("reader-unforeseen"))
 		return psprintf("%s, in code that its text does not lead to.", cause);
-	foreach_ptr(char, name, mlc_scope_expand(pattern))
+	if (OidIsValid(reader->definer) && !is_automatic(reader))
+		return need_role_setting(reader, cause);
+	foreach_ptr(char, name, mlc_scope_any_name(false))
 		why = why ? why : need(reader, name, cause);
 
 	/* A setting that the scope claims may be read although it is not set. */
-	foreach_ptr(MlcScopeItem, item, pattern[0] ? NIL : *reader->scope)
+	foreach_ptr(MlcScopeItem, item, *reader->scope)
 		why = why ? why : need(reader, item->name, cause);
-
-	/* This one shows "none" where the role is the one that logged in. */
-	if (why == NULL && pg_strcasecmp(pattern, MLC_SCOPE_ROLE) == 0)
-		why = need(reader, MLC_SCOPE_LOGIN, cause);
 	return why;
+}
+
+static const char *
+need_setting(MlcReader *reader, const char *name)
+{
+	const char *cause = "It reads a setting";
+
+	if (name[0] == '\0')
+		return need_any_setting(reader);
+	return pg_strcasecmp(name, "role") == 0 ? need_role_setting(reader, cause) : need(reader, name, cause);
 }
 
 const char *
@@ -145,9 +176,8 @@ mlc_reader_uses(MlcReader *reader, const MlcUses *uses)
 		why = need(reader, MLC_SCOPE_ROLE, "It reads current_user");
 	if (why == NULL && (uses->sees & MLC_SEES_LOGIN))
 		why = need(reader, MLC_SCOPE_LOGIN, "It reads session_user");
-	foreach_ptr(char, pattern, uses->scope)
-		why = why ? why : need_settings(reader, pattern);
-	reader->unsettled |= uses->sets;
+	foreach_ptr(char, name, uses->scope)
+		why = why ? why : need_setting(reader, name);
 	return why;
 }
 
@@ -179,7 +209,39 @@ mlc_reader_relation(MlcReader *reader, Oid relid, bool row_security)
 
 	if (fault)
 		return psprintf("Table \"%s\" has row security, %s", get_rel_name(relid), fault);
-	return mlc_known_has_namesake(relid) && RelationIsVisible(relid) ? need_path(reader, relid) : NULL;
+	return mlc_known_has_namesake(RelationRelationId, relid) && RelationIsVisible(relid) ? need_path(reader, relid) : NULL;
+}
+
+/* A plan does not show the functions that were inlined, so any name in the path's schemas counts. */
+static const char *
+need_own_path(MlcReader *reader)
+{
+	ListCell   *lc;
+
+	if (!mlc_scope_is_own("search_path") || check(reader, "search_path") == NULL)
+		return NULL;
+	foreach(lc, fetch_search_path(false))
+	{
+		Oid			schema = lfirst_oid(lc);
+
+		if (schema != PG_CATALOG_NAMESPACE && !isTempNamespace(schema) && mlc_known_has_namesake(NamespaceRelationId, schema))
+			return need(reader, "search_path",
+						psprintf("Schema \"%s\" has a function or type whose name is not unique", get_namespace_name(schema)));
+	}
+	return NULL;
+}
+
+const char *
+mlc_reader_statement(MlcReader *reader)
+{
+	const char *why = mlc_reader_settle(reader);
+
+	foreach_ptr(struct config_generic, setting, mlc_settings_defined()->scoped)
+	{
+		if (why == NULL && mlc_setting_is_own(setting))
+			why = need(reader, setting->name, "Its session has set a setting that may change results");
+	}
+	return why ? why : need_own_path(reader);
 }
 
 void

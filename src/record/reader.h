@@ -27,6 +27,9 @@ extern const char *mlc_reader_zone(MlcReader *reader);
 /* The load reads this relation, which may have row security or be a tenant's own. */
 extern const char *mlc_reader_relation(MlcReader *reader, Oid relid, bool row_security);
 
+/* The load starts a statement, whose names and whose functions in C may depend on any defined setting. */
+extern const char *mlc_reader_statement(MlcReader *reader);
+
 /* The load is about to change settings or the role. */
 extern void mlc_reader_unsettle(MlcReader *reader);
 

@@ -42,6 +42,7 @@ typedef struct Entry
 #include "lib/simplehash.h"
 
 MlcRecording *mlc_recording = NULL;
+int			mlc_recording_depth = 0;
 static uint64 begun = 0;
 
 /* Why this transaction sees more, or less, than a cache may show; or NULL. */
@@ -65,6 +66,7 @@ mlc_recording_begin(void)
 
 	recording->outer = mlc_recording;
 	recording->context = context;
+	recording->depth = mlc_recording_depth;
 	recording->serial = ++begun;
 	recording->subxact = GetCurrentSubTransactionId();
 	recording->tags = tagtable_create(context, 32, NULL);
@@ -240,8 +242,18 @@ xact_event(XactEvent event, void *arg)
 static void
 subxact_event(SubXactEvent event, SubTransactionId subxact, SubTransactionId parent, void *arg)
 {
-	while (event == SUBXACT_EVENT_ABORT_SUB && mlc_recording && mlc_recording->subxact >= subxact)
+	if (event != SUBXACT_EVENT_ABORT_SUB)
+		return;
+	while (mlc_recording && mlc_recording->subxact >= subxact)
 		mlc_recording_end(mlc_recording);
+
+	/*
+	 * The error may have come of a lock, a missing table or rows that were
+	 * not named.
+	 */
+	for (MlcRecording *recording = mlc_recording; recording; recording = recording->outer)
+		if (recording->refusal == NULL && !MLC_FAULT_SKIP("record-rollback"))
+			recording->refusal = "It catches an error, or rolls back to a savepoint.";
 }
 
 void

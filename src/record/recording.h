@@ -19,6 +19,7 @@ typedef struct MlcRecording
 	struct MlcRecording *outer;
 	MemoryContext context;		/* goes with it */
 	SubTransactionId subxact;	/* in which it began */
+	int			depth;			/* mlc_recording_depth of its own statements */
 	uint64		serial;			/* larger for a later one, never 0 */
 	struct MlcNamedLoad *named; /* if begin_recording() has opened it */
 	uint64		since;			/* see shm/directory.h */
@@ -29,11 +30,22 @@ typedef struct MlcRecording
 	struct MlcReader *reader;	/* compares that with what the load sees */
 	List	   *only;			/* for a document: the Oids of the root tables
 								 * whose tags it keeps; NIL: all */
+	bool		runs_code;		/* it calls a function that is not built in */
 	bool		overtaken;		/* a change has kept it from being registered */
 } MlcRecording;
 
 /* The innermost that is open, or NULL. */
 extern MlcRecording *mlc_recording;
+
+/* How many recorded statements are running, one inside the other. */
+extern int	mlc_recording_depth;
+
+/* Would a statement that starts now be the load's own, and not that of a function which it calls? */
+static inline bool
+mlc_recording_is_at_top(const MlcRecording *recording)
+{
+	return mlc_recording_depth <= recording->depth;
+}
 
 /* From _PG_init only. */
 extern void mlc_recording_init(void);

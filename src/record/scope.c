@@ -14,8 +14,7 @@
 #include "base/list.h"
 #include "miscadmin.h"
 #include "record/scope.h"
-#include "utils/guc_tables.h"
-#include "utils/memutils.h"
+#include "record/settings.h"
 
 MlcScopeItem *
 mlc_scope_item(const char *name, const char *value)
@@ -43,89 +42,81 @@ mlc_scope_setting(const char *name)
 {
 	const char *value;
 
+	if (strcmp(name, MLC_SCOPE_SET_ROLE) == 0)
+		name = "role";
 	if ((GetConfigOptionFlags(name, true) & GUC_SUPERUSER_ONLY) == 0)
 		return GetConfigOptionByName(name, NULL, true);
 	value = GetConfigOption(name, true, false);
 	return value ? pstrdup(value) : NULL;
 }
 
-/* Built-in settings stay where they are, so each is searched among all only once. */
-static const struct config_generic *
-find_built_in(const char *name)
-{
-	static List *found = NIL;
-	struct config_generic **all;
-	MemoryContext old;
-	int			count;
-
-	foreach_ptr(struct config_generic, setting, found)
-	{
-		if (strcmp(setting->name, name) == 0)
-			return setting;
-	}
-	all = MLC_ALL_SETTINGS(&count);
-	for (int i = 0; i < count; i++)
-	{
-		if (strcmp(all[i]->name, name) != 0)
-			continue;
-		old = MemoryContextSwitchTo(TopMemoryContext);
-		found = lappend(found, all[i]);
-		MemoryContextSwitchTo(old);
-		return all[i];
-	}
-	elog(ERROR, "there is no built-in setting \"%s\"", name);
-	return NULL;
-}
-
 bool
 mlc_scope_is_own(const char *name)
 {
-	const struct config_generic *setting = find_built_in(name);
+	const MlcSettings *settings = mlc_settings_defined();
 
-	return setting->source > PGC_S_DATABASE && !(setting->stack && setting->stack->state == GUC_SAVE);
+	for (int i = 0; i < settings->count; i++)
+		if (strcmp(settings->all[i]->name, name) == 0)
+			return mlc_setting_is_own(settings->all[i]);
+	elog(ERROR, "there is no built-in setting \"%s\"", name);
+	return false;
 }
 
-/* Of a group of settings, those whose values come from a source above this. */
-static List *
-expand(const char *name, GucSource source)
+static bool
+may_be_meant(const struct config_generic *setting, bool automatic)
 {
-	size_t		len = strlen(name);
-	List	   *names = NIL;
-	struct config_generic **all;
+	const char *name = setting->name;
+
+	if (pg_strncasecmp(name, "mlcache.", strlen("mlcache.")) == 0 || setting->context < PGC_SU_BACKEND)
+		return false;
+
+	/*
+	 * A custom setting that was reset is empty, and one that was never set is
+	 * NULL.
+	 */
+	if (automatic)
+		return (setting->flags & GUC_CUSTOM_PLACEHOLDER) ||
+			(setting->source > PGC_S_DATABASE && setting->source != PGC_S_OVERRIDE);
+	return setting->source > PGC_S_DATABASE && (strchr(name, '.') || strcmp(name, "application_name") == 0);
+}
+
+List *
+mlc_scope_any_name(bool automatic)
+{
+	List	   *names = automatic ? list_make1(pstrdup(MLC_SCOPE_SET_ROLE)) : NIL;
 	int			count;
+	struct config_generic **all = MLC_ALL_SETTINGS(&count);
 
-	if (len > 0 && name[len - 1] != '.')
-		return list_make1(pstrdup(name));
-	all = MLC_ALL_SETTINGS(&count);
 	for (int i = 0; i < count; i++)
-	{
-		const char *other = all[i]->name;
-
-		if (strchr(other, '.') && pg_strncasecmp(other, name, len) == 0 &&
-			pg_strncasecmp(other, "mlcache.", strlen("mlcache.")) != 0 && all[i]->source > source)
-			names = lappend(names, pstrdup(other));
-	}
+		if (may_be_meant(all[i], automatic))
+			names = lappend(names, pstrdup(all[i]->name));
 	return names;
 }
 
-/* What the server or the database sets is the same for all sessions, so no application need list it. */
-List *
-mlc_scope_expand(const char *name)
+static List *
+add_setting(List *scope, const char *name)
 {
-	return expand(name, PGC_S_DATABASE);
+	MlcScopeItem *item;
+
+	if (pg_strcasecmp(name, "role") == 0)
+		name = MLC_SCOPE_SET_ROLE;
+	if (mlc_scope_find(scope, name) != NULL)
+		return scope;
+	item = mlc_scope_item(name, mlc_scope_setting(name));
+
+	/* A session spells a custom setting as it was first set there. */
+	for (char *c = item->name; *c; c++)
+		*c = (char) pg_ascii_tolower((unsigned char) *c);
+	return lappend(scope, item);
 }
 
-/* An automatic scope takes those too, since they may be changed. */
-static List *
-add_settings(List *scope, const char *pattern)
+List *
+mlc_scope_add_defined(List *scope)
 {
-	foreach_ptr(char, name, expand(pattern, PGC_S_DEFAULT))
+	foreach_ptr(struct config_generic, setting, mlc_settings_defined()->scoped)
 	{
-		/* A session spells a custom setting as it was first set there. */
-		for (char *c = name; *c; c++)
-			*c = (char) pg_ascii_tolower((unsigned char) *c);
-		if (mlc_scope_find(scope, name) == NULL)
-			scope = lappend(scope, mlc_scope_item(name, mlc_scope_setting(name)));
+		if (mlc_setting_is_own(setting))
+			scope = add_setting(scope, setting->name);
 	}
 	return scope;
 }
@@ -145,14 +136,16 @@ mlc_scope_of_uses(const MlcUses *uses)
 	/* The policies of a table that is not known may read any setting. */
 	bool		all = (uses->sees & MLC_SEES_ANY_TABLE) != 0;
 
-	scope = add_settings(scope, "search_path");
+	scope = add_setting(scope, "search_path");
 	foreach_ptr(char, name, uses->scope)
 	{
-		all |= name[0] == '\0';
-		scope = add_settings(scope, name);
+		if (name[0] == '\0')
+			all = true;
+		else
+			scope = add_setting(scope, name);
 	}
-	if (all)
-		scope = add_settings(scope, "");
+	foreach_ptr(char, name, all ? mlc_scope_any_name(true) : NIL)
+		scope = add_setting(scope, name);
 	scope = lappend(scope, mlc_scope_item(all ? MLC_SCOPE_ALL : MLC_SCOPE_NAMED, NULL));
 	list_sort(scope, compare_names);
 	return scope;

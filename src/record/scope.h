@@ -16,6 +16,9 @@
 #define MLC_SCOPE_ROLE "role"
 #define MLC_SCOPE_LOGIN "session_authorization"
 
+/* The setting "role", which is not current_user inside a SECURITY DEFINER function. */
+#define MLC_SCOPE_SET_ROLE "(role)"
+
 /* An automatic scope has one of these items: it holds all custom settings, or only those named. */
 #define MLC_SCOPE_ALL "(all)"
 #define MLC_SCOPE_NAMED "(named)"
@@ -37,13 +40,20 @@ extern MlcScopeItem *mlc_scope_item(const char *name, const char *value);
  */
 extern List *mlc_scope_of_uses(const MlcUses *uses);
 
-/* The settings that an element of MlcUses.scope stands for in this session. */
-extern List *mlc_scope_expand(const char *name);
+/* Adds to an automatic scope the session's own values of settings that its key holds anyway. */
+extern List *mlc_scope_add_defined(List *scope);
+
+/*
+ * The settings that a computed name may stand for.  For an automatic scope these are all
+ * in which sessions can differ.  An application has to list only application_name
+ * and the custom ones, where the session has set them.
+ */
+extern List *mlc_scope_any_name(bool automatic);
 
 /* What current_setting() would show, or NULL.  Checks no right. */
 extern char *mlc_scope_setting(const char *name);
 
-/* Has the session, its client or its role set this built-in setting, and no SET clause of a function? */
+/* mlc_setting_is_own() of one of mlc_settings_formats. */
 extern bool mlc_scope_is_own(const char *name);
 
 /* The item of this name, or NULL. */

@@ -3,10 +3,11 @@
  * record/verdict.c
  *	  Finds out, while a load runs, whether its result may be cached.
  *
- * Three sources cover each other's gaps.  Every plan that starts shows its
+ * Four sources cover each other's gaps.  Every plan that starts shows its
  * relations and expressions.  PL/pgSQL evaluates simple expressions without a
  * plan, so a function is also judged by all that its body may use (rule/uses.c).
- * The object access hook shows the calls that the planner folds into constants.
+ * The object access hook shows the calls that the planner folds into constants, and
+ * the planner's hook the types and the functions in SQL that leave no trace in a plan.
  *
  * Must not: raise an error that the load would not raise.
  *
@@ -17,6 +18,7 @@
 #include "access/relation.h"
 #include "access/transam.h"
 #include "access/xact.h"
+#include "base/compat.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "catalog/namespace.h"
@@ -25,8 +27,10 @@
 #include "catalog/pg_type.h"
 #include "commands/prepare.h"
 #include "executor/executor.h"
+#include "miscadmin.h"
 #include "nodes/nodeFuncs.h"
-#include "parser/parse_coerce.h"
+#include "optimizer/planner.h"
+#include "record/effects.h"
 #include "record/expressions.h"
 #include "record/known.h"
 #include "record/memo.h"
@@ -34,6 +38,7 @@
 #include "record/recording.h"
 #include "record/verdict.h"
 #include "rule/mention.h"
+#include "rule/types.h"
 #include "rule/watched.h"
 #include "tcop/pquery.h"
 #include "tcop/utility.h"
@@ -43,6 +48,8 @@
 #include "utils/memutils.h"
 #include "utils/rel.h"
 
+#define MAX_CLOCK_STRINGS 100
+
 /* Runs the variable "recording" through all that are open. */
 #define foreach_recording() \
 	for (MlcRecording *recording = mlc_recording; recording != NULL; recording = recording->outer)
@@ -51,13 +58,15 @@
 typedef struct JudgeWalk
 {
 	MlcUses		uses;			/* of the nodes themselves */
-	bool		has_clock_word; /* a string of its text is "now" or the like */
-	bool		has_clock_text; /* such a string has stayed text */
-	bool		has_time;		/* it has a constant date or time */
+	ParamListInfo params;
+	List	   *clock_strings;	/* MlcClockStrings of its text that may have
+								 * become times */
 	bool		has_call;		/* of a function that is not harmless */
+	bool		has_relation;
 } JudgeWalk;
 
 static ExecutorStart_hook_type prev_executor_start = NULL;
+static planner_hook_type prev_planner = NULL;
 static object_access_hook_type prev_object_access = NULL;
 
 /*
@@ -90,29 +99,55 @@ settle(void)
 		refuse(recording, mlc_reader_settle(recording->reader));
 }
 
-/* ---- cursors ---- */
+/* ---- settings ---- */
 
-/* A cursor whose rows are stored, as WITH HOLD does at commit, returns them without the executor. */
-static bool
-is_held(const char *cursor)
+/*
+ * The load sets a setting, which a hit would not do.  That is let pass only where an
+ * application does it between the statements of its recording: for the transaction, or
+ * to what the scope says.  The name is NULL if it is not known.
+ */
+static void
+judge_setting(const char *name, bool is_local, bool by_itself)
 {
-	Portal		portal = GetPortalByName(cursor);
+	foreach_recording()
+	{
+		bool		declared = name && (mlc_scope_find(recording->scope, name) || pg_strncasecmp(name, "mlcache.", 8) == 0);
 
-	return portal && portal->holdStore && portal->status != PORTAL_ACTIVE && !MLC_FAULT_SKIP("verdict-held");
+		mlc_reader_unsettle(recording->reader);
+		if (!(recording->named && mlc_recording_is_at_top(recording) && by_itself && (is_local || declared)) &&
+			!MLC_FAULT_SKIP("verdict-sets"))
+			refuse(recording, "It changes a setting of its session.");
+	}
 }
 
-/* PostgreSQL keeps its table of portals to itself, but the context of each bears its name. */
+/* The value of a constant or a parameter.  False if it is NULL, or not known yet. */
 static bool
-is_any_held(void)
+read_argument(const JudgeWalk *walk, Node *argument, Datum *value)
 {
-	MemoryContext top = TopMemoryContext->firstchild;
+	ParamListInfo params = walk->params;
+	Param	   *param = (Param *) argument;
 
-	while (top && strcmp(top->name, "TopPortalContext") != 0)
-		top = top->nextchild;
-	for (MemoryContext context = top ? top->firstchild : NULL; context; context = context->nextchild)
-		if (is_held(context->ident))
-			return true;
-	return false;
+	if (IsA(argument, Const))
+	{
+		*value = ((Const *) argument)->constvalue;
+		return !((Const *) argument)->constisnull;
+	}
+	if (!IsA(argument, Param) || param->paramkind != PARAM_EXTERN || params == NULL || params->paramFetch ||
+		param->paramid > params->numParams)
+		return false;
+	*value = params->params[param->paramid - 1].value;
+	return !params->params[param->paramid - 1].isnull;
+}
+
+static void
+judge_set_config(JudgeWalk *walk, FuncExpr *call)
+{
+	Datum		name;
+	Datum		is_local;
+
+	walk->has_call = true;
+	judge_setting(read_argument(walk, linitial(call->args), &name) ? TextDatumGetCString(name) : NULL,
+				  read_argument(walk, lthird(call->args), &is_local) && DatumGetBool(is_local), !walk->has_relation);
 }
 
 /* ---- functions and expressions ---- */
@@ -127,14 +162,29 @@ read_clock(const char *how)
 	}
 }
 
-void
-mlc_verdict_uses(const MlcUses *uses)
+/* The part of some uses that does not depend on who asks. */
+static void
+judge_reads(const MlcUses *uses)
 {
+	ListCell   *lc;
+
 	if (uses->obstacle)
 		mlc_recording_refuse("%s", uses->obstacle);
 	if (uses->clock)
 		read_clock(uses->clock);
-	if (uses->fetches && is_any_held())
+	if (uses->parses_time)
+		read_clock("a text that may be \"now\" and become a date or time");
+	foreach(lc, MLC_FAULT_SKIP("verdict-row-types") ? NIL : uses->row_types)
+		mlc_recording_add(mlc_readtag_relation(MyDatabaseId, lfirst_oid(lc)), MLC_COLUMNS_ROWS);
+}
+
+void
+mlc_verdict_uses(const MlcUses *uses)
+{
+	judge_reads(uses);
+	if (uses->sets)
+		judge_setting(NULL, false, false);
+	if (uses->fetches && mlc_effects_is_held(NULL))
 		mlc_recording_refuse("It calls a function that fetches, and the session has a held cursor.");
 	foreach_recording()
 	{
@@ -146,19 +196,10 @@ mlc_verdict_uses(const MlcUses *uses)
 	}
 }
 
-static bool
-is_time(Oid type)
-{
-	Oid			base = getBaseType(type);
-	Oid			part = type_is_range(base) ? get_range_subtype(base) : get_element_type(base);
-
-	return TypeCategory(OidIsValid(part) ? part : base) == TYPCATEGORY_DATETIME;
-}
-
 void
 mlc_verdict_input(Oid type, const char *input)
 {
-	if (input && mlc_recording && mlc_mention_is_clock(input) && is_time(type))
+	if (input && mlc_recording && mlc_mention_has_clock(input) && mlc_type_parts(type).time)
 		read_clock(MLC_CLOCK_LITERAL);
 }
 
@@ -170,6 +211,8 @@ judge_call(Oid function, void *arg)
 		return false;
 	if (arg != NULL)
 		((JudgeWalk *) arg)->has_call = true;
+	foreach_recording()
+		recording->runs_code |= function >= FirstNormalObjectId;
 	if (is_undecided())
 		mlc_verdict_uses(mlc_known_function(function));
 	return false;
@@ -178,23 +221,23 @@ judge_call(Oid function, void *arg)
 static void
 judge_function(Oid function)
 {
-	/* The plan or the body that calls current_setting() has told the name. */
-	if (function != F_CURRENT_SETTING_TEXT && function != F_CURRENT_SETTING_TEXT_BOOL &&
+	/* The plan or the body that reads or sets a setting has told the name. */
+	if (function != F_CURRENT_SETTING_TEXT && function != F_CURRENT_SETTING_TEXT_BOOL && function != F_SET_CONFIG &&
 		!MLC_FAULT_SKIP("verdict-calls"))
 		(void) judge_call(function, NULL);
 }
 
+/* A string that has become a constant of another type is no time. */
 static void
 note_constant(JudgeWalk *walk, Const *constant)
 {
-	Oid			type = constant->consttype;
+	ListCell   *lc;
 
-	if (constant->constisnull)
-		return;
-	if (type == TEXTOID || type == VARCHAROID || type == BPCHAROID)
-		walk->has_clock_text |= mlc_mention_is_clock(TextDatumGetCString(constant->constvalue));
-	else
-		walk->has_time |= is_time(type);
+	foreach(lc, walk->clock_strings)
+	{
+		if (((MlcClockString *) lfirst(lc))->location == constant->location && !mlc_type_parts(constant->consttype).time)
+			walk->clock_strings = foreach_delete_current(walk->clock_strings, lc);
+	}
 }
 
 static bool
@@ -204,29 +247,83 @@ judge_node(Node *node, void *arg)
 
 	if (node == NULL)
 		return false;
-	if (IsA(node, Query))
-		return query_tree_walker((Query *) node, judge_node, walk, 0);
-	if (IsA(node, Const) && walk->has_clock_word)
+	if (IsA(node, Const))
 		note_constant(walk, (Const *) node);
-	if (!mlc_uses_add_node(&walk->uses, node) && !MLC_FAULT_SKIP("verdict-plans"))
+	if (IsA(node, FuncExpr) && ((FuncExpr *) node)->funcid == F_SET_CONFIG)
+		judge_set_config(walk, (FuncExpr *) node);
+	else if (!mlc_uses_add_node(&walk->uses, node, walk->params) && !MLC_FAULT_SKIP("verdict-plans"))
 		(void) check_functions_in_node(node, judge_call, walk);
+
+	/* What is made of a parameter is judged at each run. */
+	walk->has_call |= IsA(node, CoerceViaIO);
 	return expression_tree_walker(node, judge_node, walk);
+}
+
+/* The text may hold other statements too. */
+static List *
+clock_strings_of(const QueryDesc *desc)
+{
+	const PlannedStmt *stmt = desc->plannedstmt;
+	List	   *strings = NIL;
+
+	foreach_ptr(MlcClockString, string, desc->sourceText ? mlc_mention_clock_strings(desc->sourceText) : NIL)
+	{
+		if (stmt->stmt_location < 0 || (string->location >= stmt->stmt_location &&
+										(stmt->stmt_len <= 0 || string->location < stmt->stmt_location + stmt->stmt_len)))
+			strings = lappend(strings, string);
+	}
+
+	/* Each constant is looked for among them. */
+	if (list_length(strings) <= MAX_CLOCK_STRINGS)
+		return strings;
+	read_clock(MLC_CLOCK_LITERAL);
+	return list_truncate(strings, MAX_CLOCK_STRINGS);
 }
 
 /* True if they depend on nothing but rows and parameters. */
 static bool
 judge_expressions(QueryDesc *desc)
 {
-	JudgeWalk	walk = {0};
+	JudgeWalk	walk = {.params = desc->params,.clock_strings = clock_strings_of(desc)};
 
-	walk.has_clock_word = desc->sourceText && mlc_mention_has_clock(desc->sourceText);
+	walk.has_relation = desc->plannedstmt->relationOids != NIL;
+	walk.has_call = list_length(walk.clock_strings) == MAX_CLOCK_STRINGS;
 	mlc_expressions_walk(desc->plannedstmt, judge_node, &walk);
 
 	/* The parser has made a constant of 'now', which may be folded since. */
-	if (walk.has_clock_word && (walk.has_time || !walk.has_clock_text))
+	if (walk.clock_strings != NIL)
 		walk.uses.clock = MLC_CLOCK_LITERAL;
 	mlc_verdict_uses(&walk.uses);
 	return !walk.has_call && mlc_known_is_empty(&walk.uses);
+}
+
+/* Finds what planning may remove from a query: casts of constants, and calls that are inlined. */
+static bool
+judge_unplanned(Node *node, void *arg)
+{
+	if (node == NULL)
+		return false;
+	if (IsA(node, Query))
+		return query_tree_walker((Query *) node, judge_unplanned, arg, 0);
+	if (IsA(node, Const) || IsA(node, RowExpr))
+		(void) mlc_uses_add_node(arg, node, NULL);
+	else if (IsA(node, FuncExpr) || IsA(node, OpExpr))
+	{
+		Oid			function = IsA(node, FuncExpr) ? ((FuncExpr *) node)->funcid : get_opcode(((OpExpr *) node)->opno);
+
+		if (!mlc_known_is_harmless(function))
+			judge_reads(mlc_known_function(function));
+	}
+	return expression_tree_walker(node, judge_unplanned, arg);
+}
+
+static void
+judge_query(Node *query)
+{
+	MlcUses		uses = {0};
+
+	(void) judge_unplanned(query, &uses);
+	judge_reads(&uses);
 }
 
 /* The plan of a prepared statement no longer shows the functions that were folded. */
@@ -234,10 +331,9 @@ static void
 judge_prepared(const char *name)
 {
 	PreparedStatement *prepared = FetchPreparedStatement(name, false);
-	JudgeWalk	walk = {0};
 
-	if (prepared && prepared->plansource->invalItems != NIL && !MLC_FAULT_SKIP("verdict-prepared"))
-		(void) judge_node((Node *) prepared->plansource->query_list, &walk);
+	if (prepared && !MLC_FAULT_SKIP("verdict-prepared"))
+		judge_query((Node *) prepared->plansource->query_list);
 }
 
 /* ---- relations ---- */
@@ -298,7 +394,7 @@ judge_relation(const RangeTblEntry *rte)
 	foreach_recording()
 		refuse(recording, mlc_reader_relation(recording->reader, rte->relid, row_security));
 	relation_close(relation, NoLock);
-	return obstacle == NULL && !unwatched && !row_security && !mlc_known_has_namesake(rte->relid);
+	return obstacle == NULL && !unwatched && !row_security && !mlc_known_has_namesake(RelationRelationId, rte->relid);
 }
 
 static void
@@ -323,7 +419,8 @@ judge_statement(QueryDesc *desc)
 {
 	MlcMemo    *memo = mlc_memo_of(desc->plannedstmt);
 
-	settle();
+	foreach_recording()
+		refuse(recording, mlc_reader_statement(recording->reader));
 	judge_relations(desc->plannedstmt, memo);
 	if (!(memo && memo->plain_expressions) && is_undecided() && judge_expressions(desc) && memo)
 		memo->plain_expressions = true;
@@ -370,21 +467,34 @@ mlc_verdict_utility(Node *statement)
 	switch (nodeTag(statement))
 	{
 		case T_TransactionStmt:
-		case T_VariableSetStmt:
 			unsettle();
+			break;
+		case T_VariableSetStmt:
+			{
+				VariableSetStmt *set = (VariableSetStmt *) statement;
+
+				judge_setting(set->name, set->is_local || (set->kind == VAR_SET_MULTI && strcmp(set->name, "TRANSACTION") == 0), true);
+			}
 			break;
 		case T_ExecuteStmt:
 			judge_execute((ExecuteStmt *) statement);
 			break;
 		case T_FetchStmt:
-			if (is_held(((FetchStmt *) statement)->portalname))
+			if (mlc_effects_is_held(((FetchStmt *) statement)->portalname))
 				mlc_recording_refuse("It fetches from a held cursor.");
 			break;
 		case T_DeclareCursorStmt:
+		case T_ClosePortalStmt:
+			break;
 		case T_PrepareStmt:
 		case T_DeallocateStmt:
-		case T_ClosePortalStmt:
 		case T_ConstraintsSetStmt:
+			/* Drivers send these by themselves, and functions do not. */
+			foreach_recording()
+			{
+				if (!mlc_recording_is_at_top(recording))
+					refuse(recording, psprintf("It runs %s.", CreateCommandName(statement)));
+			}
 			break;
 		default:
 			mlc_recording_refuse("It runs %s.", CreateCommandName(statement));
@@ -401,6 +511,14 @@ executor_start(QueryDesc *desc, int flags)
 	prev_executor_start(desc, flags);
 }
 
+static PlannedStmt *
+plan_query(Query *query, const char *text, int options, ParamListInfo params MLC_PLAN_PARAMETER)
+{
+	if (unlikely(mlc_recording != NULL) && is_undecided() && !MLC_FAULT_SKIP("verdict-unplanned"))
+		judge_query((Node *) query);
+	return prev_planner(query, text, options, params MLC_PLAN_ARGUMENT);
+}
+
 static void
 object_access(ObjectAccessType access, Oid class, Oid object, int subid, void *arg)
 {
@@ -415,6 +533,8 @@ mlc_verdict_init(void)
 {
 	prev_executor_start = ExecutorStart_hook ? ExecutorStart_hook : standard_ExecutorStart;
 	ExecutorStart_hook = executor_start;
+	prev_planner = planner_hook ? planner_hook : standard_planner;
+	planner_hook = plan_query;
 	prev_object_access = object_access_hook;
 	object_access_hook = object_access;
 }

@@ -15,6 +15,7 @@
 
 #include "lib/stringinfo.h"
 #include "miscadmin.h"
+#include "parser/parser.h"
 #include "parser/scansup.h"
 #include "rule/mention.h"
 
@@ -229,6 +230,7 @@ read_mention(MentionScan *scan, char before)
 			return NULL;
 		if (!begins_name(*scan->at))
 			break;
+		mention->outer = mention->schema;
 		mention->schema = mention->name;
 		mention->name = read_name(scan);
 	}
@@ -249,7 +251,9 @@ read_mention(MentionScan *scan, char before)
 	}
 	else if (mention->schema || before == '.')
 		mention->kind = MLC_MENTION_FIELD;
-	return scan->in_message || (quoted && mention->kind == MLC_MENTION_WORD) ? NULL : mention;
+	else if (quoted)
+		mention->kind = MLC_MENTION_QUOTED;
+	return scan->in_message ? NULL : mention;
 }
 
 List *
@@ -298,10 +302,83 @@ mlc_mention_is_clock(const char *input)
 }
 
 bool
-mlc_mention_has_clock(const char *text)
+mlc_mention_has_clock(const char *input)
 {
-	while ((text = strchr(text, '\'')) != NULL)
-		if (mlc_mention_is_clock(++text))
+	for (const char *at = input; *at; at++)
+		if (strchr("ntyNTY", *at) && (at == input || !isalpha((unsigned char) at[-1])) && mlc_mention_is_clock(at))
 			return true;
 	return false;
+}
+
+/*
+ * Adds what a string in single quotes holds, with its continuations on later lines, and
+ * returns its end.  An escape that may stand for a letter is taken for "now".
+ */
+static const char *
+read_string(const char *at, bool escapes, bool unicode, StringInfo content)
+{
+	const char *end;
+
+	do
+	{
+		end = skip_string(at, escapes);
+		for (at++; at < end - 1; at++)
+		{
+			if (*at != '\\' || !(escapes || unicode))
+				appendStringInfoChar(content, *at);
+			else if (unicode || strchr("xuU1", *++at))
+				appendStringInfoString(content, " now ");
+			else
+				appendStringInfoChar(content, strchr("bfnrt", *at) ? ' ' : *at);
+		}
+		at = end + strspn(end, BLANKS);
+	} while (*at == '\'');
+	return end;
+}
+
+List *
+mlc_mention_clock_strings(const char *text)
+{
+	MentionScan scan = {.at = text};
+	List	   *strings = NIL;
+	StringInfoData content;
+
+	initStringInfo(&content);
+	for (skip_blanks(&scan); *scan.at; skip_blanks(&scan))
+	{
+		const char *at = scan.at;
+
+		CHECK_FOR_INTERRUPTS();
+		resetStringInfo(&content);
+		if (*at == '\'')
+			scan.at = read_string(at, !standard_conforming_strings, false, &content);
+		else if (pg_strncasecmp(at, "e'", 2) == 0)
+			scan.at = read_string(at + 1, true, false, &content);
+		else if (pg_strncasecmp(at, "u&'", 3) == 0)
+			scan.at = read_string(at + 2, false, true, &content);
+		else if (*at == '$')
+		{
+			scan.at = skip_dollars(at);
+			appendBinaryStringInfo(&content, at, (int) (scan.at - at));
+		}
+		else if (begins_name(*at))
+		{
+			char	   *name = read_name(&scan);
+
+			scan.in_message |= *at != '"' && strcmp(name, "raise") == 0;
+			pfree(name);
+		}
+		else if (*scan.at++ == ';')
+			scan.in_message = false;
+		if (!scan.in_message && mlc_mention_has_clock(content.data))
+		{
+			MlcClockString *string = palloc(sizeof(MlcClockString));
+
+			string->location = (int) (at - text);
+			string->content = pstrdup(content.data);
+			strings = lappend(strings, string);
+		}
+	}
+	pfree(content.data);
+	return strings;
 }

@@ -20,12 +20,14 @@ typedef enum MlcMentionKind
 	MLC_MENTION_STRING,			/* a name that is a whole string */
 	MLC_MENTION_GAP,			/* a relation in FROM that is filled in later */
 	MLC_MENTION_OPERATOR,		/* a run of the signs that operators have */
+	MLC_MENTION_QUOTED,			/* any other name in double quotes */
 	MLC_MENTION_WORD			/* any other plain word, except in RAISE */
 } MlcMentionKind;
 
 typedef struct MlcMention
 {
 	MlcMentionKind kind;
+	char	   *outer;			/* what stands before the schema, or NULL */
 	char	   *schema;			/* NULL if the name is not qualified */
 	char	   *name;
 	char	   *argument;		/* a call's first, if that is a plain string;
@@ -38,10 +40,20 @@ typedef struct MlcMention
  */
 extern List *mlc_mention_all(const char *text, bool in_strings);
 
-/* Is this input for a date or time relative to the clock, as "now" and "today" are? */
+/* Does this text begin with a word that names a time by the clock, as "now" and "today" do? */
 extern bool mlc_mention_is_clock(const char *input);
 
-/* Does a string in this SQL text begin with such a word? */
-extern bool mlc_mention_has_clock(const char *text);
+/* Has it such a word anywhere, as "[now,)" has? */
+extern bool mlc_mention_has_clock(const char *input);
+
+/* A string constant with such a word. */
+typedef struct MlcClockString
+{
+	int			location;		/* of its token, in bytes */
+	char	   *content;
+} MlcClockString;
+
+/* The MlcClockStrings of a text in SQL or PL/pgSQL, except those of RAISE.  Any text is accepted. */
+extern List *mlc_mention_clock_strings(const char *text);
 
 #endif							/* MLC_RULE_MENTION_H */

@@ -5,8 +5,8 @@
  *
  * STABLE does not say what a function depends on: to_char() reads formats, now()
  * the clock, and pg_get_viewdef() the catalogs.  Built-in functions are told apart
- * by name.  A function in C can open a table without the executor, so a stable one
- * is harmless only if its library is known.
+ * by name, and one that is not listed is not cached.  A function in C can open a table
+ * without the executor, so a stable one is harmless only if its library is known.
  *
  *-------------------------------------------------------------------------
  */
@@ -31,14 +31,50 @@ static const struct
 
 {
 	{MLC_OPAQUE_CLOCK, "now transaction_timestamp statement_timestamp age"},
-	{MLC_OPAQUE_SEARCH_PATH, "current_schema current_schemas"},
 	{MLC_OPAQUE_GETS_SETTING, "current_setting"},
 	{MLC_OPAQUE_SETS_SETTING, "set_config"},
 	{MLC_OPAQUE_SEQUENCE, "nextval currval lastval setval"},
-	{MLC_OPAQUE_HARMLESS, "pg_typeof pg_column_size pg_collation_for pg_input_* pg_options_to_table pg_sleep*"},
-	{MLC_OPAQUE_HARMLESS, "pg_char_to_encoding pg_encoding_to_char regconfig* regdictionary* regtypeout"},
-	{MLC_OPAQUE_SERVER, "pg_* _pg_* has_* acl* reg* to_reg* *_description format_type oidvectortypes"},
+
+	/* They make values of any type from text. */
+	{MLC_OPAQUE_INPUT, "json_populate_record json_populate_recordset json_to_record json_to_recordset"},
+	{MLC_OPAQUE_INPUT, "jsonb_populate_record jsonb_populate_recordset jsonb_to_record jsonb_to_recordset"},
+	{MLC_OPAQUE_INPUT, "array_in domain_in range_in multirange_in record_in"},
+	{MLC_OPAQUE_INPUT, "date_in time_in timetz_in timestamp_in timestamptz_in"},
+
+	/* rule/uses.c puts the role into the scope. */
+	{MLC_OPAQUE_HARMLESS, "current_user getpgusername session_user"},
+
+	/*
+	 * They depend on the formats in every key, or on the output of their
+	 * arguments.
+	 */
+	{MLC_OPAQUE_HARMLESS, "date time timetz timestamp timestamptz timezone make_timestamptz extract date_part date_trunc"},
+	{MLC_OPAQUE_HARMLESS, "date_add date_subtract generate_series in_range overlaps"},
+	{MLC_OPAQUE_HARMLESS, "timestamptz_pl_interval timestamptz_mi_interval interval_pl_timestamptz"},
+	{MLC_OPAQUE_HARMLESS, "date_??_timestamptz timestamp_??_timestamptz timestamptz_??_date timestamptz_??_timestamp"},
+	{MLC_OPAQUE_HARMLESS, "date_cmp_timestamptz timestamp_cmp_timestamptz timestamptz_cmp_date timestamptz_cmp_timestamp"},
+	{MLC_OPAQUE_HARMLESS, "to_char to_date to_number to_timestamp money numeric cash_in cash_out interval_in interval_out"},
+	{MLC_OPAQUE_HARMLESS, "date_out timestamp_out timestamptz_out array_out range_out multirange_out record_out"},
+	{MLC_OPAQUE_HARMLESS, "any*_in any*_out"},
+	{MLC_OPAQUE_HARMLESS, "anytextcat textanycat array_to_string concat concat_ws format quote_literal quote_nullable"},
+	{MLC_OPAQUE_HARMLESS, "convert convert_from convert_to length getdatabaseencoding pg_char_to_encoding pg_encoding_to_char"},
+	{MLC_OPAQUE_HARMLESS, "to_json to_jsonb array_to_json row_to_json json_build_array json_build_object jsonb_build_array"},
+	{MLC_OPAQUE_HARMLESS, "jsonb_build_object json_agg jsonb_agg json_agg_strict jsonb_agg_strict json_object_agg"},
+	{MLC_OPAQUE_HARMLESS, "json_object_agg_strict json_object_agg_unique json_object_agg_unique_strict jsonb_path_*_tz"},
+	{MLC_OPAQUE_HARMLESS, "xml xml_in xml_is_well_formed pg_typeof pg_column_size pg_collation_for pg_options_to_table"},
+	{MLC_OPAQUE_HARMLESS, "pg_sleep pg_sleep_for pg_sleep_until"},
+
+	/* A change of an enum or of text search removes all read sets. */
+	{MLC_OPAQUE_HARMLESS, "enum_in enum_out enum_first enum_last enum_range regconfig* regdictionary* regtypeout"},
+	{MLC_OPAQUE_HARMLESS, "get_current_ts_config to_tsvector json_to_tsvector jsonb_to_tsvector ts_headline ts_match_t?"},
+	{MLC_OPAQUE_HARMLESS, "to_tsquery phraseto_tsquery plainto_tsquery websearch_to_tsquery ts_parse ts_token_type"},
+
+	{MLC_OPAQUE_SERVER, "current_database current_schema current_schemas version ts_debug jsonb_populate_record_valid"},
+	{MLC_OPAQUE_SERVER, "pg_* _pg_* has_* acl* reg* to_reg* *_description format_type oidvectortypes fmgr_*_validator"},
 	{MLC_OPAQUE_SERVER, "txid_* mxid_age inet_client_* inet_server_* system_user row_security_active *_to_xml*"},
+
+	/* They convert to the client's encoding, which no key holds. */
+	{MLC_OPAQUE_SERVER, "*send"},
 };
 
 /* Libraries whose stable functions read no table except through the executor. */
@@ -49,39 +85,31 @@ static const struct
 /* Ours that belong to a recording, or that bypass the cache under one. */
 #define OWN_READS "get mget exists get_row fetch query explain_reads *record*"
 
-/* globs are separated by spaces. */
 static bool
-matches(const char *globs, const char *name)
+takes(Form_pg_proc form, Oid type)
 {
-	while (*globs)
-	{
-		size_t		len = strcspn(globs, " ");
-
-		if (mlc_glob_match(globs, len, name, strlen(name)))
+	for (int i = 0; i < form->pronargs; i++)
+		if (form->proargtypes.values[i] == type)
 			return true;
-		globs += len + strspn(globs + len, " ");
-	}
 	return false;
 }
 
 static MlcOpaque
-judge_built_in(const char *name, char volatility)
+judge_built_in(const char *name, Form_pg_proc form)
 {
-	if (volatility == PROVOLATILE_IMMUTABLE)
+	if (form->provolatile == PROVOLATILE_IMMUTABLE)
 		return MLC_OPAQUE_HARMLESS;
 	for (int i = 0; i < (int) lengthof(built_in); i++)
-		if (matches(built_in[i].globs, name))
+		if (mlc_glob_match_any(built_in[i].globs, name))
 			return built_in[i].kind;
-	return volatility == PROVOLATILE_VOLATILE ? MLC_OPAQUE_VOLATILE : MLC_OPAQUE_HARMLESS;
-}
+	if (form->provolatile == PROVOLATILE_VOLATILE)
+		return MLC_OPAQUE_VOLATILE;
 
-static bool
-takes_relation(Form_pg_proc form)
-{
-	for (int i = 0; i < form->pronargs; i++)
-		if (form->proargtypes.values[i] == REGCLASSOID)
-			return true;
-	return false;
+	/*
+	 * SQL cannot call it.  It serves a type, an operator or an aggregate,
+	 * which is judged by itself.
+	 */
+	return takes(form, INTERNALOID) ? MLC_OPAQUE_HARMLESS : MLC_OPAQUE_UNLISTED;
 }
 
 char *
@@ -107,15 +135,20 @@ mlc_opaque_judge(HeapTuple function)
 	char	   *library;
 
 	if (form->oid < FirstNormalObjectId)
-		return judge_built_in(NameStr(form->proname), form->provolatile);
+		return judge_built_in(NameStr(form->proname), form);
 	library = mlc_opaque_library(function);
-	if (library && strcmp(library, "mlcache") == 0 && matches(OWN_READS, NameStr(form->proname)))
+	if (library && strcmp(library, "mlcache") == 0 && mlc_glob_match_any(OWN_READS, NameStr(form->proname)))
 		return MLC_OPAQUE_HARMLESS;
 	if (form->provolatile == PROVOLATILE_VOLATILE)
 		return MLC_OPAQUE_VOLATILE;
-	if (takes_relation(form))
+	if (takes(form, REGCLASSOID))
 		return MLC_OPAQUE_UNKNOWN;
-	if (form->provolatile == PROVOLATILE_IMMUTABLE || (library && matches(KNOWN_LIBRARIES, library)))
+
+	/* Such as crosstab() and populate_record() of hstore. */
+	if (library && mlc_glob_match_any("hstore tablefunc", library) &&
+		(form->prorettype == RECORDOID || form->prorettype == ANYELEMENTOID))
+		return MLC_OPAQUE_INPUT;
+	if (form->provolatile == PROVOLATILE_IMMUTABLE || (library && mlc_glob_match_any(KNOWN_LIBRARIES, library)))
 		return MLC_OPAQUE_HARMLESS;
 
 	/* Extensions such as citext give their type the I/O of a built-in one. */
@@ -124,8 +157,8 @@ mlc_opaque_judge(HeapTuple function)
 		bool		isnull;
 		char	   *symbol = TextDatumGetCString(SysCacheGetAttr(PROCOID, function, Anum_pg_proc_prosrc, &isnull));
 
-		if (matches("*in *out *recv *send", symbol))
-			return judge_built_in(symbol, form->provolatile);
+		if (mlc_glob_match_any("*in *out *recv *send", symbol))
+			return judge_built_in(symbol, form);
 	}
 	return MLC_OPAQUE_UNKNOWN;
 }

@@ -17,12 +17,13 @@ typedef enum MlcOpaque
 {
 	MLC_OPAQUE_HARMLESS,		/* formats, or tables that the executor reads */
 	MLC_OPAQUE_CLOCK,
-	MLC_OPAQUE_SEARCH_PATH,
+	MLC_OPAQUE_INPUT,			/* the clock, if it makes a time from text */
 	MLC_OPAQUE_GETS_SETTING,
 	MLC_OPAQUE_SETS_SETTING,
 	MLC_OPAQUE_SEQUENCE,
 	MLC_OPAQUE_VOLATILE,
 	MLC_OPAQUE_SERVER,			/* catalogs, statistics or the session */
+	MLC_OPAQUE_UNLISTED,		/* it is built in, and nobody has judged it */
 	MLC_OPAQUE_UNKNOWN			/* it may open tables by itself */
 } MlcOpaque;
 

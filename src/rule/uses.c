@@ -36,6 +36,7 @@
 #include "catalog/pg_type.h"
 #include "commands/defrem.h"
 #include "common/hashfn.h"
+#include "funcapi.h"
 #include "miscadmin.h"
 #include "model/glob.h"
 #include "nodes/nodeFuncs.h"
@@ -45,6 +46,7 @@
 #include "rule/disguise.h"
 #include "rule/mention.h"
 #include "rule/opaque.h"
+#include "rule/types.h"
 #include "rule/uses.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
@@ -59,6 +61,7 @@
 #include "utils/varlena.h"
 
 #define WHOLE_ROW (0 - FirstLowInvalidHeapAttributeNumber)
+#define READS_SERVER "It calls %s(), which reads catalogs, statistics or the session."
 #define RUNS_QUERY (MLC_SEES_UNKNOWN | MLC_SEES_ANY_TABLE)
 
 /* Where in the query the walk stands. */
@@ -72,10 +75,23 @@ typedef struct UseScope
 	bool		in_text;
 	bool		in_loader;		/* in its own text, which means the owner */
 	bool		policies;		/* are followed */
+	bool		any_params;		/* parameters are judged when it runs */
+	ParamListInfo params;		/* or else those that are known */
+	struct BodyTraits *body;	/* of the string body around, or NULL */
 	const char *immutable;		/* the IMMUTABLE function around, or NULL */
 	const char *path;
 	Oid			user;			/* what "$user" in the path means */
 } UseScope;
+
+/*
+ * PL/pgSQL converts text to a time in any assignment, without a plan that would show it.
+ * So a body that has both counts as doing that.
+ */
+typedef struct BodyTraits
+{
+	bool		has_time;
+	bool		has_text;
+} BodyTraits;
 
 /* Built-in functions whose result is not the same for everybody. */
 static const struct
@@ -191,18 +207,21 @@ note_opaque(UseScope *scope, HeapTuple tuple)
 	{
 		case MLC_OPAQUE_HARMLESS:
 			if (library)
-				scope->uses->scope = lappend(scope->uses->scope, psprintf("%s.", library));
+				scope->uses->libraries = lappend(scope->uses->libraries, psprintf("%s.", library));
+			break;
+		case MLC_OPAQUE_INPUT:
+			/* In a tree, use_node() knows the type that it makes. */
+			if (scope->body)
+				scope->body->has_text = true;
 			break;
 		case MLC_OPAQUE_CLOCK:
 			scope->uses->clock = psprintf("%s()", name);
-			break;
-		case MLC_OPAQUE_SEARCH_PATH:
-			note_scope(scope, "search_path");
 			break;
 		case MLC_OPAQUE_GETS_SETTING:
 			note_scope(scope, "");
 			break;
 		case MLC_OPAQUE_SETS_SETTING:
+			note_mutable(scope);
 			scope->uses->sets = true;
 			break;
 		case MLC_OPAQUE_SEQUENCE:
@@ -212,7 +231,10 @@ note_opaque(UseScope *scope, HeapTuple tuple)
 			note_obstacle(scope, "It calls the volatile function %s().", name);
 			break;
 		case MLC_OPAQUE_SERVER:
-			note_obstacle(scope, "It calls %s(), which reads catalogs, statistics or the session.", name);
+			note_obstacle(scope, READS_SERVER, name);
+			break;
+		case MLC_OPAQUE_UNLISTED:
+			note_obstacle(scope, "It calls %s(), a built-in function that mlcache does not know.", name);
 			break;
 		case MLC_OPAQUE_UNKNOWN:
 			note_obstacle(scope, "It calls %s(), a function in C whose reads cannot be followed.", name);
@@ -288,6 +310,18 @@ listed_option(int cache, HeapTuple tuple, AttrNumber column, const char *name)
 }
 
 /* ---- types and relations ---- */
+
+/* Notes what a value of this type takes from the catalogs.  True if it holds a date or time. */
+static bool
+note_type(UseScope *scope, Oid type)
+{
+	MlcTypeParts parts = mlc_type_parts(type);
+
+	if (parts.naming)
+		note_obstacle(scope, "It has a value of type %s, whose text changes with the catalogs.", parts.naming);
+	scope->uses->row_types = list_concat_unique_oid(scope->uses->row_types, parts.relations);
+	return parts.time;
+}
 
 /* Turning a value into JSON calls the casts of its type and of all its parts. */
 static void
@@ -489,6 +523,51 @@ use_mentioned_relation(UseScope *scope, const MlcMention *mention)
 	return false;
 }
 
+static bool
+holds_text(Oid type)
+{
+	Oid			base = getBaseType(OidIsValid(get_element_type(type)) ? get_element_type(type) : type);
+
+	return TypeCategory(base) == TYPCATEGORY_STRING || base == JSONOID || base == JSONBOID || IsPolymorphicType(base);
+}
+
+/* The name may be that of a type, or of a table before %ROWTYPE. */
+static void
+use_mentioned_type(UseScope *scope, char *schema, const char *name)
+{
+	MlcMention	mention = {.schema = schema};
+	ListCell   *lc;
+
+	foreach(lc, schemas_for(scope, &mention))
+	{
+		Oid			type = GetSysCacheOid2(TYPENAMENSP, Anum_pg_type_oid, CStringGetDatum(name),
+										   ObjectIdGetDatum(lfirst_oid(lc)));
+
+		if (!OidIsValid(type))
+			continue;
+		scope->body->has_time |= note_type(scope, type);
+
+		/* "name" is a type, but mostly a column. */
+		scope->body->has_text |= type != NAMEOID && holds_text(type);
+		if (!isTempNamespace(lfirst_oid(lc)))
+			return;
+		note_seen(scope, MLC_SEES_TEMPORARY);
+	}
+}
+
+/* Follows the names that may be types.  "next" is the mention after this one, or NULL. */
+static void
+use_mentioned_types(UseScope *scope, const MlcMention *mention, const MlcMention *next)
+{
+	if (mention->kind == MLC_MENTION_OPERATOR)
+		scope->body->has_text |= strcmp(mention->name, "->>") == 0 || strcmp(mention->name, "#>>") == 0;
+	else if (mention->kind == MLC_MENTION_FIELD && mention->schema && next && strcmp(next->name, "%") == 0)
+		use_mentioned_type(scope, mention->outer, mention->schema);
+	if (mention->kind != MLC_MENTION_OPERATOR && mention->kind != MLC_MENTION_RELATION)
+		use_mentioned_type(scope, mention->schema, mention->name);
+	scope->body->has_text |= mlc_glob_match_any("character current_setting", mention->name);
+}
+
 /*
  * Any overload may be meant, so a right is asked only where there is one.  False
  * if there is none.
@@ -568,10 +647,8 @@ use_mentioned_word(UseScope *scope, const char *word)
 		note_seen(scope, MLC_SEES_ROLE);
 	else if (strstr(word, "_user") || strstr(word, "_role"))
 		note_built_in(scope, word);
-	if (strcmp(word, "system_user") == 0)
-		note_obstacle(scope, "It calls %s(), which reads catalogs, statistics or the session.", word);
-	else if (strcmp(word, "current_schema") == 0)
-		note_scope(scope, "search_path");
+	if (mlc_glob_match_any("system_user current_schema current_catalog", word))
+		note_obstacle(scope, READS_SERVER, word);
 	else if (strcmp(word, "current_date") == 0 || strcmp(word, "current_time") == 0 ||
 			 strcmp(word, "current_timestamp") == 0 || strcmp(word, "localtime") == 0 ||
 			 strcmp(word, "localtimestamp") == 0)
@@ -581,8 +658,9 @@ use_mentioned_word(UseScope *scope, const char *word)
 	}
 }
 
+/* "traits" has what is known beforehand, from a function's signature. */
 static void
-enter_text(UseScope *scope, const char *body, bool is_sql)
+enter_text(UseScope *scope, const char *body, bool is_sql, BodyTraits *traits)
 {
 	List	   *mentions = mlc_mention_all(body, false);
 	bool		dynamic = !is_sql;
@@ -600,10 +678,24 @@ enter_text(UseScope *scope, const char *body, bool is_sql)
 		note_seen(scope, MLC_SEES_UNKNOWN);
 	scope->bound = false;
 	scope->in_text = true;
-	if (mlc_mention_has_clock(body))
-		scope->uses->clock = MLC_CLOCK_LITERAL;
-	foreach_ptr(MlcMention, mention, dynamic ? mlc_mention_all(body, true) : mentions)
+	scope->body = traits;
+	foreach_ptr(MlcClockString, string, mlc_mention_clock_strings(body))
 	{
+		if (mlc_mention_is_clock(string->content))
+			scope->uses->clock = MLC_CLOCK_LITERAL;
+		else
+			scope->uses->parses_time = true;
+	}
+	if (dynamic)
+		mentions = mlc_mention_all(body, true);
+	for (int i = 0; i < list_length(mentions); i++)
+	{
+		MlcMention *mention = list_nth(mentions, i);
+
+		use_mentioned_types(scope, mention, i + 1 < list_length(mentions) ? list_nth(mentions, i + 1) : NULL);
+		if (mention->kind == MLC_MENTION_QUOTED)
+			continue;
+
 		/* A value follows FROM too, as in IS DISTINCT FROM current_user. */
 		if (mention->kind == MLC_MENTION_RELATION)
 		{
@@ -677,13 +769,29 @@ enter_body(UseScope *scope, HeapTuple tuple, const char *body)
 {
 	Form_pg_proc form = (Form_pg_proc) GETSTRUCT(tuple);
 	bool		is_sql = form->prolang == SQLlanguageId || strcmp(get_language_name(form->prolang, false), "plpgsql") == 0;
+	BodyTraits	traits = {0};
+	Oid		   *types;
+	char	  **names;
+	char	   *modes;
 
 	if (!is_sql)
 		note_obstacle(scope, "It calls %s(), whose language cannot be seen into.", NameStr(form->proname));
 	if (form->provolatile == PROVOLATILE_IMMUTABLE)
 		scope->immutable = NameStr(form->proname);
-	if (!walk_stored(scope, PROCOID, tuple, Anum_pg_proc_prosqlbody))
-		enter_text(scope, body, is_sql);
+	if (walk_stored(scope, PROCOID, tuple, Anum_pg_proc_prosqlbody))
+		return;
+	for (int i = get_func_arg_info(tuple, &types, &names, &modes) - 1; i >= 0; i--)
+	{
+		bool		has_time = note_type(scope, types[i]);
+
+		traits.has_time |= has_time && modes && modes[i] != PROARGMODE_IN;
+		traits.has_text |= holds_text(types[i]) && (modes == NULL || modes[i] != PROARGMODE_TABLE);
+	}
+	traits.has_time |= note_type(scope, form->prorettype);
+	enter_text(scope, body, is_sql, &traits);
+
+	/* A function in SQL has plans for all that it does. */
+	scope->uses->parses_time |= traits.has_time && traits.has_text && form->prolang != SQLlanguageId;
 }
 
 static void
@@ -703,7 +811,7 @@ enter_function(UseScope scope, HeapTuple tuple)
 	scope.definer = scope.reader = form->prosecdef ? form->proowner : scope.definer;
 	scope.path = path ? defGetString(path) : scope.path;
 	scope.bound = true;
-	scope.in_loader = false;
+	scope.in_loader = scope.any_params = false;
 	if (form->prokind == PROKIND_AGGREGATE)
 		enter_aggregate(&scope, form->oid);
 	else if (form->prolang == ClanguageId || form->prolang == INTERNALlanguageId)
@@ -726,6 +834,14 @@ needs_zone(Form_pg_proc form)
 	return needs && form->provolatile == PROVOLATILE_STABLE;
 }
 
+/* A time without a date gets the offset that its zone has today. */
+static bool
+needs_today(Form_pg_proc form)
+{
+	return form->provolatile == PROVOLATILE_STABLE && form->prorettype == TIMETZOID && form->pronargs > 0 &&
+		mlc_type_parts(form->proargtypes.values[form->pronargs - 1]).time && !needs_zone(form);
+}
+
 static void
 use_function(UseScope *scope, Oid function, bool needs_right)
 {
@@ -742,6 +858,8 @@ use_function(UseScope *scope, Oid function, bool needs_right)
 		note_built_in(scope, NameStr(form->proname));
 		note_opaque(scope, tuple);
 		scope->uses->zone |= needs_zone(form);
+		if (!scope->in_text && needs_today(form))
+			scope->uses->clock = "the zone of a time without a date";
 	}
 
 	/* Everybody may call a built-in function that has no privileges listed. */
@@ -792,33 +910,70 @@ use_value(UseScope *scope, SQLValueFunctionOp op)
 		note_seen(scope, MLC_SEES_LOGIN);
 	else if (op == SVFOP_CURRENT_ROLE || op == SVFOP_CURRENT_USER || op == SVFOP_USER)
 		note_seen(scope, MLC_SEES_ROLE);
-	else if (op == SVFOP_CURRENT_SCHEMA)
-		note_scope(scope, "search_path");
-	else if (op != SVFOP_CURRENT_CATALOG)
+	else if (op == SVFOP_CURRENT_SCHEMA || op == SVFOP_CURRENT_CATALOG)
+		note_obstacle(scope, READS_SERVER, op == SVFOP_CURRENT_SCHEMA ? "current_schema" : "current_catalog");
+	else
 	{
 		scope->uses->clock = op == SVFOP_CURRENT_DATE ? "current_date" : "the current time";
 		scope->uses->zone |= op != SVFOP_CURRENT_TIMESTAMP && op != SVFOP_CURRENT_TIMESTAMP_N;
 	}
 }
 
-/* Is it 'now'::text::timestamptz or the like, which reads the clock at each run? */
-static bool
-casts_clock(CoerceViaIO * cast)
+static void
+note_known_text(UseScope *scope, Oid type, Datum value, bool isnull)
 {
-	Const	   *input = (Const *) cast->arg;
+	if (isnull)
+		return;
 
-	return IsA(input, Const) && input->consttype == TEXTOID && !input->constisnull &&
-		TypeCategory(cast->resulttype) == TYPCATEGORY_DATETIME &&
-		mlc_mention_is_clock(TextDatumGetCString(input->constvalue));
+	/* The planner turns a constant into a cstring. */
+	if (type != TEXTOID && type != VARCHAROID && type != BPCHAROID && type != CSTRINGOID)
+		scope->uses->parses_time = true;
+	else if (mlc_mention_has_clock(type == CSTRINGOID ? DatumGetCString(value) : TextDatumGetCString(value)))
+		scope->uses->clock = MLC_CLOCK_LITERAL;
 }
 
-/* A type that prints the names of objects which can go without voiding all read sets, or NULL. */
-static const char *
-naming_type(Oid type)
+/* A date or time is made of this text when the query runs.  Only what passes a text on is looked into. */
+static void
+note_time_input(UseScope *scope, Node *text)
 {
-	return type == REGCLASSOID || type == REGCLASSARRAYOID ? "regclass" :
-		type == REGROLEOID || type == REGROLEARRAYOID ? "regrole" :
-		type == ACLITEMOID || type == ACLITEMARRAYOID ? "aclitem" : NULL;
+	ParamListInfo params = scope->params;
+	int			id = IsA(text, Param) && ((Param *) text)->paramkind == PARAM_EXTERN ? ((Param *) text)->paramid : 0;
+
+	check_stack_depth();
+	if (IsA(text, Const))
+		note_known_text(scope, exprType(text), ((Const *) text)->constvalue, ((Const *) text)->constisnull);
+	else if (IsA(text, RelabelType))
+		note_time_input(scope, (Node *) ((RelabelType *) text)->arg);
+	else if (IsA(text, NullIfExpr))
+		note_time_input(scope, linitial(((NullIfExpr *) text)->args));
+	else if (IsA(text, CoalesceExpr))
+	{
+		foreach_ptr(Node, argument, ((CoalesceExpr *) text)->args)
+			note_time_input(scope, argument);
+	}
+	else if (id > 0 && params && params->paramFetch == NULL && id <= params->numParams)
+		note_known_text(scope, exprType(text), params->params[id - 1].value, params->params[id - 1].isnull);
+	else if (id == 0 || !scope->any_params)
+		scope->uses->parses_time = true;
+}
+
+static bool
+makes_from_text(Node *node)
+{
+	HeapTuple	tuple = IsA(node, FuncExpr) ? SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(((FuncExpr *) node)->funcid)) : NULL;
+
+	return tuple ? mlc_opaque_judge(tuple) == MLC_OPAQUE_INPUT : IsA(node, TableFunc) || MLC_IS_JSON_QUERY(node);
+}
+
+/* The columns that a node in FROM declares. */
+static void
+note_columns(UseScope *scope, Node *maker, List *types)
+{
+	ListCell   *lc;
+
+	foreach(lc, types)
+		if (note_type(scope, lfirst_oid(lc)) && makes_from_text(maker))
+		scope->uses->parses_time = true;
 }
 
 /* See mlc_uses_add_node(). */
@@ -827,13 +982,21 @@ use_node(UseScope *scope, Node *node)
 {
 	if (IsA(node, SQLValueFunction))
 		use_value(scope, ((SQLValueFunction *) node)->op);
-	else if (IsA(node, CoerceViaIO) && casts_clock((CoerceViaIO *) node))
-		scope->uses->clock = MLC_CLOCK_LITERAL;
-	else if (IsA(node, Var) && !IS_SPECIAL_VARNO(((Var *) node)->varno) && naming_type(exprType(node)))
-		note_obstacle(scope, "It reads a column of type %s, whose text changes with the catalogs.",
-					  naming_type(exprType(node)));
 	else if (IsA(node, TableSampleClause))
 		note_obstacle(scope, "It reads a sample of a table with %s.", "TABLESAMPLE");
+	else if (IsA(node, RangeTblFunction))
+		note_columns(scope, ((RangeTblFunction *) node)->funcexpr, ((RangeTblFunction *) node)->funccoltypes);
+	else if (IsA(node, TableFunc))
+		note_columns(scope, node, ((TableFunc *) node)->coltypes);
+	else if (IsA(node, CoerceViaIO))
+	{
+		if (note_type(scope, exprType(node)))
+			note_time_input(scope, (Node *) ((CoerceViaIO *) node)->arg);
+	}
+	else if (IsA(node, Var) || IsA(node, Const) || IsA(node, Param) || IsA(node, RelabelType) || IsA(node, RowExpr) ||
+			 IsA(node, ArrayCoerceExpr) || IsA(node, CoerceToDomain) || MLC_IS_JSON_QUERY(node) ||
+			 (IsA(node, FuncExpr) && ((FuncExpr *) node)->funcid != F_PG_TYPEOF))
+		scope->uses->parses_time |= note_type(scope, exprType(node)) && makes_from_text(node);
 	return use_named_setting(scope, node);
 }
 
@@ -864,6 +1027,10 @@ walk(Node *node, void *arg)
 		case T_CoerceViaIO:
 		case T_RowExpr:
 			use_type(scope, exprType(node));
+
+			/* Parsing has run its checks. */
+			if (IsA(node, Const) && get_typtype(exprType(node)) == TYPTYPE_DOMAIN)
+				use_domain(scope, exprType(node));
 			break;
 		default:
 			break;
@@ -874,9 +1041,10 @@ walk(Node *node, void *arg)
 				((FuncExpr *) node)->args : NIL)
 	{
 		UseScope	inside = *scope;
+		BodyTraits	traits = {0};
 
 		if (IsA(query, Const) && query->consttype == TEXTOID && !query->constisnull)
-			enter_text(&inside, text_to_cstring(DatumGetTextPP(query->constvalue)), true);
+			enter_text(&inside, text_to_cstring(DatumGetTextPP(query->constvalue)), true, &traits);
 	}
 
 	/* Nobody needs a right on the input and output functions of a type. */
@@ -900,7 +1068,7 @@ mlc_uses_of_query(Node *query, const char *path)
 {
 	UseScope	scope = begin(path, GetUserId());
 
-	scope.policies = true;
+	scope.policies = scope.any_params = true;
 	(void) walk(query, &scope);
 	hash_destroy(scope.entered);
 	return scope.uses;
@@ -918,9 +1086,9 @@ mlc_uses_of_function(Oid function, const char *path)
 }
 
 bool
-mlc_uses_add_node(MlcUses *uses, Node *node)
+mlc_uses_add_node(MlcUses *uses, Node *node, ParamListInfo params)
 {
-	UseScope	scope = {.uses = uses};
+	UseScope	scope = {.uses = uses,.params = params};
 
 	return use_node(&scope, node);
 }
@@ -1036,13 +1204,12 @@ mlc_use_has_row_security(const MlcUse *use, Oid caller)
 }
 
 bool
-mlc_uses_tell_reads(Oid function, bool has_ttl, List **relids)
+mlc_uses_tell_reads(Oid function, List **relids)
 {
 	MlcUses    *uses = mlc_uses_of_function(function, namespace_search_path);
 	ListCell   *lc;
 
-	if (uses->sees != 0 || uses->settings != NIL || uses->scope != NIL || uses->sets || uses->fetches ||
-		uses->obstacle || (uses->clock && !has_ttl))
+	if (uses->sees != 0 || uses->settings != NIL || uses->scope != NIL || uses->libraries != NIL || uses->sets || uses->fetches || uses->obstacle)
 		return false;
 	foreach(lc, uses->all)
 	{

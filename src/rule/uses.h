@@ -10,6 +10,7 @@
 
 #include "postgres.h"
 
+#include "nodes/params.h"
 #include "rule/rule.h"
 
 /* What a result may depend on besides rows and formats; a bit mask. */
@@ -45,16 +46,20 @@ typedef struct MlcUses
 	List	   *all;			/* MlcUse */
 	int			sees;			/* MLC_SEES_... */
 	List	   *settings;		/* names of custom ones that it reads */
+	List	   *libraries;		/* "prefix." for the settings of each whose
+								 * stable functions it calls */
 	uint64		digest;			/* of the definitions of all of them */
 
 	/* for recordings; record/known.c must copy and test each of these */
 	List	   *scope;			/* names of all settings that it reads; ""
-								 * stands for any custom one, and "prefix."
-								 * for those of a library */
+								 * stands for one whose name is computed */
+	List	   *row_types;		/* Oids of relations that it uses as types */
 	bool		sets;			/* it calls set_config() */
 	bool		fetches;		/* a body has FETCH or MOVE */
 	bool		zone;			/* it computes in the session's time zone */
 	const char *clock;			/* how it reads the clock, or NULL */
+	bool		parses_time;	/* it may make a date or time of an unknown
+								 * text, which may be "now" */
 	const char *obstacle;		/* a sentence on what it does that no
 								 * recording can follow, or NULL */
 } MlcUses;
@@ -70,16 +75,17 @@ extern MlcUses *mlc_uses_of_query(Node *query, const char *path);
 extern MlcUses *mlc_uses_of_function(Oid function, const char *path);
 
 /*
- * If a function's result depends on nothing but the relations that its bodies name, and
- * with has_ttl the clock, adds their Oids to the list and returns true.
+ * If a function's result depends on nothing but the clock and the relations that its
+ * bodies name, adds their Oids to the list and returns true.
  */
-extern bool mlc_uses_tell_reads(Oid function, bool has_ttl, List **relids);
+extern bool mlc_uses_tell_reads(Oid function, List **relids);
 
 /*
  * Adds what one node of an expression sees by itself, without its operands.
- * True if that accounts for the functions that it calls.
+ * True if that accounts for the functions that it calls.  "params" are those of the
+ * node's statement, or NULL.
  */
-extern bool mlc_uses_add_node(MlcUses *uses, Node *node);
+extern bool mlc_uses_add_node(MlcUses *uses, Node *node, ParamListInfo params);
 
 /* What the loader of a rule uses, or the query of a document. */
 extern MlcUses *mlc_uses_of_rule(const MlcRule *rule);

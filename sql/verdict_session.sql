@@ -1,0 +1,166 @@
+-- A load is cached only if it is a function of its key and its tags, and leaves nothing behind.
+\getenv abs_srcdir PG_ABS_SRCDIR
+\set begin :abs_srcdir '/sql/include/begin.psql'
+\i :begin
+\set begin :abs_srcdir '/sql/include/roles.psql'
+\i :begin
+\set begin :abs_srcdir '/sql/include/verdict.psql'
+\i :begin
+CREATE EXTENSION hstore;
+CREATE EXTENSION pg_trgm;
+CREATE TABLE item (id int PRIMARY KEY, name text, due text, doc jsonb, relid oid, during tstzrange);
+INSERT INTO item VALUES (1, 'lamp', 'now', '{"id": 1, "colour": "red"}', 'item'::regclass, '[2020-01-01 UTC,)');
+CREATE TABLE shape (id int);
+CREATE TABLE "Size" (id int, width int);
+CREATE TYPE dated AS (day date);
+CREATE FUNCTION run(sql text) RETURNS void LANGUAGE plpgsql AS 'BEGIN EXECUTE sql; END';
+CREATE FUNCTION setting(name text) RETURNS text STABLE LANGUAGE plpgsql AS 'BEGIN RETURN current_setting(name, true); END';
+CREATE FUNCTION log_in() RETURNS int LANGUAGE plpgsql AS $$ BEGIN PERFORM set_config('app.tenant', 'a', false); RETURN 1; END $$;
+CREATE FUNCTION enter() RETURNS int LANGUAGE plpgsql AS 'BEGIN SET LOCAL app.tenant = a; RETURN 1; END';
+CREATE FUNCTION pinned() RETURNS int SET work_mem = '1MB' LANGUAGE plpgsql AS 'BEGIN RETURN 1; END';
+CREATE FUNCTION warns() RETURNS int LANGUAGE plpgsql AS $$ BEGIN RAISE WARNING 'not now'; RETURN 1; END $$;
+CREATE FUNCTION opens() RETURNS int LANGUAGE plpgsql AS $$ DECLARE c refcursor = 'c'; BEGIN OPEN c FOR SELECT 1; RETURN 1; END $$;
+CREATE FUNCTION closes() RETURNS int LANGUAGE plpgsql AS $$ DECLARE c refcursor = 'c'; BEGIN CLOSE c; RETURN 1; END $$;
+CREATE FUNCTION loops() RETURNS int LANGUAGE plpgsql AS 'DECLARE n int; BEGIN FOR n IN SELECT id FROM item LOOP END LOOP; RETURN n; END';
+CREATE FUNCTION or_zero(n int) RETURNS int LANGUAGE plpgsql AS
+	'BEGIN IF n > 0 THEN PERFORM FROM absent; END IF; RETURN 1; EXCEPTION WHEN OTHERS THEN RETURN 0; END';
+CREATE FUNCTION of_caller() RETURNS text SECURITY DEFINER RETURN ask($$ SELECT current_setting('role') AS role $$);
+CREATE FUNCTION for_caller() RETURNS text SECURITY DEFINER RETURN why($$ SELECT current_setting('role') $$);
+CREATE FUNCTION assigns(t text) RETURNS date STABLE LANGUAGE plpgsql AS 'BEGIN RETURN t; END';
+CREATE FUNCTION inlined() RETURNS date STABLE LANGUAGE sql AS $$ SELECT 'today'::date $$;
+CREATE FUNCTION named() RETURNS text STABLE LANGUAGE plpgsql AS 'BEGIN RETURN 1::regnamespace; END';
+CREATE FUNCTION shaped(doc jsonb) RETURNS jsonb STABLE LANGUAGE plpgsql AS
+	'DECLARE r shape%ROWTYPE; BEGIN RETURN to_jsonb(jsonb_populate_record(r, doc)); END';
+CREATE FUNCTION wide() RETURNS text STABLE LANGUAGE plpgsql AS 'DECLARE w shop."Size".width%TYPE = 1.5; BEGIN RETURN w; END';
+SELECT mlcache.watch('item');
+SELECT armed();
+CREATE FUNCTION mlctest.twice(sql text, params text[] DEFAULT NULL) RETURNS boolean LANGUAGE plpgsql AS
+	$$ BEGIN PERFORM ask(sql, params); RETURN ask(sql, params) ~ '\(hit\)$'; END $$;
+SELECT settle();
+
+-- A hit would not set a setting.  That holds also where the load has found the value in place.
+SET app.tenant = 'a';
+SELECT sql, twice(sql), why(sql, '{app.tenant=a}') FROM unnest(ARRAY[
+	'SELECT log_in()', 'SELECT enter()', $$ SELECT run('RESET ' || 'work_mem') $$, 'SELECT pinned()',
+	$$ SELECT set_config('app.tenant', 'a', true) $$, $$ SELECT set_config('app.other', name, true) FROM item $$]) sql;
+SELECT sql, why(sql) FROM unnest(ARRAY['SET app.other = 1', 'SET LOCAL app.other = 1',
+	$$ SELECT set_config('app.other', '1', false) $$, $$ SELECT set_config('app.other', '1', true) $$]) sql;
+SELECT why('SET app.tenant = a', '{app.tenant=a}');
+RESET app.other;
+SET mlcache.fault_points = 'verdict-sets=skip';
+SELECT twice('SELECT log_in()');
+RESET mlcache.fault_points;
+
+-- Nor would it warn, or open, close or prepare anything.
+SELECT why('SELECT warns()');
+SELECT why('SELECT opens()'), why('SELECT loops()'), why('SELECT closes()'), why('SELECT loops()');
+SELECT why($$ SELECT run('PREPARE left_over AS SELECT') $$);
+SET mlcache.fault_points = 'effects-messages=skip,effects-cursors=skip';
+SELECT why('SELECT warns()'), why('SELECT opens()');
+RESET mlcache.fault_points;
+
+-- An error counts at whatever step it comes.
+SELECT why('SELECT or_zero(0)'), why('SELECT or_zero(1)');
+SET mlcache.fault_points = 'record-rollback=skip';
+SELECT why('SELECT or_zero(1)');
+RESET mlcache.fault_points;
+
+-- The key has every defined setting that is not known to be harmless.
+SELECT twice('SELECT id FROM item');
+SET statement_timeout = '1 h'; SET random_page_cost = 9; SET work_mem = '9MB';
+SELECT ask('SELECT id FROM item'), why('SELECT id FROM item');
+SET enable_indexscan = off;
+SELECT ask('SELECT id FROM item'), why('SELECT id FROM item');
+RESET enable_indexscan;
+SET pg_trgm.word_similarity_threshold = 0.1;
+SELECT ask('SELECT id FROM item'), ask('SELECT id FROM item'), why('SELECT id FROM item'),
+	why('SELECT id FROM item', '{pg_trgm.word_similarity_threshold=0.1}');
+RESET pg_trgm.word_similarity_threshold;
+
+-- A computed name may mean any setting, and one that was reset is not unset.
+SET application_name = 'north';
+SELECT ask($$ SELECT setting('application_name') $$) FROM generate_series(1, 2);
+SET application_name = 'south';
+SELECT ask($$ SELECT setting('application_name') $$), why($$ SELECT setting('application_name') $$, '{app.tenant=a}');
+SELECT ask($$ SELECT setting('work_mem') $$) FROM generate_series(1, 2);
+SET work_mem = '8MB';
+SELECT ask($$ SELECT setting('work_mem') $$), ask($$ SELECT setting('app.once') $$);
+SET app.once = 1; RESET app.once;
+SELECT ask($$ SELECT setting('app.once') $$);
+
+-- Inside a SECURITY DEFINER function the setting "role" tells its callers apart.
+SET ROLE regress_app;
+SELECT of_caller(), of_caller(), for_caller();
+SET ROLE regress_clerk;
+SELECT of_caller();
+RESET ROLE;
+
+-- Tenants may have functions of one name.
+CREATE SCHEMA north; CREATE FUNCTION north.tenant() RETURNS int STABLE RETURN 1;
+CREATE SCHEMA south; CREATE FUNCTION south.tenant() RETURNS int STABLE RETURN 2;
+SELECT settle();
+SET search_path = north, mlctest;
+SELECT why('SELECT tenant()'), why('SELECT tenant()', '{"search_path=north, mlctest"}');
+SET search_path = shop, mlctest;
+DROP SCHEMA north, south CASCADE;
+
+-- Text that becomes a time may be "now".
+SELECT settle();
+SELECT ARRAY['TimeZone=' || current_setting('TimeZone')] AS zone \gset
+SELECT sql, twice(sql), why(sql, :'zone'), why(sql, :'zone', '1 min') FROM unnest(ARRAY[
+	$$ SELECT id FROM item WHERE during && '[now,)' $$, $$ SELECT '{2020-01-01,today}'::date[] $$, $$ SELECT '(today)'::dated $$,
+	$$ SELECT $q$10:00 Today$q$::timestamp $$, $$ SELECT E'n\x6fw'::date $$, E'SELECT ''n''\n''ow''::date',
+	$$ SELECT extract(day FROM date 'today') FROM item WHERE name <> 'today' $$,
+	'SELECT due::date FROM item', 'SELECT assigns(due) FROM item', 'SELECT inlined()', $$ SELECT '10:00'::time::timetz $$,
+	'SELECT day FROM item, jsonb_to_record(doc) r (day date)', 'SELECT jsonb_populate_record(NULL::dated, doc) FROM item',
+	$$ SELECT populate_record(NULL::dated, hstore('day', due)) FROM item $$,
+	$$ SELECT id FROM item WHERE name <> 'buy now' AND during && '[2020-01-01 UTC,)' /* 'today' */ $$,
+	$$ SELECT '2020-01-01'::text::date $$]) sql;
+SELECT text, twice($$ SELECT nullif($1, '')::date $$, ARRAY[text]) FROM unnest('{2020-01-01,now,""}'::text[]) text;
+SELECT text, twice('SELECT $1::daterange', ARRAY[text]) FROM unnest('{"[2020-01-01,)","[today,)"}'::text[]) text;
+SET mlcache.fault_points = 'verdict-unplanned=skip';
+SELECT why('SELECT inlined()');
+RESET mlcache.fault_points;
+
+-- What is printed from the catalogs is read from them.
+SELECT sql, twice(sql), why(sql) FROM unnest(ARRAY[
+	'SELECT relid::regclass FROM item', 'SELECT ARRAY[relid]::regrole[] FROM item', $$ SELECT 'item'::regclass::oid $$,
+	'SELECT named()', 'SELECT current_schema', 'SELECT current_schemas(true)', 'SELECT current_database()']) sql;
+
+-- A row type is a read of its table's definition, watched or not.
+SELECT twice('SELECT shaped(doc) FROM item'), twice('SELECT wide()');
+ALTER TABLE shape ADD colour text;
+SELECT settle();
+SELECT ask('SELECT shaped(doc) FROM item'), ask('SELECT wide()');
+ALTER TABLE "Size" ADD height int;
+SELECT settle();
+SELECT ask('SELECT wide()');
+SET mlcache.fault_points = 'verdict-row-types=skip';
+SELECT twice('SELECT shaped(doc) AS unguarded FROM item');
+RESET mlcache.fault_points;
+ALTER TABLE shape DROP colour;
+SELECT settle();
+SELECT ask('SELECT shaped(doc) AS unguarded FROM item');
+
+-- The highest parameter is refused before room is made for it.
+SELECT mlcache.query('SELECT $200000000');
+SELECT mlcache.fetch('k', 'SELECT (SELECT $65536)');
+
+-- Every built-in function of this PostgreSQL that is not immutable has been judged.
+CREATE SCHEMA caller;
+SELECT count(run(format('CREATE FUNCTION caller.%I() RETURNS int LANGUAGE plpgsql AS %L', 'of_' || proname,
+	format('BEGIN IF false THEN PERFORM pg_catalog.%I(); END IF; RETURN 1; END', proname)))) > 500
+FROM (SELECT DISTINCT proname FROM pg_proc WHERE provolatile <> 'i' AND pronamespace = 'pg_catalog'::regnamespace) f;
+SELECT settle();
+SELECT array_agg(proname) AS names, array_agg(provolatile) AS kinds
+FROM pg_proc WHERE provolatile <> 'i' AND pronamespace = 'pg_catalog'::regnamespace \gset
+SELECT string_agg(DISTINCT name, ' ') FILTER (WHERE reason ~ 'does not know') AS unjudged,
+	string_agg(DISTINCT name, ' ') FILTER (WHERE reason = 'cached' AND kind = 'v') AS volatile
+FROM unnest(:'names'::name[], :'kinds'::text[]) f (name, kind), why(format('SELECT caller.%I()', 'of_' || name)) reason;
+DROP SCHEMA caller CASCADE;
+-- One that nobody has judged is not cached.
+UPDATE pg_proc SET provolatile = 's' WHERE oid = 'pi'::regproc;
+SELECT why('SELECT pi()');
+UPDATE pg_proc SET provolatile = 'i' WHERE oid = 'pi'::regproc;
+:done
+\i :end

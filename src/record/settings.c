@@ -1,0 +1,100 @@
+/*-------------------------------------------------------------------------
+ *
+ * record/settings.c
+ *	  The defined settings that can change a result.
+ *
+ * Nobody knows which settings an index or a function in C reads.  So every one counts
+ * that a session can set, unless it is listed here as harmless.  Custom settings that
+ * no library defines count by their names (record/scope.c).
+ *
+ * A library brings its settings when it is loaded, and until then they look like custom
+ * ones.  A key holds the names of all that count, so a session that has not loaded the
+ * library shares no entry with one that has.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/compat.h"
+#include "fmgr.h"
+#include "model/glob.h"
+#include "record/settings.h"
+#include "utils/memutils.h"
+
+/* By how their category in pg_settings begins. */
+static const char *const harmless_categories[] = {
+	"Connections and Authentication", "Error Handling", "Lock Management", "Query Tuning / Genetic",
+	"Query Tuning / Planner Cost", "Replication", "Reporting and Logging", "Resource Usage", "Statistics",
+	"Vacuuming", "Write-Ahead Log",
+};
+
+/* The roles are in every key by themselves, and results are kept in the server's encoding. */
+#define HARMLESS \
+	"*_timeout debug_* trace_* jit jit_* vacuum_* *transaction_* default_table* default_toast_compression " \
+	"default_statistics_target temp_tablespaces *_preload_libraries plan_cache_mode check_function_bodies " \
+	"gin_pending_list_limit escape_string_warning lc_messages client_encoding role session_authorization seed " \
+	"mlcache.* plpgsql.* auto_explain.* pg_stat_statements.* pgaudit.*"
+
+/* They choose among the results that a query can have, or what else the client is told. */
+#define UNSCOPED "enable_* *_collapse_limit cursor_tuple_fraction client_min_messages"
+
+const char *const mlc_settings_formats[] = {
+	"search_path", "DateStyle", "IntervalStyle", "TimeZone", "timezone_abbreviations", "extra_float_digits",
+	"bytea_output", "lc_monetary", "lc_numeric", "lc_time", "xmlbinary", "xmloption", "default_text_search_config",
+	"standard_conforming_strings", "row_security", "quote_all_identifiers", NULL
+};
+
+static bool
+counts(const struct config_generic *setting)
+{
+	const char *category = config_group_names[setting->group];
+
+	if (setting->context < PGC_SU_BACKEND || (setting->flags & GUC_CUSTOM_PLACEHOLDER))
+		return false;
+	for (int i = 0; i < (int) lengthof(harmless_categories); i++)
+		if (strncmp(category, harmless_categories[i], strlen(harmless_categories[i])) == 0)
+			return false;
+	return !mlc_glob_match_any(HARMLESS, setting->name);
+}
+
+/* Applications put the formats into the name of a recording. */
+static bool
+is_scoped(const char *name)
+{
+	for (const char *const *format = mlc_settings_formats; *format; format++)
+		if (strcmp(*format, name) == 0)
+			return false;
+	return !mlc_glob_match_any(UNSCOPED, name);
+}
+
+/* A defined setting stays where it is, and new ones come only with a library. */
+const MlcSettings *
+mlc_settings_defined(void)
+{
+	static MlcSettings settings;
+	static Size known_libraries = 0;
+	Size		libraries = EstimateLibraryStateSpace();
+	struct config_generic **all;
+	MemoryContext old;
+	int			count;
+
+	if (likely(libraries == known_libraries))
+		return &settings;
+	all = MLC_ALL_SETTINGS(&count);
+	old = MemoryContextSwitchTo(TopMemoryContext);
+	settings = (MlcSettings)
+	{
+		.serial = settings.serial + 1,.all = palloc(count * sizeof(struct config_generic *))
+	};
+	for (int i = 0; i < count; i++)
+	{
+		if (!counts(all[i]))
+			continue;
+		settings.all[settings.count++] = all[i];
+		if (is_scoped(all[i]->name))
+			settings.scoped = lappend(settings.scoped, all[i]);
+	}
+	MemoryContextSwitchTo(old);
+	known_libraries = libraries;
+	return &settings;
+}

@@ -1,0 +1,42 @@
+/*-------------------------------------------------------------------------
+ *
+ * record/settings.h
+ *	  The defined settings that can change a result.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_RECORD_SETTINGS_H
+#define MLC_RECORD_SETTINGS_H
+
+#include "postgres.h"
+
+#include "nodes/pg_list.h"
+#include "utils/guc_tables.h"
+
+typedef struct MlcSettings
+{
+	uint64		serial;			/* moves when the list is made anew */
+	int			count;
+	struct config_generic **all;	/* in the order of their names */
+
+	/*
+	 * Those of them that a recording must have in its scope, if the session
+	 * has set them.
+	 */
+	List	   *scoped;
+} MlcSettings;
+
+/* The settings of this session.  Good until it loads a library. */
+extern const MlcSettings *mlc_settings_defined(void);
+
+/* The names of those that decide how literals are read and results are printed, up to NULL. */
+extern const char *const mlc_settings_formats[];
+
+/* Has the session, its client or its role set it, and no SET clause of a function? */
+static inline bool
+mlc_setting_is_own(const struct config_generic *setting)
+{
+	return setting->source > PGC_S_DATABASE && !(setting->stack && setting->stack->state == GUC_SAVE);
+}
+
+#endif							/* MLC_RECORD_SETTINGS_H */
