@@ -116,7 +116,9 @@ class Gateway:
                            check=True, stdout=subprocess.DEVNULL)
 
     def workers(self):
-        return set(subprocess.check_output(["pgrep", "-P", str(self.process.pid)]).split())
+        found = subprocess.run(["pgrep", "-P", str(self.process.pid)], stdout=subprocess.PIPE)
+        assert found.returncode in (0, 1)   # 1: there is none just now
+        return set(found.stdout.split())
 
     def reload(self, edit, staying=0):
         """Returns when no more than so many of nginx's old processes are left."""

@@ -189,11 +189,13 @@ def test_a_swap_outlasts_a_reload_of_its_index():
           "; INSERT INTO stall VALUES (1, 0, 1, '[1,2)'), (2, 0, 2, '[2,3)')")
     # A change of the index's row in pg_class has the process read the index anew, as after ANALYZE.
     ams("""CREATE FUNCTION reload() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$ BEGIN
-            UPDATE pg_class SET reltuples = reltuples WHERE relname ~ '^stall_'; PERFORM 1 FROM stall; RETURN NEW; END $$;
+            UPDATE pg_class SET reltuples = reltuples WHERE relname ~ '^stall_';
+            PERFORM 1 FROM stall; RETURN NEW; END $$;
         CREATE TRIGGER reload BEFORE UPDATE ON stall FOR EACH ROW EXECUTE FUNCTION reload();
         CREATE RULE tell AS ON UPDATE TO stall DO ALSO NOTIFY stall;
         ALTER TABLE stall ENABLE ALWAYS TRIGGER reload, ENABLE ALWAYS RULE tell""")
-    fra("UPDATE stall SET place = NULL, span = NULL; UPDATE stall SET place = 3 - id, span = int4range(3 - id, 4 - id)")
+    fra("UPDATE stall SET place = NULL, span = NULL;"
+        " UPDATE stall SET place = 3 - id, span = int4range(3 - id, 4 - id)")
     settle(ALL)
     same(ams.rows("SELECT id, place FROM stall ORDER BY 1"), [(1, 2), (2, 1)])
     same(refusal(ams, "INSERT INTO stall VALUES (3, 0, 1, NULL)"), "23505")
