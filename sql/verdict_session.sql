@@ -65,6 +65,15 @@ SET mlcache.fault_points = 'record-rollback=skip';
 SELECT why('SELECT or_zero(1)');
 RESET mlcache.fault_points;
 
+-- Where the tags are declared, only an error that comes of the rows may be caught.
+CREATE FUNCTION locked_out(n int) RETURNS int STABLE LANGUAGE plpgsql AS
+	'BEGIN IF n > 1 THEN RAISE lock_not_available; END IF; RETURN 1 / (n - 1); EXCEPTION WHEN OTHERS THEN RETURN 0; END';
+SELECT count(*) FROM mlcache.attach_query('locked:{n}', 'SELECT locked_out({n}::int) FROM item', reads => '{}');
+SELECT armed();
+SELECT n, mlcache.get('locked:' || n), (mlcache.last_read()).source,
+	mlcache.fetch('k', 'SELECT locked_out($1)', params => ARRAY[n::text]), (mlcache.last_read()).source
+FROM generate_series(1, 2) n;
+
 -- The key has every defined setting that is not known to be harmless.
 SELECT twice('SELECT id FROM item');
 SET statement_timeout = '1 h'; SET random_page_cost = 9; SET work_mem = '9MB';

@@ -416,6 +416,13 @@ mlc_my_proc_number(void)
 #define MLC_IS_JSON_QUERY(node) false
 #endif
 
+/* Is a backslash special in a plain string?  Never in PostgreSQL 19.  Needs parser/parser.h. */
+#if PG_VERSION_NUM >= 190000
+#define MLC_STRINGS_HAVE_ESCAPES false
+#else
+#define MLC_STRINGS_HAVE_ESCAPES (!standard_conforming_strings)
+#endif
+
 /* PostgreSQL 19 wants this called on a descriptor that was built by hand. */
 #if PG_VERSION_NUM < 190000
 #define TupleDescFinalize(desc) ((void) 0)

@@ -22,8 +22,8 @@
 #include "common/sha2.h"
 #include "miscadmin.h"
 #include "read/digest.h"
+#include "record/defined.h"
 #include "record/scope.h"
-#include "record/settings.h"
 #include "session/link.h"
 #include "utils/guc.h"
 #include "utils/guc_tables.h"
@@ -46,7 +46,7 @@ typedef struct SettingValue
 	double		number;
 } SettingValue;
 
-/* The values of mlc_settings_defined() at one time. */
+/* The values of mlc_defined_settings() at one time. */
 typedef struct Formats
 {
 	uint64		serial;			/* of that list */
@@ -98,7 +98,7 @@ read_setting(const struct config_generic *setting)
 static bool
 are_current(const Formats *formats)
 {
-	const MlcSettings *settings = mlc_settings_defined();
+	const MlcDefined *settings = mlc_defined_settings();
 
 	if (formats->serial != settings->serial)
 		return false;
@@ -121,7 +121,7 @@ are_current(const Formats *formats)
 static Formats *
 read_formats(void)
 {
-	const MlcSettings *settings = mlc_settings_defined();
+	const MlcDefined *settings = mlc_defined_settings();
 	Formats    *formats = palloc(offsetof(Formats, values) + settings->count * sizeof(SettingValue));
 	StringInfoData parts;
 

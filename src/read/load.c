@@ -29,6 +29,7 @@
 #include "postgres.h"
 
 #include "access/table.h"
+#include "base/caught.h"
 #include "base/fault.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_type.h"
@@ -456,6 +457,7 @@ load(MlcRule *rule, const char *key, uint32 keylen, bool anyway, MlcFillIntent *
 	if (canonical || anyway)
 	{
 		bool		row_says = false;
+		MlcCaught	caught;
 		List	   *tables = intent && canonical ? recorded_tables(loader, rule) : NIL;
 		MlcRecording *recording = tables ? mlc_readset_begin(tables, intent) : NULL;
 
@@ -465,8 +467,10 @@ load(MlcRule *rule, const char *key, uint32 keylen, bool anyway, MlcFillIntent *
 			loader->valid &= !mlc_access_parses_clock(rule);
 			mlc_access_apply_settings(rule);
 		}
+		mlc_caught_begin(&caught);
 		result = run(loader, rule, key, keylen, values, caller, payload,
 					 payloadlen, &row_says);
+		row_says &= !mlc_caught_end(&caught);
 		if (recording && !mlc_readset_end(recording, tables, rule, key, keylen, intent))
 			row_says = false;
 		*own = (canonical && row_says && !loader->unguarded && mlc_access_is_shared(rule)) ||

@@ -19,6 +19,7 @@
 
 #include "access/xact.h"
 #include "access/xlog.h"
+#include "base/caught.h"
 #include "base/compat.h"
 #include "base/fault.h"
 #include "read/ask.h"
@@ -170,6 +171,7 @@ void
 mlc_result_run(MlcResult *result)
 {
 	MlcRewriteWatch watch;
+	MlcCaught	caught;
 
 	MLC_FAULT("fetch-before-run");
 
@@ -178,9 +180,12 @@ mlc_result_run(MlcResult *result)
 	 * have written is never run twice.
 	 */
 	mlc_rewrite_watch(&watch);
+	mlc_caught_begin(&caught);
 	do
 		run_once(result);
 	while (!TransactionIdIsValid(GetTopTransactionIdIfAny()) && mlc_rewrite_missed(&watch));
+	if (mlc_caught_end(&caught))
+		mlc_result_forgo(result, "It catches an error.");
 	result->read.source = MLC_FROM_ROW;
 	memset(&result->read.lo, 0, sizeof(result->read.lo));
 }

@@ -16,8 +16,8 @@
 #include "libpq/pqformat.h"
 #include "miscadmin.h"
 #include "read/sample.h"
+#include "record/defined.h"
 #include "record/scope.h"
-#include "record/settings.h"
 #include "rule/watched.h"
 #include "shm/samples.h"
 #include "utils/guc.h"
@@ -109,7 +109,7 @@ mlc_sample_keep(const char *key, const MlcQueryCall *call, const MlcUses *uses, 
 	for (int i = 0; i < call->nparams; i++)
 		put_text(&out, call->params[i]);
 	pq_sendint64(&out, uses->digest);
-	for (const char *const *name = mlc_settings_formats; *name; name++)
+	for (const char *const *name = mlc_defined_formats; *name; name++)
 	{
 		put_text(&out, *name);
 		put_text(&out, GetConfigOption(*name, true, false));

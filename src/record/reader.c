@@ -19,9 +19,9 @@
 #include "catalog/pg_class.h"
 #include "catalog/pg_namespace.h"
 #include "miscadmin.h"
+#include "record/defined.h"
 #include "record/known.h"
 #include "record/reader.h"
-#include "record/settings.h"
 #include "rule/inval.h"
 #include "utils/lsyscache.h"
 #include "utils/plancache.h"
@@ -236,9 +236,9 @@ mlc_reader_statement(MlcReader *reader)
 {
 	const char *why = mlc_reader_settle(reader);
 
-	foreach_ptr(struct config_generic, setting, mlc_settings_defined()->scoped)
+	foreach_ptr(struct config_generic, setting, mlc_defined_settings()->scoped)
 	{
-		if (why == NULL && mlc_setting_is_own(setting))
+		if (why == NULL && mlc_defined_is_own(setting))
 			why = need(reader, setting->name, "Its session has set a setting that may change results");
 	}
 	return why ? why : need_own_path(reader);

@@ -13,8 +13,8 @@
 #include "base/compat.h"
 #include "base/list.h"
 #include "miscadmin.h"
+#include "record/defined.h"
 #include "record/scope.h"
-#include "record/settings.h"
 
 MlcScopeItem *
 mlc_scope_item(const char *name, const char *value)
@@ -53,11 +53,11 @@ mlc_scope_setting(const char *name)
 bool
 mlc_scope_is_own(const char *name)
 {
-	const MlcSettings *settings = mlc_settings_defined();
+	const MlcDefined *settings = mlc_defined_settings();
 
 	for (int i = 0; i < settings->count; i++)
 		if (strcmp(settings->all[i]->name, name) == 0)
-			return mlc_setting_is_own(settings->all[i]);
+			return mlc_defined_is_own(settings->all[i]);
 	elog(ERROR, "there is no built-in setting \"%s\"", name);
 	return false;
 }
@@ -113,9 +113,9 @@ add_setting(List *scope, const char *name)
 List *
 mlc_scope_add_defined(List *scope)
 {
-	foreach_ptr(struct config_generic, setting, mlc_settings_defined()->scoped)
+	foreach_ptr(struct config_generic, setting, mlc_defined_settings()->scoped)
 	{
-		if (mlc_setting_is_own(setting))
+		if (mlc_defined_is_own(setting))
 			scope = add_setting(scope, setting->name);
 	}
 	return scope;

@@ -53,7 +53,7 @@ extern List *mlc_scope_any_name(bool automatic);
 /* What current_setting() would show, or NULL.  Checks no right. */
 extern char *mlc_scope_setting(const char *name);
 
-/* mlc_setting_is_own() of one of mlc_settings_formats. */
+/* mlc_defined_is_own() of one of mlc_defined_formats. */
 extern bool mlc_scope_is_own(const char *name);
 
 /* The item of this name, or NULL. */

@@ -116,7 +116,7 @@ judge_setting(const char *name, bool is_local, bool by_itself)
 		mlc_reader_unsettle(recording->reader);
 		if (!(recording->named && mlc_recording_is_at_top(recording) && by_itself && (is_local || declared)) &&
 			!MLC_FAULT_SKIP("verdict-sets"))
-			refuse(recording, "It changes a setting of its session.");
+			refuse(recording, "It may give a setting of its session another value.");
 	}
 }
 

@@ -251,15 +251,14 @@ look_up_all(const MlcRule *rule)
 	access->broken = written && written->last_query;
 
 	/* A library defines its settings when it is loaded. */
-	foreach_ptr(MlcUse, use, access->uses->scope != NIL || access->uses->libraries != NIL ? access->uses->all : NIL)
+	foreach_ptr(MlcUse, use, access->uses->all)
 	{
 		FmgrInfo	function;
 
 		if (use->class == ProcedureRelationId && SearchSysCacheExists1(PROCOID, ObjectIdGetDatum(use->object)))
 			fmgr_info(use->object, &function);
 	}
-	access->settings = mlc_settings_of_load(written ? written->given : NIL,
-											list_concat_copy(access->uses->scope, access->uses->libraries));
+	access->settings = mlc_settings_of_load(written ? written->given : NIL);
 	access->asked = true;
 	MemoryContextSwitchTo(old);
 	return access;

@@ -13,6 +13,7 @@
 
 #include <ctype.h>
 
+#include "base/compat.h"
 #include "lib/stringinfo.h"
 #include "miscadmin.h"
 #include "parser/parser.h"
@@ -351,7 +352,7 @@ mlc_mention_clock_strings(const char *text)
 		CHECK_FOR_INTERRUPTS();
 		resetStringInfo(&content);
 		if (*at == '\'')
-			scan.at = read_string(at, !standard_conforming_strings, false, &content);
+			scan.at = read_string(at, MLC_STRINGS_HAVE_ESCAPES, false, &content);
 		else if (pg_strncasecmp(at, "e'", 2) == 0)
 			scan.at = read_string(at + 1, true, false, &content);
 		else if (pg_strncasecmp(at, "u&'", 3) == 0)

@@ -112,8 +112,9 @@ judge_built_in(const char *name, Form_pg_proc form)
 	return takes(form, INTERNALOID) ? MLC_OPAQUE_HARMLESS : MLC_OPAQUE_UNLISTED;
 }
 
-char *
-mlc_opaque_library(HeapTuple function)
+/* The name of its library without directory and version, or NULL. */
+static char *
+library_of(HeapTuple function)
 {
 	bool		isnull;
 	Datum		file = SysCacheGetAttr(PROCOID, function, Anum_pg_proc_probin, &isnull);
@@ -136,7 +137,7 @@ mlc_opaque_judge(HeapTuple function)
 
 	if (form->oid < FirstNormalObjectId)
 		return judge_built_in(NameStr(form->proname), form);
-	library = mlc_opaque_library(function);
+	library = library_of(function);
 	if (library && strcmp(library, "mlcache") == 0 && mlc_glob_match_any(OWN_READS, NameStr(form->proname)))
 		return MLC_OPAQUE_HARMLESS;
 	if (form->provolatile == PROVOLATILE_VOLATILE)

@@ -30,7 +30,4 @@ typedef enum MlcOpaque
 /* Judges the row of pg_proc of a function that is built in or written in C. */
 extern MlcOpaque mlc_opaque_judge(HeapTuple function);
 
-/* The name of its library without directory and version, or NULL. */
-extern char *mlc_opaque_library(HeapTuple function);
-
 #endif							/* MLC_RULE_OPAQUE_H */

@@ -217,26 +217,18 @@ mlc_settings_of_database(const char *name)
 	return setting ? database_value(setting, stored_settings()) : NULL;
 }
 
-static bool
-decides_results(const char *name, List *scope)
-{
-	bool		decides = false;
-
-	for (int i = 0; i < (int) lengthof(of_results); i++)
-		decides |= strcmp(name, of_results[i]) == 0;
-	foreach_ptr(char, prefix, scope)
-		decides |= prefix[0] != '\0' && prefix[strlen(prefix) - 1] == '.' && has_prefix(name, prefix);
-	return decides;
-}
-
+/* Nobody knows which settings of a library its indexes and functions read. */
 bool
 mlc_settings_may_decide(const char *name)
 {
-	return decides_results(name, NIL) || (strchr(name, '.') && !has_prefix(name, "mlcache."));
+	for (int i = 0; i < (int) lengthof(of_results); i++)
+		if (strcmp(name, of_results[i]) == 0)
+			return true;
+	return strchr(name, '.') && !has_prefix(name, "mlcache.") && !has_prefix(name, "plpgsql.");
 }
 
 List *
-mlc_settings_of_load(List *given, List *scope)
+mlc_settings_of_load(List *given)
 {
 	List	   *stored = stored_settings();
 	int			count;
@@ -246,7 +238,7 @@ mlc_settings_of_load(List *given, List *scope)
 
 	/* A query may add settings, and move the array. */
 	for (int i = 0; i < count; i++)
-		if (all[i]->context == PGC_USERSET && decides_results(all[i]->name, scope))
+		if (all[i]->context == PGC_USERSET && mlc_settings_may_decide(all[i]->name))
 			found = lappend(found, all[i]);
 	foreach_ptr(struct config_generic, setting, found)
 	{

@@ -31,9 +31,9 @@ extern void mlc_settings_apply(List *settings);
 
 /*
  * What a load must apply so that the session's own values do not count: the
- * database's, and then the given ones.  scope is that of MlcUses.
+ * database's, and then the given ones.
  */
-extern List *mlc_settings_of_load(List *given, List *scope);
+extern List *mlc_settings_of_load(List *given);
 
 /* Could the database's value of this setting change the result of some document? */
 extern bool mlc_settings_may_decide(const char *name);

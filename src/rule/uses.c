@@ -201,13 +201,10 @@ note_opaque(UseScope *scope, HeapTuple tuple)
 {
 	Form_pg_proc form = (Form_pg_proc) GETSTRUCT(tuple);
 	const char *name = NameStr(form->proname);
-	char	   *library = form->provolatile == PROVOLATILE_STABLE ? mlc_opaque_library(tuple) : NULL;
 
 	switch (mlc_opaque_judge(tuple))
 	{
 		case MLC_OPAQUE_HARMLESS:
-			if (library)
-				scope->uses->libraries = lappend(scope->uses->libraries, psprintf("%s.", library));
 			break;
 		case MLC_OPAQUE_INPUT:
 			/* In a tree, use_node() knows the type that it makes. */
@@ -1209,7 +1206,7 @@ mlc_uses_tell_reads(Oid function, List **relids)
 	MlcUses    *uses = mlc_uses_of_function(function, namespace_search_path);
 	ListCell   *lc;
 
-	if (uses->sees != 0 || uses->settings != NIL || uses->scope != NIL || uses->libraries != NIL || uses->sets || uses->fetches || uses->obstacle)
+	if (uses->sees != 0 || uses->settings != NIL || uses->scope != NIL || uses->sets || uses->fetches || uses->obstacle)
 		return false;
 	foreach(lc, uses->all)
 	{

@@ -46,8 +46,6 @@ typedef struct MlcUses
 	List	   *all;			/* MlcUse */
 	int			sees;			/* MLC_SEES_... */
 	List	   *settings;		/* names of custom ones that it reads */
-	List	   *libraries;		/* "prefix." for the settings of each whose
-								 * stable functions it calls */
 	uint64		digest;			/* of the definitions of all of them */
 
 	/* for recordings; record/known.c must copy and test each of these */

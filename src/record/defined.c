@@ -1,6 +1,6 @@
 /*-------------------------------------------------------------------------
  *
- * record/settings.c
+ * record/defined.c
  *	  The defined settings that can change a result.
  *
  * Nobody knows which settings an index or a function in C reads.  So every one counts
@@ -18,7 +18,7 @@
 #include "base/compat.h"
 #include "fmgr.h"
 #include "model/glob.h"
-#include "record/settings.h"
+#include "record/defined.h"
 #include "utils/memutils.h"
 
 /* By how their category in pg_settings begins. */
@@ -38,7 +38,7 @@ static const char *const harmless_categories[] = {
 /* They choose among the results that a query can have, or what else the client is told. */
 #define UNSCOPED "enable_* *_collapse_limit cursor_tuple_fraction client_min_messages"
 
-const char *const mlc_settings_formats[] = {
+const char *const mlc_defined_formats[] = {
 	"search_path", "DateStyle", "IntervalStyle", "TimeZone", "timezone_abbreviations", "extra_float_digits",
 	"bytea_output", "lc_monetary", "lc_numeric", "lc_time", "xmlbinary", "xmloption", "default_text_search_config",
 	"standard_conforming_strings", "row_security", "quote_all_identifiers", NULL
@@ -61,17 +61,17 @@ counts(const struct config_generic *setting)
 static bool
 is_scoped(const char *name)
 {
-	for (const char *const *format = mlc_settings_formats; *format; format++)
+	for (const char *const *format = mlc_defined_formats; *format; format++)
 		if (strcmp(*format, name) == 0)
 			return false;
 	return !mlc_glob_match_any(UNSCOPED, name);
 }
 
 /* A defined setting stays where it is, and new ones come only with a library. */
-const MlcSettings *
-mlc_settings_defined(void)
+const MlcDefined *
+mlc_defined_settings(void)
 {
-	static MlcSettings settings;
+	static MlcDefined settings;
 	static Size known_libraries = 0;
 	Size		libraries = EstimateLibraryStateSpace();
 	struct config_generic **all;
@@ -82,7 +82,7 @@ mlc_settings_defined(void)
 		return &settings;
 	all = MLC_ALL_SETTINGS(&count);
 	old = MemoryContextSwitchTo(TopMemoryContext);
-	settings = (MlcSettings)
+	settings = (MlcDefined)
 	{
 		.serial = settings.serial + 1,.all = palloc(count * sizeof(struct config_generic *))
 	};

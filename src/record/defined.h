@@ -1,19 +1,19 @@
 /*-------------------------------------------------------------------------
  *
- * record/settings.h
+ * record/defined.h
  *	  The defined settings that can change a result.
  *
  *-------------------------------------------------------------------------
  */
-#ifndef MLC_RECORD_SETTINGS_H
-#define MLC_RECORD_SETTINGS_H
+#ifndef MLC_RECORD_DEFINED_H
+#define MLC_RECORD_DEFINED_H
 
 #include "postgres.h"
 
 #include "nodes/pg_list.h"
 #include "utils/guc_tables.h"
 
-typedef struct MlcSettings
+typedef struct MlcDefined
 {
 	uint64		serial;			/* moves when the list is made anew */
 	int			count;
@@ -24,19 +24,19 @@ typedef struct MlcSettings
 	 * has set them.
 	 */
 	List	   *scoped;
-} MlcSettings;
+} MlcDefined;
 
 /* The settings of this session.  Good until it loads a library. */
-extern const MlcSettings *mlc_settings_defined(void);
+extern const MlcDefined *mlc_defined_settings(void);
 
 /* The names of those that decide how literals are read and results are printed, up to NULL. */
-extern const char *const mlc_settings_formats[];
+extern const char *const mlc_defined_formats[];
 
 /* Has the session, its client or its role set it, and no SET clause of a function? */
 static inline bool
-mlc_setting_is_own(const struct config_generic *setting)
+mlc_defined_is_own(const struct config_generic *setting)
 {
 	return setting->source > PGC_S_DATABASE && !(setting->stack && setting->stack->state == GUC_SAVE);
 }
 
-#endif							/* MLC_RECORD_SETTINGS_H */
+#endif							/* MLC_RECORD_DEFINED_H */
