@@ -27,6 +27,8 @@ CREATE FUNCTION or_zero(n int) RETURNS int LANGUAGE plpgsql AS
 CREATE FUNCTION of_caller() RETURNS text SECURITY DEFINER RETURN ask($$ SELECT current_setting('role') AS role $$);
 CREATE FUNCTION for_caller() RETURNS text SECURITY DEFINER RETURN why($$ SELECT current_setting('role') $$);
 CREATE FUNCTION assigns(t text) RETURNS date STABLE LANGUAGE plpgsql AS 'BEGIN RETURN t; END';
+CREATE FUNCTION selects() RETURNS date STABLE LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT due FROM item); END';
+CREATE FUNCTION begins() RETURNS timestamptz STABLE LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT min(lower(during)) FROM item); END';
 CREATE FUNCTION inlined() RETURNS date STABLE LANGUAGE sql AS $$ SELECT 'today'::date $$;
 CREATE FUNCTION named() RETURNS text STABLE LANGUAGE plpgsql AS 'BEGIN RETURN 1::regnamespace; END';
 CREATE FUNCTION shaped(doc jsonb) RETURNS jsonb STABLE LANGUAGE plpgsql AS
@@ -50,6 +52,8 @@ RESET app.other;
 SET mlcache.fault_points = 'verdict-sets=skip';
 SELECT twice('SELECT log_in()');
 RESET mlcache.fault_points;
+SELECT sql, mlcache.fetch('k', sql) IS NOT NULL, (mlcache.last_read()).source
+FROM unnest(ARRAY['SELECT enter()', 'SELECT pg_advisory_xact_lock(1)', 'SELECT pinned()']) sql;
 
 -- Nor would it warn, or open, close or prepare anything.
 SELECT why('SELECT warns()');
@@ -85,8 +89,22 @@ SET pg_trgm.word_similarity_threshold = 0.1;
 SELECT ask('SELECT id FROM item'), ask('SELECT id FROM item'), why('SELECT id FROM item'),
 	why('SELECT id FROM item', '{pg_trgm.word_similarity_threshold=0.1}');
 RESET pg_trgm.word_similarity_threshold;
+SET default_text_search_config = simple;
+SELECT why('SELECT to_tsvector(name) FROM item');
+RESET default_text_search_config;
+
+-- The check of a domain is part of the load.
+CREATE DOMAIN own AS int CHECK (current_setting('app.tenant') = 'a');
+CREATE FUNCTION checked() RETURNS int STABLE LANGUAGE plpgsql AS 'DECLARE n own = 1; BEGIN RETURN n; END';
+SELECT settle();
+SELECT twice('SELECT id::own FROM item'), twice('SELECT checked()'), why('SELECT id::own FROM item');
+SET app.tenant = 'b';
+SELECT ask('SELECT id::own FROM item');
+SELECT ask('SELECT checked()');
+SET app.tenant = 'a';
 
 -- A computed name may mean any setting, and one that was reset is not unset.
+RESET statement_timeout; RESET random_page_cost;
 SET application_name = 'north';
 SELECT ask($$ SELECT setting('application_name') $$) FROM generate_series(1, 2);
 SET application_name = 'south';
@@ -104,6 +122,11 @@ SET ROLE regress_clerk;
 SELECT of_caller();
 RESET ROLE;
 
+-- A temporary type may hide another.
+CREATE DOMAIN pg_temp.dated AS int;
+SELECT why('SELECT 1::dated');
+DROP DOMAIN pg_temp.dated;
+
 -- Tenants may have functions of one name.
 CREATE SCHEMA north; CREATE FUNCTION north.tenant() RETURNS int STABLE RETURN 1;
 CREATE SCHEMA south; CREATE FUNCTION south.tenant() RETURNS int STABLE RETURN 2;
@@ -120,13 +143,15 @@ SELECT sql, twice(sql), why(sql, :'zone'), why(sql, :'zone', '1 min') FROM unnes
 	$$ SELECT id FROM item WHERE during && '[now,)' $$, $$ SELECT '{2020-01-01,today}'::date[] $$, $$ SELECT '(today)'::dated $$,
 	$$ SELECT $q$10:00 Today$q$::timestamp $$, $$ SELECT E'n\x6fw'::date $$, E'SELECT ''n''\n''ow''::date',
 	$$ SELECT extract(day FROM date 'today') FROM item WHERE name <> 'today' $$,
-	'SELECT due::date FROM item', 'SELECT assigns(due) FROM item', 'SELECT inlined()', $$ SELECT '10:00'::time::timetz $$,
+	'SELECT due::date FROM item', 'SELECT assigns(due) FROM item', 'SELECT selects()', 'SELECT begins()', $$ SELECT '{n\ow}'::date[] $$,
+	'SELECT inlined()', $$ SELECT '10:00'::time::timetz $$,
 	'SELECT day FROM item, jsonb_to_record(doc) r (day date)', 'SELECT jsonb_populate_record(NULL::dated, doc) FROM item',
 	$$ SELECT populate_record(NULL::dated, hstore('day', due)) FROM item $$,
 	$$ SELECT id FROM item WHERE name <> 'buy now' AND during && '[2020-01-01 UTC,)' /* 'today' */ $$,
 	$$ SELECT '2020-01-01'::text::date $$]) sql;
 SELECT text, twice($$ SELECT nullif($1, '')::date $$, ARRAY[text]) FROM unnest('{2020-01-01,now,""}'::text[]) text;
 SELECT text, twice('SELECT $1::daterange', ARRAY[text]) FROM unnest('{"[2020-01-01,)","[today,)"}'::text[]) text;
+SELECT count(*) FROM mlcache.attach_query('due', 'SELECT due::date FROM item');
 SET mlcache.fault_points = 'verdict-unplanned=skip';
 SELECT why('SELECT inlined()');
 RESET mlcache.fault_points;
@@ -135,6 +160,13 @@ RESET mlcache.fault_points;
 SELECT sql, twice(sql), why(sql) FROM unnest(ARRAY[
 	'SELECT relid::regclass FROM item', 'SELECT ARRAY[relid]::regrole[] FROM item', $$ SELECT 'item'::regclass::oid $$,
 	'SELECT named()', 'SELECT current_schema', 'SELECT current_schemas(true)', 'SELECT current_database()']) sql;
+CREATE TABLE former ();
+SELECT count(*) FROM mlcache.attach_query('name', format('SELECT %s::oid::regclass::text', 'former'::regclass::oid) || ' FROM item', shape => 'value');
+SELECT armed();
+SELECT mlcache.get('name'), (mlcache.last_read()).source;
+ALTER TABLE former RENAME TO latter;
+SELECT settle();
+SELECT mlcache.get('name');
 
 -- A row type is a read of its table's definition, watched or not.
 SELECT twice('SELECT shaped(doc) FROM item'), twice('SELECT wide()');
@@ -150,6 +182,15 @@ RESET mlcache.fault_points;
 ALTER TABLE shape DROP colour;
 SELECT settle();
 SELECT ask('SELECT shaped(doc) AS unguarded FROM item');
+
+-- This session has compiled the function with the column's former type.
+ALTER TABLE "Size" ALTER width TYPE numeric;
+SELECT settle();
+SELECT ask('SELECT wide()'), why('SELECT wide()');
+\connect
+SET search_path = shop, mlctest;
+SET client_min_messages = warning;
+SELECT ask('SELECT wide()'), ask('SELECT wide()');
 
 -- The highest parameter is refused before room is made for it.
 SELECT mlcache.query('SELECT $200000000');

@@ -43,6 +43,7 @@
 #include "miscadmin.h"
 #include "rule/bound.h"
 #include "rule/succession.h"
+#include "rule/uses.h"
 #include "storage/lmgr.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
@@ -373,6 +374,20 @@ table_shows_names(Oid relid, const List *classes)
 	return false;
 }
 
+/* A loader may also read such a column of another table, or cast to such a type. */
+static bool
+rule_shows_names(const MlcRule *rule, const List *classes)
+{
+	ListCell   *lc;
+
+	foreach(lc, rule->loader ? mlc_uses_of_rule(rule)->naming : NIL)
+	{
+		if (type_shows_names(lfirst_oid(lc), classes))
+			return true;
+	}
+	return table_shows_names(rule->relid, classes);
+}
+
 /* What the rule has cached may be wrong once this transaction commits. */
 static void
 rule_outdated(MlcRule *rule)
@@ -421,7 +436,7 @@ purge_dependents(void)
 	}
 	foreach(lc, renamed ? rules : NIL)
 	{
-		if (table_shows_names(((MlcRule *) lfirst(lc))->relid, renamed))
+		if (rule_shows_names(lfirst(lc), renamed))
 			walk.outdated = lappend(walk.outdated, lfirst(lc));
 	}
 	list_sort(walk.outdated, by_id);

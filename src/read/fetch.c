@@ -26,6 +26,7 @@
 #include "read/fetch.h"
 #include "read/free.h"
 #include "read/result.h"
+#include "record/verdict.h"
 #include "redis/calls.h"
 #include "utils/builtins.h"
 
@@ -120,6 +121,8 @@ make_question(MlcRead *read, const char *token)
 static void
 answer(const MlcFetch *fetch, MlcResult *result)
 {
+	uint64		utilities;
+
 	make_key(fetch, result);
 	result->tags = make_l1_tags(fetch);
 	result->ntags = 1 + fetch->ntags;
@@ -127,7 +130,10 @@ answer(const MlcFetch *fetch, MlcResult *result)
 		result->why = mlc_query_uncacheable(result->query);
 	if (mlc_result_look(result))
 		return;
+	utilities = mlc_verdict_utilities;
 	mlc_result_run(result);
+	if (utilities != mlc_verdict_utilities)
+		mlc_result_forgo(result, "It runs a statement such as SET, which a hit would skip.");
 	(void) mlc_result_fill(result);
 }
 

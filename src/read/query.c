@@ -199,6 +199,7 @@ why_personal(const MlcUses *uses)
 
 	return (sees & MLC_SEES_TEMPORARY) ? "It reads a temporary table." :
 		(sees & MLC_SEES_SETTING) ? "It reads a setting of the session." :
+		uses->acts ? "It takes an advisory lock, or notifies." :
 		(sees & MLC_SEES_SESSION) ? "It looks at the session." :
 		(sees & MLC_SEES_ANY_TABLE) ? "It reads tables that are known only when it runs." :
 		(sees & MLC_SEES_RIGHTS) ? "It looks at the rights of a role." : NULL;

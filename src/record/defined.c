@@ -35,8 +35,14 @@ static const char *const harmless_categories[] = {
 	"gin_pending_list_limit escape_string_warning lc_messages client_encoding role session_authorization seed " \
 	"mlcache.* plpgsql.* auto_explain.* pg_stat_statements.* pgaudit.*"
 
-/* They choose among the results that a query can have, or what else the client is told. */
-#define UNSCOPED "enable_* *_collapse_limit cursor_tuple_fraction client_min_messages"
+/*
+ * A recording is not asked for these.  Drivers set the first ones by themselves, and
+ * applications put them into its name.  The others choose among the results that a query
+ * can have, or what else the client is told.
+ */
+#define UNSCOPED \
+	"search_path TimeZone DateStyle IntervalStyle extra_float_digits bytea_output standard_conforming_strings " \
+	"enable_* *_collapse_limit cursor_tuple_fraction client_min_messages"
 
 const char *const mlc_defined_formats[] = {
 	"search_path", "DateStyle", "IntervalStyle", "TimeZone", "timezone_abbreviations", "extra_float_digits",
@@ -55,16 +61,6 @@ counts(const struct config_generic *setting)
 		if (strncmp(category, harmless_categories[i], strlen(harmless_categories[i])) == 0)
 			return false;
 	return !mlc_glob_match_any(HARMLESS, setting->name);
-}
-
-/* Applications put the formats into the name of a recording. */
-static bool
-is_scoped(const char *name)
-{
-	for (const char *const *format = mlc_defined_formats; *format; format++)
-		if (strcmp(*format, name) == 0)
-			return false;
-	return !mlc_glob_match_any(UNSCOPED, name);
 }
 
 /* A defined setting stays where it is, and new ones come only with a library. */
@@ -91,10 +87,16 @@ mlc_defined_settings(void)
 		if (!counts(all[i]))
 			continue;
 		settings.all[settings.count++] = all[i];
-		if (is_scoped(all[i]->name))
+		if (!mlc_glob_match_any(UNSCOPED, all[i]->name))
 			settings.scoped = lappend(settings.scoped, all[i]);
 	}
 	MemoryContextSwitchTo(old);
 	known_libraries = libraries;
 	return &settings;
+}
+
+bool
+mlc_defined_is_unscoped(const char *name)
+{
+	return mlc_glob_match_any(UNSCOPED " client_encoding transaction_* role session_authorization", name);
 }

@@ -29,6 +29,9 @@ typedef struct MlcDefined
 /* The settings of this session.  Good until it loads a library. */
 extern const MlcDefined *mlc_defined_settings(void);
 
+/* May a recording leave it out of its scope, even where it computes the name of a setting? */
+extern bool mlc_defined_is_unscoped(const char *name);
+
 /* The names of those that decide how literals are read and results are printed, up to NULL. */
 extern const char *const mlc_defined_formats[];
 

@@ -101,6 +101,7 @@ summarize(const MlcUses *uses)
 	ListCell   *lc;
 
 	summary.parses_time = uses->parses_time;
+	summary.outdated = uses->outdated;
 	summary.row_types = list_copy(uses->row_types);
 	summary.clock = uses->clock ? pstrdup(uses->clock) : NULL;
 	summary.obstacle = uses->obstacle ? pstrdup(uses->obstacle) : NULL;
@@ -143,7 +144,8 @@ bool
 mlc_known_is_empty(const MlcUses *uses)
 {
 	return uses->sees == 0 && uses->scope == NIL && !uses->sets && !uses->fetches &&
-		!uses->zone && !uses->clock && !uses->parses_time && !uses->obstacle && uses->row_types == NIL;
+		!uses->zone && !uses->clock && !uses->parses_time && !uses->outdated &&
+		!uses->obstacle && uses->row_types == NIL;
 }
 
 bool

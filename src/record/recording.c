@@ -16,9 +16,11 @@
 #include "record/reader.h"
 #include "record/recording.h"
 #include "rule/disabled.h"
+#include "rule/inval.h"
 #include "utils/builtins.h"
 #include "utils/inval.h"
 #include "utils/memutils.h"
+#include "utils/snapmgr.h"
 
 #define MAX_TAGS 16384
 #define MAX_VALUES 1000			/* of one relation */
@@ -237,6 +239,10 @@ static void
 xact_event(XactEvent event, void *arg)
 {
 	mlc_recording = NULL;
+
+	/* A session's first transaction is that of its login. */
+	if (unlikely(!TransactionIdIsValid(mlc_inval_first_xmin)))
+		mlc_inval_first_xmin = RecentXmin;
 }
 
 static void

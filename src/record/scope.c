@@ -70,14 +70,14 @@ may_be_meant(const struct config_generic *setting, bool automatic)
 	if (pg_strncasecmp(name, "mlcache.", strlen("mlcache.")) == 0 || setting->context < PGC_SU_BACKEND)
 		return false;
 
+	if (setting->source > PGC_S_DATABASE && setting->source != PGC_S_OVERRIDE)
+		return automatic || !mlc_defined_is_unscoped(name);
+
 	/*
 	 * A custom setting that was reset is empty, and one that was never set is
 	 * NULL.
 	 */
-	if (automatic)
-		return (setting->flags & GUC_CUSTOM_PLACEHOLDER) ||
-			(setting->source > PGC_S_DATABASE && setting->source != PGC_S_OVERRIDE);
-	return setting->source > PGC_S_DATABASE && (strchr(name, '.') || strcmp(name, "application_name") == 0);
+	return automatic && (setting->flags & GUC_CUSTOM_PLACEHOLDER);
 }
 
 List *

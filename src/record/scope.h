@@ -45,8 +45,8 @@ extern List *mlc_scope_add_defined(List *scope);
 
 /*
  * The settings that a computed name may stand for.  For an automatic scope these are all
- * in which sessions can differ.  An application has to list only application_name
- * and the custom ones, where the session has set them.
+ * in which sessions can differ.  An application has to list only those that the
+ * session has set, apart from formats.
  */
 extern List *mlc_scope_any_name(bool automatic);
 

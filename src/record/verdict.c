@@ -65,6 +65,8 @@ typedef struct JudgeWalk
 	bool		has_relation;
 } JudgeWalk;
 
+uint64		mlc_verdict_utilities = 0;
+
 static ExecutorStart_hook_type prev_executor_start = NULL;
 static planner_hook_type prev_planner = NULL;
 static object_access_hook_type prev_object_access = NULL;
@@ -174,6 +176,8 @@ judge_reads(const MlcUses *uses)
 		read_clock(uses->clock);
 	if (uses->parses_time)
 		read_clock("a text that may be \"now\" and become a date or time");
+	if (uses->outdated)
+		mlc_recording_refuse("It calls a function with %%TYPE of a column that was changed during this session.");
 	foreach(lc, MLC_FAULT_SKIP("verdict-row-types") ? NIL : uses->row_types)
 		mlc_recording_add(mlc_readtag_relation(MyDatabaseId, lfirst_oid(lc)), MLC_COLUMNS_ROWS);
 }
@@ -254,6 +258,8 @@ judge_node(Node *node, void *arg)
 	else if (!mlc_uses_add_node(&walk->uses, node, walk->params) && !MLC_FAULT_SKIP("verdict-plans"))
 		(void) check_functions_in_node(node, judge_call, walk);
 
+	(void) judge_node((Node *) mlc_uses_checks(node), walk);
+
 	/* What is made of a parameter is judged at each run. */
 	walk->has_call |= IsA(node, CoerceViaIO);
 	return expression_tree_walker(node, judge_node, walk);
@@ -305,7 +311,7 @@ judge_unplanned(Node *node, void *arg)
 		return false;
 	if (IsA(node, Query))
 		return query_tree_walker((Query *) node, judge_unplanned, arg, 0);
-	if (IsA(node, Const) || IsA(node, RowExpr))
+	if (IsA(node, Const) || IsA(node, RowExpr) || IsA(node, CoerceToDomain))
 		(void) mlc_uses_add_node(arg, node, NULL);
 	else if (IsA(node, FuncExpr) || IsA(node, OpExpr))
 	{
@@ -458,6 +464,7 @@ unsettle(void)
 void
 mlc_verdict_utility(Node *statement)
 {
+	mlc_verdict_utilities++;
 	if (!is_undecided())
 		return;
 

@@ -17,6 +17,9 @@
 #include "storage/lockdefs.h"
 #include "utils/relcache.h"
 
+/* How many utility statements this session has begun, under a recording or not. */
+extern uint64 mlc_verdict_utilities;
+
 /* Installs the hooks for plans and calls.  From _PG_init only. */
 extern void mlc_verdict_init(void);
 

@@ -10,12 +10,14 @@
  */
 #include "postgres.h"
 
+#include "access/transam.h"
 #include "rule/inval.h"
 #include "utils/inval.h"
 #include "utils/syscache.h"
 
 uint64		mlc_inval_rights = 0;
 uint64		mlc_inval_changes = 0;
+TransactionId mlc_inval_first_xmin = InvalidTransactionId;
 
 static void
 relation_changed(Datum arg, Oid relid)

@@ -290,16 +290,25 @@ mlc_mention_all(const char *text, bool in_strings)
 	return mentions;
 }
 
+/* The input of arrays, ranges and rows drops backslashes and double quotes. */
+static bool
+begins_with_word(const char *input, const char *word)
+{
+	for (; *word; word++, input++)
+	{
+		input += strspn(input, "\\\"");
+		if (pg_ascii_tolower((unsigned char) *input) != *word)
+			return false;
+	}
+	return !isalpha((unsigned char) *input);
+}
+
 bool
 mlc_mention_is_clock(const char *input)
 {
-	static const char *const words[] = {"now", "today", "tomorrow", "yesterday"};
-
 	input += strspn(input, BLANKS);
-	for (int i = 0; i < (int) lengthof(words); i++)
-		if (pg_strncasecmp(input, words[i], strlen(words[i])) == 0)
-			return !isalpha((unsigned char) input[strlen(words[i])]);
-	return false;
+	return begins_with_word(input, "now") || begins_with_word(input, "today") ||
+		begins_with_word(input, "tomorrow") || begins_with_word(input, "yesterday");
 }
 
 bool

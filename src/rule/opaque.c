@@ -34,6 +34,7 @@ static const struct
 	{MLC_OPAQUE_GETS_SETTING, "current_setting"},
 	{MLC_OPAQUE_SETS_SETTING, "set_config"},
 	{MLC_OPAQUE_SEQUENCE, "nextval currval lastval setval"},
+	{MLC_OPAQUE_ACTS, "pg_advisory_* pg_try_advisory_* pg_notify setseed"},
 
 	/* They make values of any type from text. */
 	{MLC_OPAQUE_INPUT, "json_populate_record json_populate_recordset json_to_record json_to_recordset"},

@@ -21,6 +21,7 @@ typedef enum MlcOpaque
 	MLC_OPAQUE_GETS_SETTING,
 	MLC_OPAQUE_SETS_SETTING,
 	MLC_OPAQUE_SEQUENCE,
+	MLC_OPAQUE_ACTS,			/* it is called for what it does */
 	MLC_OPAQUE_VOLATILE,
 	MLC_OPAQUE_SERVER,			/* catalogs, statistics or the session */
 	MLC_OPAQUE_UNLISTED,		/* it is built in, and nobody has judged it */

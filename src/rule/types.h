@@ -15,9 +15,13 @@
 typedef struct MlcTypeParts
 {
 	bool		time;			/* a date or time, whose input knows "now" */
-	const char *naming;			/* a type that prints names from the catalogs,
-								 * such as "regclass"; or NULL */
-	List	   *relations;		/* Oids of those whose row types it has */
+	bool		temporary;		/* a type of this session alone */
+
+	/* lists of Oids */
+	List	   *naming;			/* types that print names from the catalogs,
+								 * as regclass does */
+	List	   *relations;		/* those whose row types it has */
+	List	   *domains;
 } MlcTypeParts;
 
 /*
@@ -25,5 +29,8 @@ typedef struct MlcTypeParts
  * type that is gone holds nothing.
  */
 extern MlcTypeParts mlc_type_parts(Oid type);
+
+/* The expressions of the CHECK constraints of all its domains. */
+extern List *mlc_type_checks(Oid type);
 
 #endif							/* MLC_RULE_TYPES_H */

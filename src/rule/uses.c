@@ -28,6 +28,7 @@
 #include "catalog/namespace.h"
 #include "catalog/pg_aggregate.h"
 #include "catalog/pg_cast.h"
+#include "catalog/pg_constraint.h"
 #include "catalog/pg_language.h"
 #include "catalog/pg_operator.h"
 #include "catalog/pg_policy.h"
@@ -44,6 +45,7 @@
 #include "rewrite/rewriteSupport.h"
 #include "rule/bound.h"
 #include "rule/disguise.h"
+#include "rule/inval.h"
 #include "rule/mention.h"
 #include "rule/opaque.h"
 #include "rule/types.h"
@@ -91,6 +93,8 @@ typedef struct BodyTraits
 {
 	bool		has_time;
 	bool		has_text;
+	TransactionId made_by;		/* xmin of its function, if that is kept
+								 * compiled */
 } BodyTraits;
 
 /* Built-in functions whose result is not the same for everybody. */
@@ -224,6 +228,10 @@ note_opaque(UseScope *scope, HeapTuple tuple)
 		case MLC_OPAQUE_SEQUENCE:
 			note_obstacle(scope, "It uses a sequence through %s().", name);
 			break;
+		case MLC_OPAQUE_ACTS:
+			scope->uses->acts = true;
+			note_obstacle(scope, "It calls %s(), which a hit would skip.", name);
+			break;
 		case MLC_OPAQUE_VOLATILE:
 			note_obstacle(scope, "It calls the volatile function %s().", name);
 			break;
@@ -314,8 +322,12 @@ note_type(UseScope *scope, Oid type)
 {
 	MlcTypeParts parts = mlc_type_parts(type);
 
-	if (parts.naming)
-		note_obstacle(scope, "It has a value of type %s, whose text changes with the catalogs.", parts.naming);
+	if (parts.naming != NIL)
+		note_obstacle(scope, "It has a value of type %s, whose text changes with the catalogs.",
+					  format_type_be(linitial_oid(parts.naming)));
+	if (parts.temporary)
+		note_obstacle(scope, "It has a value of the temporary type %s.", format_type_be(type));
+	scope->uses->naming = list_concat_unique_oid(scope->uses->naming, parts.naming);
 	scope->uses->row_types = list_concat_unique_oid(scope->uses->row_types, parts.relations);
 	return parts.time;
 }
@@ -528,9 +540,20 @@ holds_text(Oid type)
 	return TypeCategory(base) == TYPCATEGORY_STRING || base == JSONOID || base == JSONBOID || IsPolymorphicType(base);
 }
 
-/* The name may be that of a type, or of a table before %ROWTYPE. */
+/* PL/pgSQL resolves %TYPE once a session, and does not notice a later change of the column. */
 static void
-use_mentioned_type(UseScope *scope, char *schema, const char *name)
+note_column_type(UseScope *scope, Oid relid, const char *name)
+{
+	HeapTuple	column = SearchSysCacheCopyAttName(relid, name);
+	TransactionId altered_by = column ? HeapTupleHeaderGetXmin(column->t_data) : InvalidTransactionId;
+
+	scope->uses->outdated |= TransactionIdIsValid(scope->body->made_by) &&
+		TransactionIdFollows(altered_by, scope->body->made_by) && !TransactionIdPrecedes(altered_by, mlc_inval_first_xmin);
+}
+
+/* The name may be that of a type, or of a table before %ROWTYPE or before "column" and %TYPE. */
+static void
+use_mentioned_type(UseScope *scope, char *schema, const char *name, const char *column)
 {
 	MlcMention	mention = {.schema = schema};
 	ListCell   *lc;
@@ -543,12 +566,16 @@ use_mentioned_type(UseScope *scope, char *schema, const char *name)
 		if (!OidIsValid(type))
 			continue;
 		scope->body->has_time |= note_type(scope, type);
+		if (column)
+			note_column_type(scope, get_typ_typrelid(type), column);
+		if (enter(scope, ConstraintRelationId, type))
+			(void) walk((Node *) mlc_type_checks(type), scope);
 
 		/* "name" is a type, but mostly a column. */
 		scope->body->has_text |= type != NAMEOID && holds_text(type);
-		if (!isTempNamespace(lfirst_oid(lc)))
-			return;
-		note_seen(scope, MLC_SEES_TEMPORARY);
+		if (isTempNamespace(lfirst_oid(lc)))
+			note_seen(scope, MLC_SEES_TEMPORARY);
+		return;
 	}
 }
 
@@ -557,12 +584,44 @@ static void
 use_mentioned_types(UseScope *scope, const MlcMention *mention, const MlcMention *next)
 {
 	if (mention->kind == MLC_MENTION_OPERATOR)
-		scope->body->has_text |= strcmp(mention->name, "->>") == 0 || strcmp(mention->name, "#>>") == 0;
+		scope->body->has_text |= mlc_glob_match_any("->> #>> ||", mention->name);
 	else if (mention->kind == MLC_MENTION_FIELD && mention->schema && next && strcmp(next->name, "%") == 0)
-		use_mentioned_type(scope, mention->outer, mention->schema);
+		use_mentioned_type(scope, mention->outer, mention->schema, mention->name);
 	if (mention->kind != MLC_MENTION_OPERATOR && mention->kind != MLC_MENTION_RELATION)
-		use_mentioned_type(scope, mention->schema, mention->name);
+		use_mentioned_type(scope, mention->schema, mention->name, NULL);
 	scope->body->has_text |= mlc_glob_match_any("character current_setting", mention->name);
+}
+
+static bool
+mentions_text_column(List *mentions, Oid relid)
+{
+	HeapTuple	tuple;
+
+	for (int16 i = 1; (tuple = SearchSysCacheCopy2(ATTNUM, ObjectIdGetDatum(relid), Int16GetDatum(i))) != NULL; i++)
+	{
+		Form_pg_attribute column = (Form_pg_attribute) GETSTRUCT(tuple);
+
+		foreach_ptr(MlcMention, mention, !column->attisdropped && holds_text(column->atttypid) ? mentions : NIL)
+		{
+			if (strcmp(mention->name, NameStr(column->attname)) == 0)
+				return true;
+		}
+	}
+	return false;
+}
+
+/* Does a body name a text column of a table that is used? */
+static bool
+mentions_text(const UseScope *scope, List *mentions)
+{
+	bool		found = false;
+	ListCell   *lc;
+
+	foreach(lc, scope->uses->row_types)
+		found = found || mentions_text_column(mentions, lfirst_oid(lc));
+	foreach_ptr(MlcUse, use, scope->uses->all)
+		found = found || (use->class == RelationRelationId && mentions_text_column(mentions, use->object));
+	return found;
 }
 
 /*
@@ -718,6 +777,8 @@ enter_text(UseScope *scope, const char *body, bool is_sql, BodyTraits *traits)
 			use_mentioned_word(scope, mention->name);
 	}
 
+	traits->has_text = traits->has_text || (traits->has_time && mentions_text(scope, mentions));
+
 	/* As in format('... FROM %I', 'name'). */
 	foreach_ptr(MlcMention, string, has_gap ? strings : NIL)
 	{
@@ -785,6 +846,7 @@ enter_body(UseScope *scope, HeapTuple tuple, const char *body)
 		traits.has_text |= holds_text(types[i]) && (modes == NULL || modes[i] != PROARGMODE_TABLE);
 	}
 	traits.has_time |= note_type(scope, form->prorettype);
+	traits.made_by = form->prolang != SQLlanguageId ? HeapTupleHeaderGetXmin(tuple->t_data) : InvalidTransactionId;
 	enter_text(scope, body, is_sql, &traits);
 
 	/* A function in SQL has plans for all that it does. */
@@ -826,6 +888,8 @@ needs_zone(Form_pg_proc form)
 {
 	bool		needs = form->pronargs > 0 && form->prorettype == TIMESTAMPTZOID;
 
+	needs |= mlc_glob_match_any("jsonb_path_*_tz", NameStr(form->proname));
+
 	for (int i = 0; i < form->pronargs; i++)
 		needs |= form->proargtypes.values[i] == TIMESTAMPTZOID;
 	return needs && form->provolatile == PROVOLATILE_STABLE;
@@ -858,6 +922,10 @@ use_function(UseScope *scope, Oid function, bool needs_right)
 		if (!scope->in_text && needs_today(form))
 			scope->uses->clock = "the zone of a time without a date";
 	}
+	else if (scope->body && form->prolang != ClanguageId && form->prolang != INTERNALlanguageId && form->prokind == PROKIND_FUNCTION)
+		scope->body->has_text |= holds_text(form->prorettype);
+	if (isTempNamespace(form->pronamespace))
+		note_obstacle(scope, "It calls the temporary function %s().", NameStr(form->proname));
 
 	/* Everybody may call a built-in function that has no privileges listed. */
 	if (function < FirstNormalObjectId && heap_attisnull(tuple, Anum_pg_proc_proacl, NULL))
@@ -973,6 +1041,22 @@ note_columns(UseScope *scope, Node *maker, List *types)
 		scope->uses->parses_time = true;
 }
 
+List *
+mlc_uses_checks(Node *node)
+{
+	List	   *types = IsA(node, RangeTblFunction) ? ((RangeTblFunction *) node)->funccoltypes :
+	IsA(node, TableFunc) ? ((TableFunc *) node)->coltypes : NIL;
+	List	   *checks = NIL;
+	ListCell   *lc;
+
+	if (IsA(node, CoerceToDomain) || IsA(node, CoerceViaIO) || IsA(node, Const) || IsA(node, FuncExpr) ||
+		(IsA(node, Param) && ((Param *) node)->paramkind == PARAM_EXTERN) || MLC_IS_JSON_QUERY(node))
+		return mlc_type_checks(exprType(node));
+	foreach(lc, types)
+		checks = list_concat(checks, mlc_type_checks(lfirst_oid(lc)));
+	return checks;
+}
+
 /* See mlc_uses_add_node(). */
 static bool
 use_node(UseScope *scope, Node *node)
@@ -1032,6 +1116,9 @@ walk(Node *node, void *arg)
 		default:
 			break;
 	}
+
+	foreach_ptr(Node, check, mlc_uses_checks(node))
+		(void) walk(check, scope);
 
 	/* A query that is given as a constant may look at the session. */
 	foreach_ptr(Const, query, IsA(node, FuncExpr) && takes_query(((FuncExpr *) node)->funcid) ?

@@ -46,6 +46,8 @@ typedef struct MlcUses
 	List	   *all;			/* MlcUse */
 	int			sees;			/* MLC_SEES_... */
 	List	   *settings;		/* names of custom ones that it reads */
+	List	   *naming;			/* as in MlcTypeParts, of all its values */
+	bool		acts;			/* it takes an advisory lock, or notifies */
 	uint64		digest;			/* of the definitions of all of them */
 
 	/* for recordings; record/known.c must copy and test each of these */
@@ -58,6 +60,8 @@ typedef struct MlcUses
 	const char *clock;			/* how it reads the clock, or NULL */
 	bool		parses_time;	/* it may make a date or time of an unknown
 								 * text, which may be "now" */
+	bool		outdated;		/* this session may have compiled a body with
+								 * a former type of a column */
 	const char *obstacle;		/* a sentence on what it does that no
 								 * recording can follow, or NULL */
 } MlcUses;
@@ -84,6 +88,9 @@ extern bool mlc_uses_tell_reads(Oid function, List **relids);
  * node's statement, or NULL.
  */
 extern bool mlc_uses_add_node(MlcUses *uses, Node *node, ParamListInfo params);
+
+/* The checks of domains that this node may run. */
+extern List *mlc_uses_checks(Node *node);
 
 /* What the loader of a rule uses, or the query of a document. */
 extern MlcUses *mlc_uses_of_rule(const MlcRule *rule);

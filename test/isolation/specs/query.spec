@@ -101,7 +101,7 @@ step merge		{ SELECT mlcache.merge('k:1', jsonb_build_object('v', 1)); }
 step own		{ SELECT * FROM read(min_version => mlcache.last_commit_version()); }
 teardown
 {
-	SET client_min_messages = warning;
+	SET LOCAL client_min_messages = warning;
 	DROP TABLE k;
 	DROP EXTENSION mlcache CASCADE;
 	DROP FUNCTION hold, free, caught, read, stopped_read, settle;
