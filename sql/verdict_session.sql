@@ -42,10 +42,10 @@ SELECT settle();
 
 -- A hit would not set a setting.  That holds also where the load has found the value in place.
 SET app.tenant = 'a';
-SELECT sql, twice(sql), why(sql, '{app.tenant=a}') FROM unnest(ARRAY[
+SELECT sql, twice(sql), why(sql), why(sql, '{app.tenant=a}') FROM unnest(ARRAY[
 	'SELECT log_in()', 'SELECT enter()', $$ SELECT run('RESET ' || 'work_mem') $$, 'SELECT pinned()',
 	$$ SELECT set_config('app.tenant', 'a', true) $$, $$ SELECT set_config('app.other', name, true) FROM item $$]) sql;
-SELECT sql, why(sql) FROM unnest(ARRAY['SET app.other = 1', 'SET LOCAL app.other = 1',
+SELECT sql, why(sql) FROM unnest(ARRAY['SET app.other = 1', 'SET ROLE NONE', 'SET LOCAL app.other = 1',
 	$$ SELECT set_config('app.other', '1', false) $$, $$ SELECT set_config('app.other', '1', true) $$]) sql;
 SELECT why('SET app.tenant = a', '{app.tenant=a}');
 RESET app.other;

@@ -97,7 +97,7 @@ find(const KnownKey *key)
 static MlcUses
 summarize(const MlcUses *uses)
 {
-	MlcUses		summary = {.sees = uses->sees,.sets = uses->sets,.fetches = uses->fetches,.zone = uses->zone};
+	MlcUses		summary = {.sees = uses->sees,.fetches = uses->fetches,.zone = uses->zone};
 	ListCell   *lc;
 
 	summary.parses_time = uses->parses_time;
@@ -107,6 +107,8 @@ summarize(const MlcUses *uses)
 	summary.obstacle = uses->obstacle ? pstrdup(uses->obstacle) : NULL;
 	foreach(lc, uses->scope)
 		summary.scope = lappend(summary.scope, pstrdup(lfirst(lc)));
+	foreach(lc, uses->sets)
+		summary.sets = lappend(summary.sets, pstrdup(lfirst(lc)));
 	return summary;
 }
 
@@ -143,7 +145,7 @@ mlc_known_function(Oid function)
 bool
 mlc_known_is_empty(const MlcUses *uses)
 {
-	return uses->sees == 0 && uses->scope == NIL && !uses->sets && !uses->fetches &&
+	return uses->sees == 0 && uses->scope == NIL && uses->sets == NIL && !uses->fetches &&
 		!uses->zone && !uses->clock && !uses->parses_time && !uses->outdated &&
 		!uses->obstacle && uses->row_types == NIL;
 }

@@ -104,20 +104,22 @@ settle(void)
 /* ---- settings ---- */
 
 /*
- * The load sets a setting, which a hit would not do.  That is let pass only where an
- * application does it between the statements of its recording: for the transaction, or
- * to what the scope says.  The name is NULL if it is not known.
+ * The load sets a setting, which a hit would not do.  An application may set what it has
+ * declared in the scope of its recording, whose values must hold at the end.  It may also
+ * set others for its transaction, in a statement that does nothing else.  The name is ""
+ * if it is not known.
  */
 static void
 judge_setting(const char *name, bool is_local, bool by_itself)
 {
 	foreach_recording()
 	{
-		bool		declared = name && (mlc_scope_find(recording->scope, name) || pg_strncasecmp(name, "mlcache.", 8) == 0);
+		bool		declared = pg_strcasecmp(name, MLC_SCOPE_ROLE) != 0 &&
+		(mlc_scope_find(recording->scope, name) || pg_strncasecmp(name, "mlcache.", strlen("mlcache.")) == 0);
+		bool		prepares = is_local && by_itself && mlc_recording_is_at_top(recording);
 
 		mlc_reader_unsettle(recording->reader);
-		if (!(recording->named && mlc_recording_is_at_top(recording) && by_itself && (is_local || declared)) &&
-			!MLC_FAULT_SKIP("verdict-sets"))
+		if (!(recording->named && (declared || prepares)) && !MLC_FAULT_SKIP("verdict-sets"))
 			refuse(recording, "It may give a setting of its session another value.");
 	}
 }
@@ -148,7 +150,7 @@ judge_set_config(JudgeWalk *walk, FuncExpr *call)
 	Datum		is_local;
 
 	walk->has_call = true;
-	judge_setting(read_argument(walk, linitial(call->args), &name) ? TextDatumGetCString(name) : NULL,
+	judge_setting(read_argument(walk, linitial(call->args), &name) ? TextDatumGetCString(name) : "",
 				  read_argument(walk, lthird(call->args), &is_local) && DatumGetBool(is_local), !walk->has_relation);
 }
 
@@ -186,8 +188,8 @@ void
 mlc_verdict_uses(const MlcUses *uses)
 {
 	judge_reads(uses);
-	if (uses->sets)
-		judge_setting(NULL, false, false);
+	foreach_ptr(char, name, uses->sets)
+		judge_setting(name, false, false);
 	if (uses->fetches && mlc_effects_is_held(NULL))
 		mlc_recording_refuse("It calls a function that fetches, and the session has a held cursor.");
 	foreach_recording()
@@ -480,7 +482,7 @@ mlc_verdict_utility(Node *statement)
 			{
 				VariableSetStmt *set = (VariableSetStmt *) statement;
 
-				judge_setting(set->name, set->is_local || (set->kind == VAR_SET_MULTI && strcmp(set->name, "TRANSACTION") == 0), true);
+				judge_setting(set->name ? set->name : "", set->is_local || (set->kind == VAR_SET_MULTI && strcmp(set->name, "TRANSACTION") == 0), true);
 			}
 			break;
 		case T_ExecuteStmt:

@@ -65,12 +65,16 @@ static const struct
 	{MLC_OPAQUE_HARMLESS, "xml xml_in xml_is_well_formed pg_typeof pg_column_size pg_collation_for pg_options_to_table"},
 	{MLC_OPAQUE_HARMLESS, "pg_sleep pg_sleep_for pg_sleep_until"},
 
-	/* A change of an enum or of text search removes all read sets. */
+	/*
+	 * A restart, or a change of an enum or of text search, removes all read
+	 * sets.
+	 */
+	{MLC_OPAQUE_HARMLESS, "version"},
 	{MLC_OPAQUE_HARMLESS, "enum_in enum_out enum_first enum_last enum_range regconfig* regdictionary* regtypeout"},
 	{MLC_OPAQUE_HARMLESS, "get_current_ts_config to_tsvector json_to_tsvector jsonb_to_tsvector ts_headline ts_match_t?"},
 	{MLC_OPAQUE_HARMLESS, "to_tsquery phraseto_tsquery plainto_tsquery websearch_to_tsquery ts_parse ts_token_type"},
 
-	{MLC_OPAQUE_SERVER, "current_database current_schema current_schemas version ts_debug jsonb_populate_record_valid"},
+	{MLC_OPAQUE_SERVER, "current_database current_schema current_schemas ts_debug jsonb_populate_record_valid"},
 	{MLC_OPAQUE_SERVER, "pg_* _pg_* has_* acl* reg* to_reg* *_description format_type oidvectortypes fmgr_*_validator"},
 	{MLC_OPAQUE_SERVER, "txid_* mxid_age inet_client_* inet_server_* system_user row_security_active *_to_xml*"},
 

@@ -115,7 +115,6 @@ static const struct
 	{"row_security_active", MLC_SEES_RIGHTS},
 	{"current_setting", MLC_SEES_SETTING},
 	{"pg_show_all_settings", MLC_SEES_SETTING},
-	{"set_config", MLC_SEES_SETTING},
 	{"system_user", MLC_SEES_SESSION},
 	{"inet_client_*", MLC_SEES_SESSION},
 	{"pg_backend_pid", MLC_SEES_SESSION},
@@ -160,6 +159,14 @@ note_scope(UseScope *scope, const char *name)
 {
 	note_mutable(scope);
 	scope->uses->scope = lappend(scope->uses->scope, pstrdup(name));
+}
+
+static void
+note_set(UseScope *scope, const char *name)
+{
+	note_mutable(scope);
+	scope->uses->sees |= MLC_SEES_SETTING;
+	scope->uses->sets = lappend(scope->uses->sets, pstrdup(name));
 }
 
 static void
@@ -222,8 +229,7 @@ note_opaque(UseScope *scope, HeapTuple tuple)
 			note_scope(scope, "");
 			break;
 		case MLC_OPAQUE_SETS_SETTING:
-			note_mutable(scope);
-			scope->uses->sets = true;
+			note_set(scope, "");
 			break;
 		case MLC_OPAQUE_SEQUENCE:
 			note_obstacle(scope, "It uses a sequence through %s().", name);
@@ -648,6 +654,8 @@ use_mentioned_function(UseScope *scope, const MlcMention *mention)
 	{
 		if (reads_setting(lfirst_oid(lc)) && mention->argument)
 			note_setting(scope, mention->argument);
+		else if (lfirst_oid(lc) == F_SET_CONFIG && mention->argument)
+			note_set(scope, mention->argument);
 		else
 			use_function(scope, lfirst_oid(lc), list_length(functions) == 1);
 	}
@@ -953,17 +961,22 @@ takes_query(Oid function)
 	return function == F_QUERY_TO_XML || function == F_QUERY_TO_XML_AND_XMLSCHEMA;
 }
 
-/* Notes a call of current_setting() with a constant name.  False if it is none. */
+/* Notes a call of current_setting() or set_config() with a constant name.  False if it is none. */
 static bool
 use_named_setting(UseScope *scope, Node *node)
 {
 	FuncExpr   *call = (FuncExpr *) node;
 	Const	   *name;
 
-	if (!IsA(node, FuncExpr) || !reads_setting(call->funcid) || !IsA(linitial(call->args), Const))
+	if (!IsA(node, FuncExpr) || !(reads_setting(call->funcid) || call->funcid == F_SET_CONFIG) ||
+		!IsA(linitial(call->args), Const))
 		return false;
 	name = linitial(call->args);
-	if (!name->constisnull)
+	if (name->constisnull)
+		return true;
+	if (call->funcid == F_SET_CONFIG)
+		note_set(scope, TextDatumGetCString(name->constvalue));
+	else
 		note_setting(scope, TextDatumGetCString(name->constvalue));
 	return true;
 }
@@ -1293,7 +1306,7 @@ mlc_uses_tell_reads(Oid function, List **relids)
 	MlcUses    *uses = mlc_uses_of_function(function, namespace_search_path);
 	ListCell   *lc;
 
-	if (uses->sees != 0 || uses->settings != NIL || uses->scope != NIL || uses->sets || uses->fetches || uses->obstacle)
+	if (uses->sees != 0 || uses->settings != NIL || uses->scope != NIL || uses->sets != NIL || uses->fetches || uses->obstacle)
 		return false;
 	foreach(lc, uses->all)
 	{

@@ -53,8 +53,9 @@ typedef struct MlcUses
 	/* for recordings; record/known.c must copy and test each of these */
 	List	   *scope;			/* names of all settings that it reads; ""
 								 * stands for one whose name is computed */
+	List	   *sets;			/* likewise, of those that it gives to
+								 * set_config() */
 	List	   *row_types;		/* Oids of relations that it uses as types */
-	bool		sets;			/* it calls set_config() */
 	bool		fetches;		/* a body has FETCH or MOVE */
 	bool		zone;			/* it computes in the session's time zone */
 	const char *clock;			/* how it reads the clock, or NULL */
