@@ -797,6 +797,7 @@ enter_text(UseScope *scope, const char *body, bool is_sql, BodyTraits *traits)
 	}
 	if (has_gap && !filled)
 		note_seen(scope, MLC_SEES_ANY_TABLE);
+	scope->body = NULL;
 }
 
 static void
