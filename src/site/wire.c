@@ -21,6 +21,7 @@
 #include "site/bytes.h"
 #include "site/state.h"
 #include "site/wire.h"
+#include "storage/lmgr.h"
 #include "utils/memutils.h"
 
 #define FORMAT 1
@@ -190,6 +191,16 @@ find_table(WireTable *entry, const List *names)
 			continue;
 		relid = DatumGetObjectId(mlc_site_field(found, 0, 0));
 		entry->table = OidIsValid(relid) ? mlc_site_table_open(relid) : NULL;
+
+		/*
+		 * An attach is visible before it has invalidated our rules, and holds
+		 * its lock until then.
+		 */
+		if (entry->table == NULL && OidIsValid(relid))
+		{
+			LockRelationOid(relid, RowExclusiveLock);
+			entry->table = mlc_site_table_open(relid);
+		}
 		if (entry->table == NULL)
 			(void) mlc_trouble_report(MyDatabaseId, &unshared, lfirst(lc),
 									  "Other sites still change the table. It was dropped or detached here, so their changes are left out.",

@@ -1,5 +1,8 @@
 """Tables of all kinds, and DDL at one site after the other.  The second site has LATIN1."""
-from world import Site, agreed, apart, connect, refusal, run, same, settle, until
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+
+from world import Session, Site, agreed, apart, connect, refusal, run, same, settle, until
 
 BOTH = ams, fra = Site("ams", "CREATE ROLE keeper"), Site(
     "fra", "CREATE ROLE keeper", encoding="LATIN1")
@@ -153,7 +156,18 @@ def test_a_new_table_is_waited_for():
     share("late", group=[ams])
     ams("INSERT INTO late VALUES (1, 1)")
     until("the finding", lambda: fra.finding("batch of a site does not fit"))
-    share("late", group=[fra])
+
+    # Others see the commit of attach a moment before their caches are invalidated.
+    point = "commit-before-invalidations"
+    fra("CREATE TABLE late (id int PRIMARY KEY, n int DEFAULT 0)")
+    batch = ams.sealed()
+    with ThreadPoolExecutor() as pool, closing(Session(fra.dsn)) as holder:
+        holder("SELECT pg_advisory_lock(classid, objid) FROM mlcache.fault_lock(%s)", point)
+        attached = pool.submit(
+            fra.script, f"BEGIN; SET mlcache.fault_points = '{point}=wait'; {attach('late')} END")
+        until("the flusher", lambda: fra.has(*batch) or fra(
+            "SELECT count(*) FROM pg_locks WHERE relation = 'late'::regclass AND NOT granted"))
+    attached.result()
     same(rows("late"), ["(1,1)"])
 
 
