@@ -192,6 +192,11 @@ SET search_path = shop, mlctest;
 SET client_min_messages = warning;
 SELECT ask('SELECT wide()'), ask('SELECT wide()');
 
+-- A library's settings count once it is loaded, so the load that loads it is not cached.
+CREATE FUNCTION alike() RETURNS real STABLE LANGUAGE plpgsql AS $$ BEGIN RETURN similarity('a', 'a'); END $$;
+SELECT settle();
+SELECT ask('SELECT alike()') FROM generate_series(1, 3);
+
 -- The highest parameter is refused before room is made for it.
 SELECT mlcache.query('SELECT $200000000');
 SELECT mlcache.fetch('k', 'SELECT (SELECT $65536)');

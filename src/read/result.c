@@ -23,6 +23,7 @@
 #include "base/compat.h"
 #include "base/fault.h"
 #include "read/ask.h"
+#include "read/digest.h"
 #include "read/fill.h"
 #include "read/free.h"
 #include "read/result.h"
@@ -61,7 +62,6 @@ find_link(MlcResult *result)
 	MlcLink    *link;
 
 	result->digest = uses->digest;
-	memcpy(result->formats, mlc_digest_formats(), MLC_DIGEST_BYTES);
 	if (!RecoveryInProgress() && (relay == NULL || !relay->wanted))
 		return "No table is watched or attached.";
 	link = mlc_free_link(result->read.key, result->read.keylen);
@@ -172,8 +172,10 @@ mlc_result_run(MlcResult *result)
 {
 	MlcRewriteWatch watch;
 	MlcCaught	caught;
+	uint8		formats[MLC_DIGEST_BYTES];
 
 	MLC_FAULT("fetch-before-run");
+	memcpy(formats, mlc_digest_formats(), MLC_DIGEST_BYTES);
 
 	/*
 	 * Tables may be locked after the snapshot is taken.  A query that may
@@ -186,6 +188,8 @@ mlc_result_run(MlcResult *result)
 	while (!TransactionIdIsValid(GetTopTransactionIdIfAny()) && mlc_rewrite_missed(&watch));
 	if (mlc_caught_end(&caught))
 		mlc_result_forgo(result, "It catches an error.");
+	else if (memcmp(formats, mlc_digest_formats(), MLC_DIGEST_BYTES) != 0)
+		mlc_result_forgo(result, "It has changed a setting, or loaded a library that has settings.");
 	result->read.source = MLC_FROM_ROW;
 	memset(&result->read.lo, 0, sizeof(result->read.lo));
 }
@@ -242,8 +246,6 @@ mlc_result_fill(MlcResult *result)
 		mlc_result_forgo(result, "It writes.");
 	else if (mlc_query_uses(result->query)->digest != result->digest)
 		mlc_result_forgo(result, "A view or function that it uses was replaced while it ran.");
-	else if (memcmp(mlc_digest_formats(), result->formats, MLC_DIGEST_BYTES) != 0)
-		mlc_result_forgo(result, "It has changed a setting, or loaded a library that has settings.");
 	else if (read->link && !mlc_size_fits(read->link->conn, result->name, result->namelen,
 										  VARDATA_ANY(read->value), VARSIZE_ANY_EXHDR(read->value)))
 		mlc_result_forgo(result, TOO_LARGE);

@@ -17,7 +17,6 @@
 
 #include "postgres.h"
 
-#include "read/digest.h"
 #include "read/query.h"
 #include "read/read.h"
 
@@ -40,7 +39,6 @@ typedef struct MlcResult
 	/* on the way */
 	uint64		digest;			/* of what the query used when the key was
 								 * made */
-	uint8		formats[MLC_DIGEST_BYTES];	/* mlc_digest_formats() then */
 	bool		looked;			/* into a cache, so no hit is a miss */
 	const char *token;
 	MlcVersion	hi;
