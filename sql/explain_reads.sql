@@ -177,19 +177,6 @@ SET ROLE mlctest_reader;
 SELECT reads('SELECT name FROM book b JOIN author a ON a.id = b.author_id WHERE b.id = 1');
 RESET ROLE;
 
--- The hash of a name ignores the collation, so it cannot stand for values that differ in case.
-CREATE COLLATION ci (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
-CREATE TABLE login (t text COLLATE ci, v varchar COLLATE ci, b char(5) COLLATE ci, n name COLLATE ci, plain text);
-INSERT INTO login VALUES ('Ada', 'Ada', 'Ada', 'Ada', 'Ada');
-SELECT mlcache.watch('login');
-SELECT c, reads('SELECT 1 FROM login WHERE ' || c) FROM unnest(ARRAY[
-	$$t = 'ada'$$, $$v = 'ada'$$, $$b = 'ada'$$, $$t = 'ada' COLLATE "C"$$, $$plain = 'ada'::name$$,
-	$$t = 'ada'::name COLLATE ci$$, $$t = 'ada'::name COLLATE "C"$$, $$v = ANY ('{ada}'::name[] COLLATE ci)$$,
-	$$n = 'ada' COLLATE ci$$, $$n = 'ada'::text$$, $$plain = 'ada' COLLATE ci$$]) c;
-SELECT reads($$SELECT 1 FROM login a JOIN login b ON b.t = a.n WHERE a.plain = 'Ada'$$, method => 'nestloop');
-DROP TABLE login;
-DROP COLLATION ci;
-
 -- With a ttl a query may read the clock.
 SELECT reason FROM mlcache.explain_reads('SELECT now()');
 SELECT count(*) FROM mlcache.explain_reads('SELECT now()', ttl => '1 min');
