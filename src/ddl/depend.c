@@ -380,7 +380,14 @@ rule_shows_names(const MlcRule *rule, const List *classes)
 {
 	ListCell   *lc;
 
-	foreach(lc, rule->loader ? mlc_uses_of_rule(rule)->naming : NIL)
+	/*
+	 * A loader that is not bound would be parsed, and its error would fail
+	 * the commit.
+	 */
+	bool		is_bound = rule->loader && SearchSysCacheExists1(RELOID, ObjectIdGetDatum(rule->relid)) &&
+	(rule->document || OidIsValid(mlc_bound_function(rule, MLC_BOUND_LOADER)));
+
+	foreach(lc, is_bound ? mlc_uses_of_rule(rule)->naming : NIL)
 	{
 		if (type_shows_names(lfirst_oid(lc), classes))
 			return true;

@@ -481,8 +481,9 @@ mlc_verdict_utility(Node *statement)
 		case T_VariableSetStmt:
 			{
 				VariableSetStmt *set = (VariableSetStmt *) statement;
+				const char *name = set->name ? set->name : "";
 
-				judge_setting(set->name ? set->name : "", set->is_local || (set->kind == VAR_SET_MULTI && strcmp(set->name, "TRANSACTION") == 0), true);
+				judge_setting(name, set->is_local || (set->kind == VAR_SET_MULTI && strcmp(name, "TRANSACTION") == 0), true);
 			}
 			break;
 		case T_ExecuteStmt:

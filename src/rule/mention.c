@@ -297,7 +297,7 @@ begins_with_word(const char *input, const char *word)
 	for (; *word; word++, input++)
 	{
 		input += strspn(input, "\\\"");
-		if (pg_ascii_tolower((unsigned char) *input) != *word)
+		if (pg_ascii_tolower((unsigned char) *input) != (unsigned char) *word)
 			return false;
 	}
 	return !isalpha((unsigned char) *input);
