@@ -149,6 +149,10 @@ SELECT count(*) FROM mlcache.stat_rules;
 SELECT mlcache.reset_stats();
 RESET ROLE;
 
+-- beside L1 and the read sets, little is taken of PostgreSQL's segment
+SELECT sum(allocated_size) < 5 * 1024 * 1024 AS small FROM pg_shmem_allocations
+WHERE name LIKE 'mlcache%' AND name NOT IN ('mlcache L1', 'mlcache read sets');
+
 DROP VIEW seen, rules;
 DROP TABLE p, account;
 DROP FUNCTION forget_lease(text);

@@ -70,26 +70,16 @@ static const struct
 
 static Shared *shared = NULL;
 
-static Size
-shared_size(void)
-{
-	return sizeof(Shared);
-}
-
 static void
 attach(void *memory, bool found, LWLockPadded *locks)
 {
 	shared = memory;
-	if (found)
-		return;
-	for (int i = 0; i < DATABASES; i++)
-		shared->databases[i].dbid = InvalidOid;
 	shared->lock = &locks->lock;
 }
 
 static const MlcArea area = {
 	.name = "mlcache consistency",
-	.size = shared_size,
+	.on_demand = sizeof(Shared),
 	.tranche = "mlcache_consistency",
 	.attach = attach
 };

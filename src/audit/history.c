@@ -15,38 +15,17 @@
 
 static MlcHistory *histories = NULL;	/* same index as the relays */
 
-static Size
-history_bytes(void)
-{
-	return mul_size(sizeof(MlcHistory), MLC_MAX_RELAYS);
-}
-
-/* The rings are not touched, so a history takes no memory until it is used. */
-static void
-empty(MlcHistory *history)
-{
-	history->dbid = InvalidOid;
-	history->pid = 0;
-	history->nseconds = history->nminutes = 0;
-	history->nlooks = history->nalerts = 0;
-}
-
 static void
 attach(void *memory, bool found, LWLockPadded *locks)
 {
 	histories = memory;
-	if (found)
-		return;
 	for (int i = 0; i < MLC_MAX_RELAYS; i++)
-	{
 		LWLockInitialize(&histories[i].lock, locks->lock.tranche);
-		empty(&histories[i]);
-	}
 }
 
 static const MlcArea area = {
 	.name = "mlcache history",
-	.size = history_bytes,
+	.on_demand = sizeof(MlcHistory) * MLC_MAX_RELAYS,
 	.tranche = "mlcache_history",
 	.attach = attach
 };
@@ -74,7 +53,12 @@ mlc_history_mine(bool create)
 void
 mlc_history_forget(MlcRelayShared *relay)
 {
-	empty(&histories[relay - mlc_shared->relays]);
+	MlcHistory *history = &histories[relay - mlc_shared->relays];
+
+	history->dbid = InvalidOid;
+	history->pid = 0;
+	history->nseconds = history->nminutes = 0;
+	history->nlooks = history->nalerts = 0;
 }
 
 /* Adds one stretch of time to another. */

@@ -3,18 +3,31 @@
  * base/area.c
  *	  Areas of shared memory: the hooks behind mlc_area_want().
  *
+ * An area "on demand" has room for the limits of a feature that most servers use
+ * little or not at all.  It is an anonymous mapping beside PostgreSQL's segment, so
+ * it takes no huge pages, and the kernel gives it each page at first use.  Unlike
+ * dynamic shared memory it is inherited from the postmaster: no process has to
+ * attach it, which could fail in a commit callback, and it needs no /dev/shm.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
+
+#include <sys/mman.h>
 
 #include "base/area.h"
 #include "miscadmin.h"
 #include "storage/ipc.h"
 #include "storage/shmem.h"
 
+#ifdef EXEC_BACKEND
+#error "mlcache needs processes that are forked from the postmaster"
+#endif
+
 #define MAX_AREAS 32
 
 static const MlcArea *areas[MAX_AREAS];
+static void *mappings[MAX_AREAS];
 static int	nareas = 0;
 
 static shmem_request_hook_type prev_shmem_request_hook = NULL;
@@ -29,13 +42,30 @@ request(void)
 	{
 		const MlcArea *area = areas[i];
 
-		if (area->size() == 0)
+		if (area->size && area->size() > 0)
+			RequestAddinShmemSpace(MAXALIGN(area->size()));
+		else if (area->on_demand == 0)
 			continue;
-		RequestAddinShmemSpace(MAXALIGN(area->size()));
 		if (area->tranche)
 			RequestNamedLWLockTranche(area->tranche,
 									  area->count_locks ? area->count_locks() : 1);
 	}
+}
+
+/* After a crash the postmaster still has the old mapping. */
+static void *
+map_anew(void *old, const MlcArea *area)
+{
+	void	   *memory;
+
+	if (old != NULL)
+		(void) munmap(old, area->on_demand);
+	memory = mmap(NULL, area->on_demand, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+	if (memory == MAP_FAILED)
+		ereport(FATAL,
+				(errcode(ERRCODE_OUT_OF_MEMORY),
+				 errmsg("could not map shared memory for \"%s\": %m", area->name)));
+	return memory;
 }
 
 static void
@@ -48,11 +78,14 @@ startup(void)
 	{
 		const MlcArea *area = areas[i];
 		void	   *memory;
-		bool		found;
+		bool		found = false;
 
-		if (area->size() == 0)
+		if (area->on_demand > 0)
+			memory = mappings[i] = map_anew(mappings[i], area);
+		else if (area->size() > 0)
+			memory = ShmemInitStruct(area->name, area->size(), &found);
+		else
 			continue;
-		memory = ShmemInitStruct(area->name, area->size(), &found);
 		area->attach(memory, found,
 					 area->tranche ? GetNamedLWLockTranche(area->tranche) : NULL);
 	}

@@ -17,12 +17,14 @@ typedef struct MlcArea
 {
 	const char *name;			/* in pg_shmem_allocations */
 	Size		(*size) (void); /* in bytes; 0: not wanted */
+	Size		on_demand;		/* in place of size: see base/area.c */
 	const char *tranche;		/* of its locks, or NULL */
 	int			(*count_locks) (void);	/* NULL: one, where there is a tranche */
 
 	/*
 	 * Called at every start of the server, under AddinShmemInitLock.  Not
-	 * found: sets up what is in there, which may be anything.
+	 * found: sets up what is in there, which may be anything.  An area on
+	 * demand is all zeros, atomics included, and should be touched little.
 	 */
 	void		(*attach) (void *memory, bool found, LWLockPadded *locks);
 } MlcArea;

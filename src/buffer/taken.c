@@ -32,23 +32,19 @@ static struct
 }		   *taken;
 static LWLock *taken_lock;
 
-static Size
-taken_size(void)
-{
-	return sizeof(*taken);
-}
-
 static void
 attach(void *memory, bool found, LWLockPadded *locks)
 {
-	taken = found ? memory : memset(memory, 0, taken_size());
+	taken = memory;
 	taken_lock = &locks->lock;
 }
 
 void
 mlc_taken_init(void)
 {
-	static const MlcArea area = {"mlcache buffers", taken_size, "mlcache buffers", NULL, attach};
+	static const MlcArea area = {
+		.name = "mlcache buffers",.on_demand = sizeof(*taken),.tranche = "mlcache buffers",.attach = attach
+	};
 
 	mlc_area_want(&area);
 }

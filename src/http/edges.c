@@ -23,25 +23,17 @@ typedef struct EdgePlace
 
 static EdgePlace *places = NULL;
 
-static Size
-places_size(void)
-{
-	return sizeof(EdgePlace) * MLC_MAX_EDGES;
-}
-
 static void
 attach(void *memory, bool found, LWLockPadded *locks)
 {
 	places = memory;
-	if (!found)
-		memset(places, 0, places_size());
 }
 
 void
 mlc_edges_init(void)
 {
 	static const MlcArea area = {
-		.name = "mlcache HTTP caches",.size = places_size,.attach = attach
+		.name = "mlcache HTTP caches",.on_demand = sizeof(EdgePlace) * MLC_MAX_EDGES,.attach = attach
 	};
 
 	mlc_area_want(&area);

@@ -26,47 +26,20 @@ MlcLockShared *mlc_lock_shared = NULL;
 
 static MlcKeeper *my_keeper = NULL;
 
-static Size
-shared_size(void)
-{
-	return add_size(offsetof(MlcLockShared, cells),
-					mul_size(mlc_max_locks, sizeof(MlcLockCell)));
-}
-
 static void
 attach(void *memory, bool found, LWLockPadded *locks)
 {
 	mlc_lock_shared = memory;
-	if (found)
-		return;
-	memset(mlc_lock_shared, 0, shared_size());
 	mlc_lock_shared->lock = &locks->lock;
 	mlc_lock_shared->ncells = mlc_max_locks;
-	pg_atomic_init_u32(&mlc_lock_shared->nkeepers, 0);
-	for (int i = 0; i < MLC_MAX_KEEPERS; i++)
-		pg_atomic_init_u64(&mlc_lock_shared->keepers[i].next_look, 0);
-	for (int i = 0; i < mlc_max_locks; i++)
-	{
-		MlcLockCell *cell = &mlc_lock_shared->cells[i];
-
-		pg_atomic_init_u32(&cell->state, MLC_LOCK_VACANT);
-		pg_atomic_init_u64(&cell->token, 0);
-		pg_atomic_init_u64(&cell->deadline, 0);
-		pg_atomic_init_u64(&cell->kept_until, 0);
-		cell->next_vacant = i + 1 < mlc_max_locks ? i + 1 : -1;
-	}
 }
-
-static const MlcArea area = {
-	.name = "mlcache locks",
-	.size = shared_size,
-	.tranche = "mlcache_locks",
-	.attach = attach
-};
 
 void
 mlc_registry_init(void)
 {
+	static MlcArea area = {.name = "mlcache locks",.tranche = "mlcache_locks",.attach = attach};
+
+	area.on_demand = add_size(offsetof(MlcLockShared, cells), mul_size(mlc_max_locks, sizeof(MlcLockCell)));
 	mlc_area_want(&area);
 }
 
@@ -152,17 +125,17 @@ mlc_registry_claim(MlcKeeper *keeper, bool *start)
 	MlcLockCell *cell = NULL;
 
 	LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
-	while (mlc_lock_shared->first_vacant < 0 && vacate_overdue() &&
-		   mlc_lock_shared->first_vacant < 0)
+	while (mlc_lock_shared->first_vacant == mlc_max_locks && vacate_overdue() &&
+		   mlc_lock_shared->first_vacant == mlc_max_locks)
 	{
 		LWLockRelease(mlc_lock_shared->lock);
 		mlc_process_nap(1);
 		LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
 	}
-	if (mlc_lock_shared->first_vacant >= 0)
+	if (mlc_lock_shared->first_vacant < mlc_max_locks)
 	{
 		cell = &mlc_lock_shared->cells[mlc_lock_shared->first_vacant];
-		mlc_lock_shared->first_vacant = cell->next_vacant;
+		mlc_lock_shared->first_vacant += 1 + cell->skip;
 		cell->dbid = MyDatabaseId;
 		cell->pid = MyProcPid;
 		pg_atomic_write_u64(&cell->token, 0);
@@ -205,7 +178,7 @@ mlc_registry_vacate_locked(MlcLockCell *cell)
 {
 	pg_atomic_write_u32(&cell->state, MLC_LOCK_VACANT);
 	cell->serial = 0;
-	cell->next_vacant = mlc_lock_shared->first_vacant;
+	cell->skip = mlc_lock_shared->first_vacant - (cell - mlc_lock_shared->cells) - 1;
 	mlc_lock_shared->first_vacant = cell - mlc_lock_shared->cells;
 }
 

@@ -38,7 +38,7 @@ typedef enum MlcLockState
 typedef struct MlcLockCell
 {
 	pg_atomic_uint32 state;
-	int			next_vacant;	/* lock; -1: none */
+	int			skip;			/* lock; cells up to the next vacant one */
 	Oid			dbid;
 	int			pid;
 	char		name[MLC_LOCK_NAME_LEN];
@@ -82,7 +82,7 @@ typedef struct MlcLockShared
 {
 	LWLock	   *lock;			/* a leaf */
 	int			ncells;
-	int			first_vacant;	/* lock; -1: none */
+	int			first_vacant;	/* lock; ncells: none */
 	bool		crowded;		/* launcher: idle keepers are to make room */
 	pg_atomic_uint32 nkeepers;
 	MlcKeeper	keepers[MLC_MAX_KEEPERS];

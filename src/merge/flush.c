@@ -37,57 +37,19 @@ typedef struct FlushArea
 static FlushArea *area = NULL;
 static LWLock *lock = NULL;
 
-static Size
-area_size(void)
-{
-	return sizeof(FlushArea);
-}
-
-static void
-reset(MlcFlushShared *shared)
-{
-	memset(shared, 0, sizeof(*shared));
-	pg_atomic_init_u32(&shared->pid, 0);
-	pg_atomic_init_u64(&shared->wanted, 0);
-	pg_atomic_init_u32(&shared->wanted_by, InvalidTransactionId);
-	pg_atomic_init_u64(&shared->retired, 0);
-	pg_atomic_init_u64(&shared->rounds, 0);
-	pg_atomic_init_u64(&shared->asked, 0);
-	pg_atomic_init_u64(&shared->tried, 0);
-	pg_atomic_init_u64(&shared->served, 0);
-	pg_atomic_init_u64(&shared->backlog, 0);
-	pg_atomic_init_u64(&shared->deleter, 0);
-	pg_atomic_init_u64(&shared->finished, 0);
-	pg_atomic_init_u32(&shared->sweeps, 0);
-	ConditionVariableInit(&shared->progress);
-	for (int i = 0; i <= MLC_FLUSH_LANES; i++)
-	{
-		MlcFlushMark *mark = i < MLC_FLUSH_LANES ? &shared->lanes[i] : &shared->all;
-
-		pg_atomic_init_u64(&mark->emptied, 0);
-		pg_atomic_init_u64(&mark->shown, 0);
-	}
-}
-
 static void
 attach(void *memory, bool found, LWLockPadded *locks)
 {
 	area = memory;
 	lock = &locks->lock;
-	if (found)
-		return;
-	pg_atomic_init_u64(&area->clock, 0);
-	area->defaults_size = 0;
-	for (int i = 0; i < BUCKETS; i++)
-		pg_atomic_init_u64(&area->touched[i], 0);
-	for (int i = 0; i < MLC_MAX_RELAYS; i++)
-		reset(&area->databases[i]);
 }
 
 void
 mlc_flush_init(void)
 {
-	static const MlcArea wanted = {"mlcache flush", area_size, "mlcache flush", NULL, attach};
+	static const MlcArea wanted = {
+		.name = "mlcache flush",.on_demand = sizeof(FlushArea),.tranche = "mlcache flush",.attach = attach
+	};
 
 	mlc_area_want(&wanted);
 }
@@ -99,7 +61,10 @@ mlc_flush_of(MlcRelayShared *relay)
 
 	LWLockAcquire(lock, LW_EXCLUSIVE);
 	if (shared->dbid != relay->dbid)
-		reset(shared);
+	{
+		memset(shared, 0, sizeof(*shared));
+		ConditionVariableInit(&shared->progress);
+	}
 	shared->dbid = relay->dbid;
 	LWLockRelease(lock);
 	return shared;

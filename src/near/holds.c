@@ -24,32 +24,18 @@
 
 MlcHolds   *mlc_holds = NULL;
 
-static Size
-holds_size(void)
-{
-	return sizeof(MlcHolds);
-}
-
 static void
 attach(void *memory, bool found, LWLockPadded *locks)
 {
 	mlc_holds = memory;
-	if (found)
-		return;
-	memset(mlc_holds, 0, sizeof(MlcHolds));
 	mlc_holds->lock = &locks->lock;
-	pg_atomic_init_u32(&mlc_holds->ndirectories, 0);
 	for (int i = 0; i < MLC_MAX_DIRECTORIES; i++)
-	{
 		ConditionVariableInit(&mlc_holds->directories[i].heard);
-		for (int c = 0; c < MLC_NEAR_COUNTERS; c++)
-			pg_atomic_init_u64(&mlc_holds->directories[i].counters[c], 0);
-	}
 }
 
 static const MlcArea area = {
 	.name = "mlcache holds",
-	.size = holds_size,
+	.on_demand = sizeof(MlcHolds),
 	.tranche = "mlcache_holds",
 	.attach = attach
 };

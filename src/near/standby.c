@@ -24,19 +24,12 @@
 
 static MlcStandby *standbys = NULL;
 
-static Size
-standbys_size(void)
-{
-	return MLC_MAX_RELAYS * sizeof(MlcStandby);
-}
-
 static void
 attach(void *memory, bool found, LWLockPadded *locks)
 {
 	standbys = memory;
-	for (int i = 0; i < MLC_MAX_RELAYS && !found; i++)
+	for (int i = 0; i < MLC_MAX_RELAYS; i++)
 	{
-		memset(&standbys[i].state, 0, sizeof(MlcFollowing));
 		SpinLockInit(&standbys[i].mutex);
 		ConditionVariableInit(&standbys[i].answer);
 	}
@@ -44,7 +37,7 @@ attach(void *memory, bool found, LWLockPadded *locks)
 
 static const MlcArea area = {
 	.name = "mlcache standbys",
-	.size = standbys_size,
+	.on_demand = MLC_MAX_RELAYS * sizeof(MlcStandby),
 	.attach = attach
 };
 

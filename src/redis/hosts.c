@@ -31,19 +31,11 @@ static struct
 }		   *table = NULL;
 static LWLock *lock;
 
-static Size
-table_size(void)
-{
-	return sizeof(*table);
-}
-
 static void
 attach(void *memory, bool found, LWLockPadded *locks)
 {
 	table = memory;
 	lock = &locks->lock;
-	if (!found)
-		memset(table, 0, sizeof(*table));
 }
 
 void
@@ -51,7 +43,7 @@ mlc_hosts_init(void)
 {
 	static const MlcArea area = {
 		.name = "mlcache hosts",
-		.size = table_size,
+		.on_demand = sizeof(*table),
 		.tranche = "mlcache hosts",
 		.attach = attach
 	};

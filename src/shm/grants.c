@@ -33,22 +33,11 @@ static struct
 
 static LWLock *lock = NULL;
 
-static Size
-table_size(void)
-{
-	return sizeof(*table);
-}
-
 static void
 attach(void *memory, bool found, LWLockPadded *locks)
 {
 	table = memory;
-	lock = &locks[0].lock;
-	if (found)
-		return;
-	table->used = 0;
-	for (int i = 0; i < MAX_CLAIMS; i++)
-		pg_atomic_init_u64(&table->ours[i], 0);
+	lock = &locks->lock;
 }
 
 void
@@ -56,7 +45,7 @@ mlc_grants_init(void)
 {
 	static const MlcArea area = {
 		.name = "mlcache grants",
-		.size = table_size,
+		.on_demand = sizeof(*table),
 		.tranche = "mlcache grants",
 		.attach = attach
 	};

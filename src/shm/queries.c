@@ -58,27 +58,16 @@ typedef struct QueryTable
 static QueryTable *table = NULL;
 static LWLock *lock;
 
-static Size
-table_size(void)
-{
-	return sizeof(QueryTable);
-}
-
 static void
 attach(void *memory, bool found, LWLockPadded *locks)
 {
 	table = memory;
 	lock = &locks->lock;
-	for (int i = 0; i < CELLS && !found; i++)
-	{
-		pg_atomic_init_u32(&table->hashes[i], 0);
-		pg_atomic_init_u32(&table->numbers[i], 0);
-	}
 }
 
 static const MlcArea area = {
 	.name = "mlcache queries",
-	.size = table_size,
+	.on_demand = sizeof(QueryTable),
 	.tranche = "mlcache queries",
 	.attach = attach
 };

@@ -16,29 +16,16 @@
 
 static MlcReloads *mailboxes = NULL;
 
-static Size
-mailboxes_size(void)
-{
-	return sizeof(MlcReloads) * MLC_MAX_RELAYS;
-}
-
-/* The texts are left alone, so that only those in use take memory. */
 static void
 attach(void *memory, bool found, LWLockPadded *locks)
 {
 	mailboxes = memory;
-	for (int i = 0; !found && i < MLC_MAX_RELAYS; i++)
-	{
-		pg_atomic_init_u32(&mailboxes[i].posted, false);
-		pg_atomic_init_u64(&mailboxes[i].posts, 0);
-		mailboxes[i].refiller = NULL;
-	}
 }
 
 void
 mlc_reloads_init(void)
 {
-	static const MlcArea area = {.name = "mlcache reloads",.size = mailboxes_size,.attach = attach};
+	static const MlcArea area = {.name = "mlcache reloads",.on_demand = sizeof(MlcReloads) * MLC_MAX_RELAYS,.attach = attach};
 
 	mlc_area_want(&area);
 }

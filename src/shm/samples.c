@@ -40,24 +40,16 @@ typedef struct SampleRing
 static SampleRing *ring = NULL;
 static LWLock *lock;
 
-static Size
-ring_size(void)
-{
-	return sizeof(SampleRing);
-}
-
 static void
 attach(void *memory, bool found, LWLockPadded *locks)
 {
 	ring = memory;
 	lock = &locks->lock;
-	if (!found)
-		memset(ring, 0, offsetof(SampleRing, bytes));
 }
 
 static const MlcArea area = {
 	.name = "mlcache samples",
-	.size = ring_size,
+	.on_demand = sizeof(SampleRing),
 	.tranche = "mlcache samples",
 	.attach = attach
 };

@@ -20,43 +20,15 @@
 MlcShared  *mlc_shared = NULL;
 MlcRelayShared *mlc_relay = NULL;
 
-static Size
-shared_size(void)
-{
-	return sizeof(MlcShared);
-}
-
+/* It must be all zeros. */
 static void
 init_relay(MlcRelayShared *relay)
 {
-	memset(relay, 0, sizeof(*relay));
-	pg_atomic_init_u32(&relay->sleeping, 0);
-	pg_atomic_init_u64(&relay->want_lsn, 0);
-	pg_atomic_init_u64(&relay->hurry_lsn, 0);
-	pg_atomic_init_u64(&relay->decoded_lsn, 0);
-	pg_atomic_init_u64(&relay->applied_lsn, 0);
-	pg_atomic_init_u64(&relay->safe_lsn, 0);
-	pg_atomic_init_u64(&relay->passed_lsn, 0);
 	pg_atomic_init_u64(&relay->live_lsn, PG_UINT64_MAX);
-	pg_atomic_init_u64(&relay->away_since, 0);
-	pg_atomic_init_u64(&relay->fresh_at, 0);
-	pg_atomic_init_u64(&relay->published_at, 0);
-	pg_atomic_init_u64(&relay->arrived_at, 0);
-	pg_atomic_init_u64(&relay->covered_lsn, 0);
-	pg_atomic_init_u32(&relay->generation, 0);
-	pg_atomic_init_u32(&relay->hurry, 0);
-	pg_atomic_init_u32(&relay->reloads, 0);
-	pg_atomic_init_u64(&relay->reloaded, 0);
-	pg_atomic_init_u64(&relay->refills_asked, 0);
-	pg_atomic_init_u64(&relay->refill_rounds, 0);
-	pg_atomic_init_u32(&relay->holds, 0);
-	pg_atomic_init_u64(&relay->decoding, 0);
 	pg_atomic_init_u64(&relay->sweeps, 1);
-	pg_atomic_init_u64(&relay->closings, 0);
 
 	/* what was prepared before a crash may still be there */
 	pg_atomic_init_u64(&relay->prepared, 1);
-	pg_atomic_init_u64(&relay->resolved, 0);
 	ConditionVariableInit(&relay->progress);
 }
 
@@ -64,27 +36,14 @@ static void
 attach(void *memory, bool found, LWLockPadded *locks)
 {
 	mlc_shared = memory;
-	if (found)
-		return;
-	memset(mlc_shared, 0, sizeof(MlcShared));
 	mlc_shared->lock = &locks->lock;
-	pg_atomic_init_u32(&mlc_shared->nrelays, 0);
-	pg_atomic_init_u32(&mlc_shared->claims, 0);
-	pg_atomic_init_u32(&mlc_shared->nrule_stats, 0);
-	for (int i = 0; i < MLC_MAX_SENTINELS; i++)
-	{
-		pg_atomic_init_u64(&mlc_shared->sentinels[i].name, 0);
-		pg_atomic_init_u64(&mlc_shared->sentinels[i].epoch, 0);
-	}
-	for (int i = 0; i < MLC_ENDPOINT_EPOCHS; i++)
-		pg_atomic_init_u64(&mlc_shared->endpoint_epochs[i], 0);
 	for (int i = 0; i < MLC_MAX_RELAYS; i++)
 		init_relay(&mlc_shared->relays[i]);
 }
 
 static const MlcArea area = {
 	.name = "mlcache",
-	.size = shared_size,
+	.on_demand = sizeof(MlcShared),
 	.tranche = "mlcache",
 	.attach = attach
 };
@@ -145,7 +104,7 @@ mlc_segment_forget(Oid dbid)
 	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
 	relay = find_relay(dbid);
 	if (relay)
-		init_relay(relay);
+		init_relay(memset(relay, 0, sizeof(*relay)));
 	for (int i = 0; i < MLC_MAX_RULE_STATS; i++)
 		if (mlc_shared->rule_stats[i].dbid == dbid)
 			mlc_shared->rule_stats[i].dbid = InvalidOid;
@@ -271,7 +230,7 @@ mlc_segment_set_ready(bool ready)
 void
 mlc_segment_stand_in(void)
 {
-	mlc_relay = MemoryContextAlloc(TopMemoryContext, sizeof(MlcRelayShared));
+	mlc_relay = MemoryContextAllocZero(TopMemoryContext, sizeof(MlcRelayShared));
 	init_relay(mlc_relay);
 }
 

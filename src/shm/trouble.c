@@ -40,25 +40,16 @@ typedef struct TroubleTable
 
 static TroubleTable *table = NULL;
 
-static Size
-table_bytes(void)
-{
-	return sizeof(TroubleTable);
-}
-
 static void
 attach(void *memory, bool found, LWLockPadded *locks)
 {
 	table = memory;
-	if (found)
-		return;
 	table->lock = &locks->lock;
-	pg_atomic_init_u32(&table->nshelves, 0);
 }
 
 static const MlcArea area = {
 	.name = "mlcache trouble",
-	.size = table_bytes,
+	.on_demand = sizeof(TroubleTable),
 	.tranche = "mlcache_trouble",
 	.attach = attach
 };
