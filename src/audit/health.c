@@ -113,7 +113,7 @@ check_server(Check *check, MlcTargetStat *stat, MlcServer *server)
 {
 	bool		down = stat->state == MLC_TARGET_DOWN ||
 	stat->state == MLC_TARGET_GIVEN_UP;
-	char	   *cure = mlc_refusal_cure(server->name, stat->error);
+	char	   *cure = mlc_refusal_hint(server->name, stat->error_kind);
 	double		behind;
 
 	/* it is back only when it serves again */

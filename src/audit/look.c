@@ -74,10 +74,10 @@ our_time(TimestampTz at)
  * may have more patience, so a timeout says nothing.
  */
 static void
-record_attempt(MlcServer *server, const char *node, TimestampTz began, const char *error)
+record_attempt(MlcServer *server, const char *node, TimestampTz began, MlcRedisError kind, const char *error)
 {
 	if (error == NULL || !TimestampDifferenceExceeds(began, GetCurrentTimestamp(), PATIENCE - 1))
-		mlc_refusal_connected(server->name, mlc_refusal_label(server->name, node), error);
+		mlc_refusal_connected(server->name, mlc_refusal_label(server->name, node), kind, error);
 }
 
 /* One node; false: it is out of reach. */
@@ -100,7 +100,7 @@ look_at_node(MlcServer *server, const MlcRedisOptions *node, MlcRedisLook *look)
 	before = GetCurrentTimestamp();
 	open = mlc_conn_open(conn);
 	record_attempt(server, server->options.nseeds > 0 ? psprintf("%s:%d", node->host, node->port) : "",
-				   before, open ? NULL : mlc_conn_error(conn));
+				   before, mlc_conn_error_kind(conn), open ? NULL : mlc_conn_error(conn));
 	if (!open)
 		return false;
 	before = GetCurrentTimestamp();
@@ -139,13 +139,11 @@ look_at_node(MlcServer *server, const MlcRedisOptions *node, MlcRedisLook *look)
 	return true;
 }
 
-/* The errors of a connection name its address; what a node answers does not. */
 static bool
 answers(const MlcTargetStat *stat)
 {
 	return stat->state == MLC_TARGET_ARMED || stat->state == MLC_TARGET_CATCHUP ||
-		(stat->error[0] != '\0' && strstr(stat->error, "Redis at ") == NULL &&
-		 strstr(stat->error, "not answer") == NULL);
+		(stat->error[0] != '\0' && stat->error_kind < MLC_REDIS_NO_CONNECTION);
 }
 
 /*
@@ -183,7 +181,8 @@ leads_there(const MlcRedisOptions *options, const MlcSeed *seed,
 {
 	MlcNode		node = {seed->host, seed->port, 0};
 	char	   *error;
-	MlcClusterMap *its = mlc_cluster_ask_node(options, &node, &error);
+	MlcRedisError kind;
+	MlcClusterMap *its = mlc_cluster_ask_node(options, &node, &error, &kind);
 
 	for (int i = 0; its && i < its->nnodes; i++)
 		for (int k = 0; k < map->nnodes; k++)
@@ -209,6 +208,7 @@ look_at_server(MlcRelayShared *relay, MlcServer *server, MlcRedisLook *looks,
 {
 	MlcRedisOptions options = server->options;
 	MlcClusterMap *map;
+	MlcRedisError kind;
 	char	   *error;
 	TimestampTz began = GetCurrentTimestamp();
 	int			left;
@@ -222,9 +222,9 @@ look_at_server(MlcRelayShared *relay, MlcServer *server, MlcRedisLook *looks,
 	}
 	options.connect_timeout = Min(options.connect_timeout, PATIENCE);
 	options.timeout = Min(options.timeout, PATIENCE);
-	map = mlc_cluster_find(&options, NULL,
-						   known_masters(relay, server->serverid, true), &error);
-	record_attempt(server, "", began, map ? NULL : error);
+	map = mlc_cluster_ask(&options, NULL,
+						  known_masters(relay, server->serverid, true), &error, &kind);
+	record_attempt(server, "", began, kind, map ? NULL : error);
 	left = map ? count_seeds(&options, map) : 0;
 	for (int i = 0; map && i < map->nnodes && n < max; i++)
 	{

@@ -31,7 +31,6 @@
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
 
-#define UNARMED "MLCNONCE"
 #define OPEN_PATIENCE 50		/* ms that a silent server holds up the others */
 #define KEYS_A_CALL 1000
 #define STANDBYS_INTERVAL 500	/* ms between two looks at them */
@@ -71,7 +70,7 @@ is_good(MlcBuffer *buffer, MlcReply *reply)
 		return fail(buffer, mlc_conn_error(buffer->conn));
 	if (reply->type != MLC_REPLY_ERROR)
 		return true;
-	if (strncmp(reply->str, UNARMED, strlen(UNARMED)) == 0)
+	if (reply->error == MLC_REDIS_MLCNONCE)
 		return fail(buffer, "the relay of this database has not armed it");
 	mlc_conn_close(buffer->conn);
 	return fail(buffer, reply->str);

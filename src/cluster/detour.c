@@ -254,7 +254,7 @@ set_value(MlcGroup *group, MlcBatchEvent *event, int64 ttl,
 							 mlc_call_apply(true, mlc_call_args(event->key, event->keylen),
 											target->server->ns, target->frontier->nonce, "r", ttl, version,
 											mlc_call_args(payload ? payload : "", payloadlen)));
-		if (reply && event->op == MLC_OP_SET && mlc_reply_is_error(reply, "OOM"))
+		if (reply && event->op == MLC_OP_SET && reply->error == MLC_REDIS_OOM)
 			return true;		/* it is removed, as anywhere */
 		if (!mlc_target_good(target, reply, "delivery"))
 			return false;
@@ -266,7 +266,7 @@ set_value(MlcGroup *group, MlcBatchEvent *event, int64 ttl,
 								   event->key, NULL);
 		if (reply == NULL)
 			return mlc_target_good(target, reply, "EXISTS");
-		if (mlc_reply_is_error(reply, "NOPERM"))
+		if (reply->error == MLC_REDIS_NOPERM)
 			return true;		/* so nothing can be there */
 		if (!mlc_cluster_is_redirect(reply))
 			continue;
@@ -388,7 +388,7 @@ set_free_key(MlcGroup *group, MlcBatchEvent *event)
 	to = mlc_send_address(target);
 	to.indexes = mlc_map_hash_slot(event);
 	reply = mlc_call_ask(target->conn, mlc_layout_free_key(&to, event));
-	if (reply && (mlc_reply_is_error(reply, "OOM") || mlc_reply_is_error(reply, "NOPERM")))
+	if (reply && (reply->error == MLC_REDIS_OOM || reply->error == MLC_REDIS_NOPERM))
 		return true;			/* it is removed, as anywhere */
 	if (reply && mlc_cluster_is_redirect(reply))
 		return set_on_its_way(group, event, body);

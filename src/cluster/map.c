@@ -44,7 +44,8 @@ make_map(MlcGroup *group, MlcConn *conn, MlcReply *reply, char **error)
 	if (reply)
 		map = mlc_cluster_read(reply, mlc_conn_host(conn), error);
 	else
-		map = mlc_cluster_find(&group->destination.server->options, conn, group->map, error);
+		map = mlc_cluster_ask(&group->destination.server->options, conn, group->map, error,
+							  &group->destination.error_kind);
 	MemoryContextSwitchTo(old);
 	if (map == NULL)
 	{

@@ -246,6 +246,7 @@ arm(MlcTarget *target)
 	mlc_incomplete_wake_refiller();
 	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
 	target->stat->error[0] = '\0';
+	target->stat->error_kind = MLC_REDIS_NO_ERROR;
 	LWLockRelease(mlc_shared->lock);
 	ereport(LOG, (errmsg("mlcache: server \"%s\" is armed", target->label)));
 }

@@ -117,7 +117,7 @@ drop(List *targets, const char *reason)
 	foreach_ptr(MlcTarget, target, targets)
 	{
 		if (target->aside)
-			mlc_target_fail(target, reason);
+			mlc_target_fail_as(target, MLC_REDIS_NO_CONNECTION, reason);
 	}
 }
 

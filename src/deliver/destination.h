@@ -67,6 +67,7 @@ struct MlcDestination
 	MemoryContext context;
 	List	   *targets;
 	bool		unsure;			/* of who its targets are: none is connected */
+	MlcRedisError error_kind;	/* of the last attempt to discover them */
 	bool		needs_rewind;	/* it lacks changes that were decoded */
 	uint64		moves;			/* how often keys were seen to change targets */
 	MemoryContext login;		/* of login.c; NULL: it has not changed */

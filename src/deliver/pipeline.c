@@ -114,10 +114,10 @@ judge(MlcTarget *target, Awaited awaited, MlcReply *reply)
 	}
 
 	/* After a protocol error Redis hangs up, so nobody may put up with that. */
-	if (!mlc_reply_is_error(reply, "ERR Protocol error") &&
+	if (reply->error != MLC_REDIS_PROTOCOL && reply->error != MLC_REDIS_TOO_LONG &&
 		awaited.reader && awaited.reader(target, reply, awaited.arg))
 		return NULL;
-	if (mlc_reply_is_error(reply, "OOM"))
+	if (reply->error == MLC_REDIS_OOM)
 		target->pipeline->oom_until = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), OOM_PAUSE);
 	return MLC_FAULT_SKIP("relay-reply") ? NULL : psprintf("Redis answered: %s", reply->str);
 }
@@ -178,7 +178,7 @@ mlc_pipeline_poll(MlcTarget *target)
 	else if (pipeline->nanswered > nanswered || mlc_conn_unsent(conn) < unsent)
 		pipeline->silent_since = GetCurrentTimestamp();
 	else if (mlc_pipeline_is_silent(target, target->options.timeout + mlc_size_patience(conn)))
-		mlc_target_fail(target, "Redis did not answer in time.");
+		mlc_target_fail_as(target, MLC_REDIS_NO_CONNECTION, "Redis did not answer in time.");
 	return mlc_pipeline_is_idle(target);
 }
 

@@ -189,7 +189,7 @@ static bool
 read_attempt(MlcTarget *target, MlcReply *reply, void *arg)
 {
 	return read_done(target, reply, arg) || mlc_cluster_is_redirect(reply) ||
-		mlc_reply_is_error(reply, "OOM");
+		reply->error == MLC_REDIS_OOM;
 }
 
 static void

@@ -144,7 +144,7 @@ mlc_send_read(MlcTarget *target, MlcReply *reply, void *parcel)
 bool
 mlc_send_read_free_key(MlcTarget *target, MlcReply *reply, void *arg)
 {
-	if (!mlc_reply_is_error(reply, "NOPERM"))
+	if (reply->error != MLC_REDIS_NOPERM)
 		return mlc_send_read(target, reply, NULL);
 
 	/*

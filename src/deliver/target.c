@@ -203,6 +203,12 @@ mlc_target_good(MlcTarget *target, MlcReply *reply, const char *what)
 void
 mlc_target_fail(MlcTarget *target, const char *reason)
 {
+	mlc_target_fail_as(target, mlc_conn_error_kind(target->conn), reason);
+}
+
+void
+mlc_target_fail_as(MlcTarget *target, MlcRedisError kind, const char *reason)
+{
 	char		message[MLC_ERROR_LEN];
 
 	strlcpy(message, reason, sizeof(message));
@@ -229,6 +235,7 @@ mlc_target_fail(MlcTarget *target, const char *reason)
 	target->stat->state = target->state;
 	target->stat->errors++;
 	strlcpy(target->stat->error, message, MLC_ERROR_LEN);
+	target->stat->error_kind = kind;
 	target->stat->error_at = GetCurrentTimestamp();
 	LWLockRelease(mlc_shared->lock);
 }
@@ -245,6 +252,7 @@ mlc_target_put_off(MlcTarget *target, int pause, const char *reason)
 	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
 	strlcpy(target->stat->error, reason,
 			pg_mbcliplen(reason, strlen(reason), MLC_ERROR_LEN - 1) + 1);
+	target->stat->error_kind = MLC_REDIS_NO_ERROR;
 	target->stat->error_at = GetCurrentTimestamp();
 	LWLockRelease(mlc_shared->lock);
 }

@@ -104,6 +104,9 @@ extern bool mlc_target_good(MlcTarget *target, MlcReply *reply, const char *what
 /* Closes it and tells why.  The pause before the next try grows. */
 extern void mlc_target_fail(MlcTarget *target, const char *reason);
 
+/* The same for a failure that its connection does not know of. */
+extern void mlc_target_fail_as(MlcTarget *target, MlcRedisError kind, const char *reason);
+
 /* Closes it for so many ms though nothing has failed.  reason may be NULL. */
 extern void mlc_target_put_off(MlcTarget *target, int pause, const char *reason);
 

@@ -146,9 +146,7 @@ dismiss(MlcTarget *target, MlcGrant *deposed)
 	mlc_conn_close(conn);
 
 	/* a replica serves nobody, and in a cluster it is one by now */
-	if (reply && (reply->type == MLC_REPLY_STATUS ||
-				  (reply->type == MLC_REPLY_ERROR &&
-				   strncmp(reply->str, "READONLY", 8) == 0)))
+	if (reply && (reply->type == MLC_REPLY_STATUS || reply->error == MLC_REDIS_READONLY))
 		mlc_grants_end(deposed);
 }
 

@@ -59,7 +59,7 @@ leave_target(const MlcDestinationKind *kind, MlcTarget *target, bool empty)
 
 	/* a replica serves nobody, and holds what its master holds */
 	if (reply->type == MLC_REPLY_ERROR)
-		return strncmp(reply->str, "READONLY", 8) == 0 ? NULL : reply->str;
+		return reply->error == MLC_REDIS_READONLY ? NULL : reply->str;
 	return !empty || mlc_purge_depart(target) ? NULL : target->stat->error;
 }
 

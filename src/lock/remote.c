@@ -20,8 +20,6 @@
 #include "redis/script.h"
 #include "session/link.h"
 
-#define MISSING_FUNCTION "ERR Function not found"
-
 static MlcLink *waiting = NULL; /* where this session's wait was entered */
 
 /* Of a server, or of a cluster the master that has the slot of the locks. */
@@ -95,7 +93,7 @@ call_or_load(MlcLink *link, MlcCommand *cmd, char **error)
 		link = place_of_locks();
 		reply = mlc_link_call(link, cmd);
 	}
-	if (reply && mlc_reply_is_error(reply, MISSING_FUNCTION) && mlc_script_ensure(link->conn, error))
+	if (reply && reply->error == MLC_REDIS_NO_FUNCTION && mlc_script_ensure(link->conn, error))
 		reply = mlc_link_call(link, cmd);
 	return reply;
 }
@@ -217,7 +215,7 @@ run_once(MlcLink *link, MlcLockErrand *errands, int n)
 		}
 		if (reply->type == MLC_REPLY_INTEGER)
 			errand->answer = reply->integer == 1;
-		missing |= mlc_reply_is_error(reply, MISSING_FUNCTION);
+		missing |= reply->error == MLC_REDIS_NO_FUNCTION;
 		moved |= mlc_cluster_is_redirect(reply);
 	}
 	mlc_link_good(link);

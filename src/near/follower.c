@@ -106,9 +106,9 @@ take_office(void)
 }
 
 static void
-give_up(const char *why)
+give_up(MlcConn *conn, const char *why)
 {
-	if (mlc_near_is_forbidden(why))
+	if (conn && mlc_near_is_forbidden(conn))
 		pause_after = AFTER_REFUSAL;
 	ereport(LOG,
 			(errmsg("mlcache: this standby has no hold from server \"%s\"", server->name),
@@ -129,7 +129,7 @@ static MlcReply *
 checked(MlcConn *conn, MlcReply *reply)
 {
 	if (reply == NULL || reply->type == MLC_REPLY_ERROR)
-		give_up(reply ? reply->str : mlc_conn_error(conn));
+		give_up(conn, reply ? reply->str : mlc_conn_error(conn));
 	return reply;
 }
 
@@ -139,7 +139,7 @@ new_connection(void)
 	MlcConn    *conn = mlc_conn_create(TopMemoryContext, &server->options);
 
 	if (!mlc_conn_open(conn))
-		give_up(mlc_conn_error(conn));
+		give_up(conn, mlc_conn_error(conn));
 	return conn;
 }
 
@@ -215,7 +215,7 @@ take_hold(char *rest)
 	printed = mlc_near_word(&rest);
 	if (sscanf(question, "%*c%lld-%lld", &asked_at, &wanted) != 2 ||
 		!mlc_version_parse(printed, strlen(printed), &position))
-		give_up("A hold is malformed.");
+		give_up(NULL, "A hold is malformed.");
 	held_until = asked_at + hold_length;
 	mlc_l1_hold(relay, held_until);
 	SpinLockAcquire(&standby->mutex);
@@ -248,7 +248,7 @@ take_messages(void)
 	char	   *rest;
 
 	if (!mlc_conn_receive(inbox))
-		give_up(mlc_conn_error(inbox));
+		give_up(inbox, mlc_conn_error(inbox));
 	while ((rest = mlc_near_message(inbox)) != NULL)
 	{
 		const char *word = mlc_near_number(&rest) == ++handled ? mlc_near_word(&rest) : "over";
@@ -278,7 +278,7 @@ follow_stream(void)
 	now - events.current_at < Max(STREAM_LAG, hold_length);
 
 	if (error || now - events.heard_at > SILENCE)
-		give_up(error ? error : "The stream does not answer.");
+		give_up(events.conn, error ? error : "The stream does not answer.");
 	if (streams == standby->state.streams)
 		return;
 	SpinLockAcquire(&standby->mutex);

@@ -101,10 +101,10 @@ take_office(void)
 }
 
 static void
-give_up(const char *why)
+give_up(MlcConn *conn, const char *why)
 {
 	if (mlc_trouble_report(MyDatabaseId, &mlc_granter_no_holds, server->name, why,
-						   mlc_near_is_forbidden(why) ? MLC_NEAR_RIGHTS :
+						   mlc_near_is_forbidden(conn) ? MLC_NEAR_RIGHTS :
 						   "SELECT * FROM mlcache.stat_servers;"))
 		ereport(LOG,
 				(errmsg("mlcache: no holds are granted at server \"%s\"", server->name),
@@ -118,7 +118,7 @@ answer(MlcConn *conn)
 	MlcReply   *reply = mlc_conn_reply(conn);
 
 	if (reply == NULL || reply->type == MLC_REPLY_ERROR)
-		give_up(reply ? reply->str : mlc_conn_error(conn));
+		give_up(conn, reply ? reply->str : mlc_conn_error(conn));
 	return reply;
 }
 
@@ -128,7 +128,7 @@ connect_to_server(void)
 	MlcConn    *conn = mlc_conn_create(TopMemoryContext, &server->options);
 
 	if (!mlc_conn_open(conn))
-		give_up(mlc_conn_error(conn));
+		give_up(conn, mlc_conn_error(conn));
 	return conn;
 }
 
@@ -313,7 +313,7 @@ take_messages(void)
 	char	   *rest;
 
 	if (!mlc_conn_receive(inbox))
-		give_up(mlc_conn_error(inbox));
+		give_up(inbox, mlc_conn_error(inbox));
 	while ((rest = mlc_near_message(inbox)) != NULL)
 	{
 		char	   *word = mlc_near_word(&rest);

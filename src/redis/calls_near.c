@@ -18,11 +18,10 @@ mlc_near_read_word(const MlcReply *reply, size_t i)
 
 /* ---- channels ---- */
 
-/* From inside a function, each release of Redis words it differently. */
 bool
-mlc_near_is_forbidden(const char *error)
+mlc_near_is_forbidden(MlcConn *conn)
 {
-	return strstr(error, "NOPERM") || strstr(error, "user executing") || strstr(error, "ACL");
+	return mlc_conn_error_kind(conn) == MLC_REDIS_NOPERM || mlc_conn_error_kind(conn) == MLC_REDIS_SCRIPT_NOPERM;
 }
 
 void

@@ -14,8 +14,8 @@
 
 /* ---- channels ---- */
 
-/* Does the error say that the ACL lacks something, and what to do then. */
-extern bool mlc_near_is_forbidden(const char *error);
+/* Does its last failure say that the ACL lacks something, and what to do then. */
+extern bool mlc_near_is_forbidden(MlcConn *conn);
 
 #define MLC_NEAR_RIGHTS \
 	"Add to the Redis user of the user mapping: &mlc:near:* +subscribe +publish +xread"

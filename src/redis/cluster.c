@@ -160,10 +160,11 @@ take_range(MlcClusterMap *map, MlcReply *range, const char *asked)
 }
 
 static MlcClusterMap *
-ask_for_map(MlcConn *conn, char **error)
+ask_for_map(MlcConn *conn, char **error, MlcRedisError *kind)
 {
-	MlcReply   *reply = mlc_command_simple(conn, "CLUSTER", "SLOTS", NULL);
+	MlcReply   *reply = mlc_conn_open(conn) ? mlc_command_simple(conn, "CLUSTER", "SLOTS", NULL) : NULL;
 
+	*kind = mlc_conn_error_kind(conn);
 	if (reply)
 		return mlc_cluster_read(reply, mlc_conn_host(conn), error);
 	*error = pstrdup(mlc_conn_error(conn));
@@ -176,8 +177,7 @@ mlc_cluster_read(MlcReply *reply, const char *asked, char **error)
 	MlcClusterMap *map;
 
 	*error = NULL;
-	if (reply->type == MLC_REPLY_ERROR &&
-		strstr(reply->str, "cluster support disabled"))
+	if (reply->error == MLC_REDIS_NO_CLUSTER)
 	{
 		*error = pstrdup("It does not run in cluster mode.");
 		return NULL;
@@ -235,36 +235,32 @@ mlc_cluster_same_node(const MlcNode *a, const MlcNode *b)
 
 MlcClusterMap *
 mlc_cluster_ask_node(const MlcRedisOptions *options, const MlcNode *node,
-					 char **error)
+					 char **error, MlcRedisError *kind)
 {
 	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext,
 												  "mlcache cluster",
 												  ALLOCSET_SMALL_SIZES);
 	MlcRedisOptions its;
-	MlcConn    *conn;
-	MlcClusterMap *map = NULL;
+	MlcClusterMap *map;
 
 	mlc_cluster_options(options, node, &its);
-	conn = mlc_conn_create(context, &its);
-	if (mlc_conn_open(conn))
-		map = ask_for_map(conn, error);
-	else
-		*error = pstrdup(mlc_conn_error(conn));
+	map = ask_for_map(mlc_conn_create(context, &its), error, kind);
 	MemoryContextDelete(context);
 	return map;
 }
 
 MlcClusterMap *
-mlc_cluster_find(const MlcRedisOptions *options, MlcConn *conn,
-				 MlcClusterMap *old, char **error)
+mlc_cluster_ask(const MlcRedisOptions *options, MlcConn *conn,
+				MlcClusterMap *old, char **error, MlcRedisError *kind)
 {
 	MlcClusterMap *map = NULL;
 
 	*error = NULL;
+	*kind = MLC_REDIS_NO_ERROR;
 	if (conn && mlc_conn_is_open(conn))
-		map = ask_for_map(conn, error);
+		map = ask_for_map(conn, error, kind);
 	for (int i = 0; old && map == NULL && i < old->nnodes; i++)
-		map = mlc_cluster_ask_node(options, &old->nodes[i], error);
+		map = mlc_cluster_ask_node(options, &old->nodes[i], error, kind);
 	for (int i = 0; map == NULL && i < options->nseeds; i++)
 	{
 		MlcNode		seed = {options->seeds[i].host, options->seeds[i].port, 0};
@@ -273,7 +269,7 @@ mlc_cluster_find(const MlcRedisOptions *options, MlcConn *conn,
 		for (int j = 0; old && j < old->nnodes; j++)
 			asked |= mlc_cluster_same_node(&seed, &old->nodes[j]);
 		if (!asked)
-			map = mlc_cluster_ask_node(options, &seed, error);
+			map = mlc_cluster_ask_node(options, &seed, error, kind);
 	}
 	return map;
 }
@@ -283,19 +279,13 @@ mlc_cluster_find(const MlcRedisOptions *options, MlcConn *conn,
 bool
 mlc_cluster_is_redirect(const MlcReply *reply)
 {
-	return reply->type == MLC_REPLY_ERROR &&
-		(strncmp(reply->str, "MOVED ", 6) == 0 ||
-		 strncmp(reply->str, "ASK ", 4) == 0 ||
-		 strncmp(reply->str, "TRYAGAIN", 8) == 0 ||
-		 strstr(reply->str, "non local key") != NULL);
+	return reply->error == MLC_REDIS_MOVED || reply->error == MLC_REDIS_ASK ||
+		reply->error == MLC_REDIS_TRYAGAIN || reply->error == MLC_REDIS_SCRIPT_NOT_LOCAL;
 }
 
 bool
 mlc_cluster_has_moved(const MlcReply *reply)
 {
-	return reply->type == MLC_REPLY_ERROR &&
-		(strncmp(reply->str, "MOVED ", 6) == 0 ||
-		 strncmp(reply->str, "CLUSTERDOWN ", 12) == 0 ||
-		 strstr(reply->str, "cluster is down") != NULL ||
-		 strstr(reply->str, "slot not served") != NULL);
+	return reply->error == MLC_REDIS_MOVED || reply->error == MLC_REDIS_CLUSTERDOWN ||
+		reply->error == MLC_REDIS_SCRIPT_CLUSTERDOWN;
 }

@@ -39,11 +39,11 @@ extern uint32 mlc_cluster_tag(int slot);
 
 /*
  * Asks a node for the map, over a connection made for this one question.  NULL with
- * *error when it does not answer, is in no cluster, or has more masters than we can
- * name.  Both are in the current context.  Never throws for trouble with the network.
+ * *error and *kind when it does not answer, is in no cluster, or has more masters than
+ * we can name.  All is in the current context.  Never throws for trouble with the network.
  */
 extern MlcClusterMap *mlc_cluster_ask_node(const MlcRedisOptions *options,
-										   const MlcNode *node, char **error);
+										   const MlcNode *node, char **error, MlcRedisError *kind);
 
 /* What CLUSTER SLOTS has answered; asked: the host of the node that did. */
 extern MlcClusterMap *mlc_cluster_read(MlcReply *reply, const char *asked,
@@ -56,9 +56,17 @@ extern bool mlc_cluster_is_one(MlcConn *conn);
  * The same, from the first that answers of these: a connection (NULL: none),
  * or else new ones to nodes of an older map (NULL: none) or to the seeds.
  */
-extern MlcClusterMap *mlc_cluster_find(const MlcRedisOptions *options,
-									   MlcConn *conn, MlcClusterMap *old,
-									   char **error);
+extern MlcClusterMap *mlc_cluster_ask(const MlcRedisOptions *options, MlcConn *conn,
+									  MlcClusterMap *old, char **error, MlcRedisError *kind);
+
+/* The same for who only shows the error. */
+static inline MlcClusterMap *
+mlc_cluster_find(const MlcRedisOptions *options, MlcConn *conn, MlcClusterMap *old, char **error)
+{
+	MlcRedisError kind;
+
+	return mlc_cluster_ask(options, conn, old, error, &kind);
+}
 
 /* The options of a connection to a node: strings are shared. */
 extern void mlc_cluster_options(const MlcRedisOptions *options,

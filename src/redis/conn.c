@@ -211,6 +211,12 @@ mlc_conn_error(MlcConn *conn)
 	return conn->error;
 }
 
+MlcRedisError
+mlc_conn_error_kind(MlcConn *conn)
+{
+	return conn->error_kind;
+}
+
 int
 mlc_conn_sqlstate(MlcConn *conn)
 {
@@ -232,21 +238,21 @@ mlc_conn_check_closed(MlcConn *conn)
 	} while (rc < 0 && errno == EINTR);
 
 	if (!mlc_conn_is_current(conn))
-		mlc_wire_set_error(conn, ERRCODE_CONNECTION_FAILURE,
+		mlc_wire_set_error(conn, MLC_REDIS_NO_CONNECTION, ERRCODE_CONNECTION_FAILURE,
 						   "Redis at %s is not the master any more", conn->where);
 	else if (rc == 0)
-		mlc_wire_set_error(conn, ERRCODE_CONNECTION_FAILURE,
+		mlc_wire_set_error(conn, MLC_REDIS_HUNG_UP, ERRCODE_CONNECTION_FAILURE,
 						   "could not read from Redis at %s: server closed the connection",
 						   conn->where);
 	else if (rc < 0 && errno != EAGAIN && errno != EWOULDBLOCK)
-		mlc_wire_set_error(conn, ERRCODE_CONNECTION_FAILURE,
+		mlc_wire_set_error(conn, MLC_REDIS_HUNG_UP, ERRCODE_CONNECTION_FAILURE,
 						   "could not read from Redis at %s: %s", conn->where,
 						   strerror(errno));
 	else if ((conn->tls || owed) && rc > 0 && !conn->dead && !mlc_wire_read(conn))
 		;						/* mlc_wire_read() has said why */
 	else if (conn->pending == 0 &&
 			 ((rc > 0 && !conn->tls) || conn->redis->reader->len > conn->redis->reader->pos))
-		mlc_wire_set_error(conn, ERRCODE_PROTOCOL_VIOLATION,
+		mlc_wire_set_error(conn, MLC_REDIS_NO_CONNECTION, ERRCODE_PROTOCOL_VIOLATION,
 						   "Redis at %s sent what nobody asked for", conn->where);
 	else if (!conn->dead)
 		return false;
@@ -330,7 +336,7 @@ mlc_conn_append(MlcConn *conn, int argc, const char *const *argv,
 	}
 	if (!reserve(conn, size))
 	{
-		mlc_wire_set_error(conn, ERRCODE_OUT_OF_MEMORY,
+		mlc_wire_set_error(conn, MLC_REDIS_NO_CONNECTION, ERRCODE_OUT_OF_MEMORY,
 						   "could not send to Redis at %s: out of memory",
 						   conn->where);
 		conn->dead = true;
@@ -415,7 +421,7 @@ reply_complete(MlcConn *conn)
 		case MLC_REPLY_MALFORMED:
 			break;
 	}
-	mlc_wire_set_error(conn, ERRCODE_PROTOCOL_VIOLATION,
+	mlc_wire_set_error(conn, MLC_REDIS_NO_CONNECTION, ERRCODE_PROTOCOL_VIOLATION,
 					   "what answers at %s does not speak the Redis protocol",
 					   conn->where);
 	conn->dead = true;
@@ -430,10 +436,10 @@ reply_complete(MlcConn *conn)
 static void
 look_for_demotion(MlcConn *conn, const MlcReply *reply)
 {
-	if (!mlc_reply_is_error(reply, "READONLY ") ||
+	if (reply->error != MLC_REDIS_READONLY ||
 		(!conn->options.sentinel && (uint32) mlc_clock_ms_since(conn->since) < JUST_MADE))
 		return;
-	mlc_wire_set_error(conn, ERRCODE_CONNECTION_FAILURE,
+	mlc_wire_set_error(conn, MLC_REDIS_READONLY, ERRCODE_CONNECTION_FAILURE,
 					   "Redis at %s is not the master any more", conn->where);
 	conn->dead = true;
 }
@@ -456,7 +462,7 @@ take_reply(MlcConn *conn)
 	{
 		redisReader *reader = conn->redis->reader;
 
-		mlc_wire_set_error(conn, reader->err == 0 ? ERRCODE_OUT_OF_MEMORY :
+		mlc_wire_set_error(conn, MLC_REDIS_NO_CONNECTION, reader->err == 0 ? ERRCODE_OUT_OF_MEMORY :
 						   ERRCODE_PROTOCOL_VIOLATION,
 						   "could not parse a reply of Redis at %s: %s",
 						   conn->where,
@@ -465,6 +471,8 @@ take_reply(MlcConn *conn)
 		return NULL;
 	}
 	count_reply(conn);
+	if (conn->error[0] == '\0')
+		conn->error_kind = reply->error;
 	look_for_demotion(conn, reply);
 	return reply;
 }
@@ -486,7 +494,7 @@ wait_reply(MlcConn *conn)
 						   (unsent > 0 ? WL_SOCKET_WRITEABLE : 0),
 						   start, conn->options.timeout))
 		{
-			mlc_wire_set_error(conn, ERRCODE_CONNECTION_FAILURE,
+			mlc_wire_set_error(conn, MLC_REDIS_NO_CONNECTION, ERRCODE_CONNECTION_FAILURE,
 							   "Redis at %s did not answer within %d ms",
 							   conn->where, conn->options.timeout);
 			mlc_conn_close(conn);
@@ -506,13 +514,13 @@ await_reply(MlcConn *conn)
 {
 	if (conn->redis == NULL)
 	{
-		mlc_wire_set_error(conn, ERRCODE_CONNECTION_DOES_NOT_EXIST,
+		mlc_wire_set_error(conn, MLC_REDIS_NO_CONNECTION, ERRCODE_CONNECTION_DOES_NOT_EXIST,
 						   "connection to Redis at %s is closed", conn->where);
 		return false;
 	}
 	if (conn->pending <= 0)
 	{
-		mlc_wire_set_error(conn, ERRCODE_PROTOCOL_VIOLATION,
+		mlc_wire_set_error(conn, MLC_REDIS_NO_CONNECTION, ERRCODE_PROTOCOL_VIOLATION,
 						   "no reply of Redis at %s is outstanding", conn->where);
 		mlc_conn_close(conn);
 		return false;

@@ -49,8 +49,8 @@ extern bool mlc_conn_is_current(MlcConn *conn);
  */
 extern const char *mlc_conn_error(MlcConn *conn);
 
-/* The error contains this if the server has reached its maxclients. */
-#define MLC_CONN_FULL "max number of clients reached"
+/* Its kind; without one, that of the last reply. */
+extern MlcRedisError mlc_conn_error_kind(MlcConn *conn);
 
 /*
  * Its errcode: 08001 not reachable, 08004 the server refused us (password,

@@ -36,28 +36,12 @@
 /* Idle seconds between keepalives; load balancers forget after a few minutes. */
 #define KEEPALIVE_IDLE 60
 
-/* The first word of an error reply ("WRONGPASS"). */
-static const char *
-error_code(const MlcReply *reply, char *buf, size_t size)
-{
-	size_t		i;
-
-	for (i = 0; i < size - 1 && i < reply->len; i++)
-	{
-		if (reply->str[i] < 'A' || reply->str[i] > 'Z')
-			break;
-		buf[i] = reply->str[i];
-	}
-	buf[i] = '\0';
-	return buf;
-}
-
 /*
  * What may be quoted of the answer to AUTH: the texts that we know, or else
  * the first word.
  */
 static const char *
-auth_error(const MlcReply *reply, char *buf, size_t size)
+auth_error(const MlcReply *reply)
 {
 	static const char *const known[] = {
 		"ERR AUTH <password> called without any password configured",
@@ -71,7 +55,7 @@ auth_error(const MlcReply *reply, char *buf, size_t size)
 		if (strncmp(reply->str, known[i], strlen(known[i])) == 0)
 			return known[i];
 	}
-	return error_code(reply, buf, size);
+	return pnstrdup(reply->str, Min(strspn(reply->str, "ABCDEFGHIJKLMNOPQRSTUVWXYZ"), 31));
 }
 
 static void
@@ -87,9 +71,9 @@ keep_alive(pgsocket socket)
 }
 
 static bool
-fail_connecting(MlcConn *conn, int sqlstate, const char *reason)
+fail_connecting(MlcConn *conn, MlcRedisError kind, int sqlstate, const char *reason)
 {
-	mlc_wire_set_error(conn, sqlstate, "could not connect to Redis at %s: %s", conn->where, reason);
+	mlc_wire_set_error(conn, kind, sqlstate, "could not connect to Redis at %s: %s", conn->where, reason);
 	return false;
 }
 
@@ -100,7 +84,7 @@ start_connecting(MlcConn *conn, const char *address)
 	const MlcRedisOptions *options = &conn->options;
 
 	if (!AcquireExternalFD())
-		return fail_connecting(conn, ERRCODE_INSUFFICIENT_RESOURCES, "too many open files");
+		return fail_connecting(conn, MLC_REDIS_NO_CONNECTION, ERRCODE_INSUFFICIENT_RESOURCES, "too many open files");
 	if (options->path != NULL)
 		conn->redis = redisConnectUnixNonBlock(options->path);
 	else
@@ -108,10 +92,10 @@ start_connecting(MlcConn *conn, const char *address)
 	if (conn->redis == NULL)
 	{
 		ReleaseExternalFD();
-		return fail_connecting(conn, ERRCODE_OUT_OF_MEMORY, "out of memory");
+		return fail_connecting(conn, MLC_REDIS_NO_CONNECTION, ERRCODE_OUT_OF_MEMORY, "out of memory");
 	}
 	if (conn->redis->err != 0)
-		return fail_connecting(conn, UNREACHABLE, conn->redis->errstr);
+		return fail_connecting(conn, MLC_REDIS_NO_CONNECTION, UNREACHABLE, conn->redis->errstr);
 	mlc_reply_install(conn->redis->reader);
 	(void) fcntl(conn->redis->fd, F_SETFD, FD_CLOEXEC);
 	if (options->path == NULL)
@@ -142,10 +126,10 @@ static bool
 fail_resolving(MlcConn *conn, const char *reason)
 {
 	if (reason)
-		mlc_wire_set_error(conn, UNREACHABLE, "could not resolve the name of Redis at %s: %s",
+		mlc_wire_set_error(conn, MLC_REDIS_NO_CONNECTION, UNREACHABLE, "could not resolve the name of Redis at %s: %s",
 						   conn->where, reason);
 	else
-		mlc_wire_set_error(conn, UNREACHABLE, "could not resolve the name of Redis at %s within %d ms",
+		mlc_wire_set_error(conn, MLC_REDIS_NO_CONNECTION, UNREACHABLE, "could not resolve the name of Redis at %s within %d ms",
 						   conn->where, conn->options.connect_timeout);
 	return false;
 }
@@ -239,11 +223,11 @@ accept_role(MlcConn *conn, const MlcReply *reply)
 	if (MLC_FAULT_SKIP("conn-role"))
 		return true;
 	if (reply->type == MLC_REPLY_ERROR)
-		mlc_wire_set_error(conn, UNREACHABLE,
+		mlc_wire_set_error(conn, MLC_REDIS_NO_CONNECTION, UNREACHABLE,
 						   "Redis at %s does not say whether it is the master: %s",
 						   conn->where, reply->str);
 	else
-		mlc_wire_set_error(conn, UNREACHABLE,
+		mlc_wire_set_error(conn, MLC_REDIS_NO_CONNECTION, UNREACHABLE,
 						   "Redis at %s is not the master", conn->where);
 	return false;
 }
@@ -253,12 +237,11 @@ static bool
 accept_login(MlcConn *conn, const MlcReply *reply)
 {
 	const int	refused = ERRCODE_SQLSERVER_REJECTED_ESTABLISHMENT_OF_SQLCONNECTION;
-	char		code[32];
 
 	/* This comes unasked, whatever the first command was. */
-	if (mlc_reply_is_error(reply, "ERR max number of clients"))
+	if (reply->error == MLC_REDIS_FULL)
 	{
-		mlc_wire_set_error(conn, refused, "Redis at %s does not serve: ERR " MLC_CONN_FULL,
+		mlc_wire_set_error(conn, MLC_REDIS_FULL, refused, "Redis at %s does not serve: ERR max number of clients reached",
 						   conn->where);
 		return false;
 	}
@@ -267,18 +250,17 @@ accept_login(MlcConn *conn, const MlcReply *reply)
 		case MLC_LOGIN_AUTH:
 			if (reply->type != MLC_REPLY_STATUS)
 			{
-				mlc_wire_set_error(conn, refused, "Redis at %s refused to log in: %s",
-								   conn->where, auth_error(reply, code, sizeof(code)));
+				mlc_wire_set_error(conn, reply->error == MLC_REDIS_PASSWORD_UNWANTED ? reply->error : MLC_REDIS_PASSWORD_WRONG,
+								   refused, "Redis at %s refused to log in: %s", conn->where, auth_error(reply));
 				return false;
 			}
 			conn->login = conn->options.database != 0 ? MLC_LOGIN_SELECT : MLC_LOGIN_PING;
 			return true;
 
 		case MLC_LOGIN_SELECT:
-			if (reply->type == MLC_REPLY_ERROR &&
-				strcmp(error_code(reply, code, sizeof(code)), "NOAUTH") != 0)
+			if (reply->type == MLC_REPLY_ERROR && reply->error != MLC_REDIS_NOAUTH)
 			{
-				mlc_wire_set_error(conn, refused, "Redis at %s refused database %d: %s",
+				mlc_wire_set_error(conn, MLC_REDIS_NO_CONNECTION, refused, "Redis at %s refused database %d: %s",
 								   conn->where, conn->options.database, reply->str);
 				return false;
 			}
@@ -299,16 +281,13 @@ accept_login(MlcConn *conn, const MlcReply *reply)
 			break;
 	}
 	conn->login = MLC_LOGIN_NAME;
-	if (reply->type != MLC_REPLY_ERROR)
+	if (reply->type != MLC_REPLY_ERROR || reply->error == MLC_REDIS_NOPERM)
 		return true;
-	error_code(reply, code, sizeof(code));
-	if (strcmp(code, "NOPERM") == 0)
-		return true;
-	if (strcmp(code, "NOAUTH") == 0)
-		mlc_wire_set_error(conn, refused, "Redis at %s asks for a password and none is given",
+	if (reply->error == MLC_REDIS_NOAUTH)
+		mlc_wire_set_error(conn, MLC_REDIS_PASSWORD_MISSING, refused, "Redis at %s asks for a password and none is given",
 						   conn->where);
 	else
-		mlc_wire_set_error(conn, refused, "Redis at %s does not serve: %s", conn->where,
+		mlc_wire_set_error(conn, MLC_REDIS_NO_CONNECTION, refused, "Redis at %s does not serve: %s", conn->where,
 						   reply->str);
 	return false;
 }
@@ -316,12 +295,12 @@ accept_login(MlcConn *conn, const MlcReply *reply)
 static bool
 begin_tls(MlcConn *conn)
 {
-	char		error[256];
+	MlcTlsError error;
 
-	conn->tls = mlc_tls_start(conn->redis->fd, &conn->options, error, sizeof(error));
+	conn->tls = mlc_tls_start(conn->redis->fd, &conn->options, &error);
 	if (conn->tls != NULL)
 		return begin_phase(conn, MLC_PHASE_TLS, 0);
-	return fail_connecting(conn, UNREACHABLE, error);
+	return fail_connecting(conn, error.kind, UNREACHABLE, error.text);
 }
 
 /*
@@ -366,21 +345,21 @@ go_on_connecting(MlcConn *conn)
 		err = errno;
 	if (err == 0)
 		return conn->options.tls ? begin_tls(conn) : begin_login(conn);
-	return fail_connecting(conn, UNREACHABLE, strerror(err));
+	return fail_connecting(conn, MLC_REDIS_NO_CONNECTION, UNREACHABLE, strerror(err));
 }
 
 static bool
 go_on_shaking_hands(MlcConn *conn)
 {
-	char		error[256];
-	int			events = mlc_tls_handshake(conn->tls, error, sizeof(error));
+	MlcTlsError error;
+	int			events = mlc_tls_handshake(conn->tls, &error);
 
 	if (events == 0)
 		return begin_login(conn);
 	conn->awaits = events;
 	if (events > 0)
 		return true;
-	return fail_connecting(conn, UNREACHABLE, error);
+	return fail_connecting(conn, error.kind, UNREACHABLE, error.text);
 }
 
 static bool
@@ -409,7 +388,7 @@ go_on_logging_in(MlcConn *conn)
 	conn->awaits = WL_SOCKET_READABLE |
 		(mlc_conn_unsent(conn) > 0 ? WL_SOCKET_WRITEABLE : 0);
 	if (conn->dead)
-		mlc_wire_set_error(conn, ERRCODE_CONNECTION_FAILURE,
+		mlc_wire_set_error(conn, MLC_REDIS_NO_CONNECTION, ERRCODE_CONNECTION_FAILURE,
 						   "Redis at %s closed the connection during the login", conn->where);
 	return !conn->dead;
 }
@@ -442,12 +421,12 @@ mlc_connect_go_on(MlcConn *conn)
 		mlc_clock_ms_since(conn->since) < mlc_connect_timeout(conn))
 		return true;
 	if (conn->phase == MLC_PHASE_LOGIN)
-		mlc_wire_set_error(conn, ERRCODE_CONNECTION_FAILURE,
+		mlc_wire_set_error(conn, MLC_REDIS_NO_CONNECTION, ERRCODE_CONNECTION_FAILURE,
 						   "Redis at %s did not answer within %d ms", conn->where,
 						   conn->options.timeout);
 	else
-		mlc_wire_set_error(conn, UNREACHABLE,
-						   conn->phase == MLC_PHASE_TLS ?
+		mlc_wire_set_error(conn, conn->phase == MLC_PHASE_TLS ? MLC_REDIS_TLS_NOT_SPOKEN : MLC_REDIS_NO_CONNECTION,
+						   UNREACHABLE, conn->phase == MLC_PHASE_TLS ?
 						   "Redis at %s did not finish the TLS handshake within %d ms" :
 						   "could not connect to Redis at %s within %d ms",
 						   conn->where, conn->options.connect_timeout);

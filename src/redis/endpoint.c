@@ -37,7 +37,7 @@ uint64
 mlc_endpoint_answer(const MlcReply *reply)
 {
 	/* It has never been asked, so it is none that we know. */
-	if (reply && mlc_reply_is_error(reply, "ERR Function not found"))
+	if (reply && reply->error == MLC_REDIS_NO_FUNCTION)
 		return random_process();
 	return reply && reply->type == MLC_REPLY_STRING ? strtou64(reply->str, NULL, 10) : 0;
 }

@@ -34,6 +34,7 @@ begin_opening(MlcConn *conn)
 	mlc_conn_close(conn);
 	conn->error[0] = '\0';
 	conn->sqlstate = 0;
+	conn->error_kind = MLC_REDIS_NO_ERROR;
 	if (conn->options.sentinel != NULL)
 	{
 		mlc_sentinel_begin(conn);

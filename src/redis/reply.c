@@ -45,6 +45,51 @@ typedef struct Room
 /* A string's length as of a text, the string, and a NUL. */
 #define STRING_MEMORY(len) MAXALIGN(VARHDRSZ + (size_t) (len) + 1)
 
+/* The first that fits counts.  Each release words the errors of functions differently. */
+static const struct
+{
+	MlcRedisError kind;
+	const char *start;
+	const char *within;
+}			wordings[] = {
+	{MLC_REDIS_OOM, "OOM", ""},
+	{MLC_REDIS_NOAUTH, "NOAUTH", ""},
+	{MLC_REDIS_NOPERM, "NOPERM", ""},
+	{MLC_REDIS_READONLY, "READONLY", ""},
+	{MLC_REDIS_MOVED, "MOVED ", ""},
+	{MLC_REDIS_ASK, "ASK ", ""},
+	{MLC_REDIS_TRYAGAIN, "TRYAGAIN", ""},
+	{MLC_REDIS_CLUSTERDOWN, "CLUSTERDOWN ", ""},
+	{MLC_REDIS_MLCARG, "MLCARG", ""},
+	{MLC_REDIS_MLCNONCE, "MLCNONCE", ""},
+	{MLC_REDIS_UNKNOWN_COMMAND, "ERR unknown command", ""},
+	{MLC_REDIS_NO_FUNCTION, "ERR Function not found", ""},
+	{MLC_REDIS_LIBRARY_EXISTS, "ERR Library 'mlcache' already exists", ""},
+	{MLC_REDIS_TOO_LONG, "ERR Protocol error", "invalid bulk length"},
+	{MLC_REDIS_PROTOCOL, "ERR Protocol error", ""},
+	{MLC_REDIS_FULL, "ERR max number of clients", ""},
+	{MLC_REDIS_LIMIT, "ERR max ", ""},
+	{MLC_REDIS_PASSWORD_UNWANTED, "ERR AUTH <password> called without any password configured", ""},
+	{MLC_REDIS_NO_CLUSTER, "", "cluster support disabled"},
+	{MLC_REDIS_SCRIPT_NOT_LOCAL, "", "non local key"},
+	{MLC_REDIS_SCRIPT_CLUSTERDOWN, "", "cluster is down"},
+	{MLC_REDIS_SCRIPT_CLUSTERDOWN, "", "slot not served"},
+	{MLC_REDIS_SCRIPT_NOPERM, "", "NOPERM"},
+	{MLC_REDIS_SCRIPT_NOPERM, "", "user executing"},
+	{MLC_REDIS_SCRIPT_NOPERM, "", "ACL"},
+	{MLC_REDIS_ERR, "ERR ", ""},
+};
+
+MlcRedisError
+mlc_reply_classify(const char *text)
+{
+	for (size_t i = 0; i < lengthof(wordings); i++)
+		if (strncmp(text, wordings[i].start, strlen(wordings[i].start)) == 0 &&
+			strstr(text, wordings[i].within))
+			return wordings[i].kind;
+	return MLC_REDIS_OTHER_CODE;
+}
+
 /* Strings are handed on in the database's encoding. */
 static inline size_t
 decoded_length(const char *str, size_t len)
@@ -97,6 +142,8 @@ make_string(const redisReadTask * task, char *str, size_t len)
 	SET_VARSIZE(reply + 1, VARHDRSZ + len);
 	reply->len = len;
 	reply->str[len] = '\0';
+	if (type == MLC_REPLY_ERROR)
+		reply->error = mlc_reply_classify(reply->str);
 	return reply;
 }
 

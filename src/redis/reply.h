@@ -10,6 +10,8 @@
 
 #include "postgres.h"
 
+#include "model/redis_error.h"
+
 typedef enum MlcReplyType
 {
 	MLC_REPLY_STRING,
@@ -23,6 +25,7 @@ typedef enum MlcReplyType
 typedef struct MlcReply
 {
 	MlcReplyType type;
+	MlcRedisError error;
 	int64		integer;
 	char	   *str;			/* string, status, error; NUL-terminated */
 	size_t		len;
@@ -43,6 +46,9 @@ mlc_reply_is_error(const MlcReply *reply, const char *words)
 {
 	return reply->type == MLC_REPLY_ERROR && strncmp(reply->str, words, strlen(words)) == 0;
 }
+
+/* The kind of the text of an error reply. */
+extern MlcRedisError mlc_reply_classify(const char *text);
 
 /* The value of a field in a flat list of names and values, or NULL. */
 extern const char *mlc_reply_field(const MlcReply *reply, const char *name);

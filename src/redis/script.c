@@ -19,6 +19,7 @@
 
 #include "redis/calls.h"
 #include "redis/script.h"
+#include "redis/wire.h"
 
 #define MLC_SCRIPT_VERSION_MARK "local VERSION = "
 
@@ -54,13 +55,16 @@ loaded_version(MlcConn *conn, int64 *version, char **error)
 	}
 	if (reply->type != MLC_REPLY_ERROR)
 		*error = pstrdup("the function library's version is not a number");
-	else if (mlc_reply_is_error(reply, "ERR Function not found"))
+	else if (reply->error == MLC_REDIS_NO_FUNCTION)
 	{
 		*version = 0;
 		return true;
 	}
-	else if (mlc_reply_is_error(reply, "ERR unknown command"))
+	else if (reply->error == MLC_REDIS_UNKNOWN_COMMAND)
+	{
+		conn->error_kind = MLC_REDIS_TOO_OLD;
 		*error = pstrdup("the server has no functions: it must be Redis 7.0 or later");
+	}
 	else
 		*error = psprintf("could not ask for the function library's version: %s",
 						  reply->str);
@@ -83,13 +87,13 @@ load(MlcConn *conn, bool replace, char **error)
 		*error = pstrdup(mlc_conn_error(conn));
 		return false;
 	}
-	if (mlc_reply_is_error(reply, "ERR unknown command"))
+	if (reply->error == MLC_REDIS_UNKNOWN_COMMAND)
 	{
 		*error = pstrdup("the server takes no functions: it has no command FUNCTION LOAD");
 		return false;
 	}
 	if (reply->type == MLC_REPLY_ERROR &&
-		(replace || !mlc_reply_is_error(reply, "ERR Library 'mlcache' already exists")))
+		(replace || reply->error != MLC_REDIS_LIBRARY_EXISTS))
 	{
 		*error = psprintf("could not load the function library: %s",
 						  reply->str);

@@ -75,6 +75,7 @@ mlc_sentinel_begin(MlcConn *conn)
 	search->context = context;
 	search->options = &conn->options;
 	search->number = -1;
+	search->error_kind = MLC_REDIS_NO_CONNECTION;
 	snprintf(search->error, sizeof(search->error), "there are none");
 	try_next(search);
 	conn->search = search;
@@ -173,6 +174,15 @@ ask(MlcSearch *search, MlcSentinelAnswer *heard)
 	return MLC_CONN_FAILED;
 }
 
+/* What the failure of a sentinel means to the connection that looks for the master. */
+static MlcRedisError
+kind_for_master(MlcRedisError kind)
+{
+	if (kind == MLC_REDIS_PASSWORD_MISSING || kind == MLC_REDIS_PASSWORD_WRONG || kind == MLC_REDIS_PASSWORD_UNWANTED)
+		return MLC_REDIS_SENTINEL_PASSWORD;
+	return Max(kind, MLC_REDIS_NO_CONNECTION);
+}
+
 /* Ends the search, and begins to connect to the master. */
 static bool
 follow(MlcConn *conn, const MlcSentinelAnswer *master)
@@ -211,13 +221,14 @@ mlc_sentinel_go_on(MlcConn *conn)
 					search->best = heard;
 				break;
 			case MLC_CONN_FAILED:
+				search->error_kind = kind_for_master(mlc_conn_error_kind(search->conn));
 				break;
 		}
 		try_next(search);
 	}
 	if (search->best.host == NULL)
 	{
-		mlc_wire_set_error(conn, ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION,
+		mlc_wire_set_error(conn, search->error_kind, ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION,
 						   "no sentinel tells where \"%s\" is: %s", conn->options.sentinel, search->error);
 		return false;
 	}

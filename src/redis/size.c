@@ -149,7 +149,7 @@ mlc_size_answered(MlcConn *conn)
 bool
 mlc_size_may_be_refusal(const MlcReply *reply)
 {
-	return mlc_reply_is_error(reply, "ERR ") || mlc_reply_is_error(reply, "OOM ");
+	return reply->error >= MLC_REDIS_ERR || reply->error == MLC_REDIS_OOM;
 }
 
 static void
@@ -175,8 +175,7 @@ mlc_size_failed(MlcConn *conn, const char *reason)
 {
 	/* One failure may be the network's, unless Redis says otherwise. */
 	if (conn->sizes.sent > 0)
-		blame(&conn->sizes, reason, conn->sizes.suspect > 0 ||
-			  strstr(reason, "invalid bulk length") != NULL);
+		blame(&conn->sizes, reason, conn->sizes.suspect > 0 || conn->error_kind == MLC_REDIS_TOO_LONG);
 }
 
 bool

@@ -40,28 +40,38 @@ queued_error(void)
 
 /* what, a file where there is one, and OpenSSL's reason. */
 static void
-explain(char *error, size_t size, const char *what, const char *file)
+explain(MlcTlsError *error, const char *what, const char *file)
 {
 	const char *reason = queued_error();
 
-	snprintf(error, size, "%s%s%s%s: %s", what, file ? " \"" : "",
+	error->kind = file ? MLC_REDIS_TLS_FILE : MLC_REDIS_NO_CONNECTION;
+	snprintf(error->text, sizeof(error->text), "%s%s%s%s: %s", what, file ? " \"" : "",
 			 file ? file : "", file ? "\"" : "",
 			 reason ? reason : "unknown error");
 }
 
 static void
-explain_handshake(char *error, size_t size, SSL *ssl)
+explain_handshake(MlcTlsError *error, SSL *ssl)
 {
+	int			saved_errno = errno;
 	long		verdict = SSL_get_verify_result(ssl);
+	int			reason = ERR_GET_REASON(ERR_peek_error());
 
+	explain(error, "TLS handshake failed", NULL);
 	if (verdict != X509_V_OK && SSL_get_verify_mode(ssl) != SSL_VERIFY_NONE)
-		snprintf(error, size, "certificate refused: %s",
+	{
+		error->kind = verdict == X509_V_ERR_HOSTNAME_MISMATCH || verdict == X509_V_ERR_IP_ADDRESS_MISMATCH ?
+			MLC_REDIS_TLS_NAME : MLC_REDIS_TLS_UNTRUSTED;
+		snprintf(error->text, sizeof(error->text), "certificate refused: %s",
 				 X509_verify_cert_error_string(verdict));
-	else if (queued_error())
-		explain(error, size, "TLS handshake failed", NULL);
-	else
-		snprintf(error, size, "TLS handshake failed: %s",
-				 errno != 0 ? strerror(errno) : "server closed the connection");
+	}
+	else if (reason == SSL_R_WRONG_VERSION_NUMBER)
+		error->kind = MLC_REDIS_TLS_NOT_SPOKEN;
+	else if (reason == SSL_R_SSLV3_ALERT_HANDSHAKE_FAILURE)
+		error->kind = MLC_REDIS_HUNG_UP;
+	else if (!queued_error())
+		snprintf(error->text, sizeof(error->text), "TLS handshake failed: %s",
+				 saved_errno != 0 ? strerror(saved_errno) : "server closed the connection");
 }
 
 static int
@@ -92,13 +102,13 @@ trust_system(SSL_CTX * context)
 
 /* What goes for every connection with these options.  NULL: error is set. */
 static SSL_CTX *
-make_context(const MlcRedisOptions *options, char *error, size_t size)
+make_context(const MlcRedisOptions *options, MlcTlsError *error)
 {
 	SSL_CTX    *context = SSL_CTX_new(TLS_client_method());
 
 	if (context == NULL)
 	{
-		explain(error, size, "could not set up TLS", NULL);
+		explain(error, "could not set up TLS", NULL);
 		return NULL;
 	}
 	SSL_CTX_set_default_passwd_cb(context, no_passphrase);
@@ -114,21 +124,21 @@ make_context(const MlcRedisOptions *options, char *error, size_t size)
 	SSL_CTX_set_options(context, SSL_OP_IGNORE_UNEXPECTED_EOF);
 #endif
 	if (SSL_CTX_set_min_proto_version(context, TLS1_2_VERSION) != 1)
-		explain(error, size, "could not set up TLS", NULL);
+		explain(error, "could not set up TLS", NULL);
 	else if (options->ca_file &&
 			 SSL_CTX_load_verify_locations(context, options->ca_file, NULL) != 1)
-		explain(error, size, "could not read certificates from",
+		explain(error, "could not read certificates from",
 				options->ca_file);
 	else if (!options->ca_file && !options->no_verify && !trust_system(context))
-		explain(error, size, "could not read the system's certificates", NULL);
+		explain(error, "could not read the system's certificates", NULL);
 	else if (options->cert_file &&
 			 SSL_CTX_use_certificate_chain_file(context, options->cert_file) != 1)
-		explain(error, size, "could not read a certificate from",
+		explain(error, "could not read a certificate from",
 				options->cert_file);
 	else if (options->key_file &&
 			 SSL_CTX_use_PrivateKey_file(context, options->key_file,
 										 SSL_FILETYPE_PEM) != 1)
-		explain(error, size, "could not use the private key of",
+		explain(error, "could not use the private key of",
 				options->key_file);
 	else
 	{
@@ -141,8 +151,7 @@ make_context(const MlcRedisOptions *options, char *error, size_t size)
 }
 
 MlcTls *
-mlc_tls_start(pgsocket socket, const MlcRedisOptions *options,
-			  char *error, size_t size)
+mlc_tls_start(pgsocket socket, const MlcRedisOptions *options, MlcTlsError *error)
 {
 	const char *name = options->server_name ?
 	options->server_name : options->host;
@@ -151,14 +160,14 @@ mlc_tls_start(pgsocket socket, const MlcRedisOptions *options,
 	bool		ok;
 
 	ERR_clear_error();
-	context = make_context(options, error, size);
+	context = make_context(options, error);
 	if (context == NULL)
 		return NULL;
 	ssl = SSL_new(context);
 	SSL_CTX_free(context);		/* ssl keeps it */
 	if (ssl == NULL)
 	{
-		explain(error, size, "could not set up TLS", NULL);
+		explain(error, "could not set up TLS", NULL);
 		return NULL;
 	}
 
@@ -167,7 +176,7 @@ mlc_tls_start(pgsocket socket, const MlcRedisOptions *options,
 		(SSL_set1_host(ssl, name) == 1 && SSL_set_tlsext_host_name(ssl, name) == 1);
 	if (!ok || SSL_set_fd(ssl, socket) != 1)
 	{
-		explain(error, size, "could not set up TLS", NULL);
+		explain(error, "could not set up TLS", NULL);
 		SSL_free(ssl);
 		return NULL;
 	}
@@ -176,7 +185,7 @@ mlc_tls_start(pgsocket socket, const MlcRedisOptions *options,
 }
 
 int
-mlc_tls_handshake(MlcTls *tls, char *error, size_t size)
+mlc_tls_handshake(MlcTls *tls, MlcTlsError *error)
 {
 	SSL		   *ssl = (SSL *) tls;
 	int			rc;
@@ -195,7 +204,7 @@ mlc_tls_handshake(MlcTls *tls, char *error, size_t size)
 		default:
 			break;
 	}
-	explain_handshake(error, size, ssl);
+	explain_handshake(error, ssl);
 	return -1;
 }
 

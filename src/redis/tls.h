@@ -12,19 +12,25 @@
 
 #include "postgres.h"
 
+#include "model/redis_error.h"
 #include "redis/url.h"
 
 typedef struct MlcTls MlcTls;
 
+typedef struct MlcTlsError
+{
+	MlcRedisError kind;
+	char		text[256];
+} MlcTlsError;
+
 /* Begins TLS on a connected socket, which stays the caller's.  NULL: error says why not. */
-extern MlcTls *mlc_tls_start(pgsocket socket, const MlcRedisOptions *options,
-							 char *error, size_t size);
+extern MlcTls *mlc_tls_start(pgsocket socket, const MlcRedisOptions *options, MlcTlsError *error);
 
 /*
  * Goes on with the handshake: what to wait for on the socket (WL_SOCKET_...),
  * 0 when it is over, -1 when it has failed, with the reason in error.
  */
-extern int	mlc_tls_handshake(MlcTls *tls, char *error, size_t size);
+extern int	mlc_tls_handshake(MlcTls *tls, MlcTlsError *error);
 
 /*
  * As recv() and send() on a non-blocking socket.  Where TLS itself fails, *reason says

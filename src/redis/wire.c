@@ -49,7 +49,7 @@
 #define LOOK_DOUBT 4
 
 void
-mlc_wire_set_error(struct MlcConn *conn, int sqlstate, const char *fmt,...)
+mlc_wire_set_error(struct MlcConn *conn, MlcRedisError kind, int sqlstate, const char *fmt,...)
 {
 	va_list		args;
 
@@ -58,6 +58,7 @@ mlc_wire_set_error(struct MlcConn *conn, int sqlstate, const char *fmt,...)
 	va_start(args, fmt);
 	vsnprintf(conn->error, sizeof(conn->error), fmt, args);
 	va_end(args);
+	conn->error_kind = kind;
 	conn->sqlstate = sqlstate;
 }
 
@@ -93,27 +94,34 @@ read_once(struct MlcConn *conn, const char **reason)
 
 /*
  * Redis says why it hangs up, which tells more than "Broken pipe".  Copies that
- * line if the input ends with it.  Other lines might be part of a value.
+ * line if the input ends with it, and returns the kind of the failure.  Other lines
+ * might be part of a value.
  */
-static void
+static MlcRedisError
 take_last_words(struct MlcConn *conn, char *words, size_t size)
 {
 	redisReader *reader = conn->redis->reader;
 	const char *reason;
 	const char *end;
 	const char *line;
+	char		last[sizeof(conn->error)];
+	MlcRedisError kind;
 
 	for (int i = 0; i < MAX_READS; i++)
 		if (read_once(conn, &reason) <= 0)
 			break;
 	if (reader->len < reader->pos + 2)
-		return;
+		return MLC_REDIS_HUNG_UP;
 	line = end = reader->buf + reader->len - 2;
 	while (line > reader->buf + reader->pos && line[-1] != '\n')
 		line--;
-	if (strncmp(line, "-ERR Protocol error", 19) == 0 ||
-		strncmp(line, "-ERR max ", 9) == 0)
-		strlcpy(words, line + 1, Min(size, (size_t) (end - line)));
+	if (line == end || *line != '-')
+		return MLC_REDIS_HUNG_UP;
+	snprintf(last, sizeof(last), "%.*s", (int) (end - line - 1), line + 1);
+	kind = mlc_reply_classify(last);
+	if (kind == MLC_REDIS_PROTOCOL || kind == MLC_REDIS_TOO_LONG || kind == MLC_REDIS_LIMIT || kind == MLC_REDIS_FULL)
+		strlcpy(words, last, size);
+	return kind == MLC_REDIS_TOO_LONG || kind == MLC_REDIS_FULL ? kind : MLC_REDIS_HUNG_UP;
 }
 
 /*
@@ -125,11 +133,12 @@ set_dead(struct MlcConn *conn, const char *what, const char *reason)
 {
 	bool		malformed = conn->redis->reader->err == REDIS_ERR_PROTOCOL;
 	char		words[sizeof(conn->error)];
+	MlcRedisError kind = MLC_REDIS_HUNG_UP;
 
 	strlcpy(words, reason, sizeof(words));
 	if (!malformed && conn->pending > 0)
-		take_last_words(conn, words, sizeof(words));
-	mlc_wire_set_error(conn, malformed ?
+		kind = take_last_words(conn, words, sizeof(words));
+	mlc_wire_set_error(conn, kind, malformed ?
 					   ERRCODE_PROTOCOL_VIOLATION : ERRCODE_CONNECTION_FAILURE,
 					   "%s Redis at %s: %s", what, conn->where, words);
 	conn->dead = true;

@@ -66,6 +66,7 @@ typedef struct MlcSearch
 	MlcSentinelAnswer best;		/* that anybody behind has named; host NULL:
 								 * none */
 	char		error[256];		/* of the last one that did not know */
+	MlcRedisError error_kind;
 } MlcSearch;
 
 /* What a connection knows of its server, for redis/size.c.  It is kept across reconnections. */
@@ -120,6 +121,7 @@ struct MlcConn
 	bool		stays;			/* see mlc_endpoint_stay() */
 	const char *role;			/* in its name; NULL: that of the process */
 	MlcSizes	sizes;			/* of the values that the server takes */
+	MlcRedisError error_kind;	/* see mlc_conn_error_kind() */
 	int			sqlstate;		/* of error */
 	char		error[256];
 	char		where[128];		/* for messages: host:port or path */
@@ -127,7 +129,8 @@ struct MlcConn
 };
 
 /* Keeps the first error of a connection; later ones follow from it. */
-extern void mlc_wire_set_error(struct MlcConn *conn, int sqlstate, const char *fmt,...) pg_attribute_printf(3, 4);
+extern void mlc_wire_set_error(struct MlcConn *conn, MlcRedisError kind, int sqlstate,
+							   const char *fmt,...) pg_attribute_printf(4, 5);
 
 /* Names the server in messages after what the options now say. */
 extern void mlc_wire_set_where(struct MlcConn *conn);

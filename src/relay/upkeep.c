@@ -174,7 +174,7 @@ discover(MlcDestination *destination)
 	foreach_ptr(MlcTarget, target, destination->targets)
 	{
 		if (error && mlc_target_is_due(target))
-			mlc_target_fail(target, error);
+			mlc_target_fail_as(target, destination->error_kind, error);
 	}
 }
 

@@ -273,6 +273,7 @@ ask_for_map(MlcLinkCluster *cluster)
 	MemoryContext old;
 	MlcClusterMap *map;
 	char	   *error;
+	MlcRedisError kind;
 
 	if (cluster->retry_at != 0 && start < cluster->retry_at)
 		return;
@@ -284,10 +285,9 @@ ask_for_map(MlcLinkCluster *cluster)
 	context = AllocSetContextCreate(CurrentMemoryContext, "mlcache map",
 									ALLOCSET_SMALL_SIZES);
 	old = MemoryContextSwitchTo(context);
-	map = mlc_cluster_find(&options, free_connection(cluster),
-						   cluster->map, &error);
+	map = mlc_cluster_ask(&options, free_connection(cluster), cluster->map, &error, &kind);
 	MemoryContextSwitchTo(old);
-	mlc_refusal_connected(cluster->whole->label, cluster->whole->label, map ? NULL : error);
+	mlc_refusal_connected(cluster->whole->label, cluster->whole->label, kind, map ? NULL : error);
 	if (map == NULL)
 	{
 		TimestampTz now = GetCurrentTimestamp();
@@ -566,7 +566,7 @@ open_link(MlcLink *link, bool despite_pause)
 		mlc_link_fail(link);
 		link->unreached = true;
 	}
-	mlc_refusal_connected(mlc_link_whole(link)->label, link->label,
+	mlc_refusal_connected(mlc_link_whole(link)->label, link->label, link->error_kind,
 						  opening == MLC_CONN_OPENED ? NULL : mlc_link_error(link));
 	return opening == MLC_CONN_OPENED;
 }
@@ -644,6 +644,7 @@ mlc_link_fail(MlcLink *link)
 	{
 		strlcpy(link->failure, mlc_conn_error(link->conn), sizeof(link->failure));
 		link->sqlstate = mlc_conn_sqlstate(link->conn);
+		link->error_kind = mlc_conn_error_kind(link->conn);
 	}
 	link->unreached = false;
 	mlc_conn_close(link->conn);
@@ -658,6 +659,7 @@ void
 mlc_link_good(MlcLink *link)
 {
 	link->pause = link->sqlstate = 0;
+	link->error_kind = MLC_REDIS_NO_ERROR;
 	link->retry_at = link->wary_until = 0;
 	link->failure[0] = '\0';
 }

@@ -49,6 +49,7 @@ typedef struct MlcLink
 	TimestampTz wary_until;		/* until then connecting is hardly waited for: */
 	int			patience;		/* for so many ms */
 	int			sqlstate;		/* of the last failure */
+	MlcRedisError error_kind;	/* likewise */
 	char		failure[MLC_ERROR_LEN];
 	MlcLinkCluster *cluster;	/* that it is, or is a master of; or NULL */
 	MlcLinkCluster *kept;		/* of a server: once made, never freed */

@@ -48,7 +48,7 @@ mlc_refusal_label(const char *server, const char *node)
 char *
 mlc_refusal_cure(const char *server, const char *error)
 {
-	if (strstr(error, MLC_CONN_FULL))
+	if (strstr(error, "max number of clients reached"))
 		return psprintf("CONFIG SET maxclients N, in Redis, with room for %d connections from this PostgreSQL",
 						MaxBackends);
 	if (strstr(error, "certificate refused"))
@@ -72,8 +72,37 @@ mlc_refusal_cure(const char *server, const char *error)
 	return NULL;
 }
 
+char *
+mlc_refusal_hint(const char *server, MlcRedisError kind)
+{
+	const char *name = quote_identifier(server);
+
+	switch (kind)
+	{
+		case MLC_REDIS_FULL:
+			return psprintf("CONFIG SET maxclients N, in Redis, with room for %d connections from this PostgreSQL",
+							MaxBackends);
+		case MLC_REDIS_TLS_NAME:
+			return psprintf("Set the option tls_server_name of the server %s to a name in the certificate, or give Redis another certificate.", name);
+		case MLC_REDIS_TLS_UNTRUSTED:
+			return psprintf("Set the option tls_ca_file of the server %s to the authority that has signed it, or give Redis another certificate.", name);
+		case MLC_REDIS_TLS_FILE:
+			return pstrdup("It must be a PEM file that PostgreSQL's operating system user can read, without a passphrase.");
+		case MLC_REDIS_SENTINEL_PASSWORD:
+			return psprintf("Set the option sentinel_password in the user mapping of the server %s.", name);
+		case MLC_REDIS_PASSWORD_UNWANTED:
+			return psprintf("ALTER USER MAPPING FOR PUBLIC SERVER %s OPTIONS (DROP password);", name);
+		case MLC_REDIS_PASSWORD_WRONG:
+			return psprintf("ALTER USER MAPPING FOR PUBLIC SERVER %s OPTIONS (SET password '...');" ACL_USER, name);
+		case MLC_REDIS_PASSWORD_MISSING:
+			return psprintf("CREATE USER MAPPING FOR PUBLIC SERVER %s OPTIONS (password '...');" ACL_USER, name);
+		default:
+			return NULL;
+	}
+}
+
 void
-mlc_refusal_connected(const char *server, const char *label, const char *error)
+mlc_refusal_connected(const char *server, const char *label, MlcRedisError kind, const char *error)
 {
 	char	   *cure;
 
@@ -82,7 +111,7 @@ mlc_refusal_connected(const char *server, const char *label, const char *error)
 		mlc_trouble_clear(MyDatabaseId, &no_connection, label);
 		return;
 	}
-	cure = mlc_refusal_cure(server, error);
+	cure = mlc_refusal_hint(server, kind);
 	(void) mlc_trouble_report(MyDatabaseId, &no_connection, label,
 							  psprintf("Sessions cannot connect, so they read rows and their strong commits fail or degrade: %s",
 									   error),

@@ -21,11 +21,12 @@ extern char *mlc_refusal_label(const char *server, const char *node);
 
 /* These record how an attempt has ended; a NULL error means well. */
 extern void mlc_refusal_connected(const char *server, const char *label,
-								  const char *error);
+								  MlcRedisError kind, const char *error);
 extern void mlc_refusal_quarantined(const char *label, int32 rule,
 									const char *error);
 
 /* The line to type for the error of a connection, or NULL if none is known. */
+extern char *mlc_refusal_hint(const char *server, MlcRedisError kind);
 extern char *mlc_refusal_cure(const char *server, const char *error);
 
 /*

@@ -368,7 +368,10 @@ fold_nodes(MlcTargetStat *stats, int i)
 		}
 		if (stat->error[0] != '\0' &&
 			(sum->error[0] == '\0' || stat->error_at > sum->error_at))
+		{
 			strlcpy(sum->error, stat->error, sizeof(sum->error));
+			sum->error_kind = stat->error_kind;
+		}
 		sum->error_at = Max(sum->error_at, stat->error_at);
 		stat->state = MLC_TARGET_UNUSED;
 	}

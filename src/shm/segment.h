@@ -13,6 +13,7 @@
 #include "postgres.h"
 
 #include "access/xlogdefs.h"
+#include "model/redis_error.h"
 #include "port/atomics.h"
 #include "storage/condition_variable.h"
 #include "storage/latch.h"
@@ -68,6 +69,7 @@ typedef struct MlcTargetStat
 	double		lag_ms;			/* oldest commit of a batch to applied */
 	double		lag_ms_max;
 	char		error[MLC_ERROR_LEN];	/* the last, without secrets */
+	MlcRedisError error_kind;
 	TimestampTz error_at;
 } MlcTargetStat;
 
