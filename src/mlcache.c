@@ -15,31 +15,20 @@
 #include "base/compat.h"
 #include "base/guc.h"
 #include "buffer/taken.h"
-#include "commit/roles.h"
-#include "commit/synchronous.h"
-#include "commit/tags.h"
 #include "commit/xact.h"
-#include "ddl/hooks.h"
-#include "ddl/uninstall.h"
 #include "fmgr.h"
+#include "hooks.h"
 #include "http/edges.h"
-#include "http/listing.h"
 #include "l1/heat.h"
 #include "l1/partition.h"
 #include "launch/launcher.h"
-#include "lock/lock.h"
+#include "lock/registry.h"
 #include "merge/flush.h"
-#include "merge/removal.h"
 #include "miscadmin.h"
 #include "near/grace.h"
 #include "near/holds.h"
 #include "near/standby.h"
-#include "record/always.h"
-#include "record/plan.h"
-#include "record/recording.h"
-#include "record/verdict.h"
 #include "redis/hosts.h"
-#include "rule/succession.h"
 #include "shm/commits.h"
 #include "shm/directory.h"
 #include "shm/grants.h"
@@ -52,7 +41,6 @@
 #include "shm/stats.h"
 #include "shm/trouble.h"
 #include "site/dropped.h"
-#include "site/outbox.h"
 
 PG_MODULE_MAGIC;
 
@@ -62,6 +50,7 @@ void
 _PG_init(void)
 {
 	mlc_guc_define();
+	mlc_hooks_install();
 	if (!process_shared_preload_libraries_in_progress)
 		return;
 	mlc_segment_init();
@@ -85,22 +74,9 @@ _PG_init(void)
 	mlc_progress_init();
 	mlc_consistency_init();
 	mlc_directory_init();
-	mlc_synchronous_init();
 	mlc_reloads_init();
-	mlc_tags_init();
 	mlc_xact_init();
-	mlc_recording_init();
-	mlc_record_plan_init();
-	mlc_verdict_init();
-	mlc_roles_init();
-	mlc_ddl_init();
-	mlc_succession_init();
-	mlc_removal_init();
-	mlc_outbox_init();
 	mlc_dropped_init();
-	mlc_lock_init();
-	mlc_uninstall_init();
-	mlc_listing_init();
-	mlc_record_always_init();
+	mlc_registry_init();
 	mlc_launcher_register();
 }

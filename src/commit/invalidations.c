@@ -33,7 +33,6 @@
 #include "catalog/pg_type.h"
 #include "commit/definition.h"
 #include "commit/invalidations.h"
-#include "commit/roles.h"
 #include "commit/tags.h"
 #include "miscadmin.h"
 #include "rule/watched.h"
@@ -362,7 +361,7 @@ has_unwatched(List *relids)
 }
 
 bool
-mlc_invalidations_name(bool prepare, bool in_vacuum)
+mlc_invalidations_name(bool prepare, bool in_vacuum, bool roles_changed)
 {
 	SharedInvalidationMessage *messages;
 	bool		init_file;
@@ -371,14 +370,14 @@ mlc_invalidations_name(bool prepare, bool in_vacuum)
 	bool		watching;
 	bool		changed = false;
 
-	if (!TransactionIdIsValid(GetTopTransactionIdIfAny()) || !OidIsValid(MyDatabaseId) || IsBinaryUpgrade)
+	if (!OidIsValid(MyDatabaseId) || IsBinaryUpgrade)
 		return false;
 	n = xactGetCommittedInvalidationMessages(&messages, &init_file);
 	if (n == 0 || !OidIsValid(mlc_watched_function()) || MLC_FAULT_SKIP("watch-ddl"))
 		return false;
 	relids = relations_of(messages, n);
 	watching = mlc_watched_any();
-	if ((watching || prepare) && mlc_roles_changed(prepare))
+	if ((watching || prepare) && roles_changed)
 		void_all();
 	mlc_definition_begin();
 

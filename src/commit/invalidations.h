@@ -19,7 +19,7 @@ extern void mlc_invalidations_object(ObjectAccessType access, Oid classid, Oid o
  * Names the tags of this transaction's DDL, before its commit or PREPARE.  Returns
  * whether the trigger of a watched table has come, gone or changed.
  */
-extern bool mlc_invalidations_name(bool prepare, bool in_vacuum);
+extern bool mlc_invalidations_name(bool prepare, bool in_vacuum, bool roles_changed);
 
 /* Forgets the notes when a transaction ends. */
 extern void mlc_invalidations_forget(void);

@@ -25,6 +25,7 @@
 #include "catalog/pg_database.h"
 #include "commit/definition.h"
 #include "commit/roles.h"
+#include "rule/inval.h"
 #include "shm/directory.h"
 #include "storage/sinval.h"
 #include "utils/inval.h"
@@ -35,7 +36,8 @@
 /* The shared catalogs that say what a role may read, by one of their caches. */
 static const int role_caches[] = {AUTHOID, AUTHMEMROLEMEM, DATABASEOID};
 
-static bool invalidated = false;	/* one of them */
+static TransactionId changer = InvalidTransactionId;	/* this transaction, if
+														 * it counts */
 static bool finishes_change = false;	/* this is the COMMIT PREPARED of one */
 
 static bool
@@ -138,23 +140,20 @@ has_changed_database_owner(void)
 }
 
 bool
-mlc_roles_changed(bool prepare)
+mlc_roles_before_commit(bool prepare)
 {
-	bool		changed;
+	bool		changed = false;
 
-	if (!has_written_roles())
-		return false;
-	mlc_definition_begin();
-	changed = has_changed_role(prepare) || has_changed_membership(MLC_BEFORE) || has_changed_membership(MLC_AFTER) ||
-		has_changed_database_owner();
-	mlc_definition_end();
+	if (has_written_roles())
+	{
+		mlc_definition_begin();
+		changed = has_changed_role(prepare) || has_changed_membership(MLC_BEFORE) || has_changed_membership(MLC_AFTER) ||
+			has_changed_database_owner();
+		mlc_definition_end();
+	}
+	if (changed || finishes_change)
+		changer = GetTopTransactionId();
 	return changed;
-}
-
-static void
-note_invalidation(Datum arg, int cacheid, uint32 hash)
-{
-	invalidated = true;
 }
 
 /*
@@ -165,31 +164,19 @@ note_invalidation(Datum arg, int cacheid, uint32 hash)
 void
 mlc_roles_commit_prepared(void)
 {
-	invalidated = false;
+	uint64		before = mlc_inval_roles;
+
 	AcceptInvalidationMessages();
-	finishes_change = invalidated;
+	finishes_change = mlc_inval_roles != before;
 	if (finishes_change)
 		(void) GetTopTransactionId();
 }
 
-static void
-xact_event(XactEvent event, void *arg)
+void
+mlc_roles_end(bool committed)
 {
-	static TransactionId changer = InvalidTransactionId;
-
-	if (event == XACT_EVENT_COMMIT && TransactionIdIsValid(changer) && !MLC_FAULT_SKIP("roles-tell"))
+	if (committed && TransactionIdIsValid(changer) && !MLC_FAULT_SKIP("roles-tell"))
 		mlc_directory_tell_roles(changer);
 	changer = InvalidTransactionId;
-	if ((event == XACT_EVENT_PRE_COMMIT || event == XACT_EVENT_PRE_PREPARE) &&
-		(mlc_roles_changed(event == XACT_EVENT_PRE_PREPARE) || finishes_change))
-		changer = GetTopTransactionIdIfAny();
 	finishes_change = false;
-}
-
-void
-mlc_roles_init(void)
-{
-	RegisterXactCallback(xact_event, NULL);
-	for (int i = 0; i < (int) lengthof(role_caches); i++)
-		CacheRegisterSyscacheCallback(role_caches[i], note_invalidation, (Datum) 0);
 }

@@ -11,12 +11,12 @@
 #include "postgres.h"
 
 /* Before a commit or PREPARE: may a role see other rows after this transaction? */
-extern bool mlc_roles_changed(bool prepare);
+extern bool mlc_roles_before_commit(bool prepare);
 
 /* Right after COMMIT PREPARED, before invalidation messages are accepted. */
 extern void mlc_roles_commit_prepared(void);
 
-/* From _PG_init only. */
-extern void mlc_roles_init(void);
+/* Tells the relays of all databases of a change that has committed. */
+extern void mlc_roles_end(bool committed);
 
 #endif							/* MLC_COMMIT_ROLES_H */

@@ -583,12 +583,13 @@ want_reopening(void)
 bool
 mlc_strong_release(const MlcVersion *version)
 {
-	uint64		start = mlc_clock_ns();
+	uint64		start;
 	bool		released = true;
 	bool		posted = false;
 
 	if (commit == NULL)
 		return false;
+	start = mlc_clock_ns();
 	if (version)
 	{
 		MLC_FAULT("strong-before-release");

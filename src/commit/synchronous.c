@@ -29,7 +29,6 @@
 #include "shm/delivery.h"
 #include "utils/pgstat_internal.h"
 #include "utils/rel.h"
-#include "utils/resowner.h"
 
 static bool noted = false;		/* the transaction concerns a cache */
 static MlcRelayShared *awaited = NULL;	/* from before the commit until the
@@ -92,17 +91,17 @@ has_claimed(void)
 	return list_difference_oid(used, refused) != NIL;
 }
 
-static void
-xact_event(XactEvent event, void *arg)
+void
+mlc_synchronous_end(bool committed)
 {
-	if (event != XACT_EVENT_PRE_COMMIT)
-	{
-		noted = false;
-		if (event != XACT_EVENT_COMMIT)
-			awaited = NULL;
-		return;
-	}
+	noted = false;
+	if (!committed)
+		awaited = NULL;
+}
 
+void
+mlc_synchronous_before_commit(void)
+{
 	/*
 	 * Our own workers must not wait for the relay, whatever their database
 	 * has set.
@@ -139,14 +138,13 @@ warn(MlcDelivery delivery)
 			 errhint("SELECT * FROM mlcache.health();")));
 }
 
-/* It is called for each resource owner.  The first call of the last phase waits. */
-static void
-resources_released(ResourceReleasePhase phase, bool committed, bool top_level, void *arg)
+void
+mlc_synchronous_wait(void)
 {
 	MlcRelayShared *relay = awaited;
 	MlcDelivery delivery;
 
-	if (likely(relay == NULL) || phase != RESOURCE_RELEASE_AFTER_LOCKS || !committed || !top_level)
+	if (likely(relay == NULL))
 		return;
 	awaited = NULL;
 
@@ -166,11 +164,4 @@ resources_released(ResourceReleasePhase phase, bool committed, bool top_level, v
 	 */
 	QueryCancelPending = false;
 	warn(delivery);
-}
-
-void
-mlc_synchronous_init(void)
-{
-	RegisterXactCallback(xact_event, NULL);
-	RegisterResourceReleaseCallback(resources_released, NULL);
 }

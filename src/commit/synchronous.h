@@ -10,8 +10,12 @@
 
 #include "postgres.h"
 
-/* Registers the callbacks.  From _PG_init only, before those that call the next function. */
-extern void mlc_synchronous_init(void);
+/* Decides whether the commit is to wait.  Call it after all that call mlc_synchronous_note(). */
+extern void mlc_synchronous_before_commit(void);
+extern void mlc_synchronous_end(bool committed);
+
+/* Waits, if that was decided.  Only the first call after a commit does. */
+extern void mlc_synchronous_wait(void);
 
 /* This transaction gives the relay something to deliver, other than by writing rows. */
 extern void mlc_synchronous_note(void);

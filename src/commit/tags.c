@@ -245,18 +245,18 @@ mlc_watch_rows(PG_FUNCTION_ARGS)
 	return PointerGetDatum(NULL);
 }
 
-static void
-xact_event(XactEvent event, void *arg)
+void
+mlc_tags_before_commit(void)
 {
-	written = event == XACT_EVENT_PRE_COMMIT || event == XACT_EVENT_PRE_PREPARE;
-	if (written)
+	written = true;
+	if (message.data || tables)
 		write_message();
-	message.data = NULL;
-	tables = NIL;
 }
 
 void
-mlc_tags_init(void)
+mlc_tags_end(void)
 {
-	RegisterXactCallback(xact_event, NULL);
+	written = false;
+	message.data = NULL;
+	tables = NIL;
 }

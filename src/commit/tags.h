@@ -12,8 +12,9 @@
 
 #include "model/readtag.h"
 
-/* Registers the transaction callback.  From _PG_init only, before those that name tags. */
-extern void mlc_tags_init(void);
+/* Writes the transaction's tags into WAL. */
+extern void mlc_tags_before_commit(void);
+extern void mlc_tags_end(void);
 
 /* The commit is to remove all entries that have the relation in a plan.  For DDL. */
 extern void mlc_tags_name_relation(Oid root);

@@ -333,10 +333,10 @@ static bool
 release_commit(void)
 {
 	MlcVersion	version = {.lsn = XactLastCommitEnd};
-	bool		only_strong = dirty != NULL;
+	bool		only_strong = true;
 
 	/* A standby has neither marks nor a timeline to insert on. */
-	if (RecoveryInProgress())
+	if (dirty == NULL || RecoveryInProgress())
 		return false;
 	version.tli = GetWALInsertionTimeLine();
 	for (int i = 0; only_strong && i < dirty->nrules; i++)
@@ -370,9 +370,34 @@ notice_commit(bool hurry)
 		mlc_segment_wake_idle(relay);
 }
 
-static void
-end_transaction(void)
+void
+mlc_xact_before_commit(bool prepare)
 {
+	if (prepare && wake_wanted)
+		ereport(ERROR,
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 errmsg("cannot PREPARE a transaction that has attached or detached cache rules")));
+	quarantine(prepare);
+	write_messages();
+	written = true;
+	close_purged();
+	mlc_strong_await();
+}
+
+void
+mlc_xact_end(XactEvent event)
+{
+	if (event == XACT_EVENT_COMMIT)
+	{
+		MLC_FAULT("commit-before-invalidations");
+		if (wake_wanted)
+			mlc_segment_want_relay();
+		notice_commit(!release_commit());
+	}
+	else if (event == XACT_EVENT_PREPARE)
+		mlc_strong_prepared();
+	else
+		(void) mlc_strong_release(NULL);
 	if (held)
 		pg_atomic_fetch_sub_u32(&held->holds, 1);
 	held = NULL;
@@ -382,59 +407,11 @@ end_transaction(void)
 	mlc_rule_busy = 0;
 }
 
-static void
-xact_callback(XactEvent event, void *arg)
+void
+mlc_xact_end_subxact(bool committed)
 {
-	switch (event)
-	{
-		case XACT_EVENT_PRE_PREPARE:
-			if (wake_wanted)
-				ereport(ERROR,
-						(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-						 errmsg("cannot PREPARE a transaction that has attached or detached cache rules")));
-			pg_fallthrough;
-		case XACT_EVENT_PRE_COMMIT:
-			mlc_listing_write(event == XACT_EVENT_PRE_PREPARE);
-			quarantine(event == XACT_EVENT_PRE_PREPARE);
-			write_messages();
-			written = true;
-			close_purged();
-			mlc_strong_await();
-			break;
-
-		case XACT_EVENT_COMMIT:
-			MLC_FAULT("commit-before-invalidations");
-			if (wake_wanted)
-				mlc_segment_want_relay();
-			notice_commit(!release_commit());
-			end_transaction();
-			break;
-
-		case XACT_EVENT_ABORT:
-			(void) mlc_strong_release(NULL);
-			end_transaction();
-			break;
-
-		case XACT_EVENT_PREPARE:
-			mlc_strong_prepared();
-			end_transaction();
-			break;
-
-		default:
-			break;
-	}
-}
-
-static void
-subxact_callback(SubXactEvent event, SubTransactionId mySubid,
-				 SubTransactionId parentSubid, void *arg)
-{
-	if (dirty == NULL)
-		return;
-	if (event == SUBXACT_EVENT_ABORT_SUB)
-		mlc_dirty_abort_level(dirty, GetCurrentTransactionNestLevel());
-	else if (event == SUBXACT_EVENT_COMMIT_SUB)
-		mlc_dirty_commit_level(dirty, GetCurrentTransactionNestLevel());
+	if (dirty)
+		(committed ? mlc_dirty_commit_level : mlc_dirty_abort_level) (dirty, GetCurrentTransactionNestLevel());
 }
 
 void
@@ -481,6 +458,4 @@ mlc_xact_init(void)
 {
 	mlc_free_pending = pending;
 	mlc_free_is_writing = is_writing;
-	RegisterXactCallback(xact_callback, NULL);
-	RegisterSubXactCallback(subxact_callback, NULL);
 }

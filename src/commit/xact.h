@@ -10,11 +10,20 @@
 
 #include "postgres.h"
 
+#include "access/xact.h"
 #include "model/event.h"
 #include "rule/rule.h"
 
-/* Registers the transaction and savepoint callbacks.  From _PG_init only. */
+/* From _PG_init only. */
 extern void mlc_xact_init(void);
+
+/* Puts the keys of strong rules under quarantine, and writes the dirty set into WAL. */
+extern void mlc_xact_before_commit(bool prepare);
+
+/* Ends the quarantine, and after a commit wakes the relay. */
+extern void mlc_xact_end(XactEvent event);
+
+extern void mlc_xact_end_subxact(bool committed);
 
 /*
  * Notes that this transaction changed the rule's table, so that its message

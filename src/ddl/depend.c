@@ -533,10 +533,8 @@ mlc_depend_xact_event(bool committing)
 }
 
 void
-mlc_depend_subxact_event(SubXactEvent event, SubTransactionId subxact,
-						 SubTransactionId parent, void *arg)
+mlc_depend_abort_subxact(SubTransactionId subxact)
 {
-	while (event == SUBXACT_EVENT_ABORT_SUB && changes != NIL &&
-		   ((ChangedObject *) llast(changes))->subxact >= subxact)
+	while (changes != NIL && ((ChangedObject *) llast(changes))->subxact >= subxact)
 		changes = list_delete_last(changes);
 }

@@ -33,7 +33,7 @@ extern void mlc_depend_name_going(Oid classid, Oid objectid);
 /* At each event of the transaction.  Purges the rules if it is about to commit. */
 extern void mlc_depend_xact_event(bool committing);
 
-/* A SubXactCallback: forgets the changes that are rolled back. */
-extern void mlc_depend_subxact_event(SubXactEvent event, SubTransactionId subxact, SubTransactionId parent, void *arg);
+/* Forgets the changes that are rolled back. */
+extern void mlc_depend_abort_subxact(SubTransactionId subxact);
 
 #endif							/* MLC_DDL_DEPEND_H */

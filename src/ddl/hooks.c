@@ -21,29 +21,22 @@
 #include "commit/invalidations.h"
 #include "commit/synchronous.h"
 #include "ddl/carrier.h"
-#include "ddl/columns.h"
-#include "ddl/depend.h"
 #include "ddl/document_ddl.h"
 #include "ddl/hooks.h"
-#include "ddl/identity.h"
 #include "ddl/listing_ddl.h"
 #include "ddl/merge_ddl.h"
-#include "ddl/rebind.h"
 #include "ddl/repair.h"
 #include "ddl/rule_ddl.h"
 #include "ddl/table_ddl.h"
 #include "ddl/uninstall.h"
-#include "ddl/unique.h"
 #include "ddl/watch_ddl.h"
 #include "http/listing.h"
 #include "merge/stamp.h"
 #include "miscadmin.h"
-#include "record/verdict.h"
 #include "shm/segment.h"
 #include "site/setup.h"
 #include "site/state.h"
 #include "tcop/pquery.h"
-#include "tcop/utility.h"
 
 PG_FUNCTION_INFO_V1(mlc_sql_documents_on_ddl);
 PG_FUNCTION_INFO_V1(mlc_sql_site_on_ddl);
@@ -60,8 +53,6 @@ typedef struct Nesting
 } Nesting;
 
 static Nesting current;
-static ProcessUtility_hook_type prev_process_utility = NULL;
-static object_access_hook_type prev_object_access = NULL;
 
 /* ---- hooks ---- */
 
@@ -90,7 +81,7 @@ describe(Node *node)
 
 /* The caller restores current after an error. */
 static void
-follow(MlcStatement *statement, PlannedStmt *pstmt, const char *query, bool read_only_tree,
+follow(MlcStatement *statement, ProcessUtility_hook_type next, PlannedStmt *pstmt, const char *query, bool read_only_tree,
 	   ProcessUtilityContext context, ParamListInfo params,
 	   QueryEnvironment *env, DestReceiver *dest, QueryCompletion *qc)
 {
@@ -121,7 +112,7 @@ follow(MlcStatement *statement, PlannedStmt *pstmt, const char *query, bool read
 		mlc_watch_ddl_before(statement->node);
 	}
 
-	prev_process_utility(pstmt, query, read_only_tree, context, params, env, dest, qc);
+	next(pstmt, query, read_only_tree, context, params, env, dest, qc);
 
 	if (current.for_rules == statement)
 	{
@@ -136,8 +127,8 @@ follow(MlcStatement *statement, PlannedStmt *pstmt, const char *query, bool read
 		mlc_listing_ddl_after(statement, qc ? qc->nprocessed : 0);
 }
 
-static void
-process_utility(PlannedStmt *pstmt, const char *query, bool read_only_tree,
+void
+mlc_ddl_utility(ProcessUtility_hook_type next, PlannedStmt *pstmt, const char *query, bool read_only_tree,
 				ProcessUtilityContext context, ParamListInfo params,
 				QueryEnvironment *env, DestReceiver *dest, QueryCompletion *qc)
 {
@@ -145,7 +136,6 @@ process_utility(PlannedStmt *pstmt, const char *query, bool read_only_tree,
 	Nesting		outer = current;
 	MlcStatement statement;
 
-	mlc_verdict_utility(node);
 	if (IsA(node, CreatedbStmt) && context == PROCESS_UTILITY_TOPLEVEL && !XactReadOnly)
 		mlc_uninstall_copying((CreatedbStmt *) node);
 
@@ -158,7 +148,7 @@ process_utility(PlannedStmt *pstmt, const char *query, bool read_only_tree,
 		bool		commits_prepared = IsA(node, TransactionStmt) &&
 		((TransactionStmt *) node)->kind == TRANS_STMT_COMMIT_PREPARED;
 
-		prev_process_utility(pstmt, query, read_only_tree, context, params, env, dest, qc);
+		next(pstmt, query, read_only_tree, context, params, env, dest, qc);
 		if (commits_prepared)
 		{
 			mlc_stamp_note_finished();
@@ -170,7 +160,7 @@ process_utility(PlannedStmt *pstmt, const char *query, bool read_only_tree,
 	statement = describe(node);
 	PG_TRY();
 	{
-		follow(&statement, pstmt, query, read_only_tree, context, params, env, dest, qc);
+		follow(&statement, next, pstmt, query, read_only_tree, context, params, env, dest, qc);
 	}
 	PG_FINALLY();
 	{
@@ -180,16 +170,14 @@ process_utility(PlannedStmt *pstmt, const char *query, bool read_only_tree,
 }
 
 /* Relations are also dropped and truncated outside any statement that is followed. */
-static void
-object_access(ObjectAccessType access, Oid classid, Oid objectid, int subid, void *arg)
+void
+mlc_ddl_object(ObjectAccessType access, Oid classid, Oid objectid, int subid, void *arg)
 {
 	bool		removing = (access == OAT_DROP || access == OAT_TRUNCATE) &&
 	classid == RelationRelationId && is_installed();
 
 	if (removing && subid == 0)
 		mlc_listing_ddl_removing(access, objectid);
-	if (prev_object_access)
-		prev_object_access(access, classid, objectid, subid, arg);
 	if (removing && objectid != mlc_rule_relid())
 		mlc_table_ddl_removing(access, objectid, subid, arg);
 
@@ -206,38 +194,17 @@ object_access(ObjectAccessType access, Oid classid, Oid objectid, int subid, voi
 	mlc_invalidations_object(access, classid, objectid, subid);
 }
 
-static void
-relation_invalidated(Oid relid)
+void
+mlc_ddl_invalidated(Oid relid)
 {
 	if (current.for_rules)
 		mlc_rule_ddl_invalidated(current.for_rules, relid);
 }
 
-/* Some changes are judged only once the transaction has made them all. */
-static void
-xact_event(XactEvent event, void *arg)
+bool
+mlc_ddl_in_vacuum(void)
 {
-	bool		committing = event == XACT_EVENT_PRE_COMMIT || event == XACT_EVENT_PRE_PREPARE;
-
-	mlc_columns_xact_event(committing);
-	mlc_depend_xact_event(committing);
-	mlc_unique_xact_event(committing);
-	mlc_identity_xact_event(committing);
-	mlc_rebind_xact_event(committing);
-	mlc_carrier_xact_event(committing);
-	mlc_watch_ddl_xact_event(event, current.in_vacuum);
-}
-
-void
-mlc_ddl_init(void)
-{
-	prev_process_utility = ProcessUtility_hook ? ProcessUtility_hook : standard_ProcessUtility;
-	ProcessUtility_hook = process_utility;
-	prev_object_access = object_access_hook;
-	object_access_hook = object_access;
-	mlc_rule_relation_hook = relation_invalidated;
-	RegisterXactCallback(xact_event, NULL);
-	RegisterSubXactCallback(mlc_depend_subxact_event, NULL);
+	return current.in_vacuum;
 }
 
 /* ---- event triggers ---- */

@@ -10,7 +10,18 @@
 
 #include "postgres.h"
 
-/* From _PG_init only, after mlc_xact_init(), so that its callback runs first. */
-extern void mlc_ddl_init(void);
+#include "catalog/objectaccess.h"
+#include "tcop/utility.h"
+
+/* Runs a utility statement through "next". */
+extern void mlc_ddl_utility(ProcessUtility_hook_type next, PlannedStmt *pstmt, const char *query, bool read_only_tree,
+							ProcessUtilityContext context, ParamListInfo params,
+							QueryEnvironment *env, DestReceiver *dest, QueryCompletion *qc);
+
+/* An object is created, altered, truncated or dropped. */
+extern void mlc_ddl_object(ObjectAccessType access, Oid classid, Oid objectid, int subid, void *arg);
+
+extern void mlc_ddl_invalidated(Oid relid);
+extern bool mlc_ddl_in_vacuum(void);
 
 #endif							/* MLC_DDL_HOOKS_H */

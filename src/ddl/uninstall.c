@@ -207,29 +207,24 @@ mlc_uninstall_copying(CreatedbStmt * statement)
 		await_workers(dbid, true);
 }
 
-static void
-xact_callback(XactEvent event, void *arg)
+void
+mlc_uninstall_before_commit(void)
 {
+	if (extension_dropped)
+		extension_dropped = !OidIsValid(get_extension_oid("mlcache", true));
+}
+
+void
+mlc_uninstall_end(bool committed)
+{
+	bool		dropped = extension_dropped;
 	MlcRelayShared *relay;
 
-	if (!extension_dropped)
-		return;
-	if (event == XACT_EVENT_PRE_COMMIT)
-	{
-		extension_dropped = !OidIsValid(get_extension_oid("mlcache", true));
-		return;
-	}
 	extension_dropped = false;
-	if (event != XACT_EVENT_COMMIT || (relay = mlc_segment_my_relay()) == NULL)
+	if (!dropped || !committed || (relay = mlc_segment_my_relay()) == NULL)
 		return;
 	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
 	relay->uninstalled = true;
 	LWLockRelease(mlc_shared->lock);
 	mlc_segment_wake_launcher();
-}
-
-void
-mlc_uninstall_init(void)
-{
-	RegisterXactCallback(xact_callback, NULL);
 }

@@ -21,7 +21,8 @@ extern void mlc_uninstall_dropping(Oid classid, Oid objectid);
 /* Has the workers leave the template, if the statement is likely to succeed. */
 extern void mlc_uninstall_copying(CreatedbStmt * statement);
 
-/* From _PG_init only. */
-extern void mlc_uninstall_init(void);
+/* Has the launcher stop the database's workers, if a commit has dropped the extension. */
+extern void mlc_uninstall_before_commit(void);
+extern void mlc_uninstall_end(bool committed);
 
 #endif							/* MLC_DDL_UNINSTALL_H */

@@ -127,16 +127,14 @@ needs_new_relay(void)
 }
 
 void
-mlc_watch_ddl_xact_event(XactEvent event, bool in_vacuum)
+mlc_watch_ddl_before_commit(bool prepare, bool in_vacuum, bool roles_changed)
 {
-	if (event != XACT_EVENT_PRE_COMMIT && event != XACT_EVENT_PRE_PREPARE)
-		mlc_invalidations_forget();
-	else if (mlc_invalidations_name(event == XACT_EVENT_PRE_PREPARE, in_vacuum))
+	if (mlc_invalidations_name(prepare, in_vacuum, roles_changed))
 	{
 		/* The relay looks whether it is still needed. */
 		CacheInvalidateRelcacheByRelid(mlc_rule_relid());
 		mlc_tags_flag(MLC_TAGS_DDL);
-		if (event == XACT_EVENT_PRE_COMMIT && needs_new_relay())
+		if (!prepare && needs_new_relay())
 			mlc_xact_wake_at_commit();
 	}
 }

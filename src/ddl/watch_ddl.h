@@ -20,8 +20,8 @@ extern void mlc_watch_ddl_after(Node *statement);
 /* After ALTER TABLE where the library is not preloaded. */
 extern void mlc_watch_ddl_unseen(Oid relid);
 
-/* in_vacuum: the transaction is one of VACUUM. */
-extern void mlc_watch_ddl_xact_event(XactEvent event, bool in_vacuum);
+/* Names the tags of the transaction's DDL.  in_vacuum: the transaction is one of VACUUM. */
+extern void mlc_watch_ddl_before_commit(bool prepare, bool in_vacuum, bool roles_changed);
 
 /* After COMMIT PREPARED, whose transaction may have watched the first table. */
 extern void mlc_watch_ddl_prepared(void);

@@ -10,39 +10,21 @@
 #include "access/xact.h"
 #include "base/fault.h"
 #include "decode/catalogs.h"
+#include "rule/inval.h"
 #include "rule/rule.h"
 #include "rule/trust.h"
 #include "utils/inval.h"
 #include "utils/resowner.h"
 #include "utils/snapmgr.h"
-#include "utils/syscache.h"
 
-static bool catalogs_changed = true;
 static uint64 rule_changes = 0;
 static MemoryContext caller_context;
 static ResourceOwner caller_owner;
 
-static void
-syscache_changed(Datum arg, int cacheid, uint32 hash)
-{
-	catalogs_changed = true;
-}
-
 static uint64
 count_changes(void)
 {
-	return mlc_rule_changes + mlc_trust_changes;
-}
-
-void
-mlc_catalogs_watch(void)
-{
-	CacheRegisterSyscacheCallback(FOREIGNSERVEROID, syscache_changed, (Datum) 0);
-	CacheRegisterSyscacheCallback(USERMAPPINGOID, syscache_changed, (Datum) 0);
-	CacheRegisterSyscacheCallback(SUBSCRIPTIONRELMAP, syscache_changed, (Datum) 0);
-
-	/* where no server is left, only this tells of DROP EXTENSION */
-	CacheRegisterSyscacheCallback(FOREIGNDATAWRAPPEROID, syscache_changed, (Datum) 0);
+	return mlc_rule_changes + mlc_trust_changes + mlc_inval_servers + mlc_inval_subscriptions;
 }
 
 /*
@@ -54,7 +36,6 @@ mlc_catalogs_watch(void)
 void
 mlc_catalogs_forget(void)
 {
-	bool		changed = catalogs_changed;
 	uint64		rules = count_changes();
 
 	if (MLC_FAULT_SKIP("relay-forget-catalogs"))
@@ -62,16 +43,14 @@ mlc_catalogs_forget(void)
 	InvalidateSystemCaches();
 
 	/* that was us: nothing has changed */
-	catalogs_changed = changed;
 	rule_changes += count_changes() - rules;
 }
 
 bool
 mlc_catalogs_have_changed(void)
 {
-	bool		changed = catalogs_changed || count_changes() != rule_changes;
+	bool		changed = count_changes() != rule_changes;
 
-	catalogs_changed = false;
 	rule_changes = count_changes();
 	return changed;
 }

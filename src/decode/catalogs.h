@@ -10,9 +10,6 @@
 
 #include "postgres.h"
 
-/* Registers for changes of servers and user mappings.  Called once. */
-extern void mlc_catalogs_watch(void);
-
 /* Has a rule, a server or a user mapping changed since the last call? */
 extern bool mlc_catalogs_have_changed(void);
 

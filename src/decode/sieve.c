@@ -116,8 +116,8 @@ renew(HTAB *table, Size keysize, Size entrysize)
 	return hash_create("mlcache sieve", 16, &ctl, HASH_ELEM | HASH_BLOBS);
 }
 
-static void
-relation_changed(Datum arg, Oid relid)
+void
+mlc_sieve_invalidated(void)
 {
 	files_are_stale = true;
 }
@@ -519,8 +519,6 @@ mlc_sieve_repeats(XLogReaderState *record)
 void
 mlc_sieve_begin(LogicalDecodingContext *ctx)
 {
-	if (open_rows == NULL)
-		CacheRegisterRelcacheCallback(relation_changed, (Datum) 0);
 	open_rows = renew(open_rows, sizeof(TransactionId), sizeof(SieveRow));
 	speculations = renew(speculations, sizeof(TransactionId), sizeof(TransactionId));
 	creations = renew(creations, sizeof(SieveCreation), sizeof(SieveCreation));

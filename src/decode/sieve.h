@@ -24,4 +24,7 @@ extern bool mlc_sieve_repeats(XLogReaderState *record);
 /* To be called for each record of WAL, after it has been decoded. */
 extern void mlc_sieve_seen(LogicalDecodingContext *ctx);
 
+/* A relation has changed. */
+extern void mlc_sieve_invalidated(void);
+
 #endif							/* MLC_DECODE_SIEVE_H */

@@ -104,18 +104,9 @@ static void
 apply_batch(void *arg)
 {
 	PassWork   *work = arg;
-	MlcMergeTable *table = mlc_merge_table_of_rule(work->take.rule);
+	MlcMergeTable *table = mlc_merge_table_committed(work->take.rule, InvalidOid);
 	List	   *changes;
 
-	/*
-	 * A commit is visible before its invalidations are sent, so its rule may
-	 * be missing from our caches.
-	 */
-	if (table == NULL)
-	{
-		InvalidateSystemCaches();
-		table = mlc_merge_table_of_rule(work->take.rule);
-	}
 	if (table)
 		work->subject = MemoryContextStrdup(work->context, mlc_merge_table_name(table));
 	if (mlc_queue_is_being_restored() || mlc_site_is_copy() || (table && mlc_apply_lock(table, false) == NULL))

@@ -70,7 +70,6 @@ typedef struct Listings
 } Listings;
 
 static Listings *listings = NULL;	/* in TopTransactionContext */
-static ExecutorEnd_hook_type prev_executor_end = NULL;
 
 /* ---- the lists of a transaction ---- */
 
@@ -584,8 +583,8 @@ mlc_listing_is_active(void)
 		OidIsValid(mlc_rule_relid());
 }
 
-static void
-executor_end(QueryDesc *query)
+void
+mlc_listing_statement_end(QueryDesc *query)
 {
 	PlannedStmt *stmt = query->plannedstmt;
 
@@ -593,12 +592,4 @@ executor_end(QueryDesc *query)
 		mlc_listing_is_active())
 		mlc_listing_count(rt_fetch(((ModifyTable *) stmt->planTree)->nominalRelation, stmt->rtable)->relid,
 						  query->estate->es_processed);
-	prev_executor_end(query);
-}
-
-void
-mlc_listing_init(void)
-{
-	prev_executor_end = ExecutorEnd_hook ? ExecutorEnd_hook : standard_ExecutorEnd;
-	ExecutorEnd_hook = executor_end;
 }

@@ -10,6 +10,7 @@
 
 #include "postgres.h"
 
+#include "executor/execdesc.h"
 #include "http/provider.h"
 #include "rule/rule.h"
 
@@ -29,8 +30,8 @@ typedef struct MlcListingHead
 	int32		rule;			/* MLC_RULE_FREE: it is about the patterns */
 } MlcListingHead;
 
-/* Has the rows that statements change counted.  From _PG_init only. */
-extern void mlc_listing_init(void);
+/* Counts the rows that a statement has changed. */
+extern void mlc_listing_statement_end(QueryDesc *query);
 
 /* Can a statement concern HTTP caches now?  Not in pg_upgrade or an extension's script. */
 extern bool mlc_listing_is_active(void);

@@ -160,7 +160,6 @@ mlc_disarmer_main(Datum arg)
 	mlc_process_connect(relay->dbid);
 	CreateAuxProcessResourceOwner();
 	mlc_segment_stand_in();
-	mlc_catalogs_watch();
 	while ((outage = present_outage(relay)) != MLC_OUTAGE_NONE)
 	{
 		bool		done = true;

@@ -31,6 +31,7 @@
 #include "lock/keeper.h"
 #include "miscadmin.h"
 #include "redis/visit.h"
+#include "rule/inval.h"
 #include "rule/rule.h"
 #include "rule/watched.h"
 #include "shm/segment.h"
@@ -58,15 +59,9 @@ typedef struct KnownDatabase
 } KnownDatabase;
 
 static HTAB *databases = NULL;
-static bool changed = true;		/* pg_database, since the last survey */
+static uint64 surveyed = 0;		/* mlc_inval_roles then; 0: survey again */
 
 /* ---------- the launcher's part ---------- */
-
-static void
-notice_change(Datum arg, int cacheid, uint32 hash)
-{
-	changed = true;
-}
 
 /* Has a relay left a slot, or a Redis that it has not taken leave of? */
 static bool
@@ -169,12 +164,11 @@ mlc_scout_survey(void)
 		HASHCTL		ctl = {.keysize = sizeof(Oid),.entrysize = sizeof(KnownDatabase)};
 
 		databases = hash_create("mlcache databases", 64, &ctl, HASH_ELEM | HASH_BLOBS);
-		CacheRegisterSyscacheCallback(DATABASEOID, notice_change, (Datum) 0);
 	}
 	AcceptInvalidationMessages();
-	if (!changed)
+	if (surveyed == mlc_inval_roles)
 		return;
-	changed = false;
+	surveyed = mlc_inval_roles;
 
 	/* One may have come and gone since the last survey. */
 	for (int i = 0; i < MLC_MAX_RELAYS; i++)
@@ -193,7 +187,7 @@ mlc_scout_survey(void)
 		if (forget(database->dbid))
 			(void) hash_search(databases, &database->dbid, HASH_REMOVE, NULL);
 		else
-			changed = true;
+			surveyed = 0;
 	}
 }
 

@@ -231,32 +231,22 @@ end_level(int level)
 	}
 }
 
-static void
-xact_callback(XactEvent event, void *arg)
+void
+mlc_held_before_commit(bool prepare)
 {
-	if (mlc_held == NULL || hash_get_num_entries(mlc_held) == 0)
-		return;
-	switch (event)
-	{
-		case XACT_EVENT_PRE_COMMIT:
-			check_all();
-			break;
-		case XACT_EVENT_PRE_PREPARE:
-			refuse_prepare();
-			break;
-		case XACT_EVENT_COMMIT:
-		case XACT_EVENT_ABORT:
-		case XACT_EVENT_PREPARE:
-			end_level(1);
-			break;
-		default:
-			break;
-	}
+	if (mlc_held && hash_get_num_entries(mlc_held) > 0)
+		(prepare ? refuse_prepare : check_all) ();
 }
 
-static void
-subxact_callback(SubXactEvent event, SubTransactionId mySubid,
-				 SubTransactionId parentSubid, void *arg)
+void
+mlc_held_end(void)
+{
+	if (mlc_held && hash_get_num_entries(mlc_held) > 0)
+		end_level(1);
+}
+
+void
+mlc_held_end_subxact(bool committed)
 {
 	int			level = GetCurrentTransactionNestLevel();
 	HASH_SEQ_STATUS status;
@@ -264,20 +254,13 @@ subxact_callback(SubXactEvent event, SubTransactionId mySubid,
 
 	if (mlc_held == NULL || hash_get_num_entries(mlc_held) == 0)
 		return;
-	if (event == SUBXACT_EVENT_ABORT_SUB)
-		end_level(level);
-	else if (event == SUBXACT_EVENT_COMMIT_SUB)
+	if (!committed)
 	{
-		hash_seq_init(&status, mlc_held);
-		while ((lock = hash_seq_search(&status)) != NULL)
-			if (lock->level == level)
-				lock->level = level - 1;
+		end_level(level);
+		return;
 	}
-}
-
-void
-mlc_held_init(void)
-{
-	RegisterXactCallback(xact_callback, NULL);
-	RegisterSubXactCallback(subxact_callback, NULL);
+	hash_seq_init(&status, mlc_held);
+	while ((lock = hash_seq_search(&status)) != NULL)
+		if (lock->level == level)
+			lock->level = level - 1;
 }

@@ -35,8 +35,12 @@ extern HTAB *mlc_held;
 /* What Redis knows this session by. */
 extern char mlc_held_owner[MLC_LOCK_OWNER_LEN];
 
-/* Transaction callbacks.  From _PG_init only. */
-extern void mlc_held_init(void);
+/* ERROR if a lock has been lost, or if the transaction has taken one and is to be prepared. */
+extern void mlc_held_before_commit(bool prepare);
+
+/* Releases the locks of the transaction or subtransaction, or hands them to its parent. */
+extern void mlc_held_end(void);
+extern void mlc_held_end_subxact(bool committed);
 
 /* Before a session's first lock; more than once is fine. */
 extern void mlc_held_begin(void);

@@ -546,10 +546,3 @@ mlc_lock_check_name(const char *name)
 				 errdetail("%s", wrong),
 				 errhint("A name is a path like account:42.")));
 }
-
-void
-mlc_lock_init(void)
-{
-	mlc_registry_init();
-	mlc_held_init();
-}

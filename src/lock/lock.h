@@ -22,9 +22,6 @@ typedef struct MlcLockRequest
 	bool		xact;			/* ends with the transaction */
 } MlcLockRequest;
 
-/* Settings, shared memory and callbacks.  From _PG_init only. */
-extern void mlc_lock_init(void);
-
 /* ERROR 22023 unless the name is a path of 1 to 255 bytes. */
 extern void mlc_lock_check_name(const char *name);
 

@@ -45,9 +45,7 @@ struct MlcRemovalBounds
 	MlcRemoval	truncated;
 };
 
-static ExecutorFinish_hook_type prev_finish = NULL;
-static QueryDesc *finishing = NULL; /* the outermost statement that fires
-									 * AFTER triggers */
+QueryDesc  *mlc_removal_finishing = NULL;
 
 MlcRemovalBounds *
 mlc_removal_bounds(const MlcMergeTable *table, Oid relid)
@@ -220,6 +218,8 @@ is_committing(void)
 static bool
 follows_from(CommandId command)
 {
+	const QueryDesc *finishing = mlc_removal_finishing;
+
 	if (DatumGetInt32(DirectFunctionCall1(pg_trigger_depth, (Datum) 0)) == 0)
 		return false;
 	if (is_committing())
@@ -253,32 +253,4 @@ mlc_removal_saw(MlcChange *change)
 		operand->saw_row |= operand->remote && operand->stamp != 0;
 	if (deleting != 0)
 		change->since = Min(change->since, deleting - 1);
-}
-
-static void
-finish(QueryDesc *query)
-{
-	if (finishing || (query->operation == CMD_SELECT && !query->plannedstmt->hasModifyingCTE))
-	{
-		prev_finish(query);
-		return;
-	}
-	finishing = query;
-	PG_TRY();
-	{
-		prev_finish(query);
-	}
-	PG_FINALLY();
-	{
-		finishing = NULL;
-	}
-	PG_END_TRY();
-}
-
-void
-mlc_removal_init(void)
-{
-	prev_finish = ExecutorFinish_hook ? ExecutorFinish_hook : standard_ExecutorFinish;
-	ExecutorFinish_hook = finish;
-	mlc_stamp_init();
 }

@@ -13,6 +13,7 @@
 
 #include "postgres.h"
 
+#include "executor/execdesc.h"
 #include "merge/change.h"
 #include "merge/stamp.h"
 #include "merge/table.h"
@@ -58,7 +59,7 @@ extern void mlc_removal_saw(MlcChange *change);
 /* Does the snapshot see the row? */
 extern bool mlc_removal_sees(const MlcMergeTable *table, const Datum *keys, Snapshot snapshot);
 
-/* From _PG_init. */
-extern void mlc_removal_init(void);
+/* The outermost statement that is firing its AFTER triggers, or NULL. */
+extern QueryDesc *mlc_removal_finishing;
 
 #endif							/* MLC_MERGE_REMOVAL_H */

@@ -114,21 +114,20 @@ mlc_stamp_note_removal(const char *key, const char *column)
 	mlc_stamp_note(key, column, mlc_flush_stamp());
 }
 
-static void
-end_transaction(XactEvent event, void *arg)
+void
+mlc_stamp_before_commit(bool prepare)
 {
 	List	   *xids = removers;
 	ListCell   *lc;
 
 	removers = NIL;
-	if (xids == NIL || (event != XACT_EVENT_PRE_COMMIT && event != XACT_EVENT_PRE_PREPARE) ||
-		!OidIsValid(mlc_merge_relid("merge_stamp")))
+	if (xids == NIL || !OidIsValid(mlc_merge_relid("merge_stamp")))
 		return;
 	PushActiveSnapshot(GetLatestSnapshot());
 	list_sort(xids, list_oid_cmp);
 	list_deduplicate_oid(xids);
 	foreach(lc, xids)
-		mlc_stamp_note("", psprintf(COMMITTED, lfirst_oid(lc)), event == XACT_EVENT_PRE_PREPARE ? PREPARED : mlc_flush_stamp());
+		mlc_stamp_note("", psprintf(COMMITTED, lfirst_oid(lc)), prepare ? PREPARED : mlc_flush_stamp());
 	PopActiveSnapshot();
 }
 
@@ -140,9 +139,9 @@ mlc_stamp_note_finished(void)
 }
 
 void
-mlc_stamp_init(void)
+mlc_stamp_end(void)
 {
-	RegisterXactCallback(end_transaction, NULL);
+	removers = NIL;
 }
 
 /* Returns the latest stamp or 0, and with it the header of its row. */

@@ -26,8 +26,9 @@ typedef struct MlcRemoval
 	MlcStamp	committed;		/* by its transaction */
 } MlcRemoval;
 
-/* From _PG_init. */
-extern void mlc_stamp_init(void);
+/* Stamps the commit of a transaction that has removed rows with merge rules. */
+extern void mlc_stamp_before_commit(bool prepare);
+extern void mlc_stamp_end(void);
 
 extern void mlc_stamp_note(const char *key, const char *column, MlcStamp stamp);
 

@@ -96,8 +96,8 @@ mlc_merge_describe(Oid relid, const char *name, MlcMergeColumn *column)
 	return column->attnum > 0;
 }
 
-static void
-relcache_callback(Datum arg, Oid relid)
+void
+mlc_merge_invalidated(Oid relid)
 {
 	ListCell   *lc;
 
@@ -214,7 +214,6 @@ read_tables(void)
 List *
 mlc_merge_tables(void)
 {
-	static bool registered = false;
 	uint64		changes = table_changes + mlc_rule_changes;
 	MemoryContext fresh;
 	MemoryContext old;
@@ -225,9 +224,7 @@ mlc_merge_tables(void)
 	/* Changes of rules are only counted once their catalog has been found. */
 	if (!OidIsValid(mlc_rule_relid()))
 		return NIL;
-	if (!registered)
-		CacheRegisterRelcacheCallback(relcache_callback, (Datum) 0);
-	registered = building = true;
+	building = true;
 	fresh = AllocSetContextCreate(CurTransactionContext, "mlcache merge rules", ALLOCSET_SMALL_SIZES);
 	old = MemoryContextSwitchTo(fresh);
 	tables = read_tables();
@@ -259,6 +256,19 @@ mlc_merge_table_of_relation(Oid relid)
 	if (all != NIL && get_rel_relispartition(relid))
 		return mlc_merge_table_of_relation(get_partition_parent(relid, true));
 	return NULL;
+}
+
+MlcMergeTable *
+mlc_merge_table_committed(int32 rule, Oid relid)
+{
+	for (int tries = 0;; tries++)
+	{
+		MlcMergeTable *table = OidIsValid(relid) ? mlc_merge_table_of_relation(relid) : mlc_merge_table_of_rule(rule);
+
+		if (table || tries > 0)
+			return table;
+		InvalidateSystemCaches();
+	}
 }
 
 MlcMergeTable *

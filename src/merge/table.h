@@ -82,4 +82,13 @@ extern char *mlc_merge_table_name(const MlcMergeTable *table);
 /* A relation in the schema mlcache; InvalidOid if there is none. */
 extern Oid	mlc_merge_relid(const char *name);
 
+/*
+ * The table of a relation, or else of a rule, that a committed row names.  A commit is
+ * visible before its invalidations are sent, so this does not trust the caches to say no.
+ */
+extern MlcMergeTable *mlc_merge_table_committed(int32 rule, Oid relid);
+
+/* A relation has changed, or with InvalidOid any. */
+extern void mlc_merge_invalidated(Oid relid);
+
 #endif							/* MLC_MERGE_TABLE_H */

@@ -165,22 +165,18 @@ bind(MlcRule *rule, Relation relation, MlcBinding *binding)
 
 /* ---- the cache of loaders ---- */
 
-static void
-relation_changed(Datum arg, Oid relid)
+void
+mlc_load_invalidated(Oid relid)
 {
 	HASH_SEQ_STATUS status;
 	Loader	   *loader;
 
+	if (loaders == NULL)
+		return;
 	hash_seq_init(&status, loaders);
 	while ((loader = hash_seq_search(&status)) != NULL)
 		if (!OidIsValid(relid) || loader->relid == relid)
 			loader->valid = false;
-}
-
-static void
-schema_changed(Datum arg, int cacheid, uint32 hash)
-{
-	relation_changed(arg, InvalidOid);
 }
 
 static void
@@ -194,8 +190,6 @@ init(void)
 	ctl.hcxt = CacheMemoryContext;
 	loaders = hash_create("mlcache loaders", 64, &ctl,
 						  HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
-	CacheRegisterRelcacheCallback(relation_changed, (Datum) 0);
-	CacheRegisterSyscacheCallback(NAMESPACEOID, schema_changed, (Datum) 0);
 }
 
 /* Prepares; in the disguise, connected to SPI. */

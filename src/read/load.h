@@ -52,4 +52,7 @@ extern MlcLoad mlc_load_row(MlcRule *rule, const char *key, uint32 keylen, MlcFi
 extern bool mlc_load_render(MlcRule *rule, char **texts, StringInfo key,
 							bool *isnull);
 
+/* A relation has changed, or with InvalidOid any. */
+extern void mlc_load_invalidated(Oid relid);
+
 #endif							/* MLC_READ_LOAD_H */

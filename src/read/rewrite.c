@@ -19,7 +19,6 @@
 #include "base/fault.h"
 #include "miscadmin.h"
 #include "read/rewrite.h"
-#include "utils/inval.h"
 
 #define REMEMBERED 256
 
@@ -29,8 +28,8 @@
 static Oid	invalidated[REMEMBERED];	/* a ring; InvalidOid means all */
 static uint64 ninvalidated = 0;
 
-static void
-relation_changed(Datum arg, Oid relid)
+void
+mlc_rewrite_invalidated(Oid relid)
 {
 	invalidated[ninvalidated++ % REMEMBERED] = relid;
 }
@@ -38,11 +37,6 @@ relation_changed(Datum arg, Oid relid)
 void
 mlc_rewrite_watch(MlcRewriteWatch *watch)
 {
-	static bool registered = false;
-
-	if (!registered)
-		CacheRegisterRelcacheCallback(relation_changed, (Datum) 0);
-	registered = true;
 	watch->seen = ninvalidated;
 	watch->locked = NIL;
 	watch->blind = 0;

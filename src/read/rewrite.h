@@ -34,4 +34,7 @@ extern void mlc_rewrite_watch(MlcRewriteWatch *watch);
  */
 extern bool mlc_rewrite_missed(MlcRewriteWatch *watch);
 
+/* A relation has changed, or with InvalidOid any. */
+extern void mlc_rewrite_invalidated(Oid relid);
+
 #endif							/* MLC_READ_REWRITE_H */

@@ -13,14 +13,9 @@
 #include "postgres.h"
 
 #include "access/xact.h"
-#include "base/compat.h"
-#include "base/fault.h"
 #include "base/list.h"
 #include "catalog/namespace.h"
-#include "executor/executor.h"
 #include "miscadmin.h"
-#include "optimizer/planner.h"
-#include "parser/analyze.h"
 #include "record/always.h"
 #include "record/recording.h"
 #include "record/scope.h"
@@ -29,9 +24,7 @@
 #include "storage/ipc.h"
 #include "utils/memutils.h"
 
-static post_parse_analyze_hook_type next_analyzed = NULL;
-static planner_hook_type next_planner = NULL;
-static ExecutorStart_hook_type next_start = NULL;
+bool		mlc_always = false;
 
 static MlcTrace *trace = NULL;	/* of this transaction */
 static long recordings = 0;
@@ -44,9 +37,8 @@ log_counts(int code, Datum arg)
 	elog(LOG, "mlcache: %ld recordings named %ld values and %ld whole tables", recordings, values, tables);
 }
 
-/* Opens a recording unless one is open.  False if there can be none now. */
-static bool
-ensure_recording(void)
+bool
+mlc_always_record(void)
 {
 	MlcUses		any = {.sees = MLC_SEES_ANY_TABLE};
 	MemoryContext caller;
@@ -65,8 +57,8 @@ ensure_recording(void)
 	return true;
 }
 
-static void
-xact_event(XactEvent event, void *arg)
+void
+mlc_always_end(void)
 {
 	MemoryContext caller;
 
@@ -84,20 +76,10 @@ xact_event(XactEvent event, void *arg)
 	mlc_trace = trace = NULL;
 }
 
-/* Utility statements come here, too. */
-static void
-analyzed(ParseState *state, Query *query, MlcJumbleState *jumble)
+void
+mlc_always_planning(Query *query)
 {
-	(void) ensure_recording();
-	if (next_analyzed)
-		next_analyzed(state, query, jumble);
-}
-
-/* A SELECT is also judged beforehand, as that of mlcache.query() is. */
-static PlannedStmt *
-plan_query(Query *query, const char *text, int options, ParamListInfo params MLC_PLAN_PARAMETER)
-{
-	if (ensure_recording() && query->commandType == CMD_SELECT)
+	if (mlc_always_record() && query->commandType == CMD_SELECT)
 	{
 		MemoryContext scratch = AllocSetContextCreate(CurrentMemoryContext, "mlcache uses", ALLOCSET_DEFAULT_SIZES);
 		MemoryContext caller = MemoryContextSwitchTo(scratch);
@@ -106,26 +88,4 @@ plan_query(Query *query, const char *text, int options, ParamListInfo params MLC
 		MemoryContextSwitchTo(caller);
 		MemoryContextDelete(scratch);
 	}
-	return next_planner(query, text, options, params MLC_PLAN_ARGUMENT);
-}
-
-static void
-executor_start(QueryDesc *query, int flags)
-{
-	(void) ensure_recording();
-	next_start(query, flags);
-}
-
-void
-mlc_record_always_init(void)
-{
-	if (!MLC_FAULT_SKIP("record-on-request"))
-		return;
-	next_analyzed = post_parse_analyze_hook;
-	post_parse_analyze_hook = analyzed;
-	next_planner = planner_hook ? planner_hook : standard_planner;
-	planner_hook = plan_query;
-	next_start = ExecutorStart_hook ? ExecutorStart_hook : standard_ExecutorStart;
-	ExecutorStart_hook = executor_start;
-	RegisterXactCallback(xact_event, NULL);
 }

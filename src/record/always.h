@@ -8,7 +8,19 @@
 #ifndef MLC_RECORD_ALWAYS_H
 #define MLC_RECORD_ALWAYS_H
 
-/* From _PG_init only, after all other hooks.  Does nothing but in a test build. */
-extern void mlc_record_always_init(void);
+#include "postgres.h"
+
+#include "nodes/parsenodes.h"
+
+/* Is it on?  Only in a test build. */
+extern bool mlc_always;
+
+/* Opens a recording unless one is open.  False if there can be none now. */
+extern bool mlc_always_record(void);
+
+/* Also judges a SELECT beforehand, as that of mlcache.query() is. */
+extern void mlc_always_planning(Query *query);
+
+extern void mlc_always_end(void);
 
 #endif							/* MLC_RECORD_ALWAYS_H */

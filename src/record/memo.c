@@ -32,7 +32,9 @@ find_or_create(MemoryContext context, const PlannedStmt *stmt)
 		if (callback->func == mark && memo->stmt == stmt)
 			return memo;
 	}
-	if (strcmp(context->name, "CachedPlan") != 0)
+
+	/* Other plans do not outlive their statement. */
+	if (MemoryContextGetParent(context) != CacheMemoryContext)
 		return NULL;
 	memo = MemoryContextAllocZero(context, offsetof(MlcMemo, plain_relations) + list_length(stmt->rtable) * sizeof(bool));
 	memo->stmt = stmt;

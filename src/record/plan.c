@@ -61,8 +61,6 @@ typedef struct Walk
 	int			side;
 } Walk;
 
-static ExecutorStart_hook_type next_start = NULL;
-static ExecutorRun_hook_type next_run = NULL;
 static dlist_head statements = DLIST_STATIC_INIT(statements);	/* the latest used first */
 
 static Statement *
@@ -182,7 +180,7 @@ settle_joins(Statement *statement)
 }
 
 static pg_noinline void
-run_recorded(Statement *statement, QueryDesc *query, ScanDirection direction, uint64 count MLC_RUN_PARAMETER)
+run_recorded(Statement *statement, ExecutorRun_hook_type next_run, QueryDesc *query, ScanDirection direction, uint64 count MLC_RUN_PARAMETER)
 {
 	PlannedStmt *planned = query->plannedstmt;
 	PlannedStmt serial;
@@ -220,8 +218,8 @@ run_recorded(Statement *statement, QueryDesc *query, ScanDirection direction, ui
 	PG_END_TRY();
 }
 
-static void
-executor_run(QueryDesc *query, ScanDirection direction, uint64 count MLC_RUN_PARAMETER)
+void
+mlc_record_run(ExecutorRun_hook_type next_run, QueryDesc *query, ScanDirection direction, uint64 count MLC_RUN_PARAMETER)
 {
 	Statement  *statement = find_statement(query->estate);
 
@@ -231,7 +229,7 @@ executor_run(QueryDesc *query, ScanDirection direction, uint64 count MLC_RUN_PAR
 	 */
 	if (statement != NULL && mlc_recording != NULL && mlc_recording->serial <= statement->recording)
 	{
-		run_recorded(statement, query, direction, count MLC_RUN_ARGUMENT);
+		run_recorded(statement, next_run, query, direction, count MLC_RUN_ARGUMENT);
 		return;
 	}
 	if (statement != NULL)
@@ -423,24 +421,11 @@ follow(QueryDesc *query)
 	}
 }
 
-static void
-executor_start(QueryDesc *query, int flags)
+void
+mlc_record_started(QueryDesc *query)
 {
-	MemoryContext caller;
+	MemoryContext caller = MemoryContextSwitchTo(query->estate->es_query_cxt);
 
-	next_start(query, flags);
-	if (mlc_recording == NULL || (flags & EXEC_FLAG_EXPLAIN_ONLY))
-		return;
-	caller = MemoryContextSwitchTo(query->estate->es_query_cxt);
 	follow(query);
 	MemoryContextSwitchTo(caller);
-}
-
-void
-mlc_record_plan_init(void)
-{
-	next_start = ExecutorStart_hook ? ExecutorStart_hook : standard_ExecutorStart;
-	ExecutorStart_hook = executor_start;
-	next_run = ExecutorRun_hook ? ExecutorRun_hook : standard_ExecutorRun;
-	ExecutorRun_hook = executor_run;
 }

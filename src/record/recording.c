@@ -16,11 +16,9 @@
 #include "record/reader.h"
 #include "record/recording.h"
 #include "rule/disabled.h"
-#include "rule/inval.h"
 #include "utils/builtins.h"
 #include "utils/inval.h"
 #include "utils/memutils.h"
-#include "utils/snapmgr.h"
 
 #define MAX_TAGS 16384
 #define MAX_VALUES 1000			/* of one relation */
@@ -234,22 +232,9 @@ mlc_recording_key(const char *ns, const uint8 *key)
 	return text;
 }
 
-/* Their memory goes with the transaction. */
-static void
-xact_event(XactEvent event, void *arg)
+void
+mlc_recording_abort_subxact(SubTransactionId subxact)
 {
-	mlc_recording = NULL;
-
-	/* A session's first transaction is that of its login. */
-	if (unlikely(!TransactionIdIsValid(mlc_inval_first_xmin)))
-		mlc_inval_first_xmin = RecentXmin;
-}
-
-static void
-subxact_event(SubXactEvent event, SubTransactionId subxact, SubTransactionId parent, void *arg)
-{
-	if (event != SUBXACT_EVENT_ABORT_SUB)
-		return;
 	while (mlc_recording && mlc_recording->subxact >= subxact)
 		mlc_recording_end(mlc_recording);
 
@@ -260,11 +245,4 @@ subxact_event(SubXactEvent event, SubTransactionId subxact, SubTransactionId par
 	for (MlcRecording *recording = mlc_recording; recording; recording = recording->outer)
 		if (recording->refusal == NULL && !MLC_FAULT_SKIP("record-rollback"))
 			recording->refusal = "It catches an error, or rolls back to a savepoint.";
-}
-
-void
-mlc_recording_init(void)
-{
-	RegisterXactCallback(xact_event, NULL);
-	RegisterSubXactCallback(subxact_event, NULL);
 }

@@ -47,8 +47,8 @@ mlc_recording_is_at_top(const MlcRecording *recording)
 	return mlc_recording_depth <= recording->depth;
 }
 
-/* From _PG_init only. */
-extern void mlc_recording_init(void);
+/* Closes the recordings that began in this subtransaction, and refuses the others. */
+extern void mlc_recording_abort_subxact(SubTransactionId subxact);
 
 /*
  * Opens a recording.  Its statements must take their snapshots after this.  It is

@@ -22,14 +22,12 @@
 #include "base/fault.h"
 #include "base/list.h"
 #include "catalog/namespace.h"
-#include "catalog/objectaccess.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_type.h"
 #include "commands/prepare.h"
 #include "executor/executor.h"
 #include "miscadmin.h"
 #include "nodes/nodeFuncs.h"
-#include "optimizer/planner.h"
 #include "record/effects.h"
 #include "record/expressions.h"
 #include "record/known.h"
@@ -66,10 +64,6 @@ typedef struct JudgeWalk
 } JudgeWalk;
 
 uint64		mlc_verdict_utilities = 0;
-
-static ExecutorStart_hook_type prev_executor_start = NULL;
-static planner_hook_type prev_planner = NULL;
-static object_access_hook_type prev_object_access = NULL;
 
 /*
  * Scope and ttl are a recording's own, so this leaves the others alone.  Those of a
@@ -224,8 +218,8 @@ judge_call(Oid function, void *arg)
 	return false;
 }
 
-static void
-judge_function(Oid function)
+void
+mlc_verdict_call(Oid function)
 {
 	/* The plan or the body that reads or sets a setting has told the name. */
 	if (function != F_CURRENT_SETTING_TEXT && function != F_CURRENT_SETTING_TEXT_BOOL && function != F_SET_CONFIG &&
@@ -422,11 +416,14 @@ judge_relations(const PlannedStmt *stmt, MlcMemo *memo)
 
 /* ---- statements ---- */
 
-static void
-judge_statement(QueryDesc *desc)
+void
+mlc_verdict_starting(QueryDesc *desc)
 {
-	MlcMemo    *memo = mlc_memo_of(desc->plannedstmt);
+	MlcMemo    *memo;
 
+	if (!is_undecided())
+		return;
+	memo = mlc_memo_of(desc->plannedstmt);
 	foreach_recording()
 		refuse(recording, mlc_reader_statement(recording->reader));
 	judge_relations(desc->plannedstmt, memo);
@@ -511,40 +508,9 @@ mlc_verdict_utility(Node *statement)
 	}
 }
 
-/* ---- hooks ---- */
-
-static void
-executor_start(QueryDesc *desc, int flags)
-{
-	if (unlikely(mlc_recording != NULL) && is_undecided())
-		judge_statement(desc);
-	prev_executor_start(desc, flags);
-}
-
-static PlannedStmt *
-plan_query(Query *query, const char *text, int options, ParamListInfo params MLC_PLAN_PARAMETER)
-{
-	if (unlikely(mlc_recording != NULL) && is_undecided() && !MLC_FAULT_SKIP("verdict-unplanned"))
-		judge_query((Node *) query);
-	return prev_planner(query, text, options, params MLC_PLAN_ARGUMENT);
-}
-
-static void
-object_access(ObjectAccessType access, Oid class, Oid object, int subid, void *arg)
-{
-	if (unlikely(mlc_recording != NULL) && access == OAT_FUNCTION_EXECUTE)
-		judge_function(object);
-	if (prev_object_access)
-		prev_object_access(access, class, object, subid, arg);
-}
-
 void
-mlc_verdict_init(void)
+mlc_verdict_planning(Query *query)
 {
-	prev_executor_start = ExecutorStart_hook ? ExecutorStart_hook : standard_ExecutorStart;
-	ExecutorStart_hook = executor_start;
-	prev_planner = planner_hook ? planner_hook : standard_planner;
-	planner_hook = plan_query;
-	prev_object_access = object_access_hook;
-	object_access_hook = object_access;
+	if (is_undecided() && !MLC_FAULT_SKIP("verdict-unplanned"))
+		judge_query((Node *) query);
 }

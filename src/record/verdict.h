@@ -13,6 +13,7 @@
 
 #include "postgres.h"
 
+#include "executor/execdesc.h"
 #include "rule/uses.h"
 #include "storage/lockdefs.h"
 #include "utils/relcache.h"
@@ -20,8 +21,10 @@
 /* How many utility statements this session has begun, under a recording or not. */
 extern uint64 mlc_verdict_utilities;
 
-/* Installs the hooks for plans and calls.  From _PG_init only. */
-extern void mlc_verdict_init(void);
+/* The load is about to plan a query, to start a plan, or to call a function. */
+extern void mlc_verdict_planning(Query *query);
+extern void mlc_verdict_starting(QueryDesc *desc);
+extern void mlc_verdict_call(Oid function);
 
 /* The load is about to run a utility statement, at any depth. */
 extern void mlc_verdict_utility(Node *statement);

@@ -231,7 +231,6 @@ start(void)
 	/* decoding wants an owner outside any transaction */
 	CreateAuxProcessResourceOwner();
 	turn_context = AllocSetContextCreate(TopMemoryContext, "mlcache turn", ALLOCSET_DEFAULT_SIZES);
-	mlc_catalogs_watch();
 	announce_me();
 	mlc_disguise_pin_formats_for_process();
 

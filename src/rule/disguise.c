@@ -36,7 +36,6 @@
 #include "fmgr.h"
 #include "miscadmin.h"
 #include "nodes/nodeFuncs.h"
-#include "optimizer/planner.h"
 #include "rule/disguise.h"
 #include "utils/acl.h"
 #include "utils/builtins.h"
@@ -63,13 +62,6 @@ typedef struct Choice
 static Choice *choices = NULL;
 static int	nchoices = 0;
 static int	choices_size = 0;
-
-static planner_hook_type prev_planner = NULL;
-static needs_fmgr_hook_type prev_needs_fmgr_hook = NULL;
-static fmgr_hook_type prev_fmgr_hook = NULL;
-static object_access_hook_type prev_object_access = NULL;
-
-static void install_hooks(void);
 
 static const char *const format_settings[][2] = {
 	{"DateStyle", "ISO, YMD"},
@@ -152,7 +144,6 @@ mlc_disguise_path(Oid relid)
 static void
 become(MlcDisguise *disguise, Oid owner)
 {
-	install_hooks();
 	GetUserIdAndSecContext(&disguise->userid, &disguise->sec_context);
 	if ((disguise->sec_context & GUARD_UNCHOSEN) == 0)
 		nchoices = 0;
@@ -296,8 +287,8 @@ is_unchosen(Oid author, Oid role)
 
 /* ---- guards ---- */
 
-static bool
-is_barred(Oid function)
+bool
+mlc_disguise_bars(Oid function)
 {
 	HeapTuple	tuple;
 	Form_pg_proc form;
@@ -320,10 +311,10 @@ is_barred(Oid function)
 	return barred;
 }
 
-static void
-check_call(Oid function)
+void
+mlc_disguise_check_call(Oid function)
 {
-	if (is_barred(function))
+	if (mlc_disguise_bars(function))
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("mlcache does not run function %s as role \"%s\"",
@@ -331,68 +322,28 @@ check_call(Oid function)
 				 errdetail("A role with fewer rights can decide what this call does.")));
 }
 
-/* Saying yes also keeps a function in SQL from being inlined. */
-static bool
-needs_guard(Oid function)
-{
-	return is_barred(function) || (prev_needs_fmgr_hook && prev_needs_fmgr_hook(function));
-}
-
-static void
-guard_call(FmgrHookEventType event, FmgrInfo *flinfo, Datum *arg)
-{
-	if (event == FHET_START)
-		check_call(flinfo->fn_oid);
-	if (prev_fmgr_hook)
-		prev_fmgr_hook(event, flinfo, arg);
-}
-
-/* The function manager has no hook for built-in functions. */
-static void
-guard_expression(ObjectAccessType access, Oid class, Oid object, int subid, void *arg)
-{
-	if (access == OAT_FUNCTION_EXECUTE)
-		check_call(object);
-	if (prev_object_access)
-		prev_object_access(access, class, object, subid, arg);
-}
-
 /*
  * Dynamic SQL and triggers read tables that nobody has announced.  They count while
  * they are planned, which is when their indexes, statistics and constraints run.
  */
-static PlannedStmt *
-guard_planner(Query *query, const char *text, int options, ParamListInfo params MLC_PLAN_PARAMETER)
+int
+mlc_disguise_planning(Query *query)
 {
 	int			outer = nchoices;
 	List	   *policies = NIL;
-	PlannedStmt *plan;
 	Oid			role;
 	int			context;
 
 	GetUserIdAndSecContext(&role, &context);
-	if ((context & GUARD_UNCHOSEN) == 0)
-		return prev_planner(query, text, options, params MLC_PLAN_ARGUMENT);
-	(void) choose_from((Node *) query, &policies);
-	plan = prev_planner(query, text, options, params MLC_PLAN_ARGUMENT);
-	nchoices = outer;
-	return plan;
+	if (context & GUARD_UNCHOSEN)
+		(void) choose_from((Node *) query, &policies);
+	return outer;
 }
 
-/* Only processes that put on a disguise get the hooks. */
-static void
-install_hooks(void)
+void
+mlc_disguise_planned(int mark)
 {
-	if (likely(prev_planner != NULL))
-		return;
-	prev_planner = planner_hook ? planner_hook : standard_planner;
-	planner_hook = guard_planner;
-	prev_needs_fmgr_hook = needs_fmgr_hook;
-	needs_fmgr_hook = needs_guard;
-	prev_fmgr_hook = fmgr_hook;
-	fmgr_hook = guard_call;
-	prev_object_access = object_access_hook;
-	object_access_hook = guard_expression;
+	nchoices = mark;
 }
 
 void

@@ -10,6 +10,8 @@
 
 #include "postgres.h"
 
+#include "nodes/parsenodes.h"
+
 /* Pins DateStyle and the like to the values keys are rendered with. */
 extern int	mlc_disguise_pin_formats(void);
 extern void mlc_disguise_unpin(int nestlevel);
@@ -68,5 +70,13 @@ extern void mlc_disguise_narrow(Oid role, int guards);
  * changes after this one want the same.
  */
 extern void mlc_disguise_put_on_decoding(MlcDisguise *disguise, Oid relid);
+
+/* Do the guards stop a call of this function?  The second raises an ERROR if so. */
+extern bool mlc_disguise_bars(Oid function);
+extern void mlc_disguise_check_call(Oid function);
+
+/* Around the planning of any query.  The second takes what the first has returned. */
+extern int	mlc_disguise_planning(Query *query);
+extern void mlc_disguise_planned(int mark);
 
 #endif							/* MLC_RULE_DISGUISE_H */

@@ -3,6 +3,8 @@
  * rule/inval.h
  *	  Notices changes of the catalogs that a read must take into account.
  *
+ * hooks.c moves the counters.  None is ever 0.
+ *
  *-------------------------------------------------------------------------
  */
 #ifndef MLC_RULE_INVAL_H
@@ -10,19 +12,26 @@
 
 #include "postgres.h"
 
+#include "utils/inval.h"
+
 /* Moves when roles, or rights on schemas or functions, may have changed. */
 extern uint64 mlc_inval_rights;
 
 /* Moves with mlc_inval_rights, and when a relation or a type may have changed. */
 extern uint64 mlc_inval_changes;
 
-/* Older transactions were over when this session began.  record/recording.c sets it. */
+/* Move when roles or databases, servers or their mappings, or subscribed tables may have changed. */
+extern uint64 mlc_inval_roles;
+extern uint64 mlc_inval_servers;
+extern uint64 mlc_inval_subscriptions;
+
+/* Older transactions were over when this session began. */
 extern TransactionId mlc_inval_first_xmin;
 
 /*
- * Brings the counters up to date with what other sessions have committed.
- * Neither is 0 afterwards.  Needs a transaction.
+ * Brings the counters up to date with what other sessions have committed.  PostgreSQL
+ * does this when it takes a new lock, and a hit takes none.  Needs a transaction.
  */
-extern void mlc_inval_catch_up(void);
+#define mlc_inval_catch_up() AcceptInvalidationMessages()
 
 #endif							/* MLC_RULE_INVAL_H */

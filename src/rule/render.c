@@ -16,10 +16,7 @@
  */
 #include "postgres.h"
 
-#include "base/compat.h"
 #include "base/subxact.h"
-#include "executor/executor.h"
-#include "optimizer/planner.h"
 #include "rule/payload.h"
 #include "rule/render.h"
 #include "shm/uncached.h"
@@ -27,11 +24,9 @@
 
 static bool no_queries = false;
 static bool wanted_query = false;
-static planner_hook_type prev_planner = NULL;
-static ExecutorStart_hook_type prev_start = NULL;
 
-static void
-check_query(void)
+void
+mlc_render_check_query(void)
 {
 	if (!no_queries)
 		return;
@@ -39,36 +34,6 @@ check_query(void)
 	ereport(ERROR,
 			(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 			 errmsg("cannot run a query while changes are decoded")));
-}
-
-static PlannedStmt *
-plan_query(Query *parse, const char *text, int options, ParamListInfo params MLC_PLAN_PARAMETER)
-{
-	check_query();
-	return (prev_planner ? prev_planner : standard_planner) (parse, text, options, params MLC_PLAN_ARGUMENT);
-}
-
-static void
-start_query(QueryDesc *query, int flags)
-{
-	check_query();
-	(prev_start ? prev_start : standard_ExecutorStart) (query, flags);
-}
-
-/* Only processes that decode such types get the hooks. */
-static void
-forbid_queries(void)
-{
-	static bool hooked = false;
-
-	no_queries = true;
-	if (hooked)
-		return;
-	hooked = true;
-	prev_planner = planner_hook;
-	planner_hook = plan_query;
-	prev_start = ExecutorStart_hook;
-	ExecutorStart_hook = start_query;
 }
 
 static void
@@ -115,8 +80,7 @@ attempt(void (*render) (void *), MlcRendering *job, bool isolated)
 	ErrorData  *error;
 
 	wanted_query = false;
-	if (isolated && HistoricSnapshotActive())
-		forbid_queries();
+	no_queries = isolated && HistoricSnapshotActive();
 	error = isolated ? mlc_subxact_catch(render, job) : mlc_subxact_try_pure(render, job);
 	no_queries = false;
 	if (unlikely(error != NULL))

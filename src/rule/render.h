@@ -43,4 +43,7 @@ typedef struct MlcRendering
 extern bool mlc_render_key(MlcRendering *job);
 extern bool mlc_render_row(MlcRendering *job);
 
+/* Before a query is planned or started: ERROR if a decoded row is being rendered. */
+extern void mlc_render_check_query(void);
+
 #endif							/* MLC_RULE_RENDER_H */

@@ -65,7 +65,6 @@ static Oid	rule_id_index = InvalidOid;
  */
 int			mlc_rule_busy = 0;
 uint64		mlc_rule_changes = 0;
-void		(*mlc_rule_relation_hook) (Oid relid) = NULL;
 static List *garbage = NIL;
 
 #define PRUNE_ABOVE 8192		/* cached relations */
@@ -114,13 +113,13 @@ prune(void)
 	}
 }
 
-static void
-relcache_callback(Datum arg, Oid relid)
+void
+mlc_rule_invalidated(Oid relid)
 {
 	HASH_SEQ_STATUS status;
 
-	if (mlc_rule_relation_hook)
-		mlc_rule_relation_hook(relid);
+	if (by_relation == NULL)
+		return;
 	rule_relid_is_gone = false;
 	if (OidIsValid(relid) && relid != rule_relid)
 	{
@@ -171,7 +170,6 @@ init(void)
 	ctl.entrysize = sizeof(MlcRelationRules);
 	by_relation = hash_create("mlcache rules by relation", 128, &ctl,
 							  HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
-	CacheRegisterRelcacheCallback(relcache_callback, (Datum) 0);
 }
 
 Oid

@@ -60,8 +60,8 @@ extern int	mlc_rule_busy;
 /* Moves whenever any rule may have come, gone or changed. */
 extern uint64 mlc_rule_changes;
 
-/* Hears of each relcache invalidation; a process has only ten callbacks for them. */
-extern void (*mlc_rule_relation_hook) (Oid relid);
+/* A relation has changed, or with InvalidOid any. */
+extern void mlc_rule_invalidated(Oid relid);
 
 /*
  * The rules that a change of this relation concerns, NULL if there are none.

@@ -19,26 +19,19 @@
 #include "catalog/pg_trigger.h"
 #include "catalog/pg_type.h"
 #include "executor/spi.h"
+#include "rule/inval.h"
 #include "rule/rule.h"
 #include "rule/spi.h"
 #include "rule/subscription.h"
 #include "rule/watched.h"
 #include "utils/fmgroids.h"
-#include "utils/inval.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/pg_lsn.h"
 #include "utils/syscache.h"
 
-static uint64 table_changes = 0;
 static List *known = NIL;
 static bool has_tables = false; /* some subscription, cached or not */
-
-static void
-table_changed(Datum arg, int cacheid, uint32 hash)
-{
-	table_changes++;
-}
 
 static void
 note(Oid oid, bool copying)
@@ -137,15 +130,9 @@ mlc_subscriptions(void)
 {
 	static uint64 read_at = 0;
 	static bool was_watched = false;
-	uint64		changes;
+	uint64		changes = mlc_inval_subscriptions + mlc_rule_changes;
 	bool		watched;
 
-	if (table_changes == 0)
-	{
-		CacheRegisterSyscacheCallback(SUBSCRIPTIONRELMAP, table_changed, (Datum) 0);
-		table_changes++;
-	}
-	changes = table_changes + mlc_rule_changes;
 	if (changes == read_at && !has_tables)
 		return NIL;
 	watched = mlc_watched_any();

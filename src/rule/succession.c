@@ -49,10 +49,10 @@ mlc_succession_rule_stored(const MlcRule *rule)
 	MemoryContextSwitchTo(old);
 }
 
-static void
-find_heirs(void)
+void
+mlc_succession_before_commit(void)
 {
-	List	   *rules = mlc_rule_all();
+	List	   *rules = departed ? mlc_rule_all() : NIL;
 	ListCell   *gone;
 	ListCell   *lc;
 
@@ -69,20 +69,16 @@ find_heirs(void)
 	}
 }
 
-static void
-xact_callback(XactEvent event, void *arg)
+void
+mlc_succession_end(bool committed)
 {
 	ListCell   *lc;
 
-	if (event == XACT_EVENT_PRE_COMMIT && departed != NIL)
-		find_heirs();
-	if (event != XACT_EVENT_COMMIT && event != XACT_EVENT_ABORT && event != XACT_EVENT_PREPARE)
-		return;
 	foreach(lc, heirs)
 	{
 		MlcRuleStat *stat = lfirst(lc);
 
-		if (event == XACT_EVENT_COMMIT)
+		if (committed)
 			mlc_atomic_raise(&stat->inherited_at, XactLastCommitEnd);
 		pg_atomic_fetch_sub_u32(&stat->inheriting, 1);
 	}
@@ -117,10 +113,4 @@ mlc_succession_is_pending(const MlcRule *rule, Oid serverid)
 	}
 	LWLockRelease(mlc_shared->lock);
 	return pending || !known;
-}
-
-void
-mlc_succession_init(void)
-{
-	RegisterXactCallback(xact_callback, NULL);
 }

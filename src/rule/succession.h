@@ -21,7 +21,8 @@ extern void mlc_succession_rule_stored(const MlcRule *rule);
 /* May this server still hold, under the rule's keys, what was not the rule's? */
 extern bool mlc_succession_is_pending(const MlcRule *rule, Oid serverid);
 
-/* From _PG_init only. */
-extern void mlc_succession_init(void);
+/* Finds the rules that take over the keys of those that have gone. */
+extern void mlc_succession_before_commit(void);
+extern void mlc_succession_end(bool committed);
 
 #endif							/* MLC_RULE_SUCCESSION_H */

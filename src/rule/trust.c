@@ -18,41 +18,24 @@
 #include "rule/bound.h"
 #include "rule/trust.h"
 #include "utils/acl.h"
-#include "utils/inval.h"
 #include "utils/syscache.h"
 
 uint64		mlc_trust_changes = 0;
 
 static bool any_ordinary_owner = false;
 
-static void
-role_changed(Datum arg, int cacheid, uint32 hash)
+void
+mlc_trust_invalidated(int cache)
 {
-	mlc_trust_changes++;
-}
-
-static void
-right_changed(Datum arg, int cacheid, uint32 hash)
-{
-	mlc_trust_changes += any_ordinary_owner;
+	mlc_trust_changes += cache == AUTHOID || any_ordinary_owner;
 }
 
 /* The server, unless it has gone or belongs to a superuser. */
 static ForeignServer *
 find_ordinary(Oid serverid)
 {
-	static const int caches[] = {AUTHMEMROLEMEM, DATABASEOID, NAMESPACEOID, PROCOID, RELOID, ATTNUM, RULERELNAME};
-	static bool watching = false;
-	Oid			owner;
+	Oid			owner = GetSysCacheOid1(FOREIGNSERVEROID, Anum_pg_foreign_server_srvowner, ObjectIdGetDatum(serverid));
 
-	if (!watching)
-	{
-		CacheRegisterSyscacheCallback(AUTHOID, role_changed, (Datum) 0);
-		for (int i = 0; i < (int) lengthof(caches); i++)
-			CacheRegisterSyscacheCallback(caches[i], right_changed, (Datum) 0);
-		watching = true;
-	}
-	owner = GetSysCacheOid1(FOREIGNSERVEROID, Anum_pg_foreign_server_srvowner, ObjectIdGetDatum(serverid));
 	if (!OidIsValid(owner) || superuser_arg(owner))
 		return NULL;
 	any_ordinary_owner = true;

@@ -30,4 +30,7 @@ extern void mlc_trust_check_creator(void);
 /* May the server have the current role's result of a query that uses this? */
 extern bool mlc_trust_may_hold(Oid serverid, const MlcUses *uses);
 
+/* A row of this system cache has changed, which may have to do with rights. */
+extern void mlc_trust_invalidated(int cache);
+
 #endif							/* MLC_RULE_TRUST_H */

@@ -67,13 +67,15 @@ static List *all_servers = NIL; /* by name; in CacheMemoryContext */
 static bool all_known = false;
 static uint64 admissions = 0;	/* changes of rights and rules by then */
 
-static void
-server_changed(Datum arg, int cacheid, uint32 hash)
+void
+mlc_link_invalidated(void)
 {
 	HASH_SEQ_STATUS status;
 	MlcLink    *link;
 
 	all_known = false;
+	if (links == NULL)
+		return;
 	hash_seq_init(&status, links);
 	while ((link = hash_seq_search(&status)) != NULL)
 		link->stale = true;
@@ -90,8 +92,6 @@ init(void)
 	ctl.hcxt = CacheMemoryContext;
 	links = hash_create("mlcache links", 8, &ctl,
 						HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
-	CacheRegisterSyscacheCallback(FOREIGNSERVEROID, server_changed, (Datum) 0);
-	CacheRegisterSyscacheCallback(USERMAPPINGOID, server_changed, (Datum) 0);
 }
 
 /* All servers; the list is good until the next look at a catalog. */

@@ -135,4 +135,7 @@ extern void mlc_link_good(MlcLink *link);
 /* Forgets what an interrupted predecessor was to be answered; false: lost. */
 extern bool mlc_link_drain(MlcLink *link);
 
+/* A server or a user mapping has changed. */
+extern void mlc_link_invalidated(void);
+
 #endif							/* MLC_SESSION_LINK_H */

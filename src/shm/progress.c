@@ -91,31 +91,14 @@ mlc_progress_end(void)
 	mine = NULL;
 }
 
-static void
-fail(void)
+/* The subtransactions of an audit itself are deeper. */
+void
+mlc_progress_abort(void)
 {
-	if (mine)
-		pg_atomic_write_u64(&mine->failed, GetCurrentTimestamp());
+	if (mine == NULL || GetCurrentTransactionNestLevel() > nest_level)
+		return;
+	pg_atomic_write_u64(&mine->failed, GetCurrentTimestamp());
 	mine = NULL;
-}
-
-static void
-at_transaction_end(XactEvent event, void *arg)
-{
-	if (event == XACT_EVENT_ABORT)
-		fail();
-	else if (event == XACT_EVENT_COMMIT)
-		mlc_progress_end();
-}
-
-/* Those of an audit itself are deeper. */
-static void
-at_savepoint_end(SubXactEvent event, SubTransactionId id,
-				 SubTransactionId parent, void *arg)
-{
-	if (event == SUBXACT_EVENT_ABORT_SUB &&
-		GetCurrentTransactionNestLevel() <= nest_level)
-		fail();
 }
 
 static void
@@ -136,17 +119,8 @@ show(Cell *cell, const char *activity, Oid relid, int64 total)
 void
 mlc_progress_begin(const char *activity, Oid relid, int64 total)
 {
-	static bool registered = false;
-
 	if (cells == NULL)
 		return;
-	if (!registered)
-	{
-		RegisterXactCallback(at_transaction_end, NULL);
-		RegisterSubXactCallback(at_savepoint_end, NULL);
-	}
-	registered = true;
-
 	mlc_progress_end();
 	nest_level = GetCurrentTransactionNestLevel();
 	Assert(mlc_my_proc_number() < MaxBackends);

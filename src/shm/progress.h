@@ -53,4 +53,7 @@ extern void mlc_progress_close(MlcProgress *progress);
 /* Those of this database, allocated in the current context. */
 extern int	mlc_progress_list(MlcProgressRow **rows);
 
+/* A transaction or subtransaction is rolled back.  Work that began in it has failed. */
+extern void mlc_progress_abort(void);
+
 #endif							/* MLC_SHM_PROGRESS_H */

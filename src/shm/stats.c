@@ -200,9 +200,8 @@ report_rule(MlcLocalHits *local)
 	local->hits = 0;
 }
 
-/* Any event will do: what is reported once is not reported again. */
-static void
-report_all(XactEvent event, void *arg)
+void
+mlc_stats_report(void)
 {
 	Histogram  *histogram;
 
@@ -216,20 +215,6 @@ report_all(XactEvent event, void *arg)
 	local_calls = 0;
 }
 
-static void
-listen_for_ends(void)
-{
-	static bool done = false;
-
-	if (done)
-		return;
-	done = true;
-	RegisterXactCallback(report_all, NULL);
-
-	/* lest short sessions all time their first read, or none */
-	mlc_stats_turn += MyProcPid;
-}
-
 /* Gives the place to a rule. */
 static void
 take_place(MlcLocalHits *local, int32 rule)
@@ -237,7 +222,10 @@ take_place(MlcLocalHits *local, int32 rule)
 	report_rule(local);
 	if (local->rule == rule)
 		return;
-	listen_for_ends();
+
+	/* lest short sessions all time their first read, or none */
+	if (local->stat == NULL)
+		mlc_stats_turn += MyProcPid;
 	local->stat = mlc_segment_rule_stat(MyDatabaseId, rule);
 	local->rule = rule;
 }

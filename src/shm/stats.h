@@ -138,4 +138,7 @@ extern void mlc_stats_reset(void);
 /* Empties the histograms of a database that has been dropped. */
 extern void mlc_stats_forget(MlcRelayShared *relay);
 
+/* Adds the hits that this process has counted to shared memory. */
+extern void mlc_stats_report(void);
+
 #endif							/* MLC_SHM_STATS_H */

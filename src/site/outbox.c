@@ -49,38 +49,8 @@ typedef struct OutboxSource
 /* Whether this site was given up is read again after so many ms. */
 #define STATE_LIFETIME 100
 
-static ExecutorFinish_hook_type next_finish = NULL;
-static PlannedStmt *finishing = NULL;	/* whose AFTER triggers fire */
+PlannedStmt *mlc_outbox_finishing = NULL;
 static bool bypassed = false;
-
-static void
-finish(QueryDesc *query)
-{
-	PlannedStmt *outer = finishing;
-
-	if (query->operation == CMD_SELECT && !query->plannedstmt->hasModifyingCTE)
-	{
-		next_finish(query);
-		return;
-	}
-	finishing = query->plannedstmt;
-	PG_TRY();
-	{
-		next_finish(query);
-	}
-	PG_FINALLY();
-	{
-		finishing = outer;
-	}
-	PG_END_TRY();
-}
-
-void
-mlc_outbox_init(void)
-{
-	next_finish = ExecutorFinish_hook ? ExecutorFinish_hook : standard_ExecutorFinish;
-	ExecutorFinish_hook = finish;
-}
 
 void
 mlc_outbox_bypass(void (*work) (void *), void *argument)
@@ -134,9 +104,9 @@ insert_event(const OutboxSource *source)
 	const MlcSiteTable *table = source->table;
 	ListCell   *lc;
 
-	if (finishing == NULL)
+	if (mlc_outbox_finishing == NULL)
 		return MLC_OUTBOX_INSERT;
-	foreach(lc, lcons(finishing->planTree, list_copy(finishing->subplans)))
+	foreach(lc, lcons(mlc_outbox_finishing->planTree, list_copy(mlc_outbox_finishing->subplans)))
 	{
 		ModifyTable *plan = lfirst(lc);
 		RangeTblEntry *target;
@@ -144,7 +114,7 @@ insert_event(const OutboxSource *source)
 
 		if (plan == NULL || !IsA(plan, ModifyTable))
 			continue;
-		target = list_nth(finishing->rtable, plan->nominalRelation - 1);
+		target = list_nth(mlc_outbox_finishing->rtable, plan->nominalRelation - 1);
 		merge = mlc_merge_table_of_relation(target->relid);
 		if (merge == NULL || merge->rule->relid != table->relid)
 			continue;

@@ -29,8 +29,8 @@
 								 * column */
 #define MLC_OUTBOX_RESTATE	'r'
 
-/* From _PG_init. */
-extern void mlc_outbox_init(void);
+/* The innermost statement that is firing its AFTER triggers, or NULL. */
+extern PlannedStmt *mlc_outbox_finishing;
 
 /* The body of the trigger, for rows and for TRUNCATE. */
 extern void mlc_outbox_trigger(TriggerData *trigger, FmgrInfo *function);

@@ -152,16 +152,10 @@ add_entry(RowSummary *summary, char event, int64 stamp, StringInfo detail)
 	}
 }
 
-/*
- * A commit is visible before its invalidations are sent.  So a table that it has shared
- * may be missing from our caches, and its entries must not be dropped for that.
- */
 static void
 lock_table(Oid relid)
 {
-	if (mlc_merge_table_of_relation(relid) == NULL)
-		InvalidateSystemCaches();
-	if (mlc_site_table_open(relid))
+	if (mlc_merge_table_committed(0, relid) && mlc_site_table_open(relid))
 		(void) find_all_inheritors(relid, AccessShareLock, NULL);
 }
 

@@ -1,0 +1,413 @@
+/*-------------------------------------------------------------------------
+ *
+ * hooks.c
+ *	  Where PostgreSQL calls us: every hook and callback, and the order of what follows.
+ *
+ * Each kind is registered once, here.  A session has ten relcache callbacks for PostgreSQL
+ * and all extensions together.  Every statement and every transaction passes this file, also
+ * in databases without the extension, so a feature that is not in use must return at once.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "base/compat.h"
+#include "base/fault.h"
+#include "catalog/objectaccess.h"
+#include "commit/invalidations.h"
+#include "commit/roles.h"
+#include "commit/synchronous.h"
+#include "commit/tags.h"
+#include "commit/xact.h"
+#include "ddl/carrier.h"
+#include "ddl/columns.h"
+#include "ddl/depend.h"
+#include "ddl/hooks.h"
+#include "ddl/identity.h"
+#include "ddl/rebind.h"
+#include "ddl/uninstall.h"
+#include "ddl/unique.h"
+#include "ddl/watch_ddl.h"
+#include "decode/sieve.h"
+#include "executor/executor.h"
+#include "hooks.h"
+#include "http/listing.h"
+#include "lock/held.h"
+#include "merge/removal.h"
+#include "merge/stamp.h"
+#include "merge/table.h"
+#include "miscadmin.h"
+#include "optimizer/planner.h"
+#include "parser/analyze.h"
+#include "read/load.h"
+#include "read/rewrite.h"
+#include "record/always.h"
+#include "record/plan.h"
+#include "record/recording.h"
+#include "record/verdict.h"
+#include "rule/disguise.h"
+#include "rule/inval.h"
+#include "rule/render.h"
+#include "rule/rule.h"
+#include "rule/succession.h"
+#include "rule/trust.h"
+#include "session/link.h"
+#include "shm/progress.h"
+#include "shm/stats.h"
+#include "site/outbox.h"
+#include "utils/resowner.h"
+#include "utils/snapmgr.h"
+#include "utils/syscache.h"
+
+/* The hook that was there before ours, or what PostgreSQL does without one. */
+static post_parse_analyze_hook_type next_analyzed;
+static planner_hook_type next_plan;
+static ExecutorStart_hook_type next_start;
+static ExecutorRun_hook_type next_run;
+static ExecutorFinish_hook_type next_finish;
+static ExecutorEnd_hook_type next_end;
+static ProcessUtility_hook_type next_utility;
+static object_access_hook_type next_object_access;
+static needs_fmgr_hook_type next_needs_call_hook;
+static fmgr_hook_type next_call_hook;
+
+/* ---- transactions ---- */
+
+/* Judges the changes of the schema as a whole, or with false forgets them. */
+static void
+settle_ddl(bool committing)
+{
+	mlc_columns_xact_event(committing); /* refuses the loss of a key's column */
+	mlc_depend_xact_event(committing);	/* purges rules whose objects have
+										 * changed */
+	mlc_unique_xact_event(committing);	/* refuses keys that are no longer
+										 * unique */
+	mlc_identity_xact_event(committing);	/* gives triggers to rules that
+											 * need them now */
+	mlc_rebind_xact_event(committing);	/* warns of documents that no longer
+										 * fit */
+	mlc_carrier_xact_event(committing); /* copies changed rules for schema
+										 * dumps */
+}
+
+/* Before COMMIT or PREPARE TRANSACTION.  An error here rolls the transaction back. */
+static void
+before_commit(bool prepare)
+{
+	mlc_recording = NULL;
+
+	/* 1. Refuse the commit if a distributed lock has been lost. */
+	mlc_held_before_commit(prepare);
+
+	/*
+	 * 2. Finish the transaction's own work.  This may write rows and add keys
+	 * and tags.
+	 */
+	mlc_uninstall_before_commit();
+	mlc_stamp_before_commit(prepare);
+	mlc_succession_before_commit();
+	settle_ddl(true);
+
+	/* 3. Find the tags that its changes of roles and relations name. */
+	if (TransactionIdIsValid(GetTopTransactionIdIfAny()))
+		mlc_watch_ddl_before_commit(prepare, mlc_ddl_in_vacuum(), mlc_roles_before_commit(prepare));
+
+	/*
+	 * 4. Write keys and tags into WAL.  Strong rules wait here for their
+	 * marks in Redis.
+	 */
+	mlc_listing_write(prepare);
+	mlc_xact_before_commit(prepare);
+	mlc_tags_before_commit();
+
+	/* 5. Decide whether to wait for the caches after the commit. */
+	if (!prepare)
+		mlc_synchronous_before_commit();
+}
+
+/*
+ * The transaction is committed and visible, prepared, or rolled back.  It still has its
+ * locks, and has not sent its invalidation messages.  Nothing here may fail.
+ */
+static void
+after_transaction(XactEvent event)
+{
+	bool		committed = event == XACT_EVENT_COMMIT;
+
+	/* 1. Let others in: release locks and marks, and wake the relays. */
+	mlc_held_end();
+	mlc_succession_end(committed);
+	mlc_roles_end(committed);
+	mlc_xact_end(event);
+	mlc_uninstall_end(committed);
+
+	/* 2. Report. */
+	mlc_stats_report();
+	if (event == XACT_EVENT_ABORT)
+		mlc_progress_abort();
+	else
+		mlc_progress_end();
+
+	/* 3. Forget what lies in the transaction's memory. */
+	mlc_recording = NULL;
+	mlc_stamp_end();
+	settle_ddl(false);
+	mlc_invalidations_forget();
+	mlc_tags_end();
+	mlc_synchronous_end(committed);
+	if (unlikely(mlc_always))
+		mlc_always_end();
+
+	/* A session's first transaction is that of its login. */
+	if (unlikely(!TransactionIdIsValid(mlc_inval_first_xmin)))
+		mlc_inval_first_xmin = RecentXmin;
+}
+
+static void
+transaction_event(XactEvent event, void *arg)
+{
+	if (event == XACT_EVENT_PRE_COMMIT || event == XACT_EVENT_PRE_PREPARE)
+		before_commit(event == XACT_EVENT_PRE_PREPARE);
+	else if (event == XACT_EVENT_COMMIT || event == XACT_EVENT_PREPARE || event == XACT_EVENT_ABORT)
+		after_transaction(event);
+	else
+		mlc_stats_report();		/* a parallel worker only reads */
+}
+
+/* Last of all, without its locks, a commit waits for mlcache.synchronous_apply. */
+static void
+resources_released(ResourceReleasePhase phase, bool committed, bool top_level, void *arg)
+{
+	if (top_level && committed && phase == RESOURCE_RELEASE_AFTER_LOCKS)
+		mlc_synchronous_wait();
+}
+
+static void
+subtransaction_event(SubXactEvent event, SubTransactionId subxact, SubTransactionId parent, void *arg)
+{
+	if (event != SUBXACT_EVENT_COMMIT_SUB && event != SUBXACT_EVENT_ABORT_SUB)
+		return;
+	mlc_held_end_subxact(event == SUBXACT_EVENT_COMMIT_SUB);
+	mlc_xact_end_subxact(event == SUBXACT_EVENT_COMMIT_SUB);
+	if (event == SUBXACT_EVENT_ABORT_SUB)
+	{
+		mlc_progress_abort();
+		mlc_depend_abort_subxact(subxact);
+		mlc_recording_abort_subxact(subxact);
+	}
+}
+
+/* ---- invalidations ---- */
+
+/* Who is concerned by a change in a system cache. */
+#define CHANGES 0x01			/* these five move the counters of
+								 * rule/inval.h */
+#define RIGHTS 0x02
+#define ROLES 0x04
+#define SERVERS 0x08
+#define SUBSCRIPTIONS 0x10
+#define TRUST 0x20				/* what the owner of a server may see */
+
+static const int system_caches[][2] = {
+	{AUTHOID, CHANGES | RIGHTS | ROLES | TRUST},
+	{AUTHMEMROLEMEM, CHANGES | RIGHTS | ROLES | TRUST},
+	{DATABASEOID, CHANGES | RIGHTS | ROLES | TRUST},	/* for pg_database_owner */
+	{NAMESPACEOID, CHANGES | RIGHTS | TRUST},
+	{PROCOID, CHANGES | RIGHTS | TRUST},
+	{CASTSOURCETARGET, CHANGES}, {COLLOID, CHANGES}, {CONSTROID, CHANGES}, {ENUMOID, CHANGES},
+	{OPERNAMENSP, CHANGES}, {TSCONFIGOID, CHANGES}, {TYPEOID, CHANGES},
+	{ATTNUM, TRUST}, {RELOID, TRUST}, {RULERELNAME, TRUST},
+	{FOREIGNSERVEROID, SERVERS}, {USERMAPPINGOID, SERVERS},
+	{FOREIGNDATAWRAPPEROID, SERVERS},	/* for DROP EXTENSION without servers */
+	{SUBSCRIPTIONRELMAP, SUBSCRIPTIONS}
+};
+
+static void
+catalog_changed(Datum arg, int cache, uint32 hash)
+{
+	int			concerns = DatumGetInt32(arg);
+
+	mlc_inval_changes += (concerns & CHANGES) != 0;
+	mlc_inval_rights += (concerns & RIGHTS) != 0;
+	mlc_inval_roles += (concerns & ROLES) != 0;
+	mlc_inval_servers += (concerns & SERVERS) != 0;
+	mlc_inval_subscriptions += (concerns & SUBSCRIPTIONS) != 0;
+	if (concerns & TRUST)
+		mlc_trust_invalidated(cache);
+	if (concerns & SERVERS)
+		mlc_link_invalidated();
+	if (cache == NAMESPACEOID)
+		mlc_load_invalidated(InvalidOid);
+}
+
+/* InvalidOid stands for all relations. */
+static void
+relation_changed(Datum arg, Oid relid)
+{
+	mlc_inval_changes++;
+	mlc_ddl_invalidated(relid);
+	mlc_rule_invalidated(relid);
+	mlc_merge_invalidated(relid);
+	mlc_load_invalidated(relid);
+	mlc_rewrite_invalidated(relid);
+	mlc_sieve_invalidated();
+}
+
+/* ---- statements ---- */
+
+static void
+analyzed(ParseState *state, Query *query, MlcJumbleState *jumble)
+{
+	if (unlikely(mlc_always))
+		(void) mlc_always_record();
+	if (next_analyzed)
+		next_analyzed(state, query, jumble);
+}
+
+static PlannedStmt *
+plan(Query *query, const char *text, int options, ParamListInfo params MLC_PLAN_PARAMETER)
+{
+	PlannedStmt *planned;
+	int			mark;
+
+	mlc_render_check_query();
+	if (unlikely(mlc_always))
+		mlc_always_planning(query);
+	if (mlc_recording)
+		mlc_verdict_planning(query);
+	mark = mlc_disguise_planning(query);
+	planned = next_plan(query, text, options, params MLC_PLAN_ARGUMENT);
+	mlc_disguise_planned(mark);
+	return planned;
+}
+
+static void
+executor_start(QueryDesc *query, int flags)
+{
+	mlc_render_check_query();
+	if (unlikely(mlc_always))
+		(void) mlc_always_record();
+	if (mlc_recording)
+		mlc_verdict_starting(query);
+	next_start(query, flags);
+	if (mlc_recording && !(flags & EXEC_FLAG_EXPLAIN_ONLY))
+		mlc_record_started(query);
+}
+
+static void
+executor_run(QueryDesc *query, ScanDirection direction, uint64 count MLC_RUN_PARAMETER)
+{
+	mlc_record_run(next_run, query, direction, count MLC_RUN_ARGUMENT);
+}
+
+/* AFTER triggers fire here.  Those of merge rules and sites ask for which statement. */
+static pg_noinline void
+finish_write(QueryDesc *query)
+{
+	QueryDesc  *outermost = mlc_removal_finishing;
+	PlannedStmt *outer = mlc_outbox_finishing;
+
+	mlc_removal_finishing = outermost ? outermost : query;
+	mlc_outbox_finishing = query->plannedstmt;
+	PG_TRY();
+	{
+		next_finish(query);
+	}
+	PG_FINALLY();
+	{
+		mlc_removal_finishing = outermost;
+		mlc_outbox_finishing = outer;
+	}
+	PG_END_TRY();
+}
+
+static void
+executor_finish(QueryDesc *query)
+{
+	if (query->operation == CMD_SELECT && !query->plannedstmt->hasModifyingCTE)
+		next_finish(query);
+	else
+		finish_write(query);
+}
+
+static void
+executor_end(QueryDesc *query)
+{
+	if (query->operation != CMD_SELECT)
+		mlc_listing_statement_end(query);
+	next_end(query);
+}
+
+static void
+utility(PlannedStmt *statement, const char *text, bool read_only_tree, ProcessUtilityContext context,
+		ParamListInfo params, QueryEnvironment *env, DestReceiver *dest, QueryCompletion *completion)
+{
+	mlc_verdict_utility(statement->utilityStmt);
+	mlc_ddl_utility(next_utility, statement, text, read_only_tree, context, params, env, dest, completion);
+}
+
+/* ---- objects and calls ---- */
+
+/* The function manager's hook leaves out built-in functions, and this one does not. */
+static void
+object_access(ObjectAccessType access, Oid class, Oid object, int subid, void *arg)
+{
+	if (access == OAT_FUNCTION_EXECUTE)
+	{
+		mlc_disguise_check_call(object);
+		if (mlc_recording)
+			mlc_verdict_call(object);
+	}
+	else if (access != OAT_NAMESPACE_SEARCH && mlc_shared)
+		mlc_ddl_object(access, class, object, subid, arg);
+	if (next_object_access)
+		next_object_access(access, class, object, subid, arg);
+}
+
+/* Saying yes also keeps a function in SQL from being inlined. */
+static bool
+needs_call_hook(Oid function)
+{
+	return mlc_disguise_bars(function) || (next_needs_call_hook && next_needs_call_hook(function));
+}
+
+static void
+call_hook(FmgrHookEventType event, FmgrInfo *function, Datum *arg)
+{
+	if (event == FHET_START)
+		mlc_disguise_check_call(function->fn_oid);
+	if (next_call_hook)
+		next_call_hook(event, function, arg);
+}
+
+#define INSTALL(hook, ours, next, standard) ((next) = (hook) ? (hook) : (standard), (hook) = (ours))
+
+void
+mlc_hooks_install(void)
+{
+	/*
+	 * Rules are read, and their code is guarded, also where the library is
+	 * not preloaded.
+	 */
+	CacheRegisterRelcacheCallback(relation_changed, (Datum) 0);
+	for (int i = 0; i < (int) lengthof(system_caches); i++)
+		CacheRegisterSyscacheCallback(system_caches[i][0], catalog_changed, Int32GetDatum(system_caches[i][1]));
+	INSTALL(planner_hook, plan, next_plan, standard_planner);
+	INSTALL(ExecutorStart_hook, executor_start, next_start, standard_ExecutorStart);
+	INSTALL(object_access_hook, object_access, next_object_access, NULL);
+	INSTALL(needs_fmgr_hook, needs_call_hook, next_needs_call_hook, NULL);
+	INSTALL(fmgr_hook, call_hook, next_call_hook, NULL);
+	if (!process_shared_preload_libraries_in_progress)
+		return;
+
+	RegisterXactCallback(transaction_event, NULL);
+	RegisterSubXactCallback(subtransaction_event, NULL);
+	RegisterResourceReleaseCallback(resources_released, NULL);
+	INSTALL(post_parse_analyze_hook, analyzed, next_analyzed, NULL);
+	INSTALL(ExecutorRun_hook, executor_run, next_run, standard_ExecutorRun);
+	INSTALL(ExecutorFinish_hook, executor_finish, next_finish, standard_ExecutorFinish);
+	INSTALL(ExecutorEnd_hook, executor_end, next_end, standard_ExecutorEnd);
+	INSTALL(ProcessUtility_hook, utility, next_utility, standard_ProcessUtility);
+	mlc_always = MLC_FAULT_SKIP("record-on-request");
+}
