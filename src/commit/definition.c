@@ -1,10 +1,10 @@
 /*-------------------------------------------------------------------------
  *
  * commit/definition.c
- *	  The catalogs with and without the changes of this transaction.
+ *	  The catalogs with and without the changes of this transaction, or of its latest commands.
  *
- * They are read with two copies of one snapshot, of which one sees none of the
- * transaction's commands and the other all.  So savepoints that were rolled back
+ * They are read with two copies of one snapshot, of which one sees none of these
+ * commands and the other all.  So savepoints that were rolled back
  * and the work of other sessions make no difference.  Nor do the statistics that
  * ANALYZE and CREATE INDEX write in place.
  *
@@ -12,14 +12,10 @@
  */
 #include "postgres.h"
 
-#include "access/genam.h"
-#include "access/htup_details.h"
 #include "access/table.h"
 #include "access/xact.h"
+#include "base/catalog.h"
 #include "base/fault.h"
-#include "base/list.h"
-#include "catalog/objectaddress.h"
-#include "catalog/pg_attribute.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_constraint.h"
 #include "catalog/pg_index.h"
@@ -31,7 +27,6 @@
 #include "rule/watched.h"
 #include "utils/datum.h"
 #include "utils/fmgroids.h"
-#include "utils/rel.h"
 #include "utils/snapmgr.h"
 
 /* Some of the catalog rows that define a relation. */
@@ -107,11 +102,11 @@ static const Aspect aspects[] = {
 };
 
 void
-mlc_definition_begin(void)
+mlc_definition_begin_since(CommandId start)
 {
 	registered = RegisterSnapshot(GetLatestSnapshot());
 	snapshots[MLC_BEFORE] = snapshots[MLC_AFTER] = *registered;
-	snapshots[MLC_BEFORE].curcid = FirstCommandId;
+	snapshots[MLC_BEFORE].curcid = start;
 	snapshots[MLC_AFTER].curcid = InvalidCommandId;
 }
 
@@ -122,28 +117,10 @@ mlc_definition_end(void)
 	registered = NULL;
 }
 
-static List *
-scan_rows(MlcWhen when, Oid catalog, Oid index, ScanKey key)
-{
-	Relation	relation = table_open(catalog, AccessShareLock);
-	SysScanDesc scan = systable_beginscan(relation, index, key != NULL, &snapshots[when], key ? 1 : 0, key);
-	List	   *rows = NIL;
-	HeapTuple	tuple;
-
-	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
-		rows = lappend(rows, heap_copytuple(tuple));
-	systable_endscan(scan);
-	table_close(relation, AccessShareLock);
-	return rows;
-}
-
 List *
 mlc_definition_rows(MlcWhen when, Oid catalog, Oid index, AttrNumber attnum, Oid oid)
 {
-	ScanKeyData key;
-
-	ScanKeyInit(&key, attnum, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(oid));
-	return scan_rows(when, catalog, index, &key);
+	return mlc_catalog_rows(mlc_catalog_begin(catalog, index, &snapshots[when], attnum, oid));
 }
 
 List *
@@ -152,7 +129,7 @@ mlc_definition_named(Oid catalog, Oid index, AttrNumber attnum, const NameData *
 	ScanKeyData key;
 
 	ScanKeyInit(&key, attnum, BTEqualStrategyNumber, F_NAMEEQ, PointerGetDatum(name));
-	return scan_rows(MLC_AFTER, catalog, index, &key);
+	return mlc_catalog_rows(mlc_catalog_begin_keys(catalog, index, &snapshots[MLC_AFTER], 1, &key));
 }
 
 List *
@@ -160,7 +137,7 @@ mlc_definition_written(MlcWhen when, Oid catalog)
 {
 	List	   *rows = NIL;
 
-	foreach_ptr(HeapTupleData, row, scan_rows(when, catalog, InvalidOid, NULL))
+	foreach_ptr(HeapTupleData, row, mlc_definition_rows(when, catalog, InvalidOid, 0, InvalidOid))
 	{
 		if (TransactionIdIsCurrentTransactionId(when == MLC_BEFORE ? HeapTupleHeaderGetUpdateXid(row->t_data) :
 												HeapTupleHeaderGetXmin(row->t_data)))
@@ -172,10 +149,7 @@ mlc_definition_written(MlcWhen when, Oid catalog)
 void *
 mlc_definition_form(MlcWhen when, Oid catalog, Oid oid)
 {
-	List	   *rows = mlc_definition_rows(when, catalog, get_object_oid_index(catalog),
-										   get_object_attnum_oid(catalog), oid);
-
-	return rows != NIL ? GETSTRUCT((HeapTuple) linitial(rows)) : NULL;
+	return mlc_catalog_form(catalog, &snapshots[when], oid);
 }
 
 static List *
@@ -249,4 +223,12 @@ mlc_definition_changes(Oid relid, int wanted)
 		if ((wanted & ~changes & aspect->change) && differs(aspect, relid))
 			changes |= aspect->change;
 	return changes;
+}
+
+bool
+mlc_definition_triggers_written(Oid relid)
+{
+	static const Aspect triggers = {.catalog = TriggerRelationId,.index = TriggerRelidNameIndexId,.key = Anum_pg_trigger_tgrelid};
+
+	return differs(&triggers, relid);
 }

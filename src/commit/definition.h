@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * commit/definition.h
- *	  The catalogs with and without the changes of this transaction.
+ *	  The catalogs with and without the changes of this transaction, or of its latest commands.
  *
  *-------------------------------------------------------------------------
  */
@@ -15,7 +15,7 @@
 
 typedef enum MlcWhen
 {
-	MLC_BEFORE,					/* without this transaction's changes */
+	MLC_BEFORE,					/* without the changes */
 	MLC_AFTER
 } MlcWhen;
 
@@ -24,8 +24,9 @@ typedef enum MlcWhen
 #define MLC_CHANGED_WATCH 0x02	/* the trigger of mlcache.watch() */
 #define MLC_CHANGED_OTHER 0x04	/* anything else that a query can notice */
 
-/* The other functions are called between these two. */
-extern void mlc_definition_begin(void);
+/* The other functions are called between these.  The changes are those of command "start" and later ones. */
+extern void mlc_definition_begin_since(CommandId start);
+#define mlc_definition_begin() mlc_definition_begin_since(FirstCommandId)
 extern void mlc_definition_end(void);
 
 /* Copies of the catalog rows (HeapTuple) whose indexed column has this Oid, or this name. */
@@ -40,5 +41,8 @@ extern void *mlc_definition_form(MlcWhen when, Oid catalog, Oid oid);
 
 /* Those of the wanted MLC_CHANGED_ bits that hold.  Takes no lock on the relation. */
 extern int	mlc_definition_changes(Oid relid, int wanted);
+
+/* Was any trigger of it made, altered or dropped? */
+extern bool mlc_definition_triggers_written(Oid relid);
 
 #endif							/* MLC_COMMIT_DEFINITION_H */

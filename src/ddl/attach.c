@@ -15,14 +15,12 @@
  */
 #include "postgres.h"
 
-#include "access/genam.h"
-#include "access/htup_details.h"
 #include "access/table.h"
 #include "access/xact.h"
+#include "base/catalog.h"
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/guc.h"
-#include "base/list.h"
 #include "catalog/indexing.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_class.h"
@@ -51,10 +49,8 @@
 #include "storage/lmgr.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
-#include "utils/fmgroids.h"
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
-#include "utils/rel.h"
 #include "utils/timestamp.h"
 
 #define SLOT_TIMEOUT 3000		/* ms that attach() waits for the slot */
@@ -150,21 +146,22 @@ bind_texts(const MlcAttach *attach, const MlcRule *rule)
 	mlc_server_check_rule(rule);
 }
 
-/* A copy of a rule's row. */
-static HeapTuple
-stored_row(Relation catalog, int32 id)
+/* Copies of the rows of a table's rules. */
+static List *
+stored_rows(Oid relid)
 {
-	ScanKeyData key;
-	SysScanDesc scan;
-	HeapTuple	tuple;
+	return mlc_catalog_rows(mlc_catalog_begin(mlc_rule_relid(), InvalidOid, NULL, MLC_RULE_RELATION, relid));
+}
 
-	ScanKeyInit(&key, MLC_RULE_ID, BTEqualStrategyNumber, F_INT4EQ, Int32GetDatum(id));
-	scan = systable_beginscan(catalog, InvalidOid, false, NULL, 1, &key);
-	tuple = heap_copytuple(systable_getnext(scan));
-	systable_endscan(scan);
-	if (tuple == NULL)
-		elog(ERROR, "could not find cache rule %d", id);
-	return tuple;
+static HeapTuple
+stored_row(Relation catalog, const MlcRule *rule)
+{
+	foreach_ptr(HeapTupleData, row, stored_rows(rule->relid))
+	{
+		if (mlc_rule_from_tuple(row, RelationGetDescr(catalog))->id == rule->id)
+			return row;
+	}
+	elog(ERROR, "could not find cache rule %d", rule->id);
 }
 
 /* Also sets *row to the rule as a row of the view. */
@@ -175,7 +172,7 @@ store(const MlcAttach *attach, MlcCapture capture, TupleDesc view, Datum *row)
 	Relation	catalog = table_open(mlc_rule_relid(), RowExclusiveLock);
 	Datum		values[MLC_RULE_NATTS];
 	bool		nulls[MLC_RULE_NATTS] = {false};
-	HeapTuple	former = attach->former ? stored_row(catalog, attach->former->id) : NULL;
+	HeapTuple	former = attach->former ? stored_row(catalog, attach->former) : NULL;
 	int32		id;
 	HeapTuple	tuple;
 	MlcRule    *rule;
@@ -239,14 +236,13 @@ store(const MlcAttach *attach, MlcCapture capture, TupleDesc view, Datum *row)
 static List *
 newly_ruled_tables(void)
 {
-	Relation	catalog = table_open(mlc_rule_relid(), AccessShareLock);
-	SysScanDesc scan = systable_beginscan(catalog, InvalidOid, false, NULL, 0, NULL);
+	SysScanDesc scan = mlc_catalog_begin(mlc_rule_relid(), InvalidOid, NULL, 0, InvalidOid);
 	List	   *tables = NIL;
 	HeapTuple	tuple;
 
 	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
 	{
-		Oid			relid = mlc_rule_from_tuple(tuple, RelationGetDescr(catalog))->relid;
+		Oid			relid = mlc_rule_from_tuple(tuple, RelationGetDescr(scan->heap_rel))->relid;
 		char		kind = get_rel_relkind(relid);
 
 		if ((kind == RELKIND_RELATION || kind == RELKIND_PARTITIONED_TABLE) &&
@@ -254,8 +250,7 @@ newly_ruled_tables(void)
 			TransactionIdIsCurrentTransactionId(HeapTupleHeaderGetXmin(tuple->t_data)))
 			tables = list_concat(tables, find_all_inheritors(relid, NoLock, NULL));
 	}
-	systable_endscan(scan);
-	table_close(catalog, AccessShareLock);
+	mlc_catalog_end(scan);
 	return tables;
 }
 
@@ -504,18 +499,11 @@ named_merges(Oid relid, const char *key, const char *tag)
 static int
 delete_rules(Oid relid, const char *key, const char *tag)
 {
-	Relation	catalog;
-	SysScanDesc scan;
-	ScanKeyData scankey;
-	HeapTuple	tuple;
+	Relation	catalog = table_open(mlc_rule_relid(), RowExclusiveLock);
 	int			removed = 0;
 	bool		needs_trigger = false;
 
-	catalog = table_open(mlc_rule_relid(), RowExclusiveLock);
-	ScanKeyInit(&scankey, MLC_RULE_RELATION, BTEqualStrategyNumber, F_OIDEQ,
-				ObjectIdGetDatum(relid));
-	scan = systable_beginscan(catalog, InvalidOid, false, NULL, 1, &scankey);
-	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
+	foreach_ptr(HeapTupleData, tuple, stored_rows(relid))
 	{
 		MlcRule    *rule = mlc_rule_from_tuple(tuple, RelationGetDescr(catalog));
 
@@ -532,7 +520,6 @@ delete_rules(Oid relid, const char *key, const char *tag)
 		else if (rule->capture == MLC_CAPTURE_TRIGGER)
 			needs_trigger = true;
 	}
-	systable_endscan(scan);
 	table_close(catalog, NoLock);
 
 	if (removed > 0)
@@ -585,20 +572,13 @@ void
 mlc_attach_table_gone(Oid relid)
 {
 	Relation	catalog = table_open(mlc_rule_relid(), RowExclusiveLock);
-	SysScanDesc scan;
-	ScanKeyData scankey;
-	HeapTuple	tuple;
 
-	ScanKeyInit(&scankey, MLC_RULE_RELATION, BTEqualStrategyNumber, F_OIDEQ,
-				ObjectIdGetDatum(relid));
-	scan = systable_beginscan(catalog, InvalidOid, false, NULL, 1, &scankey);
-	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
+	foreach_ptr(HeapTupleData, tuple, stored_rows(relid))
 	{
 		mlc_detached_add(mlc_rule_from_tuple(tuple, RelationGetDescr(catalog)));
 		CatalogTupleDelete(catalog, &tuple->t_self);
 		CacheInvalidateRelcache(catalog);
 		mlc_xact_wake_at_commit();
 	}
-	systable_endscan(scan);
 	table_close(catalog, NoLock);
 }

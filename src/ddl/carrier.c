@@ -16,9 +16,9 @@
 #include "postgres.h"
 
 #include "access/xact.h"
+#include "base/catalog.h"
 #include "base/compat.h"
 #include "base/subxact.h"
-#include "catalog/dependency.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_authid.h"
 #include "catalog/pg_event_trigger.h"
@@ -69,36 +69,13 @@ lock_carriers(void)
 	LockDatabaseObject(EventTriggerRelationId, InvalidOid, 0, ExclusiveLock);
 }
 
-static void
-drop_object(Oid class, Oid object)
-{
-	ObjectAddress address;
-
-	ObjectAddressSet(address, class, object);
-	performDeletion(&address, DROP_RESTRICT, PERFORM_DELETION_INTERNAL);
-	CommandCounterIncrement();
-}
-
-static void
-go_with(Oid class, Oid object, Oid owner_class, Oid owner, DependencyType type)
-{
-	ObjectAddress self;
-	ObjectAddress other;
-
-	ObjectAddressSet(self, class, object);
-	ObjectAddressSet(other, owner_class, owner);
-	deleteDependencyRecordsForClass(class, object, owner_class, (char) type);
-	recordDependencyOn(&self, &other, type);
-	CommandCounterIncrement();
-}
-
 /* ---- the mark ---- */
 
 static void
 adopt_mark(void)
 {
-	go_with(EventTriggerRelationId, get_event_trigger_oid(MARK, false),
-			ExtensionRelationId, get_extension_oid("mlcache", false), DEPENDENCY_AUTO);
+	mlc_catalog_depend(EventTriggerRelationId, get_event_trigger_oid(MARK, false),
+					   ExtensionRelationId, get_extension_oid("mlcache", false), DEPENDENCY_AUTO);
 }
 
 static void
@@ -124,8 +101,7 @@ mlc_carrier_before_trigger(const CreateEventTrigStmt * stmt)
 	if (strcmp(stmt->trigname, MARK) != 0 || !superuser())
 		return;
 	lock_carriers();
-	if (OidIsValid(get_event_trigger_oid(MARK, true)))
-		drop_object(EventTriggerRelationId, get_event_trigger_oid(MARK, false));
+	mlc_catalog_drop(EventTriggerRelationId, get_event_trigger_oid(MARK, true));
 }
 
 /* pg_upgrade brings the rows after all DDL. */
@@ -172,9 +148,9 @@ create(const char *id, Oid relid, const char *body)
 											  PROKIND_FUNCTION, false, false, false, PROVOLATILE_IMMUTABLE,
 											  PROPARALLEL_SAFE, buildoidvector(&type, 1));
 
-	go_with(ProcedureRelationId, self.objectId, ExtensionRelationId, get_extension_oid("mlcache", false),
-			DEPENDENCY_AUTO_EXTENSION);
-	go_with(ProcedureRelationId, self.objectId, RelationRelationId, relid, DEPENDENCY_AUTO);
+	mlc_catalog_depend(ProcedureRelationId, self.objectId, ExtensionRelationId, get_extension_oid("mlcache", false),
+					   DEPENDENCY_AUTO_EXTENSION);
+	mlc_catalog_depend(ProcedureRelationId, self.objectId, RelationRelationId, relid, DEPENDENCY_AUTO);
 }
 
 static void
@@ -193,7 +169,7 @@ write_noted(void)
 		char	  **row = lfirst(lc);
 
 		if (row[3])
-			drop_object(ProcedureRelationId, atooid(row[3]));
+			mlc_catalog_drop(ProcedureRelationId, atooid(row[3]));
 		create(row[0], atooid(row[1]), row[2]);
 		make_mark();
 	}
@@ -234,7 +210,7 @@ mlc_carrier_drop(const MlcRule *rule)
 	foreach(lc, mlc_spi_run(psprintf("WITH d AS (DELETE FROM mlcache.rule_column WHERE rule = %d)"
 									 " SELECT oid FROM " CARRIERS " c WHERE id = %d AND relation = %u::oid",
 									 rule->id, rule->id, rule->relid)))
-		drop_object(ProcedureRelationId, atooid(((char **) lfirst(lc))[0]));
+		mlc_catalog_drop(ProcedureRelationId, atooid(((char **) lfirst(lc))[0]));
 }
 
 bool
@@ -255,8 +231,8 @@ adopt(const char *which)
 
 	foreach(lc, mlc_spi_run(psprintf("SELECT oid, relation FROM " CARRIERS " c WHERE %s AND NOT EXISTS (SELECT FROM pg_depend"
 									 " WHERE (classid, objid, deptype) = ('pg_proc'::regclass, c.oid, 'a'))", which)))
-		go_with(ProcedureRelationId, atooid(((char **) lfirst(lc))[0]),
-				RelationRelationId, atooid(((char **) lfirst(lc))[1]), DEPENDENCY_AUTO);
+		mlc_catalog_depend(ProcedureRelationId, atooid(((char **) lfirst(lc))[0]),
+						   RelationRelationId, atooid(((char **) lfirst(lc))[1]), DEPENDENCY_AUTO);
 }
 
 void

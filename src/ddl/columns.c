@@ -22,8 +22,8 @@
 #include "merge/table.h"
 #include "model/tag.h"
 #include "rule/hint.h"
+#include "rule/mention.h"
 #include "rule/spi.h"
-#include "utils/formatting.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 
@@ -258,8 +258,7 @@ follow_texts(const MlcAltered *table)
 		bool		named = false;
 
 		foreach_ptr(MlcOldName, old, rule ? table->old_names : NIL)
-			named |= strstr(asc_tolower(mlc_bound_text(rule, kind), strlen(mlc_bound_text(rule, kind))),
-							asc_tolower(get_attname(table->relid, old->attnum, false), NAMEDATALEN)) != NULL;
+			named |= mlc_mention_has_name(mlc_bound_text(rule, kind), get_attname(table->relid, old->attnum, false));
 		if (named)
 			mlc_holder_rebind(lfirst_oid(lc), true);
 	}

@@ -15,18 +15,13 @@
  */
 #include "postgres.h"
 
-#include "access/genam.h"
-#include "access/htup_details.h"
-#include "access/table.h"
 #include "access/transam.h"
 #include "access/xact.h"
+#include "base/catalog.h"
 #include "base/fault.h"
 #include "catalog/namespace.h"
 #include "catalog/objectaddress.h"
-#include "catalog/pg_authid.h"
 #include "catalog/pg_cast.h"
-#include "catalog/pg_collation.h"
-#include "catalog/pg_depend.h"
 #include "catalog/pg_inherits.h"
 #include "catalog/pg_language.h"
 #include "catalog/pg_namespace.h"
@@ -35,23 +30,22 @@
 #include "catalog/pg_proc.h"
 #include "catalog/pg_rewrite.h"
 #include "catalog/pg_ts_config.h"
-#include "catalog/pg_ts_dict.h"
 #include "catalog/pg_type.h"
 #include "commands/extension.h"
 #include "ddl/depend.h"
 #include "ddl/purge.h"
 #include "miscadmin.h"
 #include "rule/bound.h"
+#include "rule/mention.h"
 #include "rule/succession.h"
+#include "rule/types.h"
 #include "rule/uses.h"
 #include "storage/lmgr.h"
-#include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/formatting.h"
 #include "utils/hsearch.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
-#include "utils/rel.h"
 #include "utils/snapmgr.h"
 #include "utils/syscache.h"
 
@@ -85,46 +79,19 @@ static List *gates = NIL;		/* ids of rules */
 
 static void visit(DependWalk *walk, Oid classid, Oid objectid);
 
-/* subid 0: on the object or on any of its columns. */
-static List *
-dependents(Oid classid, Oid objectid, int subid)
+List *
+mlc_depend_on(Oid classid, Oid objectid)
 {
-	Relation	catalog = table_open(DependRelationId, AccessShareLock);
 	List	   *objects = NIL;
-	ScanKeyData keys[3];
-	SysScanDesc scan;
-	HeapTuple	tuple;
 
-	ScanKeyInit(&keys[0], Anum_pg_depend_refclassid, BTEqualStrategyNumber,
-				F_OIDEQ, ObjectIdGetDatum(classid));
-	ScanKeyInit(&keys[1], Anum_pg_depend_refobjid, BTEqualStrategyNumber,
-				F_OIDEQ, ObjectIdGetDatum(objectid));
-	ScanKeyInit(&keys[2], Anum_pg_depend_refobjsubid, BTEqualStrategyNumber,
-				F_INT4EQ, Int32GetDatum(subid));
-	scan = systable_beginscan(catalog, DependReferenceIndexId, true, NULL, subid == 0 ? 2 : 3, keys);
-	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
+	foreach_ptr(FormData_pg_depend, form, mlc_catalog_forms(mlc_catalog_begin_dependents(classid, objectid, 0)))
 	{
-		Form_pg_depend form = (Form_pg_depend) GETSTRUCT(tuple);
 		ObjectAddress *object = palloc(sizeof(ObjectAddress));
 
 		ObjectAddressSubSet(*object, form->classid, form->objid, form->objsubid);
 		objects = lappend(objects, object);
 	}
-	systable_endscan(scan);
-	table_close(catalog, AccessShareLock);
 	return objects;
-}
-
-List *
-mlc_depend_on(Oid classid, Oid objectid)
-{
-	return dependents(classid, objectid, 0);
-}
-
-List *
-mlc_depend_on_column(Oid relid, AttrNumber attnum)
-{
-	return attnum == InvalidAttrNumber ? NIL : dependents(RelationRelationId, relid, attnum);
 }
 
 /*
@@ -134,26 +101,21 @@ mlc_depend_on_column(Oid relid, AttrNumber attnum)
 static bool
 find_subject(Oid *classid, Oid *objectid)
 {
-	Relation	catalog;
-	HeapTuple	tuple;
+	void	   *form;
 
 	if (*classid != RewriteRelationId && *classid != PolicyRelationId &&
 		*classid != CastRelationId)
 		return true;
-	catalog = table_open(*classid, AccessShareLock);
-	tuple = get_catalog_object_by_oid(catalog, get_object_attnum_oid(*classid), *objectid);
-	table_close(catalog, AccessShareLock);
-	if (!HeapTupleIsValid(tuple))
+	form = mlc_catalog_form(*classid, NULL, *objectid);
+	if (form == NULL)
 		return false;
 	if (*classid == CastRelationId)
 	{
 		*classid = TypeRelationId;
-		*objectid = ((Form_pg_cast) GETSTRUCT(tuple))->castsource;
-		return ((Form_pg_cast) GETSTRUCT(tuple))->casttarget == JSONOID;
+		*objectid = ((Form_pg_cast) form)->castsource;
+		return ((Form_pg_cast) form)->casttarget == JSONOID;
 	}
-	*objectid = *classid == RewriteRelationId ?
-		((Form_pg_rewrite) GETSTRUCT(tuple))->ev_class :
-		((Form_pg_policy) GETSTRUCT(tuple))->polrelid;
+	*objectid = *classid == RewriteRelationId ? ((Form_pg_rewrite) form)->ev_class : ((Form_pg_policy) form)->polrelid;
 	*classid = RelationRelationId;
 	return true;
 }
@@ -163,7 +125,6 @@ find_subject(Oid *classid, Oid *objectid)
 static List *
 read_bodies(void)
 {
-	Relation	catalog = table_open(ProcedureRelationId, AccessShareLock);
 	Oid			ours = get_namespace_oid("mlcache", true);
 	List	   *bodies = NIL;
 	ScanKeyData key;
@@ -172,42 +133,24 @@ read_bodies(void)
 
 	ScanKeyInit(&key, Anum_pg_proc_oid, BTGreaterEqualStrategyNumber, F_OIDGE,
 				ObjectIdGetDatum(FirstNormalObjectId));
-	scan = systable_beginscan(catalog, ProcedureOidIndexId, true, NULL, 1, &key);
+	scan = mlc_catalog_begin_keys(ProcedureRelationId, ProcedureOidIndexId, NULL, 1, &key);
 	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
 	{
 		Form_pg_proc form = (Form_pg_proc) GETSTRUCT(tuple);
 		StringBody *body;
-		bool		isnull;
 
 		if (form->prolang == ClanguageId || form->prolang == INTERNALlanguageId ||
 			form->pronamespace == ours || form->prorettype == TRIGGEROID)
 			continue;
 		body = palloc(sizeof(StringBody));
 		body->function = form->oid;
-		body->text = TextDatumGetCString(heap_getattr(tuple, Anum_pg_proc_prosrc,
-													  RelationGetDescr(catalog), &isnull));
+		body->text = mlc_catalog_text(scan, tuple, Anum_pg_proc_prosrc);
 		for (char *c = body->text; *c; c++)
 			*c = pg_ascii_tolower(*c);
 		bodies = lappend(bodies, body);
 	}
-	systable_endscan(scan);
-	table_close(catalog, AccessShareLock);
+	mlc_catalog_end(scan);
 	return bodies;
-}
-
-static bool
-is_word_byte(char c)
-{
-	return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '_';
-}
-
-static bool
-has_word(const char *text, const char *word)
-{
-	for (const char *at = strstr(text, word); at; at = strstr(at + 1, word))
-		if ((at == text || !is_word_byte(at[-1])) && !is_word_byte(at[strlen(word)]))
-			return true;
-	return false;
 }
 
 /* The name in lower case; NULL if it is gone, temporary or one of ours. */
@@ -234,13 +177,9 @@ name_of(Oid classid, Oid objectid)
 static void
 visit_bodies(DependWalk *walk, const char *name)
 {
-	ListCell   *lc;
-
-	foreach(lc, name ? walk->bodies : NIL)
+	foreach_ptr(StringBody, body, name ? walk->bodies : NIL)
 	{
-		StringBody *body = lfirst(lc);
-
-		if (has_word(body->text, name))
+		if (mlc_mention_has_lower(body->text, name))
 			visit(walk, ProcedureRelationId, body->function);
 	}
 }
@@ -325,53 +264,14 @@ visit(DependWalk *walk, Oid classid, Oid objectid)
 
 /* ---- columns that show names ---- */
 
-/* The types whose text is the name of an object, and the catalogs of these. */
-static const struct
-{
-	Oid			type;
-	Oid			classid;
-}			name_types[] = {
-	{REGCLASSOID, RelationRelationId},
-	{REGCOLLATIONOID, CollationRelationId},
-	{REGCONFIGOID, TSConfigRelationId},
-	{REGDICTIONARYOID, TSDictionaryRelationId},
-	{REGNAMESPACEOID, NamespaceRelationId},
-	{REGOPERATOROID, OperatorRelationId},
-	{REGOPEROID, OperatorRelationId},
-	{REGPROCEDUREOID, ProcedureRelationId},
-	{REGPROCOID, ProcedureRelationId},
-	{REGROLEOID, AuthIdRelationId},
-	{REGTYPEOID, TypeRelationId},
-};
-
-static bool table_shows_names(Oid relid, const List *classes);
-
 /* A name may come with that of its schema. */
 static bool
 type_shows_names(Oid type, const List *classes)
 {
-	check_stack_depth();
-	type = getBaseType(type);
-	for (size_t i = 0; i < lengthof(name_types); i++)
-		if (type == name_types[i].type)
-			return list_member_oid(classes, name_types[i].classid) ||
-				list_member_oid(classes, NamespaceRelationId);
-	if (type_is_array(type))
-		return type_shows_names(get_element_type(type), classes);
-	return type >= FirstNormalObjectId && table_shows_names(get_typ_typrelid(type), classes);
-}
+	List	   *shown = mlc_type_parts(type).catalogs;
 
-static bool
-table_shows_names(Oid relid, const List *classes)
-{
-	for (AttrNumber attnum = 1; SearchSysCacheExists2(ATTNUM, ObjectIdGetDatum(relid), Int16GetDatum(attnum)); attnum++)
-	{
-		Oid			type = get_atttype(relid, attnum);
-
-		if (OidIsValid(type) && type_shows_names(type, classes))
-			return true;
-	}
-	return false;
+	return shown != NIL && (list_member_oid(classes, NamespaceRelationId) ||
+							list_length(list_difference_oid(shown, classes)) < list_length(shown));
 }
 
 /* A loader may also read such a column of another table, or cast to such a type. */
@@ -392,7 +292,7 @@ rule_shows_names(const MlcRule *rule, const List *classes)
 		if (type_shows_names(lfirst_oid(lc), classes))
 			return true;
 	}
-	return table_shows_names(rule->relid, classes);
+	return type_shows_names(get_rel_type_id(rule->relid), classes);
 }
 
 /* What the rule has cached may be wrong once this transaction commits. */
@@ -485,14 +385,12 @@ void
 mlc_depend_name_going(Oid classid, Oid objectid)
 {
 	char		kind = classid == RelationRelationId ? get_rel_relkind(objectid) : '\0';
-	char	   *name = NULL;
+	char	   *name;
 
 	/* These come and go with any rewrite of a table. */
 	if (kind == RELKIND_INDEX || kind == RELKIND_TOASTVALUE)
 		return;
-	for (size_t i = 0; i < lengthof(name_types) && name == NULL; i++)
-		if (classid == name_types[i].classid)
-			name = name_of(classid, objectid);
+	name = mlc_type_prints_names_of(classid) ? name_of(classid, objectid) : NULL;
 	if (name == NULL)
 		return;
 	mlc_depend_changed(classid, objectid);

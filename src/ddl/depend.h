@@ -16,7 +16,6 @@
 
 /* What pg_depend lists as depending on an object, as ObjectAddresses. */
 extern List *mlc_depend_on(Oid classid, Oid objectid);
-extern List *mlc_depend_on_column(Oid relid, AttrNumber attnum);
 
 /* Notes that an object has changed; its rules are purged with the commit. */
 extern void mlc_depend_changed(Oid classid, Oid objectid);

@@ -42,13 +42,13 @@
 #include "ddl/rebind.h"
 #include "miscadmin.h"
 #include "rule/access.h"
+#include "rule/mention.h"
 #include "rule/settings.h"
 #include "rule/spi.h"
 #include "rule/uses.h"
 #include "rule/written.h"
 #include "storage/lmgr.h"
 #include "utils/builtins.h"
-#include "utils/formatting.h"
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
@@ -276,10 +276,9 @@ is_named(const MlcWritten *written, const DdlChange *change)
 {
 	char	   *text = psprintf("%s %s", written->text, written->last_query ? written->last_query : "");
 
-	text = asc_tolower(text, strlen(text));
 	foreach_ptr(char, name, change->names)
 	{
-		if (name && strstr(text, asc_tolower(name, strlen(name))))
+		if (name && mlc_mention_has_name(text, name))
 			return true;
 	}
 	return false;

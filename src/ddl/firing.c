@@ -12,12 +12,10 @@
  */
 #include "postgres.h"
 
-#include "access/htup_details.h"
 #include "access/table.h"
 #include "access/xact.h"
+#include "base/catalog.h"
 #include "base/fault.h"
-#include "base/list.h"
-#include "catalog/dependency.h"
 #include "catalog/indexing.h"
 #include "catalog/objectaddress.h"
 #include "catalog/pg_inherits.h"
@@ -33,36 +31,20 @@
 #include "utils/guc.h"
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
-#include "utils/rel.h"
 
 #define PATIENCE_MAX 100		/* ms; new writers queue up behind us
 								 * meanwhile */
 
 /* ---- making and dropping it ---- */
 
-/* Was the trigger made for a table of which this one is a partition? */
-static bool
-is_cloned(Oid trigger)
-{
-	Relation	catalog = table_open(TriggerRelationId, AccessShareLock);
-	HeapTuple	tuple = get_catalog_object_by_oid(catalog, Anum_pg_trigger_oid, trigger);
-
-	table_close(catalog, AccessShareLock);
-	return HeapTupleIsValid(tuple) && OidIsValid(((Form_pg_trigger) GETSTRUCT(tuple))->tgparentid);
-}
-
 /* Removes the table's own trigger, and so those of its partitions. */
 static void
 drop_trigger(Oid relid)
 {
-	ObjectAddress address;
-	Oid			trigger = get_trigger_oid(relid, MLC_TRIGGER_NAME, true);
+	Form_pg_trigger trigger = mlc_catalog_form(TriggerRelationId, NULL, get_trigger_oid(relid, MLC_TRIGGER_NAME, true));
 
-	if (!OidIsValid(trigger) || is_cloned(trigger))
-		return;
-	ObjectAddressSet(address, TriggerRelationId, trigger);
-	performDeletion(&address, DROP_RESTRICT, PERFORM_DELETION_INTERNAL);
-	CommandCounterIncrement();
+	if (trigger && !OidIsValid(trigger->tgparentid))
+		mlc_catalog_drop(TriggerRelationId, trigger->oid);
 }
 
 /* The table's partitions, upper ones first; locked against writers. */
@@ -113,35 +95,35 @@ mlc_firing_try_lock_writers(Oid relid)
 	AtEOXact_GUC(true, nestlevel);
 }
 
+void
+mlc_firing_create(Oid relid, char *name, char *function)
+{
+	CreateTrigStmt *stmt = makeNode(CreateTrigStmt);
+
+	stmt->trigname = name;
+	stmt->funcname = list_make2(makeString("mlcache"), makeString(function));
+	stmt->row = true;
+	stmt->timing = TRIGGER_TYPE_AFTER;
+	stmt->events = TRIGGER_TYPE_INSERT | TRIGGER_TYPE_UPDATE | TRIGGER_TYPE_DELETE;
+	(void) CreateTriggerFiringOn(stmt, NULL, relid, InvalidOid, InvalidOid, InvalidOid, InvalidOid,
+								 InvalidOid, NULL, false, false, TRIGGER_FIRES_ALWAYS);
+	CommandCounterIncrement();
+}
+
 /*
  * The trigger of a partitioned table is cloned to its partitions, where one
  * of their own would be in the way.
  */
 static void
-make_trigger(Relation relation)
+make_trigger(Oid relid)
 {
-	CreateTrigStmt *stmt;
 	ListCell   *lc;
 
-	if (OidIsValid(get_trigger_oid(RelationGetRelid(relation), MLC_TRIGGER_NAME,
-								   true)))
+	if (OidIsValid(get_trigger_oid(relid, MLC_TRIGGER_NAME, true)))
 		return;
-	foreach(lc, partitions(RelationGetRelid(relation)))
+	foreach(lc, partitions(relid))
 		drop_trigger(lfirst_oid(lc));
-
-	stmt = makeNode(CreateTrigStmt);
-	stmt->trigname = MLC_TRIGGER_NAME;
-	stmt->relation = NULL;
-	stmt->funcname = list_make2(makeString("mlcache"), makeString("capture"));
-	stmt->row = true;
-	stmt->timing = TRIGGER_TYPE_AFTER;
-	stmt->events = TRIGGER_TYPE_INSERT | TRIGGER_TYPE_UPDATE |
-		TRIGGER_TYPE_DELETE;
-	(void) CreateTriggerFiringOn(stmt, NULL, RelationGetRelid(relation),
-								 InvalidOid, InvalidOid, InvalidOid,
-								 InvalidOid, InvalidOid, NULL, false, false,
-								 TRIGGER_FIRES_ALWAYS);
-	CommandCounterIncrement();
+	mlc_firing_create(relid, MLC_TRIGGER_NAME, "capture");
 }
 
 static bool
@@ -164,26 +146,18 @@ forgo_trigger(Oid relid)
 	drop_trigger(relid);
 	foreach(lc, partitions(relid))
 	{
-		Relation	partition;
-
-		if (!has_trigger_rules(lfirst_oid(lc)))
-			continue;
-		partition = table_open(lfirst_oid(lc), NoLock);
-		make_trigger(partition);
-		table_close(partition, NoLock);
+		if (has_trigger_rules(lfirst_oid(lc)))
+			make_trigger(lfirst_oid(lc));
 	}
 }
 
 void
 mlc_firing_fit(Oid relid)
 {
-	Relation	relation = table_open(relid, NoLock);
-
 	if (has_trigger_rules(relid))
-		make_trigger(relation);
+		make_trigger(relid);
 	else
 		forgo_trigger(relid);
-	table_close(relation, NoLock);
 	mlc_ddl_invalidate(relid);
 }
 
@@ -243,7 +217,7 @@ mend(Relation relation, bool strong, MlcFiringMend how, bool *undone)
 	}
 	mlc_disguise_put_on(&disguise, RelationGetRelid(relation));
 	drop_trigger(RelationGetRelid(relation));
-	make_trigger(relation);
+	make_trigger(RelationGetRelid(relation));
 	mlc_disguise_take_off(&disguise);
 	return true;
 }

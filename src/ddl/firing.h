@@ -48,4 +48,7 @@ extern Oid	mlc_firing_find_silent(Oid relid);
 /* Does a rule of the table, or of one that it is a partition of, need it? */
 extern bool mlc_firing_is_needed(Oid relid, bool *strong);
 
+/* Makes a trigger that always calls this function of ours after each changed row. */
+extern void mlc_firing_create(Oid relid, char *name, char *function);
+
 #endif							/* MLC_DDL_FIRING_H */

@@ -13,10 +13,9 @@
 #include "postgres.h"
 
 #include "access/xact.h"
+#include "base/catalog.h"
 #include "base/compat.h"
-#include "base/list.h"
 #include "base/subxact.h"
-#include "catalog/dependency.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_extension.h"
 #include "catalog/pg_language.h"
@@ -44,40 +43,21 @@ typedef struct Aside
 	bool		as_written;		/* the text of attach() is tried first */
 } Aside;
 
-static void
-drop_function(Oid function)
-{
-	ObjectAddress address;
-
-	if (!OidIsValid(function))
-		return;
-	ObjectAddressSet(address, ProcedureRelationId, function);
-	performDeletion(&address, DROP_RESTRICT, PERFORM_DELETION_INTERNAL);
-	CommandCounterIncrement();
-}
-
 void
 mlc_holder_drop(const MlcRule *rule, MlcBoundKind kind)
 {
-	drop_function(mlc_bound_function(rule, kind));
+	mlc_catalog_drop(ProcedureRelationId, mlc_bound_function(rule, kind));
 }
 
 void
 mlc_holder_adopt(Oid function)
 {
 	MlcHolder	holder;
-	ObjectAddress self;
-	ObjectAddress table;
 
 	if (!mlc_bound_identify(function, &holder))
 		return;
-	ObjectAddressSet(self, ProcedureRelationId, function);
-	ObjectAddressSet(table, RelationRelationId, holder.relid);
-	deleteDependencyRecordsForClass(ProcedureRelationId, function,
-									RelationRelationId, DEPENDENCY_AUTO);
-	recordDependencyOn(&self, &table, DEPENDENCY_AUTO);
 	mlc_ddl_invalidate(holder.relid);
-	CommandCounterIncrement();
+	mlc_catalog_depend(ProcedureRelationId, function, RelationRelationId, holder.relid, DEPENDENCY_AUTO);
 }
 
 void
@@ -94,7 +74,6 @@ create(const MlcBoundSource *source, Query *query)
 	int			nargs = holder->kind == MLC_BOUND_LOADER ? source->nargs : 0;
 	Oid			types[MLC_KEY_MAX_COLUMNS + 1];
 	ObjectAddress self;
-	ObjectAddress extension;
 
 	memcpy(types, source->types, sizeof(Oid) * nargs);
 	types[nargs] = get_rel_type_id(holder->relid);
@@ -110,8 +89,8 @@ create(const MlcBoundSource *source, Query *query)
 	/* Within the script of an extension it has become a member. */
 	deleteDependencyRecordsForClass(ProcedureRelationId, self.objectId,
 									ExtensionRelationId, DEPENDENCY_EXTENSION);
-	ObjectAddressSet(extension, ExtensionRelationId, get_extension_oid("mlcache", false));
-	recordDependencyOn(&self, &extension, DEPENDENCY_AUTO_EXTENSION);
+	mlc_catalog_depend(ProcedureRelationId, self.objectId, ExtensionRelationId, get_extension_oid("mlcache", false),
+					   DEPENDENCY_AUTO_EXTENSION);
 	CreateComments(self.objectId, ProcedureRelationId, 0,
 				   psprintf("holds the %s of cache rule %d; see mlcache.rules",
 							mlc_bound_kind_name(holder->kind), holder->rule));
@@ -201,16 +180,12 @@ List *
 mlc_holder_of_relation(Oid relid)
 {
 	List	   *functions = NIL;
-	ListCell   *lc;
+	MlcHolder	holder;
 
-	foreach(lc, mlc_depend_on(RelationRelationId, relid))
+	foreach_ptr(FormData_pg_depend, user, mlc_catalog_forms(mlc_catalog_begin_dependents(RelationRelationId, relid, 0)))
 	{
-		ObjectAddress *object = lfirst(lc);
-		MlcHolder	holder;
-
-		if (object->classId == ProcedureRelationId &&
-			mlc_bound_identify(object->objectId, &holder))
-			functions = list_append_unique_oid(functions, object->objectId);
+		if (user->classid == ProcedureRelationId && mlc_bound_identify(user->objid, &holder))
+			functions = list_append_unique_oid(functions, user->objid);
 	}
 	return functions;
 }
@@ -249,7 +224,7 @@ mlc_holder_set_aside(List *functions)
 			aside->as_written = mlc_holder_is_missing(aside->rule, aside->kind);
 			all = lappend(all, aside);
 		}
-		drop_function(lfirst_oid(lc));
+		mlc_catalog_drop(ProcedureRelationId, lfirst_oid(lc));
 	}
 	return all;
 }

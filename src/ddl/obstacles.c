@@ -10,10 +10,8 @@
  */
 #include "postgres.h"
 
-#include "access/htup_details.h"
-#include "access/table.h"
+#include "base/catalog.h"
 #include "base/compat.h"
-#include "base/list.h"
 #include "catalog/dependency.h"
 #include "catalog/namespace.h"
 #include "catalog/objectaddress.h"
@@ -24,7 +22,6 @@
 #include "catalog/pg_proc.h"
 #include "catalog/pg_rewrite.h"
 #include "commands/tablecmds.h"
-#include "ddl/depend.h"
 #include "ddl/obstacles.h"
 #include "miscadmin.h"
 #include "rule/bound.h"
@@ -40,16 +37,6 @@ typedef struct ObstacleWalk
 	ObjectAddresses *seen;
 } ObstacleWalk;
 
-static Oid
-relation_of_rewrite(Oid rewrite)
-{
-	Relation	catalog = table_open(RewriteRelationId, AccessShareLock);
-	HeapTuple	tuple = get_catalog_object_by_oid(catalog, Anum_pg_rewrite_oid, rewrite);
-
-	table_close(catalog, AccessShareLock);
-	return tuple ? ((Form_pg_rewrite) GETSTRUCT(tuple))->ev_class : InvalidOid;
-}
-
 static MlcRule *
 document_of(Oid relid)
 {
@@ -61,29 +48,36 @@ document_of(Oid relid)
 	return NULL;
 }
 
+static void visit(ObstacleWalk *walk, Oid class, Oid object);
+
+static void
+visit_dependents(ObstacleWalk *walk, Oid class, Oid object, int subid)
+{
+	foreach_ptr(FormData_pg_depend, dependent, mlc_catalog_forms(mlc_catalog_begin_dependents(class, object, subid)))
+		visit(walk, dependent->classid, dependent->objid);
+}
+
 static void
 visit(ObstacleWalk *walk, Oid class, Oid object)
 {
 	ObjectAddress address;
 	MlcHolder	holder;
 	MlcRule    *document;
+	Form_pg_rewrite rewrite;
 
 	check_stack_depth();
 	ObjectAddressSet(address, class, object);
 	if (!OidIsValid(object) || object_address_present(&address, walk->seen))
 		return;
 	add_exact_object_address(&address, walk->seen);
-	if (class == RewriteRelationId)
-		visit(walk, RelationRelationId, relation_of_rewrite(object));
+	if (class == RewriteRelationId && (rewrite = mlc_catalog_form(class, NULL, object)) != NULL)
+		visit(walk, RelationRelationId, rewrite->ev_class);
 	else if (class == RelationRelationId && (document = document_of(object)) != NULL)
 		walk->found.documents = lappend(walk->found.documents, document);
 	else if (class == ProcedureRelationId && mlc_bound_identify(object, &holder))
 		walk->found.holders = lappend_oid(walk->found.holders, object);
 	else
-	{
-		foreach_ptr(ObjectAddress, dependent, mlc_depend_on(class, object))
-			visit(walk, dependent->classId, dependent->objectId);
-	}
+		visit_dependents(walk, class, object, 0);
 }
 
 /* A new type may be that of a parameter, which pg_depend knows nothing of. */
@@ -94,10 +88,12 @@ visit_column(ObstacleWalk *walk, Oid relid, const AlterTableCmd * command)
 
 	foreach(lc, find_all_inheritors(relid, AccessExclusiveLock, NULL))
 	{
+		AttrNumber	attnum = get_attnum(lfirst_oid(lc), command->name);
+
 		if (command->subtype == AT_AlterColumnType)
 			visit(walk, RelationRelationId, lfirst_oid(lc));
-		foreach_ptr(ObjectAddress, dependent, mlc_depend_on_column(lfirst_oid(lc), get_attnum(lfirst_oid(lc), command->name)))
-			visit(walk, dependent->classId, dependent->objectId);
+		if (attnum != InvalidAttrNumber)
+			visit_dependents(walk, RelationRelationId, lfirst_oid(lc), attnum);
 	}
 }
 

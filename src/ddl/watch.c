@@ -12,15 +12,12 @@
  */
 #include "postgres.h"
 
-#include "access/genam.h"
-#include "access/htup_details.h"
 #include "access/relation.h"
 #include "access/table.h"
 #include "access/xact.h"
+#include "base/catalog.h"
 #include "base/compat.h"
-#include "base/list.h"
 #include "catalog/catalog.h"
-#include "catalog/dependency.h"
 #include "catalog/namespace.h"
 #include "catalog/objectaddress.h"
 #include "catalog/partition.h"
@@ -38,9 +35,7 @@
 #include "rule/watched.h"
 #include "storage/lmgr.h"
 #include "utils/builtins.h"
-#include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
-#include "utils/rel.h"
 #include "utils/syscache.h"
 
 #define TRIGGER_NAME "mlcache_watch"
@@ -81,13 +76,10 @@ mlc_watch_drop_own(Oid relid)
 	foreach(lc, with_partitions(relid, AccessShareLock))
 	{
 		Trigger		trigger;
-		ObjectAddress address;
 
 		if (!find_trigger(lfirst_oid(lc), &trigger) || trigger.tgisclone)
 			continue;
-		ObjectAddressSet(address, TriggerRelationId, trigger.tgoid);
-		performDeletion(&address, DROP_RESTRICT, PERFORM_DELETION_INTERNAL);
-		CommandCounterIncrement();
+		mlc_catalog_drop(TriggerRelationId, trigger.tgoid);
 		dropped++;
 	}
 	return dropped;
@@ -106,21 +98,6 @@ mlc_watch_fire_always(Oid relid, bool disabled)
 	mlc_firing_always(relation, trigger.tgoid);
 	table_close(relation, NoLock);
 	return true;
-}
-
-static void
-make_trigger(Oid relid, char *name)
-{
-	CreateTrigStmt *stmt = makeNode(CreateTrigStmt);
-
-	stmt->trigname = name;
-	stmt->funcname = list_make2(makeString("mlcache"), makeString("watch_rows"));
-	stmt->row = true;
-	stmt->timing = TRIGGER_TYPE_AFTER;
-	stmt->events = TRIGGER_TYPE_INSERT | TRIGGER_TYPE_UPDATE | TRIGGER_TYPE_DELETE;
-	(void) CreateTriggerFiringOn(stmt, NULL, relid, InvalidOid, InvalidOid, InvalidOid, InvalidOid,
-								 InvalidOid, NULL, false, false, TRIGGER_FIRES_ALWAYS);
-	CommandCounterIncrement();
 }
 
 static bool
@@ -154,7 +131,7 @@ mlc_watch_fit(Oid relid)
 	if (needed && !find_trigger(relid, &trigger))
 	{
 		/* Where a partition was watched, its clone must outlast the document. */
-		make_trigger(relid, mlc_watch_drop_own(relid) > 0 ? TRIGGER_NAME : IMPLIED_NAME);
+		mlc_firing_create(relid, mlc_watch_drop_own(relid) > 0 ? TRIGGER_NAME : IMPLIED_NAME, "watch_rows");
 	}
 	else if (!needed && has_implied(relid))
 		(void) mlc_watch_drop_own(relid);
@@ -185,7 +162,7 @@ watch_table(Oid relid)
 	{
 		/* The triggers of partitions would be in the way of the clones. */
 		(void) mlc_watch_drop_own(relid);
-		make_trigger(relid, TRIGGER_NAME);
+		mlc_firing_create(relid, TRIGGER_NAME, "watch_rows");
 		return true;
 	}
 	foreach(lc, with_partitions(relid, AccessShareLock))
@@ -349,24 +326,15 @@ mlc_watch_relation(Oid relid, bool on)
 static List *
 tables_of(Oid schema)
 {
-	Relation	catalog = table_open(RelationRelationId, AccessShareLock);
+	SysScanDesc scan = mlc_catalog_begin(RelationRelationId, InvalidOid, NULL, Anum_pg_class_relnamespace, schema);
 	List	   *relids = NIL;
-	ScanKeyData key;
-	SysScanDesc scan;
-	HeapTuple	tuple;
 
-	ScanKeyInit(&key, Anum_pg_class_relnamespace, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(schema));
-	scan = systable_beginscan(catalog, InvalidOid, false, NULL, 1, &key);
-	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
+	foreach_ptr(FormData_pg_class, class, mlc_catalog_forms(scan))
 	{
-		Form_pg_class class = (Form_pg_class) GETSTRUCT(tuple);
-
 		if (class->relkind == RELKIND_RELATION || class->relkind == RELKIND_PARTITIONED_TABLE ||
 			class->relkind == RELKIND_FOREIGN_TABLE)
 			relids = lappend_oid(relids, class->oid);
 	}
-	systable_endscan(scan);
-	table_close(catalog, AccessShareLock);
 	return relids;
 }
 

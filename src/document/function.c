@@ -5,7 +5,7 @@
  *
  * Most built-in STABLE functions (json_agg, to_char, concat) depend only on
  * formats, which are pinned while a document is loaded.  The others are told by
- * their names, and the clock by rule/uses.c.  A user's function is read where it
+ * rule/opaque.c, and the clock by rule/uses.c.  A user's function is read where it
  * is SQL, believed where it is IMMUTABLE, and otherwise needs its tables named.
  *
  *-------------------------------------------------------------------------
@@ -15,7 +15,6 @@
 #include "access/htup_details.h"
 #include "access/transam.h"
 #include "catalog/namespace.h"
-#include "catalog/pg_aggregate.h"
 #include "catalog/pg_language.h"
 #include "catalog/pg_proc.h"
 #include "catalog/pg_type.h"
@@ -32,29 +31,8 @@
 #include "utils/regproc.h"
 #include "utils/syscache.h"
 
-static const char *const of_session[] = {
-	"current_setting", "set_config", "current_query", "session_user",
-	"system_user", "inet_client_*", "pg_backend_pid", "nextval", "currval",
-	"lastval", "setval", NULL
-};
-
-static const char *const of_tables[] = {
-	"*_to_xml*", "ts_stat", "ts_rewrite", "lo_*", "loread", NULL
-};
-
-static const char *const of_server[] = {
-	"pg_*", "has_*", "txid_*", "to_reg*", "*_description", "format_type",
-	"version", "inet_server_*", "mxid_age", NULL
-};
-
-static bool
-is_among(const char *name, const char *const *globs)
-{
-	for (; *globs; globs++)
-		if (mlc_glob_match(*globs, strlen(*globs), name, strlen(name)))
-			return true;
-	return false;
-}
+/* Built-in functions whose result changes with the server's state. */
+#define OF_SERVER "pg_* has_* txid_* to_reg* *_description format_type version inet_server_* mxid_age"
 
 static void
 need_ttl(MlcFunctionCheck *check, const char *what)
@@ -110,17 +88,20 @@ mlc_function_check_clock(MlcFunctionCheck *check, Query *query)
 }
 
 static void
-check_built_in(MlcFunctionCheck *check, Form_pg_proc form)
+check_built_in(MlcFunctionCheck *check, HeapTuple tuple)
 {
-	const char *name = NameStr(form->proname);
+	Form_pg_proc form = (Form_pg_proc) GETSTRUCT(tuple);
+	MlcOpaque	kind = mlc_opaque_judge(tuple);
+	int			sees = mlc_opaque_sees(NameStr(form->proname));
 
 	if (form->provolatile == PROVOLATILE_IMMUTABLE)
 		return;
-	if (is_among(name, of_session))
+	if ((sees & (MLC_SEES_LOGIN | MLC_SEES_SESSION)) ||
+		kind == MLC_OPAQUE_GETS_SETTING || kind == MLC_OPAQUE_SETS_SETTING || kind == MLC_OPAQUE_SEQUENCE)
 		refuse_session(format_procedure(form->oid));
-	if (is_among(name, of_tables))
+	if (sees & MLC_SEES_ANY_TABLE)
 		need_reads(check, format_procedure(form->oid));
-	if (form->provolatile == PROVOLATILE_VOLATILE || is_among(name, of_server))
+	if (form->provolatile == PROVOLATILE_VOLATILE || mlc_glob_match_any(OF_SERVER, NameStr(form->proname)))
 		need_ttl(check, format_procedure(form->oid));
 }
 
@@ -236,7 +217,7 @@ mlc_function_open(MlcFunctionCheck *check, Oid function, FuncExpr *call)
 
 	if (function >= FirstNormalObjectId)
 		return open_users(check, tuple, call);
-	check_built_in(check, (Form_pg_proc) GETSTRUCT(tuple));
+	check_built_in(check, tuple);
 	return NULL;
 }
 
@@ -250,22 +231,6 @@ mlc_function_defaults(FuncExpr *call)
 	if (isnull || list_length(call->args) == ((Form_pg_proc) GETSTRUCT(tuple))->pronargs)
 		return NULL;
 	return stringToNode(TextDatumGetCString(defaults));
-}
-
-List *
-mlc_function_parts(Oid function)
-{
-	HeapTuple	tuple = SearchSysCacheCopy1(AGGFNOID, ObjectIdGetDatum(function));
-	Form_pg_aggregate form;
-	List	   *parts;
-
-	if (function < FirstNormalObjectId || !HeapTupleIsValid(tuple))
-		return NIL;
-	form = (Form_pg_aggregate) GETSTRUCT(tuple);
-	parts = list_make5_oid(form->aggtransfn, form->aggfinalfn, form->aggmtransfn,
-						   form->aggminvtransfn, form->aggmfinalfn);
-	return list_difference_oid(lappend_oid(parts, form->aggcombinefn),
-							   list_make1_oid(InvalidOid));
 }
 
 bool

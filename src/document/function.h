@@ -38,9 +38,6 @@ extern void mlc_function_check_clock(MlcFunctionCheck *check, Query *query);
 /* The default arguments of a call that leaves some out, or NULL. */
 extern Node *mlc_function_defaults(FuncExpr *call);
 
-/* The Oids of the functions that a user's aggregate is made of, or NIL. */
-extern List *mlc_function_parts(Oid function);
-
 /* Is it built in or written in C, and does it return a single value? */
 extern bool mlc_function_is_plain(Oid function);
 

@@ -13,6 +13,8 @@
 
 #include "access/relation.h"
 #include "access/sysattr.h"
+#include "access/transam.h"
+#include "base/catalog.h"
 #include "base/compat.h"
 #include "document/tree.h"
 #include "document/view.h"
@@ -243,7 +245,7 @@ read_function(MlcTree *tree, Oid function, FuncExpr *call)
 
 	if (call)
 		(void) resolve(mlc_function_defaults(call), &scope);
-	foreach(lc, mlc_function_parts(function))
+	foreach(lc, function >= FirstNormalObjectId ? mlc_catalog_aggregate(function) : NIL)
 		(void) new_root(tree, read_function(tree, lfirst_oid(lc), NULL));
 	if (body == NULL)
 		return NIL;

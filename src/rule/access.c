@@ -16,10 +16,9 @@
  */
 #include "postgres.h"
 
-#include "access/htup_details.h"
 #include "access/xact.h"
+#include "base/catalog.h"
 #include "base/compat.h"
-#include "base/list.h"
 #include "catalog/objectaddress.h"
 #include "catalog/pg_proc.h"
 #include "commands/tablecmds.h"
@@ -58,12 +57,6 @@ typedef struct RuleAccess
 
 bool		mlc_access_varies = false;
 
-static Oid
-owner_of(Oid relid)
-{
-	return GetSysCacheOid1(RELOID, Anum_pg_class_relowner, ObjectIdGetDatum(relid));
-}
-
 static void
 choose_runner(RuleAccess *access)
 {
@@ -74,7 +67,7 @@ choose_runner(RuleAccess *access)
 		return;
 	foreach(lc, superuser_arg(access->owner) ? NIL : access->tables)
 	{
-		if (owner_of(lfirst_oid(lc)) == access->owner)
+		if (mlc_catalog_owner(lfirst_oid(lc)) == access->owner)
 			return;
 	}
 	access->guarded = true;
@@ -95,7 +88,7 @@ static void
 find_out(RuleAccess *access, const MlcRule *rule)
 {
 	access->uses = mlc_uses_of_rule(rule);
-	access->runner = access->owner = owner_of(rule->relid);
+	access->runner = access->owner = mlc_catalog_owner(rule->relid);
 	if (rule->document)
 	{
 		foreach_ptr(MlcRule, source, mlc_rule_sources(rule->id))
@@ -394,9 +387,9 @@ mlc_access_hand_over(const MlcRule *rule, List *tables)
 
 	foreach(lc, tables != NIL ? tables : access->tables)
 	{
-		if (OidIsValid(heir) && heir != owner_of(lfirst_oid(lc)))
+		if (OidIsValid(heir) && heir != mlc_catalog_owner(lfirst_oid(lc)))
 			return;
-		heir = owner_of(lfirst_oid(lc));
+		heir = mlc_catalog_owner(lfirst_oid(lc));
 	}
 	if (!OidIsValid(heir) || heir == access->owner || superuser_arg(heir) ||
 		!has_privs_of_role(GetUserId(), heir) ||
@@ -416,7 +409,7 @@ mlc_access_may_detach(const MlcRule *rule, Oid role)
 {
 	foreach_ptr(MlcRule, source, mlc_rule_sources(rule->id))
 	{
-		if (has_privs_of_role(role, owner_of(source->relid)))
+		if (has_privs_of_role(role, mlc_catalog_owner(source->relid)))
 			return true;
 	}
 	return mlc_is_table_owner(rule->relid, role);

@@ -13,9 +13,7 @@
  */
 #include "postgres.h"
 
-#include "access/genam.h"
-#include "access/htup_details.h"
-#include "access/table.h"
+#include "base/catalog.h"
 #include "catalog/namespace.h"
 #include "miscadmin.h"
 #include "rule/disabled.h"
@@ -23,7 +21,6 @@
 #include "storage/lock.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
-#include "utils/rel.h"
 
 static uint64 loaded_at = PG_UINT64_MAX;	/* mlc_rule_changes */
 static bool all = false;
@@ -76,17 +73,11 @@ mlc_disabled_family(List *ids)
 static List *
 stored_ids(Oid relid)
 {
-	Relation	relation = table_open(relid, AccessShareLock);
-	SysScanDesc scan = systable_beginscan(relation, InvalidOid, false, NULL, 0, NULL);
 	List	   *ids = NIL;
-	HeapTuple	tuple;
-	bool		isnull;
 
-	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
-		ids = lappend_int(ids, DatumGetInt32(heap_getattr(tuple, 1, RelationGetDescr(relation),
-														  &isnull)));
-	systable_endscan(scan);
-	table_close(relation, AccessShareLock);
+	/* The id is the only column, and never null. */
+	foreach_ptr(int32, id, mlc_catalog_forms(mlc_catalog_begin(relid, InvalidOid, NULL, 0, InvalidOid)))
+		ids = lappend_int(ids, *id);
 	return ids;
 }
 

@@ -15,10 +15,12 @@
 
 #include "base/compat.h"
 #include "lib/stringinfo.h"
+#include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "parser/parser.h"
 #include "parser/scansup.h"
 #include "rule/mention.h"
+#include "utils/formatting.h"
 
 #define DEPTH_MAX 64			/* parentheses whose clause is remembered */
 #define BLANKS " \t\n\r\f"
@@ -288,6 +290,32 @@ mlc_mention_all(const char *text, bool in_strings)
 			mentions = lappend(mentions, mention);
 	}
 	return mentions;
+}
+
+static bool
+is_word_byte(char c)
+{
+	return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '_';
+}
+
+bool
+mlc_mention_has_lower(const char *text, const char *name)
+{
+	for (const char *at = strstr(text, name); at; at = strstr(at + 1, name))
+	{
+		size_t		len = strlen(name);
+
+		/* A long name may be what the parser has left of a longer word. */
+		if ((at == text || !is_word_byte(at[-1])) && (!is_word_byte(at[len]) || len >= NAMEDATALEN - MAX_MULTIBYTE_CHAR_LEN))
+			return true;
+	}
+	return false;
+}
+
+bool
+mlc_mention_has_name(const char *text, const char *name)
+{
+	return mlc_mention_has_lower(asc_tolower(text, strlen(text)), asc_tolower(name, strlen(name)));
 }
 
 /* The input of arrays, ranges and rows drops backslashes and double quotes. */

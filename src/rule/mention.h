@@ -40,6 +40,13 @@ typedef struct MlcMention
  */
 extern List *mlc_mention_all(const char *text, bool in_strings);
 
+/*
+ * Is the name a word of the text, in any case and also in a string or comment?  This errs
+ * on the side of yes.  The second form takes both in lower case.
+ */
+extern bool mlc_mention_has_name(const char *text, const char *name);
+extern bool mlc_mention_has_lower(const char *text, const char *name);
+
 /* Does this text begin with a word that names a time by the clock, as "now" and "today" do? */
 extern bool mlc_mention_is_clock(const char *input);
 

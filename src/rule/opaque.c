@@ -82,6 +82,22 @@ static const struct
 	{MLC_OPAQUE_SERVER, "*send"},
 };
 
+/* Built-in functions whose result is not the same for everybody. */
+static const struct
+{
+	int			sees;
+	const char *globs;
+}			personal[] =
+
+{
+	{MLC_SEES_ROLE, "current_user current_role getpgusername"},
+	{MLC_SEES_LOGIN, "session_user"},
+	{MLC_SEES_RIGHTS, "has_*_privilege pg_has_role pg_stat_get_activity row_security_active"},
+	{MLC_SEES_SETTING, "current_setting pg_show_all_settings"},
+	{MLC_SEES_SESSION, "system_user inet_client_* pg_backend_pid current_query currval lastval"},
+	{MLC_SEES_UNKNOWN | MLC_SEES_ANY_TABLE, "*_to_xml* ts_stat ts_rewrite lo_* loread"},
+};
+
 /* Libraries whose stable functions read no table except through the executor. */
 #define KNOWN_LIBRARIES \
 	"_int btree_gin btree_gist citext cube earthdistance fuzzystrmatch hstore isn ltree " \
@@ -167,4 +183,13 @@ mlc_opaque_judge(HeapTuple function)
 			return judge_built_in(symbol, form);
 	}
 	return MLC_OPAQUE_UNKNOWN;
+}
+
+int
+mlc_opaque_sees(const char *name)
+{
+	for (int i = 0; i < (int) lengthof(personal); i++)
+		if (mlc_glob_match_any(personal[i].globs, name))
+			return personal[i].sees;
+	return 0;
 }

@@ -12,6 +12,16 @@
 
 #include "access/htup.h"
 
+/* What a result may depend on besides rows and formats; a bit mask. */
+#define MLC_SEES_ROLE 0x01		/* current_user */
+#define MLC_SEES_LOGIN 0x02		/* session_user */
+#define MLC_SEES_RIGHTS 0x04	/* has_table_privilege() and the like */
+#define MLC_SEES_SETTING 0x08	/* a setting that is not listed below */
+#define MLC_SEES_SESSION 0x10	/* its address, its sequences */
+#define MLC_SEES_TEMPORARY 0x20 /* a temporary table */
+#define MLC_SEES_UNKNOWN 0x40	/* dynamic SQL, or another language */
+#define MLC_SEES_ANY_TABLE 0x80 /* tables that cannot be told, as the caller */
+
 /* What a function depends on besides its arguments. */
 typedef enum MlcOpaque
 {
@@ -30,5 +40,8 @@ typedef enum MlcOpaque
 
 /* Judges the row of pg_proc of a function that is built in or written in C. */
 extern MlcOpaque mlc_opaque_judge(HeapTuple function);
+
+/* The MLC_SEES_ bits of the built-in function, or the keyword, with this name. */
+extern int	mlc_opaque_sees(const char *name);
 
 #endif							/* MLC_RULE_OPAQUE_H */

@@ -7,48 +7,65 @@
  */
 #include "postgres.h"
 
-#include "access/genam.h"
-#include "access/htup_details.h"
-#include "access/stratnum.h"
-#include "access/table.h"
 #include "access/transam.h"
+#include "base/catalog.h"
 #include "catalog/namespace.h"
-#include "catalog/pg_attribute.h"
+#include "catalog/pg_authid.h"
+#include "catalog/pg_collation.h"
 #include "catalog/pg_constraint.h"
+#include "catalog/pg_namespace.h"
+#include "catalog/pg_operator.h"
+#include "catalog/pg_proc.h"
+#include "catalog/pg_ts_config.h"
+#include "catalog/pg_ts_dict.h"
 #include "catalog/pg_type.h"
 #include "miscadmin.h"
 #include "rule/types.h"
-#include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
-#include "utils/rel.h"
 #include "utils/syscache.h"
 
-/* The types of text search are not among them, since a change there removes all read sets. */
-static const Oid naming_types[] = {
-	ACLITEMOID, REGCLASSOID, REGCOLLATIONOID, REGNAMESPACEOID, REGOPEROID, REGOPERATOROID,
-	REGPROCOID, REGPROCEDUREOID, REGROLEOID, REGTYPEOID
+/* The types whose text is the name of an object, and the catalogs of these. */
+static const struct
+{
+	Oid			type;
+	Oid			catalog;
+}			naming_types[] = {
+	{ACLITEMOID, AuthIdRelationId},
+	{REGCLASSOID, RelationRelationId},
+	{REGCOLLATIONOID, CollationRelationId},
+	{REGCONFIGOID, TSConfigRelationId},
+	{REGDICTIONARYOID, TSDictionaryRelationId},
+	{REGNAMESPACEOID, NamespaceRelationId},
+	{REGOPERATOROID, OperatorRelationId},
+	{REGOPEROID, OperatorRelationId},
+	{REGPROCEDUREOID, ProcedureRelationId},
+	{REGPROCOID, ProcedureRelationId},
+	{REGROLEOID, AuthIdRelationId},
+	{REGTYPEOID, TypeRelationId},
 };
+
+bool
+mlc_type_prints_names_of(Oid catalog)
+{
+	for (int i = 0; i < (int) lengthof(naming_types); i++)
+		if (catalog == naming_types[i].catalog)
+			return true;
+	return false;
+}
 
 static void add_parts(MlcTypeParts *parts, Oid type);
 
 static void
 add_columns(MlcTypeParts *parts, Oid relid)
 {
+	FormData_pg_attribute column;
+
 	if (list_member_oid(parts->relations, relid))
 		return;
 	parts->relations = lappend_oid(parts->relations, relid);
-	for (int16 attnum = 1;; attnum++)
-	{
-		HeapTuple	column = SearchSysCache2(ATTNUM, ObjectIdGetDatum(relid), Int16GetDatum(attnum));
-		Oid			type;
-
-		if (column == NULL)
-			return;
-		type = ((Form_pg_attribute) GETSTRUCT(column))->atttypid;
-		ReleaseSysCache(column);
-		add_parts(parts, type);
-	}
+	for (int attnum = 1; mlc_catalog_column(relid, attnum, &column); attnum++)
+		add_parts(parts, column.atttypid);
 }
 
 static void
@@ -63,8 +80,15 @@ add_parts(MlcTypeParts *parts, Oid type)
 	form = (Form_pg_type) GETSTRUCT(tuple);
 	parts->time |= form->typcategory == TYPCATEGORY_DATETIME;
 	for (int i = 0; i < (int) lengthof(naming_types); i++)
-		if (type == naming_types[i])
+	{
+		if (type != naming_types[i].type)
+			continue;
+		parts->catalogs = list_append_unique_oid(parts->catalogs, naming_types[i].catalog);
+
+		/* A change of text search removes all read sets anyway. */
+		if (type != REGCONFIGOID && type != REGDICTIONARYOID)
 			parts->naming = list_append_unique_oid(parts->naming, type);
+	}
 	parts->temporary |= isTempNamespace(form->typnamespace);
 	if (form->typtype == TYPTYPE_DOMAIN)
 		parts->domains = list_append_unique_oid(parts->domains, type);
@@ -101,23 +125,17 @@ mlc_type_checks(Oid type)
 
 	foreach(lc, domains)
 	{
-		Relation	catalog = table_open(ConstraintRelationId, AccessShareLock);
-		ScanKeyData key;
-		SysScanDesc scan;
-		HeapTuple	tuple;
+		SysScanDesc scan = mlc_catalog_begin(ConstraintRelationId, ConstraintTypidIndexId, NULL,
+											 Anum_pg_constraint_contypid, lfirst_oid(lc));
 
-		ScanKeyInit(&key, Anum_pg_constraint_contypid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(lfirst_oid(lc)));
-		scan = systable_beginscan(catalog, ConstraintTypidIndexId, true, NULL, 1, &key);
-		while ((tuple = systable_getnext(scan)) != NULL)
+		for (HeapTuple row; (row = systable_getnext(scan)) != NULL;)
 		{
-			bool		isnull;
-			Datum		check = heap_getattr(tuple, Anum_pg_constraint_conbin, RelationGetDescr(catalog), &isnull);
+			char	   *check = mlc_catalog_text(scan, row, Anum_pg_constraint_conbin);
 
-			if (!isnull)
-				checks = lappend(checks, stringToNode(TextDatumGetCString(check)));
+			if (check)
+				checks = lappend(checks, stringToNode(check));
 		}
-		systable_endscan(scan);
-		table_close(catalog, AccessShareLock);
+		mlc_catalog_end(scan);
 	}
 	return checks;
 }

@@ -20,6 +20,7 @@ typedef struct MlcTypeParts
 	/* lists of Oids */
 	List	   *naming;			/* types that print names from the catalogs,
 								 * as regclass does */
+	List	   *catalogs;		/* whose names it prints, also of text search */
 	List	   *relations;		/* those whose row types it has */
 	List	   *domains;
 } MlcTypeParts;
@@ -29,6 +30,9 @@ typedef struct MlcTypeParts
  * type that is gone holds nothing.
  */
 extern MlcTypeParts mlc_type_parts(Oid type);
+
+/* Does some type print the names of this catalog's objects? */
+extern bool mlc_type_prints_names_of(Oid catalog);
 
 /* The expressions of the CHECK constraints of all its domains. */
 extern List *mlc_type_checks(Oid type);

@@ -16,15 +16,12 @@
  */
 #include "postgres.h"
 
-#include "access/genam.h"
-#include "access/htup_details.h"
 #include "access/reloptions.h"
 #include "access/sysattr.h"
-#include "access/table.h"
 #include "access/transam.h"
+#include "base/catalog.h"
 #include "base/compat.h"
 #include "base/fault.h"
-#include "base/list.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_aggregate.h"
 #include "catalog/pg_cast.h"
@@ -47,7 +44,6 @@
 #include "rule/disguise.h"
 #include "rule/inval.h"
 #include "rule/mention.h"
-#include "rule/opaque.h"
 #include "rule/types.h"
 #include "rule/uses.h"
 #include "utils/array.h"
@@ -57,7 +53,6 @@
 #include "utils/hsearch.h"
 #include "utils/lsyscache.h"
 #include "utils/regproc.h"
-#include "utils/rel.h"
 #include "utils/rls.h"
 #include "utils/syscache.h"
 #include "utils/varlena.h"
@@ -83,6 +78,7 @@ typedef struct UseScope
 	const char *immutable;		/* the IMMUTABLE function around, or NULL */
 	const char *path;
 	Oid			user;			/* what "$user" in the path means */
+	List	   *schemas;		/* Oids of the path, in a string body */
 } UseScope;
 
 /*
@@ -96,37 +92,6 @@ typedef struct BodyTraits
 	TransactionId made_by;		/* xmin of its function, if that is kept
 								 * compiled */
 } BodyTraits;
-
-/* Built-in functions whose result is not the same for everybody. */
-static const struct
-{
-	const char *glob;
-	int			sees;
-}			personal[] =
-
-{
-	{"current_user", MLC_SEES_ROLE},
-	{"current_role", MLC_SEES_ROLE},
-	{"getpgusername", MLC_SEES_ROLE},
-	{"session_user", MLC_SEES_LOGIN},
-	{"has_*_privilege", MLC_SEES_RIGHTS},
-	{"pg_has_role", MLC_SEES_RIGHTS},
-	{"pg_stat_get_activity", MLC_SEES_RIGHTS},
-	{"row_security_active", MLC_SEES_RIGHTS},
-	{"current_setting", MLC_SEES_SETTING},
-	{"pg_show_all_settings", MLC_SEES_SETTING},
-	{"system_user", MLC_SEES_SESSION},
-	{"inet_client_*", MLC_SEES_SESSION},
-	{"pg_backend_pid", MLC_SEES_SESSION},
-	{"current_query", MLC_SEES_SESSION},
-	{"currval", MLC_SEES_SESSION},
-	{"lastval", MLC_SEES_SESSION},
-	{"*_to_xml*", RUNS_QUERY},
-	{"ts_stat", RUNS_QUERY},
-	{"ts_rewrite", RUNS_QUERY},
-	{"lo_get", RUNS_QUERY},
-	{"lo_open", RUNS_QUERY},
-};
 
 static bool walk(Node *node, void *arg);
 static void use_function(UseScope *scope, Oid function, bool needs_right);
@@ -179,14 +144,6 @@ note_seen(UseScope *scope, int sees)
 
 	/* There the role is meant to be the same for all callers. */
 	scope->uses->sees |= OidIsValid(scope->definer) || scope->in_loader ? sees & ~MLC_SEES_ROLE : sees;
-}
-
-static void
-note_built_in(UseScope *scope, const char *name)
-{
-	for (int i = 0; i < (int) lengthof(personal); i++)
-		if (mlc_glob_match(personal[i].glob, strlen(personal[i].glob), name, strlen(name)))
-			note_seen(scope, personal[i].sees);
 }
 
 static bool
@@ -344,6 +301,7 @@ use_type(UseScope *scope, Oid type)
 {
 	HeapTuple	tuple;
 	Form_pg_type form;
+	FormData_pg_attribute column;
 
 	check_stack_depth();
 	if (type < FirstNormalObjectId || !enter(scope, TypeRelationId, type) ||
@@ -352,12 +310,10 @@ use_type(UseScope *scope, Oid type)
 	form = (Form_pg_type) GETSTRUCT(tuple);
 	use_type(scope, form->typelem);
 	use_type(scope, form->typbasetype);
-	for (int16 i = 1; (tuple = SearchSysCacheCopy2(ATTNUM, ObjectIdGetDatum(form->typrelid), Int16GetDatum(i))) != NULL; i++)
+	for (int attnum = 1; mlc_catalog_column(form->typrelid, attnum, &column); attnum++)
 	{
-		Form_pg_attribute column = (Form_pg_attribute) GETSTRUCT(tuple);
-
-		digest(scope, &column->attname, sizeof(column->attname));
-		use_type(scope, column->atttypid);
+		digest(scope, &column.attname, sizeof(column.attname));
+		use_type(scope, column.atttypid);
 	}
 	tuple = SearchSysCacheCopy2(CASTSOURCETARGET, ObjectIdGetDatum(type), ObjectIdGetDatum(JSONOID));
 	if (tuple)
@@ -413,24 +369,17 @@ policy_applies(Relation catalog, HeapTuple policy, Oid role)
 static List *
 read_policies(Oid relid, Oid role)
 {
-	Relation	catalog = table_open(PolicyRelationId, AccessShareLock);
+	SysScanDesc scan = mlc_catalog_begin(PolicyRelationId, PolicyPolrelidPolnameIndexId, NULL, Anum_pg_policy_polrelid, relid);
 	List	   *conditions = NIL;
-	ScanKeyData key;
-	SysScanDesc scan;
-	HeapTuple	policy;
 
-	ScanKeyInit(&key, Anum_pg_policy_polrelid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(relid));
-	scan = systable_beginscan(catalog, PolicyPolrelidPolnameIndexId, true, NULL, 1, &key);
-	while ((policy = systable_getnext(scan)) != NULL)
+	for (HeapTuple policy; (policy = systable_getnext(scan)) != NULL;)
 	{
-		bool		isnull;
-		Datum		condition = heap_getattr(policy, Anum_pg_policy_polqual, RelationGetDescr(catalog), &isnull);
+		char	   *condition = mlc_catalog_text(scan, policy, Anum_pg_policy_polqual);
 
-		if (!isnull && policy_applies(catalog, policy, role))
-			conditions = lappend(conditions, TextDatumGetCString(condition));
+		if (condition && policy_applies(scan->heap_rel, policy, role))
+			conditions = lappend(conditions, condition);
 	}
-	systable_endscan(scan);
-	table_close(catalog, AccessShareLock);
+	mlc_catalog_end(scan);
 	return conditions;
 }
 
@@ -492,28 +441,34 @@ use_relation(UseScope *scope, Oid relid, Bitmapset *columns)
 
 /* ---- functions ---- */
 
-/* The schemas in which a name in a body is looked for, in order. */
-static List *
-schemas_for(const UseScope *scope, const MlcMention *mention)
+static Oid
+schema_named(const UseScope *scope, const char *name)
 {
-	List	   *names = list_make1(mention->schema);
+	if (strcmp(name, "$user") == 0)
+		name = GetUserNameFromId(OidIsValid(scope->definer) ? scope->definer : scope->user, false);
+	else if (strcmp(name, "pg_temp") == 0)
+		return LookupNamespaceNoError(name);
+	return get_namespace_oid(name, true);
+}
+
+static List *
+schemas_of_path(const UseScope *scope)
+{
+	List	   *names;
 	List	   *schemas = NIL;
 
-	if (mention->schema == NULL)
-	{
-		(void) SplitIdentifierString(psprintf("pg_temp, pg_catalog, %s", scope->path), ',', &names);
-		if (strstr(scope->path, "pg_temp"))
-			names = list_delete_first(names);
-	}
+	(void) SplitIdentifierString(psprintf("%spg_catalog, %s", strstr(scope->path, "pg_temp") ? "" : "pg_temp, ", scope->path),
+								 ',', &names);
 	foreach_ptr(char, name, names)
-	{
-		Oid			role = OidIsValid(scope->definer) ? scope->definer : scope->user;
-
-		schemas = lappend_oid(schemas, strcmp(name, "pg_temp") == 0 ? LookupNamespaceNoError(name) :
-							  get_namespace_oid(strcmp(name, "$user") == 0 ?
-												GetUserNameFromId(role, false) : name, true));
-	}
+		schemas = lappend_oid(schemas, schema_named(scope, name));
 	return schemas;
+}
+
+/* The schemas in which a name in a body is looked for, in order.  "schema" is its qualifier, or NULL. */
+static List *
+schemas_for(const UseScope *scope, const char *schema)
+{
+	return schema ? list_make1_oid(schema_named(scope, schema)) : scope->schemas;
 }
 
 /* False if there is none of this name. */
@@ -522,7 +477,7 @@ use_mentioned_relation(UseScope *scope, const MlcMention *mention)
 {
 	ListCell   *lc;
 
-	foreach(lc, schemas_for(scope, mention))
+	foreach(lc, schemas_for(scope, mention->schema))
 	{
 		Oid			relid = get_relname_relid(mention->name, lfirst_oid(lc));
 
@@ -561,10 +516,9 @@ note_column_type(UseScope *scope, Oid relid, const char *name)
 static void
 use_mentioned_type(UseScope *scope, char *schema, const char *name, const char *column)
 {
-	MlcMention	mention = {.schema = schema};
 	ListCell   *lc;
 
-	foreach(lc, schemas_for(scope, &mention))
+	foreach(lc, schemas_for(scope, schema))
 	{
 		Oid			type = GetSysCacheOid2(TYPENAMENSP, Anum_pg_type_oid, CStringGetDatum(name),
 										   ObjectIdGetDatum(lfirst_oid(lc)));
@@ -598,36 +552,38 @@ use_mentioned_types(UseScope *scope, const MlcMention *mention, const MlcMention
 	scope->body->has_text |= mlc_glob_match_any("character current_setting", mention->name);
 }
 
-static bool
-mentions_text_column(List *mentions, Oid relid)
+static List *
+add_relations(List *relids, const MlcUses *uses)
 {
-	HeapTuple	tuple;
-
-	for (int16 i = 1; (tuple = SearchSysCacheCopy2(ATTNUM, ObjectIdGetDatum(relid), Int16GetDatum(i))) != NULL; i++)
+	foreach_ptr(MlcUse, use, uses->all)
 	{
-		Form_pg_attribute column = (Form_pg_attribute) GETSTRUCT(tuple);
-
-		foreach_ptr(MlcMention, mention, !column->attisdropped && holds_text(column->atttypid) ? mentions : NIL)
-		{
-			if (strcmp(mention->name, NameStr(column->attname)) == 0)
-				return true;
-		}
+		if (use->class == RelationRelationId)
+			relids = list_append_unique_oid(relids, use->object);
 	}
-	return false;
+	return relids;
 }
 
 /* Does a body name a text column of a table that is used? */
 static bool
 mentions_text(const UseScope *scope, List *mentions)
 {
-	bool		found = false;
+	size_t		count = list_length(mentions);
+	char	  **names = palloc(sizeof(char *) * count);
+	List	   *relids = list_copy(scope->uses->row_types);
+	FormData_pg_attribute column;
+	const char *name = NameStr(column.attname);
 	ListCell   *lc;
 
-	foreach(lc, scope->uses->row_types)
-		found = found || mentions_text_column(mentions, lfirst_oid(lc));
-	foreach_ptr(MlcUse, use, scope->uses->all)
-		found = found || (use->class == RelationRelationId && mentions_text_column(mentions, use->object));
-	return found;
+	foreach(lc, mentions)
+		names[foreach_current_index(lc)] = ((MlcMention *) lfirst(lc))->name;
+	qsort(names, count, sizeof(char *), pg_qsort_strcmp);
+	foreach(lc, add_relations(relids, scope->uses))
+	{
+		for (int attnum = 1; mlc_catalog_column(lfirst_oid(lc), attnum, &column); attnum++)
+			if (!column.attisdropped && bsearch(&name, names, count, sizeof(char *), pg_qsort_strcmp) && holds_text(column.atttypid))
+				return true;
+	}
+	return false;
 }
 
 /*
@@ -637,7 +593,7 @@ mentions_text(const UseScope *scope, List *mentions)
 static bool
 use_mentioned_function(UseScope *scope, const MlcMention *mention)
 {
-	List	   *schemas = schemas_for(scope, mention);
+	List	   *schemas = schemas_for(scope, mention->schema);
 	CatCList   *named = SearchSysCacheList1(PROCNAMEARGSNSP, CStringGetDatum(mention->name));
 	List	   *functions = NIL;
 	ListCell   *lc;
@@ -666,8 +622,6 @@ use_mentioned_function(UseScope *scope, const MlcMention *mention)
 static void
 use_mentioned_field(UseScope *scope, const MlcMention *mention)
 {
-	MlcMention	bare = {.name = mention->name};
-	List	   *schemas = schemas_for(scope, &bare);
 	CatCList   *named = SearchSysCacheList1(PROCNAMEARGSNSP, CStringGetDatum(mention->name));
 
 	for (int i = 0; i < named->n_members; i++)
@@ -677,7 +631,7 @@ use_mentioned_field(UseScope *scope, const MlcMention *mention)
 		Oid			table = get_typ_typrelid(type);
 
 		if (form->oid >= FirstNormalObjectId && form->pronargs - form->pronargdefaults <= 1 &&
-			list_member_oid(schemas, form->pronamespace) &&
+			list_member_oid(scope->schemas, form->pronamespace) &&
 			(OidIsValid(table) ? get_attnum(table, mention->name) == InvalidAttrNumber :
 			 type == RECORDOID || IsPolymorphicType(type)))
 			use_function(scope, form->oid, OidIsValid(table));
@@ -689,7 +643,7 @@ use_mentioned_field(UseScope *scope, const MlcMention *mention)
 static void
 use_mentioned_operator(UseScope *scope, const MlcMention *mention)
 {
-	List	   *schemas = schemas_for(scope, mention);
+	List	   *schemas = schemas_for(scope, mention->schema);
 	CatCList   *named = SearchSysCacheList1(OPERNAMENSP, CStringGetDatum(mention->name));
 
 	for (int i = 0; i < named->n_members; i++)
@@ -710,12 +664,10 @@ use_mentioned_word(UseScope *scope, const char *word)
 	if (strcmp(word, "user") == 0)
 		note_seen(scope, MLC_SEES_ROLE);
 	else if (strstr(word, "_user") || strstr(word, "_role"))
-		note_built_in(scope, word);
+		note_seen(scope, mlc_opaque_sees(word));
 	if (mlc_glob_match_any("system_user current_schema current_catalog", word))
 		note_obstacle(scope, READS_SERVER, word);
-	else if (strcmp(word, "current_date") == 0 || strcmp(word, "current_time") == 0 ||
-			 strcmp(word, "current_timestamp") == 0 || strcmp(word, "localtime") == 0 ||
-			 strcmp(word, "localtimestamp") == 0)
+	else if (mlc_glob_match_any("current_date current_time current_timestamp localtime localtimestamp", word))
 	{
 		scope->uses->clock = word;
 		scope->uses->zone |= strcmp(word, "current_timestamp") != 0;
@@ -743,6 +695,7 @@ enter_text(UseScope *scope, const char *body, bool is_sql, BodyTraits *traits)
 	scope->bound = false;
 	scope->in_text = true;
 	scope->body = traits;
+	scope->schemas = schemas_of_path(scope);
 	foreach_ptr(MlcClockString, string, mlc_mention_clock_strings(body))
 	{
 		if (mlc_mention_is_clock(string->content))
@@ -804,31 +757,21 @@ static void
 enter_aggregate(UseScope *scope, Oid function)
 {
 	HeapTuple	tuple = SearchSysCacheCopy1(AGGFNOID, ObjectIdGetDatum(function));
-	Form_pg_aggregate form;
+	ListCell   *lc;
 
-	if (tuple == NULL)
-		return;
-	form = (Form_pg_aggregate) GETSTRUCT(tuple);
-	(void) read_text(scope, AGGFNOID, tuple, Anum_pg_aggregate_agginitval);
-	use_function(scope, form->aggtransfn, false);
-	use_function(scope, form->aggfinalfn, false);
-	use_function(scope, form->aggcombinefn, false);
-	use_function(scope, form->aggmtransfn, false);
-	use_function(scope, form->aggminvtransfn, false);
-	use_function(scope, form->aggmfinalfn, false);
+	if (tuple)
+		(void) read_text(scope, AGGFNOID, tuple, Anum_pg_aggregate_agginitval);
+	foreach(lc, mlc_catalog_aggregate(function))
+		use_function(scope, lfirst_oid(lc), false);
 }
 
 /* Our own reads, and those functions of contrib that take a query. */
 static bool
 runs_query(Form_pg_proc form)
 {
-	static const char *const ours[] = {"get", "mget", "exists", "get_row", "fetch"};
-	const char *name = NameStr(form->proname);
-
-	for (int i = 0; i < (int) lengthof(ours); i++)
-		if (strcmp(name, ours[i]) == 0)
-			return form->pronamespace == get_namespace_oid("mlcache", true);
-	return strncmp(name, "crosstab", 8) == 0 || strncmp(name, "dblink", 6) == 0 || strcmp(name, "connectby") == 0;
+	if (mlc_glob_match_any("get mget exists get_row fetch", NameStr(form->proname)))
+		return form->pronamespace == get_namespace_oid("mlcache", true);
+	return mlc_glob_match_any("crosstab* dblink* connectby", NameStr(form->proname));
 }
 
 static void
@@ -925,7 +868,7 @@ use_function(UseScope *scope, Oid function, bool needs_right)
 	form = (Form_pg_proc) GETSTRUCT(tuple);
 	if (function < FirstNormalObjectId)
 	{
-		note_built_in(scope, NameStr(form->proname));
+		note_seen(scope, mlc_opaque_sees(NameStr(form->proname)));
 		note_opaque(scope, tuple);
 		scope->uses->zone |= needs_zone(form);
 		if (!scope->in_text && needs_today(form))
@@ -1194,8 +1137,7 @@ mlc_uses_add_node(MlcUses *uses, Node *node, ParamListInfo params)
 MlcUses *
 mlc_uses_of_rule(const MlcRule *rule)
 {
-	UseScope	scope = begin(mlc_disguise_path(rule->relid),
-							  GetSysCacheOid1(RELOID, Anum_pg_class_relowner, ObjectIdGetDatum(rule->relid)));
+	UseScope	scope = begin(mlc_disguise_path(rule->relid), mlc_catalog_owner(rule->relid));
 
 	scope.in_loader = true;
 	if (rule->document)
@@ -1208,12 +1150,6 @@ mlc_uses_of_rule(const MlcRule *rule)
 
 /* ---- rights ---- */
 
-static Oid
-relation_owner(Oid relid)
-{
-	return GetSysCacheOid1(RELOID, Anum_pg_class_relowner, ObjectIdGetDatum(relid));
-}
-
 List *
 mlc_uses_authors(const MlcRule *rule)
 {
@@ -1222,7 +1158,7 @@ mlc_uses_authors(const MlcRule *rule)
 	foreach_ptr(MlcUse, use, mlc_uses_of_rule(rule)->all)
 		authors = list_append_unique_oid(authors, use->owner);
 	foreach_ptr(MlcRule, source, rule->document ? mlc_rule_sources(rule->id) : NIL)
-		authors = list_append_unique_oid(authors, relation_owner(source->relid));
+		authors = list_append_unique_oid(authors, mlc_catalog_owner(source->relid));
 	return authors;
 }
 
@@ -1231,7 +1167,7 @@ mlc_uses_require_authors(const MlcRule *rule, List *authors)
 {
 	foreach_ptr(MlcUse, use, mlc_uses_of_rule(rule)->all)
 	{
-		if (!list_member_oid(authors, use->owner) && !has_privs_of_role(use->owner, relation_owner(rule->relid)))
+		if (!list_member_oid(authors, use->owner) && !has_privs_of_role(use->owner, mlc_catalog_owner(rule->relid)))
 			ereport(ERROR,
 					(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 					 errmsg("a name in its query now means an object of role \"%s\"",
@@ -1305,16 +1241,9 @@ bool
 mlc_uses_tell_reads(Oid function, List **relids)
 {
 	MlcUses    *uses = mlc_uses_of_function(function, namespace_search_path);
-	ListCell   *lc;
 
-	if (uses->sees != 0 || uses->settings != NIL || uses->scope != NIL || uses->sets != NIL || uses->fetches || uses->obstacle)
+	if (uses->sees != 0 || uses->settings != NIL || uses->scope != NIL || uses->fetches || uses->obstacle)
 		return false;
-	foreach(lc, uses->all)
-	{
-		const MlcUse *use = lfirst(lc);
-
-		if (use->class == RelationRelationId)
-			*relids = list_append_unique_oid(*relids, use->object);
-	}
+	*relids = add_relations(*relids, uses);
 	return true;
 }

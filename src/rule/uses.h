@@ -11,17 +11,8 @@
 #include "postgres.h"
 
 #include "nodes/params.h"
+#include "rule/opaque.h"
 #include "rule/rule.h"
-
-/* What a result may depend on besides rows and formats; a bit mask. */
-#define MLC_SEES_ROLE 0x01		/* current_user */
-#define MLC_SEES_LOGIN 0x02		/* session_user */
-#define MLC_SEES_RIGHTS 0x04	/* has_table_privilege() and the like */
-#define MLC_SEES_SETTING 0x08	/* a setting that is not listed below */
-#define MLC_SEES_SESSION 0x10	/* its address, its sequences */
-#define MLC_SEES_TEMPORARY 0x20 /* a temporary table */
-#define MLC_SEES_UNKNOWN 0x40	/* dynamic SQL, or another language */
-#define MLC_SEES_ANY_TABLE 0x80 /* tables that cannot be told, as the caller */
 
 /* MlcUses.clock for a string that names a time. */
 #define MLC_CLOCK_LITERAL "a literal such as 'now' or 'today'"

@@ -12,13 +12,10 @@
 #include "postgres.h"
 
 #include "access/detoast.h"
-#include "access/genam.h"
-#include "access/htup_details.h"
-#include "access/table.h"
+#include "base/catalog.h"
 #include "base/compat.h"
 #include "base/fault.h"
 #include "catalog/namespace.h"
-#include "catalog/pg_depend.h"
 #include "catalog/pg_inherits.h"
 #include "catalog/pg_language.h"
 #include "catalog/pg_proc.h"
@@ -34,7 +31,6 @@
 #include "utils/hsearch.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
-#include "utils/rel.h"
 #include "utils/syscache.h"
 #include "utils/typcache.h"
 
@@ -59,23 +55,16 @@ bool
 mlc_watched_any(void)
 {
 	Oid			function = mlc_watched_function();
-	ScanKeyData keys[2];
-	Relation	depend;
 	SysScanDesc scan;
 	HeapTuple	tuple;
 	bool		found = false;
 
 	if (!OidIsValid(function))
 		return false;
-	ScanKeyInit(&keys[0], Anum_pg_depend_refclassid, BTEqualStrategyNumber, F_OIDEQ,
-				ObjectIdGetDatum(ProcedureRelationId));
-	ScanKeyInit(&keys[1], Anum_pg_depend_refobjid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(function));
-	depend = table_open(DependRelationId, AccessShareLock);
-	scan = systable_beginscan(depend, DependReferenceIndexId, true, NULL, 2, keys);
+	scan = mlc_catalog_begin_dependents(ProcedureRelationId, function, 0);
 	while (!found && HeapTupleIsValid(tuple = systable_getnext(scan)))
 		found = ((Form_pg_depend) GETSTRUCT(tuple))->classid == TriggerRelationId;
-	systable_endscan(scan);
-	table_close(depend, AccessShareLock);
+	mlc_catalog_end(scan);
 	return found;
 }
 
@@ -88,23 +77,18 @@ static Oid
 find_root(Oid relid, bool *detaching)
 {
 	Oid			parent = InvalidOid;
-	Relation	catalog;
-	ScanKeyData key;
 	SysScanDesc scan;
 	HeapTuple	tuple;
 
 	if (!get_rel_relispartition(relid))
 		return relid;
-	ScanKeyInit(&key, Anum_pg_inherits_inhrelid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(relid));
-	catalog = table_open(InheritsRelationId, AccessShareLock);
-	scan = systable_beginscan(catalog, InheritsRelidSeqnoIndexId, true, NULL, 1, &key);
+	scan = mlc_catalog_begin(InheritsRelationId, InheritsRelidSeqnoIndexId, NULL, Anum_pg_inherits_inhrelid, relid);
 	if (HeapTupleIsValid(tuple = systable_getnext(scan)))
 	{
 		parent = ((Form_pg_inherits) GETSTRUCT(tuple))->inhparent;
 		*detaching |= ((Form_pg_inherits) GETSTRUCT(tuple))->inhdetachpending;
 	}
-	systable_endscan(scan);
-	table_close(catalog, AccessShareLock);
+	mlc_catalog_end(scan);
 	return OidIsValid(parent) ? find_root(parent, detaching) : relid;
 }
 
