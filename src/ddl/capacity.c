@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * ddl/capacity.c
- *	  Are there enough worker processes and replication slots?
+ *	  Are there enough worker processes, replication slots and locks?
  *
  * PostgreSQL does not tell how many worker processes are free.  So the answer
  * rests on what the launcher has met, and before it has tried, on a count of the
@@ -13,16 +13,24 @@
  */
 #include "postgres.h"
 
+#include "access/twophase.h"
 #include "base/guc.h"
+#include "base/list.h"
 #include "base/patroni.h"
 #include "base/process.h"
+#include "catalog/pg_inherits.h"
 #include "ddl/capacity.h"
 #include "decode/slot.h"
 #include "merge/flush.h"
 #include "miscadmin.h"
 #include "near/holds.h"
+#include "rule/rule.h"
+#include "rule/spi.h"
+#include "rule/written.h"
 #include "shm/segment.h"
+#include "storage/lock.h"
 #include "utils/guc.h"
+#include "utils/lsyscache.h"
 
 /* Of the other databases, those whose relay runs, or else is wanted. */
 static int
@@ -103,4 +111,44 @@ mlc_capacity_warn(void)
 				 errdetail("Nothing is cached or delivered until there is one."),
 				 errhint("%s", slot ? mlc_capacity_more_workers() :
 						 mlc_capacity_more_slots())));
+}
+
+/*
+ * Any update analyzes the documents anew.  One from before 1.2 also makes a function on
+ * the row type of each table with a rule, and PostgreSQL locks both table and type for it.
+ */
+static int
+count_update_locks(void)
+{
+	bool		all = !mlc_written_is_stored();
+	List	   *locked = NIL;
+
+	foreach_ptr(MlcRule, rule, mlc_rule_every())
+	{
+		if (all || rule->document)
+			locked = list_concat(locked, find_all_inheritors(rule->relid, NoLock, NULL));
+		if (all && !mlc_rule_is_source(rule))
+			locked = lappend_oid(locked, get_rel_type_id(rule->relid));
+	}
+	list_sort(locked, list_oid_cmp);
+	list_deduplicate_oid(locked);
+	return list_length(locked);
+}
+
+/* The lock table can grow a little, which leaves room for the extension's own objects. */
+void
+mlc_capacity_check_update(void)
+{
+	int			backends = MaxBackends + max_prepared_xacts;
+	int			needed = count_update_locks();
+
+	if (needed > (int64) max_locks_per_xact * backends &&
+		mlc_spi_run("SELECT FROM pg_available_extensions WHERE name = 'mlcache' AND installed_version <> default_version") != NIL)
+		ereport(ERROR,
+				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
+				 errmsg("updating mlcache takes about %d locks, and the server has room for %d",
+						needed, max_locks_per_xact * backends),
+				 errdetail("The update locks the tables of rules and documents."),
+				 errhint("%s", mlc_patroni_setting_fix("max_locks_per_transaction",
+													   psprintf("%d", max_locks_per_xact + needed / backends + 1)))));
 }

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * ddl/capacity.h
- *	  Are there enough worker processes and replication slots?
+ *	  Are there enough worker processes, replication slots and locks?
  *
  *-------------------------------------------------------------------------
  */
@@ -22,5 +22,8 @@ extern char *mlc_capacity_more_workers(void);
 
 /* For attach: WARNING 53400 if this database cannot get a relay. */
 extern void mlc_capacity_warn(void);
+
+/* Before ALTER EXTENSION UPDATE: raises 53400 if the lock table cannot hold what that locks. */
+extern void mlc_capacity_check_update(void);
 
 #endif							/* MLC_DDL_CAPACITY_H */

@@ -30,6 +30,7 @@
 #include "commands/extension.h"
 #include "ddl/altered.h"
 #include "ddl/attach.h"
+#include "ddl/capacity.h"
 #include "ddl/carrier.h"
 #include "ddl/depend.h"
 #include "ddl/document_ddl.h"
@@ -107,6 +108,8 @@ mlc_rule_ddl_before(MlcStatement *statement, PlannedStmt *pstmt)
 					  ((AlterObjectSchemaStmt *) node)->relation);
 	else if (IsA(node, CreateEventTrigStmt))
 		mlc_carrier_before_trigger((CreateEventTrigStmt *) node);
+	else if (IsA(node, AlterExtensionStmt) && strcmp(((AlterExtensionStmt *) node)->extname, "mlcache") == 0)
+		mlc_capacity_check_update();
 	else if (IsA(node, GrantStmt))
 		pstmt = mlc_grant_spell_out(pstmt);
 	else if (IsA(node, CreateFunctionStmt) && is_restored_holder((CreateFunctionStmt *) node))

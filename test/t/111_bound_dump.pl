@@ -103,8 +103,26 @@ command_ok(
 	],
 	'pg_upgrade');
 $node = $next;
+$node->append_conf('postgresql.conf', "max_connections = 10\nmax_locks_per_transaction = 10");
 $node->start;
 are_bound('postgres', 'pg_upgrade carries them');
+
+# Half of the tables are partitions, which take one lock each.
+$node->safe_psql('postgres', 'CREATE DATABASE many');
+$node->safe_psql('many', <<'SQL');
+CREATE EXTENSION mlcache VERSION '1.1';
+CREATE TABLE t0 (id int) PARTITION BY LIST (id);
+SELECT format('CREATE TABLE t%s (id int); CREATE TABLE p%1$s PARTITION OF t0 FOR VALUES IN (%1$s)', i)
+FROM generate_series(1, 200) i \gexec
+INSERT INTO mlcache.rule (relation, key, action, consistency, capture, on_unreachable, secret)
+SELECT ('t' || i)::regclass, 't' || i || ':{id}', 'invalidate', 'eventual', 'trigger', 'error', i FROM generate_series(0, 200) i;
+SQL
+(undef, undef, $err) = $node->psql('many', 'ALTER EXTENSION mlcache UPDATE');
+like($err, qr/ERROR:  updating mlcache takes about 602 locks/, 'an update whose locks do not fit is refused');
+$node->safe_psql('many', $err =~ /HINT:  (ALTER SYSTEM .*;)/ ? $1 : '');
+$node->restart;
+is($node->safe_psql('many', q{ALTER EXTENSION mlcache UPDATE; SELECT count(*) FROM pg_proc WHERE proname ~ '^rule_\d'}),
+	201, 'and passes with the line of the hint');
 $node->stop;
 $t->redis->stop;
 done_testing();
