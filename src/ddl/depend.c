@@ -20,7 +20,6 @@
 #include "base/catalog.h"
 #include "base/fault.h"
 #include "catalog/namespace.h"
-#include "catalog/objectaddress.h"
 #include "catalog/pg_cast.h"
 #include "catalog/pg_inherits.h"
 #include "catalog/pg_language.h"

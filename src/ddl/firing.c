@@ -17,7 +17,6 @@
 #include "base/catalog.h"
 #include "base/fault.h"
 #include "catalog/indexing.h"
-#include "catalog/objectaddress.h"
 #include "catalog/pg_inherits.h"
 #include "catalog/pg_trigger.h"
 #include "commands/trigger.h"

@@ -26,6 +26,7 @@
 #include "access/htup_details.h"
 #include "access/transam.h"
 #include "access/xact.h"
+#include "base/catalog.h"
 #include "base/compat.h"
 #include "catalog/namespace.h"
 #include "catalog/objectaccess.h"
@@ -265,7 +266,7 @@ is_foreign_table(Oid relid, Oid role)
 		return false;
 	foreach(lc, find_all_inheritors(relid, NoLock, NULL))
 	{
-		Oid			owner = GetSysCacheOid1(RELOID, Anum_pg_class_relowner, ObjectIdGetDatum(lfirst_oid(lc)));
+		Oid			owner = mlc_catalog_owner(lfirst_oid(lc));
 
 		if (OidIsValid(owner) && !has_privs_of_role(owner, role))
 			return true;

@@ -16,9 +16,8 @@
  */
 #include "postgres.h"
 
-#include "access/genam.h"
-#include "access/htup_details.h"
 #include "access/table.h"
+#include "base/catalog.h"
 #include "base/fault.h"
 #include "base/interval.h"
 #include "catalog/catalog.h"
@@ -37,7 +36,6 @@
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
-#include "utils/rel.h"
 #include "utils/snapmgr.h"
 #include "utils/syscache.h"
 
@@ -355,26 +353,16 @@ secret_mask(void)
 static bool
 has_same_file(Oid relid)
 {
-	Relation	classes;
 	Snapshot	present;
-	SysScanDesc scan;
-	ScanKeyData key;
-	HeapTuple	tuple;
-	Oid			file = InvalidOid;
+	Form_pg_class form;
 
 	if (!OidIsValid(relid) || !HistoricSnapshotActive())
 		return OidIsValid(relid);
-	classes = table_open(RelationRelationId, AccessShareLock);
 	present = RegisterSnapshot(GetNonHistoricCatalogSnapshot(RelationRelationId));
-	ScanKeyInit(&key, Anum_pg_class_oid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(relid));
-	scan = systable_beginscan(classes, ClassOidIndexId, true, present, 1, &key);
-	if (HeapTupleIsValid(tuple = systable_getnext(scan)))
-		file = ((Form_pg_class) GETSTRUCT(tuple))->relfilenode;
-	systable_endscan(scan);
+	form = mlc_catalog_form(RelationRelationId, present, relid);
 	UnregisterSnapshot(present);
-	table_close(classes, AccessShareLock);
-	return OidIsValid(file) &&
-		file == GetSysCacheOid1(RELOID, Anum_pg_class_relfilenode, ObjectIdGetDatum(relid));
+	return form && OidIsValid(form->relfilenode) &&
+		form->relfilenode == GetSysCacheOid1(RELOID, Anum_pg_class_relfilenode, ObjectIdGetDatum(relid));
 }
 
 /*
@@ -511,7 +499,7 @@ mlc_rule_names_column(const MlcRule *rule, const char *name)
 Oid
 mlc_rule_owner(void)
 {
-	return GetSysCacheOid1(RELOID, Anum_pg_class_relowner, ObjectIdGetDatum(mlc_rule_relid()));
+	return mlc_catalog_owner(mlc_rule_relid());
 }
 
 /* The rules whose tables exist, or the others. */

@@ -7,10 +7,7 @@
  */
 #include "postgres.h"
 
-#include "access/genam.h"
-#include "access/htup_details.h"
-#include "access/table.h"
-#include "base/list.h"
+#include "base/catalog.h"
 #include "catalog/namespace.h"
 #include "catalog/partition.h"
 #include "catalog/pg_class.h"
@@ -24,11 +21,9 @@
 #include "rule/spi.h"
 #include "rule/subscription.h"
 #include "rule/watched.h"
-#include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/pg_lsn.h"
-#include "utils/syscache.h"
 
 static List *known = NIL;
 static bool has_tables = false; /* some subscription, cached or not */
@@ -57,8 +52,7 @@ note(Oid oid, bool copying)
 List *
 mlc_subscription_tables(void)
 {
-	Relation	catalog = table_open(SubscriptionRelRelationId, AccessShareLock);
-	SysScanDesc scan = systable_beginscan(catalog, InvalidOid, false, NULL, 0, NULL);
+	SysScanDesc scan = mlc_catalog_begin(SubscriptionRelRelationId, InvalidOid, NULL, 0, InvalidOid);
 	Oid			own_schema = get_namespace_oid("mlcache", true);
 	List	   *tables = NIL;
 	HeapTuple	tuple;
@@ -79,8 +73,7 @@ mlc_subscription_tables(void)
 		table->copying = row->srsubstate != SUBREL_STATE_READY && row->srsubstate != SUBREL_STATE_SYNCDONE;
 		tables = lappend(tables, table);
 	}
-	systable_endscan(scan);
-	table_close(catalog, AccessShareLock);
+	mlc_catalog_end(scan);
 	return tables;
 }
 
@@ -97,17 +90,10 @@ mlc_subscription_is_cached(Oid relid)
 {
 	Oid			watcher = mlc_watched_function();
 	bool		cached = get_rel_relkind(relid) != '\0' && mlc_rule_with_ancestors(relid) != NIL;
-	Relation	catalog = table_open(TriggerRelationId, AccessShareLock);
-	ScanKeyData key;
-	SysScanDesc scan;
-	HeapTuple	tuple;
+	SysScanDesc scan = mlc_catalog_begin(TriggerRelationId, TriggerRelidNameIndexId, NULL, Anum_pg_trigger_tgrelid, relid);
 
-	ScanKeyInit(&key, Anum_pg_trigger_tgrelid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(relid));
-	scan = systable_beginscan(catalog, TriggerRelidNameIndexId, true, NULL, 1, &key);
-	while (!cached && HeapTupleIsValid(tuple = systable_getnext(scan)))
-		cached = ((Form_pg_trigger) GETSTRUCT(tuple))->tgfoid == watcher;
-	systable_endscan(scan);
-	table_close(catalog, AccessShareLock);
+	foreach_ptr(FormData_pg_trigger, trigger, mlc_catalog_forms(scan))
+		cached |= trigger->tgfoid == watcher;
 	return cached;
 }
 
@@ -149,24 +135,14 @@ mlc_subscriptions(void)
 bool
 mlc_subscription_writes(Oid relid)
 {
-	Relation	catalog = table_open(SubscriptionRelRelationId, AccessShareLock);
 	List	   *tree = find_all_inheritors(relid, NoLock, NULL);
 	bool		found = false;
 
 	if (get_rel_relispartition(relid))
 		tree = list_concat(tree, get_partition_ancestors(relid));
 	for (int i = 0; i < list_length(tree) && !found; i++)
-	{
-		ScanKeyData key;
-		SysScanDesc scan;
-
-		ScanKeyInit(&key, Anum_pg_subscription_rel_srrelid, BTEqualStrategyNumber, F_OIDEQ,
-					ObjectIdGetDatum(list_nth_oid(tree, i)));
-		scan = systable_beginscan(catalog, SubscriptionRelSrrelidSrsubidIndexId, true, NULL, 1, &key);
-		found = HeapTupleIsValid(systable_getnext(scan));
-		systable_endscan(scan);
-	}
-	table_close(catalog, AccessShareLock);
+		found = mlc_catalog_rows(mlc_catalog_begin(SubscriptionRelRelationId, SubscriptionRelSrrelidSrsubidIndexId, NULL,
+												   Anum_pg_subscription_rel_srrelid, list_nth_oid(tree, i))) != NIL;
 	return found;
 }
 
