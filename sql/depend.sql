@@ -85,6 +85,15 @@ TABLE purged;
 ALTER TABLE t SET (fillfactor = 90), ADD w int;
 TABLE purged;
 
+-- columns that print names
+CREATE ROLE regress_named;
+CREATE TABLE grants (id int PRIMARY KEY, item aclitem[]);
+SELECT count(mlcache.attach('grants', key => 'grants:{id}'));
+SELECT listen() \gset
+ALTER ROLE regress_named RENAME TO regress_renamed;
+TABLE purged;
+DROP ROLE regress_renamed;
+
 -- rules stay with a table or view that gives its name up
 ALTER TABLE t RENAME TO t_old;
 ALTER VIEW above RENAME TO above_old;
