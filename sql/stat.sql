@@ -150,7 +150,7 @@ SELECT mlcache.reset_stats();
 RESET ROLE;
 
 -- beside L1 and the read sets, little is taken of PostgreSQL's segment
-SELECT sum(allocated_size) < 5 * 1024 * 1024 AS small FROM pg_shmem_allocations
+SELECT sum(allocated_size) < 3 * 1024 * 1024 AS small FROM pg_shmem_allocations
 WHERE name LIKE 'mlcache%' AND name NOT IN ('mlcache L1', 'mlcache read sets');
 
 DROP VIEW seen, rules;

@@ -60,12 +60,6 @@ static uint32 local_calls = 0;
 
 /* ---- layout ---- */
 
-static Size
-stats_size(void)
-{
-	return mul_size(sizeof(Stats), MLC_MAX_RELAYS);
-}
-
 static void
 clear(Histogram *histogram)
 {
@@ -77,32 +71,16 @@ clear(Histogram *histogram)
 }
 
 static void
-init(Stats *database)
-{
-	pg_atomic_init_u64(&database->began, GetCurrentTimestamp());
-	for (int i = 0; i < MLC_OPERATIONS; i++)
-	{
-		Histogram  *histogram = &database->histograms[i];
-
-		pg_atomic_init_u64(&histogram->count, 0);
-		pg_atomic_init_u64(&histogram->sum, 0);
-		pg_atomic_init_u64(&histogram->max, 0);
-		for (int j = 0; j < BUCKETS; j++)
-			pg_atomic_init_u64(&histogram->buckets[j], 0);
-	}
-}
-
-static void
 attach(void *memory, bool found, LWLockPadded *locks)
 {
 	stats = memory;
-	for (int i = 0; i < MLC_MAX_RELAYS && !found; i++)
-		init(&stats[i]);
+	for (int i = 0; i < MLC_MAX_RELAYS; i++)
+		pg_atomic_init_u64(&stats[i].began, GetCurrentTimestamp());
 }
 
 static const MlcArea area = {
 	.name = "mlcache stats",
-	.size = stats_size,
+	.on_demand = sizeof(Stats) * MLC_MAX_RELAYS,
 	.attach = attach
 };
 
@@ -374,5 +352,9 @@ mlc_stats_reset(void)
 void
 mlc_stats_forget(MlcRelayShared *relay)
 {
-	init(stats_of(relay));
+	Stats	   *database = stats_of(relay);
+
+	pg_atomic_write_u64(&database->began, GetCurrentTimestamp());
+	for (int i = 0; i < MLC_OPERATIONS; i++)
+		clear(&database->histograms[i]);
 }
