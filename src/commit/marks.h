@@ -65,7 +65,7 @@ typedef struct MlcStrongServer
 	MlcStrongKey *keys;			/* sorted, each once */
 	uint32		payloads;		/* bytes of them */
 	int			nredirected;	/* of a cluster: keys that are elsewhere */
-	const char **redirected;	/* for each key the answer, or NULL */
+	const MlcReply **redirected;	/* for each key the answer, or NULL */
 	int			ncalls;
 	MlcCommand *quarantines;	/* the close comes last */
 	int			nreleases;

@@ -135,22 +135,22 @@ ask(MlcStrongServer *server)
 
 /* A key that is elsewhere, or on its way: see redirect_keys(). */
 static void
-remember_redirect(MlcStrongServer *server, int call, const char *answer)
+remember_redirect(MlcStrongServer *server, int call, const MlcReply *answer)
 {
 	if (server->redirected == NULL)
-		server->redirected = palloc0(sizeof(char *) * server->nkeys);
+		server->redirected = palloc0(sizeof(MlcReply *) * server->nkeys);
 	server->redirected[call] = answer;
 	server->nredirected++;
 }
 
 /* NULL, or what is wrong. */
 static const char *
-take_answers(MlcStrongServer *server, bool *missing)
+take_answers(MlcStrongServer *server, MlcRedisError *kind)
 {
 	MlcLink    *link = server->link;
 	const char *wrong = NULL;
 
-	*missing = false;
+	*kind = MLC_REDIS_NO_ERROR;
 	server->serves = true;
 	if (!take_old_replies(link, mlc_conn_pending(link->conn) -
 						  server->ncalls * (server->asking ? 2 : 1)))
@@ -167,7 +167,7 @@ take_answers(MlcStrongServer *server, bool *missing)
 			(mlc_cluster_is_redirect(reply) ||
 			 (mlc_cluster_has_moved(reply) && !server->by_guard)))
 		{
-			remember_redirect(server, i, reply->str);
+			remember_redirect(server, i, reply);
 			continue;
 		}
 		mlc_recall_note(&server->recall, reply);
@@ -175,7 +175,7 @@ take_answers(MlcStrongServer *server, bool *missing)
 		if (is_good(reply) || wrong)
 			continue;
 		wrong = reply->type == MLC_REPLY_ERROR ? reply->str : "unexpected reply";
-		*missing = strncmp(wrong, "ERR Function not found", 22) == 0;
+		*kind = reply->error;
 	}
 	return wrong;
 }
@@ -185,13 +185,13 @@ static const char *
 ask_again(MlcStrongServer *server)
 {
 	char	   *error;
-	bool		missing;
+	MlcRedisError kind;
 
 	if (!mlc_script_ensure(server->link->conn, &error))
 		return error;
 	if (!ask(server))
 		return mlc_link_error(server->link);
-	return take_answers(server, &missing);
+	return take_answers(server, &kind);
 }
 
 static void
@@ -223,20 +223,20 @@ static const char *
 await_server(MlcStrongServer *server)
 {
 	MlcLink    *link = server->link;
-	bool		missing;
-	const char *wrong = take_answers(server, &missing);
+	MlcRedisError kind;
+	const char *wrong = take_answers(server, &kind);
 
 	if (wrong && server->used &&
-		(!mlc_conn_is_open(link->conn) || strncmp(wrong, "READONLY ", 9) == 0))
+		(!mlc_conn_is_open(link->conn) || kind == MLC_REDIS_READONLY))
 	{
 		/* What was sent may still arrive, even after the release. */
 		commit->untidy = true;
 		mlc_conn_close(link->conn);
 		if (!ask(server))
 			return mlc_link_error(link);
-		wrong = take_answers(server, &missing);
+		wrong = take_answers(server, &kind);
 	}
-	if (missing)
+	if (kind == MLC_REDIS_NO_FUNCTION)
 		wrong = ask_again(server);
 	if (wrong == NULL)
 	{
@@ -254,10 +254,12 @@ await_server(MlcStrongServer *server)
 static void
 fail_server(MlcStrongServer *server, const char *wrong)
 {
+	static const MlcReply lost = {.type = MLC_REPLY_ERROR,.error = MLC_REDIS_NO_CONNECTION,.str = ""};
+
 	if (mlc_link_is_cluster(server->link) && !mlc_conn_is_open(server->link->conn) &&
 		!server->close && server->prefixes == NIL && !server->by_guard)
 		for (int k = 0; k < server->nkeys; k++)
-			remember_redirect(server, k, "");
+			remember_redirect(server, k, &lost);
 	else
 		report(server, wrong);
 }
@@ -350,9 +352,9 @@ ask_where_they_are(int from)
 	for (int i = from; i < next; i++)
 		for (int k = 0; k < commit->servers[i].nkeys && commit->servers[i].redirected; k++)
 		{
-			const char *answer = commit->servers[i].redirected[k];
+			const MlcReply *answer = commit->servers[i].redirected[k];
 
-			if (answer && strncmp(answer, "ASK ", 4) != 0)
+			if (answer && answer->error != MLC_REDIS_ASK)
 				mlc_link_moved(commit->servers[i].link);
 		}
 	for (int i = from; i < next; i++)

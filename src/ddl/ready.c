@@ -97,14 +97,11 @@ mlc_ready_prerequisites(void)
 
 /* Redis does not say that it wants TLS, or none: it hangs up or stays silent. */
 static const char *
-guess_tls_fix(const MlcRedisOptions *options, const char *name, const char *error)
+guess_tls_fix(const MlcRedisOptions *options, const char *name, MlcRedisError kind)
 {
-	bool		hung_up = strstr(error, "could not read from") || strstr(error, "could not send to") ||
-	strstr(error, "alert handshake failure");
-
-	if (strstr(error, "did not finish the TLS handshake") || strstr(error, "wrong version number"))
+	if (kind == MLC_REDIS_TLS_NOT_SPOKEN)
 		return psprintf("If Redis has no TLS there, ALTER SERVER %s OPTIONS (SET url 'redis://...');", name);
-	if (!hung_up || options->path)
+	if (kind != MLC_REDIS_HUNG_UP || options->path)
 		return NULL;
 	if (!options->tls)
 		return psprintf("If Redis has TLS there, ALTER SERVER %s OPTIONS (SET url 'rediss://...');", name);
@@ -118,11 +115,11 @@ const char *
 mlc_ready_connection_fix(MlcServer *server, MlcConn *conn)
 {
 	const char *name = quote_identifier(server->name);
-	const char *cure = mlc_refusal_cure(server->name, mlc_conn_error(conn));
+	const char *cure = mlc_refusal_hint(server->name, mlc_conn_error_kind(conn));
 	bool		answers = mlc_conn_sqlstate(conn) == ERRCODE_SQLSERVER_REJECTED_ESTABLISHMENT_OF_SQLCONNECTION;
 
 	if (cure == NULL)
-		cure = guess_tls_fix(&server->options, name, mlc_conn_error(conn));
+		cure = guess_tls_fix(&server->options, name, mlc_conn_error_kind(conn));
 	return cure ? cure : psprintf("%sALTER SERVER %s OPTIONS (SET url '...');", answers ? "" : "Start Redis there, or ", name);
 }
 
@@ -145,7 +142,7 @@ check_node(MlcServer *server, const MlcRedisOptions *options, List *templates)
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("Redis server \"%s\" cannot be used", server->name),
 				 errdetail("%s", error),
-				 strstr(error, "Redis 7.0") ?
+				 mlc_conn_error_kind(conn) == MLC_REDIS_TOO_OLD ?
 				 errhint("ALTER SERVER %s OPTIONS (SET url '...');",
 						 quote_identifier(server->name)) : 0));
 	if (server->options.nseeds == 0 && mlc_cluster_is_one(conn))

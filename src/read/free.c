@@ -192,7 +192,7 @@ peek_anywhere(MlcLink *link, const char *key, uint32 keylen, int64 *pttl)
 	if (reply && reply->type == MLC_REPLY_ERROR &&
 		!MLC_FAULT_SKIP("free-follow"))
 	{
-		link = mlc_link_ask(link, reply->str);
+		link = mlc_link_ask(link, reply);
 		reply = link ? peek(link, key, keylen, pttl, true) : NULL;
 	}
 	return reply;

@@ -40,13 +40,6 @@ mlc_reply_text(const MlcReply *reply)
 	return (text *) (reply->str - VARHDRSZ);
 }
 
-/* Is it an error that begins with these words? */
-static inline bool
-mlc_reply_is_error(const MlcReply *reply, const char *words)
-{
-	return reply->type == MLC_REPLY_ERROR && strncmp(reply->str, words, strlen(words)) == 0;
-}
-
 /* The kind of the text of an error reply. */
 extern MlcRedisError mlc_reply_classify(const char *text);
 

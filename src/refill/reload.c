@@ -215,8 +215,8 @@ read_reply(ReloadRound *round, Reload *reload, ReloadLease *lease)
 	lease->asked = lease->held = false;
 	if (reply == NULL)
 		reload->missed = token_is_spent = true;
-	else if (mlc_reply_is_error(reply, "MOVED") || mlc_reply_is_error(reply, "ASK") ||
-			 mlc_reply_is_error(reply, "TRYAGAIN"))
+	else if (reply->error == MLC_REDIS_MOVED || reply->error == MLC_REDIS_ASK ||
+			 reply->error == MLC_REDIS_TRYAGAIN)
 	{
 		mlc_link_moved(lease->node);
 		reload->missed = true;

@@ -77,9 +77,9 @@ is_refusal(MlcRefillRound *round, MlcRefillRow *row, MlcReply *reply)
 {
 	if (reply->type != MLC_REPLY_ERROR)
 		return false;
-	if (mlc_reply_is_error(reply, "OOM"))
+	if (reply->error == MLC_REDIS_OOM)
 		round->full = true;
-	else if (mlc_reply_is_error(reply, "NOPERM") || mlc_reply_is_error(reply, "MLCARG"))
+	else if (reply->error == MLC_REDIS_NOPERM || reply->error == MLC_REDIS_MLCARG)
 		fail_row(round, row, psprintf("Redis answered: %s", reply->str));
 	else
 		mlc_link_moved(row->node);

@@ -406,14 +406,14 @@ other_with_port(MlcLink *link, int port)
 }
 
 MlcLink *
-mlc_link_ask(MlcLink *link, const char *answer)
+mlc_link_ask(MlcLink *link, const MlcReply *answer)
 {
-	const char *address = strrchr(answer, ' ');
-	const char *colon = strrchr(answer, ':');
+	const char *address = strrchr(answer->str, ' ');
+	const char *colon = strrchr(answer->str, ':');
 	MlcNode		node;
 
 	if (link->cluster == NULL || link->cluster->map == NULL ||
-		strncmp(answer, "ASK ", 4) != 0 || address == NULL ||
+		answer->error != MLC_REDIS_ASK || address == NULL ||
 		colon == NULL || colon <= address)
 		return NULL;
 	node.host = pnstrdup(address + 1, colon - address - 1);

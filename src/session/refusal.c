@@ -46,33 +46,6 @@ mlc_refusal_label(const char *server, const char *node)
 }
 
 char *
-mlc_refusal_cure(const char *server, const char *error)
-{
-	if (strstr(error, "max number of clients reached"))
-		return psprintf("CONFIG SET maxclients N, in Redis, with room for %d connections from this PostgreSQL",
-						MaxBackends);
-	if (strstr(error, "certificate refused"))
-		return psprintf("Set the option %s of the server %s to %s, or give Redis another certificate.",
-						strstr(error, "mismatch") ? "tls_server_name" : "tls_ca_file", quote_identifier(server),
-						strstr(error, "mismatch") ? "a name in the certificate" : "the authority that has signed it");
-	if (strstr(error, "certificates from") || strstr(error, "a certificate from") || strstr(error, "private key of"))
-		return pstrdup("It must be a PEM file that PostgreSQL's operating system user can read, without a passphrase.");
-	if (strstr(error, "no sentinel tells") && (strstr(error, "refused to log in") || strstr(error, "asks for a password")))
-		return psprintf("Set the option sentinel_password in the user mapping of the server %s.",
-						quote_identifier(server));
-	if (strstr(error, "without any password configured"))
-		return psprintf("ALTER USER MAPPING FOR PUBLIC SERVER %s OPTIONS (DROP password);",
-						quote_identifier(server));
-	if (strstr(error, "refused to log in"))
-		return psprintf("ALTER USER MAPPING FOR PUBLIC SERVER %s OPTIONS (SET password '...');" ACL_USER,
-						quote_identifier(server));
-	if (strstr(error, "asks for a password"))
-		return psprintf("CREATE USER MAPPING FOR PUBLIC SERVER %s OPTIONS (password '...');" ACL_USER,
-						quote_identifier(server));
-	return NULL;
-}
-
-char *
 mlc_refusal_hint(const char *server, MlcRedisError kind)
 {
 	const char *name = quote_identifier(server);

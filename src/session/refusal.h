@@ -27,7 +27,6 @@ extern void mlc_refusal_quarantined(const char *label, int32 rule,
 
 /* The line to type for the error of a connection, or NULL if none is known. */
 extern char *mlc_refusal_hint(const char *server, MlcRedisError kind);
-extern char *mlc_refusal_cure(const char *server, const char *error);
 
 /*
  * Is this one of the above that the relay's own view has overtaken, so that it
