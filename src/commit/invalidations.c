@@ -16,9 +16,9 @@
 
 #include "access/genam.h"
 #include "access/htup_details.h"
-#include "access/table.h"
 #include "access/transam.h"
 #include "access/xact.h"
+#include "base/catalog.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "catalog/dependency.h"
@@ -227,23 +227,17 @@ voids_all(const SharedInvalidationMessage *messages, int n)
 static bool
 is_type_used(Oid type)
 {
-	Relation	catalog = table_open(DependRelationId, AccessShareLock);
-	ScanKeyData keys[2];
-	SysScanDesc scan;
+	SysScanDesc scan = mlc_catalog_begin_dependents(TypeRelationId, type, 0);
 	HeapTuple	tuple;
 	bool		used = false;
 
-	ScanKeyInit(&keys[0], Anum_pg_depend_refclassid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(TypeRelationId));
-	ScanKeyInit(&keys[1], Anum_pg_depend_refobjid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(type));
-	scan = systable_beginscan(catalog, DependReferenceIndexId, true, NULL, lengthof(keys), keys);
 	while (!used && HeapTupleIsValid(tuple = systable_getnext(scan)))
 	{
 		Form_pg_depend user = (Form_pg_depend) GETSTRUCT(tuple);
 
 		used = user->deptype == DEPENDENCY_NORMAL || (user->classid == TypeRelationId && is_type_used(user->objid));
 	}
-	systable_endscan(scan);
-	table_close(catalog, AccessShareLock);
+	mlc_catalog_end(scan);
 	return used;
 }
 

@@ -24,6 +24,7 @@
 
 #include "access/htup_details.h"
 #include "access/xact.h"
+#include "base/catalog.h"
 #include "base/compat.h"
 #include "base/list.h"
 #include "base/process.h"
@@ -60,7 +61,7 @@ drops_extension(Node *statement)
 	{
 		behavior = ((DropOwnedStmt *) statement)->behavior;
 		foreach_ptr(RoleSpec, role, ((DropOwnedStmt *) statement)->roles)
-			named |= get_rolespec_oid(role, true) == mlc_owner_of(mlc_rule_relid());
+			named |= get_rolespec_oid(role, true) == mlc_catalog_owner(mlc_rule_relid());
 	}
 	else if (IsA(statement, DropStmt))
 	{

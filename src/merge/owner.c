@@ -14,6 +14,7 @@
 #include "access/genam.h"
 #include "access/htup_details.h"
 #include "access/table.h"
+#include "base/catalog.h"
 #include "base/compat.h"
 #include "base/list.h"
 #include "catalog/namespace.h"
@@ -152,19 +153,13 @@ add_stored(List *settings, Relation catalog, Oid dbid, Oid role)
 	return settings;
 }
 
-Oid
-mlc_owner_of(Oid relid)
-{
-	return GetSysCacheOid1(RELOID, Anum_pg_class_relowner, ObjectIdGetDatum(relid));
-}
-
 /* Undoes all that this process has set, and then sets what a login would.  Later ones win. */
 static List *
 login_settings(Oid relid)
 {
 	Relation	catalog = table_open(DbRoleSettingRelationId, AccessShareLock);
 	char	   *defaults = mlc_flush_get_defaults();
-	Oid			owner = mlc_owner_of(relid);
+	Oid			owner = mlc_catalog_owner(relid);
 	List	   *settings = NIL;
 	int			n;
 	struct config_generic **all = MLC_ALL_SETTINGS(&n);

@@ -26,8 +26,6 @@
 #include "nodes/pg_list.h"
 #include "rule/disguise.h"
 
-extern Oid	mlc_owner_of(Oid relid);
-
 /*
  * Returns the settings in which a new session of the relation's owner differs from
  * this process as it is now, in the current context.  Timeouts and the properties

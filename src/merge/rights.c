@@ -8,6 +8,7 @@
 #include "postgres.h"
 
 #include "access/table.h"
+#include "base/catalog.h"
 #include "base/compat.h"
 #include "commands/trigger.h"
 #include "executor/executor.h"
@@ -73,7 +74,7 @@ void
 mlc_rights_require_owner(MlcMergeTable *table)
 {
 	Oid			relid = table->rule->relid;
-	Oid			owner = mlc_owner_of(relid);
+	Oid			owner = mlc_catalog_owner(relid);
 	Relation	relation;
 
 	/* mlc_rights_check() has just asked this for the current role. */

@@ -23,6 +23,7 @@
  */
 #include "postgres.h"
 
+#include "base/catalog.h"
 #include "base/compat.h"
 #include "base/subxact.h"
 #include "commands/trigger.h"
@@ -304,7 +305,7 @@ mlc_patch_undo(int64 id)
 
 	if (!find(&work, "merge_conflict", "DELETE", "conflicts", id))
 		return false;
-	if (work.caller == mlc_owner_of(work.table->relid))
+	if (work.caller == mlc_catalog_owner(work.table->relid))
 	{
 		int			nestlevel = mlc_disguise_pin_formats();
 
