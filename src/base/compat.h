@@ -394,11 +394,6 @@ mlc_my_proc_number(void)
 #define mlc_jsonb_finish(state, token) pushJsonbValue(state, token, NULL)
 #endif
 
-/* PostgreSQL 19 has this, and tells gcc to take no comment in its place. */
-#if PG_VERSION_NUM < 190000
-#define pg_fallthrough __attribute__((fallthrough))
-#endif
-
 /*
  * The value of a setting of that kind: bool, int, enum or string.  PostgreSQL 19
  * has the kind's struct inside config_generic instead of around it.

@@ -67,10 +67,7 @@ forget(void)
 	HASHCTL		ctl = {.keysize = sizeof(KnownKey),.entrysize = sizeof(Known)};
 
 	if (context == NULL)
-	{
-		mlc_inval_catch_up();
 		context = AllocSetContextCreate(CacheMemoryContext, "mlcache known", ALLOCSET_DEFAULT_SIZES);
-	}
 	known = NULL;
 	memset(harmless, 0, sizeof(harmless));
 	MemoryContextReset(context);

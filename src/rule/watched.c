@@ -206,15 +206,8 @@ mlc_watched(Relation relation)
 		return latest;
 	latest = NULL;
 
-	/*
-	 * The first call starts the counter.  Later the lock on the relation
-	 * keeps it current.
-	 */
 	if (unlikely(context == NULL))
-	{
-		mlc_inval_catch_up();
 		context = AllocSetContextCreate(CacheMemoryContext, "mlcache watched tables", ALLOCSET_DEFAULT_SIZES);
-	}
 	if (unlikely(cache == NULL || hash_get_num_entries(cache) > MAX_CACHED))
 	{
 		HASHCTL		ctl = {.keysize = sizeof(Oid),.entrysize = sizeof(MlcWatched),.hcxt = context};
@@ -229,6 +222,8 @@ mlc_watched(Relation relation)
 	{
 		.relid = relid
 	};
+
+	/* The lock on the relation keeps the counter current. */
 	changes = mlc_inval_changes;
 	if (table->columns == NULL || table->changes != changes)
 	{
