@@ -106,7 +106,8 @@ before_commit(bool prepare)
 	 */
 	mlc_uninstall_before_commit();
 	mlc_stamp_before_commit(prepare);
-	mlc_succession_before_commit();
+	if (!prepare)
+		mlc_succession_before_commit();
 	settle_ddl(true);
 
 	/* 3. Find the tags that its changes of roles and relations name. */
@@ -259,8 +260,7 @@ relation_changed(Datum arg, Oid relid)
 static void
 analyzed(ParseState *state, Query *query, MlcJumbleState *jumble)
 {
-	if (unlikely(mlc_always))
-		(void) mlc_always_record();
+	(void) mlc_always_record();
 	if (next_analyzed)
 		next_analyzed(state, query, jumble);
 }
@@ -404,10 +404,11 @@ mlc_hooks_install(void)
 	RegisterXactCallback(transaction_event, NULL);
 	RegisterSubXactCallback(subtransaction_event, NULL);
 	RegisterResourceReleaseCallback(resources_released, NULL);
-	INSTALL(post_parse_analyze_hook, analyzed, next_analyzed, NULL);
 	INSTALL(ExecutorRun_hook, executor_run, next_run, standard_ExecutorRun);
 	INSTALL(ExecutorFinish_hook, executor_finish, next_finish, standard_ExecutorFinish);
 	INSTALL(ExecutorEnd_hook, executor_end, next_end, standard_ExecutorEnd);
 	INSTALL(ProcessUtility_hook, utility, next_utility, standard_ProcessUtility);
 	mlc_always = MLC_FAULT_SKIP("record-on-request");
+	if (mlc_always)
+		INSTALL(post_parse_analyze_hook, analyzed, next_analyzed, NULL);
 }

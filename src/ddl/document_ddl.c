@@ -49,6 +49,7 @@
 #include "rule/written.h"
 #include "storage/lmgr.h"
 #include "utils/builtins.h"
+#include "utils/formatting.h"
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
@@ -276,9 +277,10 @@ is_named(const MlcWritten *written, const DdlChange *change)
 {
 	char	   *text = psprintf("%s %s", written->text, written->last_query ? written->last_query : "");
 
+	text = asc_tolower(text, strlen(text));
 	foreach_ptr(char, name, change->names)
 	{
-		if (name && mlc_mention_has_name(text, name))
+		if (name && mlc_mention_has_lower(text, asc_tolower(name, strlen(name))))
 			return true;
 	}
 	return false;
