@@ -8,6 +8,7 @@
 #include "postgres.h"
 
 #include "deliver/layout.h"
+#include "lib/stringinfo.h"
 #include "redis/calls_deliver.h"
 #include "redis/index.h"
 
@@ -19,6 +20,21 @@ mlc_layout_keys(const MlcParcel *parcel)
 	for (int i = 0; i < parcel->nevents; i++)
 		mlc_command_add(keys, parcel->events[i]->key, parcel->events[i]->keylen);
 	return keys;
+}
+
+MlcCall *
+mlc_layout_unlinked(const MlcAddress *to, const MlcParcel *parcel)
+{
+	StringInfoData keys;
+
+	initStringInfo(&keys);
+	for (int i = 0; i < parcel->nevents; i++)
+	{
+		if (i > 0)
+			appendStringInfoChar(&keys, ' ');
+		appendBinaryStringInfo(&keys, parcel->events[i]->key, (int) parcel->events[i]->keylen);
+	}
+	return mlc_call_unlinked(to->ns, keys.data);
 }
 
 /* The versions of the first n events, one behind the other. */

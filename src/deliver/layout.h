@@ -28,7 +28,10 @@ typedef struct MlcAddress
 /* The command for one Redis, in the current context.  Not for MLC_PARCEL_BULK. */
 extern MlcCall *mlc_layout_parcel(const MlcAddress *to, const MlcParcel *parcel);
 
-/* Parts of that, for other dialects.  undeclared: the keys go as plain arguments. */
+/* What tells clients of the read sets that an MLC_PARCEL_UNLINK has removed. */
+extern MlcCall *mlc_layout_unlinked(const MlcAddress *to, const MlcParcel *parcel);
+
+/* Parts of those, for other dialects.  undeclared: the keys go as plain arguments. */
 extern MlcArgs *mlc_layout_keys(const MlcParcel *parcel);
 extern MlcCall *mlc_layout_apply(const MlcAddress *to, const MlcParcel *parcel, bool undeclared);
 extern MlcCall *mlc_layout_free_key(const MlcAddress *to, const MlcBatchEvent *event);

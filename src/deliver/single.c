@@ -108,7 +108,7 @@ queue_parcel(MlcTarget *target, MlcParcel *parcel)
 
 	/* Told before the UNLINK, a client might copy the old entry again. */
 	if (kind == MLC_PARCEL_UNLINK && parcel->events[0]->rule->read_sets)
-		mlc_pipeline_ask(target, mlc_call_unlinked(mlc_layout_keys(parcel), to.ns), mlc_send_read, parcel);
+		mlc_pipeline_ask(target, mlc_layout_unlinked(&to, parcel), mlc_send_read, parcel);
 
 	/* The replies to these do not count entries. */
 	if (kind == MLC_PARCEL_UNLINK || kind == MLC_PARCEL_STRONG)

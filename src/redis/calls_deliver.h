@@ -63,9 +63,9 @@ mlc_call_indexes(const char *ns, const char *what, const char *slots)
 }
 
 static inline MlcCall *
-mlc_call_unlinked(const MlcArgs *keys, const char *ns)
+mlc_call_unlinked(const char *ns, const char *keys)
 {
-	return mlc_call("mlc_unlinked", "+", "A;s", keys, ns);
+	return mlc_call("mlc_unlinked", "+", "ss", ns, keys);
 }
 
 static inline MlcCall *

@@ -23,15 +23,21 @@ class Since(LibraryTest):
     def test_each_removal_is_told_once(self):
         self.remove("#r:db:a", "product:1")
         self.apply(("i", "#r:db:b", 200))
-        self.fcall("mlc_unlinked", ["#r:db:c"], "db")
-        self.assertEqual((self.since(), self.since()), (["#r:db:a", "#r:db:b", "#r:db:c"], []))
+        self.fcall("mlc_unlinked", [], "db", "#r:db:c #r:db:d")
+        self.assertEqual((self.since(), self.since()), ([f"#r:db:{key}" for key in "abcd"], []))
 
     def test_a_client_that_has_slept(self):
-        keys = [f"#r:db:{n}" for n in range(8193)]
+        keys = [f"#r:db:{n:057}" for n in range(8193)]     # 64 bytes with its space
         self.remove(*keys)
         self.assertEqual(self.since(), "all")
         self.remove(*keys[1:])
         self.assertEqual(self.since(), keys[1:])
+
+    def test_a_cursor_that_was_never_given(self):
+        self.remove("#r:db:a")
+        for offset in 3, 9:
+            self.cursor = f"{self.cursor.split('/')[0]}/{offset}"
+            self.assertEqual(self.since(), "all")
 
     def test_purges(self):
         for head, expected in ("#r:db:", "all"), ("", "all"), ("product:", []):

@@ -5,19 +5,31 @@
 -- A client asks once in each request what has gone since it last asked.  A log
 -- begins with the first such question, and lies in memory only.  Whatever may remove
 -- entries without naming them ends it, and then every client drops all its copies.
+--
+-- It is one text of keys joined by spaces, held in pieces by their offsets, so that
+-- a removal of many keys costs no step for each.  A cursor is the offset of a piece.
 -- ======================================================================
 
 do
-	local KEPT = 8192
+	local KEPT_BYTES = 512 * 1024
 	local logs = {}				-- by namespace
 	local begun = 0
+
+	local function append(log, piece)
+		log.pieces[log.to] = piece
+		log.to = log.to + #piece + 1
+		while log.to - log.from > KEPT_BYTES do
+			local oldest = log.from
+			log.from = oldest + #log.pieces[oldest] + 1
+			log.pieces[oldest] = nil
+		end
+	end
 
 	function read_sets.removed(ns, keys)
 		local log = logs[ns]
 		for i = 1, log and #keys or 0 do
 			if read_sets.has(keys[i]) then
-				log.keys[log.count % KEPT + 1] = keys[i]
-				log.count = log.count + 1
+				append(log, keys[i])
 			end
 		end
 	end
@@ -29,11 +41,14 @@ do
 		end
 	end
 
-	-- n keys; ns: the relay has removed these by UNLINK, which costs less than a function.
+	-- 0 keys; ns, keys joined by spaces: the relay has removed these by UNLINK, which
+	-- costs less than a function.
 	local function mlc_unlinked(keys, args)
-		need_keys(keys, 1, MAX_KEYS)
-		need_args(args, 1, 1)
-		read_sets.removed(args[1], keys)
+		need_keys(keys, 0, 0)
+		need_args(args, 2, 2)
+		if logs[args[1]] then
+			append(logs[args[1]], args[2])
+		end
 		return redis.status_reply('OK')
 	end
 
@@ -48,7 +63,8 @@ do
 	local function log_of(ns, nonce)
 		if not logs[ns] or logs[ns].nonce ~= nonce then
 			begun = begun + 1
-			logs[ns] = {nonce = nonce, name = format('%s.%.0f.%d', nonce, now_ms(), begun), count = 0, keys = {}}
+			logs[ns] = {nonce = nonce, name = format('%s.%.0f.%d', nonce, now_ms(), begun),
+				from = 0, to = 0, pieces = {}}
 		end
 		return logs[ns]
 	end
@@ -78,14 +94,15 @@ do
 			return {'unarmed'}
 		end
 		local log, gone = log_of(ns, nonce), {}
-		local cursor = format('%s/%.0f', log.name, log.count)
-		local name, seen = match(args[3], '^([^/]*)/(%d+)$')
-		seen = name == log.name and tonumber(seen)
-		if not seen or seen > log.count or log.count - seen > KEPT then
-			return {'all', cursor, applied, left, ''}
+		local cursor = format('%s/%.0f', log.name, log.to)
+		local name, at = match(args[3], '^([^/]*)/(%d+)$')
+		at = name == log.name and tonumber(at)
+		while at and log.pieces[at] do
+			gone[#gone + 1] = log.pieces[at]
+			at = at + #log.pieces[at] + 1
 		end
-		for at = seen, log.count - 1 do
-			gone[#gone + 1] = log.keys[at % KEPT + 1]
+		if at ~= log.to then
+			return {'all', cursor, applied, left, ''}
 		end
 		return {'some', cursor, applied, left, concat(gone, ' ')}
 	end
