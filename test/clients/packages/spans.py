@@ -1,5 +1,6 @@
 """In a request, hits come from the process after one look at Redis."""
 import asyncio
+import contextlib
 import dataclasses
 import subprocess
 import threading
@@ -8,7 +9,6 @@ from contextvars import Context
 
 import psycopg
 import psycopg2
-import redis.asyncio
 import sqlalchemy
 
 import mlcache
@@ -18,6 +18,7 @@ from rig import PATIENCE, REDIS, applied, main, until
 
 NEAR = dataclasses.replace(OPTIONS, near_silence=PATIENCE, near_ttl=10 * PATIENCE)
 RENAME = "UPDATE item SET name = 'clog' WHERE id = 1"
+PING = b"*1\r\n$4\r\nPING\r\n"
 
 
 class Requests(Case):
@@ -45,6 +46,17 @@ class Requests(Case):
             return self.cache.stats()["reasons"].get("near", 0) > before
 
         until(is_near)
+
+    @contextlib.contextmanager
+    def ends_the_look(self, way):
+        """A request has a hit, another process changes its row, and after the block it shows."""
+        applied(RENAME)
+        self.near(self.read, "clog")
+        with self.subTest(way), mlcache.request():
+            self.read()
+            Context().run(applied, RENAME.replace("clog", way))
+            yield
+            self.assertEqual(self.read(), way)
 
     def test_one_round_trip(self):
         both = self.cache.memoize()(lambda: [self.read(1), self.read(2)])
@@ -97,35 +109,23 @@ class Requests(Case):
                     self.assertEqual(self.read(), name)
 
     def test_no_hit_is_older_than_a_row_that_was_shown(self):
-        self.near(self.read, "shoe")
-        with mlcache.request():
-            self.read()
-            Context().run(applied, RENAME)
-            self.assertEqual((self.read(1, "upper(name)"), self.read()), ("CLOG", "clog"))
+        with self.ends_the_look("row"):
+            self.assertEqual(self.read(1, "upper(name)"), "ROW")
 
     def test_nor_than_a_lock_or_the_end_of_a_thread_or_a_child(self):
         pool = self.enterContext(ThreadPoolExecutor(1))
-
-        def thread():
-            started = threading.Thread(target=REDIS.ping)
-            started.start()
-            started.join()
-
-        ways = {"pool": lambda: pool.submit(REDIS.ping).result(), "thread": thread,
-                "child": lambda: subprocess.run("true", check=True),
-                "lock": REDIS.lock("item", timeout=PATIENCE).acquire}
-        for old, name in zip(["shoe", *ways], ways):
-            self.near(self.read, old)
-            with self.subTest(name), mlcache.request():
-                self.read()
-                Context().run(applied, RENAME.replace("clog", name))
-                ways[name]()
-                self.assertEqual(self.read(), name)
+        with self.ends_the_look("pool"):
+            pool.submit(REDIS.ping).result()
+        with self.ends_the_look("thread"):
+            thread = threading.Thread(target=REDIS.ping)
+            thread.start()
+            thread.join()
+        with self.ends_the_look("child"):
+            subprocess.run("true", check=True)
+        with self.ends_the_look("lock"):
+            REDIS.lock("item", timeout=PATIENCE).acquire()
 
     async def test_nor_than_an_answer_that_was_awaited(self):
-        other = await self.enterAsyncContext(redis.asyncio.Redis.from_url(URL))
-        self.addAsyncCleanup(other.connection_pool.disconnect)
-        await other.ping()
         answers = asyncio.Queue()
 
         class Client(asyncio.Protocol):
@@ -133,19 +133,17 @@ class Requests(Case):
 
         transport, _ = await asyncio.get_running_loop().create_unix_connection(Client, WIRE.path)
         self.addCleanup(transport.close)
-
-        async def as_aiohttp_does():
-            transport.write(b"*1\r\n$4\r\nPING\r\n")
+        with self.ends_the_look("as aiohttp does"):
+            transport.write(PING)
             await answers.get()
 
-        ways = {"stream": other.ping, "protocol": as_aiohttp_does}
-        for old, name in zip(["shoe", *ways], ways):
-            self.near(self.read, old)
-            with self.subTest(name), mlcache.request():
-                self.read()
-                Context().run(applied, RENAME.replace("clog", name))
-                await ways[name]()
-                self.assertEqual(self.read(), name)
+        # Asked before the request, since uvloop sends without the module socket.
+        reader, writer = await asyncio.open_unix_connection(WIRE.path)
+        self.addCleanup(writer.close)
+        for way, argument in ("readuntil", b"\n"), ("readexactly", 7), ("read", 7):
+            writer.write(PING)
+            with self.ends_the_look(way):
+                await getattr(reader, way)(argument)
 
     def test_a_long_request_looks_again(self):
         self.begin(near_silence=0.05)
