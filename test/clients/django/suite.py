@@ -15,7 +15,7 @@ import sys
 import types
 from unittest import mock
 
-from common import PATIENCE, URL, Session
+from common import PATIENCE, URL, Session, until
 
 TESTS = os.environ["MLC_DJANGO_SOURCE"] + "/tests"
 sys.path[:0] = TESTS, os.environ["MLC_DJANGO_SOURCE"]
@@ -37,9 +37,18 @@ outcomes = collections.Counter()
 
 def repeating(ask):
     def repeat(*arguments):
+        def is_current():
+            """After a failed write, no hit is taken until Redis has caught up."""
+            nonlocal rows
+            refused = outcomes["too_old"]
+            rows, _ = ask(*arguments)
+            return outcomes["too_old"] == refused
+
         misses = outcomes["miss"]
         rows, hit = ask(*arguments)
-        return ask(*arguments)[0] if outcomes["miss"] > misses else rows, hit
+        if outcomes["miss"] > misses:
+            until(is_current)
+        return rows, hit
     return repeat
 
 
@@ -53,8 +62,7 @@ class Runner(DiscoverRunner):
     def suite_result(self, suite, result, **_):
         print("reads:", dict(outcomes))
         failed = len(result.failures) + len(result.errors)
-        # A copy that is older than a commit of this process was found, though not shown.
-        if not 0 < outcomes["miss"] <= outcomes["redis"] + outcomes["near"] + outcomes["too_old"]:
+        if not 0 < outcomes["miss"] <= outcomes["redis"] + outcomes["near"]:
             print("there were too few hits")
             failed += 1
         print(f"{result.testsRun - len(result.skipped) - failed} passed, {failed} failed")
