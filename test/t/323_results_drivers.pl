@@ -87,6 +87,9 @@ if (MlcTest::LONG)
 	compare('node-postgres', [ 'node', "$drivers/node_postgres.js" ], $_, @reads) for 'unnamed', 'prepared binary';
 	compare('JDBC', [ 'java', '-cp', '/usr/share/java/postgresql.jar', "$drivers/Jdbc.java" ], $_, @reads)
 	  for 'defaultRowFetchSize=2&prepareThreshold=0', 'defaultRowFetchSize=3&prepareThreshold=-1';
+
+	local @ENV{qw(GO111MODULE GOPATH GOCACHE)} = ('off', '/usr/share/gocode', PostgreSQL::Test::Utils::tempdir());
+	compare('Go', [ 'go', 'run', "$drivers/sql.go" ], $_, @reads) for 'pgx', 'postgres', 'postgres prepared';
 }
 
 SKIP:
