@@ -8,6 +8,8 @@ import concurrent.futures
 import contextlib
 import functools
 import inspect
+import multiprocessing.pool
+import multiprocessing.process
 import socket
 import ssl
 import subprocess
@@ -81,14 +83,20 @@ def _hearing(method: Callable[..., Any]) -> Callable[..., Any]:
 
 
 # The methods that wait for an answer.  An event loop reads a socket in another context, so
-# there the streams count, and sending the question.
+# there the streams count, and sending the question.  concurrent.futures.wait() calls no method
+# for work that is done, so there too the question counts.  Conditions and queues are left out,
+# since asgiref waits on them for each query of an asynchronous view.
 _WAITS: dict[type, tuple[str, ...]] = {
     socket.socket: ("recv", "recv_into", "send", "sendmsg"),
     ssl.SSLSocket: ("read",),
     asyncio.StreamReader: ("read", "readuntil", "readexactly"),
     concurrent.futures.Future: ("result",),
+    concurrent.futures.ProcessPoolExecutor: ("submit",),
     threading.Thread: ("join",),
-    subprocess.Popen: ("wait",),
+    multiprocessing.process.BaseProcess: ("join",),
+    multiprocessing.pool.ApplyResult: ("wait",),
+    subprocess.Popen: ("wait", "poll"),
+    asyncio.subprocess.Process: ("wait",),
 }
 
 

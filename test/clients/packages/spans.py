@@ -2,9 +2,11 @@
 import asyncio
 import contextlib
 import dataclasses
+import multiprocessing
+import os
 import subprocess
 import threading
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor, wait
 from contextvars import Context
 
 import psycopg
@@ -124,6 +126,24 @@ class Requests(Case):
             subprocess.run("true", check=True)
         with self.ends_the_look("lock"):
             REDIS.lock("item", timeout=PATIENCE).acquire()
+
+    async def test_nor_than_the_work_of_another_process(self):
+        fork = multiprocessing.get_context("fork")
+        with fork.Pool(1) as pool, self.ends_the_look("multiprocessing.Pool"):
+            pool.apply(os.getpid)
+        with ProcessPoolExecutor(1, fork) as pool:
+            pool.submit(os.getpid).result()
+            with self.ends_the_look("wait"):
+                wait([pool.submit(os.getpid)])
+        with self.ends_the_look("join"):
+            child = fork.Process()
+            child.start()
+            child.join()
+        with subprocess.Popen("true") as child, self.ends_the_look("poll"):
+            until(lambda: child.poll() == 0)
+        child = await asyncio.create_subprocess_exec("true")
+        with self.ends_the_look("asyncio"):
+            await child.wait()
 
     async def test_nor_than_an_answer_that_was_awaited(self):
         answers = asyncio.Queue()
