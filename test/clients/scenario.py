@@ -4,8 +4,8 @@ import time
 PATIENCE = 30                       # seconds until what must happen counts as failed
 
 
-def wait_until(condition):
-    give_up = time.monotonic() + PATIENCE
+def wait_until(condition, patience=None):
+    give_up = time.monotonic() + (patience or PATIENCE)
     while not condition():
         assert time.monotonic() < give_up, "waited too long"
         time.sleep(0.005)

@@ -26,6 +26,7 @@ import scenario                                         # noqa: E402
 from scenario import Rows, wait_until                   # noqa: E402
 
 STREAM = "mlc:events"
+HUNG = 120      # seconds to start, answer or end; no mutant breaks those, so it is never shortened
 HERE = os.path.dirname(os.path.abspath(__file__))
 
 
@@ -196,7 +197,7 @@ class NodeLocal:
             self.answers[request["id"]] = answer
             self.process.stdin.write(json.dumps(request) + "\n")
             self.process.stdin.flush()
-        message = answer.get(timeout=scenario.PATIENCE * 2)
+        message = answer.get(timeout=HUNG)
         if "error" in message:
             raise RuntimeError(message["error"])
         return message
@@ -216,7 +217,7 @@ class NodeLocal:
 
     def close(self):
         self.process.stdin.close()
-        self.process.wait(scenario.PATIENCE)
+        self.process.wait(HUNG)
         self.thread.join()
         self.process.stdout.close()
 
@@ -257,7 +258,7 @@ class Python(Rows, unittest.TestCase):
             self.cache.close()
             self.proxy.mend()
         self.make({"silence": silence, **options})
-        self.opens()
+        wait_until(self.cache.serves, HUNG)
 
     def make(self, options):
         self.client = Client(redis.Redis(unix_socket_path=SOCKET), load, namespace=NAMESPACE)
