@@ -1,6 +1,7 @@
 """The interface for asyncio: AsyncCache and AsyncLock."""
 import asyncio
 import contextlib
+import sys
 from typing import (Any, AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine, Hashable,
                     Iterable, Mapping, Sequence, TypeVar)
 
@@ -25,6 +26,27 @@ T = TypeVar("T")
 
 # Hits do not suspend, so a loop of them would keep invalidations, and with them writers, waiting.
 READS_IN_A_TURN = 256
+
+
+async def cancellable(step: Coroutine[Any, Any, T],
+                      undo: Callable[[T], Awaitable[object]] | None = None) -> T:
+    """Runs a step of redis-py that may send, and raises CancelledError whenever the caller gets it.
+
+    redis-py sends inside asyncio.wait_for().  Before Python 3.12 that drops a cancel which comes
+    as the sending ends, so there the step gets a task of its own.  undo takes the result of a
+    step that has succeeded for a caller who is cancelled.
+    """
+    if sys.version_info >= (3, 12):
+        return await step
+    task = asyncio.create_task(step, name="mlcache")
+    try:
+        return await asyncio.shield(task)
+    except asyncio.CancelledError:
+        while task.cancel():
+            await asyncio.wait([task], timeout=0.01)
+        if not task.cancelled() and not task.exception() and undo:
+            await undo(task.result())
+        raise
 
 
 class LoopClient:
@@ -74,12 +96,13 @@ class AsyncIo:
         return None
 
     async def redis(self, *command: Argument) -> Any:
-        return plain(await (await self._here()).client.execute_command(*command))
+        return plain(await cancellable((await self._here()).client.execute_command(*command)))
 
     async def pipeline(self, key: str, commands: Sequence[Sequence[Argument]]) -> list[Any]:
         replies = []
         async with self.link(key) as link:
-            await link.send_packed_command(link.pack_commands(commands), check_health=False)
+            packed = link.pack_commands(commands)
+            await cancellable(link.send_packed_command(packed, check_health=False))
             for _ in commands:
                 try:
                     replies.append(plain(await link.read_response()))
@@ -90,7 +113,7 @@ class AsyncIo:
     async def masters(self, keys: Sequence[str]) -> list[str]:
         if not self.is_cluster:
             return [""] * len(keys)
-        client = await (await self._here()).client.initialize()
+        client = await cancellable((await self._here()).client.initialize())
         return [client.get_node_from_key(key).name for key in keys]
 
     async def together(self, steps: Sequence[Coroutine[Any, Any, Any]]) -> list[Any]:
@@ -115,7 +138,7 @@ class AsyncIo:
     async def link(self, key: str = "") -> AsyncIterator[Any]:
         try:
             pool = await self._pool(key)
-            link = await pool.get_connection(*PURPOSE)
+            link = await cancellable(pool.get_connection(*PURPOSE), undo=pool.release)
         except REDIS_ERRORS as error:
             raise Unsent(str(error)) from error
         try:
@@ -127,7 +150,7 @@ class AsyncIo:
             await pool.release(link)
 
     async def send(self, link: Any, *command: Argument) -> None:
-        await link.send_command(*command, check_health=False)
+        await cancellable(link.send_command(*command, check_health=False))
 
     async def reply(self, link: Any) -> Any:
         return plain(await link.read_response())
@@ -136,7 +159,7 @@ class AsyncIo:
         here = await self._here()
         if not self.is_cluster:
             return here.client.connection_pool
-        node = (await here.client.initialize()).get_node_from_key(key)
+        node = (await cancellable(here.client.initialize())).get_node_from_key(key)
         if node.name not in here.node_pools:    # the nodes of a cluster have no pool to lend
             here.node_pools[node.name] = driver.ConnectionPool(
                 connection_class=node.connection_class, **node.connection_kwargs)
@@ -148,7 +171,7 @@ class AsyncIo:
             return published(await link.get_message(timeout=seconds))
 
         async with (await self._here()).client.pubsub() as link:
-            await link.subscribe(channel)
+            await cancellable(link.subscribe(channel))
             if not await link.get_message(timeout=self.timeout):
                 raise TimeoutError("Redis did not confirm the subscription")
             yield receive
