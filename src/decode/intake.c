@@ -378,7 +378,8 @@ mlc_intake_release_weak(bool urgent)
 	if (weak->nevents == 0 || MLC_FAULT_SKIP("relay-weak-due"))
 		return;
 	if (urgent || mlc_batch_is_full(weak) ||
-		TimestampDifferenceExceeds(weak_since, GetCurrentTimestamp(), mlc_weak_window))
+		(TimestampDifferenceExceeds(weak_since, GetCurrentTimestamp(), mlc_weak_window) &&
+		 !MLC_FAULT_SKIP("relay-weak-clock")))
 		mlc_batch_merge(current, weak);
 }
 

@@ -20,6 +20,7 @@
 
 #include "audit/worker.h"
 #include "base/clock.h"
+#include "base/fault.h"
 #include "base/guc.h"
 #include "ddl/capacity.h"
 #include "decode/slot.h"
@@ -322,6 +323,8 @@ back_off(const WorkerKind *kind, Child *child, bool sent_away, int64 now)
 		child->backoff = 0;
 	child->backoff = sent_away ? 0 : Min(Max(2 * child->backoff, kind->delay), kind->backoff);
 	child->retry_at = now + child->backoff;
+	if (child->backoff > 0 && MLC_FAULT_SKIP("launcher-backoff-clock"))
+		child->retry_at = PG_INT64_MAX / 2;
 }
 
 /* Keeps health() up to date about the lack of a process, and logs its beginning. */
