@@ -8,7 +8,7 @@
 #   make installcheck    sql/ and test/isolation/ against a running server, with
 #                        a private Redis
 #   make check-regress   the same against a private server and a private Redis
-#   test/check           every test of behaviour; "quick" and "all" run fewer and more
+#   test/check           tests every feature; "quick" and "all" run fewer and more tests
 
 MODULE_big = mlcache
 EXTENSION = mlcache

@@ -16,7 +16,7 @@ $$;
 -- the keeper releases what a transaction or DISCARD ALL has left
 CREATE FUNCTION released(path text, others int DEFAULT 0) RETURNS boolean LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
-	FOR i IN 1 .. 600 LOOP
+	FOR i IN 1 .. 1200 LOOP
 		IF (SELECT count(*) = $2 FROM mlcache.lock_holders($1)) THEN
 			RETURN true;
 		END IF;

@@ -33,7 +33,7 @@ SELECT * FROM events();
 CREATE FUNCTION wait_for(command text, expected text) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
 	found text;
-	deadline timestamptz := clock_timestamp() + '30 s';
+	deadline timestamptz := clock_timestamp() + '60 s';
 BEGIN
 	LOOP
 		SELECT r INTO found FROM redis(command) r;

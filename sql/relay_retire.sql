@@ -57,17 +57,15 @@ SELECT mlcache.attach('t', key => 't:{id}');
 SELECT mlcache.wait_applied(mlcache.last_commit_version(), '60 s');
 
 -- one that retires has not failed: the next begins at once, however often, and also
--- where it is asked for before the last has quite gone
+-- where it is asked for before the last has quite gone.  The pause after a failure
+-- is endless here.
 DROP TABLE t;
 SELECT slot_goes();
-ALTER SYSTEM SET mlcache.fault_points = 'relay-retired=wait';
+ALTER SYSTEM SET mlcache.fault_points = 'relay-retired=wait, launcher-backoff-clock=skip';
 SELECT pg_reload_conf();
-CREATE PROCEDURE come_and_go(OUT soon boolean) LANGUAGE plpgsql AS $$
-DECLARE
-	began timestamptz := clock_timestamp();
+CREATE PROCEDURE come_and_go() LANGUAGE plpgsql AS $$
 BEGIN
 	FOR i IN 1 .. 9 LOOP
-		began := clock_timestamp();
 		-- who has written does not wait for the relay
 		CREATE TABLE t (id int PRIMARY KEY);
 		PERFORM mlcache.attach('t', key => 't:{id}');
@@ -76,7 +74,6 @@ BEGIN
 		WHILE NOT EXISTS (SELECT FROM pg_replication_slots WHERE database = current_database()) LOOP
 			PERFORM pg_sleep(0.01);
 		END LOOP;
-		soon := clock_timestamp() < began + '9 s';
 		PERFORM pg_advisory_lock(classid, objid) FROM mlcache.fault_lock('relay-retired') WHERE i < 9;
 		DROP TABLE t;
 		COMMIT;
@@ -84,7 +81,9 @@ BEGIN
 	END LOOP;
 END
 $$;
-CALL come_and_go(NULL);
+SET statement_timeout = '60 s';
+CALL come_and_go();
+RESET statement_timeout;
 ALTER SYSTEM RESET mlcache.fault_points;
 SELECT pg_reload_conf();
 DROP PROCEDURE come_and_go;

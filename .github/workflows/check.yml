@@ -27,6 +27,12 @@ jobs:
     with:
       command: test/check
 
+  second:
+    needs: quick
+    uses: ./.github/workflows/debian.yml
+    with:
+      command: test/check second
+
   all:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     needs: quick

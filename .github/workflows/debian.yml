@@ -29,7 +29,7 @@ jobs:
         run: apt-get update && apt-get install -y --no-install-recommends git ca-certificates
       - uses: actions/checkout@v4
         with:
-          # The step "release" builds the released commits.
+          # The jobs "release" build the released commits.
           fetch-depth: 0
           persist-credentials: false
       - uses: actions/cache@v4

@@ -2,7 +2,7 @@
 # test/clients/pooler.sh
 #	  A PgBouncer in transaction mode before the server that was started last.
 #
-# Source test/lib/env.sh first, and call mlc_work.
+# Source test/lib/suite.sh first, and call mlc_work.
 
 poolers=()
 
@@ -28,6 +28,6 @@ start_pooler()					# SETTING DATABASE...
 	poolers+=($!)
 	disown $!
 	[ ${#poolers[@]} -gt 1 ] || mlc_on_exit stop_poolers
-	mlc_wait_for 30 test -S "$MLC_POOLER/.s.PGSQL.$PGPORT"
+	mlc_until test -S "$MLC_POOLER/.s.PGSQL.$PGPORT"
 }
 stop_poolers() { kill "${poolers[@]}"; }

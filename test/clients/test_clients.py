@@ -20,7 +20,8 @@ import psycopg2                                         # noqa: E402
 import redis                                            # noqa: E402
 
 from mlcache_client import MlcacheClient                # noqa: E402
-from scenario import PATIENCE, Rows, wait_until         # noqa: E402
+from mlctest import PATIENCE, TIMEOUTS, Mutant, main, until     # noqa: E402
+from scenario import Rows                               # noqa: E402
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 OPTIONS = {"ttl": 600_000, "negativeTtl": 60_000, "lease": 20_000, "patience": 20_000}
@@ -284,7 +285,7 @@ class Scenarios(Base):
         self.insert()
         first = self.reader.start(self.key, hold=True).in_loader()
         others = [self.reader.start(self.key) for _ in range(5)]
-        wait_until(lambda: self.asked(5))
+        until(lambda: self.asked(5))
         first.result()
         for read in others:
             self.assertEqual(json.loads(read.result())["name"], "old")
@@ -296,11 +297,11 @@ class Scenarios(Base):
         self.r.execute_command("FCALL", "mlc_get", 1, self.key, "somebody", 60_000)
         reader = self.reader_class(SOCKET, PATIENT)
         try:
-            began = time.monotonic()
+            calls = self.r.info("commandstats")["cmdstat_fcall"]["calls"]
             read = reader.start(self.key)
             self.assertEqual(json.loads(read.result())["name"], "old")
             self.assertTrue(read.loaded.is_set())
-            self.assertGreaterEqual(time.monotonic() - began, PATIENT / 1000)
+            self.assertGreater(self.r.info("commandstats")["cmdstat_fcall"]["calls"], calls + 1, "it asks again")
         finally:
             reader.close()
         self.assertIsNone(self.r.get(self.key))
@@ -439,7 +440,7 @@ def prepare():
     with conn.cursor() as cursor:
         cursor.execute("CREATE EXTENSION mlcache")
         cursor.execute("CREATE SERVER redis FOREIGN DATA WRAPPER mlcache "
-                       "OPTIONS (url %s, connect_timeout '60000', timeout '60000')",
+                       f"OPTIONS (url %s, {TIMEOUTS})",
                        ("unix://" + SOCKET,))
         for table, action in TABLES.items():
             cursor.execute("CREATE TABLE %s (id int PRIMARY KEY, name text NOT NULL)" % table)
@@ -447,12 +448,12 @@ def prepare():
                            (table, table + ":{id}", action))
         cursor.execute("SELECT mlcache.attach('product', tag => 'pages')")
         # new rules purge what they give, which may come after the arming
-        cursor.execute("SELECT mlcache.wait_applied(mlcache.last_commit_version(), '60 s')")
+        cursor.execute(f"SELECT mlcache.wait_applied(mlcache.last_commit_version(), '{PATIENCE} s')")
 
         def armed():
             cursor.execute("SELECT state FROM mlcache.stat_servers")
             return [row[0] for row in cursor.fetchall()] == ["armed"]
-        wait_until(armed)
+        until(armed)
     conn.close()
 
 
@@ -463,34 +464,19 @@ def namespace():
     return keys[0].decode().split(":", 2)[2]
 
 
-def main():
-    global SOCKET, NAMESPACE
-    SOCKET = os.environ["MLC_REDIS_SOCKET"]
-    prepare()
-    OPTIONS["namespace"] = NAMESPACE = namespace()
-
-    tests = unittest.TestSuite()
-    for case in (Python, PythonUpdate, PythonTags, Node, NodeUpdate, NodeTags):
-        tests.addTests(unittest.defaultTestLoader.loadTestsFromTestCase(case))
-    result = unittest.TextTestRunner(stream=sys.stdout, verbosity=2).run(tests)
-    failed = len(result.failures) + len(result.errors)
-    passed = result.testsRun - failed
-
+def load_tests(loader, *_):
+    tests = unittest.TestSuite(map(loader.loadTestsFromTestCase,
+                                   (Python, PythonUpdate, PythonTags, Node, NodeUpdate, NodeTags)))
     # cache-aside must be seen to fail where it is wrong, and there only
-    for case, name, good in ((Naive, "test_hit", True), (Naive, "test_change_while_loading", False),
-                             (Untagged, "test_other_tag", True), (Untagged, "test_change", False),
-                             (Untagged, "test_change_while_loading", False),
-                             (Untagged, "test_invalidated_between_lease_and_fill", False)):
-        result = unittest.TestResult()
-        unittest.TestSuite([case(name)]).run(result)
-        as_told = result.wasSuccessful() == good
-        print("%s reader, %s: %s ... %s" % (case.__name__.lower(), name, "passes" if result.wasSuccessful() else "fails",
-                                               "ok" if as_told else "NOT AS EXPECTED"))
-        passed += as_told
-        failed += not as_told
-    print("%d passed, %d failed" % (passed, failed))
-    return 1 if failed or not passed else 0
+    tests.addTests([Naive("test_hit"), Mutant("a lease", Naive("test_change_while_loading"), by_error=True),
+                    Untagged("test_other_tag")])
+    tests.addTests(Mutant("tags", Untagged(name), by_error=True) for name in (
+        "test_change", "test_change_while_loading", "test_invalidated_between_lease_and_fill"))
+    return tests
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    SOCKET = os.environ["MLC_REDIS_SOCKET"]
+    prepare()
+    OPTIONS["namespace"] = NAMESPACE = namespace()
+    main()

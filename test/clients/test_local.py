@@ -13,6 +13,7 @@ import sys
 import threading
 import time
 import unittest
+from unittest import mock
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
@@ -22,11 +23,11 @@ import redis                                            # noqa: E402
 
 from mlcache_client import MlcacheClient                # noqa: E402
 from mlcache_local import MlcacheLocal                  # noqa: E402
-import scenario                                         # noqa: E402
-from scenario import Rows, wait_until                   # noqa: E402
+import mlctest                                          # noqa: E402
+from mlctest import PATIENCE, until                     # noqa: E402
+from scenario import Rows                               # noqa: E402
 
 STREAM = "mlc:events"
-HUNG = 120      # seconds to start, answer or end; no mutant breaks those, so it is never shortened
 HERE = os.path.dirname(os.path.abspath(__file__))
 
 
@@ -96,7 +97,7 @@ class Proxy:
         """Returns when a command with this word has frozen it."""
         self.stop_word = word
         self.flows.set()
-        wait_until(lambda: not self.flows.is_set())
+        until(lambda: not self.flows.is_set())
 
     def close(self):
         self.thaw()
@@ -133,7 +134,7 @@ class Client(MlcacheClient):
         answer = super().read(key, tags)
         self.reads += 1
         self.answered.set()
-        assert self.go.wait(scenario.PATIENCE)
+        assert self.go.wait(PATIENCE)
         return answer
 
 
@@ -170,7 +171,7 @@ class NodeLocal:
             self.local.ask(hold=False)
 
         def wait(self, patience):
-            wait_until(lambda: self.local.ask()["answered"] > 0)
+            until(lambda: self.local.ask()["answered"] > 0)
             return True
 
     def __init__(self, link, taken_out, options):
@@ -197,7 +198,7 @@ class NodeLocal:
             self.answers[request["id"]] = answer
             self.process.stdin.write(json.dumps(request) + "\n")
             self.process.stdin.flush()
-        message = answer.get(timeout=HUNG)
+        message = answer.get(timeout=PATIENCE)
         if "error" in message:
             raise RuntimeError(message["error"])
         return message
@@ -217,7 +218,7 @@ class NodeLocal:
 
     def close(self):
         self.process.stdin.close()
-        self.process.wait(HUNG)
+        self.process.wait(PATIENCE)
         self.thread.join()
         self.process.stdout.close()
 
@@ -258,15 +259,15 @@ class Python(Rows, unittest.TestCase):
             self.cache.close()
             self.proxy.mend()
         self.make({"silence": silence, **options})
-        wait_until(self.cache.serves, HUNG)
+        until(self.cache.serves, patience=PATIENCE)
 
     def make(self, options):
         self.client = Client(redis.Redis(unix_socket_path=SOCKET), load, namespace=NAMESPACE)
-        link = redis.Redis(unix_socket_path=self.proxy.path, socket_timeout=120)
+        link = redis.Redis(unix_socket_path=self.proxy.path, socket_timeout=PATIENCE)
         self.cache = watched(self.taken_out)(self.client, link, **options)
 
     def opens(self):
-        wait_until(self.cache.serves)
+        until(self.cache.serves)
 
     def update(self, name="new"):
         self.sql("UPDATE thing SET name = %s WHERE id = %s", name, self.id)
@@ -285,16 +286,16 @@ class Python(Rows, unittest.TestCase):
     def is_told(self):
         """Until all that Redis has to tell has been told here."""
         last = self.r.xinfo_stream(STREAM)["last-generated-id"]
-        wait_until(lambda: self.cache.last == last)
+        until(lambda: self.cache.last == last)
 
     def settle(self, key=None, tags=()):
         """Until it is served from here, and nothing is on its way that ends that."""
         self.is_told()
-        wait_until(lambda: self.get(key, tags)[1])
+        until(lambda: self.get(key, tags)[1])
 
     def comes(self, name):
         """Until it is told here; from then on it is never older."""
-        wait_until(lambda: self.get()[0] == name)
+        until(lambda: self.get()[0] == name)
 
     def test_hit(self):
         self.settle()
@@ -325,7 +326,7 @@ class Python(Rows, unittest.TestCase):
         page = "page:%d" % self.id
         self.settle(page, ["things"])
         self.update()                       # the table has a rule by tag
-        wait_until(lambda: self.get(page, ["things"])[0] == "new")
+        until(lambda: self.get(page, ["things"])[0] == "new")
         self.settle(page, ["things"])
         self.sql("SELECT mlcache.invalidate_tag('others')")
         self.applied()
@@ -336,13 +337,13 @@ class Python(Rows, unittest.TestCase):
         self.start(silence=6_000)
         self.settle()
         turns = len(self.cache.turns)
-        wait_until(lambda: len(self.cache.turns) > turns + 2)
+        until(lambda: len(self.cache.turns) > turns + 2)
         self.assertEqual(self.get(), ("old", True))
 
     def test_ttl_and_size(self):
         self.start(ttl=50)
         self.settle()
-        wait_until(lambda: not self.get()[1])
+        until(lambda: not self.get()[1])
         self.start(size=1)
         self.settle()
         self.settle("thing:0")
@@ -356,7 +357,7 @@ class Python(Rows, unittest.TestCase):
         self.client.go.clear()
         reader = threading.Thread(target=self.cache.get, args=args)
         reader.start()
-        self.assertTrue(self.client.answered.wait(scenario.PATIENCE))
+        self.assertTrue(self.client.answered.wait(PATIENCE))
         return reader
 
     def test_told_between_answer_and_fill(self):
@@ -380,7 +381,7 @@ class Python(Rows, unittest.TestCase):
         self.settle(*unread)
         self.settle()
         self.proxy.cut()
-        wait_until(lambda: not self.cache.serves())
+        until(lambda: not self.cache.serves())
         self.update()
         self.assertEqual(self.get(), ("new", False))
         self.assertEqual(self.get(), ("new", False))
@@ -397,7 +398,7 @@ class Python(Rows, unittest.TestCase):
         """Asked before the cut, answered after the link is back."""
         reader = self.held(self.key)
         self.proxy.cut()
-        wait_until(lambda: not self.cache.serves())
+        until(lambda: not self.cache.serves())
         self.update()
         self.proxy.mend()
         self.opens()
@@ -410,7 +411,7 @@ class Python(Rows, unittest.TestCase):
         self.start(silence=2_000)
         self.settle()
         turns = len(self.cache.turns)
-        wait_until(lambda: len(self.cache.turns) > turns + 1)       # one of them was idle
+        until(lambda: len(self.cache.turns) > turns + 1)       # one of them was idle
         self.proxy.flow_until(b"XINFO")
         self.update()
         self.comes("new")
@@ -431,7 +432,7 @@ class Python(Rows, unittest.TestCase):
         self.proxy.freeze()
         while not self.asks():
             self.proxy.thaw()
-            wait_until(self.asks)
+            until(self.asks)
             self.proxy.freeze()
 
     def test_late_answer(self):
@@ -440,12 +441,12 @@ class Python(Rows, unittest.TestCase):
         self.settle()
         self.freeze_answer()
         frozen = time.monotonic()
-        wait_until(lambda: not self.asks())
+        until(lambda: not self.asks())
         self.update()
-        wait_until(lambda: time.monotonic() > frozen + 1.5)     # silence, and a little
+        until(lambda: time.monotonic() > frozen + 1.5)     # silence, and a little
         turns = len(self.cache.turns)
         self.proxy.thaw()
-        wait_until(lambda: len(self.cache.turns) > turns)
+        until(lambda: len(self.cache.turns) > turns)
         self.assertNotIn(self.key, self.cache.turns[turns])
         self.comes("new")
 
@@ -463,7 +464,7 @@ class Python(Rows, unittest.TestCase):
         self.update()
         # nor does the relay tell it again
         end = self.sql("SELECT pg_current_wal_insert_lsn()")[0][0]
-        wait_until(lambda: self.sql("SELECT confirmed_flush_lsn >= %s FROM pg_replication_slots", end)[0][0])
+        until(lambda: self.sql("SELECT confirmed_flush_lsn >= %s FROM pg_replication_slots", end)[0][0])
         self.r.flushall()
         self.assertEqual(self.get(), ("old", True))
         self.proxy.thaw()
@@ -505,18 +506,18 @@ class Python(Rows, unittest.TestCase):
                 self.update(str(n))
                 if n % 30 == 0:
                     self.proxy.cut()
-                    wait_until(lambda: not self.cache.serves())
+                    until(lambda: not self.cache.serves())
                     self.seen = n           # nobody is served from here
                     self.proxy.mend()
                 elif self.cache.serves():
                     last = self.r.xinfo_stream(STREAM)["last-generated-id"]
-                    wait_until(lambda: self.cache.last == last or not self.cache.serves())
+                    until(lambda: self.cache.last == last or not self.cache.serves())
                     self.seen = n           # it has been told
-            wait_until(lambda: len(here) > 100)
+            until(lambda: len(here) > 100)
         finally:
             stop.set()
             for reader in readers:
-                reader.join(scenario.PATIENCE)
+                reader.join(PATIENCE)
         self.assertEqual(wrong, [])
         self.assertGreater(len(here), 100)
         self.comes("99")
@@ -601,38 +602,30 @@ def prepare():
 
         def streams():
             cursor.execute("UPDATE thing SET name = name")
-            cursor.execute("SELECT mlcache.wait_applied(mlcache.last_commit_version(), '30 s')")
+            cursor.execute(f"SELECT mlcache.wait_applied(mlcache.last_commit_version(), '{PATIENCE} s')")
             return redis.Redis(unix_socket_path=SOCKET).exists(STREAM)
-        wait_until(streams)
+        until(streams)
     conn.close()
 
 
-def main():
-    global SOCKET, NAMESPACE
-    SOCKET = os.environ["MLC_REDIS_SOCKET"]
-    prepare()
-    NAMESPACE = redis.Redis(unix_socket_path=SOCKET).keys("mlc:state:*")[0].decode().split(":", 2)[2]
+class Mutant(mlctest.Mutant):
+    """Most of them fail by waiting in vain, so until() gives up early."""
 
-    tests = unittest.TestSuite(map(unittest.defaultTestLoader.loadTestsFromTestCase, (Python, Node)))
-    result = unittest.TextTestRunner(stream=sys.stdout, verbosity=2).run(tests)
-    failed = len(result.failures) + len(result.errors)
-    passed = result.testsRun - failed
+    def must_fail(self):
+        with mock.patch.object(mlctest, "PATIENCE", 5):
+            super().must_fail()
 
-    scenario.PATIENCE = 5
-    mutants = TAKEN_OUT if os.environ.get("MLC_LONG") else ()
-    for language, (taken_out, name) in itertools.product((Python, Node), mutants):
-        case = type("TakenOut", (language,), {"taken_out": taken_out})
-        result = unittest.TestResult()
-        unittest.TestSuite([case(name)]).run(result)
-        seen = not result.wasSuccessful() and not result.errors
-        print("%s, %s, %s: %s" % (language.__name__, taken_out.__name__, name,
-                                  "fails ... ok" if seen else "NOT AS EXPECTED: " +
-                                  (result.errors[0][1] if result.errors else "it passes")))
-        passed += seen
-        failed += not seen
-    print("%d passed, %d failed" % (passed, failed))
-    return 1 if failed or not passed else 0
+
+def load_tests(loader, *_):
+    tests = unittest.TestSuite(map(loader.loadTestsFromTestCase, (Python, Node)))
+    for language, (taken_out, name) in itertools.product((Python, Node), TAKEN_OUT if mlctest.LONG else ()):
+        case = type(language.__name__, (language,), {"taken_out": taken_out})
+        tests.addTest(Mutant(f"the rule that {taken_out.__name__} breaks", case(name)))
+    return tests
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    SOCKET = os.environ["MLC_REDIS_SOCKET"]
+    prepare()
+    NAMESPACE = redis.Redis(unix_socket_path=SOCKET).keys("mlc:state:*")[0].decode().split(":", 2)[2]
+    mlctest.main()

@@ -10,6 +10,7 @@ import sys
 import threading
 import time
 import unittest
+from contextlib import closing
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
@@ -18,7 +19,7 @@ import psycopg2                                         # noqa: E402
 import redis                                            # noqa: E402
 
 from mlcache_lock import MlcacheLock                    # noqa: E402
-from scenario import PATIENCE, wait_until                # noqa: E402
+from mlctest import PATIENCE, main, until                # noqa: E402
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 TTL = 20_000
@@ -139,7 +140,7 @@ class Scenarios:
         pid = conn.get_backend_pid()
         conn.close()
         watch = connect()
-        wait_until(lambda: not ask(watch, "SELECT count(*) FROM pg_stat_activity WHERE pid = %s",
+        until(lambda: not ask(watch, "SELECT count(*) FROM pg_stat_activity WHERE pid = %s",
                                    pid))
         watch.close()
 
@@ -152,7 +153,7 @@ class Scenarios:
     def waits(self, owner):
         """Until one whose name begins so waits, as the graph knows."""
         r = redis.Redis(unix_socket_path=SOCKET)
-        wait_until(lambda: any(o.decode().startswith(owner)
+        until(lambda: any(o.decode().startswith(owner)
                                for o in r.hkeys("mlc:waits:" + NAMESPACE)))
 
     def test_exclude_each_other(self):
@@ -237,7 +238,7 @@ class Scenarios:
         inside = Task(lambda: self.session("z", "%d s" % PATIENCE))
         self.waits("pg-")
         with self.assertRaises(psycopg2.errors.DeadlockDetected) as caught:
-            ask(other, "SELECT mlcache.lock_acquire('x', wait => '30 s')")
+            ask(other, "SELECT mlcache.lock_acquire('x', wait => '%d s')" % PATIENCE)
         self.assertEqual(str(caught.exception).count(" waits for "), 3)
         self.end(other)
         self.assertIsNotNone(inside.result())
@@ -253,21 +254,8 @@ class Node(Scenarios, unittest.TestCase):
     locker_class = NodeLocker
 
 
-def main():
-    global SOCKET, NAMESPACE
-    SOCKET = os.environ["MLC_REDIS_SOCKET"]
-    conn = connect()
-    NAMESPACE = ask(conn, "SELECT mlcache.lock_namespace()")
-    conn.close()
-
-    tests = unittest.TestSuite()
-    for case in (Python, Node):
-        tests.addTests(unittest.defaultTestLoader.loadTestsFromTestCase(case))
-    result = unittest.TextTestRunner(stream=sys.stdout, verbosity=2).run(tests)
-    failed = len(result.failures) + len(result.errors)
-    print("%d passed, %d failed" % (result.testsRun - failed, failed))
-    return 1 if failed or not result.testsRun else 0
-
-
 if __name__ == "__main__":
-    sys.exit(main())
+    SOCKET = os.environ["MLC_REDIS_SOCKET"]
+    with closing(connect()) as session:
+        NAMESPACE = ask(session, "SELECT mlcache.lock_namespace()")
+    main(warnings="ignore")

@@ -9,6 +9,7 @@ import psycopg2
 
 from apis import EVERYTHING
 from cdns import Cdn
+from mlctest import TIMEOUTS
 from world import applied, change, sql, until
 
 FINDING = "HTTP cache of another database"
@@ -129,7 +130,8 @@ class Copies(Cdn, unittest.TestCase):
     def test_a_successor_and_a_server_of_1_1_go_on(self):
         old = self.database("old")
         old.sql("CREATE EXTENSION mlcache VERSION '1.1';"
-                f"CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '{ORIGINAL}');"
+                "CREATE SERVER redis FOREIGN DATA WRAPPER mlcache"
+                f" OPTIONS (url '{ORIGINAL}', {TIMEOUTS});"
                 "CREATE TABLE item (id int PRIMARY KEY);"
                 "CREATE SERVER edge FOREIGN DATA WRAPPER mlcache OPTIONS (kind 'fastly',"
                 f" url '{self.url}/', tls_ca_file '{os.path.abspath('api.crt')}');"

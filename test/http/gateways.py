@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import redis
 
+from mlctest import PATIENCE
 from shop import SHOP, Gateway, hooks
 from world import (applied, change, commit, configure, define_edge, finds, is_saved, kill_relay,
                    log, relay, setup_is_ok, sql, stat, until)
@@ -62,7 +63,7 @@ class AnyGateway:
         self.gateway.signal(signal.SIGSTOP)
         for product in (1, 2, 1):
             version = change(product)
-            self.assertTrue(sql("SELECT mlcache.wait_applied(%s, '50 s')", version))
+            self.assertTrue(sql(f"SELECT mlcache.wait_applied(%s, '{PATIENCE} s')", version))
         self.assertLess(stat("applied"), version)
         self.gateway.signal(signal.SIGCONT)
         applied(version)

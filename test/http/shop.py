@@ -13,6 +13,7 @@ from urllib.request import urlopen
 
 import psycopg2
 
+from mlctest import PATIENCE
 from world import Handler, serve, sql, until
 
 pool = ThreadPoolExecutor(3)
@@ -148,7 +149,7 @@ class Gateway:
         until("the end of the gateway", lambda: not self.listens())
 
     def ask(self, path, method="GET", headers=None):
-        with closing(HTTPConnection(self.address, timeout=90)) as connection:
+        with closing(HTTPConnection(self.address, timeout=PATIENCE)) as connection:
             connection.request(method, path, headers=headers or {})
             response = connection.getresponse()
             response.text = response.read().decode()
@@ -156,7 +157,7 @@ class Gateway:
 
     def page(self, product):
         """Returns the product's counter, and a word that differs each time the page is made."""
-        with urlopen(f"http://{self.address}/{product}", timeout=90) as response:
+        with urlopen(f"http://{self.address}/{product}", timeout=PATIENCE) as response:
             n, made = response.read().split()
         return int(n), made
 

@@ -4,6 +4,7 @@ import unittest
 from contextlib import closing
 from http.client import HTTPConnection
 
+from mlctest import PATIENCE
 from shop import Gateway, Page
 from world import applied, change, commit, define_edge, setup, setup_is_ok, sql, stat, until
 
@@ -174,7 +175,7 @@ class Nginx(Site):
         page = Page(("Surrogate-Key", "d"), body="first", max_age=1)
         nginx.ask(page.path)
         page.headers, page.body, page.max_age = [("Surrogate-Key", "e")], "second", 3600
-        with closing(HTTPConnection(nginx.address, timeout=90)) as connection:
+        with closing(HTTPConnection(nginx.address, timeout=PATIENCE)) as connection:
             def is_refreshed():
                 for path in (page.path, "/1"):
                     connection.request("GET", path)
@@ -229,7 +230,7 @@ class Nginx(Site):
 
         # A worker from before the reload takes a purge, and has only one of the dictionaries.
         for sizes in ((2, 1), (1, 1)):
-            with closing(HTTPConnection(nginx.address, timeout=90)) as late:
+            with closing(HTTPConnection(nginx.address, timeout=PATIENCE)) as late:
                 late.request("PURGE", "/late", headers={
                     "xkey-purge": "a", "Connection": "mlcache-direct",
                     "Content-Length": "1", "Expect": "100-continue"})

@@ -4,10 +4,10 @@ import os
 import ssl
 import struct
 import threading
-import time
 from contextlib import closing, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
+import mlctest
 import psycopg2
 
 local = threading.local()
@@ -33,20 +33,18 @@ def warnings(query):
 
 
 def until(what, condition):
-    deadline = time.monotonic() + 90
-    while True:
+    def tolerant():
         try:
-            if found := condition():
-                return found
-        except (psycopg2.OperationalError, OSError) as error:
-            found = error       # A server is starting.
+            return condition()
         except psycopg2.DatabaseError as error:
             if error.pgcode:
                 raise
-            found = error       # It has crashed in the middle of the query.
-        assert time.monotonic() < deadline, (
-            what, found, sql("SELECT json_agg(s) FROM mlcache.stat_servers s"))
-        time.sleep(0.01)
+            raise psycopg2.OperationalError(error)      # It has crashed in the middle of the query.
+
+    try:
+        return mlctest.until(tolerant, what, despite=(psycopg2.OperationalError, OSError))
+    except AssertionError as error:
+        raise AssertionError(error, sql("SELECT json_agg(s) FROM mlcache.stat_servers s")) from None
 
 
 def commit(query, *arguments):
@@ -104,7 +102,8 @@ def kill_relay(signal):
 
 def define_edge(kind, url, password="secret-1", server="edge", **options):
     sql(f"DROP SERVER IF EXISTS {server} CASCADE")
-    options = {"kind": kind, "url": url, "repeat_after": 0, "timeout": 60000, **options}
+    options = {"kind": kind, "url": url, "repeat_after": 0, "timeout": 2000 * mlctest.PATIENCE,
+               **options}
     listed = ", ".join(f"{name} '{value}'" for name, value in options.items())
     create = f"CREATE SERVER {server} FOREIGN DATA WRAPPER mlcache OPTIONS ({listed});"
     if password is None:
@@ -157,8 +156,8 @@ class Proxy(Handler):
 
 PROXY = f"http://127.0.0.1:{serve(Proxy, port=int(os.environ['MLC_PROXY_PORT'])).server_port}"
 
-sql("""CREATE EXTENSION mlcache;
-    CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url %s, timeout '60000');
+sql(f"""CREATE EXTENSION mlcache;
+    CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url %s, {mlctest.TIMEOUTS});
     CREATE TABLE product (id int PRIMARY KEY, n int);
     INSERT INTO product SELECT generate_series(1, 3000), 0""", os.environ["MLC_REDIS_URL"])
 applied(commit("SELECT mlcache.attach('product', key => 'product:{id}')"), "redis")

@@ -9,7 +9,7 @@ is()							# GOT EXPECTED WHAT
 		passed=$((passed + 1))
 	else
 		failed=$((failed + 1))
-		printf 'not ok: %s\n   got: %s\n   expected: %s\n' "$3" "$1" "$2"
+		printf 'not ok - %s: %s\n   got: %s\n   expected: %s\n' "${0#"$MLC_TOP"/}" "$3" "$1" "$2"
 	fi
 }
 query() { psql -XAtq -v ON_ERROR_STOP=1 -c "$1"; }
@@ -17,7 +17,7 @@ query() { psql -XAtq -v ON_ERROR_STOP=1 -c "$1"; }
 queries() { psql -XAtq -v ON_ERROR_STOP=1 -c "$1" -c "$2"; }
 applied()						# CHANGE
 {
-	[ "$(queries "$1" "SELECT mlcache.wait_applied(mlcache.last_commit_version(), '60 s')")" = t ] ||
+	[ "$(queries "$1" "SELECT mlcache.wait_applied(mlcache.last_commit_version(), '$MLC_PATIENCE s')")" = t ] ||
 		mlc_die "not applied: $1"
 }
 armed() { [ "$(query "SELECT state FROM mlcache.stat_servers")" = armed ]; }

@@ -10,6 +10,7 @@
 #	  MLC_REDIS_SERVER, MLC_REDIS_CLI	Redis, or Valkey where there is no Redis (or the
 #	                caller says so)
 #	  MLC_RUN_AS    whom servers run as: postgres for root, else empty
+#	  MLC_PATIENCE  seconds until what must happen counts as failed, for every wait
 # and defines
 #	  mlc_work      makes MLC_WORK, a private directory that servers can write
 #	  mlc_after_setup	takes up the programs and the user that test/setup has brought
@@ -20,6 +21,7 @@
 #	                is removed after all of them
 #	  mlc_free_port	prints a loopback port nobody listens on just now
 #	  mlc_wait_for SECONDS CMD	until CMD succeeds; fails when the time is up
+#	  mlc_until CMD	the same for MLC_PATIENCE
 #	  mlc_copy_tree DIR	copies the checkout
 #	  mlc_pg_of SUITE	prints the PostgreSQL that a Debian carries
 #	  mlc_mirror [-security]	prints where apt gets this system's Debian from
@@ -55,6 +57,10 @@ export MLC_PYTHON
 unset PGSERVICE PGHOSTADDR
 # initdb gives a server the caller's time zone.
 export TZ=UTC
+
+# The other two are for PostgreSQL's test modules and for pg_ctl.
+export MLC_PATIENCE=${MLC_PATIENCE:-60}
+export PG_TEST_TIMEOUT_DEFAULT=$MLC_PATIENCE PGCTLTIMEOUT=$MLC_PATIENCE
 
 [ -z "${PG_CONFIG:-}" ] || command -v "$PG_CONFIG" >/dev/null || mlc_die "PG_CONFIG names no program: $PG_CONFIG"
 
@@ -196,12 +202,21 @@ mlc_mirror()					# "" or "-security"
 		"Codename: $codename$1" 'Component: main' | grep -m 1 .
 }
 
+# The port lies below those that Linux gives to connections, and below those of the TAP
+# tests.  A directory reserves it against the other jobs of the check.
 mlc_free_port()
 {
-	"$MLC_PYTHON" -c 'import socket
-s = socket.socket()
-s.bind(("127.0.0.1", 0))
-print(s.getsockname()[1])'
+	"$MLC_PYTHON" - "${MLC_CHECK:-${MLC_WORK:-}}" <<-'PYTHON'
+		import contextlib, os, random, socket, sys
+		for port in random.sample(range(7000, 10000), 3000):
+		    with contextlib.suppress(OSError), socket.socket() as probe:
+		        probe.bind(("127.0.0.1", port))
+		        if sys.argv[1]:
+		            os.mkdir(f"{sys.argv[1]}/port.{port}")
+		        print(port)
+		        sys.exit()
+		sys.exit("no port is free")
+	PYTHON
 }
 
 mlc_wait_for()
@@ -214,6 +229,7 @@ mlc_wait_for()
 		sleep 0.05
 	done
 }
+mlc_until() { mlc_wait_for "$MLC_PATIENCE" "$@"; }
 
 # Copies the checkout, without history and without what a build left, into a
 # directory that is there; readable by everybody.

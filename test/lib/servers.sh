@@ -42,7 +42,7 @@ mlc_knows_setting()
 	"$MLC_PG_BINDIR/postgres" --describe-config | grep "^$1	" >/dev/null
 }
 
-# The lines a server needs for mlcache, also those of the TAP tests.
+# The lines a server needs for mlcache, also those of the TAP tests.  suite.sh sets the profile.
 mlc_postgres_conf()
 {
 	cat <<-CONF
@@ -56,6 +56,7 @@ mlc_postgres_conf()
 		fsync = off
 		log_line_prefix = '%m [%p] %q%a '
 		mlctest.redis_url = '${MLC_REDIS_URL:-}'
+		${MLC_PROFILE:-}
 	CONF
 	if mlc_knows_setting output_plugin_libraries; then
 		echo "output_plugin_libraries = 'pgoutput, test_decoding, mlcache, wal2json'"
@@ -64,7 +65,7 @@ mlc_postgres_conf()
 
 mlc_initdb() { mlc_as "$MLC_PG_BINDIR/initdb" -D "$1" -U postgres -A trust -N --no-locale -E UTF8; }
 
-# The steps of one test/check copy templates.  The servers of one script each get
+# The jobs of one test/check copy templates.  The servers of one script each get
 # another, because mlcache tells clusters apart by their system identifiers.
 mlc_new_data()					# DIR
 {
@@ -104,7 +105,7 @@ start_postgres()
 	PGPORT=$(sed -n 's/^port *= *//p' "$dir/data/postgresql.conf" | tail -n 1)
 	mlc_postgres_running+=("$dir")
 	# not the script's stdin, and no file descriptor a server could keep open
-	if ! mlc_as "$MLC_PG_BINDIR/pg_ctl" -D "$dir/data" -l "$dir/log" -w -t 60 -s start \
+	if ! mlc_as "$MLC_PG_BINDIR/pg_ctl" -D "$dir/data" -l "$dir/log" -w -s start \
 		</dev/null; then
 		tail -n 50 "$dir/log" >&2
 		return 1
@@ -119,7 +120,7 @@ stop_postgres()
 
 	dir=$(mlc_server_dir "$1") || return 1
 	[ -f "$dir/data/postmaster.pid" ] || return 0
-	mlc_as "$MLC_PG_BINDIR/pg_ctl" -D "$dir/data" -m "${2:-fast}" -w -t 60 -s stop
+	mlc_as "$MLC_PG_BINDIR/pg_ctl" -D "$dir/data" -m "${2:-fast}" -w -s stop
 }
 
 # PING's answer: an error reply that asks for a password comes from a live
@@ -154,7 +155,7 @@ start_redis()
 	pid=$!
 	disown "$pid"
 	mlc_redis_pid[$dir]=$pid
-	if ! mlc_wait_for 30 mlc_redis_up_or_dead "$dir/redis.sock" "$pid" ||
+	if ! mlc_until mlc_redis_up_or_dead "$dir/redis.sock" "$pid" ||
 		! kill -0 "$pid" 2>/dev/null; then
 		tail -n 50 "$dir/log" >&2
 		return 1
@@ -176,8 +177,8 @@ stop_redis()
 	# a stopped process hears TERM only once it goes on
 	kill -s "${2:-TERM}" "$pid" 2>/dev/null || true
 	kill -s CONT "$pid" 2>/dev/null || true
-	mlc_wait_for 20 mlc_is_gone "$pid" || kill -s KILL "$pid" 2>/dev/null
-	mlc_wait_for 10 mlc_is_gone "$pid" || return 1
+	mlc_until mlc_is_gone "$pid" || kill -s KILL "$pid" 2>/dev/null
+	mlc_until mlc_is_gone "$pid" || return 1
 	unset "mlc_redis_pid[$dir]"
 	rm -f "$dir/redis.sock"
 }
@@ -219,14 +220,14 @@ regress_prepare()
 	cd "$out"
 }
 
-# Runs prove with what PostgreSQL's test modules ask for, after regress_prepare
-# (TESTDIR up to 15, the two after it since 16).
+# Runs prove with what PostgreSQL's test modules ask for (TESTDIR up to 15, the two
+# after it since 16).  It needs "tree", "out" and temp.conf, as regress_prepare makes them.
 # Cluster.pm appends TEMP_CONFIG to each node's configuration; what a test
 # appends itself comes after and counts.
 mlc_tap()						# prove ARGUMENT...
 {
 	MLC_TOP=$tree TESTDIR=$out TESTDATADIR=$out/tmp_check TESTLOGDIR=$out/tmp_check/log \
-		PG_TEST_PORT_DIR=$out TEMP_CONFIG=$MLC_WORK/temp.conf \
+		PG_TEST_PORT_DIR=${MLC_CHECK:-$out}/portlock TEMP_CONFIG=$MLC_WORK/temp.conf \
 		PG_REGRESS=$MLC_PGXS_DIR/src/test/regress/pg_regress \
 		PATH=$MLC_PG_BINDIR:$PATH TMPDIR=$MLC_WORK \
 		mlc_as "$@" -I "$MLC_PGXS_DIR/src/test/perl" -I "$tree/test/t"

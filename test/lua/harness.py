@@ -12,9 +12,9 @@ import time
 import unittest
 
 import redis
+from mlctest import PATIENCE, until
 
 LUA = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../src/redis/lua")
-PATIENCE = 20           # seconds until something that must happen counts as failed
 
 
 def V(lsn, timeline=1):
@@ -109,6 +109,15 @@ class LibraryTest(unittest.TestCase):
         self.r.flushall()
         self.load(self.r)
         self.begin()
+
+    def run(self, result=None):
+        self.began = time.time_ns() // 10**6
+        return super().run(result)
+
+    def expires(self, key, ms):
+        """During this test the key has been given so long to live."""
+        given = self.r.execute_command("PEXPIRETIME", key) - ms
+        self.assertTrue(self.began <= given <= self.now(), (key, self.began, given))
 
     # -- calling
 
@@ -219,10 +228,7 @@ class LibraryTest(unittest.TestCase):
         return seconds * 1000 + micros // 1000
 
     def wait_past(self, deadline):
-        give_up = time.monotonic() + PATIENCE
-        while self.now() <= deadline:
-            self.assertLess(time.monotonic(), give_up)
-            time.sleep(0.002)
+        until(lambda: self.now() > deadline)
 
     def lease_over(self, key="k"):
         """Moves the deadline of the lease into the past, and keeps Redis from

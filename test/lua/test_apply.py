@@ -87,7 +87,7 @@ class Update(LibraryTest):
         self.cache("b", ttl=1000000)
         self.apply(("u", "a", 120, "x", 5000), ("u", "b", 121, "y", 0))
         for key in ("a", "mlc:{a}"):
-            self.assertTrue(4000 < self.r.pttl(key) <= 5000, key)
+            self.expires(key, 5000)
         for key in ("b", "mlc:{b}"):
             self.assertEqual(self.r.pttl(key), -1, key)
 
@@ -292,7 +292,7 @@ class Alike(LibraryTest):
         self.assertEqual([self.entry("a"), self.entry("b")], ["1", "2"])
         for key in ("a", "b"):
             self.assertEqual(self.bounds(key), (V(120), V(120)))
-            self.assertTrue(4000 < self.r.pttl(key) <= 5000)
+            self.expires(key, 5000)
 
     def test_replicate_and_invalidate(self):
         self.assertEqual(self.apply_alike("r", (100, 101), ("old", "1"), ("new", "2")), [1, 1, 0])

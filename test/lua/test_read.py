@@ -1,5 +1,6 @@
 """mlc_get and mlc_fill: leases and what they may do."""
 from harness import LibraryTest, V
+from mlctest import until
 
 
 class Lease(LibraryTest):
@@ -15,7 +16,7 @@ class Lease(LibraryTest):
 
     def test_a_lease_expires(self):
         self.get(lease=5000)
-        self.assertTrue(4000 < self.r.pttl("mlc:{k}") <= 5000)
+        self.expires("mlc:{k}", 5000)
 
     def test_unarmed(self):
         self.cache()
@@ -85,7 +86,7 @@ class Stale(LibraryTest):
     def test_for_a_while(self):
         self.cache()
         self.keep(ms=5000)
-        self.assertTrue(4000 < self.r.pttl("mlc:mlc:{k}") <= 5000)
+        self.expires("mlc:mlc:{k}", 5000)
 
     def test_the_youngest_copy_is_kept(self):
         self.removed()
@@ -188,18 +189,23 @@ class Fill(LibraryTest):
         self.assertEqual(self.get(token="t2"), ["hit", "a|b\0c\n\xff", V(100), V(110), V(105)])
 
     def test_time_to_live(self):
-        self.cache(ttl=5000)
-        for key in ("k", "mlc:{k}"):
-            self.assertTrue(4000 < self.r.pttl(key) <= 5000, key)
-        # Redis 7.0 reads the clock for each SET.  An entry must not outlive its guard.
-        self.assertLessEqual(self.r.execute_command("PEXPIRETIME", "k"),
-                             self.r.execute_command("PEXPIRETIME", "mlc:{k}"))
+        def expire_together():
+            self.r.unlink("k", "mlc:{k}")
+            self.cache(ttl=5000)
+            for key in ("k", "mlc:{k}"):
+                self.expires(key, 5000)
+            entry, guard = (self.r.execute_command("PEXPIRETIME", key) for key in ("k", "mlc:{k}"))
+            self.assertLessEqual(entry, guard)
+            return entry == guard
+
+        # Redis 7.0 reads the clock for each SET, so a millisecond may end between the two.
+        until(expire_together)
 
     def test_absent(self):
         self.cache(absent=1, ttl=5000)
         self.assertIsNone(self.entry())
         self.assertEqual(self.guard()["flags"], "A")
-        self.assertTrue(4000 < self.r.pttl("mlc:{k}") <= 5000)
+        self.expires("mlc:{k}", 5000)
         self.assertEqual(self.get(token="t2"), ["absent", V(100), V(110), V(100)])
 
     def test_empty_payload(self):

@@ -9,7 +9,8 @@ import unittest
 
 import redis
 
-from harness import LibraryTest, PATIENCE, Server, V
+from harness import LibraryTest, Server, V
+from mlctest import until
 
 
 class OwnServer(LibraryTest):
@@ -25,12 +26,6 @@ class OwnServer(LibraryTest):
     def setUp(self):
         self.server = self.start()
         super().setUp()
-
-    def wait_until(self, condition):
-        give_up = time.monotonic() + PATIENCE
-        while not condition():
-            self.assertLess(time.monotonic(), give_up)
-            time.sleep(0.01)
 
     def is_unarmed(self):
         self.assertEqual(self.fcall("mlc_state", [], "db")[3:], ["n1", 0])
@@ -90,13 +85,13 @@ class Failover(OwnServer):
 
     def follow(self, r, server):
         r.execute_command("REPLICAOF", "127.0.0.1", server.port)
-        self.wait_until(lambda: r.info("replication")["master_link_status"] == "up")
+        until(lambda: r.info("replication")["master_link_status"] == "up")
 
     def in_step(self, replica, master):
         def same():
             return replica.info("replication")["slave_repl_offset"] >= \
                 master.info("replication")["master_repl_offset"]
-        self.wait_until(same)
+        until(same)
 
     def setUp(self):
         super().setUp()
@@ -155,7 +150,7 @@ class Cluster(OwnServer):
     def setUp(self):
         self.server = self.start()
         self.server.r.execute_command("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
-        self.wait_until(lambda: b"cluster_state:ok" in
+        until(lambda: b"cluster_state:ok" in
                         self.server.r.execute_command("CLUSTER", "INFO"))
         self.r = self.server.r
         self.load(self.r)
@@ -361,7 +356,7 @@ class Cluster(OwnServer):
         self.begin(ns="db{tag}")
         self.set("a", ttl=1)
         self.set("b", ttl=1)
-        self.wait_until(lambda: self.r.exists("mlc:{a}") + self.r.exists("mlc:{b}") == 0)
+        until(lambda: self.r.exists("mlc:{a}") + self.r.exists("mlc:{b}") == 0)
         # what is not here may be elsewhere
         self.give_away("b")
         self.fcall("mlc_tidy", [], "db{tag}", 0, 1000)

@@ -124,7 +124,7 @@ class Release(LibraryTest):
         self.quarantine("o1")
         self.release("o1", 120, "v120", ttl=5000)
         for key in ("k", "mlc:{k}"):
-            self.assertTrue(4000 < self.r.pttl(key) <= 5000, key)
+            self.expires(key, 5000)
 
     def test_no_payload(self):
         self.quarantine("o1")

@@ -56,8 +56,8 @@ class Tag(LibraryTest):
     def test_set_with_a_ttl(self):
         now = self.now()
         self.set(ttl=60000)
-        self.assertTrue(59000 < self.r.pttl("k") <= 60000)
-        self.assertTrue(59000 < self.r.pttl("mlc:{k}") <= 60000)
+        self.expires("k", 60000)
+        self.expires("mlc:{k}", 60000)
         self.assertTrue(now + 60000 <= self.r.zscore(T, "k") <= self.now() + 60000)
         self.assertEqual(self.r.ttl(T), -1)
 
@@ -107,8 +107,8 @@ class Tag(LibraryTest):
     def test_touch(self):
         self.set()
         self.assertEqual(self.touch(), 1)
-        self.assertTrue(59000 < self.r.pttl("k") <= 60000)
-        self.assertTrue(59000 < self.r.pttl("mlc:{k}") <= 60000)
+        self.expires("k", 60000)
+        self.expires("mlc:{k}", 60000)
         self.assertTrue(self.now() < self.r.zscore(FREE, "k") <= self.now() + 60000)
         self.assertEqual(self.touch(ttl=0), 1)
         self.assertEqual((self.r.ttl("k"), self.r.ttl("mlc:{k}")), (-1, -1))

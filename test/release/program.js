@@ -8,7 +8,7 @@ const { Cache, key } = require(process.argv[2]);
 async function main() {
   const redis = new Redis({ path: process.argv[3], username: 'app', password: 'secret', enableReadyCheck: false });
   const pool = new Pool({ user: 'program' });
-  const cache = new Cache(redis, pool, { server: 'redis', timeout: 60000 });
+  const cache = new Cache(redis, pool, { server: 'redis', timeout: 1000 * process.env.MLC_PATIENCE });
   const seen = [];
   for (const [kind, near] of [['plain', false], ['film', false], ['strong', true]]) {
     seen.push(JSON.parse(await cache.get(key('product:{kind}:1', { kind }), { near })).n);

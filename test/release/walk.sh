@@ -2,10 +2,8 @@
 # test/release/walk.sh
 #	  What the walks from all releases share.  A walk's argument is the directory
 #	  in which test/release/run has put the release: its source, and a PostgreSQL
-#	  with it below "root".  Source test/lib/env.sh first.
+#	  with it below "root".  Source test/lib/suite.sh first.
 
-. "$MLC_TOP/test/lib/servers.sh"
-. "$MLC_TOP/test/lib/assert.sh"
 . "$MLC_TOP/test/npm/modules.sh"
 
 here=$MLC_TOP/test/release
@@ -28,7 +26,7 @@ run_file() { psql -XAtq -v ON_ERROR_STOP=1 -v url="$MLC_REDIS_URL" -f "$here/$1"
 answers() { [ "$(query "$1")" = "$2" ]; }
 wait_armed()					# WHEN
 {
-	mlc_wait_for 120 answers "SELECT state FROM mlcache.stat_servers WHERE server = 'redis'" armed ||
+	mlc_until answers "SELECT state FROM mlcache.stat_servers WHERE server = 'redis'" armed ||
 		mlc_die "$1: not armed: $(query 'TABLE my_health')"
 }
 
@@ -36,7 +34,7 @@ wait_armed()					# WHEN
 # since each later one would wait as long.
 comes()							# QUERY EXPECTED WHAT
 {
-	mlc_wait_for 60 answers "$1" "$2" || mlc_die "not ok: $3; got $(query "$1"), expected $2"
+	mlc_until answers "$1" "$2" || mlc_die "not ok: $3; got $(query "$1"), expected $2"
 	passed=$((passed + 1))
 }
 
@@ -77,7 +75,7 @@ works()							# N WHEN
 	is "$(redis redis GET product:replica:1)" "{\"id\":1,\"shelf\":1,\"n\":$1}" "$2: a row is replicated"
 	for kind in plain update strong filter shelf; do
 		is "$(read_n "product:$kind:1")" "$1" "$2: the rule $kind follows the row"
-		mlc_wait_for 60 cached "product:$kind:1" || mlc_die "$2: the rule $kind caches nothing"
+		mlc_until cached "product:$kind:1" || mlc_die "$2: the rule $kind caches nothing"
 	done
 	is "$(query "SELECT mlcache.fetch('all', 'SELECT n FROM item', tags => '{items}')")" \
 		"[{\"n\":$1}]" "$2: a tag follows its table"
@@ -113,7 +111,7 @@ documents_work()				# N WHEN
 	applied "UPDATE actor SET n = $1"
 	for key in film:1 cast:1 actor:7 total; do
 		is "$(PGUSER=app read_n "product:$key")" "$1" "$2: the document $key follows its tables"
-		mlc_wait_for 60 cached "product:$key" || mlc_die "$2: the document $key is not cached"
+		mlc_until cached "product:$key" || mlc_die "$2: the document $key is not cached"
 	done
 	is "$(documents)" "${documents:?}" "$2: documents and merge rules are the same"
 }

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * planted.c
- *	  Mistakes that test/sanitize must find, in a session or in a worker.
+ *	  Mistakes that test/sanitizers/run must find, in a session or in a worker.
  *
  *-------------------------------------------------------------------------
  */

@@ -8,7 +8,8 @@ from contextlib import closing, contextmanager
 
 import psycopg2
 
-from world import (LONG, Session, Site, agreed, connect, heal, partition, refusal, same, settle,
+from mlctest import LONG
+from world import (Session, Site, agreed, connect, heal, partition, refusal, same, settle,
                    until)
 
 SCHEMA = """

@@ -6,7 +6,8 @@ import signal
 import time
 
 from traffic import Writer, five_sites, stop, verdicts
-from world import LONG, heal, partition, settle, until
+from mlctest import LONG
+from world import heal, partition, settle, until
 
 dice = random.Random(int(os.environ.get("SITES_SEED", 1)))
 

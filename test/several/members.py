@@ -92,10 +92,10 @@ def test_a_site_that_is_away_beyond_the_limit():
     for site in fra, nyc:
         site("SELECT pg_logical_emit_message(true, 'filler', repeat('x', 5000000))")
     add(fra, 1)
-    until("the finding", lambda: ams.finding("site is behind"), 0.2)
+    until("the finding", lambda: ams.finding("site is behind"))
     for site in fra, nyc:
         site.server.configure("mlcache.slot_max_retained", "4MB")
-    until("the verdict", lambda: ams.finding("site was given up"), 0.2)
+    until("the verdict", lambda: ams.finding("site was given up"))
     until("the WAL to be let go", lambda: fra(
         "SELECT max(retained) < 4e6 FROM mlcache.site_slot"))
     forgets_all()
@@ -103,7 +103,7 @@ def test_a_site_that_is_away_beyond_the_limit():
     add(nyc, 1)
     same(nyc.state_of("fra"), "member")
     heal()
-    assert "copy" in until("it to be told", lambda: nyc.finding("this site was given up"), 0.2)
+    assert "copy" in until("it to be told", lambda: nyc.finding("this site was given up"))
     same(items()[1], 11113)
     nyc("CREATE TABLE after_the_end ()")
     for statement in ("UPDATE item SET n = 0", "TRUNCATE item",

@@ -45,7 +45,7 @@ def retry(*sites):
 def waits(site, kind):
     until(f"a {kind} to wait", lambda: site(
         "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'"
-        " AND backend_type = %s", kind), 0.005)
+        " AND backend_type = %s", kind))
 
 
 def test_retry_writes_the_present_state():

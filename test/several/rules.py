@@ -148,7 +148,7 @@ def test_an_open_transaction_is_concurrent():
         slow("BEGIN; UPDATE item SET title = 'open' WHERE id = 12")
         change(nyc, 12, "title = 'remote'")
         until("the flusher to wait", lambda: ams(
-            "SELECT count(*) FROM pg_locks WHERE NOT granted"), 0.005)
+            "SELECT count(*) FROM pg_locks WHERE NOT granted"))
         change(ams, 13, "note = 'goes out'")
         until("sealing to go on", lambda: fra("SELECT note FROM item WHERE id = 13"))
         slow("COMMIT")

@@ -216,7 +216,7 @@ def test_a_link_that_brings_nothing():
 
     ams("CREATE ROLE carrier LOGIN REPLICATION")
     fra("CREATE SUBSCRIPTION second CONNECTION %s PUBLICATION mlcache", ams.dsn + " user=carrier")
-    assert "site_batch" in until("the finding", lambda: fra.finding("link to a site is down"), 0.2)
+    assert "site_batch" in until("the finding", lambda: fra.finding("link to a site is down"))
     ams("GRANT USAGE ON SCHEMA mlcache TO carrier; GRANT SELECT ON mlcache.site_batch TO carrier")
     until("the copy", lambda: not problem())
     fra("ALTER SUBSCRIPTION second CONNECTION %s", ams.dsn + " user=nobody")

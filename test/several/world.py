@@ -7,17 +7,16 @@ import os
 import shutil
 import signal
 import subprocess
-import time
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, contextmanager
 from pathlib import Path
 
+import mlctest
 import psycopg2
 import redis
+from mlctest import PATIENCE, TIMEOUTS
 
 BIN = Path(os.environ["MLC_PG_BINDIR"])
 WORK = Path(os.environ["MLC_WORK"])
-PATIENCE = int(os.environ.get("SITES_PATIENCE", 180))
-LONG = bool(os.environ.get("MLC_LONG"))
 NAMES = ["ams", "fra", "nyc", "sfo", "syd"]
 servers = {}
 sites = []
@@ -28,15 +27,9 @@ def run(program, *arguments, **options):
                           stdout=subprocess.PIPE, **options).stdout
 
 
-def until(what, condition, pause=0.03):
-    deadline = time.monotonic() + PATIENCE
-    while True:
-        with suppress(psycopg2.OperationalError, redis.ConnectionError):  # A server is starting.
-            if found := condition():
-                return found
-        assert time.monotonic() < deadline, f"waited in vain for {what}"
-        time.sleep(pause)
-        pause = max(pause, min(1.2 * pause, 0.15))
+def until(what, condition, pause=0.01):
+    starting = psycopg2.OperationalError, redis.ConnectionError
+    return mlctest.until(condition, what, despite=starting, pause=pause)
 
 
 class Session:
@@ -126,7 +119,7 @@ class Site(Session):
             return
         self("CREATE EXTENSION mlcache VERSION '1.0'; ALTER EXTENSION mlcache UPDATE"
              + (f" TO '{version}'" if version else ""))
-        self("CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url %s, timeout '60000')",
+        self(f"CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url %s, {TIMEOUTS})",
              f"unix://{self.socket}")
         self.script(schema)
         self("SELECT mlcache.site(%s)", name)
@@ -166,7 +159,7 @@ class Site(Session):
         self.link(other).unlink(missing_ok=True)
         until("the link to end", lambda: not self(
             "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_subscription WHERE subname = %s",
-            self.link(other).name), 0.005)
+            self.link(other).name))
 
     def dump(self):
         return run("pg_dump", "--no-subscriptions", self.dsn)

@@ -7,13 +7,13 @@ import shutil
 import subprocess
 import tempfile
 import threading
-import time
+
+from mlctest import PATIENCE, until
 
 FLAGS = ["--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-sync",
          "--disable-background-networking", "--disable-component-update", "--disable-dev-shm-usage",
          "--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
          *["--no-sandbox"] * (os.geteuid() == 0)]
-PATIENCE = 120      # seconds
 
 
 class Browser:
@@ -67,10 +67,8 @@ class Browser:
         element, = self._call("/element", using="xpath",
                               value=f"(//a | //button)[. = '{text}']").values()
         self._call(f"/element/{element}/click")
-        give_up = time.monotonic() + PATIENCE
-        while self.evaluate("window.left || document.readyState != 'complete'"):
-            assert time.monotonic() < give_up, f"{text} leads nowhere"
-            time.sleep(0.01)
+        until(lambda: self.evaluate("!window.left && document.readyState == 'complete'"),
+              f"the page behind {text}")
 
     def seen(self):
         """Returns the page's path, its words, and how many statements it took."""

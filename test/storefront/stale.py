@@ -15,12 +15,12 @@ from concurrent.futures import ThreadPoolExecutor
 
 from browser import Browser
 from django.db import connection
+from mlctest import LONG, main
 
 os.environ["SHOP_CACHE"] = "none"
 import wsgi  # noqa: E402
 from shop.writers import WRITERS  # noqa: E402
 
-LONG = bool(os.environ.get("MLC_LONG"))
 PAGES = ["/product/1", "/category/1", "/customer/1"]
 BUTTONS = {"save": "Buy", "create": "Review"}
 
@@ -142,7 +142,4 @@ class StalePages(unittest.TestCase):
 
 
 if __name__ == "__main__":
-    result = unittest.main(exit=False).result
-    failed = len(result.failures) + len(result.errors)
-    print(f"{max(result.testsRun - len(result.skipped) - failed, 0)} passed, {failed} failed")
-    sys.exit(failed > 0)
+    main()

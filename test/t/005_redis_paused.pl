@@ -80,7 +80,7 @@ for my $n (1 .. 5)
 # ---------- pause() in the middle of a removal by pattern ----------
 
 # What was in flight then is not taken for what is asked later.
-$t->sql("ALTER SERVER redis OPTIONS (SET timeout '60000')");
+$t->sql("ALTER SERVER redis OPTIONS (SET timeout '${PATIENCE}000')");
 $t->wait_armed;
 $t->sql("SELECT count(mlcache.set(k || ':' || g, 'x')) FROM generate_series(1, 3000) g, unnest('{first,second}'::text[]) k");
 $t->wait_applied;

@@ -10,8 +10,7 @@ use MlcTest;
 use Test::More;
 
 my $port = MlcRedis::free_port();
-my $t = MlcTest->new('redis_failover', cold => 1500, redis => [ '--port', $port ],
-	server => "timeout '60000'");
+my $t = MlcTest->new('redis_failover', cold => 1500, redis => [ '--port', $port ]);
 my $log = $t->log_position;
 my $generation = 0;
 

@@ -7,7 +7,7 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('slot', cold => 1000,
+my $t = MlcTest->new('slot', server => "timeout '1000'", cold => 1000,
 	conf => "min_wal_size = 32MB\nmax_wal_size = 64MB\nwal_keep_size = 0\nmlcache.redelivery_window = 0\n");
 my $log = $t->log_position;
 my ($position, $retained);

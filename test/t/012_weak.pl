@@ -7,7 +7,6 @@ use FindBin;
 use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
-use Time::HiRes qw(time);
 
 my $t = MlcTest->new('weak', no_refill => 1, cold => 100, conf => "mlcache.weak_window = 900ms\n");
 
@@ -34,7 +33,7 @@ for (1 .. 10)
 {
 	my $version = $t->sql(
 		'UPDATE u SET n = n + 1 WHERE id = 1001; SELECT mlcache.last_commit_version()');
-	is($t->sql("SELECT mlcache.wait_applied('$version')"), 't', 'eventual: applied');
+	is($t->sql("SELECT mlcache.wait_applied('$version', '$PATIENCE s')"), 't', 'eventual: applied');
 	is($t->look_up('u:1001'), $t->row('u:1001'), 'eventual: fresh once applied');
 }
 is(updated() - $before, 10, 'eventual: each of 10 changes arrived');
@@ -49,23 +48,13 @@ cmp_ok($t->stat('lag_ms'), '>=', 900, 'weak: lag_ms says how long the first chan
 
 # ---------- hurry ----------
 
-# Whether a change that is waited for arrives before its window is over.  Unless
-# the waiter shortens the window none ever does, so one is proof.
-sub arrives_early
-{
-	my $began = time();
-	my $version = $t->sql(
-		'UPDATE w SET n = n + 1 WHERE id = 1001; SELECT mlcache.last_commit_version()');
+# The window never ends, so only the waiter can have fetched the change.
+$t->set_relay_fault('relay-weak-clock=skip');
+my $weak = $t->sql('UPDATE w SET n = n + 1 WHERE id = 1001; SELECT mlcache.last_commit_version()');
 
-	is($t->sql("SELECT mlcache.wait_applied('$version', NULL)"), 't', 'weak: applied');
-	my $early = time() - $began < 0.9;
-
-	is($t->look_up('w:1001'), $t->row('w:1001'), 'weak: fresh once applied');
-	return $early;
-}
-
-my $early = grep { arrives_early() } 1 .. 5;
-$t->ok_soon(sub { $early || arrives_early() }, 'weak: a waiter does not wait for the window');
+is($t->sql("SELECT mlcache.wait_applied('$weak', '$PATIENCE s')"), 't', 'weak: a waiter does not wait for the window');
+is($t->look_up('w:1001'), $t->row('w:1001'), 'weak: fresh once applied');
+$t->set_relay_fault;
 
 # ---------- waiting ----------
 
@@ -85,12 +74,12 @@ my $version = $t->sql('UPDATE u SET n = n + 1 WHERE id = 1001; SELECT mlcache.la
 is($t->sql("SELECT mlcache.wait_applied('$version', '300 ms')"), 'f', 'Redis does not answer: false');
 is($t->sql("SELECT mlcache.wait_applied('$frozen', '300 ms')"), 't', 'what was applied before: true');
 $t->redis->thaw;
-is($t->sql("SELECT mlcache.wait_applied('$version', '30 s')"), 't', 'it answers again: true');
+is($t->sql("SELECT mlcache.wait_applied('$version', '$PATIENCE s')"), 't', 'it answers again: true');
 
 # a Redis that has lost what it had: what was once applied is so no more
 my $position = $t->log_position;
 $version = $t->sql('UPDATE u SET n = n + 1 WHERE id = 1001; SELECT mlcache.last_commit_version()');
-is($t->sql("SELECT mlcache.wait_applied('$version', '30 s')"), 't', 'applied');
+is($t->sql("SELECT mlcache.wait_applied('$version', '$PATIENCE s')"), 't', 'applied');
 $t->redis->freeze;
 my $pid = $t->running_relay;
 $t->sql("SELECT pg_terminate_backend($pid)");
@@ -99,7 +88,7 @@ is($t->sql("SELECT mlcache.wait_applied('$version', '100 ms')"), 't', 'still app
 my $later = $t->sql('UPDATE u SET n = n + 1 WHERE id = 1001; SELECT mlcache.last_commit_version()');
 is($t->sql("SELECT mlcache.wait_applied('$later', '100 ms')"), 'f', 'nothing new without one');
 $t->redis->thaw;
-is($t->sql("SELECT mlcache.wait_applied('$later', '30 s')"), 't', 'until it comes back');
+is($t->sql("SELECT mlcache.wait_applied('$later', '$PATIENCE s')"), 't', 'until it comes back');
 
 # ---------- commits that nobody has flushed ----------
 

@@ -7,8 +7,8 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('large', no_tables => 1, server => "timeout '60000', stream '100000'",
-	conf => "mlcache.purge_threshold = 5000\nmlcache.relay_work_mem = '2MB'\nautovacuum = off\n"
+my $t = MlcTest->new('large', no_tables => 1, server => "stream '100000'",
+	conf => "mlcache.purge_threshold = 5000\nmlcache.relay_work_mem = '2MB'\n"
 	  . "mlcache.redelivery_window = 0\n");
 my $redis = $t->redis;
 

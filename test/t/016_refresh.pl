@@ -6,8 +6,7 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('refresh', cold => 10, server => "timeout '60000'",
-	conf => "mlcache.refresh_timeout = '4s'\n");
+my $t = MlcTest->new('refresh', cold => 10);
 my @keys = map { "d:$_" } 1 .. 200;
 
 $t->sql(<<'SQL');

@@ -10,7 +10,7 @@ use MlcTest;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-my $t = MlcTest->new('dump', no_tables => 1, server => "timeout '60000'");
+my $t = MlcTest->new('dump', no_tables => 1);
 my $other = MlcRedis->new('dump-other');
 my $file = PostgreSQL::Test::Utils::tempdir() . '/dump.sql';
 
@@ -69,7 +69,7 @@ for my $db (qw(postgres restored))
 		qq({"id":1,"name":"p1","category_id":1}\nL1), "$db: cached");
 	$run->("UPDATE shop.product SET name = '$db', category_id = 2 WHERE id = 1; UPDATE shop.part SET n = -1 WHERE id = 1");
 	is($run->("SELECT mlcache.get('part:eu:1')::json->>'n'"), -1, "$db: a strong read sees the change at once");
-	$run->("SELECT mlcache.wait_applied(pg_catalog.max(v), '60 s') FROM (SELECT mlcache.fill_version()) AS f(v)");
+	$run->("SELECT mlcache.wait_applied(pg_catalog.max(v), '$PATIENCE s') FROM (SELECT mlcache.fill_version()) AS f(v)");
 	like($run->("SELECT mlcache.get('product:1')"), qr/"name":"$db","category_id":2/, "$db: the change has arrived");
 	is($run->("SELECT mlcache.get('category:1')"), '[6, 11, 16, 21, 26, 31, 36, 41, 46]', "$db: and left the old category");
 }

@@ -22,7 +22,7 @@ sub make
 	$t->sql("CREATE DATABASE $name");
 	$t->node->safe_psql($name, <<"SQL");
 CREATE EXTENSION mlcache;
-CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url?db=$number', namespace '$name', timeout '60000');
+CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url?db=$number', namespace '$name', $TIMEOUTS);
 CREATE TABLE a (id text PRIMARY KEY);
 SQL
 	return $name;
@@ -35,7 +35,7 @@ sub is_replicated
 	for my $row ('fence', $id)
 	{
 		$t->node->safe_psql($name, "INSERT INTO a VALUES ('$row');"
-			  . " SELECT mlcache.wait_applied(mlcache.last_commit_version(), '60 s')");
+			  . " SELECT mlcache.wait_applied(mlcache.last_commit_version(), '$PATIENCE s')");
 	}
 	return $t->redis->command('EXISTS', "a:$id");
 }

@@ -9,7 +9,6 @@ use JSON::PP;
 use MlcFaults;
 use MlcTest;
 use Test::More;
-use Time::HiRes qw(time);
 
 my $python = $ENV{MLC_PYTHON} // '/usr/bin/python3';
 my $t = MlcTest->new('reads', no_tables => 1, conf => 'mlcache.l1_size = 4MB');
@@ -150,14 +149,17 @@ is_coherent('after Redis was away');
 
 # a server that does not answer is not asked each time
 my $url = $t->redis->url;
+$t->sql("ALTER SERVER redis OPTIONS (SET timeout '200')");
+my $connections = $t->redis->info('stats', 'total_connections_received');
 $t->redis->freeze;
 my $session = $t->node->background_psql('postgres');
-my $start = time;
-$session->query_safe("SELECT mlcache.get('u:$_')") for 101 .. 160;
-my $took = time - $start;
+$session->query_safe("SELECT count(mlcache.get('u:' || id)) FROM generate_series(101, 160) id");
 $t->redis->thaw;
-cmp_ok($took, '<', 60 * 0.9, 'a silent Redis is not waited for by every read');
-note("60 reads with a silent Redis took $took s");
+# A read that has waited in vain gives up its connection.  Redis takes up this new one after them.
+delete $t->redis->{connection};
+cmp_ok($t->redis->info('stats', 'total_connections_received') - $connections, '<', 60,
+	'a silent Redis is not waited for by every read');
+$t->sql("ALTER SERVER redis OPTIONS (SET timeout '${PATIENCE}000')");
 $session->quit;
 $t->wait_published;
 
@@ -180,7 +182,6 @@ $session->quit;
 
 my $first = $t->node->background_psql('postgres');
 my $holder = $t->hold('get-before-load');
-$first->query_safe("SET mlcache.lease_timeout = '10min'");
 $first->query_safe("SET mlcache.fault_points = 'get-before-load=wait'");
 $first->{stdin} .= "SELECT mlcache.get('h:180');\n";
 $first->{run}->pump_nb;

@@ -9,7 +9,7 @@ use MlcTest;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-my $t = MlcTest->new('warm', no_tables => 1, server => "timeout '60000'");
+my $t = MlcTest->new('warm', no_tables => 1);
 my $node = $t->node;
 my $file = $node->data_dir . '/pg_stat/mlcache.hot';
 

@@ -8,29 +8,18 @@ use IPC::Run;
 use MlcRedis;
 use MlcTest;
 use Test::More;
-use Time::HiRes qw(time);
 
 my $t = MlcTest->new('stops', no_refill => 1, cold => 500, bare => 1);
 my $eu = MlcRedis->new('eu');
 
-# Commits, each of which must become applied at the server that goes on; what
-# the longest took, in seconds.
+# Commits, each of which must become applied at the server that goes on.
 sub others_go_on
 {
 	my ($name, $n) = @_;
-	my $longest = 0;
 	my $version;
 
-	for (1 .. $n)
-	{
-		my $began = time();
-
-		$version = $t->wait_applied;
-		my $took = time() - $began;
-		$longest = $took if $took > $longest;
-	}
+	$version = $t->wait_applied for 1 .. $n;
 	$t->ok_soon(sub { $t->redis->command('FCALL', 'mlc_state', 0, $t->ns)->[1] ge $version }, $name);
-	note(sprintf('the longest commit took %.0f ms to be applied', $longest * 1000));
 	return $version;
 }
 
@@ -58,7 +47,7 @@ sub eu_is_coherent
 
 $eu->start;
 # one that comes back has changes delivered again, and closes what is set aside
-$t->create_server("timeout '60000'");
+$t->create_server;
 $t->sql("CREATE SERVER eu FOREIGN DATA WRAPPER mlcache OPTIONS (url '" . $eu->url . "', timeout '3600000')");
 $t->create_tables;
 $t->wait_armed('eu');
@@ -153,7 +142,7 @@ $t->redis->thaw;
 others_go_on('the one that is back goes on', 3);
 $eu->thaw;
 eu_is_coherent('both');
-$t->sql("ALTER SERVER redis OPTIONS (SET timeout '60000')");
+$t->sql("ALTER SERVER redis OPTIONS (SET timeout '${PATIENCE}000')");
 $t->wait_applied;
 
 # ---------- nobody is left who knows what it has missed ----------

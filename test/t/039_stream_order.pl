@@ -10,7 +10,7 @@ use Test::More;
 
 for my $kind (qw(single cluster))
 {
-	my $t = MlcTest->new("stream_$kind", no_tables => 1, server => "stream '1000', timeout '600000'",
+	my $t = MlcTest->new("stream_$kind", no_tables => 1, server => "stream '1000'",
 		$kind eq 'cluster' ? (cluster => {}) : ());
 	my $redis = $t->redis;
 

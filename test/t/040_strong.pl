@@ -11,7 +11,7 @@ use MlcTest;
 use Test::More;
 use Time::HiRes qw(usleep);
 
-my $t = MlcTest->new('strong', no_tables => 1, server => "timeout '30000'",
+my $t = MlcTest->new('strong', no_tables => 1,
 	conf => "mlcache.l1_size = 4MB\n");
 
 $t->sql(<<'SQL');
@@ -441,7 +441,7 @@ for my $how ('paused', 'down')
 	reads_like_its_row($_, "$how: $_ afterwards") for ('s:51', 'd:51');
 }
 
-$t->sql("ALTER SERVER redis OPTIONS (SET timeout '30000')");
+$t->sql("ALTER SERVER redis OPTIONS (SET timeout '${PATIENCE}000')");
 
 # ---------- a Redis that may evict marks ----------
 

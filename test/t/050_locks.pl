@@ -40,7 +40,7 @@ sub start
 
 	$run{handle} = IPC::Run::start(
 		[ 'psql', '-XAtq', '-v', 'VERBOSITY=verbose', '-d', $node->connstr('postgres'), '-c', $sql ],
-		'>', \$run{out}, '2>', \$run{err}, IPC::Run::timeout(90));
+		'>', \$run{out}, '2>', \$run{err}, IPC::Run::timeout($PATIENCE));
 	return \%run;
 }
 sub finish { my ($run) = @_; $run->{handle}->finish; return $run->{out} . $run->{err} }
@@ -154,7 +154,7 @@ $t->set_fault('keeper-before-redis=wait');
 my $gate = stop_keeper();
 $holder = session();
 $holder->query_safe("BEGIN; SELECT mlcache.lock_acquire_xact('k', ttl => '1 h'); COMMIT");
-is($holder->query_safe("SELECT mlcache.lock_acquire('k', ttl => '1 h', wait => '60 s') IS NOT NULL"), 't',
+is($holder->query_safe("SELECT mlcache.lock_acquire('k', ttl => '1 h', wait => '$PATIENCE s') IS NOT NULL"), 't',
 	'sessions do not wait for the keeper, nor for each other');
 $gate->quit;
 $t->wait_for('the keeper', sub { $t->redis->command('HLEN', "mlc:lock:$ns|k") == 1
@@ -172,12 +172,12 @@ $gate->quit;
 
 # a wait can be cancelled, and leaves nothing behind
 take('q', 'outside', 'X', 60000, 0);
-$out = start("SET statement_timeout = '300 ms'; SELECT mlcache.lock_acquire('q', wait => '60 s')");
+$out = start("SET statement_timeout = '300 ms'; SELECT mlcache.lock_acquire('q', wait => '$PATIENCE s')");
 like(finish($out), qr/57014/, 'a wait for a program outside is cancelled');
 $t->wait_for('no waiter', sub { $t->redis->command('HLEN', "mlc:waits:$ns") == 0 });
 $holder = session("SELECT mlcache.lock_acquire('q2')");
 $out = start("SET statement_timeout = '300 ms'; SELECT mlcache.lock_acquire('q3'); "
-	  . "SELECT mlcache.lock_acquire('q2', wait => '60 s')");
+	  . "SELECT mlcache.lock_acquire('q2', wait => '$PATIENCE s')");
 like(finish($out), qr/57014/, 'so is one for a session');
 is($t->sql("SELECT mlcache.lock_acquire('q2', wait => '200 ms') IS NULL"), 't', 'which may end without it, too');
 $holder->quit;
@@ -212,9 +212,9 @@ $t->is_soon(sub { take('c', 'outside', 'X', 100, 0) }, 'ok', 'a killed session\'
 my $b = $node->background_psql('postgres', on_error_stop => 0);
 $b->query("SELECT mlcache.lock_acquire('d2')");
 my $first = start("SELECT mlcache.lock_acquire('d1'); "
-	  . "SELECT 'had ' || (mlcache.lock_acquire('d2', wait => '60 s') IS NOT NULL)");
+	  . "SELECT 'had ' || (mlcache.lock_acquire('d2', wait => '$PATIENCE s') IS NOT NULL)");
 wait_waiting(1);
-$out = $b->query("SELECT mlcache.lock_acquire('d1', wait => '60 s')");
+$out = $b->query("SELECT mlcache.lock_acquire('d1', wait => '$PATIENCE s')");
 is($out, '', 'one of two sessions is the victim');
 $b->query("SELECT mlcache.lock_release('d2')");
 like(finish($first), qr/had true/, 'the other one goes on');
@@ -227,7 +227,7 @@ my @two = map {
 	my ($x, $y) = @$_;
 	start("SELECT mlcache.lock_acquire('$x'); DO \$\$ BEGIN WHILE NOT EXISTS (SELECT FROM mlcache.lock_holders('$y'))"
 		  . " LOOP PERFORM pg_sleep(0.01); END LOOP; END \$\$; "
-		  . "SELECT mlcache.lock_acquire('$y', wait => '30 s') IS NOT NULL; "
+		  . "SELECT mlcache.lock_acquire('$y', wait => '$PATIENCE s') IS NOT NULL; "
 		  . "SELECT mlcache.lock_release('$x')")
 } ([ 'd1', 'd2' ], [ 'd2', 'd1' ]);
 my $all = join '', map { finish($_) } @two;

@@ -62,7 +62,7 @@ sub count
 	my $run = IPC::Run::start(
 		[ $ENV{MLC_PYTHON} // '/usr/bin/python3', "$FindBin::RealBin/lib/counter.py",
 		  $link, $ns, 50, $mode ],
-		'<', \$in, '>', \$out, '2>', \$err, IPC::Run::timeout(300));
+		'<', \$in, '>', \$out, '2>', \$err, IPC::Run::timeout($PATIENCE));
 	my $keep_running = sub {
 		my $until = time() + $_[0];
 

@@ -23,7 +23,7 @@ sub pooled
 	my ($out, $err) = ('', '');
 
 	IPC::Run::run([ 'psql', '-XAtq', '-d', $bouncer->connstr, map { ('-c', $_) } @_ ],
-		'<', \undef, '>', \$out, '2>', \$err, IPC::Run::timeout(60));
+		'<', \undef, '>', \$out, '2>', \$err, IPC::Run::timeout($PATIENCE));
 	return [ $out, $err ];
 }
 
@@ -59,7 +59,7 @@ is(pooled("SELECT mlcache.lock_release('leak')")->[1], '', 'whoever comes next h
 # a client that goes away in its transaction
 my ($in, $out) = ("BEGIN; SELECT mlcache.lock_acquire_xact('gone');\n", '');
 my $client = IPC::Run::start([ 'psql', '-XAtq', '-d', $bouncer->connstr ],
-	'<', \$in, '>', \$out, IPC::Run::timeout(60));
+	'<', \$in, '>', \$out, IPC::Run::timeout($PATIENCE));
 $t->wait_for('the lock', sub { $client->pump_nb; holders('gone') == 1 });
 $client->kill_kill;
 $t->is_soon(sub { holders('gone') }, 0, 'a client that goes away leaves nothing behind');

@@ -12,14 +12,11 @@ use Time::HiRes qw(usleep);
 my @tables = qw(i u s w d r);
 my $hot = 200;					# ids up to here are written to
 my $rows = 1500;
-my $t = MlcTest->new('audit', no_refill => 1, no_tables => 1, conf => <<'CONF', server => "timeout '30000'");
+my $t = MlcTest->new('audit', no_refill => 1, no_tables => 1, conf => <<'CONF');
 track_commit_timestamp = on
 mlcache.l1_size = 1MB
 # for thousands of keys at once
-mlcache.lease_timeout = 60s
 # a reload that takes longer is given up, an audit says so
-mlcache.refresh_timeout = 4s
-mlcache.audit_timeout = 60s
 CONF
 
 for my $table (@tables)

@@ -7,8 +7,7 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('auditor', no_tables => 1, conf => "mlcache.l1_size = 1MB\nmlcache.audit_timeout = 2s\nmlcache.lease_timeout = 60s",
-	server => "timeout '30000'");
+my $t = MlcTest->new('auditor', no_tables => 1, conf => "mlcache.l1_size = 1MB\nmlcache.audit_timeout = 2s");
 
 $t->sql(<<'SQL');
 CREATE TABLE fence (n int);

@@ -6,8 +6,7 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('audit_cluster', no_refill => 1, no_tables => 1, cluster => {},
-	conf => 'mlcache.lease_timeout = 60s');
+my $t = MlcTest->new('audit_cluster', no_refill => 1, no_tables => 1, cluster => {});
 my $cluster = $t->redis;
 
 $t->sql(<<'SQL');

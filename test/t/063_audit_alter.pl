@@ -9,9 +9,7 @@ use Test::More;
 
 my $t = MlcTest->new('audit_alter', no_tables => 1, conf => <<'CONF');
 mlcache.l1_size = 0
-mlcache.audit_timeout = 60s
 # for thousands of keys at once
-mlcache.lease_timeout = 60s
 CONF
 
 $t->sql(<<'SQL');
@@ -35,7 +33,7 @@ $t->sql("SELECT count(value) FROM mlcache.mget(ARRAY(SELECT 'e:' || g FROM gener
 
 for my $change (
 	"CREATE USER MAPPING FOR PUBLIC SERVER redis OPTIONS (username 'default', password '" . 'x' x 3000 . "')",
-	"ALTER SERVER redis OPTIONS (ADD timeout '900')")
+	"ALTER SERVER redis OPTIONS (SET timeout '${PATIENCE}000')")
 {
 	my $holder = $t->hold('audit-before-copies');
 	my $session = $t->node->background_psql('postgres', on_error_stop => 0);

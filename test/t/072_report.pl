@@ -23,7 +23,7 @@ CREATE TABLE "$evil" (id int PRIMARY KEY);
 INSERT INTO p SELECT g, 'x' FROM generate_series(1, 100) g;
 SELECT mlcache.attach('p', key => 'p:{id}', consistency => 'strong');
 SELECT mlcache.attach('"$evil"', key => 'evil:{id}');
-SELECT mlcache.wait_applied(mlcache.last_commit_version(), '60 s');
+SELECT mlcache.wait_applied(mlcache.last_commit_version(), '$PATIENCE s');
 SQL
 $t->wait_armed;
 $t->sql("UPDATE p SET name = 'y' WHERE id <= 10");
@@ -100,7 +100,7 @@ sub chromium
 			--disable-background-networking --disable-component-update --disable-sync
 			--disable-dev-shm-usage --hide-scrollbars --enable-logging=stderr),
 			'--window-size=1280,2000', "--user-data-dir=$dir/chromium", @args, "file://$file" ],
-		'<', \undef, '>', \$out, '2>', \$err, IPC::Run::timeout(300));
+		'<', \undef, '>', \$out, '2>', \$err, IPC::Run::timeout($PATIENCE));
 	return ($out, join("\n", grep { /CONSOLE/ } split /\n/, $err));
 }
 

@@ -22,9 +22,9 @@ SKIP:
 {
 	skip 'prometheus-postgres-exporter is not installed', 1 unless $exporter;
 
-	my $t = MlcTest->new('prometheus', no_tables => 1, server => "timeout '30000'");
+	my $t = MlcTest->new('prometheus', no_tables => 1);
 	$t->set_conf("mlcache.fault_points = 'monitor-second=skip'");
-	$t->sql(<<'SQL');
+	$t->sql(<<"SQL");
 CREATE TABLE p (id int PRIMARY KEY, name text);
 INSERT INTO p SELECT g, 'x' FROM generate_series(1, 100) g;
 SELECT mlcache.attach('p', key => 'p:{id}');
@@ -34,11 +34,11 @@ CREATE TABLE cart_line (LIKE cart INCLUDING ALL);
 SELECT mlcache.attach(t, key => 'cart:{id}') FROM unnest('{cart,cart_line}'::regclass[]) t;
 SELECT mlcache.disable('cart');
 CREATE ROLE exporter LOGIN IN ROLE pg_monitor;
-SELECT mlcache.wait_applied(mlcache.last_commit_version(), '60 s');
+SELECT mlcache.wait_applied(mlcache.last_commit_version(), '$PATIENCE s');
 SQL
 	$t->wait_armed;
 	$t->sql("SELECT count(mlcache.get('p:' || g)) FROM generate_series(1, 100) g, generate_series(1, 3)");
-	is($t->sql("UPDATE p SET name = 'y' WHERE id <= 7; SELECT mlcache.wait_applied(mlcache.last_commit_version(), '60 s')"),
+	is($t->sql("UPDATE p SET name = 'y' WHERE id <= 7; SELECT mlcache.wait_applied(mlcache.last_commit_version(), '$PATIENCE s')"),
 		't', 'changes are applied');
 	$t->redis->command('SET', 'p:50', 'wrong', 'KEEPTTL');
 	is($t->sql("SELECT class FROM mlcache.audit('p')"), 'corrupt', 'a copy is wrong');

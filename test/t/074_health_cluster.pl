@@ -6,7 +6,7 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('health_cluster', no_tables => 1, cluster => {},
+my $t = MlcTest->new('health_cluster', server => "timeout '1000'", no_tables => 1, cluster => {},
 	conf => "mlcache.alert_hit_ratio = 0\nmlcache.alert_pause = 0");
 my $cluster = $t->redis;
 

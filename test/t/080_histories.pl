@@ -19,7 +19,7 @@ my $python = $ENV{MLC_PYTHON} // '/usr/bin/python3';
 command_ok([ $python, "$top/test/history/check.py", '--self-test' ], 'the checker knows good from bad');
 
 my $port = MlcRedis::free_port();
-my $t = MlcTest->new('histories', no_tables => 1,
+my $t = MlcTest->new('histories', server => "timeout '1000'", no_tables => 1,
 	redis => [ '--port', $port ],
 	conf => "mlcache.l1_size = 4MB\nmax_connections = " . (MlcTest::LONG ? 280 : 100));
 $t->sql('CREATE TABLE fence (n int)');

@@ -14,7 +14,7 @@ my @flags = split ' ', `pkg-config --cflags --libs libpq`;
 command_ok([ $ENV{CC} // 'cc', '-O2', '-o', $load, "$top/test/bench/load.c", @flags, '-lm', '-lpthread' ],
 	'it compiles');
 
-my $t = MlcTest->new('load', no_tables => 1, conf => "max_connections = 50\n", server => "timeout '30000'");
+my $t = MlcTest->new('load', no_tables => 1, conf => "max_connections = 50\n");
 my @common = ('-d', $t->node->connstr('postgres'), '-t', 2, '-c', 8, '-k', 50, '-r', 80);
 
 # exit status, what it printed

@@ -6,7 +6,7 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('cluster', no_refill => 1, no_tables => 1, cluster => {}, conf => "mlcache.l1_size = 0\n");
+my $t = MlcTest->new('cluster', server => "timeout '1000'", no_refill => 1, no_tables => 1, cluster => {}, conf => "mlcache.l1_size = 0\n");
 my $cluster = $t->redis;
 
 $t->sql(<<'SQL');

@@ -9,7 +9,7 @@ use MlcTest;
 use Test::More;
 use Time::HiRes qw(usleep);
 
-my $t = MlcTest->new('cluster_histories', no_tables => 1, terms => 1,
+my $t = MlcTest->new('cluster_histories', server => "timeout '1000'", no_tables => 1, terms => 1,
 	# every master may be replaced before a new relay has to find the cluster
 	cluster => { masters => 3, replicas => 2, seeds => 9 },
 	conf => "mlcache.l1_size = 4MB\nmax_connections = 100\n");

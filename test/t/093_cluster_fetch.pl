@@ -8,7 +8,7 @@ use MlcFetchLoad;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('cluster_fetch', no_tables => 1, server => "timeout '60000'",
+my $t = MlcTest->new('cluster_fetch', no_tables => 1,
 	# every master may be replaced before a new relay has to find the cluster
 	cluster => { replicas => 2, seeds => 9 }, conf => "mlcache.l1_size = 0\n");
 my $cluster = $t->redis;

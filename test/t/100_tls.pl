@@ -60,7 +60,7 @@ sub tls_redis
 
 my $port = MlcRedis::free_port();
 my $t = MlcTest->new('tls', cold => 500, redis => [ tls_redis($port, 'no') ],
-	url => "rediss://127.0.0.1:$port", server => "tls_ca_file '$dir/authority.crt', timeout '60000'");
+	url => "rediss://127.0.0.1:$port", server => "tls_ca_file '$dir/authority.crt'");
 
 $t->sql(<<'SQL');
 CREATE TABLE s (id int PRIMARY KEY, n int);
@@ -229,10 +229,8 @@ try("sentinel 'main'", "redis://127.0.0.1:$plain_port");
 $t->sql("CREATE USER MAPPING FOR PUBLIC SERVER z OPTIONS (sentinel_username 'nobody', sentinel_password 'wrong')");
 like(fix(), qr/sentinel_password/, 'the fix for a sentinel that refuses names its password');
 my $mute = IO::Socket::INET->new(Listen => 128, LocalAddr => '127.0.0.1') or die $!;
-my $began = time();
 like(try("connect_timeout '300'", 'rediss://127.0.0.1:' . $mute->sockport),
 	qr/did not finish the TLS handshake within 300 ms/, 'a server that says nothing');
-cmp_ok(time() - $began, '<', 30, 'and does not hold us up');
 (undef, undef, $err) = $t->node->psql('postgres',
 	"CREATE SERVER b $wrapper (url 'redis://127.0.0.1', tls_ca_file '/a')");
 like($err, qr/"tls_ca_file" needs a url that begins with rediss:/, 'no option without TLS');

@@ -10,7 +10,7 @@ use MlcTest;
 use Test::More;
 
 my $set = MlcSentinel->new('set')->start(5);		# each failover uses one up
-my $t = MlcTest->new('sentinel', cold => 1000, sentinel => $set, terms => 1);
+my $t = MlcTest->new('sentinel', server => "timeout '1000'", cold => 1000, sentinel => $set, terms => 1);
 
 $t->sql(<<'SQL');
 CREATE TABLE s (id int PRIMARY KEY, n int);

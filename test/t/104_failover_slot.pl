@@ -9,7 +9,7 @@ use MlcTest;
 use PostgreSQL::Test::Cluster;
 use Test::More;
 
-my $t = MlcTest->new('primary', cold => 200, server => "timeout '60000'");
+my $t = MlcTest->new('primary', cold => 200);
 my $log = $t->log_position;
 
 is($t->sql('SHOW mlcache.failover_slot'), 'off', 'off by default');

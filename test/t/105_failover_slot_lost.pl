@@ -13,7 +13,7 @@ plan skip_all => 'PostgreSQL has failover slots from 17 on'
   unless MlcTest::knows_setting('sync_replication_slots');
 
 my $conf = "mlcache.failover_slot = on\nmlcache.redelivery_window = 0\n";
-my $t = MlcTest->new('primary', cold => 200, server => "timeout '60000'");
+my $t = MlcTest->new('primary', cold => 200);
 
 $t->set_conf($conf);
 

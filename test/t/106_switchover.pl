@@ -10,7 +10,7 @@ use PostgreSQL::Test::Utils;
 use Test::More;
 
 my $has_failover = MlcTest::knows_setting('sync_replication_slots');
-my $t = MlcTest->new('one', cold => 200, server => "timeout '60000'",
+my $t = MlcTest->new('one', cold => 200,
 	conf => "mlcache.failover_slot = on\nmlcache.redelivery_window = 0\n");
 my $primary = $t->node;
 my $standby = $t->new_standby('two');

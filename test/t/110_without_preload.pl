@@ -7,7 +7,7 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('without_preload', no_tables => 1, server => "timeout '60000'");
+my $t = MlcTest->new('without_preload', no_tables => 1);
 my @tables = qw(strong gone unseen captured altered loaded kept);
 
 sub preload

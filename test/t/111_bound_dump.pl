@@ -42,7 +42,7 @@ $t->sql(<<"SQL");
 CREATE ROLE shop LOGIN;
 ALTER DATABASE postgres OWNER TO shop;
 CREATE EXTENSION mlcache VERSION '1.0';
-CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url', timeout '60000');
+CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url', $TIMEOUTS);
 GRANT USAGE ON FOREIGN SERVER redis TO shop;
 SET ROLE shop;
 CREATE TABLE fence (n int);

@@ -6,7 +6,7 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('cluster_tag_template', cluster => {}, no_tables => 1, server => "timeout '60000'");
+my $t = MlcTest->new('cluster_tag_template', cluster => {}, no_tables => 1);
 
 # How many pages are left in Redis once the statement has been applied.
 sub left_after

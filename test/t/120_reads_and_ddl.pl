@@ -7,8 +7,7 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('ddl', no_tables => 1, server => "timeout '60000', connect_timeout '60000'",
-	conf => "mlcache.lease_timeout = 60s\nmlcache.audit_timeout = 180s");
+my $t = MlcTest->new('ddl', no_tables => 1);
 
 $t->sql(<<'SQL');
 CREATE TABLE fence (n int);

@@ -9,7 +9,7 @@ use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-my $t = MlcTest->new('original', no_tables => 1, server => "timeout '60000'",
+my $t = MlcTest->new('original', no_tables => 1,
 	conf => "mlcache.l1_size = 0\n");
 my $redis = $t->redis;
 my $url = $redis->url;
@@ -116,7 +116,7 @@ my $other = database($t->node, 'other');
 
 $other->(<<"SQL");
 CREATE EXTENSION mlcache;
-CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url', timeout '60000', namespace '${\ $t->ns}');
+CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url', $TIMEOUTS, namespace '${\ $t->ns}');
 CREATE TABLE b (kind text, n int, PRIMARY KEY (kind, n));
 SQL
 

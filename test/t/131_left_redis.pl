@@ -30,7 +30,7 @@ sub fill
 
 sub install
 {
-	$t->create_server("timeout '60000', stream '100'" . ($_[0] // ''));
+	$t->create_server("stream '100'" . ($_[0] // ''));
 	$t->sql("SELECT mlcache.attach('a', key => 'a:{id}', consistency => 'strong')");
 	fill();
 }

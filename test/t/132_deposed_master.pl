@@ -10,7 +10,7 @@ use Test::More;
 
 $MlcCluster::node_timeout = $MlcSentinel::down_after = 600_000;
 
-my $t = MlcTest->new('deposed', no_tables => 1, terms => 1, server => "timeout '60000'",
+my $t = MlcTest->new('deposed', no_tables => 1, terms => 1,
 	cluster => { masters => 1, replicas => 0, seeds => 1 });
 
 $t->sql(<<'SQL');
@@ -103,7 +103,7 @@ my $laggard;
 ($old, $new, $laggard) = $set->servers;
 $t->{redis} = $old;
 $t->sql("DROP SERVER redis; CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS"
-	  . " (url 'redis://127.0.0.1:$sentinel->{port}', sentinel 'mymaster', timeout '60000', arming_timeout '3600000')");
+	  . " (url 'redis://127.0.0.1:$sentinel->{port}', sentinel 'mymaster', $TIMEOUTS, arming_timeout '3600000')");
 
 # The failover does not end, since only one replica does as it is told.
 $laggard->command('CONFIG', 'SET', 'replica-priority', 0);

@@ -15,7 +15,6 @@ mlcache.monitor_enabled = off
 mlcache.audit_rate = 0
 mlcache.l1_size = 0
 mlcache.synchronous_apply = on
-mlcache.synchronous_apply_timeout = 60s
 CONF
 my ($node, $redis) = ($t->node, $t->redis);
 my $url = $redis->url;
@@ -36,7 +35,7 @@ sub tables
 
 	return <<"SQL";
 CREATE EXTENSION mlcache;
-CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url', timeout '60000'${\ ($options // '')});
+CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url', $TIMEOUTS${\ ($options // '')});
 CREATE TABLE author (id int PRIMARY KEY, name text);
 CREATE TABLE stock (LIKE author INCLUDING ALL);
 CREATE TABLE price (LIKE author INCLUDING ALL);

@@ -7,8 +7,7 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('large_values', no_refill => 1, no_tables => 1, server => "timeout '60000', stream '100'",
-	conf => "mlcache.refresh_timeout = 4s\nmlcache.lease_timeout = '10 min'");
+my $t = MlcTest->new('large_values', no_refill => 1, no_tables => 1, server => "stream '100'");
 my $redis = $t->redis;
 
 $t->sql(<<'SQL');

@@ -7,8 +7,7 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('rendering', no_refill => 1, no_tables => 1, server => "timeout '60000'",
-	conf => "mlcache.refresh_timeout = 4s");
+my $t = MlcTest->new('rendering', no_refill => 1, no_tables => 1);
 my $redis = $t->redis;
 
 # Types that are text inside, with built-in functions that fail for some values.

@@ -7,8 +7,7 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('swapped_keys', no_refill => 1, no_tables => 1, server => "timeout '60000'",
-	conf => "mlcache.refresh_timeout = 4s");
+my $t = MlcTest->new('swapped_keys', no_refill => 1, no_tables => 1);
 my $redis = $t->redis;
 my @replicas = qw(wal trigger columns);
 my @copies = qw(uwal utrigger strong);

@@ -7,8 +7,8 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('unwanted_wal', no_refill => 1, no_tables => 1, server => "timeout '60000', stream '10000'",
-	conf => "logical_decoding_work_mem = '1MB'\nautovacuum = off\nmlcache.redelivery_window = '1 h'");
+my $t = MlcTest->new('unwanted_wal', no_refill => 1, no_tables => 1, server => "stream '10000'",
+	conf => "logical_decoding_work_mem = '1MB'\nmlcache.redelivery_window = '1 h'");
 my $redis = $t->redis;
 
 $t->sql(<<'SQL');

@@ -7,7 +7,7 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('large_cluster', no_refill => 1, no_tables => 1, cluster => {}, server => "timeout '60000'");
+my $t = MlcTest->new('large_cluster', no_refill => 1, no_tables => 1, cluster => {});
 my $redis = $t->redis;
 
 $_->command(qw(CONFIG SET cluster-node-timeout 120000 busy-reply-threshold 120000)) for $redis->running;

@@ -8,7 +8,7 @@ use IPC::Run;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('slow_master', no_refill => 1, no_tables => 1, cluster => {}, server => "timeout '60000'");
+my $t = MlcTest->new('slow_master', no_refill => 1, no_tables => 1, cluster => {});
 my ($slow) = $t->redis->masters;
 
 $t->sql('CREATE TABLE a (id int PRIMARY KEY)');
@@ -28,7 +28,7 @@ $t->wait_for('a busy master', sub { $slow->command('INFO', 'commandstats') =~ /c
 for my $turn (1 .. 3)
 {
 	is($t->sql("INSERT INTO a SELECT 1000 * $turn + generate_series(1, 1000);"
-		  . " SELECT mlcache.wait_applied(mlcache.last_commit_version(), '30 s')"),
+		  . " SELECT mlcache.wait_applied(mlcache.last_commit_version(), '$PATIENCE s')"),
 		't', "batch $turn is applied");
 }
 $_->kill_kill for @hogs;

@@ -13,7 +13,7 @@ my $redis = $t->redis;
 
 $t->sql(<<"SQL");
 CREATE EXTENSION mlcache VERSION '1.0';
-CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '@{[ $redis->url ]}', timeout '60000');
+CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '@{[ $redis->url ]}', $TIMEOUTS);
 CREATE TABLE fence (n int);
 CREATE TABLE s (id int PRIMARY KEY, n int);
 CREATE TABLE part (LIKE s INCLUDING ALL);

@@ -8,7 +8,7 @@ use MlcSession;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('refusals', no_tables => 1, server => "timeout '60000'",
+my $t = MlcTest->new('refusals', no_tables => 1,
 	conf => "mlcache.alert_pause = 0\nmlcache.fault_points = 'monitor-second=skip,disarmer=skip'");
 my $redis = $t->redis;
 

@@ -7,7 +7,7 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('many_keys', no_tables => 1, server => "timeout '60000'",
+my $t = MlcTest->new('many_keys', no_tables => 1,
 	conf => "mlcache.quarantine_max_keys = 2\nmlcache.l1_size = 0");
 my $redis = $t->redis;
 
@@ -66,7 +66,7 @@ $t->node->psql('postgres', "SET mlcache.fault_points = 'strong-after-quarantine=
 is(cached('s:1'), $t->row('s:1'), 'it opens after an abort');
 
 $t->sql("BEGIN; $many; PREPARE TRANSACTION 'p'");
-$t->sql("INSERT INTO fence VALUES (1); SELECT mlcache.wait_applied(mlcache.last_commit_version(), '180 s')");
+$t->sql("INSERT INTO fence VALUES (1); SELECT mlcache.wait_applied(mlcache.last_commit_version(), '$PATIENCE s')");
 is($t->look_up('s:1'), 'quarantined', 'it stays closed under a prepared transaction');
 $t->sql("COMMIT PREPARED 'p'");
 is(cached('s:1'), $t->row('s:1'), 'and opens after it');

@@ -11,7 +11,7 @@ my $t = MlcTest->new('lock_keeper', bare => 1,
 	conf => "mlcache.max_locks = 300\nmlcache.lock_escalation_threshold = 0");
 my ($node, $redis) = ($t->node, $t->redis);
 $t->sql("CREATE EXTENSION mlcache VERSION '1.0'; CREATE SERVER redis FOREIGN DATA WRAPPER mlcache"
-	  . " OPTIONS (url '" . $redis->url . "', timeout '60000', connect_timeout '60000')");
+	  . " OPTIONS (url '" . $redis->url . "', $TIMEOUTS)");
 my $ns = $t->sql('SELECT mlcache.lock_namespace()');
 
 sub error_of { return ($node->psql('postgres', $_[0]))[2] }

@@ -8,7 +8,7 @@ use MlcTest;
 use Test::More;
 
 # Two launchers leave room for four workers.
-my $t = MlcTest->new('databases', bare => 1, conf => 'autovacuum = off');
+my $t = MlcTest->new('databases', bare => 1);
 my ($node, $redis) = ($t->node, $t->redis);
 $t->set_conf("max_worker_processes = 6\nmax_replication_slots = 5");
 $node->restart;
@@ -34,7 +34,7 @@ sub create
 
 	$t->sql("CREATE DATABASE $db");
 	in($db, "CREATE EXTENSION mlcache; CREATE TABLE a (id int PRIMARY KEY, v int); INSERT INTO a VALUES (1, 0);"
-		  . " CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '" . url($n) . "', timeout '60000')");
+		  . " CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '" . url($n) . "', $TIMEOUTS)");
 }
 
 # Returns its notices and warnings.
@@ -84,7 +84,7 @@ $session->query_safe("SET client_min_messages = error; SELECT mlcache.attach('a'
 my $position = $t->log_position;
 my $seen;
 $t->wait_for('a reload', sub {
-	$session->query_safe("UPDATE a SET v = 0; SELECT mlcache.wait_applied(mlcache.last_commit_version())");
+	$session->query_safe("UPDATE a SET v = 0; SELECT mlcache.wait_applied(mlcache.last_commit_version(), '$PATIENCE s')");
 	($seen) = PostgreSQL::Test::Utils::slurp_file($node->logfile, $position) =~ /loader sees (\[.*\])/;
 	return defined $seen;
 });

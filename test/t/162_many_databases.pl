@@ -7,13 +7,13 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('many_databases', bare => 1, conf => "autovacuum = off\nmlcache.relay_enabled = off");
+my $t = MlcTest->new('many_databases', bare => 1, conf => "mlcache.relay_enabled = off");
 my $node = $t->node;
 my $url = $t->redis->url;
 
 $t->set_conf("max_worker_processes = 50\nmax_replication_slots = 20");
 $node->safe_psql('template1', "CREATE EXTENSION mlcache; CREATE TABLE a (id int PRIMARY KEY);"
-	  . " CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url', timeout '60000', connect_timeout '60000')");
+	  . " CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url', $TIMEOUTS)");
 $t->sql(join '', map { "CREATE DATABASE d$_ STRATEGY file_copy;\n" } 1 .. 65);
 $node->restart;
 

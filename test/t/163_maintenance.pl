@@ -7,7 +7,7 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('maintenance', no_refill => 1, no_tables => 1, server => "timeout '60000'");
+my $t = MlcTest->new('maintenance', no_refill => 1, no_tables => 1);
 
 $t->sql(<<'SQL');
 CREATE TABLE fence (n int);

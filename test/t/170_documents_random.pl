@@ -11,9 +11,8 @@ use MlcTest;
 use Test::More;
 
 my ($first, $last) = split /-/, $ENV{MLC_DOCUMENT_SEEDS} // (MlcTest::LONG ? '1-2' : '1-1');
-my $t = MlcTest->new('documents_random', no_tables => 1, server => "timeout '60000'", conf => <<'CONF');
+my $t = MlcTest->new('documents_random', no_tables => 1, conf => <<'CONF');
 jit = off
-mlcache.document_timeout = 5min
 mlcache.negative_ttl = 1h
 mlcache.fault_points = 'relay-turn=wait'
 CONF
@@ -76,7 +75,7 @@ sub run_seed
 		$sql .= "SELECT pg_advisory_lock(classid, objid) FROM mlcache.fault_lock('relay-turn') \\gset\n";
 		$sql .= MlcQueries::change() . MlcQueries::pick(";\n", ' \; ') for 1 .. MlcQueries::pick(1, 1, 2, 4);
 		$sql .= "UPDATE fence SET n = n + 1; SELECT pg_advisory_unlock_all() \\gset\n"
-		  . "SELECT 1 / mlcache.wait_applied(mlcache.last_commit_version(), '3 min')::int AS ok \\gset\n"
+		  . "SELECT 1 / mlcache.wait_applied(mlcache.last_commit_version(), '$PATIENCE s')::int AS ok \\gset\n"
 		  . "EXECUTE stale;\n";
 	}
 	my %stale = map { $_ => 1 } split ' ', $t->sql($sql);

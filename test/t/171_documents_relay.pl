@@ -7,7 +7,7 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('documents_relay', no_tables => 1, server => "timeout '60000'");
+my $t = MlcTest->new('documents_relay', no_tables => 1);
 my $patient = "mlcache.document_timeout = 5min\nmlcache.refresh_timeout = 4s";
 my $query = 'SELECT string_agg(g.name, chr(32)) FROM film_actor JOIN actor USING (actor_id)'
   . ' JOIN agency g USING (agency_id) WHERE film_id = {id}';
@@ -154,7 +154,7 @@ $writer->query_safe('BEGIN; LOCK actor, agency, film_actor, part');
 $t->set_conf($patient);
 $t->sql('SELECT pg_terminate_backend(' . $t->running_relay . ')');
 $holder->quit;
-is($t->sql("SELECT mlcache.wait_applied('$version', '1 min')"), 't', 'changes are applied while all tables are locked');
+is($t->sql("SELECT mlcache.wait_applied('$version', '$PATIENCE s')"), 't', 'changes are applied while all tables are locked');
 is(cached('page:20'), undef, 'a way back that meets a lock removes all documents');
 $writer->quit;
 like($t->sql("SELECT detail FROM mlcache.health() WHERE finding = 'slow way back' AND subject = 'page:{id}'"),

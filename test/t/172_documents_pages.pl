@@ -10,8 +10,8 @@ use MlcTest;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-my $t = MlcTest->new('documents_pages', no_tables => 1, server => "timeout '60000'",
-	conf => "jit = off\nmlcache.document_timeout = 5min\nmlcache.audit_timeout = 3min");
+my $t = MlcTest->new('documents_pages', no_tables => 1,
+	conf => "jit = off");
 my $dir = PostgreSQL::Test::Utils::tempdir();
 my @changes = (
 	(map { "UPDATE $_ SET name = :text WHERE ${_}_id = :a" } qw(language actor category)),
@@ -81,7 +81,7 @@ withstands_load($t, 'attached');
 my $sources = 'SELECT * FROM mlcache.document_sources ORDER BY rule';
 my $before = $t->sql($sources);
 my $copy = MlcTest->new('documents_copy', bare => 1,
-	conf => "jit = off\nmlcache.document_timeout = 5min\nmlcache.audit_timeout = 3min");
+	conf => "jit = off");
 
 command_ok([ 'pg_dump', '-Fc', '-f', "$dir/dump", '-d', $t->node->connstr('postgres') ], 'pg_dump');
 $t->stop;

@@ -7,8 +7,8 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('advise', no_tables => 1, server => "timeout '60000'",
-	conf => "shared_preload_libraries = 'mlcache, pg_stat_statements'\nautovacuum = off");
+my $t = MlcTest->new('advise', no_tables => 1,
+	conf => "shared_preload_libraries = 'mlcache, pg_stat_statements'");
 
 like(($t->node->psql('postgres', 'SELECT mlcache.advise()'))[2],
 	qr/needs pg_stat_statements/, 'it says what it lacks');

@@ -7,8 +7,8 @@ use IO::Socket::INET;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('documents_read_sets', no_tables => 1, server => "timeout '60000'",
-	conf => "mlcache.read_set_size = 256kB\nmlcache.refresh_timeout = 4s\nautovacuum = off");
+my $t = MlcTest->new('documents_read_sets', no_tables => 1,
+	conf => "mlcache.read_set_size = 256kB");
 my $orders = 'SELECT sum(total) FROM (SELECT total FROM purchase WHERE customer = {c} ORDER BY id LIMIT 20 OFFSET {skip}) p';
 
 $t->sql(<<"SQL");

@@ -8,7 +8,7 @@ use MlcSession;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('purge_steps', no_refill => 1, no_tables => 1, server => "timeout '60000', stream '1000'");
+my $t = MlcTest->new('purge_steps', no_refill => 1, no_tables => 1, server => "stream '1000'");
 my $redis = $t->redis;
 
 sub bare { return $redis->command('GET', $_[0]) }

@@ -6,7 +6,7 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('purge_steps_cluster', no_refill => 1, cluster => {}, no_tables => 1, server => "timeout '60000'");
+my $t = MlcTest->new('purge_steps_cluster', no_refill => 1, cluster => {}, no_tables => 1);
 my $cluster = $t->redis;
 
 sub owner { return $cluster->owner($cluster->slot($_[0])) }

@@ -8,7 +8,7 @@ use MlcSession;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('purge_roster', no_refill => 1, no_tables => 1, server => "timeout '60000'", conf => 'autovacuum = off');
+my $t = MlcTest->new('purge_roster', no_refill => 1, no_tables => 1);
 my $redis = $t->redis;
 
 sub entries { return join ' ', sort @{ $redis->command('KEYS', "$_[0]:*") } }

@@ -9,7 +9,7 @@ use Test::More;
 
 for my $kind ('single', 'cluster')
 {
-	my $t = MlcTest->new("bulk_$kind", no_tables => 1, server => "timeout '60000', stream '1000'",
+	my $t = MlcTest->new("bulk_$kind", no_tables => 1, server => "stream '1000'",
 		$kind eq 'cluster' ? (cluster => { replicas => 0 }) : ());
 	my $redis = $t->redis;
 	my @masters = $kind eq 'cluster' ? $redis->masters : $redis;
@@ -27,7 +27,7 @@ for my $kind ('single', 'cluster')
 		my $n = $t->sql('UPDATE lamp SET n = n + 1 RETURNING n');
 
 		$t->wait_for("a change behind $name", sub { $t->look_up('lamp:1') =~ /"n":$n\b/ });
-		$t->sql('SET mlcache.synchronous_apply = on; SET mlcache.synchronous_apply_timeout = 60000; UPDATE lamp SET n = n');
+		$t->sql('SET mlcache.synchronous_apply = on; UPDATE lamp SET n = n');
 		is($t->sql("SELECT mlcache.wait_applied('$version', '0 s')"), 'f', "$kind: a change passes $name");
 	};
 	my $finish = sub { $t->clear_fault; $t->wait_applied };

@@ -8,14 +8,14 @@ use MlcNear;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('convoys', no_tables => 1, server => "timeout '180000'",
+my $t = MlcTest->new('convoys', no_tables => 1,
 	conf => "mlcache.l1_size = 0\nmlcache.hold_time = 1min");
 my $redis = $t->redis;
 my $second = MlcRedis->new('convoys-second');
 
 $second->start;
 $t->sql(<<"SQL");
-CREATE SERVER second FOREIGN DATA WRAPPER mlcache OPTIONS (url '@{[ $second->url ]}', timeout '180000');
+CREATE SERVER second FOREIGN DATA WRAPPER mlcache OPTIONS (url '@{[ $second->url ]}', $TIMEOUTS);
 CREATE TABLE fence (n int);
 CREATE TABLE s (id int PRIMARY KEY, n int);
 INSERT INTO s SELECT generate_series(0, 9), 0;
@@ -35,7 +35,7 @@ CREATE DATABASE other;
 SQL
 $t->node->safe_psql('other', <<"SQL");
 CREATE EXTENSION mlcache;
-CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '@{[ $redis->url ]}', timeout '180000');
+CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '@{[ $redis->url ]}', $TIMEOUTS);
 CREATE TABLE alien (id int PRIMARY KEY, n int);
 INSERT INTO alien VALUES (0, 0);
 SELECT mlcache.attach('alien', key => 'alien:{id}', consistency => 'strong');

@@ -7,7 +7,7 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('bulk_load', no_tables => 1, server => "timeout '60000'",
+my $t = MlcTest->new('bulk_load', no_tables => 1,
 	conf => "mlcache.negative_ttl = 1h\nmlcache.capture_work_mem = 1500kB\nmlcache.purge_threshold = 200000");
 
 $t->sql('CREATE TABLE fence (n int)');

@@ -8,7 +8,7 @@ use MlcTest;
 use Test::More;
 
 my $t = MlcTest->new('merge', no_tables => 1,
-	conf => "autovacuum = off\nmlcache.alert_lag = 300\nmlcache.flush_interval = 20\nmax_prepared_transactions = 2");
+	conf => "mlcache.alert_lag = 300\nmlcache.flush_interval = 20\nmax_prepared_transactions = 2");
 my $flushers = "FROM pg_stat_activity WHERE backend_type = 'mlcache flusher'";
 
 sub add { return join '', map { "SELECT mlcache.merge('$_', '{\"n\": 1}') \\gset\n" } @_ }

@@ -7,7 +7,7 @@ use MlcSession;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('buffer_ripens', no_tables => 1, server => "timeout '60000'");
+my $t = MlcTest->new('buffer_ripens', no_tables => 1);
 my ($redis, $ns) = ($t->redis, $t->ns);
 my ($holder, $next, $asker) = map { MlcSession->new($t) } 1 .. 3;
 my $lock = "(classid, objid) FROM mlcache.fault_lock('buffer-turn')";

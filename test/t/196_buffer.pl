@@ -8,7 +8,7 @@ use MlcDatabase;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('buffer', no_tables => 1, server => "timeout '60000'");
+my $t = MlcTest->new('buffer', no_tables => 1);
 my $load = MlcBuffer->new($t);
 my ($redis, $ns) = ($t->redis, $t->ns);
 
@@ -174,7 +174,7 @@ $second->command(split ' ') for grep { /SETUSER mlcache|app on|mlc_merge/ } @acl
 $second->command(qw(ACL SETUSER mlcache ~a:*));
 $t->sql(<<"SQL");
 BEGIN;
-CREATE SERVER second FOREIGN DATA WRAPPER mlcache OPTIONS (url '@{[ $second->url ]}', timeout '60000');
+CREATE SERVER second FOREIGN DATA WRAPPER mlcache OPTIONS (url '@{[ $second->url ]}', $TIMEOUTS);
 CREATE USER MAPPING FOR PUBLIC SERVER second OPTIONS (username 'mlcache', password 'secret');
 COMMIT;
 SQL

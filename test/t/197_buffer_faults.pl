@@ -7,7 +7,7 @@ use MlcBuffer;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('buffer_faults', no_tables => 1, server => "timeout '60000'");
+my $t = MlcTest->new('buffer_faults', no_tables => 1);
 my $load = MlcBuffer->new($t);
 my $redis = $t->redis;
 

@@ -7,7 +7,7 @@ use MlcBuffer;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('buffer_cluster', no_tables => 1, cluster => {}, server => "timeout '60000'");
+my $t = MlcTest->new('buffer_cluster', no_tables => 1, cluster => {});
 my $load = MlcBuffer->new($t);
 my $cluster = $t->redis;
 

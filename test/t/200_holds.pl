@@ -9,7 +9,7 @@ use MlcSession;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('holds', no_tables => 1, server => "timeout '60000'",
+my $t = MlcTest->new('holds', no_tables => 1,
 	conf => "mlcache.hold_time = 1min\nmlcache.near_directory_size = 16kB\nmlcache.l1_size = 0");
 my ($s, $writer, $second) = map { MlcSession->new($t) } 1 .. 3;
 my %pid = map { $_ => $_->ask('SELECT pg_backend_pid()') } $writer, $second;

@@ -11,7 +11,7 @@ use Test::More;
 
 $MlcSentinel::down_after = 600_000;
 
-my $t = MlcTest->new('lost', no_tables => 1, server => "timeout '60000'",
+my $t = MlcTest->new('lost', no_tables => 1,
 	conf => "mlcache.hold_time = 1500ms\nmlcache.l1_size = 0");
 my $x;
 

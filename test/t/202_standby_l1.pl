@@ -8,7 +8,7 @@ use MlcSession;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('near', no_tables => 1, server => "timeout '60000', stream '1000'",
+my $t = MlcTest->new('near', no_tables => 1, server => "stream '1000'",
 	conf => "mlcache.standby_wait = 3min\nmlcache.hold_time = 2s");
 my $primary = $t->node;
 

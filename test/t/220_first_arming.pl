@@ -30,14 +30,14 @@ my $early = commit('INSERT INTO fence VALUES (1)');
 my ($holder, $version) = before_arming("SELECT mlcache.attach('s', key => 's:{id}', consistency => 'strong')");
 is(wait_applied($early, '50 ms'), 'f', 'nothing counts as applied before the first arming');
 $holder->quit;
-is(wait_applied($version, '3 min'), 't', 'and then it does');
+is(wait_applied($version, "$PATIENCE s"), 't', 'and then it does');
 is(source('s:1'), 'load', 'the first read is cached');
 
 my $second = MlcRedis->new('second')->start;
 ($holder) = before_arming("CREATE SERVER second FOREIGN DATA WRAPPER mlcache OPTIONS (url '" . $second->url . "')");
 is(wait_applied($version, '50 ms'), 'f', 'a new server is waited for');
 $holder->quit;
-is(wait_applied($version, '3 min') . $t->stat('state', 'second'), 'tarmed', 'until it is armed');
+is(wait_applied($version, "$PATIENCE s") . $t->stat('state', 'second'), 'tarmed', 'until it is armed');
 $t->sql('DROP SERVER second');
 
 $holder = $t->hold('relay-before-arm');
@@ -45,13 +45,13 @@ $t->redis->command('FLUSHALL');
 $t->wait_held('relay-before-arm');
 is(wait_applied($version, '50 ms'), 't', 'what was applied stays so while a server is armed again');
 $holder->quit;
-is(wait_applied($version, '3 min') . source('s:1'), 'tload', 'but there is a wait if there is time');
+is(wait_applied($version, "$PATIENCE s") . source('s:1'), 'tload', 'but there is a wait if there is time');
 
 # The server cannot be armed before this transaction ends, which may wait for the caller.
 $t->sql("BEGIN; DELETE FROM s WHERE id = 2; PREPARE TRANSACTION 'p'");
 $t->redis->command('FLUSHALL');
 $t->node->restart;
-is(wait_applied(commit('INSERT INTO fence VALUES (1)'), '3 min'), 't', 'a prepared transaction is not waited for');
+is(wait_applied(commit('INSERT INTO fence VALUES (1)'), "$PATIENCE s"), 't', 'a prepared transaction is not waited for');
 is($t->stat('state'), 'catch-up', 'though it keeps the server from being armed');
 $t->sql("COMMIT PREPARED 'p'");
 

@@ -8,7 +8,7 @@ use MlcDatabase;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('limits', no_tables => 1, server => "timeout '60000'",
+my $t = MlcTest->new('limits', no_tables => 1,
 	conf => 'allow_in_place_tablespaces = on');
 
 $t->sql("CREATE TABLE fence (n int); CREATE TABLE r (id int PRIMARY KEY); SELECT mlcache.attach('r', key => 'r:{id}')");

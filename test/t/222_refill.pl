@@ -7,7 +7,7 @@ use MlcSession;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('refill', no_tables => 1, server => "timeout '60000'", conf => 'autovacuum = off');
+my $t = MlcTest->new('refill', no_tables => 1);
 my $redis = $t->redis;
 
 $t->sql(<<'SQL');

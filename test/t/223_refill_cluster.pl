@@ -9,7 +9,7 @@ use Test::More;
 
 $MlcCluster::node_timeout = 600_000;
 
-my $t = MlcTest->new('refill_cluster', no_tables => 1, server => "timeout '60000'",
+my $t = MlcTest->new('refill_cluster', no_tables => 1,
 	cluster => { masters => 2, replicas => 0, seeds => 2 });
 my $cluster = $t->redis;
 my ($first, $other) = $cluster->masters;

@@ -6,7 +6,7 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('unfed', no_tables => 1, server => "timeout '60000'", conf => 'max_replication_slots = 1');
+my $t = MlcTest->new('unfed', no_tables => 1, conf => 'max_replication_slots = 1');
 
 $t->sql(<<'SQL');
 CREATE TABLE fence (n int);

@@ -25,7 +25,7 @@ sub network
 
 network();
 $t->{url} = "unix://$address";
-$t->create_server("timeout '60000'");
+$t->create_server;
 $t->sql(<<'SQL');
 CREATE TABLE fence (n int);
 CREATE TABLE s (id int PRIMARY KEY, n int);

@@ -8,12 +8,12 @@ use MlcRedis;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('cut', no_tables => 1, server => "timeout '60000'", conf => 'autovacuum = off');
+my $t = MlcTest->new('cut', no_tables => 1);
 my $redis = $t->redis;
 my $slow = MlcRedis->new('slow');
 
 $slow->start;
-$t->sql("CREATE SERVER slow FOREIGN DATA WRAPPER mlcache OPTIONS (url '" . $slow->url . "', timeout '60000')");
+$t->sql("CREATE SERVER slow FOREIGN DATA WRAPPER mlcache OPTIONS (url '" . $slow->url . "', $TIMEOUTS)");
 $t->sql(<<'SQL');
 CREATE TABLE fence (n int);
 CREATE TABLE item (id int PRIMARY KEY, n int);

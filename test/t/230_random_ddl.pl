@@ -11,12 +11,11 @@ use MlcTest;
 use Test::More;
 
 my ($first, $last) = split /-/, $ENV{MLC_DDL_SEEDS} // (MlcTest::LONG ? '1-2' : '1-1');
-my $t = MlcTest->new('random_ddl', no_tables => 1, server => "timeout '60000'", conf => <<'CONF');
+my $t = MlcTest->new('random_ddl', no_tables => 1, conf => <<'CONF');
 jit = off
 client_min_messages = error
 search_path = 'app, public'
 mlcache.lease_wait = 60s
-mlcache.lease_timeout = 60s
 CONF
 
 $t->sql(<<'SQL');
@@ -177,7 +176,7 @@ my ($statements, $hits, $readings) = (0, 0, 0);
 sub run
 {
 	my ($sql) = @_;
-	my $applied = $t->sql("$sql SELECT 'applied', mlcache.wait_applied(mlcache.last_commit_version(), '100 s')");
+	my $applied = $t->sql("$sql SELECT 'applied', mlcache.wait_applied(mlcache.last_commit_version(), '$PATIENCE s')");
 
 	die "not applied: $sql" unless $applied =~ /^applied\|t$/m;
 	my ($wrong, $cached) = $t->sql("SELECT coalesce(wrong, '-') FROM compare(); SELECT hits FROM compare()") =~ /(.*)\n(\d+)/s;

@@ -13,13 +13,11 @@ use MlcTest;
 use Test::More;
 
 my ($first, $last) = split /-/, $ENV{MLC_DDL_SEEDS} // (MlcTest::LONG ? '1-10' : '1-1');
-my $t = MlcTest->new('migrations', no_tables => 1, server => "timeout '60000'", conf => <<'CONF');
+my $t = MlcTest->new('migrations', no_tables => 1, conf => <<'CONF');
 jit = off
 client_min_messages = error
 search_path = 'app, public'
 mlcache.lease_wait = 60s
-mlcache.lease_timeout = 60s
-mlcache.document_timeout = 60s
 CONF
 
 $t->sql(<<'SQL');
@@ -173,7 +171,7 @@ my ($migrations, $hits, $reported) = (0, 0, 0);
 sub migrate
 {
 	my ($sql) = @_;
-	my $applied = "SELECT 'applied', mlcache.wait_applied(mlcache.last_commit_version(), '100 s');";
+	my $applied = "SELECT 'applied', mlcache.wait_applied(mlcache.last_commit_version(), '$PATIENCE s');";
 	my $compare = "$applied SELECT 'compared', hits, reported, wrong FROM compare();";
 	my $seed = rand;
 	my $out = $t->sql('SET ROLE app; ' . ($sql =~ /CONCURRENTLY/ ? "$sql;" : "BEGIN; $sql; COMMIT;")

@@ -7,8 +7,8 @@ use lib "$FindBin::RealBin/lib";
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('migration_locks', no_tables => 1, server => "timeout '60000'",
-	conf => "client_min_messages = warning\ndeadlock_timeout = 1s\nmlcache.document_timeout = 60s");
+my $t = MlcTest->new('migration_locks', no_tables => 1,
+	conf => "client_min_messages = warning\ndeadlock_timeout = 1s");
 
 $t->sql(<<'SQL');
 CREATE TABLE fence (n int);

@@ -7,7 +7,7 @@ use MlcTest;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-my $t = MlcTest->new('schema_dump', no_tables => 1, server => "timeout '60000'", conf => 'client_min_messages = error');
+my $t = MlcTest->new('schema_dump', no_tables => 1, conf => 'client_min_messages = error');
 my $node = $t->node;
 my $dir = PostgreSQL::Test::Utils::tempdir();
 

@@ -21,7 +21,7 @@ sub said
 	return join "\n", grep { $_ ne '' } $err =~ s/^psql:\S+ //gmr, $out;
 }
 
-sub settled { return $t->sql("$_[0]; SELECT mlcache.wait_applied(mlcache.last_commit_version(), '3 min')") }
+sub settled { return $t->sql("$_[0]; SELECT mlcache.wait_applied(mlcache.last_commit_version(), '$PATIENCE s')") }
 
 # ---------- a schema that was there before ----------
 
@@ -47,7 +47,7 @@ $t->sql('DROP EXTENSION mlcache; DROP FUNCTION public.format');
 
 settled(<<"SQL");
 CREATE EXTENSION mlcache VERSION '1.1';
-CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url', timeout '60000', connect_timeout '60000');
+CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url', $TIMEOUTS);
 GRANT USAGE ON FOREIGN SERVER redis TO app;
 CREATE TABLE fence (n int);
 SET ROLE app;
@@ -120,7 +120,7 @@ is($t->sql($fetch), '[{"answer":1}]', 'its result is not taken for that of the o
 
 my $own = MlcRedis->new('roles-own');
 $own->start;
-my $create = "CREATE SERVER own FOREIGN DATA WRAPPER mlcache OPTIONS (url '" . $own->url . "', timeout '60000', connect_timeout '60000')";
+my $create = "CREATE SERVER own FOREIGN DATA WRAPPER mlcache OPTIONS (url '" . $own->url . "', $TIMEOUTS)";
 my $finding = "SELECT subject, advice FROM mlcache.health() WHERE finding = 'server not trusted'";
 $t->sql('GRANT USAGE ON FOREIGN DATA WRAPPER mlcache TO team; CREATE TABLE pay (id int PRIMARY KEY, n int)');
 like(said("SET ROLE team; $create"), qr/permission denied to say where/, 'a role that may not read a table makes no server');

@@ -8,8 +8,8 @@ use MlcSession;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('beside', no_tables => 1, server => "timeout '60000'",
-	conf => "autovacuum = off\nmax_prepared_transactions = 1\ntimezone = 'Asia/Tokyo'");
+my $t = MlcTest->new('beside', no_tables => 1,
+	conf => "max_prepared_transactions = 1\ntimezone = 'Asia/Tokyo'");
 my $load = MlcBuffer->new($t);
 my ($one, $other) = map { MlcSession->new($t) } 1, 2;
 my $flushers = "FROM pg_stat_activity WHERE backend_type = 'mlcache flusher'";
@@ -237,7 +237,7 @@ becomes("SELECT count(*) $flushers", 0, 'the flusher leaves');
 $t->set_conf('');
 $one->ask(<<"SQL");
 BEGIN; CREATE EXTENSION mlcache;
-CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '@{[ $t->redis->url ]}', timeout '60000');
+CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '@{[ $t->redis->url ]}', $TIMEOUTS);
 SELECT mlcache.attach('t', 't:{id}', merge => '{"n": "sum"}')
 SQL
 becomes("SELECT count(*) $flushers AND wait_event = 'Extension'", 1, 'a flusher waits for the transaction that makes the extension');

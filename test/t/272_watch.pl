@@ -15,7 +15,7 @@ my $t = MlcTest->new('watch', bare => 1);
 my $node = $t->node;
 my $url = $t->redis->url;
 my $probes = slurp_file("$FindBin::RealBin/../../sql/include/watch.psql") =~ s/^\\.*//mgr;
-my $settle = "mlcache.wait_applied(mlcache.last_commit_version(), '60 s')";
+my $settle = "mlcache.wait_applied(mlcache.last_commit_version(), '$PATIENCE s')";
 
 sub relays_are
 {
@@ -41,7 +41,7 @@ $t->sql("CREATE SCHEMA mlctest; CREATE TABLE fence (n int); CREATE TABLE a AS SE
 $t->sql(<<"SQL");
 BEGIN;
 CREATE EXTENSION mlcache;
-CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url', timeout '60000');
+CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url', $TIMEOUTS);
 CREATE TABLE p (id int, v int) PARTITION BY LIST (id);
 CREATE TABLE p1 PARTITION OF p DEFAULT;
 SELECT mlcache.watch('a'), mlcache.watch('p');
@@ -213,11 +213,12 @@ my @statements = (
 my @queries = ((map { ("SELECT * FROM $_ t WHERE id = 1 ORDER BY t::text", "SELECT sum(v) FROM $_") } qw(t0 t1 t2 r)),
 	'SELECT sum(v) FROM w', 'SELECT * FROM m', 'SELECT count(*), f() FROM t0 JOIN t1 USING (id)');
 
+$t->sql("CREATE FUNCTION mlctest.settle() RETURNS boolean RETURN $settle");
+
 # A statement that does not fit the schema is rolled back to its savepoint.
 $t->sql(<<'SQL');
 ALTER DATABASE postgres SET search_path = front, back, public;
 ALTER DATABASE postgres SET client_min_messages = warning;
-CREATE FUNCTION mlctest.settle() RETURNS boolean RETURN mlcache.wait_applied(mlcache.last_commit_version(), '60 s');
 CREATE FUNCTION mlctest.try(sql text) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
 	EXECUTE sql;

@@ -9,15 +9,13 @@ use MlcSession;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('directory', no_tables => 1, server => "timeout '60000'", conf => <<'CONF');
+my $t = MlcTest->new('directory', no_tables => 1, conf => <<'CONF');
 mlcache.read_set_size = 64kB
 search_path = public
 mlcache.l1_size = 0
-mlcache.lease_timeout = 60s
 mlcache.redelivery_window = 10min
 synchronous_standby_names = 'nobody'
 synchronous_commit = local
-autovacuum = off
 CONF
 my $schema = <<'SQL';
 CREATE TABLE item (id int PRIMARY KEY, v int NOT NULL DEFAULT 0);

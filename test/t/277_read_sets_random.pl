@@ -13,9 +13,8 @@ use MlcTest;
 use Test::More;
 
 my ($first, $last) = split /-/, $ENV{MLC_READ_SET_SEEDS} // (MlcTest::LONG ? '1-20' : '1-1');
-my $t = MlcTest->new('read_sets_random', no_tables => 1, server => "timeout '60000'", conf => <<'CONF');
+my $t = MlcTest->new('read_sets_random', no_tables => 1, conf => <<'CONF');
 jit = off
-autovacuum = off
 search_path = 's, public'
 client_min_messages = warning
 CONF
@@ -106,7 +105,7 @@ sub set_up
 	$t->wait_applied;
 }
 
-my $applied = "SELECT 1 / mlcache.wait_applied(mlcache.last_commit_version(), '3 min')::int AS ok \\gset\n";
+my $applied = "SELECT 1 / mlcache.wait_applied(mlcache.last_commit_version(), '$PATIENCE s')::int AS ok \\gset\n";
 my @restarts = (
 	sub { $t->sql('SELECT pg_terminate_backend(' . $t->running_relay . ', 60000)') },
 	sub { $t->redis->kill9; $t->redis->start },

@@ -8,9 +8,8 @@ use MlcSession;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('precision', no_tables => 1, server => "timeout '60000'", conf => <<'CONF');
+my $t = MlcTest->new('precision', no_tables => 1, conf => <<'CONF');
 jit = off
-autovacuum = off
 client_min_messages = warning
 CONF
 
@@ -127,7 +126,7 @@ sub race_with_build
 $t->sql("$tables SELECT mlcache.watch_schema('public')");
 $t->wait_armed;
 $t->wait_applied;
-$applied = "SELECT 1 / mlcache.wait_applied(mlcache.last_commit_version(), '3 min')::int AS ok \\gset\n";
+$applied = "SELECT 1 / mlcache.wait_applied(mlcache.last_commit_version(), '$PATIENCE s')::int AS ok \\gset\n";
 run_cases('watched');
 race_with_build('watched');
 

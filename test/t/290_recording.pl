@@ -11,7 +11,7 @@ use MlcTest;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-my $t = MlcTest->new('recording', bare => 1, conf => 'autovacuum = off');
+my $t = MlcTest->new('recording', bare => 1);
 my $top = "$FindBin::RealBin/../..";
 
 sub shop
@@ -95,7 +95,7 @@ SKIP:
 # ---------- a near cache ----------
 
 {
-	local $ENV{PYTHONPATH} = "$top/clients/python";
+	local $ENV{PYTHONPATH} = "$ENV{PYTHONPATH}:$top/clients/python";
 
 	ok(run_log([ $ENV{MLC_PYTHON} // '/usr/bin/python3', '-B', "$FindBin::RealBin/lib/recorder_near.py",
 				$t->node->connstr('shop'), $t->redis->socket ]),

@@ -12,7 +12,7 @@ use Test::More;
 
 sub shop
 {
-	my $t = MlcTest->new(@_, no_tables => 1, server => "timeout '60000'", conf => 'autovacuum = off');
+	my $t = MlcTest->new(@_, no_tables => 1);
 
 	$t->sql(<<'SQL');
 CREATE TABLE fence (n int);

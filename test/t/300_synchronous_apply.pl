@@ -56,7 +56,7 @@ sub hold_relay
 }
 
 $t->set_relay_fault('relay-turn=wait');
-$writer->ask("SET mlcache.synchronous_apply = on; SET mlcache.synchronous_apply_timeout = '3 min'");
+$writer->ask("SET mlcache.synchronous_apply = on");
 
 # ---------- a commit that waits ----------
 
@@ -93,7 +93,7 @@ like($writer->ask($_), qr/WARNING:  the transaction is committed, but caches may
   "BEGIN; SET LOCAL mlcache.fault_points = 'synchronous-tables=skip'; UPDATE plain SET n = 4; COMMIT",
   'SET track_counts = off; UPDATE plain SET n = 5; RESET track_counts';
 
-$writer->ask("SET mlcache.synchronous_apply_timeout = '3 min'");
+$writer->ask('RESET mlcache.synchronous_apply_timeout');
 $writer->begin('UPDATE plain SET n = 6');
 $t->is_soon("SELECT n, wait_event_type FROM plain, pg_stat_activity WHERE pid = $pid", '6|Extension', 'a commit waits');
 $t->sql("SELECT pg_cancel_backend($pid)");

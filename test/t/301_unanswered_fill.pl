@@ -7,7 +7,7 @@ use MlcSession;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('unanswered', no_tables => 1, server => "timeout '180000'", conf => "mlcache.lease_timeout = '3 min'");
+my $t = MlcTest->new('unanswered', no_tables => 1);
 
 $t->sql(<<'SQL');
 CREATE TABLE fence (n int);

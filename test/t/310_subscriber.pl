@@ -30,7 +30,7 @@ sub price
 {
 	my ($call, $timeout) = @_;
 	my (undef, $out, $err) = $t->node->psql('postgres',
-		"SET mlcache.synchronous_apply_timeout = '" . ($timeout // '3 min') . "'; SELECT mlcache.$call");
+		"SET mlcache.synchronous_apply_timeout = '" . ($timeout // "$PATIENCE s") . "'; SELECT mlcache.$call");
 
 	return $err =~ /ERROR:  (.*)/ ? $1 : $out =~ s/.*"price":(\d+).*/$1/sr;
 }
@@ -47,7 +47,7 @@ is(get("min_version => '" . write_price($_) . "'"), $_, 'a read shows the write 
 write_price(4);
 is(get("max_age => '0'"), 4, 'and so does one with max_age 0');
 is(get("max_age => '1 ms'"), 4, 'an idle publisher is not taken for one that is behind');
-is($t->sql("SELECT mlcache.wait_applied('" . write_price(5) . "', '3 min')") . price("get('product:1')"), 't5', 'wait_applied');
+is($t->sql("SELECT mlcache.wait_applied('" . write_price(5) . "', '$PATIENCE s')") . price("get('product:1')"), 't5', 'wait_applied');
 is(get("min_version => '" . $primary->safe_psql('postgres', "INSERT INTO other VALUES (1); $manual{position}") . "'"),
 	5, 'a position behind changes that are not published');
 is(get("min_version => '"
@@ -92,7 +92,7 @@ is(price("get('product:1', max_age => '0') FROM set_config('mlcache.fault_points
 	5, 'without the safeguard an old row is given');
 $t->is_soon(\&findings, 'subscription lags', 'health() tells');
 $reader->query_until(qr/begun/,
-	"SET mlcache.synchronous_apply_timeout = '3 min';\n\\echo begun\nSELECT mlcache." . sprintf($query, $position) . ";\n");
+	"\\echo begun\nSELECT mlcache." . sprintf($query, $position) . ";\n");
 $t->is_soon(\&waits, 1, 'a query waits');
 $blocker->quit;
 like($reader->query_safe('SELECT'), qr/"price":6/, 'and shows what has arrived meanwhile');
@@ -131,9 +131,7 @@ sub client
 	return $said;
 }
 
-$t->sql("ALTER DATABASE postgres SET mlcache.synchronous_apply_timeout = '3 min'");
 like(client(write_price(8)), qr/"price":8.*"price":8/, 'a client takes a position');
-$t->sql('ALTER DATABASE postgres RESET mlcache.synchronous_apply_timeout');
 
 # ---------- it is stopped ----------
 
@@ -209,7 +207,7 @@ publish('ALTER PUBLICATION second DROP TABLE product');
 $t->sql('ALTER SUBSCRIPTION cached REFRESH PUBLICATION');
 is_refused('no longer subscribed');
 $t->sql("SELECT mlcache.detach('product'), mlcache.unwatch('product')");
-is($t->sql("SELECT mlcache.wait_applied('" . write_price(0) . "', '3 min')") . unreplicated(), 't', 'until it is not cached any more');
+is($t->sql("SELECT mlcache.wait_applied('" . write_price(0) . "', '$PATIENCE s')") . unreplicated(), 't', 'until it is not cached any more');
 $price = $t->sql("SELECT mlcache.attach('product', key => 'product:{id}'); SELECT price FROM product") =~ s/.*\n//sr;
 
 # ---------- no subscription ----------

@@ -16,7 +16,7 @@ $conf .= "output_plugin_libraries = 'pgoutput, test_decoding, wal2json, mlcache'
 
 my $t = MlcTest->new('consumers', bare => 1, conf => $conf);
 my $node = $t->node;
-my $other = $t->new_node('subscriber', "$conf\nshared_preload_libraries = ''\nautovacuum = off");
+my $other = $t->new_node('subscriber', "$conf\nshared_preload_libraries = ''");
 my $connection = $node->connstr('postgres') =~ s/'/''/gr;
 my $sums = 'SELECT (SELECT sum(abalance) FROM pgbench_accounts), (SELECT sum(bbalance) FROM pgbench_branches), count(*) FROM pgbench_history';
 

@@ -8,7 +8,7 @@ use MlcSession;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('application', no_tables => 1, conf => "mlcache.redelivery_window = 1h\nautovacuum = off");
+my $t = MlcTest->new('application', no_tables => 1, conf => "mlcache.redelivery_window = 1h");
 my ($shop, $admin) = map { MlcSession->new($t) } 1, 2;
 
 $t->sql(<<'SQL');

@@ -108,9 +108,6 @@ sub set_fault
 
 if (MlcTest::LONG)
 {
-	# The first wrong read comes by chance.
-	local $ENV{PG_TEST_TIMEOUT_DEFAULT} = 600;
-
 	for my $safeguard (qw(count-in snapshot own-writes new-snapshot counts savepoint prepared adopt catch-up untagged))
 	{
 		set_fault("results-$safeguard=skip");

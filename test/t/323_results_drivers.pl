@@ -14,7 +14,6 @@ my $drivers = "$FindBin::RealBin/../drivers";
 my $python = $ENV{MLC_PYTHON} // '/usr/bin/python3';
 my $t = MlcTest->new('results_drivers', bare => 1, conf => <<'CONF');
 listen_addresses = '127.0.0.1'
-autovacuum = off
 enable_seqscan = off
 jit = off
 wal_retrieve_retry_interval = 100ms
@@ -74,23 +73,20 @@ sub compare
 
 my $libpq = [ $python, "$drivers/libpq.py" ];
 
-compare('libpq', $libpq, $_, @reads)
-  for 'prepared binary pipeline', MlcTest::LONG ? ('simple', 'unnamed binary', 'unnamed pipeline', 'prepared') : ();
-compare('libpq', $libpq, "$_ cancel", 'SELECT text FROM compressed WHERE grp = $1') for MlcTest::LONG ? qw(simple prepared) : ();
-if (MlcTest::LONG)
-{
-	# One row of a join is not known to be its last, so fetchrow() does not store that.
-	compare('asyncpg', [ $python, "$drivers/with_asyncpg.py" ], 'fetchrow', @reads[ 0 .. 2 ]);
-	compare('asyncpg', [ $python, "$drivers/with_asyncpg.py" ], 'fetch', @reads);
-	compare('ruby-pg', [ 'ruby', "$drivers/ruby_pg.rb" ], $_, @reads) for 'prepared', 'unnamed binary';
-	compare('PDO', [ 'php', "$drivers/pdo.php" ], $_, @reads) for 'prepared', 'emulated';
-	compare('node-postgres', [ 'node', "$drivers/node_postgres.js" ], $_, @reads) for 'unnamed', 'prepared binary';
-	compare('JDBC', [ 'java', '-cp', '/usr/share/java/postgresql.jar', "$drivers/Jdbc.java" ], $_, @reads)
-	  for 'defaultRowFetchSize=2&prepareThreshold=0', 'defaultRowFetchSize=3&prepareThreshold=-1';
+compare('libpq', $libpq, $_, @reads) for 'prepared binary pipeline', 'simple', 'unnamed binary', 'unnamed pipeline', 'prepared';
+compare('libpq', $libpq, "$_ cancel", 'SELECT text FROM compressed WHERE grp = $1') for qw(simple prepared);
 
-	local @ENV{qw(GO111MODULE GOPATH GOCACHE)} = ('off', '/usr/share/gocode', PostgreSQL::Test::Utils::tempdir());
-	compare('Go', [ 'go', 'run', "$drivers/sql.go" ], $_, @reads) for 'pgx', 'postgres', 'postgres prepared';
-}
+# One row of a join is not known to be its last, so fetchrow() does not store that.
+compare('asyncpg', [ $python, "$drivers/with_asyncpg.py" ], 'fetchrow', @reads[ 0 .. 2 ]);
+compare('asyncpg', [ $python, "$drivers/with_asyncpg.py" ], 'fetch', @reads);
+compare('ruby-pg', [ 'ruby', "$drivers/ruby_pg.rb" ], $_, @reads) for 'prepared', 'unnamed binary';
+compare('PDO', [ 'php', "$drivers/pdo.php" ], $_, @reads) for 'prepared', 'emulated';
+compare('node-postgres', [ 'node', "$drivers/node_postgres.js" ], $_, @reads) for 'unnamed', 'prepared binary';
+compare('JDBC', [ 'java', '-cp', '/usr/share/java/postgresql.jar', "$drivers/Jdbc.java" ], $_, @reads)
+  for 'defaultRowFetchSize=2&prepareThreshold=0', 'defaultRowFetchSize=3&prepareThreshold=-1';
+
+@ENV{qw(GO111MODULE GOPATH GOCACHE)} = ('off', '/usr/share/gocode', PostgreSQL::Test::Utils::tempdir());
+compare('Go', [ 'go', 'run', "$drivers/sql.go" ], $_, @reads) for 'pgx', 'postgres', 'postgres prepared';
 
 SKIP:
 {

@@ -12,7 +12,6 @@ $node->init;
 $node->append_conf('postgresql.conf', <<'CONF');
 shared_preload_libraries = 'mlcache, pg_stat_statements'
 max_prepared_transactions = 2
-autovacuum = off
 mlcache.l1_size = 4MB
 CONF
 $node->start;

@@ -9,7 +9,7 @@ use Test::More;
 
 our $primary = $MlcScenes::primary = MlcNode->new('primary');
 $primary->init(allows_streaming => 1, has_archiving => 1, extra => ['--wal-segsize=1']);
-$primary->append_conf('postgresql.conf', "shared_preload_libraries = mlcache\nmax_prepared_transactions = 2\nautovacuum = off");
+$primary->append_conf('postgresql.conf', "shared_preload_libraries = mlcache\nmax_prepared_transactions = 2");
 $primary->start;
 $primary->safe_psql('postgres', 'CREATE EXTENSION mlcache; CREATE ROLE one; CREATE TABLE item AS SELECT 0 AS v');
 $primary->backup('backup');
@@ -147,5 +147,4 @@ A: SET ROLE one
 A! SELECT f()
 A=
 -: $::primary->safe_psql('template1', 'ALTER ROLE one NOBYPASSRLS')
-A: DISCARD PLANS
 A!

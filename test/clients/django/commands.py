@@ -6,7 +6,8 @@ import textwrap
 import unittest
 
 import redis
-from common import PATIENT, TWO_LINES, URL, Session, main, manage, new_database
+from common import PATIENT, TWO_LINES, URL, Session, manage, new_database
+from mlctest import main
 
 SETTINGS = TWO_LINES + PATIENT
 WATCHED = "SELECT string_agg(relation::text, ' ' ORDER BY relation::text) FROM mlcache.watched"

@@ -6,11 +6,11 @@ import re
 import signal
 import subprocess
 import sys
-import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 
 import redis
+from mlctest import PATIENCE, TIMEOUTS, until
 
 try:
     import psycopg as driver
@@ -18,7 +18,6 @@ except ImportError:
     import psycopg2 as driver
 
 HERE = pathlib.Path(__file__).resolve().parent
-PATIENCE = 60                       # seconds until what must happen counts as failed
 URL = os.environ["MLC_REDIS_URL"]
 REDIS = redis.Redis.from_url(URL, decode_responses=True)
 MANUAL = re.findall("```python\n(.*?)```", (HERE.parents[2] / "docs/django.md").read_text("utf-8"),
@@ -30,13 +29,6 @@ os.environ["DJANGO_SETTINGS_MODULE"] = "settings"
 os.environ["PYTHONPATH"] = os.pathsep.join(
     filter(None, [str(HERE / "project"), str(HERE), os.environ.get("PYTHONPATH")]))
 sys.path.insert(0, str(HERE / "project"))
-
-
-def until(condition):
-    give_up = time.monotonic() + PATIENCE
-    while not condition():
-        assert time.monotonic() < give_up, "waited too long"
-        time.sleep(0.01)
 
 
 class Session:
@@ -57,7 +49,7 @@ class Session:
     def applied(self, change="SELECT"):
         """Commits a change, and waits until all commits have reached Redis."""
         self(change)
-        assert self("SELECT mlcache.wait_applied(mlcache.fill_version(), '60 s')")
+        assert self(f"SELECT mlcache.wait_applied(mlcache.fill_version(), '{PATIENCE} s')")
         until(lambda: self("SELECT bool_and(state = 'armed') FROM mlcache.stat_servers"))
 
 
@@ -73,7 +65,7 @@ def manage(database, settings, *command, **options):
     """Runs a command of manage.py in a process of its own."""
     return subprocess.run(
         [sys.executable, "-m", "django", *command], text=True, capture_output=True,
-        timeout=4 * PATIENCE, **options,
+        **options,
         env={**os.environ, "PGDATABASE": database, "MLC_SETTINGS": settings})
 
 
@@ -86,6 +78,8 @@ def start(database, settings):
     django.setup()
     call_command("migrate", run_syncdb=True, verbosity=0)
     session.applied()
+    server = session("SELECT server FROM mlcache.stat_servers")
+    session.applied(f"ALTER SERVER {server} OPTIONS ({TIMEOUTS})")
     return session
 
 
@@ -143,10 +137,3 @@ class Case(unittest.TestCase):
         value = read()
         self.assertEqual(stats()["hits"], hits, "it was a hit")
         return value
-
-
-def main():
-    result = unittest.main(exit=False).result
-    failed = len(result.failures) + len(result.errors)
-    print(f"{max(result.testsRun - failed, 0)} passed, {failed} failed")
-    sys.exit(failed > 0 or result.testsRun == 0)

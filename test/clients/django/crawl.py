@@ -14,7 +14,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pydantic
 import sentry_sdk
-from common import Case, main, start
+from common import Case, start
+from mlctest import main
 from opentelemetry.instrumentation.threading import ThreadingInstrumentor
 from opentelemetry.sdk.trace import TracerProvider
 

@@ -7,7 +7,8 @@ import sys
 import tempfile
 import unittest
 
-from common import HERE, URL, main, new_database, until
+from common import HERE, URL, new_database
+from mlctest import main, until
 
 SETTINGS = f"""
 SECRET_KEY = "none"

@@ -6,7 +6,8 @@ import logging
 import types
 
 from asgiref.local import Local
-from common import Case, main, start
+from common import Case, start
+from mlctest import main
 
 Case.session = sql = start("pages", """
 MLCACHE["WATCH"] = ["auth"]

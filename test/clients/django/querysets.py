@@ -12,7 +12,8 @@ import django
 import mlcache
 import redis
 from asgiref.sync import async_to_sync, sync_to_async
-from common import MANUAL, PATIENCE, URL, Case, Session, main, new_database, start, until
+from common import MANUAL, URL, Case, Session, new_database, start
+from mlctest import PATIENCE, main, until
 
 REPEATABLE_READ = 3 if django.VERSION >= (4, 2) else 2      # in psycopg 3, and in 2
 Case.session = sql = start("querysets", f"""

@@ -2,7 +2,8 @@
 import os
 import unittest
 
-from common import Case, Session, main, start, until
+from common import Case, Session, start
+from mlctest import main, until
 
 STANDBY, POOLER = os.environ["MLC_STANDBY"], os.environ.get("MLC_POOLER")
 Case.session = sql = start("sessions", f"""

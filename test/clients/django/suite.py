@@ -15,7 +15,9 @@ import sys
 import types
 from unittest import mock
 
-from common import PATIENCE, URL, Session, until
+import mlctest
+from common import URL, Session
+from mlctest import PATIENCE, until
 
 TESTS = os.environ["MLC_DJANGO_SOURCE"] + "/tests"
 sys.path[:0] = TESTS, os.environ["MLC_DJANGO_SOURCE"]
@@ -53,6 +55,8 @@ def repeating(ask):
 
 
 class Runner(DiscoverRunner):
+    test_runner = mlctest.Runner
+
     def setup_databases(self, **options):
         made = super().setup_databases(**options)
         for connection, *_ in made:
@@ -63,9 +67,8 @@ class Runner(DiscoverRunner):
         print("reads:", dict(outcomes))
         failed = len(result.failures) + len(result.errors)
         if not 0 < outcomes["miss"] <= outcomes["redis"] + outcomes["near"]:
-            print("there were too few hits")
+            print(f"not ok - {sys.argv[1]} of Django: there were too few hits")
             failed += 1
-        print(f"{result.testsRun - len(result.skipped) - failed} passed, {failed} failed")
         return failed
 
 

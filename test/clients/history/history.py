@@ -17,13 +17,14 @@ import time
 import unittest
 
 import check
+import mlctest
 import psycopg
 from sentinel import Sentinel, spawn, until
 
 HERE = pathlib.Path(__file__).resolve().parent
 ROUNDS = int(sys.argv.pop())
 CLIENTS = ["blocking", "asyncio", "ioredis", "node-redis"]
-EACH = 5 if os.environ.get("MLC_LONG") else 2   # a fault hits one, and the others go on
+EACH = 5 if mlctest.LONG else 2   # a fault hits one, and the others go on
 KEYS = 6
 signal.signal(signal.SIGTERM, signal.default_int_handler)   # so that the children are ended
 SENTINEL = Sentinel()
@@ -230,7 +231,4 @@ sql(f"""CREATE EXTENSION mlcache;
 sql("SELECT mlcache.attach('account', key => 'account:{id}', consistency => 'strong')")
 attached = sql("SELECT pg_current_wal_flush_lsn()")
 until("the standby", lambda: on_standby(f"SELECT pg_last_wal_replay_lsn() >= '{attached}'"))
-result = unittest.main(exit=False, verbosity=2, failfast=True).result
-failed = len(result.failures) + len(result.errors)
-print(f"{max(result.testsRun - failed, 0)} passed, {failed} failed")
-sys.exit(failed > 0)
+mlctest.main(failfast=True)

@@ -6,21 +6,13 @@ import pathlib
 import random
 import socket
 import subprocess
-import time
 
+import mlctest
 import redis
-
-PATIENCE = 180
 
 
 def until(what, condition):
-    give_up = time.monotonic() + PATIENCE
-    while True:
-        with contextlib.suppress(redis.RedisError):
-            if condition():
-                return
-        assert time.monotonic() < give_up, f"waited too long for {what}"
-        time.sleep(0.05)
+    mlctest.until(condition, what, despite=(redis.RedisError,))
 
 
 def spawn(command, **options):

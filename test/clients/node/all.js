@@ -1,5 +1,5 @@
 'use strict';
-// Runs the tests of this directory, or those whose names contain the argument, in one database.
+// Runs the tests of this directory in one database.
 require('./pool');
 require('./sessions');
 require('./driver');

@@ -3,7 +3,7 @@
 const assert = require('node:assert/strict');
 const { execFileSync } = require('node:child_process');
 const { readFileSync } = require('node:fs');
-const { applied, database, main, test } = require('./rig');
+const { PATIENCE, applied, database, main, test } = require('./rig');
 
 function blocks(page, language) {
   const text = readFileSync(`${__dirname}/../../../docs/${page}`, 'utf8');
@@ -15,7 +15,7 @@ async function follow(page, last) {
   await applied(blocks(page, 'sql'));
   const program = `${blocks(page, 'js')} console.log(JSON.stringify([${last}, cache.stats().reasons])); process.exit();`
     .replace('redis://127.0.0.1:6379', process.env.MLC_REDIS_SOCKET)
-    .replace('new pg.Pool()', '$&, { timeout: 60000, lease: 60000 }');
+    .replace('new pg.Pool()', `$&, { timeout: ${PATIENCE}, lease: ${PATIENCE} }`);
   const output = execFileSync('node', ['--input-type=module', '-e', program],
     { encoding: 'utf8', env: { ...process.env, PGDATABASE: database } });
   return [output, JSON.parse(output.trim().split('\n').at(-1))];

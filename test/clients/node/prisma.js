@@ -9,7 +9,7 @@ const { resolve } = require('node:path');
 
 const installed = createRequire(resolve('package.json'));
 process.env.MLC_NODE_PG = installed.resolve('pg');
-const { afterTest, application, applied, main, test } = require('./rig');
+const { PATIENCE, afterTest, application, applied, main, test } = require('./rig');
 
 writeFileSync('schema.prisma', `
 generator client {
@@ -45,7 +45,7 @@ test('Prisma', async () => {
     await tx.product.update({ where: { id: 1 }, data: { name: 'boot' } });
     assert.deepEqual([(await find(1, tx)).name, (await find(1)).name], ['boot', 'shoe']);
     assert.equal((await memoized(tx)).name, 'boot');
-  }, { timeout: 60000 });
+  }, { timeout: PATIENCE });
   await app.caches(() => find(1), { ...shoe, name: 'boot' });
 
   // Prisma batches the calls of findUnique() that come in one turn.

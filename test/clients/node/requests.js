@@ -4,16 +4,16 @@ const assert = require('node:assert/strict');
 const { execFileSync } = require('node:child_process');
 const { once } = require('node:events');
 const express = require('express');
-const { afterTest, application, applied, database, redis, test, until } = require('./rig');
+const { PATIENCE, afterTest, application, applied, database, redis, test, until } = require('./rig');
 
 const RENAME = "UPDATE product SET name = 'clog' WHERE id = 1";
 
 /** Commits in another process. */
 const elsewhere = (change) => execFileSync('psql', ['-X', database, '-c', change, '-c',
-  "SELECT mlcache.wait_applied(mlcache.last_commit_version(), '60 s')"]);
+  `SELECT mlcache.wait_applied(mlcache.last_commit_version(), '${PATIENCE} ms')`]);
 
 function nearApplication(options) {
-  const app = application({ nearSilence: 60000, nearTtl: 600000, ...options });
+  const app = application({ nearSilence: PATIENCE, nearTtl: 600000, ...options });
   /** Each read gives this, and in the end one comes from the process. */
   app.near = (read, expected) => until(async () => {
     assert.deepEqual(await app.cache.request(read), expected);

@@ -2,13 +2,14 @@
 // What the tests of memoize() and pool() stand on: a database of their own, and applications
 // whose round trips to PostgreSQL are counted. MLC_NODE_PG may name another node-postgres.
 const assert = require('node:assert/strict');
+const nodeTest = require('node:test');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { Redis } = require('ioredis');
 const { Cache } = require('mlcache');
 
 const pg = require(process.env.MLC_NODE_PG ?? 'pg');
 
-const PATIENCE = 60000;
+const PATIENCE = 1000 * process.env.MLC_PATIENCE;
 const MAX_MISSES = 4; // A key is stored at its second sight, and PostgreSQL may then ask for a longer one.
 const database = `node_${process.pid}`;
 const redis = new Redis(process.env.MLC_REDIS_SOCKET);
@@ -49,7 +50,7 @@ async function until(condition) {
 /** Commits a change as another program would, and waits until it has reached Redis. */
 async function applied(change) {
   await sql(change);
-  assert((await sql("SELECT mlcache.wait_applied(mlcache.last_commit_version(), '60 s') AS ok"))[0].ok);
+  assert((await sql(`SELECT mlcache.wait_applied(mlcache.last_commit_version(), '${PATIENCE} ms') AS ok`))[0].ok);
   await until(async () => (await sql("SELECT bool_and(state = 'armed') AS ok FROM mlcache.stat_servers"))[0].ok);
 }
 
@@ -124,18 +125,13 @@ async function entries() {
 
 async function run(name, body) {
   const timer = setTimeout(() => {
-    console.log(`not ok ${name}: it hangs`);
+    console.log(`not ok - ${name}: it hangs`);
     process.exit(1);
-  }, 3 * PATIENCE);
+  }, 2 * PATIENCE); // until() gives up first, and says more.
   try {
     await applied("DELETE FROM product; INSERT INTO product VALUES (1, 'shoe'), (2, 'hat'), (3, 'coat')");
     for (const key of await entries()) await redis.unlink(key);
     await body(() => timer.refresh()); // A long test reports its progress.
-    console.log(`ok ${name}`);
-    return true;
-  } catch (error) {
-    console.log(`not ok ${name}\n`, error);
-    return false;
   } finally {
     for (const cleanUp of cleanUps) await cleanUp();
     cleanUps = [];
@@ -143,25 +139,25 @@ async function run(name, body) {
   }
 }
 
-/** Runs the tests whose names contain the first argument of the program, or all. */
+/** Runs the tests one after the other, with node:test. */
 async function main() {
   const admin = new pg.Client();
   await admin.connect();
   await admin.query(`CREATE DATABASE ${database}`);
   await session.connect();
   await sql(`CREATE EXTENSION mlcache; CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS
-    (url '${process.env.MLC_REDIS_URL}', namespace '${database}', timeout '60000', connect_timeout '60000')`);
-  await sql(`${SCHEMA} ALTER DATABASE ${database} SET mlcache.synchronous_apply_timeout = '60 s'`);
+    (url '${process.env.MLC_REDIS_URL}', namespace '${database}', ${process.env.MLC_TIMEOUTS})`);
+  await sql(SCHEMA);
   await applied("SELECT mlcache.watch(name) FROM unnest('{product,note,a.item,b.item}'::regclass[]) name");
-  const results = [];
-  for (const [name, body] of tests) if (name.includes(process.argv[2] ?? '')) results.push(await run(name, body));
+  for (const [name, body] of tests) await nodeTest.test(name, () => run(name, body));
   await sql('DROP EXTENSION mlcache CASCADE');
   await Promise.all([session.end(), admin.end(), redis.quit()]);
-  const failed = results.filter((ok) => !ok).length;
-  console.log(`${results.length - failed} passed, ${failed} failed`);
-  process.exitCode = Number(failed > 0);
 }
 
-const test = (name, body) => tests.push([name, body]);
+/** The name of a test begins with its file, which Node 18 does not report. */
+function test(name, body) {
+  const file = /test\/clients\/node\/(?!rig)\w+\.js/.exec(new Error().stack);
+  tests.push([`${file}: ${name}`, body]);
+}
 
-module.exports = { afterTest, application, applied, database, entries, main, pg, redis, signal, sql, test, until };
+module.exports = { PATIENCE, afterTest, application, applied, database, entries, main, pg, redis, signal, sql, test, until };

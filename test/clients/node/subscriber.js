@@ -1,7 +1,7 @@
 'use strict';
 // Reads on a logical subscriber, with a position of the publisher as minVersion.
 const assert = require('node:assert/strict');
-const { afterTest, application, applied, database, pg, sql, test } = require('./rig');
+const { PATIENCE, afterTest, application, applied, database, pg, sql, test } = require('./rig');
 
 test("a publisher's position is waited for", async () => {
   const name = `${database}_publisher`;
@@ -45,7 +45,7 @@ test("a publisher's position is waited for", async () => {
   assert.equal(await reads[1](app.cache, { minVersion }), 2);
 
   await app.caches(() => app.one('SELECT price FROM offer'), 2);
-  assert(await app.one("SELECT mlcache.wait_applied($1, '60 s')", [await write(3)]));
+  assert(await app.one(`SELECT mlcache.wait_applied($1, '${PATIENCE} ms')`, [await write(3)]));
   assert.equal(await app.one('SELECT price FROM offer'), 3);
   assert.deepEqual(app.warnings, []);
 });

@@ -17,7 +17,8 @@ from sqlalchemy.util import greenlet_spawn
 
 import mlcache.sqlalchemy
 from recorded import OPTIONS, URL, WIRE, Case, entries
-from rig import HERE, PATIENCE, applied, main, sql
+from mlctest import PATIENCE, main
+from rig import HERE, applied, sql
 
 
 class Base(orm.DeclarativeBase):

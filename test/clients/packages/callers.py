@@ -20,11 +20,13 @@ import flask
 import psycopg
 import psycopg_pool
 import pydantic
+import redis.asyncio
 from flask import current_app
 
 import mlcache
+from mlctest import PATIENCE, main, until
 from recorded import OPTIONS, URL, WIRE, Case, entries
-from rig import PATIENCE, REDIS, applied, main, sql, until
+from rig import REDIS, applied, sql
 
 NAME = "SELECT name FROM item WHERE id = 1"
 USER = contextvars.ContextVar("user")
@@ -454,9 +456,38 @@ class Tasks(Case):
             with WIRE.holding(b"mlc_get", reply=True) as has_come:
                 task = asyncio.create_task(read())
                 await asyncio.to_thread(until, has_come)
-                while task.cancel():    # before Python 3.12, wait_for() in redis-py may lose one
-                    await asyncio.wait([task], timeout=1)
+                task.cancel()
+                await asyncio.wait([task])
             await self.assert_no_lease(read)
+
+    async def test_a_cancel_counts_at_each_turn_of_the_loop(self):
+        """Each way to Redis is taken on a new connection, which begins by sending its name."""
+        async def by_link(io):
+            async with io.link() as link:
+                await io.send(link, "PING")
+                return await io.reply(link)
+
+        async def is_cancelled(way, turns):
+            given = redis.asyncio.Redis(unix_socket_path=WIRE.target, client_name="turns",
+                                        socket_timeout=PATIENCE, max_connections=1)
+            async with mlcache.AsyncCache(given, self.connection, OPTIONS) as cache:
+                task = asyncio.create_task(way(cache._io))
+                for _ in range(turns):
+                    await asyncio.sleep(0)
+                was_running = task.cancel()
+                await asyncio.wait([task])
+                self.assertEqual(task.cancelled(), was_running, f"after {turns} turns")
+                self.assertEqual(await by_link(cache._io), "PONG", "the pool has its connection")
+            return was_running
+
+        ways = {"command": lambda io: io.redis("PING"), "link": by_link,
+                "pipeline": lambda io: io.pipeline("", [["PING"]])}
+        for name, way in ways.items():
+            with self.subTest(name):
+                turns = 0
+                while await is_cancelled(way, turns):
+                    turns += 1
+                self.assertGreater(turns, 3)
 
 
 main()

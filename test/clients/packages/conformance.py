@@ -8,7 +8,8 @@ import os
 import time
 
 import psycopg
-from rig import REDIS, applied, main, sql, until
+from mlctest import TIMEOUTS, main, until
+from rig import REDIS, applied, sql
 from scenarios import CLUSTER, WIRE, Scenario, for_each_client, open_shop
 
 DATABASE = {"blocking": "dbname", "asyncio": "dbname", "ioredis": "database",
@@ -25,7 +26,7 @@ def twin():
     with psycopg.connect(dbname=name) as connection:
         connection.execute(f"""CREATE EXTENSION mlcache;
             CREATE SERVER redis FOREIGN DATA WRAPPER mlcache
-                OPTIONS (url '{url}', namespace '{namespace}', cluster '{bool(CLUSTER)}')""")
+                OPTIONS (url '{url}', namespace '{namespace}', cluster '{bool(CLUSTER)}', {TIMEOUTS})""")
     return name
 
 

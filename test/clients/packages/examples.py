@@ -8,7 +8,8 @@ import subprocess
 import sys
 import unittest
 
-from rig import HERE, PATIENCE, REDIS, Wire, applied, main, sql, until
+from mlctest import PATIENCE, TIMEOUTS, main, until
+from rig import HERE, REDIS, Wire, applied, sql
 
 TOP = HERE.parents[2]
 WIRE = Wire()
@@ -60,7 +61,7 @@ class Examples(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         sql("CREATE EXTENSION mlcache; CREATE SERVER redis FOREIGN DATA WRAPPER mlcache "
-            f"OPTIONS (url '{os.environ['MLC_REDIS_URL']}')")
+            f"OPTIONS (url '{os.environ['MLC_REDIS_URL']}', {TIMEOUTS})")
         for statement in code("Install").splitlines():
             sql(statement)
 

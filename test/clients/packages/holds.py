@@ -7,7 +7,8 @@ import sys
 import unittest
 
 import psycopg
-from rig import HERE, PATIENCE, REDIS, applied, configure, main, make_shop, sql, until
+from mlctest import PATIENCE, main, until
+from rig import HERE, REDIS, applied, configure, make_shop, sql
 from scenarios import WIRE, Scenario, for_each_client
 
 WRITERS = concurrent.futures.ThreadPoolExecutor()

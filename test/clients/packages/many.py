@@ -3,7 +3,8 @@ import collections
 import json
 
 import redis
-from rig import REDIS, applied, configure, main, sql, until
+from mlctest import main, until
+from rig import REDIS, applied, configure, sql
 from scenarios import CLUSTER, WIRE, Scenario, for_each_client, open_shop
 
 MGET = b"\r\nmget\r\n"

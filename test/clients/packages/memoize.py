@@ -29,7 +29,8 @@ import psycopg_pool
 import mlcache
 from mlcache._io import run
 from recorded import OPTIONS, URL, WIRE, Case, entries
-from rig import PATIENCE, REDIS, applied, main, sql, until
+from mlctest import PATIENCE, main, until
+from rig import REDIS, applied, sql
 
 NAME = "SELECT name FROM item WHERE id = 1"
 

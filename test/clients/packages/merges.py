@@ -1,7 +1,8 @@
 """merge() of every client, on one Redis or with MLC_CLUSTER on a cluster."""
 import json
 
-from rig import REDIS, applied, configure, main, sql, until
+from mlctest import main, until
+from rig import REDIS, applied, configure, sql
 from scenarios import CLUSTER, WIRE, Scenario, for_each_client, open_shop
 
 

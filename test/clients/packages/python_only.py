@@ -13,7 +13,8 @@ import psycopg
 import redis.asyncio.retry
 import redis.backoff
 import redis.retry
-from rig import HERE, PATIENCE, REDIS, SESSION, applied, main, make_shop, sql
+from mlctest import PATIENCE, main
+from rig import HERE, REDIS, SESSION, applied, make_shop, sql
 
 URL = os.environ["MLC_REDIS_URL"]
 OPTIONS = mlcache.Options(timeout=PATIENCE)

@@ -5,7 +5,8 @@ import os
 import unittest
 
 import mlcache
-from rig import PATIENCE, REDIS, Wire, applied, make_shop, sql
+from mlctest import PATIENCE
+from rig import REDIS, Wire, applied, make_shop, sql
 
 URL = os.environ["MLC_REDIS_URL"]
 OPTIONS = mlcache.Options(timeout=PATIENCE, lease=PATIENCE)

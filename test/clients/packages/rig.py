@@ -8,23 +8,14 @@ import socket
 import subprocess
 import sys
 import threading
-import time
-import unittest
 
 import psycopg
 import redis
+from mlctest import PATIENCE, TIMEOUTS, until
 
 HERE = pathlib.Path(__file__).resolve().parent
-PATIENCE = 60                       # seconds until what must happen counts as failed
 REDIS = redis.Redis(unix_socket_path=os.environ["MLC_REDIS_SOCKET"], decode_responses=True)
 SESSION = psycopg.connect(autocommit=True, prepare_threshold=None)
-
-
-def until(condition):
-    give_up = time.monotonic() + PATIENCE
-    while not condition():
-        assert time.monotonic() < give_up, "waited too long"
-        time.sleep(0.01)
 
 
 def sql(query, *params):
@@ -35,7 +26,7 @@ def sql(query, *params):
 def applied(change, *params):
     """Commits a change and waits until it has reached Redis."""
     sql(change, *params)
-    assert sql("SELECT mlcache.wait_applied(mlcache.last_commit_version(), '60 s')")
+    assert sql(f"SELECT mlcache.wait_applied(mlcache.last_commit_version(), '{PATIENCE} s')")
     until(lambda: sql("SELECT bool_and(state = 'armed') FROM mlcache.stat_servers"))
 
 
@@ -50,17 +41,10 @@ def make_shop(server_options=f"url '{os.environ['MLC_REDIS_URL']}', stream '1000
         return
     sql(f"""CREATE EXTENSION mlcache;
             CREATE SERVER redis FOREIGN DATA WRAPPER mlcache
-                OPTIONS ({server_options}, timeout '60000', connect_timeout '60000');
+                OPTIONS ({server_options}, {TIMEOUTS});
             CREATE TABLE product (id serial PRIMARY KEY, name text)""")
     sql("SELECT mlcache.attach('product', key => 'product:{id}')")
     applied("SELECT mlcache.attach('product', tag => 'search')")
-
-
-def main():
-    result = unittest.main(exit=False).result
-    failed = len(result.failures) + len(result.errors)
-    print(f"{max(result.testsRun - failed, 0)} passed, {failed} failed")
-    sys.exit(failed > 0 or result.testsRun == 0)
 
 
 class Failed(Exception):

@@ -8,7 +8,8 @@ import os
 import re
 import unittest
 
-from rig import HERE, REDIS, Agent, Failed, Wire, applied, make_shop, sql, until
+from mlctest import until
+from rig import HERE, REDIS, Agent, Failed, Wire, applied, make_shop, sql
 
 CLIENTS = os.environ.get("MLC_CLIENTS", "blocking asyncio ioredis node-redis").split()
 CLUSTER = int(os.environ.get("MLC_CLUSTER", 0))

@@ -25,7 +25,8 @@ from sqlalchemy.util import await_only, greenlet_spawn
 
 import mlcache.sqlalchemy
 from recorded import OPTIONS, URL, Case, entries
-from rig import PATIENCE, REDIS, applied, main, sql, until
+from mlctest import PATIENCE, main, until
+from rig import REDIS, applied, sql
 
 POOLER = os.environ.get("MLC_POOLER", "")
 SEED = int(os.environ.get("MLC_SEED", "1"))

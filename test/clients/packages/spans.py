@@ -16,7 +16,8 @@ import sqlalchemy
 import mlcache
 import mlcache.sqlalchemy
 from recorded import OPTIONS, URL, WIRE, Case, entries
-from rig import PATIENCE, REDIS, applied, main, until
+from mlctest import PATIENCE, main, until
+from rig import REDIS, applied
 
 NEAR = dataclasses.replace(OPTIONS, near_silence=PATIENCE, near_ttl=10 * PATIENCE)
 RENAME = "UPDATE item SET name = 'clog' WHERE id = 1"

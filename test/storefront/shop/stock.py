@@ -1,4 +1,6 @@
 """Makes the tables and their rows."""
+import os
+
 from django.core.management import call_command
 from django.db import connection
 
@@ -34,4 +36,6 @@ def make(products):
             "customers": products * CUSTOMERS_A_PRODUCT})
         cursor.execute("SELECT FROM pg_extension WHERE extname = 'mlcache'")
         if cursor.rowcount:
+            if timeouts := os.environ.get("MLC_TIMEOUTS"):      # The benchmark has none.
+                cursor.execute(f"ALTER SERVER redis OPTIONS ({timeouts})")
             cursor.execute("SELECT mlcache.wait_applied(mlcache.last_commit_version(), NULL)")

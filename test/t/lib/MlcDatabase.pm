@@ -14,8 +14,7 @@ sub new
 	my $self = bless { %$t, database => $name, ns => $opt{ns} // $name }, $class;
 
 	$t->sql("CREATE DATABASE $name TEMPLATE template0 " . ($opt{create} // ''));
-	$self->create_server(join ', ', "namespace '$self->{ns}', timeout '60000', connect_timeout '60000'",
-		$opt{server} // ());
+	$self->create_server(join ', ', "namespace '$self->{ns}'", $opt{server} // ());
 	$self->sql('CREATE TABLE fence (n int)');
 	return $self;
 }
@@ -26,7 +25,7 @@ sub sql
 	local $ENV{PGCLIENTENCODING} = 'UTF8';
 
 	return $self->{node}->safe_psql($self->{database},
-		"SET client_min_messages = warning; SET mlcache.lease_timeout = '60s'; $sql");
+		"SET client_min_messages = warning; $sql");
 }
 
 sub sql_patiently { return $_[0]->sql($_[1]) }

@@ -28,7 +28,7 @@ sub copy_template
 {
 	my ($data, @initdb) = @_;
 	my $name = md5_hex(join "\0", $initialized++, grep { $_ ne $data } @initdb);
-	my $template = "$PostgreSQL::Test::Utils::tmp_check/initdb_$name";
+	my $template = ($ENV{MLC_CHECK} // $PostgreSQL::Test::Utils::tmp_check) . "/initdb_$name";
 
 	open my $lock, '>', "$template.lock" or die "$template.lock: $!";
 	flock $lock, LOCK_EX or die "$template.lock: $!";

@@ -14,6 +14,7 @@ package MlcTest;
 use strict;
 use warnings;
 use Cwd qw(abs_path);
+use Exporter qw(import);
 use File::Basename qw(dirname);
 use IPC::Run;
 use JSON::PP;
@@ -26,6 +27,8 @@ use MlcCluster;
 use MlcNode;
 use MlcRedis;
 use MlcWait;
+
+our @EXPORT = qw($PATIENCE $TIMEOUTS);
 
 # MLC_LONG=1 asks for heavier loads and longer random runs.
 use constant LONG => !!$ENV{MLC_LONG};
@@ -81,7 +84,7 @@ sub knows_setting
 	return $out =~ /^\Q$setting\E\t/m;
 }
 
-# A cluster, initialized and configured, not started.
+# A cluster, initialized and configured, not started.  TEMP_CONFIG has brought the profile.
 sub new_node
 {
 	my ($self, $name, $conf) = @_;
@@ -89,8 +92,6 @@ sub new_node
 
 	$node->init(allows_streaming => 'logical', extra => [ '--no-locale', '-E', 'UTF8' ]);
 	$node->append_conf('postgresql.conf', <<'CONF');
-shared_preload_libraries = 'mlcache'
-max_worker_processes = 16
 max_prepared_transactions = 20
 max_connections = 50
 shared_buffers = 32MB
@@ -98,24 +99,25 @@ restart_after_crash = on
 log_statement = none
 log_replication_commands = off
 deadlock_timeout = 50ms
-autovacuum_naptime = 5s
-mlcache.reconnect_max = 200ms
-mlcache.read_set_timeout = 0
 include_if_exists = 'fault.conf'
 CONF
-	$node->append_conf('postgresql.conf',
-		"output_plugin_libraries = 'pgoutput, test_decoding, mlcache'")
-	  if knows_setting('output_plugin_libraries');
 	$node->append_conf('postgresql.conf', $conf) if $conf;
 	return $node;
 }
 
+# It has the timeouts of the profile, unless the options name others.
 sub create_server
 {
 	my ($self, $options) = @_;
 	my $url = $self->{url} // $self->{redis}->url;
 
 	$options = $options ? ", $options" : '';
+	for my $option (split /, /, $TIMEOUTS)
+	{
+		my ($name) = split ' ', $option;
+
+		$options .= ", $option" unless $options =~ /\b$name /;
+	}
 	$self->sql('CREATE EXTENSION mlcache');
 	$self->sql("CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url'$options)");
 }
@@ -378,7 +380,7 @@ sub wait_applied
 			$self->sql_patiently("SELECT state = 'armed' AND applied >= '$version'"
 				  . " FROM mlcache.stat_servers WHERE server = 'redis'") eq 't';
 		});
-	is($self->sql("SELECT mlcache.wait_applied('$version', '30 s')"),
+	is($self->sql("SELECT mlcache.wait_applied('$version', '$PATIENCE s')"),
 		't', 'wait_applied says so, too') if $self->{strict};
 	return $version;
 }
@@ -412,11 +414,7 @@ sub wait_log
 sub count_log
 {
 	my ($self, $regexp, $position) = @_;
-	my $log = slurp_file($self->{node}->logfile, $position // 0);
-
-	# Any statement that needs a table's lock may cancel autovacuum, which logs that as an error.
-	$log =~ s/ERROR: +canceling autovacuum task//g;
-	my @found = $log =~ /$regexp/g;
+	my @found = slurp_file($self->{node}->logfile, $position // 0) =~ /$regexp/g;
 
 	return scalar @found;
 }

@@ -4,32 +4,13 @@ package MlcWait;
 
 use strict;
 use warnings;
-use List::Util qw(max);
-use POSIX ();
+use Exporter qw(import);
 use Time::HiRes qw(usleep time);
 
-my $cpus = `getconf _NPROCESSORS_ONLN` || 1;
+our @EXPORT = qw($PATIENCE $TIMEOUTS);
 
-# Linux may share the CPUs out by session, and each backend has its own.  In one
-# session all test files together would get as much as one backend of a load.
-# A signal to the harness then misses this process, which ends when it finds the
-# harness gone: by die, so that END blocks stop its servers.
-my $harness = getppid();
-
-POSIX::setsid();
-
-# Seconds for any condition: a minute, or PG_TEST_TIMEOUT_DEFAULT, and more in
-# proportion where over two processes compete for each CPU.
-sub limit
-{
-	my $load = 0;
-
-	if (open my $file, '<', '/proc/loadavg')
-	{
-		($load) = split ' ', <$file>;
-	}
-	return ($ENV{PG_TEST_TIMEOUT_DEFAULT} || 60) * max(1, $load / $cpus / 2);
-}
+our $PATIENCE = $ENV{MLC_PATIENCE};	# seconds for any condition
+our $TIMEOUTS = $ENV{MLC_TIMEOUTS};	# the options of CREATE SERVER in the profile
 
 # Whether the condition comes to hold in time.  Long waits are noted in the log.
 sub comes_true
@@ -37,13 +18,10 @@ sub comes_true
 	my ($what, $condition) = @_;
 	my $began = time();
 	my $pause = 10_000;
-	my $limit = 0;
 
 	while (!$condition->())
 	{
-		die 'the harness has gone' if getppid() != $harness;
-		$limit = max($limit, limit());
-		return 0 if time() > $began + $limit;
+		return 0 if time() > $began + $PATIENCE;
 		# A condition may start a session, which would keep a CPU busy through a long wait.
 		usleep($pause);
 		$pause *= 1.3 if $pause < 100_000;

@@ -27,6 +27,7 @@ import psycopg2                                         # noqa: E402
 import redis                                            # noqa: E402
 
 from mlcache_lock import Deadlock, LockLost, MlcacheLock    # noqa: E402
+from mlctest import PATIENCE
 
 NAME = "counter"
 TTL = 300
@@ -143,7 +144,7 @@ def main():
     def is_over():
         nonlocal until, refused
         if until is None and select.select([sys.stdin], [], [], 0)[0]:
-            until = time.monotonic() + 60
+            until = time.monotonic() + PATIENCE
         if until is None or time.monotonic() >= until:
             return until is not None
         refused += refusals()
@@ -182,7 +183,7 @@ def main():
         os.waitpid(pid, 0)
     refused += refusals()
     with watch.cursor() as cursor:
-        until = time.monotonic() + 30
+        until = time.monotonic() + PATIENCE
         while time.monotonic() < until:
             cursor.execute("SELECT count(*) FROM pg_stat_activity "
                            "WHERE application_name LIKE 'client-%'")

@@ -46,6 +46,7 @@ import psycopg2
 import redis
 
 import cluster
+from mlctest import PATIENCE
 
 HOT = 60			# keys 1..HOT
 HOT_SPACE = 100		# ... and what they may be renamed to
@@ -64,7 +65,7 @@ WATCHED = 20		# keys a round that were just changed, and as many of the rest
 def connect_redis(path):
     if path.startswith("cluster:"):
         return cluster.Cluster(path[8:])
-    return redis.Redis(unix_socket_path=path, socket_timeout=30)
+    return redis.Redis(unix_socket_path=path, socket_timeout=PATIENCE)
 
 
 class World:
@@ -560,7 +561,7 @@ def run(options):
             break
     world.calm_after(math.inf)
     # on a busy machine one or the other may hardly have had its turn
-    patience = time.monotonic() + 60
+    patience = time.monotonic() + PATIENCE
     while time.monotonic() < patience and (world.counts.get("watched", 0) <= 20 or
                                            world.counts.get("transactions", 0) <= 100):
         time.sleep(0.01)

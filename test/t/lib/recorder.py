@@ -11,6 +11,7 @@ from contextlib import closing
 
 import psycopg2
 import redis
+from mlctest import PATIENCE
 
 OPTIONS = json.loads(sys.argv[1])
 NAMESPACE = OPTIONS["ns"]
@@ -60,7 +61,7 @@ def elsewhere(statement):
     with closing(psycopg2.connect(OPTIONS["writer"])) as other:
         other.autocommit = True
         select(statement, connection=other)
-        assert select("SELECT mlcache.wait_applied(mlcache.last_commit_version(), '3 min')",
+        assert select(f"SELECT mlcache.wait_applied(mlcache.last_commit_version(), '{PATIENCE} s')",
                       connection=other)[0]
 
 

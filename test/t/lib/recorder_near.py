@@ -9,11 +9,12 @@ import psycopg2
 import redis
 
 import mlcache
+from mlctest import PATIENCE
 
 database = psycopg2.connect(sys.argv[1])
 database.autocommit = True
 cursor = database.cursor()
-store = redis.Redis(unix_socket_path=sys.argv[2], socket_timeout=180)
+store = redis.Redis(unix_socket_path=sys.argv[2], socket_timeout=PATIENCE)
 cache = mlcache.Cache(store, database, mlcache.Options(lease=180, near_ttl=600, near_silence=180))
 cursor.execute("SELECT mlcache.begin_recording('near')")
 key = cursor.fetchone()[0]
@@ -34,7 +35,7 @@ def read():
 
 
 def until(condition):
-    deadline = time.monotonic() + 180
+    deadline = time.monotonic() + PATIENCE
     while not condition():
         assert time.monotonic() < deadline
         time.sleep(0.01)

@@ -1,0 +1,142 @@
+# shellcheck shell=bash
+# test/lib/jobs.sh
+#	  The jobs of test/check: which tier each is in, and what must be made for it.
+#
+# A job is STEP or STEP:PART, and test/step runs it.  "long:" before a job asks for
+# its heavier loads and longer random runs, "sanitize:" for a server with assertions
+# and sanitizers.  Jobs start in the order of these lists, so the longest stand first.
+#
+# Source test/lib/env.sh first.
+
+# A new release gets a line here, and a walk in test/release.
+MLC_RELEASES=(1.0 1.1 1.2 1.3)
+# shellcheck disable=SC2034
+declare -A MLC_COMMITS=(
+	[1.0]=d09c537da78acc375ea7493e438fb478774a8b94
+	[1.1]=48b3ea91e48e4cd1381baf4716d9fa9c3c65d6cd
+	[1.2]=69d50add29e4a88ddd8dff6b5da585d6967eb168
+	[1.3]=2e0d0527c449f182d4eb72892044e5e7ce3e5cc8
+)
+
+mlc_tier_quick() { echo regress isolation lua tap:{030,001,011,022,272} layering format tree; }
+
+# Every feature, with its commonest faults.
+mlc_tier_first()
+{
+	echo lint:{tsc,shellcheck,flake8,mypy,eslint,luacheck,perlcritic,actionlint}
+	echo queue format unit tree layering build-plain
+	echo regress docs isolation lua http clients:files tap:{040,090,103,030,050,019,002,100,070,001}
+	echo clients:{blocking,ioredis,holds,node,alchemy,many,merges,memoize,callers,spans}
+	echo django:{querysets,pages,many_to_many,sessions}
+	echo tap:{071,211,060,008,034,061,190,006,140,004,033,011,202,290,321,012,037,150,160,222,272,310}
+	echo tap:{101,178,330,016,196,020,039,322,331,171,185,300,014,032,120,180,231,240,278}
+	echo tap:{023,134,200,029,124,133,022,026,052,073,151,174,220,121}
+}
+
+# The other variants and faults.  A TAP file that the first tier does not list is here.
+mlc_tier_second()
+{
+	echo lint:clang-tidy build-clang
+	echo tap:{265,093,213,080,092} storefront history clients:examples tap:{091,276,035,260,010,036,323}
+	echo clients:{cluster,asyncio,node-redis,sessions,python_only} django:commands "${MLC_RELEASES[@]/#/release:}"
+	(cd "$MLC_TOP/test/t" && printf 'tap:%.3s\n' [0-9]*.pl) | grep -vxFf <(mlc_tier_first | mlc_lines)
+}
+
+mlc_tier_third()
+{
+	echo model model-stamps fuzz-mutants fuzz long:lint:clang-tidy long:build-clang
+	echo fresh:{quickstart,check,readme,docker} package:{trixie,forky}
+	echo django:{suite,crawl,migrators} lua-mutants pgsuite patroni pg_upgrade:{trixie,forky} clients:{prisma,debian-pg}
+
+	# Between them these TAP files reach every worker, every kind of rule and every kind of Redis.
+	echo sanitize:{regress,cached:regress,pgsuite,cached:isolation,isolation,planted}
+	echo sanitize:tap:{277,213,001,002,004,009,011,013,016,019,030,033,034,037,040,050,060,061,071,090,103}
+	echo sanitize:tap:{140,170,171,180,185,190,196,200,202,211,272,278,330,331}
+
+	# These have a long form.
+	echo long:{history,storefront,clients:{files,sessions,node},django:commands}
+	echo long:tap:{277,322,080,093,265,214,035,036,091,001,002,003,004,005,006,007,008,009,010,011,015,018,019}
+	echo long:tap:{030,031,034,038,060,082,100,101,102,103,104,106,133,170,230,231,233,272,275}
+
+	echo matrix:{conda,trixie,forky,experimental}
+}
+
+# What runs with each other PostgreSQL.
+mlc_matrix_jobs()
+{
+	echo long:build-clang regress isolation
+	echo tap:{093,277,272,030,004,010,011,014,100,101,102,104,105,106,143,163,181,182,185,278,300,310,330,331,322}
+}
+
+mlc_tier_all() { mlc_tier_first && mlc_tier_second && mlc_tier_third; }
+
+mlc_lines() { tr -s ' ' '\n' | awk 'NF && !seen[$0]++'; }
+
+# Prints the jobs that the words stand for, one on each line.  A word is a tier, what the names of
+# listed jobs begin with, or a job, which need not be listed.
+mlc_jobs_named()				# WORD...
+{
+	local word job
+
+	for word; do
+		job=${word#long:} job=${job#sanitize:}
+		if declare -F "mlc_tier_$word" >/dev/null; then
+			"mlc_tier_$word"
+		elif mlc_tier_all | mlc_lines | awk -v word="$word" '$0 == word { exact = 1 }
+			index($0, word ":") == 1 { parts = parts " " $0 } END { print exact ? word : parts; exit !exact && !parts }'; then
+			continue
+		elif grep -q "^step_${job%%:*}()" "$MLC_TOP/test/step"; then
+			echo "$word"
+		else
+			mlc_die "no job $word; \"test/check -l all\" lists them"
+		fi
+	done | mlc_lines
+}
+
+# 1 compiles, fetches and installs, so that no server starves for that.  2 tests on servers.
+# 3 runs a check of its own.
+mlc_stage_of()					# JOB
+{
+	case ${1#long:} in
+		build* | fetch:* | lint:* | layering | format | tree | queue | unit | model* | fuzz* | fresh:* | package:*) echo 1 ;;
+		matrix:*) echo 3 ;;
+		*) echo 2 ;;
+	esac
+}
+
+# Prints the jobs, after those that make what they need.
+mlc_jobs_with_needs()			# JOB...
+{
+	local job
+
+	{
+		for job in "${@#long:}"; do
+			case $job in
+				sanitize:*) echo build-sanitized ;;
+				lua | lua:* | lua-mutants* | quickstart) ;;
+				*) [ "$(mlc_stage_of "$job")" != 2 ] || echo build ;;
+			esac
+			case ${job#sanitize:} in
+				release:*) echo "build-$job" fetch:npm ;;
+				clients:alchemy | clients:spans | clients:sessions) echo fetch:npm fetch:sqlalchemy ;;
+				clients:* | history | tap:323) echo fetch:npm ;;
+				django:many_to_many | django:suite*) echo fetch:django ;;
+			esac
+		done
+		echo "$@"
+	} | mlc_lines
+}
+
+# Prints what test/queue reads: each job with its stage, and the seconds
+# after which it counts as hung.
+mlc_jobs_staged()				# JOB...
+{
+	local job stage limit short
+
+	short=" $({ mlc_tier_first && mlc_tier_second; } | xargs) "
+	for job; do
+		stage=$(mlc_stage_of "$job") limit=$((60 * MLC_PATIENCE))
+		[[ $short != *" $job "* ]] || limit=$((10 * MLC_PATIENCE))
+		echo "$job $stage $limit"
+	done
+}

@@ -1,0 +1,113 @@
+"""How the tests in Python wait, and their runner.  test/lib/suite.sh sets the environment."""
+from __future__ import annotations
+
+import os
+import sys
+import textwrap
+import time
+import unittest
+from typing import Any, Callable, NoReturn, TypeVar
+
+T = TypeVar("T")
+
+PATIENCE = int(os.environ["MLC_PATIENCE"])      # seconds
+TIMEOUTS = os.environ["MLC_TIMEOUTS"]           # options of CREATE SERVER
+LONG = bool(os.environ.get("MLC_LONG"))
+
+
+def until(condition: Callable[[], T], what: str = "", patience: float | None = None,
+          despite: tuple[type[Exception], ...] = (), pause: float = 0.005) -> T:
+    """Returns the first true value of the condition.  Errors in `despite` count as false."""
+    give_up = time.monotonic() + (patience or PATIENCE)
+    while True:
+        last: object
+        try:
+            if found := condition():
+                return found
+            last = found
+        except despite as error:
+            last = error
+        if time.monotonic() > give_up:
+            raise AssertionError(f"waited in vain for {what or 'a condition'}: {last!r}")
+        time.sleep(pause)
+        pause = min(pause * 1.1, 0.1)
+
+
+class Mutant(unittest.TestCase):
+    """Passes if a test fails, as it must while a safeguard is out."""
+
+    def __init__(self, name: str, test: unittest.TestCase, by_error: bool = False) -> None:
+        super().__init__("must_fail")
+        self.name, self.test, self.by_error = name, test, by_error
+
+    def id(self) -> str:
+        return f"without {self.name}: {self.test.id()}"
+
+    def must_fail(self) -> None:
+        result = unittest.TestResult()
+        unittest.TestSuite([self.test]).run(result)
+        for _, reason in result.skipped:
+            self.skipTest(reason)
+        if result.errors and not self.by_error:
+            self.fail(f"the test has ended in an error:\n{result.errors[0][1]}")
+        self.assertFalse(result.wasSuccessful(), "the test still passes")
+
+
+class Result(unittest.TextTestResult):
+    """Prints TAP.  A failure names its file, and a test that hangs is the last one named."""
+
+    number = 0
+    began = 0.0
+
+    def line(self, test: unittest.TestCase, error: Any = None, remark: str = "") -> None:
+        self.number += 1
+        name = test.id().replace("__main__.", "")
+        if error is None:
+            print(f"ok {self.number} - {name} ({time.monotonic() - self.began:.1f} s){remark}")
+        else:
+            case = getattr(test, "test_case", test)     # of a subtest
+            module = sys.modules[type(getattr(case, "test", case)).__module__]
+            file = module.__file__ if module.__name__ != "unittest.suite" else sys.argv[0]
+            file = str(file).removeprefix(os.environ["MLC_TOP"] + "/")
+            print(f"not ok {self.number} - {file}: {name}")
+            print(textwrap.indent(error, "# ", lambda _: True), end="")
+        sys.stdout.flush()
+
+    def startTest(self, test: unittest.TestCase) -> None:
+        super().startTest(test)
+        self.began = time.monotonic()
+        print("#", test.id().replace("__main__.", ""), flush=True)
+
+    def addSuccess(self, test: unittest.TestCase) -> None:
+        self.line(test)
+
+    def addSkip(self, test: unittest.TestCase, reason: str) -> None:
+        super().addSkip(test, reason)
+        self.line(test, remark=f" # SKIP {reason}")
+
+    def addFailure(self, test: unittest.TestCase, err: Any) -> None:
+        super().addFailure(test, err)
+        self.line(test, self.failures[-1][1])
+
+    addError = addFailure
+
+    def addSubTest(self, test: unittest.TestCase, subtest: unittest.TestCase, err: Any) -> None:
+        if err is not None:
+            self.addFailure(subtest, err)
+
+    def printErrors(self) -> None:
+        """They have been printed as they came."""
+
+
+class Runner(unittest.TextTestRunner):
+    resultclass = Result
+
+    def __init__(self, **options: Any) -> None:
+        options.update(stream=sys.stdout, verbosity=0)
+        super().__init__(**options)
+
+
+def main(**options: Any) -> NoReturn:
+    """Runs the tests as unittest.main() does, so arguments and -k choose among them."""
+    result = unittest.main(testRunner=Runner, exit=False, **options).result
+    sys.exit(not result.wasSuccessful() or result.testsRun == 0)
