@@ -26,7 +26,8 @@ def twin():
     with psycopg.connect(dbname=name) as connection:
         connection.execute(f"""CREATE EXTENSION mlcache;
             CREATE SERVER redis FOREIGN DATA WRAPPER mlcache
-                OPTIONS (url '{url}', namespace '{namespace}', cluster '{bool(CLUSTER)}', {TIMEOUTS})""")
+                OPTIONS (url '{url}', namespace '{namespace}', cluster '{bool(CLUSTER)}',
+                         {TIMEOUTS})""")
     return name
 
 
