@@ -33,6 +33,23 @@ def until(condition: Callable[[], T], what: str = "", patience: float | None = N
         pause = min(pause * 1.1, 0.1)
 
 
+def name_of(test: unittest.TestCase) -> str:
+    """A test may have an attribute "id" of its own."""
+    return type(test).id(test).replace("__main__.", "")
+
+
+def relative(file: str | None) -> str:
+    return str(file).removeprefix(os.environ["MLC_TOP"] + "/")
+
+
+def report_death(kind: type[BaseException], error: BaseException, traceback: Any) -> None:
+    sys.__excepthook__(kind, error, traceback)
+    print(f"not ok - {relative(sys.argv[0])} has died: {error!r}", file=sys.stderr)
+
+
+sys.excepthook = report_death
+
+
 class Mutant(unittest.TestCase):
     """Passes if a test fails, as it must while a safeguard is out."""
 
@@ -41,7 +58,7 @@ class Mutant(unittest.TestCase):
         self.name, self.test, self.by_error = name, test, by_error
 
     def id(self) -> str:
-        return f"without {self.name}: {self.test.id()}"
+        return f"without {self.name}: {name_of(self.test)}"
 
     def must_fail(self) -> None:
         result = unittest.TestResult()
@@ -61,22 +78,21 @@ class Result(unittest.TextTestResult):
 
     def line(self, test: unittest.TestCase, error: Any = None, remark: str = "") -> None:
         self.number += 1
-        name = test.id().replace("__main__.", "")
+        name = name_of(test)
         if error is None:
             print(f"ok {self.number} - {name} ({time.monotonic() - self.began:.1f} s){remark}")
         else:
             case = getattr(test, "test_case", test)     # of a subtest
             module = sys.modules[type(getattr(case, "test", case)).__module__]
             file = module.__file__ if module.__name__ != "unittest.suite" else sys.argv[0]
-            file = str(file).removeprefix(os.environ["MLC_TOP"] + "/")
-            print(f"not ok {self.number} - {file}: {name}")
+            print(f"not ok {self.number} - {relative(file)}: {name}")
             print(textwrap.indent(error, "# ", lambda _: True), end="")
         sys.stdout.flush()
 
     def startTest(self, test: unittest.TestCase) -> None:
         super().startTest(test)
         self.began = time.monotonic()
-        print("#", test.id().replace("__main__.", ""), flush=True)
+        print("#", name_of(test), flush=True)
 
     def addSuccess(self, test: unittest.TestCase) -> None:
         self.line(test)

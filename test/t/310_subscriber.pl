@@ -132,6 +132,7 @@ sub client
 }
 
 like(client(write_price(8)), qr/"price":8.*"price":8/, 'a client takes a position');
+$t->sql("ALTER DATABASE postgres SET mlcache.synchronous_apply_timeout = '1 s'");
 
 # ---------- it is stopped ----------
 
