@@ -113,7 +113,7 @@ def main() -> int:
     if options.slots < 1:
         parser.error("at least one job must run at a time")
     jobs = [Job(name, int(stage), float(limit), options.logs / f"{name.replace('/', '-')}.log")
-            for name, stage, limit in map(str.split, sys.stdin)]
+            for name, stage, limit in map(str.split, filter(str.strip, sys.stdin))]
 
     began = time.monotonic()
     signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
