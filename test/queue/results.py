@@ -41,7 +41,8 @@ class Result:
 def judge(job: str, log: str, succeeded: bool) -> Result:
     lines = log.splitlines()
     skips = SKIPPED.findall(log)
-    result = Result(job, notes=[f"skip: {job} ({reason})" for reason in skips])
+    reasons = set(skips) if len(set(skips)) <= 3 else {f"{len(skips)} tests, as its log says"}
+    result = Result(job, notes=[f"skip: {job} ({reason})" for reason in reasons])
     result.notes += [line for line in lines if line.startswith(("skip: ", "ran: "))]
     failures = [found[1] for line in lines if (found := FAILURE.match(line))]
     is_skipped = any(note.startswith("skip: ") for note in result.notes)
