@@ -147,4 +147,5 @@ A: SET ROLE one
 A! SELECT f()
 A=
 -: $::primary->safe_psql('template1', 'ALTER ROLE one NOBYPASSRLS')
+A? DISCARD PLANS -- PostgreSQL 15.18 keeps the function's plan, which has no policy
 A!

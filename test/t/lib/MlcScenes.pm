@@ -9,6 +9,7 @@
 #	a: SQL		runs it					a= SQL	must be a hit			a! SQL	must be none
 #	a& SQL		runs until it waits		a<		lets it finish; its output is not compared
 #	a@ POINT	will wait at that fault point until the step "a<"
+#	a? SQL		runs it only with the cache off, where PostgreSQL itself would be wrong
 #	-: PERL		runs that
 #
 # A step without SQL repeats the scene's last SELECT or EXECUTE.  Capital letters are sessions
@@ -88,6 +89,10 @@ sub play
 		{
 			observe($node, "SELECT pg_advisory_lock(classid, objid) FROM mlcache.fault_lock('$sql')");
 			$wire->run([ [ "SET mlcache.fault_points = '$faults,$sql=wait'", 0 ] ]);
+		}
+		elsif ($how eq '?')
+		{
+			$wire->run([ [ $sql, 0 ] ]) if $cache eq 'off';
 		}
 		elsif ($how eq '&')
 		{
