@@ -45,7 +45,7 @@ def judge(job: str, log: str, succeeded: bool) -> Result:
     result = Result(job, notes=[f"skip: {job} ({reason})" for reason in reasons])
     result.notes += [line for line in lines if line.startswith(("skip: ", "ran: "))]
     failures = [found[1] for line in lines if (found := FAILURE.match(line))]
-    is_skipped = any(note.startswith("skip: ") for note in result.notes)
+    is_skipped = bool(result.notes) and all(note.startswith("skip: ") for note in result.notes)
 
     if counts := COUNT.findall(log):
         result.passed, result.failed = map(int, counts[-1])

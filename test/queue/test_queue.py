@@ -42,8 +42,9 @@ class Queue(unittest.TestCase):
 
     def test_counts(self):
         self.ends_with({"own": "echo 'ok 1'; echo '5 passed, 0 failed'", "silent": "true",
+                        "partly": "echo 'skip: a (b)'; echo 'ran: c'", "not": "echo 'skip: d (e)'",
                         "tap": "echo 'ok 1'; echo 'ok 2 - x # SKIP why'; echo '  ok 1'"},
-                       0, "skip: tap (why)", "7 passed, 0 failed")
+                       0, "skip: tap (why)", "8 passed, 0 failed")
 
     def test_the_last_lines_name_what_has_failed(self):
         self.ends_with({"tap:1": "echo 'not ok 3 - t/1.pl: a case'; seq 500; exit 1", "next": ":"},
