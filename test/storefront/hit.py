@@ -15,7 +15,7 @@ def timed(queryset):
     statement = compiler.as_sql()
     compiler.as_sql = lambda: statement
     began = time.process_time(), time.perf_counter()
-    with mlcache.request():
+    with mlcache.request(snapshot=True):
         for _ in range(CALLS):
             list(compiler.execute_sql())
     return time.process_time() - began[0], time.perf_counter() - began[1]

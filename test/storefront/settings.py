@@ -21,7 +21,7 @@ LOGGING = {"version": 1, "root": {"handlers": ["stderr"]},
 match os.environ["SHOP_CACHE"]:
     case "mlcache":
         INSTALLED_APPS += ["mlcache.django"]
-        MLCACHE = {"URL": os.environ["MLC_REDIS_URL"], "MODELS": ["shop.*"]}
+        MLCACHE = {"URL": os.environ["MLC_REDIS_URL"], "MODELS": ["shop.*"], "SNAPSHOT": True}
     case "cachalot":
         INSTALLED_APPS += ["cachalot"]
         CACHES = {"default": {"BACKEND": "django_redis.cache.RedisCache",

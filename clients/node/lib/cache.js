@@ -241,13 +241,14 @@ class Cache {
     return withCaching(caching, work);
   }
 
-  /** @template T @param {() => T | PromiseLike<T>} work */
-  request(work) {
-    return request(work);
+  /** @template T @param {() => T | PromiseLike<T>} work @param {api.RequestOptions} options */
+  request(work, options = {}) {
+    return request(work, options);
   }
 
-  middleware() {
-    return middleware;
+  /** @param {api.RequestOptions} options */
+  middleware(options = {}) {
+    return middleware(options);
   }
 
   uncached() {

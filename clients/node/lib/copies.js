@@ -1,8 +1,8 @@
 'use strict';
-// Copies of recorded values in the process, kept true by mlc_since at a request's first hit.
+// Copies of recorded values in the process, kept true by mlc_since at a snapshot's first hit.
 const { Lines } = require('./lines');
 const { isReply } = require('./redis');
-const { currentSpan, unheard } = require('./requests');
+const { currentSpan } = require('./requests');
 
 /** @import { Gateway, Server } from './gateway' */
 /** A value is kept as text, so that callers cannot change each other's. @typedef {{text: string, expires: number}} Kept */
@@ -29,11 +29,11 @@ class Copies {
    */
   async line(server, key, floor) {
     const [span, now] = [currentSpan(), performance.now()];
-    if (!span || server.cluster || floor === null || now < this.#pausedUntil || this.#gateway.isAway) return null;
+    if (!span?.isSnapshot || server.cluster || floor === null || now < this.#pausedUntil || this.#gateway.isAway) return null;
     const ticket = this.#lines.line(key);
     if (this.#cursor && !ticket.copy) return ticket;
     // Reads that come together share one look.
-    const asked = span.looks.get(this) ?? unheard(() => this.#look(server));
+    const asked = span.looks.get(this) ?? this.#look(server);
     span.looks.set(this, asked);
     const look = await asked;
     // After a look that is too old, the read goes to Redis, which ends it.

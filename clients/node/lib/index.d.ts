@@ -98,6 +98,14 @@ declare module 'pg' {
   }
 }
 
+export interface RequestOptions {
+  /**
+   * Whether the work may see the cache as it was at its first read, until it next talks to the
+   * database, and for a second at most. Otherwise each hit asks Redis.
+   */
+  snapshot?: boolean;
+}
+
 /** JSON is one. */
 export interface Serializer<T> {
   stringify(value: T): string;
@@ -192,10 +200,10 @@ export class Cache<D extends Database = Database> {
   memoize<Args extends unknown[], Result>(
     work: (this: void, ...args: Args) => Result, options?: MemoizeOptions<Args, Awaited<Result>>,
   ): (...args: Args) => Promise<Awaited<Result>>;
-  /** During this work, queries and functions are served from the process after one look at Redis. */
-  request<T>(work: () => T | PromiseLike<T>): Promise<T>;
-  /** Makes a request() of each request of Express or Connect. */
-  middleware(): Middleware;
+  /** Runs work with a snapshot, or without one, also inside another request. */
+  request<T>(work: () => T | PromiseLike<T>, options?: RequestOptions): Promise<T>;
+  /** Makes a request() of each request of Express or Connect. Only GET and HEAD get a snapshot. */
+  middleware(options?: RequestOptions): Middleware;
   /** Chooses whether the queries of this work are cached. False passes memoized results by, too. */
   withCaching<T>(caching: Caching, work: () => T | PromiseLike<T>): Promise<T>;
   /** For each function and query, how often each reason has kept a result out of the cache. */

@@ -1,15 +1,20 @@
 'use strict';
-// Requests: spans of work in which one look at Redis vouches for the copies in the process.
+// Snapshots: spans of work in which one look at Redis vouches for the copies in the process.
 //
-// A look holds until the request next talks to another process. So a request sees its own
-// commits, and nothing older than a row, a lock or any other answer that it has been given.
-const { Socket } = require('node:net');
+// A look holds until the work next talks to the database, and for nearSilence at most. No other
+// wait is noticed, which is why the programmer must choose a snapshot.
+const { advise } = require('./advice');
 const { OwnStorage } = require('./context');
+const { checkNames } = require('./options');
 
+/** @import { Middleware, RequestOptions } from './index' */
 /** @typedef {{until: number, applied: string}} Look */
-/** @typedef {{isOpen: boolean, elsewhere: number, looks: Map<object, Promise<Look | null>>}} Span */
+/** @typedef {{isSnapshot: boolean, isOpen: boolean, elsewhere: number, looks: Map<object, Promise<Look | null>>}} Span */
 
-/** @type {OwnStorage<Span | null>} */
+const UNCHOSEN = 'each hit in a request now asks Redis. Add { snapshot: true } for hits from the process,'
+  + ' or { snapshot: false } to keep it so; see docs/requests.md';
+
+/** @type {OwnStorage<Span>} */
 const spans = new OwnStorage();
 /** Counts the reads outside requests, of which any request may have started one. */
 let elsewhere = 0;
@@ -29,34 +34,28 @@ function lookAgain(span = currentSpan()) {
   else elsewhere += 1;
 }
 
-/** What this work sends does not end the request's look. @template T @param {() => T} work */
-const unheard = (work) => spans.run(null, work);
-
-let listens = false;
-
-/** An answer arrives in the context of its socket, so it is the question that counts. */
-function listenToSockets() {
-  if (listens) return;
-  listens = true;
-  const { write } = Socket.prototype;
-  Socket.prototype.write = /** @this {any} @param {any} args */ function (...args) {
-    if (!this._isStdio) spans.getStore()?.looks.clear();
-    return write.apply(this, args);
-  };
+/** @param {RequestOptions} options */
+function isChosen(options) {
+  checkNames(options, ['snapshot']);
+  if (options.snapshot === undefined) advise(UNCHOSEN);
+  else if (typeof options.snapshot !== 'boolean') throw new TypeError(`snapshot must be true or false, not ${options.snapshot}`);
+  return options.snapshot === true;
 }
 
-/** Runs work in a new request, and gives it the function that ends that. @template T @param {(end: () => void) => T} work */
-function begin(work) {
-  listenToSockets();
-  const [outer, span] = [currentSpan(), { isOpen: true, elsewhere, looks: new Map() }];
+/**
+ * Runs work in a new request, and gives it the function that ends that.
+ * @template T @param {boolean} isSnapshot @param {(end: () => void) => T} work
+ */
+function begin(isSnapshot, work) {
+  const [outer, span] = [currentSpan(), { isSnapshot, isOpen: true, elsewhere, looks: new Map() }];
   return spans.run(span, work, () => {
     span.isOpen = false;
     outer?.looks.clear();
   });
 }
 
-/** @template T @param {() => T | PromiseLike<T>} work */
-const request = (work) => begin(async (end) => {
+/** @template T @param {() => T | PromiseLike<T>} work @param {RequestOptions} options */
+const request = (work, options) => begin(isChosen(options), async (end) => {
   try {
     return await work();
   } finally {
@@ -64,10 +63,13 @@ const request = (work) => begin(async (end) => {
   }
 });
 
-/** @type {import('./index').Middleware} */
-const middleware = (_, response, next) => begin((end) => {
-  response.once('close', end);
-  next();
-});
+/** @param {RequestOptions} options @returns {Middleware} */
+function middleware(options) {
+  const isSnapshot = isChosen(options);
+  return (/** @type {any} */ incoming, response, next) => begin(isSnapshot && ['GET', 'HEAD'].includes(incoming?.method), (end) => {
+    response.once('close', end);
+    next();
+  });
+}
 
-module.exports = { currentSpan, lookAgain, middleware, request, unheard };
+module.exports = { currentSpan, lookAgain, middleware, request };

@@ -1,7 +1,7 @@
 'use strict';
 // One connection, and what PostgreSQL has reported of its session. docs/sessions.md has the messages.
 const { bind, outside, spoil } = require('./context');
-const { currentSpan, lookAgain, unheard } = require('./requests');
+const { currentSpan, lookAgain } = require('./requests');
 const { Wire } = require('./wire');
 
 /** @import { Load } from './load' */
@@ -128,7 +128,7 @@ class Session {
   async confirm() {
     if (this.isCurrent) return true;
     const { state } = this;
-    await unheard(() => this.wire.query('')); // It shows no row.
+    await this.wire.query(''); // It shows no row.
     return this.state === state && this.flags !== '' && !this.hasOwnView;
   }
 

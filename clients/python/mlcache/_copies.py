@@ -1,4 +1,4 @@
-"""Copies of recorded values in the process, kept true by mlc_since at a request's first hit."""
+"""Copies of recorded values in the process, kept true by mlc_since at a snapshot's first hit."""
 import datetime
 import decimal
 import os
@@ -14,7 +14,7 @@ from ._io import REDIS_ERRORS
 from ._lines import Line, Lines
 from ._load import Load
 from ._postgres import Server
-from ._requests import Look, Span, current_span, unheard
+from ._requests import Look, Span, current_span
 from ._session import may_commit_unseen, sessions
 
 IMMUTABLE = {type(None), bool, int, float, str, bytes, decimal.Decimal, uuid.UUID,
@@ -41,7 +41,9 @@ class Copies:
     async def line(self, server: Server, key: str, floor: str) -> Line[Kept] | None:
         """A copy that may be served, or a ticket for one.  None if there must be neither."""
         span, now = current_span(), time.monotonic()
-        if not span or server.cluster or now < self.refused_until or self.gateway.away_until:
+        if not (span and span.is_snapshot):
+            return None
+        if server.cluster or now < self.refused_until or self.gateway.away_until:
             return None
         if span.untracked and not all(each in sessions for each in list(span.untracked)):
             return None     # their commits would not be noticed
@@ -71,8 +73,7 @@ class Copies:
         looks = {} if may_commit_unseen() else span.looks
         command = "FCALL", "mlc_since", 0, server.namespace, server.claim, self.cursor
         try:
-            with unheard():
-                reply = io.direct(*command) or await io.redis(*command)
+            reply = io.direct(*command) or await io.redis(*command)
         except ResponseError as error:
             self.refused_until = asked + self.options.retry_after
             self.gateway.monitor.warn("each hit asks Redis", error)

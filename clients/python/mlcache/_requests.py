@@ -1,21 +1,17 @@
-"""Requests: spans of work in which one look at Redis vouches for the copies in the process.
+"""Snapshots: spans of work in which one look at Redis vouches for the copies in the process.
 
-A look holds until the request next hears from another process.  So a request sees its own
-commits, and nothing older than a row, a lock or any other answer that it has been given.
+A look holds until the work next talks to the database, and for near_silence at most.  No other
+wait is noticed, which is why the programmer must choose a snapshot.
 """
-import asyncio
-import concurrent.futures
 import contextlib
-import functools
-import inspect
-import multiprocessing.pool
-import multiprocessing.process
-import socket
-import ssl
-import subprocess
-import threading
 from contextvars import ContextVar
 from typing import Any, Awaitable, Callable, Iterator, NamedTuple
+
+from ._advice import advise
+
+READING = ("GET", "HEAD")
+UNCHOSEN = ("each hit in a request of mlcache now asks Redis.  Add snapshot=True for hits from the"
+            " process, or snapshot=False to keep it so; see docs/requests.md")
 
 
 class Look(NamedTuple):
@@ -28,8 +24,8 @@ class Span:
     # Changes with each read outside a request, as by a thread that a request has started.
     elsewhere = object()
 
-    def __init__(self) -> None:
-        self.is_open = True
+    def __init__(self, is_snapshot: bool) -> None:
+        self.is_snapshot, self.is_open = is_snapshot, True
         self.untracked: set[Any] = set()    # connections that were not tracked when it used them
         self.looks: dict[object, Look] = {}     # by cache; replaced, so a late answer is lost
 
@@ -51,70 +47,22 @@ def look_again() -> None:
         Span.elsewhere = object()
 
 
-class unheard:
-    """What arrives in this block does not end the request's look."""
-
-    def __enter__(self) -> None:
-        self.before = _span.set(None)
-
-    def __exit__(self, *_: object) -> None:
-        _span.reset(self.before)
-
-
-def _heard() -> None:
-    if span := _span.get():
-        span.looks = {}
-
-
-def _hearing(method: Callable[..., Any]) -> Callable[..., Any]:
-    def blocking(*args: Any, **kwargs: Any) -> Any:
-        try:
-            return method(*args, **kwargs)
-        finally:
-            _heard()
-
-    async def awaiting(*args: Any, **kwargs: Any) -> Any:
-        try:
-            return await method(*args, **kwargs)
-        finally:
-            _heard()
-
-    return functools.wraps(method)(awaiting if inspect.iscoroutinefunction(method) else blocking)
-
-
-# The methods that wait for an answer.  An event loop reads a socket in another context, so
-# there the streams count, and sending the question.  concurrent.futures.wait() calls no method
-# for work that is done, so there too the question counts.  Conditions and queues are left out,
-# since asgiref waits on them for each query of an asynchronous view.
-_WAITS: dict[type, tuple[str, ...]] = {
-    socket.socket: ("recv", "recv_into", "send", "sendmsg"),
-    ssl.SSLSocket: ("read",),
-    asyncio.StreamReader: ("read", "readuntil", "readexactly"),
-    concurrent.futures.Future: ("result",),
-    concurrent.futures.ProcessPoolExecutor: ("submit",),
-    threading.Thread: ("join",),
-    multiprocessing.process.BaseProcess: ("join",),
-    multiprocessing.pool.ApplyResult: ("wait",),
-    subprocess.Popen: ("wait", "poll"),
-    asyncio.subprocess.Process: ("wait",),
-}
-
-
-@functools.cache
-def _listen() -> None:
-    for cls, names in _WAITS.items():
-        for name in names:
-            setattr(cls, name, _hearing(getattr(cls, name)))
+def _chosen(snapshot: bool | None) -> bool:
+    if snapshot is None:
+        advise(UNCHOSEN)
+    elif not isinstance(snapshot, bool):    # "false" from the environment would be true
+        raise TypeError(f"snapshot must be True or False, not {snapshot!r}")
+    return bool(snapshot)
 
 
 @contextlib.contextmanager
-def request() -> Iterator[None]:
-    """In this block, statements, functions and pages are served from the process.
+def request(*, snapshot: bool | None = None) -> Iterator[None]:
+    """With snapshot, this block may see the cache as it was at its first read.
 
-    It sees every commit that had reached Redis when it began, and its own.
+    That lasts until it next talks to the database, and for a second at most.  Without snapshot
+    each hit asks Redis, also inside another request.
     """
-    _listen()
-    span = Span()
+    span = Span(_chosen(snapshot))
     before = _span.set(span)
     try:
         yield
@@ -126,22 +74,23 @@ def request() -> Iterator[None]:
 
 
 class WSGIMiddleware:
-    """Makes a request() of each call of a WSGI application."""
+    """With snapshot, gives one to each GET and HEAD of a WSGI application."""
 
-    def __init__(self, app: Callable[[Any, Any], Any]) -> None:
-        self.app = app
+    def __init__(self, app: Callable[[Any, Any], Any], *, snapshot: bool | None = None) -> None:
+        self.app, self.snapshot = app, _chosen(snapshot)
 
     def __call__(self, environ: Any, start_response: Any) -> Any:
-        with request():
+        with request(snapshot=self.snapshot and environ.get("REQUEST_METHOD") in READING):
             return self.app(environ, start_response)
 
 
 class ASGIMiddleware:
-    """Makes a request() of each HTTP request of an ASGI application."""
+    """With snapshot, gives one to each GET and HEAD of an ASGI application."""
 
-    def __init__(self, app: Callable[[Any, Any, Any], Awaitable[None]]) -> None:
-        self.app = app
+    def __init__(self, app: Callable[[Any, Any, Any], Awaitable[None]], *,
+                 snapshot: bool | None = None) -> None:
+        self.app, self.snapshot = app, _chosen(snapshot)
 
     async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
-        with request() if scope["type"] == "http" else contextlib.nullcontext():
+        with request(snapshot=self.snapshot and scope.get("method") in READING):
             await self.app(scope, receive, send)

@@ -7,7 +7,7 @@ import types
 
 from asgiref.local import Local
 from common import Case, start
-from mlctest import main
+from mlctest import main, until
 
 Case.session = sql = start("pages", """
 MLCACHE["WATCH"] = ["auth"]
@@ -19,6 +19,7 @@ DATABASES["default"]["ATOMIC_REQUESTS"] = True
 
 if True:    # models can be imported only now
     from blog.models import Draft
+    from django.conf import settings
     from django.contrib.auth.models import User
     from django.contrib.sites.models import Site
     from django.core.cache import cache
@@ -26,10 +27,10 @@ if True:    # models can be imported only now
     from django.http import HttpResponse, QueryDict
     from django.http.request import HttpHeaders
     from django.template import engines
-    from django.test import AsyncClient, Client, RequestFactory
+    from django.test import AsyncClient, Client, RequestFactory, override_settings
     from django.utils.decorators import method_decorator
     from django.views import View
-    from mlcache.django import cache_view, get_cache, memoize, uncached
+    from mlcache.django import cache_view, get_cache, memoize, stats, uncached
     from shop.models import Product
     from shop.views import names, runs, showing, template
 
@@ -94,6 +95,18 @@ class Pages(Case):
         self.assertEqual(self.made("/plain"), "boot")
         sql.applied("UPDATE shop_product SET name = 'clog'")
         self.assertEqual(self.made("/plain"), "clog")
+
+    def test_the_process_serves_only_a_chosen_snapshot(self):
+        def is_near(method):
+            before = stats()["reasons"].get("near", 0)
+            for _ in range(4):
+                self.made("/uncached", method=method)
+            return stats()["reasons"].get("near", 0) > before
+
+        self.assertFalse(is_near("get"))
+        with override_settings(MLCACHE={**settings.MLCACHE, "SNAPSHOT": True}):
+            until(lambda: is_near("get"))
+            self.assertFalse(is_near("post"))
 
     def test_querysets_under_atomic_requests(self):
         self.made("/uncached")

@@ -26,6 +26,7 @@ DATABASES["snapshot"] = dict(DATABASES["default"], OPTIONS=dict(isolation_level=
 
 if True:    # models can be imported only now
     from blog.models import Draft, Featured, Post
+    from django.conf import settings
     from django.contrib.postgres.aggregates import ArrayAgg
     from django.core.exceptions import SynchronousOnlyOperation
     from django.core.management import call_command
@@ -264,7 +265,8 @@ class Writes(Shop):
         async def awaiting(url):
             return await AsyncClient().get(url)
 
-        with override_settings(ROOT_URLCONF=(path("", view),)):
+        with override_settings(ROOT_URLCONF=(path("", view),),
+                               MLCACHE={**settings.MLCACHE, "SNAPSHOT": True}):
             for get in Client().get, async_to_sync(awaiting):
                 until(is_near)
                 self.assertEqual(get("/?write=boot").content, b"shoe shoe boot")
@@ -274,7 +276,7 @@ class Writes(Shop):
 
     def test_repeated_hits_follow_the_session(self):
         sql.applied("CREATE SCHEMA empty CREATE TABLE shop_product (name text)")
-        with mlcache.request():
+        with mlcache.request(snapshot=True):
             self.assertEqual([names() for _ in range(5)], [["shoe"]] * 5)
             with transaction.atomic():
                 Product.objects.update(name="boot")
@@ -292,7 +294,7 @@ class Writes(Shop):
 
         sql.applied("CREATE SCHEMA vacant CREATE TABLE shop_product (name text)")
         self.cached(names)      # its untracked connection would turn off the copies of a request
-        with mlcache.request():
+        with mlcache.request(snapshot=True):
             until(is_near)
             raw("SET search_path = vacant")
             self.assertEqual([names(), names()], [[], []])

@@ -1,8 +1,9 @@
 'use strict';
-// In a request, hits come from the process after one look at Redis.
+// In a snapshot, hits come from the process after one look at Redis.
 const assert = require('node:assert/strict');
 const { execFileSync } = require('node:child_process');
 const { once } = require('node:events');
+const { Socket } = require('node:net');
 const express = require('express');
 const { PATIENCE, afterTest, application, applied, database, redis, test, until } = require('./rig');
 
@@ -14,9 +15,10 @@ const elsewhere = (change) => execFileSync('psql', ['-X', database, '-c', change
 
 function nearApplication(options) {
   const app = application({ nearSilence: PATIENCE, nearTtl: 600000, ...options });
+  app.snapshot = (work) => app.cache.request(work, { snapshot: true });
   /** Each read gives this, and in the end one comes from the process. */
   app.near = (read, expected) => until(async () => {
-    assert.deepEqual(await app.cache.request(read), expected);
+    assert.deepEqual(await app.snapshot(read), expected);
     return app.outcomes.at(-1) === 'near';
   });
   return app;
@@ -27,13 +29,12 @@ test('a request of Express asks Redis once, and sees the commits before it', asy
   const [app, send, sent] = [nearApplication({ redis: client }), client.sendCommand, []];
   client.sendCommand = (...args) => sent.push(args[0].args[0]) && send.apply(client, args);
   const hat = app.cache.memoize(() => app.name(2));
-  const server = express().use(app.cache.middleware(), express.json()).post('/', async ({ body }, response) => {
-    response.json([...await Promise.all([app.name(body.id), hat()]), await app.name(body.id)]);
+  const server = express().use(app.cache.middleware({ snapshot: true })).all('/', async (_, response) => {
+    response.json([...await Promise.all([app.name(1), hat()]), await app.name(1)]);
   }).listen(0, '127.0.0.1');
   afterTest(() => server.close().closeAllConnections() ?? client.disconnect());
   await once(server, 'listening');
-  const page = async () => (await fetch(`http://127.0.0.1:${server.address().port}`,
-    { method: 'POST', headers: { 'content-type': 'application/json' }, body: '{"id": 1}' })).json();
+  const page = async (method) => (await fetch(`http://127.0.0.1:${server.address().port}`, { method })).json();
   await until(async () => await page() && String(app.outcomes.slice(-3)) === 'near,near,near');
   const { renewals } = app;
   await until(async () => {
@@ -41,20 +42,23 @@ test('a request of Express asks Redis once, and sees the commits before it', asy
     assert.deepEqual([await app.tripsOf(page), sent], [0, ['mlc_since']]);
     return app.renewals > renewals;
   });
+  await page('POST');
+  assert.deepEqual(app.outcomes.slice(-3), ['redis', 'redis', 'redis']);
   await applied(RENAME);
   assert.deepEqual(await page(), ['clog', 'hat', 'clog']);
   assert.deepEqual([await hat(), app.outcomes.at(-1)], ['hat', 'redis']);
 });
 
 test('a request sees its own commits, and nothing older than a row that it was shown', async () => {
-  const app = nearApplication();
+  const [app, admin] = [nearApplication(), application({ pool: { user: process.env.PGUSER } })];
   const ways = {
     plain: (change) => app.pool.query(change),
     unwrapped: (change) => app.raw.query(change),
     untracked: applied,
-    nested: (change) => app.cache.request(() => app.pool.query(change)),
+    nested: (change) => app.snapshot(() => app.pool.query(change)),
     shown: (change) => elsewhere(change) && app.one('SELECT upper(name) FROM product'),
-    lock: (change) => elsewhere(change) && redis.set('lock', 'mine', 'NX'),
+    lock: (change) => elsewhere(change) && admin.cache.lock('product').hold(() => {}),
+    inner: (change) => elsewhere(change) && app.cache.request(() => {}, { snapshot: false }),
     async transaction(change) {
       const client = await app.connect();
       await client.query(`BEGIN; ${change}`);
@@ -65,7 +69,7 @@ test('a request sees its own commits, and nothing older than a row that it was s
   let old = 'shoe';
   for (const [name, write] of Object.entries(ways)) {
     await app.near(() => app.name(1), old);
-    await app.cache.request(async () => {
+    await app.snapshot(async () => {
       await app.name(1);
       await write(RENAME.replace('clog', name));
       assert.equal(old = await app.name(1), name);
@@ -73,10 +77,21 @@ test('a request sees its own commits, and nothing older than a row that it was s
   }
 });
 
+test('each hit asks Redis unless a snapshot is chosen, and no socket is patched', async () => {
+  const [app, warned] = [nearApplication(), []];
+  process.on('warning', ({ message }) => warned.push(message));
+  await app.near(() => app.name(1), 'shoe');
+  for (let i = 0; i < 2; i++) await app.snapshot(() => app.cache.request(() => app.name(1)));
+  assert.deepEqual(app.outcomes.slice(-2), ['redis', 'redis']);
+  assert.equal(warned.filter((message) => /snapshot: true/.test(message)).length, 1);
+  assert(!Object.hasOwn(Socket.prototype, 'write'));
+  assert.throws(() => app.cache.middleware({ snapshot: 'false' }), TypeError);
+});
+
 test('a long request looks again', async () => {
   const app = nearApplication({ nearSilence: 50 });
   await app.near(() => app.name(1), 'shoe');
-  await app.cache.request(async () => {
+  await app.snapshot(async () => {
     await app.name(1);
     elsewhere(RENAME);
     await until(async () => await app.name(1) === 'clog');
@@ -88,7 +103,7 @@ test('copies for requests are bounded, and callers do not share them', async () 
   const large = app.cache.memoize(async (n) => [(await app.name(1)).repeat(n)]);
   await app.near(async () => (await large(1)).pop(), 'shoe');
   await app.near(() => large(1), ['shoe']);
-  await app.cache.request(async () => {
+  await app.snapshot(async () => {
     for (const n of [9000, ...Array.from({ length: 12 }, (_, at) => 1200 + at), 1211, 1200, 9000]) await large(n);
   });
   assert.deepEqual(app.outcomes.slice(-3), ['near', 'redis', 'redis']);

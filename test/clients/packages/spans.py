@@ -1,12 +1,9 @@
-"""In a request, hits come from the process after one look at Redis."""
+"""In a snapshot, hits come from the process after one look at Redis."""
 import asyncio
 import contextlib
 import dataclasses
-import multiprocessing
-import os
-import subprocess
-import threading
-from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor, wait
+import functools
+from concurrent.futures import ThreadPoolExecutor
 from contextvars import Context
 
 import psycopg
@@ -21,7 +18,7 @@ from rig import REDIS, applied
 
 NEAR = dataclasses.replace(OPTIONS, near_silence=PATIENCE, near_ttl=10 * PATIENCE)
 RENAME = "UPDATE item SET name = 'clog' WHERE id = 1"
-PING = b"*1\r\n$4\r\nPING\r\n"
+snapshot = functools.partial(mlcache.request, snapshot=True)
 
 
 class Requests(Case):
@@ -44,7 +41,7 @@ class Requests(Case):
         """Each read gives this, and in the end one comes from the process."""
         def is_near():
             before = self.cache.stats()["reasons"].get("near", 0)
-            with mlcache.request():
+            with snapshot():
                 self.assertEqual(read(), expected)
             return self.cache.stats()["reasons"].get("near", 0) > before
 
@@ -55,7 +52,7 @@ class Requests(Case):
         """A request has a hit, another process changes its row, and after the block it shows."""
         applied(RENAME)
         self.near(self.read, "clog")
-        with self.subTest(way), mlcache.request():
+        with self.subTest(way), snapshot():
             self.read()
             Context().run(applied, RENAME.replace("clog", way))
             yield
@@ -67,16 +64,26 @@ class Requests(Case):
         self.near(both, ["shoe", "boot"])
         before = len(WIRE.commands)
         with self.without_postgres(), self.outcomes(near=20):
-            mlcache.WSGIMiddleware(lambda *_: [(self.read(), both()) for _ in range(10)])({}, None)
+            mlcache.WSGIMiddleware(lambda *_: [(self.read(), both()) for _ in range(10)],
+                                   snapshot=True)({"REQUEST_METHOD": "GET"}, None)
         self.assertEqual(len(WIRE.commands), before + 1)
         with self.outcomes(redis=1):
             self.read()
+
+    def test_another_request_does_not_end_it(self):
+        self.near(self.read, "shoe")
+        with snapshot():
+            self.read()
+            Context().run(mlcache.request(snapshot=False)(self.read))
+            before = len(WIRE.commands)
+            self.read()
+        self.assertEqual(len(WIRE.commands), before)
 
     def test_the_commits_of_others(self):
         self.near(lambda: self.read(2), "boot")
         self.near(self.read, "shoe")
         applied(RENAME)
-        with mlcache.request(), self.outcomes(near=1, miss=1):
+        with snapshot(), self.outcomes(near=1, miss=1):
             self.assertEqual((self.read(2), self.read()), ("boot", "clog"))
 
     def test_removals_that_name_no_key(self):
@@ -84,7 +91,7 @@ class Requests(Case):
                        "GRANT pg_monitor TO clerk"):
             self.near(self.read, "shoe")
             applied(change)
-            with self.subTest(change), mlcache.request(), self.outcomes(miss=1):
+            with self.subTest(change), snapshot(), self.outcomes(miss=1):
                 self.read()
 
     def test_its_own_commits(self):
@@ -102,11 +109,11 @@ class Requests(Case):
 
         with ThreadPoolExecutor(1) as pool:
             ways = {"plain": write, "thread": lambda name: pool.submit(write, name).result(),
-                    "nested": mlcache.request()(write), "other": around_a_hit,
+                    "nested": snapshot()(write), "other": around_a_hit,
                     "untracked": lambda name: applied(RENAME.replace("clog", name))}
             for old, name in zip(["shoe", *ways], ways):
                 self.near(self.read, old)
-                with mlcache.request():
+                with snapshot():
                     self.read()
                     ways[name](name)
                     self.assertEqual(self.read(), name)
@@ -115,61 +122,29 @@ class Requests(Case):
         with self.ends_the_look("row"):
             self.assertEqual(self.read(1, "upper(name)"), "ROW")
 
-    def test_nor_than_a_lock_or_the_end_of_a_thread_or_a_child(self):
-        pool = self.enterContext(ThreadPoolExecutor(1))
-        with self.ends_the_look("pool"):
-            pool.submit(REDIS.ping).result()
-        with self.ends_the_look("thread"):
-            thread = threading.Thread(target=REDIS.ping)
-            thread.start()
-            thread.join()
-        with self.ends_the_look("child"):
-            subprocess.run("true", check=True)
-        with self.ends_the_look("lock"):
-            REDIS.lock("item", timeout=PATIENCE).acquire()
+    def test_nor_than_a_lock_or_a_request_inside(self):
+        with self.ends_the_look("lock"), self.cache.lock("item"):
+            pass
+        with self.ends_the_look("inner"), mlcache.request(snapshot=False), self.outcomes(miss=1):
+            self.assertEqual(self.read(), "inner")
 
-    async def test_nor_than_the_work_of_another_process(self):
-        fork = multiprocessing.get_context("fork")
-        with fork.Pool(1) as pool, self.ends_the_look("multiprocessing.Pool"):
-            pool.apply(os.getpid)
-        with ProcessPoolExecutor(1, fork) as pool:
-            pool.submit(os.getpid).result()
-            with self.ends_the_look("wait"):
-                wait([pool.submit(os.getpid)])
-        with self.ends_the_look("join"):
-            child = fork.Process()
-            child.start()
-            child.join()
-        with subprocess.Popen("true") as child, self.ends_the_look("poll"):
-            until(lambda: child.poll() == 0)
-        child = await asyncio.create_subprocess_exec("true")
-        with self.ends_the_look("asyncio"):
-            await child.wait()
+    def test_each_hit_asks_redis_unless_a_snapshot_is_chosen(self):
+        def app(*_):
+            self.read(), self.read()
 
-    async def test_nor_than_an_answer_that_was_awaited(self):
-        answers = asyncio.Queue()
-
-        class Client(asyncio.Protocol):
-            data_received = answers.put_nowait
-
-        transport, _ = await asyncio.get_running_loop().create_unix_connection(Client, WIRE.path)
-        self.addCleanup(transport.close)
-        with self.ends_the_look("as aiohttp does"):
-            transport.write(PING)
-            await answers.get()
-
-        # Asked before the request, since uvloop sends without the module socket.
-        reader, writer = await asyncio.open_unix_connection(WIRE.path)
-        self.addCleanup(writer.close)
-        for way, argument in ("readuntil", b"\n"), ("readexactly", 7), ("read", 7):
-            writer.write(PING)
-            with self.ends_the_look(way):
-                await getattr(reader, way)(argument)
+        self.near(self.read, "shoe")
+        with self.assertWarnsRegex(DeprecationWarning, "snapshot=True"), self.outcomes(redis=4):
+            mlcache.request()(app)()
+            mlcache.WSGIMiddleware(app)({"REQUEST_METHOD": "GET"}, None)
+        for method, outcome in ("HEAD", "near"), ("POST", "redis"), ("DELETE", "redis"):
+            with self.outcomes(**{outcome: 2}):
+                mlcache.WSGIMiddleware(app, snapshot=True)({"REQUEST_METHOD": method}, None)
+        self.assertRaises(TypeError, mlcache.WSGIMiddleware, app, snapshot="false")
 
     def test_a_long_request_looks_again(self):
         self.begin(near_silence=0.05)
         self.near(self.read, "shoe")
-        with mlcache.request():
+        with snapshot():
             self.read()
             Context().run(applied, RENAME)
             until(lambda: self.read() == "clog")
@@ -179,7 +154,7 @@ class Requests(Case):
         self.read(), self.read()
         with ThreadPoolExecutor(1) as pool:
             with WIRE.holding(b"mlc_get", reply=True) as has_come:
-                slow = pool.submit(mlcache.request()(self.read))
+                slow = pool.submit(snapshot()(self.read))
                 until(has_come)
                 applied(RENAME)
                 self.near(lambda: self.read(2), "boot")
@@ -189,7 +164,7 @@ class Requests(Case):
     def test_without_redis(self):
         self.near(self.read, "shoe")
         applied(RENAME)
-        with WIRE.cut(), mlcache.request():
+        with WIRE.cut(), snapshot():
             self.assertEqual(self.read(), "clog")
 
     def test_a_redis_that_has_lost_its_functions(self):
@@ -197,13 +172,13 @@ class Requests(Case):
         self.near(self.read, "shoe")
         functions = REDIS.function_list(withcode=True)
         REDIS.function_flush()
-        with mlcache.request():
+        with snapshot():
             self.assertEqual(self.read(), "shoe")
         for library in functions:
             REDIS.function_load(library[-1], replace=True)
         applied(RENAME)
         until(lambda: self.read() and entries())
-        with mlcache.request():
+        with snapshot():
             self.read()
             with self.outcomes(near=1):
                 self.assertEqual(self.read(), "clog")
@@ -212,7 +187,7 @@ class Requests(Case):
         REDIS.execute_command("ACL SETUSER old on >old ~* +@all -fcall +fcall|mlc_get"
                               " +fcall|mlc_peek +fcall|mlc_fill")
         self.begin(URL.replace("://", "://old:old@"))
-        with mlcache.request(), self.assertLogs("mlcache"):
+        with snapshot(), self.assertLogs("mlcache"):
             with self.outcomes(not_stored=1, miss=1, redis=1):
                 self.read(), self.read(), self.read()
 
@@ -222,7 +197,7 @@ class Requests(Case):
 
     def test_keys_of_a_text_that_repeats_are_stored_at_once(self):
         self.near(self.read, "shoe")
-        with mlcache.request():
+        with snapshot():
             with self.outcomes(not_stored=1):
                 self.read(2)
             for _ in range(101):
@@ -233,7 +208,7 @@ class Requests(Case):
     def test_memory_is_bounded(self):
         self.begin(near_memory=100_000)
         large = self.cache.memoize()(lambda n: self.read() * n)
-        with mlcache.request():
+        with snapshot():
             for n in 9000, *range(2500, 2512):
                 large(n)
             with self.outcomes(near=1, redis=2):
@@ -253,9 +228,9 @@ class Requests(Case):
             await read()
             tasks.append(asyncio.create_task(read()))
 
-        with self.outcomes(miss=1, near=1, redis=4):
-            for kind in "http", "http", "websocket":
-                await mlcache.ASGIMiddleware(app)({"type": kind}, None, None)
+        with self.outcomes(miss=1, near=1, redis=6):
+            for scope in {"method": "GET"}, {"method": "GET"}, {"method": "POST"}, {}:
+                await mlcache.ASGIMiddleware(app, snapshot=True)(scope, None, None)
                 await tasks.pop()
 
 

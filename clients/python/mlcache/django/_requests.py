@@ -1,10 +1,15 @@
-"""Makes a request() of each of Django's, around all its middleware."""
+"""With the setting SNAPSHOT, gives one to each GET and HEAD, around all middleware."""
 import functools
-from typing import Any
+from typing import Any, ContextManager
 
 from django.core.handlers.base import BaseHandler
 
-from .._requests import request
+from .._requests import READING, request
+from ._settings import current
+
+
+def _around(http: Any) -> ContextManager[None]:
+    return request(snapshot=current().snapshot and http.method in READING)
 
 
 @functools.cache
@@ -12,10 +17,15 @@ def install() -> None:
     """The signal request_started will not do: under ASGI its receivers have their own context."""
     blocking, awaiting = BaseHandler.get_response, BaseHandler.get_response_async
 
-    @functools.wraps(awaiting)
-    async def get_response_async(*args: Any, **kwargs: Any) -> Any:
-        with request():
-            return await awaiting(*args, **kwargs)
+    @functools.wraps(blocking)
+    def get_response(handler: Any, request: Any) -> Any:
+        with _around(request):
+            return blocking(handler, request)
 
-    BaseHandler.get_response = request()(blocking)
+    @functools.wraps(awaiting)
+    async def get_response_async(handler: Any, request: Any) -> Any:
+        with _around(request):
+            return await awaiting(handler, request)
+
+    BaseHandler.get_response = get_response
     BaseHandler.get_response_async = get_response_async

@@ -23,6 +23,7 @@ class Settings:
     watch: Sequence[str] = ()
     databases: Sequence[str] | None = None
     load_on_primary: bool = True
+    snapshot: bool = False
     options: Options = Options()
 
     @property
@@ -60,7 +61,7 @@ def _checked(name: str, value: Any) -> Any:
         except (ValueError, AttributeError):
             raise ValueError("it must be like redis://host:port/db, rediss://... or unix:///path, "
                              "or be a client of redis-py with a socket_timeout") from None
-    if name == "LOAD_ON_PRIMARY":
+    if name in ("LOAD_ON_PRIMARY", "SNAPSHOT"):
         if not isinstance(value, bool):
             raise TypeError("it must be True or False")
         return value

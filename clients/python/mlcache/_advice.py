@@ -1,0 +1,21 @@
+"""Tells a program that was written for an earlier release what to add."""
+import functools
+import inspect
+import warnings
+
+from ._io import log
+
+
+@functools.cache
+def advise(message: str) -> None:
+    """Says it once, where Python shows such warnings: in tests, scripts and development mode.
+
+    A program that turns warnings into errors goes on working too.
+    """
+    frame, level = inspect.currentframe(), 1
+    while frame and str(frame.f_globals.get("__name__")).startswith(("mlcache.", "contextlib")):
+        frame, level = frame.f_back, level + 1
+    try:
+        warnings.warn(message, DeprecationWarning, stacklevel=level)
+    except DeprecationWarning:
+        log.warning("%s", message)
