@@ -14,7 +14,7 @@ from typing import Any, Iterator, Mapping, NamedTuple
 
 from . import _callbacks
 from ._code import LOCALS, PROXY, Names, read
-from ._drivers import ONLY_OBSERVE
+from ._drivers.hooks import ONLY_OBSERVE
 from ._load import open_loads, spoil
 from ._stable import BY_REPR, name_of, slots_of, state_of
 

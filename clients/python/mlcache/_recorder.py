@@ -12,6 +12,7 @@ from . import _drivers as drivers
 from . import _postgres as postgres
 from ._admission import Admission
 from ._database import IDLE
+from ._drivers.django import run_hooks
 from ._drivers.sqlalchemy import has_unflushed
 from ._entries import FORMAT, Entries, encode
 from ._gateway import Gateway
@@ -67,12 +68,13 @@ class Recorder:
         self.last_hits: dict[str, tuple[dict[str, str], str, postgres.Server]] = {}
         self.spelled = 0
         self.ambient: dict[object, Callable[[], Any]] = {}  # give a connection of the caller
+        self.aliases: set[str] = set()      # of Django's connections
         self.missing_until = 0.0
         self.tracks_database = False
         self.surroundings: Callable[[], str] = str  # a framework's part of functions' keys
 
     def track(self, target: T) -> T:
-        drivers.track(target, self.tracker, self.ambient)
+        drivers.track(target, self.tracker, self.ambient, self.aliases)
         return target
 
     def track_database(self) -> None:
@@ -320,6 +322,8 @@ class Recorder:
         if has_unflushed():
             load.outcome = "transaction"
             return None
+        for alias in () if self.is_async else list(self.aliases):
+            run_hooks(alias)
         named = given.sessions
         held = self._held(named)
         reports = {each: await self._report(load, each, each in named) for each in held}

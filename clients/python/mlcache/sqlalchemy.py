@@ -14,6 +14,7 @@ from typing import Any, Callable, Protocol, Sequence, overload
 from ._asyncio import AsyncCache
 from ._blocking import Cache
 from ._decoders import spell
+from ._drivers.hooks import INTERPOSED, is_of
 from ._drivers.sqlalchemy import EnginePool
 from ._io import run
 from ._options import Options, positive
@@ -72,8 +73,7 @@ def install(engine: Any, redis: object, options: Options = Options(), *,
     cache._recorder.track_database()
     hook = _Hook(cache._recorder, dialect, default)
     # These run after all listeners, which may choose a tenant.
-    dialect.do_execute = functools.partial(hook.execute, dialect.do_execute)
-    dialect.do_execute_no_params = functools.partial(hook.no_params, dialect.do_execute_no_params)
+    dialect.do_execute, dialect.do_execute_no_params = hook.execute, hook.no_params
     _installed.add(dialect)
     return cache
 
@@ -83,16 +83,24 @@ class _Hook:
         self.recorder = recorder
         self.dialect = dialect
         self.default = default
+        self.earlier = dict(vars(dialect))      # with the hooks that others have put there
         self.wait: Callable[[Any], Result] = _util.await_only if dialect.is_async else run
         self.variant = dialect.driver + spell([getattr(dialect, "_json_deserializer", None)])
 
-    def no_params(self, plain: Any, cursor: Any, statement: str, context: Any = None) -> None:
-        self.execute(lambda *_: plain(cursor, statement, context), cursor, statement, None, context)
+    def no_params(self, cursor: Any, statement: str, context: Any = None) -> None:
+        self.handle("do_execute_no_params", (cursor, statement, context), None)
 
-    def execute(self, plain: Any, cursor: Any, statement: str, parameters: Any,
-                context: Any = None) -> None:
-        proceed = functools.partial(plain, cursor, statement, parameters, context)
-        if not self.answer(proceed, cursor, statement, parameters, context):
+    def execute(self, cursor: Any, statement: str, parameters: Any, context: Any = None) -> None:
+        self.handle("do_execute", (cursor, statement, parameters, context), parameters)
+
+    def handle(self, name: str, args: tuple[Any, ...], parameters: Any) -> None:
+        """The class may have been patched since install()."""
+        plain = self.earlier.get(name) or getattr(type(self.dialect), name).__get__(self.dialect)
+        proceed = functools.partial(plain, *args)
+        if not is_of("sqlalchemy", getattr(plain, "__func__", None)):
+            self.recorder.refusals.tell_once(f"{INTERPOSED}a hook on the dialect's {name}()")
+            proceed()
+        elif not self.answer(proceed, args[0], args[1], parameters, args[-1]):
             proceed()
 
     def answer(self, proceed: Callable[[], None], cursor: Any, statement: str, parameters: Any,

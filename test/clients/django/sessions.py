@@ -2,7 +2,7 @@
 import os
 import unittest
 
-from common import Case, Session, start
+from common import PATIENT, TWO_LINES, Case, Session, manage, start
 from mlctest import main, until
 
 STANDBY, POOLER = os.environ["MLC_STANDBY"], os.environ.get("MLC_POOLER")
@@ -11,6 +11,7 @@ main = DATABASES["default"]
 DATABASES["replica"] = dict(main, HOST="{STANDBY}")
 DATABASES["tenants"] = dict(main, ENGINE="tenants")
 DATABASES["connecting"] = dict(main, ENGINE="connecting")
+DATABASES["wrapping"] = dict(main, ENGINE="wrapping")
 DATABASES["clerk"] = dict(main, USER="clerk")
 if {bool(POOLER)}:
     DATABASES["pooled"] = dict(main, HOST="{POOLER}", DISABLE_SERVER_SIDE_CURSORS=True)
@@ -22,7 +23,7 @@ if True:    # models can be imported only now
     from django.db.backends.signals import connection_created
     from django.db.models.functions import Now
     from django.test import override_settings
-    from mlcache.django import memoize, stats
+    from mlcache.django import get_cache, memoize, stats
     from shop.models import Maker, Tag
 
 sql.applied("""
@@ -59,13 +60,15 @@ class Tenants(Case):
                 CREATE TABLE {tenant}.shop_maker AS SELECT 1 AS id, '{tenant}' AS name;
                 SELECT mlcache.watch_schema('{tenant}')""")
 
-        for alias in "tenants", "connecting":
-            for read in makers, memoize(using=alias)(makers):
+        for alias in "tenants", "connecting", "wrapping":
+            for read in makers, memoize(using=alias)(makers), get_cache(alias).memoize()(makers):
                 def visit(tenant):
                     connections[alias].schema_name = tenant
                     return read(alias)
 
-                self.assertEqual([visit(tenant)[0] for tenant in "bbba"], list("bbba"))
+                self.assertEqual([visit(tenant)[0] for tenant in "bbbba"], list("bbbba"))
+                if (alias, read) == ("wrapping", makers):   # a hit would skip its cursor
+                    continue
                 self.turns(visit)
                 self.turns(lambda tenant: connections[alias].close() or visit(tenant))
 
@@ -105,6 +108,19 @@ class Tenants(Case):
                 connection_created.disconnect(greet)
 
         self.turns(visit)
+
+
+class OtherHooks(Case):
+    def test_a_hook_on_the_compiler_runs_for_each_query(self):
+        program = ("import guard, mlcache.django, shop.models as m\n"
+                   "for _ in range(4): m.Maker.objects.count()\n"
+                   "print(len(guard.seen), mlcache.django.stats()['hits'] > 0)")
+        sql.applied()
+        for place, hits in (0, False), (99, True):
+            apps = f"INSTALLED_APPS.insert({place}, 'guard')"
+            site = manage("sessions", TWO_LINES + PATIENT + apps, "shell", "-c", program)
+            self.assertEqual(site.stdout.splitlines()[-1:], [f"4 {hits}"], site.stderr)
+            self.assertEqual("INSTALLED_APPS" in site.stderr, not hits)
 
 
 class Replicas(Case):

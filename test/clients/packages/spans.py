@@ -5,6 +5,7 @@ import dataclasses
 import functools
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import Context
+from unittest import mock
 
 import psycopg
 import psycopg2
@@ -140,6 +141,13 @@ class Requests(Case):
             with self.outcomes(**{outcome: 2}):
                 mlcache.WSGIMiddleware(app, snapshot=True)({"REQUEST_METHOD": method}, None)
         self.assertRaises(TypeError, mlcache.WSGIMiddleware, app, snapshot="false")
+
+    def test_a_hook_on_the_dialect_is_never_skipped(self):
+        dialect, seen = type(self.engine.dialect), []
+        plain = dialect.do_execute
+        self.near(self.read, "shoe")
+        with mock.patch.object(dialect, "do_execute", lambda *args: seen.append(plain(*args))):
+            self.assertEqual([self.read(), self.read(), len(seen)], ["shoe", "shoe", 2])
 
     def test_a_long_request_looks_again(self):
         self.begin(near_silence=0.05)

@@ -14,6 +14,7 @@ from .._session import Session, Tracker, sessions
 from .._stable import name_of
 from .._threads import follow_greenlets, follow_threads
 from . import asyncpg, django, psycopg, psycopg2, sqlalchemy
+from .hooks import INTERPOSED, interposer
 from .pools import hook_pool
 
 KINDS = {
@@ -42,9 +43,6 @@ KINDS = {
 OF_SQLALCHEMY = ("engine", "sqlalchemy", "sessionmaker")
 ATTACH: dict[str, Callable[[Any, Tracker], Session]] = {
     "psycopg2": psycopg2.attach, "psycopg": psycopg.attach, "asyncpg": asyncpg.attach}
-# Packages whose classes of connections and cursors run a statement as it is.
-ONLY_OBSERVE = {"psycopg", "psycopg2", "asyncpg", "django", "mlcache", "opentelemetry", "ddtrace",
-                "newrelic", "elasticapm", "aws_xray_sdk", "django_prometheus"}
 
 # Hooks for the whole process, by the module that they wait for.
 _pending = {"psycopg2": psycopg2.watch_all, "psycopg": psycopg.watch_all,
@@ -114,27 +112,19 @@ def release(connection: Any) -> None:
         session.release()
 
 
-@functools.lru_cache(maxsize=1000)
-def _interposer(cls: Any) -> str:
-    methods = {"execute", "prepare"} if _kind(cls) else {"execute", "cursor"}
-    return next((name_of(each) for each in cls.__mro__
-                 if each.__module__.partition(".")[0] not in ONLY_OBSERVE
-                 and any(not getattr(vars(each)[name], "mlcache_adds", False)
-                         for name in methods & vars(each).keys())), "")
-
-
 def is_plain(connection: Any, tracker: Tracker) -> bool:
     """A hit would skip an execute() of the application's, which may choose a tenant."""
     factory = getattr(connection, "cursor_factory", None)
-    for cls in type(connection), factory if isinstance(factory, type) else object:
-        if name := _interposer(cls):
-            tracker.tell_once(f"statements are not cached, since they pass through {name}")
-            return False
-    return True
+    kind: Any = type(connection)
+    name = interposer(kind, "prepare") or isinstance(factory, type) and interposer(factory)
+    if name:
+        tracker.tell_once(INTERPOSED + name)
+    return not name
 
 
-def track(target: Any, tracker: Tracker, ambient: dict[object, Callable[[], Any]]) -> None:
-    """ambient gets a way to the caller's connection, where the framework knows one."""
+def track(target: Any, tracker: Tracker, ambient: dict[object, Callable[[], Any]],
+          aliases: set[str]) -> None:
+    """For Django, aliases gets the connection's, and ambient a way to the caller's own."""
     kind = kind_of(target := unwrap(target))
     origin = id(target.engine.dialect if kind.startswith("engine") else target)
 
@@ -150,6 +140,8 @@ def track(target: Any, tracker: Tracker, ambient: dict[object, Callable[[], Any]
 
     if kind == "django":
         ambient[target.alias] = django.hook(target, adopt)
+        if target.vendor == "postgresql":
+            aliases.add(target.alias)
     elif kind.startswith("engine"):
         sqlalchemy.hook(target if kind == "engine" else target.engine, claim, release)
     elif kind == "asyncpg pool":

@@ -1,8 +1,15 @@
 """Django's connections: one for each alias and thread, and often a new one for each request."""
 import importlib
+import operator
+import sys
 from typing import Any, Callable
 
 from .._session import Session
+from .hooks import interposer, is_of
+
+CURSOR_MAKERS = ("cursor", "_cursor", "ensure_connection", "create_cursor", "_prepare_cursor",
+                 "make_cursor")
+_cursor_makers = operator.attrgetter(*CURSOR_MAKERS)
 
 adopters: dict[str, Callable[[Any], Session | None]] = {}
 
@@ -33,3 +40,37 @@ def hook(wrapper: Any, adopt: Callable[[Any], Session | None]) -> Callable[[], A
     if wrapper.connection is not None:
         adopt(wrapper.connection)
     return present
+
+
+def has_hooks(db: Any) -> bool:
+    """May code of the application run for each statement, and choose a tenant there?
+
+    Any method of a backend of its own may.  In Django's, those that make a cursor may be patched.
+    """
+    backend = type(db)
+    return bool(db.execute_wrappers or not backend.__module__.startswith("django.")
+                or not vars(db).keys().isdisjoint(CURSOR_MAKERS)
+                or not is_of("django", *_cursor_makers(backend)))
+
+
+def below_wrappers(cursor: Any) -> str:
+    """Names the class whose code runs between the last execute wrapper and the driver, if any."""
+    if type(cursor)._execute is not sys.modules["django.db.backends.utils"].CursorWrapper._execute:
+        return type(cursor).__qualname__
+    inner: Any = type(cursor.cursor)
+    return interposer(inner)
+
+
+def run_hooks(alias: str) -> None:
+    """Brings the session to where the next statement would find it.
+
+    It sends a statement only if that is the only way to run all hooks.
+    """
+    def innermost(proceed: Any, sql: Any, params: Any, many: bool, context: Any) -> Any:
+        is_ours = "SELECT 'mlcache'" in str(sql) and not below_wrappers(context["cursor"])
+        return None if is_ours else proceed(sql, params, many, context)
+
+    db = sys.modules["django.db"].connections[alias]
+    if has_hooks(db) and not db.needs_rollback:
+        with db.cursor() as cursor, db.execute_wrapper(innermost):
+            db.make_cursor(cursor.cursor).execute("SELECT 'mlcache'", ())     # is not logged

@@ -1,9 +1,6 @@
 """A Cache for each database, which tracks the connections of its alias in all threads."""
-import functools
-import operator
 import threading
 from collections import Counter
-from types import FunctionType
 from typing import Any, Callable
 
 from django.core.exceptions import ImproperlyConfigured
@@ -17,10 +14,6 @@ from .._monitor import Stats
 from . import _borrowed
 from . import _settings as settings
 from ._surroundings import keep_tests_apart, surroundings
-
-CURSOR_MAKERS = ("cursor", "_cursor", "ensure_connection", "create_cursor", "_prepare_cursor",
-                 "make_cursor")
-_cursor_makers = operator.attrgetter(*CURSOR_MAKERS)
 
 # By alias, with the name of the database, which the test runner changes.
 _caches: dict[str, tuple[str, Cache | None]] = {}
@@ -60,23 +53,6 @@ def stats() -> Stats:
     each = [cache.stats() for _, cache in list(_caches.values()) if cache]
     return Stats(hits=sum(one["hits"] for one in each), misses=sum(one["misses"] for one in each),
                  reasons=dict(sum((Counter(one["reasons"]) for one in each), Counter[str]())))
-
-
-@functools.lru_cache(maxsize=100)
-def are_djangos(*methods: Any) -> bool:
-    return all(type(each) is FunctionType and each.__globals__["__name__"].startswith("django.")
-               for each in methods)
-
-
-def has_hooks(db: Any) -> bool:
-    """May code of the application run for each statement, and choose a tenant there?
-
-    Any method of a backend of its own may.  In Django's, those that make a cursor may be patched.
-    """
-    backend = type(db)
-    return bool(db.execute_wrappers or not backend.__module__.startswith("django.")
-                or not vars(db).keys().isdisjoint(CURSOR_MAKERS)
-                or not are_djangos(*_cursor_makers(backend)))
 
 
 def _new_cache(db: Any) -> Cache | None:

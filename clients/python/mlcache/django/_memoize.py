@@ -19,7 +19,6 @@ from ._caches import cache_of
 from ._querysets import is_bypassed
 from ._replicas import route_of
 from ._settings import current
-from ._statements import run_hooks
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -73,7 +72,6 @@ def prepared_cache(using: str) -> Cache | None:
         if not route.primary:
             return None
         db = connections[route.primary]
-    run_hooks(db)
     return cache_of(db)
 
 

@@ -13,17 +13,20 @@ from django.db.models.sql.constants import MULTI, SINGLE
 from django.db.models.sql.subqueries import AggregateQuery
 from django.template.response import SimpleTemplateResponse
 
+from .._drivers.hooks import is_of
 from .._load import open_loads
 from .._options import positive
 from ._caches import cache_of
 from ._replicas import read_for_standby, route_of
-from ._settings import current, is_cached
+from ._settings import current, is_cached, say_once
 from ._statements import Wish, execute, read
 from ._views import is_async
 
 F = TypeVar("F", bound=Callable[..., Any])
 
 USUAL = Wish()
+HOOKED = ("querysets are not cached, since a hit would skip a hook on SQLCompiler.execute_sql."
+          '  Put "mlcache.django" before the app of that hook in INSTALLED_APPS.')
 
 _off: ContextVar[bool] = ContextVar("mlcache.django.off", default=False)
 
@@ -111,6 +114,8 @@ def _wish_of(query: Any, db: Any) -> Wish | None:
 
 
 def _caching(original: Callable[..., Any]) -> Callable[..., Any]:
+    is_djangos = is_of("django", original)
+
     @functools.wraps(original)
     def execute_sql(self: Any, result_type: Any = MULTI, chunked_fetch: bool = False,
                     *args: Any, **kwargs: Any) -> Any:
@@ -118,7 +123,9 @@ def _caching(original: Callable[..., Any]) -> Callable[..., Any]:
         if not chunked_fetch and result_type in (MULTI, SINGLE) and _only_reads(query):
             wish = _wish_of(query, db)
             if (wish or open_loads()) and current().is_on and (cache := cache_of(db)):
-                return _result(self, result_type, cache, wish)
+                if is_djangos:
+                    return _result(self, result_type, cache, wish)
+                say_once(HOOKED)
         return original(self, result_type, chunked_fetch, *args, **kwargs)
 
     return execute_sql

@@ -12,11 +12,12 @@ from django.db import DatabaseError, InterfaceError, OperationalError, connectio
 
 from .._blocking import Cache
 from .._drivers import session_of
+from .._drivers.django import has_hooks
 from .._io import run
 from .._load import open_loads, spoil
 from .._session import RESULTS, STANDBY, Session
 from . import _settings as settings
-from ._caches import cache_of, has_hooks
+from ._caches import cache_of
 from ._statements import Rows, Wish, execute, read
 
 # In seconds.  A standby may be promoted, and a primary may come back.

@@ -6,10 +6,12 @@ from django.conf import settings
 from django.db.backends.utils import CursorWrapper
 
 from .._blocking import Cache
+from .._drivers.django import below_wrappers, has_hooks
+from .._drivers.hooks import INTERPOSED, is_of
 from .._io import run
 from .._load import open_loads
 from .._sql import without_comments
-from ._caches import are_djangos, has_hooks
+from ._settings import say_once
 
 Rows = list[tuple[Any, ...]]
 
@@ -49,7 +51,7 @@ def _needs_cursor(db: Any) -> bool:
         has_hooks(db) or db.queries_logged or db.needs_rollback
         or asyncio._get_running_loop()      # Django refuses that
         or getattr(db, "health_check_enabled", False) and not db.health_check_done
-        or not are_djangos(CursorWrapper.execute, CursorWrapper._execute_with_wrappers))
+        or not is_of("django", CursorWrapper.execute, CursorWrapper._execute_with_wrappers))
 
 
 def read(cache: Cache, db: Any, sql: str, params: object, wish: Wish, standby: Any = None) -> Rows:
@@ -66,6 +68,9 @@ def read(cache: Cache, db: Any, sql: str, params: object, wish: Wish, standby: A
 
     def innermost(proceed: Any, passed: Any, values: object, many: bool, context: Any) -> Any:
         if many or passed is not sql and without_comments(str(passed)) != without_comments(sql):
+            return proceed(passed, values, many, context)
+        if name := below_wrappers(context["cursor"]):
+            say_once(INTERPOSED + name)
             return proceed(passed, values, many, context)
 
         def load() -> Rows:
@@ -88,16 +93,6 @@ def read(cache: Cache, db: Any, sql: str, params: object, wish: Wish, standby: A
         db.queries_log.pop()
         db.queries_log.extend([_log_entry(db, sql, params)] if hit else [])
     return rows
-
-
-def run_hooks(db: Any) -> None:
-    """Brings the session to where the next statement would find it, and sends none."""
-    def innermost(proceed: Any, passed: Any, *rest: Any) -> Any:
-        return None if "SELECT 'mlcache'" in str(passed) else proceed(passed, *rest)
-
-    if has_hooks(db) and not db.needs_rollback:
-        with db.cursor() as cursor, db.execute_wrapper(innermost):
-            db.make_cursor(cursor.cursor).execute("SELECT 'mlcache'", ())     # is not logged
 
 
 def _log_entry(db: Any, sql: str, params: object) -> dict[str, str]:

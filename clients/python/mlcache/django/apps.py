@@ -7,6 +7,8 @@ from . import _caches, _checks, _querysets, _requests, _setup
 
 # The modules of models may use these as they are imported.
 _querysets.add_methods()
+# The hooks that other apps add from now on come before ours, and so run for hits too.
+_querysets.install()
 
 
 class MlcacheConfig(AppConfig):  # type: ignore[misc]
@@ -19,5 +21,4 @@ class MlcacheConfig(AppConfig):  # type: ignore[misc]
         pre_migrate.connect(_setup.before_migrate)
         post_migrate.connect(_setup.after_migrate)
         _caches.install()
-        _querysets.install()
         _requests.install()
