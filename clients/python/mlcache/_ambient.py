@@ -15,6 +15,7 @@ from typing import Any, Iterator, Mapping, NamedTuple
 from . import _callbacks
 from ._code import LOCALS, PROXY, Names, read
 from ._drivers.hooks import ONLY_OBSERVE
+from ._interrupts import let_through, tolerated
 from ._load import open_loads, spoil
 from ._stable import BY_REPR, name_of, slots_of, state_of
 
@@ -71,7 +72,7 @@ def _search(title: str, space: Mapping[str, Any], module: ModuleType | None) -> 
         elif module and kind not in BY_REPR:
             owner = value if issubclass(kind, type) else kind
             if str(owner.__module__).partition(".")[0] not in NEUTRAL:
-                with contextlib.suppress(Exception):    # a proxy may have no object yet
+                with tolerated():    # a proxy may have no object yet
                     _search(f"{title}.{name}", vars(value) if owner is value else state_of(value),
                             None)
 
@@ -136,6 +137,7 @@ def _called(frame: FrameType, event: str, _: object) -> None:
             for found in of_context:
                 note_read(found, read(code)[1])
     except Exception as error:      # it would be raised in the application's code
+        let_through(error)
         spoil(f"A look at {code.co_name}() has raised {type(error).__name__}.")
 
 

@@ -22,7 +22,7 @@ import zoneinfo
 from typing import Any, Callable
 
 from . import _rows
-from ._stable import is_model, name_of, slots_of, state_of
+from ._stable import REAL, is_model, name_of, slots_of, state_of
 
 Tagged = tuple[str, object]
 
@@ -88,9 +88,9 @@ def _tag(value: Any) -> Tagged:
         return kind.__name__, base64.b64encode(value).decode()
     if kind is memoryview:
         return "memoryview", [base64.b64encode(value).decode(), value.format]
-    if kind is datetime.date:
+    if kind in (REAL["date"], datetime.date):
         return "date", value.isoformat()
-    if kind in (datetime.datetime, datetime.time):
+    if kind in (REAL["datetime"], datetime.datetime, datetime.time):
         return _tag_moment(value)
     if kind is datetime.timedelta:
         return "timedelta", [value.days, value.seconds, value.microseconds]
@@ -102,7 +102,7 @@ def _tag(value: Any) -> Tagged:
 
 
 def _tag_moment(value: Any) -> Tagged:
-    name, zone = type(value).__name__, value.tzinfo
+    name, zone = "time" if type(value) is datetime.time else "datetime", value.tzinfo
     if type(zone) is zoneinfo.ZoneInfo and zone.key:
         return "zoned", [name, value.replace(tzinfo=None).isoformat(), zone.key, value.fold]
     if type(zone).__module__.startswith("pytz") and name == "datetime" and zone.zone:
@@ -221,9 +221,9 @@ MAKERS: dict[str, Callable[[Any], Any]] = {
     "bytes": base64.b64decode,
     "bytearray": lambda text: bytearray(base64.b64decode(text)),
     "memoryview": lambda content: memoryview(base64.b64decode(content[0])).cast(content[1]),
-    "date": datetime.date.fromisoformat,
+    "date": REAL["date"].fromisoformat,
     "time": datetime.time.fromisoformat,
-    "datetime": datetime.datetime.fromisoformat,
+    "datetime": REAL["datetime"].fromisoformat,
     "timedelta": lambda parts: datetime.timedelta(*parts),
     "zoned": _zoned,
     "pytz": lambda content: datetime.datetime.fromisoformat(content[0]).astimezone(

@@ -2,12 +2,12 @@
 import datetime
 import decimal
 import os
-import time
 import uuid
 from typing import Any, NamedTuple
 
 from redis.exceptions import ResponseError
 
+from . import _clock as time
 from ._drivers import watch_imported
 from ._gateway import Gateway
 from ._io import REDIS_ERRORS
@@ -16,9 +16,10 @@ from ._load import Load
 from ._postgres import Server
 from ._requests import Look, Span, current_span
 from ._session import may_commit_unseen, sessions
+from ._stable import REAL
 
 IMMUTABLE = {type(None), bool, int, float, str, bytes, decimal.Decimal, uuid.UUID,
-             datetime.date, datetime.time, datetime.datetime, datetime.timedelta}
+             *REAL.values(), datetime.time, datetime.timedelta}
 LINE_BYTES, CELL_BYTES = 500, 64    # what Python needs beside the text
 
 

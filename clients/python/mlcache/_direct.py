@@ -7,6 +7,7 @@ by sending the read again: that is harmless, since a lease goes to the same toke
 import os
 from typing import Any, BinaryIO, Sequence
 
+from ._interrupts import let_through
 from ._io import Argument
 
 Reply = list[str | int]
@@ -73,8 +74,8 @@ class Direct:
             reply = link.ask(command)
         except TimeoutError:
             raise
-        except OSError:     # Redis may have closed it while it was idle
-            pass
+        except OSError as error:    # Redis may have closed it while it was idle
+            let_through(error)
         finally:
             if reply is not None and closings == self.closings:
                 self.idle.append(link)

@@ -3,13 +3,14 @@ import asyncio
 import base64
 import json
 import os
-import time
 import zlib
 from typing import Any, Callable
 
+from . import _clock as time
 from . import _callbacks, _codec
 from ._copies import Copies
 from ._gateway import Gateway
+from ._interrupts import let_through
 from ._io import REDIS_ERRORS, Argument
 from ._load import Load, Request
 from ._options import ms
@@ -162,6 +163,7 @@ class Entries:
                             f"the {name} has changed.  If it tells callers apart, give a scope"))
                     return False
         except Exception as error:      # a serializer may raise anything
+            let_through(error)
             self.gateway.monitor.warn("an entry could not be read, and is loaded again",
                                       f"{load.request.label}: {type(error).__name__}")
             return False

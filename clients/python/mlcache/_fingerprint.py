@@ -15,6 +15,7 @@ from ._ambient import Watch, learned_by, note_read, note_run
 from ._callbacks import of_this_thread
 from ._code import (CACHED, LOCALS, PROXY, Codes, Names, Reach, defaults_of, digest, functions_in,
                     is_own_class, read)
+from ._interrupts import let_through
 from ._load import open_loads
 from ._sources import configuration
 from ._stable import (BY_REPR, Opaque, form_of, is_named, name_of, refuse, slots_of, stable,
@@ -110,6 +111,7 @@ class Fingerprint:
         except (Opaque, RecursionError):
             raise
         except Exception as error:      # a lazy object or __cache_key__() may raise anything
+            let_through(error)
             raise Opaque(f"a look at what it encloses has raised {type(error).__name__}") from error
 
     def behind(self, value: object) -> object:

@@ -3,11 +3,12 @@
 A call that is not made or fails gives a reply of one word, which says why: "unreachable",
 "refused", "foreign" or "unarmed".
 """
-import time
 from typing import Any
 
 from redis.exceptions import ReadOnlyError, ResponseError
 
+from . import _clock as time
+from ._interrupts import let_through
 from ._io import REDIS_ERRORS, Argument, Io
 from ._monitor import Monitor
 from ._options import Options
@@ -155,6 +156,7 @@ class Gateway:
             self.unarmed_since = 0
 
     async def failed(self, what: str, error: Exception) -> str:
+        let_through(error)
         answered = isinstance(error, ResponseError)
         self.away_until = 0 if answered else time.monotonic() + self.options.retry_after
         self.monitor.warn(what, error)

@@ -6,10 +6,11 @@ still good is kept.
 """
 import math
 import threading
-import time
 from collections import OrderedDict
 from dataclasses import dataclass
 from typing import Generic, Iterable, Sequence, TypeVar
+
+from . import _clock as time
 
 T = TypeVar("T")
 

@@ -1,8 +1,9 @@
 """What a cache tells about itself: counts of reads, the hook for metrics, and warnings."""
-import time
 from collections import defaultdict
 from typing import Callable, TypedDict
 
+from . import _clock as time
+from ._interrupts import let_through
 from ._io import log
 from ._load import loads_around, spoil
 
@@ -37,6 +38,7 @@ class Monitor:
             try:
                 self.on_read(key, outcome)
             except Exception as error:
+                let_through(error)
                 self.warn("on_read has failed", repr(error))
 
     def stats(self) -> Stats:

@@ -4,11 +4,11 @@ Copies are served only while the stream is known to have been read to its end a 
 and they all go whenever an event may have been missed.
 """
 import os
-import time
 from typing import Any, NamedTuple, Sequence
 
 from redis.exceptions import ResponseError
 
+from . import _clock as time
 from ._io import REDIS_ERRORS, Io, log
 from ._lines import Line, Lines
 from ._options import Options, ms

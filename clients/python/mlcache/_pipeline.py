@@ -4,11 +4,11 @@ Calls of mlc_peek are answered without Lua where that is possible: MGET reads th
 their guards, between two calls of mlc_look (src/redis/lua/hit.lua).
 """
 import re
-import time
 from typing import Any, NamedTuple, Sequence
 
 from redis.exceptions import NoPermissionError, ResponseError
 
+from . import _clock as time
 from ._io import REDIS_ERRORS, Argument, Io
 from ._postgres import Server
 

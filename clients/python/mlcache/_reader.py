@@ -3,11 +3,11 @@ import math
 import os
 import re
 import secrets
-import time
 from collections import OrderedDict
 from dataclasses import replace
 from typing import Any, Awaitable, Callable, Iterable, Sequence
 
+from . import _clock as time
 from . import _postgres as postgres
 from ._gateway import Gateway
 from ._holder import Holder, clock

@@ -4,10 +4,10 @@ import contextlib
 import hashlib
 import json
 import re
-import time
 from typing import (Any, AsyncIterator, Awaitable, Callable, Coroutine, Mapping, Sequence, TypeVar,
                     cast)
 
+from . import _clock as time
 from . import _drivers as drivers
 from . import _postgres as postgres
 from ._admission import Admission
@@ -16,6 +16,7 @@ from ._drivers.django import run_hooks
 from ._drivers.sqlalchemy import has_unflushed
 from ._entries import FORMAT, Entries, encode
 from ._gateway import Gateway
+from ._interrupts import let_through
 from ._io import Io, run
 from ._load import Load, Request, open_loads
 from ._recording import record
@@ -274,6 +275,7 @@ class Recorder:
                     await session.prepare()
                     await record(session, (load,), "SELECT", session.send)
             except Exception as error:      # the caller needs no connection to get its value
+                let_through(error)
                 load.spoil(f"{UNREGISTERED}{type(error).__name__}.", passing=True)
             if load.used:
                 load.spoil(f"{UNREGISTERED}the connection has another role.")
@@ -282,6 +284,7 @@ class Recorder:
         try:
             return "" if load.reason else encode(load, value)
         except Exception as error:      # a serializer may raise anything
+            let_through(error)
             load.spoil(f"{UNSTORABLE}{error}.")
             return ""
 

@@ -5,10 +5,10 @@ is open between two statements, so the application may commit, roll back or give
 away whenever it likes.
 """
 import base64
-import time
 from typing import Any, Awaitable, Callable, TypeVar
 from urllib.parse import unquote
 
+from . import _clock as time
 from ._load import Load, open_loads, spoil
 from ._refusals import STRAYS
 from ._requests import current_span, look_again

@@ -1,8 +1,8 @@
 """Why loads were not cached: counts for the user, and what to do differently next time."""
-import time
 from collections import Counter
 from dataclasses import dataclass, field
 
+from . import _clock as time
 from ._io import log
 from ._load import Load
 

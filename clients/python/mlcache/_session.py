@@ -8,14 +8,15 @@ import math
 import operator
 import selectors
 import threading
-import time
 import weakref
 from contextvars import ContextVar
 from typing import Any, Callable, NamedTuple, Sequence
 
+from . import _clock as time
 from ._database import ACTIVE, FAILED, IDLE
 from ._decoders import spell
 from ._gateway import Gateway
+from ._interrupts import let_through
 from ._refusals import Refusals
 from ._requests import look_again
 
@@ -188,7 +189,8 @@ class Session:
             if self.can_ask() and (request := self.request()):
                 try:
                     await self.send(request)
-                except Exception:       # as where set_config() is revoked
+                except Exception as error:      # as where set_config() is revoked
+                    let_through(error)
                     if self.is_closed():
                         raise
                 self.requested(request)

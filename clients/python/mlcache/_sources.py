@@ -4,7 +4,6 @@ Their configuration is part of a call's name.  Which database, role and schema t
 what PostgreSQL reports on a connection that is taken as the function would take it.
 """
 import asyncio
-import contextlib
 import importlib
 import inspect
 from typing import Any, Callable, Coroutine, NamedTuple, Sequence
@@ -12,6 +11,7 @@ from typing import Any, Callable, Coroutine, NamedTuple, Sequence
 from . import _drivers as drivers
 from ._database import lend
 from ._drivers import sqlalchemy
+from ._interrupts import let_through, tolerated
 from ._io import run
 from ._session import OWN_VIEW, Report, Session, callers_sessions
 
@@ -86,7 +86,8 @@ async def _visit_pool(pool: Any) -> list[Found]:
                 return [await _report(connection)]
         with loan as connection:
             return [await _report(connection)]
-    except Exception:       # the function gets the same error, and may catch it
+    except Exception as error:      # the function gets the same error, and may catch it
+        let_through(error)
         return [None]
 
 
@@ -96,7 +97,7 @@ async def _visit_sqlalchemy(source: Any) -> list[Found]:
             return list(map(drivers.known_session, connections))
         if drivers.lends(source) and (held := _held_from(sqlalchemy.origins(source))):
             return held
-        with contextlib.suppress(Exception), sqlalchemy.trial(source) as connections:
+        with tolerated(), sqlalchemy.trial(source) as connections:
             return [wait(_report(each)) for each in connections]
         return [None]
 

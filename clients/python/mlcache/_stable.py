@@ -16,8 +16,15 @@ from typing import Any, Callable
 
 Form = Callable[[Any], object]
 
+
+def _real(kind: type) -> Any:
+    """While freezegun has frozen the time, the module datetime has subclasses of its own."""
+    return next(base for base in kind.__mro__ if base.__module__ == "datetime")
+
+
+REAL = {name: _real(getattr(datetime, name)) for name in ("date", "datetime")}
 BY_REPR = {type(None), bool, int, float, complex, str, bytes, bytearray, range, decimal.Decimal,
-           fractions.Fraction, datetime.date, datetime.timedelta, uuid.UUID, type(...),
+           fractions.Fraction, REAL["date"], datetime.timedelta, uuid.UUID, type(...),
            ipaddress.IPv4Address, ipaddress.IPv6Address, ipaddress.IPv4Network,
            ipaddress.IPv6Network, ipaddress.IPv4Interface, ipaddress.IPv6Interface}
 MOST_KEPT = 1000
@@ -95,8 +102,9 @@ CONTENTS: dict[type, Form] = {
     collections.OrderedDict: lambda value: list(collections.OrderedDict.items(value)),
     collections.defaultdict: lambda value: (list(dict.items(value)), value.default_factory),
     collections.deque: list,
-    datetime.datetime: _moment, datetime.time: _moment, uuid.UUID: str, pathlib.PurePath: str,
-    decimal.Decimal: decimal.Decimal,
+    REAL["datetime"]: _moment, datetime.time: _moment, REAL["date"]: REAL["date"].isoformat,
+    datetime.timedelta: datetime.timedelta.__pos__,
+    uuid.UUID: str, pathlib.PurePath: str, decimal.Decimal: decimal.Decimal,
 }
 # All that stands for an instance of a class or of its subclasses.  A library's class is given by
 # name, so that the library need not be imported.

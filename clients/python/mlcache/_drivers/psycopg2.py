@@ -12,6 +12,7 @@ import weakref
 from typing import Any
 
 from .._database import IDLE
+from .._interrupts import let_through
 from .._io import run
 from .._recording import note_use, observe, without_request
 from .._session import Session, Tracker, sessions
@@ -121,7 +122,8 @@ def _gives_plain_cursors(connection: Any) -> bool:
         return True
     try:
         return type(connection.cursor()) is _plain_cursor()
-    except Exception:       # it is closed or not set up yet, which is for its user to find
+    except Exception as error:      # it is closed or not set up yet, which is for its user to find
+        let_through(error)
         return False
 
 

@@ -6,6 +6,7 @@ import weakref
 from contextvars import ContextVar
 from typing import Any, AsyncIterator, Callable, Iterator
 
+from .._interrupts import tolerated
 from .._load import Load, open_loads
 from .._stable import Opaque
 
@@ -133,7 +134,7 @@ def _binds(plain: Any) -> list[Any]:
     if not isinstance(plain, _orm().Session):
         return [plain]
     binds = list((vars(plain).get("binds") or vars(plain).get("_Session__binds") or {}).values())
-    with contextlib.suppress(Exception):    # it has no default, or chooses by the statement
+    with tolerated():    # it has no default, or chooses by the statement
         binds.append(plain.get_bind())
     if not binds:
         raise Opaque("its Session does not tell which engine it uses")

@@ -13,6 +13,7 @@ from django.apps import apps
 from django.core.cache import CacheHandler, caches
 
 from .._code import digest
+from .._interrupts import let_through
 from .._load import open_loads, run_within, spoil
 from .._stable import stable
 
@@ -48,6 +49,7 @@ def _note(name: str, value: object) -> str:
         try:
             found = digest(stable(value, True, pickle.dumps))
         except Exception as error:      # pickling may raise anything
+            let_through(error)
             spoil(f"It takes a value from another cache that cannot be compared: {error}.")
             found = "unknown"
     for load in open_loads():

@@ -12,6 +12,7 @@ from django.db.models.manager import BaseManager
 from django.utils.functional import LazyObject, Promise
 
 from .._blocking import Cache
+from .._interrupts import let_through
 from .._load import Serializer, open_loads, spoil
 from .._refusals import UNSTORABLE
 from .._stable import BY_REPR, FORMS, form_of, state_of
@@ -112,6 +113,7 @@ def _evaluating(function: Callable[..., Any], serializer: Serializer | None) -> 
             try:
                 serializer.dumps(value)
             except Exception as error:      # a serializer may raise anything
+                let_through(error)
                 spoil(f"{UNSTORABLE}{error}.")
         return value
 

@@ -3,7 +3,6 @@ import asyncio
 import contextlib
 import functools
 import inspect
-import time
 from typing import Any, Callable, Iterator, TypeVar, cast
 
 from asgiref.sync import sync_to_async
@@ -12,6 +11,7 @@ from django.db import DEFAULT_DB_ALIAS
 from django.http import HttpRequest, HttpResponse
 from django.utils.cache import patch_cache_control, patch_vary_headers
 
+from .. import _clock as time
 from .. import _codec
 from .._io import run
 from .._load import Load, Request

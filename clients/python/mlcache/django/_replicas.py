@@ -3,13 +3,13 @@
 Only the primary can record a load.  So it loads what is going to be cached, and the standby
 keeps all other reads.
 """
-import time
 import weakref
 from dataclasses import dataclass
 from typing import Any
 
 from django.db import DatabaseError, InterfaceError, OperationalError, connections
 
+from .. import _clock as time
 from .._blocking import Cache
 from .._drivers import session_of
 from .._drivers.django import has_hooks
