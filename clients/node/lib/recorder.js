@@ -236,7 +236,7 @@ class Recorder {
     }
     if (load.used.size > 0) {
       await this.sessions.withSpare((session) => session?.turn(this.sessions,
-        () => session.record([load], (comment) => session.wire.query(`SELECT${comment}`))))
+        () => session.record([load], (marked) => session.wire.query(marked('SELECT')))))
         .catch((error) => load.skip(`The hits that it used could not be registered: ${messageOf(error)}.`));
       if (load.used.size > 0) load.skip('PostgreSQL has not registered the hits that it used.');
     }

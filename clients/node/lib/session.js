@@ -11,6 +11,7 @@ const { Wire } = require('./wire');
 const TRUST = 1000;
 const ASK = `SELECT pg_catalog.set_config('mlcache.report', $1, true)
   WHERE pg_catalog.current_setting('mlcache.report', true) IS NOT NULL`;
+const TO_THE_PRIMARY = '/*NO LOAD BALANCE*/'; // pgpool may send any other read to a standby.
 const UNWRAPPED = 'It runs a statement that does not go through the wrapped pool.';
 
 /** By the driver's connection, which a proxy of a client shares. @type {WeakMap<object, Session>} */
@@ -94,7 +95,8 @@ class Session {
     } else if (name === 'readyForQuery') {
       if (this.#hasRun) lookAgain(this.#span);
       this.#hasRun = false;
-      if (!this.#hasNewReport && this.flags.includes('p')) this.flags = '';
+      // No pooler moves a transaction to another session, so a standby has answered within one.
+      if (!this.#hasNewReport && this.flags.includes('p') && !this.isInTransaction) this.flags = '';
       this.#hasNewReport = false;
       this.#heardAt = performance.now();
     }
@@ -134,12 +136,14 @@ class Session {
 
   /**
    * Runs a statement with a recording for each load.
-   * @template T @param {Load[]} loads @param {(comment: string) => Promise<T>} send
+   * @template T @param {Load[]} loads @param {(marked: (text: string) => string) => Promise<T>} send
    */
   async record(loads, send) {
     const used = loads.map((load) => [...load.used]);
     this.#answer = '';
-    const result = await send(`\n/*mlcache ${loads.map((load, at) => load.request(used[at])).join(' ')} */`);
+    const comment = `\n/*mlcache ${loads.map((load, at) => load.request(used[at])).join(' ')} */`;
+    // A hint for the planner must stay first. pgpool takes any comment there for ours.
+    const result = await send((text) => (this.flags.includes('p') && !text.startsWith('/*') ? TO_THE_PRIMARY : '') + text + comment);
     const answers = this.#answer.split(';');
     loads.forEach((load, at) => load.answered(answers[at], used[at]));
     return result;

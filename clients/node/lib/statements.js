@@ -61,7 +61,7 @@ async function record(session, loads) {
   const undecided = loads.filter((load) => load.isOpen && !load.reason);
   if (undecided.length === 0) return session.wire.pass();
   const { state } = session;
-  const { tag } = await session.record(undecided, (comment) => session.wire.run(comment));
+  const { tag } = await session.record(undecided, (marked) => session.wire.run(marked));
   // The role or path that one caller leaves on a connection would be in the key of the next.
   const hasMoved = ['role', 'search_path'].some((name) => session.state.get(name) !== state.get(name));
   for (const load of undecided.filter(({ scope, claims }) => !scope && !claims.join().includes('='))) {
@@ -101,7 +101,7 @@ async function read(recorder, session, query, choice) {
     confirm: () => session.confirm(),
     produce: async (load) => {
       isHit = false;
-      return load ? session.record([load], (comment) => wire.run(comment)) : wire.pass();
+      return load ? session.record([load], (marked) => wire.run(marked)) : wire.pass();
     },
   });
   if (isHit) wire.replay(raw);

@@ -189,11 +189,11 @@ class Wire {
     this.#query = null;
   }
 
-  /** Sends the query with a comment at its end. Its caller is answered when the turn ends. @param {string} comment */
-  run(comment) {
+  /** Sends the query with comments. Its caller is answered when the turn ends. @param {(text: string) => string} marked */
+  run(marked) {
     const query = this.#query;
     query.name = undefined; // PostgreSQL must parse the comment.
-    return this.#send(Object.create(query, { text: { value: query.text + comment } }), false);
+    return this.#send(Object.create(query, { text: { value: marked(query.text) } }), false);
   }
 
   /** Answers the query without PostgreSQL. @param {Raw} raw */

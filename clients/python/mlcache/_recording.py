@@ -9,14 +9,16 @@ from typing import Any, Awaitable, Callable, TypeVar
 from urllib.parse import unquote
 
 from . import _clock as time
+from ._database import IDLE
 from ._load import Load, open_loads, spoil
 from ._refusals import STRAYS
 from ._requests import current_span, look_again
-from ._session import POOLED, Report, Session, sessions
+from ._session import Report, Session, sessions
 
 T = TypeVar("T")
 
 OPENING = "\n/*mlcache "
+TO_THE_PRIMARY = "/*NO LOAD BALANCE*/"      # pgpool may send any other read to a standby
 UNRECORDED = "It copies, streams, or runs a batch or a pipeline."
 FAILED_STATEMENT = "One of its statements has failed."
 UNANSWERED = "PostgreSQL has not answered the request to record one of its statements."
@@ -62,29 +64,36 @@ async def record(session: Session, loads: tuple[Load, ...], query: Any,
     used = [list(load.used) for load in loads]
     if loads:
         comment = f"{OPENING}{' '.join(map(_spell, loads, used))} */"
-        query += comment.encode() if isinstance(query, bytes) else comment
+        # A hint for the planner must stay first.  pgpool takes any comment there for ours.
+        route = TO_THE_PRIMARY if session.is_pooled() and query[:2] not in ("/*", b"/*") else ""
+        query = (route.encode() + query + comment.encode() if isinstance(query, bytes)
+                 else route + query + comment)
     async with session.lock:
         head, old, before, session.inside = session.head, session.last, session.inside, True
+        was_open = session.status() != IDLE
         try:
             result = await execute(query)
         finally:
             session.inside, session.used = before, time.monotonic()
             session.hear()
             look_again()
-        if session.head == head and query and session.last and POOLED in session.last.flags:
-            session.mute()
         if loads:
             count = "0" if session.head in (head, "") else session.head.split()[4]
             answers = iter(session.pieces("a", count).split(";"))
             for load, keys in zip(loads, used):
                 _take(load, keys, next(answers, ""))
                 load.strays |= _is_as_claimed(load, old) > _is_as_claimed(load, session.last)
+        is_silent = session.head == head and query and session.is_pooled()
+        # No pooler moves a transaction to another session, so a standby has answered within one.
+        if is_silent and not was_open and not await session.is_balanced():
+            session.mute()
     return result
 
 
 def without_request(query: bytes | None) -> bytes | None:
     """What a driver shows as its last statement, and Django logs."""
-    return query and (query.endswith(b"*/") and query.rpartition(OPENING.encode())[0] or query)
+    plain = query and query.endswith(b"*/") and query.rpartition(OPENING.encode())[0]
+    return plain.removeprefix(TO_THE_PRIMARY.encode()) if plain else query
 
 
 def _is_as_claimed(load: Load, report: Report | None) -> bool:

@@ -16,7 +16,7 @@ from . import _clock as time
 from ._database import ACTIVE, FAILED, IDLE
 from ._decoders import spell
 from ._gateway import Gateway
-from ._interrupts import let_through
+from ._interrupts import let_through, tolerated
 from ._refusals import Refusals
 from ._requests import look_again
 
@@ -43,6 +43,7 @@ class Tracker:
         self.options = gateway.options
         self.warn = gateway.monitor.warn
         self.tell_once = refusals.tell_once
+        self.may_be_pgpool = True       # until asking has put an error into PostgreSQL's log
 
 
 class ThreadLock:
@@ -77,6 +78,7 @@ class Session:
         self.head = ""                  # of the last report; empty if reports must be asked for
         self.last: Report | None = None
         self.is_mute = False            # has it sent no report when it should have?
+        self.has_pgpool = False
         self.waits = False              # do its commits wait for Redis?
         self.used = 0.0                 # when its last statement ended
         self.patience = math.inf        # seconds of hits before PostgreSQL must see a statement
@@ -160,6 +162,18 @@ class Session:
                     self.tracker.warn("a commit gave up waiting for Redis",
                                       "this process reads from PostgreSQL until it has arrived")
         self.last = report
+
+    def is_pooled(self) -> bool:
+        return bool(self.last and POOLED in self.last.flags)
+
+    async def is_balanced(self) -> bool:
+        """Is it behind pgpool?  That keeps our session, but sends reads to standbys too."""
+        if not self.has_pgpool and self.tracker.may_be_pgpool and self.status() == IDLE:
+            with tolerated():
+                await self.send("SHOW pool_version")
+                self.has_pgpool = True
+            self.tracker.may_be_pgpool = self.has_pgpool
+        return self.has_pgpool
 
     def mute(self) -> None:
         self.is_mute, self.last = True, None

@@ -117,7 +117,7 @@ class GreenThreads(Guest):
         for library, patch, wait in (("gevent", "import gevent.monkey as m; m.patch_all()", "get"),
                                      ("eventlet", "eventlet.monkey_patch()", "wait")):
             with self.subTest(library):
-                self.assertEqual(self.output(f"""
+                program = f"""
                     import {library}
                     {patch}
                     import concurrent.futures as futures, socket, subprocess, threading
@@ -136,8 +136,8 @@ class GreenThreads(Guest):
                         (cursor := connection.cursor()).execute({NAME!r})
                         return cursor.fetchone()[0]
                     {library}.spawn(lambda: [read() for _ in range(3)]).{wait}()
-                    print(read(), cache.stats()["hits"] > 1, methods() == before)"""),
-                    "shoe True True")
+                    print(read(), cache.stats()["hits"] > 1, methods() == before)"""
+                self.assertEqual(self.output(program), "shoe True True")
 
 
 main()
