@@ -17,6 +17,8 @@ export interface Options {
   server?: string | null;
   /** Names the application's release. Cached queries and functions serve only the same one. */
   release?: string | null;
+  /** Gives what else all memoized functions depend on, such as the tenant. [] if nothing. */
+  vary?: Vary<[]> | null;
   /** How long Redis may take to answer (1000). */
   timeout?: number;
   /** How long reads leave Redis alone after it could not be reached (1000). */
@@ -119,7 +121,12 @@ export interface Serializer<T> {
 export type Scope = string | number | bigint | boolean | null | undefined
   | readonly unknown[] | Readonly<Record<string, unknown>>;
 
+/** A function that gives what else a value depends on, or [] for nothing. */
+export type Vary<Args extends unknown[]> = ((...args: Args) => unknown) | readonly never[];
+
 export interface MemoizeOptions<Args extends unknown[], Result> {
+  /** Counts besides the cache's. A function is called with the arguments of each call. */
+  vary?: Vary<NoInfer<Args>>;
   /** How long a result may live (an hour). A function that reads the clock needs one. */
   ttl?: number;
   /** For how long of another caller's load the previous result is given instead of waiting. */

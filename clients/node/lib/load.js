@@ -6,7 +6,6 @@
 const { createHash } = require('node:crypto');
 const { unescape } = require('node:querystring');
 const { openLoads, outside, within } = require('./context');
-const { watchPromises } = require('./promises');
 
 /** @import { Server } from './gateway' */
 /** @import { Lending } from './lendings' */
@@ -45,8 +44,10 @@ class Load {
   expires = 0;
   /** For a copy in the process. @type {import('./copies').Line | null} */
   ticket = null;
-  /** Is told of each storage that it reads. @type {((storage: import('./ambient').Storage) => void) | undefined} */
+  /** Is told of each storage that it reads. @type {((storage: import('./inferred/ambient').Storage) => void) | undefined} */
   onStorage;
+  /** The items of vary that its key holds. @type {string[]} */
+  vary = [];
   hasUsedHidden = false;
   choosesTenant = false;
   isOpen = false;
@@ -78,9 +79,12 @@ class Load {
     this.skip(reason);
   }
 
-  /** Runs the work with this load open. @template T @param {() => T | PromiseLike<T>} work */
-  async run(work) {
-    const hasTakenData = watchPromises(this);
+  /**
+   * Runs the work with this load open.
+   * @template T @param {() => T | PromiseLike<T>} work @param {(load: Load) => () => Promise<boolean>} [watchPromises]
+   */
+  async run(work, watchPromises) {
+    const hasTakenData = watchPromises?.(this);
     const loads = [...openLoads(), this];
     this.isOpen = true;
     try {
@@ -89,7 +93,7 @@ class Load {
     } finally {
       this.isOpen = false;
       if (this.running.size > 0) this.refuse('It did not wait for one of its statements.');
-      if (await outside(hasTakenData)) this.refuse('It awaits data that was loaded outside it, as by a shared DataLoader.');
+      if (hasTakenData && await outside(hasTakenData)) this.refuse('It awaits data that was loaded outside it, as by a shared DataLoader.');
     }
   }
 

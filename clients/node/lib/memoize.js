@@ -1,23 +1,25 @@
 'use strict';
 // Functions whose results are cached until something that they have read changes.
 const { randomUUID } = require('node:crypto');
-const { Ambient } = require('./ambient');
-const { context, outside, spoil } = require('./context');
+const { advise } = require('./advice');
+const { context, openLoads, outside, spoil } = require('./context');
 const { reachable } = require('./lendings');
 const { digest } = require('./load');
-const { checkInteger, checkNames } = require('./options');
+const { checkInteger, checkNames, checkVary } = require('./options');
 const { currentLoan, hasRoom } = require('./pool');
 const { messageOf } = require('./redis');
-const { callerOf, fileDigest, inspect } = require('./source');
+const { callerOf, fileDigest } = require('./source');
 const values = require('./values');
 
-/** @import { MemoizeOptions } from './index' */
+/** @import { MemoizeOptions, Vary } from './index' */
 /** @import { Recorder } from './recorder' */
 /** @import { Session } from './session' */
 /** @typedef {(...args: any[]) => any} Work */
+/** @typedef {typeof import('./inferred')} Inferred */
 /** @typedef {{settings: Map<string, string>, own: string}} Declared */
 
 const OTHER_SETTINGS = 'Its caller holds a connection with settings of its own, which its scope does not name.';
+const OTHER_VARY = 'It calls a function whose vary gives something that its own does not.';
 const SETTINGS = /\.|^(?:role|search_path|session_authorization|timezone|datestyle|intervalstyle)$/i;
 
 /** In a plain object, the names of settings are settings. All else is the application's own. @param {any} scope @returns {Declared} */
@@ -39,6 +41,12 @@ function declare(scope) {
   return { settings, own: own.length > 0 ? values.stringify(Object.fromEntries(own)) : '' };
 }
 
+/** Throws TypeError for what cannot be part of a key. @param {Vary<any[]> | null} vary @param {unknown[]} args */
+function itemsOf(vary, args) {
+  const value = typeof vary === 'function' ? vary(...args) : [];
+  return (Array.isArray(value) ? value : [value]).map((item) => values.stringify(item));
+}
+
 class Memoizer {
   /** The first function with each name, source and file. @type {Map<string, {work: Work, id: string, isAlone: boolean}>} */
   #first = new Map();
@@ -55,8 +63,9 @@ class Memoizer {
    */
   memoize(work, options, entry) {
     if (typeof work !== 'function') throw new TypeError('memoize takes a function');
-    checkNames(options, ['ttl', 'stale', 'scope', 'key', 'name', 'serializer']);
-    const { ttl, stale, scope, key, name, serializer = values } = options;
+    checkNames(options, ['ttl', 'stale', 'scope', 'key', 'name', 'serializer', 'vary']);
+    const { ttl, stale, scope, key, name, serializer = values, vary = null } = options;
+    checkVary(vary);
     if (ttl !== undefined) checkInteger('ttl', ttl);
     if (stale !== undefined) checkInteger('stale', stale, 0);
     if (key !== undefined && typeof key !== 'function') throw new TypeError('key must be a function');
@@ -66,9 +75,13 @@ class Memoizer {
     }
     this.#recorder.sessions.watch();
     const label = name || work.name || 'an anonymous function';
-    const identity = this.#identify(work, label, callerOf(entry).file, Boolean(name));
+    const { settings } = this.#recorder;
+    /** @type {Inferred | null} */
+    const inferred = settings.enabled && !vary && !settings.vary ? require('./inferred') : null;
+    if (inferred) advise(inferred.UNTOLD);
+    const identity = settings.enabled ? this.#identify(work, label, callerOf(entry).file, Boolean(name), inferred) : { id: '' };
     const code = digest(JSON.stringify([key, serializer.parse].map(String)));
-    const ambient = scope === undefined ? new Ambient() : null;
+    const ambient = inferred && scope === undefined ? new inferred.Ambient() : null;
     // Once it has used a connection that its caller was not known to hold, all lent ones count.
     let [mayReachAny, choosesTenant] = [false, false];
 
@@ -82,14 +95,15 @@ class Memoizer {
       const claimsOf = (/** @type {Session} */ { state }) => this.#recorder.claims.of(source, state, declared.settings);
       const isOff = context().ofWork === false;
       const stores = this.#storesOf(ambient, label);
-      const reading = stores && await outside(() => this.#reading(label, isOff, given.length > 0, held, claimsOf));
+      const varied = inferred ? [] : this.#varied(vary, args, label);
+      const reading = stores && varied && await outside(() => this.#reading(label, isOff, given.length > 0, held, claimsOf));
       if (!reading) {
         // Its statements are recorded for the loads around it, but its scope and ttl are not.
         if (scope !== undefined || ttl) spoil('It calls a function with a scope or a ttl that passed the cache by.');
         return work(...args);
       }
       const { server, claims, ofPool, standby } = reading;
-      const name = JSON.stringify([spelled, foreign, ofPool, stores.spelled]);
+      const name = JSON.stringify([spelled, foreign, ofPool, inferred ? stores.spelled : varied]);
       return this.#recorder.read(server, { kind: 'function', source, name, label, claims, scope: declared.own, ttl, stale }, {
         serializer,
         standby,
@@ -99,9 +113,11 @@ class Memoizer {
           if (!load) return work(...args);
           if (spell() !== spelled) load.refuse('Its arguments were changed meanwhile.');
           load.onStorage = (storage) => stores.onRead(load, storage);
+          if (!inferred && String(this.#varied(vary, args, label)) !== String(varied)) load.skip('Its vary has changed meanwhile.');
+          load.vary = varied.flat();
           load.lendings = new Set(lendings);
           try {
-            return await load.run(() => work(...args));
+            return await load.run(() => work(...args), inferred?.watchPromises);
           } finally {
             mayReachAny ||= load.hasUsedHidden;
             choosesTenant ||= load.choosesTenant;
@@ -113,27 +129,55 @@ class Memoizer {
     return Object.defineProperty(memoized, 'name', { value: work.name });
   }
 
-  /** Returns null after telling why the call has no key. A scope stands for all stores. @param {Ambient | null} ambient @param {string} label */
+  /**
+   * The items that the vary of the cache and that of the function give, or null after telling why the call has no key.
+   * @param {Vary<any[]> | null} vary @param {unknown[]} args @param {string} label
+   */
+  #varied(vary, args, label) {
+    try {
+      const [shared, own] = [itemsOf(this.#recorder.settings.vary, []), itemsOf(vary, args)];
+      for (const outer of vary?.length === 0 ? openLoads() : []) {
+        if (!own.every((item) => outer.vary.includes(item))) outer.refuse(OTHER_VARY);
+      }
+      return [shared, own];
+    } catch (error) {
+      return this.#keyless(label, `Its vary has failed: ${messageOf(error)}.`);
+    }
+  }
+
+  /** @param {string} label @param {string} reason */
+  #keyless(label, reason) {
+    this.#recorder.pass(label, 'uncacheable', reason);
+    this.#recorder.monitor.warn(`${label} is not cached`, reason);
+    return null;
+  }
+
+  /**
+   * Returns null after telling why the call has no key. A scope stands for all stores.
+   * @param {import('./inferred/ambient').Ambient | null} ambient @param {string} label
+   */
   #storesOf(ambient, label) {
     try {
       return ambient?.look() ?? { spelled: [], onRead() {} };
     } catch (error) {
-      const reason = `It reads the store of an AsyncLocalStorage and has no scope: ${messageOf(error)}.`;
-      this.#recorder.pass(label, 'uncacheable', reason);
-      this.#recorder.monitor.warn(`${label} is not cached`, reason);
-      return null;
+      return this.#keyless(label, `It reads the store of an AsyncLocalStorage and has no scope: ${messageOf(error)}.`);
     }
   }
 
   /**
    * Closures from one place may differ in what cannot be seen, and other processes may make them in
    * another order. So each gets entries of its own, unless the application has named it.
-   * @param {Work} work @param {string} label @param {string} file @param {boolean} isNamed
+   * @param {Work} work @param {string} label @param {string} file @param {boolean} isNamed @param {Inferred | null} inferred
    */
-  #identify(work, label, file, isNamed) {
+  #identify(work, label, file, isNamed, inferred) {
     const [{ release }, text] = [this.#recorder.settings, String(work)];
     const isHidden = text.endsWith('{ [native code] }');
-    const { source, enclosed } = ((isHidden || !isNamed) && inspect(work)) || { source: isHidden ? '' : text, enclosed: [] };
+    const seen = (isHidden || !isNamed) && inferred?.inspect(work);
+    if (seen === null && !isHidden) {
+      this.#recorder.monitor.warn(`${label} hides what it encloses`, 'its entries serve only this process; give it the option vary');
+      return { id: randomUUID() };
+    }
+    const { source, enclosed } = seen || { source: isHidden ? '' : text, enclosed: [] };
     if (!source && !release) {
       this.#recorder.monitor.warn(`${label} hides its source`, 'its entries serve only this process; give the cache the option release');
       return { id: randomUUID() };

@@ -8,6 +8,7 @@ const DEFAULTS = {
   enabled: true,
   server: null,
   release: null,
+  vary: null,
   timeout: 1000,
   retryAfter: 1000,
   lease: 5000,
@@ -37,6 +38,13 @@ function checkNames(options, names) {
   if (unknown !== undefined) throw new TypeError(`there is no option ${unknown}`);
 }
 
+/** A value would be the same for all callers, which is hardly what was meant. @param {unknown} vary */
+function checkVary(vary) {
+  if (vary !== null && typeof vary !== 'function' && !(Array.isArray(vary) && vary.length === 0)) {
+    throw new TypeError('vary must be a function, or [] for nothing');
+  }
+}
+
 /** @param {import('./index').Options} options @returns {Settings} */
 function withDefaults(options) {
   const given = Object.entries(options).filter(([, value]) => value !== undefined);
@@ -46,7 +54,8 @@ function withDefaults(options) {
       throw new TypeError(`enabled must be true or false, not ${value}`);
     }
     if (name === 'release' && value !== null && typeof value !== 'string') throw new TypeError('release must be a string');
-    const isNumber = !['enabled', 'server', 'release', 'hold', 'readYourWrites', 'onRead', 'onWarning'].includes(name);
+    if (name === 'vary') checkVary(value);
+    const isNumber = !['enabled', 'server', 'release', 'vary', 'hold', 'readYourWrites', 'onRead', 'onWarning'].includes(name);
     if (isNumber && !(name === 'patience' && value === null)) {
       checkInteger(name, value, name === 'retryAfter' || name === 'patience' ? 0 : 1);
     }
@@ -54,4 +63,4 @@ function withDefaults(options) {
   return { ...DEFAULTS, ...Object.fromEntries(given) };
 }
 
-module.exports = { checkInteger, checkNames, withDefaults };
+module.exports = { checkInteger, checkNames, checkVary, withDefaults };

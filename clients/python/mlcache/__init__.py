@@ -8,6 +8,7 @@ AsyncCache is the same for asyncio.  All times are in seconds.
 from ._asyncio import AsyncCache, AsyncLock
 from ._blocking import Cache, Lock
 from ._keys import key
+from ._load import joined
 from ._locks import Deadlock, LockError, LockLost, LockTimeout
 from ._merge import MergeUnknown
 from ._monitor import Stats
@@ -15,5 +16,5 @@ from ._options import Options
 from ._requests import ASGIMiddleware, WSGIMiddleware, request
 
 __all__ = ["ASGIMiddleware", "AsyncCache", "AsyncLock", "Cache", "Deadlock", "Lock", "LockError",
-           "LockLost", "LockTimeout", "MergeUnknown", "Options", "Stats", "WSGIMiddleware", "key",
-           "request"]
+           "LockLost", "LockTimeout", "MergeUnknown", "Options", "Stats", "WSGIMiddleware",
+           "joined", "key", "request"]

@@ -17,7 +17,7 @@ from ._locks import BaseLock
 from ._memoize import Memoizer
 from ._merge import Taker, merge
 from ._monitor import Stats
-from ._options import Options
+from ._options import Options, Vary
 from ._reader import Reader
 from ._recorder import Recorder
 from ._redis import own_client, pools_of, timeout_of
@@ -280,8 +280,8 @@ class AsyncCache:
 
     def memoize(self, *, ttl: float | None = None, scope: object = None,
                 stale: float | None = None, key: Callable[..., object] | None = None,
-                serializer: Serializer | None = None) -> Memoizer:
-        return Memoizer(self._recorder, ttl, scope, stale, key, serializer)
+                serializer: Serializer | None = None, vary: Vary | None = None) -> Memoizer:
+        return Memoizer(self._recorder, ttl, scope, stale, key, serializer, vary)
 
     def track(self, database: T) -> T:
         return self._recorder.track(database)

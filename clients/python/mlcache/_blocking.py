@@ -20,7 +20,7 @@ from ._locks import BaseLock
 from ._memoize import Memoizer
 from ._merge import Taker, merge
 from ._monitor import Stats
-from ._options import Options
+from ._options import Options, Vary
 from ._reader import Reader
 from ._recorder import Recorder
 from ._redis import own_client, pools_of, timeout_of
@@ -246,15 +246,16 @@ class Cache:
 
     def memoize(self, *, ttl: float | None = None, scope: object = None,
                 stale: float | None = None, key: Callable[..., object] | None = None,
-                serializer: Serializer | None = None) -> Memoizer:
+                serializer: Serializer | None = None, vary: Vary | None = None) -> Memoizer:
         """Returns a decorator that caches a function's results until what they read changes.
 
-        The function must query through tracked connections.  scope is a value that keeps
-        callers apart, or a function that gives it; a mapping may hold settings of PostgreSQL.
+        The function must query through tracked connections.  vary is a function that gives what
+        else its value depends on, besides the option of that name.  scope names the settings of
+        PostgreSQL under which it reads, as a mapping or a function that gives one.
         While one caller loads, others get the previous value for up to stale seconds.  key is
         given the arguments, and returns what stands for them.
         """
-        return Memoizer(self._recorder, ttl, scope, stale, key, serializer)
+        return Memoizer(self._recorder, ttl, scope, stale, key, serializer, vary)
 
     def track(self, database: T) -> T:
         """Makes a connection, pool or engine known to memoize(), and returns it."""

@@ -29,6 +29,7 @@ Tagged = tuple[str, object]
 PLAIN = {type(None), bool, int, float, str}
 RANGES = ("psycopg2._range.Range", "psycopg.types.range.Range", "asyncpg.types.Range")
 MULTIRANGE = "psycopg.types.multirange.Multirange"
+SAFE_TEXTS = ("django.utils.safestring.SafeString", "markupsafe.Markup")    # rendered templates
 ASYNCPG_UUID = "asyncpg.pgproto.pgproto.UUID"
 FIXED_OFFSETS = ("datetime.timezone", "pydantic_core._pydantic_core.TzInfo")
 # Their constructors take what str() gives.
@@ -125,6 +126,8 @@ def _family(kind: Any) -> str:
         return "dataclass"
     if is_model(kind):
         return "model"
+    if bases[0] in SAFE_TEXTS:
+        return "text"
     for base in (*RANGES, MULTIRANGE):
         if base in bases:
             return base
@@ -144,6 +147,8 @@ def _parts(value: Any) -> list[object]:
     family = _family(kind)
     if family == "enum":
         return [value.value]
+    if family == "text":
+        return [str.__str__(value)]
     if family == "model":
         return [state_of(value)]
     if family in ("dataclass", "namedtuple"):
@@ -178,7 +183,7 @@ def _object(content: list[Any]) -> object:
     if kind is None:
         raise TypeError(f"there is no class {reference}")
     family = _family(kind)
-    if family == "enum":
+    if family in ("enum", "text"):
         return kind(*parts)
     if family == "namedtuple":
         return tuple.__new__(kind, parts)

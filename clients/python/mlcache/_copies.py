@@ -70,7 +70,7 @@ class Copies:
 
     async def _look(self, span: Span, server: Server) -> Look | None:
         io, asked, elsewhere = self.gateway.io, time.monotonic(), Span.elsewhere
-        watch_imported(threads=False)
+        watch_imported()
         looks = {} if may_commit_unseen() else span.looks
         command = "FCALL", "mlc_since", 0, server.namespace, server.claim, self.cursor
         try:

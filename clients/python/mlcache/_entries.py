@@ -7,12 +7,12 @@ import zlib
 from typing import Any, Callable
 
 from . import _clock as time
-from . import _callbacks, _codec
+from . import _codec
 from ._copies import Copies
 from ._gateway import Gateway
 from ._interrupts import let_through
 from ._io import REDIS_ERRORS, Argument
-from ._load import Load, Request
+from ._load import GLOBAL, Load, Request
 from ._options import ms
 from ._requests import look_again
 
@@ -51,6 +51,11 @@ def decode(request: Request, payload: str) -> tuple[Any, float, dict[str, str]]:
 def _epoch_key(load: Load) -> str:
     """The relay removes it when rights or definitions change, which ends all previous values."""
     return f"#r:{load.server.namespace}:{'0' * 32}"
+
+
+def _look_up_global(name: str) -> str:
+    from ._inferred.callbacks import look_up
+    return look_up(name)
 
 
 class Entries:
@@ -156,8 +161,8 @@ class Entries:
         try:
             value, expires, borrowed = decode(load.request, payload)
             for name, digest in borrowed.items():
-                is_global = name.startswith(_callbacks.PREFIX)
-                if digest != (_callbacks.look_up if is_global else self.look_elsewhere)(name):
+                is_global = name.startswith(GLOBAL)
+                if digest != (_look_up_global if is_global else self.look_elsewhere)(name):
                     if is_global:
                         self.gateway.monitor.warn(f"{load.request.label} is loaded again", (
                             f"the {name} has changed.  If it tells callers apart, give a scope"))

@@ -3,7 +3,9 @@ import contextlib
 import math
 from contextvars import ContextVar
 from dataclasses import dataclass
-from typing import Any, Callable, Protocol, Sequence
+from typing import Any, Callable, Protocol, Sequence, TypeVar, cast
+
+F = TypeVar("F", bound=Callable[..., Any])
 
 
 class Serializer(Protocol):
@@ -29,7 +31,11 @@ class Request:
     serializer: Serializer | None = None
     statement: bool = False
     watch: Any = None
-    """The Watch of _ambient.py, unless a scope stands for what the name lacks."""
+    """The Watch of _inferred/ambient.py, if it has neither a vary nor a scope."""
+    vary: frozenset[str] = frozenset()
+    """The items of vary that its name holds."""
+    inner_vary: frozenset[str] = frozenset()
+    """Those of them that a load around it must have too."""
 
 
 class Load:
@@ -76,7 +82,7 @@ class Load:
     def __enter__(self) -> "Load":
         if self.token:
             self._before = _open.set((*open_loads(), self))
-            self._trace = _traced([self])
+            self._trace = traced([self])
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -87,6 +93,8 @@ class Load:
 
 
 PAGES = "#p"
+GLOBAL = "global "      # begins the names in Load.borrowed that _inferred/callbacks.py looks up
+THREAD_FAILED = "One of its threads has raised an exception."
 _open: ContextVar[tuple[Load, ...]] = ContextVar("mlcache.loads", default=())
 loads_around = _open.get    # also those that are over
 
@@ -97,10 +105,10 @@ def open_loads() -> tuple[Load, ...]:
     return loads and tuple(load for load in loads if not (load.over or load.reason))
 
 
-def _traced(loads: Sequence[Load]) -> contextlib.ExitStack:
+def traced(loads: Sequence[Load]) -> contextlib.ExitStack:
     stack = contextlib.ExitStack()
-    if watches := [load.request.watch for load in loads if load.request.watch]:
-        stack.enter_context(watches[0].tracing())
+    if watched := [each for each in loads if (watch := each.request.watch) and not watch.is_blind]:
+        stack.enter_context(watched[0].request.watch.tracing(watched))
     return stack
 
 
@@ -113,10 +121,28 @@ def run_within(loads: tuple[Load, ...], function: Callable[..., Any], /,
                *args: Any, **kwargs: Any) -> Any:
     before = _open.set(loads)
     try:
-        with _traced(loads):
+        with traced(loads):
             return function(*args, **kwargs)
     finally:
         _open.reset(before)
+
+
+def joined(function: F) -> F:
+    """Returns function as a part of the memoized call or cached view that is running now.
+
+    Its queries then count for that value, in whichever thread or greenlet it is called.
+    """
+    loads = open_loads()
+
+    def run(*args: Any, **kwargs: Any) -> Any:
+        try:
+            return run_within(loads, function, *args, **kwargs)
+        except BaseException:
+            for load in loads:      # their values may lack this part
+                load.spoil(THREAD_FAILED, passing=True)
+            raise
+
+    return cast(F, run) if loads else function
 
 
 def spoil(reason: str, passing: bool = False) -> None:

@@ -1,33 +1,35 @@
 """The decorator memoize(): names a function's calls, and runs them through the recorder."""
 import asyncio
 import functools
-import importlib
 import inspect
-import sys
 from typing import Any, Callable, TypeVar, cast
 
 from ._drivers import kind_of
-from ._fingerprint import Fingerprint
 from ._io import run
 from ._load import Request, Serializer
-from ._options import positive
+from ._options import Vary, positive
 from ._recorder import Recorder
 from ._sources import visit
-from ._stable import Opaque, name_of, stable
+from ._stable import Opaque, name_of, stable, token
+from ._vary import Definition, Own, note_file, signature_of
 
 F = TypeVar("F", bound=Callable[..., Any])
 Question = tuple[Request, list[Any], bool]      # with its sources, and whether one is an argument
 
+MOST_FUNCTIONS = 10_000
+
 
 class Memoizer:
     def __init__(self, recorder: Recorder, ttl: float | None, scope: object, stale: float | None,
-                 key: Callable[..., object] | None, serializer: Serializer | None) -> None:
+                 key: Callable[..., object] | None, serializer: Serializer | None,
+                 vary: Vary | None) -> None:
         self.recorder = recorder
         self.ttl = None if ttl is None else positive("ttl", ttl)
         self.stale = positive("stale", stale) if stale else None
         self.scope = scope
         self.scope_takes_arguments = callable(scope) and _takes_arguments(scope)
         self.key = key
+        self.vary = Own(vary)
         self.serializer = serializer
         recorder.track_database()
 
@@ -38,6 +40,7 @@ class Memoizer:
             raise TypeError(f"a {name_of(type(function))} has no name, and cannot be memoized")
         if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
             raise TypeError(f"{name_of(function)} is a generator, which cannot be memoized")
+        note_file(function)
         recorder, describe = self.recorder, self._describer(function)
 
         async def produce(*args: Any, **kwargs: Any) -> Any:
@@ -86,12 +89,19 @@ class Memoizer:
 
     def _describer(self, function: Callable[..., Any]) -> Callable[
             [tuple[Any, ...], dict[str, Any]], Question | None]:
-        label, signature = name_of(function), _signature(function)
+        label, signature = name_of(function), signature_of(function)
         serializer = getattr(self.serializer, "__name__", name_of(type(self.serializer)))
         prefix = stable([label, self.ttl, serializer])
         names = list(signature.parameters)
         simple = all(each.kind in (each.POSITIONAL_ONLY, each.POSITIONAL_OR_KEYWORD)
                      for each in signature.parameters.values())
+        options, defined = self.recorder.gateway.options, None
+
+        def define(seen: Any) -> str:
+            nonlocal defined
+            defined = defined or self._define(label, function)
+            seen.sources += defined.sources
+            return defined.name
 
         def describe(args: tuple[Any, ...], kwargs: dict[str, Any]) -> Question | None:
             values: Any = args
@@ -106,24 +116,45 @@ class Memoizer:
             if callable(scope):
                 ambient = not self.scope_takes_arguments
                 scope = scope() if ambient else scope(*args, **kwargs)
-            seen = Fingerprint(label, self.scope is not None)
+            told = self.vary.told(options, *args, **kwargs)
+            seen: Any = told or self._fingerprint(label)
             try:
-                parts, enclosed = [prefix, seen.enclosed(function)], len(seen.sources)
+                parts = [prefix, define(seen) if told else seen.enclosed(function)]
+                enclosed = len(seen.sources)
                 parts += [_spell(label, what, seen.argument, value) for what, value in arguments]
                 parts += [stable(seen.behind(value)) for value in values
                           if self.key or not kind_of(value)]
                 is_given = len(seen.sources) > enclosed
                 parts.append(seen.context())
+                is_given |= bool(told) and len(seen.sources) > enclosed
                 _spell(label, "its scope", stable, scope)
             except (Opaque, RecursionError) as error:
                 pass_by(self.recorder, label, error)
                 return None
-            is_on = self.recorder.gateway.options.enabled
-            sources = (seen.sources or seen.global_sources) if is_on else []
+            sources = (seen.sources or seen.global_sources) if options.enabled else []
             return Request("\0".join(parts), label, self.ttl, self.stale, scope, ambient,
-                           serializer=self.serializer, watch=seen.watch), sources, is_given
+                           serializer=self.serializer, watch=seen.watch, vary=seen.vary,
+                           inner_vary=seen.inner_vary), sources, is_given
 
         return describe
+
+    def _define(self, label: str, function: object) -> Definition:
+        """Two functions that look the same may differ in what is not seen, and share nothing."""
+        defined = Definition(function, self.recorder.gateway.options.release)
+        firsts = self.recorder.functions
+        if len(firsts) < MOST_FUNCTIONS:
+            firsts.setdefault(defined.name, function)
+        if firsts.get(defined.name) != function:
+            defined.name = token(function)
+            self.recorder.refusals.tell_once(
+                f"{label} is memoized more than once, so its entries serve only this process")
+        return defined
+
+    def _fingerprint(self, label: str) -> object:
+        from ._inferred import begin, fingerprint
+        if self.recorder.gateway.options.enabled:
+            begin()
+        return fingerprint.Fingerprint(label, self.scope is not None)
 
 
 def pass_by(recorder: Recorder, label: str, error: Exception) -> None:
@@ -132,14 +163,6 @@ def pass_by(recorder: Recorder, label: str, error: Exception) -> None:
     recorder.refusals.count(label, reason := f"It has no key: {why}.")
     recorder.refusals.tell_once(f"{label} is not cached: {reason}")
     recorder.gateway.monitor.count_recorded("", "uncacheable")
-
-
-def _signature(function: Callable[..., Any]) -> inspect.Signature:
-    """Annotations may name what only a type checker imports."""
-    options: dict[str, Any] = {}
-    if sys.version_info >= (3, 14):
-        options["annotation_format"] = importlib.import_module("annotationlib").Format.STRING
-    return inspect.signature(function, **options)
 
 
 def _spell(label: str, what: str, spell: Callable[[object], str], value: object) -> str:
@@ -154,4 +177,4 @@ def _spell(label: str, what: str, spell: Callable[[object], str], value: object)
 
 def _takes_arguments(function: Callable[..., Any]) -> bool:
     """ContextVar.get takes a default, which is not meant for an argument."""
-    return not inspect.isbuiltin(function) and bool(_signature(function).parameters)
+    return not inspect.isbuiltin(function) and bool(signature_of(function).parameters)

@@ -3,6 +3,8 @@ import math
 from dataclasses import dataclass
 from typing import Callable
 
+Vary = Callable[..., object] | tuple[()]
+
 
 @dataclass(frozen=True, kw_only=True)
 class Options:
@@ -38,6 +40,8 @@ class Options:
     """Whether a commit on a tracked connection waits until its changes have reached Redis."""
     release: str | None = None
     """Names the application's version.  Each has its own functions, pages and statements."""
+    vary: Vary | None = None
+    """Gives what else all functions and views depend on, such as the tenant.  () if nothing."""
     on_read: Callable[[str, str], object] | None = None
     """Is called with the key and the outcome of each read, as stats() counts it."""
 
@@ -46,12 +50,19 @@ class Options:
             raise TypeError(f"enabled must be True or False, not {self.enabled!r}")
         if not isinstance(self.release, str | None):
             raise TypeError(f"release must be a string, not {self.release!r}")
+        check_vary(self.vary)
         for name, value in vars(self).items():
             is_number = name not in (
-                "enabled", "server", "hold", "on_read", "read_your_writes", "release")
+                "enabled", "server", "hold", "on_read", "read_your_writes", "release", "vary")
             if is_number and (name, value) not in (
                     ("retry_after", 0), ("patience", 0), ("patience", None)):
                 positive(name, value)
+
+
+def check_vary(vary: object) -> None:
+    """A value would be the same for all callers, which is hardly what was meant."""
+    if not (vary is None or callable(vary) or vary in ((), [])):
+        raise TypeError(f"vary must be a function, or () for nothing, not {type(vary).__name__}")
 
 
 def positive(name: str, value: float) -> float:

@@ -34,6 +34,9 @@ MOST_SPELLED = 2 ** 22      # characters of the names whose keys are remembered
 LOOK_AGAIN = 10     # seconds after which a missing extension is looked for again
 CLOCK = re.compile(r"'\s*(?:now|today|tomorrow|yesterday)[\s\d:]*'", re.IGNORECASE)
 OTHER_SCOPE = "It calls a memoized function whose scope it does not have."
+OTHER_VARY = "It calls a memoized function whose vary gives something that its own does not."
+UNTRACED = "It was not traced, since its last loads could not be cached."
+IN_VAIN = 10        # loads in a row that are not cached, after which the next is not traced
 SEVERAL_IDENTITIES = "The caller's connections differ in their roles or settings."
 
 
@@ -70,6 +73,7 @@ class Recorder:
         self.spelled = 0
         self.ambient: dict[object, Callable[[], Any]] = {}  # give a connection of the caller
         self.aliases: set[str] = set()      # of Django's connections
+        self.functions: dict[str, object] = {}      # the first that was memoized, by its name
         self.missing_until = 0.0
         self.tracks_database = False
         self.surroundings: Callable[[], str] = str  # a framework's part of functions' keys
@@ -212,6 +216,11 @@ class Recorder:
             for outer in outers:
                 if outer.request.scope != request.scope:
                     outer.spoil(OTHER_SCOPE)
+        for outer in outers:
+            if not request.inner_vary <= outer.request.vary:
+                outer.spoil(OTHER_VARY)
+        if request.watch:
+            request.watch.is_blind = self.refusals.is_failing(request.label, IN_VAIN)
         if not self.gateway.options.enabled:
             load.outcome = "off"
         elif request.scope is None and self.refusals.strays(request.label):
@@ -282,11 +291,16 @@ class Recorder:
         if not load.hi:
             load.spoil(NO_QUERY)
         try:
-            return "" if load.reason else encode(load, value)
+            payload = "" if load.reason else encode(load, value)
         except Exception as error:      # a serializer may raise anything
             let_through(error)
             load.spoil(f"{UNSTORABLE}{error}.")
             return ""
+        if payload and load.request.watch and load.request.watch.is_blind:
+            self.refusals.succeeded(load.request.label)
+            load.spoil(UNTRACED, passing=True)
+            return ""
+        return payload
 
     def _held(self, given: Sequence[Session]) -> list[Session]:
         held = [*given, *callers_sessions()]

@@ -41,8 +41,8 @@ class Refusals:
             self.told.add(message)
             log.warning("%s", message)
 
-    def is_failing(self, label: str) -> bool:
-        return label in self.records and self.records.get(label, Record()).failures > 0
+    def is_failing(self, label: str, times: int = 1) -> bool:
+        return label in self.records and self.records.get(label, Record()).failures >= times
 
     def is_paused(self, label: str) -> bool:
         record = self.records.get(label)

@@ -6,6 +6,7 @@ import decimal
 import enum
 import fractions
 import functools
+import hashlib
 import inspect
 import ipaddress
 import pathlib
@@ -39,6 +40,10 @@ class Opaque(TypeError):
 
 def name_of(named: Any) -> str:
     return f"{named.__module__}.{named.__qualname__}"
+
+
+def digest(text: str) -> str:
+    return hashlib.sha256(text.encode(errors="surrogatepass")).hexdigest()[:32]
 
 
 def is_named(kind: type) -> bool:

@@ -3,9 +3,11 @@ import asyncio
 import copy
 import json
 import logging
+import os
 import types
 
 from asgiref.local import Local
+from asgiref.sync import async_to_sync, sync_to_async
 from common import Case, start
 from mlctest import main, until
 
@@ -26,7 +28,7 @@ if True:    # models can be imported only now
     from django.db import connection, models
     from django.http import HttpResponse, QueryDict
     from django.http.request import HttpHeaders
-    from django.template import engines
+    from django.template import Library, engines
     from django.test import AsyncClient, Client, RequestFactory, override_settings
     from django.utils.decorators import method_decorator
     from django.views import View
@@ -228,6 +230,13 @@ class Pages(Case):
 
 
 current = Local()
+register = Library()
+register.simple_tag(lambda: f"{names()} {current.product}", name="chosen")
+engines["django"].engine.template_libraries["chosen"] = register
+
+
+def current_tenant():
+    return os.environ["TENANT"]
 
 
 class Chosen(models.Manager):
@@ -290,6 +299,13 @@ class Keys(Case):
             self.settles(lambda: [self.page(make(Product.objects.filter(name=name)))
                                   for name in ("shoe", "boot")], ["1", "0"])
             self.assertNotIn("Cache-Control", self.response)
+
+    def test_views_of_one_name_with_vary(self):
+        for make in (lambda rows: Listing.as_view(rows=rows),
+                     lambda rows: showing(lambda _: rows.count())):
+            self.settles(lambda: [
+                self.page(cache_view(vary=())(make(Product.objects.filter(name=name))))
+                for name in ("shoe", "boot")], ["1", "0"])
 
     def test_a_manager_that_filters_by_a_thread_local(self):
         view = cache_view()(showing(lambda _: ChosenProduct.objects.count()))
@@ -362,6 +378,54 @@ class Keys(Case):
         view = cache_view()(showing(lambda _: cache.incr("number")))
         with self.assertLogs("mlcache"):
             self.assertEqual([self.page(view), self.page(view)], ["1", "2"])
+
+    def test_vary_of_the_settings_and_of_a_view(self):
+        def tenant(request, name):
+            request.tenant = Draft(title=name)
+
+        def pages(view):
+            return [self.page(view, lambda request: tenant(request, name))
+                    for name in "ab" if not os.environ.update(TENANT=name)]
+
+        options = {**settings.MLCACHE["OPTIONS"], "vary": "__main__.current_tenant"}
+        inner = memoize()(lambda: names() and current_tenant())
+        with override_settings(MLCACHE={**settings.MLCACHE, "OPTIONS": options}):
+            view = cache_view()(showing(lambda _: inner()))
+            self.settles(lambda: pages(view), ["a", "b"])
+            self.assertEqual(self.response["Cache-Control"], "private")
+        view = cache_view(vary=lambda request: request.tenant.title)(
+            showing(lambda request: request.tenant.title))
+        self.settles(lambda: pages(view), ["a", "b"])
+
+    def test_with_an_empty_vary_the_request_still_counts(self):
+        @method_decorator(cache_view(vary=()), name="dispatch")
+        class Told(View):
+            get = Noting.get
+
+            def setup(self, request):
+                super().setup(request)
+                self.noted = request.headers["X-Name"]
+
+        for view, control in ((Told.as_view(), "private"), (cache_view(vary=())(
+                showing(lambda request: request.headers["X-Name"])), None)):
+            self.settles(lambda: [self.page(view, HTTP_X_NAME=name) for name in "ab"], ["a", "b"])
+            self.assertEqual(self.response.get("Cache-Control"), control)
+
+    def test_sites_with_their_own_prefix_share_no_function(self):
+        read = memoize(vary=())(lambda: names() and settings.SITE_ID)
+        for site in 1, 2:
+            with override_settings(SITE_ID=site, CACHE_MIDDLEWARE_KEY_PREFIX=str(site)):
+                self.assertEqual(self.cached(read), site)
+
+    def test_a_tenant_that_an_async_view_reads_in_the_thread_of_its_request(self):
+        page = engines["django"].from_string("{% load chosen %}{% chosen %}")
+
+        @cache_view()
+        async def view(request):
+            return HttpResponse(await sync_to_async(page.render)())
+
+        self.settles(lambda: [self.page(async_to_sync(view)) for current.product in "ab"],
+                     ["a", "b"])
 
     def test_uncached_covers_the_template(self):
         names()

@@ -5,6 +5,7 @@ require('./sessions');
 require('./driver');
 require('./memoize');
 require('./callers');
+require('./vary');
 require('./requests');
 require('./libraries');
 require('./subscriber');

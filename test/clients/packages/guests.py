@@ -1,4 +1,5 @@
-"""The client beside time limits, frozen clocks and green threads."""
+"""The client beside time limits, frozen clocks, tracers and green threads."""
+import contextvars
 import dataclasses
 import datetime
 import functools
@@ -9,6 +10,7 @@ import subprocess
 import sys
 import threading
 import types
+from concurrent.futures import ThreadPoolExecutor
 
 import freezegun
 import psycopg
@@ -18,6 +20,7 @@ from mlctest import PATIENCE, main, until
 from recorded import OPTIONS, URL, WIRE, Case
 
 NAME = "SELECT name FROM item WHERE id = 1"
+TENANT = contextvars.ContextVar("tenant")
 
 
 class TimeIsUp(Exception):
@@ -112,6 +115,57 @@ class FrozenTime(Guest):
         until(lambda: read() and self.cache.stats()["hits"])
 
 
+class Tracers(Guest):
+    def test_a_tool_keeps_the_trace_that_it_has(self):
+        lines = []
+
+        def tool(frame, event, _):
+            lines.append((frame.f_code.co_name, event))
+            return tool if frame.f_code.co_name == "name" else None
+
+        self.addCleanup(sys.settrace, None)
+        sys.settrace(tool)
+        for vary in None, ():
+            lines.clear()
+            read = self.cache.memoize(vary=vary)(self.name)
+            with self.outcomes(miss=1, redis=1):
+                read(), read()
+            self.assertIs(sys.gettrace(), tool)
+            self.assertIn(("name", "line"), lines)
+
+    def test_nothing_is_stored_if_a_debugger_takes_the_trace(self):
+        def debugger(*_):
+            return None
+
+        self.addCleanup(sys.settrace, None)
+        with self.outcomes(not_stored=1):
+            self.cache.memoize()(lambda: sys.settrace(debugger) or self.name())()
+        self.assertIs(sys.gettrace(), debugger)
+
+    def test_nor_if_its_context_reaches_a_thread_that_is_not_traced(self):
+        self.addCleanup(TENANT.reset, TENANT.set(1))
+        worker = self.enterContext(ThreadPoolExecutor(1))
+        read = self.cache.memoize(key=lambda _: 0)(
+            lambda submit: submit(contextvars.copy_context().run, self.name).result())
+        with self.outcomes(uncacheable=1):
+            read(lambda *job: contextvars.Context().run(worker.submit, *job))
+        self.assert_reason("cannot be traced")
+
+    def test_loads_that_are_never_stored_are_not_traced_for_ever(self):
+        traced = []
+
+        @self.cache.memoize()
+        def read(is_plain):
+            traced.append(sys.gettrace() is not None)
+            return self.name() and (is_plain or sys)
+
+        for _ in range(20):
+            read(False)
+        self.assertEqual(traced, [True] * 10 + [False] * 10)
+        with self.outcomes(not_stored=1, miss=1, redis=1):
+            read(True), read(True), read(True)
+
+
 class GreenThreads(Guest):
     def test_requests_under_gevent_and_eventlet_patch_nothing(self):
         for library, patch, wait in (("gevent", "import gevent.monkey as m; m.patch_all()", "get"),
@@ -123,7 +177,8 @@ class GreenThreads(Guest):
                     import concurrent.futures as futures, socket, subprocess, threading
                     def methods():
                         return [dict(vars(each)) for each in (
-                            socket.socket, subprocess.Popen, futures.Future)]
+                            socket.socket, subprocess.Popen, futures.Future, threading.Thread,
+                            futures.ThreadPoolExecutor)]
                     before = methods()
                     import mlcache, psycopg2
                     connection = psycopg2.connect("")
@@ -131,13 +186,13 @@ class GreenThreads(Guest):
                     cache = mlcache.Cache({URL!r}, connection, mlcache.Options(
                         timeout={PATIENCE}, lease={PATIENCE}, release={library!r}))
                     @mlcache.request(snapshot=True)
-                    @cache.memoize()
+                    @cache.memoize(vary=())
                     def read():
                         (cursor := connection.cursor()).execute({NAME!r})
                         return cursor.fetchone()[0]
                     {library}.spawn(lambda: [read() for _ in range(3)]).{wait}()
-                    print(read(), cache.stats()["hits"] > 1, methods() == before)"""
-                self.assertEqual(self.output(program), "shoe True True")
+                    print(read(), cache.stats()["hits"], methods() == before)"""
+                self.assertEqual(self.output(program), "shoe 3 True")
 
 
 main()

@@ -12,7 +12,6 @@ from typing import Any, Callable
 
 from .._session import Session, Tracker, sessions
 from .._stable import name_of
-from .._threads import follow_greenlets, follow_threads
 from . import asyncpg, django, psycopg, psycopg2, sqlalchemy
 from .hooks import INTERPOSED, interposer
 from .pools import hook_pool
@@ -46,14 +45,13 @@ ATTACH: dict[str, Callable[[Any, Tracker], Session]] = {
 
 # Hooks for the whole process, by the module that they wait for.
 _pending = {"psycopg2": psycopg2.watch_all, "psycopg": psycopg.watch_all,
-            "asyncpg": asyncpg.watch_all, "threading": follow_threads, "gevent": follow_greenlets}
+            "asyncpg": asyncpg.watch_all}
 _installing = threading.Lock()
 
 
-def watch_imported(threads: bool = True) -> None:
-    """Lets loads see their threads, and the connections that are not tracked."""
-    for module in [each for each in list(_pending)
-                   if each in sys.modules and (threads or each in ATTACH)]:
+def watch_imported() -> None:
+    """Lets loads see the connections that are not tracked."""
+    for module in [each for each in list(_pending) if each in sys.modules]:
         importlib.import_module(module)     # another thread may still be importing it
         with _installing:
             if module in _pending:

@@ -12,10 +12,9 @@ from typing import Any, Callable
 from django.apps import apps
 from django.core.cache import CacheHandler, caches
 
-from .._code import digest
 from .._interrupts import let_through
 from .._load import open_loads, run_within, spoil
-from .._stable import stable
+from .._stable import digest, stable
 
 ABSENT = object()
 Method = Callable[..., Any]

@@ -13,8 +13,7 @@ from django.http.request import HttpHeaders
 from django.urls import get_script_prefix, get_urlconf
 from django.utils.functional import LazyObject, SimpleLazyObject
 
-from .._code import digest
-from .._stable import state_of
+from .._stable import digest, state_of
 
 VISITOR = "visitor"
 OF_THE_VISITOR = {"user", "auser", "session", "_messages", "_cached_user", "_acached_user"}

@@ -1,7 +1,8 @@
 """memoize() for Django: it finds its cache at each call, and knows models."""
+import contextlib
 import functools
 import inspect
-from typing import Any, Callable, TypeVar, cast
+from typing import Any, AsyncIterator, Callable, TypeVar, cast
 
 from asgiref.sync import sync_to_async
 from django.core.exceptions import EmptyResultSet
@@ -13,9 +14,11 @@ from django.utils.functional import LazyObject, Promise
 
 from .._blocking import Cache
 from .._interrupts import let_through
-from .._load import Serializer, open_loads, spoil
+from .._load import Serializer, open_loads, spoil, traced
+from .._options import Vary, check_vary
 from .._refusals import UNSTORABLE
 from .._stable import BY_REPR, FORMS, form_of, state_of
+from .._vary import note_file
 from ._caches import cache_of
 from ._querysets import is_bypassed
 from ._replicas import route_of
@@ -76,13 +79,28 @@ def prepared_cache(using: str) -> Cache | None:
     return cache_of(db)
 
 
+@contextlib.asynccontextmanager
+async def traced_in_thread() -> AsyncIterator[None]:
+    """A load that is traced must be so in the thread of sync_to_async() too."""
+    loads = [load for load in open_loads() if load.request.watch]
+    trace = await sync_to_async(traced)(loads) if loads else None
+    try:
+        yield
+    finally:
+        if trace:
+            await sync_to_async(trace.close)()
+
+
 def memoize(*, ttl: float | None = None, scope: object = None, stale: float | None = None,
             key: Callable[..., object] | None = None, serializer: Serializer | None = None,
-            using: str = DEFAULT_DB_ALIAS) -> Callable[[F], F]:
+            vary: Vary | None = None, using: str = DEFAULT_DB_ALIAS) -> Callable[[F], F]:
     """Cache.memoize() with the cache of the database "using"."""
+    check_vary(vary)
+
     def decorate(function: F) -> F:
         if isinstance(function, (classmethod, staticmethod)):
             return cast(F, type(function)(decorate(function.__func__)))
+        note_file(function)
         is_async = inspect.iscoroutinefunction(function)
         # A wrapper would hide from the core what it must refuse.
         refused = not hasattr(function, "__qualname__") or inspect.isgeneratorfunction(function)
@@ -91,7 +109,7 @@ def memoize(*, ttl: float | None = None, scope: object = None, stale: float | No
         @functools.lru_cache(maxsize=4)
         def bound(cache: Cache | None) -> Any:
             return function if cache is None else cache.memoize(
-                ttl=ttl, scope=scope, stale=stale, key=key, serializer=serializer)(inner)
+                ttl=ttl, scope=scope, stale=stale, key=key, serializer=serializer, vary=vary)(inner)
 
         def blocking(*args: Any, **kwargs: Any) -> Any:
             return bound(prepared_cache(using))(*args, **kwargs)
@@ -121,7 +139,8 @@ def _evaluating(function: Callable[..., Any], serializer: Serializer | None) -> 
         return evaluate(function(*args, **kwargs))
 
     async def awaiting(*args: Any, **kwargs: Any) -> Any:
-        return await sync_to_async(evaluate)(await function(*args, **kwargs))
+        async with traced_in_thread():
+            return await sync_to_async(evaluate)(await function(*args, **kwargs))
 
     return functools.wraps(function)(
         awaiting if inspect.iscoroutinefunction(function) else blocking)

@@ -2,7 +2,6 @@
 import asyncio
 import contextlib
 import functools
-import inspect
 from typing import Any, Callable, Iterator, TypeVar, cast
 
 from asgiref.sync import sync_to_async
@@ -16,14 +15,15 @@ from .. import _codec
 from .._io import run
 from .._load import Load, Request
 from .._memoize import pass_by
-from .._options import positive
+from .._options import Vary, positive
 from .._stable import name_of, stable
+from .._vary import Own, Told
 from ._inputs import (OF_THE_SERVER, VISITOR, Watch, address_of, header_of, is_rewritten,
                       is_watched, name_of_header, spelled, value_of)
-from ._memoize import prepared_cache
+from ._memoize import prepared_cache, traced_in_thread
 from ._settings import say_once
 from ._surroundings import surroundings
-from ._views import ViewFingerprint, is_async
+from ._views import definer_of, instance_of, is_async, noted_by
 
 F = TypeVar("F", bound=Callable[..., Any])
 Inputs = dict[str, str | None]
@@ -40,24 +40,26 @@ _paused: dict[int, float] = {}
 
 
 def cache_view(*, ttl: float | None = None, scope: Callable[[Any], object] | None = None,
-               using: str = DEFAULT_DB_ALIAS) -> Callable[[F], F]:
+               vary: Vary | None = None, using: str = DEFAULT_DB_ALIAS) -> Callable[[F], F]:
     """Caches a view's responses until what it has read changes, and sets their surrogate keys.
 
-    scope is given the request, and returns what else tells its page apart, such as a tenant.
+    vary returns what else its page depends on, such as a tenant, and may take the request.  scope
+    is given the request, and returns the settings of PostgreSQL under which the view reads.
     """
+    own = Own(vary)
     if ttl is not None:
         positive("ttl", ttl)
 
     def decorate(view: F) -> F:
-        named = getattr(view, "view_class", view)
-        if isinstance(view, functools.partial) and inspect.ismethod(view.func):
-            named = type(view.func.__self__)    # as method_decorator() passes it
+        instance = instance_of(view)
+        named = getattr(view, "view_class", view) if instance is None else type(instance)
         label = name_of(named if hasattr(named, "__qualname__") else type(named))
+        define = definer_of(view)
 
         def blocking(request: Any, *args: Any, **kwargs: Any) -> Any:
             if not _may_cache(request):
                 return view(request, *args, **kwargs)
-            page, response = Page(request, label, ttl, scope), None
+            page, response = Page(request, label, ttl, scope, own, define), None
             question = page.begin(view, using, args, kwargs)
             while question:
                 question = page.take(run(page.recorder.ask(question)))
@@ -73,7 +75,7 @@ def cache_view(*, ttl: float | None = None, scope: Callable[[Any], object] | Non
         async def awaiting(request: Any, *args: Any, **kwargs: Any) -> Any:
             if not _may_cache(request):
                 return await view(request, *args, **kwargs)
-            page, response, load = Page(request, label, ttl, scope), None, None
+            page, response, load = Page(request, label, ttl, scope, own, define), None, None
             question = await sync_to_async(page.begin)(view, using, args, kwargs)
             try:
                 while question:
@@ -83,8 +85,9 @@ def cache_view(*, ttl: float | None = None, scope: Callable[[Any], object] | Non
                     return page.hit
                 try:
                     with page.making():
-                        made = await view(request, *args, **kwargs)
-                        response = await sync_to_async(_rendered)(made)
+                        async with traced_in_thread():
+                            made = await view(request, *args, **kwargs)
+                            response = await sync_to_async(_rendered)(made)
                 finally:
                     await sync_to_async(page.finish)(response)
             except asyncio.CancelledError:
@@ -142,15 +145,17 @@ class Page:
     """One request's way through the cache: begin(), take(), and without a hit the rest."""
 
     def __init__(self, request: Any, label: str, ttl: float | None,
-                 scope: Callable[[Any], object] | None) -> None:
+                 scope: Callable[[Any], object] | None, own: Own,
+                 define: Callable[[str | None], str]) -> None:
         self.request, self.label, self.ttl, self.scope_of = request, label, ttl, scope
+        self.own, self.define = own, define
         self.recorder: Any = None
         self.scope: object = None
         self.hit: Any = None
         self.load: Load | None = None       # only with a lease
         self.is_personal = False            # does its key hold more than the URL shows?
         self.watch = Watch(request)
-        self.in_scope: set[str] = set()     # the inputs that scope() has read
+        self.in_scope: set[str] = set()     # the inputs that scope() or vary() has read
 
     def begin(self, view: object, using: str, args: object, kwargs: object) -> Request | None:
         """Returns what to ask the cache for, if anything."""
@@ -162,17 +167,35 @@ class Page:
             with Watch(request) as watch:
                 self.scope = self.scope_of(request)
             self.in_scope = set(watch.inputs()) - {VISITOR}
-        seen = ViewFingerprint(self.label, self.scope_of is not None, request)
         try:
+            told = self.own.told(self.recorder.gateway.options, request)
             self.base = stable([
-                settings.CACHE_MIDDLEWARE_KEY_PREFIX, self.label, self.ttl, seen.enclosed(view),
-                seen.context(), address_of(request), args, kwargs])
+                settings.CACHE_MIDDLEWARE_KEY_PREFIX, self.label, self.ttl,
+                *(self._told(view, told) if told else self._inferred(view)),
+                address_of(request), args, kwargs])
         except (TypeError, RecursionError) as error:
             pass_by(self.recorder, self.label, error)
             return None
-        self.ambient = seen.watch
-        self.is_personal = seen.is_personal or is_rewritten(request)
+        self.is_personal |= is_rewritten(request)
         return self._question()
+
+    def _told(self, view: Any, told: Told) -> list[object]:
+        self.seen: Any = told
+        with Watch(self.request) as watch:
+            varied = told.context()
+        self.in_scope |= set(watch.inputs()) - {VISITOR}
+        noted = noted_by(instance_of(view), self.request)
+        self.is_personal = bool(told.vary or noted)
+        return [self.define(told.options.release), varied, noted]
+
+    def _inferred(self, view: object) -> list[object]:
+        from .._inferred import begin, views
+        begin()
+        self.seen = seen = views.ViewFingerprint(
+            self.label, self.scope_of is not None, self.request)
+        parts: list[object] = [seen.enclosed(view), seen.context()]
+        self.is_personal = seen.is_personal
+        return parts
 
     def _question(self) -> Request | None:
         self.split = _splits.get(self.label, frozenset())
@@ -181,7 +204,8 @@ class Page:
         self.pause_key = hash((name, stable(self.scope), surroundings()))
         if time.monotonic() < _paused.get(self.pause_key, 0):
             return None
-        return Request(name, self.label, self.ttl, scope=self.scope, page=True, watch=self.ambient)
+        return Request(name, self.label, self.ttl, scope=self.scope, page=True,
+                       watch=self.seen.watch, vary=self.seen.vary)
 
     def take(self, load: Load) -> Request | None:
         """Takes the cache's answer.  If that is another request's page, returns a new question."""
@@ -232,7 +256,7 @@ class Page:
             for name in unshared:
                 if name.startswith("attribute:"):
                     say_once(f"{self.label} is not cached: it reads {spelled(name)}.  "
-                             "Give cache_view() a scope that reads it too.")
+                             "Give cache_view() a vary that reads it too.")
             self._learn(unshared)
             # This counts for more than a table that is not watched, such as that of the sessions.
             load.passing, load.reason = True, f"{UNSHARED}it reads {spelled(min(unshared))}."

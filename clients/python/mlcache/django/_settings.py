@@ -8,6 +8,7 @@ import redis
 from django.apps import apps
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
+from django.utils.module_loading import import_string
 
 from .._io import log
 from .._options import Options
@@ -54,6 +55,8 @@ def parse(given: object) -> Settings:
 
 def _checked(name: str, value: Any) -> Any:
     if name == "OPTIONS":
+        if isinstance(path := dict(value).get("vary"), str):    # settings cannot import models
+            value = {**value, "vary": lambda: import_string(path)()}
         return Options(**value)
     if name == "URL":
         try:

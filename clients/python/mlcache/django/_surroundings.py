@@ -6,13 +6,15 @@ import sys
 import uuid
 from typing import Any
 
+from django.conf import settings
 from django.utils import timezone, translation
 
 _test = ""      # stands for the test that is running
 
 
 def surroundings() -> str:
-    return repr([translation.get_language(), timezone.get_current_timezone_name(), _test])
+    return str(settings.CACHE_MIDDLEWARE_KEY_PREFIX) + repr(
+        [translation.get_language(), timezone.get_current_timezone_name(), _test])
 
 
 def keep_tests_apart() -> None:

@@ -1,17 +1,15 @@
-"""What tells one view from another, and the same view's instances from each other."""
+"""What kind a view is, and what its instance holds."""
 import asyncio
 import functools
 import inspect
-from typing import Any
+from typing import Any, Callable
 
-from django.http import HttpRequest
-from django.views import View
-
-from .._fingerprint import Fingerprint
-from .._stable import Opaque, name_of, state_of
+from .._stable import Opaque, name_of, stable, state_of
+from .._vary import Definition, note_file
 
 # What Django and its REST framework put on every instance of a view.
 USUAL = ("request", "args", "kwargs", "action_map")
+ARGUMENTS = ("view_initkwargs", "initkwargs")   # where they keep those of as_view()
 
 
 def is_async(view: object) -> bool:
@@ -20,55 +18,37 @@ def is_async(view: object) -> bool:
         view, "_is_coroutine", None) is getattr(asyncio.coroutines, "_is_coroutine", ...)
 
 
-class ViewFingerprint(Fingerprint):
-    def __init__(self, label: str, has_scope: bool, request: Any) -> None:
-        super().__init__(label, has_scope)
-        self.request = request
-        self.is_personal = False    # has it got state that the URL does not show?
-        self.attribute = ""         # of that state, while it is spelled
-
-    def other(self, value: Any) -> object:
-        kind = type(value)
-        if value is self.request:   # what is read of it is noted, by whatever way it is reached
-            return ""
-        if issubclass(kind, HttpRequest):
-            raise Opaque("it holds another request than its own")
-        if issubclass(kind, type) and issubclass(value, View):
-            self.names |= _defined_by(value)
-        return super().other(value)
-
-    def _local(self, local: Any) -> object:
-        values = super()._local(local)
-        self.is_personal |= isinstance(values, dict) and any(
-            each is not None and each is not self.request for each in values.values())
-        return values
-
-    def _object(self, value: object, by_identity: bool) -> object:
-        if issubclass(type(value), View):
-            return self._instance(value)
-        if self.attribute and by_identity:
-            raise Opaque(f"self.{self.attribute} holds a {name_of(type(value))}, which has no"
-                         " stable form.  Decorate the result of as_view() instead")
-        return super()._object(value, by_identity)
-
-    def _instance(self, view: object) -> object:
-        """All of its state counts, since setup() may have taken that from the request."""
-        if (id(view), "view") in self.seen:
-            return ""
-        self.seen[id(view), "view"] = 0, view
-        routed = getattr(self.request.resolver_match, "func", None)
-        given = getattr(routed, "view_initkwargs", None) or getattr(routed, "initkwargs", {})
-        parts = [self.enclosed(type(view))]
-        for name, value in state_of(view).items():
-            if not (name in USUAL or name in given and given[name] is value
-                    or inspect.ismethod(value) and value.__self__ is view):
-                self.attribute, self.is_personal = name, True
-            parts += name, self.enclosed(value)
-            self.attribute = ""
-        return parts
+def instance_of(view: object) -> object:
+    """That of a view's class, where method_decorator() passes one of its methods."""
+    is_method = isinstance(view, functools.partial) and inspect.ismethod(view.func)
+    return getattr(view, "func").__self__ if is_method else None
 
 
-@functools.lru_cache(maxsize=1000)
-def _defined_by(view: Any) -> frozenset[str]:
-    """The framework may use any of these, although the application's code does not name them."""
-    return frozenset(name for name in dir(view) if not name.startswith("_"))
+def definer_of(view: Any) -> Callable[[str | None], str]:
+    """Returns a function that names the view in a release, with the arguments of as_view()."""
+    instance = instance_of(view)
+    kind = getattr(view, "view_class", getattr(view, "cls", instance and type(instance)))
+    handler = getattr(kind, "get", None) if kind else view
+    note_file(handler)
+    parts = [kind, handler, *(getattr(view, name, None) for name in ARGUMENTS)]
+    return functools.cache(lambda release: Definition(parts, release).name)
+
+
+def is_usual(instance: object, name: str, value: object, request: Any) -> bool:
+    """Does this attribute of a view's instance follow from the URL?"""
+    routed = getattr(request.resolver_match, "func", None)
+    given = getattr(routed, "view_initkwargs", None) or getattr(routed, "initkwargs", {})
+    return (name in USUAL or name in given and given[name] is value
+            or inspect.ismethod(value) and value.__self__ is instance)
+
+
+def noted_by(instance: object, request: Any) -> list[str]:
+    """Spells what setup() has put on it, perhaps from the request, before that was watched."""
+    noted = []
+    for name, value in state_of(instance).items():
+        try:
+            noted += [] if is_usual(instance, name, value, request) else [name, stable(value, True)]
+        except TypeError:
+            raise Opaque(f"self.{name} holds a {name_of(type(value))}, which has no stable form."
+                         "  Decorate the result of as_view() instead") from None
+    return noted

@@ -2,10 +2,10 @@
 // Notices data that a load gets through a promise of other work, as from a DataLoader of its
 // request. No recording has seen how that data was read. The hooks are on only during loads.
 const { promiseHooks } = require('node:v8');
-const { context, ownPromises } = require('./context');
-const { walk } = require('./values');
+const { context, ownPromises } = require('../context');
+const { walk } = require('../values');
 
-/** @import { Load } from './load' */
+/** @import { Load } from '../load' */
 
 /** The loads in whose context each promise was made. @type {WeakMap<object, Load[]>} */
 const makers = new WeakMap();

@@ -4,9 +4,9 @@
 // A load that reads a storage which its key lacks is not stored, and later keys have that store.
 // A storage is named by the place that has read it first, which other processes can find too.
 const { AsyncLocalStorage } = require('node:async_hooks');
-const { OwnStorage, context } = require('./context');
-const { callerOf } = require('./source');
-const values = require('./values');
+const { OwnStorage, context } = require('../context');
+const { callerOf } = require('../source');
+const values = require('../values');
 
 /** @typedef {AsyncLocalStorage<unknown>} Storage */
 
@@ -48,7 +48,7 @@ class Ambient {
   /** Returns a call's part of its key, and what its load must do on a read. Throws TypeError if a store has no text. */
   look() {
     const known = [...this.#read];
-    /** @param {import('./load').Load} load @param {Storage} storage */
+    /** @param {import('../load').Load} load @param {Storage} storage */
     const onRead = (load, storage) => {
       if (known.includes(storage)) return;
       this.#read.add(storage);

@@ -6,49 +6,48 @@ are handed on, and outside a load the hooks do nothing.
 import contextvars
 import functools
 import importlib
+import sys
 import threading
 import types
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, Callable
+from typing import Any
 
-from ._load import Load, join, open_loads, run_within
+from .._load import join, joined, open_loads, run_within
 
-THREAD_FAILED = "One of its threads has raised an exception."
-
-
-def _run(loads: tuple[Load, ...], function: Callable[..., Any], /,
-         *args: Any, **kwargs: Any) -> Any:
-    try:
-        return run_within(loads, function, *args, **kwargs)
-    except BaseException:
-        for load in loads:      # their values may lack this thread's part
-            load.spoil(THREAD_FAILED, passing=True)
-        raise
+_hooking = threading.Lock()
+_pending = {"threading", "gevent"}
 
 
-def follow_threads() -> None:
+def follow() -> None:
+    for module in [each for each in list(_pending) if each in sys.modules]:
+        importlib.import_module(module)     # another thread may still be importing it
+        with _hooking:
+            if module in _pending:
+                (_follow_greenlets if module == "gevent" else _follow_threads)()
+                _pending.remove(module)
+
+
+def _follow_threads() -> None:
     plain_start, plain_submit = threading.Thread.start, ThreadPoolExecutor.submit
 
     @functools.wraps(plain_start)
     def start(thread: Any) -> None:
-        if loads := open_loads():
+        if open_loads():
             # It must stay a method, since Sentry unbinds it and passes the thread itself.
-            run = thread.run
-            thread.run = types.MethodType(lambda _: _run(loads, run), thread)
+            run = joined(thread.run)
+            thread.run = types.MethodType(lambda _: run(), thread)
         plain_start(thread)
 
     @functools.wraps(plain_submit)
     def submit(executor: Any, function: Any, /, *args: Any, **kwargs: Any) -> Any:
-        if loads := open_loads():
-            function = functools.partial(_run, loads, function)
         # A worker that starts now will serve other callers too.
-        return run_within((), plain_submit, executor, function, *args, **kwargs)
+        return run_within((), plain_submit, executor, joined(function), *args, **kwargs)
 
     setattr(threading.Thread, "start", start)
     setattr(ThreadPoolExecutor, "submit", submit)
 
 
-def follow_greenlets() -> None:
+def _follow_greenlets() -> None:
     def spawned(greenlet: Any) -> None:
         if loads := open_loads():
             greenlet.gr_context = (greenlet.gr_context or contextvars.Context()).copy()

@@ -8,7 +8,6 @@ import contextlib
 import dis
 import functools
 import glob
-import hashlib
 import importlib.util
 import itertools
 import os
@@ -17,7 +16,7 @@ import threading
 from types import CodeType, FunctionType, MappingProxyType, MethodType, ModuleType
 from typing import Any, Iterable, Iterator, Mapping
 
-from ._stable import BY_REPR, name_of, stable, state_of
+from .._stable import BY_REPR, digest, name_of, stable, state_of
 
 Names = frozenset[str]
 Codes = dict[int, tuple[CodeType, Mapping[str, Any]]]   # by id, each with its globals
@@ -81,10 +80,6 @@ def read(code: CodeType) -> tuple[str, Names, Names]:
             variables |= inner_variables
         constants.append(repr(constant) if isinstance(constant, slice) else constant)
     return digest(stable([code.co_code, code.co_names, constants])), Names(names), Names(variables)
-
-
-def digest(text: str) -> str:
-    return hashlib.sha256(text.encode(errors="surrogatepass")).hexdigest()[:32]
 
 
 def _adds_in_place(before: list[dis.Instruction]) -> bool:

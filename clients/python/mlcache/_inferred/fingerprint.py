@@ -10,23 +10,24 @@ import uuid
 from types import BuiltinFunctionType, FunctionType, MethodType, ModuleType, SimpleNamespace
 from typing import Any, Mapping
 
-from . import _drivers as drivers
-from ._ambient import Watch, learned_by, note_read, note_run
-from ._callbacks import of_this_thread
-from ._code import (CACHED, LOCALS, PROXY, Codes, Names, Reach, defaults_of, digest, functions_in,
-                    is_own_class, read)
-from ._interrupts import let_through
-from ._load import open_loads
-from ._sources import configuration
-from ._stable import (BY_REPR, Opaque, form_of, is_named, name_of, refuse, slots_of, stable,
-                      state_of, token)
+from .. import _drivers as drivers
+from .._interrupts import let_through
+from .._load import open_loads
+from .._sources import configuration
+from .._stable import (BY_REPR, Opaque, digest, form_of, is_named, name_of, refuse, slots_of,
+                       stable, state_of, token)
+from .ambient import Watch, learned_by, note_read, note_run
+from .callbacks import of_this_thread
+from .code import (CACHED, LOCALS, PROXY, Codes, Names, Reach, defaults_of, functions_in,
+                   is_own_class, read)
 
 NEUTRAL, UNFOLLOWED, SQL, LOCAL, DATA, CODE, APP = (
     "neutral unfollowed sql local data code app".split())
 SORTS = {
     # They do not make one call's result differ from another's.
     **dict.fromkeys(
-        ["mlcache._blocking.Cache", "mlcache._asyncio.AsyncCache", "logging.Logger"], NEUTRAL),
+        ["mlcache._blocking.Cache", "mlcache._asyncio.AsyncCache", "mlcache._vary.Own",
+         "logging.Logger"], NEUTRAL),
     "flask.app.Flask": APP,
     # They lead to a thread, task or process whose queries are not recorded for the call.
     **dict.fromkeys(
@@ -59,6 +60,8 @@ def _sort(kind: Any) -> str:
 
 class Fingerprint:
     """One call's look at its function.  Methods raise Opaque if the call must not be cached."""
+
+    vary = inner_vary = frozenset[str]()
 
     def __init__(self, label: str, has_scope: bool) -> None:
         self.label, self.budget = label, 0 if label in _too_wide else BUDGET

@@ -9,11 +9,10 @@ import threading
 from types import CodeType, ModuleType, SimpleNamespace
 from typing import Any, Iterator, Mapping
 
-from ._code import digest, is_own, is_own_class, read
-from ._load import open_loads
-from ._stable import BY_REPR, stable, state_of, token
+from .._load import GLOBAL, open_loads
+from .._stable import BY_REPR, digest, stable, state_of, token
+from .code import is_own, is_own_class, read
 
-PREFIX = "global "
 CONTAINERS = (dict, list, set, tuple)
 MOST_ITEMS = 200    # A larger container is taken for a constant.
 
@@ -37,10 +36,10 @@ def variables_of(code: CodeType, space: Mapping[str, Any]) -> Iterator[str]:
     _, names, of_module = read(code)
     for name in {*of_module, getattr(code, "co_qualname", "").partition(".")[0]} & space.keys():
         if _is_data(value := space[name]):
-            yield f"{PREFIX}{module} {name}"
+            yield f"{GLOBAL}{module} {name}"
         elif (is_own(vars(value), "") if type(value) is ModuleType
               else issubclass(type(value), type) and is_own_class(value, "")):
-            yield from (f"{PREFIX}{module} {name} {each}" for each in names
+            yield from (f"{GLOBAL}{module} {name} {each}" for each in names
                         if _is_data(inspect.getattr_static(value, each, len)))
 
 

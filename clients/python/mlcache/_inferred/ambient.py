@@ -10,14 +10,14 @@ import functools
 import sys
 import threading
 from types import CodeType, FrameType, ModuleType
-from typing import Any, Iterator, Mapping, NamedTuple
+from typing import Any, Iterator, Mapping, NamedTuple, Sequence
 
-from . import _callbacks
-from ._code import LOCALS, PROXY, Names, read
-from ._drivers.hooks import ONLY_OBSERVE
-from ._interrupts import let_through, tolerated
-from ._load import open_loads, spoil
-from ._stable import BY_REPR, name_of, slots_of, state_of
+from .._drivers.hooks import ONLY_OBSERVE
+from .._interrupts import let_through, tolerated
+from .._load import Load, open_loads, spoil
+from .._stable import BY_REPR, name_of, slots_of, state_of
+from . import callbacks
+from .code import LOCALS, PROXY, Names, read
 
 # What these packages keep or read there changes no result, or is in the key in another way.
 NEUTRAL = {*sys.stdlib_module_names, *ONLY_OBSERVE, "anyio", "asgi_correlation_id", "asgiref",
@@ -26,6 +26,7 @@ NEUTRAL = {*sys.stdlib_module_names, *ONLY_OBSERVE, "anyio", "asgi_correlation_i
 LOGGERS = ("logging", "loguru", "structlog")
 MOST_CODES = 100_000
 UNSET = object()
+LOST_SIGHT = "A part of it has run where its reads cannot be traced. Give it a vary."
 
 Reads = tuple[list[int], list[str], CodeType]   # the locals and the globals that this code names
 
@@ -113,7 +114,7 @@ def _reads_of(code: CodeType, space: Mapping[str, Any]) -> Reads:
         known = [found for name in code.co_names for found, module in _aliases.get(name, ())
                  if module is None or id(space.get(name)) == found or any(
                      space.get(each) is module or f".{module.__name__}".endswith(f".{each}")
-                     for each in code.co_names)], list(_callbacks.variables_of(code, space)), code
+                     for each in code.co_names)], list(callbacks.variables_of(code, space)), code
     return _reads.setdefault(id(code), known)
 
 
@@ -126,9 +127,17 @@ def _only_logs(frame: FrameType | None) -> bool:
     return False
 
 
+def _is_traced(seen: list[bool]) -> bool:
+    """Give it an empty list, which the trace fills."""
+    return bool(seen)
+
+
 def _called(frame: FrameType, event: str, _: object) -> None:
     code = frame.f_code
     if (reads := _reads.get(id(code))) and not (reads[0] or reads[1]) or event != "call":
+        return
+    if code is _is_traced.__code__:
+        frame.f_locals["seen"].append(True)
         return
     try:
         of_context = _reads_of(code, frame.f_globals)[0]
@@ -147,7 +156,7 @@ def note_run(code: CodeType, space: Mapping[str, Any]) -> None:
         if (watch := load.request.watch) and id(code) not in watch.codes:
             watch.codes.add(id(code))
             for variable in _reads_of(code, space)[1]:
-                _callbacks.look_up(variable)
+                callbacks.look_up(variable)
 
 
 def note_read(found: int, names: Names) -> None:
@@ -168,6 +177,8 @@ def learned_by(label: object) -> list[tuple[Variable, Names]]:
 class Watch:
     """What the key of one call holds of the variables that are set."""
 
+    is_blind = False    # is its load not to be traced?
+
     def __init__(self, label: object, in_key: Mapping[int, object], names: Names,
                  codes: set[int], has_sources: bool) -> None:
         _search_new_modules()
@@ -184,19 +195,29 @@ class Watch:
         known = _learned.get(self.label, {})
         _learned[self.label] = {**known, found: names | known.get(found, names)}
 
+    def check(self, load: Load) -> None:
+        """The load's context may have reached a thread by a way that has no hook."""
+        if self.keyed and not self.is_blind and not _is_traced([]):
+            load.spoil(LOST_SIGHT)
+
+    @staticmethod
     @contextlib.contextmanager
-    def tracing(self) -> Iterator[None]:
-        """A debugger or a tool for coverage may have the trace, and a profiler the other hook."""
+    def tracing(loads: Sequence[Load]) -> Iterator[None]:
+        """A debugger or a tool for coverage may have the trace, and a profiler the other hook.
+
+        They may also take it meanwhile, and Python drops a trace that raises an exception.
+        """
         hooks: Any = (sys.gettrace, sys.settrace), (sys.getprofile, sys.setprofile)
         thread = threading.get_native_id()
-        if free := [put for get, put in hooks if get() in (None, _called)]:
+        free = [put for get, put in hooks if get() is None]
+        if free and thread not in _tracing:     # else it would hide a gap from the earlier load
             free[0](_called)
-        else:
-            spoil("It runs under both a tracer and a profiler.", passing=True)
         _tracing[thread] = _tracing.get(thread, 0) + 1
         try:
             yield
         finally:
+            for load in () if _is_traced([]) else loads:
+                load.spoil(LOST_SIGHT, passing=True)
             _tracing[thread] -= 1
             if not _tracing[thread]:
                 del _tracing[thread]

@@ -1,0 +1,182 @@
+"""Functions whose programmer has told what else they depend on."""
+import contextvars
+import dataclasses
+import functools
+import os
+import pathlib
+import subprocess
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import markupsafe
+import psycopg
+import psycopg_pool
+
+import mlcache
+from mlctest import PATIENCE, main
+from recorded import OPTIONS, URL, Case
+from rig import applied
+
+NAME = "SELECT name FROM item WHERE id = 1"
+PROGRAM = f"""import mlcache, psycopg, sys
+connection = psycopg.connect(autocommit=True)
+cache = mlcache.Cache({URL!r}, connection, mlcache.Options(
+    timeout={PATIENCE}, lease={PATIENCE}, vary=VARY))
+def make(suffix):
+    @cache.memoize()
+    def read():
+        return connection.execute({NAME!r}).fetchone()[0] + suffix + "END"
+    return read
+read = make(sys.argv[1])
+print(read(), *cache.stats()["reasons"], any("_inferred" in name for name in sys.modules))
+read()
+"""
+
+
+class Told(Case):
+    """The tenant is in the environment, where no inference would find it."""
+
+    def setUp(self):
+        super().setUp()
+        os.environ["TENANT"] = "north"
+        self.connection = self.enterContext(psycopg.connect(autocommit=True))
+        self.cache = self.cache_with(vary=())
+
+    def cache_with(self, **options):
+        return self.enterContext(
+            mlcache.Cache(URL, self.connection, dataclasses.replace(OPTIONS, **options)))
+
+    def name(self):
+        return self.connection.execute(NAME).fetchone()[0]
+
+    def own(self):
+        return self.name() and os.environ["TENANT"]
+
+    def apart(self, read):
+        with self.outcomes(miss=2, redis=2):
+            for os.environ["TENANT"] in ["north", "south"] * 2:
+                self.assertEqual(read(), os.environ["TENANT"])
+
+
+def tenant(default=None):
+    return os.environ["TENANT"]
+
+
+class Vary(Told):
+    def test_of_a_function_and_of_the_cache(self):
+        self.apart(self.cache.memoize(vary=tenant)(self.own))
+        self.cache = self.cache_with(vary=tenant)
+        self.apart(self.cache.memoize()(self.own))
+        self.apart(self.cache.memoize(vary=lambda: "more")(self.own))
+        self.assertRaises(TypeError, mlcache.Options, vary="north")
+        self.assertRaises(TypeError, self.cache.memoize, vary=["north"])
+
+    def test_it_may_take_the_arguments(self):
+        self.apart(functools.partial(self.cache.memoize(vary=lambda name: os.environ[name])(
+            lambda name: self.own()), "TENANT"))
+
+    async def test_of_a_coroutine(self):
+        own = await self.enterAsyncContext(await psycopg.AsyncConnection.connect(autocommit=True))
+        user = contextvars.ContextVar("user")
+        cache = await self.enterAsyncContext(mlcache.AsyncCache(URL, own, OPTIONS))
+
+        @cache.memoize(vary=user.get)
+        async def read():
+            return await own.execute(NAME) and user.get()
+
+        with self.outcomes(cache, miss=2, redis=2):
+            self.assertEqual([user.set(n) and await read() for n in (1, 2, 1, 2)], [1, 2, 1, 2])
+
+    def test_nothing_else_counts_and_nothing_is_traced(self):
+        read = self.cache.memoize()(lambda: (self.name(), self.count, sys.gettrace()))
+        self.assertEqual([read() for self.count in (1, 2)], [("shoe", 1, None)] * 2)
+
+    def test_one_that_fails_costs_only_the_hit(self):
+        for vary in contextvars.ContextVar("unset").get, object:
+            with self.outcomes(uncacheable=1):
+                self.assertEqual(self.cache.memoize(vary=lambda: vary())(self.name)(), "shoe")
+        self.assert_reason("vary has failed: LookupError.*object has no stable form")
+
+    def test_an_outer_function_needs_that_of_the_inner(self):
+        inner = self.cache.memoize(vary=tenant)(self.own)
+        lacking = self.cache.memoize()(lambda: inner())
+        having = self.cache.memoize(vary=lambda: ("more", tenant()))(lambda: inner())
+        for os.environ["TENANT"] in ["north", "south"] * 2:
+            self.assertEqual([lacking(), having()], [tenant()] * 2)
+        self.assert_reason("whose vary gives something")
+        with self.outcomes(redis=1):
+            having()
+
+    def test_functions_that_look_alike(self):
+        class Service:
+            def read(service):
+                return self.name() and service.number
+
+        def bound(number):
+            (service := Service()).number = number
+            return service.read
+
+        def decorated(number):
+            hidden = [number]
+            return functools.wraps(self.name)(lambda: self.name() and hidden[0])
+
+        def of_one_line(number):
+            return (lambda: self.name() and 1, lambda: self.name() and 2)[number - 1]
+
+        for make in bound, decorated, of_one_line, lambda n: lambda: self.name() and n:
+            self.assertEqual([self.cache.memoize()(make(n))() for n in (1, 2)], [1, 2])
+
+    def test_a_pool_in_an_argument_or_in_vary(self):
+        def name(pool):
+            with pool.connection() as connection:
+                return connection.execute(NAME).fetchone()[0]
+
+        pools = [self.cache.track(self.enterContext(psycopg_pool.ConnectionPool(
+            each, min_size=1, open=True))) for each in ("", "options=-csearch_path=other")]
+        for read in (self.cache.memoize()(lambda holder: name(holder[0])),
+                     self.cache.memoize(key=lambda _: 0, vary=lambda holder: holder[0])(
+                         lambda holder: name(holder[0]))):
+            with self.outcomes(miss=2, redis=2):
+                self.assertEqual([read([pool]) for pool in pools * 2], ["shoe", "other shoe"] * 2)
+
+    def test_a_thread_that_is_joined(self):
+        workers = self.enterContext(ThreadPoolExecutor(1))
+
+        @self.cache.memoize()
+        def read():
+            found = []
+            thread = threading.Thread(target=mlcache.joined(lambda: found.append(self.name())))
+            thread.start()
+            thread.join()
+            return *found, workers.submit(mlcache.joined(self.name)).result()
+
+        for name in "ab":
+            applied("UPDATE item SET name = %s", name)
+            with self.outcomes(miss=1, redis=1):
+                self.assertEqual([read(), read()], [(name, name)] * 2)
+
+    def test_a_rendered_text_stays_safe(self):
+        read = self.cache.memoize()(lambda: markupsafe.Markup("<b>%s</b>") % self.name())
+        with self.outcomes(miss=1, redis=1):
+            self.assertEqual(repr(read()), repr(read()))
+
+    def run_program(self, vary, end, suffix, *options):
+        file = pathlib.Path(os.environ["MLC_WORK"], "told.py")
+        file.write_text(PROGRAM.replace("VARY", vary).replace("END", end))
+        return subprocess.run([sys.executable, *options, file, suffix], text=True, check=True,
+                              capture_output=True, timeout=PATIENCE)
+
+    def test_processes_share_a_function_until_its_file_changes(self):
+        for end, suffix, outcome in ("1", "a", "miss"), ("1", "a", "redis"), (
+                "1", "b", "miss"), ("2", "a", "miss"):
+            done = self.run_program("()", end, suffix)
+            self.assertEqual(done.stdout + done.stderr, f"shoe{suffix}{end} {outcome} False\n")
+
+    def test_a_program_without_it_is_told_once(self):
+        for options in [], ["-W", "error::DeprecationWarning"]:
+            done = self.run_program("None", "", "", *options)
+            self.assertEqual(done.stderr.count("has no vary"), 1, done.stderr)
+
+
+main()
