@@ -19,6 +19,8 @@ export interface Options {
   release?: string | null;
   /** Gives what else all memoized functions depend on, such as the tenant. [] if nothing. */
   vary?: Vary<[]> | null;
+  /** The share of hits that run their function anyway, and warn if they differ (0). With 'raise' all do, and throw Mismatch. */
+  verify?: number | boolean | 'raise';
   /** How long Redis may take to answer (1000). */
   timeout?: number;
   /** How long reads leave Redis alone after it could not be reached (1000). */
@@ -248,6 +250,9 @@ export function key(template: string, values: Readonly<Record<string, KeyValue>>
 
 /** Redis was sent the change and did not answer. Sending it again may double it. */
 export class MergeUnknown extends Error {}
+
+/** With verify: 'raise', a hit was not what its function gives. */
+export class Mismatch extends Error {}
 
 /** What can go wrong with a lock while both servers answer. */
 export class LockError extends Error {}

@@ -4,5 +4,6 @@ const { Cache } = require('./cache');
 const { key } = require('./keys');
 const { Deadlock, LockError, LockLost, LockTimeout } = require('./lock');
 const { MergeUnknown } = require('./merge');
+const { Mismatch } = require('./verify');
 
-module.exports = { Cache, Deadlock, LockError, LockLost, LockTimeout, MergeUnknown, key };
+module.exports = { Cache, Deadlock, LockError, LockLost, LockTimeout, MergeUnknown, Mismatch, key };

@@ -9,6 +9,7 @@ const DEFAULTS = {
   server: null,
   release: null,
   vary: null,
+  verify: 0,
   timeout: 1000,
   retryAfter: 1000,
   lease: 5000,
@@ -54,8 +55,11 @@ function withDefaults(options) {
       throw new TypeError(`enabled must be true or false, not ${value}`);
     }
     if (name === 'release' && value !== null && typeof value !== 'string') throw new TypeError('release must be a string');
+    if (name === 'verify' && value !== 'raise' && !(typeof value !== 'string' && Number(value) >= 0 && Number(value) <= 1)) {
+      throw new RangeError(`verify must be a share from 0 to 1 or 'raise', not ${value}`);
+    }
     if (name === 'vary') checkVary(value);
-    const isNumber = !['enabled', 'server', 'release', 'vary', 'hold', 'readYourWrites', 'onRead', 'onWarning'].includes(name);
+    const isNumber = !['enabled', 'server', 'release', 'vary', 'verify', 'hold', 'readYourWrites', 'onRead', 'onWarning'].includes(name);
     if (isNumber && !(name === 'patience' && value === null)) {
       checkInteger(name, value, name === 'retryAfter' || name === 'patience' ? 0 : 1);
     }

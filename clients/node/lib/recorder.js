@@ -11,6 +11,7 @@ const { evict } = require('./lines');
 const { messageOf } = require('./redis');
 const { lookAgain } = require('./requests');
 const { Sessions } = require('./sessions');
+const { DIFFERS, Mismatch, catchUp, isDrawn, isSame } = require('./verify');
 
 /** @import { Gateway, Server } from './gateway' */
 /** @import { Request } from './load' */
@@ -111,15 +112,18 @@ class Recorder {
     const [load, token, outer] = [new Load(this, server, request), randomUUID(), openLoads()];
     const mayFill = !job.standby && (request.kind === 'function' || this.#hasRepeated(load));
     const mayWait = () => !outer.some(({ key }) => key === load.key) && job.mayWait();
-    const { reply, entry } = await outside(() => this.#find(server, load, mayFill ? token : '', { ...job, mayWait }));
+    const isDoubted = request.kind === 'function' && isDrawn(this.settings);
+    const { reply, entry } = await outside(() => this.#find(server, load, mayFill ? token : '', { ...job, mayWait }, isDoubted));
+    const verifies = isDoubted && reply[0] === 'hit';
     // Read before the load, so that a change of rights during it ends its copy.
     const epoch = load.stale && reply[0] === 'lease'
       ? await this.#command(['set', epochKey(server), token, 'nx', 'get', 'px', EPOCH_TTL]) ?? token : '';
     // Replies of Redis come in bunches. Prisma and DataLoader send what is asked for in one turn
     // as one statement, which would be recorded for the first caller only.
-    if (request.kind === 'function' && (!entry || outer.length > 0)) await nextTurn();
+    if (request.kind === 'function' && (!entry || verifies || outer.length > 0)) await nextTurn();
     load.expires = entry?.expires ?? Date.now() + (load.ttl ?? DEFAULT_LIFE);
     for (const each of outer) each.include(load);
+    if (entry && verifies) return this.#verify(server, load, job, reply, entry.value);
     if (entry) {
       for (const each of outer) {
         if (reply[0] !== 'busy') each.used.add(load.key);
@@ -153,6 +157,30 @@ class Recorder {
     }
   }
 
+  /**
+   * Runs a function although it has a hit, and reports if that differs while its entry is still good.
+   * @template T @param {Server} server @param {Load} load @param {Job<T>} job @param {any[]} reply @param {T} hit
+   */
+  async #verify(server, load, job, reply, hit) {
+    const isStillThere = async () => {
+      const now = await this.#gateway.fcall(server, 'mlc_peek', [load.key], server.namespace);
+      return [0, 1, 2, 3].every((at) => now[at] === reply[at]);
+    };
+    load.applied = reply[4];
+    const value = await job.produce(load);
+    if (isSame(hit, value, job.serializer)) {
+      this.pass(load.label, 'verified');
+    } else if (await outside(async () => await isStillThere() && await catchUp(this.sessions, this.settings) && isStillThere())) {
+      await this.#command(['unlink', load.key]);
+      this.pass(load.label, 'differs', DIFFERS);
+      if (this.settings.verify === 'raise') throw new Mismatch(`${load.label}: ${DIFFERS}`);
+      this.settings.onWarning(`${load.label}: ${DIFFERS}`);
+    } else {
+      this.pass(load.label, 'too_old');
+    }
+    return value;
+  }
+
   /** Most statements that run once never run again, and storing one costs more than running it. @param {Load} load */
   #hasRepeated({ key }) {
     if (this.#seen.has(key)) return true;
@@ -162,10 +190,10 @@ class Recorder {
 
   /**
    * Looks in this process, and then in Redis.
-   * @template T @param {Server} server @param {Load} load @param {string} token @param {Job<T>} job
+   * @template T @param {Server} server @param {Load} load @param {string} token @param {Job<T>} job @param {boolean} skipsCopies
    */
-  async #find(server, load, token, job) {
-    load.ticket = await this.#copies.line(server, load.key, this.sessions.floor);
+  async #find(server, load, token, job, skipsCopies) {
+    load.ticket = skipsCopies ? null : await this.#copies.line(server, load.key, this.sessions.floor);
     const entry = load.ticket?.copy && entryOf(load.ticket.copy, job.serializer);
     if (entry) return await job.confirm?.() === false ? { reply: ['too_old'] } : { reply: ['near'], entry };
     const found = await this.#ask(server, load, token, job);

@@ -14,7 +14,8 @@ from ._merge import MergeUnknown
 from ._monitor import Stats
 from ._options import Options
 from ._requests import ASGIMiddleware, WSGIMiddleware, request
+from ._verify import Mismatch
 
 __all__ = ["ASGIMiddleware", "AsyncCache", "AsyncLock", "Cache", "Deadlock", "Lock", "LockError",
-           "LockLost", "LockTimeout", "MergeUnknown", "Options", "Stats", "WSGIMiddleware",
-           "joined", "key", "request"]
+           "LockLost", "LockTimeout", "MergeUnknown", "Mismatch", "Options", "Stats",
+           "WSGIMiddleware", "joined", "key", "request"]

@@ -104,10 +104,11 @@ class Entries:
             word = "too_old" if reply[0] == "hit" and reply[4] < load.floor else reply[0]
             if word == "hit" and self._take(load, reply[1], "redis"):
                 self.copies.keep(load, reply[1], load.value)
+                load.entry, load.applied = reply[1:4], reply[4]
                 return
             if word in ("hit", "absent") and may_fill and not dropped:
                 dropped = True
-                await self._command("UNLINK", load.key)
+                await self.remove(load)
                 continue
             if word != "busy":
                 break
@@ -133,6 +134,14 @@ class Entries:
             load.outcome = "not_stored"
         else:
             load.outcome = word
+
+    async def is_still_there(self, load: Load) -> bool:
+        """Would the entry that the load has found be a hit now too?"""
+        reply = await self.gateway.fcall(load.server, "mlc_peek", [load.key], load.server.namespace)
+        return reply[1:4] == load.entry and self._take(Load(load.request), reply[1], "")
+
+    async def remove(self, load: Load) -> None:
+        await self._command("UNLINK", load.key)
 
     async def fill(self, load: Load, payload: str, value: object) -> bool:
         life = min(load.expires - time.time(), load.request.ttl or LIFE)

@@ -50,7 +50,10 @@ class Load:
     floor = ""                          # the version that Redis must have applied for a hit
     server: Any = None
     ticket: Any = None                  # for a copy in the process
-    # The rest is for a load that has a lease.
+    entry: Sequence[str] = ()           # the payload and versions of a hit in Redis
+    verifies = False                    # does it run although it has found that entry?
+    lags = False                        # has it read on a standby?
+    # The rest is for a load that has a lease, or verifies.
     token = ""
     applied = ""
     began = 0.0
@@ -72,7 +75,8 @@ class Load:
 
     @property
     def surrogate_keys(self) -> list[str]:
-        vouched = self.outcome in ("near", "redis") or self.hi and not (self.reason or self.used)
+        vouched = self.outcome in ("near", "redis", "verified") or self.hi and not (
+            self.reason or self.used or self.verifies)
         return [f"{PAGES}:{self.key[-32:]}", PAGES] if self.request.page and vouched else []
 
     def spoil(self, reason: str, passing: bool = False) -> None:

@@ -1,7 +1,7 @@
 """What can be set for a cache."""
 import math
 from dataclasses import dataclass
-from typing import Callable
+from typing import Callable, Literal
 
 Vary = Callable[..., object] | tuple[()]
 
@@ -42,6 +42,11 @@ class Options:
     """Names the application's version.  Each has its own functions, pages and statements."""
     vary: Vary | None = None
     """Gives what else all functions and views depend on, such as the tenant.  () if nothing."""
+    verify: float | Literal["raise"] = 0
+    """The share of hits that run their function anyway, and log if they differ from it.
+
+    With "raise" all do, and raise Mismatch.
+    """
     on_read: Callable[[str, str], object] | None = None
     """Is called with the key and the outcome of each read, as stats() counts it."""
 
@@ -51,9 +56,12 @@ class Options:
         if not isinstance(self.release, str | None):
             raise TypeError(f"release must be a string, not {self.release!r}")
         check_vary(self.vary)
+        if self.verify != "raise" and (isinstance(self.verify, str) or not 0 <= self.verify <= 1):
+            raise ValueError(f'verify must be a share from 0 to 1 or "raise", not {self.verify!r}')
         for name, value in vars(self).items():
             is_number = name not in (
-                "enabled", "server", "hold", "on_read", "read_your_writes", "release", "vary")
+                "enabled", "server", "hold", "on_read", "read_your_writes", "release", "vary",
+                "verify")
             if is_number and (name, value) not in (
                     ("retry_after", 0), ("patience", 0), ("patience", None)):
                 positive(name, value)

@@ -16,9 +16,10 @@ from ._drivers.django import run_hooks
 from ._drivers.sqlalchemy import has_unflushed
 from ._entries import FORMAT, Entries, encode
 from ._gateway import Gateway
-from ._interrupts import let_through
-from ._io import Io, run
+from ._interrupts import let_through, tolerated
+from ._io import Io, log, run
 from ._load import Load, Request, open_loads
+from ._options import ms
 from ._recording import record
 from ._refusals import NO_QUERY, RAISED, UNREGISTERED, UNSTORABLE, UNTRACKED, Refusals
 from ._session import (BASE, OWN_VIEW, STANDBY, Report, Session, Tracker, callers_sessions, floors,
@@ -26,6 +27,7 @@ from ._session import (BASE, OWN_VIEW, STANDBY, Report, Session, Tracker, caller
 from ._sources import Given
 from ._sql import QUERY, literal, without_comments
 from ._stable import stable
+from ._verify import CAUGHT_UP, DIFFERS, Mismatch, is_drawn, is_same
 
 T = TypeVar("T")
 
@@ -227,12 +229,15 @@ class Recorder:
             load.outcome = "uncacheable"
         elif report := await self._identify(load, given):
             self._name(load, report)
+            is_doubted = not request.statement and is_drawn(self.gateway.options)
             if outers and not all(_includes(outer, load) for outer in outers):
                 load.outcome = "nested"
-            elif not await self.entries.find_near(load):
+            elif is_doubted or not await self.entries.find_near(load):
                 # The loader may be queued behind a migration that waits for this transaction.
                 free = not request.statement or given.sessions[0].status() == IDLE
                 await self._find(load, STANDBY in report.flags, bool(outers), wait and free)
+                if is_doubted and load.outcome == "redis":
+                    load.hit, load.outcome, load.verifies, load.token = False, "", True, "verify"
         if load.token and not request.statement:
             drivers.watch_imported()
         if not load.hit and request.ttl:
@@ -248,6 +253,9 @@ class Recorder:
     async def finish(self, load: Load, value: object = None, *, failed: bool = False) -> bool:
         """Stores the value if it may be, or else gives the lease back."""
         if not load.token:
+            return False
+        if load.verifies:
+            await self._verify(load, value, failed)
             return False
         request, stored = load.request, False
         try:
@@ -266,6 +274,33 @@ class Recorder:
             load.outcome = "miss" if stored else "not_stored"
         self.gateway.monitor.count_recorded(load.key, load.outcome)
         return stored
+
+    async def _verify(self, load: Load, value: object, failed: bool) -> None:
+        label, load.token = load.request.label, ""
+        if failed:
+            load.outcome = "not_stored"
+        elif is_same(load, value):
+            load.outcome = "verified"
+        else:
+            load.outcome = "differs" if await self._is_still_good(load) else "too_old"
+        self.gateway.monitor.count_recorded(load.key, load.outcome)
+        if load.outcome == "differs":
+            await self.entries.remove(load)
+            self.refusals.count(label, DIFFERS)
+            if self.gateway.options.verify == "raise":
+                raise Mismatch(f"{label}: {DIFFERS}")
+            log.error("%s: %s", label, DIFFERS)
+
+    async def _is_still_good(self, load: Load) -> bool:
+        """Does its entry outlast all commits that its run may have seen?  False if not known."""
+        if load.lags or not await self.entries.is_still_there(load):
+            return False
+        answer = ""
+        with tolerated():
+            async with self._session(_usable(self._held(()))) as session:
+                query = CAUGHT_UP.format(ms(self.gateway.options.timeout))
+                answer = await record(session, (), query, session.text)
+        return answer == "true" and await self.entries.is_still_there(load)
 
     async def _find(self, load: Load, standby: bool, nested: bool, wait: bool) -> None:
         label, is_statement = load.request.label, load.request.statement

@@ -13,7 +13,7 @@ from ._database import IDLE
 from ._load import Load, open_loads, spoil
 from ._refusals import STRAYS
 from ._requests import current_span, look_again
-from ._session import Report, Session, sessions
+from ._session import STANDBY, Report, Session, sessions
 
 T = TypeVar("T")
 
@@ -85,6 +85,7 @@ async def record(session: Session, loads: tuple[Load, ...], query: Any,
             answers = iter(session.pieces("a", count).split(";"))
             for load, keys in zip(loads, used):
                 _take(load, keys, next(answers, ""))
+                load.lags |= bool(session.last and STANDBY in session.last.flags)
                 load.strays |= _is_as_claimed(load, old) > _is_as_claimed(load, session.last)
         is_silent = session.head == head and query and session.is_pooled()
         # No pooler moves a transaction to another session, so a standby has answered within one.

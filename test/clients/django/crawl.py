@@ -1,7 +1,8 @@
 """Wagtail with cache_view on every view and memoize on a service layer, against no cache.
 
-Several users ask in a random order between writes, beside Sentry and OpenTelemetry, which send
-nothing.  MLC_SEED chooses the order, and MLC_STEPS its length.
+Several users of two tenants ask in a random order between writes, beside Sentry and OpenTelemetry,
+which send nothing.  They do so without vary, and with it while each hit is verified.
+MLC_SEED chooses the order, and MLC_STEPS its length.
 """
 import collections
 import logging
@@ -11,6 +12,7 @@ import re
 import time
 import warnings
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 import pydantic
 import sentry_sdk
@@ -44,12 +46,14 @@ TEMPLATES[0]["OPTIONS"]["loaders"] = [("django.template.loaders.cached.Loader", 
 """)
 
 if True:    # models can be imported only now
+    from django.conf import settings
     from django.contrib.auth.models import AnonymousUser, Group, User
     from django.core.cache import cache
     from django.core.management import call_command
     from django.db import connection
-    from django.test import Client
+    from django.test import Client, override_settings
     from django.urls import include, path
+    from mlcache import Mismatch, joined
     from mlcache.django import cache_view, get_cache, memoize, uncached
     from wagtail.api.v2.router import WagtailAPIRouter
     from wagtail.api.v2.views import PagesAPIViewSet
@@ -108,11 +112,12 @@ def overview(user, page):
             connection.close()
 
     with ThreadPoolExecutor(1) as workers:
-        return workers.submit(in_thread).result(), children(page), may_edit(user, page)
+        return workers.submit(joined(in_thread)).result(), children(page), may_edit(user, page)
 
 
 class Crawl(Case):
     maxDiff = None
+    is_private = False
 
     @classmethod
     def setUpClass(cls):
@@ -155,7 +160,7 @@ class Crawl(Case):
             case 5:
                 cache.clear()
 
-    def test_pages(self):
+    def compare_pages(self):
         def shown(response):
             text = re.sub(r"\b[a-zA-Z0-9]{64}\b", "TOKEN", response.content.decode())
             return response.status_code, response.get("Location"), text.splitlines()
@@ -178,11 +183,15 @@ class Crawl(Case):
                 spent.update(hits=middle - began, plain=time.process_time() - middle)
             self.assertEqual(shown(cached), shown(plain), url)
             if kind == "page" and "Surrogate-Key" in cached:
-                self.assertNotIn("private", cached.get("Cache-Control", ""))
+                self.assertEqual("private" in cached.get("Cache-Control", ""), self.is_private)
+        return hits, spent
+
+    def test_pages(self):
+        hits, spent = self.compare_pages()
         print(f"hits: {dict(hits)}; their CPU seconds: {dict(spent)}")
         self.assertGreaterEqual(set(hits), {"page", "api"}, get_cache().uncached())
 
-    def test_services(self):
+    def compare_services(self):
         def arguments(pk, name):
             return (User.objects.filter(username=name).first() or AnonymousUser(),
                     Page.objects.get(pk=pk))
@@ -194,12 +203,52 @@ class Crawl(Case):
                 user, page = arguments(page.pk, name)
                 self.assertEqual(found, (search(Entry(title=page.title[0])), children(page),
                                          may_edit(user, page)))
+        return lambda: arguments(page.pk, name)
+
+    def test_services(self):
+        arguments = self.compare_services()
         for _ in range(3):
-            given = arguments(page.pk, name)
+            given = arguments()
             before = get_cache().stats()
             overview(*given)
         after = get_cache().stats()
         self.assertEqual((after["hits"], after["misses"]), (before["hits"] + 1, before["misses"]))
+
+
+class Tenants(Crawl):
+    """Wagtail's templates show the tenant, which only the environment knows."""
+
+    @classmethod
+    def setUpClass(cls):
+        if not hasattr(Crawl, "pages"):
+            Crawl.setUpClass()
+
+    def told(self, vary):
+        self.is_private = bool(vary)
+        options = {**settings.MLCACHE["OPTIONS"], "vary": vary, "verify": "raise"}
+        self.enterContext(override_settings(MLCACHE={**settings.MLCACHE, "OPTIONS": options}))
+        self.enterContext(mock.patch.object(
+            Page, "__str__", lambda page: f"{page.title} of {os.environ['TENANT']}"))
+
+    def steps(self):
+        for page in super().steps():
+            os.environ["TENANT"] = self.random.choice(["north", "south"])
+            yield page
+
+    def test_pages(self):
+        self.told(lambda: os.environ["TENANT"])
+        self.compare_pages()
+        print("outcomes:", reasons := get_cache().stats()["reasons"])
+        self.assertGreater(reasons["verified"], 20)
+
+    def test_services(self):
+        self.told(lambda: os.environ["TENANT"])
+        self.compare_services()
+        self.assertGreater(get_cache().stats()["reasons"]["verified"], 20)
+
+    def test_without_the_tenant_in_vary(self):
+        self.told(())
+        self.assertRaisesRegex(Mismatch, "wagtail.views.serve", self.compare_pages)
 
 
 logging.getLogger("django.request").disabled = True

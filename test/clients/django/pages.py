@@ -4,6 +4,7 @@ import copy
 import json
 import logging
 import os
+import pickle
 import types
 
 from asgiref.local import Local
@@ -32,6 +33,7 @@ if True:    # models can be imported only now
     from django.test import AsyncClient, Client, RequestFactory, override_settings
     from django.utils.decorators import method_decorator
     from django.views import View
+    from mlcache import Mismatch
     from mlcache.django import cache_view, get_cache, memoize, stats, uncached
     from shop.models import Product
     from shop.views import names, runs, showing, template
@@ -396,6 +398,21 @@ class Keys(Case):
         view = cache_view(vary=lambda request: request.tenant.title)(
             showing(lambda request: request.tenant.title))
         self.settles(lambda: pages(view), ["a", "b"])
+
+    def test_verify_reports_a_page_and_a_function_that_lack_their_tenant(self):
+        view = cache_view(vary=())(showing(lambda r: r.headers["A"] + current_tenant()))
+        read = memoize(vary=(), serializer=pickle)(
+            lambda: Product.objects.annotate(tenant=models.Value(current_tenant())).get())
+        options = {**settings.MLCACHE["OPTIONS"], "verify": "raise"}
+        with override_settings(MLCACHE={**settings.MLCACHE, "OPTIONS": options}):
+            os.environ["TENANT"] = "a"
+            for header in "121212":
+                self.assertEqual(self.page(view, HTTP_A=header), header + read().tenant)
+            self.assertIn("Surrogate-Key", self.response)
+            self.assertGreaterEqual(stats()["reasons"]["verified"], 7)
+            os.environ["TENANT"] = "b"
+            self.assertRaisesRegex(Mismatch, "shop.views.showing", self.page, view, HTTP_A="1")
+            self.assertRaises(Mismatch, read)
 
     def test_with_an_empty_vary_the_request_still_counts(self):
         @method_decorator(cache_view(vary=()), name="dispatch")

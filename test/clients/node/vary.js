@@ -3,7 +3,8 @@
 const assert = require('node:assert/strict');
 const { AsyncLocalStorage } = require('node:async_hooks');
 const { spawnSync } = require('node:child_process');
-const { application, database, test } = require('./rig');
+const { Mismatch } = require('mlcache');
+const { application, database, sql, test, until } = require('./rig');
 
 // It is bound before any hook, so no inference would find it.
 const tenants = new AsyncLocalStorage();
@@ -35,6 +36,37 @@ test('an outer function needs the vary of the inner', async () => {
   app.outcomes.length = 0;
   await turns(app.cache.memoize(async () => inner(), { vary: () => ['more', tenant()] }));
   assert.deepEqual(app.outcomes.slice(-2), ['redis', 'redis']);
+});
+
+test('verify reports a tenant that the key lacks, and names the function', async () => {
+  for (const vary of [[], null]) {
+    const app = application({ vary, verify: 1 });
+    const read = app.cache.memoize(() => app.name(tenant()), { name: 'own' });
+    for (const [id, name] of [[1, 'shoe'], [1, 'shoe'], [2, 'hat'], [2, 'hat']]) assert.equal(await tenants.run(id, read), name);
+    assert.deepEqual(app.outcomes, ['miss', 'verified', 'differs', 'miss']);
+    assert.match(String(app.warnings), /^own: Its hit differs/);
+  }
+  const app = application({ vary: [], verify: 'raise' });
+  await assert.rejects(turns(app.cache.memoize(() => app.name(tenant()))), Mismatch);
+  assert.throws(() => application({ verify: 2 }), RangeError);
+});
+
+test('verify does not report a commit that Redis lacks so far', async () => {
+  const app = application({ vary: [], verify: 'raise' });
+  const read = app.cache.memoize(() => app.name(1));
+  await read();
+  const activity = 'FROM pg_stat_activity WHERE datname = current_database() AND backend_type ~';
+  const [{ pid }] = await sql(`SELECT pid ${activity} 'relay'`);
+  let answer;
+  process.kill(pid, 'SIGSTOP');
+  try {
+    await sql("UPDATE product SET name = 'clog'");
+    answer = read().catch(String);
+    await until(async () => app.outcomes.length > 1 || (await sql(`SELECT ${activity} 'client' AND wait_event_type = 'Extension'`)).length > 0);
+  } finally {
+    process.kill(pid, 'SIGCONT');
+  }
+  assert.deepEqual([await answer, app.outcomes], ['clog', ['miss', 'too_old']]);
 });
 
 test('only a program without vary loads the inference, and is told once', () => {

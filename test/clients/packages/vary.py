@@ -2,8 +2,11 @@
 import contextvars
 import dataclasses
 import functools
+import json
 import os
 import pathlib
+import pickle
+import signal
 import subprocess
 import sys
 import threading
@@ -14,9 +17,9 @@ import psycopg
 import psycopg_pool
 
 import mlcache
-from mlctest import PATIENCE, main
+from mlctest import PATIENCE, main, until
 from recorded import OPTIONS, URL, Case
-from rig import applied
+from rig import applied, sql
 
 NAME = "SELECT name FROM item WHERE id = 1"
 PROGRAM = f"""import mlcache, psycopg, sys
@@ -61,6 +64,11 @@ class Told(Case):
 
 def tenant(default=None):
     return os.environ["TENANT"]
+
+
+class Thing:
+    def __init__(self, name):
+        self.name = name
 
 
 class Vary(Told):
@@ -177,6 +185,74 @@ class Vary(Told):
         for options in [], ["-W", "error::DeprecationWarning"]:
             done = self.run_program("None", "", "", *options)
             self.assertEqual(done.stderr.count("has no vary"), 1, done.stderr)
+
+
+class Verify(Told):
+    def test_a_tenant_that_the_key_lacks_is_reported(self):
+        for vary in (), None:
+            os.environ["TENANT"] = "north"
+            self.cache = self.cache_with(vary=vary, verify=1)
+            read = self.cache.memoize()(self.own)
+            with self.outcomes(miss=2, verified=1, differs=1), self.assertLogs("mlcache") as logs:
+                read(), read()
+                os.environ["TENANT"] = "south"
+                self.assertEqual([read(), read()], ["south"] * 2)
+            self.assertRegex(*logs.output, "^ERROR.*Told.own: Its hit differs")
+            self.assertNotRegex(*logs.output, "north|south")
+
+    def test_a_thread_that_is_not_joined_fails_a_test(self):
+        self.cache = self.cache_with(vary=(), verify="raise")
+        workers = self.enterContext(ThreadPoolExecutor(1))
+        read = self.cache.memoize()(lambda: self.connection.execute("TABLE maker") and (
+            contextvars.Context().run(workers.submit, self.name).result()))
+        read()
+        applied("UPDATE item SET name = 'clog'")
+        with mlcache.request(snapshot=True), self.assertRaisesRegex(mlcache.Mismatch, "lambda"):
+            read()
+
+    def test_a_commit_that_redis_lacks_so_far_is_not_reported(self):
+        self.cache = self.cache_with(vary=(), verify="raise")
+        read = self.cache.memoize()(self.name)
+        read()
+        activity = "FROM pg_stat_activity WHERE datname = current_database() AND backend_type ~"
+        relay = sql(f"SELECT pid {activity} 'relay'")
+        with ThreadPoolExecutor(1) as pool, self.outcomes(too_old=1):
+            os.kill(relay, signal.SIGSTOP)
+            try:
+                sql("UPDATE item SET name = 'clog'")
+                answer = pool.submit(read)
+                until(lambda: answer.done() or sql(
+                    f"SELECT count(*) {activity} 'client' AND wait_event_type = 'Extension'"))
+            finally:
+                os.kill(relay, signal.SIGCONT)
+            self.assertEqual(answer.result(), "clog")
+
+    def test_values_are_compared_by_their_content(self):
+        self.cache = self.cache_with(vary=(), verify="raise")
+        for serializer, make in ((None, lambda: {float("nan"), tenant()}),
+                                 (json, lambda: (1, tenant())), (pickle, lambda: Thing(tenant()))):
+            os.environ["TENANT"] = "north"
+            read = self.cache.memoize(serializer=serializer)(lambda: self.name() and make())
+            with self.outcomes(miss=1, verified=1, differs=1):
+                read(), read()
+                os.environ["TENANT"] = "south"
+                self.assertRaises(mlcache.Mismatch, read)
+
+    def test_a_share_of_the_hits(self):
+        self.cache = self.cache_with(vary=(), verify=0.5)
+        read = self.cache.memoize()(self.name)
+        until(lambda: read() and self.cache.stats()["reasons"].keys() >= {"redis", "verified"})
+        for wrong in 2, -1, "log":
+            self.assertRaises(ValueError, mlcache.Options, verify=wrong)
+
+    def test_a_hit_that_is_verified_is_a_part_of_the_outer_value(self):
+        self.cache = self.cache_with(vary=(), verify="raise")
+        inner = self.cache.memoize()(self.name)
+        outer = self.cache.memoize()(lambda: inner())
+        with self.outcomes(miss=4, verified=1):
+            inner(), outer()
+            applied("UPDATE item SET name = 'clog'")
+            self.assertEqual(outer(), "clog")
 
 
 main()

@@ -141,6 +141,12 @@ def _own_objection(response: Any) -> str:
     return "it says " + min(words) if (words := _directives(response) & PRIVATE) else ""
 
 
+def _compared(headers: dict[str, str], content: bytes) -> object:
+    """Two headers follow what the view has read of the request, which caches may spare it."""
+    return {name: value for name, value in headers.items()
+            if name.lower() not in ("vary", "cache-control")}, content
+
+
 class Page:
     """One request's way through the cache: begin(), take(), and without a hit the rest."""
 
@@ -152,7 +158,7 @@ class Page:
         self.recorder: Any = None
         self.scope: object = None
         self.hit: Any = None
-        self.load: Load | None = None       # only with a lease
+        self.load: Load | None = None       # only with a lease, or to verify a hit
         self.is_personal = False            # does its key hold more than the URL shows?
         self.watch = Watch(request)
         self.in_scope: set[str] = set()     # the inputs that scope() or vary() has read
@@ -209,12 +215,14 @@ class Page:
 
     def take(self, load: Load) -> Request | None:
         """Takes the cache's answer.  If that is another request's page, returns a new question."""
-        if not load.hit:
+        if not (load.hit or load.verifies):
             self.load = load if load.token else None
             return None
         inputs, headers, content, marks = load.value
         differing = {name for name in inputs if value_of(self.request, name) != inputs[name]}
-        if not differing:
+        if not differing and load.verifies:
+            self.load, load.value = load, _compared(headers, content)
+        elif not differing:
             self.hit = HttpResponse(content, headers=headers)
             vars(self.hit).update(marks)
             _set_keys(self.hit, load.surrogate_keys)
@@ -273,6 +281,11 @@ class Page:
         return inputs
 
     def _store(self, load: Load, response: Any, inputs: Inputs | None) -> None:
+        if load.verifies:
+            is_page = getattr(response, "status_code", None) == 200 and not response.streaming
+            made = _compared(dict(response.items()), response.content) if is_page else None
+            run(self.recorder.finish(load, made, failed=response is None))
+            return
         if inputs is None:
             run(self.recorder.finish(load, failed=response is None))
         else:

@@ -1,0 +1,38 @@
+'use strict';
+// Compares a hit with what its function gives now.
+const { isDeepStrictEqual } = require('node:util');
+
+/** @import { Serializer } from './index' */
+/** @import { Settings } from './options' */
+/** @import { Sessions } from './sessions' */
+
+const CAUGHT_UP = 'SELECT mlcache.wait_applied(mlcache.fill_version(), $1) AS ok WHERE NOT pg_catalog.pg_is_in_recovery()';
+const DIFFERS = 'Its hit differs from what it gives now, although nothing that it has read has changed.'
+  + ' It depends on something that its vary lacks, or reads where that is not recorded.';
+
+class Mismatch extends Error {
+  name = 'Mismatch';
+}
+
+/** @param {Settings} settings */
+const isDrawn = ({ verify }) => verify === 'raise' || (Number(verify) > 0 && Math.random() < Number(verify));
+
+/** Compares the value as it would come back. @template T @param {T} hit @param {T} value @param {Serializer<T>} serializer */
+function isSame(hit, value, serializer) {
+  try {
+    return isDeepStrictEqual(hit, serializer.parse(serializer.stringify(value)));
+  } catch {
+    return false; // Unlike that of the hit, it cannot be stored.
+  }
+}
+
+/** Waits until Redis has all commits that a run may have seen. False if that is not known. @param {Sessions} sessions @param {Settings} settings */
+async function catchUp(sessions, { timeout }) {
+  let hasCaughtUp = false;
+  await sessions.withSpare((session) => session?.turn(sessions, async () => {
+    hasCaughtUp = (await session.wire.query(CAUGHT_UP, [`${timeout} ms`])).rows[0]?.ok;
+  })).catch((error) => sessions.monitor.warn('a hit could not be verified', error));
+  return hasCaughtUp;
+}
+
+module.exports = { DIFFERS, Mismatch, catchUp, isDrawn, isSame };
