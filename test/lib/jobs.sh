@@ -26,7 +26,7 @@ mlc_tier_first()
 	echo lint:{tsc,shellcheck,flake8,mypy,eslint,luacheck,perlcritic,actionlint}
 	echo queue format unit tree layering build-plain
 	echo regress docs isolation lua http clients:files tap:{040,090,103,030,050,019,002,100,070,001}
-	echo clients:{blocking,ioredis,holds,node,alchemy,many,merges,memoize,callers,spans}
+	echo clients:{blocking,ioredis,holds,node,alchemy,many,merges,memoize,callers,spans,vary}
 	echo django:{querysets,pages,many_to_many,sessions}
 	echo tap:{071,211,060,008,034,061,190,006,140,004,033,011,202,290,321,012,037,150,160,222,272,310}
 	echo tap:{101,178,330,016,196,020,039,322,331,171,185,300,014,032,120,180,231,240,278}
@@ -38,7 +38,7 @@ mlc_tier_second()
 {
 	echo lint:clang-tidy build-clang
 	echo tap:{265,093,213,080,092} storefront history clients:examples tap:{091,276,035,260,010,036,323}
-	echo clients:{cluster,asyncio,node-redis,sessions,python_only} django:commands "${MLC_RELEASES[@]/#/release:}"
+	echo clients:{cluster,asyncio,node-redis,sessions,python_only,guests,pgpool} django:commands "${MLC_RELEASES[@]/#/release:}"
 	(cd "$MLC_TOP/test/t" && printf 'tap:%.3s\n' [0-9]*.pl) | grep -vxFf <(mlc_tier_first | mlc_lines)
 }
 
@@ -46,7 +46,7 @@ mlc_tier_third()
 {
 	echo model model-stamps fuzz-mutants fuzz long:lint:clang-tidy long:build-clang
 	echo fresh:{quickstart,check,readme,docker} package:{trixie,forky}
-	echo django:{suite,crawl,migrators} lua-mutants pgsuite patroni pg_upgrade:{trixie,forky} clients:{prisma,debian-pg}
+	echo django:{suite,crawl,migrators} lua-mutants pgsuite patroni pg_upgrade:{trixie,forky} clients:{prisma,jest,debian-pg}
 
 	# Between them these TAP files reach every worker, every kind of rule and every kind of Redis.
 	echo sanitize:{regress,cached:regress,pgsuite,cached:isolation,isolation,planted}
