@@ -58,7 +58,8 @@ all_works()						# N WHEN
 	also_works "$1" "$2"
 }
 
-todays_client() { PYTHONPATH=$MLC_TOP/clients/python "$MLC_PYTHON" -B "$here/memoize.py" "$MLC_WORK/redis/redis.sock" 2>&1; }
+# The program has no vary, for which it is warned.
+todays_client() { PYTHONPATH=$MLC_TOP/clients/python "$MLC_PYTHON" -BW ignore::DeprecationWarning "$here/memoize.py" "$MLC_WORK/redis/redis.sock" 2>&1; }
 
 run_release()					# FILE... to store beside that of 1.1
 {
