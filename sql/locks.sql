@@ -108,7 +108,9 @@ SELECT count(*) FROM pg_locks WHERE locktype = 'userlock';
 
 -- Redis has forgotten it: told at the next use
 SELECT mlcache.lock_acquire('lost') AS token \gset
+BEGIN;
 SELECT redis('DEL "mlc:lock:' || :'ns' || '|lost"');
+ROLLBACK;
 SELECT mlcache.lock_renew('lost');
 SELECT * FROM held();
 SELECT mlcache.fence_check('lost', :token);

@@ -177,10 +177,11 @@ after_transaction(XactEvent event)
 	 */
 	if (mlc_writes_any && !(committed && sends_invalidations))
 		mlc_writes_end(event != XACT_EVENT_ABORT);
-	mlc_held_end();
 	mlc_succession_end(committed);
 	mlc_roles_end(committed);
 	mlc_xact_end(event);
+	mlc_held_end();				/* the next holder must find the commit
+								 * announced */
 	mlc_uninstall_end(committed);
 
 	/* 2. End the report of progress. */

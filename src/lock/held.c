@@ -75,6 +75,10 @@ mlc_held_drop(MlcHeld *lock)
 void
 mlc_held_report_lost(const char *name)
 {
+	MlcHeld    *lock = mlc_held_find(name);
+
+	if (lock)
+		lock->told = true;
 	ereport(ERROR,
 			(errcode(MLC_ERRCODE_LOCK_LOST),
 			 errmsg("lock \"%s\" has been lost", name),
@@ -144,6 +148,7 @@ mlc_held_add(MlcLockCell *cell, const char *name, bool shared)
 
 	lock->cell = cell;
 	lock->shared = shared;
+	lock->told = false;
 	lock->sessions = lock->level = 0;
 	lock->first_token = (int64) pg_atomic_read_u64(&cell->token);
 	lock->asked_in = GetCurrentStatementStartTimestamp();
@@ -167,10 +172,14 @@ mlc_held_enter(MlcHeld *lock, bool xact)
 
 /* ---------- transactions ---------- */
 
-/* The transaction must not commit what a lost lock has guarded. */
+/*
+ * The transaction must not commit what a lost lock has guarded.  A session's lock
+ * stops no commit once its loss is known, so that the failure can be recorded.
+ */
 static void
 check_all(void)
 {
+	bool		writes = TransactionIdIsValid(GetTopTransactionIdIfAny());
 	HASH_SEQ_STATUS status;
 	MlcHeld    *lock;
 	List	   *locks = NIL;
@@ -178,7 +187,7 @@ check_all(void)
 
 	hash_seq_init(&status, mlc_held);
 	while ((lock = hash_seq_search(&status)) != NULL)
-		if (lock->level > 0)
+		if (lock->level > 0 || (writes && !lock->told))
 			locks = lappend(locks, lock);
 	if (locks == NIL || MLC_FAULT_SKIP("lock-check-at-commit"))
 		return;
@@ -234,14 +243,14 @@ end_level(int level)
 void
 mlc_held_before_commit(bool prepare)
 {
-	if (mlc_held && hash_get_num_entries(mlc_held) > 0)
+	if (mlc_held_any())
 		(prepare ? refuse_prepare : check_all) ();
 }
 
 void
 mlc_held_end(void)
 {
-	if (mlc_held && hash_get_num_entries(mlc_held) > 0)
+	if (mlc_held_any())
 		end_level(1);
 }
 
@@ -252,7 +261,7 @@ mlc_held_end_subxact(bool committed)
 	HASH_SEQ_STATUS status;
 	MlcHeld    *lock;
 
-	if (mlc_held == NULL || hash_get_num_entries(mlc_held) == 0)
+	if (!mlc_held_any())
 		return;
 	if (!committed)
 	{

@@ -22,6 +22,7 @@ typedef struct MlcHeld
 	char		name[MLC_LOCK_NAME_LEN];	/* hash key */
 	MlcLockCell *cell;
 	bool		shared;
+	bool		told;			/* an error has said that it is lost */
 	int			sessions;		/* how often for the session */
 	int			level;			/* nest level of the transaction's; 0: none */
 	int64		first_token;	/* its own, or the oldest that it took over */
@@ -34,6 +35,12 @@ extern HTAB *mlc_held;
 
 /* What Redis knows this session by. */
 extern char mlc_held_owner[MLC_LOCK_OWNER_LEN];
+
+static inline bool
+mlc_held_any(void)
+{
+	return unlikely(mlc_held != NULL) && hash_get_num_entries(mlc_held) > 0;
+}
 
 /* ERROR if a lock has been lost, or if the transaction has taken one and is to be prepared. */
 extern void mlc_held_before_commit(bool prepare);

@@ -14,6 +14,8 @@
  * that is rolled back stays cached; it so reads its own writes, whatever key
  * they are under.  So does one that keeps a snapshot (REPEATABLE READ and
  * SERIALIZABLE), for which a cache is too new, and a load that is being recorded.
+ * A session that holds a lock reads the row too, since a cache may lack what the
+ * lock's earlier holders have committed.
  *
  * Several keys take the same steps together: one pipeline of requests, one
  * snapshot, one flush, one pipeline of fills.
@@ -124,7 +126,7 @@ check_standby(MlcRead *reads, int n)
 
 /* A key that no rule gives has no row: it is what Redis holds. */
 static void
-read_free(MlcRead *read, bool l1, const MlcBound *bound)
+read_free(MlcRead *read, bool l1, MlcBound *bound)
 {
 	if (mlc_read_is_recorded())
 		mlc_recording_refuse("It reads a free key.");
@@ -132,6 +134,7 @@ read_free(MlcRead *read, bool l1, const MlcBound *bound)
 		return;
 	if (!mlc_read_young_enough(bound) || mlc_disabled_rule(MLC_RULE_FREE))
 		return;
+	mlc_read_await(bound);
 	read->value = mlc_free_get(read->key, read->keylen, l1, &read->lo);
 	if (read->value && !mlc_read_new_enough(bound, read->lo))
 		read->value = NULL;
@@ -156,7 +159,7 @@ may_show(const MlcL1Hit *hit, XLogRecPtr applied)
 
 /* The first look, without leaving this server; from_l1: L1 may answer. */
 static void
-look_up(MlcRead *read, bool cached, bool from_l1, const MlcBound *bound)
+look_up(MlcRead *read, bool cached, bool from_l1, MlcBound *bound)
 {
 	XLogRecPtr	applied = mlc_former_applied(mlc_segment_my_relay());
 	MlcL1Hit	hit;
@@ -315,7 +318,7 @@ show_pending(MlcRead *reads, MlcPending *pending, int n)
 void
 mlc_get_many(MlcRead *reads, int n, MlcBound *bound)
 {
-	bool		row = mlc_read_bypasses();
+	bool		row = mlc_read_bypasses() || mlc_read_is_locked();
 	bool		cached = !mlc_disabled_refresh() && !row && mlc_read_young_enough(bound);
 	bool		all_done = true;
 	uint64		start = mlc_stats_sample();

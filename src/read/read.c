@@ -11,7 +11,10 @@
 #include "access/xlog.h"
 #include "access/xlogrecovery.h"
 #include "base/fault.h"
+#include "base/guc.h"
 #include "base/wal.h"
+#include "lock/held.h"
+#include "miscadmin.h"
 #include "read/read.h"
 #include "record/recording.h"
 #include "shm/delivery.h"
@@ -37,6 +40,43 @@ mlc_read_bypasses(void)
 		return false;
 	return TransactionIdIsValid(GetTopTransactionIdIfAny()) ||
 		IsolationUsesXactSnapshot() || mlc_read_is_recorded();
+}
+
+bool
+mlc_read_is_locked(void)
+{
+	return mlc_held_any() && !MLC_FAULT_SKIP("read-locked");
+}
+
+/* Every commit raises want_lsn before it returns or releases a lock. */
+static bool
+await_commits(XLogRecPtr limit)
+{
+	MlcRelayShared *relay = mlc_segment_my_relay();
+	XLogRecPtr	wanted;
+	MlcDelivery result;
+
+	if (relay == NULL || !relay->wanted)
+		return true;
+	wanted = pg_atomic_read_u64(&relay->want_lsn);
+	result = mlc_delivery_await(relay, Min(wanted, limit), mlc_synchronous_apply_timeout);
+	CHECK_FOR_INTERRUPTS();
+	return result == MLC_DELIVERED;
+}
+
+void
+mlc_read_await(MlcBound *bound)
+{
+	if (mlc_read_is_locked() && !await_commits(PG_UINT64_MAX))
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("cannot read a free key under a lock while the relay is behind"),
+				 errdetail("What earlier holders have set did not reach Redis within mlcache.synchronous_apply_timeout."),
+				 errhint("Try again, or SELECT * FROM mlcache.health();")));
+	if (bound == NULL || !bound->has_version || bound->met || bound->awaited)
+		return;
+	bound->awaited = true;
+	bound->met = !RecoveryInProgress() && await_commits(bound->version.lsn);
 }
 
 bool
@@ -122,6 +162,7 @@ mlc_read_check_bound(MlcBound *bound)
 	if (mlc_read_new_enough(bound, mlc_read_end_of_wal()))
 	{
 		bound->met = is_applied(bound->version);
+		bound->awaited = false;
 		return;
 	}
 	mlc_version_print(bound->version, text);

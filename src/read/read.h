@@ -31,6 +31,7 @@ typedef struct MlcBound
 	bool		has_version;
 	MlcVersion	version;
 	bool		met;			/* by whatever is found from now on */
+	bool		awaited;		/* the relay has been waited for */
 	bool		has_age;
 	int64		age;			/* ms */
 } MlcBound;
@@ -79,6 +80,15 @@ extern bool mlc_read_is_recorded(void);
 
 /* Must this transaction see more, or less, than a cache shows? */
 extern bool mlc_read_bypasses(void);
+
+/* Does the session hold a lock?  Then it must see all that has been committed. */
+extern bool mlc_read_is_locked(void);
+
+/*
+ * For a free key, which has no row to fall back on: waits until Redis has what the lock or the
+ * bound's version demands.  Raises 55000 if the relay is too late for a lock.
+ */
+extern void mlc_read_await(MlcBound *bound);
 
 /* Is everything older than the bound's age applied?  May wait a moment for that. */
 extern bool mlc_read_young_enough(const MlcBound *bound);

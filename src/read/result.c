@@ -46,6 +46,8 @@ mlc_result_bypass_reason(void)
 		return "The transaction has written.";
 	if (mlc_read_is_recorded())
 		return "It is part of another load.";
+	if (mlc_read_is_locked())
+		return "The session holds a lock.";
 	if (IsolationUsesXactSnapshot())
 		return "The transaction keeps one snapshot.";
 	return disabled ? "Caching is disabled." : NULL;

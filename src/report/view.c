@@ -142,7 +142,7 @@ mlc_view_settle(char status)
 static bool
 holds_locks(void)
 {
-	bool		found = mlc_held != NULL && hash_get_num_entries(mlc_held) > 0;
+	bool		found = mlc_held_any();
 
 	for (int i = 0; i < NUM_LOCK_PARTITIONS && !found; i++)
 	{
