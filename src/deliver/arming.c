@@ -8,6 +8,9 @@
  * Such a Redis may also have lost the marks of strong commits.  It is armed only when
  * the commits that were under way are over and their changes have been delivered.
  *
+ * A Redis that refuses writes goes on answering reads.  Since the arming is in memory,
+ * a function that writes nothing can end it, and the relay calls that after a second.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -29,6 +32,7 @@
 #include "deliver/term.h"
 #include "miscadmin.h"
 #include "redis/calls_state.h"
+#include "redis/claim.h"
 #include "shm/commits.h"
 
 struct MlcArming
@@ -191,6 +195,24 @@ finish_connecting(MlcTarget *target, bool armed)
 }
 
 bool
+mlc_arming_suspend(MlcTarget *target)
+{
+	MlcReply   *reply;
+
+	if (!target->keeps_refusing || MLC_FAULT_SKIP("relay-suspend"))
+		return false;
+	reply = mlc_call_ask(target->conn, mlc_call_suspend(target->server->ns, mlc_claim_holder(), false));
+	if (reply && reply->type == MLC_REPLY_ERROR)
+		reply = mlc_call_ask(target->conn, mlc_call_suspend(target->server->ns, mlc_claim_holder(), true));
+	if (reply == NULL || reply->type != MLC_REPLY_INTEGER || reply->integer != 1)
+		return false;
+	ereport(LOG,
+			(errmsg("mlcache: server \"%s\" is disarmed", target->label),
+			 errdetail("It has not taken the changes for more than a second.")));
+	return true;
+}
+
+bool
 mlc_arming_connect(MlcTarget *target, bool *purged)
 {
 	MlcReply   *reply;
@@ -274,6 +296,12 @@ mlc_arming_run(MlcTarget *target)
 		pfree(arming->commits);
 		arming->commits = NULL;
 		arming->goal = mlc_wal_insert_end();
+	}
+	if (target->refusing_since != 0 && target->state == MLC_TARGET_ARMED &&
+		target->frontier->known.lsn >= target->owed && mlc_pipeline_is_idle(target))
+	{
+		target->refusing_since = 0;
+		target->keeps_refusing = false;
 	}
 	if (target->state == MLC_TARGET_CATCHUP)
 		mlc_target_set_obstructed(target, is_obstructed(target));

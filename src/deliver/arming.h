@@ -38,4 +38,7 @@ extern bool mlc_arming_replicates(MlcTarget *target);
 extern void mlc_arming_run(MlcTarget *target);
 extern XLogRecPtr mlc_arming_goal(MlcTarget *target);
 
+/* First thing on an open connection: disarms a target that keeps failing.  True if it has done so. */
+extern bool mlc_arming_suspend(MlcTarget *target);
+
 #endif							/* MLC_DELIVER_ARMING_H */

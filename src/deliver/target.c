@@ -7,14 +7,18 @@
  */
 #include "postgres.h"
 
+#include "base/clock.h"
 #include "base/guc.h"
 #include "base/list.h"
+#include "base/wal.h"
 #include "deliver/target.h"
 #include "mb/pg_wchar.h"
 #include "port/pg_bitutils.h"
 #include "redis/script.h"
 #include "redis/size.h"
 #include "utils/memutils.h"
+
+#define REFUSAL_GRACE 1000		/* ms for which a target may fail and serve on */
 
 List	   *mlc_targets = NIL;
 uint64		mlc_target_connections = 0;
@@ -75,7 +79,7 @@ disconnect(MlcTarget *target)
 	mlc_conn_close(target->conn);
 	target->connection = ++mlc_target_connections;
 	target->awaits = 0;
-	target->aside = false;
+	target->was_opened = target->aside = false;
 }
 
 void
@@ -150,7 +154,8 @@ mlc_target_open(MlcTarget *target)
 		target->awaits_socket = mlc_conn_socket(target->conn);
 		mlc_target_openings++;
 	}
-	return opening == MLC_CONN_OPENED;
+	target->was_opened = opening == MLC_CONN_OPENED;
+	return target->was_opened;
 }
 
 bool
@@ -206,6 +211,20 @@ mlc_target_fail(MlcTarget *target, const char *reason)
 	mlc_target_fail_as(target, mlc_conn_error_kind(target->conn), reason);
 }
 
+/* The kind of error does not matter, only that the target does not catch up. */
+static void
+note_refusal(MlcTarget *target)
+{
+	int64		now = mlc_clock_ms();
+
+	if (target->refusing_since == 0)
+	{
+		target->refusing_since = now;
+		target->owed = mlc_wal_insert_end();
+	}
+	target->keeps_refusing = now - target->refusing_since >= REFUSAL_GRACE;
+}
+
 void
 mlc_target_fail_as(MlcTarget *target, MlcRedisError kind, const char *reason)
 {
@@ -213,6 +232,8 @@ mlc_target_fail_as(MlcTarget *target, MlcRedisError kind, const char *reason)
 
 	strlcpy(message, reason, sizeof(message));
 	mlc_size_failed(target->conn, message);
+	if (target->was_opened)
+		note_refusal(target);
 	disconnect(target);
 	target->backoff = target->backoff == 0 ? 20 :
 		Min(target->backoff * 2, mlc_reconnect_max);

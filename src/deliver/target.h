@@ -34,10 +34,15 @@ typedef struct MlcTarget
 								 * reused */
 	uint32		awaits;			/* socket events that opening waits for, or 0 */
 	pgsocket	awaits_socket;
+	bool		was_opened;		/* conn, since it was last given up */
 	MlcTargetState state;
 	bool		aside;			/* live, but not waited for: see aside.c */
 	TimestampTz retry_at;
 	int			backoff;		/* ms */
+	int64		refusing_since; /* mlc_clock_ms() of the first failure on an
+								 * open connection; 0: it has caught up since */
+	XLogRecPtr	owed;			/* the end of WAL at that time */
+	bool		keeps_refusing; /* it is to be disarmed at the next connection */
 
 	/* Each of these belongs to the file of its name. */
 	struct MlcPipeline *pipeline;

@@ -25,6 +25,7 @@
 #include "base/process.h"
 #include "decode/catalogs.h"
 #include "decode/slot.h"
+#include "deliver/arming.h"
 #include "deliver/tenure.h"
 #include "launch/disarmer.h"
 #include "miscadmin.h"
@@ -92,7 +93,10 @@ disarm_target(MlcDestination *destination, MlcTarget *target, MlcOutage outage)
 	MlcReply   *reply;
 	MlcStateAnswer *state;
 
-	if (GetCurrentTimestamp() < target->retry_at || !mlc_target_open(target) || !mlc_target_load_library(target) ||
+	if (GetCurrentTimestamp() < target->retry_at || !mlc_target_open(target))
+		return false;
+	(void) mlc_arming_suspend(target);
+	if (!mlc_target_load_library(target) ||
 		(destination->kind->recall_state && !destination->kind->recall_state(target)) ||
 		(reply = mlc_target_call(target, mlc_call_state(target->server->ns))) == NULL)
 		return false;

@@ -18,6 +18,7 @@ typedef enum MlcRedisError
 	/* Replies with a code of their own */
 	MLC_REDIS_OTHER_CODE,
 	MLC_REDIS_OOM,
+	MLC_REDIS_MISCONF,
 	MLC_REDIS_NOAUTH,
 	MLC_REDIS_NOPERM,
 	MLC_REDIS_READONLY,

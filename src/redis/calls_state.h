@@ -63,6 +63,20 @@ mlc_call_arm(const char *ns, const char *nonce)
 	return mlc_call("mlc_arm", "+", "ss", ns, nonce);
 }
 
+/* Some ACLs allow only one of the two commands. */
+static inline MlcCall *
+mlc_call_suspend(const char *ns, const char *holder, bool read_only)
+{
+	MlcCall    *call = mlc_call("mlc_suspend", "i", "ss", ns, holder);
+
+	if (read_only)
+	{
+		call->cmd.argv[0] = "FCALL_RO";
+		call->cmd.argvlen[0] = strlen("FCALL_RO");
+	}
+	return call;
+}
+
 static inline MlcCall *
 mlc_call_prolong(const char *ns, const char *nonce, int64 deadline)
 {

@@ -281,7 +281,9 @@ accept_login(MlcConn *conn, const MlcReply *reply)
 			break;
 	}
 	conn->login = MLC_LOGIN_NAME;
-	if (reply->type != MLC_REPLY_ERROR || reply->error == MLC_REDIS_NOPERM)
+
+	/* A Redis that cannot save refuses PING, but answers reads. */
+	if (reply->type != MLC_REPLY_ERROR || reply->error == MLC_REDIS_NOPERM || reply->error == MLC_REDIS_MISCONF)
 		return true;
 	if (reply->error == MLC_REDIS_NOAUTH)
 		mlc_wire_set_error(conn, MLC_REDIS_PASSWORD_MISSING, refused, "Redis at %s asks for a password and none is given",

@@ -53,6 +53,7 @@ static const struct
 	const char *within;
 }			wordings[] = {
 	{MLC_REDIS_OOM, "OOM", ""},
+	{MLC_REDIS_MISCONF, "MISCONF", ""},
 	{MLC_REDIS_NOAUTH, "NOAUTH", ""},
 	{MLC_REDIS_NOPERM, "NOPERM", ""},
 	{MLC_REDIS_READONLY, "READONLY", ""},

@@ -211,6 +211,10 @@ connect_target(MlcDestination *destination, MlcTarget *target)
 	if (!mlc_target_open(target) || (!plain && !mlc_term_may_connect(target)))
 		return;
 
+	/* L1 may have copied what the target has failed to remove. */
+	if (mlc_arming_suspend(target))
+		mlc_readers_forget();
+
 	/*
 	 * It may have to be purged, which takes time, so the batch in flight
 	 * comes first.

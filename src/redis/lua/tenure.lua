@@ -205,6 +205,19 @@ do
 		return mlc_prolong(keys, args, read_sets.terms)
 	end
 
+	-- 0 keys; ns, holder -> 1 if this ends the holder's arming, else 0.  It changes memory
+	-- only, so it gets through where Redis refuses or holds up every write.
+	local function mlc_suspend(keys, args)
+		need_keys(keys, 0, 0)
+		need_args(args, 2, 2)
+		local ns = args[1]
+		if not armed[ns] or not claims[ns] or claims[ns].holder ~= args[2] then
+			return 0
+		end
+		armed[ns] = nil
+		return 1
+	end
+
 	-- 0 keys; name -> the name that this process was given first.  Nothing else
 	-- tells a master from its successor behind the same address.  Writes nothing,
 	-- but a replica must refuse it.
@@ -216,6 +229,7 @@ do
 	end
 
 	register('mlc_process', mlc_process, 'allow-oom')
+	register('mlc_suspend', mlc_suspend, 'no-writes')
 	register('mlc_claims', mlc_claims, 'no-writes')
 	register('mlc_claim', mlc_claim, 'allow-oom')
 	register('mlc_holds', mlc_holds, 'no-writes')
