@@ -6,7 +6,7 @@ const { Gateway } = require('./gateway');
 const { Holder } = require('./holder');
 const { tagIndex } = require('./keys');
 const { evict } = require('./lines');
-const { Lock } = require('./lock');
+const { Floor, Lock, anyHeld } = require('./lock');
 const { Memoizer } = require('./memoize');
 const { MergeUnknown, Merger, json, sqlOf, wordsOf } = require('./merge');
 const { Monitor } = require('./monitor');
@@ -44,11 +44,13 @@ function checkKey(key) {
   if (typeof key !== 'string') throw new TypeError(`a key must be a string, not ${typeof key}`);
 }
 
-/** @param {api.ReadOptions} options */
-function checkVersion({ minVersion = null }) {
+/** @template {api.ReadOptions} T @param {T} options */
+function checkVersion(options) {
+  const { minVersion = null } = options;
   if (minVersion !== null && !/^[0-9a-f]{24}$/.test(minVersion)) {
     throw new RangeError('minVersion must be 24 lower-case hex digits, as from version(), or a position in the WAL of a publisher');
   }
+  return options;
 }
 
 /** A read that PostgreSQL has yet to answer. @param {string} outcome @returns {Copy} */
@@ -78,6 +80,7 @@ class Cache {
   #holder;
   #merger;
   #positions;
+  #floor;
   #recorder;
   #memoizer;
   #follows = false; // Has a key been read that needs the stream?
@@ -109,6 +112,7 @@ class Cache {
     this.#near = new Near(this.#redis, this.#settings);
     this.#holder = new Holder(this.#redis, this.#settings);
     this.#positions = new Positions(this.#database);
+    this.#floor = new Floor(database);
     this.#merger = new Merger(this.#redis);
     this.#recorder = new Recorder(this.#gateway);
     this.#memoizer = new Memoizer(this.#recorder);
@@ -118,11 +122,12 @@ class Cache {
 
   /** @param {string} key @param {api.ReadOptions} options */
   async get(key, options = {}) {
-    if ((this.#settings.hold || options.near) && options.minVersion === undefined) {
+    if ((this.#settings.hold || options.near) && options.minVersion === undefined && !anyHeld()) {
       const held = this.#holder.hold.hit(key);
       if (held && !mayBeInTransaction(this.#database)) return this.#serve(key, held);
     }
     options = this.#withOwnWrites(hasPosition(options) ? await this.#positions.translate(options) : options);
+    if (anyHeld()) options = await this.#floor.appliedTo(checkVersion(options));
     return this.#read(key, [ANY_TAG], options, async (server, reply) => {
       const copy = await this.#peek(server, key, options, reply);
       return copy.outcome === 'redis' ? copy : this.#select(key, options, copy.outcome);
@@ -146,6 +151,7 @@ class Cache {
     const keys = [...new Set(given)];
     keys.forEach(checkKey);
     options = this.#withOwnWrites(hasPosition(options) ? await this.#positions.translate(options) : options);
+    if (anyHeld()) options = await this.#floor.appliedTo(checkVersion(options));
     checkVersion(options);
     const copies = keys.length > 0 ? await this.#cachedCopies(keys, options) : [];
     const misses = keys.filter((_, at) => {
@@ -194,6 +200,7 @@ class Cache {
     if (ttl !== undefined) checkInteger('ttl', ttl);
     const tags = [...options.tags ?? []];
     options = this.#withOwnWrites(hasPosition(options) ? await this.#positions.translate(options) : options);
+    if (anyHeld()) options = await this.#floor.appliedTo(checkVersion(options));
     return this.#read(key, tags, options, async (server, reply) => {
       const token = randomUUID();
       if (server && !cached(reply, options)) {

@@ -4,8 +4,12 @@
 // Redis decides who holds a lock, and PostgreSQL whose writes count. The fencing token is drawn
 // once the lock is held and used only if it is still held afterwards, so tokens come in the
 // order of the holders.
+//
+// Redis keeps one record for a name and an owner. So the locks of this process that have both in
+// common share a Hold, and the last of them gives it back.
 const { randomUUID } = require('node:crypto');
 const { setTimeout: sleep } = require('node:timers/promises');
+const { OwnStorage } = require('./context');
 const { checkInteger } = require('./options');
 const { isPool } = require('./pool');
 const { select } = require('./postgres');
@@ -23,12 +27,65 @@ class LockTimeout extends LockError {}
 class LockLost extends LockError {}
 class Deadlock extends LockError {}
 
+/**
+ * ttl is the longest that any of its locks has asked for. Redis has forgotten it at `until`.
+ * @typedef {{token: bigint, mode: string, ttl: number, until: number, users: number}} Hold
+ */
+
+/** The last renewed comes last. @type {Map<string, Hold>} */
+const holds = new Map();
+/** The locks that the caller has asked for. @type {OwnStorage<Lock[]>} */
+const own = new OwnStorage();
+let [taken, acquiring] = [0, 0];
+
+/** @param {Hold | null} hold */
+const isLive = (hold) => hold !== null && hold.users > 0 && performance.now() < hold.until;
+
+/** Does this process hold a lock? Also forgets those that were left to expire. */
+function anyHeld() {
+  if (holds.size === 0) return false;
+  for (const [key, hold] of holds) {
+    if (isLive(hold)) return true;
+    holds.delete(key);
+  }
+  return false;
+}
+
+/** Does the caller hold a lock? Then no cached statement or function may answer. */
+const isLocked = () => holds.size > 0 && (own.getStore() ?? []).some(Lock.isHeld);
+
+/**
+ * The version that reads must show while this process holds a lock. For the holder it is the
+ * present. Other work may be done for it, and sees what was committed when the last lock was taken.
+ */
+class Floor {
+  #known = { taken: -1, version: '' };
+  #database;
+
+  /** @param {api.Database} database */
+  constructor(database) {
+    this.#database = database;
+  }
+
+  /** @template {api.ReadOptions} T @param {T} options @returns {Promise<T>} */
+  async appliedTo(options) {
+    let known = this.#known;
+    if (isLocked() || known.taken !== taken) {
+      known = { taken, version: await select(this.#database, 'mlcache.fill_version()') };
+      this.#known = known;
+    }
+    return (options.minVersion ?? '') > known.version ? options : { ...options, minVersion: known.version };
+  }
+}
+
 /** @implements {api.Lock} */
 class Lock {
   /** @type {bigint | null} */
   token = null;
   #acquiring = false;
   #namespace = '';
+  /** @type {Hold | null} */
+  #hold = null;
   #redis;
   #database;
   #warn;
@@ -51,16 +108,26 @@ class Lock {
     this.mode = shared ? 'S' : 'X';
   }
 
+  /** @param {Lock} lock */
+  static isHeld(lock) {
+    return isLive(lock.#hold);
+  }
+
   async acquire() {
     if (this.#acquiring || this.token !== null) {
       throw new LockError(`lock '${this.name}' is in use: each holder needs one of its own`);
     }
+    // Before the first await, so that it reaches the caller.
+    own.enterWith([...(own.getStore() ?? []).filter((lock) => lock.#acquiring || Lock.isHeld(lock)), this]);
     this.#acquiring = true;
+    acquiring += 1;
     try {
       this.#namespace = await select(this.#database, 'mlcache.lock_namespace()');
-      this.token = await this.#contend();
+      const hold = await this.#join() ?? await this.#contend();
+      if (hold) this.#take(hold);
       lookAgain();
     } finally {
+      acquiring -= 1;
       if (this.token === null && this.#namespace) await this.#withdraw();
       this.#acquiring = false;
     }
@@ -68,19 +135,21 @@ class Lock {
   }
 
   async renew() {
-    this.#need(this.token && await this.#holds('mlc_renew', this.ttl));
+    this.#need(this.#hold && await this.#prolong(this.#hold));
   }
 
   /** @param {api.Database} connection */
   async fence(connection) {
     if (isPool(connection)) throw new TypeError('fence() needs the client of a transaction');
     this.#need(this.token);
-    await select(connection, 'mlcache.fence_check($1, $2)', this.name, String(this.token));
+    await select(connection, 'mlcache.fence_check($1, $2)', this.name, String(this.#hold?.token));
+    // As in SQL, it counts as held until its ttl is over if Redis does not answer.
+    this.#need(this.#hold && await this.#prolong(this.#hold).catch(() => isLive(this.#hold)));
   }
 
   async release() {
     this.#need(this.token);
-    this.#need(await this.#holds('mlc_unlock').finally(() => { this.token = null; }));
+    this.#need(await this.#giveBack().finally(() => { this.token = null; }));
   }
 
   /** @template T @param {(lock: api.Lock) => Promise<T> | T} work */
@@ -99,6 +168,53 @@ class Lock {
     return result;
   }
 
+  get #key() {
+    return JSON.stringify([this.#namespace, this.owner, this.name]);
+  }
+
+  /** What the owner holds already, if that is enough. */
+  async #join() {
+    const hold = holds.get(this.#key);
+    if (!hold) return null;
+    this.ttl = Math.max(this.ttl, hold.ttl);
+    if (await this.#prolong(hold)) return this.mode === 'S' || hold.mode === 'X' ? hold : null;
+    holds.delete(this.#key);
+    return null;
+  }
+
+  /** @param {Hold} had */
+  #take(had) {
+    anyHeld();
+    const hold = holds.get(this.#key) ?? had;
+    Object.assign(hold, { token: had.token, mode: had.mode, ttl: this.ttl, until: performance.now() + this.ttl });
+    hold.users += 1;
+    holds.set(this.#key, hold);
+    [this.#hold, this.token] = [hold, hold.token];
+    taken += 1;
+  }
+
+  /** A record of the same owner may be that of a later hold. @param {Hold} hold */
+  async #prolong(hold) {
+    const [key, ttl] = [this.#key, Math.max(this.ttl, hold.ttl)];
+    if ((holds.get(key) ?? hold) !== hold || !(await this.#holds('mlc_renew', ttl))) return false;
+    hold.until = performance.now() + ttl;
+    holds.delete(key);
+    holds.set(key, hold);
+    return true;
+  }
+
+  /** Returns whether the lock had lasted. */
+  async #giveBack() {
+    const [key, hold] = [this.#key, this.#hold];
+    this.#hold = null;
+    if (hold) hold.users -= 1;
+    if (hold?.users) return this.#prolong(hold);
+    if (holds.get(key) === hold) holds.delete(key);
+    // A storage that is in use slows every promise of the process.
+    if (acquiring === 0 && !anyHeld()) own.disable();
+    return !holds.has(key) && this.#holds('mlc_unlock');
+  }
+
   async #contend() {
     const giveUp = performance.now() + this.wait;
     for (let pause = 1; ; pause = Math.min(pause * 2, 20)) {
@@ -108,7 +224,9 @@ class Lock {
       if (answer === 'deadlock') throw new Deadlock(cycle);
       if (answer === 'ok') {
         const token = await this.#drawToken();
-        if (await this.#holds('mlc_renew', this.ttl)) return BigInt(token);
+        if (await this.#holds('mlc_renew', this.ttl)) {
+          return { token: BigInt(token), mode: this.mode, ttl: this.ttl, until: 0, users: 0 };
+        }
       }
       if (!waits) return null;
       await sleep(pause * (1 + Math.random()) / 2);
@@ -125,7 +243,7 @@ class Lock {
   /** Leaves nothing in others' way, without hiding the error that led here. */
   async #withdraw() {
     try {
-      await Promise.all([this.#holds('mlc_unlock'), this.#call('mlc_lock_nowait', this.owner)]);
+      await Promise.all([this.#giveBack(), this.#call('mlc_lock_nowait', this.owner)]);
     } catch (error) {
       this.#warn(`lock '${this.name}' is left to expire: ${messageOf(error)}`);
     }
@@ -152,4 +270,4 @@ class Lock {
   }
 }
 
-module.exports = { Deadlock, Lock, LockError, LockLost, LockTimeout };
+module.exports = { Deadlock, Floor, Lock, LockError, LockLost, LockTimeout, anyHeld, isLocked };

@@ -1,6 +1,7 @@
 'use strict';
 // One connection, and what PostgreSQL has reported of its session. docs/sessions.md has the messages.
 const { bind, outside, spoil } = require('./context');
+const { isLocked } = require('./lock');
 const { currentSpan, lookAgain } = require('./requests');
 const { Wire } = require('./wire');
 
@@ -52,7 +53,7 @@ class Session {
 
   /** Has it written or locked, or does it keep a snapshot or temporary tables? */
   get hasOwnView() {
-    return this.flags.includes('o');
+    return this.flags.includes('o') || isLocked();
   }
 
   get isOnStandby() {

@@ -3,11 +3,18 @@
 Redis decides who holds a lock, and PostgreSQL whose writes count.  The fencing token is
 drawn once the lock is held and used only if it is still held afterwards, so tokens come
 in the order of the holders.
+
+Redis keeps one record for a name and an owner.  So the locks of this process that have both
+in common share a Hold, and the last of them gives it back.
 """
+import os
 import random
 import secrets
 import threading
 import time
+from collections import OrderedDict
+from contextvars import ContextVar
+from dataclasses import dataclass
 from typing import Any
 
 from ._io import REDIS_ERRORS, Argument, Io, log
@@ -34,6 +41,62 @@ class Deadlock(LockError):
     """Waiting would have closed a cycle, which the message describes."""
 
 
+@dataclass
+class Hold:
+    token: int
+    mode: str
+    ttl: int            # ms, the longest that any of its locks has asked for
+    until: float = 0    # by time.monotonic(); Redis has forgotten it by then
+    users: int = 0
+
+    def is_live(self) -> bool:
+        return self.users > 0 and time.monotonic() < self.until
+
+
+_holds: OrderedDict[tuple[str, str, str], Hold] = OrderedDict()     # last renewed last
+_own: ContextVar[tuple[Hold, ...]] = ContextVar("mlcache.holds", default=())
+_mutex = threading.Lock()
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(before=_mutex.acquire, after_in_parent=_mutex.release,
+                        after_in_child=_mutex.release)
+
+
+def is_locked() -> bool:
+    """Does this thread or task hold a lock?  Then no cached statement or function may answer."""
+    return bool(_holds) and any(hold.is_live() for hold in _own.get())
+
+
+def _any_held() -> bool:
+    """Also forgets locks that were left to expire."""
+    with _mutex:
+        while _holds and not next(iter(_holds.values())).is_live():
+            _holds.popitem(last=False)
+        return bool(_holds)
+
+
+class Floor:
+    """The version that reads must show while this process holds a lock.
+
+    For the holder it is the present.  Other threads and tasks may be working for it, so they see
+    at least what was committed when the last lock was taken.
+    """
+
+    last_taken = object()
+
+    def __init__(self, io: Io) -> None:
+        self.io = io
+        self.known = object(), ""
+
+    async def applied_to(self, given: str | None) -> str | None:
+        if not _holds or not _any_held():
+            return given
+        taken, (known_at, version) = Floor.last_taken, self.known
+        if is_locked() or known_at is not taken:
+            version = str((await select(self.io, "SELECT mlcache.fill_version()"))[0])
+            self.known = taken, version
+        return max(given or "", version)
+
+
 class BaseLock:
     name: str
     owner: str
@@ -52,6 +115,7 @@ class BaseLock:
         self._wait = wait
         self._mode = "S" if shared else "X"
         self._namespace = ""
+        self._hold: Hold | None = None
         # Two threads or tasks that shared this object would be one owner to Redis.
         self._in_use = threading.Lock()
 
@@ -60,14 +124,65 @@ class BaseLock:
             raise LockError(f"lock {self.name!r} is in use: each holder needs one of its own")
         try:
             self._namespace, = await select(self._io, "SELECT mlcache.lock_namespace()")
-            self.token = await self._contend()
+            if hold := await self._join() or await self._contend():
+                self._take(hold)
             look_again()
         finally:
             if self.token is None:
                 await self._withdraw()
         return self.token is not None
 
-    async def _contend(self) -> int | None:
+    @property
+    def _key(self) -> tuple[str, str, str]:
+        return self._namespace, self.owner, self.name
+
+    async def _join(self) -> Hold | None:
+        """What the owner holds already, if that is enough."""
+        if not (hold := _holds.get(self._key)):
+            return None
+        self._ttl = max(self._ttl, hold.ttl)
+        if await self._prolong(hold):
+            return hold if self._mode in ("S", hold.mode) else None
+        with _mutex:
+            _holds.pop(self._key, None)
+        return None
+
+    def _take(self, had: Hold) -> None:
+        _any_held()
+        with _mutex:
+            hold = self._hold = _holds.setdefault(self._key, had)
+            hold.token, hold.mode, hold.ttl = had.token, had.mode, self._ttl
+            hold.until = time.monotonic() + self._ttl / 1000
+            hold.users += 1
+        self.token, Floor.last_taken = hold.token, object()
+        _own.set((*(each for each in _own.get() if each is not hold and each.is_live()), hold))
+
+    async def _prolong(self, hold: Hold) -> bool:
+        """A record of the same owner may be that of a later hold."""
+        ttl = max(self._ttl, hold.ttl)
+        if _holds.get(self._key, hold) is not hold or not await self._call(
+                "mlc_renew", self.name, self.owner, ttl):
+            return False
+        with _mutex:
+            hold.until = time.monotonic() + ttl / 1000
+            _holds[self._key] = hold
+            _holds.move_to_end(self._key)
+        return True
+
+    async def _give_back(self) -> bool:
+        """Returns whether the lock had lasted."""
+        with _mutex:
+            hold, self._hold = self._hold, None
+            if hold:
+                hold.users -= 1
+                if not hold.users and _holds.get(self._key) is hold:
+                    del _holds[self._key]
+        if hold and hold.users:
+            return await self._prolong(hold)
+        return self._key not in _holds and bool(
+            await self._call("mlc_unlock", self.name, self.owner))
+
+    async def _contend(self) -> Hold | None:
         give_up = time.monotonic() + self._wait
         pause = 0.001
         while True:
@@ -79,7 +194,7 @@ class BaseLock:
             if reply[0] == "ok":
                 token = await self._draw_token()
                 if await self._call("mlc_renew", self.name, self.owner, self._ttl):
-                    return token
+                    return Hold(token, self._mode, self._ttl)
             if not waits:
                 return None
             await self._io.sleep(pause * random.uniform(0.5, 1))
@@ -96,7 +211,7 @@ class BaseLock:
         """Leaves nothing in others' way, without hiding the error that led here."""
         try:
             if self._namespace:
-                await self._call("mlc_unlock", self.name, self.owner)
+                await self._give_back()
                 await self._call("mlc_lock_nowait", self.owner)
         except REDIS_ERRORS as error:
             log.warning("lock %r is left to expire: %s", self.name, error)
@@ -108,17 +223,21 @@ class BaseLock:
             raise LockTimeout(f"lock {self.name!r} was not free within {self._wait} s")
 
     async def _renew(self) -> None:
-        self._need(self.token and await self._call("mlc_renew", self.name, self.owner, self._ttl))
+        self._need(self._hold and await self._prolong(self._hold))
 
     async def _fence(self, connection: Any) -> None:
         self._need(self.token)
         await self._io.row(connection, "SELECT mlcache.fence_check(%s, %s)",
-                           (self.name, self.token))
+                           (self.name, self._hold and self._hold.token))
+        try:
+            await self._renew()
+        except REDIS_ERRORS:        # as in SQL, it then counts as held until its ttl is over
+            self._need(self._hold and self._hold.is_live())
 
     async def _release(self) -> None:
         self._need(self.token)
         try:
-            self._need(await self._call("mlc_unlock", self.name, self.owner))
+            self._need(await self._give_back())
         finally:
             self._forget()
 

@@ -14,6 +14,7 @@ from ._holder import Holder, clock
 from ._io import Io, Params
 from ._keys import tag_index
 from ._lines import Line
+from ._locks import Floor
 from ._monitor import HITS, Monitor
 from ._near import ANY_TAG, Copy, Near
 from ._options import Options, ms, positive
@@ -41,12 +42,13 @@ class Reader:
         self.near = Near(io, options)
         self.holder = Holder(io, options)
         self.positions = Positions(io)
+        self.floor = Floor(io)
         self.queued: OrderedDict[str, float] = OrderedDict()    # until when, by key
         self.follows = False            # has a key been read that needs the stream?
         self.on_standby = False         # did the last load run on one?
 
     async def get(self, key: str, min_version: str | None, near: bool) -> str | None:
-        min_version = await self.positions.version_of(min_version)
+        min_version = await self._at_least(min_version)
 
         async def read(server: Server | None, reply: Any) -> Copy:
             if server:
@@ -63,7 +65,7 @@ class Reader:
         if isinstance(keys, str):
             raise TypeError("keys must be a list of strings")
         keys = list(dict.fromkeys(keys))
-        min_version = await self.positions.version_of(min_version)
+        min_version = await self._at_least(min_version)
         _check(keys, min_version)
         found: dict[str, Any] = {}      # a Copy, whose value a miss gets later, or an error
         now = time.monotonic()
@@ -127,7 +129,7 @@ class Reader:
             raise TypeError("tags must be a list of strings")
         tags = tuple(tags)
         ttl_ms = 0 if ttl is None else ms(positive("ttl", ttl))
-        min_version = await self.positions.version_of(min_version)
+        min_version = await self._at_least(min_version)
 
         async def read(server: Server | None, reply: Any) -> Copy:
             token = secrets.token_hex(12)
@@ -182,6 +184,10 @@ class Reader:
         if not self.near.closed:
             self.near.stopped = True
             await self.holder.close()
+
+    async def _at_least(self, min_version: str | None) -> str | None:
+        _check([], version := await self.positions.version_of(min_version))
+        return await self.floor.applied_to(version)
 
     async def _fill(self, server: Server, key: str, token: str, loaded: postgres.Loaded,
                     ttl: float | None, applied: str, began: float) -> bool:

@@ -18,6 +18,7 @@ from ._decoders import spell
 from ._gateway import Gateway
 from ._interrupts import let_through, tolerated
 from ._refusals import Refusals
+from ._locks import is_locked
 from ._requests import look_again
 
 # Older releases do not have the setting, and would refuse it.
@@ -230,7 +231,7 @@ class Session:
 
     def may_hit(self) -> bool:
         return bool(self.last and OWN_VIEW not in self.last.flags and self.can_ask()
-                    and not self.has_own_view())
+                    and not self.has_own_view() and not is_locked())
 
     def listens(self) -> bool:
         return bool(self.last and LISTENS in self.last.flags and self.status() == IDLE)

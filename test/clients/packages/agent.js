@@ -73,6 +73,17 @@ const agent = {
   },
   newLock(handle, name, options) { locks[handle] = cache.lock(name, options); },
   onLock: (handle, method) => locks[handle][method](database),
+  writeUnderLock: (name, query) => cache.lock(name, { ttl: 600000 }).hold(async () => {
+    await cache.get(name);
+    await agent.sql(query);
+    return cache.get(name);
+  }),
+  memoized(query, locked) {
+    const pool = cache.pool();
+    const read = async (text) => JSON.stringify((await pool.query(text)).rows);
+    const both = async () => [await cache.memoize(read)(query), await read(query)];
+    return locked ? cache.lock(locked, { ttl: 600000 }).hold(both) : both();
+  },
   hold: (name, query) => cache.lock(name).hold(() => agent.sql(query)),
 };
 

@@ -128,6 +128,30 @@ class Agent(logging.Filter):
     def on_lock(self, handle, method):
         return getattr(self.locks[handle], method)(*[self.database] * (method == "fence"))
 
+    async def write_under_lock(self, key, query):
+        lock = self.cache.lock(key, ttl=600)
+        await done(lock.acquire())
+        await done(self.cache.get(key))
+        await self.sql(query)
+        value = await done(self.cache.get(key))
+        await done(lock.release())
+        return value
+
+    async def memoized(self, query, locked):
+        database = self.database
+
+        def read(query):
+            return str(database.execute(query).fetchone())
+
+        async def read_async(query):
+            return str(await (await database.execute(query)).fetchone())
+
+        lock = locked and self.cache.lock(locked, ttl=600)
+        await done(lock and lock.acquire())
+        value = await done(self.cache.memoize()(read_async if ASYNC else read)(query))
+        await done(lock and lock.release())
+        return [value]
+
     async def hold(self, name, query):
         if ASYNC:
             async with self.cache.lock(name):

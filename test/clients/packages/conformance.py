@@ -9,7 +9,7 @@ import time
 
 import psycopg
 from mlctest import TIMEOUTS, main, until
-from rig import REDIS, applied, sql
+from rig import REDIS, Failed, applied, sql
 from scenarios import CLUSTER, WIRE, Scenario, for_each_client, open_shop
 
 DATABASE = {"blocking": "dbname", "asyncio": "dbname", "ioredis": "database",
@@ -448,7 +448,12 @@ class NearCache(Scenario):
 class Locks(Scenario):
     def take(self, handle, name, **options):
         self.cache.new_lock(handle, name, ttl=600, **options)
+        self.addCleanup(self.give_back, handle)
         return self.cache.on_lock(handle, "acquire")
+
+    def give_back(self, handle):
+        with contextlib.suppress(Failed):
+            self.cache.on_lock(handle, "release")
 
     def foreign(self, function, *args):
         return REDIS.fcall(function, 0, sql("SELECT mlcache.lock_namespace()"), *args)
@@ -478,6 +483,67 @@ class Locks(Scenario):
                          [True, True, False])
         for handle in "ba":
             self.cache.on_lock(handle, "fence")
+
+    def pause(self):
+        sql("SELECT mlcache.pause('redis')")
+        self.addCleanup(applied, "SELECT mlcache.resume('redis'), txid_current()")
+        until(lambda: sql("SELECT state = 'paused' FROM mlcache.stat_servers"))
+
+    def modes(self):
+        return sql("SELECT string_agg(mode, '') FROM mlcache.lock_holders(%s)"
+                   " WHERE expires > now() + '5 min'", self.key)
+
+    def test_a_nested_lock_leaves_the_outer_one(self):
+        self.open(pool=False)
+        self.take("outer", self.key, owner="work")
+        for shared in False, True:
+            self.cache.new_lock("inner", self.key, owner="work", ttl=120, shared=shared)
+            for method in "acquire", "fence", "release":
+                self.cache.on_lock("inner", method)
+            self.assertEqual(self.modes(), "exclusive")
+        for method in "fence", "release":
+            self.cache.on_lock("outer", method)
+        self.assertIsNone(self.modes())
+
+    def test_a_nested_lock_that_is_not_had_leaves_the_outer_one(self):
+        self.open()
+        self.take("outer", self.key, owner="work", shared=True)
+        self.foreign("mlc_lock", self.key, "other", "S", 600_000, 0)
+        self.assertFalse(self.take("inner", self.key, owner="work"))
+        self.assertEqual(self.modes(), "sharedshared")
+
+    def test_a_lost_lock_does_not_free_the_next_of_its_owner(self):
+        self.open(pool=False)
+        self.take("lost", self.key, owner="work")
+        self.foreign("mlc_unlock", self.key, "work")
+        self.fails("LockLost", self.cache.on_lock, "lost", "fence")
+        self.take("next", self.key, owner="work")
+        self.fails("LockLost", self.cache.on_lock, "lost", "release")
+        self.assertEqual(self.modes(), "exclusive")
+
+    def test_reads_under_a_lock_are_current(self):
+        self.open(pool=False)
+        self.fill(self.key, self.query)
+        self.all_read("old")
+        self.pause()
+        sql(self.change)
+        self.assertIn("old", self.cache.get(self.key))
+        self.take("a", self.key)
+        self.all_read("new")
+        self.cache.on_lock("a", "release")
+        self.assertIn("old", self.cache.get(self.key))
+        own = self.change.replace("new", "own")
+        self.assertIn("own", self.cache.write_under_lock(self.key, own))
+
+    def test_functions_under_a_lock_are_current(self):
+        self.open(pool=self.client in ("ioredis", "node-redis"))
+        applied("SELECT mlcache.watch('product')")
+        self.addCleanup(applied, "SELECT mlcache.unwatch('product')")
+        until(lambda: self.cache.memoized(self.query, None) and self.cache.stats()["hits"] > 1)
+        self.pause()
+        sql(self.change)
+        for value in self.cache.memoized(self.query, self.key):
+            self.assertIn("new", value)
 
     def test_a_deadlock_is_told(self):
         self.open()
