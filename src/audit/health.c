@@ -286,7 +286,7 @@ check_redis(Check *check, const MlcRedisLook *look, MlcServer *server)
 
 	if (strncmp(look->policy, "allkeys-", 8) == 0)
 		add(check, MLC_FINDING_POLICY, name,
-			psprintf("maxmemory-policy is %s: it may evict the state key, which means a purge; strong commits are refused.",
+			psprintf("maxmemory-policy is %s: it may evict locks that are held, and the state key, which means a purge; strong commits are refused.",
 					 look->policy),
 			psprintf("%s CONFIG SET maxmemory-policy volatile-lru", cli));
 	if (exceeds(check, MLC_FINDING_MEMORY, name, look->used, limit))

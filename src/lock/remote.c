@@ -254,6 +254,8 @@ mlc_remote_provide(void)
 	{
 		mlc_link_good(link);
 		failed = false;
+		if (mlc_call_ask(link->conn, mlc_call_locked(namespace_of(link), false)) == NULL)
+			mlc_link_fail(link);
 	}
 	else if (!failed)
 	{

@@ -56,7 +56,7 @@ extern MlcReply *mlc_remote_holders(const char *name);
 /* Renews and releases locks in one pipeline, and fills in the answers. */
 extern void mlc_remote_run(MlcLockErrand *errands, int n);
 
-/* Loads the function library where it is missing.  False: there is no server. */
+/* Loads the function library where it is missing, and removes dead holders.  False: there is no server. */
 extern bool mlc_remote_provide(void);
 
 /*

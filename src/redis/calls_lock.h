@@ -43,6 +43,12 @@ mlc_call_lock_nowait(const char *ns, const char *owner)
 }
 
 static inline MlcCall *
+mlc_call_locked(const char *ns, bool list)
+{
+	return mlc_call("mlc_locked", "S", "sd", ns, list);
+}
+
+static inline MlcCall *
 mlc_call_holders(const char *ns, const char *name)
 {
 	return mlc_call("mlc_holders", "[", "ss", ns, name);

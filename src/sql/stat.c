@@ -471,7 +471,7 @@ check_node(ReturnSetInfo *rsinfo, MlcServer *server, MlcNode *node)
 			   strncmp(policy, "allkeys-", 8) != 0,
 			   psprintf("It is %s.%s", policy,
 						strncmp(policy, "allkeys-", 8) == 0 ?
-						" The state key may be evicted, which means a purge." : ""),
+						" Redis may evict locks that are held, and the state key, which means a purge." : ""),
 			   "redis-cli CONFIG SET maxmemory-policy volatile-lru");
 	}
 	mlc_conn_close(conn);

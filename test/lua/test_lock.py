@@ -2,6 +2,7 @@
 import time
 
 from harness import LibraryTest
+from mlctest import until
 
 
 class Lock(LibraryTest):
@@ -69,6 +70,28 @@ class Lock(LibraryTest):
         time.sleep(0.1)
         self.assertEqual(self.lock("y", "o2"), "ok")
         self.assertEqual(self.r.exists("mlc:intent:db|y"), 0)
+
+    def test_nothing_of_a_lock_can_be_evicted(self):
+        keys = "mlc:lock:db|a:1", "mlc:intent:db|a"
+        self.lock("a:1", "o1")
+        self.assertEqual([self.r.pttl(key) for key in keys], [-1, -1])
+        for again in self.renew, self.lock:
+            for key in keys:        # as release 1.3 has left it
+                self.r.pexpire(key, 600000)
+            again("a:1", "o1")
+            self.assertEqual([self.r.pttl(key) for key in keys], [-1, -1])
+        self.assertEqual(self.lock("a", "o2"), "busy")
+
+    def test_dead_holders_go(self):
+        for sweep in (lambda: self.fcall("mlc_tidy", [], "db", 0, 10),
+                      lambda: self.fcall("mlc_locked", [], "db", 0),
+                      lambda: self.lock("b", "o2")):
+            self.lock("a:1", "o1", "X", 1)
+            self.lock("b", "o2")
+            until(lambda: [sweep()] and not self.r.keys("mlc:*:db|a*"))
+        self.assertEqual(self.fcall("mlc_locked", [], "db", 1), ["b"])
+        self.unlock("b", "o2")
+        self.assertEqual(self.fcall("mlc_locked", [], "db", 1), [])
 
     def test_lost(self):
         self.lock("a", "o1")

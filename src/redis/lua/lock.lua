@@ -14,6 +14,9 @@
 -- each other's way: one may take over before its predecessor's release is in.
 -- serial tells such a late release from one of the present holder.
 --
+-- These hashes never expire, since what can expire can be evicted.  Memory has the
+-- deadline of each holder, by which those that have died are removed.
+--
 -- In a Redis Cluster the namespace is a hash tag ("{db5}"), so that all of it
 -- is in one slot; a key that is given only says which ("mlc:lock:{db5}").
 --
@@ -23,6 +26,11 @@
 -- here) or m (one that waits in PostgreSQL's lock manager).  A wait that would
 -- close a cycle is refused: so there never is one.
 -- ======================================================================
+
+-- By namespace: the deadlines by "name|owner", and when they were last gone through.
+local held = {deadlines = {}, swept = {}}
+
+do
 
 local CLASH = {X = 'XSxs', S = 'Xx', x = 'XS', s = 'X'}
 local INTENT = {X = 'x', S = 's'}
@@ -84,6 +92,59 @@ local function keep_until(key, deadline, now)
 	if left < deadline - now then
 		redis.call('PEXPIRE', key, deadline - now)
 	end
+end
+
+-- Release 1.3 let the hash expire.  The ACLs of programs do not allow PERSIST.
+function held.persist(key)
+	if redis.call('PTTL', key) < 0 then
+		return
+	end
+	local hash = redis.call('HGETALL', key)
+	for i = 1, #hash, 2 do
+		redis.call('HDEL', key, hash[i])
+	end
+	for i = 1, #hash, 2 do
+		redis.call('HSET', key, hash[i], hash[i + 1])
+	end
+end
+
+function held.note(ns, name, owner, deadline)
+	held.deadlines[ns] = held.deadlines[ns] or {}
+	held.deadlines[ns][name .. '|' .. owner] = deadline
+end
+
+-- In a cluster the keys may have left this node.
+function held.remove(ns, name, owner)
+	redis.pcall('HDEL', lock_key(ns, name), owner)
+	for _, path in ipairs(paths_above(name)) do
+		redis.pcall('HDEL', intent_key(ns, path), name .. '|' .. owner)
+	end
+end
+
+-- Removes holders whose time is over, once a second unless there are many.
+function held.sweep(ns, now)
+	if math.abs(now - (held.swept[ns] or 0)) < 1000 then
+		return
+	end
+	local deadlines, left = held.deadlines[ns] or {}, MAX_KEYS
+	for field, deadline in pairs(deadlines) do
+		if deadline <= now then
+			local name, owner = match(field, '^(.*)|([^|]*)$')
+			local text = redis.pcall('HGET', lock_key(ns, name), owner)
+			local holder = type(text) == 'string' and parse_holder(text)
+
+			-- Another master may have renewed it while this one was a replica.
+			deadlines[field] = holder and holder.deadline > now and holder.deadline or nil
+			if not deadlines[field] then
+				held.remove(ns, name, owner)
+			end
+			left = left - 1
+			if left == 0 then
+				return
+			end
+		end
+	end
+	held.swept[ns] = now
 end
 
 -- Adds to list those in a hash of holders who are in the way of mode.
@@ -292,6 +353,7 @@ local function mlc_lock(keys, args)
 	local ttl, wait = need_ms('ttl', args[5], 1), need_ms('wait', args[6], 0)
 	local serial, inside = need_serial(args[7]), args[7] ~= nil
 	local now = now_ms()
+	held.sweep(ns, now)
 
 	local above, key, waits = paths_above(name), lock_key(ns, name), 'mlc:waits:' .. ns
 	local untouched = nobody_near(ns, name, above, key, waits)
@@ -320,13 +382,12 @@ local function mlc_lock(keys, args)
 		local intent = intent_key(ns, path)
 		redis.call('HSET', intent, name .. '|' .. owner,
 			holder_text(INTENT[mode], deadline, serial, side))
-		keep_until(intent, deadline, now)
+		held.persist(intent)
 	end
 	redis.call('HSET', key, owner, holder_text(mode, deadline, serial, side))
-	if untouched then
-		redis.call('PEXPIRE', key, ttl)
-	else
-		keep_until(key, deadline, now)
+	held.note(ns, name, owner, deadline)
+	if not untouched then
+		held.persist(key)
 		redis.call('HDEL', waits, owner)
 	end
 	return {'ok'}
@@ -355,6 +416,7 @@ local function mlc_unlock(keys, args)
 	for _, path in ipairs(paths_above(name)) do
 		redis.call('HDEL', intent_key(ns, path), name .. '|' .. owner)
 	end
+	held.note(ns, name, owner, nil)
 	return 1
 end
 
@@ -375,11 +437,12 @@ local function mlc_renew(keys, args)
 		local key = intent_key(ns, path)
 		redis.call('HSET', key, name .. '|' .. owner,
 			holder_text(INTENT[holder.mode], deadline, serial, holder.side))
-		keep_until(key, deadline, now)
+		held.persist(key)
 	end
 	redis.call('HSET', lock_key(ns, name), owner,
 		holder_text(holder.mode, deadline, serial, holder.side))
-	keep_until(lock_key(ns, name), deadline, now)
+	held.persist(lock_key(ns, name))
+	held.note(ns, name, owner, deadline)
 	return 1
 end
 
@@ -427,9 +490,25 @@ local function mlc_holders(keys, args)
 	return found
 end
 
+-- 0 keys; ns, list (0/1): removes holders whose time is over.  With list -> the names that
+-- have been taken or renewed on this process, and are held.
+function held.names(keys, args)
+	need_keys(keys, 0, 0)
+	need_args(args, 2, 2)
+	local ns, now, names = need_name('namespace', args[1]), now_ms(), {}
+	held.sweep(ns, now)
+	for field, deadline in pairs(need_flag('list', args[2]) and held.deadlines[ns] or {}) do
+		names[#names + 1] = deadline > now and match(field, '^(.*)|') or nil
+	end
+	return names
+end
+
+register('mlc_locked', held.names, 'allow-oom')
 register('mlc_lock', mlc_lock)
 register('mlc_unlock', mlc_unlock, 'allow-oom')
 register('mlc_renew', mlc_renew, 'allow-oom')
 register('mlc_lock_wait', mlc_lock_wait)
 register('mlc_lock_nowait', mlc_lock_nowait, 'allow-oom')
 register('mlc_holders', mlc_holders, 'no-writes')
+
+end

@@ -306,13 +306,14 @@ local function mlc_get_tagged(keys, args)
 end
 
 -- 0 keys; ns, cursor, count: one step of a scan for indexes, each of which is
--- looked after a little.  -> {next cursor, members that went}.
+-- looked after a little.  Dead holders of locks go too.  -> {next cursor, members that went}.
 local function mlc_tidy(keys, args)
 	need_keys(keys, 0, 0)
 	need_args(args, 3, 3)
 	local ns = need_name('namespace', args[1])
 	local cursor, indexes = scan(args, (tags[ns] and 'mlc:state:{*}tag:' or 'mlc:tag:') .. ns .. ':*')
 	local now, went = now_ms(), 0
+	held.sweep(tags[ns] and '{' .. ns .. '}' or ns, now)
 	for _, index in ipairs(indexes) do
 		went = went + trim(index, now, 10 * TRIM)
 	end
