@@ -321,43 +321,7 @@ compare_all(void)
 static char *
 marker_name(void)
 {
-	return psprintf("mlcache-probe:%u", MyDatabaseId);
-}
-
-/* A rule whose events reach all servers and wait for nothing, if there is one. */
-static MlcRule *
-choose_rule(void)
-{
-	MlcRule    *best = NULL;
-	ListCell   *lc;
-
-	foreach(lc, mlc_rule_all())
-	{
-		MlcRule    *rule = lfirst(lc);
-
-		if (best == NULL ||
-			(rule->nservers == 0) > (best->nservers == 0) ||
-			((rule->nservers == 0) == (best->nservers == 0) &&
-			 best->consistency == MLC_WEAK && rule->consistency != MLC_WEAK))
-			best = rule;
-	}
-	return best;
-}
-
-static MlcRule *
-probe_rule(void)
-{
-	static int32 chosen = 0;
-	static uint64 changes = 0;
-	MlcRule    *rule;
-
-	/* looking at the catalog first makes changes count */
-	if (OidIsValid(mlc_rule_relid()) && chosen != 0 && changes == mlc_rule_changes)
-		return mlc_rule_by_id(chosen);
-	changes = mlc_rule_changes;
-	rule = choose_rule();
-	chosen = rule ? rule->id : 0;
-	return rule;
+	return psprintf(MLC_PROBE_MARKER "%u", MyDatabaseId);
 }
 
 static bool
@@ -403,8 +367,8 @@ probe(void)
 	context = AllocSetContextCreate(TopMemoryContext, "mlcache probe",
 									ALLOCSET_SMALL_SIZES);
 	MemoryContextSwitchTo(context);
-	rule = probe_rule();
-	foreach(lc, rule ? mlc_link_all(rule->nservers, rule->servers) : NIL)
+	rule = mlc_match_any_rule() ? mlc_rule_by_id(MLC_RULE_FREE) : NULL;
+	foreach(lc, rule ? mlc_link_all(0, NULL) : NIL)
 	{
 		MlcLink    *link = mlc_link_node(lfirst(lc), marker_name(),
 										 strlen(marker_name()));

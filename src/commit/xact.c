@@ -431,7 +431,7 @@ mlc_xact_probe(const MlcRule *rule, const char *key)
 	initStringInfo(&message);
 	mlc_event_message_begin(&message);
 	mlc_event_message_section(&message, &section);
-	mlc_event_message_key(&message, MLC_OP_INVALIDATE, key, strlen(key));
+	mlc_event_message_key(&message, MLC_OP_DELETE, key, strlen(key));
 	mlc_message_write(MLC_PROBE_PREFIX, message.data, message.len);
 	pfree(message.data);
 }

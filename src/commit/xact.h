@@ -73,8 +73,8 @@ extern void mlc_xact_add_free(MlcOp op, const char *key, uint32 keylen,
 extern XLogRecPtr mlc_xact_last_commit(void);
 
 /*
- * Writes a message that invalidates this key, of no row, when the transaction
- * commits: the way of every commit to the rule's servers, and nowhere else.
+ * Writes a message that deletes this free key when the transaction commits: the way
+ * of every commit to the servers, and nowhere else.  rule is that of free keys.
  */
 extern void mlc_xact_probe(const MlcRule *rule, const char *key);
 

@@ -69,6 +69,13 @@ mlc_batch_goes_last(MlcOp op)
 	return mlc_event_is_bulk(op) || op == MLC_OP_TOUCH;
 }
 
+/* Is it the auditor's, of which only Redis is to hear? */
+static inline bool
+mlc_batch_is_probe(const MlcBatchEvent *event)
+{
+	return event->op == MLC_OP_DELETE && strncmp(event->key, MLC_PROBE_MARKER, strlen(MLC_PROBE_MARKER)) == 0;
+}
+
 /* Adds an event, or replaces the one of the same key.  Copies. */
 extern void mlc_batch_add(MlcBatch *batch, MlcRelayRule *rule, MlcOp op,
 						  const char *key, uint32 keylen,

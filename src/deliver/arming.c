@@ -25,6 +25,7 @@
 #include "deliver/dialect.h"
 #include "deliver/frontier.h"
 #include "deliver/incomplete.h"
+#include "deliver/layout.h"
 #include "deliver/pipeline.h"
 #include "deliver/purge.h"
 #include "deliver/shape.h"
@@ -153,6 +154,24 @@ adopt(MlcTarget *target, MlcStateAnswer *state, MlcVersion applied, bool *armed)
 	return mlc_term_begin(target);
 }
 
+/* Has the stream tell its readers of any gap before the frontier (lua/stream.lua). */
+static bool
+resume_stream(MlcTarget *target)
+{
+	MlcServer  *server = target->server;
+	List	   *rules = NIL;
+
+	foreach_ptr(MlcRelayRule, rule, server->stream > 0 ? mlc_rulebook_all() : NIL)
+	{
+		if (rule->id > MLC_RULE_FREE && (rule->template || rule->tag_glob) && !rule->gone &&
+			mlc_rulebook_names(rule, server->name))
+			rules = lappend(rules, psprintf("%d", rule->id));
+	}
+	return mlc_target_call(target, mlc_call_stream(server->ns, server->stream,
+												   target->dialect->holds(target, MLC_STREAM, strlen(MLC_STREAM)),
+												   target->frontier->applied, rules)) != NULL;
+}
+
 /* Its frontier is set, and it is delivered to from now on. */
 static void
 go_live(MlcTarget *target, bool armed)
@@ -183,7 +202,8 @@ go_live(MlcTarget *target, bool armed)
 static bool
 finish_connecting(MlcTarget *target, bool armed)
 {
-	if (!mlc_purge_remember(target) || !mlc_shape_tell_all(target) || !mlc_frontier_read_clock(target))
+	if (!mlc_purge_remember(target) || !mlc_shape_tell_all(target) || !mlc_frontier_read_clock(target) ||
+		!resume_stream(target))
 		return false;
 	go_live(target, armed);
 	target->stat->reconnects++;
@@ -250,8 +270,8 @@ void
 mlc_arming_go_back(MlcTarget *target, MlcVersion applied, const char *reason)
 {
 	if (mlc_pipeline_drain(target) &&
-		(reason ? start_over(target, applied, reason) : begin(target, mlc_frontier_new_nonce(),
-															  applied)))
+		(reason ? start_over(target, applied, reason) && resume_stream(target) :
+		 begin(target, mlc_frontier_new_nonce(), applied)))
 		go_live(target, false);
 }
 

@@ -175,9 +175,11 @@ plan_stream(MlcPlan *plan, List *streamed, bool oom)
 	{
 		if (event->op == MLC_OP_TRUNCATE)
 			plan->parcels = add_parcel(plan->parcels, MLC_PARCEL_STREAM, event, 1);
+		else if (event->op == MLC_OP_FETCHED || mlc_batch_is_probe(event))
+			continue;
 		else if (oom)
 			plan->incomplete = true;
-		else if (event->op != MLC_OP_FETCHED)
+		else
 			entries = add_parcel(entries, MLC_PARCEL_STREAM, event, 1);
 	}
 	list_sort(entries, by_version);

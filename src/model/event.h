@@ -26,6 +26,9 @@
 /* The same for probes of the auditor, which are the relay's business only. */
 #define MLC_PROBE_PREFIX "mlcache.probe"
 
+/* What the free key begins with that such a probe removes. */
+#define MLC_PROBE_MARKER "mlcache-probe:"
+
 typedef enum MlcOp
 {
 	MLC_OP_INVALIDATE = 'i',	/* the entry goes */

@@ -96,6 +96,13 @@ mlc_call_publish(const char *ns, const char *nonce, MlcVersion expected, MlcVers
 	return mlc_call("mlc_publish", "i", "ssvvv", ns, nonce, expected, applied, applying);
 }
 
+/* rules are the texts of their ids. */
+static inline MlcCall *
+mlc_call_stream(const char *ns, int cap, bool here, MlcVersion version, const List *rules)
+{
+	return mlc_call("mlc_stream", "+", "sddvL", ns, cap, here, version, rules);
+}
+
 static inline MlcCall *
 mlc_call_place(const char *ns, const char *tag)
 {

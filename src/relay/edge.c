@@ -253,7 +253,7 @@ mlc_edge_note(MlcBatch *batch)
 		MlcBatchEvent *event = &batch->events[i];
 
 		/* A purge that has made an event dead may not list its key. */
-		if (event->op != MLC_OP_PATTERN && event->op != MLC_OP_TOUCH)
+		if (event->op != MLC_OP_PATTERN && event->op != MLC_OP_TOUCH && !mlc_batch_is_probe(event))
 			note(event->rule, event->key, event->keylen, event->version);
 	}
 }

@@ -79,7 +79,7 @@ MUTANTS = mutants_hit.MUTANTS + mutants_merge.MUTANTS + mutants_near.MUTANTS + [
      "	redis.call('HSET', key, 'nonce', args[2], 'sysid', args[3], 'applied'",
      ["State.test_begin_with_the_same_nonce_disarms"]),
     ("disarm keeps applied",
-     "	redis.call('HDEL', key, 'applied', 'applying')\n", "",
+     "	redis.call('HDEL', key, 'applied', 'applying', 'stream')\n", "",
      ["State.test_disarm", "State.test_publish_after_disarm"]),
     ("templates are never forgotten",
      "			if only then\n", "			if false then\n",

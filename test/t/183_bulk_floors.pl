@@ -60,12 +60,14 @@ end
 LUA
 	$redis->command('SET', 'list:foreign', 'x');
 
+	my $begun = $streamed->('invalidate_pattern');
+
 	$hold->('a pattern', "SELECT mlcache.invalidate_pattern('l[h-j]st:*'); SELECT mlcache.set('list:2', 'new')");
 	is($get->(map({ "list:$_" } 1 .. 50), 'stays'), join('|', '-', 'new', ('-') x 48, 'old'), '...whose entries are void');
 	$t->exit_relay('relay-turn');
 	$finish->();
 	is($count->('list:*'), 2, '...and are removed by the next relay, but for newer and foreign ones');
-	cmp_ok($streamed->('invalidate_pattern'), '>=', 2, '...which tells the stream once more');
+	cmp_ok($streamed->('invalidate_pattern') - $begun, '>=', 2, '...which tells the stream once more');
 
 	$hold->('the purge of a rule with tags', 'TRUNCATE film');
 	is($get->('cast:1', 'list:2'), '-|new', '...whose entries are void');

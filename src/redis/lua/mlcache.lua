@@ -546,7 +546,7 @@ local function mlc_disarm(keys, args)
 	need_name('system identifier', args[3])
 	armed[args[1]] = nil
 	redis.call('HSET', key, 'nonce', args[2], 'sysid', args[3])
-	redis.call('HDEL', key, 'applied', 'applying')
+	redis.call('HDEL', key, 'applied', 'applying', 'stream')
 	voids.forget(args[1])
 	return redis.status_reply('OK')
 end
