@@ -385,6 +385,7 @@ set_free_key(MlcGroup *group, MlcBatchEvent *event)
 		return true;
 	if (target == NULL)
 		return false;
+	body.ttl = mlc_batch_time_left(event, body.ttl);
 	to = mlc_send_address(target);
 	to.indexes = mlc_map_hash_slot(event);
 	reply = mlc_call_ask(target->conn, mlc_layout_free_key(&to, event));
@@ -410,7 +411,7 @@ touch(MlcGroup *group, MlcBatchEvent *event)
 	reply = mlc_call_ask(target->conn,
 						 mlc_call_touch(mlc_call_args(event->key, event->keylen), target->server->ns,
 										target->frontier->nonce, event->version,
-										body.ttl));
+										mlc_batch_time_left(event, body.ttl)));
 	return (reply && mlc_cluster_is_redirect(reply)) ||
 		mlc_target_good(target, reply, "touch");
 }

@@ -36,6 +36,7 @@ typedef struct EventEntry
 #define SH_DEFINE
 #define SH_DECLARE
 #include "lib/simplehash.h"
+#include "utils/timestamp.h"
 
 MlcBatch *
 mlc_batch_create(MemoryContext parent, const char *name)
@@ -88,7 +89,15 @@ drop_payload(MlcBatch *batch, MlcBatchEvent *event)
 	event->payloadlen = 0;
 }
 
-void
+int64
+mlc_batch_time_left(const MlcBatchEvent *event, int64 ms)
+{
+	if (ms == 0 || event->committed == 0)
+		return ms;
+	return Max(ms - Max(GetCurrentTimestamp() - event->committed, 0) / 1000, MLC_BATCH_OVER);
+}
+
+MlcBatchEvent *
 mlc_batch_add(MlcBatch *batch, MlcRelayRule *rule, MlcOp op,
 			  const char *key, uint32 keylen,
 			  const char *payload, uint32 payloadlen, MlcVersion version)
@@ -140,7 +149,7 @@ mlc_batch_add(MlcBatch *batch, MlcRelayRule *rule, MlcOp op,
 		{
 			if (keeps_old(op, event->op))
 				event->op = op;
-			return;
+			return NULL;
 		}
 		if (!keeps_old(event->op, op))
 		{
@@ -150,6 +159,7 @@ mlc_batch_add(MlcBatch *batch, MlcRelayRule *rule, MlcOp op,
 	}
 
 	event->version = version;
+	event->committed = 0;
 	event->dead = false;
 	drop_payload(batch, event);
 	if (payload)
@@ -161,6 +171,7 @@ mlc_batch_add(MlcBatch *batch, MlcRelayRule *rule, MlcOp op,
 		batch->bytes += payloadlen;
 	}
 	batch->applying = mlc_version_later(batch->applying, version);
+	return event;
 }
 
 void
@@ -235,11 +246,12 @@ mlc_batch_merge(MlcBatch *batch, MlcBatch *from)
 	for (int i = 0; i < from->nevents; i++)
 	{
 		MlcBatchEvent *event = &from->events[i];
+		MlcBatchEvent *added = event->dead ? NULL :
+		mlc_batch_add(batch, event->rule, event->op, event->key, event->keylen,
+					  event->payload, event->payloadlen, event->version);
 
-		if (!event->dead)
-			mlc_batch_add(batch, event->rule, event->op, event->key,
-						  event->keylen, event->payload, event->payloadlen,
-						  event->version);
+		if (added)
+			added->committed = event->committed;
 	}
 	if (from->committed != 0)
 	{

@@ -28,6 +28,7 @@ typedef struct MlcBatchEvent
 	uint32		payloadlen;
 	char	   *payload;
 	MlcVersion	version;
+	TimestampTz committed;		/* 0: not known */
 	int			next;			/* same hash; -1: none */
 	int			route;			/* a destination's note of where the key goes;
 								 * -1: none yet */
@@ -76,11 +77,18 @@ mlc_batch_is_probe(const MlcBatchEvent *event)
 	return event->op == MLC_OP_DELETE && strncmp(event->key, MLC_PROBE_MARKER, strlen(MLC_PROBE_MARKER)) == 0;
 }
 
-/* Adds an event, or replaces the one of the same key.  Copies. */
-extern void mlc_batch_add(MlcBatch *batch, MlcRelayRule *rule, MlcOp op,
-						  const char *key, uint32 keylen,
-						  const char *payload, uint32 payloadlen,
-						  MlcVersion version);
+/*
+ * What is left now of so many ms from the event's commit on.  Never 0, which would mean
+ * for ever, unless ms is.  MLC_BATCH_OVER if nothing is left.
+ */
+#define MLC_BATCH_OVER 1
+extern int64 mlc_batch_time_left(const MlcBatchEvent *event, int64 ms);
+
+/* Adds an event, or replaces the one of the same key.  Copies.  NULL: that one is newer. */
+extern MlcBatchEvent *mlc_batch_add(MlcBatch *batch, MlcRelayRule *rule, MlcOp op,
+									const char *key, uint32 keylen,
+									const char *payload, uint32 payloadlen,
+									MlcVersion version);
 
 /* Purges a rule: what the batch holds of it is dead. */
 extern void mlc_batch_purge(MlcBatch *batch, MlcRelayRule *rule,

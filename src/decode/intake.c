@@ -154,8 +154,11 @@ mlc_intake_committed(void)
 static void
 add_to(MlcBatch *batch, MlcRelayRule *rule, const MlcEvent *event)
 {
-	mlc_batch_add(batch, rule, event->op, event->key, event->keylen,
-				  event->payload, event->payloadlen, xact.version);
+	MlcBatchEvent *added = mlc_batch_add(batch, rule, event->op, event->key, event->keylen,
+										 event->payload, event->payloadlen, xact.version);
+
+	if (added)
+		added->committed = xact.committed;
 	mlc_batch_committed(batch, xact.committed);
 }
 

@@ -85,11 +85,18 @@ mlc_bulk_index_kind(const MlcBatchEvent *event)
 	return event->op == MLC_OP_TAG ? MLC_INDEX_TAG : MLC_INDEX_FETCHED;
 }
 
-/* A guard has one of two forms; see model/key.h. */
+/* A guard has one of two forms; see model/key.h.  So has the name of a stale copy. */
 List *
 mlc_bulk_globs(const MlcBatchEvent *event)
 {
-	return list_make2(psprintf("mlc:{%s}", event->key), psprintf("mlc:%s", event->key));
+	List	   *globs = list_make2(psprintf("mlc:{%s}", event->key), psprintf("mlc:%s", event->key));
+
+	foreach_ptr(MlcRelayRule, rule, mlc_rulebook_all())
+	{
+		if (rule->stale > 0 && !rule->gone)
+			return list_concat(globs, list_make2(psprintf("mlc:mlc:{%s}", event->key), psprintf("mlc:mlc:%s", event->key)));
+	}
+	return globs;
 }
 
 bool

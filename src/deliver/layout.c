@@ -132,6 +132,7 @@ mlc_layout_free_key(const MlcAddress *to, const MlcBatchEvent *event)
 	if (!mlc_event_has_body(event->op) ||
 		!mlc_event_body_open(&body, event->payload, event->payloadlen))
 		return mlc_call_unset(event->key, event->keylen, to->ns, to->nonce, event->version);
+	body.ttl = mlc_batch_time_left(event, body.ttl);
 	add_index(keys, to, MLC_INDEX_FREE, NULL, 0);
 	if (event->op == MLC_OP_TOUCH)
 		return mlc_call_touch(keys, to->ns, to->nonce, event->version, body.ttl);
@@ -181,7 +182,7 @@ mlc_layout_parcel(const MlcAddress *to, const MlcParcel *parcel)
 	switch (parcel->kind)
 	{
 		case MLC_PARCEL_KEEP:
-			return mlc_call_keep(first->key, first->keylen, to->ns, first->rule->stale);
+			return mlc_call_keep(first->key, first->keylen, to->ns, mlc_plan_stale(first));
 		case MLC_PARCEL_UNLINK:
 			return lay_out_unlink(parcel);
 		case MLC_PARCEL_STRONG:

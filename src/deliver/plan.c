@@ -3,7 +3,7 @@
  * deliver/plan.c
  *	  Sorts the events of a batch into parcels, of which each becomes one command.
  *
- * Stale copies are made first.  Then come the keys, in any order, since each has only
+ * Stale copies are made or ended first.  Then come the keys, in any order, since each has only
  * one event.  Tags, patterns and touches follow, and the stream is last.
  * This file does no I/O.
  *
@@ -46,6 +46,14 @@ mlc_plan_op(const MlcBatchEvent *event)
 	return event->op == MLC_OP_UPDATE ? "u" : event->op == MLC_OP_REPLICATE ? "r" : "i";
 }
 
+int64
+mlc_plan_stale(const MlcBatchEvent *event)
+{
+	int64		left = event->payload || event->too_large ? 0 : mlc_batch_time_left(event, event->rule->stale);
+
+	return left == MLC_BATCH_OVER ? 0 : left;
+}
+
 /* Appends a parcel with one event, and with room for so many. */
 static List *
 add_parcel(List *parcels, MlcParcelKind kind, MlcBatchEvent *event, int room)
@@ -85,6 +93,20 @@ kind_of(const MlcBatchEvent *event, bool oom)
 	if (rule->consistency == MLC_STRONG && !MLC_FAULT_SKIP("relay-marks-stay"))
 		return MLC_PARCEL_STRONG;
 	return MLC_PARCEL_UNLINK;
+}
+
+/* An explicit removal of a rule's key comes under no rule. */
+static bool
+may_have_stale_copy(const MlcBatchEvent *event)
+{
+	char	   *values[MLC_KEY_MAX_COLUMNS];
+
+	foreach_ptr(MlcRelayRule, rule, event->rule->id == MLC_RULE_FREE && event->op != MLC_OP_SET ? mlc_rulebook_all() : NIL)
+	{
+		if (rule->stale > 0 && rule->template && !rule->gone && mlc_key_match(rule->template, event->key, event->keylen, values))
+			return true;
+	}
+	return event->rule->stale > 0;
 }
 
 /* Values share a command only if they have one operation and one time to live. */
@@ -207,7 +229,7 @@ mlc_plan_make(List *events, List *streamed, const MlcParcelLimits limits, bool o
 		{
 			MlcParcelKind kind = kind_of(event, oom);
 
-			if (event->rule->stale > 0 && !is_value(event) && !event->too_large && !oom)
+			if (may_have_stale_copy(event) && !(oom && mlc_plan_stale(event) > 0))
 				keeps = add_parcel(keeps, MLC_PARCEL_KEEP, event, 1);
 			keys = pack(keys, &open, kind, event, limits[kind]);
 			plan.incomplete |= oom && event->op == MLC_OP_REPLICATE;

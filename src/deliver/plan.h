@@ -57,4 +57,7 @@ extern MlcPlan mlc_plan_make(List *events, List *streamed, const MlcParcelLimits
 /* The operation of an event in a parcel of MLC_PARCEL_APPLY: "u", "r" or "i". */
 extern const char *mlc_plan_op(const MlcBatchEvent *event);
 
+/* For how many ms the entry that the event removes may be served stale.  0 ends an older such copy. */
+extern int64 mlc_plan_stale(const MlcBatchEvent *event);
+
 #endif							/* MLC_DELIVER_PLAN_H */

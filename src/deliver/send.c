@@ -24,19 +24,29 @@ mlc_send_select(MlcTarget *target, const MlcBatch *batch)
 	return mlc_plan_select(batch, target->server->name, target->frontier->applied);
 }
 
-/* Returns the event, or a removal in its place if its value is too large for the target. */
-static MlcBatchEvent *
-fit(MlcTarget *target, MlcBatchEvent *event, bool oom)
+/* A time to live runs from the commit, however late or often that is delivered. */
+static bool
+has_expired(const MlcBatchEvent *event, int64 ttl)
 {
-	MlcBody		body = {.value = event->payload,.valuelen = event->payloadlen};
+	return event->op != MLC_OP_TOUCH && mlc_batch_time_left(event, ttl) == MLC_BATCH_OVER;
+}
+
+/*
+ * Returns the event, or a removal in its place if its value has expired or is too large for
+ * the target.  The stream has no use for the ttl of a rule.
+ */
+static MlcBatchEvent *
+fit(MlcTarget *target, MlcBatchEvent *event, bool oom, bool streamed)
+{
+	MlcBody		body = {.ttl = streamed ? 0 : event->rule->ttl,.value = event->payload,.valuelen = event->payloadlen};
 	MlcBatchEvent *removal;
 
 	if (event->payload == NULL ||
 		(mlc_event_has_body(event->op) &&
 		 !mlc_event_body_open(&body, event->payload, event->payloadlen)))
 		return event;
-	if (mlc_size_fits(target->conn, event->key, event->keylen, body.value,
-					  body.valuelen))
+	if (!has_expired(event, body.ttl) &&
+		mlc_size_fits(target->conn, event->key, event->keylen, body.value, body.valuelen))
 	{
 		if (!oom)
 			mlc_size_sent(target->conn, event->key, event->keylen, body.valuelen);
@@ -52,12 +62,12 @@ fit(MlcTarget *target, MlcBatchEvent *event, bool oom)
 }
 
 static List *
-fit_all(MlcTarget *target, List *events, bool oom)
+fit_all(MlcTarget *target, List *events, bool oom, bool streamed)
 {
 	ListCell   *lc;
 
 	foreach(lc, events)
-		lfirst(lc) = fit(target, lfirst(lc), oom);
+		lfirst(lc) = fit(target, lfirst(lc), oom, streamed);
 	return events;
 }
 
@@ -71,8 +81,8 @@ mlc_send_queue(MlcTarget *target, List *events, List *streamed)
 	MlcPlan		plan;
 
 	mlc_incomplete_queue(target, events);
-	streamed = target->server->stream > 0 ? fit_all(target, streamed, oom) : NIL;
-	plan = mlc_plan_make(fit_all(target, events, oom), streamed, target->dialect->limits, oom);
+	streamed = target->server->stream > 0 ? fit_all(target, streamed, oom, true) : NIL;
+	plan = mlc_plan_make(fit_all(target, events, oom, false), streamed, target->dialect->limits, oom);
 	old = MemoryContextSwitchTo(context);
 	foreach_ptr(MlcParcel, parcel, plan.parcels)
 	{

@@ -511,6 +511,10 @@ MUTANTS = mutants_hit.MUTANTS + mutants_merge.MUTANTS + mutants_near.MUTANTS + [
     ("delivery needs no memory",
      "register('mlc_apply', mlc_apply)", "register('mlc_apply', mlc_apply, 'allow-oom')",
      ["OutOfMemory.test_what_grows_does_not"]),
+    ("a stale copy outlives a fill",
+     "		redis.pcall('UNLINK', kept)\n", "",
+     ["Stale.test_a_newer_answer_ends_it"]),
+
     # ---------- locks ----------
     ("late releases end the present holder",
      " and holder.serial == serial then", " then",
@@ -645,7 +649,7 @@ MUTANTS = mutants_hit.MUTANTS + mutants_merge.MUTANTS + mutants_near.MUTANTS + [
      ["Tag.test_touch"]),
     # -- stale copies
     ("what nobody vouches for is kept",
-     "		if payloads[i] and is_entry(texts[i]) then", "		if payloads[i] then",
+     "		elseif payloads[i] and is_entry(texts[i]) then", "		elseif payloads[i] then",
      ["Stale.test_only_what_is_vouched_for"]),
     ("a copy that is kept is taken for a guard",
      " and not find(key, '^mlc:') and key or nil", " and key or nil",

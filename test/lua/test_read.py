@@ -79,6 +79,13 @@ class Stale(LibraryTest):
         self.fill(payload="new")
         self.assertEqual(self.ask("k", "t2", 1)[:2], ["hit", "new"])
 
+    def test_a_newer_answer_ends_it(self):
+        for key, end in (("a", lambda: self.fill("a")), ("b", lambda: self.keep("b", 0)),
+                         ("c", lambda: self.fcall("mlc_purge", [], "db", 0, 1000, "mlc:mlc:{c*}"))):
+            self.removed(key)
+            end()
+            self.assertEqual(self.r.exists("mlc:mlc:{%s}" % key), 0, key)
+
     def test_nothing_was_kept(self):
         self.get()
         self.assertEqual(self.ask("k", "t2", 1), ["busy"])

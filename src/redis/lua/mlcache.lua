@@ -923,7 +923,7 @@ end
 
 -- n keys; ns, then for each key: ms -> how many were cached.  What is cached is
 -- kept for so long, under another name, for readers that may have it while
--- somebody else loads: before it is removed.
+-- somebody else loads: before it is removed.  0 ms end such a copy.
 local function mlc_keep(keys, args)
 	local n = need_keys(keys, 1, MAX_KEYS)
 	need_args(args, 1 + n, 1 + n)
@@ -935,8 +935,10 @@ local function mlc_keep(keys, args)
 	local plan = new_plan()
 	local kept = 0
 	for i = 1, n do
-		local ms = need_ms('time', args[1 + i], 1)
-		if payloads[i] and is_entry(texts[i]) then
+		local ms = need_ms('time', args[1 + i], 0)
+		if ms == 0 then
+			drop(plan, kept_name(names[i]))
+		elseif payloads[i] and is_entry(texts[i]) then
 			put(plan, kept_name(names[i]), payloads[i], ms)
 			kept = kept + 1
 		end
@@ -1110,6 +1112,12 @@ local function mlc_fill(keys, args)
 	end
 	if ttl == 0 and read_sets.has(key) then
 		ttl = read_sets.LIFE_MS
+	end
+
+	-- A stale copy must not come back when this answer has gone.
+	local kept = sub(key, 1, 1) ~= '#' and kept_name(name)
+	if kept and redis.acl_check_cmd('UNLINK', kept) then
+		redis.pcall('UNLINK', kept)
 	end
 	local plan = new_plan()
 	if absent then
@@ -1378,7 +1386,7 @@ end
 
 -- 0 keys; ns, cursor, count, glob [, version]: one step of a scan over keys or
 -- guards that match glob; their entries and leases go, marks stay.	With a
--- version, entries that are no older than it stay.
+-- version, entries that are no older than it stay.  A glob of stale copies removes those.
 -- -> {next cursor, keys cleared [, {key...}]}: the keys are those whose guard is
 -- an entry's, and whose entry was not here; in a cluster that guard stays.
 local function mlc_purge(keys, args)
@@ -1391,7 +1399,13 @@ local function mlc_purge(keys, args)
 	local cleared, alone = 0, {}
 	for _, key in ipairs(found) do
 		local name = key
-		if sub(key, 1, 4) == 'mlc:' then
+		if sub(key, 1, 8) == 'mlc:mlc:' then
+			key = key_of_guard(sub(name, 5))
+			if key and sub(args[4], 1, 8) == 'mlc:mlc:' and not keyspace.is_row_of_other(args[1], key) then
+				try_in_slot('UNLINK', name)
+			end
+			key = nil
+		elseif sub(key, 1, 4) == 'mlc:' then
 			key = key_of_guard(name)
 		else
 			local fine, result = pcall(guard_name, key)
@@ -1473,7 +1487,7 @@ register('mlc_adopt', mlc_adopt, 'allow-oom')
 register('mlc_publish', mlc_publish, 'allow-oom')
 register('mlc_apply', mlc_apply)
 register('mlc_invalidate', mlc_invalidate, 'allow-oom')
-register('mlc_keep', mlc_keep)
+register('mlc_keep', mlc_keep, 'allow-oom')
 register('mlc_mget', mlc_mget, 'allow-oom')
 register('mlc_fill', mlc_fill)
 register('mlc_policy', mlc_policy, 'no-writes')

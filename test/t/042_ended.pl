@@ -1,0 +1,67 @@
+# What has ended stays ended: values that have expired, and stale copies that have been outdone.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::RealBin/lib";
+use MlcTest;
+use Test::More;
+
+my $t = MlcTest->new('ended', no_tables => 1);
+my $redis = $t->redis;
+
+$t->sql(<<'SQL');
+CREATE TABLE fence (n int);
+CREATE TABLE post (id int PRIMARY KEY, n int);
+CREATE TABLE brief (id int PRIMARY KEY);
+SELECT mlcache.attach('post', key => 'post:{id}', stale => '1 h'),
+	mlcache.attach('brief', key => 'brief:{id}', action => 'replicate', ttl => '1 s');
+SQL
+$t->wait_published;
+
+# ---------- a ttl runs from the commit ----------
+
+$t->sql("SELECT mlcache.set('touched', 'x'), mlcache.set('code', 'old')");
+$t->set_relay_fault('refill=skip');
+$t->wait_applied;
+my $holder = $t->hold('relay-turn');
+
+$t->wait_held('relay-turn');
+$t->sql(<<'SQL');
+SELECT mlcache.set('code', 'new', ttl => '1 s'), mlcache.set('long', 'x', ttl => '1 h'), mlcache.touch('touched', '1 h');
+INSERT INTO brief VALUES (1);
+SELECT pg_sleep(1);
+SQL
+my $updated = $t->stat('updated');
+
+$holder->quit;
+$t->wait_applied;
+is($t->stat('updated') - $updated, 1, 'values that have expired are not set');
+is($redis->command('EXISTS', 'code'), 0, 'and what they replaced is gone');
+cmp_ok($redis->command('PTTL', $_), '<=', 3_599_000, "$_ has what is left of its time") for 'long', 'touched';
+
+# ---------- stale copies ----------
+
+my $id = 0;
+my %ends = (
+	'a fill' => sub { $t->fill_key($_[0]) },
+	'a fill that finds no row' => sub { $t->sql('DELETE FROM post'); $t->wait_applied; $t->fill_key($_[0]) },
+	'invalidate' => sub { $t->sql("SELECT mlcache.invalidate('$_[0]')") },
+	'a pattern' => sub { $t->sql("SELECT mlcache.invalidate_pattern('post:*')") },
+	'the pattern of all' => sub { $t->sql("SELECT mlcache.invalidate_pattern('*')") });
+
+for my $name (sort keys %ends)
+{
+	my $key = 'post:' . ++$id;
+
+	$t->sql("INSERT INTO post VALUES ($id, 0)");
+	$t->wait_published;
+	$t->fill_key($key);
+	$t->sql("UPDATE post SET n = 1 WHERE id = $id");
+	$t->wait_published;
+	is($redis->command('EXISTS', "mlc:mlc:{$key}"), 1, "$name: there is a stale copy");
+	$ends{$name}->($key);
+	$t->wait_applied;
+	is($redis->command('EXISTS', "mlc:mlc:{$key}"), 0, "$name ends it");
+}
+$t->stop;
+done_testing();
