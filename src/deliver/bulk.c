@@ -11,6 +11,7 @@
  */
 #include "postgres.h"
 
+#include "base/clock.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "deliver/bulk.h"
@@ -23,6 +24,8 @@
 
 #define BUDGET 200000			/* roughly in microseconds of Redis */
 #define MEMBERS_COST 8000		/* of a step through an index */
+#define TIDY_PAUSE 1000			/* ms after a step that has found nothing */
+#define TIDY_HURRY 50			/* dead members after which there is none */
 
 static int64 spent[MLC_MAX_TARGETS];
 
@@ -141,21 +144,36 @@ mlc_bulk_purge(MlcTarget *target, const char *prefix, const char *glob,
 	return good;
 }
 
-static bool
-read_tidy(MlcTarget *target, MlcReply *reply, void *cursor)
+/* The scan goes round for ever, so a new target may begin where an old one stopped. */
+typedef struct Tidying
 {
+	MlcCursor	cursor;
+	int64		due;			/* by mlc_clock_ms() */
+} Tidying;
+
+/* The more a step has found, the sooner comes the next. */
+static bool
+read_tidy(MlcTarget *target, MlcReply *reply, void *arg)
+{
+	Tidying    *tidying = arg;
 	MlcStepAnswer step;
 
-	return mlc_call_read_step(reply, cursor, &step);
+	if (!mlc_call_read_step(reply, &tidying->cursor, &step))
+		return false;
+	tidying->due = mlc_clock_ms() + (step.removed >= TIDY_HURRY ? 0 : TIDY_PAUSE / (1 + step.removed));
+	return true;
 }
 
-/* The scan goes round for ever, so a new target may begin where an old one stopped. */
 void
 mlc_bulk_tidy(MlcTarget *target)
 {
-	static MlcCursor cursors[MLC_MAX_TARGETS];
-	MlcCursor  *cursor = &cursors[target->number];
+	static Tidying tidyings[MLC_MAX_TARGETS];
+	Tidying    *tidying = &tidyings[target->number];
+	int64		now = mlc_clock_ms();
 
-	mlc_pipeline_ask(target, mlc_call_tidy(target->server->ns, cursor, MLC_BULK_SCAN), read_tidy, cursor);
+	if (now < tidying->due)
+		return;
+	tidying->due = now + TIDY_PAUSE;
+	mlc_pipeline_ask(target, mlc_call_tidy(target->server->ns, &tidying->cursor, MLC_BULK_SCAN), read_tidy, tidying);
 	(void) mlc_pipeline_push(target);
 }

@@ -129,6 +129,12 @@ mlc_call_tidy(const char *ns, const MlcCursor *cursor, const char *count)
 	return mlc_call("mlc_tidy", "[si", "sss", ns, mlc_cursor_text(cursor), count);
 }
 
+static inline MlcCall *
+mlc_call_missed(const char *ns)
+{
+	return mlc_call("mlc_missed", "S", "s", ns);
+}
+
 /* In its answer, each key is followed by the owner of a mark. */
 static inline MlcCall *
 mlc_call_sweep(const char *ns, const MlcCursor *cursor, const char *count)

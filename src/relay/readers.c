@@ -14,12 +14,15 @@
 #include "base/wal.h"
 #include "decode/intake.h"
 #include "deliver/frontier.h"
+#include "deliver/pipeline.h"
 #include "deliver/tenure.h"
 #include "l1/l1.h"
+#include "redis/calls_deliver.h"
 #include "redis/index.h"
 #include "relay/readers.h"
 
 static bool l1_serves = false;
+static bool has_evicted = false;	/* keys are closed that belong to no batch */
 static XLogRecPtr closed_up_to = InvalidXLogRecPtr; /* L1 has had all before */
 static TimestampTz age_at;		/* what was visible then lies before age_lsn */
 static XLogRecPtr age_lsn = InvalidXLogRecPtr;	/* invalid: no sample is
@@ -49,6 +52,26 @@ mlc_readers_close(MlcBatch *batch)
 		else if (event->op != MLC_OP_PATTERN && !event->dead)
 			mlc_l1_close_key(mlc_relay, event->key, event->keylen);
 	}
+}
+
+static bool
+read_evicted(MlcTarget *target, MlcReply *keys, void *arg)
+{
+	if (keys->type == MLC_REPLY_ERROR)
+		return false;
+	for (size_t i = 0; i < keys->nelements; i++)
+		mlc_l1_close_key(mlc_relay, keys->elements[i]->str, keys->elements[i]->len);
+	has_evicted |= keys->nelements > 0;
+	return true;
+}
+
+void
+mlc_readers_ask_evicted(MlcTarget *target)
+{
+	if (MLC_FAULT_SKIP("relay-evicted"))
+		return;
+	mlc_pipeline_ask(target, mlc_call_missed(target->server->ns), read_evicted, NULL);
+	(void) mlc_pipeline_push(target);
 }
 
 void
@@ -92,9 +115,10 @@ mlc_readers_serve(bool in_flight)
 		show_live(PG_UINT64_MAX, true);
 	if (l1_serves && !live)
 		mlc_readers_shut();
-	else if (!l1_serves && live && !in_flight)
+	else if ((!l1_serves || has_evicted) && live && !in_flight)
 	{
 		mlc_l1_open(mlc_relay);
+		has_evicted = false;
 		l1_serves = true;
 	}
 }

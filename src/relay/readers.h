@@ -11,6 +11,7 @@
 #include "postgres.h"
 
 #include "decode/batch.h"
+#include "deliver/target.h"
 
 /* Closes the keys of a batch in L1, before its first command goes to any target. */
 extern void mlc_readers_close(MlcBatch *batch);
@@ -41,5 +42,8 @@ extern bool mlc_readers_are_served(void);
 
 /* The targets that are reached have what mlc_flow_covers() said of this time. */
 extern void mlc_readers_vouch(int64 time);
+
+/* Removes from L1 what programs have missed in Redis, so that the next get() fills it there. */
+extern void mlc_readers_ask_evicted(MlcTarget *target);
 
 #endif							/* MLC_RELAY_READERS_H */

@@ -273,18 +273,26 @@ mlc_upkeep_every_second(void)
 {
 	static TimestampTz last = 0;
 	TimestampTz now = GetCurrentTimestamp();
+	bool		due = TimestampDifferenceExceeds(last, now, 1000);
 
-	if (!TimestampDifferenceExceeds(last, now, 1000))
+	/*
+	 * These go behind whatever is in flight, since under load something
+	 * always is.
+	 */
+	foreach_ptr(MlcTarget, target, mlc_targets)
+	{
+		if (due)
+			mlc_pipeline_check_closed(target);
+		if (due && target->state == MLC_TARGET_ARMED && !target->aside)
+			mlc_readers_ask_evicted(target);
+		if (mlc_target_is_reached(target))
+			mlc_bulk_tidy(target);
+	}
+	if (!due)
 		return;
 	last = now;
 	foreach_ptr(MlcDestination, destination, mlc_destinations)
 	{
-		foreach_ptr(MlcTarget, target, destination->targets)
-		{
-			mlc_pipeline_check_closed(target);
-			if (mlc_pipeline_is_idle(target) && !target->aside && !mlc_flow_in_flight())
-				mlc_bulk_tidy(target);
-		}
 		if (destination->kind->watch)
 			(void) destination->kind->watch(destination, true);
 	}

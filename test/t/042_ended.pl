@@ -63,5 +63,26 @@ for my $name (sort keys %ends)
 	$t->wait_applied;
 	is($redis->command('EXISTS', "mlc:mlc:{$key}"), 0, "$name ends it");
 }
+
+# ---------- an evicted key returns ----------
+
+sub peek { return $redis->command('FCALL', 'mlc_peek', 1, 'post:0', $t->ns)->[0] }
+sub returns { return peek() eq 'hit' || !$t->sql("SELECT mlcache.get('post:0')") }
+
+$t->sql('INSERT INTO post VALUES (0, 0)');
+$t->wait_published;
+for my $name ('post:0', 'mlc:{post:0}')
+{
+	$t->wait_for('a hit', \&returns);
+	$redis->command('DEL', $name);
+	$t->ok_soon(\&returns, "the key returns after an eviction of $name");
+}
+
+# ---------- indexes of expired keys go ----------
+
+$t->sql("SELECT count(mlcache.set('cart:' || i, '', ttl => '2 s', tags => ARRAY['cart' || i])) FROM generate_series(1, 3000) i");
+$t->wait_applied;
+$t->is_soon(sub { $t->sql("INSERT INTO post SELECT max(id) + 1 FROM post"); scalar @{ $redis->command('KEYS', 'mlc:tag:*cart*') } },
+	0, 'indexes of expired keys go while changes are delivered');
 $t->stop;
 done_testing();

@@ -100,7 +100,7 @@ do
 			state[1] ~= nonce or not applied or term and has_run_out(ns) then
 			return generally(near.peek, keys, args)
 		elseif not payload then
-			return {'miss'}
+			return keyspace.missed(ns, key)
 		end
 		local lo, hi, rest = match(text or '', '^([0-9a-f]*)|([0-9a-f]*)(.*)')
 		local tags = rest == '||||||' and '' or rest and tags_in(rest)

@@ -1446,8 +1446,8 @@ end
 -- or a closing.  A call of any other begins a new epoch for mlc_look.
 reading.STEADY = {
 	mlc_apply = true, mlc_deliver = true, mlc_fill = true, mlc_get_tagged = true, mlc_holds = true,
-	mlc_invalidate = true, mlc_mget = true, mlc_near_peek = true, mlc_publish = true,
-	mlc_quarantine = true, mlc_quarantine_many = true, mlc_release = true, mlc_release_many = true,
+	mlc_invalidate = true, mlc_mget = true, mlc_missed = true, mlc_near_peek = true,
+	mlc_publish = true, mlc_quarantine = true, mlc_quarantine_many = true, mlc_release = true, mlc_release_many = true,
 	mlc_remove = true, mlc_set = true, mlc_since = true, mlc_state = true, mlc_unlinked = true,
 	mlc_vouch = true
 }

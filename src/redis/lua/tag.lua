@@ -231,7 +231,7 @@ local function mlc_peek(keys, args)
 	local guard = found[1] and not keyspace.is_foreign(args[1], key, found[2]) and
 		parse_guard(found[2])
 	if not guard or guard.lo == '' or guard.absent then
-		return {'miss'}
+		return keyspace.missed(args[1], key)
 	end
 	-- A free key has a stamp, and is not closed with a rule that begins like it.
 	if closings.owners[args[1]] and guard.nonce == '' and closings.cover(args[1], key) or
