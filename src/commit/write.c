@@ -18,7 +18,9 @@
 #include "miscadmin.h"
 #include "model/glob.h"
 #include "read/free.h"
+#include "read/stamped.h"
 #include "results/config.h"
+#include "results/mode.h"
 #include "results/writes.h"
 #include "rule/detached.h"
 #include "rule/match.h"
@@ -41,6 +43,12 @@ check_relay(const char *function)
 	{
 		(void) GetTopTransactionId();	/* or its commit would stamp nothing */
 		mlc_writes_everything();
+	}
+	else if (mlc_mode_is_present())
+	{
+		/* Those from before the relay would count again once it has gone. */
+		(void) GetTopTransactionId();
+		mlc_writes_tag(MLC_NAME_FETCHED(MyDatabaseId));
 	}
 	relay = mlc_segment_my_relay();
 	if ((relay == NULL || !relay->wanted) && mlc_rule_every() == NIL && !mlc_watched_any())

@@ -140,7 +140,13 @@ answer(const MlcFetch *fetch, MlcResult *result)
 	if (result->why == NULL)
 		result->why = mlc_query_uncacheable(result->query);
 	if (result->by_stamps && result->why == NULL)
+	{
+		/* Only the whole key has the caller's. */
+		StringInfoData key = {.data = unconstify(char *, result->read.key),.len = (int) result->read.keylen};
+
+		mlc_digest_finish(&key, digest);
 		mlc_stamped_answer(result, digest, run);
+	}
 	else if (!mlc_result_look(result))
 	{
 		run(result);

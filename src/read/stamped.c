@@ -15,6 +15,7 @@
 #include "base/clock.h"
 #include "base/compat.h"
 #include "base/guc.h"
+#include "miscadmin.h"
 #include "read/stamped.h"
 #include "results/config.h"
 #include "results/entry.h"
@@ -101,7 +102,9 @@ mlc_stamped_answer(MlcResult *result, const uint8 *digest, void (*run_unrecorded
 	load.tick = began;
 	load.recording->stamped = mlc_config_query_obstacle;
 	load.recording->has_ttl = result->read.ttl > 0;
-	if (!run_unrecorded)
+	if (run_unrecorded)
+		mlc_recording_add(MLC_NAME_FETCHED(MyDatabaseId), MLC_COLUMNS_ALL);
+	else
 		mlc_result_run(result);
 	if (TransactionIdIsValid(GetTopTransactionIdIfAny()))
 		result->why = "The transaction has written.";

@@ -241,6 +241,13 @@ mlc_writes_name(uint64 name, uint64 columns)
 	(void) add_tag(MLC_NAME_DDL(MyDatabaseId), MLC_COLUMNS_ALL);
 }
 
+void
+mlc_writes_tag(uint64 name)
+{
+	if (mlc_writes_begin_statement())
+		(void) add_tag(name, MLC_COLUMNS_ALL);
+}
+
 /* Runs the variable "counts" through what the statistics know of this transaction's writes. */
 #define foreach_written() \
 	for (PgStat_SubXactStatus *level = pgstat_get_xact_stack_level(GetCurrentTransactionNestLevel()); level; level = level->prev) \

@@ -27,6 +27,9 @@ extern void mlc_writes_row(Relation relation, TupleTableSlot *row, TupleTableSlo
 extern void mlc_writes_name(uint64 name, uint64 columns);
 extern void mlc_writes_everything(void);
 
+/* The same for a tag that stands for no DDL. */
+extern void mlc_writes_tag(uint64 name);
+
 /* A change of roles outdates those of all databases. */
 extern void mlc_writes_roles(void);
 
