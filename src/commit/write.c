@@ -18,6 +18,7 @@
 #include "miscadmin.h"
 #include "model/glob.h"
 #include "read/free.h"
+#include "read/respell.h"
 #include "read/stamped.h"
 #include "results/config.h"
 #include "results/mode.h"
@@ -130,9 +131,14 @@ mlc_write_delete(const char *key, uint32 keylen)
 void
 mlc_write_invalidate(const char *key, uint32 keylen)
 {
+	MlcRule    *rule;
+	char	   *spelled;
+
 	check_relay("mlcache.invalidate()");
 	mlc_free_check_key(key, keylen);
 	mlc_xact_add_free(MLC_OP_INVALIDATE, key, keylen, NULL, 0);
+	if (mlc_match_key(key, keylen) == NULL && (spelled = mlc_respell_key(key, keylen, &rule)) != NULL)
+		mlc_xact_add_free(MLC_OP_INVALIDATE, spelled, strlen(spelled), NULL, 0);
 }
 
 void

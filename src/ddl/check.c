@@ -478,6 +478,43 @@ check_key_or_tag(const MlcAttach *attach)
 				 errmsg("a tag must have 1 to %d bytes", MLC_TAG_MAX_LEN)));
 }
 
+/* The column that this text mentions, in any case of letters, or NULL. */
+static const char *
+mentioned_column(const char *text, TupleDesc desc)
+{
+	for (int i = 0; i < desc->natts; i++)
+	{
+		const char *name = NameStr(TupleDescAttr(desc, i)->attname);
+		size_t		len = strlen(name);
+
+		for (const char *at = text; *at && !TupleDescAttr(desc, i)->attisdropped; at++)
+			if (pg_strncasecmp(at, name, len) == 0 && (at == text || strchr(" \t\".(", at[-1])) && strchr(" \t\":)-", at[len]))
+				return name;
+	}
+	return NULL;
+}
+
+/* Braces without a plain name are text, which is not what {"id"} or {t.id} is meant to be.  JSON is. */
+static void
+check_tag_braces(const char *tag, Relation relation)
+{
+	for (const char *open = strchr(tag, '{'); open; open = strchr(open + 1, '{'))
+	{
+		char	   *text = pnstrdup(open + 1, strcspn(open + 1, "{}"));
+		const char *column;
+		int			len;
+
+		if (open[1 + strlen(text)] != '}' || mlc_tag_next_column(open, &len) == open || strstr(text, "\":"))
+			continue;
+		if ((column = mentioned_column(text, RelationGetDescr(relation))) != NULL)
+			ereport(ERROR,
+					(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+					 errmsg("{%s} in a tag does not stand for column \"%s\"", text, column),
+					 errdetail("Only the bare name of a column does, without quotes, blanks, a table or an expression."),
+					 errhint("Write {%s}.", column)));
+	}
+}
+
 /* It says which entries a change concerns, and nothing about their content. */
 static void
 check_tag(const MlcAttach *attach, MlcRule *rule, Relation relation)
@@ -494,6 +531,8 @@ check_tag(const MlcAttach *attach, MlcRule *rule, Relation relation)
 		ereport(ERROR,
 				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
 				 errmsg("a tag can name at most %d columns", MLC_KEY_MAX_COLUMNS)));
+	if (attach->former == NULL)
+		check_tag_braces(rule->tag, relation);
 	if (unfit)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),

@@ -40,6 +40,7 @@
 #include "read/free.h"
 #include "read/get.h"
 #include "read/pending.h"
+#include "read/respell.h"
 #include "read/rewrite.h"
 #include "read/standby.h"
 #include "read/tally.h"
@@ -186,6 +187,8 @@ look_up(MlcRead *read, bool cached, bool from_l1, MlcBound *bound)
 	if (read->rule == NULL)
 	{
 		read_free(read, cached && l1_is_safe(), bound);
+		if (read->value == NULL)
+			mlc_respell_load(read);
 		return;
 	}
 	read->link = NULL;

@@ -18,6 +18,8 @@
 
 #include "redis/url.h"
 
+#define BLANKS " \t\r\n"
+
 #define MLC_CONN_DEFAULT_PORT 6379
 #define MLC_CONN_SENTINEL_PORT 26379
 #define MLC_CONN_DEFAULT_CONNECT_TIMEOUT 1000	/* ms */
@@ -126,6 +128,8 @@ parse_tcp(const char *rest, MlcRedisOptions *options)
 	}
 	if (hostend == host)
 		return "The URL names no host.";
+	if (strcspn(host, BLANKS ",;") < (size_t) (hostend - host))
+		return "A host has no blank, comma or semicolon in it. Only a cluster or Sentinel takes a list, with commas.";
 	if (port < end)
 	{
 		if (*port != ':' ||
@@ -187,6 +191,9 @@ parse_list(const char *url, int default_port, MlcRedisOptions *options,
 		char	   *one = end ? pnstrdup(at, end - at) : pstrdup(at);
 		const char *wrong;
 
+		for (size_t len = strlen(one); len > 0 && strchr(BLANKS, one[len - 1]); len--)
+			one[len - 1] = '\0';
+		one += strspn(one, BLANKS);
 		if (n > 0)
 			one = psprintf("%s%s", scheme, one);
 		wrong = parse_url(one, default_port, options);

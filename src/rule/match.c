@@ -194,6 +194,18 @@ mlc_match_key(const char *key, uint32 keylen)
 	return found;
 }
 
+List *
+mlc_match_rules(const char *key)
+{
+	List	   *found = NIL;
+
+	refresh();
+	for (int i = nrules - 1; i >= 0; i--)
+		if (strncmp(key, rules[i]->template->parts[0].text, rules[i]->template->parts[0].len) == 0)
+			found = lappend(found, rules[i]);
+	return found;
+}
+
 bool
 mlc_match_any_rule(void)
 {
