@@ -21,6 +21,7 @@
 #include "audit/look.h"
 #include "audit/rules.h"
 #include "base/guc.h"
+#include "base/patroni.h"
 #include "commands/dbcommands.h"
 #include "ddl/unique.h"
 #include "executor/spi.h"
@@ -32,6 +33,7 @@
 #include "rule/hint.h"
 #include "rule/rule.h"
 #include "rule/spi.h"
+#include "rule/watched.h"
 #include "session/refusal.h"
 #include "storage/lmgr.h"
 #include "utils/builtins.h"
@@ -620,6 +622,10 @@ mlc_health_check_all(void)
 	if (relay)
 		nlooks = mlc_look_at_all(relay, before, nbefore, looks);
 	check.findings = mlc_health_check(relay, history, looks, nlooks, NULL);
+	if (!XLogLogicalInfoActive() && (mlc_rule_every() != NIL || (mlc_watched_any() && mlc_server_any())))
+		add(&check, MLC_FINDING_RELAY, get_database_name(MyDatabaseId),
+			pstrdup("Nothing is cached, since the relay needs wal_level = logical."),
+			pstrdup(mlc_patroni_setting_fix("wal_level", "logical")));
 	if (mlc_disabled_refresh())
 		add(&check, MLC_FINDING_DISABLED, get_database_name(MyDatabaseId),
 			pstrdup(DISABLED_DETAIL), pstrdup("SELECT mlcache.enable();"));

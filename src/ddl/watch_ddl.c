@@ -30,6 +30,7 @@
 #include "results/prepared.h"
 #include "rule/rule.h"
 #include "rule/watched.h"
+#include "storage/lmgr.h"
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
 
@@ -157,6 +158,16 @@ mlc_watch_ddl_unseen(Oid relid)
 		keep_firing(relid, true);
 }
 
+/* Of a first server and a first watch that commit together, the later one must see the other. */
+static void
+queue_for_relay(void)
+{
+	MlcRelayShared *relay = mlc_segment_my_relay();
+
+	if (relay == NULL || !relay->wanted)
+		LockDatabaseObject(RelationRelationId, mlc_rule_relid(), 0, has_made_server ? ExclusiveLock : RowExclusiveLock);
+}
+
 void
 mlc_watch_ddl_before_commit(bool prepare, bool in_vacuum, bool roles_changed)
 {
@@ -168,8 +179,12 @@ mlc_watch_ddl_before_commit(bool prepare, bool in_vacuum, bool roles_changed)
 		CacheInvalidateRelcacheByRelid(mlc_rule_relid());
 		mlc_tags_flag(MLC_TAGS_DDL);
 	}
-	if ((changed || has_made_server) && !prepare && needs_new_relay())
-		mlc_xact_wake_at_commit();
+	if ((changed || has_made_server) && !prepare)
+	{
+		queue_for_relay();
+		if (needs_new_relay())
+			mlc_xact_wake_at_commit();
+	}
 	has_made_server = false;
 }
 

@@ -19,6 +19,7 @@
 
 #include "base/list.h"
 #include "catalog/namespace.h"
+#include "catalog/pg_inherits.h"
 #include "catalog/pg_type.h"
 #include "common/hashfn.h"
 #include "executor/tuptable.h"
@@ -168,12 +169,24 @@ write_file(const char *path, StringInfo content)
 	(void) durable_rename(temporary, path, ERROR);
 }
 
+/* A partition may be cached without its parent. */
+static bool
+feeds_cache(Oid relid)
+{
+	ListCell   *lc;
+
+	foreach(lc, find_all_inheritors(relid, NoLock, NULL))
+		if (mlc_subscription_is_cached(lfirst_oid(lc)))
+		return true;
+	return false;
+}
+
 /* One that is published, or was subscribed, is not the subscriber's own while it is cached. */
 static bool
 has_gap(const TableCoverage *table)
 {
 	if (table->subscribed != InvalidTransactionId)
-		return table->memberships[0] == 0 && mlc_subscription_counts(table->relid);
+		return table->memberships[0] == 0 && feeds_cache(table->relid);
 	return mlc_subscription_is_cached(table->relid) && !mlc_subscription_writes(table->relid);
 }
 

@@ -65,7 +65,7 @@ find_link(MlcResult *result)
 
 	result->digest = uses->digest;
 	if (!RecoveryInProgress() && (relay == NULL || !relay->wanted))
-		return "No table is watched or attached.";
+		return relay && relay->impossible ? "The relay needs wal_level = logical." : "No table is watched or attached.";
 	link = mlc_free_link(result->read.key, result->read.keylen);
 	if (link == NULL && mlc_link_default() != NULL)
 		return "No master of the Redis Cluster has the key.";

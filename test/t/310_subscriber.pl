@@ -46,6 +46,12 @@ my $behind = 'this subscriber is further behind its publisher than';
 is(get("min_version => '" . write_price($_) . "'"), $_, 'a read shows the write before it') for 1 .. 3;
 write_price(4);
 is(get("max_age => '0'"), 4, 'and so does one with max_age 0');
+$primary->safe_psql('postgres', "CREATE TABLE archive (n int); CREATE PUBLICATION kept FOR TABLE archive WITH (publish = 'insert')");
+$t->sql("CREATE TABLE archive (n int); SELECT mlcache.watch('fence');"
+	  . " CREATE SUBSCRIPTION kept CONNECTION '$connection' PUBLICATION kept WITH (copy_data = false)");
+$t->is_soon(sub { get("max_age => '0'", '1 s') }, 4, 'a table that nothing caches need not be published whole');
+$t->sql("DROP SUBSCRIPTION kept; SELECT mlcache.unwatch('fence')");
+$t->is_soon(sub { get("max_age => '0'", '1 s') }, 4, 'nor is it missed');
 is(get("max_age => '1 ms'"), 4, 'an idle publisher is not taken for one that is behind');
 is($t->sql("SELECT mlcache.wait_applied('" . write_price(5) . "', '$PATIENCE s')") . price("get('product:1')"), 't5', 'wait_applied');
 is(get("min_version => '" . $primary->safe_psql('postgres', "INSERT INTO other VALUES (1); $manual{position}") . "'"),
