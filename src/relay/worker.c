@@ -152,6 +152,34 @@ retire_after_error(void)
 }
 
 /*
+ * Returns if the relay has retired.  PostgreSQL raises an internal error where decoding opens a
+ * catalog that has been dropped since, and nobody can do anything about that.
+ */
+static void
+end_after_error(void)
+{
+	ErrorData  *error;
+	bool		internal;
+
+	MemoryContextSwitchTo(TopMemoryContext);
+	error = CopyErrorData();
+	internal = error->sqlerrcode == ERRCODE_INTERNAL_ERROR;
+	if (!internal)
+		EmitErrorReport();
+	FlushErrorState();
+	if (retire_after_error())
+	{
+		ereport(LOG,
+				(errmsg("mlcache: the relay stops decoding, since its rules have been dropped"),
+				 errdetail_internal("%s", error->message)));
+		return;
+	}
+	if (internal)
+		ReThrowError(error);
+	proc_exit(1);
+}
+
+/*
  * The last rule went.  Its purge is still to be delivered; a server that is
  * away or paused is waited for a while, but not while the slot fills the disk.
  */
@@ -296,10 +324,7 @@ mlc_relay_main(Datum arg)
 		}
 		PG_CATCH();
 		{
-			EmitErrorReport();
-			FlushErrorState();
-			if (!retire_after_error())
-				proc_exit(1);
+			end_after_error();
 			retired = true;
 		}
 		PG_END_TRY();

@@ -28,6 +28,8 @@ for my $skip (0, 1)
 	$held = $t->hold('relay-before-applying');
 	$t->sql('UPDATE a SET n = n + 1');
 	$t->wait_held('relay-before-applying');
+	my $position = $t->log_position;
+
 	$t->sql("SET client_min_messages = error; SELECT mlcache.detach('a'); DROP EXTENSION mlcache CASCADE");
 	$held->quit;
 	$t->wait_for('the end of the relay',
@@ -36,6 +38,7 @@ for my $skip (0, 1)
 	is($t->redis->command('FCALL', 'mlc_state', 0, $ns)->[4], $skip,
 		$skip ? 'without its last will it stays armed' : 'it is not armed');
 	is($t->redis->command('EXISTS', 'a:1'), 0, 'nor is anything left') unless $skip;
+	is($t->count_log(qr/ERROR: /, $position), 0, 'and no error is logged') unless $skip;
 	$t->clear_fault;
 }
 $t->stop;
