@@ -247,13 +247,15 @@ mlc_intake_is_outgrown(const MlcRule *rule)
 }
 
 /*
- * To render and store a value takes over twice as long as to remove a key.  A CDN
+ * To render and store a value takes over twice as long as to remove a key.  A purge
+ * spares that, unless the rule replicates and must load all its rows again.  A CDN
  * still gets as many keys as its backlog holds.
  */
 static int
 weight_of(const MlcEvent *event)
 {
-	return event->payload && mlc_large_limit(list_length(xact.outgrown)) / 2 >= mlc_large_cdn_backlog ? 2 : 1;
+	return event->payload && event->op != MLC_OP_REPLICATE &&
+		mlc_large_limit(list_length(xact.outgrown)) / 2 >= mlc_large_cdn_backlog ? 2 : 1;
 }
 
 /* Returns whether all that the batches hold of this transaction is final. */
