@@ -26,7 +26,8 @@ function guardOf(key) {
  * @param {string} applied @param {string} namespace
  */
 function peekReply(value, guard, applied, namespace) {
-  if (value === null || guard === null) return ['miss'];
+  // mlc_peek notes what may have been evicted.
+  if (value === null || guard === null) return guard?.includes('||A|') ? ['miss'] : null;
   const entry = ENTRY.exec(guard);
   if (!entry || (entry[4] ?? namespace) !== namespace) return null;
   return ['hit', value, entry[1], entry[2], applied, entry[3]];

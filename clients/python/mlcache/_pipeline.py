@@ -144,8 +144,8 @@ def _guard(key: str) -> str | None:
 
 def _peek_reply(value: str | None, guard: str | None, applied: str, namespace: str) -> Any:
     """What mlc_peek would answer, or None where it must be asked."""
-    if value is None or guard is None:
-        return ["miss"]
+    if value is None or guard is None:      # mlc_peek notes what may have been evicted
+        return ["miss"] if guard and "||A|" in guard else None
     entry = ENTRY.fullmatch(guard)
     if not entry or entry[4] not in (None, namespace):
         return None

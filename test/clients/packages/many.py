@@ -129,6 +129,12 @@ class OnOneRedis(Anywhere):
         self.settle()
         until(lambda: b"mlc_peek" not in self.sent(self.names, self.keys))
 
+    def test_evicted_keys_return(self):
+        self.open()
+        self.settle()
+        REDIS.delete(*self.keys)
+        until(lambda: self.names(self.keys) and REDIS.exists(*self.keys) == len(self.keys))
+
     def test_acls_without_the_look_suffice(self):
         self.allow(1)
         REDIS.execute_command("ACL", "SETUSER", "app", "-fcall")
