@@ -11,12 +11,12 @@ import os
 import random
 import secrets
 import threading
-import time
 from collections import OrderedDict
 from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Any
 
+from . import _clock as time
 from ._io import REDIS_ERRORS, Argument, Io, log
 from ._options import ms, positive
 from ._postgres import select
