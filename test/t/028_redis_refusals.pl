@@ -64,7 +64,8 @@ for my $fault (@faults)
 {
 	my ($name, $begin, $end) = @$fault;
 
-	$t->sql("ALTER SERVER redis OPTIONS (SET timeout '1000')") if $name eq 'a pause';
+	# The timeout is longer than the pause between the relay's chores, which must not restart it.
+	$t->sql("ALTER SERVER redis OPTIONS (SET timeout '1500')") if $name eq 'a pause';
 	cache();
 	$begin->();
 	$t->sql('UPDATE item SET n = n + 1');

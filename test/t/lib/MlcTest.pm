@@ -38,7 +38,7 @@ my $python = $ENV{MLC_PYTHON} // '/usr/bin/python3';
 
 # new(name, cold => N, redis => [args], tables => 0/1, conf => text, url => url, server => options,
 #	  cluster => {options of MlcCluster}, sentinel => MlcSentinel, terms => 1: their armings run out,
-#	  no_refill => 1: replicated rows come from the relay only, so that nothing makes up for a loss)
+#	  no_refill => 1: no refill of replicated rows or evicted keys makes up for a loss)
 sub new
 {
 	my ($class, $name, %opt) = @_;
@@ -457,8 +457,9 @@ sub write_fault
 {
 	my ($self, $text) = @_;
 	my $data = $self->{node}->data_dir;
+	my $off = 'refill=skip,relay-evicted=skip';
 
-	$text = "mlcache.fault_points = 'refill=skip'\n" . $text =~ s/fault_points = '(?=\w)\K/refill=skip,/gr
+	$text = "mlcache.fault_points = '$off'\n" . $text =~ s/fault_points = '(?=\w)\K/$off,/gr
 	  if $self->{no_refill};
 	open my $file, '>', "$data/fault.tmp" or die $!;
 	print $file $text;
