@@ -8,7 +8,7 @@ const { isDeepStrictEqual } = require('node:util');
 
 const CAUGHT_UP = 'SELECT mlcache.wait_applied(mlcache.fill_version(), $1) AS ok WHERE NOT pg_catalog.pg_is_in_recovery()';
 const DIFFERS = 'Its hit differs from what it gives now, although nothing that it has read has changed.'
-  + ' It depends on something that its vary lacks, or reads where that is not recorded.';
+  + ' It depends on something that its vary lacks, such as a tenant or the clock, or reads where that is not recorded.';
 
 class Mismatch extends Error {
   name = 'Mismatch';

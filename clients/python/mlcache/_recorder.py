@@ -61,6 +61,10 @@ class SessionIo:
         return list(json.loads(found or "{}").values())
 
 
+async def _here(function: Callable[..., T], *args: Any) -> T:
+    return function(*args)
+
+
 class Recorder:
     def __init__(self, gateway: Gateway, is_async: bool) -> None:
         self.gateway = gateway
@@ -79,6 +83,8 @@ class Recorder:
         self.missing_until = 0.0
         self.tracks_database = False
         self.surroundings: Callable[[], str] = str  # a framework's part of functions' keys
+        # A framework may run a coroutine's queries in a thread, whose locals may have the tenant.
+        self.where_queries_run: Callable[..., Awaitable[Any]] = _here
 
     def track(self, target: T) -> T:
         drivers.track(target, self.tracker, self.ambient, self.aliases)

@@ -6,7 +6,7 @@ import importlib
 import inspect
 import pathlib
 import sys
-from types import BuiltinFunctionType, FunctionType, MethodType, ModuleType
+from types import BuiltinFunctionType, FunctionType, MethodType, ModuleType, SimpleNamespace
 from typing import Any, Callable
 
 from . import _drivers as drivers
@@ -72,6 +72,11 @@ class Definition:
             return ""
         return state_of(value).get("__wrapped__") or token(value)
 
+    def _in_decorator(self, value: Any) -> object:
+        """The identity of a library's lock or tracer would keep processes from sharing."""
+        is_neutral = _is_of_library(value) and not drivers.kind_of(_unwrapped(value))
+        return "" if is_neutral else self._other(value)
+
     def _function(self, function: Any) -> object:
         if id(function) in self.seen:
             return name_of(function)
@@ -81,9 +86,19 @@ class Definition:
             with contextlib.suppress(ValueError):   # it is not assigned yet
                 bound.append(cell.cell_contents)
         if wrapped := vars(function).get("__wrapped__"):
-            # The identity of a decorator's lock or tracer would keep processes from sharing.
-            return wrapped, [each for each in bound if type(each) in BY_REPR]
+            return wrapped, stable([each for each in bound if each is not wrapped], True,
+                                   self._in_decorator)
         return name_of(function), _place_of(function, self.release), bound
+
+
+def _is_of_library(value: Any) -> bool:
+    """Is this function, or this object's class, a part of Python or of an installed package?"""
+    if type(value) in (MethodType, functools.partial, SimpleNamespace):     # they only hold others
+        return False
+    module = value.__globals__.get("__name__") if type(value) is FunctionType else (
+        value if issubclass(type(value), type) else type(value)).__module__
+    file = getattr(sys.modules.get(module), "__file__", None) or ""
+    return str(module).partition(".")[0] in sys.stdlib_module_names or "-packages" in file
 
 
 def _unwrapped(value: Any) -> Any:
@@ -152,9 +167,13 @@ class Own:
     def __init__(self, vary: Vary | None) -> None:
         check_vary(vary)
         self.vary = vary
-        # A default, as that of ContextVar.get, is not meant for an argument.
-        self.takes_arguments = callable(vary) and not inspect.isbuiltin(vary) and any(
-            each.default is each.empty for each in signature_of(vary).parameters.values())
+        # The default of ContextVar.get is not meant for an argument.
+        taken = [*signature_of(vary).parameters.values()] if (
+            callable(vary) and not inspect.isbuiltin(vary)) else []
+        self.takes_arguments = any(each.default is each.empty for each in taken)
+        if not self.takes_arguments and any(each.kind != each.KEYWORD_ONLY for each in taken):
+            raise TypeError("vary has only optional parameters, so it is unclear whether it takes "
+                            "the arguments: give it none, or no default")
 
     def told(self, options: Options, /, *args: Any, **kwargs: Any) -> Told | None:
         """Returns None if the cache has no vary either."""

@@ -13,7 +13,8 @@ from ._stable import name_of, stable
 CAUGHT_UP = ("SELECT mlcache.wait_applied(mlcache.fill_version(), '{} ms')::text"
              " WHERE NOT pg_catalog.pg_is_in_recovery()")
 DIFFERS = ("Its hit differs from what it gives now, although nothing that it has read has changed."
-           " It depends on something that its vary lacks, or reads where that is not recorded.")
+           " It depends on something that its vary lacks, such as a tenant or the clock,"
+           " or reads where that is not recorded.")
 
 _dice = random.SystemRandom()   # the application may have seeded the module's
 
@@ -34,7 +35,7 @@ def is_same(load: Load, value: object) -> bool:
         try:
             return stable(stored, other=_state) == stable(load.value, other=_state)
         except (TypeError, RecursionError):
-            return bool(stored == load.value)
+            return bool(stored == load.value) or encode(load, stored) == encode(load, load.value)
     return False
 
 

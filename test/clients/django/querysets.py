@@ -5,6 +5,7 @@ import decimal
 import functools
 import json
 import os
+import threading
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 
@@ -518,6 +519,16 @@ class Memoize(Shop):
         self.assertEqual(len(calls), 1)
         Product.objects.update(name="boot")
         self.assertEqual(asyncio.run(later()), ["boot"])
+
+    def test_a_coroutines_vary_is_called_where_its_queries_run(self):
+        local = threading.local()
+
+        @memoize(vary=lambda: getattr(local, "tenant", None))
+        async def later():
+            return await sync_to_async(lambda: [*names(), local.tenant])()
+
+        for local.tenant in "north", "south":
+            self.assertEqual(self.cached(async_to_sync(later)), ["shoe", local.tenant])
 
     def test_other_databases(self):
         other = new_database("querysets_other")

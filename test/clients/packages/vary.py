@@ -11,6 +11,7 @@ import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 import markupsafe
 import psycopg
@@ -62,13 +63,23 @@ class Told(Case):
                 self.assertEqual(read(), os.environ["TENANT"])
 
 
-def tenant(default=None):
+def tenant():
     return os.environ["TENANT"]
 
 
 class Thing:
     def __init__(self, name):
         self.name = name
+
+
+@dataclasses.dataclass(frozen=True)
+class Text:
+    text: str
+
+
+class Loop:
+    def __init__(self, text):
+        self.text, self.me = text, self
 
 
 class Vary(Told):
@@ -181,6 +192,29 @@ class Vary(Told):
             done = self.run_program("()", end, suffix)
             self.assertEqual(done.stdout + done.stderr, f"shoe{suffix}{end} {outcome} False\n")
 
+    def test_what_a_decorator_encloses_counts(self):
+        """Each cache stands for a process.  A library's lock does not keep them from sharing."""
+        def read_as(owner):
+            def name_for(thing=None):
+                return self.name() and thing[0].text
+
+            @functools.wraps(name_for)
+            def wrapper():
+                with lock:
+                    return name_for(owner)
+            lock = threading.Lock()
+            self.cache = self.cache_with(vary=())
+            return self.cache.memoize()(wrapper)(), *self.cache.stats()["reasons"]
+
+        with mock.patch.object(Told, "__cache_key__", lambda _: "", create=True):
+            self.assertEqual([read_as([Text(text)]) for text in "aba"],
+                             [("a", "miss"), ("b", "miss"), ("a", "redis")])
+            self.assertEqual([read_as([Loop(text)]) for text in "ab"],
+                             [("a", "miss"), ("b", "miss")])
+
+    def test_an_optional_parameter_is_refused(self):
+        self.assertRaisesRegex(TypeError, "optional", self.cache.memoize, vary=lambda request=0: 1)
+
     def test_a_program_without_it_is_told_once(self):
         for options in [], ["-W", "error::DeprecationWarning"]:
             done = self.run_program("None", "", "", *options)
@@ -230,7 +264,8 @@ class Verify(Told):
     def test_values_are_compared_by_their_content(self):
         self.cache = self.cache_with(vary=(), verify="raise")
         for serializer, make in ((None, lambda: {float("nan"), tenant()}),
-                                 (json, lambda: (1, tenant())), (pickle, lambda: Thing(tenant()))):
+                                 (json, lambda: (1, tenant())), (pickle, lambda: Thing(tenant())),
+                                 (pickle, lambda: Loop(tenant()))):
             os.environ["TENANT"] = "north"
             read = self.cache.memoize(serializer=serializer)(lambda: self.name() and make())
             with self.outcomes(miss=1, verified=1, differs=1):

@@ -3,6 +3,7 @@ import threading
 from collections import Counter
 from typing import Any, Callable
 
+from asgiref.sync import sync_to_async
 from django.core.exceptions import ImproperlyConfigured
 from django.core.signals import setting_changed
 from django.db import DEFAULT_DB_ALIAS, connections
@@ -61,6 +62,7 @@ def _new_cache(db: Any) -> Cache | None:
         return None
     cache = Cache(given.url, connections[db.alias], given.options)
     cache._recorder.surroundings = surroundings
+    cache._recorder.where_queries_run = lambda function, *args: sync_to_async(function)(*args)
     cache._recorder.entries.look_elsewhere = _borrowed.look_up
     keep_tests_apart()      # a test database gets a new cache
     if given.is_on:

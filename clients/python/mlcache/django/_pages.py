@@ -142,9 +142,9 @@ def _own_objection(response: Any) -> str:
 
 
 def _compared(headers: dict[str, str], content: bytes) -> object:
-    """Two headers follow what the view has read of the request, which caches may spare it."""
+    """These headers follow the clock, or reads of the request that caches may spare the view."""
     return {name: value for name, value in headers.items()
-            if name.lower() not in ("vary", "cache-control")}, content
+            if name.lower() not in ("vary", "cache-control", "expires")}, content
 
 
 class Page:
