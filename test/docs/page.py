@@ -88,8 +88,9 @@ def main() -> None:
             session.close_if_lost()
         missing = missing_lines(shown, output)
         if missing or not (succeeded or "ERROR:" in shown):
-            why = f"without {missing}" if missing else "failed"
-            sys.exit(f"{code}-- gave:\n{output}-- {why}")
+            why = f"gives no {missing}" if missing else "fails"
+            line = text.count("\n", 0, block.start("code")) + 1
+            sys.exit(f"the block in line {line} {why}:\n{code}-- gave:\n{output}")
     print(f"{arguments.page}: {len(blocks)} blocks")
 
 

@@ -9,7 +9,7 @@ is()							# GOT EXPECTED WHAT
 		passed=$((passed + 1))
 	else
 		failed=$((failed + 1))
-		printf 'not ok - %s: %s\n   got: %s\n   expected: %s\n' "${0#"$MLC_TOP"/}" "$3" "$1" "$2"
+		printf 'not ok - %s: %s: got "%s"\n   got: %s\n   expected: %s\n' "${0#"$MLC_TOP"/}" "$3" "${1%%$'\n'*}" "$1" "$2"
 	fi
 }
 query() { psql -XAtq -v ON_ERROR_STOP=1 -c "$1"; }

@@ -72,6 +72,23 @@ mlc_tier_all() { mlc_tier_first && mlc_tier_second && mlc_tier_third; }
 
 mlc_lines() { tr -s ' ' '\n' | awk 'NF && !seen[$0]++'; }
 
+# Dies unless there is such a step, and the file that the job names.
+mlc_check_job()					# JOB
+{
+	local part=${1#*:} file
+
+	grep -q "^step_${1%%:*}()" "$MLC_TOP/test/step" || mlc_die "no job $1; \"test/check -l all\" lists them"
+	case $1 in
+		tap:*) file="test/t/${part}_*.pl" ;;
+		regress:*) file=sql/$part.sql ;;
+		isolation:*) file=test/isolation/specs/$part.spec ;;
+		docs:*) file=docs/$part ;;
+		http:*) file=test/http/${part%%.*}.py ;;
+		*) return 0 ;;
+	esac
+	compgen -G "$MLC_TOP/$file" >/dev/null || mlc_die "no job $1: there is no $file"
+}
+
 # Prints the jobs that the words stand for, one on each line.  A word is a tier, what the names of
 # listed jobs begin with, or a job, which need not be listed.
 mlc_jobs_named()				# WORD...
@@ -85,10 +102,9 @@ mlc_jobs_named()				# WORD...
 		elif mlc_tier_all | mlc_lines | awk -v word="$word" '$0 == word { exact = 1 }
 			index($0, word ":") == 1 { parts = parts " " $0 } END { print exact ? word : parts; exit !exact && !parts }'; then
 			continue
-		elif grep -q "^step_${job%%:*}()" "$MLC_TOP/test/step"; then
-			echo "$word"
 		else
-			mlc_die "no job $word; \"test/check -l all\" lists them"
+			mlc_check_job "$job"
+			echo "$word"
 		fi
 	done | mlc_lines
 }

@@ -16,7 +16,7 @@ import sys
 import time
 import traceback
 
-from keeper import SIGNALS, keep
+from keeper import SIGNALS, end_with_parent, keep
 from results import Result, explanation, judge, report
 
 ALONE = 3
@@ -117,6 +117,8 @@ def main() -> int:
 
     began = time.monotonic()
     signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
+    signal.signal(signal.SIGPIPE, signal.SIG_DFL)   # The keepers then end their jobs.
+    end_with_parent()
     queue = Queue(options.step, options.record)
     if queue.results:
         print(f"{len(queue.results)} jobs have passed before, as {options.record} says", flush=True)

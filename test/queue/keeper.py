@@ -18,6 +18,11 @@ SIGNALS = {signal.SIGCHLD, signal.SIGTERM, signal.SIGINT, signal.SIGHUP}
 GRACE = 10      # seconds for a process to end, once it is asked to or its job has ended
 
 
+def end_with_parent() -> None:
+    """Has this process get SIGTERM even if its parent is killed."""
+    ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGTERM, 0, 0, 0)
+
+
 def descendants() -> list[int]:
     children: dict[int, list[int]] = {}
     for stat in pathlib.Path("/proc").glob("[0-9]*/stat"):
@@ -38,16 +43,15 @@ def signal_all(number: signal.Signals) -> None:
 
 class Keeper:
     def __init__(self, command: list[str], environment: dict[str, str]) -> None:
-        prctl = ctypes.CDLL(None).prctl
-        prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
-        prctl(PR_SET_PDEATHSIG, signal.SIGTERM, 0, 0, 0)
+        ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+        end_with_parent()
         self.status: int | None = None
         self.alone = self.interrupted = False
-        # Linux may share the CPUs out by session.  Python ignores SIGPIPE, and a shell makes its
+        # Linux may share the CPUs out by session.  Python ignores SIGXFSZ, and a shell makes its
         # background commands ignore SIGINT and SIGQUIT; the job must inherit none of that.
         self.pid = os.posix_spawn(
             command[0], command, environment, setsid=True, setsigmask=(),
-            setsigdef=(signal.SIGPIPE, signal.SIGXFSZ, signal.SIGINT, signal.SIGQUIT))
+            setsigdef=(signal.SIGXFSZ, signal.SIGINT, signal.SIGQUIT))
 
     def reap(self) -> None:
         try:

@@ -17,7 +17,7 @@ class Queue(unittest.TestCase):
     def setUp(self):
         self.dir = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
 
-    def start(self, jobs, slots=2, limit=PATIENCE, stages={}):
+    def start(self, jobs, slots=2, limit=PATIENCE, stages={}, under=()):
         logs = tempfile.mkdtemp(dir=self.dir)
         step = self.dir / "step"
         step.write_text(f"#!/bin/bash\ncd {self.dir}\ncase $1 in\n" + "".join(
@@ -27,8 +27,9 @@ class Queue(unittest.TestCase):
                                                for name in jobs))
         with open(self.dir / "jobs") as lines:
             return self.enterContext(subprocess.Popen(
-                [sys.executable, HERE, "--step", step, "--slots", str(slots), "--logs", logs,
-                 "--record", self.dir / "record"], stdin=lines, stdout=subprocess.PIPE, text=True))
+                [*under, sys.executable, HERE, "--step", step, "--slots", str(slots),
+                 "--logs", logs, "--record", self.dir / "record"],
+                stdin=lines, stdout=subprocess.PIPE, text=True))
 
     def ends_with(self, jobs, status, *last, **options):
         queue = self.start(jobs, **options)
@@ -86,10 +87,12 @@ class Queue(unittest.TestCase):
                        "not ok - build: error", "0 passed, 1 failed", stages={"job": 2})
 
     def test_a_run_that_is_cut_off_leaves_only_its_record(self):
-        for number in signal.SIGTERM, signal.SIGKILL:
-            with self.subTest(number):
+        shell = "bash", "-c", '"$@"; exit', "check"
+        for number, under in (signal.SIGTERM, ()), (signal.SIGKILL, ()), (signal.SIGKILL, shell):
+            with self.subTest(number, under=under):
                 queue = self.start({"good": "echo '2 passed, 0 failed'", "bad": "false",
-                                    "cut": "setsid sleep 1000 & echo $! >pid; wait"}, slots=1)
+                                    "cut": "setsid sleep 1000 & echo $! >pid; wait"},
+                                   slots=1, under=under)
                 process = pathlib.Path(f"/proc/{self.pid()}")
                 queue.send_signal(number)
                 until(lambda: not process.exists())
