@@ -28,10 +28,8 @@
 #include "access/tableam.h"
 #include "access/xact.h"
 #include "base/compat.h"
-#include "base/fault.h"
 #include "catalog/namespace.h"
 #include "lock/fence.h"
-#include "lock/forget.h"
 #include "lock/lock.h"
 #include "lock/rival.h"
 #include "miscadmin.h"
@@ -63,8 +61,6 @@ typedef struct RivalSearch
 	int64		newest;			/* of the rivals */
 	TransactionId running;		/* one that has checked an older token */
 } RivalSearch;
-
-int64		mlc_rival_stored = 0;
 
 static void
 open_table(FenceTable *table, const char *name, bool shared)
@@ -179,20 +175,6 @@ delete_redundant(FenceTable *table)
 									  InvalidSnapshot, false, &failure);
 }
 
-static void
-check_forgotten(FenceTable *table, const char *name, int64 token)
-{
-	int64		mark = mlc_forget_mark(table->relation, table->index, name, token);
-
-	if (token < mark && !mlc_lock_outlasts(name, token, token) && !MLC_FAULT_SKIP("fence-mark"))
-		ereport(ERROR,
-				(errcode(MLC_ERRCODE_FENCED),
-				 errmsg("mlcache fencing: lock \"%s\" may have been held by somebody else since", name),
-				 errdetail("This token is %lld. Its lock has ended, and tokens up to %lld have been forgotten.",
-						   (long long) token, (long long) mark),
-				 errhint("Take the lock again, and begin anew.")));
-}
-
 int64
 mlc_rival_find(const char *name, int64 token)
 {
@@ -222,8 +204,6 @@ mlc_rival_find(const char *name, int64 token)
 			break;
 		XactLockTableWait(search.running, NULL, NULL, XLTW_None);
 	}
-	if (!refused && token != mlc_rival_stored)
-		check_forgotten(&tables[0], name, token);
 	for (size_t i = 0; i < lengthof(tables); i++)
 	{
 		if (!refused)

@@ -17,10 +17,4 @@
  */
 extern int64 mlc_rival_find(const char *name, int64 token);
 
-/*
- * While a guard checks a token that its row has already, that token.  No later holder has
- * written the row then, so forgotten rivals do not count.
- */
-extern int64 mlc_rival_stored;
-
 #endif							/* MLC_LOCK_RIVAL_H */

@@ -136,7 +136,6 @@ mlc_sql_fence_guard(PG_FUNCTION_ARGS)
 	HeapTuple	row;
 	char	   *name;
 	char	   *token;
-	char	   *stored = NULL;
 
 	if (!CALLED_AS_TRIGGER(fcinfo) || !TRIGGER_FIRED_FOR_ROW(data->tg_event))
 		ereport(ERROR,
@@ -151,20 +150,9 @@ mlc_sql_fence_guard(PG_FUNCTION_ARGS)
 	name = lock_name(data->tg_relation, row, data->tg_trigger->tgargs[0]);
 	token = column_text(data->tg_relation, row, data->tg_trigger->tgargs[1]);
 
-	if (token && !TRIGGER_FIRED_BY_INSERT(data->tg_event))
-		stored = column_text(data->tg_relation, data->tg_trigtuple, data->tg_trigger->tgargs[1]);
-	mlc_rival_stored = stored && strcmp(stored, token) == 0 ? pg_strtoint64(stored) : 0;
-	PG_TRY();
-	{
-		/* The check refuses 0 as it refuses NULL. */
-		(void) FunctionCall2Coll(check_function(fcinfo->flinfo), DEFAULT_COLLATION_OID,
-								 CStringGetTextDatum(name),
-								 Int64GetDatum(token ? pg_strtoint64(token) : 0));
-	}
-	PG_FINALLY();
-	{
-		mlc_rival_stored = 0;
-	}
-	PG_END_TRY();
+	/* The check refuses 0 as it refuses NULL. */
+	(void) FunctionCall2Coll(check_function(fcinfo->flinfo), DEFAULT_COLLATION_OID,
+							 CStringGetTextDatum(name),
+							 Int64GetDatum(token ? pg_strtoint64(token) : 0));
 	return PointerGetDatum(row);
 }

@@ -84,14 +84,12 @@ class Lock(LibraryTest):
 
     def test_dead_holders_go(self):
         for sweep in (lambda: self.fcall("mlc_tidy", [], "db", 0, 10),
-                      lambda: self.fcall("mlc_locked", [], "db", 0),
+                      lambda: self.fcall("mlc_lock_sweep", [], "db"),
                       lambda: self.lock("b", "o2")):
             self.lock("a:1", "o1", "X", 1)
             self.lock("b", "o2")
             until(lambda: [sweep()] and not self.r.keys("mlc:*:db|a*"))
-        self.assertEqual(self.fcall("mlc_locked", [], "db", 1), ["b"])
-        self.unlock("b", "o2")
-        self.assertEqual(self.fcall("mlc_locked", [], "db", 1), [])
+        self.assertEqual(self.renew("b", "o2"), 1)
 
     def test_lost(self):
         self.lock("a", "o1")

@@ -490,20 +490,15 @@ local function mlc_holders(keys, args)
 	return found
 end
 
--- 0 keys; ns, list (0/1): removes holders whose time is over.  With list -> the names that
--- have been taken or renewed on this process, and are held.
-function held.names(keys, args)
+-- 0 keys; ns: removes holders whose time is over.
+function held.tidy(keys, args)
 	need_keys(keys, 0, 0)
-	need_args(args, 2, 2)
-	local ns, now, names = need_name('namespace', args[1]), now_ms(), {}
-	held.sweep(ns, now)
-	for field, deadline in pairs(need_flag('list', args[2]) and held.deadlines[ns] or {}) do
-		names[#names + 1] = deadline > now and match(field, '^(.*)|') or nil
-	end
-	return names
+	need_args(args, 1, 1)
+	held.sweep(need_name('namespace', args[1]), now_ms())
+	return redis.status_reply('OK')
 end
 
-register('mlc_locked', held.names, 'allow-oom')
+register('mlc_lock_sweep', held.tidy, 'allow-oom')
 register('mlc_lock', mlc_lock)
 register('mlc_unlock', mlc_unlock, 'allow-oom')
 register('mlc_renew', mlc_renew, 'allow-oom')
