@@ -5,7 +5,8 @@
  *
  * "user:a%40b" and "user:New York" match no template, so they may be free keys.  Where no
  * such key is set, NULL would say that the row does not exist.  So the row is read, and not
- * cached, since its changes reach only the rule's own spelling.
+ * cached, since its changes reach only the rule's own spelling.  A colon is never taken for
+ * a part of a value, since "user:bob:session" is how programs name their free keys.
  *
  *-------------------------------------------------------------------------
  */
@@ -64,7 +65,8 @@ respell(const MlcTemplate *template, const char *key)
 		end = i + 2 < template->nparts ? strstr(key, pnstrdup(part[1].text, tail)) :
 			key + Max((int) strlen(key) - tail, 0);
 		value = end ? pnstrdup(key, end - key) : NULL;
-		if (value == NULL || !decode(value) || (values[part->column] && strcmp(values[part->column], value) != 0))
+		if (value == NULL || strchr(value, ':') || !decode(value) ||
+			(values[part->column] && strcmp(values[part->column], value) != 0))
 			return NULL;
 		values[part->column] = value;
 		key = end;

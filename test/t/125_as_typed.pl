@@ -22,19 +22,19 @@ $t->wait_published;
 
 sub team { return $session->ask("SELECT mlcache.get('$_[0]')::json ->> 'teamId';") }
 
-my @spellings = ('a%40b', 'caf%C3%A9', 'a%2fb', 'New York', 'a:b', '100%');
+my @spellings = ('a%40b', 'caf%C3%A9', 'a%2fb', 'New York', 'a%3ab', '100%');
 
 is(team("account:$spellings[$_]"), $_ + 1, "account:$spellings[$_] finds its row") for 0 .. $#spellings;
 is(team('both:New York:4:x'), 4, 'so does a key of two columns');
 is(scalar @{ $t->redis->command('KEYS', 'account:*') }, 0, 'nothing is cached');
-is(team($_), '', "$_ is NULL") for 'account:no one', 'account:%ff %00', 'team:1:cart';
+is(team($_), '', "$_ is NULL") for 'account:no one', 'account:%ff %00', 'team:1:cart', 'account:a:b';
 $session->ask('SET ROLE stranger;');
 is(team('account:New York'), '', 'a role without rights gets no row');
 $session->ask('RESET ROLE;');
 team('account:a@b');
-$session->ask(q{SELECT mlcache.set('account:a:b', '{"teamId": 9}'), mlcache.invalidate('account:a%40b');});
+$session->ask(q{SELECT mlcache.set('account:New York', '{"teamId": 9}'), mlcache.invalidate('account:a%40b');});
 $t->wait_applied;
-is(team('account:a:b'), 9, 'a free key that is set comes first');
+is(team('account:New York'), 9, 'a free key that is set comes first');
 is($t->redis->command('EXISTS', 'account:a@b'), 0, 'invalidate reaches the spelling of the rule');
 
 like($session->ask("SELECT mlcache.attach('account', tag => 't:{$_}');"), qr/Write \{teamId\}/, "the tag t:{$_} is refused")
