@@ -1,6 +1,7 @@
 """How the tests in Python wait, and their runner.  test/lib/suite.sh sets the environment."""
 from __future__ import annotations
 
+import inspect
 import os
 import sys
 import textwrap
@@ -38,8 +39,16 @@ def name_of(test: unittest.TestCase) -> str:
     return type(test).id(test).replace("__main__.", "")
 
 
-def relative(file: str | None) -> str:
-    return str(file).removeprefix(os.environ["MLC_TOP"] + "/")
+def relative(file: str) -> str:
+    return file.removeprefix(os.environ["MLC_TOP"] + "/")
+
+
+def file_of(test: Any) -> str:
+    """Where the test is written, also that of a subtest or a mutant."""
+    case = getattr(test, "test_case", test)
+    case = case.test if isinstance(case, Mutant) else case
+    method = getattr(type(case), getattr(case, "_testMethodName", ""), None)
+    return str(inspect.unwrap(method).__code__.co_filename if method else sys.argv[0])
 
 
 def report_death(kind: type[BaseException], error: BaseException, traceback: Any) -> None:
@@ -82,10 +91,7 @@ class Result(unittest.TextTestResult):
         if error is None:
             print(f"ok {self.number} - {name} ({time.monotonic() - self.began:.1f} s){remark}")
         else:
-            case = getattr(test, "test_case", test)     # of a subtest
-            module = sys.modules[type(getattr(case, "test", case)).__module__]
-            file = module.__file__ if module.__name__ != "unittest.suite" else sys.argv[0]
-            print(f"not ok {self.number} - {relative(file)}: {name}")
+            print(f"not ok {self.number} - {relative(file_of(test))}: {name}")
             print(textwrap.indent(error, "# ", lambda _: True), end="")
         sys.stdout.flush()
 
