@@ -74,7 +74,8 @@ class Floor {
       known = { taken, version: await select(this.#database, 'mlcache.fill_version()') };
       this.#known = known;
     }
-    return (options.minVersion ?? '') > known.version ? options : { ...options, minVersion: known.version };
+    const asked = options.minVersion ?? '';
+    return asked > known.version ? options : { ...options, minVersion: known.version, isImplied: !asked };
   }
 }
 

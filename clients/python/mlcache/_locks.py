@@ -19,7 +19,7 @@ from typing import Any
 from . import _clock as time
 from ._io import REDIS_ERRORS, Argument, Io, log
 from ._options import ms, positive
-from ._postgres import select
+from ._postgres import Implied, select
 from ._requests import look_again
 
 QUEUED_MS = 4000        # how long a waiter stays in the wait-for graph without asking again
@@ -94,7 +94,7 @@ class Floor:
         if is_locked() or known_at is not taken:
             version = str((await select(self.io, "SELECT mlcache.fill_version()"))[0])
             self.known = taken, version
-        return max(given or "", version)
+        return max(given, version) if given else Implied(version)
 
 
 class BaseLock:

@@ -61,7 +61,8 @@ class Memoizer:
             return await recorder.through(load, functools.partial(function, *args, **kwargs))
 
         async def in_threads(*args: Any, **kwargs: Any) -> Any:
-            if not (question := await recorder.where_queries_run(describe, args, kwargs)):
+            question: Question | None = await recorder.where_queries_run(describe, args, kwargs)
+            if not question:
                 return await function(*args, **kwargs)
             load = await recorder.ask_in_threads(
                 question[0], await visit(*question[1:], in_loop=True))

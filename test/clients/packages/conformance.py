@@ -9,7 +9,7 @@ import time
 
 import psycopg
 from mlctest import TIMEOUTS, main, until
-from rig import REDIS, Failed, applied, sql
+from rig import REDIS, Failed, applied, configure, sql
 from scenarios import CLUSTER, WIRE, Scenario, for_each_client, open_shop
 
 DATABASE = {"blocking": "dbname", "asyncio": "dbname", "ioredis": "database",
@@ -534,6 +534,23 @@ class Locks(Scenario):
         self.assertIn("old", self.cache.get(self.key))
         own = self.change.replace("new", "own")
         self.assertIn("own", self.cache.write_under_lock(self.key, own))
+
+    def test_a_free_key_under_a_lock_is_not_missing_while_the_relay_is_late(self):
+        self.open(postgres={"options": "-c mlcache.synchronous_apply_timeout=10"})
+        applied("SELECT mlcache.set(%s, '100')", self.free)
+        configure("mlcache.fault_points", "relay-before-applying=wait")
+        self.addCleanup(configure, "mlcache.fault_points", "")
+        sql("SELECT pg_advisory_lock(classid, objid)"
+            " FROM mlcache.fault_lock('relay-before-applying')")
+        self.addCleanup(sql, "SELECT pg_advisory_unlock_all()")
+        until(lambda: sql(self.change.replace("new", "old")) or sql(
+            "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"))
+        sql(self.change)
+        self.take("a", self.key)
+        self.assertEqual(self.cache.get(self.free), "100")
+        values = dict(self.cache.many([self.free, self.free + ":unset", self.key]))
+        self.assertEqual([values[self.free], values[self.free + ":unset"]], ["100", None])
+        self.assertIn("new", values[self.key])
 
     def test_functions_under_a_lock_are_current(self):
         self.open(pool=self.client in ("ioredis", "node-redis"))
