@@ -72,7 +72,7 @@ my @cases = (
 my $applied;
 
 sub read_of { return "SELECT mlcache.query(\$q\$$_[0]\$q\$) AS rows \\gset\n" }
-sub source_of { return read_of($_[0]) . "SELECT CASE source WHEN 'load' THEN 'miss' ELSE 'hit' END FROM mlcache.last_read();\n" }
+sub source_of { return read_of($_[0]) . "SELECT CASE source WHEN 'load' THEN 'miss' WHEN 'row' THEN 'uncached' ELSE 'hit' END FROM mlcache.last_read();\n" }
 
 $t->sql(<<'SQL');
 CREATE TABLE fence (n int);
