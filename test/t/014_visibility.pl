@@ -11,16 +11,6 @@ use Test::More;
 
 my $t = MlcTest->new('visibility', cold => 100);
 
-sub standby
-{
-	my ($names) = @_;
-
-	# an empty list lets the waiting commits go
-	$t->sql("ALTER SYSTEM SET synchronous_standby_names = '$names'; SELECT pg_reload_conf()");
-	$t->wait_for('the setting',
-		sub { $t->sql('SHOW synchronous_standby_names') eq $names });
-}
-
 for my $skip (0, 1)
 {
 	my $key = 'i:' . (1001 + $skip);
@@ -32,7 +22,7 @@ for my $skip (0, 1)
 	is($t->look_up($key), $old, 'cached');
 	$t->set_fault('relay-visibility=skip') if $skip;
 	$t->wait_applied;
-	standby('nobody');
+	$t->set_synchronous_standbys('nobody');
 
 	# commits, and hangs between WAL and its end
 	$session = $t->node->background_psql('postgres', on_error_stop => 0);
@@ -67,7 +57,7 @@ for my $skip (0, 1)
 		is($t->fill_key($key), 'ok', 'a reader fills what it sees');
 	}
 
-	standby('');
+	$t->set_synchronous_standbys('');
 	$t->wait_for('its end', sub { $t->row($key) ne $old });
 	$session->quit;
 	$t->wait_applied;
@@ -95,7 +85,7 @@ for my $skip (0, 1)
 	$old = $t->look_up($key);
 	$t->set_fault('relay-visibility=skip') if $skip;
 	$t->wait_applied;
-	standby('nobody');
+	$t->set_synchronous_standbys('nobody');
 	$session = $t->node->background_psql('postgres', on_error_stop => 0);
 	$session->query_until(qr/begun/, "\\echo begun\nUPDATE many SET n = n + 1;\n");
 	if ($skip)
@@ -114,7 +104,7 @@ for my $skip (0, 1)
 			});
 		is($t->look_up($key), $old, 'nothing is removed yet');
 	}
-	standby('');
+	$t->set_synchronous_standbys('');
 	$session->quit;
 	$t->wait_applied;
 	$skip

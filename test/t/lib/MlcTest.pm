@@ -278,6 +278,17 @@ sub synchronize
 		});
 }
 
+# An empty list lets the commits that wait go.  Commits learn of it from the checkpointer,
+# which reads the setting between two checkpoints at the latest.
+sub set_synchronous_standbys
+{
+	my ($self, $names) = @_;
+
+	$self->sql("ALTER SYSTEM SET synchronous_standby_names = '$names'; SELECT pg_reload_conf()");
+	$self->wait_for('the setting', sub { $self->sql('SHOW synchronous_standby_names') eq $names });
+	$self->sql('CHECKPOINT; CHECKPOINT');
+}
+
 # ---------- waiting ----------
 
 # Whether the condition comes to hold in time.
