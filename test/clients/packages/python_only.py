@@ -2,6 +2,7 @@
 import asyncio
 import json
 import os
+import select
 import socket
 import subprocess
 import sys
@@ -91,6 +92,23 @@ class Python(unittest.TestCase):
             silent.listen()
             self.assertEqual(mlcache.Cache(client(redis), SESSION).get_or_load(
                 "retried", "SELECT 1"), "1")
+            self.assertEqual(asyncio.run(read()), "1")
+
+    def test_asyncio_goes_on_when_a_unix_socket_is_reset(self):
+        async def read():
+            async with await psycopg.AsyncConnection.connect(autocommit=True) as connection:
+                async with mlcache.AsyncCache(f"unix://{path}", connection) as cache:
+                    return await cache.get_or_load("reset", "SELECT 1")
+
+        def close_unread():
+            with listener.accept()[0] as peer:
+                select.select([peer], [], [], PATIENCE)
+
+        with socket.socket(socket.AF_UNIX) as listener, ThreadPoolExecutor(1) as pool:
+            listener.bind(path := os.path.join(os.environ["MLC_WORK"], f"reset.{os.getpid()}"))
+            listener.listen()
+            listener.settimeout(PATIENCE)
+            pool.submit(close_unread)
             self.assertEqual(asyncio.run(read()), "1")
 
     def test_a_child_under_gevent_leaves_the_messages_to_its_parent(self):
