@@ -583,7 +583,7 @@ TAKEN_OUT = (
     (NoTicket, "test_told_between_answer_and_fill"),
     (NoTicketByTag, "test_tag_told_between_answer_and_fill"),
     (NotEmptied, "test_cut"), (NotEmptied, "test_truncate"), (TicketsKept, "test_read_across_a_cut"),
-    (NeverSilent, "test_silent"), (NothingMissed, "test_flushed"),
+    (NeverSilent, "test_silent"),
     (NothingMissed, "test_trimmed"), (AnyAnswer, "test_late_answer"), (Deaf, "test_change"), (Deaf, "test_race"),
 )
 
