@@ -82,11 +82,15 @@ $version = $t->sql('UPDATE u SET n = n + 1 WHERE id = 1001; SELECT mlcache.last_
 is($t->sql("SELECT mlcache.wait_applied('$version', '$PATIENCE s')"), 't', 'applied');
 $t->redis->freeze;
 my $pid = $t->running_relay;
+# The launcher would start the next one after 100 ms.
+my $launcher = $t->sql("SELECT pid FROM pg_stat_activity WHERE backend_type = 'mlcache launcher'");
+$t->stop_asleep($launcher);
 $t->sql("SELECT pg_terminate_backend($pid)");
 $t->wait_for('its end', sub { !kill 0, $pid });
 is($t->sql("SELECT mlcache.wait_applied('$version', '100 ms')"), 't', 'still applied without a relay');
 my $later = $t->sql('UPDATE u SET n = n + 1 WHERE id = 1001; SELECT mlcache.last_commit_version()');
 is($t->sql("SELECT mlcache.wait_applied('$later', '100 ms')"), 'f', 'nothing new without one');
+kill 'CONT', $launcher;
 $t->redis->thaw;
 is($t->sql("SELECT mlcache.wait_applied('$later', '$PATIENCE s')"), 't', 'until it comes back');
 
