@@ -16,6 +16,8 @@ import zlib
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from cputime import cpu, cpu_since
+
 CONTENDERS = "none", "cachalot", "cacheops", "mlcache"
 PRODUCTS = 500
 WRITES = 0.05
@@ -60,17 +62,6 @@ def serve():
                               app=time.process_time() - began[1])), flush=True)
 
 
-def cpu(pid):
-    """The seconds of a process and its living children, by pid."""
-    found = {}
-    for each in pid, *Path(f"/proc/{pid}/task/{pid}/children").read_text().split():
-        try:
-            found[each] = int(Path(f"/proc/{each}/schedstat").read_text().split()[0]) / 1e9
-        except (FileNotFoundError, ProcessLookupError):     # an autovacuum worker has ended
-            continue
-    return found
-
-
 class Contender:
     def __init__(self, name):
         server = WORK / ("with" if name == "mlcache" else "without")
@@ -88,7 +79,7 @@ class Contender:
         print(json.dumps(turn), file=self.process.stdin, flush=True)
         result = json.loads(self.process.stdout.readline())
         for what, pid in self.pids.items():
-            result[what] = sum(now - before[what].get(each, 0) for each, now in cpu(pid).items())
+            result[what] = cpu_since(pid, before[what])
         self.turns.append(result)
 
 

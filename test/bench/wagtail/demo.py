@@ -1,0 +1,146 @@
+"""The site, as each contender's process runs it."""
+import collections
+import itertools
+import os
+import sys
+import time
+from pathlib import Path
+from types import FrameType
+from typing import Any, Callable
+from wsgiref.util import setup_testing_defaults
+
+import django
+from django.conf import settings
+from django.core.management import call_command
+from django.core.wsgi import get_wsgi_application
+from django.db import connection
+from django.template.loader import render_to_string
+from django.urls import include, path
+
+APPS = [*("django.contrib." + name for name in (
+    "auth", "contenttypes", "sessions", "messages", "staticfiles", "postgres")),
+    *("wagtail." + name for name in (
+        "admin", "users", "images", "documents", "search", "snippets", "embeds", "contrib.forms",
+        "contrib.settings", "contrib.routable_page", "contrib.table_block",
+        "contrib.typed_table_block")), "wagtail", "taggit"]
+if BAKERY := os.environ.get("BENCH_BAKERY"):
+    APPS += ["bakerydemo." + each.parent.name for each in Path(BAKERY).glob("*/*/models.py")]
+    PATHS = ["/", "/breads/", "/breads/bagel/", "/locations/", "/blog/", "/blog/wild-yeast/",
+             "/recipes/", "/recipes/hot-cross-bun/", "/gallery/", "/about/"]
+else:
+    APPS += ["wagtail.test.demosite"]
+    PATHS = ["/", "/blog-index/", "/blog-index/blog-post/", "/events-index/",
+             "/events-index/event-1/", "/people/", "/people/james-joyce/", "/standard-index/",
+             "/standard-index/standard-page-1/", "/contact-page/"]
+
+urlpatterns: list[object] = []
+works: dict[str, Callable[[str], object]] = {}      # each takes one of PATHS
+
+
+def configure(cache: dict[str, object] | None) -> None:
+    apps = APPS + (["mlcache.django"] if cache else [])
+    settings.configure(
+        INSTALLED_APPS=apps, MLCACHE={"URL": os.environ["MLC_REDIS_URL"], **(cache or {})},
+        SECRET_KEY="bench", ALLOWED_HOSTS=["*"], ROOT_URLCONF=__name__, STATIC_URL="/static/",
+        MEDIA_ROOT=os.environ["MLC_WORK"] + "/media", MEDIA_URL="/media/", LANGUAGE_CODE="en",
+        PROJECT_DIR=f"{BAKERY}/bakerydemo", TIME_ZONE="UTC", DEBUG_PROPAGATE_EXCEPTIONS=True,
+        WAGTAILSEARCH_BACKENDS={"default": {
+            "BACKEND": "wagtail.search.backends.database.fallback"}},
+        DATABASES={"default": {"ENGINE": "django.db.backends.postgresql", "CONN_MAX_AGE": None,
+                               "NAME": os.environ["PGDATABASE"]}},
+        MIDDLEWARE=["django.middleware.security.SecurityMiddleware",
+                    "django.contrib.sessions.middleware.SessionMiddleware",
+                    "django.middleware.common.CommonMiddleware",
+                    "django.middleware.csrf.CsrfViewMiddleware",
+                    "django.contrib.auth.middleware.AuthenticationMiddleware",
+                    "django.contrib.messages.middleware.MessageMiddleware"],
+        TEMPLATES=[{"BACKEND": "django.template.backends.django.DjangoTemplates", "APP_DIRS": True,
+                    "DIRS": [Path(__file__).parent, f"{BAKERY}/bakerydemo/templates"],
+                    "OPTIONS": {"context_processors": [
+                        "django.template.context_processors.request",
+                        "django.contrib.auth.context_processors.auth",
+                        "django.contrib.messages.context_processors.messages",
+                        "wagtail.contrib.settings.context_processors.settings"]}}])
+    django.setup()
+
+
+def start(cache: dict[str, object] | None, decorated: bool) -> None:
+    """cache is the setting MLCACHE.  decorated puts cache_view and memoize on the work."""
+    configure(cache)
+    from wagtail import urls
+    from wagtail.models import Page, Site, get_page_models
+
+    application, numbers = get_wsgi_application(), itertools.count()
+
+    def page(url: str) -> bytes:
+        def check(status: str, _: object) -> None:
+            assert status == "200 OK", (url, status)
+
+        setup_testing_defaults(environ := {"PATH_INFO": url, "HTTP_HOST": "localhost"})
+        response = application(environ, check)
+        response.close()
+        return bytes(response.content)
+
+    def fragment(url: str, _: int) -> str:
+        root = Site.objects.get(is_default_site=True).root_page
+        found = Page.objects.get(url_path=root.url_path + url[1:]).specific
+        return str(render_to_string("page.html", {"page": found}))
+
+    def title(url: str, _: int) -> str:
+        return str(Page.objects.get(pk=1).title)
+
+    def missing(function: Callable[[str, int], str]) -> Callable[[str], str]:
+        function = memoize(vary=tenant)(function) if decorated else function
+        return lambda url: function(url, next(numbers))
+
+    if decorated:
+        from mlcache.django import cache_view, memoize
+        serving = urls.urlpatterns[-1]
+        serving.callback = cache_view(vary=tenant)(serving.callback)
+    for model in () if BAKERY else get_page_models():
+        model.template = "page.html"
+    urlpatterns.extend([path("documents/", include("wagtail.documents.urls")),
+                        path("search/", page, name="search"), path("", include(urls))])
+    works.update(page=page, fragment=missing(fragment), title=missing(title))
+
+
+def tenant() -> str:
+    return "north"
+
+
+def install() -> None:
+    from django.apps import apps
+    if not BAKERY:      # its fixture needs nothing of the migrations, which take most of a minute
+        settings.MIGRATION_MODULES = dict.fromkeys(apps.app_configs)
+    call_command("migrate", run_syncdb=True, verbosity=0)
+    call_command(*["load_initial_data"] if BAKERY else ["loaddata", "demosite.json"], verbosity=0)
+    for url in PATHS:       # makes the renditions of images
+        works["page"](url)
+    connection.cursor().execute("ANALYZE")
+
+
+def timed(work: str, url: str) -> tuple[float, object]:
+    began = time.process_time()
+    value = works[work](url)
+    return time.process_time() - began, value
+
+
+def round_trips(work: str) -> tuple[float, float]:
+    """To PostgreSQL and to Redis, for each call."""
+    def note(frame: FrameType, event: str, called: Any) -> None:
+        if event == "c_call":
+            calls[called.__name__] += 1
+        elif event == "call":
+            calls[frame.f_code.co_qualname] += 1
+
+    calls = collections.Counter[str]()
+    sys.setprofile(note)
+    for url in PATHS:
+        works[work](url)
+    sys.setprofile(None)
+    return calls["Connection.wait"] / len(PATHS), calls["sendall"] / len(PATHS)
+
+
+def outcomes() -> collections.Counter[str]:
+    cache = sys.modules.get("mlcache.django")
+    return collections.Counter(cache.stats()["reasons"] if cache else {})

@@ -1,0 +1,77 @@
+"""Gives each contender's process the same calls in turn, and prints their CPU time."""
+import os
+import random
+import statistics
+import sys
+from concurrent.futures import ProcessPoolExecutor
+from pathlib import Path
+from typing import Any, Callable
+
+import demo
+from cputime import cpu, cpu_since
+
+WORK = Path(os.environ["MLC_WORK"])
+SERVERS = [(WORK / file).read_text().split()[0]
+           for file in ("primary/data/postmaster.pid", "redis/pid")]
+WARMING = 3     # turns; a statement is stored once it repeats, and then copied into the process
+
+
+class Contender:
+    def __init__(self, cache: dict[str, object] | None = None, decorated: bool = False) -> None:
+        self.process = ProcessPoolExecutor(1)
+        self(demo.start, cache, decorated)
+
+    def __call__(self, function: Callable[..., Any], *args: object) -> Any:
+        return self.process.submit(function, *args).result()
+
+
+def turn(work: str, contenders: dict[str, Contender]) -> dict[str, list[float]]:
+    """The ms of a call in Django, PostgreSQL and Redis.  All must give the same values."""
+    spent: dict[str, list[list[float]]] = {name: [] for name in contenders}
+    for url in demo.PATHS:
+        values = set()
+        for name in random.sample(list(contenders), len(contenders)):
+            before = list(map(cpu, SERVERS))
+            seconds, value = contenders[name](demo.timed, work, url)
+            spent[name].append([seconds, *map(cpu_since, SERVERS, before)])
+            values.add(value)
+        assert len(values) == 1, f"the {work} of {url} differs from that without a cache"
+    return {name: [1000 * statistics.mean(part) for part in zip(*calls)]
+            for name, calls in spent.items()}
+
+
+def compare(title: str, work: str, contenders: dict[str, Contender]) -> None:
+    for _ in range(WARMING):
+        turn(work, contenders)
+    before = {name: each(demo.outcomes) for name, each in contenders.items()}
+    turns = [turn(work, contenders) for _ in range(int(sys.argv[1]))]
+    print(f"\n### {title}\n\n| | CPU, ms: Django | PostgreSQL | Redis | x the CPU | x the calls"
+          " | round trips: PostgreSQL | Redis | outcomes |\n" + "|---" * 9 + "|")
+    for name, contender in contenders.items():
+        outcomes = dict(contender(demo.outcomes) - before[name])
+        parts = map(statistics.median, zip(*(each[name] for each in turns)))
+        costs = [sum(each[name]) / sum(each["no cache"]) for each in turns]
+        print("|", " | ".join([
+            name, *(f"{ms:.2f}" for ms in parts), spread(costs), spread([1 / x for x in costs]),
+            *(f"{trips:.1f}" for trips in contender(demo.round_trips, work)), str(outcomes)]),
+            "|", flush=True)
+
+
+def spread(ratios: list[float]) -> str:
+    return f"{statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
+
+
+def main() -> None:
+    asking = Contender({"MODELS": ["*"], "SNAPSHOT": False})
+    asking(demo.install)
+    plain, told = Contender(), Contender({"WATCH": ["*"], "SNAPSHOT": False}, decorated=True)
+    compare("Pages", "page", {
+        "no cache": plain, "querysets": asking,
+        "querysets, snapshot": Contender({"MODELS": ["*"], "SNAPSHOT": True}),
+        "cache_view with vary": told})
+    for title, work in ("renders a page's template", "fragment"), ("reads one row", "title"):
+        compare(f"A function that {title}", work, {"no cache": plain, "a miss with vary": told})
+
+
+if __name__ == "__main__":
+    main()
