@@ -89,7 +89,7 @@ class LoopClient:
 class AsyncIo:
     def __init__(self, redis: Any, database: Any, timeout: float) -> None:
         self.given = redis
-        self.timeout = timeout_of(own_client(driver, redis, timeout))
+        self.timeout = timeout_of(redis, timeout)
         self.is_cluster = hasattr(redis, "get_node_from_key")
         self.database = database
         self.own_connection = own_connection(database)

@@ -41,7 +41,7 @@ class BlockingIo:
     def __init__(self, redis: Any, database: Any, timeout: float) -> None:
         self.given = redis
         self.client = own_client(driver, redis, timeout)
-        self.timeout = timeout_of(self.client)
+        self.timeout = timeout_of(redis, timeout)
         self.is_cluster = hasattr(self.client, "get_node_from_key")
         self.database = database
         self.own_connection = own_connection(database)

@@ -7,6 +7,8 @@ can also replace their connections without disturbing the application.
 import copy
 from typing import Any
 
+from redis.connection import parse_url
+
 # The settings that ask for retries, or that tie a connection to the application's pool.
 NOT_COPIED = ("retry", "connection_pool", "cache", "maint", "orig_", "oss_cluster_maint")
 
@@ -42,10 +44,14 @@ def pools_of(client: Any) -> list[Any]:
     return [pool, *(each.connection_pool for each in sentinels)]
 
 
-def timeout_of(client: Any) -> float:
-    if client is None:
+def timeout_of(given: Any, default: float) -> float:
+    """That of the client which own_client() would make.  Raises ValueError for a wrong URL."""
+    if given is None:
         return 0
-    timeout = client.get_connection_kwargs().get("socket_timeout")
+    if isinstance(given, str):
+        timeout = parse_url(given).get("socket_timeout", default)
+    else:
+        timeout = given.get_connection_kwargs().get("socket_timeout")
     if not timeout:
         raise ValueError("a silent Redis would hang every read: "
                          "give the client a socket_timeout, or pass a URL instead")

@@ -4,7 +4,6 @@ import functools
 from fnmatch import fnmatchcase
 from typing import Any, Iterator, Mapping, Sequence
 
-import redis
 from django.apps import apps
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
@@ -12,7 +11,7 @@ from django.utils.module_loading import import_string
 
 from .._io import log
 from .._options import Options
-from .._redis import own_client, timeout_of
+from .._redis import timeout_of
 
 
 @dataclasses.dataclass(frozen=True)
@@ -60,7 +59,7 @@ def _checked(name: str, value: Any) -> Any:
         return Options(**value)
     if name == "URL":
         try:
-            return value if value and timeout_of(own_client(redis, value, 1)) else None
+            return value if value and timeout_of(value, 1) else None
         except (ValueError, AttributeError):
             raise ValueError("it must be like redis://host:port/db, rediss://... or unix:///path, "
                              "or be a client of redis-py with a socket_timeout") from None
