@@ -3,14 +3,12 @@
 const { randomUUID } = require('node:crypto');
 const { setImmediate: nextTurn, setTimeout: sleep } = require('node:timers/promises');
 const { Gateway } = require('./gateway');
-const { Holder } = require('./holder');
 const { tagIndex } = require('./keys');
-const { evict } = require('./lines');
+const { ANY_TAG, evict } = require('./lines');
 const { Floor, Lock, anyHeld } = require('./lock');
 const { Memoizer } = require('./memoize');
 const { MergeUnknown, Merger, json, sqlOf, wordsOf } = require('./merge');
 const { Monitor } = require('./monitor');
-const { ANY_TAG, Near } = require('./near');
 const { checkInteger, withDefaults } = require('./options');
 const { currentLoan, mayBeInTransaction } = require('./pool');
 const { Positions, hasPosition } = require('./positions');
@@ -76,8 +74,9 @@ class Cache {
   #settings;
   #monitor;
   #gateway;
-  #near;
-  #holder;
+  /** @type {{ near: import('./near').Near, holder: import('./holder').Holder } | undefined} */
+  #nearCaches;
+  #isClosed = false;
   #merger;
   #positions;
   #floor;
@@ -105,12 +104,10 @@ class Cache {
     this.#redis = new Redis(redis, this.#settings.timeout);
     this.#database = database;
     this.#monitor = new Monitor(this.#settings);
-    this.#gateway = new Gateway(this.#redis, database, this.#monitor, () => this.#near.generation, () => {
+    this.#gateway = new Gateway(this.#redis, database, this.#monitor, () => this.#nearCaches?.near.generation ?? 0, () => {
       this.#redis.reconnect();
       this.#merger.close();
     });
-    this.#near = new Near(this.#redis, this.#settings);
-    this.#holder = new Holder(this.#redis, this.#settings);
     this.#positions = new Positions(this.#database);
     this.#floor = new Floor(database);
     this.#merger = new Merger(this.#redis);
@@ -303,9 +300,26 @@ class Cache {
   }
 
   async close() {
-    await Promise.all([this.#near.close(), this.#holder.close(), this.#merger.close()]);
+    this.#isClosed = true;
+    await Promise.all([this.#nearCaches?.near.close(), this.#nearCaches?.holder.close(), this.#merger.close()]);
     await this.#redis.close();
     this.#redis.client?.off('error', this.#onError);
+  }
+
+  get #near() {
+    return (this.#nearCaches ??= this.#loadNearCaches()).near;
+  }
+
+  get #holder() {
+    return (this.#nearCaches ??= this.#loadNearCaches()).holder;
+  }
+
+  /** After jest.resetModules() these get new copies of what they require, so that must have no state. */
+  #loadNearCaches() {
+    const [{ Near }, { Holder }] = [require('./near'), require('./holder')];
+    const caches = { near: new Near(this.#redis, this.#settings), holder: new Holder(this.#redis, this.#settings) };
+    if (this.#isClosed) Object.values(caches).forEach((each) => each.close());
+    return caches;
   }
 
   /**

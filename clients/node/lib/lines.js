@@ -85,4 +85,6 @@ class Lines {
   };
 }
 
-module.exports = { Lines, evict };
+const ANY_TAG = ''; // stands for tags whose names the reader does not know
+
+module.exports = { ANY_TAG, Lines, evict };

@@ -4,7 +4,7 @@
 // Copies are served only while the stream is known to have been read to its end a moment ago,
 // and they all go whenever an event may have been missed.
 const { setTimeout: sleep } = require('node:timers/promises');
-const { Lines } = require('./lines');
+const { ANY_TAG, Lines } = require('./lines');
 const { messageOf } = require('./redis');
 
 /** @import { Redis } from './redis' */
@@ -19,7 +19,6 @@ const { messageOf } = require('./redis');
 
 const STREAM = 'mlc:events';
 const PAGE = 1000;
-const ANY_TAG = ''; // stands for tags whose names the reader does not know
 
 /** @param {any[]} pairs */
 function fields(pairs) {
@@ -144,4 +143,4 @@ class Near {
   }
 }
 
-module.exports = { ANY_TAG, Near };
+module.exports = { Near };

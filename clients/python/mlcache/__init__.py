@@ -5,8 +5,9 @@
 
 AsyncCache is the same for asyncio.  All times are in seconds.
 """
-from ._asyncio import AsyncCache, AsyncLock
-from ._blocking import Cache, Lock
+import importlib
+from typing import TYPE_CHECKING
+
 from ._keys import key
 from ._load import joined
 from ._locks import Deadlock, LockError, LockLost, LockTimeout
@@ -19,3 +20,19 @@ from ._verify import Mismatch
 __all__ = ["ASGIMiddleware", "AsyncCache", "AsyncLock", "Cache", "Deadlock", "Lock", "LockError",
            "LockLost", "LockTimeout", "MergeUnknown", "Mismatch", "Options", "Stats",
            "WSGIMiddleware", "joined", "key", "request"]
+
+# A program seldom needs both interfaces, so each is imported when it is first named.
+_INTERFACES = {"Cache": "._blocking", "Lock": "._blocking",
+               "AsyncCache": "._asyncio", "AsyncLock": "._asyncio"}
+
+if TYPE_CHECKING:
+    from ._asyncio import AsyncCache, AsyncLock
+    from ._blocking import Cache, Lock
+else:
+    def __getattr__(name: str) -> object:
+        if name not in _INTERFACES:
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        return getattr(importlib.import_module(_INTERFACES[name], __name__), name)
+
+    def __dir__() -> list[str]:
+        return [*globals(), *_INTERFACES]

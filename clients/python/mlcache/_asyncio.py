@@ -9,18 +9,14 @@ import redis
 import redis.asyncio as driver
 from redis.exceptions import ResponseError
 
+from ._base import BaseCache
 from ._database import lend, own_connection
 from ._gather import Gatherer
 from ._io import (PURPOSE, REDIS_ERRORS, Argument, Batch, Job, Params, Receive, Unsent, columns,
                   plain, published)
-from ._load import Serializer
 from ._locks import BaseLock
-from ._memoize import Memoizer
 from ._merge import Taker, merge
-from ._monitor import Stats
-from ._options import Options, Vary
-from ._reader import Reader
-from ._recorder import Recorder
+from ._options import Options
 from ._redis import own_client, pools_of, timeout_of
 
 T = TypeVar("T")
@@ -252,7 +248,7 @@ class AsyncLock(BaseLock):
         await (self._withdraw() if error_type else self._release())
 
 
-class AsyncCache:
+class AsyncCache(BaseCache):
     """Cache for asyncio, with the same methods.
 
     redis is a URL, a client of redis.asyncio that has a socket_timeout, or None.  database is a
@@ -261,10 +257,8 @@ class AsyncCache:
 
     def __init__(self, redis: object, database: object, options: Options = Options()) -> None:
         self._io = AsyncIo(redis, database, options.timeout)
-        self._reader = Reader(self._io, options)
-        self._holds = options.hold
+        super().__init__(self._io, options, is_async=True)
         self._reads = 0
-        self._recorder = Recorder(self._reader.gateway, is_async=True)
 
     async def get(self, key: str, *, min_version: str | None = None,
                   near: bool = False) -> str | None:
@@ -293,17 +287,6 @@ class AsyncCache:
             await self._give_way()
         return await self._reader.get_or_load(key, loader, params, tags, ttl, min_version, near)
 
-    def memoize(self, *, ttl: float | None = None, scope: object = None,
-                stale: float | None = None, key: Callable[..., object] | None = None,
-                serializer: Serializer | None = None, vary: Vary | None = None) -> Memoizer:
-        return Memoizer(self._recorder, ttl, scope, stale, key, serializer, vary)
-
-    def track(self, database: T) -> T:
-        return self._recorder.track(database)
-
-    def uncached(self) -> dict[str, dict[str, int]]:
-        return self._recorder.refusals.counts()
-
     async def _give_way(self) -> None:
         self._reads = 0
         await asyncio.sleep(0)
@@ -324,11 +307,8 @@ class AsyncCache:
              owner: str | None = None) -> AsyncLock:
         return AsyncLock(self._io, name, ttl, wait, shared, owner)
 
-    def stats(self) -> Stats:
-        return self._reader.monitor.stats()
-
     async def close(self) -> None:
-        await self._reader.close()
+        await self._close_reader()
         await self._io.close()
 
     async def __aenter__(self) -> "AsyncCache":

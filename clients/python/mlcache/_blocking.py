@@ -4,37 +4,30 @@ import contextlib
 import threading
 import time
 import weakref
-from typing import (Any, AsyncIterator, Callable, Coroutine, Hashable, Iterable, Mapping, Sequence,
-                    TypeVar)
+from typing import Any, AsyncIterator, Callable, Coroutine, Hashable, Iterable, Mapping, Sequence
 
 import redis as driver
 from redis.exceptions import ResponseError
 
+from ._base import BaseCache
 from ._database import lend, own_connection
 from ._direct import Direct
 from ._io import (PURPOSE, REDIS_ERRORS, Argument, Batch, Job, Params, Receive, Unsent, columns,
                   plain, published, run)
 from ._jobs import Worker
-from ._load import Serializer
 from ._locks import BaseLock
-from ._memoize import Memoizer
 from ._merge import Taker, merge
-from ._monitor import Stats
-from ._options import Options, Vary
-from ._reader import Reader
-from ._recorder import Recorder
+from ._options import Options
 from ._redis import own_client, pools_of, timeout_of
 
-T = TypeVar("T")
-
-readers: weakref.WeakSet[Reader] = weakref.WeakSet()
+_caches: weakref.WeakSet[BaseCache] = weakref.WeakSet()
 
 
 @atexit.register
 def give_holds_back() -> None:
     """Writers would wait for a process that has ended without close()."""
-    for reader in list(readers):
-        run(reader.close())
+    for cache in list(_caches):
+        run(cache._close_reader())
 
 
 class BlockingIo:
@@ -198,7 +191,7 @@ class Lock(BaseLock):
         run(self._withdraw() if error_type else self._release())
 
 
-class Cache:
+class Cache(BaseCache):
     """Reads a Redis that mlcache keeps coherent, and PostgreSQL where Redis cannot answer.
 
     redis is a URL, a client of redis-py that has a socket_timeout, or None for SQL alone.
@@ -208,10 +201,8 @@ class Cache:
 
     def __init__(self, redis: object, database: object, options: Options = Options()) -> None:
         self._io = BlockingIo(redis, database, options.timeout)
-        self._reader = Reader(self._io, options)
-        self._holds = options.hold
-        self._recorder = Recorder(self._reader.gateway, is_async=False)
-        readers.add(self._reader)
+        super().__init__(self._io, options, is_async=False)
+        _caches.add(self)
 
     def get(self, key: str, *, min_version: str | None = None, near: bool = False) -> str | None:
         """Returns the value of a rule's key or of mlcache.set(), or None if there is none.
@@ -244,27 +235,6 @@ class Cache:
         """
         return run(self._reader.get_or_load(key, loader, params, tags, ttl, min_version, near))
 
-    def memoize(self, *, ttl: float | None = None, scope: object = None,
-                stale: float | None = None, key: Callable[..., object] | None = None,
-                serializer: Serializer | None = None, vary: Vary | None = None) -> Memoizer:
-        """Returns a decorator that caches a function's results until what they read changes.
-
-        The function must query through tracked connections.  vary is a function that gives what
-        else its value depends on, besides the option of that name.  scope names the settings of
-        PostgreSQL under which it reads, as a mapping or a function that gives one.
-        While one caller loads, others get the previous value for up to stale seconds.  key is
-        given the arguments, and returns what stands for them.
-        """
-        return Memoizer(self._recorder, ttl, scope, stale, key, serializer, vary)
-
-    def track(self, database: T) -> T:
-        """Makes a connection, pool or engine known to memoize(), and returns it."""
-        return self._recorder.track(database)
-
-    def uncached(self) -> dict[str, dict[str, int]]:
-        """Returns how often each function or statement was not cached, by reason."""
-        return self._recorder.refusals.counts()
-
     def merge(self, key: str, changes: Mapping[str, object]) -> Taker:
         """Changes columns of the key's row by their merge rules, and says who took the change.
 
@@ -290,13 +260,9 @@ class Cache:
         """Returns a lock, not yet acquired, that lasts ttl seconds unless it is renewed."""
         return Lock(self._io, name, ttl, wait, shared, owner)
 
-    def stats(self) -> Stats:
-        """Returns how many reads were hits and misses so far, and why."""
-        return self._reader.monitor.stats()
-
     def close(self) -> None:
         """Stops the near cache.  Clients and connections that were passed in stay open."""
-        run(self._reader.close())
+        run(self._close_reader())
         self._io.close()
 
     def __enter__(self) -> "Cache":

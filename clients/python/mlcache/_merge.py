@@ -3,7 +3,7 @@ import json
 import re
 from datetime import date, time
 from decimal import Decimal
-from typing import Literal, Mapping
+from typing import TYPE_CHECKING, Literal, Mapping
 from uuid import UUID
 
 from redis.exceptions import AuthenticationError, BusyLoadingError, ReadOnlyError, ResponseError
@@ -11,7 +11,9 @@ from redis.exceptions import AuthenticationError, BusyLoadingError, ReadOnlyErro
 from ._database import awaits_commit
 from ._io import REDIS_ERRORS, Unsent
 from ._postgres import select
-from ._reader import Reader
+
+if TYPE_CHECKING:
+    from ._reader import Reader
 
 Taker = Literal["redis", "postgres"]
 
@@ -29,7 +31,7 @@ class MergeUnknown(Exception):
     """Redis was sent the change and did not answer.  Sending it again may double it."""
 
 
-async def merge(reader: Reader, key: str, changes: Mapping[str, object]) -> Taker:
+async def merge(reader: "Reader", key: str, changes: Mapping[str, object]) -> Taker:
     if not isinstance(key, str):
         raise TypeError(f"a key must be a string, not {type(key).__name__}")
     if not isinstance(changes, Mapping) or not changes:
@@ -45,7 +47,7 @@ async def merge(reader: Reader, key: str, changes: Mapping[str, object]) -> Take
     return "postgres"
 
 
-async def _offer(reader: Reader, key: str, words: list[str]) -> bool:
+async def _offer(reader: "Reader", key: str, words: list[str]) -> bool:
     """Returns False only where it is certain that Redis has not taken the change."""
     gateway, server = reader.gateway, await reader.server()
     try:

@@ -4,20 +4,19 @@ import os
 import re
 import secrets
 from collections import OrderedDict
-from dataclasses import replace
 from typing import Any, Awaitable, Callable, Iterable, Sequence
 
 from . import _clock as time
 from . import _postgres as postgres
 from ._gateway import Gateway
 from ._holder import Holder, clock
-from ._io import Io, Params
+from ._io import Params
 from ._keys import tag_index
 from ._lines import Line
 from ._locks import Floor
-from ._monitor import HITS, Monitor
+from ._monitor import HITS
 from ._near import ANY_TAG, Copy, Near
-from ._options import Options, ms, positive
+from ._options import ms, positive
 from ._pipeline import Call, peek
 from ._positions import Positions
 from ._postgres import Loader, Server, select
@@ -34,11 +33,11 @@ Read = Callable[[Server | None, Any], Awaitable[Copy]]
 
 
 class Reader:
-    def __init__(self, io: Io, options: Options) -> None:
-        self.io = io
-        self.options = options = replace(options, enabled=False) if io.given is None else options
-        self.monitor = Monitor(options.on_read)
-        self.gateway = Gateway(io, options, self.monitor)
+    def __init__(self, gateway: Gateway) -> None:
+        self.gateway = gateway
+        self.io = io = gateway.io
+        self.options = options = gateway.options
+        self.monitor = gateway.monitor
         self.near = Near(io, options)
         self.holder = Holder(io, options)
         self.positions = Positions(io)

@@ -94,7 +94,7 @@ class Recorder:
         if not self.tracks_database:
             self.track(self.io.database)
             self.tracks_database = True
-            if drivers.kind_of(own := drivers.unwrap(self.io.own_connection)) in drivers.ATTACH:
+            if drivers.kind_of(own := drivers.unwrap(self.io.own_connection)) in drivers.DRIVERS:
                 self.ambient[OWN] = lambda: own
 
     async def statement(self, connection: Any, sql: str, params: object,

@@ -12,7 +12,7 @@ from typing import Any, Callable
 
 from .._session import Session, Tracker, sessions
 from .._stable import name_of
-from . import asyncpg, django, psycopg, psycopg2, sqlalchemy
+from . import django, sqlalchemy
 from .hooks import INTERPOSED, interposer
 from .pools import hook_pool
 
@@ -40,23 +40,26 @@ KINDS = {
     "sqlalchemy.ext.asyncio.session.async_sessionmaker": "sessionmaker",
 }
 OF_SQLALCHEMY = ("engine", "sqlalchemy", "sessionmaker")
-ATTACH: dict[str, Callable[[Any, Tracker], Session]] = {
-    "psycopg2": psycopg2.attach, "psycopg": psycopg.attach, "asyncpg": asyncpg.attach}
+DRIVERS = ("psycopg2", "psycopg", "asyncpg")     # each is a kind, a package and a module here
 
-# Hooks for the whole process, by the module that they wait for.
-_pending = {"psycopg2": psycopg2.watch_all, "psycopg": psycopg.watch_all,
-            "asyncpg": asyncpg.watch_all}
+_pending = set(DRIVERS)     # those that have no hooks for the whole process so far
 _installing = threading.Lock()
+
+
+@functools.cache
+def _hooks_for(driver: str) -> Any:
+    return importlib.import_module("." + driver, __name__)
 
 
 def watch_imported() -> None:
     """Lets loads see the connections that are not tracked."""
     for module in [each for each in list(_pending) if each in sys.modules]:
         importlib.import_module(module)     # another thread may still be importing it
+        hooks = _hooks_for(module)
         with _installing:
             if module in _pending:
-                _pending[module]()
-                del _pending[module]
+                hooks.watch_all()
+                _pending.remove(module)
 
 
 @functools.lru_cache(maxsize=1000)
@@ -85,13 +88,14 @@ def _driver_connection(connection: Any) -> Any:
 
 def session_of(connection: Any, tracker: Tracker) -> Session | None:
     """Tracks a connection, unless it is tracked or cannot be."""
-    if (kind := kind_of(connection)) in ATTACH and (known := sessions.get(connection)):
+    if (kind := kind_of(connection)) in DRIVERS and (known := sessions.get(connection)):
         return known
     if kind == "django":
         connection.cursor().close()     # connects, after Django's health check
     connection = _driver_connection(connection)
-    if kind_of(connection) in ATTACH and not getattr(connection, "async_", False):
-        return sessions.get(connection) or ATTACH[kind_of(connection)](connection, tracker)
+    if kind_of(connection) in DRIVERS and not getattr(connection, "async_", False):
+        attach: Callable[[Any, Tracker], Session] = _hooks_for(kind_of(connection)).attach
+        return sessions.get(connection) or attach(connection, tracker)
     tracker.tell_once(f"a {name_of(type(connection))} cannot be tracked, and reads past the cache")
     return None
 
@@ -143,7 +147,7 @@ def track(target: Any, tracker: Tracker, ambient: dict[object, Callable[[], Any]
     elif kind.startswith("engine"):
         sqlalchemy.hook(target if kind == "engine" else target.engine, claim, release)
     elif kind == "asyncpg pool":
-        asyncpg.hook_pool(target, claim, release)
+        _hooks_for("asyncpg").hook_pool(target, claim, release)
     elif kind == "pool":
         hook_pool(target, claim, release)
     elif any(hasattr(target, name) for name in ("cursor", "getconn", "acquire")):
