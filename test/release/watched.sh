@@ -59,7 +59,7 @@ all_works()						# N WHEN
 }
 
 # The program has no vary, for which it is warned.
-todays_client() { PYTHONPATH=$MLC_TOP/clients/python "$MLC_PYTHON" -BW ignore::DeprecationWarning "$here/memoize.py" "$MLC_WORK/redis/redis.sock" 2>&1; }
+todays_client() { PYTHONPATH=$MLC_TOP/clients/python "$MLC_PYTHON" -BW ignore::FutureWarning "$here/memoize.py" "$MLC_WORK/redis/redis.sock" 2>&1; }
 
 run_release()					# FILE... to store beside that of 1.1
 {

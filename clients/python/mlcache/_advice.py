@@ -8,7 +8,7 @@ from ._io import log
 
 @functools.cache
 def advise(message: str) -> None:
-    """Says it once, where Python shows such warnings: in tests, scripts and development mode.
+    """Says it once, by a kind of warning that Python shows in production too.
 
     A program that turns warnings into errors goes on working too.
     """
@@ -16,6 +16,6 @@ def advise(message: str) -> None:
     while frame and str(frame.f_globals.get("__name__")).startswith(("mlcache.", "contextlib")):
         frame, level = frame.f_back, level + 1
     try:
-        warnings.warn(message, DeprecationWarning, stacklevel=level)
-    except DeprecationWarning:
+        warnings.warn(message, FutureWarning, stacklevel=level)
+    except FutureWarning:
         log.warning("%s", message)

@@ -216,8 +216,10 @@ class Vary(Told):
         self.assertRaisesRegex(TypeError, "optional", self.cache.memoize, vary=lambda request=0: 1)
 
     def test_a_program_without_it_is_told_once(self):
-        for options in [], ["-W", "error::DeprecationWarning"]:
-            done = self.run_program("None", "", "", *options)
+        """A server imports the program, and Python hides some warnings outside __main__."""
+        server = "import runpy, sys; runpy.run_path(sys.argv.pop(1))"
+        for options in [], ["-W", "error::FutureWarning"]:
+            done = self.run_program("None", "", "", *options, "-c", server)
             self.assertEqual(done.stderr.count("has no vary"), 1, done.stderr)
 
 

@@ -1,7 +1,7 @@
 """Caches the reads of Django's ORM, and whole functions and views.
 
     INSTALLED_APPS += ["mlcache.django"]
-    MLCACHE = {"URL": "redis://127.0.0.1:6379", "MODELS": ["shop.*"]}
+    MLCACHE = {"URL": "redis://127.0.0.1:6379", "MODELS": ["shop.*"], "SNAPSHOT": False}
 """
 from ._caches import get_cache, stats
 from ._memoize import memoize

@@ -4,12 +4,19 @@ from typing import Any, ContextManager
 
 from django.core.handlers.base import BaseHandler
 
+from .._advice import advise
 from .._requests import READING, request
 from ._settings import current
 
+UNCHOSEN = ('each hit of mlcache asks Redis.  Add "SNAPSHOT": True to MLCACHE for hits from the'
+            ' process in GET and HEAD, or "SNAPSHOT": False to keep it so; see docs/requests.md')
+
 
 def _around(http: Any) -> ContextManager[None]:
-    return request(snapshot=current().snapshot and http.method in READING)
+    given = current()
+    if given.snapshot is None and given.is_on:
+        advise(UNCHOSEN)
+    return request(snapshot=bool(given.snapshot) and http.method in READING)
 
 
 @functools.cache

@@ -23,7 +23,7 @@ class Settings:
     watch: Sequence[str] = ()
     databases: Sequence[str] | None = None
     load_on_primary: bool = True
-    snapshot: bool = False
+    snapshot: bool | None = None
     options: Options = Options()
 
     @property
