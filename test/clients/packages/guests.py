@@ -1,26 +1,45 @@
-"""The client beside time limits, frozen clocks, tracers and green threads."""
+"""The client beside Celery and other time limits, freezegun, coverage, pdb and green threads."""
 import contextvars
 import dataclasses
 import datetime
 import functools
 import os
-import pickle
+import pathlib
 import signal
 import subprocess
 import sys
 import threading
-import types
 from concurrent.futures import ThreadPoolExecutor
 
+import celery.exceptions
 import freezegun
 import psycopg
 
 import mlcache
+import tasks
 from mlctest import PATIENCE, main, until
 from recorded import OPTIONS, URL, WIRE, Case
+from rig import applied
 
 NAME = "SELECT name FROM item WHERE id = 1"
 TENANT = contextvars.ContextVar("tenant")
+# Without vary, only the trace of a miss finds the tenant.
+TOOLED = f"""import contextvars, mlcache, psycopg, sys
+tenant = contextvars.ContextVar("tenant")
+connection = psycopg.connect(autocommit=True)
+cache = mlcache.Cache({URL!r}, connection, mlcache.Options(
+    timeout={PATIENCE}, lease={PATIENCE}, vary=tenant.get if "vary" in sys.argv else None))
+@cache.memoize(key=lambda _: 0)
+def read(ask):
+    name = connection.execute({NAME!r}).fetchone()[0]
+    "stop" in sys.argv and breakpoint()
+    return name + ask()
+def read_as(name):
+    tenant.set(name)
+    return read(lambda: tenant.get())
+print(*map(read_as, "ababab"), cache.stats()["hits"])
+"""
+SHOWN = "shoea shoeb " * 3
 
 
 class TimeIsUp(Exception):
@@ -48,38 +67,47 @@ class Guest(Case):
     def name(self):
         return self.connection.execute(NAME).fetchone()[0]
 
-    def output(self, program):
-        done = subprocess.run([sys.executable, "-c", "if True:" + program], text=True,
+    def output(self, *arguments, typed=""):
+        done = subprocess.run([sys.executable, *arguments], input=typed, text=True,
                               capture_output=True, cwd=os.environ["MLC_WORK"], timeout=PATIENCE)
         self.assertEqual(done.returncode, 0, done.stderr)
         return done.stdout.strip()
+
+
+class Celery(Case):
+    @classmethod
+    def setUpClass(cls):
+        worker = cls.enterClassContext(subprocess.Popen(
+            [sys.executable, "-m", "celery", "--quiet", "--app=tasks", "worker", "--concurrency=1",
+             "--without-mingle", "--without-gossip", f"--logfile={os.environ['MLC_WORK']}/celery"],
+            cwd=pathlib.Path(__file__).parent))
+        cls.addClassCleanup(worker.send_signal, signal.SIGQUIT)
+
+    def job(self, *arguments, **limits):
+        return tasks.read_until_hit.apply_async(arguments, **limits).get(PATIENCE)
+
+    def assert_ends(self, is_told, step, error, **limits):
+        """The job hangs in this step until its limit.  The next one gets hits of the new row."""
+        self.job(is_told, "warm")
+        with self.subTest(step=step, vary=is_told):
+            self.assertRaises(error, self.job, is_told, step, step, **limits)
+            applied(f"UPDATE item SET name = '{step}'")
+            self.assertEqual(self.job(is_told, step), [step])
+
+    def test_a_soft_limit_reaches_the_job(self):
+        for is_told, step in ((True, "function"), (True, "dumps"), (True, "loads"),
+                              (True, "on_read"), (False, "function"), (False, "trace")):
+            self.assert_ends(is_told, step, celery.exceptions.SoftTimeLimitExceeded,
+                             soft_time_limit=1)
+
+    def test_a_hard_limit_costs_only_its_lease(self):
+        self.assert_ends(True, "function", celery.exceptions.TimeLimitExceeded, time_limit=1)
 
 
 class TimeLimits(Guest):
     def limit(self, error=TimeIsUp):
         before = signal.signal(signal.SIGUSR1, functools.partial(strike, error))
         self.addCleanup(signal.signal, signal.SIGUSR1, before)
-
-    def test_while_a_value_is_stored_read_or_counted(self):
-        self.limit()
-        for step in "dumps", "loads":
-            codec = types.SimpleNamespace(
-                **{"__name__": step, "dumps": pickle.dumps, "loads": pickle.loads, step: expire})
-            read = self.cache.memoize(serializer=codec)(self.name)
-            with self.subTest(step), self.assertRaises(TimeIsUp):
-                read(), read()
-        self.assertRaises(TimeIsUp, self.cache_with(on_read=expire).memoize()(self.name))
-
-    def test_in_the_trace_of_a_miss(self):
-        """The handler runs inside the trace, when that looks at the function which is called."""
-        class Globals(dict):
-            def get(self, *_):
-                expire()
-
-        self.limit()
-        helper = types.FunctionType((lambda: None).__code__, Globals())
-        read = self.cache.memoize(key=lambda _: 0)(lambda work: self.name() and work())
-        self.assertRaises(TimeIsUp, read, helper)
 
     def test_one_that_looks_like_a_failure_of_redis(self):
         self.limit(TimeoutError)
@@ -116,31 +144,28 @@ class FrozenTime(Guest):
 
 
 class Tracers(Guest):
-    def test_a_tool_keeps_the_trace_that_it_has(self):
-        lines = []
+    def setUp(self):
+        super().setUp()
+        pathlib.Path(os.environ["MLC_WORK"], "tooled.py").write_text(TOOLED)
 
-        def tool(frame, event, _):
-            lines.append((frame.f_code.co_name, event))
-            return tool if frame.f_code.co_name == "name" else None
+    def test_coverage_sees_every_line(self):
+        for how, hits in ("vary", 4), ("inferred", 3):
+            self.assertEqual(self.output("-m", "coverage", "run", "--include=tooled.py",
+                                         "tooled.py", how), f"{SHOWN}{hits}")
+            self.assertRegex(self.output("-m", "coverage", "report"), "tooled.py .* 100%")
 
-        self.addCleanup(sys.settrace, None)
-        sys.settrace(tool)
-        for vary in None, ():
-            lines.clear()
-            read = self.cache.memoize(vary=vary)(self.name)
-            with self.outcomes(miss=1, redis=1):
-                read(), read()
-            self.assertIs(sys.gettrace(), tool)
-            self.assertIn(("name", "line"), lines)
+    def test_pdb_stops_in_each_miss(self):
+        for how, hits in ("vary", 4), ("inferred", 3):
+            said = self.output("-c", "import mlcache, pdb, psycopg; pdb.main()", "tooled.py", how,
+                               typed="break 10\ncontinue\n" + "p name\ncontinue\n" * (6 - hits))
+            self.assertEqual(said.count("'shoe'"), 6 - hits, said)
+            self.assertIn(f"{SHOWN}{hits}", said)
 
-    def test_nothing_is_stored_if_a_debugger_takes_the_trace(self):
-        def debugger(*_):
-            return None
-
-        self.addCleanup(sys.settrace, None)
-        with self.outcomes(not_stored=1):
-            self.cache.memoize()(lambda: sys.settrace(debugger) or self.name())()
-        self.assertIs(sys.gettrace(), debugger)
+    def test_without_vary_nothing_is_stored_if_pdb_takes_the_trace(self):
+        for how, hits in ("vary", 4), ("inferred", 0):
+            said = self.output("tooled.py", how, "stop", typed="p name\ncontinue\n" * 6)
+            self.assertEqual(said.count("'shoe'"), 6 - hits, said)
+            self.assertIn(f"{SHOWN}{hits}", said)
 
     def test_nor_if_its_context_reaches_a_thread_that_is_not_traced(self):
         self.addCleanup(TENANT.reset, TENANT.set(1))
@@ -192,7 +217,7 @@ class GreenThreads(Guest):
                         return cursor.fetchone()[0]
                     {library}.spawn(lambda: [read() for _ in range(3)]).{wait}()
                     print(read(), cache.stats()["hits"], methods() == before)"""
-                self.assertEqual(self.output(program), "shoe 3 True")
+                self.assertEqual(self.output("-c", "if True:" + program), "shoe 3 True")
 
 
 main()
