@@ -51,8 +51,9 @@ if True:    # models can be imported only now
     from django.core.cache import cache
     from django.core.management import call_command
     from django.db import connection
-    from django.test import Client, override_settings
+    from django.test import Client, RequestFactory, override_settings
     from django.urls import include, path
+    from django.views.decorators.gzip import gzip_page
     from mlcache import Mismatch, joined
     from mlcache.django import cache_view, get_cache, memoize, uncached
     from wagtail.api.v2.router import WagtailAPIRouter
@@ -245,6 +246,14 @@ class Tenants(Crawl):
         self.told(lambda: os.environ["TENANT"])
         self.compare_services()
         self.assertGreater(get_cache().stats()["reasons"]["verified"], 20)
+
+    def test_a_compressed_page(self):
+        self.told(())
+        view = cache_view()(gzip_page(sitemap))
+        for _ in range(6):
+            response = view(RequestFactory().get("/", HTTP_ACCEPT_ENCODING="gzip"))
+        self.assertEqual(response["Content-Encoding"], "gzip")
+        self.assertIn("verified", get_cache().stats()["reasons"], get_cache().uncached())
 
     def test_without_the_tenant_in_vary(self):
         self.told(())

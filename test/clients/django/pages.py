@@ -1,6 +1,8 @@
 """cache_view, through Django's test client and all the usual middleware."""
 import asyncio
 import copy
+import gzip
+import itertools
 import json
 import logging
 import os
@@ -31,6 +33,7 @@ if True:    # models can be imported only now
     from django.http.request import HttpHeaders
     from django.template import Library, engines
     from django.test import AsyncClient, Client, RequestFactory, override_settings
+    from django.utils.cache import set_response_etag
     from django.utils.decorators import method_decorator
     from django.views import View
     from mlcache import Mismatch
@@ -413,6 +416,23 @@ class Keys(Case):
             os.environ["TENANT"] = "b"
             self.assertRaisesRegex(Mismatch, "shop.views.showing", self.page, view, HTTP_A="1")
             self.assertRaises(Mismatch, read)
+
+    def test_verify_compares_a_compressed_page_by_what_it_shows(self):
+        """From Django 4.2 on, gzip_page gives other bytes each time too; crawl.py has that."""
+        levels = itertools.cycle([0, 9])
+
+        @cache_view(vary=())
+        def view(_):
+            body = gzip.compress((names() + current_tenant() * 99).encode(), next(levels))
+            return set_response_etag(HttpResponse(
+                body, headers={"Content-Encoding": "gzip", "Content-Length": len(body)}))
+
+        options = {**settings.MLCACHE["OPTIONS"], "verify": "raise"}
+        with override_settings(MLCACHE={**settings.MLCACHE, "OPTIONS": options}):
+            os.environ["TENANT"] = "a"
+            until(lambda: view(RequestFactory().get("/")) and "verified" in stats()["reasons"])
+            os.environ["TENANT"] = "b"
+            self.assertRaises(Mismatch, view, RequestFactory().get("/"))
 
     def test_with_an_empty_vary_the_request_still_counts(self):
         @method_decorator(cache_view(vary=()), name="dispatch")

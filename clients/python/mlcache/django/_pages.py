@@ -2,6 +2,7 @@
 import asyncio
 import contextlib
 import functools
+import gzip
 from typing import Any, Callable, Iterator, TypeVar, cast
 
 from asgiref.sync import sync_to_async
@@ -12,6 +13,7 @@ from django.utils.cache import patch_cache_control, patch_vary_headers
 
 from .. import _clock as time
 from .. import _codec
+from .._interrupts import tolerated
 from .._io import run
 from .._load import Load, Request
 from .._memoize import pass_by
@@ -143,8 +145,13 @@ def _own_objection(response: Any) -> str:
 
 def _compared(headers: dict[str, str], content: bytes) -> object:
     """These headers follow the clock, or reads of the request that caches may spare the view."""
-    return {name: value for name, value in headers.items()
-            if name.lower() not in ("vary", "cache-control", "expires")}, content
+    ignored = {"vary", "cache-control", "expires"}
+    headers = {name.lower(): value for name, value in headers.items()}
+    if headers.get("content-encoding") == "gzip":   # it may hold the time, or random padding
+        with tolerated():
+            content = gzip.decompress(content)
+            ignored |= {"content-length", "etag"}
+    return {name: value for name, value in headers.items() if name not in ignored}, content
 
 
 class Page:
