@@ -14,7 +14,7 @@ from django.conf import settings
 from django.core.management import call_command
 from django.core.wsgi import get_wsgi_application
 from django.db import connection
-from django.template.loader import render_to_string
+from django.test import RequestFactory
 from django.urls import include, path
 
 APPS = [*("django.contrib." + name for name in (
@@ -22,7 +22,8 @@ APPS = [*("django.contrib." + name for name in (
     *("wagtail." + name for name in (
         "admin", "users", "images", "documents", "search", "snippets", "embeds", "contrib.forms",
         "contrib.settings", "contrib.routable_page", "contrib.table_block",
-        "contrib.typed_table_block")), "wagtail", "taggit"]
+        "contrib.typed_table_block", "contrib.search_promotions", "contrib.redirects",
+        "contrib.simple_translation")), "wagtail", "taggit"]
 if BAKERY := os.environ.get("BENCH_BAKERY"):
     APPS += ["bakerydemo." + each.parent.name for each in Path(BAKERY).glob("*/*/models.py")]
     PATHS = ["/", "/breads/", "/breads/bagel/", "/locations/", "/blog/", "/blog/wild-yeast/",
@@ -67,8 +68,8 @@ def configure(cache: dict[str, object] | None) -> None:
 def start(cache: dict[str, object] | None, decorated: bool) -> None:
     """cache is the setting MLCACHE.  decorated puts cache_view and memoize on the work."""
     configure(cache)
-    from wagtail import urls
-    from wagtail.models import Page, Site, get_page_models
+    from wagtail import urls, views
+    from wagtail.models import Page, get_page_models
 
     application, numbers = get_wsgi_application(), itertools.count()
 
@@ -81,10 +82,9 @@ def start(cache: dict[str, object] | None, decorated: bool) -> None:
         response.close()
         return bytes(response.content)
 
-    def fragment(url: str, _: int) -> str:
-        root = Site.objects.get(is_default_site=True).root_page
-        found = Page.objects.get(url_path=root.url_path + url[1:]).specific
-        return str(render_to_string("page.html", {"page": found}))
+    def rendering(url: str, _: int) -> str:
+        request = RequestFactory().get(url, HTTP_HOST="localhost")
+        return str(views.serve(request, url).rendered_content)
 
     def title(url: str, _: int) -> str:
         return str(Page.objects.get(pk=1).title)
@@ -101,7 +101,7 @@ def start(cache: dict[str, object] | None, decorated: bool) -> None:
         model.template = "page.html"
     urlpatterns.extend([path("documents/", include("wagtail.documents.urls")),
                         path("search/", page, name="search"), path("", include(urls))])
-    works.update(page=page, fragment=missing(fragment), title=missing(title))
+    works.update(page=page, rendering=missing(rendering), title=missing(title))
 
 
 def tenant() -> str:
@@ -110,11 +110,15 @@ def tenant() -> str:
 
 def install() -> None:
     from django.apps import apps
+    from wagtail.images.tests.utils import Image, get_test_image_file
+
     if not BAKERY:      # its fixture needs nothing of the migrations, which take most of a minute
         settings.MIGRATION_MODULES = dict.fromkeys(apps.app_configs)
     call_command("migrate", run_syncdb=True, verbosity=0)
     call_command(*["load_initial_data"] if BAKERY else ["loaddata", "demosite.json"], verbosity=0)
-    for url in PATHS:       # makes the renditions of images
+    # Pages only name the renditions of their images, which would take minutes to scale.
+    Image.generate_rendition_file = lambda *_, **__: get_test_image_file(size=(1, 1))
+    for url in PATHS:
         works["page"](url)
     connection.cursor().execute("ANALYZE")
 

@@ -69,7 +69,7 @@ def main() -> None:
         "no cache": plain, "querysets": asking,
         "querysets, snapshot": Contender({"MODELS": ["*"], "SNAPSHOT": True}),
         "cache_view with vary": told})
-    for title, work in ("renders a page's template", "fragment"), ("reads one row", "title"):
+    for title, work in ("renders a page", "rendering"), ("reads one row", "title"):
         compare(f"A function that {title}", work, {"no cache": plain, "a miss with vary": told})
 
 
