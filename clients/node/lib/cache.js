@@ -1,5 +1,8 @@
 'use strict';
 // Guarded reads: from the near cache, then from Redis, then from PostgreSQL.
+//
+// What few programs need is required at its first use. After jest.resetModules() it then gets new
+// copies of what it requires itself, so that must have no state.
 const { randomUUID } = require('node:crypto');
 const { setImmediate: nextTurn, setTimeout: sleep } = require('node:timers/promises');
 const { Gateway } = require('./gateway');
@@ -7,7 +10,6 @@ const { tagIndex } = require('./keys');
 const { ANY_TAG, evict } = require('./lines');
 const { Floor, Lock, anyHeld } = require('./lock');
 const { Memoizer } = require('./memoize');
-const { MergeUnknown, Merger, json, sqlOf, wordsOf } = require('./merge');
 const { Monitor } = require('./monitor');
 const { checkInteger, withDefaults } = require('./options');
 const { currentLoan, mayBeInTransaction } = require('./pool');
@@ -67,6 +69,10 @@ function cached(reply, { minVersion }) {
   return { value, version: reply.at(-1) === MERGING ? '' : version, outcome: 'redis' };
 }
 
+class MergeUnknown extends Error {
+  name = 'MergeUnknown';
+}
+
 /** @implements {api.Cache} */
 class Cache {
   #redis;
@@ -77,6 +83,7 @@ class Cache {
   /** @type {{ near: import('./near').Near, holder: import('./holder').Holder } | undefined} */
   #nearCaches;
   #isClosed = false;
+  /** @type {import('./merge').Merger | undefined} */
   #merger;
   #positions;
   #floor;
@@ -106,11 +113,10 @@ class Cache {
     this.#monitor = new Monitor(this.#settings);
     this.#gateway = new Gateway(this.#redis, database, this.#monitor, () => this.#nearCaches?.near.generation ?? 0, () => {
       this.#redis.reconnect();
-      this.#merger.close();
+      this.#merger?.close();
     });
     this.#positions = new Positions(this.#database);
     this.#floor = new Floor(database);
-    this.#merger = new Merger(this.#redis);
     this.#recorder = new Recorder(this.#gateway);
     this.#memoizer = new Memoizer(this.#recorder);
     // Without a listener, node-redis ends the process when it loses its connection.
@@ -262,6 +268,7 @@ class Cache {
   /** @param {string} key @param {api.Changes} changes */
   async merge(key, changes) {
     checkKey(key);
+    const { json, sqlOf, wordsOf } = require('./merge');
     const [words, document] = [wordsOf(changes), json(changes)];
     // Redis has no word for NULL, and cannot roll back.
     if (!Object.values(changes).includes(null) && !mayBeInTransaction(this.#database)) {
@@ -301,7 +308,7 @@ class Cache {
 
   async close() {
     this.#isClosed = true;
-    await Promise.all([this.#nearCaches?.near.close(), this.#nearCaches?.holder.close(), this.#merger.close()]);
+    await Promise.all([this.#nearCaches?.near.close(), this.#nearCaches?.holder.close(), this.#merger?.close()]);
     await this.#redis.close();
     this.#redis.client?.off('error', this.#onError);
   }
@@ -314,7 +321,6 @@ class Cache {
     return (this.#nearCaches ??= this.#loadNearCaches()).holder;
   }
 
-  /** After jest.resetModules() these get new copies of what they require, so that must have no state. */
   #loadNearCaches() {
     const [{ Near }, { Holder }] = [require('./near'), require('./holder')];
     const caches = { near: new Near(this.#redis, this.#settings), holder: new Holder(this.#redis, this.#settings) };
@@ -330,7 +336,9 @@ class Cache {
     const [gateway, server] = [this.#gateway, await this.#server()];
     try {
       if (await gateway.obstacle(server, key)) return false;
-      const reply = await this.#merger.send(key, server.namespace, words);
+      this.#merger ??= new (require('./merge').Merger)(this.#redis);
+      const { reply, cause } = await this.#merger.send(key, server.namespace, words);
+      if (reply === undefined) throw new MergeUnknown(`Redis may or may not have the change of '${key}': ${messageOf(cause)}`, { cause });
       gateway.answered(reply);
       return reply === 'ok';
     } catch (error) {
@@ -516,4 +524,4 @@ class Cache {
   }
 }
 
-module.exports = { Cache };
+module.exports = { Cache, MergeUnknown };

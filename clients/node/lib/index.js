@@ -1,9 +1,8 @@
 'use strict';
 // The interface is documented in index.d.ts.
-const { Cache } = require('./cache');
+const { Cache, MergeUnknown } = require('./cache');
 const { key } = require('./keys');
 const { Deadlock, LockError, LockLost, LockTimeout } = require('./lock');
-const { MergeUnknown } = require('./merge');
 const { Mismatch } = require('./verify');
 
 module.exports = { Cache, Deadlock, LockError, LockLost, LockTimeout, MergeUnknown, Mismatch, key };

@@ -7,10 +7,6 @@ const { isReply, messageOf } = require('./redis');
 
 /** @import { Redis } from './redis' */
 
-class MergeUnknown extends Error {
-  name = 'MergeUnknown';
-}
-
 /**
  * Unlike JSON.stringify(), this takes a bigint, and turns nothing into null.
  * @param {unknown} value @returns {string}
@@ -62,18 +58,18 @@ class Merger {
   }
 
   /**
-   * Returns Redis' answer. After any error but MergeUnknown, Redis has not taken the change.
+   * Returns Redis' answer, or why that was lost. If it throws, Redis has not taken the change.
    * @param {string} key @param {string} namespace @param {string[]} words
    */
   async send(key, namespace, words) {
     const link = await this.#link(await this.redis.master(key));
     try {
-      return await link.fcall('mlc_merge', [key], namespace, ...words);
+      return { reply: await link.fcall('mlc_merge', [key], namespace, ...words) };
     } catch (cause) {
       const message = messageOf(cause);
       if (!isReply(cause) || message.startsWith('READONLY')) link.retire();
       if (isReply(cause)) throw cause;
-      throw new MergeUnknown(`Redis may or may not have the change of '${key}': ${message}`, { cause });
+      return { cause };
     }
   }
 
@@ -93,4 +89,4 @@ class Merger {
   }
 }
 
-module.exports = { MergeUnknown, Merger, json, sqlOf, wordsOf };
+module.exports = { Merger, json, sqlOf, wordsOf };

@@ -8,10 +8,8 @@ AsyncCache is the same for asyncio.  All times are in seconds.
 import importlib
 from typing import TYPE_CHECKING
 
-from ._keys import key
 from ._load import joined
 from ._locks import Deadlock, LockError, LockLost, LockTimeout
-from ._merge import MergeUnknown
 from ._monitor import Stats
 from ._options import Options
 from ._requests import ASGIMiddleware, WSGIMiddleware, request
@@ -21,18 +19,21 @@ __all__ = ["ASGIMiddleware", "AsyncCache", "AsyncLock", "Cache", "Deadlock", "Lo
            "LockLost", "LockTimeout", "MergeUnknown", "Mismatch", "Options", "Stats",
            "WSGIMiddleware", "joined", "key", "request"]
 
-# A program seldom needs both interfaces, so each is imported when it is first named.
-_INTERFACES = {"Cache": "._blocking", "Lock": "._blocking",
-               "AsyncCache": "._asyncio", "AsyncLock": "._asyncio"}
+# Few programs need all of these, so each is imported when it is first named.
+_LATE = {"Cache": "._blocking", "Lock": "._blocking", "AsyncCache": "._asyncio",
+         "AsyncLock": "._asyncio", "key": "._keys", "MergeUnknown": "._merge"}
 
 if TYPE_CHECKING:
     from ._asyncio import AsyncCache, AsyncLock
     from ._blocking import Cache, Lock
+    from ._keys import key
+    from ._merge import MergeUnknown
 else:
     def __getattr__(name: str) -> object:
-        if name not in _INTERFACES:
+        if name not in _LATE:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        return getattr(importlib.import_module(_INTERFACES[name], __name__), name)
+        module = importlib.import_module(_LATE[name], __name__)
+        return globals().setdefault(name, getattr(module, name))
 
     def __dir__() -> list[str]:
-        return [*globals(), *_INTERFACES]
+        return list({*globals(), *_LATE})

@@ -9,13 +9,12 @@ import redis
 import redis.asyncio as driver
 from redis.exceptions import ResponseError
 
-from ._base import BaseCache
+from ._base import BaseCache, Taker
 from ._database import lend, own_connection
 from ._gather import Gatherer
 from ._io import (PURPOSE, REDIS_ERRORS, Argument, Batch, Job, Params, Receive, Unsent, columns,
                   plain, published)
 from ._locks import BaseLock
-from ._merge import Taker, merge
 from ._options import Options
 from ._redis import own_client, pools_of, timeout_of
 
@@ -292,7 +291,7 @@ class AsyncCache(BaseCache):
         await asyncio.sleep(0)
 
     async def merge(self, key: str, changes: Mapping[str, object]) -> Taker:
-        return await merge(self._reader, key, changes)
+        return await self._merge(key, changes)
 
     async def version(self) -> str:
         return await self._reader.version()

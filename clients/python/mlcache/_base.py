@@ -1,7 +1,7 @@
 """What Cache and AsyncCache have in common."""
 import dataclasses
 import functools
-from typing import TYPE_CHECKING, Callable, TypeVar
+from typing import TYPE_CHECKING, Callable, Literal, Mapping, TypeVar
 
 from ._gateway import Gateway
 from ._io import Io, run
@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from ._reader import Reader
 
 T = TypeVar("T")
+Taker = Literal["redis", "postgres"]
 
 
 class BaseCache:
@@ -39,6 +40,10 @@ class BaseCache:
         self._is_closed = True
         if "_reader" in vars(self):
             await self._reader.close()
+
+    async def _merge(self, key: str, changes: Mapping[str, object]) -> Taker:
+        from ._merge import merge
+        return await merge(self._reader, key, changes)
 
     def memoize(self, *, ttl: float | None = None, scope: object = None,
                 stale: float | None = None, key: Callable[..., object] | None = None,

@@ -9,14 +9,13 @@ from typing import Any, AsyncIterator, Callable, Coroutine, Hashable, Iterable, 
 import redis as driver
 from redis.exceptions import ResponseError
 
-from ._base import BaseCache
+from ._base import BaseCache, Taker
 from ._database import lend, own_connection
 from ._direct import Direct
 from ._io import (PURPOSE, REDIS_ERRORS, Argument, Batch, Job, Params, Receive, Unsent, columns,
                   plain, published, run)
 from ._jobs import Worker
 from ._locks import BaseLock
-from ._merge import Taker, merge
 from ._options import Options
 from ._redis import own_client, pools_of, timeout_of
 
@@ -241,7 +240,7 @@ class Cache(BaseCache):
         That is Redis if it can, and PostgreSQL otherwise or inside a transaction.  Raises
         MergeUnknown if Redis' answer is lost: the change is never sent twice.
         """
-        return run(merge(self._reader, key, changes))
+        return run(self._merge(key, changes))
 
     def version(self) -> str:
         """Returns a min_version with which reads see everything committed so far."""

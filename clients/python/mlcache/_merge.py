@@ -3,19 +3,16 @@ import json
 import re
 from datetime import date, time
 from decimal import Decimal
-from typing import TYPE_CHECKING, Literal, Mapping
+from typing import Mapping
 from uuid import UUID
 
 from redis.exceptions import AuthenticationError, BusyLoadingError, ReadOnlyError, ResponseError
 
+from ._base import Taker
 from ._database import awaits_commit
 from ._io import REDIS_ERRORS, Unsent
 from ._postgres import select
-
-if TYPE_CHECKING:
-    from ._reader import Reader
-
-Taker = Literal["redis", "postgres"]
+from ._reader import Reader
 
 MERGE = "SELECT mlcache.merge(%s, %s::jsonb)"
 # Through Redis, a time without a zone is UTC.  So the session's zone is set aside for the call.
@@ -31,7 +28,7 @@ class MergeUnknown(Exception):
     """Redis was sent the change and did not answer.  Sending it again may double it."""
 
 
-async def merge(reader: "Reader", key: str, changes: Mapping[str, object]) -> Taker:
+async def merge(reader: Reader, key: str, changes: Mapping[str, object]) -> Taker:
     if not isinstance(key, str):
         raise TypeError(f"a key must be a string, not {type(key).__name__}")
     if not isinstance(changes, Mapping) or not changes:
@@ -47,7 +44,7 @@ async def merge(reader: "Reader", key: str, changes: Mapping[str, object]) -> Ta
     return "postgres"
 
 
-async def _offer(reader: "Reader", key: str, words: list[str]) -> bool:
+async def _offer(reader: Reader, key: str, words: list[str]) -> bool:
     """Returns False only where it is certain that Redis has not taken the change."""
     gateway, server = reader.gateway, await reader.server()
     try:

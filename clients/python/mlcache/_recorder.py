@@ -13,7 +13,6 @@ from . import _postgres as postgres
 from ._admission import Admission
 from ._database import IDLE
 from ._drivers.django import run_hooks
-from ._drivers.sqlalchemy import has_unflushed
 from ._entries import FORMAT, Entries, encode
 from ._gateway import Gateway
 from ._interrupts import let_through, tolerated
@@ -377,7 +376,7 @@ class Recorder:
             return None
         if load.request.statement:
             return await self._of_one(load, given.sessions[0])
-        if has_unflushed():
+        if drivers.has_unflushed():
             load.outcome = "transaction"
             return None
         for alias in () if self.is_async else list(self.aliases):

@@ -10,7 +10,6 @@ from typing import Any, Callable, Coroutine, NamedTuple, Sequence
 
 from . import _drivers as drivers
 from ._database import lend
-from ._drivers import sqlalchemy
 from ._interrupts import let_through, tolerated
 from ._io import run
 from ._session import OWN_VIEW, Report, Session, callers_sessions
@@ -31,6 +30,7 @@ def configuration(source: Any) -> object:
     """An untracked source is never asked.  Its calls are not stored, so they need another name."""
     kind = drivers.kind_of(source)
     if kind in drivers.OF_SQLALCHEMY:
+        from ._drivers import sqlalchemy
         return sqlalchemy.configuration(source)
     if kind.endswith("pool"):
         return _is_tracked(source)
@@ -44,6 +44,7 @@ async def visit(sources: Sequence[Any], alone: bool, in_loop: bool) -> Given:
     step: Callable[[Any], Coroutine[Any, Any, list[Found]]]
     for source in {id(each): each for each in sources}.values():
         if drivers.kind_of(source) in drivers.OF_SQLALCHEMY:
+            from ._drivers import sqlalchemy
             if callable(source) and not drivers.lends(source):      # it is scoped to this thread
                 source = source()
             step, is_async = _visit_sqlalchemy, sqlalchemy.is_async(source)
@@ -92,6 +93,8 @@ async def _visit_pool(pool: Any) -> list[Found]:
 
 
 async def _visit_sqlalchemy(source: Any) -> list[Found]:
+    from ._drivers import sqlalchemy
+
     def look(wait: Callable[[Coroutine[Any, Any, Found]], Found]) -> list[Found]:
         if (connections := sqlalchemy.in_use(source)) is not None:
             return list(map(drivers.known_session, connections))

@@ -11,8 +11,8 @@ import itertools
 import weakref
 from typing import Any, Callable, Protocol, Sequence, overload
 
-from ._asyncio import AsyncCache
-from ._blocking import Cache
+import mlcache
+
 from ._decoders import spell
 from ._drivers.hooks import INTERPOSED, is_of
 from ._drivers.sqlalchemy import EnginePool
@@ -43,16 +43,16 @@ class _Engine(Protocol):
 
 @overload
 def install(engine: _AsyncEngine, redis: object, options: Options = ..., *,
-            default: bool = ...) -> AsyncCache: ...
+            default: bool = ...) -> "mlcache.AsyncCache": ...
 
 
 @overload
 def install(engine: _Engine, redis: object, options: Options = ..., *,
-            default: bool = ...) -> Cache: ...
+            default: bool = ...) -> "mlcache.Cache": ...
 
 
 def install(engine: Any, redis: object, options: Options = Options(), *,
-            default: bool = True) -> Cache | AsyncCache:
+            default: bool = True) -> "mlcache.Cache | mlcache.AsyncCache":
     """Caches the engine's queries, and returns the cache for memoize() and stats().
 
     The execution option mlcache, True or False, overrides default for a statement.  Call it
@@ -68,7 +68,8 @@ def install(engine: Any, redis: object, options: Options = Options(), *,
         raise TypeError("install() needs SQLAlchemy 2")
     if dialect in _installed:
         raise ValueError("install() has been called for this engine already")
-    kind: type[Cache] | type[AsyncCache] = Cache if blocking is engine else AsyncCache
+    kind: type[mlcache.Cache] | type[mlcache.AsyncCache]
+    kind = mlcache.Cache if blocking is engine else mlcache.AsyncCache
     cache = kind(redis, EnginePool(engine), options)
     cache._recorder.track_database()
     hook = _Hook(cache._recorder, dialect, default)

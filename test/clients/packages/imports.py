@@ -67,7 +67,7 @@ class Imports(Case):
 
     def test_node(self):
         self.assert_fewer(NODE, "node", "-e", f"""
-            const [{{ Cache }}, {{ Redis }}, {{ Pool }}] = ['mlcache', 'ioredis', 'pg'].map(require);
+            const [{{ Cache }}, Redis, {{ Pool }}] = ['mlcache', 'ioredis', 'pg'].map(require);
             const [redis, pool] = [new Redis({URL.removeprefix("unix://")!r}), new Pool()];
             const cache = new Cache(
               redis, pool, {{ vary: () => 'north', timeout: {PATIENCE}e3, lease: {PATIENCE}e3 }});

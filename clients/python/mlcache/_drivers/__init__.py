@@ -12,7 +12,7 @@ from typing import Any, Callable
 
 from .._session import Session, Tracker, sessions
 from .._stable import name_of
-from . import django, sqlalchemy
+from . import django
 from .hooks import INTERPOSED, interposer
 from .pools import hook_pool
 
@@ -60,6 +60,10 @@ def watch_imported() -> None:
             if module in _pending:
                 hooks.watch_all()
                 _pending.remove(module)
+
+
+def has_unflushed() -> bool:
+    return "sqlalchemy" in sys.modules and bool(_hooks_for("sqlalchemy").has_unflushed())
 
 
 @functools.lru_cache(maxsize=1000)
@@ -145,6 +149,7 @@ def track(target: Any, tracker: Tracker, ambient: dict[object, Callable[[], Any]
         if target.vendor == "postgresql":
             aliases.add(target.alias)
     elif kind.startswith("engine"):
+        from . import sqlalchemy
         sqlalchemy.hook(target if kind == "engine" else target.engine, claim, release)
     elif kind == "asyncpg pool":
         _hooks_for("asyncpg").hook_pool(target, claim, release)
