@@ -28,6 +28,7 @@
 #include "near/grace.h"
 #include "near/holds.h"
 #include "near/standby.h"
+#include "recheck/ring.h"
 #include "redis/hosts.h"
 #include "report/report.h"
 #include "results/key.h"
@@ -85,6 +86,7 @@ _PG_init(void)
 	mlc_dropped_init();
 	mlc_registry_init();
 	mlc_stamps_init();
+	mlc_ring_init();
 	mlc_prepared_init();
 	mlc_mode_init();
 	mlc_replay_init();

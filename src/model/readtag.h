@@ -51,7 +51,7 @@ mlc_readtag_mix(uint64 bits)
 
 /*
  * The name that every load carries for each relation in its plans.  DDL names it,
- * and so does a transaction that has changed too many rows.
+ * and for the relay so does a transaction that has changed too many rows.
  */
 static inline uint64
 mlc_readtag_relation(Oid dbid, Oid relid)
@@ -71,6 +71,27 @@ static inline uint64
 mlc_readtag_rows(uint64 relation)
 {
 	return mlc_readtag_value(relation, 0, 0);
+}
+
+/* For stamps, in place of that: the name of the rows that recheck/log.c has taken. */
+static inline uint64
+mlc_readtag_logged(uint64 relation)
+{
+	return mlc_readtag_value(relation, 0, 2);
+}
+
+/* For stamps: the name of the rows that were not followed one by one.  Every load of the table carries it. */
+static inline uint64
+mlc_readtag_unseen(uint64 relation)
+{
+	return mlc_readtag_value(relation, 0, 3);
+}
+
+/* For stamps, under row security: the name of the rows that were updated, or deleted from a partition. */
+static inline uint64
+mlc_readtag_revised(uint64 relation)
+{
+	return mlc_readtag_value(relation, 0, 4);
 }
 
 /* The name that a load carries for another entry whose value it has used. */

@@ -130,6 +130,8 @@ mlc_choice_add(MlcRecording *recording, MlcReadScan *scan, const MlcReadRows *ro
 		MlcTraceLine line = {.why = choice->why};
 
 		mlc_recording_add_to(recording, mlc_readtag_rows(table->relation), columns);
+		if (recording->stamped)
+			mlc_recording_add_to(recording, mlc_readtag_logged(table->relation), columns);
 		if (is_traced(recording))
 			mlc_trace_tag(table->node, mlc_readtag_rows(table->relation), read, line);
 		return;

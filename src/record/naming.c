@@ -113,6 +113,9 @@ mlc_naming_init_table(MlcScanned *table, ScanState * node, Bitmapset *read)
 	table->read = read;
 	table->columns = mlc_naming_mask(table, read);
 	mlc_recording_add(table->relation, table->columns);
+	for (MlcRecording *recording = mlc_recording; recording; recording = recording->outer)
+		if (recording->stamped)
+			mlc_recording_add_to(recording, mlc_readtag_unseen(table->relation), table->columns);
 }
 
 uint64
@@ -283,7 +286,7 @@ add_name(MlcNames *names, uint64 name, MemoryContext memory)
 		return false;
 	names->names = mlc_grow(memory, names->names, names->count, &names->size, sizeof(uint64));
 	names->names[names->count++] = name;
-	if (names->count > MLC_RECORDING_VALUES)
+	if (names->count > Max(names->most, MLC_RECORDING_VALUES))
 		names->lost = MLC_TOO_MANY_VALUES;
 	return true;
 }

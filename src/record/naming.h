@@ -44,6 +44,7 @@ typedef struct MlcNames
 	uint64	   *names;
 	int			count;
 	int			size;
+	int			most;			/* if a recheck wants more than tags can hold */
 	struct nameset_hash *seen;	/* once they are many */
 	List	   *lines;			/* under a trace: an MlcTraceLine or NULL for
 								 * each */

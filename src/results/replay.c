@@ -45,7 +45,7 @@
 #include "utils/memutils.h"
 #include "utils/syscache.h"
 
-#define TAGS_MAGIC UINT64CONST(0x3173676174636c6d)
+#define TAGS_MAGIC UINT64CONST(0x3273676174636c6d)
 #define WRITERS 65536
 #define SLICE ((uint64) 128 * 1024) /* bytes of WAL that are read under one
 									 * lock */

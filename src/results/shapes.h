@@ -21,10 +21,12 @@ typedef enum MlcShapeCounter
 	MLC_SHAPE_MISSES,
 	MLC_SHAPE_FILLS,
 	MLC_SHAPE_SKIPPED,			/* ran while the shape rested */
-	MLC_SHAPE_SAVED				/* ns */
+	MLC_SHAPE_SAVED,			/* ns */
+	MLC_SHAPE_RECHECKED,		/* hits that a recheck has kept */
+	MLC_SHAPE_RECHECKING		/* ns of all rechecks */
 } MlcShapeCounter;
 
-#define MLC_SHAPE_COUNTERS (MLC_SHAPE_SAVED + 1)
+#define MLC_SHAPE_COUNTERS (MLC_SHAPE_RECHECKING + 1)
 
 typedef struct MlcShapeName
 {

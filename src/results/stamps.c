@@ -79,7 +79,7 @@ mlc_stamps_init(void)
 {
 	static MlcArea area = {.name = "mlcache stamps",.attach = attach};
 
-	nbuckets = Max((Size) mlc_l1_size * 1024 / 2 / sizeof(StampBucket), 64);
+	nbuckets = Max((Size) mlc_l1_size * 1024 * 3 / 8 / sizeof(StampBucket), 64);
 	area.on_demand = PG_CACHE_LINE_SIZE + nbuckets * sizeof(StampBucket);
 	mlc_area_want(&area);
 }

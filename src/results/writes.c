@@ -22,6 +22,7 @@
 #include "base/grow.h"
 #include "miscadmin.h"
 #include "pgstat.h"
+#include "recheck/log.h"
 #include "results/mode.h"
 #include "results/prepared.h"
 #include "results/replay.h"
@@ -42,6 +43,7 @@ typedef struct WrittenTable
 	char		status;
 	uint64		relation;		/* the name of its root; 0: no entry reads it */
 	uint64		columns;		/* of all rows that were seen */
+	uint64		logged;			/* of those that recheck/log.c has taken */
 	bool		overflow;		/* some of them were not named */
 	int			tags;
 	int64		rows;			/* seen, and not rolled back */
@@ -174,7 +176,11 @@ mlc_writes_row(Relation relation, TupleTableSlot *row, TupleTableSlot *updated)
 		int			count;
 		const uint64 *names = mlc_watched_names(watched, row, updated, columns, &count);
 
-		for (int i = 0; i < count; i++)
+		bool		logged = mlc_log_row(watched, row, updated, columns);
+
+		/* The first name is that of all rows. */
+		table->logged |= logged ? columns : 0;
+		for (int i = logged; i < count; i++)
 			table->tags += add_tag(names[i], columns);
 	}
 	count_row(table);
@@ -300,6 +306,7 @@ name_tables(bool coarse)
 {
 	bool		has_ddl = false;
 	int64		unlisted = writes.rows;
+	bool		in_ring = !writes.prepares && mlc_log_before_commit();
 
 	foreach_written()
 	{
@@ -310,11 +317,13 @@ name_tables(bool coarse)
 		if (table == NULL || table->relation == 0)
 			continue;
 		unlisted -= table->rows;
+		if (table->logged != 0)
+			(void) add_tag(in_ring ? mlc_readtag_logged(table->relation) : mlc_readtag_rows(table->relation), table->logged);
 		if ((counts->truncdropped || counts->tuples_inserted + counts->tuples_updated + counts->tuples_deleted != table->rows) &&
 			!MLC_FAULT_SKIP("results-counts"))
-			(void) add_tag(table->relation, MLC_COLUMNS_ALL);
+			(void) add_tag(counts->truncdropped ? table->relation : mlc_readtag_unseen(table->relation), MLC_COLUMNS_ALL);
 		else if (coarse || table->overflow)
-			(void) add_tag(table->relation, table->columns);
+			(void) add_tag(mlc_readtag_unseen(table->relation), table->columns);
 	}
 
 	/*
@@ -368,6 +377,7 @@ mlc_writes_end(bool committed)
 		MLC_FAULT("results-before-stamp");
 	if (writes.counted > 0)
 		mlc_stamps_count_out(writes.tags, writes.counted, committed);
+	mlc_log_end(committed ? mlc_stamps_now() : 0);
 	if (writes.committing)
 		mlc_mode_end_commit();
 	memset(&writes, 0, sizeof(writes));

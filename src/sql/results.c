@@ -75,9 +75,8 @@ mlc_sql_cache_results(PG_FUNCTION_ARGS)
 static void
 put_counts(Datum *values, const uint64 *counts)
 {
-	for (int i = 0; i < MLC_SHAPE_SAVED; i++)
-		values[i] = Int64GetDatum((int64) counts[i]);
-	values[MLC_SHAPE_SAVED] = Float8GetDatum((double) counts[MLC_SHAPE_SAVED] / 1e6);
+	for (int i = 0; i < MLC_SHAPE_COUNTERS; i++)
+		values[i] = i == MLC_SHAPE_SAVED || i == MLC_SHAPE_RECHECKING ? Float8GetDatum((double) counts[i] / 1e6) : Int64GetDatum((int64) counts[i]);
 }
 
 /* mlcache.stat_get_results() */

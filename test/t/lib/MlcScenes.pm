@@ -27,6 +27,9 @@ my $TABLES = 'CREATE TABLE t (id int PRIMARY KEY, v int, w int); INSERT INTO t V
   . 'CREATE TABLE u AS SELECT 1 AS id, 0 AS v; GRANT ALL ON t, u TO PUBLIC';
 my $schemas = 0;
 our ($primary, $standby);
+
+# Whether a load counts as slow must not depend on the machine: none does, or with "recheck-slow" all do.
+our $rechecks = 'recheck';
 my %observers;
 
 sub session
@@ -61,7 +64,7 @@ sub play
 {
 	my ($steps, $cache, $without) = @_;
 	my $schema = 's' . ++$schemas;
-	my $faults = join ',', map { "$_=skip" } 'results-admission', 'results-worker', $without // ();
+	my $faults = join ',', map { "$_=skip" } 'results-admission', 'results-worker', $rechecks, $without // ();
 	my (%sessions, $query, @told, @wrong);
 
 	observe($primary, "CREATE SCHEMA $schema; GRANT ALL ON SCHEMA $schema TO PUBLIC; SET search_path = $schema; $TABLES");

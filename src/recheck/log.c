@@ -1,0 +1,176 @@
+/*-------------------------------------------------------------------------
+ *
+ * recheck/log.c
+ *	  The rows that a transaction keeps for rechecks, and their format.
+ *
+ * A row has only the values that conditions test, and none that is large or out of line.  Each
+ * value says what it is, so a reader needs no history of the table's columns.  What a savepoint
+ * takes back stays in the log, which costs a miss at most.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/commit.h"
+#include "base/compat.h"
+#include "base/fault.h"
+#include "base/list.h"
+#include "model/readtag.h"
+#include "recheck/log.h"
+#include "utils/datum.h"
+
+#define LARGEST_VALUE 2048		/* bytes */
+
+/* Of one table in one transaction. */
+#define MOST_BYTES Min(mlc_ring_size() / 8, (Size) 16 * 1024 * 1024)
+
+/* It is followed by a Datum, or by the bytes that one would point to. */
+typedef struct LoggedValue
+{
+	Oid			type;
+	AttrNumber	attno;
+	uint16		size;			/* aligned; 0: NULL */
+} LoggedValue;
+
+static List *tables = NIL;		/* MlcRingRows, in TopTransactionContext */
+static bool in_ring = false;
+
+static MlcRingRows *
+table_of(uint64 relation)
+{
+	MlcRingRows *fresh;
+	MemoryContext old;
+
+	foreach_ptr(MlcRingRows, table, tables)
+	{
+		if (table->relation == relation)
+			return table;
+	}
+	old = MemoryContextSwitchTo(mlc_commit_context());
+	fresh = palloc0(sizeof(MlcRingRows));
+	fresh->relation = relation;
+	initStringInfo(&fresh->rows);
+	tables = lcons(fresh, tables);
+	MemoryContextSwitchTo(old);
+	return fresh;
+}
+
+/* Writes a value so many bytes past the end, and returns its size. */
+static uint32
+put_value(StringInfo out, uint32 offset, TupleTableSlot *row, AttrNumber attno)
+{
+	Form_pg_attribute column = TupleDescAttr(row->tts_tupleDescriptor, attno - 1);
+	bool		isnull;
+	Datum		value = slot_getattr(row, attno, &isnull);
+	const void *bytes = &value;
+	Size		len = isnull ? 0 : sizeof(Datum);
+	LoggedValue *head;
+
+	if (!isnull && !column->attbyval)
+	{
+		bytes = DatumGetPointer(value);
+		len = datumGetSize(value, false, column->attlen);
+		if (len > LARGEST_VALUE || (column->attlen == -1 && VARATT_IS_EXTERNAL(bytes)))
+			return 0;
+	}
+	enlargeStringInfo(out, (int) (offset + sizeof(LoggedValue) + MAXALIGN(len)));
+	head = (LoggedValue *) (out->data + out->len + offset);
+	head->type = column->atttypid;
+	head->attno = attno;
+	head->size = MAXALIGN(len);
+	memcpy(head + 1, bytes, len);
+	return sizeof(LoggedValue) + head->size;
+}
+
+/* The length moves last, so that an error leaves no half row. */
+static void
+put_row(StringInfo out, const MlcWatched *watched, TupleTableSlot *row, uint64 changed, uint64 tested)
+{
+	MlcLoggedRow head = {changed, watched->relid, sizeof(MlcLoggedRow)};
+
+	enlargeStringInfo(out, sizeof(head));
+	for (int i = 0; i < row->tts_tupleDescriptor->natts; i++)
+		if (watched->columns[i].bit & tested)
+			head.size += put_value(out, head.size, row, (AttrNumber) (i + 1));
+	memcpy(out->data + out->len, &head, sizeof(head));
+	out->len += (int) head.size;
+}
+
+/* Gives up the rows that change no more than these columns, which leaves room for the others. */
+static void
+omit(MlcRingRows *table, uint64 columns)
+{
+	char	   *data = table->rows.data;
+	int			kept = 0;
+
+	table->omitted |= columns;
+	for (int offset = 0; offset < table->rows.len;)
+	{
+		MlcLoggedRow row = *(MlcLoggedRow *) (data + offset);
+
+		if ((row.changed & ~table->omitted) != 0)
+		{
+			memmove(data + kept, data + offset, row.size);
+			kept += (int) row.size;
+		}
+		offset += (int) row.size;
+	}
+	table->rows.len = kept;
+}
+
+bool
+mlc_log_row(const MlcWatched *watched, TupleTableSlot *row, TupleTableSlot *updated, uint64 changed)
+{
+	MlcRingHint hint = mlc_ring_hint(watched->relation);
+	MlcRingRows *table;
+
+	if ((changed & hint.read) == 0 || in_ring)
+		return false;
+	table = table_of(watched->relation);
+	if ((changed & ~table->omitted) == 0)
+		return true;
+	put_row(&table->rows, watched, updated ? updated : row, changed, hint.tested);
+	if (updated && (changed & hint.tested) != 0 && !MLC_FAULT_SKIP("recheck-old-row"))
+		put_row(&table->rows, watched, row, changed, hint.tested);
+	if ((Size) table->rows.len > MOST_BYTES)
+		omit(table, changed);
+	return true;
+}
+
+bool
+mlc_log_before_commit(void)
+{
+	Assert(!in_ring);
+	return in_ring = tables != NIL && mlc_ring_begin_commit(tables);
+}
+
+void
+mlc_log_end(uint64 tick)
+{
+	if (in_ring)
+		mlc_ring_end_commit(tick);
+	in_ring = false;
+	tables = NIL;
+}
+
+void
+mlc_log_read(const MlcLoggedRow *row, TupleTableSlot *slot, bool *known)
+{
+	TupleDesc	desc = slot->tts_tupleDescriptor;
+
+	ExecClearTuple(slot);
+	memset(known, false, desc->natts);
+	for (const LoggedValue *value = (const LoggedValue *) (row + 1); (const char *) value < (const char *) row + row->size;
+		 value = (const LoggedValue *) ((const char *) (value + 1) + value->size))
+	{
+		int			i = value->attno - 1;
+
+		if (i >= desc->natts || TupleDescAttr(desc, i)->atttypid != value->type)
+			continue;
+		known[i] = true;
+		slot->tts_isnull[i] = value->size == 0;
+		if (value->size > 0)
+			slot->tts_values[i] = TupleDescAttr(desc, i)->attbyval ? *(const Datum *) (value + 1) : PointerGetDatum(value + 1);
+	}
+	ExecStoreVirtualTuple(slot);
+}

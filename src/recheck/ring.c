@@ -1,0 +1,307 @@
+/*-------------------------------------------------------------------------
+ *
+ * recheck/ring.c
+ *	  The rows of recent commits, in shared memory.
+ *
+ * A commit copies one record for each table into the ring, and shows in its process's cell where
+ * they are.  When it has its tick, it links each record into its table's chain, and only then
+ * clears the cell.  Readers look at the cells first, so they miss no commit.
+ *
+ * A link has the latest tick of all that it leads to.  So a reader knows where to stop, and
+ * whether it needs a record that is gone.  It copies a record first, and then looks whether the
+ * ring has come round.  A commit that would overwrite one under way gets no room.
+ * test/model/rechecks.py checks the order of these steps.
+ *
+ * Locks: one spinlock guards the head, the list of cells and the chains.  No row is copied under it.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/area.h"
+#include "base/compat.h"
+#include "base/fault.h"
+#include "base/list.h"
+#include "lib/ilist.h"
+#include "miscadmin.h"
+#include "recheck/ring.h"
+#include "storage/spin.h"
+
+#define TABLES 4096				/* those with one place share hint and chain */
+#define SMALLEST 4096
+
+/* Positions count bytes from the start of the server, and are never 0. */
+typedef struct RingLink
+{
+	uint64		position;
+	uint64		tick;			/* 0: the chain ends */
+} RingLink;
+
+/* Its rows follow. */
+typedef struct RingRecord
+{
+	RingLink	earlier;
+	uint64		relation;
+	uint64		omitted;
+	uint32		len;
+	bool		is_last;		/* of its commit */
+} RingRecord;
+
+typedef struct RingChain
+{
+	RingLink	newest;
+	uint64		unread;			/* the first record since a reader came, or 0 */
+} RingChain;
+
+typedef struct RingWriter
+{
+	dlist_node	link;
+	uint64		reserved;		/* where its records begin, or 0 */
+	pg_atomic_uint64 shown;		/* the same, once they are copied */
+} RingWriter;
+
+typedef struct RowRing
+{
+	MlcRingHint hints[TABLES];	/* read and written without the lock */
+	RingChain	chains[TABLES];
+	slock_t		lock;
+	pg_atomic_uint64 head;		/* all before it is reserved */
+	dlist_head	under_way;		/* RingWriters, the oldest first */
+	char		bytes[FLEXIBLE_ARRAY_MEMBER];
+} RowRing;
+
+static RowRing *ring;
+static RingWriter *writers;
+
+Size
+mlc_ring_size(void)
+{
+	return Max((Size) mlc_l1_size * 1024 / 8, SMALLEST);
+}
+
+static void
+attach_ring(void *memory, bool found, LWLockPadded *locks)
+{
+	ring = memory;
+	if (found)
+		return;
+	SpinLockInit(&ring->lock);
+	pg_atomic_init_u64(&ring->head, mlc_ring_size());
+	dlist_init(&ring->under_way);
+}
+
+static Size
+writers_size(void)
+{
+	return MaxBackends * sizeof(RingWriter);
+}
+
+static void
+attach_writers(void *memory, bool found, LWLockPadded *locks)
+{
+	writers = memory;
+	if (!found)
+		memset(writers, 0, writers_size());
+}
+
+void
+mlc_ring_init(void)
+{
+	static MlcArea rows = {.name = "mlcache written rows",.attach = attach_ring};
+	static const MlcArea cells = {.name = "mlcache row writers",.size = writers_size,.attach = attach_writers};
+
+	rows.on_demand = offsetof(RowRing, bytes) + mlc_ring_size();
+	mlc_area_want(&rows);
+	mlc_area_want(&cells);
+}
+
+static inline RingRecord *
+record_at(uint64 position)
+{
+	return (RingRecord *) (ring->bytes + position % mlc_ring_size());
+}
+
+static inline bool
+is_overwritten(uint64 position)
+{
+	pg_read_barrier();
+	return pg_atomic_read_u64(&ring->head) - position > mlc_ring_size();
+}
+
+/* The next record of the same commit, or 0. */
+static inline uint64
+next_position(const RingRecord *record, uint64 position)
+{
+	return record->is_last ? 0 : position + sizeof(RingRecord) + record->len;
+}
+
+/* ---- hints ---- */
+
+MlcRingHint
+mlc_ring_hint(uint64 relation)
+{
+	return ring->hints[relation % TABLES];
+}
+
+void
+mlc_ring_want(uint64 relation, MlcRingHint hint)
+{
+	MlcRingHint *shared = &ring->hints[relation % TABLES];
+
+	if (ring->chains[relation % TABLES].unread != 0)
+		ring->chains[relation % TABLES].unread = 0;
+	if ((hint.read & ~shared->read) != 0 || (hint.tested & ~shared->tested) != 0)
+	{
+		shared->tested |= hint.tested;
+		shared->read |= hint.read;
+	}
+}
+
+/* ---- writers ---- */
+
+/* The records of a commit never wrap round the end. */
+static bool
+reserve(RingWriter *writer, Size len)
+{
+	Size		size = mlc_ring_size();
+	uint64		start;
+	uint64		oldest;
+
+	Assert(writer->reserved == 0);
+	SpinLockAcquire(&ring->lock);
+	start = pg_atomic_read_u64(&ring->head);
+	if (start % size + len > size)
+		start += size - start % size;
+	oldest = dlist_is_empty(&ring->under_way) ? start : (dlist_head_element(RingWriter, link, &ring->under_way))->reserved;
+	if (start + len - oldest <= size)
+	{
+		writer->reserved = start;
+		dlist_push_tail(&ring->under_way, &writer->link);
+		pg_atomic_write_u64(&ring->head, start + len);
+	}
+	SpinLockRelease(&ring->lock);
+	pg_write_barrier();
+	return writer->reserved != 0;
+}
+
+bool
+mlc_ring_begin_commit(List *tables)
+{
+	RingWriter *writer = &writers[mlc_my_proc_number()];
+	RingRecord *record;
+	Size		len = 0;
+
+	foreach_ptr(MlcRingRows, table, tables)
+		len += sizeof(RingRecord) + table->rows.len;
+	Assert(len > 0 && len == MAXALIGN(len));
+	if (!reserve(writer, len))
+		return false;
+
+	record = record_at(writer->reserved);
+	foreach_ptr(MlcRingRows, table, tables)
+	{
+		record->relation = table->relation;
+		record->omitted = table->omitted;
+		record->len = table->rows.len;
+		record->is_last = table == llast(tables);
+		memcpy(record + 1, table->rows.data, record->len);
+		record = (RingRecord *) ((char *) (record + 1) + record->len);
+	}
+	pg_write_barrier();
+	pg_atomic_write_u64(&writer->shown, writer->reserved);
+	return true;
+}
+
+/* The caller has the lock. */
+static void
+link_record(RingRecord *record, uint64 position, uint64 tick)
+{
+	RingChain  *chain = &ring->chains[record->relation % TABLES];
+	uint64		unread = chain->unread;
+
+	record->earlier = chain->newest;
+	chain->newest.position = position;
+	chain->newest.tick = Max(tick, chain->newest.tick);
+
+	/* Once all entries of the table have a gap, nobody needs its rows. */
+	if (unread == 0)
+		chain->unread = position;
+	else if (is_overwritten(unread))
+		memset(&ring->hints[record->relation % TABLES], 0, sizeof(MlcRingHint));
+}
+
+void
+mlc_ring_end_commit(uint64 tick)
+{
+	RingWriter *writer = &writers[mlc_my_proc_number()];
+
+	Assert(writer->reserved != 0 && !is_overwritten(writer->reserved));
+	for (uint64 position = writer->reserved; position != 0;)
+	{
+		RingRecord *record = record_at(position);
+
+		SpinLockAcquire(&ring->lock);
+		if (tick != 0)
+			link_record(record, position, tick);
+		if ((position = next_position(record, position)) == 0)
+			dlist_delete(&writer->link);
+		SpinLockRelease(&ring->lock);
+	}
+	pg_write_barrier();
+	pg_atomic_write_u64(&writer->shown, 0);
+	writer->reserved = 0;
+}
+
+/* ---- readers ---- */
+
+typedef struct RingSearch
+{
+	bool		(*matters) (const MlcRingRows *, void *);
+	void	   *arg;
+	RingRecord	record;			/* copies of the latest */
+	MlcRingRows table;
+} RingSearch;
+
+/* False if the record is gone, or matters. */
+static bool
+pass_record(RingSearch *search, uint64 position)
+{
+	const RingRecord *shared = record_at(position);
+
+	search->record = *shared;
+	if (is_overwritten(position))
+		return false;
+	if (search->record.relation != search->table.relation)
+		return true;
+	search->table.omitted = search->record.omitted;
+	resetStringInfo(&search->table.rows);
+	appendBinaryStringInfoNT(&search->table.rows, (const char *) (shared + 1), (int) search->record.len);
+	return !is_overwritten(position) && !search->matters(&search->table, search->arg);
+}
+
+uint64
+mlc_ring_search(uint64 relation, uint64 since, bool (*matters) (const MlcRingRows *, void *), void *arg)
+{
+	RingSearch	search = {.matters = matters,.arg = arg,.table.relation = relation};
+	RingLink	link;
+
+	initStringInfo(&search.table.rows);
+	for (int i = MLC_FAULT_SKIP("recheck-under-way") ? MaxBackends : 0; i < MaxBackends; i++)
+	{
+		for (uint64 position = pg_atomic_read_u64(&writers[i].shown); position != 0; position = next_position(&search.record, position))
+		{
+			pg_read_barrier();
+			if (!pass_record(&search, position))
+				return MLC_RING_UNDER_WAY;
+		}
+	}
+
+	pg_read_barrier();
+	SpinLockAcquire(&ring->lock);
+	link = ring->chains[relation % TABLES].newest;
+	SpinLockRelease(&ring->lock);
+	for (; link.tick > since; link = search.record.earlier)
+		if (!pass_record(&search, link.position))
+			return MLC_FAULT_SKIP("recheck-overrun") && is_overwritten(link.position) ? 0 : link.tick;
+	return 0;
+}
