@@ -5,13 +5,12 @@
 // 'refused', 'foreign' or 'unarmed'.
 const { setImmediate } = require('node:timers');
 const { isDeepStrictEqual } = require('node:util');
-const { Pipeline } = require('./pipeline');
 const { lookUpServer } = require('./postgres');
 const { isReply, messageOf } = require('./redis');
 
 /** @import { Database } from './index' */
 /** @import { Monitor } from './monitor' */
-/** @import { Call } from './pipeline' */
+/** @import { Call, Pipeline } from './pipeline' */
 /** @import { Redis } from './redis' */
 /**
  * With the near cache's generation at the time when PostgreSQL was asked.
@@ -33,6 +32,7 @@ class Gateway {
   #troubleSince = 0;
   #troubleAt = 0;
   #nextReconnect = 0;
+  /** @type {Pipeline | undefined} */
   #pipeline;
   /** The reads of this turn of the event loop. @type {Map<Server, {calls: Call[], replies: Promise<any[]>}>} */
   #gathered = new Map();
@@ -48,7 +48,6 @@ class Gateway {
     this.settings = monitor.settings;
     this.generation = generation;
     this.reconnect = reconnect;
-    this.#pipeline = new Pipeline(redis);
   }
 
   get isAway() {
@@ -114,12 +113,29 @@ class Gateway {
       obstacle = this.failed('reading without Redis', error);
     }
     if (obstacle) return calls.map(() => [obstacle]);
-    const replies = await this.#pipeline.sendAll(server, calls);
+    const replies = await this.#sendAll(server, calls);
     // Failures come last, so that a master that answers does not hide one that is away.
     replies.forEach((reply, at) => {
       if (!(reply instanceof Error)) this.answered((calls[at].name === 'mlc_near_peek' ? reply[2] : reply)[0]);
     });
     return replies.map((reply, at) => (reply instanceof Error ? this.#failedCall(calls[at], reply) : reply));
+  }
+
+  /** Returns the reply to each call, or its error. @param {Server} server @param {Call[]} calls */
+  #sendAll(server, calls) {
+    if (calls.length > 1 && calls.some(({ name }) => name === 'mlc_peek')) {
+      this.#pipeline ??= new (require('./pipeline').Pipeline)(this.redis);
+    }
+    const looks = this.#pipeline?.looksFor(server, calls);
+    // The drivers send these without waiting for each other, and follow a cluster's redirections.
+    return Promise.all(calls.map(async (call) => {
+      try {
+        const reply = looks?.has(call) ? (await looks.get(call))?.get(call) : null;
+        return reply ?? await this.redis.fcall(call.name, call.keys, ...call.args);
+      } catch (error) {
+        return error instanceof Error ? error : new Error(String(error));
+      }
+    }));
   }
 
   /** @param {Call} call @param {Error} error */

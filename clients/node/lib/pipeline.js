@@ -1,5 +1,5 @@
 'use strict';
-// Several calls of Redis' functions in one round trip to each master.
+// Reads of several keys in one round trip to each master.
 //
 // Calls of mlc_peek are answered without Lua where that is possible: MGET reads the entries and
 // their guards, between two calls of mlc_look (src/redis/lua/hit.lua).
@@ -41,8 +41,8 @@ class Pipeline {
     this.redis = redis;
   }
 
-  /** Returns the reply to each call, or its error. @param {Server} server @param {Call[]} calls */
-  sendAll(server, calls) {
+  /** Begins the looks, and returns them by call. @param {Server} server @param {Call[]} calls */
+  looksFor(server, calls) {
     /** @type {Map<string, Call[]>} */
     const peeks = new Map();
     const mayLook = this.redis.keepsOrder && performance.now() >= this.#nextLook;
@@ -59,15 +59,7 @@ class Pipeline {
       const look = own.length > 1 && this.#look(server, own);
       if (look) for (const call of own) looks.set(call, look);
     }
-    // The drivers send these without waiting for each other, and follow a cluster's redirections.
-    return Promise.all(calls.map(async (call) => {
-      try {
-        const reply = looks.has(call) ? (await looks.get(call))?.get(call) : null;
-        return reply ?? await this.redis.fcall(call.name, call.keys, ...call.args);
-      } catch (error) {
-        return error instanceof Error ? error : new Error(String(error));
-      }
-    }));
+    return looks;
   }
 
   /** The replies that a look can give to peeks at one master. @param {Server} server @param {Call[]} calls */
