@@ -12,6 +12,7 @@ from redis.exceptions import ResponseError
 from ._base import BaseCache, Taker
 from ._database import lend, own_connection
 from ._direct import Direct
+from ._interrupts import let_through
 from ._io import (PURPOSE, REDIS_ERRORS, Argument, Batch, Job, Params, Receive, Unsent, columns,
                   plain, published, run)
 from ._jobs import Worker
@@ -46,7 +47,16 @@ class BlockingIo:
         return self.short_way and self.short_way.call(command)
 
     async def redis(self, *command: Argument) -> Any:
-        return plain(self.client.execute_command(*command))
+        if self.client is self.given:       # a cluster or a custom pool, which routes for itself
+            return plain(self.client.execute_command(*command))
+        # If a signal's handler raises, execute_command() may leave a reply for the next caller.
+        async with self.link() as link:
+            link.send_command(*command)
+            try:
+                return plain(self.client.parse_response(link, command[0]))
+            except ResponseError as error:
+                refusal = error     # the link is still good
+        raise refusal
 
     async def pipeline(self, key: str, commands: Sequence[Sequence[Argument]]) -> list[Any]:
         replies = []
@@ -88,6 +98,7 @@ class BlockingIo:
             pool = self._pool(key)
             link = pool.get_connection(*PURPOSE)
         except REDIS_ERRORS as error:
+            let_through(error)
             raise Unsent(str(error)) from error
         try:
             yield link

@@ -1,4 +1,5 @@
 """The client beside Celery and other time limits, freezegun, coverage, pdb and green threads."""
+import contextlib
 import contextvars
 import dataclasses
 import datetime
@@ -10,10 +11,12 @@ import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 import celery.exceptions
 import freezegun
 import psycopg
+import redis
 
 import mlcache
 import tasks
@@ -117,6 +120,24 @@ class TimeLimits(Guest):
             threading.Thread(target=lambda: (until(has_come), signal.pthread_kill(
                 threading.main_thread().ident, signal.SIGUSR1))).start()
             read()
+
+    def test_a_reply_that_is_still_to_come_answers_no_other_call(self):
+        self.limit()
+        client = redis.Redis.from_url(f"unix://{WIRE.path}", socket_timeout=PATIENCE)
+        read = self.cache_with(client, vary=()).memoize()(lambda value: self.name() and value)
+        read("a"), read("b")
+        parse = redis.Redis.parse_response
+        with contextlib.ExitStack() as held:
+            def parse_response(*arguments):
+                if arguments[2] == "FCALL":
+                    steps.pop(0)()
+                return parse(*arguments)
+
+            steps = [expire, held.close]
+            held.enter_context(WIRE.holding(b"mlc_get"))
+            held.enter_context(mock.patch.object(redis.Redis, "parse_response", parse_response))
+            self.assertRaises(TimeIsUp, read, "a")
+            self.assertEqual(read("b"), "b")
 
     def test_one_that_was_caught_is_not_raised_again(self):
         self.limit()
