@@ -36,6 +36,8 @@ class Request:
     """The items of vary that its name holds."""
     inner_vary: frozenset[str] = frozenset()
     """Those of them that a load around it must have too."""
+    advice: str = ""
+    """What the programmer is told once it is cached."""
 
 
 class Load:

@@ -135,7 +135,7 @@ class Memoizer:
             sources = (seen.sources or seen.global_sources) if options.enabled else []
             return Request("\0".join(parts), label, self.ttl, self.stale, scope, ambient,
                            serializer=self.serializer, watch=seen.watch, vary=seen.vary,
-                           inner_vary=seen.inner_vary), sources, is_given
+                           inner_vary=seen.inner_vary, advice=seen.advice), sources, is_given
 
         return describe
 
@@ -152,9 +152,9 @@ class Memoizer:
         return defined
 
     def _fingerprint(self, label: str) -> object:
-        from ._inferred import begin, fingerprint
+        from ._inferred import fingerprint, threads
         if self.recorder.gateway.options.enabled:
-            begin()
+            threads.follow()
         return fingerprint.Fingerprint(label, self.scope is not None)
 
 

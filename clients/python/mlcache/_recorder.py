@@ -11,6 +11,7 @@ from . import _clock as time
 from . import _drivers as drivers
 from . import _postgres as postgres
 from ._admission import Admission
+from ._advice import advise
 from ._database import IDLE
 from ._drivers.django import run_hooks
 from ._entries import FORMAT, Entries, encode
@@ -243,6 +244,8 @@ class Recorder:
                 await self._find(load, STANDBY in report.flags, bool(outers), wait and free)
                 if is_doubted and load.outcome == "redis":
                     load.hit, load.outcome, load.verifies, load.token = False, "", True, "verify"
+        if request.advice and (load.hit or load.token):
+            advise(request.advice)
         if load.token and not request.statement:
             drivers.watch_imported()
         if not load.hit and request.ttl:

@@ -112,7 +112,7 @@ class Told:
     own gives the value of the function's own vary.  is_ambient says that it takes no arguments.
     """
 
-    watch = None
+    watch, advice = None, ""
     global_sources = ()
 
     def __init__(self, options: Options, own: Callable[[], object], is_ambient: bool) -> None:

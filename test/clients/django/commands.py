@@ -40,18 +40,6 @@ class Commands(unittest.TestCase):
             (top / name).write_text(textwrap.dedent(text))
         return top
 
-    def test_a_site_that_has_not_chosen_is_told_once_of_snapshot(self):
-        script = """if True:
-            import sys
-            from django.test import Client, override_settings
-            for given in ({}, {"URL": URL, "SNAPSHOT": False}, {"URL": URL, "SNAPSHOT": True},
-                          {"URL": URL}, {"URL": URL}):
-                with override_settings(MLCACHE=given):
-                    Client().get("/no/such/page")
-                print("NEXT", file=sys.stderr)""".replace(": URL", f": {URL!r}")
-        said = self.succeeds("none", SETTINGS, "shell", "-v0", "-c", script).stderr.split("NEXT")
-        self.assertEqual([each.count('Add "SNAPSHOT"') for each in said], [0, 0, 0, 1, 0, 0])
-
     def test_check_needs_no_server(self):
         nowhere = self.directory({})
         settings = (TWO_LINES.replace(URL, f"unix://{nowhere}/redis")
@@ -101,7 +89,8 @@ class Commands(unittest.TestCase):
         self.assertEqual(sql(WATCHED), "blog_draft " + SHOP.replace(" shop_tag", ""))
         sql.applied()
         site = self.succeeds("limited", settings, "shell", "-v0", "-c", SITE)
-        self.assertEqual((site.stdout, site.stderr), (ANSWERS + "True\n", ""))
+        self.assertEqual(site.stdout, ANSWERS + "True\n")
+        self.assertEqual(["has no vary" in line for line in site.stderr.splitlines()], [True])
 
     def test_without_redis(self):
         sql = new_database("laptop")

@@ -16,6 +16,7 @@ from .._load import open_loads
 from .._sources import configuration
 from .._stable import (BY_REPR, Opaque, digest, form_of, is_named, name_of, refuse, slots_of,
                        stable, state_of, token)
+from . import UNTOLD
 from .ambient import Watch, learned_by, note_read, note_run
 from .callbacks import of_this_thread
 from .code import (CACHED, LOCALS, PROXY, Codes, Names, Reach, defaults_of, functions_in,
@@ -62,6 +63,7 @@ class Fingerprint:
     """One call's look at its function.  Methods raise Opaque if the call must not be cached."""
 
     vary = inner_vary = frozenset[str]()
+    advice = UNTOLD
 
     def __init__(self, label: str, has_scope: bool) -> None:
         self.label, self.budget = label, 0 if label in _too_wide else BUDGET

@@ -202,8 +202,8 @@ class Page:
         return [self.define(told.options.release), varied, noted]
 
     def _inferred(self, view: object) -> list[object]:
-        from .._inferred import begin, views
-        begin()
+        from .._inferred import threads, views
+        threads.follow()
         self.seen = seen = views.ViewFingerprint(
             self.label, self.scope_of is not None, self.request)
         parts: list[object] = [seen.enclosed(view), seen.context()]
@@ -218,7 +218,7 @@ class Page:
         if time.monotonic() < _paused.get(self.pause_key, 0):
             return None
         return Request(name, self.label, self.ttl, scope=self.scope, page=True,
-                       watch=self.seen.watch, vary=self.seen.vary)
+                       watch=self.seen.watch, vary=self.seen.vary, advice=self.seen.advice)
 
     def take(self, load: Load) -> Request | None:
         """Takes the cache's answer.  If that is another request's page, returns a new question."""

@@ -6,6 +6,7 @@ from django.core.handlers.base import BaseHandler
 
 from .._advice import advise
 from .._requests import READING, request
+from ._caches import stats
 from ._settings import current
 
 UNCHOSEN = ('each hit of mlcache asks Redis.  Add "SNAPSHOT": True to MLCACHE for hits from the'
@@ -14,7 +15,7 @@ UNCHOSEN = ('each hit of mlcache asks Redis.  Add "SNAPSHOT": True to MLCACHE fo
 
 def _around(http: Any) -> ContextManager[None]:
     given = current()
-    if given.snapshot is None and given.is_on:
+    if given.snapshot is None and stats()["hits"]:
         advise(UNCHOSEN)
     return request(snapshot=bool(given.snapshot) and http.method in READING)
 
