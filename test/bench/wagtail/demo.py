@@ -6,7 +6,7 @@ import sys
 import time
 from pathlib import Path
 from types import FrameType
-from typing import Any, Callable
+from typing import Callable
 from wsgiref.util import setup_testing_defaults
 
 import django
@@ -131,18 +131,21 @@ def timed(work: str, url: str) -> tuple[float, object]:
 
 def round_trips(work: str) -> tuple[float, float]:
     """To PostgreSQL and to Redis, for each call."""
-    def note(frame: FrameType, event: str, called: Any) -> None:
-        if event == "c_call":
-            calls[called.__name__] += 1
-        elif event == "call":
-            calls[frame.f_code.co_qualname] += 1
+    def note(frame: FrameType, event: str, _: object) -> None:
+        calls[frame.f_code.co_qualname] += event == "call"
 
     calls = collections.Counter[str]()
     sys.setprofile(note)
     for url in PATHS:
         works[work](url)
     sys.setprofile(None)
-    return calls["Connection.wait"] / len(PATHS), calls["sendall"] / len(PATHS)
+    to_redis = calls["Link.ask"] + calls["AbstractConnection.send_packed_command"]
+    return calls["Connection.wait"] / len(PATHS), to_redis / len(PATHS)
+
+
+def imported_lines() -> int:
+    return sum(Path(str(module.__file__)).read_bytes().count(b"\n")
+               for name, module in sys.modules.items() if name.startswith("mlcache"))
 
 
 def outcomes() -> collections.Counter[str]:

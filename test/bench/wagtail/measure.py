@@ -71,6 +71,7 @@ def main() -> None:
         "cache_view with vary": told})
     for title, work in ("renders a page", "rendering"), ("reads one row", "title"):
         compare(f"A function that {title}", work, {"no cache": plain, "a miss with vary": told})
+    print(f"\nThe process with vary has imported {told(demo.imported_lines)} lines of mlcache.")
 
 
 if __name__ == "__main__":
