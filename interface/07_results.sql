@@ -22,7 +22,8 @@ GRANT EXECUTE ON FUNCTION mlcache.cache_results(boolean, regnamespace[], regclas
 
 CREATE FUNCTION mlcache.stat_get_results(
 	OUT userid oid, OUT dbid oid, OUT queryid bigint, OUT query text, OUT last_reason text,
-	OUT hits bigint, OUT misses bigint, OUT fills bigint, OUT skipped bigint, OUT saved_ms double precision)
+	OUT hits bigint, OUT misses bigint, OUT fills bigint, OUT skipped bigint, OUT saved_ms double precision,
+	OUT rechecked bigint, OUT recheck_ms double precision)
 RETURNS SETOF record
 AS 'MODULE_PATHNAME', 'mlc_stat_get_results'
 LANGUAGE C STRICT VOLATILE PARALLEL RESTRICTED;
@@ -30,14 +31,15 @@ COMMENT ON FUNCTION mlcache.stat_get_results()
 IS 'internal: counters of the result cache, one row for each role and query';
 
 CREATE VIEW mlcache.stat_results AS
-SELECT userid, dbid, queryid, query, hits, misses, fills, skipped, saved_ms, last_reason
+SELECT userid, dbid, queryid, query, hits, misses, fills, skipped, saved_ms, last_reason, rechecked, recheck_ms
 FROM mlcache.stat_get_results();
 COMMENT ON VIEW mlcache.stat_results
-IS 'the result cache for each role and query: hits, misses, fills, runs for which it was not asked, the time saved, and why a result was last not cached; texts of other roles are for pg_read_all_stats';
+IS 'the result cache for each role and query: hits, misses, fills, runs for which it was not asked, the time saved, why a result was last not cached, the hits that a recheck has kept, and the time of all rechecks; texts of other roles are for pg_read_all_stats';
 GRANT SELECT ON mlcache.stat_results TO PUBLIC;
 
 CREATE FUNCTION mlcache.stat_get_result_totals(OUT active boolean,
-	OUT hits bigint, OUT misses bigint, OUT fills bigint, OUT skipped bigint, OUT saved_ms double precision)
+	OUT hits bigint, OUT misses bigint, OUT fills bigint, OUT skipped bigint, OUT saved_ms double precision,
+	OUT rechecked bigint, OUT recheck_ms double precision)
 RETURNS SETOF record
 AS 'MODULE_PATHNAME', 'mlc_stat_get_result_totals'
 LANGUAGE C STRICT VOLATILE PARALLEL RESTRICTED ROWS 1;
@@ -45,7 +47,7 @@ COMMENT ON FUNCTION mlcache.stat_get_result_totals()
 IS 'internal: the sums of the result cache';
 
 CREATE VIEW mlcache.stat_result_totals AS
-SELECT active, hits, misses, fills, skipped, saved_ms FROM mlcache.stat_get_result_totals();
+SELECT active, hits, misses, fills, skipped, saved_ms, rechecked, recheck_ms FROM mlcache.stat_get_result_totals();
 COMMENT ON VIEW mlcache.stat_result_totals
 IS 'whether the result cache serves this database, and the sums of mlcache.stat_results';
 GRANT SELECT ON mlcache.stat_result_totals TO PUBLIC;

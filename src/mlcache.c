@@ -36,6 +36,7 @@
 #include "results/prepared.h"
 #include "results/replay.h"
 #include "results/shapes.h"
+#include "results/verified.h"
 #include "shm/commits.h"
 #include "shm/directory.h"
 #include "shm/grants.h"
@@ -87,6 +88,7 @@ _PG_init(void)
 	mlc_registry_init();
 	mlc_stamps_init();
 	mlc_ring_init();
+	mlc_verified_init();
 	mlc_prepared_init();
 	mlc_mode_init();
 	mlc_replay_init();

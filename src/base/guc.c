@@ -36,6 +36,7 @@ int			mlc_hold_time = 1000;
 int			mlc_near_directory_size = 65536;
 bool		mlc_group_commit = true;
 bool		mlc_result_cache = true;
+int			mlc_result_max_age = 0;
 int			mlc_reconnect_max = 2000;
 int			mlc_redis_spin = 100;
 int			mlc_max_value_size = 511 * 1024;
@@ -286,6 +287,12 @@ mlc_guc_define(void)
 							 "Its writes are followed either way.",
 							 &mlc_result_cache, true,
 							 PGC_USERSET, 0, NULL, NULL, NULL);
+
+	DefineCustomIntVariable("mlcache.result_max_age",
+							"For how long the result cache may leave out the writes of others, and the clock.",
+							"0 keeps every result exact. Rights, DDL and the session's own writes always show.",
+							&mlc_result_max_age, 0, 0, INT_MAX,
+							PGC_USERSET, GUC_UNIT_MS, NULL, NULL, NULL);
 
 	DefineCustomIntVariable("mlcache.redis_spin",
 							"How long to look for an answer of Redis before sleeping, in microseconds.",

@@ -29,6 +29,7 @@ extern int	mlc_hold_time;		/* ms */
 extern int	mlc_near_directory_size;	/* kB */
 extern bool mlc_group_commit;
 extern bool mlc_result_cache;
+extern int	mlc_result_max_age; /* ms */
 extern int	mlc_reconnect_max;	/* ms */
 extern int	mlc_redis_spin;		/* us; 0: off */
 extern int	mlc_max_value_size; /* kB */

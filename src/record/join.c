@@ -28,12 +28,15 @@
 #include "record/columns.h"
 #include "record/harmless.h"
 #include "record/join.h"
+#include "record/recording.h"
 #include "utils/lsyscache.h"
 
 #define RECENT 64				/* values that a tap remembers */
 #define FEW_ROWS 100			/* of a source that may replace an equality */
 #define DRAIN_COST 1000			/* of a source that is read only for its names */
 #define DRAIN_ROWS 2000
+#define SLOW_COST 50			/* of a node that collects values only for a
+								 * recheck */
 
 /* A column of the source, and the column of a table that it names. */
 typedef struct Tap
@@ -51,6 +54,7 @@ typedef struct Target
 	MlcReadScan *scan;
 	AttrNumber	position;
 	MlcNamer	namer;
+	bool		covers;			/* or else only a recheck uses the values */
 } Target;
 
 /* What one side of a join would cover as its source. */
@@ -62,6 +66,8 @@ typedef struct Search
 	Var		   *value;			/* its argument from the source */
 	Oid			type;			/* as which that is compared */
 	List	   *targets;
+	bool		rechecks;		/* they are worth collecting for that alone */
+	int			covers;			/* of the targets */
 	int			whole;			/* of them that would name their table */
 } Search;
 
@@ -75,13 +81,15 @@ consider(Search *search, MlcReadScan *scan, AttrNumber attno)
 	Target		target = {.scan = scan,.position = search->value->varattno};
 	double		rows = search->input->plan->plan_rows;
 
-	if (scan->covered || attno == InvalidAttrNumber ||
+	if ((scan->covered && !search->rechecks) || attno == InvalidAttrNumber ||
 		!mlc_naming_init(&target.namer, &scan->table, attno, search->clause->opno,
 						 search->clause->inputcollid, search->type))
 		return;
-	if (scan->conditions != NIL &&
-		(rows > FEW_ROWS || rows / mlc_naming_distinct(&target.namer) >= mlc_scan_share(scan)))
+	target.covers = !scan->covered &&
+		(scan->conditions == NIL || (rows <= FEW_ROWS && rows / mlc_naming_distinct(&target.namer) < mlc_scan_share(scan)));
+	if (!target.covers && !search->rechecks)
 		return;
+	search->covers += target.covers;
 
 	/* Of several clauses, that on the most selective column. */
 	foreach_ptr(Target, other, search->targets)
@@ -93,7 +101,7 @@ consider(Search *search, MlcReadScan *scan, AttrNumber attno)
 		return;
 	}
 	search->targets = lappend(search->targets, memcpy(palloc(sizeof(Target)), &target, sizeof(Target)));
-	search->whole += scan->conditions == NIL;
+	search->whole += target.covers && scan->conditions == NIL;
 }
 
 /* Are the rows of a group all equal in this column, as the join compares it? */
@@ -191,9 +199,25 @@ reads_whole_table(PlanState *node, void *context)
 	return planstate_tree_walker(node, reads_whole_table, context);
 }
 
-/* Does the join return the rows of this side that match nothing? */
 static bool
-keeps_unmatched(JoinType type, int side)
+may_drop_rows(PlanState *node, void *context)
+{
+	MlcReadScan *scan = ((Search *) context)->lookup(node);
+
+	if (scan != NULL)
+		return mlc_scan_quals(node) != NIL;
+	return IsA(node, LimitState) || node->plan->qual != NIL || planstate_tree_walker(node, may_drop_rows, context);
+}
+
+static bool
+pays_for_recheck(const PlanState *node, const PlanState *source)
+{
+	return mlc_recording->conditions != NULL && source->plan->plan_rows <= MLC_SCAN_VALUES &&
+		(node->plan->total_cost >= SLOW_COST || MLC_FAULT_SKIP("recheck-slow"));
+}
+
+bool
+mlc_join_keeps_unmatched(JoinType type, int side)
 {
 	bool		left = type == JOIN_LEFT || type == JOIN_ANTI;
 
@@ -224,7 +248,7 @@ search_from(JoinState * node, int side, MlcScanLookup lookup, bool anchored)
 	int			other = side == OUTER_VAR ? INNER_VAR : OUTER_VAR;
 	Search		search = {.lookup = lookup,.input = side == OUTER_VAR ? outerPlanState(node) : innerPlanState(node)};
 
-	if (keeps_unmatched(node->jointype, other))
+	if (mlc_join_keeps_unmatched(node->jointype, other))
 		return search;
 	/* Such an inner side has other rows for each outer one. */
 	if (side == INNER_VAR && IsA(plan, NestLoop) && ((NestLoop *) plan)->nestParams != NIL)
@@ -232,6 +256,7 @@ search_from(JoinState * node, int side, MlcScanLookup lookup, bool anchored)
 	if (anchored && reads_whole_table(search.input, &search))
 		return search;
 
+	search.rechecks = pays_for_recheck(&node->ps, search.input) && may_drop_rows(search.input, &search);
 	foreach_ptr(OpExpr, clause, clauses_of(plan))
 	{
 		if (!IsA(clause, OpExpr) || list_length(clause->args) != 2)
@@ -255,6 +280,12 @@ is_better(const Search *a, const Search *b)
 {
 	if (a->targets == NIL || b->targets == NIL)
 		return a->targets != NIL;
+
+	/* A side with so many rows gives no tags. */
+	if (a->rechecks != b->rechecks && (a->rechecks ? b : a)->input->plan->plan_rows > MLC_RECORDING_VALUES)
+		return a->rechecks;
+	if ((a->covers > 0) != (b->covers > 0))
+		return a->covers > 0;
 	if ((a->whole > 0) != (b->whole > 0))
 		return a->whole > 0;
 	return a->input->plan->plan_rows < b->input->plan->plan_rows;
@@ -281,6 +312,44 @@ add_tap(MlcReadJoin *join, const Target *target)
 	return fresh;
 }
 
+static const MlcNames *
+add_target(MlcReadJoin *join, const Target *target, bool rechecks, const Expr *qual)
+{
+	Tap		   *tap = add_tap(join, target);
+	MlcScanValues values = {&tap->names, list_make1_int(target->namer.attno), qual};
+
+	tap->names.most = rechecks ? MLC_SCAN_VALUES : 0;
+	target->scan->joined = lappend(target->scan->joined, memcpy(palloc(sizeof(values)), &values, sizeof(values)));
+	return &tap->names;
+}
+
+MlcReadJoin *
+mlc_join_subplan(MlcReadJoin *join, MlcReadScan *scan, const SubPlan * qual, PlanState *source)
+{
+	OpExpr	   *clause;
+	Param	   *value;
+	AttrNumber	attno;
+	Target		target = {.scan = scan,.position = 1};
+
+	if (qual->subLinkType != ANY_SUBLINK || qual->parParam != NIL || !pays_for_recheck(&scan->table.node->ps, source))
+		return join;
+	clause = is_andclause(qual->testexpr) ? linitial(((BoolExpr *) qual->testexpr)->args) : (OpExpr *) qual->testexpr;
+	if (!is_opclause(clause) || list_length(clause->args) != 2)
+		return join;
+	for (value = lsecond(clause->args); IsA(value, RelabelType);)
+		value = (Param *) ((RelabelType *) value)->arg;
+	attno = mlc_columns_resolve(scan->table.node, linitial(clause->args));
+	if (!IsA(value, Param) || value->paramkind != PARAM_EXEC || value->paramid != linitial_int(qual->paramIds) ||
+		!mlc_naming_init(&target.namer, &scan->table, attno, clause->opno, clause->inputcollid, exprType(lsecond(clause->args))))
+		return join;
+
+	if (join == NULL)
+		join = palloc0(sizeof(MlcReadJoin));
+	join->input = join->source = source;
+	(void) add_target(join, &target, true, (const Expr *) qual);
+	return join;
+}
+
 MlcReadJoin *
 mlc_join_create(JoinState * node, MlcScanLookup lookup, bool anchored)
 {
@@ -289,18 +358,22 @@ mlc_join_create(JoinState * node, MlcScanLookup lookup, bool anchored)
 	Search	   *best = is_better(&inner, &outer) ? &inner : &outer;
 	MlcReadJoin *join;
 
-	if (best->targets == NIL)
+	if (best->targets == NIL || (anchored && best->covers == 0))
 		return NULL;
 	join = palloc0(sizeof(MlcReadJoin));
 	join->input = join->source = best->input;
 	while (IsA(join->source, HashState) || IsA(join->source, MaterialState))
 		join->source = outerPlanState(join->source);
-	join->streams = best == &outer || !IsA(node, NestLoopState) || MLC_FAULT_SKIP("record-early-stop");
+	join->streams = best == &outer || !IsA(node, NestLoopState);
 	join->exhausts = best == &outer &&
 		(IsA(node, NestLoopState) || node->jointype == JOIN_LEFT || node->jointype == JOIN_ANTI);
 	foreach_ptr(Target, target, best->targets)
 	{
-		target->scan->covered = &add_tap(join, target)->names;
+		const MlcNames *names = add_target(join, target, best->rechecks, NULL);
+
+		if (!target->covers)
+			continue;
+		target->scan->covered = names;
 		target->scan->covered_column = target->namer.attno;
 		join->scans = lappend(join->scans, target->scan);
 	}

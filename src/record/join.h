@@ -36,6 +36,15 @@ typedef MlcReadScan *(*MlcScanLookup) (PlanState *node);
  */
 extern MlcReadJoin *mlc_join_create(JoinState * node, MlcScanLookup lookup, bool anchored);
 
+/*
+ * For a recheck: lets the rows of a subplan name those of the scan that pass "column IN (subplan)".
+ * "join" is NULL, or what this has returned for the same subplan.  May return NULL.
+ */
+extern MlcReadJoin *mlc_join_subplan(MlcReadJoin *join, MlcReadScan *scan, const SubPlan * qual, PlanState *source);
+
+/* Does such a join return the rows of the side OUTER_VAR or INNER_VAR that match nothing? */
+extern bool mlc_join_keeps_unmatched(JoinType type, int side);
+
 /* Takes a row of the source. */
 extern void mlc_join_name(MlcReadJoin *join, TupleTableSlot *slot);
 

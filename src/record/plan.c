@@ -10,14 +10,16 @@
  * get their tags each time that the executor returns (record/choice.c).
  *
  * Workers would run scans that we do not see, so a parallel plan runs without them.  Under
- * the result cache, which nobody has asked for this statement, it keeps them, and only
- * constants and parameters of the statement name its rows.
+ * the result cache, which nobody has asked for this statement, it keeps them.  If any
+ * are launched, only constants, parameters of the statement and sources that the leader has
+ * read in full name the rows below a Gather.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
 #include "access/xact.h"
+#include "base/clock.h"
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/list.h"
@@ -25,9 +27,12 @@
 #include "lib/ilist.h"
 #include "nodes/nodeFuncs.h"
 #include "record/choice.h"
+#include "record/conditions.h"
 #include "record/effects.h"
+#include "record/fixed.h"
 #include "record/join.h"
 #include "record/plan.h"
+#include "record/policies.h"
 #include "record/recording.h"
 #include "record/trace.h"
 
@@ -38,6 +43,8 @@ typedef struct Step
 	struct Step *parent;		/* that takes its rows, or NULL */
 	ExecProcNodeMtd real;
 	bool		wrapped;		/* run_step() has stood in for that */
+	bool		in_subplan;
+	bool		shared;			/* workers may run it */
 	MlcReadScan *scan;			/* if it scans a table */
 	bool		fresh;			/* that scan has yet to name its present pass */
 	MlcReadRows *rows;			/* that it has returned, or NULL */
@@ -60,7 +67,11 @@ typedef struct Statement
 	int			size;
 	List	   *scans;			/* Steps */
 	List	   *joins;			/* Steps, children before their parents */
+	List	   *sources;		/* Steps that must be read to their end, since
+								 * nobody sees their consumer */
 	bool		running;
+	bool		parallel;		/* it may launch workers */
+	MlcConditionsRun run;
 } Statement;
 
 /* Where the walk through a plan stands. */
@@ -139,6 +150,15 @@ run_join(Step *step)
 	return slot;
 }
 
+/* How many workers a Gather has, or -1 for another node. */
+static int
+workers_of(const PlanState *node)
+{
+	if (IsA(node, GatherState))
+		return ((const GatherState *) node)->nworkers_launched;
+	return IsA(node, GatherMergeState) ? ((const GatherMergeState *) node)->nworkers_launched : -1;
+}
+
 /* Stands in for the node's own function for as long as there is something to name. */
 static TupleTableSlot *
 run_step(PlanState *node)
@@ -151,6 +171,7 @@ run_step(PlanState *node)
 	Assert(statement != NULL);
 	step = statement->steps[node->plan->plan_node_id];
 	slot = step->join != NULL && !step->settled ? run_join(step) : step->real(node);
+	statement->run.has_workers |= statement->parallel && workers_of(node) > 0;
 	if (step->fresh)
 	{
 		step->fresh = false;
@@ -165,7 +186,7 @@ run_step(PlanState *node)
 	}
 	if (step->feeds == NULL || step->feeds->taps == NIL)
 	{
-		if ((step->join == NULL || step->settled) && step->exits == NIL)
+		if ((step->join == NULL || step->settled) && step->exits == NIL && workers_of(node) != 0)
 			ExecSetExecProcNode(node, step->real);
 	}
 	else if (TupIsNull(slot))
@@ -193,30 +214,77 @@ release(Statement *statement)
 	statement->recording = 0;
 }
 
+static bool
+is_partial(PlanState *node, void *context)
+{
+	return node->plan->parallel_aware || planstate_tree_walker(node, is_partial, context);
+}
+
+/* Gives up the names that may lack what was read out of our sight. */
+static void
+settle_unseen(Statement *statement)
+{
+	MlcFixed   *fixed = NULL;
+
+	foreach_ptr(Step, step, statement->sources)
+	{
+		MlcReadJoin *join = step->feeds;
+
+		if (!bms_is_empty(join->source->plan->extParam))
+		{
+			fixed = fixed ? fixed : mlc_fixed_create(statement->run.root);
+			join->complete &= mlc_fixed_is_node(fixed, join->source);
+		}
+		if (step->shared && statement->run.has_workers && is_partial(join->source, NULL) && !MLC_FAULT_SKIP("record-partial"))
+			join->complete = false;
+		join->due = true;
+		mlc_join_settle(join);
+	}
+	statement->sources = NIL;
+	foreach_ptr(Step, step, statement->run.has_workers ? statement->scans : NIL)
+	{
+		if (step->shared)
+			mlc_scan_name_unseen(step->scan);
+	}
+}
+
+static void
+add_tags(Statement *statement, MlcRecording *recording)
+{
+	bool		was_tested = recording->is_tested;
+	int			depth = statement->run.is_clients ? 0 : Max(mlc_recording_depth - recording->depth - 1, 1);
+
+	recording->is_tested = recording->conditions && !recording->refusal && mlc_conditions_keep(recording->conditions, &statement->run);
+	foreach_ptr(Step, step, statement->scans)
+	{
+		if (step->scan->ran)
+			mlc_choice_add(recording, step->scan, step->rows, &step->choices);
+		if (step->scan->ran && recording->stamped)
+			mlc_policies_note_scan(recording, step->scan->table.root, depth, step->in_subplan);
+	}
+	recording->is_tested = was_tested;
+}
+
 /* Adds the tags of all that it has read so far.  "finished": its plan will not run again. */
 static void
 settle(Statement *statement, bool finished)
 {
 	MemoryContext caller = MemoryContextSwitchTo(statement->estate->es_query_cxt);
 
+	settle_unseen(statement);
 	for (int i = list_length(statement->joins) - 1; i >= 0; i--)
 	{
 		MlcReadJoin *join = ((Step *) list_nth(statement->joins, i))->join;
 
 		if (join == NULL)
 			continue;
-		if (finished)
+		if (finished && !statement->parallel)
 			mlc_join_drain(join, scan_of);
 		mlc_join_settle(join);
 	}
 	for (MlcRecording *recording = mlc_recording; recording; recording = recording->outer)
-	{
-		foreach_ptr(Step, step, statement->scans)
-		{
-			if (step->scan->ran && recording->serial <= statement->recording)
-				mlc_choice_add(recording, step->scan, step->rows, &step->choices);
-		}
-	}
+		if (recording->serial <= statement->recording)
+			add_tags(statement, recording);
 	MemoryContextSwitchTo(caller);
 }
 
@@ -281,6 +349,7 @@ run_recorded(Statement *statement, ExecutorRun_hook_type next_run, QueryDesc *qu
 		if (at_top)
 			mlc_effects_begin(&effects);
 		next_run(query, direction, count MLC_RUN_ARGUMENT);
+		statement->run.finished = count == 0 || query->estate->es_processed < count;
 		settle(statement, may_read_on(query->estate, direction, count));
 		if (at_top)
 			mlc_effects_end(&effects);
@@ -371,6 +440,25 @@ step_of(const Statement *statement, const PlanState *node)
 	return statement->steps[node->plan->plan_node_id];
 }
 
+static void
+place(const Statement *statement, Step *step)
+{
+	if (list_member_ptr(statement->estate->es_subplanstates, step->node))
+	{
+		/* Its rows go to an expression, and not to the node that has it. */
+		step->parent = NULL;
+		step->in_subplan = true;
+		step->shared = statement->parallel && step->node->plan->parallel_safe;
+	}
+	else if (step->parent != NULL)
+	{
+		step->in_subplan = step->parent->in_subplan;
+		step->shared = statement->parallel && (step->parent->shared || workers_of(step->parent->node) >= 0);
+	}
+	if (statement->parallel && workers_of(step->node) >= 0)
+		wrap(step);
+}
+
 /* Returns true, which ends the walk, at a node that cannot be followed. */
 static bool
 visit(PlanState *node, void *context)
@@ -383,6 +471,7 @@ visit(PlanState *node, void *context)
 		return false;
 	if (above->parent != NULL)
 		step->parent = step_of(walk.statement, above->parent);
+	place(walk.statement, step);
 	if (above->parent != NULL && IsA(above->parent, MaterialState) && node == outerPlanState(above->parent))
 	{
 		walk.consumer = above->consumer;
@@ -405,6 +494,7 @@ visit(PlanState *node, void *context)
 		case T_TidScanState:
 			step->scan = mlc_scan_create((ScanState *) node, walk.consumer, walk.side, walk.statement->memo);
 			walk.statement->scans = lappend(walk.statement->scans, step);
+			walk.statement->run.scans = lappend(walk.statement->run.scans, step->scan);
 			break;
 		case T_HashJoinState:
 		case T_MergeJoinState:
@@ -471,21 +561,45 @@ cover(Statement *statement, Step *step, bool anchored)
 	if (step->join == NULL)
 		return;
 	feed(statement, step->join);
-	step->settled = step->join->exhausts;
-	wrap(step);
+
+	/* A parallel hash join replaces its own function. */
+	step->settled = step->join->exhausts || step->shared;
+	if (step->shared)
+		statement->sources = lappend(statement->sources, step_of(statement, step->join->source));
+	else
+		wrap(step);
 	if (MLC_FAULT_SKIP("record-one-side"))
 		feed(statement, mlc_join_create((JoinState *) step->node, scan_of, false));
 }
 
+/* Finds each IN that no NOT stands above. */
 static void
-follow_rows(Statement *statement, Step *step, bool unseen)
+follow_subplans(Statement *statement, MlcReadScan *scan, List *quals)
+{
+	foreach_ptr(SubPlan, qual, quals)
+	{
+		Step	   *source;
+
+		if (is_andclause(qual) || is_orclause(qual))
+			follow_subplans(statement, scan, ((BoolExpr *) qual)->args);
+		if (!IsA(qual, SubPlan))
+			continue;
+		source = step_of(statement, list_nth(statement->estate->es_subplanstates, qual->plan_id - 1));
+		feed(statement, mlc_join_subplan(source->feeds, scan, qual, source->node));
+		if (source->feeds != NULL)
+			statement->sources = list_append_unique_ptr(statement->sources, source);
+	}
+}
+
+static void
+follow_rows(Statement *statement, Step *step)
 {
 	List	   *above = NIL;
 	Step	   *exit;
 
 	for (const Step *parent = step->parent; parent != NULL; parent = parent->parent)
 		above = lappend(above, parent->node);
-	step->rows = mlc_rows_create(step->scan, above, unseen);
+	step->rows = mlc_rows_create(step->scan, above, step->shared);
 	if (step->rows == NULL)
 		return;
 	exit = step_of(statement, step->rows->exit);
@@ -503,6 +617,11 @@ follow(QueryDesc *query)
 	statement->estate = estate;
 	statement->memo = mlc_memo_of(query->plannedstmt);
 	statement->recording = mlc_recording->serial;
+	statement->parallel = query->plannedstmt->parallelModeNeeded && mlc_recording->stamped && !MLC_FAULT_SKIP("record-workers");
+	statement->run.root = query->planstate;
+	statement->run.lookup = scan_of;
+	statement->run.is_clients = query->plannedstmt == mlc_recording->keyed_plan;
+	statement->run.started_ns = mlc_recording->conditions ? mlc_clock_ns() : 0;
 	statement->freed.func = forget_statement;
 	statement->freed.arg = statement;
 	MemoryContextRegisterResetCallback(estate->es_query_cxt, &statement->freed);
@@ -513,25 +632,10 @@ follow(QueryDesc *query)
 		return;
 	foreach_ptr(PlanState, subplan, estate->es_subplanstates)
 	{
-		if (subplan == NULL)
-			continue;
-		if (visit(subplan, &walk))
+		if (subplan != NULL && visit(subplan, &walk))
 			return;
-
-		/* Its rows go to an expression, and not to the node that has it. */
-		step_of(statement, subplan)->parent = NULL;
 	}
-
-	if (query->plannedstmt->parallelModeNeeded && mlc_recording->stamped && !MLC_FAULT_SKIP("record-workers"))
-	{
-		foreach_ptr(Step, step, statement->scans)
-		{
-			mlc_scan_name_unseen(step->scan);
-			follow_rows(statement, step, true);
-		}
-		mlc_recording->has_workers = true;
-		return;
-	}
+	mlc_recording->has_workers |= statement->parallel;
 
 	/*
 	 * First let the restricted scans spread upwards through the joins.  Then
@@ -546,7 +650,8 @@ follow(QueryDesc *query)
 	{
 		step->fresh = true;
 		wrap(step);
-		follow_rows(statement, step, false);
+		follow_rows(statement, step);
+		follow_subplans(statement, step->scan, step->node->plan->qual);
 	}
 }
 
@@ -554,7 +659,11 @@ void
 mlc_record_started(QueryDesc *query)
 {
 	MemoryContext caller = MemoryContextSwitchTo(query->estate->es_query_cxt);
+	bool		was_tested = mlc_recording->is_tested;
 
+	/* To choose the tags of another statement may call a function. */
+	mlc_recording->is_tested = false;
 	follow(query);
+	mlc_recording->is_tested = was_tested;
 	MemoryContextSwitchTo(caller);
 }

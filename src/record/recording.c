@@ -29,6 +29,7 @@
 typedef struct Entry
 {
 	MlcReadTag	tag;
+	MlcTagKinds kinds;
 	int			values;			/* of a relation: how many are named */
 	char		status;
 } Entry;
@@ -161,7 +162,11 @@ add_tag(MlcRecording *recording, uint64 name, uint64 columns)
 	entry = tagtable_insert(recording->tags, name, &found);
 	entry->tag.columns = (found ? entry->tag.columns : 0) | columns;
 	if (!found)
+	{
 		entry->values = 0;
+		entry->kinds.schema = entry->kinds.untested = 0;
+	}
+	entry->kinds.untested |= recording->is_tested ? 0 : columns;
 	return entry;
 }
 
@@ -232,7 +237,21 @@ void
 mlc_recording_add(uint64 name, uint64 columns)
 {
 	for (MlcRecording *recording = mlc_recording; recording; recording = recording->outer)
-		mlc_recording_add_to(recording, name, columns);
+	{
+		Entry	   *entry = keeps(recording, name) ? add_tag(recording, name, columns) : NULL;
+
+		if (entry != NULL)
+			entry->kinds.untested |= entry->kinds.schema |= columns;
+	}
+}
+
+MlcTagKinds
+mlc_recording_kinds(MlcRecording *recording, uint64 name)
+{
+	const Entry *entry = tagtable_lookup(recording->tags, name);
+
+	Assert(entry != NULL);
+	return entry->kinds;
 }
 
 void

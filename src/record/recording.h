@@ -47,6 +47,9 @@ typedef struct MlcRecording
 	 * not stamped, or NULL.
 	 */
 	const char *(*stamped) (Relation relation);
+	struct MlcConditions *conditions;	/* for rechecks, or NULL */
+	bool		is_tested;		/* they answer for the tags that it gets now */
+	List	   *scanned;		/* see record/policies.c */
 } MlcRecording;
 
 /* The innermost that is open, or NULL. */
@@ -83,16 +86,25 @@ extern MlcRecording *mlc_recording_begin_stamped(const char *(*stamped) (Relatio
 /* Its tags so far, sorted, in its own context. */
 extern MlcReadTag *mlc_recording_tags(MlcRecording *recording, int *count);
 
+/* Some of the columns of one of those tags. */
+typedef struct MlcTagKinds
+{
+	uint64		schema;			/* those from mlc_recording_add() */
+	uint64		untested;		/* those for which no condition answers */
+} MlcTagKinds;
+
+extern MlcTagKinds mlc_recording_kinds(MlcRecording *recording, uint64 name);
+
 /* Closes and frees it.  Those that began after it stay open. */
 extern void mlc_recording_end(MlcRecording *recording);
 
 /* Drops its tags and its refusal. */
 extern void mlc_recording_start_over(MlcRecording *recording);
 
-/* Adds a tag to all open recordings. */
+/* Adds a tag to all open recordings, which no recheck and no maximum age forgives. */
 extern void mlc_recording_add(uint64 name, uint64 columns);
 
-/* The same for one recording. */
+/* Adds the tag of some rows to one recording. */
 extern void mlc_recording_add_to(MlcRecording *recording, uint64 name, uint64 columns);
 
 /* The most values of one relation that a recording takes, but for a reserve. */

@@ -28,6 +28,7 @@
 #include "optimizer/optimizer.h"
 #include "record/columns.h"
 #include "record/harmless.h"
+#include "record/recording.h"
 #include "record/scan.h"
 #include "utils/array.h"
 #include "utils/fmgroids.h"
@@ -156,20 +157,19 @@ add_condition(List *conditions, Condition *condition)
 
 /* ---- finding conditions ---- */
 
-/* All that the scan's rows are known to pass. */
-static List *
-quals_of(PlanState *node)
+List *
+mlc_scan_quals(PlanState *node)
 {
 	Relation	index = mlc_columns_index(node);
-	List	   *quals = list_concat(index ? RelationGetIndexPredicate(index) : NIL, node->plan->qual);
+	List	   *quals = index ? RelationGetIndexPredicate(index) : NIL;
 
 	if (IsA(node, IndexScanState))
-		return list_concat(quals, ((IndexScan *) node->plan)->indexqualorig);
-	if (IsA(node, IndexOnlyScanState))
-		return list_concat(quals, ((IndexOnlyScan *) node->plan)->indexqual);
-	if (!IsA(node, BitmapHeapScanState))
-		return quals;
-	return list_concat_unique(list_concat(quals, quals_of(outerPlanState(node))), ((BitmapHeapScan *) node->plan)->bitmapqualorig);
+		quals = list_concat(quals, ((IndexScan *) node->plan)->indexqualorig);
+	else if (IsA(node, IndexOnlyScanState))
+		quals = list_concat(quals, ((IndexOnlyScan *) node->plan)->indexqual);
+	else if (IsA(node, BitmapHeapScanState))
+		quals = list_concat_unique(mlc_scan_quals(outerPlanState(node)), ((BitmapHeapScan *) node->plan)->bitmapqualorig);
+	return list_concat(quals, node->plan->qual);
 }
 
 static Condition *
@@ -190,7 +190,7 @@ equality(MlcReadScan *scan, Expr *column, Oid opno, Oid collation, Expr *value, 
 		return NULL;
 	if (attno == InvalidAttrNumber)
 	{
-		if (!mlc_naming_init_expression(&term.namer, &scan->table, column, quals_of(&scan->table.node->ps), opno, collation, type))
+		if (!mlc_naming_init_expression(&term.namer, &scan->table, column, mlc_scan_quals(&scan->table.node->ps), opno, collation, type))
 			return NULL;
 	}
 	else if (!mlc_naming_init(&term.namer, &scan->table, attno, opno, collation, type))
@@ -322,6 +322,9 @@ mlc_scan_create(ScanState * node, Plan *consumer, int side, MlcMemo *memo)
 	scan->why = "No equality or join restricts the scan.";
 	scan->conditions = conditions_of(scan, index_conditions(scan, &node->ps), node->ps.plan->qual, NULL);
 
+	if (mlc_recording->conditions && scan->conditions != NIL && ((Condition *) linitial(scan->conditions))->varies)
+		scan->names.most = MLC_SCAN_VALUES;
+
 	/* Compile now: EXECUTE is checked for the role that starts the statement. */
 	foreach_ptr(Condition, condition, scan->conditions)
 	{
@@ -363,7 +366,7 @@ mlc_scan_filters(MlcReadScan *scan)
 {
 	bool		exact = scan->conditions != NIL && ((Condition *) linitial(scan->conditions))->computed;
 
-	return list_length(quals_of(&scan->table.node->ps)) > (exact ? 1 : 0);
+	return list_length(mlc_scan_quals(&scan->table.node->ps)) > (exact ? 1 : 0);
 }
 
 /* ---- naming ---- */
@@ -439,6 +442,7 @@ name_best(MlcReadScan *scan, bool found)
 	{
 		if (name_condition(&scan->names, scan, condition, found))
 			return condition->varies && !scan->names.lost;
+		scan->mixed = true;
 	}
 	scan->names.lost = scan->conditions == NIL ? scan->why : NOT_COMPUTED;
 	return false;
@@ -487,6 +491,8 @@ mlc_scan_name_unseen(MlcReadScan *scan)
 		if (given)
 			fixed = lappend(fixed, condition);
 	}
+	memset(&scan->names, 0, sizeof(MlcNames));
+	scan->ran = false;
 	scan->conditions = fixed;
 	scan->why = "It runs in parallel.";
 	(void) mlc_scan_name(scan, false);
@@ -509,4 +515,22 @@ mlc_scan_names(MlcReadScan *scan, int fallback)
 			condition->names.lost = NOT_COMPUTED;
 	}
 	return &condition->names;
+}
+
+List *
+mlc_scan_values(const MlcReadScan *scan)
+{
+	List	   *all = list_copy(scan->joined);
+
+	for (int i = scan->mixed; i < list_length(scan->conditions); i++)
+	{
+		Condition  *condition = list_nth(scan->conditions, i);
+		MlcScanValues values = {.names = i == 0 ? &scan->names : &condition->names};
+
+		foreach_ptr(Term, term, condition->terms)
+			values.columns = list_append_unique_int(values.columns, term->namer.expression ? InvalidAttrNumber : term->namer.attno);
+		if (condition->varies && !list_member_int(values.columns, InvalidAttrNumber))
+			all = lappend(all, memcpy(palloc(sizeof(values)), &values, sizeof(values)));
+	}
+	return all;
 }

@@ -12,6 +12,18 @@
 
 #include "record/naming.h"
 
+/* The most values of a join or a subplan that are collected for a recheck. */
+#define MLC_SCAN_VALUES 30000
+
+/* Unless the names are lost, a row that matters has one of them. */
+typedef struct MlcScanValues
+{
+	const MlcNames *names;
+	List	   *columns;		/* attnos of the scanned table */
+	const Expr *qual;			/* if that holds only for the rows that pass
+								 * this subplan */
+} MlcScanValues;
+
 typedef struct MlcReadScan
 {
 	MlcScanned	table;
@@ -21,6 +33,9 @@ typedef struct MlcReadScan
 	AttrNumber	covered_column;
 	MlcNames	names;			/* by the best condition of each pass */
 	bool		varies;			/* a rescan may add to these */
+	bool		mixed;			/* not all are by the first condition */
+	List	   *joined;			/* MlcScanValues from other nodes */
+	List	   *bounds;			/* see record/bounds.h */
 	bool		ran;
 	bool		found;			/* it has returned a row */
 } MlcReadScan;
@@ -43,10 +58,16 @@ extern bool mlc_scan_filters(MlcReadScan *scan);
  */
 extern bool mlc_scan_name(MlcReadScan *scan, bool found);
 
-/* Instead of that, names all passes of a scan that workers may run. */
+/* Drops those names, and names all passes of a scan that workers may have run. */
 extern void mlc_scan_name_unseen(MlcReadScan *scan);
 
 /* The names of a scan that has run: with 0 the best, and then those of each fallback.  NULL after the last. */
 extern const MlcNames *mlc_scan_names(MlcReadScan *scan, int fallback);
+
+/* All that the scan's rows are known to pass, in the order in which it is tested. */
+extern List *mlc_scan_quals(PlanState *node);
+
+/* Its MlcScanValues, with those of its parameters, in the current context. */
+extern List *mlc_scan_values(const MlcReadScan *scan);
 
 #endif							/* MLC_RECORD_SCAN_H */

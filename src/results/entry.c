@@ -41,28 +41,12 @@ has_temporary_schema(void)
 	return OidIsValid(temp) && !MLC_FAULT_SKIP("results-temporary");
 }
 
-/* Reads all stamps even after a bad one, so that each is exact for the next load. */
-static MlcTick
-last_write(const MlcReadTag *tags, int ntags)
+#define RECHECK(entry) ((const MlcRecheck *) &(entry)->tags[(entry)->ntags])
+
+/* Good if the stamps can tell what this session would read. */
+static MlcEntryState
+judge_session(const MlcEntry *entry)
 {
-	MlcTick		last = 0;
-
-	for (int i = 0; i < ntags; i++)
-	{
-		MlcTick		tick = mlc_stamps_read(tags[i].name, tags[i].columns);
-
-		last = Max(last, tick);
-	}
-	if (last == MLC_TICK_COMMITTING)
-		mlc_prepared_sweep();
-	return last;
-}
-
-MlcEntryState
-mlc_entry_judge(const MlcEntry *entry)
-{
-	MlcTick		last;
-
 	if ((entry->open_ended && has_temporary_schema()) || mlc_writes_concern(entry->tags, entry->ntags))
 		return MLC_ENTRY_OWN_VIEW;
 
@@ -70,14 +54,43 @@ mlc_entry_judge(const MlcEntry *entry)
 	 * A promotion since the statement began leaves the last replayed commits
 	 * unstamped.
 	 */
-	if (RecoveryInProgress() ? !mlc_replay_catch_up() : mlc_mode_generation() == 0)
-		return MLC_ENTRY_BUSY;
-	last = last_write(entry->tags, entry->ntags);
+	return (RecoveryInProgress() ? mlc_replay_catch_up() : mlc_mode_generation() != 0) ? MLC_ENTRY_GOOD : MLC_ENTRY_BUSY;
+}
+
+MlcEntryState
+mlc_entry_judge(const MlcEntry *entry)
+{
+	MlcTick		snapshot = IsolationUsesXactSnapshot() && !MLC_FAULT_SKIP("results-snapshot") ? mlc_entry_snapshot_tick : MLC_TICK_COMMITTING;
+	MlcVerified now = {0};
+	MlcEntryState state;
+	MlcTick		last;
+
+	if (entry->recheck_size > 0)
+		now = mlc_verified_now();
+	if ((state = judge_session(entry)) != MLC_ENTRY_GOOD)
+		return state;
+	last = mlc_stamps_last(entry->tags, entry->ntags);
+	if (last == MLC_TICK_COMMITTING)
+		mlc_prepared_sweep();
+	if (entry->recheck_size > 0)
+	{
+		if (last > Min(entry->tick, snapshot))
+			last = mlc_recheck_judge(RECHECK(entry), entry->tags, entry->ntags, last, snapshot);
+		if (last <= Min(entry->tick, snapshot))
+			mlc_recheck_verified(RECHECK(entry), now);
+	}
 	if (last == MLC_TICK_COMMITTING)
 		return MLC_ENTRY_BUSY;
-	if (IsolationUsesXactSnapshot() && last > mlc_entry_snapshot_tick && !MLC_FAULT_SKIP("results-snapshot"))
+	if (last > snapshot)
 		return MLC_ENTRY_OWN_VIEW;
 	return last > entry->tick ? MLC_ENTRY_STALE : MLC_ENTRY_GOOD;
+}
+
+bool
+mlc_entry_is_recent(const MlcEntry *entry)
+{
+	return mlc_recheck_has_max_age() && entry->recheck_size > 0 && judge_session(entry) == MLC_ENTRY_GOOD &&
+		mlc_recheck_forgives(RECHECK(entry), entry->tags, entry->ntags);
 }
 
 const char *
@@ -110,18 +123,23 @@ mlc_entry_begin(MlcEntryLoad *load, MlcHash128 key)
 	load->tick = IsolationUsesXactSnapshot() ? mlc_entry_snapshot_tick : mlc_stamps_now();
 	load->settings = mlc_key_settings();
 	load->open_ended = false;
+	load->statement = NULL;
 	load->recording = mlc_recording_begin_stamped(mlc_config_obstacle);
 	mlc_recording_add(MLC_NAME_SERVER, MLC_COLUMNS_ALL);
 	mlc_recording_add(MLC_NAME_DATABASE(MyDatabaseId), MLC_COLUMNS_ALL);
 }
 
 static MlcEntry *
-make_entry(const MlcReadTag *tags, int ntags, const char *value, int len)
+make_entry(const MlcReadTag *tags, int ntags, const StringInfoData *recheck, const char *value, int len)
 {
 	Size		size = offsetof(MlcEntry, tags) + ntags * sizeof(MlcReadTag) + len;
-	MlcEntry   *entry = palloc0(size);
+	int			recheck_size = recheck && size + recheck->len <= mlc_l1_largest_stamped() ? recheck->len : 0;
+	MlcEntry   *entry = palloc0(size + recheck_size);
 
-	SET_VARSIZE(entry, size);
+	SET_VARSIZE(entry, size + recheck_size);
+	entry->recheck_size = recheck_size;
+	if (recheck_size > 0)
+		memcpy(&entry->tags[ntags], recheck->data, recheck_size);
 	for (; entry->ntags < ntags; entry->ntags++)
 		entry->tags[entry->ntags] = tags[entry->ntags];
 	memcpy(mlc_entry_value(entry), value, len);
@@ -137,7 +155,7 @@ vary(MlcHash128 key, List *settings)
 	initStringInfo(&names);
 	foreach_ptr(char, name, settings)
 		appendBinaryStringInfo(&names, name, (int) strlen(name) + 1);
-	(void) mlc_l1_put_stamped(key, (text *) make_entry(NULL, 0, names.data, names.len + 1));
+	(void) mlc_l1_put_stamped(key, (text *) make_entry(NULL, 0, NULL, names.data, names.len + 1));
 	return mlc_key_vary(key, names.data);
 }
 
@@ -150,7 +168,7 @@ has_old_catalogs(void)
 		{MLC_NAME_SERVER, MLC_COLUMNS_ALL}
 	};
 
-	return last_write(tags, lengthof(tags)) > mlc_entry_catalogs_tick && !MLC_FAULT_SKIP("results-catalogs");
+	return mlc_stamps_last(tags, lengthof(tags)) > mlc_entry_catalogs_tick && !MLC_FAULT_SKIP("results-catalogs");
 }
 
 const char *
@@ -160,6 +178,7 @@ mlc_entry_store(MlcEntryLoad *load, const char *value, int len)
 	const char *why = load->recording->refusal;
 	MlcReadTag *tags;
 	MlcEntry   *entry;
+	StringInfoData recheck;
 	int			ntags;
 
 	if (why != NULL)
@@ -172,11 +191,18 @@ mlc_entry_store(MlcEntryLoad *load, const char *value, int len)
 	if (!mlc_hash128_equal(load->settings, mlc_key_settings()))
 		return "It has loaded a library that has settings, or a setting has changed.";
 	tags = mlc_recording_tags(load->recording, &ntags);
-	entry = make_entry(tags, ntags, value, len);
+	initStringInfo(&recheck);
+	if (load->statement)
+		mlc_recheck_describe(&recheck, load->statement, load->recording, tags, ntags, load->tick);
+	entry = make_entry(tags, ntags, &recheck, value, len);
 	entry->tick = load->tick;
 	entry->open_ended = load->open_ended;
 	MLC_FAULT("results-before-store");
-	if ((why = mlc_entry_reason(mlc_entry_judge(entry))) != NULL)
+
+	/* Its readers find out whether a write that has overtaken it matters. */
+	if (entry->recheck_size > 0)
+		(void) mlc_stamps_last(tags, ntags);
+	if ((why = mlc_entry_reason(entry->recheck_size > 0 ? judge_session(entry) : mlc_entry_judge(entry))) != NULL)
 		return why;
 	if (has_old_catalogs() || load->generation == 0 || load->generation != mlc_mode_generation())
 		return "The schema was being changed.";

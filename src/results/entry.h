@@ -12,11 +12,12 @@
 
 #include "model/siphash.h"
 #include "record/recording.h"
+#include "results/recheck.h"
 #include "results/stamps.h"
 
 #define MLC_TOO_LARGE "Its result is too large for mlcache.l1_size."
 
-/* A varlena.  Its value follows the tags. */
+/* A varlena.  The tags are followed by its MlcRecheck, if any, and by its value. */
 typedef struct MlcEntry
 {
 	int32		vl_len_;
@@ -24,10 +25,11 @@ typedef struct MlcEntry
 	bool		open_ended;		/* a session's temporary objects could change
 								 * what it reads */
 	MlcTick		tick;			/* before its snapshot */
+	int			recheck_size;
 	MlcReadTag	tags[FLEXIBLE_ARRAY_MEMBER];	/* sorted */
 } MlcEntry;
 
-#define mlc_entry_value(entry) ((char *) &(entry)->tags[(entry)->ntags])
+#define mlc_entry_value(entry) ((char *) &(entry)->tags[(entry)->ntags] + (entry)->recheck_size)
 #define mlc_entry_end(entry) ((char *) (entry) + VARSIZE(entry))
 
 typedef enum MlcEntryState
@@ -49,6 +51,7 @@ typedef struct MlcEntryLoad
 	MlcTick		tick;
 	bool		open_ended;		/* the caller sets it */
 	MlcRecording *recording;	/* the caller ends it */
+	MlcRecheckLoad *statement;	/* NULL, unless it is a client's */
 } MlcEntryLoad;
 
 /* Ticks from before this transaction began, and from before its first snapshot. */
@@ -63,6 +66,9 @@ extern MlcEntryState mlc_entry_find(MlcHash128 *key, MlcEntry **entry);
 
 /* Is the entry what this transaction would read now? */
 extern MlcEntryState mlc_entry_judge(const MlcEntry *entry);
+
+/* For one that is not: may it be served under mlcache.result_max_age?  See mlc_recheck_forgives(). */
+extern bool mlc_entry_is_recent(const MlcEntry *entry);
 
 /* A sentence for the statistics, or NULL for a good one. */
 extern const char *mlc_entry_reason(MlcEntryState state);

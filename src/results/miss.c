@@ -26,6 +26,7 @@
 #include "l1/l1.h"
 #include "nodes/nodeFuncs.h"
 #include "record/carry.h"
+#include "record/conditions.h"
 #include "record/verdict.h"
 #include "results/hit.h"
 #include "results/miss.h"
@@ -46,6 +47,7 @@ typedef struct MlcStatementLoad
 	DestReceiver receiver;		/* stands before the client's */
 	DestReceiver *client;
 	MlcEntryLoad entry;
+	MlcRecheckLoad recheck;
 	MlcShape   *shape;
 	QueryDesc  *query;			/* NULL until it has started */
 	bool		active;			/* inside one of the calls */
@@ -116,6 +118,7 @@ end(const char *refusal)
 
 	mlc_loading = NULL;
 	mlc_shapes_loaded(load->shape, load->spent_ns, refusal);
+	mlc_verified_release(refusal == NULL);
 	mlc_recording_end(load->entry.recording);
 }
 
@@ -163,6 +166,8 @@ mlc_miss_abort_subxact(SubTransactionId subxact)
 {
 	if (mlc_loading && mlc_loading->entry.recording->subxact >= subxact)
 		mlc_loading = NULL;
+	if (mlc_loading == NULL)
+		mlc_verified_release(false);
 }
 
 void
@@ -176,6 +181,9 @@ mlc_miss_begin(MlcShape *shape, MlcHash128 key, Query *query, bool is_planned)
 	mlc_loading->entry = entry;
 	mlc_loading->shape = shape;
 	mlc_loading->active = true;
+	mlc_loading->entry.statement = &mlc_loading->recheck;
+	mlc_loading->recheck.began_us = mlc_clock_us();
+	entry.recording->conditions = mlc_conditions_create(entry.recording->context);
 	(void) judge_node((Node *) query, NULL);
 	judge_columns(query);
 	if (is_planned)
@@ -376,6 +384,9 @@ store(MlcStatementLoad *load)
 	rows->cost = stmt->planTree->total_cost + mlc_hit_planning_cost(stmt);
 	rows->planning_ns = load->planning_ns;
 	rows->running_ns = load->spent_ns - load->planning_ns;
+	load->recheck.running_ns = rows->running_ns;
+	load->recheck.own_relations = stmt->relationOids;
+	load->recheck.inner_relations = load->inner_relations;
 	refusal = mlc_entry_store(&load->entry, load->rows.data, load->rows.len);
 	if (refusal == NULL && (fills < SAMPLED || fills % SAMPLED == 0))
 		mlc_statement_sample_keep(&load->entry, load->query, list_concat(load->inner_relations, stmt->relationOids));

@@ -53,4 +53,19 @@ extern void mlc_stamps_write(uint64 name, uint64 columns, MlcTick tick);
 /* A tick after which none of these columns was written.  From now on the name has an exact stamp. */
 extern MlcTick mlc_stamps_read(uint64 name, uint64 columns);
 
+/* The latest of these for some tags.  It reads them all, so that each is exact for the next load. */
+static inline MlcTick
+mlc_stamps_last(const MlcReadTag *tags, int ntags)
+{
+	MlcTick		last = 0;
+
+	for (int i = 0; i < ntags; i++)
+	{
+		MlcTick		tick = mlc_stamps_read(tags[i].name, tags[i].columns);
+
+		last = Max(last, tick);
+	}
+	return last;
+}
+
 #endif							/* MLC_RESULTS_STAMPS_H */

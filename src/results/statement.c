@@ -115,19 +115,37 @@ shape_of(const Query *query, MlcText text)
 	return (query->queryId != 0 ? (uint64) query->queryId : mlc_text_shape(text)) | 1;
 }
 
+static MlcEntryState
+forgive(const MlcEntry *entry, MlcEntryState state)
+{
+	return state != MLC_ENTRY_GOOD && entry != NULL && mlc_entry_is_recent(entry) ? MLC_ENTRY_GOOD : state;
+}
+
 /* Returns a good entry or NULL, and sets whether to load. */
 static MlcEntry *
 look_up(MlcShape *shape, MlcHash128 key, bool saves_planning, bool *loads)
 {
 	MlcEntry   *entry;
-	MlcEntryState state = mlc_entry_find(&key, &entry);
+	MlcEntryState state;
 
+	memset(&mlc_recheck_usage, 0, sizeof(mlc_recheck_usage));
+	state = mlc_entry_find(&key, &entry);
+	state = forgive(entry, state);
 	if (state == MLC_ENTRY_GOOD && !MLC_FAULT_SKIP("results-locks") && mlc_hit_lock(entry))
-		state = mlc_entry_judge(entry);
-	*loads = state != MLC_ENTRY_GOOD && mlc_shapes_miss(shape, key, state) && mlc_config_apply();
+		state = forgive(entry, mlc_entry_judge(entry));
+	if (mlc_recheck_usage.nanoseconds > 0)
+		mlc_shapes_count(shape, MLC_SHAPE_RECHECKING, mlc_recheck_usage.nanoseconds);
+	*loads = false;
 	if (state != MLC_ENTRY_GOOD)
+	{
+		*loads = (mlc_shapes_miss(shape, key, state) || (entry && state != MLC_ENTRY_OWN_VIEW && mlc_recheck_has_max_age())) && mlc_config_apply();
+		if (!*loads)
+			mlc_verified_release(false);
 		return NULL;
-	mlc_shapes_hit(shape, mlc_tuples_of(entry)->running_ns + (saves_planning ? mlc_tuples_of(entry)->planning_ns : 0));
+	}
+	if (mlc_recheck_usage.kept)
+		mlc_shapes_count(shape, MLC_SHAPE_RECHECKED, 1);
+	mlc_shapes_hit(shape, Max(mlc_tuples_of(entry)->running_ns + (saves_planning ? mlc_tuples_of(entry)->planning_ns : 0) - mlc_recheck_usage.nanoseconds, 0));
 	return entry;
 }
 
@@ -396,6 +414,7 @@ void
 mlc_results_end(void)
 {
 	mlc_loading = NULL;
+	mlc_verified_release(false);
 	drop_handover();
 	mlc_key_settings_known &= !has_run;
 	has_run = false;

@@ -1,0 +1,64 @@
+/*-------------------------------------------------------------------------
+ *
+ * results/recheck.h
+ *	  Keeps an entry whose tags have been written: by a recheck, or for a maximum age.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_RESULTS_RECHECK_H
+#define MLC_RESULTS_RECHECK_H
+
+#include "postgres.h"
+
+#include "lib/stringinfo.h"
+#include "record/policies.h"
+#include "results/verified.h"
+
+/* The part of an entry that this needs. */
+typedef struct MlcRecheck MlcRecheck;
+
+/* Of this session's rechecks since the caller has last zeroed it. */
+typedef struct MlcRecheckUsage
+{
+	int64		nanoseconds;
+	bool		kept;			/* an entry */
+} MlcRecheckUsage;
+
+extern MlcRecheckUsage mlc_recheck_usage;
+
+/* What a load of a client's statement knows beside its recording. */
+typedef struct MlcRecheckLoad
+{
+	int64		began_us;		/* before its own snapshot */
+	int64		running_ns;
+	List	   *own_relations;	/* see mlc_policies_find() */
+	List	   *inner_relations;
+} MlcRecheckLoad;
+
+/*
+ * Appends that part for an entry with these tags and this tick, unless the load was quick and has no
+ * maximum age.  From now on writers log the rows that it needs.  Allocates in the current context.
+ */
+extern void mlc_recheck_describe(StringInfo out, const MlcRecheckLoad *load, MlcRecording *recording,
+								 const MlcReadTag *tags, int ntags, MlcTick tick);
+
+/*
+ * For an entry whose tags were written at "last".  Returns 0 if it is right now, and was at "snapshot".
+ * Otherwise the tick of a commit that may have changed it.
+ * A reader without a snapshot of its own gives MLC_TICK_COMMITTING.
+ */
+extern MlcTick mlc_recheck_judge(const MlcRecheck *recheck, const MlcReadTag *tags, int ntags, MlcTick last, MlcTick snapshot);
+
+/* The entry was found right, by its tags or by that, after mlc_verified_now(). */
+extern void mlc_recheck_verified(const MlcRecheck *recheck, MlcVerified now);
+
+/* Does mlcache.result_max_age hold for the present statement? */
+extern bool mlc_recheck_has_max_age(void);
+
+/*
+ * If it does: may this entry be served although it is not right?  If not, the session may have
+ * claimed the reload, until mlc_verified_release().
+ */
+extern bool mlc_recheck_forgives(const MlcRecheck *recheck, const MlcReadTag *tags, int ntags);
+
+#endif							/* MLC_RESULTS_RECHECK_H */

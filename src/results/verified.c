@@ -1,0 +1,132 @@
+/*-------------------------------------------------------------------------
+ *
+ * results/verified.c
+ *	  When an entry was last known to be right, and who reloads it.
+ *
+ * An entry in L1 never changes, so this lies beside it.  Entries take the cells in turn.  One that
+ * has lost its cell falls back on what its load knew, which costs a longer recheck or a reload.
+ *
+ * Locks: each spinlock guards some cells, and nothing is taken under it.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/area.h"
+#include "base/clock.h"
+#include "port/atomics.h"
+#include "results/verified.h"
+#include "storage/spin.h"
+
+#define CELLS 8192
+#define LOCKS 128
+
+typedef struct VerifiedCell
+{
+	MlcVerified known;
+	bool		claimed;
+} VerifiedCell;
+
+typedef union VerifiedLock
+{
+	slock_t		lock;
+	char		padding[PG_CACHE_LINE_SIZE];
+} VerifiedLock;
+
+typedef struct VerifiedTable
+{
+	VerifiedLock locks[LOCKS];
+	pg_atomic_uint64 serial;
+	VerifiedCell cells[CELLS];
+} VerifiedTable;
+
+static VerifiedTable *table;
+static uint64 claimed = 0;		/* the serial of the entry that this session
+								 * reloads */
+
+#define LOCK_OF(entry) (&table->locks[(entry) % LOCKS].lock)
+
+static void
+attach(void *memory, bool found, LWLockPadded *locks)
+{
+	table = memory;
+	for (int i = 0; !found && i < LOCKS; i++)
+		SpinLockInit(LOCK_OF(i));
+}
+
+void
+mlc_verified_init(void)
+{
+	static const MlcArea area = {.name = "mlcache verified results",.on_demand = sizeof(VerifiedTable),.attach = attach};
+
+	mlc_area_want(&area);
+}
+
+MlcVerified
+mlc_verified_now(void)
+{
+	MlcVerified now = {.time_us = mlc_clock_us()};
+
+	now.tick = mlc_stamps_now();
+	return now;
+}
+
+uint64
+mlc_verified_serial(void)
+{
+	return pg_atomic_add_fetch_u64(&table->serial, 1);
+}
+
+static VerifiedCell *
+lock_cell(MlcVerified known)
+{
+	VerifiedCell *cell = &table->cells[known.entry % CELLS];
+
+	Assert(known.entry != 0);
+	SpinLockAcquire(LOCK_OF(known.entry));
+	if (cell->known.entry != known.entry)
+	{
+		cell->known = known;
+		cell->claimed = false;
+	}
+	return cell;
+}
+
+MlcVerified
+mlc_verified_merge(MlcVerified known)
+{
+	VerifiedCell *cell = lock_cell(known);
+
+	known.tick = Max(known.tick, cell->known.tick);
+	known.time_us = Max(known.time_us, cell->known.time_us);
+	known.outdated |= cell->known.outdated;
+	cell->known = known;
+	SpinLockRelease(LOCK_OF(known.entry));
+	return known;
+}
+
+bool
+mlc_verified_claim(MlcVerified known)
+{
+	VerifiedCell *cell;
+
+	mlc_verified_release(false);
+	cell = lock_cell(known);
+	claimed = cell->claimed ? 0 : known.entry;
+	cell->claimed = true;
+	SpinLockRelease(LOCK_OF(known.entry));
+	return claimed != 0;
+}
+
+void
+mlc_verified_release(bool replaced)
+{
+	if (claimed != 0 && !replaced)
+	{
+		SpinLockAcquire(LOCK_OF(claimed));
+		if (table->cells[claimed % CELLS].known.entry == claimed)
+			table->cells[claimed % CELLS].claimed = false;
+		SpinLockRelease(LOCK_OF(claimed));
+	}
+	claimed = 0;
+}
