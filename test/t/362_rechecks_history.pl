@@ -1,0 +1,45 @@
+# Random slow reads beside writers (test/history/rechecks.py), with a ring that is far too small.
+# Every cached read is one that a plain read could have given.  Without a safeguard, some read is not.
+#
+# MLC_HISTORY_SEED chooses other changes and reads.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::RealBin/lib";
+use MlcTest;
+use PostgreSQL::Test::Utils;
+use Test::More;
+
+my $history = "$FindBin::RealBin/../history";
+my $node = MlcTest->new_node('primary', <<'CONF');
+mlcache.l1_size = 1MB
+deadlock_timeout = 50ms
+log_statement = none
+jit = off
+CONF
+
+$node->start;
+
+sub sql { my ($text) = @_; return $node->safe_psql('postgres', $text) }
+
+sub history
+{
+	my ($reads, @without) = @_;
+
+	return join '', run_command([ $ENV{MLC_PYTHON} // '/usr/bin/python3', "$history/rechecks.py",
+		$ENV{MLC_HISTORY_SEED} // 1, $reads, $node->connstr('postgres'), @without ]);
+}
+
+my $reads = MlcTest::LONG ? 40_000 : 2500;
+
+sql('CREATE EXTENSION mlcache;' . slurp_file("$history/rechecks.sql"));
+like(history($reads), qr/\A\d+ reads were right$/, 'every read is right');
+cmp_ok(sql("SELECT sum(rechecked) FROM mlcache.stat_results WHERE query !~ 'flood'"), '>', $reads / 10, 'rechecks have kept many');
+
+for my $safeguard (MlcTest::LONG ? qw(old-row arms correlated ties combined nullable once under-way snapshot gap required omitted) : ())
+{
+	like(history(200_000, "recheck-$safeguard"), qr/AssertionError: wrong read/, "without recheck-$safeguard, a read is wrong");
+	$node->restart;
+	sql("ROLLBACK PREPARED '$_'") for split /\n/, sql('SELECT gid FROM pg_prepared_xacts');
+}
+done_testing();
