@@ -16,7 +16,10 @@ from collections import namedtuple
 COLUMNS = (1, 2, 4, 8)
 ALL = sum(COLUMNS)
 SLOTS = 3
-BUCKET_OF = {'a': 0, 'b': 0, 'c': 0, 'd': 1, 'ddl': 2, 'everything': 3}
+BUCKET_OF = {'a': 0, 'b': 0, 'c': 0, 'd': 1, 'ddl': 2, 'everything': 3,
+             'unnamed': 1, 'unseen': 2}
+TABLE_OF = {'a': 0, 'c': 0, 'd': 0, 'unnamed': 0, 'unseen': 0, 'b': 1, 'ddl': 2, 'everything': 3}
+HINTS = ('unseen', 'unnamed', 'a')      # what a row is stamped as: no reader, another key, its key
 NOBODY = frozenset()
 
 
@@ -30,10 +33,10 @@ Entry = struct('Entry', tick=0, result=NOBODY)
 Process = struct(
     'Process', at=0, tick=0, generation=0,
     catalog_tick=0, catalog=NOBODY, snapshot=NOBODY, entry=None,        # of a reader
-    flag=False, stamps=True, in_ways=NOBODY, prepared=False)            # of a writer
+    flag=False, stamps=True, in_ways=NOBODY, prepared=False, named=NOBODY)  # of a writer
 # A bucket is a sorted tuple of (name, stamp), where the rest stamp has the name ''.
 Shared = struct('Shared', clock=0, buckets=((('', Stamp()),),) * 4, entry=None,
-                mode='absent', generation=0)
+                mode='absent', generation=0, tables=(0,) * 4, hint='unseen')
 State = struct('State', shared=Shared(), committed=NOBODY, announced=NOBODY, processes=())
 
 
@@ -121,7 +124,8 @@ def is_good(shared, name, columns, tick):
     stamps = bucket(shared, name)
     stamp = stamps.get(name, stamps[''])
     pending = stamp.pending | (stamps[''].pending if stamp.inherits else 0)
-    return not pending & columns and last_write(stamp.history, columns) <= tick
+    last = min(last_write(stamp.history, columns), shared.tables[TABLE_OF[name]])
+    return not pending & columns and last <= tick
 
 
 class Model(Rules):
@@ -173,6 +177,27 @@ class Model(Rules):
         return self.add('writer', decide + self.order('counting in before the commit',
                                                       count_in, steps[:1]) + steps[1:])
 
+    def hinted_writer(self):
+        """Writes the row that the entry reads and another, each under the hint of its moment."""
+        who = len(self.programs)
+        self.concerned.add(who)
+        return self.add('writer', [
+            ('name_row', True), ('name_row', False), *[('if_named', 'count_in', n) for n in HINTS],
+            ('commit', who), 'take_tick', *[('if_named', 'stamp', n) for n in HINTS]])
+
+    def name_row(self, s, p, is_read):
+        name = {s.shared.hint} - (NOBODY if is_read else {'a'})
+        earlier = p.named if self.has('what any row left unnamed') else p.named & {'a'}
+        yield s, p._replace(named=earlier | name)
+
+    def if_named(self, s, p, step, name):
+        yield from getattr(self, step)(s, p, name, 1) if name in p.named else [(s, p)]
+
+    def change_hint(self, s, p):
+        """A hint may come late, age or be overwritten, so it can become anything at any time."""
+        for hint in HINTS:
+            yield s._replace(shared=s.shared._replace(hint=hint)), p
+
     def set_flag(self, s, p):
         yield s, p._replace(flag=True)
 
@@ -219,7 +244,10 @@ class Model(Rules):
             place = name if exact else ''
             stamps[place] = stamps[place]._replace(
                 history=written(stamps[place].history, p.tick, columns, self))
-            s = s._replace(shared=with_bucket(s.shared, name, stamps))
+            tables, table = s.shared.tables, TABLE_OF[name]
+            tick = max(p.tick, tables[table]) if self.has("a table's latest tick") else p.tick
+            s = s._replace(shared=with_bucket(s.shared, name, stamps)._replace(
+                tables=put(tables, table, tick)))
         yield s, p
 
     def count_out(self, s, p, name):
@@ -342,8 +370,7 @@ class Model(Rules):
         tick = p.entry.tick
         if repeatable and self.has("the transaction's tick for its hits"):
             tick = min(tick, p.tick)
-        if is_good(s.shared, name, columns, tick) or (
-                name == 'everything' and not self.has("'everything' in each entry")):
+        if is_good(s.shared, name, columns, tick) or not self.has(f"'{name}' in each entry"):
             yield s, p
 
     def answer(self, s, p, repeatable, has_written):
@@ -472,6 +499,15 @@ def repeatable_read(without):
     return model.hitter(repeatable=True).explore()
 
 
+def hints(without, repeatable=False):
+    model = Model(without, tags=[(name, 1) for name in HINTS]).hinted_writer()
+    return model.add('hints', ['change_hint'] * 2).loader().hitter(repeatable).explore()
+
+
+def hints_repeatable(without):
+    return hints(without, repeatable=True)
+
+
 def own_writes(without):
     model = Model(without).writer(a=1).loader().loader(has_written=True)
     return model.hitter().hitter(has_written=True).explore()
@@ -530,7 +566,7 @@ SCENARIOS = {
     histories: ['the later tick of two slots'],
     two_writers: ['counting in before the commit', 'the tick after the commit',
                   'stamping and counting out at once', 'ticks that never go back',
-                  "the tick before a load's snapshot"],
+                  "the tick before a load's snapshot", "a table's latest tick"],
     two_columns: ['counting out where it counted in'],
     an_abort: ['pending columns until the count is 0'],
     eviction: ["the copy of the rest's history", 'inheriting commits under way',
@@ -540,6 +576,8 @@ SCENARIOS = {
     repeatable_read: ["the tick before a transaction's snapshot",
                       "the transaction's tick for its hits",
                       "the transaction's tick for its loads"],
+    hints: ["'unnamed' in each entry", "'unseen' in each entry", 'what any row left unnamed'],
+    hints_repeatable: [],
     own_writes: ['no hit after an own write', 'no store after an own write'],
     two_phases: ['counting in until a prepared one is over'],
     ddl: ["'ddl' at the catalogs' tick", 'the tick before the catalogs',
