@@ -432,6 +432,8 @@ executor_run(QueryDesc *query, ScanDirection direction, uint64 count MLC_RUN_PAR
 	mlc_record_run(next_run, query, direction, count MLC_RUN_ARGUMENT);
 	if (loads)
 		mlc_miss_after_run(query, count);
+	if (query == mlc_shapes_timed)
+		mlc_shapes_ran();
 	if (mlc_reporting)
 		mlc_loads_ran(query);
 }

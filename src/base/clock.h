@@ -26,6 +26,9 @@ mlc_clock_read(clockid_t clock)
 #define mlc_clock_ms() (mlc_clock_ns() / 1000000)
 #define mlc_clock_ms_since(us) ((int) ((mlc_clock_us() - (us)) / 1000))
 
+/* The CPU time of this process, which no other shares. */
+#define mlc_clock_cpu_ns() mlc_clock_read(CLOCK_THREAD_CPUTIME_ID)
+
 /* Wrong by a few ms, which is enough for a time to live, and four times as cheap. */
 #ifdef CLOCK_MONOTONIC_COARSE
 #define mlc_clock_coarse_ms() (mlc_clock_read(CLOCK_MONOTONIC_COARSE) / 1000000)

@@ -23,6 +23,7 @@
 #include "l1/l1.h"
 #include "l1/partition.h"
 #include "l1/store.h"
+#include "port/pg_bitutils.h"
 #include "storage/lwlock.h"
 
 /*
@@ -31,6 +32,9 @@
  */
 #define MLC_L1_TAIL_LEN(ntags) \
 	((ntags) == 0 ? 0 : sizeof(uint64) + (ntags) * sizeof(MlcL1Tag))
+
+/* The worth of a line is log2 of the ns that a hit saves for each kB.  This is for a round trip to Redis. */
+#define WORTH_OF_COPY 17
 
 /* ---- tags ---- */
 
@@ -381,6 +385,7 @@ mlc_l1_fill(MlcL1Ticket *ticket, const char *key, uint32 keylen, int32 rule,
 	like.ntags = ntags;
 	like.absent = value == NULL;
 	like.rule = rule;
+	like.worth = WORTH_OF_COPY;
 	like.expiry = ttl == 0 ? 0 : mlc_clock_coarse_ms() + ttl;
 	like.lo_tli = lo.tli;
 	like.lo_lsn = lo.lsn;
@@ -434,9 +439,10 @@ mlc_l1_largest_stamped(void)
 }
 
 bool
-mlc_l1_put_stamped(MlcHash128 key, const text * value)
+mlc_l1_put_stamped(MlcHash128 key, const text * value, int64 saving)
 {
-	const MlcLine like = {.db = MLC_L1_STAMPED};
+	uint64		per_kb = (uint64) saving * 1024 / (sizeof(MlcLine) + sizeof(key) + VARSIZE(value));
+	const MlcLine like = {.db = MLC_L1_STAMPED,.worth = (uint8) pg_leftmost_one_pos64(per_kb | 1)};
 	int			number = mlc_partition_number(key.low);
 	bool		stored;
 

@@ -138,6 +138,8 @@ mlc_partition_end(int number)
 {
 	MlcPartition *partition = mlc_partition_at(number);
 
+	Assert(LWLockHeldByMeInMode(mlc_partition_lock(number), LW_EXCLUSIVE));
+	Assert(pg_atomic_read_u32(&partition->changes) % 2 == 1);
 	pg_write_barrier();
 	pg_atomic_write_u32(&partition->changes,
 						pg_atomic_read_u32(&partition->changes) + 1);

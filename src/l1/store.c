@@ -25,6 +25,11 @@
  * And a search for a victim gives out a limited number of further rounds, so
  * that its cost is bounded.
  *
+ * Lines differ in what a hit saves.  As in GreedyDual-Size (Cao, Irani: "Cost-aware
+ * WWW proxy caching algorithms", USITS 1997), one that saves n times the usual for
+ * its size lasts about n rounds without a hit.  And while half of the memory is
+ * dead or free, living lines are moved together and none is evicted.
+ *
  *-------------------------------------------------------------------------
  */
 #include "l1/store.h"
@@ -170,6 +175,7 @@ mlc_store_remove(MlcStore *store, MlcLine *line)
 	store->lines--;
 	store->bytes -= line->size;
 	store->payload -= line->vallen;
+	store->worth -= (uint64) line->worth * line->size;
 }
 
 /* ---- ghosts ---- */
@@ -311,13 +317,27 @@ move_to_main(MlcStore *store, MlcRing *from, MlcLine *line, uint8 freq)
 	memmove(moved->data, line->data, copy.size - offsetof(MlcLine, data));
 	memcpy(moved, &copy, offsetof(MlcLine, data));
 	moved->freq = freq;
+	moved->idle = copy.freq > 0 ? 0 : Min(copy.idle + 1, PG_UINT8_MAX);
 	link_line(store, moved);
+}
+
+/* Does a line get another round whether it was hit or not? */
+static bool
+is_spared(const MlcStore *store, const MlcLine *line)
+{
+	int			above;
+
+	if (store->bytes <= store->main.size / 2)
+		return true;
+	above = line->worth - (int) ((store->worth + store->bytes - 1) / store->bytes);
+	return above > 0 && line->idle + 1 < 1 << Min(above, 8);
 }
 
 static void
 make_room_in_main(MlcStore *store, uint32 size, MlcLineStale stale)
 {
 	int			rounds = MAX_ROUNDS;
+	uint64		moved = 0;
 
 	while (!ring_fits(&store->main, size))
 	{
@@ -325,8 +345,9 @@ make_room_in_main(MlcStore *store, uint32 size, MlcLineStale stale)
 
 		if (drop_useless(store, &store->main, stale))
 			continue;
-		if (line->freq > 0 && rounds-- > 0)
-			move_to_main(store, &store->main, line, line->freq - 1);
+		moved += line->size;
+		if ((moved <= store->main.size && is_spared(store, line)) || (line->freq > 0 && rounds-- > 0))
+			move_to_main(store, &store->main, line, Max(line->freq, 1) - 1);
 		else
 			evict(store, &store->main, line);
 	}
@@ -344,7 +365,7 @@ make_room_in_small(MlcStore *store, uint32 size, MlcLineStale stale)
 		while (store->main.used > 0 &&
 			   drop_useless(store, &store->main, stale))
 			;
-		if (ring_fits(&store->main, line->size) || line->freq > 0)
+		if (ring_fits(&store->main, line->size) || line->freq > 0 || is_spared(store, line))
 		{
 			make_room_in_main(store, line->size, stale);
 			store->promotions++;
@@ -388,7 +409,7 @@ mlc_store_put(MlcStore *store, uint64 hash, const MlcLine *like,
 	memcpy(line, like, offsetof(MlcLine, data));
 	line->size = size;
 	line->dead = false;
-	line->freq = 0;
+	line->freq = line->idle = 0;
 	line->hash = (uint32) hash;
 	line->vallen = vallen;
 	line->keylen = keylen;
@@ -399,5 +420,6 @@ mlc_store_put(MlcStore *store, uint64 hash, const MlcLine *like,
 	store->lines++;
 	store->bytes += size;
 	store->payload += vallen;
+	store->worth += (uint64) line->worth * size;
 	return line;
 }

@@ -38,6 +38,9 @@ typedef struct MlcLine
 	int64		expiry;			/* the caller's */
 	uint64		lo_lsn;			/* the caller's */
 	uint32		lo_tli;			/* the caller's */
+	uint8		worth;			/* the caller sets it: log2 of what a hit
+								 * saves for each byte */
+	uint8		idle;			/* rounds that it was given since its last hit */
 	char		data[FLEXIBLE_ARRAY_MEMBER];
 } MlcLine;
 
@@ -68,6 +71,7 @@ typedef struct MlcStore
 	uint64		lines;			/* alive */
 	uint64		bytes;			/* of those, headers and keys included */
 	uint64		payload;		/* of those, values only */
+	uint64		worth;			/* of those, each times its size */
 	uint64		evictions;
 	uint64		promotions;
 } MlcStore;

@@ -90,11 +90,13 @@ mlc_stamped_answer(MlcResult *result, const uint8 *digest, void (*run_unrecorded
 	MlcEntryLoad load;
 	MlcHash128	key;
 	MlcTick		began;
+	int64		began_ns;
 
 	memcpy(&key, digest, sizeof(key));
 	if (look(result, key))
 		return;
 	began = mlc_stamps_now();
+	began_ns = mlc_clock_ns();
 	if (run_unrecorded)
 		run_unrecorded(result);
 	mlc_key_settings_known = false;
@@ -106,6 +108,7 @@ mlc_stamped_answer(MlcResult *result, const uint8 *digest, void (*run_unrecorded
 		mlc_recording_add(MLC_NAME_FETCHED(MyDatabaseId), MLC_COLUMNS_ALL);
 	else
 		mlc_result_run(result);
+	load.saving = mlc_clock_ns() - began_ns;
 	if (TransactionIdIsValid(GetTopTransactionIdIfAny()))
 		result->why = "The transaction has written.";
 	if (result->why == NULL)

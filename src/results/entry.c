@@ -130,14 +130,14 @@ make_entry(const MlcReadTag *tags, int ntags, const char *value, int len)
 
 /* Stores the names of the settings, and returns the key with their values. */
 static MlcHash128
-vary(MlcHash128 key, List *settings)
+vary(MlcHash128 key, List *settings, int64 saving)
 {
 	StringInfoData names;
 
 	initStringInfo(&names);
 	foreach_ptr(char, name, settings)
 		appendBinaryStringInfo(&names, name, (int) strlen(name) + 1);
-	(void) mlc_l1_put_stamped(key, (text *) make_entry(NULL, 0, names.data, names.len + 1));
+	(void) mlc_l1_put_stamped(key, (text *) make_entry(NULL, 0, names.data, names.len + 1), saving);
 	return mlc_key_vary(key, names.data);
 }
 
@@ -180,5 +180,5 @@ mlc_entry_store(MlcEntryLoad *load, const char *value, int len)
 		return why;
 	if (has_old_catalogs() || load->generation == 0 || load->generation != mlc_mode_generation())
 		return "The schema was being changed.";
-	return mlc_l1_put_stamped(settings ? vary(load->key, settings) : load->key, (text *) entry) ? NULL : MLC_TOO_LARGE;
+	return mlc_l1_put_stamped(settings ? vary(load->key, settings, load->saving) : load->key, (text *) entry, load->saving) ? NULL : MLC_TOO_LARGE;
 }

@@ -48,6 +48,7 @@ typedef struct MlcEntryLoad
 	uint32		generation;
 	MlcTick		tick;
 	bool		open_ended;		/* the caller sets it */
+	int64		saving;			/* likewise: the ns that a hit saves */
 	MlcRecording *recording;	/* the caller ends it */
 } MlcEntryLoad;
 

@@ -13,6 +13,7 @@
 
 #include "access/htup_details.h"
 #include "base/compat.h"
+#include "base/fault.h"
 #include "base/list.h"
 #include "nodes/makefuncs.h"
 #include "nodes/nodeFuncs.h"
@@ -36,14 +37,26 @@ mlc_hit_planning_cost(const PlannedStmt *stmt)
 	return 1000 * cpu_operator_cost * list_length(stmt->rtable);
 }
 
+/* A generic plan has neither the cost nor the partitions of the reader's custom one. */
+bool
+mlc_hit_suits(const MlcEntry *entry, bool plans)
+{
+	return !plans || !mlc_tuples_of(entry)->generic || MLC_FAULT_SKIP("results-generic");
+}
+
+/* The plans in the reader's own functions may need fewer locks, so only a run waits for one. */
 bool
 mlc_hit_lock(const MlcEntry *entry)
 {
-	if (!mlc_tuples_of(entry)->locks_more)
-		return false;
-	for (MlcTuplesRelation *relation = NULL; (relation = mlc_tuples_next_relation(entry, relation)) != NULL;)
-		LockRelationOid(relation->relid, AccessShareLock);
-	return true;
+	MlcTuplesRelation *denied = mlc_tuples_next_relation(entry, NULL);
+
+	while (denied != NULL && ConditionalLockRelationOid(denied->relid, AccessShareLock))
+		denied = mlc_tuples_next_relation(entry, denied);
+	if (denied == NULL)
+		return true;
+	for (MlcTuplesRelation *taken = NULL; (taken = mlc_tuples_next_relation(entry, taken)) != denied;)
+		UnlockRelationOid(taken->relid, AccessShareLock);
+	return false;
 }
 
 static PlannedStmt *

@@ -21,7 +21,10 @@
 /* What the plan cache adds to a custom plan's cost for its relations. */
 extern Cost mlc_hit_planning_cost(const PlannedStmt *stmt);
 
-/* Takes the locks that a run would take beyond the parser's.  True if it may have waited. */
+/* May it serve a statement that is about to be planned, or with false one that has its plan? */
+extern bool mlc_hit_suits(const MlcEntry *entry, bool plans);
+
+/* Takes the locks of the load, or none if that would mean to wait.  Judge the entry again afterwards. */
 extern bool mlc_hit_lock(const MlcEntry *entry);
 
 /* A stand-in plan, which describes the columns, the rights and the cost.  It must never run. */

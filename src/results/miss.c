@@ -49,6 +49,7 @@ typedef struct MlcStatementLoad
 	MlcShape   *shape;
 	QueryDesc  *query;			/* NULL until it has started */
 	bool		active;			/* inside one of the calls */
+	bool		is_planned;		/* before it began */
 	int64		planning_ns;
 	int64		spent_ns;		/* while active: less the clock */
 	List	   *inner_relations;	/* Oids, of the statements in its
@@ -115,7 +116,7 @@ end(const char *refusal)
 	MlcStatementLoad *load = mlc_loading;
 
 	mlc_loading = NULL;
-	mlc_shapes_loaded(load->shape, load->spent_ns, refusal);
+	mlc_shapes_loaded(load->shape, refusal);
 	mlc_recording_end(load->entry.recording);
 }
 
@@ -175,6 +176,7 @@ mlc_miss_begin(MlcShape *shape, MlcHash128 key, Query *query, bool is_planned)
 	mlc_loading = MemoryContextAllocZero(entry.recording->context, sizeof(MlcStatementLoad));
 	mlc_loading->entry = entry;
 	mlc_loading->shape = shape;
+	mlc_loading->is_planned = is_planned;
 	mlc_loading->active = true;
 	(void) judge_node((Node *) query, NULL);
 	judge_columns(query);
@@ -373,9 +375,11 @@ store(MlcStatementLoad *load)
 
 	load->spent_ns += mlc_clock_ns();
 	rows->locks_more = locks_more;
+	rows->generic = load->is_planned && load->query->params != NULL;
 	rows->cost = stmt->planTree->total_cost + mlc_hit_planning_cost(stmt);
 	rows->planning_ns = load->planning_ns;
 	rows->running_ns = load->spent_ns - load->planning_ns;
+	load->entry.saving = mlc_shapes_saving(load->shape, !load->is_planned, load->spent_ns);
 	refusal = mlc_entry_store(&load->entry, load->rows.data, load->rows.len);
 	if (refusal == NULL && (fills < SAMPLED || fills % SAMPLED == 0))
 		mlc_statement_sample_keep(&load->entry, load->query, list_concat(load->inner_relations, stmt->relationOids));

@@ -4,12 +4,12 @@
  *	  Counters for each shape of statement, and whether caching it pays.
  *
  * A shape is a query id, or without one a text apart from its literals, as one role of one
- * database sends it.  Its score is what the cache has saved on it less what it has cost, in
- * about microseconds.  When that is used up, the shape rests for many times as long as the
- * score has lasted, and its statements just run.  A statement is loaded when it comes for the
- * second time, or at once if its shape has earned much.
+ * database sends it.  results/admission.c decides which of its misses load, and here is what it goes
+ * by: which keys have come before, and the CPU time of runs.  A quick shape that is overdrawn
+ * rests for many times as long as its credit has lasted, and its statements just run.  A slow
+ * one is still looked up.
  *
- * Scores are read and written without a lock, and a cell may pass to another shape while
+ * Shapes are read and written without a lock, and a cell may pass to another shape while
  * somebody counts in it.  Either costs a wrong count, and never a wrong result.
  *
  * Locks: each guards some sets, against changes of their shapes and reasons.  A statement only
@@ -26,6 +26,7 @@
 #include "common/hashfn.h"
 #include "miscadmin.h"
 #include "model/readtag.h"
+#include "results/admission.h"
 #include "results/shapes.h"
 
 #define SETS 512
@@ -36,12 +37,8 @@
 #define SEEN (256 * 1024)		/* statements that are remembered */
 #define TOTALS 1024				/* databases */
 
-#define SCORE_NEW 1000
-#define SCORE_AFTER_REST 100
-#define SCORE_EAGER 1500
-#define SCORE_MAX 10000
-#define COST_LOOKUP 1
-#define COST_LOAD 8
+#define TIMED 16				/* a quick shape's first runs, and then one in
+								 * so many */
 #define REST_FACTOR 63
 #define REST_MAX_MS 2000
 
@@ -51,14 +48,19 @@ typedef union CounterStripe
 	char		padding[64];
 } CounterStripe;
 
+/* Hits write only their stripe, and what they read is seldom written. */
 struct MlcShape
 {
 	CounterStripe stripes[STRIPES];
-	int			score;
-	uint32		reason_hash;
+	union
+	{
+		MlcAccount	account;
+		char		padding[64];
+	}			of_misses;
+	MlcRunCosts costs[2];		/* with a kept plan, and with planning */
 	int64		awake_from;		/* ms */
 	int64		used_at;		/* ms, to a second */
-	int64		nanoseconds;	/* of its latest load */
+	uint32		reason_hash;
 	Oid			dbid;
 	MlcShapeName name;
 }			pg_attribute_aligned(64);
@@ -70,15 +72,35 @@ typedef struct EvictedCounts
 	CounterStripe stripe;
 } EvictedCounts;
 
+/* A key that has missed. */
+typedef struct SeenKey
+{
+	uint16		bits;			/* of the key */
+	uint8		cause;			/* of its next miss, if there is no entry then */
+	uint8		stamps;			/* a hash of them when a load was last denied,
+								 * or 0 */
+} SeenKey;
+
+/* The session's latest miss. */
+typedef struct LatestMiss
+{
+	SeenKey    *seen;
+	MlcRunCosts *costs;
+	MlcRunCost *timed;			/* what its run is a sample of, or NULL */
+	int64		began;			/* by the CPU clock */
+} LatestMiss;
+
 typedef struct ShapeTable
 {
 	uint64		ids[SETS * WAYS];	/* 0: free */
 	MlcShape	shapes[WAYS][SETS];
-	uint16		seen[SEEN];		/* bits of keys; the lowest says that it was
-								 * loaded */
+	SeenKey		seen[SEEN];
 	EvictedCounts evicted[TOTALS];
 } ShapeTable;
 
+const void *mlc_shapes_timed = NULL;
+
+static LatestMiss latest;
 static ShapeTable *table;
 static LWLockPadded *locks;
 
@@ -163,6 +185,7 @@ replace_oldest(int first, uint64 id, uint64 query_id, MlcText text)
 	int			oldest = first;
 	MlcShape   *shape;
 
+	Assert(LWLockHeldByMeInMode(lock_of(shape_at(first)), LW_EXCLUSIVE));
 	for (int cell = first + 1; cell < first + WAYS && table->ids[oldest] != 0; cell++)
 		if (table->ids[cell] == 0 || shape_at(cell)->used_at < shape_at(oldest)->used_at)
 			oldest = cell;
@@ -170,7 +193,6 @@ replace_oldest(int first, uint64 id, uint64 query_id, MlcText text)
 	for (int i = 0; table->ids[oldest] != 0 && i < MLC_SHAPE_COUNTERS; i++)
 		(void) pg_atomic_fetch_add_u64(&evicted_of(shape->dbid)->counts[i], (int64) mlc_shapes_sum(shape, i));
 	memset(shape, 0, sizeof(MlcShape));
-	shape->score = SCORE_NEW;
 	shape->awake_from = shape->used_at = mlc_clock_coarse_ms();
 	shape->dbid = MyDatabaseId;
 	shape->name.role = GetUserId();
@@ -203,6 +225,7 @@ mlc_shapes_awake(uint64 hash, uint64 query_id, MlcText text)
 	MlcShape   *shape = find(first, id);
 	int64		now;
 
+	latest.timed = NULL;
 	if (shape == NULL && (shape = enter(first, id, query_id, text)) == NULL)
 		return NULL;
 	now = mlc_clock_coarse_ms();
@@ -230,84 +253,157 @@ mlc_shapes_explain(MlcShape *shape, const char *reason)
 }
 
 static void
-earn(MlcShape *shape, int64 amount)
+rest(MlcShape *shape)
 {
-	if (shape->score < SCORE_MAX)
-		shape->score = (int) Min(shape->score + amount, SCORE_MAX);
+	int64		now = mlc_clock_coarse_ms();
+
+	if (now >= shape->awake_from)
+		shape->awake_from = now + Min(Max(now - shape->awake_from, 2) * REST_FACTOR, REST_MAX_MS);
+}
+
+static MlcMissCause
+cause_of(const SeenKey *seen, MlcEntryState state)
+{
+	if (state == MLC_ENTRY_ABSENT)
+		return (MlcMissCause) seen->cause;
+	return state == MLC_ENTRY_STALE ? MLC_MISS_OUTDATED : MLC_MISS_UNUSABLE;
+}
+
+/* Has nothing that an outdated entry read been written since the last call?  Then a load would have hit. */
+static bool
+has_settled(SeenKey *seen, const MlcEntry *entry)
+{
+	uint8		before = seen->stamps;
+	MlcTick		sum = 0;
+
+	for (int i = 0; i < entry->ntags; i++)
+		sum += mlc_stamps_read(entry->tags[i].name, entry->tags[i].columns);
+	seen->stamps = (uint8) (1 + sum % 251);
+	return seen->stamps == before;
+}
+
+static MlcAdmission
+admit(MlcShape *shape, MlcMissCause cause, const MlcEntry *entry)
+{
+	MlcAccount *account = &shape->of_misses.account;
+	MlcAdmission admission;
+
+	if (MLC_FAULT_SKIP("results-admission"))
+		return cause == MLC_MISS_UNUSABLE ? MLC_ADMIT_RUN : MLC_ADMIT_LOAD;
+	if (mlc_admission_wants_savings(account, latest.costs))
+		mlc_admission_collect(account, latest.costs, mlc_shapes_sum(shape, MLC_SHAPE_SAVED));
+	admission = mlc_admission_decide(account, latest.costs, cause);
+	if (admission != MLC_ADMIT_OVERDRAWN)
+		return admission;
+	if (!mlc_admission_is_slow(latest.costs))
+		rest(shape);
+	else if (cause == MLC_MISS_OUTDATED && has_settled(latest.seen, entry))
+		admission = MLC_ADMIT_LOAD;
+	else
+		return admission;
+	mlc_admission_retry(account, latest.costs);
+	return admission;
 }
 
 static void
-pay(MlcShape *shape, int64 amount, const char *reason)
+explain_cause(MlcShape *shape, MlcMissCause cause)
 {
-	int64		now;
-
-	if ((shape->score -= (int) Min(amount, SCORE_AFTER_REST / 4)) > 0)
-		return;
-	now = mlc_clock_coarse_ms();
-	shape->score = SCORE_AFTER_REST;
-	if (now >= shape->awake_from)
-		shape->awake_from = now + Min(Max(now - shape->awake_from, 2) * REST_FACTOR, REST_MAX_MS);
-	if (reason)
-		mlc_shapes_explain(shape, reason);
+	if (cause == MLC_MISS_OUTDATED)
+		mlc_shapes_explain(shape, "Its results are outdated before they pay.");
+	else if (cause == MLC_MISS_EVICTED)
+		mlc_shapes_explain(shape, "Its results are evicted before they pay.");
+	else if (cause == MLC_MISS_FIRST && shape->of_misses.account.repeated == 0)
+		mlc_shapes_explain(shape, "Its statements do not repeat.");
 }
 
-static int64
-cost_of_load(const MlcShape *shape)
+/* The CPU clock leaves out waits for clients, locks and other processes, but takes a system call. */
+static void
+begin_timing(MlcRunCost *cost)
 {
-	return COST_LOAD + shape->nanoseconds / 1000 / 16;
+	static uint64 runs = 0;
+
+	if (cost->samples >= TIMED && mlc_readtag_mix(++runs) % TIMED != 0 && !mlc_admission_is_slow(latest.costs))
+		return;
+	latest.timed = cost;
+	latest.began = mlc_clock_cpu_ns();
+}
+
+void
+mlc_shapes_starting(const void *query)
+{
+	mlc_shapes_timed = latest.timed ? query : NULL;
+}
+
+void
+mlc_shapes_ran(void)
+{
+	if (latest.timed != NULL)
+		mlc_admission_measure(latest.timed, mlc_clock_cpu_ns() - latest.began);
+	mlc_shapes_forget_run();
+}
+
+void
+mlc_shapes_forget_run(void)
+{
+	latest.timed = NULL;
+	mlc_shapes_timed = NULL;
 }
 
 bool
-mlc_shapes_miss(MlcShape *shape, MlcHash128 key, MlcEntryState state)
+mlc_shapes_miss(MlcShape *shape, bool plans, MlcHash128 key, MlcEntryState state, const MlcEntry *entry)
 {
-	const char *unique = "Its statements do not repeat.";
-	uint16	   *seen = &table->seen[key.high % SEEN];
-	uint16		loaded = (uint16) (key.high >> 48) | 3;
+	const SeenKey fresh = {.bits = (uint16) (key.high >> 48),.cause = MLC_MISS_FIRST};
+	SeenKey    *seen = &table->seen[key.high % SEEN];
+	MlcAdmission admission;
+	MlcMissCause cause;
 
-	mlc_shapes_count(shape, MLC_SHAPE_MISSES, 1);
-	if (state == MLC_ENTRY_BUSY || state == MLC_ENTRY_OWN_VIEW)
-	{
+	if (seen->bits != fresh.bits)
+		*seen = fresh;
+	latest.seen = seen;
+	latest.costs = &shape->costs[plans];
+	cause = state == MLC_ENTRY_GOOD ? MLC_MISS_SECOND : cause_of(seen, state);
+	admission = admit(shape, cause, entry);
+	mlc_shapes_count(shape, admission == MLC_ADMIT_OVERDRAWN ? MLC_SHAPE_SKIPPED : MLC_SHAPE_MISSES, 1);
+	if (cause == MLC_MISS_UNUSABLE)
 		mlc_shapes_explain(shape, mlc_entry_reason(state));
-		pay(shape, COST_LOOKUP, NULL);
-		return false;
-	}
-	if (state == MLC_ENTRY_STALE || *seen == loaded)
-		pay(shape, cost_of_load(shape), "Its results are outdated or evicted before they pay.");
-	else if (*seen == loaded - 1)
-		earn(shape, COST_LOAD); /* an advance, so that many keys have time to
-								 * warm up */
-	else if (shape->score >= SCORE_EAGER || MLC_FAULT_SKIP("results-admission"))
-		pay(shape, cost_of_load(shape), unique);
-	else
-	{
-		*seen = loaded - 1;
-		pay(shape, COST_LOOKUP, unique);
-		return false;
-	}
-	*seen = loaded;
-	return true;
+	else if (admission == MLC_ADMIT_OVERDRAWN || mlc_admission_is_futile(&shape->of_misses.account))
+		explain_cause(shape, cause);
+	if (admission == MLC_ADMIT_LOAD)
+		seen->cause = MLC_MISS_REFUSED;
+	else if (cause == MLC_MISS_FIRST)
+		seen->cause = MLC_MISS_SECOND;
+	begin_timing(admission == MLC_ADMIT_LOAD ? &latest.costs->load : &latest.costs->plain);
+	return admission == MLC_ADMIT_LOAD;
+}
+
+int64
+mlc_shapes_saving(const MlcShape *shape, bool plans, int64 nanoseconds)
+{
+	/* A run with planning is an upper bound for one without. */
+	return mlc_admission_saving(&shape->costs[plans || shape->costs[false].plain.samples == 0], nanoseconds);
 }
 
 void
-mlc_shapes_hit(MlcShape *shape, int64 nanoseconds)
+mlc_shapes_hit(MlcShape *shape, bool plans, int64 nanoseconds)
 {
 	mlc_shapes_count(shape, MLC_SHAPE_HITS, 1);
-	mlc_shapes_count(shape, MLC_SHAPE_SAVED, nanoseconds);
-
-	/* A load has taken longer than a plain run, and a hit is not free. */
-	earn(shape, 1 + nanoseconds / 1000 / 3);
+	mlc_shapes_count(shape, MLC_SHAPE_SAVED, mlc_shapes_saving(shape, plans, nanoseconds));
 }
 
 void
-mlc_shapes_loaded(MlcShape *shape, int64 nanoseconds, const char *refusal)
+mlc_shapes_loaded(MlcShape *shape, const char *refusal)
 {
-	shape->nanoseconds = nanoseconds;
-	if (refusal == NULL)
-		mlc_shapes_count(shape, MLC_SHAPE_FILLS, 1);
-	else
-		pay(shape, 2 * cost_of_load(shape), NULL);
-	if (refusal != NULL || shape->score > SCORE_NEW)
-		mlc_shapes_explain(shape, refusal ? refusal : "");
+	Assert(latest.seen != NULL);
+	if (refusal != NULL)
+	{
+		mlc_admission_refused(&shape->of_misses.account, latest.costs);
+		mlc_shapes_explain(shape, refusal);
+		return;
+	}
+	latest.seen->cause = MLC_MISS_EVICTED;
+	mlc_shapes_count(shape, MLC_SHAPE_FILLS, 1);
+	if (!mlc_admission_is_futile(&shape->of_misses.account))
+		mlc_shapes_explain(shape, "");
 }
 
 /* ---- statistics ---- */

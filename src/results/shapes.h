@@ -20,7 +20,7 @@ typedef enum MlcShapeCounter
 	MLC_SHAPE_HITS,
 	MLC_SHAPE_MISSES,
 	MLC_SHAPE_FILLS,
-	MLC_SHAPE_SKIPPED,			/* ran while the shape rested */
+	MLC_SHAPE_SKIPPED,			/* ran while the shape was overdrawn */
 	MLC_SHAPE_SAVED				/* ns */
 } MlcShapeCounter;
 
@@ -40,14 +40,28 @@ extern void mlc_shapes_init(void);
 /* The shape with this hash for the current role.  NULL if its statement is just to run. */
 extern MlcShape *mlc_shapes_awake(uint64 hash, uint64 query_id, MlcText text);
 
-/* Counts a hit that has saved so much time. */
-extern void mlc_shapes_hit(MlcShape *shape, int64 nanoseconds);
+/* Below, "plans" says that the statement would be planned, and has no plan from earlier. */
 
-/* Counts a miss, and returns whether to load. */
-extern bool mlc_shapes_miss(MlcShape *shape, MlcHash128 key, MlcEntryState state);
+/* What a hit saves on an entry whose load took so long. */
+extern int64 mlc_shapes_saving(const MlcShape *shape, bool plans, int64 nanoseconds);
+
+/* Counts such a hit. */
+extern void mlc_shapes_hit(MlcShape *shape, bool plans, int64 nanoseconds);
+
+/* Counts a miss, and returns whether to load.  The state is good if the entry only does not suit this reader. */
+extern bool mlc_shapes_miss(MlcShape *shape, bool plans, MlcHash128 key, MlcEntryState state, const MlcEntry *entry);
+
+/*
+ * Times the run of a miss.  Call the first when the client's statement starts, the second when
+ * the executor has run mlc_shapes_timed, and the third at the end of a transaction.
+ */
+extern const void *mlc_shapes_timed;
+extern void mlc_shapes_starting(const void *query);
+extern void mlc_shapes_ran(void);
+extern void mlc_shapes_forget_run(void);
 
 /* Counts a load.  "refusal" is NULL if it was stored, and else a sentence without values of rows. */
-extern void mlc_shapes_loaded(MlcShape *shape, int64 nanoseconds, const char *refusal);
+extern void mlc_shapes_loaded(MlcShape *shape, const char *refusal);
 
 extern void mlc_shapes_count(MlcShape *shape, MlcShapeCounter counter, int64 amount);
 extern uint64 mlc_shapes_sum(MlcShape *shape, MlcShapeCounter counter);

@@ -121,13 +121,17 @@ look_up(MlcShape *shape, MlcHash128 key, bool saves_planning, bool *loads)
 {
 	MlcEntry   *entry;
 	MlcEntryState state = mlc_entry_find(&key, &entry);
+	bool		suits = state == MLC_ENTRY_GOOD && mlc_hit_suits(entry, saves_planning);
 
-	if (state == MLC_ENTRY_GOOD && !MLC_FAULT_SKIP("results-locks") && mlc_hit_lock(entry))
-		state = mlc_entry_judge(entry);
-	*loads = state != MLC_ENTRY_GOOD && mlc_shapes_miss(shape, key, state) && mlc_config_apply();
-	if (state != MLC_ENTRY_GOOD)
+	if (suits && !MLC_FAULT_SKIP("results-locks") && mlc_tuples_of(entry)->locks_more)
+		state = mlc_hit_lock(entry) ? mlc_entry_judge(entry) : MLC_ENTRY_BUSY;
+	*loads = false;
+	if (!suits || state != MLC_ENTRY_GOOD)
+	{
+		*loads = mlc_shapes_miss(shape, saves_planning, key, state, entry) && mlc_config_apply();
 		return NULL;
-	mlc_shapes_hit(shape, mlc_tuples_of(entry)->running_ns + (saves_planning ? mlc_tuples_of(entry)->planning_ns : 0));
+	}
+	mlc_shapes_hit(shape, saves_planning, mlc_tuples_of(entry)->running_ns + (saves_planning ? mlc_tuples_of(entry)->planning_ns : 0));
 	return entry;
 }
 
@@ -326,6 +330,7 @@ start_for_client(ExecutorStart_hook_type start, QueryDesc *query)
 		kept = keep_plan(query->plannedstmt, &made);
 	if (kept && kept->shape != 0 && !made.decided && mlc_results_are_on())
 		entry = look_before_starting(kept, query);
+	mlc_shapes_starting(query);
 	if (entry != NULL)
 		mlc_hit_start(start, query, entry, kept->desc);
 	else if (mlc_loading)
@@ -396,6 +401,7 @@ void
 mlc_results_end(void)
 {
 	mlc_loading = NULL;
+	mlc_shapes_forget_run();
 	drop_handover();
 	mlc_key_settings_known &= !has_run;
 	has_run = false;

@@ -25,6 +25,7 @@ typedef struct MlcTuples
 	int			first_row;		/* offsets from here */
 	int			first_relation;
 	bool		locks_more;		/* than the relations in its text and views */
+	bool		generic;		/* its plan was made without the parameters */
 	int32		typmods[FLEXIBLE_ARRAY_MEMBER]; /* the planner may know them
 												 * better than the parser */
 } MlcTuples;

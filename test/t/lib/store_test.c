@@ -103,7 +103,7 @@ run(uint32 size, uint64 seed, uint64 steps)
 		{
 			MlcLine		like = {0};
 			uint32		len = any(50) == 0 ? any(max + max / 8) :
-				any(10) == 0 ? any(max / 20 + 1) : any(700);
+			any(10) == 0 ? any(max / 20 + 1) : any(700);
 			MlcLine    *put;
 
 			if (len > max)
@@ -113,6 +113,7 @@ run(uint32 size, uint64 seed, uint64 steps)
 			like.db = key % 3;
 			like.epoch = epoch;
 			like.rule = key;
+			like.worth = key % 7;
 			like.ntags = key % 4;
 			put = mlc_store_put(store, hash_of(key), &like, name, namelen,
 								value, len, name, key % 4, is_stale);
@@ -181,6 +182,33 @@ search_noise(uint64 seed)
 	free(memory);
 }
 
+static MlcLine *
+put_worth(MlcStore *store, uint32 key, uint32 len, uint8 worth)
+{
+	static const char value[2000];
+	MlcLine		like = {.worth = worth};
+
+	return mlc_store_put(store, key * 0x9e3779b97f4a7c15ULL, &like, (char *) &key, sizeof(key), value, len, "", 0, NULL);
+}
+
+/* How many of 100 lines that nobody hits outlast so many fills of other keys, which are hit? */
+static int
+survivors(uint8 worth, uint32 other_keys, uint32 fills)
+{
+	uint32		size = 256 * 1024;
+	MlcStore   *store = mlc_store_init(malloc(size), size);
+	int			left = 0;
+
+	for (uint32 key = 0; key < 100; key++)
+		(void) put_worth(store, key, 100, worth);
+	for (uint32 n = 0; n < fills; n++)
+		mlc_store_touch(put_worth(store, 100 + n % other_keys, 2000, 10));
+	for (uint32 key = 0; key < 100; key++)
+		left += mlc_store_find(store, key * 0x9e3779b97f4a7c15ULL, 0, (char *) &key, sizeof(key)) != NULL;
+	free(store);
+	return left;
+}
+
 int
 main(int argc, char **argv)
 {
@@ -193,6 +221,13 @@ main(int argc, char **argv)
 
 	for (uint64 seed = 1; seed <= 50; seed++)
 		search_noise(seed);
+
+	if (survivors(10, 30, 2000) != 100)
+		die("dead lines push living ones out", 0);
+	if (survivors(20, 2000, 2000) != 100)
+		die("cheap lines push dear ones out", 0);
+	if (survivors(10, 2000, 2000) != 0 || survivors(30, 40000, 40000) != 0)
+		die("a line that nobody hits stays for ever", 0);
 
 	/* a cache that is not full loses nothing */
 	{
