@@ -58,6 +58,7 @@
 #include "report/view.h"
 #include "results/capture.h"
 #include "results/miss.h"
+#include "results/notes.h"
 #include "results/statement.h"
 #include "results/writes.h"
 #include "rule/disguise.h"
@@ -204,6 +205,7 @@ after_transaction(XactEvent event)
 	if (unlikely(!TransactionIdIsValid(mlc_inval_first_xmin)))
 	{
 		mlc_inval_first_xmin = RecentXmin;
+		mlc_notes_login();
 		mlc_results_end();
 	}
 }
@@ -269,6 +271,7 @@ subtransaction_event(SubXactEvent event, SubTransactionId subxact, SubTransactio
 		return;
 	mlc_held_end_subxact(event == SUBXACT_EVENT_COMMIT_SUB);
 	mlc_xact_end_subxact(event == SUBXACT_EVENT_COMMIT_SUB);
+	mlc_writes_end_subxact();
 	if (event == SUBXACT_EVENT_ABORT_SUB)
 	{
 		mlc_commit_has_work = true; /* the error may have left mlc_rule_busy */

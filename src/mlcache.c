@@ -31,8 +31,10 @@
 #include "recheck/ring.h"
 #include "redis/hosts.h"
 #include "report/report.h"
+#include "results/hints.h"
 #include "results/key.h"
 #include "results/mode.h"
+#include "results/notes.h"
 #include "results/prepared.h"
 #include "results/replay.h"
 #include "results/shapes.h"
@@ -86,9 +88,11 @@ _PG_init(void)
 	mlc_dropped_init();
 	mlc_registry_init();
 	mlc_stamps_init();
+	mlc_hints_init();
 	mlc_ring_init();
 	mlc_prepared_init();
 	mlc_mode_init();
+	mlc_notes_init();
 	mlc_replay_init();
 	mlc_shapes_init();
 	mlc_key_init();

@@ -24,7 +24,7 @@
 #error "mlcache needs processes that are forked from the postmaster"
 #endif
 
-#define MAX_AREAS 32
+#define MAX_AREAS 48
 
 static const MlcArea *areas[MAX_AREAS];
 static void *mappings[MAX_AREAS];

@@ -132,6 +132,13 @@ mlc_json_is_valid(const char *text, size_t len)
 #define MLC_CHANGE_TUPLE(buf) ((buf) ? &(buf)->tuple : NULL)
 #endif
 
+/* Grows whenever a commit becomes visible, and is never 0.  Needs access/transam.h. */
+#if PG_VERSION_NUM >= 170000
+#define MLC_TRANSACTIONS_ENDED (TransamVariables->xactCompletionCount)
+#else
+#define MLC_TRANSACTIONS_ENDED (ShmemVariableCache->xactCompletionCount)
+#endif
+
 /* PostgreSQL 16 calls a relation's file by other names. */
 #if PG_VERSION_NUM >= 160000
 #include "utils/relfilenumbermap.h"

@@ -172,11 +172,12 @@ mlc_roles_before_commit(bool prepare)
 		changed = has_changed_role(prepare) || has_lost_membership() || has_gained_membership() ||
 			has_changed_database_owner();
 		mlc_definition_end();
+		mlc_writes_shared(MLC_NAME_MEMBERSHIPS);
 	}
 	if (changed || finishes_change)
 	{
 		changer = GetTopTransactionId();
-		mlc_writes_roles();
+		mlc_writes_shared(MLC_NAME_SERVER);
 	}
 	return changed;
 }

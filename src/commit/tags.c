@@ -3,10 +3,8 @@
  * commit/tags.c
  *	  The tags that a transaction names, from its trigger to its message in WAL.
  *
- * WAL lacks the old row, so a trigger names the values of the old and the new one.
+ * WAL lacks the old row, so a trigger has results/collect.c name the old and the new one.
  * The message is transactional and has a secret, since anybody may write messages.
- * What a savepoint takes back stays named, which costs a needless removal at most.
- * Past a limit, a table's rows are no longer told apart.
  *
  *-------------------------------------------------------------------------
  */
@@ -22,29 +20,14 @@
 #include "commit/tags.h"
 #include "executor/tuptable.h"
 #include "miscadmin.h"
+#include "results/collect.h"
 #include "results/writes.h"
 #include "rule/rule.h"
 #include "rule/watched.h"
 #include "utils/rel.h"
 
-#define MESSAGE_SIZE (8 * 1024 * 1024)
-#define RECENT 256
-
-typedef struct TaggedTable
-{
-	Oid			root;
-	int			rows;			/* that have added names */
-	int			names;
-	int64		expected;		/* rows */
-	uint64		overflow;		/* the columns of rows that were not named */
-} TaggedTable;
-
 static StringInfoData message;	/* no data: nothing is named */
-static List *tables = NIL;		/* of TaggedTable */
-
-/* Tags that the message has, by their last bits.  Others may be repeated in it. */
-static MlcReadTag recent[RECENT];
-static bool is_recent[RECENT];	/* cheaper to clear for each transaction */
+static int	last_section;		/* its offset, or 0 */
 
 static MlcTagsHeader *
 need_message(void)
@@ -57,50 +40,50 @@ need_message(void)
 		initStringInfo(&message);
 		appendBinaryStringInfo(&message, (char *) &header, sizeof(header));
 		MemoryContextSwitchTo(old);
-		memset(is_recent, 0, sizeof(is_recent));
+		last_section = 0;
 		mlc_synchronous_note();
 	}
 	return (MlcTagsHeader *) message.data;
 }
 
-/* Adds a section with those of the names that are new, and returns how many they are. */
-static int
-add_section(Oid root, uint64 columns, uint64 *names, int count)
+static void
+add_tag(Oid root, uint64 name, uint64 columns)
 {
-	MlcTagsSection section = {root, 0, columns};
+	const MlcTagsSection fresh = {root, 0, columns};
+	MlcTagsSection *section;
 
+	if (columns == 0)
+		return;
 	(void) need_message();
 
-	/*
-	 * An error must not leave half a section, or a name that is only in
-	 * "recent".
-	 */
-	enlargeStringInfo(&message, (int) (sizeof(section) + count * sizeof(uint64)));
-	for (int i = 0; i < count; i++)
+	/* An error must not leave half a section. */
+	enlargeStringInfo(&message, sizeof(fresh) + sizeof(name));
+	section = (MlcTagsSection *) (message.data + last_section);
+	if (last_section == 0 || section->relid != root || section->columns != columns)
 	{
-		uint64		place = names[i] % RECENT;
-		MlcReadTag *seen = &recent[place];
-
-		if (is_recent[place] && seen->name == names[i] && (columns & ~seen->columns) == 0)
-			continue;
-		is_recent[place] = true;
-		seen->name = names[section.count++] = names[i];
-		seen->columns = columns;
+		last_section = message.len;
+		section = memcpy(message.data + last_section, &fresh, sizeof(fresh));
+		message.len += sizeof(fresh);
 	}
-	if (section.count > 0)
-	{
-		appendBinaryStringInfo(&message, (char *) &section, sizeof(section));
-		appendBinaryStringInfo(&message, (char *) names, (int) (section.count * sizeof(uint64)));
-	}
-	return (int) section.count;
+	memcpy(message.data + message.len, &name, sizeof(name));
+	message.len += sizeof(name);
+	section->count++;
 }
 
 static void
 add_relation(Oid root, uint64 columns)
 {
-	uint64		name = mlc_readtag_relation(MyDatabaseId, root);
+	add_tag(root, mlc_readtag_relation(MyDatabaseId, root), columns);
+}
 
-	(void) add_section(root, columns, &name, 1);
+static void
+add_table(const MlcCollected *table)
+{
+	if (!MLC_FAULT_SKIP("tags-overflow"))
+		add_relation(table->root, table->unseen);
+	add_tag(table->root, mlc_readtag_rows(table->relation), table->logged | table->unlogged);
+	for (int i = 0; i < table->nvalues; i++)
+		add_tag(table->root, table->values[i].name, table->values[i].columns);
 }
 
 static void
@@ -108,20 +91,26 @@ write_message(void)
 {
 	MlcRule    *rule;
 
-	foreach_ptr(TaggedTable, table, tables)
+	foreach_ptr(MlcCollected, table, mlc_collected)
 	{
-		if (table->overflow != 0 && !MLC_FAULT_SKIP("tags-overflow"))
-			add_relation(table->root, table->overflow);
+		if (table->watched)
+			add_table(table);
+
+		/*
+		 * Stamps have taken theirs by now, and the next late row need not
+		 * repeat these.
+		 */
+		if (mlc_commit_is_logged)
+			table->nvalues = 0;
 	}
 
 	/* Without that row the extension has been dropped. */
-	if (message.data && (rule = mlc_rule_by_id(MLC_RULE_FREE)) != NULL)
+	if ((rule = mlc_rule_by_id(MLC_RULE_FREE)) != NULL)
 	{
 		need_message()->secret = rule->secret;
 		mlc_message_write(MLC_TAGS_PREFIX, message.data, message.len);
 	}
 	message.data = NULL;
-	tables = NIL;
 }
 
 /* Another extension's callback may change rows after the message has been written. */
@@ -152,7 +141,7 @@ void
 mlc_tags_name(uint64 name)
 {
 	mlc_writes_name(name, MLC_COLUMNS_ALL);
-	(void) add_section(InvalidOid, MLC_COLUMNS_ALL, &name, 1);
+	add_tag(InvalidOid, name, MLC_COLUMNS_ALL);
 	mlc_tags_flag(MLC_TAGS_DDL);
 }
 
@@ -163,67 +152,30 @@ mlc_tags_flag(uint64 flags)
 	write_if_late();
 }
 
-static TaggedTable *
-table_of(Oid root)
-{
-	MemoryContext old;
-
-	foreach_ptr(TaggedTable, table, tables)
-	{
-		if (table->root == root)
-			return table;
-	}
-	old = MemoryContextSwitchTo(mlc_commit_context());
-	tables = lcons(palloc0(sizeof(TaggedTable)), tables);
-	MemoryContextSwitchTo(old);
-	((TaggedTable *) linitial(tables))->root = root;
-	return linitial(tables);
-}
-
-/* updated is NULL for a row that was inserted or deleted. */
-static void
-name_row(const MlcWatched *watched, TupleTableSlot *row, TupleTableSlot *updated)
-{
-	TaggedTable *table = table_of(watched->root);
-	uint64		columns = mlc_watched_changes(watched, row, updated);
-	uint64	   *names;
-	int			count = 0;
-
-	if (table->rows >= MLC_WATCHED_ROWS || table->names > MLC_WATCHED_NAMES || (message.data && message.len > MESSAGE_SIZE))
-	{
-		table->overflow |= columns;
-		return;
-	}
-
-	names = mlc_watched_names(watched, row, updated, columns, &count);
-	count = add_section(watched->root, columns, names, count);
-	table->rows += count > 0;
-	table->names += count;
-}
-
 void
-mlc_tags_name_row(Relation relation, TupleTableSlot *row, TupleTableSlot *updated)
+mlc_tags_name_row(Relation relation, TupleTableSlot *old, TupleTableSlot *new)
 {
-	name_row(mlc_watched_all(relation), row, updated);
-	write_if_late();
+	mlc_writes_row(relation, old, new, true);
+	mlc_tags_flag(0);
 }
 
 bool
 mlc_tags_expect_row(Relation relation)
 {
-	TaggedTable *table = table_of(mlc_watched(relation)->root);
+	MlcCollected *table = mlc_writes_table(relation);
 
-	if (table->expected++ < MLC_WATCHED_ROWS)
+	if (table->queued++ < MLC_WATCHED_ROWS)
 		return true;
-	table->overflow = MLC_COLUMNS_ALL;
-	write_if_late();
+	table->watched = true;
+	mlc_collect_unseen(table, MLC_COLUMNS_ALL);
+	mlc_tags_flag(0);
 	return false;
 }
 
 void
 mlc_tags_before_commit(void)
 {
-	if (message.data || tables)
+	if (message.data)
 		write_message();
 }
 
@@ -231,5 +183,4 @@ void
 mlc_tags_end(void)
 {
 	message.data = NULL;
-	tables = NIL;
 }

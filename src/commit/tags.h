@@ -30,8 +30,8 @@ extern void mlc_tags_name(uint64 name);
 /* Sets MLC_TAGS_... in the transaction's message, which it has even if flags is 0. */
 extern void mlc_tags_flag(uint64 flags);
 
-/* Names a row of a watched table.  updated is NULL for one that was inserted or deleted. */
-extern void mlc_tags_name_row(Relation relation, TupleTableSlot *row, TupleTableSlot *updated);
+/* Names a row of a watched table.  An insert has no old row, and a delete no new one. */
+extern void mlc_tags_name_row(Relation relation, TupleTableSlot *old, TupleTableSlot *new);
 
 /* Is one more row worth naming later?  If not, the whole table has been named. */
 extern bool mlc_tags_expect_row(Relation relation);

@@ -56,10 +56,7 @@ forget_if_revoked(void)
 static Datum
 name_row(ExprState *condition, ExprContext *context, bool *isnull)
 {
-	TupleTableSlot *old = context->ecxt_innertuple;
-	TupleTableSlot *new = context->ecxt_outertuple;
-
-	mlc_tags_name_row(condition->evalfunc_private, old ? old : new, old ? new : NULL);
+	mlc_tags_name_row(condition->evalfunc_private, context->ecxt_innertuple, context->ecxt_outertuple);
 	*isnull = false;
 	return BoolGetDatum(false);
 }
@@ -168,7 +165,11 @@ mlc_watch_rows(PG_FUNCTION_ARGS)
 				(errcode(ERRCODE_E_R_I_E_TRIGGER_PROTOCOL_VIOLATED),
 				 errmsg("mlcache.watch_rows() must be called as an AFTER ROW trigger"),
 				 errhint("Let mlcache.watch() create the trigger.")));
-	if (names_rows(trigger->tg_relation))
+	if (!names_rows(trigger->tg_relation))
+		return PointerGetDatum(NULL);
+	if (TRIGGER_FIRED_BY_INSERT(trigger->tg_event))
+		mlc_tags_name_row(trigger->tg_relation, NULL, trigger->tg_trigslot);
+	else
 		mlc_tags_name_row(trigger->tg_relation, trigger->tg_trigslot,
 						  TRIGGER_FIRED_BY_UPDATE(trigger->tg_event) ? trigger->tg_newslot : NULL);
 	return PointerGetDatum(NULL);

@@ -80,11 +80,24 @@ mlc_readtag_logged(uint64 relation)
 	return mlc_readtag_value(relation, 0, 2);
 }
 
+/* A name with all these bits has a hint (results/hints.c).  One that has them by chance does no harm. */
+#define MLC_READTAG_HINTED (UINT64CONST(0xfffff) << 32)
+
 /* For stamps: the name of the rows that were not followed one by one.  Every load of the table carries it. */
 static inline uint64
 mlc_readtag_unseen(uint64 relation)
 {
-	return mlc_readtag_value(relation, 0, 3);
+	return mlc_readtag_value(relation, 0, 3) | MLC_READTAG_HINTED;
+}
+
+/*
+ * For stamps: its mask has keys, which are the bits of columns and expressions.  A commit has those
+ * that some row was not named by, and a load those whose values it carries.
+ */
+static inline uint64
+mlc_readtag_unnamed(uint64 relation)
+{
+	return mlc_readtag_value(relation, 0, 5) | MLC_READTAG_HINTED;
 }
 
 /* For stamps, under row security: the name of the rows that were updated, or deleted from a partition. */

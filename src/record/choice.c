@@ -13,6 +13,7 @@
  */
 #include "postgres.h"
 
+#include "access/xlog.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "record/choice.h"
@@ -55,6 +56,24 @@ names_from(const MlcNames *names, int first)
 	return first < names->count ? names->names + first : NULL;
 }
 
+/* The primary does not hear what a standby searches by, and names what is indexed. */
+static bool
+will_be_named(const MlcRecording *recording, const MlcScanned *table, const MlcNames *names)
+{
+	return !recording->stamped || !RecoveryInProgress() ||
+		(names->keys & ~mlc_watched_all(table->node->ss_currentRelation)->indexed) == 0;
+}
+
+/* A writer that stamps may leave out these keys, or the rows that change these columns. */
+static void
+rely_on(MlcRecording *recording, const MlcScanned *table, const MlcNames *names, uint64 columns)
+{
+	if (!recording->stamped || names->keys == 0 || MLC_FAULT_SKIP("record-unnamed"))
+		return;
+	mlc_recording_add_to(recording, mlc_readtag_unnamed(table->relation), names->keys);
+	mlc_recording_add_to(recording, mlc_readtag_unseen(table->relation), columns);
+}
+
 /* NULL stands for the table. */
 static const MlcNames *
 choose_names(MlcRecording *recording, MlcReadScan *scan, TagChoice *choice)
@@ -64,8 +83,9 @@ choose_names(MlcRecording *recording, MlcReadScan *scan, TagChoice *choice)
 		const MlcNames *names = choice->fallback == BY_JOIN ? scan->covered : mlc_scan_names(scan, choice->fallback);
 
 		if (names == NULL ||
-			(!names->lost && mlc_recording_fits(recording, scan->table.relation, names_from(names, choice->values),
-												names->count - choice->values, choice->fallback + (scan->covered != NULL))))
+			(!names->lost && will_be_named(recording, &scan->table, names) &&
+			 mlc_recording_fits(recording, scan->table.relation, names_from(names, choice->values),
+								names->count - choice->values, choice->fallback + (scan->covered != NULL))))
 			return names;
 		if (choice->why == NULL)
 			choice->why = names->lost ? names->lost : MLC_TOO_MANY_VALUES;
@@ -95,11 +115,13 @@ add_rows(MlcRecording *recording, const MlcReadRows *rows, TagChoice *choice)
 {
 	const MlcScanned *table = &rows->scan->table;
 	int			first = choice->rows;
+	uint64		columns = mlc_naming_mask(table, rows->read);
 
 	choice->rows = rows->names.count;
 	if (first < choice->rows &&
-		!mlc_recording_add_rows(recording, table->relation, rows->names.names + first, choice->rows - first, mlc_naming_mask(table, rows->read)))
+		!mlc_recording_add_rows(recording, table->relation, rows->names.names + first, choice->rows - first, columns))
 		return false;
+	rely_on(recording, table, &rows->names, columns);
 	trace_names(recording, table, &rows->names, first, rows->read);
 	return true;
 }
@@ -115,7 +137,7 @@ mlc_choice_add(MlcRecording *recording, MlcReadScan *scan, const MlcReadRows *ro
 
 	if (rows != NULL && choice->by_rows)
 	{
-		choice->by_rows = mlc_rows_pay(rows, names) && add_rows(recording, rows, choice);
+		choice->by_rows = mlc_rows_pay(rows, names) && will_be_named(recording, table, &rows->names) && add_rows(recording, rows, choice);
 		if (choice->by_rows)
 		{
 			read = rows->deciding;
@@ -137,6 +159,7 @@ mlc_choice_add(MlcRecording *recording, MlcReadScan *scan, const MlcReadRows *ro
 		return;
 	}
 	mlc_recording_add_values(recording, table->relation, names_from(names, choice->values), names->count - choice->values, columns);
+	rely_on(recording, table, names, columns);
 	trace_names(recording, table, names, choice->values, read);
 	choice->values = names->count;
 }

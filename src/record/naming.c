@@ -301,6 +301,7 @@ mlc_naming_add(MlcNames *names, const MlcNamer *namer, Datum value)
 	if (names->lost)
 		return;
 	names->namer = namer;
+	names->keys |= namer->hasher.key;
 	if (add_name(names, mlc_watched_name(&namer->hasher, value), memory) && unlikely(mlc_trace != NULL))
 	{
 		MemoryContext caller = MemoryContextSwitchTo(memory);

@@ -50,6 +50,7 @@ typedef struct MlcNames
 								 * each */
 	const MlcNamer *namer;		/* of the latest */
 	MemoryContext scratch;		/* made when first needed */
+	uint64		keys;			/* of all its namers */
 	bool		wildcard;		/* one is among them */
 	const char *lost;			/* why some rows lack their name, or NULL */
 } MlcNames;

@@ -7,7 +7,8 @@
  * migration tools.  So we add one to the executor's own copy of a table's triggers.  Its WHEN
  * condition names the row and is false, so no event is queued and no function is called.
  *
- * A row that is missed here costs precision only: results/writes.c notices it.
+ * A row that is missed here costs precision only: results/writes.c notices it.  So a table that no
+ * entry reads gets no trigger.
  *
  *-------------------------------------------------------------------------
  */
@@ -21,6 +22,7 @@
 #include "executor/executor.h"
 #include "executor/instrument.h"
 #include "results/capture.h"
+#include "results/collect.h"
 #include "results/config.h"
 #include "results/mode.h"
 #include "results/writes.h"
@@ -29,10 +31,7 @@
 static Datum
 name_row(ExprState *condition, ExprContext *context, bool *isnull)
 {
-	TupleTableSlot *old = context->ecxt_innertuple;
-	TupleTableSlot *new = context->ecxt_outertuple;
-
-	mlc_writes_row(condition->evalfunc_private, old ? old : new, old ? new : NULL);
+	mlc_writes_row(condition->evalfunc_private, context->ecxt_innertuple, context->ecxt_outertuple, false);
 	*isnull = false;
 	return BoolGetDatum(false);
 }
@@ -44,6 +43,15 @@ extended(const void *array, int n, Size element)
 	void	   *copy = palloc0((n + 1) * element);
 
 	return n > 0 ? memcpy(copy, array, n * element) : copy;
+}
+
+/* A watched table has a trigger of its own that shows its rows. */
+static bool
+needs_trigger(Relation relation)
+{
+	const MlcWatched *table = mlc_watched(relation);
+
+	return !table->watched && mlc_collect_wants(table->relation);
 }
 
 static void
@@ -66,7 +74,7 @@ add_trigger(ResultRelInfo *target, EState *estate)
 	if (n > 0 ? triggers->triggers[n - 1].tgname == ours.tgname : (estate->es_top_eflags & EXEC_FLAG_SKIP_TRIGGERS) != 0)
 		return;
 	if (relation->rd_rel->relkind != RELKIND_RELATION || !RelationIsPermanent(relation) ||
-		RelationGetRelid(relation) < FirstNormalObjectId || mlc_config_obstacle(relation) != NULL)
+		RelationGetRelid(relation) < FirstNormalObjectId || !needs_trigger(relation) || mlc_config_obstacle(relation) != NULL)
 		return;
 
 	old = MemoryContextSwitchTo(estate->es_query_cxt);
@@ -133,7 +141,10 @@ follow_routing(PlanState *node, bool cached, MlcTargetHook hook)
 	RoutedInsert *insert;
 	Relation	root = IsA(node, ModifyTableState) ? modify->rootResultRelInfo->ri_RelationDesc : NULL;
 
-	if (root == NULL || root->rd_rel->relkind != RELKIND_PARTITIONED_TABLE || !(cached || root->trigdesc))
+	if (root == NULL || root->rd_rel->relkind != RELKIND_PARTITIONED_TABLE)
+		return;
+	cached = cached && needs_trigger(root);
+	if (!cached && root->trigdesc == NULL)
 		return;
 	insert = MemoryContextAllocZero(node->state->es_query_cxt, sizeof(RoutedInsert));
 	insert->routes_ahead = cached && modify->operation == CMD_INSERT && modify->mt_partition_tuple_routing != NULL &&

@@ -94,6 +94,7 @@ mlc_mode_init(void)
 static SwitchCell *
 find(Oid dbid)
 {
+	Assert(LWLockHeldByMe(lock));
 	for (int i = 0; i < table->count; i++)
 		if (table->cells[i].dbid == dbid)
 			return &table->cells[i];
@@ -144,6 +145,7 @@ mlc_mode_generation(void)
 static void
 enter(SwitchCell *cell, SwitchState state)
 {
+	Assert(LWLockHeldByMeInMode(lock, LW_EXCLUSIVE));
 	cell->state = state;
 	cell->generation = pg_atomic_add_fetch_u32(&table->changes, 1);
 }

@@ -75,13 +75,14 @@ is_over(TransactionId xid)
 static void
 sweep(void)
 {
+	Assert(LWLockHeldByMeInMode(lock, LW_EXCLUSIVE));
 	for (int i = table->count - 1; i >= 0; i--)
 	{
 		PreparedCell *cell = &table->cells[i];
 
 		if (!is_over(cell->xid))
 			continue;
-		mlc_stamps_count_out(cell->tags, cell->ntags, true);
+		(void) mlc_stamps_count_out(cell->tags, cell->ntags, true);
 		if (i < --table->count)
 			*cell = table->cells[table->count];
 	}
@@ -92,6 +93,7 @@ add(TransactionId xid, const MlcWrittenTag *tags, int ntags)
 {
 	PreparedCell *cell;
 
+	Assert(LWLockHeldByMeInMode(lock, LW_EXCLUSIVE));
 	if (table->count == capacity())
 		sweep();
 	if (table->count == capacity())

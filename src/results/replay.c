@@ -1,10 +1,9 @@
 /*-------------------------------------------------------------------------
  *
  * results/replay.c
- *	  Stamps on a standby: the tags in WAL, and who reads them.
+ *	  Stamps on a standby: who reads the tags in WAL, and when.
  *
- * A commit writes its tags into a NOOP record, which recovery and logical decoding pass over
- * and which no user can write.  A standby's ticks are positions in WAL.  Its stamps count
+ * A commit's tags are in its note (results/notes.c).  A standby's ticks are positions in WAL.  Its stamps count
  * once they have every commit up to the record that is being replayed.  A reader that is
  * close catches up by itself, and a worker keeps the gap small.  Replay waits for neither.
  *
@@ -25,7 +24,6 @@
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
-#include "access/xloginsert.h"
 #include "access/xlogreader.h"
 #include "access/xlogrecovery.h"
 #include "base/area.h"
@@ -33,9 +31,9 @@
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/process.h"
-#include "catalog/pg_control.h"
 #include "miscadmin.h"
 #include "postmaster/interrupt.h"
+#include "results/notes.h"
 #include "results/replay.h"
 #include "storage/fd.h"
 #include "storage/ipc.h"
@@ -45,7 +43,6 @@
 #include "utils/memutils.h"
 #include "utils/syscache.h"
 
-#define TAGS_MAGIC UINT64CONST(0x3273676174636c6d)
 #define WRITERS 65536
 #define SLICE ((uint64) 128 * 1024) /* bytes of WAL that are read under one
 									 * lock */
@@ -108,31 +105,6 @@ mlc_replay_init(void)
 	mlc_area_want(&area);
 }
 
-/* After the magic word come runs of tags: their columns, their number, and their names. */
-void
-mlc_replay_log(const MlcWrittenTag *tags, int ntags)
-{
-	uint64	   *words;
-	int			len = 0;
-
-	if (!XLogStandbyInfoActive() || MLC_FAULT_SKIP("results-log"))
-		return;
-	words = palloc(sizeof(uint64) * (1 + (Size) 3 * ntags));
-	words[len++] = TAGS_MAGIC;
-	for (int i = 0; i < ntags;)
-	{
-		uint64	   *run = &words[len];
-
-		run[0] = tags[i].tag.columns;
-		for (run[1] = 0, len += 2; i < ntags && tags[i].tag.columns == run[0]; run[1]++)
-			words[len++] = tags[i++].tag.name;
-	}
-	XLogBeginInsert();
-	XLogRegisterData((char *) words, (int) (len * sizeof(uint64)));
-	(void) XLogInsert(RM_XLOG_ID, XLOG_NOOP);
-	pfree(words);
-}
-
 /* ---- reading WAL ---- */
 
 static void
@@ -186,30 +158,13 @@ read_record(WalSource *source)
 	return XLogReadRecord(source->reader, &error) != NULL;
 }
 
-static bool
-is_tags_record(XLogReaderState *record)
-{
-	return XLogRecGetRmid(record) == RM_XLOG_ID && (XLogRecGetInfo(record) & XLR_RMGR_INFO_MASK) == XLOG_NOOP &&
-		XLogRecGetDataLen(record) >= sizeof(uint64) && *(const uint64 *) XLogRecGetData(record) == TAGS_MAGIC;
-}
-
 /* ---- stamping ---- */
 
 static bool
 stamp_tags(XLogRecPtr position, MlcTick tick)
 {
-	const uint64 *word;
-	const uint64 *end;
-
-	if (position == SEVERAL_RECORDS || !seek(&lookback, position, stream.end) || !read_record(&lookback) ||
-		!is_tags_record(lookback.reader))
-		return false;
-	word = (const uint64 *) XLogRecGetData(lookback.reader);
-	end = word + XLogRecGetDataLen(lookback.reader) / sizeof(uint64);
-	for (word++; end - word >= 2 && word[1] <= (uint64) (end - word - 2); word += 2 + word[1])
-		for (uint64 i = 0; i < word[1]; i++)
-			mlc_stamps_write(word[2 + i], word[0], tick);
-	return word == end;
+	return position != SEVERAL_RECORDS && seek(&lookback, position, stream.end) && read_record(&lookback) &&
+		mlc_notes_is_note(lookback.reader) && mlc_notes_stamp(lookback.reader, tick);
 }
 
 static bool
@@ -304,7 +259,7 @@ follow_record(XLogReaderState *record)
 
 	if (manager == RM_XACT_ID)
 		follow_transaction(record);
-	else if (is_tags_record(record))
+	else if (mlc_notes_is_note(record))
 		writer_of(xid)->tags = writer_of(xid)->tags ? SEVERAL_RECORDS : record->ReadRecPtr;
 	else if (TransactionIdIsValid(xid) && XLogRecGetBlockTagExtended(record, 0, &file, NULL, NULL, NULL) &&
 			 OidIsValid(MLC_REL_FILE_DATABASE(file)))
@@ -325,6 +280,7 @@ follow_record(XLogReaderState *record)
 static void
 publish(XLogRecPtr position)
 {
+	Assert(LWLockHeldByMeInMode(lock, LW_EXCLUSIVE));
 	pg_write_barrier();
 	pg_atomic_write_u64(&replay->position, position);
 }
@@ -387,8 +343,8 @@ mlc_replay_follow(void)
 	LWLockRelease(lock);
 }
 
-bool
-mlc_replay_catch_up(void)
+static bool
+catch_up(void)
 {
 	/* A commit is visible before replay has finished with its record. */
 	XLogRecPtr	end = GetCurrentReplayRecPtr(NULL);
@@ -415,6 +371,20 @@ mlc_replay_catch_up(void)
 			LWLockRelease(lock);
 		}
 	}
+}
+
+/* The replay position lies under a spinlock, so a session asks for it only after a transaction has ended. */
+bool
+mlc_replay_catch_up(void)
+{
+	static uint64 caught_up_at = 0;
+	uint64		ended = MLC_TRANSACTIONS_ENDED;
+
+	pg_read_barrier();
+	if (ended != caught_up_at && !catch_up())
+		return false;
+	caught_up_at = ended;
+	return true;
 }
 
 static void

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * results/replay.h
- *	  Stamps on a standby: the tags in WAL, and who reads them.
+ *	  Stamps on a standby: who reads the tags in WAL, and when.
  *
  *-------------------------------------------------------------------------
  */
@@ -14,9 +14,6 @@
 
 /* From _PG_init only. */
 extern void mlc_replay_init(void);
-
-/* On the primary: writes all tags of this transaction into WAL, even if there are none. */
-extern void mlc_replay_log(const MlcWrittenTag *tags, int ntags);
 
 /* On a standby: from now on its commits are stamped, in all databases. */
 extern void mlc_replay_follow(void);

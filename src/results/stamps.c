@@ -9,7 +9,8 @@
  * Names hash into buckets.  A name that an entry carries has one of its bucket's ways, and
  * there an exact stamp.  All other names of the bucket share one stamp, the rest.  A new way
  * begins as a copy of the rest, and an evicted one is merged into it, so a name never seems
- * older than it is.  test/model/stamps.py checks these rules.
+ * older than it is.  Nor does it seem younger than the last write of its table, so the writes of
+ * other tables do not reach it through the rest.  test/model/stamps.py checks these rules.
  *
  * Locks: each bucket is a seqlock, and nothing is taken under it.  Readers take none.
  *
@@ -17,12 +18,15 @@
  */
 #include "postgres.h"
 
+#include "access/transam.h"
 #include "access/xlog.h"
 #include "access/xlogrecovery.h"
 #include "base/area.h"
+#include "base/compat.h"
 #include "base/fault.h"
 #include "base/guc.h"
 #include "port/atomics.h"
+#include "results/hints.h"
 #include "results/stamps.h"
 #include "storage/spin.h"
 
@@ -63,15 +67,22 @@ typedef struct StampBucket
 	TagStamp	stamps[WAYS + 1];
 } StampBucket;
 
-static pg_atomic_uint64 *ticks;
-static StampBucket *buckets;
+typedef struct StampTable
+{
+	pg_atomic_uint64 ticks;
+	pg_atomic_uint64 written;	/* the latest tick of mlc_stamps_write() */
+	char		padding[PG_CACHE_LINE_SIZE - 2 * sizeof(pg_atomic_uint64)];
+	pg_atomic_uint64 groups[MLC_STAMP_GROUPS];	/* the latest tick of each */
+	StampBucket buckets[FLEXIBLE_ARRAY_MEMBER];
+} StampTable;
+
+static StampTable *table;
 static uint32 nbuckets;
 
 static void
 attach(void *memory, bool found, LWLockPadded *locks)
 {
-	ticks = memory;
-	buckets = (StampBucket *) ((char *) memory + PG_CACHE_LINE_SIZE);
+	table = memory;
 }
 
 void
@@ -80,14 +91,30 @@ mlc_stamps_init(void)
 	static MlcArea area = {.name = "mlcache stamps",.attach = attach};
 
 	nbuckets = Max((Size) mlc_l1_size * 1024 * 3 / 8 / sizeof(StampBucket), 64);
-	area.on_demand = PG_CACHE_LINE_SIZE + nbuckets * sizeof(StampBucket);
+	area.on_demand = offsetof(StampTable, buckets) + nbuckets * sizeof(StampBucket);
 	mlc_area_want(&area);
+}
+
+/* The position lies under a spinlock.  An earlier one is as good until a transaction ends or something is stamped. */
+static pg_noinline MlcTick
+replayed_tick(void)
+{
+	static MlcTick replayed = 0;
+	static uint64 read_at = 0;
+	uint64		ended = MLC_TRANSACTIONS_ENDED;
+
+	if (read_at != ended || replayed < pg_atomic_read_u64(&table->written))
+	{
+		replayed = GetXLogReplayRecPtr(NULL);
+		read_at = replayed == GetCurrentReplayRecPtr(NULL) ? ended : 0;
+	}
+	return replayed;
 }
 
 MlcTick
 mlc_stamps_now(void)
 {
-	MlcTick		now = RecoveryInProgress() ? GetXLogReplayRecPtr(NULL) : PRIMARY_TICKS + pg_atomic_read_u64(ticks);
+	MlcTick		now = RecoveryInProgress() ? replayed_tick() : PRIMARY_TICKS + pg_atomic_read_u64(&table->ticks);
 
 	pg_read_barrier();
 	return now;
@@ -96,7 +123,7 @@ mlc_stamps_now(void)
 MlcTick
 mlc_stamps_advance(void)
 {
-	return PRIMARY_TICKS + pg_atomic_add_fetch_u64(ticks, 1);
+	return PRIMARY_TICKS + pg_atomic_add_fetch_u64(&table->ticks, 1);
 }
 
 /* ---- one stamp ---- */
@@ -153,7 +180,7 @@ merge(TagStamp *stamp, const TagStamp *other)
 static inline StampBucket *
 bucket_of(uint64 name)
 {
-	return &buckets[(name & PG_UINT32_MAX) * nbuckets >> 32];
+	return &table->buckets[(name & PG_UINT32_MAX) * nbuckets >> 32];
 }
 
 /* The highest bit is set in a way's name, so that no name looks like a free way. */
@@ -195,11 +222,29 @@ lock_bucket(uint64 name)
 static inline void
 unlock_bucket(StampBucket *bucket)
 {
+	Assert(pg_atomic_read_u32(&bucket->version) % 2 == 1);
 	pg_write_barrier();
 	pg_atomic_write_u32(&bucket->version, pg_atomic_read_u32(&bucket->version) + 1);
 }
 
 /* ---- writers ---- */
+
+static inline void
+raise_to(pg_atomic_uint64 *latest, MlcTick tick)
+{
+	uint64		known = pg_atomic_read_u64(latest);
+
+	while (known < tick && !pg_atomic_compare_exchange_u64(latest, &known, tick))
+		continue;
+}
+
+static void
+stamp_name(StampBucket *bucket, uint64 name, uint64 columns, MlcTick tick)
+{
+	Assert(columns != 0 && pg_atomic_read_u32(&bucket->version) % 2 == 1);
+	raise_to(&table->groups[mlc_stamps_group(name)], tick);
+	note_write(&bucket->stamps[way_of(bucket, name)], tick, columns);
+}
 
 void
 mlc_stamps_prefetch(uint64 name)
@@ -222,7 +267,7 @@ mlc_stamps_count_in(MlcWrittenTag *tags, int ntags)
 	}
 }
 
-void
+MlcTick
 mlc_stamps_count_out(const MlcWrittenTag *tags, int ntags, bool committed)
 {
 	MlcTick		tick = committed && ntags > 0 ? mlc_stamps_advance() : 0;
@@ -234,7 +279,8 @@ mlc_stamps_count_out(const MlcWrittenTag *tags, int ntags, bool committed)
 
 		/* The name may have got a way since it was counted in. */
 		if (committed)
-			note_write(&bucket->stamps[way_of(bucket, written->tag.name)], tick, written->tag.columns);
+			stamp_name(bucket, written->tag.name, written->tag.columns, tick);
+		Assert(counted->committing > 0);
 		if (--counted->committing == 0)
 		{
 			/* In the rest, "inherits" says that some way does. */
@@ -244,6 +290,7 @@ mlc_stamps_count_out(const MlcWrittenTag *tags, int ntags, bool committed)
 		}
 		unlock_bucket(bucket);
 	}
+	return tick;
 }
 
 void
@@ -251,8 +298,9 @@ mlc_stamps_write(uint64 name, uint64 columns, MlcTick tick)
 {
 	StampBucket *bucket = lock_bucket(name);
 
-	note_write(&bucket->stamps[way_of(bucket, name)], tick, columns);
+	stamp_name(bucket, name, columns, tick);
 	unlock_bucket(bucket);
+	raise_to(&table->written, tick);
 }
 
 /* ---- readers ---- */
@@ -290,17 +338,21 @@ mlc_stamps_read(uint64 name, uint64 columns)
 	StampBucket *bucket = bucket_of(name);
 	bool		ignores_pending = MLC_FAULT_SKIP("results-count-in");
 
+	if ((name & MLC_READTAG_HINTED) == MLC_READTAG_HINTED)
+		mlc_hints_note(name, columns);
 	for (int tries = 0; tries < READ_TRIES; tries++)
 	{
 		uint32		version = pg_atomic_read_u32(&bucket->version);
 		TagStamp   *stamp;
 		uint64		pending;
 		MlcTick		tick;
+		MlcTick		bound;
 
 		pg_read_barrier();
 		stamp = &bucket->stamps[way_of(bucket, name)];
 		pending = stamp->pending | (stamp->inherits ? bucket->stamps[REST].pending : 0);
 		tick = last_write(stamp, columns);
+		bound = pg_atomic_read_u64(&table->groups[mlc_stamps_group(name)]);
 		pg_read_barrier();
 		if (unlikely(version % 2 != 0 || version != pg_atomic_read_u32(&bucket->version)))
 			continue;
@@ -311,7 +363,7 @@ mlc_stamps_read(uint64 name, uint64 columns)
 			stamp->used = true;
 			stamp->wanted |= columns;
 		}
-		return (pending & columns) && !ignores_pending ? MLC_TICK_COMMITTING : tick;
+		return (pending & columns) && !ignores_pending ? MLC_TICK_COMMITTING : Min(tick, bound);
 	}
 	return MLC_TICK_COMMITTING;
 }

@@ -22,8 +22,15 @@ typedef uint64 MlcTick;
 #define MLC_NAME_DATABASE(dbid) mlc_readtag_relation(dbid, 1)
 #define MLC_NAME_SERVER MLC_NAME_DATABASE(InvalidOid)
 
+/* The name of any write to the catalogs of roles.  Needs catalog/pg_auth_members.h. */
+#define MLC_NAME_MEMBERSHIPS mlc_readtag_relation(InvalidOid, AuthMemRelationId)
+
 /* The name of any DDL that has named something.  It counts only for loads under way. */
 #define MLC_NAME_DDL(dbid) mlc_readtag_relation(dbid, 2)
+
+/* The names of one relation are in one group, which few others share. */
+#define MLC_STAMP_GROUPS (1 << MLC_READTAG_RELATION_BITS)
+#define mlc_stamps_group(name) ((name) >> (64 - MLC_READTAG_RELATION_BITS))
 
 typedef struct MlcWrittenTag
 {
@@ -43,14 +50,14 @@ extern MlcTick mlc_stamps_advance(void);
 /* Starts to bring into the processor's cache what counting in will write. */
 extern void mlc_stamps_prefetch(uint64 name);
 
-/* Before a commit is visible, and after it has sent its invalidation messages or has failed. */
+/* Before a commit is visible, and after it has sent its invalidation messages or has failed.  Returns its tick, or 0. */
 extern void mlc_stamps_count_in(MlcWrittenTag *tags, int ntags);
-extern void mlc_stamps_count_out(const MlcWrittenTag *tags, int ntags, bool committed);
+extern MlcTick mlc_stamps_count_out(const MlcWrittenTag *tags, int ntags, bool committed);
 
 /* Notes a write without counting in.  The caller keeps readers away until it is done. */
 extern void mlc_stamps_write(uint64 name, uint64 columns, MlcTick tick);
 
-/* A tick after which none of these columns was written.  From now on the name has an exact stamp. */
+/* A tick after which none of these columns was written.  From now on the name has an exact stamp, and its hint. */
 extern MlcTick mlc_stamps_read(uint64 name, uint64 columns);
 
 #endif							/* MLC_RESULTS_STAMPS_H */

@@ -3,12 +3,10 @@
  * results/writes.c
  *	  The tags that a transaction writes, from its rows to their stamps.
  *
- * results/capture.c shows most rows, but not those of COPY, of logical replication or of code
- * in C.  The heap counts every row for the statistics, however it came.  So a commit compares
- * that count with the rows that it has named, and names the whole table where they differ.
- * Without track_counts it names the whole database.
- *
- * What a savepoint takes back stays named, which costs some entries at most.
+ * results/capture.c shows the rows of tables that entries read, but not those of COPY, of logical
+ * replication or of code in C.  The heap counts every row for the statistics, however it came.  So
+ * a commit compares that count with the rows that were shown, and stamps the table's rows as unseen
+ * where they differ.  Without track_counts it stamps the whole database.
  *
  *-------------------------------------------------------------------------
  */
@@ -20,32 +18,29 @@
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/grow.h"
+#include "base/list.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "recheck/log.h"
 #include "results/mode.h"
+#include "results/notes.h"
 #include "results/prepared.h"
-#include "results/replay.h"
 #include "results/writes.h"
+#include "rule/inval.h"
 #include "rule/watched.h"
 #include "shm/segment.h"
 #include "storage/sinval.h"
-#include "utils/lsyscache.h"
 #include "utils/pgstat_internal.h"
 #include "utils/rel.h"
 
-#define MAX_TAGS (2 * MLC_WATCHED_NAMES)	/* of all tables together */
-#define RECENT 256
+#define RECENT 16				/* tags */
 
+/* A table or partition whose rows were shown. */
 typedef struct WrittenTable
 {
 	Oid			relid;
 	char		status;
-	uint64		relation;		/* the name of its root; 0: no entry reads it */
-	uint64		columns;		/* of all rows that were seen */
-	uint64		logged;			/* of those that recheck/log.c has taken */
-	bool		overflow;		/* some of them were not named */
-	int			tags;
+	MlcCollected *collected;	/* that of its root when it was last looked at */
 	int64		rows;			/* seen, and not rolled back */
 	SubTransactionId subxact;	/* of the latest */
 } WrittenTable;
@@ -57,6 +52,13 @@ typedef struct RowsBefore
 	Oid			relid;
 	int64		rows;
 } RowsBefore;
+
+/* A table that the statistics know as written, and the outermost subtransaction that has done so. */
+typedef struct CountedTable
+{
+	Oid			relid;
+	int			level;
+} CountedTable;
 
 #define SH_PREFIX written
 #define SH_ELEMENT_TYPE WrittenTable
@@ -73,6 +75,7 @@ typedef struct RowsBefore
 typedef struct Writes
 {
 	struct written_hash *tables;
+	uint64		catalogs;		/* mlc_inval_changes at the first of them */
 	MlcWrittenTag *tags;
 	int			ntags;
 	int			tags_size;
@@ -80,8 +83,13 @@ typedef struct Writes
 	RowsBefore *undo;
 	int			nundo;
 	int			undo_size;
+	CountedTable *own;
+	int			nown;
+	int			own_size;
+	int			own_level;		/* "own" is right for the levels below it */
+	uint64		shared;			/* see mlc_writes_shared(), or 0 */
+	bool		needs_note;		/* WAL may not show what it has changed */
 	bool		unknown;		/* it may have changed anything */
-	bool		roles;			/* in all databases */
 	bool		committing;
 	bool		prepares;
 	bool		stamped;		/* its database is switched on */
@@ -92,57 +100,81 @@ typedef struct Writes
 
 bool		mlc_writes_any = false;
 static Writes writes;
+static MlcTick own_ticks[MLC_STAMP_GROUPS];
 
-/* Places in writes.tags by the last bits of a name.  A leftover points to another name or past the end. */
-static int	recent[RECENT];
-
-static void
-append_tag(uint64 name, uint64 columns)
+static inline void
+add_tag(uint64 name, uint64 columns)
 {
-	mlc_writes_any = true;
-	writes.tags = mlc_grow(mlc_commit_context(), writes.tags, writes.ntags, &writes.tags_size, sizeof(MlcWrittenTag));
+	if (columns == 0)
+		return;
+	if (writes.ntags == writes.tags_size || writes.tags == NULL)
+	{
+		mlc_writes_any = true;
+		writes.tags = mlc_grow(mlc_commit_context(), writes.tags, writes.ntags, &writes.tags_size, sizeof(MlcWrittenTag));
+	}
 	writes.tags[writes.ntags].tag.name = name;
 	writes.tags[writes.ntags++].tag.columns = columns;
 }
 
-/* Returns whether it has taken room. */
-static bool
-add_tag(uint64 name, uint64 columns)
+/* For tags that tend to be repeated, as by the partitions of a table. */
+static void
+merge_tag(uint64 name, uint64 columns)
 {
-	int		   *place = &recent[name % RECENT];
-
-	if (*place < writes.ntags && writes.tags[*place].tag.name == name)
+	for (int i = Max(writes.ntags - RECENT, 0); i < writes.ntags; i++)
 	{
-		writes.tags[*place].tag.columns |= columns;
-		return false;
+		if (writes.tags[i].tag.name == name)
+		{
+			writes.tags[i].tag.columns |= columns;
+			return;
+		}
 	}
-	*place = writes.ntags;
-	mlc_stamps_prefetch(name);
-	append_tag(name, columns);
-	return true;
+	add_tag(name, columns);
 }
 
-/* Other tables may move.  The relation is NULL if it is not open. */
-static WrittenTable *
-table_of(Oid relid, const MlcWatched *open)
+/* A table that is attached and detached again shows no DDL, but its rows have the names of another root. */
+static void
+set_root(WrittenTable *table, Oid root)
 {
-	WrittenTable fresh = {.relid = relid,.subxact = TopSubTransactionId};
+	const MlcCollected *former = table->collected;
+
+	if (former != NULL && former->root == root)
+		return;
+	table->collected = mlc_collect_table(root);
+	if (former != NULL && !MLC_FAULT_SKIP("tags-other-root"))
+	{
+		table->collected->watched |= former->watched;
+		mlc_collect_unseen(table->collected, MLC_COLUMNS_ALL);
+	}
+}
+
+/* Other tables may move. */
+static WrittenTable *
+table_of(const MlcWatched *open)
+{
 	WrittenTable *table;
 	bool		found;
 
 	mlc_writes_any = true;
 	if (writes.tables == NULL)
-		writes.tables = written_create(TopTransactionContext, 4, NULL);
-	if ((table = written_lookup(writes.tables, relid)) != NULL)
-		return table;
-	if (open)
-		fresh.relation = open->relation;
-	else if (OidIsValid(get_rel_type_id(relid)) && get_rel_persistence(relid) == RELPERSISTENCE_PERMANENT)
-		fresh.relation = mlc_readtag_relation(MyDatabaseId, mlc_watched_root(relid));
-	table = written_insert(writes.tables, relid, &found);
-	fresh.status = table->status;
-	*table = fresh;
+	{
+		writes.tables = written_create(mlc_commit_context(), 2, NULL);
+		writes.catalogs = open->changes;
+	}
+	table = written_insert(writes.tables, open->relid, &found);
+	if (!found)
+	{
+		table->collected = NULL;
+		table->rows = 0;
+		table->subxact = TopSubTransactionId;
+	}
+	set_root(table, open->root);
 	return table;
+}
+
+MlcCollected *
+mlc_writes_table(Relation relation)
+{
+	return table_of(mlc_watched(relation))->collected;
 }
 
 static void
@@ -163,27 +195,22 @@ count_row(WrittenTable *table)
 }
 
 void
-mlc_writes_row(Relation relation, TupleTableSlot *row, TupleTableSlot *updated)
+mlc_writes_row(Relation relation, TupleTableSlot *old, TupleTableSlot *new, bool watched)
 {
-	const MlcWatched *watched = mlc_watched_all(relation);
-	WrittenTable *table = table_of(watched->relid, watched);
-	uint64		columns = mlc_watched_changes(watched, row, updated);
+	const MlcWatched *open = mlc_watched(relation);
+	WrittenTable *table = table_of(open);
 
-	table->columns |= columns;
-	table->overflow |= table->rows >= MLC_WATCHED_ROWS || table->tags > MLC_WATCHED_NAMES || writes.ntags > MAX_TAGS;
-	if (!table->overflow)
-	{
-		int			count;
-		const uint64 *names = mlc_watched_names(watched, row, updated, columns, &count);
+	/* Beside a trigger that does not always fire, a row may be shown twice. */
+	if (watched == open->watched)
+		count_row(table);
+	table->collected->watched |= watched;
+	mlc_collect_row(table->collected, relation, old, new);
+}
 
-		bool		logged = mlc_log_row(watched, row, updated, columns);
-
-		/* The first name is that of all rows. */
-		table->logged |= logged ? columns : 0;
-		for (int i = logged; i < count; i++)
-			table->tags += add_tag(names[i], columns);
-	}
-	count_row(table);
+void
+mlc_writes_end_subxact(void)
+{
+	writes.own_level = Min(writes.own_level, GetCurrentTransactionNestLevel() - 1);
 }
 
 void
@@ -192,8 +219,9 @@ mlc_writes_abort_subxact(SubTransactionId subxact)
 	while (writes.nundo > 0 && writes.undo[writes.nundo - 1].subxact >= subxact && !MLC_FAULT_SKIP("results-savepoint"))
 	{
 		const RowsBefore *before = &writes.undo[--writes.nundo];
-		WrittenTable *table = table_of(before->relid, NULL);
+		WrittenTable *table = written_lookup(writes.tables, before->relid);
 
+		Assert(table != NULL);
 		writes.rows -= table->rows - before->rows;
 		table->rows = before->rows;
 	}
@@ -205,8 +233,8 @@ count_in(int first)
 {
 	MlcWrittenTag *tags = writes.tags ? writes.tags + first : NULL;
 
-	if (writes.stamped)
-		mlc_replay_log(tags, writes.ntags - first);
+	if ((writes.needs_note && writes.stamped) || mlc_notes_are_wanted())
+		mlc_notes_write(tags, writes.ntags - first);
 	if (writes.prepares && !MLC_FAULT_SKIP("results-prepared"))
 		mlc_prepared_count_in(GetTopTransactionId(), tags, writes.ntags - first);
 	else if (tags != NULL)
@@ -221,10 +249,10 @@ mlc_writes_everything(void)
 {
 	bool		is_late = writes.sealed && !writes.unknown;
 
-	mlc_commit_has_work = mlc_writes_any = writes.unknown = true;
+	mlc_commit_has_work = mlc_writes_any = writes.unknown = writes.needs_note = true;
 	if (is_late && writes.stamped)
 	{
-		append_tag(MLC_NAME_DATABASE(MyDatabaseId), MLC_COLUMNS_ALL);
+		add_tag(MLC_NAME_DATABASE(MyDatabaseId), MLC_COLUMNS_ALL);
 		count_in(writes.ntags - 1);
 	}
 }
@@ -243,21 +271,46 @@ mlc_writes_name(uint64 name, uint64 columns)
 {
 	if (mlc_shared == NULL || !mlc_writes_begin_statement())
 		return;
-	(void) add_tag(name, columns);
-	(void) add_tag(MLC_NAME_DDL(MyDatabaseId), MLC_COLUMNS_ALL);
+	merge_tag(name, columns);
+	merge_tag(MLC_NAME_DDL(MyDatabaseId), MLC_COLUMNS_ALL);
 }
 
 void
 mlc_writes_tag(uint64 name)
 {
 	if (mlc_writes_begin_statement())
-		(void) add_tag(name, MLC_COLUMNS_ALL);
+		merge_tag(name, MLC_COLUMNS_ALL);
+	writes.needs_note = true;
 }
 
-/* Runs the variable "counts" through what the statistics know of this transaction's writes. */
-#define foreach_written() \
-	for (PgStat_SubXactStatus *level = pgstat_get_xact_stack_level(GetCurrentTransactionNestLevel()); level; level = level->prev) \
+/* Runs the variable "counts" through what the statistics know of this transaction's writes, from a level of nesting on. */
+#define foreach_written(from) \
+	for (PgStat_SubXactStatus *level = pgstat_get_xact_stack_level(GetCurrentTransactionNestLevel()); \
+		 level && level->nest_level >= (from); level = level->prev) \
 		for (PgStat_TableXactStatus *counts = level->first; counts; counts = counts->next)
+
+/* A level changes only while it is the innermost, so open savepoints are not walked again. */
+static void
+update_own_tables(void)
+{
+	int			kept = 0;
+
+	mlc_writes_any = true;
+	for (int i = 0; i < writes.nown; i++)
+		if (writes.own[i].level < writes.own_level)
+			writes.own[kept++] = writes.own[i];
+	writes.nown = kept;
+	foreach_written(writes.own_level)
+	{
+		const CountedTable table = {MLC_STATS_RELID(counts->parent), level->nest_level};
+
+		if (counts->upper != NULL)
+			continue;
+		writes.own = mlc_grow(mlc_commit_context(), writes.own, writes.nown, &writes.own_size, sizeof(CountedTable));
+		writes.own[writes.nown++] = table;
+	}
+	writes.own_level = GetCurrentTransactionNestLevel();
+}
 
 bool
 mlc_writes_concern(const MlcReadTag *tags, int ntags)
@@ -266,25 +319,42 @@ mlc_writes_concern(const MlcReadTag *tags, int ntags)
 		return false;
 	if (!mlc_writes_begin_statement())
 		return true;
-	foreach_written()
+	update_own_tables();
+	for (int i = 0; i < writes.nown; i++)
 	{
-		Oid			relid = MLC_STATS_RELID(counts->parent);
 		MlcReadTag	relation = {0};
 
 		/* What its DDL means is found out only at its commit. */
-		if (relid < FirstNormalObjectId)
+		if (writes.own[i].relid < FirstNormalObjectId)
 			return true;
-		relation.name = table_of(relid, NULL)->relation;
+		relation.name = mlc_watched_relation(writes.own[i].relid);
 		if (ntags > 0 && bsearch(&relation, tags, ntags, sizeof(MlcReadTag), mlc_readtag_compare))
 			return true;
 	}
 	return false;
 }
 
-void
-mlc_writes_roles(void)
+MlcTick
+mlc_writes_own_tick(uint64 name)
 {
-	mlc_writes_any = writes.roles = true;
+	return own_ticks[mlc_stamps_group(name)];
+}
+
+void
+mlc_writes_shared(uint64 name)
+{
+	Assert(writes.committing && !writes.sealed);
+	writes.shared = name;
+}
+
+static pg_noinline void
+check_roots(void)
+{
+	written_iterator iterator;
+
+	written_start_iterate(writes.tables, &iterator);
+	for (WrittenTable *table; (table = written_iterate(writes.tables, &iterator)) != NULL;)
+		set_root(table, mlc_watched_root(table->relid));
 }
 
 void
@@ -292,6 +362,8 @@ mlc_writes_begin_commit(void)
 {
 	mlc_writes_any = writes.committing = true;
 	writes.stamped = mlc_mode_begin_commit();
+	if (writes.tables != NULL && writes.catalogs != mlc_inval_changes)
+		check_roots();
 }
 
 bool
@@ -300,30 +372,26 @@ mlc_writes_are_stamped(void)
 	return writes.stamped;
 }
 
-/* Names the tables of which not all rows are named.  "coarse": none are.  True if a catalog was written. */
+/* Adds a tag for each table of which not all rows were shown.  True if a catalog was written. */
 static bool
-name_tables(bool coarse)
+name_unseen(void)
 {
 	bool		has_ddl = false;
 	int64		unlisted = writes.rows;
-	bool		in_ring = !writes.prepares && mlc_log_before_commit();
 
-	foreach_written()
+	foreach_written(0)
 	{
 		Oid			relid = MLC_STATS_RELID(counts->parent);
-		const WrittenTable *table = relid < FirstNormalObjectId ? NULL : table_of(relid, NULL);
+		const WrittenTable *table = writes.tables ? written_lookup(writes.tables, relid) : NULL;
+		int64		shown = table ? table->rows : 0;
+		uint64		relation;
 
-		has_ddl |= table == NULL;
-		if (table == NULL || table->relation == 0)
-			continue;
-		unlisted -= table->rows;
-		if (table->logged != 0)
-			(void) add_tag(in_ring ? mlc_readtag_logged(table->relation) : mlc_readtag_rows(table->relation), table->logged);
-		if ((counts->truncdropped || counts->tuples_inserted + counts->tuples_updated + counts->tuples_deleted != table->rows) &&
-			!MLC_FAULT_SKIP("results-counts"))
-			(void) add_tag(counts->truncdropped ? table->relation : mlc_readtag_unseen(table->relation), MLC_COLUMNS_ALL);
-		else if (coarse || table->overflow)
-			(void) add_tag(mlc_readtag_unseen(table->relation), table->columns);
+		unlisted -= shown;
+		if (relid < FirstNormalObjectId)
+			has_ddl = true;
+		else if ((counts->truncdropped || counts->tuples_inserted + counts->tuples_updated + counts->tuples_deleted != shown) &&
+				 !MLC_FAULT_SKIP("results-counts") && (relation = mlc_watched_relation(relid)) != 0)
+			merge_tag(counts->truncdropped ? relation : mlc_readtag_unseen(relation), MLC_COLUMNS_ALL);
 	}
 
 	/*
@@ -334,18 +402,41 @@ name_tables(bool coarse)
 	return has_ddl;
 }
 
+/* Tags with the same columns are kept together, which shortens the note. */
+static void
+name_collected(const MlcCollected *table, bool in_ring)
+{
+	add_tag(mlc_readtag_unseen(table->relation), table->unseen);
+	if (((table->logged | table->unlogged) & ~table->unseen) == 0)
+		return;
+	add_tag(mlc_readtag_unnamed(table->relation), table->unnamed);
+	add_tag(mlc_readtag_rows(table->relation), table->unlogged | (in_ring ? 0 : table->logged));
+	if (in_ring)
+		add_tag(mlc_readtag_logged(table->relation), table->logged);
+	if (table->revised != 0)
+		add_tag(mlc_readtag_revised(table->relation), table->revised);
+	for (int i = 0; i < table->nvalues; i++)
+		add_tag(table->values[i].name, table->values[i].columns);
+}
+
 /* Makes the tags cover all that the transaction has changed in its database. */
 static void
 complete_tags(void)
 {
-	bool		has_ddl = name_tables(false);
+	bool		has_ddl = name_unseen();
+	bool		in_ring = !writes.prepares && mlc_log_before_commit();
+	int			first_of_rows = writes.ntags;
 
 	/* DDL names nothing once the extension is dropped. */
 	writes.unknown |= !pgstat_track_counts || (has_ddl && !OidIsValid(mlc_watched_function()));
+	foreach_ptr(MlcCollected, table, mlc_collected)
+		name_collected(table, in_ring);
 	if (writes.prepares && writes.ntags >= MLC_PREPARED_TAGS)
 	{
-		writes.ntags = 0;
-		writes.unknown |= name_tables(true) || writes.ntags >= MLC_PREPARED_TAGS;
+		writes.ntags = first_of_rows;
+		foreach_ptr(MlcCollected, table, mlc_collected)
+			add_tag(mlc_readtag_unseen(table->relation), table->unseen | table->logged | table->unlogged);
+		writes.unknown |= writes.ntags >= MLC_PREPARED_TAGS;
 	}
 }
 
@@ -358,12 +449,14 @@ mlc_writes_before_commit(bool prepare)
 	writes.prepares = prepare;
 	if (writes.stamped)
 		complete_tags();
-	if (writes.roles || writes.unknown)
+	if (writes.stamped ? writes.unknown : writes.shared != 0)
 	{
 		writes.ntags = 0;
-		append_tag(writes.roles ? MLC_NAME_SERVER : MLC_NAME_DATABASE(MyDatabaseId), MLC_COLUMNS_ALL);
+		add_tag(MLC_NAME_DATABASE(MyDatabaseId), MLC_COLUMNS_ALL);
 	}
-	if (writes.stamped || writes.roles)
+	if (writes.shared != 0)
+		add_tag(writes.shared, MLC_COLUMNS_ALL);
+	if (writes.stamped || writes.shared != 0)
 		count_in(0);
 	writes.sealed = true;
 	MLC_FAULT("results-before-commit");
@@ -373,11 +466,23 @@ mlc_writes_before_commit(bool prepare)
 void
 mlc_writes_end(bool committed)
 {
+	MlcTick		tick = committed && writes.prepares ? MLC_TICK_COMMITTING : 0;
+
 	if (committed)
 		MLC_FAULT("results-before-stamp");
 	if (writes.counted > 0)
-		mlc_stamps_count_out(writes.tags, writes.counted, committed);
-	mlc_log_end(committed ? mlc_stamps_now() : 0);
+		tick = mlc_stamps_count_out(writes.tags, writes.counted, committed);
+	for (int i = 0; i < writes.ntags; i++)
+	{
+		MlcTick    *own = &own_ticks[mlc_stamps_group(writes.tags[i].tag.name)];
+
+		*own = Max(*own, tick);
+	}
+	if (writes.tables != NULL)
+	{
+		mlc_log_end(tick);
+		mlc_collect_forget();
+	}
 	if (writes.committing)
 		mlc_mode_end_commit();
 	memset(&writes, 0, sizeof(writes));

@@ -11,7 +11,8 @@
 #include "postgres.h"
 
 #include "executor/tuptable.h"
-#include "model/readtag.h"
+#include "results/collect.h"
+#include "results/stamps.h"
 #include "utils/relcache.h"
 
 /* False if the transaction has left mlc_writes_end() nothing to do. */
@@ -20,8 +21,11 @@ extern bool mlc_writes_any;
 /* Before any statement that may write.  False if naming its rows would gain nothing. */
 extern bool mlc_writes_begin_statement(void);
 
-/* A row of a permanent table was inserted or deleted, or else updated.  Allocates in the current context. */
-extern void mlc_writes_row(Relation relation, TupleTableSlot *row, TupleTableSlot *updated);
+/* Shows a row of a permanent table, as mlc_collect_row() takes it.  "watched": by the trigger of mlcache.watch(). */
+extern void mlc_writes_row(Relation relation, TupleTableSlot *old, TupleTableSlot *new, bool watched);
+
+/* Where its rows are collected. */
+extern MlcCollected *mlc_writes_table(Relation relation);
 
 /* DDL outdates the entries with this tag, or all of the database. */
 extern void mlc_writes_name(uint64 name, uint64 columns);
@@ -30,12 +34,20 @@ extern void mlc_writes_everything(void);
 /* The same for a tag that stands for no DDL. */
 extern void mlc_writes_tag(uint64 name);
 
-/* A change of roles outdates those of all databases. */
-extern void mlc_writes_roles(void);
+/* A name that entries of any database may carry.  It replaces an earlier one. */
+extern void mlc_writes_shared(uint64 name);
 
 /* Has this transaction written a catalog, or a table among these tags?  They are sorted. */
 extern bool mlc_writes_concern(const MlcReadTag *tags, int ntags);
 
+/*
+ * No earlier than this session's last commit with a name of the same group, or 0.  After a
+ * PREPARE with one it is MLC_TICK_COMMITTING for good.
+ */
+extern MlcTick mlc_writes_own_tick(uint64 name);
+
+/* At the end of any subtransaction, and of one that fails. */
+extern void mlc_writes_end_subxact(void);
 extern void mlc_writes_abort_subxact(SubTransactionId subxact);
 
 /*

@@ -3,7 +3,7 @@
  * rule/watched.c
  *	  Which tables are watched, and how the values of their columns are named.
  *
- * Writers and readers must agree without asking each other, so writers name every
+ * Writers and readers must agree without asking each other, so writers can name every
  * column whose type is cheap to hash.  Values are hashed by the type's hash family
  * under the column's collation: 7::int2 meets 7::int8, and 1.5 meets 1.50.
  *
@@ -19,6 +19,7 @@
 #include "base/compat.h"
 #include "base/fault.h"
 #include "catalog/namespace.h"
+#include "catalog/pg_collation.h"
 #include "catalog/pg_inherits.h"
 #include "catalog/pg_language.h"
 #include "catalog/pg_proc.h"
@@ -181,15 +182,16 @@ describe(MlcWatched *table, Relation relation)
 {
 	TupleDesc	desc = RelationGetDescr(relation);
 
-	table->detaching = table->has_hashers = table->has_indexes = false;
+	table->detaching = table->is_complete = false;
 	table->root = find_root(table->relid, &table->detaching);
 	table->relation = mlc_readtag_relation(MyDatabaseId, table->root);
+	table->permanent = RelationIsPermanent(relation);
 
 	/*
 	 * DDL on the tables above neither locks nor alters a partition that is
 	 * marked.
 	 */
-	table->watched = RelationIsPermanent(relation) && has_trigger(relation) && !table->detaching;
+	table->watched = table->permanent && has_trigger(relation) && !table->detaching;
 	if (table->columns)
 		pfree(table->columns);
 	table->columns = NULL;		/* in case the allocation fails */
@@ -207,19 +209,22 @@ describe(MlcWatched *table, Relation relation)
 		column->hasher.collation = attribute->attcollation;
 		column->hasher.relation = table->relation;
 		column->bit = column->hasher.attnum > 0 ? mlc_readtag_column(column->hasher.attnum) : MLC_COLUMNS_ALL;
+		column->hasher.key = column->bit;
 	}
 }
 
-/* This is dear in a new session, and a reader needs it for few columns. */
+/* This is dear in a new session, and needed for few columns. */
 static void
 find_hasher(MlcWatchedColumn *column, Oid typid)
 {
 	TypeCacheEntry *type = column->bit == 0 ? NULL : hashable(typid);
 
-	if (type == NULL)
-		return;
-	column->family = type->hash_opf;
-	set_type(&column->hasher, type);
+	if (type != NULL)
+	{
+		column->family = type->hash_opf;
+		set_type(&column->hasher, type);
+	}
+	column->has_hasher = true;
 }
 
 const MlcWatched *
@@ -261,6 +266,50 @@ mlc_watched(Relation relation)
 	return latest = table;
 }
 
+uint64
+mlc_watched_relation(Oid relid)
+{
+	const MlcWatched *known = latest;
+
+	if (cache != NULL && (known == NULL || known->relid != relid))
+		known = hash_search(cache, &relid, HASH_FIND, NULL);
+	if (known != NULL && known->changes == mlc_inval_changes)
+		return known->permanent ? known->relation : 0;
+
+	/* Indexes and TOAST tables have no row type. */
+	if (!OidIsValid(get_rel_type_id(relid)) || get_rel_persistence(relid) != RELPERSISTENCE_PERMANENT)
+		return 0;
+	return mlc_readtag_relation(MyDatabaseId, mlc_watched_root(relid));
+}
+
+/* Equal expressions get the same hash in all sessions. */
+static bool
+hash_expression(Node *node, void *arg)
+{
+	uint32	   *hash = arg;
+	const Const *constant = (const Const *) node;
+
+	if (node == NULL)
+		return false;
+	if (IsA(node, Var))
+		*hash = hash_combine(*hash, (uint32) ((Var *) node)->varattno);
+	else if (IsA(node, FuncExpr))
+		*hash = hash_combine(*hash, ((FuncExpr *) node)->funcid);
+	else if (IsA(node, Const) && !constant->constisnull && (constant->consttype == TEXTOID || constant->consttype == INT4OID))
+		*hash = hash_combine(*hash, datum_image_hash(constant->constvalue, constant->constbyval, constant->constlen));
+	return expression_tree_walker(node, hash_expression, arg);
+}
+
+/* Expressions share the upper bits with columns that few tables have. */
+static uint64
+key_of(Expr *expr)
+{
+	uint32		hash = 0;
+
+	(void) hash_expression((Node *) expr, &hash);
+	return UINT64CONST(1) << (32 + murmurhash32(hash) % 32);
+}
+
 static void
 add_expression(MlcWatched *table, MlcIndexed *indexed)
 {
@@ -274,51 +323,55 @@ add_expression(MlcWatched *table, MlcIndexed *indexed)
 
 	/* Expressions that begin with the same column share their names. */
 	column->hasher.attnum = (AttrNumber) (MaxTupleAttributeNumber + table->columns[linitial_int(indexed->inputs) - 1].hasher.attnum);
-	column->hasher.collation = exprCollation((Node *) indexed->expr);
+	column->hasher.key = key_of(indexed->expr);
 	column->hasher.relation = table->relation;
+
+	/*
+	 * Inputs with different collations leave it without one, and a text
+	 * cannot be hashed so.
+	 */
+	column->hasher.collation = exprCollation((Node *) indexed->expr);
+	if (!OidIsValid(column->hasher.collation))
+		column->hasher.collation = C_COLLATION_OID;
 	find_hasher(column, exprType((Node *) indexed->expr));
-	if (column->hasher.function != NULL)
-		table->expressions = lappend(table->expressions, expression);
+	if (column->hasher.function == NULL)
+		return;
+	table->expressions = lappend(table->expressions, expression);
+	table->indexed |= column->hasher.key;
 }
 
-static MlcWatched *
-with_indexes(Relation relation)
+const MlcWatched *
+mlc_watched_all(Relation relation)
 {
 	MlcWatched *table = unconstify(MlcWatched *, mlc_watched(relation));
 	Bitmapset  *keys = NULL;
 	MemoryContext old;
 
-	if (table->has_indexes)
+	if (table->is_complete)
 		return table;
 	if (table->memory == NULL)
 		table->memory = AllocSetContextCreate(context, "mlcache indexed expressions", ALLOCSET_SMALL_SIZES);
 	MemoryContextReset(table->memory);
 	table->expressions = NIL;
+	table->indexed = 0;
 	old = MemoryContextSwitchTo(table->memory);
 	foreach_ptr(MlcIndexed, indexed, mlc_indexed_find(relation, &keys))
 		add_expression(table, indexed);
 	MemoryContextSwitchTo(old);
 	for (int attnum = bms_next_member(keys, 0); attnum > 0; attnum = bms_next_member(keys, attnum))
+	{
 		table->columns[attnum - 1].indexed = true;
-	table->has_indexes = true;
+		table->indexed |= table->columns[attnum - 1].bit;
+	}
+	table->under_policy = relation->rd_rel->relrowsecurity || has_superclass(table->relid);
+	table->is_complete = true;
 	return table;
 }
 
 bool
 mlc_watched_has_expressions(Relation relation)
 {
-	return with_indexes(relation)->expressions != NIL;
-}
-
-const MlcWatched *
-mlc_watched_all(Relation relation)
-{
-	MlcWatched *table = with_indexes(relation);
-
-	for (int i = 0; !table->has_hashers && i < RelationGetDescr(relation)->natts; i++)
-		find_hasher(&table->columns[i], TupleDescAttr(RelationGetDescr(relation), i)->atttypid);
-	table->has_hashers = true;
-	return table;
+	return mlc_watched_all(relation)->expressions != NIL;
 }
 
 /*
@@ -380,7 +433,7 @@ const MlcIndexed *
 mlc_watched_expression(Relation relation, Expr *expr, List *quals, Oid operator, Oid collation,
 					   Oid value_type, MlcHasher *hasher)
 {
-	foreach_ptr(WatchedExpression, expression, with_indexes(relation)->expressions)
+	foreach_ptr(WatchedExpression, expression, mlc_watched_all(relation)->expressions)
 	{
 		const MlcIndexed *indexed = expression->indexed;
 
@@ -441,14 +494,35 @@ is_toasted(Datum value)
 	return VARATT_IS_EXTERNAL(DatumGetPointer(value)) || VARATT_IS_COMPRESSED(DatumGetPointer(value));
 }
 
-static inline uint64
-written_name(const MlcWatchedColumn *column, Datum value)
+static inline bool
+holds_toasted(TupleTableSlot *row, int i)
 {
-	if (!is_long(&column->hasher, value))
-		return short_name(&column->hasher, value);
-	if (column->indexed || (!is_toasted(value) && toast_raw_datum_size(value) <= HUGE_VALUE))
-		return long_name(&column->hasher, value);
-	return mlc_watched_wildcard(&column->hasher, value);
+	slot_getsomeattrs(row, i + 1);
+	return TupleDescAttr(row->tts_tupleDescriptor, i)->attlen == -1 && !row->tts_isnull[i] && is_toasted(row->tts_values[i]);
+}
+
+/* Stores the name of the value in a column, and returns whether there is one. */
+static inline bool
+name_column(const MlcWatchedColumn *column, MlcWrittenRow *write, TupleTableSlot *row, int i, uint64 *name)
+{
+	const MlcHasher *hasher = &column->hasher;
+	bool		exact = (write->exact & hasher->key) != 0;
+	bool		toasted = holds_toasted(row, i);
+	Datum		value = row->tts_values[i];
+
+	if (row->tts_isnull[i])
+		return false;
+	if (is_long(hasher, value))
+		*name = (exact && column->indexed) || (!toasted && toast_raw_datum_size(value) <= HUGE_VALUE) ?
+			long_name(hasher, value) : mlc_watched_wildcard(hasher, value);
+	else if (exact || !toasted || hasher->bytewise)
+		*name = short_name(hasher, value);
+	else
+	{
+		write->keys &= ~hasher->key;
+		return false;
+	}
+	return true;
 }
 
 static bool
@@ -458,9 +532,7 @@ has_toasted_input(const MlcIndexed *indexed, TupleTableSlot *row)
 
 	foreach(lc, indexed->inputs)
 	{
-		int			i = lfirst_int(lc) - 1;
-
-		if (TupleDescAttr(row->tts_tupleDescriptor, i)->attlen == -1 && !row->tts_isnull[i] && is_toasted(row->tts_values[i]))
+		if (holds_toasted(row, lfirst_int(lc) - 1))
 			return true;
 	}
 	return false;
@@ -468,22 +540,23 @@ has_toasted_input(const MlcIndexed *indexed, TupleTableSlot *row)
 
 /* Stores up to two names, and returns their number. */
 static int
-name_expression(const WatchedExpression *expression, TupleTableSlot *row, TupleTableSlot *updated, uint64 columns, uint64 *names)
+name_expression(const WatchedExpression *expression, const MlcWrittenRow *write, uint64 *names)
 {
 	const MlcHasher *hasher = &expression->column.hasher;
-	bool		changed = (columns & expression->column.bit) != 0;
+	bool		changed = (write->columns & expression->column.bit) != 0;
+	bool		exact = changed && (write->exact & hasher->key) != 0;
 	Datum		value;
 	int			n = 0;
 
 	/* An index that is being built may be valid by the time of the commit. */
-	if (!expression->indexed->valid || (!changed && has_toasted_input(expression->indexed, row)))
+	if (!expression->indexed->valid || (!exact && has_toasted_input(expression->indexed, write->row)))
 	{
 		names[0] = mlc_watched_any_expression(hasher->relation);
 		return 1;
 	}
-	if (mlc_indexed_compute(expression->indexed, row, &value) && !MLC_FAULT_SKIP("tags-expression"))
+	if (mlc_indexed_compute(expression->indexed, write->row, &value) && !MLC_FAULT_SKIP("tags-expression"))
 		names[n++] = mlc_watched_name(hasher, value);
-	if (updated && changed && mlc_indexed_compute(expression->indexed, updated, &value))
+	if (write->updated && changed && mlc_indexed_compute(expression->indexed, write->updated, &value))
 		names[n++] = mlc_watched_name(hasher, value);
 	return n;
 }
@@ -495,7 +568,9 @@ differs(TupleTableSlot *row, TupleTableSlot *updated, int i)
 
 	if (row->tts_isnull[i] || updated->tts_isnull[i])
 		return row->tts_isnull[i] != updated->tts_isnull[i];
-	if (datumIsEqual(row->tts_values[i], updated->tts_values[i], attribute->attbyval, attribute->attlen))
+	if (attribute->attbyval)
+		return row->tts_values[i] != updated->tts_values[i];
+	if (datumIsEqual(row->tts_values[i], updated->tts_values[i], false, attribute->attlen))
 		return false;
 
 	/* An ORM writes every column, and the new row may not be compressed yet. */
@@ -519,28 +594,34 @@ mlc_watched_changes(const MlcWatched *watched, TupleTableSlot *row, TupleTableSl
 }
 
 uint64 *
-mlc_watched_names(const MlcWatched *watched, TupleTableSlot *row, TupleTableSlot *updated, uint64 columns, int *count)
+mlc_watched_names(const MlcWatched *watched, MlcWrittenRow *write, int *count)
 {
-	int			natts = row->tts_tupleDescriptor->natts;
-	uint64	   *names = palloc(sizeof(uint64) * (2 * (natts + list_length(watched->expressions)) + 1));
+	TupleDesc	desc = write->row->tts_tupleDescriptor;
+	uint64	   *names = palloc(sizeof(uint64) * 2 * (desc->natts + list_length(watched->expressions)));
 	int			n = 0;
 
-	slot_getallattrs(row);
-	names[n++] = mlc_readtag_rows(watched->relation);
-	for (int i = 0; i < natts; i++)
+	Assert(watched->is_complete);
+	for (int i = 0; i < desc->natts; i++)
 	{
-		const MlcWatchedColumn *column = &watched->columns[i];
-		bool		changed = updated && (columns & column->bit) != 0;
+		MlcWatchedColumn *column = &watched->columns[i];
+		bool		changed = write->updated && (write->columns & column->bit) != 0;
 
+		if ((write->keys & column->hasher.key) == 0)
+			continue;
+		if (!column->has_hasher)
+			find_hasher(column, TupleDescAttr(desc, i)->atttypid);
 		if (column->hasher.function == NULL)
 			continue;
-		if (!row->tts_isnull[i] && !(changed && MLC_FAULT_SKIP("tags-old-row")))
-			names[n++] = written_name(column, row->tts_values[i]);
-		if (changed && !updated->tts_isnull[i])
-			names[n++] = written_name(column, updated->tts_values[i]);
+		if (!(changed && MLC_FAULT_SKIP("tags-old-row")))
+			n += name_column(column, write, write->row, i, names + n);
+		if (changed)
+			n += name_column(column, write, write->updated, i, names + n);
 	}
 	foreach_ptr(WatchedExpression, expression, watched->expressions)
-		n += name_expression(expression, row, updated, columns, names + n);
+	{
+		if ((write->keys & expression->column.hasher.key) != 0)
+			n += name_expression(expression, write, names + n);
+	}
 	*count = n;
 	return names;
 }

@@ -24,6 +24,7 @@ typedef struct MlcHasher
 	Oid			collation;
 	bool		bytewise;		/* a text whose equal values have equal bytes */
 	AttrNumber	attnum;			/* in the root; past all, for an expression */
+	uint64		key;			/* the column's bit, or one for the expression */
 	uint64		relation;
 } MlcHasher;
 
@@ -32,6 +33,7 @@ typedef struct MlcWatchedColumn
 	uint64		bit;			/* 0: it has been dropped */
 	Oid			family;			/* of hash operators */
 	bool		indexed;
+	bool		has_hasher;		/* a writer has looked for one */
 	MlcHasher	hasher;
 } MlcWatchedColumn;
 
@@ -41,14 +43,28 @@ typedef struct MlcWatched
 	uint64		changes;		/* mlc_inval_changes when it was made */
 	Oid			root;			/* of its partitions, or itself */
 	uint64		relation;		/* mlc_readtag_relation() of the root */
+	bool		permanent;
 	bool		watched;		/* every change of its own rows is named */
 	bool		detaching;		/* it or a table above it, concurrently */
-	bool		has_hashers;	/* for all columns */
 	MlcWatchedColumn *columns;	/* by its own attnum - 1 */
-	bool		has_indexes;	/* they have been looked at */
-	List	   *expressions;	/* of those, that writers name */
+	bool		is_complete;	/* the fields below are set */
+	bool		under_policy;	/* it has row security, or a parent that may
+								 * have */
+	uint64		indexed;		/* the keys of indexed columns and expressions */
+	List	   *expressions;	/* of its indexes, that writers can name */
 	MemoryContext memory;		/* of that list, or NULL */
 } MlcWatched;
+
+/* A row that a writer names. */
+typedef struct MlcWrittenRow
+{
+	TupleTableSlot *row;
+	TupleTableSlot *updated;	/* NULL: it was inserted or deleted */
+	uint64		columns;		/* mlc_watched_changes() */
+	uint64		keys;			/* to name it by */
+	uint64		exact;			/* those of them that are worth fetching a
+								 * large value */
+} MlcWrittenRow;
 
 /* Past so many rows or names of one table, a transaction names the table instead. */
 #define MLC_WATCHED_ROWS 32768
@@ -57,14 +73,17 @@ typedef struct MlcWatched
 /* Describes any relation.  Good until the next call. */
 extern const MlcWatched *mlc_watched(Relation relation);
 
-/* The same for a writer, with the hashers of all columns. */
+/* The same with all fields. */
 extern const MlcWatched *mlc_watched_all(Relation relation);
 
 /* The columns that a write has changed.  "updated" is NULL for a row that was inserted or deleted. */
 extern uint64 mlc_watched_changes(const MlcWatched *watched, TupleTableSlot *row, TupleTableSlot *updated);
 
-/* After that: the names of the write, in the current context. */
-extern uint64 *mlc_watched_names(const MlcWatched *watched, TupleTableSlot *row, TupleTableSlot *updated, uint64 columns, int *count);
+/* The names of its values, in the current context.  Takes the keys that it has not named out of write->keys. */
+extern uint64 *mlc_watched_names(const MlcWatched *watched, MlcWrittenRow *write, int *count);
+
+/* The name of a locked table that need not be open, or 0 if no entry can read it. */
+extern uint64 mlc_watched_relation(Oid relid);
 
 /* The topmost table that it is a partition of, or itself.  Takes no lock. */
 extern Oid	mlc_watched_root(Oid relid);

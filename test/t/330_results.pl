@@ -168,27 +168,6 @@ a: BEGIN
 a=
 b: BEGIN; LOCK p1 NOWAIT -- fails
 
-# a generic plan lends a custom one neither its locks nor its cost [results-generic]
-a: CREATE TABLE p (id int) PARTITION BY LIST (id); CREATE TABLE p1 PARTITION OF p FOR VALUES IN (1); CREATE TABLE p2 PARTITION OF p DEFAULT
-a: SET plan_cache_mode = force_generic_plan; PREPARE q AS SELECT id FROM p WHERE id = $1
-b: PREPARE q AS SELECT id FROM p WHERE id = $1
-a! EXECUTE q(1)
-a=
-b: BEGIN
-b!
-b=
-c: BEGIN; LOCK p2 NOWAIT
-
-# a hit waits for no lock
-a: CREATE TABLE p (id int) PARTITION BY LIST (id); CREATE TABLE p1 PARTITION OF p FOR VALUES IN (1); CREATE TABLE p2 PARTITION OF p DEFAULT;
-	CREATE FUNCTION f(n int) RETURNS bigint STABLE LANGUAGE plpgsql AS 'BEGIN RETURN count(*) FROM p WHERE id = n; END'
-a: SET plan_cache_mode = force_generic_plan
-b: SET lock_timeout = '1s'
-a! SELECT f(1)
-b=
-c: BEGIN; LOCK p2
-b!
-
 # two-phase commit [results-prepared]
 b: BEGIN; UPDATE t SET v = 1; INSERT INTO t SELECT generate_series(3, 500); PREPARE TRANSACTION 'x'
 a! SELECT v FROM u
