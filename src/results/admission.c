@@ -4,7 +4,7 @@
  *	  Whether a miss is worth a load, by what its shape has cost and saved.
  *
  * Each shape has an account.  Hits pay in what they save, lookups and loads take out what they
- * cost beyond a plain run, and an overdrawn shape loads nothing.  Each miss also pays in a 64th
+ * cost beyond a plain run, and an overdrawn shape loads nothing.  A slow miss also pays in a 64th
  * of a plain run.  That bounds what a shape without hits can lose, and lets one whose loads cost
  * next to nothing go on trying.
  *
@@ -144,7 +144,7 @@ mlc_admission_decide(MlcAccount *account, const MlcRunCosts *costs, MlcMissCause
 	bool		overdrawn = account->balance + credit(costs) <= 0;
 
 	account->misses++;
-	pay_in(account, costs, plain_time(costs) / TOLERANCE - LOOKUP);
+	pay_in(account, costs, mlc_admission_is_slow(costs) ? plain_time(costs) / TOLERANCE : -LOOKUP);
 	if (overdrawn)
 		return MLC_ADMIT_OVERDRAWN;
 	if (cause == MLC_MISS_SECOND)

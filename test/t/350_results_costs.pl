@@ -41,7 +41,7 @@ sub fetches
 	my ($write) = @_;
 
 	return sql("BEGIN; $write; SELECT pg_stat_get_xact_numscans(indexrelid) FROM pg_index, pg_class"
-		  . " WHERE indrelid = reltoastrelid AND relname = 'document'; ROLLBACK");
+		  . " WHERE indrelid = reltoastrelid AND oid = 'document'::regclass; ROLLBACK");
 }
 
 my $delete = 'DELETE FROM document WHERE id = 1';
@@ -177,13 +177,6 @@ a! SELECT count(*) FROM p
 a! SELECT count(*) FROM u
 b: ALTER TABLE p ATTACH PARTITION u FOR VALUES IN (1); INSERT INTO p VALUES (1); ALTER TABLE p DETACH PARTITION u
 a!
-
-# a new table that is indexed after it was filled [tags-new-table]
-a: TABLE t
-a: BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE u
-b: CREATE TABLE n (code text); select mlcache.watch('n'); INSERT INTO n VALUES ('NO'); CREATE INDEX ON n (lower(code))
-a! SELECT count(*) FROM n WHERE lower(code) = 'no'
-c!
 
 # an indexed expression without a collation
 b: CREATE TABLE n (a text COLLATE "C", b text COLLATE "POSIX"); CREATE INDEX ON n ((a || b) COLLATE "C")

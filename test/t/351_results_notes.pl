@@ -62,6 +62,7 @@ $standby->start;
 connect_standby(1);
 is(notes('UPDATE wide SET c1 = c1 + 1'), 72, 'with one, a wide row has three tags');
 is(notes('INSERT INTO wide VALUES (2), (3)'), 80, 'and each further row one more');
+sql('VACUUM');    # or the session might log the pruning of a catalog
 is(notes('INSERT INTO visit DEFAULT VALUES'), '', 'an unlogged write has no note, which would make it wait for the disk');
 MlcScenes::run(do { local $/ = undef; <DATA> });
 
@@ -76,6 +77,7 @@ A=
 a: UPDATE t SET v = 1
 -: connect_standby(1)
 A!
+A:
 A=
 
 # a standby relies only on the values of indexed columns
@@ -91,6 +93,13 @@ a: INSERT INTO t SELECT generate_series(3, 200)
 A=
 a: INSERT INTO t SELECT generate_series(900, 400, -1)
 A!
+
+# a new table whose values change after they were named [tags-new-table]
+a: TABLE t
+a: BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE u
+b: CREATE TABLE fresh_SCENE (id int PRIMARY KEY); INSERT INTO fresh_SCENE VALUES (1); ALTER TABLE fresh_SCENE ALTER id TYPE int USING 2
+a! SELECT count(*) FROM fresh_SCENE WHERE id = 2
+c!
 
 # a new login that is made in another database
 A! SELECT v FROM u
