@@ -50,6 +50,7 @@ typedef struct MlcEntryLoad
 	uint32		generation;
 	MlcTick		tick;
 	bool		open_ended;		/* the caller sets it */
+	int64		saving;			/* likewise: the ns that a hit saves */
 	MlcRecording *recording;	/* the caller ends it */
 	MlcRecheckLoad *statement;	/* NULL, unless it is a client's */
 } MlcEntryLoad;

@@ -51,6 +51,7 @@ typedef struct MlcStatementLoad
 	MlcShape   *shape;
 	QueryDesc  *query;			/* NULL until it has started */
 	bool		active;			/* inside one of the calls */
+	bool		is_planned;		/* before it began */
 	int64		planning_ns;
 	int64		spent_ns;		/* while active: less the clock */
 	List	   *inner_relations;	/* Oids, of the statements in its
@@ -117,7 +118,7 @@ end(const char *refusal)
 	MlcStatementLoad *load = mlc_loading;
 
 	mlc_loading = NULL;
-	mlc_shapes_loaded(load->shape, load->spent_ns, refusal);
+	mlc_shapes_loaded(load->shape, refusal);
 	mlc_verified_release(refusal == NULL);
 	mlc_recording_end(load->entry.recording);
 }
@@ -180,6 +181,7 @@ mlc_miss_begin(MlcShape *shape, MlcHash128 key, Query *query, bool is_planned)
 	mlc_loading = MemoryContextAllocZero(entry.recording->context, sizeof(MlcStatementLoad));
 	mlc_loading->entry = entry;
 	mlc_loading->shape = shape;
+	mlc_loading->is_planned = is_planned;
 	mlc_loading->active = true;
 	mlc_loading->entry.statement = &mlc_loading->recheck;
 	mlc_loading->recheck.began_us = mlc_clock_us();
@@ -381,12 +383,14 @@ store(MlcStatementLoad *load)
 
 	load->spent_ns += mlc_clock_ns();
 	rows->locks_more = locks_more;
+	rows->generic = load->is_planned && load->query->params != NULL;
 	rows->cost = stmt->planTree->total_cost + mlc_hit_planning_cost(stmt);
 	rows->planning_ns = load->planning_ns;
 	rows->running_ns = load->spent_ns - load->planning_ns;
 	load->recheck.running_ns = rows->running_ns;
 	load->recheck.own_relations = stmt->relationOids;
 	load->recheck.inner_relations = load->inner_relations;
+	load->entry.saving = mlc_shapes_saving(load->shape, !load->is_planned, load->spent_ns);
 	refusal = mlc_entry_store(&load->entry, load->rows.data, load->rows.len);
 	if (refusal == NULL && (fills < SAMPLED || fills % SAMPLED == 0))
 		mlc_statement_sample_keep(&load->entry, load->query, list_concat(load->inner_relations, stmt->relationOids));
