@@ -43,7 +43,7 @@ may_become(Oid role)
 	Oid			toast;
 
 	GetTempNamespaceState(&temp, &toast);
-	return !OidIsValid(temp) || has_privs_of_role(GetUserId(), role) || MLC_FAULT_SKIP("rerun-temporary");
+	return !OidIsValid(temp) || has_privs_of_role(GetUserId(), role);
 }
 
 /* Parsing may run the check of a domain already. */

@@ -93,7 +93,7 @@ follow_relation(Oid relid, bool in_vacuum)
 
 	/* VACUUM FULL writes the same rows into a new file. */
 	changes = in_vacuum ? 0 : mlc_definition_changes(relid, ~0);
-	if (in_vacuum && is && was->relfilenode != is->relfilenode && !MLC_FAULT_SKIP("watch-moved"))
+	if (in_vacuum && is && was->relfilenode != is->relfilenode)
 		mlc_tags_name_moved(mlc_watched_root(relid));
 
 	/*

@@ -126,7 +126,7 @@ mlc_synchronous_before_commit(void)
 	if (MyBackendType != B_BACKEND || !OidIsValid(MyDatabaseId) ||
 		!(noted || TransactionIdIsValid(GetTopTransactionIdIfAny())) || !OidIsValid(mlc_rule_relid()))
 		return;
-	if (noted || has_written_cached_rows() || MLC_FAULT_SKIP("synchronous-uncached"))
+	if (noted || has_written_cached_rows())
 	{
 		/*
 		 * Just after a start the relay has no entry yet, while Redis still
@@ -171,7 +171,7 @@ mlc_synchronous_wait(void)
 	 * Nothing is cached before a first relay is ready, and a test database
 	 * may never get one.
 	 */
-	if (unserved && !relay->ready && !MLC_FAULT_SKIP("synchronous-unserved"))
+	if (unserved && !relay->ready)
 		return;
 	delivery = mlc_delivery_await(relay, XactLastCommitEnd, mlc_synchronous_apply_timeout);
 	if (delivery == MLC_DELIVERED)

@@ -234,8 +234,7 @@ capture_disguised(MlcRelationRules *rules, MlcBinding *binding,
 
 	if (binding->rule->filter && binding->filter == NULL && !binding->broken)
 		prepare_filter(binding, trigdata->tg_relation, rules->context);
-	if (!wants_disguise(binding, trigdata->tg_relation) ||
-		MLC_FAULT_SKIP("capture-disguise"))
+	if (!wants_disguise(binding, trigdata->tg_relation))
 	{
 		capture(binding, trigdata, key);
 		return;

@@ -46,7 +46,7 @@ static XLogRecPtr last_commit = InvalidXLogRecPtr;
 static void
 check_not_written(void)
 {
-	if (mlc_commit_is_logged && !MLC_FAULT_SKIP("capture-late"))
+	if (mlc_commit_is_logged)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_TRANSACTION_STATE),
 				 errmsg("cannot change a cached table while the transaction commits"),

@@ -8,7 +8,6 @@
 #include "postgres.h"
 
 #include "access/xact.h"
-#include "base/fault.h"
 #include "decode/catalogs.h"
 #include "rule/inval.h"
 #include "rule/rule.h"
@@ -38,8 +37,6 @@ mlc_catalogs_forget(void)
 {
 	uint64		rules = count_changes();
 
-	if (MLC_FAULT_SKIP("relay-forget-catalogs"))
-		return;
 	InvalidateSystemCaches();
 
 	/* that was us: nothing has changed */

@@ -562,7 +562,7 @@ apply_disguised(LogicalDecodingContext *ctx, MlcBinding *binding,
 {
 	MlcDisguise disguise;
 
-	if (!binding->disguise || MLC_FAULT_SKIP("decode-disguise"))
+	if (!binding->disguise)
 	{
 		apply_binding(ctx, binding, relation, change);
 		return;
@@ -713,8 +713,7 @@ emit_free(LogicalDecodingContext *ctx, MlcRule *rule, MlcOp op,
 	StringInfoData payload;
 
 	/* a rule that came in the meantime has the key now */
-	if (mlc_event_has_body(op) && mlc_match_key(key->data, key->len) &&
-		!MLC_FAULT_SKIP("decode-set"))
+	if (mlc_event_has_body(op) && mlc_match_key(key->data, key->len))
 		op = MLC_OP_INVALIDATE;
 	if (!mlc_event_has_body(op))
 	{

@@ -157,7 +157,7 @@ need_of_relation(Oid relid, SieveFile *entry)
 	 * mlcache.rule.
 	 */
 	if (relid != mlc_rule_relid() && !get_rel_relispartition(relid) &&
-		mlc_rule_of_table(relid) == NIL && !MLC_FAULT_SKIP("sieve-unopened"))
+		mlc_rule_of_table(relid) == NIL)
 		return NEED_NOTHING;
 	relation = RelationIdGetRelation(relid);
 	if (!RelationIsValid(relation))
@@ -307,8 +307,7 @@ has_created(ReorderBufferTXN *txn, MlcRelFile file)
 {
 	SieveCreation creation = {txn->xid, file};
 
-	return hash_search(creations, &creation, HASH_FIND, NULL) != NULL ||
-		MLC_FAULT_SKIP("sieve-created");
+	return hash_search(creations, &creation, HASH_FIND, NULL) != NULL;
 }
 
 /*

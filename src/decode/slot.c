@@ -139,8 +139,7 @@ mlc_slot_check_deaths(void)
 	if (died_at == InvalidXLogRecPtr || died_at != mlc_relay->died_at)
 		mlc_relay->deaths = 0;
 	mlc_relay->died_at = died_at;
-	if (died_at == InvalidXLogRecPtr || ++mlc_relay->deaths < MAX_DEATHS ||
-		MLC_FAULT_SKIP("relay-deaths"))
+	if (died_at == InvalidXLogRecPtr || ++mlc_relay->deaths < MAX_DEATHS)
 		return;
 	mlc_relay->deaths = 0;
 	ereport(WARNING,
@@ -227,8 +226,6 @@ mlc_slot_drop(void)
 static void
 keep_rows(void)
 {
-	if (MLC_FAULT_SKIP("relay-keep-rows"))
-		return;
 	LWLockAcquire(ProcArrayLock, LW_EXCLUSIVE);
 	MyProc->statusFlags &= ~PROC_IN_LOGICAL_DECODING;
 	ProcGlobal->statusFlags[MyProc->pgxactoff] = MyProc->statusFlags;

@@ -247,8 +247,7 @@ mlc_l1_is_held(MlcL1Database *database)
 	int64		until = pg_atomic_read_u64(&database->held_until);
 
 	pg_read_barrier();
-	return until != 0 && RecoveryInProgress() &&
-		(mlc_clock_boot_ms() < until || MLC_FAULT_SKIP("l1-hold"));
+	return until != 0 && RecoveryInProgress() && mlc_clock_boot_ms() < until;
 }
 
 void

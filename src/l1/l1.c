@@ -110,8 +110,7 @@ copy_line(MlcStore *store, const MlcLine *line, uint16 db, uint32 keylen,
 	if (!mlc_store_holds(store, value, vallen) ||
 		!mlc_store_holds(store, value + vallen, MLC_L1_TAIL_LEN(ntags)) ||
 		!tags_are_good(database, value + vallen, ntags) ||
-		(line->epoch != pg_atomic_read_u32(&database->epoch) &&
-		 !MLC_FAULT_SKIP("l1-epoch")) ||
+		line->epoch != pg_atomic_read_u32(&database->epoch) ||
 		(expiry != 0 && mlc_clock_coarse_ms() >= expiry))
 		return false;
 	hit->rule = line->rule;
@@ -147,8 +146,7 @@ look_unlocked(MlcPartition *partition, uint64 hash, uint16 db, const char *key,
 	found = copy_line(store, line, db, keylen, hit);
 	MLC_FAULT("l1-copied");
 	pg_read_barrier();
-	if (likely(pg_atomic_read_u32(&partition->changes) == changes) ||
-		MLC_FAULT_SKIP("l1-unlocked"))
+	if (likely(pg_atomic_read_u32(&partition->changes) == changes))
 		return found;
 	if (found && hit->value)
 		pfree(hit->value);
@@ -327,9 +325,8 @@ take_ticket(const char *key, uint32 keylen, bool held, MlcL1Ticket *ticket)
 	bit = ticket->hash % MLC_L1_FILTER_BITS;
 	number = mlc_partition_number(ticket->hash);
 	partition = mlc_partition_begin(number);
-	if (((database->filter[bit / 8] & (1 << (bit % 8))) == 0 &&
-		 pg_atomic_read_u32(mlc_l1_closings(ticket->hash)) == 0) ||
-		MLC_FAULT_SKIP("l1-closed"))
+	if ((database->filter[bit / 8] & (1 << (bit % 8))) == 0 &&
+		pg_atomic_read_u32(mlc_l1_closings(ticket->hash)) == 0)
 	{
 		MlcL1Cell  *cell = mlc_partition_ticket(partition, ticket->hash);
 		MlcStore   *store = mlc_partition_store(partition);
@@ -392,8 +389,7 @@ mlc_l1_fill(MlcL1Ticket *ticket, const char *key, uint32 keylen, int32 rule,
 	number = mlc_partition_number(ticket->hash);
 	partition = mlc_partition_begin(number);
 	cell = mlc_partition_ticket(partition, ticket->hash);
-	good = (cell->hash == ticket->hash && cell->token == ticket->token) ||
-		MLC_FAULT_SKIP("l1-ticket");
+	good = cell->hash == ticket->hash && cell->token == ticket->token;
 	if (good)
 	{
 		cell->token = 0;

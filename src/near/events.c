@@ -16,7 +16,6 @@
 #include "postgres.h"
 
 #include "base/clock.h"
-#include "base/fault.h"
 #include "l1/l1.h"
 #include "near/events.h"
 #include "redis/calls_near.h"
@@ -78,9 +77,8 @@ take_oldest(MlcEvents *events, MlcReply *entries, MlcRelayShared *relay)
 {
 	MlcStreamId oldest = entries ? id_of(entries->elements[0]) : events->before;
 
-	if ((oldest.ms > events->before.ms ||
-		 (oldest.ms == events->before.ms && oldest.sequence > events->before.sequence)) &&
-		!MLC_FAULT_SKIP("near-trimmed"))
+	if (oldest.ms > events->before.ms ||
+		(oldest.ms == events->before.ms && oldest.sequence > events->before.sequence))
 		mlc_l1_drop(relay, NULL, 0);
 	if (events->at_end)
 		events->current_at = mlc_clock_ms();

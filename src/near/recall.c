@@ -162,13 +162,12 @@ mlc_recall_await(Oid serverid, MlcRecall *recall)
 		lost = directory && !ours && directory->until > mlc_clock_ms();
 		LWLockRelease(mlc_holds->lock);
 	}
-	if (!ours && recall->longest > 0 && !MLC_FAULT_SKIP("near-foreign"))
+	if (!ours && recall->longest > 0)
 		foreign_end = mlc_clock_ms() + recall->longest;
 	if (ours && recall->holders != NIL && !MLC_FAULT_SKIP("near-wait"))
 		await_holders(directory, recall->holders);
-	if (lost && !MLC_FAULT_SKIP("near-lost"))
+	if (lost)
 		outwait_directory(directory);
 	sleep_until(foreign_end);
-	if (!MLC_FAULT_SKIP("near-restart"))
-		sleep_until(mlc_grace_end());
+	sleep_until(mlc_grace_end());
 }

@@ -71,7 +71,7 @@ key_lacks_path(void)
 {
 	for (MlcRecording *recording = mlc_recording; recording; recording = recording->outer)
 		if (recording->named && !recording->has_path && mlc_scope_find(recording->scope, "search_path") == NULL)
-			return mlc_scope_is_own("search_path") && !MLC_FAULT_SKIP("carry-anywhere");
+			return mlc_scope_is_own("search_path");
 	return false;
 }
 

@@ -13,7 +13,6 @@
 
 #include "access/xact.h"
 #include "audit/recheck.h"
-#include "base/fault.h"
 #include "base/list.h"
 #include "base/subxact.h"
 #include "base/wal.h"
@@ -292,7 +291,7 @@ take_step(MlcRefill *job, MlcRefillRound *round, uint64 asked)
 			return step;
 		job->asked = asked;
 	}
-	if (job->start != InvalidXLogRecPtr && !MLC_FAULT_SKIP("refill-start") &&
+	if (job->start != InvalidXLogRecPtr &&
 		!mlc_recheck_wait_to_refill(job->serverid, job->start, RELAY_WAIT))
 		return MLC_REFILL_WAIT;
 	job->start = InvalidXLogRecPtr;

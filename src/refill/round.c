@@ -168,7 +168,7 @@ room_of(MlcLink *node)
 	MlcReply   *info = mlc_command_simple(node->conn, "INFO", "memory", NULL);
 
 	if (info == NULL || info->type != MLC_REPLY_STRING || info_number(info->str, "\nmaxmemory:") == 0 ||
-		strstr(info->str, "\nmaxmemory_policy:volatile-") || MLC_FAULT_SKIP("refill-room"))
+		strstr(info->str, "\nmaxmemory_policy:volatile-"))
 		return ROUND_BYTES + (double) MaxAllocSize;
 	return info_number(info->str, "\nmaxmemory:") * MEMORY_SHARE - info_number(info->str, "\nused_memory:");
 }

@@ -17,7 +17,6 @@
 #include "access/table.h"
 #include "access/tableam.h"
 #include "base/compat.h"
-#include "base/fault.h"
 #include "catalog/pg_inherits.h"
 #include "miscadmin.h"
 #include "refill/scan.h"
@@ -97,8 +96,7 @@ read_table(MlcKeyScan *scan, MlcRule *rule, Relation table, int wanted)
 	MlcDisguise disguise;
 	const char *missing;
 
-	if (scan->file != table->rd_rel->relfilenode &&
-		(!OidIsValid(scan->file) || !MLC_FAULT_SKIP("refill-rewritten")))
+	if (scan->file != table->rd_rel->relfilenode)
 	{
 		scan->file = table->rd_rel->relfilenode;
 		scan->next = 0;

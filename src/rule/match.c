@@ -19,7 +19,6 @@
 
 #include "access/htup_details.h"
 #include "base/compat.h"
-#include "base/fault.h"
 #include "catalog/pg_class.h"
 #include "common/hashfn.h"
 #include "miscadmin.h"
@@ -324,7 +323,7 @@ mlc_match_check(int32 id)
 		return false;
 	if (rule->document == id)
 		check_document(rule);
-	else if (!MLC_FAULT_SKIP("get-rights"))
+	else
 		check_rights(rule);
 	mlc_access_check(rule);
 	verdict->rule = id;

@@ -18,7 +18,6 @@
 
 #include "access/table.h"
 #include "base/catalog.h"
-#include "base/fault.h"
 #include "base/interval.h"
 #include "catalog/catalog.h"
 #include "catalog/namespace.h"
@@ -439,7 +438,7 @@ scan(Oid catalog, int attnum, Datum value)
 		rules = lappend(rules, rule);
 	}
 	systable_endscan(scan);
-	if (!has_same_file(catalog) && !MLC_FAULT_SKIP("rule-present"))
+	if (!has_same_file(catalog))
 	{
 		key.sk_attno = attnum;	/* an index scan has changed it */
 		rules = add_present(rules, relation, attnum == 0 ? NULL : &key, mask);

@@ -15,7 +15,6 @@
 #include "postgres.h"
 
 #include "base/clock.h"
-#include "base/fault.h"
 #include "base/guc.h"
 #include "miscadmin.h"
 #include "pgstat.h"
@@ -40,7 +39,7 @@ is_hopeless(MlcRelayShared *relay, XLogRecPtr lsn, TimestampTz now, int timeout)
 	if (relay->lacks_worker)
 		return true;
 	return since != 0 && TimestampDifferenceExceeds(since, now, timeout) &&
-		pg_atomic_read_u64(&relay->live_lsn) >= lsn && !MLC_FAULT_SKIP("delivery-away");
+		pg_atomic_read_u64(&relay->live_lsn) >= lsn;
 }
 
 /* The relay measures its lag by one sample at a time, so this age is up to twice the lag. */

@@ -47,8 +47,7 @@
 typedef struct DirectoryDatabase
 {
 	Oid			dbid;
-	bool		unwatched;		/* a relay has found no watched table */
-	bool		followed;		/* it has found some, and has a slot */
+	bool		followed;		/* its relay has watched tables and a slot */
 	bool		crowded;		/* its relay is to evict */
 	TimestampTz crowded_at;		/* when it was asked, or has last evicted */
 	uint64		unseen;			/* its first name that may not be visible; 0:
@@ -188,19 +187,6 @@ mlc_directory_since(void)
 		since = database->unseen != 0 && !MLC_FAULT_SKIP("directory-unseen") ? database->unseen : directory->named;
 	LWLockRelease(directory->lock);
 	return since;
-}
-
-bool
-mlc_directory_may_follow(void)
-{
-	DirectoryDatabase *database = lock_database(LW_SHARED);
-	bool		may;
-
-	if (database == NULL)
-		return false;
-	may = database->dbid != MyDatabaseId || !database->unwatched;
-	LWLockRelease(directory->lock);
-	return may;
 }
 
 /* Where the ring does not reach back, any change of one of the load's relations counts. */
@@ -356,7 +342,7 @@ mlc_directory_register(const MlcRegistration *load)
 	if (!is_followed(database) || load->since == 0)
 		outcome = MLC_REGISTER_UNFOLLOWED;
 	else if (load->since < database->floor || (was_named(load) && !MLC_FAULT_SKIP("directory-named")) ||
-			 (lost_inner(database, load) && !MLC_FAULT_SKIP("directory-inner")))
+			 lost_inner(database, load))
 		outcome = MLC_REGISTER_CHANGED;
 	else
 		outcome = add_entry(database, load);
@@ -417,7 +403,6 @@ mlc_directory_follow(bool watched, bool has_slot)
 			.dbid = MyDatabaseId,.floor = directory->named,.state.lost = true
 		};
 	}
-	database->unwatched = !watched;
 	database->followed = watched && (has_slot || database->followed);
 	LWLockRelease(directory->lock);
 	return &database->state;

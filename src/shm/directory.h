@@ -77,9 +77,6 @@ extern uint64 mlc_directory_since(void);
 /* From now on a commit that names one of the tags removes the key. */
 extern MlcRegistered mlc_directory_register(const MlcRegistration *load);
 
-/* False once the relay has found that no table is watched. */
-extern bool mlc_directory_may_follow(void);
-
 extern void mlc_directory_stat(MlcDirectoryStat *stat);
 extern void mlc_directory_reset_stat(void);
 

@@ -15,7 +15,6 @@
  */
 #include "postgres.h"
 
-#include "base/fault.h"
 #include "site/apply.h"
 #include "site/bytes.h"
 #include "site/inbox.h"
@@ -154,7 +153,7 @@ mlc_site_apply_finds_unsealed(const List *rows)
 void
 mlc_site_apply_require_sealed(const List *rows)
 {
-	if (rows != NIL && !MLC_FAULT_SKIP("site-recheck") && mlc_site_apply_finds_unsealed(rows))
+	if (rows != NIL && mlc_site_apply_finds_unsealed(rows))
 		ereport(ERROR,
 				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
 				 errmsg("a row was inserted here while a change of another site was applied to it")));

@@ -16,7 +16,6 @@
  */
 #include "postgres.h"
 
-#include "base/fault.h"
 #include "miscadmin.h"
 #include "shm/trouble.h"
 #include "site/bytes.h"
@@ -180,7 +179,7 @@ is_ready(const Inbox *inbox, InboxOrigin *origin)
 		examine(inbox, origin);
 	if (!origin->member && !is_needed(inbox, &origin->next->source))
 		return false;
-	if (!covers(inbox->applied, origin->next->source.vector) && !MLC_FAULT_SKIP("site-causal-order"))
+	if (!covers(inbox->applied, origin->next->source.vector))
 		return false;
 	if ((obstacle = mlc_site_wire_open(&origin->next->wire, origin->directory)) == NULL)
 		return true;

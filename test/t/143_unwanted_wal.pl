@@ -194,14 +194,16 @@ ok(was_decoded('ruled:99'), 'and is delivered to');
 my $unexpected = qr/reorder buffer of this PostgreSQL is not as expected/;
 
 is($t->count_log($unexpected), 0, 'the real reorder buffer has agreed with every record');
-for my $field (qw(top invalidations))
+for my $switch (qw(sieve-top sieve-invalidations))
 {
+	my $field = $switch =~ s/sieve-//r;
+
 	for my $skip (1, 0)
 	{
 		my $name = "$field$skip";
 
 		passed_over($name);
-		$t->set_relay_fault("sieve-$field=skip", $skip ? 'sieve-guard=skip' : ());
+		$t->set_relay_fault("$switch=skip", $skip ? 'sieve-guard=skip' : ());
 		$t->sql("BEGIN; SELECT replicate('$name'); SAVEPOINT a; INSERT INTO $name VALUES (1); COMMIT");
 		is(!was_decoded("$name:1"), !!$skip, "wrong $field: a row is " . ($skip ? 'lost without the guard' : 'decoded'));
 		$t->set_relay_fault;
