@@ -59,6 +59,7 @@
 #include "results/capture.h"
 #include "results/miss.h"
 #include "results/statement.h"
+#include "results/text.h"
 #include "results/writes.h"
 #include "rule/disguise.h"
 #include "rule/inval.h"
@@ -357,6 +358,7 @@ writing(ResultRelInfo *target, EState *estate)
 static void
 analyzed(ParseState *state, Query *query, MlcJumbleState *jumble)
 {
+	mlc_text_parsed();
 	if (unlikely(mlc_always))
 		(void) mlc_always_record();
 	if (mlc_reporting)

@@ -4,8 +4,10 @@
  *	  The text of a statement without its comments, and without its literals.
  *
  * PostgreSQL's scanner would cost as much again as parsing, and may raise notices.  This one
- * knows only quotes and comments.  Where it cannot be sure, at a dollar quote or at a quote
- * whose meaning depends on backslashes, it takes the rest of the text as one literal.
+ * knows only quotes and comments, and relies on the parser having accepted the text.
+ *
+ * A prepared statement does not say under which standard_conforming_strings it was parsed.  In
+ * a session that has used both values, all that follows a quote behind a backslash is one literal.
  *
  *-------------------------------------------------------------------------
  */
@@ -13,7 +15,6 @@
 
 #include "common/hashfn.h"
 #include "mb/pg_wchar.h"
-#include "parser/scansup.h"
 #include "results/text.h"
 
 typedef enum PieceKind
@@ -22,6 +23,14 @@ typedef enum PieceKind
 	PIECE_LITERAL,
 	PIECE_COMMENT
 } PieceKind;
+
+typedef struct TextScan
+{
+	MlcText		rest;
+	int			backslashes;	/* what they mean in a string that comes next */
+} TextScan;
+
+int			mlc_text_backslashes = 0;
 
 MlcText
 mlc_text_of(const char *source, int location, int len)
@@ -32,14 +41,51 @@ mlc_text_of(const char *source, int location, int len)
 	return text;
 }
 
-static const char *
-skip_string(const char *p, const char *end)
-{
-	bool		escaped = false;
+/* ---- pieces ---- */
 
+static inline bool
+is_digit(char c)
+{
+	return c >= '0' && c <= '9';
+}
+
+static inline bool
+is_of_word(char c)
+{
+	return IS_HIGHBIT_SET(c) || ((c | 0x20) >= 'a' && (c | 0x20) <= 'z') || is_digit(c) || c == '_' || c == '$';
+}
+
+/* The scanner takes no other control characters outside quotes. */
+static inline bool
+is_blank(char c)
+{
+	return (uint8) c <= ' ';
+}
+
+/* A doubled quote ends one piece and begins the next. */
+static const char *
+skip_string(const char *p, const char *end, int backslashes)
+{
 	for (p++; p < end && *p != '\''; p++)
-		escaped = *p == '\\' && !escaped;
-	return escaped ? end : Min(p + 1, end);
+	{
+		if (*p != '\\' || backslashes == MLC_BACKSLASH_PLAIN)
+			continue;
+		if (*++p == '\'' && backslashes != MLC_BACKSLASH_ESCAPES)
+			return end;
+	}
+	return Min(p + 1, end);
+}
+
+static const char *
+skip_dollar_quote(const char *tag, const char *end)
+{
+	const char *p = memchr(tag + 1, '$', end - tag - 1);
+	ptrdiff_t	len = p ? p + 1 - tag : 0;
+
+	while (p && (p = memchr(p + 1, '$', end - p - 1)) != NULL)
+		if (end - p >= len && memcmp(p, tag, len) == 0)
+			return p + len;
+	return end;
 }
 
 /* The source ends with a zero, so there is always one more byte to look at. */
@@ -63,71 +109,125 @@ skip_comment(const char *p, const char *end)
 	return Min(p, end);
 }
 
-static inline bool
-is_digit(char c)
-{
-	return c >= '0' && c <= '9';
-}
-
 static const char *
-skip_code(const char *p, const char *end)
+skip_code(const char *start, const char *end)
 {
 	static const bool special[256] = {['"'] = true,['\''] = true,['$'] = true,['-'] = true,['/'] = true};
+	const char *p;
 
-	for (; p < end; p++)
+	for (p = start; p < end; p++)
 	{
 		if (likely(!special[(uint8) *p]))
 			continue;
 		if (*p == '"' && (p = memchr(p + 1, '"', end - p - 1)) == NULL)
 			return end;
-		if (*p == '\'' || (*p == '$' && !is_digit(p[1])) || (*p == '-' && p[1] == '-') || (*p == '/' && p[1] == '*'))
+		if (*p == '\'' || (*p == '-' && p[1] == '-') || (*p == '/' && p[1] == '*') ||
+			(*p == '$' && !is_digit(p[1]) && (p == start || !is_of_word(p[-1]))))
 			break;
 	}
 	return p;
 }
 
-/* Takes the first piece off a text that is not empty.  A hint for pg_hint_plan counts as code. */
-static PieceKind
-take_piece(MlcText *text, MlcText *piece)
+/* The prefix E makes backslashes escape.  A string behind nothing but blanks continues the last one. */
+static int
+backslashes_after(MlcText code, int before)
 {
-	const char *p = piece->start = text->start;
+	if ((code.end[-1] | 0x20) == 'e' && *code.end == '\'' && (code.end - 1 == code.start || !is_of_word(code.end[-2])))
+		return MLC_BACKSLASH_ESCAPES;
+	while (code.start < code.end && is_blank(*code.start))
+		code.start++;
+	return code.start == code.end ? before : mlc_text_backslashes;
+}
+
+/* Takes the next piece.  A hint for pg_hint_plan counts as code. */
+static PieceKind
+take_piece(TextScan *scan, MlcText *piece)
+{
+	const char *p = piece->start = scan->rest.start;
+	const char *end = scan->rest.end;
 	PieceKind	kind = PIECE_LITERAL;
 
-	if ((piece->end = skip_code(p, text->end)) > p)
+	if ((piece->end = skip_code(p, end)) > p)
+	{
 		kind = PIECE_CODE;
+		scan->backslashes = backslashes_after(*piece, scan->backslashes);
+	}
 	else if (*p == '\'')
-		piece->end = skip_string(p, text->end);
+		piece->end = skip_string(p, end, scan->backslashes);
 	else if (*p == '$')
-		piece->end = text->end;
+		piece->end = skip_dollar_quote(p, end);
 	else
 	{
-		piece->end = skip_comment(p, text->end);
+		piece->end = skip_comment(p, end);
 		kind = *p == '/' && p[2] == '+' ? PIECE_CODE : PIECE_COMMENT;
 	}
-	text->start = piece->end;
+	Assert(p < piece->end && piece->end <= end);
+	scan->rest.start = piece->end;
 	return kind;
 }
 
-/* False if nothing is left. */
-static bool
-trim(MlcText *piece)
+#define foreach_piece(text) \
+	for (TextScan scan = {(text), mlc_text_backslashes}; scan.rest.start < scan.rest.end;)
+
+/* ---- what is made of them ---- */
+
+/* Would the two be of one token without a blank between them? */
+static inline bool
+would_join(char left, char right)
 {
-	while (piece->start < piece->end && scanner_isspace(*piece->start))
-		piece->start++;
-	while (piece->start < piece->end && scanner_isspace(piece->end[-1]))
-		piece->end--;
-	return piece->start < piece->end;
+	static const bool of_operator[256] = {
+		['~'] = true,['!'] = true,['@'] = true,['#'] = true,['^'] = true,['&'] = true,['|'] = true,['`'] = true,['?'] = true,
+		['+'] = true,['-'] = true,['*'] = true,['/'] = true,['%'] = true,['<'] = true,['>'] = true,['='] = true
+	};
+
+	if (is_of_word(left))
+		return is_of_word(right);
+	return left == '"' ? right == '"' : of_operator[(uint8) left] && of_operator[(uint8) right];
 }
 
+/* Code is gathered in a buffer, so that the hash does not depend on where comments have cut it. */
 void
 mlc_text_hash(MlcText text, MlcSipHash *hash)
 {
-	MlcText		piece;
+	char		code[256];
+	Size		len = 0;
+	char		last = '\0';
+	bool		gap = false;
 
-	while (text.start < text.end)
-		if (take_piece(&text, &piece) != PIECE_COMMENT && trim(&piece))
+	foreach_piece(text)
+	{
+		MlcText		piece;
+		PieceKind	kind = take_piece(&scan, &piece);
+		bool		quoted = false;
+
+		gap |= kind == PIECE_COMMENT;
+		if (kind == PIECE_LITERAL)
+		{
+			mlc_siphash_bytes(hash, code, len);
 			mlc_siphash_bytes(hash, piece.start, piece.end - piece.start);
-	mlc_siphash_word(hash, 0);
+			len = 0;
+			last = '\0';
+		}
+		for (const char *p = piece.start; kind == PIECE_CODE && p < piece.end; p++)
+		{
+			if (is_blank(*p) && !quoted)
+			{
+				gap = true;
+				continue;
+			}
+			if (gap && would_join(last, *p))
+				code[len++] = ' ';
+			code[len++] = last = *p;
+			gap = false;
+			quoted ^= last == '"';
+			if (len + 2 > sizeof(code))
+			{
+				mlc_siphash_bytes(hash, code, len);
+				len = 0;
+			}
+		}
+	}
+	mlc_siphash_bytes(hash, code, len);
 }
 
 /* Digits, commas and blanks all come before '<', so lists of any length look alike. */
@@ -137,9 +237,9 @@ mlc_text_shape(MlcText text)
 	uint64		shape = 0;
 	MlcText		piece;
 
-	while (text.start < text.end)
+	foreach_piece(text)
 	{
-		if (take_piece(&text, &piece) != PIECE_CODE)
+		if (take_piece(&scan, &piece) != PIECE_CODE)
 			continue;
 		for (const uint8 *p = (const uint8 *) piece.start; p < (const uint8 *) piece.end; p++)
 			if (*p >= '<' || (is_digit((char) *p) && p > (const uint8 *) piece.start && p[-1] >= 'A'))
@@ -148,23 +248,17 @@ mlc_text_shape(MlcText text)
 	return shape;
 }
 
-static bool
-is_of_word(char c)
-{
-	return IS_HIGHBIT_SET(c) || isalnum((uint8) c) || c == '_' || c == '$';
-}
-
 void
 mlc_text_mask(MlcText text, char *out, int size)
 {
 	int			len = 0;
 	MlcText		piece;
 
-	while (text.start < text.end && len < size - 1)
+	foreach_piece(text)
 	{
-		PieceKind	kind = take_piece(&text, &piece);
+		PieceKind	kind = take_piece(&scan, &piece);
 
-		if (kind == PIECE_LITERAL)
+		if (kind == PIECE_LITERAL && len < size - 1)
 			out[len++] = '?';
 		for (const char *p = piece.start; kind == PIECE_CODE && p < piece.end && len < size - 1; p++)
 		{
@@ -174,11 +268,11 @@ mlc_text_mask(MlcText text, char *out, int size)
 					p++;
 				out[len++] = '?';
 			}
-			else if (len > 0 || !scanner_isspace(*p))
+			else if (len > 0 || !is_blank(*p))
 				out[len++] = *p;
 		}
 	}
-	while (len > 0 && scanner_isspace(out[len - 1]))
+	while (len > 0 && is_blank(out[len - 1]))
 		len--;
 	out[pg_mbcliplen(out, len, len)] = '\0';
 }

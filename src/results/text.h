@@ -10,7 +10,9 @@
 
 #include "postgres.h"
 
+#include "base/compat.h"
 #include "model/siphash.h"
+#include "parser/parser.h"
 
 typedef struct MlcText
 {
@@ -18,10 +20,18 @@ typedef struct MlcText
 	const char *end;
 } MlcText;
 
+/* What a backslash in a string without a prefix has meant in this session; a bit mask. */
+#define MLC_BACKSLASH_PLAIN 1
+#define MLC_BACKSLASH_ESCAPES 2
+extern int	mlc_text_backslashes;
+
+/* To be called for each statement that the session has parsed. */
+#define mlc_text_parsed() (mlc_text_backslashes |= MLC_STRINGS_HAVE_ESCAPES ? MLC_BACKSLASH_ESCAPES : MLC_BACKSLASH_PLAIN)
+
 /* One statement of what the client has sent, by its stmt_location and stmt_len. */
 extern MlcText mlc_text_of(const char *source, int location, int len);
 
-/* Adds all but its comments and the blanks around literals and comments. */
+/* Adds all but its comments and the blanks that separate nothing. */
 extern void mlc_text_hash(MlcText text, MlcSipHash *hash);
 
 /* A cheap hash that is the same for texts that differ only in comments and literals. */
