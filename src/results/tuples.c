@@ -3,7 +3,11 @@
  * results/tuples.c
  *	  The value of a cached statement: its rows, and what else its plan would have shown.
  *
- * Rows are kept as tuples, so the client's formats and encoding apply to a hit as to a run.
+ * Rows are kept as datums, so the client's formats and encoding apply to a hit as to a run.
+ *
+ * A heap tuple has a header of 24 bytes, which would be most of a narrow row.  So a row here is a
+ * bit for each column that is NULL, and then the other values.  Only those are aligned that a slot
+ * will point to.  As in a heap tuple, padding is zero, which no short header is.
  *
  *-------------------------------------------------------------------------
  */
@@ -15,15 +19,25 @@
 #include "base/list.h"
 #include "nodes/makefuncs.h"
 #include "results/tuples.h"
+#include "utils/datum.h"
 #include "utils/memutils.h"
+
+/* A row without columns takes a byte too, or it could not be counted. */
+#define NULLS_SIZE(desc) ((desc)->natts / BITS_PER_BYTE + 1)
+
+static void
+pad_to(StringInfo out, Size len)
+{
+	while ((Size) out->len < len)
+		appendStringInfoCharMacro(out, '\0');
+}
 
 static void
 append_aligned(StringInfo out, const void *data, Size len)
 {
-	static const char zeros[MAXIMUM_ALIGNOF];
-
+	pad_to(out, MAXALIGN(out->len));
 	appendBinaryStringInfo(out, data, (int) len);
-	appendBinaryStringInfo(out, zeros, (int) (MAXALIGN(len) - len));
+	pad_to(out, MAXALIGN(out->len));
 }
 
 #define HEAD(out) ((MlcTuples *) (out)->data)
@@ -39,30 +53,59 @@ mlc_tuples_begin(StringInfo out, TupleDesc desc)
 		head->typmods[i] = TupleDescAttr(desc, i)->atttypmod;
 	initStringInfo(out);
 	append_aligned(out, head, size);
-	HEAD(out)->first_relation = out->len;
+	HEAD(out)->end_of_rows = out->len;
+}
+
+/* The value is not NULL, and not stored out of line. */
+static void
+append_value(StringInfo out, Form_pg_attribute column, Datum value)
+{
+	char	   *data = DatumGetPointer(value);
+	Datum		word;
+
+	if (column->attbyval)
+	{
+		store_att_byval(&word, value, column->attlen);
+		appendBinaryStringInfo(out, (char *) &word, column->attlen);
+	}
+	else if (column->attlen == -1 && column->attstorage != TYPSTORAGE_PLAIN && VARATT_CAN_MAKE_SHORT(data))
+	{
+		SET_VARSIZE_SHORT(&word, VARATT_CONVERTED_SHORT_SIZE(data));
+		appendBinaryStringInfo(out, (char *) &word, VARHDRSZ_SHORT);
+		appendBinaryStringInfo(out, VARDATA(data), (int) VARSIZE(data) - VARHDRSZ);
+	}
+	else
+	{
+		Assert(column->attlen != -1 || !VARATT_IS_EXTERNAL(data));
+		pad_to(out, att_align_datum(out->len, column->attalign, column->attlen, value));
+		appendBinaryStringInfo(out, data, (int) datumGetSize(value, false, column->attlen));
+	}
 }
 
 bool
 mlc_tuples_append(StringInfo out, TupleTableSlot *slot, Size limit)
 {
 	TupleDesc	desc = slot->tts_tupleDescriptor;
-	Datum	   *values = palloc(desc->natts * sizeof(Datum));
-	Size		size = out->len;
-	HeapTuple	row;
+	int			nulls = out->len;
 
+	Assert(HEAD(out)->end_of_rows == out->len);
+	pad_to(out, nulls + NULLS_SIZE(desc));
 	slot_getallattrs(slot);
 	for (int i = 0; i < desc->natts; i++)
 	{
-		values[i] = slot->tts_values[i];
-		if (slot->tts_isnull[i] || TupleDescAttr(desc, i)->attlen != -1)
-			continue;
-		if ((size += toast_datum_size(values[i])) > limit)
+		Form_pg_attribute column = TupleDescAttr(desc, i);
+		Datum		value = slot->tts_values[i];
+
+		if (slot->tts_isnull[i])
+			((uint8 *) out->data)[nulls + i / BITS_PER_BYTE] |= 1 << i % BITS_PER_BYTE;
+		else if (column->attlen != -1)
+			append_value(out, column, value);
+		else if (out->len + toast_datum_size(value) <= limit)
+			append_value(out, column, PointerGetDatum(detoast_external_attr((struct varlena *) DatumGetPointer(value))));
+		else
 			return false;
-		values[i] = PointerGetDatum(detoast_external_attr((struct varlena *) DatumGetPointer(values[i])));
 	}
-	row = heap_form_tuple(desc, values, slot->tts_isnull);
-	append_aligned(out, row->t_data, row->t_len);
-	HEAD(out)->first_relation = out->len;
+	HEAD(out)->end_of_rows = out->len;
 	return (Size) out->len <= limit;
 }
 
@@ -81,7 +124,7 @@ MlcTuplesRelation *
 mlc_tuples_next_relation(const MlcEntry *entry, MlcTuplesRelation *last)
 {
 	char	   *next = last ? (char *) last + MAXALIGN(sizeof(*last)) + MAXALIGN(last->columns_size) :
-	mlc_entry_value(entry) + mlc_tuples_of(entry)->first_relation;
+	mlc_entry_value(entry) + MAXALIGN(mlc_tuples_of(entry)->end_of_rows);
 
 	return next < mlc_entry_end(entry) ? (MlcTuplesRelation *) next : NULL;
 }
@@ -89,13 +132,39 @@ mlc_tuples_next_relation(const MlcEntry *entry, MlcTuplesRelation *last)
 TupleTableSlot *
 mlc_tuples_next(const MlcTuples *rows, int *offset, TupleTableSlot *slot)
 {
-	HeapTupleData row = {.t_data = (HeapTupleHeader) ((char *) rows + rows->first_row + *offset)};
+	TupleDesc	desc = slot->tts_tupleDescriptor;
+	const char *base = (const char *) rows;
+	Size		at = rows->first_row + *offset;
+	const uint8 *nulls = (const uint8 *) base + at;
 
-	if (rows->first_row + *offset == rows->first_relation)
+	Assert((uintptr_t) base == MAXALIGN(base));
+	if (at >= (Size) rows->end_of_rows)
 		return NULL;
-	row.t_len = HeapTupleHeaderGetDatumLength(row.t_data);
-	*offset += (int) MAXALIGN(row.t_len);
+	at += NULLS_SIZE(desc);
 	ExecClearTuple(slot);
-	heap_deform_tuple(&row, slot->tts_tupleDescriptor, slot->tts_values, slot->tts_isnull);
+	for (int i = 0; i < desc->natts; i++)
+	{
+		Form_pg_attribute column = TupleDescAttr(desc, i);
+
+		slot->tts_isnull[i] = nulls[i / BITS_PER_BYTE] >> i % BITS_PER_BYTE & 1;
+		if (slot->tts_isnull[i])
+			slot->tts_values[i] = (Datum) 0;
+		else if (column->attbyval)
+		{
+			Datum		word;
+
+			memcpy(&word, base + at, column->attlen);
+			slot->tts_values[i] = fetch_att(&word, true, column->attlen);
+			at += column->attlen;
+		}
+		else
+		{
+			at = att_align_pointer(at, column->attalign, column->attlen, base + at);
+			slot->tts_values[i] = PointerGetDatum(base + at);
+			at = att_addlength_pointer(at, column->attlen, base + at);
+		}
+	}
+	Assert(at <= (Size) rows->end_of_rows);
+	*offset = (int) at - rows->first_row;
 	return ExecStoreVirtualTuple(slot);
 }

@@ -23,7 +23,7 @@ typedef struct MlcTuples
 	int64		planning_ns;
 	int64		running_ns;
 	int			first_row;		/* offsets from here */
-	int			first_relation;
+	int			end_of_rows;
 	bool		locks_more;		/* than the relations in its text and views */
 	int32		typmods[FLEXIBLE_ARRAY_MEMBER]; /* the planner may know them
 												 * better than the parser */
