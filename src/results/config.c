@@ -27,6 +27,7 @@
 #include "redis/server.h"
 #include "results/config.h"
 #include "results/mode.h"
+#include "results/rerouted.h"
 #include "rule/disabled.h"
 #include "rule/rule.h"
 #include "rule/watched.h"
@@ -167,6 +168,8 @@ unfollowed(Relation relation)
 	if (relation->rd_rel->relkind == RELKIND_TOASTVALUE ||
 		(relation->rd_tableam != NULL && relation->rd_tableam != GetHeapamTableAmRoutine()))
 		return "It reads \"%s\", whose writes cannot be followed.";
+	if (mlc_rerouted(relation))
+		return "It reads \"%s\", which belongs to Citus or TimescaleDB.";
 	return mlc_watched(relation)->detaching ? "It reads \"%s\", which is being detached." : NULL;
 }
 

@@ -25,6 +25,7 @@
 #include "results/mode.h"
 #include "results/prepared.h"
 #include "results/replay.h"
+#include "results/rerouted.h"
 #include "results/writes.h"
 #include "rule/watched.h"
 #include "shm/segment.h"
@@ -310,6 +311,7 @@ name_tables(bool coarse)
 		if (table == NULL || table->relation == 0)
 			continue;
 		unlisted -= table->rows;
+		writes.unknown |= mlc_rerouted_is_registry(relid);
 		if ((counts->truncdropped || counts->tuples_inserted + counts->tuples_updated + counts->tuples_deleted != table->rows) &&
 			!MLC_FAULT_SKIP("results-counts"))
 			(void) add_tag(table->relation, MLC_COLUMNS_ALL);
