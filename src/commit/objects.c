@@ -241,7 +241,8 @@ is_kept(MlcWhen when, HeapTuple row)
 	HeapTuple	was = when == MLC_BEFORE ? row : row_at(MLC_BEFORE, row->t_tableOid, oid_of(row));
 	HeapTuple	is = when == MLC_AFTER ? row : row_at(MLC_AFTER, row->t_tableOid, oid_of(row));
 
-	return was && is && mlc_definition_is_same(was, is);
+	/* A dictionary is altered to have its files read again. */
+	return was && is && row->t_tableOid != TSDictionaryRelationId && mlc_definition_is_same(was, is);
 }
 
 static bool
