@@ -20,6 +20,7 @@
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/list.h"
+#include "catalog/pg_am.h"
 #include "catalog/pg_inherits.h"
 #include "catalog/pg_language.h"
 #include "catalog/pg_type.h"
@@ -293,18 +294,24 @@ end_rows(DestReceiver *self)
 	client->rShutdown(client);
 }
 
+/*
+ * The strategy means equality only in a B-tree, and a key WITHOUT OVERLAPS is unique in GiST.  A comparison
+ * that is not immutable converts the key: two timestamps equal one timestamptz when summer time begins.
+ */
 static bool
 finds_one_row(const IndexScanState * scan)
 {
 	Form_pg_index index = scan->iss_RelationDesc->rd_index;
-	bool		one = index->indisunique && index->indimmediate && scan->iss_NumScanKeys == index->indnkeyatts;
+	bool		one = scan->iss_RelationDesc->rd_rel->relam == BTREE_AM_OID &&
+	index->indisunique && index->indimmediate && scan->iss_NumScanKeys == index->indnkeyatts;
 
 	for (int i = 0; one && i < scan->iss_NumScanKeys; i++)
 	{
 		const ScanKeyData *key = &scan->iss_ScanKeys[i];
 
 		one = key->sk_attno == i + 1 && key->sk_strategy == BTEqualStrategyNumber &&
-			(key->sk_flags & (SK_SEARCHARRAY | SK_SEARCHNULL | SK_ROW_HEADER)) == 0;
+			(key->sk_flags & (SK_SEARCHARRAY | SK_SEARCHNULL | SK_ROW_HEADER)) == 0 &&
+			func_volatile(key->sk_func.fn_oid) == PROVOLATILE_IMMUTABLE;
 	}
 	return one;
 }
