@@ -35,6 +35,7 @@
 #include "results/prepared.h"
 #include "results/replay.h"
 #include "results/shapes.h"
+#include "rule/opaque.h"
 #include "shm/commits.h"
 #include "shm/directory.h"
 #include "shm/grants.h"
@@ -55,6 +56,7 @@ void		_PG_init(void);
 void
 _PG_init(void)
 {
+	mlc_opaque_define_setting();
 	mlc_guc_define();
 	mlc_hooks_install();
 	if (!process_shared_preload_libraries_in_progress)

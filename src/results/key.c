@@ -20,6 +20,7 @@
 #include "record/defined.h"
 #include "record/scope.h"
 #include "results/key.h"
+#include "rule/opaque.h"
 #include "utils/datum.h"
 #include "utils/lsyscache.h"
 #include "utils/timestamp.h"
@@ -220,6 +221,7 @@ mlc_key_settings(void)
 		names_serial = settings->serial;
 	}
 	hash = names;
+	add_string(&hash, mlc_trusted_libraries);
 	for (int i = MLC_FAULT_SKIP("results-key-settings") ? settings->count : 0; i < settings->count; i++)
 		add_setting(&hash, settings->all[i]);
 	mlc_key_settings_known = true;

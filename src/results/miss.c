@@ -25,6 +25,7 @@
 #include "catalog/pg_language.h"
 #include "catalog/pg_type.h"
 #include "l1/l1.h"
+#include "miscadmin.h"
 #include "nodes/nodeFuncs.h"
 #include "record/carry.h"
 #include "record/verdict.h"
@@ -32,6 +33,7 @@
 #include "results/miss.h"
 #include "results/sample.h"
 #include "results/tuples.h"
+#include "rule/opaque.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
@@ -73,10 +75,26 @@ is_interpreted(Oid function)
 	return language != INTERNALlanguageId && language != ClanguageId;
 }
 
+/* NULL is no reason. */
+static void
+refuse(const char *reason)
+{
+	if (reason != NULL && !MLC_FAULT_SKIP("results-libraries"))
+		mlc_recording_refuse("%s", reason);
+}
+
 /* The verdict lets some volatile functions pass, for those who have asked for a cache. */
 static bool
 judge_function(Oid function, void *arg)
 {
+	Oid			table = mlc_opaque_hidden_table(function);
+
+	if (OidIsValid(table) && !MLC_FAULT_SKIP("results-hidden-table"))
+	{
+		mlc_recording_add(mlc_readtag_relation(MyDatabaseId, table), MLC_COLUMNS_ALL);
+		mlc_recording_add(mlc_readtag_rows(mlc_readtag_relation(MyDatabaseId, table)), MLC_COLUMNS_ALL);
+	}
+	refuse(mlc_opaque_distrust(function));
 	if (func_volatile(function) == PROVOLATILE_VOLATILE)
 		mlc_recording_refuse("It calls %s(), which is VOLATILE.", get_func_name(function));
 	mlc_loading->entry.open_ended |= is_interpreted(function);
@@ -89,7 +107,8 @@ judge_node(Node *node, void *arg)
 	if (node == NULL)
 		return false;
 	if (IsA(node, Query))
-		return query_tree_walker((Query *) node, judge_node, NULL, QTW_IGNORE_JOINALIASES);
+		return query_tree_walker((Query *) node, judge_node, NULL, QTW_IGNORE_JOINALIASES | QTW_EXAMINE_SORTGROUP);
+	refuse(mlc_opaque_distrust_node(node));
 
 	/* The number of an anonymous row type means another type in each session. */
 	if (IsA(node, Param) && ((Param *) node)->paramkind == PARAM_EXTERN && get_typtype(exprType(node)) == TYPTYPE_PSEUDO)

@@ -5,8 +5,12 @@
  *
  * STABLE does not say what a function depends on: to_char() reads formats, now()
  * the clock, and pg_get_viewdef() the catalogs.  Built-in functions are told apart
- * by name, and one that is not listed is not cached.  A function in C can open a table
- * without the executor, so a stable one is harmless only if its library is known.
+ * by name, and one that is not listed is not cached.
+ *
+ * A function in C can open a table without the executor, and libraries declare functions
+ * IMMUTABLE that are not.  So a label is believed only for a library that is listed here, or
+ * for which an administrator has vouched.  These functions go by their symbols, since anybody
+ * who owns one can rename it or change its label.
  *
  *-------------------------------------------------------------------------
  */
@@ -14,13 +18,23 @@
 
 #include "access/htup_details.h"
 #include "access/transam.h"
+#include "base/catalog.h"
+#include "base/compat.h"
 #include "catalog/pg_language.h"
 #include "catalog/pg_proc.h"
+#include "catalog/pg_range.h"
 #include "catalog/pg_type.h"
 #include "model/glob.h"
+#include "nodes/nodeFuncs.h"
+#include "rule/inval.h"
 #include "rule/opaque.h"
+#include "rule/types.h"
 #include "utils/builtins.h"
+#include "utils/guc.h"
+#include "utils/lsyscache.h"
 #include "utils/syscache.h"
+#include "utils/typcache.h"
+#include "utils/varlena.h"
 
 /* Built-in functions that are not immutable.  The first match decides. */
 static const struct
@@ -98,13 +112,36 @@ static const struct
 	{MLC_SEES_UNKNOWN | MLC_SEES_ANY_TABLE, "*_to_xml* ts_stat ts_rewrite lo_* loread"},
 };
 
-/* Libraries whose stable functions read no table except through the executor. */
-#define KNOWN_LIBRARIES \
+/* Libraries whose labels are true, with the exceptions below.  The rest of contrib is VOLATILE throughout. */
+#define JUDGED_LIBRARIES \
 	"_int btree_gin btree_gist citext cube earthdistance fuzzystrmatch hstore isn ltree " \
-	"pg_trgm pgcrypto postgis seg tablefunc unaccent vector"
+	"pg_trgm pgcrypto pgxml postgis postgis_sfcgal seg tablefunc unaccent uuid-ossp vector"
+
+/* They read statistics, files or a state of the session, draw numbers, or act.  No label and no setting helps. */
+static const struct
+{
+	const char *library;
+	const char *symbols;
+}			unfit[] =
+
+{
+	{"isn", "*weak_input* *_in"},
+	{"pg_trgm", "set_limit"},
+	{"pgcrypto", "pg_gen_salt* pg_random_* pgp_*_encrypt_*"},
+	{"pgxml", "xslt_process"},
+	{"postgis", "*_estimated_extent _postgis_gserialized_* getTransactionID pgis_tablefromflatgeobuf"},
+	{"tablefunc", "normal_rand"},
+	{"uuid-ossp", "uuid_generate_v[14]*"},
+};
+
+/* The functions of PostGIS that may look up a coordinate system, and keep it for later calls. */
+#define READS_SPATIAL_REF_SYS \
+	"transform* geography_* geom_from_* geometry_to_json* *GeoJson* LWGEOM_as[GK]ML LWGEOM_in"
 
 /* Ours that belong to a recording, or that bypass the cache under one. */
 #define OWN_READS "get mget exists get_row fetch query explain_reads *record*"
+
+char	   *mlc_trusted_libraries = NULL;
 
 static bool
 takes(Form_pg_proc form, Oid type)
@@ -133,56 +170,298 @@ judge_built_in(const char *name, Form_pg_proc form)
 	return takes(form, INTERNALOID) ? MLC_OPAQUE_HARMLESS : MLC_OPAQUE_UNLISTED;
 }
 
-/* The name of its library without directory and version, or NULL. */
+/* ---- libraries ---- */
+
+/* Cuts the directory, the version and the suffix off the name of a library's file. */
 static char *
-library_of(HeapTuple function)
+bare_name(char *file)
+{
+	char	   *name = last_dir_separator(file) ? last_dir_separator(file) + 1 : file;
+	char	   *end = name;
+
+	while (*end && *end != '.' && !(*end == '-' && isdigit((uint8) end[1])))
+		end++;
+	*end = '\0';
+	return name;
+}
+
+static char *
+text_of(HeapTuple function, AttrNumber column)
 {
 	bool		isnull;
-	Datum		file = SysCacheGetAttr(PROCOID, function, Anum_pg_proc_probin, &isnull);
-	char	   *name;
+	Datum		value = SysCacheGetAttr(PROCOID, function, column, &isnull);
 
-	if (isnull)
-		return NULL;
-	name = TextDatumGetCString(file);
-	if (last_dir_separator(name))
-		name = last_dir_separator(name) + 1;
-	name[strcspn(name, "-.")] = '\0';
-	return name;
+	return isnull ? pstrdup("") : TextDatumGetCString(value);
+}
+
+#define library_of(function) bare_name(text_of(function, Anum_pg_proc_probin))
+#define symbol_of(function) text_of(function, Anum_pg_proc_prosrc)
+
+static bool
+check_libraries(char **value, void **extra, GucSource source)
+{
+	char	   *copy = pstrdup(*value);
+	List	   *names;
+	bool		valid = SplitGUCList(copy, ',', &names);
+
+	if (!valid)
+		GUC_check_errdetail("Separate the names by commas.");
+	list_free(names);
+	pfree(copy);
+	return valid;
+}
+
+/* Whoever keeps a verdict must judge again. */
+static void
+assign_libraries(const char *value, void *extra)
+{
+	mlc_inval_changes++;
+}
+
+void
+mlc_opaque_define_setting(void)
+{
+	DefineCustomStringVariable("mlcache.trusted_libraries",
+							   "Libraries whose IMMUTABLE and STABLE functions may be cached.",
+							   "These must depend only on their arguments, on settings that a library defines, and on queries that they run at each call.",
+							   &mlc_trusted_libraries, "",
+							   PGC_SUSET, GUC_LIST_INPUT, check_libraries, assign_libraries, NULL);
+}
+
+static bool
+is_vouched_for(const char *library)
+{
+	List	   *names;
+
+	(void) SplitGUCList(pstrdup(mlc_trusted_libraries), ',', &names);
+	foreach_ptr(char, name, names)
+	{
+		if (strcmp(bare_name(name), library) == 0)
+			return true;
+	}
+	return false;
+}
+
+static bool
+is_unfit(const char *library, HeapTuple function)
+{
+	for (int i = 0; i < (int) lengthof(unfit); i++)
+		if (strcmp(unfit[i].library, library) == 0)
+			return mlc_glob_match_any(unfit[i].symbols, symbol_of(function));
+	return false;
+}
+
+/* ---- functions ---- */
+
+/* Is it another name for a built-in function that gives all callers the same?  citext has such. */
+static bool
+is_harmless_alias(HeapTuple function)
+{
+	Oid			original = fmgr_internal_function(symbol_of(function));
+	HeapTuple	tuple = SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(original));
+	Form_pg_proc form = tuple ? (Form_pg_proc) GETSTRUCT(tuple) : NULL;
+
+	return form && form->provolatile != PROVOLATILE_VOLATILE && mlc_opaque_sees(NameStr(form->proname)) == 0 &&
+		judge_built_in(NameStr(form->proname), form) == MLC_OPAQUE_HARMLESS;
 }
 
 MlcOpaque
 mlc_opaque_judge(HeapTuple function)
 {
 	Form_pg_proc form = (Form_pg_proc) GETSTRUCT(function);
+	bool		immutable = form->provolatile == PROVOLATILE_IMMUTABLE;
 	char	   *library;
+	bool		judged;
 
 	if (form->oid < FirstNormalObjectId)
 		return judge_built_in(NameStr(form->proname), form);
-	library = library_of(function);
-	if (library && strcmp(library, "mlcache") == 0 && mlc_glob_match_any(OWN_READS, NameStr(form->proname)))
+
+	/* Its parts are judged by themselves. */
+	if (form->prokind == PROKIND_AGGREGATE)
 		return MLC_OPAQUE_HARMLESS;
-	if (form->provolatile == PROVOLATILE_VOLATILE)
+	library = library_of(function);
+	if (strcmp(library, "mlcache") == 0 && mlc_glob_match_any(OWN_READS, NameStr(form->proname)))
+		return MLC_OPAQUE_HARMLESS;
+	judged = form->prolang == INTERNALlanguageId ? is_harmless_alias(function) :
+		mlc_glob_match_any(JUDGED_LIBRARIES, library) || (immutable && strcmp(library, "mlcache") == 0);
+
+	/* The parts of aggregates, which SQL cannot call, often have no label. */
+	if (form->provolatile == PROVOLATILE_VOLATILE && !(judged && takes(form, INTERNALOID)))
 		return MLC_OPAQUE_VOLATILE;
 	if (takes(form, REGCLASSOID))
 		return MLC_OPAQUE_UNKNOWN;
+	if (is_unfit(library, function))
+		return MLC_OPAQUE_UNTRUSTED;
 
 	/* Such as crosstab() and populate_record() of hstore. */
-	if (library && mlc_glob_match_any("hstore tablefunc", library) &&
-		(form->prorettype == RECORDOID || form->prorettype == ANYELEMENTOID))
+	if (mlc_glob_match_any("hstore pgxml tablefunc", library) && (form->prorettype == RECORDOID || form->prorettype == ANYELEMENTOID))
 		return MLC_OPAQUE_INPUT;
-	if (form->provolatile == PROVOLATILE_IMMUTABLE || (library && mlc_glob_match_any(KNOWN_LIBRARIES, library)))
+	if (judged || (form->prolang == ClanguageId && is_vouched_for(library)))
 		return MLC_OPAQUE_HARMLESS;
+	if (immutable)
+		return MLC_OPAQUE_UNTRUSTED;
 
-	/* Extensions such as citext give their type the I/O of a built-in one. */
-	if (form->prolang == INTERNALlanguageId)
-	{
-		bool		isnull;
-		char	   *symbol = TextDatumGetCString(SysCacheGetAttr(PROCOID, function, Anum_pg_proc_prosrc, &isnull));
-
-		if (mlc_glob_match_any("*in *out *recv *send", symbol))
-			return judge_built_in(symbol, form);
-	}
+	/* A type may borrow the input of a date, or a conversion for the client. */
+	if (form->prolang == INTERNALlanguageId && mlc_glob_match_any("*in *out *recv *send", symbol_of(function)))
+		return judge_built_in(symbol_of(function), form);
 	return MLC_OPAQUE_UNKNOWN;
+}
+
+/* A copy of its row in pg_proc.  NULL if it is gone, or is a user's and has a body. */
+static HeapTuple
+find_opaque(Oid function)
+{
+	Oid			language = GetSysCacheOid1(PROCOID, Anum_pg_proc_prolang, ObjectIdGetDatum(function));
+
+	return function < FirstNormalObjectId || language == ClanguageId || language == INTERNALlanguageId ?
+		SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(function)) : NULL;
+}
+
+Oid
+mlc_opaque_hidden_table(Oid function)
+{
+	HeapTuple	tuple = function >= FirstNormalObjectId ? find_opaque(function) : NULL;
+
+	if (tuple == NULL || strcmp(library_of(tuple), "postgis") != 0 || !mlc_glob_match_any(READS_SPATIAL_REF_SYS, symbol_of(tuple)))
+		return InvalidOid;
+	return get_relname_relid("spatial_ref_sys", ((Form_pg_proc) GETSTRUCT(tuple))->pronamespace);
+}
+
+bool
+mlc_opaque_is_pure(Oid function)
+{
+	HeapTuple	tuple = find_opaque(function);
+	Form_pg_proc form = tuple ? (Form_pg_proc) GETSTRUCT(tuple) : NULL;
+
+	if (form == NULL || form->prokind != PROKIND_FUNCTION || form->provolatile == PROVOLATILE_VOLATILE ||
+		mlc_opaque_judge(tuple) != MLC_OPAQUE_HARMLESS || takes(form, REGCLASSOID) || OidIsValid(mlc_opaque_hidden_table(function)))
+		return false;
+	if (form->provolatile == PROVOLATILE_IMMUTABLE)
+		return true;
+
+	/* It may call the output function or a cast of any type. */
+	for (int i = 0; i < form->pronargs; i++)
+		if (form->proargtypes.values[i] != CSTRINGOID && get_typtype(form->proargtypes.values[i]) == TYPTYPE_PSEUDO)
+			return false;
+
+	/* The stable functions of other libraries may run queries. */
+	if (function >= FirstNormalObjectId)
+		return mlc_glob_match_any("pg_trgm unaccent", library_of(tuple));
+
+	/* A time without a date gets the offset that its zone has today. */
+	return form->prorettype != TIMETZOID && mlc_opaque_sees(NameStr(form->proname)) == 0;
+}
+
+/* ---- what the result cache refuses ---- */
+
+/* Sets the reason that "arg" points to, and returns whether there is one. */
+static bool
+distrusts(Oid function, void *arg)
+{
+	return (*(const char **) arg = mlc_opaque_distrust(function)) != NULL;
+}
+
+static const char *
+distrust_any(List *functions)
+{
+	const char *reason = NULL;
+
+	for (int i = 0; reason == NULL && i < list_length(functions); i++)
+		reason = mlc_opaque_distrust(list_nth_oid(functions, i));
+	return reason;
+}
+
+const char *
+mlc_opaque_distrust(Oid function)
+{
+	HeapTuple	tuple = function >= FirstNormalObjectId ? find_opaque(function) : NULL;
+	Form_pg_proc form;
+	MlcOpaque	kind;
+	char	   *library;
+
+	if (tuple == NULL)
+		return NULL;
+	form = (Form_pg_proc) GETSTRUCT(tuple);
+	if (form->prokind == PROKIND_AGGREGATE)
+		return distrust_any(mlc_catalog_aggregate(function));
+	kind = mlc_opaque_judge(tuple);
+	if (kind != MLC_OPAQUE_UNTRUSTED && kind != MLC_OPAQUE_UNKNOWN)
+		return NULL;
+	library = library_of(tuple);
+	if (form->prolang != ClanguageId || takes(form, REGCLASSOID) || mlc_glob_match_any(JUDGED_LIBRARIES " mlcache", library))
+		return psprintf("It calls %s(), a function in C whose reads cannot be followed.", NameStr(form->proname));
+	return psprintf("mlcache.trusted_libraries lacks \"%s\", the library of %s().", library, NameStr(form->proname));
+}
+
+/* Built-in functions such as to_json() and array_position() call these, and no tree shows it. */
+static const char *
+distrust_type(Oid type, bool with_input)
+{
+	List	   *parts = type >= FirstNormalObjectId ? mlc_type_parts(type).types : NIL;
+	List	   *functions = NIL;
+	ListCell   *lc;
+
+	foreach(lc, parts)
+	{
+		Datum		part = ObjectIdGetDatum(lfirst_oid(lc));
+		const TypeCacheEntry *known = lookup_type_cache(lfirst_oid(lc), TYPECACHE_EQ_OPR | TYPECACHE_CMP_PROC | TYPECACHE_HASH_PROC);
+
+		functions = lappend_oid(functions, GetSysCacheOid1(TYPEOID, Anum_pg_type_typoutput, part));
+		if (with_input)
+			functions = lappend_oid(functions, GetSysCacheOid1(TYPEOID, Anum_pg_type_typinput, part));
+		if (known->typtype == TYPTYPE_RANGE)
+			functions = lappend_oid(functions, GetSysCacheOid1(RANGETYPE, Anum_pg_range_rngcanonical, part));
+		functions = list_concat(functions, list_make4_oid(get_opcode(known->eq_opr), known->cmp_proc, known->hash_proc, known->typsubscript));
+	}
+	return distrust_any(functions);
+}
+
+const char *
+mlc_opaque_distrust_type(Oid type)
+{
+	return distrust_type(type, true);
+}
+
+static const char *
+distrust_columns(List *types)
+{
+	const char *reason = NULL;
+
+	for (int i = 0; reason == NULL && i < list_length(types); i++)
+		reason = distrust_type(list_nth_oid(types, i), true);
+	return reason;
+}
+
+const char *
+mlc_opaque_distrust_node(Node *node)
+{
+	const char *reason = NULL;
+
+	if (check_functions_in_node(node, distrusts, (void *) &reason))
+		return reason;
+	switch (nodeTag(node))
+	{
+		case T_SortGroupClause:
+			return distrust_any(list_make2_oid(get_opcode(((SortGroupClause *) node)->eqop), get_opcode(((SortGroupClause *) node)->sortop)));
+		case T_RangeTblFunction:
+			return distrust_columns(((RangeTblFunction *) node)->funccoltypes);
+		case T_TableFunc:
+			return distrust_columns(((TableFunc *) node)->coltypes);
+		case T_Aggref:
+		case T_Const:
+		case T_Param:
+		case T_RelabelType:
+		case T_RowExpr:
+		case T_Var:
+		case T_WindowFunc:
+			return distrust_type(exprType(node), false);
+		case T_CoerceViaIO:
+		case T_FuncExpr:
+		case T_OpExpr:
+			return distrust_type(exprType(node), true);
+		default:
+			return MLC_IS_JSON_QUERY(node) ? distrust_type(exprType(node), true) : NULL;
+	}
 }
 
 int

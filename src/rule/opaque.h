@@ -11,6 +11,7 @@
 #include "postgres.h"
 
 #include "access/htup.h"
+#include "nodes/nodes.h"
 
 /* What a result may depend on besides rows and formats; a bit mask. */
 #define MLC_SEES_ROLE 0x01		/* current_user */
@@ -35,11 +36,37 @@ typedef enum MlcOpaque
 	MLC_OPAQUE_VOLATILE,
 	MLC_OPAQUE_SERVER,			/* catalogs, statistics or the session */
 	MLC_OPAQUE_UNLISTED,		/* it is built in, and nobody has judged it */
+	MLC_OPAQUE_UNTRUSTED,		/* harmless by its label alone, which suffices
+								 * for a caller who has asked for a cache */
 	MLC_OPAQUE_UNKNOWN			/* it may open tables by itself */
 } MlcOpaque;
 
+/* mlcache.trusted_libraries.  A change of it moves mlc_inval_changes. */
+extern char *mlc_trusted_libraries;
+extern void mlc_opaque_define_setting(void);
+
+/* All that follows reads the catalogs, and allocates in the current context. */
+
 /* Judges the row of pg_proc of a function that is built in or written in C. */
 extern MlcOpaque mlc_opaque_judge(HeapTuple function);
+
+/*
+ * Is it built in or trusted C, reads no table, clock, role or custom setting, and has no effect?  It may
+ * depend on defined settings such as TimeZone, and may raise an error.  Aggregates are not.  A function
+ * of arrays, ranges or rows also calls the comparisons of their elements.
+ */
+extern bool mlc_opaque_is_pure(Oid function);
+
+/* A table that a harmless function depends on although a call need not read it, or InvalidOid. */
+extern Oid	mlc_opaque_hidden_table(Oid function);
+
+/*
+ * If C that is not trusted may run, a sentence that says so; otherwise NULL.  For a function or an aggregate;
+ * for the input, output and comparisons of a type; and for one node of a tree, without its operands.
+ */
+extern const char *mlc_opaque_distrust(Oid function);
+extern const char *mlc_opaque_distrust_type(Oid type);
+extern const char *mlc_opaque_distrust_node(Node *node);
 
 /* The MLC_SEES_ bits of the built-in function, or the keyword, with this name. */
 extern int	mlc_opaque_sees(const char *name);

@@ -173,6 +173,7 @@ note_opaque(UseScope *scope, HeapTuple tuple)
 	switch (mlc_opaque_judge(tuple))
 	{
 		case MLC_OPAQUE_HARMLESS:
+		case MLC_OPAQUE_UNTRUSTED:
 			break;
 		case MLC_OPAQUE_INPUT:
 			/* In a tree, use_node() knows the type that it makes. */

@@ -1,0 +1,163 @@
+# The result cache beside other extensions: their functions in C, and the tables that they own.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::RealBin/lib";
+use MlcNode;
+use MlcScenes;
+use PostgreSQL::Test::Utils;
+use Test::More;
+
+my ($include) = run_command([ $ENV{PG_CONFIG} // 'pg_config', '--includedir-server' ]);
+my $library = PostgreSQL::Test::Utils::tempdir() . '/un-judged-1.2.so';
+
+system_or_bail($ENV{CC} // 'cc', qw(-fPIC -shared -D_GNU_SOURCE -I), $include, '-o', $library, "$FindBin::RealBin/lib/unjudged.c");
+
+my $node = $MlcScenes::primary = MlcNode->new('libraries');
+$node->init;
+$node->append_conf('postgresql.conf', "shared_preload_libraries = 'mlcache'\nallow_system_table_mods = on");
+$node->start;
+
+sub sql { return $node->safe_psql('postgres', $_[0]) }
+
+sql(<<"SQL");
+SET client_min_messages = warning;
+CREATE EXTENSION mlcache; SELECT mlcache.cache_results(); CREATE ROLE one;
+CREATE EXTENSION citext; CREATE EXTENSION isn;
+CREATE FUNCTION set_factor(int) RETURNS void LANGUAGE c AS '$library';
+CREATE FUNCTION scaled_sum(int, int) RETURNS int IMMUTABLE STRICT LANGUAGE c AS '$library';
+CREATE FUNCTION stable_sum(int, int) RETURNS int STABLE STRICT LANGUAGE c AS '$library', 'scaled_sum';
+CREATE FUNCTION scaled_less(int, int) RETURNS bool IMMUTABLE STRICT LANGUAGE c AS '$library';
+CREATE FUNCTION scaled_compare(int, int) RETURNS int IMMUTABLE STRICT LANGUAGE c AS '$library';
+CREATE AGGREGATE total(int) (sfunc = scaled_sum, stype = int);
+CREATE OPERATOR <<< (function = scaled_less, leftarg = int, rightarg = int);
+CREATE OPERATOR CLASS scaled_ops FOR TYPE int USING btree AS OPERATOR 1 <<<, OPERATOR 3 =, FUNCTION 1 scaled_compare(int, int);
+CREATE FUNCTION scaled_in(cstring) RETURNS scaled IMMUTABLE STRICT LANGUAGE internal AS 'int4in';
+CREATE FUNCTION scaled_out(scaled) RETURNS cstring IMMUTABLE STRICT LANGUAGE c AS '$library';
+CREATE TYPE scaled (input = scaled_in, output = scaled_out, like = int);
+CREATE TABLE measure AS SELECT '{7}'::scaled[] AS sizes;
+CREATE FUNCTION alias(text, bool) RETURNS text IMMUTABLE STRICT LANGUAGE internal AS 'show_config_by_name_missing_ok';
+CREATE FUNCTION in_body() RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN public.scaled_sum(1, 1); END';
+SQL
+
+for my $route (
+	[ 'a call', 'public.scaled_sum(0, id) FROM t' ],
+	[ 'a call that the planner folds', 'public.scaled_sum(0, 1) FROM t' ],
+	[ 'an operator', 'id FROM t WHERE id OPERATOR(public.<<<) 2' ],
+	[ 'an order', 'id FROM t ORDER BY id USING OPERATOR(public.<<<)' ],
+	[ 'an aggregate', 'public.total(id) FROM t' ],
+	[ 'the output of a type inside a row', 'to_json(m) FROM public.measure m' ])
+{
+	MlcScenes::run(<<"SCENE");
+# an unknown library is not cached through $route->[0] [results-libraries]
+b: SELECT public.set_factor(-1)
+a! SELECT $route->[1]
+a!
+b!
+SCENE
+}
+sql('SELECT FROM stable_sum(1, 2);' x 3);
+is(sql("SELECT last_reason FROM mlcache.stat_results WHERE query ~ 'stable_sum'"),
+	'mlcache.trusted_libraries lacks "un-judged", the library of stable_sum().', 'the reason names the setting and the library');
+like(($node->psql('postgres', "SET mlcache.trusted_libraries = 'a b'"))[2], qr/Separate the names by commas/, 'the setting is a list');
+is(sql(<<'SQL'), "2\n\n2", 'query() still believes the label');
+SELECT mlcache.query('SELECT scaled_sum(1, cardinality(sizes)) AS n FROM measure')->0->'n'; SELECT set_factor(5);
+SELECT mlcache.query('SELECT scaled_sum(1, cardinality(sizes)) AS n FROM measure')->0->'n';
+SQL
+
+MlcScenes::run(do { local $/; <DATA> });
+
+SKIP:
+{
+	skip 'PostGIS is not installed', 4 unless sql("SELECT count(*) FROM pg_available_extensions WHERE name = 'postgis'");
+	sql("CREATE EXTENSION postgis; ALTER DATABASE postgres SET session_preload_libraries = 'postgis-3'");
+	MlcScenes::run(<<'SCENES');
+# PostGIS is cached, but not its estimates [results-libraries]
+a: CREATE TABLE g AS SELECT public.ST_Point(n, n) AS p FROM generate_series(1, 10) n; ANALYZE g
+a: SELECT public.ST_Extent(p) FROM g
+a=
+a! SELECT public.ST_EstimatedExtent('SCENE', 'g', 'p')
+a!
+a: INSERT INTO g SELECT public.ST_Point(n, n) FROM generate_series(11, 80) n; ANALYZE g
+a!
+
+# a projection depends on its coordinate system, although the loader had that in memory [results-hidden-table]
+a: INSERT INTO public.spatial_ref_sys (srid, proj4text) VALUES (990000, '+proj=merc +x_0=0')
+a: SELECT public.ST_Transform('SRID=4326;POINT(1 1)'::public.geometry, 990000) IS NULL
+a: SELECT public.ST_X(public.ST_Transform('SRID=4326;POINT(0 0)'::public.geometry, 990000))
+a=
+a: UPDATE public.spatial_ref_sys SET proj4text = '+proj=merc +x_0=5' WHERE srid = 990000
+b!
+a: DELETE FROM public.spatial_ref_sys WHERE srid = 990000
+SCENES
+}
+
+$node->stop;
+done_testing();
+
+__DATA__
+# an administrator vouches for a library, and takes that back
+a! SELECT public.stable_sum(0, id), public.in_body(), (SELECT to_json(sizes) FROM public.measure) FROM t
+a: SET mlcache.trusted_libraries = 'other, un-judged'
+a!
+a=
+a: RESET mlcache.trusted_libraries
+a!
+a!
+a: SET ROLE one
+a: SET mlcache.trusted_libraries = 'un-judged' -- fails
+
+# another name for a built-in function is no better than that [results-libraries]
+a: SET app.tenant = 1
+a! SELECT public.alias('app.tenant', true)
+a!
+b!
+
+# contrib is cached, but not what depends on a switch of the session [results-libraries]
+a: SELECT public.max(id::text::public.citext), '978-0-393-04002-9'::public.isbn FROM t
+a:
+a=
+a! SELECT public.isn_weak()
+a: SELECT public.isn_weak(true)
+a! SELECT public.isn_weak()
+
+# a table that Citus takes over is no longer cached, and its neighbour is
+a: SELECT sum(v) FROM t
+a=
+b: CREATE TABLE pg_catalog.pg_dist_partition (logicalrelid regclass CONSTRAINT pg_dist_partition_logical_relid_index UNIQUE)
+a: INSERT INTO pg_dist_partition VALUES ('t')
+a!
+a!
+a! SELECT sum(v) FROM u
+a=
+a: DELETE FROM pg_dist_partition
+a! SELECT sum(v) FROM t
+a=
+b: DROP TABLE pg_dist_partition
+
+# nor are a hypertable, its chunks and the tables of TimescaleDB itself
+b: CREATE SCHEMA _timescaledb_catalog CREATE TABLE hypertable (schema_name name, table_name name, UNIQUE (table_name, schema_name))
+b: CREATE TABLE chunk () INHERITS (t); INSERT INTO _timescaledb_catalog.hypertable VALUES ('SCENE', 't'), ('other', 'u')
+a! SELECT sum(v) FROM ONLY t
+a!
+a! SELECT sum(v) FROM chunk
+a!
+a! SELECT count(*) FROM _timescaledb_catalog.hypertable
+a!
+a! SELECT sum(v) FROM u
+a=
+a: ALTER TABLE _timescaledb_catalog.hypertable RENAME table_name TO unknown
+a! SELECT max(v) FROM u
+a!
+a: ALTER TABLE _timescaledb_catalog.hypertable OWNER TO one
+a!
+a=
+b: DROP SCHEMA _timescaledb_catalog CASCADE
+
+# altering a dictionary reloads its files, so it counts although its row stays the same
+a: CREATE TEXT SEARCH DICTIONARY d (TEMPLATE = synonym, SYNONYMS = synonym_sample)
+a: SELECT ts_lexize('d', 'postgres') FROM u
+a=
+a: ALTER TEXT SEARCH DICTIONARY d (dummy)
+a!
+a=
