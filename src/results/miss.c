@@ -91,8 +91,11 @@ judge_function(Oid function, void *arg)
 
 	if (OidIsValid(table) && !MLC_FAULT_SKIP("results-hidden-table"))
 	{
-		mlc_recording_add(mlc_readtag_relation(MyDatabaseId, table), MLC_COLUMNS_ALL);
-		mlc_recording_add(mlc_readtag_rows(mlc_readtag_relation(MyDatabaseId, table)), MLC_COLUMNS_ALL);
+		uint64		relation = mlc_readtag_relation(MyDatabaseId, table);
+		uint64		names[] = {relation, mlc_readtag_rows(relation), mlc_readtag_logged(relation), mlc_readtag_unseen(relation)};
+
+		for (int i = 0; i < (int) lengthof(names); i++)
+			mlc_recording_add(names[i], MLC_COLUMNS_ALL);
 	}
 	refuse(mlc_opaque_distrust(function));
 	if (func_volatile(function) == PROVOLATILE_VOLATILE)
