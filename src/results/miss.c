@@ -20,10 +20,12 @@
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/list.h"
+#include "catalog/pg_am.h"
 #include "catalog/pg_inherits.h"
 #include "catalog/pg_language.h"
 #include "catalog/pg_type.h"
 #include "l1/l1.h"
+#include "miscadmin.h"
 #include "nodes/nodeFuncs.h"
 #include "record/carry.h"
 #include "record/verdict.h"
@@ -31,6 +33,7 @@
 #include "results/miss.h"
 #include "results/sample.h"
 #include "results/tuples.h"
+#include "rule/opaque.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
@@ -72,10 +75,29 @@ is_interpreted(Oid function)
 	return language != INTERNALlanguageId && language != ClanguageId;
 }
 
+/* NULL is no reason. */
+static void
+refuse(const char *reason)
+{
+	if (reason != NULL && !MLC_FAULT_SKIP("results-libraries"))
+		mlc_recording_refuse("%s", reason);
+}
+
 /* The verdict lets some volatile functions pass, for those who have asked for a cache. */
 static bool
 judge_function(Oid function, void *arg)
 {
+	Oid			table = mlc_opaque_hidden_table(function);
+
+	if (OidIsValid(table) && !MLC_FAULT_SKIP("results-hidden-table"))
+	{
+		uint64		relation = mlc_readtag_relation(MyDatabaseId, table);
+		uint64		names[] = {relation, mlc_readtag_rows(relation), mlc_readtag_logged(relation), mlc_readtag_unseen(relation)};
+
+		for (int i = 0; i < (int) lengthof(names); i++)
+			mlc_recording_add(names[i], MLC_COLUMNS_ALL);
+	}
+	refuse(mlc_opaque_distrust(function));
 	if (func_volatile(function) == PROVOLATILE_VOLATILE)
 		mlc_recording_refuse("It calls %s(), which is VOLATILE.", get_func_name(function));
 	mlc_loading->entry.open_ended |= is_interpreted(function);
@@ -88,7 +110,8 @@ judge_node(Node *node, void *arg)
 	if (node == NULL)
 		return false;
 	if (IsA(node, Query))
-		return query_tree_walker((Query *) node, judge_node, NULL, QTW_IGNORE_JOINALIASES);
+		return query_tree_walker((Query *) node, judge_node, NULL, QTW_IGNORE_JOINALIASES | QTW_EXAMINE_SORTGROUP);
+	refuse(mlc_opaque_distrust_node(node));
 
 	/* The number of an anonymous row type means another type in each session. */
 	if (IsA(node, Param) && ((Param *) node)->paramkind == PARAM_EXTERN && get_typtype(exprType(node)) == TYPTYPE_PSEUDO)
@@ -293,18 +316,24 @@ end_rows(DestReceiver *self)
 	client->rShutdown(client);
 }
 
+/*
+ * The strategy means equality only in a B-tree, and a key WITHOUT OVERLAPS is unique in GiST.  A comparison
+ * that is not immutable converts the key: two timestamps equal one timestamptz when summer time begins.
+ */
 static bool
 finds_one_row(const IndexScanState * scan)
 {
 	Form_pg_index index = scan->iss_RelationDesc->rd_index;
-	bool		one = index->indisunique && index->indimmediate && scan->iss_NumScanKeys == index->indnkeyatts;
+	bool		one = scan->iss_RelationDesc->rd_rel->relam == BTREE_AM_OID &&
+	index->indisunique && index->indimmediate && scan->iss_NumScanKeys == index->indnkeyatts;
 
 	for (int i = 0; one && i < scan->iss_NumScanKeys; i++)
 	{
 		const ScanKeyData *key = &scan->iss_ScanKeys[i];
 
 		one = key->sk_attno == i + 1 && key->sk_strategy == BTEqualStrategyNumber &&
-			(key->sk_flags & (SK_SEARCHARRAY | SK_SEARCHNULL | SK_ROW_HEADER)) == 0;
+			(key->sk_flags & (SK_SEARCHARRAY | SK_SEARCHNULL | SK_ROW_HEADER)) == 0 &&
+			func_volatile(key->sk_func.fn_oid) == PROVOLATILE_IMMUTABLE;
 	}
 	return one;
 }

@@ -26,6 +26,7 @@
 #include "results/mode.h"
 #include "results/prepared.h"
 #include "results/replay.h"
+#include "results/rerouted.h"
 #include "results/writes.h"
 #include "rule/watched.h"
 #include "shm/segment.h"
@@ -317,6 +318,7 @@ name_tables(bool coarse)
 		if (table == NULL || table->relation == 0)
 			continue;
 		unlisted -= table->rows;
+		writes.unknown |= mlc_rerouted_is_registry(relid);
 		if (table->logged != 0)
 			(void) add_tag(in_ring ? mlc_readtag_logged(table->relation) : mlc_readtag_rows(table->relation), table->logged);
 		if ((counts->truncdropped || counts->tuples_inserted + counts->tuples_updated + counts->tuples_deleted != table->rows) &&
