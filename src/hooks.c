@@ -49,6 +49,8 @@
 #include "read/rewrite.h"
 #include "record/always.h"
 #include "record/carry.h"
+#include "record/notes.h"
+#include "record/observed.h"
 #include "record/plan.h"
 #include "record/recording.h"
 #include "record/verdict.h"
@@ -277,7 +279,8 @@ subtransaction_event(SubXactEvent event, SubTransactionId subxact, SubTransactio
 		mlc_depend_abort_subxact(subxact);
 		mlc_results_abort_subxact(subxact);
 		mlc_recording_abort_subxact(subxact);
-		if (mlc_reporting)
+		mlc_observed_rollback();
+		if (mlc_reporting && !mlc_aside)
 			mlc_view_failed();
 	}
 }
@@ -299,6 +302,7 @@ static const int system_caches[][2] = {
 	{DATABASEOID, CHANGES | RIGHTS | ROLES | TRUST},	/* for pg_database_owner */
 	{NAMESPACEOID, CHANGES | RIGHTS | TRUST},
 	{PROCOID, CHANGES | RIGHTS | TRUST},
+	{TRFOID, CHANGES | RIGHTS}, /* see commit/objects.c */
 	{CASTSOURCETARGET, CHANGES}, {COLLOID, CHANGES}, {CONSTROID, CHANGES}, {ENUMOID, CHANGES},
 	{OPERNAMENSP, CHANGES}, {TSCONFIGOID, CHANGES}, {TYPEOID, CHANGES},
 	{ATTNUM, TRUST}, {RELOID, TRUST}, {RULERELNAME, TRUST},
@@ -319,6 +323,7 @@ catalog_changed(Datum arg, int cache, uint32 hash)
 	mlc_inval_servers += (concerns & SERVERS) != 0;
 	mlc_inval_subscriptions += (concerns & SUBSCRIPTIONS) != 0;
 	mlc_inval_meanings += (concerns & ROLES) != 0 || (cache == NAMESPACEOID && hash == 0);
+	mlc_inval_plans += (concerns & ROLES) != 0 || cache == TRFOID;
 	if (concerns & TRUST)
 		mlc_trust_invalidated(cache);
 	if (concerns & SERVERS)
@@ -363,6 +368,8 @@ analyzed(ParseState *state, Query *query, MlcJumbleState *jumble)
 		(void) mlc_always_record();
 	if (mlc_reporting)
 		mlc_loads_analyzed(state->p_sourcetext, query);
+	if (state->p_post_columnref_hook || mlc_recording)
+		mlc_notes_analyzed(state, query);
 	if (next_analyzed)
 		next_analyzed(state, query, jumble);
 }
@@ -383,10 +390,13 @@ plan_uncached(Query *query, const char *text, int options, ParamListInfo params 
 
 	/* The result cache has the query of a client's own statement. */
 	if (query->commandType == CMD_SELECT &&
-		(mlc_recording_was_used || ((mlc_recording || mlc_results_in_use) && text != debug_query_string)))
+		(mlc_recording_was_used || ((mlc_recording || mlc_notes_wanted) && text != debug_query_string)))
 		objects = mlc_carry_list(query);
 	mark = mlc_disguise_planning(query);
-	planned = next_plan(query, text, options, params MLC_PLAN_ARGUMENT);
+	if (mlc_notes_wanted && query->commandType == CMD_SELECT && (mlc_recording || params == NULL || text != debug_query_string))
+		planned = mlc_notes_plan(next_plan, query, text, options, params MLC_PLAN_ARGUMENT);
+	else
+		planned = next_plan(query, text, options, params MLC_PLAN_ARGUMENT);
 	mlc_disguise_planned(mark);
 	planned->invalItems = list_concat(planned->invalItems, objects);
 	return planned;
@@ -517,10 +527,12 @@ object_access(ObjectAccessType access, Oid class, Oid object, int subid, void *a
 	if (access == OAT_FUNCTION_EXECUTE)
 	{
 		mlc_disguise_check_call(object);
+		if (mlc_notes_planning && object >= FirstNormalObjectId)
+			mlc_notes_call(object);
 		if (mlc_recording)
 			mlc_verdict_call(object);
-		if (mlc_results_in_use)
-			mlc_results_call(object);
+		if (mlc_results_in_use && !mlc_aside)
+			mlc_results_call();
 		if (mlc_reporting && (object == F_SET_CONFIG || object >= FirstNormalObjectId))
 			mlc_state_may_grow();
 	}

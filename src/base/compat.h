@@ -430,6 +430,20 @@ mlc_my_proc_number(void)
 #define MLC_STRINGS_HAVE_ESCAPES (!standard_conforming_strings)
 #endif
 
+/* The local id of this transaction. */
+#if PG_VERSION_NUM >= 170000
+#define MLC_MY_LXID (MyProc->vxid.lxid)
+#else
+#define MLC_MY_LXID (MyProc->lxid)
+#endif
+
+/* The xmin of the row from which a PLpgSQL_function was compiled. */
+#if PG_VERSION_NUM >= 180000
+#define MLC_COMPILED_XMIN(function) ((function)->cfunc.fn_xmin)
+#else
+#define MLC_COMPILED_XMIN(function) ((function)->fn_xmin)
+#endif
+
 /* PostgreSQL 19 wants this called on a descriptor that was built by hand. */
 #if PG_VERSION_NUM < 190000
 #define TupleDescFinalize(desc) ((void) 0)

@@ -71,6 +71,7 @@ static void
 name_with_ancestors(MlcWhen when, Oid relid)
 {
 	mlc_tags_name_relation(relid);
+	mlc_writes_name(mlc_readtag_altered(MyDatabaseId, relid), MLC_COLUMNS_ALL);
 	foreach_ptr(HeapTupleData, row, mlc_definition_rows(when, InheritsRelationId, InheritsRelidSeqnoIndexId,
 														Anum_pg_inherits_inhrelid, relid))
 		name_with_ancestors(when, ((Form_pg_inherits) GETSTRUCT(row))->inhparent);
@@ -101,7 +102,10 @@ follow_relation(Oid relid, bool in_vacuum)
 	 * be older than that.
 	 */
 	if ((changes & MLC_CHANGED_EXPRESSIONS) && !MLC_FAULT_SKIP("watch-expressions"))
+	{
 		mlc_tags_name(mlc_watched_any_expression(mlc_readtag_relation(MyDatabaseId, mlc_watched_root(relid))));
+		mlc_writes_name(mlc_readtag_altered(MyDatabaseId, mlc_watched_root(relid)), MLC_COLUMNS_ALL);
+	}
 	changes &= ~MLC_CHANGED_EXPRESSIONS;
 
 	/* Rows written while a column had another type were hashed as that. */
@@ -194,7 +198,7 @@ mlc_invalidations_name(bool prepare, bool in_vacuum, bool roles_changed)
 	/* The first table may be watched while this transaction is prepared. */
 	else if (watching || prepare || mlc_writes_are_stamped())
 	{
-		mlc_objects_name(messages, n, prepare);
+		mlc_objects_name(messages, n, prepare, watching);
 		changed = (follow_relations(relids, in_vacuum) & MLC_CHANGED_WATCH) != 0;
 	}
 	mlc_definition_end();

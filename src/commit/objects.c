@@ -119,8 +119,8 @@ static struct
 	List	   *noted[lengthof(catalogs)];
 	HTAB	   *namesakes;
 	bool		prepare;
-	bool		drops_plans;
-	bool		drops_row_plans;
+	bool		only_stamps;	/* the database has no read sets */
+	List	   *flushed;		/* Oids of catalogs */
 }			state;
 
 void
@@ -142,29 +142,39 @@ mlc_objects_forget(void)
 
 /* ---- naming ---- */
 
+static void
+flush_caches_of(Oid catalog)
+{
+	MemoryContext old = MemoryContextSwitchTo(mlc_commit_context());
+
+	if (!list_member_oid(state.flushed, catalog))
+		CacheInvalidateCatalog(catalog);
+	state.flushed = list_append_unique_oid(state.flushed, catalog);
+	MemoryContextSwitchTo(old);
+}
+
 /*
  * PostgreSQL keeps plans through some changes, such as a renamed label of an enum or a table
- * that hides another, and a load would cache their old results again.  This message drops
- * all plans, and moves mlc_inval_meanings.
+ * that hides another, and a load would cache their old results again.  The message for
+ * pg_namespace drops all plans, and moves mlc_inval_meanings.  The result cache drops those
+ * that it needs by itself, so for that a message will do which only moves mlc_inval_plans.
  */
 static void
 drop_plans(void)
 {
-	if (!state.drops_plans && !MLC_FAULT_SKIP("objects-plans"))
-		CacheInvalidateCatalog(NamespaceRelationId);
-	state.drops_plans = true;
+	if (!MLC_FAULT_SKIP("objects-plans"))
+		flush_caches_of(state.only_stamps ? TransformRelationId : NamespaceRelationId);
 }
 
 /*
- * Nor does a plan depend on a table that it uses only as a type.  This message drops all plans
- * too, but leaves mlc_inval_meanings alone, since read/query.c follows row types by itself.
+ * Nor does a plan depend on a table that it uses only as a type.  The message for pg_amop drops all
+ * plans too, but leaves mlc_inval_meanings alone, since read/query.c follows row types by itself.
  */
 static void
 drop_plans_for_row_type(void)
 {
-	if (!state.drops_row_plans && !MLC_FAULT_SKIP("objects-row-plans"))
-		CacheInvalidateCatalog(AccessMethodOperatorRelationId);
-	state.drops_row_plans = true;
+	if (!MLC_FAULT_SKIP("objects-row-plans"))
+		flush_caches_of(state.only_stamps ? TransformRelationId : AccessMethodOperatorRelationId);
 }
 
 void
@@ -392,6 +402,10 @@ follow_object(const ObjectCatalog *catalog, MlcWhen when, HeapTuple row)
 		name_users(row, is_derived_type(row));
 	else if (!MLC_FAULT_SKIP("watch-shadow"))
 		name_seekers(catalog, row);
+
+	/* A load that has found it by its old name may carry the new one. */
+	if (when == MLC_AFTER && !isAnyTempNamespace(schema_of(row)) && row_at(MLC_BEFORE, catalog->catalog, oid_of(row)))
+		mlc_writes_name(mlc_readtag_object(MyDatabaseId, schema_of(row), NameStr(*name_of(row))), MLC_COLUMNS_ALL);
 }
 
 /* Nobody has used an object that is new. */
@@ -445,8 +459,12 @@ follow_cast(const ObjectCatalog *catalog, MlcWhen when, HeapTuple row)
 	HeapTuple	target = row_at(MLC_BEFORE, TypeRelationId, cast->casttarget);
 	bool		attracts = when == MLC_AFTER && cast->castcontext == COERCION_CODE_IMPLICIT;
 
-	if (source && target && !isAnyTempNamespace(schema_of(target)) && !MLC_FAULT_SKIP("objects-casts"))
-		name_users(cast->castsource >= FirstNormalObjectId || attracts ? source : target, false);
+	if (source == NULL || target == NULL || isAnyTempNamespace(schema_of(target)) || MLC_FAULT_SKIP("objects-casts"))
+		return;
+
+	/* PL/pgSQL keeps its casts outside any plan. */
+	state.only_stamps = false;
+	name_users(cast->castsource >= FirstNormalObjectId || attracts ? source : target, false);
 }
 
 /* The default conversion is looked for in the search path. */
@@ -497,11 +515,12 @@ sorted(List *oids)
 }
 
 void
-mlc_objects_name(const SharedInvalidationMessage *messages, int count, bool prepare)
+mlc_objects_name(const SharedInvalidationMessage *messages, int count, bool prepare, bool watching)
 {
 	MemoryContext scratch = AllocSetContextCreate(CurrentMemoryContext, "mlcache objects", ALLOCSET_DEFAULT_SIZES);
 
 	state.prepare = prepare;
+	state.only_stamps = !prepare && !watching;
 	for (int i = 0; i < (int) lengthof(catalogs); i++)
 	{
 		const ObjectCatalog *catalog = &catalogs[i];

@@ -20,7 +20,7 @@ extern void mlc_objects_note(Oid catalog, Oid object);
 extern void mlc_objects_forget(void);
 
 /* Names what these messages of the transaction are about.  Needs mlc_definition_begin(). */
-extern void mlc_objects_name(const SharedInvalidationMessage *messages, int count, bool prepare);
+extern void mlc_objects_name(const SharedInvalidationMessage *messages, int count, bool prepare, bool watching);
 
 /* After that: names the row type of a relation whose columns have changed. */
 extern void mlc_objects_name_row_type(Form_pg_class relation);

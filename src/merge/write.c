@@ -12,6 +12,7 @@
 
 #include "access/xact.h"
 #include "base/compat.h"
+#include "base/formats.h"
 #include "base/guc.h"
 #include "base/list.h"
 #include "catalog/pg_type.h"
@@ -24,6 +25,7 @@
 #include "merge/write.h"
 #include "miscadmin.h"
 #include "rule/disguise.h"
+#include "rule/settings.h"
 #include "rule/spi.h"
 #include "storage/lmgr.h"
 #include "utils/builtins.h"
@@ -111,14 +113,15 @@ set_for_now(const char *name, const char *value)
 static void
 become_owner(MlcDisguise *disguise, const MlcMergeTable *table)
 {
-	static const char *const formats[] = {"DateStyle", "IntervalStyle", "TimeZone", "lc_monetary"};
-	char	   *values[lengthof(formats)];
+	List	   *own = NIL;
 
-	for (size_t i = 0; i < lengthof(formats); i++)
-		values[i] = pstrdup(GetConfigOption(formats[i], false, false));
+	foreach_format(format)
+	{
+		if (format->pinned && (format->flags & MLC_FORMAT_PARSER))
+			own = lappend(own, psprintf("%s=%s", format->name, GetConfigOption(format->name, false, false)));
+	}
 	mlc_owner_put_on(disguise, table);
-	for (size_t i = 0; i < lengthof(formats); i++)
-		set_for_now(formats[i], values[i]);
+	mlc_settings_apply(own);
 }
 
 /* Reads the operands under the session's settings, and spells them for anybody. */

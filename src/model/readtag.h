@@ -94,6 +94,13 @@ mlc_readtag_revised(uint64 relation)
 	return mlc_readtag_value(relation, 0, 4);
 }
 
+/* For stamps: a name of a relation that only DDL names. */
+static inline uint64
+mlc_readtag_altered(Oid dbid, Oid relid)
+{
+	return mlc_readtag_value(mlc_readtag_relation(dbid, relid), 0, PG_UINT32_MAX);
+}
+
 /* The name that a load carries for another entry whose value it has used. */
 static inline uint64
 mlc_readtag_entry(Oid dbid, const uint8 *key)

@@ -10,13 +10,13 @@
  */
 #include "postgres.h"
 
+#include "base/formats.h"
 #include "base/list.h"
 #include "catalog/pg_class.h"
 #include "common/hashfn.h"
 #include "libpq/pqformat.h"
 #include "miscadmin.h"
 #include "read/sample.h"
-#include "record/defined.h"
 #include "record/scope.h"
 #include "rule/watched.h"
 #include "shm/samples.h"
@@ -28,6 +28,13 @@ put_text(StringInfo out, const char *text)
 	pq_sendbyte(out, text != NULL);
 	if (text)
 		appendBinaryStringInfo(out, text, (int) strlen(text) + 1);
+}
+
+static void
+put_setting(StringInfo out, const char *name)
+{
+	put_text(out, name);
+	put_text(out, GetConfigOption(name, true, false));
 }
 
 static char *
@@ -109,11 +116,10 @@ mlc_sample_keep(const char *key, const MlcQueryCall *call, const MlcUses *uses, 
 	for (int i = 0; i < call->nparams; i++)
 		put_text(&out, call->params[i]);
 	pq_sendint64(&out, uses->digest);
-	for (const char *const *name = mlc_defined_formats; *name; name++)
-	{
-		put_text(&out, *name);
-		put_text(&out, GetConfigOption(*name, true, false));
-	}
+	put_setting(&out, "search_path");
+	put_setting(&out, "row_security");
+	foreach_format(format)
+		put_setting(&out, format->name);
 	put_text(&out, NULL);
 	foreach_ptr(MlcScopeItem, item, scope)
 	{

@@ -32,6 +32,7 @@ mlc_stamped_begin(void)
 
 	if (!RecoveryInProgress() && relay && relay->wanted)
 		return false;
+	mlc_entry_prepare();
 	if (mlc_config_apply())
 		return mlc_results_are_on();
 	if (!mlc_config_watches_alone() || mlc_l1_size == 0)

@@ -19,6 +19,7 @@
 #include "optimizer/cost.h"
 #include "record/carry.h"
 #include "record/known.h"
+#include "record/observed.h"
 #include "record/recording.h"
 #include "record/scope.h"
 #include "rule/inval.h"
@@ -62,7 +63,7 @@ void
 mlc_carry_anything(void)
 {
 	if (!MLC_FAULT_SKIP("carry-anything"))
-		mlc_recording_add(mlc_readtag_any_object(MyDatabaseId), MLC_COLUMNS_ROWS);
+		mlc_observed_add_definition(mlc_readtag_any_object(MyDatabaseId));
 }
 
 /* Sessions with other paths share such an entry for as long as its names are unique (record/reader.c). */
@@ -75,18 +76,20 @@ key_lacks_path(void)
 	return false;
 }
 
-static void
+/* Returns its traits. */
+static int
 carry(MlcReachKind kind, Oid object)
 {
 	const MlcReach *reach;
+	bool		again;
 	bool		anywhere;
 
 	/* ddl/depend.c follows the objects of a document. */
 	if (mlc_recording->only != NIL && mlc_recording->outer == NULL)
-		return;
-	reach = mlc_known_reach(kind, object, mlc_recording->serial);
-	if (reach == NULL)
-		return;
+		return 0;
+	reach = mlc_known_reach(kind, object, mlc_recording->observed != NULL, mlc_recording->serial, &again);
+	if (again)
+		return reach->traits;
 	if (reach->temporary)
 		mlc_recording_refuse("It uses a temporary function or type.");
 
@@ -94,37 +97,49 @@ carry(MlcReachKind kind, Oid object)
 	if (reach->unsure || (reach->by_words && mlc_recording->meanings != mlc_inval_meanings))
 	{
 		mlc_carry_anything();
-		return;
+		return reach->traits;
 	}
 	anywhere = key_lacks_path();
 	for (int i = 0; i < reach->count; i++)
 		if (anywhere || !reach->names[i].anywhere)
-			mlc_recording_add(reach->names[i].name, MLC_COLUMNS_ROWS);
+			mlc_observed_add_definition(reach->names[i].name);
+	return reach->traits;
 }
 
 void
 mlc_carry_function(Oid function)
 {
 	if (function >= FirstNormalObjectId)
-		carry(MLC_REACH_FUNCTION, function);
-}
-
-static void
-carry_unkeyed(MlcReachKind kind, Oid object, void *arg)
-{
-	if (kind != MLC_REACH_RELATION && !MLC_FAULT_SKIP("carry-keyed"))
-		carry(kind, object);
+		(void) carry(MLC_REACH_FUNCTION, function);
 }
 
 void
-mlc_carry_keyed(Query *query)
+mlc_carry_type(Oid type)
 {
-	mlc_reach_objects((Node *) query, carry_unkeyed, NULL);
+	if (type >= FirstNormalObjectId)
+		(void) carry(MLC_REACH_TYPE, type);
 }
 
 static void
+carry_unkeyed(MlcReachKind kind, Oid object, void *traits)
+{
+	if (kind != MLC_REACH_RELATION && !MLC_FAULT_SKIP("carry-keyed"))
+		*(int *) traits |= carry(kind, object);
+}
+
+int
+mlc_carry_keyed(Query *query)
+{
+	int			traits = 0;
+
+	mlc_reach_objects((Node *) query, carry_unkeyed, &traits);
+	return traits;
+}
+
+static int
 carry_listed(const PlannedStmt *stmt)
 {
+	int			traits = 0;
 	bool		listed = false;
 
 	foreach_ptr(PlanInvalItem, item, stmt->invalItems)
@@ -132,24 +147,25 @@ carry_listed(const PlannedStmt *stmt)
 		if (item->cacheId < FIRST_CACHE_ID || item->cacheId >= FIRST_CACHE_ID + MLC_REACH_KINDS)
 			continue;
 		listed = true;
-		carry((MlcReachKind) (item->cacheId - FIRST_CACHE_ID), item->hashValue);
+		traits |= carry((MlcReachKind) (item->cacheId - FIRST_CACHE_ID), item->hashValue);
 	}
 	if (!listed)
 		mlc_carry_anything();
+	return traits;
 }
 
-void
+int
 mlc_carry_plan(const PlannedStmt *stmt)
 {
-	if (stmt != mlc_recording->keyed_plan)
-		carry_listed(stmt);
+	int			traits = stmt != mlc_recording->keyed_plan ? carry_listed(stmt) : 0;
 
 	/* The planner may have left out a table whose CHECK calls a function. */
 	if ((stmt->appendRelations == NIL && constraint_exclusion != CONSTRAINT_EXCLUSION_ON) || MLC_FAULT_SKIP("carry-checks"))
-		return;
+		return traits;
 	foreach_ptr(RangeTblEntry, entry, stmt->rtable)
 	{
 		if (entry->rtekind == RTE_RELATION)
-			carry(MLC_REACH_CHECKS, entry->relid);
+			traits |= carry(MLC_REACH_CHECKS, entry->relid);
 	}
+	return traits;
 }

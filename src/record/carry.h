@@ -19,14 +19,15 @@
  */
 extern List *mlc_carry_list(Query *query);
 
-/* The others need an open recording. */
+/* The others need an open recording.  Some return the traits of the objects (record/reach.h). */
 
-/* The load starts this plan, or calls this function. */
-extern void mlc_carry_plan(const PlannedStmt *stmt);
+/* The load starts this plan, calls this function, or has a value of this type. */
+extern int	mlc_carry_plan(const PlannedStmt *stmt);
 extern void mlc_carry_function(Oid function);
+extern void mlc_carry_type(Oid type);
 
 /* For a query whose key holds the Oids of its relations.  Its plan needs no list. */
-extern void mlc_carry_keyed(Query *query);
+extern int	mlc_carry_keyed(Query *query);
 
 /* The load may have used any function, type or schema. */
 extern void mlc_carry_anything(void);

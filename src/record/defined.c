@@ -44,12 +44,6 @@ static const char *const harmless_categories[] = {
 	"search_path TimeZone DateStyle IntervalStyle extra_float_digits bytea_output standard_conforming_strings " \
 	"enable_* *_collapse_limit cursor_tuple_fraction client_min_messages"
 
-const char *const mlc_defined_formats[] = {
-	"search_path", "DateStyle", "IntervalStyle", "TimeZone", "timezone_abbreviations", "extra_float_digits",
-	"bytea_output", "lc_monetary", "lc_numeric", "lc_time", "xmlbinary", "xmloption", "default_text_search_config",
-	"standard_conforming_strings", "row_security", "quote_all_identifiers", NULL
-};
-
 static bool
 counts(const struct config_generic *setting)
 {

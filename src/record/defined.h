@@ -32,9 +32,6 @@ extern const MlcDefined *mlc_defined_settings(void);
 /* May a recording leave it out of its scope, even where it computes the name of a setting? */
 extern bool mlc_defined_is_unscoped(const char *name);
 
-/* The names of those that decide how literals are read and results are printed, up to NULL. */
-extern const char *const mlc_defined_formats[];
-
 /* Has the session, its client or its role set it, and no SET clause of a function? */
 static inline bool
 mlc_defined_is_own(const struct config_generic *setting)

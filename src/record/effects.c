@@ -18,6 +18,7 @@
 #include "executor/executor.h"
 #include "miscadmin.h"
 #include "record/effects.h"
+#include "record/observed.h"
 #include "record/recording.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
@@ -86,14 +87,30 @@ note_message(void *context)
 	MemoryContext old;
 	ErrorData  *message;
 
-	if (CritSectionCount > 0 || in_error_recursion_trouble() || geterrcode() == ERRCODE_OUT_OF_MEMORY)
+	if (mlc_recording == NULL || mlc_aside || CritSectionCount > 0)
 		return;
+	if (in_error_recursion_trouble() || geterrcode() == ERRCODE_OUT_OF_MEMORY)
+	{
+		mlc_recording->refusal = "It has run out of memory.";
+		return;
+	}
 	old = MemoryContextSwitchTo(context);
 	message = CopyErrorData();
 	if (message->elevel >= INFO && message->elevel < ERROR && !MLC_FAULT_SKIP("effects-messages"))
 		mlc_recording_refuse("It raises a notice or a warning.");
+	if (message->elevel == ERROR)
+		mlc_observed_error(message);
 	FreeErrorData(message);
 	MemoryContextSwitchTo(old);
+}
+
+void
+mlc_effects_listen(ErrorContextCallback *messages)
+{
+	messages->callback = note_message;
+	messages->arg = CurrentMemoryContext;
+	messages->previous = error_context_stack;
+	error_context_stack = messages;
 }
 
 void
@@ -101,10 +118,7 @@ mlc_effects_begin(MlcEffects *effects)
 {
 	effects->runs_code = mlc_recording->runs_code;
 	effects->cursors = effects->runs_code ? open_cursors() : NIL;
-	effects->messages.callback = note_message;
-	effects->messages.arg = CurrentMemoryContext;
-	effects->messages.previous = error_context_stack;
-	error_context_stack = &effects->messages;
+	mlc_effects_listen(&effects->messages);
 }
 
 static int

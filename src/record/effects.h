@@ -26,6 +26,9 @@ typedef struct MlcEffects
 extern void mlc_effects_begin(MlcEffects *effects);
 extern void mlc_effects_end(MlcEffects *effects);
 
+/* Only watches messages and errors, until the caller restores error_context_stack. */
+extern void mlc_effects_listen(ErrorContextCallback *messages);
+
 /* Has this cursor its rows stored, so that it returns them without the executor?  NULL: has any? */
 extern bool mlc_effects_is_held(const char *cursor);
 

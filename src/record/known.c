@@ -44,7 +44,8 @@ typedef struct KnownKey
 	uint64		path;			/* hash of search_path */
 	Oid			class;			/* a catalog, or an MlcReachKind */
 	Oid			object;
-	uint64		role;			/* wide, so that there is no padding */
+	Oid			role;
+	uint32		observed;		/* wide, so that there is no padding */
 } KnownKey;
 
 typedef struct Known
@@ -144,9 +145,9 @@ mlc_known_function(Oid function)
 }
 
 const MlcReach *
-mlc_known_reach(MlcReachKind kind, Oid object, uint64 serial)
+mlc_known_reach(MlcReachKind kind, Oid object, bool observed, uint64 serial, bool *again)
 {
-	KnownKey	key = {.class = kind,.object = object};
+	KnownKey	key = {.class = kind,.observed = observed,.object = object};
 	Known	   *entry;
 
 	add_caller(&key);
@@ -154,7 +155,7 @@ mlc_known_reach(MlcReachKind kind, Oid object, uint64 serial)
 	{
 		MemoryContext scratch = AllocSetContextCreate(CurrentMemoryContext, "mlcache reach", ALLOCSET_DEFAULT_SIZES);
 		MemoryContext old = MemoryContextSwitchTo(scratch);
-		MlcReach	reach = mlc_reach(kind, object);
+		MlcReach	reach = mlc_reach(kind, object, observed);
 		Size		size = reach.count * sizeof(MlcReachName);
 
 		reach.names = memcpy(MemoryContextAlloc(context, size), reach.names, size);
@@ -162,9 +163,9 @@ mlc_known_reach(MlcReachKind kind, Oid object, uint64 serial)
 		MemoryContextDelete(scratch);
 		entry = hash_search(known, &key, HASH_ENTER, NULL);
 		entry->reach = reach;
+		entry->reached_by = 0;
 	}
-	else if (entry->reached_by == serial)
-		return NULL;
+	*again = entry->reached_by == serial;
 	entry->reached_by = serial;
 	return &entry->reach;
 }

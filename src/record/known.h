@@ -19,8 +19,8 @@
  */
 extern const MlcUses *mlc_known_function(Oid function);
 
-/* Likewise mlc_reach().  NULL if the last call for this object had the same serial. */
-extern const MlcReach *mlc_known_reach(MlcReachKind kind, Oid object, uint64 serial);
+/* Likewise mlc_reach().  *again: the last call for this object had the same serial. */
+extern const MlcReach *mlc_known_reach(MlcReachKind kind, Oid object, bool observed, uint64 serial, bool *again);
 
 /* Do these uses leave a recording nothing to check? */
 extern bool mlc_known_is_empty(const MlcUses *uses);

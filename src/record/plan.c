@@ -27,6 +27,7 @@
 #include "record/choice.h"
 #include "record/effects.h"
 #include "record/join.h"
+#include "record/observed.h"
 #include "record/plan.h"
 #include "record/recording.h"
 #include "record/trace.h"
@@ -508,7 +509,8 @@ follow(QueryDesc *query)
 	MemoryContextRegisterResetCallback(estate->es_query_cxt, &statement->freed);
 	dlist_push_head(&statements, &statement->link);
 
-	mlc_naming_relations(query->plannedstmt, statement->memo);
+	if (mlc_recording->observed == NULL || mlc_recording->observed->repeated != query->plannedstmt)
+		mlc_naming_relations(query->plannedstmt, statement->memo);
 	if (visit(query->planstate, &walk))
 		return;
 	foreach_ptr(PlanState, subplan, estate->es_subplanstates)
@@ -529,7 +531,6 @@ follow(QueryDesc *query)
 			mlc_scan_name_unseen(step->scan);
 			follow_rows(statement, step, true);
 		}
-		mlc_recording->has_workers = true;
 		return;
 	}
 

@@ -7,10 +7,10 @@
  * a new object could hide it.  commit/objects.c names the same when it changes.
  *
  * Unlike rule/uses.c, which must not demand a right in vain, this may find too much and
- * must never find too little.  So every word of a body that is a string counts as each
- * schema, function, type and relation of that name.
+ * must never find too little.  So for a read set every word of a body that is a string counts
+ * as each schema, function, type and relation of that name.
  *
- * Locks: on catalogs only.  Must not: run code of users.
+ * Locks: on catalogs, and on the tables of a body that is analyzed.
  *
  *-------------------------------------------------------------------------
  */
@@ -18,6 +18,7 @@
 
 #include "access/reloptions.h"
 #include "access/transam.h"
+#include "analysis/inlined.h"
 #include "base/catalog.h"
 #include "base/compat.h"
 #include "base/fault.h"
@@ -157,6 +158,7 @@ mlc_reach_objects(Node *tree, MlcReachVisit visit, void *arg)
 typedef struct ReachWalk
 {
 	MlcReach	found;
+	bool		observed;
 	HTAB	   *entered;
 	bool		knows_implicit;
 	List	   *implicit;		/* see read_implicit() */
@@ -504,6 +506,17 @@ follow_body(ReachScope scope, HeapTuple function)
 }
 
 static void
+follow_inlined(ReachScope *scope, HeapTuple function)
+{
+	MlcInlined	body = mlc_inlined_body(function);
+
+	scope->walk->found.traits |= MLC_REACH_BODY | body.literals | (body.failed ? MLC_REACH_DENIED : 0);
+	scope->walk->found.unsure |= body.failed;
+	if (!MLC_FAULT_SKIP("reach-inlined"))
+		mlc_reach_objects(body.tree, follow, scope);
+}
+
+static void
 follow_function(ReachScope *scope, Oid function)
 {
 	HeapTuple	row = look_up(scope, PROCOID, function);
@@ -516,6 +529,8 @@ follow_function(ReachScope *scope, Oid function)
 	if (row == NULL)
 		return;
 	form = (Form_pg_proc) GETSTRUCT(row);
+	if (scope->walk->observed && mlc_function_aclcheck(function, scope->role, ACL_EXECUTE) != ACLCHECK_OK)
+		scope->walk->found.traits |= MLC_REACH_DENIED;
 
 	/* Every recording of a client calls end_recording(). */
 	if (form->prolang == ClanguageId && form->pronamespace == get_namespace_oid("mlcache", true))
@@ -527,7 +542,11 @@ follow_function(ReachScope *scope, Oid function)
 	follow_stored(scope, text_of(row, Anum_pg_proc_proargdefaults));
 	foreach(lc, form->prokind == PROKIND_AGGREGATE ? mlc_catalog_aggregate(function) : NIL)
 		follow_unnamed(scope, lfirst_oid(lc));
-	if (form->prolang != ClanguageId && form->prolang != INTERNALlanguageId)
+	if (form->prolang == ClanguageId || form->prolang == INTERNALlanguageId)
+		return;
+	if (scope->walk->observed)
+		follow_inlined(scope, row);
+	else
 		follow_body(*scope, row);
 }
 
@@ -556,6 +575,8 @@ follow(MlcReachKind kind, Oid object, void *arg)
 	CHECK_FOR_INTERRUPTS();
 	if (object < FirstNormalObjectId || scope->walk->found.count == MAX_NAMES || !enter(scope, kind, object))
 		return;
+	if (kind != MLC_REACH_RELATION && kind != MLC_REACH_CHECKS)
+		scope->walk->found.traits |= MLC_REACH_CODE;
 	if (kind == MLC_REACH_RELATION)
 		follow_relation(scope, object, false);
 	else if (kind == MLC_REACH_FUNCTION)
@@ -569,9 +590,9 @@ follow(MlcReachKind kind, Oid object, void *arg)
 }
 
 MlcReach
-mlc_reach(MlcReachKind kind, Oid object)
+mlc_reach(MlcReachKind kind, Oid object, bool observed)
 {
-	ReachWalk	walk = {.found.names = palloc(MAX_NAMES * sizeof(MlcReachName))};
+	ReachWalk	walk = {.observed = observed,.found.names = palloc(MAX_NAMES * sizeof(MlcReachName))};
 	ReachScope	scope = {.walk = &walk,.path = namespace_search_path,.role = GetUserId()};
 
 	enter_path(&scope);

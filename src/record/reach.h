@@ -29,8 +29,14 @@ typedef struct MlcReachName
 	bool		anywhere;		/* only for a load whose key lacks its path */
 } MlcReachName;
 
+/* Traits of objects, beside those of analysis/literals.h for the bodies that may be inlined. */
+#define MLC_REACH_CODE 0x10		/* one is a function, a type or an operator */
+#define MLC_REACH_BODY 0x20		/* one is a function with a body */
+#define MLC_REACH_DENIED 0x40	/* the role may lack a right on one */
+
 typedef struct MlcReach
 {
+	int			traits;
 	bool		unsure;			/* there may be more names */
 	bool		by_words;		/* some were found by the words of a body */
 	bool		temporary;		/* an object belongs to a session */
@@ -45,8 +51,9 @@ extern void mlc_reach_objects(Node *tree, MlcReachVisit visit, void *arg);
 
 /*
  * The names for an object of a rewritten query and for all that it leads to, under the
- * current role and search path.  Allocates in the current context.
+ * current role and search path.  Allocates in the current context.  "observed": the load sees
+ * the bodies that run, so only those are followed that may be inlined.
  */
-extern MlcReach mlc_reach(MlcReachKind kind, Oid object);
+extern MlcReach mlc_reach(MlcReachKind kind, Oid object, bool observed);
 
 #endif							/* MLC_RECORD_REACH_H */

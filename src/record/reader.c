@@ -64,7 +64,8 @@ mlc_reader_create(MemoryContext context, List *const *scope)
 	reader->context = context;
 	reader->scope = scope;
 	reader->definer = runs_as_owner() ? GetUserId() : InvalidOid;
-	drop_outdated_plans();
+	if (scope != NULL)
+		drop_outdated_plans();
 	return reader;
 }
 

@@ -313,6 +313,6 @@ mlc_recording_abort_subxact(SubTransactionId subxact)
 	 * not named.
 	 */
 	for (MlcRecording *recording = mlc_recording; recording; recording = recording->outer)
-		if (recording->refusal == NULL && !MLC_FAULT_SKIP("record-rollback"))
+		if (recording->refusal == NULL && recording->observed == NULL && !MLC_FAULT_SKIP("record-rollback"))
 			recording->refusal = "It catches an error, or rolls back to a savepoint.";
 }

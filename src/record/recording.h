@@ -35,11 +35,11 @@ typedef struct MlcRecording
 	List	   *fixed;			/* likewise: further items, which it must not
 								 * set */
 	struct MlcReader *reader;	/* compares the scope with what the load sees */
+	struct MlcObserved *observed;	/* if stamps keep it true */
 	List	   *only;			/* for a document: the Oids of the root tables
 								 * whose tags it keeps; NIL: all */
 	bool		reads_table;
 	bool		runs_code;		/* it calls a function that is not built in */
-	bool		has_workers;	/* parallel ones, whose calls it does not see */
 	bool		overtaken;		/* a change has kept it from being registered */
 
 	/*
@@ -65,7 +65,7 @@ mlc_recording_is_at_top(const MlcRecording *recording)
 	return mlc_recording_depth <= recording->depth;
 }
 
-/* Closes the recordings that began in this subtransaction, and refuses the others. */
+/* Closes the recordings that began in this subtransaction, and refuses the others that are not observed. */
 extern void mlc_recording_abort_subxact(SubTransactionId subxact);
 
 /*

@@ -56,7 +56,7 @@ extern char *mlc_scope_setting(const char *name);
 /* Why the session does not have the values that an application has declared, or NULL. */
 extern const char *mlc_scope_why(List *scope);
 
-/* mlc_defined_is_own() of one of mlc_defined_formats. */
+/* mlc_defined_is_own() of search_path, or of one of base/formats.h. */
 extern bool mlc_scope_is_own(const char *name);
 
 /* The item of this name, or NULL. */

@@ -9,6 +9,9 @@
  * The object access hook shows the calls that the planner folds into constants, and
  * the planner's hook the types and the functions in SQL that leave no trace in a plan.
  *
+ * A load that stamps keep true has only its relations and utility statements judged here, and the
+ * rest in record/observe.c.
+ *
  * Must not: raise an error that the load would not raise.
  *
  *-------------------------------------------------------------------------
@@ -33,6 +36,7 @@
 #include "record/expressions.h"
 #include "record/known.h"
 #include "record/memo.h"
+#include "record/observe.h"
 #include "record/reader.h"
 #include "record/recording.h"
 #include "record/verdict.h"
@@ -197,7 +201,7 @@ mlc_verdict_uses(const MlcUses *uses)
 void
 mlc_verdict_input(Oid type, const char *input)
 {
-	if (input && mlc_recording && mlc_mention_has_clock(input) && mlc_type_parts(type).time)
+	if (input && mlc_recording && mlc_type_input_has_clock(input) && mlc_type_parts(type).time)
 		read_clock(MLC_CLOCK_LITERAL);
 }
 
@@ -219,6 +223,13 @@ judge_call(Oid function, void *arg)
 void
 mlc_verdict_call(Oid function)
 {
+	if (mlc_recording->observed)
+	{
+		if (mlc_observed())
+			mlc_observe_call(function);
+		return;
+	}
+
 	/* The plan or the body that reads or sets a setting has told the name. */
 	if (function != F_CURRENT_SETTING_TEXT && function != F_CURRENT_SETTING_TEXT_BOOL && function != F_SET_CONFIG &&
 		!MLC_FAULT_SKIP("verdict-calls"))
@@ -418,12 +429,27 @@ judge_relations(const PlannedStmt *stmt, MlcMemo *memo)
 
 /* ---- statements ---- */
 
+static void
+observe_starting(MlcObserved *observed, QueryDesc *desc)
+{
+	PlannedStmt *stmt = desc->plannedstmt;
+
+	observed->repeated = mlc_observe_knows(stmt) ? stmt : NULL;
+	if (observed->repeated == NULL)
+		judge_relations(stmt, NULL);
+	if (mlc_observed())
+		mlc_observe_plan(stmt, desc->sourceText, desc->params);
+	mlc_observe_blame(desc->sourceText);
+}
+
 void
 mlc_verdict_starting(QueryDesc *desc)
 {
 	MlcMemo    *memo;
 
-	if (!is_undecided())
+	if (mlc_observed())
+		observe_starting(mlc_observed(), desc);
+	if (mlc_recording->observed || !is_undecided())
 		return;
 	memo = mlc_memo_of(desc->plannedstmt);
 	foreach_recording()
@@ -431,13 +457,13 @@ mlc_verdict_starting(QueryDesc *desc)
 		recording->reads_table |= desc->plannedstmt->relationOids != NIL;
 		refuse(recording, recording->stamped ? NULL : mlc_reader_statement(recording->reader));
 	}
-	judge_relations(desc->plannedstmt, mlc_recording->stamped ? NULL : memo);
+	judge_relations(desc->plannedstmt, memo);
 	if (!(memo && memo->plain_expressions) && is_undecided() && judge_expressions(desc) && memo)
 		memo->plain_expressions = true;
 	if (ActivePortal && ActivePortal->prepStmtName && list_member_ptr(ActivePortal->stmts, desc->plannedstmt))
 		judge_prepared(ActivePortal->prepStmtName);
 	if (is_undecided())
-		mlc_carry_plan(desc->plannedstmt);
+		(void) mlc_carry_plan(desc->plannedstmt);
 }
 
 /* EXECUTE evaluates its arguments outside any plan. */
@@ -493,7 +519,10 @@ mlc_verdict_utility(Node *statement)
 			}
 			break;
 		case T_ExecuteStmt:
-			judge_execute((ExecuteStmt *) statement);
+			if (mlc_recording->observed)
+				mlc_recording_refuse("It runs a prepared statement of its session.");
+			else
+				judge_execute((ExecuteStmt *) statement);
 			break;
 		case T_FetchStmt:
 			if (mlc_effects_is_held(((FetchStmt *) statement)->portalname))
@@ -520,6 +549,6 @@ mlc_verdict_utility(Node *statement)
 void
 mlc_verdict_planning(Query *query)
 {
-	if (is_undecided() && !MLC_FAULT_SKIP("verdict-unplanned"))
+	if (is_undecided() && mlc_recording->observed == NULL && !MLC_FAULT_SKIP("verdict-unplanned"))
 		judge_query((Node *) query);
 }

@@ -3,9 +3,6 @@
  * results/entry.c
  *	  Entries in L1 that are kept true by stamps: when one may be stored, and when served.
  *
- * Which custom settings a load reads is known only once it has run.  Its key then leads to a
- * list of their names, as HTTP's Vary does, and the entry lies under a key with their values.
- *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -14,19 +11,21 @@
 #include "access/xlog.h"
 #include "base/compat.h"
 #include "base/fault.h"
-#include "base/list.h"
 #include "catalog/namespace.h"
 #include "l1/l1.h"
 #include "miscadmin.h"
-#include "record/reader.h"
+#include "record/notes.h"
+#include "record/observe.h"
+#include "record/plpgsql.h"
 #include "results/config.h"
 #include "results/entry.h"
 #include "results/key.h"
-#include "results/literals.h"
 #include "results/mode.h"
 #include "results/prepared.h"
 #include "results/replay.h"
+#include "results/vary.h"
 #include "results/writes.h"
+#include "rule/watched.h"
 
 MlcTick		mlc_entry_catalogs_tick = 0;
 MlcTick		mlc_entry_snapshot_tick = 0;
@@ -94,91 +93,148 @@ get(MlcHash128 key)
 	return (MlcEntry *) mlc_l1_get_stamped(key);
 }
 
+/* The entry of the first list that leads to one.  Without any, *key is that of the first which has values. */
+static MlcEntry *
+get_varied(MlcHash128 *key, const char *lists)
+{
+	MlcHash128	statement = *key;
+	MlcEntry   *entry = NULL;
+
+	for (const char *list = lists; *list && entry == NULL; list = mlc_vary_next_list(list))
+	{
+		MlcHash128	varied = statement;
+
+		if (mlc_vary_key(&varied, list) && ((entry = get(varied)) != NULL || mlc_hash128_equal(*key, statement)))
+			*key = varied;
+	}
+	Assert(entry == NULL || entry->ntags > 0);
+	return entry;
+}
+
 MlcEntryState
 mlc_entry_find(MlcHash128 *key, MlcEntry **entry)
 {
+	MlcEntryState state;
+
 	if ((*entry = get(*key)) != NULL && (*entry)->ntags == 0)
-		*entry = get(*key = mlc_key_vary(*key, mlc_entry_value(*entry)));
-	return *entry ? mlc_entry_judge(*entry) : MLC_ENTRY_ABSENT;
+		*entry = get_varied(key, mlc_entry_value(*entry));
+	if (*entry == NULL)
+		return MLC_ENTRY_ABSENT;
+	state = mlc_entry_judge(*entry);
+	return state == MLC_ENTRY_GOOD && (*entry)->clock_len > 0 && !mlc_vary_clock_holds(mlc_entry_clock(*entry)) ? MLC_ENTRY_STALE : state;
+}
+
+void
+mlc_entry_prepare(void)
+{
+	static uint32 generation = 0;
+
+	/* Nobody tells of DDL while the cache is off. */
+	mlc_inval_plans += generation != mlc_mode_generation();
+	generation = mlc_mode_generation();
+	mlc_notes_wanted = true;
+	mlc_plpgsql_install();
 }
 
 void
 mlc_entry_begin(MlcEntryLoad *load, MlcHash128 key)
 {
+	mlc_entry_prepare();
 	load->key = key;
 	load->generation = mlc_mode_generation();
 	load->tick = IsolationUsesXactSnapshot() ? mlc_entry_snapshot_tick : mlc_stamps_now();
 	load->settings = mlc_key_settings();
 	load->open_ended = false;
-	load->recording = mlc_recording_begin_stamped(mlc_config_obstacle);
+	load->recording = mlc_observed_begin(mlc_config_obstacle);
 	mlc_recording_add(MLC_NAME_SERVER, MLC_COLUMNS_ALL);
 	mlc_recording_add(MLC_NAME_DATABASE(MyDatabaseId), MLC_COLUMNS_ALL);
 }
 
 static MlcEntry *
-make_entry(const MlcReadTag *tags, int ntags, const char *value, int len)
+make_entry(const MlcReadTag *tags, int ntags, const StringInfoData *clock, const char *value, int len)
 {
-	Size		size = offsetof(MlcEntry, tags) + ntags * sizeof(MlcReadTag) + len;
+	Size		clock_len = clock ? MAXALIGN(clock->len) : 0;
+	Size		size = offsetof(MlcEntry, tags) + ntags * sizeof(MlcReadTag) + clock_len + len;
 	MlcEntry   *entry = palloc0(size);
 
 	SET_VARSIZE(entry, size);
 	for (; entry->ntags < ntags; entry->ntags++)
 		entry->tags[entry->ntags] = tags[entry->ntags];
+	entry->clock_len = clock_len;
+	if (clock)
+		memcpy(mlc_entry_clock(entry), clock->data, clock->len);
 	memcpy(mlc_entry_value(entry), value, len);
 	return entry;
 }
 
-/* Stores the names of the settings, and returns the key with their values. */
-static MlcHash128
-vary(MlcHash128 key, List *settings)
+/* Makes the statement's own key lead to that of the entry. */
+static void
+put_lists(MlcHash128 key, MlcVary *vary)
 {
-	StringInfoData names;
+	const MlcEntry *earlier = get(key);
 
-	initStringInfo(&names);
-	foreach_ptr(char, name, settings)
-		appendBinaryStringInfo(&names, name, (int) strlen(name) + 1);
-	(void) mlc_l1_put_stamped(key, (text *) make_entry(NULL, 0, names.data, names.len + 1));
-	return mlc_key_vary(key, names.data);
+	mlc_vary_add_lists(vary, earlier && earlier->ntags == 0 ? mlc_entry_value(earlier) : NULL);
+	(void) mlc_l1_put_stamped(key, (text *) make_entry(NULL, 0, NULL, vary->list.data, vary->list.len));
+}
+
+static bool
+is_younger_than_catalogs(uint64 name)
+{
+	const MlcReadTag tag = {name, MLC_COLUMNS_ALL};
+
+	return last_write(&tag, 1) > mlc_entry_catalogs_tick && !MLC_FAULT_SKIP("results-catalogs");
 }
 
 /* Some DDL takes no lock, so the session's catalogs may be as old as its transaction. */
 static bool
-has_old_catalogs(void)
+has_old_catalogs(const MlcObserved *observed)
 {
-	const MlcReadTag tags[] = {
-		{MLC_NAME_DDL(MyDatabaseId), MLC_COLUMNS_ALL}, {MLC_NAME_DATABASE(MyDatabaseId), MLC_COLUMNS_ALL},
-		{MLC_NAME_SERVER, MLC_COLUMNS_ALL}
-	};
+	bool		old = is_younger_than_catalogs(MLC_NAME_DATABASE(MyDatabaseId)) || is_younger_than_catalogs(MLC_NAME_SERVER);
+	int			count;
+	const uint64 *names = mlc_observed_definitions(observed, &count);
+	ListCell   *lc;
 
-	return last_write(tags, lengthof(tags)) > mlc_entry_catalogs_tick && !MLC_FAULT_SKIP("results-catalogs");
+	for (int i = 0; i < count; i++)
+		old |= is_younger_than_catalogs(names[i]);
+	foreach(lc, is_younger_than_catalogs(MLC_NAME_DDL(MyDatabaseId)) ? observed->relations : NIL)
+	{
+		old |= is_younger_than_catalogs(mlc_readtag_altered(MyDatabaseId, lfirst_oid(lc)));
+		old |= is_younger_than_catalogs(mlc_readtag_altered(MyDatabaseId, mlc_watched_root(lfirst_oid(lc))));
+	}
+	return old;
 }
 
 const char *
 mlc_entry_store(MlcEntryLoad *load, const char *value, int len)
 {
-	List	   *settings = mlc_reader_learned(load->recording->reader);
-	const char *why = load->recording->refusal;
+	const char *why;
+	MlcVary		vary;
 	MlcReadTag *tags;
 	MlcEntry   *entry;
 	int			ntags;
 
-	if (why != NULL)
+	if (mlc_recording != load->recording)
+		return "It ran beside a recording.";
+	if (mlc_observed())
+		mlc_observe_end();
+	if ((why = load->recording->refusal) != NULL || (why = mlc_vary_of_load(&vary, load->recording, load->key)) != NULL)
 		return why;
-	if (load->recording->has_workers && load->recording->runs_code)
-		return "Its parallel workers may run functions whose reads are not seen.";
-	if (load->open_ended && !mlc_literals_are_current() && !MLC_FAULT_SKIP("results-literals"))
-		return "The functions of its session were planned under another time zone or format.";
+	if (load->recording->runs_code && mlc_plpgsql_is_displaced())
+		return "Its session has loaded another plugin of PL/pgSQL.";
+	load->read_settings = vary.names;
 	mlc_key_settings_known = false;
 	if (!mlc_hash128_equal(load->settings, mlc_key_settings()))
 		return "It has loaded a library that has settings, or a setting has changed.";
 	tags = mlc_recording_tags(load->recording, &ntags);
-	entry = make_entry(tags, ntags, value, len);
+	entry = make_entry(tags, ntags, &vary.clock, value, len);
 	entry->tick = load->tick;
 	entry->open_ended = load->open_ended;
 	MLC_FAULT("results-before-store");
 	if ((why = mlc_entry_reason(mlc_entry_judge(entry))) != NULL)
 		return why;
-	if (has_old_catalogs() || load->generation == 0 || load->generation != mlc_mode_generation())
+	if (has_old_catalogs(load->recording->observed) || load->generation == 0 || load->generation != mlc_mode_generation())
 		return "The schema was being changed.";
-	return mlc_l1_put_stamped(settings ? vary(load->key, settings) : load->key, (text *) entry) ? NULL : MLC_TOO_LARGE;
+	if (vary.list.len > 0)
+		put_lists(load->key, &vary);
+	return mlc_l1_put_stamped(vary.key, (text *) entry) ? NULL : MLC_TOO_LARGE;
 }

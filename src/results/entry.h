@@ -16,18 +16,20 @@
 
 #define MLC_TOO_LARGE "Its result is too large for mlcache.l1_size."
 
-/* A varlena.  Its value follows the tags. */
+/* A varlena.  Its clock and its value follow the tags. */
 typedef struct MlcEntry
 {
 	int32		vl_len_;
-	uint16		ntags;			/* 0: the value is a list of settings */
+	uint16		ntags;			/* 0: the value is lists of results/vary.h */
 	bool		open_ended;		/* a session's temporary objects could change
 								 * what it reads */
 	MlcTick		tick;			/* before its snapshot */
+	uint32		clock_len;		/* aligned; 0: it has not read the clock */
 	MlcReadTag	tags[FLEXIBLE_ARRAY_MEMBER];	/* sorted */
 } MlcEntry;
 
-#define mlc_entry_value(entry) ((char *) &(entry)->tags[(entry)->ntags])
+#define mlc_entry_clock(entry) ((char *) &(entry)->tags[(entry)->ntags])
+#define mlc_entry_value(entry) (mlc_entry_clock(entry) + (entry)->clock_len)
 #define mlc_entry_end(entry) ((char *) (entry) + VARSIZE(entry))
 
 typedef enum MlcEntryState
@@ -49,6 +51,7 @@ typedef struct MlcEntryLoad
 	MlcTick		tick;
 	bool		open_ended;		/* the caller sets it */
 	MlcRecording *recording;	/* the caller ends it */
+	List	   *read_settings;	/* their names, once it is stored */
 } MlcEntryLoad;
 
 /* Ticks from before this transaction began, and from before its first snapshot. */
@@ -66,6 +69,9 @@ extern MlcEntryState mlc_entry_judge(const MlcEntry *entry);
 
 /* A sentence for the statistics, or NULL for a good one. */
 extern const char *mlc_entry_reason(MlcEntryState state);
+
+/* Before a session makes a plan that a load may run. */
+extern void mlc_entry_prepare(void);
 
 /* Opens the recording of a load.  Under READ COMMITTED that must take its snapshot afterwards. */
 extern void mlc_entry_begin(MlcEntryLoad *load, MlcHash128 key);

@@ -18,7 +18,6 @@
 #include "miscadmin.h"
 #include "nodes/nodeFuncs.h"
 #include "record/defined.h"
-#include "record/scope.h"
 #include "results/key.h"
 #include "rule/opaque.h"
 #include "utils/datum.h"
@@ -133,6 +132,21 @@ meaning_of(Node *node)
 	}
 }
 
+/* A prepared statement keeps the columns that "*" has taken from a row type, whatever becomes of that. */
+static void
+add_column_names(MlcSipHash *hash, Node *node)
+{
+	const RangeTblEntry *source = (const RangeTblEntry *) node;
+
+	if (IsA(node, TargetEntry) && IsA(((TargetEntry *) node)->expr, FieldSelect))
+		add_string(hash, ((TargetEntry *) node)->resname);
+	else if (IsA(node, RangeTblEntry) && source->rtekind == RTE_FUNCTION && !MLC_FAULT_SKIP("results-key-columns"))
+	{
+		foreach_ptr(String, name, source->eref->colnames)
+			add_string(hash, name->sval);
+	}
+}
+
 static bool
 add_node(Node *node, void *arg)
 {
@@ -141,6 +155,7 @@ add_node(Node *node, void *arg)
 
 	if (node == NULL)
 		return false;
+	add_column_names(&walk->hash, node);
 	switch (nodeTag(node))
 	{
 		case T_Query:
@@ -264,16 +279,12 @@ mlc_key_of_call(MlcHash128 statement, ParamListInfo params, Oid login)
 }
 
 MlcHash128
-mlc_key_vary(MlcHash128 key, const char *names)
+mlc_key_vary(MlcHash128 key, const char *bytes, int len)
 {
 	MlcSipHash	hash;
 
 	mlc_siphash_begin(&hash, secret);
 	add_hash(&hash, key);
-	for (const char *name = names; *name; name += strlen(name) + 1)
-	{
-		add_string(&hash, name);
-		add_string(&hash, MLC_FAULT_SKIP("results-key-vary") ? NULL : mlc_scope_setting(name));
-	}
+	mlc_siphash_bytes(&hash, bytes, len);
 	return mlc_siphash_end(&hash);
 }

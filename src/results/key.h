@@ -40,7 +40,7 @@ extern MlcHash128 mlc_key_combine(MlcHash128 first, MlcHash128 second);
 /* Of a run by the current role under these settings.  "params" may be NULL. */
 extern MlcHash128 mlc_key_of_call(MlcHash128 statement, ParamListInfo params, Oid login);
 
-/* Adds the present values of further settings.  Each name ends with a zero, and the list with another. */
-extern MlcHash128 mlc_key_vary(MlcHash128 key, const char *names);
+/* Adds further bytes. */
+extern MlcHash128 mlc_key_vary(MlcHash128 key, const char *bytes, int len);
 
 #endif							/* MLC_RESULTS_KEY_H */

@@ -22,13 +22,10 @@
 #include "base/list.h"
 #include "catalog/pg_am.h"
 #include "catalog/pg_inherits.h"
-#include "catalog/pg_language.h"
 #include "catalog/pg_type.h"
 #include "l1/l1.h"
-#include "miscadmin.h"
 #include "nodes/nodeFuncs.h"
-#include "record/carry.h"
-#include "record/verdict.h"
+#include "record/observe.h"
 #include "results/hit.h"
 #include "results/miss.h"
 #include "results/sample.h"
@@ -38,7 +35,6 @@
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
 #include "utils/snapmgr.h"
-#include "utils/syscache.h"
 
 /* Of each shape, the audit knows the first loads and then one in so many. */
 #define SAMPLED 64
@@ -54,8 +50,6 @@ typedef struct MlcStatementLoad
 	bool		active;			/* inside one of the calls */
 	int64		planning_ns;
 	int64		spent_ns;		/* while active: less the clock */
-	List	   *inner_relations;	/* Oids, of the statements in its
-									 * functions */
 	StringInfoData rows;
 } MlcStatementLoad;
 
@@ -63,60 +57,21 @@ MlcStatementLoad *mlc_loading = NULL;
 
 /* ---- judging ---- */
 
-/* Has a user written it in another language than C? */
-static bool
-is_interpreted(Oid function)
-{
-	Oid			language;
-
-	if (function < FirstNormalObjectId)
-		return false;
-	language = GetSysCacheOid1(PROCOID, Anum_pg_proc_prolang, ObjectIdGetDatum(function));
-	return language != INTERNALlanguageId && language != ClanguageId;
-}
-
-/* NULL is no reason. */
-static void
-refuse(const char *reason)
-{
-	if (reason != NULL && !MLC_FAULT_SKIP("results-libraries"))
-		mlc_recording_refuse("%s", reason);
-}
-
-/* The verdict lets some volatile functions pass, for those who have asked for a cache. */
-static bool
-judge_function(Oid function, void *arg)
-{
-	Oid			table = mlc_opaque_hidden_table(function);
-
-	if (OidIsValid(table) && !MLC_FAULT_SKIP("results-hidden-table"))
-	{
-		uint64		relation = mlc_readtag_relation(MyDatabaseId, table);
-		uint64		names[] = {relation, mlc_readtag_rows(relation), mlc_readtag_logged(relation), mlc_readtag_unseen(relation)};
-
-		for (int i = 0; i < (int) lengthof(names); i++)
-			mlc_recording_add(names[i], MLC_COLUMNS_ALL);
-	}
-	refuse(mlc_opaque_distrust(function));
-	if (func_volatile(function) == PROVOLATILE_VOLATILE)
-		mlc_recording_refuse("It calls %s(), which is VOLATILE.", get_func_name(function));
-	mlc_loading->entry.open_ended |= is_interpreted(function);
-	return false;
-}
-
 static bool
 judge_node(Node *node, void *arg)
 {
+	const char *reason;
+
 	if (node == NULL)
 		return false;
 	if (IsA(node, Query))
 		return query_tree_walker((Query *) node, judge_node, NULL, QTW_IGNORE_JOINALIASES | QTW_EXAMINE_SORTGROUP);
-	refuse(mlc_opaque_distrust_node(node));
+	if ((reason = mlc_opaque_distrust_node(node)) != NULL && !MLC_FAULT_SKIP("results-libraries"))
+		mlc_recording_refuse("%s", reason);
 
 	/* The number of an anonymous row type means another type in each session. */
 	if (IsA(node, Param) && ((Param *) node)->paramkind == PARAM_EXTERN && get_typtype(exprType(node)) == TYPTYPE_PSEUDO)
 		mlc_recording_refuse("It has a parameter of a pseudo-type.");
-	(void) check_functions_in_node(node, judge_function, NULL);
 	return expression_tree_walker(node, judge_node, NULL);
 }
 
@@ -189,7 +144,7 @@ mlc_miss_abort_subxact(SubTransactionId subxact)
 }
 
 void
-mlc_miss_begin(MlcShape *shape, MlcHash128 key, Query *query, bool is_planned)
+mlc_miss_begin(MlcShape *shape, MlcHash128 key, Query *query)
 {
 	MlcEntryLoad entry;
 
@@ -201,9 +156,7 @@ mlc_miss_begin(MlcShape *shape, MlcHash128 key, Query *query, bool is_planned)
 	mlc_loading->active = true;
 	(void) judge_node((Node *) query, NULL);
 	judge_columns(query);
-	if (is_planned)
-		mlc_verdict_planning(query);
-	mlc_carry_keyed(query);
+	mlc_observe_query(query);
 	mlc_loading->spent_ns = -mlc_clock_ns();
 	(void) suspend(mlc_loading);
 }
@@ -226,34 +179,21 @@ mlc_miss_after_planning(MlcEffects *effects)
 }
 
 void
-mlc_miss_call(Oid function)
-{
-	if (mlc_loading->active)
-		(void) judge_function(function, NULL);
-	else
-		mlc_miss_interrupt();
-}
-
-void
 mlc_miss_other_statement(const PlannedStmt *stmt)
 {
-	MemoryContext old;
-
 	mlc_miss_interrupt();
 	if (mlc_loading == NULL)
 		return;
 	if (ExecutorCheckPerms_hook != NULL && stmt->relationOids != NIL)
 		mlc_recording_refuse("Its functions read tables, and an extension such as pgaudit observes that.");
-	old = MemoryContextSwitchTo(mlc_loading->entry.recording->context);
-	mlc_loading->inner_relations = list_concat_unique_oid(mlc_loading->inner_relations, stmt->relationOids);
 	mlc_loading->entry.open_ended = true;
-	MemoryContextSwitchTo(old);
 }
 
 void
 mlc_miss_start(ExecutorStart_hook_type start, QueryDesc *query)
 {
 	MlcStatementLoad *load = mlc_loading;
+	ErrorContextCallback messages;
 	MemoryContext old;
 
 	/* The portal may have taken its snapshot before the load read the clock. */
@@ -269,7 +209,11 @@ mlc_miss_start(ExecutorStart_hook_type start, QueryDesc *query)
 	load->query = query;
 	load->entry.recording->keyed_plan = query->plannedstmt;
 	resume(load);
+
+	/* Pruning partitions calls functions. */
+	mlc_effects_listen(&messages);
 	start(query, 0);
+	error_context_stack = messages.previous;
 	old = MemoryContextSwitchTo(load->entry.recording->context);
 	mlc_tuples_begin(&load->rows, query->tupDesc);
 	MemoryContextSwitchTo(old);
@@ -381,7 +325,8 @@ add_relations(MlcStatementLoad *load, const PlannedStmt *stmt)
 		/* A temporary table can inherit from it. */
 		load->entry.open_ended |= rte->relkind == RELKIND_RELATION && has_subclass(rte->relid);
 	}
-	foreach(lc, load->inner_relations)
+	load->entry.open_ended |= load->entry.recording->runs_code;
+	foreach(lc, load->entry.recording->observed->inner_relations)
 	{
 		MlcTuplesRelation relation = {.relid = lfirst_oid(lc)};
 
@@ -407,7 +352,7 @@ store(MlcStatementLoad *load)
 	rows->running_ns = load->spent_ns - load->planning_ns;
 	refusal = mlc_entry_store(&load->entry, load->rows.data, load->rows.len);
 	if (refusal == NULL && (fills < SAMPLED || fills % SAMPLED == 0))
-		mlc_statement_sample_keep(&load->entry, load->query, list_concat(load->inner_relations, stmt->relationOids));
+		mlc_statement_sample_keep(&load->entry, load->query, load->entry.recording->observed->relations);
 	MemoryContextSwitchTo(old);
 	end(refusal);
 	if (refusal == NULL && MLC_FAULT_SKIP("results-silence"))

@@ -17,8 +17,7 @@
 /* The session's load, or NULL.  Any call here may end it, and so does the end of a transaction. */
 extern struct MlcStatementLoad *mlc_loading;
 
-/* "is_planned": the statement has a plan from earlier. */
-extern void mlc_miss_begin(MlcShape *shape, MlcHash128 key, Query *query, bool is_planned);
+extern void mlc_miss_begin(MlcShape *shape, MlcHash128 key, Query *query);
 
 /* The session does something else.  That ends a load, unless it happens inside it. */
 extern void mlc_miss_interrupt(void);
@@ -33,8 +32,7 @@ extern void mlc_miss_start(ExecutorStart_hook_type start, QueryDesc *query);
 extern bool mlc_miss_before_run(QueryDesc *query, ScanDirection direction);
 extern void mlc_miss_after_run(QueryDesc *query, uint64 count);
 
-/* A function is about to be called, or a statement that is not the load's own to start. */
-extern void mlc_miss_call(Oid function);
+/* A statement that is not the load's own is about to start. */
 extern void mlc_miss_other_statement(const PlannedStmt *stmt);
 
 #endif							/* MLC_RESULTS_MISS_H */

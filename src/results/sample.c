@@ -11,7 +11,6 @@
 #include "libpq/pqformat.h"
 #include "miscadmin.h"
 #include "record/defined.h"
-#include "record/reader.h"
 #include "record/scope.h"
 #include "results/sample.h"
 #include "results/text.h"
@@ -60,7 +59,7 @@ mlc_statement_sample_keep(const MlcEntryLoad *load, const QueryDesc *query, List
 	for (int i = 0; i < settings->count; i++)
 		if (settings->all[i]->source != PGC_S_DEFAULT)
 			put_setting(&out, settings->all[i]->name);
-	foreach_ptr(char, name, mlc_reader_learned(load->recording->reader))
+	foreach_ptr(char, name, load->read_settings)
 		put_setting(&out, name);
 	pq_sendbyte(&out, '\0');
 	enlargeStringInfo(&out, (int) params_size);

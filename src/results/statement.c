@@ -20,7 +20,6 @@
 #include "record/memo.h"
 #include "results/hit.h"
 #include "results/key.h"
-#include "results/literals.h"
 #include "results/miss.h"
 #include "results/mode.h"
 #include "results/statement.h"
@@ -166,7 +165,7 @@ look_before_planning(Query *query, const char *source, ParamListInfo params)
 	key = mlc_key_of_call(fingerprint.hash, params, GetSessionUserId());
 	handover.entry = look_up(shape, key, true, &loads);
 	if (loads)
-		mlc_miss_begin(shape, key, query, false);
+		mlc_miss_begin(shape, key, query);
 }
 
 PlannedStmt *
@@ -177,8 +176,6 @@ mlc_results_plan(planner_hook_type plan, Query *query, const char *source, int o
 	bool		for_client = is_planned_for_client(source);
 
 	mlc_miss_interrupt();
-	if (!for_client && source != debug_query_string && MyBackendType == B_BACKEND)
-		mlc_literals_planning(query);
 
 	/* Reading our table would leave a predicate lock. */
 	if (!for_client || !(mlc_mode_has_statements() || (!IsolationIsSerializable() && mlc_config_apply())) || !is_candidate(query))
@@ -186,6 +183,7 @@ mlc_results_plan(planner_hook_type plan, Query *query, const char *source, int o
 
 	has_run |= !mlc_results_in_use; /* it has not been followed so far */
 	mlc_results_in_use = true;
+	mlc_entry_prepare();
 	drop_handover();
 	handover.planning = true;
 	handover.generic = params == NULL;
@@ -206,11 +204,10 @@ mlc_results_plan(planner_hook_type plan, Query *query, const char *source, int o
 }
 
 void
-mlc_results_call(Oid function)
+mlc_results_call(void)
 {
 	note_run();
-	if (mlc_loading)
-		mlc_miss_call(function);
+	mlc_miss_interrupt();
 }
 
 /* ---- starting ---- */
@@ -284,7 +281,7 @@ look_before_starting(const KeptPlan *kept, const QueryDesc *query)
 	key = mlc_key_of_call(key, query->params, GetSessionUserId());
 	entry = look_up(shape, key, false, &loads);
 	if (loads)
-		mlc_miss_begin(shape, key, linitial(named_source()->query_list), true);
+		mlc_miss_begin(shape, key, linitial(named_source()->query_list));
 	return entry;
 }
 

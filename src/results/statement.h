@@ -41,7 +41,7 @@ extern void mlc_results_abort_subxact(SubTransactionId subxact);
 extern bool mlc_results_in_use;
 
 extern void mlc_results_start(ExecutorStart_hook_type start, QueryDesc *query, int flags);
-extern void mlc_results_call(Oid function);
+extern void mlc_results_call(void);
 
 /* After each transaction, and after the login. */
 extern void mlc_results_end(void);

@@ -30,6 +30,7 @@
 #include "base/catalog.h"
 #include "base/compat.h"
 #include "base/fault.h"
+#include "base/formats.h"
 #include "catalog/namespace.h"
 #include "catalog/objectaccess.h"
 #include "catalog/pg_class.h"
@@ -67,35 +68,25 @@ static int	nchoices = 0;
 static int	choices_size = 0;
 static bool ever_guarded = false;
 
-static const char *const format_settings[][2] = {
-	{"DateStyle", "ISO, YMD"},
-	{"IntervalStyle", "postgres"},
-	{"TimeZone", "UTC"},
-	{"extra_float_digits", "1"},
-	{"bytea_output", "hex"},
-	{"lc_monetary", "C"},
-	{"xmlbinary", "base64"},
-};
-
 int
 mlc_disguise_pin_formats(void)
 {
 	int			nestlevel = NewGUCNestLevel();
 
-	for (int i = 0; i < (int) lengthof(format_settings); i++)
-		(void) set_config_option(format_settings[i][0], format_settings[i][1],
-								 PGC_USERSET, PGC_S_SESSION,
-								 GUC_ACTION_SAVE, true, 0, false);
+	foreach_format(format)
+	{
+		if (format->pinned)
+			(void) set_config_option(format->name, format->pinned, PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+	}
 	return nestlevel;
 }
 
 bool
 mlc_disguise_pins(const char *name)
 {
-	for (int i = 0; i < (int) lengthof(format_settings); i++)
-		if (pg_strcasecmp(name, format_settings[i][0]) == 0)
-			return true;
-	return pg_strcasecmp(name, "search_path") == 0;
+	const MlcFormat *format = mlc_formats_find(name);
+
+	return format ? format->pinned != NULL : pg_strcasecmp(name, "search_path") == 0;
 }
 
 void
@@ -107,9 +98,11 @@ mlc_disguise_unpin(int nestlevel)
 void
 mlc_disguise_pin_formats_for_process(void)
 {
-	for (int i = 0; i < (int) lengthof(format_settings); i++)
-		SetConfigOption(format_settings[i][0], format_settings[i][1],
-						PGC_USERSET, PGC_S_OVERRIDE);
+	foreach_format(format)
+	{
+		if (format->pinned)
+			SetConfigOption(format->name, format->pinned, PGC_USERSET, PGC_S_OVERRIDE);
+	}
 }
 
 /* The owner of a relation, and the search_path of what belongs to its rules. */

@@ -16,6 +16,7 @@
 uint64		mlc_inval_rights = 1;
 uint64		mlc_inval_changes = 1;
 uint64		mlc_inval_meanings = 1;
+uint64		mlc_inval_plans = 1;
 uint64		mlc_inval_roles = 1;
 uint64		mlc_inval_databases = 1;
 uint64		mlc_inval_servers = 1;

@@ -26,6 +26,9 @@ extern uint64 mlc_inval_changes;
  */
 extern uint64 mlc_inval_meanings;
 
+/* Moves when a plan that PostgreSQL keeps may differ from a new one.  Relies on commit/objects.c too. */
+extern uint64 mlc_inval_plans;
+
 /* Move when roles or databases, servers or their mappings, or subscribed tables may have changed. */
 extern uint64 mlc_inval_roles;
 extern uint64 mlc_inval_databases;	/* these alone */

@@ -21,6 +21,7 @@
 #include "parser/parser.h"
 #include "parser/scansup.h"
 #include "rule/mention.h"
+#include "rule/types.h"
 #include "utils/formatting.h"
 
 #define DEPTH_MAX 64			/* parentheses whose clause is remembered */
@@ -383,36 +384,6 @@ mlc_mention_has_name(const char *text, const char *name)
 	return mlc_mention_has_lower(asc_tolower(text, strlen(text)), asc_tolower(name, strlen(name)));
 }
 
-/* The input of arrays, ranges and rows drops backslashes and double quotes. */
-static bool
-begins_with_word(const char *input, const char *word)
-{
-	for (; *word; word++, input++)
-	{
-		input += strspn(input, "\\\"");
-		if (pg_ascii_tolower((unsigned char) *input) != (unsigned char) *word)
-			return false;
-	}
-	return !isalpha((unsigned char) *input);
-}
-
-bool
-mlc_mention_is_clock(const char *input)
-{
-	input += strspn(input, BLANKS);
-	return begins_with_word(input, "now") || begins_with_word(input, "today") ||
-		begins_with_word(input, "tomorrow") || begins_with_word(input, "yesterday");
-}
-
-bool
-mlc_mention_has_clock(const char *input)
-{
-	for (const char *at = input; *at; at++)
-		if (strchr("ntyNTY", *at) && (at == input || !isalpha((unsigned char) at[-1])) && mlc_mention_is_clock(at))
-			return true;
-	return false;
-}
-
 /*
  * Adds what a string in single quotes holds, with its continuations on later lines, and
  * returns its end.  An escape that may stand for a letter is taken for "now".
@@ -473,7 +444,7 @@ mlc_mention_clock_strings(const char *text)
 		}
 		else if (*scan.at++ == ';')
 			scan.in_message = false;
-		if (!scan.in_message && mlc_mention_has_clock(content.data))
+		if (!scan.in_message && mlc_type_input_has_clock(content.data))
 		{
 			MlcClockString *string = palloc(sizeof(MlcClockString));
 

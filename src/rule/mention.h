@@ -53,13 +53,7 @@ extern List *mlc_mention_words(const char *text, bool *escaped);
 extern bool mlc_mention_has_name(const char *text, const char *name);
 extern bool mlc_mention_has_lower(const char *text, const char *name);
 
-/* Does this text begin with a word that names a time by the clock, as "now" and "today" do? */
-extern bool mlc_mention_is_clock(const char *input);
-
-/* Has it such a word anywhere, as "[now,)" has? */
-extern bool mlc_mention_has_clock(const char *input);
-
-/* A string constant with such a word. */
+/* A string constant with a word such as "now". */
 typedef struct MlcClockString
 {
 	int			location;		/* of its token, in bytes */

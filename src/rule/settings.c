@@ -13,6 +13,7 @@
 #include "postgres.h"
 
 #include "base/compat.h"
+#include "base/formats.h"
 #include "base/list.h"
 #include "catalog/namespace.h"
 #include "common/keywords.h"
@@ -25,19 +26,6 @@
 #include "utils/guc.h"
 #include "utils/guc_tables.h"
 #include "utils/lsyscache.h"
-
-/* Besides search_path. */
-static const char *const of_parser[] = {
-	"TimeZone", "DateStyle", "IntervalStyle", "lc_monetary", "array_nulls", "backslash_quote",
-	"standard_conforming_strings", "timezone_abbreviations", "transform_null_equals", "xmloption"
-};
-
-/* Besides the formats.  The bodies of functions are parsed during a load. */
-static const char *const of_results[] = {
-	"array_nulls", "default_text_search_config", "gin_fuzzy_search_limit", "lc_numeric", "lc_time",
-	"quote_all_identifiers", "standard_conforming_strings", "timezone_abbreviations",
-	"transform_null_equals", "xmloption"
-};
 
 static bool
 has_prefix(const char *name, const char *prefix)
@@ -104,8 +92,11 @@ mlc_settings_of_parser(void)
 			path = psprintf("%s%s, ", path, quote_identifier(get_namespace_name(lfirst_oid(lc))));
 	}
 	settings = list_make1(psprintf("%spg_temp", path));
-	for (int i = 0; i < (int) lengthof(of_parser); i++)
-		settings = lappend(settings, psprintf("%s=%s", of_parser[i], GetConfigOption(of_parser[i], false, false)));
+	foreach_format(format)
+	{
+		if (format->flags & MLC_FORMAT_PARSER)
+			settings = lappend(settings, psprintf("%s=%s", format->name, GetConfigOption(format->name, false, false)));
+	}
 	return settings;
 }
 
@@ -221,9 +212,12 @@ mlc_settings_of_database(const char *name)
 bool
 mlc_settings_may_decide(const char *name)
 {
-	for (int i = 0; i < (int) lengthof(of_results); i++)
-		if (strcmp(name, of_results[i]) == 0)
-			return true;
+	const MlcFormat *format = mlc_formats_find(name);
+
+	if (format)
+		return (format->flags & MLC_FORMAT_RESULT) && format->pinned == NULL;
+	if (strcmp(name, "gin_fuzzy_search_limit") == 0)
+		return true;
 	return strchr(name, '.') && !has_prefix(name, "mlcache.") && !has_prefix(name, "plpgsql.");
 }
 

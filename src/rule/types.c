@@ -141,3 +141,33 @@ mlc_type_checks(Oid type)
 	}
 	return checks;
 }
+
+/* The input of arrays, ranges and rows drops backslashes and double quotes. */
+static bool
+begins_with_word(const char *input, const char *word)
+{
+	for (; *word; word++, input++)
+	{
+		input += strspn(input, "\\\"");
+		if (pg_ascii_tolower((unsigned char) *input) != (unsigned char) *word)
+			return false;
+	}
+	return !isalpha((unsigned char) *input);
+}
+
+bool
+mlc_type_input_is_clock(const char *input)
+{
+	input += strspn(input, " \t\n\r\f");
+	return begins_with_word(input, "now") || begins_with_word(input, "today") ||
+		begins_with_word(input, "tomorrow") || begins_with_word(input, "yesterday");
+}
+
+bool
+mlc_type_input_has_clock(const char *input)
+{
+	for (const char *at = input; *at; at++)
+		if (strchr("ntyNTY", *at) && (at == input || !isalpha((unsigned char) at[-1])) && mlc_type_input_is_clock(at))
+			return true;
+	return false;
+}

@@ -38,4 +38,10 @@ extern bool mlc_type_prints_names_of(Oid catalog);
 /* The expressions of the CHECK constraints of all its domains. */
 extern List *mlc_type_checks(Oid type);
 
+/* Does this text begin with a word that names a time by the clock, as "now" and "today" do? */
+extern bool mlc_type_input_is_clock(const char *input);
+
+/* Has it such a word anywhere, as "[now,)" has? */
+extern bool mlc_type_input_has_clock(const char *input);
+
 #endif							/* MLC_RULE_TYPES_H */

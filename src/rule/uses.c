@@ -163,14 +163,44 @@ note_setting(UseScope *scope, char *name)
 		note_seen(scope, MLC_SEES_SETTING);
 }
 
+const char *
+mlc_uses_obstacle(MlcOpaque kind)
+{
+	switch (kind)
+	{
+		case MLC_OPAQUE_HARMLESS:
+		case MLC_OPAQUE_UNTRUSTED:
+		case MLC_OPAQUE_INPUT:
+			return NULL;
+		case MLC_OPAQUE_CLOCK:
+			return "It reads the clock through %s().";
+		case MLC_OPAQUE_SEQUENCE:
+			return "It uses a sequence through %s().";
+		case MLC_OPAQUE_SETS_SETTING:
+		case MLC_OPAQUE_ACTS:
+			return "It calls %s(), which a hit would skip.";
+		case MLC_OPAQUE_VOLATILE:
+			return "It calls the volatile function %s().";
+		case MLC_OPAQUE_GETS_SETTING:
+		case MLC_OPAQUE_SERVER:
+			return READS_SERVER;
+		case MLC_OPAQUE_UNLISTED:
+			return "It calls %s(), a built-in function that mlcache does not know.";
+		case MLC_OPAQUE_UNKNOWN:
+			break;
+	}
+	return "It calls %s(), a function in C whose reads cannot be followed.";
+}
+
 /* Notes what a function depends on that is built in or written in C. */
 static void
 note_opaque(UseScope *scope, HeapTuple tuple)
 {
 	Form_pg_proc form = (Form_pg_proc) GETSTRUCT(tuple);
 	const char *name = NameStr(form->proname);
+	MlcOpaque	kind = mlc_opaque_judge(tuple);
 
-	switch (mlc_opaque_judge(tuple))
+	switch (kind)
 	{
 		case MLC_OPAQUE_HARMLESS:
 		case MLC_OPAQUE_UNTRUSTED:
@@ -189,25 +219,9 @@ note_opaque(UseScope *scope, HeapTuple tuple)
 		case MLC_OPAQUE_SETS_SETTING:
 			note_set(scope, "");
 			break;
-		case MLC_OPAQUE_SEQUENCE:
-			note_obstacle(scope, "It uses a sequence through %s().", name);
-			break;
-		case MLC_OPAQUE_ACTS:
-			scope->uses->acts = true;
-			note_obstacle(scope, "It calls %s(), which a hit would skip.", name);
-			break;
-		case MLC_OPAQUE_VOLATILE:
-			note_obstacle(scope, "It calls the volatile function %s().", name);
-			break;
-		case MLC_OPAQUE_SERVER:
-			note_obstacle(scope, READS_SERVER, name);
-			break;
-		case MLC_OPAQUE_UNLISTED:
-			note_obstacle(scope, "It calls %s(), a built-in function that mlcache does not know.", name);
-			break;
-		case MLC_OPAQUE_UNKNOWN:
-			note_obstacle(scope, "It calls %s(), a function in C whose reads cannot be followed.", name);
-			break;
+		default:
+			scope->uses->acts |= kind == MLC_OPAQUE_ACTS;
+			note_obstacle(scope, mlc_uses_obstacle(kind), name);
 	}
 }
 
@@ -699,7 +713,7 @@ enter_text(UseScope *scope, const char *body, bool is_sql, BodyTraits *traits)
 	scope->schemas = schemas_of_path(scope);
 	foreach_ptr(MlcClockString, string, mlc_mention_clock_strings(body))
 	{
-		if (mlc_mention_is_clock(string->content))
+		if (mlc_type_input_is_clock(string->content))
 			scope->uses->clock = MLC_CLOCK_LITERAL;
 		else
 			scope->uses->parses_time = true;
@@ -848,9 +862,8 @@ needs_zone(Form_pg_proc form)
 	return needs && form->provolatile == PROVOLATILE_STABLE;
 }
 
-/* A time without a date gets the offset that its zone has today. */
-static bool
-needs_today(Form_pg_proc form)
+bool
+mlc_uses_needs_today(Form_pg_proc form)
 {
 	return form->provolatile == PROVOLATILE_STABLE && form->prorettype == TIMETZOID && form->pronargs > 0 &&
 		mlc_type_parts(form->proargtypes.values[form->pronargs - 1]).time && !needs_zone(form);
@@ -872,7 +885,7 @@ use_function(UseScope *scope, Oid function, bool needs_right)
 		note_seen(scope, mlc_opaque_sees(NameStr(form->proname)));
 		note_opaque(scope, tuple);
 		scope->uses->zone |= needs_zone(form);
-		if (!scope->in_text && needs_today(form))
+		if (!scope->in_text && mlc_uses_needs_today(form))
 			scope->uses->clock = "the zone of a time without a date";
 	}
 	else if (scope->body && form->prolang != ClanguageId && form->prolang != INTERNALlanguageId && form->prokind == PROKIND_FUNCTION)
@@ -951,7 +964,7 @@ note_known_text(UseScope *scope, Oid type, Datum value, bool isnull)
 	/* The planner turns a constant into a cstring. */
 	if (type != TEXTOID && type != VARCHAROID && type != BPCHAROID && type != CSTRINGOID)
 		scope->uses->parses_time = true;
-	else if (mlc_mention_has_clock(type == CSTRINGOID ? DatumGetCString(value) : TextDatumGetCString(value)))
+	else if (mlc_type_input_has_clock(type == CSTRINGOID ? DatumGetCString(value) : TextDatumGetCString(value)))
 		scope->uses->clock = MLC_CLOCK_LITERAL;
 }
 

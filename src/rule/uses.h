@@ -10,6 +10,7 @@
 
 #include "postgres.h"
 
+#include "catalog/pg_proc.h"
 #include "nodes/params.h"
 #include "rule/opaque.h"
 #include "rule/rule.h"
@@ -80,6 +81,12 @@ extern bool mlc_uses_tell_reads(Oid function, List **relids);
  * node's statement, or NULL.
  */
 extern bool mlc_uses_add_node(MlcUses *uses, Node *node, ParamListInfo params);
+
+/* A format for a function's name that says why a call of this kind may not be cached, or NULL. */
+extern const char *mlc_uses_obstacle(MlcOpaque kind);
+
+/* Does this built-in function give a time without a date the offset that its zone has today? */
+extern bool mlc_uses_needs_today(Form_pg_proc form);
 
 /* The checks of domains that this node may run. */
 extern List *mlc_uses_checks(Node *node);

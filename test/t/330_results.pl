@@ -208,7 +208,7 @@ a<
 a!
 a=
 
-# a plan that keeps an old result of a function [uses-immutable]
+# a plan that keeps an old result of a function [notes-folded]
 c: CREATE FUNCTION f() RETURNS text IMMUTABLE LANGUAGE sql RETURN current_setting('app.id')
 a: PREPARE p AS SELECT f() FROM u; SET app.id = 1
 b: PREPARE p AS SELECT f() FROM u; SET app.id = 2
@@ -221,15 +221,6 @@ b!
 a: SET DateStyle = dmy; PREPARE p AS SELECT '1/2/2020'::date FROM u; RESET DateStyle
 b: PREPARE p AS SELECT '1/2/2020'::date FROM u
 a! EXECUTE p
-b!
-
-# and so does a function [results-literals]
-c: CREATE FUNCTION f() RETURNS timestamptz STABLE LANGUAGE plpgsql AS 'BEGIN RETURN timestamptz ''2020-01-01''; END'
-a! SELECT f()
-a=
-a: SET TimeZone = 'America/Lima'
-b: SET TimeZone = 'America/Lima'
-a!
 b!
 
 # settings, however they change [results-key-settings]
@@ -294,7 +285,7 @@ a! SELECT f(v) FROM u
 a!
 a! SELECT nextval('s') FROM u
 a!
-a! SELECT now() IS NULL FROM u
+a! SELECT statement_timestamp() IS NULL FROM u
 a!
 a! SELECT v FROM u FOR SHARE
 a!

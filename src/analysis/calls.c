@@ -1,0 +1,103 @@
+/*-------------------------------------------------------------------------
+ *
+ * analysis/calls.c
+ *	  What the call of one function means to a load, apart from what its body runs.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/htup_details.h"
+#include "access/transam.h"
+#include "analysis/calls.h"
+#include "catalog/pg_language.h"
+#include "catalog/pg_proc.h"
+#include "catalog/pg_type.h"
+#include "rule/opaque.h"
+#include "rule/uses.h"
+#include "utils/fmgroids.h"
+#include "utils/lsyscache.h"
+#include "utils/syscache.h"
+
+static MlcCallKind
+judge_built_in(Form_pg_proc form)
+{
+	int			sees = mlc_opaque_sees(NameStr(form->proname));
+
+	if (sees & (MLC_SEES_ROLE | MLC_SEES_LOGIN))
+		return sees & MLC_SEES_ROLE ? MLC_CALLS_ROLE : MLC_CALLS_LOGIN;
+	return mlc_uses_needs_today(form) ? MLC_CALLS_TODAY : MLC_CALLS_PURE;
+}
+
+/* *format takes the name of the function. */
+static MlcCallKind
+judge_opaque(HeapTuple row, const char **format)
+{
+	Form_pg_proc form = (Form_pg_proc) GETSTRUCT(row);
+	MlcOpaque	opaque = mlc_opaque_judge(row);
+	bool		built_in = form->oid < FirstNormalObjectId;
+
+	if (built_in && strcmp(NameStr(form->proname), "pg_has_role") == 0)
+		return MLC_CALLS_MEMBERSHIP;
+	if (form->oid == F_NOW || form->oid == F_TRANSACTION_TIMESTAMP)
+		return MLC_CALLS_NOW;
+	if (built_in && opaque == MLC_OPAQUE_GETS_SETTING)
+		return MLC_CALLS_SETTING;
+	if (opaque == MLC_OPAQUE_INPUT)
+		return MLC_CALLS_INPUT;
+	if (opaque == MLC_OPAQUE_CLOCK && form->prolang == SQLlanguageId)
+		return MLC_CALLS_TODAY;
+	if ((*format = mlc_uses_obstacle(opaque)) != NULL)
+		return opaque == MLC_OPAQUE_CLOCK ? MLC_CALLS_CLOCK : MLC_CALLS_OBSTACLE;
+
+	/* Nobody labels the parts of an aggregate, which SQL cannot call. */
+	if (form->provolatile != PROVOLATILE_VOLATILE || (form->pronargs > 0 && form->proargtypes.values[0] == INTERNALOID))
+		return built_in ? judge_built_in(form) : MLC_CALLS_PURE;
+	*format = mlc_uses_obstacle(MLC_OPAQUE_VOLATILE);
+	return MLC_CALLS_VOLATILE;
+}
+
+static MlcCallKind
+judge(HeapTuple row, const char **format)
+{
+	Form_pg_proc form = (Form_pg_proc) GETSTRUCT(row);
+	const char *language;
+
+	if (form->oid >= FirstNormalObjectId && form->prokind == PROKIND_AGGREGATE)
+		return MLC_CALLS_AGGREGATE;
+	if (form->oid < FirstNormalObjectId || form->prolang == ClanguageId || form->prolang == INTERNALlanguageId)
+		return judge_opaque(row, format);
+	if (form->prolang == SQLlanguageId)
+		return MLC_CALLS_SQL;
+	if ((language = get_language_name(form->prolang, true)) != NULL && strcmp(language, "plpgsql") == 0)
+		return MLC_CALLS_PLPGSQL;
+	*format = "It calls %s(), whose language cannot be seen into.";
+	return MLC_CALLS_OBSTACLE;
+}
+
+MlcCallKind
+mlc_calls_judge(Oid function, const char **reason)
+{
+	/* The kinds that need no reason.  Every call in every plan comes here. */
+	static uint8 built_in[FirstNormalObjectId];
+	const char *format = NULL;
+	MlcCallKind kind;
+	HeapTuple	row;
+
+	if (function < FirstNormalObjectId && built_in[function] != 0)
+		return (MlcCallKind) built_in[function];
+	if ((row = SearchSysCache1(PROCOID, ObjectIdGetDatum(function))) == NULL)
+	{
+		if (reason)
+			*reason = "It calls a function that has just been dropped.";
+		return MLC_CALLS_OBSTACLE;
+	}
+	kind = judge(row, &format);
+	Assert((format != NULL) == (kind >= MLC_CALLS_CLOCK));
+	if (format && reason)
+		*reason = psprintf(format, NameStr(((Form_pg_proc) GETSTRUCT(row))->proname));
+	if (format == NULL && function < FirstNormalObjectId)
+		built_in[function] = (uint8) kind;
+	ReleaseSysCache(row);
+	return kind;
+}

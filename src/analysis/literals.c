@@ -1,0 +1,78 @@
+/*-------------------------------------------------------------------------
+ *
+ * analysis/literals.c
+ *	  What the parser has frozen into the constants of a query.
+ *
+ * The tree says which literals have become times, and where each stands in the text.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "analysis/literals.h"
+#include "catalog/pg_type.h"
+#include "nodes/nodeFuncs.h"
+#include "rule/types.h"
+
+typedef struct LiteralWalk
+{
+	const char *text;
+	int			found;
+} LiteralWalk;
+
+/* The content of the string that begins here.  NULL if it has escapes, or may go on in a later line. */
+static char *
+content_at(const char *start)
+{
+	const char *tag_end = *start == '$' ? strchr(start + 1, '$') : *start == '\'' ? start : NULL;
+	const char *end = tag_end ? strstr(tag_end + 1, pnstrdup(start, tag_end + 1 - start)) : NULL;
+	const char *next = end ? end + 1 : NULL;
+
+	if (next == NULL || memchr(start, '\\', end - start))
+		return NULL;
+	while (next += strspn(next, " \t\n\r\f\v"), strncmp(next, "--", 2) == 0)
+		next += strcspn(next, "\n\r");
+	return *next == '\'' ? NULL : pnstrdup(tag_end + 1, end - tag_end - 1);
+}
+
+static int
+judge_time(Oid type, const char *content)
+{
+	/* A time without a date and an offset gets that which its zone has today. */
+	if (content == NULL || mlc_type_input_has_clock(content) || (type == TIMETZOID && strpbrk(content, "+-") == NULL))
+		return MLC_LITERAL_CLOCK;
+	return type == DATEOID || type == TIMEOID || type == TIMESTAMPOID ? 0 : MLC_LITERAL_ZONED;
+}
+
+static bool
+visit(Node *node, void *arg)
+{
+	LiteralWalk *walk = arg;
+	const Const *literal = (const Const *) node;
+	MlcTypeParts parts;
+
+	if (node == NULL)
+		return false;
+	if (IsA(node, Query))
+		return query_tree_walker((Query *) node, visit, walk, QTW_IGNORE_JOINALIASES);
+	if (!IsA(node, Const))
+		return expression_tree_walker(node, visit, walk);
+	if (literal->constisnull || literal->location < 0)
+		return false;
+	Assert((size_t) literal->location < strlen(walk->text));
+	parts = mlc_type_parts(literal->consttype);
+	if (parts.naming != NIL)
+		walk->found |= MLC_LITERAL_NAMING;
+	if (parts.time)
+		walk->found |= judge_time(literal->consttype, content_at(walk->text + literal->location));
+	return false;
+}
+
+int
+mlc_literals_of(Query *query, const char *text)
+{
+	LiteralWalk walk = {text, 0};
+
+	(void) visit((Node *) query, &walk);
+	return walk.found;
+}

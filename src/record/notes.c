@@ -1,0 +1,385 @@
+/*-------------------------------------------------------------------------
+ *
+ * record/notes.c
+ *	  Under which circumstances a plan was made, and whether a new session would make the same.
+ *
+ * A kept plan holds the rights of the role that made it, literals as that day's settings read them,
+ * and the results of IMMUTABLE functions.  So notes go with it: from the parser among the Query's
+ * constraintDeps, which only DDL reads, and from the planner among the invalItems, as in
+ * record/carry.c.  The calls that the planner folds run under a recording of their own, whose tags
+ * go into the notes too.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "analysis/calendar.h"
+#include "analysis/calls.h"
+#include "analysis/kept.h"
+#include "analysis/literals.h"
+#include "base/fault.h"
+#include "base/formats.h"
+#include "base/list.h"
+#include "catalog/pg_class.h"
+#include "catalog/pg_operator.h"
+#include "catalog/pg_proc.h"
+#include "catalog/pg_type.h"
+#include "miscadmin.h"
+#include "parser/parser.h"
+#include "record/effects.h"
+#include "record/notes.h"
+#include "record/observed.h"
+#include "record/reach.h"
+#include "rule/inval.h"
+#include "utils/lsyscache.h"
+#include "utils/memutils.h"
+#include "utils/syscache.h"
+
+/* An item has this plus its NoteKind as cacheId. */
+#define FIRST_CACHE_ID 0x6d6c6400
+
+typedef enum NoteKind
+{
+	NOTE_SCHEMA,				/* the parser has needed USAGE on it */
+	NOTE_CALLED,				/* a function in C */
+	NOTE_NAME_HIGH,				/* the halves of a tag's name */
+	NOTE_NAME_LOW,
+	NOTE_MUTABLE,				/* a folded function that has read more than
+								 * its arguments */
+	NOTE_FLAGS,
+	NOTE_FORMATS,
+	NOTE_ZONE,
+	NOTE_ROLE,
+	NOTE_PLANS,					/* mlc_inval_plans */
+	NOTE_MARK,
+	NOTE_KINDS
+} NoteKind;
+
+/* Flags, beside those of analysis/literals.h. */
+#define NOTED_UNSEEN 0x100		/* nobody has followed a folded call */
+#define NOTED_OTHER_FORMATS 0x200	/* the parser has had other ones than the
+									 * planner */
+#define NOTED_PLPGSQL 0x400		/* it has folded a call in that language */
+
+typedef struct MlcPlanning
+{
+	MemoryContext context;
+	uintptr_t	serial;
+	List	   *notes;
+	uint32		flags;
+	MlcRecording *outer;		/* mlc_recording around the planner */
+	MlcRecording *folds;		/* of the folded calls, or NULL */
+	Oid			folding;		/* the function that it is open for */
+	Oid			mutable;
+} MlcPlanning;
+
+bool		mlc_notes_wanted = false;
+MlcPlanning *mlc_notes_planning = NULL;
+
+/* Has a function been parsed without, and with, escapes in plain strings?  That is never done again. */
+static bool has_parsed[2];
+
+static bool
+may_use(Oid schema)
+{
+	return SearchSysCacheExists1(NAMESPACEOID, ObjectIdGetDatum(schema)) &&
+		mlc_schema_aclcheck(schema, GetUserId(), ACL_USAGE) == ACLCHECK_OK;
+}
+
+static void
+judge_literals(uint32 flags)
+{
+	if ((flags & MLC_LITERAL_CLOCK) && !mlc_recording->has_ttl && !MLC_FAULT_SKIP("notes-literals"))
+		mlc_recording_refuse("It reads the clock through a literal such as 'now' or 'today'.");
+	if (flags & MLC_LITERAL_NAMING)
+		mlc_recording_refuse("It has a literal of a type such as regclass, whose text changes with the catalogs.");
+}
+
+/* ---- the parser ---- */
+
+static void
+list_schema(MlcReachKind kind, Oid object, void *arg)
+{
+	static const int columns[MLC_REACH_KINDS][2] = {
+		[MLC_REACH_RELATION] = {RELOID, Anum_pg_class_relnamespace},
+		[MLC_REACH_FUNCTION] = {PROCOID, Anum_pg_proc_pronamespace},
+		[MLC_REACH_TYPE] = {TYPEOID, Anum_pg_type_typnamespace},
+		[MLC_REACH_OPERATOR] = {OPEROID, Anum_pg_operator_oprnamespace}
+	};
+	List	  **schemas = arg;
+	Oid			schema = OidIsValid(object) ? GetSysCacheOid1(columns[kind][0], columns[kind][1], ObjectIdGetDatum(object)) : InvalidOid;
+
+	if (!list_member_oid(*schemas, schema) && may_use(schema))
+		*schemas = lappend_oid(*schemas, schema);
+}
+
+/* The notes of a query are InvalidOid, its flags, the two hashes of formats, and its schemas. */
+void
+mlc_notes_analyzed(const ParseState *state, Query *query)
+{
+	bool		is_kept = state->p_post_columnref_hook != NULL;
+	List	   *schemas = NIL;
+	uint32		flags;
+
+	has_parsed[MLC_STRINGS_HAVE_ESCAPES] |= is_kept;
+	if (!mlc_notes_wanted || query->commandType != CMD_SELECT)
+		return;
+	flags = mlc_literals_of(query, state->p_sourcetext);
+	if (mlc_observed())
+		judge_literals(flags);
+	if (!is_kept)
+		return;
+	mlc_reach_objects((Node *) query, list_schema, &schemas);
+	query->constraintDeps = list_concat(list_make4_oid(InvalidOid, flags, mlc_formats_hash_others(), mlc_formats_hash_zone()), schemas);
+}
+
+/* ---- the planner ---- */
+
+static void
+add_note(MlcPlanning *planning, NoteKind kind, uint32 value)
+{
+	MemoryContext old = MemoryContextSwitchTo(planning->context);
+	PlanInvalItem *note = makeNode(PlanInvalItem);
+
+	note->cacheId = FIRST_CACHE_ID + (int) kind;
+	note->hashValue = value;
+	planning->notes = lappend(planning->notes, note);
+	MemoryContextSwitchTo(old);
+}
+
+static bool
+formats_differ(uint32 flags, uint32 formats, uint32 zone)
+{
+	return formats != mlc_formats_hash_others() || ((flags & MLC_LITERAL_ZONED) && zone != mlc_formats_hash_zone());
+}
+
+static void
+take_from_parser(MlcPlanning *planning, const List *noted)
+{
+	ListCell   *lc;
+
+	if (noted == NIL || OidIsValid(linitial_oid(noted)))
+		return;
+	planning->flags = lsecond_oid(noted);
+	if (formats_differ(planning->flags, lthird_oid(noted), lfourth_oid(noted)))
+		planning->flags |= NOTED_OTHER_FORMATS;
+	for_each_from(lc, noted, 4)
+		add_note(planning, NOTE_SCHEMA, lfirst_oid(lc));
+}
+
+static const char *
+no_relation(Relation relation)
+{
+	return "It reads \"%s\".";
+}
+
+/* The planner computes each call in an executor of its own, which is being freed. */
+static void
+end_fold(void *serial)
+{
+	MlcPlanning *planning = mlc_notes_planning;
+	const MlcObserved *observed;
+
+	/* After an error that comes later. */
+	if (planning == NULL || planning->serial != (uintptr_t) serial)
+		return;
+	Assert(OidIsValid(planning->folding));
+	observed = planning->folds->observed;
+	if (!OidIsValid(planning->mutable) &&
+		(planning->folds->refusal || planning->folds->reads_table || observed->sees_role || observed->values.clocks || observed->values.settings || observed->values.names ||
+		 observed->values.any_name || (observed->makes_times && observed->calendar != mlc_calendar_reads())))
+		planning->mutable = planning->folding;
+	planning->folding = InvalidOid;
+	mlc_recording = planning->outer;
+}
+
+static void
+begin_fold(MlcPlanning *planning, Oid function)
+{
+	MemoryContextCallback *freed = palloc(sizeof(MemoryContextCallback));
+
+	mlc_recording = planning->folds;
+	if (planning->folds == NULL)
+		planning->folds = mlc_observed_begin(no_relation);
+	planning->folds->observed->unasked = planning->outer == NULL || planning->outer->observed->unasked;
+	planning->folds->observed->calendar = mlc_calendar_reads();
+	planning->folding = function;
+	freed->func = end_fold;
+	freed->arg = (void *) planning->serial;
+	MemoryContextRegisterResetCallback(CurrentMemoryContext, freed);
+}
+
+/* Does the planner itself make this call, and not a function that it runs for an estimate? */
+static bool
+is_call_of_planner(const MlcPlanning *planning)
+{
+	MemoryContext context = MemoryContextGetParent(CurrentMemoryContext);
+
+	while (context && context != planning->context && strcmp(context->name, CurrentMemoryContext->name) != 0)
+		context = MemoryContextGetParent(context);
+	return context == planning->context;
+}
+
+void
+mlc_notes_call(Oid function)
+{
+	MlcPlanning *planning = mlc_notes_planning;
+	MlcCallKind kind;
+
+	Assert(planning != NULL);
+	if (mlc_aside || OidIsValid(planning->folding) || !is_call_of_planner(planning) || func_volatile(function) != PROVOLATILE_IMMUTABLE)
+		return;
+	planning->flags |= MLC_LITERAL_ZONED;
+	kind = mlc_calls_judge(function, NULL);
+	if (kind != MLC_CALLS_SQL && kind != MLC_CALLS_PLPGSQL)
+		add_note(planning, NOTE_CALLED, function);
+	else if (mlc_recording != planning->outer || (mlc_recording && mlc_recording->observed == NULL) || IsInParallelMode())
+		planning->flags |= NOTED_UNSEEN;
+	else
+		begin_fold(planning, function);
+}
+
+static void
+note_folds(MlcPlanning *planning)
+{
+	const MlcObserved *observed = planning->folds->observed;
+	int			count;
+	const uint64 *names = mlc_observed_definitions(observed, &count);
+
+	for (int i = 0; i < count; i++)
+	{
+		add_note(planning, NOTE_NAME_HIGH, (uint32) (names[i] >> 32));
+		add_note(planning, NOTE_NAME_LOW, (uint32) names[i]);
+	}
+	if (observed->passing || OidIsValid(planning->folding))
+		planning->flags |= NOTED_UNSEEN;
+	else
+		add_note(planning, NOTE_MUTABLE, planning->mutable);
+	if (observed->runs_plpgsql)
+		planning->flags |= NOTED_PLPGSQL;
+}
+
+static void
+drop_folds(MlcPlanning *planning, bool failed)
+{
+	mlc_recording = planning->folds;
+	mlc_recording_end(planning->folds);
+	mlc_recording = planning->outer;
+	if (failed)
+		mlc_recording_refuse("It catches an error of the planner.");
+}
+
+PlannedStmt *
+mlc_notes_plan(planner_hook_type plan, Query *query, const char *text, int options, ParamListInfo params MLC_PLAN_PARAMETER)
+{
+	static uintptr_t begun = 0;
+	MlcPlanning *outer = mlc_notes_planning;
+	MlcPlanning *planning = palloc0(sizeof(MlcPlanning));
+	PlannedStmt *volatile stmt = NULL;
+	ErrorContextCallback messages;
+
+	Assert(mlc_notes_wanted && query->commandType == CMD_SELECT);
+	planning->context = CurrentMemoryContext;
+	planning->serial = ++begun;
+	planning->outer = mlc_recording;
+	take_from_parser(planning, query->constraintDeps);
+	add_note(planning, NOTE_PLANS, (uint32) mlc_inval_plans);
+	mlc_notes_planning = planning;
+	PG_TRY();
+	{
+		mlc_effects_listen(&messages);
+		stmt = plan(query, text, options, params MLC_PLAN_ARGUMENT);
+		if (planning->folds)
+			note_folds(planning);
+	}
+	PG_FINALLY();
+	{
+		mlc_notes_planning = outer;
+		if (planning->folds)
+			drop_folds(planning, stmt == NULL);
+	}
+	PG_END_TRY();
+	add_note(planning, NOTE_FLAGS, planning->flags);
+	add_note(planning, NOTE_FORMATS, mlc_formats_hash_others());
+	add_note(planning, NOTE_ZONE, mlc_formats_hash_zone());
+	add_note(planning, NOTE_ROLE, GetUserId());
+	add_note(planning, NOTE_MARK, 0);
+	stmt->invalItems = list_concat(stmt->invalItems, planning->notes);
+	return stmt;
+}
+
+/* ---- a load ---- */
+
+uint32 *
+mlc_notes_mark(const PlannedStmt *stmt)
+{
+	for (int i = list_length(stmt->invalItems) - 1; i >= 0; i--)
+	{
+		PlanInvalItem *note = list_nth(stmt->invalItems, i);
+
+		if (note->cacheId == FIRST_CACHE_ID + NOTE_MARK)
+			return &note->hashValue;
+	}
+	return NULL;
+}
+
+/* The end of a sentence, or NULL.  The key of the client's statement holds the settings of its plan. */
+static const char *
+why_outdated(const uint32 *noted, int traits, bool is_keyed)
+{
+	uint32		flags = noted[NOTE_FLAGS] | traits;
+
+	if (!OidIsValid(noted[NOTE_ROLE]) || (flags & NOTED_UNSEEN))
+		return "before the cache followed its session";
+	if (is_keyed && (traits & MLC_REACH_CODE) && noted[NOTE_PLANS] < (uint32) mlc_recording->observed->plans && !MLC_FAULT_SKIP("notes-meanings"))
+		return "before a change of the schema or of roles";
+	if (noted[NOTE_ROLE] != GetUserId() && (traits & MLC_REACH_DENIED) && !MLC_FAULT_SKIP("notes-rights"))
+		return "with the rights of another role";
+	if (!is_keyed && ((flags & NOTED_OTHER_FORMATS) || formats_differ(flags, noted[NOTE_FORMATS], noted[NOTE_ZONE])) &&
+		!MLC_FAULT_SKIP("notes-formats"))
+		return "under another time zone or format";
+	return NULL;
+}
+
+List *
+mlc_notes_judge(const PlannedStmt *stmt, const char *text, int traits)
+{
+	MlcObserved *observed = mlc_recording->observed;
+	bool		is_keyed = stmt == mlc_recording->keyed_plan;
+	uint32		noted[NOTE_KINDS] = {0};
+	List	   *called = NIL;
+	const char *outdated;
+
+	Assert(observed != NULL);
+	foreach_ptr(PlanInvalItem, note, stmt->invalItems)
+	{
+		int			kind = note->cacheId - FIRST_CACHE_ID;
+
+		if (kind < 0 || kind >= NOTE_KINDS)
+			continue;
+		noted[kind] = note->hashValue;
+		if (kind == NOTE_CALLED)
+			called = lappend_oid(called, note->hashValue);
+		else if (kind == NOTE_NAME_LOW && !MLC_FAULT_SKIP("notes-folded-tags"))
+			mlc_observed_add_definition((uint64) noted[NOTE_NAME_HIGH] << 32 | note->hashValue);
+		else if (kind == NOTE_SCHEMA && !may_use(note->hashValue) && !MLC_FAULT_SKIP("notes-schemas"))
+			mlc_recording_refuse("It runs a statement that was parsed with the rights of another role.");
+	}
+
+	/* Nobody has noted which rights a folded call has needed. */
+	if ((outdated = why_outdated(noted, noted[NOTE_NAME_LOW] != 0 ? traits | MLC_REACH_DENIED : traits, is_keyed)) != NULL)
+	{
+		mlc_recording_refuse("It runs a plan that was made %s.", outdated);
+		observed->passing = true;
+		mlc_kept_drop(text);
+	}
+	if (OidIsValid(noted[NOTE_MUTABLE]) && !MLC_FAULT_SKIP("notes-folded"))
+		mlc_recording_refuse("It calls %s(), which is declared IMMUTABLE but does more than compute from its arguments.",
+							 get_func_name(noted[NOTE_MUTABLE]));
+	if (!is_keyed && has_parsed[!MLC_STRINGS_HAVE_ESCAPES] && (text == NULL || strchr(text, '\\')))
+		mlc_recording_refuse("It has a backslash, and its session has changed standard_conforming_strings.");
+	judge_literals(noted[NOTE_FLAGS] | traits);
+	observed->runs_plpgsql |= (noted[NOTE_FLAGS] & NOTED_PLPGSQL) != 0;
+	return called;
+}

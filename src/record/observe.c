@@ -1,0 +1,536 @@
+/*-------------------------------------------------------------------------
+ *
+ * record/observe.c
+ *	  Judges a load of the result cache by the plans that it runs.
+ *
+ * No function is judged by its text or its label.  Each statement of a body has a plan, which shows
+ * its calls with their casts and defaults, and the functions that were inlined.  The executor brings
+ * those of statements, and record/plpgsql.c those of simple expressions.  What a plan no longer
+ * shows is in its notes (record/notes.c).  Only the checks of domains and the casts of PL/pgSQL run
+ * without one, and are judged by their stored trees.
+ *
+ * Must not: raise an error that the load would not raise, or keep memory for each call.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/reloptions.h"
+#include "access/transam.h"
+#include "analysis/calendar.h"
+#include "analysis/calls.h"
+#include "analysis/inlined.h"
+#include "analysis/literals.h"
+#include "base/catalog.h"
+#include "base/compat.h"
+#include "base/fault.h"
+#include "catalog/pg_auth_members.h"
+#include "catalog/pg_cast.h"
+#include "catalog/pg_proc.h"
+#include "miscadmin.h"
+#include "nodes/nodeFuncs.h"
+#include "record/carry.h"
+#include "record/expressions.h"
+#include "record/notes.h"
+#include "record/observe.h"
+#include "record/reach.h"
+#include "record/scope.h"
+#include "rule/inval.h"
+#include "rule/types.h"
+#include "rule/uses.h"
+#include "rule/watched.h"
+#include "utils/builtins.h"
+#include "utils/fmgroids.h"
+#include "utils/lsyscache.h"
+#include "utils/memutils.h"
+#include "utils/syscache.h"
+
+/* A plan's mark is twice the serial of the last recording that has judged it, plus this bit. */
+#define NEEDS_PARAMS 1U
+
+/* One pass over the expressions of a plan, or over a stored tree. */
+typedef struct Observation
+{
+	MlcObserved *observed;
+	bool		is_stored;		/* so nothing is inlined yet */
+	bool		has_workers;
+	bool		has_values;
+	bool		has_input;		/* the node at hand calls a function of the
+								 * kind INPUT */
+} Observation;
+
+static void judge_stored(const Observation *around, Node *tree);
+
+/* Those who ask for a cache answer for the libraries that they use.  NULL is no reason. */
+static void
+distrust(const Observation *pass, const char *reason)
+{
+	if (reason && pass->observed->unasked && !MLC_FAULT_SKIP("results-libraries"))
+		mlc_recording_refuse("%s", reason);
+}
+
+/* Any write to the table outdates the load. */
+static void
+read_whole(Oid relid)
+{
+	uint64		relation = mlc_readtag_relation(MyDatabaseId, mlc_watched_root(relid));
+
+	mlc_recording->reads_table = true;
+	mlc_recording_add(relation, MLC_COLUMNS_ALL);
+	mlc_recording_add(mlc_readtag_rows(relation), MLC_COLUMNS_ALL);
+	mlc_recording_add(mlc_readtag_logged(relation), MLC_COLUMNS_ALL);
+	mlc_recording_add(mlc_readtag_unseen(relation), MLC_COLUMNS_ALL);
+}
+
+/* ---- calls ---- */
+
+static void
+judge_library(const Observation *pass, Oid function)
+{
+	Oid			table = mlc_opaque_hidden_table(function);
+
+	distrust(pass, mlc_opaque_distrust(function));
+	if (OidIsValid(table) && !MLC_FAULT_SKIP("results-hidden-table"))
+		read_whole(table);
+}
+
+static void
+note_body(MlcObserved *observed, HeapTuple row, MlcCallKind kind)
+{
+	bool		isnull;
+	Datum		settings = SysCacheGetAttr(PROCOID, row, Anum_pg_proc_proconfig, &isnull);
+	MemoryContext old = MemoryContextSwitchTo(mlc_recording->context);
+
+	mlc_recording->runs_code = true;
+	if (kind == MLC_CALLS_SQL)
+		observed->sql_functions = lappend_oid(observed->sql_functions, ((Form_pg_proc) GETSTRUCT(row))->oid);
+	else
+		observed->runs_plpgsql = true;
+	foreach_ptr(DefElem, setting, isnull ? NIL : untransformRelOptions(settings))
+		observed->overridden = lappend(observed->overridden, setting->defname);
+	MemoryContextSwitchTo(old);
+}
+
+/* What the planner may have put in the place of a call that a stored tree has. */
+static void
+judge_inlined(const Observation *pass, HeapTuple row)
+{
+	MlcInlined	body = mlc_inlined_body(row);
+	bool		isnull;
+	Datum		defaults = SysCacheGetAttr(PROCOID, row, Anum_pg_proc_proargdefaults, &isnull);
+
+	if (body.failed || body.literals != 0)
+		mlc_recording_refuse("It has a cast or a domain that calls %s(), whose plan cannot be seen.", NameStr(((Form_pg_proc) GETSTRUCT(row))->proname));
+	judge_stored(pass, body.tree);
+	if (!isnull)
+		judge_stored(pass, stringToNode(TextDatumGetCString(defaults)));
+}
+
+static void
+judge_body(const Observation *pass, Oid function, MlcCallKind kind)
+{
+	HeapTuple	row = SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(function));
+	Form_pg_proc form = row ? (Form_pg_proc) GETSTRUCT(row) : NULL;
+
+	if (form == NULL)
+		return;
+	if (mlc_observed_meet(pass->observed, MLC_MET_FUNCTION, function))
+		note_body(pass->observed, row, kind);
+	if (pass->has_workers && form->proparallel == PROPARALLEL_SAFE && !MLC_FAULT_SKIP("observe-workers"))
+		mlc_recording_refuse("It calls %s() in parallel workers, whose reads are not seen.", NameStr(form->proname));
+	if (pass->is_stored && mlc_observed_meet(pass->observed, MLC_MET_INLINED, function))
+		judge_inlined(pass, row);
+}
+
+static void
+see_role(MlcObserved *observed, bool login)
+{
+	observed->sees_role = true;
+
+	/* An audit cannot become the login, and notices that by this setting. */
+	if (login)
+		mlc_values_add_name(&observed->values, MLC_SCOPE_LOGIN);
+}
+
+static bool
+judge_call(Oid function, void *arg)
+{
+	Observation *pass = arg;
+	const char *reason = NULL;
+	MlcCallKind kind = mlc_calls_judge(function, &reason);
+	ListCell   *lc;
+
+	if (function >= FirstNormalObjectId)
+		judge_library(pass, function);
+	switch (kind)
+	{
+		case MLC_CALLS_PURE:
+			break;
+		case MLC_CALLS_NOW:
+		case MLC_CALLS_SETTING:
+			pass->has_values = true;
+			break;
+		case MLC_CALLS_TODAY:
+			mlc_values_add_now(&pass->observed->values);
+			break;
+		case MLC_CALLS_MEMBERSHIP:
+			mlc_observed_add_definition(mlc_readtag_relation(InvalidOid, AuthMemRelationId));
+			see_role(pass->observed, false);
+			break;
+		case MLC_CALLS_ROLE:
+		case MLC_CALLS_LOGIN:
+			see_role(pass->observed, kind == MLC_CALLS_LOGIN);
+			break;
+		case MLC_CALLS_INPUT:
+			pass->has_input = true;
+			break;
+		case MLC_CALLS_AGGREGATE:
+			foreach(lc, mlc_catalog_aggregate(function))
+				(void) judge_call(lfirst_oid(lc), pass);
+			break;
+		case MLC_CALLS_SQL:
+		case MLC_CALLS_PLPGSQL:
+			judge_body(pass, function, kind);
+			break;
+		case MLC_CALLS_VOLATILE:
+			distrust(pass, reason);
+			break;
+		case MLC_CALLS_CLOCK:
+		case MLC_CALLS_OBSTACLE:
+			if (kind == MLC_CALLS_OBSTACLE || !mlc_recording->has_ttl)
+				mlc_recording_refuse("%s", reason);
+			break;
+	}
+	return false;
+}
+
+/* ---- expressions ---- */
+
+/* True if it holds a date or time. */
+static bool
+judge_type(Oid type)
+{
+	MlcTypeParts parts = mlc_type_parts(type);
+
+	if (parts.naming != NIL)
+		mlc_recording_refuse("It has a value of type %s, whose text changes with the catalogs.", format_type_be(linitial_oid(parts.naming)));
+	return parts.time;
+}
+
+static void
+judge_domains(const Observation *pass, Oid type)
+{
+	if (type >= FirstNormalObjectId && mlc_observed_meet(pass->observed, MLC_MET_DOMAINS, (uint64) pass->has_workers << 32 | type) &&
+		!MLC_FAULT_SKIP("observe-checks"))
+		judge_stored(pass, (Node *) mlc_type_checks(type));
+}
+
+/* The node makes a value of this type, and with "from_text" of a text that may be "now". */
+static void
+judge_made(const Observation *pass, Oid type, bool from_text)
+{
+	judge_domains(pass, type);
+	if (!(judge_type(type) || type == RECORDOID) || !from_text)
+		return;
+	pass->observed->makes_times = true;
+	if (pass->has_workers && type != RECORDOID && !mlc_recording->has_ttl)
+		mlc_recording_refuse("It makes a date or time of a text in parallel workers, where \"now\" would not be seen.");
+}
+
+static void
+judge_columns(const Observation *pass, const List *types)
+{
+	ListCell   *lc;
+
+	foreach(lc, types)
+		judge_made(pass, lfirst_oid(lc), true);
+}
+
+static void
+judge_keyword(Observation *pass, const SQLValueFunction *keyword)
+{
+	if (mlc_values_is_clock(keyword))
+		pass->has_values = true;
+	else if (keyword->op == SVFOP_CURRENT_SCHEMA || keyword->op == SVFOP_CURRENT_CATALOG)
+		mlc_recording_refuse(mlc_uses_obstacle(MLC_OPAQUE_SERVER), keyword->op == SVFOP_CURRENT_SCHEMA ? "current_schema" : "current_catalog");
+	else
+		see_role(pass->observed, keyword->op == SVFOP_SESSION_USER);
+}
+
+static bool
+judge_node(Node *node, void *arg)
+{
+	Observation *pass = arg;
+
+	if (node == NULL)
+		return false;
+	pass->has_input = false;
+	(void) check_functions_in_node(node, judge_call, pass);
+	distrust(pass, mlc_opaque_distrust_node(node));
+	switch (nodeTag(node))
+	{
+		case T_Query:
+			return query_tree_walker((Query *) node, judge_node, pass, 0);
+		case T_SQLValueFunction:
+			judge_keyword(pass, (SQLValueFunction *) node);
+			break;
+		case T_TableSampleClause:
+			mlc_recording_refuse("It reads a sample of a table with TABLESAMPLE.");
+			break;
+		case T_RangeTblFunction:
+			judge_columns(pass, ((RangeTblFunction *) node)->funccoltypes);
+			if (((RangeTblFunction *) node)->funccoltypes != NIL && IsA(((RangeTblFunction *) node)->funcexpr, FuncExpr))
+			{
+				/* These columns are all that its record holds. */
+				node = ((RangeTblFunction *) node)->funcexpr;
+				(void) check_functions_in_node(node, judge_call, pass);
+			}
+			break;
+		case T_TableFunc:
+			judge_columns(pass, ((TableFunc *) node)->coltypes);
+			break;
+		case T_CoerceViaIO:
+			judge_made(pass, exprType(node), mlc_calendar_may_name((Node *) ((CoerceViaIO *) node)->arg));
+			break;
+		case T_Const:
+		case T_CoerceToDomain:
+		case T_FuncExpr:
+		case T_OpExpr:
+			if (!IsA(node, FuncExpr) || ((FuncExpr *) node)->funcid != F_PG_TYPEOF)
+				judge_made(pass, exprType(node), pass->has_input);
+			break;
+		case T_ArrayCoerceExpr:
+		case T_Param:
+		case T_RelabelType:
+		case T_RowExpr:
+		case T_Var:
+			(void) judge_type(exprType(node));
+			break;
+		default:
+			if (MLC_IS_JSON_QUERY(node))
+				judge_made(pass, exprType(node), true);
+	}
+	return expression_tree_walker(node, judge_node, pass);
+}
+
+/* Each largest expression of the clock comes here, with its plan or NULL.  True would leave it out. */
+static bool
+note_clock(Node *clock, void *stmt)
+{
+	mlc_recording->observed->inner_clock |= stmt == NULL || stmt != mlc_recording->keyed_plan;
+	return false;
+}
+
+static void
+judge_stored(const Observation *around, Node *tree)
+{
+	Observation pass = {.observed = around->observed,.is_stored = true,.has_workers = around->has_workers};
+	MlcValueSearch search = {.values = &pass.observed->values,.exempts = note_clock};
+
+	(void) judge_node(tree, &pass);
+	if (pass.has_values)
+		(void) mlc_values_find(tree, &search);
+}
+
+/* ---- the conversions of PL/pgSQL ---- */
+
+/* The casts of users that an assignment may apply.  Copies, in the current context. */
+static List *
+assignment_casts(void)
+{
+	static uint64 none_at = 0;
+	uint64		changes = mlc_inval_changes;
+	List	   *casts = NIL;
+	ScanKeyData key;
+
+	if (none_at == changes)
+		return NIL;
+	ScanKeyInit(&key, Anum_pg_cast_oid, BTGreaterEqualStrategyNumber, F_OIDGE, ObjectIdGetDatum(FirstNormalObjectId));
+	foreach_ptr(FormData_pg_cast, cast, mlc_catalog_forms(mlc_catalog_begin_keys(CastRelationId, CastOidIndexId, NULL, 1, &key)))
+	{
+		if (OidIsValid(cast->castfunc) && cast->castcontext != COERCION_CODE_EXPLICIT)
+			casts = lappend(casts, cast);
+	}
+	if (casts == NIL)
+		none_at = changes;
+	return casts;
+}
+
+/* A type that is built in may be a part of any other. */
+static bool
+may_convert(const MlcObserved *observed, Oid type)
+{
+	return type < FirstNormalObjectId || list_member_oid(observed->cast_types, type);
+}
+
+void
+mlc_observe_conversion(Oid type)
+{
+	MlcObserved *observed = mlc_recording->observed;
+	Observation pass = {.observed = observed,.is_stored = true};
+	ListCell   *lc;
+
+	(void) judge_type(type);
+	if (observed->cast_types != NIL && may_convert(observed, type))
+		return;
+	mlc_observed_append(observed, &observed->cast_types, type);
+	foreach(lc, mlc_type_parts(type).types)
+		mlc_observed_append(observed, &observed->cast_types, lfirst_oid(lc));
+	mlc_carry_type(type);
+	judge_domains(&pass, type);
+	distrust(&pass, mlc_opaque_distrust_type(type));
+	foreach_ptr(FormData_pg_cast, cast, MLC_FAULT_SKIP("observe-casts") ? NIL : assignment_casts())
+	{
+		if (may_convert(observed, cast->castsource) && may_convert(observed, cast->casttarget))
+		{
+			(void) judge_call(cast->castfunc, &pass);
+			mlc_carry_function(cast->castfunc);
+		}
+	}
+}
+
+/* ---- events ---- */
+
+static void
+leave(const MlcObserved *observed, MemoryContext caller)
+{
+	MemoryContextSwitchTo(caller);
+	if (caller != observed->scratch)
+		MemoryContextReset(observed->scratch);
+}
+
+void
+mlc_observe_query(Query *query)
+{
+	MlcObserved *observed = mlc_recording->observed;
+
+	Assert(observed != NULL && mlc_recording->outer == NULL);
+	observed->unasked = true;
+	observed->keyed_traits = mlc_carry_keyed(query);
+}
+
+void
+mlc_observe_call(Oid function)
+{
+	Observation pass = {.observed = mlc_observed()};
+	MemoryContext caller;
+
+	Assert(pass.observed != NULL);
+	if (!mlc_observed_meet(pass.observed, MLC_MET_CALL, function))
+		return;
+	caller = MemoryContextSwitchTo(pass.observed->scratch);
+	(void) judge_call(function, &pass);
+	mlc_carry_function(function);
+	leave(pass.observed, caller);
+}
+
+static uint32
+own_mark(void)
+{
+	return (uint32) mlc_recording->serial << 1;
+}
+
+bool
+mlc_observe_knows(const PlannedStmt *stmt)
+{
+	const uint32 *mark = mlc_notes_mark(stmt);
+
+	return mark && (*mark & ~NEEDS_PARAMS) == own_mark();
+}
+
+static void
+note_relations(MlcObserved *observed, const PlannedStmt *stmt)
+{
+	ListCell   *lc;
+
+	foreach(lc, stmt->relationOids)
+	{
+		if (mlc_observed_meet(observed, MLC_MET_RELATION, lfirst_oid(lc)))
+			mlc_observed_append(observed, &observed->relations, lfirst_oid(lc));
+		if (stmt != mlc_recording->keyed_plan && mlc_observed_meet(observed, MLC_MET_INNER_RELATION, lfirst_oid(lc)))
+			mlc_observed_append(observed, &observed->inner_relations, lfirst_oid(lc));
+	}
+}
+
+/* True if it reads the clock or a setting. */
+static bool
+judge_plan(MlcObserved *observed, PlannedStmt *stmt, const char *text)
+{
+	Observation pass = {.observed = observed,.has_workers = stmt->parallelModeNeeded};
+	int			traits = mlc_carry_plan(stmt) | (stmt == mlc_recording->keyed_plan ? observed->keyed_traits : 0);
+	ListCell   *lc;
+
+	mlc_recording->runs_code |= (traits & MLC_REACH_BODY) != 0;
+	note_relations(observed, stmt);
+	mlc_expressions_walk(stmt, judge_node, &pass);
+	foreach(lc, mlc_notes_judge(stmt, text, traits))
+		(void) judge_call(lfirst_oid(lc), &pass);
+	foreach_ptr(TargetEntry, column, observed->frames != NIL ? stmt->planTree->targetlist : NIL)
+		mlc_observe_conversion(exprType((Node *) column->expr));
+	return pass.has_values;
+}
+
+void
+mlc_observe_plan(PlannedStmt *stmt, const char *text, ParamListInfo params)
+{
+	MlcObserved *observed = mlc_observed();
+	uint32	   *mark = mlc_notes_mark(stmt);
+	MlcValueSearch search = {.params = params,.exempts = note_clock,.arg = stmt};
+	MemoryContext caller;
+
+	Assert(observed != NULL);
+	if (mark && *mark == own_mark())
+		return;
+	caller = MemoryContextSwitchTo(observed->scratch);
+	search.values = &observed->values;
+	if (mlc_observe_knows(stmt) || judge_plan(observed, stmt, text))
+		mlc_expressions_walk(stmt, mlc_values_find, &search);
+	Assert(mark != NULL || mlc_recording->refusal != NULL);
+	if (mark)
+		*mark = own_mark() | (search.used_params && !MLC_FAULT_SKIP("observe-params") ? NEEDS_PARAMS : 0);
+	leave(observed, caller);
+}
+
+void
+mlc_observe_blame(const char *source)
+{
+	ListCell   *lc;
+
+	foreach(lc, source && mlc_recording->refusal ? mlc_recording->observed->sql_functions : NIL)
+	{
+		HeapTuple	row = SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(lfirst_oid(lc)));
+		bool		isnull;
+
+		if (row && strcmp(source, TextDatumGetCString(SysCacheGetAttr(PROCOID, row, Anum_pg_proc_prosrc, &isnull))) == 0)
+			mlc_observed_blame(lfirst_oid(lc));
+	}
+}
+
+/* A statement names its relations once it has started, and their rows when it returns. */
+static void
+cover_aborted(const MlcObserved *observed)
+{
+	ListCell   *lc;
+
+	foreach(lc, observed->inner_relations)
+	{
+		if (observed->aborted)
+			read_whole(lfirst_oid(lc));
+		else
+			mlc_recording_add(mlc_readtag_relation(MyDatabaseId, mlc_watched_root(lfirst_oid(lc))), MLC_COLUMNS_ROWS);
+	}
+}
+
+void
+mlc_observe_end(void)
+{
+	const MlcObserved *observed = mlc_observed();
+
+	Assert(observed != NULL);
+	if (observed->frames != NIL)
+		mlc_recording_refuse("It calls a function in C that catches an error.");
+	if (observed->makes_times && observed->calendar != mlc_calendar_reads() && !mlc_recording->has_ttl && !MLC_FAULT_SKIP("observe-calendar"))
+		mlc_recording_refuse("It reads the clock, and makes a date or time of a text that may be \"now\".");
+	if (observed->caught && !MLC_FAULT_SKIP("observe-aborted"))
+		cover_aborted(observed);
+}

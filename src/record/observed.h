@@ -1,0 +1,101 @@
+/*-------------------------------------------------------------------------
+ *
+ * record/observed.h
+ *	  What a load that stamps keep true has depended on, beside rows.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_RECORD_OBSERVED_H
+#define MLC_RECORD_OBSERVED_H
+
+#include "postgres.h"
+
+#include "analysis/aside.h"
+#include "analysis/values.h"
+#include "record/recording.h"
+
+/* It lives in its recording's memory. */
+typedef struct MlcObserved
+{
+	MemoryContext scratch;		/* reset after each event */
+	struct metset_hash *met;	/* see mlc_observed_meet() */
+	bool		unasked;		/* it is a plain statement, and no call of
+								 * mlcache.query() */
+	uint64		plans;			/* mlc_inval_plans when it began */
+	int			keyed_traits;	/* what mlc_carry_keyed() has returned */
+	const void *repeated;		/* the plan that started last, if it had run
+								 * before */
+	List	   *relations;		/* Oids, of all its plans */
+	List	   *inner_relations;	/* those of the statements in its
+									 * functions */
+
+	MlcValues	values;
+	bool		inner_clock;	/* not only its own plan reads the clock */
+	bool		sees_role;
+	List	   *overridden;		/* the names in the SET clauses of its
+								 * functions */
+	uint64		calendar;		/* mlc_calendar_reads() when it began */
+	bool		makes_times;	/* of texts that may be "now" */
+
+	List	   *sql_functions;	/* Oids */
+	bool		runs_plpgsql;
+	List	   *frames;			/* its running calls in PL/pgSQL, the
+								 * innermost last */
+	List	   *cast_types;		/* Oids of the types that these may convert */
+
+	int			error;			/* the SQLSTATE of the latest, or 0 */
+	bool		error_repeats;	/* it is raised again for the same rows and
+								 * settings */
+	int			error_depth;	/* mlc_recording_depth where it was raised */
+	bool		caught;
+	bool		aborted;		/* a statement has ended in an error */
+
+	bool		blamed;			/* its refusal names a function */
+	bool		passing;		/* its refusal need not hold for the next load */
+} MlcObserved;
+
+/* What a load meets. */
+typedef enum MlcMet
+{
+	MLC_MET_RELATION,
+	MLC_MET_INNER_RELATION,
+	MLC_MET_CALL,
+	MLC_MET_FUNCTION,
+	MLC_MET_INLINED,
+	MLC_MET_DOMAINS,
+	MLC_MET_COMPILED,
+	MLC_MET_STATEMENT
+} MlcMet;
+
+/* That of the innermost recording, while it may still be stored; or NULL. */
+static inline MlcObserved *
+mlc_observed(void)
+{
+	return mlc_recording && mlc_recording->refusal == NULL && !mlc_aside ? mlc_recording->observed : NULL;
+}
+
+/* Opens a recording that has one, as mlc_recording_begin_stamped() does. */
+extern MlcRecording *mlc_observed_begin(const char *(*stamped) (Relation relation));
+
+/* True the first time for an Oid or an address. */
+extern bool mlc_observed_meet(MlcObserved *observed, MlcMet kind, uint64 object);
+
+/* Appends to one of its lists of Oids. */
+extern void mlc_observed_append(MlcObserved *observed, List **oids, Oid oid);
+
+/* Adds a tag that only DDL names to the open recordings, of whichever kind. */
+extern void mlc_observed_add_definition(uint64 name);
+
+/* The names of these, in the current context. */
+extern uint64 *mlc_observed_definitions(const MlcObserved *observed, int *count);
+
+/* If the innermost recording is refused, its reason names this function, unless it names one already. */
+extern void mlc_observed_blame(Oid function);
+
+/* An error is being raised.  Reads no catalog. */
+extern void mlc_observed_error(const ErrorData *error);
+
+/* A subtransaction inside the load has been rolled back.  Reads no catalog. */
+extern void mlc_observed_rollback(void);
+
+#endif							/* MLC_RECORD_OBSERVED_H */

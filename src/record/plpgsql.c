@@ -1,0 +1,475 @@
+/*-------------------------------------------------------------------------
+ *
+ * record/plpgsql.c
+ *	  Follows the statements of PL/pgSQL under a load, as a plugin of that language.
+ *
+ * A simple expression never reaches the executor, and has a plan only once it has run.  A statement
+ * computes its own expressions before any statement inside it begins.  So it is judged at the next
+ * event of its function, or of a caller that has caught its error.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/transam.h"
+#include "analysis/calendar.h"
+#include "analysis/compiled.h"
+#include "base/catalog.h"
+#include "base/compat.h"
+#include "base/fault.h"
+#include "base/list.h"
+#include "catalog/pg_type.h"
+#include "miscadmin.h"
+#include "nodes/nodeFuncs.h"
+#include "parser/parse_coerce.h"
+#include "record/carry.h"
+#include "record/effects.h"
+#include "record/observe.h"
+#include "record/plpgsql.h"
+#include "rule/types.h"
+#include "storage/proc.h"
+#include "utils/lsyscache.h"
+#include "utils/memutils.h"
+#include "utils/syscache.h"
+
+/* A running call. */
+typedef struct CallFrame
+{
+	PLpgSQL_execstate *state;	/* NULL once an error has ended it */
+	const		PLpgSQL_function *function;
+	const		PLpgSQL_stmt *pending;	/* it has begun, and is not judged yet */
+	bool		is_new;			/* the load runs that for the first time */
+	int			changed;		/* the variable that it has assigned to */
+} CallFrame;
+
+/* For CallFrame.changed. */
+#define NO_VARIABLE (-1)
+#define ANY_VARIABLE (-2)
+
+#define AS(kind) ((const PLpgSQL_stmt_##kind *) frame->pending)
+
+static PLpgSQL_plugin plugin;
+static PLpgSQL_plugin * *place = NULL;
+static PLpgSQL_plugin * next = NULL;
+
+/* ---- expressions ---- */
+
+/* Gives the value that a variable had for the pending statement, or no type. */
+static ParamExternData *
+fetch_variable(ParamListInfo params, int id, bool speculative, ParamExternData *value)
+{
+	const CallFrame *frame = params->paramFetchArg;
+	const		PLpgSQL_var *variable = (const PLpgSQL_var *) frame->state->datums[id - 1];
+
+	value->ptype = InvalidOid;
+	if (variable->dtype == PLPGSQL_DTYPE_VAR && variable->dno != frame->changed && variable->dno != frame->state->found_varno)
+	{
+		value->ptype = variable->datatype->typoid;
+		value->value = variable->value;
+		value->isnull = variable->isnull;
+	}
+	return value;
+}
+
+/* NULL unless it has run as a simple expression in this transaction, which then holds its plan. */
+static PlannedStmt *
+simple_plan(const PLpgSQL_expr * expression)
+{
+	if (expression == NULL || expression->expr_simple_expr == NULL || expression->expr_simple_plan == NULL ||
+		expression->expr_simple_plan_lxid != MLC_MY_LXID)
+		return NULL;
+	return linitial_node(PlannedStmt, expression->expr_simple_plan->stmt_list);
+}
+
+static bool
+is_denied(Oid function, void *arg)
+{
+	return SearchSysCacheExists1(PROCOID, ObjectIdGetDatum(function)) && mlc_function_aclcheck(function, GetUserId(), ACL_EXECUTE) != ACLCHECK_OK;
+}
+
+/* PL/pgSQL checks the rights of a simple expression for the first role of a transaction only. */
+static bool
+has_denied_call(Node *node, void *arg)
+{
+	return node != NULL && (check_functions_in_node(node, is_denied, NULL) || expression_tree_walker(node, has_denied_call, NULL));
+}
+
+static void
+judge_expression(CallFrame *frame, const PLpgSQL_expr * expression)
+{
+	PlannedStmt *stmt = simple_plan(expression);
+	ParamListInfoData params = {.paramFetch = fetch_variable,.paramFetchArg = frame,.numParams = frame->function->ndatums};
+
+	if (stmt == NULL || mlc_observed() == NULL || MLC_FAULT_SKIP("observe-simple"))
+		return;
+	if (!mlc_observe_knows(stmt) && has_denied_call((Node *) expression->expr_simple_expr, NULL) && !MLC_FAULT_SKIP("observe-rights"))
+		mlc_recording_refuse("It makes a call with the rights of another role.");
+	else
+		mlc_observe_plan(stmt, expression->query, frame->state && frame->changed != ANY_VARIABLE ? &params : NULL);
+}
+
+static void
+judge_expressions(CallFrame *frame, const PLpgSQL_expr * first, List *others)
+{
+	judge_expression(frame, first);
+	foreach_ptr(PLpgSQL_expr, expression, others)
+		judge_expression(frame, expression);
+}
+
+/* ---- conversions to dates and times, which no plan shows ---- */
+
+/* InvalidOid stands for a type that is not known. */
+static void
+convert(Oid source, Oid target)
+{
+	if (OidIsValid(source) && (source == target || TypeCategory(source) == TYPCATEGORY_DATETIME))
+		return;
+	mlc_recording->observed->makes_times |= !OidIsValid(target) || mlc_type_parts(target).time;
+}
+
+static Oid
+column_type(const PLpgSQL_expr * query, int column)
+{
+	List	   *sources = query && query->plan ? SPI_plan_get_plan_sources(query->plan) : NIL;
+	TupleDesc	columns = list_length(sources) == 1 ? ((CachedPlanSource *) linitial(sources))->resultDesc : NULL;
+
+	return columns && column < columns->natts ? TupleDescAttr(columns, column)->atttypid : InvalidOid;
+}
+
+static Oid
+variable_type(const CallFrame *frame, int number)
+{
+	return mlc_compiled_type(frame->function->datums[number]);
+}
+
+static void
+judge_value(CallFrame *frame, const PLpgSQL_expr * expression, Oid target)
+{
+	judge_expression(frame, expression);
+	if (frame->is_new && expression && (simple_plan(expression) == NULL || mlc_calendar_may_name((Node *) expression->expr_simple_expr)))
+		convert(column_type(expression, 0), target);
+}
+
+/* The rows of a query, or with NULL unknown ones, go into these variables. */
+static void
+judge_into(const CallFrame *frame, const PLpgSQL_expr * query, const PLpgSQL_variable * target)
+{
+	const		PLpgSQL_row *row = (const PLpgSQL_row *) target;
+	FormData_pg_attribute field;
+	int			column = 0;
+
+	if (!frame->is_new || target == NULL)
+		return;
+	if (target->dtype == PLPGSQL_DTYPE_ROW)
+	{
+		for (; column < row->nfields; column++)
+			convert(column_type(query, column), variable_type(frame, row->varnos[column]));
+	}
+	else if (target->dtype != PLPGSQL_DTYPE_REC)
+		convert(InvalidOid, variable_type(frame, target->dno));
+	else
+	{
+		for (int i = 1; mlc_catalog_column(get_typ_typrelid(getBaseType(variable_type(frame, target->dno))), i, &field); i++)
+			if (!field.attisdropped)
+				convert(column_type(query, column++), field.atttypid);
+	}
+}
+
+static const PLpgSQL_variable *
+variable_at(const CallFrame *frame, int number)
+{
+	return number < 0 ? NULL : (const PLpgSQL_variable *) frame->function->datums[number];
+}
+
+/* ---- statements ---- */
+
+static void
+judge_return(CallFrame *frame, const PLpgSQL_expr * expression, int variable)
+{
+	frame->changed = NO_VARIABLE;
+	judge_value(frame, expression, frame->function->fn_rettype);
+	if (frame->is_new && variable >= 0)
+		convert(variable_type(frame, variable), frame->function->fn_rettype);
+}
+
+static void
+judge_cursor(const CallFrame *frame, int cursor, const PLpgSQL_expr * arguments)
+{
+	if (arguments)
+		judge_into(frame, arguments, variable_at(frame, ((const PLpgSQL_var *) variable_at(frame, cursor))->cursor_explicit_argrow));
+}
+
+static void
+judge_raise(CallFrame *frame, const PLpgSQL_stmt_raise * raise)
+{
+	if (raise->elog_level < ERROR && message_level_is_interesting(raise->elog_level) && !MLC_FAULT_SKIP("observe-raise"))
+		mlc_recording_refuse("It raises a message.");
+	judge_expressions(frame, NULL, raise->params);
+	foreach_ptr(PLpgSQL_raise_option, option, raise->options)
+		judge_expression(frame, option->expr);
+}
+
+/* Those that run a query or use a cursor.  False for any other. */
+static bool
+judge_query(CallFrame *frame)
+{
+	switch (frame->pending->cmd_type)
+	{
+		case PLPGSQL_STMT_PERFORM:
+			judge_expression(frame, AS(perform)->expr);
+			return true;
+		case PLPGSQL_STMT_EXECSQL:
+			judge_expression(frame, AS(execsql)->sqlstmt);
+			judge_into(frame, AS(execsql)->sqlstmt, AS(execsql)->target);
+			return true;
+		case PLPGSQL_STMT_DYNEXECUTE:
+			judge_expressions(frame, AS(dynexecute)->query, AS(dynexecute)->params);
+			judge_into(frame, NULL, AS(dynexecute)->target);
+			return true;
+		case PLPGSQL_STMT_RETURN_QUERY:
+			frame->changed = NO_VARIABLE;
+			judge_expressions(frame, AS(return_query)->dynquery, AS(return_query)->params);
+			return true;
+		case PLPGSQL_STMT_FORS:
+			judge_into(frame, AS(fors)->query, AS(fors)->var);
+			return true;
+		case PLPGSQL_STMT_DYNFORS:
+			judge_expressions(frame, AS(dynfors)->query, AS(dynfors)->params);
+			judge_into(frame, NULL, AS(dynfors)->var);
+			return true;
+		case PLPGSQL_STMT_FORC:
+			judge_expression(frame, AS(forc)->argquery);
+			judge_cursor(frame, AS(forc)->curvar, AS(forc)->argquery);
+			return true;
+		case PLPGSQL_STMT_OPEN:
+			judge_expression(frame, AS(open)->argquery);
+			judge_expressions(frame, AS(open)->dynquery, AS(open)->params);
+			judge_cursor(frame, AS(open)->curvar, AS(open)->argquery);
+			return true;
+		case PLPGSQL_STMT_FETCH:
+			judge_expression(frame, AS(fetch)->expr);
+			judge_into(frame, NULL, AS(fetch)->target);
+			if (frame->is_new && mlc_effects_is_held(NULL))
+				mlc_recording_refuse("It fetches, and the session has a held cursor.");
+			return true;
+		default:
+			return frame->pending->cmd_type == PLPGSQL_STMT_CLOSE;
+	}
+}
+
+/* Those that branch or loop.  False for any other. */
+static bool
+judge_control(CallFrame *frame)
+{
+	switch (frame->pending->cmd_type)
+	{
+		case PLPGSQL_STMT_IF:
+			frame->changed = NO_VARIABLE;
+			judge_expression(frame, ((const PLpgSQL_stmt_if *) frame->pending)->cond);
+			foreach_ptr(PLpgSQL_if_elsif, branch, ((const PLpgSQL_stmt_if *) frame->pending)->elsif_list)
+				judge_expression(frame, branch->cond);
+			return true;
+		case PLPGSQL_STMT_CASE:
+			judge_expression(frame, ((const PLpgSQL_stmt_case *) frame->pending)->t_expr);
+			foreach_ptr(PLpgSQL_case_when, branch, ((const PLpgSQL_stmt_case *) frame->pending)->case_when_list)
+				judge_expression(frame, branch->expr);
+			return true;
+		case PLPGSQL_STMT_WHILE:
+			judge_expression(frame, ((const PLpgSQL_stmt_while *) frame->pending)->cond);
+			return true;
+		case PLPGSQL_STMT_FORI:
+			judge_expressions(frame, AS(fori)->lower, list_make2(AS(fori)->upper, AS(fori)->step));
+			return true;
+		case PLPGSQL_STMT_FOREACH_A:
+			judge_expression(frame, AS(foreach_a)->expr);
+			judge_into(frame, NULL, variable_at(frame, AS(foreach_a)->varno));
+			return true;
+		case PLPGSQL_STMT_EXIT:
+			judge_expression(frame, AS(exit)->cond);
+			return true;
+		default:
+			return frame->pending->cmd_type == PLPGSQL_STMT_LOOP;
+	}
+}
+
+static void
+judge_statement(CallFrame *frame)
+{
+	const		PLpgSQL_stmt_return *result = (const PLpgSQL_stmt_return *) frame->pending;
+
+	frame->changed = ANY_VARIABLE;
+	switch (frame->pending->cmd_type)
+	{
+		case PLPGSQL_STMT_BLOCK:
+			frame->changed = NO_VARIABLE;
+			for (int i = 0; i < AS(block)->n_initvars; i++)
+				judge_value(frame, variable_at(frame, AS(block)->initvarnos[i])->default_val, variable_type(frame, AS(block)->initvarnos[i]));
+			break;
+		case PLPGSQL_STMT_ASSIGN:
+			frame->changed = AS(assign)->varno;
+			judge_value(frame, AS(assign)->expr, variable_type(frame, AS(assign)->varno));
+			break;
+		case PLPGSQL_STMT_RETURN:
+			judge_return(frame, result->expr, result->retvarno);
+			break;
+		case PLPGSQL_STMT_RETURN_NEXT:
+			judge_return(frame, AS(return_next)->expr, AS(return_next)->retvarno);
+			break;
+		case PLPGSQL_STMT_RAISE:
+			judge_raise(frame, AS(raise));
+			break;
+		case PLPGSQL_STMT_ASSERT:
+			judge_expressions(frame, AS(assert)->cond, list_make1(AS(assert)->message));
+			break;
+		case PLPGSQL_STMT_GETDIAG:
+			foreach_ptr(PLpgSQL_diag_item, item, AS(getdiag)->diag_items)
+				judge_into(frame, NULL, variable_at(frame, item->target));
+			break;
+		default:
+			if (!judge_control(frame) && !judge_query(frame))
+				mlc_recording_refuse("It runs a statement of PL/pgSQL that is not followed, such as CALL.");
+	}
+}
+
+/* ---- events ---- */
+
+static void
+judge_pending(MlcObserved *observed, CallFrame *frame)
+{
+	if (frame->pending && mlc_observed())
+	{
+		MemoryContext caller = MemoryContextSwitchTo(observed->scratch);
+
+		frame->is_new = mlc_observed_meet(observed, MLC_MET_STATEMENT, (uintptr_t) frame->pending);
+		judge_statement(frame);
+		MemoryContextSwitchTo(caller);
+		MemoryContextReset(observed->scratch);
+	}
+	frame->pending = NULL;
+	mlc_observed_blame(frame->function->fn_oid);
+}
+
+static void
+pop_frame(MlcObserved *observed)
+{
+	pfree(llast(observed->frames));
+	observed->frames = list_delete_last(observed->frames);
+}
+
+/* Judges what has run since the last event.  Returns the frame of this call, or NULL if it is not followed. */
+static CallFrame *
+catch_up(const PLpgSQL_execstate * state)
+{
+	MlcObserved *observed = mlc_recording && !mlc_aside ? mlc_recording->observed : NULL;
+	int			depth = observed ? list_length(observed->frames) : 0;
+
+	while (depth > 0 && ((CallFrame *) list_nth(observed->frames, depth - 1))->state != state)
+		depth--;
+	if (depth == 0)
+		return NULL;
+	while (list_length(observed->frames) > depth)
+	{
+		/* It may have had another search path than the one that is left. */
+		mlc_carry_anything();
+		((CallFrame *) llast(observed->frames))->state = NULL;
+		judge_pending(observed, llast(observed->frames));
+		pop_frame(observed);
+	}
+	judge_pending(observed, llast(observed->frames));
+	return llast(observed->frames);
+}
+
+static void
+judge_compiled(const PLpgSQL_function * function)
+{
+	mlc_observe_call(function->fn_oid);
+	if (!mlc_compiled_is_current(function) && !MLC_FAULT_SKIP("observe-compiled"))
+		mlc_recording_refuse("It has variables of other types than a new session would give them.");
+	if (mlc_compiled_copies_types(function) && !MLC_FAULT_SKIP("observe-copied-types"))
+		mlc_carry_anything();
+	mlc_observe_conversion(function->fn_rettype);
+	for (int i = 0; i < function->ndatums; i++)
+		mlc_observe_conversion(mlc_compiled_type(function->datums[i]));
+}
+
+static void
+push_frame(MlcObserved *observed, PLpgSQL_execstate * state)
+{
+	MemoryContext caller = MemoryContextSwitchTo(mlc_recording->context);
+	CallFrame  *frame = palloc0(sizeof(CallFrame));
+
+	frame->state = state;
+	frame->function = state->func;
+	observed->frames = lappend(observed->frames, frame);
+	MemoryContextSwitchTo(observed->scratch);
+	if (mlc_observed_meet(observed, MLC_MET_COMPILED, (uintptr_t) state->func))
+		judge_compiled(state->func);
+	MemoryContextSwitchTo(caller);
+}
+
+static void
+function_setup(PLpgSQL_execstate * state, PLpgSQL_function * function)
+{
+	const size_t given = offsetof(PLpgSQL_plugin, error_callback);
+
+	if (mlc_observed())
+		push_frame(mlc_observed(), state);
+	if (next == NULL)
+		return;
+
+	/* PL/pgSQL hands its plugin some functions. */
+	memcpy((char *) next + given, (char *) &plugin + given, sizeof(plugin) - given);
+	if (next->func_setup)
+		next->func_setup(state, function);
+}
+
+static void
+function_end(PLpgSQL_execstate * state, PLpgSQL_function * function)
+{
+	if (mlc_recording && catch_up(state))
+		pop_frame(mlc_recording->observed);
+	if (next && next->func_end)
+		next->func_end(state, function);
+}
+
+static void
+statement_begin(PLpgSQL_execstate * state, PLpgSQL_stmt * statement)
+{
+	CallFrame  *frame = mlc_recording ? catch_up(state) : NULL;
+
+	if (frame)
+		frame->pending = statement;
+	if (next && next->stmt_beg)
+		next->stmt_beg(state, statement);
+}
+
+static void
+statement_end(PLpgSQL_execstate * state, PLpgSQL_stmt * statement)
+{
+	if (mlc_recording)
+		(void) catch_up(state);
+	if (next && next->stmt_end)
+		next->stmt_end(state, statement);
+}
+
+void
+mlc_plpgsql_install(void)
+{
+	if (place != NULL)
+		return;
+	place = (PLpgSQL_plugin * *) find_rendezvous_variable("PLpgSQL_plugin");
+	next = *place;
+	plugin.func_setup = function_setup;
+	plugin.func_beg = next ? next->func_beg : NULL;
+	plugin.func_end = function_end;
+	plugin.stmt_beg = statement_begin;
+	plugin.stmt_end = statement_end;
+	*place = &plugin;
+}
+
+bool
+mlc_plpgsql_is_displaced(void)
+{
+	Assert(place != NULL);
+	return *place != &plugin;
+}

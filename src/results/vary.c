@@ -1,0 +1,225 @@
+/*-------------------------------------------------------------------------
+ *
+ * results/vary.c
+ *	  The settings in the key of an entry, and the clock in the entry itself.
+ *
+ * What a load takes from settings is known only once it has run.  Its key then leads to a list of
+ * that, as HTTP's Vary does, and the entry lies under a key with the list and its values.  Loads of
+ * one statement may take other branches, so the latest few lists are kept.
+ *
+ * A list is a row of strings that an empty one ends.  Each begins with a letter for its kind.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/compat.h"
+#include "base/fault.h"
+#include "base/formats.h"
+#include "base/list.h"
+#include "record/observed.h"
+#include "record/reader.h"
+#include "record/scope.h"
+#include "results/key.h"
+#include "results/vary.h"
+#include "utils/guc_tables.h"
+
+#define MAX_LISTS 4
+
+#define ITEM_NAME 'n'			/* of a setting */
+#define ITEM_EXPRESSIONS 'e'	/* see mlc_values_text() */
+#define ITEM_ALL 'a'			/* every setting */
+#define ITEM_PLPGSQL 'p'
+
+/* What decides how PL/pgSQL runs and what it says, with the values until it is loaded. */
+static const char *const of_plpgsql[][2] = {
+	{"plpgsql.check_asserts", "on"}, {"plpgsql.extra_errors", "none"}, {"plpgsql.extra_warnings", "none"},
+	{"plpgsql.print_strict_params", "off"}, {"plpgsql.variable_conflict", "error"}, {"log_min_messages", ""}, {"lc_messages", ""}
+};
+
+static void
+put_item(StringInfo out, char kind, const char *string)
+{
+	appendStringInfoChar(out, kind);
+	appendBinaryStringInfo(out, string, (int) strlen(string) + 1);
+}
+
+static void
+put_value(StringInfo out, const char *value)
+{
+	put_item(out, value ? '=' : '-', value ? value : "");
+}
+
+/* All in which sessions can differ.  A custom setting that was reset is empty, and one that was never set is NULL. */
+static void
+put_all_settings(StringInfo out)
+{
+	int			count;
+	struct config_generic **all = MLC_ALL_SETTINGS(&count);
+
+	for (int i = 0; i < count; i++)
+	{
+		if ((all[i]->source == PGC_S_DEFAULT && !(all[i]->flags & GUC_CUSTOM_PLACEHOLDER)) || all[i]->context == PGC_POSTMASTER)
+			continue;
+		put_value(out, all[i]->name);
+		put_value(out, mlc_scope_setting(all[i]->name));
+	}
+}
+
+static void
+put_plpgsql(StringInfo out)
+{
+	for (int i = 0; i < (int) lengthof(of_plpgsql); i++)
+	{
+		const char *value = GetConfigOption(of_plpgsql[i][0], true, false);
+
+		put_value(out, value ? value : of_plpgsql[i][1]);
+	}
+}
+
+const char *
+mlc_vary_next_list(const char *list)
+{
+	while (*list)
+		list += strlen(list) + 1;
+	return list + 1;
+}
+
+bool
+mlc_vary_key(MlcHash128 *key, const char *list)
+{
+	StringInfoData values;
+
+	Assert(*list != '\0');
+	initStringInfo(&values);
+	appendBinaryStringInfo(&values, list, (int) (mlc_vary_next_list(list) - list));
+	for (const char *item = list; *item && !MLC_FAULT_SKIP("results-key-vary"); item += strlen(item) + 1)
+	{
+		if (*item == ITEM_NAME)
+			put_value(&values, mlc_scope_setting(item + 1));
+		else if (*item == ITEM_PLPGSQL)
+			put_plpgsql(&values);
+		else if (*item == ITEM_ALL)
+			put_all_settings(&values);
+		else if (!mlc_values_compute(item + 1, &values))
+			return false;
+	}
+	*key = mlc_key_vary(*key, values.data, values.len);
+	pfree(values.data);
+	return true;
+}
+
+void
+mlc_vary_add_lists(MlcVary *vary, const char *earlier)
+{
+	int			own = vary->list.len;
+	int			count = 1;
+
+	Assert(own > 0);
+	for (const char *list = earlier; list && *list && count < MAX_LISTS; list = mlc_vary_next_list(list))
+	{
+		int			len = (int) (mlc_vary_next_list(list) - list);
+
+		if (len == own && memcmp(list, vary->list.data, len) == 0)
+			continue;
+		appendBinaryStringInfo(&vary->list, list, len);
+		count++;
+	}
+	appendStringInfoChar(&vary->list, '\0');
+}
+
+/* ---- the clock: a hash of the results, and then the expressions ---- */
+
+static bool
+hash_clock(const char *expressions, MlcHash128 *hash)
+{
+	const MlcHash128 none = {0};
+	StringInfoData results;
+
+	initStringInfo(&results);
+	if (!mlc_values_compute(expressions, &results))
+		return false;
+	*hash = mlc_key_vary(none, results.data, results.len);
+	return true;
+}
+
+bool
+mlc_vary_clock_holds(const char *clock)
+{
+	MlcHash128	hash;
+
+	return (hash_clock(clock + sizeof(hash), &hash) && memcmp(clock, &hash, sizeof(hash)) == 0) || MLC_FAULT_SKIP("results-clock");
+}
+
+static bool
+put_clock(StringInfo out, List *clocks)
+{
+	const char *expressions = mlc_values_text(clocks);
+	MlcHash128	hash;
+
+	if (!hash_clock(expressions, &hash))
+		return false;
+	appendBinaryStringInfo(out, (const char *) &hash, sizeof(hash));
+	appendBinaryStringInfo(out, expressions, (int) strlen(expressions) + 1);
+	return true;
+}
+
+/* ---- a load ---- */
+
+/* False if the key cannot be computed. */
+static bool
+make_list(MlcVary *vary, const MlcRecording *recording, MlcValues *values)
+{
+	resetStringInfo(&vary->list);
+	foreach_ptr(char, name, list_concat(mlc_values_names(values), mlc_reader_learned(recording->reader)))
+		put_item(&vary->list, ITEM_NAME, name);
+	if (values->any_name && !MLC_FAULT_SKIP("observe-any-name"))
+		put_item(&vary->list, ITEM_ALL, "");
+	if (values->settings != NIL)
+		put_item(&vary->list, ITEM_EXPRESSIONS, mlc_values_text(values->settings));
+	if (recording->observed->runs_plpgsql && !MLC_FAULT_SKIP("observe-plpgsql-settings"))
+		put_item(&vary->list, ITEM_PLPGSQL, "");
+	if (vary->list.len == 0)
+		return true;
+	appendStringInfoChar(&vary->list, '\0');
+	return mlc_vary_key(&vary->key, vary->list.data);
+}
+
+/* Has the SET clause of a function changed a format, or one of these settings? */
+static bool
+overrides(const MlcObserved *observed, List *names)
+{
+	foreach_ptr(char, overridden, MLC_FAULT_SKIP("observe-own-settings") ? NIL : observed->overridden)
+	{
+		if (mlc_formats_find(overridden))
+			return true;
+		foreach_ptr(char, name, names)
+		{
+			if (pg_strcasecmp(name, overridden) == 0)
+				return true;
+		}
+	}
+	return false;
+}
+
+const char *
+mlc_vary_of_load(MlcVary *vary, const MlcRecording *recording, MlcHash128 key)
+{
+	MlcValues  *values = &recording->observed->values;
+	MlcValues	whole = mlc_values_whole(values);
+
+	Assert(recording == mlc_recording && recording->refusal == NULL);
+	initStringInfo(&vary->list);
+	initStringInfo(&vary->clock);
+	vary->key = key;
+	vary->names = mlc_values_names(&whole);
+
+	/* A reader computes outside all functions, and an error there is a miss. */
+	if (overrides(recording->observed, vary->names) || recording->has_ttl || whole.any_name || !make_list(vary, recording, values))
+		(void) make_list(vary, recording, values = &whole);
+	if (values->clocks == NIL || recording->has_ttl)
+		return NULL;
+	if (overrides(recording->observed, NIL))
+		return "It reads the clock, and calls a function that sets a time zone or a format.";
+	return put_clock(&vary->clock, values->clocks) ? NULL : "It reads the clock in an expression that raises an error.";
+}

@@ -1,0 +1,342 @@
+# The result cache judges a function by what it runs.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::RealBin/lib";
+use MlcNode;
+use MlcScenes;
+use Test::More;
+
+my $node = $MlcScenes::primary = MlcNode->new('functions');
+$node->init;
+$node->append_conf('postgresql.conf', "shared_preload_libraries = 'mlcache'\nmlcache.l1_size = 4MB\n");
+$node->start;
+
+sub sql { return $node->safe_psql('postgres', $_[0]) }
+
+sql(<<'SQL');
+CREATE EXTENSION mlcache; CREATE EXTENSION citext; SELECT mlcache.cache_results();
+CREATE ROLE one; CREATE ROLE two NOINHERIT;
+CREATE TABLE item AS SELECT 1 AS id, 'now' AS word;
+SQL
+
+# "PL name() type: BODY" and "SQL name() type: BODY" stand for CREATE OR REPLACE FUNCTION.
+MlcScenes::run(do { local $/ = undef; <DATA> } =~
+	  s/^(\w:) (PL|SQL) (\S+\(.*?\)) (.*?): (.*(?:\n\t.*)*)/"$1 CREATE OR REPLACE FUNCTION $3 RETURNS $4 LANGUAGE "
+	  . ($2 eq 'PL' ? 'plpgsql' : 'sql') . " AS \$body\$ $5 \$body\$"/gemr);
+
+my $functions = 0;
+
+# Makes a function, and returns the start of a session that loads at first sight, and its call.
+sub caller_of
+{
+	my ($definition, $without) = @_;
+	my $name = 'f' . ++$functions;
+
+	sql("CREATE FUNCTION $name() RETURNS $definition");
+	return ("SET mlcache.fault_points = 'results-admission=skip" . ($without ? ",$without=skip';" : "';"), "SELECT $name()");
+}
+
+# Each of these gives the time of its transaction.
+for (
+	[ 'results-clock', 'plpgsql', q{DECLARE t timestamptz; BEGIN EXECUTE 'SELECT $1' INTO t USING now(); RETURN t; END} ],
+	[ 'observe-calendar', 'sql', 'SELECT word::timestamptz FROM item' ],
+	[ 'observe-calendar', 'sql', q{SELECT t FROM json_to_record('{"t": "now"}') AS r (t timestamptz)} ],
+	[ 'observe-calendar', 'plpgsql', q{BEGIN RETURN 'n' || 'ow'; END} ],
+	[ 'observe-calendar', 'plpgsql', 'DECLARE t timestamptz; BEGIN SELECT word INTO t FROM item; RETURN t; END' ],
+	[ 'notes-literals', 'sql', q{SELECT timestamptz 'now'} ],
+	[ 'notes-literals', 'plpgsql', qq{BEGIN RETURN timestamptz 'n' -- and\n'ow'; END} ],
+	[ 'notes-literals', 'plpgsql', q{DECLARE t timestamptz; BEGIN EXECUTE format('SELECT timestamptz %L', 'now') INTO t; RETURN t; END} ])
+{
+	my ($safeguard, $language, $body) = @$_;
+	my @moves;
+
+	for my $without (undef, $safeguard)
+	{
+		my ($start, $call) = caller_of("timestamptz LANGUAGE $language AS \$\$ $body \$\$", $without);
+
+		push @moves, sql("$start $call") eq sql("$start $call") ? 'stops' : 'moves';
+	}
+	is("@moves", 'moves stops', "the clock moves, but not without $safeguard: " . $body =~ s/\n/ /r);
+}
+
+for my $without (undef, 'observe-raise')
+{
+	my ($start, $call) = caller_of(q{int LANGUAGE plpgsql AS $$ BEGIN RAISE LOG 'looked %', 'here'; RETURN 1; END $$}, $without);
+	my $from = -s $node->logfile;
+
+	sql($start . "$call;" x 3);
+	is(scalar(() = PostgreSQL::Test::Utils::slurp_file($node->logfile, $from) =~ /looked here/g),
+		$without ? 1 : 3, $without ? "... but not without $without" : 'each call writes to the log');
+}
+
+for ([ 'plpgsql', 'BEGIN RETURN random(); END', 'calls the volatile function random()' ],
+	[ 'sql', 'UPDATE item SET id = 1 RETURNING id', 'writes to "item"' ])
+{
+	my ($start, $call) = caller_of("int LANGUAGE $_->[0] AS '$_->[1]'");
+
+	sql("$start $call");
+	is(sql("SELECT last_reason FROM mlcache.stat_results WHERE query = '$call'"), "In f$functions() it $_->[2].", "a reason names the function that $_->[2]");
+}
+
+done_testing();
+
+__DATA__
+# a function of any volatility passes while it only reads
+c: PL f(int) int: BEGIN IF $1 = 2 THEN UPDATE u SET v = v + 1; END IF; RETURN v FROM u; END
+a! SELECT f(2)
+a!
+a! SELECT f(1)
+b=
+c: UPDATE u SET v = 7
+b!
+
+# simple expressions, also when they ran earlier in the transaction [observe-simple]
+c: PL f() SETOF int STABLE: BEGIN RETURN QUERY EXECUTE 'SELECT id FROM "' || current_setting('app.name') || '"'; END
+a: BEGIN; SET app.name = t; DO 'BEGIN PERFORM f(); END'
+a! SELECT f()
+a=
+b: SET app.name = u
+b!
+
+# a cast that no plan shows [observe-casts]
+c: CREATE TYPE pair AS (a int, b int)
+c: SQL pick(pair) int STABLE: SELECT $1.a + current_setting('app.id')::int
+c: CREATE CAST (pair AS int) WITH FUNCTION pick AS ASSIGNMENT
+c: PL f() int STABLE: DECLARE p pair := (1, 2); BEGIN RETURN p; END
+a: SET app.id = 1
+a! SELECT f()
+a=
+a: SET app.id = 2
+a!
+
+# the check of a variable's domain [observe-checks]
+c: SQL most() int STABLE: SELECT current_setting('app.most')::int
+c: CREATE DOMAIN small AS int CHECK (VALUE <= most())
+c: PL f() int STABLE: DECLARE n small := 2; BEGIN RETURN n; END
+a: SET app.most = 2
+a! SELECT f()
+a=
+a: SET app.most = 1
+a! SELECT f() -- fails
+
+# only what was taken from a token counts [results-key-vary]
+c: PL claim(name text) text: BEGIN RETURN nullif(current_setting('app.token', true), '')::json ->> name; END
+a: SET app.token = '{"sub": 1, "exp": 1}'
+a! SELECT claim('sub')
+a: SET app.token = '{"sub": 1, "exp": 2}'
+a=
+a: SET app.token = '{"sub": 2, "exp": 2}'
+a!
+a: SET app.token = 'torn'
+a! SELECT claim('sub') -- fails
+
+# of computed names only those that were read [observe-params]
+c: PL f(name text) text STABLE: BEGIN RETURN current_setting(format('app.%s', name), true); END
+a! SELECT f('a'), f('b')
+a: SET app.c = 1
+a=
+a: SET app.b = 1
+a!
+
+# and all if they are not known [observe-any-name]
+c: PL f(name text) text STABLE: BEGIN name := current_setting(name, true); RETURN name; END
+a: SET app.a = 'app.b'
+a! SELECT f('app.a')
+a=
+a: SET app.a = 'app.c'
+a!
+
+# a function's own settings are not its reader's [observe-own-settings]
+c: SQL f() bool STABLE SET app.a = 1: SELECT current_setting('app.a') = current_setting('app.b')
+a: SET app.a = 0; SET app.b = 1
+a! SELECT f()
+a=
+a: SET app.b = 2
+a!
+
+# the settings of PL/pgSQL [observe-plpgsql-settings]
+c: PL f() int STABLE: BEGIN ASSERT false; RETURN 1; END
+a: SET plpgsql.check_asserts = off
+a! SELECT f()
+a=
+b! SELECT f() -- fails
+
+# the clock is a value, in defaults too, and a plain date is no clock
+c: PL f(at timestamptz DEFAULT date_trunc('millennium', now())) date:
+	DECLARE d date := date_trunc('century', current_date); BEGIN RETURN greatest(d, at); END
+a! SELECT f()
+b=
+a! SELECT ('2020-01-0' || id)::date FROM t
+b=
+
+# a missing setting is caught, and those who have it keep their entries
+c: PL f() text STABLE: BEGIN RETURN current_setting('app.token')::json ->> 'sub'; EXCEPTION WHEN undefined_object THEN RETURN ''; END
+a! SELECT f()
+b: SET app.token = '{"sub": 1}'
+b!
+a=
+b=
+
+# the rows of a statement that has failed [observe-aborted]
+c: PL f() int STABLE: BEGIN RETURN 1 / v FROM u; EXCEPTION WHEN OTHERS THEN RETURN 0; END
+a! SELECT f()
+a=
+c: UPDATE u SET v = 1
+a!
+
+# the objects of one that has no plan [observe-unplanned]
+c: CREATE TYPE mood AS ENUM ()
+c: PL f() text STABLE: BEGIN RETURN 'glad'::mood; EXCEPTION WHEN OTHERS THEN RETURN ''; END
+a! SELECT f()
+a=
+c: ALTER TYPE mood ADD VALUE 'glad'
+a!
+
+# an error that need not repeat [observe-errors]
+c: PL f() int STABLE: BEGIN RETURN count(*) FROM later_SCENE; EXCEPTION WHEN OTHERS THEN RETURN -1; END
+a! SELECT f()
+c: CREATE TABLE later_SCENE ()
+a!
+
+# memberships, also those that lend no rights
+a! SELECT pg_has_role('two', 'one', 'MEMBER') FROM u
+a=
+c: GRANT one TO two
+a!
+c: REVOKE one FROM two
+a!
+
+# parallel workers may run trusted C, and no body [observe-workers]
+c: PL f(int) int STABLE PARALLEL SAFE: BEGIN RETURN sum(v) FROM t; END
+a: SET parallel_setup_cost = 0; SET parallel_tuple_cost = 0; SET parallel_leader_participation = off; ALTER TABLE u SET (parallel_workers = 1);
+	INSERT INTO u SELECT 1, 1 FROM generate_series(1, 9); ALTER TABLE u SET (parallel_workers = 2)
+a! SELECT max(v::text::public.citext::text) FROM u
+a=
+a! SELECT sum(f(v)) FROM u
+c: UPDATE t SET v = 1
+a!
+
+# what an inlined function calls [reach-inlined]
+c: SQL g() int STABLE: SELECT 1
+c: SQL f() int STABLE: SELECT g()
+a! SELECT f()
+a=
+c: SQL g() int STABLE: SELECT 2
+a!
+
+# what a folded call has called, outside any load [notes-folded-tags]
+c: PL g() int STABLE: BEGIN RETURN 1; END
+c: PL f() int IMMUTABLE: BEGIN RETURN g(); END
+a: SET plan_cache_mode = force_generic_plan; PREPARE p AS SELECT f() + $1
+b: SET plan_cache_mode = force_generic_plan; PREPARE p AS SELECT f() + $1
+a! EXECUTE p(1)
+a=
+c: PL g() int STABLE: BEGIN RETURN 2; END
+b!
+
+# a plan keeps the formats of its parser [notes-formats]
+c: PL f() timestamptz STABLE: BEGIN RETURN timestamptz '2020-01-01'; END
+c: PL g() bool STABLE: BEGIN RETURN v = NULL FROM u; END
+a! SELECT f()
+a=
+a: SET TimeZone = 'America/Lima'
+b: SET TimeZone = 'America/Lima'
+a!
+b!
+d: SET transform_null_equals = on
+d! SELECT g()
+d: RESET transform_null_equals
+d!
+e!
+
+# a function keeps the table that another now hides [notes-sweep]
+c: CREATE SCHEMA SCENE_first
+c: PL f() int STABLE SET search_path = SCENE_first, SCENE: BEGIN RETURN v FROM u; END
+a! SELECT f()
+c: CREATE TABLE SCENE_first.u AS SELECT 5 AS v
+a: select 1
+a? DISCARD PLANS
+a!
+b=
+
+# and so does a prepared statement that has inlined it [notes-meanings]
+c: CREATE SCHEMA SCENE_first
+c: SQL f() SETOF int STABLE: SELECT v FROM u
+a: SET search_path = SCENE_first, SCENE; PREPARE p AS SELECT * FROM f()
+b: SET search_path = SCENE_first, SCENE; PREPARE p AS SELECT * FROM f()
+a! EXECUTE p
+c: CREATE TABLE SCENE_first.u AS SELECT 5 AS v
+a: select 1
+a!
+b!
+
+# a plan keeps the right to call what it has inlined [notes-rights]
+c: SQL g() int STABLE: SELECT 1
+c: PL f() int STABLE: BEGIN RETURN g(); END
+c: REVOKE ALL ON FUNCTION g FROM PUBLIC
+a! SELECT f()
+a: SET ROLE one
+a!
+b: SET ROLE one
+b! SELECT f() -- fails
+
+# a transaction keeps the right to call the rest [observe-rights]
+c: PL f() text STABLE: BEGIN RETURN to_char(1, '9'); END
+c: REVOKE ALL ON FUNCTION to_char(int, text) FROM PUBLIC
+a: BEGIN
+a! SELECT f()
+a: SET ROLE one
+a!
+b: SET ROLE one
+b! SELECT f() -- fails
+
+# a statement keeps the right to use a schema [notes-schemas]
+c: CREATE SCHEMA SCENE_own; ALTER TABLE u SET SCHEMA SCENE_own
+c: PL f() int STABLE: BEGIN RETURN v FROM SCENE_own.u; END
+a! SELECT f()
+a: SET ROLE one
+a!
+b: SET ROLE one
+b! SELECT f() -- fails
+
+# a function keeps the types of its variables [observe-compiled]
+c: PL f() text STABLE: DECLARE n u.v%TYPE := 1.4; BEGIN RETURN n; END
+a! SELECT f()
+a=
+c: ALTER TABLE u ALTER v TYPE numeric
+a: select 1
+a!
+b!
+b=
+
+# which no plan names [observe-copied-types]
+c: PL f() text STABLE: DECLARE n u.v%TYPE := 1.4; BEGIN RETURN n; END
+a! SELECT f()
+c: ALTER TABLE u ALTER v TYPE numeric
+b!
+
+# a prepared statement keeps its columns through a migration [results-key-columns]
+c: PL f() u STABLE: BEGIN RETURN (1, 2); END
+a: PREPARE p AS SELECT to_json(r) FROM (SELECT * FROM f()) r
+c: ALTER TABLE u RENAME v TO w
+b: PREPARE p AS SELECT to_json(r) FROM (SELECT * FROM f()) r
+b! EXECUTE p
+a!
+
+# DDL on other tables keeps nothing from being stored
+c: PL f() int STABLE: BEGIN RETURN v FROM u; END
+a: BEGIN; TABLE u
+c: TRUNCATE t; ALTER TABLE t ADD x int
+a! SELECT f()
+a=
+
+# but DDL that the loader has not heard of does [results-catalogs]
+c: PL f() int STABLE: BEGIN RETURN v FROM u; END
+a: SET ROLE one; BEGIN
+a! SELECT f()
+a=
+c: REVOKE ALL ON u FROM PUBLIC
+a!
+b: SET ROLE one
+b! SELECT f() -- fails
