@@ -31,6 +31,7 @@
 #include "record/effects.h"
 #include "record/fixed.h"
 #include "record/join.h"
+#include "record/observed.h"
 #include "record/plan.h"
 #include "record/policies.h"
 #include "record/recording.h"
@@ -627,7 +628,8 @@ follow(QueryDesc *query)
 	MemoryContextRegisterResetCallback(estate->es_query_cxt, &statement->freed);
 	dlist_push_head(&statements, &statement->link);
 
-	mlc_naming_relations(query->plannedstmt, statement->memo);
+	if (mlc_recording->observed == NULL || mlc_recording->observed->repeated != query->plannedstmt)
+		mlc_naming_relations(query->plannedstmt, statement->memo);
 	if (visit(query->planstate, &walk))
 		return;
 	foreach_ptr(PlanState, subplan, estate->es_subplanstates)
@@ -635,7 +637,6 @@ follow(QueryDesc *query)
 		if (subplan != NULL && visit(subplan, &walk))
 			return;
 	}
-	mlc_recording->has_workers |= statement->parallel;
 
 	/*
 	 * First let the restricted scans spread upwards through the joins.  Then

@@ -22,6 +22,7 @@
 #include "miscadmin.h"
 #include "nodes/nodeFuncs.h"
 #include "optimizer/optimizer.h"
+#include "record/observed.h"
 #include "record/policies.h"
 #include "rewrite/rowsecurity.h"
 #include "rule/opaque.h"
@@ -189,12 +190,12 @@ walk_relations(PolicyWalk *walk, const MlcRecording *recording, List *relids, in
 }
 
 MlcPolicies
-mlc_policies_find(const MlcRecording *recording, List *own, List *inner)
+mlc_policies_find(const MlcRecording *recording, List *own)
 {
 	PolicyWalk	walk = {.code_depth = PG_INT32_MAX};
 
 	walk_relations(&walk, recording, own, 0);
-	walk_relations(&walk, recording, inner, 1);
+	walk_relations(&walk, recording, recording->observed->inner_relations, 1);
 	foreach_ptr(ScannedRoot, scanned, recording->scanned)
 	{
 		if (scanned->most_depth > walk.code_depth || (scanned->in_subplan && walk.any_table))

@@ -27,7 +27,7 @@ typedef struct MlcPolicies
 /* Notes a scan that has run.  The depth is 0 in the client's statement, and grows with each function. */
 extern void mlc_policies_note_scan(MlcRecording *recording, Oid root, int depth, bool in_subplan);
 
-/* For a load that has locked these relations in its own statement, and those in functions.  Allocates in the current context. */
-extern MlcPolicies mlc_policies_find(const MlcRecording *recording, List *own, List *inner);
+/* For a load whose own statement has these relations.  Allocates in the current context. */
+extern MlcPolicies mlc_policies_find(const MlcRecording *recording, List *own);
 
 #endif							/* MLC_RECORD_POLICIES_H */

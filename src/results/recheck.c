@@ -97,7 +97,7 @@ mlc_recheck_describe(StringInfo out, const MlcRecheckLoad *load, MlcRecording *r
 
 	if (head.nfilters == 0 && mlc_result_max_age == 0)
 		return;
-	policies = mlc_policies_find(recording, load->own_relations, load->inner_relations);
+	policies = mlc_policies_find(recording, load->own_relations);
 	head.hides_rows = policies.hide_rows;
 	if (IsolationUsesXactSnapshot())
 		head.loaded.time_us = Min(head.loaded.time_us, mlc_clock_us() - (GetCurrentTimestamp() - GetCurrentTransactionStartTimestamp()));

@@ -32,7 +32,6 @@ typedef struct MlcRecheckLoad
 	int64		began_us;		/* before its own snapshot */
 	int64		running_ns;
 	List	   *own_relations;	/* see mlc_policies_find() */
-	List	   *inner_relations;
 } MlcRecheckLoad;
 
 /*

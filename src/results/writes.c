@@ -25,6 +25,7 @@
 #include "results/mode.h"
 #include "results/notes.h"
 #include "results/prepared.h"
+#include "results/rerouted.h"
 #include "results/writes.h"
 #include "rule/inval.h"
 #include "rule/watched.h"
@@ -387,6 +388,7 @@ name_unseen(void)
 		uint64		relation;
 
 		unlisted -= shown;
+		writes.unknown |= relid >= FirstNormalObjectId && mlc_rerouted_is_registry(relid);
 		if (relid < FirstNormalObjectId)
 			has_ddl = true;
 		else if ((counts->truncdropped || counts->tuples_inserted + counts->tuples_updated + counts->tuples_deleted != shown) &&
