@@ -61,8 +61,8 @@ mlc_values_is_clock(const SQLValueFunction *keyword)
 	return keyword->type != NAMEOID;
 }
 
-static Const *
-make_constant(Node *like, Datum value, bool isnull)
+Const *
+mlc_values_constant(Node *like, Datum value, bool isnull)
 {
 	int16		len;
 	bool		by_value;
@@ -89,7 +89,7 @@ value_of(Param *param, ParamListInfo params)
 	given = params->paramFetch ? params->paramFetch(params, param->paramid, true, &space) : &params->params[param->paramid - 1];
 	if (given->ptype != param->paramtype || is_large(given->ptype, given->value, given->isnull))
 		return NULL;
-	return make_constant((Node *) param, given->value, given->isnull);
+	return mlc_values_constant((Node *) param, given->value, given->isnull);
 }
 
 static bool
@@ -162,6 +162,15 @@ substitute(Node *node, void *arg)
 	if (node == NULL || !IsA(node, Param))
 		return expression_tree_mutator(node, substitute, search);
 	return (Node *) value_of((Param *) node, search->params);
+}
+
+Expr *
+mlc_values_closed(Node *clock, ParamListInfo params)
+{
+	Closure		closure = {params, 0};
+	MlcValueSearch search = {.params = params};
+
+	return is_open(clock, &closure) || (closure.reads & READS_SETTING) ? NULL : (Expr *) substitute(clock, &search);
 }
 
 /* ---- finding them ---- */
@@ -301,7 +310,7 @@ compute(void *arg)
 		bool		isnull;
 		Datum		value = ExecEvalExpr(ExecInitExpr(expression, NULL), context, &isnull);
 
-		computation->results = lappend(computation->results, make_constant((Node *) expression, value, isnull));
+		computation->results = lappend(computation->results, mlc_values_constant((Node *) expression, value, isnull));
 	}
 	FreeExprContext(context, true);
 }

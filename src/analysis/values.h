@@ -62,4 +62,10 @@ extern char *mlc_values_text(List *expressions);
 /* Appends the bytes of their results in this session.  False if one raises an error. */
 extern bool mlc_values_compute(const char *text, StringInfo results);
 
+/* A copy of an expression of the clock without its parameters, or NULL if it is not closed. */
+extern Expr *mlc_values_closed(Node *clock, ParamListInfo params);
+
+/* A value of an expression's type as a Const. */
+extern Const *mlc_values_constant(Node *like, Datum value, bool isnull);
+
 #endif							/* MLC_ANALYSIS_VALUES_H */

@@ -11,7 +11,6 @@
 #include "base/subxact.h"
 #include "common/pg_prng.h"
 #include "miscadmin.h"
-#include "utils/guc.h"
 #include "utils/resowner.h"
 
 static ErrorData *
@@ -64,25 +63,6 @@ mlc_subxact_try(void (*work) (void *), void *arg)
 	if (error && error->sqlerrcode == ERRCODE_QUERY_CANCELED)
 		ReThrowError(error);
 	return error;
-}
-
-bool
-mlc_subxact_try_unnoticed(void (*work) (void *), void *arg)
-{
-	int			level = client_min_messages;
-	volatile bool done = false;
-
-	client_min_messages = ERROR;
-	PG_TRY();
-	{
-		done = !IsInParallelMode() && mlc_subxact_try(work, arg) == NULL;
-	}
-	PG_FINALLY();
-	{
-		client_min_messages = level;
-	}
-	PG_END_TRY();
-	return done;
 }
 
 ErrorData *

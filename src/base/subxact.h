@@ -41,7 +41,4 @@ extern void mlc_subxact_bisect(ErrorData *(*attempt) (void *, int, int), void *a
 /* Is the error due to the moment, not to the row? */
 extern bool mlc_subxact_is_transient(const ErrorData *error);
 
-/* Like mlc_subxact_try(), but the client gets no notice of the work.  False if it has failed, or cannot run now. */
-extern bool mlc_subxact_try_unnoticed(void (*work) (void *), void *arg);
-
 #endif							/* MLC_BASE_SUBXACT_H */

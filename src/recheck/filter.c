@@ -16,11 +16,11 @@
 #include "postgres.h"
 
 #include "access/table.h"
+#include "analysis/aside.h"
 #include "base/clock.h"
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/list.h"
-#include "base/subxact.h"
 #include "catalog/pg_type.h"
 #include "executor/executor.h"
 #include "miscadmin.h"
@@ -54,7 +54,7 @@ typedef struct RowTest
 	Expr	   *expr;
 	List	   *arms;			/* RowTests, of an AND or an OR */
 	List	   *columns;		/* the Vars of a leaf */
-	ExprState  *state;			/* of an expression, once it has run */
+	ExprState  *state;			/* of an expression */
 	bool		leaks;
 	const ValueSet *set;
 	MlcHasher  *hashers;		/* with a set: for each column */
@@ -313,7 +313,7 @@ mlc_filter_search(MlcFilterTest *test, const MlcFilter *filters, int count)
 	FilterSearch search = {.test = test,.filters = filters,.count = count};
 
 	Assert(count > 0 && filters[count - 1].relation == filters->relation);
-	if (!mlc_subxact_try_unnoticed(run_search, &search))
+	if (mlc_aside_try(run_search, &search) != 0)
 		test->budget_ns = -1;
 	MemoryContextSwitchTo(old);
 	MemoryContextDelete(scratch);

@@ -28,6 +28,7 @@
 #include "record/bounds.h"
 #include "record/conditions.h"
 #include "record/fixed.h"
+#include "record/span.h"
 #include "utils/rel.h"
 
 #define SLOW_NS 200000			/* about ten times what a recheck takes to
@@ -130,7 +131,7 @@ weaken(ConditionsWalk *walk, Expr *qual)
 		if (values->qual == qual)
 			return member_of(walk, values);
 	}
-	reduced = mlc_fixed_reduce(walk->fixed, walk->scan->table.node, qual);
+	reduced = mlc_fixed_reduce(walk->fixed, walk->scan->table.node, mlc_span_widen(walk->scan, qual));
 	return reduced ? reduced : mlc_filter_unknown();
 }
 

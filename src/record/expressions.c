@@ -11,6 +11,7 @@
  */
 #include "postgres.h"
 
+#include "base/list.h"
 #include "miscadmin.h"
 #include "record/expressions.h"
 
@@ -117,27 +118,34 @@ other_children(Plan *plan)
 	}
 }
 
-static void
-walk_tree(Plan *plan, bool (*walker) (Node *, void *), void *arg)
+static List *
+add_plans(List *plans, Plan *plan)
 {
-	ListCell   *lc;
-
 	if (plan == NULL)
-		return;
+		return plans;
 	check_stack_depth();
-	mlc_expressions_walk_node(plan, walker, arg);
-	walk_tree(plan->lefttree, walker, arg);
-	walk_tree(plan->righttree, walker, arg);
-	foreach(lc, other_children(plan))
-		walk_tree(lfirst(lc), walker, arg);
+	plans = add_plans(add_plans(lappend(plans, plan), plan->lefttree), plan->righttree);
+	foreach_ptr(Plan, child, other_children(plan))
+		plans = add_plans(plans, child);
+	return plans;
+}
+
+List *
+mlc_expressions_plans(PlannedStmt *stmt)
+{
+	List	   *plans = add_plans(NIL, stmt->planTree);
+
+	foreach_ptr(Plan, subplan, stmt->subplans)
+		plans = add_plans(plans, subplan);
+	return plans;
 }
 
 void
 mlc_expressions_walk(PlannedStmt *stmt, bool (*walker) (Node *, void *), void *arg)
 {
-	ListCell   *lc;
+	List	   *plans = mlc_expressions_plans(stmt);
 
-	walk_tree(stmt->planTree, walker, arg);
-	foreach(lc, stmt->subplans)
-		walk_tree(lfirst(lc), walker, arg);
+	foreach_ptr(Plan, plan, plans)
+		mlc_expressions_walk_node(plan, walker, arg);
+	list_free(plans);
 }

@@ -21,4 +21,7 @@ extern void mlc_expressions_walk(PlannedStmt *stmt, bool (*walker) (Node *, void
 /* The same for one node, without its children. */
 extern void mlc_expressions_walk_node(Plan *plan, bool (*walker) (Node *, void *), void *arg);
 
+/* All those nodes, as a list in the current context. */
+extern List *mlc_expressions_plans(PlannedStmt *stmt);
+
 #endif							/* MLC_RECORD_EXPRESSIONS_H */

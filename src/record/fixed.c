@@ -15,10 +15,12 @@
 
 #include "access/skey.h"
 #include "access/transam.h"
+#include "access/xact.h"
+#include "analysis/aside.h"
+#include "analysis/values.h"
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/list.h"
-#include "base/subxact.h"
 #include "catalog/pg_proc.h"
 #include "catalog/pg_type.h"
 #include "executor/execExpr.h"
@@ -112,17 +114,6 @@ varies(Node *node, void *arg)
 	return IsA(node, Var) || IsA(node, SubPlan) || IsA(node, CaseTestExpr) || expression_tree_walker(node, varies, arg);
 }
 
-static Const *
-constant(const Expr *expr, Datum value, bool isnull)
-{
-	const Node *node = (const Node *) expr;
-	int16		len;
-	bool		by_value;
-
-	get_typlenbyval(exprType(node), &len, &by_value);
-	return makeConst(exprType(node), exprTypmod(node), exprCollation(node), len, value, isnull, by_value);
-}
-
 static Node *
 bind_params(Node *node, void *arg)
 {
@@ -135,7 +126,7 @@ bind_params(Node *node, void *arg)
 	if (!IsA(node, Param))
 		return expression_tree_mutator(node, bind_params, arg);
 	if (mlc_harmless_param(reduction->fixed->estate, (Param *) node, &value, &isnull))
-		return (Node *) constant((Expr *) node, value, isnull);
+		return (Node *) mlc_values_constant(node, value, isnull);
 	reduction->failed = true;
 	return node;
 }
@@ -145,7 +136,7 @@ find_among_keys(Reduction *reduction, const IndexRuntimeKeyInfo * keys, int coun
 {
 	for (int i = 0; ready && i < count && reduction->value == NULL; i++)
 		if (equal(keys[i].key_expr->expr, reduction->expr))
-			reduction->value = constant(reduction->expr, keys[i].scan_key->sk_argument, (keys[i].scan_key->sk_flags & SK_ISNULL) != 0);
+			reduction->value = mlc_values_constant((Node *) reduction->expr, keys[i].scan_key->sk_argument, (keys[i].scan_key->sk_flags & SK_ISNULL) != 0);
 	return reduction->value != NULL;
 }
 
@@ -203,6 +194,8 @@ compute(void *arg)
 	Reduction  *reduction = arg;
 	Node	   *node = (Node *) reduction->expr;
 
+	/* A volatile function may see newer rows, and take another branch. */
+	XactReadOnly = true;
 	reduction->value = (Const *) evaluate_expr(reduction->expr, exprType(node), exprTypmod(node), exprCollation(node));
 }
 
@@ -222,7 +215,7 @@ value_of(MlcFixed *fixed, ScanState * scan, Expr *expr)
 		return reduction.value;
 
 	reduction.expr = bound;
-	(void) mlc_subxact_try_unnoticed(compute, &reduction);
+	(void) mlc_aside_try(compute, &reduction);
 	if (list_length(fixed->expressions) < REMEMBERED)
 	{
 		fixed->expressions = lappend(fixed->expressions, expr);
@@ -325,4 +318,16 @@ mlc_fixed_reduce(MlcFixed *fixed, ScanState * scan, Expr *expr)
 	Node	   *reduced = reduce(mlc_columns_as_stored(scan, (Node *) expr), &reduction);
 
 	return reduction.failed ? NULL : (Expr *) reduced;
+}
+
+static bool
+has_impure(Node *node, void *fixed)
+{
+	return node != NULL && ((!IsA(node, Const) && !IsA(node, List) && !is_pure(fixed, node)) || expression_tree_walker(node, has_impure, fixed));
+}
+
+bool
+mlc_fixed_is_pure(MlcFixed *fixed, Expr *expr)
+{
+	return !has_impure((Node *) expr, fixed);
 }

@@ -36,4 +36,7 @@ extern bool mlc_fixed_is_node(const MlcFixed *fixed, const PlanState *node);
  */
 extern Expr *mlc_fixed_reduce(MlcFixed *fixed, ScanState * scan, Expr *expr);
 
+/* Has it only columns, constants and pure functions? */
+extern bool mlc_fixed_is_pure(MlcFixed *fixed, Expr *expr);
+
 #endif							/* MLC_RECORD_FIXED_H */

@@ -35,6 +35,7 @@
 #include "record/observe.h"
 #include "record/reach.h"
 #include "record/scope.h"
+#include "record/span.h"
 #include "rule/inval.h"
 #include "rule/types.h"
 #include "rule/uses.h"
@@ -313,19 +314,39 @@ judge_node(Node *node, void *arg)
 	return expression_tree_walker(node, judge_node, pass);
 }
 
-/* Each largest expression of the clock comes here, with its plan or NULL.  True would leave it out. */
-static bool
-note_clock(Node *clock, void *stmt)
+/* Where the clock is looked for. */
+typedef struct ClockPlace
 {
-	mlc_recording->observed->inner_clock |= stmt == NULL || stmt != mlc_recording->keyed_plan;
-	return false;
+	PlannedStmt *stmt;			/* NULL: a stored tree */
+	bool		has_bounds;		/* they have been looked for */
+	List	   *bounds;			/* mlc_span_clocks() */
+} ClockPlace;
+
+/* Each largest expression of the clock comes here.  True leaves it to record/span.c. */
+static bool
+note_clock(Node *clock, void *arg)
+{
+	ClockPlace *place = arg;
+	bool		is_bound;
+
+	mlc_recording->observed->inner_clock |= place->stmt == NULL || place->stmt != mlc_recording->keyed_plan;
+	if (place->stmt && !place->has_bounds && mlc_recording->observed->unasked)
+		place->bounds = mlc_span_clocks(place->stmt);
+	place->has_bounds = true;
+	is_bound = list_member_ptr(place->bounds, clock);
+
+	/* Another part of the plan may share the node. */
+	place->bounds = list_delete_ptr(place->bounds, clock);
+	mlc_recording->has_spans |= is_bound;
+	return is_bound;
 }
 
 static void
 judge_stored(const Observation *around, Node *tree)
 {
 	Observation pass = {.observed = around->observed,.is_stored = true,.has_workers = around->has_workers};
-	MlcValueSearch search = {.values = &pass.observed->values,.exempts = note_clock};
+	ClockPlace	place = {0};
+	MlcValueSearch search = {.values = &pass.observed->values,.exempts = note_clock,.arg = &place};
 
 	(void) judge_node(tree, &pass);
 	if (pass.has_values)
@@ -475,7 +496,8 @@ mlc_observe_plan(PlannedStmt *stmt, const char *text, ParamListInfo params)
 {
 	MlcObserved *observed = mlc_observed();
 	uint32	   *mark = mlc_notes_mark(stmt);
-	MlcValueSearch search = {.params = params,.exempts = note_clock,.arg = stmt};
+	ClockPlace	place = {.stmt = stmt};
+	MlcValueSearch search = {.params = params,.exempts = note_clock,.arg = &place};
 	MemoryContext caller;
 
 	Assert(observed != NULL);
@@ -533,4 +555,5 @@ mlc_observe_end(void)
 		mlc_recording_refuse("It reads the clock, and makes a date or time of a text that may be \"now\".");
 	if (observed->caught && !MLC_FAULT_SKIP("observe-aborted"))
 		cover_aborted(observed);
+	mlc_span_finish(mlc_recording);
 }

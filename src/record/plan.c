@@ -35,6 +35,7 @@
 #include "record/plan.h"
 #include "record/policies.h"
 #include "record/recording.h"
+#include "record/span.h"
 #include "record/trace.h"
 
 /* A node of a recorded plan. */
@@ -255,6 +256,11 @@ add_tags(Statement *statement, MlcRecording *recording)
 	bool		was_tested = recording->is_tested;
 	int			depth = statement->run.is_clients ? 0 : Max(mlc_recording_depth - recording->depth - 1, 1);
 
+	foreach_ptr(Step, step, recording->has_spans ? statement->scans : NIL)
+	{
+		if (step->scan->ran)
+			mlc_span_settle(recording, statement->run.root, step->scan, step->shared && statement->run.has_workers);
+	}
 	recording->is_tested = recording->conditions && !recording->refusal && mlc_conditions_keep(recording->conditions, &statement->run);
 	foreach_ptr(Step, step, statement->scans)
 	{
@@ -654,6 +660,7 @@ follow(QueryDesc *query)
 		follow_rows(statement, step);
 		follow_subplans(statement, step->scan, step->node->plan->qual);
 	}
+	mlc_span_start(mlc_recording, query->planstate, statement->run.scans);
 }
 
 void

@@ -14,10 +14,11 @@
 #include "access/relation.h"
 #include "access/sysattr.h"
 #include "access/transam.h"
+#include "analysis/calls.h"
+#include "analysis/inlined.h"
 #include "base/compat.h"
 #include "base/list.h"
 #include "catalog/pg_inherits.h"
-#include "catalog/pg_language.h"
 #include "catalog/pg_proc.h"
 #include "miscadmin.h"
 #include "nodes/nodeFuncs.h"
@@ -25,11 +26,10 @@
 #include "record/observed.h"
 #include "record/policies.h"
 #include "rewrite/rowsecurity.h"
-#include "rule/opaque.h"
 #include "rule/watched.h"
+#include "utils/builtins.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
-#include "utils/rls.h"
 #include "utils/syscache.h"
 
 typedef struct ScannedRoot
@@ -46,9 +46,13 @@ typedef struct PolicyWalk
 	int			depth;			/* of the relation at hand */
 	int			code_depth;		/* the least at which a policy may call a
 								 * function */
+	bool		has_clock;		/* the load may have read it */
 	bool		any_table;		/* a subquery reads what its text does not
 								 * name */
+	List	   *functions;		/* Oids of those that it has entered */
 } PolicyWalk;
+
+static bool walk_policy(Node *node, void *arg);
 
 static ScannedRoot *
 find_root(const MlcRecording *recording, Oid root)
@@ -84,15 +88,42 @@ mlc_policies_note_scan(MlcRecording *recording, Oid root, int depth, bool in_sub
 static void
 note_code(PolicyWalk *walk)
 {
-	walk->found.call_code = true;
 	walk->code_depth = Min(walk->code_depth, walk->depth);
+}
+
+/* What the planner may have put in the place of a call. */
+static void
+walk_inlined(PolicyWalk *walk, Oid function)
+{
+	HeapTuple	row = SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(function));
+	MlcInlined	body;
+	Datum		defaults;
+	bool		isnull;
+
+	if (row == NULL)
+		return;
+	walk->functions = lappend_oid(walk->functions, function);
+	body = mlc_inlined_body(row);
+	walk->found.read_clock |= body.failed;
+	(void) walk_policy(body.tree, walk);
+	defaults = SysCacheGetAttr(PROCOID, row, Anum_pg_proc_proargdefaults, &isnull);
+	if (!isnull)
+		(void) walk_policy(stringToNode(TextDatumGetCString(defaults)), walk);
 }
 
 static bool
 note_function(Oid function, void *arg)
 {
-	if (function >= FirstNormalObjectId && !mlc_opaque_is_pure(function))
-		note_code(arg);
+	PolicyWalk *walk = arg;
+	MlcCallKind kind = mlc_calls_judge(function, NULL);
+
+	walk->found.read_clock |= kind == MLC_CALLS_NOW || kind == MLC_CALLS_TODAY;
+	if (function >= FirstNormalObjectId && kind != MLC_CALLS_PURE)
+	{
+		note_code(walk);
+		if (walk->has_clock && !list_member_oid(walk->functions, function))
+			walk_inlined(walk, function);
+	}
 	return false;
 }
 
@@ -106,11 +137,13 @@ walk_policy(Node *node, void *arg)
 		return false;
 	if (IsA(node, Query))
 		return query_tree_walker((Query *) node, walk_policy, walk, QTW_EXAMINE_RTES_BEFORE);
+	walk->found.read_clock |= IsA(node, SQLValueFunction) && mlc_values_is_clock((SQLValueFunction *) node);
 	if (!IsA(node, RangeTblEntry))
 		return check_functions_in_node(node, note_function, walk) || expression_tree_walker(node, walk_policy, walk);
 
 	if (entry->relkind == RELKIND_VIEW)
 		note_code(walk);
+	walk->found.read_clock |= entry->relkind == RELKIND_VIEW;
 	walk->any_table |= entry->rtekind == RTE_FUNCTION || entry->relkind == RELKIND_VIEW ||
 		(entry->relkind == RELKIND_RELATION && has_subclass(entry->relid));
 	if (entry->rtekind == RTE_RELATION)
@@ -190,9 +223,9 @@ walk_relations(PolicyWalk *walk, const MlcRecording *recording, List *relids, in
 }
 
 MlcPolicies
-mlc_policies_find(const MlcRecording *recording, List *own)
+mlc_policies_find(const MlcRecording *recording, List *own, bool has_clock)
 {
-	PolicyWalk	walk = {.code_depth = PG_INT32_MAX};
+	PolicyWalk	walk = {.code_depth = PG_INT32_MAX,.has_clock = has_clock};
 
 	walk_relations(&walk, recording, own, 0);
 	walk_relations(&walk, recording, recording->observed->inner_relations, 1);
@@ -201,5 +234,6 @@ mlc_policies_find(const MlcRecording *recording, List *own)
 		if (scanned->most_depth > walk.code_depth || (scanned->in_subplan && walk.any_table))
 			walk.found.tables = list_append_unique_oid(walk.found.tables, scanned->root);
 	}
+	walk.found.read_clock |= walk.code_depth < PG_INT32_MAX && recording->observed->inner_clock;
 	return walk.found;
 }

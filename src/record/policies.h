@@ -16,9 +16,7 @@ typedef struct MlcPolicies
 {
 	bool		hide_rows;		/* a policy applies, or a view is a security
 								 * barrier */
-	bool		read_clock;		/* in their own text, or in what the planner
-								 * may inline */
-	bool		call_code;
+	bool		read_clock;
 	List	   *tags;			/* MlcReadTags: a write of these may change
 								 * who sees a row */
 	List	   *tables;			/* Oids of the roots that they may have read */
@@ -28,6 +26,6 @@ typedef struct MlcPolicies
 extern void mlc_policies_note_scan(MlcRecording *recording, Oid root, int depth, bool in_subplan);
 
 /* For a load whose own statement has these relations.  Allocates in the current context. */
-extern MlcPolicies mlc_policies_find(const MlcRecording *recording, List *own);
+extern MlcPolicies mlc_policies_find(const MlcRecording *recording, List *own, bool has_clock);
 
 #endif							/* MLC_RECORD_POLICIES_H */

@@ -49,6 +49,8 @@ typedef struct MlcRecording
 	const char *(*stamped) (Relation relation);
 	struct MlcConditions *conditions;	/* for rechecks, or NULL */
 	bool		is_tested;		/* they answer for the tags that it gets now */
+	bool		has_spans;		/* see record/span.h */
+	List	   *spans;
 	List	   *scanned;		/* see record/policies.c */
 } MlcRecording;
 

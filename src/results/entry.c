@@ -56,6 +56,12 @@ judge_session(const MlcEntry *entry)
 	return (RecoveryInProgress() ? mlc_replay_catch_up() : mlc_mode_generation() != 0) ? MLC_ENTRY_GOOD : MLC_ENTRY_BUSY;
 }
 
+static bool
+clock_holds(const MlcEntry *entry)
+{
+	return entry->clock_len == 0 || mlc_vary_clock_holds(mlc_entry_clock(entry));
+}
+
 MlcEntryState
 mlc_entry_judge(const MlcEntry *entry)
 {
@@ -65,9 +71,11 @@ mlc_entry_judge(const MlcEntry *entry)
 	MlcTick		last;
 
 	if (entry->recheck_size > 0)
-		now = mlc_verified_now();
+		now = mlc_verified_now(entry->clock_len > 0);
 	if ((state = judge_session(entry)) != MLC_ENTRY_GOOD)
 		return state;
+	if (!clock_holds(entry))
+		return MLC_ENTRY_STALE;
 	last = mlc_stamps_last(entry->tags, entry->ntags);
 	if (last == MLC_TICK_COMMITTING)
 		mlc_prepared_sweep();
@@ -89,7 +97,7 @@ bool
 mlc_entry_is_recent(const MlcEntry *entry)
 {
 	return mlc_recheck_has_max_age() && entry->recheck_size > 0 && judge_session(entry) == MLC_ENTRY_GOOD &&
-		mlc_recheck_forgives(RECHECK(entry), entry->tags, entry->ntags);
+		(mlc_recheck_forgives_clock(RECHECK(entry)) || clock_holds(entry)) && mlc_recheck_forgives(RECHECK(entry), entry->tags, entry->ntags);
 }
 
 const char *
@@ -127,14 +135,9 @@ get_varied(MlcHash128 *key, const char *lists)
 MlcEntryState
 mlc_entry_find(MlcHash128 *key, MlcEntry **entry)
 {
-	MlcEntryState state;
-
 	if ((*entry = get(*key)) != NULL && (*entry)->ntags == 0)
 		*entry = get_varied(key, mlc_entry_value(*entry));
-	if (*entry == NULL)
-		return MLC_ENTRY_ABSENT;
-	state = mlc_entry_judge(*entry);
-	return state == MLC_ENTRY_GOOD && (*entry)->clock_len > 0 && !mlc_vary_clock_holds(mlc_entry_clock(*entry)) ? MLC_ENTRY_STALE : state;
+	return *entry ? mlc_entry_judge(*entry) : MLC_ENTRY_ABSENT;
 }
 
 void
@@ -245,7 +248,12 @@ mlc_entry_store(MlcEntryLoad *load, const char *value, int len)
 	tags = mlc_recording_tags(load->recording, &ntags);
 	initStringInfo(&recheck);
 	if (load->statement)
+	{
+		load->statement->has_clock = vary.clock.len > 0;
+		if (load->statement->has_clock || IsolationUsesXactSnapshot())
+			load->statement->began_us = mlc_verified_now(true).time_us;
 		mlc_recheck_describe(&recheck, load->statement, load->recording, tags, ntags, load->tick);
+	}
 	entry = make_entry(tags, ntags, &recheck, &vary.clock, value, len);
 	entry->tick = load->tick;
 	entry->open_ended = load->open_ended;

@@ -159,7 +159,7 @@ mlc_miss_begin(MlcShape *shape, MlcHash128 key, Query *query)
 	mlc_loading = MemoryContextAllocZero(entry.recording->context, sizeof(MlcStatementLoad));
 	mlc_loading->entry = entry;
 	mlc_loading->shape = shape;
-	mlc_loading->is_planned = is_planned;
+	mlc_loading->is_planned = true;
 	mlc_loading->active = true;
 	mlc_loading->entry.statement = &mlc_loading->recheck;
 	mlc_loading->recheck.began_us = mlc_clock_us();
@@ -174,6 +174,7 @@ mlc_miss_begin(MlcShape *shape, MlcHash128 key, Query *query)
 void
 mlc_miss_before_planning(MlcEffects *effects)
 {
+	mlc_loading->is_planned = false;
 	resume(mlc_loading);
 	mlc_effects_begin(effects);
 }

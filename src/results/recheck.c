@@ -23,7 +23,6 @@
 #include "record/conditions.h"
 #include "results/recheck.h"
 #include "results/writes.h"
-#include "utils/timestamp.h"
 
 #define BUDGET_SHARE 5			/* a recheck gives up at a fifth of the load */
 
@@ -36,6 +35,7 @@ struct MlcRecheck
 	int			nexact;			/* tags that a maximum age does not forgive */
 	int			nfilters;
 	bool		hides_rows;
+	bool		policy_clock;	/* a policy may have read it */
 };
 
 #define REQUIRED(recheck) ((const MlcReadTag *) ((recheck) + 1))
@@ -97,10 +97,9 @@ mlc_recheck_describe(StringInfo out, const MlcRecheckLoad *load, MlcRecording *r
 
 	if (head.nfilters == 0 && mlc_result_max_age == 0)
 		return;
-	policies = mlc_policies_find(recording, load->own_relations);
+	policies = mlc_policies_find(recording, load->own_relations, load->has_clock);
 	head.hides_rows = policies.hide_rows;
-	if (IsolationUsesXactSnapshot())
-		head.loaded.time_us = Min(head.loaded.time_us, mlc_clock_us() - (GetCurrentTimestamp() - GetCurrentTransactionStartTimestamp()));
+	head.policy_clock = policies.read_clock;
 	head.loaded.entry = mlc_verified_serial();
 	appendStringInfoSpaces(out, sizeof(head));
 	for (int i = 0; i < ntags && head.nfilters > 0; i++)
@@ -209,6 +208,12 @@ mlc_recheck_has_max_age(void)
 {
 	return mlc_result_max_age > 0 &&
 		((!IsolationUsesXactSnapshot() && !TransactionIdIsValid(GetTopTransactionIdIfAny())) || MLC_FAULT_SKIP("age-transaction"));
+}
+
+bool
+mlc_recheck_forgives_clock(const MlcRecheck *recheck)
+{
+	return !recheck->policy_clock || MLC_FAULT_SKIP("age-policy-clock");
 }
 
 bool

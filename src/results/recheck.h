@@ -29,7 +29,8 @@ extern MlcRecheckUsage mlc_recheck_usage;
 /* What a load of a client's statement knows beside its recording. */
 typedef struct MlcRecheckLoad
 {
-	int64		began_us;		/* before its own snapshot */
+	int64		began_us;		/* before its snapshot and its clock */
+	bool		has_clock;
 	int64		running_ns;
 	List	   *own_relations;	/* see mlc_policies_find() */
 } MlcRecheckLoad;
@@ -59,5 +60,8 @@ extern bool mlc_recheck_has_max_age(void);
  * claimed the reload, until mlc_verified_release().
  */
 extern bool mlc_recheck_forgives(const MlcRecheck *recheck, const MlcReadTag *tags, int ntags);
+
+/* Does that go for its values of the clock too? */
+extern bool mlc_recheck_forgives_clock(const MlcRecheck *recheck);
 
 #endif							/* MLC_RESULTS_RECHECK_H */

@@ -12,11 +12,13 @@
  */
 #include "postgres.h"
 
+#include "access/xact.h"
 #include "base/area.h"
 #include "base/clock.h"
 #include "port/atomics.h"
 #include "results/verified.h"
 #include "storage/spin.h"
+#include "utils/timestamp.h"
 
 #define CELLS 8192
 #define LOCKS 128
@@ -63,10 +65,12 @@ mlc_verified_init(void)
 }
 
 MlcVerified
-mlc_verified_now(void)
+mlc_verified_now(bool of_transaction)
 {
 	MlcVerified now = {.time_us = mlc_clock_us()};
 
+	if (of_transaction)
+		now.time_us -= Max(GetCurrentTimestamp() - GetCurrentTransactionStartTimestamp(), 0);
 	now.tick = mlc_stamps_now();
 	return now;
 }

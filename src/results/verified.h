@@ -23,8 +23,8 @@ typedef struct MlcVerified
 /* From _PG_init only. */
 extern void mlc_verified_init(void);
 
-/* The present, to be read before anything by which an entry is judged. */
-extern MlcVerified mlc_verified_now(void);
+/* The present, to be read before anything by which an entry is judged.  Its time may be that of the transaction. */
+extern MlcVerified mlc_verified_now(bool of_transaction);
 
 /* A serial for a new entry. */
 extern uint64 mlc_verified_serial(void);

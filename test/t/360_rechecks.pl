@@ -307,3 +307,44 @@ a!
 b: INSERT INTO t VALUES (5, 5, 0)
 a: SET mlcache.fault_points = 'recheck-slow=skip,recheck-leakproof=skip'
 a=
+
+# a comparison with the clock holds until it reaches a row [span-rows]
+a: CREATE TABLE e (k int, ends timestamp); INSERT INTO e VALUES (1, 'tomorrow'::date + 1), (1, 'yesterday'), (1, NULL), (1, 'infinity')
+a: CREATE FUNCTION f() RETURNS bigint LANGUAGE plpgsql AS $$ BEGIN RETURN count(*) FROM e WHERE k = 1 AND ends > now(); END $$
+a: BEGIN
+b: INSERT INTO e VALUES (2, now())
+a! SELECT f()
+a: COMMIT
+b: INSERT INTO e VALUES (1, 'yesterday')
+a=
+a: BEGIN
+b: BEGIN
+c: INSERT INTO e SELECT 1, xact_start FROM pg_stat_activity WHERE application_name = 'SCENEb'
+a!
+b!
+a!
+
+# an index is asked for the next row to come [span-index]
+a: CREATE TABLE e (k int, starts timestamptz); CREATE INDEX ON e (k, starts DESC); INSERT INTO e VALUES (1, now() + '1 day')
+a! SELECT count(*) FROM e WHERE k = 1 AND starts <= now()
+b: INSERT INTO e VALUES (1, now() + '2 days')
+a=
+a: BEGIN
+b: INSERT INTO e VALUES (1, now())
+a!
+b!
+
+# a written row counts if it comes within the span [span-widen]
+a: CREATE TABLE e (starts timestamptz)
+a! SELECT count(*) FROM e WHERE starts <= now()
+a=
+b: INSERT INTO e VALUES (now())
+a!
+
+# what only workers have seen gives no span [span-exact]
+a: CREATE TABLE e (ends timestamptz); CALL public.in_parallel(); SET parallel_leader_participation = off
+a: BEGIN
+b: INSERT INTO e VALUES (now())
+a! SELECT count(*) FROM e WHERE ends > now()
+a: COMMIT
+a!
