@@ -25,6 +25,7 @@
 #include "record/columns.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
+#include "utils/typcache.h"
 
 #define MAX_KEYS 4
 
@@ -252,14 +253,12 @@ add_index_keys(SortBound *bound, ScanState * scan, ScanDirection direction, List
 
 /* Other indexes that search for the nearest rows may be approximate. */
 static void
-add_distance(SortBound *bound, IndexScanState * scan)
+add_distance(SortBound *bound, ScanState * scan, List *order)
 {
-	const		IndexScan *plan = (IndexScan *) scan->ss.ps.plan;
-	Oid			method = scan->iss_RelationDesc->rd_rel->relam;
+	Oid			method = mlc_columns_index(&scan->ps)->rd_rel->relam;
 
-	if ((method == GIST_AM_OID || method == SPGIST_AM_OID) && !TupIsNull(scan->ss.ss_ScanTupleSlot))
-		add_key(bound, scan->ss.ss_ScanTupleSlot, linitial(plan->indexorderbyorig), linitial_oid(plan->indexorderbyops),
-				exprCollation(linitial(plan->indexorderbyorig)), false);
+	if ((method == GIST_AM_OID || method == SPGIST_AM_OID) && !TupIsNull(scan->ss_ScanTupleSlot))
+		add_key(bound, scan->ss_ScanTupleSlot, linitial(order), lookup_type_cache(exprType(linitial(order)), TYPECACHE_LT_OPR)->lt_opr, InvalidOid, false);
 }
 
 /* A node that has ended, or has never run, holds no row. */
@@ -280,7 +279,9 @@ find_keys(PlanState *node, SortBound *bound)
 		ADD_SORT_KEYS(bound, last, (GatherMerge *) plan);
 	}
 	else if (IsA(node, IndexScanState) && ((IndexScan *) plan)->indexorderbyorig != NIL)
-		add_distance(bound, (IndexScanState *) node);
+		add_distance(bound, (ScanState *) node, ((IndexScan *) plan)->indexorderbyorig);
+	else if (IsA(node, IndexOnlyScanState) && ((IndexOnlyScan *) plan)->indexorderby != NIL)
+		add_distance(bound, (ScanState *) node, ((IndexOnlyScan *) plan)->indexorderby);
 	else if (IsA(node, IndexScanState))
 		add_index_keys(bound, (ScanState *) node, ((IndexScan *) plan)->indexorderdir, ((IndexScan *) plan)->indexqual);
 	else if (IsA(node, IndexOnlyScanState))

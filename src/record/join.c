@@ -276,14 +276,21 @@ search_from(JoinState * node, int side, MlcScanLookup lookup, bool anchored)
 }
 
 static bool
+gives_tags(const Search *search)
+{
+	return search->covers > 0 && search->input->plan->plan_rows <= MLC_RECORDING_VALUES;
+}
+
+static bool
 is_better(const Search *a, const Search *b)
 {
 	if (a->targets == NIL || b->targets == NIL)
 		return a->targets != NIL;
 
-	/* A side with so many rows gives no tags. */
-	if (a->rechecks != b->rechecks && (a->rechecks ? b : a)->input->plan->plan_rows > MLC_RECORDING_VALUES)
+	if (a->rechecks != b->rechecks && !gives_tags(a->rechecks ? b : a))
 		return a->rechecks;
+	if (a->rechecks && !gives_tags(a) && !gives_tags(b))
+		return a->input->plan->plan_rows < b->input->plan->plan_rows;
 	if ((a->covers > 0) != (b->covers > 0))
 		return a->covers > 0;
 	if ((a->whole > 0) != (b->whole > 0))
@@ -358,7 +365,7 @@ mlc_join_create(JoinState * node, MlcScanLookup lookup, bool anchored)
 	Search	   *best = is_better(&inner, &outer) ? &inner : &outer;
 	MlcReadJoin *join;
 
-	if (best->targets == NIL || (anchored && best->covers == 0))
+	if (best->targets == NIL || (anchored && best->rechecks && !gives_tags(best)))
 		return NULL;
 	join = palloc0(sizeof(MlcReadJoin));
 	join->input = join->source = best->input;

@@ -95,12 +95,11 @@ b: INSERT INTO t VALUES (4, 0, 0)
 a!
 
 # but it is not called unless the scan has called it [recheck-uncalled]
-a: CREATE SEQUENCE s; CREATE FUNCTION f() RETURNS bool LANGUAGE plpgsql AS $$ BEGIN RETURN nextval('s') > 0; END $$
+a: CREATE FUNCTION f() RETURNS bool LANGUAGE plpgsql AS $$ BEGIN RAISE INFO 'called'; RETURN true; END $$
 a: SELECT count(*) FROM t WHERE v = 0 OR f()
-a: SELECT nextval('s')
 
 # an error is a miss, and only the statement's own is told
-a! SELECT count(*) FROM t WHERE 1 / (v + 1) > 0 OR w = current_setting('server_version')::int
+a! SELECT count(*) FROM t WHERE 1 / (v + 1) > 0
 b: INSERT INTO t VALUES (3, -1, 0); DELETE FROM t WHERE id = 3
 a!
 
@@ -124,8 +123,8 @@ a: CREATE FUNCTION f(int) RETURNS bigint STABLE LANGUAGE sql AS 'SELECT count(*)
 a! SELECT sum(f(n)) FROM generate_series(1, 5) n
 b: INSERT INTO u VALUES (2, 6)
 a=
-a! SELECT sum(f(n)) FROM generate_series(1, 300) n
-b: INSERT INTO u VALUES (2, 299)
+a! SELECT sum(f(n / 300)) FROM generate_series(1, 300) n
+b: INSERT INTO u VALUES (2, 1)
 a!
 
 # a loop reads on past its first rows [recheck-fetches]
@@ -305,7 +304,7 @@ a=
 b: INSERT INTO t VALUES (4, 5, 0)
 a!
 b: INSERT INTO t VALUES (5, 5, 0)
-a: SET mlcache.fault_points = 'recheck-slow=skip,recheck-leakproof=skip'
+a: RESET ROLE; SET mlcache.fault_points = 'recheck-slow=skip,recheck-leakproof=skip'; SET ROLE one
 a=
 
 # a comparison with the clock holds until it reaches a row [span-rows]

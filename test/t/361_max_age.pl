@@ -30,7 +30,7 @@ my $tiny = "SET mlcache.result_max_age = 1; DO 'BEGIN PERFORM pg_sleep(0.002); E
 sub view { my ($text) = @_; return sql("SET ROLE viewer; $text") }
 sub sell { return sql('INSERT INTO sale VALUES (1, 1)') }
 
-view($total);
+view($total) for 1, 2;    # the first switches the database on
 sell();
 is(view($total), 1, 'the write of another is forgiven, also under a policy');
 is(view("INSERT INTO visit DEFAULT VALUES; $total"), 1, 'also for one who has written another table');
