@@ -60,6 +60,7 @@ if True:    # models can be imported only now
     from wagtail.api.v2.views import PagesAPIViewSet
     from wagtail.contrib.sitemaps.views import sitemap
     from wagtail.models import Page, PageViewRestriction, Site, get_page_models
+    from wagtail.views import serve
 
 api = WagtailAPIRouter("api")
 api.register_endpoint("pages", PagesAPIViewSet)
@@ -249,9 +250,10 @@ class Tenants(Crawl):
 
     def test_a_compressed_page(self):
         self.told(())
-        view = cache_view()(gzip_page(sitemap))
+        os.environ["TENANT"] = "north"
+        view = cache_view()(gzip_page(serve))
         for _ in range(6):
-            response = view(RequestFactory().get("/", HTTP_ACCEPT_ENCODING="gzip"))
+            response = view(RequestFactory().get("/", HTTP_ACCEPT_ENCODING="gzip"), "")
         self.assertEqual(response["Content-Encoding"], "gzip")
         self.assertIn("verified", get_cache().stats()["reasons"], get_cache().uncached())
 
