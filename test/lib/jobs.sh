@@ -24,12 +24,12 @@ mlc_tier_quick() { echo regress isolation lua tap:{030,001,011,022,272} layering
 mlc_tier_first()
 {
 	echo lint:{tsc,shellcheck,flake8,mypy,eslint,luacheck,perlcritic,actionlint}
-	echo queue format unit tree layering build-plain
+	echo queue model-rechecks format unit tree layering build-plain
 	echo regress docs isolation lua http clients:files tap:{040,090,103,030,050,019,002,100,070,001}
 	echo clients:{blocking,ioredis,holds,node,alchemy,many,merges,memoize,callers,spans,vary}
 	echo django:{querysets,pages,many_to_many,sessions}
 	echo tap:{028,053,071,211,060,008,034,061,190,006,140,004,033,011,202,290,321,012,037,150,160,222,272,310}
-	echo tap:{101,178,330,016,196,020,039,322,331,171,185,300,014,032,120,180,231,240,278}
+	echo tap:{360,361,101,178,330,016,196,020,039,322,331,171,185,300,014,032,120,180,231,240,278}
 	echo tap:{023,134,200,029,124,133,022,026,052,073,151,174,220,121,346,347}
 }
 
@@ -55,7 +55,7 @@ mlc_tier_third()
 
 	# These have a long form.
 	echo long:{history,storefront,clients:{files,sessions,node},django:commands}
-	echo long:tap:{277,322,080,093,265,214,035,036,091,001,002,003,004,005,006,007,008,009,010,011,015,018,019}
+	echo long:tap:{362,277,322,080,093,265,214,035,036,091,001,002,003,004,005,006,007,008,009,010,011,015,018,019}
 	echo long:tap:{030,031,034,038,060,082,100,101,102,103,104,106,133,170,230,231,233,272,275}
 
 	echo matrix:{conda,trixie,forky,experimental}
