@@ -234,7 +234,7 @@ add_index_keys(SortBound *bound, ScanState * scan, ScanDirection direction, List
 	/* The index may be searched once for each element. */
 	foreach_ptr(ScalarArrayOpExpr, qual, quals)
 	{
-		if (IsA(qual, ScalarArrayOpExpr) && mlc_columns_variable(linitial(qual->args))->varattno > 1 && !MLC_FAULT_SKIP("recheck-arrays"))
+		if (IsA(qual, ScalarArrayOpExpr) && mlc_columns_variable(linitial(qual->args))->varattno > 1)
 			return;
 	}
 	for (int i = 0; i < Min(IndexRelationGetNumberOfKeyAttributes(index), MAX_KEYS) && index->rd_index->indkey.values[i] > 0; i++)

@@ -6,9 +6,12 @@ The first wrong read or unexpected error ends it with status 1.
 """
 from __future__ import annotations
 
+import functools
 import io
+import itertools
 import os
 import random
+import re
 import sys
 import threading
 import traceback
@@ -48,6 +51,13 @@ RARE = [
     # The other writer's commit is visible, and waits before it has its tick.
     [f"BEGIN; {HOLD}('results-before-stamp')", *["SELECT"] * 4, "COMMIT"],
 ]
+
+# Without one of these safeguards, only the queries run that may need it.
+NEEDS = {"recheck-arms": r"OR ( ?EXISTS|least_after|t\.. NOT IN)",
+         "recheck-correlated": r"> \(SELECT t\.",
+         "recheck-combined": r"OVER \(\).*ORDER BY [13][^)]*LIMIT",
+         "recheck-nullable": r"^SELECT q.*LEFT JOIN \(.*ORDER BY 1 (DESC|NULLS)[^)]*LIMIT",
+         "recheck-once": r"q\.. [xyz].*LATERAL.*LIMIT 1\)"}
 
 seed, wanted, conninfo, *without = sys.argv[1:]
 progress = threading.Condition()
@@ -116,14 +126,21 @@ class Query(random.Random):
                 f" {match.replace('=', self.choice('=<'))} {self.order()}) {alias} ON true"])
             seen += alias
         x, y, z = (self.column(seen) for _ in range(3))
+        window = self.choice(["", f"PARTITION BY {y} % 2"])
         plain = f"SELECT {x} x, {y} y, {z} z FROM {rows}"
         return self.choice([
             plain, plain, plain, plain.replace("SELECT", "SELECT DISTINCT", 1),
             f"SELECT {x} x, count(*) y, max({z}) z FROM {rows} GROUP BY 1",
             f"SELECT min({x}) x, max({y}) y, 0 z FROM {rows}",
-            f"SELECT {x} x, count(*) OVER (PARTITION BY {y} % 2) y, {z} z FROM {rows}",
+            f"SELECT {x} x, count(*) OVER ({window}) y, {z} z FROM {rows}",
             f"{plain} UNION ALL {self.source(0)}",
             f"WITH w AS MATERIALIZED ({plain}) SELECT * FROM w"]) + " " + self.order()
+
+
+@functools.cache
+def query_named(name: str) -> Query:
+    queries = (Query(f"{name}.{attempt}") for attempt in itertools.count())
+    return next(each for each in queries if re.search(NEEDS.get("".join(without), ""), each.text))
 
 
 def connect() -> Any:
@@ -159,7 +176,7 @@ def read(chance: random.Random) -> None:
     cursor = connect()
     cursor.execute("SET ROLE reader")
     while reads < int(wanted):
-        query = Query(f"{seed}.{reads // LIFE}.{chance.randrange(AT_ONCE)}")
+        query = query_named(f"{seed}.{reads // LIFE}.{chance.randrange(AT_ONCE)}")
         try:
             judged = compare(cursor, query, chance.random() < 0.4)
         except CONFLICTS:

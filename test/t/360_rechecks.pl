@@ -5,6 +5,7 @@ use FindBin;
 use lib "$FindBin::RealBin/lib";
 use MlcNode;
 use MlcScenes;
+use MlcWait;
 use Test::More;
 
 my $node = $MlcScenes::primary = MlcNode->new('rechecks');
@@ -34,6 +35,21 @@ is(sql("SELECT hits, rechecked, recheck_ms > 0 FROM mlcache.stat_results WHERE q
 is(sql("INSERT INTO item VALUES (2); SELECT class FROM mlcache.audit('item')"), '', 'the audit finds nothing');
 sql("SET mlcache.fault_points = 'recheck-old-row=skip'; UPDATE item SET id = 0 WHERE id = 10");
 is(sql("SELECT class FROM mlcache.audit('item')"), 'stale', 'it finds what a recheck has kept wrongly');
+
+# Which rows the leader gets is up to the scheduler, so this tries until one has gone to a worker.
+sub misses_partner
+{
+	my ($faults) = @_;
+	my $join = "SELECT count(*) FROM line JOIN item USING (id) WHERE md5(repeat(item.id::text, 40)) LIKE '0%';";
+	my $add = "INSERT INTO line SELECT id FROM partner ORDER BY random() LIMIT 1;";
+	my @counts = split /\n/, sql("SET mlcache.fault_points = 'results-admission=skip$faults'; CALL in_parallel(); $join $add $join");
+
+	return $counts[0] == $counts[1];
+}
+
+sql("CREATE TABLE line AS TABLE item; CREATE TABLE partner AS SELECT id FROM item WHERE md5(repeat(id::text, 40)) LIKE '0%'; ANALYZE");
+is(scalar(grep { misses_partner('') } 1 .. 4), 0, 'the values of a join that workers have shared are unknown');
+ok(MlcWait::comes_true('a wrong count', sub { misses_partner(',record-partial=skip') }), '... but not without record-partial');
 
 $MlcScenes::rechecks = 'recheck-slow';
 MlcScenes::run(do { local $/ = undef; <DATA> });
@@ -189,7 +205,13 @@ a=
 b: DELETE FROM t WHERE id = 0
 a!
 
-# nor do those past the nearest ones
+# an index that is searched for each element of an array gives no order
+a: CREATE TABLE d (x, y) AS VALUES (9, 1), (2, 2); CREATE INDEX ON d (x, y); SET enable_seqscan = off; SET enable_bitmapscan = off
+a! SELECT x FROM d WHERE x > 0 AND y IN (1, 2) LIMIT 2
+b: DELETE FROM d WHERE x = 9
+a!
+
+# rows do not count past the nearest ones
 a: CREATE TABLE d AS SELECT point(n, 0) AS spot FROM generate_series(1, 3) n; CREATE INDEX ON d USING gist (spot); SET enable_sort = off
 a! SELECT spot FROM d ORDER BY spot <-> '0,0' LIMIT 2
 b: INSERT INTO d VALUES ('0,2.5')

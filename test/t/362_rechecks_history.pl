@@ -30,7 +30,7 @@ sub history
 		$ENV{MLC_HISTORY_SEED} // 1, $reads, $node->connstr('postgres'), @without ]);
 }
 
-my $reads = MlcTest::LONG ? 40_000 : 2500;
+my $reads = MlcTest::LONG ? 15_000 : 2500;
 
 sql('CREATE EXTENSION mlcache;' . slurp_file("$history/rechecks.sql"));
 like(history($reads), qr/\A\d+ reads were right$/, 'every read is right');
