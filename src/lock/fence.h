@@ -12,6 +12,9 @@
 
 #define MLC_TOKEN_COUNTER_BITS 44
 
+/* A newer token has been checked, or may have been. */
+#define MLC_ERRCODE_FENCED MAKE_SQLSTATE('M', 'L', '0', '0', '2')
+
 /*
  * The lowest bit of a token says that its lock is shared.  The tokens of format
  * 1.0 were odd and even alike, so the counter's highest bit, which they never

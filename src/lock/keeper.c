@@ -26,6 +26,7 @@
 #include "base/fault.h"
 #include "base/process.h"
 #include "lock/fence.h"
+#include "lock/forget.h"
 #include "lock/keeper.h"
 #include "lock/orphan.h"
 #include "lock/remote.h"
@@ -117,13 +118,13 @@ mlc_keeper_wanted(MlcDemand *demand)
 	MlcKeeper  *keeper = &mlc_lock_shared->keepers[demand->number];
 	Oid			dbid;
 	bool		urgent;
-	bool		orphans;
+	bool		chores;
 	bool		in_use;
 
 	LWLockAcquire(mlc_lock_shared->lock, LW_SHARED);
 	dbid = keeper->wanted ? InvalidOid : keeper->dbid;
 	urgent = OidIsValid(dbid) && has_cells(dbid, true);
-	orphans = keeper->orphans;
+	chores = keeper->orphans || keeper->checks >= MLC_FORGET_CHECKS;
 	in_use = keeper->in_use;
 	LWLockRelease(mlc_lock_shared->lock);
 
@@ -133,7 +134,7 @@ mlc_keeper_wanted(MlcDemand *demand)
 		mlc_registry_forget(keeper);
 	else if (urgent)
 		return MLC_WANT_NOW;
-	else if (!mlc_lock_shared->crowded && (orphans || (in_use && !has_relay(dbid))))
+	else if (!mlc_lock_shared->crowded && (chores || (in_use && !has_relay(dbid))))
 		return MLC_WANT_AFTER_DELAY;
 	return MLC_WANT_NONE;
 }
@@ -148,6 +149,7 @@ mlc_keeper_resume(void)
 	keeper = mlc_registry_keeper();
 	LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
 	keeper->in_use = keeper->orphans = true;
+	keeper->checks = MLC_FORGET_CHECKS;
 	LWLockRelease(mlc_lock_shared->lock);
 	mlc_segment_wake_launcher();
 }
@@ -412,6 +414,7 @@ mlc_keeper_main(Datum arg)
 			return;
 		hurry = reap_orphans();
 		useful = provide() || reaping;
+		useful |= mlc_forget_step(me, &hurry);
 		if (round->used)
 			busy_at = GetCurrentTimestamp();
 		else if ((!useful || mlc_lock_shared->crowded) &&

@@ -70,6 +70,8 @@ typedef struct MlcKeeper
 	Oid			dbid;			/* lock; 0: free, its database was dropped */
 	bool		in_use;			/* lock: the database has drawn tokens */
 	bool		orphans;		/* lock: Redis may have locks without a cell */
+	int64		checks;			/* lock; read without: of tokens, since old
+								 * ones were looked for */
 	bool		wanted;			/* lock: started, or being started */
 	pid_t		pid;			/* lock */
 	Latch	   *latch;			/* lock; read without */

@@ -15,6 +15,7 @@
 #include "postgres.h"
 
 #include "lock/remote.h"
+#include "mb/pg_wchar.h"
 #include "redis/calls_lock.h"
 #include "redis/cluster.h"
 #include "redis/script.h"
@@ -263,6 +264,24 @@ mlc_remote_provide(void)
 				(errmsg("mlcache: Redis may lack the lock functions: %s", error)));
 		failed = true;
 	}
+	return true;
+}
+
+bool
+mlc_remote_names(List **names)
+{
+	MlcLink    *link = place_of_locks();
+	MlcReply   *reply;
+
+	*names = NIL;
+	if (link == NULL || !make_ready(link))
+		return false;
+	reply = mlc_call_ask(link->conn, mlc_call_locked(namespace_of(link)));
+	if (reply == NULL || reply->type != MLC_REPLY_ARRAY)
+		return false;
+	for (size_t i = 0; i < reply->nelements; i++)
+		if (pg_verifymbstr(reply->elements[i]->str, (int) reply->elements[i]->len, true))
+			*names = lappend(*names, pstrdup(reply->elements[i]->str));
 	return true;
 }
 

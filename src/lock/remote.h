@@ -59,6 +59,9 @@ extern void mlc_remote_run(MlcLockErrand *errands, int n);
 /* Loads the function library where it is missing, and removes dead holders.  False: there is no server. */
 extern bool mlc_remote_provide(void);
 
+/* The names that sessions and programs hold.  False: Redis did not answer. */
+extern bool mlc_remote_names(List **names);
+
 /*
  * One step of a walk over the locks that Redis has of sessions.  Appends to
  * *errands one that would release each.  False: Redis did not answer.

@@ -28,8 +28,10 @@
 #include "access/tableam.h"
 #include "access/xact.h"
 #include "base/compat.h"
+#include "base/fault.h"
 #include "catalog/namespace.h"
 #include "lock/fence.h"
+#include "lock/forget.h"
 #include "lock/lock.h"
 #include "lock/rival.h"
 #include "miscadmin.h"
@@ -175,6 +177,20 @@ delete_redundant(FenceTable *table)
 									  InvalidSnapshot, false, &failure);
 }
 
+static void
+check_forgotten(FenceTable *table, const char *name, int64 token)
+{
+	int64		mark = mlc_forget_mark(table->relation, table->index, name, token);
+
+	if (token < mark && !mlc_lock_outlasts(name, token, token) && !MLC_FAULT_SKIP("fence-mark"))
+		ereport(ERROR,
+				(errcode(MLC_ERRCODE_FENCED),
+				 errmsg("mlcache fencing: lock \"%s\" may have been held by somebody else since", name),
+				 errdetail("This token is %lld. Its lock has ended, and tokens up to %lld have been forgotten.",
+						   (long long) token, (long long) mark),
+				 errhint("Take the lock again, and begin anew.")));
+}
+
 int64
 mlc_rival_find(const char *name, int64 token)
 {
@@ -204,6 +220,8 @@ mlc_rival_find(const char *name, int64 token)
 			break;
 		XactLockTableWait(search.running, NULL, NULL, XLTW_None);
 	}
+	if (!refused)
+		check_forgotten(&tables[0], name, token);
 	for (size_t i = 0; i < lengthof(tables); i++)
 	{
 		if (!refused)

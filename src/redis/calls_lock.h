@@ -43,6 +43,12 @@ mlc_call_lock_nowait(const char *ns, const char *owner)
 }
 
 static inline MlcCall *
+mlc_call_locked(const char *ns)
+{
+	return mlc_call("mlc_locked", "S", "s", ns);
+}
+
+static inline MlcCall *
 mlc_call_lock_sweep(const char *ns)
 {
 	return mlc_call("mlc_lock_sweep", "+", "s", ns);

@@ -90,6 +90,9 @@ class Lock(LibraryTest):
             self.lock("b", "o2")
             until(lambda: [sweep()] and not self.r.keys("mlc:*:db|a*"))
         self.assertEqual(self.renew("b", "o2"), 1)
+        self.assertEqual(self.fcall("mlc_locked", [], "db"), ["b"])
+        self.unlock("b", "o2")
+        self.assertEqual(self.fcall("mlc_locked", [], "db"), [])
 
     def test_lost(self):
         self.lock("a", "o1")

@@ -498,6 +498,18 @@ function held.tidy(keys, args)
 	return redis.status_reply('OK')
 end
 
+-- 0 keys; ns -> the names that have been taken or renewed on this process, and are held.
+function held.names(keys, args)
+	need_keys(keys, 0, 0)
+	need_args(args, 1, 1)
+	local now, names = now_ms(), {}
+	for field, deadline in pairs(held.deadlines[args[1]] or {}) do
+		names[#names + 1] = deadline > now and match(field, '^(.*)|') or nil
+	end
+	return names
+end
+
+register('mlc_locked', held.names, 'no-writes')
 register('mlc_lock_sweep', held.tidy, 'allow-oom')
 register('mlc_lock', mlc_lock)
 register('mlc_unlock', mlc_unlock, 'allow-oom')

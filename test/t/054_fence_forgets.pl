@@ -1,0 +1,82 @@
+# Fencing forgets the names that are no longer locked.  Late holders stay fenced off, and
+# present ones pass however old their tokens are.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::RealBin/lib";
+use MlcSession;
+use MlcTest;
+use Test::More;
+
+my $t = MlcTest->new('fence_forgets', no_tables => 1, conf => "mlcache.fault_points = 'fence-grace=skip'");
+my $session = MlcSession->new($t);
+my $ns = $t->sql('SELECT mlcache.lock_namespace()');
+
+sub check { return $session->ask("SELECT mlcache.fence_check('$_[0]', $_[1]);") }
+sub token { return $t->sql('SELECT mlcache.lock_token()') }
+
+sub take
+{
+	$t->redis->command('FCALL', 'mlc_lock', 0, $ns, $_[0], 'program', 'X', 3600000, 0);
+	return token();
+}
+
+sub churn
+{
+	my ($name) = @_;
+
+	$t->sql("SELECT count(mlcache.fence_check('$name:' || i, mlcache.lock_token(i % 2 = 0))) FROM generate_series(1, 1500) i");
+
+	# The keeper may have looked before that commit.
+	$t->ok_soon(
+		sub {
+			$t->sql("SELECT count(mlcache.fence_check('x', mlcache.lock_token())) FROM generate_series(1, 256)");
+			$t->sql("SELECT count(*) FROM (TABLE mlcache.fence UNION ALL TABLE mlcache.fence_shared) f WHERE name ~ '^$name'") == 0;
+		},
+		"$name: the names are forgotten");
+	return;
+}
+
+$t->sql(<<'SQL');
+CREATE TABLE job (id int, token bigint);
+CREATE TRIGGER guard BEFORE INSERT OR UPDATE OR DELETE ON job
+	FOR EACH ROW EXECUTE FUNCTION mlcache.fence_guard('job-{id}', 'token');
+SQL
+my %late = map { $_ => token() } qw(ended held path:below above);
+
+check($_, token()) for 'ended', 'path:below', 'above';
+my %held = map { $_ => take($_) } qw(held path above:held);
+
+check('held', $held{held});
+check('own', 7);
+$t->sql('INSERT INTO job VALUES (1, mlcache.lock_token()), (2, mlcache.lock_token())');
+check('job-2', token());
+my $own = $session->ask("SELECT mlcache.lock_acquire('session', '1 h');");
+
+for my $round ('first', 'second')
+{
+	churn($round);
+	like(check($_, $late{$_}), qr/mlcache fencing/, "$round: a late holder of $_ is refused") for sort keys %late;
+	like(check('above:held', $late{above}), qr/mlcache fencing/, "$round: also for a rival above a name that is held");
+	is(check($_, $held{$_}), 't', "$round: the holder of $_ passes") for sort keys %held;
+	is(check('path:other', $held{path}), 't', "$round: also below its path");
+	is(check('session', $own), 't', "$round: so does a session");
+}
+like(check('own', 6), qr/mlcache fencing/, 'tokens of a program\'s own making are remembered');
+is($session->ask('UPDATE job SET id = 1 WHERE id = 1;'), '', 'a row may keep the token that it has');
+like($session->ask("UPDATE job SET token = $late{ended} WHERE id = 1;"), qr/mlcache fencing/, 'but not get an old one');
+like($session->ask('UPDATE job SET token = token WHERE id = 2;'), qr/mlcache fencing/, 'nor keep it after a later holder has only read');
+like(check('{forgotten}ended', 1), qr/mlcache fencing/, 'no check can write a mark');
+
+$t->redis->command('FCALL', 'mlc_unlock', 0, $ns, $_, 'program') for keys %held;
+$t->sql('DROP TRIGGER guard ON job');
+churn('third');
+is($t->sql("SELECT count(*) FROM mlcache.fence WHERE name ~ 'held|path|above|job'"), 0, 'nothing stays of locks and guards that have ended');
+$t->sql("CREATE TRIGGER guard BEFORE UPDATE ON job FOR EACH ROW EXECUTE FUNCTION mlcache.fence_guard('job-{id}', 'token')");
+churn('fourth');
+like($session->ask('UPDATE job SET token = token WHERE id = 2;'), qr/mlcache fencing/, 'a new guard does not trust what was forgotten before it');
+$session->ask("SET mlcache.fault_points = 'fence-mark=skip';");
+is(check('ended', $late{ended}), 't', 'without the low-water mark a late holder passes');
+$session->quit;
+$t->stop;
+done_testing();
