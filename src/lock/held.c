@@ -16,6 +16,7 @@
 
 #include "access/xact.h"
 #include "base/fault.h"
+#include "lock/barrier.h"
 #include "lock/held.h"
 #include "lock/manager.h"
 #include "lock/orphan.h"
@@ -158,6 +159,7 @@ mlc_held_add(MlcLockCell *cell, const char *name, bool shared)
 void
 mlc_held_remove(const char *name)
 {
+	mlc_barrier_release(name);
 	(void) hash_search(mlc_held, name, HASH_REMOVE, NULL);
 }
 
@@ -232,11 +234,16 @@ end_level(int level)
 		if (lock->level >= level)
 			lock->level = 0;
 
-		/* DISCARD ALL takes the lock manager's part away */
+		/*
+		 * DISCARD ALL takes the lock manager's part away, and lets the next
+		 * holder in before we know
+		 */
 		if (lock->level == 0 &&
 			(lock->sessions == 0 ||
 			 (level == 1 && !mlc_manager_holds(lock->name, lock->shared))))
 			mlc_held_drop(lock);
+		else if (level == 1)
+			mlc_barrier_release(lock->name);
 	}
 }
 

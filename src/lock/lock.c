@@ -28,6 +28,7 @@
 #include "base/fault.h"
 #include "base/guc.h"
 #include "base/process.h"
+#include "lock/barrier.h"
 #include "lock/fence.h"
 #include "lock/held.h"
 #include "lock/keeper.h"
@@ -182,6 +183,7 @@ acquire_new(const MlcLockRequest *request)
 			{
 				MlcHeld    *lock;
 
+				mlc_barrier_acquire(request->name);
 				MLC_FAULT("lock-before-token");
 				token = last_token = mlc_fence_next(request->shared);
 				pg_atomic_write_u64(&cell->token, token);

@@ -87,7 +87,9 @@ mlc_registry_forget(MlcKeeper *keeper)
 	}
 	keeper->dbid = InvalidOid;
 	keeper->in_use = keeper->orphans = false;
-	keeper->token_next = keeper->token_end = 0;
+	keeper->token_next = keeper->token_end = keeper->checks = 0;
+	pg_atomic_write_u64(&keeper->program_at, 0);
+	pg_atomic_write_u64(&keeper->barrier, 0);
 	LWLockRelease(mlc_lock_shared->lock);
 }
 

@@ -19,6 +19,7 @@
 #define MLC_LOCK_NAME_LEN 256	/* with the terminator */
 #define MLC_LOCK_OWNER_LEN 48
 #define MLC_MAX_KEEPERS 64		/* databases with locks */
+#define MLC_LOCK_POSITIONS 8192
 
 typedef enum MlcLockState
 {
@@ -76,6 +77,9 @@ typedef struct MlcKeeper
 	pid_t		pid;			/* lock */
 	Latch	   *latch;			/* lock; read without */
 	pg_atomic_uint64 next_look; /* keeper: TimestampTz, when it wakes */
+	pg_atomic_uint64 program_at;	/* any session: mlc_clock_ms() of the last
+									 * lock of a program, or 0 */
+	pg_atomic_uint64 barrier;	/* any session raises it: see lock/barrier.c */
 	int64		token_next;		/* lock */
 	int64		token_end;		/* lock; none left at token_next */
 } MlcKeeper;
@@ -88,6 +92,7 @@ typedef struct MlcLockShared
 	bool		crowded;		/* launcher: idle keepers are to make room */
 	pg_atomic_uint32 nkeepers;
 	MlcKeeper	keepers[MLC_MAX_KEEPERS];
+	pg_atomic_uint64 positions[MLC_LOCK_POSITIONS]; /* of lock/barrier.c */
 	MlcLockCell cells[FLEXIBLE_ARRAY_MEMBER];
 } MlcLockShared;
 

@@ -22,6 +22,7 @@
 
 #include "base/fault.h"
 #include "base/guc.h"
+#include "lock/barrier.h"
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "pgstat.h"
@@ -112,7 +113,7 @@ pttl_of(MlcReply *reply)
 static bool
 takes_stale(MlcRead *read, const MlcBound *bound)
 {
-	return read->rule && read->rule->stale > 0 && bound == NULL;
+	return read->rule && read->rule->stale > 0 && bound == NULL && !mlc_barrier_program_within(read->rule->stale);
 }
 
 static bool

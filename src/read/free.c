@@ -138,14 +138,13 @@ ask(MlcLink *link, MlcCommand *question, const char *key, uint32 keylen,
 	return reply;
 }
 
-MlcReply *
-mlc_free_ask(MlcLink *link, MlcCommand *question, const char *key,
-			 uint32 keylen, int64 *pttl)
+static bool
+says(const MlcReply *reply, const char *word)
 {
-	return ask(link, question, key, keylen, pttl, false);
+	return reply && mlc_call_fits(reply, "[s") && strcmp(reply->elements[0]->str, word) == 0;
 }
 
-/* One question; NULL: Redis is out of reach.  *pttl as of mlc_free_ask(). */
+/* One question; NULL: Redis is out of reach.  *pttl is the PTTL of the key's guard. */
 static MlcReply *
 peek(MlcLink *link, const char *key, uint32 keylen, int64 *pttl, bool asking)
 {
@@ -160,6 +159,9 @@ peek(MlcLink *link, const char *key, uint32 keylen, int64 *pttl, bool asking)
 			MlcCall    *call = mlc_call_peek(key, keylen, link->ns, true);
 			MlcReply   *reply = ask(link, &call->cmd, key, keylen, pttl, asking);
 
+			/* The caller has seen to what a barrier demands of this key. */
+			if (says(reply, "unarmed"))
+				reply = ask(link, &mlc_call_peek_past(key, keylen, link->ns)->cmd, key, keylen, pttl, asking);
 			if (reply)
 				return reply;
 		}
@@ -257,7 +259,7 @@ mlc_free_from_l1(void)
 }
 
 text *
-mlc_free_get(const char *key, uint32 keylen, bool l1, MlcVersion *version)
+mlc_free_get(const char *key, uint32 keylen, bool l1, MlcVersion *version, bool *untagged)
 {
 	MlcLink    *link = mlc_free_link(key, keylen);
 	MlcL1Ticket ticket = {0};
@@ -274,6 +276,8 @@ mlc_free_get(const char *key, uint32 keylen, bool l1, MlcVersion *version)
 	if (reply)
 		answer = mlc_call_read_key(reply);
 	value = take(&answer, version);
+	if (untagged)
+		*untagged = value ? answer.tags && strcmp(answer.tags->str, "G") == 0 : says(reply, "miss");
 	MLC_FAULT("free-before-l1");
 	if (value && ticket.token != 0 && pttl != -2 && pttl != 0)
 	{

@@ -49,22 +49,16 @@ extern MlcLink *mlc_free_follow(MlcLink *link, const char *key, uint32 keylen);
 /* The slot of a key where the link is to a cluster, else MLC_NO_HASH_SLOT. */
 extern int	mlc_free_hash_slot(MlcLink *link, const char *key, uint32 keylen);
 
-/*
- * Sends a question about a key; NULL: the connection is lost.  *pttl: ms that
- * its entry lives, -1: for ever, -2: it is gone; NULL: that is not asked for.
- */
-extern MlcReply *mlc_free_ask(MlcLink *link, MlcCommand *question,
-							  const char *key, uint32 keylen, int64 *pttl);
-
 /* May the caller see lines of MLC_RULE_FREE in L1, and has it none of its own? */
 extern bool mlc_free_from_l1(void);
 
 /*
  * What Redis holds under a free key, in the current context; NULL: nothing,
  * or Redis is not to be asked.  With l1 a copy goes there.  *version: it is no
- * older.  Never throws for trouble with Redis.
+ * older.  *untagged, unless NULL: Redis has answered, and no tag can remove what
+ * it has.  Never throws for trouble with Redis.
  */
 extern text * mlc_free_get(const char *key, uint32 keylen, bool l1,
-						   MlcVersion *version);
+						   MlcVersion *version, bool *untagged);
 
 #endif							/* MLC_READ_FREE_H */

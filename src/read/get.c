@@ -15,7 +15,7 @@
  * they are under.  So does one that keeps a snapshot (REPEATABLE READ and
  * SERIALIZABLE), for which a cache is too new, and a load that is being recorded.
  * A session that holds a lock reads the row too, since a cache may lack what the
- * lock's earlier holders have committed.
+ * lock's earlier holders have committed.  Behind a barrier (lock/barrier.c) nobody uses L1.
  *
  * Several keys take the same steps together: one pipeline of requests, one
  * snapshot, one flush, one pipeline of fills.
@@ -32,6 +32,7 @@
 #include "base/fault.h"
 #include "base/guc.h"
 #include "l1/heat.h"
+#include "lock/barrier.h"
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "read/ask.h"
@@ -129,16 +130,26 @@ check_standby(MlcRead *reads, int n)
 static void
 read_free(MlcRead *read, bool l1, MlcBound *bound)
 {
+	XLogRecPtr	owed;
+	bool		current = false;
+
 	if (mlc_read_is_recorded())
 		mlc_recording_refuse("It reads a free key.");
 	if (mlc_free_pending(read->key, read->keylen, &read->value))
 		return;
 	if (!mlc_read_young_enough(bound) || mlc_disabled_rule(MLC_RULE_FREE))
 		return;
-	mlc_read_await(bound);
-	read->value = mlc_free_get(read->key, read->keylen, l1, &read->lo);
-	if (read->value && !mlc_read_new_enough(bound, read->lo))
-		read->value = NULL;
+	owed = mlc_read_owed(bound);
+	if (owed != InvalidXLogRecPtr && mlc_barrier_key_is_delivered(read->key, read->keylen))
+		read->value = mlc_free_get(read->key, read->keylen, false, &read->lo, &current);
+	if (!current)
+	{
+		if (owed != InvalidXLogRecPtr)
+			mlc_read_await(owed, bound);
+		read->value = mlc_free_get(read->key, read->keylen, l1, &read->lo, NULL);
+		if (read->value && !mlc_read_new_enough(bound, read->lo))
+			read->value = NULL;
+	}
 	if (read->value)
 		read->source = MLC_FROM_L2;
 	else
@@ -323,6 +334,7 @@ mlc_get_many(MlcRead *reads, int n, MlcBound *bound)
 {
 	bool		row = mlc_read_bypasses() || mlc_read_is_locked();
 	bool		cached = !mlc_disabled_refresh() && !row && mlc_read_young_enough(bound);
+	XLogRecPtr	barrier = mlc_barrier_pending();
 	bool		all_done = true;
 	uint64		start = mlc_stats_sample();
 	uint64		rules_seen = mlc_rule_changes;
@@ -335,13 +347,13 @@ mlc_get_many(MlcRead *reads, int n, MlcBound *bound)
 	{
 		if (n > 1 && cached && i % EXPECT == 0)
 			expect(&reads[i], Min(EXPECT, n - i));
-		look_up(&reads[i], cached, cached, bound);
+		look_up(&reads[i], cached, cached && barrier == InvalidXLogRecPtr, bound);
 		all_done &= reads[i].state == MLC_READ_DONE;
 	}
 	if (!all_done && start == 0)
 		start = mlc_clock_ns();
 	if (!all_done)
-		go_on(reads, n, !row, bound, rules_seen);
+		go_on(reads, n, !row, barrier == InvalidXLogRecPtr ? bound : mlc_read_raise_bound(bound, barrier), rules_seen);
 	mlc_tally_reads(reads, n, cached, start);
 	if (unlikely(pending != NULL))
 		show_pending(reads, pending, n);

@@ -13,7 +13,9 @@
 #include "base/fault.h"
 #include "base/guc.h"
 #include "base/wal.h"
+#include "lock/barrier.h"
 #include "lock/held.h"
+#include "lock/remote.h"
 #include "miscadmin.h"
 #include "read/read.h"
 #include "record/recording.h"
@@ -48,35 +50,64 @@ mlc_read_is_locked(void)
 	return mlc_held_any() && !MLC_FAULT_SKIP("read-locked");
 }
 
-/* Every commit raises want_lsn before it returns or releases a lock. */
-static bool
-await_commits(XLogRecPtr limit)
+XLogRecPtr
+mlc_read_owed(MlcBound *bound)
 {
-	MlcRelayShared *relay = mlc_segment_my_relay();
-	XLogRecPtr	wanted;
-	MlcDelivery result;
+	XLogRecPtr	barrier = mlc_barrier_pending();
+	XLogRecPtr	lsn = InvalidXLogRecPtr;
 
-	if (relay == NULL || !relay->wanted)
-		return true;
-	wanted = pg_atomic_read_u64(&relay->want_lsn);
-	result = mlc_delivery_await(relay, Min(wanted, limit), mlc_synchronous_apply_timeout);
-	CHECK_FOR_INTERRUPTS();
-	return result == MLC_DELIVERED;
+	if (bound && bound->has_version && !bound->met && !RecoveryInProgress())
+	{
+		lsn = mlc_barrier_undelivered(bound->version.lsn);
+		bound->met = lsn == InvalidXLogRecPtr;
+	}
+	return mlc_read_is_locked() ? mlc_barrier_undelivered(PG_UINT64_MAX) : Max(lsn, barrier);
+}
+
+/* A lock of a program or of another session may be the reader's own. */
+static bool
+may_be_locked(void)
+{
+	List	   *names;
+
+	return mlc_read_is_locked() || (mlc_remote_names(&names) && names != NIL);
 }
 
 void
-mlc_read_await(MlcBound *bound)
+mlc_read_await(XLogRecPtr owed, MlcBound *bound)
 {
-	if (mlc_read_is_locked() && !await_commits(PG_UINT64_MAX))
+	MlcRelayShared *relay = mlc_segment_my_relay();
+	bool		unmet = bound && bound->has_version && !bound->met;
+	bool		delivered;
+
+	if (unmet ? bound->awaited : !may_be_locked())
+		return;
+	delivered = relay && mlc_delivery_await(relay, owed, mlc_synchronous_apply_timeout) == MLC_DELIVERED;
+	CHECK_FOR_INTERRUPTS();
+	if (!delivered && may_be_locked())
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("cannot read a free key under a lock while the relay is behind"),
-				 errdetail("What earlier holders have set did not reach Redis within mlcache.synchronous_apply_timeout."),
+				 errdetail("A lock is held, and a change that may concern this key did not reach Redis within mlcache.synchronous_apply_timeout."),
 				 errhint("Try again, or SELECT * FROM mlcache.health();")));
-	if (bound == NULL || !bound->has_version || bound->met || bound->awaited)
-		return;
-	bound->awaited = true;
-	bound->met = !RecoveryInProgress() && await_commits(bound->version.lsn);
+	if (unmet)
+	{
+		bound->awaited = true;
+		bound->met = delivered;
+	}
+}
+
+const MlcBound *
+mlc_read_raise_bound(const MlcBound *bound, XLogRecPtr lsn)
+{
+	MlcBound   *raised = palloc0(sizeof(MlcBound));
+
+	raised->has_version = true;
+	raised->version.tli = GetWALInsertionTimeLine();
+	raised->version.lsn = lsn;
+	if (bound && bound->has_version)
+		raised->version = mlc_version_later(raised->version, bound->version);
+	return raised;
 }
 
 bool

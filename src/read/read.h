@@ -84,11 +84,17 @@ extern bool mlc_read_bypasses(void);
 /* Does the session hold a lock?  Then it must see all that has been committed. */
 extern bool mlc_read_is_locked(void);
 
+/* The position that a lock or the bound's version demands, or InvalidXLogRecPtr if it is delivered. */
+extern XLogRecPtr mlc_read_owed(MlcBound *bound);
+
 /*
- * For a free key, which has no row to fall back on: waits until Redis has what the lock or the
- * bound's version demands.  Raises 55000 if the relay is too late for a lock.
+ * For a free key, which has no row to fall back on: waits until Redis has that position.
+ * Raises 55000 if the relay is too late and the reader may hold a lock.
  */
-extern void mlc_read_await(MlcBound *bound);
+extern void mlc_read_await(XLogRecPtr owed, MlcBound *bound);
+
+/* A bound that demands this one's version, if any, and lsn. */
+extern const MlcBound *mlc_read_raise_bound(const MlcBound *bound, XLogRecPtr lsn);
 
 /* Is everything older than the bound's age applied?  May wait a moment for that. */
 extern bool mlc_read_young_enough(const MlcBound *bound);

@@ -22,6 +22,7 @@
 #include "base/caught.h"
 #include "base/compat.h"
 #include "base/fault.h"
+#include "lock/barrier.h"
 #include "read/ask.h"
 #include "read/digest.h"
 #include "read/fill.h"
@@ -48,6 +49,8 @@ mlc_result_bypass_reason(void)
 		return "It is part of another load.";
 	if (mlc_read_is_locked())
 		return "The session holds a lock.";
+	if (mlc_barrier_pending() != InvalidXLogRecPtr)
+		return "A lock was taken while the relay is behind.";
 	if (IsolationUsesXactSnapshot())
 		return "The transaction keeps one snapshot.";
 	return disabled ? "Caching is disabled." : NULL;

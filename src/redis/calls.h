@@ -108,6 +108,13 @@ mlc_call_peek(const char *key, uint32 keylen, const char *ns, bool with_tags)
 	return mlc_call("mlc_peek", "[s", "b;sd", key, keylen, ns, with_tags);
 }
 
+/* With tags, and past the barrier of a lock. */
+static inline MlcCall *
+mlc_call_peek_past(const char *key, uint32 keylen, const char *ns)
+{
+	return mlc_call("mlc_peek", "[s", "b;sds", key, keylen, ns, true, "past");
+}
+
 static inline MlcCall *
 mlc_call_armed(const char *ns)
 {

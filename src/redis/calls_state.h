@@ -63,6 +63,12 @@ mlc_call_arm(const char *ns, const char *nonce)
 	return mlc_call("mlc_arm", "+", "ss", ns, nonce);
 }
 
+static inline MlcCall *
+mlc_call_barrier(const char *ns, const char *holder, MlcVersion version)
+{
+	return mlc_call("mlc_barrier", "i", "ssv", ns, holder, version);
+}
+
 /* Some ACLs allow only one of the two commands. */
 static inline MlcCall *
 mlc_call_suspend(const char *ns, const char *holder, bool read_only)

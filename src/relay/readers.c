@@ -191,6 +191,7 @@ show_safe(void)
 	{
 		pg_atomic_write_u64(&mlc_relay->fresh_at,
 							(uint64) age_at);
+		mlc_relay->recovered = true;
 		age_lsn = InvalidXLogRecPtr;
 	}
 }

@@ -130,6 +130,8 @@ typedef struct MlcRelayShared
 									 * away; 0: none is */
 	pg_atomic_uint64 fresh_at;	/* relay: safe_lsn covers all commits visible
 								 * at this time; 0: unknown */
+	bool		recovered;		/* relay: passed_lsn covers the commits that
+								 * want_lsn has not seen */
 	pg_atomic_uint64 caught_up_at;	/* relay: mlc_clock_ms() up to which it
 									 * has sent all commits, or of its last
 									 * connect */

@@ -12,6 +12,7 @@
 #include "base/interval.h"
 #include "fmgr.h"
 #include "funcapi.h"
+#include "lock/barrier.h"
 #include "lock/fence.h"
 #include "lock/lock.h"
 #include "lock/remote.h"
@@ -126,8 +127,12 @@ mlc_sql_lock_renew(PG_FUNCTION_ARGS)
 Datum
 mlc_sql_lock_token(PG_FUNCTION_ARGS)
 {
+	int64		token;
+
 	mlc_segment_require();
-	PG_RETURN_INT64(mlc_fence_next(PG_NARGS() > 0 && PG_GETARG_BOOL(0)));
+	token = mlc_fence_next(PG_NARGS() > 0 && PG_GETARG_BOOL(0));
+	mlc_barrier_acquire(NULL);
+	PG_RETURN_INT64(token);
 }
 
 /* mlcache.lock_namespace(): the first argument of Redis' lock functions. */

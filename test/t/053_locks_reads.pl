@@ -8,13 +8,13 @@ use MlcSession;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('locks_reads', no_tables => 1);
+my $t = MlcTest->new('locks_reads', no_tables => 1, conf => 'restart_after_crash = on');
 
 $t->sql(<<'SQL');
 CREATE TABLE fence (n int);
 CREATE TABLE wallet (id int PRIMARY KEY, n int);
 INSERT INTO wallet VALUES (1, 0);
-SELECT mlcache.attach('wallet', key => 'wallet:{id}'), mlcache.watch('wallet'),
+SELECT mlcache.attach('wallet', key => 'wallet:{id}', stale => '1 h'), mlcache.watch('wallet'),
 	mlcache.attach('wallet', key => 'weak:{id}', consistency => 'weak', action => 'update');
 SQL
 
@@ -37,7 +37,7 @@ sub deposit
 sub hold_relay
 {
 	$t->sql(q{UPDATE wallet SET n = 0; SELECT mlcache.invalidate('all'), mlcache.set('count', '0')});
-	$t->wait_applied;
+	$t->wait_published;
 	$t->sql(join '', map { "SELECT $_;" } values %reads);
 	my $holder = $t->hold('relay-turn');
 
@@ -50,11 +50,55 @@ for my $name (sort keys %reads)
 {
 	my $holder = hold_relay();
 
-	$t->sql(deposit($reads{$name}) x 2);
+	$t->sql("SET mlcache.fault_points = 'lock-barrier=skip';" . deposit($reads{$name}) x 2);
 	is($t->sql('SELECT n FROM wallet'), 20, "$name: two deposits beside a relay that is held");
-	$t->sql("SET mlcache.fault_points = 'read-locked=skip';" . deposit($reads{$name}));
+	$t->sql("SET mlcache.fault_points = 'lock-barrier=skip,read-locked=skip';" . deposit($reads{$name}));
 	is($t->sql('SELECT n FROM wallet'), 10, "$name: without the safeguard they are lost");
 	$holder->quit;
+}
+
+# ---------- a holder that reads over another connection ----------
+
+sub fcall { my @args = @_; return $t->redis->command('FCALL', @args) }
+sub peek { return fcall('mlc_peek', 1, 'wallet:1', $t->ns)->[0] }
+
+for my $names ([ 'a', 'a' ], [ 'b', 'b:1' ], [ 'c:1', 'c' ])
+{
+	my $holder = hold_relay();
+	my $take = "SELECT mlcache.lock_acquire_xact('$names->[1]')";
+
+	$t->sql("BEGIN; SELECT mlcache.lock_acquire_xact('$names->[0]'); UPDATE wallet SET n = 10; COMMIT");
+	$t->sql("SELECT mlcache.lock_acquire_xact('other than @$names'); SET mlcache.fault_points = 'lock-barrier=skip'; $take");
+	is(peek(), 'hit', "@$names: other locks cost no hit, nor does this one without the safeguard");
+	$t->sql($take);
+	is_deeply(
+		[   peek(), $t->look_up('wallet:1'),
+			fcall('mlc_mget', 1, 'wallet:1', 'look', 1, $t->ns)->[0][0],
+			fcall('mlc_look', 0, $t->ns) ],
+		[ ('unarmed') x 3, [] ],
+		"@$names: Redis gives the next holder no old row");
+	$holder->quit;
+	$t->is_soon(\&peek, 'miss', "@$names: it serves again when it has the change");
+}
+
+{
+	$t->sql(q{SELECT mlcache.set('same', 'x'), mlcache.set('tagged', 'x', tags => '{t}')});
+	my $holder = hold_relay();
+	my $reader = MlcSession->new($t);
+
+	$reader->ask(q{SET mlcache.synchronous_apply_timeout = 1; SELECT mlcache.get('count');});
+	$t->sql(q{UPDATE wallet SET n = 10; SELECT mlcache.set('count', '1'), mlcache.invalidate_tag('t')});
+	fcall('mlc_lock', 0, $t->ns, 'wallet', 'program', 'X', 3600000, 0);
+	$t->sql('SELECT mlcache.lock_token()');
+	is($reader->ask("SELECT $reads{$_} ->> 'n';"), 10, "$_: current under a program's lock") for sort keys %reads;
+	like($reader->ask("SELECT mlcache.get('$_');"), qr/free key under a lock/, "$_ is refused there") for 'count', 'tagged';
+	is($reader->ask(q{SELECT mlcache.get('same'), mlcache.get('unset');}), 'x|', 'free keys that have not changed are not');
+	fcall('mlc_unlock', 0, $t->ns, 'wallet', 'program');
+	$t->is_soon(sub { $reader->ask(q{SELECT mlcache.get('count');}) }, 0, 'nor is any when no lock is held');
+	$_->quit for $reader, $holder;
+	$t->wait_published;
+	fcall('mlc_get', 1, 'wallet:1', 'loader', 500, $t->ns);
+	is($t->sql("SELECT $reads{get} ->> 'n'"), 10, 'no stale copy is served from before a lock');
 }
 
 # ---------- free keys ----------
@@ -74,25 +118,49 @@ is($session->ask('TABLE seen;'), 1, 'min_version waits for a free key');
 
 # ---------- a history ----------
 
-my $workers = 4;
-my $rounds = 60;
-my $script = deposit($reads{get}) . "SELECT $reads{get};\n";
+# A deposit goes to a row and to a free key.  A worker that fails is replaced.
+my $script = deposit($reads{get}) =~ s/COMMIT;/SELECT mlcache.set('count', (mlcache.get('count')::int + 10)::text) WHERE :free; INSERT INTO done VALUES (:free); COMMIT;/r;
+my @runs;
 
+sub work
+{
+	my ($free) = @_;
+	my $goal = $t->sql_patiently('SELECT count(*) FROM done') + 40;
+
+	$t->wait_for('deposits',
+		sub {
+			for my $run (@runs[ 0 .. 3 ])
+			{
+				next if $run && $run->pumpable && $run->pump_nb;
+				$run->finish if $run;
+				$run = IPC::Run::start([ 'psql', '-XAtq', '-v', 'ON_ERROR_STOP=1', '-v', "free=$free", $t->node->connstr('postgres') ],
+					'<', \("$script SELECT $reads{get};\n" x 20), '>&', '/dev/null');
+			}
+			$t->sql_patiently('SELECT count(*) FROM done') >= $goal;
+		});
+	return;
+}
+
+$session->quit;
 $t->clear_fault;
-$t->sql('UPDATE wallet SET n = 0');
-my @runs = map {
-	IPC::Run::start([ 'psql', '-XAtq', '-o', '/dev/null', '-v', 'ON_ERROR_STOP=1', $t->node->connstr('postgres') ],
-		'<', \($script x $rounds))
-} 1 .. $workers;
+$t->sql(q{CREATE TABLE done (free bool); UPDATE wallet SET n = 0; SELECT mlcache.set('count', '0')});
+work('true');
+$_->finish for splice @runs;
 my $relay = $t->running_relay;
+my $position = $t->log_position;
 
-$_->pump_nb for @runs;
+$t->wait_applied;
 $t->stop_asleep($relay);
-$runs[0]->finish;
-kill 'TERM', $relay;
-kill 'CONT', $relay;
-$_->finish for @runs[ 1 .. $#runs ];
-is($t->sql('SELECT n FROM wallet'), 10 * $workers * $rounds, 'no deposit is lost beside a relay that is stopped and ended');
+$t->sql("\\set free true\n$script");
+work('false');
+kill 'KILL', $relay;
+$t->wait_log(qr/ready to accept connections/, $position);
+work('true');
+$_->finish for @runs;
+$t->wait_applied;
+is($t->sql(q{SELECT n, mlcache.get('count') FROM wallet}), $t->sql('SELECT 10 * count(*), 10 * count(*) FILTER (WHERE free) FROM done'),
+	'no deposit is lost beside a relay that is stopped and killed');
+$session = MlcSession->new($t);
 
 # ---------- a lock of the session that Redis has lost ----------
 

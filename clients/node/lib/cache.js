@@ -158,7 +158,7 @@ class Cache {
       const copy = copies[at];
       return !(copy instanceof Error || copy.outcome === 'redis' || copy.outcome === 'near');
     });
-    const loaded = misses.length > 0 ? await getMany(this.#database, misses, options) : [];
+    const loaded = misses.length > 0 ? await getMany(this.#database, misses, options.minVersion) : [];
     /** @type {Map<string, string | null>} */
     const values = new Map();
     let next = 0;
@@ -343,8 +343,8 @@ class Cache {
    * @param {string} key @param {api.ReadOptions} options @param {string} outcome
    * @returns {Promise<Copy>}
    */
-  async #select(key, options, outcome) {
-    return { value: await get(this.#database, key, options), version: '', outcome };
+  async #select(key, { minVersion }, outcome) {
+    return { value: await get(this.#database, key, minVersion), version: '', outcome };
   }
 
   /**

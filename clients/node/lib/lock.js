@@ -19,6 +19,9 @@ const { lookAgain } = require('./requests');
 /** @import * as api from './index' */
 
 const QUEUED_MS = 4000; // how long a waiter stays in the wait-for graph without asking again
+// Before 1.4, a free key is NULL for a version that the relay has not applied yet.
+const PRESENT = `(SELECT CASE WHEN extversion !~ '^1[.][0-3]$' THEN mlcache.fill_version() ELSE '' END
+FROM pg_extension WHERE extname = 'mlcache')`;
 
 class LockError extends Error {
   name = this.constructor.name;
@@ -71,11 +74,10 @@ class Floor {
   async appliedTo(options) {
     let known = this.#known;
     if (isLocked() || known.taken !== taken) {
-      known = { taken, version: await select(this.#database, 'mlcache.fill_version()') };
+      known = { taken, version: await select(this.#database, PRESENT) };
       this.#known = known;
     }
-    const asked = options.minVersion ?? '';
-    return asked > known.version ? options : { ...options, minVersion: known.version, isImplied: !asked };
+    return (options.minVersion ?? '') >= known.version ? options : { ...options, minVersion: known.version };
   }
 }
 

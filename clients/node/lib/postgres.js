@@ -40,13 +40,6 @@ const BAD_VALUE = new Set(['22001', '22003', '22007', '22008', '22009', '22015',
 const NOT_OF_A_KEY = /^(08|25|40|53|55|57|58)/;
 const MGET = `(SELECT array_agg(value ORDER BY place)
 FROM mlcache.mget($1::text[], min_version => $2) WITH ORDINALITY AS found (key, value, place))`;
-// A free key has no row to fall back on, and is NULL if the relay is too late for min_version.
-// For a program that has not asked for that version, NULL would say that the key is not set.
-const AT_BEST = `(SELECT array_agg(coalesce(mlcache.get(key, min_version => $2),
-  CASE WHEN (mlcache.last_read()).source IS NULL THEN mlcache.get(key) END) ORDER BY place)
-FROM unnest($1::text[]) WITH ORDINALITY AS asked (key, place))`;
-
-/** isImplied: minVersion comes from a lock. @typedef {{minVersion?: string | null, isImplied?: boolean}} Bound */
 
 /** @param {Database} database @param {string} expression @param {unknown[]} params */
 const select = (database, expression, ...params) => withConnection(database,
@@ -106,27 +99,26 @@ const attempt = (database, isHarmless, expression, ...params) => withConnection(
 
 /**
  * Calls mlcache.get(). A key with a value that its column cannot hold has no row.
- * @param {Database} database @param {string} key @param {Bound} bound
+ * @param {Database} database @param {string} key @param {string | null | undefined} minVersion
  * @returns {Promise<string | null>}
  */
-async function get(database, key, { minVersion, isImplied }) {
-  const value = isImplied ? await attempt(database, isBadValue, `${AT_BEST}[1]`, [key], minVersion)
-    : await attempt(database, isBadValue, 'mlcache.get($1, min_version => $2)', key, minVersion);
+async function get(database, key, minVersion) {
+  const value = await attempt(database, isBadValue, 'mlcache.get($1, min_version => $2)', key, minVersion);
   return typeof value === 'string' ? value : null;
 }
 
 /**
  * Returns for each key what get() would, or its error. Finds a bad key by halving.
- * @param {Database} database @param {string[]} keys @param {Bound} bound
+ * @param {Database} database @param {string[]} keys @param {string | null | undefined} minVersion
  * @returns {Promise<(string | null | Error)[]>}
  */
-async function getMany(database, keys, bound) {
-  const values = await attempt(database, isOfAKey, bound.isImplied ? AT_BEST : MGET, keys, bound.minVersion);
+async function getMany(database, keys, minVersion) {
+  const values = await attempt(database, isOfAKey, MGET, keys, minVersion);
   if (Array.isArray(values)) return values;
   if (keys.length === 1) return [isBadValue(values) ? null : values];
   const half = keys.length >> 1;
-  return [...await getMany(database, keys.slice(0, half), bound),
-    ...await getMany(database, keys.slice(half), bound)];
+  return [...await getMany(database, keys.slice(0, half), minVersion),
+    ...await getMany(database, keys.slice(half), minVersion)];
 }
 
 /**

@@ -19,10 +19,13 @@ from typing import Any
 from . import _clock as time
 from ._io import REDIS_ERRORS, Argument, Io, log
 from ._options import ms, positive
-from ._postgres import Implied, select
+from ._postgres import select
 from ._requests import look_again
 
 QUEUED_MS = 4000        # how long a waiter stays in the wait-for graph without asking again
+# Before 1.4, a free key is NULL for a version that the relay has not applied yet.
+PRESENT = """SELECT CASE WHEN extversion !~ '^1[.][0-3]$' THEN mlcache.fill_version() ELSE '' END
+FROM pg_extension WHERE extname = 'mlcache'"""
 
 
 class LockError(Exception):
@@ -92,9 +95,9 @@ class Floor:
             return given
         taken, (known_at, version) = Floor.last_taken, self.known
         if is_locked() or known_at is not taken:
-            version = str((await select(self.io, "SELECT mlcache.fill_version()"))[0])
+            version = str((await select(self.io, PRESENT))[0])
             self.known = taken, version
-        return max(given, version) if given else Implied(version)
+        return max(given or "", version) or None
 
 
 class BaseLock:

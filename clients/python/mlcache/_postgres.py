@@ -36,17 +36,8 @@ BAD_VALUE = {"22001", "22003", "22007", "22008", "22009", "22015", "22P02", "235
 NOT_OF_A_KEY = ("08", "25", "40", "53", "55", "57", "58")
 MGET = """SELECT array_agg(value ORDER BY place)
 FROM mlcache.mget(%s::text[], min_version => %s) WITH ORDINALITY AS found (key, value, place)"""
-# A free key has no row to fall back on, and is NULL if the relay is too late for min_version.
-# For a program that has not asked for that version, NULL would say that the key is not set.
-AT_BEST = """SELECT array_agg(coalesce(mlcache.get(key, min_version => %s),
-    CASE WHEN (mlcache.last_read()).source IS NULL THEN mlcache.get(key) END) ORDER BY place)
-FROM unnest(%s::text[]) WITH ORDINALITY AS asked (key, place)"""
 
 Loader = str | Callable[[Any], Any]
-
-
-class Implied(str):
-    """A min_version that comes from a lock."""
 
 
 class Server(NamedTuple):
@@ -145,9 +136,6 @@ async def is_strong(io: Io, key: str) -> bool:
 
 async def get(io: Io, key: str, min_version: str | None) -> str | None:
     """Calls mlcache.get().  A key with a value that its column cannot hold has no row."""
-    if isinstance(min_version, Implied):
-        row = await _attempt(io, AT_BEST, (str(min_version), [key]), _is_bad_value)
-        return None if isinstance(row, Exception) else row[0][0]
     row = await _attempt(io, "SELECT mlcache.get(%s, min_version => %s)", (key, min_version),
                          _is_bad_value)
     return None if isinstance(row, Exception) else row[0]
@@ -155,9 +143,7 @@ async def get(io: Io, key: str, min_version: str | None) -> str | None:
 
 async def get_many(io: Io, keys: list[str], min_version: str | None) -> list[Any]:
     """Returns for each key what get() would, or its error.  Finds a bad key by halving."""
-    query, params = (AT_BEST, (str(min_version), keys)) if isinstance(min_version, Implied) else (
-        MGET, (keys, min_version))
-    row = await _attempt(io, query, params, _is_of_a_key)
+    row = await _attempt(io, MGET, (keys, min_version), _is_of_a_key)
     if not isinstance(row, Exception):
         return list(row[0])
     if len(keys) == 1:

@@ -72,6 +72,9 @@ local read_sets = {PREFIX = '#r:', LIFE_MS = 3600000, terms = {}}
 -- the arming.
 local closings = {owners = {}, floors = {}}
 
+-- By namespace, the version that must be applied before readers are served (tenure.lua).
+local barriers = {versions = {}}
+
 -- What purges have declared void, by namespace, and the functions of void.lua.
 local voids = {floors = {}}
 
@@ -497,6 +500,14 @@ local function is_armed(ns, nonce)
 	return nonce and armed[ns] == nonce
 end
 
+-- Does a barrier keep readers out?  One that has been passed is removed.
+function barriers.stands(ns, applied)
+	if barriers.versions[ns] and applied and not before(applied, barriers.versions[ns]) then
+		barriers.versions[ns] = nil
+	end
+	return barriers.versions[ns] ~= nil
+end
+
 -- The only namespace that is armed here, or nil.  One that was forgotten
 -- without being disarmed does not count.
 local function default_namespace()
@@ -562,6 +573,7 @@ local function mlc_begin(keys, args)
 	need_version('applied', args[4])
 	terms[args[1]], read_sets.terms[args[1]] = nil, nil
 	armed[args[1]] = nil
+	barriers.versions[args[1]] = nil		-- it is armed only once it has all commits so far
 	redis.call('HSET', key, 'nonce', args[2], 'sysid', args[3], 'applied', args[4],
 		'applying', args[4])
 	return redis.status_reply('OK')
@@ -636,7 +648,8 @@ local function mlc_armed(keys, args)
 	if closings.owners[args[1]] and is_armed(args[1], armed[args[1]]) then
 		return 'in part'		-- no nonce, so the caller has to ask mlc_get
 	end
-	if voids.floors[args[1]] and is_armed(args[1], armed[args[1]]) then
+	local barred = barriers.versions[args[1]] and barriers.stands(args[1], (select(2, get_state(args[1]))))
+	if (barred or voids.floors[args[1]]) and is_armed(args[1], armed[args[1]]) then
 		return 'in part ' .. armed[args[1]]
 	end
 	if terms[args[1]] and has_run_out(args[1]) then
@@ -1031,7 +1044,7 @@ local function mlc_get(keys, args)
 		return {'unarmed'}
 	end
 	local nonce, applied, applying = get_state(ns)
-	if not is_armed(ns, nonce) or not applied then
+	if not is_armed(ns, nonce) or not applied or barriers.stands(ns, applied) then
 		return {'unarmed'}
 	end
 	local found = redis.call('MGET', key, name)
@@ -1047,7 +1060,7 @@ local function mlc_mget(keys, args)
 	local lease_ms = need_ms('lease', args[2], 1)
 	local stale = args[4] and need_flag('stale', args[4])
 	local nonce, applied, applying = get_state(args[3])
-	local serves = is_armed(args[3], nonce) and applied
+	local serves = is_armed(args[3], nonce) and not barriers.stands(args[3], applied) and applied
 	local answers = {}
 	if not serves then
 		for i = 1, n do

@@ -90,7 +90,7 @@ do
 		local nonce, applied = get_state(ns)
 		local claim, left = claims[ns], ms_left(ns)
 		if not is_armed(ns, nonce) or not applied or left <= 0 or tags[ns] or
-			not claim or not is_held_by(claim, holder) then
+			barriers.stands(ns, applied) or not claim or not is_held_by(claim, holder) then
 			return {'unarmed'}
 		end
 		local log, gone = log_of(ns, nonce), {}

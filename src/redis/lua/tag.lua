@@ -213,19 +213,19 @@ local function mlc_touch(keys, args)
 	return 1
 end
 
--- 1 key; ns [, with tags (0/1)] -> {'hit', payload, lo, hi, applied [, tags]},
+-- 1 key; ns [, with tags (0/1) [, 'past': a barrier]] -> {'hit', payload, lo, hi, applied [, tags]},
 -- {'miss'} or {'unarmed'}.  Takes no lease: for keys that nobody can load.	 Tags
 -- are what the guard says of them.
 local function mlc_peek(keys, args)
 	need_keys(keys, 1, 1)
-	need_args(args, 1, 2)
+	need_args(args, 1, args[3] == 'past' and 3 or 2)
 	local key = keys[1]
 	local name = guard_name(key)
 	-- Before the state, which is in another slot: Redis 8 looks a key of a slot that
 	-- is on its way up in the slot of the command before.
 	local found = redis.call('MGET', key, name)
 	local nonce, applied = get_state(args[1])
-	if not is_armed(args[1], nonce) or not applied then
+	if not is_armed(args[1], nonce) or not applied or barriers.stands(args[1], applied) and not args[3] then
 		return {'unarmed'}
 	end
 	local guard = found[1] and not keyspace.is_foreign(args[1], key, found[2]) and
@@ -291,7 +291,7 @@ local function mlc_get_tagged(keys, args)
 	local ttl = need_ms('time to live', args[4], 0)
 	local nonce, applied, applying = get_state(ns)
 	local now = now_ms()
-	if not is_armed(ns, nonce) or not applied or evicts_marks(now) then
+	if not is_armed(ns, nonce) or not applied or barriers.stands(ns, applied) or evicts_marks(now) then
 		return {'unarmed'}
 	end
 	local found = redis.call('MGET', key, name)

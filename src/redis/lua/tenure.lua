@@ -218,6 +218,19 @@ do
 		return 1
 	end
 
+	-- 0 keys; ns, holder, version -> 1, or 0 if that is not the holder.  Readers get 'unarmed'
+	-- until the version is applied, since one of them has taken a lock (lock/barrier.c).
+	local function mlc_barrier(keys, args)
+		need_keys(keys, 0, 0)
+		need_args(args, 3, 3)
+		local ns, version = args[1], need_version('version', args[3])
+		if not claims[ns] or claims[ns].holder ~= args[2] then
+			return 0
+		end
+		barriers.versions[ns] = latest(barriers.versions[ns] or version, version)
+		return 1
+	end
+
 	-- 0 keys; name -> the name that this process was given first.  Nothing else
 	-- tells a master from its successor behind the same address.  Writes nothing,
 	-- but a replica must refuse it.
@@ -230,6 +243,7 @@ do
 
 	register('mlc_process', mlc_process, 'allow-oom')
 	register('mlc_suspend', mlc_suspend, 'no-writes')
+	register('mlc_barrier', mlc_barrier, 'no-writes')
 	register('mlc_claims', mlc_claims, 'no-writes')
 	register('mlc_claim', mlc_claim, 'allow-oom')
 	register('mlc_holds', mlc_holds, 'no-writes')

@@ -531,7 +531,6 @@ class Locks(Scenario):
         self.take("a", self.key)
         self.all_read("new")
         self.cache.on_lock("a", "release")
-        self.assertIn("old", self.cache.get(self.key))
         own = self.change.replace("new", "own")
         self.assertIn("own", self.cache.write_under_lock(self.key, own))
 
@@ -551,6 +550,26 @@ class Locks(Scenario):
         values = dict(self.cache.many([self.free, self.free + ":unset", self.key]))
         self.assertEqual([values[self.free], values[self.free + ":unset"]], ["100", None])
         self.assertIn("new", values[self.key])
+        sql("SELECT mlcache.set(%s, '110')", self.free)
+        self.fails("free key under a lock", self.cache.get, self.free)
+
+    def test_sql_reads_under_a_clients_lock_are_current(self):
+        self.open()
+        until(lambda: sql("SELECT mlcache.get(%s)", self.key) and REDIS.exists(self.key))
+        self.pause()
+        sql(self.change)
+        self.take("a", self.key)
+        self.assertIn("new", sql("SELECT mlcache.get(%s)", self.key))
+
+    def test_reads_under_a_sessions_lock_are_current(self):
+        self.open()
+        self.fill(self.key, self.query)
+        self.pause()
+        sql("SELECT mlcache.lock_acquire(%s)", self.key)
+        sql(self.change)
+        sql("SELECT mlcache.lock_release(%s), mlcache.lock_acquire(%s)", self.key, self.key)
+        self.addCleanup(sql, "SELECT mlcache.lock_release(%s)", self.key)
+        self.all_read("new")
 
     def test_functions_under_a_lock_are_current(self):
         self.open(pool=self.client in ("ioredis", "node-redis"))

@@ -1,0 +1,211 @@
+/*-------------------------------------------------------------------------
+ *
+ * lock/barrier.c
+ *	  Keeps all guarded reads from lacking what the earlier holders of a lock have committed.
+ *
+ * A holder may read over any connection, to PostgreSQL or to Redis, and neither can tell
+ * that reader from others.  So whoever takes a lock waits a moment for the relay.  If the relay
+ * is late, the taker raises a barrier in shared memory and in each Redis: a position in WAL
+ * that a cache must have applied before it answers anybody.
+ *
+ * A table of positions, by the hash of a name, keeps that rare.  It says up to where the sessions
+ * that held a lock may have committed, and where a free key was last written.  A collision only
+ * makes a position later.  Programs release their locks in Redis alone, so once there are
+ * any, every commit counts.
+ *
+ * Locks: none.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xlog.h"
+#include "base/atomic.h"
+#include "base/clock.h"
+#include "base/fault.h"
+#include "base/list.h"
+#include "base/wal.h"
+#include "common/hashfn.h"
+#include "lock/barrier.h"
+#include "lock/registry.h"
+#include "miscadmin.h"
+#include "port/pg_bitutils.h"
+#include "redis/calls_state.h"
+#include "redis/claim.h"
+#include "rule/match.h"
+#include "rule/watched.h"
+#include "session/link.h"
+#include "shm/delivery.h"
+
+#define MOMENT 50				/* ms that a lock waits for the relay */
+
+/* What a position is of. */
+#define OF_LOCK 0
+#define OF_LOCKS_BELOW 1
+#define OF_KEY 2				/* the empty one stands for all */
+
+/* A bit for each position that this transaction's commit is to raise. */
+static uint64 noted[MLC_LOCK_POSITIONS / 64];
+static bool any_noted = false;
+
+static uint32
+place_of(int kind, const char *name, size_t len)
+{
+	return (hash_bytes((const unsigned char *) name, (int) len) + murmurhash32(MyDatabaseId) + kind) % MLC_LOCK_POSITIONS;
+}
+
+/* The later of lsn and the name's position.  The table knows nothing of commits before a restart. */
+static XLogRecPtr
+later_of(XLogRecPtr lsn, int kind, const char *name, size_t len)
+{
+	MlcRelayShared *relay = mlc_segment_my_relay();
+	XLogRecPtr	position = pg_atomic_read_u64(&mlc_lock_shared->positions[place_of(kind, name, len)]);
+
+	return relay && relay->recovered ? Max(lsn, position) : PG_UINT64_MAX;
+}
+
+static bool
+has_caches(void)
+{
+	return mlc_match_any_rule() || mlc_watched_any();
+}
+
+static XLogRecPtr
+unless_passed(XLogRecPtr lsn)
+{
+	MlcRelayShared *relay = mlc_segment_my_relay();
+	bool		passed = relay && pg_atomic_read_u64(&relay->passed_lsn) >= lsn;
+
+	pg_read_barrier();
+	return passed ? InvalidXLogRecPtr : lsn;
+}
+
+XLogRecPtr
+mlc_barrier_undelivered(XLogRecPtr limit)
+{
+	MlcRelayShared *relay = mlc_segment_my_relay();
+	XLogRecPtr	end;
+
+	/* Every commit raises want_lsn before it returns or releases a lock. */
+	if (relay && relay->wanted && relay->recovered)
+		end = pg_atomic_read_u64(&relay->want_lsn);
+	else if (has_caches())
+	{
+		end = mlc_wal_insert_end();
+		XLogFlush(end);
+	}
+	else
+		return InvalidXLogRecPtr;
+	return unless_passed(Min(end, limit));
+}
+
+/* ---- locks ---- */
+
+void
+mlc_barrier_release(const char *name)
+{
+	MlcRelayShared *relay = mlc_segment_my_relay();
+	XLogRecPtr	lsn = relay ? pg_atomic_read_u64(&relay->want_lsn) : InvalidXLogRecPtr;
+
+	mlc_atomic_raise(&mlc_lock_shared->positions[place_of(OF_LOCK, name, strlen(name))], lsn);
+	for (const char *colon = strchr(name, ':'); colon; colon = strchr(colon + 1, ':'))
+		mlc_atomic_raise(&mlc_lock_shared->positions[place_of(OF_LOCKS_BELOW, name, colon - name)], lsn);
+}
+
+static XLogRecPtr
+last_release(const char *name)
+{
+	XLogRecPtr	lsn = later_of(InvalidXLogRecPtr, OF_LOCKS_BELOW, name, strlen(name));
+
+	for (const char *colon = strchr(name, ':'); colon; colon = strchr(colon + 1, ':'))
+		lsn = later_of(lsn, OF_LOCK, name, colon - name);
+	return later_of(lsn, OF_LOCK, name, strlen(name));
+}
+
+/* A server that is out of reach does not fail the lock. */
+static void
+tell_servers(XLogRecPtr lsn)
+{
+	MlcVersion	version = {.tli = GetWALInsertionTimeLine(),.lsn = lsn};
+
+	foreach_ptr(MlcLink, server, mlc_link_all(0, NULL))
+	{
+		foreach_ptr(MlcLink, link, mlc_link_is_cluster(server) ? mlc_link_nodes(server) : list_make1(server))
+			(void) mlc_link_call(link, &mlc_call_barrier(link->ns, mlc_claim_holder(), version)->cmd);
+	}
+}
+
+void
+mlc_barrier_acquire(const char *name)
+{
+	MlcKeeper  *keeper = mlc_registry_keeper();
+	MlcRelayShared *relay = mlc_segment_my_relay();
+	XLogRecPtr	lsn;
+
+	if (name == NULL)
+		pg_atomic_write_u64(&keeper->program_at, mlc_clock_ms());
+	lsn = mlc_barrier_undelivered(name == NULL || pg_atomic_read_u64(&keeper->program_at) != 0 ? PG_UINT64_MAX : last_release(name));
+	if (lsn == InvalidXLogRecPtr || MLC_FAULT_SKIP("lock-barrier"))
+		return;
+	if (relay && lsn > pg_atomic_read_u64(&keeper->barrier) && mlc_delivery_await(relay, lsn, MOMENT) == MLC_DELIVERED)
+		return;
+	CHECK_FOR_INTERRUPTS();
+	mlc_atomic_raise(&keeper->barrier, lsn);
+	tell_servers(lsn);
+}
+
+/* Unlike mlc_registry_keeper(), this claims none for a database without locks. */
+static MlcKeeper *
+find_keeper(void)
+{
+	uint32		n = mlc_lock_shared ? pg_atomic_read_u32(&mlc_lock_shared->nkeepers) : 0;
+
+	for (uint32 i = 0; i < n; i++)
+		if (mlc_lock_shared->keepers[i].dbid == MyDatabaseId)
+			return &mlc_lock_shared->keepers[i];
+	return NULL;
+}
+
+XLogRecPtr
+mlc_barrier_pending(void)
+{
+	MlcKeeper  *keeper = find_keeper();
+	XLogRecPtr	lsn = keeper ? unless_passed(pg_atomic_read_u64(&keeper->barrier)) : InvalidXLogRecPtr;
+
+	return lsn != InvalidXLogRecPtr && has_caches() ? lsn : InvalidXLogRecPtr;
+}
+
+bool
+mlc_barrier_program_within(int64 ms)
+{
+	MlcKeeper  *keeper = find_keeper();
+	int64		at = keeper ? (int64) pg_atomic_read_u64(&keeper->program_at) : 0;
+
+	return at != 0 && mlc_clock_ms() - at <= ms;
+}
+
+/* ---- free keys ---- */
+
+void
+mlc_barrier_note_key(const char *key, uint32 keylen)
+{
+	uint32		place = key ? place_of(OF_KEY, key, keylen) : place_of(OF_KEY, "", 0);
+
+	noted[place / 64] |= UINT64CONST(1) << (place % 64);
+	any_noted = mlc_lock_shared != NULL;
+}
+
+void
+mlc_barrier_end(XLogRecPtr lsn)
+{
+	for (size_t i = 0; any_noted && i < lengthof(noted); i++)
+		for (; noted[i] != 0; noted[i] &= noted[i] - 1)
+			mlc_atomic_raise(&mlc_lock_shared->positions[64 * i + pg_rightmost_one_pos64(noted[i])], lsn);
+	any_noted = false;
+}
+
+bool
+mlc_barrier_key_is_delivered(const char *key, uint32 keylen)
+{
+	return unless_passed(later_of(later_of(InvalidXLogRecPtr, OF_KEY, "", 0), OF_KEY, key, keylen)) == InvalidXLogRecPtr;
+}

@@ -1,0 +1,39 @@
+/*-------------------------------------------------------------------------
+ *
+ * lock/barrier.h
+ *	  Keeps all guarded reads from lacking what the earlier holders of a lock have committed.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_LOCK_BARRIER_H
+#define MLC_LOCK_BARRIER_H
+
+#include "postgres.h"
+
+#include "access/xlogdefs.h"
+
+/* For whoever has just got the lock.  NULL: a program has, and the name is not known. */
+extern void mlc_barrier_acquire(const char *name);
+
+/* The commits so far may be those of this lock's holder.  Callable at commit. */
+extern void mlc_barrier_release(const char *name);
+
+/* The barrier, or InvalidXLogRecPtr if every cache has passed it.  Ask before looking into one. */
+extern XLogRecPtr mlc_barrier_pending(void);
+
+/* Has a program taken a lock in the last ms?  A stale copy of that age may be from before it. */
+extern bool mlc_barrier_program_within(int64 ms);
+
+/* The end of the last commit, but at most limit.  InvalidXLogRecPtr if every cache has passed that. */
+extern XLogRecPtr mlc_barrier_undelivered(XLogRecPtr limit);
+
+/* This transaction writes the free key.  NULL: it may remove any. */
+extern void mlc_barrier_note_key(const char *key, uint32 keylen);
+
+/* The transaction is over.  If it commits, then at or before lsn.  Callable at commit. */
+extern void mlc_barrier_end(XLogRecPtr lsn);
+
+/* Have all commits been delivered that wrote this free key, other than by a tag? */
+extern bool mlc_barrier_key_is_delivered(const char *key, uint32 keylen);
+
+#endif							/* MLC_LOCK_BARRIER_H */
