@@ -33,6 +33,7 @@ struct MlcPipeline
 	int			size;
 	int			nasked;
 	int			nanswered;
+	int			npushed;		/* nasked at the last push */
 	bool		held;
 	TimestampTz silent_since;
 	TimestampTz oom_until;
@@ -55,7 +56,7 @@ mlc_pipeline_create(void)
 void
 mlc_pipeline_reset(MlcTarget *target)
 {
-	target->pipeline->nasked = target->pipeline->nanswered = 0;
+	target->pipeline->nasked = target->pipeline->nanswered = target->pipeline->npushed = 0;
 	MemoryContextReset(target->pipeline->args);
 }
 
@@ -89,9 +90,15 @@ mlc_pipeline_context(MlcTarget *target)
 bool
 mlc_pipeline_push(MlcTarget *target)
 {
+	MlcPipeline *pipeline = target->pipeline;
+
 	if (mlc_target_is_live(target) && !mlc_conn_push(target->conn))
 		mlc_target_fail(target, mlc_conn_error(target->conn));
-	target->pipeline->silent_since = GetCurrentTimestamp();
+
+	/* Silence counts from the oldest command that is sent and unanswered. */
+	if (pipeline->nanswered >= pipeline->npushed)
+		pipeline->silent_since = GetCurrentTimestamp();
+	pipeline->npushed = pipeline->nasked;
 	return mlc_target_is_live(target);
 }
 

@@ -37,8 +37,6 @@
 #include "rule/watched.h"
 #include "utils/memutils.h"
 
-#define CHORE_SILENCE 100		/* ms */
-
 /* What the relay needs to know of the row that stands for free keys. */
 static const MlcRule free_rule = {
 	.id = MLC_RULE_FREE,
@@ -279,15 +277,12 @@ mlc_upkeep_every_second(void)
 
 	/*
 	 * These go behind whatever is in flight, since under load something
-	 * always is.  But sending restarts the timeout, so a silent target gets
-	 * none.
+	 * always is.
 	 */
 	foreach_ptr(MlcTarget, target, mlc_targets)
 	{
 		if (due)
 			mlc_pipeline_check_closed(target);
-		if (!mlc_pipeline_is_idle(target) && mlc_pipeline_is_silent(target, CHORE_SILENCE))
-			continue;
 		if (due && target->state == MLC_TARGET_ARMED && !target->aside)
 			mlc_readers_ask_evicted(target);
 		if (mlc_target_is_reached(target))
