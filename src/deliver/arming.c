@@ -221,9 +221,15 @@ mlc_arming_suspend(MlcTarget *target)
 
 	if (!target->keeps_refusing || MLC_FAULT_SKIP("relay-suspend"))
 		return false;
-	reply = mlc_call_ask(target->conn, mlc_call_suspend(target->server->ns, mlc_claim_holder(), false));
+	reply = mlc_call_ask(target->conn, mlc_call_suspend(target->server->ns, mlc_claim_holder(), NULL, false));
 	if (reply && reply->type == MLC_REPLY_ERROR)
-		reply = mlc_call_ask(target->conn, mlc_call_suspend(target->server->ns, mlc_claim_holder(), true));
+		reply = mlc_call_ask(target->conn, mlc_call_suspend(target->server->ns, mlc_claim_holder(), NULL, true));
+	return mlc_arming_is_suspended(target, reply);
+}
+
+bool
+mlc_arming_is_suspended(MlcTarget *target, const MlcReply *reply)
+{
 	if (reply == NULL || reply->type != MLC_REPLY_INTEGER || reply->integer != 1)
 		return false;
 	ereport(LOG,

@@ -41,4 +41,7 @@ extern XLogRecPtr mlc_arming_goal(MlcTarget *target);
 /* First thing on an open connection: disarms a target that keeps failing.  True if it has done so. */
 extern bool mlc_arming_suspend(MlcTarget *target);
 
+/* Does this reply to such a call, or NULL, say that it has ended the arming?  Logs that. */
+extern bool mlc_arming_is_suspended(MlcTarget *target, const MlcReply *reply);
+
 #endif							/* MLC_DELIVER_ARMING_H */

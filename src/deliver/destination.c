@@ -12,6 +12,7 @@
 #include "deliver/frontier.h"
 #include "deliver/pipeline.h"
 #include "deliver/reopen.h"
+#include "deliver/spare.h"
 #include "deliver/tenure.h"
 #include "deliver/term.h"
 #include "utils/memutils.h"
@@ -54,6 +55,7 @@ mlc_destination_add_target(MlcDestination *destination)
 	target->pipeline = mlc_pipeline_create();
 	target->frontier = palloc0(sizeof(MlcFrontier));
 	target->term = mlc_term_create();
+	target->spare = mlc_spare_create();
 	target->tenure = palloc0(sizeof(MlcTenure));
 	target->arming = mlc_arming_create();
 	target->reopen = mlc_reopen_create();

@@ -18,8 +18,6 @@
 #include "redis/size.h"
 #include "utils/memutils.h"
 
-#define REFUSAL_GRACE 1000		/* ms for which a target may fail and serve on */
-
 List	   *mlc_targets = NIL;
 uint64		mlc_target_connections = 0;
 uint64		mlc_target_openings = 0;
@@ -222,7 +220,7 @@ note_refusal(MlcTarget *target)
 		target->refusing_since = now;
 		target->owed = mlc_wal_insert_end();
 	}
-	target->keeps_refusing = now - target->refusing_since >= REFUSAL_GRACE;
+	target->keeps_refusing = now - target->refusing_since >= MLC_REFUSAL_GRACE;
 }
 
 void

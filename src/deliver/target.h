@@ -17,6 +17,8 @@
 #include "redis/server.h"
 #include "shm/segment.h"
 
+#define MLC_REFUSAL_GRACE 1000	/* ms for which a target may fail and serve on */
+
 #define MLC_NONCE_LEN 32
 
 typedef struct MlcTarget
@@ -46,6 +48,7 @@ typedef struct MlcTarget
 
 	/* Each of these belongs to the file of its name. */
 	struct MlcPipeline *pipeline;
+	struct MlcSpare *spare;
 	struct MlcFrontier *frontier;
 	struct MlcTerm *term;
 	struct MlcTenure *tenure;

@@ -69,11 +69,11 @@ mlc_call_barrier(const char *ns, const char *holder, MlcVersion version)
 	return mlc_call("mlc_barrier", "i", "ssv", ns, holder, version);
 }
 
-/* Some ACLs allow only one of the two commands. */
+/* nonce may be NULL for any arming.  Some ACLs allow only one of the two commands. */
 static inline MlcCall *
-mlc_call_suspend(const char *ns, const char *holder, bool read_only)
+mlc_call_suspend(const char *ns, const char *holder, const char *nonce, bool read_only)
 {
-	MlcCall    *call = mlc_call("mlc_suspend", "i", "ss", ns, holder);
+	MlcCall    *call = mlc_call("mlc_suspend", "i", "sss", ns, holder, nonce);
 
 	if (read_only)
 	{

@@ -23,6 +23,7 @@
 #include "deliver/purge.h"
 #include "deliver/reopen.h"
 #include "deliver/single.h"
+#include "deliver/spare.h"
 #include "deliver/tenure.h"
 #include "deliver/term.h"
 #include "deliver/void.h"
@@ -248,6 +249,8 @@ mlc_upkeep_connect(void)
 		foreach_ptr(MlcTarget, target, destination->targets)
 		{
 			check_target(target);
+			if (mlc_spare_run(target))
+				mlc_readers_forget();
 			if (mlc_target_is_due(target) && target->retry_at <= began && !destination->unsure)
 				connect_target(destination, target);
 		}

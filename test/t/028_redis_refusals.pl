@@ -58,6 +58,8 @@ my @faults = (
 	[ 'NOPERM for the key', run('ACL SETUSER relay resetkeys ~mlc:state:*'), run('ACL SETUSER relay ~*') ],
 	[ 'OOM', run('CONFIG SET maxmemory 1'), run('CONFIG SET maxmemory 0') ],
 	[ 'WRONGTYPE', run('SET mlc:events x'), run('DEL mlc:events') ],
+	[ 'a new password', run('ACL SETUSER relay resetpass >other -@write'), run('ACL SETUSER relay >secret +@all') ],
+	[ 'too many clients', run('CONFIG SET maxclients 1 min-replicas-to-write 1'), run('CONFIG SET maxclients 100 min-replicas-to-write 0') ],
 	[ 'a pause', run('CLIENT PAUSE 600000 WRITE'), run('CLIENT UNPAUSE') ]);
 
 for my $fault (@faults)
@@ -67,6 +69,8 @@ for my $fault (@faults)
 	# The timeout is longer than the pause between the relay's chores, which must not restart it.
 	$t->sql("ALTER SERVER redis OPTIONS (SET timeout '1500')") if $name eq 'a pause';
 	cache();
+	$t->wait_for('the spare connection', sub { $redis->command('CLIENT', 'LIST') =~ /name=mlcache:spare/ });
+	$t->wait_published;
 	$begin->();
 	$t->sql('UPDATE item SET n = n + 1');
 	$t->is_soon(\&peek, 'unarmed', "$name: programs get no hit");

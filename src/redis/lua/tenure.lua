@@ -205,13 +205,13 @@ do
 		return mlc_prolong(keys, args, read_sets.terms)
 	end
 
-	-- 0 keys; ns, holder -> 1 if this ends the holder's arming, else 0.  It changes memory
+	-- 0 keys; ns, holder [, nonce] -> 1 if this ends the holder's arming, else 0.  It changes memory
 	-- only, so it gets through where Redis refuses or holds up every write.
 	local function mlc_suspend(keys, args)
 		need_keys(keys, 0, 0)
-		need_args(args, 2, 2)
+		need_args(args, 2, 3)
 		local ns = args[1]
-		if not armed[ns] or not claims[ns] or claims[ns].holder ~= args[2] then
+		if not armed[ns] or not claims[ns] or claims[ns].holder ~= args[2] or args[3] and args[3] ~= armed[ns] then
 			return 0
 		end
 		armed[ns] = nil
