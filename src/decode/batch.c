@@ -79,6 +79,27 @@ is_replaced_by(const MlcBatchEvent *event, const MlcRelayRule *rule, MlcOp op)
 	return !event->dead;
 }
 
+static inline MlcBatchEvent *
+find_in(MlcBatch *batch, const EventEntry *entry, const MlcRelayRule *rule, MlcOp op, const char *key, uint32 keylen)
+{
+	for (int i = entry ? entry->first : -1; i >= 0; i = batch->events[i].next)
+	{
+		MlcBatchEvent *event = &batch->events[i];
+
+		if (event->keylen == keylen && is_replaced_by(event, rule, op) && memcmp(event->key, key, keylen) == 0)
+			return event;
+	}
+	return NULL;
+}
+
+MlcBatchEvent *
+mlc_batch_find(MlcBatch *batch, const MlcRelayRule *rule, MlcOp op, const char *key, uint32 keylen)
+{
+	if (batch->table == NULL)
+		return NULL;
+	return find_in(batch, eventtable_lookup(batch->table, hash_bytes((const unsigned char *) key, (int) keylen)), rule, op, key, keylen);
+}
+
 static void
 drop_payload(MlcBatch *batch, MlcBatchEvent *event)
 {
@@ -104,7 +125,7 @@ mlc_batch_add(MlcBatch *batch, MlcRelayRule *rule, MlcOp op,
 {
 	uint32		hash = hash_bytes((const unsigned char *) key, keylen);
 	EventEntry *entry;
-	MlcBatchEvent *event = NULL;
+	MlcBatchEvent *event;
 	bool		found;
 
 	if (batch->table == NULL)
@@ -113,17 +134,7 @@ mlc_batch_add(MlcBatch *batch, MlcRelayRule *rule, MlcOp op,
 	if (!found)
 		entry->first = -1;
 
-	for (int i = entry->first; i >= 0; i = batch->events[i].next)
-	{
-		MlcBatchEvent *candidate = &batch->events[i];
-
-		if (candidate->keylen == keylen && is_replaced_by(candidate, rule, op) &&
-			memcmp(candidate->key, key, keylen) == 0)
-		{
-			event = candidate;
-			break;
-		}
-	}
+	event = find_in(batch, entry, rule, op, key, keylen);
 	if (event == NULL)
 	{
 		batch->events = mlc_grow(batch->context, batch->events, batch->nevents,

@@ -90,6 +90,9 @@ extern MlcBatchEvent *mlc_batch_add(MlcBatch *batch, MlcRelayRule *rule, MlcOp o
 									const char *payload, uint32 payloadlen,
 									MlcVersion version);
 
+/* The event that such a one would replace, or NULL. */
+extern MlcBatchEvent *mlc_batch_find(MlcBatch *batch, const MlcRelayRule *rule, MlcOp op, const char *key, uint32 keylen);
+
 /* Purges a rule: what the batch holds of it is dead. */
 extern void mlc_batch_purge(MlcBatch *batch, MlcRelayRule *rule,
 							MlcVersion version);

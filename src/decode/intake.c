@@ -25,6 +25,7 @@
 #include "base/guc.h"
 #include "base/list.h"
 #include "decode/catalogs.h"
+#include "decode/expiring.h"
 #include "decode/intake.h"
 #include "decode/large.h"
 #include "decode/slot.h"
@@ -83,6 +84,7 @@ mlc_intake_reset(void)
 	}
 	mlc_batch_reset(current);
 	mlc_batch_reset(weak);
+	mlc_expiring_reset();
 	position = last_cut = decoded_up_to();
 }
 
@@ -154,9 +156,11 @@ mlc_intake_committed(void)
 static void
 add_to(MlcBatch *batch, MlcRelayRule *rule, const MlcEvent *event)
 {
-	MlcBatchEvent *added = mlc_batch_add(batch, rule, event->op, event->key, event->keylen,
-										 event->payload, event->payloadlen, xact.version);
+	MlcBatchEvent *added;
 
+	mlc_expiring_note(batch, rule, event, xact.version, xact.committed);
+	added = mlc_batch_add(batch, rule, event->op, event->key, event->keylen,
+						  event->payload, event->payloadlen, xact.version);
 	if (added)
 		added->committed = xact.committed;
 	mlc_batch_committed(batch, xact.committed);
@@ -166,6 +170,7 @@ add_to(MlcBatch *batch, MlcRelayRule *rule, const MlcEvent *event)
 static void
 add_purge(MlcRelayRule *rule)
 {
+	mlc_expiring_reset();
 	mlc_batch_purge(current, rule, xact.version);
 	mlc_batch_purge(weak, rule, xact.version);
 	list_free_deep(weak->purges);

@@ -39,6 +39,31 @@ is($t->stat('updated') - $updated, 1, 'values that have expired are not set');
 is($redis->command('EXISTS', 'code'), 0, 'and what they replaced is gone');
 cmp_ok($redis->command('PTTL', $_), '<=', 3_599_000, "$_ has what is left of its time") for 'long', 'touched';
 
+# ---------- a touch that the relay reads after the first ttl ----------
+
+$holder = $t->hold('relay-turn');
+$t->wait_held('relay-turn');
+my $in_time = $t->sql(<<'SQL') =~ /t$/;
+SELECT now() AS began \gset
+SELECT mlcache.set('pattern', 'x', ttl => '2 s');
+SELECT mlcache.invalidate_pattern('pat*');
+SELECT mlcache.set(key, 'x', ttl => '2 s') FROM unnest('{near,far,removed,late}'::text[]) key;
+SELECT mlcache.set('tag', 'x', ttl => '2 s', tags => '{t}');
+SELECT mlcache.touch('near', '1 h'), mlcache.invalidate('removed'), mlcache.invalidate_tag('t');
+SELECT count(mlcache.invalidate('to the next batch:' || n)) FROM generate_series(1, 5000) n;
+SELECT mlcache.touch(key, '1 h') FROM unnest('{far,removed,tag,pattern}'::text[]) key;
+SELECT now() < :'began'::timestamptz + '2 s';
+SQL
+$t->sql("SELECT pg_sleep(2); SELECT mlcache.touch('late', '1 h')");
+$holder->quit;
+$t->wait_applied;
+SKIP:
+{
+	skip 'the touches were not committed in time', 2 if !$in_time;
+	cmp_ok($redis->command('PTTL', $_), '>', 2000, "$_: a touch in time keeps the value") for 'near', 'far';
+}
+is($redis->command('EXISTS', $_), 0, "$_: no touch brings back what had ended") for qw(removed late tag pattern);
+
 # ---------- stale copies ----------
 
 my $id = 0;
