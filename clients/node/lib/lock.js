@@ -86,9 +86,11 @@ class Lock {
   /** @type {bigint | null} */
   token = null;
   #acquiring = false;
+  #refused = false; // Redis has failed its release, so it can be released again, or acquired.
   #namespace = '';
   /** @type {Hold | null} */
   #hold = null;
+  #counted = false; // among the users of the hold
   #redis;
   #database;
   #warn;
@@ -113,16 +115,18 @@ class Lock {
 
   /** @param {Lock} lock */
   static isHeld(lock) {
-    return isLive(lock.#hold);
+    return lock.#counted && isLive(lock.#hold);
   }
 
   async acquire() {
-    if (this.#acquiring || this.token !== null) {
+    if (this.#acquiring || (this.token !== null && !this.#refused)) {
       throw new LockError(`lock '${this.name}' is in use: each holder needs one of its own`);
     }
     // Before the first await, so that it reaches the caller.
     own.enterWith([...(own.getStore() ?? []).filter((lock) => lock.#acquiring || Lock.isHeld(lock)), this]);
     this.#acquiring = true;
+    this.#refused = false;
+    this.token = this.#hold = null;
     acquiring += 1;
     try {
       this.#namespace = await select(this.#database, 'mlcache.lock_namespace()');
@@ -138,7 +142,7 @@ class Lock {
   }
 
   async renew() {
-    this.#need(this.#hold && await this.#prolong(this.#hold));
+    this.#need(this.#counted && this.#hold && await this.#prolong(this.#hold));
   }
 
   /** @param {api.Database} connection */
@@ -147,12 +151,18 @@ class Lock {
     this.#need(this.token);
     await select(connection, 'mlcache.fence_check($1, $2)', this.name, String(this.#hold?.token));
     // As in SQL, it counts as held until its ttl is over if Redis does not answer.
-    this.#need(this.#hold && await this.#prolong(this.#hold).catch(() => isLive(this.#hold)));
+    this.#need(this.#counted && this.#hold && await this.#prolong(this.#hold).catch(() => isLive(this.#hold)));
   }
 
   async release() {
     this.#need(this.token);
-    this.#need(await this.#giveBack().finally(() => { this.token = null; }));
+    this.#refused = false;
+    const lasted = await this.#giveBack().catch((error) => {
+      this.#refused = true;
+      throw error;
+    });
+    this.token = this.#hold = null;
+    this.#need(lasted);
   }
 
   /** @template T @param {(lock: api.Lock) => Promise<T> | T} work */
@@ -191,6 +201,7 @@ class Lock {
     const hold = holds.get(this.#key) ?? had;
     Object.assign(hold, { token: had.token, mode: had.mode, ttl: this.ttl, until: performance.now() + this.ttl });
     hold.users += 1;
+    this.#counted = true;
     holds.set(this.#key, hold);
     [this.#hold, this.token] = [hold, hold.token];
     taken += 1;
@@ -209,8 +220,8 @@ class Lock {
   /** Returns whether the lock had lasted. */
   async #giveBack() {
     const [key, hold] = [this.#key, this.#hold];
-    this.#hold = null;
-    if (hold) hold.users -= 1;
+    if (hold && this.#counted) hold.users -= 1;
+    this.#counted = false;
     if (hold?.users) return this.#prolong(hold);
     if (holds.get(key) === hold) holds.delete(key);
     // A storage that is in use slows every promise of the process.

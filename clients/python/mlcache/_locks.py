@@ -119,12 +119,14 @@ class BaseLock:
         self._mode = "S" if shared else "X"
         self._namespace = ""
         self._hold: Hold | None = None
+        self._counted = False       # among the users of the hold
         # Two threads or tasks that shared this object would be one owner to Redis.
         self._in_use = threading.Lock()
 
     async def _acquire(self) -> bool:
         if not self._in_use.acquire(blocking=False):
             raise LockError(f"lock {self.name!r} is in use: each holder needs one of its own")
+        self.token = self._hold = None
         try:
             self._namespace, = await select(self._io, "SELECT mlcache.lock_namespace()")
             if hold := await self._join() or await self._contend():
@@ -157,6 +159,7 @@ class BaseLock:
             hold.token, hold.mode, hold.ttl = had.token, had.mode, self._ttl
             hold.until = time.monotonic() + self._ttl / 1000
             hold.users += 1
+            self._counted = True
         self.token, Floor.last_taken = hold.token, object()
         _own.set((*(each for each in _own.get() if each is not hold and each.is_live()), hold))
 
@@ -175,11 +178,12 @@ class BaseLock:
     async def _give_back(self) -> bool:
         """Returns whether the lock had lasted."""
         with _mutex:
-            hold, self._hold = self._hold, None
-            if hold:
+            hold = self._hold
+            if hold and self._counted:
                 hold.users -= 1
                 if not hold.users and _holds.get(self._key) is hold:
                     del _holds[self._key]
+            self._counted = False
         if hold and hold.users:
             return await self._prolong(hold)
         return self._key not in _holds and bool(
@@ -226,7 +230,7 @@ class BaseLock:
             raise LockTimeout(f"lock {self.name!r} was not free within {self._wait} s")
 
     async def _renew(self) -> None:
-        self._need(self._hold and await self._prolong(self._hold))
+        self._need(self._counted and self._hold and await self._prolong(self._hold))
 
     async def _fence(self, connection: Any) -> None:
         self._need(self.token)
@@ -240,12 +244,17 @@ class BaseLock:
     async def _release(self) -> None:
         self._need(self.token)
         try:
-            self._need(await self._give_back())
-        finally:
-            self._forget()
+            lasted = await self._give_back()
+            self.token = self._hold = None
+        finally:        # after an error of Redis it can be released again, or acquired
+            self._set_free()
+        self._need(lasted)
 
     def _forget(self) -> None:
-        self.token = None
+        self.token = self._hold = None
+        self._set_free()
+
+    def _set_free(self) -> None:
         if self._in_use.locked():
             self._in_use.release()
 

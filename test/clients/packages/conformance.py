@@ -505,6 +505,19 @@ class Locks(Scenario):
             self.cache.on_lock("outer", method)
         self.assertIsNone(self.modes())
 
+    def test_a_refused_release_can_be_repeated(self):
+        self.open()
+        self.addCleanup(REDIS.config_set, "min-replicas-to-write", 0)
+        for handle in "outer", "inner":
+            self.take(handle, self.key, owner="work")
+        for handle, method, left in (("inner", "release", "exclusive"),
+                                     ("outer", "acquire", "exclusive"), ("outer", "release", None)):
+            REDIS.config_set("min-replicas-to-write", 1)
+            self.fails("replicas", self.cache.on_lock, handle, "release")
+            REDIS.config_set("min-replicas-to-write", 0)
+            self.cache.on_lock(handle, method)
+            self.assertEqual(self.modes(), left)
+
     def test_a_nested_lock_that_is_not_had_leaves_the_outer_one(self):
         self.open()
         self.take("outer", self.key, owner="work", shared=True)
