@@ -2,13 +2,15 @@
 // Several calls of Redis' functions in one round trip to each master.
 //
 // Calls of mlc_peek are answered without Lua where that is possible: MGET reads the entries and
-// their guards, between two calls of mlc_look (src/redis/lua/hit.lua).
+// their guards, between two calls of mlc_look (src/redis/lua/hit.lua). Only mlc_peek notes a
+// key that may have been evicted, so it is asked the next time for what MGET has missed.
 
 /** @import { Server } from './gateway' */
 /** @import { Redis } from './redis' */
 /** @typedef {{name: string, keys: string[], args: (string | number)[]}} Call */
 
 const KEYS_IN_AN_MGET = 500;
+const MISSES_KEPT = 10000;
 const LOOK_AGAIN_AFTER = 60000; // ms, where the ACLs or the library lack mlc_look
 const ENTRY = /^([0-9a-f]{24})\|([0-9a-f]{24})\|\|(G[0-9a-f]*|)\|\|\|(?:@([^|]+))?\|$/;
 
@@ -26,8 +28,7 @@ function guardOf(key) {
  * @param {string} applied @param {string} namespace
  */
 function peekReply(value, guard, applied, namespace) {
-  // mlc_peek notes what may have been evicted.
-  if (value === null || guard === null) return guard?.includes('||A|') ? ['miss'] : null;
+  if (value === null || guard === null) return ['miss'];
   const entry = ENTRY.exec(guard);
   if (!entry || (entry[4] ?? namespace) !== namespace) return null;
   return ['hit', value, entry[1], entry[2], applied, entry[3]];
@@ -35,6 +36,8 @@ function peekReply(value, guard, applied, namespace) {
 
 class Pipeline {
   #nextLook = 0;
+  /** @type {Set<string>} */
+  #missed = new Set();
 
   /** @param {Redis} redis */
   constructor(redis) {
@@ -48,11 +51,13 @@ class Pipeline {
     const mayLook = this.redis.keepsOrder && performance.now() >= this.#nextLook;
     for (const call of mayLook ? calls : []) {
       const { name, keys: [key], args } = call;
-      if (name === 'mlc_peek' && args[0] === server.namespace && args[1] === 1 && guardOf(key)) {
+      if (name === 'mlc_peek' && args[0] === server.namespace && args[1] === 1 && guardOf(key)
+        && !this.#missed.delete(key)) {
         const master = this.redis.masterName(key);
         if (!peeks.get(master)?.push(call)) peeks.set(master, [call]);
       }
     }
+    if (this.#missed.size > MISSES_KEPT) this.#missed.clear();
     /** @type {Map<Call, Promise<Map<Call, unknown>>>} */
     const looks = new Map();
     for (const own of peeks.values()) {
@@ -93,6 +98,7 @@ class Pipeline {
       for (const [at, call] of values instanceof Error ? [] : chunk.entries()) {
         if (!prefixes.some((/** @type {string} */ prefix) => call.keys[0].startsWith(prefix))) {
           replies.set(call, peekReply(values[2 * at], values[2 * at + 1], applied, namespace));
+          if (replies.get(call)?.[0] === 'miss' && !values[2 * at + 1]?.includes('||A|')) this.#missed.add(call.keys[0]);
         }
       }
     });

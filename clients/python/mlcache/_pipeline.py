@@ -1,7 +1,8 @@
 """Several calls of Redis' functions in one round trip to each master.
 
 Calls of mlc_peek are answered without Lua where that is possible: MGET reads the entries and
-their guards, between two calls of mlc_look (src/redis/lua/hit.lua).
+their guards, between two calls of mlc_look (src/redis/lua/hit.lua).  Only mlc_peek notes a
+key that may have been evicted, so it is asked the next time for what MGET has missed.
 """
 import re
 from typing import Any, NamedTuple, Sequence
@@ -13,6 +14,7 @@ from ._io import REDIS_ERRORS, Argument, Io
 from ._postgres import Server
 
 KEYS_IN_AN_MGET = 500
+MISSES_KEPT = 10_000
 LOOK_AGAIN_AFTER = 60   # seconds, where the ACLs or the library lack mlc_look
 ENTRY = re.compile(r"([0-9a-f]{24})\|([0-9a-f]{24})\|\|(G[0-9a-f]*|)\|\|\|(?:@([^|]+))?\|")
 HASH_TAG = re.compile(r"[^{]*\{[^}]+\}")
@@ -36,6 +38,7 @@ class Pipeline:
         self.io = io
         self.peeks_read_only = False    # ACLs may allow only one of FCALL and FCALL_RO
         self.next_look = 0.0
+        self.missed: set[str] = set()
 
     async def send(self, call: Call) -> Any:
         """Sends one call through the driver, which follows a cluster's redirections."""
@@ -67,7 +70,12 @@ class Pipeline:
 
     async def _ask_master(self, server: Server, calls: list[Call]) -> list[Any]:
         guards = {place: guard for place, call in enumerate(calls)
-                  if call == peek(server, call.keys[0]) and (guard := _guard(call.keys[0]))}
+                  if call == peek(server, call.keys[0]) and call.keys[0] not in self.missed
+                  and (guard := _guard(call.keys[0]))}
+        if len(self.missed) > MISSES_KEPT:
+            self.missed.clear()
+        elif self.missed:
+            self.missed.difference_update([call.keys[0] for call in calls])
         if len(guards) < 2 or time.monotonic() < self.next_look:
             guards = {}
         replies: dict[int, Any] = {}
@@ -128,6 +136,8 @@ class Pipeline:
                     if not calls[place].keys[0].startswith(prefixes) and (
                             reply := _peek_reply(value, guard, applied, server.namespace)):
                         replies[place] = reply
+                        if reply[0] == "miss" and "||A|" not in (guard or ""):
+                            self.missed.add(calls[place].keys[0])
 
 
 def _guard(key: str) -> str | None:
@@ -144,8 +154,8 @@ def _guard(key: str) -> str | None:
 
 def _peek_reply(value: str | None, guard: str | None, applied: str, namespace: str) -> Any:
     """What mlc_peek would answer, or None where it must be asked."""
-    if value is None or guard is None:      # mlc_peek notes what may have been evicted
-        return ["miss"] if guard and "||A|" in guard else None
+    if value is None or guard is None:
+        return ["miss"]
     entry = ENTRY.fullmatch(guard)
     if not entry or entry[4] not in (None, namespace):
         return None

@@ -132,7 +132,9 @@ class OnOneRedis(Anywhere):
     def test_evicted_keys_return(self):
         self.open()
         self.settle()
+        until(lambda: b"mlc_peek" not in self.sent(self.names, self.keys))
         REDIS.delete(*self.keys)
+        self.assertNotIn(b"mlc_peek", self.sent(self.names, self.keys))
         until(lambda: self.names(self.keys) and REDIS.exists(*self.keys) == len(self.keys))
 
     def test_acls_without_the_look_suffice(self):
