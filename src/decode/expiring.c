@@ -43,7 +43,7 @@ add_set(MlcBatch *batch, MlcRelayRule *rule, const MlcEvent *of, const char *bod
 
 /* Returns whether the copy is still of use. */
 static bool
-touch(MlcBatch *batch, MlcBatchEvent *copy, const MlcEvent *event, int64 ttl, MlcVersion version, TimestampTz committed)
+touch(MlcBatch *batch, MlcRelayRule *rule, MlcBatchEvent *copy, const MlcEvent *event, int64 ttl, MlcVersion version, TimestampTz committed)
 {
 	MlcBody		body;
 	bool		expiring;
@@ -61,7 +61,7 @@ touch(MlcBatch *batch, MlcBatchEvent *copy, const MlcEvent *event, int64 ttl, Ml
 	 */
 	version.lsn--;
 	if (expiring)
-		add_set(batch, copy->rule, event, copy->payload, copy->payloadlen, version, copy->committed);
+		add_set(batch, rule, event, copy->payload, copy->payloadlen, version, copy->committed);
 	return ttl != 0;
 }
 
@@ -88,6 +88,6 @@ mlc_expiring_note(MlcBatch *batch, MlcRelayRule *rule, const MlcEvent *event, Ml
 		add_set(copies, rule, event, event->payload, event->payloadlen, version, committed);
 	}
 	else if ((copy = mlc_batch_find(copies, rule, MLC_OP_SET, event->key, event->keylen)) != NULL && copy->op == MLC_OP_SET &&
-			 !(has_body && event->op == MLC_OP_TOUCH && touch(batch, copy, event, body.ttl, version, committed)))
+			 !(has_body && event->op == MLC_OP_TOUCH && touch(batch, rule, copy, event, body.ttl, version, committed)))
 		copy->op = MLC_OP_DELETE;
 }

@@ -132,13 +132,14 @@ static const char *
 pinned_prefixes(List *names)
 {
 	List	   *prefixes = NIL;
+	ListCell   *lc;
 
 	foreach_ptr(char, name, names)
 		prefixes = lappend(prefixes, psprintf("%s:", name));
-	foreach_ptr(char *, row, mlc_spi_run("SELECT DISTINCT split_part(convert_from(substr(tgargs, 1, position(decode('00', 'hex') IN tgargs) - 1),"
-										 " getdatabaseencoding()) || ':', '{', 1)"
-										 " FROM pg_trigger WHERE tgfoid = 'mlcache.fence_guard'::regproc AND tgnargs = 2"))
-		prefixes = lappend(prefixes, row[0]);
+	foreach(lc, mlc_spi_run("SELECT DISTINCT split_part(convert_from(substr(tgargs, 1, position(decode('00', 'hex') IN tgargs) - 1),"
+							" getdatabaseencoding()) || ':', '{', 1)"
+							" FROM pg_trigger WHERE tgfoid = 'mlcache.fence_guard'::regproc AND tgnargs = 2"))
+		prefixes = lappend(prefixes, *(char **) lfirst(lc));
 	return mlc_spi_texts(prefixes);
 }
 
