@@ -48,6 +48,22 @@ class Claims(LibraryTest):
     def holds(self, holder):
         return self.fcall("mlc_holds", [], "db", holder)
 
+    def test_a_barrier(self):
+        self.claim()
+        self.cache()
+        self.fcall("mlc_barrier", [], "db", "stranger", V(900))
+        self.assertEqual(self.get()[0], "hit")
+        for lsn in 300, 200:
+            self.fcall("mlc_barrier", [], "db", "a-1", V(lsn))
+        for lsn, armed, answer in (200, "in part n1", "unarmed"), (300, "n1", "hit"):
+            self.fcall("mlc_publish", [], "db", "n1", *[V(lsn)] * 3)
+            self.assertEqual([self.fcall("mlc_armed", [], "db"), self.get()[0]], [armed, answer])
+
+    def test_suspend_wants_the_nonce(self):
+        self.claim()
+        for nonce, ended in ("n0", 0), ("n1", 1):
+            self.assertEqual(self.fcall("mlc_suspend", [], "db", "a-1", nonce), ended)
+
     def leave(self, step, visit="v1"):
         return self.fcall("mlc_leave", [], "db", visit, step)
 

@@ -97,6 +97,8 @@ sub purged
 
 is(purged('UPDATE plain SET n = 2 WHERE id <= 5000', 'plain'), 'kept', 'at the threshold other entries stay');
 is(purged('UPDATE plain SET n = 3 WHERE id <= 5001', 'plain'), 'purged', '...but not past it');
+is(purged('UPDATE fresh SET n = 3 WHERE id <= 5000', 'fresh'), 'purged', 'a row that is sent with its value counts twice');
+is(purged('UPDATE copy SET n = 3 WHERE id <= 5000', 'copy'), 'kept', '...unless a purge would load it again');
 is(purged('BEGIN; UPDATE fresh SET n = 4 WHERE id <= 1100; UPDATE plain SET n = 4;'
 		  . ' UPDATE heard SET n = 4 WHERE id <= 200; COMMIT', qw(fresh plain heard)),
 	'kept purged kept', 'small changes beside a large one are delivered singly');

@@ -572,8 +572,8 @@ local function mlc_begin(keys, args)
 	need_name('system identifier', args[3])
 	need_version('applied', args[4])
 	terms[args[1]], read_sets.terms[args[1]] = nil, nil
-	armed[args[1]] = nil
 	barriers.versions[args[1]] = nil		-- it is armed only once it has all commits so far
+	armed[args[1]] = nil
 	redis.call('HSET', key, 'nonce', args[2], 'sysid', args[3], 'applied', args[4],
 		'applying', args[4])
 	return redis.status_reply('OK')
