@@ -9,7 +9,7 @@ PEEK = GET.replace("mlc_get", "near.peek")
 MUTANTS = [("hits: " + name, old, new, ["Hit." + test]) for name, old, new, test in [
     *((f"{who} ignores {what}", old, old.replace(check, "false"), "test_states")
       for who, old in (("get", GET), ("peek", PEEK)) for what, check in CHECKS.items()),
-    ("floors do not count", "armed[ns] or voids.floors[ns] or", "armed[ns] or", "test_states"),
+    ("floors do not count", "voids.floors[ns] or closings", "closings", "test_states"),
     ("closings do not count", "[ns] or closings.owners[ns] then", "[ns] then", "test_states"),
     ("memory is read once", "reading.ns, reading.epoch = false,", "reading.epoch =", "test_states"),
     ("any stamp will do", "last == stamped or last == '||||'", "last", "test_guards"),

@@ -90,6 +90,27 @@ guards('fetch-role', qr/bob/, qr/ann/,
 		$session->ask("SET ROLE bob; $read");
 	});
 
+# A crash must not undo what Redis holds.  The relay and the WAL writer would flush it too.
+$t->set_relay_conf('wal_writer_delay = 10s');
+my $relay = $t->hold('relay-turn');
+
+$t->wait_held('relay-turn');
+like($t->sql(<<'SQL'), qr/t$/, 'a fill flushes the commits that it has seen');
+SET synchronous_commit = off;
+UPDATE item SET n = 1 WHERE id = 29 RETURNING pg_current_wal_insert_lsn() AS written \gset
+SELECT mlcache.get('item:29');
+SELECT pg_current_wal_flush_lsn() > :'written';
+SQL
+$relay->quit;
+
+# Redis removes an entry whose fill may have seen the change.
+$t->sql("SELECT mlcache.attach('item', key => 'copy:{id}', action => 'replicate')");
+$t->wait_published;
+$t->wait_for('the replica', sub { $t->redis->command('EXISTS', 'copy:28') });
+$t->redis->command('SETRANGE', 'mlc:{copy:28}', 40, 1);
+$t->sql('UPDATE item SET n = 1 WHERE id = 28');
+$t->ok_soon(sub { ($t->redis->command('GET', 'copy:28') // '') =~ $new }, 'a replicated row that is removed so comes back');
+
 my $standby = $t->new_standby('standby');
 
 guards('get-standby', qr/lease|busy/, $old,

@@ -79,6 +79,10 @@ is(served($original), 'original', 'a strong commit of a copy writes nothing thro
 is(value($copy), 'copy', 'the copy reads its own row before its relay has looked');
 is($copy->("SET mlcache.fault_points = 'claim-session=skip'; SELECT mlcache.get('a:1')::json->>'v'"),
 	'original', 'but not without asking whose the namespace is');
+$copy->("SET mlcache.fault_points = 'strong-stranger=skip'; UPDATE a SET v = 'copy' || v");
+unlike($redis->command('GET', 'a:1') // '', qr/original/, 'nor does its commit spare the original without asking');
+$copy->("UPDATE a SET v = 'copy'");
+$redis->command('DEL', 'a:1', 'mlc:{a:1}');
 
 $beside->append_conf('postgresql.conf', 'mlcache.relay_enabled = on');
 $beside->reload;

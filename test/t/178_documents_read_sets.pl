@@ -88,6 +88,8 @@ is(left(q{INSERT INTO page VALUES (jsonb_build_object('slug', repeat('a', 170000
 attach("'lucky:{c}:{n}', 'SELECT total FROM purchase WHERE customer = {c} AND random() < 2 LIMIT {n}', ttl => '1 h'");
 is(left('UPDATE purchase SET total = 11 WHERE customer = 5', 'lucky:5:1', 'lucky:6:1'), '',
 	'a load that cannot be recorded is cached, and goes with any change');
+$t->sql("SET mlcache.fault_points = 'readset-all-rows=skip'; SELECT mlcache.get('lucky:5:2')");
+is(left('UPDATE purchase SET total = 12 WHERE customer = 5', 'lucky:5:2'), 'lucky:5:2', 'without the tags of all rows it stays');
 
 # Whether a load is cached that a change has overtaken after its snapshot.
 sub overtaken
