@@ -56,7 +56,7 @@ class Claims(LibraryTest):
         for lsn in 300, 200:
             self.fcall("mlc_barrier", [], "db", "a-1", V(lsn))
         for lsn, armed, answer in (200, "in part n1", "unarmed"), (300, "n1", "hit"):
-            self.fcall("mlc_publish", [], "db", "n1", *[V(lsn)] * 3)
+            self.fcall("mlc_publish", [], "db", "n1", V(lsn - 100), V(lsn), V(lsn))
             self.assertEqual([self.fcall("mlc_armed", [], "db"), self.get()[0]], [armed, answer])
 
     def test_suspend_wants_the_nonce(self):

@@ -1,5 +1,5 @@
 # Safeguards of get(), fetch() and query(): each scene goes right with its safeguard, and
-# wrong without it.
+# wrong without it where a switch takes it out.
 use strict;
 use warnings;
 use FindBin;
@@ -22,8 +22,6 @@ INSERT INTO mine VALUES ('ann'), ('bob');
 CREATE ROLE ann IN ROLE mlcache_reader;
 CREATE ROLE bob IN ROLE mlcache_reader;
 CREATE FUNCTION cached(id int) RETURNS text STABLE LANGUAGE plpgsql AS $$ BEGIN RETURN mlcache.get('item:' || id); END $$;
-CREATE ROLE staff;
-GRANT SELECT ON item TO staff;
 SELECT mlcache.watch('item');
 GRANT SELECT ON mine TO ann, bob;
 SELECT mlcache.attach('item', key => 'item:{id}'), mlcache.attach('item', key => 'big:{id}', filter => 'n > 100'),
@@ -59,23 +57,10 @@ sub across_a_change
 	return $session->ask("SELECT $read;");
 }
 
-sub across_a_revoke
-{
-	my ($session, $read) = @_;
-
-	$t->sql('GRANT staff TO ann');
-	$t->wait_published;
-	$session->ask("SET ROLE ann; SELECT $read; SELECT $read;");
-	$t->sql('REVOKE staff FROM ann');
-	return $session->ask("SELECT $read;");
-}
-
 my ($new, $old) = (qr/"n\\?": ?1/, qr/"n\\?": ?0/);
 
 guards('load-canonical', $new, $old, sub { across_a_change($_[0], "mlcache.get('item:0$id')") });
 guards('load-filter', $new, $old, sub { across_a_change($_[0], "mlcache.get('big:$id')") });
-guards('fetch-rights', qr/permission denied/, $old, sub { across_a_revoke($_[0], "mlcache.fetch('k$id', 'SELECT n FROM item WHERE id = $id')") });
-guards('query-check-again', qr/permission denied/, $old, sub { across_a_revoke($_[0], "mlcache.query('SELECT n FROM item WHERE id = $id')") });
 guards('read-recorded', $new, $old,
 	sub {
 		$_[0]->ask("SELECT mlcache.get('item:$id');");

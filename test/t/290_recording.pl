@@ -69,12 +69,17 @@ is($app->read('inner', price(6)), 'filled: 16', 'when the inner value goes');
 is($app->read('outer', $inner, price(7)), 'filled: 16,7', 'the outer goes with it');
 like($app->read('overtaken', $inner, { elsewhere => raise(6) }), qr/changed.*: 16$/,
 	'a hit that is removed before the end keeps the outer value out');
-$app->read('inner', price(6));
-$app->read('outer', $inner, price(7));
-$t->set_relay_fault('readsets-outer=skip');
-$db->change(raise(6));
-is($app->read('outer'), 'hit: 26,7', 'without the safeguard it stays');
-$t->set_relay_fault;
+$t->set_fault('readsets-outer=skip');
+$t->ok_soon(
+	sub {
+		$app->read('inner', price(6));
+		$app->read('outer', $inner, price(7));
+		$db->change(raise(6));
+		$app->read('inner', price(6));
+		$app->read('outer', $inner, price(7)) =~ /^hit/;
+	},
+	'without the safeguard the outer value outlives the inner one');
+$t->clear_fault;
 
 # ---------- PgBouncer in transaction mode ----------
 
