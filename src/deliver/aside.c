@@ -67,7 +67,7 @@ void
 mlc_aside_put_overdue(MlcVersion end)
 {
 	bool		others_wait = false;
-	bool		to_reconnect = mlc_target_any(MLC_TARGET_DOWN) && !MLC_FAULT_SKIP("relay-aside-down");
+	bool		to_reconnect = mlc_target_any(MLC_TARGET_DOWN);
 
 	foreach_ptr(MlcTarget, target, mlc_targets)
 	{

@@ -13,7 +13,6 @@
 #include "postgres.h"
 
 #include "access/xact.h"
-#include "base/fault.h"
 #include "base/utf8.h"
 #include "catalog/pg_type.h"
 #include "decode/catalogs.h"
@@ -155,8 +154,6 @@ mlc_shape_tell(MlcTarget *target, int32 id)
 	bool		decoding = IsTransactionState();
 	bool		good;
 
-	if (MLC_FAULT_SKIP("relay-shapes"))
-		return true;
 	if (!decoding)
 	{
 		mlc_catalogs_forget();

@@ -350,7 +350,7 @@ mlc_fill_reads(MlcRead *reads, int n, const char *token, bool own_snapshot,
 		else if (!flushed)
 		{
 			/* a commit that nobody has flushed may yet be lost in a crash */
-			if (!RecoveryInProgress() && !MLC_FAULT_SKIP("get-flush"))
+			if (!RecoveryInProgress())
 				XLogFlush(hi.lsn);
 			flushed = true;
 			MLC_FAULT("get-before-fill");

@@ -29,7 +29,6 @@
 #include "access/htup_details.h"
 #include "access/xact.h"
 #include "base/compat.h"
-#include "base/fault.h"
 #include "base/list.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_class.h"
@@ -492,13 +491,12 @@ check(MlcQuery *query, char **params)
 	query->uncacheable = "It has no single plan.";
 	if (plan == NULL)
 		return;
-	if (!MLC_FAULT_SKIP("fetch-rights"))
-		mlc_check_permissions(linitial_node(PlannedStmt, plan->stmt_list));
+	mlc_check_permissions(linitial_node(PlannedStmt, plan->stmt_list));
 	(void) look((Node *) linitial(source->query_list), &found);
 	if (found.writes && !query->recorded)
 		refuse(query, found.writes);
 	query->writes = found.writes;
-	if (query->started != plan->generation && !MLC_FAULT_SKIP("fetch-rights"))
+	if (query->started != plan->generation)
 	{
 		check_execute(query, linitial_node(PlannedStmt, plan->stmt_list), params);
 
@@ -571,7 +569,7 @@ is_checked(MlcQuery *query)
 	if (query->checked_at != mlc_inval_changes && query->meant_at == mlc_inval_meanings &&
 		!TransactionIdIsValid(GetTopTransactionIdIfAny()))
 		query->checked_at = query->used_at = mlc_inval_changes;
-	return query->checked_at == mlc_inval_changes || MLC_FAULT_SKIP("query-check-again");
+	return query->checked_at == mlc_inval_changes;
 }
 
 static MlcQuery *

@@ -111,8 +111,7 @@ answer(const MlcQueryCall *call, MlcResult *result)
 		scope = make_key(call, result, load.key);
 
 	/* Whoever has the lease will probably give it back without a fill. */
-	result->read.impatient = mlc_queries_was_refused(mlc_query_name(result->query)) &&
-		!MLC_FAULT_SKIP("query-impatient");
+	result->read.impatient = mlc_queries_was_refused(mlc_query_name(result->query));
 	if (result->by_stamps && result->why == NULL)
 		mlc_stamped_answer(result, load.key, NULL);
 	else if (mlc_result_look(result))

@@ -220,8 +220,6 @@ accept_role(MlcConn *conn, const MlcReply *reply)
 		reply->elements[0]->str &&
 		strcmp(reply->elements[0]->str, "master") == 0)
 		return true;
-	if (MLC_FAULT_SKIP("conn-role"))
-		return true;
 	if (reply->type == MLC_REPLY_ERROR)
 		mlc_wire_set_error(conn, MLC_REDIS_NO_CONNECTION, UNREACHABLE,
 						   "Redis at %s does not say whether it is the master: %s",

@@ -90,7 +90,7 @@ retention_limit(void)
 		megabytes = max_slot_wal_keep_size_mb;
 	if (mlc_slot_max_retained >= 0)
 		megabytes = Min(megabytes, (uint64) mlc_slot_max_retained);
-	if (megabytes == PG_UINT64_MAX || MLC_FAULT_SKIP("relay-window-limit"))
+	if (megabytes == PG_UINT64_MAX)
 		return PG_UINT64_MAX;
 	return Max(megabytes, 1) * 1024 * 1024;
 }

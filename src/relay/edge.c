@@ -15,7 +15,6 @@
  */
 #include "postgres.h"
 
-#include "base/fault.h"
 #include "base/list.h"
 #include "decode/intake.h"
 #include "decode/large.h"
@@ -47,8 +46,7 @@ static List *listings = NIL;	/* StringInfo */
 static void
 close_gap(MlcPurger *purger)
 {
-	if (!MLC_FAULT_SKIP("edge-gap"))
-		mlc_purger_add(purger, NULL, 0, mlc_intake_position().lsn);
+	mlc_purger_add(purger, NULL, 0, mlc_intake_position().lsn);
 }
 
 /* Takes the purger of this cache out of the list, or makes one. */
@@ -264,8 +262,6 @@ applied_by_redis(XLogRecPtr sent)
 {
 	XLogRecPtr	lowest = sent;
 
-	if (MLC_FAULT_SKIP("edge-order"))
-		return sent;
 	foreach_ptr(MlcTarget, target, mlc_targets)
 	{
 		if (mlc_target_is_live(target))

@@ -65,7 +65,7 @@ mlc_flow_send(MlcBatch *batch, MlcVersion end)
 	if (flight == NULL)
 		flight = mlc_batch_create(TopMemoryContext, "flight");
 	mlc_flow_finish();
-	if (batch->purges != NIL && !MLC_FAULT_SKIP("relay-claim-first"))
+	if (batch->purges != NIL)
 		check_claims(batch->purges);
 	mlc_batch_swap(flight, batch);
 	flight_end = end;

@@ -11,7 +11,6 @@
  */
 #include "postgres.h"
 
-#include "base/fault.h"
 #include "base/guc.h"
 #include "base/list.h"
 #include "base/wal.h"
@@ -94,7 +93,7 @@ static bool
 needs_reload(const MlcBatchEvent *event, bool answered)
 {
 	if (answered)
-		return event->suspect && !MLC_FAULT_SKIP("relay-suspect");
+		return event->suspect;
 	return event->op == MLC_OP_REFRESH || meets_reload(event);
 }
 
