@@ -31,11 +31,15 @@
 #include "recheck/ring.h"
 #include "redis/hosts.h"
 #include "report/report.h"
+#include "results/hints.h"
 #include "results/key.h"
 #include "results/mode.h"
+#include "results/notes.h"
 #include "results/prepared.h"
 #include "results/replay.h"
 #include "results/shapes.h"
+#include "results/verified.h"
+#include "rule/opaque.h"
 #include "shm/commits.h"
 #include "shm/directory.h"
 #include "shm/grants.h"
@@ -56,6 +60,7 @@ void		_PG_init(void);
 void
 _PG_init(void)
 {
+	mlc_opaque_define_setting();
 	mlc_guc_define();
 	mlc_hooks_install();
 	if (!process_shared_preload_libraries_in_progress)
@@ -86,9 +91,12 @@ _PG_init(void)
 	mlc_dropped_init();
 	mlc_registry_init();
 	mlc_stamps_init();
+	mlc_hints_init();
 	mlc_ring_init();
+	mlc_verified_init();
 	mlc_prepared_init();
 	mlc_mode_init();
+	mlc_notes_init();
 	mlc_replay_init();
 	mlc_shapes_init();
 	mlc_key_init();

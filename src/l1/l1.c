@@ -23,6 +23,7 @@
 #include "l1/l1.h"
 #include "l1/partition.h"
 #include "l1/store.h"
+#include "port/pg_bitutils.h"
 #include "storage/lwlock.h"
 
 /*
@@ -31,6 +32,9 @@
  */
 #define MLC_L1_TAIL_LEN(ntags) \
 	((ntags) == 0 ? 0 : sizeof(uint64) + (ntags) * sizeof(MlcL1Tag))
+
+/* The worth of a line is log2 of the ns that a hit saves for each kB.  This is for a round trip to Redis. */
+#define WORTH_OF_COPY 17
 
 /* ---- tags ---- */
 
@@ -110,8 +114,7 @@ copy_line(MlcStore *store, const MlcLine *line, uint16 db, uint32 keylen,
 	if (!mlc_store_holds(store, value, vallen) ||
 		!mlc_store_holds(store, value + vallen, MLC_L1_TAIL_LEN(ntags)) ||
 		!tags_are_good(database, value + vallen, ntags) ||
-		(line->epoch != pg_atomic_read_u32(&database->epoch) &&
-		 !MLC_FAULT_SKIP("l1-epoch")) ||
+		line->epoch != pg_atomic_read_u32(&database->epoch) ||
 		(expiry != 0 && mlc_clock_coarse_ms() >= expiry))
 		return false;
 	hit->rule = line->rule;
@@ -147,8 +150,7 @@ look_unlocked(MlcPartition *partition, uint64 hash, uint16 db, const char *key,
 	found = copy_line(store, line, db, keylen, hit);
 	MLC_FAULT("l1-copied");
 	pg_read_barrier();
-	if (likely(pg_atomic_read_u32(&partition->changes) == changes) ||
-		MLC_FAULT_SKIP("l1-unlocked"))
+	if (likely(pg_atomic_read_u32(&partition->changes) == changes))
 		return found;
 	if (found && hit->value)
 		pfree(hit->value);
@@ -327,9 +329,8 @@ take_ticket(const char *key, uint32 keylen, bool held, MlcL1Ticket *ticket)
 	bit = ticket->hash % MLC_L1_FILTER_BITS;
 	number = mlc_partition_number(ticket->hash);
 	partition = mlc_partition_begin(number);
-	if (((database->filter[bit / 8] & (1 << (bit % 8))) == 0 &&
-		 pg_atomic_read_u32(mlc_l1_closings(ticket->hash)) == 0) ||
-		MLC_FAULT_SKIP("l1-closed"))
+	if ((database->filter[bit / 8] & (1 << (bit % 8))) == 0 &&
+		pg_atomic_read_u32(mlc_l1_closings(ticket->hash)) == 0)
 	{
 		MlcL1Cell  *cell = mlc_partition_ticket(partition, ticket->hash);
 		MlcStore   *store = mlc_partition_store(partition);
@@ -381,6 +382,7 @@ mlc_l1_fill(MlcL1Ticket *ticket, const char *key, uint32 keylen, int32 rule,
 	like.ntags = ntags;
 	like.absent = value == NULL;
 	like.rule = rule;
+	like.worth = WORTH_OF_COPY;
 	like.expiry = ttl == 0 ? 0 : mlc_clock_coarse_ms() + ttl;
 	like.lo_tli = lo.tli;
 	like.lo_lsn = lo.lsn;
@@ -392,8 +394,7 @@ mlc_l1_fill(MlcL1Ticket *ticket, const char *key, uint32 keylen, int32 rule,
 	number = mlc_partition_number(ticket->hash);
 	partition = mlc_partition_begin(number);
 	cell = mlc_partition_ticket(partition, ticket->hash);
-	good = (cell->hash == ticket->hash && cell->token == ticket->token) ||
-		MLC_FAULT_SKIP("l1-ticket");
+	good = cell->hash == ticket->hash && cell->token == ticket->token;
 	if (good)
 	{
 		cell->token = 0;
@@ -434,9 +435,10 @@ mlc_l1_largest_stamped(void)
 }
 
 bool
-mlc_l1_put_stamped(MlcHash128 key, const text * value)
+mlc_l1_put_stamped(MlcHash128 key, const text * value, int64 saving)
 {
-	const MlcLine like = {.db = MLC_L1_STAMPED};
+	uint64		per_kb = (uint64) saving * 1024 / (sizeof(MlcLine) + sizeof(key) + VARSIZE(value));
+	const MlcLine like = {.db = MLC_L1_STAMPED,.worth = (uint8) pg_leftmost_one_pos64(per_kb | 1)};
 	int			number = mlc_partition_number(key.low);
 	bool		stored;
 

@@ -80,11 +80,24 @@ mlc_readtag_logged(uint64 relation)
 	return mlc_readtag_value(relation, 0, 2);
 }
 
+/* A name with all these bits has a hint (results/hints.c).  One that has them by chance does no harm. */
+#define MLC_READTAG_HINTED (UINT64CONST(0xfffff) << 32)
+
 /* For stamps: the name of the rows that were not followed one by one.  Every load of the table carries it. */
 static inline uint64
 mlc_readtag_unseen(uint64 relation)
 {
-	return mlc_readtag_value(relation, 0, 3);
+	return mlc_readtag_value(relation, 0, 3) | MLC_READTAG_HINTED;
+}
+
+/*
+ * For stamps: its mask has keys, which are the bits of columns and expressions.  A commit has those
+ * that some row was not named by, and a load those whose values it carries.
+ */
+static inline uint64
+mlc_readtag_unnamed(uint64 relation)
+{
+	return mlc_readtag_value(relation, 0, 5) | MLC_READTAG_HINTED;
 }
 
 /* For stamps, under row security: the name of the rows that were updated, or deleted from a partition. */
@@ -92,6 +105,13 @@ static inline uint64
 mlc_readtag_revised(uint64 relation)
 {
 	return mlc_readtag_value(relation, 0, 4);
+}
+
+/* For stamps: a name of a relation that only DDL names. */
+static inline uint64
+mlc_readtag_altered(Oid dbid, Oid relid)
+{
+	return mlc_readtag_value(mlc_readtag_relation(dbid, relid), 0, PG_UINT32_MAX);
 }
 
 /* The name that a load carries for another entry whose value it has used. */

@@ -20,22 +20,22 @@
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/list.h"
+#include "catalog/pg_am.h"
 #include "catalog/pg_inherits.h"
-#include "catalog/pg_language.h"
 #include "catalog/pg_type.h"
 #include "l1/l1.h"
 #include "nodes/nodeFuncs.h"
-#include "record/carry.h"
-#include "record/verdict.h"
+#include "record/conditions.h"
+#include "record/observe.h"
 #include "results/hit.h"
 #include "results/miss.h"
 #include "results/sample.h"
 #include "results/tuples.h"
+#include "rule/opaque.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
 #include "utils/snapmgr.h"
-#include "utils/syscache.h"
 
 /* Of each shape, the audit knows the first loads and then one in so many. */
 #define SAMPLED 64
@@ -46,13 +46,13 @@ typedef struct MlcStatementLoad
 	DestReceiver receiver;		/* stands before the client's */
 	DestReceiver *client;
 	MlcEntryLoad entry;
+	MlcRecheckLoad recheck;
 	MlcShape   *shape;
 	QueryDesc  *query;			/* NULL until it has started */
 	bool		active;			/* inside one of the calls */
+	bool		is_planned;		/* before it began */
 	int64		planning_ns;
 	int64		spent_ns;		/* while active: less the clock */
-	List	   *inner_relations;	/* Oids, of the statements in its
-									 * functions */
 	StringInfoData rows;
 } MlcStatementLoad;
 
@@ -60,40 +60,21 @@ MlcStatementLoad *mlc_loading = NULL;
 
 /* ---- judging ---- */
 
-/* Has a user written it in another language than C? */
-static bool
-is_interpreted(Oid function)
-{
-	Oid			language;
-
-	if (function < FirstNormalObjectId)
-		return false;
-	language = GetSysCacheOid1(PROCOID, Anum_pg_proc_prolang, ObjectIdGetDatum(function));
-	return language != INTERNALlanguageId && language != ClanguageId;
-}
-
-/* The verdict lets some volatile functions pass, for those who have asked for a cache. */
-static bool
-judge_function(Oid function, void *arg)
-{
-	if (func_volatile(function) == PROVOLATILE_VOLATILE)
-		mlc_recording_refuse("It calls %s(), which is VOLATILE.", get_func_name(function));
-	mlc_loading->entry.open_ended |= is_interpreted(function);
-	return false;
-}
-
 static bool
 judge_node(Node *node, void *arg)
 {
+	const char *reason;
+
 	if (node == NULL)
 		return false;
 	if (IsA(node, Query))
-		return query_tree_walker((Query *) node, judge_node, NULL, QTW_IGNORE_JOINALIASES);
+		return query_tree_walker((Query *) node, judge_node, NULL, QTW_IGNORE_JOINALIASES | QTW_EXAMINE_SORTGROUP);
+	if ((reason = mlc_opaque_distrust_node(node)) != NULL && !MLC_FAULT_SKIP("results-libraries"))
+		mlc_recording_refuse("%s", reason);
 
 	/* The number of an anonymous row type means another type in each session. */
 	if (IsA(node, Param) && ((Param *) node)->paramkind == PARAM_EXTERN && get_typtype(exprType(node)) == TYPTYPE_PSEUDO)
 		mlc_recording_refuse("It has a parameter of a pseudo-type.");
-	(void) check_functions_in_node(node, judge_function, NULL);
 	return expression_tree_walker(node, judge_node, NULL);
 }
 
@@ -115,7 +96,8 @@ end(const char *refusal)
 	MlcStatementLoad *load = mlc_loading;
 
 	mlc_loading = NULL;
-	mlc_shapes_loaded(load->shape, load->spent_ns, refusal);
+	mlc_shapes_loaded(load->shape, refusal);
+	mlc_verified_release(refusal == NULL);
 	mlc_recording_end(load->entry.recording);
 }
 
@@ -163,10 +145,12 @@ mlc_miss_abort_subxact(SubTransactionId subxact)
 {
 	if (mlc_loading && mlc_loading->entry.recording->subxact >= subxact)
 		mlc_loading = NULL;
+	if (mlc_loading == NULL)
+		mlc_verified_release(false);
 }
 
 void
-mlc_miss_begin(MlcShape *shape, MlcHash128 key, Query *query, bool is_planned)
+mlc_miss_begin(MlcShape *shape, MlcHash128 key, Query *query)
 {
 	MlcEntryLoad entry;
 
@@ -175,12 +159,14 @@ mlc_miss_begin(MlcShape *shape, MlcHash128 key, Query *query, bool is_planned)
 	mlc_loading = MemoryContextAllocZero(entry.recording->context, sizeof(MlcStatementLoad));
 	mlc_loading->entry = entry;
 	mlc_loading->shape = shape;
+	mlc_loading->is_planned = true;
 	mlc_loading->active = true;
+	mlc_loading->entry.statement = &mlc_loading->recheck;
+	mlc_loading->recheck.began_us = mlc_clock_us();
+	entry.recording->conditions = mlc_conditions_create(entry.recording->context);
 	(void) judge_node((Node *) query, NULL);
 	judge_columns(query);
-	if (is_planned)
-		mlc_verdict_planning(query);
-	mlc_carry_keyed(query);
+	mlc_observe_query(query);
 	mlc_loading->spent_ns = -mlc_clock_ns();
 	(void) suspend(mlc_loading);
 }
@@ -188,6 +174,7 @@ mlc_miss_begin(MlcShape *shape, MlcHash128 key, Query *query, bool is_planned)
 void
 mlc_miss_before_planning(MlcEffects *effects)
 {
+	mlc_loading->is_planned = false;
 	resume(mlc_loading);
 	mlc_effects_begin(effects);
 }
@@ -203,34 +190,21 @@ mlc_miss_after_planning(MlcEffects *effects)
 }
 
 void
-mlc_miss_call(Oid function)
-{
-	if (mlc_loading->active)
-		(void) judge_function(function, NULL);
-	else
-		mlc_miss_interrupt();
-}
-
-void
 mlc_miss_other_statement(const PlannedStmt *stmt)
 {
-	MemoryContext old;
-
 	mlc_miss_interrupt();
 	if (mlc_loading == NULL)
 		return;
 	if (ExecutorCheckPerms_hook != NULL && stmt->relationOids != NIL)
 		mlc_recording_refuse("Its functions read tables, and an extension such as pgaudit observes that.");
-	old = MemoryContextSwitchTo(mlc_loading->entry.recording->context);
-	mlc_loading->inner_relations = list_concat_unique_oid(mlc_loading->inner_relations, stmt->relationOids);
 	mlc_loading->entry.open_ended = true;
-	MemoryContextSwitchTo(old);
 }
 
 void
 mlc_miss_start(ExecutorStart_hook_type start, QueryDesc *query)
 {
 	MlcStatementLoad *load = mlc_loading;
+	ErrorContextCallback messages;
 	MemoryContext old;
 
 	/* The portal may have taken its snapshot before the load read the clock. */
@@ -246,7 +220,11 @@ mlc_miss_start(ExecutorStart_hook_type start, QueryDesc *query)
 	load->query = query;
 	load->entry.recording->keyed_plan = query->plannedstmt;
 	resume(load);
+
+	/* Pruning partitions calls functions. */
+	mlc_effects_listen(&messages);
 	start(query, 0);
+	error_context_stack = messages.previous;
 	old = MemoryContextSwitchTo(load->entry.recording->context);
 	mlc_tuples_begin(&load->rows, query->tupDesc);
 	MemoryContextSwitchTo(old);
@@ -293,18 +271,24 @@ end_rows(DestReceiver *self)
 	client->rShutdown(client);
 }
 
+/*
+ * The strategy means equality only in a B-tree, and a key WITHOUT OVERLAPS is unique in GiST.  A comparison
+ * that is not immutable converts the key: two timestamps equal one timestamptz when summer time begins.
+ */
 static bool
 finds_one_row(const IndexScanState * scan)
 {
 	Form_pg_index index = scan->iss_RelationDesc->rd_index;
-	bool		one = index->indisunique && index->indimmediate && scan->iss_NumScanKeys == index->indnkeyatts;
+	bool		one = scan->iss_RelationDesc->rd_rel->relam == BTREE_AM_OID &&
+	index->indisunique && index->indimmediate && scan->iss_NumScanKeys == index->indnkeyatts;
 
 	for (int i = 0; one && i < scan->iss_NumScanKeys; i++)
 	{
 		const ScanKeyData *key = &scan->iss_ScanKeys[i];
 
 		one = key->sk_attno == i + 1 && key->sk_strategy == BTEqualStrategyNumber &&
-			(key->sk_flags & (SK_SEARCHARRAY | SK_SEARCHNULL | SK_ROW_HEADER)) == 0;
+			(key->sk_flags & (SK_SEARCHARRAY | SK_SEARCHNULL | SK_ROW_HEADER)) == 0 &&
+			func_volatile(key->sk_func.fn_oid) == PROVOLATILE_IMMUTABLE;
 	}
 	return one;
 }
@@ -352,7 +336,8 @@ add_relations(MlcStatementLoad *load, const PlannedStmt *stmt)
 		/* A temporary table can inherit from it. */
 		load->entry.open_ended |= rte->relkind == RELKIND_RELATION && has_subclass(rte->relid);
 	}
-	foreach(lc, load->inner_relations)
+	load->entry.open_ended |= load->entry.recording->runs_code;
+	foreach(lc, load->entry.recording->observed->inner_relations)
 	{
 		MlcTuplesRelation relation = {.relid = lfirst_oid(lc)};
 
@@ -373,12 +358,16 @@ store(MlcStatementLoad *load)
 
 	load->spent_ns += mlc_clock_ns();
 	rows->locks_more = locks_more;
+	rows->generic = load->is_planned && load->query->params != NULL;
 	rows->cost = stmt->planTree->total_cost + mlc_hit_planning_cost(stmt);
 	rows->planning_ns = load->planning_ns;
 	rows->running_ns = load->spent_ns - load->planning_ns;
+	load->recheck.running_ns = rows->running_ns;
+	load->recheck.own_relations = stmt->relationOids;
+	load->entry.saving = mlc_shapes_saving(load->shape, !load->is_planned, load->spent_ns);
 	refusal = mlc_entry_store(&load->entry, load->rows.data, load->rows.len);
 	if (refusal == NULL && (fills < SAMPLED || fills % SAMPLED == 0))
-		mlc_statement_sample_keep(&load->entry, load->query, list_concat(load->inner_relations, stmt->relationOids));
+		mlc_statement_sample_keep(&load->entry, load->query, load->entry.recording->observed->relations);
 	MemoryContextSwitchTo(old);
 	end(refusal);
 	if (refusal == NULL && MLC_FAULT_SKIP("results-silence"))

@@ -20,7 +20,6 @@
 #include "record/memo.h"
 #include "results/hit.h"
 #include "results/key.h"
-#include "results/literals.h"
 #include "results/miss.h"
 #include "results/mode.h"
 #include "results/statement.h"
@@ -115,19 +114,41 @@ shape_of(const Query *query, MlcText text)
 	return (query->queryId != 0 ? (uint64) query->queryId : mlc_text_shape(text)) | 1;
 }
 
+static MlcEntryState
+forgive(const MlcEntry *entry, MlcEntryState state)
+{
+	return state != MLC_ENTRY_GOOD && entry != NULL && mlc_entry_is_recent(entry) ? MLC_ENTRY_GOOD : state;
+}
+
 /* Returns a good entry or NULL, and sets whether to load. */
 static MlcEntry *
 look_up(MlcShape *shape, MlcHash128 key, bool saves_planning, bool *loads)
 {
 	MlcEntry   *entry;
-	MlcEntryState state = mlc_entry_find(&key, &entry);
+	MlcEntryState state;
+	bool		suits;
 
-	if (state == MLC_ENTRY_GOOD && !MLC_FAULT_SKIP("results-locks") && mlc_hit_lock(entry))
-		state = mlc_entry_judge(entry);
-	*loads = state != MLC_ENTRY_GOOD && mlc_shapes_miss(shape, key, state) && mlc_config_apply();
-	if (state != MLC_ENTRY_GOOD)
+	memset(&mlc_recheck_usage, 0, sizeof(mlc_recheck_usage));
+	state = mlc_entry_find(&key, &entry);
+	state = forgive(entry, state);
+	suits = state == MLC_ENTRY_GOOD && mlc_hit_suits(entry, saves_planning);
+	if (suits && !MLC_FAULT_SKIP("results-locks") && mlc_tuples_of(entry)->locks_more)
+		state = mlc_hit_lock(entry) ? forgive(entry, mlc_entry_judge(entry)) : MLC_ENTRY_BUSY;
+	if (mlc_recheck_usage.nanoseconds > 0)
+		mlc_shapes_count(shape, MLC_SHAPE_RECHECKING, mlc_recheck_usage.nanoseconds);
+	*loads = false;
+	if (!suits || state != MLC_ENTRY_GOOD)
+	{
+		*loads = (mlc_shapes_miss(shape, saves_planning, key, state, entry) ||
+				  (entry && state != MLC_ENTRY_OWN_VIEW && mlc_recheck_has_max_age())) && mlc_config_apply();
+		if (!*loads)
+			mlc_verified_release(false);
 		return NULL;
-	mlc_shapes_hit(shape, mlc_tuples_of(entry)->running_ns + (saves_planning ? mlc_tuples_of(entry)->planning_ns : 0));
+	}
+	if (mlc_recheck_usage.kept)
+		mlc_shapes_count(shape, MLC_SHAPE_RECHECKED, 1);
+	mlc_shapes_hit(shape, saves_planning,
+				   Max(mlc_tuples_of(entry)->running_ns + (saves_planning ? mlc_tuples_of(entry)->planning_ns : 0) - mlc_recheck_usage.nanoseconds, 0));
 	return entry;
 }
 
@@ -166,7 +187,7 @@ look_before_planning(Query *query, const char *source, ParamListInfo params)
 	key = mlc_key_of_call(fingerprint.hash, params, GetSessionUserId());
 	handover.entry = look_up(shape, key, true, &loads);
 	if (loads)
-		mlc_miss_begin(shape, key, query, false);
+		mlc_miss_begin(shape, key, query);
 }
 
 PlannedStmt *
@@ -177,8 +198,6 @@ mlc_results_plan(planner_hook_type plan, Query *query, const char *source, int o
 	bool		for_client = is_planned_for_client(source);
 
 	mlc_miss_interrupt();
-	if (!for_client && source != debug_query_string && MyBackendType == B_BACKEND)
-		mlc_literals_planning(query);
 
 	/* Reading our table would leave a predicate lock. */
 	if (!for_client || !(mlc_mode_has_statements() || (!IsolationIsSerializable() && mlc_config_apply())) || !is_candidate(query))
@@ -186,6 +205,7 @@ mlc_results_plan(planner_hook_type plan, Query *query, const char *source, int o
 
 	has_run |= !mlc_results_in_use; /* it has not been followed so far */
 	mlc_results_in_use = true;
+	mlc_entry_prepare();
 	drop_handover();
 	handover.planning = true;
 	handover.generic = params == NULL;
@@ -206,11 +226,10 @@ mlc_results_plan(planner_hook_type plan, Query *query, const char *source, int o
 }
 
 void
-mlc_results_call(Oid function)
+mlc_results_call(void)
 {
 	note_run();
-	if (mlc_loading)
-		mlc_miss_call(function);
+	mlc_miss_interrupt();
 }
 
 /* ---- starting ---- */
@@ -284,7 +303,7 @@ look_before_starting(const KeptPlan *kept, const QueryDesc *query)
 	key = mlc_key_of_call(key, query->params, GetSessionUserId());
 	entry = look_up(shape, key, false, &loads);
 	if (loads)
-		mlc_miss_begin(shape, key, linitial(named_source()->query_list), true);
+		mlc_miss_begin(shape, key, linitial(named_source()->query_list));
 	return entry;
 }
 
@@ -326,6 +345,7 @@ start_for_client(ExecutorStart_hook_type start, QueryDesc *query)
 		kept = keep_plan(query->plannedstmt, &made);
 	if (kept && kept->shape != 0 && !made.decided && mlc_results_are_on())
 		entry = look_before_starting(kept, query);
+	mlc_shapes_starting(query);
 	if (entry != NULL)
 		mlc_hit_start(start, query, entry, kept->desc);
 	else if (mlc_loading)
@@ -396,6 +416,8 @@ void
 mlc_results_end(void)
 {
 	mlc_loading = NULL;
+	mlc_verified_release(false);
+	mlc_shapes_forget_run();
 	drop_handover();
 	mlc_key_settings_known &= !has_run;
 	has_run = false;

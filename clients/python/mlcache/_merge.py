@@ -3,17 +3,16 @@ import json
 import re
 from datetime import date, time
 from decimal import Decimal
-from typing import Literal, Mapping
+from typing import Mapping
 from uuid import UUID
 
 from redis.exceptions import AuthenticationError, BusyLoadingError, ReadOnlyError, ResponseError
 
+from ._base import Taker
 from ._database import awaits_commit
 from ._io import REDIS_ERRORS, Unsent
 from ._postgres import select
 from ._reader import Reader
-
-Taker = Literal["redis", "postgres"]
 
 MERGE = "SELECT mlcache.merge(%s, %s::jsonb)"
 # Through Redis, a time without a zone is UTC.  So the session's zone is set aside for the call.
