@@ -299,6 +299,8 @@ name_users(HeapTuple was, bool as_row_type)
 	/* No load is cached that is known to use a temporary object. */
 	if (isAnyTempNamespace(schema) && !(is_untracked(catalog) && is_used(catalog, oid_of(was))))
 		return;
+	if (!as_row_type && row_at(MLC_AFTER, catalog, oid_of(was)) == NULL)
+		mlc_writes_name(mlc_readtag_altered(MyDatabaseId, InvalidOid), MLC_COLUMNS_ALL);
 	if (!as_row_type)
 		drop_plans();
 	else if (row_at(MLC_AFTER, catalog, oid_of(was)))

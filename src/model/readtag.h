@@ -94,7 +94,7 @@ mlc_readtag_revised(uint64 relation)
 	return mlc_readtag_value(relation, 0, 4);
 }
 
-/* For stamps: a name of a relation that only DDL names. */
+/* For stamps: a name of a relation that only DDL names.  With InvalidOid, the drop of any other object. */
 static inline uint64
 mlc_readtag_altered(Oid dbid, Oid relid)
 {

@@ -5,9 +5,9 @@
  *
  * No function is judged by its text or its label.  Each statement of a body has a plan, which shows
  * its calls with their casts and defaults, and the functions that were inlined.  The executor brings
- * those of statements, and record/plpgsql.c those of simple expressions.  What a plan no longer
+ * those of statements, and record/plugin.c those of simple expressions.  What a plan no longer
  * shows is in its notes (record/notes.c).  Only the checks of domains and the casts of PL/pgSQL run
- * without one, and are judged by their stored trees.
+ * without one, and are judged by the catalogs.
  *
  * Must not: raise an error that the load would not raise, or keep memory for each call.
  *
@@ -120,7 +120,7 @@ judge_inlined(const Observation *pass, HeapTuple row)
 	Datum		defaults = SysCacheGetAttr(PROCOID, row, Anum_pg_proc_proargdefaults, &isnull);
 
 	if (body.failed || body.literals != 0)
-		mlc_recording_refuse("It has a cast or a domain that calls %s(), whose plan cannot be seen.", NameStr(((Form_pg_proc) GETSTRUCT(row))->proname));
+		mlc_recording_refuse("It has a domain whose check calls %s(), whose plan cannot be seen.", NameStr(((Form_pg_proc) GETSTRUCT(row))->proname));
 	judge_stored(pass, body.tree);
 	if (!isnull)
 		judge_stored(pass, stringToNode(TextDatumGetCString(defaults)));
@@ -334,7 +334,7 @@ judge_stored(const Observation *around, Node *tree)
 
 /* ---- the conversions of PL/pgSQL ---- */
 
-/* The casts of users that an assignment may apply.  Copies, in the current context. */
+/* Copies of the users' casts that an assignment may apply.  A hook shows their calls only once in a transaction. */
 static List *
 assignment_casts(void)
 {
@@ -367,7 +367,7 @@ void
 mlc_observe_conversion(Oid type)
 {
 	MlcObserved *observed = mlc_recording->observed;
-	Observation pass = {.observed = observed,.is_stored = true};
+	Observation pass = {.observed = observed};
 	ListCell   *lc;
 
 	(void) judge_type(type);

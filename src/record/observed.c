@@ -3,7 +3,7 @@
  * record/observed.c
  *	  What a load that stamps keep true has depended on, beside rows.
  *
- * record/observe.c and record/plpgsql.c fill it in.
+ * record/observe.c and record/plugin.c fill it in.
  *
  *-------------------------------------------------------------------------
  */

@@ -16,7 +16,7 @@
 #include "miscadmin.h"
 #include "record/notes.h"
 #include "record/observe.h"
-#include "record/plpgsql.h"
+#include "record/plugin.h"
 #include "results/config.h"
 #include "results/entry.h"
 #include "results/key.h"
@@ -133,7 +133,7 @@ mlc_entry_prepare(void)
 	mlc_inval_plans += generation != mlc_mode_generation();
 	generation = mlc_mode_generation();
 	mlc_notes_wanted = true;
-	mlc_plpgsql_install();
+	mlc_plugin_install();
 }
 
 void
@@ -185,6 +185,13 @@ is_younger_than_catalogs(uint64 name)
 	return last_write(&tag, 1) > mlc_entry_catalogs_tick && !MLC_FAULT_SKIP("results-catalogs");
 }
 
+bool
+mlc_entry_may_load(void)
+{
+	return !IsTransactionBlock() || !is_younger_than_catalogs(MLC_NAME_DDL(MyDatabaseId)) ||
+		!is_younger_than_catalogs(mlc_readtag_altered(MyDatabaseId, InvalidOid)) || MLC_FAULT_SKIP("results-dropped");
+}
+
 /* Some DDL takes no lock, so the session's catalogs may be as old as its transaction. */
 static bool
 has_old_catalogs(const MlcObserved *observed)
@@ -219,7 +226,7 @@ mlc_entry_store(MlcEntryLoad *load, const char *value, int len)
 		mlc_observe_end();
 	if ((why = load->recording->refusal) != NULL || (why = mlc_vary_of_load(&vary, load->recording, load->key)) != NULL)
 		return why;
-	if (load->recording->runs_code && mlc_plpgsql_is_displaced())
+	if (load->recording->runs_code && mlc_plugin_is_displaced())
 		return "Its session has loaded another plugin of PL/pgSQL.";
 	load->read_settings = vary.names;
 	mlc_key_settings_known = false;

@@ -70,6 +70,12 @@ extern MlcEntryState mlc_entry_judge(const MlcEntry *entry);
 /* A sentence for the statistics, or NULL for a good one. */
 extern const char *mlc_entry_reason(MlcEntryState state);
 
+/*
+ * False if this transaction may still use a function or type that is gone.  A load reads the
+ * catalogs, so the session would hear of that in the middle of its statement, and fail.
+ */
+extern bool mlc_entry_may_load(void);
+
 /* Before a session makes a plan that a load may run. */
 extern void mlc_entry_prepare(void);
 

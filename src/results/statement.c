@@ -123,7 +123,7 @@ look_up(MlcShape *shape, MlcHash128 key, bool saves_planning, bool *loads)
 
 	if (state == MLC_ENTRY_GOOD && !MLC_FAULT_SKIP("results-locks") && mlc_hit_lock(entry))
 		state = mlc_entry_judge(entry);
-	*loads = state != MLC_ENTRY_GOOD && mlc_shapes_miss(shape, key, state) && mlc_config_apply();
+	*loads = state != MLC_ENTRY_GOOD && mlc_shapes_miss(shape, key, state) && mlc_entry_may_load() && mlc_config_apply();
 	if (state != MLC_ENTRY_GOOD)
 		return NULL;
 	mlc_shapes_hit(shape, mlc_tuples_of(entry)->running_ns + (saves_planning ? mlc_tuples_of(entry)->planning_ns : 0));

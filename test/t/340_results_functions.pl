@@ -46,7 +46,7 @@ for (
 	[ 'observe-calendar', 'plpgsql', 'DECLARE t timestamptz; BEGIN SELECT word INTO t FROM item; RETURN t; END' ],
 	[ 'notes-literals', 'sql', q{SELECT timestamptz 'now'} ],
 	[ 'notes-literals', 'plpgsql', qq{BEGIN RETURN timestamptz 'n' -- and\n'ow'; END} ],
-	[ 'notes-literals', 'plpgsql', q{DECLARE t timestamptz; BEGIN EXECUTE format('SELECT timestamptz %L', 'now') INTO t; RETURN t; END} ])
+	[ 'notes-literals', 'plpgsql', q{DECLARE r record; BEGIN EXECUTE format('SELECT timestamptz %L t', 'now') INTO r; RETURN r.t; END} ])
 {
 	my ($safeguard, $language, $body) = @$_;
 	my @moves;
@@ -76,7 +76,7 @@ for ([ 'plpgsql', 'BEGIN RETURN random(); END', 'calls the volatile function ran
 	my ($start, $call) = caller_of("int LANGUAGE $_->[0] AS '$_->[1]'");
 
 	sql("$start $call");
-	is(sql("SELECT last_reason FROM mlcache.stat_results WHERE query = '$call'"), "In f$functions() it $_->[2].", "a reason names the function that $_->[2]");
+	is(sql("SELECT last_reason FROM mlcache.stat_results WHERE query ~ 'f$functions\\('"), "In f$functions() it $_->[2].", "a reason names the function that $_->[2]");
 }
 
 done_testing();
@@ -101,14 +101,11 @@ b!
 
 # a cast that no plan shows [observe-casts]
 c: CREATE TYPE pair AS (a int, b int)
-c: SQL pick(pair) int STABLE: SELECT $1.a + current_setting('app.id')::int
-c: CREATE CAST (pair AS int) WITH FUNCTION pick AS ASSIGNMENT
-c: PL f() int STABLE: DECLARE p pair := (1, 2); BEGIN RETURN p; END
-a: SET app.id = 1
+c: CREATE FUNCTION pick(pair) RETURNS name LANGUAGE internal AS 'pg_client_encoding'; CREATE CAST (pair AS name) WITH FUNCTION pick AS ASSIGNMENT
+c: PL f() name STABLE: DECLARE p pair := (1, 2); BEGIN RETURN p; END
+a: SET client_encoding = latin1; BEGIN; DO 'BEGIN PERFORM f(); END'
 a! SELECT f()
-a=
-a: SET app.id = 2
-a!
+b!
 
 # the check of a variable's domain [observe-checks]
 c: SQL most() int STABLE: SELECT current_setting('app.most')::int
@@ -163,8 +160,8 @@ a=
 b! SELECT f() -- fails
 
 # the clock is a value, in defaults too, and a plain date is no clock
-c: PL f(at timestamptz DEFAULT date_trunc('millennium', now())) date:
-	DECLARE d date := date_trunc('century', current_date); BEGIN RETURN greatest(d, at); END
+c: PL f(at timestamptz DEFAULT date_trunc('millennium', now())) date: DECLARE d date := date_trunc('century', current_date);
+	BEGIN RETURN greatest(d, at); END
 a! SELECT f()
 b=
 a! SELECT ('2020-01-0' || id)::date FROM t
@@ -331,12 +328,21 @@ c: TRUNCATE t; ALTER TABLE t ADD x int
 a! SELECT f()
 a=
 
-# but DDL that the loader has not heard of does [results-catalogs]
-c: PL f() int STABLE: BEGIN RETURN v FROM u; END
-a: SET ROLE one; BEGIN
-a! SELECT f()
-a=
-c: REVOKE ALL ON u FROM PUBLIC
+# but DDL on its own that the loader has not heard of does [results-catalogs]
+c: CREATE TABLE p (LIKE u) PARTITION BY LIST (id); CREATE TABLE p2 PARTITION OF p FOR VALUES IN (2)
+a: PREPARE p AS SELECT count(*) FROM p
+a! EXECUTE p
+c: INSERT INTO p VALUES (2, 2)
+a@ results-before-load
+a&
+c: ALTER TABLE p ATTACH PARTITION u FOR VALUES IN (1)
+a<
 a!
-b: SET ROLE one
-b! SELECT f() -- fails
+
+# a transaction goes on with a function that was dropped and made again [results-dropped]
+c: CREATE DOMAIN positive AS int CHECK (VALUE > 0)
+c: PL f() positive STABLE: BEGIN RETURN 1; END
+a: PREPARE p AS SELECT f(); BEGIN
+a! EXECUTE p
+c: DROP FUNCTION f; CREATE FUNCTION f() RETURNS positive STABLE RETURN 1
+a!

@@ -1,19 +1,19 @@
 /*-------------------------------------------------------------------------
  *
- * record/plpgsql.h
+ * record/plugin.h
  *	  Follows the statements of PL/pgSQL under a load, as a plugin of that language.
  *
  *-------------------------------------------------------------------------
  */
-#ifndef MLC_RECORD_PLPGSQL_H
-#define MLC_RECORD_PLPGSQL_H
+#ifndef MLC_RECORD_PLUGIN_H
+#define MLC_RECORD_PLUGIN_H
 
 #include "postgres.h"
 
 /* Becomes PL/pgSQL's plugin, once, and passes all events on to the one that was there. */
-extern void mlc_plpgsql_install(void);
+extern void mlc_plugin_install(void);
 
 /* Has another plugin taken that place since? */
-extern bool mlc_plpgsql_is_displaced(void);
+extern bool mlc_plugin_is_displaced(void);
 
-#endif							/* MLC_RECORD_PLPGSQL_H */
+#endif							/* MLC_RECORD_PLUGIN_H */

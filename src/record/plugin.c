@@ -1,6 +1,6 @@
 /*-------------------------------------------------------------------------
  *
- * record/plpgsql.c
+ * record/plugin.c
  *	  Follows the statements of PL/pgSQL under a load, as a plugin of that language.
  *
  * A simple expression never reaches the executor, and has a plan only once it has run.  A statement
@@ -25,7 +25,7 @@
 #include "record/carry.h"
 #include "record/effects.h"
 #include "record/observe.h"
-#include "record/plpgsql.h"
+#include "record/plugin.h"
 #include "rule/types.h"
 #include "storage/proc.h"
 #include "utils/lsyscache.h"
@@ -453,7 +453,7 @@ statement_end(PLpgSQL_execstate * state, PLpgSQL_stmt * statement)
 }
 
 void
-mlc_plpgsql_install(void)
+mlc_plugin_install(void)
 {
 	if (place != NULL)
 		return;
@@ -468,7 +468,7 @@ mlc_plpgsql_install(void)
 }
 
 bool
-mlc_plpgsql_is_displaced(void)
+mlc_plugin_is_displaced(void)
 {
 	Assert(place != NULL);
 	return *place != &plugin;
