@@ -60,6 +60,7 @@
 #include "report/view.h"
 #include "results/capture.h"
 #include "results/miss.h"
+#include "results/notes.h"
 #include "results/statement.h"
 #include "results/text.h"
 #include "results/writes.h"
@@ -207,6 +208,7 @@ after_transaction(XactEvent event)
 	if (unlikely(!TransactionIdIsValid(mlc_inval_first_xmin)))
 	{
 		mlc_inval_first_xmin = RecentXmin;
+		mlc_notes_login();
 		mlc_results_end();
 	}
 }
@@ -272,6 +274,7 @@ subtransaction_event(SubXactEvent event, SubTransactionId subxact, SubTransactio
 		return;
 	mlc_held_end_subxact(event == SUBXACT_EVENT_COMMIT_SUB);
 	mlc_xact_end_subxact(event == SUBXACT_EVENT_COMMIT_SUB);
+	mlc_writes_end_subxact();
 	if (event == SUBXACT_EVENT_ABORT_SUB)
 	{
 		mlc_commit_has_work = true; /* the error may have left mlc_rule_busy */
@@ -444,6 +447,8 @@ executor_run(QueryDesc *query, ScanDirection direction, uint64 count MLC_RUN_PAR
 	mlc_record_run(next_run, query, direction, count MLC_RUN_ARGUMENT);
 	if (loads)
 		mlc_miss_after_run(query, count);
+	if (query == mlc_shapes_timed)
+		mlc_shapes_ran();
 	if (mlc_reporting)
 		mlc_loads_ran(query);
 }

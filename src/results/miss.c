@@ -25,6 +25,7 @@
 #include "catalog/pg_type.h"
 #include "l1/l1.h"
 #include "nodes/nodeFuncs.h"
+#include "record/conditions.h"
 #include "record/observe.h"
 #include "results/hit.h"
 #include "results/miss.h"
@@ -45,9 +46,11 @@ typedef struct MlcStatementLoad
 	DestReceiver receiver;		/* stands before the client's */
 	DestReceiver *client;
 	MlcEntryLoad entry;
+	MlcRecheckLoad recheck;
 	MlcShape   *shape;
 	QueryDesc  *query;			/* NULL until it has started */
 	bool		active;			/* inside one of the calls */
+	bool		is_planned;		/* before it began */
 	int64		planning_ns;
 	int64		spent_ns;		/* while active: less the clock */
 	StringInfoData rows;
@@ -93,7 +96,8 @@ end(const char *refusal)
 	MlcStatementLoad *load = mlc_loading;
 
 	mlc_loading = NULL;
-	mlc_shapes_loaded(load->shape, load->spent_ns, refusal);
+	mlc_shapes_loaded(load->shape, refusal);
+	mlc_verified_release(refusal == NULL);
 	mlc_recording_end(load->entry.recording);
 }
 
@@ -141,6 +145,8 @@ mlc_miss_abort_subxact(SubTransactionId subxact)
 {
 	if (mlc_loading && mlc_loading->entry.recording->subxact >= subxact)
 		mlc_loading = NULL;
+	if (mlc_loading == NULL)
+		mlc_verified_release(false);
 }
 
 void
@@ -153,7 +159,11 @@ mlc_miss_begin(MlcShape *shape, MlcHash128 key, Query *query)
 	mlc_loading = MemoryContextAllocZero(entry.recording->context, sizeof(MlcStatementLoad));
 	mlc_loading->entry = entry;
 	mlc_loading->shape = shape;
+	mlc_loading->is_planned = true;
 	mlc_loading->active = true;
+	mlc_loading->entry.statement = &mlc_loading->recheck;
+	mlc_loading->recheck.began_us = mlc_clock_us();
+	entry.recording->conditions = mlc_conditions_create(entry.recording->context);
 	(void) judge_node((Node *) query, NULL);
 	judge_columns(query);
 	mlc_observe_query(query);
@@ -164,6 +174,7 @@ mlc_miss_begin(MlcShape *shape, MlcHash128 key, Query *query)
 void
 mlc_miss_before_planning(MlcEffects *effects)
 {
+	mlc_loading->is_planned = false;
 	resume(mlc_loading);
 	mlc_effects_begin(effects);
 }
@@ -347,9 +358,13 @@ store(MlcStatementLoad *load)
 
 	load->spent_ns += mlc_clock_ns();
 	rows->locks_more = locks_more;
+	rows->generic = load->is_planned && load->query->params != NULL;
 	rows->cost = stmt->planTree->total_cost + mlc_hit_planning_cost(stmt);
 	rows->planning_ns = load->planning_ns;
 	rows->running_ns = load->spent_ns - load->planning_ns;
+	load->recheck.running_ns = rows->running_ns;
+	load->recheck.own_relations = stmt->relationOids;
+	load->entry.saving = mlc_shapes_saving(load->shape, !load->is_planned, load->spent_ns);
 	refusal = mlc_entry_store(&load->entry, load->rows.data, load->rows.len);
 	if (refusal == NULL && (fills < SAMPLED || fills % SAMPLED == 0))
 		mlc_statement_sample_keep(&load->entry, load->query, load->entry.recording->observed->relations);

@@ -114,19 +114,41 @@ shape_of(const Query *query, MlcText text)
 	return (query->queryId != 0 ? (uint64) query->queryId : mlc_text_shape(text)) | 1;
 }
 
+static MlcEntryState
+forgive(const MlcEntry *entry, MlcEntryState state)
+{
+	return state != MLC_ENTRY_GOOD && entry != NULL && mlc_entry_is_recent(entry) ? MLC_ENTRY_GOOD : state;
+}
+
 /* Returns a good entry or NULL, and sets whether to load. */
 static MlcEntry *
 look_up(MlcShape *shape, MlcHash128 key, bool saves_planning, bool *loads)
 {
 	MlcEntry   *entry;
-	MlcEntryState state = mlc_entry_find(&key, &entry);
+	MlcEntryState state;
+	bool		suits;
 
-	if (state == MLC_ENTRY_GOOD && !MLC_FAULT_SKIP("results-locks") && mlc_hit_lock(entry))
-		state = mlc_entry_judge(entry);
-	*loads = state != MLC_ENTRY_GOOD && mlc_shapes_miss(shape, key, state) && mlc_entry_may_load() && mlc_config_apply();
-	if (state != MLC_ENTRY_GOOD)
+	memset(&mlc_recheck_usage, 0, sizeof(mlc_recheck_usage));
+	state = mlc_entry_find(&key, &entry);
+	state = forgive(entry, state);
+	suits = state == MLC_ENTRY_GOOD && mlc_hit_suits(entry, saves_planning);
+	if (suits && !MLC_FAULT_SKIP("results-locks") && mlc_tuples_of(entry)->locks_more)
+		state = mlc_hit_lock(entry) ? forgive(entry, mlc_entry_judge(entry)) : MLC_ENTRY_BUSY;
+	if (mlc_recheck_usage.nanoseconds > 0)
+		mlc_shapes_count(shape, MLC_SHAPE_RECHECKING, mlc_recheck_usage.nanoseconds);
+	*loads = false;
+	if (!suits || state != MLC_ENTRY_GOOD)
+	{
+		*loads = (mlc_shapes_miss(shape, saves_planning, key, state, entry) ||
+				  (entry && state != MLC_ENTRY_OWN_VIEW && mlc_recheck_has_max_age())) && mlc_entry_may_load() && mlc_config_apply();
+		if (!*loads)
+			mlc_verified_release(false);
 		return NULL;
-	mlc_shapes_hit(shape, mlc_tuples_of(entry)->running_ns + (saves_planning ? mlc_tuples_of(entry)->planning_ns : 0));
+	}
+	if (mlc_recheck_usage.kept)
+		mlc_shapes_count(shape, MLC_SHAPE_RECHECKED, 1);
+	mlc_shapes_hit(shape, saves_planning,
+				   Max(mlc_tuples_of(entry)->running_ns + (saves_planning ? mlc_tuples_of(entry)->planning_ns : 0) - mlc_recheck_usage.nanoseconds, 0));
 	return entry;
 }
 
@@ -323,6 +345,7 @@ start_for_client(ExecutorStart_hook_type start, QueryDesc *query)
 		kept = keep_plan(query->plannedstmt, &made);
 	if (kept && kept->shape != 0 && !made.decided && mlc_results_are_on())
 		entry = look_before_starting(kept, query);
+	mlc_shapes_starting(query);
 	if (entry != NULL)
 		mlc_hit_start(start, query, entry, kept->desc);
 	else if (mlc_loading)
@@ -393,6 +416,8 @@ void
 mlc_results_end(void)
 {
 	mlc_loading = NULL;
+	mlc_verified_release(false);
+	mlc_shapes_forget_run();
 	drop_handover();
 	mlc_key_settings_known &= !has_run;
 	has_run = false;

@@ -25,14 +25,14 @@ MlcScenes::run(do { local $/ = undef; <DATA> } =~
 	  s/^(\w:) (PL|SQL) (\S+\(.*?\)) (.*?): (.*(?:\n\t.*)*)/"$1 CREATE OR REPLACE FUNCTION $3 RETURNS $4 LANGUAGE "
 	  . ($2 eq 'PL' ? 'plpgsql' : 'sql') . " AS \$body\$ $5 \$body\$"/gemr);
 
-my $functions = 0;
+my $name = 'faa';
 
 # Makes a function, and returns the start of a session that loads at first sight, and its call.
 sub caller_of
 {
 	my ($definition, $without) = @_;
-	my $name = 'f' . ++$functions;
 
+	$name++;
 	sql("CREATE FUNCTION $name() RETURNS $definition");
 	return ("SET mlcache.fault_points = 'results-admission=skip" . ($without ? ",$without=skip';" : "';"), "SELECT $name()");
 }
@@ -76,7 +76,7 @@ for ([ 'plpgsql', 'BEGIN RETURN random(); END', 'calls the volatile function ran
 	my ($start, $call) = caller_of("int LANGUAGE $_->[0] AS '$_->[1]'");
 
 	sql("$start $call");
-	is(sql("SELECT last_reason FROM mlcache.stat_results WHERE query ~ 'f$functions\\('"), "In f$functions() it $_->[2].", "a reason names the function that $_->[2]");
+	is(sql("SELECT last_reason FROM mlcache.stat_results WHERE query = '$call'"), "In $name() it $_->[2].", "a reason names the function that $_->[2]");
 }
 
 done_testing();

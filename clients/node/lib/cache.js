@@ -1,16 +1,16 @@
 'use strict';
 // Guarded reads: from the near cache, then from Redis, then from PostgreSQL.
+//
+// What few programs need is required at its first use. After jest.resetModules() it then gets new
+// copies of what it requires itself, so that must have no state.
 const { randomUUID } = require('node:crypto');
 const { setImmediate: nextTurn, setTimeout: sleep } = require('node:timers/promises');
 const { Gateway } = require('./gateway');
-const { Holder } = require('./holder');
 const { tagIndex } = require('./keys');
-const { evict } = require('./lines');
+const { ANY_TAG, evict } = require('./lines');
 const { Floor, Lock, anyHeld } = require('./lock');
 const { Memoizer } = require('./memoize');
-const { MergeUnknown, Merger, json, sqlOf, wordsOf } = require('./merge');
 const { Monitor } = require('./monitor');
-const { ANY_TAG, Near } = require('./near');
 const { checkInteger, withDefaults } = require('./options');
 const { currentLoan, mayBeInTransaction } = require('./pool');
 const { Positions, hasPosition } = require('./positions');
@@ -69,6 +69,10 @@ function cached(reply, { minVersion }) {
   return { value, version: reply.at(-1) === MERGING ? '' : version, outcome: 'redis' };
 }
 
+class MergeUnknown extends Error {
+  name = 'MergeUnknown';
+}
+
 /** @implements {api.Cache} */
 class Cache {
   #redis;
@@ -76,8 +80,10 @@ class Cache {
   #settings;
   #monitor;
   #gateway;
-  #near;
-  #holder;
+  /** @type {{ near: import('./near').Near, holder: import('./holder').Holder } | undefined} */
+  #nearCaches;
+  #isClosed = false;
+  /** @type {import('./merge').Merger | undefined} */
   #merger;
   #positions;
   #floor;
@@ -105,15 +111,12 @@ class Cache {
     this.#redis = new Redis(redis, this.#settings.timeout);
     this.#database = database;
     this.#monitor = new Monitor(this.#settings);
-    this.#gateway = new Gateway(this.#redis, database, this.#monitor, () => this.#near.generation, () => {
+    this.#gateway = new Gateway(this.#redis, database, this.#monitor, () => this.#nearCaches?.near.generation ?? 0, () => {
       this.#redis.reconnect();
-      this.#merger.close();
+      this.#merger?.close();
     });
-    this.#near = new Near(this.#redis, this.#settings);
-    this.#holder = new Holder(this.#redis, this.#settings);
     this.#positions = new Positions(this.#database);
     this.#floor = new Floor(database);
-    this.#merger = new Merger(this.#redis);
     this.#recorder = new Recorder(this.#gateway);
     this.#memoizer = new Memoizer(this.#recorder);
     // Without a listener, node-redis ends the process when it loses its connection.
@@ -265,6 +268,7 @@ class Cache {
   /** @param {string} key @param {api.Changes} changes */
   async merge(key, changes) {
     checkKey(key);
+    const { json, sqlOf, wordsOf } = require('./merge');
     const [words, document] = [wordsOf(changes), json(changes)];
     // Redis has no word for NULL, and cannot roll back.
     if (!Object.values(changes).includes(null) && !mayBeInTransaction(this.#database)) {
@@ -303,9 +307,25 @@ class Cache {
   }
 
   async close() {
-    await Promise.all([this.#near.close(), this.#holder.close(), this.#merger.close()]);
+    this.#isClosed = true;
+    await Promise.all([this.#nearCaches?.near.close(), this.#nearCaches?.holder.close(), this.#merger?.close()]);
     await this.#redis.close();
     this.#redis.client?.off('error', this.#onError);
+  }
+
+  get #near() {
+    return (this.#nearCaches ??= this.#loadNearCaches()).near;
+  }
+
+  get #holder() {
+    return (this.#nearCaches ??= this.#loadNearCaches()).holder;
+  }
+
+  #loadNearCaches() {
+    const [{ Near }, { Holder }] = [require('./near'), require('./holder')];
+    const caches = { near: new Near(this.#redis, this.#settings), holder: new Holder(this.#redis, this.#settings) };
+    if (this.#isClosed) Object.values(caches).forEach((each) => each.close());
+    return caches;
   }
 
   /**
@@ -316,7 +336,9 @@ class Cache {
     const [gateway, server] = [this.#gateway, await this.#server()];
     try {
       if (await gateway.obstacle(server, key)) return false;
-      const reply = await this.#merger.send(key, server.namespace, words);
+      this.#merger ??= new (require('./merge').Merger)(this.#redis);
+      const { reply, cause } = await this.#merger.send(key, server.namespace, words);
+      if (reply === undefined) throw new MergeUnknown(`Redis may or may not have the change of '${key}': ${messageOf(cause)}`, { cause });
       gateway.answered(reply);
       return reply === 'ok';
     } catch (error) {
@@ -502,4 +524,4 @@ class Cache {
   }
 }
 
-module.exports = { Cache };
+module.exports = { Cache, MergeUnknown };
