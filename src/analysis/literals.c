@@ -10,9 +10,11 @@
 #include "postgres.h"
 
 #include "analysis/literals.h"
+#include "catalog/pg_proc.h"
 #include "catalog/pg_type.h"
 #include "nodes/nodeFuncs.h"
 #include "rule/types.h"
+#include "utils/lsyscache.h"
 
 typedef struct LiteralWalk
 {
@@ -50,17 +52,26 @@ visit(Node *node, void *arg)
 	LiteralWalk *walk = arg;
 	const Const *literal = (const Const *) node;
 	MlcTypeParts parts;
+	Oid			input;
+	Oid			parameter;
 
 	if (node == NULL)
 		return false;
 	if (IsA(node, Query))
 		return query_tree_walker((Query *) node, visit, walk, QTW_IGNORE_JOINALIASES);
+
+	/* transform_null_equals makes the one of the other. */
+	if (IsA(node, NullTest) || (IsA(node, Const) && literal->constisnull))
+		walk->found |= MLC_LITERAL_FORMATTED;
 	if (!IsA(node, Const))
 		return expression_tree_walker(node, visit, walk);
 	if (literal->constisnull || literal->location < 0)
 		return false;
 	Assert((size_t) literal->location < strlen(walk->text));
 	parts = mlc_type_parts(literal->consttype);
+	getTypeInputInfo(literal->consttype, &input, &parameter);
+	if (func_volatile(input) != PROVOLATILE_IMMUTABLE)
+		walk->found |= MLC_LITERAL_FORMATTED;
 	if (parts.naming != NIL)
 		walk->found |= MLC_LITERAL_NAMING;
 	if (parts.time)

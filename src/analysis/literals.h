@@ -17,6 +17,8 @@
 								 * zone */
 #define MLC_LITERAL_NAMING 0x04 /* it was looked up in the catalogs, as a
 								 * regclass is */
+#define MLC_LITERAL_FORMATTED 0x08	/* other formats may have given another
+									 * tree */
 
 /* These bits, for a query that was analyzed from this text and is not rewritten yet. */
 extern int	mlc_literals_of(Query *query, const char *text);

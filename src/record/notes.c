@@ -56,7 +56,7 @@ typedef enum NoteKind
 	NOTE_KINDS
 } NoteKind;
 
-/* Flags, beside those of analysis/literals.h. */
+/* Flags, beside those of analysis/literals.h and record/reach.h. */
 #define NOTED_UNSEEN 0x100		/* nobody has followed a folded call */
 #define NOTED_OTHER_FORMATS 0x200	/* the parser has had other ones than the
 									 * planner */
@@ -230,7 +230,7 @@ mlc_notes_call(Oid function)
 	Assert(planning != NULL);
 	if (mlc_aside || OidIsValid(planning->folding) || !is_call_of_planner(planning) || func_volatile(function) != PROVOLATILE_IMMUTABLE)
 		return;
-	planning->flags |= MLC_LITERAL_ZONED;
+	planning->flags |= MLC_LITERAL_ZONED | MLC_REACH_FROZEN;
 	kind = mlc_calls_judge(function, NULL);
 	if (kind != MLC_CALLS_SQL && kind != MLC_CALLS_PLPGSQL)
 		add_note(planning, NOTE_CALLED, function);
@@ -324,22 +324,35 @@ mlc_notes_mark(const PlannedStmt *stmt)
 	return NULL;
 }
 
-/* The end of a sentence, or NULL.  The key of the client's statement holds the settings of its plan. */
-static const char *
-why_outdated(const uint32 *noted, int traits, bool is_keyed)
+/* With "drop" the next load has a new plan. */
+static void
+refuse_plan(const char *how, const char *text, bool drop)
 {
-	uint32		flags = noted[NOTE_FLAGS] | traits;
+	mlc_recording_refuse("It runs a plan that was made %s.", how);
+	mlc_recording->observed->passing |= drop;
+	if (drop)
+		mlc_kept_drop(text);
+}
+
+/*
+ * The key of the client's statement holds the settings of its plan.  A plan stays if a new one
+ * might give other results, since the session may go back to its former formats.
+ */
+static void
+judge_circumstances(const uint32 *noted, uint32 flags, const char *text, bool is_keyed)
+{
+	/* Nobody has noted which rights a folded call has needed. */
+	bool		needs_rights = (flags & MLC_REACH_DENIED) || noted[NOTE_NAME_LOW] != 0;
 
 	if (!OidIsValid(noted[NOTE_ROLE]) || (flags & NOTED_UNSEEN))
-		return "before the cache followed its session";
-	if (is_keyed && (traits & MLC_REACH_CODE) && noted[NOTE_PLANS] < (uint32) mlc_recording->observed->plans && !MLC_FAULT_SKIP("notes-meanings"))
-		return "before a change of the schema or of roles";
-	if (noted[NOTE_ROLE] != GetUserId() && (traits & MLC_REACH_DENIED) && !MLC_FAULT_SKIP("notes-rights"))
-		return "with the rights of another role";
-	if (!is_keyed && ((flags & NOTED_OTHER_FORMATS) || formats_differ(flags, noted[NOTE_FORMATS], noted[NOTE_ZONE])) &&
-		!MLC_FAULT_SKIP("notes-formats"))
-		return "under another time zone or format";
-	return NULL;
+		refuse_plan("before the cache followed its session", text, true);
+	else if (is_keyed && (flags & MLC_REACH_FROZEN) && noted[NOTE_PLANS] < (uint32) mlc_recording->observed->plans && !MLC_FAULT_SKIP("notes-meanings"))
+		refuse_plan("before a change of the schema or of roles", text, true);
+	else if (noted[NOTE_ROLE] != GetUserId() && needs_rights && !MLC_FAULT_SKIP("notes-rights"))
+		refuse_plan("with the rights of another role", text, true);
+	else if (!is_keyed && ((flags & NOTED_OTHER_FORMATS) || formats_differ(flags, noted[NOTE_FORMATS], noted[NOTE_ZONE])) &&
+			 !MLC_FAULT_SKIP("notes-formats"))
+		refuse_plan("under another time zone or format", text, !(flags & (MLC_LITERAL_FORMATTED | MLC_LITERAL_ZONED)));
 }
 
 List *
@@ -349,7 +362,6 @@ mlc_notes_judge(const PlannedStmt *stmt, const char *text, int traits)
 	bool		is_keyed = stmt == mlc_recording->keyed_plan;
 	uint32		noted[NOTE_KINDS] = {0};
 	List	   *called = NIL;
-	const char *outdated;
 
 	Assert(observed != NULL);
 	foreach_ptr(PlanInvalItem, note, stmt->invalItems)
@@ -366,17 +378,11 @@ mlc_notes_judge(const PlannedStmt *stmt, const char *text, int traits)
 		else if (kind == NOTE_SCHEMA && !may_use(note->hashValue) && !MLC_FAULT_SKIP("notes-schemas"))
 			mlc_recording_refuse("It runs a statement that was parsed with the rights of another role.");
 	}
-
-	/* Nobody has noted which rights a folded call has needed. */
-	if ((outdated = why_outdated(noted, noted[NOTE_NAME_LOW] != 0 ? traits | MLC_REACH_DENIED : traits, is_keyed)) != NULL)
-	{
-		mlc_recording_refuse("It runs a plan that was made %s.", outdated);
-		observed->passing = true;
-		mlc_kept_drop(text);
-	}
 	if (OidIsValid(noted[NOTE_MUTABLE]) && !MLC_FAULT_SKIP("notes-folded"))
 		mlc_recording_refuse("It calls %s(), which is declared IMMUTABLE but does more than compute from its arguments.",
 							 get_func_name(noted[NOTE_MUTABLE]));
+	else
+		judge_circumstances(noted, noted[NOTE_FLAGS] | traits, text, is_keyed);
 	if (!is_keyed && has_parsed[!MLC_STRINGS_HAVE_ESCAPES] && (text == NULL || strchr(text, '\\')))
 		mlc_recording_refuse("It has a backslash, and its session has changed standard_conforming_strings.");
 	judge_literals(noted[NOTE_FLAGS] | traits);

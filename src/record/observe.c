@@ -120,7 +120,7 @@ judge_inlined(const Observation *pass, HeapTuple row)
 	bool		isnull;
 	Datum		defaults = SysCacheGetAttr(PROCOID, row, Anum_pg_proc_proargdefaults, &isnull);
 
-	if (body.failed || body.literals != 0)
+	if (body.failed || (body.literals & ~MLC_LITERAL_FORMATTED) != 0)
 		mlc_recording_refuse("It has a domain whose check calls %s(), whose plan cannot be seen.", NameStr(((Form_pg_proc) GETSTRUCT(row))->proname));
 	judge_stored(pass, body.tree);
 	if (!isnull)

@@ -511,6 +511,8 @@ follow_inlined(ReachScope *scope, HeapTuple function)
 	MlcInlined	body = mlc_inlined_body(function);
 
 	scope->walk->found.traits |= MLC_REACH_BODY | body.literals | (body.failed ? MLC_REACH_DENIED : 0);
+	if (body.tree || body.failed)
+		scope->walk->found.traits |= MLC_REACH_FROZEN;
 	scope->walk->found.unsure |= body.failed;
 	if (!MLC_FAULT_SKIP("reach-inlined"))
 		mlc_reach_objects(body.tree, follow, scope);
@@ -575,8 +577,8 @@ follow(MlcReachKind kind, Oid object, void *arg)
 	CHECK_FOR_INTERRUPTS();
 	if (object < FirstNormalObjectId || scope->walk->found.count == MAX_NAMES || !enter(scope, kind, object))
 		return;
-	if (kind != MLC_REACH_RELATION && kind != MLC_REACH_CHECKS)
-		scope->walk->found.traits |= MLC_REACH_CODE;
+	if (kind == MLC_REACH_TYPE || kind == MLC_REACH_OPERATOR)
+		scope->walk->found.traits |= MLC_REACH_FROZEN;
 	if (kind == MLC_REACH_RELATION)
 		follow_relation(scope, object, false);
 	else if (kind == MLC_REACH_FUNCTION)

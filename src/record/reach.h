@@ -30,7 +30,7 @@ typedef struct MlcReachName
 } MlcReachName;
 
 /* Traits of objects, beside those of analysis/literals.h for the bodies that may be inlined. */
-#define MLC_REACH_CODE 0x10		/* one is a function, a type or an operator */
+#define MLC_REACH_FROZEN 0x10	/* a plan may hold a part of its definition */
 #define MLC_REACH_BODY 0x20		/* one is a function with a body */
 #define MLC_REACH_DENIED 0x40	/* the role may lack a right on one */
 

@@ -111,7 +111,7 @@ mlc_results_are_on(void)
 static uint64
 shape_of(const Query *query, MlcText text)
 {
-	return (query->queryId != 0 ? (uint64) query->queryId : mlc_text_shape(text)) | 1;
+	return (query->queryId != 0 ? (uint64) query->queryId : mlc_text_shape(text) << 1) | 1;
 }
 
 static MlcEntryState

@@ -240,7 +240,10 @@ a=
 a: SET TimeZone = 'America/Lima'
 b: SET TimeZone = 'America/Lima'
 a!
+a!
 b!
+a: RESET TimeZone; SET mlcache.result_cache = off
+a!
 d: SET transform_null_equals = on
 d! SELECT g()
 d: RESET transform_null_equals
