@@ -111,7 +111,7 @@ mlc_results_are_on(void)
 static uint64
 shape_of(const Query *query, MlcText text)
 {
-	return (query->queryId != 0 ? (uint64) query->queryId : mlc_text_shape(text)) | 1;
+	return (query->queryId != 0 ? (uint64) query->queryId : mlc_text_shape(text) << 1) | 1;
 }
 
 static MlcEntryState
@@ -140,7 +140,7 @@ look_up(MlcShape *shape, MlcHash128 key, bool saves_planning, bool *loads)
 	if (!suits || state != MLC_ENTRY_GOOD)
 	{
 		*loads = (mlc_shapes_miss(shape, saves_planning, key, state, entry) ||
-				  (entry && state != MLC_ENTRY_OWN_VIEW && mlc_recheck_has_max_age())) && mlc_config_apply();
+				  (entry && state != MLC_ENTRY_OWN_VIEW && mlc_recheck_has_max_age())) && mlc_entry_may_load() && mlc_config_apply();
 		if (!*loads)
 			mlc_verified_release(false);
 		return NULL;
