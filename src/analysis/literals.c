@@ -82,7 +82,7 @@ visit(Node *node, void *arg)
 int
 mlc_literals_of(Query *query, const char *text)
 {
-	LiteralWalk walk = {text, 0};
+	LiteralWalk walk = {text, strchr(text, '\\') ? MLC_LITERAL_FORMATTED : 0};
 
 	(void) visit((Node *) query, &walk);
 	return walk.found;

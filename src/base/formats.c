@@ -71,10 +71,11 @@ hash_setting(const struct config_generic *setting)
 }
 
 uint32
-mlc_formats_hash_others(void)
+mlc_formats_hash(bool of_parser)
 {
 	/* A built-in setting stays where it is. */
-	static const struct config_generic *others[lengthof(mlc_formats)];
+	static const struct config_generic *settings[2][lengthof(mlc_formats)];
+	const struct config_generic **others = settings[of_parser];
 	uint32		hash = 0;
 
 	if (unlikely(others[0] == NULL))
@@ -84,8 +85,12 @@ mlc_formats_hash_others(void)
 		struct config_generic **all = MLC_ALL_SETTINGS(&count);
 
 		for (int i = 0; i < count; i++)
-			if (mlc_formats_find(all[i]->name) && strcmp(all[i]->name, "TimeZone") != 0)
+		{
+			const MlcFormat *format = mlc_formats_find(all[i]->name);
+
+			if (format && ((format->flags & MLC_FORMAT_PARSER) != 0) == of_parser && strcmp(format->name, "TimeZone") != 0)
 				others[found++] = all[i];
+		}
 	}
 	for (int i = 0; others[i] != NULL; i++)
 		hash = murmurhash32(hash + hash_setting(others[i]));

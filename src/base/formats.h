@@ -29,8 +29,8 @@ extern const MlcFormat mlc_formats[];
 /* NULL if the setting is none of them. */
 extern const MlcFormat *mlc_formats_find(const char *name);
 
-/* A hash of the session's time zone, and one of all its other formats. */
+/* A hash of the session's time zone; and of its other formats that the parser reads, or does not. */
 extern uint32 mlc_formats_hash_zone(void);
-extern uint32 mlc_formats_hash_others(void);
+extern uint32 mlc_formats_hash(bool of_parser);
 
 #endif							/* MLC_BASE_FORMATS_H */

@@ -32,6 +32,7 @@
 #include "record/observed.h"
 #include "record/reach.h"
 #include "rule/inval.h"
+#include "tcop/tcopprot.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/syscache.h"
@@ -48,7 +49,9 @@ typedef enum NoteKind
 	NOTE_MUTABLE,				/* a folded function that has read more than
 								 * its arguments */
 	NOTE_FLAGS,
-	NOTE_FORMATS,
+	NOTE_FORMATS,				/* those of the parser */
+	NOTE_OUTPUT,				/* the others, which built-in functions read
+								 * when folded */
 	NOTE_ZONE,
 	NOTE_ROLE,
 	NOTE_PLANS,					/* mlc_inval_plans */
@@ -61,6 +64,7 @@ typedef enum NoteKind
 #define NOTED_OTHER_FORMATS 0x200	/* the parser has had other ones than the
 									 * planner */
 #define NOTED_PLPGSQL 0x400		/* it has folded a call in that language */
+#define NOTED_SENSITIVE (MLC_LITERAL_FORMATTED | MLC_LITERAL_ZONED)
 
 typedef struct MlcPlanning
 {
@@ -68,6 +72,7 @@ typedef struct MlcPlanning
 	uintptr_t	serial;
 	List	   *notes;
 	uint32		flags;
+	bool		estimates;		/* it is more than a list of expressions */
 	MlcRecording *outer;		/* mlc_recording around the planner */
 	MlcRecording *folds;		/* of the folded calls, or NULL */
 	Oid			folding;		/* the function that it is open for */
@@ -123,7 +128,7 @@ mlc_notes_analyzed(const ParseState *state, Query *query)
 	uint32		flags;
 
 	has_parsed[MLC_STRINGS_HAVE_ESCAPES] |= is_kept;
-	if (!mlc_notes_wanted || query->commandType != CMD_SELECT)
+	if (!mlc_notes_wanted || query->commandType != CMD_SELECT || state->p_sourcetext == NULL)
 		return;
 	flags = mlc_literals_of(query, state->p_sourcetext);
 	if (mlc_observed())
@@ -131,7 +136,7 @@ mlc_notes_analyzed(const ParseState *state, Query *query)
 	if (!is_kept)
 		return;
 	mlc_reach_objects((Node *) query, list_schema, &schemas);
-	query->constraintDeps = list_concat(list_make4_oid(InvalidOid, flags, mlc_formats_hash_others(), mlc_formats_hash_zone()), schemas);
+	query->constraintDeps = list_concat(list_make4_oid(InvalidOid, flags, mlc_formats_hash(true), mlc_formats_hash_zone()), schemas);
 }
 
 /* ---- the planner ---- */
@@ -151,7 +156,8 @@ add_note(MlcPlanning *planning, NoteKind kind, uint32 value)
 static bool
 formats_differ(uint32 flags, uint32 formats, uint32 zone)
 {
-	return formats != mlc_formats_hash_others() || ((flags & MLC_LITERAL_ZONED) && zone != mlc_formats_hash_zone());
+	return ((flags & NOTED_SENSITIVE) && formats != mlc_formats_hash(true)) ||
+		((flags & MLC_LITERAL_ZONED) && zone != mlc_formats_hash_zone());
 }
 
 static void
@@ -261,13 +267,26 @@ note_folds(MlcPlanning *planning)
 }
 
 static void
-drop_folds(MlcPlanning *planning, bool failed)
+drop_folds(MlcPlanning *planning)
 {
 	mlc_recording = planning->folds;
 	mlc_recording_end(planning->folds);
 	mlc_recording = planning->outer;
-	if (failed)
+}
+
+/*
+ * No plan will tell what the error depends on, which a function may catch.  For its estimates the
+ * planner also computes stable expressions, and fails where a setting is missing or empty.
+ */
+static void
+note_failure(const MlcPlanning *planning, MlcObserved *observed)
+{
+	if (OidIsValid(planning->folding) || OidIsValid(planning->mutable) ||
+		(planning->estimates && !observed->error_repeats && observed->error != ERRCODE_INVALID_TEXT_REPRESENTATION))
 		mlc_recording_refuse("It catches an error of the planner.");
+	if (!planning->estimates || MLC_FAULT_SKIP("notes-estimates"))
+		return;
+	observed->values.any_name = observed->makes_times = observed->any_definition = true;
 }
 
 PlannedStmt *
@@ -283,6 +302,8 @@ mlc_notes_plan(planner_hook_type plan, Query *query, const char *text, int optio
 	planning->context = CurrentMemoryContext;
 	planning->serial = ++begun;
 	planning->outer = mlc_recording;
+	planning->estimates = query->rtable != NIL || query->hasSubLinks || query->hasTargetSRFs || query->jointree->quals ||
+		query->limitCount || query->limitOffset;
 	take_from_parser(planning, query->constraintDeps);
 	add_note(planning, NOTE_PLANS, (uint32) mlc_inval_plans);
 	mlc_notes_planning = planning;
@@ -297,12 +318,18 @@ mlc_notes_plan(planner_hook_type plan, Query *query, const char *text, int optio
 	{
 		mlc_notes_planning = outer;
 		if (planning->folds)
-			drop_folds(planning, stmt == NULL);
+			drop_folds(planning);
+		if (stmt == NULL && mlc_observed())
+			note_failure(planning, mlc_observed());
 	}
 	PG_END_TRY();
 	add_note(planning, NOTE_FLAGS, planning->flags);
-	add_note(planning, NOTE_FORMATS, mlc_formats_hash_others());
-	add_note(planning, NOTE_ZONE, mlc_formats_hash_zone());
+	if (text != debug_query_string)
+	{
+		add_note(planning, NOTE_FORMATS, mlc_formats_hash(true));
+		add_note(planning, NOTE_OUTPUT, mlc_formats_hash(false));
+		add_note(planning, NOTE_ZONE, mlc_formats_hash_zone());
+	}
 	add_note(planning, NOTE_ROLE, GetUserId());
 	add_note(planning, NOTE_MARK, 0);
 	stmt->invalItems = list_concat(stmt->invalItems, planning->notes);
@@ -336,7 +363,7 @@ refuse_plan(const char *how, const char *text, bool drop)
 
 /*
  * The key of the client's statement holds the settings of its plan.  A plan stays if a new one
- * might give other results, since the session may go back to its former formats.
+ * would read its literals otherwise, since the session may go back to its former formats.
  */
 static void
 judge_circumstances(const uint32 *noted, uint32 flags, const char *text, bool is_keyed)
@@ -352,7 +379,9 @@ judge_circumstances(const uint32 *noted, uint32 flags, const char *text, bool is
 		refuse_plan("with the rights of another role", text, true);
 	else if (!is_keyed && ((flags & NOTED_OTHER_FORMATS) || formats_differ(flags, noted[NOTE_FORMATS], noted[NOTE_ZONE])) &&
 			 !MLC_FAULT_SKIP("notes-formats"))
-		refuse_plan("under another time zone or format", text, !(flags & (MLC_LITERAL_FORMATTED | MLC_LITERAL_ZONED)));
+		refuse_plan("under another time zone or format", text, false);
+	else if (!is_keyed && noted[NOTE_OUTPUT] != mlc_formats_hash(false) && !MLC_FAULT_SKIP("notes-output"))
+		refuse_plan("under another format", text, true);
 }
 
 List *
@@ -383,7 +412,7 @@ mlc_notes_judge(const PlannedStmt *stmt, const char *text, int traits)
 							 get_func_name(noted[NOTE_MUTABLE]));
 	else
 		judge_circumstances(noted, noted[NOTE_FLAGS] | traits, text, is_keyed);
-	if (!is_keyed && has_parsed[!MLC_STRINGS_HAVE_ESCAPES] && (text == NULL || strchr(text, '\\')))
+	if (!is_keyed && has_parsed[!MLC_STRINGS_HAVE_ESCAPES] && (text == NULL || strchr(text, '\\')) && !MLC_FAULT_SKIP("notes-backslash"))
 		mlc_recording_refuse("It has a backslash, and its session has changed standard_conforming_strings.");
 	judge_literals(noted[NOTE_FLAGS] | traits);
 	observed->runs_plpgsql |= (noted[NOTE_FLAGS] & NOTED_PLPGSQL) != 0;

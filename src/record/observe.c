@@ -186,6 +186,7 @@ judge_call(Oid function, void *arg)
 			pass->has_input = true;
 			break;
 		case MLC_CALLS_AGGREGATE:
+			pass->observed->makes_times = true; /* its first state is a text */
 			foreach(lc, mlc_catalog_aggregate(function))
 				(void) judge_call(lfirst_oid(lc), pass);
 			break;

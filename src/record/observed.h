@@ -48,6 +48,7 @@ typedef struct MlcObserved
 								 * settings */
 	int			error_depth;	/* mlc_recording_depth where it was raised */
 	bool		caught;
+	bool		any_definition; /* it has used relations that are not known */
 	bool		aborted;		/* a statement has ended in an error */
 
 	bool		blamed;			/* its refusal names a function */

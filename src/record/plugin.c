@@ -118,11 +118,11 @@ judge_expressions(CallFrame *frame, const PLpgSQL_expr * first, List *others)
 
 /* ---- conversions to dates and times, which no plan shows ---- */
 
-/* InvalidOid stands for a type that is not known. */
+/* InvalidOid stands for a type that is not known.  A time without a date may get today's offset. */
 static void
 convert(Oid source, Oid target)
 {
-	if (OidIsValid(source) && (source == target || TypeCategory(source) == TYPCATEGORY_DATETIME))
+	if (OidIsValid(source) && (source == target || (TypeCategory(source) == TYPCATEGORY_DATETIME && source != TIMEOID)))
 		return;
 	mlc_recording->observed->makes_times |= !OidIsValid(target) || mlc_type_parts(target).time;
 }
@@ -146,7 +146,8 @@ static void
 judge_value(CallFrame *frame, const PLpgSQL_expr * expression, Oid target)
 {
 	judge_expression(frame, expression);
-	if (frame->is_new && expression && (simple_plan(expression) == NULL || mlc_calendar_may_name((Node *) expression->expr_simple_expr)))
+	if (frame->is_new && expression && (simple_plan(expression) == NULL || expression->expr_simple_type == TIMEOID ||
+										mlc_calendar_may_name((Node *) expression->expr_simple_expr)))
 		convert(column_type(expression, 0), target);
 }
 

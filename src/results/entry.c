@@ -12,6 +12,7 @@
 #include "base/compat.h"
 #include "base/fault.h"
 #include "catalog/namespace.h"
+#include "catalog/pg_auth_members.h"
 #include "l1/l1.h"
 #include "miscadmin.h"
 #include "record/notes.h"
@@ -220,9 +221,11 @@ has_old_catalogs(const MlcObserved *observed)
 	const uint64 *names = mlc_observed_definitions(observed, &count);
 	ListCell   *lc;
 
+	if (!is_younger_than_catalogs(MLC_NAME_DDL(MyDatabaseId)) && !is_younger_than_catalogs(MLC_NAME_MEMBERSHIPS))
+		return old;
 	for (int i = 0; i < count; i++)
 		old |= is_younger_than_catalogs(names[i]);
-	foreach(lc, is_younger_than_catalogs(MLC_NAME_DDL(MyDatabaseId)) ? observed->relations : NIL)
+	foreach(lc, observed->relations)
 	{
 		old |= is_younger_than_catalogs(mlc_readtag_altered(MyDatabaseId, lfirst_oid(lc)));
 		old |= is_younger_than_catalogs(mlc_readtag_altered(MyDatabaseId, mlc_watched_root(lfirst_oid(lc))));
@@ -242,6 +245,8 @@ mlc_entry_store(MlcEntryLoad *load, const char *value, int len)
 
 	if (mlc_recording != load->recording)
 		return "It ran beside a recording.";
+	if (load->recording->observed->any_definition)
+		mlc_observed_add_definition(MLC_NAME_DDL(MyDatabaseId));
 	if (mlc_observed())
 		mlc_observe_end();
 	if ((why = load->recording->refusal) != NULL || (why = mlc_vary_of_load(&vary, load->recording, load->key)) != NULL)

@@ -205,7 +205,8 @@ mlc_results_plan(planner_hook_type plan, Query *query, const char *source, int o
 
 	has_run |= !mlc_results_in_use; /* it has not been followed so far */
 	mlc_results_in_use = true;
-	mlc_entry_prepare();
+	if (mlc_result_cache)
+		mlc_entry_prepare();
 	drop_handover();
 	handover.planning = true;
 	handover.generic = params == NULL;

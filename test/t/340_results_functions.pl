@@ -79,6 +79,16 @@ for ([ 'plpgsql', 'BEGIN RETURN random(); END', 'calls the volatile function ran
 	is(sql("SELECT last_reason FROM mlcache.stat_results WHERE query = '$call'"), "In $name() it $_->[2].", "a reason names the function that $_->[2]");
 }
 
+# Scenes cannot show this, since their database has the cache in both runs.
+{
+	my $session = MlcScenes::session($node);
+
+	sql(q{CREATE SCHEMA staging; CREATE FUNCTION first() RETURNS item LANGUAGE plpgsql AS 'BEGIN RETURN item FROM item; END'});
+	$session->run([ [ 'PREPARE p AS SELECT * FROM first(); EXECUTE p; EXECUTE p', 0 ] ]);
+	sql('ALTER TABLE item ADD note text; CREATE TABLE staging.item ()');
+	is(($session->run([ [ 'EXECUTE p', 0 ] ]))[1], '1|now', "a migration leaves a client's prepared statement alone") for 1 .. 3;
+}
+
 done_testing();
 
 __DATA__
@@ -190,6 +200,30 @@ a=
 c: ALTER TYPE mood ADD VALUE 'glad'
 a!
 
+# a setting that the planner has missed for an estimate [notes-estimates]
+c: PL f() int STABLE: BEGIN RETURN v FROM t WHERE w = current_setting('app.id')::int LIMIT 1; EXCEPTION WHEN OTHERS THEN RETURN -1; END
+a! SELECT f()
+a=
+a: SET app.id = 0
+a!
+
+# an error beside a folded call
+c: PL g() int IMMUTABLE: BEGIN RETURN 0; END
+c: PL f() int STABLE: BEGIN RETURN 1 / g(); EXCEPTION WHEN OTHERS THEN RETURN -1; END
+a! SELECT f()
+a=
+c: PL g() int IMMUTABLE: BEGIN RETURN 1; END
+a!
+
+# more expressions than a key has room for
+c: PL g(int) int STABLE: BEGIN RETURN $1 + current_setting('app.id')::int; END
+c: SQL f(int) int STABLE: SELECT g($1) FROM u WHERE id = current_setting('app.id')::int
+a: SET app.id = 1
+a! SELECT sum(f(n)) FROM generate_series(1, 100) n
+a=
+a: SET app.id = 2
+a!
+
 # an error that need not repeat [observe-errors]
 c: PL f() int STABLE: BEGIN RETURN count(*) FROM later_SCENE; EXCEPTION WHEN OTHERS THEN RETURN -1; END
 a! SELECT f()
@@ -249,6 +283,25 @@ d! SELECT g()
 d: RESET transform_null_equals
 d!
 e!
+
+# and those of the output that it has folded [notes-output]
+c: PL f() text STABLE: BEGIN RETURN bytea 'a'::text; END
+a! SELECT f()
+a: SET DateStyle = dmy
+a!
+a=
+a: SET bytea_output = escape
+b: SET DateStyle = dmy; SET bytea_output = escape
+a!
+b!
+
+# and the meaning of a backslash [notes-backslash]
+c: PL f() text STABLE: BEGIN RETURN '\101'; END
+a! SELECT f()
+a: SET standard_conforming_strings = off; SET escape_string_warning = off; DISCARD PLANS
+b: SET standard_conforming_strings = off; SET escape_string_warning = off
+a!
+b!
 
 # a function keeps the table that another now hides [notes-sweep]
 c: CREATE SCHEMA SCENE_first
