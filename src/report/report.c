@@ -3,7 +3,7 @@
  * report/report.c
  *	  Tells a client that has asked for it the state of its session.
  *
- * The reports are ParameterStatus messages, as docs/sessions.md describes them.  PostgreSQL has
+ * The reports are ParameterStatus messages, as docs/protocol.md describes them.  PostgreSQL has
  * no hook before ReadyForQuery, so such a session gets our function for sending messages.
  *
  * Behind a pooler each transaction may run in another session.  A pooler remembers the

@@ -16,7 +16,7 @@
 typedef struct MlcDifference
 {
 	const char *site;			/* its name */
-	const char *class;			/* see docs/sites-audit.md */
+	const char *class;			/* see docs/sites.md */
 	const char *key;			/* NULL: it is about the whole site */
 	List	   *columns;		/* names */
 	bool		mended;

@@ -96,7 +96,7 @@ put_field(StringInfo fields, const char *text)
 }
 
 /*
- * The form is that of docs/clients.md.  What mlcache.query() hashes begins with a
+ * The form is that of docs/protocol.md.  What mlcache.query() hashes begins with a
  * small binary length, so it cannot begin with one of these words.
  */
 static void

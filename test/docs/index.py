@@ -1,6 +1,6 @@
 """Checks that the manual hangs together.
 
-Every link leads to a file and a heading, the README names every page, and the
+Every link leads to a file and a heading, the index names every page, and the
 page of settings names every setting that the source defines.
 """
 import re
@@ -29,8 +29,8 @@ def faults() -> Iterator[str]:
             if not target.exists() or (anchor and anchor not in anchors(target)):
                 yield f"{page.relative_to(TOP)}: the link to {path}#{anchor} leads nowhere"
     for page in TOP.glob("docs/*.md"):
-        if f"(docs/{page.name})" not in prose(TOP / "README.md"):
-            yield f"README.md does not name docs/{page.name}"
+        if page.name != "README.md" and f"({page.name})" not in prose(TOP / "docs/README.md"):
+            yield f"docs/README.md does not name {page.name}"
     settings = prose(TOP / "docs/settings.md")
     for source in TOP.glob("src/**/*.c"):
         for name in re.findall(r'DefineCustom\w+\("([\w.]+)"', source.read_text("utf-8")):

@@ -1,5 +1,5 @@
 'use strict';
-// One connection, and what PostgreSQL has reported of its session. docs/sessions.md has the messages.
+// One connection, and what PostgreSQL has reported of its session. docs/protocol.md has the messages.
 const { bind, outside, spoil } = require('./context');
 const { isLocked } = require('./lock');
 const { currentSpan, lookAgain } = require('./requests');

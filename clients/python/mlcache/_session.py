@@ -1,7 +1,7 @@
 """A tracked connection, and what PostgreSQL has reported of its session.
 
 The reports come with the answers to the application's statements, so a hit costs no round trip
-to PostgreSQL.  docs/sessions.md has the protocol.
+to PostgreSQL.  docs/protocol.md has the protocol.
 """
 import asyncio
 import math

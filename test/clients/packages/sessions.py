@@ -408,7 +408,7 @@ class Statements(Engines):
 
 
 class Protocol(Case):
-    """As docs/sessions.md has it, without the client."""
+    """As docs/protocol.md has it, without the client."""
 
     def connect(self, **options: Any) -> Any:
         connection = self.enterContext(

@@ -1,4 +1,4 @@
-"""Caches values by the recording protocol of docs/clients.md, with nothing but drivers.
+"""Caches values by the recording protocol of docs/protocol.md, with nothing but drivers.
 
 The argument is a JSON object that says where the servers are.  Each line of input
 is a JSON object with the arguments of cached(), and is answered by one line.
