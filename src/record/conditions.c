@@ -35,6 +35,7 @@
 								 * begin */
 #define QUICK_RUNS 8			/* of statements in functions */
 #define SLOW_RUNS 256
+#define FEW_KEYS 16
 #define MAX_HEAP (256 * 1024)
 #define RECENT 8				/* conditions with which a new one may share
 								 * its text */
@@ -188,13 +189,25 @@ keep_statement(MlcConditions *conditions, const MlcConditionsRun *run)
 	}
 }
 
+/* Then tags tell as much as conditions would. */
+static bool
+is_by_key(List *scans)
+{
+	foreach_ptr(MlcReadScan, scan, scans)
+	{
+		if (scan->names.lost || scan->names.count > FEW_KEYS || !mlc_scan_is_by_key(scan))
+			return false;
+	}
+	return true;
+}
+
 /* A statement in a function whose first rows have gone by their tags stays with those. */
 static bool
 is_wanted(const MlcConditions *conditions, const MlcConditionsRun *run)
 {
-	int			runs = list_length(conditions->statements);
+	int			runs = conditions->runs;
 
-	if (!run->is_clients && (run->scans == NIL || run->returns > 1 || runs >= SLOW_RUNS))
+	if (!run->is_clients && (run->returns > 1 || runs >= SLOW_RUNS))
 		return false;
 	return (!run->is_clients && runs < QUICK_RUNS) || is_slow(mlc_clock_ns() - run->started_ns);
 }
@@ -209,12 +222,15 @@ mlc_conditions_keep(MlcConditions *conditions, MlcConditionsRun *run)
 
 		if (!is_wanted(conditions, run))
 			return run->is_clients || MLC_FAULT_SKIP("recheck-untested");
+		conditions->is_slow |= run->is_clients;
+		conditions->runs += run->scans != NIL;
+		if (run->returns == 1 && is_by_key(run->scans))
+			return false;
 		old = MemoryContextSwitchTo(conditions->context);
 		if (conditions->statements == NIL)
 			initStringInfo(&conditions->heap);
 		run->kept = palloc0(sizeof(MlcStatementConditions));
 		conditions->statements = lappend(conditions->statements, run->kept);
-		conditions->is_slow |= run->is_clients;
 		MemoryContextSwitchTo(old);
 	}
 	else if (!run->finished && (run->kept->is_open || MLC_FAULT_SKIP("recheck-fetches")))

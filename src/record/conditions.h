@@ -19,7 +19,8 @@ typedef struct MlcConditions
 	MemoryContext context;
 	List	   *statements;		/* MlcStatementConditions */
 	StringInfoData heap;		/* see recheck/filter.h */
-	bool		is_slow;		/* it has those of the client's statement */
+	int			runs;			/* of statements that were looked at */
+	bool		is_slow;		/* the client's is among them */
 } MlcConditions;
 
 /* A statement whose executor has just returned. */

@@ -45,6 +45,8 @@ struct MlcRecheck
 
 MlcRecheckUsage mlc_recheck_usage;
 
+static bool has_tested = false; /* rows, since it last verified an entry */
+
 /* Now and then it says yes for a name of another table. */
 static inline bool
 may_belong(uint64 name, uint64 relation)
@@ -144,7 +146,12 @@ test_table(MlcFilterTest *test, const MlcFilter *filters, int count)
 	for (int i = 0; i < count; i++)
 		gaps[0].columns = gaps[1].columns |= filters[i].columns.read;
 	gap = mlc_stamps_last(gaps, lengthof(gaps));
-	return gap > test->since && !MLC_FAULT_SKIP("recheck-gap") ? gap : mlc_filter_search(test, filters, count);
+	if (gap > test->since && !MLC_FAULT_SKIP("recheck-gap"))
+		return gap;
+	if (mlc_stamps_read(mlc_readtag_logged(filters->relation), gaps[0].columns) <= test->since)
+		return 0;
+	has_tested = true;
+	return mlc_filter_search(test, filters, count);
 }
 
 static MlcTick
@@ -172,7 +179,7 @@ MlcTick
 mlc_recheck_judge(const MlcRecheck *recheck, const MlcReadTag *tags, int ntags, MlcTick last, MlcTick snapshot)
 {
 	int64		began = mlc_clock_ns();
-	MlcVerified known = mlc_verified_merge(recheck->loaded);
+	MlcVerified known = mlc_verified_merge(recheck->loaded, false);
 	MlcTick		found;
 
 	if (recheck->nfilters == 0 || IsInParallelMode())
@@ -183,7 +190,7 @@ mlc_recheck_judge(const MlcRecheck *recheck, const MlcReadTag *tags, int ntags, 
 					  MLC_FAULT_SKIP("recheck-snapshot") ? known.tick : Min(known.tick, snapshot));
 	known.outdated = found > known.tick && found != MLC_TICK_COMMITTING && snapshot >= known.tick;
 	if (known.outdated)
-		(void) mlc_verified_merge(known);
+		(void) mlc_verified_merge(known, true);
 	mlc_recheck_usage.kept |= found == 0;
 	mlc_recheck_usage.nanoseconds += mlc_clock_ns() - began;
 	return found;
@@ -196,7 +203,9 @@ mlc_recheck_verified(const MlcRecheck *recheck, MlcVerified now)
 	MLC_FAULT("recheck-before-verified");
 	if (MLC_FAULT_SKIP("recheck-clock-first"))
 		now.tick = mlc_stamps_now();
-	(void) mlc_verified_merge(now);
+	now.time_us = Max(now.time_us, recheck->loaded.time_us);
+	(void) mlc_verified_merge(now, has_tested);
+	has_tested = false;
 	for (int i = 0; i < recheck->nfilters; i++)
 		mlc_ring_want(FILTERS(recheck)[i].relation, FILTERS(recheck)[i].columns);
 }
@@ -219,7 +228,7 @@ mlc_recheck_forgives_clock(const MlcRecheck *recheck)
 bool
 mlc_recheck_forgives(const MlcRecheck *recheck, const MlcReadTag *tags, int ntags)
 {
-	MlcVerified known = mlc_verified_merge(recheck->loaded);
+	MlcVerified known = mlc_verified_merge(recheck->loaded, false);
 	int64		most = (int64) mlc_result_max_age * 1000;
 	int64		age;
 

@@ -6,7 +6,8 @@
  * An entry in L1 never changes, so this lies beside it.  Entries take the cells in turn.  One that
  * has lost its cell falls back on what its load knew, which costs a longer recheck or a reload.
  *
- * Locks: each spinlock guards some cells, and nothing is taken under it.
+ * Locks: each spinlock guards some cells, and nothing is taken under it.  A hit takes none unless
+ * it has something to add, and the mere passing of time counts only once in a while.
  *
  *-------------------------------------------------------------------------
  */
@@ -22,9 +23,11 @@
 
 #define CELLS 8192
 #define LOCKS 128
+#define NEWS_US 1000
 
 typedef struct VerifiedCell
 {
+	pg_atomic_uint32 version;	/* odd while it is locked */
 	MlcVerified known;
 	bool		claimed;
 } VerifiedCell;
@@ -88,6 +91,7 @@ lock_cell(MlcVerified known)
 
 	Assert(known.entry != 0);
 	SpinLockAcquire(LOCK_OF(known.entry));
+	(void) pg_atomic_fetch_add_u32(&cell->version, 1);
 	if (cell->known.entry != known.entry)
 	{
 		cell->known = known;
@@ -96,16 +100,33 @@ lock_cell(MlcVerified known)
 	return cell;
 }
 
-MlcVerified
-mlc_verified_merge(MlcVerified known)
+static void
+unlock_cell(VerifiedCell *cell)
 {
-	VerifiedCell *cell = lock_cell(known);
+	(void) pg_atomic_fetch_add_u32(&cell->version, 1);
+	SpinLockRelease(LOCK_OF(cell->known.entry));
+}
 
+MlcVerified
+mlc_verified_merge(MlcVerified known, bool is_news)
+{
+	VerifiedCell *cell = &table->cells[known.entry % CELLS];
+	uint32		version = pg_atomic_read_u32(&cell->version);
+	MlcVerified found;
+
+	pg_read_barrier();
+	found = cell->known;
+	pg_read_barrier();
+	if (!is_news && version % 2 == 0 && version == pg_atomic_read_u32(&cell->version) && found.entry == known.entry &&
+		known.time_us < found.time_us + NEWS_US)
+		return found;
+
+	cell = lock_cell(known);
 	known.tick = Max(known.tick, cell->known.tick);
 	known.time_us = Max(known.time_us, cell->known.time_us);
 	known.outdated |= cell->known.outdated;
 	cell->known = known;
-	SpinLockRelease(LOCK_OF(known.entry));
+	unlock_cell(cell);
 	return known;
 }
 
@@ -118,7 +139,7 @@ mlc_verified_claim(MlcVerified known)
 	cell = lock_cell(known);
 	claimed = cell->claimed ? 0 : known.entry;
 	cell->claimed = true;
-	SpinLockRelease(LOCK_OF(known.entry));
+	unlock_cell(cell);
 	return claimed != 0;
 }
 

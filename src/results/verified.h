@@ -29,8 +29,8 @@ extern MlcVerified mlc_verified_now(bool of_transaction);
 /* A serial for a new entry. */
 extern uint64 mlc_verified_serial(void);
 
-/* Adds what the caller knows to what others have found, and returns both together. */
-extern MlcVerified mlc_verified_merge(MlcVerified known);
+/* Adds what the caller knows to what others have found, and returns both together.  What is no news may be left out. */
+extern MlcVerified mlc_verified_merge(MlcVerified known, bool is_news);
 
 /* Makes this session the one that reloads the entry.  False if another is. */
 extern bool mlc_verified_claim(MlcVerified known);

@@ -258,6 +258,7 @@ b<
 
 # a commit during a recheck is left for the next [recheck-clock-first]
 a! SELECT count(*) FROM t WHERE v < 5
+b: INSERT INTO t VALUES (4, 5, 0)
 a@ recheck-before-verified
 a&
 b: INSERT INTO t VALUES (3, 4, 0)
