@@ -51,16 +51,14 @@ if True:    # models can be imported only now
     from django.core.cache import cache
     from django.core.management import call_command
     from django.db import connection
-    from django.test import Client, RequestFactory, override_settings
+    from django.test import Client, override_settings
     from django.urls import include, path
-    from django.views.decorators.gzip import gzip_page
     from mlcache import Mismatch, joined
     from mlcache.django import cache_view, get_cache, memoize, uncached
     from wagtail.api.v2.router import WagtailAPIRouter
     from wagtail.api.v2.views import PagesAPIViewSet
     from wagtail.contrib.sitemaps.views import sitemap
     from wagtail.models import Page, PageViewRestriction, Site, get_page_models
-    from wagtail.views import serve
 
 api = WagtailAPIRouter("api")
 api.register_endpoint("pages", PagesAPIViewSet)
@@ -247,15 +245,6 @@ class Tenants(Crawl):
         self.told(lambda: os.environ["TENANT"])
         self.compare_services()
         self.assertGreater(get_cache().stats()["reasons"]["verified"], 20)
-
-    def test_a_compressed_page(self):
-        self.told(())
-        os.environ["TENANT"] = "north"
-        view = cache_view()(gzip_page(serve))
-        for _ in range(6):
-            response = view(RequestFactory().get("/", HTTP_ACCEPT_ENCODING="gzip"), "")
-        self.assertEqual(response["Content-Encoding"], "gzip")
-        self.assertIn("verified", get_cache().stats()["reasons"], get_cache().uncached())
 
     def test_without_the_tenant_in_vary(self):
         self.told(())

@@ -419,7 +419,7 @@ class Keys(Case):
             self.assertRaises(Mismatch, read)
 
     def test_verify_compares_a_compressed_page_by_what_it_shows(self):
-        """From Django 4.2 on, gzip_page gives other bytes each time too; crawl.py has that."""
+        """From Django 4.2 on, gzip_page gives other bytes each time too."""
         levels = itertools.cycle([0, 9])
 
         @cache_view(vary=())
