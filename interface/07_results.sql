@@ -1,8 +1,45 @@
 -- The result cache.
 
+CREATE TYPE mlcache.table_name;
+
+CREATE FUNCTION mlcache.table_name_in(cstring) RETURNS mlcache.table_name
+AS 'MODULE_PATHNAME', 'mlc_sql_table_name_in'
+LANGUAGE C STRICT STABLE PARALLEL SAFE;
+COMMENT ON FUNCTION mlcache.table_name_in(cstring)
+IS 'internal: reads a table_name';
+
+CREATE FUNCTION mlcache.table_name_out(mlcache.table_name) RETURNS cstring
+AS 'regclassout'
+LANGUAGE internal STRICT STABLE PARALLEL SAFE;
+COMMENT ON FUNCTION mlcache.table_name_out(mlcache.table_name)
+IS 'internal: writes a table_name';
+
+CREATE FUNCTION mlcache.table_name_recv(internal) RETURNS mlcache.table_name
+AS 'regclassrecv'
+LANGUAGE internal STRICT STABLE PARALLEL SAFE;
+COMMENT ON FUNCTION mlcache.table_name_recv(internal)
+IS 'internal: receives a table_name';
+
+CREATE FUNCTION mlcache.table_name_send(mlcache.table_name) RETURNS bytea
+AS 'regclasssend'
+LANGUAGE internal STRICT STABLE PARALLEL SAFE;
+COMMENT ON FUNCTION mlcache.table_name_send(mlcache.table_name)
+IS 'internal: sends a table_name';
+
+CREATE TYPE mlcache.table_name (INPUT = mlcache.table_name_in, OUTPUT = mlcache.table_name_out,
+	RECEIVE = mlcache.table_name_recv, SEND = mlcache.table_name_send, LIKE = pg_catalog.regclass, CATEGORY = 'N');
+COMMENT ON TYPE mlcache.table_name
+IS 'internal: a regclass that is restored even if the dump lacks its table';
+CREATE CAST (mlcache.table_name AS regclass) WITHOUT FUNCTION AS IMPLICIT;
+COMMENT ON CAST (mlcache.table_name AS regclass) IS 'internal: both are the number of a table';
+CREATE CAST (mlcache.table_name AS oid) WITHOUT FUNCTION AS IMPLICIT;
+COMMENT ON CAST (mlcache.table_name AS oid) IS 'internal: both are the number of a table';
+CREATE CAST (regclass AS mlcache.table_name) WITHOUT FUNCTION AS ASSIGNMENT;
+COMMENT ON CAST (regclass AS mlcache.table_name) IS 'internal: both are the number of a table';
+
 CREATE TABLE mlcache.result_cache (
 	except_schemas name[] NOT NULL,	-- pg_upgrade refuses a column of regnamespace
-	except_tables regclass[] NOT NULL
+	except_tables mlcache.table_name[] NOT NULL
 );
 COMMENT ON TABLE mlcache.result_cache
 IS 'has a row while mlcache.cache_results() has turned the result cache on, with what is left out';
@@ -23,7 +60,8 @@ GRANT EXECUTE ON FUNCTION mlcache.cache_results(boolean, regnamespace[], regclas
 CREATE FUNCTION mlcache.stat_get_results(
 	OUT userid oid, OUT dbid oid, OUT queryid bigint, OUT query text, OUT last_reason text,
 	OUT hits bigint, OUT misses bigint, OUT fills bigint, OUT skipped bigint, OUT saved_ms double precision,
-	OUT rechecked bigint, OUT recheck_ms double precision)
+	OUT rechecked bigint, OUT recheck_ms double precision, OUT spent_ms double precision,
+	OUT missed_ms double precision, OUT main_reason text, OUT cure text)
 RETURNS SETOF record
 AS 'MODULE_PATHNAME', 'mlc_stat_get_results'
 LANGUAGE C STRICT VOLATILE PARALLEL RESTRICTED;
@@ -31,15 +69,16 @@ COMMENT ON FUNCTION mlcache.stat_get_results()
 IS 'internal: counters of the result cache, one row for each role and query';
 
 CREATE VIEW mlcache.stat_results AS
-SELECT userid, dbid, queryid, query, hits, misses, fills, skipped, saved_ms, last_reason, rechecked, recheck_ms
+SELECT userid, dbid, queryid, query, hits, misses, fills, skipped, saved_ms, last_reason, rechecked, recheck_ms,
+	   spent_ms, missed_ms, main_reason, cure
 FROM mlcache.stat_get_results();
 COMMENT ON VIEW mlcache.stat_results
-IS 'the result cache for each role and query: hits, misses, fills, runs for which it was not asked, the time saved, why a result was last not cached, the hits that a recheck has kept, and the time of all rechecks; texts of other roles are for pg_read_all_stats';
+IS 'the result cache for each role and query: hits, misses, fills, runs for which it was not asked, the time saved, the reason for a recent miss, the hits that a recheck has kept, the time of all rechecks, the time that the cache has added to misses, the time of all runs without a hit, and their commonest reason with its cure; texts of other roles are for pg_read_all_stats';
 GRANT SELECT ON mlcache.stat_results TO PUBLIC;
 
 CREATE FUNCTION mlcache.stat_get_result_totals(OUT active boolean,
 	OUT hits bigint, OUT misses bigint, OUT fills bigint, OUT skipped bigint, OUT saved_ms double precision,
-	OUT rechecked bigint, OUT recheck_ms double precision)
+	OUT rechecked bigint, OUT recheck_ms double precision, OUT spent_ms double precision, OUT writers_ms double precision)
 RETURNS SETOF record
 AS 'MODULE_PATHNAME', 'mlc_stat_get_result_totals'
 LANGUAGE C STRICT VOLATILE PARALLEL RESTRICTED ROWS 1;
@@ -47,7 +86,40 @@ COMMENT ON FUNCTION mlcache.stat_get_result_totals()
 IS 'internal: the sums of the result cache';
 
 CREATE VIEW mlcache.stat_result_totals AS
-SELECT active, hits, misses, fills, skipped, saved_ms, rechecked, recheck_ms FROM mlcache.stat_get_result_totals();
+SELECT active, hits, misses, fills, skipped, saved_ms, rechecked, recheck_ms, spent_ms, writers_ms
+FROM mlcache.stat_get_result_totals();
 COMMENT ON VIEW mlcache.stat_result_totals
-IS 'whether the result cache serves this database, and the sums of mlcache.stat_results';
+IS 'whether the result cache serves this database, the sums of mlcache.stat_results, and the time that writers have spent for it';
 GRANT SELECT ON mlcache.stat_result_totals TO PUBLIC;
+
+CREATE VIEW mlcache.result_payoff AS
+SELECT item, pg_catalog.round(ms::numeric, 1) AS ms, hits, misses, reason, cure
+FROM (SELECT part.*, NULL AS reason, NULL AS cure
+	  FROM mlcache.stat_result_totals t, LATERAL (SELECT t.spent_ms OPERATOR(pg_catalog.+) t.recheck_ms) readers (ms), LATERAL (VALUES
+		(1, 'saved by hits', t.saved_ms, t.hits, NULL),
+		(2, 'spent by readers', readers.ms, NULL, t.misses OPERATOR(pg_catalog.+) t.skipped),
+		(3, 'spent by writers', t.writers_ms, NULL, NULL),
+		(4, 'net gain', t.saved_ms OPERATOR(pg_catalog.-) readers.ms OPERATOR(pg_catalog.-) t.writers_ms, NULL, NULL)
+	  ) part (place, item, ms, hits, misses)
+	  UNION ALL
+	  (SELECT CASE WHEN pg_catalog.starts_with(cure, 'None') THEN 6 ELSE 5 END,
+			  query, missed_ms, hits, misses OPERATOR(pg_catalog.+) skipped, main_reason, cure
+	   FROM mlcache.stat_results WHERE query IS NOT NULL ORDER BY 1, missed_ms DESC LIMIT 10)) lines
+ORDER BY place, lines.ms DESC;
+COMMENT ON VIEW mlcache.result_payoff
+IS 'whether the result cache pays: the time saved, spent by readers, spent by writers and gained, and then the ten statements whose misses have taken longest, with reasons and cures; those that need no cure come last';
+GRANT SELECT ON mlcache.result_payoff TO PUBLIC;
+
+CREATE FUNCTION mlcache.stat_get_result_history(OUT at timestamptz, OUT seconds int,
+	OUT hits bigint, OUT misses bigint, OUT saved_ms real, OUT spent_ms real)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mlc_stat_get_result_history'
+LANGUAGE C STRICT VOLATILE PARALLEL RESTRICTED;
+COMMENT ON FUNCTION mlcache.stat_get_result_history()
+IS 'internal: the samples of the result cache';
+
+CREATE VIEW mlcache.stat_result_history AS
+SELECT at, seconds, hits, misses, saved_ms, spent_ms FROM mlcache.stat_get_result_history();
+COMMENT ON VIEW mlcache.stat_result_history
+IS 'the result cache at the times of mlcache.stat_history: hits, runs without a hit, the time saved, and the time spent by readers and writers';
+GRANT SELECT ON mlcache.stat_result_history TO PUBLIC;

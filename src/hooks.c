@@ -61,6 +61,7 @@
 #include "results/capture.h"
 #include "results/miss.h"
 #include "results/notes.h"
+#include "results/spent.h"
 #include "results/statement.h"
 #include "results/text.h"
 #include "results/writes.h"
@@ -152,7 +153,9 @@ before_commit(bool prepare)
 	mlc_tags_before_commit();
 
 	/* 5. Keep the result cache from serving what it has changed. */
-	sends_invalidations = mlc_writes_any && mlc_writes_before_commit(prepare);
+	sends_invalidations = false;
+	if (mlc_writes_any)
+		MLC_SPEND(sends_invalidations = mlc_writes_before_commit(prepare));
 	if (sends_invalidations)
 		want_resources_released();
 
@@ -180,7 +183,7 @@ after_transaction(XactEvent event)
 	 * relays.
 	 */
 	if (mlc_writes_any && !(committed && sends_invalidations))
-		mlc_writes_end(event != XACT_EVENT_ABORT);
+		MLC_SPEND(mlc_writes_end(event != XACT_EVENT_ABORT));
 	mlc_succession_end(committed);
 	mlc_roles_end(committed);
 	mlc_xact_end(event);
@@ -427,7 +430,7 @@ start_uncached(QueryDesc *query, int flags)
 	if (mlc_recording && !(flags & EXEC_FLAG_EXPLAIN_ONLY))
 		mlc_record_started(query);
 	if (query->estate->es_opened_result_relations != NIL && !(flags & EXEC_FLAG_EXPLAIN_ONLY))
-		mlc_capture_start(query, writing);
+		MLC_SPEND(mlc_capture_start(query, writing));
 }
 
 static void

@@ -38,6 +38,7 @@
 #include "results/prepared.h"
 #include "results/replay.h"
 #include "results/shapes.h"
+#include "results/split.h"
 #include "results/verified.h"
 #include "rule/opaque.h"
 #include "shm/commits.h"
@@ -99,6 +100,7 @@ _PG_init(void)
 	mlc_notes_init();
 	mlc_replay_init();
 	mlc_shapes_init();
+	mlc_split_init();
 	mlc_key_init();
 	mlc_report_init();
 	mlc_launcher_register();

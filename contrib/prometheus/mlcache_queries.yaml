@@ -123,7 +123,16 @@ mlcache_result:
     - misses_total: {usage: COUNTER, description: "Statements that asked it in vain"}
     - fills_total: {usage: COUNTER, description: "Of those, stored"}
     - skipped_total: {usage: COUNTER, description: "Statements that did not ask it, since that has not paid"}
-    - saved_seconds_total: {usage: COUNTER, description: "What the loads of the hits took"}
+    - saved_seconds_total: {usage: COUNTER, description: "Time that the hits have saved"}
+
+mlcache_result_spent:
+  query: |
+    SELECT (spent_ms + recheck_ms) / 1000 AS readers_seconds_total, writers_ms / 1000 AS writers_seconds_total
+    FROM mlcache.stat_result_totals
+  master: true
+  metrics:
+    - readers_seconds_total: {usage: COUNTER, description: "Time that the result cache has added to misses, and that of rechecks"}
+    - writers_seconds_total: {usage: COUNTER, description: "Time that writers have spent for it"}
 
 # the last look of the monitor: goes on while the relay hangs
 mlcache_last:

@@ -14,8 +14,10 @@
  */
 #include "postgres.h"
 
+#include "access/xlog.h"
 #include "audit/alert.h"
 #include "base/guc.h"
+#include "base/list.h"
 #include "commands/async.h"
 #include "commands/dbcommands.h"
 #include "lib/stringinfo.h"
@@ -84,7 +86,8 @@ say(const MlcAlertState *state, const MlcHealthFinding *finding, TimestampTz now
 	appendStringInfoChar(&json, '}');
 
 	ereport(finding ? WARNING : LOG, (errmsg("mlcache alert: %s", json.data)));
-	Async_Notify(CHANNEL, json.data);
+	if (!RecoveryInProgress())
+		Async_Notify(CHANNEL, json.data);
 }
 
 /* A state for what has just been found; NULL: there are too many. */
@@ -166,4 +169,17 @@ mlc_alert_update(MlcHistory *history, List *findings)
 			history->alerts[i] = state;
 		LWLockRelease(&history->lock);
 	}
+}
+
+bool
+mlc_alert_is_due(MlcHistory *history, List *findings)
+{
+	bool		due = false;
+
+	foreach_ptr(MlcHealthFinding, finding, findings)
+		due |= mlc_finding_alerts(finding->kind) && find(history, finding->kind, finding->subject) == NULL;
+	for (const MlcAlertState *state = history->alerts; state < history->alerts + history->nalerts; state++)
+		if (state->raised || has_paused(state, GetCurrentTimestamp()))
+			due |= state->looks > 0 || (finding_of(findings, state) != NULL) != state->raised;
+	return due;
 }

@@ -10,7 +10,8 @@
 
 #include "postgres.h"
 
-#include "audit/health.h"
+#include "audit/finding.h"
+#include "audit/history.h"
 
 /* Is this alert of the history raised? */
 extern bool mlc_alert_is_raised(MlcHistory *history, MlcFindingKind kind,
@@ -22,5 +23,8 @@ extern bool mlc_alert_is_raised(MlcHistory *history, MlcFindingKind kind,
  * sent when the transaction commits.  For the monitor, in a transaction.
  */
 extern void mlc_alert_update(MlcHistory *history, List *findings);
+
+/* Would that bring an alert nearer to its beginning or its end?  Needs no transaction. */
+extern bool mlc_alert_is_due(MlcHistory *history, List *findings);
 
 #endif							/* MLC_AUDIT_ALERT_H */

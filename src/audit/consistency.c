@@ -229,7 +229,7 @@ percentile(const int64 *buckets, int64 arrived, int64 max, double share)
 }
 
 void
-mlc_consistency_read(MlcWindowKind kind, MlcCoherence *result)
+mlc_consistency_read(Oid dbid, MlcWindowKind kind, MlcCoherence *result)
 {
 	int64		oldest = GetCurrentTimestamp() / rings[kind].width -
 	rings[kind].cells;
@@ -242,7 +242,7 @@ mlc_consistency_read(MlcWindowKind kind, MlcCoherence *result)
 	if (shared == NULL)
 		return;
 	LWLockAcquire(shared->lock, LW_SHARED);
-	database = mine(false);
+	database = find(dbid);
 	for (int i = 0; database && i < rings[kind].cells; i++)
 	{
 		Cell	   *cell = &database->rings[kind][i];
@@ -267,7 +267,7 @@ mlc_consistency_read(MlcWindowKind kind, MlcCoherence *result)
 }
 
 void
-mlc_consistency_totals(uint64 *checked, uint64 *violations)
+mlc_consistency_totals(Oid dbid, uint64 *checked, uint64 *violations)
 {
 	Database   *database;
 
@@ -275,7 +275,7 @@ mlc_consistency_totals(uint64 *checked, uint64 *violations)
 	if (shared == NULL)
 		return;
 	LWLockAcquire(shared->lock, LW_SHARED);
-	database = mine(false);
+	database = find(dbid);
 	if (database)
 	{
 		*checked = database->checked;

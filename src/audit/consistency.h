@@ -46,11 +46,11 @@ extern void mlc_consistency_checked(int64 checked, int64 violations);
 /* A probe arrived after so many microseconds; -1: not in time. */
 extern void mlc_consistency_probe(int64 us);
 
-/* Of this database; all zero where nothing has been counted. */
-extern void mlc_consistency_read(MlcWindowKind kind, MlcCoherence *result);
+/* All zero where nothing has been counted. */
+extern void mlc_consistency_read(Oid dbid, MlcWindowKind kind, MlcCoherence *result);
 
-/* Sums of this database since the server started, for counters. */
-extern void mlc_consistency_totals(uint64 *checked, uint64 *violations);
+/* Sums since the server started, for counters. */
+extern void mlc_consistency_totals(Oid dbid, uint64 *checked, uint64 *violations);
 
 /* This database begins anew. */
 extern void mlc_consistency_reset(void);

@@ -9,7 +9,7 @@
  * What follows from something worse is not said: a server that is down lags,
  * and the servers of a relay that is down are.
  *
- * What check_setup() asks is not asked here.
+ * A standby has neither relay nor slot, and leaves the rules to its primary.
  *
  *-------------------------------------------------------------------------
  */
@@ -20,6 +20,7 @@
 #include "audit/health.h"
 #include "audit/look.h"
 #include "audit/rules.h"
+#include "audit/serving.h"
 #include "base/guc.h"
 #include "base/patroni.h"
 #include "commands/dbcommands.h"
@@ -29,6 +30,7 @@
 #include "lock/registry.h"
 #include "miscadmin.h"
 #include "redis/server.h"
+#include "results/mode.h"
 #include "rule/disabled.h"
 #include "rule/hint.h"
 #include "rule/rule.h"
@@ -389,7 +391,7 @@ check_window(Check *check)
 	/* what was raised ends a fifth of the way to 1 above its limit */
 	if (is_raised(check, MLC_FINDING_HIT_RATIO, "reads"))
 		target += (1 - target) / 5;
-	if (seconds >= WINDOW / 2 && reads >= ENOUGH_READS && ratio < target)
+	if (check->relay && seconds >= WINDOW / 2 && reads >= ENOUGH_READS && ratio < target)
 		add(check, MLC_FINDING_HIT_RATIO, "reads",
 			psprintf("Of %.0f keys read within %d s, %.1f %% were cached (mlcache.alert_hit_ratio is %.1f %%).",
 					 reads, seconds, ratio * 100, mlc_alert_hit_ratio * 100),
@@ -494,18 +496,19 @@ check_fetched(Check *check)
 
 /* health() tells of the last hour, an alert of the last minute. */
 static void
-check_consistency(Check *check)
+check_consistency(Check *check, Oid dbid, bool alert)
 {
-	bool		alert = check->raised != NULL;
 	MlcCoherence seen;
 
-	mlc_consistency_read(alert ? MLC_LAST_MINUTE : MLC_LAST_HOUR, &seen);
+	mlc_consistency_read(dbid, alert ? MLC_LAST_MINUTE : MLC_LAST_HOUR, &seen);
 	if (seen.violations > 0)
 		add(check, MLC_FINDING_VIOLATIONS, "copies",
 			psprintf("Of %lld cached copies compared within the last %s, wrong: %lld. The server log names those that the auditor found.",
 					 (long long) seen.checked, alert ? "minute" : "hour",
 					 (long long) seen.violations),
-			pstrdup("SELECT a.* FROM (SELECT DISTINCT relation FROM mlcache.rules) r, mlcache.audit(r.relation, repair => true) a;"));
+			pstrdup(list_member_oid(mlc_mode_databases(), dbid) ?
+					"SELECT a.* FROM pg_stat_user_tables t, mlcache.audit(t.relid, repair => true) a WHERE t.schemaname !~ '^(mlcache$|pg_)';" :
+					"SELECT a.* FROM (SELECT DISTINCT relation FROM mlcache.rules) r, mlcache.audit(r.relation, repair => true) a;"));
 }
 
 /* ---- locks ---- */
@@ -593,7 +596,8 @@ mlc_health_check(MlcRelayShared *relay, MlcHistory *history,
 	check_all_redis(&check, looks, nlooks);
 	if (history)
 		check_window(&check);
-	check_consistency(&check);
+	check_consistency(&check, MyDatabaseId, raised != NULL);
+	check.findings = list_concat(check.findings, mlc_serving_findings(MyDatabaseId, history));
 	check_locks(&check);
 	check_troubles(&check);
 	list_sort(check.findings, worst_first);
@@ -601,9 +605,19 @@ mlc_health_check(MlcRelayShared *relay, MlcHistory *history,
 }
 
 List *
+mlc_health_check_sampled(MlcHistory *history)
+{
+	Check		check = {.findings = mlc_serving_findings(history->dbid, history)};
+
+	check_consistency(&check, history->dbid, true);
+	return check.findings;
+}
+
+List *
 mlc_health_check_all(void)
 {
-	MlcRelayShared *relay = mlc_segment_my_relay();
+	MlcRelayShared *relay = RecoveryInProgress() ? NULL : mlc_segment_my_relay();
+	List	   *settings = mlc_serving_settings();
 	MlcHistory *history = mlc_history_mine(false);
 	MlcRedisLook *looks = palloc0(sizeof(MlcRedisLook) * MLC_MAX_TARGETS);
 	MlcRedisLook *before = palloc0(sizeof(MlcRedisLook) * MLC_MAX_TARGETS);
@@ -621,18 +635,21 @@ mlc_health_check_all(void)
 	}
 	if (relay)
 		nlooks = mlc_look_at_all(relay, before, nbefore, looks);
-	check.findings = mlc_health_check(relay, history, looks, nlooks, NULL);
-	if (!XLogLogicalInfoActive() && (mlc_rule_every() != NIL || (mlc_watched_any() && mlc_server_any())))
+	check.findings = list_concat(mlc_health_check(relay, history, looks, nlooks, NULL), settings);
+	if (!RecoveryInProgress() && !XLogLogicalInfoActive() && (mlc_rule_every() != NIL || (mlc_watched_any() && mlc_server_any())))
 		add(&check, MLC_FINDING_RELAY, get_database_name(MyDatabaseId),
 			pstrdup("Nothing is cached, since the relay needs wal_level = logical."),
 			pstrdup(mlc_patroni_setting_fix("wal_level", "logical")));
 	if (mlc_disabled_refresh())
 		add(&check, MLC_FINDING_DISABLED, get_database_name(MyDatabaseId),
 			pstrdup(DISABLED_DETAIL), pstrdup("SELECT mlcache.enable();"));
-	foreach(lc, mlc_rule_all())
-		check_rule(&check, lfirst(lc));
-	check_fetched(&check);
-	check.findings = list_concat(check.findings, mlc_rules_findings());
+	if (!RecoveryInProgress())
+	{
+		foreach(lc, mlc_rule_all())
+			check_rule(&check, lfirst(lc));
+		check_fetched(&check);
+		check.findings = list_concat(check.findings, mlc_rules_findings());
+	}
 	list_sort(check.findings, worst_first);
 	return check.findings;
 }

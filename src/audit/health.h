@@ -31,6 +31,9 @@ extern List *mlc_health_check(MlcRelayShared *relay, MlcHistory *history,
  */
 extern List *mlc_health_check_all(void);
 
+/* What audit/sampler.c raises alerts for.  Reads only shared memory. */
+extern List *mlc_health_check_sampled(MlcHistory *history);
+
 /* The replication slot of this database. */
 typedef struct MlcSlotLook
 {

@@ -13,19 +13,20 @@
 #include "storage/lwlock.h"
 #include "utils/timestamp.h"
 
-static MlcHistory *histories = NULL;	/* same index as the relays */
+static MlcHistory *histories = NULL;	/* those of the relays, then the
+										 * sampled */
 
 static void
 attach(void *memory, bool found, LWLockPadded *locks)
 {
 	histories = memory;
-	for (int i = 0; i < MLC_MAX_RELAYS; i++)
+	for (int i = 0; i < MLC_MAX_RELAYS + MLC_SAMPLED; i++)
 		LWLockInitialize(&histories[i].lock, locks->lock.tranche);
 }
 
 static const MlcArea area = {
 	.name = "mlcache history",
-	.on_demand = sizeof(MlcHistory) * MLC_MAX_RELAYS,
+	.on_demand = sizeof(MlcHistory) * (MLC_MAX_RELAYS + MLC_SAMPLED),
 	.tranche = "mlcache_history",
 	.attach = attach
 };
@@ -37,11 +38,20 @@ mlc_history_init(void)
 }
 
 MlcHistory *
+mlc_history_sampled(int number)
+{
+	return &histories[MLC_MAX_RELAYS + number];
+}
+
+MlcHistory *
 mlc_history_mine(bool create)
 {
 	MlcRelayShared *relay = mlc_segment_my_relay();
 	MlcHistory *history;
 
+	for (int i = 0; i < MLC_SAMPLED && !create; i++)
+		if (mlc_history_sampled(i)->dbid == MyDatabaseId)
+			return mlc_history_sampled(i);
 	if (relay == NULL)
 		return NULL;
 	history = &histories[relay - mlc_shared->relays];
@@ -51,14 +61,17 @@ mlc_history_mine(bool create)
 }
 
 void
+mlc_history_assign(MlcHistory *history, Oid dbid)
+{
+	history->nseconds = history->nminutes = 0;
+	history->nlooks = history->nalerts = history->unanswered = 0;
+	history->dbid = dbid;
+}
+
+void
 mlc_history_forget(MlcRelayShared *relay)
 {
-	MlcHistory *history = &histories[relay - mlc_shared->relays];
-
-	history->dbid = InvalidOid;
-	history->pid = 0;
-	history->nseconds = history->nminutes = 0;
-	history->nlooks = history->nalerts = 0;
+	mlc_history_assign(&histories[relay - mlc_shared->relays], InvalidOid);
 }
 
 /* Adds one stretch of time to another. */
@@ -78,6 +91,10 @@ merge(MlcSample *sum, const MlcSample *sample)
 	sum->evictions += sample->evictions;
 	sum->checked += sample->checked;
 	sum->violations += sample->violations;
+	sum->result_hits += sample->result_hits;
+	sum->result_misses += sample->result_misses;
+	sum->saved_ms += sample->saved_ms;
+	sum->spent_ms += sample->spent_ms;
 	sum->down = Max(sum->down, sample->down);
 }
 

@@ -5,8 +5,8 @@
  *	  minutes and one a minute for a day; what it saw on each Redis; which
  *	  alerts are raised.
  *
- * The monitor is the only writer.  It writes under the lock of the history, and
- * whoever reads takes it in share mode: a leaf.
+ * The monitor writes, or without a relay audit/sampler.c, under the lock of the
+ * history.  Whoever reads takes it in share mode: a leaf.
  *
  *-------------------------------------------------------------------------
  */
@@ -22,6 +22,7 @@
 #define MLC_SECONDS 600			/* samples of a second */
 #define MLC_MINUTES 1440		/* samples of a minute */
 #define MLC_MAX_ALERTS 64		/* of a database, at a time */
+#define MLC_SAMPLED 16			/* databases without a relay */
 #define MLC_SUBJECT_LEN 128
 
 /* One second, or one minute: sums of it, or the worst in it. */
@@ -41,6 +42,10 @@ typedef struct MlcSample
 	uint32		checked;		/* entries that were compared with rows */
 	uint32		violations;		/* of those, found wrong */
 	int32		down;			/* servers that were not armed */
+	uint32		result_hits;	/* the rest is of the result cache */
+	uint32		result_misses;
+	float		saved_ms;
+	float		spent_ms;
 } MlcSample;
 
 /* What the monitor saw on one Redis; of a cluster, on one of its masters. */
@@ -78,7 +83,7 @@ typedef struct MlcHistory
 {
 	LWLock		lock;
 	Oid			dbid;			/* 0: no monitor has used it */
-	pid_t		pid;			/* the monitor */
+	int			unanswered;		/* alerters that were started in vain */
 	uint32		nseconds;		/* ever; the last is (n - 1) % MLC_SECONDS */
 	uint32		nminutes;
 	MlcSample	seconds[MLC_SECONDS];
@@ -110,5 +115,9 @@ extern int	mlc_history_sum(MlcHistory *history, int seconds, MlcSample *sum);
 
 /* Empties the history of a database that has been dropped. */
 extern void mlc_history_forget(MlcRelayShared *relay);
+
+/* One of the MLC_SAMPLED histories, and how it passes to another database or to InvalidOid. */
+extern MlcHistory *mlc_history_sampled(int number);
+extern void mlc_history_assign(MlcHistory *history, Oid dbid);
 
 #endif							/* MLC_AUDIT_HISTORY_H */

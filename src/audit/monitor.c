@@ -19,19 +19,17 @@
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "audit/alert.h"
-#include "audit/consistency.h"
 #include "audit/health.h"
 #include "audit/history.h"
 #include "audit/look.h"
 #include "audit/monitor.h"
+#include "audit/totals.h"
 #include "audit/worker.h"
 #include "base/fault.h"
 #include "base/wal.h"
 #include "ddl/document_ddl.h"
-#include "l1/l1.h"
 #include "miscadmin.h"
 #include "pgstat.h"
-#include "rule/rule.h"
 #include "shm/stats.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
@@ -43,50 +41,6 @@
 
 static MlcRelayShared *relay;
 static MlcHistory *history;
-
-/* Totals as of the last tick. */
-typedef struct Totals
-{
-	uint64		hits;
-	uint64		misses;
-	uint64		events;
-	uint64		evictions;
-	uint64		checked;
-	uint64		violations;
-} Totals;
-
-static void
-read_totals(Totals *totals)
-{
-	uint32		n = pg_atomic_read_u32(&mlc_shared->nrule_stats);
-	MlcL1Stat	l1;
-
-	memset(totals, 0, sizeof(*totals));
-	for (uint32 i = 0; i < n; i++)
-	{
-		MlcRuleStat *stat = &mlc_shared->rule_stats[i];
-
-		if (stat->dbid != MyDatabaseId)
-			continue;
-		if (stat->rule != MLC_RULE_FETCHED)
-			totals->events += pg_atomic_read_u64(&stat->events);
-		if (stat->rule == MLC_RULE_FREE)
-			continue;			/* that nothing is there is an answer */
-		totals->hits += pg_atomic_read_u64(&stat->counters[MLC_RULE_HITS_L1]) +
-			pg_atomic_read_u64(&stat->counters[MLC_RULE_HITS_L2]);
-		totals->misses += pg_atomic_read_u64(&stat->counters[MLC_RULE_MISSES]);
-	}
-	mlc_l1_stat(&l1);
-	totals->evictions = l1.evictions;
-	mlc_consistency_totals(&totals->checked, &totals->violations);
-}
-
-/* What has come since; after reset_stats() there is less than before. */
-static uint32
-since(uint64 now, uint64 before)
-{
-	return (uint32) Min(now >= before ? now - before : now, PG_UINT32_MAX);
-}
 
 static void
 sample_servers(MlcSample *sample)
@@ -115,12 +69,11 @@ sample_servers(MlcSample *sample)
 static void
 take_sample(void)
 {
-	static Totals before;
+	static MlcTotals before;
 	static MlcWindow window;
 	static bool first = true;
 	MlcSample	sample = {0};
 	MlcTiming	apply;
-	Totals		totals;
 	MlcSlotLook slot;
 
 	sample.at = GetCurrentTimestamp();
@@ -131,17 +84,9 @@ take_sample(void)
 	mlc_stats_window(MLC_TIME_APPLY, &window, &apply);
 	sample.apply_p50 = apply.timed > 0 && !first ? apply.p50 / 1e6 : -1;
 	sample.apply_p99 = apply.timed > 0 && !first ? apply.p99 / 1e6 : -1;
-	read_totals(&totals);
-	if (!first)
-	{
-		sample.hits = since(totals.hits, before.hits);
-		sample.misses = since(totals.misses, before.misses);
-		sample.events = since(totals.events, before.events);
-		sample.evictions = since(totals.evictions, before.evictions);
-		sample.checked = since(totals.checked, before.checked);
-		sample.violations = since(totals.violations, before.violations);
-	}
-	before = totals;
+	if (first)
+		mlc_totals_read(MyDatabaseId, &before);
+	mlc_totals_advance(MyDatabaseId, &before, &sample);
 	first = false;
 	mlc_history_add(history, &sample);
 }

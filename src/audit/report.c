@@ -13,9 +13,11 @@
 #include "postgres.h"
 
 #include "audit/report.h"
+#include "catalog/namespace.h"
 #include "executor/spi.h"
 #include "lib/stringinfo.h"
 #include "utils/builtins.h"
+#include "utils/lsyscache.h"
 #include "utils/memutils.h"
 
 #define MARK "@DATA@"			/* where the document goes */
@@ -39,19 +41,27 @@ static const char query[] =
 "  ORDER BY s.hits_l1 + s.hits_l2 + s.misses DESC, s.id LIMIT 100) r) AS rules,"
 " (SELECT json_agg(l) FROM mlcache.stat_l1 l) AS l1,"
 " (SELECT json_agg(c) FROM mlcache.consistency c) AS consistency,"
-" (SELECT json_agg(k) FROM mlcache.hot_keys(20) k) AS hot_keys) d";
+" (SELECT json_agg(k) FROM mlcache.hot_keys(20) k) AS hot_keys";
+
+/* Before ALTER EXTENSION UPDATE these views are missing. */
+static const char of_results[] =
+", (SELECT to_json(t) FROM mlcache.stat_result_totals t WHERE active) AS results,"
+" (SELECT json_agg(p) FROM mlcache.result_payoff p WHERE reason IS NOT NULL) AS misses,"
+" (SELECT json_agg(json_build_array(round(extract(epoch FROM at), 3), seconds, hits, misses, saved_ms, spent_ms))"
+"  FROM mlcache.stat_result_history) AS result_history";
 
 /* The document; in the current context. */
 static char *
 document(void)
 {
 	MemoryContext context = CurrentMemoryContext;
+	bool		has_results = OidIsValid(get_relname_relid("result_payoff", get_namespace_oid("mlcache", false)));
 	char	   *json;
 	char	   *copy;
 
 	if (SPI_connect() != SPI_OK_CONNECT)
 		elog(ERROR, "could not connect to SPI");
-	if (SPI_execute(query, true, 1) != SPI_OK_SELECT || SPI_processed != 1)
+	if (SPI_execute(psprintf("%s%s) d", query, has_results ? of_results : ""), true, 1) != SPI_OK_SELECT || SPI_processed != 1)
 		elog(ERROR, "could not gather the report");
 	json = SPI_getvalue(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1);
 	copy = MemoryContextStrdup(context, json);

@@ -167,5 +167,6 @@ mlc_audit_statements(MlcAudit *audit, Oid relid, bool repair)
 	}
 	MemoryContextSwitchTo(old);
 	MemoryContextDelete(context);
+	mlc_walk_publish(audit);
 	return skipped;
 }

@@ -414,7 +414,7 @@ mlc_guc_define(void)
 							 PGC_SIGHUP, 0, NULL, NULL, NULL);
 
 	DefineCustomBoolVariable("mlcache.monitor_enabled",
-							 "Runs a monitor beside each relay.",
+							 "Runs a monitor beside each relay, and samples the result cache.",
 							 "It remembers how things went, and raises alerts.",
 							 &mlc_monitor_enabled, true,
 							 PGC_SIGHUP, 0, NULL, NULL, NULL);

@@ -102,11 +102,17 @@ mlc_process_runs(BackgroundWorkerHandle **handle)
 }
 
 void
-mlc_process_connect(Oid dbid)
+mlc_process_handle_signals(void)
 {
 	pqsignal(SIGHUP, SignalHandlerForConfigReload);
 	pqsignal(SIGTERM, die);
 	BackgroundWorkerUnblockSignals();
+}
+
+void
+mlc_process_connect(Oid dbid)
+{
+	mlc_process_handle_signals();
 
 	/*
 	 * Connecting is a transaction already, so this comes first.  The source

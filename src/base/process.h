@@ -58,6 +58,9 @@ extern bool mlc_process_runs(BackgroundWorkerHandle **handle);
  */
 extern void mlc_process_connect(Oid dbid);
 
+/* Only the first of these. */
+extern void mlc_process_handle_signals(void);
+
 /* Reads the configuration again if SIGHUP has come, and returns whether it did. */
 extern bool mlc_process_reload(void);
 

@@ -3,7 +3,7 @@
  * launch/launcher.c
  *	  The launcher: the process that runs the supervisor and saves the hot keys.
  *
- * On a standby there is neither launcher nor relay.  A primary that has become
+ * On a standby it only takes samples, and no relay runs.  A primary that has become
  * one still has its relays' slots, which would hold WAL and rows for ever, and
  * keep the standby from synchronizing those of the new primary: a worker drops
  * them when the standby starts.  Nothing is lost: what is promoted purges.
@@ -13,6 +13,7 @@
 #include "postgres.h"
 
 #include "access/xlog.h"
+#include "audit/sampler.h"
 #include "base/fault.h"
 #include "base/guc.h"
 #include "base/process.h"
@@ -25,8 +26,10 @@
 #include "near/grace.h"
 #include "shm/segment.h"
 #include "storage/ipc.h"
+#include "utils/memutils.h"
 
 #define WARMER "mlcache warmer"
+#define PROMOTION_POLL 100		/* ms */
 #define SAVE_HEAT (5 * 60 * 1000)	/* ms */
 
 void
@@ -40,7 +43,7 @@ mlc_launcher_register(void)
 	memset(&worker, 0, sizeof(worker));
 	worker.bgw_flags = BGWORKER_SHMEM_ACCESS |
 		BGWORKER_BACKEND_DATABASE_CONNECTION;
-	worker.bgw_start_time = BgWorkerStart_RecoveryFinished;
+	worker.bgw_start_time = BgWorkerStart_ConsistentState;
 	worker.bgw_restart_time = 1;
 	strcpy(worker.bgw_library_name, "mlcache");
 	strcpy(worker.bgw_function_name, "mlc_launcher_main");
@@ -49,7 +52,6 @@ mlc_launcher_register(void)
 	RegisterBackgroundWorker(&worker);
 
 	worker.bgw_flags = BGWORKER_SHMEM_ACCESS;
-	worker.bgw_start_time = BgWorkerStart_ConsistentState;
 	worker.bgw_restart_time = BGW_NEVER_RESTART;
 	strcpy(worker.bgw_function_name, "mlc_standby_main");
 	strcpy(worker.bgw_name, "mlcache standby");
@@ -121,6 +123,15 @@ mlc_standby_main(Datum arg)
 void
 mlc_launcher_main(Datum arg)
 {
+	/* Without a connection it cannot conflict with recovery. */
+	mlc_process_handle_signals();
+	while (RecoveryInProgress())
+	{
+		(void) mlc_process_next_turn();
+		mlc_sampler_tend();
+		mlc_process_nap(PROMOTION_POLL);
+	}
+	MemoryContextSwitchTo(TopMemoryContext);
 	mlc_process_connect(InvalidOid);
 
 	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
@@ -141,6 +152,7 @@ mlc_launcher_main(Datum arg)
 		(void) mlc_process_next_turn();
 		tend_heat();
 		mlc_grace_tend();
+		mlc_sampler_tend();
 		mlc_scout_survey();
 		mlc_process_nap(mlc_supervisor_round());
 	}

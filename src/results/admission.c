@@ -175,8 +175,8 @@ mlc_admission_retry(MlcAccount *account, const MlcRunCosts *costs)
 	account->balance = 100 * LOOKUP + 2 * overhead(costs) - credit(costs);
 }
 
-bool
-mlc_admission_is_futile(const MlcAccount *account)
+int64
+mlc_admission_cost(const MlcRunCosts *costs, bool loads)
 {
-	return account->misses >= FUTILE;
+	return LOOKUP + (loads ? overhead(costs) : 0);
 }

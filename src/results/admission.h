@@ -76,7 +76,7 @@ extern void mlc_admission_refused(MlcAccount *account, const MlcRunCosts *costs)
 /* Gives an overdrawn account enough for a few loads. */
 extern void mlc_admission_retry(MlcAccount *account, const MlcRunCosts *costs);
 
-/* Has the shape missed several times with no hit in between? */
-extern bool mlc_admission_is_futile(const MlcAccount *account);
+/* What a miss costs beyond a plain run. */
+extern int64 mlc_admission_cost(const MlcRunCosts *costs, bool loads);
 
 #endif							/* MLC_RESULTS_ADMISSION_H */

@@ -25,13 +25,14 @@
 #include "results/collect.h"
 #include "results/config.h"
 #include "results/mode.h"
+#include "results/spent.h"
 #include "results/writes.h"
 #include "utils/rel.h"
 
 static Datum
 name_row(ExprState *condition, ExprContext *context, bool *isnull)
 {
-	mlc_writes_row(condition->evalfunc_private, context->ecxt_innertuple, context->ecxt_outertuple, false);
+	MLC_SPEND(mlc_writes_row(condition->evalfunc_private, context->ecxt_innertuple, context->ecxt_outertuple, false));
 	*isnull = false;
 	return BoolGetDatum(false);
 }

@@ -15,6 +15,7 @@
 #include "catalog/pg_auth_members.h"
 #include "l1/l1.h"
 #include "miscadmin.h"
+#include "record/defined.h"
 #include "record/notes.h"
 #include "record/observe.h"
 #include "record/plugin.h"
@@ -23,6 +24,7 @@
 #include "results/key.h"
 #include "results/mode.h"
 #include "results/prepared.h"
+#include "results/reasons.h"
 #include "results/replay.h"
 #include "results/vary.h"
 #include "results/writes.h"
@@ -47,14 +49,16 @@ has_temporary_schema(void)
 static MlcEntryState
 judge_session(const MlcEntry *entry)
 {
-	if ((entry->open_ended && has_temporary_schema()) || mlc_writes_concern(entry->tags, entry->ntags))
-		return MLC_ENTRY_OWN_VIEW;
+	if (entry->open_ended && has_temporary_schema())
+		return MLC_ENTRY_TEMPORARY;
+	if (mlc_writes_concern(entry->tags, entry->ntags))
+		return MLC_ENTRY_OWN_WRITES;
 
 	/*
 	 * A promotion since the statement began leaves the last replayed commits
 	 * unstamped.
 	 */
-	return (RecoveryInProgress() ? mlc_replay_catch_up() : mlc_mode_generation() != 0) ? MLC_ENTRY_GOOD : MLC_ENTRY_BUSY;
+	return (RecoveryInProgress() ? mlc_replay_catch_up() : mlc_mode_generation() != 0) ? MLC_ENTRY_GOOD : MLC_ENTRY_BEHIND;
 }
 
 static bool
@@ -76,7 +80,7 @@ mlc_entry_judge(const MlcEntry *entry)
 	if ((state = judge_session(entry)) != MLC_ENTRY_GOOD)
 		return state;
 	if (!clock_holds(entry))
-		return MLC_ENTRY_STALE;
+		return MLC_ENTRY_EXPIRED;
 	last = mlc_stamps_last(entry->tags, entry->ntags);
 	if (last == MLC_TICK_COMMITTING)
 		mlc_prepared_sweep();
@@ -90,7 +94,7 @@ mlc_entry_judge(const MlcEntry *entry)
 	if (last == MLC_TICK_COMMITTING)
 		return MLC_ENTRY_BUSY;
 	if (last > snapshot)
-		return MLC_ENTRY_OWN_VIEW;
+		return MLC_ENTRY_OLD_SNAPSHOT;
 	return last > entry->tick ? MLC_ENTRY_STALE : MLC_ENTRY_GOOD;
 }
 
@@ -99,14 +103,6 @@ mlc_entry_is_recent(const MlcEntry *entry)
 {
 	return mlc_recheck_has_max_age() && entry->recheck_size > 0 && judge_session(entry) == MLC_ENTRY_GOOD &&
 		(mlc_recheck_forgives_clock(RECHECK(entry)) || clock_holds(entry)) && mlc_recheck_forgives(RECHECK(entry), entry->tags, entry->ntags);
-}
-
-const char *
-mlc_entry_reason(MlcEntryState state)
-{
-	if (state == MLC_ENTRY_OWN_VIEW)
-		return "Its session has written, keeps an older snapshot or has temporary objects.";
-	return state == MLC_ENTRY_GOOD ? NULL : "What it read was being changed.";
 }
 
 static MlcEntry *
@@ -141,6 +137,14 @@ mlc_entry_find(MlcHash128 *key, MlcEntry **entry)
 	return *entry ? mlc_entry_judge(*entry) : MLC_ENTRY_ABSENT;
 }
 
+List *
+mlc_entry_settings(MlcHash128 key)
+{
+	const MlcEntry *lists = get(key);
+
+	return lists && lists->ntags == 0 ? mlc_vary_names(mlc_entry_value(lists)) : NIL;
+}
+
 void
 mlc_entry_prepare(void)
 {
@@ -161,7 +165,8 @@ mlc_entry_begin(MlcEntryLoad *load, MlcHash128 key)
 	load->generation = mlc_mode_generation();
 	load->tick = IsolationUsesXactSnapshot() ? mlc_entry_snapshot_tick : mlc_stamps_now();
 	load->settings = mlc_key_settings();
-	load->open_ended = false;
+	load->defined = mlc_defined_settings()->serial;
+	load->open_ended = load->dry_run = false;
 	load->statement = NULL;
 	load->recording = mlc_observed_begin(mlc_config_obstacle);
 	mlc_recording_add(MLC_NAME_SERVER, MLC_COLUMNS_ALL);
@@ -240,6 +245,7 @@ mlc_entry_store(MlcEntryLoad *load, const char *value, int len)
 	MlcVary		vary;
 	MlcReadTag *tags;
 	MlcEntry   *entry;
+	MlcEntryState state;
 	StringInfoData recheck;
 	int			ntags;
 
@@ -256,7 +262,7 @@ mlc_entry_store(MlcEntryLoad *load, const char *value, int len)
 	load->read_settings = vary.names;
 	mlc_key_settings_known = false;
 	if (!mlc_hash128_equal(load->settings, mlc_key_settings()))
-		return "It has loaded a library that has settings, or a setting has changed.";
+		return load->defined != mlc_defined_settings()->serial ? "It has loaded a library that has settings." : "It changes a setting.";
 	tags = mlc_recording_tags(load->recording, &ntags);
 	initStringInfo(&recheck);
 	if (load->statement)
@@ -274,8 +280,11 @@ mlc_entry_store(MlcEntryLoad *load, const char *value, int len)
 	/* Its readers find out whether a write that has overtaken it matters. */
 	if (entry->recheck_size > 0)
 		(void) mlc_stamps_last(tags, ntags);
-	if ((why = mlc_entry_reason(entry->recheck_size > 0 ? judge_session(entry) : mlc_entry_judge(entry))) != NULL)
-		return why;
+	state = entry->recheck_size > 0 || load->dry_run ? judge_session(entry) : mlc_entry_judge(entry);
+	if (state != MLC_ENTRY_GOOD)
+		return mlc_reasons_of_entry(state, tags, ntags, load->recording->observed->relations);
+	if (load->dry_run)
+		return VARSIZE(entry) > mlc_l1_largest_stamped() ? MLC_TOO_LARGE : NULL;
 	if (has_old_catalogs(load->recording->observed) || load->generation == 0 || load->generation != mlc_mode_generation())
 		return "The schema was being changed.";
 	if (vary.list.len > 0)

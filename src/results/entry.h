@@ -12,6 +12,7 @@
 
 #include "model/siphash.h"
 #include "record/recording.h"
+#include "results/reasons.h"
 #include "results/recheck.h"
 #include "results/stamps.h"
 
@@ -34,25 +35,16 @@ typedef struct MlcEntry
 #define mlc_entry_value(entry) (mlc_entry_clock(entry) + (entry)->clock_len)
 #define mlc_entry_end(entry) ((char *) (entry) + VARSIZE(entry))
 
-typedef enum MlcEntryState
-{
-	MLC_ENTRY_GOOD,
-	MLC_ENTRY_ABSENT,
-	MLC_ENTRY_STALE,
-	MLC_ENTRY_BUSY,				/* a commit is under way, so a load would be
-								 * in vain */
-	MLC_ENTRY_OWN_VIEW			/* this transaction sees other rows than the
-								 * cache */
-} MlcEntryState;
-
 typedef struct MlcEntryLoad
 {
 	MlcHash128	key;
 	MlcHash128	settings;
+	uint64		defined;		/* the serial of their list */
 	uint32		generation;
 	MlcTick		tick;
 	bool		open_ended;		/* the caller sets it */
 	int64		saving;			/* likewise: the ns that a hit saves */
+	bool		dry_run;		/* likewise: it is judged, and not stored */
 	MlcRecording *recording;	/* the caller ends it */
 	MlcRecheckLoad *statement;	/* NULL, unless it is a client's */
 	List	   *read_settings;	/* their names, once it is stored */
@@ -74,8 +66,8 @@ extern MlcEntryState mlc_entry_judge(const MlcEntry *entry);
 /* For one that is not: may it be served under mlcache.result_max_age?  See mlc_recheck_forgives(). */
 extern bool mlc_entry_is_recent(const MlcEntry *entry);
 
-/* A sentence for the statistics, or NULL for a good one. */
-extern const char *mlc_entry_reason(MlcEntryState state);
+/* The names of the settings by which the entries of a statement's key vary. */
+extern List *mlc_entry_settings(MlcHash128 key);
 
 /*
  * False if this transaction may still use a function or type that is gone.  A load reads the

@@ -15,6 +15,7 @@
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/list.h"
+#include "nodes/extensible.h"
 #include "nodes/makefuncs.h"
 #include "nodes/nodeFuncs.h"
 #include "optimizer/optimizer.h"
@@ -22,13 +23,12 @@
 #include "results/tuples.h"
 #include "storage/lmgr.h"
 
-/* Takes the place of the empty node's state. */
+/* Takes the place of the empty node's state, as a custom scan whose name auto_explain shows. */
 typedef struct HitState
 {
-	ResultState result;
+	CustomScanState scan;
 	const MlcTuples *rows;
 	int			offset;
-	TupleTableSlot *slot;
 } HitState;
 
 Cost
@@ -123,24 +123,36 @@ next_row(PlanState *node)
 	HitState   *hit = (HitState *) node;
 
 	CHECK_FOR_INTERRUPTS();
-	return mlc_tuples_next(hit->rows, &hit->offset, hit->slot);
+	return mlc_tuples_next(hit->rows, &hit->offset, hit->scan.ss.ss_ScanTupleSlot);
 }
+
+static void
+rewind_rows(CustomScanState *node)
+{
+	((HitState *) node)->offset = 0;
+}
+
+static const CustomScanMethods plan_methods = {.CustomName = "mlcache hit"};
+static const CustomExecMethods scan_methods = {.CustomName = "mlcache hit",.EndCustomScan = rewind_rows,.ReScanCustomScan = rewind_rows};
+static CustomScan shown_plan = {.scan.plan.type = T_CustomScan,.methods = &plan_methods};
 
 void
 mlc_hit_start(ExecutorStart_hook_type start, QueryDesc *query, const MlcEntry *entry, TupleDesc desc)
 {
 	const PlannedStmt *real = query->plannedstmt;
-	HitState   *hit = palloc(sizeof(HitState));
+	HitState   *hit = palloc0(sizeof(HitState));
 
 	query->plannedstmt = empty_plan(real->queryId, real->stmt_location, real->stmt_len);
 	MLC_PLAN_SHARE_RELATIONS(query->plannedstmt, real);
 	start(query, 0);
-	hit->result = *castNode(ResultState, query->planstate);
+	hit->scan.ss.ps = castNode(ResultState, query->planstate)->ps;
+	hit->scan.ss.ps.type = T_CustomScanState;
+	hit->scan.ss.ps.plan = &shown_plan.scan.plan;
+	hit->scan.methods = &scan_methods;
 	hit->rows = mlc_tuples_of(entry);
-	hit->offset = 0;
-	hit->slot = MakeSingleTupleTableSlot(desc, &TTSOpsVirtual);
+	hit->scan.ss.ss_ScanTupleSlot = MakeSingleTupleTableSlot(desc, &TTSOpsVirtual);
 	query->tupDesc = desc;
-	query->planstate = &hit->result.ps;
+	query->planstate = &hit->scan.ss.ps;
 	ExecSetExecProcNode(query->planstate, next_row);
 }
 

@@ -88,6 +88,14 @@ judge_columns(const Query *query)
 	}
 }
 
+void
+mlc_miss_judge(Query *query)
+{
+	(void) judge_node((Node *) query, NULL);
+	judge_columns(query);
+	mlc_observe_query(query);
+}
+
 /* ---- the calls ---- */
 
 static void
@@ -164,9 +172,7 @@ mlc_miss_begin(MlcShape *shape, MlcHash128 key, Query *query)
 	mlc_loading->entry.statement = &mlc_loading->recheck;
 	mlc_loading->recheck.began_us = mlc_clock_us();
 	entry.recording->conditions = mlc_conditions_create(entry.recording->context);
-	(void) judge_node((Node *) query, NULL);
-	judge_columns(query);
-	mlc_observe_query(query);
+	mlc_miss_judge(query);
 	mlc_loading->spent_ns = -mlc_clock_ns();
 	(void) suspend(mlc_loading);
 }
@@ -196,7 +202,7 @@ mlc_miss_other_statement(const PlannedStmt *stmt)
 	if (mlc_loading == NULL)
 		return;
 	if (ExecutorCheckPerms_hook != NULL && stmt->relationOids != NIL)
-		mlc_recording_refuse("Its functions read tables, and an extension such as pgaudit observes that.");
+		mlc_recording_refuse(MLC_AUDITED);
 	mlc_loading->entry.open_ended = true;
 }
 

@@ -14,6 +14,11 @@
 #include "record/effects.h"
 #include "results/shapes.h"
 
+#define MLC_AUDITED "Its functions read tables, and an extension such as pgaudit observes that."
+
+/* Shows a client's query to the innermost recording, which may refuse it. */
+extern void mlc_miss_judge(Query *query);
+
 /* The session's load, or NULL.  Any call here may end it, and so does the end of a transaction. */
 extern struct MlcStatementLoad *mlc_loading;
 

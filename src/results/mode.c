@@ -230,3 +230,16 @@ mlc_mode_end_commit(void)
 	pg_write_barrier();
 	pg_atomic_write_u32(&table->flags[mlc_my_proc_number()].dbid, InvalidOid);
 }
+
+List *
+mlc_mode_databases(void)
+{
+	List	   *databases = NIL;
+
+	LWLockAcquire(lock, LW_SHARED);
+	for (int i = 0; i < table->count; i++)
+		if (table->cells[i].statements)
+			databases = lappend_oid(databases, table->cells[i].dbid);
+	LWLockRelease(lock);
+	return databases;
+}

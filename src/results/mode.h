@@ -10,6 +10,8 @@
 
 #include "postgres.h"
 
+#include "nodes/pg_list.h"
+
 /* From _PG_init only. */
 extern void mlc_mode_init(void);
 
@@ -29,5 +31,8 @@ extern void mlc_mode_stop(Oid dbid);
 /* Around a commit or PREPARE, until it has sent its invalidation messages.  True if it has to be stamped. */
 extern bool mlc_mode_begin_commit(void);
 extern void mlc_mode_end_commit(void);
+
+/* The Oids of the databases that cache statements. */
+extern List *mlc_mode_databases(void);
 
 #endif							/* MLC_RESULTS_MODE_H */

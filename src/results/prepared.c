@@ -17,6 +17,7 @@
 #include "access/transam.h"
 #include "access/twophase.h"
 #include "base/area.h"
+#include "base/clock.h"
 #include "miscadmin.h"
 #include "results/prepared.h"
 #include "storage/lock.h"
@@ -26,6 +27,8 @@
 typedef struct PreparedCell
 {
 	TransactionId xid;
+	Oid			dbid;
+	int64		since;			/* ms */
 	int			ntags;
 	MlcWrittenTag tags[MLC_PREPARED_TAGS];
 } PreparedCell;
@@ -103,6 +106,8 @@ add(TransactionId xid, const MlcWrittenTag *tags, int ntags)
 				 errhint("Increase max_prepared_transactions.")));
 	cell = &table->cells[table->count++];
 	cell->xid = xid;
+	cell->dbid = MyDatabaseId;
+	cell->since = mlc_clock_coarse_ms();
 	cell->ntags = ntags;
 	for (int i = 0; i < ntags; i++)
 		cell->tags[i] = tags[i];
@@ -154,4 +159,24 @@ mlc_prepared_adopt(void)
 			add(xid, &everything, 1);
 	}
 	LWLockRelease(lock);
+}
+
+TransactionId
+mlc_prepared_obstacle(Oid dbid, int ms, bool *all)
+{
+	TransactionId found = InvalidTransactionId;
+
+	*all = false;
+	LWLockAcquire(lock, LW_SHARED);
+	for (const PreparedCell *cell = table->cells; cell < table->cells + table->count && !*all; cell++)
+	{
+		if (cell->ntags == 0 || is_over(cell->xid))
+			continue;
+		for (int i = 0; i < cell->ntags; i++)
+			*all |= cell->tags[i].tag.name == MLC_NAME_DATABASE(dbid) || cell->tags[i].tag.name == MLC_NAME_SERVER;
+		if (*all || (cell->dbid == dbid && mlc_clock_coarse_ms() - cell->since > ms))
+			found = cell->xid;
+	}
+	LWLockRelease(lock);
+	return found;
 }

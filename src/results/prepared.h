@@ -26,4 +26,7 @@ extern void mlc_prepared_sweep(void);
 /* Lets this database's prepared transactions whose tags are not known name all its entries. */
 extern void mlc_prepared_adopt(void);
 
+/* One that stops all hits of a database, which sets *all, or else one that has stopped some for so long; or 0. */
+extern TransactionId mlc_prepared_obstacle(Oid dbid, int ms, bool *all);
+
 #endif							/* MLC_RESULTS_PREPARED_H */

@@ -163,7 +163,10 @@ test_rows(const MlcRecheck *recheck, const MlcReadTag *tags, int ntags, MlcTick 
 		while (end < recheck->nfilters && filters[end].relation == filters[first].relation)
 			end++;
 		if (last_write_to(filters[first].relation, tags, ntags) > loaded && (found = test_table(&test, filters + first, end - first)) != 0)
+		{
+			mlc_recheck_usage.failed_at = mlc_readtag_rows(filters[first].relation);
 			return found;
+		}
 	}
 	return 0;
 }
@@ -177,6 +180,7 @@ mlc_recheck_judge(const MlcRecheck *recheck, const MlcReadTag *tags, int ntags, 
 
 	if (recheck->nfilters == 0 || IsInParallelMode())
 		return last;
+	mlc_recheck_usage.failed_before = known.outdated;
 	if (known.outdated)
 		return known.tick + 1;
 	found = test_rows(recheck, tags, ntags, Min(recheck->loaded.tick, snapshot),

@@ -22,6 +22,9 @@ typedef struct MlcRecheckUsage
 {
 	int64		nanoseconds;
 	bool		kept;			/* an entry */
+	bool		failed_before;	/* so none was tried */
+	uint64		failed_at;		/* a name of the table whose rows did not
+								 * pass, or 0 */
 } MlcRecheckUsage;
 
 extern MlcRecheckUsage mlc_recheck_usage;

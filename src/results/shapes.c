@@ -13,7 +13,7 @@
  * somebody counts in it.  Either costs a wrong count, and never a wrong result.
  *
  * Locks: each guards some sets, against changes of their shapes and reasons.  A statement only
- * tries it, and only for a new shape or reason.
+ * tries it, and only for a new shape or a sample of its misses.
  *
  *-------------------------------------------------------------------------
  */
@@ -27,7 +27,9 @@
 #include "miscadmin.h"
 #include "model/readtag.h"
 #include "results/admission.h"
+#include "results/reasons.h"
 #include "results/shapes.h"
+#include "results/tuples.h"
 
 #define SETS 512
 #define WAYS 8
@@ -39,6 +41,7 @@
 
 #define TIMED 16				/* a quick shape's first runs, and then one in
 								 * so many */
+#define EXPLAINED 64			/* likewise, for the reasons of misses */
 #define REST_FACTOR 63
 #define REST_MAX_MS 2000
 
@@ -60,16 +63,18 @@ struct MlcShape
 	MlcRunCosts costs[2];		/* with a kept plan, and with planning */
 	int64		awake_from;		/* ms */
 	int64		used_at;		/* ms, to a second */
-	uint32		reason_hash;
+	uint64		serial;			/* differs after a reset */
+	uint32		explained;		/* misses, up to EXPLAINED */
 	Oid			dbid;
 	MlcShapeName name;
 }			pg_attribute_aligned(64);
 
-/* The counts of a database's shapes that were evicted. */
+/* The counts of a database's shapes that were evicted, and the ns of its writers. */
 typedef struct EvictedCounts
 {
 	pg_atomic_uint32 dbid;
 	CounterStripe stripe;
+	pg_atomic_uint64 writing;
 } EvictedCounts;
 
 /* A key that has missed. */
@@ -84,10 +89,14 @@ typedef struct SeenKey
 /* The session's latest miss. */
 typedef struct LatestMiss
 {
+	MlcShape   *shape;
+	bool		explained;
 	SeenKey    *seen;
 	MlcRunCosts *costs;
 	MlcRunCost *timed;			/* what its run is a sample of, or NULL */
 	int64		began;			/* by the CPU clock */
+	int64		began_ns;
+	int			weight;			/* the runs that it stands for */
 } LatestMiss;
 
 typedef struct ShapeTable
@@ -157,15 +166,26 @@ mlc_shapes_sum(MlcShape *shape, MlcShapeCounter counter)
 	return sum;
 }
 
+#define EVICTED(dbid) (&table->evicted[murmurhash32(dbid) % TOTALS])
+
 /* Of two databases with one place, the later starts at zero. */
-static CounterStripe *
+static EvictedCounts *
 evicted_of(Oid dbid)
 {
-	EvictedCounts *evicted = &table->evicted[murmurhash32(dbid) % TOTALS];
+	EvictedCounts *evicted = EVICTED(dbid);
 
 	if (pg_atomic_exchange_u32(&evicted->dbid, dbid) != dbid)
+	{
 		memset(&evicted->stripe, 0, sizeof(evicted->stripe));
-	return &evicted->stripe;
+		pg_atomic_write_u64(&evicted->writing, 0);
+	}
+	return evicted;
+}
+
+void
+mlc_shapes_count_writing(int64 nanoseconds)
+{
+	(void) pg_atomic_fetch_add_u64(&evicted_of(MyDatabaseId)->writing, nanoseconds);
 }
 
 /* ---- finding ---- */
@@ -191,9 +211,10 @@ replace_oldest(int first, uint64 id, uint64 query_id, MlcText text)
 			oldest = cell;
 	shape = shape_at(oldest);
 	for (int i = 0; table->ids[oldest] != 0 && i < MLC_SHAPE_COUNTERS; i++)
-		(void) pg_atomic_fetch_add_u64(&evicted_of(shape->dbid)->counts[i], (int64) mlc_shapes_sum(shape, i));
+		(void) pg_atomic_fetch_add_u64(&evicted_of(shape->dbid)->stripe.counts[i], (int64) mlc_shapes_sum(shape, i));
 	memset(shape, 0, sizeof(MlcShape));
 	shape->awake_from = shape->used_at = mlc_clock_coarse_ms();
+	shape->serial = id + mlc_clock_ns();
 	shape->dbid = MyDatabaseId;
 	shape->name.role = GetUserId();
 	shape->name.query_id = query_id;
@@ -237,20 +258,50 @@ mlc_shapes_awake(uint64 hash, uint64 query_id, MlcText text)
 	return NULL;
 }
 
-/* ---- admission ---- */
+/* ---- reasons ---- */
 
-void
-mlc_shapes_explain(MlcShape *shape, const char *reason)
+static void
+note_reason(MlcShape *shape, const char *reason, bool refusal)
 {
-	int			len = (int) strlen(reason);
-	uint32		hash = hash_bytes((const unsigned char *) reason, len);
-
-	if (hash == shape->reason_hash || !LWLockConditionalAcquire(lock_of(shape), LW_EXCLUSIVE))
+	if (!LWLockConditionalAcquire(lock_of(shape), LW_EXCLUSIVE))
 		return;
-	shape->reason_hash = hash;
-	strlcpy(shape->name.reason, reason, pg_mbcliplen(reason, len, sizeof(shape->name.reason) - 1) + 1);
+	mlc_tally_add(&shape->name.tally, reason, refusal);
 	LWLockRelease(lock_of(shape));
 }
+
+static bool
+is_explained(MlcShape *shape)
+{
+	static uint64 misses = 0;
+
+	if (shape->explained >= EXPLAINED)
+		return mlc_readtag_mix(++misses + MyStartTimestamp) % EXPLAINED == 0 || mlc_admission_is_slow(latest.costs);
+	shape->explained++;
+	return true;
+}
+
+/* The second miss of a key has the reason of its first.  A recheck may have let later writes pass. */
+static pg_noinline void
+explain_miss(MlcShape *shape, const MlcLookup *lookup, MlcMissCause cause, MlcEntryState state, const MlcEntry *entry)
+{
+	const MlcReadTag rechecked = {mlc_recheck_usage.failed_at, 0};
+	List	   *relations = NIL;
+
+	for (MlcTuplesRelation *read = NULL; entry && (read = mlc_tuples_next_relation(entry, read)) != NULL;)
+		relations = lappend_oid(relations, read->relid);
+	if (cause == MLC_MISS_FIRST)
+		note_reason(shape, mlc_split_reason(shape->serial, lookup), false);
+	else if (cause == MLC_MISS_REFUSED || (state == MLC_ENTRY_STALE && mlc_recheck_usage.failed_before))
+		note_reason(shape, NULL, cause == MLC_MISS_REFUSED);
+	else if (cause == MLC_MISS_SECOND)
+		return;
+	else if (entry == NULL || rechecked.name != 0)
+		note_reason(shape, mlc_reasons_of_entry(state, &rechecked, 1, relations), false);
+	else
+		note_reason(shape, mlc_reasons_of_entry(state, entry->tags, entry->ntags, relations), false);
+}
+
+/* ---- admission ---- */
 
 static void
 rest(MlcShape *shape)
@@ -266,7 +317,7 @@ cause_of(const SeenKey *seen, MlcEntryState state)
 {
 	if (state == MLC_ENTRY_ABSENT)
 		return (MlcMissCause) seen->cause;
-	return state == MLC_ENTRY_STALE ? MLC_MISS_OUTDATED : MLC_MISS_UNUSABLE;
+	return mlc_entry_is_unusable(state) ? MLC_MISS_UNUSABLE : MLC_MISS_OUTDATED;
 }
 
 /* Has nothing that an outdated entry read been written since the last call?  Then a load would have hit. */
@@ -305,26 +356,17 @@ admit(MlcShape *shape, MlcMissCause cause, const MlcEntry *entry)
 	return admission;
 }
 
-static void
-explain_cause(MlcShape *shape, MlcMissCause cause)
-{
-	if (cause == MLC_MISS_OUTDATED)
-		mlc_shapes_explain(shape, "Its results are outdated before they pay.");
-	else if (cause == MLC_MISS_EVICTED)
-		mlc_shapes_explain(shape, "Its results are evicted before they pay.");
-	else if (cause == MLC_MISS_FIRST && shape->of_misses.account.repeated == 0)
-		mlc_shapes_explain(shape, "Its statements do not repeat.");
-}
-
 /* The CPU clock leaves out waits for clients, locks and other processes, but takes a system call. */
 static void
 begin_timing(MlcRunCost *cost)
 {
 	static uint64 runs = 0;
 
-	if (cost->samples >= TIMED && mlc_readtag_mix(++runs) % TIMED != 0 && !mlc_admission_is_slow(latest.costs))
+	latest.weight = cost->samples < TIMED || mlc_admission_is_slow(latest.costs) ? 1 : TIMED;
+	if (latest.weight > 1 && mlc_readtag_mix(++runs + MyStartTimestamp) % TIMED != 0)
 		return;
 	latest.timed = cost;
+	latest.began_ns = mlc_clock_ns();
 	latest.began = mlc_clock_cpu_ns();
 }
 
@@ -338,7 +380,12 @@ void
 mlc_shapes_ran(void)
 {
 	if (latest.timed != NULL)
+	{
 		mlc_admission_measure(latest.timed, mlc_clock_cpu_ns() - latest.began);
+		mlc_shapes_count(latest.shape, MLC_SHAPE_SPENT, latest.weight * mlc_admission_cost(latest.costs, latest.timed == &latest.costs->load));
+		latest.shape->name.timed_runs += latest.weight;
+		latest.shape->name.timed_ns += (double) (latest.weight * (mlc_clock_ns() - latest.began_ns));
+	}
 	mlc_shapes_forget_run();
 }
 
@@ -350,7 +397,7 @@ mlc_shapes_forget_run(void)
 }
 
 bool
-mlc_shapes_miss(MlcShape *shape, bool plans, MlcHash128 key, MlcEntryState state, const MlcEntry *entry)
+mlc_shapes_miss(MlcShape *shape, const MlcLookup *lookup, MlcHash128 key, MlcEntryState state, const MlcEntry *entry)
 {
 	const SeenKey fresh = {.bits = (uint16) (key.high >> 48),.cause = MLC_MISS_FIRST};
 	SeenKey    *seen = &table->seen[key.high % SEEN];
@@ -360,14 +407,14 @@ mlc_shapes_miss(MlcShape *shape, bool plans, MlcHash128 key, MlcEntryState state
 	if (seen->bits != fresh.bits)
 		*seen = fresh;
 	latest.seen = seen;
-	latest.costs = &shape->costs[plans];
+	latest.shape = shape;
+	latest.costs = &shape->costs[lookup->query != NULL];
+	latest.explained = is_explained(shape);
 	cause = state == MLC_ENTRY_GOOD ? MLC_MISS_SECOND : cause_of(seen, state);
 	admission = admit(shape, cause, entry);
 	mlc_shapes_count(shape, admission == MLC_ADMIT_OVERDRAWN ? MLC_SHAPE_SKIPPED : MLC_SHAPE_MISSES, 1);
-	if (cause == MLC_MISS_UNUSABLE)
-		mlc_shapes_explain(shape, mlc_entry_reason(state));
-	else if (admission == MLC_ADMIT_OVERDRAWN || mlc_admission_is_futile(&shape->of_misses.account))
-		explain_cause(shape, cause);
+	if (latest.explained)
+		explain_miss(shape, lookup, cause, state, entry);
 	if (admission == MLC_ADMIT_LOAD)
 		seen->cause = MLC_MISS_REFUSED;
 	else if (cause == MLC_MISS_FIRST)
@@ -397,13 +444,12 @@ mlc_shapes_loaded(MlcShape *shape, const char *refusal)
 	if (refusal != NULL)
 	{
 		mlc_admission_refused(&shape->of_misses.account, latest.costs);
-		mlc_shapes_explain(shape, refusal);
+		if (latest.explained || latest.costs->load.samples < TIMED)
+			note_reason(shape, refusal, true);
 		return;
 	}
 	latest.seen->cause = MLC_MISS_EVICTED;
 	mlc_shapes_count(shape, MLC_SHAPE_FILLS, 1);
-	if (!mlc_admission_is_futile(&shape->of_misses.account))
-		mlc_shapes_explain(shape, "");
 }
 
 /* ---- statistics ---- */
@@ -429,23 +475,24 @@ mlc_shapes_next(int *cursor, MlcShapeName *name, uint64 *counts)
 	return found;
 }
 
-void
-mlc_shapes_totals(uint64 *totals)
+uint64
+mlc_shapes_totals(Oid dbid, uint64 *totals)
 {
-	MlcShapeName name;
-	uint64		counts[MLC_SHAPE_COUNTERS];
+	EvictedCounts *evicted = EVICTED(dbid);
+	bool		is_own = pg_atomic_read_u32(&evicted->dbid) == dbid;
 
 	for (int i = 0; i < MLC_SHAPE_COUNTERS; i++)
-		totals[i] = pg_atomic_read_u64(&evicted_of(MyDatabaseId)->counts[i]);
-	for (int cursor = 0; mlc_shapes_next(&cursor, &name, counts);)
-		for (int i = 0; i < MLC_SHAPE_COUNTERS; i++)
-			totals[i] += counts[i];
+		totals[i] = is_own ? pg_atomic_read_u64(&evicted->stripe.counts[i]) : 0;
+	for (int cell = 0; cell < SETS * WAYS; cell++)
+		for (int i = 0; table->ids[cell] != 0 && shape_at(cell)->dbid == dbid && i < MLC_SHAPE_COUNTERS; i++)
+			totals[i] += mlc_shapes_sum(shape_at(cell), i);
+	return is_own ? pg_atomic_read_u64(&evicted->writing) : 0;
 }
 
 void
 mlc_shapes_reset(void)
 {
-	memset(evicted_of(MyDatabaseId), 0, sizeof(CounterStripe));
+	pg_atomic_write_u32(&EVICTED(MyDatabaseId)->dbid, InvalidOid);
 	for (int cell = 0; cell < SETS * WAYS; cell++)
 		if (table->ids[cell] != 0 && shape_at(cell)->dbid == MyDatabaseId)
 			table->ids[cell] = 0;

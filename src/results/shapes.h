@@ -11,6 +11,8 @@
 #include "postgres.h"
 
 #include "results/entry.h"
+#include "results/split.h"
+#include "results/tally.h"
 #include "results/text.h"
 
 typedef struct MlcShape MlcShape;
@@ -23,17 +25,21 @@ typedef enum MlcShapeCounter
 	MLC_SHAPE_SKIPPED,			/* ran while the shape was overdrawn */
 	MLC_SHAPE_SAVED,			/* ns */
 	MLC_SHAPE_RECHECKED,		/* hits that a recheck has kept */
-	MLC_SHAPE_RECHECKING		/* ns of all rechecks */
+	MLC_SHAPE_RECHECKING,		/* ns of all rechecks */
+	MLC_SHAPE_SPENT				/* ns that lookups and loads have added to
+								 * misses */
 } MlcShapeCounter;
 
-#define MLC_SHAPE_COUNTERS (MLC_SHAPE_RECHECKING + 1)
+#define MLC_SHAPE_COUNTERS (MLC_SHAPE_SPENT + 1)
 
 typedef struct MlcShapeName
 {
 	Oid			role;
 	uint64		query_id;		/* 0: the server computes none */
 	char		text[1024];
-	char		reason[256];	/* why it was last not cached, or "" */
+	MlcTally	tally;
+	double		timed_runs;		/* the misses that the timed ones stand for */
+	double		timed_ns;		/* how long these have taken */
 } MlcShapeName;
 
 /* From _PG_init only. */
@@ -51,7 +57,7 @@ extern int64 mlc_shapes_saving(const MlcShape *shape, bool plans, int64 nanoseco
 extern void mlc_shapes_hit(MlcShape *shape, bool plans, int64 nanoseconds);
 
 /* Counts a miss, and returns whether to load.  The state is good if the entry only does not suit this reader. */
-extern bool mlc_shapes_miss(MlcShape *shape, bool plans, MlcHash128 key, MlcEntryState state, const MlcEntry *entry);
+extern bool mlc_shapes_miss(MlcShape *shape, const MlcLookup *lookup, MlcHash128 key, MlcEntryState state, const MlcEntry *entry);
 
 /*
  * Times the run of a miss.  Call the first when the client's statement starts, the second when
@@ -67,13 +73,15 @@ extern void mlc_shapes_loaded(MlcShape *shape, const char *refusal);
 
 extern void mlc_shapes_count(MlcShape *shape, MlcShapeCounter counter, int64 amount);
 extern uint64 mlc_shapes_sum(MlcShape *shape, MlcShapeCounter counter);
-extern void mlc_shapes_explain(MlcShape *shape, const char *reason);
+
+/* Adds to the time that the writers of this database have spent. */
+extern void mlc_shapes_count_writing(int64 nanoseconds);
 
 /* Copies the next shape of this database; *cursor begins at 0.  False at the end. */
 extern bool mlc_shapes_next(int *cursor, MlcShapeName *name, uint64 *counts);
 
-/* The sums of this database, with the shapes that were evicted. */
-extern void mlc_shapes_totals(uint64 *totals);
+/* The sums of a database, with the shapes that were evicted.  Returns the ns of its writers. */
+extern uint64 mlc_shapes_totals(Oid dbid, uint64 *totals);
 extern void mlc_shapes_reset(void);
 
 #endif							/* MLC_RESULTS_SHAPES_H */

@@ -92,8 +92,8 @@ may_read_table(Node *node, void *arg)
 	return expression_tree_walker(node, may_read_table, NULL);
 }
 
-static bool
-is_candidate(const Query *query)
+bool
+mlc_results_is_candidate(const Query *query)
 {
 	return query->commandType == CMD_SELECT && query->querySource == QSRC_ORIGINAL && query->canSetTag && !query->hasModifyingCTE &&
 		(query->rtable != NIL || may_read_table((Node *) query->targetList, NULL));
@@ -122,8 +122,10 @@ forgive(const MlcEntry *entry, MlcEntryState state)
 
 /* Returns a good entry or NULL, and sets whether to load. */
 static MlcEntry *
-look_up(MlcShape *shape, MlcHash128 key, bool saves_planning, bool *loads)
+look_up(MlcShape *shape, const MlcLookup *lookup, bool *loads)
 {
+	MlcHash128	key = lookup->key;
+	bool		saves_planning = lookup->query != NULL;
 	MlcEntry   *entry;
 	MlcEntryState state;
 	bool		suits;
@@ -133,14 +135,14 @@ look_up(MlcShape *shape, MlcHash128 key, bool saves_planning, bool *loads)
 	state = forgive(entry, state);
 	suits = state == MLC_ENTRY_GOOD && mlc_hit_suits(entry, saves_planning);
 	if (suits && !MLC_FAULT_SKIP("results-locks") && mlc_tuples_of(entry)->locks_more)
-		state = mlc_hit_lock(entry) ? forgive(entry, mlc_entry_judge(entry)) : MLC_ENTRY_BUSY;
+		state = mlc_hit_lock(entry) ? forgive(entry, mlc_entry_judge(entry)) : MLC_ENTRY_LOCKED;
 	if (mlc_recheck_usage.nanoseconds > 0)
 		mlc_shapes_count(shape, MLC_SHAPE_RECHECKING, mlc_recheck_usage.nanoseconds);
 	*loads = false;
 	if (!suits || state != MLC_ENTRY_GOOD)
 	{
-		*loads = (mlc_shapes_miss(shape, saves_planning, key, state, entry) ||
-				  (entry && state != MLC_ENTRY_OWN_VIEW && mlc_recheck_has_max_age())) && mlc_entry_may_load() && mlc_config_apply();
+		*loads = (mlc_shapes_miss(shape, lookup, key, state, entry) ||
+				  (entry && !mlc_entry_is_own_view(state) && mlc_recheck_has_max_age())) && mlc_entry_may_load() && mlc_config_apply();
 		if (!*loads)
 			mlc_verified_release(false);
 		return NULL;
@@ -172,7 +174,7 @@ look_before_planning(Query *query, const char *source, ParamListInfo params)
 	MlcText		text = mlc_text_of(source, query->stmt_location, query->stmt_len);
 	MlcShape   *shape = mlc_shapes_awake(shape_of(query, text), query->queryId, text);
 	MlcFingerprint fingerprint;
-	MlcHash128	key;
+	MlcLookup	lookup = {.query = query,.source = source,.params = params};
 	bool		loads;
 
 	handover.decided = true;
@@ -184,10 +186,11 @@ look_before_planning(Query *query, const char *source, ParamListInfo params)
 		handover.decided = false;
 		return;
 	}
-	key = mlc_key_of_call(fingerprint.hash, params, GetSessionUserId());
-	handover.entry = look_up(shape, key, true, &loads);
+	lookup.fingerprint = fingerprint.hash;
+	lookup.key = mlc_key_of_call(fingerprint.hash, params, GetSessionUserId());
+	handover.entry = look_up(shape, &lookup, &loads);
 	if (loads)
-		mlc_miss_begin(shape, key, query);
+		mlc_miss_begin(shape, lookup.key, query);
 }
 
 PlannedStmt *
@@ -200,7 +203,7 @@ mlc_results_plan(planner_hook_type plan, Query *query, const char *source, int o
 	mlc_miss_interrupt();
 
 	/* Reading our table would leave a predicate lock. */
-	if (!for_client || !(mlc_mode_has_statements() || (!IsolationIsSerializable() && mlc_config_apply())) || !is_candidate(query))
+	if (!for_client || !(mlc_mode_has_statements() || (!IsolationIsSerializable() && mlc_config_apply())) || !mlc_results_is_candidate(query))
 		return plan(query, source, options, params MLC_PLAN_ARGUMENT);
 
 	has_run |= !mlc_results_in_use; /* it has not been followed so far */
@@ -270,7 +273,7 @@ keep_plan(const PlannedStmt *stmt, const Handover *made)
 
 	if (plan != source->gplan)
 		return NULL;
-	if (!made->planned && is_candidate(query))
+	if (!made->planned && mlc_results_is_candidate(query))
 	{
 		/* The plan cache makes it anew for the next run. */
 		plan->is_valid &= mlc_config_is_off() || !mlc_results_are_on();
@@ -294,6 +297,7 @@ look_before_starting(const KeptPlan *kept, const QueryDesc *query)
 {
 	MlcShape   *shape = mlc_shapes_awake(kept->shape, query->plannedstmt->queryId, kept->text);
 	MlcHash128	key = kept->fingerprint;
+	MlcLookup	lookup = {.params = query->params,.fingerprint = key};
 	MlcEntry   *entry;
 	bool		loads;
 
@@ -301,10 +305,10 @@ look_before_starting(const KeptPlan *kept, const QueryDesc *query)
 		return NULL;
 	if (!mlc_hash128_equal(kept->settings, mlc_key_settings()))
 		key = mlc_key_combine(key, kept->settings);
-	key = mlc_key_of_call(key, query->params, GetSessionUserId());
-	entry = look_up(shape, key, false, &loads);
+	lookup.key = mlc_key_of_call(key, query->params, GetSessionUserId());
+	entry = look_up(shape, &lookup, &loads);
 	if (loads)
-		mlc_miss_begin(shape, key, linitial(named_source()->query_list));
+		mlc_miss_begin(shape, lookup.key, linitial(named_source()->query_list));
 	return entry;
 }
 

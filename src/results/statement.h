@@ -29,6 +29,9 @@ extern MlcExecute mlc_results_execute;
 /* May the current statement be served from the cache, or stored in it? */
 extern bool mlc_results_are_on(void);
 
+/* Is it a SELECT that may read a table, and has no WITH that writes? */
+extern bool mlc_results_is_candidate(const Query *query);
+
 /* Unless mlc_config_is_off(): in place of the planner. */
 extern PlannedStmt *mlc_results_plan(planner_hook_type plan, Query *query, const char *source, int options,
 									 ParamListInfo params MLC_PLAN_PARAMETER);

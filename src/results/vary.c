@@ -50,7 +50,13 @@ put_value(StringInfo out, const char *value)
 	put_item(out, value ? '=' : '-', value ? value : "");
 }
 
-/* All in which sessions can differ.  A custom setting that was reset is empty, and one that was never set is NULL. */
+/* A custom setting that was reset is empty, and one that was never set is NULL. */
+static bool
+can_differ(const struct config_generic *setting)
+{
+	return (setting->source != PGC_S_DEFAULT || (setting->flags & GUC_CUSTOM_PLACEHOLDER)) && setting->context != PGC_POSTMASTER;
+}
+
 static void
 put_all_settings(StringInfo out)
 {
@@ -59,7 +65,7 @@ put_all_settings(StringInfo out)
 
 	for (int i = 0; i < count; i++)
 	{
-		if ((all[i]->source == PGC_S_DEFAULT && !(all[i]->flags & GUC_CUSTOM_PLACEHOLDER)) || all[i]->context == PGC_POSTMASTER)
+		if (!can_differ(all[i]))
 			continue;
 		put_value(out, all[i]->name);
 		put_value(out, mlc_scope_setting(all[i]->name));
@@ -107,6 +113,29 @@ mlc_vary_key(MlcHash128 *key, const char *list)
 	*key = mlc_key_vary(*key, values.data, values.len);
 	pfree(values.data);
 	return true;
+}
+
+List *
+mlc_vary_names(const char *list)
+{
+	MlcValues	values = {.context = CurrentMemoryContext};
+	struct config_generic **all = NULL;
+	int			count = 0;
+
+	for (const char *item = list; *item; item += strlen(item) + 1)
+	{
+		if (*item == ITEM_NAME)
+			mlc_values_add_name(&values, item + 1);
+		else if (*item == ITEM_EXPRESSIONS)
+			values.settings = stringToNode(item + 1);
+		else if (*item == ITEM_ALL)
+			all = MLC_ALL_SETTINGS(&count);
+	}
+	for (int i = 0; all && i < count; i++)
+		if (can_differ(all[i]))
+			mlc_values_add_name(&values, all[i]->name);
+	values = mlc_values_whole(&values);
+	return mlc_values_names(&values);
 }
 
 void

@@ -38,4 +38,7 @@ extern bool mlc_vary_key(MlcHash128 *key, const char *list);
 /* Does this transaction get from the clock what the load got?  The bytes need no alignment. */
 extern bool mlc_vary_clock_holds(const char *clock);
 
+/* The names of the settings that count in a list, in the current context. */
+extern List *mlc_vary_names(const char *list);
+
 #endif							/* MLC_RESULTS_VARY_H */

@@ -390,7 +390,7 @@ mlc_stat_get_consistency(PG_FUNCTION_ARGS)
 		bool		nulls[9] = {false};
 		double		times[4];
 
-		mlc_consistency_read(i, &window);
+		mlc_consistency_read(MyDatabaseId, i, &window);
 		values[0] = DirectFunctionCall3(interval_in, CStringGetDatum(names[i]),
 										ObjectIdGetDatum(InvalidOid),
 										Int32GetDatum(-1));

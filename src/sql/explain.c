@@ -13,6 +13,7 @@
 #include "funcapi.h"
 #include "read/recorded.h"
 #include "record/estimate.h"
+#include "results/explain.h"
 #include "shm/segment.h"
 #include "sql/arguments.h"
 #include "utils/array.h"
@@ -59,7 +60,8 @@ put_line(ReturnSetInfo *result, const MlcTraceLine *line)
 Datum
 mlc_sql_explain_reads(PG_FUNCTION_ARGS)
 {
-	MlcTraceLine refusal = {0};
+	List	   *verdict;
+	const char *refusal;
 	MlcQueryCall call = {0};
 	MlcTrace   *trace;
 
@@ -69,13 +71,16 @@ mlc_sql_explain_reads(PG_FUNCTION_ARGS)
 	call.ttl = mlc_arg_call_ttl(fcinfo, 2);
 	InitMaterializedSRF(fcinfo, 0);
 	trace = mlc_trace_create(call.text);
-	refusal.why = mlc_recorded_explain(&call, trace);
+	verdict = call.ttl > 0 ? NIL : mlc_explain_statement(call.text, call.nparams, call.params, trace);
+	if (verdict == NIL && (refusal = mlc_recorded_explain(&call, trace)) != NULL)
+		verdict = list_make1(psprintf("Not cached: %s", refusal));
 	foreach_ptr(MlcTraceLine, line, mlc_trace_lines(trace))
 		put_line((ReturnSetInfo *) fcinfo->resultinfo, line);
-	if (refusal.why != NULL)
+	foreach_ptr(char, sentence, verdict)
 	{
-		refusal.why = psprintf("Not cached: %s", refusal.why);
-		put_line((ReturnSetInfo *) fcinfo->resultinfo, &refusal);
+		MlcTraceLine line = {.why = sentence};
+
+		put_line((ReturnSetInfo *) fcinfo->resultinfo, &line);
 	}
 	return (Datum) 0;
 }

@@ -1,13 +1,12 @@
 /*-------------------------------------------------------------------------
  *
  * sql/health.c
- *	  SQL: health, report, stat_get_history.
+ *	  SQL: health, report, and the history.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
-#include "access/xlog.h"
 #include "audit/health.h"
 #include "audit/history.h"
 #include "audit/report.h"
@@ -20,6 +19,7 @@
 PG_FUNCTION_INFO_V1(mlc_health);
 PG_FUNCTION_INFO_V1(mlc_report_page);
 PG_FUNCTION_INFO_V1(mlc_stat_get_history);
+PG_FUNCTION_INFO_V1(mlc_stat_get_result_history);
 
 /* mlcache.health(): one row a finding, worst first; none when all is well. */
 Datum
@@ -30,11 +30,6 @@ mlc_health(PG_FUNCTION_ARGS)
 
 	InitMaterializedSRF(fcinfo, 0);
 	mlc_segment_require();
-	if (RecoveryInProgress())
-		ereport(ERROR,
-				(errcode(ERRCODE_READ_ONLY_SQL_TRANSACTION),
-				 errmsg("there is no relay during recovery"),
-				 errhint("Ask the primary.")));
 	mlc_scout_here();
 	foreach(lc, mlc_health_check_all())
 	{
@@ -87,9 +82,21 @@ put_sample(ReturnSetInfo *rsinfo, const MlcSample *sample, int seconds)
 	tuplestore_putvalues(rsinfo->setResult, rsinfo->setDesc, values, nulls);
 }
 
-/* mlcache.stat_get_history(): seconds, then minutes, each in order. */
-Datum
-mlc_stat_get_history(PG_FUNCTION_ARGS)
+static void
+put_results(ReturnSetInfo *rsinfo, const MlcSample *sample, int seconds)
+{
+	Datum		values[] = {
+		TimestampTzGetDatum(sample->at), Int32GetDatum(seconds), Int64GetDatum(sample->result_hits),
+		Int64GetDatum(sample->result_misses), Float4GetDatum(sample->saved_ms), Float4GetDatum(sample->spent_ms)
+	};
+	bool		nulls[lengthof(values)] = {false};
+
+	tuplestore_putvalues(rsinfo->setResult, rsinfo->setDesc, values, nulls);
+}
+
+/* Seconds, then minutes, each in order. */
+static Datum
+put_history(FunctionCallInfo fcinfo, void (*put) (ReturnSetInfo *rsinfo, const MlcSample *sample, int seconds))
 {
 	ReturnSetInfo *rsinfo = (ReturnSetInfo *) fcinfo->resultinfo;
 	MlcHistory *history;
@@ -111,8 +118,22 @@ mlc_stat_get_history(PG_FUNCTION_ARGS)
 	LWLockRelease(&history->lock);
 
 	for (uint32 i = nseconds - Min(nseconds, MLC_SECONDS); i < nseconds; i++)
-		put_sample(rsinfo, &copy[i % MLC_SECONDS], 1);
+		put(rsinfo, &copy[i % MLC_SECONDS], 1);
 	for (uint32 i = nminutes - Min(nminutes, MLC_MINUTES); i < nminutes; i++)
-		put_sample(rsinfo, &copy[MLC_SECONDS + i % MLC_MINUTES], 60);
+		put(rsinfo, &copy[MLC_SECONDS + i % MLC_MINUTES], 60);
 	return (Datum) 0;
+}
+
+/* mlcache.stat_get_history() */
+Datum
+mlc_stat_get_history(PG_FUNCTION_ARGS)
+{
+	return put_history(fcinfo, put_sample);
+}
+
+/* mlcache.stat_get_result_history() */
+Datum
+mlc_stat_get_result_history(PG_FUNCTION_ARGS)
+{
+	return put_history(fcinfo, put_results);
 }

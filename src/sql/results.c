@@ -9,6 +9,7 @@
 
 #include "base/compat.h"
 #include "base/guc.h"
+#include "catalog/namespace.h"
 #include "catalog/pg_namespace.h"
 #include "catalog/pg_type.h"
 #include "funcapi.h"
@@ -16,6 +17,7 @@
 #include "pgstat.h"
 #include "results/config.h"
 #include "results/mode.h"
+#include "results/reasons.h"
 #include "results/shapes.h"
 #include "results/writes.h"
 #include "rule/spi.h"
@@ -25,10 +27,23 @@
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/tuplestore.h"
+#include "utils/varlena.h"
 
 PG_FUNCTION_INFO_V1(mlc_sql_cache_results);
+PG_FUNCTION_INFO_V1(mlc_sql_table_name_in);
 PG_FUNCTION_INFO_V1(mlc_stat_get_results);
 PG_FUNCTION_INFO_V1(mlc_stat_get_result_totals);
+
+/* As regclass, but a table that a dump has left out becomes "-". */
+Datum
+mlc_sql_table_name_in(PG_FUNCTION_ARGS)
+{
+	const char *name = PG_GETARG_CSTRING(0);
+
+	if (name[strspn(name, "-0123456789")] == '\0')
+		return regclassin(fcinfo);
+	PG_RETURN_OID(RangeVarGetRelid(makeRangeVarFromNameList(textToQualifiedNameList(cstring_to_text(name))), NoLock, true));
+}
 
 /* SQL for an argument that is an array of a reg type, by numbers, which need no search path. */
 static const char *
@@ -76,7 +91,7 @@ static void
 put_counts(Datum *values, const uint64 *counts)
 {
 	for (int i = 0; i < MLC_SHAPE_COUNTERS; i++)
-		values[i] = i == MLC_SHAPE_SAVED || i == MLC_SHAPE_RECHECKING ? Float8GetDatum((double) counts[i] / 1e6) : Int64GetDatum((int64) counts[i]);
+		values[i] = i == MLC_SHAPE_SAVED || i >= MLC_SHAPE_RECHECKING ? Float8GetDatum((double) counts[i] / 1e6) : Int64GetDatum((int64) counts[i]);
 }
 
 /* mlcache.stat_get_results() */
@@ -92,12 +107,18 @@ mlc_stat_get_results(PG_FUNCTION_ARGS)
 	for (int cursor = 0; mlc_shapes_next(&cursor, &name, counts);)
 	{
 		bool		hidden = !mlc_queries_may_see(name.role);
-		Datum		values[5 + MLC_SHAPE_COUNTERS] = {
+		const char *last = name.tally.reasons[name.tally.last];
+		const char *reason = mlc_tally_main(&name.tally, counts[MLC_SHAPE_FILLS] > 0);
+		double		runs = (double) (counts[MLC_SHAPE_MISSES] + counts[MLC_SHAPE_SKIPPED]);
+		Datum		values[8 + MLC_SHAPE_COUNTERS] = {
 			ObjectIdGetDatum(name.role), ObjectIdGetDatum(MyDatabaseId), Int64GetDatum((int64) name.query_id),
-			CStringGetTextDatum(name.text), CStringGetTextDatum(name.reason)
+			CStringGetTextDatum(name.text), CStringGetTextDatum(last),
+			[5 + MLC_SHAPE_COUNTERS] = Float8GetDatum(runs * name.timed_ns / Max(name.timed_runs, 1) / 1e6),
+			CStringGetTextDatum(reason), CStringGetTextDatum(mlc_reasons_cure(reason))
 		};
-		bool		nulls[lengthof(values)] = {false, false, hidden || name.query_id == 0, hidden, hidden || name.reason[0] == '\0'};
+		bool		nulls[lengthof(values)] = {false, false, hidden || name.query_id == 0, hidden};
 
+		nulls[4] = nulls[6 + MLC_SHAPE_COUNTERS] = nulls[7 + MLC_SHAPE_COUNTERS] = hidden || last[0] == '\0';
 		put_counts(values + 5, counts);
 		tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 	}
@@ -110,13 +131,13 @@ mlc_stat_get_result_totals(PG_FUNCTION_ARGS)
 {
 	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
 	uint64		counts[MLC_SHAPE_COUNTERS];
-	Datum		values[1 + MLC_SHAPE_COUNTERS];
+	Datum		values[2 + MLC_SHAPE_COUNTERS];
 	bool		nulls[lengthof(values)] = {false};
 
 	InitMaterializedSRF(fcinfo, 0);
 	mlc_segment_require();
 	values[0] = BoolGetDatum(mlc_config_apply() && mlc_mode_generation() != 0 && mlc_l1_size > 0);
-	mlc_shapes_totals(counts);
+	values[1 + MLC_SHAPE_COUNTERS] = Float8GetDatum((double) mlc_shapes_totals(MyDatabaseId, counts) / 1e6);
 	put_counts(values + 1, counts);
 	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 	return (Datum) 0;

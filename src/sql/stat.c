@@ -9,7 +9,9 @@
 
 #include "access/xlog.h"
 #include "audit/consistency.h"
+#include "audit/serving.h"
 #include "base/guc.h"
+#include "base/list.h"
 #include "base/patroni.h"
 #include "ddl/capacity.h"
 #include "ddl/ready.h"
@@ -529,6 +531,17 @@ check_relay(ReturnSetInfo *rsinfo)
 		   "Look into the server log; mlcache.relay_enabled must be on, and max_worker_processes leave room.");
 }
 
+static void
+check_results(ReturnSetInfo *rsinfo)
+{
+	List	   *findings = list_concat(mlc_serving_settings(), mlc_serving_findings(MyDatabaseId, NULL));
+
+	if (findings == NIL)
+		report(rsinfo, "result cache", true, "It is on, and needs track_counts and L1.", NULL);
+	foreach_ptr(MlcHealthFinding, finding, findings)
+		report(rsinfo, "result cache", false, finding->detail, finding->advice);
+}
+
 /* mlcache.check_setup() */
 Datum
 mlc_check_setup(PG_FUNCTION_ARGS)
@@ -543,8 +556,7 @@ mlc_check_setup(PG_FUNCTION_ARGS)
 		   "The library was not loaded when the server started.",
 		   mlc_patroni_preload_fix());
 	if (mlc_config_apply())
-		report(rsinfo, "result cache", pgstat_track_counts && mlc_l1_size > 0, "It is on, and needs track_counts and L1.",
-			   pgstat_track_counts ? mlc_patroni_setting_fix("mlcache.l1_size", "32768") : mlc_patroni_setting_fix("track_counts", "on"));
+		check_results(rsinfo);
 
 	/* Whoever uses nothing else needs nothing else. */
 	if (wal_level < WAL_LEVEL_LOGICAL && !mlc_server_any() && mlc_rule_every() == NIL && (mlc_config_apply() || mlc_watched_any()))

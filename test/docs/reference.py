@@ -30,7 +30,8 @@ TOPICS = {
     "health": ("Health and audits", "monitoring.md"),
     "statistics": ("Statistics", "monitoring.md"),
 }
-OBJECTS = """
+TABLES = ("site_audits", "detached")  # those that users read
+OBJECTS = f"""
 SELECT * FROM (
     SELECT proname::text AS name, oid, obj_description(oid, 'pg_proc') AS comment,
         pg_get_function_arguments(oid), pg_get_function_result(oid)
@@ -39,7 +40,8 @@ SELECT * FROM (
     SELECT relname, oid, obj_description(oid, 'pg_class'), NULL,
         (SELECT string_agg(attname || ' ' || format_type(atttypid, NULL), ', ' ORDER BY attnum)
          FROM pg_attribute WHERE attrelid = pg_class.oid AND attnum > 0)
-    FROM pg_class WHERE relnamespace = 'mlcache'::regnamespace AND relkind = 'v') objects
+    FROM pg_class WHERE relnamespace = 'mlcache'::regnamespace
+        AND (relkind = 'v' OR relname IN {TABLES})) objects
 WHERE comment NOT LIKE 'internal: %' ORDER BY oid"""
 OPTIONS = {
     "A [Redis server](redis.md#options)": ("pg_foreign_server", []),
@@ -53,14 +55,16 @@ def topics_by_name() -> dict[str, list[str]]:
     """The topic of each definition of a name, in the order in which they are created."""
     found: dict[str, list[str]] = {}
     for file in sorted(TOP.glob("interface/*.sql")):
-        for name in re.findall(r"^CREATE (?:FUNCTION|VIEW) mlcache\.(\w+)", file.read_text(), re.M):
-            found.setdefault(name, []).append(file.stem.partition("_")[2])
+        topic = file.stem.partition("_")[2].replace("rule_tables", "rules")
+        for name in re.findall(r"^CREATE (?:FUNCTION|VIEW|TABLE) mlcache\.(\w+)",
+                               file.read_text(), re.M):
+            found.setdefault(name, []).append(topic)
     return found
 
 
 def signature(name: str, arguments: str | None, result: str) -> str:
     if arguments is None:
-        text = f"VIEW {name} ({result})"
+        text = f"{'TABLE' if name in TABLES else 'VIEW'} {name} ({result})"
     else:
         given, _, outputs = arguments.partition("OUT ")
         if outputs:

@@ -38,7 +38,7 @@ is(sql("SET ROLE one; SELECT count(query) + count(last_reason) FROM mlcache.stat
 	0, 'texts of other roles are hidden');
 
 sql(join '', map { "SELECT id AS once FROM item WHERE id = $_;" } 1 .. 1500);
-is(counts('id AS once', 'fills < 5, skipped > 0, last_reason'), 't|t|Its statements do not repeat.', 'what never repeats is left alone');
+is(counts('id AS once', 'fills < 5, skipped > 0, main_reason'), 't|t|It comes with new values of the literal after "id =".', 'what never repeats is left alone');
 sql('UPDATE item SET v = v + 1 WHERE id = 2; SELECT sum(v) AS hot FROM item;' x 250);
 is(counts('sum(v) AS hot', 'hits, skipped > 0'), '0|t', 'so is what every write outdates');
 

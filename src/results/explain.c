@@ -1,0 +1,221 @@
+/*-------------------------------------------------------------------------
+ *
+ * results/explain.c
+ *	  Runs a statement as the result cache would load it, and stores nothing.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/table.h"
+#include "access/xact.h"
+#include "base/clock.h"
+#include "base/guc.h"
+#include "base/list.h"
+#include "l1/l1.h"
+#include "miscadmin.h"
+#include "optimizer/optimizer.h"
+#include "parser/analyze.h"
+#include "record/conditions.h"
+#include "record/defined.h"
+#include "record/observed.h"
+#include "record/verdict.h"
+#include "results/explain.h"
+#include "results/miss.h"
+#include "results/reasons.h"
+#include "results/statement.h"
+#include "results/tuples.h"
+#include "rule/watched.h"
+#include "tcop/tcopprot.h"
+#include "utils/lsyscache.h"
+#include "utils/snapmgr.h"
+
+typedef struct DryRun
+{
+	DestReceiver receiver;
+	MlcEntryLoad load;
+	QueryDesc  *query;
+	StringInfoData rows;
+	int			nfilters;		/* for rechecks */
+} DryRun;
+
+/* Is the question about mlcache.query() and recordings? */
+static bool
+is_watched(Query *query)
+{
+	bool		watched = mlc_watched_any();
+	List	   *relations;
+	List	   *items;
+	bool		has_policies;
+	ListCell   *lc;
+
+	extract_query_dependencies((Node *) query, &relations, &items, &has_policies);
+	foreach(lc, relations)
+	{
+		char		kind = get_rel_relkind(lfirst_oid(lc));
+		Relation	table;
+
+		if (kind != RELKIND_RELATION && kind != RELKIND_PARTITIONED_TABLE && kind != RELKIND_MATVIEW)
+			continue;
+		table = table_open(lfirst_oid(lc), AccessShareLock);
+		watched &= !mlc_verdict_is_unwatched(table);
+		table_close(table, NoLock);
+	}
+	return watched;
+}
+
+static ParamListInfo
+read_parameters(int count, char **texts, const Oid *types)
+{
+	ParamListInfo params = makeParamList(count);
+
+	for (int i = 0; i < count; i++)
+	{
+		ParamExternData *param = &params->params[i];
+		Oid			input;
+		Oid			element;
+
+		param->ptype = OidIsValid(types[i]) ? types[i] : TEXTOID;
+		getTypeInputInfo(param->ptype, &input, &element);
+		param->value = OidInputFunctionCall(input, texts[i], element, -1);
+		param->isnull = texts[i] == NULL;
+		param->pflags = PARAM_FLAG_CONST;
+	}
+	return params;
+}
+
+static bool
+take_row(TupleTableSlot *slot, DestReceiver *self)
+{
+	DryRun	   *run = (DryRun *) self;
+	MemoryContext old = MemoryContextSwitchTo(GetPerTupleMemoryContext(run->query->estate));
+
+	if (run->load.recording->refusal == NULL && !mlc_tuples_append(&run->rows, slot, mlc_l1_largest_stamped()))
+		mlc_recording_refuse(MLC_TOO_LARGE);
+	MemoryContextSwitchTo(old);
+	return true;
+}
+
+/* Returns why the result would not be stored, or NULL. */
+static const char *
+execute(DryRun *run, Query *query, const char *source, ParamListInfo params)
+{
+	MlcRecording *recording = run->load.recording;
+	PlannedStmt *plan;
+	MlcEffects	effects;
+	int64		began;
+	const char *refusal;
+
+	recording->conditions = mlc_conditions_create(recording->context);
+	mlc_miss_judge(query);
+	mlc_effects_begin(&effects);
+	recording->keyed_plan = plan = pg_plan_query(query, source, CURSOR_OPT_PARALLEL_OK, params MLC_PLAN_NO_EXPLAIN);
+	mlc_effects_end(&effects);
+	run->query = CreateQueryDesc(plan, source, GetActiveSnapshot(), InvalidSnapshot, &run->receiver, params, NULL, 0);
+	began = mlc_clock_ns();
+	ExecutorStart(run->query, 0);
+	mlc_tuples_begin(&run->rows, run->query->tupDesc);
+	ExecutorRun(run->query, ForwardScanDirection, 0 MLC_RUN_ONCE);
+	if (ExecutorCheckPerms_hook != NULL && recording->observed->inner_relations != NIL)
+		mlc_recording_refuse(MLC_AUDITED);
+	run->load.open_ended = recording->runs_code;
+	refusal = mlc_entry_store(&run->load, run->rows.data, run->rows.len);
+	if (refusal == NULL)
+		(void) mlc_conditions_finish(recording->conditions, mlc_clock_ns() - began, &run->nfilters);
+	ExecutorFinish(run->query);
+	ExecutorEnd(run->query);
+	FreeQueryDesc(run->query);
+	return refusal;
+}
+
+/* Why the statement would not even be looked up, or NULL. */
+static const char *
+bypass_reason(const Query *query)
+{
+	if (!mlc_result_cache)
+		return "mlcache.result_cache is off.";
+	if (IsolationIsSerializable())
+		return "Its transaction is SERIALIZABLE.";
+	return mlc_results_is_candidate(query) ? NULL : "It reads no table.";
+}
+
+static List *
+describe_refusal(const char *reason)
+{
+	return list_make2(psprintf("Not cached: %s", reason), psprintf("Cure: %s", mlc_reasons_cure(reason)));
+}
+
+static List *
+describe_entry(const MlcEntryLoad *load, int nparams)
+{
+	const MlcValues *values = &load->recording->observed->values;
+	const MlcDefined *defined = mlc_defined_settings();
+	List	   *lines = list_make2("Cached: The result cache stores it when it repeats.",
+								   psprintf("Keyed by: its text, %sand the role.", nparams > 0 ? "its parameters, " : ""));
+
+	foreach_ptr(char, name, load->read_settings)
+		lines = lappend(lines, psprintf("Keyed by: what it reads of the setting \"%s\".", name));
+	if (values->any_name)
+		lines = lappend(lines, "Keyed by: all settings, since it computes the name of one.");
+	for (int i = 0; i < defined->count; i++)
+		if (mlc_defined_is_own(defined->all[i]))
+			lines = lappend(lines, psprintf("Keyed by: the setting \"%s\", which this session has set.", defined->all[i]->name));
+	if (values->clocks != NIL || load->recording->has_spans)
+		lines = lappend(lines, "Outdated by: the clock, as soon as what it takes from that changes.");
+	return lines;
+}
+
+static List *
+explain(Query *query, const char *source, ParamListInfo params)
+{
+	const MlcHash128 no_key = {0};
+	const char *bypass = bypass_reason(query);
+	DryRun		run = {.receiver = *None_Receiver};
+	const char *refusal;
+	List	   *lines;
+
+	if (bypass != NULL)
+		return describe_refusal(bypass);
+	run.receiver.receiveSlot = take_row;
+	mlc_key_settings_known = false;
+	mlc_entry_begin(&run.load, no_key);
+	run.load.dry_run = true;
+	refusal = execute(&run, query, source, params);
+	lines = refusal ? describe_refusal(refusal) : describe_entry(&run.load, params->numParams);
+	if (run.nfilters > 0)
+		lines = lappend(lines, "Rechecked: It is slow, so it outlives writes to rows that its conditions are found to exclude.");
+	mlc_recording_end(run.load.recording);
+	return lines;
+}
+
+List *
+mlc_explain_statement(const char *source, int nparams, char **params, MlcTrace *trace)
+{
+	List	   *parsed = mlc_l1_size > 0 && mlc_config_apply() ? pg_parse_query(source) : NIL;
+	Oid		   *types = palloc0(nparams * sizeof(Oid));
+	int			ntypes = nparams;
+	MlcTrace   *outer = mlc_trace;
+	List	   *volatile lines = NIL;
+	Query	   *query;
+
+	if (list_length(parsed) != 1 || !IsA(linitial_node(RawStmt, parsed)->stmt, SelectStmt))
+		return NIL;
+	query = parse_analyze_varparams(linitial(parsed), source, &types, &ntypes, NULL);
+	if (query->commandType != CMD_SELECT || query->hasModifyingCTE || ntypes != nparams)
+		return NIL;
+	query = linitial(pg_rewrite_query(query));
+	if (is_watched(query))
+		return NIL;
+	PG_TRY();
+	{
+		mlc_trace = trace;
+		lines = explain(query, source, read_parameters(nparams, params, types));
+	}
+	PG_FINALLY();
+	{
+		mlc_trace = outer;
+		mlc_key_settings_known = false; /* the caller's statement goes on */
+	}
+	PG_END_TRY();
+	return lines;
+}
