@@ -231,7 +231,7 @@ mlc_shapes_awake(uint64 hash, uint64 query_id, MlcText text)
 	now = mlc_clock_coarse_ms();
 	if (now - shape->used_at > 1000)
 		shape->used_at = now;
-	if (now >= shape->awake_from || MLC_FAULT_SKIP("results-admission"))
+	if (now >= shape->awake_from || mlc_recheck_has_max_age() || MLC_FAULT_SKIP("results-admission"))
 		return shape;
 	mlc_shapes_count(shape, MLC_SHAPE_SKIPPED, 1);
 	return NULL;
@@ -274,11 +274,11 @@ static bool
 has_settled(SeenKey *seen, const MlcEntry *entry)
 {
 	uint8		before = seen->stamps;
-	MlcTick		sum = 0;
 
-	for (int i = 0; i < entry->ntags; i++)
-		sum += mlc_stamps_read(entry->tags[i].name, entry->tags[i].columns);
-	seen->stamps = (uint8) (1 + sum % 251);
+	/* The stamps tell nothing of the clock, or of whether a load would be stored. */
+	if (entry->clock_len > 0 || seen->cause == MLC_MISS_REFUSED)
+		return false;
+	seen->stamps = (uint8) (1 + mlc_stamps_last(entry->tags, entry->ntags) % 251);
 	return seen->stamps == before;
 }
 
@@ -362,7 +362,9 @@ mlc_shapes_miss(MlcShape *shape, bool plans, MlcHash128 key, MlcEntryState state
 	latest.seen = seen;
 	latest.costs = &shape->costs[plans];
 	cause = state == MLC_ENTRY_GOOD ? MLC_MISS_SECOND : cause_of(seen, state);
-	admission = admit(shape, cause, entry);
+
+	/* Under a maximum age a reload pays even if it is outdated at once. */
+	admission = entry && state != MLC_ENTRY_OWN_VIEW && mlc_recheck_has_max_age() ? MLC_ADMIT_LOAD : admit(shape, cause, entry);
 	mlc_shapes_count(shape, admission == MLC_ADMIT_OVERDRAWN ? MLC_SHAPE_SKIPPED : MLC_SHAPE_MISSES, 1);
 	if (cause == MLC_MISS_UNUSABLE)
 		mlc_shapes_explain(shape, mlc_entry_reason(state));

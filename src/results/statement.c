@@ -139,8 +139,7 @@ look_up(MlcShape *shape, MlcHash128 key, bool saves_planning, bool *loads)
 	*loads = false;
 	if (!suits || state != MLC_ENTRY_GOOD)
 	{
-		*loads = (mlc_shapes_miss(shape, saves_planning, key, state, entry) ||
-				  (entry && state != MLC_ENTRY_OWN_VIEW && mlc_recheck_has_max_age())) && mlc_config_apply();
+		*loads = mlc_shapes_miss(shape, saves_planning, key, state, entry) && mlc_config_apply();
 		if (!*loads)
 			mlc_verified_release(false);
 		return NULL;

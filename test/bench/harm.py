@@ -1,15 +1,17 @@
 """What the result cache costs where it cannot help, in CPU time of the backend and in WAL."""
+import itertools
 import os
 import re
 import statistics
 import time
+from collections.abc import Iterator
 from typing import NamedTuple
 
 import psycopg
-from harness import REPETITIONS, Database
+from harness import REPETITIONS, Database, in_turn
 
-TURNS = 8 * REPETITIONS
-WARM_TURNS = 6
+TURNS = 6
+WARM_TURNS = 4
 WIDE = ', '.join(f'c{n} {("int", "text")[n % 2]} DEFAULT {n}' for n in range(58))
 SCHEMA = f"""
     CREATE TABLE log (id int PRIMARY KEY, v int DEFAULT 0, pad text DEFAULT repeat('x', 100))
@@ -65,7 +67,7 @@ CASES = [
     Case('Always outdated: a sum', .97, 'SELECT sum(v) FROM item', 3, each_run=WRITE),
     Case('Always outdated: 900 calls', .97, CALLS.format(n=0), 3, each_run=WRITE),
     Case('A hit under 10,000 savepoints', 1, READ % 'wide_item', 100,
-         first='BEGIN;' + 'SAVEPOINT s; INSERT INTO document VALUES (0);' * 10000),
+         first='BEGIN; DELETE FROM log WHERE id = 0;' + f'SAVEPOINT s; {READ % "item"}' * 10000),
     # A shape without a history loads a statement at its second run.
     *[Case(f'A load: {title}', .9, statement, 1, 'SELECT forget()', statement)
       for title, statement in
@@ -73,9 +75,17 @@ CASES = [
 ]
 
 
+class Spent(NamedTuple):
+    cpu: int                    # nanoseconds
+    wal: int                    # bytes
+
+
+Numbers = dict[str, Iterator[int]]
+
+
 class Session:
-    def __init__(self, database: str, case: Case) -> None:
-        self.case, self.number = case, 0
+    def __init__(self, database: str, case: Case, numbers: Iterator[int]) -> None:
+        self.case, self.numbers = case, numbers
         self.connection = psycopg.connect(dbname=database, autocommit=True, prepare_threshold=10**9)
         pid = self.connection.info.backend_pid
         os.sched_setaffinity(pid, os.sched_getaffinity(0))
@@ -83,36 +93,40 @@ class Session:
         self.connection.execute('SET jit = off; SET max_parallel_workers_per_gather = 0')
         self.connection.execute(case.first)
 
-    def send(self, statement: str) -> None:
-        parameters = [str(self.number)] if '{n}' in statement else None
+    def send(self, statement: str, number: int) -> None:
+        parameters = [str(number)] if '{n}' in statement else None
         self.connection.execute(statement.format(n='%s::int'), parameters, prepare=True)
 
-    def turn(self, observer: Database) -> tuple[int, int]:
-        """Returns nanoseconds of CPU, and bytes of WAL."""
+    def turn(self, observer: Database) -> Spent:
         self.connection.execute(self.case.each_turn)
         start, spent = observer.value('SELECT pg_current_wal_insert_lsn()'), 0
-        for _ in range(self.case.runs):
-            self.number += 1
+        for number in itertools.islice(self.numbers, self.case.runs):
             if self.case.each_run:
-                self.send(self.case.each_run)
+                self.send(self.case.each_run, number)
             spent -= time.clock_gettime_ns(self.clock)
-            self.send(self.case.statement)
+            self.send(self.case.statement, number)
             spent += time.clock_gettime_ns(self.clock)
-        return spent, int(observer.value('SELECT pg_current_wal_insert_lsn() - %s', start))
+        return Spent(spent, int(observer.value('SELECT pg_current_wal_insert_lsn() - %s', start)))
 
 
-def measure(observer: Database, case: Case) -> None:
-    off, on = sessions = [Session(database, case) for database in ('off', 'on')]
-    turns = [{session: session.turn(observer) for session in sessions[::(-1) ** turn]}
-             for turn in range(WARM_TURNS + TURNS)][WARM_TURNS:]
-    speeds = [turn[off][0] / turn[on][0] for turn in turns]
-    total = sum(turn[off][0] for turn in turns) / sum(turn[on][0] for turn in turns)
-    wal = statistics.median((turn[on][1] + 1) / (turn[off][1] + 1) for turn in turns)
-    plain = statistics.median(turn[off][0] for turn in turns) / case.runs / 1000
+def take_turns(observer: Database, case: Case, numbers: Numbers) -> list[dict[str, Spent]]:
+    """One process can be some percent faster than another, so each call has new sessions."""
+    sessions = [(name, Session(name, case, numbers[name])) for name in in_turn(numbers)]
+    turns = [{name: session.turn(observer) for name, session in sessions[::(-1) ** turn]}
+             for turn in range(WARM_TURNS + TURNS)]
+    for _, session in sessions:
+        session.connection.close()
+    return turns[WARM_TURNS:]
+
+
+def measure(observer: Database, case: Case, numbers: Numbers) -> None:
+    turns = [turn for _ in range(2 * REPETITIONS) for turn in take_turns(observer, case, numbers)]
+    speeds = [turn['off'].cpu / turn['on'].cpu for turn in turns]
+    total = sum(turn['off'].cpu for turn in turns) / sum(turn['on'].cpu for turn in turns)
+    wal = statistics.median((turn['on'].wal + 1) / (turn['off'].wal + 1) for turn in turns)
+    plain = statistics.median(turn['off'].cpu for turn in turns) / case.runs / 1000
     print(f'| {case.title} | {plain:,.0f} | {statistics.median(speeds):.2f} | {total:.2f} '
           f'| {case.target} | {wal:.2f} |', flush=True)
-    for session in sessions:
-        session.connection.close()
 
 
 def run(db: Database) -> None:
@@ -127,6 +141,7 @@ def run(db: Database) -> None:
             Database(f'dbname={name}').run(statements)
     print('\n| | us without the cache | x the speed: median | in all | target | x the WAL |')
     print('|---' * 6 + '|')
+    numbers: Numbers = {'off': itertools.count(), 'on': itertools.count()}
     for case in CASES:
         if re.search(os.environ.get('BENCH_PARTS', ''), case.title):
-            measure(db, case)
+            measure(db, case, numbers)
