@@ -23,6 +23,7 @@
 #include "results/collect.h"
 #include "results/hints.h"
 #include "results/notes.h"
+#include "rule/changes.h"
 #include "utils/rel.h"
 
 #define MAX_VALUES (2 * MLC_WATCHED_NAMES)	/* of all tables together */
@@ -155,7 +156,7 @@ mlc_collect_row(MlcCollected *table, Relation relation, TupleTableSlot *old, Tup
 		table->unseen = MLC_COLUMNS_ALL;
 	if (table->unseen == MLC_COLUMNS_ALL)
 		return;
-	write.columns = mlc_watched_changes(watched, write.row, write.updated);
+	write.columns = write.updated ? mlc_changes_of(watched, old, new) : MLC_COLUMNS_ALL;
 	if ((write.columns & ~table->unseen) == 0)
 		return;
 	if ((write.columns & read) == 0 || table->named_rows >= MLC_WATCHED_ROWS || table->nvalues > MLC_WATCHED_NAMES ||

@@ -561,53 +561,25 @@ name_expression(const WatchedExpression *expression, const MlcWrittenRow *write,
 	return n;
 }
 
-static bool
-differs(TupleTableSlot *row, TupleTableSlot *updated, int i)
-{
-	Form_pg_attribute attribute = TupleDescAttr(row->tts_tupleDescriptor, i);
-
-	if (row->tts_isnull[i] || updated->tts_isnull[i])
-		return row->tts_isnull[i] != updated->tts_isnull[i];
-	if (attribute->attbyval)
-		return row->tts_values[i] != updated->tts_values[i];
-	if (datumIsEqual(row->tts_values[i], updated->tts_values[i], false, attribute->attlen))
-		return false;
-
-	/* An ORM writes every column, and the new row may not be compressed yet. */
-	return attribute->attlen != -1 || !VARATT_IS_COMPRESSED(DatumGetPointer(row->tts_values[i])) ||
-		!datum_image_eq(row->tts_values[i], updated->tts_values[i], false, -1);
-}
-
-uint64
-mlc_watched_changes(const MlcWatched *watched, TupleTableSlot *row, TupleTableSlot *updated)
-{
-	uint64		columns = MLC_COLUMNS_SYSTEM;
-
-	if (updated == NULL)
-		return MLC_COLUMNS_ALL;
-	slot_getallattrs(row);
-	slot_getallattrs(updated);
-	for (int i = 0; i < row->tts_tupleDescriptor->natts; i++)
-		if (differs(row, updated, i))
-			columns |= watched->columns[i].bit;
-	return columns;
-}
-
 uint64 *
 mlc_watched_names(const MlcWatched *watched, MlcWrittenRow *write, int *count)
 {
 	TupleDesc	desc = write->row->tts_tupleDescriptor;
 	uint64	   *names = palloc(sizeof(uint64) * 2 * (desc->natts + list_length(watched->expressions)));
+	MlcWatchedColumn *columns = watched->columns;
+	uint64		keys = write->keys;
+	int			natts = desc->natts;
 	int			n = 0;
 
 	Assert(watched->is_complete);
-	for (int i = 0; i < desc->natts; i++)
+	for (int i = 0; i < natts; i++)
 	{
-		MlcWatchedColumn *column = &watched->columns[i];
-		bool		changed = write->updated && (write->columns & column->bit) != 0;
+		MlcWatchedColumn *column = &columns[i];
+		bool		changed;
 
-		if ((write->keys & column->hasher.key) == 0)
+		if ((keys & column->hasher.key) == 0)
 			continue;
+		changed = write->updated && (write->columns & column->bit) != 0;
 		if (!column->has_hasher)
 			find_hasher(column, TupleDescAttr(desc, i)->atttypid);
 		if (column->hasher.function == NULL)

@@ -60,7 +60,7 @@ typedef struct MlcWrittenRow
 {
 	TupleTableSlot *row;
 	TupleTableSlot *updated;	/* NULL: it was inserted or deleted */
-	uint64		columns;		/* mlc_watched_changes() */
+	uint64		columns;		/* that have changed */
 	uint64		keys;			/* to name it by */
 	uint64		exact;			/* those of them that are worth fetching a
 								 * large value */
@@ -75,9 +75,6 @@ extern const MlcWatched *mlc_watched(Relation relation);
 
 /* The same with all fields. */
 extern const MlcWatched *mlc_watched_all(Relation relation);
-
-/* The columns that a write has changed.  "updated" is NULL for a row that was inserted or deleted. */
-extern uint64 mlc_watched_changes(const MlcWatched *watched, TupleTableSlot *row, TupleTableSlot *updated);
 
 /* The names of its values, in the current context.  Takes the keys that it has not named out of write->keys. */
 extern uint64 *mlc_watched_names(const MlcWatched *watched, MlcWrittenRow *write, int *count);

@@ -151,6 +151,20 @@ a! SELECT v FROM t WHERE id = 1
 b: UPDATE t SET v = 1 WHERE id = 99
 a! SELECT v FROM t WHERE w > 49
 
+# a value that moves within a row of the same length [tags-moved-value]
+b: CREATE TABLE n (a text, b "char", c text); INSERT INTO n VALUES ('', 'x', 'yz')
+a! SELECT b FROM n
+b: UPDATE n SET c = 'zy'
+a=
+b: UPDATE n SET a = 'x', b = 'w', c = 'z'
+a!
+
+# a NULL that moves
+b: UPDATE t SET v = NULL
+a! SELECT w FROM t WHERE id = 1
+b: UPDATE t SET v = 0, w = NULL
+a!
+
 # a large write leaves room for the rows that change other columns
 b: ALTER TABLE u ADD w int; INSERT INTO u SELECT n, 0 FROM generate_series(2, 33000) n
 a! SELECT w FROM u WHERE id = 33000
