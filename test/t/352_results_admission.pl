@@ -1,0 +1,33 @@
+# Admission alone, with costs that are given and not measured.
+use strict;
+use warnings;
+use FindBin;
+use PostgreSQL::Test::Utils;
+use Test::More;
+
+my $top = "$FindBin::RealBin/../..";
+my $program = PostgreSQL::Test::Utils::tempdir() . '/admission_test';
+my ($include) = run_command([ $ENV{PG_CONFIG} // 'pg_config', '--includedir-server' ]);
+
+command_ok(
+	[
+		$ENV{CC} // 'cc', '-I', "$top/src", '-I', $include, '-o', $program,
+		"$FindBin::RealBin/lib/admission_test.c", "$top/src/results/admission.c"
+	],
+	'admission compiles alone');
+
+# Of 1,000 misses of one key.  Times are in ms.
+sub loads
+{
+	my (%given) = @_;
+
+	return (run_command([ $program, $given{first} // 100, 100, $given{load}, $given{hit_every} // 0 ]))[0];
+}
+
+cmp_ok(loads(load => 200), '<', 25, 'a report that is always outdated is left alone');
+cmp_ok(loads(load => 200), '>', 10, 'but tried again');
+cmp_ok(loads(load => 200, first => 500), '<', 30, 'a cold first run does not hide what its loads cost');
+cmp_ok(loads(load => 101), '>', 990, 'loads that cost next to nothing go on');
+cmp_ok(loads(load => 110, hit_every => 10), '>', 990, 'and so do those that rare hits pay for');
+cmp_ok(loads(load => 200, hit_every => 10), '<', 30, 'but not those that cost more than they save');
+done_testing();

@@ -1,0 +1,43 @@
+/*
+ * admission_test FIRST PLAIN LOAD HIT_EVERY
+ *	  Prints how many of 1,000 misses of one key load.  The first three are the ms of the first
+ *	  run, of later plain ones and of loads.  One load in HIT_EVERY gets a hit, or with 0 none.
+ */
+#include "results/admission.h"
+
+#undef printf
+
+static int64
+number(const char *argument)
+{
+	return strtol(argument, NULL, 10);
+}
+
+int
+main(int argc, char **argv)
+{
+	const int64 ms = 1000000;
+	int64		load = number(argv[3]) * ms;
+	int64		hit_every = number(argv[4]);
+	MlcAccount	account = {0};
+	MlcRunCosts costs = {0};
+	uint64		saved = 0;
+	int			loads = 0;
+
+	mlc_admission_measure(&costs.plain, number(argv[1]) * ms);
+	for (int miss = 0; miss < 1000; miss++)
+	{
+		if (mlc_admission_wants_savings(&account, &costs))
+			mlc_admission_collect(&account, &costs, saved);
+		if (mlc_admission_decide(&account, &costs, miss == 0 ? MLC_MISS_SECOND : MLC_MISS_OUTDATED) != MLC_ADMIT_LOAD)
+		{
+			mlc_admission_measure(&costs.plain, number(argv[2]) * ms);
+			continue;
+		}
+		mlc_admission_measure(&costs.load, load);
+		loads++;
+		if (hit_every > 0 && loads % hit_every == 0)
+			saved += mlc_admission_saving(&costs, load);
+	}
+	return printf("%d\n", loads) < 0;
+}
