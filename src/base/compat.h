@@ -132,6 +132,13 @@ mlc_json_is_valid(const char *text, size_t len)
 #define MLC_CHANGE_TUPLE(buf) ((buf) ? &(buf)->tuple : NULL)
 #endif
 
+/* Grows whenever a commit becomes visible, and is never 0.  Needs access/transam.h. */
+#if PG_VERSION_NUM >= 170000
+#define MLC_TRANSACTIONS_ENDED (TransamVariables->xactCompletionCount)
+#else
+#define MLC_TRANSACTIONS_ENDED (ShmemVariableCache->xactCompletionCount)
+#endif
+
 /* PostgreSQL 16 calls a relation's file by other names. */
 #if PG_VERSION_NUM >= 160000
 #include "utils/relfilenumbermap.h"
@@ -428,6 +435,20 @@ mlc_my_proc_number(void)
 #define MLC_STRINGS_HAVE_ESCAPES false
 #else
 #define MLC_STRINGS_HAVE_ESCAPES (!standard_conforming_strings)
+#endif
+
+/* The local id of this transaction. */
+#if PG_VERSION_NUM >= 170000
+#define MLC_MY_LXID (MyProc->vxid.lxid)
+#else
+#define MLC_MY_LXID (MyProc->lxid)
+#endif
+
+/* The xmin of the row from which a PLpgSQL_function was compiled. */
+#if PG_VERSION_NUM >= 180000
+#define MLC_COMPILED_XMIN(function) ((function)->cfunc.fn_xmin)
+#else
+#define MLC_COMPILED_XMIN(function) ((function)->fn_xmin)
 #endif
 
 /* PostgreSQL 19 wants this called on a descriptor that was built by hand. */
