@@ -46,7 +46,8 @@ for my $route (
 	[ 'an operator', 'id FROM t WHERE id OPERATOR(public.<<<) 2' ],
 	[ 'an order', 'id FROM t ORDER BY id USING OPERATOR(public.<<<)' ],
 	[ 'an aggregate', 'public.total(id) FROM t' ],
-	[ 'the output of a type inside a row', 'to_json(m) FROM public.measure m' ])
+	[ 'the output of a type inside a row', 'to_json(m) FROM public.measure m' ],
+	[ 'a body', 'public.in_body()' ])
 {
 	MlcScenes::run(<<"SCENE");
 # an unknown library is not cached through $route->[0] [results-libraries]
