@@ -205,16 +205,29 @@ do
 		return mlc_prolong(keys, args, read_sets.terms)
 	end
 
-	-- 0 keys; ns, holder -> 1 if this ends the holder's arming, else 0.  It changes memory
+	-- 0 keys; ns, holder [, nonce] -> 1 if this ends the holder's arming, else 0.  It changes memory
 	-- only, so it gets through where Redis refuses or holds up every write.
 	local function mlc_suspend(keys, args)
 		need_keys(keys, 0, 0)
-		need_args(args, 2, 2)
+		need_args(args, 2, 3)
 		local ns = args[1]
-		if not armed[ns] or not claims[ns] or claims[ns].holder ~= args[2] then
+		if not armed[ns] or not claims[ns] or claims[ns].holder ~= args[2] or args[3] and args[3] ~= armed[ns] then
 			return 0
 		end
 		armed[ns] = nil
+		return 1
+	end
+
+	-- 0 keys; ns, holder, version -> 1, or 0 if that is not the holder.  Readers get 'unarmed'
+	-- until the version is applied, since one of them has taken a lock (lock/barrier.c).
+	local function mlc_barrier(keys, args)
+		need_keys(keys, 0, 0)
+		need_args(args, 3, 3)
+		local ns, version = args[1], need_version('version', args[3])
+		if not claims[ns] or claims[ns].holder ~= args[2] then
+			return 0
+		end
+		barriers.versions[ns] = latest(barriers.versions[ns] or version, version)
 		return 1
 	end
 
@@ -230,6 +243,7 @@ do
 
 	register('mlc_process', mlc_process, 'allow-oom')
 	register('mlc_suspend', mlc_suspend, 'no-writes')
+	register('mlc_barrier', mlc_barrier, 'no-writes')
 	register('mlc_claims', mlc_claims, 'no-writes')
 	register('mlc_claim', mlc_claim, 'allow-oom')
 	register('mlc_holds', mlc_holds, 'no-writes')

@@ -505,6 +505,19 @@ class Locks(Scenario):
             self.cache.on_lock("outer", method)
         self.assertIsNone(self.modes())
 
+    def test_a_refused_release_can_be_repeated(self):
+        self.open()
+        self.addCleanup(REDIS.config_set, "min-replicas-to-write", 0)
+        for handle in "outer", "inner":
+            self.take(handle, self.key, owner="work")
+        for handle, method, left in (("inner", "release", "exclusive"),
+                                     ("outer", "acquire", "exclusive"), ("outer", "release", None)):
+            REDIS.config_set("min-replicas-to-write", 1)
+            self.fails("replicas", self.cache.on_lock, handle, "release")
+            REDIS.config_set("min-replicas-to-write", 0)
+            self.cache.on_lock(handle, method)
+            self.assertEqual(self.modes(), left)
+
     def test_a_nested_lock_that_is_not_had_leaves_the_outer_one(self):
         self.open()
         self.take("outer", self.key, owner="work", shared=True)
@@ -531,7 +544,6 @@ class Locks(Scenario):
         self.take("a", self.key)
         self.all_read("new")
         self.cache.on_lock("a", "release")
-        self.assertIn("old", self.cache.get(self.key))
         own = self.change.replace("new", "own")
         self.assertIn("own", self.cache.write_under_lock(self.key, own))
 
@@ -551,6 +563,26 @@ class Locks(Scenario):
         values = dict(self.cache.many([self.free, self.free + ":unset", self.key]))
         self.assertEqual([values[self.free], values[self.free + ":unset"]], ["100", None])
         self.assertIn("new", values[self.key])
+        sql("SELECT mlcache.set(%s, '110')", self.free)
+        self.fails("free key under a lock", self.cache.get, self.free)
+
+    def test_sql_reads_under_a_clients_lock_are_current(self):
+        self.open()
+        until(lambda: sql("SELECT mlcache.get(%s)", self.key) and REDIS.exists(self.key))
+        self.pause()
+        sql(self.change)
+        self.take("a", self.key)
+        self.assertIn("new", sql("SELECT mlcache.get(%s)", self.key))
+
+    def test_reads_under_a_sessions_lock_are_current(self):
+        self.open()
+        self.fill(self.key, self.query)
+        self.pause()
+        sql("SELECT mlcache.lock_acquire(%s)", self.key)
+        sql(self.change)
+        sql("SELECT mlcache.lock_release(%s), mlcache.lock_acquire(%s)", self.key, self.key)
+        self.addCleanup(sql, "SELECT mlcache.lock_release(%s)", self.key)
+        self.all_read("new")
 
     def test_functions_under_a_lock_are_current(self):
         self.open(pool=self.client in ("ioredis", "node-redis"))
