@@ -63,6 +63,7 @@ sub commands
 	return $calls;
 }
 
+$t->set_relay_fault('relay-suspend=skip');    # or its spare connection disarms the old master
 $session[1]->query_safe("SET mlcache.fault_points = 'conn-current=skip'");
 $t->sql('UPDATE i SET n = 1 WHERE id IN (1001, 1002)');
 $t->wait_applied;
