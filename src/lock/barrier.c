@@ -44,6 +44,8 @@
 #define OF_LOCKS_BELOW 1
 #define OF_KEY 2				/* the empty one stands for all */
 
+TimestampTz mlc_barrier_fenced_in = 0;
+
 /* A bit for each position that this transaction's commit is to raise. */
 static uint64 noted[MLC_LOCK_POSITIONS / 64];
 static bool any_noted = false;

@@ -11,6 +11,10 @@
 #include "postgres.h"
 
 #include "access/xlogdefs.h"
+#include "datatype/timestamp.h"
+
+/* The start of the last transaction that has called fence_check(), and so works for a holder. */
+extern TimestampTz mlc_barrier_fenced_in;
 
 /* For whoever has just got the lock.  NULL: a program has, and the name is not known. */
 extern void mlc_barrier_acquire(const char *name);

@@ -15,11 +15,11 @@
 #include "base/wal.h"
 #include "lock/barrier.h"
 #include "lock/held.h"
-#include "lock/remote.h"
 #include "miscadmin.h"
 #include "read/read.h"
 #include "record/recording.h"
 #include "shm/delivery.h"
+#include "utils/guc.h"
 #include "utils/timestamp.h"
 
 #define MOMENT 20				/* ms that a read with max_age waits for the
@@ -64,13 +64,13 @@ mlc_read_owed(MlcBound *bound)
 	return mlc_read_is_locked() ? mlc_barrier_undelivered(PG_UINT64_MAX) : Max(lsn, barrier);
 }
 
-/* A lock of a program or of another session may be the reader's own. */
+/* Clients say so by a setting that is not ours to define, which every release accepts from every role. */
 static bool
-may_be_locked(void)
+is_for_holder(void)
 {
-	List	   *names;
+	const char *said = GetConfigOption("mlcache_client.locked", true, false);
 
-	return mlc_read_is_locked() || (mlc_remote_names(&names) && names != NIL);
+	return mlc_read_is_locked() || mlc_barrier_fenced_in == GetCurrentTransactionStartTimestamp() || (said && strcmp(said, "on") == 0);
 }
 
 void
@@ -80,15 +80,15 @@ mlc_read_await(XLogRecPtr owed, MlcBound *bound)
 	bool		unmet = bound && bound->has_version && !bound->met;
 	bool		delivered;
 
-	if (unmet ? bound->awaited : !may_be_locked())
+	if (unmet ? bound->awaited : !is_for_holder())
 		return;
 	delivered = relay && mlc_delivery_await(relay, owed, mlc_synchronous_apply_timeout) == MLC_DELIVERED;
 	CHECK_FOR_INTERRUPTS();
-	if (!delivered && may_be_locked())
+	if (!delivered && is_for_holder())
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("cannot read a free key under a lock while the relay is behind"),
-				 errdetail("A lock is held, and a change that may concern this key did not reach Redis within mlcache.synchronous_apply_timeout."),
+				 errdetail("A change that may concern this key did not reach Redis within mlcache.synchronous_apply_timeout."),
 				 errhint("Try again, or SELECT * FROM mlcache.health();")));
 	if (unmet)
 	{

@@ -8,6 +8,7 @@
  */
 #include "postgres.h"
 
+#include "access/xact.h"
 #include "base/clock.h"
 #include "base/interval.h"
 #include "fmgr.h"
@@ -153,6 +154,8 @@ mlc_sql_lock_check(PG_FUNCTION_ARGS)
 {
 	bool		in_trigger = DatumGetInt32(OidFunctionCall0(F_PG_TRIGGER_DEPTH)) > 0;
 
+	if (!in_trigger)
+		mlc_barrier_fenced_in = GetCurrentTransactionStartTimestamp();
 	mlc_lock_check_token(PG_GETARG_INT64(0), in_trigger);
 	PG_RETURN_VOID();
 }

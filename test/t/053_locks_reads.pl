@@ -89,12 +89,13 @@ for my $names ([ 'a', 'a' ], [ 'b', 'b:1' ], [ 'c:1', 'c' ])
 	$reader->ask(q{SET mlcache.synchronous_apply_timeout = 1; SELECT mlcache.get('count');});
 	$t->sql(q{UPDATE wallet SET n = 10; SELECT mlcache.set('count', '1'), mlcache.invalidate_tag('t')});
 	fcall('mlc_lock', 0, $t->ns, 'wallet', 'program', 'X', 3600000, 0);
-	$t->sql('SELECT mlcache.lock_token()');
+	my $fence = "FROM mlcache.fence_check('wallet', " . $t->sql('SELECT mlcache.lock_token()') . ');';
+
 	is($reader->ask("SELECT $reads{$_} ->> 'n';"), 10, "$_: current under a program's lock") for sort keys %reads;
-	like($reader->ask("SELECT mlcache.get('$_');"), qr/free key under a lock/, "$_ is refused there") for 'count', 'tagged';
-	is($reader->ask(q{SELECT mlcache.get('same'), mlcache.get('unset');}), 'x|', 'free keys that have not changed are not');
+	like($reader->ask("SELECT mlcache.get('$_') $fence"), qr/free key under a lock/, "$_ is refused there") for 'count', 'tagged';
+	is($reader->ask("SELECT mlcache.get('same'), mlcache.get('unset') $fence"), 'x|', 'free keys that have not changed are not');
+	is($reader->ask(q{SELECT mlcache.get('count');}), 0, 'nor is any for a reader without a lock');
 	fcall('mlc_unlock', 0, $t->ns, 'wallet', 'program');
-	$t->is_soon(sub { $reader->ask(q{SELECT mlcache.get('count');}) }, 0, 'nor is any when no lock is held');
 	$_->quit for $reader, $holder;
 	$t->wait_published;
 	fcall('mlc_get', 1, 'wallet:1', 'loader', 500, $t->ns);

@@ -161,7 +161,7 @@ class Cache {
       const copy = copies[at];
       return !(copy instanceof Error || copy.outcome === 'redis' || copy.outcome === 'near');
     });
-    const loaded = misses.length > 0 ? await getMany(this.#database, misses, options.minVersion) : [];
+    const loaded = misses.length > 0 ? await getMany(this.#database, misses, options) : [];
     /** @type {Map<string, string | null>} */
     const values = new Map();
     let next = 0;
@@ -365,8 +365,8 @@ class Cache {
    * @param {string} key @param {api.ReadOptions} options @param {string} outcome
    * @returns {Promise<Copy>}
    */
-  async #select(key, { minVersion }, outcome) {
-    return { value: await get(this.#database, key, minVersion), version: '', outcome };
+  async #select(key, options, outcome) {
+    return { value: await get(this.#database, key, options), version: '', outcome };
   }
 
   /**

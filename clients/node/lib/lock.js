@@ -77,7 +77,8 @@ class Floor {
       known = { taken, version: await select(this.#database, PRESENT) };
       this.#known = known;
     }
-    return (options.minVersion ?? '') >= known.version ? options : { ...options, minVersion: known.version };
+    const minVersion = (options.minVersion ?? '') >= known.version ? options.minVersion : known.version;
+    return { ...options, minVersion, isLocked: true };
   }
 }
 

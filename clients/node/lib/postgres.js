@@ -40,6 +40,11 @@ const BAD_VALUE = new Set(['22001', '22003', '22007', '22008', '22009', '22015',
 const NOT_OF_A_KEY = /^(08|25|40|53|55|57|58)/;
 const MGET = `(SELECT array_agg(value ORDER BY place)
 FROM mlcache.mget($1::text[], min_version => $2) WITH ORDINALITY AS found (key, value, place))`;
+// Under a lock, a free key that the relay is too late for is an error rather than NULL.
+const LOCKED = "(SELECT $2::text FROM set_config('mlcache_client.locked', 'on', true))";
+/** @typedef {{minVersion?: string | null, isLocked?: boolean}} Bound */
+/** @param {string} query @param {Bound} bound */
+const under = (query, { isLocked }) => (isLocked ? query.replace('$2', () => LOCKED) : query);
 
 /** @param {Database} database @param {string} expression @param {unknown[]} params */
 const select = (database, expression, ...params) => withConnection(database,
@@ -99,26 +104,27 @@ const attempt = (database, isHarmless, expression, ...params) => withConnection(
 
 /**
  * Calls mlcache.get(). A key with a value that its column cannot hold has no row.
- * @param {Database} database @param {string} key @param {string | null | undefined} minVersion
+ * @param {Database} database @param {string} key @param {Bound} bound
  * @returns {Promise<string | null>}
  */
-async function get(database, key, minVersion) {
-  const value = await attempt(database, isBadValue, 'mlcache.get($1, min_version => $2)', key, minVersion);
+async function get(database, key, bound) {
+  const value = await attempt(database, isBadValue, under('mlcache.get($1, min_version => $2)', bound),
+    key, bound.minVersion);
   return typeof value === 'string' ? value : null;
 }
 
 /**
  * Returns for each key what get() would, or its error. Finds a bad key by halving.
- * @param {Database} database @param {string[]} keys @param {string | null | undefined} minVersion
+ * @param {Database} database @param {string[]} keys @param {Bound} bound
  * @returns {Promise<(string | null | Error)[]>}
  */
-async function getMany(database, keys, minVersion) {
-  const values = await attempt(database, isOfAKey, MGET, keys, minVersion);
+async function getMany(database, keys, bound) {
+  const values = await attempt(database, isOfAKey, under(MGET, bound), keys, bound.minVersion);
   if (Array.isArray(values)) return values;
   if (keys.length === 1) return [isBadValue(values) ? null : values];
   const half = keys.length >> 1;
-  return [...await getMany(database, keys.slice(0, half), minVersion),
-    ...await getMany(database, keys.slice(half), minVersion)];
+  return [...await getMany(database, keys.slice(0, half), bound),
+    ...await getMany(database, keys.slice(half), bound)];
 }
 
 /**

@@ -19,7 +19,7 @@ from typing import Any
 from . import _clock as time
 from ._io import REDIS_ERRORS, Argument, Io, log
 from ._options import ms, positive
-from ._postgres import select
+from ._postgres import Locked, select
 from ._requests import look_again
 
 QUEUED_MS = 4000        # how long a waiter stays in the wait-for graph without asking again
@@ -97,7 +97,7 @@ class Floor:
         if is_locked() or known_at is not taken:
             version = str((await select(self.io, PRESENT))[0])
             self.known = taken, version
-        return max(given or "", version) or None
+        return Locked(max(given or "", version)) or None
 
 
 class BaseLock:

@@ -35,9 +35,15 @@ BAD_VALUE = {"22001", "22003", "22007", "22008", "22009", "22015", "22P02", "235
 # standby that lags, and cancelling.
 NOT_OF_A_KEY = ("08", "25", "40", "53", "55", "57", "58")
 MGET = """SELECT array_agg(value ORDER BY place)
-FROM mlcache.mget(%s::text[], min_version => %s) WITH ORDINALITY AS found (key, value, place)"""
+FROM mlcache.mget(%s::text[], min_version => {}) WITH ORDINALITY AS found (key, value, place)"""
+# Under a lock, a free key that the relay is too late for is an error rather than NULL.
+LOCKED = "(SELECT %s::text FROM set_config('mlcache_client.locked', 'on', true))"
 
 Loader = str | Callable[[Any], Any]
+
+
+class Locked(str):
+    """The min_version of a process that holds a lock."""
 
 
 class Server(NamedTuple):
@@ -136,14 +142,16 @@ async def is_strong(io: Io, key: str) -> bool:
 
 async def get(io: Io, key: str, min_version: str | None) -> str | None:
     """Calls mlcache.get().  A key with a value that its column cannot hold has no row."""
-    row = await _attempt(io, "SELECT mlcache.get(%s, min_version => %s)", (key, min_version),
+    place, version = _bound(min_version)
+    row = await _attempt(io, f"SELECT mlcache.get(%s, min_version => {place})", (key, version),
                          _is_bad_value)
     return None if isinstance(row, Exception) else row[0]
 
 
 async def get_many(io: Io, keys: list[str], min_version: str | None) -> list[Any]:
     """Returns for each key what get() would, or its error.  Finds a bad key by halving."""
-    row = await _attempt(io, MGET, (keys, min_version), _is_of_a_key)
+    place, version = _bound(min_version)
+    row = await _attempt(io, MGET.format(place), (keys, version), _is_of_a_key)
     if not isinstance(row, Exception):
         return list(row[0])
     if len(keys) == 1:
@@ -151,6 +159,10 @@ async def get_many(io: Io, keys: list[str], min_version: str | None) -> list[Any
     half = len(keys) // 2
     return (await get_many(io, keys[:half], min_version)
             + await get_many(io, keys[half:], min_version))
+
+
+def _bound(min_version: str | None) -> tuple[str, str | None]:
+    return (LOCKED, str(min_version)) if isinstance(min_version, Locked) else ("%s", min_version)
 
 
 async def _attempt(io: Io, query: str, params: Params,

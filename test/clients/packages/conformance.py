@@ -565,6 +565,7 @@ class Locks(Scenario):
         self.assertIn("new", values[self.key])
         sql("SELECT mlcache.set(%s, '110')", self.free)
         self.fails("free key under a lock", self.cache.get, self.free)
+        self.fails("free key under a lock", self.cache.many, [self.free, self.key])
 
     def test_sql_reads_under_a_clients_lock_are_current(self):
         self.open()
