@@ -32,6 +32,7 @@
 #include "record/observed.h"
 #include "record/reach.h"
 #include "rule/inval.h"
+#include "tcop/tcopprot.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/syscache.h"
@@ -48,7 +49,9 @@ typedef enum NoteKind
 	NOTE_MUTABLE,				/* a folded function that has read more than
 								 * its arguments */
 	NOTE_FLAGS,
-	NOTE_FORMATS,
+	NOTE_FORMATS,				/* those of the parser */
+	NOTE_OUTPUT,				/* the others, which built-in functions read
+								 * when folded */
 	NOTE_ZONE,
 	NOTE_ROLE,
 	NOTE_PLANS,					/* mlc_inval_plans */
@@ -56,11 +59,12 @@ typedef enum NoteKind
 	NOTE_KINDS
 } NoteKind;
 
-/* Flags, beside those of analysis/literals.h. */
+/* Flags, beside those of analysis/literals.h and record/reach.h. */
 #define NOTED_UNSEEN 0x100		/* nobody has followed a folded call */
 #define NOTED_OTHER_FORMATS 0x200	/* the parser has had other ones than the
 									 * planner */
 #define NOTED_PLPGSQL 0x400		/* it has folded a call in that language */
+#define NOTED_SENSITIVE (MLC_LITERAL_FORMATTED | MLC_LITERAL_ZONED)
 
 typedef struct MlcPlanning
 {
@@ -68,6 +72,7 @@ typedef struct MlcPlanning
 	uintptr_t	serial;
 	List	   *notes;
 	uint32		flags;
+	bool		estimates;		/* it is more than a list of expressions */
 	MlcRecording *outer;		/* mlc_recording around the planner */
 	MlcRecording *folds;		/* of the folded calls, or NULL */
 	Oid			folding;		/* the function that it is open for */
@@ -123,7 +128,7 @@ mlc_notes_analyzed(const ParseState *state, Query *query)
 	uint32		flags;
 
 	has_parsed[MLC_STRINGS_HAVE_ESCAPES] |= is_kept;
-	if (!mlc_notes_wanted || query->commandType != CMD_SELECT)
+	if (!mlc_notes_wanted || query->commandType != CMD_SELECT || state->p_sourcetext == NULL)
 		return;
 	flags = mlc_literals_of(query, state->p_sourcetext);
 	if (mlc_observed())
@@ -131,7 +136,7 @@ mlc_notes_analyzed(const ParseState *state, Query *query)
 	if (!is_kept)
 		return;
 	mlc_reach_objects((Node *) query, list_schema, &schemas);
-	query->constraintDeps = list_concat(list_make4_oid(InvalidOid, flags, mlc_formats_hash_others(), mlc_formats_hash_zone()), schemas);
+	query->constraintDeps = list_concat(list_make4_oid(InvalidOid, flags, mlc_formats_hash(true), mlc_formats_hash_zone()), schemas);
 }
 
 /* ---- the planner ---- */
@@ -151,7 +156,8 @@ add_note(MlcPlanning *planning, NoteKind kind, uint32 value)
 static bool
 formats_differ(uint32 flags, uint32 formats, uint32 zone)
 {
-	return formats != mlc_formats_hash_others() || ((flags & MLC_LITERAL_ZONED) && zone != mlc_formats_hash_zone());
+	return ((flags & NOTED_SENSITIVE) && formats != mlc_formats_hash(true)) ||
+		((flags & MLC_LITERAL_ZONED) && zone != mlc_formats_hash_zone());
 }
 
 static void
@@ -230,7 +236,7 @@ mlc_notes_call(Oid function)
 	Assert(planning != NULL);
 	if (mlc_aside || OidIsValid(planning->folding) || !is_call_of_planner(planning) || func_volatile(function) != PROVOLATILE_IMMUTABLE)
 		return;
-	planning->flags |= MLC_LITERAL_ZONED;
+	planning->flags |= MLC_LITERAL_ZONED | MLC_REACH_FROZEN;
 	kind = mlc_calls_judge(function, NULL);
 	if (kind != MLC_CALLS_SQL && kind != MLC_CALLS_PLPGSQL)
 		add_note(planning, NOTE_CALLED, function);
@@ -261,13 +267,26 @@ note_folds(MlcPlanning *planning)
 }
 
 static void
-drop_folds(MlcPlanning *planning, bool failed)
+drop_folds(MlcPlanning *planning)
 {
 	mlc_recording = planning->folds;
 	mlc_recording_end(planning->folds);
 	mlc_recording = planning->outer;
-	if (failed)
+}
+
+/*
+ * No plan will tell what the error depends on, which a function may catch.  For its estimates the
+ * planner also computes stable expressions, and fails where a setting is missing or empty.
+ */
+static void
+note_failure(const MlcPlanning *planning, MlcObserved *observed)
+{
+	if (OidIsValid(planning->folding) || OidIsValid(planning->mutable) ||
+		(planning->estimates && !observed->error_repeats && observed->error != ERRCODE_INVALID_TEXT_REPRESENTATION))
 		mlc_recording_refuse("It catches an error of the planner.");
+	if (!planning->estimates || MLC_FAULT_SKIP("notes-estimates"))
+		return;
+	observed->values.any_name = observed->makes_times = observed->any_definition = true;
 }
 
 PlannedStmt *
@@ -283,6 +302,8 @@ mlc_notes_plan(planner_hook_type plan, Query *query, const char *text, int optio
 	planning->context = CurrentMemoryContext;
 	planning->serial = ++begun;
 	planning->outer = mlc_recording;
+	planning->estimates = query->rtable != NIL || query->hasSubLinks || query->hasTargetSRFs || query->jointree->quals ||
+		query->limitCount || query->limitOffset;
 	take_from_parser(planning, query->constraintDeps);
 	add_note(planning, NOTE_PLANS, (uint32) mlc_inval_plans);
 	mlc_notes_planning = planning;
@@ -297,12 +318,18 @@ mlc_notes_plan(planner_hook_type plan, Query *query, const char *text, int optio
 	{
 		mlc_notes_planning = outer;
 		if (planning->folds)
-			drop_folds(planning, stmt == NULL);
+			drop_folds(planning);
+		if (stmt == NULL && mlc_observed())
+			note_failure(planning, mlc_observed());
 	}
 	PG_END_TRY();
 	add_note(planning, NOTE_FLAGS, planning->flags);
-	add_note(planning, NOTE_FORMATS, mlc_formats_hash_others());
-	add_note(planning, NOTE_ZONE, mlc_formats_hash_zone());
+	if (text != debug_query_string)
+	{
+		add_note(planning, NOTE_FORMATS, mlc_formats_hash(true));
+		add_note(planning, NOTE_OUTPUT, mlc_formats_hash(false));
+		add_note(planning, NOTE_ZONE, mlc_formats_hash_zone());
+	}
 	add_note(planning, NOTE_ROLE, GetUserId());
 	add_note(planning, NOTE_MARK, 0);
 	stmt->invalItems = list_concat(stmt->invalItems, planning->notes);
@@ -324,22 +351,37 @@ mlc_notes_mark(const PlannedStmt *stmt)
 	return NULL;
 }
 
-/* The end of a sentence, or NULL.  The key of the client's statement holds the settings of its plan. */
-static const char *
-why_outdated(const uint32 *noted, int traits, bool is_keyed)
+/* With "drop" the next load has a new plan. */
+static void
+refuse_plan(const char *how, const char *text, bool drop)
 {
-	uint32		flags = noted[NOTE_FLAGS] | traits;
+	mlc_recording_refuse("It runs a plan that was made %s.", how);
+	mlc_recording->observed->passing |= drop;
+	if (drop)
+		mlc_kept_drop(text);
+}
+
+/*
+ * The key of the client's statement holds the settings of its plan.  A plan stays if a new one
+ * would read its literals otherwise, since the session may go back to its former formats.
+ */
+static void
+judge_circumstances(const uint32 *noted, uint32 flags, const char *text, bool is_keyed)
+{
+	/* Nobody has noted which rights a folded call has needed. */
+	bool		needs_rights = (flags & MLC_REACH_DENIED) || noted[NOTE_NAME_LOW] != 0;
 
 	if (!OidIsValid(noted[NOTE_ROLE]) || (flags & NOTED_UNSEEN))
-		return "before the cache followed its session";
-	if (is_keyed && (traits & MLC_REACH_CODE) && noted[NOTE_PLANS] < (uint32) mlc_recording->observed->plans && !MLC_FAULT_SKIP("notes-meanings"))
-		return "before a change of the schema or of roles";
-	if (noted[NOTE_ROLE] != GetUserId() && (traits & MLC_REACH_DENIED) && !MLC_FAULT_SKIP("notes-rights"))
-		return "with the rights of another role";
-	if (!is_keyed && ((flags & NOTED_OTHER_FORMATS) || formats_differ(flags, noted[NOTE_FORMATS], noted[NOTE_ZONE])) &&
-		!MLC_FAULT_SKIP("notes-formats"))
-		return "under another time zone or format";
-	return NULL;
+		refuse_plan("before the cache followed its session", text, true);
+	else if (is_keyed && (flags & MLC_REACH_FROZEN) && noted[NOTE_PLANS] < (uint32) mlc_recording->observed->plans && !MLC_FAULT_SKIP("notes-meanings"))
+		refuse_plan("before a change of the schema or of roles", text, true);
+	else if (noted[NOTE_ROLE] != GetUserId() && needs_rights && !MLC_FAULT_SKIP("notes-rights"))
+		refuse_plan("with the rights of another role", text, true);
+	else if (!is_keyed && ((flags & NOTED_OTHER_FORMATS) || formats_differ(flags, noted[NOTE_FORMATS], noted[NOTE_ZONE])) &&
+			 !MLC_FAULT_SKIP("notes-formats"))
+		refuse_plan("under another time zone or format", text, false);
+	else if (!is_keyed && noted[NOTE_OUTPUT] != mlc_formats_hash(false) && !MLC_FAULT_SKIP("notes-output"))
+		refuse_plan("under another format", text, true);
 }
 
 List *
@@ -349,7 +391,6 @@ mlc_notes_judge(const PlannedStmt *stmt, const char *text, int traits)
 	bool		is_keyed = stmt == mlc_recording->keyed_plan;
 	uint32		noted[NOTE_KINDS] = {0};
 	List	   *called = NIL;
-	const char *outdated;
 
 	Assert(observed != NULL);
 	foreach_ptr(PlanInvalItem, note, stmt->invalItems)
@@ -366,18 +407,12 @@ mlc_notes_judge(const PlannedStmt *stmt, const char *text, int traits)
 		else if (kind == NOTE_SCHEMA && !may_use(note->hashValue) && !MLC_FAULT_SKIP("notes-schemas"))
 			mlc_recording_refuse("It runs a statement that was parsed with the rights of another role.");
 	}
-
-	/* Nobody has noted which rights a folded call has needed. */
-	if ((outdated = why_outdated(noted, noted[NOTE_NAME_LOW] != 0 ? traits | MLC_REACH_DENIED : traits, is_keyed)) != NULL)
-	{
-		mlc_recording_refuse("It runs a plan that was made %s.", outdated);
-		observed->passing = true;
-		mlc_kept_drop(text);
-	}
 	if (OidIsValid(noted[NOTE_MUTABLE]) && !MLC_FAULT_SKIP("notes-folded"))
 		mlc_recording_refuse("It calls %s(), which is declared IMMUTABLE but does more than compute from its arguments.",
 							 get_func_name(noted[NOTE_MUTABLE]));
-	if (!is_keyed && has_parsed[!MLC_STRINGS_HAVE_ESCAPES] && (text == NULL || strchr(text, '\\')))
+	else
+		judge_circumstances(noted, noted[NOTE_FLAGS] | traits, text, is_keyed);
+	if (!is_keyed && has_parsed[!MLC_STRINGS_HAVE_ESCAPES] && (text == NULL || strchr(text, '\\')) && !MLC_FAULT_SKIP("notes-backslash"))
 		mlc_recording_refuse("It has a backslash, and its session has changed standard_conforming_strings.");
 	judge_literals(noted[NOTE_FLAGS] | traits);
 	observed->runs_plpgsql |= (noted[NOTE_FLAGS] & NOTED_PLPGSQL) != 0;
