@@ -40,7 +40,7 @@ typedef struct DryRun
 } DryRun;
 
 /* Is the question about mlcache.query() and recordings? */
-static bool
+static pg_noinline bool
 is_watched(Query *query)
 {
 	bool		watched = mlc_watched_any();

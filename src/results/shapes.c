@@ -413,7 +413,7 @@ mlc_shapes_miss(MlcShape *shape, const MlcLookup *lookup, MlcHash128 key, MlcEnt
 	cause = state == MLC_ENTRY_GOOD ? MLC_MISS_SECOND : cause_of(seen, state);
 
 	/* Under a maximum age a reload pays even if it is outdated at once. */
-	admission = entry && state != MLC_ENTRY_OWN_VIEW && mlc_recheck_has_max_age() ? MLC_ADMIT_LOAD : admit(shape, cause, entry);
+	admission = entry && !mlc_entry_is_own_view(state) && mlc_recheck_has_max_age() ? MLC_ADMIT_LOAD : admit(shape, cause, entry);
 	mlc_shapes_count(shape, admission == MLC_ADMIT_OVERDRAWN ? MLC_SHAPE_SKIPPED : MLC_SHAPE_MISSES, 1);
 	if (latest.explained)
 		explain_miss(shape, lookup, cause, state, entry);
