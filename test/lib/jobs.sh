@@ -55,7 +55,7 @@ mlc_tier_third()
 
 	# These have a long form.
 	echo long:{history,storefront,clients:{files,sessions,node},django:commands}
-	echo long:tap:{362,277,322,080,093,265,214,035,036,091,001,002,003,004,005,006,007,008,009,010,011,015,018,019}
+	echo long:tap:{345,362,277,322,080,093,265,214,035,036,091,001,002,003,004,005,006,007,008,009,010,011,015,018,019}
 	echo long:tap:{030,031,034,038,060,082,100,101,102,103,104,106,133,170,230,231,233,272,275}
 
 	echo matrix:{conda,trixie,forky,experimental}
@@ -65,7 +65,7 @@ mlc_tier_third()
 mlc_matrix_jobs()
 {
 	echo long:build-clang regress isolation
-	echo tap:{093,277,272,030,004,010,011,014,100,101,102,104,105,106,143,163,181,182,185,278,300,310,330,331,370,371,322,340,346,347,360,361,362}
+	echo tap:{093,277,272,030,004,010,011,014,100,101,102,104,105,106,143,163,181,182,185,278,300,310,330,331,370,371,322,340,345,346,347,360,361,362}
 }
 
 mlc_tier_all() { mlc_tier_first && mlc_tier_second && mlc_tier_third; }
