@@ -141,8 +141,7 @@ look_up(MlcShape *shape, const MlcLookup *lookup, bool *loads)
 	*loads = false;
 	if (!suits || state != MLC_ENTRY_GOOD)
 	{
-		*loads = (mlc_shapes_miss(shape, lookup, key, state, entry) ||
-				  (entry && !mlc_entry_is_own_view(state) && mlc_recheck_has_max_age())) && mlc_entry_may_load() && mlc_config_apply();
+		*loads = mlc_shapes_miss(shape, lookup, key, state, entry) && mlc_entry_may_load() && mlc_config_apply();
 		if (!*loads)
 			mlc_verified_release(false);
 		return NULL;
