@@ -11,6 +11,7 @@
  */
 #include "postgres.h"
 
+#include "access/parallel.h"
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "base/commit.h"
@@ -53,6 +54,7 @@
 #include "record/observed.h"
 #include "record/plan.h"
 #include "record/recording.h"
+#include "record/span.h"
 #include "record/verdict.h"
 #include "report/loads.h"
 #include "report/report.h"
@@ -429,6 +431,8 @@ start_uncached(QueryDesc *query, int flags)
 	next_start(query, flags);
 	if (mlc_recording && !(flags & EXEC_FLAG_EXPLAIN_ONLY))
 		mlc_record_started(query);
+	if (unlikely(IsParallelWorker()))
+		mlc_span_start_worker(query->planstate);
 	if (query->estate->es_opened_result_relations != NIL && !(flags & EXEC_FLAG_EXPLAIN_ONLY))
 		MLC_SPEND(mlc_capture_start(query, writing));
 }

@@ -29,6 +29,7 @@
 #include "near/holds.h"
 #include "near/standby.h"
 #include "recheck/ring.h"
+#include "record/span.h"
 #include "redis/hosts.h"
 #include "report/report.h"
 #include "results/hints.h"
@@ -94,6 +95,7 @@ _PG_init(void)
 	mlc_stamps_init();
 	mlc_hints_init();
 	mlc_ring_init();
+	mlc_span_init();
 	mlc_verified_init();
 	mlc_prepared_init();
 	mlc_mode_init();

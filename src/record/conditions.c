@@ -132,7 +132,7 @@ weaken(ConditionsWalk *walk, Expr *qual)
 		if (values->qual == qual)
 			return member_of(walk, values);
 	}
-	reduced = mlc_fixed_reduce(walk->fixed, walk->scan->table.node, mlc_span_widen(walk->scan, qual));
+	reduced = mlc_fixed_reduce(walk->fixed, walk->scan->table.node, mlc_span_widen(walk->scan->table.node, qual));
 	return reduced ? reduced : mlc_filter_unknown();
 }
 

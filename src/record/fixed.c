@@ -240,8 +240,15 @@ is_impure(Oid function, void *arg)
 {
 	char		volatility = func_volatile(function);
 
-	return (!mlc_opaque_is_pure(function) && !MLC_FAULT_SKIP("recheck-pure")) || volatility == PROVOLATILE_VOLATILE ||
-		(volatility == PROVOLATILE_STABLE && ((MlcFixed *) arg)->own_settings);
+	if ((!mlc_opaque_is_pure(function) && !MLC_FAULT_SKIP("recheck-pure")) || volatility == PROVOLATILE_VOLATILE)
+		return true;
+
+	/*
+	 * The output of float8 and bytea reads settings and is labelled
+	 * immutable, so only tests and what is leakproof pass.
+	 */
+	return ((MlcFixed *) arg)->own_settings &&
+		(volatility != PROVOLATILE_IMMUTABLE || (get_func_rettype(function) != BOOLOID && !get_func_leakproof(function)));
 }
 
 /* Such as to_json(), which looks for a cast. */

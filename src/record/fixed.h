@@ -32,7 +32,8 @@ extern bool mlc_fixed_is_node(const MlcFixed *fixed, const PlanState *node);
 
 /*
  * Copies an expression of a scan that has run, so that any reader with the load's key can compute
- * it from a row alone.  NULL if that cannot be done.  It refers to the table as pg_index does.
+ * it from a row alone.  NULL for NULL, or if that cannot be done.
+ *  It refers to the table as pg_index does.
  */
 extern Expr *mlc_fixed_reduce(MlcFixed *fixed, ScanState * scan, Expr *expr);
 

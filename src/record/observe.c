@@ -30,6 +30,7 @@
 #include "miscadmin.h"
 #include "nodes/nodeFuncs.h"
 #include "record/carry.h"
+#include "record/clocks.h"
 #include "record/expressions.h"
 #include "record/notes.h"
 #include "record/observe.h"
@@ -320,7 +321,7 @@ typedef struct ClockPlace
 {
 	PlannedStmt *stmt;			/* NULL: a stored tree */
 	bool		has_bounds;		/* they have been looked for */
-	List	   *bounds;			/* mlc_span_clocks() */
+	List	   *bounds;			/* their nodes of the clock */
 } ClockPlace;
 
 /* Each largest expression of the clock comes here.  True leaves it to record/span.c. */
@@ -332,7 +333,7 @@ note_clock(Node *clock, void *arg)
 
 	mlc_recording->observed->inner_clock |= place->stmt == NULL || place->stmt != mlc_recording->keyed_plan;
 	if (place->stmt && !place->has_bounds && mlc_recording->observed->unasked)
-		place->bounds = mlc_span_clocks(place->stmt);
+		(void) mlc_clocks_find(place->stmt, &place->bounds);
 	place->has_bounds = true;
 	is_bound = list_member_ptr(place->bounds, clock);
 

@@ -73,6 +73,7 @@ typedef struct Statement
 								 * nobody sees their consumer */
 	bool		running;
 	bool		parallel;		/* it may launch workers */
+	bool		shares_spans;	/* with those */
 	MlcConditionsRun run;
 } Statement;
 
@@ -259,7 +260,7 @@ add_tags(Statement *statement, MlcRecording *recording)
 	foreach_ptr(Step, step, recording->has_spans ? statement->scans : NIL)
 	{
 		if (step->scan->ran)
-			mlc_span_settle(recording, statement->run.root, step->scan, step->shared && statement->run.has_workers);
+			mlc_span_settle(recording, statement->run.root, step->scan->table.node, step->shared && statement->run.has_workers);
 	}
 	recording->is_tested = recording->conditions && !recording->refusal && mlc_conditions_keep(recording->conditions, &statement->run);
 	foreach_ptr(Step, step, statement->scans)
@@ -350,6 +351,8 @@ run_recorded(Statement *statement, ExecutorRun_hook_type next_run, QueryDesc *qu
 	}
 	mlc_recording_depth++;
 	statement->running = true;
+	if (statement->shares_spans)
+		mlc_span_share(true);
 	PG_TRY();
 	{
 		/* Inside the block, whose end restores error_context_stack. */
@@ -366,6 +369,8 @@ run_recorded(Statement *statement, ExecutorRun_hook_type next_run, QueryDesc *qu
 		query->plannedstmt = planned;
 		mlc_recording_depth--;
 		statement->running = false;
+		if (statement->shares_spans)
+			mlc_span_share(false);
 
 		/* A recording that this statement has begun goes on with the next. */
 		for (MlcRecording *recording = mlc_recording; recording; recording = recording->outer)
@@ -660,7 +665,7 @@ follow(QueryDesc *query)
 		follow_rows(statement, step);
 		follow_subplans(statement, step->scan, step->node->plan->qual);
 	}
-	mlc_span_start(mlc_recording, query->planstate, statement->run.scans);
+	statement->shares_spans = mlc_span_start(mlc_recording, query->planstate) && statement->parallel;
 }
 
 void

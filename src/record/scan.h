@@ -36,7 +36,6 @@ typedef struct MlcReadScan
 	bool		mixed;			/* not all are by the first condition */
 	List	   *joined;			/* MlcScanValues from other nodes */
 	List	   *bounds;			/* see record/bounds.h */
-	List	   *spans;			/* see record/span.c */
 	bool		ran;
 	bool		found;			/* it has returned a row */
 } MlcReadScan;

@@ -6,9 +6,8 @@
  * "ends > now()" gives each row the same answer until now() reaches the nearest later value.  So the
  * scan notes that value, and the entry keeps "now() is between its own and that" in place of now().
  * An index shows the rows that will leave.  For those that will come, as in "starts <= now()", it
- * is asked once more.  Where the nearest value is not certain, the entry keeps the exact time.
- *
- * Times are compared as timestamptz if either side is one, and else as timestamp.
+ * is asked once more.  Parallel workers tell their leader the shortest of their spans.
+ * Where the nearest value is not certain, the entry keeps the exact time.
  *
  *-------------------------------------------------------------------------
  */
@@ -16,42 +15,37 @@
 
 #include "access/genam.h"
 #include "access/nbtree.h"
-#include "analysis/calls.h"
+#include "access/parallel.h"
+#include "base/area.h"
+#include "base/atomic.h"
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "catalog/pg_am.h"
 #include "catalog/pg_type.h"
 #include "executor/executor.h"
+#include "miscadmin.h"
 #include "nodes/makefuncs.h"
 #include "nodes/nodeFuncs.h"
 #include "optimizer/optimizer.h"
+#include "record/clocks.h"
 #include "record/columns.h"
-#include "record/expressions.h"
 #include "record/fixed.h"
 #include "record/harmless.h"
 #include "record/observed.h"
 #include "record/span.h"
+#include "storage/proc.h"
 #include "utils/date.h"
 #include "utils/fmgroids.h"
 #include "utils/fmgrprotos.h"
 #include "utils/lsyscache.h"
 #include "utils/partcache.h"
 #include "utils/rel.h"
-#include "utils/typcache.h"
 
 #define MAX_SPANS 16			/* of a load */
 #define ZONE_SHIFT (8 * USECS_PER_DAY)	/* more than any time zone's offset */
 #define FAR_DAYS 2000000		/* from 2000; nearer times can be converted
 								 * without an error */
-
-typedef struct ClockBound
-{
-	Expr	   *row;
-	Expr	   *clock;
-	Oid			type;			/* as which they are compared */
-	bool		admits;			/* more rows pass as the clock runs */
-} ClockBound;
 
 typedef struct ClockSpan
 {
@@ -62,7 +56,7 @@ typedef struct ClockSpan
 
 typedef struct ScanSpan
 {
-	ClockBound	bound;
+	MlcClockBound bound;
 	ClockSpan	span;
 	ExprState  *row;
 	Oid			row_type;
@@ -75,107 +69,20 @@ typedef struct SpanQual
 	ExprState	state;
 	ExprState  *real;
 	ExprState  *others;			/* some quals that do not read the clock */
-	const MlcReadScan *scan;
+	List	   *spans;			/* ScanSpans */
+	bool		by_bitmap;
 } SpanQual;
 
-/* ---- finding the bounds ---- */
-
-/* Does it move with each microsecond?  What is rounded repeats, and needs no span. */
-static bool
-is_running(const Node *node)
+typedef struct SpanWalk
 {
-	List	   *args = IsA(node, FuncExpr) ? ((const FuncExpr *) node)->args : NIL;
+	MlcFixed   *fixed;
+	List	   *bounds;			/* that have no span yet */
+	ScanState  *bitmap;			/* the scan above a BitmapIndexScan */
+} SpanWalk;
 
-	if (exprType(node) != TIMESTAMPTZOID && exprType(node) != TIMESTAMPOID)
-		return false;
-	if (IsA(node, OpExpr) && ((const OpExpr *) node)->opno < FirstNormalObjectId)
-		return is_running(linitial(((const OpExpr *) node)->args));
-	if (!IsA(node, FuncExpr))
-		return IsA(node, SQLValueFunction);
-	if (args == NIL)
-		return mlc_calls_judge(((const FuncExpr *) node)->funcid, NULL) == MLC_CALLS_NOW;
-
-	/* A cast, or AT TIME ZONE. */
-	return ((const FuncExpr *) node)->funcid < FirstNormalObjectId && exprType(llast(args)) != exprType(node) && is_running(llast(args));
-}
-
-static bool
-has_keyword(Node *node, void *arg)
-{
-	return node != NULL && (IsA(node, SQLValueFunction) || expression_tree_walker(node, has_keyword, arg));
-}
-
-static Oid
-family_of_times(void)
-{
-	return lookup_type_cache(TIMESTAMPTZOID, TYPECACHE_BTREE_OPFAMILY)->btree_opf;
-}
-
-static bool
-is_bound(Expr *qual, ClockBound *bound)
-{
-	OpExpr	   *comparison = (OpExpr *) qual;
-	int			side;
-	int			strategy;
-
-	if (!is_opclause(qual) || list_length(comparison->args) != 2)
-		return false;
-	side = is_running(linitial(comparison->args)) ? 0 : 1;
-	bound->clock = list_nth(comparison->args, side);
-	bound->row = list_nth(comparison->args, 1 - side);
-	if (!is_running((Node *) bound->clock) || comparison->opno >= FirstNormalObjectId)
-		return false;
-	strategy = get_op_opfamily_strategy(comparison->opno, family_of_times());
-	bound->admits = (strategy < BTEqualStrategyNumber) == (side == 1);
-	bound->type = exprType((Node *) bound->row) == TIMESTAMPTZOID ? TIMESTAMPTZOID : exprType((Node *) bound->clock);
-	return strategy != InvalidStrategy && strategy != BTEqualStrategyNumber;
-}
-
-/* Adds those that no NOT stands above. */
-static List *
-find_bounds(List *bounds, List *quals)
-{
-	foreach_ptr(Expr, qual, quals)
-	{
-		ClockBound	bound;
-
-		if (is_andclause(qual) || is_orclause(qual))
-			bounds = find_bounds(bounds, ((BoolExpr *) qual)->args);
-		else if (is_bound(qual, &bound))
-			bounds = lappend(bounds, memcpy(palloc(sizeof(bound)), &bound, sizeof(bound)));
-	}
-	return bounds;
-}
-
-/* As the scan's rows would pass them, or with "as_keys" as the index takes them. */
-static List *
-index_quals(const Plan *plan, bool as_keys)
-{
-	if (IsA(plan, IndexScan))
-		return as_keys ? ((const IndexScan *) plan)->indexqual : ((const IndexScan *) plan)->indexqualorig;
-	if (IsA(plan, BitmapIndexScan))
-		return as_keys ? ((const BitmapIndexScan *) plan)->indexqual : ((const BitmapIndexScan *) plan)->indexqualorig;
-	return IsA(plan, IndexOnlyScan) ? ((const IndexOnlyScan *) plan)->indexqual : NIL;
-}
-
-static List *
-filter_quals(const Plan *plan)
-{
-	return IsA(plan, SeqScan) || IsA(plan, IndexScan) || IsA(plan, IndexOnlyScan) || IsA(plan, BitmapHeapScan) ? plan->qual : NIL;
-}
-
-List *
-mlc_span_clocks(PlannedStmt *stmt)
-{
-	List	   *clocks = NIL;
-
-	foreach_ptr(Plan, plan, mlc_expressions_plans(stmt))
-	{
-		foreach_ptr(ClockBound, bound, find_bounds(find_bounds(NIL, index_quals(plan, false)), filter_quals(plan)))
-			clocks = lappend(clocks, bound->clock);
-	}
-	return clocks;
-}
+/* For each process, the complement of its workers' shortest span, which these raise.  0: it wants none. */
+static pg_atomic_uint64 *cells = NULL;
+static pg_atomic_uint64 *leader = NULL; /* in a worker */
 
 /* ---- noting the nearest value ---- */
 
@@ -221,20 +128,35 @@ note_row(ExprState *state, ExprContext *context, bool *isnull)
 	const SpanQual *qual = (const SpanQual *) state;
 
 	/* A bitmap scan for count(*) may not have fetched the row. */
-	bool		is_blank = IsA(qual->scan->table.node, BitmapHeapScanState) && !ItemPointerIsValid(&context->ecxt_scantuple->tts_tid);
+	bool		is_blank = qual->by_bitmap && !ItemPointerIsValid(&context->ecxt_scantuple->tts_tid);
 
-	foreach_ptr(ScanSpan, scan, qual->scan->spans)
+	foreach_ptr(ScanSpan, scan, qual->spans)
 	{
 		Datum		value = ExecEvalExpr(scan->row, context, isnull);
 		Timestamp	until = *isnull ? scan->span.until : end_at(scan, value);
 
 		if (is_blank)
-			scan->span.until = scan->span.from + 1;
-		else if (until < scan->span.until && ExecQual(qual->others, context) && !MLC_FAULT_SKIP("span-rows"))
-			scan->span.until = until;
+			until = scan->span.from + 1;
+		if (until >= scan->span.until || !ExecQual(qual->others, context) || MLC_FAULT_SKIP("span-rows"))
+			continue;
+		scan->span.until = until;
+		if (leader != NULL)
+			mlc_atomic_raise(leader, ~(uint64) (until - scan->span.from));
 	}
 	*isnull = false;
 	return qual->real ? ExecEvalExpr(qual->real, context, isnull) : BoolGetDatum(true);
+}
+
+static List *
+spans_of(const ScanState * scan)
+{
+	return scan->ps.qual && scan->ps.qual->evalfunc == note_row ? ((const SpanQual *) scan->ps.qual)->spans : NIL;
+}
+
+static bool
+has_keyword(Node *node, void *arg)
+{
+	return node != NULL && (IsA(node, SQLValueFunction) || expression_tree_walker(node, has_keyword, arg));
 }
 
 static bool
@@ -254,69 +176,108 @@ may_prune(ScanState * scan, Expr *row)
 	return bms_overlap(keys, columns);
 }
 
-/* Adds none where it cannot be followed.  "is_first": every row is tested by it. */
-static void
-add_span(MlcFixed *fixed, MlcReadScan *scan, const ClockBound *bound, PlanState *index, bool is_first)
+static Const *
+read_clock(MlcFixed *fixed, ScanState * scan, Expr *clock)
 {
-	ScanSpan	added = {.bound = *bound,.row_type = exprType((Node *) bound->row),.index = bound->admits ? index : NULL};
-	Const	   *now;
-
-	added.span.clock = mlc_values_closed((Node *) converted(bound->clock, bound->type), fixed->estate->es_param_list_info);
-	if (added.span.clock == NULL || may_prune(scan->table.node, bound->row) ||
-		(index && IsA(index, IndexOnlyScanState) && mlc_columns_index(index)->rd_rel->relam != BTREE_AM_OID) ||
-		!(is_harmless(fixed, bound->row) || (is_first && mlc_fixed_is_pure(fixed, bound->row))))
-		return;
-	now = (Const *) mlc_fixed_reduce(fixed, scan->table.node, added.span.clock);
-	if (now == NULL || now->constisnull)
-		return;
-	added.span.from = DatumGetTimestamp(now->constvalue);
-	added.span.until = FAR_DAYS * USECS_PER_DAY;
-	added.row = ExecInitExpr(bound->row, NULL);
-	if (added.span.from > -added.span.until && added.span.from < added.span.until)
-		scan->spans = lappend(scan->spans, memcpy(palloc(sizeof(added)), &added, sizeof(added)));
+	/* A worker has no subtransactions, and its leader has computed the same. */
+	return (Const *) (IsParallelWorker() ? evaluate_expr(clock, exprType((Node *) clock), -1, InvalidOid) : mlc_fixed_reduce(fixed, scan, clock));
 }
 
-static void
-add_index_spans(MlcFixed *fixed, MlcReadScan *scan, PlanState *node)
+/* Would computing the row's time for every row raise no new error? */
+static bool
+can_compute(MlcFixed *fixed, PlanState *node, const MlcClockBound *bound)
 {
-	foreach_ptr(ClockBound, bound, find_bounds(NIL, index_quals(node->plan, false)))
-		add_span(fixed, scan, bound, node, false);
-	for (int i = 0; IsA(node, BitmapAndState) && i < ((BitmapAndState *) node)->nplans; i++)
-		add_index_spans(fixed, scan, ((BitmapAndState *) node)->bitmapplans[i]);
-	for (int i = 0; IsA(node, BitmapOrState) && i < ((BitmapOrState *) node)->nplans; i++)
-		add_index_spans(fixed, scan, ((BitmapOrState *) node)->bitmapplans[i]);
-	if (outerPlanState(node))
-		add_index_spans(fixed, scan, outerPlanState(node));
+	if (bound->in_index && IsA(node, IndexOnlyScanState) && mlc_columns_index(node)->rd_rel->relam != BTREE_AM_OID)
+		return false;
+	return is_harmless(fixed, bound->row) ||
+		(!bound->in_index && is_opclause(bound->qual) && bound->qual == linitial(node->plan->qual) && mlc_fixed_is_pure(fixed, bound->row));
 }
 
-static void
-follow_scan(MlcFixed *fixed, MlcReadScan *scan)
+/* Takes the place of the qual once. */
+static SpanQual *
+follow_scan(const MlcFixed *fixed, ScanState * scan)
 {
-	PlanState  *node = &scan->table.node->ps;
-	List	   *quals = filter_quals(node->plan);
 	List	   *others = NIL;
 	SpanQual   *forged;
 
-	add_index_spans(fixed, scan, node);
-	foreach_ptr(Expr, qual, quals)
+	if (spans_of(scan) != NIL)
+		return (SpanQual *) scan->ps.qual;
+	foreach_ptr(Expr, qual, scan->ps.plan->qual)
 	{
-		foreach_ptr(ClockBound, bound, find_bounds(NIL, list_make1(qual)))
-			add_span(fixed, scan, bound, NULL, qual == linitial(quals) && is_opclause(qual));
 		if (is_harmless(fixed, qual))
 			others = lappend(others, qual);
 	}
-	if (scan->spans == NIL)
-		return;
 	forged = palloc0(sizeof(SpanQual));
-	if (node->qual)
-		forged->state = *node->qual;
+	if (scan->ps.qual)
+		forged->state = *scan->ps.qual;
 	forged->state.type = T_ExprState;
 	forged->state.flags |= EEO_FLAG_IS_QUAL;
 	forged->state.evalfunc = note_row;
-	forged->real = node->qual;
+	forged->real = scan->ps.qual;
 	forged->others = ExecInitQual(others, NULL);
-	forged->scan = scan;
-	node->qual = &forged->state;
+	forged->by_bitmap = IsA(scan, BitmapHeapScanState);
+	scan->ps.qual = &forged->state;
+	return forged;
+}
+
+/* False if it cannot be followed.  The node is the scan, or an index below it. */
+static bool
+add_span(MlcFixed *fixed, ScanState * scan, PlanState *node, const MlcClockBound *bound)
+{
+	ScanSpan	added = {.bound = *bound,.row_type = exprType((Node *) bound->row),.index = bound->in_index && bound->admits ? node : NULL};
+	SpanQual   *qual;
+	Const	   *now;
+
+	added.span.clock = mlc_values_closed((Node *) converted(bound->clock, bound->type), fixed->estate->es_param_list_info);
+	if (added.span.clock == NULL || (bound->qual && may_prune(scan, bound->row)) || !can_compute(fixed, node, bound))
+		return false;
+	now = read_clock(fixed, scan, added.span.clock);
+	if (now == NULL || now->constisnull)
+		return false;
+	added.span.from = DatumGetTimestamp(now->constvalue);
+	added.span.until = FAR_DAYS * USECS_PER_DAY;
+	if (added.span.from <= -added.span.until || added.span.from >= added.span.until)
+		return false;
+	added.row = ExecInitExpr(bound->row, NULL);
+	qual = follow_scan(fixed, scan);
+	qual->spans = lappend(qual->spans, memcpy(palloc(sizeof(added)), &added, sizeof(added)));
+	return true;
+}
+
+static bool
+add_spans(PlanState *node, void *arg)
+{
+	SpanWalk   *walk = arg;
+	ScanState  *outer = walk->bitmap;
+	ListCell   *lc;
+
+	foreach(lc, walk->bounds)
+	{
+		const MlcClockBound *bound = lfirst(lc);
+
+		if (bound->scan == node->plan && add_span(walk->fixed, IsA(node, BitmapIndexScanState) ? outer : (ScanState *) node, node, bound))
+			walk->bounds = foreach_delete_current(walk->bounds, lc);
+	}
+	if (IsA(node, BitmapHeapScanState))
+		walk->bitmap = (ScanState *) node;
+	(void) planstate_tree_walker(node, add_spans, walk);
+	walk->bitmap = outer;
+	return false;
+}
+
+/* False if some are left over, as those of a partition that was pruned. */
+static bool
+follow_bounds(PlanState *root, List *bounds)
+{
+	SpanWalk	walk = {mlc_fixed_create(root), bounds, NULL};
+
+	(void) add_spans(root, &walk);
+	foreach_ptr(PlanState, subplan, root->state->es_subplanstates)
+	{
+		if (subplan != NULL)
+			(void) add_spans(subplan, &walk);
+	}
+	return walk.bounds == NIL;
 }
 
 static void
@@ -326,25 +287,67 @@ keep_exact_time(MlcRecording *recording)
 		mlc_values_add_now(&recording->observed->values);
 }
 
-void
-mlc_span_start(MlcRecording *recording, PlanState *root, List *scans)
+bool
+mlc_span_start(MlcRecording *recording, PlanState *root)
 {
-	int			missing = recording->has_spans && mlc_observed() ? list_length(mlc_span_clocks(root->state->es_plannedstmt)) : 0;
-	MlcFixed   *fixed;
+	List	   *bounds = recording->has_spans && mlc_observed() ? mlc_clocks_find(root->state->es_plannedstmt, NULL) : NIL;
 
-	if (missing == 0)
+	if (bounds == NIL)
+		return false;
+	if (follow_bounds(root, bounds))
+		return true;
+	keep_exact_time(recording);
+	return false;
+}
+
+/* ---- parallel workers ---- */
+
+static Size
+cells_size(void)
+{
+	return MaxBackends * sizeof(pg_atomic_uint64);
+}
+
+static void
+attach(void *memory, bool found, LWLockPadded *locks)
+{
+	cells = memory;
+	if (!found)
+		memset(cells, 0, cells_size());
+}
+
+void
+mlc_span_init(void)
+{
+	static const MlcArea area = {.name = "mlcache spans",.size = cells_size,.attach = attach};
+
+	mlc_area_want(&area);
+}
+
+void
+mlc_span_share(bool begins)
+{
+	static int	statements = 0;
+
+	statements += begins ? 1 : -1;
+	if (statements == (int) begins)
+		pg_atomic_write_u64(&cells[mlc_my_proc_number()], begins);
+}
+
+void
+mlc_span_start_worker(PlanState *root)
+{
+	pg_atomic_uint64 *cell = cells ? &cells[MyProc->lockGroupLeader - ProcGlobal->allProcs] : NULL;
+	MemoryContext old;
+
+	Assert(IsParallelWorker());
+	if (cell == NULL || pg_atomic_read_u64(cell) == 0 || MLC_FAULT_SKIP("span-workers"))
 		return;
-	fixed = mlc_fixed_create(root);
-	foreach_ptr(MlcReadScan, scan, scans)
-	{
-		follow_scan(fixed, scan);
-		missing -= list_length(scan->spans);
-	}
-
-	/* A partition that was pruned has no scan. */
-	Assert(missing >= 0);
-	if (missing > 0)
-		keep_exact_time(recording);
+	leader = cell;
+	old = MemoryContextSwitchTo(root->state->es_query_cxt);
+	if (!follow_bounds(root, mlc_clocks_find(root->state->es_plannedstmt, NULL)))
+		mlc_atomic_raise(leader, ~UINT64CONST(1));
+	MemoryContextSwitchTo(old);
 }
 
 /* ---- asking an index ---- */
@@ -374,7 +377,7 @@ make_keys(ScanKey keys, MlcFixed *fixed, ScanState * node, const ScanSpan *scan)
 	AttrNumber	attno = mlc_columns_resolve(node, scan->bound.row);
 	int			count = 0;
 
-	foreach_ptr(OpExpr, qual, index_quals(scan->index->plan, true))
+	foreach_ptr(OpExpr, qual, mlc_clocks_index_quals(scan->index->plan, true))
 	{
 		Oid			left;
 		Oid			right;
@@ -389,7 +392,7 @@ make_keys(ScanKey keys, MlcFixed *fixed, ScanState * node, const ScanSpan *scan)
 			return 0;
 		count++;
 	}
-	return index->rd_index->indkey.values[count] == attno && index->rd_opfamily[count] == family_of_times() &&
+	return index->rd_index->indkey.values[count] == attno && index->rd_opfamily[count] == mlc_clocks_family() &&
 		make_key(&keys[count], index, count, BTGreaterEqualStrategyNumber,
 				 (Const *) mlc_fixed_reduce(fixed, node, scan->span.clock), scan->bound.type) ? count + 1 : 0;
 }
@@ -443,28 +446,34 @@ keep_span(MlcRecording *recording, const ClockSpan *span)
 }
 
 void
-mlc_span_settle(MlcRecording *recording, PlanState *root, const MlcReadScan *scan, bool unseen)
+mlc_span_settle(MlcRecording *recording, PlanState *root, ScanState * scan, bool shared)
 {
-	foreach_ptr(ScanSpan, span, scan->spans)
+	uint64		shortest = shared ? ~pg_atomic_read_u64(&cells[mlc_my_proc_number()]) : PG_UINT64_MAX;
+
+	foreach_ptr(ScanSpan, span, spans_of(scan))
 	{
-		if (unseen || (span->index && !ask_index(root, scan->table.node, span)) || !keep_span(recording, &span->span))
+		if (shortest < (uint64) (span->span.until - span->span.from))
+			span->span.until = span->span.from + (int64) shortest;
+		if ((shared && span->bound.above_workers) || (span->index && !ask_index(root, scan, span)) || !keep_span(recording, &span->span))
 			keep_exact_time(recording);
 	}
 }
 
 Expr *
-mlc_span_widen(const MlcReadScan *scan, Expr *qual)
+mlc_span_widen(const ScanState * scan, Expr *qual)
 {
-	ClockBound	bound;
+	MlcClockBound bound;
 
-	if (scan->spans == NIL || !is_bound(qual, &bound) || !bound.admits || MLC_FAULT_SKIP("span-widen"))
+	if (spans_of(scan) == NIL || MLC_FAULT_SKIP("span-widen"))
 		return qual;
-	foreach_ptr(ScanSpan, span, scan->spans)
+	if (!mlc_clocks_is_bound(qual, &bound))
+		return mlc_clocks_has_bound(qual) ? NULL : qual;
+	foreach_ptr(ScanSpan, span, spans_of(scan))
 	{
-		if (span->bound.type == bound.type && equal(span->bound.clock, bound.clock))
+		if (bound.admits && span->bound.type == bound.type && equal(span->bound.clock, bound.clock))
 			return is_before(converted(bound.row, bound.type), span->span.until);
 	}
-	return qual;				/* the entry keeps the exact time */
+	return bound.admits ? NULL : qual;
 }
 
 void

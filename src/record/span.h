@@ -10,20 +10,29 @@
 
 #include "postgres.h"
 
+#include "nodes/execnodes.h"
 #include "record/recording.h"
-#include "record/scan.h"
 
-/* The nodes of the running clock that only bound a scan of this plan.  Spans answer for them once "has_spans" is set. */
-extern List *mlc_span_clocks(PlannedStmt *stmt);
+/* From _PG_init only. */
+extern void mlc_span_init(void);
 
-/* Once it has started, with its MlcReadScans.  Allocates in the current context, which is the executor's. */
-extern void mlc_span_start(MlcRecording *recording, PlanState *root, List *scans);
+/*
+ * Once the recording "has_spans", this answers for all that mlc_clocks_find() finds in a plan that has
+ * started.  Returns whether it has spans.  Allocates in the current context, which is the executor's.
+ */
+extern bool mlc_span_start(MlcRecording *recording, PlanState *root);
 
-/* When the executor returns, for a scan that has run.  "unseen": workers have read some of its rows. */
-extern void mlc_span_settle(MlcRecording *recording, PlanState *root, const MlcReadScan *scan, bool unseen);
+/* Before such a plan runs in parallel, and after it is settled or has failed. */
+extern void mlc_span_share(bool begins);
 
-/* Returns a condition that holds for each row that passes a qual of the scan at any time in its spans. */
-extern Expr *mlc_span_widen(const MlcReadScan *scan, Expr *qual);
+/* In a parallel worker, for any plan that has started. */
+extern void mlc_span_start_worker(PlanState *root);
+
+/* When the executor returns, for a scan that has run.  "shared": workers may have read some of its rows. */
+extern void mlc_span_settle(MlcRecording *recording, PlanState *root, ScanState * scan, bool shared);
+
+/* A condition for each row that passes a qual of the scan at any time in its spans, or NULL. */
+extern Expr *mlc_span_widen(const ScanState * scan, Expr *qual);
 
 /* At the end of the load: adds the spans to its values of the clock. */
 extern void mlc_span_finish(MlcRecording *recording);

@@ -326,7 +326,10 @@ has_settled(SeenKey *seen, const MlcEntry *entry)
 {
 	uint8		before = seen->stamps;
 
-	/* The stamps tell nothing of the clock, or of whether a load would be stored. */
+	/*
+	 * The stamps tell nothing of the clock, or of whether a load would be
+	 * stored.
+	 */
 	if (entry->clock_len > 0 || seen->cause == MLC_MISS_REFUSED)
 		return false;
 	seen->stamps = (uint8) (1 + mlc_stamps_last(entry->tags, entry->ntags) % 251);

@@ -100,13 +100,14 @@ class Query(random.Random):
             f"{alias}.x > {n // 2} AND {alias}.y IN ({n}, {m}, 3, 9, 17, 25, 33)",
             f"{column} < least_after({n})", clock,
             self.choice([f"{clock} AND {alias}.x = {n}", f"{column} < (SELECT unexpired({n}))",
-                         f"least_after({column}) < {n}"])])
+                         f"least_after({column}) < {n}", f"({clock}) = ({column} < {n})"])])
 
     def source(self, depth: int) -> str:
         if depth > 1 and self.random() < 0.4:
             return f"({self.select(depth - 1)})"
         table = self.choice(TABLES) if self.random() < 0.95 else f"rows_below({self.randrange(40)})"
-        return f"(SELECT x, y, z FROM {table} t WHERE {self.condition('t', 1)})"
+        x = "x" if self.random() < 0.9 else "CASE WHEN ends > now() THEN x ELSE y END x"
+        return f"(SELECT {x}, y, z FROM {table} t WHERE {self.condition('t', 1)})"
 
     def order(self) -> str:
         keys = self.choice([[1, 2, 3], self.sample([1, 2, 3], 3)])

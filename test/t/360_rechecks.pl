@@ -133,6 +133,10 @@ a: CREATE FUNCTION f() RETURNS bigint STABLE LANGUAGE sql SET TimeZone = 'Asia/T
 a! SELECT f()
 b: INSERT INTO e VALUES ('2020-01-01 00:00Z')
 a!
+a: CREATE TABLE d (b bytea); CREATE FUNCTION g() RETURNS bigint LANGUAGE sql SET bytea_output = escape AS $$ SELECT count(*) FROM d WHERE b::text = 'x' $$
+a! SELECT g()
+b: INSERT INTO d VALUES ('x')
+a!
 
 # past a limit, the runs of a statement go by their tags [recheck-untested]
 a: CREATE FUNCTION f(int) RETURNS bigint STABLE LANGUAGE sql AS 'SELECT count(*) FROM u WHERE v BETWEEN $1 AND $1'
@@ -363,10 +367,32 @@ a=
 b: INSERT INTO e VALUES (now())
 a!
 
-# what only workers have seen gives no span [span-exact]
+# the comparison may stand anywhere
+a: CREATE TABLE e AS SELECT 1 AS id, now() + '1 day' AS ends
+a! SELECT count(*) FILTER (WHERE ends > now()) FROM t LEFT JOIN e USING (id)
+a=
+a: BEGIN
+b: INSERT INTO e VALUES (2, now())
+a!
+b!
+b! SELECT count(*) FROM e WHERE CASE WHEN ends > now() THEN id > 5 ELSE true END
+b=
+b: INSERT INTO e VALUES (2, now())
+b!
+
+# a partition key gives no span [span-exact]
+a: CREATE TABLE e (starts timestamptz) PARTITION BY RANGE (starts); CREATE TABLE e0 PARTITION OF e DEFAULT
+a: CREATE TABLE e1 PARTITION OF e FOR VALUES FROM ('2020-01-01') TO ('2021-01-01'); INSERT INTO e VALUES ('2020-01-01')
+a: BEGIN
+b: INSERT INTO e VALUES (now())
+a! SELECT count(*) FROM e WHERE starts <= now()
+b!
+
+# workers tell their leader of the rows that they have seen [span-workers]
 a: CREATE TABLE e (ends timestamptz); CALL public.in_parallel(); SET parallel_leader_participation = off
 a: BEGIN
 b: INSERT INTO e VALUES (now())
 a! SELECT count(*) FROM e WHERE ends > now()
 a: COMMIT
 a!
+a=

@@ -1,0 +1,48 @@
+/*-------------------------------------------------------------------------
+ *
+ * record/clocks.h
+ *	  Finds the comparisons of a table's times with the running clock in a plan.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_RECORD_CLOCKS_H
+#define MLC_RECORD_CLOCKS_H
+
+#include "postgres.h"
+
+#include "nodes/plannodes.h"
+
+typedef struct MlcClockBound
+{
+	Expr	   *row;			/* as the scan would compute it */
+	Expr	   *clock;
+	Oid			type;			/* as which they are compared */
+	bool		admits;			/* more rows pass as the clock runs */
+
+	/* The rest is set only by mlc_clocks_find(). */
+	const Plan *scan;			/* or a BitmapIndexScan */
+	const Expr *qual;			/* of that, in which only AND and OR stand
+								 * above it; or NULL */
+	bool		in_index;
+	bool		above_workers;	/* it stands above a Gather, and the scan
+								 * below */
+} MlcClockBound;
+
+/* The B-tree operator family of dates and timestamps. */
+extern Oid	mlc_clocks_family(void);
+
+extern bool mlc_clocks_is_bound(Expr *expr, MlcClockBound *bound);
+
+/* Is there one anywhere in the expression? */
+extern bool mlc_clocks_has_bound(Expr *expr);
+
+/* As the scan's rows would pass them, or with "as_keys" as the index takes them.  NIL for other nodes. */
+extern List *mlc_clocks_index_quals(const Plan *plan, bool as_keys);
+
+/*
+ * Returns an MlcClockBound for each scan that feeds such a comparison, in the current context.  Unless
+ * "clocks" is NULL, it gets the node of the clock of each comparison.
+ */
+extern List *mlc_clocks_find(PlannedStmt *stmt, List **clocks);
+
+#endif							/* MLC_RECORD_CLOCKS_H */
