@@ -39,6 +39,8 @@ judge_opaque(HeapTuple row, const char **format)
 
 	if (built_in && strcmp(NameStr(form->proname), "pg_has_role") == 0)
 		return MLC_CALLS_MEMBERSHIP;
+	if (form->oid == F_CURRENT_SCHEMA || form->oid == F_CURRENT_DATABASE)
+		return form->oid == F_CURRENT_SCHEMA ? MLC_CALLS_SCHEMA : MLC_CALLS_DATABASE;
 	if (form->oid == F_NOW || form->oid == F_TRANSACTION_TIMESTAMP)
 		return MLC_CALLS_NOW;
 	if (built_in && opaque == MLC_OPAQUE_GETS_SETTING)

@@ -19,6 +19,8 @@ typedef enum MlcCallKind
 	MLC_CALLS_SETTING,			/* current_setting() */
 	MLC_CALLS_ROLE,				/* current_user */
 	MLC_CALLS_LOGIN,			/* session_user */
+	MLC_CALLS_SCHEMA,			/* current_schema() */
+	MLC_CALLS_DATABASE,			/* current_database() */
 	MLC_CALLS_MEMBERSHIP,		/* pg_has_role() */
 	MLC_CALLS_INPUT,			/* it makes values of any type from text */
 	MLC_CALLS_AGGREGATE,		/* one that is not built in */

@@ -45,7 +45,15 @@ typedef struct Closure
 {
 	ParamListInfo params;
 	int			reads;
+	List	   *subqueries;
 } Closure;
+
+/* Such as (SELECT current_setting('token')::json). */
+typedef struct ClosedSubquery
+{
+	int			param;			/* that has its result */
+	List	   *targetlist;
+} ClosedSubquery;
 
 typedef struct Computation
 {
@@ -90,6 +98,18 @@ value_of(Param *param, ParamListInfo params)
 	if (given->ptype != param->paramtype || is_large(given->ptype, given->value, given->isnull))
 		return NULL;
 	return mlc_values_constant((Node *) param, given->value, given->isnull);
+}
+
+/* The expression of a ClosedSubquery in place of its parameter; any other node as it is. */
+static Node *
+resolve(Node *node, List *subqueries)
+{
+	foreach_ptr(ClosedSubquery, subquery, node && IsA(node, Param) && ((Param *) node)->paramkind == PARAM_EXEC ? subqueries : NIL)
+	{
+		if (subquery->param == ((Param *) node)->paramid)
+			return (Node *) linitial_node(TargetEntry, subquery->targetlist)->expr;
+	}
+	return node;
 }
 
 static bool
@@ -146,6 +166,7 @@ node_is_open(Node *node, Closure *closure)
 static bool
 is_open(Node *node, void *closure)
 {
+	node = resolve(node, ((Closure *) closure)->subqueries);
 	if (node == NULL)
 		return false;
 	if (!IsA(node, List) && (node_is_open(node, closure) || exprType(node) >= FirstNormalObjectId ||
@@ -159,6 +180,7 @@ substitute(Node *node, void *arg)
 {
 	MlcValueSearch *search = arg;
 
+	node = resolve(node, search->subqueries);
 	if (node == NULL || !IsA(node, Param))
 		return expression_tree_mutator(node, substitute, search);
 	return (Node *) value_of((Param *) node, search->params);
@@ -167,7 +189,7 @@ substitute(Node *node, void *arg)
 Expr *
 mlc_values_closed(Node *clock, ParamListInfo params)
 {
-	Closure		closure = {params, 0};
+	Closure		closure = {params, 0, NIL};
 	MlcValueSearch search = {.params = params};
 
 	return is_open(clock, &closure) || (closure.reads & READS_SETTING) ? NULL : (Expr *) substitute(clock, &search);
@@ -227,7 +249,7 @@ reads_setting(Node *node)
 static void
 keep_name(MlcValueSearch *search, Node *name)
 {
-	Closure		closure = {search->params, 0};
+	Closure		closure = {search->params, 0, search->subqueries};
 
 	if (is_open(name, &closure) || (closure.reads & ~READS_PARAM) || !keep_closed(search, &search->values->names, name, closure.reads))
 		search->values->any_name = true;
@@ -237,7 +259,7 @@ keep_name(MlcValueSearch *search, Node *name)
 static bool
 take(MlcValueSearch *search, Node *node)
 {
-	Closure		closure = {search->params, 0};
+	Closure		closure = {search->params, 0, search->subqueries};
 
 	if (IsA(node, List) || is_open(node, &closure))
 		return false;
@@ -260,9 +282,34 @@ take(MlcValueSearch *search, Node *node)
 	return keep_closed(search, &search->values->settings, node, closure.reads);
 }
 
+void
+mlc_values_see_through(MlcValueSearch *search, const SubPlan * subquery, const Plan *plan)
+{
+	Closure		closure = {search->params, 0, NIL};
+	ClosedSubquery *closed;
+
+	if (subquery->subLinkType != EXPR_SUBLINK || plan == NULL || !IsA(plan, Result) || plan->lefttree || plan->qual ||
+		((const Result *) plan)->resconstantqual || list_length(plan->targetlist) != 1)
+		return;
+	if (is_open((Node *) linitial_node(TargetEntry, plan->targetlist)->expr, &closure) || (closure.reads & ~READS_PARAM) != READS_SETTING)
+		return;
+	closed = palloc(sizeof(ClosedSubquery));
+	closed->param = linitial_int(subquery->setParam);
+	closed->targetlist = plan->targetlist;
+	search->subqueries = lappend(search->subqueries, closed);
+}
+
 bool
 mlc_values_find(Node *node, void *arg)
 {
+	List	   *subqueries = ((MlcValueSearch *) arg)->subqueries;
+
+	foreach_ptr(ClosedSubquery, subquery, subqueries)
+	{
+		if (node == (Node *) subquery->targetlist)
+			return false;
+	}
+	node = resolve(node, subqueries);
 	if (node == NULL || take(arg, node))
 		return false;
 	if (IsA(node, Query))
@@ -275,7 +322,7 @@ mlc_values_find(Node *node, void *arg)
 static bool
 take_apart(Node *node, void *search)
 {
-	Closure		closure = {NULL, 0};
+	Closure		closure = {0};
 
 	if (node == NULL)
 		return false;

@@ -12,6 +12,7 @@
 
 #include "lib/stringinfo.h"
 #include "nodes/params.h"
+#include "nodes/plannodes.h"
 #include "nodes/primnodes.h"
 
 typedef struct MlcValues
@@ -38,7 +39,11 @@ typedef struct MlcValueSearch
 	bool		(*exempts) (Node *clock, void *arg);
 	void	   *arg;
 	bool		used_params;	/* so other parameters need another pass */
+	List	   *subqueries;		/* see mlc_values_see_through() */
 } MlcValueSearch;
+
+/* Before the pass: if this init plan only computes from settings, it counts where its result is used. */
+extern void mlc_values_see_through(MlcValueSearch *search, const SubPlan * subquery, const Plan *plan);
 
 /* A walker that takes an MlcValueSearch.  Leaves garbage in the current context. */
 extern bool mlc_values_find(Node *node, void *arg);

@@ -114,6 +114,12 @@ mlc_carry_function(Oid function)
 }
 
 void
+mlc_carry_path(void)
+{
+	(void) carry(MLC_REACH_PATH, InvalidOid);
+}
+
+void
 mlc_carry_type(Oid type)
 {
 	if (type >= FirstNormalObjectId)

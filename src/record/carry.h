@@ -29,6 +29,9 @@ extern void mlc_carry_type(Oid type);
 /* For a query whose key holds the Oids of its relations.  Its plan needs no list. */
 extern int	mlc_carry_keyed(Query *query);
 
+/* It depends on which schemas of the search path its role can use. */
+extern void mlc_carry_path(void);
+
 /* The load may have used any function, type or schema. */
 extern void mlc_carry_anything(void);
 

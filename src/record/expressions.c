@@ -149,3 +149,26 @@ mlc_expressions_walk(PlannedStmt *stmt, bool (*walker) (Node *, void *), void *a
 		mlc_expressions_walk_node(plan, walker, arg);
 	list_free(plans);
 }
+
+static List *
+add_init_plans(List *found, const List *plans)
+{
+	ListCell   *lc;
+
+	check_stack_depth();
+	foreach(lc, plans)
+	{
+		Plan	   *plan = lfirst(lc);
+
+		if (plan != NULL)
+			found = add_init_plans(list_concat(found, plan->initPlan),
+								   list_concat(list_make2(plan->lefttree, plan->righttree), other_children(plan)));
+	}
+	return found;
+}
+
+List *
+mlc_expressions_init_plans(PlannedStmt *stmt)
+{
+	return stmt->subplans == NIL ? NIL : add_init_plans(NIL, list_concat(list_make1(stmt->planTree), stmt->subplans));
+}

@@ -24,4 +24,7 @@ extern void mlc_expressions_walk_node(Plan *plan, bool (*walker) (Node *, void *
 /* All those nodes, as a list in the current context. */
 extern List *mlc_expressions_plans(PlannedStmt *stmt);
 
+/* The SubPlans of all nodes that run at most once for their parameters. */
+extern List *mlc_expressions_init_plans(PlannedStmt *stmt);
+
 #endif							/* MLC_RECORD_EXPRESSIONS_H */

@@ -193,7 +193,8 @@ end_fold(void *serial)
 	Assert(OidIsValid(planning->folding));
 	observed = planning->folds->observed;
 	if (!OidIsValid(planning->mutable) &&
-		(planning->folds->refusal || planning->folds->reads_table || observed->sees_role || observed->values.clocks || observed->values.settings || observed->values.names ||
+		(planning->folds->refusal || planning->folds->reads_table || observed->sees_role || observed->sees_database ||
+		 observed->values.clocks || observed->values.settings || observed->values.names ||
 		 observed->values.any_name || (observed->makes_times && observed->calendar != mlc_calendar_reads())))
 		planning->mutable = planning->folding;
 	planning->folding = InvalidOid;

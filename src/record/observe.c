@@ -56,6 +56,7 @@ typedef struct Observation
 	bool		is_stored;		/* so nothing is inlined yet */
 	bool		has_workers;
 	bool		has_values;
+	bool		is_plain_call;	/* analysis/values.c sees its arguments */
 	bool		has_input;		/* the node at hand calls a function of the
 								 * kind INPUT */
 } Observation;
@@ -170,6 +171,14 @@ judge_call(Oid function, void *arg)
 		case MLC_CALLS_NOW:
 		case MLC_CALLS_SETTING:
 			pass->has_values = true;
+			pass->observed->values.any_name |= !pass->is_plain_call;
+			break;
+		case MLC_CALLS_SCHEMA:
+			mlc_carry_path();
+			see_role(pass->observed, false);
+			break;
+		case MLC_CALLS_DATABASE:
+			pass->observed->sees_database = true;
 			break;
 		case MLC_CALLS_TODAY:
 			mlc_values_add_now(&pass->observed->values);
@@ -186,6 +195,7 @@ judge_call(Oid function, void *arg)
 			pass->has_input = true;
 			break;
 		case MLC_CALLS_AGGREGATE:
+			pass->is_plain_call = false;
 			pass->observed->makes_times = true; /* its first state is a text */
 			foreach(lc, mlc_catalog_aggregate(function))
 				(void) judge_call(lfirst_oid(lc), pass);
@@ -254,7 +264,7 @@ judge_keyword(Observation *pass, const SQLValueFunction *keyword)
 	if (mlc_values_is_clock(keyword))
 		pass->has_values = true;
 	else if (keyword->op == SVFOP_CURRENT_SCHEMA || keyword->op == SVFOP_CURRENT_CATALOG)
-		mlc_recording_refuse(mlc_uses_obstacle(MLC_OPAQUE_SERVER), keyword->op == SVFOP_CURRENT_SCHEMA ? "current_schema" : "current_catalog");
+		(void) judge_call(keyword->op == SVFOP_CURRENT_SCHEMA ? F_CURRENT_SCHEMA : F_CURRENT_DATABASE, pass);
 	else
 		see_role(pass->observed, keyword->op == SVFOP_SESSION_USER);
 }
@@ -267,6 +277,7 @@ judge_node(Node *node, void *arg)
 	if (node == NULL)
 		return false;
 	pass->has_input = false;
+	pass->is_plain_call = IsA(node, FuncExpr) || IsA(node, RangeTblFunction);
 	(void) check_functions_in_node(node, judge_call, pass);
 	distrust(pass, mlc_opaque_distrust_node(node));
 	switch (nodeTag(node))
@@ -434,7 +445,7 @@ mlc_observe_query(Query *query)
 void
 mlc_observe_call(Oid function)
 {
-	Observation pass = {.observed = mlc_observed()};
+	Observation pass = {.observed = mlc_observed(),.is_plain_call = true};
 	MemoryContext caller;
 
 	Assert(pass.observed != NULL);
@@ -507,7 +518,11 @@ mlc_observe_plan(PlannedStmt *stmt, const char *text, ParamListInfo params)
 	caller = MemoryContextSwitchTo(observed->scratch);
 	search.values = &observed->values;
 	if (mlc_observe_knows(stmt) || judge_plan(observed, stmt, text))
+	{
+		foreach_ptr(SubPlan, subquery, mlc_expressions_init_plans(stmt))
+			mlc_values_see_through(&search, subquery, exec_subplan_get_plan(stmt, subquery));
 		mlc_expressions_walk(stmt, mlc_values_find, &search);
+	}
 	Assert(mark != NULL || mlc_recording->refusal != NULL);
 	if (mark)
 		*mark = own_mark() | (search.used_params && !MLC_FAULT_SKIP("observe-params") ? NEEDS_PARAMS : 0);

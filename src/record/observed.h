@@ -32,6 +32,7 @@ typedef struct MlcObserved
 	MlcValues	values;
 	bool		inner_clock;	/* not only its own plan reads the clock */
 	bool		sees_role;
+	bool		sees_database;	/* its name */
 	List	   *overridden;		/* the names in the SET clauses of its
 								 * functions */
 	uint64		calendar;		/* mlc_calendar_reads() when it began */

@@ -17,18 +17,22 @@
 #include "base/fault.h"
 #include "base/formats.h"
 #include "base/list.h"
+#include "commands/dbcommands.h"
+#include "miscadmin.h"
 #include "record/observed.h"
 #include "record/reader.h"
 #include "record/scope.h"
 #include "results/key.h"
 #include "results/vary.h"
 #include "utils/guc_tables.h"
+#include "utils/lsyscache.h"
 
 #define MAX_LISTS 4
 
 #define ITEM_NAME 'n'			/* of a setting */
 #define ITEM_EXPRESSIONS 'e'	/* see mlc_values_text() */
 #define ITEM_ALL 'a'			/* every setting */
+#define ITEM_DATABASE 'd'		/* its name */
 #define ITEM_PLPGSQL 'p'
 
 /* What decides how PL/pgSQL runs and what it says, with the values until it is loaded. */
@@ -107,6 +111,8 @@ mlc_vary_key(MlcHash128 *key, const char *list)
 			put_plpgsql(&values);
 		else if (*item == ITEM_ALL)
 			put_all_settings(&values);
+		else if (*item == ITEM_DATABASE)
+			put_value(&values, get_database_name(MyDatabaseId));
 		else if (!mlc_values_compute(item + 1, &values))
 			return false;
 	}
@@ -204,6 +210,8 @@ make_list(MlcVary *vary, const MlcRecording *recording, MlcValues *values)
 		put_item(&vary->list, ITEM_NAME, name);
 	if (values->any_name && !MLC_FAULT_SKIP("observe-any-name"))
 		put_item(&vary->list, ITEM_ALL, "");
+	if (recording->observed->sees_database)
+		put_item(&vary->list, ITEM_DATABASE, "");
 	if (values->settings != NIL)
 		put_item(&vary->list, ITEM_EXPRESSIONS, mlc_values_text(values->settings));
 	if (recording->observed->runs_plpgsql && !MLC_FAULT_SKIP("observe-plpgsql-settings"))

@@ -89,6 +89,12 @@ for ([ 'plpgsql', 'BEGIN RETURN random(); END', 'calls the volatile function ran
 	is(($session->run([ [ 'EXECUTE p', 0 ] ]))[1], '1|now', "a migration leaves a client's prepared statement alone") for 1 .. 3;
 }
 
+sql('CREATE DATABASE former');
+$node->safe_psql('former', 'CREATE EXTENSION mlcache; SELECT mlcache.cache_results(); CREATE TABLE one AS SELECT 1');
+$node->safe_psql('former', "SET mlcache.fault_points = 'results-admission=skip';" . 'SELECT current_database() FROM one;' x 3);
+sql('ALTER DATABASE former RENAME TO latter');
+is($node->safe_psql('latter', 'SELECT current_database() FROM one'), 'latter', 'a database shows its new name');
+
 done_testing();
 
 __DATA__
@@ -137,6 +143,34 @@ a: SET app.token = '{"sub": 2, "exp": 2}'
 a!
 a: SET app.token = 'torn'
 a! SELECT claim('sub') -- fails
+
+# also through a subquery, unless the whole of that is used
+c: SQL token() jsonb STABLE: SELECT current_setting('app.token')::jsonb
+a: SET app.token = '{"sub": 1, "exp": 1}'
+a! SELECT (SELECT token()) FROM u
+a! SELECT id FROM t WHERE id = ((SELECT token()) ->> 'sub')::int
+a: SET app.token = '{"sub": 1, "exp": 2}'
+a=
+a! SELECT (SELECT token()) FROM u
+a: SET app.token = '{"sub": 2, "exp": 2}'
+a! SELECT id FROM t WHERE id = ((SELECT token()) ->> 'sub')::int
+
+# a setting that an aggregate or an operator reads [observe-any-name]
+c: CREATE AGGREGATE setting(text) (sfunc = text_larger, stype = text, finalfunc = current_setting);
+	CREATE OPERATOR @@@ (rightarg = text, function = current_setting)
+a: SET app.n1 = 1
+a! SELECT setting('app.n' || id) FROM u
+a! SELECT @@@ ('app.n' || id) FROM u
+a: SET app.n1 = 2
+a!
+a! SELECT setting('app.n' || id) FROM u
+
+# the current schema, until an earlier one comes
+a: SET search_path = SCENE_first, SCENE
+a! SELECT current_schema, current_database() FROM u
+a=
+c: CREATE SCHEMA SCENE_first
+a!
 
 # of computed names only those that were read [observe-params]
 c: PL f(name text) text STABLE: BEGIN RETURN current_setting(format('app.%s', name), true); END
