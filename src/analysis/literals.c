@@ -13,6 +13,7 @@
 #include "catalog/pg_proc.h"
 #include "catalog/pg_type.h"
 #include "nodes/nodeFuncs.h"
+#include "optimizer/optimizer.h"
 #include "rule/types.h"
 #include "utils/lsyscache.h"
 
@@ -72,6 +73,8 @@ visit(Node *node, void *arg)
 	getTypeInputInfo(literal->consttype, &input, &parameter);
 	if (func_volatile(input) != PROVOLATILE_IMMUTABLE)
 		walk->found |= MLC_LITERAL_FORMATTED;
+	if (parts.domains != NIL && contain_mutable_functions((Node *) mlc_type_checks(literal->consttype)))
+		walk->found |= MLC_LITERAL_CHECKED;
 	if (parts.naming != NIL)
 		walk->found |= MLC_LITERAL_NAMING;
 	if (parts.time)

@@ -19,6 +19,8 @@
 								 * regclass is */
 #define MLC_LITERAL_FORMATTED 0x08	/* other formats may have given another
 									 * tree */
+#define MLC_LITERAL_CHECKED 0x80	/* by a domain's CHECK that is not
+									 * immutable */
 
 /* These bits, for a query that was analyzed from this text and is not rewritten yet. */
 extern int	mlc_literals_of(Query *query, const char *text);

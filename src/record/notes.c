@@ -97,6 +97,8 @@ judge_literals(uint32 flags)
 {
 	if ((flags & MLC_LITERAL_CLOCK) && !mlc_recording->has_ttl && !MLC_FAULT_SKIP("notes-literals"))
 		mlc_recording_refuse("It reads the clock through a literal such as 'now' or 'today'.");
+	if ((flags & MLC_LITERAL_CHECKED) && !MLC_FAULT_SKIP("notes-checked"))
+		mlc_recording_refuse("It has a literal with a domain whose check is not immutable.");
 	if (flags & MLC_LITERAL_NAMING)
 		mlc_recording_refuse("It has a literal of a type such as regclass, whose text changes with the catalogs.");
 }

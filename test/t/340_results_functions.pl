@@ -133,6 +133,16 @@ a=
 a: SET app.most = 1
 a! SELECT f() -- fails
 
+# and one that the parser has run for a literal [notes-checked]
+c: CREATE DOMAIN small AS int CHECK (VALUE <= current_setting('app.most')::int)
+c: PL f() text STABLE: BEGIN RETURN '{2}'::small[]::text; END
+a: SET app.most = 2
+a! SELECT f()
+a: SET app.most = 1
+b: SET app.most = 1
+a!
+b! SELECT f() -- fails
+
 # only what was taken from a token counts [results-key-vary]
 c: PL claim(name text) text: BEGIN RETURN nullif(current_setting('app.token', true), '')::json ->> name; END
 a: SET app.token = '{"sub": 1, "exp": 1}'
