@@ -24,6 +24,7 @@
 #include "miscadmin.h"
 #include "nodes/makefuncs.h"
 #include "nodes/nodeFuncs.h"
+#include "optimizer/clauses.h"
 #include "optimizer/optimizer.h"
 #include "record/bounds.h"
 #include "record/conditions.h"
@@ -136,6 +137,20 @@ weaken(ConditionsWalk *walk, Expr *qual)
 	return reduced ? reduced : mlc_filter_unknown();
 }
 
+/* Adds conditions that always hold, and raise the errors that computing the scan's output would. */
+static List *
+add_targets(ConditionsWalk *walk, List *parts)
+{
+	foreach_ptr(TargetEntry, target, walk->scan->table.node->ps.plan->targetlist)
+	{
+		NullTest	test = {.xpr.type = T_NullTest,.arg = target->expr,.nulltesttype = IS_NULL};
+
+		if (contain_leaked_vars((Node *) target->expr))
+			parts = lappend(parts, make_orclause(list_make2(weaken(walk, (Expr *) &test), makeBoolConst(true, false))));
+	}
+	return parts;
+}
+
 static void
 keep_scan(ConditionsWalk *walk, MlcStatementConditions *kept)
 {
@@ -145,6 +160,8 @@ keep_scan(ConditionsWalk *walk, MlcStatementConditions *kept)
 	ScanCondition *scan = MemoryContextAllocZero(walk->load->context, sizeof(ScanCondition));
 	MemoryContext old;
 
+	if (walk->scan->bounds != NIL)
+		parts = add_targets(walk, parts);
 	foreach_ptr(MlcScanValues, values, walk->values)
 	{
 		if (values->qual == NULL)

@@ -223,6 +223,13 @@ a=
 b: INSERT INTO d VALUES ('0,1.5')
 a!
 
+# a row below the limit still raises its error
+a! SELECT 1 / (v + 1) FROM u ORDER BY id LIMIT 1
+b: INSERT INTO u VALUES (8, 8)
+a=
+b: INSERT INTO u VALUES (9, -1)
+a! SELECT 1 / (v + 1) FROM u ORDER BY id LIMIT 1 -- fails
+
 # a window sees the rows below the limit [recheck-combined]
 a! SELECT id, count(*) OVER () FROM u ORDER BY id LIMIT 1
 b: INSERT INTO u VALUES (9, 9)
