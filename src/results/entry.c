@@ -285,8 +285,10 @@ mlc_entry_store(MlcEntryLoad *load, const char *value, int len)
 		return mlc_reasons_of_entry(state, tags, ntags, load->recording->observed->relations);
 	if (load->dry_run)
 		return VARSIZE(entry) > mlc_l1_largest_stamped() ? MLC_TOO_LARGE : NULL;
-	if (has_old_catalogs(load->recording->observed) || load->generation == 0 || load->generation != mlc_mode_generation())
-		return "The schema was being changed.";
+	if (load->generation == 0 || load->generation != mlc_mode_generation())
+		return "The cache was being switched on or off.";
+	if (has_old_catalogs(load->recording->observed))
+		return "DDL has changed what it uses since its session's last transaction.";
 	if (vary.list.len > 0)
 		put_lists(load->key, &vary, load->saving);
 	return mlc_l1_put_stamped(vary.key, (text *) entry, load->saving) ? NULL : MLC_TOO_LARGE;

@@ -46,7 +46,8 @@ static const char *const cures[][2] = {
 	{"reads no table", "None is needed: it is as quick as a hit."},
 	{"has loaded a library", "Add the library to session_preload_libraries."},
 	{"catching up", "None is needed: this passes."},
-	{"being changed", "None is needed: this passes."},
+	{"DDL has changed", "If this lasts, keep DDL, TRUNCATE and GRANT out of regular work."},
+	{"being switched", "None is needed: this passes."},
 	{"client has gone", "None is needed: this passes."},
 	{"t calls ", "Call the function in a statement of its own, and pass its result as a parameter."},
 };
