@@ -40,6 +40,8 @@ LANGUAGE sql SET search_path = pg_catalog AS $$
 				SELECT concat_ws(' ', typtype, typbasetype::regtype, mlctest.sorted(typacl),
 					ARRAY(SELECT enumlabel FROM pg_enum WHERE enumtypid = objid ORDER BY enumsortorder))
 				FROM pg_type WHERE oid = objid)
+			WHEN 'pg_cast'::regclass THEN (
+				SELECT concat_ws(' ', castfunc::regproc, castcontext, castmethod) FROM pg_cast WHERE oid = objid)
 			ELSE 'a kind of object that this test must learn: ' || objid END
 		FROM member WHERE classid <> 'pg_class'::regclass
 		UNION ALL

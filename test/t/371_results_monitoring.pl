@@ -47,8 +47,9 @@ my $standby = MlcNode->new('standby');
 $standby->init_from_backup($primary, 'copy', has_streaming => 1);
 $standby->start;
 
-for $node ($primary, $standby)
+for my $each ($primary, $standby)
 {
+	$node = $each;
 	my $name = $node->name;
 
 	is(findings(), '', "$name: all is well");
@@ -73,6 +74,7 @@ for $node ($primary, $standby)
 	});
 }
 $standby->stop;
+$node = $primary;
 
 sql(q(BEGIN; INSERT INTO "Jobs" DEFAULT VALUES; PREPARE TRANSACTION 'lost'));
 $primary->restart;
