@@ -22,6 +22,7 @@ typedef struct KnownHost
 {
 	char		name[256];		/* DNS has no longer ones */
 	char		address[MLC_ADDRESS_LEN];
+	int64		began;
 } KnownHost;
 
 static struct
@@ -61,7 +62,7 @@ find(const char *host)
 }
 
 void
-mlc_hosts_remember(const char *host, const char *address)
+mlc_hosts_remember(const char *host, const char *address, int64 began)
 {
 	KnownHost  *known;
 
@@ -69,10 +70,13 @@ mlc_hosts_remember(const char *host, const char *address)
 		return;
 	LWLockAcquire(lock, LW_EXCLUSIVE);
 	known = find(host);
-	if (known == NULL)
-		known = &table->hosts[table->entered++ % MAX_HOSTS];
-	strlcpy(known->name, host, sizeof(known->name));
-	strlcpy(known->address, address, sizeof(known->address));
+	if (known == NULL || known->began <= began)
+	{
+		known = known ? known : &table->hosts[table->entered++ % MAX_HOSTS];
+		strlcpy(known->name, host, sizeof(known->name));
+		strlcpy(known->address, address, sizeof(known->address));
+		known->began = began;
+	}
 	LWLockRelease(lock);
 }
 

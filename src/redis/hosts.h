@@ -15,8 +15,11 @@
 /* From _PG_init only. */
 extern void mlc_hosts_init(void);
 
-/* Records the address of a name.  An empty address forgets the name. */
-extern void mlc_hosts_remember(const char *host, const char *address);
+/*
+ * Records the address of a name.  An empty address forgets the name.  A process may take its answer late,
+ * so that of a lookup which began later, by mlc_clock_us(), stays.
+ */
+extern void mlc_hosts_remember(const char *host, const char *address, int64 began);
 
 /* Copies the last address of a name.  Returns false if none is known. */
 extern bool mlc_hosts_recall(const char *host, char *address);

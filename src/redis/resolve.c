@@ -27,6 +27,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "base/clock.h"
 #include "redis/resolve.h"
 #include "utils/memutils.h"
 
@@ -48,7 +49,7 @@ typedef struct NameLookup
 {
 	struct NameLookup *next;
 	char	   *host;
-	TimestampTz began;
+	int64		began;			/* mlc_clock_us() */
 	pgsocket	socket;			/* PGINVALID_SOCKET: it is over */
 	NameAnswer	answer;
 } NameLookup;
@@ -150,7 +151,7 @@ is_over(NameLookup *lookup)
 	if (len != sizeof(*answer))
 		answer->status = EAI_AGAIN;
 	if (answer->status == 0 || answer->status == EAI_NONAME)
-		mlc_hosts_remember(lookup->host, answer->address);
+		mlc_hosts_remember(lookup->host, answer->address, lookup->began);
 	return true;
 }
 
@@ -168,6 +169,7 @@ mlc_resolve_begin(const char *host)
 			return PGINVALID_SOCKET;
 		(void) fcntl(ends[0], F_SETFD, FD_CLOEXEC);
 		(void) fcntl(ends[1], F_SETFD, FD_CLOEXEC);
+		lookup->began = mlc_clock_us();
 		error = start_thread(host, ends[1]);
 		if (error != 0)
 		{
@@ -177,7 +179,6 @@ mlc_resolve_begin(const char *host)
 			return PGINVALID_SOCKET;
 		}
 		lookup->socket = ends[0];
-		lookup->began = GetCurrentTimestamp();
 	}
 
 	/* A wait event set takes each descriptor only once. */
@@ -189,7 +190,7 @@ mlc_resolve_go_on(const char *host, int timeout, char *address, const char **err
 {
 	NameLookup *lookup = lookup_of(host);
 	bool		over = is_over(lookup);
-	long		waited = TimestampDifferenceMilliseconds(lookup->began, GetCurrentTimestamp());
+	long		waited = mlc_clock_ms_since(lookup->began);
 
 	if (over && lookup->answer.status == 0)
 	{
