@@ -1,8 +1,10 @@
 """What Cache and AsyncCache have in common."""
 import dataclasses
-import functools
+import importlib
+import os
 from typing import TYPE_CHECKING, Callable, Literal, Mapping, TypeVar
 
+from ._drivers import DRIVERS
 from ._gateway import Gateway
 from ._io import Io, run
 from ._load import Serializer
@@ -18,6 +20,16 @@ T = TypeVar("T")
 Taker = Literal["redis", "postgres"]
 
 
+def _import_the_rest() -> None:
+    """A child would wait for ever for an import that another thread of its parent has begun."""
+    for name in "_reader", "_merge", *(f"_drivers.{each}" for each in (*DRIVERS, "sqlalchemy")):
+        importlib.import_module("." + name, __package__)
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(before=_import_the_rest)
+
+
 class BaseCache:
     def __init__(self, io: Io, options: Options, is_async: bool) -> None:
         if io.given is None:
@@ -26,19 +38,21 @@ class BaseCache:
         self._recorder = Recorder(self._gateway, is_async)
         self._holds = options.hold
         self._is_closed = False
+        self._readers: list["Reader"] = []
 
-    @functools.cached_property
+    @property
     def _reader(self) -> "Reader":
         """Only a program that names keys needs it.  Threads that race here get the same one."""
-        from ._reader import Reader
-        reader: Reader = vars(self).setdefault("_reader", Reader(self._gateway))
-        if self._is_closed:
-            run(reader.close())
-        return reader
+        if not self._readers:
+            from ._reader import Reader
+            self._readers.append(Reader(self._gateway))
+            if self._is_closed:
+                run(self._readers[0].close())
+        return self._readers[0]
 
     async def _close_reader(self) -> None:
         self._is_closed = True
-        if "_reader" in vars(self):
+        if self._readers:
             await self._reader.close()
 
     async def _merge(self, key: str, changes: Mapping[str, object]) -> Taker:

@@ -81,6 +81,20 @@ class Imports(Case):
                 cache.stats().hits, Object.keys(require.cache).filter((f) => f.startsWith(own))]));
             }}, {{ snapshot: true }});""")
 
+    def test_a_child_has_nothing_left_to_import(self):
+        subprocess.run([sys.executable, "-c", f"""if True:
+            import os, sys, mlcache, psycopg
+            Cache = mlcache.Cache
+            if os.fork():
+                sys.exit(os.wait()[1] != 0)
+            before = set(sys.modules)
+            connection = psycopg.connect(autocommit=True)
+            with Cache({URL!r}, connection, mlcache.Options({TOLD})) as cache:
+                assert cache.get_or_load("late", {NAME!r}) == "shoe"
+                cache.memoize()(lambda: connection.execute({NAME!r}).fetchone())()
+            late = [name for name in set(sys.modules) - before if name.startswith("mlcache")]
+            assert not late, late"""], check=True, timeout=PATIENCE)
+
     def test_what_is_first_used_after_close_starts_no_thread(self):
         cache = mlcache.Cache(URL, self.enterContext(psycopg.connect(autocommit=True)), OPTIONS)
         self.addCleanup(cache.close)
