@@ -26,6 +26,7 @@
 #include "catalog/pg_proc.h"
 #include "catalog/pg_type.h"
 #include "miscadmin.h"
+#include "nodes/nodeFuncs.h"
 #include "parser/parser.h"
 #include "record/effects.h"
 #include "record/notes.h"
@@ -73,6 +74,7 @@ typedef struct MlcPlanning
 	List	   *notes;
 	uint32		flags;
 	bool		estimates;		/* it is more than a list of expressions */
+	bool		may_read_clock; /* for those, where an error can be caught */
 	MlcRecording *outer;		/* mlc_recording around the planner */
 	MlcRecording *folds;		/* of the folded calls, or NULL */
 	Oid			folding;		/* the function that it is open for */
@@ -290,6 +292,28 @@ note_failure(const MlcPlanning *planning, MlcObserved *observed)
 	if (!planning->estimates || MLC_FAULT_SKIP("notes-estimates"))
 		return;
 	observed->values.any_name = observed->makes_times = observed->any_definition = true;
+	if (planning->may_read_clock && !MLC_FAULT_SKIP("notes-clock"))
+		mlc_values_add_now(&observed->values);
+}
+
+/* A function of a user may bring it by its defaults, or by being inlined. */
+static bool
+may_bring_clock(Oid function, void *arg)
+{
+	MlcCallKind kind = mlc_calls_judge(function, NULL);
+
+	return kind == MLC_CALLS_NOW || kind == MLC_CALLS_SQL || kind == MLC_CALLS_PLPGSQL;
+}
+
+static bool
+may_read_clock(Node *node, void *arg)
+{
+	if (node == NULL)
+		return false;
+	if (IsA(node, Query))
+		return query_tree_walker((Query *) node, may_read_clock, NULL, 0);
+	return (IsA(node, SQLValueFunction) && mlc_values_is_clock((SQLValueFunction *) node)) ||
+		check_functions_in_node(node, may_bring_clock, NULL) || expression_tree_walker(node, may_read_clock, NULL);
 }
 
 PlannedStmt *
@@ -307,6 +331,7 @@ mlc_notes_plan(planner_hook_type plan, Query *query, const char *text, int optio
 	planning->outer = mlc_recording;
 	planning->estimates = query->rtable != NIL || query->hasSubLinks || query->hasTargetSRFs || query->jointree->quals ||
 		query->limitCount || query->limitOffset;
+	planning->may_read_clock = planning->estimates && mlc_observed() && mlc_observed()->frames != NIL && may_read_clock((Node *) query, NULL);
 	take_from_parser(planning, query->constraintDeps);
 	add_note(planning, NOTE_PLANS, (uint32) mlc_inval_plans);
 	mlc_notes_planning = planning;

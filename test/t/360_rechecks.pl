@@ -403,3 +403,13 @@ a! SELECT count(*) FROM e WHERE ends > now()
 a: COMMIT
 a!
 a=
+
+# an error of the planner that a function catches may come of the clock [notes-clock]
+b: CREATE TABLE e (at timestamptz); CREATE FUNCTION f() RETURNS bigint LANGUAGE plpgsql AS $$ DECLARE opens timestamptz := at FROM e; BEGIN
+	RETURN count(*) FROM t WHERE id = (CASE WHEN now() < opens THEN 'closed' ELSE '1' END)::int; EXCEPTION WHEN OTHERS THEN RETURN -1; END $$
+a: BEGIN
+b: INSERT INTO e VALUES (now())
+a: SELECT f()
+a:
+a: COMMIT; BEGIN
+a!
