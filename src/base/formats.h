@@ -24,7 +24,7 @@ typedef struct MlcFormat
 /* Up to a name of NULL. */
 extern const MlcFormat mlc_formats[];
 
-#define foreach_format(format) for (const MlcFormat *format = mlc_formats; (format)->name; (format)++)
+#define foreach_format(format) for (const MlcFormat *format = mlc_formats; (format)->name; (format)++)	/* NOLINT(bugprone-macro-parentheses) */
 
 /* NULL if the setting is none of them. */
 extern const MlcFormat *mlc_formats_find(const char *name);

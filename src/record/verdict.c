@@ -434,6 +434,7 @@ observe_starting(MlcObserved *observed, QueryDesc *desc)
 {
 	PlannedStmt *stmt = desc->plannedstmt;
 
+	Assert(stmt != NULL);
 	observed->repeated = mlc_observe_knows(stmt) ? stmt : NULL;
 	if (observed->repeated == NULL)
 		judge_relations(stmt, NULL);

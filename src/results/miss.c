@@ -23,6 +23,7 @@
 #include "catalog/pg_am.h"
 #include "catalog/pg_inherits.h"
 #include "catalog/pg_type.h"
+#include "executor/instrument.h"
 #include "l1/l1.h"
 #include "nodes/nodeFuncs.h"
 #include "record/conditions.h"
@@ -53,6 +54,8 @@ typedef struct MlcStatementLoad
 	bool		is_planned;		/* before it began */
 	int64		planning_ns;
 	int64		spent_ns;		/* while active: less the clock */
+	int64		cpu_before;		/* ns */
+	int64		blocks_before;	/* read from outside shared buffers */
 	StringInfoData rows;
 } MlcStatementLoad;
 
@@ -173,6 +176,8 @@ mlc_miss_begin(MlcShape *shape, MlcHash128 key, Query *query)
 	mlc_loading->recheck.began_us = mlc_clock_us();
 	entry.recording->conditions = mlc_conditions_create(entry.recording->context);
 	mlc_miss_judge(query);
+	mlc_loading->cpu_before = mlc_clock_cpu_ns();
+	mlc_loading->blocks_before = pgBufferUsage.shared_blks_read;
 	mlc_loading->spent_ns = -mlc_clock_ns();
 	(void) suspend(mlc_loading);
 }
@@ -352,6 +357,18 @@ add_relations(MlcStatementLoad *load, const PlannedStmt *stmt)
 	return has_children || load->entry.open_ended;
 }
 
+/* Unless a load had to wait for the disk or for workers, it has waited for a CPU or a lock, which a hit does not save. */
+static void
+leave_out_waits(MlcStatementLoad *load)
+{
+	int64		cpu = mlc_clock_cpu_ns() - load->cpu_before;
+
+	if (cpu >= load->spent_ns || pgBufferUsage.shared_blks_read != load->blocks_before || load->query->plannedstmt->parallelModeNeeded)
+		return;
+	load->planning_ns = Min(load->planning_ns, cpu / 2);
+	load->spent_ns = cpu;
+}
+
 static void
 store(MlcStatementLoad *load)
 {
@@ -363,6 +380,7 @@ store(MlcStatementLoad *load)
 	const char *refusal;
 
 	load->spent_ns += mlc_clock_ns();
+	leave_out_waits(load);
 	rows->locks_more = locks_more;
 	rows->generic = load->is_planned && load->query->params != NULL;
 	rows->cost = stmt->planTree->total_cost + mlc_hit_planning_cost(stmt);

@@ -326,6 +326,8 @@ has_settled(SeenKey *seen, const MlcEntry *entry)
 {
 	uint8		before = seen->stamps;
 
+	Assert(entry != NULL);
+
 	/*
 	 * The stamps tell nothing of the clock, or of whether a load would be
 	 * stored.
@@ -414,6 +416,8 @@ mlc_shapes_miss(MlcShape *shape, const MlcLookup *lookup, MlcHash128 key, MlcEnt
 	latest.costs = &shape->costs[lookup->query != NULL];
 	latest.explained = is_explained(shape);
 	cause = state == MLC_ENTRY_GOOD ? MLC_MISS_SECOND : cause_of(seen, state);
+
+	shape->of_misses.account.balance -= mlc_recheck_usage.nanoseconds;
 
 	/* Under a maximum age a reload pays even if it is outdated at once. */
 	admission = entry && !mlc_entry_is_own_view(state) && mlc_recheck_has_max_age() ? MLC_ADMIT_LOAD : admit(shape, cause, entry);
