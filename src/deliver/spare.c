@@ -5,7 +5,7 @@
  *
  * The relay gives its connection up at any failure.  A Redis that has too many clients, or
  * a new password, then cannot be told anything, and goes on serving those who are connected.
- * Nothing else is sent over this connection, so no write that is held up can block it.
+ * Only PING is sent over this connection, against Redis' idle timeout, so no write can block it.
  *
  * The call names the arming that it ends, so it does no harm if it arrives late.  A target
  * with a term needs none of this, since its arming runs out.  Never waits.
@@ -33,6 +33,7 @@ struct MlcSpare
 	MlcConn    *conn;			/* NULL: none */
 	char	   *nonce;			/* of the arming that it was opened under */
 	bool		usable;			/* it is logged in */
+	bool		asked;			/* to disarm */
 	int64		look_at;
 	int64		live_at;		/* when the target was last not failing */
 };
@@ -51,7 +52,24 @@ hang_up(MlcSpare *spare)
 {
 	MemoryContextReset(spare->context);
 	spare->conn = NULL;
-	spare->usable = false;
+	spare->usable = spare->asked = false;
+}
+
+/* False if the connection is lost. */
+static bool
+ping(MlcConn *conn)
+{
+	const char *command = "PING";
+	size_t		len = strlen(command);
+
+	while (mlc_conn_is_open(conn) && mlc_conn_pending(conn) > 0 && mlc_conn_ready(conn))
+		(void) mlc_conn_reply(conn);
+	if (mlc_conn_is_open(conn) && mlc_conn_pending(conn) == 0 && !mlc_conn_check_closed(conn))
+	{
+		mlc_conn_append(conn, 1, &command, &len);
+		(void) mlc_conn_push(conn);
+	}
+	return mlc_conn_is_open(conn);
 }
 
 static void
@@ -65,7 +83,7 @@ keep_open(MlcTarget *target, int64 now)
 		hang_up(spare);
 	else if (now < spare->look_at)
 		return;
-	if (spare->usable && mlc_conn_check_closed(spare->conn))
+	if (spare->usable && (spare->asked || !ping(spare->conn)))
 		hang_up(spare);
 	if (spare->conn == NULL)
 	{
@@ -86,8 +104,9 @@ disarm(MlcTarget *target)
 	MlcSpare   *spare = target->spare;
 	bool		done = false;
 
-	if (mlc_conn_pending(spare->conn) == 0)
+	if (!spare->asked)
 	{
+		spare->asked = true;
 		mlc_call_append(spare->conn, mlc_call_suspend(target->server->ns, mlc_claim_holder(), spare->nonce, false));
 		mlc_call_append(spare->conn, mlc_call_suspend(target->server->ns, mlc_claim_holder(), spare->nonce, true));
 	}

@@ -80,6 +80,9 @@ for my $fault (@faults)
 	is($t->look_up('item:1'), $t->row('item:1'), "$name: then Redis serves again");
 }
 
+$t->is_soon(sub { $redis->command('CLIENT', 'LIST') =~ /name=mlcache:spare\S* age=(?![01] )\d+ idle=0 / ? 'in use' : 'idle' }, 'in use',
+	'an idle timeout would not close the spare connection');
+
 # Twelve failures take longer than the second of grace.
 $t->sql("ALTER SERVER redis OPTIONS (SET timeout '${PATIENCE}000')");
 $t->set_relay_fault('relay-suspend=skip');
