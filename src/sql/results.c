@@ -94,7 +94,7 @@ put_counts(Datum *values, const uint64 *counts)
 		values[i] = i == MLC_SHAPE_SAVED || i >= MLC_SHAPE_RECHECKING ? Float8GetDatum((double) counts[i] / 1e6) : Int64GetDatum((int64) counts[i]);
 }
 
-/* mlcache.stat_get_results() */
+/* mlcache.stat_get_shapes(), and stat_get_results() with fewer columns */
 Datum
 mlc_stat_get_results(PG_FUNCTION_ARGS)
 {
@@ -125,7 +125,7 @@ mlc_stat_get_results(PG_FUNCTION_ARGS)
 	return (Datum) 0;
 }
 
-/* mlcache.stat_get_result_totals() */
+/* mlcache.stat_get_shape_totals(), and stat_get_result_totals() with fewer columns */
 Datum
 mlc_stat_get_result_totals(PG_FUNCTION_ARGS)
 {
