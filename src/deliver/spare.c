@@ -62,6 +62,7 @@ ping(MlcConn *conn)
 	const char *command = "PING";
 	size_t		len = strlen(command);
 
+	(void) mlc_conn_push(conn);
 	while (mlc_conn_is_open(conn) && mlc_conn_pending(conn) > 0 && mlc_conn_ready(conn))
 		(void) mlc_conn_reply(conn);
 	if (mlc_conn_is_open(conn) && mlc_conn_pending(conn) == 0 && !mlc_conn_check_closed(conn))
