@@ -641,6 +641,7 @@ follow(QueryDesc *query)
 
 	if (mlc_recording->observed == NULL || mlc_recording->observed->repeated != query->plannedstmt)
 		mlc_naming_relations(query->plannedstmt, statement->memo);
+	statement->shares_spans = mlc_span_start(mlc_recording, query->planstate) && statement->parallel;
 	if (visit(query->planstate, &walk))
 		return;
 	foreach_ptr(PlanState, subplan, estate->es_subplanstates)
@@ -665,7 +666,6 @@ follow(QueryDesc *query)
 		follow_rows(statement, step);
 		follow_subplans(statement, step->scan, step->node->plan->qual);
 	}
-	statement->shares_spans = mlc_span_start(mlc_recording, query->planstate) && statement->parallel;
 }
 
 void

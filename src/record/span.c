@@ -70,6 +70,7 @@ typedef struct SpanQual
 	ExprState  *real;
 	ExprState  *others;			/* some quals that do not read the clock */
 	List	   *spans;			/* ScanSpans */
+	ExecProcNodeMtd next_row;	/* of a scan that had no qual */
 	bool		by_bitmap;
 } SpanQual;
 
@@ -147,6 +148,22 @@ note_row(ExprState *state, ExprContext *context, bool *isnull)
 	return qual->real ? ExecEvalExpr(qual->real, context, isnull) : BoolGetDatum(true);
 }
 
+/* From PostgreSQL 18 on, a scan that has started without a qual need not look for one. */
+static TupleTableSlot *
+note_returned_row(PlanState *node)
+{
+	SpanQual   *qual = (SpanQual *) node->qual;
+	TupleTableSlot *row;
+
+	node->qual = NULL;
+	row = qual->next_row(node);
+	node->qual = &qual->state;
+	node->ps_ExprContext->ecxt_scantuple = ((ScanState *) node)->ss_ScanTupleSlot;
+	if (!TupIsNull(row))
+		(void) ExecQual(node->qual, node->ps_ExprContext);
+	return row;
+}
+
 static List *
 spans_of(const ScanState * scan)
 {
@@ -208,8 +225,11 @@ follow_scan(const MlcFixed *fixed, ScanState * scan)
 			others = lappend(others, qual);
 	}
 	forged = palloc0(sizeof(SpanQual));
+	forged->next_row = scan->ps.ExecProcNodeReal;
 	if (scan->ps.qual)
 		forged->state = *scan->ps.qual;
+	else
+		ExecSetExecProcNode(&scan->ps, note_returned_row);
 	forged->state.type = T_ExprState;
 	forged->state.flags |= EEO_FLAG_IS_QUAL;
 	forged->state.evalfunc = note_row;
