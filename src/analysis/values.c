@@ -219,7 +219,7 @@ keep_closed(MlcValueSearch *search, List **list, Node *node, int reads)
 	/* Nothing is smaller than now(), and there are few of its kind. */
 	bool		is_leaf = IsA(node, SQLValueFunction) || (IsA(node, FuncExpr) && ((FuncExpr *) node)->args == NIL);
 
-	if (!keep(search->values, list, substitute(node, search), is_leaf ? INT_MAX : MAX_EXPRESSIONS))
+	if (!keep(search->values, list, substitute(node, search), is_leaf ? PG_INT32_MAX : MAX_EXPRESSIONS))
 		return false;
 	search->used_params |= (reads & READS_PARAM) != 0;
 	return true;
@@ -229,14 +229,14 @@ void
 mlc_values_add_name(MlcValues *values, const char *name)
 {
 	(void) keep(values, &values->names,
-				(Node *) makeConst(TEXTOID, -1, DEFAULT_COLLATION_OID, -1, CStringGetTextDatum(name), false, false), INT_MAX);
+				(Node *) makeConst(TEXTOID, -1, DEFAULT_COLLATION_OID, -1, CStringGetTextDatum(name), false, false), PG_INT32_MAX);
 }
 
 void
 mlc_values_add_now(MlcValues *values)
 {
 	(void) keep(values, &values->clocks,
-				(Node *) makeFuncExpr(F_NOW, TIMESTAMPTZOID, NIL, InvalidOid, InvalidOid, COERCE_EXPLICIT_CALL), INT_MAX);
+				(Node *) makeFuncExpr(F_NOW, TIMESTAMPTZOID, NIL, InvalidOid, InvalidOid, COERCE_EXPLICIT_CALL), PG_INT32_MAX);
 }
 
 static bool

@@ -12,6 +12,7 @@
 #include "base/clock.h"
 #include "base/guc.h"
 #include "base/list.h"
+#include "catalog/pg_type.h"
 #include "l1/l1.h"
 #include "miscadmin.h"
 #include "optimizer/optimizer.h"
