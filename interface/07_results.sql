@@ -9,20 +9,20 @@ COMMENT ON FUNCTION mlcache.table_name_in(cstring)
 IS 'internal: reads a table_name';
 
 CREATE FUNCTION mlcache.table_name_out(mlcache.table_name) RETURNS cstring
-AS 'regclassout'
-LANGUAGE internal STRICT STABLE PARALLEL SAFE;
+AS 'MODULE_PATHNAME', 'mlc_sql_table_name_out'
+LANGUAGE C STRICT STABLE PARALLEL SAFE;
 COMMENT ON FUNCTION mlcache.table_name_out(mlcache.table_name)
 IS 'internal: writes a table_name';
 
 CREATE FUNCTION mlcache.table_name_recv(internal) RETURNS mlcache.table_name
-AS 'regclassrecv'
-LANGUAGE internal STRICT STABLE PARALLEL SAFE;
+AS 'MODULE_PATHNAME', 'mlc_sql_table_name_recv'
+LANGUAGE C STRICT STABLE PARALLEL SAFE;
 COMMENT ON FUNCTION mlcache.table_name_recv(internal)
 IS 'internal: receives a table_name';
 
 CREATE FUNCTION mlcache.table_name_send(mlcache.table_name) RETURNS bytea
-AS 'regclasssend'
-LANGUAGE internal STRICT STABLE PARALLEL SAFE;
+AS 'MODULE_PATHNAME', 'mlc_sql_table_name_send'
+LANGUAGE C STRICT STABLE PARALLEL SAFE;
 COMMENT ON FUNCTION mlcache.table_name_send(mlcache.table_name)
 IS 'internal: sends a table_name';
 
@@ -34,6 +34,8 @@ CREATE CAST (mlcache.table_name AS regclass) WITHOUT FUNCTION AS IMPLICIT;
 COMMENT ON CAST (mlcache.table_name AS regclass) IS 'internal: both are the number of a table';
 CREATE CAST (mlcache.table_name AS oid) WITHOUT FUNCTION AS IMPLICIT;
 COMMENT ON CAST (mlcache.table_name AS oid) IS 'internal: both are the number of a table';
+CREATE CAST (oid AS mlcache.table_name) WITHOUT FUNCTION AS ASSIGNMENT;
+COMMENT ON CAST (oid AS mlcache.table_name) IS 'internal: both are the number of a table';
 CREATE CAST (regclass AS mlcache.table_name) WITHOUT FUNCTION AS ASSIGNMENT;
 COMMENT ON CAST (regclass AS mlcache.table_name) IS 'internal: both are the number of a table';
 

@@ -31,6 +31,9 @@
 
 PG_FUNCTION_INFO_V1(mlc_sql_cache_results);
 PG_FUNCTION_INFO_V1(mlc_sql_table_name_in);
+PG_FUNCTION_INFO_V1(mlc_sql_table_name_out);
+PG_FUNCTION_INFO_V1(mlc_sql_table_name_recv);
+PG_FUNCTION_INFO_V1(mlc_sql_table_name_send);
 PG_FUNCTION_INFO_V1(mlc_stat_get_results);
 PG_FUNCTION_INFO_V1(mlc_stat_get_result_totals);
 
@@ -141,4 +144,23 @@ mlc_stat_get_result_totals(PG_FUNCTION_ARGS)
 	put_counts(values + 1, counts);
 	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 	return (Datum) 0;
+}
+
+/* PostgreSQL's own sanity checks allow no second signature for a built-in function. */
+Datum
+mlc_sql_table_name_out(PG_FUNCTION_ARGS)
+{
+	return regclassout(fcinfo);
+}
+
+Datum
+mlc_sql_table_name_recv(PG_FUNCTION_ARGS)
+{
+	return regclassrecv(fcinfo);
+}
+
+Datum
+mlc_sql_table_name_send(PG_FUNCTION_ARGS)
+{
+	return regclasssend(fcinfo);
 }
