@@ -1,5 +1,6 @@
 """Slow reads beside writes, with the result cache and without, by the CPU time of one session."""
 import contextlib
+import os
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -30,19 +31,21 @@ def cpu(db):
         return int(counts.read().split()[0]) / 1e9
 
 
-def compare(title, text, times, before=lambda name: None, between=lambda name: None,
-            beside=contextlib.nullcontext):
+def compare(title, text, times, before=lambda: None, between=lambda name: None):
+    """The sessions take turns at each statement and share a CPU, whose speed may drift."""
     table = Table(title, 'in a second of CPU time')
     sessions = {name: Database(f'dbname={name}') for name in ('off', 'on')}
+    for db in sessions.values():
+        os.sched_setaffinity(db.conn.get_backend_pid(), {max(os.sched_getaffinity(0))})
     for _ in range(REPETITIONS):
-        for name in in_turn(sessions):
-            before(name)
-            with beside(name):
-                began = cpu(sessions[name])
-                for _ in range(times):
-                    between(name)
-                    sessions[name].run(text)
-                table.add(name, times / (cpu(sessions[name]) - began))
+        before()
+        began = {name: cpu(db) for name, db in sessions.items()}
+        for _ in range(times):
+            for name in in_turn(sessions):
+                between(name)
+                sessions[name].run(text)
+        for name, db in sessions.items():
+            table.add(name, times / (cpu(db) - began[name]))
     table.print(['off'])
 
 
@@ -69,14 +72,15 @@ def run(db):
     cached = others['on']
     cached.run('CREATE EXTENSION mlcache; SELECT mlcache.cache_results()')
 
-    def load(name):
-        for _ in range(2 if name == 'on' else 0):
+    def load():
+        for _ in range(3):
             cached.run(CLOSED)
 
     compare('A slow read that every write changes', CHANGING, 40,
             between=lambda name: others[name].run(SALE))
-    compare('A closed month, once a second beside 1,000 inserts a second', CLOSED, 2, load,
-            lambda name: time.sleep(1), selling)
+    with selling('off'), selling('on'):
+        compare('A closed month, once a second beside 1,000 inserts a second', CLOSED, 2, load,
+                lambda name: time.sleep(0.5))
     compare('Inserts of one row beside a slow entry', SALE, 4000, load)
     compare('Inserts of 1,000 rows beside a slow entry', BATCH, 30, load)
 
