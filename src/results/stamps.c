@@ -307,7 +307,7 @@ mlc_stamps_write(uint64 name, uint64 columns, MlcTick tick)
 
 /* Evicts by the clock algorithm.  A way with a commit under way stays. */
 static pg_noinline void
-give_way(uint64 name)
+give_way(uint64 name, uint64 columns)
 {
 	StampBucket *bucket = lock_bucket(name);
 	TagStamp   *rest = &bucket->stamps[REST];
@@ -324,6 +324,7 @@ give_way(uint64 name)
 			*stamp = *rest;
 			stamp->committing = 0;
 			stamp->pending = 0;
+			stamp->wanted = columns;
 			bucket->names[way] = WAY_NAME(name);
 			break;
 		}
@@ -357,7 +358,7 @@ mlc_stamps_read(uint64 name, uint64 columns)
 		if (unlikely(version % 2 != 0 || version != pg_atomic_read_u32(&bucket->version)))
 			continue;
 		if (stamp == &bucket->stamps[REST])
-			give_way(name);
+			give_way(name, columns);
 		else if (!stamp->used || (columns & ~stamp->wanted) != 0)
 		{
 			stamp->used = true;
