@@ -74,6 +74,7 @@ SKIP:
 	sql("CREATE EXTENSION postgis; ALTER DATABASE postgres SET session_preload_libraries = 'postgis-3'");
 	MlcScenes::run(<<'SCENES');
 # PostGIS is cached, but not its estimates [results-libraries]
+a: SET search_path = SCENE, public
 a: CREATE TABLE g AS SELECT public.ST_Point(n, n) AS p FROM generate_series(1, 10) n; ANALYZE g
 a: SELECT public.ST_Extent(p) FROM g
 a=

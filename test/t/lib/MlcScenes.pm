@@ -133,6 +133,9 @@ sub run
 	{
 		my ($head, @steps) = split /\n(?!\t)/, $scene;
 		my ($title, $safeguard) = $head =~ /^# (.*?)(?: \[(.*)\])?$/;
+
+		# From PostgreSQL 19 on, this setting cannot be turned off.
+		next if $scene =~ /standard_conforming_strings = off/ && observe($primary, 'SHOW server_version_num') >= 190000;
 		my ($plain) = play(\@steps, 'off');
 
 		is(join("\n", play(\@steps, 'on')), $plain, $title);
