@@ -193,7 +193,7 @@ mlc_pg_of()
 }
 
 # What apt is configured with; the archive is the same for every suite.
-mlc_mirror()					# "" or "-security"
+mlc_mirror()					# "", "-updates" or "-security"
 {
 	local codename
 

@@ -7,17 +7,17 @@
 # the system's stay as they are.
 fetch_package_source()			# PACKAGE; sets "source"
 {
-	local package=$1 apt dir=$MLC_WORK/source version mirror security got=
+	local package=$1 apt dir=$MLC_WORK/source version mirror suite got=
 
 	mkdir -p "$dir/lists/partial" "$dir/archives/partial" "$dir/parts"
 	# shellcheck disable=SC1091
 	. /etc/os-release
-	mirror=$(mlc_mirror "") && security=$(mlc_mirror -security) || return 1
-	cat >"$dir/sources.list" <<-LIST
-		deb-src $mirror $VERSION_CODENAME main
-		deb-src $mirror $VERSION_CODENAME-updates main
-		deb-src $security $VERSION_CODENAME-security main
-	LIST
+	# Only a released Debian has all three.
+	for suite in "" -updates -security; do
+		if mirror=$(mlc_mirror "$suite"); then
+			echo "deb-src $mirror $VERSION_CODENAME$suite main"
+		fi
+	done >"$dir/sources.list"
 	apt=(-q -o Dir::Etc::sourcelist="$dir/sources.list" -o Dir::Etc::sourceparts="$dir/parts"
 		-o Dir::State::lists="$dir/lists" -o Dir::Cache="$dir" -o APT::Sandbox::User=root
 		-o Acquire::Retries=3)

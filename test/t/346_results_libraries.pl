@@ -115,7 +115,7 @@ a! SELECT public.alias('app.tenant', true)
 a!
 b!
 
-# contrib is cached, but not what depends on a switch of the session [results-libraries]
+# contrib is cached, but not what depends on a switch of the session
 a: SELECT public.max(id::text::public.citext), '978-0-393-04002-9'::public.isbn FROM t
 a:
 a=
