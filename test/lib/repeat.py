@@ -76,7 +76,7 @@ class Session:
         if kind == b"N" and answer.statements == 0:
             answer.notices.append(message)
             return b"" if answer.first else message
-        if kind in b"TDC":
+        if kind in b"TDC" and self.request[:1] == b"Q":
             answer.held.append(message)
             return b""
         held, answer.held = b"".join(answer.held), []
