@@ -22,6 +22,7 @@
 #include "access/xlog.h"
 #include "access/xlogrecovery.h"
 #include "base/area.h"
+#include "base/atomic.h"
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/guc.h"
@@ -229,20 +230,11 @@ unlock_bucket(StampBucket *bucket)
 
 /* ---- writers ---- */
 
-static inline void
-raise_to(pg_atomic_uint64 *latest, MlcTick tick)
-{
-	uint64		known = pg_atomic_read_u64(latest);
-
-	while (known < tick && !pg_atomic_compare_exchange_u64(latest, &known, tick))
-		continue;
-}
-
 static void
 stamp_name(StampBucket *bucket, uint64 name, uint64 columns, MlcTick tick)
 {
 	Assert(columns != 0 && pg_atomic_read_u32(&bucket->version) % 2 == 1);
-	raise_to(&table->groups[mlc_stamps_group(name)], tick);
+	mlc_atomic_raise(&table->groups[mlc_stamps_group(name)], tick);
 	note_write(&bucket->stamps[way_of(bucket, name)], tick, columns);
 }
 
@@ -300,7 +292,7 @@ mlc_stamps_write(uint64 name, uint64 columns, MlcTick tick)
 
 	stamp_name(bucket, name, columns, tick);
 	unlock_bucket(bucket);
-	raise_to(&table->written, tick);
+	mlc_atomic_raise(&table->written, tick);
 }
 
 /* ---- readers ---- */
