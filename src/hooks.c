@@ -224,6 +224,7 @@ resources_released(ResourceReleasePhase phase, bool committed, bool top_level, v
 {
 	if (!top_level || !committed || phase != RESOURCE_RELEASE_AFTER_LOCKS)
 		return;
+	mlc_commit_enter_epilogue();
 	if (sends_invalidations)
 	{
 		sends_invalidations = false;
@@ -231,6 +232,7 @@ resources_released(ResourceReleasePhase phase, bool committed, bool top_level, v
 		mlc_results_end();
 	}
 	mlc_synchronous_wait();
+	mlc_commit_leave_epilogue();
 }
 
 /* PostgreSQL calls it six times for a statement, so only sessions that need it have it. */
@@ -264,7 +266,9 @@ transaction_event(XactEvent event, void *arg)
 		event == XACT_EVENT_PREPARE || event == XACT_EVENT_ABORT)
 	{
 		last_commit = XactLastCommitEnd;
+		mlc_commit_enter_epilogue();
 		after_transaction(event);
+		mlc_commit_leave_epilogue();
 	}
 	if (mlc_results_in_use)
 		mlc_results_end();

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * base/commit.h
- *	  Whether the commit of this transaction has anything to do for us.
+ *	  Whether the commit of this transaction has anything to do for us, and how far it has come.
  *
  *-------------------------------------------------------------------------
  */
@@ -21,5 +21,12 @@ extern MemoryContext mlc_commit_context(void);
 
 /* The commit has written its keys and tags into WAL, if it had any. */
 extern bool mlc_commit_is_logged;
+
+/*
+ * Around what may wait after a commit.  A process that finds the postmaster dead there would try to
+ * roll back, and send its client a PANIC.  Between these calls it ends as in a crash.
+ */
+extern void mlc_commit_enter_epilogue(void);
+extern void mlc_commit_leave_epilogue(void);
 
 #endif							/* MLC_BASE_COMMIT_H */

@@ -5,6 +5,7 @@ use FindBin;
 use lib "$FindBin::RealBin/lib";
 use MlcSession;
 use MlcTest;
+use PostgreSQL::Test::Utils;
 use Test::More;
 
 my $t = MlcTest->new('synchronous', no_tables => 1);
@@ -140,5 +141,26 @@ like($writer->ask('UPDATE plain SET n = 9'), qr/a server is down or paused/, 'th
 is(shown($reads{plain}), 9, 'but not before the other server has its change');
 
 $_->quit for $writer, $reader;
+
+# ---------- the postmaster is killed while commits wait ----------
+
+$t->sql('DROP SERVER second');
+$t->wait_applied;
+
+my @sessions = (hold_relay(), $t->hold('results-before-stamp'));
+my %waits = (plain => 'synchronous_apply = on', weak => "fault_points = 'results-before-stamp=wait'");
+
+for my $table (sort keys %waits)
+{
+	$writer = MlcSession->new($t);
+	push @sessions, $writer->{psql};
+	$pid = $writer->ask("CREATE TEMP TABLE own (); SET mlcache.$waits{$table}; SELECT pg_backend_pid()");
+	$writer->begin("UPDATE $table SET n = 10");
+	$t->is_soon("SELECT n, wait_event_type IN ('Extension', 'Lock') FROM $table, pg_stat_activity WHERE id = 1 AND pid = $pid",
+		'10|t', "a commit waits for $waits{$table}");
+}
+$t->node->crash_postmaster;
+$_->{run}->kill_kill for @sessions;
+unlike(slurp_file($t->node->logfile), qr/PANIC/, 'they end with the postmaster, and none is said to have failed');
 $t->stop;
 done_testing();

@@ -85,16 +85,6 @@ sub kill_child
 	$node->wait_for_log(qr/ready to accept/, $position);
 }
 
-# A new postmaster refuses to start until the processes of the old one have gone.
-sub kill_server
-{
-	my ($node) = @_;
-
-	$node->kill9;
-	MlcWait::wait_for('a start', sub { run_log([ 'pg_ctl', '-D', $node->data_dir, '-l', $node->logfile, 'start' ]) });
-	$node->_update_pid(1);
-}
-
 sub set_fault
 {
 	my ($fault) = @_;
@@ -124,7 +114,7 @@ start_history($primary, $standby, $cascade);
 let_hit('at first', $primary, $standby, $cascade);
 for my $node ($primary, MlcTest::LONG ? ($standby, $cascade) : ())
 {
-	for my $kill (\&kill_server, MlcTest::LONG ? \&kill_child : ())
+	for my $kill (\&MlcNode::crash_postmaster, MlcTest::LONG ? \&kill_child : ())
 	{
 		$kill->($node);
 		let_hit('after a kill of the ' . $node->name, $node, $cascade);

@@ -13,6 +13,7 @@ use Digest::MD5 qw(md5_hex);
 use Fcntl qw(LOCK_EX);
 use PostgreSQL::Test::Utils ();	# its functions would hide methods
 
+use MlcWait ();
 use MlcWire;
 
 my $run = \&PostgreSQL::Test::Utils::system_or_bail;
@@ -113,6 +114,17 @@ sub safe_psql
 	die "error running SQL: '$err'\nwhile running '$sql'" if $status != 0;
 	print "#### Begin standard error\n$err\n#### End standard error\n" if $err ne '';
 	return $out;
+}
+
+# Kills it and starts a new one, which refuses to start until the processes of the old one have gone.
+sub crash_postmaster
+{
+	my ($self) = @_;
+
+	$self->kill9;
+	MlcWait::wait_for('a start',
+		sub { PostgreSQL::Test::Utils::run_log([ 'pg_ctl', '-D', $self->data_dir, '-l', $self->logfile, 'start' ]) });
+	$self->_update_pid(1);
 }
 
 1;
