@@ -334,7 +334,7 @@ mlc_opaque_is_pure(Oid function)
 	Form_pg_proc form = tuple ? (Form_pg_proc) GETSTRUCT(tuple) : NULL;
 
 	if (form == NULL || form->prokind != PROKIND_FUNCTION || form->provolatile == PROVOLATILE_VOLATILE ||
-		mlc_opaque_judge(tuple) != MLC_OPAQUE_HARMLESS || takes(form, REGCLASSOID) || OidIsValid(mlc_opaque_hidden_table(function)))
+		mlc_opaque_judge(tuple) != MLC_OPAQUE_HARMLESS || takes(form, REGCLASSOID))
 		return false;
 	if (form->provolatile == PROVOLATILE_IMMUTABLE)
 		return true;

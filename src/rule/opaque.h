@@ -53,7 +53,8 @@ extern MlcOpaque mlc_opaque_judge(HeapTuple function);
 /*
  * Is it built in or trusted C, reads no table, clock, role or custom setting, and has no effect?  It may
  * depend on defined settings such as TimeZone, and may raise an error.  Aggregates are not.  A function
- * of arrays, ranges or rows also calls the comparisons of their elements.
+ * of arrays, ranges or rows also calls the comparisons of their elements.  One may read its
+ * mlc_opaque_hidden_table(), on which every entry that calls it depends.
  */
 extern bool mlc_opaque_is_pure(Oid function);
 

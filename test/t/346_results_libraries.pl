@@ -70,7 +70,7 @@ MlcScenes::run(do { local $/; <DATA> });
 
 SKIP:
 {
-	skip 'PostGIS is not installed', 4 unless sql("SELECT count(*) FROM pg_available_extensions WHERE name = 'postgis'");
+	skip 'PostGIS is not installed', 5 unless sql("SELECT count(*) FROM pg_available_extensions WHERE name = 'postgis'");
 	sql("CREATE EXTENSION postgis; ALTER DATABASE postgres SET session_preload_libraries = 'postgis-3'");
 	MlcScenes::run(<<'SCENES');
 # PostGIS is cached, but not its estimates [results-libraries]
@@ -91,6 +91,17 @@ a=
 a: UPDATE public.spatial_ref_sys SET proj4text = '+proj=merc +x_0=5' WHERE srid = 990000
 b!
 a: DELETE FROM public.spatial_ref_sys WHERE srid = 990000
+SCENES
+	local $MlcScenes::rechecks = 'recheck-slow';
+	MlcScenes::run(<<'SCENES');
+# a radius is rechecked, also by a session that has yet to read the coordinate system
+a: CREATE TABLE g AS SELECT 'POINT(0 0)'::public.geography AS p
+a: SELECT count(*) FROM g WHERE public.ST_DWithin(p, 'POINT(0 0.01)', 5000)
+a=
+a: INSERT INTO g VALUES ('POINT(50 50)')
+b=
+a: INSERT INTO g VALUES ('POINT(0 0.02)')
+c!
 SCENES
 }
 
