@@ -435,19 +435,25 @@ mlc_l1_largest_stamped(void)
 }
 
 bool
-mlc_l1_put_stamped(MlcHash128 key, const text * value, int64 saving)
+mlc_l1_put_stamped(MlcHash128 key, const text * head, const char *rest, int len, int64 saving)
 {
-	uint64		per_kb = (uint64) saving * 1024 / (sizeof(MlcLine) + sizeof(key) + VARSIZE(value));
+	Size		size = VARSIZE(head) + (Size) len;
+	uint64		per_kb = (uint64) saving * 1024 / (sizeof(MlcLine) + sizeof(key) + size);
 	const MlcLine like = {.db = MLC_L1_STAMPED,.worth = (uint8) pg_leftmost_one_pos64(per_kb | 1)};
 	int			number = mlc_partition_number(key.low);
-	bool		stored;
+	MlcLine    *line;
 
-	if (VARSIZE(value) > mlc_l1_largest_stamped())
+	if (size > mlc_l1_largest_stamped())
 		return false;
-	stored = mlc_store_put(mlc_partition_store(mlc_partition_begin(number)), key.low, &like, (char *) &key, sizeof(key),
-						   VARDATA(value), VARSIZE(value) - VARHDRSZ, "", 0, is_stale) != NULL;
+	line = mlc_store_put(mlc_partition_store(mlc_partition_begin(number)), key.low, &like, (char *) &key, sizeof(key),
+						 NULL, size - VARHDRSZ, "", 0, is_stale);
+	if (line != NULL)
+	{
+		memcpy(MLC_LINE_VALUE(line), VARDATA(head), line->vallen - len);
+		memcpy(MLC_LINE_VALUE(line) + line->vallen - len, rest, len);
+	}
 	mlc_partition_end(number);
-	return stored;
+	return line != NULL;
 }
 
 void

@@ -94,8 +94,8 @@ extern bool mlc_l1_fill(MlcL1Ticket *ticket, const char *key, uint32 keylen,
 /* A copy in the current context, or NULL. */
 extern text * mlc_l1_get_stamped(MlcHash128 key);
 
-/* A hit on it saves so many ns.  False if it has more than mlc_l1_largest_stamped() bytes. */
-extern bool mlc_l1_put_stamped(MlcHash128 key, const text * value, int64 saving);
+/* Joins two parts.  A hit saves so many ns.  False if it has more than mlc_l1_largest_stamped() bytes. */
+extern bool mlc_l1_put_stamped(MlcHash128 key, const text * head, const char *rest, int len, int64 saving);
 extern Size mlc_l1_largest_stamped(void);
 extern void mlc_l1_drop_stamped(MlcHash128 key);
 

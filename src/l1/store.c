@@ -413,7 +413,8 @@ mlc_store_put(MlcStore *store, uint64 hash, const MlcLine *like,
 	line->hash = (uint32) hash;
 	line->vallen = vallen;
 	line->keylen = keylen;
-	memcpy(MLC_LINE_VALUE(line), value, vallen);
+	if (value != NULL)
+		memcpy(MLC_LINE_VALUE(line), value, vallen);
 	memcpy(MLC_LINE_KEY(line), key, keylen);
 	memcpy(MLC_LINE_TAIL(line), tail, taillen);
 	link_line(store, line);

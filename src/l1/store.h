@@ -124,7 +124,8 @@ mlc_store_touch(MlcLine *line)
 /*
  * Puts a line there, in place of an older one of the key.  What is the
  * caller's is taken from like, and so is the tail, of which only the caller
- * knows the length.  NULL: too large, and there is none now.
+ * knows the length.  Without a value, the caller writes that into the line.
+ * NULL: too large, and there is none now.
  */
 extern MlcLine *mlc_store_put(MlcStore *store, uint64 hash, const MlcLine *like,
 							  const char *key, uint32 keylen,

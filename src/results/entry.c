@@ -173,12 +173,13 @@ mlc_entry_begin(MlcEntryLoad *load, MlcHash128 key)
 	mlc_recording_add(MLC_NAME_DATABASE(MyDatabaseId), MLC_COLUMNS_ALL);
 }
 
+/* All that stands before a value of this length. */
 static MlcEntry *
-make_entry(const MlcReadTag *tags, int ntags, const StringInfoData *recheck, const StringInfoData *clock, const char *value, int len)
+make_head(const MlcReadTag *tags, int ntags, const StringInfoData *recheck, const StringInfoData *clock, int len)
 {
 	Size		clock_len = clock ? MAXALIGN(clock->len) : 0;
-	Size		size = offsetof(MlcEntry, tags) + ntags * sizeof(MlcReadTag) + clock_len + len;
-	int			recheck_size = recheck && size + recheck->len <= mlc_l1_largest_stamped() ? recheck->len : 0;
+	Size		size = offsetof(MlcEntry, tags) + ntags * sizeof(MlcReadTag) + clock_len;
+	int			recheck_size = recheck && size + recheck->len + len <= mlc_l1_largest_stamped() ? recheck->len : 0;
 	MlcEntry   *entry = palloc0(size + recheck_size);
 
 	SET_VARSIZE(entry, size + recheck_size);
@@ -190,7 +191,6 @@ make_entry(const MlcReadTag *tags, int ntags, const StringInfoData *recheck, con
 	entry->clock_len = clock_len;
 	if (clock)
 		memcpy(mlc_entry_clock(entry), clock->data, clock->len);
-	memcpy(mlc_entry_value(entry), value, len);
 	return entry;
 }
 
@@ -201,7 +201,7 @@ put_lists(MlcHash128 key, MlcVary *vary, int64 saving)
 	const MlcEntry *earlier = get(key);
 
 	mlc_vary_add_lists(vary, earlier && earlier->ntags == 0 ? mlc_entry_value(earlier) : NULL);
-	(void) mlc_l1_put_stamped(key, (text *) make_entry(NULL, 0, NULL, NULL, vary->list.data, vary->list.len), saving);
+	(void) mlc_l1_put_stamped(key, (text *) make_head(NULL, 0, NULL, NULL, 0), vary->list.data, vary->list.len, saving);
 }
 
 static bool
@@ -272,7 +272,7 @@ mlc_entry_store(MlcEntryLoad *load, const char *value, int len)
 			load->statement->began_us = mlc_verified_now(true).time_us;
 		mlc_recheck_describe(&recheck, load->statement, load->recording, tags, ntags, load->tick);
 	}
-	entry = make_entry(tags, ntags, &recheck, &vary.clock, value, len);
+	entry = make_head(tags, ntags, &recheck, &vary.clock, len);
 	entry->tick = load->tick;
 	entry->open_ended = load->open_ended;
 	MLC_FAULT("results-before-store");
@@ -284,12 +284,12 @@ mlc_entry_store(MlcEntryLoad *load, const char *value, int len)
 	if (state != MLC_ENTRY_GOOD)
 		return mlc_reasons_of_entry(state, tags, ntags, load->recording->observed->relations);
 	if (load->dry_run)
-		return VARSIZE(entry) > mlc_l1_largest_stamped() ? MLC_TOO_LARGE : NULL;
+		return VARSIZE(entry) + (Size) len > mlc_l1_largest_stamped() ? MLC_TOO_LARGE : NULL;
 	if (load->generation == 0 || load->generation != mlc_mode_generation())
 		return "The cache was being switched on or off.";
 	if (has_old_catalogs(load->recording->observed))
 		return "DDL has changed what it uses since its session's last transaction.";
 	if (vary.list.len > 0)
 		put_lists(load->key, &vary, load->saving);
-	return mlc_l1_put_stamped(vary.key, (text *) entry, load->saving) ? NULL : MLC_TOO_LARGE;
+	return mlc_l1_put_stamped(vary.key, (text *) entry, value, len, load->saving) ? NULL : MLC_TOO_LARGE;
 }

@@ -28,6 +28,7 @@
 #include "nodes/nodeFuncs.h"
 #include "record/conditions.h"
 #include "record/observe.h"
+#include "results/admission.h"
 #include "results/hit.h"
 #include "results/miss.h"
 #include "results/sample.h"
@@ -40,6 +41,9 @@
 
 /* Of each shape, the audit knows the first loads and then one in so many. */
 #define SAMPLED 64
+
+/* Likewise for the rows of a load whose sending is timed. */
+#define TIMED_ROWS 17
 
 /* It lives in its recording's memory. */
 typedef struct MlcStatementLoad
@@ -57,6 +61,8 @@ typedef struct MlcStatementLoad
 	int64		cpu_before;		/* ns */
 	int64		blocks_before;	/* read from outside shared buffers */
 	StringInfoData rows;
+	uint64		nrows;
+	MlcRunCost	sending;		/* of one */
 } MlcStatementLoad;
 
 MlcStatementLoad *mlc_loading = NULL;
@@ -258,11 +264,13 @@ pass_row(TupleTableSlot *slot, DestReceiver *self)
 {
 	MlcStatementLoad *load = (MlcStatementLoad *) self;
 	MemoryContext old;
+	bool		is_timed = ++load->nrows <= TIMED_ROWS || load->nrows % TIMED_ROWS == 0;
 	bool		wants_more;
+	int64		began;
 
 	if (load->entry.recording->refusal)
 		return load->client->receiveSlot(slot, load->client);
-	load->spent_ns += mlc_clock_ns();
+	began = is_timed ? mlc_clock_ns() : 0;
 	old = MemoryContextSwitchTo(GetPerTupleMemoryContext(load->query->estate));
 	if (!mlc_tuples_append(&load->rows, slot, mlc_l1_largest_stamped()))
 		mlc_recording_refuse(MLC_TOO_LARGE);
@@ -270,7 +278,15 @@ pass_row(TupleTableSlot *slot, DestReceiver *self)
 	wants_more = load->client->receiveSlot(slot, load->client);
 	if (!wants_more)
 		mlc_recording_refuse("Its client has gone.");
-	load->spent_ns -= mlc_clock_ns();
+	if (is_timed)
+	{
+		int64		time = mlc_clock_ns() - began;
+
+		mlc_admission_measure(&load->sending, time);
+		load->spent_ns -= time;
+	}
+	else
+		load->spent_ns -= load->sending.time;
 	return wants_more;
 }
 
@@ -380,6 +396,7 @@ store(MlcStatementLoad *load)
 	const char *refusal;
 
 	load->spent_ns += mlc_clock_ns();
+	load->spent_ns = Max(load->spent_ns, load->planning_ns);
 	leave_out_waits(load);
 	rows->locks_more = locks_more;
 	rows->generic = load->is_planned && load->query->params != NULL;

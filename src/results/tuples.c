@@ -25,18 +25,28 @@
 /* A row without columns takes a byte too, or it could not be counted. */
 #define NULLS_SIZE(desc) ((desc)->natts / BITS_PER_BYTE + 1)
 
-static void
+/* Adds so many bytes, and returns the first. */
+static inline char *
+extend(StringInfo out, Size len)
+{
+	if (unlikely(out->len + len >= (Size) out->maxlen))
+		enlargeStringInfo(out, (int) len);
+	out->len += (int) len;
+	return out->data + out->len - len;
+}
+
+static inline void
 pad_to(StringInfo out, Size len)
 {
 	while ((Size) out->len < len)
-		appendStringInfoCharMacro(out, '\0');
+		*extend(out, 1) = '\0';
 }
 
 static void
 append_aligned(StringInfo out, const void *data, Size len)
 {
 	pad_to(out, MAXALIGN(out->len));
-	appendBinaryStringInfo(out, data, (int) len);
+	memcpy(extend(out, len), data, len);
 	pad_to(out, MAXALIGN(out->len));
 }
 
@@ -57,28 +67,33 @@ mlc_tuples_begin(StringInfo out, TupleDesc desc)
 }
 
 /* The value is not NULL, and not stored out of line. */
-static void
+static inline void
 append_value(StringInfo out, Form_pg_attribute column, Datum value)
 {
 	char	   *data = DatumGetPointer(value);
-	Datum		word;
 
 	if (column->attbyval)
 	{
+		Datum		word;
+
 		store_att_byval(&word, value, column->attlen);
-		appendBinaryStringInfo(out, (char *) &word, column->attlen);
+		memcpy(extend(out, column->attlen), &word, column->attlen);
 	}
 	else if (column->attlen == -1 && column->attstorage != TYPSTORAGE_PLAIN && VARATT_CAN_MAKE_SHORT(data))
 	{
-		SET_VARSIZE_SHORT(&word, VARATT_CONVERTED_SHORT_SIZE(data));
-		appendBinaryStringInfo(out, (char *) &word, VARHDRSZ_SHORT);
-		appendBinaryStringInfo(out, VARDATA(data), (int) VARSIZE(data) - VARHDRSZ);
+		Size		size = VARATT_CONVERTED_SHORT_SIZE(data);
+		char	   *copy = extend(out, size);
+
+		SET_VARSIZE_SHORT(copy, size);
+		memcpy(copy + VARHDRSZ_SHORT, VARDATA(data), size - VARHDRSZ_SHORT);
 	}
 	else
 	{
+		Size		size = datumGetSize(value, false, column->attlen);
+
 		Assert(column->attlen != -1 || !VARATT_IS_EXTERNAL(data));
 		pad_to(out, att_align_datum(out->len, column->attalign, column->attlen, value));
-		appendBinaryStringInfo(out, data, (int) datumGetSize(value, false, column->attlen));
+		memcpy(extend(out, size), data, size);
 	}
 }
 
