@@ -155,7 +155,7 @@ mlc_tags_flag(uint64 flags)
 void
 mlc_tags_name_row(Relation relation, TupleTableSlot *old, TupleTableSlot *new)
 {
-	mlc_writes_row(relation, old, new, true);
+	(void) mlc_writes_row(relation, old, new, true);
 	mlc_tags_flag(0);
 }
 

@@ -157,6 +157,15 @@ mlc_ring_want(uint64 relation, MlcRingHint hint)
 	}
 }
 
+void
+mlc_ring_unwant(uint64 relation, uint64 columns)
+{
+	MlcRingHint *shared = &ring->hints[relation % TABLES];
+
+	if ((shared->read & columns) != 0)
+		shared->read &= ~columns;
+}
+
 /* ---- writers ---- */
 
 /* The records of a commit never wrap round the end. */

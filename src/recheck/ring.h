@@ -43,6 +43,9 @@ extern MlcRingHint mlc_ring_hint(uint64 relation);
 /* Widens the hint, and keeps it until the next commit of the table is overwritten. */
 extern void mlc_ring_want(uint64 relation, MlcRingHint hint);
 
+/* No entry that reads these columns is left. */
+extern void mlc_ring_unwant(uint64 relation, uint64 columns);
+
 /* Copies a list of MlcRingRows in, before their commit is visible.  False if there is no room. */
 extern bool mlc_ring_begin_commit(List *tables);
 

@@ -32,7 +32,15 @@
 static Datum
 name_row(ExprState *condition, ExprContext *context, bool *isnull)
 {
-	MLC_SPEND(mlc_writes_row(condition->evalfunc_private, context->ecxt_innertuple, context->ecxt_outertuple, false));
+	ResultRelInfo *target = condition->evalfunc_private;
+	TriggerDesc *triggers = target->ri_TrigDesc;
+	bool		wants_more;
+
+	MLC_SPEND(wants_more = mlc_writes_row(target->ri_RelationDesc, context->ecxt_innertuple, context->ecxt_outertuple, false));
+
+	/* The executor fetches each old row again for a trigger. */
+	if (!wants_more && triggers->numtriggers == 1)
+		triggers->trig_insert_after_row = triggers->trig_update_after_row = triggers->trig_delete_after_row = false;
 	*isnull = false;
 	return BoolGetDatum(false);
 }
@@ -82,7 +90,7 @@ add_trigger(ResultRelInfo *target, EState *estate)
 	condition = makeNode(ExprState);
 	condition->flags = EEO_FLAG_IS_QUAL;
 	condition->evalfunc = name_row;
-	condition->evalfunc_private = relation;
+	condition->evalfunc_private = target;
 	target->ri_TrigWhenExprs = extended(target->ri_TrigWhenExprs, n, sizeof(ExprState *));
 	target->ri_TrigWhenExprs[n] = condition;
 	target->ri_TrigFunctions = extended(target->ri_TrigFunctions, n, sizeof(FmgrInfo));

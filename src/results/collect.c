@@ -133,7 +133,7 @@ name_values(MlcCollected *table, const MlcWatched *watched, MlcWrittenRow *write
 	names = mlc_watched_names(watched, write, &count);
 	for (int i = 0; i < count; i++)
 		add_value(table, names[i], write->columns);
-	table->named_rows += table->nvalues > before;
+	table->named_rows += table->nvalues > before || write->keys == 0;
 	table->unnamed |= ~write->keys;
 }
 
@@ -162,6 +162,7 @@ mlc_collect_row(MlcCollected *table, Relation relation, TupleTableSlot *old, Tup
 	if ((write.columns & read) == 0 || table->named_rows >= MLC_WATCHED_ROWS || table->nvalues > MLC_WATCHED_NAMES ||
 		all_values > MAX_VALUES)
 	{
+		table->overflowed |= write.columns & read;
 		mlc_collect_unseen(table, write.columns);
 		return;
 	}
@@ -179,4 +180,11 @@ mlc_collect_forget(void)
 {
 	mlc_collected = NIL;
 	all_values = 0;
+}
+
+void
+mlc_collect_drop_hints(const MlcCollected *table)
+{
+	mlc_hints_drop(mlc_readtag_unseen(table->relation), table->overflowed);
+	mlc_ring_unwant(table->relation, table->overflowed);
 }

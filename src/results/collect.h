@@ -26,12 +26,13 @@ typedef struct MlcCollected
 	uint64		unlogged;
 	uint64		revised;
 
+	uint64		overflowed;		/* those of "unseen" that entries read */
 	uint64		unnamed;		/* keys */
 	MlcReadTag *values;
 	int			nvalues;
 	int			values_size;
-	int			named_rows;		/* that have added values since the last
-								 * overflow */
+	int			named_rows;		/* since the last overflow, but those that
+								 * only repeat values */
 	int64		rows;			/* all that were shown */
 	int64		queued;			/* by the trigger of a watched table */
 } MlcCollected;
@@ -50,6 +51,9 @@ extern void mlc_collect_row(MlcCollected *table, Relation relation, TupleTableSl
 
 /* Gives up telling apart the rows that change no more than these columns. */
 extern void mlc_collect_unseen(MlcCollected *table, uint64 columns);
+
+/* Before the commit.  It outdates every entry that reads an unseen column, so later writers need not follow those. */
+extern void mlc_collect_drop_hints(const MlcCollected *table);
 
 /* At the end of the transaction. */
 extern void mlc_collect_forget(void);

@@ -6,8 +6,9 @@
  * Writers leave out what no hint asks for, and stamp a tag that says so.  So a hint that is late,
  * lost or wrong costs hits or time, and never a wrong result.  test/model/stamps.py checks that.
  *
- * Nobody knows when a table's last entry has gone.  So a hint ages by the rows that writers follow
- * for it, and loses the columns that no reader has asked for in two generations.
+ * A write that outdates all entries drops their hint, but otherwise nobody knows when the last has
+ * gone.  So a hint ages by the rows that writers follow for it, and loses the columns that no
+ * reader has asked for in two generations.
  *
  * Locks: none.  A reader writes only what is missing, and a writer once in many rows.
  *
@@ -104,4 +105,15 @@ mlc_hints_use(uint64 name)
 		hint->current = 0;
 	}
 	return hint->current | hint->previous;
+}
+
+void
+mlc_hints_drop(uint64 name, uint64 columns)
+{
+	ColumnHint *hint = cell_for(name);
+
+	if (hint->name != name || ((hint->current | hint->previous) & columns) == 0)
+		return;
+	hint->current &= ~columns;
+	hint->previous &= ~columns;
 }

@@ -24,4 +24,7 @@ extern uint64 mlc_hints_read(uint64 name);
 /* The same for a writer that is about to spend time on a row for their sake. */
 extern uint64 mlc_hints_use(uint64 name);
 
+/* No entry with these columns is left. */
+extern void mlc_hints_drop(uint64 name, uint64 columns);
+
 #endif							/* MLC_RESULTS_HINTS_H */

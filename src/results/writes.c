@@ -195,7 +195,7 @@ count_row(WrittenTable *table)
 	writes.rows++;
 }
 
-void
+bool
 mlc_writes_row(Relation relation, TupleTableSlot *old, TupleTableSlot *new, bool watched)
 {
 	const MlcWatched *open = mlc_watched(relation);
@@ -206,6 +206,7 @@ mlc_writes_row(Relation relation, TupleTableSlot *old, TupleTableSlot *new, bool
 		count_row(table);
 	table->collected->watched |= watched;
 	mlc_collect_row(table->collected, relation, old, new);
+	return table->collected->unseen != MLC_COLUMNS_ALL;
 }
 
 void
@@ -409,6 +410,8 @@ static void
 name_collected(const MlcCollected *table, bool in_ring)
 {
 	add_tag(mlc_readtag_unseen(table->relation), table->unseen);
+	if (table->overflowed != 0)
+		mlc_collect_drop_hints(table);
 	if (((table->logged | table->unlogged) & ~table->unseen) == 0)
 		return;
 	add_tag(mlc_readtag_unnamed(table->relation), table->unnamed);

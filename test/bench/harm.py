@@ -19,6 +19,7 @@ SCHEMA = f"""
     CREATE TABLE wide_log (id int PRIMARY KEY, v int DEFAULT 0, {WIDE}) WITH (fillfactor = 50);
     CREATE TABLE item (LIKE log INCLUDING ALL) WITH (fillfactor = 50);
     CREATE TABLE wide_item (LIKE wide_log INCLUDING ALL) WITH (fillfactor = 50);
+    CREATE TABLE purged (id int);
     CREATE TABLE batch (LIKE wide_log INCLUDING ALL);
     INSERT INTO log SELECT generate_series(0, 19999); INSERT INTO item TABLE log;
     INSERT INTO wide_log SELECT generate_series(0, 1999); INSERT INTO wide_item TABLE wide_log;
@@ -48,6 +49,8 @@ SUM = 'SELECT sum(v) FROM item WHERE v <> -1 - {n}'
 JOIN = 'SELECT sum(b.v) FROM item a JOIN item b ON b.id = a.id + 7 WHERE a.id < 900 AND a.v >= -{n}'
 LIST = 'SELECT * FROM item WHERE id < 3000 AND v >= -{n} ORDER BY v, -id'
 CALLS = 'SELECT sum(value_of(id)) FROM item WHERE id < 900 AND v >= -{n}'
+TOKEN = "SELECT set_config('app.token', to_json(array_fill({n}, ARRAY[200]))::text, false)"
+BY_CLAIM = "SELECT * FROM item WHERE id = (current_setting('app.token')::jsonb ->> 0)::int"
 CASES = [
     Case('Unread: insert a row', .97, 'INSERT INTO log VALUES (20000 + {n})', 200),
     Case('Unread: update a row', .97, UPDATE % 'log', 200),
@@ -58,11 +61,15 @@ CASES = [
     Case('Unread: COPY', .97, "COPY batch (id) FROM PROGRAM 'seq 2000'", 1, 'TRUNCATE batch'),
     Case('Unread: delete large indexed values', .97, 'DELETE FROM document', 1,
          'TRUNCATE document; INSERT INTO document TABLE source'),
+    Case('Read once: delete 100,000 rows', .97, 'DELETE FROM purged', 1,
+         'TRUNCATE purged; INSERT INTO purged SELECT generate_series(1, 100000)',
+         first=READ % 'purged' * 3),
     Case('With entries: update a row', .95, UPDATE % 'item', 200, READ % 'item' * 3),
     Case('With entries: update a row of 60 columns', .95, UPDATE % 'wide_item', 200,
          READ % 'wide_item' * 3),
     Case('Never repeated: a row', .97, 'SELECT * FROM item WHERE id = 5 AND v >= -{n}', 300),
     Case('Never repeated: a sum', .97, SUM, 3),
+    Case('Never repeated: a token of 1 kB', .97, BY_CLAIM, 300, each_run=TOKEN),
     Case('Always outdated: a row', .97, 'SELECT v FROM item WHERE id = 1', 100, each_run=WRITE),
     Case('Always outdated: a sum', .97, 'SELECT sum(v) FROM item', 3, each_run=WRITE),
     Case('Always outdated: 900 calls', .97, CALLS.format(n=0), 3, each_run=WRITE),
