@@ -65,6 +65,7 @@ sub on_both
 
 	push @story, ($session->{name} // 'owner') . ": $sql";
 	differ($cached, $plain) if $cached ne $plain;
+	return $plain;
 }
 
 sub connect_to
@@ -89,9 +90,10 @@ sub change
 	my ($session) = @_;
 	my $sql = MlcFunctions::change($program, values %{ $session->{settings} });
 	my ($setting) = $sql =~ /^SET (\S+)/;
+	my $answer = on_both($setting ? $session : \%owner, $sql);
 
-	$session->{settings}{$setting} = $sql if $setting;
-	on_both($setting ? $session : \%owner, $sql);
+	# PostgreSQL 19 refuses to turn standard_conforming_strings off.
+	$session->{settings}{$setting} = $sql if $setting && $answer !~ /ERROR/;
 }
 
 sub hits { return ask($owner{cached}, 'SELECT hits FROM mlcache.stat_result_totals') }
