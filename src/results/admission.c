@@ -4,7 +4,7 @@
  *	  Whether a miss is worth a load, by what its shape has cost and saved.
  *
  * Each shape has an account.  Hits pay in what they save, lookups and loads take out what they
- * cost beyond a plain run, and an overdrawn shape loads nothing.  A slow miss also pays in a 64th
+ * cost beyond a plain run, and an overdrawn shape loads nothing.  A slow miss also pays in a 128th
  * of a plain run.  That bounds what a shape without hits can lose, and lets one whose loads cost
  * next to nothing go on trying.
  *
@@ -26,7 +26,7 @@
 #define RECORDING (4 * US)		/* at least */
 #define COLD_START (2000 * US)	/* what empty caches add to a session's first
 								 * run */
-#define TOLERANCE 64
+#define TOLERANCE 128
 #define FUTILE 8				/* misses */
 #define CONTROL 8				/* one in so many new keys always waits */
 #define RECENT_KEYS 32
@@ -169,10 +169,11 @@ mlc_admission_refused(MlcAccount *account, const MlcRunCosts *costs)
 	account->balance -= overhead(costs) + 8 * LOOKUP;
 }
 
+/* The only load so far may have been a cold one, whose overhead would pay for thousands of lookups. */
 void
 mlc_admission_retry(MlcAccount *account, const MlcRunCosts *costs)
 {
-	account->balance = 100 * LOOKUP + 2 * overhead(costs) - credit(costs);
+	account->balance = 100 * LOOKUP + 2 * Min(overhead(costs), plain_time(costs) / 2) - credit(costs);
 }
 
 int64
