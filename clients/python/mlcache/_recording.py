@@ -72,12 +72,14 @@ async def record(session: Session, loads: tuple[Load, ...], query: Any,
         query = (route.encode() + query + comment.encode() if isinstance(query, bytes)
                  else route + query + comment)
     async with session.lock:
-        head, old, before, session.inside = session.head, session.last, session.inside, True
+        head, old, before = session.head, session.last, session.inside
         was_open = session.status() != IDLE
         try:
+            session.inside = True
             result = await execute(query)
         finally:
-            session.inside, session.used = before, time.monotonic()
+            session.inside = before     # before any call, in which a time limit may strike
+            session.used = time.monotonic()
             session.hear()
             look_again()
         if loads:

@@ -148,7 +148,7 @@ class Session:
         if self.is_mute or self.is_closed() or self.head == (
                 head := self.parameter("mlcache") or ""):
             return
-        self.head, report = head, None
+        report = None
         look_again()
         if head:
             _, flags, floor, count, _, idle = head.split()[:6]
@@ -162,7 +162,7 @@ class Session:
                 if GAVE_UP in flags:
                     self.tracker.warn("a commit gave up waiting for Redis",
                                       "this process reads from PostgreSQL until it has arrived")
-        self.last = report
+        self.last, self.head = report, head     # at the end, since a time limit may strike above
 
     def is_pooled(self) -> bool:
         return bool(self.last and POOLED in self.last.flags)

@@ -4,6 +4,8 @@ import contextvars
 import dataclasses
 import datetime
 import functools
+import inspect
+import itertools
 import os
 import pathlib
 import signal
@@ -11,12 +13,11 @@ import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from unittest import mock
 
 import celery.exceptions
 import freezegun
 import psycopg
-import redis
+import psycopg2
 
 import mlcache
 import tasks
@@ -57,6 +58,23 @@ def expire(*_):
     signal.raise_signal(signal.SIGUSR1)
 
 
+@contextlib.contextmanager
+def expiring_at(step):
+    """Python runs a signal's handler as a function begins, and after a call of C."""
+    def count(frame, event, _):
+        is_ours = frame.f_globals["__name__"].startswith("mlcache")
+        begins = event == "call" and not frame.f_code.co_flags & inspect.CO_GENERATOR
+        if is_ours and (begins or event == "c_return") and next(steps) == step:
+            expire()
+
+    steps = itertools.count()
+    sys.setprofile(count)
+    try:
+        yield
+    finally:
+        sys.setprofile(None)
+
+
 class Guest(Case):
     def setUp(self):
         super().setUp()
@@ -68,7 +86,8 @@ class Guest(Case):
             mlcache.Cache(url, self.connection, dataclasses.replace(OPTIONS, **options)))
 
     def name(self):
-        return self.connection.execute(NAME).fetchone()[0]
+        (cursor := self.connection.cursor()).execute(NAME)
+        return cursor.fetchone()[0]
 
     def output(self, *arguments, typed=""):
         done = subprocess.run([sys.executable, *arguments], input=typed, text=True,
@@ -121,23 +140,22 @@ class TimeLimits(Guest):
                 threading.main_thread().ident, signal.SIGUSR1))).start()
             read()
 
-    def test_a_reply_that_is_still_to_come_answers_no_other_call(self):
+    def test_the_session_is_known_wherever_one_strikes(self):
         self.limit()
-        client = redis.Redis.from_url(f"unix://{WIRE.path}", socket_timeout=PATIENCE)
-        read = self.cache_with(client, vary=()).memoize()(lambda value: self.name() and value)
-        read("a"), read("b")
-        parse = redis.Redis.parse_response
-        with contextlib.ExitStack() as held:
-            def parse_response(*arguments):
-                if arguments[2] == "FCALL":
-                    steps.pop(0)()
-                return parse(*arguments)
-
-            steps = [expire, held.close]
-            held.enter_context(WIRE.holding(b"mlc_get"))
-            held.enter_context(mock.patch.object(redis.Redis, "parse_response", parse_response))
-            self.assertRaises(TimeIsUp, read, "a")
-            self.assertEqual(read("b"), "b")
+        for driver in psycopg, psycopg2:
+            self.connection = connection = self.enterContext(contextlib.closing(driver.connect("")))
+            self.cache = self.cache_with(vary=())
+            read = self.cache.memoize()(self.name)
+            for step in itertools.count():
+                connection.cursor().execute("SET search_path = public")
+                connection.commit()
+                self.assertEqual(read(), "shoe")
+                with contextlib.suppress(TimeIsUp), expiring_at(step):
+                    connection.cursor().execute("SET LOCAL search_path = other")
+                    connection.commit()
+                    break
+                self.assertEqual(read(), self.name(), f"{driver.__name__}, step {step}")
+            self.assertGreater(self.cache.stats()["hits"], step)
 
     def test_one_that_was_caught_is_not_raised_again(self):
         self.limit()

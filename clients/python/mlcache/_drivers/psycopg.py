@@ -20,6 +20,8 @@ JSONB = 3802
 
 
 class PsycopgSession(Session):
+    is_heard = True     # not during an exchange, nor if a time limit has cut its end short
+
     def status(self) -> int:
         status: int = self.connection.pgconn.transaction_status
         return IDLE if status > FAILED else status
@@ -28,7 +30,11 @@ class PsycopgSession(Session):
         return (self.connection.pgconn.parameter_status(name.encode()) or b"").decode()
 
     def known(self) -> Report | None:
-        return None if self.is_closed() else self.last
+        if self.is_closed():
+            return None
+        if not (self.is_heard or self.connection.lock.locked()):
+            self.hear()
+        return self.last
 
     def decoders(self) -> list[object]:
         loaders = self.connection.adapters._loaders[0]
@@ -64,10 +70,12 @@ class PsycopgSession(Session):
         if not self.head and (request := self.request()) and self.can_ask():
             yield from self.exchange(request)
             self.requested(request)
+        self.is_heard = False
         try:
             return (yield from steps)
         finally:
             self.hear()
+            self.is_heard = True
             look_again()
 
 
