@@ -7,16 +7,16 @@ from typing import (Any, AsyncGenerator, AsyncIterator, Awaitable, Callable, Cor
 
 import redis
 import redis.asyncio as driver
-from redis.exceptions import ResponseError
+from redis.exceptions import AskError
 
 from ._base import BaseCache, Taker
 from ._database import lend, own_connection
+from ._exchanges import Commands, Exchanges, Link
 from ._gather import Gatherer
-from ._io import (PURPOSE, REDIS_ERRORS, Argument, Batch, Job, Params, Receive, Unsent, columns,
-                  plain, published)
+from ._io import PURPOSE, REDIS_ERRORS, Argument, Batch, Job, Params, Receive, columns, published
 from ._locks import BaseLock
 from ._options import Options
-from ._redis import own_client, pools_of, timeout_of
+from ._redis import node_of, own_client, pools_of, timeout_of
 
 T = TypeVar("T")
 
@@ -81,7 +81,7 @@ class LoopClient:
             await pool.disconnect()
 
 
-class AsyncIo:
+class AsyncIo(Exchanges):
     def __init__(self, redis: Any, database: Any, timeout: float) -> None:
         self.given = redis
         self.timeout = timeout_of(redis, timeout)
@@ -104,21 +104,6 @@ class AsyncIo:
 
     def direct(self, *command: Argument) -> None:
         return None
-
-    async def redis(self, *command: Argument) -> Any:
-        return plain(await cancellable((await self._here()).client.execute_command(*command)))
-
-    async def pipeline(self, key: str, commands: Sequence[Sequence[Argument]]) -> list[Any]:
-        replies = []
-        async with self.link(key) as link:
-            packed = link.pack_commands(commands)
-            await cancellable(link.send_packed_command(packed, check_health=False))
-            for _ in commands:
-                try:
-                    replies.append(plain(await link.read_response()))
-                except ResponseError as error:
-                    replies.append(error)
-        return replies
 
     async def masters(self, keys: Sequence[str]) -> list[str]:
         if not self.is_cluster:
@@ -144,32 +129,33 @@ class AsyncIo:
             with contextlib.suppress(*REDIS_ERRORS):    # they are given up either way
                 await pool.disconnect(inuse_connections=False)
 
-    @contextlib.asynccontextmanager
-    async def link(self, key: str = "") -> AsyncIterator[Any]:
+    async def _take(self, key: str, ask: AskError | None) -> Link:
+        pool = await self._pool(key, ask)
+        connection = await cancellable(pool.get_connection(*PURPOSE), undo=pool.release)
+        return Link(pool, connection, pool is getattr(self.given, "connection_pool", None))
+
+    async def _give_back(self, link: Link, is_finished: bool) -> None:
         try:
-            pool = await self._pool(key)
-            link = await cancellable(pool.get_connection(*PURPOSE), undo=pool.release)
-        except REDIS_ERRORS as error:
-            raise Unsent(str(error)) from error
-        try:
-            yield link
-        except BaseException:
-            await link.disconnect()     # else its next user might get our replies
-            raise
-        finally:
-            await pool.release(link)
+            if not is_finished:
+                await link.connection.disconnect()
+        finally:        # a second cancel only cuts short the wait for the closed socket
+            await link.pool.release(link.connection)
 
-    async def send(self, link: Any, *command: Argument) -> None:
-        await cancellable(link.send_command(*command, check_health=False))
+    async def _write(self, connection: Any, commands: Commands, check_health: bool) -> None:
+        packed = connection.pack_commands(commands)
+        await cancellable(connection.send_packed_command(packed, check_health))
 
-    async def reply(self, link: Any) -> Any:
-        return plain(await link.read_response())
+    async def _read(self, connection: Any) -> Any:
+        return await connection.read_response()
 
-    async def _pool(self, key: str) -> Any:
+    async def _route(self, *command: Argument) -> None:
+        await cancellable(self.given.execute_command(*command))
+
+    async def _pool(self, key: str, ask: AskError | None) -> Any:
         here = await self._here()
         if not self.is_cluster:
             return here.client.connection_pool
-        node = (await cancellable(here.client.initialize())).get_node_from_key(key)
+        node = node_of(await cancellable(here.client.initialize()), key, ask)
         if node.name not in here.node_pools:    # the nodes of a cluster have no pool to lend
             here.node_pools[node.name] = driver.ConnectionPool(
                 connection_class=node.connection_class, **node.connection_kwargs)

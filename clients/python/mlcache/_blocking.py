@@ -7,18 +7,17 @@ import weakref
 from typing import Any, AsyncIterator, Callable, Coroutine, Hashable, Iterable, Mapping, Sequence
 
 import redis as driver
-from redis.exceptions import ResponseError
+from redis.exceptions import AskError
 
 from ._base import BaseCache, Taker
 from ._database import lend, own_connection
 from ._direct import Direct
-from ._interrupts import let_through
-from ._io import (PURPOSE, REDIS_ERRORS, Argument, Batch, Job, Params, Receive, Unsent, columns,
-                  plain, published, run)
+from ._exchanges import Commands, Exchanges, Link
+from ._io import PURPOSE, Argument, Batch, Job, Params, Receive, columns, published, run
 from ._jobs import Worker
 from ._locks import BaseLock
 from ._options import Options
-from ._redis import own_client, pools_of, timeout_of
+from ._redis import node_of, own_client, pools_of, timeout_of
 
 _caches: weakref.WeakSet[BaseCache] = weakref.WeakSet()
 
@@ -30,12 +29,13 @@ def give_holds_back() -> None:
         run(cache._close_reader())
 
 
-class BlockingIo:
+class BlockingIo(Exchanges):
     def __init__(self, redis: Any, database: Any, timeout: float) -> None:
         self.given = redis
         self.client = own_client(driver, redis, timeout)
         self.timeout = timeout_of(redis, timeout)
         self.is_cluster = hasattr(self.client, "get_node_from_key")
+        self.nodes: dict[str, tuple[Any, Any]] = {}     # our client of each, and the given one
         self.database = database
         self.own_connection = own_connection(database)
         # Its connections are outside the pool, so they would not count toward a limit.
@@ -45,29 +45,6 @@ class BlockingIo:
 
     def direct(self, *command: Argument) -> Any:
         return self.short_way and self.short_way.call(command)
-
-    async def redis(self, *command: Argument) -> Any:
-        if self.client is self.given:       # a cluster or a custom pool, which routes for itself
-            return plain(self.client.execute_command(*command))
-        # If a signal's handler raises, execute_command() may leave a reply for the next caller.
-        async with self.link() as link:
-            link.send_command(*command)
-            try:
-                return plain(self.client.parse_response(link, command[0]))
-            except ResponseError as error:
-                refusal = error     # the link is still good
-        raise refusal
-
-    async def pipeline(self, key: str, commands: Sequence[Sequence[Argument]]) -> list[Any]:
-        replies = []
-        async with self.link(key) as link:
-            link.send_packed_command(link.pack_commands(commands), check_health=False)
-            for _ in commands:
-                try:
-                    replies.append(plain(link.read_response()))
-                except ResponseError as error:
-                    replies.append(error)
-        return replies
 
     async def masters(self, keys: Sequence[str]) -> list[str]:
         if not self.is_cluster:
@@ -92,33 +69,29 @@ class BlockingIo:
             if not isinstance(pool, driver.BlockingConnectionPool):
                 pool.disconnect(inuse_connections=False)
 
-    @contextlib.asynccontextmanager
-    async def link(self, key: str = "") -> AsyncIterator[Any]:
-        try:
-            pool = self._pool(key)
-            link = pool.get_connection(*PURPOSE)
-        except REDIS_ERRORS as error:
-            let_through(error)
-            raise Unsent(str(error)) from error
-        try:
-            yield link
-        except BaseException:
-            link.disconnect()     # else its next user might get our replies
-            raise
-        finally:
-            pool.release(link)
-
-    async def send(self, link: Any, *command: Argument) -> None:
-        link.send_command(*command, check_health=False)
-
-    async def reply(self, link: Any) -> Any:
-        return plain(link.read_response())
-
-    def _pool(self, key: str) -> Any:
-        client = self.client
+    async def _take(self, key: str, ask: AskError | None) -> Link:
+        client, given = self.client, self.given
         if self.is_cluster:
-            client = client.get_redis_connection(client.get_node_from_key(key))
-        return client.connection_pool
+            if (node := node_of(given, key, ask)).name not in self.nodes:
+                given = given.get_redis_connection(node)
+                self.nodes.setdefault(node.name, (own_client(driver, given, self.timeout), given))
+            client, given = self.nodes[node.name]
+        pool = client.connection_pool
+        return Link(pool, pool.get_connection(*PURPOSE), client is given)
+
+    async def _give_back(self, link: Link, is_finished: bool) -> None:
+        if not is_finished:
+            link.connection.disconnect()
+        link.pool.release(link.connection)
+
+    async def _write(self, connection: Any, commands: Commands, check_health: bool) -> None:
+        connection.send_packed_command(connection.pack_commands(commands), check_health)
+
+    async def _read(self, connection: Any) -> Any:
+        return connection.read_response()
+
+    async def _route(self, *command: Argument) -> None:
+        self.client.execute_command(*command)
 
     @contextlib.asynccontextmanager
     async def subscription(self, channel: str) -> AsyncIterator[Receive]:
@@ -166,8 +139,8 @@ class BlockingIo:
             worker.join()
         if self.short_way:
             self.short_way.close()
-        if self.client is not self.given:
-            for pool in pools_of(self.client):
+        for client, given in (self.client, self.given), *self.nodes.values():
+            for pool in () if client is given else pools_of(client):
                 pool.disconnect()
 
 

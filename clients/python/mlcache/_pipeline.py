@@ -41,7 +41,7 @@ class Pipeline:
         self.missed: set[str] = set()
 
     async def send(self, call: Call) -> Any:
-        """Sends one call through the driver, which follows a cluster's redirections."""
+        """Sends one call, and follows a cluster's redirections."""
         verb = self.verb(call.function)
         try:
             return await self.io.redis(verb, *call.words())

@@ -37,6 +37,11 @@ def own_client(driver: Any, given: Any, timeout: float) -> Any:
     return driver.Redis(connection_pool=pool)
 
 
+def node_of(cluster: Any, key: str, ask: Any) -> Any:
+    """The node that an AskError names, if the client knows it, or else the key's master."""
+    return ask and cluster.get_node(ask.host, ask.port) or cluster.get_node_from_key(key)
+
+
 def pools_of(client: Any) -> list[Any]:
     """The pools to close with a client that own_client() has made."""
     pool = client.connection_pool

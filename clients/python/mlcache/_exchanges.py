@@ -1,0 +1,119 @@
+"""Exchanges with Redis, in which no command gets the reply to another.
+
+A time limit may strike between a command and its reply, and redis-py then lends the connection
+again.  So no reply of its execute_command() is used.  We close a connection that we leave by an
+exception, and one that the application uses too must first echo a random word.
+"""
+import contextlib
+import os
+from typing import Any, AsyncIterator, Sequence
+
+from redis.exceptions import AskError, ClusterDownError, InvalidResponse, MovedError, ResponseError
+
+from ._interrupts import let_through
+from ._io import REDIS_ERRORS, Argument, Unsent, plain
+
+Commands = Sequence[Sequence[Argument]]
+REDIRECTIONS = 3
+
+
+class Link:
+    def __init__(self, pool: Any, connection: Any, is_shared: bool) -> None:
+        self.pool, self.connection = pool, connection
+        self.echo = os.urandom(8).hex() if is_shared else ""    # until it has come back
+        self.is_new = True
+
+
+class Exchanges:
+    """A part of both kinds of Io, which supply the first group of methods."""
+
+    is_cluster: bool
+
+    async def _take(self, key: str, ask: AskError | None) -> Link:
+        """A link to the node that ask names, or else to the key's master."""
+        raise NotImplementedError
+
+    async def _give_back(self, link: Link, is_finished: bool) -> None:
+        raise NotImplementedError
+
+    async def _write(self, connection: Any, commands: Commands, check_health: bool) -> None:
+        raise NotImplementedError
+
+    async def _read(self, connection: Any) -> Any:
+        raise NotImplementedError
+
+    async def _route(self, *command: Argument) -> None:
+        """Has the cluster's client send a command, which updates its map of the slots."""
+        raise NotImplementedError
+
+    @contextlib.asynccontextmanager
+    async def link(self, key: str = "", ask: AskError | None = None) -> AsyncIterator[Link]:
+        try:
+            link, is_finished = await self._take(key, ask), False
+        except REDIS_ERRORS as error:
+            let_through(error)
+            raise Unsent(str(error)) from error
+        try:
+            yield link
+            is_finished = True
+        finally:
+            await self._give_back(link, is_finished)
+
+    async def send(self, link: Link, *command: Argument) -> None:
+        await self._send(link, [command], check_health=False)
+
+    async def _send(self, link: Link, commands: Commands, check_health: bool) -> None:
+        if link.is_new and link.echo:
+            commands = [("ECHO", link.echo), *commands]
+        link.is_new = False
+        await self._write(link.connection, commands, check_health)
+
+    async def reply(self, link: Link) -> Any:
+        if link.echo:
+            try:
+                is_ours = plain(await self._read(link.connection)) == link.echo
+            except ResponseError as error:      # the ACLs may refuse it, which is an answer too
+                is_ours = "'echo'" in str(error).lower()
+            if not is_ours:
+                raise InvalidResponse("the pool has lent a connection with an unread reply")
+            link.echo = ""
+        return plain(await self._read(link.connection))
+
+    async def pipeline(self, key: str, commands: Commands,
+                       ask: AskError | None = None) -> list[Any]:
+        replies = []
+        async with self.link(key, ask) as link:
+            await self._send(link, commands, check_health=True)
+            for _ in commands:
+                try:
+                    replies.append(await self.reply(link))
+                except ResponseError as error:
+                    replies.append(error)
+        return replies
+
+    async def redis(self, *command: Argument) -> Any:
+        if not self.is_cluster:
+            return await self._call("", command, None)
+        key, ask = str(command[3 if command[0] in ("FCALL", "FCALL_RO") else 1]), None
+        for _ in range(REDIRECTIONS):
+            try:
+                return await self._call(key, command, ask)
+            except (MovedError, ClusterDownError):
+                ask = None
+            except AskError as error:
+                ask = error
+                continue
+            except ResponseError:
+                raise
+            except REDIS_ERRORS as error:
+                let_through(error)
+                ask = None
+            # This name is in the key's slot, and the ACLs of every reader cover it.
+            await self._route("GET", "mlc:state:" + (key if "}" in key else f"{{{key}}}"))
+        return await self._call(key, command, ask)
+
+    async def _call(self, key: str, command: Sequence[Argument], ask: AskError | None) -> Any:
+        *_, reply = await self.pipeline(key, [("ASKING",), command] if ask else [command], ask)
+        if isinstance(reply, ResponseError):
+            raise reply
+        return reply
