@@ -36,6 +36,7 @@ else:
 
 urlpatterns: list[object] = []
 works: dict[str, Callable[[str], object]] = {}      # each takes one of PATHS
+asking: list[float] = []    # this process' CPU seconds in each round trip to Redis
 
 
 def configure(cache: dict[str, object] | None) -> None:
@@ -93,6 +94,8 @@ def start(cache: dict[str, object] | None, decorated: bool) -> None:
         function = memoize(vary=tenant)(function) if decorated else function
         return lambda url: function(url, next(numbers))
 
+    if cache:
+        time_round_trips()
     if decorated:
         from mlcache.django import cache_view, memoize
         serving = urls.urlpatterns[-1]
@@ -123,10 +126,25 @@ def install() -> None:
     connection.cursor().execute("ANALYZE")
 
 
-def timed(work: str, url: str) -> tuple[float, object]:
+def time_round_trips() -> None:
+    from mlcache._direct import Link
+
+    def timed_ask(link: Link, command: bytes) -> object:
+        began = time.process_time()
+        reply = ask(link, command)
+        asking.append(time.process_time() - began)
+        return reply
+
+    ask = Link.ask
+    setattr(Link, "ask", timed_ask)
+
+
+def timed(work: str, url: str) -> tuple[float, float, object]:
+    """The seconds outside round trips to Redis, those inside, and the value."""
+    asking.clear()
     began = time.process_time()
     value = works[work](url)
-    return time.process_time() - began, value
+    return time.process_time() - began - sum(asking), sum(asking), value
 
 
 def round_trips(work: str) -> tuple[float, float]:

@@ -26,14 +26,15 @@ class Contender:
 
 
 def turn(work: str, contenders: dict[str, Contender]) -> dict[str, list[float]]:
-    """The ms of a call in Django, PostgreSQL and Redis.  All must give the same values."""
+    """The ms of a call in Django, PostgreSQL and round trips to Redis.  The values must agree."""
     spent: dict[str, list[list[float]]] = {name: [] for name in contenders}
     for url in demo.PATHS:
         values = set()
         for name in random.sample(list(contenders), len(contenders)):
             before = list(map(cpu, SERVERS))
-            seconds, value = contenders[name](demo.timed, work, url)
-            spent[name].append([seconds, *map(cpu_since, SERVERS, before)])
+            seconds, asking, value = contenders[name](demo.timed, work, url)
+            postgres, redis = map(cpu_since, SERVERS, before)
+            spent[name].append([seconds, postgres, redis + asking])
             values.add(value)
         assert len(values) == 1, f"the {work} of {url} differs from that without a cache"
     return {name: [1000 * statistics.mean(part) for part in zip(*calls)]
@@ -45,14 +46,17 @@ def compare(title: str, work: str, contenders: dict[str, Contender]) -> None:
         turn(work, contenders)
     before = {name: each(demo.outcomes) for name, each in contenders.items()}
     turns = [turn(work, contenders) for _ in range(int(sys.argv[1]))]
-    print(f"\n### {title}\n\n| | CPU, ms: Django | PostgreSQL | Redis | x the CPU | x the calls"
-          " | round trips: PostgreSQL | Redis | outcomes |\n" + "|---" * 9 + "|")
+    print(f"\n### {title}\n\n| | CPU, ms: Django | PostgreSQL | Redis, at both ends"
+          " | x the CPU | without Redis | x the calls | round trips: PostgreSQL | Redis"
+          " | outcomes |\n" + "|---" * 10 + "|")
     for name, contender in contenders.items():
         outcomes = dict(contender(demo.outcomes) - before[name])
         parts = map(statistics.median, zip(*(each[name] for each in turns)))
         costs = [sum(each[name]) / sum(each["no cache"]) for each in turns]
+        own = [sum(each[name][:2]) / sum(each["no cache"][:2]) for each in turns]
         print("|", " | ".join([
-            name, *(f"{ms:.2f}" for ms in parts), spread(costs), spread([1 / x for x in costs]),
+            name, *(f"{ms:.2f}" for ms in parts), spread(costs), spread(own),
+            spread([1 / x for x in costs]),
             *(f"{trips:.1f}" for trips in contender(demo.round_trips, work)), str(outcomes)]),
             "|", flush=True)
 
