@@ -1,8 +1,8 @@
-"""A short way to Redis for the blocking cache's reads of one key.
+"""A short way to Redis for the blocking cache's reads and fills of one key.
 
-redis-py's pool, packer and parser cost several times what Redis does for a hit.  So these reads
+redis-py's pool, packer and parser cost several times what Redis does for a hit.  So these calls
 use connections of their own, which redis-py only opens.  Anything unusual is left to redis-py,
-by sending the read again: that is harmless, since a lease goes to the same token twice.
+by sending the call again.  That is harmless: a lease goes to the same token twice, and fills once.
 """
 import os
 from typing import Any, BinaryIO, Sequence
@@ -10,7 +10,7 @@ from typing import Any, BinaryIO, Sequence
 from ._interrupts import let_through
 from ._io import Argument
 
-Reply = list[str | int]
+Reply = list[str | int] | str
 ARRAY, STRING, INTEGER, ERROR = b"*$:-"
 
 
@@ -22,25 +22,31 @@ class Link:
         self.file: BinaryIO = self.socket.makefile("rb")
 
     def ask(self, command: bytes) -> Reply | None:
-        """Returns a flat array, or an empty one for an error.  After None the link is useless."""
+        """Returns a string or flat array, which is empty for an error.  None ends the link."""
         self.socket.sendall(command)
         file = self.file
         line = file.readline()
-        if not line.endswith(b"\n") or line[0] != ARRAY:
-            return [] if line.endswith(b"\n") and line[0] == ERROR else None
-        reply: Reply = []
+        if not line.endswith(b"\n"):
+            return None
+        if line[0] == STRING:
+            return self._string(int(line[1:]))
+        if line[0] != ARRAY:
+            return [] if line[0] == ERROR else None
+        reply: list[str | int] = []
         for _ in range(int(line[1:])):
             line = file.readline()
             if not line.endswith(b"\n") or line[0] not in (STRING, INTEGER):
                 return None
             number = int(line[1:])
-            if line[0] == INTEGER:
-                reply.append(number)
-            elif number >= 0 and len(data := file.read(number + 2)) == number + 2:
-                reply.append(data[:number].decode(errors="surrogateescape"))
-            else:
+            if (item := number if line[0] == INTEGER else self._string(number)) is None:
                 return None
+            reply.append(item)
         return reply
+
+    def _string(self, size: int) -> str | None:
+        if size < 0 or len(data := self.file.read(size + 2)) < size + 2:
+            return None
+        return data[:size].decode(errors="surrogateescape")
 
     def close(self) -> None:
         """In a forked child, redis-py leaves the parent's connection open."""

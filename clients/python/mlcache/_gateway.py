@@ -20,7 +20,7 @@ CLAIM_TRUST = 1
 RECONNECT_AFTER = 1     # of being unarmed, which a DDL statement causes for a moment
 WARN_AFTER = 3
 GATHERED = {"mlc_peek", "mlc_near_peek", "mlc_get", "mlc_get_tagged"}
-DIRECT = {"mlc_peek", "mlc_get"}
+DIRECT = {"mlc_peek", "mlc_get", "mlc_fill"}
 
 
 class Gateway:

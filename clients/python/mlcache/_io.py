@@ -41,7 +41,7 @@ class Io(Protocol):
     """The application's connection to PostgreSQL, or None where it gave a pool."""
 
     def direct(self, *command: Argument) -> Any:
-        """Sends a read that may be repeated by a shorter way.  Without a reply, use redis()."""
+        """Sends a call that may be repeated by a shorter way.  Without a reply, use redis()."""
 
     async def redis(self, *command: Argument) -> Any:
         """Sends a command, and returns its reply as plain() makes it."""

@@ -88,13 +88,14 @@ class Load:
     def __enter__(self) -> "Load":
         if self.token:
             self._before = _open.set((*open_loads(), self))
-            self._trace = traced([self])
+            self._trace = self.request.watch and traced([self])
         return self
 
     def __exit__(self, *_: object) -> None:
         if self.token:
             self.over = True
-            self._trace.close()
+            if self._trace:
+                self._trace.close()
             _open.reset(self._before)
 
 

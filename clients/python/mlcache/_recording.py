@@ -88,7 +88,8 @@ async def record(session: Session, loads: tuple[Load, ...], query: Any,
             for load, keys in zip(loads, used):
                 _take(load, keys, next(answers, ""))
                 load.lags |= bool(session.last and STANDBY in session.last.flags)
-                load.strays |= _is_as_claimed(load, old) > _is_as_claimed(load, session.last)
+                if session.last is not old:
+                    load.strays |= _is_as_claimed(load, old) > _is_as_claimed(load, session.last)
         is_silent = session.head == head and query and session.is_pooled()
         # No pooler moves a transaction to another session, so a standby has answered within one.
         if is_silent and not was_open and not await session.is_balanced():

@@ -4,6 +4,7 @@ The reports come with the answers to the application's statements, so a hit cost
 to PostgreSQL.  docs/protocol.md has the protocol.
 """
 import asyncio
+import functools
 import math
 import operator
 import selectors
@@ -35,6 +36,12 @@ class Report(NamedTuple):
     flags: str
     state: dict[str, str]       # digests by name
     claims: dict[frozenset[str], tuple[frozenset[str], str]]    # kept by Recorder._claims()
+
+
+@functools.lru_cache(maxsize=256)
+def _parse(flags: str, state: str) -> Report:
+    """Each recorded statement brings a report, and most say what the last one did."""
+    return Report(flags, dict(item.split(":") for item in state.split()), {})
 
 
 class Tracker:
@@ -153,8 +160,8 @@ class Session:
         if head:
             _, flags, floor, count, _, idle = head.split()[:6]
             self.patience = 2 ** int(idle) / 8000 if int(idle) else math.inf
-            state = dict(item.split(":") for item in self.pieces("s", count).split())
-            report = Report(flags, state, {})
+            report = _parse(flags, self.pieces("s", count))
+            state = report.state
             if LISTENS in flags:
                 _listeners.add(self)
             if state and floor > floors.get(state["database"], "-"):
@@ -263,10 +270,7 @@ _held: ContextVar[tuple[tuple[Session, int], ...]] = ContextVar("mlcache.session
 
 
 def _caller() -> object:
-    try:
-        return asyncio.current_task()
-    except RuntimeError:    # no loop runs
-        return threading.get_ident()
+    return asyncio.current_task() if asyncio._get_running_loop() else threading.get_ident()
 
 
 def callers_sessions() -> Sequence[Session]:
