@@ -9,7 +9,6 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db import connections
 
 from ._settings import current, fits, parse
-from ._setup import missing_steps
 
 SHOWN = 5       # steps of the set-up, which has one for each table
 
@@ -46,6 +45,7 @@ def _faults_of_settings() -> Iterator[Any]:
 def check_databases(databases: Sequence[str] | None = None, **_: object) -> list[Any]:
     if sys.argv[1:2] == ["migrate"]:    # it runs this check just before it takes the steps
         return []
+    from ._setup import missing_steps
     return [checks.Warning(f"mlcache is not set up in the database {alias!r}.", id="mlcache.W004",
                            hint="migrate runs: " + " ".join(step.shown for step in steps[:SHOWN])
                            + (f" and {len(steps) - SHOWN} more." if len(steps) > SHOWN else ""))
