@@ -72,12 +72,14 @@ async def record(session: Session, loads: tuple[Load, ...], query: Any,
         query = (route.encode() + query + comment.encode() if isinstance(query, bytes)
                  else route + query + comment)
     async with session.lock:
-        head, old, before, session.inside = session.head, session.last, session.inside, True
+        head, old, before = session.head, session.last, session.inside
         was_open = session.status() != IDLE
         try:
+            session.inside = True
             result = await execute(query)
         finally:
-            session.inside, session.used = before, time.monotonic()
+            session.inside = before     # before any call, in which a time limit may strike
+            session.used = time.monotonic()
             session.hear()
             look_again()
         if loads:
@@ -86,7 +88,8 @@ async def record(session: Session, loads: tuple[Load, ...], query: Any,
             for load, keys in zip(loads, used):
                 _take(load, keys, next(answers, ""))
                 load.lags |= bool(session.last and STANDBY in session.last.flags)
-                load.strays |= _is_as_claimed(load, old) > _is_as_claimed(load, session.last)
+                if session.last is not old:
+                    load.strays |= _is_as_claimed(load, old) > _is_as_claimed(load, session.last)
         is_silent = session.head == head and query and session.is_pooled()
         # No pooler moves a transaction to another session, so a standby has answered within one.
         if is_silent and not was_open and not await session.is_balanced():
