@@ -5,7 +5,8 @@
  *
  * A key is one hash, and does not tell.  So a sample of the new keys is taken apart, and a shared table
  * remembers which values each part has had in each shape.  A part with few values is soon known with all
- * of them, and one that splits the entries keeps bringing new ones.
+ * of them, and one that splits the entries keeps bringing new ones.  All parameters share their
+ * values, and so do all literals, since a list of another length gives those behind it other numbers.
  *
  * Locks: none.  A lost update costs a wrong reason.
  *
@@ -34,7 +35,6 @@ typedef struct SplitSearch
 	const MlcLookup *lookup;
 	StringInfoData names;
 	int			named;
-	int			literals;		/* so far; a list counts as one */
 } SplitSearch;
 
 static uint16 *known;
@@ -61,9 +61,9 @@ hash_text(const char *string)
 
 /* Remembers the value in one of two places.  True if it is new, and the reason has room for its part. */
 static bool
-is_new(const SplitSearch *search, const char *part, int number, uint64 value)
+is_new(const SplitSearch *search, const char *part, uint64 value)
 {
-	uint64		hash = mlc_readtag_mix(mlc_readtag_mix(search->shape + hash_text(part) + number) ^ value);
+	uint64		hash = mlc_readtag_mix(mlc_readtag_mix(search->shape + hash_text(part)) ^ value);
 	uint16	   *pair = &known[hash % (KNOWN / 2) * 2];
 	uint16		bits = (uint16) (hash >> 48) | 1;
 	bool		found = pair[0] == bits || pair[1] == bits;
@@ -92,7 +92,7 @@ search_parameters(SplitSearch *search, ParamListInfo params)
 		bool		by_value;
 
 		get_typlenbyval(param->ptype, &len, &by_value);
-		if (is_new(search, "$", i, param->isnull ? 0 : datum_image_hash(param->value, by_value, len)))
+		if (is_new(search, "$", param->isnull ? 0 : datum_image_hash(param->value, by_value, len)))
 			blame(search, psprintf("parameter $%d", i + 1));
 	}
 }
@@ -149,7 +149,7 @@ search_literals(Node *node, void *arg)
 		return expression_tree_walker(node, search_literals, search);
 	location = exprLocation(IsA(node, Const) ? node : (Node *) ((ArrayExpr *) node)->elements);
 	(void) hash_literals(node, &hash);
-	if (location >= 0 && is_new(search, "?", search->literals++, hash))
+	if (location >= 0 && hash != 0 && is_new(search, "?", hash))
 		blame(search, psprintf("the literal after \"%s\"", words_before(search->lookup, location)));
 	return false;
 }
@@ -157,7 +157,7 @@ search_literals(Node *node, void *arg)
 static void
 search_setting(SplitSearch *search, const char *name)
 {
-	if (is_new(search, name, 0, hash_text(mlc_scope_setting(name))))
+	if (is_new(search, name, hash_text(mlc_scope_setting(name))))
 		blame(search, psprintf("the setting \"%s\"", name));
 }
 
@@ -165,9 +165,9 @@ const char *
 mlc_split_reason(uint64 shape, const MlcLookup *lookup)
 {
 	SplitSearch search = {.shape = shape,.lookup = lookup};
-	bool		is_first = is_new(&search, "(shape)", 0, 0);
-	bool		has_new_text = is_new(&search, "(text)", 0, lookup->fingerprint.low);
-	const MlcDefined *defined = is_new(&search, "(settings)", 0, mlc_key_settings().low) ? mlc_defined_settings() : NULL;
+	bool		is_first = is_new(&search, "(shape)", 0);
+	bool		has_new_text = is_new(&search, "(text)", lookup->fingerprint.low);
+	const MlcDefined *defined = is_new(&search, "(settings)", mlc_key_settings().low) ? mlc_defined_settings() : NULL;
 
 	initStringInfo(&search.names);
 	search.named = is_first ? MAX_NAMED : 0;
@@ -178,7 +178,7 @@ mlc_split_reason(uint64 shape, const MlcLookup *lookup)
 		search_setting(&search, name);
 	for (int i = 0; defined && i < defined->count; i++)
 		search_setting(&search, defined->all[i]->name);
-	if (is_new(&search, "(login)", 0, GetSessionUserId()))
+	if (is_new(&search, "(login)", GetSessionUserId()))
 		blame(&search, "the login role");
 	if (is_first)
 		return "It had not been sent before.";

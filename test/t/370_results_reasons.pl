@@ -4,6 +4,7 @@ use warnings;
 use FindBin;
 use lib "$FindBin::RealBin/lib";
 use MlcNode;
+use PostgreSQL::Test::Utils;
 use Test::More;
 
 my $node = MlcNode->new('reasons');
@@ -22,17 +23,20 @@ sub sql { return $node->safe_psql('postgres', $_[0]) }
 sql(<<'SQL');
 CREATE EXTENSION mlcache; CREATE ROLE reader;
 CREATE TABLE item AS SELECT n AS id, 0 AS v FROM generate_series(1, 3) n; ALTER TABLE item ADD PRIMARY KEY (id);
-CREATE TABLE other AS SELECT 0 AS w; CREATE TABLE log (); CREATE UNLOGGED TABLE scratch ();
+CREATE TABLE other AS SELECT 0 AS w; CREATE TABLE log (); CREATE UNLOGGED TABLE temporary_rows ();
 CREATE TABLE big AS SELECT generate_series(1, 200000) AS n;
 CREATE FUNCTION total() RETURNS bigint STABLE LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT sum(v) FROM item); END';
 SELECT mlcache.cache_results(except_tables => '{log}');
 SQL
+
+my @given;
 
 # Sends the script with # as 1 to 4, and looks at the statement that has a column "it".
 sub misses
 {
 	my ($script, $reason, $cure, $before) = @_;
 
+	push @given, $reason;
 	sql('SELECT mlcache.reset_stats();' . ($before // '') . join('', map { "$script;" =~ s/#/$_/gr } 1 .. 4));
 	like(sql("SELECT main_reason, cure FROM mlcache.stat_results WHERE query ~ 'AS it '"), qr/^\Q$reason\E\|.*\Q$cure/, $reason);
 }
@@ -46,6 +50,8 @@ misses("$sum WHERE id = 1 AND 'secret' <> 'secret#'", qq($new the literal after 
 misses("$sum WHERE id IN (0, #, 1#)", qq{$new the literal after "IN (".}, 'Round');
 misses("SET plan_cache_mode = force_${_}_plan; EXECUTE p(1, #)", "$new parameter \$2.", 'Round',
 	"PREPARE p AS $sum $_ WHERE id = \$1 AND v < \$2;") for qw(custom generic);
+misses("SET SESSION AUTHORIZATION login#; SET ROLE pg_read_all_data; $sum", "$new the login role.", 'one role',
+	join '', map { "CREATE ROLE login$_ IN ROLE pg_read_all_data;" } 1 .. 4);
 misses("SET TimeZone = #; $sum", qq($new the setting "TimeZone".), 'same value');
 misses("SET app.id = #; $sum WHERE id = current_setting('app.id')::int", qq($new the setting "app.id".), 'same value');
 misses("$sum, other; $write", 'Its result was outdated by writes to "item".', 'result_max_age');
@@ -65,12 +71,20 @@ my $too_many = join ';', map { "SELECT repeat('x', 9000), $_ AS it FROM other" }
 sql($too_many);
 misses($too_many, 'Its result was evicted.', 'l1_size');
 
+# A longer list moves the literals and parameters behind it, whose values are the same as before.
+sql(<<"SQL");
+SELECT mlcache.reset_stats();
+PREPARE q AS $sum WHERE id IN (\$1) AND v < 70 LIMIT \$2; EXECUTE q(1, 50); DEALLOCATE q;
+PREPARE q AS $sum WHERE id IN (\$1, \$2) AND v < 70 LIMIT \$3; EXECUTE q(1, 2, 50);
+SQL
+is(sql("SELECT last_reason FROM mlcache.stat_results WHERE query ~ 'AS it '"), "$new parameter \$2.", 'only what has changed is blamed');
+
 sub explained { return sql(($_[1] // '') . "SELECT reason FROM mlcache.explain_reads(\$q\$$_[0]\$q\$) WHERE relation IS NULL") }
 
 for ([ 'SELECT random() AS it FROM item WHERE id = #', 'It calls the volatile function random().', 'as a parameter' ],
 	[ "SELECT repeat('x', 100000) AS it FROM item", 'Its result is too large for mlcache.l1_size.', 'fewer rows' ],
 	[ "$sum, log", 'It reads "log", which is left out.', 'cache_results' ],
-	[ "$sum, scratch", 'It reads the unlogged table "scratch".', 'SET LOGGED' ],
+	[ "$sum, temporary_rows", 'It reads the unlogged table "temporary_rows".', 'SET LOGGED' ],
 	[ 'SELECT v AS it FROM item FOR SHARE', 'It locks rows of "item".', 'FOR UPDATE' ],
 	[ 'SELECT (id, v) AS it FROM item', 'It returns a pseudo-type, such as an anonymous record.', 'JSON' ])
 {
@@ -108,5 +122,19 @@ like(sql('SELECT item FROM mlcache.result_payoff'), qr/^saved by hits\nspent by 
 unlike(sql('SELECT cure FROM mlcache.result_payoff'), qr/^None.*\n(?!None)/m, 'those that have a cure come first');
 is(sql('SET ROLE reader; SELECT count(main_reason) + count(cure) FROM mlcache.stat_results WHERE userid = 10'), 0,
 	'the reasons of other roles are hidden');
+
+# A reason that is reworded must take its cure along.
+my $source = join '', map { slurp_file($_) } glob("$FindBin::RealBin/../../src/*/*.[ch]");
+$source =~ s/ cures\[\]\[2\] = (.*?)^\};//ms or die 'the table of cures is not found';
+my @cured = $1 =~ /^\t\{"((?:[^"\\]|\\.)*)"/mg or die 'the table of cures is empty';
+
+sub is_given
+{
+	my ($format) = @_;
+	my $pattern = join '.*', map { quotemeta } split /%s/, $format =~ s/\\//gr, -1;
+
+	return index($source, qq("$format")) >= 0 || grep { /^$pattern$/ } @given;
+}
+is(join("\n", grep { !is_given($_) } @cured), '', 'the reason of each cure stands in the source, or was given above');
 
 done_testing();
