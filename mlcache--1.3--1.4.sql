@@ -69,53 +69,5 @@ COMMENT ON VIEW mlcache.stat_result_history
 IS 'the result cache at the times of mlcache.stat_history: hits, runs without a hit, the time saved, and the time spent by readers and writers';
 GRANT SELECT ON mlcache.stat_result_history TO PUBLIC;
 
-CREATE TYPE mlcache.table_name;
-
-CREATE FUNCTION mlcache.table_name_in(cstring) RETURNS mlcache.table_name
-AS 'MODULE_PATHNAME', 'mlc_sql_table_name_in'
-LANGUAGE C STRICT STABLE PARALLEL SAFE;
-COMMENT ON FUNCTION mlcache.table_name_in(cstring)
-IS 'internal: reads a table_name';
-
-CREATE FUNCTION mlcache.table_name_out(mlcache.table_name) RETURNS cstring
-AS 'MODULE_PATHNAME', 'mlc_sql_table_name_out'
-LANGUAGE C STRICT STABLE PARALLEL SAFE;
-COMMENT ON FUNCTION mlcache.table_name_out(mlcache.table_name)
-IS 'internal: writes a table_name';
-
-CREATE FUNCTION mlcache.table_name_recv(internal) RETURNS mlcache.table_name
-AS 'MODULE_PATHNAME', 'mlc_sql_table_name_recv'
-LANGUAGE C STRICT STABLE PARALLEL SAFE;
-COMMENT ON FUNCTION mlcache.table_name_recv(internal)
-IS 'internal: receives a table_name';
-
-CREATE FUNCTION mlcache.table_name_send(mlcache.table_name) RETURNS bytea
-AS 'MODULE_PATHNAME', 'mlc_sql_table_name_send'
-LANGUAGE C STRICT STABLE PARALLEL SAFE;
-COMMENT ON FUNCTION mlcache.table_name_send(mlcache.table_name)
-IS 'internal: sends a table_name';
-
-CREATE TYPE mlcache.table_name (INPUT = mlcache.table_name_in, OUTPUT = mlcache.table_name_out,
-	RECEIVE = mlcache.table_name_recv, SEND = mlcache.table_name_send, LIKE = pg_catalog.regclass, CATEGORY = 'N');
-COMMENT ON TYPE mlcache.table_name
-IS 'internal: a regclass that is restored even if the dump lacks its table';
-CREATE CAST (mlcache.table_name AS regclass) WITHOUT FUNCTION AS IMPLICIT;
-COMMENT ON CAST (mlcache.table_name AS regclass) IS 'internal: both are the number of a table';
-CREATE CAST (mlcache.table_name AS oid) WITHOUT FUNCTION AS IMPLICIT;
-COMMENT ON CAST (mlcache.table_name AS oid) IS 'internal: both are the number of a table';
-CREATE CAST (oid AS mlcache.table_name) WITHOUT FUNCTION AS ASSIGNMENT;
-COMMENT ON CAST (oid AS mlcache.table_name) IS 'internal: both are the number of a table';
-CREATE CAST (regclass AS mlcache.table_name) WITHOUT FUNCTION AS ASSIGNMENT;
-COMMENT ON CAST (regclass AS mlcache.table_name) IS 'internal: both are the number of a table';
-
--- Where a user's view needs the column it keeps its type, which the library reads as well.
-DO $$
-BEGIN
-	ALTER TABLE mlcache.result_cache ALTER except_tables TYPE mlcache.table_name[];
-EXCEPTION WHEN feature_not_supported THEN
-	NULL;
-END
-$$;
-
 COMMENT ON FUNCTION mlcache.explain_reads(text, text[], interval)
 IS 'runs a query and shows the tags of what it read, why it names a whole table, and why it would not be cached; unless it has a ttl or all its tables are watched, the answer is for the result cache where that is on, with the key or a cure';

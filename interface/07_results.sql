@@ -1,47 +1,8 @@
 -- The result cache.
 
-CREATE TYPE mlcache.table_name;
-
-CREATE FUNCTION mlcache.table_name_in(cstring) RETURNS mlcache.table_name
-AS 'MODULE_PATHNAME', 'mlc_sql_table_name_in'
-LANGUAGE C STRICT STABLE PARALLEL SAFE;
-COMMENT ON FUNCTION mlcache.table_name_in(cstring)
-IS 'internal: reads a table_name';
-
-CREATE FUNCTION mlcache.table_name_out(mlcache.table_name) RETURNS cstring
-AS 'MODULE_PATHNAME', 'mlc_sql_table_name_out'
-LANGUAGE C STRICT STABLE PARALLEL SAFE;
-COMMENT ON FUNCTION mlcache.table_name_out(mlcache.table_name)
-IS 'internal: writes a table_name';
-
-CREATE FUNCTION mlcache.table_name_recv(internal) RETURNS mlcache.table_name
-AS 'MODULE_PATHNAME', 'mlc_sql_table_name_recv'
-LANGUAGE C STRICT STABLE PARALLEL SAFE;
-COMMENT ON FUNCTION mlcache.table_name_recv(internal)
-IS 'internal: receives a table_name';
-
-CREATE FUNCTION mlcache.table_name_send(mlcache.table_name) RETURNS bytea
-AS 'MODULE_PATHNAME', 'mlc_sql_table_name_send'
-LANGUAGE C STRICT STABLE PARALLEL SAFE;
-COMMENT ON FUNCTION mlcache.table_name_send(mlcache.table_name)
-IS 'internal: sends a table_name';
-
-CREATE TYPE mlcache.table_name (INPUT = mlcache.table_name_in, OUTPUT = mlcache.table_name_out,
-	RECEIVE = mlcache.table_name_recv, SEND = mlcache.table_name_send, LIKE = pg_catalog.regclass, CATEGORY = 'N');
-COMMENT ON TYPE mlcache.table_name
-IS 'internal: a regclass that is restored even if the dump lacks its table';
-CREATE CAST (mlcache.table_name AS regclass) WITHOUT FUNCTION AS IMPLICIT;
-COMMENT ON CAST (mlcache.table_name AS regclass) IS 'internal: both are the number of a table';
-CREATE CAST (mlcache.table_name AS oid) WITHOUT FUNCTION AS IMPLICIT;
-COMMENT ON CAST (mlcache.table_name AS oid) IS 'internal: both are the number of a table';
-CREATE CAST (oid AS mlcache.table_name) WITHOUT FUNCTION AS ASSIGNMENT;
-COMMENT ON CAST (oid AS mlcache.table_name) IS 'internal: both are the number of a table';
-CREATE CAST (regclass AS mlcache.table_name) WITHOUT FUNCTION AS ASSIGNMENT;
-COMMENT ON CAST (regclass AS mlcache.table_name) IS 'internal: both are the number of a table';
-
 CREATE TABLE mlcache.result_cache (
 	except_schemas name[] NOT NULL,	-- pg_upgrade refuses a column of regnamespace
-	except_tables mlcache.table_name[] NOT NULL
+	except_tables regclass[] NOT NULL
 );
 COMMENT ON TABLE mlcache.result_cache
 IS 'has a row while mlcache.cache_results() has turned the result cache on, with what is left out';

@@ -27,6 +27,7 @@
 #include "ddl/hooks.h"
 #include "ddl/listing_ddl.h"
 #include "ddl/merge_ddl.h"
+#include "ddl/partial.h"
 #include "ddl/repair.h"
 #include "ddl/rule_ddl.h"
 #include "ddl/table_ddl.h"
@@ -118,7 +119,7 @@ follow(MlcStatement *statement, ProcessUtility_hook_type next, PlannedStmt *pstm
 		mlc_watch_ddl_before(statement->node);
 	}
 
-	next(pstmt, query, read_only_tree, context, params, env, dest, qc);
+	mlc_partial_utility(next, pstmt, query, read_only_tree, context, params, env, dest, qc);
 
 	if (current.for_rules == statement)
 	{

@@ -9,7 +9,6 @@
 
 #include "base/compat.h"
 #include "base/guc.h"
-#include "catalog/namespace.h"
 #include "catalog/pg_namespace.h"
 #include "catalog/pg_type.h"
 #include "funcapi.h"
@@ -27,26 +26,10 @@
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/tuplestore.h"
-#include "utils/varlena.h"
 
 PG_FUNCTION_INFO_V1(mlc_sql_cache_results);
-PG_FUNCTION_INFO_V1(mlc_sql_table_name_in);
-PG_FUNCTION_INFO_V1(mlc_sql_table_name_out);
-PG_FUNCTION_INFO_V1(mlc_sql_table_name_recv);
-PG_FUNCTION_INFO_V1(mlc_sql_table_name_send);
 PG_FUNCTION_INFO_V1(mlc_stat_get_results);
 PG_FUNCTION_INFO_V1(mlc_stat_get_result_totals);
-
-/* As regclass, but a table that a dump has left out becomes "-". */
-Datum
-mlc_sql_table_name_in(PG_FUNCTION_ARGS)
-{
-	const char *name = PG_GETARG_CSTRING(0);
-
-	if (name[strspn(name, "-0123456789")] == '\0')
-		return regclassin(fcinfo);
-	PG_RETURN_OID(RangeVarGetRelid(makeRangeVarFromNameList(textToQualifiedNameList(cstring_to_text(name))), NoLock, true));
-}
 
 /* SQL for an argument that is an array of a reg type, by numbers, which need no search path. */
 static const char *
@@ -144,23 +127,4 @@ mlc_stat_get_result_totals(PG_FUNCTION_ARGS)
 	put_counts(values + 1, counts);
 	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 	return (Datum) 0;
-}
-
-/* PostgreSQL's own sanity checks allow no second signature for a built-in function. */
-Datum
-mlc_sql_table_name_out(PG_FUNCTION_ARGS)
-{
-	return regclassout(fcinfo);
-}
-
-Datum
-mlc_sql_table_name_recv(PG_FUNCTION_ARGS)
-{
-	return regclassrecv(fcinfo);
-}
-
-Datum
-mlc_sql_table_name_send(PG_FUNCTION_ARGS)
-{
-	return regclasssend(fcinfo);
 }

@@ -8,7 +8,7 @@ WHERE pronamespace = 'mlcache'::regnamespace AND has_function_privilege(who, p.o
 
 SELECT format('%s column %s: %s %s', relname, attnum, attname, atttypid::regtype)
 FROM pg_class c JOIN pg_attribute ON attrelid = c.oid
-WHERE relnamespace = 'mlcache'::regnamespace AND relkind = 'v';
+WHERE relnamespace = 'mlcache'::regnamespace AND (relkind = 'v' OR relkind = 'r' AND has_table_privilege('public', c.oid, 'SELECT'));
 
 SELECT format('%s %s %s %s', name, vartype, unit, context) FROM pg_settings WHERE name LIKE 'mlcache.%';
 

@@ -77,6 +77,30 @@ DROP SCHEMA public CASCADE;
 SELECT count(*) FROM pg_proc WHERE proname ~ '^rule_\d';
 SQL
 
+# Each kind of row and function that names a table is made for one that the dump will lack.
+$node->safe_psql('fresh', <<'SQL');
+CREATE SCHEMA away;
+CREATE TABLE away.log (id int PRIMARY KEY, n int CHECK (n < 9));
+INSERT INTO away.log VALUES (1, 0);
+SELECT mlcache.attach('away.log', 'log:{id}', merge => '{"n": "sum"}');
+SELECT mlcache.attach('away.log', 'some:{id}', filter => 'n > 0', loader => 'SELECT n FROM away.log WHERE id = $1');
+SELECT mlcache.attach_query('both:{id}', 'SELECT n FROM review JOIN away.log ON film = id WHERE id = {id}');
+SELECT mlcache.merge('log:1', '{"n": 10}'), mlcache.flush('away.log');
+SELECT mlcache.cache_results(except_tables => '{away.log, fence}');
+GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA mlcache TO mlcache_admin;
+SQL
+is($node->safe_psql('fresh', 'SELECT count(*) FROM mlcache.rejected'), 1, 'a change is rejected');
+for my $without ('--exclude-table=away.log', '--exclude-schema=away')
+{
+	$t->sql('CREATE DATABASE part');
+	$node->command_ok([ 'pg_dump', '-Fc', $without, '-T', '*.both*', '-f', "$dir/partial", 'fresh' ], "pg_dump $without");
+	restore('part', 'partial', '--single-transaction');
+	is($node->safe_psql('part', 'SELECT except_tables FROM mlcache.result_cache'), '{fence}', 'the other exception is kept');
+	$t->sql('DROP DATABASE part');
+}
+like(($node->psql('fresh', "COPY mlcache.result_cache FROM STDIN;\n{}\t{nowhere}\n\\.\n"))[2], qr/ERROR.*"nowhere" does not exist/,
+	'outside a restore a missing table is an error');
+
 $t->sql('DROP DATABASE fresh; DROP DATABASE whole; SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots');
 $node->stop;
 my $bin = $node->config_data('--bindir');

@@ -39,7 +39,7 @@ CREATE FUNCTION noise() RETURNS float8 IMMUTABLE LANGUAGE internal AS 'drandom';
 SQL
 my ($dump) = run_command([ 'pg_dump', '-N', 'away', $node->connstr('postgres') ]);
 $node->safe_psql('restored', $dump);
-is($node->safe_psql('restored', q(SELECT active, '"Jobs"'::regclass = ANY (except_tables) FROM mlcache.stat_result_totals, mlcache.result_cache)),
+is($node->safe_psql('restored', q(SELECT active, except_tables = ARRAY['"Jobs"'::regclass] FROM mlcache.stat_result_totals, mlcache.result_cache)),
 	't|t', 'a dump that lacks a table which is left out restores the other exceptions');
 
 $primary->backup('copy');
