@@ -11,6 +11,7 @@ HEAD = """# Reference
 
 Every public function, view and option; [settings](settings.md) have their own page. \
 Functions and views are in the schema `mlcache`. \
+An argument in brackets is NULL by default, and a column without a type is a `bigint`. \
 `test/docs/run --write-reference` makes this page from the extension's own comments.
 """
 # For the files of interface/, in the order of the page: a heading, and the page that says more.
@@ -64,7 +65,7 @@ def topics_by_name() -> dict[str, list[str]]:
 
 def signature(name: str, arguments: str | None, result: str) -> str:
     if arguments is None:
-        text = f"{'TABLE' if name in TABLES else 'VIEW'} {name} ({result})"
+        text = f"{'TABLE' if name in TABLES else 'VIEW'} {name} ({result.replace(' bigint', '')})"
     else:
         given, _, outputs = arguments.partition("OUT ")
         if outputs:
@@ -73,6 +74,7 @@ def signature(name: str, arguments: str | None, result: str) -> str:
     text = re.sub(r" DEFAULT (NULL|'[^']*')::[a-z]+(\[\])?", r" DEFAULT \1", text)
     for long, short in SHORTER.items():
         text = text.replace(long, short)
+    text = re.sub(r"(\w+ \S+) DEFAULT NULL", r"[\1]", text).removesuffix(" RETURNS void")
     unbroken = re.sub(r"(?<!,) (?!RETURNS)", "\0", text)
     return textwrap.fill(unbroken, 100, subsequent_indent="    ", break_long_words=False,
                          break_on_hyphens=False).replace("\0", " ")
@@ -85,7 +87,8 @@ def objects(cursor: Any) -> Iterator[str]:
     cursor.execute(OBJECTS)
     for name, _, comment, arguments, result in cursor.fetchall():
         sentence = comment if re.match(r"\w+\(", comment) else comment[0].upper() + comment[1:]
-        sentence = re.sub(r"[\w.]+\([^()]*\)|\$\d|\\o \S+|\w*[_*][\w*]*", r"`\g<0>`", sentence)
+        sentence = re.sub(r"[\w.]+\([^()]*\)|\$\d|\\o \S+|mlcache\.\w+|\w*[_*][\w*]*",
+                          r"`\g<0>`", sentence)
         heading, last = "" if name == last else f"### {name}\n\n", name
         entries[topics[name].pop(0)].append(
             f"{heading}```\n{signature(name, arguments, result)}\n```\n\n"
