@@ -82,8 +82,8 @@ unless_passed(XLogRecPtr lsn)
 	return passed ? InvalidXLogRecPtr : lsn;
 }
 
-XLogRecPtr
-mlc_barrier_undelivered(XLogRecPtr limit)
+static XLogRecPtr
+last_commit(XLogRecPtr limit)
 {
 	MlcRelayShared *relay = mlc_segment_my_relay();
 	XLogRecPtr	end;
@@ -98,7 +98,13 @@ mlc_barrier_undelivered(XLogRecPtr limit)
 	}
 	else
 		return InvalidXLogRecPtr;
-	return unless_passed(Min(end, limit));
+	return Min(end, limit);
+}
+
+XLogRecPtr
+mlc_barrier_undelivered(XLogRecPtr limit)
+{
+	return unless_passed(last_commit(limit));
 }
 
 /* ---- locks ---- */
@@ -137,7 +143,7 @@ tell_servers(XLogRecPtr lsn)
 	}
 }
 
-void
+XLogRecPtr
 mlc_barrier_acquire(const char *name)
 {
 	MlcKeeper  *keeper = mlc_registry_keeper();
@@ -146,14 +152,15 @@ mlc_barrier_acquire(const char *name)
 
 	if (name == NULL)
 		pg_atomic_write_u64(&keeper->program_at, mlc_clock_ms());
-	lsn = mlc_barrier_undelivered(name == NULL || pg_atomic_read_u64(&keeper->program_at) != 0 ? PG_UINT64_MAX : last_release(name));
-	if (lsn == InvalidXLogRecPtr || MLC_FAULT_SKIP("lock-barrier"))
-		return;
+	lsn = last_commit(name == NULL || pg_atomic_read_u64(&keeper->program_at) != 0 ? PG_UINT64_MAX : last_release(name));
+	if (unless_passed(lsn) == InvalidXLogRecPtr || MLC_FAULT_SKIP("lock-barrier"))
+		return lsn;
 	if (relay && lsn > pg_atomic_read_u64(&keeper->barrier) && mlc_delivery_await(relay, lsn, MOMENT) == MLC_DELIVERED)
-		return;
+		return lsn;
 	CHECK_FOR_INTERRUPTS();
 	mlc_atomic_raise(&keeper->barrier, lsn);
 	tell_servers(lsn);
+	return lsn;
 }
 
 /* Unlike mlc_registry_keeper(), this claims none for a database without locks. */

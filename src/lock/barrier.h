@@ -16,8 +16,11 @@
 /* The start of the last transaction that has called fence_check(), and so works for a holder. */
 extern TimestampTz mlc_barrier_fenced_in;
 
-/* For whoever has just got the lock.  NULL: a program has, and the name is not known. */
-extern void mlc_barrier_acquire(const char *name);
+/*
+ * For whoever has just got the lock.  NULL: a program has, and the name is not known.
+ * Returns the position up to which earlier holders may have committed.
+ */
+extern XLogRecPtr mlc_barrier_acquire(const char *name);
 
 /* The commits so far may be those of this lock's holder.  Callable at commit. */
 extern void mlc_barrier_release(const char *name);

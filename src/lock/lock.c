@@ -30,6 +30,7 @@
 #include "base/process.h"
 #include "lock/barrier.h"
 #include "lock/fence.h"
+#include "lock/followers.h"
 #include "lock/held.h"
 #include "lock/keeper.h"
 #include "lock/lock.h"
@@ -183,7 +184,7 @@ acquire_new(const MlcLockRequest *request)
 			{
 				MlcHeld    *lock;
 
-				mlc_barrier_acquire(request->name);
+				mlc_followers_await(mlc_barrier_acquire(request->name), cell);
 				MLC_FAULT("lock-before-token");
 				token = last_token = mlc_fence_next(request->shared);
 				pg_atomic_write_u64(&cell->token, token);

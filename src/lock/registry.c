@@ -90,6 +90,7 @@ mlc_registry_forget(MlcKeeper *keeper)
 	keeper->token_next = keeper->token_end = keeper->checks = 0;
 	pg_atomic_write_u64(&keeper->program_at, 0);
 	pg_atomic_write_u64(&keeper->barrier, 0);
+	pg_atomic_write_u64(&keeper->followed, 0);
 	LWLockRelease(mlc_lock_shared->lock);
 }
 

@@ -80,6 +80,7 @@ typedef struct MlcKeeper
 	pg_atomic_uint64 program_at;	/* any session: mlc_clock_ms() of the last
 									 * lock of a program, or 0 */
 	pg_atomic_uint64 barrier;	/* any session raises it: see lock/barrier.c */
+	pg_atomic_uint64 followed;	/* likewise: near caches have passed this LSN */
 	int64		token_next;		/* lock */
 	int64		token_end;		/* lock; none left at token_next */
 } MlcKeeper;

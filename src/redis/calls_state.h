@@ -69,6 +69,12 @@ mlc_call_barrier(const char *ns, const char *holder, MlcVersion version)
 	return mlc_call("mlc_barrier", "i", "ssv", ns, holder, version);
 }
 
+static inline MlcCall *
+mlc_call_lagging(const char *ns, int64 time)
+{
+	return mlc_call("mlc_lagging", "i", "sl", ns, time);
+}
+
 /* nonce may be NULL for any arming.  Some ACLs allow only one of the two commands. */
 static inline MlcCall *
 mlc_call_suspend(const char *ns, const char *holder, const char *nonce, bool read_only)

@@ -59,6 +59,27 @@ class Claims(LibraryTest):
             self.fcall("mlc_publish", [], "db", "n1", V(lsn - 100), V(lsn), V(lsn))
             self.assertEqual([self.fcall("mlc_armed", [], "db"), self.get()[0]], [armed, answer])
 
+    def lagging(self, last_id, time=0):
+        """In one transaction with the report, so that its lease has no time to run out."""
+        both = self.r.pipeline().fcall("mlc_state", 0, "db", "near", last_id)
+        return both.fcall("mlc_lagging", 0, "db", time).execute()[1]
+
+    def test_a_near_cache_lags_until_it_has_the_earlier_events(self):
+        for event in "5-0", "5-1", "6-0", "7-0":
+            self.r.xadd("mlc:events", {"key": "k"}, event)
+        self.assertGreater(self.lagging("6-0"), 7)
+        self.assertEqual([self.lagging(""), self.lagging("7-0")], [0, 0])
+        self.assertEqual([self.lagging("5-0", 5), self.lagging("6-0", 5)], [5, 0])
+
+    def test_a_near_cache_lags_behind_a_barrier_until_it_stops(self):
+        self.claim()
+        steps = self.r.pipeline().fcall("mlc_state", 0, "db", "near", "0-0")
+        steps.fcall("mlc_barrier", 0, "db", "a-1", V(900))
+        for last_id in "0-0", "":
+            steps.fcall("mlc_state", 0, "db", "near", last_id).fcall("mlc_lagging", 0, "db", 0)
+        before, _, behind, told, _, stopped = steps.execute()
+        self.assertEqual([before[4], behind[4], told, stopped], [1, 0, -1, 0])
+
     def test_suspend_wants_the_nonce(self):
         self.claim()
         for nonce, ended in ("n0", 0), ("n1", 1):

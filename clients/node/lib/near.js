@@ -2,7 +2,9 @@
 // The near cache: copies inside the process, kept coherent by the stream mlc:events.
 //
 // Copies are served only while the stream is known to have been read to its end a moment ago,
-// and they all go whenever an event may have been missed.
+// and they all go whenever an event may have been missed. Redis is told how far it has been read,
+// since a lock that is taken in SQL waits for that.
+const { randomUUID } = require('node:crypto');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { ANY_TAG, Lines } = require('./lines');
 const { messageOf } = require('./redis');
@@ -32,6 +34,8 @@ class Near {
   /** Counts how often the stream was taken up. */
   generation = 0;
   #namespace = '';
+  #name = randomUUID();
+  #reports = true; // The library of 1.3 takes no reports.
   #closed = false;
   #servesUntil = 0;
   /** @type {Lines<Copy>} */
@@ -86,6 +90,7 @@ class Near {
           // Ten tries, and then a new link: this one may lead to a master that was replaced.
           for (let tries = 0; tries < 10 && !this.#closed; tries++) {
             await this.#followUntilGap(link).finally(() => { this.#servesUntil = 0; });
+            await this.#nonce(link, '');
             await sleep(100);
           }
         });
@@ -102,36 +107,53 @@ class Near {
   /** @param {Redis} link */
   async #followUntilGap(link) {
     this.#apply({});
+    this.#reports = true;
     let asked = performance.now();
-    const start = await this.#position(link);
-    if (!start.nonce) return;
+    const start = await this.#position(link, '');
+    if (!start.nonce || await this.#nonce(link, start.lastId) !== start.nonce) return;
     this.generation++;
     const { nearSilence, timeout } = this.settings;
     const wait = Math.ceil(Math.min(nearSilence, timeout, 1000) / 4);
     let { lastId, added: read } = start;
-    /** @type {[string, string[]][]} */
-    let events = [];
+    this.#servesUntil = asked + nearSilence;
     while (!this.#closed) {
-      // Counted from the question, since the answer may have been long on its way.
-      if (events.length < PAGE) this.#servesUntil = asked + nearSilence;
-      asked = performance.now();
       const reply = await link.send(
         ['xread', 'COUNT', PAGE, 'BLOCK', wait, 'STREAMS', STREAM, lastId]);
-      events = reply ? reply.flat(reply[0] === STREAM ? 0 : 1)[1] : []; // RESP3 or RESP2
+      /** @type {[string, string[]][]} */
+      const events = reply ? reply.flat(reply[0] === STREAM ? 0 : 1)[1] : []; // RESP3 or RESP2
       for (const [id, event] of events) {
         this.#apply(fields(event));
         lastId = id;
       }
-      const now = await this.#position(link);
+      const [atEnd, reported] = [events.length < PAGE, performance.now()];
+      const now = await this.#position(link, atEnd ? lastId : null);
       if (now.nonce !== start.nonce || now.trimmed > read || now.added < read + events.length) return;
       read += events.length;
+      // Counted from the report before this page: locks since then wait for this process.
+      if (atEnd) [this.#servesUntil, asked] = [asked + nearSilence, reported];
     }
   }
 
-  /** The nonce is that of the relay's history, and empty while unarmed. @param {Redis} link */
-  async #position(link) {
-    const state = await link.fcall('mlc_state', [], this.#namespace);
-    const nonce = Number(state[4]) === 1 ? state[3] : '';
+  /**
+   * The nonce of the relay's history, which is empty while unarmed. Also reports the last event
+   * that was applied, or with '' that no copy is served.
+   * @param {Redis} link @param {string | null} lastId @returns {Promise<string>}
+   */
+  async #nonce(link, lastId) {
+    const report = this.#reports && lastId !== null ? [this.#name, lastId] : [];
+    try {
+      const state = await link.fcall('mlc_state', [], this.#namespace, ...report);
+      return Number(state[4]) === 1 ? state[3] : '';
+    } catch (error) {
+      if (report.length === 0 || !messageOf(error).includes('MLCARG')) throw error;
+      this.#reports = false;
+      return this.#nonce(link, null);
+    }
+  }
+
+  /** @param {Redis} link @param {string | null} lastId */
+  async #position(link, lastId) {
+    const nonce = await this.#nonce(link, lastId);
     try {
       const stream = fields(await link.send(['xinfo', 'STREAM', STREAM]));
       const added = Number(stream['entries-added']);

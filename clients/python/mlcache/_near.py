@@ -1,9 +1,11 @@
 """The near cache: copies inside the process, kept coherent by the stream mlc:events.
 
 Copies are served only while the stream is known to have been read to its end a moment ago,
-and they all go whenever an event may have been missed.
+and they all go whenever an event may have been missed.  Redis is told how far it has been read,
+since a lock that is taken in SQL waits for that.
 """
 import os
+import secrets
 from typing import Any, NamedTuple, Sequence
 
 from redis.exceptions import ResponseError
@@ -43,6 +45,8 @@ class Near:
         self.namespace = ""
         self.stopped = False
         self.pid = os.getpid()
+        self.name = secrets.token_hex(12)
+        self.reports = True             # the library of 1.3 takes no reports
         self.generation = 0             # counts how often the stream was taken up
         self.serves_until = 0.0
         self.lines = Lines[Copy](options.near_size)
@@ -77,8 +81,11 @@ class Near:
         while not self.closed:
             try:
                 await self._follow_until_gap()
+                self.serves_until = 0
+                if self.pid == os.getpid():
+                    await self._nonce("")
             except REDIS_ERRORS as error:
-                if warned_in != self.generation:
+                if warned_in != self.generation and not self.closed:
                     log.warning("the near cache cannot read the events: %s", error)
                 warned_in = self.generation
             finally:
@@ -87,25 +94,26 @@ class Near:
 
     async def _follow_until_gap(self) -> None:
         self._apply({})
+        self.reports = True
         asked = time.monotonic()
-        nonce, last_id, read, _ = await self._position()
-        if not nonce:
+        nonce, last_id, read, _ = await self._position("")
+        if not nonce or await self._nonce(last_id) != nonce:
             return
         self.generation += 1
         silence = self.options.near_silence
-        events: list[Any] = []
+        self.serves_until = asked + silence
         while not self.closed:
-            # Counted from the question, since the answer may have been long on its way.
-            if len(events) < PAGE:
-                self.serves_until = asked + silence
-            asked = time.monotonic()
             events = await self._events(last_id, min(silence, self.io.timeout, 1) / 4)
             for last_id, event in events:
                 self._apply(fields(event))
-            now = await self._position()
+            at_end, reported = len(events) < PAGE and not self.closed, time.monotonic()
+            now = await self._position(last_id if at_end else None)
             if now.nonce != nonce or now.trimmed > read or now.added < read + len(events):
                 return
             read += len(events)
+            # Counted from the report before this page: locks since then wait for this process.
+            if at_end:
+                self.serves_until, asked = asked + silence, reported
 
     async def _events(self, last_id: str, wait: float) -> Any:
         # Named in bytes, the command escapes redis-py's parsing, which varies by version.
@@ -115,9 +123,20 @@ class Near:
             return []
         return reply[1] if reply[0] == STREAM else reply[0][1]      # RESP3 or RESP2
 
-    async def _position(self) -> Position:
-        state = await self.io.redis("FCALL", "mlc_state", 0, self.namespace)
-        nonce = state[3] if state[4] == 1 else ""
+    async def _nonce(self, last_id: str | None) -> str:
+        """Also reports the last event that was applied, or with "" that no copy is served."""
+        report = (self.name, last_id) if self.reports and last_id is not None else ()
+        try:
+            state = await self.io.redis("FCALL", "mlc_state", 0, self.namespace, *report)
+        except ResponseError as error:
+            if not report or "MLCARG" not in str(error):
+                raise
+            self.reports = False
+            return await self._nonce(None)
+        return str(state[3]) if state[4] == 1 else ""
+
+    async def _position(self, last_id: str | None) -> Position:
+        nonce = await self._nonce(last_id)
         try:
             stream = fields(await self.io.redis("XINFO", "STREAM", STREAM))
         except ResponseError as error:

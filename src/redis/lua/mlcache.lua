@@ -531,16 +531,21 @@ local function wrong_nonce(ns)
 	return redis.error_reply('MLCNONCE not the current nonce of namespace ' .. ns)
 end
 
--- 0 keys; ns -> {sysid, applied, applying, nonce, armed}; '' for what is
--- missing; armed is 1 when this process serves hits, leases and fills.
+-- 0 keys; ns [, follower, its last event] -> {sysid, applied, applying, nonce, armed};
+-- '' for what is missing; armed is 1 when this process serves hits, leases and fills.
+-- For a near cache that names itself (stream.lua), it is 0 behind a barrier too.
 local function mlc_state(keys, args)
 	need_keys(keys, 0, 0)
-	need_args(args, 1, 1)
+	need_args(args, 1, args[3] and 3 or 1)
 	local state = redis.pcall('HMGET', state_key(args[1]), 'sysid', 'applied', 'applying', 'nonce')
 	if state.err then
 		state = {}
 	end
 	local serves = is_armed(args[1], state[4]) and state[2]
+	if args[3] then
+		serves = serves and not barriers.stands(args[1], state[2])
+		barriers.follow(args[1], need_name('follower', args[2]), args[3], serves)
+	end
 	for i = 1, 4 do
 		state[i] = state[i] or ''
 	end
@@ -1459,7 +1464,7 @@ end
 -- or a closing.  A call of any other begins a new epoch for mlc_look.
 reading.STEADY = {
 	mlc_apply = true, mlc_deliver = true, mlc_fill = true, mlc_get_tagged = true, mlc_holds = true,
-	mlc_invalidate = true, mlc_mget = true, mlc_missed = true, mlc_near_peek = true,
+	mlc_invalidate = true, mlc_lagging = true, mlc_mget = true, mlc_missed = true, mlc_near_peek = true,
 	mlc_publish = true, mlc_quarantine = true, mlc_quarantine_many = true, mlc_release = true, mlc_release_many = true,
 	mlc_remove = true, mlc_set = true, mlc_since = true, mlc_state = true, mlc_unlinked = true,
 	mlc_vouch = true

@@ -575,15 +575,27 @@ class Locks(Scenario):
         self.take("a", self.key)
         self.assertIn("new", sql("SELECT mlcache.get(%s)", self.key))
 
-    def test_reads_under_a_sessions_lock_are_current(self):
-        self.open()
-        self.fill(self.key, self.query)
-        self.pause()
+    def change_and_lock_again(self):
         sql("SELECT mlcache.lock_acquire(%s)", self.key)
         sql(self.change)
         sql("SELECT mlcache.lock_release(%s), mlcache.lock_acquire(%s)", self.key, self.key)
         self.addCleanup(sql, "SELECT mlcache.lock_release(%s)", self.key)
+
+    def test_reads_under_a_sessions_lock_are_current(self):
+        self.open(near_silence=None)
+        self.keep_near(self.readers()[1])
+        self.pause()
+        self.change_and_lock_again()
+        self.all_read("new", near=True)
         self.all_read("new")
+
+    def test_a_sessions_lock_outwaits_a_near_cache_that_hears_nothing(self):
+        self.open(near_silence=None)
+        self.keep_near(self.readers()[1])
+        with WIRE.holding(b"xread") as held:
+            until(held)
+            self.change_and_lock_again()
+            self.all_read("new", near=True)
 
     def test_functions_under_a_lock_are_current(self):
         self.open(pool=self.client in ("ioredis", "node-redis"))

@@ -1,0 +1,84 @@
+/*-------------------------------------------------------------------------
+ *
+ * lock/followers.c
+ *	  Makes a session's lock wait for the near caches that follow the stream.
+ *
+ * A client knows of its own locks, but not of those that its program takes in SQL.  So it
+ * tells Redis how far it has read the stream, and serves its copies for a second from
+ * then: a read lease.  The lock waits until each has caught up, has stopped serving, or
+ * has let its lease run out.
+ *
+ * Locks: none.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/atomic.h"
+#include "base/clock.h"
+#include "base/fault.h"
+#include "base/list.h"
+#include "base/process.h"
+#include "lock/followers.h"
+#include "lock/held.h"
+#include "lock/remote.h"
+#include "redis/calls_state.h"
+#include "session/link.h"
+#include "shm/segment.h"
+#include "utils/timestamp.h"
+
+#define LEASE 1000				/* ms, as in lua/stream.lua */
+#define POLL_MAX 16				/* ms */
+
+/* The keeper renews a lock only once it is granted. */
+static void
+keep_alive(MlcLockCell *cell)
+{
+	TimestampTz deadline = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), cell->ttl);
+
+	if (!mlc_remote_renew(cell->name, cell->owner, cell->ttl, cell->serial))
+		mlc_held_report_lost(cell->name);
+	pg_atomic_write_u64(&cell->deadline, deadline);
+}
+
+/* False if the server does not tell, which does not fail the lock. */
+static bool
+await_server(MlcLink *link, int64 until, MlcLockCell *cell)
+{
+	int64		time = 0;
+
+	for (int pause = 1; mlc_clock_ms() <= until; pause = Min(2 * pause, POLL_MAX))
+	{
+		MlcReply   *reply = mlc_link_open(link) ? mlc_link_call(link, &mlc_call_lagging(link->ns, time)->cmd) : NULL;
+
+		if (reply == NULL || reply->type != MLC_REPLY_INTEGER)
+			return false;
+		time = reply->integer;
+		if (time == 0)
+			break;
+		keep_alive(cell);
+		mlc_process_nap(pause);
+	}
+	return true;
+}
+
+void
+mlc_followers_await(XLogRecPtr lsn, MlcLockCell *cell)
+{
+	MlcKeeper  *keeper = mlc_registry_keeper();
+	MlcRelayShared *relay = mlc_segment_my_relay();
+	XLogRecPtr	passed;
+	int64		until;
+
+	if (lsn <= pg_atomic_read_u64(&keeper->followed) || MLC_FAULT_SKIP("lock-followers"))
+		return;
+	passed = relay ? pg_atomic_read_u64(&relay->passed_lsn) : InvalidXLogRecPtr;
+	until = mlc_clock_ms() + LEASE;
+	foreach_ptr(MlcLink, link, mlc_link_all(0, NULL))
+	{
+		/* Clients keep no near cache beside a cluster. */
+		if (link->streams && !mlc_link_is_cluster(link) && !await_server(link, until, cell))
+			passed = InvalidXLogRecPtr;
+	}
+	mlc_atomic_raise(&keeper->followed, passed);
+}
