@@ -6,11 +6,13 @@
  * The keeper deletes old rows, and keeps the highest of their tokens as a low-water mark.
  * A token below the mark is refused, since its rival may be among those rows.
  *
- * Two kinds of old token must still be judged exactly: that of a lock which is held, and that
- * which a row under fence_guard() carries, since an expired holder's write to that row looks
- * like a plain update.  Both pin a prefix of names.  The rows that could be rivals of such names
- * stay, and the prefix gets a mark of its own, which stands still while it is pinned.  Only
- * tokens from before Redis was asked for its locks are deleted, so later locks are above the mark.
+ * The old token of a lock that is held must still be judged exactly, so the lock pins a prefix
+ * of names.  The rows that could be rivals of such names stay, and the prefix gets a mark of its
+ * own, which stands still while it is pinned.  Only tokens from before Redis was asked for its
+ * locks are deleted, so later locks are above the mark.
+ *
+ * Each guard has such a mark too, for the tokens that its rows carry.  lock/guards.c says which
+ * rows are their rivals, or else pins a prefix.
  *
  * Names are compared with a colon at their end, so that a path is a prefix of those below it.
  *
@@ -32,6 +34,7 @@
 #include "catalog/pg_class.h"
 #include "lock/fence.h"
 #include "lock/forget.h"
+#include "lock/guards.h"
 #include "lock/remote.h"
 #include "rule/spi.h"
 #include "shm/segment.h"
@@ -48,6 +51,7 @@
 #define MARK "{forgotten}"		/* alone, or before a pinned prefix */
 #define FEW_ROWS 500			/* that are left alone */
 #define ROWS_A_STEP 1000		/* between two rounds of renewals */
+#define LOOKUPS_A_STEP 4000		/* of names in guarded tables */
 #define GRACE 5000				/* ms for which any token is remembered */
 
 /* Lower tokens are of a program's own making, and are never forgotten. */
@@ -109,8 +113,10 @@ mlc_forget_mark(Relation table, Oid index, const char *name, int64 token)
 	LockDatabaseObject(RelationRelationId, RelationGetRelid(table), 0, ShareLock);
 	mark = read_mark(table, index, name, 0, 0);
 	path = psprintf("%s:", name);
-	for (int len = 1; path[len - 1] != '\0' && token < mark; len++)
+	for (int len = 1; len <= (int) strcspn(path, "{") && token < mark; len++)
 		mark = read_mark(table, index, path, len, mark);
+	if (mlc_guards_carrier && token < mark)
+		mark = read_mark(table, index, mlc_guards_carrier, (int) strlen(mlc_guards_carrier), mark);
 	UnlockDatabaseObject(RelationRelationId, RelationGetRelid(table), 0, ShareLock);
 	return mark;
 }
@@ -127,40 +133,36 @@ lock_table(const char *name)
 		SearchSysCacheExists1(RELOID, ObjectIdGetDatum(relid)) ? relid : InvalidOid;
 }
 
-/* SQL for the array of the prefixes that these locks and all guards pin. */
-static const char *
-pinned_prefixes(List *names)
-{
-	List	   *prefixes = NIL;
-	ListCell   *lc;
-
-	foreach_ptr(char, name, names)
-		prefixes = lappend(prefixes, psprintf("%s:", name));
-	foreach(lc, mlc_spi_run("SELECT DISTINCT split_part(convert_from(substr(tgargs, 1, position(decode('00', 'hex') IN tgargs) - 1),"
-							" getdatabaseencoding()) || ':', '{', 1)"
-							" FROM pg_trigger WHERE tgfoid = 'mlcache.fence_guard'::regproc AND tgnargs = 2"))
-		prefixes = lappend(prefixes, *(char **) lfirst(lc));
-	return mlc_spi_texts(prefixes);
-}
-
 /* Deletes what may go of the names up to last.  Returns the highest of their tokens, or 0. */
 static int64
-delete_rows(ForgetPass *pass, const char *table, const char *last, const char *pinned)
+delete_rows(ForgetPass *pass, const char *table, const char *last, const char *pinned, List *guards)
 {
-	char	  **result = linitial(mlc_spi_run(psprintf("WITH pinned AS MATERIALIZED (SELECT unnest(%s) AS prefix),"
-													   " gone AS (DELETE FROM mlcache.%s WHERE ctid = ANY (ARRAY(SELECT ctid FROM mlcache.%s"
-													   "  WHERE name COLLATE \"C\" > %s AND name COLLATE \"C\" <= %s"
-													   "  AND token >= %lld AND token < %lld AND NOT starts_with(name, '" MARK "')"
-													   "  AND name || ':' <> ALL (ARRAY(SELECT DISTINCT left(prefix, n) FROM pinned, generate_series(1, length(prefix)) n"
-													   "   WHERE substr(prefix, n, 1) = ':'))"
-													   "  AND (SELECT bool_and(left(name || ':', n) NOT IN (TABLE pinned)) FROM generate_series(0, length(name)) n)"
-													   "  FOR UPDATE SKIP LOCKED)) RETURNING token)"
-													   " SELECT count(*), coalesce(max(token), 0) FROM gone",
-													   pinned, table, table, mlc_spi_text(pass->after), mlc_spi_text(last),
-													   (long long) FIRST_TOKEN, (long long) pass->horizon)));
+	List	   *tids = NIL;
+	int64		highest = 0;
+	ListCell   *lc;
 
-	pass->kept -= pg_strtoint64(result[0]);
-	return pg_strtoint64(result[1]);
+	foreach(lc, mlc_spi_run(psprintf("WITH pinned AS MATERIALIZED (SELECT unnest(%s) AS prefix)"
+									 " SELECT ctid, name, token FROM mlcache.%s"
+									 "  WHERE name COLLATE \"C\" > %s AND name COLLATE \"C\" <= %s"
+									 "  AND token >= %lld AND token < %lld AND NOT starts_with(name, '" MARK "')"
+									 "  AND name || ':' <> ALL (ARRAY(SELECT DISTINCT left(prefix, n) FROM pinned, generate_series(1, length(prefix)) n"
+									 "   WHERE substr(prefix, n, 1) = ':'))"
+									 "  AND (SELECT bool_and(left(name || ':', n) NOT IN (TABLE pinned)) FROM generate_series(0, length(name)) n)"
+									 "  FOR UPDATE SKIP LOCKED",
+									 pinned, table, mlc_spi_text(pass->after), mlc_spi_text(last),
+									 (long long) FIRST_TOKEN, (long long) pass->horizon)))
+	{
+		char	  **row = lfirst(lc);
+		int64		token = pg_strtoint64(row[2]);
+
+		if (mlc_guards_need(guards, row[1], token))
+			continue;
+		tids = lappend(tids, row[0]);
+		highest = Max(highest, token);
+	}
+	(void) mlc_spi_run(psprintf("DELETE FROM mlcache.%s WHERE ctid = ANY ((%s)::tid[])", table, mlc_spi_texts(tids)));
+	pass->kept -= list_length(tids);
+	return highest;
 }
 
 /* A prefix that is newly pinned starts at the lowest mark that has been true of it. */
@@ -177,14 +179,28 @@ raise_mark(Oid fence, const char *pinned, int64 mark)
 								" ON CONFLICT (name) DO UPDATE SET token = greatest(f.token, excluded.token)", (long long) mark));
 }
 
-/* Goes through the next names.  False: there are none. */
-static bool
-forget(ForgetPass *pass, Oid fence, const char *pinned)
+static List *
+as_prefixes(List *names)
 {
+	List	   *prefixes = NIL;
+
+	foreach_ptr(char, name, names)
+		prefixes = lappend(prefixes, psprintf("%s:", name));
+	return prefixes;
+}
+
+/* Goes through the next names, beside the locks that are held.  False: there are none. */
+static bool
+forget(ForgetPass *pass, Oid fence, List *held)
+{
+	List	   *prefixes = as_prefixes(held);
+	List	   *guards = mlc_guards_find(&prefixes);
+	const char *pinned = mlc_spi_texts(prefixes);
+	int			step = Min(ROWS_A_STEP, LOOKUPS_A_STEP / Max(list_length(guards), 1));
 	char	  **page = linitial(mlc_spi_run(psprintf("SELECT count(*), max(name) FROM ("
 													 " (SELECT name COLLATE \"C\" FROM mlcache.fence WHERE name COLLATE \"C\" > %1$s ORDER BY 1 LIMIT %2$d)"
 													 " UNION ALL (SELECT name FROM mlcache.fence_shared WHERE name > %1$s ORDER BY 1 LIMIT %2$d)"
-													 " ORDER BY 1 LIMIT %2$d) page", mlc_spi_text(pass->after), ROWS_A_STEP)));
+													 " ORDER BY 1 LIMIT %2$d) page", mlc_spi_text(pass->after), step)));
 	int64		rows = pg_strtoint64(page[0]);
 	int64		exclusive;
 	int64		shared;
@@ -192,8 +208,8 @@ forget(ForgetPass *pass, Oid fence, const char *pinned)
 	if (rows == 0)
 		return false;
 	pass->kept += rows;
-	exclusive = delete_rows(pass, "fence", page[1], pinned);
-	shared = delete_rows(pass, "fence_shared", page[1], pinned);
+	exclusive = delete_rows(pass, "fence", page[1], pinned, guards);
+	shared = delete_rows(pass, "fence_shared", page[1], pinned, guards);
 	if (exclusive != 0 || shared != 0)
 		raise_mark(fence, pinned, Max(exclusive, shared));
 	pfree(pass->after);
@@ -243,7 +259,7 @@ mlc_forget_step(MlcKeeper *keeper, bool *hurry)
 			pass.after = MemoryContextStrdup(TopMemoryContext, "");
 		}
 	}
-	else if (OidIsValid(fence) && mlc_remote_names(&names) && forget(&pass, fence, pinned_prefixes(names)))
+	else if (OidIsValid(fence) && mlc_remote_names(&names) && forget(&pass, fence, names))
 		*hurry = true;
 	else
 	{

@@ -19,6 +19,7 @@
 #include "commands/trigger.h"
 #include "fmgr.h"
 #include "lock/fence.h"
+#include "lock/guards.h"
 #include "lock/rival.h"
 #include "nodes/makefuncs.h"
 #include "parser/parse_relation.h"
@@ -128,6 +129,34 @@ check_function(FmgrInfo *guard)
 	return guard->fn_extra;
 }
 
+/* Had the row this name and token before the statement? */
+static bool
+is_carried(TriggerData *data, const char *name, const char *token)
+{
+	char	   *before;
+
+	if (!TRIGGER_FIRED_BY_UPDATE(data->tg_event))
+		return TRIGGER_FIRED_BY_DELETE(data->tg_event);
+	before = column_text(data->tg_relation, data->tg_trigtuple, data->tg_trigger->tgargs[1]);
+	return token && before && strcmp(token, before) == 0 &&
+		strcmp(name, lock_name(data->tg_relation, data->tg_trigtuple, data->tg_trigger->tgargs[0])) == 0;
+}
+
+static void
+run_check(FmgrInfo *function, const char *name, int64 token, const char *carrier)
+{
+	mlc_guards_carrier = carrier;
+	PG_TRY();
+	{
+		(void) FunctionCall2Coll(function, DEFAULT_COLLATION_OID, CStringGetTextDatum(name), Int64GetDatum(token));
+	}
+	PG_FINALLY();
+	{
+		mlc_guards_carrier = NULL;
+	}
+	PG_END_TRY();
+}
+
 /* mlcache.fence_guard(template of the lock's name, column of the token) */
 Datum
 mlc_sql_fence_guard(PG_FUNCTION_ARGS)
@@ -136,6 +165,7 @@ mlc_sql_fence_guard(PG_FUNCTION_ARGS)
 	HeapTuple	row;
 	char	   *name;
 	char	   *token;
+	char	   *carrier = NULL;
 
 	if (!CALLED_AS_TRIGGER(fcinfo) || !TRIGGER_FIRED_FOR_ROW(data->tg_event))
 		ereport(ERROR,
@@ -149,10 +179,10 @@ mlc_sql_fence_guard(PG_FUNCTION_ARGS)
 	row = TRIGGER_FIRED_BY_UPDATE(data->tg_event) ? data->tg_newtuple : data->tg_trigtuple;
 	name = lock_name(data->tg_relation, row, data->tg_trigger->tgargs[0]);
 	token = column_text(data->tg_relation, row, data->tg_trigger->tgargs[1]);
+	if (is_carried(data, name, token))
+		carrier = mlc_guards_label(RelationGetRelid(data->tg_relation), data->tg_trigger->tgargs[0], data->tg_trigger->tgargs[1]);
 
 	/* The check refuses 0 as it refuses NULL. */
-	(void) FunctionCall2Coll(check_function(fcinfo->flinfo), DEFAULT_COLLATION_OID,
-							 CStringGetTextDatum(name),
-							 Int64GetDatum(token ? pg_strtoint64(token) : 0));
+	run_check(check_function(fcinfo->flinfo), name, token ? pg_strtoint64(token) : 0, carrier);
 	return PointerGetDatum(row);
 }

@@ -14,6 +14,7 @@ my $ns = $t->sql('SELECT mlcache.lock_namespace()');
 
 sub check { return $session->ask("SELECT mlcache.fence_check('$_[0]', $_[1]);") }
 sub token { return $t->sql('SELECT mlcache.lock_token()') }
+sub prod { return $t->sql("SELECT count(mlcache.fence_check('x', mlcache.lock_token())) FROM generate_series(1, 256)") }
 
 sub take
 {
@@ -30,7 +31,7 @@ sub churn
 	# The keeper may have looked before that commit.
 	$t->ok_soon(
 		sub {
-			$t->sql("SELECT count(mlcache.fence_check('x', mlcache.lock_token())) FROM generate_series(1, 256)");
+			prod();
 			$t->sql("SELECT count(*) FROM (TABLE mlcache.fence UNION ALL TABLE mlcache.fence_shared) f WHERE name ~ '^$name'") == 0;
 		},
 		"$name: the names are forgotten");
@@ -41,6 +42,19 @@ $t->sql(<<'SQL');
 CREATE TABLE job (id int, token bigint);
 CREATE TRIGGER guard BEFORE INSERT OR UPDATE OR DELETE ON job
 	FOR EACH ROW EXECUTE FUNCTION mlcache.fence_guard('job-{id}', 'token');
+CREATE TABLE item (id int PRIMARY KEY, token bigint) PARTITION BY RANGE (id);
+CREATE TABLE item_low PARTITION OF item FOR VALUES FROM (0) TO (10);
+CREATE TABLE item_high PARTITION OF item DEFAULT;
+CREATE TABLE note (id uuid, n int, token bigint, PRIMARY KEY (id, n));
+CREATE TRIGGER guard BEFORE INSERT OR UPDATE OR DELETE ON item
+	FOR EACH ROW EXECUTE FUNCTION mlcache.fence_guard('item:{id}', 'token');
+CREATE TRIGGER guard BEFORE INSERT OR UPDATE ON note
+	FOR EACH ROW EXECUTE FUNCTION mlcache.fence_guard('note:{id}', 'token');
+INSERT INTO note VALUES (md5('0')::uuid, 0, mlcache.lock_token());
+SELECT mlcache.fence_check('note', mlcache.lock_token());
+INSERT INTO note SELECT md5(least(n, 2)::text)::uuid, n, mlcache.lock_token() FROM generate_series(1, 3) n;
+INSERT INTO item SELECT id, mlcache.lock_token() FROM generate_series(1, 50) id;
+SELECT mlcache.fence_check(name, mlcache.lock_token()) FROM unnest('{item:2,item:13:part,item:99,item:x,note:x}'::text[]) name;
 SQL
 my %late = map { $_ => token() } qw(ended held path:below above);
 
@@ -66,6 +80,16 @@ like(check('own', 6), qr/mlcache fencing/, 'tokens of a program\'s own making ar
 is($session->ask('UPDATE job SET id = 1 WHERE id = 1;'), '', 'a row may keep the token that it has');
 like($session->ask("UPDATE job SET token = $late{ended} WHERE id = 1;"), qr/mlcache fencing/, 'but not get an old one');
 like($session->ask('UPDATE job SET token = token WHERE id = 2;'), qr/mlcache fencing/, 'nor keep it after a later holder has only read');
+
+# Where an index finds a guard's rows, only the tokens that fence one off are kept.
+$t->is_soon(
+	sub { prod(); $t->sql(q{SELECT string_agg(left(name, 12), ' ' ORDER BY name COLLATE "C") FROM mlcache.fence WHERE name ~ '^(item|note)'}) },
+	'item:13:part item:2 note note:c81e728', 'the names of guarded rows are forgotten');
+is($session->ask("$_;"), '', "passes: $_")
+  for 'UPDATE item SET token = token WHERE id IN (1, 20)', 'DELETE FROM item WHERE id = 3', 'UPDATE note SET n = n WHERE n IN (1, 3)';
+like($session->ask("$_;"), qr/mlcache fencing/, "refused: $_")
+  for (map { "UPDATE item SET $_" } 'id = id WHERE id = 2', 'id = id WHERE id = 13', 'token = token - 2 WHERE id = 4', 'id = 99 WHERE id = 21'),
+  (map { "UPDATE note SET n = n WHERE n = $_" } 0, 2), 'INSERT INTO item SELECT 99, token FROM item WHERE id = 5';
 like(check('{forgotten}ended', 1), qr/mlcache fencing/, 'no check can write a mark');
 
 $t->redis->command('FCALL', 'mlc_unlock', 0, $ns, $_, 'program') for keys %held;
