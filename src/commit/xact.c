@@ -27,6 +27,7 @@
 #include "commit/xact.h"
 #include "http/listing.h"
 #include "lock/barrier.h"
+#include "lock/held.h"
 #include "miscadmin.h"
 #include "read/free.h"
 #include "rule/disabled.h"
@@ -142,7 +143,9 @@ mlc_xact_add_free(MlcOp op, const char *key, uint32 keylen,
 				 errmsg("the row of mlcache.rule that stands for free keys is missing"),
 				 errhint("DROP EXTENSION mlcache; CREATE EXTENSION mlcache;")));
 	mlc_dirty_add_free(set, rule, op, key, keylen, body, bodylen);
-	if (op != MLC_OP_TOUCH)
+	if (op == MLC_OP_TAG)
+		mlc_barrier_note_tag(key, keylen);
+	else if (op != MLC_OP_TOUCH)
 		mlc_barrier_note_key(op == MLC_OP_PATTERN ? NULL : key, keylen);
 	if (op == MLC_OP_PATTERN)
 		mlc_listing_pattern(key, keylen);
@@ -394,8 +397,10 @@ mlc_xact_before_commit(bool prepare)
 void
 mlc_xact_end(XactEvent event)
 {
-	if (dirty)
-		mlc_barrier_end(event == XACT_EVENT_PREPARE ? PG_UINT64_MAX : XactLastCommitEnd);
+	if (wake_wanted)
+		mlc_barrier_note_tag(NULL, 0);	/* a rule by tag may be gone */
+	if (dirty || wake_wanted)
+		mlc_barrier_end(event == XACT_EVENT_PREPARE ? PG_UINT64_MAX : XactLastCommitEnd, mlc_held_or_fenced());
 	if (event == XACT_EVENT_COMMIT)
 	{
 		MLC_FAULT("commit-before-invalidations");

@@ -9,7 +9,7 @@
  * that a cache must have applied before it answers anybody.
  *
  * A table of positions, by the hash of a name, keeps that rare.  It says up to where the sessions
- * that held a lock may have committed, and where a free key was last written.  A collision only
+ * that held a lock may have committed, and where a free key or tag was last written.  A collision only
  * makes a position later.  Programs release their locks in Redis alone, so once there are
  * any, every commit counts.
  *
@@ -26,12 +26,15 @@
 #include "base/list.h"
 #include "base/wal.h"
 #include "common/hashfn.h"
+#include "l1/l1.h"
 #include "lock/barrier.h"
 #include "lock/registry.h"
+#include "lock/remote.h"
 #include "miscadmin.h"
 #include "port/pg_bitutils.h"
 #include "redis/calls_state.h"
 #include "redis/claim.h"
+#include "redis/index.h"
 #include "rule/match.h"
 #include "rule/watched.h"
 #include "session/link.h"
@@ -43,6 +46,7 @@
 #define OF_LOCK 0
 #define OF_LOCKS_BELOW 1
 #define OF_KEY 2				/* the empty one stands for all */
+#define OF_TAG 3				/* by its number; likewise */
 
 TimestampTz mlc_barrier_fenced_in = 0;
 
@@ -195,21 +199,39 @@ mlc_barrier_program_within(int64 ms)
 
 /* ---- free keys ---- */
 
-void
-mlc_barrier_note_key(const char *key, uint32 keylen)
+static void
+note(uint32 place)
 {
-	uint32		place = key ? place_of(OF_KEY, key, keylen) : place_of(OF_KEY, "", 0);
-
 	noted[place / 64] |= UINT64CONST(1) << (place % 64);
 	any_noted = mlc_lock_shared != NULL;
 }
 
 void
-mlc_barrier_end(XLogRecPtr lsn)
+mlc_barrier_note_key(const char *key, uint32 keylen)
+{
+	note(key ? place_of(OF_KEY, key, keylen) : place_of(OF_KEY, "", 0));
+}
+
+void
+mlc_barrier_note_tag(const char *tag, uint32 len)
+{
+	MlcL1Tag	number = tag ? mlc_l1_tag(MLC_INDEX_TAG, tag, len) : 0;
+
+	note(place_of(OF_TAG, (char *) &number, tag ? sizeof(number) : 0));
+}
+
+void
+mlc_barrier_end(XLogRecPtr lsn, bool by_holder)
 {
 	for (size_t i = 0; any_noted && i < lengthof(noted); i++)
 		for (; noted[i] != 0; noted[i] &= noted[i] - 1)
-			mlc_atomic_raise(&mlc_lock_shared->positions[64 * i + pg_rightmost_one_pos64(noted[i])], lsn);
+		{
+			size_t		place = 64 * i + pg_rightmost_one_pos64(noted[i]);
+
+			mlc_atomic_raise(&mlc_lock_shared->positions[place], lsn);
+			if (by_holder)
+				mlc_atomic_raise(&mlc_lock_shared->by_holders[place], lsn);
+		}
 	any_noted = false;
 }
 
@@ -217,4 +239,36 @@ bool
 mlc_barrier_key_is_delivered(const char *key, uint32 keylen)
 {
 	return unless_passed(later_of(later_of(InvalidXLogRecPtr, OF_KEY, "", 0), OF_KEY, key, keylen)) == InvalidXLogRecPtr;
+}
+
+/* Only decoding tells which commits concern a rule, so any may. */
+static bool
+may_be_of_rule(MlcL1Tag tag)
+{
+	foreach_ptr(MlcRule, rule, mlc_rule_every())
+	{
+		if (rule->tag && (mlc_rule_tags_rows(rule) || mlc_l1_tag(MLC_INDEX_TAG, rule->tag, strlen(rule->tag)) == tag))
+			return true;
+	}
+	return false;
+}
+
+bool
+mlc_barrier_tags_are_applied(const MlcL1Tag *tags, int ntags, XLogRecPtr applied)
+{
+	for (int i = 0; i < ntags; i++)
+		if (tags[i] == MLC_L1_ANY_TAG || may_be_of_rule(tags[i]) ||
+			later_of(later_of(applied, OF_TAG, "", 0), OF_TAG, (const char *) &tags[i], sizeof(MlcL1Tag)) > applied)
+			return false;
+	return true;
+}
+
+bool
+mlc_barrier_guards_key(const char *key, uint32 keylen)
+{
+	List	   *held;
+
+	return mlc_barrier_pending() != InvalidXLogRecPtr &&
+		unless_passed(pg_atomic_read_u64(&mlc_lock_shared->by_holders[place_of(OF_KEY, key, keylen)])) != InvalidXLogRecPtr &&
+		mlc_remote_names(&held) && held != NIL;
 }

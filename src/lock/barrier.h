@@ -12,6 +12,7 @@
 
 #include "access/xlogdefs.h"
 #include "datatype/timestamp.h"
+#include "model/tag.h"
 
 /* The start of the last transaction that has called fence_check(), and so works for a holder. */
 extern TimestampTz mlc_barrier_fenced_in;
@@ -37,10 +38,19 @@ extern XLogRecPtr mlc_barrier_undelivered(XLogRecPtr limit);
 /* This transaction writes the free key.  NULL: it may remove any. */
 extern void mlc_barrier_note_key(const char *key, uint32 keylen);
 
+/* The same of a tag that it invalidates. */
+extern void mlc_barrier_note_tag(const char *tag, uint32 len);
+
 /* The transaction is over.  If it commits, then at or before lsn.  Callable at commit. */
-extern void mlc_barrier_end(XLogRecPtr lsn);
+extern void mlc_barrier_end(XLogRecPtr lsn, bool by_holder);
 
 /* Have all commits been delivered that wrote this free key, other than by a tag? */
 extern bool mlc_barrier_key_is_delivered(const char *key, uint32 keylen);
+
+/* Has a server that is at this position applied all invalidations of these tags? */
+extern bool mlc_barrier_tags_are_applied(const MlcL1Tag *tags, int ntags, XLogRecPtr applied);
+
+/* Is a holder's change of this free key on its way, while any reader may be the next holder? */
+extern bool mlc_barrier_guards_key(const char *key, uint32 keylen);
 
 #endif							/* MLC_LOCK_BARRIER_H */

@@ -36,7 +36,7 @@
 #define MAX_ROWS 100			/* that are looked at for one name */
 #define UUID_SHAPE "xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx:"
 
-struct Guard
+typedef struct FenceGuard
 {
 	char	   *prefix;			/* of the template, up to its first brace */
 	Oid			relid;
@@ -44,7 +44,7 @@ struct Guard
 	AttrNumber	column;			/* the first in the template */
 	Oid			type;			/* of that column */
 	AttrNumber	token;
-};
+} FenceGuard;
 
 const char *mlc_guards_carrier = NULL;
 
@@ -56,7 +56,7 @@ mlc_guards_label(Oid relid, const char *template, const char *token_column)
 
 /* A B-tree of all rows that begins with the column, or InvalidOid. */
 static Oid
-lock_index(const struct Guard *guard)
+lock_index(const FenceGuard *guard)
 {
 	List	   *rows = mlc_spi_run(psprintf("SELECT indexrelid FROM pg_index JOIN pg_opclass c ON c.oid = indclass[0]"
 											" WHERE indrelid = '%u' AND indkey[0] = %d AND opcfamily = '%u' AND indpred IS NULL AND indisvalid",
@@ -69,7 +69,7 @@ lock_index(const struct Guard *guard)
 
 /* Fills in how rows are found.  rest is what follows the prefix. */
 static bool
-is_searchable(struct Guard *guard, const char *rest, const char *token_column)
+is_searchable(FenceGuard *guard, const char *rest, const char *token_column)
 {
 	const char *end = strchr(rest, '}');
 
@@ -104,7 +104,7 @@ mlc_guards_find(List **pinned)
 		char	  **row = lfirst(lc);
 		char	   *path = psprintf("%s:", row[1]);
 		bool		sees_updates = row[3][0] == 't';
-		struct Guard *guard = palloc0(sizeof(struct Guard));
+		FenceGuard *guard = palloc0(sizeof(FenceGuard));
 
 		guard->relid = atooid(row[0]);
 		guard->prefix = pnstrdup(path, strcspn(path, "{"));
@@ -138,7 +138,7 @@ parse_value(const char *part, Oid type, Datum *value)
 
 /* The check of the token has waited for those of older ones, so a new snapshot has their rows. */
 static bool
-may_have_older(const struct Guard *guard, Datum value, int64 token)
+may_have_older(const FenceGuard *guard, Datum value, int64 token)
 {
 	Relation	table = table_open(guard->relid, NoLock);
 	Snapshot	snapshot = RegisterSnapshot(GetLatestSnapshot());
@@ -166,7 +166,7 @@ mlc_guards_need(List *guards, const char *name, int64 token)
 {
 	char	   *path = psprintf("%s:", name);
 
-	foreach_ptr(struct Guard, guard, guards)
+	foreach_ptr(FenceGuard, guard, guards)
 	{
 		size_t		len = Min(strlen(path), strlen(guard->prefix));
 		Datum		value;

@@ -174,6 +174,12 @@ mlc_held_enter(MlcHeld *lock, bool xact)
 
 /* ---------- transactions ---------- */
 
+bool
+mlc_held_or_fenced(void)
+{
+	return mlc_held_any() || mlc_barrier_fenced_in == GetCurrentTransactionStartTimestamp();
+}
+
 /*
  * The transaction must not commit what a lost lock has guarded.  A session's lock
  * stops no commit once its loss is known, so that the failure can be recorded.

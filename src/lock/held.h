@@ -86,4 +86,7 @@ extern void mlc_held_check(MlcHeld *lock);
 /* The same for what is done row by row: asks Redis once a statement. */
 extern void mlc_held_check_once(MlcHeld *lock);
 
+/* Is this transaction known to work for the holder of a lock? */
+extern bool mlc_held_or_fenced(void);
+
 #endif							/* MLC_LOCK_HELD_H */

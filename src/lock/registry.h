@@ -94,6 +94,7 @@ typedef struct MlcLockShared
 	pg_atomic_uint32 nkeepers;
 	MlcKeeper	keepers[MLC_MAX_KEEPERS];
 	pg_atomic_uint64 positions[MLC_LOCK_POSITIONS]; /* of lock/barrier.c */
+	pg_atomic_uint64 by_holders[MLC_LOCK_POSITIONS];	/* of writes under locks */
 	MlcLockCell cells[FLEXIBLE_ARRAY_MEMBER];
 } MlcLockShared;
 

@@ -18,6 +18,7 @@
 #include "base/compat.h"
 #include "base/fault.h"
 #include "l1/l1.h"
+#include "lock/barrier.h"
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "model/key.h"
@@ -259,13 +260,15 @@ mlc_free_from_l1(void)
 }
 
 text *
-mlc_free_get(const char *key, uint32 keylen, bool l1, MlcVersion *version, bool *untagged)
+mlc_free_get(const char *key, uint32 keylen, bool l1, MlcVersion *version, bool *settled)
 {
 	MlcLink    *link = mlc_free_link(key, keylen);
 	MlcL1Ticket ticket = {0};
 	int64		pttl = -2;
 	MlcReply   *reply = NULL;
 	MlcKeyAnswer answer = {.kind = MLC_ANSWER_NONE};
+	MlcL1Tag	tags[MLC_L1_MAX_TAGS];
+	int			ntags;
 	text	   *value;
 
 	if (link && l1)
@@ -276,18 +279,14 @@ mlc_free_get(const char *key, uint32 keylen, bool l1, MlcVersion *version, bool 
 	if (reply)
 		answer = mlc_call_read_key(reply);
 	value = take(&answer, version);
-	if (untagged)
-		*untagged = value ? answer.tags && strcmp(answer.tags->str, "G") == 0 : says(reply, "miss");
+	ntags = take_tags(answer.tags, tags);
+	if (settled)
+		*settled = value ? mlc_barrier_tags_are_applied(tags, ntags, answer.applied.lsn) : says(reply, "miss");
 	MLC_FAULT("free-before-l1");
 	if (value && ticket.token != 0 && pttl != -2 && pttl != 0)
-	{
-		MlcL1Tag	tags[MLC_L1_MAX_TAGS];
-		int			ntags = take_tags(answer.tags, tags);
-
 		(void) mlc_l1_fill(&ticket, key, keylen, MLC_RULE_FREE,
 						   VARDATA_ANY(value), VARSIZE_ANY_EXHDR(value),
 						   *version, Max(pttl, 0), tags, ntags);
-	}
 	mlc_stats_rule(MLC_RULE_FREE,
 				   value ? MLC_RULE_HITS_L2 : MLC_RULE_MISSES, 1);
 	return value;

@@ -55,10 +55,10 @@ extern bool mlc_free_from_l1(void);
 /*
  * What Redis holds under a free key, in the current context; NULL: nothing,
  * or Redis is not to be asked.  With l1 a copy goes there.  *version: it is no
- * older.  *untagged, unless NULL: Redis has answered, and no tag can remove what
+ * older.  *settled, unless NULL: Redis has answered, and no tag is about to remove what
  * it has.  Never throws for trouble with Redis.
  */
 extern text * mlc_free_get(const char *key, uint32 keylen, bool l1,
-						   MlcVersion *version, bool *untagged);
+						   MlcVersion *version, bool *settled);
 
 #endif							/* MLC_READ_FREE_H */

@@ -145,7 +145,7 @@ read_free(MlcRead *read, bool l1, MlcBound *bound)
 	if (!current)
 	{
 		if (owed != InvalidXLogRecPtr)
-			mlc_read_await(owed, bound);
+			mlc_read_await(read->key, read->keylen, owed, bound);
 		read->value = mlc_free_get(read->key, read->keylen, l1, &read->lo, NULL);
 		if (read->value && !mlc_read_new_enough(bound, read->lo))
 			read->value = NULL;

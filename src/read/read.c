@@ -66,25 +66,25 @@ mlc_read_owed(MlcBound *bound)
 
 /* Clients say so by a setting that is not ours to define, which every release accepts from every role. */
 static bool
-is_for_holder(void)
+is_for_holder(const char *key, uint32 keylen)
 {
 	const char *said = GetConfigOption("mlcache_client.locked", true, false);
 
-	return mlc_read_is_locked() || mlc_barrier_fenced_in == GetCurrentTransactionStartTimestamp() || (said && strcmp(said, "on") == 0);
+	return mlc_held_or_fenced() || (said && strcmp(said, "on") == 0) || mlc_barrier_guards_key(key, keylen);
 }
 
 void
-mlc_read_await(XLogRecPtr owed, MlcBound *bound)
+mlc_read_await(const char *key, uint32 keylen, XLogRecPtr owed, MlcBound *bound)
 {
 	MlcRelayShared *relay = mlc_segment_my_relay();
 	bool		unmet = bound && bound->has_version && !bound->met;
 	bool		delivered;
 
-	if (unmet ? bound->awaited : !is_for_holder())
+	if (unmet ? bound->awaited : !is_for_holder(key, keylen))
 		return;
 	delivered = relay && mlc_delivery_await(relay, owed, mlc_synchronous_apply_timeout) == MLC_DELIVERED;
 	CHECK_FOR_INTERRUPTS();
-	if (!delivered && is_for_holder())
+	if (!delivered && is_for_holder(key, keylen))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("cannot read a free key under a lock while the relay is behind"),

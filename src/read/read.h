@@ -91,7 +91,7 @@ extern XLogRecPtr mlc_read_owed(MlcBound *bound);
  * For a free key, which has no row to fall back on: waits until Redis has that position.
  * Raises 55000 if the relay is too late and the reader may hold a lock.
  */
-extern void mlc_read_await(XLogRecPtr owed, MlcBound *bound);
+extern void mlc_read_await(const char *key, uint32 keylen, XLogRecPtr owed, MlcBound *bound);
 
 /* A bound that demands this one's version, if any, and lsn. */
 extern const MlcBound *mlc_read_raise_bound(const MlcBound *bound, XLogRecPtr lsn);

@@ -17,4 +17,12 @@ MUTANTS = [("near caches: " + name, old, new, ["Directory." + test]) for name, o
      "test_a_new_buffer_recalls"),
     ("a look takes a lease", "payload or void or ", "payload or ",
      "test_a_look_at_a_void_absence_writes_nothing"),
+]] + [("near caches: " + name, old, new, ["Claims.test_a_near_cache_lags_" + test])
+      for name, old, new, test in [
+    ("a lock passes events of the same ms", "follower.ms <= time", "follower.ms < time",
+     "until_it_has_the_earlier_events"),
+    ("a barrier stops none", "not barriers.stands(args[1], state[2])", "true",
+     "behind_a_barrier_until_it_stops"),
+    ("a barrier waits for none", "next(all) and barriers", "false and barriers",
+     "behind_a_barrier_until_it_stops"),
 ]]

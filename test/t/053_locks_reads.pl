@@ -36,7 +36,9 @@ sub deposit
 # Caches an empty wallet, and holds the relay until the session that is returned ends.
 sub hold_relay
 {
-	$t->sql(q{UPDATE wallet SET n = 0; SELECT mlcache.invalidate('all'), mlcache.set('count', '0')});
+	my @more = @_;
+
+	$t->sql($_) for q{UPDATE wallet SET n = 0; SELECT mlcache.invalidate('all'), mlcache.set('count', '0')}, @more;
 	$t->wait_published;
 	$t->sql(join '', map { "SELECT $_;" } values %reads);
 	my $holder = $t->hold('relay-turn');
@@ -82,20 +84,28 @@ for my $names ([ 'a', 'a' ], [ 'b', 'b:1' ], [ 'c:1', 'c' ])
 }
 
 {
-	$t->sql(q{SELECT mlcache.set('same', 'x'), mlcache.set('tagged', 'x', tags => '{t}')});
-	my $holder = hold_relay();
+	$t->sql(q{SELECT mlcache.attach('wallet', tag => 'wallets');
+		SELECT mlcache.set('same', 'x', tags => '{n:1}'), mlcache.set('tagged', 'x', tags => '{t}'),
+			mlcache.set('fenced', 'x'), mlcache.set('locked', 'x')});
+	my $holder = hold_relay(q{SELECT mlcache.set('ruled', 'x', tags => '{wallets}')});
 	my $reader = MlcSession->new($t);
 
 	$reader->ask(q{SET mlcache.synchronous_apply_timeout = 1; SELECT mlcache.get('count');});
 	$t->sql(q{UPDATE wallet SET n = 10; SELECT mlcache.set('count', '1'), mlcache.invalidate_tag('t')});
+	$t->sql(q{SELECT mlcache.lock_acquire('wallet'); SELECT mlcache.set('locked', 'y'); SELECT mlcache.lock_release('wallet');
+		SELECT mlcache.fence_check('wallet', mlcache.lock_token()), mlcache.set('fenced', 'y')});
 	fcall('mlc_lock', 0, $t->ns, 'wallet', 'program', 'X', 3600000, 0);
 	my $fence = "FROM mlcache.fence_check('wallet', " . $t->sql('SELECT mlcache.lock_token()') . ');';
 
 	is($reader->ask("SELECT $reads{$_} ->> 'n';"), 10, "$_: current under a program's lock") for sort keys %reads;
-	like($reader->ask("SELECT mlcache.get('$_') $fence"), qr/free key under a lock/, "$_ is refused there") for 'count', 'tagged';
+	like($reader->ask("SELECT mlcache.get('$_') $fence"), qr/free key under a lock/, "$_ is refused there") for qw(count tagged ruled);
 	is($reader->ask("SELECT mlcache.get('same'), mlcache.get('unset') $fence"), 'x|', 'free keys that have not changed are not');
-	is($reader->ask(q{SELECT mlcache.get('count');}), 0, 'nor is any for a reader without a lock');
+	is($reader->ask(q{SELECT mlcache.get('count');}), 0, 'nor is one that no holder wrote, for a reader without a lock');
+	like($reader->ask("SELECT mlcache.get('$_');"), qr/free key under a lock/, "$_: one that a holder wrote is") for qw(locked fenced);
+	$t->sql(q{SELECT mlcache.detach('wallet', tag => 'wallets')});
+	like($reader->ask("SELECT mlcache.get('ruled') $fence"), qr/free key under a lock/, 'a rule that is gone still counts');
 	fcall('mlc_unlock', 0, $t->ns, 'wallet', 'program');
+	$t->is_soon(sub { $reader->ask(q{SELECT mlcache.get('locked');}) }, 'x', 'nobody is refused while no lock is held');
 	$_->quit for $reader, $holder;
 	$t->wait_published;
 	fcall('mlc_get', 1, 'wallet:1', 'loader', 500, $t->ns);
@@ -105,7 +115,14 @@ for my $names ([ 'a', 'a' ], [ 'b', 'b:1' ], [ 'c:1', 'c' ])
 # ---------- free keys ----------
 
 my $session = MlcSession->new($t);
-my $holder = hold_relay();
+
+$t->sql(q{SELECT mlcache.attach('wallet', tag => 'of:{id}')});
+my $holder = hold_relay(q{SELECT mlcache.set('ruled', 'x', tags => '{of:1}')});
+
+like(
+	$session->ask(q{UPDATE wallet SET n = 1; BEGIN; SET LOCAL mlcache.synchronous_apply_timeout = 1;
+		SELECT mlcache.lock_acquire_xact('count'), mlcache.get('ruled'); END;}),
+	qr/free key under a lock/, 'the tag of a row counts too');
 my $version = $t->sql(q{SELECT FROM mlcache.set('count', '1'); SELECT mlcache.last_commit_version()}) =~ s/\s//gr;
 
 like(
