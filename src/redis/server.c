@@ -13,6 +13,7 @@
 
 #include "access/htup_details.h"
 #include "access/reloptions.h"
+#include "access/table.h"
 #include "base/catalog.h"
 #include "base/utf8.h"
 #include "catalog/namespace.h"
@@ -288,14 +289,19 @@ mlc_server_is_paused(const char *name)
 	Oid			nsp = get_namespace_oid("mlcache", true);
 	Oid			relid = OidIsValid(nsp) ?
 	get_relname_relid("paused_server", nsp) : InvalidOid;
+	Relation	table = OidIsValid(relid) ? try_table_open(relid, AccessShareLock) : NULL;
 	ScanKeyData key;
 	NameData	server;
+	bool		paused;
 
-	if (!OidIsValid(relid))
+	/* The lock may have waited for DROP EXTENSION. */
+	if (table == NULL)
 		return false;
 	namestrcpy(&server, name);
 	ScanKeyInit(&key, 1, BTEqualStrategyNumber, F_NAMEEQ, NameGetDatum(&server));
-	return mlc_catalog_rows(mlc_catalog_begin_keys(relid, InvalidOid, NULL, 1, &key)) != NIL;
+	paused = mlc_catalog_rows(mlc_catalog_begin_keys(relid, InvalidOid, NULL, 1, &key)) != NIL;
+	table_close(table, AccessShareLock);
+	return paused;
 }
 
 static uint64

@@ -5,6 +5,7 @@ use strict;
 use warnings;
 use FindBin;
 use lib "$FindBin::RealBin/lib";
+use MlcSession;
 use MlcTest;
 use Test::More;
 
@@ -41,5 +42,21 @@ for my $skip (0, 1)
 	is($t->count_log(qr/ERROR: /, $position), 0, 'and no error is logged') unless $skip;
 	$t->clear_fault;
 }
+
+# The monitor waits for a table that is gone afterwards.
+$t->create_server;
+$t->sql(q{SELECT mlcache.attach('a', key => 'a:{id}')});
+$t->wait_armed;
+my $monitor = q{SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'mlcache monitor'};
+my $session = MlcSession->new($t);
+my $position = $t->log_position;
+
+$t->wait_for('the monitor', sub { $t->sql($monitor) });
+$session->ask('BEGIN; LOCK mlcache.paused_server;');
+$t->wait_for('its wait', sub { $t->sql("$monitor AND wait_event_type = 'Lock'") });
+$session->ask('DROP EXTENSION mlcache CASCADE; COMMIT;');
+$session->quit;
+$t->wait_for('its end', sub { !$t->sql($monitor) });
+is($t->count_log(qr/ERROR: /, $position), 0, 'the monitor logs no error either');
 $t->stop;
 done_testing();
