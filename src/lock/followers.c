@@ -16,7 +16,6 @@
 
 #include "base/atomic.h"
 #include "base/clock.h"
-#include "base/fault.h"
 #include "base/list.h"
 #include "base/process.h"
 #include "lock/followers.h"
@@ -70,7 +69,7 @@ mlc_followers_await(XLogRecPtr lsn, MlcLockCell *cell)
 	XLogRecPtr	passed;
 	int64		until;
 
-	if (lsn <= pg_atomic_read_u64(&keeper->followed) || MLC_FAULT_SKIP("lock-followers"))
+	if (lsn <= pg_atomic_read_u64(&keeper->followed))
 		return;
 	passed = relay ? pg_atomic_read_u64(&relay->passed_lsn) : InvalidXLogRecPtr;
 	until = mlc_clock_ms() + LEASE;
