@@ -76,6 +76,10 @@ is_searchable(FenceGuard *guard, const char *rest, const char *token_column)
 	if (end == NULL || end[1] != ':' || !ConditionalLockRelationOid(guard->relid, AccessShareLock) ||
 		get_rel_relkind(guard->relid) != RELKIND_RELATION || get_rel_persistence(guard->relid) == RELPERSISTENCE_TEMP)
 		return false;
+
+	/* A row that moves here comes as an insert, with a token of any age. */
+	if (get_rel_relispartition(guard->relid))
+		return false;
 	guard->column = get_attnum(guard->relid, pnstrdup(rest + 1, end - rest - 1));
 	guard->type = get_atttype(guard->relid, guard->column);
 	guard->token = get_attnum(guard->relid, token_column);

@@ -42,9 +42,13 @@ $t->sql(<<'SQL');
 CREATE TABLE job (id int, token bigint);
 CREATE TRIGGER guard BEFORE INSERT OR UPDATE OR DELETE ON job
 	FOR EACH ROW EXECUTE FUNCTION mlcache.fence_guard('job-{id}', 'token');
-CREATE TABLE item (id int PRIMARY KEY, token bigint) PARTITION BY RANGE (id);
-CREATE TABLE item_low PARTITION OF item FOR VALUES FROM (0) TO (10);
-CREATE TABLE item_high PARTITION OF item DEFAULT;
+CREATE TABLE item (id int PRIMARY KEY, token bigint);
+CREATE TABLE task (id int, done bool, token bigint, PRIMARY KEY (id, done)) PARTITION BY LIST (done);
+CREATE TABLE task_done PARTITION OF task FOR VALUES IN (true);
+CREATE TABLE task_open PARTITION OF task DEFAULT;
+CREATE TRIGGER guard BEFORE INSERT OR UPDATE ON task
+	FOR EACH ROW EXECUTE FUNCTION mlcache.fence_guard('task:{id}', 'token');
+INSERT INTO task VALUES (1, false, mlcache.lock_token());
 CREATE TABLE note (id uuid, n int, token bigint, PRIMARY KEY (id, n));
 CREATE TRIGGER guard BEFORE INSERT OR UPDATE OR DELETE ON item
 	FOR EACH ROW EXECUTE FUNCTION mlcache.fence_guard('item:{id}', 'token');
@@ -86,7 +90,8 @@ $t->is_soon(
 	sub { prod(); $t->sql(q{SELECT string_agg(left(name, 12), ' ' ORDER BY name COLLATE "C") FROM mlcache.fence WHERE name ~ '^(item|note)'}) },
 	'item:13:part item:2 note note:c81e728', 'the names of guarded rows are forgotten');
 is($session->ask("$_;"), '', "passes: $_")
-  for 'UPDATE item SET token = token WHERE id IN (1, 20)', 'DELETE FROM item WHERE id = 3', 'UPDATE note SET n = n WHERE n IN (1, 3)';
+  for 'UPDATE item SET token = token WHERE id IN (1, 20)', 'DELETE FROM item WHERE id = 3', 'UPDATE note SET n = n WHERE n IN (1, 3)',
+  'UPDATE task SET done = true';
 like($session->ask("$_;"), qr/mlcache fencing/, "refused: $_")
   for (map { "UPDATE item SET $_" } 'id = id WHERE id = 2', 'id = id WHERE id = 13', 'token = token - 2 WHERE id = 4', 'id = 99 WHERE id = 21'),
   (map { "UPDATE note SET n = n WHERE n = $_" } 0, 2), 'INSERT INTO item SELECT 99, token FROM item WHERE id = 5';
