@@ -38,7 +38,7 @@ mlc_tier_second()
 {
 	echo lint:clang-tidy build-clang
 	echo tap:{265,093,213,080,092} storefront history clients:examples tap:{091,276,035,260,010,036,323}
-	echo clients:{cluster,asyncio,node-redis,sessions,python_only,guests,imports,pgpool} django:commands "${MLC_RELEASES[@]/#/release:}"
+	echo clients:{cluster,asyncio,node-redis,sessions,python_only,guests,replies,imports,pgpool} django:commands "${MLC_RELEASES[@]/#/release:}"
 	(cd "$MLC_TOP/test/t" && printf 'tap:%.3s\n' [0-9]*.pl) | grep -vxFf <(mlc_tier_first | mlc_lines)
 }
 
