@@ -76,10 +76,6 @@ is_searchable(FenceGuard *guard, const char *rest, const char *token_column)
 	if (end == NULL || end[1] != ':' || !ConditionalLockRelationOid(guard->relid, AccessShareLock) ||
 		get_rel_relkind(guard->relid) != RELKIND_RELATION || get_rel_persistence(guard->relid) == RELPERSISTENCE_TEMP)
 		return false;
-
-	/* A row that moves here comes as an insert, with a token of any age. */
-	if (get_rel_relispartition(guard->relid))
-		return false;
 	guard->column = get_attnum(guard->relid, pnstrdup(rest + 1, end - rest - 1));
 	guard->type = get_atttype(guard->relid, guard->column);
 	guard->token = get_attnum(guard->relid, token_column);
@@ -97,13 +93,17 @@ mlc_guards_find(List **pinned)
 	int			tried = 0;
 	ListCell   *lc;
 
-	/* An update that a guard does not see could give a row an old token. */
+	/*
+	 * An update that a guard does not see could give a row an old token.  An
+	 * AFTER trigger sees a move between partitions as an insert.
+	 */
 	foreach(lc, mlc_spi_run(psprintf("SELECT tgrelid, convert_from(substr(tgargs, 1, nul - 1), getdatabaseencoding()),"
 									 " convert_from(substr(tgargs, nul + 1, length(tgargs) - nul - 1), getdatabaseencoding()),"
-									 " bool_or(tgtype & %d <> 0 AND tgattr = '' AND tgqual IS NULL AND tgenabled IN ('O', 'A'))"
+									 " bool_or(tgtype & %d <> 0 AND tgattr = '' AND tgqual IS NULL AND tgenabled IN ('O', 'A')"
+									 "  AND (tgtype & %d <> 0 OR NOT relispartition))"
 									 " FROM pg_trigger JOIN pg_class c ON c.oid = tgrelid, position(decode('00', 'hex') IN tgargs) nul"
 									 " WHERE tgfoid = 'mlcache.fence_guard'::regproc AND tgnargs = 2 AND relkind <> 'p'"
-									 " GROUP BY 1, 2, 3 ORDER BY 1", TRIGGER_TYPE_UPDATE)))
+									 " GROUP BY 1, 2, 3 ORDER BY 1", TRIGGER_TYPE_UPDATE, TRIGGER_TYPE_BEFORE)))
 	{
 		char	  **row = lfirst(lc);
 		char	   *path = psprintf("%s:", row[1]);

@@ -46,8 +46,10 @@ CREATE TABLE item (id int PRIMARY KEY, token bigint);
 CREATE TABLE task (id int, done bool, token bigint, PRIMARY KEY (id, done)) PARTITION BY LIST (done);
 CREATE TABLE task_done PARTITION OF task FOR VALUES IN (true);
 CREATE TABLE task_open PARTITION OF task DEFAULT;
-CREATE TRIGGER guard BEFORE INSERT OR UPDATE ON task
+CREATE TRIGGER guard AFTER INSERT OR UPDATE ON task
 	FOR EACH ROW EXECUTE FUNCTION mlcache.fence_guard('task:{id}', 'token');
+CREATE TRIGGER early BEFORE INSERT OR UPDATE ON task
+	FOR EACH ROW EXECUTE FUNCTION mlcache.fence_guard('items:{id}', 'token');
 INSERT INTO task VALUES (1, false, mlcache.lock_token());
 CREATE TABLE note (id uuid, n int, token bigint, PRIMARY KEY (id, n));
 CREATE TRIGGER guard BEFORE INSERT OR UPDATE OR DELETE ON item
