@@ -136,9 +136,13 @@ is($session->ask('TABLE seen;'), 1, 'min_version waits for a free key');
 
 # ---------- a history ----------
 
-# A deposit goes to a row and to a free key.  A worker that fails is replaced.
+# A deposit goes to a row and to a free key.  A worker that ends is replaced.
 my $script = deposit($reads{get}) =~ s/COMMIT;/SELECT mlcache.set('count', (mlcache.get('count')::int + 10)::text) WHERE :free; INSERT INTO done VALUES (:free); COMMIT;/r;
+my $file = $t->node->basedir . '/deposits.sql';
 my @runs;
+
+# With a pipe instead, psql would wait for more input and never be replaced.
+PostgreSQL::Test::Utils::append_to_file($file, "$script SELECT $reads{get};\n" x 20);
 
 sub work
 {
@@ -149,10 +153,10 @@ sub work
 		sub {
 			for my $run (@runs[ 0 .. 3 ])
 			{
-				next if $run && $run->pumpable && $run->pump_nb;
+				next if $run && $run->pumpable;
 				$run->finish if $run;
-				$run = IPC::Run::start([ 'psql', '-XAtq', '-v', 'ON_ERROR_STOP=1', '-v', "free=$free", $t->node->connstr('postgres') ],
-					'<', \("$script SELECT $reads{get};\n" x 20), '>&', '/dev/null');
+				$run = IPC::Run::start([ 'psql', '-XAtq', '-v', 'ON_ERROR_STOP=1', '-v', "free=$free", -f => $file, $t->node->connstr('postgres') ],
+					'>&', '/dev/null');
 			}
 			$t->sql_patiently('SELECT count(*) FROM done') >= $goal;
 		});
