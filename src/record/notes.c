@@ -351,6 +351,7 @@ mlc_notes_plan(planner_hook_type plan, Query *query, const char *text, int optio
 			note_failure(planning, mlc_observed());
 	}
 	PG_END_TRY();
+	Assert(stmt != NULL);
 	add_note(planning, NOTE_FLAGS, planning->flags);
 	if (text != debug_query_string)
 	{
