@@ -23,10 +23,10 @@ $node->init;
 $node->append_conf('postgresql.conf', <<'CONF');
 shared_preload_libraries = 'mlcache'
 search_path = 'front, app'
-escape_string_warning = off
 log_statement = none
 jit = off
 CONF
+$node->append_conf('postgresql.conf', 'escape_string_warning = off') if $node->pg_version->major < 19;
 $node->start;
 $node->safe_psql('postgres', <<'SQL');
 CREATE DATABASE cached; CREATE DATABASE plain;

@@ -96,6 +96,7 @@ SCENES
 	MlcScenes::run(<<'SCENES');
 # a radius is rechecked, also by a session that has yet to read the coordinate system
 a: CREATE TABLE g AS SELECT 'POINT(0 0)'::public.geography AS p
+a: SELECT public.ST_DWithin(p, p, 1) FROM g -- newer PostGIS reads pg_class in a session's first call
 a: SELECT count(*) FROM g WHERE public.ST_DWithin(p, 'POINT(0 0.01)', 5000)
 a=
 a: INSERT INTO g VALUES ('POINT(50 50)')

@@ -9,7 +9,8 @@ use Test::More;
 
 my $node = $MlcScenes::primary = MlcNode->new('rows');
 $node->init;
-$node->append_conf('postgresql.conf', "shared_preload_libraries = 'mlcache'\nescape_string_warning = off");
+$node->append_conf('postgresql.conf', "shared_preload_libraries = 'mlcache'");
+$node->append_conf('postgresql.conf', 'escape_string_warning = off') if $node->pg_version->major < 19;
 $node->start;
 $node->safe_psql('postgres', 'CREATE EXTENSION mlcache; SELECT mlcache.cache_results()');
 

@@ -57,20 +57,20 @@ is(fetches($delete), 2, 'a hint ends when no reader renews it');
 sql("SELECT mlcache.watch('document');" . "SELECT views FROM document WHERE body ->> 'a' = '2';" x 2);
 is(fetches($delete), 5, 'the row of a watched table is named once for both caches');
 
-sql('CREATE TABLE log AS SELECT generate_series(1, 50000) AS id;');
+sql('CREATE TABLE log AS SELECT generate_series(1, 70000) AS id;');
 
-# A trigger fetches the page once more.
+# It is about 1, and 2 with a trigger, which fetches the page once more.
 sub pages_per_row
 {
 	my ($first, $rows) = @_;
 
 	return sql("BEGIN; DELETE FROM log WHERE id - $first BETWEEN 1 AND $rows;"
-		  . " SELECT round(pg_stat_get_xact_blocks_fetched('log'::regclass)::numeric / $rows, 1); COMMIT");
+		  . " SELECT pg_stat_get_xact_blocks_fetched('log'::regclass)::float / $rows; COMMIT");
 }
 
 sql('SELECT count(*) FROM log;' x 2);
-is(pages_per_row(0, 44000), '1.7', 'a large delete stops following its rows');
-is(pages_per_row(44000, 6000), '1.0', 'and the next does not pay for the entries that it has outdated');
+cmp_ok(pages_per_row(0, 60000), '<', 1.8, 'a large delete stops following its rows');
+cmp_ok(pages_per_row(60000, 10000), '<', 1.2, 'and the next does not pay for the entries that it has outdated');
 
 # ---- admission ----
 

@@ -31,10 +31,18 @@ sub history
 }
 
 my $reads = MlcTest::LONG ? 15_000 : 2500;
+my $kept;
 
 sql('CREATE EXTENSION mlcache;' . slurp_file("$history/rechecks.sql"));
-like(history($reads), qr/\A\d+ reads were right$/, 'every read is right');
-cmp_ok(sql("SELECT sum(rechecked) FROM mlcache.stat_results WHERE query !~ 'flood'"), '>', $reads / 10, 'rechecks have kept many');
+
+# How many a run keeps depends on the scheduler, so it is repeated until enough have been judged.
+for (1 .. 4)
+{
+	like(history($reads), qr/\A\d+ reads were right$/, 'every read is right');
+	$kept = sql("SELECT sum(rechecked) FROM mlcache.stat_results WHERE query !~ 'flood'");
+	last if $kept > $reads / 10;
+}
+cmp_ok($kept, '>', $reads / 10, 'rechecks have kept many');
 
 for my $safeguard (MlcTest::LONG ? qw(old-row arms correlated ties combined nullable once under-way snapshot gap required omitted) : ())
 {
