@@ -8,6 +8,9 @@
  * token.  A parameter counts as the constant that it was.  That is enough, because a reader who
  * gets the same from all earlier expressions comes to the same parameter.
  *
+ * A parameter with the time of a passed clock (record/passed.c) counts as that clock.  It may have the
+ * time by chance.  That only costs hits, as long as nothing else in its expression changes.
+ *
  * Must not: compute anything but through analysis/aside.h.
  *
  *-------------------------------------------------------------------------
@@ -19,6 +22,7 @@
 #include "analysis/aside.h"
 #include "analysis/calls.h"
 #include "analysis/values.h"
+#include "base/fault.h"
 #include "base/list.h"
 #include "catalog/pg_collation.h"
 #include "catalog/pg_type.h"
@@ -32,9 +36,11 @@
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
+#include "utils/timestamp.h"
 
 #define MAX_EXPRESSIONS 32		/* of each list; then smaller ones are taken */
 #define MAX_CONSTANT 1024		/* bytes */
+#define MAX_PASSED 8
 #define PARSED_TEXTS 64
 
 #define READS_CLOCK 0x01
@@ -43,10 +49,17 @@
 
 typedef struct Closure
 {
-	ParamListInfo params;
+	const MlcValueSearch *search;
 	int			reads;
-	List	   *subqueries;
+	int			sources;		/* nodes that read the clock or a setting */
+	bool		has_passed;
 } Closure;
+
+typedef struct PassedClock
+{
+	Expr	   *clock;
+	Timestamp	time;
+} PassedClock;
 
 /* Such as (SELECT current_setting('token')::json). */
 typedef struct ClosedSubquery
@@ -86,16 +99,44 @@ is_large(Oid type, Datum value, bool isnull)
 }
 
 /* NULL if it is not known. */
-static Const *
-value_of(Param *param, ParamListInfo params)
+static const ParamExternData *
+fetch(const Param *param, ParamListInfo params, ParamExternData *space)
 {
-	ParamExternData space;
 	const ParamExternData *given;
 
 	if (params == NULL || param->paramkind != PARAM_EXTERN || param->paramid > params->numParams)
 		return NULL;
-	given = params->paramFetch ? params->paramFetch(params, param->paramid, true, &space) : &params->params[param->paramid - 1];
-	if (given->ptype != param->paramtype || is_large(given->ptype, given->value, given->isnull))
+	given = params->paramFetch ? params->paramFetch(params, param->paramid, true, space) : &params->params[param->paramid - 1];
+	return given->ptype == param->paramtype ? given : NULL;
+}
+
+Expr *
+mlc_values_clock_of(const MlcValues *values, const ParamExternData *value)
+{
+	foreach_ptr(PassedClock, passed, value ? values->passed : NIL)
+	{
+		if (value->ptype == exprType((Node *) passed->clock) && !value->isnull && DatumGetTimestamp(value->value) == passed->time)
+			return passed->clock;
+	}
+	return NULL;
+}
+
+Expr *
+mlc_values_clock_in(const MlcValues *values, const Node *node, ParamListInfo params)
+{
+	ParamExternData space;
+
+	return values->passed != NIL && IsA(node, Param) ? mlc_values_clock_of(values, fetch((const Param *) node, params, &space)) : NULL;
+}
+
+/* NULL if it is not known, or large. */
+static Const *
+value_of(Param *param, ParamListInfo params)
+{
+	ParamExternData space;
+	const ParamExternData *given = fetch(param, params, &space);
+
+	if (given == NULL || is_large(given->ptype, given->value, given->isnull))
 		return NULL;
 	return mlc_values_constant((Node *) param, given->value, given->isnull);
 }
@@ -112,19 +153,23 @@ resolve(Node *node, List *subqueries)
 	return node;
 }
 
+/* True if the expression is open with one more such source. */
+static bool
+add_source(Closure *closure, int reads)
+{
+	closure->reads |= reads;
+	return ++closure->sources > 1 && closure->has_passed && !MLC_FAULT_SKIP("passed-alone");
+}
+
 static bool
 call_is_open(Oid function, void *arg)
 {
 	Closure    *closure = arg;
 	MlcCallKind kind = function < FirstNormalObjectId ? mlc_calls_judge(function, NULL) : MLC_CALLS_OBSTACLE;
 
-	if (kind == MLC_CALLS_NOW)
-		closure->reads |= READS_CLOCK;
-	else if (kind == MLC_CALLS_SETTING)
-		closure->reads |= READS_SETTING;
-	else
-		return kind != MLC_CALLS_PURE && kind != MLC_CALLS_INPUT;
-	return false;
+	if (kind == MLC_CALLS_NOW || kind == MLC_CALLS_SETTING)
+		return add_source(closure, kind == MLC_CALLS_NOW ? READS_CLOCK : READS_SETTING);
+	return kind != MLC_CALLS_PURE && kind != MLC_CALLS_INPUT;
 }
 
 /* Of the node without its operands and its type. */
@@ -136,11 +181,15 @@ node_is_open(Node *node, Closure *closure)
 		case T_Const:
 			return is_large(exprType(node), ((Const *) node)->constvalue, ((Const *) node)->constisnull);
 		case T_Param:
+			if (mlc_values_clock_in(closure->search->values, node, closure->search->params))
+			{
+				closure->has_passed = true;
+				return add_source(closure, READS_CLOCK);
+			}
 			closure->reads |= READS_PARAM;
-			return value_of((Param *) node, closure->params) == NULL;
+			return value_of((Param *) node, closure->search->params) == NULL;
 		case T_SQLValueFunction:
-			closure->reads |= READS_CLOCK;
-			return !mlc_values_is_clock((SQLValueFunction *) node);
+			return add_source(closure, READS_CLOCK) || !mlc_values_is_clock((SQLValueFunction *) node);
 		case T_FuncExpr:
 			return ((FuncExpr *) node)->funcretset || check_functions_in_node(node, call_is_open, closure);
 		case T_ArrayExpr:
@@ -166,7 +215,7 @@ node_is_open(Node *node, Closure *closure)
 static bool
 is_open(Node *node, void *closure)
 {
-	node = resolve(node, ((Closure *) closure)->subqueries);
+	node = resolve(node, ((Closure *) closure)->search->subqueries);
 	if (node == NULL)
 		return false;
 	if (!IsA(node, List) && (node_is_open(node, closure) || exprType(node) >= FirstNormalObjectId ||
@@ -179,18 +228,20 @@ static Node *
 substitute(Node *node, void *arg)
 {
 	MlcValueSearch *search = arg;
+	Expr	   *clock;
 
 	node = resolve(node, search->subqueries);
 	if (node == NULL || !IsA(node, Param))
 		return expression_tree_mutator(node, substitute, search);
-	return (Node *) value_of((Param *) node, search->params);
+	clock = mlc_values_clock_in(search->values, node, search->params);
+	return clock ? (Node *) clock : (Node *) value_of((Param *) node, search->params);
 }
 
 Expr *
-mlc_values_closed(Node *clock, ParamListInfo params)
+mlc_values_closed(MlcValues *values, Node *clock, ParamListInfo params)
 {
-	Closure		closure = {params, 0, NIL};
-	MlcValueSearch search = {.params = params};
+	MlcValueSearch search = {.values = values,.params = params};
+	Closure		closure = {.search = &search};
 
 	return is_open(clock, &closure) || (closure.reads & READS_SETTING) ? NULL : (Expr *) substitute(clock, &search);
 }
@@ -239,6 +290,13 @@ mlc_values_add_now(MlcValues *values)
 				(Node *) makeFuncExpr(F_NOW, TIMESTAMPTZOID, NIL, InvalidOid, InvalidOid, COERCE_EXPLICIT_CALL), PG_INT32_MAX);
 }
 
+void
+mlc_values_add_passed(MlcValues *values)
+{
+	foreach_ptr(PassedClock, passed, MLC_FAULT_SKIP("passed-unseen") ? NIL : values->passed)
+		(void) keep(values, &values->clocks, (Node *) passed->clock, PG_INT32_MAX);
+}
+
 static bool
 reads_setting(Node *node)
 {
@@ -249,7 +307,7 @@ reads_setting(Node *node)
 static void
 keep_name(MlcValueSearch *search, Node *name)
 {
-	Closure		closure = {search->params, 0, search->subqueries};
+	Closure		closure = {.search = search};
 
 	if (is_open(name, &closure) || (closure.reads & ~READS_PARAM) || !keep_closed(search, &search->values->names, name, closure.reads))
 		search->values->any_name = true;
@@ -259,7 +317,7 @@ keep_name(MlcValueSearch *search, Node *name)
 static bool
 take(MlcValueSearch *search, Node *node)
 {
-	Closure		closure = {search->params, 0, search->subqueries};
+	Closure		closure = {.search = search};
 
 	if (IsA(node, List) || is_open(node, &closure))
 		return false;
@@ -285,7 +343,8 @@ take(MlcValueSearch *search, Node *node)
 void
 mlc_values_see_through(MlcValueSearch *search, const SubPlan * subquery, const Plan *plan)
 {
-	Closure		closure = {search->params, 0, NIL};
+	MlcValueSearch alone = {.values = search->values,.params = search->params};
+	Closure		closure = {.search = &alone};
 	ClosedSubquery *closed;
 
 	if (subquery->subLinkType != EXPR_SUBLINK || plan == NULL || !IsA(plan, Result) || plan->lefttree || plan->qual ||
@@ -312,6 +371,10 @@ mlc_values_find(Node *node, void *arg)
 	node = resolve(node, subqueries);
 	if (node == NULL || take(arg, node))
 		return false;
+
+	/* Its value is not known, or there was no room. */
+	if (IsA(node, Param) && ((Param *) node)->paramkind == PARAM_EXTERN && (exprType(node) == TIMESTAMPTZOID || exprType(node) == TIMESTAMPOID))
+		mlc_values_add_passed(((MlcValueSearch *) arg)->values);
 	if (IsA(node, Query))
 		return query_tree_walker((Query *) node, mlc_values_find, arg, 0);
 	if (reads_setting(node))
@@ -322,7 +385,7 @@ mlc_values_find(Node *node, void *arg)
 static bool
 take_apart(Node *node, void *search)
 {
-	Closure		closure = {0};
+	Closure		closure = {.search = search};
 
 	if (node == NULL)
 		return false;
@@ -336,7 +399,7 @@ take_apart(Node *node, void *search)
 MlcValues
 mlc_values_whole(const MlcValues *values)
 {
-	MlcValues	whole = {CurrentMemoryContext, list_copy(values->clocks), NIL, list_copy(values->names), values->any_name};
+	MlcValues	whole = {CurrentMemoryContext, list_copy(values->clocks), NIL, list_copy(values->names), values->any_name, values->passed};
 	MlcValueSearch search = {.values = &whole};
 
 	(void) take_apart((Node *) values->settings, &search);
@@ -360,6 +423,37 @@ compute(void *arg)
 		computation->results = lappend(computation->results, mlc_values_constant((Node *) expression, value, isnull));
 	}
 	FreeExprContext(context, true);
+}
+
+bool
+mlc_values_pass(MlcValues *values, Node *clock, ParamListInfo params)
+{
+	Expr	   *closed = mlc_values_closed(values, clock, params);
+	Computation computation = {list_make1(closed), NIL};
+	ParamExternData value = {.ptype = exprType(clock)};
+	PassedClock *added;
+	MemoryContext old;
+
+	Assert(closed != NULL && (value.ptype == TIMESTAMPTZOID || value.ptype == TIMESTAMPOID));
+	foreach_ptr(PassedClock, passed, values->passed)
+	{
+		if (equal(passed->clock, closed))
+			return true;
+	}
+	if (list_length(values->passed) == MAX_PASSED || mlc_aside_try(compute, &computation) != 0 || linitial_node(Const, computation.results)->constisnull)
+		return false;
+
+	/* Two expressions that agree now need not agree later. */
+	value.value = linitial_node(Const, computation.results)->constvalue;
+	if (mlc_values_clock_of(values, &value) && !MLC_FAULT_SKIP("passed-apart"))
+		return false;
+	old = MemoryContextSwitchTo(values->context);
+	added = palloc(sizeof(PassedClock));
+	added->clock = copyObject(closed);
+	added->time = DatumGetTimestamp(value.value);
+	values->passed = lappend(values->passed, added);
+	MemoryContextSwitchTo(old);
+	return true;
 }
 
 List *

@@ -24,6 +24,8 @@ typedef struct MlcValues
 	List	   *names;			/* those that give the name of a setting whose
 								 * whole value counts */
 	bool		any_name;		/* one such name is unknown */
+	List	   *passed;			/* clocks that count only where a parameter
+								 * has their value */
 } MlcValues;
 
 /* One pass over expressions. */
@@ -55,6 +57,16 @@ extern bool mlc_values_is_clock(const SQLValueFunction *keyword);
 extern void mlc_values_add_name(MlcValues *values, const char *name);
 extern void mlc_values_add_now(MlcValues *values);
 
+/* From now on a parameter that has the time of this expression stands for it.  False if that cannot be. */
+extern bool mlc_values_pass(MlcValues *values, Node *clock, ParamListInfo params);
+
+/* The expression for which a value or a node stands, or NULL. */
+extern Expr *mlc_values_clock_of(const MlcValues *values, const ParamExternData *value);
+extern Expr *mlc_values_clock_in(const MlcValues *values, const Node *node, ParamListInfo params);
+
+/* Such a parameter may have been used unseen, so their exact times count. */
+extern void mlc_values_add_passed(MlcValues *values);
+
 /* Returns values in the current context that have whole settings in place of the expressions of them. */
 extern MlcValues mlc_values_whole(const MlcValues *values);
 
@@ -68,7 +80,7 @@ extern char *mlc_values_text(List *expressions);
 extern bool mlc_values_compute(const char *text, StringInfo results);
 
 /* A copy of an expression of the clock without its parameters, or NULL if it is not closed. */
-extern Expr *mlc_values_closed(Node *clock, ParamListInfo params);
+extern Expr *mlc_values_closed(MlcValues *values, Node *clock, ParamListInfo params);
 
 /* A value of an expression's type as a Const. */
 extern Const *mlc_values_constant(Node *like, Datum value, bool isnull);

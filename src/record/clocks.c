@@ -16,40 +16,42 @@
 #include "access/transam.h"
 #include "analysis/calls.h"
 #include "base/compat.h"
+#include "base/fault.h"
 #include "base/list.h"
 #include "catalog/pg_type.h"
 #include "miscadmin.h"
 #include "nodes/nodeFuncs.h"
 #include "record/clocks.h"
 #include "record/expressions.h"
+#include "record/observed.h"
 #include "utils/lsyscache.h"
 #include "utils/typcache.h"
 
 typedef struct ClockSearch
 {
+	ParamListInfo params;
 	Plan	   *plan;
 	List	   *conditions;		/* its comparisons that were found as such */
 	List	   *bounds;
 	List	   *clocks;
 } ClockSearch;
 
-/* Does it move with each microsecond?  What is rounded repeats, and needs no span. */
-static bool
-is_running(const Node *node)
+bool
+mlc_clocks_is_running(const Node *node, ParamListInfo params)
 {
 	List	   *args = IsA(node, FuncExpr) ? ((const FuncExpr *) node)->args : NIL;
 
 	if (exprType(node) != TIMESTAMPTZOID && exprType(node) != TIMESTAMPOID)
 		return false;
 	if (IsA(node, OpExpr) && ((const OpExpr *) node)->opno < FirstNormalObjectId)
-		return is_running(linitial(((const OpExpr *) node)->args));
+		return mlc_clocks_is_running(linitial(((const OpExpr *) node)->args), params);
 	if (!IsA(node, FuncExpr))
-		return IsA(node, SQLValueFunction);
+		return IsA(node, SQLValueFunction) || (mlc_observed() && mlc_values_clock_in(&mlc_observed()->values, node, params));
 	if (args == NIL)
 		return mlc_calls_judge(((const FuncExpr *) node)->funcid, NULL) == MLC_CALLS_NOW;
 
 	/* A cast, or AT TIME ZONE. */
-	return ((const FuncExpr *) node)->funcid < FirstNormalObjectId && exprType(llast(args)) != exprType(node) && is_running(llast(args));
+	return ((const FuncExpr *) node)->funcid < FirstNormalObjectId && exprType(llast(args)) != exprType(node) && mlc_clocks_is_running(llast(args), params);
 }
 
 Oid
@@ -59,7 +61,7 @@ mlc_clocks_family(void)
 }
 
 bool
-mlc_clocks_is_bound(Expr *expr, MlcClockBound *bound)
+mlc_clocks_is_bound(Expr *expr, ParamListInfo params, MlcClockBound *bound)
 {
 	OpExpr	   *comparison = (OpExpr *) expr;
 	int			side;
@@ -67,10 +69,10 @@ mlc_clocks_is_bound(Expr *expr, MlcClockBound *bound)
 
 	if (!is_opclause(expr) || list_length(comparison->args) != 2)
 		return false;
-	side = is_running(linitial(comparison->args)) ? 0 : 1;
+	side = mlc_clocks_is_running(linitial(comparison->args), params) ? 0 : 1;
 	bound->clock = list_nth(comparison->args, side);
 	bound->row = list_nth(comparison->args, 1 - side);
-	if (!is_running((Node *) bound->clock) || comparison->opno >= FirstNormalObjectId)
+	if (!mlc_clocks_is_running((Node *) bound->clock, params) || comparison->opno >= FirstNormalObjectId)
 		return false;
 	strategy = get_op_opfamily_strategy(comparison->opno, mlc_clocks_family());
 	bound->admits = (strategy < BTEqualStrategyNumber) == (side == 1);
@@ -89,17 +91,17 @@ mlc_clocks_index_quals(const Plan *plan, bool as_keys)
 }
 
 static bool
-has_bound(Node *node, void *bound)
-{
-	return node != NULL && (mlc_clocks_is_bound((Expr *) node, bound) || expression_tree_walker(node, has_bound, bound));
-}
-
-bool
-mlc_clocks_has_bound(Expr *expr)
+has_bound(Node *node, void *params)
 {
 	MlcClockBound bound;
 
-	return has_bound((Node *) expr, &bound);
+	return node != NULL && (mlc_clocks_is_bound((Expr *) node, params, &bound) || expression_tree_walker(node, has_bound, params));
+}
+
+bool
+mlc_clocks_has_bound(Expr *expr, ParamListInfo params)
+{
+	return has_bound((Node *) expr, params);
 }
 
 static bool
@@ -111,6 +113,7 @@ is_scan(const Plan *plan)
 static void
 add_bound(ClockSearch *search, MlcClockBound bound)
 {
+	bound.leader_only |= !mlc_clocks_is_running((Node *) bound.clock, NULL) && !MLC_FAULT_SKIP("passed-workers");
 	search->bounds = lappend(search->bounds, memcpy(palloc(sizeof(bound)), &bound, sizeof(bound)));
 }
 
@@ -121,7 +124,7 @@ find_in_condition(ClockSearch *search, Expr *part, const Expr *qual, bool in_ind
 
 	foreach_ptr(Expr, arm, is_andclause(part) || is_orclause(part) ? ((BoolExpr *) part)->args : NIL)
 		find_in_condition(search, arm, qual, in_index);
-	if (!mlc_clocks_is_bound(part, &bound))
+	if (!mlc_clocks_is_bound(part, search->params, &bound))
 		return;
 	add_bound(search, bound);
 	search->clocks = lappend(search->clocks, bound.clock);
@@ -159,7 +162,7 @@ follow_column(ClockSearch *search, MlcClockBound bound)
 		return true;
 	}
 	sources = sources_of(bound.scan, column->varno);
-	bound.above_workers |= IsA(bound.scan, Gather) || IsA(bound.scan, GatherMerge);
+	bound.leader_only |= IsA(bound.scan, Gather) || IsA(bound.scan, GatherMerge);
 	foreach_ptr(Plan, source, sources)
 	{
 		bound.scan = source;
@@ -179,7 +182,7 @@ find_elsewhere(Node *node, void *arg)
 
 	if (node == NULL || list_member_ptr(search->conditions, node))
 		return false;
-	if (!mlc_clocks_is_bound((Expr *) node, &bound))
+	if (!mlc_clocks_is_bound((Expr *) node, search->params, &bound))
 		return expression_tree_walker(node, find_elsewhere, search);
 	if (follow_column(search, bound))
 		search->clocks = lappend(search->clocks, bound.clock);
@@ -189,9 +192,9 @@ find_elsewhere(Node *node, void *arg)
 }
 
 List *
-mlc_clocks_find(PlannedStmt *stmt, List **clocks)
+mlc_clocks_find(PlannedStmt *stmt, ParamListInfo params, List **clocks)
 {
-	ClockSearch search = {0};
+	ClockSearch search = {.params = params};
 
 	foreach_ptr(Plan, plan, mlc_expressions_plans(stmt))
 	{

@@ -10,6 +10,7 @@
 
 #include "postgres.h"
 
+#include "nodes/params.h"
 #include "nodes/plannodes.h"
 
 typedef struct MlcClockBound
@@ -24,17 +25,20 @@ typedef struct MlcClockBound
 	const Expr *qual;			/* of that, in which only AND and OR stand
 								 * above it; or NULL */
 	bool		in_index;
-	bool		above_workers;	/* it stands above a Gather, and the scan
-								 * below */
+	bool		leader_only;	/* workers do not see it: it stands above a
+								 * Gather, or its clock is a parameter */
 } MlcClockBound;
 
 /* The B-tree operator family of dates and timestamps. */
 extern Oid	mlc_clocks_family(void);
 
-extern bool mlc_clocks_is_bound(Expr *expr, MlcClockBound *bound);
+/* Does it move with each microsecond?  What is rounded repeats, and needs no span. */
+extern bool mlc_clocks_is_running(const Node *node, ParamListInfo params);
+
+extern bool mlc_clocks_is_bound(Expr *expr, ParamListInfo params, MlcClockBound *bound);
 
 /* Is there one anywhere in the expression? */
-extern bool mlc_clocks_has_bound(Expr *expr);
+extern bool mlc_clocks_has_bound(Expr *expr, ParamListInfo params);
 
 /* As the scan's rows would pass them, or with "as_keys" as the index takes them.  NIL for other nodes. */
 extern List *mlc_clocks_index_quals(const Plan *plan, bool as_keys);
@@ -43,6 +47,6 @@ extern List *mlc_clocks_index_quals(const Plan *plan, bool as_keys);
  * Returns an MlcClockBound for each scan that feeds such a comparison, in the current context.  Unless
  * "clocks" is NULL, it gets the node of the clock of each comparison.
  */
-extern List *mlc_clocks_find(PlannedStmt *stmt, List **clocks);
+extern List *mlc_clocks_find(PlannedStmt *stmt, ParamListInfo params, List **clocks);
 
 #endif							/* MLC_RECORD_CLOCKS_H */

@@ -31,6 +31,7 @@
 #include "record/effects.h"
 #include "record/notes.h"
 #include "record/observed.h"
+#include "record/passed.h"
 #include "record/reach.h"
 #include "rule/inval.h"
 #include "tcop/tcopprot.h"
@@ -338,7 +339,7 @@ mlc_notes_plan(planner_hook_type plan, Query *query, const char *text, int optio
 	PG_TRY();
 	{
 		mlc_effects_listen(&messages);
-		stmt = plan(query, text, options, params MLC_PLAN_ARGUMENT);
+		stmt = plan(query, text, options, mlc_passed_for_planner(query, params) MLC_PLAN_ARGUMENT);
 		if (planning->folds)
 			note_folds(planning);
 	}

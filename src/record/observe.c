@@ -331,27 +331,43 @@ judge_node(Node *node, void *arg)
 typedef struct ClockPlace
 {
 	PlannedStmt *stmt;			/* NULL: a stored tree */
-	bool		has_bounds;		/* they have been looked for */
+	ParamListInfo params;
+	MlcPlanUse	use;
+	bool		is_searched;
 	List	   *bounds;			/* their nodes of the clock */
+	List	   *passed;			/* likewise */
 } ClockPlace;
 
-/* Each largest expression of the clock comes here.  True leaves it to record/span.c. */
+/* Each member counts once, since another part of the plan may share the node. */
+static bool
+strike_off(List **nodes, Node *node)
+{
+	bool		is_member = list_member_ptr(*nodes, node);
+
+	*nodes = list_delete_ptr(*nodes, node);
+	return is_member;
+}
+
+/* Each largest expression of the clock comes here.  True leaves it to record/span.c, or to the parameter that gets it. */
 static bool
 note_clock(Node *clock, void *arg)
 {
 	ClockPlace *place = arg;
-	bool		is_bound;
+	MlcObserved *observed = mlc_recording->observed;
 
-	mlc_recording->observed->inner_clock |= place->stmt == NULL || place->stmt != mlc_recording->keyed_plan;
-	if (place->stmt && !place->has_bounds && mlc_recording->observed->unasked)
-		(void) mlc_clocks_find(place->stmt, &place->bounds);
-	place->has_bounds = true;
-	is_bound = list_member_ptr(place->bounds, clock);
-
-	/* Another part of the plan may share the node. */
-	place->bounds = list_delete_ptr(place->bounds, clock);
-	mlc_recording->has_spans |= is_bound;
-	return is_bound;
+	observed->inner_clock |= place->stmt == NULL || place->stmt != mlc_recording->keyed_plan;
+	if (place->stmt && !place->is_searched && observed->unasked)
+	{
+		(void) mlc_clocks_find(place->stmt, place->params, &place->bounds);
+		place->passed = mlc_passed_find(place->stmt, place->params, place->use);
+	}
+	place->is_searched = true;
+	if (strike_off(&place->bounds, clock))
+	{
+		mlc_recording->has_spans = true;
+		return true;
+	}
+	return strike_off(&place->passed, clock) && mlc_values_pass(&observed->values, clock, place->params);
 }
 
 static void
@@ -505,20 +521,20 @@ judge_plan(MlcObserved *observed, PlannedStmt *stmt, const char *text)
 }
 
 void
-mlc_observe_plan(PlannedStmt *stmt, const char *text, ParamListInfo params)
+mlc_observe_plan(PlannedStmt *stmt, const char *text, ParamListInfo params, MlcPlanUse use)
 {
 	MlcObserved *observed = mlc_observed();
 	uint32	   *mark = mlc_notes_mark(stmt);
-	ClockPlace	place = {.stmt = stmt};
+	ClockPlace	place = {.stmt = stmt,.params = params,.use = use};
 	MlcValueSearch search = {.params = params,.exempts = note_clock,.arg = &place};
 	MemoryContext caller;
 
 	Assert(observed != NULL);
-	if (mark && *mark == own_mark())
+	if (mark && *mark == own_mark() && observed->values.passed == NIL)
 		return;
 	caller = MemoryContextSwitchTo(observed->scratch);
 	search.values = &observed->values;
-	if (mlc_observe_knows(stmt) || judge_plan(observed, stmt, text))
+	if (mlc_observe_knows(stmt) || judge_plan(observed, stmt, text) || observed->values.passed != NIL)
 	{
 		foreach_ptr(SubPlan, subquery, mlc_expressions_init_plans(stmt))
 			mlc_values_see_through(&search, subquery, exec_subplan_get_plan(stmt, subquery));
@@ -563,7 +579,7 @@ cover_aborted(const MlcObserved *observed)
 void
 mlc_observe_end(void)
 {
-	const MlcObserved *observed = mlc_observed();
+	MlcObserved *observed = mlc_observed();
 
 	Assert(observed != NULL);
 	if (observed->frames != NIL)
@@ -572,5 +588,9 @@ mlc_observe_end(void)
 		mlc_recording_refuse("It reads the clock, and makes a date or time of a text that may be \"now\".");
 	if (observed->caught && !MLC_FAULT_SKIP("observe-aborted"))
 		cover_aborted(observed);
+
+	/* The text of an error may quote parameters. */
+	if (observed->caught)
+		mlc_values_add_passed(&observed->values);
 	mlc_span_finish(mlc_recording);
 }

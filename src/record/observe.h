@@ -12,6 +12,7 @@
 
 #include "nodes/plannodes.h"
 #include "record/observed.h"
+#include "record/passed.h"
 
 /* All of these need mlc_observed(). */
 
@@ -22,7 +23,7 @@ extern void mlc_observe_query(Query *query);
 extern bool mlc_observe_knows(const PlannedStmt *stmt);
 
 /* It runs this plan.  Text and parameters may be NULL. */
-extern void mlc_observe_plan(PlannedStmt *stmt, const char *text, ParamListInfo params);
+extern void mlc_observe_plan(PlannedStmt *stmt, const char *text, ParamListInfo params, MlcPlanUse use);
 
 /* It is about to call this function. */
 extern void mlc_observe_call(Oid function);

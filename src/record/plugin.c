@@ -40,6 +40,8 @@ typedef struct CallFrame
 	const		PLpgSQL_stmt *pending;	/* it has begun, and is not judged yet */
 	bool		is_new;			/* the load runs that for the first time */
 	int			changed;		/* the variable that it has assigned to */
+	bool		declares;		/* the expression at hand is
+								 * MLC_PLAN_HAS_DECLARED */
 } CallFrame;
 
 /* For CallFrame.changed. */
@@ -105,7 +107,8 @@ judge_expression(CallFrame *frame, const PLpgSQL_expr * expression)
 	if (!mlc_observe_knows(stmt) && has_denied_call((Node *) expression->expr_simple_expr, NULL) && !MLC_FAULT_SKIP("observe-rights"))
 		mlc_recording_refuse("It makes a call with the rights of another role.");
 	else
-		mlc_observe_plan(stmt, expression->query, frame->state && frame->changed != ANY_VARIABLE ? &params : NULL);
+		mlc_observe_plan(stmt, expression->query, frame->state && frame->changed != ANY_VARIABLE ? &params : NULL,
+						 frame->declares ? MLC_PLAN_HAS_DECLARED : MLC_PLAN_HAS_RUN);
 }
 
 static void
@@ -184,11 +187,59 @@ variable_at(const CallFrame *frame, int number)
 
 /* ---- statements ---- */
 
+/* Has the variable got a time as it was computed, and no later default read it? */
+static bool
+has_unread_time(const CallFrame *frame, const PLpgSQL_stmt_block * block, int position)
+{
+	const		PLpgSQL_var *variable = (const PLpgSQL_var *) variable_at(frame, block->initvarnos[position]);
+	Oid			type = variable->dtype == PLPGSQL_DTYPE_VAR && simple_plan(variable->default_val) ? variable->default_val->expr_simple_type : InvalidOid;
+
+	if ((type != TIMESTAMPTZOID && type != TIMESTAMPOID) || variable->datatype->typoid != type || variable->datatype->atttypmod >= 0)
+		return false;
+	for (int i = position + 1; i < block->n_initvars && !MLC_FAULT_SKIP("passed-late"); i++)
+	{
+		const		PLpgSQL_expr *later = variable_at(frame, block->initvarnos[i])->default_val;
+
+		if (later && bms_is_member(variable->dno, later->paramnos))
+			return false;
+	}
+	return true;
+}
+
+static void
+judge_block(CallFrame *frame, const PLpgSQL_stmt_block * block)
+{
+	frame->changed = NO_VARIABLE;
+	for (int i = 0; i < block->n_initvars; i++)
+	{
+		frame->declares = has_unread_time(frame, block, i);
+		judge_value(frame, variable_at(frame, block->initvarnos[i])->default_val, variable_type(frame, block->initvarnos[i]));
+	}
+	frame->declares = false;
+}
+
+/* RETURN takes a variable, or the row of OUT arguments, without a plan. */
+static void
+judge_returned(const CallFrame *frame, int number)
+{
+	const		PLpgSQL_row *row = (const PLpgSQL_row *) variable_at(frame, number);
+	MlcValues  *values = &mlc_recording->observed->values;
+	ParamListInfoData params = {.paramFetchArg = (void *) frame};
+	ParamExternData value;
+
+	for (int i = 0; row->dtype == PLPGSQL_DTYPE_ROW && i < row->nfields; i++)
+		judge_returned(frame, row->varnos[i]);
+	if (frame->state == NULL || mlc_values_clock_of(values, fetch_variable(&params, number + 1, true, &value)))
+		mlc_values_add_passed(values);
+}
+
 static void
 judge_return(CallFrame *frame, const PLpgSQL_expr * expression, int variable)
 {
 	frame->changed = NO_VARIABLE;
 	judge_value(frame, expression, frame->function->fn_rettype);
+	if (variable >= 0 && mlc_recording->observed->values.passed != NIL)
+		judge_returned(frame, variable);
 	if (frame->is_new && variable >= 0)
 		convert(variable_type(frame, variable), frame->function->fn_rettype);
 }
@@ -302,9 +353,7 @@ judge_statement(CallFrame *frame)
 	switch (frame->pending->cmd_type)
 	{
 		case PLPGSQL_STMT_BLOCK:
-			frame->changed = NO_VARIABLE;
-			for (int i = 0; i < AS(block)->n_initvars; i++)
-				judge_value(frame, variable_at(frame, AS(block)->initvarnos[i])->default_val, variable_type(frame, AS(block)->initvarnos[i]));
+			judge_block(frame, AS(block));
 			break;
 		case PLPGSQL_STMT_ASSIGN:
 			frame->changed = AS(assign)->varno;

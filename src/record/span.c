@@ -172,15 +172,16 @@ spans_of(const ScanState * scan)
 }
 
 static bool
-has_keyword(Node *node, void *arg)
+may_have_clock(Node *node, void *params)
 {
-	return node != NULL && (IsA(node, SQLValueFunction) || expression_tree_walker(node, has_keyword, arg));
+	return node != NULL &&
+		(IsA(node, SQLValueFunction) || (IsA(node, Param) && mlc_clocks_is_running(node, params)) || expression_tree_walker(node, may_have_clock, params));
 }
 
 static bool
 is_harmless(const MlcFixed *fixed, Expr *expr)
 {
-	return mlc_harmless_expression(fixed->estate, expr) && !has_keyword((Node *) expr, NULL);
+	return mlc_harmless_expression(fixed->estate, expr) && !may_have_clock((Node *) expr, fixed->estate->es_param_list_info);
 }
 
 static bool
@@ -246,10 +247,12 @@ static bool
 add_span(MlcFixed *fixed, ScanState * scan, PlanState *node, const MlcClockBound *bound)
 {
 	ScanSpan	added = {.bound = *bound,.row_type = exprType((Node *) bound->row),.index = bound->in_index && bound->admits ? node : NULL};
+	MlcValues	of_worker = {0};
 	SpanQual   *qual;
 	Const	   *now;
 
-	added.span.clock = mlc_values_closed((Node *) converted(bound->clock, bound->type), fixed->estate->es_param_list_info);
+	added.span.clock = mlc_values_closed(mlc_observed() ? &mlc_observed()->values : &of_worker,
+										 (Node *) converted(bound->clock, bound->type), fixed->estate->es_param_list_info);
 	if (added.span.clock == NULL || (bound->qual && may_prune(scan, bound->row)) || !can_compute(fixed, node, bound))
 		return false;
 	now = read_clock(fixed, scan, added.span.clock);
@@ -311,7 +314,7 @@ keep_exact_time(MlcRecording *recording)
 bool
 mlc_span_start(MlcRecording *recording, PlanState *root)
 {
-	List	   *bounds = recording->has_spans && mlc_observed() ? mlc_clocks_find(root->state->es_plannedstmt, NULL) : NIL;
+	List	   *bounds = recording->has_spans && mlc_observed() ? mlc_clocks_find(root->state->es_plannedstmt, root->state->es_param_list_info, NULL) : NIL;
 
 	if (bounds == NIL)
 		return false;
@@ -366,7 +369,7 @@ mlc_span_start_worker(PlanState *root)
 		return;
 	leader = cell;
 	old = MemoryContextSwitchTo(root->state->es_query_cxt);
-	if (!follow_bounds(root, mlc_clocks_find(root->state->es_plannedstmt, NULL)))
+	if (!follow_bounds(root, mlc_clocks_find(root->state->es_plannedstmt, root->state->es_param_list_info, NULL)))
 		mlc_atomic_raise(leader, ~UINT64CONST(1));
 	MemoryContextSwitchTo(old);
 }
@@ -475,7 +478,7 @@ mlc_span_settle(MlcRecording *recording, PlanState *root, ScanState * scan, bool
 	{
 		if (shortest < (uint64) (span->span.until - span->span.from))
 			span->span.until = span->span.from + (int64) shortest;
-		if ((shared && span->bound.above_workers) || (span->index && !ask_index(root, scan, span)) || !keep_span(recording, &span->span))
+		if ((shared && span->bound.leader_only) || (span->index && !ask_index(root, scan, span)) || !keep_span(recording, &span->span))
 			keep_exact_time(recording);
 	}
 }
@@ -483,12 +486,13 @@ mlc_span_settle(MlcRecording *recording, PlanState *root, ScanState * scan, bool
 Expr *
 mlc_span_widen(const ScanState * scan, Expr *qual)
 {
+	ParamListInfo params = scan->ps.state->es_param_list_info;
 	MlcClockBound bound;
 
 	if (spans_of(scan) == NIL || MLC_FAULT_SKIP("span-widen"))
 		return qual;
-	if (!mlc_clocks_is_bound(qual, &bound))
-		return mlc_clocks_has_bound(qual) ? NULL : qual;
+	if (!mlc_clocks_is_bound(qual, params, &bound))
+		return mlc_clocks_has_bound(qual, params) ? NULL : qual;
 	foreach_ptr(ScanSpan, span, spans_of(scan))
 	{
 		if (bound.admits && span->bound.type == bound.type && equal(span->bound.clock, bound.clock))

@@ -439,7 +439,7 @@ observe_starting(MlcObserved *observed, QueryDesc *desc)
 	if (observed->repeated == NULL)
 		judge_relations(stmt, NULL);
 	if (mlc_observed())
-		mlc_observe_plan(stmt, desc->sourceText, desc->params);
+		mlc_observe_plan(stmt, desc->sourceText, desc->params, MLC_PLAN_STARTS);
 	mlc_observe_blame(desc->sourceText);
 }
 

@@ -254,9 +254,9 @@ mlc_vary_of_load(MlcVary *vary, const MlcRecording *recording, MlcHash128 key)
 	/* A reader computes outside all functions, and an error there is a miss. */
 	if (overrides(recording->observed, vary->names) || recording->has_ttl || whole.any_name || !make_list(vary, recording, values))
 		(void) make_list(vary, recording, values = &whole);
-	if (values->clocks == NIL || recording->has_ttl)
+	if ((values->clocks == NIL && values->passed == NIL) || recording->has_ttl)
 		return NULL;
 	if (overrides(recording->observed, NIL))
 		return "It reads the clock, and calls a function that sets a time zone or a format.";
-	return put_clock(&vary->clock, values->clocks) ? NULL : "It reads the clock in an expression that raises an error.";
+	return values->clocks == NIL || put_clock(&vary->clock, values->clocks) ? NULL : "It reads the clock in an expression that raises an error.";
 }

@@ -26,8 +26,8 @@ ANALYZE;
 CREATE FUNCTION me() RETURNS int STABLE PARALLEL SAFE RETURN current_setting('app.me')::int;
 CREATE FUNCTION least_after(n bigint) RETURNS int STABLE LANGUAGE plpgsql
     AS 'BEGIN RETURN (SELECT min(y) FROM b WHERE y > n); END';
-CREATE FUNCTION unexpired(n int) RETURNS bigint STABLE LANGUAGE plpgsql
-    AS 'BEGIN RETURN (SELECT count(*) FROM a WHERE x < n AND ends > now()); END';
+CREATE FUNCTION unexpired(n int, at timestamptz DEFAULT now()) RETURNS bigint STABLE LANGUAGE plpgsql
+    AS 'BEGIN RETURN (SELECT count(*) FROM a WHERE x < n AND ends > at AND ends <= at + ''9 s'' OR y = n AND ends > now()); END';
 CREATE FUNCTION rows_below(n int) RETURNS SETOF a STABLE LANGUAGE plpgsql
     AS 'DECLARE r a; BEGIN FOR r IN SELECT * FROM a WHERE z < n ORDER BY x LOOP RETURN NEXT r; END LOOP; END';
 ALTER TABLE guarded ENABLE ROW LEVEL SECURITY;

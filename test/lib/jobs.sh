@@ -29,7 +29,7 @@ mlc_tier_first()
 	echo clients:{blocking,ioredis,holds,node,alchemy,many,merges,memoize,callers,spans,vary}
 	echo django:{querysets,pages,many_to_many,sessions}
 	echo tap:{028,053,071,211,060,008,034,061,190,006,140,004,033,011,202,290,321,012,037,150,160,222,272,310}
-	echo tap:{360,361,350,101,178,330,340,016,196,020,039,322,331,171,185,300,014,032,120,180,231,240,278}
+	echo tap:{360,361,363,350,101,178,330,340,016,196,020,039,322,331,171,185,300,014,032,120,180,231,240,278}
 	echo tap:{023,134,200,029,124,133,022,026,052,073,151,174,220,121,370,346,347}
 }
 
@@ -51,7 +51,7 @@ mlc_tier_third()
 	# Between them these TAP files reach every worker, every kind of rule and every kind of Redis.
 	echo sanitize:{regress,cached:regress,pgsuite,cached:isolation,isolation,planted}
 	echo sanitize:tap:{277,213,001,002,004,009,011,013,016,019,030,033,034,037,040,050,060,061,071,090,103}
-	echo sanitize:tap:{140,170,171,180,185,190,196,200,202,211,272,278,330,331,350,351,370,371,340,346,347,360,361,362}
+	echo sanitize:tap:{140,170,171,180,185,190,196,200,202,211,272,278,330,331,350,351,370,371,340,346,347,360,361,362,363}
 
 	# These have a long form.
 	echo long:{history,storefront,clients:{files,sessions,node},django:commands}
@@ -65,7 +65,7 @@ mlc_tier_third()
 mlc_matrix_jobs()
 {
 	echo long:build-clang regress isolation
-	echo tap:{093,277,272,030,004,010,011,014,100,101,102,104,105,106,143,163,181,182,185,278,300,310,330,331,350,351,370,371,322,340,345,346,347,360,361,362}
+	echo tap:{093,277,272,030,004,010,011,014,100,101,102,104,105,106,143,163,181,182,185,278,300,310,330,331,350,351,370,371,322,340,345,346,347,360,361,362,363}
 }
 
 mlc_tier_all() { mlc_tier_first && mlc_tier_second && mlc_tier_third; }
