@@ -61,6 +61,7 @@
 #include "report/state.h"
 #include "report/view.h"
 #include "results/capture.h"
+#include "results/hidden.h"
 #include "results/miss.h"
 #include "results/notes.h"
 #include "results/spent.h"
@@ -399,6 +400,8 @@ plan_uncached(Query *query, const char *text, int options, ParamListInfo params 
 	if (mlc_recording)
 		mlc_verdict_planning(query);
 	mlc_consumers_planning(query);
+	if (text != debug_query_string)
+		mlc_hidden_planning(query);
 
 	/* The result cache has the query of a client's own statement. */
 	if (query->commandType == CMD_SELECT &&

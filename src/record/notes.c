@@ -268,6 +268,8 @@ note_folds(MlcPlanning *planning)
 		planning->flags |= NOTED_UNSEEN;
 	else
 		add_note(planning, NOTE_MUTABLE, planning->mutable);
+	if (OidIsValid(observed->reads_hidden))
+		add_note(planning, NOTE_CALLED, observed->reads_hidden);
 	if (observed->runs_plpgsql)
 		planning->flags |= NOTED_PLPGSQL;
 }

@@ -90,11 +90,9 @@ read_whole(Oid relid)
 static void
 judge_library(const Observation *pass, Oid function)
 {
-	Oid			table = mlc_opaque_hidden_table(function);
-
 	distrust(pass, mlc_opaque_distrust(function));
-	if (OidIsValid(table) && !MLC_FAULT_SKIP("results-hidden-table"))
-		read_whole(table);
+	if (OidIsValid(mlc_opaque_hidden_table(function)) && !MLC_FAULT_SKIP("results-hidden-table"))
+		pass->observed->reads_hidden = function;
 }
 
 static void
@@ -588,6 +586,8 @@ mlc_observe_end(void)
 		mlc_recording_refuse("It reads the clock, and makes a date or time of a text that may be \"now\".");
 	if (observed->caught && !MLC_FAULT_SKIP("observe-aborted"))
 		cover_aborted(observed);
+	if (OidIsValid(observed->reads_hidden))
+		read_whole(mlc_opaque_hidden_table(observed->reads_hidden));
 
 	/* The text of an error may quote parameters. */
 	if (observed->caught)

@@ -31,6 +31,8 @@ typedef struct MlcObserved
 
 	MlcValues	values;
 	bool		inner_clock;	/* not only its own plan reads the clock */
+	Oid			reads_hidden;	/* a function that has an
+								 * mlc_opaque_hidden_table() */
 	bool		sees_role;
 	bool		sees_database;	/* its name */
 	List	   *overridden;		/* the names in the SET clauses of its

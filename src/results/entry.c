@@ -21,6 +21,7 @@
 #include "record/plugin.h"
 #include "results/config.h"
 #include "results/entry.h"
+#include "results/hidden.h"
 #include "results/key.h"
 #include "results/mode.h"
 #include "results/prepared.h"
@@ -259,6 +260,8 @@ mlc_entry_store(MlcEntryLoad *load, const char *value, int len)
 		return why;
 	if (load->recording->runs_code && mlc_plugin_is_displaced())
 		return "Its session has loaded another plugin of PL/pgSQL.";
+	if (OidIsValid(load->recording->observed->reads_hidden) && mlc_hidden_is_old())
+		return "Its session may remember coordinate systems from before a write to spatial_ref_sys.";
 	load->read_settings = vary.names;
 	mlc_key_settings_known = false;
 	if (!mlc_hash128_equal(load->settings, mlc_key_settings()))

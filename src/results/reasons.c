@@ -43,6 +43,7 @@ static const char *const cures[][2] = {
 	{"Its transaction is SERIALIZABLE.", "Use READ COMMITTED or REPEATABLE READ."},
 	{"mlcache.result_cache is off.", "SET mlcache.result_cache = on."},
 	{"Its session has temporary objects, which could change what it reads.", "Send it from a session that has made no temporary objects."},
+	{"Its session may remember coordinate systems from before a write to spatial_ref_sys.", "Connect anew."},
 	{"Another session holds a lock on a table that it reads.", "Look in pg_locks for the session that holds it."},
 	{"mlcache.trusted_libraries lacks \"%s\", the library of %s().", "If its functions depend only on their arguments, add the library to mlcache.trusted_libraries."},
 	{"It reads \"%s\", which is left out.", "Call mlcache.cache_results() without that exception. The tables of mlcache itself are never cached."},

@@ -324,7 +324,7 @@ mlc_opaque_hidden_table(Oid function)
 
 	if (tuple == NULL || strcmp(library_of(tuple), "postgis") != 0 || !mlc_glob_match_any(READS_SPATIAL_REF_SYS, symbol_of(tuple)))
 		return InvalidOid;
-	return get_relname_relid("spatial_ref_sys", ((Form_pg_proc) GETSTRUCT(tuple))->pronamespace);
+	return get_relname_relid(MLC_OPAQUE_HIDDEN_TABLE, ((Form_pg_proc) GETSTRUCT(tuple))->pronamespace);
 }
 
 bool

@@ -61,6 +61,8 @@ extern bool mlc_opaque_is_pure(Oid function);
 /* A table that a harmless function depends on although a call need not read it, or InvalidOid. */
 extern Oid	mlc_opaque_hidden_table(Oid function);
 
+#define MLC_OPAQUE_HIDDEN_TABLE "spatial_ref_sys"
+
 /*
  * If C that is not trusted may run, a sentence that says so; otherwise NULL.  For a function or an aggregate;
  * for the input, output and comparisons of a type; and for one node of a tree, without its operands.

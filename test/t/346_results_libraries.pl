@@ -70,7 +70,7 @@ MlcScenes::run(do { local $/; <DATA> });
 
 SKIP:
 {
-	skip 'PostGIS is not installed', 5 unless sql("SELECT count(*) FROM pg_available_extensions WHERE name = 'postgis'");
+	skip 'PostGIS is not installed', 8 unless sql("SELECT count(*) FROM pg_available_extensions WHERE name = 'postgis'");
 	sql("CREATE EXTENSION postgis; ALTER DATABASE postgres SET session_preload_libraries = 'postgis-3'");
 	MlcScenes::run(<<'SCENES');
 # PostGIS is cached, but not its estimates [results-libraries]
@@ -91,6 +91,19 @@ a=
 a: UPDATE public.spatial_ref_sys SET proj4text = '+proj=merc +x_0=5' WHERE srid = 990000
 b!
 a: DELETE FROM public.spatial_ref_sys WHERE srid = 990000
+
+# a session that remembers an old coordinate system stores nothing of it [results-hidden-old]
+a: INSERT INTO public.spatial_ref_sys (srid, proj4text) VALUES (990000, '+proj=merc +x_0=0')
+a: SELECT public.ST_X(public.ST_Transform(public.ST_SetSRID(public.ST_Point(v, v), 4326), 990000)) FROM t
+b: UPDATE public.spatial_ref_sys SET proj4text = '+proj=merc +x_0=5' WHERE srid = 990000
+a!
+b!
+b: DELETE FROM public.spatial_ref_sys WHERE srid = 990000
+
+# the planner may fold a function in SQL that projects
+a: SELECT public.ST_Buffer('POINT(10 50)'::public.geography, 1) IS NULL
+a! SELECT count(*) FROM t WHERE public.ST_Intersects(public.ST_Point(v, v)::public.geography, public.ST_Buffer('POINT(10 50)'::public.geography, 9))
+a=
 SCENES
 	local $MlcScenes::rechecks = 'recheck-slow';
 	MlcScenes::run(<<'SCENES');
