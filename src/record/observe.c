@@ -29,6 +29,7 @@
 #include "catalog/pg_proc.h"
 #include "miscadmin.h"
 #include "nodes/nodeFuncs.h"
+#include "parser/parsetree.h"
 #include "record/carry.h"
 #include "record/clocks.h"
 #include "record/expressions.h"
@@ -500,6 +501,18 @@ note_relations(MlcObserved *observed, const PlannedStmt *stmt)
 	}
 }
 
+/* An extension's index may give only some of the nearest rows, so one that fails the conditions can displace another. */
+static void
+judge_indexes(PlannedStmt *stmt)
+{
+	foreach_ptr(IndexScan, scan, mlc_expressions_plans(stmt))
+	{
+		if (IsA(scan, IndexScan) && scan->indexorderby != NIL &&
+			GetSysCacheOid1(RELOID, Anum_pg_class_relam, ObjectIdGetDatum(scan->indexid)) >= FirstNormalObjectId)
+			read_whole(rt_fetch(scan->scan.scanrelid, stmt->rtable)->relid);
+	}
+}
+
 /* True if it reads the clock or a setting. */
 static bool
 judge_plan(MlcObserved *observed, PlannedStmt *stmt, const char *text)
@@ -510,6 +523,7 @@ judge_plan(MlcObserved *observed, PlannedStmt *stmt, const char *text)
 
 	mlc_recording->runs_code |= (traits & MLC_REACH_BODY) != 0;
 	note_relations(observed, stmt);
+	judge_indexes(stmt);
 	mlc_expressions_walk(stmt, judge_node, &pass);
 	foreach(lc, mlc_notes_judge(stmt, text, traits))
 		(void) judge_call(lfirst_oid(lc), &pass);

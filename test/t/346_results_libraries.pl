@@ -119,6 +119,32 @@ c!
 SCENES
 }
 
+SKIP:
+{
+	skip 'pgvector is not installed', 2 unless sql("SELECT count(*) FROM pg_available_extensions WHERE name = 'vector'");
+	sql("CREATE EXTENSION vector; ALTER DATABASE postgres SET session_preload_libraries = vector");
+	local $MlcScenes::rechecks = 'recheck-slow';
+	MlcScenes::run(<<'SCENES');
+# an exact search for neighbours is rechecked
+a: SET search_path = SCENE, public; CREATE TABLE e AS SELECT ARRAY[n]::vector(1) AS v FROM generate_series(1, 9) n
+a! SELECT v FROM e ORDER BY v <-> '[0]' LIMIT 2
+a: INSERT INTO e VALUES ('[20]')
+a=
+a: INSERT INTO e VALUES ('[0]')
+a!
+
+# in an approximate index, rows that fail the condition displace others
+a: SET search_path = SCENE, public; CREATE TABLE e AS SELECT 1 AS kind, ARRAY[n]::vector(1) AS v FROM generate_series(11, 15) n
+a: CREATE INDEX ON e (kind); CREATE INDEX ON e USING hnsw (v vector_l2_ops); SET enable_sort = off; SET hnsw.ef_search = 3
+a! SELECT v FROM e WHERE kind = 1 ORDER BY v <-> '[0]' LIMIT 2
+a=
+a: INSERT INTO e SELECT 2, ARRAY[n] FROM generate_series(1, 5) n
+a!
+a: SET hnsw.ef_search = 20
+a!
+SCENES
+}
+
 $node->stop;
 done_testing();
 
