@@ -11,7 +11,7 @@ const { randomUUID } = require('node:crypto');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { OwnStorage } = require('./context');
 const { checkInteger } = require('./options');
-const { isPool } = require('./pool');
+const { currentLoan, hasRoom, isPool } = require('./pool');
 const { select } = require('./postgres');
 const { messageOf } = require('./redis');
 const { lookAgain } = require('./requests');
@@ -19,6 +19,7 @@ const { lookAgain } = require('./requests');
 /** @import * as api from './index' */
 
 const QUEUED_MS = 4000; // how long a waiter stays in the wait-for graph without asking again
+const MOMENT = 50; // ms that a holder's read waits for an exhausted pool
 // Before 1.4, a free key is NULL for a version that the relay has not applied yet.
 const PRESENT = `(SELECT CASE WHEN extversion !~ '^1[.][0-3]$' THEN mlcache.fill_version() ELSE '' END
 FROM pg_extension WHERE extname = 'mlcache')`;
@@ -32,7 +33,8 @@ class Deadlock extends LockError {}
 
 /**
  * ttl is the longest that any of its locks has asked for. Redis has forgotten it at `until`.
- * @typedef {{token: bigint, mode: string, ttl: number, until: number, users: number}} Hold
+ * users tells when each of them last renewed it.
+ * @typedef {{token: bigint, mode: string, ttl: number, until: number, users: Map<Lock, number>}} Hold
  */
 
 /** The last renewed comes last. @type {Map<string, Hold>} */
@@ -42,7 +44,7 @@ const own = new OwnStorage();
 let [taken, acquiring] = [0, 0];
 
 /** @param {Hold | null} hold */
-const isLive = (hold) => hold !== null && hold.users > 0 && performance.now() < hold.until;
+const isLive = (hold) => hold !== null && hold.users.size > 0 && performance.now() < hold.until;
 
 /** Does this process hold a lock? Also forgets those that were left to expire. */
 function anyHeld() {
@@ -64,9 +66,11 @@ const isLocked = () => holds.size > 0 && (own.getStore() ?? []).some(Lock.isHeld
 class Floor {
   #known = { taken: -1, version: '' };
   #database;
+  #gateway;
 
-  /** @param {api.Database} database */
-  constructor(database) {
+  /** @param {api.Database} database @param {import('./gateway').Gateway} gateway */
+  constructor(database, gateway) {
+    this.#gateway = gateway;
     this.#database = database;
   }
 
@@ -74,11 +78,25 @@ class Floor {
   async appliedTo(options) {
     let known = this.#known;
     if (isLocked() || known.taken !== taken) {
-      known = { taken, version: await select(this.#database, PRESENT) };
+      known = { taken, version: await this.#fromRedis() ?? await select(this.#database, PRESENT) };
       this.#known = known;
     }
     const minVersion = (options.minVersion ?? '') >= known.version ? options.minVersion : known.version;
     return { ...options, minVersion, isLocked: true };
+  }
+
+  /**
+   * Holders that each have a connection would wait for each other for a second one. So Redis'
+   * version has to do then. It gives none while it lacks what earlier holders wrote.
+   * @returns {Promise<string | undefined>}
+   */
+  async #fromRedis() {
+    const [pool, { server, redis }] = [this.#database, this.#gateway];
+    if (!server || server.cluster || !isPool(pool) || currentLoan(pool) || hasRoom(pool)) return undefined;
+    if (isLocked()) await sleep(MOMENT);
+    if (hasRoom(pool)) return undefined;
+    // The read that follows reports an error.
+    return (await redis.fcall('mlc_look', [], server.namespace).catch(() => []))[1];
   }
 }
 
@@ -201,7 +219,9 @@ class Lock {
     anyHeld();
     const hold = holds.get(this.#key) ?? had;
     Object.assign(hold, { token: had.token, mode: had.mode, ttl: this.ttl, until: performance.now() + this.ttl });
-    hold.users += 1;
+    // One that was left to expire must not live on through the owner's later locks.
+    for (const [user, at] of hold.users) if (performance.now() >= at + hold.ttl) hold.users.delete(user);
+    hold.users.set(this, performance.now());
     this.#counted = true;
     holds.set(this.#key, hold);
     [this.#hold, this.token] = [hold, hold.token];
@@ -213,6 +233,7 @@ class Lock {
     const [key, ttl] = [this.#key, Math.max(this.ttl, hold.ttl)];
     if ((holds.get(key) ?? hold) !== hold || !(await this.#holds('mlc_renew', ttl))) return false;
     hold.until = performance.now() + ttl;
+    if (this.#counted) hold.users.set(this, performance.now());
     holds.delete(key);
     holds.set(key, hold);
     return true;
@@ -221,9 +242,9 @@ class Lock {
   /** Returns whether the lock had lasted. */
   async #giveBack() {
     const [key, hold] = [this.#key, this.#hold];
-    if (hold && this.#counted) hold.users -= 1;
+    hold?.users.delete(this);
     this.#counted = false;
-    if (hold?.users) return this.#prolong(hold);
+    if (hold?.users.size) return this.#prolong(hold);
     if (holds.get(key) === hold) holds.delete(key);
     // A storage that is in use slows every promise of the process.
     if (acquiring === 0 && !anyHeld()) own.disable();
@@ -240,7 +261,7 @@ class Lock {
       if (answer === 'ok') {
         const token = await this.#drawToken();
         if (await this.#holds('mlc_renew', this.ttl)) {
-          return { token: BigInt(token), mode: this.mode, ttl: this.ttl, until: 0, users: 0 };
+          return { token: BigInt(token), mode: this.mode, ttl: this.ttl, until: 0, users: new Map() };
         }
       }
       if (!waits) return null;

@@ -78,6 +78,19 @@ def awaits_commit(connection: Any) -> bool:
     return not autocommits(connection) or in_transaction(connection)
 
 
+def is_exhausted(pool: Any) -> bool:
+    """Is it a pool that is known to have lent all its connections?"""
+    if hasattr(pool, "get_stats"):
+        return not has_room(pool)
+    if hasattr(pool, "get_idle_size"):      # asyncpg
+        return bool(pool.get_size() - pool.get_idle_size() >= pool.get_max_size())
+    if hasattr(pool, "maxconn"):            # psycopg 2
+        return bool(len(getattr(pool, "_used", ())) >= pool.maxconn)
+    queue: Any = getattr(getattr(pool, "engine", None), "pool", None)       # SQLAlchemy
+    overflow = getattr(queue, "_max_overflow", -1)
+    return bool(overflow >= 0 and queue.checkedout() >= queue.size() + overflow)
+
+
 def has_room(pool: Any) -> bool:
     """Is the pool known to have a connection to spare?"""
     stats = pool.get_stats() if hasattr(pool, "get_stats") else None

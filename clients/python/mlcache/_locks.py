@@ -13,16 +13,18 @@ import secrets
 import threading
 from collections import OrderedDict
 from contextvars import ContextVar
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from . import _clock as time
+from ._database import is_exhausted
 from ._io import REDIS_ERRORS, Argument, Io, log
 from ._options import ms, positive
-from ._postgres import Locked, select
+from ._postgres import Locked, Server, current_loan, select
 from ._requests import look_again
 
 QUEUED_MS = 4000        # how long a waiter stays in the wait-for graph without asking again
+MOMENT = 0.05           # seconds that a holder's read waits for an exhausted pool
 # Before 1.4, a free key is NULL for a version that the relay has not applied yet.
 PRESENT = """SELECT CASE WHEN extversion !~ '^1[.][0-3]$' THEN mlcache.fill_version() ELSE '' END
 FROM pg_extension WHERE extname = 'mlcache'"""
@@ -50,10 +52,10 @@ class Hold:
     mode: str
     ttl: int            # ms, the longest that any of its locks has asked for
     until: float = 0    # by time.monotonic(); Redis has forgotten it by then
-    users: int = 0
+    users: dict[object, float] = field(default_factory=dict)    # when each last renewed it
 
     def is_live(self) -> bool:
-        return self.users > 0 and time.monotonic() < self.until
+        return bool(self.users) and time.monotonic() < self.until
 
 
 _holds: OrderedDict[tuple[str, str, str], Hold] = OrderedDict()     # last renewed last
@@ -90,14 +92,32 @@ class Floor:
         self.io = io
         self.known = object(), ""
 
-    async def applied_to(self, given: str | None) -> str | None:
+    async def applied_to(self, given: str | None, server: Server | None) -> str | None:
         if not _holds or not _any_held():
             return given
         taken, (known_at, version) = Floor.last_taken, self.known
         if is_locked() or known_at is not taken:
-            version = str((await select(self.io, PRESENT))[0])
+            version = await self._from_redis(server) or str((await select(self.io, PRESENT))[0])
             self.known = taken, version
         return Locked(max(given or "", version)) or None
+
+    async def _from_redis(self, server: Server | None) -> str | None:
+        """Holders that each have a connection would wait for each other for a second one.
+
+        So Redis' version has to do then.  It gives none while it lacks what earlier holders wrote.
+        """
+        io = self.io
+        if not server or server.cluster or current_loan(io) or not is_exhausted(io.database):
+            return None
+        if is_locked():
+            await io.sleep(MOMENT)
+            if not is_exhausted(io.database):
+                return None
+        try:
+            look = await io.redis("FCALL", "mlc_look", 0, server.namespace)
+        except REDIS_ERRORS:    # the read that follows reports it
+            return None
+        return str(look[1]) if look else None
 
 
 class BaseLock:
@@ -154,11 +174,14 @@ class BaseLock:
 
     def _take(self, had: Hold) -> None:
         _any_held()
+        now = time.monotonic()
         with _mutex:
             hold = self._hold = _holds.setdefault(self._key, had)
             hold.token, hold.mode, hold.ttl = had.token, had.mode, self._ttl
-            hold.until = time.monotonic() + self._ttl / 1000
-            hold.users += 1
+            hold.until = now + self._ttl / 1000
+            # One that was left to expire must not live on through the owner's later locks.
+            hold.users = {self: now} | {user: at for user, at in hold.users.items()
+                                        if now < at + hold.ttl / 1000}
             self._counted = True
         self.token, Floor.last_taken = hold.token, object()
         _own.set((*(each for each in _own.get() if each is not hold and each.is_live()), hold))
@@ -171,6 +194,8 @@ class BaseLock:
             return False
         with _mutex:
             hold.until = time.monotonic() + ttl / 1000
+            if self._counted:
+                hold.users[self] = time.monotonic()
             _holds[self._key] = hold
             _holds.move_to_end(self._key)
         return True
@@ -180,7 +205,7 @@ class BaseLock:
         with _mutex:
             hold = self._hold
             if hold and self._counted:
-                hold.users -= 1
+                hold.users.pop(self, None)
                 if not hold.users and _holds.get(self._key) is hold:
                     del _holds[self._key]
             self._counted = False

@@ -186,7 +186,7 @@ class Reader:
 
     async def _at_least(self, min_version: str | None) -> str | None:
         _check([], version := await self.positions.version_of(min_version))
-        return await self.floor.applied_to(version)
+        return await self.floor.applied_to(version, self.gateway.server)
 
     async def _fill(self, server: Server, key: str, token: str, loaded: postgres.Loaded,
                     ttl: float | None, applied: str, began: float) -> bool:

@@ -73,6 +73,10 @@ const agent = {
   },
   newLock(handle, name, options) { locks[handle] = cache.lock(name, options); },
   onLock: (handle, method) => locks[handle][method](database),
+  readWithoutRoom: (name) => cache.lock(name, { ttl: 600000 }).hold(async () => {
+    const connection = await database.connect();
+    return cache.get(name).finally(() => connection.release());
+  }),
   writeUnderLock: (name, query) => cache.lock(name, { ttl: 600000 }).hold(async () => {
     await cache.get(name);
     await agent.sql(query);

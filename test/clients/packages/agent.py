@@ -128,6 +128,15 @@ class Agent(logging.Filter):
     def on_lock(self, handle, method):
         return getattr(self.locks[handle], method)(*[self.database] * (method == "fence"))
 
+    async def read_without_room(self, key):
+        lock = self.cache.lock(key, ttl=600)
+        await done(lock.acquire())
+        connection = await done(self.database.getconn())
+        value = await done(self.cache.get(key))
+        await done(self.database.putconn(connection))
+        await done(lock.release())
+        return value
+
     async def write_under_lock(self, key, query):
         lock = self.cache.lock(key, ttl=600)
         await done(lock.acquire())

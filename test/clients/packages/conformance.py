@@ -534,6 +534,25 @@ class Locks(Scenario):
         self.fails("LockLost", self.cache.on_lock, "lost", "release")
         self.assertEqual(self.modes(), "exclusive")
 
+    def test_a_lock_left_to_expire_does_not_live_on_in_later_ones(self):
+        self.open()
+        self.cache.new_lock("left", self.key, owner="work", ttl=1)
+        self.cache.on_lock("left", "acquire")
+
+        def is_free_after_a_job():
+            self.cache.new_lock("job", self.key, owner="work", ttl=1)
+            self.cache.on_lock("job", "acquire")
+            self.give_back("job")
+            return not sql("SELECT count(*) FROM mlcache.lock_holders(%s)", self.key)
+
+        until(is_free_after_a_job)
+
+    def test_a_holder_with_the_last_connection_gets_its_hit(self):
+        self.open()
+        self.fill(self.key, self.query)
+        applied("SELECT mlcache.lock_namespace(), mlcache.lock_token(), txid_current()")
+        self.assertIn("old", self.cache.read_without_room(self.key))
+
     def test_reads_under_a_lock_are_current(self):
         self.open(pool=False)
         self.fill(self.key, self.query)
