@@ -102,6 +102,7 @@ int64
 mlc_forget_mark(Relation table, Oid index, const char *name, int64 token)
 {
 	char	   *path;
+	char	   *label;
 	int64		mark;
 
 	/* A guard may build such a name from a user's value. */
@@ -115,8 +116,8 @@ mlc_forget_mark(Relation table, Oid index, const char *name, int64 token)
 	path = psprintf("%s:", name);
 	for (int len = 1; len <= (int) strcspn(path, "{") && token < mark; len++)
 		mark = read_mark(table, index, path, len, mark);
-	if (mlc_guards_carrier && token < mark)
-		mark = read_mark(table, index, mlc_guards_carrier, (int) strlen(mlc_guards_carrier), mark);
+	if (token < mark && (label = mlc_guards_carrier(name, token)) != NULL)
+		mark = read_mark(table, index, label, (int) strlen(label), mark);
 	UnlockDatabaseObject(RelationRelationId, RelationGetRelid(table), 0, ShareLock);
 	return mark;
 }

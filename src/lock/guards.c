@@ -46,10 +46,11 @@ typedef struct FenceGuard
 	AttrNumber	token;
 } FenceGuard;
 
-const char *mlc_guards_carrier = NULL;
+const MlcGuardCheck *mlc_guards_checking = NULL;
 
-char *
-mlc_guards_label(Oid relid, const char *template, const char *token_column)
+/* No lock has such a name. */
+static char *
+label_of(Oid relid, const char *template, const char *token_column)
 {
 	return psprintf("{%u %s}%s", relid, token_column, template);
 }
@@ -112,7 +113,7 @@ mlc_guards_find(List **pinned)
 
 		guard->relid = atooid(row[0]);
 		guard->prefix = pnstrdup(path, strcspn(path, "{"));
-		*pinned = lappend(*pinned, mlc_guards_label(guard->relid, row[1], row[2]));
+		*pinned = lappend(*pinned, label_of(guard->relid, row[1], row[2]));
 		if (sees_updates && tried++ < MAX_GUARDS && is_searchable(guard, path + strlen(guard->prefix), row[2]))
 			guards = lappend(guards, guard);
 		else
@@ -140,9 +141,12 @@ parse_value(const char *part, Oid type, Datum *value)
 	return true;
 }
 
-/* The check of the token has waited for those of older ones, so a new snapshot has their rows. */
+/*
+ * Has a row of this value a token in the range?  If there are too many rows, the answer is "unknown".
+ * The check of a token has waited for those of older ones, so a new snapshot has their rows.
+ */
 static bool
-may_have_older(const FenceGuard *guard, Datum value, int64 token)
+has_token(const FenceGuard *guard, Datum value, int64 least, int64 most, bool unknown)
 {
 	Relation	table = table_open(guard->relid, NoLock);
 	Snapshot	snapshot = RegisterSnapshot(GetLatestSnapshot());
@@ -152,12 +156,12 @@ may_have_older(const FenceGuard *guard, Datum value, int64 token)
 
 	ScanKeyInit(&key, guard->column, BTEqualStrategyNumber, get_opcode(lookup_type_cache(guard->type, TYPECACHE_EQ_OPR)->eq_opr), value);
 	scan = systable_beginscan(table, guard->index, true, snapshot, 1, &key);
-	for (int rows = 0; !found && HeapTupleIsValid(systable_getnext(scan)); rows++)
+	for (int rows = 0; !found && rows <= MAX_ROWS && HeapTupleIsValid(systable_getnext(scan)); rows++)
 	{
 		bool		isnull;
 		Datum		carried = slot_getattr(scan->slot, guard->token, &isnull);
 
-		found = rows == MAX_ROWS || (!isnull && DatumGetInt64(carried) < token);
+		found = rows == MAX_ROWS ? unknown : !isnull && DatumGetInt64(carried) >= least && DatumGetInt64(carried) <= most;
 	}
 	systable_endscan(scan);
 	UnregisterSnapshot(snapshot);
@@ -181,8 +185,30 @@ mlc_guards_need(List *guards, const char *name, int64 token)
 		/* It is a path above all rows, or the name of those with NULL. */
 		if (path[len] == '\0' || path[len] == ':')
 			return true;
-		if (parse_value(path + len, guard->type, &value) && may_have_older(guard, value, token))
+		if (parse_value(path + len, guard->type, &value) && has_token(guard, value, PG_INT64_MIN, token - 1, true))
 			return true;
 	}
 	return false;
+}
+
+/* An upsert fires the guard as an insert, beside the row that it will update. */
+static bool
+is_in_table(const MlcGuardCheck *check, const char *name, int64 token)
+{
+	FenceGuard	guard = {.relid = check->relid};
+	size_t		len = strcspn(check->template, "{");
+	Datum		value;
+
+	return strncmp(name, check->template, len) == 0 && is_searchable(&guard, psprintf("%s:", check->template + len), check->token_column) &&
+		parse_value(psprintf("%s:", name + len), guard.type, &value) && has_token(&guard, value, token, token, false);
+}
+
+char *
+mlc_guards_carrier(const char *name, int64 token)
+{
+	const MlcGuardCheck *check = mlc_guards_checking;
+
+	if (check == NULL || !(check->is_carried || (check->is_unwritten && is_in_table(check, name, token))))
+		return NULL;
+	return label_of(check->relid, check->template, check->token_column);
 }

@@ -12,11 +12,21 @@
 
 #include "nodes/pg_list.h"
 
-/* While a guard checks a token that its row had already: mlc_guards_label() of it.  Else NULL. */
-extern const char *mlc_guards_carrier;
+typedef struct MlcGuardCheck
+{
+	Oid			relid;
+	const char *template;
+	const char *token_column;
+	bool		is_carried;		/* the written row had the name and the token
+								 * before */
+	bool		is_unwritten;	/* it fires before the row is in the table */
+} MlcGuardCheck;
 
-/* What a guard's low-water mark is stored under.  No lock has such a name. */
-extern char *mlc_guards_label(Oid relid, const char *template, const char *token_column);
+/* What a guard is checking, or NULL. */
+extern const MlcGuardCheck *mlc_guards_checking;
+
+/* If a row of that guard has the name and the token already: what the guard's low-water mark is stored under.  Else NULL. */
+extern char *mlc_guards_carrier(const char *name, int64 token);
 
 /*
  * The guards whose rows can be found by a lock's name.  Adds to *pinned the label of every

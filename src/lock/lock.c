@@ -473,26 +473,43 @@ mlc_lock_renew(const char *name, int64 ttl)
 	return deadline;
 }
 
-void
-mlc_lock_check_token(int64 token, bool once)
+static MlcHeld *
+find_by_token(int64 token)
 {
 	HASH_SEQ_STATUS status;
 	MlcHeld    *lock;
 
 	if (mlc_held == NULL)
-		return;
+		return NULL;
 	hash_seq_init(&status, mlc_held);
 	while ((lock = hash_seq_search(&status)) != NULL)
 	{
-		if ((int64) pg_atomic_read_u64(&lock->cell->token) != token)
-			continue;
-		hash_seq_term(&status);
-		if (once)
-			mlc_held_check_once(lock);
-		else
-			mlc_held_check(lock);
-		return;
+		if ((int64) pg_atomic_read_u64(&lock->cell->token) == token)
+		{
+			hash_seq_term(&status);
+			return lock;
+		}
 	}
+	return NULL;
+}
+
+void
+mlc_lock_check_token(int64 token, bool once)
+{
+	MlcHeld    *lock = find_by_token(token);
+
+	if (lock && once)
+		mlc_held_check_once(lock);
+	else if (lock)
+		mlc_held_check(lock);
+}
+
+bool
+mlc_lock_lasts(const char *name, int64 token)
+{
+	MlcHeld    *lock = find_by_token(token);
+
+	return mlc_lock_outlasts(lock ? lock->name : name, token, token);
 }
 
 bool

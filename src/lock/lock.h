@@ -51,6 +51,9 @@ extern void mlc_lock_check_token(int64 token, bool once);
  */
 extern bool mlc_lock_outlasts(const char *name, int64 token, int64 newer);
 
+/* Does this session still hold the lock of the token, whatever its name, or a path that has taken its place? */
+extern bool mlc_lock_lasts(const char *name, int64 token);
+
 /* From now on Redis is kept supplied with the lock functions. */
 extern void mlc_lock_expect_programs(void);
 

@@ -182,11 +182,11 @@ check_forgotten(FenceTable *table, const char *name, int64 token)
 {
 	int64		mark = mlc_forget_mark(table->relation, table->index, name, token);
 
-	if (token < mark && !mlc_lock_outlasts(name, token, token) && !MLC_FAULT_SKIP("fence-mark"))
+	if (token < mark && !mlc_lock_lasts(name, token) && !MLC_FAULT_SKIP("fence-mark"))
 		ereport(ERROR,
 				(errcode(MLC_ERRCODE_FENCED),
 				 errmsg("mlcache fencing: lock \"%s\" may have been held by somebody else since", name),
-				 errdetail("This token is %lld. Its lock has ended, and tokens up to %lld have been forgotten.",
+				 errdetail("This token is %lld. No lock of this name has it, and tokens up to %lld have been forgotten.",
 						   (long long) token, (long long) mark),
 				 errhint("Take the lock again, and begin anew.")));
 }

@@ -143,16 +143,16 @@ is_carried(TriggerData *data, const char *name, const char *token)
 }
 
 static void
-run_check(FmgrInfo *function, const char *name, int64 token, const char *carrier)
+run_check(FmgrInfo *function, const char *name, int64 token, const MlcGuardCheck *check)
 {
-	mlc_guards_carrier = carrier;
+	mlc_guards_checking = check;
 	PG_TRY();
 	{
 		(void) FunctionCall2Coll(function, DEFAULT_COLLATION_OID, CStringGetTextDatum(name), Int64GetDatum(token));
 	}
 	PG_FINALLY();
 	{
-		mlc_guards_carrier = NULL;
+		mlc_guards_checking = NULL;
 	}
 	PG_END_TRY();
 }
@@ -165,7 +165,7 @@ mlc_sql_fence_guard(PG_FUNCTION_ARGS)
 	HeapTuple	row;
 	char	   *name;
 	char	   *token;
-	char	   *carrier = NULL;
+	MlcGuardCheck check;
 
 	if (!CALLED_AS_TRIGGER(fcinfo) || !TRIGGER_FIRED_FOR_ROW(data->tg_event))
 		ereport(ERROR,
@@ -179,10 +179,13 @@ mlc_sql_fence_guard(PG_FUNCTION_ARGS)
 	row = TRIGGER_FIRED_BY_UPDATE(data->tg_event) ? data->tg_newtuple : data->tg_trigtuple;
 	name = lock_name(data->tg_relation, row, data->tg_trigger->tgargs[0]);
 	token = column_text(data->tg_relation, row, data->tg_trigger->tgargs[1]);
-	if (is_carried(data, name, token))
-		carrier = mlc_guards_label(RelationGetRelid(data->tg_relation), data->tg_trigger->tgargs[0], data->tg_trigger->tgargs[1]);
+	check.relid = RelationGetRelid(data->tg_relation);
+	check.template = data->tg_trigger->tgargs[0];
+	check.token_column = data->tg_trigger->tgargs[1];
+	check.is_carried = is_carried(data, name, token);
+	check.is_unwritten = TRIGGER_FIRED_BEFORE(data->tg_event);
 
 	/* The check refuses 0 as it refuses NULL. */
-	run_check(check_function(fcinfo->flinfo), name, token ? pg_strtoint64(token) : 0, carrier);
+	run_check(check_function(fcinfo->flinfo), name, token ? pg_strtoint64(token) : 0, &check);
 	return PointerGetDatum(row);
 }

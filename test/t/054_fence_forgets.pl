@@ -51,6 +51,9 @@ CREATE TRIGGER guard AFTER INSERT OR UPDATE ON task
 CREATE TRIGGER early BEFORE INSERT OR UPDATE ON task
 	FOR EACH ROW EXECUTE FUNCTION mlcache.fence_guard('items:{id}', 'token');
 INSERT INTO task VALUES (1, false, mlcache.lock_token());
+CREATE TABLE late (id int PRIMARY KEY, token bigint);
+CREATE TRIGGER guard AFTER INSERT OR UPDATE ON late
+	FOR EACH ROW EXECUTE FUNCTION mlcache.fence_guard('late:{id}', 'token');
 CREATE TABLE note (id uuid, n int, token bigint, PRIMARY KEY (id, n));
 CREATE TRIGGER guard BEFORE INSERT OR UPDATE OR DELETE ON item
 	FOR EACH ROW EXECUTE FUNCTION mlcache.fence_guard('item:{id}', 'token');
@@ -93,10 +96,13 @@ $t->is_soon(
 	'item:13:part item:2 note note:c81e728', 'the names of guarded rows are forgotten');
 is($session->ask("$_;"), '', "passes: $_")
   for 'UPDATE item SET token = token WHERE id IN (1, 20)', 'DELETE FROM item WHERE id = 3', 'UPDATE note SET n = n WHERE n IN (1, 3)',
-  'UPDATE task SET done = true';
+  'UPDATE task SET done = true', 'INSERT INTO item SELECT * FROM item WHERE id = 6 ON CONFLICT (id) DO UPDATE SET token = excluded.token',
+  "INSERT INTO item VALUES (60, $own)";
 like($session->ask("$_;"), qr/mlcache fencing/, "refused: $_")
   for (map { "UPDATE item SET $_" } 'id = id WHERE id = 2', 'id = id WHERE id = 13', 'token = token - 2 WHERE id = 4', 'id = 99 WHERE id = 21'),
-  (map { "UPDATE note SET n = n WHERE n = $_" } 0, 2), 'INSERT INTO item SELECT 99, token FROM item WHERE id = 5';
+  (map { "UPDATE note SET n = n WHERE n = $_" } 0, 2), 'INSERT INTO item SELECT 99, token FROM item WHERE id = 5',
+  'INSERT INTO item SELECT * FROM item WHERE id = 2 ON CONFLICT DO NOTHING', 'INSERT INTO item SELECT 8, token FROM item WHERE id = 7 ON CONFLICT DO NOTHING',
+  "INSERT INTO late VALUES (1, $late{ended})";
 like(check('{forgotten}ended', 1), qr/mlcache fencing/, 'no check can write a mark');
 
 $t->redis->command('FCALL', 'mlc_unlock', 0, $ns, $_, 'program') for keys %held;
