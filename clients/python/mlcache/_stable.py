@@ -149,7 +149,8 @@ def stable(value: Any, ordered: bool = False, other: Form = refuse) -> str:
     if kind is list:
         return f"[{','.join([stable(item, ordered, other) for item in value])}]"
     if kind is dict:
-        items = [f"{stable(name, ordered, other)}:{stable(item, ordered, other)}"
+        items = [f"{name!r}:{item!r}" if type(name) is str and type(item) in BY_REPR
+                 else f"{stable(name, ordered, other)}:{stable(item, ordered, other)}"
                  for name, item in list(value.items())]
         return f"{{{','.join(items if ordered else sorted(items))}}}"
     if kind is set:

@@ -42,6 +42,16 @@ def _name(alias: str | None, key: object, version: object = None) -> str:
     return json.dumps([alias, key, version], default=str)
 
 
+def _is_new(name: str) -> bool:
+    """A load depends on the first value that it takes."""
+    return any(name not in load.borrowed for load in open_loads())
+
+
+def _note_first(name: str, value: object) -> None:
+    if _is_new(name):
+        _note(name, value)
+
+
 def _note(name: str, value: object) -> str:
     found = ""
     if value is not ABSENT:
@@ -60,13 +70,14 @@ def _watch(backend: Any, alias: str) -> Any:
     """Outside a load, and when one of its methods calls another, the backend is left alone."""
     def get(plain: Method, key: object, default: object = None, version: object = None,
             **more: Any) -> object:
-        _note(_name(alias, key, version), value := plain(key, ABSENT, version=version, **more))
+        value = plain(key, ABSENT, version=version, **more)
+        _note_first(_name(alias, key, version), value)
         return default if value is ABSENT else value
 
     def get_many(plain: Method, keys: Any, version: object = None, **more: Any) -> object:
         found = plain(keys := list(keys), version=version, **more)
         for key in keys:
-            _note(_name(alias, key, version), found.get(key, ABSENT))
+            _note_first(_name(alias, key, version), found.get(key, ABSENT))
         return found
 
     def has_key(plain: Method, key: object, version: object = None, **more: Any) -> object:
@@ -80,7 +91,8 @@ def _watch(backend: Any, alias: str) -> Any:
             for load in open_loads():
                 if load.borrowed.get(name) == "":
                     del load.borrowed[name]
-            look_up(name)
+            if _is_new(name):
+                look_up(name)
 
     def set_one(plain: Method, key: object, value: object, *rest: Any, **more: Any) -> object:
         result = plain(key, value, *rest, **more)
@@ -125,7 +137,7 @@ def _noting_site(plain: Method) -> Method:
         if open_loads():
             for key, kept in list(_sites().SITE_CACHE.items()):
                 if kept is site:
-                    _note(_name(None, key), site)
+                    _note_first(_name(None, key), site)
         return site
 
     return get_current
