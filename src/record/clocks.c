@@ -36,6 +36,23 @@ typedef struct ClockSearch
 	List	   *clocks;
 } ClockSearch;
 
+/* Are all its operands but the last parameters that are NULL, as in coalesce(at, now())? */
+static bool
+gives_last(const CoalesceExpr *choice, ParamListInfo params)
+{
+	MlcValues	none = {0};
+
+	for (int i = 0; i < list_length(choice->args) - 1; i++)
+	{
+		Node	   *operand = list_nth(choice->args, i);
+		const Const *value = IsA(operand, Param) ? (Const *) mlc_values_closed(&none, operand, params) : NULL;
+
+		if (value == NULL || !value->constisnull)
+			return false;
+	}
+	return true;
+}
+
 bool
 mlc_clocks_is_running(const Node *node, ParamListInfo params)
 {
@@ -45,6 +62,8 @@ mlc_clocks_is_running(const Node *node, ParamListInfo params)
 		return false;
 	if (IsA(node, OpExpr) && ((const OpExpr *) node)->opno < FirstNormalObjectId)
 		return mlc_clocks_is_running(linitial(((const OpExpr *) node)->args), params);
+	if (IsA(node, CoalesceExpr))
+		return mlc_clocks_is_running(llast(((const CoalesceExpr *) node)->args), params) && gives_last((const CoalesceExpr *) node, params);
 	if (!IsA(node, FuncExpr))
 		return IsA(node, SQLValueFunction) || (mlc_observed() && mlc_values_clock_in(&mlc_observed()->values, node, params));
 	if (args == NIL)
