@@ -239,11 +239,16 @@ mlc_text_shape(MlcText text)
 
 	foreach_piece(text)
 	{
+		bool		in_name = false;
+
 		if (take_piece(&scan, &piece) != PIECE_CODE)
 			continue;
 		for (const uint8 *p = (const uint8 *) piece.start; p < (const uint8 *) piece.end; p++)
-			if (*p >= '<' || (is_digit((char) *p) && p > (const uint8 *) piece.start && p[-1] >= 'A'))
+		{
+			in_name = is_digit((char) *p) ? in_name : *p >= 'A' && is_of_word((char) *p);
+			if (*p >= '<' || in_name)
 				shape = shape * 131 + *p;
+		}
 	}
 	return shape;
 }

@@ -40,6 +40,10 @@ SCENE
 }
 MlcScenes::run(do { local $/; <DATA> });
 
+$node->safe_psql('postgres', join '', map { "CREATE TABLE sales_$_ (n int); SELECT n + 10 FROM sales_$_; SELECT n + 21 FROM sales_$_;" } 2020, 2021);
+is($node->safe_psql('postgres', "SELECT query FROM mlcache.stat_results WHERE query ~ 'FROM sales_' ORDER BY 1"),
+	"SELECT n + ? FROM sales_2020\nSELECT n + ? FROM sales_2021", 'the digits of a name tell statements apart, and those of a number do not');
+
 # Asks for one row as asyncpg's fetchrow() does, and then for all.
 sub after_first_row
 {

@@ -51,7 +51,7 @@ play('a generic plan', "BEGIN RETURN $count at; END", $hits, 'SET plan_cache_mod
 play('an index', 'SELECT g(at)', $hits, 'CREATE INDEX ON e (due); ALTER FUNCTION g SET enable_seqscan = off');
 play('a variable', "DECLARE t timestamp := localtimestamp; BEGIN RETURN $count t; END", $hits);
 play('a time that is computed from it', "DECLARE t timestamptz := at - interval '1 h'; BEGIN RETURN $count t + '1 h'; END", $hits);
-play('in place of NULL', "DECLARE p timestamptz; t timestamptz := coalesce(p, now()); BEGIN RETURN $count t AND due <= coalesce(p, now()); END", $hits);
+play('in place of NULL', "DECLARE p timestamptz; t timestamptz := coalesce(p, now() + '1 us'); BEGIN RETURN $count t AND due <= coalesce(p, now()); END", $hits);
 play('another call', 'BEGIN IF at IS NOT NULL THEN RETURN g(at); END IF; END', $hits);
 play('a plan that has run with another time', "SELECT g('2020-01-01') + g(at)", $hits);
 play('a cursor', 'DECLARE n int := 0; r e; BEGIN FOR r IN SELECT * FROM e WHERE due <= at LOOP n := n + 1; END LOOP; RETURN n; END', $hits);
