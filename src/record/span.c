@@ -314,7 +314,8 @@ keep_exact_time(MlcRecording *recording)
 bool
 mlc_span_start(MlcRecording *recording, PlanState *root)
 {
-	List	   *bounds = recording->has_spans && mlc_observed() ? mlc_clocks_find(root->state->es_plannedstmt, root->state->es_param_list_info, NULL) : NIL;
+	EState	   *estate = root->state;
+	List	   *bounds = recording->has_spans && mlc_observed() ? mlc_clocks_find(estate->es_plannedstmt, estate->es_param_list_info, NULL) : NIL;
 
 	if (bounds == NIL)
 		return false;
