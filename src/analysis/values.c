@@ -328,7 +328,11 @@ take(MlcValueSearch *search, Node *node)
 	if ((closure.reads & READS_PARAM) && exprType(node) == BOOLOID)
 		return false;
 	if (!(closure.reads & READS_SETTING))
+	{
+		/* Other parameters may not be exempt. */
+		search->used_params |= (closure.reads & READS_PARAM) != 0;
 		return (search->exempts && search->exempts(node, search->arg)) || keep_closed(search, &search->values->clocks, node, closure.reads);
+	}
 
 	/*
 	 * These only pass a value on, and a whole setting is the quickest to

@@ -38,7 +38,7 @@ typedef struct ClockSearch
 
 /* Are all its operands but the last parameters that are NULL, as in coalesce(at, now())? */
 static bool
-gives_last(const CoalesceExpr *choice, ParamListInfo params)
+gives_last(const CoalesceExpr * choice, ParamListInfo params)
 {
 	MlcValues	none = {0};
 

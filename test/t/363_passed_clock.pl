@@ -128,3 +128,12 @@ b: INSERT INTO e VALUES (now() AT TIME ZONE 'Asia/Tokyo')
 a! SELECT f(localtimestamp)
 a: COMMIT
 a!
+
+# one plan has a span for some arguments and none for others [observe-params]
+a: CREATE TABLE e AS SELECT timestamptz '2020-01-01 00:00:00.000001' AS due; CREATE TABLE began (at timestamptz);
+	CREATE FUNCTION g(p timestamptz, at timestamptz) RETURNS bigint STABLE LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan
+	AS 'BEGIN RETURN count(*) FROM e WHERE due <= coalesce(p, now()) + (now() - at); END'
+a: BEGIN
+b: INSERT INTO began SELECT xact_start FROM pg_stat_activity WHERE application_name = 'SCENEa'
+a! SELECT g(NULL, at), g('2020-01-01', at) FROM began
+b!
