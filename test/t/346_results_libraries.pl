@@ -101,7 +101,7 @@ b!
 b: DELETE FROM public.spatial_ref_sys WHERE srid = 990000
 
 # the planner may fold a function in SQL that projects
-a: SELECT public.ST_Buffer('POINT(10 50)'::public.geography, 1) IS NULL
+a: SELECT public.ST_Intersects(public.ST_Point(v, v)::public.geography, public.ST_Buffer('POINT(10 50)'::public.geography, 1)) FROM t
 a! SELECT count(*) FROM t WHERE public.ST_Intersects(public.ST_Point(v, v)::public.geography, public.ST_Buffer('POINT(10 50)'::public.geography, 9))
 a=
 SCENES
