@@ -98,9 +98,8 @@ is_large(Oid type, Datum value, bool isnull)
 	return !isnull && get_typlen(type) == -1 && toast_raw_datum_size(value) > MAX_CONSTANT;
 }
 
-/* NULL if it is not known. */
-static const ParamExternData *
-fetch(const Param *param, ParamListInfo params, ParamExternData *space)
+const ParamExternData *
+mlc_values_param(const Param *param, ParamListInfo params, ParamExternData *space)
 {
 	const ParamExternData *given;
 
@@ -126,7 +125,7 @@ mlc_values_clock_in(const MlcValues *values, const Node *node, ParamListInfo par
 {
 	ParamExternData space;
 
-	return values->passed != NIL && IsA(node, Param) ? mlc_values_clock_of(values, fetch((const Param *) node, params, &space)) : NULL;
+	return values->passed != NIL && IsA(node, Param) ? mlc_values_clock_of(values, mlc_values_param((const Param *) node, params, &space)) : NULL;
 }
 
 /* NULL if it is not known, or large. */
@@ -134,7 +133,7 @@ static Const *
 value_of(Param *param, ParamListInfo params)
 {
 	ParamExternData space;
-	const ParamExternData *given = fetch(param, params, &space);
+	const ParamExternData *given = mlc_values_param(param, params, &space);
 
 	if (given == NULL || is_large(given->ptype, given->value, given->isnull))
 		return NULL;

@@ -82,6 +82,9 @@ extern bool mlc_values_compute(const char *text, StringInfo results);
 /* A copy of an expression of the clock without its parameters, or NULL if it is not closed. */
 extern Expr *mlc_values_closed(MlcValues *values, Node *clock, ParamListInfo params);
 
+/* The value of an external parameter, which may lie in "space", or NULL if it is not known. */
+extern const ParamExternData *mlc_values_param(const Param *param, ParamListInfo params, ParamExternData *space);
+
 /* A value of an expression's type as a Const. */
 extern Const *mlc_values_constant(Node *like, Datum value, bool isnull);
 

@@ -40,14 +40,14 @@ typedef struct ClockSearch
 static bool
 gives_last(const CoalesceExpr * choice, ParamListInfo params)
 {
-	MlcValues	none = {0};
+	ParamExternData space;
 
 	for (int i = 0; i < list_length(choice->args) - 1; i++)
 	{
 		Node	   *operand = list_nth(choice->args, i);
-		const Const *value = IsA(operand, Param) ? (Const *) mlc_values_closed(&none, operand, params) : NULL;
+		const ParamExternData *value = IsA(operand, Param) ? mlc_values_param((Param *) operand, params, &space) : NULL;
 
-		if (value == NULL || !value->constisnull)
+		if (value == NULL || !value->isnull)
 			return false;
 	}
 	return true;

@@ -10,6 +10,7 @@
 #include "postgres.h"
 
 #include "access/transam.h"
+#include "analysis/values.h"
 #include "nodes/nodeFuncs.h"
 #include "record/expressions.h"
 #include "record/harmless.h"
@@ -24,9 +25,8 @@ typedef struct HarmSearch
 bool
 mlc_harmless_param(EState *estate, const Param *param, Datum *value, bool *isnull)
 {
-	ParamListInfo list = estate->es_param_list_info;
 	ParamExternData workspace;
-	ParamExternData *given;
+	const ParamExternData *given;
 
 	if (param->paramkind == PARAM_EXEC)
 	{
@@ -36,13 +36,12 @@ mlc_harmless_param(EState *estate, const Param *param, Datum *value, bool *isnul
 		*isnull = set->isnull;
 		return set->execPlan == NULL;
 	}
-	if (param->paramkind != PARAM_EXTERN || list == NULL || param->paramid > list->numParams)
+	given = mlc_values_param(param, estate->es_param_list_info, &workspace);
+	if (given == NULL)
 		return false;
-	given = list->paramFetch ? list->paramFetch(list, param->paramid, true, &workspace) :
-		&list->params[param->paramid - 1];
 	*value = given->value;
 	*isnull = given->isnull;
-	return given->ptype == param->paramtype;
+	return true;
 }
 
 static bool
