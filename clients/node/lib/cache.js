@@ -116,7 +116,7 @@ class Cache {
       this.#merger?.close();
     });
     this.#positions = new Positions(this.#database);
-    this.#floor = new Floor(database, this.#gateway);
+    this.#floor = new Floor(this.#gateway);
     this.#recorder = new Recorder(this.#gateway);
     this.#memoizer = new Memoizer(this.#recorder);
     // Without a listener, node-redis ends the process when it loses its connection.

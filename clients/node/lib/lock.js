@@ -65,20 +65,18 @@ const isLocked = () => holds.size > 0 && (own.getStore() ?? []).some(Lock.isHeld
  */
 class Floor {
   #known = { taken: -1, version: '' };
-  #database;
   #gateway;
 
-  /** @param {api.Database} database @param {import('./gateway').Gateway} gateway */
-  constructor(database, gateway) {
+  /** @param {import('./gateway').Gateway} gateway */
+  constructor(gateway) {
     this.#gateway = gateway;
-    this.#database = database;
   }
 
   /** @template {api.ReadOptions} T @param {T} options @returns {Promise<T>} */
   async appliedTo(options) {
     let known = this.#known;
     if (isLocked() || known.taken !== taken) {
-      known = { taken, version: await this.#fromRedis() ?? await select(this.#database, PRESENT) };
+      known = { taken, version: await this.#fromRedis() ?? await select(this.#gateway.database, PRESENT) };
       this.#known = known;
     }
     const minVersion = (options.minVersion ?? '') >= known.version ? options.minVersion : known.version;
@@ -91,7 +89,7 @@ class Floor {
    * @returns {Promise<string | undefined>}
    */
   async #fromRedis() {
-    const [pool, { server, redis }] = [this.#database, this.#gateway];
+    const { database: pool, server, redis } = this.#gateway;
     if (!server || server.cluster || !isPool(pool) || currentLoan(pool) || hasRoom(pool)) return undefined;
     if (isLocked()) await sleep(MOMENT);
     if (hasRoom(pool)) return undefined;
