@@ -65,12 +65,12 @@ sub pages_per_row
 	my ($first, $rows) = @_;
 
 	return sql("BEGIN; DELETE FROM log WHERE id - $first BETWEEN 1 AND $rows;"
-		  . " SELECT pg_stat_get_xact_blocks_fetched('log'::regclass)::float / $rows; COMMIT");
+		  . " SELECT round(pg_stat_get_xact_blocks_fetched('log'::regclass)::numeric / $rows, 1); COMMIT");
 }
 
 sql('SELECT count(*) FROM log;' x 2);
-cmp_ok(pages_per_row(0, 60000), '<', 1.8, 'a large delete stops following its rows');
-cmp_ok(pages_per_row(60000, 10000), '<', 1.2, 'and the next does not pay for the entries that it has outdated');
+is(pages_per_row(0, 55000), '1.6', 'a large delete stops following its rows');
+is(pages_per_row(55000, 15000), '1.0', 'and the next does not pay for the entries that it has outdated');
 
 # ---- admission ----
 
