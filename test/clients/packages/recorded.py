@@ -5,7 +5,8 @@ import os
 import unittest
 
 import mlcache
-from mlctest import PATIENCE
+from mlcache._session import floors
+from mlctest import PATIENCE, until
 from rig import REDIS, Wire, applied, make_shop, sql
 
 URL = os.environ["MLC_REDIS_URL"]
@@ -32,10 +33,19 @@ if not sql("SELECT to_regclass('item')"):
             GRANT SELECT ON note TO clerk;
             SELECT mlcache.watch_schema('public'), mlcache.watch_schema('other');
             CREATE TABLE unwatched (id int)""")
+NAMESPACE = sql("SELECT 'db' || oid FROM pg_database WHERE datname = current_database()")
 
 
 def entries():
     return [key for key in REDIS.scan_iter("#r:*") if not key.endswith((":previous", "0" * 32))]
+
+
+def past_the_floor():
+    """After a collision no hit is taken until the relay has told Redis of its progress."""
+    def applied_there():
+        return REDIS.fcall("mlc_state", 0, NAMESPACE)[1]
+
+    until(lambda: all(floor <= applied_there() for floor in floors.values()))
 
 
 class Case(unittest.IsolatedAsyncioTestCase):
@@ -51,6 +61,7 @@ class Case(unittest.IsolatedAsyncioTestCase):
 
     @contextlib.contextmanager
     def outcomes(self, cache=None, **expected):
+        past_the_floor()
         cache = cache or self.cache
         before = cache.stats()["reasons"]
         yield

@@ -24,7 +24,7 @@ from sqlalchemy.ext.asyncio import create_async_engine
 from sqlalchemy.util import await_only, greenlet_spawn
 
 import mlcache.sqlalchemy
-from recorded import OPTIONS, URL, Case, entries
+from recorded import OPTIONS, URL, Case, entries, past_the_floor
 from mlctest import PATIENCE, main, until
 from rig import REDIS, applied, sql
 
@@ -180,6 +180,8 @@ class Psycopg(Engines):
                     self.connection.invalidate()
                     self.connection.rollback()
                 self.assertEqual(self.hits(), before, step)
+                if chance.random() < 0.5:
+                    past_the_floor()
                 for read in chance.sample(READS, 4):
                     self.assertEqual(self.ask(read), self.ask(read, mlcache=False),
                                      (SEED, read, done[-20:]))
