@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from . import _clock as time
 from ._io import log
 from ._load import Load
+from ._stable import items_of
 
 NO_QUERY = ("It has run no query on a tracked connection, so nothing would remove it."
             " Pass its connection or pool to track().")
@@ -34,7 +35,7 @@ class Refusals:
         self.told: set[str] = set()
 
     def counts(self) -> dict[str, dict[str, int]]:
-        return {label: dict(record.reasons) for label, record in list(self.records.items())}
+        return {label: dict(record.reasons) for label, record in items_of(self.records)}
 
     def tell_once(self, message: str) -> None:
         if message not in self.told and len(self.told) < MOST_LABELS:
@@ -63,7 +64,7 @@ class Refusals:
 
     def count(self, label: str, reason: str) -> Record:
         if label not in self.records and len(self.records) >= MOST_LABELS:
-            self.records = dict(list(self.records.items())[MOST_LABELS // 2:])
+            self.records = dict(list(items_of(self.records))[MOST_LABELS // 2:])
         record = self.records.setdefault(label, Record())
         if reason in record.reasons or len(record.reasons) < MOST_REASONS:
             record.reasons[reason] += 1

@@ -13,7 +13,7 @@ import pathlib
 import sys
 import uuid
 import weakref
-from typing import Any, Callable
+from typing import Any, Callable, ItemsView, cast
 
 Form = Callable[[Any], object]
 
@@ -73,6 +73,11 @@ def slots_of(kind: Any) -> dict[str, Any]:
     return {name: slot for base in reversed(kind.__mro__) if "__slots__" in vars(base)
             and base.__module__.split(".")[0] not in ("pathlib", "uuid")
             for name, slot in vars(base).items() if inspect.ismemberdescriptor(slot)}
+
+
+def items_of(shared: Any) -> ItemsView[Any, Any]:
+    """Those of a dict that others may change.  list(d.items()) can collect, and so let them in."""
+    return cast(dict[Any, Any], shared).copy().items()
 
 
 def state_of(value: object) -> dict[str, Any]:
@@ -151,7 +156,7 @@ def stable(value: Any, ordered: bool = False, other: Form = refuse) -> str:
     if kind is dict:
         items = [f"{name!r}:{item!r}" if type(name) is str and type(item) in BY_REPR
                  else f"{stable(name, ordered, other)}:{stable(item, ordered, other)}"
-                 for name, item in list(value.items())]
+                 for name, item in items_of(value)]
         return f"{{{','.join(items if ordered else sorted(items))}}}"
     if kind is set:
         return f"<{','.join(sorted([stable(item, ordered, other) for item in list(value)]))}>"

@@ -5,6 +5,7 @@ import contextvars
 import dataclasses
 import datetime
 import functools
+import gc
 import logging
 import os
 import queue
@@ -96,6 +97,23 @@ class Keys(Blocking):
         self.apart(lambda n: last(Multi(tag=[0, n])))
         classes = {n: type("Order", (), {"_user": n}) for n in (1, 2)}
         self.apart(lambda n: read(classes[n]))
+
+    def test_what_is_imported_while_modules_are_searched(self):
+        """A collection runs other code, and other threads, in the middle of list(d.items())."""
+        def imports(phase, _):
+            for space in (sys.modules, globals()) if phase == "start" else ():
+                if not space.pop("passing", None):
+                    space["passing"] = types.ModuleType("passing")
+
+        read = self.cache.memoize()(lambda n: self.name() and n)
+        self.addCleanup(gc.set_threshold, *gc.get_threshold())
+        self.addCleanup(gc.callbacks.remove, imports)
+        gc.callbacks.append(imports)
+        gc.set_threshold(20)
+        for n in range(5):
+            gc.collect()        # empties the list of free tuples
+            sys.modules[f"late{n}"] = types.ModuleType(f"late{n}")
+            self.assertEqual(read(n), n)
 
     def test_models_of_pydantic(self):
         same = self.cache.memoize()(lambda value: self.name() and value)

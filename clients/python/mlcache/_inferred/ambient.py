@@ -15,7 +15,7 @@ from typing import Any, Iterator, Mapping, NamedTuple, Sequence
 from .._drivers.hooks import ONLY_OBSERVE
 from .._interrupts import let_through, tolerated
 from .._load import Load, open_loads, spoil
-from .._stable import BY_REPR, name_of, slots_of, state_of
+from .._stable import BY_REPR, items_of, name_of, slots_of, state_of
 from . import callbacks
 from .code import LOCALS, PROXY, Names, read
 
@@ -62,7 +62,7 @@ def _store_of(local: Any, depth: int = 2) -> Any:
 
 def _search(title: str, space: Mapping[str, Any], module: ModuleType | None) -> None:
     """Looks at a module's globals, and at the attributes of those."""
-    for name, value in list(space.items()):
+    for name, value in items_of(space):
         kind: Any = type(value)
         if _is_local(kind):
             store = None if name_of(kind) == PROXY else _store_of(value)
@@ -83,7 +83,7 @@ def _search_new_modules() -> None:
     if _program == (program := (len(sys.modules), len(vars(sys.modules["__main__"])))):
         return
     with _searching:
-        for title, module in list(sys.modules.items()):
+        for title, module in items_of(sys.modules):
             if type(module) is ModuleType and _searched.get(title) != len(vars(module)) and (
                     title == "flask" or title.partition(".")[0] not in NEUTRAL):
                 _searched[title] = len(vars(module))
@@ -170,7 +170,7 @@ def note_read(found: int, names: Names) -> None:
 
 
 def learned_by(label: object) -> list[tuple[Variable, Names]]:
-    return sorted([(_variables[found], names) for found, names in _learned.get(label, {}).items()],
+    return sorted([(_variables[each], names) for each, names in items_of(_learned.get(label, {}))],
                   key=lambda each: each[0].name)
 
 
@@ -185,7 +185,7 @@ class Watch:
         self.label, self.has_sources = label, has_sources
         self.codes = codes      # the ids of those whose globals are accounted for
         self.keyed = {found: names if found in in_key else Names()
-                      for found, each in list(_variables.items())
+                      for found, each in items_of(_variables)
                       if _is_set(each.store) and not (found in in_key and _is_whole(each, names))}
 
     def names(self) -> list[str]:

@@ -10,7 +10,7 @@ from types import CodeType, ModuleType, SimpleNamespace
 from typing import Any, Iterator, Mapping
 
 from .._load import GLOBAL, open_loads
-from .._stable import BY_REPR, digest, stable, state_of, token
+from .._stable import BY_REPR, digest, items_of, stable, state_of, token
 from .code import is_own, is_own_class, read
 
 CONTAINERS = (dict, list, set, tuple)
@@ -50,7 +50,7 @@ def _shown(value: Any, depth: int = 3) -> object:
     if not depth or not _is_data(value) or kind in CONTAINERS and len(value) > MOST_ITEMS:
         return ""
     if kind is dict or kind not in CONTAINERS:
-        items = list((value if kind is dict else state_of(value)).items())
+        items = items_of(value if kind is dict else state_of(value))
         return [(_shown(key, 0), _shown(each, depth - 1)) for key, each in items]
     shown = [_shown(each, depth - 1) for each in list(value)]
     return sorted(map(stable, shown)) if kind is set else shown

@@ -16,7 +16,7 @@ import threading
 from types import CodeType, FunctionType, MappingProxyType, MethodType, ModuleType
 from typing import Any, Iterable, Iterator, Mapping
 
-from .._stable import BY_REPR, digest, name_of, stable, state_of
+from .._stable import BY_REPR, digest, items_of, name_of, stable, state_of
 
 Names = frozenset[str]
 Codes = dict[int, tuple[CodeType, Mapping[str, Any]]]   # by id, each with its globals
@@ -136,7 +136,7 @@ class Reach:
         while self.pending:
             while self.pending:
                 self._follow(self.pending.pop())
-            for owner, space in list(self.spaces.items()):
+            for owner, space in items_of(self.spaces):
                 self._look_up(owner, space, self.names)
         self.digest, self.all_names = digest("".join(self.codes)), Names(self.names)
 

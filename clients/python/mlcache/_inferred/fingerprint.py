@@ -14,8 +14,8 @@ from .. import _drivers as drivers
 from .._interrupts import let_through
 from .._load import open_loads
 from .._sources import configuration
-from .._stable import (BY_REPR, Opaque, digest, form_of, is_named, name_of, refuse, slots_of,
-                       stable, state_of, token)
+from .._stable import (BY_REPR, Opaque, digest, form_of, is_named, items_of, name_of, refuse,
+                       slots_of, stable, state_of, token)
 from . import UNTOLD
 from .ambient import Watch, learned_by, note_read, note_run
 from .callbacks import of_this_thread
@@ -100,7 +100,7 @@ class Fingerprint:
 
     def _named(self, state: Mapping[str, Any]) -> list[object]:
         """What the application has put on an object of a library, as far as the code names it."""
-        return [(name, each) for name, each in list(state.items())
+        return [(name, each) for name, each in items_of(state)
                 if name in self.names and name[0] != "_" and (
                     type(each) in (str, int, uuid.UUID) or is_own_class(each.__class__, "")
                     or name.isupper())]
@@ -286,7 +286,7 @@ class Fingerprint:
     def _class(self, kind: type) -> object:
         """The classes that a factory makes have one name, so all that they define counts."""
         return name_of(kind), self._code(kind), [
-            [(name, next(functions_in(each), each)) for name, each in vars(base).items()
+            [(name, next(functions_in(each), each)) for name, each in items_of(vars(base))
              if name != "_abc_impl" and not (inspect.isgetsetdescriptor(each)
                                              or inspect.ismemberdescriptor(each))
              and (not name.startswith("__") or callable(each))]
@@ -323,7 +323,8 @@ class Fingerprint:
             return {}
         kind: Any = type(value)
         if name_of(kind) == "flask.ctx._AppCtxGlobals":
-            return {name: each for name, each in sorted(vars(value).items()) if name in self.names}
+            return {name: each for name, each in sorted(items_of(vars(value)))
+                    if name in self.names}
         if not (self.has_scope or _sort(kind) or form_of(kind) or drivers.kind_of(value)):
             raise Opaque(f"it reads the {name_of(kind)} of its caller, and has no scope")
         return {"": value}

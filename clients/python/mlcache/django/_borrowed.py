@@ -14,7 +14,7 @@ from django.core.cache import CacheHandler, caches
 
 from .._interrupts import let_through
 from .._load import open_loads, run_within, spoil
-from .._stable import digest, stable
+from .._stable import digest, items_of, stable
 
 ABSENT = object()
 Method = Callable[..., Any]
@@ -135,7 +135,7 @@ def _noting_site(plain: Method) -> Method:
     def get_current(manager: Any, request: Any = None) -> Any:
         site = plain(manager, request)
         if open_loads():
-            for key, kept in list(_sites().SITE_CACHE.items()):
+            for key, kept in items_of(_sites().SITE_CACHE):
                 if kept is site:
                     _note_first(_name(None, key), site)
         return site
