@@ -118,7 +118,8 @@ sub play
 
 			push @told, "$_ -> $out $err" =~ s/$schema/SCENE/gr;
 			push @wrong, "step " . @told . ", $_: $err" if $status != ($sql =~ /-- fails/ ? 3 : 0);
-			push @wrong, "step " . @told . ", $_" if $cache eq 'on' && $hits->() - $before != ($how eq '=' ? 1 : 0);
+			push @wrong, "step " . @told . ", $_\n" . observe($node, 'SELECT query, last_reason FROM mlcache.stat_results')
+			  if !$without && $cache eq 'on' && $hits->() - $before != ($how eq '=' ? 1 : 0);
 		}
 	}
 	$_->quit for values %sessions;
