@@ -48,7 +48,6 @@
 								 * what is not ours */
 #define LOGGED_MAX 10			/* findings a tick */
 #define PROBE_TIMEOUT 10000		/* ms */
-#define LOCK_TIMEOUT_MS "100"
 
 /* Where the scan of a server, or of a master of a cluster, stands. */
 typedef struct Position
@@ -426,8 +425,5 @@ mlc_auditor_main(Datum arg)
 {
 	relay = &mlc_shared->relays[DatumGetInt32(arg)];
 	mlc_process_connect(relay->dbid);
-
-	/* of partitions: not to be in anybody's way, nor in a deadlock */
-	SetConfigOption("lock_timeout", LOCK_TIMEOUT_MS, PGC_SUSET, PGC_S_OVERRIDE);
 	mlc_worker_loop(relay, mlc_auditor_is_enabled, tick);
 }

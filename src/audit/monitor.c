@@ -10,7 +10,8 @@
  * leaves, within a second, when none is wanted any more.  It also finishes the work
  * on documents that a migration could not wait for.
  *
- * Locks: none across a wait.
+ * Locks: the checks hold several of the extension's tables at once.  They are left out
+ * while one of those is locked, so that DDL meets no deadlock.
  *
  *-------------------------------------------------------------------------
  */
@@ -26,6 +27,7 @@
 #include "audit/totals.h"
 #include "audit/worker.h"
 #include "base/fault.h"
+#include "base/subxact.h"
 #include "base/wal.h"
 #include "ddl/document_ddl.h"
 #include "miscadmin.h"
@@ -111,8 +113,8 @@ is_raised(MlcFindingKind kind, const char *subject)
 	return mlc_alert_is_raised(history, kind, subject);
 }
 
-static int
-tick(void)
+static void
+watch(void *arg)
 {
 	static uint32 ticks = 0;
 
@@ -124,7 +126,6 @@ tick(void)
 	mlc_alert_update(history, mlc_health_check(relay, history, history->looks,
 											   history->nlooks, is_raised));
 	PopActiveSnapshot();
-	MLC_FAULT("monitor-before-commit");
 	CommitTransactionCommand();
 
 	StartTransactionCommand();
@@ -132,6 +133,17 @@ tick(void)
 	mlc_document_catch_up();
 	PopActiveSnapshot();
 	CommitTransactionCommand();
+}
+
+static int
+tick(void)
+{
+	ErrorData  *error = mlc_subxact_try_outside(watch, NULL);
+
+	if (error && error->sqlerrcode != ERRCODE_LOCK_NOT_AVAILABLE)
+		ReThrowError(error);
+	if (error)
+		FreeErrorData(error);
 	pgstat_report_stat(true);
 
 	/* Tests have no time: a tenth of a second then. */

@@ -13,6 +13,7 @@
 #include "audit/worker.h"
 #include "base/clock.h"
 #include "base/guc.h"
+#include "utils/guc.h"
 
 bool
 mlc_monitor_is_enabled(void)
@@ -55,6 +56,8 @@ mlc_worker_loop(MlcRelayShared *relay, bool (*is_enabled) (void), int (*tick) (v
 {
 	int64		next = 0;
 
+	/* They give way long before the other side looks for a deadlock. */
+	SetConfigOption("lock_timeout", "100", PGC_SUSET, PGC_S_OVERRIDE);
 	for (;;)
 	{
 		int64		now = mlc_clock_ms();

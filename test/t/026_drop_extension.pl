@@ -53,7 +53,12 @@ my $position = $t->log_position;
 
 $t->wait_for('the monitor', sub { $t->sql($monitor) });
 $session->ask('BEGIN; LOCK mlcache.paused_server;');
-$t->wait_for('its wait', sub { $t->sql("$monitor AND wait_event_type = 'Lock'") });
+my $since = $t->sql('SELECT now()');
+
+$t->ok_soon(sub { $t->sql("SELECT count(*) FROM mlcache.stat_history WHERE at > '$since'") > 2 },
+	'the monitor does not keep waiting, which could make DROP EXTENSION the victim of a deadlock');
+$session->ask("SET statement_timeout = '$MlcWait::PATIENCE s'; DO \$\$BEGIN WHILE ($monitor AND wait_event_type = 'Lock') = 0"
+	  . ' LOOP PERFORM pg_sleep(0.005), pg_stat_clear_snapshot(); END LOOP; END$$;');
 $session->ask('DROP EXTENSION mlcache CASCADE; COMMIT;');
 $session->quit;
 $t->wait_for('its end', sub { !$t->sql($monitor) });

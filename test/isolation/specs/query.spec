@@ -63,6 +63,7 @@ teardown
 {
 	DO $$
 	BEGIN
+		ASSERT to_regclass('mlcache.rule') IS NULL, 'the extension was not dropped';
 		WHILE EXISTS (SELECT FROM pg_replication_slots
 					  WHERE database = current_database() AND slot_name LIKE 'mlcache%') LOOP
 			PERFORM pg_sleep(0.02);
