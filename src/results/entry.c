@@ -281,8 +281,7 @@ mlc_entry_store(MlcEntryLoad *load, const char *value, int len)
 	MLC_FAULT("results-before-store");
 
 	/* Its readers find out whether a write that has overtaken it matters. */
-	if (entry->recheck_size > 0)
-		(void) mlc_stamps_last(tags, ntags);
+	load->overtaken = entry->recheck_size > 0 && mlc_stamps_last(tags, ntags) > load->tick;
 	state = entry->recheck_size > 0 || load->dry_run ? judge_session(entry) : mlc_entry_judge(entry);
 	if (state != MLC_ENTRY_GOOD)
 		return mlc_reasons_of_entry(state, tags, ntags, load->recording->observed->relations);

@@ -45,6 +45,7 @@ typedef struct MlcEntryLoad
 	bool		open_ended;		/* the caller sets it */
 	int64		saving;			/* likewise: the ns that a hit saves */
 	bool		dry_run;		/* likewise: it is judged, and not stored */
+	bool		overtaken;		/* it was stored, but needs a recheck already */
 	MlcRecording *recording;	/* the caller ends it */
 	MlcRecheckLoad *statement;	/* NULL, unless it is a client's */
 	List	   *read_settings;	/* their names, once it is stored */

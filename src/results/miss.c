@@ -394,6 +394,7 @@ store(MlcStatementLoad *load)
 	MlcTuples  *rows = (MlcTuples *) load->rows.data;
 	uint64		fills = mlc_shapes_sum(load->shape, MLC_SHAPE_FILLS);
 	const char *refusal;
+	bool		will_hit;
 
 	load->spent_ns += mlc_clock_ns();
 	load->spent_ns = Max(load->spent_ns, load->planning_ns);
@@ -410,8 +411,9 @@ store(MlcStatementLoad *load)
 	if (refusal == NULL && (fills < SAMPLED || fills % SAMPLED == 0))
 		mlc_statement_sample_keep(&load->entry, load->query, load->entry.recording->observed->relations);
 	MemoryContextSwitchTo(old);
+	will_hit = refusal == NULL && !load->entry.overtaken;
 	end(refusal);
-	if (refusal == NULL && MLC_FAULT_SKIP("results-silence"))
+	if (will_hit && MLC_FAULT_SKIP("results-silence"))
 		elog(INFO, "mlcache: stored");
 }
 
