@@ -58,6 +58,9 @@ sub new_login
 $primary->backup('backup');
 $standby->init_from_backup($primary, 'backup', has_streaming => 1);
 $standby->append_conf('postgresql.conf', 'wal_retrieve_retry_interval = 50ms');
+
+# Beside the worker, a reader that is far behind misses instead of catching up.
+$standby->append_conf('postgresql.conf', "mlcache.fault_points = 'results-worker=skip'");
 $standby->start;
 connect_standby(1);
 is(notes('UPDATE wide SET c1 = c1 + 1'), 72, 'with one, a wide row has three tags');
