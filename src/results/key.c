@@ -22,6 +22,7 @@
 #include "rule/opaque.h"
 #include "utils/datum.h"
 #include "utils/lsyscache.h"
+#include "utils/memutils.h"
 #include "utils/timestamp.h"
 
 bool		mlc_key_settings_known = false;
@@ -34,6 +35,22 @@ typedef struct TreeWalk
 	MlcSipHash	hash;
 	MlcFingerprint *found;
 } TreeWalk;
+
+typedef union HashedValue
+{
+	const char *string;
+	uint64		bits;
+} HashedValue;
+
+/* The session's settings when they were last hashed. */
+static struct
+{
+	MemoryContext context;
+	uint64		serial;			/* of their list; 0: none */
+	const char *trusted;
+	HashedValue *values;
+	MlcHash128	hash;
+} hashed;
 
 void
 mlc_key_init(void)
@@ -200,48 +217,95 @@ mlc_key_fingerprint(Query *query, MlcText text)
 
 /* ---- the session ---- */
 
-static void
-add_setting(MlcSipHash *hash, const struct config_generic *setting)
+static inline uint64
+bits_of(const struct config_generic *setting)
 {
+	uint64		bits;
+
 	if (setting->vartype == PGC_BOOL)
-		mlc_siphash_word(hash, MLC_SETTING_VALUE(setting, bool));
-	else if (setting->vartype == PGC_STRING)
-		add_string(hash, MLC_SETTING_VALUE(setting, string));
-	else if (setting->vartype == PGC_INT)
-		mlc_siphash_word(hash, MLC_SETTING_VALUE(setting, int));
-	else if (setting->vartype == PGC_ENUM)
-		mlc_siphash_word(hash, MLC_SETTING_VALUE(setting, enum));
-	else
-		mlc_siphash_bytes(hash, (const char *) &MLC_SETTING_VALUE(setting, real), sizeof(double));
+		return MLC_SETTING_VALUE(setting, bool);
+	if (setting->vartype != PGC_REAL)
+		return setting->vartype == PGC_INT ? MLC_SETTING_VALUE(setting, int) : MLC_SETTING_VALUE(setting, enum);
+	memcpy(&bits, &MLC_SETTING_VALUE(setting, real), sizeof(bits));
+	return bits;
+}
+
+static inline bool
+is_same_string(const char *now, const char *before)
+{
+	return now && before ? strcmp(now, before) == 0 : now == before;
+}
+
+/* Comparing the values takes a third of the time that hashing them does. */
+static bool
+are_as_hashed(const MlcDefined *settings)
+{
+	if (hashed.serial != settings->serial || !is_same_string(mlc_trusted_libraries, hashed.trusted))
+		return false;
+	for (int i = 0; i < settings->count; i++)
+	{
+		const struct config_generic *setting = settings->all[i];
+
+		if (setting->vartype == PGC_STRING ? !is_same_string(MLC_SETTING_VALUE(setting, string), hashed.values[i].string) :
+			bits_of(setting) != hashed.values[i].bits)
+			return false;
+	}
+	return true;
+}
+
+/* Returns a copy. */
+static const char *
+add_setting_string(MlcSipHash *hash, const char *string)
+{
+	add_string(hash, string);
+	return string ? MemoryContextStrdup(hashed.context, string) : NULL;
+}
+
+static void
+hash_settings(const MlcDefined *settings)
+{
+	static MlcSipHash names;
+	MlcSipHash	hash;
+
+	if (hashed.serial != settings->serial)
+	{
+		mlc_siphash_begin(&names, secret);
+		for (int i = 0; i < settings->count; i++)
+			add_string(&names, settings->all[i]->name);
+	}
+	hashed.		serial = 0;		/* in case of an error */
+
+	if (hashed.context == NULL)
+		hashed.		context = AllocSetContextCreate(TopMemoryContext, "mlcache settings", ALLOCSET_DEFAULT_SIZES);
+
+	MemoryContextReset(hashed.context);
+	hashed.		values = MemoryContextAlloc(hashed.context, settings->count * sizeof(HashedValue));
+
+	hash = names;
+	hashed.		trusted = add_setting_string(&hash, mlc_trusted_libraries);
+
+	for (int i = 0; i < settings->count; i++)
+	{
+		if (settings->all[i]->vartype == PGC_STRING)
+			hashed.		values[i].string = add_setting_string(&hash, MLC_SETTING_VALUE(settings->all[i], string));
+
+		else
+			mlc_siphash_word(&hash, hashed.values[i].bits = bits_of(settings->all[i]));
+	}
+	hashed.		hash = mlc_siphash_end(&hash);
+	hashed.		serial = settings->serial;
 }
 
 MlcHash128
 mlc_key_settings(void)
 {
-	static MlcSipHash names;
-	static uint64 names_serial = 0;
-	static MlcHash128 known;
 	static TimestampTz known_reload;
-	const MlcDefined *settings;
-	MlcSipHash	hash;
 
-	if (mlc_key_settings_known && known_reload == PgReloadTime)
-		return known;
-	settings = mlc_defined_settings();
-	if (names_serial != settings->serial)
-	{
-		mlc_siphash_begin(&names, secret);
-		for (int i = 0; i < settings->count; i++)
-			add_string(&names, settings->all[i]->name);
-		names_serial = settings->serial;
-	}
-	hash = names;
-	add_string(&hash, mlc_trusted_libraries);
-	for (int i = MLC_FAULT_SKIP("results-key-settings") ? settings->count : 0; i < settings->count; i++)
-		add_setting(&hash, settings->all[i]);
+	if ((!mlc_key_settings_known || known_reload != PgReloadTime) && !are_as_hashed(mlc_defined_settings()))
+		hash_settings(mlc_defined_settings());
 	mlc_key_settings_known = true;
 	known_reload = PgReloadTime;
-	return known = mlc_siphash_end(&hash);
+	return MLC_FAULT_SKIP("results-key-settings") ? secret : hashed.hash;
 }
 
 MlcHash128
