@@ -80,8 +80,7 @@ add_all_rows(Oid table, const MlcRule *rule)
 		const MlcWatched *watched = mlc_watched(relation);
 		bool		is_watched = watched->watched;
 
-		mlc_recording_add(watched->relation, MLC_COLUMNS_ALL);
-		mlc_recording_add(mlc_readtag_rows(watched->relation), MLC_COLUMNS_ALL);
+		mlc_recording_add_table(watched->relation);
 		relation_close(relation, NoLock);
 		if (!is_watched)
 		{

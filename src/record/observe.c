@@ -77,13 +77,8 @@ distrust(const Observation *pass, const char *reason)
 static void
 read_whole(Oid relid)
 {
-	uint64		relation = mlc_readtag_relation(MyDatabaseId, mlc_watched_root(relid));
-
 	mlc_recording->reads_table = true;
-	mlc_recording_add(relation, MLC_COLUMNS_ALL);
-	mlc_recording_add(mlc_readtag_rows(relation), MLC_COLUMNS_ALL);
-	mlc_recording_add(mlc_readtag_logged(relation), MLC_COLUMNS_ALL);
-	mlc_recording_add(mlc_readtag_unseen(relation), MLC_COLUMNS_ALL);
+	mlc_recording_add_table(mlc_readtag_relation(MyDatabaseId, mlc_watched_root(relid)));
 }
 
 /* ---- calls ---- */
@@ -501,18 +496,6 @@ note_relations(MlcObserved *observed, const PlannedStmt *stmt)
 	}
 }
 
-/* An extension's index may give only some of the nearest rows, so one that fails the conditions can displace another. */
-static void
-judge_indexes(PlannedStmt *stmt)
-{
-	foreach_ptr(IndexScan, scan, mlc_expressions_plans(stmt))
-	{
-		if (IsA(scan, IndexScan) && scan->indexorderby != NIL &&
-			GetSysCacheOid1(RELOID, Anum_pg_class_relam, ObjectIdGetDatum(scan->indexid)) >= FirstNormalObjectId)
-			read_whole(rt_fetch(scan->scan.scanrelid, stmt->rtable)->relid);
-	}
-}
-
 /* True if it reads the clock or a setting. */
 static bool
 judge_plan(MlcObserved *observed, PlannedStmt *stmt, const char *text)
@@ -523,7 +506,6 @@ judge_plan(MlcObserved *observed, PlannedStmt *stmt, const char *text)
 
 	mlc_recording->runs_code |= (traits & MLC_REACH_BODY) != 0;
 	note_relations(observed, stmt);
-	judge_indexes(stmt);
 	mlc_expressions_walk(stmt, judge_node, &pass);
 	foreach(lc, mlc_notes_judge(stmt, text, traits))
 		(void) judge_call(lfirst_oid(lc), &pass);

@@ -233,15 +233,33 @@ mlc_recording_add_to(MlcRecording *recording, uint64 name, uint64 columns)
 		add_tag(recording, name, columns);
 }
 
+static void
+add_unforgiven(MlcRecording *recording, uint64 name, uint64 columns)
+{
+	Entry	   *entry = keeps(recording, name) ? add_tag(recording, name, columns) : NULL;
+
+	if (entry != NULL)
+		entry->kinds.untested |= entry->kinds.schema |= columns;
+}
+
 void
 mlc_recording_add(uint64 name, uint64 columns)
 {
 	for (MlcRecording *recording = mlc_recording; recording; recording = recording->outer)
-	{
-		Entry	   *entry = keeps(recording, name) ? add_tag(recording, name, columns) : NULL;
+		add_unforgiven(recording, name, columns);
+}
 
-		if (entry != NULL)
-			entry->kinds.untested |= entry->kinds.schema |= columns;
+void
+mlc_recording_add_table(uint64 relation)
+{
+	mlc_recording_add(relation, MLC_COLUMNS_ALL);
+	mlc_recording_add(mlc_readtag_rows(relation), MLC_COLUMNS_ALL);
+	for (MlcRecording *recording = mlc_recording; recording; recording = recording->outer)
+	{
+		if (!recording->stamped)
+			continue;
+		add_unforgiven(recording, mlc_readtag_logged(relation), MLC_COLUMNS_ALL);
+		add_unforgiven(recording, mlc_readtag_unseen(relation), MLC_COLUMNS_ALL);
 	}
 }
 

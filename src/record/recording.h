@@ -106,6 +106,9 @@ extern void mlc_recording_start_over(MlcRecording *recording);
 /* Adds a tag to all open recordings, which no recheck and no maximum age forgives. */
 extern void mlc_recording_add(uint64 name, uint64 columns);
 
+/* Likewise all tags that a write to the relation may name. */
+extern void mlc_recording_add_table(uint64 relation);
+
 /* Adds the tag of some rows to one recording. */
 extern void mlc_recording_add_to(MlcRecording *recording, uint64 name, uint64 columns);
 

@@ -18,6 +18,7 @@
 #include "postgres.h"
 
 #include "access/skey.h"
+#include "access/transam.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "catalog/pg_operator.h"
@@ -307,6 +308,15 @@ index_conditions(MlcReadScan *scan, PlanState *node)
 	return conditions_of(scan, found, RelationGetIndexPredicate(mlc_columns_index(node)), NULL);
 }
 
+/* An extension's index may give only some of the nearest rows, so one that fails the conditions can displace another. */
+static bool
+is_approximate(PlanState *node)
+{
+	return ((IsA(node, IndexScanState) && ((IndexScan *) node->plan)->indexorderby != NIL) ||
+			(IsA(node, IndexOnlyScanState) && ((IndexOnlyScan *) node->plan)->indexorderby != NIL)) &&
+		mlc_columns_index(node)->rd_rel->relam >= FirstNormalObjectId;
+}
+
 MlcReadScan *
 mlc_scan_create(ScanState * node, Plan *consumer, int side, MlcMemo *memo)
 {
@@ -319,6 +329,8 @@ mlc_scan_create(ScanState * node, Plan *consumer, int side, MlcMemo *memo)
 		mlc_memo_keep_columns(memo, node->ps.plan, read);
 	}
 	mlc_naming_init_table(&scan->table, node, read);
+	if (is_approximate(&node->ps))
+		mlc_recording_add_table(scan->table.relation);
 	scan->why = "No equality or join restricts the scan.";
 	scan->conditions = conditions_of(scan, index_conditions(scan, &node->ps), node->ps.plan->qual, NULL);
 

@@ -5,6 +5,7 @@ use FindBin;
 use lib "$FindBin::RealBin/lib";
 use MlcNode;
 use MlcScenes;
+use MlcTest;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
@@ -121,7 +122,7 @@ SCENES
 
 SKIP:
 {
-	skip 'pgvector is not installed', 2 unless sql("SELECT count(*) FROM pg_available_extensions WHERE name = 'vector'");
+	skip 'pgvector is not installed', 4 unless sql("SELECT count(*) FROM pg_available_extensions WHERE name = 'vector'");
 	sql("CREATE EXTENSION vector; ALTER DATABASE postgres SET session_preload_libraries = vector");
 	local $MlcScenes::rechecks = 'recheck-slow';
 	MlcScenes::run(<<'SCENES');
@@ -143,6 +144,21 @@ a!
 a: SET hnsw.ef_search = 20
 a!
 SCENES
+
+	my $t = MlcTest->new('neighbours', bare => 1);
+	my $nearest = q{SELECT mlcache.query('SELECT id FROM e WHERE kind = 1 ORDER BY v <-> ''[0]'' LIMIT 1'), (mlcache.last_read()).source};
+
+	$t->create_server;
+	$t->sql('CREATE TABLE fence (n int); ALTER DATABASE postgres SET enable_sort = off;'
+		  . 'ALTER DATABASE postgres SET session_preload_libraries = vector; ALTER DATABASE postgres SET hnsw.ef_search = 3');
+	$t->sql('CREATE EXTENSION vector; CREATE TABLE e AS SELECT id, 1 AS kind, ARRAY[id]::vector(1) AS v FROM generate_series(11, 15) id;'
+		  . "CREATE INDEX ON e (kind); CREATE INDEX ON e USING hnsw (v vector_l2_ops); SELECT mlcache.watch('e')");
+	$t->wait_armed;
+	$t->ok_soon(sub { $t->sql($nearest) =~ /11.*[|]L[12]$/ }, 'such a search is cached in Redis');
+	$t->sql('INSERT INTO e SELECT n, 2, ARRAY[n] FROM generate_series(1, 5) n');
+	$t->wait_applied;
+	like($t->sql($nearest), qr/^\[\][|]/, 'and outdated there too');
+	$t->stop;
 }
 
 $node->stop;
