@@ -63,8 +63,12 @@ for my $gone ('nothing', 'the entry', 'the guard', 'the entry and the guard')
 	is($t->look_up($key), 'quarantined', "$gone had moved: the mark is at the new master");
 	$holder->quit;
 	is($writer->ask(''), '', "$gone had moved: the commit succeeds");
-	cache($key);
-	is($t->look_up($key), $t->row($key), "$gone had moved: the new row is cached");
+
+	# The relay may yet learn of the move, and then drops the entry.
+	my $found;
+
+	$t->wait_for("$key at its master", sub { source($key) eq 'L2' && ($found = $t->look_up($key)) =~ /^[{]/ });
+	is($found, $t->row($key), "$gone had moved: the new row is cached");
 }
 
 # ---------- too many keys ----------
