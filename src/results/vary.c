@@ -30,6 +30,8 @@
 #define MAX_LISTS 4
 
 #define ITEM_NAME 'n'			/* of a setting */
+#define ITEM_EXISTS 'x'			/* whether a setting does; a SET clause leaves
+								 * it defined */
 #define ITEM_EXPRESSIONS 'e'	/* see mlc_values_text() */
 #define ITEM_ALL 'a'			/* every setting */
 #define ITEM_DATABASE 'd'		/* its name */
@@ -107,6 +109,8 @@ mlc_vary_key(MlcHash128 *key, const char *list)
 	{
 		if (*item == ITEM_NAME)
 			put_value(&values, mlc_scope_setting(item + 1));
+		else if (*item == ITEM_EXISTS)
+			put_value(&values, mlc_scope_setting(item + 1) ? "" : NULL);
 		else if (*item == ITEM_PLPGSQL)
 			put_plpgsql(&values);
 		else if (*item == ITEM_ALL)
@@ -208,6 +212,11 @@ make_list(MlcVary *vary, const MlcRecording *recording, MlcValues *values)
 	resetStringInfo(&vary->list);
 	foreach_ptr(char, name, list_concat(mlc_values_names(values), mlc_reader_learned(recording->reader)))
 		put_item(&vary->list, ITEM_NAME, name);
+	foreach_ptr(char, name, recording->observed->overridden)
+	{
+		if (strchr(name, GUC_QUALIFIER_SEPARATOR))
+			put_item(&vary->list, ITEM_EXISTS, name);
+	}
 	if (values->any_name && !MLC_FAULT_SKIP("observe-any-name"))
 		put_item(&vary->list, ITEM_ALL, "");
 	if (recording->observed->sees_database)

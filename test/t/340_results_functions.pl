@@ -206,6 +206,14 @@ a=
 a: SET app.b = 2
 a!
 
+# a SET clause leaves its custom setting defined, whose value splits nothing
+c: SQL f() bigint STABLE SET app.a = 1: SELECT count(*) FROM t
+a! SELECT f()
+b!
+b: SELECT current_setting('app.a')
+b: SET app.a = 2
+b= SELECT f()
+
 # the settings of PL/pgSQL [observe-plpgsql-settings]
 c: PL f() int STABLE: BEGIN ASSERT false; RETURN 1; END
 a: SET plpgsql.check_asserts = off
