@@ -13,6 +13,8 @@ CLOSED = ("SELECT at::date, sum(total) FROM sale"
 CHANGING = f'SELECT count(*), sum(total) FROM sale WHERE id > {ROWS - 50_000}'
 SALE = 'INSERT INTO sale (at, total) VALUES (now(), 1)'
 BATCH = 'INSERT INTO sale (at, total) SELECT now(), 1 FROM generate_series(1, 1000)'
+LAST = '(SELECT max(id) FROM sale)'
+PURGE = f'DELETE FROM sale WHERE id BETWEEN {LAST} - 999 AND {LAST}'
 VIEWERS, MAX_AGE, WATCHED = 20, 5, 15
 
 
@@ -83,6 +85,7 @@ def run(db):
                 lambda name: time.sleep(0.5))
     compare('Inserts of one row beside a slow entry', SALE, 4000, load)
     compare('Inserts of 1,000 rows beside a slow entry', BATCH, 30, load)
+    compare('Deletes of 1,000 rows beside a slow entry', PURGE, 30, load)
 
     cached.run(f"SET mlcache.result_max_age = '{MAX_AGE}s'")
     for text in CHANGING, CHANGING, 'SELECT mlcache.reset_stats()':
