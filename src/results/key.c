@@ -43,14 +43,16 @@ typedef union HashedValue
 } HashedValue;
 
 /* The session's settings when they were last hashed. */
-static struct
+typedef struct HashedSettings
 {
 	MemoryContext context;
 	uint64		serial;			/* of their list; 0: none */
 	const char *trusted;
 	HashedValue *values;
 	MlcHash128	hash;
-} hashed;
+} HashedSettings;
+
+static HashedSettings hashed;
 
 void
 mlc_key_init(void)
