@@ -275,27 +275,23 @@ hash_settings(const MlcDefined *settings)
 		for (int i = 0; i < settings->count; i++)
 			add_string(&names, settings->all[i]->name);
 	}
-	hashed.		serial = 0;		/* in case of an error */
-
+	hashed.serial = 0;			/* in case of an error */
 	if (hashed.context == NULL)
-		hashed.		context = AllocSetContextCreate(TopMemoryContext, "mlcache settings", ALLOCSET_DEFAULT_SIZES);
-
+		hashed.context = AllocSetContextCreate(TopMemoryContext, "mlcache settings", ALLOCSET_DEFAULT_SIZES);
 	MemoryContextReset(hashed.context);
-	hashed.		values = MemoryContextAlloc(hashed.context, settings->count * sizeof(HashedValue));
+	hashed.values = MemoryContextAlloc(hashed.context, settings->count * sizeof(HashedValue));
 
 	hash = names;
-	hashed.		trusted = add_setting_string(&hash, mlc_trusted_libraries);
-
+	hashed.trusted = add_setting_string(&hash, mlc_trusted_libraries);
 	for (int i = 0; i < settings->count; i++)
 	{
 		if (settings->all[i]->vartype == PGC_STRING)
-			hashed.		values[i].string = add_setting_string(&hash, MLC_SETTING_VALUE(settings->all[i], string));
-
+			hashed.values[i].string = add_setting_string(&hash, MLC_SETTING_VALUE(settings->all[i], string));
 		else
 			mlc_siphash_word(&hash, hashed.values[i].bits = bits_of(settings->all[i]));
 	}
-	hashed.		hash = mlc_siphash_end(&hash);
-	hashed.		serial = settings->serial;
+	hashed.hash = mlc_siphash_end(&hash);
+	hashed.serial = settings->serial;
 }
 
 MlcHash128
