@@ -158,7 +158,10 @@ read_field(void *arg)
 	(void) OidInputFunctionCall(input, field->value, parameter, -1);
 }
 
-/* A list of tables loses those that are missing.  False if any other field names one. */
+/*
+ * A list of tables loses those that are missing, and those that were dropped and so are dumped as
+ * numbers.  False if any other field names a missing one.
+ */
 static bool
 fit_field(Relation table, PartialField *field)
 {
@@ -166,15 +169,15 @@ fit_field(Relation table, PartialField *field)
 	bool		has_names = is_list || field->type == REGCLASSOID || field->type >= FirstNormalObjectId;
 	const char *missing = has_names ? try_missing(read_field, field) : NULL;
 
-	if (missing == NULL)
-		return true;
-	ereport(WARNING,
-			(errcode(ERRCODE_UNDEFINED_TABLE),
-			 errmsg("mlcache.%s is restored in part: %s", RelationGetRelationName(table), missing)));
+	if (missing)
+		ereport(WARNING,
+				(errcode(ERRCODE_UNDEFINED_TABLE),
+				 errmsg("mlcache.%s is restored in part: %s", RelationGetRelationName(table), missing)));
 	if (is_list)
-		field->value = *(char **) linitial(mlc_spi_run(psprintf("SELECT ARRAY(SELECT t FROM unnest(%s::text[]) t WHERE to_regclass(t) IS NOT NULL)",
+		field->value = *(char **) linitial(mlc_spi_run(psprintf("SELECT ARRAY(SELECT t FROM unnest(%s::text[]) t "
+																"WHERE t !~ '^[0-9]' AND to_regclass(t) IS NOT NULL)",
 																mlc_spi_text(field->value))));
-	return is_list;
+	return is_list || missing == NULL;
 }
 
 static void

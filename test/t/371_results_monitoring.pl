@@ -32,15 +32,19 @@ sub alerted
 
 sql(<<'SQL');
 CREATE EXTENSION mlcache; CREATE DATABASE restored;
-CREATE TABLE item AS SELECT 1 AS v; CREATE SCHEMA away; CREATE TABLE away.log (); CREATE TABLE queue ();
-SELECT mlcache.cache_results(except_tables => '{away.log, queue}');
-ALTER TABLE queue RENAME TO "Jobs";
+CREATE TABLE item AS SELECT 1 AS v; CREATE SCHEMA away; CREATE TABLE away.log (); CREATE TABLE queue (); CREATE TABLE old ();
+SELECT mlcache.cache_results(except_tables => '{away.log, queue, old}');
+ALTER TABLE queue RENAME TO "Jobs"; DROP TABLE old;
 CREATE FUNCTION noise() RETURNS float8 IMMUTABLE LANGUAGE internal AS 'drandom';
 SQL
 my ($dump) = run_command([ 'pg_dump', '-N', 'away', $node->connstr('postgres') ]);
 $node->safe_psql('restored', $dump);
 is($node->safe_psql('restored', q(SELECT active, except_tables = ARRAY['"Jobs"'::regclass] FROM mlcache.stat_result_totals, mlcache.result_cache)),
 	't|t', 'a dump that lacks a table which is left out restores the other exceptions');
+sql('CREATE DATABASE whole');
+$node->safe_psql('whole', (run_command([ 'pg_dump', $node->connstr('postgres') ]))[0]);
+is($node->safe_psql('whole', 'SELECT cardinality(except_tables) FROM mlcache.result_cache'),
+	2, 'the number of a dropped table, which another may get, is not restored');
 
 $primary->backup('copy');
 my $standby = MlcNode->new('standby');
