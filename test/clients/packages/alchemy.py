@@ -17,7 +17,7 @@ from sqlalchemy.util import greenlet_spawn
 
 import mlcache.sqlalchemy
 from recorded import OPTIONS, URL, WIRE, Case, entries
-from mlctest import PATIENCE, main
+from mlctest import PATIENCE, main, until
 from rig import HERE, applied, sql
 
 
@@ -72,9 +72,9 @@ class Scenarios:
         self.given, self.cache = self.install()
         self.engine = getattr(self.given, "sync_engine", self.given)
 
-    def create(self, database=""):
+    def create(self, database="", **options):
         create = create_async_engine if self.is_async else sa.create_engine
-        engine = create(f"postgresql+{self.driver}:///{database}", pool_size=1)
+        engine = create(f"postgresql+{self.driver}:///{database}", pool_size=1, **options)
         (self.addAsyncCleanup if self.is_async else self.addCleanup)(engine.dispose)
         return engine
 
@@ -94,6 +94,23 @@ class Scenarios:
 
         read = self.cache.memoize(**options)(awaiting if self.is_async else function)
         return (lambda *args: sa.util.await_only(read(*args))) if self.is_async else read
+
+    @scenario
+    def test_a_holder_with_the_last_connection_gets_its_hit(self):
+        done = sa.util.await_only if self.is_async else lambda value: value
+        engine = self.create(max_overflow=0, pool_timeout=1)
+        cache = mlcache.sqlalchemy.install(engine, URL, OPTIONS)
+        (self.addAsyncCleanup if self.is_async else self.addCleanup)(cache.close)
+        key = sql("INSERT INTO product (name) VALUES ('old') RETURNING 'product:' || id")
+        self.addCleanup(applied, "DELETE FROM product")
+        lock = cache.lock(key, ttl=600)
+        done(lock.acquire())
+        try:
+            until(lambda: done(cache.get(key)) and cache.stats()["hits"])
+            with getattr(engine, "sync_engine", engine).connect():
+                self.assertIn("old", done(cache.get(key)))
+        finally:
+            done(lock.release())
 
     @scenario
     def test_memoize_and_the_role_that_a_listener_sets(self):

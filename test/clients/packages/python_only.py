@@ -9,12 +9,14 @@ import sys
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 
+import asyncpg
 import mlcache
 import psycopg
+import psycopg2.pool
 import redis.asyncio.retry
 import redis.backoff
 import redis.retry
-from mlctest import PATIENCE, main
+from mlctest import PATIENCE, main, until
 from rig import HERE, REDIS, SESSION, applied, make_shop, sql
 
 URL = os.environ["MLC_REDIS_URL"]
@@ -43,6 +45,27 @@ class Python(unittest.TestCase):
                 self.assertIn("new", cache.get(self.key))
 
         ThreadPoolExecutor().submit(request).result()
+
+    def test_a_holder_with_the_last_connection_of_psycopg2_gets_its_hit(self):
+        pool = psycopg2.pool.ThreadedConnectionPool(1, 1, "")
+        self.addCleanup(pool.closeall)
+        with mlcache.Cache(URL, pool, OPTIONS) as cache, cache.lock(self.key, ttl=600):
+            until(lambda: cache.get(self.key) and cache.stats()["hits"])
+            connection = pool.getconn()
+            self.assertIn("old", cache.get(self.key))
+            pool.putconn(connection)
+
+    def test_a_holder_with_the_last_connection_of_asyncpg_gets_its_hit(self):
+        async def read():
+            async with (asyncpg.create_pool(min_size=1, max_size=1) as pool,
+                        mlcache.AsyncCache(URL, pool, OPTIONS) as cache,
+                        cache.lock(self.key, ttl=600)):
+                while not cache.stats()["hits"]:
+                    await cache.get(self.key)
+                async with pool.acquire():
+                    return await cache.get(self.key)
+
+        self.assertIn("old", asyncio.run(asyncio.wait_for(read(), PATIENCE)))
 
     def test_a_hit_of_any_size_comes_over_a_connection_that_redis_may_close(self):
         name = "é\r\n" * 100_000
