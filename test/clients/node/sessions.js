@@ -178,7 +178,11 @@ test('a tenant that a subclass or a replaced method sets', async () => {
   const apps = [application({ Pool: Connecting }), patched, application({ Pool: Querying }), application({ pool: { Client } })];
   for (const [at, app] of apps.entries()) {
     for (const read of [() => app.one(NOTE), app.cache.memoize(() => app.one(NOTE), { name: `note ${at}` })]) {
-      for (const tenant of 'aaaaabbbab') assert.equal(await request.run(tenant, read), `of ${tenant}`, `application ${at}`);
+      // After a notification in this process, a new cache takes no hit until Redis has reached the present.
+      await until(async () => {
+        for (const tenant of 'aaaaabbbab') assert.equal(await request.run(tenant, read), `of ${tenant}`, `application ${at}`);
+        return !app.outcomes.splice(0).includes('too_old');
+      });
     }
     assert(app.cache.stats().hits > 0);
   }
