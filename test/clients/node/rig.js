@@ -54,6 +54,12 @@ async function applied(change) {
   await until(async () => (await sql("SELECT bool_and(state = 'armed') AS ok FROM mlcache.stat_servers"))[0].ok);
 }
 
+/** Waits until Redis knows of all that has happened so far, of which the relay may tell it late. */
+async function caughtUp() {
+  const [{ present }] = await sql('SELECT mlcache.fill_version() AS present');
+  await until(async () => (await redis.fcall('mlc_state', 0, database))[1] >= present);
+}
+
 /** A promise, with the function that fulfills it. */
 function signal() {
   let give;
@@ -160,4 +166,4 @@ function test(name, body) {
   tests.push([`${file}: ${name}`, body]);
 }
 
-module.exports = { PATIENCE, afterTest, application, applied, database, entries, main, pg, redis, signal, sql, test, until };
+module.exports = { PATIENCE, afterTest, application, applied, caughtUp, database, entries, main, pg, redis, signal, sql, test, until };

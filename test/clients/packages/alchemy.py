@@ -18,7 +18,7 @@ from sqlalchemy.util import greenlet_spawn
 import mlcache.sqlalchemy
 from recorded import OPTIONS, URL, WIRE, Case, entries
 from mlctest import PATIENCE, main, until
-from rig import HERE, applied, sql
+from rig import HERE, applied, serves_holders, sql
 
 
 class Base(orm.DeclarativeBase):
@@ -103,10 +103,11 @@ class Scenarios:
         (self.addAsyncCleanup if self.is_async else self.addCleanup)(cache.close)
         key = sql("INSERT INTO product (name) VALUES ('old') RETURNING 'product:' || id")
         self.addCleanup(applied, "DELETE FROM product")
+        until(lambda: done(cache.get(key)) and cache.stats()["hits"])
         lock = cache.lock(key, ttl=600)
         done(lock.acquire())
         try:
-            until(lambda: done(cache.get(key)) and cache.stats()["hits"])
+            until(serves_holders)
             with getattr(engine, "sync_engine", engine).connect():
                 self.assertIn("old", done(cache.get(key)))
         finally:

@@ -17,7 +17,7 @@ import redis.asyncio.retry
 import redis.backoff
 import redis.retry
 from mlctest import PATIENCE, main, until
-from rig import HERE, REDIS, SESSION, applied, make_shop, sql
+from rig import HERE, REDIS, SESSION, applied, make_shop, serves_holders, sql
 
 URL = os.environ["MLC_REDIS_URL"]
 OPTIONS = mlcache.Options(timeout=PATIENCE)
@@ -49,20 +49,22 @@ class Python(unittest.TestCase):
     def test_a_holder_with_the_last_connection_of_psycopg2_gets_its_hit(self):
         pool = psycopg2.pool.ThreadedConnectionPool(1, 1, "")
         self.addCleanup(pool.closeall)
-        with mlcache.Cache(URL, pool, OPTIONS) as cache, cache.lock(self.key, ttl=600):
+        with mlcache.Cache(URL, pool, OPTIONS) as cache:
             until(lambda: cache.get(self.key) and cache.stats()["hits"])
-            connection = pool.getconn()
-            self.assertIn("old", cache.get(self.key))
-            pool.putconn(connection)
+            with cache.lock(self.key, ttl=600):
+                until(serves_holders)
+                connection = pool.getconn()
+                self.assertIn("old", cache.get(self.key))
+                pool.putconn(connection)
 
     def test_a_holder_with_the_last_connection_of_asyncpg_gets_its_hit(self):
         async def read():
             async with (asyncpg.create_pool(min_size=1, max_size=1) as pool,
-                        mlcache.AsyncCache(URL, pool, OPTIONS) as cache,
-                        cache.lock(self.key, ttl=600)):
+                        mlcache.AsyncCache(URL, pool, OPTIONS) as cache):
                 while not cache.stats()["hits"]:
                     await cache.get(self.key)
-                async with pool.acquire():
+                async with cache.lock(self.key, ttl=600), pool.acquire():
+                    until(serves_holders)
                     return await cache.get(self.key)
 
         self.assertIn("old", asyncio.run(asyncio.wait_for(read(), PATIENCE)))

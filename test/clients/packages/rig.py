@@ -36,6 +36,11 @@ def configure(setting, value):
     until(lambda: sql(f"SHOW {setting}") == value)
 
 
+def serves_holders():
+    """Has Redis got what earlier holders of locks have written?"""
+    return REDIS.fcall("mlc_look", 0, sql("SELECT mlcache.lock_namespace()"))
+
+
 def make_shop(server_options=f"url '{os.environ['MLC_REDIS_URL']}', stream '10000'"):
     if sql("SELECT to_regclass('product')"):
         return
