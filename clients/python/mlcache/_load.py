@@ -109,7 +109,10 @@ loads_around = _open.get    # also those that are over
 def open_loads() -> tuple[Load, ...]:
     """Those around the caller that may yet be cached.  A task may outlive the load that made it."""
     loads = _open.get()
-    return loads and tuple(load for load in loads if not (load.over or load.reason))
+    for load in loads:
+        if load.over or load.reason:
+            return tuple(each for each in loads if not (each.over or each.reason))
+    return loads
 
 
 def traced(loads: Sequence[Load]) -> contextlib.ExitStack:

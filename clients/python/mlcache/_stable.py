@@ -149,10 +149,10 @@ def stable(value: Any, ordered: bool = False, other: Form = refuse) -> str:
     kind: Any = type(value)
     if kind in BY_REPR:
         return repr(value)
-    if kind is tuple:
-        return f"({','.join([stable(item, ordered, other) for item in value])})"
-    if kind is list:
-        return f"[{','.join([stable(item, ordered, other) for item in value])}]"
+    if kind is tuple or kind is list:
+        inner = ",".join([repr(item) if type(item) in BY_REPR else stable(item, ordered, other)
+                          for item in value])
+        return f"({inner})" if kind is tuple else f"[{inner}]"
     if kind is dict:
         items = [f"{name!r}:{item!r}" if type(name) is str and type(item) in BY_REPR
                  else f"{stable(name, ordered, other)}:{stable(item, ordered, other)}"

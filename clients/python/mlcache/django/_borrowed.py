@@ -18,6 +18,7 @@ from .._stable import digest, items_of, stable
 
 ABSENT = object()
 Method = Callable[..., Any]
+_to_json = json.JSONEncoder(default=str).encode
 
 
 @functools.cache
@@ -39,7 +40,7 @@ def look_up(name: str) -> str:
 
 
 def _name(alias: str | None, key: object, version: object = None) -> str:
-    return json.dumps([alias, key, version], default=str)
+    return _to_json([alias, key, version])
 
 
 def _is_new(name: str) -> bool:
