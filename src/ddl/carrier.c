@@ -107,6 +107,14 @@ mlc_carrier_before_trigger(const CreateEventTrigStmt * stmt)
 	mlc_catalog_drop(EventTriggerRelationId, get_event_trigger_oid(MARK, true));
 }
 
+/* A dump that has left a table out still brings the parts of its rules. */
+static void
+delete_stray_parts(void)
+{
+	for (int i = 0; i < (int) lengthof(parts); i++)
+		(void) mlc_spi_run(psprintf("DELETE FROM mlcache.%s WHERE rule NOT IN (SELECT id FROM mlcache.rule)", parts[i]));
+}
+
 /* pg_upgrade brings the rows after all DDL. */
 void
 mlc_carrier_after_trigger(const CreateEventTrigStmt * stmt)
@@ -114,8 +122,10 @@ mlc_carrier_after_trigger(const CreateEventTrigStmt * stmt)
 	if (strcmp(stmt->trigname, MARK) != 0)
 		return;
 	adopt_mark();
-	if (!IsBinaryUpgrade)
-		(void) mlc_carrier_restore();
+	if (IsBinaryUpgrade || !is_installed())
+		return;
+	(void) mlc_carrier_restore();
+	delete_stray_parts();
 }
 
 /* ---- from rows to carriers ---- */

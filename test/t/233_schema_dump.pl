@@ -32,6 +32,7 @@ my $stored = <<'SQL';
 SELECT to_jsonb(r) - 'secret' - 'relation', relation FROM mlcache.rule r ORDER BY id;
 TABLE mlcache.document ORDER BY rule;
 TABLE mlcache.merge_rules;
+TABLE mlcache.merge_column;
 TABLE mlcache.merge_update_only;
 SELECT finding, subject FROM mlcache.health() WHERE finding ~ '^document|^rule (not|without)|trigger';
 SQL
@@ -82,15 +83,17 @@ $node->safe_psql('fresh', <<'SQL');
 CREATE SCHEMA away;
 CREATE TABLE away.log (id int PRIMARY KEY, n int CHECK (n < 9));
 INSERT INTO away.log VALUES (1, 0);
-SELECT mlcache.attach('away.log', 'log:{id}', merge => '{"n": "sum"}');
+SELECT mlcache.attach('away.log', 'log:{id}', merge => '{"n": "sum", "insert": false}');
 SELECT mlcache.attach('away.log', 'some:{id}', filter => 'n > 0', loader => 'SELECT n FROM away.log WHERE id = $1');
 SELECT mlcache.attach_query('both:{id}', 'SELECT n FROM review JOIN away.log ON film = id WHERE id = {id}');
+CREATE VIEW away.good AS SELECT * FROM review WHERE stars > 3;
+SELECT mlcache.attach_query('both_view:{id}', 'SELECT stars FROM away.good WHERE film = {id}');
 SELECT mlcache.merge('log:1', '{"n": 10}'), mlcache.flush('away.log');
 SELECT mlcache.cache_results(except_tables => '{away.log, fence}');
 GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA mlcache TO mlcache_admin;
 SQL
 is($node->safe_psql('fresh', 'SELECT count(*) FROM mlcache.rejected'), 1, 'a change is rejected');
-for my $without ('--exclude-table=away.log', '--exclude-schema=away')
+for my $without ('--exclude-table=away.*', '--exclude-schema=away')
 {
 	$t->sql('CREATE DATABASE part');
 	$node->command_ok([ 'pg_dump', '-Fc', $without, '-T', '*.both*', '-f', "$dir/partial", 'fresh' ], "pg_dump $without");
@@ -98,6 +101,20 @@ for my $without ('--exclude-table=away.log', '--exclude-schema=away')
 	is($node->safe_psql('part', 'SELECT except_tables FROM mlcache.result_cache'), '{fence}', 'the other exception is kept');
 	$t->sql('DROP DATABASE part');
 }
+
+$t->sql('CREATE DATABASE part');
+$node->safe_psql('fresh', <<'SQL');
+CREATE TABLE sale (film int, year int) PARTITION BY LIST (year);
+CREATE TABLE sale_1 PARTITION OF sale FOR VALUES IN (1);
+CREATE TABLE sale_2 PARTITION OF sale FOR VALUES IN (2);
+INSERT INTO sale VALUES (1, 1), (1, 2);
+SELECT mlcache.attach_query('sales:{id}', 'SELECT year FROM sale WHERE film = {id}');
+SQL
+$node->safe_psql('part', (run_command([ qw(pg_dump -T sale_1), $node->connstr('fresh') ]))[0]);
+is($node->safe_psql('part', "SELECT mlcache.get('sales:1'), count(*) FROM mlcache.document_sources WHERE relation = 'sale'::regclass"),
+	'[{"year":2}]|1', 'a document outlasts a partition that is left out');
+$t->sql('DROP DATABASE part');
+
 like(($node->psql('fresh', "COPY mlcache.result_cache FROM STDIN;\n{}\t{nowhere}\n\\.\n"))[2], qr/ERROR.*"nowhere" does not exist/,
 	'outside a restore a missing table is an error');
 
