@@ -78,8 +78,8 @@ class Scenarios:
         (self.addAsyncCleanup if self.is_async else self.addCleanup)(engine.dispose)
         return engine
 
-    def install(self, url=URL, database="", **options):
-        engine = self.create(database)
+    def install(self, url=URL, database="", pool=None, **options):
+        engine = self.create(database, **pool or {})
         cache = mlcache.sqlalchemy.install(engine, url, OPTIONS, **options)
         (self.addAsyncCleanup if self.is_async else self.addCleanup)(cache.close)
         return engine, cache
@@ -98,9 +98,7 @@ class Scenarios:
     @scenario
     def test_a_holder_with_the_last_connection_gets_its_hit(self):
         done = sa.util.await_only if self.is_async else lambda value: value
-        engine = self.create(max_overflow=0, pool_timeout=1)
-        cache = mlcache.sqlalchemy.install(engine, URL, OPTIONS)
-        (self.addAsyncCleanup if self.is_async else self.addCleanup)(cache.close)
+        engine, cache = self.install(pool={"max_overflow": 0, "pool_timeout": 1})
         key = sql("INSERT INTO product (name) VALUES ('old') RETURNING 'product:' || id")
         self.addCleanup(applied, "DELETE FROM product")
         until(lambda: done(cache.get(key)) and cache.stats()["hits"])

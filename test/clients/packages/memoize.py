@@ -408,7 +408,8 @@ class Awaiting(Scenarios):
             task.cancel()
         with self.assertRaises(asyncio.CancelledError):
             await task
-        if hasattr(self.connection, "pgconn"):      # early psycopg cannot go on after it
+        # Early releases of psycopg 3.1 leave a cancelled task's statement running.
+        if hasattr(self.connection, "pgconn") and psycopg.__version__.startswith("3.1."):
             self.connection = self.cache.track(await self.opened(self.connect()))
         await self.ask("UPDATE maker SET name = 'Max'")
         self.assertEqual(sql("SELECT name FROM maker"), "Max")

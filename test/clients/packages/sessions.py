@@ -464,6 +464,8 @@ class Protocol(Case):
             self.assertNotIn(asking.info.parameter_status("mlcache"), (head, ""))
             other.execute(f"SELECT {size}")
             self.assertIsNone(other.info.parameter_status("mlcache"))
+        self.assertEqual([each.execute("SHOW mlcache.synchronous_apply").fetchone()
+                          for each in (asking, other, asking)], [("on",), ("off",), ("on",)])
 
 
 main()
