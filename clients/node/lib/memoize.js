@@ -88,6 +88,8 @@ class Memoizer {
     const memoized = async (/** @type {any[]} */ ...args) => {
       const spell = () => values.stringify(key ? key(...args) : args);
       const spelled = spell();
+      // The function starts later, when the caller may have changed the objects that it has passed.
+      const run = () => work(...key || values.isSpelled(args, spelled) ? args : values.parse(spelled));
       const declared = declare(typeof scope === 'function' ? scope(...args) : scope);
       // Without a key, the arguments are plain values.
       const { given, held, foreign } = reachable(this.#recorder.sessions, key ? args : [], mayReachAny);
@@ -100,7 +102,7 @@ class Memoizer {
       if (!reading) {
         // Its statements are recorded for the loads around it, but its scope and ttl are not.
         if (scope !== undefined || ttl) spoil('It calls a function with a scope or a ttl that passed the cache by.');
-        return work(...args);
+        return run();
       }
       const { server, claims, ofPool, standby } = reading;
       const name = JSON.stringify([spelled, foreign, ofPool, inferred ? stores.spelled : varied]);
@@ -110,14 +112,14 @@ class Memoizer {
         // The caller who loads may be waiting for a connection or a lock that this one holds.
         mayWait: () => held.every((session) => !session.isInTransaction && this.#recorder.sessions.pool.waitingCount === 0),
         produce: async (load) => {
-          if (!load) return work(...args);
-          if (spell() !== spelled) load.refuse('Its arguments were changed meanwhile.');
+          if (!load) return run();
+          if (key && spell() !== spelled) load.refuse('Its arguments were changed meanwhile.');
           load.onStorage = (storage) => stores.onRead(load, storage);
           if (!inferred && String(this.#varied(vary, args, label)) !== String(varied)) load.skip('Its vary has changed meanwhile.');
           load.vary = varied.flat();
           load.lendings = new Set(lendings);
           try {
-            return await load.run(() => work(...args), inferred?.watchPromises);
+            return await load.run(run, inferred?.watchPromises);
           } finally {
             mayReachAny ||= load.hasUsedHidden;
             choosesTenant ||= load.choosesTenant;

@@ -20,7 +20,8 @@ const isDrawn = ({ verify }) => verify === 'raise' || (Number(verify) > 0 && Mat
 /** Compares the value as it would come back. @template T @param {T} hit @param {T} value @param {Serializer<T>} serializer */
 function isSame(hit, value, serializer) {
   try {
-    return isDeepStrictEqual(hit, serializer.parse(serializer.stringify(value)));
+    const text = serializer.stringify(value);
+    return isDeepStrictEqual(hit, serializer.parse(text)) || serializer.stringify(hit) === text;
   } catch {
     return false; // Unlike that of the hit, it cannot be stored.
   }

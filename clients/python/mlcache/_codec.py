@@ -110,6 +110,8 @@ def _tag_moment(value: Any) -> Tagged:
         return "pytz", [value.isoformat(), zone.zone]
     if zone is None and value.fold:
         return "zoned", [name, value.isoformat(), None, 1]
+    if type(zone) is datetime.timezone and len(zone.__reduce__()[1]) > 1:
+        return "named", [name, value.isoformat(), value.tzname()]
     if zone is None or name_of(type(zone)) in FIXED_OFFSETS:
         return name, value.isoformat()
     raise TypeError(f"a time in a {name_of(type(zone))} cannot be stored")
@@ -213,6 +215,11 @@ def _zoned(content: list[Any]) -> object:
     return MAKERS[name](text).replace(tzinfo=key and zoneinfo.ZoneInfo(key), fold=fold)
 
 
+def _in_named_zone(content: list[Any]) -> object:
+    moment = MAKERS[content[0]](content[1])
+    return moment.replace(tzinfo=datetime.timezone(moment.utcoffset(), content[2]))
+
+
 def _each(content: list[Any]) -> object:
     make = MAKERS[content[0]]
     return [None if item is None else make(item) for item in content[1]]
@@ -230,7 +237,7 @@ MAKERS: dict[str, Callable[[Any], Any]] = {
     "time": datetime.time.fromisoformat,
     "datetime": REAL["datetime"].fromisoformat,
     "timedelta": lambda parts: datetime.timedelta(*parts),
-    "zoned": _zoned,
+    "zoned": _zoned, "named": _in_named_zone,
     "pytz": lambda content: datetime.datetime.fromisoformat(content[0]).astimezone(
         importlib.import_module("pytz").timezone(content[1])),
     "asyncpg.UUID": lambda text: sys.modules["asyncpg.pgproto.pgproto"].UUID(text),

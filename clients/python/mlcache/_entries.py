@@ -19,6 +19,7 @@ from ._requests import look_again
 FORMAT = "py2"          # is part of every name
 PREVIOUS = ":previous"
 GIVEN_BACK = 1          # ms that are left of a lease that is given back
+MOST_LEASES = 2         # to wait for, or the callers of a function that raises would take turns
 LARGEST_RESULT = 2 ** 20    # of a statement, which nobody has chosen to cache
 LIFE = 3600             # seconds for which Redis keeps an entry that has no ttl
 EPOCH_LIFE = 86400      # seconds
@@ -58,6 +59,21 @@ def _look_up_global(name: str) -> str:
     return look_up(name)
 
 
+class Waiting:
+    """One caller's wait for the loads of others."""
+
+    pause, leases, left = 0.0, 0, 0
+
+    def __init__(self, patience: float) -> None:
+        self.give_up = time.monotonic() + patience
+
+    def goes_on(self, left: int) -> bool:
+        """Takes the ms that are left of the present lease, and sets the next pause."""
+        self.leases += left > max(self.left, GIVEN_BACK)
+        self.left, self.pause = left, min(self.pause * 2 or 0.001, 0.05)
+        return self.leases <= MOST_LEASES and time.monotonic() < self.give_up
+
+
 class Entries:
     def __init__(self, gateway: Gateway) -> None:
         self.gateway = gateway
@@ -95,7 +111,7 @@ class Entries:
     async def _find(self, load: Load, token: str, may_fill: bool, may_be_stale: bool,
                     may_wait: Callable[[], bool]) -> None:
         options, namespace = self.options, load.server.namespace
-        pause, give_up, dropped = 0.001, 0.0, False
+        waiting, dropped = None, False
         while True:
             reply = await (
                 self.gateway.fcall(load.server, "mlc_get", [load.key], token, ms(options.lease),
@@ -119,12 +135,10 @@ class Entries:
                 if previous and epoch == await self._command("GET", _epoch_key(load)) and (
                         self._take(load, previous, "stale")):
                     return
-            now = time.monotonic()
-            give_up = give_up or now + self.patience
-            if now >= give_up or reply[1] > GIVEN_BACK and not may_wait():
+            waiting, load.busy_for = waiting or Waiting(self.patience), reply[1]
+            if not waiting.goes_on(reply[1]) or reply[1] > GIVEN_BACK and not may_wait():
                 break
-            await self.gateway.io.sleep(pause)
-            pause = min(pause * 2, 0.05)
+            await self.gateway.io.sleep(waiting.pause)
         if word == "lease":
             load.token, load.applied, load.began = token, reply[1], time.monotonic()
             if load.request.stale:      # before it reads, so that a REVOKE meanwhile counts too

@@ -53,6 +53,7 @@ class Load:
     server: Any = None
     ticket: Any = None                  # for a copy in the process
     entry: Sequence[str] = ()           # the payload and versions of a hit in Redis
+    busy_for = 0                        # ms that are left of another caller's lease
     verifies = False                    # does it run although it has found that entry?
     lags = False                        # has it read on a standby?
     # The rest is for a load that has a lease, or verifies.

@@ -106,8 +106,10 @@ class Memoizer:
 
         def describe(args: tuple[Any, ...], kwargs: dict[str, Any]) -> Question | None:
             values: Any = args
+            told = self.vary.told(options, *args, **kwargs)
             if kwargs or not simple or len(args) != len(names):
-                bound = signature.bind(*args, **dict(sorted(kwargs.items())))
+                # Programs without vary rely on hits whatever the order of their keywords.
+                bound = signature.bind(*args, **kwargs if told else dict(sorted(kwargs.items())))
                 bound.apply_defaults()
                 values = bound.arguments.values()
             arguments = [(f"its argument {name}", value) for name, value in zip(names, values)]
@@ -117,7 +119,6 @@ class Memoizer:
             if callable(scope):
                 ambient = not self.scope_takes_arguments
                 scope = scope() if ambient else scope(*args, **kwargs)
-            told = self.vary.told(options, *args, **kwargs)
             seen: Any = told or self._fingerprint(label)
             try:
                 parts = [prefix, define(seen) if told else seen.enclosed(function)]

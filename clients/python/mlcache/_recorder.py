@@ -14,7 +14,7 @@ from ._admission import Admission
 from ._advice import advise
 from ._database import IDLE
 from ._drivers.django import run_hooks
-from ._entries import FORMAT, Entries, encode
+from ._entries import FORMAT, Entries, Waiting, encode
 from ._gateway import Gateway
 from ._interrupts import let_through, tolerated
 from ._io import Io, log, run
@@ -186,7 +186,7 @@ class Recorder:
         for session in *given.sessions, *filter(Session.is_callers, callers_sessions()):
             if session.is_async:
                 await session.prepare()
-        give_up, pause = time.monotonic() + self.entries.patience, 0.001
+        waiting = Waiting(self.entries.patience)
         while True:
             try:
                 await self.in_thread(ask)
@@ -197,12 +197,11 @@ class Recorder:
                 raise
             if (load := found[0]).outcome != "busy":
                 return load
-            if time.monotonic() >= give_up or pause > 0.001 and self.refusals.is_failing(
-                    request.label):
+            if (waiting.pause and self.refusals.is_failing(request.label)
+                    or not waiting.goes_on(load.busy_for)):
                 self.gateway.monitor.count_recorded(load.key, "busy")
                 return load
-            await asyncio.sleep(pause)
-            pause = min(pause * 2, 0.05)
+            await asyncio.sleep(waiting.pause)
 
     def abandon(self, load: Load) -> None:
         """Gives back a blocking cache's lease for a cancelled task, which can await nothing."""

@@ -97,7 +97,11 @@ def is_model(kind: type) -> bool:
 
 
 def _moment(value: Any) -> object:
-    return value.isoformat(), value.fold, str(getattr(value.tzinfo, "key", value.tzname()))
+    """Two zones with the same offset and abbreviation now may differ at another time."""
+    zone = value.tzinfo
+    if type(zone).__repr__ is object.__repr__:
+        zone = type(zone), state_of(zone)
+    return value.isoformat(), value.fold, value.tzname(), repr(zone)
 
 
 def _range(value: Any) -> object:
@@ -107,11 +111,12 @@ def _range(value: Any) -> object:
 # The content of an instance of such a class.  The attributes of a subclass count beside it.
 CONTENTS: dict[type, Form] = {
     str: str.__str__, int: int.__int__, float: float.__float__, bytes: bytes, memoryview: bytes,
-    tuple: lambda value: tuple(tuple.__iter__(value)), list: list.copy, set: set, frozenset: set,
+    tuple: lambda value: (getattr(value, "_fields", None), *tuple.__iter__(value)),
+    list: list.copy, set: set, frozenset: set,
     dict: lambda value: list(dict.items(value)),    # items() of a multidict leaves values out
     collections.OrderedDict: lambda value: list(collections.OrderedDict.items(value)),
     collections.defaultdict: lambda value: (list(dict.items(value)), value.default_factory),
-    collections.deque: list,
+    collections.deque: lambda value: (value.maxlen, *value),
     REAL["datetime"]: _moment, datetime.time: _moment, REAL["date"]: REAL["date"].isoformat,
     datetime.timedelta: datetime.timedelta.__pos__,
     uuid.UUID: str, pathlib.PurePath: str, decimal.Decimal: decimal.Decimal,

@@ -161,6 +161,8 @@ class Pages(Case):
             request("/framed")
             self.assertNotIn("X-Frame-Options", self.response)
             self.assertEqual(self.response.policy, {"img-src": ["none"]})
+            self.assertEqual((self.response.charset, self.response.reason_phrase,
+                              self.response.get("Content-Type")), ("latin1", "Fine", None))
         self.made("/plain")
         self.assertIn("X-Frame-Options", self.response)
 

@@ -38,6 +38,23 @@ test('an outer function needs the vary of the inner', async () => {
   assert.deepEqual(app.outcomes.slice(-2), ['redis', 'redis']);
 });
 
+test('a function gets its arguments as they were at the call', async () => {
+  for (const enabled of [true, false]) {
+    const app = application({ vary: [], enabled });
+    const [read, filter] = [app.cache.memoize(({ id }) => app.name(id)), {}];
+    assert.deepEqual(await Promise.all([1, 2].map((id) => read(Object.assign(filter, { id })))), ['shoe', 'hat']);
+    assert.equal(await read({ id: 1 }), 'shoe');
+  }
+});
+
+test('verify takes two invalid dates for the same', async () => {
+  const app = application({ vary: [], verify: 'raise' });
+  const read = app.cache.memoize(async () => new Date(await app.name(1)));
+  await read();
+  await read();
+  assert.deepEqual(app.outcomes, ['miss', 'verified']);
+});
+
 test('verify reports a tenant that the key lacks, and names the function', async () => {
   for (const vary of [[], null]) {
     const app = application({ vary, verify: 1 });

@@ -543,6 +543,8 @@ class Functions(Case):
             dt.datetime(2026, 10, 25, 2, 30, tzinfo=berlin, fold=1), ipaddress.ip_network("::/0"),
             [(1, None), (2, decimal.Decimal(0))], [(1,), (1, 2)], [b"", None], Point(1, [2]),
             Colour.RED, [Shop("a"), None], psycopg.types.range.Range(1, 5, "(]"),
+            *(collections.namedtuple("Row", column)(1) for column in "ab"),
+            *(dt.time(tzinfo=dt.timezone(dt.timedelta(hours=1), name)) for name in ("CET", "WAT")),
             collections.OrderedDict(b=1, a=2), [{"a": 1, "b": 2}], [{"b": 2, "a": 1}]]
 
         @self.cache.memoize()

@@ -1,7 +1,11 @@
 """Functions whose programmer has told what else they depend on."""
+import asyncio
+import collections
 import contextvars
 import dataclasses
+import datetime
 import functools
+import itertools
 import json
 import os
 import pathlib
@@ -19,8 +23,8 @@ import psycopg_pool
 
 import mlcache
 from mlctest import PATIENCE, main, until
-from recorded import OPTIONS, URL, Case
-from rig import applied, sql
+from recorded import OPTIONS, URL, Case, entries
+from rig import REDIS, applied, sql
 
 NAME = "SELECT name FROM item WHERE id = 1"
 PROGRAM = f"""import mlcache, psycopg, sys
@@ -80,6 +84,21 @@ class Text:
 class Loop:
     def __init__(self, text):
         self.text, self.me = text, self
+
+
+class Mountain(Thing, datetime.tzinfo):
+    """Denver and Phoenix in winter."""
+
+    def utcoffset(self, _):
+        return datetime.timedelta(hours=-7)
+
+    def tzname(self, _):
+        return "MST"
+
+
+class Shown(Mountain):
+    def __repr__(self):
+        return self.name
 
 
 class Vary(Told):
@@ -145,6 +164,41 @@ class Vary(Told):
 
         for make in bound, decorated, of_one_line, lambda n: lambda: self.name() and n:
             self.assertEqual([self.cache.memoize()(make(n))() for n in (1, 2)], [1, 2])
+
+    def test_arguments_that_look_alike(self):
+        read = self.cache.memoize()(lambda **_: self.name())
+        with self.outcomes(miss=8, redis=8):
+            for _ in "miss", "hit":
+                read(a=1, b=2)
+                read(b=2, a=1)
+                for city in "Denver", "Phoenix":
+                    read(a=collections.deque(maxlen=len(city)))
+                    for zone in Mountain, Shown:
+                        read(a=datetime.datetime(2026, 1, 1, tzinfo=zone(city)))
+
+    def test_a_caller_does_not_wait_for_one_load_after_another(self):
+        async def name():
+            return self.name()
+
+        self.cache = self.cache_with(vary=(), patience=10 * PATIENCE)
+        awaiting, longer = self.cache.memoize()(name), itertools.count(PATIENCE * 1000, 1000)
+        for read in self.cache.memoize()(self.name), lambda: asyncio.run(awaiting()):
+            before = set(entries())
+            read()
+            key, = set(entries()) - before
+            REDIS.delete(key)
+
+            def lease(ms, key=key):
+                return REDIS.fcall("mlc_get", 1, key, "other", ms, key.split(":")[1])
+
+            lease(next(longer))
+            with self.outcomes(busy=1), ThreadPoolExecutor(1) as worker:
+                call = worker.submit(read)
+                try:
+                    until(lambda call=call: lease(next(longer)) and call.done())
+                finally:
+                    lease(1)
+                self.assertEqual(call.result(), "shoe")
 
     def test_a_pool_in_an_argument_or_in_vary(self):
         def name(pool):

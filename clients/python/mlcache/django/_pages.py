@@ -127,6 +127,7 @@ def _directives(response: Any) -> set[str]:
 def _marks(response: Any) -> dict[str, object]:
     """What decorators such as xframe_options_exempt have left for the middleware."""
     usual = {*vars(HttpResponse()), *getattr(response, "rendering_attrs", ()), "data", "text"}
+    usual -= {"_charset", "_reason_phrase"}
     marks = {}
     for name in vars(response).keys() - usual:
         with contextlib.suppress(TypeError):    # the objects that have made the content
@@ -231,6 +232,8 @@ class Page:
             self.load, load.value = load, _compared(headers, content)
         elif not differing:
             self.hit = HttpResponse(content, headers=headers)
+            if "content-type" not in map(str.lower, headers):
+                del self.hit["Content-Type"]
             vars(self.hit).update(marks)
             _set_keys(self.hit, load.surrogate_keys)
         if differing <= self.split:

@@ -69,6 +69,8 @@ def set_cookie(request):
 def framed(request):
     response = template("")(request)
     response.policy, response.helper = {"img-src": ["none"]}, object()
+    response.charset, response.reason_phrase = "latin1", "Fine"
+    del response["Content-Type"]
     return response
 
 
