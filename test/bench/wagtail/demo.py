@@ -126,6 +126,19 @@ def install() -> None:
     connection.cursor().execute("ANALYZE")
 
 
+def answer_from_dictionary() -> None:
+    """Nothing is checked or invalidated, so no cache of rows can do better."""
+    from mlcache.django import _querysets, _statements
+
+    def read(_cache: object, db: object, sql: str, params: object, _wish: object) -> object:
+        if (key := (sql, repr(params))) not in rows:
+            rows[key] = _statements.execute(db, sql, params)
+        return rows[key]
+
+    rows: dict[object, object] = {}
+    setattr(_querysets, "read", read)
+
+
 def time_round_trips() -> None:
     from mlcache._direct import Link
 

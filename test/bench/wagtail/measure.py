@@ -69,10 +69,12 @@ def main() -> None:
     asking = Contender({"MODELS": ["*"], "SNAPSHOT": False})
     asking(demo.install)
     plain, told = Contender(), Contender({"WATCH": ["*"], "SNAPSHOT": False}, decorated=True)
+    limit = Contender({"MODELS": ["*"], "SNAPSHOT": False})
+    limit(demo.answer_from_dictionary)
     compare("Pages", "page", {
         "no cache": plain, "querysets": asking,
         "querysets, snapshot": Contender({"MODELS": ["*"], "SNAPSHOT": True}),
-        "cache_view with vary": told})
+        "querysets from a dictionary": limit, "cache_view with vary": told})
     for title, work in ("renders a page", "rendering"), ("reads one row", "title"):
         compare(f"A function that {title}", work, {"no cache": plain, "a miss with vary": told})
     print(f"\nThe process with vary has imported {told(demo.imported_lines)} lines of mlcache.")
