@@ -99,7 +99,7 @@ def is_model(kind: type) -> bool:
 def _moment(value: Any) -> object:
     """Two zones with the same offset and abbreviation now may differ at another time."""
     zone = value.tzinfo
-    if type(zone).__repr__ is object.__repr__:
+    if repr(zone) == object.__repr__(zone):     # it shows only an address
         zone = type(zone), state_of(zone)
     return value.isoformat(), value.fold, value.tzname(), repr(zone)
 
