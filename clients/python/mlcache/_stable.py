@@ -111,7 +111,7 @@ def _range(value: Any) -> object:
 # The content of an instance of such a class.  The attributes of a subclass count beside it.
 CONTENTS: dict[type, Form] = {
     str: str.__str__, int: int.__int__, float: float.__float__, bytes: bytes, memoryview: bytes,
-    tuple: lambda value: (getattr(value, "_fields", None), *tuple.__iter__(value)),
+    tuple: lambda value: [getattr(value, "_fields", None), *tuple.__iter__(value)],
     list: list.copy, set: set, frozenset: set,
     dict: lambda value: list(dict.items(value)),    # items() of a multidict leaves values out
     collections.OrderedDict: lambda value: list(collections.OrderedDict.items(value)),
