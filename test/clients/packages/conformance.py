@@ -442,7 +442,8 @@ class NearCache(Scenario):
         self.keep_near(self.readers()[2])
         self.assertFalse(self.is_near(self.readers()[1]))
         self.cache.by_query(self.free + "x", "SELECT 1", ttl=0.05, near=True)
-        until(lambda: self.cache.by_query(self.free + "x", "SELECT 2", near=True) == "2")
+        # Without a ttl, a hit in the entry's last moment would be kept for near_ttl.
+        until(lambda: self.cache.by_query(self.free + "x", "SELECT 2", ttl=0.05, near=True) == "2")
 
 
 class Locks(Scenario):
