@@ -102,6 +102,9 @@ is($t->stat('state'), 'refusing', 'a read that was refused is seen, too');
 
 $redis->command(qw(CLIENT KILL USER app));
 $t->wait_state('down');
+
+# Until it connects again, the relay knows only that its connection was closed.
+$t->wait_for('its refusal', sub { health('detail') =~ /WRONGPASS/ });
 is(health(), 'server down', 'once the relay is refused as well, one finding says it');
 like(health('advice'), qr/^ALTER USER MAPPING/, 'with the same advice');
 $position = $t->log_position;
