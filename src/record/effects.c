@@ -15,44 +15,59 @@
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/list.h"
-#include "executor/executor.h"
 #include "miscadmin.h"
 #include "record/effects.h"
 #include "record/observed.h"
 #include "record/recording.h"
-#include "utils/builtins.h"
-#include "utils/fmgroids.h"
+#include "utils/memutils.h"
 #include "utils/portal.h"
-#include "utils/tuplestore.h"
 
-/* The names of the cursors that can be fetched from, as pg_cursors has them. */
+/* The memory context that has a child for each portal. */
+static MemoryContext
+portals_context(void)
+{
+	static MemoryContext portals = NULL;
+
+	for (MemoryContext child = TopMemoryContext->firstchild; portals == NULL; child = child->nextchild)
+	{
+		if (child == NULL)
+			elog(ERROR, "there is no memory context for portals");
+		if (strcmp(child->name, "TopPortalContext") == 0)
+			portals = child;
+	}
+	return portals;
+}
+
+/* The portal whose main context this is, or NULL. */
+static Portal
+portal_of(MemoryContext context)
+{
+	Portal		portal = GetPortalByName(context->ident);
+
+	/* The context of the unnamed portal has a placeholder for its name. */
+	if (portal == NULL || portal->portalContext != context)
+		portal = GetPortalByName("");
+	if (portal == NULL || portal->portalContext != context)
+		return NULL;
+	return portal;
+}
+
+/*
+ * The names of the cursors that can be fetched from.  pg_cursor() would tell them too, but
+ * before PostgreSQL 15.9, 16.5 and 17.1 it crashes on a portal that is still being planned.
+ */
 static List *
 open_cursors(void)
 {
-	ReturnSetInfo result = {.type = T_ReturnSetInfo,.allowedModes = SFRM_Materialize};
 	List	   *names = NIL;
-	TupleTableSlot *slot;
-	FmgrInfo	function;
 
-	LOCAL_FCINFO(call, 0);
-
-	result.econtext = CreateStandaloneExprContext();
-	fmgr_info(F_PG_CURSOR, &function);
-	InitFunctionCallInfoData(*call, &function, 0, InvalidOid, NULL, (Node *) &result);
-	(void) FunctionCallInvoke(call);
-	slot = MakeSingleTupleTableSlot(result.setDesc, &TTSOpsMinimalTuple);
-	while (tuplestore_gettupleslot(result.setResult, true, false, slot))
+	for (MemoryContext child = portals_context()->firstchild; child; child = child->nextchild)
 	{
-		bool		isnull;
-		char	   *name = TextDatumGetCString(slot_getattr(slot, 1, &isnull));
-		Portal		portal = GetPortalByName(name);
+		Portal		portal = portal_of(child);
 
-		if (portal && portal->status == PORTAL_READY)
-			names = lappend(names, name);
+		if (portal != NULL && portal->visible && portal->status == PORTAL_READY)
+			names = lappend(names, pstrdup(portal->name));
 	}
-	ExecDropSingleTupleTableSlot(slot);
-	tuplestore_end(result.setResult);
-	FreeExprContext(result.econtext, true);
 	return names;
 }
 
