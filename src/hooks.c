@@ -398,7 +398,7 @@ plan_uncached(Query *query, const char *text, int options, ParamListInfo params 
 	if (unlikely(mlc_always))
 		mlc_always_planning(query);
 	if (mlc_recording)
-		mlc_verdict_planning(query);
+		mlc_verdict_planning(query, text);
 	mlc_consumers_planning(query);
 	if (text != debug_query_string)
 		mlc_hidden_planning(query);

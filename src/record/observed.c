@@ -15,6 +15,7 @@
 #include "miscadmin.h"
 #include "record/observed.h"
 #include "rule/inval.h"
+#include "rule/mention.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 
@@ -130,6 +131,20 @@ is_about_values(int code)
 		category == ERRCODE_INTEGRITY_CONSTRAINT_VIOLATION;
 }
 
+/* No hook shows a statement that fails in the parser.  Only its error has the text. */
+static bool
+may_have_meant_to_write(const ErrorData *error)
+{
+	static const char *const commands[] = {"insert", "update", "delete", "merge"};
+
+	if (error->internalquery == NULL)
+		return false;
+	for (int i = 0; i < (int) lengthof(commands); i++)
+		if (mlc_mention_has_name(error->internalquery, commands[i]))
+			return true;
+	return false;
+}
+
 void
 mlc_observed_error(const ErrorData *error)
 {
@@ -137,6 +152,8 @@ mlc_observed_error(const ErrorData *error)
 
 	if (observed == NULL)
 		return;
+	if (may_have_meant_to_write(error))
+		mlc_recording_refuse("It catches the error %s, which need not happen again.", unpack_sql_state(error->sqlerrcode));
 	observed->error = error->sqlerrcode;
 	observed->error_depth = mlc_recording_depth;
 	observed->error_repeats = ERRCODE_TO_CATEGORY(error->sqlerrcode) == ERRCODE_PLPGSQL_ERROR ||

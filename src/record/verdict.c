@@ -547,9 +547,34 @@ mlc_verdict_utility(Node *statement)
 	}
 }
 
-void
-mlc_verdict_planning(Query *query)
+/* Refuses a query that writes to a table or locks its rows, also in a WITH or a subquery. */
+static bool
+judge_targets(Node *node, void *arg)
 {
+	if (node == NULL)
+		return false;
+	if (IsA(node, Query))
+		return query_tree_walker((Query *) node, judge_targets, NULL, QTW_EXAMINE_RTES_BEFORE);
+	if (!IsA(node, RangeTblEntry))
+		return expression_tree_walker(node, judge_targets, NULL);
+	if (((RangeTblEntry *) node)->rellockmode <= AccessShareLock)
+		return false;
+	(void) judge_relation((RangeTblEntry *) node);
+	return true;
+}
+
+void
+mlc_verdict_planning(Query *query, const char *text)
+{
+	bool		writes = query->commandType != CMD_SELECT || query->hasModifyingCTE || query->rowMarks != NIL;
+
+	/* The planner may raise an error, and a function may catch that. */
+	if (writes && is_undecided() && !MLC_FAULT_SKIP("verdict-meant-to-write"))
+	{
+		(void) judge_targets((Node *) query, NULL);
+		if (mlc_recording->observed != NULL)
+			mlc_observe_blame(text);
+	}
 	if (is_undecided() && mlc_recording->observed == NULL && !MLC_FAULT_SKIP("verdict-unplanned"))
 		judge_query((Node *) query);
 }

@@ -23,7 +23,7 @@
 extern uint64 mlc_verdict_utilities;
 
 /* The load is about to plan a query, to start a plan, or to call a function. */
-extern void mlc_verdict_planning(Query *query);
+extern void mlc_verdict_planning(Query *query, const char *text);
 extern void mlc_verdict_starting(QueryDesc *desc);
 extern void mlc_verdict_call(Oid function);
 
