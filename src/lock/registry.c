@@ -19,6 +19,7 @@
 #include "base/process.h"
 #include "lock/registry.h"
 #include "miscadmin.h"
+#include "storage/shmem.h"
 
 #define PATIENCE 1000			/* ms that the keeper has to tell Redis */
 
