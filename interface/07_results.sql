@@ -73,6 +73,14 @@ COMMENT ON VIEW mlcache.stat_result_totals
 IS 'whether the result cache serves this database, the sums of mlcache.stat_results, and the time that writers have spent for it';
 GRANT SELECT ON mlcache.stat_result_totals TO PUBLIC;
 
+CREATE FUNCTION mlcache.stat_get_misses(OUT query text, OUT missed_ms double precision,
+	OUT hits bigint, OUT misses bigint, OUT reason text, OUT cure text, OUT harmless boolean)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mlc_stat_get_misses'
+LANGUAGE C STRICT VOLATILE PARALLEL RESTRICTED;
+COMMENT ON FUNCTION mlcache.stat_get_misses()
+IS 'internal: the statements of mlcache.result_payoff';
+
 CREATE VIEW mlcache.result_payoff AS
 SELECT item, pg_catalog.round(ms::numeric, 1) AS ms, hits, misses, reason, cure
 FROM (SELECT part.*, NULL AS reason, NULL AS cure
@@ -83,9 +91,8 @@ FROM (SELECT part.*, NULL AS reason, NULL AS cure
 		(4, 'net gain', t.saved_ms OPERATOR(pg_catalog.-) readers.ms OPERATOR(pg_catalog.-) t.writers_ms, NULL, NULL)
 	  ) part (place, item, ms, hits, misses)
 	  UNION ALL
-	  (SELECT CASE WHEN pg_catalog.starts_with(cure, 'None') THEN 6 ELSE 5 END,
-			  query, missed_ms, hits, misses OPERATOR(pg_catalog.+) skipped, main_reason, cure
-	   FROM mlcache.stat_results WHERE query IS NOT NULL ORDER BY 1, missed_ms DESC LIMIT 10)) lines
+	  (SELECT CASE WHEN harmless THEN 6 ELSE 5 END, query, missed_ms, hits, misses, reason, cure
+	   FROM mlcache.stat_get_misses() ORDER BY 1, missed_ms DESC LIMIT 10)) lines
 ORDER BY place, lines.ms DESC;
 COMMENT ON VIEW mlcache.result_payoff
 IS 'whether the result cache pays: the time saved, spent by readers, spent by writers and gained, and then the ten statements whose misses have taken longest, with reasons and cures; those that need no cure come last';

@@ -29,9 +29,9 @@ judge_built_in(Form_pg_proc form)
 	return mlc_uses_needs_today(form) ? MLC_CALLS_TODAY : MLC_CALLS_PURE;
 }
 
-/* *format takes the name of the function. */
+/* *why takes the name of the function. */
 static MlcCallKind
-judge_opaque(HeapTuple row, const char **format)
+judge_opaque(HeapTuple row, MlcReasonCode *why)
 {
 	Form_pg_proc form = (Form_pg_proc) GETSTRUCT(row);
 	MlcOpaque	opaque = mlc_opaque_judge(row);
@@ -49,18 +49,18 @@ judge_opaque(HeapTuple row, const char **format)
 		return MLC_CALLS_INPUT;
 	if (opaque == MLC_OPAQUE_CLOCK && form->prolang == SQLlanguageId)
 		return MLC_CALLS_TODAY;
-	if ((*format = mlc_uses_obstacle(opaque)) != NULL)
+	if ((*why = mlc_uses_obstacle(opaque)) != MLC_WHY_NONE)
 		return opaque == MLC_OPAQUE_CLOCK ? MLC_CALLS_CLOCK : MLC_CALLS_OBSTACLE;
 
 	/* Nobody labels the parts of an aggregate, which SQL cannot call. */
 	if (form->provolatile != PROVOLATILE_VOLATILE || (form->pronargs > 0 && form->proargtypes.values[0] == INTERNALOID))
 		return built_in ? judge_built_in(form) : MLC_CALLS_PURE;
-	*format = mlc_uses_obstacle(MLC_OPAQUE_VOLATILE);
+	*why = mlc_uses_obstacle(MLC_OPAQUE_VOLATILE);
 	return MLC_CALLS_VOLATILE;
 }
 
 static MlcCallKind
-judge(HeapTuple row, const char **format)
+judge(HeapTuple row, MlcReasonCode *why)
 {
 	Form_pg_proc form = (Form_pg_proc) GETSTRUCT(row);
 	const char *language;
@@ -68,21 +68,21 @@ judge(HeapTuple row, const char **format)
 	if (form->oid >= FirstNormalObjectId && form->prokind == PROKIND_AGGREGATE)
 		return MLC_CALLS_AGGREGATE;
 	if (form->oid < FirstNormalObjectId || form->prolang == ClanguageId || form->prolang == INTERNALlanguageId)
-		return judge_opaque(row, format);
+		return judge_opaque(row, why);
 	if (form->prolang == SQLlanguageId)
 		return MLC_CALLS_SQL;
 	if ((language = get_language_name(form->prolang, true)) != NULL && strcmp(language, "plpgsql") == 0)
 		return MLC_CALLS_PLPGSQL;
-	*format = "It calls %s(), whose language cannot be seen into.";
+	*why = MLC_WHY_LANGUAGE;
 	return MLC_CALLS_OBSTACLE;
 }
 
 MlcCallKind
-mlc_calls_judge(Oid function, const char **reason)
+mlc_calls_judge(Oid function, const MlcReason **reason)
 {
 	/* The kinds that need no reason.  Every call in every plan comes here. */
 	static uint8 built_in[FirstNormalObjectId];
-	const char *format = NULL;
+	MlcReasonCode why = MLC_WHY_NONE;
 	MlcCallKind kind;
 	HeapTuple	row;
 
@@ -91,14 +91,14 @@ mlc_calls_judge(Oid function, const char **reason)
 	if ((row = SearchSysCache1(PROCOID, ObjectIdGetDatum(function))) == NULL)
 	{
 		if (reason)
-			*reason = "It calls a function that has just been dropped.";
+			*reason = mlc_reason(MLC_WHY_DROPPED_FUNCTION);
 		return MLC_CALLS_OBSTACLE;
 	}
-	kind = judge(row, &format);
-	Assert((format != NULL) == (kind >= MLC_CALLS_CLOCK));
-	if (format && reason)
-		*reason = psprintf(format, NameStr(((Form_pg_proc) GETSTRUCT(row))->proname));
-	if (format == NULL && function < FirstNormalObjectId)
+	kind = judge(row, &why);
+	Assert((why != MLC_WHY_NONE) == (kind >= MLC_CALLS_CLOCK));
+	if (why && reason)
+		*reason = mlc_reason(why, NameStr(((Form_pg_proc) GETSTRUCT(row))->proname));
+	if (why == MLC_WHY_NONE && function < FirstNormalObjectId)
 		built_in[function] = (uint8) kind;
 	ReleaseSysCache(row);
 	return kind;

@@ -10,6 +10,8 @@
 
 #include "postgres.h"
 
+#include "base/reason.h"
+
 typedef enum MlcCallKind
 {
 	MLC_CALLS_PURE = 1,			/* it depends on its arguments and on defined
@@ -34,6 +36,6 @@ typedef enum MlcCallKind
 } MlcCallKind;
 
 /* Sets *reason for the last three kinds, unless that is NULL.  The function may be gone. */
-extern MlcCallKind mlc_calls_judge(Oid function, const char **reason);
+extern MlcCallKind mlc_calls_judge(Oid function, const MlcReason **reason);
 
 #endif							/* MLC_ANALYSIS_CALLS_H */

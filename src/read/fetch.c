@@ -126,7 +126,7 @@ run(MlcResult *result)
 
 	mlc_result_run(result);
 	if (utilities != mlc_verdict_utilities)
-		mlc_result_forgo(result, "It runs a statement such as SET, which a hit would skip.");
+		mlc_result_forgo(result, mlc_reason(MLC_WHY_ANY_UTILITY));
 }
 
 static void

@@ -134,7 +134,7 @@ read_free(MlcRead *read, bool l1, MlcBound *bound)
 	bool		current = false;
 
 	if (mlc_read_is_recorded())
-		mlc_recording_refuse("It reads a free key.");
+		mlc_recording_refuse(MLC_WHY_FREE_KEY);
 	if (mlc_free_pending(read->key, read->keylen, &read->value))
 		return;
 	if (!mlc_read_young_enough(bound) || mlc_disabled_rule(MLC_RULE_FREE))

@@ -49,10 +49,10 @@ is_armed(Oid serverid)
  * Would our relay remove a key of this namespace?  The program of a database's copy
  * gets leases from the original's Redis, which that relay has not armed.
  */
-static const char *
+static const MlcReason *
 why_namespace(const char *ns)
 {
-	const char *why = "No Redis server of this database has the key's namespace.";
+	const MlcReason *why = mlc_reason(MLC_WHY_OTHER_NAMESPACE);
 
 	foreach_ptr(MlcLink, link, mlc_link_all(0, NULL))
 	{
@@ -60,13 +60,13 @@ why_namespace(const char *ns)
 			continue;
 		if (is_armed(link->serverid) || MLC_FAULT_SKIP("record-armed"))
 			return NULL;
-		why = "Redis is not armed for this database.";
+		why = mlc_reason(MLC_WHY_NOT_ARMED);
 	}
 	return why;
 }
 
 /* Puts the hits that the load has used into its registration. */
-static const char *
+static const MlcReason *
 why_used(MlcRegistration *registration, const char *ns, List *used, MlcVersion applied)
 {
 	uint8	   *inner = palloc((Size) list_length(used) * MLC_READ_KEY_LEN);
@@ -78,15 +78,15 @@ why_used(MlcRegistration *registration, const char *ns, List *used, MlcVersion a
 		const char *inner_ns = mlc_named_parse_key(key, inner + (Size) registration->ninner++ * MLC_READ_KEY_LEN);
 
 		if (inner_ns == NULL || strcmp(inner_ns, ns) != 0)
-			return "It has used an entry that no recording in this namespace has made.";
+			return mlc_reason(MLC_WHY_FOREIGN_ENTRY);
 	}
 	if (used != NIL && applied.tli != mlc_read_end_of_wal().tli)
-		return "It has used an entry of another timeline.";
+		return mlc_reason(MLC_WHY_OTHER_TIMELINE);
 	return NULL;
 }
 
-const char *
-mlc_named_register(const MlcNamedLoad *load, MlcRecording *recording, const char *why,
+const MlcReason *
+mlc_named_register(const MlcNamedLoad *load, MlcRecording *recording, const MlcReason *why,
 				   const char *ns, List *used, MlcVersion applied)
 {
 	MlcRegistration registration = {.page = load->page};
@@ -102,7 +102,7 @@ mlc_named_register(const MlcNamedLoad *load, MlcRecording *recording, const char
 	{
 		mlc_queries_count(&load->label, MLC_QUERY_MISSES);
 		if (why)
-			mlc_queries_not_cached(&load->label, why);
+			mlc_queries_not_cached(&load->label, why->message);
 		else
 			mlc_queries_count(&load->label, MLC_QUERY_FILLS);
 	}

@@ -28,8 +28,8 @@ extern char *mlc_named_parse_key(const char *key, uint8 *bytes);
  * Counts the load, and registers it unless the caller has a reason why not.  used are the keys
  * of its hits.  Returns why the value must not be cached, or NULL.
  */
-extern const char *mlc_named_register(const MlcNamedLoad *load, MlcRecording *recording, const char *why,
-									  const char *ns, List *used, MlcVersion applied);
+extern const MlcReason *mlc_named_register(const MlcNamedLoad *load, MlcRecording *recording, const MlcReason *why,
+										   const char *ns, List *used, MlcVersion applied);
 
 /* The version for its fill, as a text. */
 extern char *mlc_named_flushed_version(void);

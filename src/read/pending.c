@@ -156,7 +156,7 @@ mlc_pending_show(const MlcPending *pending, text * row)
 	ListCell   *lc;
 
 	if (mlc_recording)
-		mlc_recording_refuse("It reads a row with a merged change that is not in its table yet.");
+		mlc_recording_refuse(MLC_WHY_PENDING_MERGE);
 	foreach(lc, pending->operands)
 	{
 		MlcPendingOperand *operand = lfirst(lc);

@@ -98,8 +98,8 @@ struct MlcQuery
 	uint64		checked_at;		/* parsed_at before it; 0: it failed */
 	uint64		meant_at;		/* mlc_inval_meanings while nothing has
 								 * concerned it since; or 0 */
-	const char *writes;			/* how it writes or locks: a sentence, or NULL */
-	const char *uncacheable;
+	const MlcReason *writes;	/* how it writes or locks, or NULL */
+	const MlcReason *uncacheable;
 	bool		told;			/* that it is uncacheable */
 };
 
@@ -125,8 +125,8 @@ refuse(const MlcQuery *query, const char *why)
 /* What looking through a query finds. */
 typedef struct Findings
 {
-	const char *why;			/* its result is somebody's own: a sentence */
-	const char *writes;			/* it writes or locks: a sentence */
+	const MlcReason *why;		/* its result is somebody's own */
+	const MlcReason *writes;	/* it writes or locks */
 	bool		partitioned;	/* it reads a partitioned table */
 } Findings;
 
@@ -142,11 +142,11 @@ look(Node *node, void *context)
 		Query	   *query = (Query *) node;
 
 		if (query->hasModifyingCTE)
-			found->writes = "It has a WITH clause that writes.";
+			found->writes = mlc_reason(MLC_WHY_WRITES_IN_WITH);
 		if (query->rowMarks != NIL)
-			found->writes = "It locks rows.";
+			found->writes = mlc_reason(MLC_WHY_LOCKS_ROWS);
 		if (query->hasRowSecurity)
-			found->why = "It reads a table with row security.";
+			found->why = mlc_reason(MLC_WHY_ROW_SECURITY);
 		return query_tree_walker(query, look, found, QTW_EXAMINE_RTES_BEFORE);
 	}
 	if (IsA(node, RangeTblEntry))
@@ -195,17 +195,17 @@ find_uses(MlcQuery *query)
 	query->used_at = changes;
 }
 
-static const char *
+static const MlcReason *
 why_personal(const MlcUses *uses)
 {
 	int			sees = uses->sees | (uses->settings != NIL ? MLC_SEES_SETTING : 0);
 
-	return (sees & MLC_SEES_TEMPORARY) ? "It reads a temporary table." :
-		(sees & MLC_SEES_SETTING) ? "It reads a setting of the session." :
-		uses->acts ? "It takes an advisory lock, or notifies." :
-		(sees & MLC_SEES_SESSION) ? "It looks at the session." :
-		(sees & MLC_SEES_ANY_TABLE) ? "It reads tables that are known only when it runs." :
-		(sees & MLC_SEES_RIGHTS) ? "It looks at the rights of a role." : NULL;
+	return (sees & MLC_SEES_TEMPORARY) ? mlc_reason(MLC_WHY_TEMPORARY_TABLE) :
+		(sees & MLC_SEES_SETTING) ? mlc_reason(MLC_WHY_READS_SETTING) :
+		uses->acts ? mlc_reason(MLC_WHY_LOCKS_OR_NOTIFIES) :
+		(sees & MLC_SEES_SESSION) ? mlc_reason(MLC_WHY_READS_SESSION) :
+		(sees & MLC_SEES_ANY_TABLE) ? mlc_reason(MLC_WHY_UNKNOWN_TABLES) :
+		(sees & MLC_SEES_RIGHTS) ? mlc_reason(MLC_WHY_READS_PRIVILEGES) : NULL;
 }
 
 /* ---- preparing ---- */
@@ -488,13 +488,13 @@ check(MlcQuery *query, char **params)
 	CachedPlan *plan = SPI_plan_get_cached_plan(query->plan);
 
 	query->checked_at = query->meant_at = 0;
-	query->uncacheable = "It has no single plan.";
+	query->uncacheable = mlc_reason(MLC_WHY_NO_SINGLE_PLAN);
 	if (plan == NULL)
 		return;
 	mlc_check_permissions(linitial_node(PlannedStmt, plan->stmt_list));
 	(void) look((Node *) linitial(source->query_list), &found);
 	if (found.writes && !query->recorded)
-		refuse(query, found.writes);
+		refuse(query, found.writes->message);
 	query->writes = found.writes;
 	if (query->started != plan->generation)
 	{
@@ -510,13 +510,13 @@ check(MlcQuery *query, char **params)
 	ReleaseCachedPlan(plan, CurrentResourceOwner);
 	find_uses(query);
 	if (source->dependsOnRLS || query->row_security)
-		found.why = "It reads a table with row security.";
+		found.why = mlc_reason(MLC_WHY_ROW_SECURITY);
 	query->uncacheable = query->recorded ? found.writes : found.why ? found.why : why_personal(query->uses);
 	query->checked_at = query->parsed_at;
 	if (query->uncacheable && !query->told && !query->recorded)
 		ereport(NOTICE,
 				(errmsg("mlcache.fetch() does not cache the result of this query"),
-				 errdetail("%s", query->uncacheable)));
+				 errdetail("%s", query->uncacheable->message)));
 	query->told = query->uncacheable != NULL;
 }
 
@@ -612,7 +612,7 @@ mlc_query_open_recorded(const char *text, int nparams, char **params)
 	return query;
 }
 
-const char *
+const MlcReason *
 mlc_query_uncacheable(MlcQuery *query)
 {
 	return query->uncacheable;

@@ -44,7 +44,7 @@ extern MlcQuery *mlc_query_open_recorded(const char *text, int nparams, char **p
  * Why its result must not be cached, a sentence, NULL where it may: what it
  * shows depends on more than the role, the text and the parameters.
  */
-extern const char *mlc_query_uncacheable(MlcQuery *query);
+extern const MlcReason *mlc_query_uncacheable(MlcQuery *query);
 
 /*
  * What it uses now; good until the next call.  The digest changes with the query's

@@ -86,7 +86,7 @@ record(const MlcQueryCall *call, MlcResult *result, List *scope, MlcRegistration
 {
 	const MlcQueryName *name = mlc_query_name(result->query);
 	MlcRecording *recording = run_recorded(call, result, scope);
-	const char *why;
+	const MlcReason *why;
 
 	load->query = mlc_queries_number(name);
 	why = MLC_FAULT_SKIP("query-register") ? NULL : mlc_recording_register(recording, load);
@@ -138,7 +138,7 @@ count(const MlcResult *result)
 	if (source == MLC_FROM_LOAD)
 		mlc_queries_count(name, MLC_QUERY_FILLS);
 	else
-		mlc_queries_not_cached(name, result->why);
+		mlc_queries_not_cached(name, result->why->message);
 }
 
 text *
@@ -176,30 +176,30 @@ mlc_recorded_query(const MlcQueryCall *call, MlcBound *bound)
 	return result.read.value;
 }
 
-static const char *
+static const MlcReason *
 explain(const MlcQueryCall *call, MlcResult *result)
 {
-	const char *why = mlc_query_uncacheable(result->query);
+	const MlcReason *why = mlc_query_uncacheable(result->query);
 	uint8		digest[MLC_READ_KEY_LEN];
 	MlcRecording *recording = run_recorded(call, result, make_key(call, result, digest));
 
 	if (why == NULL && recording->refusal != NULL)
-		why = pstrdup(recording->refusal);
+		why = mlc_reason_copy(CurrentMemoryContext, recording->refusal);
 	mlc_recording_end(recording);
 	return why;
 }
 
-const char *
+const MlcReason *
 mlc_recorded_explain(const MlcQueryCall *call, MlcTrace *trace)
 {
 	MlcResult	result = {.params = call->params};
 	MlcTrace   *outer = mlc_trace;
-	const char *volatile why = mlc_result_bypass_reason();
+	const MlcReason *volatile why = mlc_result_bypass_reason();
 
 	result.query = mlc_query_open_recorded(call->text, call->nparams, call->params);
 	PG_TRY();
 	{
-		const char *refusal;
+		const MlcReason *refusal;
 
 		mlc_trace = trace;
 		refusal = explain(call, &result);

@@ -22,6 +22,6 @@
 extern text * mlc_recorded_query(const MlcQueryCall *call, MlcBound *bound);
 
 /* Runs the query under the trace, past all caches.  Returns why it would not be cached, or NULL. */
-extern const char *mlc_recorded_explain(const MlcQueryCall *call, MlcTrace *trace);
+extern const MlcReason *mlc_recorded_explain(const MlcQueryCall *call, MlcTrace *trace);
 
 #endif							/* MLC_READ_RECORDED_H */

@@ -36,30 +36,28 @@
 #include "shm/stats.h"
 #include "utils/snapmgr.h"
 
-#define TOO_LARGE "The result is too large for Redis."
-
-const char *
+const MlcReason *
 mlc_result_bypass_reason(void)
 {
 	bool		disabled = mlc_disabled_refresh();
 
 	if (TransactionIdIsValid(GetTopTransactionIdIfAny()) || mlc_free_is_writing())
-		return "The transaction has written.";
+		return mlc_reason(MLC_WHY_CALL_AFTER_WRITE);
 	if (mlc_read_is_recorded())
-		return "It is part of another load.";
+		return mlc_reason(MLC_WHY_NESTED);
 	if (mlc_read_is_locked())
-		return "The session holds a lock.";
+		return mlc_reason(MLC_WHY_HOLDS_LOCK);
 	if (mlc_barrier_pending() != InvalidXLogRecPtr)
-		return "A lock was taken while the relay is behind.";
+		return mlc_reason(MLC_WHY_BARRIER);
 	if (IsolationUsesXactSnapshot())
-		return "The transaction keeps one snapshot.";
-	return disabled ? "Caching is disabled." : NULL;
+		return mlc_reason(MLC_WHY_CALL_KEEPS_SNAPSHOT);
+	return disabled ? mlc_reason(MLC_WHY_DISABLED) : NULL;
 }
 
 /* ---- looking ---- */
 
 /* Finds the server, and returns why there is none that may be used, or NULL. */
-static const char *
+static const MlcReason *
 find_link(MlcResult *result)
 {
 	MlcRelayShared *relay = mlc_segment_my_relay();
@@ -68,14 +66,14 @@ find_link(MlcResult *result)
 
 	result->digest = uses->digest;
 	if (!RecoveryInProgress() && (relay == NULL || !relay->wanted))
-		return relay && relay->impossible ? "The relay needs wal_level = logical." : "No table is watched or attached.";
+		return mlc_reason(relay && relay->impossible ? MLC_WHY_WAL_LEVEL : MLC_WHY_NOTHING_WATCHED);
 	link = mlc_free_link(result->read.key, result->read.keylen);
 	if (link == NULL && mlc_link_default() != NULL)
-		return "No master of the Redis Cluster has the key.";
+		return mlc_reason(MLC_WHY_NO_MASTER);
 	if (link != NULL && !mlc_trust_may_hold(link->serverid, uses))
-		return "The owner of the Redis server may not read what the query reads.";
+		return mlc_reason(MLC_WHY_UNTRUSTED_SERVER);
 	if (!mlc_read_young_enough(result->bound))
-		return "The cache is further behind than max_age.";
+		return mlc_reason(MLC_WHY_BEHIND_MAX_AGE);
 	result->read.link = link;
 	result->looked = true;
 	return NULL;
@@ -130,7 +128,7 @@ mlc_result_look(MlcResult *result)
 	if (result->start == 0)
 		result->start = mlc_clock_ns();
 	if (result->why == NULL && read->link == NULL && !mlc_fill_alone(read))
-		result->why = "There is no Redis server, and L1 does not take the key now.";
+		result->why = mlc_reason(MLC_WHY_NO_TICKET);
 	if (result->why || read->link == NULL)
 		return false;
 
@@ -147,8 +145,8 @@ mlc_result_look(MlcResult *result)
 		return true;
 	}
 	if (read->state != MLC_READ_LEASE)
-		result->why = read->question == peek ? "This is a standby." :
-			"Redis gave no lease: another session has it, or Redis does not serve.";
+		result->why = read->question == peek ? mlc_reason(MLC_WHY_CALL_ON_STANDBY) :
+			mlc_reason(MLC_WHY_NO_LEASE);
 	return false;
 }
 
@@ -182,15 +180,15 @@ mlc_result_run(MlcResult *result)
 		run_once(result);
 	while (!TransactionIdIsValid(GetTopTransactionIdIfAny()) && mlc_rewrite_missed(&watch));
 	if (mlc_caught_end(&caught))
-		mlc_result_forgo(result, "It catches an error.");
+		mlc_result_forgo(result, mlc_reason(MLC_WHY_CATCHES_ERROR));
 	else if (memcmp(formats, mlc_digest_formats(), MLC_DIGEST_BYTES) != 0)
-		mlc_result_forgo(result, "It has changed a setting, or loaded a library that has settings.");
+		mlc_result_forgo(result, mlc_reason(MLC_WHY_CHANGES_FORMATS));
 	result->read.source = MLC_FROM_ROW;
 	memset(&result->read.lo, 0, sizeof(result->read.lo));
 }
 
 void
-mlc_result_forgo(MlcResult *result, const char *why)
+mlc_result_forgo(MlcResult *result, const MlcReason *why)
 {
 	if (result->read.state == MLC_READ_LEASE || result->by_stamps)
 		result->why = why;
@@ -206,21 +204,21 @@ fill_redis(MlcResult *result)
 	uint32		len = VARSIZE_ANY_EXHDR(read->value);
 	MlcReply   *reply;
 
-	result->why = "The connection to Redis was lost.";
+	result->why = mlc_reason(MLC_WHY_REDIS_LOST);
 	if (!mlc_conn_is_open(link->conn) || !mlc_link_drain(link))
 		return false;
 	mlc_size_sent(link->conn, result->name, result->namelen, len);
 	reply = mlc_call_ask(link->conn, mlc_call_fill(read->key, read->keylen, result->token, VARDATA_ANY(read->value),
 												   len, read->ttl, read->applied, result->hi, link->ns));
 	if (mlc_size_was_refused(link->conn, reply))
-		mlc_result_forgo(result, TOO_LARGE);
+		mlc_result_forgo(result, mlc_reason(MLC_WHY_TOO_LARGE_FOR_REDIS));
 	else if (reply == NULL)
 		mlc_link_fail(link);
 	else if (mlc_fill_was_taken(reply))
 		result->why = NULL;
 	else
 	{
-		result->why = "Redis refused the fill: the lease had ended, or Redis is full.";
+		result->why = mlc_reason(MLC_WHY_REDIS_REFUSED);
 		mlc_stats_rule(result->rule, MLC_RULE_REFUSED, 1);
 	}
 	return result->why == NULL;
@@ -237,12 +235,12 @@ mlc_result_fill(MlcResult *result)
 
 	/* A query that wrote has seen what may yet be rolled back. */
 	if (TransactionIdIsValid(GetTopTransactionIdIfAny()))
-		mlc_result_forgo(result, "It writes.");
+		mlc_result_forgo(result, mlc_reason(MLC_WHY_WRITES));
 	else if (mlc_query_uses(result->query)->digest != result->digest)
-		mlc_result_forgo(result, "A view or function that it uses was replaced while it ran.");
+		mlc_result_forgo(result, mlc_reason(MLC_WHY_REPLACED));
 	else if (read->link && !mlc_size_fits(read->link->conn, result->name, result->namelen,
 										  VARDATA_ANY(read->value), VARSIZE_ANY_EXHDR(read->value)))
-		mlc_result_forgo(result, TOO_LARGE);
+		mlc_result_forgo(result, mlc_reason(MLC_WHY_TOO_LARGE_FOR_REDIS));
 	if (read->state != MLC_READ_LEASE)
 		return false;
 
@@ -261,7 +259,7 @@ mlc_result_fill(MlcResult *result)
 	read->pttl = read->ttl > 0 ? read->ttl : -1;
 	if (!fill_l1(result) && read->link == NULL)
 	{
-		result->why = "L1 refused the fill: the key was removed meanwhile, or the result is too large.";
+		result->why = mlc_reason(MLC_WHY_L1_REFUSED);
 		memset(&read->lo, 0, sizeof(read->lo));
 		return false;
 	}

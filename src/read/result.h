@@ -44,14 +44,14 @@ typedef struct MlcResult
 	bool		looked;			/* into a cache, so no hit is a miss */
 	const char *token;
 	MlcVersion	hi;
-	const char *why;			/* nothing was cached: a sentence */
+	const MlcReason *why;		/* nothing was cached */
 } MlcResult;
 
 /*
- * Why this transaction must not use a cache, as a sentence; NULL if it may.
+ * Why this transaction must not use a cache; NULL if it may.
  * Includes mlc_inval_catch_up().
  */
-extern const char *mlc_result_bypass_reason(void);
+extern const MlcReason *mlc_result_bypass_reason(void);
 
 /*
  * Asks L1 and Redis, unless "why" is set.  True on a hit.  After a miss the read
@@ -63,7 +63,7 @@ extern bool mlc_result_look(MlcResult *result);
 extern void mlc_result_run(MlcResult *result);
 
 /* Gives the lease back, if there is one, and does not wait for the answer. */
-extern void mlc_result_forgo(MlcResult *result, const char *why);
+extern void mlc_result_forgo(MlcResult *result, const MlcReason *why);
 
 /* Fills Redis and L1 if the lease is still held.  False: "why" tells the reason. */
 extern bool mlc_result_fill(MlcResult *result);

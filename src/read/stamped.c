@@ -81,7 +81,7 @@ store(MlcResult *result, MlcEntryLoad *load, int64 expiry)
 	if ((result->why = mlc_entry_store(load, value.data, value.len)) == NULL)
 		result->read.source = MLC_FROM_LOAD;
 	else
-		result->why = pstrdup(result->why);
+		result->why = mlc_reason_copy(CurrentMemoryContext, result->why);
 }
 
 void
@@ -111,7 +111,7 @@ mlc_stamped_answer(MlcResult *result, const uint8 *digest, void (*run_unrecorded
 		mlc_result_run(result);
 	load.saving = mlc_clock_ns() - began_ns;
 	if (TransactionIdIsValid(GetTopTransactionIdIfAny()))
-		result->why = "The transaction has written.";
+		result->why = mlc_reason(MLC_WHY_CALL_AFTER_WRITE);
 	if (result->why == NULL)
 		store(result, &load, expiry);
 	mlc_key_settings_known = false; /* the caller's statement goes on */

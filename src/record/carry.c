@@ -91,7 +91,7 @@ carry(MlcReachKind kind, Oid object)
 	if (again)
 		return reach->traits;
 	if (reach->temporary)
-		mlc_recording_refuse("It uses a temporary function or type.");
+		mlc_recording_refuse(MLC_WHY_TEMPORARY_OBJECT);
 
 	/* A word no longer leads to an object that was renamed during the load. */
 	if (reach->unsure || (reach->by_words && mlc_recording->meanings != mlc_inval_meanings))

@@ -106,13 +106,13 @@ note_message(void *context)
 		return;
 	if (in_error_recursion_trouble() || geterrcode() == ERRCODE_OUT_OF_MEMORY)
 	{
-		mlc_recording->refusal = "It has run out of memory.";
+		mlc_recording->refusal = mlc_reason(MLC_WHY_OUT_OF_MEMORY);
 		return;
 	}
 	old = MemoryContextSwitchTo(context);
 	message = CopyErrorData();
 	if (message->elevel >= INFO && message->elevel < ERROR && !MLC_FAULT_SKIP("effects-messages"))
-		mlc_recording_refuse("It raises a notice or a warning.");
+		mlc_recording_refuse(MLC_WHY_SENDS_NOTICE);
 	if (message->elevel == ERROR)
 		mlc_observed_error(message);
 	FreeErrorData(message);
@@ -157,5 +157,5 @@ mlc_effects_end(MlcEffects *effects)
 	for (int i = 0; same && i < list_length(before); i++)
 		same = strcmp(list_nth(before, i), list_nth(after, i)) == 0;
 	if (!same && !MLC_FAULT_SKIP("effects-cursors"))
-		mlc_recording_refuse("It leaves a cursor open, or closes one that it has not opened.");
+		mlc_recording_refuse(MLC_WHY_CHANGES_CURSORS);
 }

@@ -38,10 +38,10 @@ typedef struct EstimateLevel
 static bool walk(Node *node, void *arg);
 
 static void
-refuse(const char *reason)
+refuse(const MlcReason *reason)
 {
 	if (reason)
-		ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED), errmsg("%s", reason)));
+		ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED), errmsg("%s", reason->message)));
 }
 
 /* Adds the tables that a view or function reads, or the table itself. */
@@ -51,13 +51,11 @@ add_uses(MlcEstimate *estimate, const MlcUses *uses, List **tables)
 	foreach_ptr(MlcUse, use, uses->all)
 	{
 		Relation	relation;
-		const char *obstacle;
 
 		if (use->class != RelationRelationId)
 			continue;
 		relation = relation_open(use->object, AccessShareLock);
-		if ((obstacle = mlc_verdict_relation(relation, AccessShareLock)) != NULL)
-			refuse(psprintf(obstacle, RelationGetRelationName(relation)));
+		refuse(mlc_reason(mlc_verdict_relation(relation, AccessShareLock), RelationGetRelationName(relation)));
 		if (relation->rd_rel->relkind != RELKIND_VIEW)
 			*tables = list_append_unique_oid(*tables, use->object);
 		relation_close(relation, AccessShareLock);
@@ -98,7 +96,7 @@ static void
 add_call(MlcEstimate *estimate, const FuncCall * call)
 {
 	FuncCandidateList first = mlc_function_candidates(call->funcname, list_length(call->args), NIL, true, true, false, true);
-	const char *obstacle = NULL;
+	const MlcReason *obstacle = NULL;
 	bool		clock = first != NULL;
 
 	if (first && first->next == NULL && first->oid >= FirstNormalObjectId)
@@ -115,7 +113,7 @@ add_call(MlcEstimate *estimate, const FuncCall * call)
 		uses = mlc_known_function(candidate->oid);
 		clock &= uses->clock != NULL;
 		if (candidate == first || obstacle)
-			obstacle = uses->obstacle ? pstrdup(uses->obstacle) : NULL;
+			obstacle = mlc_reason_copy(CurrentMemoryContext, uses->obstacle);
 	}
 	refuse(obstacle);
 	estimate->needs_ttl |= clock;
@@ -136,8 +134,8 @@ add_select(const EstimateLevel *outer, SelectStmt *select)
 	EstimateLevel level = {.estimate = outer->estimate,.ctes = list_copy(outer->ctes)};
 	List	   *ctes = select->withClause ? select->withClause->ctes : NIL;
 
-	refuse(select->lockingClause ? "It locks rows." : NULL);
-	refuse(select->intoClause ? "It writes." : NULL);
+	refuse(select->lockingClause ? mlc_reason(MLC_WHY_LOCKS_ROWS) : NULL);
+	refuse(select->intoClause ? mlc_reason(MLC_WHY_WRITES) : NULL);
 	foreach_ptr(CommonTableExpr, cte, ctes)
 		level.ctes = lappend(level.ctes, makeString(cte->ctename));
 	(void) raw_expression_tree_walker((Node *) select, walk, &level);
@@ -163,9 +161,9 @@ walk(Node *node, void *arg)
 		return false;
 	}
 	if (IsA(node, InsertStmt) || IsA(node, UpdateStmt) || IsA(node, DeleteStmt) || IsA(node, MergeStmt))
-		refuse("It writes.");
+		refuse(mlc_reason(MLC_WHY_WRITES));
 	else if (IsA(node, RangeTableSample))
-		refuse("It reads a sample of a table.");
+		refuse(mlc_reason(MLC_WHY_SAMPLE));
 	else if (IsA(node, RangeVar))
 		level->tables = lappend(level->tables, node);
 	else if (IsA(node, FuncCall))
@@ -195,8 +193,8 @@ mlc_estimate_statement(const char *text, MlcEstimate *estimate)
 
 	memset(estimate, 0, sizeof(*estimate));
 	if (list_length(statements) != 1 || !IsA(linitial_node(RawStmt, statements)->stmt, SelectStmt))
-		refuse("It is not one SELECT.");
+		refuse(mlc_reason(MLC_WHY_NO_SELECT));
 	(void) walk(linitial_node(RawStmt, statements)->stmt, &top);
 	if (estimate->by_value == NIL && estimate->by_join == NIL && estimate->whole == NIL)
-		refuse("It reads no table.");
+		refuse(mlc_reason(MLC_WHY_NO_TABLE));
 }

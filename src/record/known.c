@@ -103,7 +103,7 @@ summarize(const MlcUses *uses)
 	summary.parses_time = uses->parses_time;
 	summary.outdated = uses->outdated;
 	summary.clock = uses->clock ? pstrdup(uses->clock) : NULL;
-	summary.obstacle = uses->obstacle ? pstrdup(uses->obstacle) : NULL;
+	summary.obstacle = mlc_reason_copy(CurrentMemoryContext, uses->obstacle);
 	foreach(lc, uses->scope)
 		summary.scope = lappend(summary.scope, pstrdup(lfirst(lc)));
 	foreach(lc, uses->sets)

@@ -95,7 +95,7 @@ mask_of(const MlcWatched *watched, int attno)
 		case MaxTransactionIdAttributeNumber:
 		case MinCommandIdAttributeNumber:
 		case MaxCommandIdAttributeNumber:
-			mlc_recording_refuse("It reads xmax, cmin or cmax, which change without a commit.");
+			mlc_recording_refuse(MLC_WHY_SYSTEM_COLUMN);
 			return MLC_COLUMNS_SYSTEM;
 		default:
 			return watched->columns[attno - 1].bit;

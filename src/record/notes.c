@@ -99,11 +99,11 @@ static void
 judge_literals(uint32 flags)
 {
 	if ((flags & MLC_LITERAL_CLOCK) && !mlc_recording->has_ttl && !MLC_FAULT_SKIP("notes-literals"))
-		mlc_recording_refuse("It reads the clock through a literal such as 'now' or 'today'.");
+		mlc_recording_refuse(MLC_WHY_CLOCK_LITERAL);
 	if ((flags & MLC_LITERAL_CHECKED) && !MLC_FAULT_SKIP("notes-checked"))
-		mlc_recording_refuse("It has a literal with a domain whose check is not immutable.");
+		mlc_recording_refuse(MLC_WHY_CHECKED_LITERAL);
 	if (flags & MLC_LITERAL_NAMING)
-		mlc_recording_refuse("It has a literal of a type such as regclass, whose text changes with the catalogs.");
+		mlc_recording_refuse(MLC_WHY_NAMING_LITERAL);
 }
 
 /* ---- the parser ---- */
@@ -179,10 +179,10 @@ take_from_parser(MlcPlanning *planning, const List *noted)
 		add_note(planning, NOTE_SCHEMA, lfirst_oid(lc));
 }
 
-static const char *
+static MlcReasonCode
 no_relation(Relation relation)
 {
-	return "It reads \"%s\".";
+	return MLC_WHY_FOLDED_READ;
 }
 
 /* The planner computes each call in an executor of its own, which is being freed. */
@@ -291,7 +291,7 @@ note_failure(const MlcPlanning *planning, MlcObserved *observed)
 {
 	if (OidIsValid(planning->folding) || OidIsValid(planning->mutable) ||
 		(planning->estimates && !observed->error_repeats && observed->error != ERRCODE_INVALID_TEXT_REPRESENTATION))
-		mlc_recording_refuse("It catches an error of the planner.");
+		mlc_recording_refuse(MLC_WHY_CATCHES_PLANNER_ERROR);
 	if (!planning->estimates || MLC_FAULT_SKIP("notes-estimates"))
 		return;
 	observed->values.any_name = observed->makes_times = observed->any_definition = true;
@@ -387,7 +387,7 @@ mlc_notes_mark(const PlannedStmt *stmt)
 static void
 refuse_plan(const char *how, const char *text, bool drop)
 {
-	mlc_recording_refuse("It runs a plan that was made %s.", how);
+	mlc_recording_refuse(MLC_WHY_OLD_PLAN, how);
 	mlc_recording->observed->passing |= drop;
 	if (drop)
 		mlc_kept_drop(text);
@@ -437,15 +437,15 @@ mlc_notes_judge(const PlannedStmt *stmt, const char *text, int traits)
 		else if (kind == NOTE_NAME_LOW && !MLC_FAULT_SKIP("notes-folded-tags"))
 			mlc_observed_add_definition((uint64) noted[NOTE_NAME_HIGH] << 32 | note->hashValue);
 		else if (kind == NOTE_SCHEMA && !may_use(note->hashValue) && !MLC_FAULT_SKIP("notes-schemas"))
-			mlc_recording_refuse("It runs a statement that was parsed with the rights of another role.");
+			mlc_recording_refuse(MLC_WHY_PARSED_AS_OTHER);
 	}
 	if (OidIsValid(noted[NOTE_MUTABLE]) && !MLC_FAULT_SKIP("notes-folded"))
-		mlc_recording_refuse("It calls %s(), which is declared IMMUTABLE but does more than compute from its arguments.",
+		mlc_recording_refuse(MLC_WHY_NOT_IMMUTABLE,
 							 get_func_name(noted[NOTE_MUTABLE]));
 	else
 		judge_circumstances(noted, noted[NOTE_FLAGS] | traits, text, is_keyed);
 	if (!is_keyed && has_parsed[!MLC_STRINGS_HAVE_ESCAPES] && (text == NULL || strchr(text, '\\')) && !MLC_FAULT_SKIP("notes-backslash"))
-		mlc_recording_refuse("It has a backslash, and its session has changed standard_conforming_strings.");
+		mlc_recording_refuse(MLC_WHY_OLD_ESCAPES);
 	judge_literals(noted[NOTE_FLAGS] | traits);
 	observed->runs_plpgsql |= (noted[NOTE_FLAGS] & NOTED_PLPGSQL) != 0;
 	return called;

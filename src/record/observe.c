@@ -67,10 +67,10 @@ static void judge_stored(const Observation *around, Node *tree);
 
 /* Those who ask for a cache answer for the libraries that they use.  NULL is no reason. */
 static void
-distrust(const Observation *pass, const char *reason)
+distrust(const Observation *pass, const MlcReason *reason)
 {
 	if (reason && pass->observed->unasked && !MLC_FAULT_SKIP("results-libraries"))
-		mlc_recording_refuse("%s", reason);
+		mlc_recording_refuse_for(reason);
 }
 
 /* Any write to the table outdates the load. */
@@ -117,7 +117,7 @@ judge_inlined(const Observation *pass, HeapTuple row)
 	Datum		defaults = SysCacheGetAttr(PROCOID, row, Anum_pg_proc_proargdefaults, &isnull);
 
 	if (body.failed || (body.literals & ~MLC_LITERAL_FORMATTED) != 0)
-		mlc_recording_refuse("It has a domain whose check calls %s(), whose plan cannot be seen.", NameStr(((Form_pg_proc) GETSTRUCT(row))->proname));
+		mlc_recording_refuse(MLC_WHY_CHECK_UNSEEN, NameStr(((Form_pg_proc) GETSTRUCT(row))->proname));
 	judge_stored(pass, body.tree);
 	if (!isnull)
 		judge_stored(pass, stringToNode(TextDatumGetCString(defaults)));
@@ -134,7 +134,7 @@ judge_body(const Observation *pass, Oid function, MlcCallKind kind)
 	if (mlc_observed_meet(pass->observed, MLC_MET_FUNCTION, function))
 		note_body(pass->observed, row, kind);
 	if (pass->has_workers && form->proparallel == PROPARALLEL_SAFE && !MLC_FAULT_SKIP("observe-workers"))
-		mlc_recording_refuse("It calls %s() in parallel workers, whose reads are not seen.", NameStr(form->proname));
+		mlc_recording_refuse(MLC_WHY_CALLS_IN_WORKERS, NameStr(form->proname));
 	if (pass->is_stored && mlc_observed_meet(pass->observed, MLC_MET_INLINED, function))
 		judge_inlined(pass, row);
 }
@@ -153,7 +153,7 @@ static bool
 judge_call(Oid function, void *arg)
 {
 	Observation *pass = arg;
-	const char *reason = NULL;
+	const MlcReason *reason = NULL;
 	MlcCallKind kind = mlc_calls_judge(function, &reason);
 	ListCell   *lc;
 
@@ -205,7 +205,7 @@ judge_call(Oid function, void *arg)
 		case MLC_CALLS_CLOCK:
 		case MLC_CALLS_OBSTACLE:
 			if (kind == MLC_CALLS_OBSTACLE || !mlc_recording->has_ttl)
-				mlc_recording_refuse("%s", reason);
+				mlc_recording_refuse_for(reason);
 			break;
 	}
 	return false;
@@ -220,7 +220,7 @@ judge_type(Oid type)
 	MlcTypeParts parts = mlc_type_parts(type);
 
 	if (parts.naming != NIL)
-		mlc_recording_refuse("It has a value of type %s, whose text changes with the catalogs.", format_type_be(linitial_oid(parts.naming)));
+		mlc_recording_refuse(MLC_WHY_NAMING_TYPE, format_type_be(linitial_oid(parts.naming)));
 	return parts.time;
 }
 
@@ -241,7 +241,7 @@ judge_made(const Observation *pass, Oid type, bool from_text)
 		return;
 	pass->observed->makes_times = true;
 	if (pass->has_workers && type != RECORDOID && !mlc_recording->has_ttl)
-		mlc_recording_refuse("It makes a date or time of a text in parallel workers, where \"now\" would not be seen.");
+		mlc_recording_refuse(MLC_WHY_CLOCK_IN_WORKERS);
 }
 
 static void
@@ -283,7 +283,7 @@ judge_node(Node *node, void *arg)
 			judge_keyword(pass, (SQLValueFunction *) node);
 			break;
 		case T_TableSampleClause:
-			mlc_recording_refuse("It reads a sample of a table with TABLESAMPLE.");
+			mlc_recording_refuse(MLC_WHY_TABLESAMPLE);
 			break;
 		case T_RangeTblFunction:
 			judge_columns(pass, ((RangeTblFunction *) node)->funccoltypes);
@@ -577,9 +577,9 @@ mlc_observe_end(void)
 
 	Assert(observed != NULL);
 	if (observed->frames != NIL)
-		mlc_recording_refuse("It calls a function in C that catches an error.");
+		mlc_recording_refuse(MLC_WHY_CATCHES_IN_C);
 	if (observed->makes_times && observed->calendar != mlc_calendar_reads() && !mlc_recording->has_ttl && !MLC_FAULT_SKIP("observe-calendar"))
-		mlc_recording_refuse("It reads the clock, and makes a date or time of a text that may be \"now\".");
+		mlc_recording_refuse(MLC_WHY_CLOCK_TEXT);
 	if (observed->caught && !MLC_FAULT_SKIP("observe-aborted"))
 		cover_aborted(observed);
 	if (OidIsValid(observed->reads_hidden))

@@ -38,7 +38,7 @@ typedef struct MetObject
 #include "lib/simplehash.h"
 
 MlcRecording *
-mlc_observed_begin(const char *(*stamped) (Relation relation))
+mlc_observed_begin(MlcReasonCode (*stamped) (Relation relation))
 {
 	MlcRecording *recording = mlc_recording_begin_stamped(stamped);
 	MlcObserved *observed = MemoryContextAllocZero(recording->context, sizeof(MlcObserved));
@@ -99,15 +99,15 @@ void
 mlc_observed_blame(Oid function)
 {
 	MlcObserved *observed = mlc_recording->observed;
-	const char *reason = mlc_recording->refusal;
+	const MlcReason *reason = mlc_recording->refusal;
 	const char *name;
 
 	Assert(observed != NULL);
 	if (reason == NULL || observed->blamed || !observed->unasked)
 		return;
 	observed->blamed = true;
-	if (strncmp(reason, "It ", strlen("It ")) == 0 && (name = get_func_name(function)) != NULL)
-		mlc_recording->refusal = MemoryContextStrdup(mlc_recording->context, psprintf("In %s() it%s", name, reason + strlen("It")));
+	if ((name = get_func_name(function)) != NULL)
+		mlc_recording->refusal = mlc_reason_copy(mlc_recording->context, mlc_reason_in_function(reason, name));
 }
 
 /* ---- errors that are caught ---- */
@@ -153,7 +153,7 @@ mlc_observed_error(const ErrorData *error)
 	if (observed == NULL)
 		return;
 	if (may_have_meant_to_write(error))
-		mlc_recording_refuse("It catches the error %s, which need not happen again.", unpack_sql_state(error->sqlerrcode));
+		mlc_recording_refuse(MLC_WHY_FAILED_WRITE);
 	observed->error = error->sqlerrcode;
 	observed->error_depth = mlc_recording_depth;
 	observed->error_repeats = ERRCODE_TO_CATEGORY(error->sqlerrcode) == ERRCODE_PLPGSQL_ERROR ||
@@ -168,9 +168,9 @@ mlc_observed_rollback(void)
 	if (observed == NULL)
 		return;
 	if (observed->error == 0)
-		mlc_recording_refuse("It rolls back a subtransaction.");
+		mlc_recording_refuse(MLC_WHY_ROLLS_BACK);
 	else if (!observed->error_repeats && !is_about_values(observed->error) && !MLC_FAULT_SKIP("observe-errors"))
-		mlc_recording_refuse("It catches the error %s, which need not happen again.", unpack_sql_state(observed->error));
+		mlc_recording_refuse(MLC_WHY_CATCHES_PASSING_ERROR, unpack_sql_state(observed->error));
 	else if (!observed->error_repeats && !MLC_FAULT_SKIP("observe-unplanned"))
 	{
 		/*

@@ -79,7 +79,7 @@ mlc_observed(void)
 }
 
 /* Opens a recording that has one, as mlc_recording_begin_stamped() does. */
-extern MlcRecording *mlc_observed_begin(const char *(*stamped) (Relation relation));
+extern MlcRecording *mlc_observed_begin(MlcReasonCode (*stamped) (Relation relation));
 
 /* True the first time for an Oid or an address. */
 extern bool mlc_observed_meet(MlcObserved *observed, MlcMet kind, uint64 object);

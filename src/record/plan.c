@@ -396,7 +396,7 @@ run_near_recording(ExecutorRun_hook_type next_run, QueryDesc *query, ScanDirecti
 	if (statement != NULL)
 		release(statement);
 	if (mlc_recording != NULL && !ScanDirectionIsNoMovement(direction))
-		mlc_recording_refuse("It fetches from a statement that was started before the recording.");
+		mlc_recording_refuse(MLC_WHY_EARLIER_CURSOR);
 	next_run(query, direction, count MLC_RUN_ARGUMENT);
 }
 
@@ -437,7 +437,7 @@ add_step(Statement *statement, PlanState *node)
 	if (statement->steps[id] != NULL)
 	{
 		if (statement->steps[id]->node != node)
-			mlc_recording_refuse("Its plan has two nodes with one number.");
+			mlc_recording_refuse(MLC_WHY_DUPLICATE_NODE);
 		return NULL;
 	}
 	step = statement->steps[id] = palloc0(sizeof(Step));
@@ -549,7 +549,7 @@ visit(PlanState *node, void *context)
 			/* record/verdict.c refuses these by their relations. */
 			break;
 		default:
-			mlc_recording_refuse("Its plan has a node whose reads are unknown, such as a custom scan.");
+			mlc_recording_refuse(MLC_WHY_UNKNOWN_NODE);
 			return true;
 	}
 	return planstate_tree_walker(node, visit, &walk);

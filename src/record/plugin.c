@@ -105,7 +105,7 @@ judge_expression(CallFrame *frame, const PLpgSQL_expr * expression)
 	if (stmt == NULL || mlc_observed() == NULL || MLC_FAULT_SKIP("observe-simple"))
 		return;
 	if (!mlc_observe_knows(stmt) && has_denied_call((Node *) expression->expr_simple_expr, NULL) && !MLC_FAULT_SKIP("observe-rights"))
-		mlc_recording_refuse("It makes a call with the rights of another role.");
+		mlc_recording_refuse(MLC_WHY_CALLS_AS_OTHER);
 	else
 		mlc_observe_plan(stmt, expression->query, frame->state && frame->changed != ANY_VARIABLE ? &params : NULL,
 						 frame->declares ? MLC_PLAN_HAS_DECLARED : MLC_PLAN_HAS_RUN);
@@ -255,7 +255,7 @@ static void
 judge_raise(CallFrame *frame, const PLpgSQL_stmt_raise * raise)
 {
 	if (raise->elog_level < ERROR && message_level_is_interesting(raise->elog_level) && !MLC_FAULT_SKIP("observe-raise"))
-		mlc_recording_refuse("It raises a message.");
+		mlc_recording_refuse(MLC_WHY_RAISES);
 	judge_expressions(frame, NULL, raise->params);
 	foreach_ptr(PLpgSQL_raise_option, option, raise->options)
 		judge_expression(frame, option->expr);
@@ -302,7 +302,7 @@ judge_query(CallFrame *frame)
 			judge_expression(frame, AS(fetch)->expr);
 			judge_into(frame, NULL, AS(fetch)->target);
 			if (frame->is_new && mlc_effects_is_held(NULL))
-				mlc_recording_refuse("It fetches, and the session has a held cursor.");
+				mlc_recording_refuse(MLC_WHY_MAY_FETCH_HELD);
 			return true;
 		default:
 			return frame->pending->cmd_type == PLPGSQL_STMT_CLOSE;
@@ -377,7 +377,7 @@ judge_statement(CallFrame *frame)
 			break;
 		default:
 			if (!judge_control(frame) && !judge_query(frame))
-				mlc_recording_refuse("It runs a statement of PL/pgSQL that is not followed, such as CALL.");
+				mlc_recording_refuse(MLC_WHY_PLPGSQL_STATEMENT);
 	}
 }
 
@@ -434,7 +434,7 @@ judge_compiled(const PLpgSQL_function * function)
 {
 	mlc_observe_call(function->fn_oid);
 	if (!mlc_compiled_is_current(function) && !MLC_FAULT_SKIP("observe-compiled"))
-		mlc_recording_refuse("It has variables of other types than a new session would give them.");
+		mlc_recording_refuse(MLC_WHY_OLD_VARIABLES);
 	if (mlc_compiled_copies_types(function) && !MLC_FAULT_SKIP("observe-copied-types"))
 		mlc_carry_anything();
 	mlc_observe_conversion(function->fn_rettype);

@@ -113,37 +113,35 @@ learn(MlcReader *reader, const char *name)
 	MemoryContextSwitchTo(old);
 }
 
-/* Returns NULL if the scope has the present value, or else the end of a sentence. */
-static const char *
+/* Returns MLC_WHY_NONE if the scope has the present value. */
+static MlcReasonCode
 check(MlcReader *reader, const char *name)
 {
 	const MlcScopeItem *item = mlc_scope_find(*reader->scope, name);
 	MemoryContext old;
 
 	if (MLC_FAULT_SKIP("reader-scope"))
-		return NULL;
+		return MLC_WHY_NONE;
 	if (item == NULL && reader->learns)
 	{
 		learn(reader, name);
-		return NULL;
+		return MLC_WHY_NONE;
 	}
 	if (item == NULL)
-		return psprintf("and the scope lacks \"%s\".", name);
+		return MLC_WHY_SCOPE_LACKS;
 	if (!holds(reader, item))
-		return psprintf("and the scope has another value for \"%s\".", name);
+		return MLC_WHY_SCOPE_DIFFERS;
 	old = MemoryContextSwitchTo(reader->context);
 	reader->needed = list_append_unique_ptr(reader->needed, unconstify(MlcScopeItem *, item));
 	MemoryContextSwitchTo(old);
-	return NULL;
+	return MLC_WHY_NONE;
 }
 
 /* The cause is the beginning of a sentence. */
-static const char *
+static const MlcReason *
 need(MlcReader *reader, const char *name, const char *cause)
 {
-	const char *fault = check(reader, name);
-
-	return fault ? psprintf("%s, %s", cause, fault) : NULL;
+	return mlc_reason(check(reader, name), cause, name);
 }
 
 static bool
@@ -153,28 +151,28 @@ is_automatic(const MlcReader *reader)
 }
 
 /* The key of a recording has current_user.  The setting shows that, or "none" for the role that logged in. */
-static const char *
+static const MlcReason *
 need_role_setting(MlcReader *reader, const char *cause)
 {
-	const char *why;
+	const MlcReason *why;
 
 	if (is_automatic(reader))
 		return need(reader, MLC_SCOPE_SET_ROLE, cause);
 	if (OidIsValid(reader->definer) || GetCurrentRoleId() == GetSessionUserId())
-		return "It reads the setting \"role\", which the current role does not tell.";
+		return mlc_reason(MLC_WHY_ROLE_SETTING);
 	why = need(reader, MLC_SCOPE_ROLE, cause);
 	return why ? why : need(reader, MLC_SCOPE_LOGIN, cause);
 }
 
-static const char *
+static const MlcReason *
 need_any_setting(MlcReader *reader)
 {
 	const char *cause = "It reads a setting whose name is known only when it runs";
-	const char *why = NULL;
+	const MlcReason *why = NULL;
 
 	/* A session that has set one more would compute the same key. */
 	if (mlc_scope_find(*reader->scope, MLC_SCOPE_NAMED) && !MLC_FAULT_SKIP("reader-unforeseen"))
-		return psprintf("%s, in code that its text does not lead to.", cause);
+		return mlc_reason(MLC_WHY_UNFORESEEN_NAME);
 	if (OidIsValid(reader->definer) && !is_automatic(reader))
 		return need_role_setting(reader, cause);
 	foreach_ptr(char, name, reader->learns ? list_make1(pstrdup(MLC_READER_ANY)) : mlc_scope_any_name(false))
@@ -186,7 +184,7 @@ need_any_setting(MlcReader *reader)
 	return why;
 }
 
-static const char *
+static const MlcReason *
 need_setting(MlcReader *reader, const char *name)
 {
 	const char *cause = "It reads a setting";
@@ -196,7 +194,7 @@ need_setting(MlcReader *reader, const char *name)
 	return pg_strcasecmp(name, "role") == 0 ? need_role_setting(reader, cause) : need(reader, name, cause);
 }
 
-static const char *
+static const MlcReason *
 learn_uses(MlcReader *reader, const MlcUses *uses)
 {
 	/* An audit cannot become the login, and notices that by this setting. */
@@ -205,7 +203,7 @@ learn_uses(MlcReader *reader, const MlcUses *uses)
 	foreach_ptr(char, name, uses->scope)
 	{
 		if (name[0] == '\0')
-			return "It reads a setting whose name is known only when it runs.";
+			return mlc_reason(MLC_WHY_COMPUTED_NAME);
 		learn(reader, name);
 	}
 	return NULL;
@@ -217,10 +215,10 @@ mlc_reader_learned(const MlcReader *reader)
 	return reader->learned;
 }
 
-const char *
+const MlcReason *
 mlc_reader_uses(MlcReader *reader, const MlcUses *uses)
 {
-	const char *why = NULL;
+	const MlcReason *why = NULL;
 
 	if (reader->scope == NULL)
 		return learn_uses(reader, uses);
@@ -233,44 +231,45 @@ mlc_reader_uses(MlcReader *reader, const MlcUses *uses)
 	return why;
 }
 
-const char *
+const MlcReason *
 mlc_reader_zone(MlcReader *reader)
 {
 	return mlc_scope_is_own("TimeZone") ? need(reader, "TimeZone", "It computes in the session's own time zone") : NULL;
 }
 
 /* Where each tenant has a schema, one name means another table for each. */
-static const char *
+static const MlcReason *
 need_path(MlcReader *reader, Oid relid)
 {
 	char	   *schema = get_namespace_name(get_rel_namespace(relid));
 	char	   *role = caller_name(reader);
-	const char *fault = mlc_scope_is_own("search_path") ? check(reader, "search_path") : NULL;
+	const char *cause = psprintf("Several schemas have a \"%s\"", get_rel_name(relid));
+	const MlcReason *why = mlc_scope_is_own("search_path") ? need(reader, "search_path", cause) : NULL;
 
 	/* The path may have "$user". */
-	if (fault == NULL && schema && role && strcmp(schema, role) == 0)
-		fault = check(reader, MLC_SCOPE_ROLE);
-	return fault ? psprintf("Several schemas have a \"%s\", %s", get_rel_name(relid), fault) : NULL;
+	if (why == NULL && schema && role && strcmp(schema, role) == 0)
+		why = need(reader, MLC_SCOPE_ROLE, cause);
+	return why;
 }
 
-const char *
+const MlcReason *
 mlc_reader_relation(MlcReader *reader, Oid relid, bool row_security)
 {
 	/* The rows of a role that bypasses the policies are no less its own. */
-	const char *fault = row_security ? check(reader, MLC_SCOPE_ROLE) : NULL;
+	MlcReasonCode fault = row_security ? check(reader, MLC_SCOPE_ROLE) : MLC_WHY_NONE;
 
 	if (fault)
-		return psprintf("Table \"%s\" has row security, %s", get_rel_name(relid), fault);
+		return mlc_reason(fault, psprintf("Table \"%s\" has row security", get_rel_name(relid)), MLC_SCOPE_ROLE);
 	return mlc_known_has_namesake(RelationRelationId, relid) && RelationIsVisible(relid) ? need_path(reader, relid) : NULL;
 }
 
 /* A plan does not show the functions that were inlined, so any name in the path's schemas counts. */
-static const char *
+static const MlcReason *
 need_own_path(MlcReader *reader)
 {
 	ListCell   *lc;
 
-	if (!mlc_scope_is_own("search_path") || check(reader, "search_path") == NULL)
+	if (!mlc_scope_is_own("search_path") || check(reader, "search_path") == MLC_WHY_NONE)
 		return NULL;
 	foreach(lc, fetch_search_path(false))
 	{
@@ -283,10 +282,10 @@ need_own_path(MlcReader *reader)
 	return NULL;
 }
 
-const char *
+const MlcReason *
 mlc_reader_statement(MlcReader *reader)
 {
-	const char *why = mlc_reader_settle(reader);
+	const MlcReason *why = mlc_reader_settle(reader);
 
 	/* Such a key holds all defined settings. */
 	if (reader->learns)
@@ -305,7 +304,7 @@ mlc_reader_unsettle(MlcReader *reader)
 	reader->unsettled = true;
 }
 
-const char *
+const MlcReason *
 mlc_reader_settle(MlcReader *reader)
 {
 	if (!reader->unsettled || MLC_FAULT_SKIP("reader-settle"))
@@ -313,7 +312,7 @@ mlc_reader_settle(MlcReader *reader)
 	foreach_ptr(MlcScopeItem, item, reader->needed)
 	{
 		if (!holds(reader, item))
-			return psprintf("It depends on \"%s\", and changes it.", item->name);
+			return mlc_reason(MLC_WHY_SCOPE_CHANGED, item->name);
 	}
 	return NULL;
 }

@@ -10,6 +10,7 @@
 
 #include "postgres.h"
 
+#include "base/reason.h"
 #include "record/scope.h"
 
 /* Who runs a load.  Its functions return why it must not be cached, or NULL. */
@@ -24,22 +25,22 @@ extern MlcReader *mlc_reader_create(MemoryContext context, List *const *scope);
 extern void mlc_reader_learn(MlcReader *reader);
 
 /* The load runs code with these uses. */
-extern const char *mlc_reader_uses(MlcReader *reader, const MlcUses *uses);
+extern const MlcReason *mlc_reader_uses(MlcReader *reader, const MlcUses *uses);
 
 /* The load computes in the session's time zone, which its key does not hold by itself. */
-extern const char *mlc_reader_zone(MlcReader *reader);
+extern const MlcReason *mlc_reader_zone(MlcReader *reader);
 
 /* The load reads this relation, which may have row security or be a tenant's own. */
-extern const char *mlc_reader_relation(MlcReader *reader, Oid relid, bool row_security);
+extern const MlcReason *mlc_reader_relation(MlcReader *reader, Oid relid, bool row_security);
 
 /* The load starts a statement, whose names and whose functions in C may depend on any defined setting. */
-extern const char *mlc_reader_statement(MlcReader *reader);
+extern const MlcReason *mlc_reader_statement(MlcReader *reader);
 
 /* The load is about to change settings or the role. */
 extern void mlc_reader_unsettle(MlcReader *reader);
 
 /* If it ever may have done so, checks again all that it has depended on. */
-extern const char *mlc_reader_settle(MlcReader *reader);
+extern const MlcReason *mlc_reader_settle(MlcReader *reader);
 
 /* The names of the settings that the load has read beyond a scope. */
 extern List *mlc_reader_learned(const MlcReader *reader);

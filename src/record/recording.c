@@ -52,16 +52,16 @@ bool		mlc_recording_was_used = false;
 static uint64 begun = 0;
 
 /* Why this transaction sees more, or less, than a cache may show; or NULL. */
-static const char *
+static const MlcReason *
 why_transaction(void)
 {
 	if (RecoveryInProgress())
-		return "It ran on a standby.";
+		return mlc_reason(MLC_WHY_LOAD_ON_STANDBY);
 	if (IsolationUsesXactSnapshot())
-		return "Its transaction keeps a snapshot.";
+		return mlc_reason(MLC_WHY_LOAD_KEEPS_SNAPSHOT);
 	if (TransactionIdIsValid(GetTopTransactionIdIfAny()))
-		return "Its transaction has written.";
-	return mlc_disabled_refresh() ? "Caching is disabled." : NULL;
+		return mlc_reason(MLC_WHY_LOAD_AFTER_WRITE);
+	return mlc_disabled_refresh() ? mlc_reason(MLC_WHY_DISABLED) : NULL;
 }
 
 static MlcRecording *
@@ -80,7 +80,7 @@ begin(void)
 }
 
 MlcRecording *
-mlc_recording_begin_stamped(const char *(*stamped) (Relation relation))
+mlc_recording_begin_stamped(MlcReasonCode (*stamped) (Relation relation))
 {
 	MlcRecording *recording = begin();
 
@@ -156,7 +156,7 @@ add_tag(MlcRecording *recording, uint64 name, uint64 columns)
 	if (recording->tags->members - recording->rows >= MAX_TAGS)
 	{
 		if (recording->refusal == NULL)
-			recording->refusal = "It has too many tags.";
+			recording->refusal = mlc_reason(MLC_WHY_TOO_MANY_TAGS);
 		return NULL;
 	}
 	entry = tagtable_insert(recording->tags, name, &found);
@@ -273,17 +273,21 @@ mlc_recording_kinds(MlcRecording *recording, uint64 name)
 }
 
 void
-mlc_recording_refuse(const char *format,...)
+mlc_recording_refuse_for(const MlcReason *reason)
 {
-	char		reason[512];
-	va_list		arguments;
-
-	va_start(arguments, format);
-	(void) vsnprintf(reason, sizeof(reason), format, arguments);
-	va_end(arguments);
 	for (MlcRecording *recording = mlc_recording; recording; recording = recording->outer)
 		if (recording->refusal == NULL)
-			recording->refusal = MemoryContextStrdup(recording->context, reason);
+			recording->refusal = mlc_reason_copy(recording->context, reason);
+}
+
+void
+mlc_recording_refuse(MlcReasonCode code,...)
+{
+	va_list		arguments;
+
+	va_start(arguments, code);
+	mlc_recording_refuse_for(mlc_reason_va(code, arguments));
+	va_end(arguments);
 }
 
 MlcReadTag *
@@ -300,14 +304,14 @@ mlc_recording_tags(MlcRecording *recording, int *count)
 	return tags;
 }
 
-const char *
+const MlcReason *
 mlc_recording_register(MlcRecording *recording, MlcRegistration *load)
 {
-	static const char *const reasons[] = {
-		[MLC_REGISTERED] = NULL,
-		[MLC_REGISTER_CHANGED] = "What it read was changed meanwhile.",
-		[MLC_REGISTER_FULL] = "There is no room for its tags in mlcache.read_set_size.",
-		[MLC_REGISTER_UNFOLLOWED] = "No relay follows watched tables."
+	static const MlcReasonCode reasons[] = {
+		[MLC_REGISTERED] = MLC_WHY_NONE,
+		[MLC_REGISTER_CHANGED] = MLC_WHY_OVERTAKEN,
+		[MLC_REGISTER_FULL] = MLC_WHY_NO_ROOM_FOR_TAGS,
+		[MLC_REGISTER_UNFOLLOWED] = MLC_WHY_NO_RELAY
 	};
 	MlcRegistered outcome;
 
@@ -318,14 +322,14 @@ mlc_recording_register(MlcRecording *recording, MlcRegistration *load)
 	if (recording->refusal == NULL && recording->only == NIL)
 		recording->refusal = mlc_reader_settle(recording->reader);
 	if (recording->refusal != NULL)
-		return pstrdup(recording->refusal);
+		return mlc_reason_copy(CurrentMemoryContext, recording->refusal);
 
 	load->since = recording->since;
 	load->tags = mlc_recording_tags(recording, &load->ntags);
 	MLC_FAULT("recording-before-register");
 	outcome = mlc_directory_register(load);
 	recording->overtaken = outcome == MLC_REGISTER_CHANGED;
-	return reasons[outcome];
+	return mlc_reason(reasons[outcome]);
 }
 
 char *
@@ -351,5 +355,5 @@ mlc_recording_abort_subxact(SubTransactionId subxact)
 	 */
 	for (MlcRecording *recording = mlc_recording; recording; recording = recording->outer)
 		if (recording->refusal == NULL && recording->observed == NULL && !MLC_FAULT_SKIP("record-rollback"))
-			recording->refusal = "It catches an error, or rolls back to a savepoint.";
+			recording->refusal = mlc_reason(MLC_WHY_CATCHES_OR_ROLLS_BACK);
 }

@@ -10,6 +10,7 @@
 
 #include "postgres.h"
 
+#include "base/reason.h"
 #include "nodes/pg_list.h"
 #include "shm/directory.h"
 #include "utils/hsearch.h"
@@ -28,7 +29,7 @@ typedef struct MlcRecording
 	const void *keyed_plan;		/* the plan of mlc_carry_keyed(), or NULL */
 	struct tagtable_hash *tags; /* MlcReadTag by name */
 	int			rows;			/* how many of them name returned rows */
-	const char *refusal;		/* why it must not be cached, or NULL */
+	const MlcReason *refusal;	/* why it must not be cached, or NULL */
 	bool		has_ttl;		/* set by the caller: it may read the clock */
 	bool		has_path;		/* likewise: its key holds search_path anyway */
 	List	   *scope;			/* likewise: MlcScopeItems that its key holds */
@@ -43,10 +44,10 @@ typedef struct MlcRecording
 	bool		overtaken;		/* a change has kept it from being registered */
 
 	/*
-	 * For the result cache: a format that says why a relation's writes are
-	 * not stamped, or NULL.
+	 * For the result cache: why a relation's writes are not stamped, or
+	 * MLC_WHY_NONE.
 	 */
-	const char *(*stamped) (Relation relation);
+	MlcReasonCode (*stamped) (Relation relation);
 	struct MlcConditions *conditions;	/* for rechecks, or NULL */
 	bool		is_tested;		/* they answer for the tags that it gets now */
 	bool		has_spans;		/* see record/span.h */
@@ -83,7 +84,7 @@ extern MlcRecording *mlc_recording_begin(void);
  * The same for a load that stamps keep true.  Its caller judges the transaction, and its
  * reader learns the settings that it needs.
  */
-extern MlcRecording *mlc_recording_begin_stamped(const char *(*stamped) (Relation relation));
+extern MlcRecording *mlc_recording_begin_stamped(MlcReasonCode (*stamped) (Relation relation));
 
 /* Its tags so far, sorted, in its own context. */
 extern MlcReadTag *mlc_recording_tags(MlcRecording *recording, int *count);
@@ -122,15 +123,18 @@ extern void mlc_recording_add_values(MlcRecording *recording, uint64 relation, c
 /* Adds the names of returned rows, which have room of their own.  False, and adds none, if that is full. */
 extern bool mlc_recording_add_rows(MlcRecording *recording, uint64 relation, const uint64 *names, int count, uint64 columns);
 
-/* None of the open recordings may be cached.  Each keeps its first reason, a sentence. */
-extern void mlc_recording_refuse(const char *format,...) pg_attribute_printf(1, 2);
+/* None of the open recordings may be cached.  Each keeps its first reason. */
+extern void mlc_recording_refuse_for(const MlcReason *reason);
+
+/* The same with the arguments of mlc_reason(). */
+extern void mlc_recording_refuse(MlcReasonCode code,...);
 
 /*
  * Enters a key into the directory with the recording's tags.  The caller has set
  * all of the registration but "since" and the tags, and holds the key's lease.
  * Returns NULL if the key may be filled, or else why not, in the current context.
  */
-extern const char *mlc_recording_register(MlcRecording *recording, MlcRegistration *load);
+extern const MlcReason *mlc_recording_register(MlcRecording *recording, MlcRegistration *load);
 
 /* The key in Redis for these bytes, in the current context. */
 extern char *mlc_recording_key(const char *ns, const uint8 *key);

@@ -54,7 +54,7 @@ mlc_scope_setting(const char *name)
  * Even a setting that no plan reads may shape the value, as DateStyle does.  A custom
  * one that was set earlier in the session is empty from then on.
  */
-const char *
+const MlcReason *
 mlc_scope_why(List *scope)
 {
 	foreach_ptr(MlcScopeItem, item, scope)
@@ -63,7 +63,7 @@ mlc_scope_why(List *scope)
 		GetUserNameFromId(GetUserId(), true) : mlc_scope_setting(item->name);
 
 		if (strcmp(value ? value : "", item->value ? item->value : "") != 0)
-			return psprintf("The scope has another value for \"%s\" than the session.", item->name);
+			return mlc_reason(MLC_WHY_SCOPE_AT_END, item->name);
 	}
 	return NULL;
 }

@@ -10,6 +10,7 @@
 
 #include "postgres.h"
 
+#include "base/reason.h"
 #include "rule/uses.h"
 
 /* The names that stand for current_user and session_user. */
@@ -54,7 +55,7 @@ extern List *mlc_scope_any_name(bool automatic);
 extern char *mlc_scope_setting(const char *name);
 
 /* Why the session does not have the values that an application has declared, or NULL. */
-extern const char *mlc_scope_why(List *scope);
+extern const MlcReason *mlc_scope_why(List *scope);
 
 /* mlc_defined_is_own() of search_path, or of one of base/formats.h. */
 extern bool mlc_scope_is_own(const char *name);

@@ -75,10 +75,10 @@ uint64		mlc_verdict_utilities = 0;
  * document were judged when it was attached.  NULL is no reason.
  */
 static void
-refuse(MlcRecording *recording, const char *reason)
+refuse(MlcRecording *recording, const MlcReason *reason)
 {
 	if (reason && recording->refusal == NULL && recording->only == NIL)
-		recording->refusal = MemoryContextStrdup(recording->context, reason);
+		recording->refusal = mlc_reason_copy(recording->context, reason);
 }
 
 /* Can any open recording still be cached? */
@@ -120,7 +120,7 @@ judge_setting(const char *name, bool is_local, bool by_itself)
 
 		mlc_reader_unsettle(recording->reader);
 		if (!(recording->named && (declared || prepares)) && !MLC_FAULT_SKIP("verdict-sets"))
-			refuse(recording, "It may give a setting of its session another value.");
+			refuse(recording, mlc_reason(MLC_WHY_SETS_SETTING));
 	}
 }
 
@@ -162,7 +162,7 @@ read_clock(const char *how)
 	foreach_recording()
 	{
 		if (!recording->has_ttl)
-			refuse(recording, psprintf("It reads the clock through %s%s.", how, recording->stamped ? "" : ", and has no ttl"));
+			refuse(recording, mlc_reason(MLC_WHY_CLOCK, how, recording->stamped ? "" : ", and has no ttl"));
 	}
 }
 
@@ -171,13 +171,13 @@ static void
 judge_reads(const MlcUses *uses)
 {
 	if (uses->obstacle)
-		mlc_recording_refuse("%s", uses->obstacle);
+		mlc_recording_refuse_for(uses->obstacle);
 	if (uses->clock)
 		read_clock(uses->clock);
 	if (uses->parses_time)
 		read_clock("a text that may be \"now\" and become a date or time");
 	if (uses->outdated)
-		mlc_recording_refuse("It calls a function with %%TYPE of a column that was changed during this session.");
+		mlc_recording_refuse(MLC_WHY_OLD_COLUMN_TYPE);
 }
 
 void
@@ -187,7 +187,7 @@ mlc_verdict_uses(const MlcUses *uses)
 	foreach_ptr(char, name, uses->sets)
 		judge_setting(name, false, false);
 	if (uses->fetches && mlc_effects_is_held(NULL))
-		mlc_recording_refuse("It calls a function that fetches, and the session has a held cursor.");
+		mlc_recording_refuse(MLC_WHY_CALL_MAY_FETCH_HELD);
 	foreach_recording()
 	{
 		refuse(recording, mlc_reader_uses(recording->reader, uses));
@@ -351,26 +351,26 @@ judge_prepared(const char *name)
 
 /* ---- relations ---- */
 
-const char *
+MlcReasonCode
 mlc_verdict_relation(Relation relation, LOCKMODE lock)
 {
 	Form_pg_class form = relation->rd_rel;
 
 	if (lock >= RowExclusiveLock)
-		return "It writes to \"%s\".";
+		return MLC_WHY_WRITES_TABLE;
 	if (lock == RowShareLock)
-		return "It locks rows of \"%s\".";
+		return MLC_WHY_LOCKS_TABLE_ROWS;
 	if (form->oid < FirstNormalObjectId)
-		return "It reads the catalog \"%s\".";
+		return MLC_WHY_CATALOG;
 	if (form->relpersistence == RELPERSISTENCE_TEMP)
-		return "It reads the temporary relation \"%s\".";
+		return MLC_WHY_TEMPORARY_RELATION;
 	if (form->relkind == RELKIND_SEQUENCE)
-		return "It reads the sequence \"%s\".";
+		return MLC_WHY_READS_SEQUENCE;
 	if (form->relkind == RELKIND_FOREIGN_TABLE)
-		return "It reads the foreign table \"%s\".";
+		return MLC_WHY_FOREIGN_TABLE;
 	if (form->relpersistence == RELPERSISTENCE_UNLOGGED)
-		return "It reads the unlogged table \"%s\".";
-	return NULL;
+		return MLC_WHY_UNLOGGED_TABLE;
+	return MLC_WHY_NONE;
 }
 
 bool
@@ -393,14 +393,14 @@ static bool
 judge_relation(const RangeTblEntry *rte)
 {
 	Relation	relation = relation_open(rte->relid, AccessShareLock);
-	const char *obstacle = mlc_verdict_relation(relation, rte->rellockmode);
-	bool		unwatched = obstacle == NULL && !mlc_recording->stamped && mlc_verdict_is_unwatched(relation);
+	MlcReasonCode obstacle = mlc_verdict_relation(relation, rte->rellockmode);
+	bool		unwatched = obstacle == MLC_WHY_NONE && !mlc_recording->stamped && mlc_verdict_is_unwatched(relation);
 	bool		row_security = relation->rd_rel->relrowsecurity;
 
-	if (obstacle == NULL && mlc_recording->stamped)
+	if (obstacle == MLC_WHY_NONE && mlc_recording->stamped)
 		obstacle = mlc_recording->stamped(relation);
 	if (unwatched && !has_way_back(relation))
-		obstacle = "Table \"%s\" is not watched.";
+		obstacle = MLC_WHY_UNWATCHED;
 	if (obstacle && RelationIsVisible(rte->relid))
 		mlc_recording_refuse(obstacle, RelationGetRelationName(relation));
 	else if (obstacle)
@@ -409,7 +409,7 @@ judge_relation(const RangeTblEntry *rte)
 	foreach_recording()
 		refuse(recording, recording->stamped ? NULL : mlc_reader_relation(recording->reader, rte->relid, row_security));
 	relation_close(relation, NoLock);
-	return obstacle == NULL && !mlc_recording->stamped && !unwatched && !row_security && !mlc_known_has_namesake(RelationRelationId, rte->relid);
+	return obstacle == MLC_WHY_NONE && !mlc_recording->stamped && !unwatched && !row_security && !mlc_known_has_namesake(RelationRelationId, rte->relid);
 }
 
 static void
@@ -482,7 +482,7 @@ judge_execute(ExecuteStmt *statement)
 		while (IsA(argument, TypeCast))
 			argument = ((TypeCast *) argument)->arg;
 		if (!IsA(argument, A_Const))
-			mlc_recording_refuse("It runs EXECUTE with an argument that is not a constant.");
+			mlc_recording_refuse(MLC_WHY_EXECUTE_ARGUMENT);
 		else if (!((A_Const *) argument)->isnull && IsA(&((A_Const *) argument)->val, String))
 			mlc_verdict_input(prepared->plansource->param_types[i], strVal(&((A_Const *) argument)->val));
 	}
@@ -521,13 +521,13 @@ mlc_verdict_utility(Node *statement)
 			break;
 		case T_ExecuteStmt:
 			if (mlc_recording->observed)
-				mlc_recording_refuse("It runs a prepared statement of its session.");
+				mlc_recording_refuse(MLC_WHY_PREPARED);
 			else
 				judge_execute((ExecuteStmt *) statement);
 			break;
 		case T_FetchStmt:
 			if (mlc_effects_is_held(((FetchStmt *) statement)->portalname))
-				mlc_recording_refuse("It fetches from a held cursor.");
+				mlc_recording_refuse(MLC_WHY_HELD_CURSOR);
 			break;
 		case T_DeclareCursorStmt:
 		case T_ClosePortalStmt:
@@ -539,11 +539,11 @@ mlc_verdict_utility(Node *statement)
 			foreach_recording()
 			{
 				if (!mlc_recording_is_at_top(recording))
-					refuse(recording, psprintf("It runs %s.", CreateCommandName(statement)));
+					refuse(recording, mlc_reason(MLC_WHY_UTILITY, CreateCommandName(statement)));
 			}
 			break;
 		default:
-			mlc_recording_refuse("It runs %s.", CreateCommandName(statement));
+			mlc_recording_refuse(MLC_WHY_UTILITY, CreateCommandName(statement));
 	}
 }
 

@@ -39,7 +39,7 @@ extern void mlc_verdict_input(Oid type, const char *input);
 /* Does it need a watch, and have none? */
 extern bool mlc_verdict_is_unwatched(Relation relation);
 
-/* A format for the relation's name that says why even a watch would not help, or NULL. */
-extern const char *mlc_verdict_relation(Relation relation, LOCKMODE lock);
+/* Why even a watch would not help, or MLC_WHY_NONE.  The reason takes the relation's name. */
+extern MlcReasonCode mlc_verdict_relation(Relation relation, LOCKMODE lock);
 
 #endif							/* MLC_RECORD_VERDICT_H */

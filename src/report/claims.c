@@ -81,7 +81,7 @@ is_read(List *read, const char *item)
 	return false;
 }
 
-const char *
+const MlcReason *
 mlc_claims_why(const MlcKeyClaims *claims, List *broken, List *read, bool reads_table)
 {
 	foreach_ptr(char, name, broken)
@@ -89,8 +89,8 @@ mlc_claims_why(const MlcKeyClaims *claims, List *broken, List *read, bool reads_
 		if (!reads_table && !is_read(read, name))
 			continue;
 		if (strcmp(name, MLC_STATE_ID) == 0)
-			return "It runs in another database, or with other built-in settings, than its key was made for.";
-		return psprintf("It runs with another value for \"%s\" than its key was made for.", name);
+			return mlc_reason(MLC_WHY_KEY_OTHER_SESSION);
+		return mlc_reason(MLC_WHY_KEY_OTHER_SETTING, name);
 	}
 	return reads_table ? mlc_scope_why(claims->declared) : NULL;
 }

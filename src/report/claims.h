@@ -10,6 +10,7 @@
 
 #include "postgres.h"
 
+#include "base/reason.h"
 #include "nodes/pg_list.h"
 
 /* Lists of MlcScopeItem. */
@@ -31,7 +32,7 @@ extern List *mlc_claims_broken(const MlcKeyClaims *claims);
  * Why a statement that has read these settings did not run as claimed, or NULL.  One that
  * reads no table may be setting up the session, so only what it has read must hold.
  */
-extern const char *mlc_claims_why(const MlcKeyClaims *claims, List *broken, List *read, bool reads_table);
+extern const MlcReason *mlc_claims_why(const MlcKeyClaims *claims, List *broken, List *read, bool reads_table);
 
 /* The names that are missing for such a statement, as the client is told them; or NULL. */
 extern const char *mlc_claims_needs(const MlcKeyClaims *claims, List *read);

@@ -84,12 +84,12 @@ field(const MlcClientLoad *load, int number)
 }
 
 static void
-refuse(MlcClientLoad *load, const char *code, const char *why)
+refuse(MlcClientLoad *load, const char *code, const MlcReason *why)
 {
 	StringInfo	detail = makeStringInfo();
-	char	   *utf8 = palloc0(mlc_utf8_length(why, strlen(why)) + 1);
+	char	   *utf8 = palloc0(mlc_utf8_length(why->message, strlen(why->message)) + 1);
 
-	(void) mlc_utf8_encode(why, strlen(why), utf8);
+	(void) mlc_utf8_encode(why->message, strlen(why->message), utf8);
 	mlc_state_escape(detail, utf8);
 	load->code = code;
 	load->detail = detail->data;
@@ -174,7 +174,7 @@ read_comment(const char *at)
 		MlcClientLoad *load = palloc0(sizeof(MlcClientLoad));
 
 		if (!read_load(load, at, (int) (end - at)))
-			refuse(load, "never", "Its request for a recording is malformed.");
+			refuse(load, "never", mlc_reason(MLC_WHY_MALFORMED_REQUEST));
 		loads = lappend(loads, load);
 	}
 }
@@ -261,17 +261,17 @@ static void
 analyzed(MlcClientLoad *load, const Query *query, bool first)
 {
 	if (load->serial != 0 || (load->is_statement && !first))
-		refuse(load, "never", "It is no single query.");
+		refuse(load, "never", mlc_reason(MLC_WHY_NO_SINGLE_QUERY));
 	else if (query->utilityStmt)
 	{
 		if (load->is_statement || !reads_nothing(query->utilityStmt))
-			refuse(load, "never", psprintf("It runs %s.", CreateCommandName(query->utilityStmt)));
+			refuse(load, "never", mlc_reason(MLC_WHY_UTILITY, CreateCommandName(query->utilityStmt)));
 		else if (IsA(query->utilityStmt, VariableSetStmt) && ((VariableSetStmt *) query->utilityStmt)->name &&
 				 mlc_scope_find(load->claims.custom, ((VariableSetStmt *) query->utilityStmt)->name))
-			refuse(load, "never", "It sets a setting that it depends on, and that its scope lacks.");
+			refuse(load, "never", mlc_reason(MLC_WHY_SCOPE_SET));
 	}
 	else if (!may_record())
-		refuse(load, "never", "The function mlcache.begin_recording() is missing, or permission denied for it.");
+		refuse(load, "never", mlc_reason(MLC_WHY_MAY_NOT_RECORD));
 	else
 		begin(load);
 }
@@ -314,14 +314,14 @@ mlc_loads_analyzed(const char *text, const Query *query)
 /* ---- ending ---- */
 
 /* Why the session is not the one that the key was made for, or NULL. */
-static const char *
+static const MlcReason *
 why_state(MlcClientLoad *load, MlcRecording *recording, List *read)
 {
 	const char *holder = field(load, FIELD_HOLDER);
 	List	   *broken = load->broken;
 
 	if (strncmp(mlc_claim_prefix(), holder, strlen(holder)) != 0)
-		return "It reads another database than its key was made for.";
+		return mlc_reason(MLC_WHY_KEY_OTHER_DATABASE);
 
 	/*
 	 * Another call of the function may set the tenant that this one has left
@@ -332,7 +332,7 @@ why_state(MlcClientLoad *load, MlcRecording *recording, List *read)
 		const char *value = mlc_scope_setting(name);
 
 		if (mlc_scope_find(load->claims.custom, name) && (value == NULL || value[0] == '\0'))
-			return psprintf("It reads a setting that is not set, and the scope lacks \"%s\".", name);
+			return mlc_reason(MLC_WHY_SCOPE_UNSET, name);
 	}
 	if (!load->is_statement)
 		broken = list_concat(broken, mlc_claims_broken(&load->claims));
@@ -341,17 +341,17 @@ why_state(MlcClientLoad *load, MlcRecording *recording, List *read)
 
 /* Returns the code of a refusal and sets its reason, or returns NULL. */
 static const char *
-judge(MlcClientLoad *load, MlcRecording *recording, const char **why)
+judge(MlcClientLoad *load, MlcRecording *recording, const MlcReason **why)
 {
 	List	   *read = mlc_reader_learned(recording->reader);
 
 	*why = recording->refusal ? recording->refusal : mlc_reader_settle(recording->reader);
 	if (*why == NULL && load->is_statement && !recording->reads_table)
-		*why = "It reads no table.";
+		*why = mlc_reason(MLC_WHY_NO_TABLE);
 	foreach_ptr(char, name, read)
 	{
 		if (*why == NULL && mlc_state_item_of(name) == NULL)
-			*why = psprintf("It depends on \"%s\", which clients are not told.", name);
+			*why = mlc_reason(MLC_WHY_UNREPORTED, name);
 	}
 	if (*why)
 		return "never";
@@ -362,7 +362,7 @@ judge(MlcClientLoad *load, MlcRecording *recording, const char **why)
 static void
 end(MlcClientLoad *load, MlcRecording *recording)
 {
-	const char *why;
+	const MlcReason *why;
 	const char *code = judge(load, recording, &why);
 	const char *needs = code ? NULL : mlc_claims_needs(&load->claims, mlc_reader_learned(recording->reader));
 	bool		has_value = recording->reads_table || recording->runs_code || recording->has_ttl || load->used != NIL;
@@ -409,7 +409,7 @@ mlc_loads_answer(void)
 	foreach_ptr(MlcClientLoad, load, loads)
 	{
 		if (load->code == NULL && load->serial != 0)
-			refuse(load, "later", "It has not run in the round trip that parsed it.");
+			refuse(load, "later", mlc_reason(MLC_WHY_PARSED_EARLIER));
 		if (answer->len > 0)
 			appendStringInfoChar(answer, ';');
 		if (load->detail)

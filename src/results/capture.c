@@ -83,7 +83,7 @@ add_trigger(ResultRelInfo *target, EState *estate)
 	if (n > 0 ? triggers->triggers[n - 1].tgname == ours.tgname : (estate->es_top_eflags & EXEC_FLAG_SKIP_TRIGGERS) != 0)
 		return;
 	if (relation->rd_rel->relkind != RELKIND_RELATION || !RelationIsPermanent(relation) ||
-		RelationGetRelid(relation) < FirstNormalObjectId || !needs_trigger(relation) || mlc_config_obstacle(relation) != NULL)
+		RelationGetRelid(relation) < FirstNormalObjectId || !needs_trigger(relation) || mlc_config_obstacle(relation) != MLC_WHY_NONE)
 		return;
 
 	old = MemoryContextSwitchTo(estate->es_query_cxt);

@@ -162,32 +162,32 @@ is_listed(Oid relid)
 }
 
 /* Only the heap is known to count its writes, which results/writes.c relies on. */
-static const char *
+static MlcReasonCode
 unfollowed(Relation relation)
 {
 	if (relation->rd_rel->relkind == RELKIND_TOASTVALUE ||
 		(relation->rd_tableam != NULL && relation->rd_tableam != GetHeapamTableAmRoutine()))
-		return "It reads \"%s\", whose writes cannot be followed.";
+		return MLC_WHY_ACCESS_METHOD;
 	if (mlc_rerouted(relation))
-		return "It reads \"%s\", which belongs to Citus or TimescaleDB.";
-	return mlc_watched(relation)->detaching ? "It reads \"%s\", which is being detached." : NULL;
+		return MLC_WHY_REROUTED;
+	return mlc_watched(relation)->detaching ? MLC_WHY_DETACHING : MLC_WHY_NONE;
 }
 
-const char *
+MlcReasonCode
 mlc_config_obstacle(Relation relation)
 {
 	const MlcWatched *watched = mlc_watched(relation);
 
 	if (RelationGetNamespace(relation) == own_schema ||
 		((excluded_schemas || excluded_tables) && (is_listed(watched->relid) || is_listed(watched->root))))
-		return "It reads \"%s\", which is left out.";
+		return MLC_WHY_LEFT_OUT;
 	return unfollowed(relation);
 }
 
-const char *
+MlcReasonCode
 mlc_config_query_obstacle(Relation relation)
 {
 	if (!mlc_verdict_is_unwatched(relation))
 		return unfollowed(relation);
-	return enabled ? mlc_config_obstacle(relation) : "Table \"%s\" is not watched.";
+	return enabled ? mlc_config_obstacle(relation) : MLC_WHY_UNWATCHED;
 }

@@ -10,6 +10,7 @@
 
 #include "postgres.h"
 
+#include "base/reason.h"
 #include "rule/inval.h"
 #include "utils/relcache.h"
 
@@ -22,11 +23,11 @@ extern uint64 mlc_config_off_at;
 /* Returns whether the cache is asked for, and moves the switch accordingly.  Needs a transaction. */
 extern bool mlc_config_apply(void);
 
-/* After that: a format for the relation's name that says why it is not cached, or NULL. */
-extern const char *mlc_config_obstacle(Relation relation);
+/* After that: why the relation is not cached, or MLC_WHY_NONE.  The reason takes its name. */
+extern MlcReasonCode mlc_config_obstacle(Relation relation);
 
 /* The same for mlcache.query(), which also caches what is watched. */
-extern const char *mlc_config_query_obstacle(Relation relation);
+extern MlcReasonCode mlc_config_query_obstacle(Relation relation);
 
 /* Does the database have watched tables, but neither a server nor a relay? */
 extern bool mlc_config_watches_alone(void);

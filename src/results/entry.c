@@ -239,10 +239,10 @@ has_old_catalogs(const MlcObserved *observed)
 	return old;
 }
 
-const char *
+const MlcReason *
 mlc_entry_store(MlcEntryLoad *load, const char *value, int len)
 {
-	const char *why;
+	const MlcReason *why;
 	MlcVary		vary;
 	MlcReadTag *tags;
 	MlcEntry   *entry;
@@ -251,7 +251,7 @@ mlc_entry_store(MlcEntryLoad *load, const char *value, int len)
 	int			ntags;
 
 	if (mlc_recording != load->recording)
-		return "It ran beside a recording.";
+		return mlc_reason(MLC_WHY_BESIDE_RECORDING);
 	if (load->recording->observed->any_definition)
 		mlc_observed_add_definition(MLC_NAME_DDL(MyDatabaseId));
 	if (mlc_observed())
@@ -259,13 +259,13 @@ mlc_entry_store(MlcEntryLoad *load, const char *value, int len)
 	if ((why = load->recording->refusal) != NULL || (why = mlc_vary_of_load(&vary, load->recording, load->key)) != NULL)
 		return why;
 	if (load->recording->runs_code && mlc_plugin_is_displaced())
-		return "Its session has loaded another plugin of PL/pgSQL.";
+		return mlc_reason(MLC_WHY_OTHER_PLUGIN);
 	if (OidIsValid(load->recording->observed->reads_hidden) && mlc_hidden_is_old())
-		return "Its session may remember coordinate systems from before a write to spatial_ref_sys.";
+		return mlc_reason(MLC_WHY_COORDINATE_SYSTEMS);
 	load->read_settings = vary.names;
 	mlc_key_settings_known = false;
 	if (!mlc_hash128_equal(load->settings, mlc_key_settings()))
-		return load->defined != mlc_defined_settings()->serial ? "It has loaded a library that has settings." : "It changes a setting.";
+		return mlc_reason(load->defined != mlc_defined_settings()->serial ? MLC_WHY_LOADED_LIBRARY : MLC_WHY_CHANGES_SETTING);
 	tags = mlc_recording_tags(load->recording, &ntags);
 	initStringInfo(&recheck);
 	if (load->statement)
@@ -286,12 +286,12 @@ mlc_entry_store(MlcEntryLoad *load, const char *value, int len)
 	if (state != MLC_ENTRY_GOOD)
 		return mlc_reasons_of_entry(state, tags, ntags, load->recording->observed->relations);
 	if (load->dry_run)
-		return VARSIZE(entry) + (Size) len > mlc_l1_largest_stamped() ? MLC_TOO_LARGE : NULL;
+		return VARSIZE(entry) + (Size) len > mlc_l1_largest_stamped() ? mlc_reason(MLC_WHY_TOO_LARGE) : NULL;
 	if (load->generation == 0 || load->generation != mlc_mode_generation())
-		return "The cache was being switched on or off.";
+		return mlc_reason(MLC_WHY_SWITCHING);
 	if (has_old_catalogs(load->recording->observed))
-		return "DDL has changed what it uses since its session's last transaction.";
+		return mlc_reason(MLC_WHY_OLD_CATALOGS);
 	if (vary.list.len > 0)
 		put_lists(load->key, &vary, load->saving);
-	return mlc_l1_put_stamped(vary.key, (text *) entry, value, len, load->saving) ? NULL : MLC_TOO_LARGE;
+	return mlc_l1_put_stamped(vary.key, (text *) entry, value, len, load->saving) ? NULL : mlc_reason(MLC_WHY_TOO_LARGE);
 }

@@ -16,8 +16,6 @@
 #include "results/recheck.h"
 #include "results/stamps.h"
 
-#define MLC_TOO_LARGE "Its result is too large for mlcache.l1_size."
-
 /* A varlena.  The tags are followed by its MlcRecheck and its clock, if any, and by its value. */
 typedef struct MlcEntry
 {
@@ -83,6 +81,6 @@ extern void mlc_entry_prepare(void);
 extern void mlc_entry_begin(MlcEntryLoad *load, MlcHash128 key);
 
 /* Returns NULL if the value is stored, or else why not.  Allocates in the current context. */
-extern const char *mlc_entry_store(MlcEntryLoad *load, const char *value, int len);
+extern const MlcReason *mlc_entry_store(MlcEntryLoad *load, const char *value, int len);
 
 #endif							/* MLC_RESULTS_ENTRY_H */

@@ -92,20 +92,20 @@ take_row(TupleTableSlot *slot, DestReceiver *self)
 	MemoryContext old = MemoryContextSwitchTo(GetPerTupleMemoryContext(run->query->estate));
 
 	if (run->load.recording->refusal == NULL && !mlc_tuples_append(&run->rows, slot, mlc_l1_largest_stamped()))
-		mlc_recording_refuse(MLC_TOO_LARGE);
+		mlc_recording_refuse(MLC_WHY_TOO_LARGE);
 	MemoryContextSwitchTo(old);
 	return true;
 }
 
 /* Returns why the result would not be stored, or NULL. */
-static const char *
+static const MlcReason *
 execute(DryRun *run, Query *query, const char *source, ParamListInfo params)
 {
 	MlcRecording *recording = run->load.recording;
 	PlannedStmt *plan;
 	MlcEffects	effects;
 	int64		began;
-	const char *refusal;
+	const MlcReason *refusal;
 
 	recording->conditions = mlc_conditions_create(recording->context);
 	mlc_miss_judge(query);
@@ -118,7 +118,7 @@ execute(DryRun *run, Query *query, const char *source, ParamListInfo params)
 	mlc_tuples_begin(&run->rows, run->query->tupDesc);
 	ExecutorRun(run->query, ForwardScanDirection, 0 MLC_RUN_ONCE);
 	if (ExecutorCheckPerms_hook != NULL && recording->observed->inner_relations != NIL)
-		mlc_recording_refuse(MLC_AUDITED);
+		mlc_recording_refuse(MLC_WHY_AUDITED);
 	run->load.open_ended = recording->runs_code;
 	refusal = mlc_entry_store(&run->load, run->rows.data, run->rows.len);
 	if (refusal == NULL)
@@ -130,20 +130,21 @@ execute(DryRun *run, Query *query, const char *source, ParamListInfo params)
 }
 
 /* Why the statement would not even be looked up, or NULL. */
-static const char *
+static const MlcReason *
 bypass_reason(const Query *query)
 {
 	if (!mlc_result_cache)
-		return "mlcache.result_cache is off.";
+		return mlc_reason(MLC_WHY_RESULT_CACHE_OFF);
 	if (IsolationIsSerializable())
-		return "Its transaction is SERIALIZABLE.";
-	return mlc_results_is_candidate(query) ? NULL : "It reads no table.";
+		return mlc_reason(MLC_WHY_SERIALIZABLE);
+	return mlc_results_is_candidate(query) ? NULL : mlc_reason(MLC_WHY_NO_TABLE);
 }
 
 static List *
-describe_refusal(const char *reason)
+describe_refusal(const MlcReason *reason)
 {
-	return list_make2(psprintf("Not cached: %s", reason), psprintf("Cure: %s", mlc_reasons_cure(reason)));
+	return list_make2(psprintf("Not cached: %s", reason->message),
+					  psprintf("Cure: %s", mlc_reason_cure(reason->code)));
 }
 
 static List *
@@ -170,9 +171,9 @@ static List *
 explain(Query *query, const char *source, ParamListInfo params)
 {
 	const MlcHash128 no_key = {0};
-	const char *bypass = bypass_reason(query);
+	const MlcReason *bypass = bypass_reason(query);
 	DryRun		run = {.receiver = *None_Receiver};
-	const char *refusal;
+	const MlcReason *refusal;
 	List	   *lines;
 
 	if (bypass != NULL)

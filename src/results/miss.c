@@ -72,18 +72,18 @@ MlcStatementLoad *mlc_loading = NULL;
 static bool
 judge_node(Node *node, void *arg)
 {
-	const char *reason;
+	const MlcReason *reason;
 
 	if (node == NULL)
 		return false;
 	if (IsA(node, Query))
 		return query_tree_walker((Query *) node, judge_node, NULL, QTW_IGNORE_JOINALIASES | QTW_EXAMINE_SORTGROUP);
 	if ((reason = mlc_opaque_distrust_node(node)) != NULL && !MLC_FAULT_SKIP("results-libraries"))
-		mlc_recording_refuse("%s", reason);
+		mlc_recording_refuse_for(reason);
 
 	/* The number of an anonymous row type means another type in each session. */
 	if (IsA(node, Param) && ((Param *) node)->paramkind == PARAM_EXTERN && get_typtype(exprType(node)) == TYPTYPE_PSEUDO)
-		mlc_recording_refuse("It has a parameter of a pseudo-type.");
+		mlc_recording_refuse(MLC_WHY_PSEUDO_PARAMETER);
 	return expression_tree_walker(node, judge_node, NULL);
 }
 
@@ -93,7 +93,7 @@ judge_columns(const Query *query)
 	foreach_ptr(TargetEntry, target, query->targetList)
 	{
 		if (!target->resjunk && get_typtype(exprType((Node *) target->expr)) == TYPTYPE_PSEUDO && !MLC_FAULT_SKIP("results-records"))
-			mlc_recording_refuse("It returns a pseudo-type, such as an anonymous record.");
+			mlc_recording_refuse(MLC_WHY_PSEUDO_RESULT);
 	}
 }
 
@@ -108,7 +108,7 @@ mlc_miss_judge(Query *query)
 /* ---- the calls ---- */
 
 static void
-end(const char *refusal)
+end(const MlcReason *refusal)
 {
 	MlcStatementLoad *load = mlc_loading;
 
@@ -136,7 +136,7 @@ suspend(MlcStatementLoad *load)
 	load->spent_ns += mlc_clock_ns();
 	load->active = false;
 	if (mlc_recording != recording || recording->outer != NULL)
-		recording->refusal = "It ran beside a recording.";
+		recording->refusal = mlc_reason(MLC_WHY_BESIDE_RECORDING);
 	if (recording->refusal)
 		end(recording->refusal);
 	else
@@ -152,7 +152,7 @@ mlc_miss_interrupt(void)
 	if (load == NULL || load->active)
 		return;
 	if (load->entry.recording->refusal == NULL)
-		load->entry.recording->refusal = "Its client has not fetched all its rows in one go.";
+		load->entry.recording->refusal = mlc_reason(MLC_WHY_PARTLY_FETCHED);
 	resume(load);
 	(void) suspend(load);
 }
@@ -213,7 +213,7 @@ mlc_miss_other_statement(const PlannedStmt *stmt)
 	if (mlc_loading == NULL)
 		return;
 	if (ExecutorCheckPerms_hook != NULL && stmt->relationOids != NIL)
-		mlc_recording_refuse(MLC_AUDITED);
+		mlc_recording_refuse(MLC_WHY_AUDITED);
 	mlc_loading->entry.open_ended = true;
 }
 
@@ -273,11 +273,11 @@ pass_row(TupleTableSlot *slot, DestReceiver *self)
 	began = is_timed ? mlc_clock_ns() : 0;
 	old = MemoryContextSwitchTo(GetPerTupleMemoryContext(load->query->estate));
 	if (!mlc_tuples_append(&load->rows, slot, mlc_l1_largest_stamped()))
-		mlc_recording_refuse(MLC_TOO_LARGE);
+		mlc_recording_refuse(MLC_WHY_TOO_LARGE);
 	MemoryContextSwitchTo(old);
 	wants_more = load->client->receiveSlot(slot, load->client);
 	if (!wants_more)
-		mlc_recording_refuse("Its client has gone.");
+		mlc_recording_refuse(MLC_WHY_CLIENT_GONE);
 	if (is_timed)
 	{
 		int64		time = mlc_clock_ns() - began;
@@ -393,7 +393,7 @@ store(MlcStatementLoad *load)
 	bool		locks_more = add_relations(load, stmt);
 	MlcTuples  *rows = (MlcTuples *) load->rows.data;
 	uint64		fills = mlc_shapes_sum(load->shape, MLC_SHAPE_FILLS);
-	const char *refusal;
+	const MlcReason *refusal;
 	bool		will_hit;
 
 	load->spent_ns += mlc_clock_ns();

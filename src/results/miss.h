@@ -14,8 +14,6 @@
 #include "record/effects.h"
 #include "results/shapes.h"
 
-#define MLC_AUDITED "Its functions read tables, and an extension such as pgaudit observes that."
-
 /* Shows a client's query to the innermost recording, which may refuse it. */
 extern void mlc_miss_judge(Query *query);
 

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * results/reasons.h
- *	  Says why an entry was of no use, and what cures each reason for a miss.
+ *	  Says why an entry was of no use.
  *
  *-------------------------------------------------------------------------
  */
@@ -10,6 +10,7 @@
 
 #include "postgres.h"
 
+#include "base/reason.h"
 #include "model/readtag.h"
 #include "nodes/pg_list.h"
 
@@ -35,9 +36,6 @@ typedef enum MlcEntryState
 #define mlc_entry_is_own_view(state) ((state) >= MLC_ENTRY_OWN_WRITES)
 
 /* For an entry that is not good, with the tags that may be to blame and the Oids of its relations.  In the current context. */
-extern const char *mlc_reasons_of_entry(MlcEntryState state, const MlcReadTag *tags, int ntags, List *relations);
-
-/* What to do about any reason, also about the refusal of a recording. */
-extern const char *mlc_reasons_cure(const char *reason);
+extern const MlcReason *mlc_reasons_of_entry(MlcEntryState state, const MlcReadTag *tags, int ntags, List *relations);
 
 #endif							/* MLC_RESULTS_REASONS_H */

@@ -261,7 +261,7 @@ mlc_shapes_awake(uint64 hash, uint64 query_id, MlcText text)
 /* ---- reasons ---- */
 
 static void
-note_reason(MlcShape *shape, const char *reason, bool refusal)
+note_reason(MlcShape *shape, const MlcReason *reason, bool refusal)
 {
 	if (!LWLockConditionalAcquire(lock_of(shape), LW_EXCLUSIVE))
 		return;
@@ -447,7 +447,7 @@ mlc_shapes_hit(MlcShape *shape, bool plans, int64 nanoseconds)
 }
 
 void
-mlc_shapes_loaded(MlcShape *shape, const char *refusal)
+mlc_shapes_loaded(MlcShape *shape, const MlcReason *refusal)
 {
 	Assert(latest.seen != NULL);
 	if (refusal != NULL)

@@ -68,8 +68,8 @@ extern void mlc_shapes_starting(const void *query);
 extern void mlc_shapes_ran(void);
 extern void mlc_shapes_forget_run(void);
 
-/* Counts a load.  "refusal" is NULL if it was stored, and else a sentence without values of rows. */
-extern void mlc_shapes_loaded(MlcShape *shape, const char *refusal);
+/* Counts a load.  "refusal" is NULL if it was stored. */
+extern void mlc_shapes_loaded(MlcShape *shape, const MlcReason *refusal);
 
 extern void mlc_shapes_count(MlcShape *shape, MlcShapeCounter counter, int64 amount);
 extern uint64 mlc_shapes_sum(MlcShape *shape, MlcShapeCounter counter);

@@ -35,6 +35,7 @@ typedef struct SplitSearch
 	const MlcLookup *lookup;
 	StringInfoData names;
 	int			named;
+	MlcReasonCode first;		/* the first part decides the cure */
 } SplitSearch;
 
 static uint16 *known;
@@ -77,8 +78,10 @@ is_new(const SplitSearch *search, const char *part, uint64 value)
 }
 
 static void
-blame(SplitSearch *search, const char *part)
+blame(SplitSearch *search, MlcReasonCode code, const char *part)
 {
+	if (search->named == 0)
+		search->first = code;
 	appendStringInfo(&search->names, "%s%s", search->named++ > 0 ? " and " : "", part);
 }
 
@@ -93,7 +96,7 @@ search_parameters(SplitSearch *search, ParamListInfo params)
 
 		get_typlenbyval(param->ptype, &len, &by_value);
 		if (is_new(search, "$", param->isnull ? 0 : datum_image_hash(param->value, by_value, len)))
-			blame(search, psprintf("parameter $%d", i + 1));
+			blame(search, MLC_WHY_NEW_VALUES, psprintf("parameter $%d", i + 1));
 	}
 }
 
@@ -150,7 +153,8 @@ search_literals(Node *node, void *arg)
 	location = exprLocation(IsA(node, Const) ? node : (Node *) ((ArrayExpr *) node)->elements);
 	(void) hash_literals(node, &hash);
 	if (location >= 0 && hash != 0 && is_new(search, "?", hash))
-		blame(search, psprintf("the literal after \"%s\"", words_before(search->lookup, location)));
+		blame(search, MLC_WHY_NEW_VALUES,
+			  psprintf("the literal after \"%s\"", words_before(search->lookup, location)));
 	return false;
 }
 
@@ -158,10 +162,10 @@ static void
 search_setting(SplitSearch *search, const char *name)
 {
 	if (is_new(search, name, hash_text(mlc_scope_setting(name))))
-		blame(search, psprintf("the setting \"%s\"", name));
+		blame(search, MLC_WHY_NEW_SETTING, psprintf("the setting \"%s\"", name));
 }
 
-const char *
+const MlcReason *
 mlc_split_reason(uint64 shape, const MlcLookup *lookup)
 {
 	SplitSearch search = {.shape = shape,.lookup = lookup};
@@ -179,10 +183,10 @@ mlc_split_reason(uint64 shape, const MlcLookup *lookup)
 	for (int i = 0; defined && i < defined->count; i++)
 		search_setting(&search, defined->all[i]->name);
 	if (is_new(&search, "(login)", GetSessionUserId()))
-		blame(&search, "the login role");
+		blame(&search, MLC_WHY_NEW_LOGIN, "the login role");
 	if (is_first)
-		return "It had not been sent before.";
+		return mlc_reason(MLC_WHY_FIRST_SENT);
 	if (search.named > 0)
-		return psprintf("It comes with new values of %s.", search.names.data);
-	return has_new_text ? "It had not been sent with this text for these tables." : "It had not been sent with this combination of values.";
+		return mlc_reason(search.first, search.names.data);
+	return mlc_reason(has_new_text ? MLC_WHY_NEW_TEXT : MLC_WHY_NEW_COMBINATION);
 }

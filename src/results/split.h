@@ -10,6 +10,7 @@
 
 #include "postgres.h"
 
+#include "base/reason.h"
 #include "results/key.h"
 
 /* A client's statement as it is looked up. */
@@ -25,7 +26,7 @@ typedef struct MlcLookup
 /* From _PG_init only. */
 extern void mlc_split_init(void);
 
-/* Why the key is new to the shape with this number: a sentence without values, in the current context. */
-extern const char *mlc_split_reason(uint64 shape, const MlcLookup *lookup);
+/* Why the key is new to the shape with this number, in the current context. */
+extern const MlcReason *mlc_split_reason(uint64 shape, const MlcLookup *lookup);
 
 #endif							/* MLC_RESULTS_SPLIT_H */

@@ -29,25 +29,26 @@ heaviest(const MlcTally *tally, bool refusal)
 }
 
 static int
-place_of(MlcTally *tally, const char *reason)
+place_of(MlcTally *tally, const MlcReason *reason)
 {
-	int			len = pg_mbcliplen(reason, (int) strlen(reason), MLC_REASON_SIZE - 1);
+	int			len = pg_mbcliplen(reason->message, (int) strlen(reason->message), MLC_REASON_SIZE - 1);
 	int			lightest = 0;
 
 	for (int i = 0; i < MLC_TALLY_REASONS; i++)
 	{
-		if (strncmp(tally->reasons[i], reason, len) == 0 && tally->reasons[i][len] == '\0')
+		if (strncmp(tally->reasons[i], reason->message, len) == 0 && tally->reasons[i][len] == '\0')
 			return i;
 		if (tally->weights[i] < tally->weights[lightest])
 			lightest = i;
 	}
-	strlcpy(tally->reasons[lightest], reason, len + 1);
+	strlcpy(tally->reasons[lightest], reason->message, len + 1);
+	tally->codes[lightest] = reason->code;
 	tally->weights[lightest] = 0;
 	return lightest;
 }
 
 void
-mlc_tally_add(MlcTally *tally, const char *reason, bool refusal)
+mlc_tally_add(MlcTally *tally, const MlcReason *reason, bool refusal)
 {
 	int			place = reason ? place_of(tally, reason) : heaviest(tally, refusal);
 
@@ -60,11 +61,11 @@ mlc_tally_add(MlcTally *tally, const char *reason, bool refusal)
 	tally->last = place;
 }
 
-const char *
+int
 mlc_tally_main(const MlcTally *tally, bool has_stored)
 {
 	int			refusal = heaviest(tally, true);
 	int			other = Max(heaviest(tally, false), 0);
 
-	return tally->reasons[refusal >= 0 && (!has_stored || tally->weights[refusal] > tally->weights[other]) ? refusal : other];
+	return refusal >= 0 && (!has_stored || tally->weights[refusal] > tally->weights[other]) ? refusal : other;
 }

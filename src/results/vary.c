@@ -248,7 +248,7 @@ overrides(const MlcObserved *observed, List *names)
 	return false;
 }
 
-const char *
+const MlcReason *
 mlc_vary_of_load(MlcVary *vary, const MlcRecording *recording, MlcHash128 key)
 {
 	MlcValues  *values = &recording->observed->values;
@@ -266,6 +266,6 @@ mlc_vary_of_load(MlcVary *vary, const MlcRecording *recording, MlcHash128 key)
 	if ((values->clocks == NIL && values->passed == NIL) || recording->has_ttl)
 		return NULL;
 	if (overrides(recording->observed, NIL))
-		return "It reads the clock, and calls a function that sets a time zone or a format.";
-	return values->clocks == NIL || put_clock(&vary->clock, values->clocks) ? NULL : "It reads the clock in an expression that raises an error.";
+		return mlc_reason(MLC_WHY_CLOCK_AND_ZONE);
+	return values->clocks == NIL || put_clock(&vary->clock, values->clocks) ? NULL : mlc_reason(MLC_WHY_CLOCK_ERROR);
 }

@@ -26,7 +26,7 @@ typedef struct MlcVary
 } MlcVary;
 
 /* Fills it in the current context, for the innermost recording.  Returns why that cannot be stored, or NULL. */
-extern const char *mlc_vary_of_load(MlcVary *vary, const MlcRecording *recording, MlcHash128 key);
+extern const MlcReason *mlc_vary_of_load(MlcVary *vary, const MlcRecording *recording, MlcHash128 key);
 
 /* Makes vary->list a row of lists that an empty one ends, with some of these earlier ones or NULL. */
 extern void mlc_vary_add_lists(MlcVary *vary, const char *earlier);

@@ -358,20 +358,20 @@ mlc_opaque_is_pure(Oid function)
 static bool
 distrusts(Oid function, void *arg)
 {
-	return (*(const char **) arg = mlc_opaque_distrust(function)) != NULL;
+	return (*(const MlcReason **) arg = mlc_opaque_distrust(function)) != NULL;
 }
 
-static const char *
+static const MlcReason *
 distrust_any(List *functions)
 {
-	const char *reason = NULL;
+	const MlcReason *reason = NULL;
 
 	for (int i = 0; reason == NULL && i < list_length(functions); i++)
 		reason = mlc_opaque_distrust(list_nth_oid(functions, i));
 	return reason;
 }
 
-const char *
+const MlcReason *
 mlc_opaque_distrust(Oid function)
 {
 	HeapTuple	tuple = function >= FirstNormalObjectId ? find_opaque(function) : NULL;
@@ -389,12 +389,12 @@ mlc_opaque_distrust(Oid function)
 		return NULL;
 	library = library_of(tuple);
 	if (form->prolang != ClanguageId || takes(form, REGCLASSOID) || mlc_glob_match_any(JUDGED_LIBRARIES " mlcache", library))
-		return psprintf("It calls %s(), a function in C whose reads cannot be followed.", NameStr(form->proname));
-	return psprintf("mlcache.trusted_libraries lacks \"%s\", the library of %s().", library, NameStr(form->proname));
+		return mlc_reason(MLC_WHY_C_FUNCTION, NameStr(form->proname));
+	return mlc_reason(MLC_WHY_UNTRUSTED_LIBRARY, library, NameStr(form->proname));
 }
 
 /* Built-in functions such as to_json() and array_position() call these, and no tree shows it. */
-static const char *
+static const MlcReason *
 distrust_type(Oid type, bool with_input)
 {
 	List	   *parts = type >= FirstNormalObjectId ? mlc_type_parts(type).types : NIL;
@@ -416,26 +416,26 @@ distrust_type(Oid type, bool with_input)
 	return distrust_any(functions);
 }
 
-const char *
+const MlcReason *
 mlc_opaque_distrust_type(Oid type)
 {
 	return distrust_type(type, true);
 }
 
-static const char *
+static const MlcReason *
 distrust_columns(List *types)
 {
-	const char *reason = NULL;
+	const MlcReason *reason = NULL;
 
 	for (int i = 0; reason == NULL && i < list_length(types); i++)
 		reason = distrust_type(list_nth_oid(types, i), true);
 	return reason;
 }
 
-const char *
+const MlcReason *
 mlc_opaque_distrust_node(Node *node)
 {
-	const char *reason = NULL;
+	const MlcReason *reason = NULL;
 
 	if (check_functions_in_node(node, distrusts, (void *) &reason))
 		return reason;

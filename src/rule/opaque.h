@@ -11,6 +11,7 @@
 #include "postgres.h"
 
 #include "access/htup.h"
+#include "base/reason.h"
 #include "nodes/nodes.h"
 
 /* What a result may depend on besides rows and formats; a bit mask. */
@@ -64,12 +65,12 @@ extern Oid	mlc_opaque_hidden_table(Oid function);
 #define MLC_OPAQUE_HIDDEN_TABLE "spatial_ref_sys"
 
 /*
- * If C that is not trusted may run, a sentence that says so; otherwise NULL.  For a function or an aggregate;
+ * If C that is not trusted may run, a reason that says so; otherwise NULL.  For a function or an aggregate;
  * for the input, output and comparisons of a type; and for one node of a tree, without its operands.
  */
-extern const char *mlc_opaque_distrust(Oid function);
-extern const char *mlc_opaque_distrust_type(Oid type);
-extern const char *mlc_opaque_distrust_node(Node *node);
+extern const MlcReason *mlc_opaque_distrust(Oid function);
+extern const MlcReason *mlc_opaque_distrust_type(Oid type);
+extern const MlcReason *mlc_opaque_distrust_node(Node *node);
 
 /* The MLC_SEES_ bits of the built-in function, or the keyword, with this name. */
 extern int	mlc_opaque_sees(const char *name);

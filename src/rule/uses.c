@@ -58,7 +58,6 @@
 #include "utils/varlena.h"
 
 #define WHOLE_ROW (0 - FirstLowInvalidHeapAttributeNumber)
-#define READS_SERVER "It calls %s(), which reads catalogs, statistics or the session."
 #define RUNS_QUERY (MLC_SEES_UNKNOWN | MLC_SEES_ANY_TABLE)
 
 /* Where in the query the walk stands. */
@@ -102,12 +101,12 @@ digest(UseScope *scope, const void *bytes, size_t len)
 	scope->uses->digest = hash_bytes_extended(bytes, (int) len, scope->uses->digest);
 }
 
-/* The format takes the name of a function. */
+/* The reason takes the name of a function. */
 static void
-note_obstacle(UseScope *scope, const char *format, const char *name)
+note_obstacle(UseScope *scope, MlcReasonCode why, const char *name)
 {
 	if (scope->uses->obstacle == NULL)
-		scope->uses->obstacle = psprintf(format, name);
+		scope->uses->obstacle = mlc_reason(why, name);
 }
 
 /* A plan may hold what an immutable function returned earlier, or to another role. */
@@ -115,7 +114,7 @@ static void
 note_mutable(UseScope *scope)
 {
 	if (scope->immutable && !MLC_FAULT_SKIP("uses-immutable"))
-		note_obstacle(scope, "It calls %s(), which is declared IMMUTABLE but reads a table, a setting or the role.",
+		note_obstacle(scope, MLC_WHY_IMMUTABLE_READS,
 					  scope->immutable);
 }
 
@@ -163,7 +162,7 @@ note_setting(UseScope *scope, char *name)
 		note_seen(scope, MLC_SEES_SETTING);
 }
 
-const char *
+MlcReasonCode
 mlc_uses_obstacle(MlcOpaque kind)
 {
 	switch (kind)
@@ -171,25 +170,25 @@ mlc_uses_obstacle(MlcOpaque kind)
 		case MLC_OPAQUE_HARMLESS:
 		case MLC_OPAQUE_UNTRUSTED:
 		case MLC_OPAQUE_INPUT:
-			return NULL;
+			return MLC_WHY_NONE;
 		case MLC_OPAQUE_CLOCK:
-			return "It reads the clock through %s().";
+			return MLC_WHY_CLOCK_FUNCTION;
 		case MLC_OPAQUE_SEQUENCE:
-			return "It uses a sequence through %s().";
+			return MLC_WHY_USES_SEQUENCE;
 		case MLC_OPAQUE_SETS_SETTING:
 		case MLC_OPAQUE_ACTS:
-			return "It calls %s(), which a hit would skip.";
+			return MLC_WHY_CALLS_EFFECT;
 		case MLC_OPAQUE_VOLATILE:
-			return "It calls the volatile function %s().";
+			return MLC_WHY_VOLATILE;
 		case MLC_OPAQUE_GETS_SETTING:
 		case MLC_OPAQUE_SERVER:
-			return READS_SERVER;
+			return MLC_WHY_READS_SERVER;
 		case MLC_OPAQUE_UNLISTED:
-			return "It calls %s(), a built-in function that mlcache does not know.";
+			return MLC_WHY_UNLISTED_FUNCTION;
 		case MLC_OPAQUE_UNKNOWN:
 			break;
 	}
-	return "It calls %s(), a function in C whose reads cannot be followed.";
+	return MLC_WHY_C_FUNCTION;
 }
 
 /* Notes what a function depends on that is built in or written in C. */
@@ -301,10 +300,10 @@ note_type(UseScope *scope, Oid type)
 	MlcTypeParts parts = mlc_type_parts(type);
 
 	if (parts.naming != NIL)
-		note_obstacle(scope, "It has a value of type %s, whose text changes with the catalogs.",
+		note_obstacle(scope, MLC_WHY_NAMING_TYPE,
 					  format_type_be(linitial_oid(parts.naming)));
 	if (parts.temporary)
-		note_obstacle(scope, "It has a value of the temporary type %s.", format_type_be(type));
+		note_obstacle(scope, MLC_WHY_TEMPORARY_TYPE, format_type_be(type));
 	scope->uses->naming = list_concat_unique_oid(scope->uses->naming, parts.naming);
 	scope->uses->row_types = list_concat_unique_oid(scope->uses->row_types, parts.relations);
 	return parts.time;
@@ -681,7 +680,7 @@ use_mentioned_word(UseScope *scope, const char *word)
 	else if (strstr(word, "_user") || strstr(word, "_role"))
 		note_seen(scope, mlc_opaque_sees(word));
 	if (mlc_glob_match_any("system_user current_schema current_catalog", word))
-		note_obstacle(scope, READS_SERVER, word);
+		note_obstacle(scope, MLC_WHY_READS_SERVER, word);
 	else if (mlc_glob_match_any("current_date current_time current_timestamp localtime localtimestamp", word))
 	{
 		scope->uses->clock = word;
@@ -800,7 +799,7 @@ enter_body(UseScope *scope, HeapTuple tuple, const char *body)
 	char	   *modes;
 
 	if (!is_sql)
-		note_obstacle(scope, "It calls %s(), whose language cannot be seen into.", NameStr(form->proname));
+		note_obstacle(scope, MLC_WHY_LANGUAGE, NameStr(form->proname));
 	if (form->provolatile == PROVOLATILE_IMMUTABLE)
 		scope->immutable = NameStr(form->proname);
 	if (walk_stored(scope, PROCOID, tuple, Anum_pg_proc_prosqlbody))
@@ -891,7 +890,7 @@ use_function(UseScope *scope, Oid function, bool needs_right)
 	else if (scope->body && form->prolang != ClanguageId && form->prolang != INTERNALlanguageId && form->prokind == PROKIND_FUNCTION)
 		scope->body->has_text |= holds_text(form->prorettype);
 	if (isTempNamespace(form->pronamespace))
-		note_obstacle(scope, "It calls the temporary function %s().", NameStr(form->proname));
+		note_obstacle(scope, MLC_WHY_TEMPORARY_FUNCTION, NameStr(form->proname));
 
 	/* Everybody may call a built-in function that has no privileges listed. */
 	if (function < FirstNormalObjectId && heap_attisnull(tuple, Anum_pg_proc_proacl, NULL))
@@ -947,7 +946,7 @@ use_value(UseScope *scope, SQLValueFunctionOp op)
 	else if (op == SVFOP_CURRENT_ROLE || op == SVFOP_CURRENT_USER || op == SVFOP_USER)
 		note_seen(scope, MLC_SEES_ROLE);
 	else if (op == SVFOP_CURRENT_SCHEMA || op == SVFOP_CURRENT_CATALOG)
-		note_obstacle(scope, READS_SERVER, op == SVFOP_CURRENT_SCHEMA ? "current_schema" : "current_catalog");
+		note_obstacle(scope, MLC_WHY_READS_SERVER, op == SVFOP_CURRENT_SCHEMA ? "current_schema" : "current_catalog");
 	else
 	{
 		scope->uses->clock = op == SVFOP_CURRENT_DATE ? "current_date" : "the current time";
@@ -1035,7 +1034,7 @@ use_node(UseScope *scope, Node *node)
 	if (IsA(node, SQLValueFunction))
 		use_value(scope, ((SQLValueFunction *) node)->op);
 	else if (IsA(node, TableSampleClause))
-		note_obstacle(scope, "It reads a sample of a table with %s.", "TABLESAMPLE");
+		note_obstacle(scope, MLC_WHY_TABLESAMPLE, NULL);
 	else if (IsA(node, RangeTblFunction))
 		note_columns(scope, ((RangeTblFunction *) node)->funcexpr, ((RangeTblFunction *) node)->funccoltypes);
 	else if (IsA(node, TableFunc))

@@ -55,8 +55,8 @@ typedef struct MlcUses
 								 * text, which may be "now" */
 	bool		outdated;		/* this session may have compiled a body with
 								 * a former type of a column */
-	const char *obstacle;		/* a sentence on what it does that no
-								 * recording can follow, or NULL */
+	const MlcReason *obstacle;	/* what it does that no recording can follow,
+								 * or NULL */
 } MlcUses;
 
 /*
@@ -82,8 +82,8 @@ extern bool mlc_uses_tell_reads(Oid function, List **relids);
  */
 extern bool mlc_uses_add_node(MlcUses *uses, Node *node, ParamListInfo params);
 
-/* A format for a function's name that says why a call of this kind may not be cached, or NULL. */
-extern const char *mlc_uses_obstacle(MlcOpaque kind);
+/* Why a call of this kind may not be cached, or MLC_WHY_NONE.  It takes the function's name. */
+extern MlcReasonCode mlc_uses_obstacle(MlcOpaque kind);
 
 /* Does this built-in function give a time without a date the offset that its zone has today? */
 extern bool mlc_uses_needs_today(Form_pg_proc form);

@@ -61,7 +61,7 @@ Datum
 mlc_sql_explain_reads(PG_FUNCTION_ARGS)
 {
 	List	   *verdict;
-	const char *refusal;
+	const MlcReason *refusal;
 	MlcQueryCall call = {0};
 	MlcTrace   *trace;
 
@@ -73,7 +73,7 @@ mlc_sql_explain_reads(PG_FUNCTION_ARGS)
 	trace = mlc_trace_create(call.text);
 	verdict = call.ttl > 0 ? NIL : mlc_explain_statement(call.text, call.nparams, call.params, trace);
 	if (verdict == NIL && (refusal = mlc_recorded_explain(&call, trace)) != NULL)
-		verdict = list_make1(psprintf("Not cached: %s", refusal));
+		verdict = list_make1(psprintf("Not cached: %s", refusal->message));
 	foreach_ptr(MlcTraceLine, line, mlc_trace_lines(trace))
 		put_line((ReturnSetInfo *) fcinfo->resultinfo, line);
 	foreach_ptr(char, sentence, verdict)

@@ -156,7 +156,7 @@ open_recording(const MlcNamedLoad *load, List *scope, bool has_ttl, const char *
 	recording->named = named;
 	recording->has_ttl = has_ttl;
 	if (recording->refusal == NULL && statement_reads_tables())
-		recording->refusal = "It was begun in a statement that reads a table.";
+		recording->refusal = mlc_reason(MLC_WHY_BEGUN_IN_READ);
 }
 
 /*
@@ -201,7 +201,7 @@ surrogate_keys(const char *key)
 
 /* The row of end_recording(). */
 static Datum
-answer(FunctionCallInfo fcinfo, const char *key, bool page, const char *why)
+answer(FunctionCallInfo fcinfo, const char *key, bool page, const MlcReason *why)
 {
 	Datum		values[] = {BoolGetDatum(why == NULL), 0, 0, 0};
 	bool		nulls[] = {false, why != NULL, why != NULL || !page, why == NULL};
@@ -210,7 +210,7 @@ answer(FunctionCallInfo fcinfo, const char *key, bool page, const char *why)
 	if (get_call_result_type(fcinfo, NULL, &desc) != TYPEFUNC_COMPOSITE)
 		elog(ERROR, "return type must be a row type");
 	if (why)
-		values[3] = CStringGetTextDatum(why);
+		values[3] = CStringGetTextDatum(why->message);
 	else
 		values[1] = CStringGetTextDatum(mlc_named_flushed_version());
 	if (!nulls[2])
@@ -229,7 +229,7 @@ mlc_sql_end_recording(PG_FUNCTION_ARGS)
 	uint8		bytes[MLC_READ_KEY_LEN];
 	const char *ns = mlc_named_parse_key(key, bytes);
 	MlcRecording *recording;
-	const char *why;
+	const MlcReason *why;
 	bool		page;
 
 	if (ns == NULL)
@@ -244,16 +244,14 @@ mlc_sql_end_recording(PG_FUNCTION_ARGS)
 				 errhint("Pass what mlc_get has answered with the lease.")));
 	recording = find_recording(bytes);
 	if (recording == NULL)
-		return answer(fcinfo, key, false,
-					  "No recording of this key is open. It has ended with its transaction or savepoint,"
-					  " or the key was made for another role, name or scope.");
+		return answer(fcinfo, key, false, mlc_reason(MLC_WHY_NOT_RECORDING));
 	page = recording->named->page;
 	if (PG_ARGISNULL(3) || !PG_GETARG_BOOL(3))
-		why = "It was not to be kept.";
+		why = mlc_reason(MLC_WHY_NOT_KEPT);
 	else
 	{
 		/* The role comes first, and counts as it was at the beginning. */
-		why = recording->refusal ? pstrdup(recording->refusal) : mlc_scope_why(list_copy_tail(recording->scope, 1));
+		why = recording->refusal ? mlc_reason_copy(CurrentMemoryContext, recording->refusal) : mlc_scope_why(list_copy_tail(recording->scope, 1));
 		why = mlc_named_register(recording->named, recording, why, ns, used, applied);
 	}
 	mlc_recording_end(recording);

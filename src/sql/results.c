@@ -28,6 +28,7 @@
 #include "utils/tuplestore.h"
 
 PG_FUNCTION_INFO_V1(mlc_sql_cache_results);
+PG_FUNCTION_INFO_V1(mlc_stat_get_misses);
 PG_FUNCTION_INFO_V1(mlc_stat_get_results);
 PG_FUNCTION_INFO_V1(mlc_stat_get_result_totals);
 
@@ -80,6 +81,47 @@ put_counts(Datum *values, const uint64 *counts)
 		values[i] = i == MLC_SHAPE_SAVED || i >= MLC_SHAPE_RECHECKING ? Float8GetDatum((double) counts[i] / 1e6) : Int64GetDatum((int64) counts[i]);
 }
 
+/* The time of all runs without a hit, estimated from those that were timed. */
+static double
+missed_ms(const MlcShapeName *name, const uint64 *counts)
+{
+	double		runs = (double) (counts[MLC_SHAPE_MISSES] + counts[MLC_SHAPE_SKIPPED]);
+
+	return runs * name->timed_ns / Max(name->timed_runs, 1) / 1e6;
+}
+
+/* mlcache.stat_get_misses() */
+Datum
+mlc_stat_get_misses(PG_FUNCTION_ARGS)
+{
+	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
+	uint64		counts[MLC_SHAPE_COUNTERS];
+	MlcShapeName name;
+
+	InitMaterializedSRF(fcinfo, 0);
+	mlc_segment_require();
+	for (int cursor = 0; mlc_shapes_next(&cursor, &name, counts);)
+	{
+		int			place = mlc_tally_main(&name.tally, counts[MLC_SHAPE_FILLS] > 0);
+		MlcReasonCode code = name.tally.codes[place];
+		Datum		values[] = {
+			CStringGetTextDatum(name.text),
+			Float8GetDatum(missed_ms(&name, counts)),
+			Int64GetDatum((int64) counts[MLC_SHAPE_HITS]),
+			Int64GetDatum((int64) (counts[MLC_SHAPE_MISSES] + counts[MLC_SHAPE_SKIPPED])),
+			CStringGetTextDatum(name.tally.reasons[place]),
+			CStringGetTextDatum(mlc_reason_cure(code)),
+			BoolGetDatum(mlc_reason_kind(code) == MLC_REASON_HARMLESS)
+		};
+		bool		nulls[lengthof(values)] = {false};
+
+		nulls[4] = nulls[5] = code == MLC_WHY_NONE;
+		if (mlc_queries_may_see(name.role))
+			tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
+	}
+	return (Datum) 0;
+}
+
 /* mlcache.stat_get_shapes(), and stat_get_results() with fewer columns */
 Datum
 mlc_stat_get_results(PG_FUNCTION_ARGS)
@@ -94,13 +136,12 @@ mlc_stat_get_results(PG_FUNCTION_ARGS)
 	{
 		bool		hidden = !mlc_queries_may_see(name.role);
 		const char *last = name.tally.reasons[name.tally.last];
-		const char *reason = mlc_tally_main(&name.tally, counts[MLC_SHAPE_FILLS] > 0);
-		double		runs = (double) (counts[MLC_SHAPE_MISSES] + counts[MLC_SHAPE_SKIPPED]);
+		int			place = mlc_tally_main(&name.tally, counts[MLC_SHAPE_FILLS] > 0);
 		Datum		values[8 + MLC_SHAPE_COUNTERS] = {
 			ObjectIdGetDatum(name.role), ObjectIdGetDatum(MyDatabaseId), Int64GetDatum((int64) name.query_id),
 			CStringGetTextDatum(name.text), CStringGetTextDatum(last),
-			[5 + MLC_SHAPE_COUNTERS] = Float8GetDatum(runs * name.timed_ns / Max(name.timed_runs, 1) / 1e6),
-			CStringGetTextDatum(reason), CStringGetTextDatum(mlc_reasons_cure(reason))
+			[5 + MLC_SHAPE_COUNTERS] = Float8GetDatum(missed_ms(&name, counts)),
+			CStringGetTextDatum(name.tally.reasons[place]), CStringGetTextDatum(mlc_reason_cure(name.tally.codes[place]))
 		};
 		bool		nulls[lengthof(values)] = {false, false, hidden || name.query_id == 0, hidden};
 

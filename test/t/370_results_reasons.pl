@@ -26,17 +26,15 @@ CREATE TABLE item AS SELECT n AS id, 0 AS v FROM generate_series(1, 3) n; ALTER 
 CREATE TABLE other AS SELECT 0 AS w; CREATE TABLE log (); CREATE UNLOGGED TABLE temporary_rows ();
 CREATE TABLE big AS SELECT generate_series(1, 200000) AS n;
 CREATE FUNCTION total() RETURNS bigint STABLE LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT sum(v) FROM item); END';
+CREATE FUNCTION loud() RETURNS int STABLE LANGUAGE plpgsql AS $$BEGIN RAISE LOG 'called'; RETURN 1; END$$;
 SELECT mlcache.cache_results(except_tables => '{log}');
 SQL
-
-my @given;
 
 # Sends the script with # as 1 to 4, and looks at the statement that has a column "it".
 sub misses
 {
 	my ($script, $reason, $cure, $before) = @_;
 
-	push @given, $reason;
 	sql('SELECT mlcache.reset_stats();' . ($before // '') . join('', map { "$script;" =~ s/#/$_/gr } 1 .. 4));
 	like(sql("SELECT main_reason, cure FROM mlcache.stat_results WHERE query ~ 'AS it '"), qr/^\Q$reason\E\|.*\Q$cure/, $reason);
 }
@@ -83,6 +81,7 @@ sub explained { return sql(($_[1] // '') . "SELECT reason FROM mlcache.explain_r
 
 for ([ 'SELECT random() AS it FROM item WHERE id = #', 'It calls the volatile function random().', 'as a parameter' ],
 	[ "SELECT repeat('x', 100000) AS it FROM item", 'Its result is too large for mlcache.l1_size.', 'fewer rows' ],
+	[ 'SELECT loud() AS it FROM other', 'In loud() it raises a message.', 'Remove the RAISE' ],
 	[ "$sum, log", 'It reads "log", which is left out.', 'cache_results' ],
 	[ "$sum, temporary_rows", 'It reads the unlogged table "temporary_rows".', 'SET LOGGED' ],
 	[ 'SELECT v AS it FROM item FOR SHARE', 'It locks rows of "item".', 'FOR UPDATE' ],
@@ -122,19 +121,5 @@ like(sql('SELECT item FROM mlcache.result_payoff'), qr/^saved by hits\nspent by 
 unlike(sql('SELECT cure FROM mlcache.result_payoff'), qr/^None.*\n(?!None)/m, 'those that have a cure come first');
 is(sql('SET ROLE reader; SELECT count(main_reason) + count(cure) FROM mlcache.stat_results WHERE userid = 10'), 0,
 	'the reasons of other roles are hidden');
-
-# A reason that is reworded must take its cure along.
-my $source = join '', map { slurp_file($_) } glob("$FindBin::RealBin/../../src/*/*.[ch]");
-$source =~ s/ cures\[\]\[2\] = (.*?)^\};//ms or die 'the table of cures is not found';
-my @cured = $1 =~ /^\t\{"((?:[^"\\]|\\.)*)"/mg or die 'the table of cures is empty';
-
-sub is_given
-{
-	my ($format) = @_;
-	my $pattern = join '.*', map { quotemeta } split /%s/, $format =~ s/\\//gr, -1;
-
-	return index($source, qq("$format")) >= 0 || grep { /^$pattern$/ } @given;
-}
-is(join("\n", grep { !is_given($_) } @cured), '', 'the reason of each cure stands in the source, or was given above');
 
 done_testing();
