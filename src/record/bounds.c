@@ -17,12 +17,12 @@
 #include "base/list.h"
 #include "catalog/pg_am.h"
 #include "catalog/pg_type.h"
-#include "lib/binaryheap.h"
 #include "miscadmin.h"
 #include "nodes/makefuncs.h"
 #include "nodes/nodeFuncs.h"
 #include "record/bounds.h"
 #include "record/columns.h"
+#include "record/execstate.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
 #include "utils/typcache.h"
@@ -51,19 +51,6 @@ typedef struct BoundDescent
 	List	   *targets;
 	bool		failed;
 } BoundDescent;
-
-/* The children whose rows a node appends or hands on, or NIL. */
-static List *
-members_of(PlanState *node)
-{
-	List	   *members = NIL;
-
-	for (int i = 0; IsA(node, AppendState) && i < ((AppendState *) node)->as_nplans; i++)
-		members = lappend(members, ((AppendState *) node)->appendplans[i]);
-	for (int i = 0; IsA(node, MergeAppendState) && i < ((MergeAppendState *) node)->ms_nplans; i++)
-		members = lappend(members, ((MergeAppendState *) node)->mergeplans[i]);
-	return IsA(node, SubqueryScanState) ? list_make1(((SubqueryScanState *) node)->subplan) : members;
-}
 
 /* ---- the condition ---- */
 
@@ -151,7 +138,7 @@ push_down(PlanState *node, const SortBound *bound, MlcScanLookup lookup)
 	check_stack_depth();
 	if (scan != NULL)
 		scan->bounds = lappend(scan->bounds, sorts_no_later(bound->keys, bound->count));
-	foreach_ptr(PlanState, member, members_of(node))
+	foreach_ptr(PlanState, member, mlc_execstate_members(node))
 		descend(member, IsA(node, SubqueryScanState) ? (int) ((Scan *) node->plan)->scanrelid : OUTER_VAR, bound, lookup);
 	switch (nodeTag(node))
 	{
@@ -218,23 +205,22 @@ column_of(const TupleTableSlot *slot, int side, AttrNumber position)
 
 /* Sort and GatherMerge have the same fields. */
 #define ADD_SORT_KEYS(bound, last, plan) \
-	for (int i = 0; !TupIsNull(last) && i < Min((plan)->numCols, MAX_KEYS); i++) \
+	for (int i = 0; i < Min((plan)->numCols, MAX_KEYS); i++) \
 		add_key(bound, last, column_of(last, OUTER_VAR, (plan)->sortColIdx[i]), (plan)->sortOperators[i], (plan)->collations[i], (plan)->nullsFirst[i])
 
 static void
-add_index_keys(SortBound *bound, ScanState * scan, ScanDirection direction, List *quals)
+add_index_keys(SortBound *bound, PlanState *scan, TupleTableSlot *last, const MlcIndexSearch *search)
 {
-	Relation	index = mlc_columns_index(&scan->ps);
-	TupleTableSlot *last = scan->ss_ScanTupleSlot;
-	bool		backward = ScanDirectionIsBackward(direction);
+	Relation	index = mlc_execstate_index(scan);
+	bool		backward = ScanDirectionIsBackward(search->direction);
 
-	if (index->rd_rel->relam != BTREE_AM_OID || TupIsNull(last))
+	if (index->rd_rel->relam != BTREE_AM_OID)
 		return;
 
 	/* The index may be searched once for each element. */
-	foreach_ptr(ScalarArrayOpExpr, qual, quals)
+	foreach_ptr(ScalarArrayOpExpr, qual, search->key_quals)
 	{
-		if (IsA(qual, ScalarArrayOpExpr) && mlc_columns_variable(linitial(qual->args))->varattno > 1)
+		if (IsA(qual, ScalarArrayOpExpr) && mlc_columns_index_key(linitial(qual->args)) != 1)
 			return;
 	}
 	for (int i = 0; i < Min(IndexRelationGetNumberOfKeyAttributes(index), MAX_KEYS) && index->rd_index->indkey.values[i] > 0; i++)
@@ -253,39 +239,36 @@ add_index_keys(SortBound *bound, ScanState * scan, ScanDirection direction, List
 
 /* Other indexes that search for the nearest rows may be approximate. */
 static void
-add_distance(SortBound *bound, ScanState * scan, List *order)
+add_distance(SortBound *bound, PlanState *scan, TupleTableSlot *last, Expr *distance)
 {
-	Oid			method = mlc_columns_index(&scan->ps)->rd_rel->relam;
+	Oid			method = mlc_execstate_index(scan)->rd_rel->relam;
+	Oid			before = lookup_type_cache(exprType((Node *) distance), TYPECACHE_LT_OPR)->lt_opr;
 
-	if ((method == GIST_AM_OID || method == SPGIST_AM_OID) && !TupIsNull(scan->ss_ScanTupleSlot))
-		add_key(bound, scan->ss_ScanTupleSlot, linitial(order), lookup_type_cache(exprType(linitial(order)), TYPECACHE_LT_OPR)->lt_opr, InvalidOid, false);
+	if ((method == GIST_AM_OID || method == SPGIST_AM_OID) && OidIsValid(before))
+		add_key(bound, last, distance, before, InvalidOid, false);
 }
 
-/* A node that has ended, or has never run, holds no row. */
 static void
 find_keys(PlanState *node, SortBound *bound)
 {
-	GatherMergeState *merge = (GatherMergeState *) node;
+	TupleTableSlot *last = mlc_execstate_last_row(node);
 	Plan	   *plan = node->plan;
+	MlcIndexSearch search = mlc_execstate_index_search(plan);
 
-	if (IsA(node, SortState))
+	if (last == NULL)
+		return;
+	if (IsA(plan, Sort))
 	{
-		ADD_SORT_KEYS(bound, node->ps_ResultTupleSlot, (Sort *) plan);
+		ADD_SORT_KEYS(bound, last, (Sort *) plan);
 	}
-	else if (IsA(node, GatherMergeState) && merge->gm_initialized && !binaryheap_empty(merge->gm_heap))
+	else if (IsA(plan, GatherMerge))
 	{
-		TupleTableSlot *last = merge->gm_slots[DatumGetInt32(binaryheap_first(merge->gm_heap))];
-
 		ADD_SORT_KEYS(bound, last, (GatherMerge *) plan);
 	}
-	else if (IsA(node, IndexScanState) && ((IndexScan *) plan)->indexorderbyorig != NIL)
-		add_distance(bound, (ScanState *) node, ((IndexScan *) plan)->indexorderbyorig);
-	else if (IsA(node, IndexOnlyScanState) && ((IndexOnlyScan *) plan)->indexorderby != NIL)
-		add_distance(bound, (ScanState *) node, ((IndexOnlyScan *) plan)->indexorderby);
-	else if (IsA(node, IndexScanState))
-		add_index_keys(bound, (ScanState *) node, ((IndexScan *) plan)->indexorderdir, ((IndexScan *) plan)->indexqual);
-	else if (IsA(node, IndexOnlyScanState))
-		add_index_keys(bound, (ScanState *) node, ((IndexOnlyScan *) plan)->indexorderdir, ((IndexOnlyScan *) plan)->indexqual);
+	else if (search.distances != NIL)
+		add_distance(bound, node, last, linitial(search.distances));
+	else if (mlc_execstate_index(node) != NULL)
+		add_index_keys(bound, node, last, &search);
 }
 
 void
@@ -303,7 +286,7 @@ mlc_bounds_find(PlanState *node, MlcScanLookup lookup, bool has_workers)
 	/* Go on only to the children that have run once, and here. */
 	if (IsA(node, GatherMergeState) || (IsA(node, GatherState) && has_workers))
 		return;
-	foreach_ptr(PlanState, member, members_of(node))
+	foreach_ptr(PlanState, member, mlc_execstate_members(node))
 		mlc_bounds_find(member, lookup, has_workers);
 	mlc_bounds_find(outerPlanState(node), lookup, has_workers);
 	if (IsA(node, HashJoinState) || MLC_FAULT_SKIP("recheck-once"))

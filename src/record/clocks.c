@@ -22,6 +22,7 @@
 #include "miscadmin.h"
 #include "nodes/nodeFuncs.h"
 #include "record/clocks.h"
+#include "record/execstate.h"
 #include "record/expressions.h"
 #include "record/observed.h"
 #include "utils/lsyscache.h"
@@ -97,16 +98,6 @@ mlc_clocks_is_bound(Expr *expr, ParamListInfo params, MlcClockBound *bound)
 	bound->admits = (strategy < BTEqualStrategyNumber) == (side == 1);
 	bound->type = exprType((Node *) bound->row) == TIMESTAMPTZOID ? TIMESTAMPTZOID : exprType((Node *) bound->clock);
 	return strategy != InvalidStrategy && strategy != BTEqualStrategyNumber;
-}
-
-List *
-mlc_clocks_index_quals(const Plan *plan, bool as_keys)
-{
-	if (IsA(plan, IndexScan))
-		return as_keys ? ((const IndexScan *) plan)->indexqual : ((const IndexScan *) plan)->indexqualorig;
-	if (IsA(plan, BitmapIndexScan))
-		return as_keys ? ((const BitmapIndexScan *) plan)->indexqual : ((const BitmapIndexScan *) plan)->indexqualorig;
-	return IsA(plan, IndexOnlyScan) ? ((const IndexOnlyScan *) plan)->indexqual : NIL;
 }
 
 static bool
@@ -219,7 +210,7 @@ mlc_clocks_find(PlannedStmt *stmt, ParamListInfo params, List **clocks)
 	{
 		search.plan = plan;
 		search.conditions = NIL;
-		foreach_ptr(Expr, qual, mlc_clocks_index_quals(plan, false))
+		foreach_ptr(Expr, qual, mlc_execstate_index_search(plan).quals)
 			find_in_condition(&search, qual, qual, true);
 		foreach_ptr(Expr, qual, is_scan(plan) ? plan->qual : NIL)
 			find_in_condition(&search, qual, qual, false);

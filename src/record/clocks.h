@@ -40,9 +40,6 @@ extern bool mlc_clocks_is_bound(Expr *expr, ParamListInfo params, MlcClockBound 
 /* Is there one anywhere in the expression? */
 extern bool mlc_clocks_has_bound(Expr *expr, ParamListInfo params);
 
-/* As the scan's rows would pass them, or with "as_keys" as the index takes them.  NIL for other nodes. */
-extern List *mlc_clocks_index_quals(const Plan *plan, bool as_keys);
-
 /*
  * Returns an MlcClockBound for each scan that feeds such a comparison, in the current context.  Unless
  * "clocks" is NULL, it gets the node of the clock of each comparison.

@@ -20,6 +20,7 @@
 #include "nodes/makefuncs.h"
 #include "nodes/nodeFuncs.h"
 #include "record/columns.h"
+#include "record/execstate.h"
 #include "utils/rel.h"
 
 /* The positions of a child's output that a node refers to. */
@@ -35,18 +36,6 @@ typedef struct Columns
 	Bitmapset  *read;
 } Columns;
 
-Relation
-mlc_columns_index(PlanState *node)
-{
-	if (IsA(node, IndexScanState))
-		return ((IndexScanState *) node)->iss_RelationDesc;
-	if (IsA(node, IndexOnlyScanState))
-		return ((IndexOnlyScanState *) node)->ioss_RelationDesc;
-	if (IsA(node, BitmapIndexScanState))
-		return ((BitmapIndexScanState *) node)->biss_RelationDesc;
-	return NULL;
-}
-
 Var *
 mlc_columns_variable(Expr *expr)
 {
@@ -55,12 +44,14 @@ mlc_columns_variable(Expr *expr)
 	return IsA(expr, Var) ? (Var *) expr : NULL;
 }
 
-static Expr *
-index_expression(ScanState * scan, const Var *var)
+AttrNumber
+mlc_columns_index_key(Expr *operand)
 {
-	List	   *columns = castNode(IndexOnlyScan, scan->ps.plan)->indextlist;
+	const Var  *var = mlc_columns_variable(operand);
 
-	return list_nth_node(TargetEntry, columns, var->varattno - 1)->expr;
+	if (var == NULL || var->varno != INDEX_VAR)
+		return InvalidAttrNumber;
+	return var->varattno;
 }
 
 AttrNumber
@@ -69,7 +60,7 @@ mlc_columns_resolve(ScanState * scan, Expr *expr)
 	Var		   *var = mlc_columns_variable(expr);
 
 	if (var != NULL && var->varno == INDEX_VAR)
-		var = mlc_columns_variable(index_expression(scan, var));
+		var = mlc_columns_variable(mlc_execstate_index_expression(scan->ps.plan, var));
 	if (var == NULL || var->varattno < 0)
 		return InvalidAttrNumber;
 	return var->varattno;
@@ -85,7 +76,7 @@ as_stored(Node *node, void *scan)
 	if (!IsA(node, Var))
 		return expression_tree_mutator(node, as_stored, scan);
 	if (var->varno == INDEX_VAR)
-		return as_stored((Node *) index_expression(scan, var), scan);
+		return as_stored((Node *) mlc_execstate_index_expression(((ScanState *) scan)->ps.plan, var), scan);
 	return (Node *) makeVar(1, var->varattno, var->vartype, var->vartypmod, var->varcollid, 0);
 }
 
@@ -187,7 +178,7 @@ find_columns(Node *node, void *context)
 	if (!IsA(node, Var))
 		return expression_tree_walker(node, find_columns, context);
 	if (var->varno == INDEX_VAR)
-		return find_columns((Node *) index_expression(columns->scan, var), context);
+		return find_columns((Node *) mlc_execstate_index_expression(columns->scan->ps.plan, var), context);
 	columns->read = bms_add_member(columns->read, MLC_COLUMNS_MEMBER(var->varattno));
 	return false;
 }
@@ -196,7 +187,7 @@ static bool
 find_index_columns(PlanState *node, void *context)
 {
 	Columns    *columns = context;
-	Relation	index = mlc_columns_index(node);
+	Relation	index = mlc_execstate_index(node);
 	bool		expressions = false;
 
 	if (IsA(node, BitmapAndState) || IsA(node, BitmapOrState))
@@ -238,7 +229,7 @@ mlc_columns_deciding(ScanState * scan)
 			find_index_columns(&scan->ps, &columns);
 			break;
 		case T_BitmapHeapScan:
-			find_columns((Node *) ((BitmapHeapScan *) plan)->bitmapqualorig, &columns);
+			find_columns((Node *) mlc_execstate_bitmap_quals(plan), &columns);
 			find_index_columns(outerPlanState(scan), &columns);
 			break;
 		default:

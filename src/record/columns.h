@@ -16,11 +16,11 @@
 /* A column as a member of the sets here. */
 #define MLC_COLUMNS_MEMBER(attno) ((attno) - FirstLowInvalidHeapAttributeNumber)
 
-/* The index that an index scan of any kind reads, or NULL for another node. */
-extern Relation mlc_columns_index(PlanState *node);
-
 /* The variable that an expression is, apart from binary casts, or NULL. */
 extern Var *mlc_columns_variable(Expr *expr);
+
+/* The column of the index that an operand of one of its key quals is, or 0. */
+extern AttrNumber mlc_columns_index_key(Expr *operand);
 
 /* The column of the scanned table that an expression of a scan is, or 0. */
 extern AttrNumber mlc_columns_resolve(ScanState * scan, Expr *expr);

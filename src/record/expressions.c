@@ -13,6 +13,7 @@
 
 #include "base/list.h"
 #include "miscadmin.h"
+#include "record/execstate.h"
 #include "record/expressions.h"
 
 #define VISIT(type, field) ((void) walker((Node *) ((type *) plan)->field, arg))
@@ -20,21 +21,14 @@
 static void
 walk_scan(Plan *plan, bool (*walker) (Node *, void *), void *arg)
 {
+	MlcIndexSearch search = mlc_execstate_index_search(plan);
+
+	(void) walker((Node *) search.quals, arg);
+	(void) walker((Node *) search.distances, arg);
 	switch (nodeTag(plan))
 	{
 		case T_SampleScan:
 			VISIT(SampleScan, tablesample);
-			break;
-		case T_IndexScan:
-			VISIT(IndexScan, indexqualorig);
-			VISIT(IndexScan, indexorderbyorig);
-			break;
-		case T_IndexOnlyScan:
-			VISIT(IndexOnlyScan, indexqual);
-			VISIT(IndexOnlyScan, indexorderby);
-			break;
-		case T_BitmapIndexScan:
-			VISIT(BitmapIndexScan, indexqualorig);
 			break;
 		case T_TidScan:
 			VISIT(TidScan, tidquals);

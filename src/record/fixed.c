@@ -13,7 +13,6 @@
  */
 #include "postgres.h"
 
-#include "access/skey.h"
 #include "access/transam.h"
 #include "access/xact.h"
 #include "analysis/aside.h"
@@ -23,14 +22,13 @@
 #include "base/list.h"
 #include "catalog/pg_proc.h"
 #include "catalog/pg_type.h"
-#include "executor/execExpr.h"
 #include "nodes/makefuncs.h"
 #include "nodes/nodeFuncs.h"
 #include "optimizer/optimizer.h"
 #include "record/columns.h"
 #include "record/defined.h"
+#include "record/execstate.h"
 #include "record/fixed.h"
-#include "record/harmless.h"
 #include "rule/opaque.h"
 #include "utils/datum.h"
 #include "utils/lsyscache.h"
@@ -42,7 +40,7 @@ typedef struct Reduction
 {
 	MlcFixed   *fixed;
 	ScanState  *scan;
-	Expr	   *expr;			/* that is being computed or looked for */
+	Expr	   *expr;			/* that is being computed */
 	Const	   *value;
 	bool		failed;
 } Reduction;
@@ -125,51 +123,10 @@ bind_params(Node *node, void *arg)
 		return NULL;
 	if (!IsA(node, Param))
 		return expression_tree_mutator(node, bind_params, arg);
-	if (mlc_harmless_param(reduction->fixed->estate, (Param *) node, &value, &isnull))
+	if (mlc_execstate_param(reduction->fixed->estate, (Param *) node, &value, &isnull))
 		return (Node *) mlc_values_constant(node, value, isnull);
 	reduction->failed = true;
 	return node;
-}
-
-static bool
-find_among_keys(Reduction *reduction, const IndexRuntimeKeyInfo * keys, int count, bool ready)
-{
-	for (int i = 0; ready && i < count && reduction->value == NULL; i++)
-		if (equal(keys[i].key_expr->expr, reduction->expr))
-			reduction->value = mlc_values_constant((Node *) reduction->expr, keys[i].scan_key->sk_argument, (keys[i].scan_key->sk_flags & SK_ISNULL) != 0);
-	return reduction->value != NULL;
-}
-
-static bool
-find_key(PlanState *node, void *arg)
-{
-	const		IndexScanState *index = (IndexScanState *) node;
-	const		IndexOnlyScanState *only = (IndexOnlyScanState *) node;
-	const		BitmapIndexScanState *bitmap = (BitmapIndexScanState *) node;
-
-	if (IsA(node, IndexScanState))
-		return find_among_keys(arg, index->iss_RuntimeKeys, index->iss_NumRuntimeKeys, index->iss_RuntimeKeysReady);
-	if (IsA(node, IndexOnlyScanState))
-		return find_among_keys(arg, only->ioss_RuntimeKeys, only->ioss_NumRuntimeKeys, only->ioss_RuntimeKeysReady);
-	if (IsA(node, BitmapIndexScanState))
-		return find_among_keys(arg, bitmap->biss_RuntimeKeys, bitmap->biss_NumRuntimeKeys, bitmap->biss_RuntimeKeysReady);
-	return planstate_tree_walker(node, find_key, arg);
-}
-
-/* The handlers of SQL and PL/pgSQL leave their state behind at the first call. */
-static bool
-has_called(ExprState *qual, const Node *call)
-{
-	for (int i = 0; qual != NULL && i < qual->steps_len; i++)
-	{
-		ExprEvalStep *step = &qual->steps[i];
-		ExprEvalOp	op = ExecEvalStepOp(qual, step);
-
-		if (op >= EEOP_FUNCEXPR && op <= EEOP_FUNCEXPR_STRICT_FUSAGE && step->d.func.finfo->fn_extra != NULL &&
-			equal(step->d.func.finfo->fn_expr, call))
-			return true;
-	}
-	return false;
 }
 
 static bool
@@ -183,7 +140,7 @@ has_new_call(Node *node, void *scan)
 {
 	if (node == NULL)
 		return false;
-	if (check_functions_in_node(node, may_be_noticed, NULL) && !has_called(((PlanState *) scan)->qual, node))
+	if (check_functions_in_node(node, may_be_noticed, NULL) && !mlc_execstate_has_called(scan, node))
 		return !MLC_FAULT_SKIP("recheck-uncalled");
 	return expression_tree_walker(node, has_new_call, scan);
 }
@@ -211,7 +168,8 @@ value_of(MlcFixed *fixed, ScanState * scan, Expr *expr)
 	for (int i = 0; i < list_length(fixed->expressions); i++)
 		if (equal(list_nth(fixed->expressions, i), expr))
 			return list_nth(fixed->values, i);
-	if (find_key(&scan->ps, &reduction) || reduction.failed || has_new_call((Node *) expr, scan))
+	reduction.value = mlc_execstate_find_key(&scan->ps, expr);
+	if (reduction.value != NULL || reduction.failed || has_new_call((Node *) expr, scan))
 		return reduction.value;
 
 	reduction.expr = bound;
@@ -325,6 +283,16 @@ mlc_fixed_reduce(MlcFixed *fixed, ScanState * scan, Expr *expr)
 	Node	   *reduced = reduce(mlc_columns_as_stored(scan, (Node *) expr), &reduction);
 
 	return reduction.failed ? NULL : (Expr *) reduced;
+}
+
+Const *
+mlc_fixed_constant(MlcFixed *fixed, ScanState * scan, Expr *expr)
+{
+	Expr	   *reduced = mlc_fixed_reduce(fixed, scan, expr);
+
+	if (reduced == NULL || !IsA(reduced, Const))
+		return NULL;
+	return (Const *) reduced;
 }
 
 static bool

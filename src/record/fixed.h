@@ -37,6 +37,9 @@ extern bool mlc_fixed_is_node(const MlcFixed *fixed, const PlanState *node);
  */
 extern Expr *mlc_fixed_reduce(MlcFixed *fixed, ScanState * scan, Expr *expr);
 
+/* The same, but NULL unless the whole expression becomes one constant. */
+extern Const *mlc_fixed_constant(MlcFixed *fixed, ScanState * scan, Expr *expr);
+
 /* Has it only columns, constants and pure functions? */
 extern bool mlc_fixed_is_pure(MlcFixed *fixed, Expr *expr);
 

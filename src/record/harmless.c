@@ -10,8 +10,8 @@
 #include "postgres.h"
 
 #include "access/transam.h"
-#include "analysis/values.h"
 #include "nodes/nodeFuncs.h"
+#include "record/execstate.h"
 #include "record/expressions.h"
 #include "record/harmless.h"
 #include "utils/lsyscache.h"
@@ -21,28 +21,6 @@ typedef struct HarmSearch
 	EState	   *estate;
 	bool		found;
 } HarmSearch;
-
-bool
-mlc_harmless_param(EState *estate, const Param *param, Datum *value, bool *isnull)
-{
-	ParamExternData workspace;
-	const ParamExternData *given;
-
-	if (param->paramkind == PARAM_EXEC)
-	{
-		ParamExecData *set = &estate->es_param_exec_vals[param->paramid];
-
-		*value = set->value;
-		*isnull = set->isnull;
-		return set->execPlan == NULL;
-	}
-	given = mlc_values_param(param, estate->es_param_list_info, &workspace);
-	if (given == NULL)
-		return false;
-	*value = given->value;
-	*isnull = given->isnull;
-	return true;
-}
 
 static bool
 may_fail(Oid function, void *context)
@@ -61,7 +39,7 @@ is_noticeable(Node *node, void *estate)
 	switch (nodeTag(node))
 	{
 		case T_Param:
-			return !mlc_harmless_param(estate, (Param *) node, &value, &isnull);
+			return !mlc_execstate_param(estate, (Param *) node, &value, &isnull);
 		case T_FuncExpr:
 		case T_OpExpr:
 		case T_ScalarArrayOpExpr:
@@ -118,7 +96,7 @@ is_noticeable_node(PlanState *node, void *context)
 				search.found |= may_fail(get_opcode(((Sort *) node->plan)->sortOperators[i]), NULL);
 			break;
 		case T_BitmapHeapScanState:
-			(void) search_expression((Node *) ((BitmapHeapScan *) node->plan)->bitmapqualorig, &search);
+			(void) search_expression((Node *) mlc_execstate_bitmap_quals(node->plan), &search);
 			break;
 		case T_AppendState:
 		case T_BitmapAndState:
@@ -146,5 +124,5 @@ is_noticeable_node(PlanState *node, void *context)
 bool
 mlc_harmless_node(PlanState *node)
 {
-	return (IsA(node, SortState) && ((SortState *) node)->sort_Done) || !is_noticeable_node(node, NULL);
+	return mlc_execstate_has_sorted(node) || !is_noticeable_node(node, NULL);
 }

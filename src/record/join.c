@@ -26,6 +26,7 @@
 #include "executor/executor.h"
 #include "nodes/nodeFuncs.h"
 #include "record/columns.h"
+#include "record/execstate.h"
 #include "record/harmless.h"
 #include "record/join.h"
 #include "record/recording.h"
@@ -154,13 +155,6 @@ keeps_apart(Search *search, Plan *plan, const Var *var)
 	}
 }
 
-static void
-follow_each(Search *search, PlanState **nodes, int count, AttrNumber position)
-{
-	for (int i = 0; i < count; i++)
-		follow(search, nodes[i], position);
-}
-
 /* Follows a column of a node's output down to the scans that it comes from. */
 static void
 follow(Search *search, PlanState *node, AttrNumber position)
@@ -171,14 +165,15 @@ follow(Search *search, PlanState *node, AttrNumber position)
 
 	if (scan != NULL)
 		consider(search, scan, mlc_columns_resolve((ScanState *) node, expr));
-	else if (IsA(node, AppendState))
-		follow_each(search, ((AppendState *) node)->appendplans, ((AppendState *) node)->as_nplans, position);
-	else if (IsA(node, MergeAppendState))
-		follow_each(search, ((MergeAppendState *) node)->mergeplans, ((MergeAppendState *) node)->ms_nplans, position);
+	else if (IsA(node, AppendState) || IsA(node, MergeAppendState))
+	{
+		foreach_ptr(PlanState, member, mlc_execstate_members(node))
+			follow(search, member, position);
+	}
 	else if (var == NULL || var->varattno <= 0)
 		return;
 	else if (IsA(node, SubqueryScanState))
-		follow(search, ((SubqueryScanState *) node)->subplan, var->varattno);
+		follow(search, linitial(mlc_execstate_members(node)), var->varattno);
 	else if (keeps_apart(search, node->plan, var))
 	{
 		PlanState  *child = var->varno == INNER_VAR ? innerPlanState(node) : outerPlanState(node);

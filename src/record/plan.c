@@ -29,6 +29,7 @@
 #include "record/choice.h"
 #include "record/conditions.h"
 #include "record/effects.h"
+#include "record/execstate.h"
 #include "record/fixed.h"
 #include "record/join.h"
 #include "record/observed.h"
@@ -153,15 +154,6 @@ run_join(Step *step)
 	return slot;
 }
 
-/* How many workers a Gather has, or -1 for another node. */
-static int
-workers_of(const PlanState *node)
-{
-	if (IsA(node, GatherState))
-		return ((const GatherState *) node)->nworkers_launched;
-	return IsA(node, GatherMergeState) ? ((const GatherMergeState *) node)->nworkers_launched : -1;
-}
-
 /* Stands in for the node's own function for as long as there is something to name. */
 static TupleTableSlot *
 run_step(PlanState *node)
@@ -173,8 +165,10 @@ run_step(PlanState *node)
 
 	Assert(statement != NULL);
 	step = statement->steps[node->plan->plan_node_id];
+	if (step->fresh && step->shared)
+		MLC_FAULT("record-before-shared-scan");
 	slot = step->join != NULL && !step->settled ? run_join(step) : step->real(node);
-	statement->run.has_workers |= statement->parallel && workers_of(node) > 0;
+	statement->run.has_workers |= statement->parallel && mlc_execstate_workers(node) > 0;
 	if (step->fresh)
 	{
 		step->fresh = false;
@@ -189,7 +183,7 @@ run_step(PlanState *node)
 	}
 	if (step->feeds == NULL || step->feeds->taps == NIL)
 	{
-		if ((step->join == NULL || step->settled) && step->exits == NIL && workers_of(node) != 0)
+		if ((step->join == NULL || step->settled) && step->exits == NIL && mlc_execstate_workers(node) != 0)
 			ExecSetExecProcNode(node, step->real);
 	}
 	else if (TupIsNull(slot))
@@ -465,9 +459,9 @@ place(const Statement *statement, Step *step)
 	else if (step->parent != NULL)
 	{
 		step->in_subplan = step->parent->in_subplan;
-		step->shared = statement->parallel && (step->parent->shared || workers_of(step->parent->node) >= 0);
+		step->shared = statement->parallel && (step->parent->shared || mlc_execstate_workers(step->parent->node) >= 0);
 	}
-	if (statement->parallel && workers_of(step->node) >= 0)
+	if (statement->parallel && mlc_execstate_workers(step->node) >= 0)
 		wrap(step);
 }
 
@@ -495,60 +489,21 @@ visit(PlanState *node, void *context)
 		walk.side = node == outerPlanState(above->parent) ? OUTER_VAR : INNER_VAR;
 	}
 
-	switch (nodeTag(node))
+	switch (mlc_execstate_kind(node->plan))
 	{
-		case T_BitmapHeapScanState:
-		case T_IndexOnlyScanState:
-		case T_IndexScanState:
-		case T_SampleScanState:
-		case T_SeqScanState:
-		case T_TidRangeScanState:
-		case T_TidScanState:
+		case MLC_NODE_TABLE_SCAN:
 			step->scan = mlc_scan_create((ScanState *) node, walk.consumer, walk.side, walk.statement->memo);
 			walk.statement->scans = lappend(walk.statement->scans, step);
 			walk.statement->run.scans = lappend(walk.statement->run.scans, step->scan);
 			break;
-		case T_HashJoinState:
-		case T_MergeJoinState:
-		case T_NestLoopState:
+		case MLC_NODE_JOIN:
 			if (planstate_tree_walker(node, visit, &walk))
 				return true;
 			walk.statement->joins = lappend(walk.statement->joins, step);
 			return false;
-		case T_AggState:
-		case T_AppendState:
-		case T_BitmapAndState:
-		case T_BitmapIndexScanState:
-		case T_BitmapOrState:
-		case T_CteScanState:
-		case T_FunctionScanState:
-		case T_GatherMergeState:
-		case T_GatherState:
-		case T_GroupState:
-		case T_HashState:
-		case T_IncrementalSortState:
-		case T_LimitState:
-		case T_MaterialState:
-		case T_MemoizeState:
-		case T_MergeAppendState:
-		case T_ProjectSetState:
-		case T_RecursiveUnionState:
-		case T_ResultState:
-		case T_SetOpState:
-		case T_SortState:
-		case T_SubqueryScanState:
-		case T_TableFuncScanState:
-		case T_UniqueState:
-		case T_ValuesScanState:
-		case T_WindowAggState:
-		case T_WorkTableScanState:
+		case MLC_NODE_OTHER:
 			break;
-		case T_ForeignScanState:
-		case T_LockRowsState:
-		case T_ModifyTableState:
-			/* record/verdict.c refuses these by their relations. */
-			break;
-		default:
+		case MLC_NODE_UNKNOWN:
 			mlc_recording_refuse(MLC_WHY_UNKNOWN_NODE);
 			return true;
 	}

@@ -17,6 +17,7 @@
 #include "base/fault.h"
 #include "base/list.h"
 #include "record/columns.h"
+#include "record/execstate.h"
 #include "record/rows.h"
 #include "utils/rel.h"
 
@@ -80,7 +81,7 @@ choose_key(MlcReadRows *rows, List *carried)
 static LimitState *
 find_limit(PlanState *scan, List *above)
 {
-	bool		ordered = mlc_columns_index(scan) != NULL;
+	bool		ordered = mlc_execstate_index(scan) != NULL;
 
 	foreach_ptr(PlanState, node, above)
 	{
@@ -185,17 +186,11 @@ mlc_rows_name(MlcReadRows *rows, TupleTableSlot *slot)
 	return !rows->names.lost;
 }
 
-static bool
-has_cut(const LimitState * limit)
-{
-	return limit != NULL && (limit->offset > 0 || (limit->lstate != LIMIT_EMPTY && limit->lstate != LIMIT_SUBPLANEOF));
-}
-
 bool
 mlc_rows_pay(const MlcReadRows *rows, const MlcNames *names)
 {
 	int			count = rows->names.count;
-	bool		cut = has_cut(rows->limit);
+	bool		cut = rows->limit != NULL && mlc_execstate_has_cut(&rows->limit->ps);
 	double		share = 1;
 
 	if (rows->names.lost || (names != NULL && names->count == 0))

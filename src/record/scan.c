@@ -17,7 +17,6 @@
  */
 #include "postgres.h"
 
-#include "access/skey.h"
 #include "access/transam.h"
 #include "base/fault.h"
 #include "base/list.h"
@@ -28,6 +27,7 @@
 #include "nodes/nodeFuncs.h"
 #include "optimizer/optimizer.h"
 #include "record/columns.h"
+#include "record/execstate.h"
 #include "record/harmless.h"
 #include "record/recording.h"
 #include "record/scan.h"
@@ -39,13 +39,20 @@
 #define ARRAY_GUESS 10			/* elements of an array that is not known yet */
 #define NOT_COMPUTED "The plan may not have computed the value of the equality."
 
+/* Where the executor keeps the value of an index qual. */
+typedef struct KeyPlace
+{
+	const PlanState *node;		/* NULL: nowhere */
+	int			position;
+} KeyPlace;
+
 /* column = value, or column = ANY (value) */
 typedef struct Term
 {
 	MlcNamer	namer;
 	Expr	   *value;
 	bool		array;
-	ScanKey		key;			/* where the executor keeps the value, or NULL */
+	KeyPlace	key;
 	ExprState  *state;			/* NULL for a key, a constant or a parameter */
 } Term;
 
@@ -59,7 +66,7 @@ typedef struct Condition
 	MlcNames	names;			/* as a fallback */
 } Condition;
 
-static List *conditions_of(MlcReadScan *scan, List *found, List *quals, ScanKey keys);
+static List *conditions_of(MlcReadScan *scan, List *found, List *quals, const PlanState *index);
 
 /* ---- values ---- */
 
@@ -103,13 +110,40 @@ is_given(Expr *value)
 	return true;
 }
 
-/* Can all values be had, even if the scan has returned no row? */
+/* Gets a value that need not be computed.  False if this process does not have it. */
 static bool
-is_available(MlcReadScan *scan, Condition *condition)
+read_value(const Term *term, EState *estate, Datum *value, bool *isnull)
 {
+	Assert(term->state == NULL);
+	if (IsA(term->value, Const))
+	{
+		*value = ((Const *) term->value)->constvalue;
+		*isnull = ((Const *) term->value)->constisnull;
+		return true;
+	}
+	if (IsA(term->value, Param))
+		return mlc_execstate_param(estate, (Param *) term->value, value, isnull);
+	return mlc_execstate_key(term->key.node, term->key.position, value, isnull);
+}
+
+/* Can all values be had?  "found": the scan has returned a row under them. */
+static bool
+is_available(MlcReadScan *scan, Condition *condition, bool found)
+{
+	EState	   *estate = scan->table.node->ps.state;
+	bool		plan_has_computed = found && condition->computed;
+
 	foreach_ptr(Term, term, condition->terms)
 	{
-		if (term->key == NULL && !mlc_harmless_expression(scan->table.node->ps.state, term->value))
+		Datum		value;
+		bool		isnull;
+
+		if (term->state == NULL)
+		{
+			if (!read_value(term, estate, &value, &isnull))
+				return false;
+		}
+		else if (!plan_has_computed && !mlc_harmless_expression(estate, term->value))
 			return false;
 	}
 	return true;
@@ -161,20 +195,18 @@ add_condition(List *conditions, Condition *condition)
 List *
 mlc_scan_quals(PlanState *node)
 {
-	Relation	index = mlc_columns_index(node);
+	Relation	index = mlc_execstate_index(node);
 	List	   *quals = index ? RelationGetIndexPredicate(index) : NIL;
 
-	if (IsA(node, IndexScanState))
-		quals = list_concat(quals, ((IndexScan *) node->plan)->indexqualorig);
-	else if (IsA(node, IndexOnlyScanState))
-		quals = list_concat(quals, ((IndexOnlyScan *) node->plan)->indexqual);
-	else if (IsA(node, BitmapHeapScanState))
-		quals = list_concat_unique(mlc_scan_quals(outerPlanState(node)), ((BitmapHeapScan *) node->plan)->bitmapqualorig);
+	if (IsA(node, BitmapHeapScanState))
+		quals = list_concat_unique(mlc_scan_quals(outerPlanState(node)), mlc_execstate_bitmap_quals(node->plan));
+	else if (!IsA(node, BitmapIndexScanState))
+		quals = list_concat(quals, mlc_execstate_index_search(node->plan).quals);
 	return list_concat(quals, node->plan->qual);
 }
 
 static Condition *
-equality(MlcReadScan *scan, Expr *column, Oid opno, Oid collation, Expr *value, bool array, ScanKey key)
+equality(MlcReadScan *scan, Expr *column, Oid opno, Oid collation, Expr *value, bool array, KeyPlace key)
 {
 	AttrNumber	attno = mlc_columns_resolve(scan->table.node, column);
 	Term		term = {.array = array,.key = key};
@@ -202,13 +234,6 @@ equality(MlcReadScan *scan, Expr *column, Oid opno, Oid collation, Expr *value, 
 	}
 	term.value = value;
 	term.namer.given = is_given(value);
-
-	/*
-	 * For an index that cannot search arrays, the key holds one element at a
-	 * time.
-	 */
-	if (array && key != NULL && !(key->sk_flags & SK_SEARCHARRAY))
-		term.key = NULL;
 
 	condition = palloc0(sizeof(Condition));
 	condition->terms = list_make1(memcpy(palloc(sizeof(Term)), &term, sizeof(Term)));
@@ -240,13 +265,15 @@ disjunction(MlcReadScan *scan, List *arms)
 static Condition *
 truth(MlcReadScan *scan, Expr *column, bool value)
 {
+	const KeyPlace nowhere = {0};
+
 	if (!IsA(column, Var))
 		return NULL;
-	return equality(scan, column, BooleanEqualOperator, InvalidOid, (Expr *) makeBoolConst(value, false), false, NULL);
+	return equality(scan, column, BooleanEqualOperator, InvalidOid, (Expr *) makeBoolConst(value, false), false, nowhere);
 }
 
 static Condition *
-condition_of(MlcReadScan *scan, Expr *qual, ScanKey key)
+condition_of(MlcReadScan *scan, Expr *qual, KeyPlace key)
 {
 	if (is_opclause(qual) && list_length(((OpExpr *) qual)->args) == 2)
 	{
@@ -269,12 +296,18 @@ condition_of(MlcReadScan *scan, Expr *qual, ScanKey key)
 	return truth(scan, qual, true);
 }
 
-/* Adds the conditions among quals.  "keys" is NULL, or has a scan key for each. */
+/* Adds the conditions among quals.  "index" is NULL, or the node whose index quals they are. */
 static List *
-conditions_of(MlcReadScan *scan, List *found, List *quals, ScanKey keys)
+conditions_of(MlcReadScan *scan, List *found, List *quals, const PlanState *index)
 {
 	for (int i = 0; i < list_length(quals); i++)
-		found = add_condition(found, condition_of(scan, list_nth(quals, i), keys ? &keys[i] : NULL));
+	{
+		KeyPlace	key = {NULL, i};
+
+		if (index != NULL && mlc_execstate_keeps_key(index, i))
+			key.node = index;
+		found = add_condition(found, condition_of(scan, list_nth(quals, i), key));
+	}
 	return found;
 }
 
@@ -283,38 +316,20 @@ index_conditions(MlcReadScan *scan, PlanState *node)
 {
 	List	   *found;
 
-	switch (nodeTag(node))
-	{
-		case T_IndexScanState:
-			found = conditions_of(scan, NIL, ((IndexScan *) node->plan)->indexqualorig,
-								  ((IndexScanState *) node)->iss_ScanKeys);
-			break;
-		case T_IndexOnlyScanState:
-			found = conditions_of(scan, NIL, ((IndexOnlyScan *) node->plan)->indexqual,
-								  ((IndexOnlyScanState *) node)->ioss_ScanKeys);
-			break;
-		case T_BitmapIndexScanState:
-			found = conditions_of(scan, NIL, ((BitmapIndexScan *) node->plan)->indexqualorig,
-								  ((BitmapIndexScanState *) node)->biss_ScanKeys);
-			break;
-		case T_BitmapHeapScanState:
-			if (IsA(outerPlanState(node), BitmapIndexScanState))
-				return index_conditions(scan, outerPlanState(node));
-			/* A BitmapAnd may stop before it has computed all keys. */
-			return conditions_of(scan, NIL, ((BitmapHeapScan *) node->plan)->bitmapqualorig, NULL);
-		default:
-			return NIL;
-	}
-	return conditions_of(scan, found, RelationGetIndexPredicate(mlc_columns_index(node)), NULL);
+	if (IsA(node, BitmapHeapScanState) && IsA(outerPlanState(node), BitmapIndexScanState))
+		node = outerPlanState(node);
+	if (mlc_execstate_index(node) == NULL)
+		return conditions_of(scan, NIL, mlc_execstate_bitmap_quals(node->plan), NULL);
+	found = conditions_of(scan, NIL, mlc_execstate_index_search(node->plan).quals, node);
+	return conditions_of(scan, found, RelationGetIndexPredicate(mlc_execstate_index(node)), NULL);
 }
 
 /* An extension's index may give only some of the nearest rows, so one that fails the conditions can displace another. */
 static bool
 is_approximate(PlanState *node)
 {
-	return ((IsA(node, IndexScanState) && ((IndexScan *) node->plan)->indexorderby != NIL) ||
-			(IsA(node, IndexOnlyScanState) && ((IndexOnlyScan *) node->plan)->indexorderby != NIL)) &&
-		mlc_columns_index(node)->rd_rel->relam >= FirstNormalObjectId;
+	return mlc_execstate_index_search(node->plan).distances != NIL &&
+		mlc_execstate_index(node)->rd_rel->relam >= FirstNormalObjectId;
 }
 
 MlcReadScan *
@@ -342,7 +357,7 @@ mlc_scan_create(ScanState * node, Plan *consumer, int side, MlcMemo *memo)
 	{
 		foreach_ptr(Term, term, condition->terms)
 		{
-			if (term->key == NULL && !is_plain(term->value))
+			if (term->key.node == NULL && !is_plain(term->value))
 				term->state = ExecInitExpr(term->value, NULL);
 		}
 	}
@@ -402,24 +417,10 @@ name_term(MlcNames *names, Term *term, ExprContext *context)
 	Datum		value = 0;
 	bool		isnull = true;
 
-	if (IsA(term->value, Const))
-	{
-		value = ((Const *) term->value)->constvalue;
-		isnull = ((Const *) term->value)->constisnull;
-	}
-	else if (IsA(term->value, Param))
-	{
-		if (!mlc_harmless_param(context->ecxt_estate, (Param *) term->value, &value, &isnull))
-			elog(ERROR, "parameter of a recorded scan has no value");
-	}
-	else if (term->key != NULL)
-	{
-		value = term->key->sk_argument;
-		isnull = (term->key->sk_flags & SK_ISNULL) != 0;
-	}
-	else
+	if (term->state != NULL)
 		value = ExecEvalExpr(term->state, context, &isnull);
-
+	else if (!read_value(term, context->ecxt_estate, &value, &isnull))
+		elog(ERROR, "condition of a recorded scan has lost its value");
 	if (isnull)
 		return;
 	if (term->array)
@@ -435,7 +436,7 @@ name_condition(MlcNames *names, MlcReadScan *scan, Condition *condition, bool fo
 	ExprContext *context = scan->table.node->ps.ps_ExprContext;
 	MemoryContext caller;
 
-	if (!(found && condition->computed) && !is_available(scan, condition))
+	if (!is_available(scan, condition, found))
 		return false;
 
 	/* The scan resets this memory at its next call, or its rescan. */

@@ -31,6 +31,7 @@
 #include "optimizer/optimizer.h"
 #include "record/clocks.h"
 #include "record/columns.h"
+#include "record/execstate.h"
 #include "record/fixed.h"
 #include "record/harmless.h"
 #include "record/observed.h"
@@ -199,14 +200,16 @@ static Const *
 read_clock(MlcFixed *fixed, ScanState * scan, Expr *clock)
 {
 	/* A worker has no subtransactions, and its leader has computed the same. */
-	return (Const *) (IsParallelWorker() ? evaluate_expr(clock, exprType((Node *) clock), -1, InvalidOid) : mlc_fixed_reduce(fixed, scan, clock));
+	if (IsParallelWorker())
+		return castNode(Const, evaluate_expr(clock, exprType((Node *) clock), -1, InvalidOid));
+	return mlc_fixed_constant(fixed, scan, clock);
 }
 
 /* Would computing the row's time for every row raise no new error? */
 static bool
 can_compute(MlcFixed *fixed, PlanState *node, const MlcClockBound *bound)
 {
-	if (bound->in_index && IsA(node, IndexOnlyScanState) && mlc_columns_index(node)->rd_rel->relam != BTREE_AM_OID)
+	if (bound->in_index && IsA(node, IndexOnlyScanState) && mlc_execstate_index(node)->rd_rel->relam != BTREE_AM_OID)
 		return false;
 	return is_harmless(fixed, bound->row) ||
 		(!bound->in_index && is_opclause(bound->qual) && bound->qual == linitial(node->plan->qual) && mlc_fixed_is_pure(fixed, bound->row));
@@ -398,35 +401,36 @@ make_key(ScanKey key, Relation index, int place, StrategyNumber strategy, const 
 static int
 make_keys(ScanKey keys, MlcFixed *fixed, ScanState * node, const ScanSpan *scan)
 {
-	Relation	index = mlc_columns_index(scan->index);
+	Relation	index = mlc_execstate_index(scan->index);
 	AttrNumber	attno = mlc_columns_resolve(node, scan->bound.row);
 	int			count = 0;
 
-	foreach_ptr(OpExpr, qual, mlc_clocks_index_quals(scan->index->plan, true))
+	foreach_ptr(OpExpr, qual, mlc_execstate_index_search(scan->index->plan).key_quals)
 	{
 		Oid			left;
 		Oid			right;
 
 		if (index->rd_index->indkey.values[count] == attno)
 			break;
-		if (!is_opclause(qual) || mlc_columns_variable(linitial(qual->args))->varattno != count + 1 ||
+		if (!is_opclause(qual) || mlc_columns_index_key(linitial(qual->args)) != count + 1 ||
 			get_op_opfamily_strategy(qual->opno, index->rd_opfamily[count]) != BTEqualStrategyNumber)
 			continue;
 		op_input_types(qual->opno, &left, &right);
-		if (!make_key(&keys[count], index, count, BTEqualStrategyNumber, (Const *) mlc_fixed_reduce(fixed, node, lsecond(qual->args)), right))
+		if (!make_key(&keys[count], index, count, BTEqualStrategyNumber, mlc_fixed_constant(fixed, node, lsecond(qual->args)), right))
 			return 0;
-		count++;
+		if (++count == IndexRelationGetNumberOfKeyAttributes(index))
+			return 0;
 	}
 	return index->rd_index->indkey.values[count] == attno && index->rd_opfamily[count] == mlc_clocks_family() &&
 		make_key(&keys[count], index, count, BTGreaterEqualStrategyNumber,
-				 (Const *) mlc_fixed_reduce(fixed, node, scan->span.clock), scan->bound.type) ? count + 1 : 0;
+				 mlc_fixed_constant(fixed, node, scan->span.clock), scan->bound.type) ? count + 1 : 0;
 }
 
 /* False if it cannot tell. */
 static bool
 ask_index(PlanState *root, ScanState * node, ScanSpan *scan)
 {
-	Relation	index = mlc_columns_index(scan->index);
+	Relation	index = mlc_execstate_index(scan->index);
 	ScanKeyData keys[INDEX_MAX_KEYS];
 	int			count = index->rd_rel->relam == BTREE_AM_OID ? make_keys(keys, mlc_fixed_create(root), node, scan) : 0;
 	SysScanDesc search;

@@ -13,20 +13,19 @@
  */
 #include "postgres.h"
 
-#include "access/skey.h"
 #include "access/transam.h"
 #include "access/xact.h"
 #include "base/clock.h"
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/list.h"
-#include "catalog/pg_am.h"
 #include "catalog/pg_inherits.h"
 #include "catalog/pg_type.h"
 #include "executor/instrument.h"
 #include "l1/l1.h"
 #include "nodes/nodeFuncs.h"
 #include "record/conditions.h"
+#include "record/execstate.h"
 #include "record/observe.h"
 #include "results/admission.h"
 #include "results/hit.h"
@@ -298,49 +297,6 @@ end_rows(DestReceiver *self)
 	client->rShutdown(client);
 }
 
-/*
- * The strategy means equality only in a B-tree, and a key WITHOUT OVERLAPS is unique in GiST.  A comparison
- * that is not immutable converts the key: two timestamps equal one timestamptz when summer time begins.
- */
-static bool
-finds_one_row(const IndexScanState * scan)
-{
-	Form_pg_index index = scan->iss_RelationDesc->rd_index;
-	bool		one = scan->iss_RelationDesc->rd_rel->relam == BTREE_AM_OID &&
-	index->indisunique && index->indimmediate && scan->iss_NumScanKeys == index->indnkeyatts;
-
-	for (int i = 0; one && i < scan->iss_NumScanKeys; i++)
-	{
-		const ScanKeyData *key = &scan->iss_ScanKeys[i];
-
-		one = key->sk_attno == i + 1 && key->sk_strategy == BTEqualStrategyNumber &&
-			(key->sk_flags & (SK_SEARCHARRAY | SK_SEARCHNULL | SK_ROW_HEADER)) == 0 &&
-			func_volatile(key->sk_func.fn_oid) == PROVOLATILE_IMMUTABLE;
-	}
-	return one;
-}
-
-/* Some drivers ask for one row, and never for the next.  Is it certain that there is none? */
-static bool
-is_exhausted(const PlanState *node)
-{
-	const		LimitState *limit = (const LimitState *) node;
-
-	switch (nodeTag(node))
-	{
-		case T_AggState:
-			return ((const AggState *) node)->agg_done;
-		case T_ResultState:
-			return ((const ResultState *) node)->rs_done;
-		case T_LimitState:
-			return !limit->noCount && limit->limitOption == LIMIT_OPTION_COUNT && limit->position - limit->offset >= limit->count;
-		case T_IndexScanState:
-			return finds_one_row((const IndexScanState *) node);
-		default:
-			return false;
-	}
-}
-
 /* Returns whether the parser has not locked them all. */
 static bool
 add_relations(MlcStatementLoad *load, const PlannedStmt *stmt)
@@ -441,7 +397,9 @@ void
 mlc_miss_after_run(QueryDesc *query, uint64 count)
 {
 	query->dest = mlc_loading->client;
-	if (count == 0 || query->estate->es_processed < count || is_exhausted(query->planstate))
+
+	/* Some drivers ask for one row, and never for the next. */
+	if (count == 0 || query->estate->es_processed < count || mlc_execstate_is_exhausted(query->planstate))
 		store(mlc_loading);
 	else
 		(void) suspend(mlc_loading);

@@ -5,6 +5,7 @@ use FindBin;
 use lib "$FindBin::RealBin/lib";
 use MlcNode;
 use MlcScenes;
+use MlcWait;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
@@ -47,6 +48,36 @@ SCENE
 }
 
 MlcScenes::run(do { local $/ = undef; <DATA> });
+
+sql(<<'SQL');
+CREATE TABLE invoice AS SELECT md5((n % 2)::text)::uuid AS tenant, n FROM generate_series(1, 1000) n;
+CREATE INDEX ON invoice (tenant); ANALYZE invoice;
+SQL
+
+# The leader reaches the scan only when its workers have built the bitmap, read it and gone.
+sub report_with_late_leader
+{
+	my ($tenant, @without) = @_;
+	my $point = 'record-before-shared-scan';
+	my $leader = MlcScenes::session($node, 'app.tenant' => $tenant,
+		'mlcache.fault_points' => join(',', "$point=wait", map { "$_=skip" } 'results-admission', @without),
+		map { $_ => 0 } qw(parallel_setup_cost parallel_tuple_cost min_parallel_table_scan_size enable_seqscan enable_indexscan));
+	my $scans = "SELECT idx_scan FROM pg_stat_user_indexes WHERE relname = 'invoice'";
+	my $before = sql($scans);
+
+	MlcScenes::observe($node, "SELECT pg_advisory_lock(classid, objid) FROM mlcache.fault_lock('$point')");
+	$leader->put('Q', "SELECT sum(n) FROM invoice WHERE tenant = md5(current_setting('app.tenant'))::uuid\0");
+	MlcWait::wait_for('the workers', sub { sql($scans) > $before });
+	MlcScenes::observe($node, 'SELECT pg_advisory_unlock_all()');
+	return $leader->answer;
+}
+
+is(report_with_late_leader(1), 0, 'a worker has computed the key of a bitmap scan');
+if ($ENV{MLC_LONG})
+{
+	is(report_with_late_leader(0, 'execstate-computed'), 2, '... and without execstate-computed the leader crashes');
+	$node->stop('immediate', fail_ok => 1);
+}
 done_testing();
 
 __DATA__
@@ -57,3 +88,11 @@ a! SELECT f()
 a!
 b: ALTER TABLE t ALTER v TYPE numeric
 a!
+
+# a key that does not become a constant leaves the entry its exact time
+a: CREATE TABLE post AS SELECT 1 AS site, now() AS due; CREATE INDEX ON post (site, due);
+	SET enable_seqscan = off; SET app.sites = '1,2'
+a: BEGIN
+b: SET enable_seqscan = off; SET app.sites = '1,2'; INSERT INTO post VALUES (1, now())
+a! SELECT count(*) FROM post WHERE site = (string_to_array(current_setting('app.sites'), ',')::int[])[1] AND due <= now()
+b!
