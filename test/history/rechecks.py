@@ -21,10 +21,11 @@ import psycopg2
 from psycopg2 import errors
 
 TABLES = ["a", "a", "b", "b", "part", "guarded"]
-METHODS = "hashjoin mergejoin nestloop seqscan bitmapscan sort hashagg material".split()
+METHODS = "hashjoin mergejoin nestloop seqscan indexscan bitmapscan sort hashagg material".split()
 PARALLEL = ["parallel_setup_cost = 0", "parallel_tuple_cost = 0",
             "min_parallel_table_scan_size = 0", "min_parallel_index_scan_size = 0"]
 CONFLICTS = (errors.DeadlockDetected, errors.SerializationFailure)
+LATE = "record-before-shared-scan"
 AT_ONCE = 4  # queries
 LIFE = 150  # reads, after which there are others
 
@@ -33,7 +34,7 @@ HOLD = "SELECT pg_advisory_xact_lock(classid, objid) FROM mlcache.fault_lock"
 ONE = "id = (SELECT id FROM {t} ORDER BY md5(id || '{salt}') LIMIT 1)"
 CHANGES = ["INSERT INTO {t} DEFAULT VALUES", f"DELETE FROM {{t}} WHERE {ONE}",
            *(f"UPDATE {{t}} SET {column} = DEFAULT WHERE {ONE}"
-             for column in ("x", "y", "z", "body", "ends"))]
+             for column in ("x", "y", "z", "body", "ends", "kind"))]
 # Some reads happen after each step.
 PLAIN = [f"{{change}}; {{other}}; {RAISE}"]
 RARE = [
@@ -53,13 +54,16 @@ RARE = [
 ]
 
 # Without one of these safeguards, only the queries run that may need it.
-NEEDS = {"recheck-arms": r"OR ( ?EXISTS|least_after|t\.. NOT IN)",
+NEEDS = {"execstate-computed": rf"kind = .*\n.*seqscan.*indexscan.*{LATE}",
+         "recheck-arms": r"OR ( ?EXISTS|least_after|t\.. NOT IN)",
          "recheck-correlated": r"> \(SELECT t\.",
          "recheck-combined": r"OVER \(\).*ORDER BY [13][^)]*LIMIT",
          "recheck-nullable": r"^SELECT q.*LEFT JOIN \(.*ORDER BY 1 (DESC|NULLS)[^)]*LIMIT",
          "recheck-once": r"q\.. [xyz].*LATERAL.*LIMIT 1\)"}
 
 seed, wanted, conninfo, *without = sys.argv[1:]
+FAULTS = ",".join([*(f"{name}=skip" for name in ("results-admission", "recheck-slow", *without)),
+                   "results-before-stamp=wait"])
 progress = threading.Condition()
 reads = 0
 
@@ -72,7 +76,18 @@ class Query(random.Random):
         settings = [f"enable_{method} = off" for method in METHODS if self.random() < 0.3]
         settings.append(f"app.me = {self.randrange(20)}")
         if self.random() < 0.2:
-            settings += [*PARALLEL, f"max_parallel_workers = {int(self.random() < 0.15)}"]
+            settings += PARALLEL
+            leaders = ["parallel_leader_participation = on", "parallel_leader_participation = off",
+                       f"mlcache.fault_points = '{FAULTS},{LATE}=wait'"]
+            has_worker = self.random() < 0.3
+            settings.append(f"max_parallel_workers = {int(has_worker)}")
+            if has_worker:
+                settings.append(self.choice(leaders))
+        if self.random() < 0.02:
+            settings += ["jit = on", "jit_above_cost = 0"]
+        self.is_generic = self.random() < 0.25
+        if self.is_generic:
+            settings.append("plan_cache_mode = force_generic_plan")
         self.settings = "".join(f"SET LOCAL {setting};" for setting in settings)
         self.text = self.select(self.choice([0, 1, 1, 1, 2]))
 
@@ -93,7 +108,13 @@ class Query(random.Random):
                 f"{column} < (SELECT min({inner}) {rows})",
                 f"{n} < (SELECT min({inner}) {rows} AND {self.column('s')} > (SELECT {column}))"])
         clock = f"{alias}.ends {self.choice(['>', '<='])} now()"
+        # These keys are computed at run time, and passed by reference.
+        given = "$1" if self.is_generic else "me()"
+        kind = self.choice([f"({given} % 5)::text", f"(SELECT {given} % 5)::text",
+                            f"ANY (string_to_array({given} % 5 || ',1', ','))",
+                            f"(string_to_array({given} % 5 || ',1', ',')::int[])[1]::text"])
         return self.choice([
+            f"{alias}.kind = {kind}", f"{alias}.kind = {kind} AND {clock}", f"{column} = {given}",
             f"{column} < {n}", f"{column} > {n}", f"{column} BETWEEN {n} AND {n + 9}", "true",
             f"{column} IN ({n}, {m}, 7)", f"{column} % 3 = 0", f"{column} < me()",
             f"{alias}.body LIKE '%{n % 10}%'", f"({column} IS NULL OR {column} > 30)",
@@ -141,17 +162,23 @@ class Query(random.Random):
 @functools.cache
 def query_named(name: str) -> Query:
     queries = (Query(f"{name}.{attempt}") for attempt in itertools.count())
-    return next(each for each in queries if re.search(NEEDS.get("".join(without), ""), each.text))
+    needed = NEEDS.get("".join(without), "")
+    return next(each for each in queries if re.search(needed, f"{each.text}\n{each.settings}"))
 
 
 def connect() -> Any:
-    faults = [f"{name}=skip" for name in ("results-admission", "recheck-slow", *without)]
     connection = psycopg2.connect(conninfo)
     connection.autocommit = True
     cursor = connection.cursor()
-    cursor.execute("SET mlcache.fault_points = %s",
-                   [",".join([*faults, "results-before-stamp=wait"])])
+    cursor.execute("SET mlcache.fault_points = %s", [FAULTS])
     return cursor
+
+
+@functools.cache
+def prepared(cursor: Any, query: Query) -> str:
+    """Prepares the query once in each session, and returns the statement that runs it."""
+    cursor.execute(f"PREPARE q{id(query)} (int) AS {query.text}")
+    return f"EXECUTE q{id(query)} ({len(query.text) % 40})"
 
 
 def compare(cursor: Any, query: Query, repeatable: bool) -> bool:
@@ -162,9 +189,10 @@ def compare(cursor: Any, query: Query, repeatable: bool) -> bool:
 
     level = "REPEATABLE READ" if repeatable else "READ COMMITTED"
     cursor.execute(f"BEGIN ISOLATION LEVEL {level}; {query.settings}")
-    [(first,)], before = run("TABLE version"), run(query.text)
-    cached = run(query.text, "on")
-    if cached == before or cached == run(query.text):
+    text = prepared(cursor, query) if query.is_generic else query.text
+    [(first,)], before = run("TABLE version"), run(text)
+    cached = run(text, "on")
+    if cached == before or cached == run(text):
         return True
     # The statements of a function share one snapshot, since none is volatile.
     assert run("TABLE version")[0][0] > first + 1, \
@@ -210,6 +238,13 @@ def write(chance: random.Random) -> None:
             cursor.execute("ROLLBACK")
 
 
+def delay_leaders(chance: random.Random) -> None:
+    """Keeps late leaders from their scans for about as long as a worker takes to start."""
+    cursor = connect()
+    while reads < int(wanted):
+        cursor.execute(f"{HOLD}('{LATE}'); SELECT pg_sleep({chance.uniform(0.005, 0.04)})")
+
+
 def play(part: Callable[[random.Random], None], number: int) -> None:
     try:
         part(random.Random(f"{seed}.{number}"))
@@ -219,7 +254,7 @@ def play(part: Callable[[random.Random], None], number: int) -> None:
 
 
 threads = [threading.Thread(target=play, args=(part, number))
-           for number, part in enumerate([read, read, read, write, write])]
+           for number, part in enumerate([read, read, read, write, write, delay_leaders])]
 for thread in threads:
     thread.start()
 for thread in threads:

@@ -3,12 +3,13 @@ SELECT setseed(0.1);
 CREATE FUNCTION some_value() RETURNS int RETURN nullif((random() * 41)::int, 41);
 CREATE TABLE version AS SELECT 0 AS n;
 CREATE TABLE a (id serial PRIMARY KEY, x int DEFAULT some_value(), y int DEFAULT some_value(), z bigint DEFAULT some_value(),
-    body text DEFAULT left(md5(random()::text), 4), ends timestamptz DEFAULT now() + (random() * 30 - 5) * interval '1 s');
+    body text DEFAULT left(md5(random()::text), 4), ends timestamptz DEFAULT now() + (random() * 30 - 5) * interval '1 s',
+    kind text DEFAULT (random() * 4)::int);
 CREATE TABLE b (LIKE a INCLUDING ALL);
 CREATE TABLE guarded (LIKE a INCLUDING ALL);
 CREATE TABLE part (LIKE a INCLUDING DEFAULTS) PARTITION BY RANGE (x);
 CREATE TABLE part_rest PARTITION OF part DEFAULT;
-CREATE TABLE part_low (ends timestamptz, body text, z bigint, y int, x int, id int NOT NULL);
+CREATE TABLE part_low (kind text, ends timestamptz, body text, z bigint, y int, x int, id int NOT NULL);
 ALTER TABLE part ATTACH PARTITION part_low FOR VALUES FROM (0) TO (20);
 CREATE TABLE flood (n int);
 CREATE INDEX ON a (x, y DESC);
@@ -17,6 +18,9 @@ CREATE INDEX ON b (y NULLS FIRST);
 CREATE INDEX ON b (z) WHERE x < 20;
 CREATE INDEX ON b (x, ends DESC);
 CREATE INDEX ON part (y, z);
+CREATE INDEX ON a (kind);
+CREATE INDEX ON b (kind, ends);
+CREATE INDEX ON part (kind);
 INSERT INTO a SELECT FROM generate_series(1, 50);
 INSERT INTO b SELECT FROM generate_series(1, 50);
 INSERT INTO guarded SELECT FROM generate_series(1, 50);
@@ -33,5 +37,6 @@ CREATE FUNCTION rows_below(n int) RETURNS SETOF a STABLE LANGUAGE plpgsql
 ALTER TABLE guarded ENABLE ROW LEVEL SECURITY;
 CREATE POLICY mine ON guarded USING (x < me() OR y IN (SELECT y FROM b WHERE z < (SELECT me())));
 CREATE ROLE reader;
+GRANT SET ON PARAMETER mlcache.fault_points TO reader;
 GRANT SELECT ON ALL TABLES IN SCHEMA public TO reader;
 SELECT mlcache.cache_results();

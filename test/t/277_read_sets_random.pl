@@ -73,6 +73,8 @@ sub random_settings
 		  qw(seqscan indexscan indexonlyscan bitmapscan nestloop hashjoin mergejoin material memoize hashagg)),
 	  (map { $parallel ? "SET $_ = 0;" : "RESET $_;" }
 		  qw(parallel_setup_cost parallel_tuple_cost min_parallel_table_scan_size)),
+	  'SET parallel_leader_participation = ' . MlcQueries::pick(qw(on off)) . ';',
+	  'SET jit_above_cost = 0; SET jit = ' . (MlcTest::LONG && MlcQueries::chance(0.01) ? 'on;' : 'off;'),
 	  'SET plan_cache_mode = ' . MlcQueries::pick(qw(force_generic_plan force_generic_plan force_custom_plan)),
 	  "; DISCARD PLANS;\n";
 }

@@ -50,4 +50,11 @@ for my $safeguard (MlcTest::LONG ? qw(old-row arms correlated ties combined null
 	$node->restart;
 	sql("ROLLBACK PREPARED '$_'") for split /\n/, sql('SELECT gid FROM pg_prepared_xacts');
 }
+if (MlcTest::LONG)
+{
+	history(20_000, 'execstate-computed');
+	MlcWait::wait_for('the crash', sub { slurp_file($node->logfile) =~ /terminated by signal/ });
+	like(slurp_file($node->logfile), qr/terminated by signal 11/, 'without execstate-computed, a late leader crashes');
+	$node->stop('immediate', fail_ok => 1);
+}
 done_testing();
