@@ -10,15 +10,36 @@
 #include "access/xact.h"
 #include "analysis/aside.h"
 #include "base/subxact.h"
+#include "miscadmin.h"
+#include "storage/proc.h"
 #include "utils/guc.h"
 
 bool		mlc_aside = false;
+
+typedef struct AsideWork
+{
+	void		(*work) (void *);
+	void	   *arg;
+} AsideWork;
+
+static void
+run_work(void *arg)
+{
+	const AsideWork *aside = arg;
+
+	aside->work(aside->arg);
+
+	/* A lock timeout that came with the grant must not strike the statement. */
+	CHECK_FOR_INTERRUPTS();
+}
 
 int
 mlc_aside_try(void (*work) (void *), void *arg)
 {
 	bool		outer = mlc_aside;
 	int			messages = client_min_messages;
+	int			lock_timeout = LockTimeout;
+	AsideWork	aside = {work, arg};
 	ErrorData  *volatile error = NULL;
 
 	Assert(IsTransactionState());
@@ -26,14 +47,16 @@ mlc_aside_try(void (*work) (void *), void *arg)
 		return ERRCODE_INVALID_TRANSACTION_STATE;
 	mlc_aside = true;
 	client_min_messages = ERROR;
+	LockTimeout = 1;			/* ms; the parser has no NOWAIT */
 	PG_TRY();
 	{
-		error = mlc_subxact_try(work, arg);
+		error = mlc_subxact_try(run_work, &aside);
 	}
 	PG_FINALLY();
 	{
 		mlc_aside = outer;
 		client_min_messages = messages;
+		LockTimeout = lock_timeout;
 	}
 	PG_END_TRY();
 	return error ? error->sqlerrcode : 0;

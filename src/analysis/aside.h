@@ -16,6 +16,7 @@ extern bool mlc_aside;
 /*
  * Runs work in a subtransaction and in the current memory context, without messages to the
  * client.  Returns 0, or the SQLSTATE of its failure.  Only a cancellation is raised again.
+ * Work that needs a lock which another session holds fails.
  */
 extern int	mlc_aside_try(void (*work) (void *), void *arg);
 

@@ -209,6 +209,27 @@ mlc_naming_same(const MlcNamer *namer, const MlcNamer *other)
 		namer->type == other->type;
 }
 
+/* RelationGetIndexAttrBitmap() would lock all indexes, also those that a cached plan does not. */
+Bitmapset *
+mlc_naming_primary_key(const MlcScanned *table)
+{
+	Relation	relation = table->node->ss_currentRelation;
+	Bitmapset  *columns = NULL;
+	HeapTuple	row;
+	Form_pg_index index;
+
+	if (!relation->rd_indexvalid)
+		list_free(RelationGetIndexList(relation));
+	row = SearchSysCache1(INDEXRELID, ObjectIdGetDatum(relation->rd_pkindex));
+	if (row == NULL)
+		return NULL;
+	index = (Form_pg_index) GETSTRUCT(row);
+	for (int i = 0; i < index->indnkeyatts; i++)
+		columns = bms_add_member(columns, MLC_COLUMNS_MEMBER(index->indkey.values[i]));
+	ReleaseSysCache(row);
+	return columns;
+}
+
 /* Is it the primary key, or the only key of its unique index? */
 static bool
 is_key(const MlcNamer *namer)
@@ -219,7 +240,7 @@ is_key(const MlcNamer *namer)
 
 	if (namer->expression == NULL)
 	{
-		key = RelationGetIndexAttrBitmap(namer->table->node->ss_currentRelation, INDEX_ATTR_BITMAP_PRIMARY_KEY);
+		key = mlc_naming_primary_key(namer->table);
 		is = bms_membership(key) == BMS_SINGLETON && bms_is_member(MLC_COLUMNS_MEMBER(namer->attno), key);
 		bms_free(key);
 	}

@@ -65,6 +65,9 @@ extern void mlc_naming_init_table(MlcScanned *table, ScanState * node, Bitmapset
 /* The mask of some of its columns, given as mlc_columns_read() has them. */
 extern uint64 mlc_naming_mask(const MlcScanned *table, const Bitmapset *columns);
 
+/* The columns of its primary key in that form, in the current context.  NULL if it has none. */
+extern Bitmapset *mlc_naming_primary_key(const MlcScanned *table);
+
 /* False if values of the type do not name all rows for which "column opno value" holds. */
 extern bool mlc_naming_init(MlcNamer *namer, const MlcScanned *table, AttrNumber attno,
 							Oid opno, Oid collation, Oid type);

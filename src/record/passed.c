@@ -14,7 +14,6 @@
  */
 #include "postgres.h"
 
-#include "access/genam.h"
 #include "access/relation.h"
 #include "access/transam.h"
 #include "analysis/calls.h"
@@ -27,8 +26,10 @@
 #include "record/observed.h"
 #include "record/passed.h"
 #include "rule/types.h"
+#include "utils/builtins.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
+#include "utils/syscache.h"
 
 typedef struct PassedSearch
 {
@@ -85,6 +86,22 @@ has_time_constant(Node *node, void *arg)
 	return node != NULL && ((IsA(node, Const) && mlc_type_parts(exprType(node)).time) || expression_tree_walker(node, has_time_constant, arg));
 }
 
+/* NULL unless the index is partial.  Does not lock it, since the planner may not need it. */
+static Node *
+index_predicate(Oid index)
+{
+	HeapTuple	row = SearchSysCacheCopy1(INDEXRELID, ObjectIdGetDatum(index));
+	Datum		predicate;
+	bool		isnull;
+
+	if (row == NULL)
+		return NULL;
+	predicate = SysCacheGetAttr(INDEXRELID, row, Anum_pg_index_indpred, &isnull);
+	if (isnull)
+		return NULL;
+	return stringToNode(TextDatumGetCString(predicate));
+}
+
 /* Could a constant time rule out a child of the table, or allow a partial index? */
 static bool
 is_divided_by_time(const RangeTblEntry *rte)
@@ -94,12 +111,7 @@ is_divided_by_time(const RangeTblEntry *rte)
 	ListCell   *lc;
 
 	foreach(lc, is_divided ? NIL : RelationGetIndexList(table))
-	{
-		Relation	index = index_open(lfirst_oid(lc), rte->rellockmode);
-
-		is_divided |= has_time_constant((Node *) RelationGetIndexPredicate(index), NULL);
-		index_close(index, NoLock);
-	}
+		is_divided |= has_time_constant(index_predicate(lfirst_oid(lc)), NULL);
 	relation_close(table, NoLock);
 	return is_divided;
 }

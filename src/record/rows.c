@@ -58,7 +58,7 @@ choose_key(MlcReadRows *rows, List *carried)
 
 	if (bms_is_subset(table->read, rows->deciding))
 		return false;
-	primary = RelationGetIndexAttrBitmap(table->node->ss_currentRelation, INDEX_ATTR_BITMAP_PRIMARY_KEY);
+	primary = mlc_naming_primary_key(table);
 	columns = carried == NIL ? bms_union(primary, table->read) : NULL;
 	foreach(lc, carried)
 		columns = bms_add_member(columns, MLC_COLUMNS_MEMBER(lfirst_int(lc)));

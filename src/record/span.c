@@ -17,11 +17,13 @@
 #include "access/htup_details.h"
 #include "access/nbtree.h"
 #include "access/parallel.h"
+#include "access/relation.h"
 #include "base/area.h"
 #include "base/atomic.h"
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/list.h"
+#include "catalog/partition.h"
 #include "catalog/pg_am.h"
 #include "catalog/pg_type.h"
 #include "executor/executor.h"
@@ -41,7 +43,6 @@
 #include "utils/fmgroids.h"
 #include "utils/fmgrprotos.h"
 #include "utils/lsyscache.h"
-#include "utils/partcache.h"
 #include "utils/rel.h"
 
 #define MAX_SPANS 16			/* of a load */
@@ -185,15 +186,53 @@ is_harmless(const MlcFixed *fixed, Expr *expr)
 	return mlc_harmless_expression(fixed->estate, expr) && !may_have_clock((Node *) expr, fixed->estate->es_param_list_info);
 }
 
+/* Are some of these columns of a table in the partition key of an ancestor? */
+static bool
+is_partition_key(Relation ancestor, Relation table, const Bitmapset *columns)
+{
+	Bitmapset  *in_ancestor = NULL;
+
+	for (int i = bms_next_member(columns, -1); i >= 0; i = bms_next_member(columns, i))
+	{
+		int			attno = i + FirstLowInvalidHeapAttributeNumber;
+		const char *name;
+
+		if (attno <= 0)
+			return true;
+		name = NameStr(TupleDescAttr(RelationGetDescr(table), attno - 1)->attname);
+		attno = get_attnum(RelationGetRelid(ancestor), name);
+		in_ancestor = bms_add_member(in_ancestor, MLC_COLUMNS_MEMBER(attno));
+	}
+	return has_partition_attrs(ancestor, in_ancestor, NULL);
+}
+
+/*
+ * May the executor skip partitions by this time of their rows?  It prunes only below the ancestors
+ * that the statement has locked, and we must not wait for the others.
+ */
 static bool
 may_prune(ScanState * scan, Expr *row)
 {
-	Bitmapset  *keys = NULL;
+	Relation	table = scan->ss_currentRelation;
 	Bitmapset  *columns = NULL;
+	bool		prunes = false;
+	ListCell   *lc;
 
-	pull_varattnos((Node *) RelationGetPartitionQual(scan->ss_currentRelation), 1, &keys);
+	/* The leader has found out before it launched any worker. */
+	if (!table->rd_rel->relispartition || IsParallelWorker())
+		return false;
 	pull_varattnos(mlc_columns_as_stored(scan, (Node *) row), 1, &columns);
-	return bms_overlap(keys, columns);
+	foreach(lc, get_partition_ancestors(RelationGetRelid(table)))
+	{
+		Relation	ancestor;
+
+		if (!list_member_oid(scan->ps.state->es_plannedstmt->relationOids, lfirst_oid(lc)))
+			break;
+		ancestor = relation_open(lfirst_oid(lc), NoLock);
+		prunes |= is_partition_key(ancestor, table, columns);
+		relation_close(ancestor, NoLock);
+	}
+	return prunes;
 }
 
 static Const *

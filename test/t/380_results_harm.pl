@@ -96,3 +96,25 @@ a: BEGIN
 b: SET enable_seqscan = off; SET app.sites = '1,2'; INSERT INTO post VALUES (1, now())
 a! SELECT count(*) FROM post WHERE site = (string_to_array(current_setting('app.sites'), ',')::int[])[1] AND due <= now()
 b!
+
+# a load does not lock the parent of a partition
+b: CREATE TABLE offer (shop int, ends timestamptz) PARTITION BY LIST (shop); CREATE TABLE offer1 PARTITION OF offer FOR VALUES IN (1)
+b: BEGIN; LOCK ONLY offer
+a: SET lock_timeout = '5s'
+a! SELECT count(*) FROM offer1 WHERE ends > now()
+a=
+
+# nor an index that its generic plan does not use
+b: CREATE INDEX unused ON t (w)
+a: SET lock_timeout = '5s'; SET plan_cache_mode = force_generic_plan; PREPARE q (int) AS SELECT id, w FROM t WHERE v > $1
+a: SELECT FROM u
+a: BEGIN; SET LOCAL mlcache.result_cache = off; EXECUTE q(0); COMMIT
+b: BEGIN; REINDEX INDEX unused
+a! EXECUTE q(0)
+a=
+
+# nor a table of a function that is not called
+b: CREATE FUNCTION ids() RETURNS SETOF int STABLE LANGUAGE sql AS 'SELECT id FROM u'
+b: BEGIN; LOCK u
+a: SET statement_timeout = '5s'
+a! SELECT ids() FROM t WHERE v > 0
