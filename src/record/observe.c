@@ -58,6 +58,7 @@ typedef struct Observation
 	bool		is_stored;		/* so nothing is inlined yet */
 	bool		has_workers;
 	bool		has_values;
+	bool		has_clock;
 	bool		is_plain_call;	/* analysis/values.c sees its arguments */
 	bool		has_input;		/* the node at hand calls a function of the
 								 * kind INPUT */
@@ -159,6 +160,7 @@ judge_call(Oid function, void *arg)
 
 	if (function >= FirstNormalObjectId)
 		judge_library(pass, function);
+	pass->has_clock |= kind == MLC_CALLS_NOW || kind == MLC_CALLS_TODAY;
 	switch (kind)
 	{
 		case MLC_CALLS_PURE:
@@ -257,7 +259,7 @@ static void
 judge_keyword(Observation *pass, const SQLValueFunction *keyword)
 {
 	if (mlc_values_is_clock(keyword))
-		pass->has_values = true;
+		pass->has_values = pass->has_clock = true;
 	else if (keyword->op == SVFOP_CURRENT_SCHEMA || keyword->op == SVFOP_CURRENT_CATALOG)
 		(void) judge_call(keyword->op == SVFOP_CURRENT_SCHEMA ? F_CURRENT_SCHEMA : F_CURRENT_DATABASE, pass);
 	else
@@ -349,7 +351,6 @@ note_clock(Node *clock, void *arg)
 	ClockPlace *place = arg;
 	MlcObserved *observed = mlc_recording->observed;
 
-	observed->inner_clock |= place->stmt == NULL || place->stmt != mlc_recording->keyed_plan;
 	if (place->stmt && !place->is_searched && observed->unasked)
 	{
 		(void) mlc_clocks_find(place->stmt, place->params, &place->bounds);
@@ -372,6 +373,7 @@ judge_stored(const Observation *around, Node *tree)
 	MlcValueSearch search = {.values = &pass.observed->values,.exempts = note_clock,.arg = &place};
 
 	(void) judge_node(tree, &pass);
+	pass.observed->inner_clock |= pass.has_clock;
 	if (pass.has_values)
 		(void) mlc_values_find(tree, &search);
 }
@@ -511,6 +513,7 @@ judge_plan(MlcObserved *observed, PlannedStmt *stmt, const char *text)
 		(void) judge_call(lfirst_oid(lc), &pass);
 	foreach_ptr(TargetEntry, column, observed->frames != NIL ? stmt->planTree->targetlist : NIL)
 		mlc_observe_conversion(exprType((Node *) column->expr));
+	observed->inner_clock |= pass.has_clock && stmt != mlc_recording->keyed_plan;
 	return pass.has_values;
 }
 

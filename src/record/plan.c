@@ -34,7 +34,6 @@
 #include "record/join.h"
 #include "record/observed.h"
 #include "record/plan.h"
-#include "record/policies.h"
 #include "record/recording.h"
 #include "record/span.h"
 #include "record/trace.h"
@@ -46,7 +45,6 @@ typedef struct Step
 	struct Step *parent;		/* that takes its rows, or NULL */
 	ExecProcNodeMtd real;
 	bool		wrapped;		/* run_step() has stood in for that */
-	bool		in_subplan;
 	bool		shared;			/* workers may run it */
 	MlcReadScan *scan;			/* if it scans a table */
 	bool		fresh;			/* that scan has yet to name its present pass */
@@ -249,7 +247,6 @@ static void
 add_tags(Statement *statement, MlcRecording *recording)
 {
 	bool		was_tested = recording->is_tested;
-	int			depth = statement->run.is_clients ? 0 : Max(mlc_recording_depth - recording->depth - 1, 1);
 
 	foreach_ptr(Step, step, recording->has_spans ? statement->scans : NIL)
 	{
@@ -261,8 +258,6 @@ add_tags(Statement *statement, MlcRecording *recording)
 	{
 		if (step->scan->ran)
 			mlc_choice_add(recording, step->scan, step->rows, &step->choices);
-		if (step->scan->ran && recording->stamped)
-			mlc_policies_note_scan(recording, step->scan->table.root, depth, step->in_subplan);
 	}
 	recording->is_tested = was_tested;
 }
@@ -453,14 +448,10 @@ place(const Statement *statement, Step *step)
 	{
 		/* Its rows go to an expression, and not to the node that has it. */
 		step->parent = NULL;
-		step->in_subplan = true;
 		step->shared = statement->parallel && step->node->plan->parallel_safe;
 	}
 	else if (step->parent != NULL)
-	{
-		step->in_subplan = step->parent->in_subplan;
 		step->shared = statement->parallel && (step->parent->shared || mlc_execstate_workers(step->parent->node) >= 0);
-	}
 	if (statement->parallel && mlc_execstate_workers(step->node) >= 0)
 		wrap(step);
 }

@@ -3,17 +3,17 @@
  * record/policies.c
  *	  Which of a load's reads decide what row security shows.
  *
- * A plan does not say which of its parts came from a policy.  But a policy's subqueries always
- * become subplans, and its functions run their statements deeper than the scan that they guard.
- * So this may find too much, and never too little.
+ * A plan does not say which of its parts came from a policy, so we walk the policies themselves,
+ * through their views and the functions that the planner may have inlined.  Any other code of a user
+ * runs statements of its own.  We cannot tell those from the statements of the query's functions, so
+ * all that any function of the load has read then counts.
+ *
+ * This may find too much, and must never find too little.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
-#include "access/relation.h"
-#include "access/sysattr.h"
-#include "access/transam.h"
 #include "analysis/calls.h"
 #include "analysis/inlined.h"
 #include "base/compat.h"
@@ -23,8 +23,9 @@
 #include "miscadmin.h"
 #include "nodes/nodeFuncs.h"
 #include "optimizer/optimizer.h"
-#include "record/observed.h"
 #include "record/policies.h"
+#include "record/reach.h"
+#include "rewrite/rewriteHandler.h"
 #include "rewrite/rowsecurity.h"
 #include "rule/watched.h"
 #include "utils/builtins.h"
@@ -32,123 +33,133 @@
 #include "utils/rel.h"
 #include "utils/syscache.h"
 
-typedef struct ScannedRoot
-{
-	Oid			root;
-	int			least_depth;
-	int			most_depth;
-	bool		in_subplan;
-} ScannedRoot;
-
 typedef struct PolicyWalk
 {
+	const MlcObserved *observed;
 	MlcPolicies found;
-	int			depth;			/* of the relation at hand */
-	int			code_depth;		/* the least at which a policy may call a
-								 * function */
-	bool		has_clock;		/* the load may have read it */
-	bool		any_table;		/* a subquery reads what its text does not
-								 * name */
-	List	   *functions;		/* Oids of those that it has entered */
+	bool		runs_code;		/* whose body was not walked */
+	List	   *functions;		/* Oids of those that were walked */
+	List	   *relations;		/* likewise */
 } PolicyWalk;
 
-static bool walk_policy(Node *node, void *arg);
+static void walk_tree(PolicyWalk *walk, Node *tree);
 
-static ScannedRoot *
-find_root(const MlcRecording *recording, Oid root)
+static bool
+is_clock_function(Oid function, void *arg)
 {
-	foreach_ptr(ScannedRoot, scanned, recording->scanned)
-	{
-		if (scanned->root == root)
-			return scanned;
-	}
-	return NULL;
+	MlcCallKind kind = mlc_calls_judge(function, NULL);
+
+	return kind == MLC_CALLS_NOW || kind == MLC_CALLS_TODAY;
 }
 
-void
-mlc_policies_note_scan(MlcRecording *recording, Oid root, int depth, bool in_subplan)
+static bool
+reads_clock(Node *node, void *arg)
 {
-	ScannedRoot *scanned = find_root(recording, root);
-
-	if (scanned == NULL)
-	{
-		MemoryContext old = MemoryContextSwitchTo(recording->context);
-
-		scanned = palloc0(sizeof(ScannedRoot));
-		scanned->root = root;
-		scanned->least_depth = depth;
-		recording->scanned = lappend(recording->scanned, scanned);
-		MemoryContextSwitchTo(old);
-	}
-	scanned->least_depth = Min(scanned->least_depth, depth);
-	scanned->most_depth = Max(scanned->most_depth, depth);
-	scanned->in_subplan |= in_subplan;
+	if (node == NULL)
+		return false;
+	if (IsA(node, Query))
+		return query_tree_walker((Query *) node, reads_clock, NULL, 0);
+	if (IsA(node, SQLValueFunction))
+		return mlc_values_is_clock((SQLValueFunction *) node);
+	if (check_functions_in_node(node, is_clock_function, NULL))
+		return true;
+	return expression_tree_walker(node, reads_clock, NULL);
 }
 
 static void
-note_code(PolicyWalk *walk)
+walk_function(PolicyWalk *walk, Oid function)
 {
-	walk->code_depth = Min(walk->code_depth, walk->depth);
-}
-
-/* What the planner may have put in the place of a call. */
-static void
-walk_inlined(PolicyWalk *walk, Oid function)
-{
-	HeapTuple	row = SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(function));
+	HeapTuple	row;
 	MlcInlined	body;
 	Datum		defaults;
 	bool		isnull;
 
-	if (row == NULL)
+	if (list_member_oid(walk->functions, function))
 		return;
 	walk->functions = lappend_oid(walk->functions, function);
+	row = SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(function));
+	if (row == NULL)
+	{
+		walk->found.unknown = true;
+		return;
+	}
 	body = mlc_inlined_body(row);
-	walk->found.read_clock |= body.failed;
-	(void) walk_policy(body.tree, walk);
+	walk->found.unknown |= body.failed;
+	walk->runs_code |= body.tree == NULL;
+
+	/* Below a SET search_path, the body's names may have meant other objects. */
+	walk->runs_code |= walk->observed->overridden != NIL;
+	walk_tree(walk, body.tree);
 	defaults = SysCacheGetAttr(PROCOID, row, Anum_pg_proc_proargdefaults, &isnull);
 	if (!isnull)
-		(void) walk_policy(stringToNode(TextDatumGetCString(defaults)), walk);
+		walk_tree(walk, stringToNode(TextDatumGetCString(defaults)));
 }
 
-static bool
-note_function(Oid function, void *arg)
+/* The tables that inherit from one, apart from partitions, which share their root's tags. */
+static List *
+heirs_of(Relation relation)
 {
-	PolicyWalk *walk = arg;
-	MlcCallKind kind = mlc_calls_judge(function, NULL);
-
-	walk->found.read_clock |= kind == MLC_CALLS_NOW || kind == MLC_CALLS_TODAY;
-	if (function >= FirstNormalObjectId && kind != MLC_CALLS_PURE)
-	{
-		note_code(walk);
-		if (walk->has_clock && !list_member_oid(walk->functions, function))
-			walk_inlined(walk, function);
-	}
-	return false;
+	if (relation->rd_rel->relkind != RELKIND_RELATION || !relation->rd_rel->relhassubclass)
+		return NIL;
+	return list_delete_first(find_all_inheritors(RelationGetRelid(relation), NoLock, NULL));
 }
 
-static bool
-walk_policy(Node *node, void *arg)
+/* NULL if the relation is gone, which can be since a caught error releases locks. */
+static Relation
+open_relation(PolicyWalk *walk, Oid relid)
+{
+	Relation	relation = RelationIdGetRelation(relid);
+
+	walk->found.unknown |= relation == NULL;
+	return relation;
+}
+
+static void
+add_table(PolicyWalk *walk, Oid relid)
+{
+	walk->found.tables = list_append_unique_oid(walk->found.tables, mlc_watched_root(relid));
+}
+
+/* For a relation that a policy reads.  The policy of another role has not read it in this load. */
+static void
+walk_relation(PolicyWalk *walk, Oid relid)
+{
+	Relation	relation;
+
+	if (!list_member_oid(walk->observed->relations, relid) || list_member_oid(walk->relations, relid))
+		return;
+	walk->relations = lappend_oid(walk->relations, relid);
+	relation = open_relation(walk, relid);
+	if (relation == NULL)
+		return;
+	add_table(walk, relid);
+	walk->found.tables = list_concat(walk->found.tables, heirs_of(relation));
+	if (relation->rd_rel->relkind == RELKIND_VIEW)
+		walk_tree(walk, copyObjectImpl(get_view_query(relation)));
+	RelationClose(relation);
+}
+
+static void
+walk_object(MlcReachKind kind, Oid object, void *arg)
 {
 	PolicyWalk *walk = arg;
-	const RangeTblEntry *entry = (const RangeTblEntry *) node;
 
-	if (node == NULL)
-		return false;
-	if (IsA(node, Query))
-		return query_tree_walker((Query *) node, walk_policy, walk, QTW_EXAMINE_RTES_BEFORE);
-	walk->found.read_clock |= IsA(node, SQLValueFunction) && mlc_values_is_clock((SQLValueFunction *) node);
-	if (!IsA(node, RangeTblEntry))
-		return check_functions_in_node(node, note_function, walk) || expression_tree_walker(node, walk_policy, walk);
+	CHECK_FOR_INTERRUPTS();
+	if (kind == MLC_REACH_RELATION)
+		walk_relation(walk, object);
+	else if (kind == MLC_REACH_FUNCTION)
+		walk_function(walk, object);
+	else if (kind == MLC_REACH_OPERATOR)
+		walk_function(walk, get_opcode(object));
+	else
+		walk->runs_code = true; /* the checks and casts of a type */
+}
 
-	if (entry->relkind == RELKIND_VIEW)
-		note_code(walk);
-	walk->found.read_clock |= entry->relkind == RELKIND_VIEW;
-	walk->any_table |= entry->rtekind == RTE_FUNCTION || entry->relkind == RELKIND_VIEW ||
-		(entry->relkind == RELKIND_RELATION && has_subclass(entry->relid));
-	if (entry->rtekind == RTE_RELATION)
-		walk->found.tables = list_append_unique_oid(walk->found.tables, mlc_watched_root(entry->relid));
-	return false;
+static void
+walk_tree(PolicyWalk *walk, Node *tree)
+{
+	walk->found.read_clock |= reads_clock(tree, NULL);
+	mlc_reach_objects(tree, walk_object, walk);
 }
 
 static void
@@ -162,78 +173,78 @@ add_tags(PolicyWalk *walk, uint64 relation, uint64 columns)
 	walk->found.tags = lappend(lappend(walk->found.tags, &tags[0]), &tags[1]);
 }
 
+/* The mask of the columns whose update may change this one. */
 static uint64
-columns_of(Relation relation, Expr *qual)
+mask_of_column(Relation relation, AttrNumber attno)
 {
-	uint64		columns = 0;
+	char		generated;
 
-	foreach_ptr(Var, column, pull_vars_of_level((Node *) qual, 0))
-		columns |= column->varattno > 0 ? mlc_watched(relation)->columns[column->varattno - 1].bit : MLC_COLUMNS_ALL;
-	return columns;
+	if (attno <= 0)
+		return MLC_COLUMNS_ALL;
+
+	/* A virtual column is in no row, so writers never see it change. */
+	generated = TupleDescAttr(RelationGetDescr(relation), attno - 1)->attgenerated;
+	if (generated != '\0' && generated != ATTRIBUTE_GENERATED_STORED)
+		return MLC_COLUMNS_ALL;
+	return mlc_watched(relation)->columns[attno - 1].bit;
 }
 
-/* A view or a function may read it as another role, so the policies of all roles count. */
+/* A view or a function may read the table as another role, so the policies of all roles count. */
 static void
-walk_table(PolicyWalk *walk, Relation relation)
+walk_policies(PolicyWalk *walk, Relation relation)
 {
 	List	   *quals = NIL;
-	List	   *heirs = NIL;
 	uint64		columns = 0;
+	ListCell   *lc;
 
-	foreach_ptr(RowSecurityPolicy, policy, relation->rd_rsdesc ? relation->rd_rsdesc->policies : NIL)
+	if (relation->rd_rsdesc == NULL)
+		return;
+	foreach_ptr(RowSecurityPolicy, policy, relation->rd_rsdesc->policies)
 	{
 		if (policy->qual != NULL && (policy->polcmd == '*' || policy->polcmd == ACL_SELECT_CHR))
 			quals = lappend(quals, copyObject(policy->qual));
 	}
-	(void) walk_policy((Node *) quals, walk);
-	foreach_ptr(Expr, qual, quals)
-		columns |= columns_of(relation, qual);
+	walk_tree(walk, (Node *) quals);
+	foreach_ptr(Var, column, pull_vars_of_level((Node *) quals, 0))
+		columns |= mask_of_column(relation, column->varattno);
 	if (columns == 0)
 		return;
 	add_tags(walk, mlc_watched(relation)->relation, columns);
-	if (relation->rd_rel->relkind == RELKIND_RELATION && relation->rd_rel->relhassubclass)
-		heirs = find_all_inheritors(RelationGetRelid(relation), NoLock, NULL);
-	for (int i = 1; i < list_length(heirs); i++)
-		add_tags(walk, mlc_readtag_relation(MyDatabaseId, list_nth_oid(heirs, i)), MLC_COLUMNS_ALL);
-}
-
-static void
-walk_relations(PolicyWalk *walk, const MlcRecording *recording, List *relids, int depth)
-{
-	for (int i = 0; i < list_length(relids); i++)
-	{
-		/*
-		 * A constant of type regclass is listed too, and a caught error
-		 * releases locks.
-		 */
-		Relation	relation = RelationIdGetRelation(list_nth_oid(relids, i));
-
-		if (relation == NULL)
-			continue;
-		walk->found.hide_rows |= relation->rd_rel->relrowsecurity || (relation->rd_rel->relkind == RELKIND_VIEW && RelationIsSecurityView(relation));
-		if (relation->rd_rel->relrowsecurity)
-		{
-			const ScannedRoot *scanned = find_root(recording, mlc_watched(relation)->root);
-
-			walk->depth = depth > 0 && scanned ? scanned->least_depth : depth;
-			walk_table(walk, relation);
-		}
-		RelationClose(relation);
-	}
+	foreach(lc, heirs_of(relation))
+		add_tags(walk, mlc_readtag_relation(MyDatabaseId, lfirst_oid(lc)), MLC_COLUMNS_ALL);
 }
 
 MlcPolicies
-mlc_policies_find(const MlcRecording *recording, List *own, bool has_clock)
+mlc_policies_find(const MlcObserved *observed)
 {
-	PolicyWalk	walk = {.code_depth = PG_INT32_MAX,.has_clock = has_clock};
+	PolicyWalk	walk = {.observed = observed};
+	ListCell   *lc;
 
-	walk_relations(&walk, recording, own, 0);
-	walk_relations(&walk, recording, recording->observed->inner_relations, 1);
-	foreach_ptr(ScannedRoot, scanned, recording->scanned)
+	foreach(lc, observed->relations)
 	{
-		if (scanned->most_depth > walk.code_depth || (scanned->in_subplan && walk.any_table))
-			walk.found.tables = list_append_unique_oid(walk.found.tables, scanned->root);
+		Relation	relation = open_relation(&walk, lfirst_oid(lc));
+
+		if (relation == NULL)
+			continue;
+		if (relation->rd_rel->relkind == RELKIND_VIEW && RelationIsSecurityView(relation))
+			walk.found.hide_rows = true;
+		if (relation->rd_rel->relrowsecurity)
+		{
+			walk.found.hide_rows = true;
+			walk_policies(&walk, relation);
+		}
+		RelationClose(relation);
 	}
-	walk.found.read_clock |= walk.code_depth < PG_INT32_MAX && recording->observed->inner_clock;
+
+	/*
+	 * A statement that has failed in the planner has shown none of its
+	 * policies.
+	 */
+	walk.found.unknown |= observed->any_definition;
+	if (!walk.runs_code)
+		return walk.found;
+	foreach(lc, observed->inner_relations)
+		add_table(&walk, lfirst_oid(lc));
+	walk.found.read_clock |= observed->inner_clock;
 	return walk.found;
 }

@@ -8,24 +8,18 @@
 #ifndef MLC_RECORD_POLICIES_H
 #define MLC_RECORD_POLICIES_H
 
-#include "postgres.h"
-
-#include "record/recording.h"
+#include "record/observed.h"
 
 typedef struct MlcPolicies
 {
-	bool		hide_rows;		/* a policy applies, or a view is a security
-								 * barrier */
+	bool		hide_rows;		/* a policy or a security barrier applies */
+	bool		unknown;		/* a policy may depend on anything */
 	bool		read_clock;
-	List	   *tags;			/* MlcReadTags: a write of these may change
-								 * who sees a row */
+	List	   *tags;			/* MlcReadTags of the columns that they test */
 	List	   *tables;			/* Oids of the roots that they may have read */
 } MlcPolicies;
 
-/* Notes a scan that has run.  The depth is 0 in the client's statement, and grows with each function. */
-extern void mlc_policies_note_scan(MlcRecording *recording, Oid root, int depth, bool in_subplan);
-
-/* For a load whose own statement has these relations.  Allocates in the current context. */
-extern MlcPolicies mlc_policies_find(const MlcRecording *recording, List *own, bool has_clock);
+/* For a load that has run to its end.  Waits for no lock, and allocates in the current context. */
+extern MlcPolicies mlc_policies_find(const MlcObserved *observed);
 
 #endif							/* MLC_RECORD_POLICIES_H */

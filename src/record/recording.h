@@ -52,7 +52,6 @@ typedef struct MlcRecording
 	bool		is_tested;		/* they answer for the tags that it gets now */
 	bool		has_spans;		/* see record/span.h */
 	List	   *spans;
-	List	   *scanned;		/* see record/policies.c */
 } MlcRecording;
 
 /* The innermost that is open, or NULL. */

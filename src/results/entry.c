@@ -270,8 +270,7 @@ mlc_entry_store(MlcEntryLoad *load, const char *value, int len)
 	initStringInfo(&recheck);
 	if (load->statement)
 	{
-		load->statement->has_clock = vary.clock.len > 0;
-		if (load->statement->has_clock || IsolationUsesXactSnapshot())
+		if (vary.clock.len > 0 || IsolationUsesXactSnapshot())
 			load->statement->began_us = mlc_verified_now(true).time_us;
 		mlc_recheck_describe(&recheck, load->statement, load->recording, tags, ntags, load->tick);
 	}

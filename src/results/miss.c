@@ -361,7 +361,6 @@ store(MlcStatementLoad *load)
 	rows->planning_ns = load->planning_ns;
 	rows->running_ns = load->spent_ns - load->planning_ns;
 	load->recheck.running_ns = rows->running_ns;
-	load->recheck.own_relations = stmt->relationOids;
 	load->entry.saving = mlc_shapes_saving(load->shape, !load->is_planned, load->spent_ns);
 	refusal = mlc_entry_store(&load->entry, load->rows.data, load->rows.len);
 	if (refusal == NULL && (fills < SAMPLED || fills % SAMPLED == 0))

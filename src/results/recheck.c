@@ -35,6 +35,8 @@ struct MlcRecheck
 	int			nexact;			/* tags that a maximum age does not forgive */
 	int			nfilters;
 	bool		hides_rows;
+	bool		runs_code;
+	bool		policy_unknown; /* so a maximum age forgives nothing */
 	bool		policy_clock;	/* a policy may have read it */
 };
 
@@ -99,8 +101,10 @@ mlc_recheck_describe(StringInfo out, const MlcRecheckLoad *load, MlcRecording *r
 
 	if (head.nfilters == 0 && mlc_result_max_age == 0)
 		return;
-	policies = mlc_policies_find(recording, load->own_relations, load->has_clock);
+	policies = mlc_policies_find(recording->observed);
 	head.hides_rows = policies.hide_rows;
+	head.runs_code = recording->runs_code;
+	head.policy_unknown = policies.unknown;
 	head.policy_clock = policies.read_clock;
 	head.loaded.entry = mlc_verified_serial();
 	appendStringInfoSpaces(out, sizeof(head));
@@ -229,6 +233,25 @@ mlc_recheck_forgives_clock(const MlcRecheck *recheck)
 	return !recheck->policy_clock || MLC_FAULT_SKIP("age-policy-clock");
 }
 
+/* Has this session committed a write since that tick which a run might show? */
+static bool
+may_lack_own_write(const MlcRecheck *recheck, const MlcReadTag *tags, int ntags, MlcTick verified)
+{
+	if (MLC_FAULT_SKIP("age-own-writes"))
+		return false;
+
+	/*
+	 * After a forgiven write, a function may go on to tables that it had not
+	 * read.
+	 */
+	if (recheck->runs_code)
+		return mlc_writes_last_own_tick() > verified;
+	for (int i = 0; i < ntags; i++)
+		if (mlc_writes_own_tick(tags[i].name) > verified)
+			return true;
+	return false;
+}
+
 bool
 mlc_recheck_forgives(const MlcRecheck *recheck, const MlcReadTag *tags, int ntags)
 {
@@ -239,9 +262,10 @@ mlc_recheck_forgives(const MlcRecheck *recheck, const MlcReadTag *tags, int ntag
 	Assert(mlc_recheck_has_max_age());
 	if (mlc_stamps_last(EXACT(recheck), recheck->nexact) > recheck->loaded.tick)
 		return false;
-	for (int i = 0; i < ntags && !MLC_FAULT_SKIP("age-own-writes"); i++)
-		if (mlc_writes_own_tick(tags[i].name) > known.tick)
-			return false;
+	if (recheck->policy_unknown && !MLC_FAULT_SKIP("age-unknown-policy"))
+		return false;
+	if (may_lack_own_write(recheck, tags, ntags, known.tick))
+		return false;
 	age = mlc_clock_us() - known.time_us;
 	if (age < most / 2 && !MLC_FAULT_SKIP("age-first-half"))
 		return true;

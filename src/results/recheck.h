@@ -33,9 +33,7 @@ extern MlcRecheckUsage mlc_recheck_usage;
 typedef struct MlcRecheckLoad
 {
 	int64		began_us;		/* before its snapshot and its clock */
-	bool		has_clock;
 	int64		running_ns;
-	List	   *own_relations;	/* see mlc_policies_find() */
 } MlcRecheckLoad;
 
 /*

@@ -102,6 +102,7 @@ typedef struct Writes
 bool		mlc_writes_any = false;
 static Writes writes;
 static MlcTick own_ticks[MLC_STAMP_GROUPS];
+static MlcTick last_own_tick = 0;
 
 static inline void
 add_tag(uint64 name, uint64 columns)
@@ -342,6 +343,12 @@ mlc_writes_own_tick(uint64 name)
 	return own_ticks[mlc_stamps_group(name)];
 }
 
+MlcTick
+mlc_writes_last_own_tick(void)
+{
+	return last_own_tick;
+}
+
 void
 mlc_writes_shared(uint64 name)
 {
@@ -482,6 +489,7 @@ mlc_writes_end(bool committed)
 		MlcTick    *own = &own_ticks[mlc_stamps_group(writes.tags[i].tag.name)];
 
 		*own = Max(*own, tick);
+		last_own_tick = Max(last_own_tick, tick);
 	}
 	if (writes.tables != NULL)
 	{

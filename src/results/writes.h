@@ -46,6 +46,9 @@ extern bool mlc_writes_concern(const MlcReadTag *tags, int ntags);
  */
 extern MlcTick mlc_writes_own_tick(uint64 name);
 
+/* The latest of these ticks, for any table. */
+extern MlcTick mlc_writes_last_own_tick(void);
+
 /* At the end of any subtransaction, and of one that fails. */
 extern void mlc_writes_end_subxact(void);
 extern void mlc_writes_abort_subxact(SubTransactionId subxact);

@@ -68,6 +68,29 @@ my $first = view($clock);
 is(view($clock), $first, 'the clock is forgiven');
 isnt(view("$tiny $clock"), $first, 'but not past the age');
 
+sql(<<'SQL');
+CREATE FUNCTION my_team() RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN (TABLE team); END';
+CREATE FUNCTION first_team() RETURNS int STABLE LANGUAGE sql AS 'SELECT 1';
+CREATE FUNCTION total() RETURNS bigint STABLE LANGUAGE sql AS 'SELECT sum(amount) FROM sale';
+SQL
+for ([ 'my_team()', $clock ], [ 'first_team()', 'SELECT total()' ])
+{
+	my ($team, $query) = @$_;
+
+	sql("ALTER POLICY mine ON sale USING (team = $team)");
+	$first = view($query);
+	sell();
+	is(view($query), $first, "a policy with $team is seen not to depend on the sales");
+}
+
+MlcScenes::run(<<'SCENE') if sql('SHOW server_version_num') >= 180000;
+# a policy tests a virtual column [age-owner]
+b: ALTER TABLE t ADD shown bool GENERATED ALWAYS AS (w = 0) VIRTUAL, ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON t USING (shown)
+a: SET ROLE viewer
+a! SELECT id FROM t
+b: UPDATE t SET w = 1 WHERE id = 1
+a!
+SCENE
 MlcScenes::run(do { local $/ = undef; <DATA> });
 done_testing();
 
@@ -126,4 +149,51 @@ a: SET ROLE viewer; BEGIN
 b: UPDATE e SET starts = now(); ALTER TABLE e ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON e USING (starts <= now())
 c: SET ROLE viewer
 c! SELECT count(*) FROM e
+a!
+
+# also where it is compared with a setting, beside one that is missing [age-policy-clock]
+b: CREATE FUNCTION is_admin() RETURNS bool STABLE LANGUAGE plpgsql
+	AS $$ BEGIN RETURN current_setting('app.role') = 'admin'; EXCEPTION WHEN undefined_object THEN RETURN false; END $$;
+	CREATE FUNCTION is_valid() RETURNS bool STABLE LANGUAGE plpgsql
+	AS $$ BEGIN RETURN current_setting('app.expires')::numeric >= extract(epoch FROM now()); END $$;
+	ALTER TABLE t ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON t USING (is_admin() OR is_valid())
+a: SET ROLE viewer
+a: BEGIN; SELECT FROM set_config('app.expires', extract(epoch FROM now())::text, false)
+a! SELECT count(*) FROM t
+a: COMMIT
+a!
+
+# a policy's function has pruned all partitions [age-policies]
+b: CREATE TABLE e (id int) PARTITION BY LIST (id); CREATE TABLE e2 PARTITION OF e FOR VALUES IN (2);
+	CREATE TABLE e3 PARTITION OF e FOR VALUES IN (3); INSERT INTO e VALUES (2); GRANT SELECT ON e TO viewer;
+	CREATE FUNCTION mine() RETURNS int STABLE LANGUAGE sql AS 'SELECT max(id) FROM u';
+	CREATE FUNCTION f() RETURNS bigint STABLE LANGUAGE sql AS 'SELECT count(*) FROM e';
+	ALTER TABLE e ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON e USING (id = mine())
+a: SET ROLE viewer
+a! SELECT f()
+b: INSERT INTO u VALUES (2)
+a!
+
+# a policy reads a child table through an inlined function [age-policies]
+b: CREATE TABLE child () INHERITS (u); CREATE FUNCTION mine() RETURNS SETOF int STABLE LANGUAGE sql AS 'SELECT id FROM u';
+	ALTER TABLE t ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON t USING (id IN (SELECT * FROM mine()))
+a: SET ROLE viewer
+a! SELECT id FROM t
+b: INSERT INTO child VALUES (2)
+a!
+
+# or through one whose body cannot be analyzed apart from its call [age-unknown-policy]
+b: CREATE FUNCTION mine(anyelement) RETURNS SETOF int STABLE LANGUAGE sql AS 'SELECT id FROM u';
+	ALTER TABLE t ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON t USING (id IN (SELECT * FROM mine(1)))
+a: SET ROLE viewer
+a! SELECT id FROM t
+b: INSERT INTO u VALUES (2)
+a!
+
+# a session writes a table that only another branch of a function reads [age-own-writes]
+b: CREATE FUNCTION f() RETURNS bigint STABLE LANGUAGE plpgsql
+	AS 'BEGIN IF (SELECT v FROM u) = 0 THEN RETURN 0; END IF; RETURN (SELECT sum(v) FROM t); END'
+a! SELECT f()
+b: UPDATE u SET v = 1
+a: UPDATE t SET v = 1
 a!
