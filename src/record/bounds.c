@@ -28,6 +28,7 @@
 #include "utils/typcache.h"
 
 #define MAX_KEYS 4
+#define MAX_KEY_NODES 200
 
 typedef struct BoundKey
 {
@@ -108,6 +109,17 @@ in_terms_of_child(Node *node, void *arg)
 	return descent->failed ? node : (Node *) list_nth_node(TargetEntry, descent->targets, var->varattno - 1)->expr;
 }
 
+/* A walker that stops when it has seen more nodes than *room. */
+static bool
+exceeds(Node *node, void *room)
+{
+	if (node == NULL)
+		return false;
+	if (--*(int *) room < 0)
+		return true;
+	return expression_tree_walker(node, exceeds, room);
+}
+
 static void push_down(PlanState *node, const SortBound *bound, MlcScanLookup lookup);
 
 /* Goes on with the first keys that need only this child. */
@@ -120,9 +132,12 @@ descend(PlanState *child, int side, const SortBound *bound, MlcScanLookup lookup
 	for (below.count = 0; child != NULL && below.count < bound->count; below.count++)
 	{
 		BoundKey   *key = &below.keys[below.count];
+		int			room = MAX_KEY_NODES;
 
 		key->expr = (Expr *) in_terms_of_child((Node *) key->expr, &descent);
-		if (descent.failed)
+
+		/* A key that uses a column twice doubles with each subquery. */
+		if (descent.failed || exceeds((Node *) key->expr, &room))
 			break;
 	}
 	if (below.count > 0)
