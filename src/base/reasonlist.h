@@ -291,6 +291,9 @@ MLC_REASON(MLC_WHY_COMMITTING, CIRCUMSTANCE,
 		   "If this lasts, look for a forgotten transaction in pg_prepared_xacts.")
 MLC_REASON(MLC_WHY_EVICTED, CIRCUMSTANCE,
 		   "Its result was evicted.", "Raise mlcache.l1_size.")
+MLC_REASON(MLC_WHY_LOAD_FAILED, CIRCUMSTANCE,
+		   "Its last load failed or was canceled.",
+		   "Look for its error in the log. If it timed out, raise statement_timeout by half.")
 MLC_REASON(MLC_WHY_TOO_LARGE, CIRCUMSTANCE,
 		   "Its result is too large for mlcache.l1_size.",
 		   "Select fewer rows or columns, or raise mlcache.l1_size: to 32 times the result, or "

@@ -30,6 +30,7 @@
 #define FUTILE 8				/* misses */
 #define CONTROL 8				/* one in so many new keys always waits */
 #define RECENT_KEYS 32
+#define MAX_FAILURES 8			/* that lengthen the pause */
 
 static int64
 plain_time(const MlcRunCosts *costs)
@@ -147,6 +148,11 @@ mlc_admission_decide(MlcAccount *account, const MlcRunCosts *costs, MlcMissCause
 	pay_in(account, costs, mlc_admission_is_slow(costs) ? plain_time(costs) / TOLERANCE : -LOOKUP);
 	if (overdrawn)
 		return MLC_ADMIT_OVERDRAWN;
+	if (account->pause > 0)
+	{
+		account->pause--;
+		return MLC_ADMIT_RUN;
+	}
 	if (cause == MLC_MISS_SECOND)
 	{
 		/*
@@ -167,6 +173,17 @@ void
 mlc_admission_refused(MlcAccount *account, const MlcRunCosts *costs)
 {
 	account->balance -= overhead(costs) + 8 * LOOKUP;
+}
+
+/*
+ * The load may be why the statement has timed out.  One failure may be about one key, but
+ * further ones in a row stop the loads of the whole shape, each for longer.
+ */
+void
+mlc_admission_failed(MlcAccount *account)
+{
+	account->pause = account->failures * MLC_ADMISSION_PAUSE;
+	account->failures = Min(account->failures + 1, MAX_FAILURES);
 }
 
 /* The only load so far may have been a cold one, whose overhead would pay for thousands of lookups. */

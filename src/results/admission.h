@@ -35,7 +35,12 @@ typedef struct MlcAccount
 	uint32		new_keys;		/* all that have come */
 	int			waiting;		/* recent ones that were not loaded at once */
 	int			repeated;		/* how many of those came again */
+	int			failures;		/* of loads, since one was last stored */
+	int			pause;			/* so many further misses do not load */
 } MlcAccount;
+
+/* After a load has failed, so many misses of its key just run. */
+#define MLC_ADMISSION_PAUSE 15
 
 typedef enum MlcMissCause
 {
@@ -72,6 +77,9 @@ extern MlcAdmission mlc_admission_decide(MlcAccount *account, const MlcRunCosts 
 
 /* Books a load that was not stored. */
 extern void mlc_admission_refused(MlcAccount *account, const MlcRunCosts *costs);
+
+/* Books a load that has ended in an error. */
+extern void mlc_admission_failed(MlcAccount *account);
 
 /* Gives an overdrawn account enough for a few loads. */
 extern void mlc_admission_retry(MlcAccount *account, const MlcRunCosts *costs);

@@ -160,7 +160,12 @@ void
 mlc_miss_abort_subxact(SubTransactionId subxact)
 {
 	if (mlc_loading && mlc_loading->entry.recording->subxact >= subxact)
+	{
+		/* Between two fetches, the error is that of another statement. */
+		if (mlc_loading->active)
+			mlc_shapes_failed();
 		mlc_loading = NULL;
+	}
 	if (mlc_loading == NULL)
 		mlc_verified_release(false);
 }

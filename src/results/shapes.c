@@ -81,7 +81,8 @@ typedef struct EvictedCounts
 typedef struct SeenKey
 {
 	uint16		bits;			/* of the key */
-	uint8		cause;			/* of its next miss, if there is no entry then */
+	uint8		cause:4;		/* of its next miss, if there is no entry then */
+	uint8		pause:4;		/* so many further misses do not load */
 	uint8		stamps;			/* a hash of them when a load was last denied,
 								 * or 0 */
 } SeenKey;
@@ -361,6 +362,27 @@ admit(MlcShape *shape, MlcMissCause cause, const MlcEntry *entry)
 	return admission;
 }
 
+static MlcAdmission
+admit_key(MlcShape *shape, MlcMissCause cause, MlcEntryState state, const MlcEntry *entry)
+{
+	SeenKey    *seen = latest.seen;
+	bool		reloads = entry != NULL && !mlc_entry_is_own_view(state);
+
+	if (seen->pause > 0 && !MLC_FAULT_SKIP("results-admission"))
+	{
+		seen->pause--;
+		return MLC_ADMIT_RUN;
+	}
+
+	/*
+	 * Under a maximum age a reload pays if it is stored, even if it is
+	 * outdated at once.
+	 */
+	if (reloads && mlc_recheck_has_max_age() && seen->cause != MLC_MISS_REFUSED)
+		return MLC_ADMIT_LOAD;
+	return admit(shape, cause, entry);
+}
+
 /* The CPU clock leaves out waits for clients, locks and other processes, but takes a system call. */
 static void
 begin_timing(MlcRunCost *cost)
@@ -419,13 +441,16 @@ mlc_shapes_miss(MlcShape *shape, const MlcLookup *lookup, MlcHash128 key, MlcEnt
 
 	shape->of_misses.account.balance -= mlc_recheck_usage.nanoseconds;
 
-	/* Under a maximum age a reload pays even if it is outdated at once. */
-	admission = entry && !mlc_entry_is_own_view(state) && mlc_recheck_has_max_age() ? MLC_ADMIT_LOAD : admit(shape, cause, entry);
+	admission = admit_key(shape, cause, state, entry);
 	mlc_shapes_count(shape, admission == MLC_ADMIT_OVERDRAWN ? MLC_SHAPE_SKIPPED : MLC_SHAPE_MISSES, 1);
 	if (latest.explained)
 		explain_miss(shape, lookup, cause, state, entry);
 	if (admission == MLC_ADMIT_LOAD)
+	{
+		/* The key is charged now, since a load need not come to its end. */
 		seen->cause = MLC_MISS_REFUSED;
+		seen->pause = MLC_ADMISSION_PAUSE;
+	}
 	else if (cause == MLC_MISS_FIRST)
 		seen->cause = MLC_MISS_SECOND;
 	begin_timing(admission == MLC_ADMIT_LOAD ? &latest.costs->load : &latest.costs->plain);
@@ -450,6 +475,7 @@ void
 mlc_shapes_loaded(MlcShape *shape, const MlcReason *refusal)
 {
 	Assert(latest.seen != NULL);
+	latest.seen->pause = 0;
 	if (refusal != NULL)
 	{
 		mlc_admission_refused(&shape->of_misses.account, latest.costs);
@@ -458,7 +484,17 @@ mlc_shapes_loaded(MlcShape *shape, const MlcReason *refusal)
 		return;
 	}
 	latest.seen->cause = MLC_MISS_EVICTED;
+	shape->of_misses.account.failures = 0;
 	mlc_shapes_count(shape, MLC_SHAPE_FILLS, 1);
+}
+
+void
+mlc_shapes_failed(void)
+{
+	Assert(latest.seen != NULL);
+	latest.seen->pause = MLC_ADMISSION_PAUSE;
+	mlc_admission_failed(&latest.shape->of_misses.account);
+	note_reason(latest.shape, mlc_reason(MLC_WHY_LOAD_FAILED), true);
 }
 
 /* ---- statistics ---- */

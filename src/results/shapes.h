@@ -71,6 +71,9 @@ extern void mlc_shapes_forget_run(void);
 /* Counts a load.  "refusal" is NULL if it was stored. */
 extern void mlc_shapes_loaded(MlcShape *shape, const MlcReason *refusal);
 
+/* Counts the session's load, which an error has ended.  Safe in an abort callback. */
+extern void mlc_shapes_failed(void);
+
 extern void mlc_shapes_count(MlcShape *shape, MlcShapeCounter counter, int64 amount);
 extern uint64 mlc_shapes_sum(MlcShape *shape, MlcShapeCounter counter);
 

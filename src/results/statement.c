@@ -419,8 +419,7 @@ mlc_results_abort_subxact(SubTransactionId subxact)
 void
 mlc_results_end(void)
 {
-	mlc_loading = NULL;
-	mlc_verified_release(false);
+	mlc_miss_abort_subxact(TopSubTransactionId);
 	mlc_shapes_forget_run();
 	drop_handover();
 	mlc_key_settings_known &= !has_run;
