@@ -52,7 +52,6 @@ bool
 mlc_copy_name(MlcCopy *copy, MlcRule *rule, const char *name, size_t len,
 			  bool *is_guard)
 {
-	char	   *values[MLC_KEY_MAX_COLUMNS];
 	const char *key = name;
 	size_t		keylen = len;
 
@@ -72,10 +71,8 @@ mlc_copy_name(MlcCopy *copy, MlcRule *rule, const char *name, size_t len,
 	}
 	if (keylen == 0 || keylen > MLC_KEY_MAX_LEN ||
 		!pg_verifymbstr(key, keylen, true) ||
-		!mlc_key_match(rule->template, key, keylen, values))
+		!mlc_key_gives(rule->template, key, keylen))
 		return false;
-	for (int i = 0; i < rule->template->ncolumns; i++)
-		pfree(values[i]);
 	mlc_copy_key(copy, key, keylen);
 	return !*is_guard || (copy->guard_namelen == len &&
 						  memcmp(copy->guard_name, name, len) == 0);

@@ -40,9 +40,8 @@ mlc_walk_is_ours(MlcWalk *walk, const MlcCopy *copy)
 	foreach(lc, walk->older)
 	{
 		MlcRule    *rule = lfirst(lc);
-		char	   *values[MLC_KEY_MAX_COLUMNS];
 
-		if (mlc_key_match(rule->template, copy->key, copy->keylen, values))
+		if (mlc_key_gives(rule->template, copy->key, copy->keylen))
 			return false;
 	}
 	return true;

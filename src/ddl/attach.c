@@ -583,6 +583,9 @@ mlc_attach_table_gone(Oid relid)
 		CatalogTupleDelete(catalog, &tuple->t_self);
 		CacheInvalidateRelcache(catalog);
 		mlc_xact_wake_at_commit();
+
+		/* Decoding must still see the table's columns, for their types. */
+		CommandCounterIncrement();
 	}
 	table_close(catalog, NoLock);
 }

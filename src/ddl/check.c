@@ -20,11 +20,13 @@
 #include "ddl/unique.h"
 #include "miscadmin.h"
 #include "model/key.h"
+#include "model/keytype.h"
 #include "model/tag.h"
 #include "read/free.h"
 #include "rule/bound.h"
 #include "rule/hint.h"
 #include "rule/rule.h"
+#include "rule/template.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
@@ -223,8 +225,11 @@ static MlcTemplate *
 check_template(const MlcAttach *attach, Relation relation)
 {
 	MlcKeyError error;
-	MlcTemplate *template = mlc_key_parse(attach->key, &error);
+	MlcTemplate *template = mlc_key_parse_any(attach->key, &error);
 
+	/* Only a document may do without a column. */
+	if (template && template->ncolumns == 0)
+		template = mlc_key_parse(attach->key, &error);
 	if (template == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_SYNTAX_ERROR),
@@ -282,13 +287,15 @@ check_template(const MlcAttach *attach, Relation relation)
 						 errmsg("column \"%s\" is named twice in columns",
 								attach->columns[i])));
 	}
+	mlc_template_set_types(template, RelationGetRelid(relation));
+	mlc_template_check_delimited(template, attach->key);
 	return template;
 }
 
 static void
 refuse_overlap(const MlcRule *rule, const MlcRule *other, const char *why, const char *remedy)
 {
-	if (mlc_key_overlap(rule->template, other->template))
+	if (mlc_keytype_overlap(rule->template, other->template))
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("key template '%s' may give the same keys as rule '%s' of \"%s\"",
@@ -331,23 +338,6 @@ check_others(const MlcAttach *attach, MlcRule *rule, Relation relation)
 	}
 }
 
-/* Are the templates the same but for the names of their columns? */
-static bool
-same_keys(const MlcTemplate *a, const MlcTemplate *b)
-{
-	bool		same = a->nparts == b->nparts;
-
-	for (int i = 0; same && i < a->nparts; i++)
-	{
-		const MlcKeyPart *p = &a->parts[i];
-		const MlcKeyPart *q = &b->parts[i];
-
-		same = p->is_column == q->is_column &&
-			(p->is_column || (p->len == q->len && memcmp(p->text, q->text, p->len) == 0));
-	}
-	return same;
-}
-
 static bool
 same_loader(MlcRule *rule, MlcRule *stored)
 {
@@ -383,7 +373,7 @@ check_one_loader(MlcRule *rule)
 		MlcRule    *other = lfirst(lc);
 		bool		both_reload = rule->action == MLC_OP_REFRESH && other->action == MLC_OP_REFRESH;
 
-		if (other->id == rule->id || !same_keys(rule->template, other->template))
+		if (other->id == rule->id || !mlc_keytype_same_literals(rule->template, other->template))
 			continue;
 		if (oldest == NULL || other->id < oldest->id)
 			oldest = other;

@@ -137,7 +137,7 @@ may_be_key(const Rewrite *rewrite, const char *key, const char *name)
 {
 	const MlcRule *rule = rewrite->rule;
 	MlcKeyError error;
-	MlcTemplate *template = rule->tag ? mlc_tag_parse(key) : mlc_key_parse(key, &error);
+	MlcTemplate *template = rule->tag ? mlc_tag_parse(key) : mlc_key_parse_any(key, &error);
 
 	return template && template->ncolumns == rule->template->ncolumns && strpbrk(name, "{}") == NULL &&
 		mlc_merge_table_of_rule(rule->id) == NULL;

@@ -39,6 +39,7 @@
 #include "document/view.h"
 #include "http/listing.h"
 #include "miscadmin.h"
+#include "model/keytype.h"
 #include "nodes/makefuncs.h"
 #include "redis/server.h"
 #include "rule/access.h"
@@ -99,7 +100,7 @@ check_key_is_free(const MlcDraft *draft)
 	{
 		MlcRule    *other = lfirst(lc);
 
-		if (mlc_key_overlap(draft->template, other->template))
+		if (mlc_keytype_overlap(draft->template, other->template))
 			ereport(ERROR,
 					(errcode(ERRCODE_DUPLICATE_OBJECT),
 					 errmsg("key template '%s' may give the same keys as '%s'", draft->key, other->key),

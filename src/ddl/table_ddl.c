@@ -37,6 +37,7 @@
 #include "rule/hint.h"
 #include "rule/roster.h"
 #include "rule/rule.h"
+#include "rule/template.h"
 #include "utils/acl.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
@@ -146,6 +147,8 @@ check_rule(MlcRule *rule, bool with_filter)
 
 	if (!mlc_bind_rule(rule, relation, &binding, &missing) && rule->tag == NULL && !keyless)
 		refuse_column(rule, missing);
+	if (rule->template->unseparated)
+		mlc_template_check_delimited(rule->template, rule->key);
 
 	/* pg_depend does not protect a filter that is not bound yet. */
 	if (rule->filter && with_filter && !keyless)

@@ -314,8 +314,10 @@ mlc_intake_add(const MlcEvent *event, const MlcRule *rule)
 		/* Its keys may hold foreign entries. */
 		if (rule->is_new)
 			copy->distrusted = xact.version;
-		copy->gone |= rule->is_gone;
+		copy->gone = rule->is_gone || (copy->gone && !rule->is_new);
 		mlc_rulebook_renew(copy, rule);
+		if (copy->former)
+			add_purge(mlc_rulebook_take_former(copy));
 		add_purge(copy);
 	}
 	else if (mlc_batch_goes_last(event->op))

@@ -11,7 +11,7 @@
 #include "postgres.h"
 
 #include "decode/rulebook.h"
-#include "model/key.h"
+#include "model/keytype.h"
 #include "model/tag.h"
 #include "utils/hsearch.h"
 #include "utils/memutils.h"
@@ -19,9 +19,45 @@
 static HTAB *by_id = NULL;
 static List *all = NIL;
 
+/* While a column is missing, the types stay as they were last known. */
+static void
+renew_template(MlcRelayRule *entry, const MlcTemplate *template)
+{
+	MemoryContext old = MemoryContextSwitchTo(TopMemoryContext);
+	char	   *signature = mlc_keytype_signature(entry->key, template);
+
+	if (entry->signature && (template->untyped || strcmp(signature, entry->signature) == 0))
+		pfree(signature);
+	else
+	{
+		entry->former = entry->signature;
+		entry->signature = signature;
+		entry->template = mlc_keytype_parse(signature);
+	}
+	MemoryContextSwitchTo(old);
+}
+
+MlcRelayRule *
+mlc_rulebook_take_former(MlcRelayRule *entry)
+{
+	MemoryContext old = MemoryContextSwitchTo(TopMemoryContext);
+	MlcRelayRule *former = palloc(sizeof(MlcRelayRule));
+
+	Assert(entry->former != NULL);
+	*former = *entry;
+	former->signature = entry->former;
+	former->template = mlc_keytype_parse(entry->former);
+	former->gone = true;
+	former->former = entry->former = NULL;
+	MemoryContextSwitchTo(old);
+	return former;
+}
+
 void
 mlc_rulebook_renew(MlcRelayRule *entry, const MlcRule *rule)
 {
+	if (entry->key)
+		renew_template(entry, rule->template);
 	entry->ttl = rule->ttl;
 	entry->stale = rule->stale;
 	entry->consistency = rule->consistency;
@@ -40,7 +76,6 @@ mlc_rulebook_enter(const MlcRule *rule)
 	bool		found;
 	MemoryContext old;
 	StringInfoData glob;
-	MlcKeyError error;
 
 	if (by_id == NULL)
 	{
@@ -58,10 +93,9 @@ mlc_rulebook_enter(const MlcRule *rule)
 		   sizeof(*entry) - sizeof(entry->id));
 	if (rule->id != MLC_RULE_FREE && rule->tag == NULL && !mlc_rule_is_source(rule))
 	{
-		entry->template = mlc_key_parse_any(rule->key, &error);
 		entry->key = pstrdup(rule->key);
 		initStringInfo(&glob);
-		mlc_key_names_glob(entry->template, &glob);
+		mlc_key_names_glob(rule->template, &glob);
 		entry->names_glob = glob.data;
 	}
 	if (mlc_rule_tags_rows(rule))

@@ -18,6 +18,9 @@ typedef struct MlcRelayRule
 	int32		id;				/* hash key */
 	MlcTemplate *template;		/* NULL: it gives no keys */
 	const char *key;			/* its text */
+	const char *signature;		/* see mlc_keytype_signature() */
+	const char *former;			/* an earlier one, whose keys the next purge
+								 * takes along; or NULL */
 	char	   *tag_glob;		/* of its tags, if they name columns */
 	char	   *names_glob;		/* of its keys, and all that is named by them */
 	int64		ttl;			/* ms; 0: none */
@@ -44,6 +47,9 @@ extern MlcRelayRule *mlc_rulebook_enter(const MlcRule *rule);
 
 /* Takes the options over that can be altered.  A purge of the rule must follow. */
 extern void mlc_rulebook_renew(MlcRelayRule *entry, const MlcRule *rule);
+
+/* Returns a detached rule that has the former signature, and forgets that. */
+extern MlcRelayRule *mlc_rulebook_take_former(MlcRelayRule *entry);
 
 /* All copies, those of detached rules included.  The list is not the caller's. */
 extern List *mlc_rulebook_all(void);

@@ -15,6 +15,7 @@
 #include "decode/batch.h"
 #include "deliver/incomplete.h"
 #include "deliver/pipeline.h"
+#include "model/keytype.h"
 #include "redis/calls_state.h"
 
 static bool
@@ -51,7 +52,7 @@ removes_rows(const MlcBatchEvent *event, const MlcRelayRule *rule)
 {
 	if (event->op == MLC_OP_PATTERN)
 		return may_match(event->key, rule->template);
-	return event->rule->template != NULL && mlc_key_overlap(event->rule->template, rule->template);
+	return event->rule->template != NULL && mlc_keytype_overlap(event->rule->template, rule->template);
 }
 
 static bool

@@ -7,7 +7,7 @@
  * guard go together, whichever is met: with its guard a lease dies, so nothing
  * that was loaded before can be filled afterwards; a lease that is given
  * meanwhile was given after the change that asked for the purge had become
- * visible.  Names are matched against the template letter by letter, since a
+ * visible.  Names are matched against the template and its types, since a
  * glob would take foreign keys along.
  *
  * One pass over the keyspace finds entries, guards and copies that are kept,
@@ -16,7 +16,8 @@
  *
  * A relay may know less than a server holds: a rule that was detached while the
  * slot was lost, or that a recovery to a point in history has undone.  So each
- * server remembers the templates whose keys it may have, beside its state.
+ * server remembers the templates whose keys it may have, beside its state,
+ * until their last purge is over.
  *
  *-------------------------------------------------------------------------
  */
@@ -31,9 +32,11 @@
 #include "deliver/shape.h"
 #include "deliver/tenure.h"
 #include "deliver/term.h"
+#include "model/keytype.h"
 #include "redis/calls_deliver.h"
 #include "redis/calls_state.h"
 #include "redis/cluster.h"
+#include "utils/memutils.h"
 
 #define KEYS_A_CALL 500			/* of mlc_remove */
 
@@ -57,14 +60,13 @@ key_of_guard(const char *guard)
 	return NULL;
 }
 
+/* Where the types are not known, only a guard shows that a key is ours. */
 static bool
-matches(List *templates, const char *key)
+matches(List *templates, const char *key, bool by_guard)
 {
-	char	   *values[MLC_KEY_MAX_COLUMNS];
-
 	foreach_ptr(MlcTemplate, template, templates)
 	{
-		if (mlc_key_match(template, key, strlen(key), values))
+		if ((by_guard || !template->untyped) && mlc_key_gives(template, key, strlen(key)))
 			return true;
 	}
 	return false;
@@ -91,8 +93,8 @@ without_duplicates(List *keys)
 	return distinct;
 }
 
-static MlcFound
-find(const MlcReply *names, bool (*test) (List *arg, const char *key), List *arg, bool guards_only)
+MlcFound
+mlc_purge_find_by(const MlcReply *names, MlcKeyTest test, List *arg)
 {
 	MlcFound	found = {NIL, NIL};
 
@@ -103,7 +105,7 @@ find(const MlcReply *names, bool (*test) (List *arg, const char *key), List *arg
 		char	   *key = strncmp(name, "mlc:", 4) != 0 ? name : key_of_guard(kept ? name + 4 : name);
 
 		/* A name with a zero byte stays, since only its first part is used. */
-		if (key == NULL || (guards_only && key == name) || !test(arg, key))
+		if (key == NULL || !test(arg, key, key != name))
 			continue;
 		if (kept)
 			found.kept = lappend(found.kept, pstrdup(name));
@@ -117,13 +119,7 @@ find(const MlcReply *names, bool (*test) (List *arg, const char *key), List *arg
 MlcFound
 mlc_purge_find(const MlcReply *names, List *templates)
 {
-	return find(names, matches, templates, false);
-}
-
-MlcFound
-mlc_purge_find_guards(const MlcReply *names, bool (*test) (List *arg, const char *key), List *arg)
-{
-	return find(names, test, arg, true);
+	return mlc_purge_find_by(names, matches, templates);
 }
 
 /* Can UNLINK take only one key, with its guard? */
@@ -244,7 +240,7 @@ remember(MlcTarget *target, List *rules, bool only)
 	List	   *templates = NIL;
 
 	foreach_ptr(MlcRelayRule, rule, rules)
-		templates = lappend(templates, unconstify(char *, rule->key));
+		templates = lappend(templates, unconstify(char *, rule->signature));
 	return mlc_target_call(target, mlc_call_templates(target->server->ns, only, false, templates)) != NULL;
 }
 
@@ -255,27 +251,78 @@ rules_with_keys(void)
 
 	foreach_ptr(MlcRelayRule, rule, mlc_rulebook_all())
 	{
-		if (rule->template)
+		if (rule->template && !rule->gone)
 			rules = lappend(rules, rule);
 	}
 	return rules;
 }
 
+static bool
+is_in_use(const char *signature)
+{
+	foreach_ptr(MlcRelayRule, rule, mlc_rulebook_all())
+	{
+		if (rule->template && !rule->gone && strcmp(rule->signature, signature) == 0)
+			return true;
+	}
+	return false;
+}
+
+/* If a column changed its type while no relay ran, only the server knows the old one. */
+static void
+note_former(const char *signature, List *rules)
+{
+	MlcTemplate *template = mlc_keytype_parse(signature);
+
+	if (template == NULL || template->untyped || is_in_use(signature))
+		return;
+	foreach_ptr(MlcRelayRule, rule, rules)
+	{
+		if (rule->former == NULL && mlc_keytype_same_literals(rule->template, template))
+			rule->former = MemoryContextStrdup(TopMemoryContext, signature);
+	}
+}
+
+static MlcReply *
+ask_remembered(MlcTarget *target)
+{
+	return mlc_target_call(target, mlc_call_templates(target->server->ns, false, true, NIL));
+}
+
 bool
 mlc_purge_remember(MlcTarget *target)
 {
-	return remember(target, rules_with_keys(), false);
+	MlcReply   *known = ask_remembered(target);
+	List	   *rules = rules_with_keys();
+
+	if (known == NULL)
+		return false;
+	for (size_t i = 0; i < known->nelements; i++)
+		note_former(known->elements[i]->str, rules);
+	return remember(target, rules, false);
 }
 
-/* Adds a rule of which only the template is known, if it is one. */
-static List *
-add_forgotten(List *rules, const char *key)
+MlcCall *
+mlc_purge_forget(MlcTarget *target, const char *signature)
 {
-	MlcKeyError error;
+	if (is_in_use(signature))
+		return NULL;
+	foreach_ptr(MlcRelayRule, rule, mlc_rulebook_all())
+	{
+		if (rule->former && strcmp(rule->former, signature) == 0)
+			rule->former = NULL;
+	}
+	return mlc_call_forget_template(target->server->ns, signature);
+}
+
+/* Adds a rule of which only the signature is known, if it is one. */
+static List *
+add_forgotten(List *rules, const char *signature)
+{
 	MlcRelayRule *rule = palloc0(sizeof(MlcRelayRule));
 
-	rule->template = mlc_key_parse_any(key, &error);
-	rule->key = key;
+	rule->template = mlc_keytype_parse(signature);
+	rule->key = mlc_keytype_text(signature);
 	rule->consistency = MLC_EVENTUAL;
 	return rule->template ? lappend(rules, rule) : rules;
 }
@@ -320,6 +367,16 @@ remove_stream(MlcTarget *target)
 
 /* ---- purges ---- */
 
+static bool
+remember_or_forget(MlcTarget *target, MlcRelayRule *rule)
+{
+	MlcCall    *forget = mlc_purge_forget(target, rule->signature);
+
+	if (forget)
+		return mlc_target_call(target, forget) != NULL;
+	return remember(target, list_make1(rule), false);
+}
+
 bool
 mlc_purge_rule(MlcTarget *target, MlcRelayRule *rule)
 {
@@ -329,7 +386,7 @@ mlc_purge_rule(MlcTarget *target, MlcRelayRule *rule)
 		return false;
 	return scan(target, rule->names_glob, list_make1(rule)) &&
 		(!rule->read_sets || mlc_target_call(target, mlc_call_purged(target->server->ns, rule->key)) != NULL) &&
-		(rule->template == NULL || remember(target, list_make1(rule), false));
+		(rule->template == NULL || remember_or_forget(target, rule));
 }
 
 /* Format 1.0 wrote names in the database's encoding.  This finds those. */
@@ -373,7 +430,7 @@ scan_own(MlcTarget *target, List *rules)
 bool
 mlc_purge_all(MlcTarget *target)
 {
-	MlcReply   *known = mlc_target_call(target, mlc_call_templates(target->server->ns, false, true, NIL));
+	MlcReply   *known = ask_remembered(target);
 	List	   *present = rules_with_keys();
 	List	   *all = list_copy(present);
 
@@ -383,6 +440,13 @@ mlc_purge_all(MlcTarget *target)
 		if (strlen(known->elements[i]->str) == known->elements[i]->len &&
 			!MLC_FAULT_SKIP("relay-templates"))
 			all = add_forgotten(all, pstrdup(known->elements[i]->str));
+
+	/* The server may have lost its state, and kept entries of detached rules. */
+	foreach_ptr(MlcRelayRule, rule, mlc_rulebook_all())
+	{
+		if (rule->template && rule->gone)
+			all = add_forgotten(all, rule->key);
+	}
 	return target->dialect->purge_tags(target, NULL) && scan_own(target, all) &&
 		remember(target, present, true);
 }

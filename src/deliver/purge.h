@@ -23,6 +23,12 @@ extern bool mlc_purge_rule(MlcTarget *target, MlcRelayRule *rule);
 extern bool mlc_purge_remember(MlcTarget *target);
 
 /*
+ * All keys of a signature have been removed from the target.  Returns the call that has
+ * the target forget it, or NULL if a rule still gives those keys.
+ */
+extern MlcCall *mlc_purge_forget(MlcTarget *target, const char *signature);
+
+/*
  * Takes along the rules that only the server knows.  One
  * pass over the keyspace, however many.
  */
@@ -43,8 +49,8 @@ typedef struct MlcFound
 
 extern MlcFound mlc_purge_find(const MlcReply *names, List *templates);
 
-/* The same for the keys that pass a test, of which only the guards are looked at. */
-extern MlcFound mlc_purge_find_guards(const MlcReply *names, bool (*test) (List *arg, const char *key),
-									  List *arg);
+/* The same for the keys that pass a test.  by_guard: it was met by a name of ours. */
+typedef bool (*MlcKeyTest) (List *arg, const char *key, bool by_guard);
+extern MlcFound mlc_purge_find_by(const MlcReply *names, MlcKeyTest test, List *arg);
 
 #endif							/* MLC_DELIVER_PURGE_H */

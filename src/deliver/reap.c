@@ -331,11 +331,11 @@ ask_for_members(MlcReaper *reaper, MlcTarget *target, ReapWalk *walk)
 /* ---- the scan ---- */
 
 static bool
-matches_pattern(List *patterns, const char *key)
+matches_pattern(List *patterns, const char *key, bool by_guard)
 {
 	foreach_ptr(MlcScope, scope, patterns)
 	{
-		if (mlc_scope_has(scope, key))
+		if (by_guard && mlc_scope_has(scope, key))
 			return true;
 	}
 	return false;
@@ -356,7 +356,7 @@ read_page(MlcTarget *target, MlcReply *reply, void *arg)
 	if (reaper->templates != NIL)
 		walk->by_template = mlc_purge_find(names, reaper->templates);
 	if (reaper->patterns != NIL)
-		walk->by_pattern = mlc_purge_find_guards(names, matches_pattern, reaper->patterns);
+		walk->by_pattern = mlc_purge_find_by(names, matches_pattern, reaper->patterns);
 	for (size_t i = 0; i < names->nelements; i++)
 		find_index(reaper, target, names->elements[i]->str);
 	MemoryContextSwitchTo(old);

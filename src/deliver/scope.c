@@ -4,8 +4,8 @@
  *	  Which entries a floor lies on.
  *
  * Redis keeps a floor under a name, from which a later relay learns all that it needs
- * for the removal.  A template is its own name.  Other names begin with "mlc:", as no
- * template does.  lua/void.lua reads them, too.  This file does no I/O.
+ * for the removal.  A template is named by its signature.  Other names begin with "mlc:",
+ * as no template does.  lua/void.lua reads them, too.  This file does no I/O.
  *
  *-------------------------------------------------------------------------
  */
@@ -15,6 +15,7 @@
 #include "base/utf8.h"
 #include "deliver/scope.h"
 #include "model/glob.h"
+#include "model/keytype.h"
 #include "redis/index.h"
 
 static const char *const prefixes[] = {
@@ -44,19 +45,18 @@ mlc_scope_name(const MlcBatchEvent *event)
 		return index_name(MLC_SCOPE_INDEX, event->op == MLC_OP_TAG ? MLC_INDEX_TAG : MLC_INDEX_FETCHED, event->key);
 	if (event->rule->tag_glob)
 		return index_name(MLC_SCOPE_TAGS, MLC_INDEX_TAG, event->rule->tag_glob);
-	return event->rule->key;
+	return event->rule->signature;
 }
 
 const char *
 mlc_scope_name_of_rows(const MlcRelayRule *rule)
 {
-	return psprintf("%s%d %s", prefixes[MLC_SCOPE_ROWS], rule->id, rule->key);
+	return psprintf("%s%d %s", prefixes[MLC_SCOPE_ROWS], rule->id, rule->signature);
 }
 
 bool
 mlc_scope_parse(const char *name, MlcScope *scope)
 {
-	MlcKeyError error;
 	int			kind = MLC_SCOPE_TAGS;
 
 	while (strncmp(name, prefixes[kind], strlen(prefixes[kind])) != 0)
@@ -78,7 +78,7 @@ mlc_scope_parse(const char *name, MlcScope *scope)
 			return false;
 		scope->text = end + 1;
 	}
-	scope->template = mlc_key_parse_any(scope->text, &error);
+	scope->template = mlc_keytype_parse(scope->text);
 	return scope->template != NULL;
 }
 
@@ -95,7 +95,8 @@ mlc_scope_pattern(const MlcScope *scope)
 		const MlcKeyPart *part = &scope->template->parts[i];
 
 		if (part->is_column)
-			appendStringInfoString(pattern, "{}");
+			appendStringInfo(pattern, "{%c}",
+							 mlc_keytype_letter(scope->template->types[part->column]));
 		for (int k = 0; !part->is_column && k < part->len; k++)
 		{
 			if (strchr("{}\\", part->text[k]))
@@ -120,10 +121,8 @@ mlc_scope_glob(const MlcScope *scope, StringInfo out)
 bool
 mlc_scope_has(const MlcScope *scope, const char *key)
 {
-	char	   *values[MLC_KEY_MAX_COLUMNS];
-
 	if (scope->template)
-		return mlc_key_match(scope->template, key, strlen(key), values);
+		return mlc_key_gives(scope->template, key, strlen(key));
 	return mlc_utf8_test(mlc_glob_match, scope->text, strlen(scope->text), key, strlen(key));
 }
 
@@ -135,7 +134,7 @@ find_rule(const MlcScope *scope)
 
 	foreach_ptr(MlcRelayRule, rule, mlc_rulebook_all())
 	{
-		bool		same = scope->template ? rule->key && strcmp(rule->key, scope->text) == 0 :
+		bool		same = scope->template ? rule->key && strcmp(rule->signature, scope->text) == 0 :
 		rule->tag_glob && strcmp(index_name(MLC_SCOPE_TAGS, MLC_INDEX_TAG, rule->tag_glob), scope->name) == 0;
 
 		if (same && (newest == NULL || newest->id < rule->id))

@@ -35,6 +35,7 @@
 #include "common/hashfn.h"
 #include "deliver/dialect.h"
 #include "deliver/frontier.h"
+#include "deliver/purge.h"
 #include "deliver/reap.h"
 #include "deliver/send.h"
 #include "deliver/shape.h"
@@ -376,7 +377,15 @@ lift(MlcVoids *voids, MlcTarget *target)
 		if (is_set(entry->waiting))
 			mlc_reap_ask(voids->reaper, target, set_floor(target, entry, entry->waiting), false);
 		else
+		{
+			MlcCall    *forget = NULL;
+
+			if (entry->scope.template)
+				forget = mlc_purge_forget(target, entry->scope.text);
+			if (forget)
+				mlc_reap_ask(voids->reaper, target, forget, false);
 			over = lappend(over, unconstify(char *, entry->name));
+		}
 	}
 	mlc_reap_ask(voids->reaper, target, mlc_call_lift(target->server->ns, target->frontier->nonce, over), false);
 	(void) mlc_pipeline_push(target);
@@ -605,7 +614,7 @@ static void
 release_keys(MlcDestination *destination, const MlcBatchEvent *purge, bool replicates)
 {
 	VoidEntry  *rows = find_entry(destination, mlc_scope_name_of_rows(purge->rule));
-	VoidEntry  *entry = find_entry(destination, purge->rule->key);
+	VoidEntry  *entry = find_entry(destination, purge->rule->signature);
 
 	if (rows && !replicates)
 		rows->awaits_refill = false;

@@ -28,6 +28,7 @@
 #include "rewrite/rewriteHandler.h"
 #include "rule/disguise.h"
 #include "rule/equal.h"
+#include "rule/template.h"
 #include "tcop/tcopprot.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
@@ -161,6 +162,9 @@ mlc_view_draft(const char *key, const char *text)
 										   &draft->types, &ntypes, NULL);
 	mlc_disguise_take_off(&disguise);
 	error_context_stack = callback.previous;
+	for (int i = 0; i < Min(ntypes, draft->template->ncolumns); i++)
+		draft->template->types[i] = mlc_template_type(draft->types[i]);
+	mlc_template_check_delimited(draft->template, key);
 	return draft;
 }
 

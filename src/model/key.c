@@ -9,6 +9,8 @@
  * start of a value is the separator: matching needs no backtracking, one key
  * has one reading, and rendering is injective.
  *
+ * Where types count, or values are not escaped, matching has to search.
+ *
  * Rendering runs for every changed row: one table look-up a byte, straight
  * into the StringInfo.
  *
@@ -17,6 +19,7 @@
  *-------------------------------------------------------------------------
  */
 #include "model/key.h"
+#include "model/printed.h"
 
 #define OWN_PREFIX "mlc:"		/* begins our names in Redis, and no key */
 #define OWN_PREFIX_LEN 4
@@ -31,6 +34,21 @@ typedef struct HashTag
 	const char *open;			/* the brace, or NULL: no tag */
 	const char *close;
 } HashTag;
+
+/* A search gives up after so many.  That takes several texts with hundreds of separators. */
+#define SEARCH_STEPS 1000000
+
+typedef struct KeySearch
+{
+	const MlcTemplate *template;
+	const char *end;			/* of the key */
+	int			skip;			/* so many matches are passed over */
+	int			steps;
+	const char *found[MLC_KEY_MAX_COLUMNS]; /* NULL: not yet */
+	size_t		found_len[MLC_KEY_MAX_COLUMNS];
+} KeySearch;
+
+static bool search_from(KeySearch *search, int number, const char *at);
 
 /* A template as overlap sees it: a byte, or ANY_VALUE. */
 #define ANY_VALUE (-1)
@@ -237,7 +255,7 @@ probe_keys(MlcTemplate *template)
 }
 
 static MlcTemplate *
-parse(const char *text, int min_columns, MlcKeyError *error)
+parse(const char *text, int min_columns, bool separated, MlcKeyError *error)
 {
 	static const char *const brace_hint =
 	"Write a column as {name}, and a brace that is part of the key twice: {{ or }}.";
@@ -292,9 +310,10 @@ parse(const char *text, int min_columns, MlcKeyError *error)
 				return refuse(template, error, (int) pos,
 							  "The template names more than 16 columns.",
 							  NULL);
+			if (template->nparts > 1 && part->stop < 0)
+				template->unseparated = true;
 			if (template->nparts > 0 &&
-				(part->is_column ||
-				 (template->nparts > 1 && part->stop < 0)))
+				(part->is_column || (separated && template->unseparated)))
 				return refuse(template, error, (int) pos,
 							  "Between two columns there must be a byte that their values never show.",
 							  "Put a separator such as ':' between them, as in 'price:{region}:{sku}'.");
@@ -352,13 +371,13 @@ parse(const char *text, int min_columns, MlcKeyError *error)
 MlcTemplate *
 mlc_key_parse(const char *text, MlcKeyError *error)
 {
-	return parse(text, 1, error);
+	return parse(text, 1, true, error);
 }
 
 MlcTemplate *
 mlc_key_parse_any(const char *text, MlcKeyError *error)
 {
-	return parse(text, text[0] == '\0' ? 1 : 0, error);
+	return parse(text, text[0] == '\0' ? 1 : 0, false, error);
 }
 
 /* ----------
@@ -377,6 +396,15 @@ static inline size_t
 max_len(const MlcTemplate *template)
 {
 	return template->wide ? MLC_KEY_MAX_WIDE : MLC_KEY_MAX_LEN;
+}
+
+/* Have the values made something that is no key?  A verbatim key needs no guard. */
+static bool
+is_no_key(const MlcTemplate *template, const char *key, size_t len)
+{
+	if (template->verbatim)
+		return len >= OWN_PREFIX_LEN && memcmp(key, OWN_PREFIX, OWN_PREFIX_LEN) == 0;
+	return key_fault(key, len) != NULL;
 }
 
 MlcRender
@@ -409,7 +437,7 @@ mlc_key_render(const MlcTemplate *template, const char *const *values,
 			to = out->data + out->len;
 			for (; *from != '\0'; from++)
 			{
-				if (likely(plain_byte[*from]))
+				if (likely(plain_byte[*from]) || template->verbatim)
 					*to++ = (char) *from;
 				else
 				{
@@ -433,7 +461,7 @@ mlc_key_render(const MlcTemplate *template, const char *const *values,
 	out->data[out->len] = '\0';
 
 	if (unlikely(template->check) &&
-		key_fault(out->data + start, (size_t) (out->len - start)) != NULL)
+		is_no_key(template, out->data + start, (size_t) (out->len - start)))
 	{
 		out->len = start;
 		out->data[start] = '\0';
@@ -504,14 +532,13 @@ is_rendered_value(const char *at, const char *end)
 	return true;
 }
 
-bool
-mlc_key_match(const MlcTemplate *template, const char *key, size_t len,
-			  char **values)
+/* Finds the values of a key by the separators between them. */
+static bool
+split(const MlcTemplate *template, const char *key, size_t len,
+	  const char **found, size_t *found_len)
 {
 	const char *at = key;
 	const char *end = key + len;
-	const char *found[MLC_KEY_MAX_COLUMNS] = {NULL};
-	size_t		found_len[MLC_KEY_MAX_COLUMNS];
 
 	if (len > max_len(template))
 		return false;
@@ -575,6 +602,140 @@ mlc_key_match(const MlcTemplate *template, const char *key, size_t len,
 
 	if (template->check && key_fault(key, len) != NULL)
 		return false;
+	return true;
+}
+
+bool
+mlc_key_text_has(const MlcTemplate *template, char byte)
+{
+	return template->verbatim ? byte != '\0' : value_byte(byte);
+}
+
+/* Is this how some value of the type stands in a key? */
+static bool
+is_printed_by(MlcKeyType type, const char *text, size_t len, bool verbatim)
+{
+	switch (type)
+	{
+		case MLC_KEY_INT2:
+			return mlc_printed_integer(text, len, "32768");
+		case MLC_KEY_INT4:
+			return mlc_printed_integer(text, len, "2147483648");
+		case MLC_KEY_INT8:
+			return mlc_printed_integer(text, len, "9223372036854775808");
+		case MLC_KEY_UUID:
+			return mlc_printed_like(text, len, MLC_PRINTED_UUID);
+		case MLC_KEY_BOOL:
+			return len == 1 && (text[0] == 't' || text[0] == 'f');
+		case MLC_KEY_DATE:
+			return mlc_printed_date(text, len, verbatim);
+		case MLC_KEY_TEXT:
+			break;
+	}
+	return true;
+}
+
+/* Tries each end of the value of a part, and the rest of the template behind it. */
+static bool
+search_value(KeySearch *search, int number, const char *at)
+{
+	const MlcTemplate *template = search->template;
+	int			column = template->parts[number].column;
+	MlcKeyType	type = template->types[column];
+	size_t		longest = (size_t) (search->end - at);
+
+	if (type != MLC_KEY_TEXT)
+		longest = Min(longest, MLC_PRINTED_MAX_LEN);
+	search->found[column] = at;
+	for (size_t len = 0; len <= longest && search->steps++ < SEARCH_STEPS; len++)
+	{
+		if (len > 0 && !mlc_key_text_has(template, at[len - 1]))
+			break;
+		search->found_len[column] = len;
+		if (is_printed_by(type, at, len, template->verbatim) &&
+			search_from(search, number + 1, at + len))
+			return true;
+	}
+	search->found[column] = NULL;
+	return false;
+}
+
+/* Matches the parts from this one on.  It recurses once for each distinct column. */
+static bool
+search_from(KeySearch *search, int number, const char *at)
+{
+	const MlcTemplate *template = search->template;
+
+	for (; number < template->nparts; number++)
+	{
+		const MlcKeyPart *part = &template->parts[number];
+		const char *text = part->text;
+		size_t		len = (size_t) part->len;
+
+		if (part->is_column)
+		{
+			text = search->found[part->column];
+			len = search->found_len[part->column];
+		}
+		if (text == NULL)
+			return search_value(search, number, at);
+		if ((size_t) (search->end - at) < len || memcmp(at, text, len) != 0)
+			return false;
+		at += len;
+	}
+	if (at != search->end)
+		return false;
+	for (int i = 0; i < template->ncolumns && !template->verbatim; i++)
+	{
+		if (!is_rendered_value(search->found[i], search->found[i] + search->found_len[i]))
+			return false;
+	}
+	return search->skip-- == 0;
+}
+
+/* Finds the values of a key by their types. */
+static bool
+search_key(KeySearch *search, const char *key, size_t len)
+{
+	const MlcTemplate *template = search->template;
+
+	if (len > max_len(template) || (template->check && is_no_key(template, key, len)))
+		return false;
+	search->end = key + len;
+	return search_from(search, 0, key);
+}
+
+bool
+mlc_key_gives(const MlcTemplate *template, const char *key, size_t len)
+{
+	KeySearch	search = {.template = template};
+
+	return search_key(&search, key, len);
+}
+
+bool
+mlc_key_is_ambiguous(const MlcTemplate *template, const char *key, size_t len)
+{
+	KeySearch	search = {.template = template,.skip = 1};
+
+	return search_key(&search, key, len);
+}
+
+bool
+mlc_key_match(const MlcTemplate *template, const char *key, size_t len,
+			  char **values)
+{
+	KeySearch	search = {.template = template};
+	const char **found = search.found;
+	size_t	   *found_len = search.found_len;
+
+	if (template->verbatim || template->unseparated)
+	{
+		if (!search_key(&search, key, len))
+			return false;
+	}
+	else if (!split(template, key, len, found, found_len))
+		return false;
 
 	for (int i = 0; i < template->ncolumns; i++)
 	{
@@ -585,7 +746,7 @@ mlc_key_match(const MlcTemplate *template, const char *key, size_t len,
 		values[i] = to;
 		while (from < from_end)
 		{
-			if (*from == '%')
+			if (*from == '%' && !template->verbatim)
 			{
 				*to++ = (char) unescape(from, from_end);
 				from += ESCAPE_BYTES;

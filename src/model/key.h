@@ -12,7 +12,10 @@
  * brace, a glob character, a colon, a blank or a control character.
  *
  * Two columns must be separated by literal text that holds at least one byte
- * that a value never shows.
+ * that a value never shows, unless their types tell them apart (model/keytype.h).
+ *
+ * The keys of a verbatim template are an application's.  Their values are not
+ * escaped, and they have no guards.
  *
  * A key must get along with its guard, which lives in the same hash slot
  * under a name made from the key (mlc_key_guard).  So these are no keys:
@@ -56,6 +59,18 @@ typedef struct MlcKeyPart
 								 * value never shows, or -1 */
 } MlcKeyPart;
 
+/* Which texts a column can put into a key. */
+typedef enum MlcKeyType
+{
+	MLC_KEY_TEXT,				/* any; stands for all other types too */
+	MLC_KEY_INT2,
+	MLC_KEY_INT4,
+	MLC_KEY_INT8,
+	MLC_KEY_UUID,
+	MLC_KEY_BOOL,
+	MLC_KEY_DATE
+} MlcKeyType;
+
 typedef struct MlcTemplate
 {
 	int			nparts;
@@ -66,6 +81,12 @@ typedef struct MlcTemplate
 	bool		check;			/* values decide whether there is a key */
 	bool		wide;			/* set by the caller: its keys only carry
 								 * values to a way back */
+	bool		unseparated;	/* only types can tell where a value ends */
+
+	/* These are set by the caller, too. */
+	bool		verbatim;
+	bool		untyped;		/* the types of its columns are not known */
+	MlcKeyType	types[MLC_KEY_MAX_COLUMNS];
 } MlcTemplate;
 
 /* Why a template was refused: for errdetail and errhint. */
@@ -91,7 +112,7 @@ typedef enum MlcRender
  */
 extern MlcTemplate *mlc_key_parse(const char *text, MlcKeyError *error);
 
-/* The same, but it need not name a column, as a document's need not. */
+/* The same, but it need not name a column, and it may be unseparated. */
 extern MlcTemplate *mlc_key_parse_any(const char *text, MlcKeyError *error);
 
 /*
@@ -114,6 +135,19 @@ extern bool mlc_key_match(const MlcTemplate *template, const char *key,
 						  size_t len, char **values);
 
 /*
+ * Could a row give this key?  mlc_key_match() takes "user_042" and "user_x" for
+ * 'user_{id}', so that a read can convert them or raise an error.  This takes
+ * only what the types of the columns print.  Ask it before touching a key.
+ */
+extern bool mlc_key_gives(const MlcTemplate *template, const char *key, size_t len);
+
+/* Could different values give it, as they do "x:a:b:c" under a verbatim 'x:{p}:{q}'? */
+extern bool mlc_key_is_ambiguous(const MlcTemplate *template, const char *key, size_t len);
+
+/* Can this byte stand in a value of type text? */
+extern bool mlc_key_text_has(const MlcTemplate *template, char byte);
+
+/*
  * May this key, made by a user and by no template, have an entry?  False, with
  * *error filled, for the empty key, keys over MLC_KEY_MAX_LEN and those that
  * do not get along with their guard (top of this file).  What mlc_key_render
@@ -124,7 +158,7 @@ extern bool mlc_key_check(const char *key, size_t len, MlcKeyError *error);
 /*
  * Appends a Redis glob that matches every key of the template.  It may match
  * other keys too (a star takes a colon, a value does not): before removing
- * what it found ask mlc_key_match.
+ * what it found ask mlc_key_gives.
  */
 extern void mlc_key_glob(const MlcTemplate *template, StringInfo out);
 
@@ -144,7 +178,7 @@ extern void mlc_key_guard(const char *key, size_t len, StringInfo out);
 
 /*
  * Might the two templates render the same key?  Never a false "no"; a false
- * "yes" is allowed.
+ * "yes" is allowed.  It ignores types and takes all values as escaped.
  */
 extern bool mlc_key_overlap(const MlcTemplate *a, const MlcTemplate *b);
 

@@ -210,6 +210,10 @@ look_up(MlcRead *read, bool cached, bool from_l1, MlcBound *bound)
 	read->state = MLC_READ_ROW;
 	if (!cached || mlc_disabled_rule(read->rule->id) || !mlc_access_is_shared(read->rule))
 		return;
+
+	/* A lease would remove what somebody else keeps under the key. */
+	if (!mlc_key_gives(read->rule->template, read->key, read->keylen))
+		return;
 	read->link = mlc_link_find(read->rule, read->key, read->keylen);
 	if (read->link && !mlc_succession_is_pending(read->rule, read->link->serverid) &&
 		mlc_link_open(read->link))

@@ -142,4 +142,10 @@ mlc_call_sweep(const char *ns, const MlcCursor *cursor, const char *count)
 	return mlc_call("mlc_sweep", "[siS", "sss", ns, mlc_cursor_text(cursor), count);
 }
 
+static inline MlcCall *
+mlc_call_forget_template(const char *ns, const char *signature)
+{
+	return mlc_call("mlc_forget_template", "+", "ss", ns, signature);
+}
+
 #endif							/* MLC_REDIS_CALLS_DELIVER_H */

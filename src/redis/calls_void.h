@@ -20,7 +20,7 @@ mlc_call_void(const char *ns, const char *nonce, const char *name, const char *p
 static inline MlcCall *
 mlc_call_voids(const char *ns)
 {
-	return mlc_call("mlc_voids", "S", "s", ns);
+	return mlc_call("mlc_voids", "S", "ss", ns, "signatures");
 }
 
 /* Returns the name of floor n of its answer; NULL if there are no more. */

@@ -16,6 +16,7 @@
 #include "base/catalog.h"
 #include "catalog/namespace.h"
 #include "miscadmin.h"
+#include "model/keytype.h"
 #include "rule/disabled.h"
 #include "rule/inval.h"
 #include "storage/lock.h"
@@ -59,7 +60,7 @@ mlc_disabled_family(List *ids)
 		{
 			MlcRule    *other = lfirst(lc);
 
-			if (!mlc_key_overlap(member->template, other->template))
+			if (!mlc_keytype_overlap(member->template, other->template))
 				continue;
 			family = lappend(family, other);
 			others = foreach_delete_current(others, lc);

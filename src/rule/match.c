@@ -154,15 +154,28 @@ refresh(void)
 		build(mlc_rule_changes);
 }
 
+/* Of two rules that match a key, one whose rows could give it wins, and then the older. */
+static bool
+wins(const MlcRule *rule, const MlcRule *other, const char *key, uint32 keylen)
+{
+	bool		gives = mlc_key_gives(rule->template, key, keylen);
+
+	if (gives != mlc_key_gives(other->template, key, keylen))
+		return gives;
+	return rule->id < other->id;
+}
+
+/* Returns the group's best rule for the key, or the one found before if that is better. */
 static MlcRule *
-match_group(Group *group, const char *key, uint32 keylen)
+match_group(Group *group, const char *key, uint32 keylen, MlcRule *found)
 {
 	char	   *values[MLC_KEY_MAX_COLUMNS];
 
 	for (int i = group->first; i < group->first + group->n; i++)
-		if (mlc_key_match(rules[i]->template, key, keylen, values))
-			return rules[i];
-	return NULL;
+		if (mlc_key_match(rules[i]->template, key, keylen, values) &&
+			(found == NULL || wins(rules[i], found, key, keylen)))
+			found = rules[i];
+	return found;
 }
 
 MlcRule *
@@ -179,14 +192,11 @@ mlc_match_key(const char *key, uint32 keylen)
 			 at = (at + 1) & group_mask)
 		{
 			Group	   *group = &groups[at];
-			MlcRule    *rule;
 
 			if (group->hash != hash || group->len != lengths[i] ||
 				memcmp(group->text, key, group->len) != 0)
 				continue;
-			rule = match_group(group, key, keylen);
-			if (rule && (found == NULL || rule->id < found->id))
-				found = rule;
+			found = match_group(group, key, keylen, found);
 			break;
 		}
 	}

@@ -27,6 +27,7 @@
 #include "miscadmin.h"
 #include "model/tag.h"
 #include "rule/rule.h"
+#include "rule/template.h"
 #include "storage/lmgr.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
@@ -313,6 +314,8 @@ mlc_rule_from_tuple(HeapTuple tuple, TupleDesc desc)
 		mlc_rule_is_source(rule))
 		rule->loader = NULL;
 	rule->template->wide = mlc_rule_is_indirect(rule);
+	if (rule->tag == NULL && !mlc_rule_is_indirect(rule))
+		mlc_template_set_types(rule->template, rule->relid);
 	rule->filter = text_column(tuple, desc, MLC_RULE_FILTER);
 	rule->nservers = names_column(tuple, desc, MLC_RULE_SERVERS, &rule->servers);
 	rule->degrade = strcmp(text_column(tuple, desc, MLC_RULE_ON_UNREACHABLE), "degrade") == 0;

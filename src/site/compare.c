@@ -542,7 +542,7 @@ begin(void *argument)
 	work->question.patience = work->comparison->timeout + DatumGetInt64(pages);
 	work->question.seed = pg_prng_uint64(&pg_global_prng_state);
 	mlc_message_set_subject(&work->question, table);
-	if ((work->template = mlc_key_parse(table->merge->rule->key, &error)) == NULL)
+	if ((work->template = mlc_key_parse_any(table->merge->rule->key, &error)) == NULL)
 		elog(ERROR, "could not parse the key of table %s", table->name);
 	for (int i = table->nkeys; i < table->ncolumns; i++)
 		work->columns = lappend(work->columns, pstrdup(table->columns[i].merge.name));

@@ -90,12 +90,47 @@ do
 		return true
 	end
 
+	-- The kinds by which two rules with one prefix are told apart, as in model/keytype.c.
+	local NARROW = {
+		[KINDS.integer] = is_integer, [KINDS.uuid] = KINDS.uuid.own, [KINDS.boolean] = KINDS.boolean.own,
+		[KINDS.date] = function(text)
+			return find(text, '^%d+%-%d%d%-%d%d[ %%20BC]*$') or find(text, '^%-?infinity$')
+		end
+	}
+
+	local function has_types(shape, texts)
+		for i, column in ipairs(shape) do
+			if NARROW[column.kind] and not NARROW[column.kind](texts[i]) then
+				return false
+			end
+		end
+		return true
+	end
+
+	-- A value may hold the literal that follows it, as in '{name}_{id}'.  Finds the stops at
+	-- which the values from column i on have their types, within stops.tries attempts.
+	local function find_stops(shape, key, i, at, stops)
+		local after, fits = shape[i].after, NARROW[shape[i].kind]
+		local stop = find(key, after, i < #shape and at or math.max(at, #key - #after + 1), true)
+		while stop and stops.tries > 0 do
+			stops.tries = stops.tries - 1
+			if (not fits or fits(sub(key, at, stop - 1))) and
+				(i == #shape or find_stops(shape, key, i + 1, stop + #after, stops)) then
+				stops[i] = stop
+				return stops
+			end
+			stop = i < #shape and find(key, after, stop + 1, true)
+		end
+		return nil
+	end
+
 	-- What stands between the literals, and whether all of it is well escaped.
 	local function split(shape, key)
 		local texts, at, escaped = {}, #shape.head + 1, true
+		local stops = #shape > 1 and find_stops(shape, key, 1, at, {tries = 1000})
 		for i, column in ipairs(shape) do
 			local from = i < #shape and at or math.max(at, #key - #column.after + 1)
-			local stop = find(key, column.after, from, true)
+			local stop = stops and stops[i] or find(key, column.after, from, true)
 			if not stop then
 				return nil
 			end
@@ -200,9 +235,9 @@ do
 	-- The shape of a strong rule that gives the key, and whether any shapes are known.
 	function keyspace.strong_shape(ns, key)
 		local found
-		return known[ns] and any_fit(known[ns], key, function(shape, _, escaped)
+		return known[ns] and any_fit(known[ns], key, function(shape, texts, escaped)
 			found = shape
-			return escaped and shape.strong
+			return escaped and shape.strong and has_types(shape, texts)
 		end) and found, known[ns] ~= nil
 	end
 
@@ -214,7 +249,9 @@ do
 	-- A document that is found by its read set can be loaded by PostgreSQL only.
 	function keyspace.needs_loader(ns, key, token)
 		return known[ns] and known[ns].any_recorded and not keyspace.is_loader(token) and
-			any_fit(known[ns], key, function(shape, _, escaped) return escaped and shape.recorded end)
+			any_fit(known[ns], key, function(shape, texts, escaped)
+				return escaped and shape.recorded and has_types(shape, texts)
+			end)
 	end
 
 	-- What the guard of a new entry is to say of its owner, if anything.

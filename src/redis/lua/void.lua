@@ -21,23 +21,33 @@ do
 	local TOTAL = 'ffffffffffffffffffffffff'
 	local floors = voids.floors
 
-	-- A pattern is made of literal text and of '{}' for each column, with a
+	-- What stands in a key for a column, by the letter of its type (model/keytype.c).
+	local ANY_TEXT, INTEGER = '[0-9A-Za-z_.~@+=,%%\128-\255-]*', '%-?%d+'
+	local TYPES = {
+		s = INTEGER, i = INTEGER, l = INTEGER, u = '%x+%-%x+%-%x+%-%x+%-%x+', b = '[tf]',
+		d = '%-?[%din]+[f-][%d%%BCinty-]+'
+	}
+
+	-- A pattern is made of literal text and of that letter in braces for each column, with a
 	-- backslash before a literal brace or backslash.  -> the same for find(), and
 	-- the text that all its keys begin with.
 	local function compile(pattern)
-		local literals = {''}
+		local literals, values, in_column = {''}, {}, false
 		for escape, char in gmatch(pattern, '(\\?)(.)') do
 			if escape == '' and char == '{' then
+				values[#literals], in_column = ANY_TEXT, true
 				literals[#literals + 1] = ''
-			elseif escape ~= '' or char ~= '}' then
+			elseif in_column then
+				values[#values], in_column = TYPES[char] or values[#values], char ~= '}'
+			else
 				literals[#literals] = literals[#literals] .. char
 			end
 		end
 		local head = literals[1]
 		for i = 1, #literals do
-			literals[i] = string.gsub(literals[i], '[][^$()%%.*+?-]', '%%%0')
+			literals[i] = string.gsub(literals[i], '[][^$()%%.*+?-]', '%%%0') .. (values[i] or '')
 		end
-		return '^' .. concat(literals, '[0-9A-Za-z_.~@+=,%%\128-\255-]*') .. '$', head
+		return '^' .. concat(literals) .. '$', head
 	end
 
 	-- The key of a result of fetch(): '#', a digest, ':' and the caller's key.
@@ -217,14 +227,16 @@ do
 		return redis.status_reply('OK')
 	end
 
-	-- 0 keys; ns -> {name, floor, since, name, ...}.
+	-- 0 keys; ns [, 'signatures'] -> {name, floor, since, name, ...}.  Without that word,
+	-- the name of a template lacks its types.
 	local function mlc_voids(keys, args)
 		need_keys(keys, 0, 0)
-		need_args(args, 1, 1)
+		need_args(args, 1, 2)
 		local list = {}
 		voids.load(args[1])
 		each(args[1], function(name, value)
 			local n = #list
+			name = args[2] and name or string.gsub(name, '\t%l*!?$', '')
 			list[n + 1], list[n + 2], list[n + 3] = name, sub(value, 1, 24), sub(value, 25, 48)
 		end)
 		return list
@@ -241,6 +253,14 @@ do
 			redis.call('HDEL', state_key(args[1]), FIELD .. args[i])
 		end
 		voids.load(args[1])
+		return redis.status_reply('OK')
+	end
+
+	-- 0 keys; ns, template: its last purge is over, so mlc_templates names it no more.
+	local function mlc_forget_template(keys, args)
+		need_keys(keys, 0, 0)
+		need_args(args, 2, 2)
+		redis.call('HDEL', state_key(args[1]), 'template ' .. args[2])
 		return redis.status_reply('OK')
 	end
 
@@ -308,6 +328,7 @@ do
 	end
 
 	register('mlc_reap_guarded', mlc_reap_guarded, 'allow-oom')
+	register('mlc_forget_template', mlc_forget_template, 'allow-oom')
 	register('mlc_void', mlc_void, 'allow-oom')
 	register('mlc_voids', mlc_voids, 'no-writes')
 	register('mlc_lift', mlc_lift, 'allow-oom')

@@ -1,0 +1,41 @@
+/*-------------------------------------------------------------------------
+ *
+ * model/keytype.h
+ *	  What the types of its columns say about a key template.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_MODEL_KEYTYPE_H
+#define MLC_MODEL_KEYTYPE_H
+
+#include "model/key.h"
+
+/* The letter of a type in a signature, and in the pattern of a floor. */
+extern char mlc_keytype_letter(MlcKeyType type);
+
+/*
+ * Returns, in the current context, the signature under which Redis remembers a
+ * template: its text, a tab, a letter for each column, and '!' if it is verbatim.
+ * The signature of an untyped template is its text.
+ */
+extern char *mlc_keytype_signature(const char *text, const MlcTemplate *template);
+
+/* The template of a signature, or NULL if it is none. */
+extern MlcTemplate *mlc_keytype_parse(const char *signature);
+
+/* The text in a signature, in the current context. */
+extern char *mlc_keytype_text(const char *signature);
+
+/* Has it a column that can give nearly any text? */
+extern bool mlc_keytype_has_text(const MlcTemplate *template);
+
+/* Do separators and types together tell where each value ends? */
+extern bool mlc_keytype_is_delimited(const MlcTemplate *template);
+
+/* As mlc_key_overlap(), but for the keys that rows could give. */
+extern bool mlc_keytype_overlap(const MlcTemplate *a, const MlcTemplate *b);
+
+/* Are the templates the same but for the names and types of their columns? */
+extern bool mlc_keytype_same_literals(const MlcTemplate *a, const MlcTemplate *b);
+
+#endif							/* MLC_MODEL_KEYTYPE_H */
