@@ -89,6 +89,7 @@ mlc_flush_set_sweep(const MlcFlushSweep *sweep)
 	MlcFlushShared *shared = mlc_flush_here();
 
 	pg_atomic_fetch_add_u32(&shared->sweeps, 1);
+	pg_write_barrier();
 	shared->sweep = *sweep;
 	pg_atomic_fetch_add_u32(&shared->sweeps, 1);
 }

@@ -153,6 +153,8 @@ enter(SwitchCell *cell, SwitchState state)
 static bool
 has_unstamped_commit(void)
 {
+	/* Either a commit sees the new state, or we see its flag. */
+	pg_memory_barrier();
 	for (int i = 0; i < MaxBackends; i++)
 		if (pg_atomic_read_u32(&table->flags[i].dbid) == MyDatabaseId)
 			return !MLC_FAULT_SKIP("results-unstamped");
@@ -220,7 +222,8 @@ mlc_mode_begin_commit(void)
 {
 	if (mlc_mode_is_present())
 		return true;
-	(void) pg_atomic_exchange_u32(&table->flags[mlc_my_proc_number()].dbid, MyDatabaseId);
+	pg_atomic_write_u32(&table->flags[mlc_my_proc_number()].dbid, MyDatabaseId);
+	pg_memory_barrier();
 	return mlc_mode_is_present();
 }
 

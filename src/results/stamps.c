@@ -202,7 +202,12 @@ try_lock(StampBucket *bucket)
 {
 	uint32		version = pg_atomic_read_u32(&bucket->version);
 
-	return version % 2 == 0 && pg_atomic_compare_exchange_u32(&bucket->version, &version, version + 1);
+	if (version % 2 != 0 || !pg_atomic_compare_exchange_u32(&bucket->version, &version, version + 1))
+		return false;
+
+	/* On ARM a reader could otherwise see a change before the odd version. */
+	pg_write_barrier();
+	return true;
 }
 
 static StampBucket *

@@ -92,6 +92,7 @@ lock_cell(MlcVerified known)
 	Assert(known.entry != 0);
 	SpinLockAcquire(LOCK_OF(known.entry));
 	(void) pg_atomic_fetch_add_u32(&cell->version, 1);
+	pg_write_barrier();
 	if (cell->known.entry != known.entry)
 	{
 		cell->known = known;

@@ -73,9 +73,10 @@ mlc_commits_begin(void)
 
 	Assert((pg_atomic_read_u64(&cell->sequence) & 1) == 0);
 	cell->dbid = MyDatabaseId;
-
-	/* a full barrier: what follows comes after it for everybody */
 	pg_atomic_fetch_add_u64(&cell->sequence, 1);
+
+	/* What follows comes after it for everybody. */
+	pg_memory_barrier();
 }
 
 void
