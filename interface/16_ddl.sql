@@ -31,28 +31,27 @@ BEGIN
 	IF TG_TAG OPERATOR(pg_catalog.<>) 'ALTER TYPE' THEN
 		RETURN;
 	END IF;
+
+	-- Each step asks an index for one object, so the size of the catalogs does
+	-- not matter.  OFFSET keeps the planner from making a join of that.
 	FOR relation IN
-		WITH RECURSIVE changed(type) AS (
-			SELECT CASE WHEN classid OPERATOR(pg_catalog.=) 'pg_catalog.pg_class'::pg_catalog.regclass
-				THEN (SELECT reltype FROM pg_catalog.pg_class
-					  WHERE oid OPERATOR(pg_catalog.=) objid)
-				ELSE objid END
-			FROM pg_catalog.pg_event_trigger_ddl_commands()
-			WHERE command_tag OPERATOR(pg_catalog.=) 'ALTER TYPE'
+		WITH RECURSIVE changed (classid, objid) AS (
+			SELECT classid, objid FROM pg_event_trigger_ddl_commands()
+			WHERE command_tag = 'ALTER TYPE'
 			UNION
-			SELECT t.oid
-			FROM changed
-				JOIN pg_catalog.pg_type t
-					ON type IN (t.typelem, t.typbasetype) OR EXISTS (
-						SELECT FROM pg_catalog.pg_attribute a
-						WHERE a.attrelid OPERATOR(pg_catalog.=) t.typrelid
-							AND a.atttypid OPERATOR(pg_catalog.=) type
-							AND t.typtype OPERATOR(pg_catalog.=) 'c'))
-		SELECT DISTINCT c.oid
-		FROM changed
-			JOIN pg_catalog.pg_attribute a ON a.atttypid OPERATOR(pg_catalog.=) type
-			JOIN pg_catalog.pg_class c ON c.oid OPERATOR(pg_catalog.=) a.attrelid
-		WHERE c.relkind IN ('r', 'p')
+			SELECT dependent.*
+			FROM changed, LATERAL (
+				SELECT d.classid, d.objid FROM pg_depend d
+				WHERE changed.classid = 'pg_type'::regclass
+					AND d.refclassid = changed.classid AND d.refobjid = changed.objid
+					AND (d.classid = 'pg_type'::regclass OR d.objsubid > 0)
+				UNION ALL
+				SELECT 'pg_type'::regclass::oid, reltype FROM pg_class
+				WHERE changed.classid = 'pg_class'::regclass AND oid = changed.objid
+				OFFSET 0) dependent)
+		SELECT objid FROM changed
+		WHERE classid = 'pg_class'::regclass
+			AND (SELECT relkind FROM pg_class WHERE oid = objid) IN ('r', 'p')
 	LOOP
 		PERFORM mlcache.after_ddl(relation, true);
 	END LOOP;

@@ -16,6 +16,8 @@
 #include "access/xact.h"
 #include "base/catalog.h"
 #include "base/fault.h"
+#include "catalog/namespace.h"
+#include "catalog/objectaddress.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_constraint.h"
 #include "catalog/pg_index.h"
@@ -141,13 +143,29 @@ mlc_definition_rows(MlcWhen when, Oid catalog, Oid index, AttrNumber attnum, Oid
 	return mlc_catalog_rows(mlc_catalog_begin(catalog, index, &snapshots[when], attnum, oid));
 }
 
-List *
-mlc_definition_named(Oid catalog, Oid index, AttrNumber attnum, const NameData *name)
+int
+mlc_definition_count_named(Oid catalog, Oid index, const NameData *name, Oid schema, int most)
 {
-	ScanKeyData key;
+	AttrNumber	schema_column = get_object_attnum_namespace(catalog);
+	ScanKeyData keys[2];
+	SysScanDesc scan;
+	HeapTuple	row;
+	int			count = 0;
 
-	ScanKeyInit(&key, attnum, BTEqualStrategyNumber, F_NAMEEQ, PointerGetDatum(name));
-	return mlc_catalog_rows(mlc_catalog_begin_keys(catalog, index, &snapshots[MLC_AFTER], 1, &key));
+	ScanKeyInit(&keys[0], get_object_attnum_name(catalog), BTEqualStrategyNumber, F_NAMEEQ,
+				PointerGetDatum(name));
+	ScanKeyInit(&keys[1], schema_column, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(schema));
+	scan = mlc_catalog_begin_keys(catalog, index, &snapshots[MLC_AFTER],
+								  OidIsValid(schema) ? 2 : 1, keys);
+	while (count < most && HeapTupleIsValid(row = systable_getnext(scan)))
+	{
+		bool		isnull;
+		Datum		found_in = heap_getattr(row, schema_column, scan->heap_rel->rd_att, &isnull);
+
+		count += !isAnyTempNamespace(DatumGetObjectId(found_in));
+	}
+	mlc_catalog_end(scan);
+	return count;
 }
 
 List *

@@ -30,9 +30,15 @@ typedef enum MlcWhen
 extern void mlc_definition_begin(CommandId start);
 extern void mlc_definition_end(void);
 
-/* Copies of the catalog rows (HeapTuple) whose indexed column has this Oid, or this name. */
+/* Copies of the catalog rows (HeapTuple) whose indexed column has this Oid. */
 extern List *mlc_definition_rows(MlcWhen when, Oid catalog, Oid index, AttrNumber attnum, Oid oid);
-extern List *mlc_definition_named(Oid catalog, Oid index, AttrNumber attnum, const NameData *name);
+
+/*
+ * Counts the objects that now have this name, up to "most", in one schema or with InvalidOid in
+ * all that are not temporary.  The index has the name first, and the schema.
+ */
+extern int	mlc_definition_count_named(Oid catalog, Oid index, const NameData *name, Oid schema,
+									   int most);
 
 /* Copies of the rows that this transaction has removed (MLC_BEFORE) or added.  Reads the whole catalog. */
 extern List *mlc_definition_written(MlcWhen when, Oid catalog);

@@ -95,10 +95,14 @@ static const ObjectCatalog catalogs[] = {
 	{NamespaceRelationId, NAMESPACEOID, follow_schema,.noted = NamespaceRelationId, NamespaceOidIndexId, Anum_pg_namespace_oid},
 	{ProcedureRelationId, PROCOID, follow_object, ProcedureNameArgsNspIndexId,.noted = ProcedureRelationId, ProcedureOidIndexId, Anum_pg_proc_oid},
 	{TypeRelationId, NO_CACHE, follow_object, TypeNameNspIndexId,.noted = TypeRelationId, TypeOidIndexId, Anum_pg_type_oid},
-	{OperatorRelationId, OPEROID, follow_object,.by_name = OperatorNameNspIndexId},
-	{CollationRelationId, COLLOID, follow_object,.by_name = CollationNameEncNspIndexId},
-	{TSConfigRelationId, TSCONFIGOID, follow_object,.by_name = TSConfigNameNspIndexId},
-	{TSDictionaryRelationId, TSDICTOID, follow_object,.by_name = TSDictionaryNameNspIndexId},
+	{OperatorRelationId, OPEROID, follow_object,.by_name = OperatorNameNspIndexId,
+	.noted = OperatorRelationId, OperatorOidIndexId, Anum_pg_operator_oid},
+	{CollationRelationId, COLLOID, follow_object,.by_name = CollationNameEncNspIndexId,
+	.noted = CollationRelationId, CollationOidIndexId, Anum_pg_collation_oid},
+	{TSConfigRelationId, TSCONFIGOID, follow_object,.by_name = TSConfigNameNspIndexId,
+	.noted = TSConfigRelationId, TSConfigOidIndexId, Anum_pg_ts_config_oid},
+	{TSDictionaryRelationId, TSDICTOID, follow_object,.by_name = TSDictionaryNameNspIndexId,
+	.noted = TSDictionaryRelationId, TSDictionaryOidIndexId, Anum_pg_ts_dict_oid},
 	{EnumRelationId, ENUMOID, follow_part,.whole = TypeRelationId, Anum_pg_enum_enumtypid,
 	.noted = TypeRelationId, EnumTypIdLabelIndexId, Anum_pg_enum_enumtypid},
 	{ConstraintRelationId, NO_CACHE, follow_part,.whole = TypeRelationId, Anum_pg_constraint_contypid,
@@ -107,7 +111,8 @@ static const ObjectCatalog catalogs[] = {
 	{AccessMethodOperatorRelationId, AMOPOPID, follow_part,.whole = TypeRelationId, Anum_pg_amop_amoplefttype},
 	{AccessMethodProcedureRelationId, AMPROCNUM, follow_part,.whole = TypeRelationId, Anum_pg_amproc_amproclefttype},
 	{TransformRelationId, TRFOID, follow_part,.whole = TypeRelationId, Anum_pg_transform_trftype},
-	{AggregateRelationId, AGGFNOID, follow_part,.whole = ProcedureRelationId, Anum_pg_aggregate_aggfnoid},
+	{AggregateRelationId, AGGFNOID, follow_part,.whole = ProcedureRelationId, Anum_pg_aggregate_aggfnoid,
+	.noted = ProcedureRelationId, AggregateFnoidIndexId, Anum_pg_aggregate_aggfnoid},
 	{TSConfigMapRelationId, TSCONFIGMAP, follow_part,.whole = TSConfigRelationId, Anum_pg_ts_config_map_mapcfg},
 	{CastRelationId, CASTSOURCETARGET,.follow = follow_cast},
 	{ConversionRelationId, CONVOID,.follow = follow_conversion}
@@ -338,14 +343,8 @@ namesakes_in(Oid catalog, Oid index, const NameData *name)
 	known = hash_search(state.namesakes, &counted.key, HASH_ENTER, &found);
 	if (found)
 		return *known;
-	foreach_ptr(HeapTupleData, row, mlc_definition_named(catalog, index, get_object_attnum_name(catalog), name))
-	{
-		Oid			schema = schema_of(row);
-
-		if (counted.count < 2 && !isAnyTempNamespace(schema))
-			counted.count++;
-		counted.built_in |= schema == PG_CATALOG_NAMESPACE;
-	}
+	counted.count = mlc_definition_count_named(catalog, index, name, InvalidOid, 2);
+	counted.built_in = mlc_definition_count_named(catalog, index, name, PG_CATALOG_NAMESPACE, 1) > 0;
 	return *known = counted;
 }
 
@@ -443,7 +442,8 @@ follow_schema(const ObjectCatalog *catalog, MlcWhen when, HeapTuple row)
 		name_tag(mlc_readtag_skipped(MyDatabaseId, NameStr(*name_of(row))));
 	else if (is_kept(when, row))
 		return;
-	else if (row_at(MLC_AFTER, NamespaceRelationId, schema) && (state.prepare || has_untracked_objects(schema)))
+	else if (schema >= FirstNormalObjectId && row_at(MLC_AFTER, NamespaceRelationId, schema) &&
+			 (state.prepare || has_untracked_objects(schema)))
 		mlc_objects_void_all();
 	else
 		name_schema(schema);
@@ -538,7 +538,7 @@ mlc_objects_name(const SharedInvalidationMessage *messages, int count, bool prep
 		foreach(lc, sorted(state.noted[i]))
 			found = follow_rows(catalog, lfirst_oid(lc), found, scratch);
 
-		/* GRANT calls no hook, nor does an UPDATE of a catalog. */
+		/* An UPDATE of a catalog calls no hook. */
 		if (!equal(sorted(told), sorted(found)) && !MLC_FAULT_SKIP("objects-unnoted"))
 			(void) follow_rows(catalog, InvalidOid, NIL, scratch);
 	}

@@ -28,6 +28,7 @@
 #include "ddl/listing_ddl.h"
 #include "ddl/merge_ddl.h"
 #include "ddl/partial.h"
+#include "ddl/privileges.h"
 #include "ddl/repair.h"
 #include "ddl/rule_ddl.h"
 #include "ddl/table_ddl.h"
@@ -117,6 +118,7 @@ follow(MlcStatement *statement, ProcessUtility_hook_type next, PlannedStmt *pstm
 		current.for_rules = statement;
 		pstmt = mlc_rule_ddl_before(statement, pstmt);
 		mlc_watch_ddl_before(statement->node);
+		mlc_privileges_note(pstmt->utilityStmt);
 	}
 
 	mlc_partial_utility(next, pstmt, query, read_only_tree, context, params, env, dest, qc);

@@ -79,6 +79,22 @@ $t->sql('DROP DOMAIN extra CASCADE');
 preload('mlcache');
 $t->wait_applied;
 is($t->sql("SELECT mlcache.get('kept:1')"), '{"id":1,"v":0}', 'and goes with its domain');
+
+$t->sql(<<'SQL');
+CREATE TYPE mood AS ENUM ('sad'); CREATE DOMAIN moods AS mood[]; CREATE TYPE diary AS (days moods);
+ALTER TABLE kept ADD d diary DEFAULT '({sad})';
+ALTER EVENT TRIGGER mlcache_unwatched_ddl DISABLE;
+SQL
+$t->wait_applied;
+$t->wait_armed;
+$t->sql("SELECT mlcache.get('kept:1')");
+like($t->redis->command('GET', 'kept:1'), qr/sad/, 'a label deep in a column is cached');
+preload('');
+$t->sql("ALTER TYPE mood RENAME VALUE 'sad' TO 'glad'");
+preload('mlcache');
+$t->wait_applied;
+$t->wait_armed;
+like($t->sql("SELECT mlcache.get('kept:1')"), qr/glad/, 'and follows its type');
 is($t->count_log(qr/terminated by signal|cache lookup failed for relation [1-9]\d+/, 0), 0, 'no process died');
 
 $t->stop;
