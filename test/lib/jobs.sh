@@ -9,13 +9,14 @@
 # Source test/lib/env.sh first.
 
 # A new release gets a line here, and a walk in test/release.
-MLC_RELEASES=(1.0 1.1 1.2 1.3)
+MLC_RELEASES=(1.0 1.1 1.2 1.3 1.4)
 # shellcheck disable=SC2034
 declare -A MLC_COMMITS=(
 	[1.0]=d09c537da78acc375ea7493e438fb478774a8b94
 	[1.1]=48b3ea91e48e4cd1381baf4716d9fa9c3c65d6cd
 	[1.2]=69d50add29e4a88ddd8dff6b5da585d6967eb168
 	[1.3]=2e0d0527c449f182d4eb72892044e5e7ce3e5cc8
+	[1.4]=9b387c73a3787798f8f5a06315deb903eda02053
 )
 
 mlc_tier_quick() { echo regress isolation lua tap:{030,001,011,022,272} layering format tree; }

@@ -117,12 +117,13 @@ documents_work()				# N WHEN
 }
 
 # Runs PROGRAM.py and PROGRAM.js with the release's clients.  Call npm_modules first.
+# The programs have no vary, for which clients warn from 1.4 on.
 clients_print()					# PROGRAM EXPECTED WHEN
 {
 	local socket=$MLC_WORK/redis/redis.sock clients=$released/source/clients
 
-	is "$(PYTHONPATH=$clients/python "$MLC_PYTHON" -B "$here/$1.py" "$socket" 2>&1)" "$2" "$3: the release's Python client runs $1"
-	is "$(NODE_PATH=$MLC_NODE_MODULES node "$here/$1.js" "$clients/node" "$socket" 2>&1)" "$2" "$3: the release's Node client runs $1"
+	is "$(PYTHONPATH=$clients/python "$MLC_PYTHON" -BW ignore::FutureWarning "$here/$1.py" "$socket" 2>&1)" "$2" "$3: the release's Python client runs $1"
+	is "$(NODE_PATH=$MLC_NODE_MODULES node --no-warnings "$here/$1.js" "$clients/node" "$socket" 2>&1)" "$2" "$3: the release's Node client runs $1"
 }
 
 # A worker that misses an object of the newest script fails, and is started again.
