@@ -53,6 +53,7 @@
 #include "record/notes.h"
 #include "record/observed.h"
 #include "record/plan.h"
+#include "record/plugin.h"
 #include "record/recording.h"
 #include "record/span.h"
 #include "record/verdict.h"
@@ -508,6 +509,8 @@ executor_end(QueryDesc *query)
 	}
 	if (mlc_loading)
 		mlc_miss_interrupt();
+	if (mlc_recording)
+		mlc_plugin_yield();
 	if (mlc_reporting)
 		mlc_view_ending(query);
 	next_end(query);

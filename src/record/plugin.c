@@ -54,6 +54,8 @@ static PLpgSQL_plugin plugin;
 static PLpgSQL_plugin * *place = NULL;
 static PLpgSQL_plugin * next = NULL;
 
+static void follow_statements(bool follow);
+
 /* ---- expressions ---- */
 
 /* Gives the value that a variable had for the pending statement, or no type. */
@@ -462,7 +464,8 @@ function_setup(PLpgSQL_execstate * state, PLpgSQL_function * function)
 {
 	const size_t given = offsetof(PLpgSQL_plugin, error_callback);
 
-	if (mlc_observed())
+	follow_statements(mlc_recording != NULL && !mlc_plugin_is_displaced());
+	if (mlc_observed() && !mlc_plugin_is_displaced())
 		push_frame(mlc_observed(), state);
 	if (next == NULL)
 		return;
@@ -502,6 +505,33 @@ statement_end(PLpgSQL_execstate * state, PLpgSQL_stmt * statement)
 		next->stmt_end(state, statement);
 }
 
+/*
+ * A plugin that is loaded later passes its events on to this one.  plpgsql_check 2.3 can crash in
+ * doing so, but skips the callbacks that are NULL.  So they are set only while they are needed.
+ */
+static void
+follow_statements(bool follow)
+{
+	static const PLpgSQL_plugin none = {0};
+	static const PLpgSQL_plugin following = {
+		.func_end = function_end,.stmt_beg = statement_begin,.stmt_end = statement_end
+	};
+	const		PLpgSQL_plugin *callbacks = next ? next : &none;
+
+	if (follow)
+		callbacks = &following;
+	plugin.func_end = callbacks->func_end;
+	plugin.stmt_beg = callbacks->stmt_beg;
+	plugin.stmt_end = callbacks->stmt_end;
+}
+
+void
+mlc_plugin_yield(void)
+{
+	if (place != NULL && mlc_plugin_is_displaced())
+		follow_statements(false);
+}
+
 void
 mlc_plugin_install(void)
 {
@@ -511,9 +541,7 @@ mlc_plugin_install(void)
 	next = *place;
 	plugin.func_setup = function_setup;
 	plugin.func_beg = next ? next->func_beg : NULL;
-	plugin.func_end = function_end;
-	plugin.stmt_beg = statement_begin;
-	plugin.stmt_end = statement_end;
+	follow_statements(false);
 	*place = &plugin;
 }
 

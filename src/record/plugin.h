@@ -16,4 +16,7 @@ extern void mlc_plugin_install(void);
 /* Has another plugin taken that place since? */
 extern bool mlc_plugin_is_displaced(void);
 
+/* After a query under a recording: if it has loaded such a plugin, takes no more events. */
+extern void mlc_plugin_yield(void);
+
 #endif							/* MLC_RECORD_PLUGIN_H */

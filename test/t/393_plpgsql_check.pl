@@ -1,0 +1,36 @@
+# The result cache beside plpgsql_check, which is a plugin of PL/pgSQL too.  Its releases up to
+# 2.3.4 can crash while they pass an event on to a plugin that was there before them.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::RealBin/lib";
+use MlcNode;
+use Test::More;
+
+my $node = MlcNode->new('plugins');
+
+$node->init;
+$node->append_conf('postgresql.conf', "shared_preload_libraries = mlcache\nmlcache.fault_points = 'results-admission=skip'");
+$node->start;
+
+sub sql { my ($text) = @_; return $node->safe_psql('postgres', $text) }
+
+plan skip_all => 'plpgsql_check is not installed'
+  unless sql("SELECT count(*) FROM pg_available_extensions WHERE name = 'plpgsql_check'");
+sql(<<'SQL');
+CREATE EXTENSION plpgsql_check; CREATE EXTENSION mlcache; SELECT mlcache.cache_results();
+CREATE TABLE sale AS SELECT 1 AS amount;
+CREATE FUNCTION total(factor int) RETURNS bigint LANGUAGE plpgsql AS 'BEGIN RETURN factor * sum(amount) FROM sale; END';
+CREATE FUNCTION faults() RETURNS bigint LANGUAGE plpgsql AS $$BEGIN RETURN count(*) FROM plpgsql_check_function('total'); END$$;
+SQL
+
+is(sql("SELECT total(1); LOAD 'plpgsql_check'; SET plpgsql_check.mode = every_start; CREATE TABLE other (); SELECT total(2)"),
+	"1\n2", 'it checks functions as they start, after mlcache has followed one');
+is(sql("SELECT total(3); DO 'BEGIN PERFORM faults(); END'; SELECT total(4)"), "3\n4", 'it is loaded in the middle of a function');
+is(sql('SELECT faults()'), 0, 'also of one that mlcache is following');
+is(sql(<<'SQL'), "5\n5\n6\n2", 'loaded first, it counts the runs that are no hits');
+LOAD 'plpgsql_check'; SET plpgsql_check.profiler = on; SELECT total(5); SELECT total(5);
+SET mlcache.result_cache = off; SELECT total(6);
+SELECT max(exec_stmts) FROM plpgsql_profiler_function_statements_tb('total');
+SQL
+done_testing();
