@@ -8,55 +8,10 @@ IS 'internal: checks, and purges if asked to, the rules of a table that DDL has 
 REVOKE ALL ON FUNCTION mlcache.after_ddl(oid, boolean) FROM PUBLIC;
 
 CREATE FUNCTION mlcache.on_ddl() RETURNS event_trigger
-LANGUAGE plpgsql SECURITY DEFINER
+AS 'MODULE_PATHNAME', 'mlc_on_ddl'
+LANGUAGE C SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp
-SET jit = off
-AS $$
-DECLARE
-	relation oid;
-	altered boolean;
-BEGIN
-	-- a new table has no entries, but may be the child of one with rules
-	FOR relation, altered IN
-		SELECT objid, pg_catalog.bool_or(command_tag OPERATOR(pg_catalog.~) '^ALTER')
-		FROM pg_catalog.pg_event_trigger_ddl_commands()
-		WHERE classid OPERATOR(pg_catalog.=) 'pg_catalog.pg_class'::pg_catalog.regclass
-		GROUP BY objid
-	LOOP
-		PERFORM mlcache.after_ddl(relation, altered);
-	END LOOP;
-
-	-- an enum's label or a composite's column has another name: so have keys
-	-- and documents, though no row has changed
-	IF TG_TAG OPERATOR(pg_catalog.<>) 'ALTER TYPE' THEN
-		RETURN;
-	END IF;
-
-	-- Each step asks an index for one object, so the size of the catalogs does
-	-- not matter.  OFFSET keeps the planner from making a join of that.
-	FOR relation IN
-		WITH RECURSIVE changed (classid, objid) AS (
-			SELECT classid, objid FROM pg_event_trigger_ddl_commands()
-			WHERE command_tag = 'ALTER TYPE'
-			UNION
-			SELECT dependent.*
-			FROM changed, LATERAL (
-				SELECT d.classid, d.objid FROM pg_depend d
-				WHERE changed.classid = 'pg_type'::regclass
-					AND d.refclassid = changed.classid AND d.refobjid = changed.objid
-					AND (d.classid = 'pg_type'::regclass OR d.objsubid > 0)
-				UNION ALL
-				SELECT 'pg_type'::regclass::oid, reltype FROM pg_class
-				WHERE changed.classid = 'pg_class'::regclass AND oid = changed.objid
-				OFFSET 0) dependent)
-		SELECT objid FROM changed
-		WHERE classid = 'pg_class'::regclass
-			AND (SELECT relkind FROM pg_class WHERE oid = objid) IN ('r', 'p')
-	LOOP
-		PERFORM mlcache.after_ddl(relation, true);
-	END LOOP;
-END
-$$;
+SET jit = off;
 COMMENT ON FUNCTION mlcache.on_ddl()
 IS 'internal: event trigger: checks the rules that DDL on tables concerns, and purges them';
 REVOKE ALL ON FUNCTION mlcache.on_ddl() FROM PUBLIC;

@@ -33,6 +33,7 @@
 #include "ddl/rule_ddl.h"
 #include "ddl/table_ddl.h"
 #include "ddl/uninstall.h"
+#include "ddl/unseen.h"
 #include "ddl/watch_ddl.h"
 #include "http/listing.h"
 #include "merge/stamp.h"
@@ -45,6 +46,7 @@
 
 PG_FUNCTION_INFO_V1(mlc_sql_documents_on_ddl);
 PG_FUNCTION_INFO_V1(mlc_sql_site_on_ddl);
+PG_FUNCTION_INFO_V1(mlc_on_ddl);
 PG_FUNCTION_INFO_V1(mlc_after_ddl);
 PG_FUNCTION_INFO_V1(mlc_on_unwatched_ddl);
 
@@ -247,15 +249,21 @@ mlc_sql_site_on_ddl(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* mlcache_ddl calls mlcache.after_ddl(relation, purge) for each table of a statement. */
+/* mlcache_ddl */
+Datum
+mlc_on_ddl(PG_FUNCTION_ARGS)
+{
+	if (CALLED_AS_EVENT_TRIGGER(fcinfo) && current.for_rules == NULL && !IsBinaryUpgrade)
+		mlc_unseen_statement();
+	PG_RETURN_VOID();
+}
+
+/* Up to 1.4, mlcache_ddl calls mlcache.after_ddl(relation, purge) for each table. */
 Datum
 mlc_after_ddl(PG_FUNCTION_ARGS)
 {
 	if (current.for_rules == NULL)
-	{
-		mlc_table_ddl_unseen(PG_GETARG_OID(0), PG_GETARG_BOOL(1));
-		mlc_watch_ddl_unseen(PG_GETARG_OID(0));
-	}
+		mlc_unseen_table(PG_GETARG_OID(0), PG_GETARG_BOOL(1));
 	PG_RETURN_VOID();
 }
 
