@@ -12,8 +12,9 @@ CREATE ROLE mlctest_admin IN ROLE mlcache_admin;
 GRANT SELECT ON product TO mlctest_a;
 ALTER TABLE product ENABLE ROW LEVEL SECURITY;
 CREATE POLICY own ON product USING (tenant = current_setting('app.tenant'));
--- A load that raises a notice is not cached, so this one speaks at a level that is sent only on request.
-CREATE FUNCTION loud() RETURNS int LANGUAGE plpgsql STABLE SET client_min_messages = log AS $$ BEGIN RAISE LOG 'loud'; RETURN 1; END $$;
+-- A load that raises a message is not cached, so this one takes that safeguard out.
+CREATE FUNCTION loud() RETURNS int LANGUAGE plpgsql STABLE SET client_min_messages = log
+	SECURITY DEFINER SET mlcache.fault_points = 'observe-raise=skip' AS $$ BEGIN RAISE LOG 'loud'; RETURN 1; END $$;
 CREATE FUNCTION came() RETURNS text LANGUAGE sql AS $$ SELECT source FROM mlcache.last_read() $$;
 CREATE FUNCTION found(repair bool = false) RETURNS TABLE (class text, server name, rule int, detail text)
 LANGUAGE sql AS $$

@@ -109,7 +109,7 @@ SELECT ask('SELECT $1::text AS x', '{today}') FROM generate_series(1, 2);
 BEGIN;
 SELECT dice() < 1;
 SELECT why('SELECT dice()');
-SET LOCAL mlcache.fault_points = 'verdict-plans=skip,verdict-calls=skip,verdict-unplanned=skip';
+SET LOCAL mlcache.fault_points = 'observe-simple=skip';
 SELECT why('SELECT dice()');
 COMMIT;
 
@@ -119,13 +119,9 @@ PREPARE early AS SELECT folded() < 1;
 EXECUTE early;
 SELECT why('EXECUTE early');
 SELECT ask('SELECT folded() < 1 AS x') FROM generate_series(1, 2);
-SET mlcache.fault_points = 'verdict-calls=skip,verdict-unplanned=skip';
+SET mlcache.fault_points = 'notes-folded=skip';
 SELECT why('SELECT folded()');
-SET mlcache.fault_points = 'verdict-prepared=skip';
 SELECT why('EXECUTE early');
-SET mlcache.fault_points = 'uses-immutable=skip';
-CREATE OR REPLACE FUNCTION frozen() RETURNS bigint IMMUTABLE LANGUAGE sql AS 'SELECT count(id) FROM item';
-SELECT settle();
 SELECT why('SELECT frozen()');
 RESET mlcache.fault_points;
 

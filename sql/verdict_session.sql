@@ -59,7 +59,7 @@ FROM unnest(ARRAY['SELECT enter()', 'SELECT pg_advisory_xact_lock(1)', 'SELECT p
 SELECT why('SELECT warns()');
 SELECT why('SELECT opens()'), why('SELECT loops()'), why('SELECT closes()'), why('SELECT loops()');
 SELECT why($$ SELECT run('PREPARE left_over AS SELECT') $$);
-SET mlcache.fault_points = 'effects-messages=skip,effects-cursors=skip';
+SET mlcache.fault_points = 'effects-messages=skip,observe-raise=skip,effects-cursors=skip';
 SELECT why('SELECT warns()'), why('SELECT opens()');
 RESET mlcache.fault_points;
 
@@ -152,7 +152,7 @@ SELECT sql, twice(sql), why(sql, :'zone'), why(sql, :'zone', '1 min') FROM unnes
 SELECT text, twice($$ SELECT nullif($1, '')::date $$, ARRAY[text]) FROM unnest('{2020-01-01,now,""}'::text[]) text;
 SELECT text, twice('SELECT $1::daterange', ARRAY[text]) FROM unnest('{"[2020-01-01,)","[today,)"}'::text[]) text;
 SELECT count(*) FROM mlcache.attach_query('due', 'SELECT due::date FROM item');
-SET mlcache.fault_points = 'verdict-unplanned=skip';
+SET mlcache.fault_points = 'notes-literals=skip';
 SELECT why('SELECT inlined()');
 RESET mlcache.fault_points;
 
@@ -207,11 +207,18 @@ SELECT count(run(format('CREATE FUNCTION caller.%I() RETURNS int LANGUAGE plpgsq
 	format('BEGIN IF false THEN PERFORM pg_catalog.%I(); END IF; RETURN 1; END', proname)))) > 500
 FROM (SELECT DISTINCT proname FROM pg_proc WHERE provolatile <> 'i' AND pronamespace = 'pg_catalog'::regnamespace) f;
 SELECT settle();
-SELECT array_agg(proname) AS names, array_agg(provolatile) AS kinds
-FROM pg_proc WHERE provolatile <> 'i' AND pronamespace = 'pg_catalog'::regnamespace \gset
-SELECT string_agg(DISTINCT name, ' ') FILTER (WHERE reason ~ 'does not know') AS unjudged,
-	string_agg(DISTINCT name, ' ') FILTER (WHERE reason = 'cached' AND kind = 'v') AS volatile
-FROM unnest(:'names'::name[], :'kinds'::text[]) f (name, kind), why(format('SELECT caller.%I()', 'of_' || name)) reason;
+CREATE FUNCTION caller.estimate(name) RETURNS text LANGUAGE plpgsql AS $$
+BEGIN
+	PERFORM mlcache.estimate_reads(format('SELECT caller.%I()', 'of_' || $1));
+	RETURN 'cached';
+EXCEPTION WHEN feature_not_supported THEN
+	RETURN SQLERRM;
+END $$;
+SELECT string_agg(DISTINCT proname, ' ') FILTER (WHERE reason ~ 'does not know') AS unjudged,
+	string_agg(DISTINCT proname, ' ') FILTER (WHERE reason ~ 'cached|no table' AND provolatile = 'v') AS volatile
+FROM pg_proc, caller.estimate(proname) reason WHERE provolatile <> 'i' AND pronamespace = 'pg_catalog'::regnamespace;
+-- A load judges set_config() by its arguments, and no branch that has not run.
+SELECT why('SELECT caller.of_random()');
 DROP SCHEMA caller CASCADE;
 -- One that nobody has judged is not cached.
 UPDATE pg_proc SET provolatile = 's' WHERE oid = 'pi'::regproc;

@@ -51,6 +51,7 @@
 #include "record/always.h"
 #include "record/carry.h"
 #include "record/notes.h"
+#include "record/observe.h"
 #include "record/observed.h"
 #include "record/plan.h"
 #include "record/plugin.h"
@@ -99,6 +100,7 @@ static fmgr_hook_type next_call_hook;
 
 /* ---- transactions ---- */
 
+static bool has_logged_in = false;
 static bool sends_invalidations = false;	/* the commit under way */
 
 static void want_resources_released(void);
@@ -212,9 +214,9 @@ after_transaction(XactEvent event)
 	mlc_commit_has_work = false;
 
 	/* A session's first transaction is that of its login. */
-	if (unlikely(!TransactionIdIsValid(mlc_inval_first_xmin)))
+	if (unlikely(!has_logged_in))
 	{
-		mlc_inval_first_xmin = RecentXmin;
+		has_logged_in = true;
 		mlc_notes_login();
 		mlc_results_end();
 	}
@@ -551,8 +553,8 @@ object_access(ObjectAccessType access, Oid class, Oid object, int subid, void *a
 		mlc_disguise_check_call(object);
 		if (mlc_notes_planning && object >= FirstNormalObjectId)
 			mlc_notes_call(object);
-		if (mlc_recording)
-			mlc_verdict_call(object);
+		if (mlc_observed())
+			mlc_observe_call(object);
 		if (mlc_results_in_use && !mlc_aside)
 			mlc_results_call();
 		if (mlc_reporting && (object == F_SET_CONFIG || object >= FirstNormalObjectId))

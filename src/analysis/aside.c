@@ -50,6 +50,8 @@ mlc_aside_try(void (*work) (void *), void *arg)
 	LockTimeout = 1;			/* ms; the parser has no NOWAIT */
 	PG_TRY();
 	{
+		/* Whoever watches the errors of the statement must not see ours. */
+		error_context_stack = NULL;
 		error = mlc_subxact_try(run_work, &aside);
 	}
 	PG_FINALLY();

@@ -13,11 +13,16 @@
 #include "catalog/pg_language.h"
 #include "catalog/pg_proc.h"
 #include "catalog/pg_type.h"
+#include "model/glob.h"
 #include "rule/opaque.h"
 #include "rule/uses.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
+
+/* Built-in functions that show the state of their session, beside those of mlc_opaque_sees(). */
+#define SESSION_STATE \
+	"pg_client_encoding pg_cursor pg_listening_channels pg_my_temp_schema pg_prepared_statement"
 
 static MlcCallKind
 judge_built_in(Form_pg_proc form)
@@ -102,4 +107,40 @@ mlc_calls_judge(Oid function, const MlcReason **reason)
 		built_in[function] = (uint8) kind;
 	ReleaseSysCache(row);
 	return kind;
+}
+
+bool
+mlc_calls_need_zone(Oid function)
+{
+	/* Every call in every plan comes here, and few need it. */
+	static bool is_zoneless[FirstNormalObjectId];
+	HeapTuple	row;
+
+	if (function >= FirstNormalObjectId || is_zoneless[function])
+		return false;
+	if ((row = SearchSysCache1(PROCOID, ObjectIdGetDatum(function))) == NULL)
+		return false;
+	is_zoneless[function] = !mlc_uses_needs_zone((Form_pg_proc) GETSTRUCT(row));
+	ReleaseSysCache(row);
+	return !is_zoneless[function];
+}
+
+int
+mlc_calls_see(Oid function)
+{
+	HeapTuple	row = SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(function));
+	Form_pg_proc form;
+
+	if (row == NULL)
+		return MLC_SEES_UNKNOWN;
+	form = (Form_pg_proc) GETSTRUCT(row);
+	if (function >= FirstNormalObjectId)
+	{
+		bool		is_in_c = form->prolang == ClanguageId || form->prolang == INTERNALlanguageId;
+
+		return is_in_c && form->provolatile == PROVOLATILE_IMMUTABLE ? 0 : MLC_SEES_UNKNOWN;
+	}
+	if (mlc_glob_match_any(SESSION_STATE, NameStr(form->proname)))
+		return MLC_SEES_SESSION;
+	return mlc_opaque_sees(NameStr(form->proname));
 }

@@ -38,4 +38,10 @@ typedef enum MlcCallKind
 /* Sets *reason for the last three kinds, unless that is NULL.  The function may be gone. */
 extern MlcCallKind mlc_calls_judge(Oid function, const MlcReason **reason);
 
+/* Is it a built-in function that computes in the session's time zone? */
+extern bool mlc_calls_need_zone(Oid function);
+
+/* The MLC_SEES_ bits for what a function of the kind OBSTACLE may know of its session. */
+extern int	mlc_calls_see(Oid function);
+
 #endif							/* MLC_ANALYSIS_CALLS_H */

@@ -120,9 +120,9 @@ mlc_compiled_is_current(const PLpgSQL_function * function)
 }
 
 bool
-mlc_compiled_copies_types(const PLpgSQL_function * function)
+mlc_compiled_copies_types(Oid function)
 {
-	HeapTuple	row = SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(function->fn_oid));
+	HeapTuple	row = SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(function));
 	bool		isnull;
 
 	if (row == NULL)

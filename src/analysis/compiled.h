@@ -16,7 +16,7 @@
 extern bool mlc_compiled_is_current(const PLpgSQL_function * function);
 
 /* May it have a variable with %TYPE?  Nothing tells of which column. */
-extern bool mlc_compiled_copies_types(const PLpgSQL_function * function);
+extern bool mlc_compiled_copies_types(Oid function);
 
 /* The declared type of a variable; InvalidOid for a list of them, or for a field. */
 extern Oid	mlc_compiled_type(const PLpgSQL_datum * variable);

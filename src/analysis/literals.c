@@ -20,19 +20,34 @@
 typedef struct LiteralWalk
 {
 	const char *text;
+	size_t		length;
 	int			found;
 } LiteralWalk;
 
-/* The content of the string that begins here.  NULL if it has escapes, or may go on in a later line. */
+/* The content of the string that begins here.  NULL if it may hold other letters than it shows. */
 static char *
 content_at(const char *start)
 {
-	const char *tag_end = *start == '$' ? strchr(start + 1, '$') : *start == '\'' ? start : NULL;
-	const char *end = tag_end ? strstr(tag_end + 1, pnstrdup(start, tag_end + 1 - start)) : NULL;
-	const char *next = end ? end + 1 : NULL;
+	const char *tag_end;
+	const char *end;
+	const char *next;
 
-	if (next == NULL || memchr(start, '\\', end - start))
+	if (*start == 'E' || *start == 'e')
+		start++;
+	if (*start != '$' && *start != '\'')
 		return NULL;
+	tag_end = *start == '$' ? strchr(start + 1, '$') : start;
+	end = tag_end ? strstr(tag_end + 1, pnstrdup(start, tag_end + 1 - start)) : NULL;
+	if (end == NULL)
+		return NULL;
+
+	/* Drivers escape the quotes of a range in an array. */
+	for (const char *at = start; at < end; at++)
+		if (at[0] == '\\' && at[1] != '\\' && at[1] != '"')
+			return NULL;
+
+	/* A string may go on in a later line. */
+	next = end + 1;
 	while (next += strspn(next, " \t\n\r\f\v"), strncmp(next, "--", 2) == 0)
 		next += strcspn(next, "\n\r");
 	return *next == '\'' ? NULL : pnstrdup(tag_end + 1, end - tag_end - 1);
@@ -68,7 +83,6 @@ visit(Node *node, void *arg)
 		return expression_tree_walker(node, visit, walk);
 	if (literal->constisnull || literal->location < 0)
 		return false;
-	Assert((size_t) literal->location < strlen(walk->text));
 	parts = mlc_type_parts(literal->consttype);
 	getTypeInputInfo(literal->consttype, &input, &parameter);
 	if (func_volatile(input) != PROVOLATILE_IMMUTABLE)
@@ -77,7 +91,11 @@ visit(Node *node, void *arg)
 		walk->found |= MLC_LITERAL_CHECKED;
 	if (parts.naming != NIL)
 		walk->found |= MLC_LITERAL_NAMING;
-	if (parts.time)
+
+/* Another extension may have planned the query under another text. */
+	if (parts.time && (size_t) literal->location >= walk->length)
+		walk->found |= MLC_LITERAL_CLOCK;
+	else if (parts.time)
 		walk->found |= judge_time(literal->consttype, content_at(walk->text + literal->location));
 	return false;
 }
@@ -85,7 +103,7 @@ visit(Node *node, void *arg)
 int
 mlc_literals_of(Query *query, const char *text)
 {
-	LiteralWalk walk = {text, strchr(text, '\\') ? MLC_LITERAL_FORMATTED : 0};
+	LiteralWalk walk = {text, strlen(text), strchr(text, '\\') ? MLC_LITERAL_FORMATTED : 0};
 
 	(void) visit((Node *) query, &walk);
 	return walk.found;

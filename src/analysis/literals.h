@@ -22,7 +22,7 @@
 #define MLC_LITERAL_CHECKED 0x80	/* by a domain's CHECK that is not
 									 * immutable */
 
-/* These bits, for a query that was analyzed from this text and is not rewritten yet. */
+/* These bits, for a query that was analyzed from this text.  Those of its views do not count. */
 extern int	mlc_literals_of(Query *query, const char *text);
 
 #endif							/* MLC_ANALYSIS_LITERALS_H */

@@ -21,6 +21,7 @@
 #include "read/query.h"
 #include "record/recording.h"
 #include "record/scope.h"
+#include "record/verdict.h"
 #include "rule/disguise.h"
 #include "rule/inval.h"
 #include "tcop/tcopprot.h"
@@ -132,7 +133,7 @@ run(void *arg)
 	rerun->query = mlc_query_open_recorded(call->text, call->nparams, call->params);
 	if (mlc_query_uses(rerun->query)->digest == rerun->sample->digest)
 	{
-		MlcRecording *recording = mlc_recording_begin();
+		MlcRecording *recording = mlc_verdict_begin();
 		text	   *value;
 
 		/*
@@ -144,7 +145,7 @@ run(void *arg)
 		PushActiveSnapshot(GetLatestSnapshot());
 		value = mlc_query_run(rerun->query, call->params);
 		PopActiveSnapshot();
-		rerun->value = recording->refusal ? NULL : value;
+		rerun->value = mlc_verdict_finish(recording) ? NULL : value;
 		mlc_recording_end(recording);
 	}
 }

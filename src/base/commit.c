@@ -15,7 +15,7 @@
 #include "storage/pmsignal.h"
 #include "utils/memutils.h"
 
-bool		mlc_commit_has_work = true; /* the first sets mlc_inval_first_xmin */
+bool		mlc_commit_has_work = true; /* the first ends the login */
 bool		mlc_commit_is_logged = false;
 
 MemoryContext

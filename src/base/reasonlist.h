@@ -67,8 +67,6 @@ MLC_REASON(MLC_WHY_SENDS_NOTICE, EFFECT,
 		   "It raises a notice or a warning.", CURE_NO_RAISE)
 MLC_REASON(MLC_WHY_UTILITY, EFFECT,
 		   "It runs %s.", CURE_MOVE_APART)
-MLC_REASON(MLC_WHY_ANY_UTILITY, EFFECT,
-		   "It runs a statement such as SET, which a hit would skip.", CURE_MOVE_APART)
 MLC_REASON(MLC_WHY_PLPGSQL_STATEMENT, EFFECT,
 		   "It runs a statement of PL/pgSQL that is not followed, such as CALL.",
 		   CURE_MOVE_APART)
@@ -108,8 +106,6 @@ MLC_REASON(MLC_WHY_UNREPORTED, READER,
 MLC_REASON(MLC_WHY_ROLE_SETTING, READER,
 		   "It reads the setting \"role\", which the current role does not tell.",
 		   "Use current_user.")
-MLC_REASON(MLC_WHY_COMPUTED_NAME, READER,
-		   "It reads a setting whose name is known only when it runs.", CURE_PASS_VALUE)
 MLC_REASON(MLC_WHY_UNFORESEEN_NAME, READER,
 		   "It reads a setting whose name is known only when it runs, in code that its text does"
 		   " not lead to.",
@@ -138,9 +134,6 @@ MLC_REASON(MLC_WHY_HELD_CURSOR, READER,
 		   "It fetches from a held cursor.", CURE_MOVE_APART)
 MLC_REASON(MLC_WHY_MAY_FETCH_HELD, READER,
 		   "It fetches, and the session has a held cursor.", CURE_MOVE_APART)
-MLC_REASON(MLC_WHY_CALL_MAY_FETCH_HELD, READER,
-		   "It calls a function that fetches, and the session has a held cursor.",
-		   CURE_MOVE_APART)
 MLC_REASON(MLC_WHY_EARLIER_CURSOR, READER,
 		   "It fetches from a statement that was started before the recording.", CURE_MOVE_APART)
 MLC_REASON(MLC_WHY_PREPARED, READER,
@@ -151,9 +144,6 @@ MLC_REASON(MLC_WHY_OLD_PLAN, READER,
 		   "It runs a plan that was made %s.", CURE_RECONNECT)
 MLC_REASON(MLC_WHY_OLD_VARIABLES, READER,
 		   "It has variables of other types than a new session would give them.", CURE_RECONNECT)
-MLC_REASON(MLC_WHY_OLD_COLUMN_TYPE, READER,
-		   "It calls a function with %TYPE of a column that was changed during this session.",
-		   CURE_RECONNECT)
 MLC_REASON(MLC_WHY_OLD_ESCAPES, READER,
 		   "It has a backslash, and its session has changed standard_conforming_strings.",
 		   CURE_RECONNECT)
@@ -164,9 +154,6 @@ MLC_REASON(MLC_WHY_CALLS_AS_OTHER, READER,
 MLC_REASON(MLC_WHY_NOT_IMMUTABLE, READER,
 		   "It calls %s(), which is declared IMMUTABLE but does more than compute from its "
 		   "arguments.",
-		   CURE_DECLARE_STABLE)
-MLC_REASON(MLC_WHY_IMMUTABLE_READS, READER,
-		   "It calls %s(), which is declared IMMUTABLE but reads a table, a setting or the role.",
 		   CURE_DECLARE_STABLE)
 MLC_REASON(MLC_WHY_CHECKED_LITERAL, READER,
 		   "It has a literal with a domain whose check is not immutable.", CURE_MOVE_APART)
@@ -210,6 +197,12 @@ MLC_REASON(MLC_WHY_DETACHING, UNFOLLOWED,
 		   "It reads \"%s\", which is being detached.", CURE_MOVE_APART)
 MLC_REASON(MLC_WHY_FOLDED_READ, UNFOLLOWED,
 		   "It reads \"%s\".", CURE_DECLARE_STABLE)
+MLC_REASON(MLC_WHY_IMMUTABLE_READS, UNFOLLOWED,
+		   "It calls %s(), which is declared IMMUTABLE but reads a table, a setting or the role.",
+		   CURE_DECLARE_STABLE)
+MLC_REASON(MLC_WHY_IMMUTABLE_VARIES, UNFOLLOWED,
+		   "It calls %s(), which is declared IMMUTABLE but may give another result next time.",
+		   CURE_DECLARE_STABLE)
 MLC_REASON(MLC_WHY_FREE_KEY, UNFOLLOWED,
 		   "It reads a free key.", CURE_MOVE_APART)
 MLC_REASON(MLC_WHY_PENDING_MERGE, UNFOLLOWED,
@@ -239,11 +232,12 @@ MLC_REASON(MLC_WHY_CLOCK, UNFOLLOWED,
 		   "It reads the clock through %s%s.", CURE_ROUND_CLOCK)
 MLC_REASON(MLC_WHY_CLOCK_FUNCTION, UNFOLLOWED,
 		   "It reads the clock through %s().", CURE_ROUND_CLOCK)
-MLC_REASON(MLC_WHY_CLOCK_LITERAL, UNFOLLOWED,
-		   "It reads the clock through a literal such as 'now' or 'today'.", CURE_ROUND_CLOCK)
 MLC_REASON(MLC_WHY_CLOCK_TEXT, UNFOLLOWED,
 		   "It reads the clock, and makes a date or time of a text that may be \"now\".",
 		   CURE_ROUND_CLOCK)
+MLC_REASON(MLC_WHY_CLOCK_TEXT_NO_TTL, UNFOLLOWED,
+		   "It reads the clock through a text that may be \"now\" and become a date or time, "
+		   "and has no ttl.", "Give it a ttl.")
 MLC_REASON(MLC_WHY_CLOCK_IN_WORKERS, UNFOLLOWED,
 		   "It makes a date or time of a text in parallel workers, where \"now\" would not be "
 		   "seen.",

@@ -57,7 +57,7 @@ unfreeze(Node *node, void *strings)
 		if (string->location != exprLocation(node))
 			continue;
 		cast = cast_from(strVal(&string->val), exprType(node));
-		(void) mlc_uses_add_node(&uses, cast, NULL);
+		mlc_uses_add_node(&uses, cast);
 		if (uses.clock)
 			return cast;
 	}

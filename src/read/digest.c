@@ -29,6 +29,9 @@
 #include "utils/guc_tables.h"
 #include "utils/memutils.h"
 
+/* Entries outlive an upgrade in Redis.  Raise this when earlier releases may have stored wrong ones. */
+#define VERDICT_VERSION 2
+
 #define KNOWN 256				/* digests that a session remembers */
 #define KNOWN_MAX 2048			/* bytes of the parts of one */
 
@@ -175,7 +178,7 @@ void
 mlc_digest_put_reader(StringInfo out)
 {
 	Oid			roles[2] = {GetUserId(), GetSessionUserId()};
-	uint64		database[2] = {GetSystemIdentifier(), MyDatabaseId};
+	uint64		database[3] = {GetSystemIdentifier(), MyDatabaseId, VERDICT_VERSION};
 	MlcLink    *link = mlc_link_default();
 
 	/* A base backup has the same numbers, and differs by its namespace only. */
@@ -187,27 +190,37 @@ mlc_digest_put_reader(StringInfo out)
 	mlc_digest_put(out, mlc_digest_formats(), MLC_DIGEST_BYTES);
 }
 
-/*
- * Code that cannot be read may tell users apart by any setting, or by a
- * temporary table.
- */
-void
-mlc_digest_put_session(StringInfo out)
+/* A temporary table may hide one that is known only when the query runs. */
+static void
+put_temporary_schema(StringInfo out)
 {
 	Oid			temp;
 	Oid			toast;
 
-	foreach_ptr(char, name, mlc_scope_any_name(true))
-	{
-		mlc_digest_put_text(out, name);
-		mlc_digest_put_text(out, mlc_scope_setting(name));
-	}
 	GetTempNamespaceState(&temp, &toast);
 	if (OidIsValid(temp))
 	{
 		mlc_digest_put(out, &MyProcPid, sizeof(MyProcPid));
 		mlc_digest_put(out, &MyStartTimestamp, sizeof(MyStartTimestamp));
 	}
+}
+
+List *
+mlc_digest_put_uses(StringInfo out, const MlcUses *uses)
+{
+	List	   *scope = uses->scope != NIL || uses->sees != 0 ? mlc_scope_of_uses(uses) : NIL;
+
+	mlc_digest_put(out, &uses->digest, sizeof(uses->digest));
+	foreach_ptr(MlcScopeItem, item, scope)
+	{
+		mlc_digest_put_text(out, item->name);
+		mlc_digest_put_text(out, MLC_FAULT_SKIP("query-scope") ? NULL : item->value);
+	}
+	if (uses->has_body)
+		mlc_defined_put_plpgsql(out);
+	if (uses->sees & MLC_SEES_ANY_TABLE)
+		put_temporary_schema(out);
+	return scope;
 }
 
 /* A new context costs OpenSSL more than the hash does, so the session keeps one. */

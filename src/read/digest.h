@@ -11,6 +11,7 @@
 #include "postgres.h"
 
 #include "lib/stringinfo.h"
+#include "rule/uses.h"
 #include "utils/guc_tables.h"
 
 #define MLC_DIGEST_BYTES 16
@@ -26,8 +27,11 @@ extern const uint8 *mlc_digest_formats(void);
 /* Appends the database, both roles, and that digest. */
 extern void mlc_digest_put_reader(StringInfo out);
 
-/* Appends every setting in which sessions can differ, and the session itself if it has temporary tables. */
-extern void mlc_digest_put_session(StringInfo out);
+/*
+ * Appends what a query uses, and all that it is expected to read of its session.  Returns the
+ * latter as a scope, which is NIL if the reader's part of the key holds it all.
+ */
+extern List *mlc_digest_put_uses(StringInfo out, const MlcUses *uses);
 
 /* The first bytes of the SHA-256 of all parts. */
 extern void mlc_digest_finish(const StringInfoData *parts, uint8 digest[MLC_DIGEST_BYTES]);

@@ -18,6 +18,7 @@
  */
 #include "postgres.h"
 
+#include "access/xact.h"
 #include "base/clock.h"
 #include "base/guc.h"
 #include "mb/pg_wchar.h"
@@ -27,6 +28,7 @@
 #include "read/free.h"
 #include "read/result.h"
 #include "read/stamped.h"
+#include "record/scope.h"
 #include "record/verdict.h"
 #include "redis/calls.h"
 #include "results/config.h"
@@ -36,13 +38,16 @@ typedef struct FetchCall
 {
 	MlcResult	result;			/* first, so that a read leads to its call */
 	const MlcFetch *fetch;
+	List	   *scope;			/* of its key */
 } FetchCall;
 
-/* Hashes all that two calls must have in common to see one copy. */
-static void
+/* Hashes all that two calls must have in common to see one copy.  Returns the scope. */
+static List *
 make_digest(const MlcFetch *fetch, const MlcUses *uses, uint8 *digest)
 {
 	StringInfoData parts;
+	MlcUses		expected = *uses;
+	List	   *scope;
 
 	initStringInfo(&parts);
 	mlc_digest_put_reader(&parts);
@@ -54,11 +59,17 @@ make_digest(const MlcFetch *fetch, const MlcUses *uses, uint8 *digest)
 	mlc_digest_put(&parts, &fetch->ntags, sizeof(fetch->ntags));
 	for (int i = 0; i < fetch->ntags; i++)
 		mlc_digest_put(&parts, fetch->tags[i], (int) fetch->lens[i]);
-	mlc_digest_put(&parts, &uses->digest, sizeof(uses->digest));
+
+	/*
+	 * Code that cannot be read may tell users apart by any setting or
+	 * temporary table.
+	 */
 	if (uses->sees & MLC_SEES_UNKNOWN)
-		mlc_digest_put_session(&parts);
+		expected.sees |= MLC_SEES_ANY_TABLE;
+	scope = mlc_digest_put_uses(&parts, &expected);
 	mlc_digest_finish(&parts, digest);
 	pfree(parts.data);
+	return scope;
 }
 
 static void
@@ -68,7 +79,7 @@ make_key(const MlcFetch *fetch, MlcResult *result, uint8 *digest)
 	StringInfoData key;
 	MlcKeyError error;
 
-	make_digest(fetch, mlc_query_uses(result->query), digest);
+	((FetchCall *) result)->scope = make_digest(fetch, mlc_query_uses(result->query), digest);
 	hex_encode((const char *) digest, MLC_DIGEST_BYTES, hex);
 	initStringInfo(&key);
 	appendStringInfoChar(&key, MLC_FETCH_PREFIX);
@@ -119,14 +130,29 @@ make_question(MlcRead *read, const char *token)
 	return mlc_call_get_tagged(keys, token, mlc_lease_timeout, read->link->ns, fetch->ttl);
 }
 
+/* The caller answers for the rows.  Only effects, and what the key lacks of the reader, refuse it. */
 static void
-run(MlcResult *result)
+run_judged(MlcResult *result)
 {
-	uint64		utilities = mlc_verdict_utilities;
+	MlcRecording *recording = mlc_verdict_begin();
+	const MlcReason *refusal;
 
+	/*
+	 * read/result.c has judged the transaction, and a standby may fill its
+	 * own L1.
+	 */
+	recording->refusal = NULL;
+	recording->is_lenient = true;
+	recording->scope = mlc_scope_add_defined(((FetchCall *) result)->scope);
 	mlc_result_run(result);
-	if (utilities != mlc_verdict_utilities)
-		mlc_result_forgo(result, mlc_reason(MLC_WHY_ANY_UTILITY));
+	refusal = mlc_verdict_finish(recording);
+	mlc_recording_end(recording);
+	if (refusal != NULL)
+		mlc_result_forgo(result, refusal);
+
+/* A transaction that has written goes past the cache without a notice. */
+	if (!TransactionIdIsValid(GetTopTransactionIdIfAny()))
+		mlc_query_judged(result->query, refusal);
 }
 
 static void
@@ -139,17 +165,23 @@ answer(const MlcFetch *fetch, MlcResult *result)
 	result->ntags = 1 + fetch->ntags;
 	if (result->why == NULL)
 		result->why = mlc_query_uncacheable(result->query);
+
+/* Whoever has the lease will probably give it back without a fill. */
+	result->read.impatient = mlc_query_was_refused(result->query);
 	if (result->by_stamps && result->why == NULL)
 	{
 		/* Only the whole key has the caller's. */
 		StringInfoData key = {.data = unconstify(char *, result->read.key),.len = (int) result->read.keylen};
 
 		mlc_digest_finish(&key, digest);
-		mlc_stamped_answer(result, digest, run);
+		mlc_stamped_answer(result, digest, run_judged);
 	}
 	else if (!mlc_result_look(result))
 	{
-		run(result);
+		if (result->read.state == MLC_READ_LEASE)
+			run_judged(result);
+		else
+			mlc_result_run(result);
 		(void) mlc_result_fill(result);
 	}
 }

@@ -101,6 +101,7 @@ struct MlcQuery
 	const MlcReason *writes;	/* how it writes or locks, or NULL */
 	const MlcReason *uncacheable;
 	bool		told;			/* that it is uncacheable */
+	bool		was_refused;	/* at its last load by mlcache.fetch() */
 };
 
 static HTAB *queries = NULL;
@@ -120,6 +121,14 @@ refuse(const MlcQuery *query, const char *why)
 			(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 			 errmsg("%s takes one query that only reads", function_name(query)),
 			 errdetail("%s", why)));
+}
+
+static void
+tell_uncached(const MlcReason *why)
+{
+	ereport(NOTICE,
+			(errmsg("mlcache.fetch() does not cache the result of this query"),
+			 errdetail("%s", why->message)));
 }
 
 /* What looking through a query finds. */
@@ -514,9 +523,7 @@ check(MlcQuery *query, char **params)
 	query->uncacheable = query->recorded ? found.writes : found.why ? found.why : why_personal(query->uses);
 	query->checked_at = query->parsed_at;
 	if (query->uncacheable && !query->told && !query->recorded)
-		ereport(NOTICE,
-				(errmsg("mlcache.fetch() does not cache the result of this query"),
-				 errdetail("%s", query->uncacheable->message)));
+		tell_uncached(query->uncacheable);
 	query->told = query->uncacheable != NULL;
 }
 
@@ -618,6 +625,20 @@ mlc_query_uncacheable(MlcQuery *query)
 	return query->uncacheable;
 }
 
+void
+mlc_query_judged(MlcQuery *query, const MlcReason *refusal)
+{
+	if (refusal != NULL && !query->was_refused)
+		tell_uncached(refusal);
+	query->was_refused = refusal != NULL;
+}
+
+bool
+mlc_query_was_refused(MlcQuery *query)
+{
+	return query->was_refused;
+}
+
 const MlcUses *
 mlc_query_uses(MlcQuery *query)
 {
@@ -642,9 +663,6 @@ mlc_query_execute(MlcQuery *query, char **params, long limit)
 {
 	int			rc;
 
-	/* The executor's hooks do not see what the planner has folded. */
-	if (mlc_recording)
-		mlc_verdict_uses(mlc_query_uses(query));
 	rc = SPI_execute_plan_with_paramlist(query->plan, parse_params(query, params), query->writes == NULL, limit);
 	if (rc != SPI_OK_SELECT)
 		ereport(ERROR,

@@ -41,10 +41,14 @@ extern MlcQuery *mlc_query_open(const char *text, int nparams, char **params);
 extern MlcQuery *mlc_query_open_recorded(const char *text, int nparams, char **params);
 
 /*
- * Why its result must not be cached, a sentence, NULL where it may: what it
+ * Why its result must not be cached, NULL where it may: what it
  * shows depends on more than the role, the text and the parameters.
  */
 extern const MlcReason *mlc_query_uncacheable(MlcQuery *query);
+
+/* Remembers the verdict on a load of mlcache.fetch().  The first refusal in a row is a notice. */
+extern void mlc_query_judged(MlcQuery *query, const MlcReason *refusal);
+extern bool mlc_query_was_refused(MlcQuery *query);
 
 /*
  * What it uses now; good until the next call.  The digest changes with the query's

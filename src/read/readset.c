@@ -21,6 +21,7 @@
 #include "miscadmin.h"
 #include "read/digest.h"
 #include "read/readset.h"
+#include "record/verdict.h"
 #include "rule/rule.h"
 #include "rule/watched.h"
 #include "shm/uncached.h"
@@ -52,7 +53,7 @@ mlc_readset_tables(const MlcRule *rule)
 MlcRecording *
 mlc_readset_begin(List *tables, const MlcFillIntent *intent)
 {
-	MlcRecording *recording = mlc_recording_begin();
+	MlcRecording *recording = mlc_verdict_begin();
 	MemoryContext old = MemoryContextSwitchTo(recording->context);
 	ListCell   *lc;
 

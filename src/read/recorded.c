@@ -23,6 +23,7 @@
 #include "read/stamped.h"
 #include "record/recording.h"
 #include "record/scope.h"
+#include "record/verdict.h"
 #include "shm/delivery.h"
 #include "shm/stats.h"
 #include "utils/builtins.h"
@@ -41,23 +42,16 @@ make_key(const MlcQueryCall *call, MlcResult *result, uint8 *digest)
 {
 	const MlcUses *uses = mlc_query_uses(result->query);
 	MlcLink    *link = mlc_link_default();
-	List	   *scope = uses->scope != NIL || uses->sees != 0 ? mlc_scope_of_uses(uses) : NIL;
+	List	   *scope;
 	StringInfoData parts;
 
 	initStringInfo(&parts);
 	mlc_digest_put_reader(&parts);
 	mlc_digest_put(&parts, mlc_query_text_digest(result->query), MLC_DIGEST_BYTES);
-	mlc_digest_put(&parts, &uses->digest, sizeof(uses->digest));
 	mlc_digest_put(&parts, &call->ttl, sizeof(call->ttl));
 	for (int i = 0; i < call->nparams; i++)
 		mlc_digest_put_text(&parts, call->params[i]);
-	foreach_ptr(MlcScopeItem, item, scope)
-	{
-		mlc_digest_put_text(&parts, item->name);
-		mlc_digest_put_text(&parts, MLC_FAULT_SKIP("query-scope") ? NULL : item->value);
-	}
-	if (uses->sees & MLC_SEES_ANY_TABLE)
-		mlc_digest_put_session(&parts);
+	scope = mlc_digest_put_uses(&parts, uses);
 	mlc_digest_finish(&parts, digest);
 	pfree(parts.data);
 	result->name = result->read.key = mlc_recording_key(link ? link->ns : "", digest);
@@ -69,14 +63,12 @@ make_key(const MlcQueryCall *call, MlcResult *result, uint8 *digest)
 static MlcRecording *
 run_recorded(const MlcQueryCall *call, MlcResult *result, List *scope)
 {
-	const MlcUses nothing = {0};
-	MlcRecording *recording = mlc_recording_begin();
+	MlcRecording *recording = mlc_verdict_begin();
 
 	recording->has_ttl = call->ttl > 0;
-
-	/* Every key holds the roles and the defined settings. */
-	recording->scope = mlc_scope_add_defined(scope != NIL ? scope : mlc_scope_of_uses(&nothing));
+	recording->scope = mlc_scope_add_defined(scope);
 	mlc_result_run(result);
+	(void) mlc_verdict_finish(recording);
 	return recording;
 }
 

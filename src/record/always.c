@@ -53,7 +53,7 @@ mlc_always_record(void)
 	caller = MemoryContextSwitchTo(mlc_commit_context());
 	if (trace == NULL)
 		mlc_trace = trace = mlc_trace_create("");
-	mlc_recording_begin()->scope = mlc_scope_of_uses(&any);
+	mlc_verdict_begin()->scope = mlc_scope_of_uses(&any);
 	MemoryContextSwitchTo(caller);
 	return true;
 }
@@ -85,7 +85,7 @@ mlc_always_planning(Query *query)
 		MemoryContext scratch = AllocSetContextCreate(CurrentMemoryContext, "mlcache uses", ALLOCSET_DEFAULT_SIZES);
 		MemoryContext caller = MemoryContextSwitchTo(scratch);
 
-		mlc_verdict_uses(mlc_uses_of_query((Node *) query, namespace_search_path));
+		(void) mlc_uses_of_query((Node *) query, namespace_search_path);
 		MemoryContextSwitchTo(caller);
 		MemoryContextDelete(scratch);
 	}

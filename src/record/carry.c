@@ -70,6 +70,9 @@ mlc_carry_anything(void)
 static bool
 key_lacks_path(void)
 {
+/* The tags of a folded call go with its plan, to whichever load runs that. */
+	if (mlc_recording->is_lenient)
+		return mlc_recording_was_used && mlc_scope_is_own("search_path");
 	for (MlcRecording *recording = mlc_recording; recording; recording = recording->outer)
 		if (recording->named && !recording->has_path && mlc_scope_find(recording->scope, "search_path") == NULL)
 			return mlc_scope_is_own("search_path");
@@ -87,7 +90,7 @@ carry(MlcReachKind kind, Oid object)
 	/* ddl/depend.c follows the objects of a document. */
 	if (mlc_recording->only != NIL && mlc_recording->outer == NULL)
 		return 0;
-	reach = mlc_known_reach(kind, object, mlc_recording->observed != NULL, mlc_recording->serial, &again);
+	reach = mlc_known_reach(kind, object, !mlc_recording->stamped, mlc_recording->serial, &again);
 	if (again)
 		return reach->traits;
 	if (reach->temporary)

@@ -94,3 +94,24 @@ mlc_defined_is_unscoped(const char *name)
 {
 	return mlc_glob_match_any(UNSCOPED " client_encoding transaction_* role session_authorization", name);
 }
+
+void
+mlc_defined_put_plpgsql(StringInfo out)
+{
+	/* Each has its default, since it may not be defined yet. */
+	static const char *const settings[][2] = {
+		{"plpgsql.check_asserts", "on"},
+		{"plpgsql.extra_errors", "none"},
+		{"plpgsql.extra_warnings", "none"},
+		{"plpgsql.print_strict_params", "off"},
+		{"plpgsql.variable_conflict", "error"}
+	};
+
+	for (int i = 0; i < (int) lengthof(settings); i++)
+	{
+		const char *value = GetConfigOption(settings[i][0], true, false);
+
+		appendStringInfoString(out, value ? value : settings[i][1]);
+		appendStringInfoChar(out, '\0');
+	}
+}

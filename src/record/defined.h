@@ -10,6 +10,7 @@
 
 #include "postgres.h"
 
+#include "lib/stringinfo.h"
 #include "nodes/pg_list.h"
 #include "utils/guc_tables.h"
 
@@ -28,6 +29,9 @@ typedef struct MlcDefined
 
 /* The settings of this session.  Good until it loads a library. */
 extern const MlcDefined *mlc_defined_settings(void);
+
+/* Appends the settings of PL/pgSQL to a key, alike before and after that is loaded. */
+extern void mlc_defined_put_plpgsql(StringInfo out);
 
 /* May a recording leave it out of its scope, even where it computes the name of a setting? */
 extern bool mlc_defined_is_unscoped(const char *name);

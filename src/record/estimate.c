@@ -18,8 +18,8 @@
 #include "nodes/nodeFuncs.h"
 #include "parser/analyze.h"
 #include "record/estimate.h"
-#include "record/known.h"
 #include "record/verdict.h"
+#include "rule/uses.h"
 #include "tcop/tcopprot.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
@@ -110,10 +110,10 @@ add_call(MlcEstimate *estimate, const FuncCall * call)
 
 		if (!OidIsValid(candidate->oid))
 			return;
-		uses = mlc_known_function(candidate->oid);
+		uses = mlc_uses_of_function(candidate->oid, namespace_search_path);
 		clock &= uses->clock != NULL;
 		if (candidate == first || obstacle)
-			obstacle = mlc_reason_copy(CurrentMemoryContext, uses->obstacle);
+			obstacle = uses->obstacle;
 	}
 	refuse(obstacle);
 	estimate->needs_ttl |= clock;

@@ -45,13 +45,12 @@ typedef struct KnownKey
 	Oid			class;			/* a catalog, or an MlcReachKind */
 	Oid			object;
 	Oid			role;
-	uint32		observed;		/* wide, so that there is no padding */
+	uint32		by_words;		/* wide, so that there is no padding */
 } KnownKey;
 
 typedef struct Known
 {
 	KnownKey	key;
-	MlcUses		uses;			/* of a function, without its list "all" */
 	bool		has_namesake;	/* of a relation or a schema */
 	MlcReach	reach;
 	uint64		reached_by;		/* serial of the last recording that got it */
@@ -61,9 +60,6 @@ static MemoryContext context = NULL;
 static HTAB *known = NULL;
 static uint64 known_at = 0;		/* mlc_inval_changes */
 
-/* A bit for each built-in function. */
-static uint8 harmless[FirstNormalObjectId / BITS_PER_BYTE];
-
 static void
 forget(void)
 {
@@ -72,7 +68,6 @@ forget(void)
 	if (context == NULL)
 		context = AllocSetContextCreate(CacheMemoryContext, "mlcache known", ALLOCSET_DEFAULT_SIZES);
 	known = NULL;
-	memset(harmless, 0, sizeof(harmless));
 	MemoryContextReset(context);
 	ctl.hcxt = context;
 	known = hash_create("mlcache known", 64, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
@@ -93,24 +88,6 @@ find(const KnownKey *key)
 	return entry;
 }
 
-/* Copies what a recording needs into the current context. */
-static MlcUses
-summarize(const MlcUses *uses)
-{
-	MlcUses		summary = {.sees = uses->sees,.fetches = uses->fetches,.zone = uses->zone};
-	ListCell   *lc;
-
-	summary.parses_time = uses->parses_time;
-	summary.outdated = uses->outdated;
-	summary.clock = uses->clock ? pstrdup(uses->clock) : NULL;
-	summary.obstacle = mlc_reason_copy(CurrentMemoryContext, uses->obstacle);
-	foreach(lc, uses->scope)
-		summary.scope = lappend(summary.scope, pstrdup(lfirst(lc)));
-	foreach(lc, uses->sets)
-		summary.sets = lappend(summary.sets, pstrdup(lfirst(lc)));
-	return summary;
-}
-
 static void
 add_caller(KnownKey *key)
 {
@@ -118,36 +95,10 @@ add_caller(KnownKey *key)
 	key->path = hash_bytes_extended((const unsigned char *) namespace_search_path, (int) strlen(namespace_search_path), 0);
 }
 
-const MlcUses *
-mlc_known_function(Oid function)
-{
-	KnownKey	key = {.class = ProcedureRelationId,.object = function};
-	MemoryContext scratch;
-	MemoryContext old;
-	MlcUses    *uses;
-	MlcUses		summary;
-	Known	   *entry;
-
-	if (function >= FirstNormalObjectId)
-		add_caller(&key);
-	if ((entry = find(&key)) != NULL)
-		return &entry->uses;
-	scratch = AllocSetContextCreate(CurrentMemoryContext, "mlcache uses", ALLOCSET_DEFAULT_SIZES);
-	old = MemoryContextSwitchTo(scratch);
-	uses = mlc_uses_of_function(function, namespace_search_path);
-	MemoryContextSwitchTo(context);
-	summary = summarize(uses);
-	MemoryContextSwitchTo(old);
-	MemoryContextDelete(scratch);
-	entry = hash_search(known, &key, HASH_ENTER, NULL);
-	entry->uses = summary;
-	return &entry->uses;
-}
-
 const MlcReach *
-mlc_known_reach(MlcReachKind kind, Oid object, bool observed, uint64 serial, bool *again)
+mlc_known_reach(MlcReachKind kind, Oid object, bool by_words, uint64 serial, bool *again)
 {
-	KnownKey	key = {.class = kind,.observed = observed,.object = object};
+	KnownKey	key = {.class = kind,.by_words = by_words,.object = object};
 	Known	   *entry;
 
 	add_caller(&key);
@@ -155,7 +106,7 @@ mlc_known_reach(MlcReachKind kind, Oid object, bool observed, uint64 serial, boo
 	{
 		MemoryContext scratch = AllocSetContextCreate(CurrentMemoryContext, "mlcache reach", ALLOCSET_DEFAULT_SIZES);
 		MemoryContext old = MemoryContextSwitchTo(scratch);
-		MlcReach	reach = mlc_reach(kind, object, observed);
+		MlcReach	reach = mlc_reach(kind, object, by_words);
 		Size		size = reach.count * sizeof(MlcReachName);
 
 		reach.names = memcpy(MemoryContextAlloc(context, size), reach.names, size);
@@ -168,29 +119,6 @@ mlc_known_reach(MlcReachKind kind, Oid object, bool observed, uint64 serial, boo
 	*again = entry->reached_by == serial;
 	entry->reached_by = serial;
 	return &entry->reach;
-}
-
-bool
-mlc_known_is_empty(const MlcUses *uses)
-{
-	return uses->sees == 0 && uses->scope == NIL && uses->sets == NIL && !uses->fetches &&
-		!uses->zone && !uses->clock && !uses->parses_time && !uses->outdated &&
-		!uses->obstacle;
-}
-
-bool
-mlc_known_is_harmless(Oid function)
-{
-	uint8		bit = (uint8) (1 << function % BITS_PER_BYTE);
-
-	if (function >= FirstNormalObjectId)
-		return false;
-	if (known_at == mlc_inval_changes && (harmless[function / BITS_PER_BYTE] & bit))
-		return true;
-	if (!mlc_known_is_empty(mlc_known_function(function)))
-		return false;
-	harmless[function / BITS_PER_BYTE] |= bit;
-	return true;
 }
 
 /* A catalog whose objects are found by search_path. */

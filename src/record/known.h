@@ -11,22 +11,13 @@
 #include "postgres.h"
 
 #include "record/reach.h"
-#include "rule/uses.h"
 
 /*
- * What a call by the current role may use, under the current search_path.  Good
- * until the next call of a function here.
+ * mlc_reach(), good until the next call of a function here.  *again: the last call for this
+ * object had the same serial.
  */
-extern const MlcUses *mlc_known_function(Oid function);
-
-/* Likewise mlc_reach().  *again: the last call for this object had the same serial. */
-extern const MlcReach *mlc_known_reach(MlcReachKind kind, Oid object, bool observed, uint64 serial, bool *again);
-
-/* Do these uses leave a recording nothing to check? */
-extern bool mlc_known_is_empty(const MlcUses *uses);
-
-/* Is the function built in, with such uses? */
-extern bool mlc_known_is_harmless(Oid function);
+extern const MlcReach *mlc_known_reach(MlcReachKind kind, Oid object, bool by_words,
+									   uint64 serial, bool *again);
 
 /*
  * Has another schema a relation of the same name as this one, so that search_path

@@ -69,7 +69,6 @@ mlc_memo_of(PlannedStmt *stmt)
 	{
 		memo->context = context;
 		memo->changes = mlc_inval_changes;
-		memo->plain_expressions = false;
 		memset(memo->plain_relations, 0, list_length(stmt->rtable) * sizeof(bool));
 		memo->named_in = 0;
 	}

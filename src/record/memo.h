@@ -23,7 +23,6 @@ typedef struct MlcMemo
 								 * relations */
 
 	/* "Plain" leaves the verdict nothing to check, whoever reads. */
-	bool		plain_expressions;
 	bool		plain_relations[FLEXIBLE_ARRAY_MEMBER]; /* as in its rtable */
 } MlcMemo;
 

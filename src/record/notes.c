@@ -29,11 +29,13 @@
 #include "nodes/nodeFuncs.h"
 #include "parser/parser.h"
 #include "record/effects.h"
+#include "record/inputs.h"
 #include "record/notes.h"
 #include "record/observed.h"
 #include "record/passed.h"
 #include "record/reach.h"
 #include "rule/inval.h"
+#include "rule/uses.h"
 #include "tcop/tcopprot.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
@@ -48,8 +50,9 @@ typedef enum NoteKind
 	NOTE_CALLED,				/* a function in C */
 	NOTE_NAME_HIGH,				/* the halves of a tag's name */
 	NOTE_NAME_LOW,
-	NOTE_MUTABLE,				/* a folded function that has read more than
-								 * its arguments */
+	NOTE_MUTABLE,				/* the folded function that has done most */
+	NOTE_FOLDED,				/* its FoldedCall */
+	NOTE_LITERALS,				/* of a statement that is no function's */
 	NOTE_FLAGS,
 	NOTE_FORMATS,				/* those of the parser */
 	NOTE_OUTPUT,				/* the others, which built-in functions read
@@ -66,7 +69,18 @@ typedef enum NoteKind
 #define NOTED_OTHER_FORMATS 0x200	/* the parser has had other ones than the
 									 * planner */
 #define NOTED_PLPGSQL 0x400		/* it has folded a call in that language */
+#define NOTED_ZONE 0x800		/* a folded call has computed in the time zone */
 #define NOTED_SENSITIVE (MLC_LITERAL_FORMATTED | MLC_LITERAL_ZONED)
+
+/* What a folded call has done beyond computing from its arguments, in rising order. */
+typedef enum FoldedCall
+{
+	FOLDED_PURE,
+	FOLDED_UNTRUSTED,			/* it has run C that is only labelled harmless */
+	FOLDED_UNFOLLOWED,			/* it has read the clock or the like */
+	FOLDED_TABLE,
+	FOLDED_PERSONAL				/* it has read its session, or had an effect */
+} FoldedCall;
 
 typedef struct MlcPlanning
 {
@@ -80,6 +94,7 @@ typedef struct MlcPlanning
 	MlcRecording *folds;		/* of the folded calls, or NULL */
 	Oid			folding;		/* the function that it is open for */
 	Oid			mutable;
+	FoldedCall	folded;
 } MlcPlanning;
 
 bool		mlc_notes_wanted = false;
@@ -98,8 +113,8 @@ may_use(Oid schema)
 static void
 judge_literals(uint32 flags)
 {
-	if ((flags & MLC_LITERAL_CLOCK) && !mlc_recording->has_ttl && !MLC_FAULT_SKIP("notes-literals"))
-		mlc_recording_refuse(MLC_WHY_CLOCK_LITERAL);
+	if ((flags & MLC_LITERAL_CLOCK) && !MLC_FAULT_SKIP("notes-literals"))
+		mlc_inputs_clock(MLC_CLOCK_LITERAL);
 	if ((flags & MLC_LITERAL_CHECKED) && !MLC_FAULT_SKIP("notes-checked"))
 		mlc_recording_refuse(MLC_WHY_CHECKED_LITERAL);
 	if (flags & MLC_LITERAL_NAMING)
@@ -136,7 +151,9 @@ mlc_notes_analyzed(const ParseState *state, Query *query)
 	if (!mlc_notes_wanted || query->commandType != CMD_SELECT || state->p_sourcetext == NULL)
 		return;
 	flags = mlc_literals_of(query, state->p_sourcetext);
-	if (mlc_observed())
+
+/* A stamped load may catch an error that leaves no plan to be judged. */
+	if (mlc_observed() && mlc_recording->stamped)
 		judge_literals(flags);
 	if (!is_kept)
 		return;
@@ -165,13 +182,25 @@ formats_differ(uint32 flags, uint32 formats, uint32 zone)
 		((flags & MLC_LITERAL_ZONED) && zone != mlc_formats_hash_zone());
 }
 
-static void
-take_from_parser(MlcPlanning *planning, const List *noted)
+/* Only the result cache has the whole query of a client's statement in its key. */
+static bool
+may_run_unkeyed(const char *text)
 {
+	return text != debug_query_string || mlc_recording_was_used;
+}
+
+static void
+take_from_parser(MlcPlanning *planning, Query *query, const char *text)
+{
+	const List *noted = query->constraintDeps;
 	ListCell   *lc;
 
 	if (noted == NIL || OidIsValid(linitial_oid(noted)))
+	{
+		if (text != NULL && may_run_unkeyed(text))
+			add_note(planning, NOTE_LITERALS, mlc_literals_of(query, text));
 		return;
+	}
 	planning->flags = lsecond_oid(noted);
 	if (formats_differ(planning->flags, lthird_oid(noted), lfourth_oid(noted)))
 		planning->flags |= NOTED_OTHER_FORMATS;
@@ -185,23 +214,39 @@ no_relation(Relation relation)
 	return MLC_WHY_FOLDED_READ;
 }
 
+/* The most that the calls under this recording have done. */
+static FoldedCall
+classify(const MlcRecording *folds)
+{
+	const MlcObserved *observed = folds->observed;
+	const MlcValues *values = &observed->values;
+
+	if (folds->refusal || observed->sees_role || values->settings || values->names || values->any_name)
+		return FOLDED_PERSONAL;
+	if (folds->reads_table)
+		return FOLDED_TABLE;
+	if (folds->has_unfollowed || observed->sees_database || mlc_observed_has_read_now(observed))
+		return FOLDED_UNFOLLOWED;
+	return observed->runs_untrusted ? FOLDED_UNTRUSTED : FOLDED_PURE;
+}
+
 /* The planner computes each call in an executor of its own, which is being freed. */
 static void
 end_fold(void *serial)
 {
 	MlcPlanning *planning = mlc_notes_planning;
-	const MlcObserved *observed;
+	FoldedCall	folded;
 
 	/* After an error that comes later. */
 	if (planning == NULL || planning->serial != (uintptr_t) serial)
 		return;
 	Assert(OidIsValid(planning->folding));
-	observed = planning->folds->observed;
-	if (!OidIsValid(planning->mutable) &&
-		(planning->folds->refusal || planning->folds->reads_table || observed->sees_role || observed->sees_database ||
-		 observed->values.clocks || observed->values.settings || observed->values.names ||
-		 observed->values.any_name || (observed->makes_times && observed->calendar != mlc_calendar_reads())))
+	folded = classify(planning->folds);
+	if (folded > planning->folded)
+	{
+		planning->folded = folded;
 		planning->mutable = planning->folding;
+	}
 	planning->folding = InvalidOid;
 	mlc_recording = planning->outer;
 }
@@ -214,7 +259,7 @@ begin_fold(MlcPlanning *planning, Oid function)
 	mlc_recording = planning->folds;
 	if (planning->folds == NULL)
 		planning->folds = mlc_observed_begin(no_relation);
-	planning->folds->observed->unasked = planning->outer == NULL || planning->outer->observed->unasked;
+	planning->folds->is_lenient = true;
 	planning->folds->observed->calendar = mlc_calendar_reads();
 	planning->folding = function;
 	freed->func = end_fold;
@@ -246,7 +291,7 @@ mlc_notes_call(Oid function)
 	kind = mlc_calls_judge(function, NULL);
 	if (kind != MLC_CALLS_SQL && kind != MLC_CALLS_PLPGSQL)
 		add_note(planning, NOTE_CALLED, function);
-	else if (mlc_recording != planning->outer || (mlc_recording && mlc_recording->observed == NULL) || IsInParallelMode())
+	else if (mlc_recording != planning->outer || IsInParallelMode())
 		planning->flags |= NOTED_UNSEEN;
 	else
 		begin_fold(planning, function);
@@ -267,7 +312,10 @@ note_folds(MlcPlanning *planning)
 	if (observed->passing || OidIsValid(planning->folding))
 		planning->flags |= NOTED_UNSEEN;
 	else
-		add_note(planning, NOTE_MUTABLE, planning->mutable);
+		add_note(planning, NOTE_FOLDED, planning->folded);
+	add_note(planning, NOTE_MUTABLE, planning->mutable);
+	if (observed->sees_zone)
+		planning->flags |= NOTED_ZONE;
 	if (OidIsValid(observed->reads_hidden))
 		add_note(planning, NOTE_CALLED, observed->reads_hidden);
 	if (observed->runs_plpgsql)
@@ -294,6 +342,10 @@ note_failure(const MlcPlanning *planning, MlcObserved *observed)
 		mlc_recording_refuse(MLC_WHY_CATCHES_PLANNER_ERROR);
 	if (!planning->estimates || MLC_FAULT_SKIP("notes-estimates"))
 		return;
+
+/* Only a stamped key can grow by all settings. */
+	if (!mlc_recording->stamped)
+		mlc_recording_refuse(MLC_WHY_CATCHES_PLANNER_ERROR);
 	observed->values.any_name = observed->makes_times = observed->any_definition = true;
 	if (planning->may_read_clock && !MLC_FAULT_SKIP("notes-clock"))
 		mlc_values_add_now(&observed->values);
@@ -335,7 +387,7 @@ mlc_notes_plan(planner_hook_type plan, Query *query, const char *text, int optio
 	planning->estimates = query->rtable != NIL || query->hasSubLinks || query->hasTargetSRFs || query->jointree->quals ||
 		query->limitCount || query->limitOffset;
 	planning->may_read_clock = planning->estimates && mlc_observed() && mlc_observed()->frames != NIL && may_read_clock((Node *) query, NULL);
-	take_from_parser(planning, query->constraintDeps);
+	take_from_parser(planning, query, text);
 	add_note(planning, NOTE_PLANS, (uint32) mlc_inval_plans);
 	mlc_notes_planning = planning;
 	PG_TRY();
@@ -350,13 +402,15 @@ mlc_notes_plan(planner_hook_type plan, Query *query, const char *text, int optio
 		mlc_notes_planning = outer;
 		if (planning->folds)
 			drop_folds(planning);
-		if (stmt == NULL && mlc_observed())
+
+/* A read set is refused by the rollback that follows. */
+		if (stmt == NULL && mlc_observed() && (mlc_recording->stamped || mlc_recording->is_lenient))
 			note_failure(planning, mlc_observed());
 	}
 	PG_END_TRY();
 	Assert(stmt != NULL);
 	add_note(planning, NOTE_FLAGS, planning->flags);
-	if (text != debug_query_string)
+	if (may_run_unkeyed(text))
 	{
 		add_note(planning, NOTE_FORMATS, mlc_formats_hash(true));
 		add_note(planning, NOTE_OUTPUT, mlc_formats_hash(false));
@@ -416,15 +470,29 @@ judge_circumstances(const uint32 *noted, uint32 flags, const char *text, bool is
 		refuse_plan("under another format", text, true);
 }
 
+static void
+judge_folded(FoldedCall folded, const char *function)
+{
+	MlcObserved *observed = mlc_recording->observed;
+
+	if (folded == FOLDED_PERSONAL)
+		mlc_recording_refuse(MLC_WHY_NOT_IMMUTABLE, function);
+	else if (folded == FOLDED_TABLE)
+		mlc_recording_refuse(MLC_WHY_IMMUTABLE_READS, function);
+	else if (folded == FOLDED_UNFOLLOWED || observed->unasked)
+		mlc_recording_refuse(MLC_WHY_IMMUTABLE_VARIES, function);
+	else
+		observed->runs_untrusted = true;
+}
+
 List *
 mlc_notes_judge(const PlannedStmt *stmt, const char *text, int traits)
 {
-	MlcObserved *observed = mlc_recording->observed;
 	bool		is_keyed = stmt == mlc_recording->keyed_plan;
 	uint32		noted[NOTE_KINDS] = {0};
 	List	   *called = NIL;
+	uint32		flags;
 
-	Assert(observed != NULL);
 	foreach_ptr(PlanInvalItem, note, stmt->invalItems)
 	{
 		int			kind = note->cacheId - FIRST_CACHE_ID;
@@ -439,14 +507,19 @@ mlc_notes_judge(const PlannedStmt *stmt, const char *text, int traits)
 		else if (kind == NOTE_SCHEMA && !may_use(note->hashValue) && !MLC_FAULT_SKIP("notes-schemas"))
 			mlc_recording_refuse(MLC_WHY_PARSED_AS_OTHER);
 	}
-	if (OidIsValid(noted[NOTE_MUTABLE]) && !MLC_FAULT_SKIP("notes-folded"))
-		mlc_recording_refuse(MLC_WHY_NOT_IMMUTABLE,
-							 get_func_name(noted[NOTE_MUTABLE]));
-	else
-		judge_circumstances(noted, noted[NOTE_FLAGS] | traits, text, is_keyed);
+
+	/* The key of the client's statement holds what its literals have become. */
+	flags = noted[NOTE_FLAGS] | traits | (is_keyed ? 0 : noted[NOTE_LITERALS]);
+	if (noted[NOTE_FOLDED] != FOLDED_PURE && !MLC_FAULT_SKIP("notes-folded"))
+		judge_folded((FoldedCall) noted[NOTE_FOLDED], get_func_name(noted[NOTE_MUTABLE]));
+	if (mlc_observed())
+		judge_circumstances(noted, flags, text, is_keyed);
 	if (!is_keyed && has_parsed[!MLC_STRINGS_HAVE_ESCAPES] && (text == NULL || strchr(text, '\\')) && !MLC_FAULT_SKIP("notes-backslash"))
 		mlc_recording_refuse(MLC_WHY_OLD_ESCAPES);
-	judge_literals(noted[NOTE_FLAGS] | traits);
-	observed->runs_plpgsql |= (noted[NOTE_FLAGS] & NOTED_PLPGSQL) != 0;
+	judge_literals(flags);
+	if (flags & NOTED_PLPGSQL)
+		mlc_inputs_plpgsql();
+	if (flags & NOTED_ZONE)
+		mlc_inputs_zone();
 	return called;
 }

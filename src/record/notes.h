@@ -14,7 +14,7 @@
 #include "optimizer/planner.h"
 #include "parser/parse_node.h"
 
-/* Does this session use the result cache?  Until then nothing is noted. */
+/* Does this session run loads?  Until then nothing is noted. */
 extern bool mlc_notes_wanted;
 
 /* The innermost call of mlc_notes_plan(), or NULL. */

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * record/observe.c
- *	  Judges a load of the result cache by the plans that it runs.
+ *	  Judges a load by the plans that it runs.
  *
  * No function is judged by its text or its label.  Each statement of a body has a plan, which shows
  * its calls with their casts and defaults, and the functions that were inlined.  The executor brings
@@ -33,9 +33,11 @@
 #include "record/carry.h"
 #include "record/clocks.h"
 #include "record/expressions.h"
+#include "record/inputs.h"
 #include "record/notes.h"
 #include "record/observe.h"
 #include "record/reach.h"
+#include "record/reader.h"
 #include "record/scope.h"
 #include "record/span.h"
 #include "rule/inval.h"
@@ -48,18 +50,20 @@
 #include "utils/memutils.h"
 #include "utils/syscache.h"
 
-/* A plan's mark is twice the serial of the last recording that has judged it, plus this bit. */
+/* A plan's mark is that of the last recording that has judged it, plus this bit. */
 #define NEEDS_PARAMS 1U
 
 /* One pass over the expressions of a plan, or over a stored tree. */
 typedef struct Observation
 {
 	MlcObserved *observed;
+	ParamListInfo params;		/* of the plan, or NULL */
+	bool		stands_alone;	/* it is a statement that reads no table */
 	bool		is_stored;		/* so nothing is inlined yet */
 	bool		has_workers;
 	bool		has_values;
 	bool		has_clock;
-	bool		is_plain_call;	/* analysis/values.c sees its arguments */
+	bool		is_plain_call;	/* its arguments are judged with its node */
 	bool		has_input;		/* the node at hand calls a function of the
 								 * kind INPUT */
 } Observation;
@@ -70,8 +74,21 @@ static void judge_stored(const Observation *around, Node *tree);
 static void
 distrust(const Observation *pass, const MlcReason *reason)
 {
-	if (reason && pass->observed->unasked && !MLC_FAULT_SKIP("results-libraries"))
+	if (reason == NULL || MLC_FAULT_SKIP("results-libraries"))
+		return;
+	pass->observed->runs_untrusted = true;
+	if (pass->observed->unasked)
 		mlc_recording_refuse_for(reason);
+}
+
+static void
+note_code(bool has_body)
+{
+	foreach_recording(recording)
+	{
+		recording->runs_code = true;
+		recording->observed->runs_body |= has_body;
+	}
 }
 
 /* Any write to the table outdates the load. */
@@ -87,6 +104,11 @@ read_whole(Oid relid)
 static void
 judge_library(const Observation *pass, Oid function)
 {
+	if (!mlc_recording->stamped)
+	{
+		note_code(false);
+		return;
+	}
 	distrust(pass, mlc_opaque_distrust(function));
 	if (OidIsValid(mlc_opaque_hidden_table(function)) && !MLC_FAULT_SKIP("results-hidden-table"))
 		pass->observed->reads_hidden = function;
@@ -99,7 +121,7 @@ note_body(MlcObserved *observed, HeapTuple row, MlcCallKind kind)
 	Datum		settings = SysCacheGetAttr(PROCOID, row, Anum_pg_proc_proconfig, &isnull);
 	MemoryContext old = MemoryContextSwitchTo(mlc_recording->context);
 
-	mlc_recording->runs_code = true;
+	note_code(true);
 	if (kind == MLC_CALLS_SQL)
 		observed->sql_functions = lappend_oid(observed->sql_functions, ((Form_pg_proc) GETSTRUCT(row))->oid);
 	else
@@ -140,14 +162,35 @@ judge_body(const Observation *pass, Oid function, MlcCallKind kind)
 		judge_inlined(pass, row);
 }
 
+/* Only stamps follow the search path, memberships and the name of the database. */
 static void
-see_role(MlcObserved *observed, bool login)
+need_stamps(Oid function)
 {
-	observed->sees_role = true;
+	if (!mlc_recording->stamped)
+		mlc_recording_refuse(MLC_WHY_READS_SERVER, get_func_name(function));
+}
 
-	/* An audit cannot become the login, and notices that by this setting. */
-	if (login)
-		mlc_values_add_name(&observed->values, MLC_SCOPE_LOGIN);
+/* mlcache.fetch() caches a call that cannot be followed, unless that tells readers apart. */
+static void
+judge_personal(Oid function)
+{
+	int			sees = mlc_calls_see(function);
+
+	if (sees & MLC_SEES_SESSION)
+		mlc_recording_refuse(MLC_WHY_READS_SESSION);
+	else if (sees & MLC_SEES_RIGHTS)
+		mlc_recording_refuse(MLC_WHY_READS_PRIVILEGES);
+	else if (sees & (MLC_SEES_SETTING | MLC_SEES_UNKNOWN))
+		mlc_inputs_setting("");
+}
+
+/* How a function reads the clock, for a reason. */
+static const char *
+clock_of(Oid function)
+{
+	if (get_func_rettype(function) == TIMETZOID)
+		return "the zone of a time without a date";
+	return psprintf("%s()", get_func_name(function));
 }
 
 static bool
@@ -160,40 +203,59 @@ judge_call(Oid function, void *arg)
 
 	if (function >= FirstNormalObjectId)
 		judge_library(pass, function);
+	else if (mlc_calls_need_zone(function))
+		mlc_inputs_zone();
+	if (function == F_SET_CONFIG && !mlc_recording->stamped)
+	{
+		if (!pass->is_plain_call)
+			mlc_inputs_set("", false);
+		return false;
+	}
 	pass->has_clock |= kind == MLC_CALLS_NOW || kind == MLC_CALLS_TODAY;
 	switch (kind)
 	{
 		case MLC_CALLS_PURE:
 			break;
 		case MLC_CALLS_NOW:
+			pass->has_values = true;
+			mlc_inputs_now(clock_of(function));
+			break;
 		case MLC_CALLS_SETTING:
 			pass->has_values = true;
 			pass->observed->values.any_name |= !pass->is_plain_call;
+			if (!pass->is_plain_call)
+				mlc_inputs_setting("");
 			break;
 		case MLC_CALLS_SCHEMA:
+			need_stamps(function);
 			mlc_carry_path();
-			see_role(pass->observed, false);
+			mlc_inputs_role(false);
 			break;
 		case MLC_CALLS_DATABASE:
+			need_stamps(function);
 			pass->observed->sees_database = true;
 			break;
 		case MLC_CALLS_TODAY:
+			mlc_inputs_now(clock_of(function));
 			mlc_values_add_now(&pass->observed->values);
 			break;
 		case MLC_CALLS_MEMBERSHIP:
+			need_stamps(function);
+			if (!mlc_recording->stamped)
+				judge_personal(function);
 			mlc_observed_add_definition(mlc_readtag_relation(InvalidOid, AuthMemRelationId));
-			see_role(pass->observed, false);
+			mlc_inputs_role(false);
 			break;
 		case MLC_CALLS_ROLE:
 		case MLC_CALLS_LOGIN:
-			see_role(pass->observed, kind == MLC_CALLS_LOGIN);
+			mlc_inputs_role(kind == MLC_CALLS_LOGIN);
 			break;
 		case MLC_CALLS_INPUT:
 			pass->has_input = true;
 			break;
 		case MLC_CALLS_AGGREGATE:
 			pass->is_plain_call = false;
-			pass->observed->makes_times = true; /* its first state is a text */
+			mlc_inputs_text_time(); /* its first state is a text */
 			foreach(lc, mlc_catalog_aggregate(function))
 				(void) judge_call(lfirst_oid(lc), pass);
 			break;
@@ -205,15 +267,34 @@ judge_call(Oid function, void *arg)
 			distrust(pass, reason);
 			break;
 		case MLC_CALLS_CLOCK:
+			mlc_inputs_clock(clock_of(function));
+			break;
 		case MLC_CALLS_OBSTACLE:
-			if (kind == MLC_CALLS_OBSTACLE || !mlc_recording->has_ttl)
-				mlc_recording_refuse_for(reason);
+			mlc_recording_refuse_for(reason);
+			judge_personal(function);
 			break;
 	}
 	return false;
 }
 
 /* ---- expressions ---- */
+
+/* Making JSON calls these casts without a hook.  A body in SQL or PL/pgSQL shows when it runs. */
+static void
+judge_json_casts(const List *types)
+{
+	Observation pass = {.observed = mlc_recording->observed};
+	ListCell   *lc;
+
+	foreach(lc, types)
+	{
+		Oid			cast = GetSysCacheOid2(CASTSOURCETARGET, Anum_pg_cast_castfunc,
+										   ObjectIdGetDatum(lfirst_oid(lc)), ObjectIdGetDatum(JSONOID));
+
+		if (OidIsValid(cast) && mlc_calls_judge(cast, NULL) == MLC_CALLS_OBSTACLE)
+			(void) judge_call(cast, &pass);
+	}
+}
 
 /* True if it holds a date or time. */
 static bool
@@ -223,6 +304,7 @@ judge_type(Oid type)
 
 	if (parts.naming != NIL)
 		mlc_recording_refuse(MLC_WHY_NAMING_TYPE, format_type_be(linitial_oid(parts.naming)));
+	judge_json_casts(parts.types);
 	return parts.time;
 }
 
@@ -241,7 +323,7 @@ judge_made(const Observation *pass, Oid type, bool from_text)
 	judge_domains(pass, type);
 	if (!(judge_type(type) || type == RECORDOID) || !from_text)
 		return;
-	pass->observed->makes_times = true;
+	mlc_inputs_text_time();
 	if (pass->has_workers && type != RECORDOID && !mlc_recording->has_ttl)
 		mlc_recording_refuse(MLC_WHY_CLOCK_IN_WORKERS);
 }
@@ -259,11 +341,61 @@ static void
 judge_keyword(Observation *pass, const SQLValueFunction *keyword)
 {
 	if (mlc_values_is_clock(keyword))
+	{
 		pass->has_values = pass->has_clock = true;
+		mlc_inputs_now(keyword->op == SVFOP_CURRENT_DATE ? "current_date" : "the current time");
+		if (keyword->type != TIMESTAMPTZOID)
+			mlc_inputs_zone();
+	}
 	else if (keyword->op == SVFOP_CURRENT_SCHEMA || keyword->op == SVFOP_CURRENT_CATALOG)
 		(void) judge_call(keyword->op == SVFOP_CURRENT_SCHEMA ? F_CURRENT_SCHEMA : F_CURRENT_DATABASE, pass);
 	else
-		see_role(pass->observed, keyword->op == SVFOP_SESSION_USER);
+		mlc_inputs_role(keyword->op == SVFOP_SESSION_USER);
+}
+
+/* The value of a constant or a parameter.  False if it is NULL, or not known. */
+static bool
+read_argument(Node *argument, ParamListInfo params, Datum *value)
+{
+	ParamExternData space;
+	const ParamExternData *given;
+
+	if (IsA(argument, Const))
+	{
+		*value = ((Const *) argument)->constvalue;
+		return !((Const *) argument)->constisnull;
+	}
+	if (!IsA(argument, Param))
+		return false;
+	given = mlc_values_param((Param *) argument, params, &space);
+	if (given == NULL || given->isnull)
+		return false;
+	*value = given->value;
+	return true;
+}
+
+/* The first argument of current_setting() or set_config(), or "" if it is not known. */
+static const char *
+setting_of(const FuncExpr *call, ParamListInfo params)
+{
+	Datum		name;
+
+	return read_argument(linitial(call->args), params, &name) ? TextDatumGetCString(name) : "";
+}
+
+/* A plan that sets is judged at each run, so only its parameters can be relied on. */
+static void
+judge_setting_call(const Observation *pass, const FuncExpr *call)
+{
+	Datum		is_local;
+
+	if (call->funcid == F_CURRENT_SETTING_TEXT || call->funcid == F_CURRENT_SETTING_TEXT_BOOL)
+		mlc_inputs_setting(setting_of(call, NULL));
+	if (call->funcid != F_SET_CONFIG)
+		return;
+	if (!read_argument(lthird(call->args), pass->params, &is_local))
+		is_local = BoolGetDatum(false);
+	mlc_inputs_set(setting_of(call, pass->params), pass->stands_alone && DatumGetBool(is_local));
 }
 
 static bool
@@ -276,7 +408,10 @@ judge_node(Node *node, void *arg)
 	pass->has_input = false;
 	pass->is_plain_call = IsA(node, FuncExpr) || IsA(node, RangeTblFunction);
 	(void) check_functions_in_node(node, judge_call, pass);
-	distrust(pass, mlc_opaque_distrust_node(node));
+	if (IsA(node, FuncExpr) && !mlc_recording->stamped)
+		judge_setting_call(pass, (FuncExpr *) node);
+	if (mlc_recording->stamped)
+		distrust(pass, mlc_opaque_distrust_node(node));
 	switch (nodeTag(node))
 	{
 		case T_Query:
@@ -309,8 +444,13 @@ judge_node(Node *node, void *arg)
 			if (!IsA(node, FuncExpr) || ((FuncExpr *) node)->funcid != F_PG_TYPEOF)
 				judge_made(pass, exprType(node), pass->has_input);
 			break;
-		case T_ArrayCoerceExpr:
 		case T_Param:
+/* A hit of a plain statement has its parameters checked too. */
+			if (((Param *) node)->paramkind == PARAM_EXTERN && !pass->observed->unasked)
+				judge_domains(pass, exprType(node));
+			(void) judge_type(exprType(node));
+			break;
+		case T_ArrayCoerceExpr:
 		case T_RelabelType:
 		case T_RowExpr:
 		case T_Var:
@@ -374,7 +514,7 @@ judge_stored(const Observation *around, Node *tree)
 
 	(void) judge_node(tree, &pass);
 	pass.observed->inner_clock |= pass.has_clock;
-	if (pass.has_values)
+	if (pass.has_values && mlc_recording->stamped)
 		(void) mlc_values_find(tree, &search);
 }
 
@@ -424,7 +564,8 @@ mlc_observe_conversion(Oid type)
 		mlc_observed_append(observed, &observed->cast_types, lfirst_oid(lc));
 	mlc_carry_type(type);
 	judge_domains(&pass, type);
-	distrust(&pass, mlc_opaque_distrust_type(type));
+	if (mlc_recording->stamped)
+		distrust(&pass, mlc_opaque_distrust_type(type));
 	foreach_ptr(FormData_pg_cast, cast, MLC_FAULT_SKIP("observe-casts") ? NIL : assignment_casts())
 	{
 		if (may_convert(observed, cast->castsource) && may_convert(observed, cast->casttarget))
@@ -470,10 +611,21 @@ mlc_observe_call(Oid function)
 	leave(pass.observed, caller);
 }
 
+/* A new mark has all plans judged again. */
 static uint32
 own_mark(void)
 {
-	return (uint32) mlc_recording->serial << 1;
+	static uint32 latest = 0;
+	MlcObserved *observed = mlc_recording->observed;
+
+	if (observed->epoch != mlc_reader_epoch)
+	{
+		/* 0 is the mark of a new plan. */
+		latest = latest % PG_INT32_MAX + 1;
+		observed->mark = latest << 1;
+		observed->epoch = mlc_reader_epoch;
+	}
+	return observed->mark;
 }
 
 bool
@@ -498,23 +650,27 @@ note_relations(MlcObserved *observed, const PlannedStmt *stmt)
 	}
 }
 
-/* True if it reads the clock or a setting. */
+/* True if it takes values from the clock or from settings that go into its entry. */
 static bool
-judge_plan(MlcObserved *observed, PlannedStmt *stmt, const char *text)
+judge_plan(MlcObserved *observed, PlannedStmt *stmt, const char *text, ParamListInfo params)
 {
-	Observation pass = {.observed = observed,.has_workers = stmt->parallelModeNeeded};
+	Observation pass = {.observed = observed,.params = params};
 	int			traits = mlc_carry_plan(stmt) | (stmt == mlc_recording->keyed_plan ? observed->keyed_traits : 0);
 	ListCell   *lc;
 
-	mlc_recording->runs_code |= (traits & MLC_REACH_BODY) != 0;
-	note_relations(observed, stmt);
+	pass.has_workers = stmt->parallelModeNeeded && mlc_recording->stamped;
+	pass.stands_alone = stmt->relationOids == NIL && observed->frames == NIL;
+	if (traits & MLC_REACH_BODY)
+		note_code(true);
+	if (mlc_recording->stamped)
+		note_relations(observed, stmt);
 	mlc_expressions_walk(stmt, judge_node, &pass);
 	foreach(lc, mlc_notes_judge(stmt, text, traits))
 		(void) judge_call(lfirst_oid(lc), &pass);
 	foreach_ptr(TargetEntry, column, observed->frames != NIL ? stmt->planTree->targetlist : NIL)
 		mlc_observe_conversion(exprType((Node *) column->expr));
 	observed->inner_clock |= pass.has_clock && stmt != mlc_recording->keyed_plan;
-	return pass.has_values;
+	return pass.has_values && mlc_recording->stamped;
 }
 
 void
@@ -522,16 +678,17 @@ mlc_observe_plan(PlannedStmt *stmt, const char *text, ParamListInfo params, MlcP
 {
 	MlcObserved *observed = mlc_observed();
 	uint32	   *mark = mlc_notes_mark(stmt);
+	uint32		own = own_mark();
 	ClockPlace	place = {.stmt = stmt,.params = params,.use = use};
 	MlcValueSearch search = {.params = params,.exempts = note_clock,.arg = &place};
 	MemoryContext caller;
 
 	Assert(observed != NULL);
-	if (mark && *mark == own_mark() && observed->values.passed == NIL)
+	if (mark && *mark == own && observed->values.passed == NIL)
 		return;
 	caller = MemoryContextSwitchTo(observed->scratch);
 	search.values = &observed->values;
-	if (mlc_observe_knows(stmt) || judge_plan(observed, stmt, text) || observed->values.passed != NIL)
+	if (mlc_observe_knows(stmt) || judge_plan(observed, stmt, text, params) || observed->values.passed != NIL)
 	{
 		foreach_ptr(SubPlan, subquery, mlc_expressions_init_plans(stmt))
 			mlc_values_see_through(&search, subquery, exec_subplan_get_plan(stmt, subquery));
@@ -539,7 +696,7 @@ mlc_observe_plan(PlannedStmt *stmt, const char *text, ParamListInfo params, MlcP
 	}
 	Assert(mark != NULL || mlc_recording->refusal != NULL);
 	if (mark)
-		*mark = own_mark() | (search.used_params && !MLC_FAULT_SKIP("observe-params") ? NEEDS_PARAMS : 0);
+		*mark = own | (search.used_params && !MLC_FAULT_SKIP("observe-params") ? NEEDS_PARAMS : 0);
 	leave(observed, caller);
 }
 
@@ -581,8 +738,6 @@ mlc_observe_end(void)
 	Assert(observed != NULL);
 	if (observed->frames != NIL)
 		mlc_recording_refuse(MLC_WHY_CATCHES_IN_C);
-	if (observed->makes_times && observed->calendar != mlc_calendar_reads() && !mlc_recording->has_ttl && !MLC_FAULT_SKIP("observe-calendar"))
-		mlc_recording_refuse(MLC_WHY_CLOCK_TEXT);
 	if (observed->caught && !MLC_FAULT_SKIP("observe-aborted"))
 		cover_aborted(observed);
 	if (OidIsValid(observed->reads_hidden))

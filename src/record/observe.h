@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * record/observe.h
- *	  Judges a load of the result cache by the plans that it runs.
+ *	  Judges a load by the plans that it runs.
  *
  *-------------------------------------------------------------------------
  */
@@ -31,7 +31,7 @@ extern void mlc_observe_call(Oid function);
 /* PL/pgSQL may convert a value from or to this type.  Leaves garbage in the current context. */
 extern void mlc_observe_conversion(Oid type);
 
-/* It has run to its end. */
+/* It is stamped, and has run to its end. */
 extern void mlc_observe_end(void);
 
 /* Needs no more than a recording: a refusal names the function in SQL that has this text. */

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * record/observed.c
- *	  What a load that stamps keep true has depended on, beside rows.
+ *	  What a load has depended on, beside rows.
  *
  * record/observe.c and record/plugin.c fill it in.
  *
@@ -14,6 +14,7 @@
 #include "base/fault.h"
 #include "miscadmin.h"
 #include "record/observed.h"
+#include "record/reader.h"
 #include "rule/inval.h"
 #include "rule/mention.h"
 #include "utils/lsyscache.h"
@@ -37,20 +38,41 @@ typedef struct MetObject
 #define SH_DECLARE
 #include "lib/simplehash.h"
 
-MlcRecording *
-mlc_observed_begin(MlcReasonCode (*stamped) (Relation relation))
+void
+mlc_observed_attach(MlcRecording *recording)
 {
-	MlcRecording *recording = mlc_recording_begin_stamped(stamped);
 	MlcObserved *observed = MemoryContextAllocZero(recording->context, sizeof(MlcObserved));
 
 	mlc_kept_catch_up();
 	observed->scratch = AllocSetContextCreate(recording->context, "mlcache observed", ALLOCSET_DEFAULT_SIZES);
 	observed->met = metset_create(recording->context, 16, NULL);
+	observed->first_epoch = mlc_reader_epoch;
 	observed->plans = mlc_inval_plans;
 	observed->values.context = recording->context;
 	observed->calendar = mlc_calendar_reads();
 	recording->observed = observed;
+
+	/*
+	 * The values in the key of a stamped load reach only the innermost
+	 * recording.
+	 */
+	if (recording->outer != NULL && recording->outer->stamped)
+		mlc_recording_refuse_one(recording->outer, mlc_reason(MLC_WHY_BESIDE_RECORDING));
+}
+
+MlcRecording *
+mlc_observed_begin(MlcReasonCode (*stamped) (Relation relation))
+{
+	MlcRecording *recording = mlc_recording_begin_stamped(stamped);
+
+	mlc_observed_attach(recording);
 	return recording;
+}
+
+bool
+mlc_observed_has_read_now(const MlcObserved *observed)
+{
+	return observed->makes_times && observed->calendar != mlc_calendar_reads();
 }
 
 bool
@@ -77,7 +99,7 @@ mlc_observed_add_definition(uint64 name)
 	bool		found;
 
 	mlc_recording_add(name, MLC_COLUMNS_ROWS);
-	if (mlc_recording && mlc_recording->observed)
+	if (mlc_recording && mlc_recording->stamped)
 		metset_insert(mlc_recording->observed->met, name, &found)->is_definition = true;
 }
 
@@ -160,12 +182,30 @@ mlc_observed_error(const ErrorData *error)
 		begins_with(error->funcname, "exec_stmt_raise") || begins_with(error->message_id, "unrecognized configuration parameter");
 }
 
+/* The directory has no tags for all that an error may come of, such as a missing table. */
+static void
+refuse_read_sets(void)
+{
+	foreach_recording(recording)
+	{
+		if (recording->stamped || recording->is_lenient)
+			continue;
+		if (recording->refusal == NULL && !MLC_FAULT_SKIP("record-rollback"))
+			recording->refusal = mlc_reason(MLC_WHY_CATCHES_OR_ROLLS_BACK);
+
+		/* After ROLLBACK TO no caller is left that would end these. */
+		recording->observed->frames = NIL;
+	}
+}
+
 void
 mlc_observed_rollback(void)
 {
 	MlcObserved *observed = mlc_observed();
 
-	if (observed == NULL)
+	if (!mlc_aside)
+		refuse_read_sets();
+	if (observed == NULL || !mlc_recording->stamped)
 		return;
 	if (observed->error == 0)
 		mlc_recording_refuse(MLC_WHY_ROLLS_BACK);

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * record/observed.h
- *	  What a load that stamps keep true has depended on, beside rows.
+ *	  What a load has depended on, beside rows.
  *
  *-------------------------------------------------------------------------
  */
@@ -21,6 +21,9 @@ typedef struct MlcObserved
 	struct metset_hash *met;	/* see mlc_observed_meet() */
 	bool		unasked;		/* it is a plain statement, and no call of
 								 * mlcache.query() */
+	uint32		mark;			/* of the plans that it has judged */
+	uint64		epoch;			/* mlc_reader_epoch of that mark */
+	uint64		first_epoch;	/* and when it began */
 	uint64		plans;			/* mlc_inval_plans when it began */
 	int			keyed_traits;	/* what mlc_carry_keyed() has returned */
 	const void *repeated;		/* the plan that started last, if it had run
@@ -34,6 +37,8 @@ typedef struct MlcObserved
 	Oid			reads_hidden;	/* a function that has an
 								 * mlc_opaque_hidden_table() */
 	bool		sees_role;
+	bool		sees_zone;
+	bool		runs_untrusted; /* code in C that a plain statement must not */
 	bool		sees_database;	/* its name */
 	List	   *overridden;		/* the names in the SET clauses of its
 								 * functions */
@@ -41,6 +46,7 @@ typedef struct MlcObserved
 	bool		makes_times;	/* of texts that may be "now" */
 
 	List	   *sql_functions;	/* Oids */
+	bool		runs_body;		/* of a function in SQL or PL/pgSQL */
 	bool		runs_plpgsql;
 	List	   *frames;			/* its running calls in PL/pgSQL, the
 								 * innermost last */
@@ -71,15 +77,29 @@ typedef enum MlcMet
 	MLC_MET_STATEMENT
 } MlcMet;
 
-/* That of the innermost recording, while it may still be stored; or NULL. */
+/*
+ * That of the innermost recording, while any open one may still be stored; or NULL.  The
+ * innermost judges for all, since those around it were open during all that it has seen.
+ */
 static inline MlcObserved *
 mlc_observed(void)
 {
-	return mlc_recording && mlc_recording->refusal == NULL && !mlc_aside ? mlc_recording->observed : NULL;
+	foreach_recording(recording)
+	{
+		if (recording->refusal == NULL && !mlc_aside)
+			return mlc_recording->observed;
+	}
+	return NULL;
 }
+
+/* Gives a recording that has just begun its own. */
+extern void mlc_observed_attach(MlcRecording *recording);
 
 /* Opens a recording that has one, as mlc_recording_begin_stamped() does. */
 extern MlcRecording *mlc_observed_begin(MlcReasonCode (*stamped) (Relation relation));
+
+/* May it have made a date or time of a text such as "now"? */
+extern bool mlc_observed_has_read_now(const MlcObserved *observed);
 
 /* True the first time for an Oid or an address. */
 extern bool mlc_observed_meet(MlcObserved *observed, MlcMet kind, uint64 object);

@@ -37,6 +37,7 @@
 #include "record/recording.h"
 #include "record/span.h"
 #include "record/trace.h"
+#include "utils/syscache.h"
 
 /* A node of a recorded plan. */
 typedef struct Step
@@ -321,6 +322,24 @@ may_read_on(const EState *estate, ScanDirection direction, uint64 count)
 		!estate->es_instrument && !IsolationIsSerializable();
 }
 
+static bool
+may_have_workers(const PlannedStmt *planned)
+{
+	if (!mlc_recording_is_fetch(mlc_recording))
+		return mlc_recording->stamped != NULL;
+
+	/*
+	 * Its rows need no tags, but nobody would see what a user's function does
+	 * in a worker.
+	 */
+	foreach_ptr(PlanInvalItem, item, planned->invalItems)
+	{
+		if (item->cacheId == PROCOID)
+			return false;
+	}
+	return true;
+}
+
 static pg_noinline void
 run_recorded(Statement *statement, ExecutorRun_hook_type next_run, QueryDesc *query, ScanDirection direction, uint64 count MLC_RUN_PARAMETER)
 {
@@ -332,7 +351,7 @@ run_recorded(Statement *statement, ExecutorRun_hook_type next_run, QueryDesc *qu
 	dlist_move_head(&statements, &statement->link);
 	if (mlc_trace != NULL)
 		mlc_trace_statement(query);
-	if (planned->parallelModeNeeded && !mlc_recording->stamped && !MLC_FAULT_SKIP("record-no-workers"))
+	if (planned->parallelModeNeeded && !may_have_workers(planned) && !MLC_FAULT_SKIP("record-no-workers"))
 	{
 		serial = *planned;
 		serial.parallelModeNeeded = false;
@@ -584,8 +603,10 @@ follow(QueryDesc *query)
 	statement->freed.arg = statement;
 	MemoryContextRegisterResetCallback(estate->es_query_cxt, &statement->freed);
 	dlist_push_head(&statements, &statement->link);
+	if (mlc_recording_is_fetch(mlc_recording))
+		return;
 
-	if (mlc_recording->observed == NULL || mlc_recording->observed->repeated != query->plannedstmt)
+	if (mlc_recording->observed->repeated != query->plannedstmt)
 		mlc_naming_relations(query->plannedstmt, statement->memo);
 	statement->shares_spans = mlc_span_start(mlc_recording, query->planstate) && statement->parallel;
 	if (visit(query->planstate, &walk))

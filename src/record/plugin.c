@@ -24,8 +24,10 @@
 #include "parser/parse_coerce.h"
 #include "record/carry.h"
 #include "record/effects.h"
+#include "record/inputs.h"
 #include "record/observe.h"
 #include "record/plugin.h"
+#include "record/reader.h"
 #include "rule/types.h"
 #include "storage/proc.h"
 #include "utils/lsyscache.h"
@@ -123,13 +125,26 @@ judge_expressions(CallFrame *frame, const PLpgSQL_expr * first, List *others)
 
 /* ---- conversions to dates and times, which no plan shows ---- */
 
+static void
+note_zone(Oid source, Oid target)
+{
+	Oid			other = source == TIMESTAMPTZOID ? target : source;
+
+	if (source != TIMESTAMPTZOID && target != TIMESTAMPTZOID)
+		return;
+	if (other == DATEOID || other == TIMESTAMPOID || other == TIMEOID || other == TIMETZOID)
+		mlc_inputs_zone();
+}
+
 /* InvalidOid stands for a type that is not known.  A time without a date may get today's offset. */
 static void
 convert(Oid source, Oid target)
 {
+	note_zone(source, target);
 	if (OidIsValid(source) && (source == target || (TypeCategory(source) == TYPCATEGORY_DATETIME && source != TIMEOID)))
 		return;
-	mlc_recording->observed->makes_times |= !OidIsValid(target) || mlc_type_parts(target).time;
+	if (!OidIsValid(target) || mlc_type_parts(target).time)
+		mlc_inputs_text_time();
 }
 
 static Oid
@@ -154,6 +169,8 @@ judge_value(CallFrame *frame, const PLpgSQL_expr * expression, Oid target)
 	if (frame->is_new && expression && (simple_plan(expression) == NULL || expression->expr_simple_type == TIMEOID ||
 										mlc_calendar_may_name((Node *) expression->expr_simple_expr)))
 		convert(column_type(expression, 0), target);
+	else if (frame->is_new && expression)
+		note_zone(expression->expr_simple_type, target);
 }
 
 /* The rows of a query, or with NULL unknown ones, go into these variables. */
@@ -256,7 +273,10 @@ judge_cursor(const CallFrame *frame, int cursor, const PLpgSQL_expr * arguments)
 static void
 judge_raise(CallFrame *frame, const PLpgSQL_stmt_raise * raise)
 {
-	if (raise->elog_level < ERROR && message_level_is_interesting(raise->elog_level) && !MLC_FAULT_SKIP("observe-raise"))
+	/* Another reader may log what this one does not. */
+	bool		may_be_sent = raise->elog_level == LOG || message_level_is_interesting(raise->elog_level);
+
+	if (raise->elog_level < ERROR && may_be_sent && !MLC_FAULT_SKIP("observe-raise"))
 		mlc_recording_refuse(MLC_WHY_RAISES);
 	judge_expressions(frame, NULL, raise->params);
 	foreach_ptr(PLpgSQL_raise_option, option, raise->options)
@@ -386,13 +406,18 @@ judge_statement(CallFrame *frame)
 /* ---- events ---- */
 
 static void
-judge_pending(MlcObserved *observed, CallFrame *frame)
+judge_pending(CallFrame *frame)
 {
-	if (frame->pending && mlc_observed())
+	MlcObserved *observed = mlc_observed();
+
+	if (frame->pending && observed)
 	{
 		MemoryContext caller = MemoryContextSwitchTo(observed->scratch);
 
 		frame->is_new = mlc_observed_meet(observed, MLC_MET_STATEMENT, (uintptr_t) frame->pending);
+
+/* Its conversions may run in another time zone than before. */
+		frame->is_new |= observed->sees_zone && observed->first_epoch != mlc_reader_epoch;
 		judge_statement(frame);
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(observed->scratch);
@@ -408,36 +433,53 @@ pop_frame(MlcObserved *observed)
 	observed->frames = list_delete_last(observed->frames);
 }
 
-/* Judges what has run since the last event.  Returns the frame of this call, or NULL if it is not followed. */
-static CallFrame *
+/* A call belongs to the recording that was the innermost when it began.  NULL if there is none. */
+static MlcObserved *
+owner_of(const PLpgSQL_execstate * state)
+{
+	foreach_recording(recording)
+	{
+		const List *frames = recording->observed->frames;
+
+		for (int i = list_length(frames) - 1; i >= 0; i--)
+			if (((CallFrame *) list_nth(frames, i))->state == state)
+				return recording->observed;
+	}
+	return NULL;
+}
+
+/* Judges what has run since the last event.  Returns the call's owner, whose last frame it is. */
+static MlcObserved *
 catch_up(const PLpgSQL_execstate * state)
 {
-	MlcObserved *observed = mlc_recording && !mlc_aside ? mlc_recording->observed : NULL;
-	int			depth = observed ? list_length(observed->frames) : 0;
+	MlcObserved *owner = mlc_aside ? NULL : owner_of(state);
+	CallFrame  *frame;
 
-	while (depth > 0 && ((CallFrame *) list_nth(observed->frames, depth - 1))->state != state)
-		depth--;
-	if (depth == 0)
+	if (owner == NULL)
 		return NULL;
-	while (list_length(observed->frames) > depth)
+	while ((frame = llast(owner->frames))->state != state)
 	{
 		/* It may have had another search path than the one that is left. */
 		mlc_carry_anything();
-		((CallFrame *) llast(observed->frames))->state = NULL;
-		judge_pending(observed, llast(observed->frames));
-		pop_frame(observed);
+		frame->state = NULL;
+		judge_pending(frame);
+		pop_frame(owner);
 	}
-	judge_pending(observed, llast(observed->frames));
-	return llast(observed->frames);
+	judge_pending(frame);
+	return owner;
 }
 
 static void
 judge_compiled(const PLpgSQL_function * function)
 {
 	mlc_observe_call(function->fn_oid);
+	mlc_inputs_plpgsql();
 	if (!mlc_compiled_is_current(function) && !MLC_FAULT_SKIP("observe-compiled"))
 		mlc_recording_refuse(MLC_WHY_OLD_VARIABLES);
-	if (mlc_compiled_copies_types(function) && !MLC_FAULT_SKIP("observe-copied-types"))
+
+/* For a read set, record/reach.c finds the table by the words of the body. */
+	if (mlc_recording->stamped && mlc_compiled_copies_types(function->fn_oid) &&
+		!MLC_FAULT_SKIP("observe-copied-types"))
 		mlc_carry_anything();
 	mlc_observe_conversion(function->fn_rettype);
 	for (int i = 0; i < function->ndatums; i++)
@@ -479,8 +521,10 @@ function_setup(PLpgSQL_execstate * state, PLpgSQL_function * function)
 static void
 function_end(PLpgSQL_execstate * state, PLpgSQL_function * function)
 {
-	if (mlc_recording && catch_up(state))
-		pop_frame(mlc_recording->observed);
+	MlcObserved *owner = mlc_recording ? catch_up(state) : NULL;
+
+	if (owner)
+		pop_frame(owner);
 	if (next && next->func_end)
 		next->func_end(state, function);
 }
@@ -488,10 +532,10 @@ function_end(PLpgSQL_execstate * state, PLpgSQL_function * function)
 static void
 statement_begin(PLpgSQL_execstate * state, PLpgSQL_stmt * statement)
 {
-	CallFrame  *frame = mlc_recording ? catch_up(state) : NULL;
+	MlcObserved *owner = mlc_recording ? catch_up(state) : NULL;
 
-	if (frame)
-		frame->pending = statement;
+	if (owner)
+		((CallFrame *) llast(owner->frames))->pending = statement;
 	if (next && next->stmt_beg)
 		next->stmt_beg(state, statement);
 }

@@ -7,8 +7,9 @@
  * a new object could hide it.  commit/objects.c names the same when it changes.
  *
  * Unlike rule/uses.c, which must not demand a right in vain, this may find too much and
- * must never find too little.  So for a read set every word of a body that is a string counts
- * as each schema, function, type and relation of that name.
+ * must never find too little.  No run shows the table of a %TYPE, or the names in a polymorphic
+ * body that was inlined.  For a read set, every word of such a body counts as each schema,
+ * function, type and relation of that name.
  *
  * Locks: on catalogs, and on the tables of a body that is analyzed.
  *
@@ -18,6 +19,7 @@
 
 #include "access/reloptions.h"
 #include "access/transam.h"
+#include "analysis/compiled.h"
 #include "analysis/inlined.h"
 #include "base/catalog.h"
 #include "base/compat.h"
@@ -158,7 +160,7 @@ mlc_reach_objects(Node *tree, MlcReachVisit visit, void *arg)
 typedef struct ReachWalk
 {
 	MlcReach	found;
-	bool		observed;
+	bool		by_words;
 	HTAB	   *entered;
 	bool		knows_implicit;
 	List	   *implicit;		/* see read_implicit() */
@@ -505,7 +507,8 @@ follow_body(ReachScope scope, HeapTuple function)
 		follow_text(&scope, text_of(function, Anum_pg_proc_prosrc));
 }
 
-static void
+/* False if it may be inlined, and cannot be analyzed. */
+static bool
 follow_inlined(ReachScope *scope, HeapTuple function)
 {
 	MlcInlined	body = mlc_inlined_body(function);
@@ -513,9 +516,9 @@ follow_inlined(ReachScope *scope, HeapTuple function)
 	scope->walk->found.traits |= MLC_REACH_BODY | body.literals | (body.failed ? MLC_REACH_DENIED : 0);
 	if (body.tree || body.failed)
 		scope->walk->found.traits |= MLC_REACH_FROZEN;
-	scope->walk->found.unsure |= body.failed;
 	if (!MLC_FAULT_SKIP("reach-inlined"))
 		mlc_reach_objects(body.tree, follow, scope);
+	return !body.failed;
 }
 
 static void
@@ -526,12 +529,13 @@ follow_function(ReachScope *scope, Oid function)
 	Oid		   *types;
 	char	  **names;
 	char	   *modes;
+	bool		is_analyzed;
 	ListCell   *lc;
 
 	if (row == NULL)
 		return;
 	form = (Form_pg_proc) GETSTRUCT(row);
-	if (scope->walk->observed && mlc_function_aclcheck(function, scope->role, ACL_EXECUTE) != ACLCHECK_OK)
+	if (mlc_function_aclcheck(function, scope->role, ACL_EXECUTE) != ACLCHECK_OK)
 		scope->walk->found.traits |= MLC_REACH_DENIED;
 
 	/* Every recording of a client calls end_recording(). */
@@ -546,9 +550,10 @@ follow_function(ReachScope *scope, Oid function)
 		follow_unnamed(scope, lfirst_oid(lc));
 	if (form->prolang == ClanguageId || form->prolang == INTERNALlanguageId)
 		return;
-	if (scope->walk->observed)
-		follow_inlined(scope, row);
-	else
+	is_analyzed = follow_inlined(scope, row);
+	if (!scope->walk->by_words)
+		scope->walk->found.unsure |= !is_analyzed;
+	else if (!is_analyzed || mlc_compiled_copies_types(function))
 		follow_body(*scope, row);
 }
 
@@ -592,9 +597,9 @@ follow(MlcReachKind kind, Oid object, void *arg)
 }
 
 MlcReach
-mlc_reach(MlcReachKind kind, Oid object, bool observed)
+mlc_reach(MlcReachKind kind, Oid object, bool by_words)
 {
-	ReachWalk	walk = {.observed = observed,.found.names = palloc(MAX_NAMES * sizeof(MlcReachName))};
+	ReachWalk	walk = {.by_words = by_words,.found.names = palloc(MAX_NAMES * sizeof(MlcReachName))};
 	ReachScope	scope = {.walk = &walk,.path = namespace_search_path,.role = GetUserId()};
 
 	enter_path(&scope);

@@ -51,9 +51,10 @@ extern void mlc_reach_objects(Node *tree, MlcReachVisit visit, void *arg);
 
 /*
  * The names for an object of a rewritten query and for all that it leads to, under the
- * current role and search path.  Allocates in the current context.  "observed": the load sees
- * the bodies that run, so only those are followed that may be inlined.
+ * current role and search path.  Allocates in the current context.  The load sees the bodies
+ * that run, so only those are followed that may be inlined.  "by_words": where a body has names
+ * that no run shows, its words stand for them.
  */
-extern MlcReach mlc_reach(MlcReachKind kind, Oid object, bool observed);
+extern MlcReach mlc_reach(MlcReachKind kind, Oid object, bool by_words);
 
 #endif							/* MLC_RECORD_REACH_H */

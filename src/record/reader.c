@@ -3,9 +3,9 @@
  * record/reader.c
  *	  Checks that the scope holds what a load has seen of its session.
  *
- * A value is compared before the statement that may read it.  A cursor or a
+ * A value is compared when a plan that may read it first runs.  A cursor or a
  * function may read it later, so after SET or set_config() all names that have
- * been needed are compared again.
+ * been needed are compared again, and so they are at the end.
  *
  * Must not: put a value into a reason, since it may be a secret.
  *
@@ -13,6 +13,7 @@
  */
 #include "postgres.h"
 
+#include "base/compat.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "catalog/namespace.h"
@@ -26,6 +27,10 @@
 #include "utils/lsyscache.h"
 #include "utils/plancache.h"
 
+#define CAUSE_OWN_SETTING "Its session has set a setting that may change results"
+
+uint64		mlc_reader_epoch = 1;
+
 struct MlcReader
 {
 	MemoryContext context;
@@ -33,6 +38,8 @@ struct MlcReader
 	List	   *needed;			/* the items that the load has depended on */
 	Oid			definer;		/* the role of a SECURITY DEFINER function
 								 * around the whole load, or InvalidOid */
+	int			nest_level;		/* of settings, in a function that the load
+								 * calls */
 	bool		unsettled;
 	bool		learns;			/* although it has a scope */
 	List	   *learned;		/* names that no scope holds */
@@ -64,8 +71,11 @@ mlc_reader_create(MemoryContext context, List *const *scope)
 	reader->context = context;
 	reader->scope = scope;
 	reader->definer = runs_as_owner() ? GetUserId() : InvalidOid;
-	if (scope != NULL)
-		drop_outdated_plans();
+
+	/* PostgreSQL tells the level only to whoever opens one. */
+	reader->nest_level = NewGUCNestLevel();
+	AtEOXact_GUC(true, reader->nest_level);
+	drop_outdated_plans();
 	return reader;
 }
 
@@ -74,6 +84,34 @@ static char *
 caller_name(const MlcReader *reader)
 {
 	return GetUserNameFromId(OidIsValid(reader->definer) && runs_as_owner() ? reader->definer : GetOuterUserId(), true);
+}
+
+/* NULL if this session has none of that name. */
+static const struct config_generic *
+find_setting(const char *name)
+{
+	int			count;
+	struct config_generic **all = MLC_ALL_SETTINGS(&count);
+
+	for (int i = 0; i < count; i++)
+		if (pg_strcasecmp(all[i]->name, name) == 0)
+			return all[i];
+	return NULL;
+}
+
+/* Has it its value from the SET clause of a function of the load, and so the same for all? */
+static bool
+is_pinned(const MlcReader *reader, const struct config_generic *setting)
+{
+	const GucStack *change = setting ? setting->stack : NULL;
+
+	if (change == NULL || change->state != GUC_SAVE || change->nest_level < reader->nest_level)
+		return false;
+
+	/* The plan at hand may run again outside that function. */
+	if (!MLC_FAULT_SKIP("reader-epoch"))
+		mlc_reader_epoch++;
+	return true;
 }
 
 static bool
@@ -89,7 +127,9 @@ holds(const MlcReader *reader, const MlcScopeItem *item)
 		value = mlc_scope_setting(item->name);
 
 	/* A custom setting is empty once it has been set and reset. */
-	return strcmp(value ? value : "", item->value ? item->value : "") == 0;
+	if (strcmp(value ? value : "", item->value ? item->value : "") == 0)
+		return true;
+	return is_pinned(reader, find_setting(item->name));
 }
 
 void
@@ -127,8 +167,12 @@ check(MlcReader *reader, const char *name)
 		learn(reader, name);
 		return MLC_WHY_NONE;
 	}
+
+	/* A scope of all settings leaves out those that the session has not set. */
+	if (item == NULL && mlc_scope_find(*reader->scope, MLC_SCOPE_ALL))
+		return MLC_WHY_NONE;
 	if (item == NULL)
-		return MLC_WHY_SCOPE_LACKS;
+		return is_pinned(reader, find_setting(name)) ? MLC_WHY_NONE : MLC_WHY_SCOPE_LACKS;
 	if (!holds(reader, item))
 		return MLC_WHY_SCOPE_DIFFERS;
 	old = MemoryContextSwitchTo(reader->context);
@@ -184,29 +228,14 @@ need_any_setting(MlcReader *reader)
 	return why;
 }
 
-static const MlcReason *
-need_setting(MlcReader *reader, const char *name)
+const MlcReason *
+mlc_reader_setting(MlcReader *reader, const char *name)
 {
 	const char *cause = "It reads a setting";
 
 	if (name[0] == '\0')
 		return need_any_setting(reader);
 	return pg_strcasecmp(name, "role") == 0 ? need_role_setting(reader, cause) : need(reader, name, cause);
-}
-
-static const MlcReason *
-learn_uses(MlcReader *reader, const MlcUses *uses)
-{
-	/* An audit cannot become the login, and notices that by this setting. */
-	if (uses->sees & MLC_SEES_LOGIN)
-		learn(reader, MLC_SCOPE_LOGIN);
-	foreach_ptr(char, name, uses->scope)
-	{
-		if (name[0] == '\0')
-			return mlc_reason(MLC_WHY_COMPUTED_NAME);
-		learn(reader, name);
-	}
-	return NULL;
 }
 
 List *
@@ -216,25 +245,46 @@ mlc_reader_learned(const MlcReader *reader)
 }
 
 const MlcReason *
-mlc_reader_uses(MlcReader *reader, const MlcUses *uses)
+mlc_reader_role(MlcReader *reader, bool login)
 {
-	const MlcReason *why = NULL;
+	if (login)
+		return need(reader, MLC_SCOPE_LOGIN, "It reads session_user");
+	return need(reader, MLC_SCOPE_ROLE, "It reads current_user");
+}
 
-	if (reader->scope == NULL)
-		return learn_uses(reader, uses);
-	if (uses->sees & MLC_SEES_ROLE)
-		why = need(reader, MLC_SCOPE_ROLE, "It reads current_user");
-	if (why == NULL && (uses->sees & MLC_SEES_LOGIN))
-		why = need(reader, MLC_SCOPE_LOGIN, "It reads session_user");
-	foreach_ptr(char, name, uses->scope)
-		why = why ? why : need_setting(reader, name);
-	return why;
+static const MlcReason *
+need_unless_default(MlcReader *reader, const char *name, const char *default_value)
+{
+	if (strcmp(GetConfigOption(name, false, false), default_value) == 0)
+		return NULL;
+	if (find_setting(name)->source <= PGC_S_DATABASE)
+		return NULL;
+	return need(reader, name, CAUSE_OWN_SETTING);
+}
+
+/* Two settings let a function succeed that fails for others. */
+const MlcReason *
+mlc_reader_plpgsql(MlcReader *reader)
+{
+	const MlcReason *why;
+
+	/* Such a key holds all settings of that language. */
+	if (is_automatic(reader) || reader->learns)
+		return NULL;
+	why = need_unless_default(reader, "plpgsql.check_asserts", "on");
+	return why ? why : need_unless_default(reader, "plpgsql.variable_conflict", "error");
 }
 
 const MlcReason *
 mlc_reader_zone(MlcReader *reader)
 {
-	return mlc_scope_is_own("TimeZone") ? need(reader, "TimeZone", "It computes in the session's own time zone") : NULL;
+	static const struct config_generic *zone = NULL;
+
+	if (zone == NULL)
+		zone = find_setting("TimeZone");
+	if (is_pinned(reader, zone) || !mlc_defined_is_own(zone))
+		return NULL;
+	return need(reader, "TimeZone", "It computes in the session's own time zone");
 }
 
 /* Where each tenant has a schema, one name means another table for each. */
@@ -285,7 +335,7 @@ need_own_path(MlcReader *reader)
 const MlcReason *
 mlc_reader_statement(MlcReader *reader)
 {
-	const MlcReason *why = mlc_reader_settle(reader);
+	const MlcReason *why = reader->unsettled ? mlc_reader_settle(reader) : NULL;
 
 	/* Such a key holds all defined settings. */
 	if (reader->learns)
@@ -293,7 +343,7 @@ mlc_reader_statement(MlcReader *reader)
 	foreach_ptr(struct config_generic, setting, mlc_defined_settings()->scoped)
 	{
 		if (why == NULL && mlc_defined_is_own(setting))
-			why = need(reader, setting->name, "Its session has set a setting that may change results");
+			why = need(reader, setting->name, CAUSE_OWN_SETTING);
 	}
 	return why ? why : need_own_path(reader);
 }
@@ -302,12 +352,14 @@ void
 mlc_reader_unsettle(MlcReader *reader)
 {
 	reader->unsettled = true;
+	if (!MLC_FAULT_SKIP("reader-epoch"))
+		mlc_reader_epoch++;
 }
 
 const MlcReason *
 mlc_reader_settle(MlcReader *reader)
 {
-	if (!reader->unsettled || MLC_FAULT_SKIP("reader-settle"))
+	if (MLC_FAULT_SKIP("reader-settle"))
 		return NULL;
 	foreach_ptr(MlcScopeItem, item, reader->needed)
 	{

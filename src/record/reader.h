@@ -16,16 +16,24 @@
 /* Who runs a load.  Its functions return why it must not be cached, or NULL. */
 typedef struct MlcReader MlcReader;
 
-/* Lives in the context given.  The scope may be filled in later.  Without one, the key holds
- * both roles, the defined settings, the Oids of relations, and mlc_reader_learned(). */
+/* Lives in the context given.  The scope may be filled in later. */
 extern MlcReader *mlc_reader_create(MemoryContext context, List *const *scope);
 
 /* From now on a name that the scope lacks is no reason, but is learned.  This stands for a computed one. */
 #define MLC_READER_ANY "*"
 extern void mlc_reader_learn(MlcReader *reader);
 
-/* The load runs code with these uses. */
-extern const MlcReason *mlc_reader_uses(MlcReader *reader, const MlcUses *uses);
+/* Moves when a check that has passed need not pass for the next run of the same plan. */
+extern uint64 mlc_reader_epoch;
+
+/* The load reads this setting; "" stands for one whose name is computed. */
+extern const MlcReason *mlc_reader_setting(MlcReader *reader, const char *name);
+
+/* The load reads session_user, or else current_user. */
+extern const MlcReason *mlc_reader_role(MlcReader *reader, bool login);
+
+/* The load runs a function in PL/pgSQL. */
+extern const MlcReason *mlc_reader_plpgsql(MlcReader *reader);
 
 /* The load computes in the session's time zone, which its key does not hold by itself. */
 extern const MlcReason *mlc_reader_zone(MlcReader *reader);
@@ -39,7 +47,7 @@ extern const MlcReason *mlc_reader_statement(MlcReader *reader);
 /* The load is about to change settings or the role. */
 extern void mlc_reader_unsettle(MlcReader *reader);
 
-/* If it ever may have done so, checks again all that it has depended on. */
+/* Checks again all that it has depended on. */
 extern const MlcReason *mlc_reader_settle(MlcReader *reader);
 
 /* The names of the settings that the load has read beyond a scope. */

@@ -86,12 +86,11 @@ mlc_recording_begin_stamped(MlcReasonCode (*stamped) (Relation relation))
 
 	recording->stamped = stamped;
 	recording->meanings = mlc_inval_meanings;
-	recording->reader = mlc_reader_create(recording->context, NULL);
 	return mlc_recording = recording;
 }
 
 MlcRecording *
-mlc_recording_begin(void)
+mlc_recording_begin_scoped(void)
 {
 	MlcRecording *recording = begin();
 
@@ -143,7 +142,7 @@ keeps(const MlcRecording *recording, uint64 name)
 		if ((name ^ mlc_readtag_relation(MyDatabaseId, lfirst_oid(lc))) >> (64 - MLC_READTAG_RELATION_BITS) == 0)
 			return true;
 	}
-	return recording->only == NIL;
+	return recording->only == NIL && !mlc_recording_is_fetch(recording);
 }
 
 /* Returns NULL if there is no room.  Other entries may move. */
@@ -245,7 +244,7 @@ add_unforgiven(MlcRecording *recording, uint64 name, uint64 columns)
 void
 mlc_recording_add(uint64 name, uint64 columns)
 {
-	for (MlcRecording *recording = mlc_recording; recording; recording = recording->outer)
+	foreach_recording(recording)
 		add_unforgiven(recording, name, columns);
 }
 
@@ -254,7 +253,7 @@ mlc_recording_add_table(uint64 relation)
 {
 	mlc_recording_add(relation, MLC_COLUMNS_ALL);
 	mlc_recording_add(mlc_readtag_rows(relation), MLC_COLUMNS_ALL);
-	for (MlcRecording *recording = mlc_recording; recording; recording = recording->outer)
+	foreach_recording(recording)
 	{
 		if (!recording->stamped)
 			continue;
@@ -272,12 +271,29 @@ mlc_recording_kinds(MlcRecording *recording, uint64 name)
 	return entry->kinds;
 }
 
+static void
+refuse(MlcRecording *recording, const MlcReason *reason)
+{
+	if (reason == NULL || recording->refusal != NULL)
+		return;
+	if (recording->is_lenient && mlc_reason_kind(reason->code) == MLC_REASON_UNFOLLOWED)
+		recording->has_unfollowed = true;
+	else
+		recording->refusal = mlc_reason_copy(recording->context, reason);
+}
+
+void
+mlc_recording_refuse_one(MlcRecording *recording, const MlcReason *reason)
+{
+	if (recording->only == NIL)
+		refuse(recording, reason);
+}
+
 void
 mlc_recording_refuse_for(const MlcReason *reason)
 {
-	for (MlcRecording *recording = mlc_recording; recording; recording = recording->outer)
-		if (recording->refusal == NULL)
-			recording->refusal = mlc_reason_copy(recording->context, reason);
+	foreach_recording(recording)
+		refuse(recording, reason);
 }
 
 void
@@ -319,8 +335,6 @@ mlc_recording_register(MlcRecording *recording, MlcRegistration *load)
 		add_tag(recording, mlc_readtag_entry(MyDatabaseId, load->inner + i * MLC_READ_KEY_LEN), MLC_COLUMNS_ALL);
 	if (recording->refusal == NULL)
 		recording->refusal = why_transaction();
-	if (recording->refusal == NULL && recording->only == NIL)
-		recording->refusal = mlc_reader_settle(recording->reader);
 	if (recording->refusal != NULL)
 		return mlc_reason_copy(CurrentMemoryContext, recording->refusal);
 
@@ -348,12 +362,4 @@ mlc_recording_abort_subxact(SubTransactionId subxact)
 {
 	while (mlc_recording && mlc_recording->subxact >= subxact)
 		mlc_recording_end(mlc_recording);
-
-	/*
-	 * The error may have come of a lock, a missing table or rows that were
-	 * not named.
-	 */
-	for (MlcRecording *recording = mlc_recording; recording; recording = recording->outer)
-		if (recording->refusal == NULL && recording->observed == NULL && !MLC_FAULT_SKIP("record-rollback"))
-			recording->refusal = mlc_reason(MLC_WHY_CATCHES_OR_ROLLS_BACK);
 }

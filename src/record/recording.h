@@ -35,8 +35,11 @@ typedef struct MlcRecording
 	List	   *scope;			/* likewise: MlcScopeItems that its key holds */
 	List	   *fixed;			/* likewise: further items, which it must not
 								 * set */
-	struct MlcReader *reader;	/* compares the scope with what the load sees */
-	struct MlcObserved *observed;	/* if stamps keep it true */
+	struct MlcReader *reader;	/* checks the scope; NULL if it is stamped */
+	struct MlcObserved *observed;	/* what the judge has seen */
+	bool		is_lenient;		/* reads that cannot be followed do not refuse
+								 * it */
+	bool		has_unfollowed; /* it is lenient, and has made such a read */
 	List	   *only;			/* for a document: the Oids of the root tables
 								 * whose tags it keeps; NIL: all */
 	bool		reads_table;
@@ -57,7 +60,18 @@ typedef struct MlcRecording
 /* The innermost that is open, or NULL. */
 extern MlcRecording *mlc_recording;
 
-/* This session has called mlc_recording_begin(). */
+/* Runs a new variable through all that are open, from the innermost on. */
+#define foreach_recording(each) \
+	for (MlcRecording *each = mlc_recording; (each) != NULL; (each) = (each)->outer)
+
+/* Is it the load of mlcache.fetch(), whose caller declares the tags? */
+static inline bool
+mlc_recording_is_fetch(const MlcRecording *recording)
+{
+	return recording->is_lenient && !recording->stamped;
+}
+
+/* This session has called mlc_recording_begin_scoped(). */
 extern bool mlc_recording_was_used;
 
 /* How many recorded statements are running, one inside the other. */
@@ -70,18 +84,17 @@ mlc_recording_is_at_top(const MlcRecording *recording)
 	return mlc_recording_depth <= recording->depth;
 }
 
-/* Closes the recordings that began in this subtransaction, and refuses the others that are not observed. */
+/* Closes the recordings that began in this subtransaction. */
 extern void mlc_recording_abort_subxact(SubTransactionId subxact);
 
 /*
- * Opens a recording.  Its statements must take their snapshots after this.  It is
- * closed at the latest when its transaction ends or its savepoint is rolled back.
+ * The part of mlc_verdict_begin() that needs no judge.
  */
-extern MlcRecording *mlc_recording_begin(void);
+extern MlcRecording *mlc_recording_begin_scoped(void);
 
 /*
- * The same for a load that stamps keep true.  Its caller judges the transaction, and its
- * reader learns the settings that it needs.
+ * The same for a load that stamps keep true.  Its caller judges the transaction, and adds to
+ * the key what the load has read of its session.
  */
 extern MlcRecording *mlc_recording_begin_stamped(MlcReasonCode (*stamped) (Relation relation));
 
@@ -121,6 +134,12 @@ extern void mlc_recording_add_values(MlcRecording *recording, uint64 relation, c
 
 /* Adds the names of returned rows, which have room of their own.  False, and adds none, if that is full. */
 extern bool mlc_recording_add_rows(MlcRecording *recording, uint64 relation, const uint64 *names, int count, uint64 columns);
+
+/*
+ * This recording's own scope or ttl does not suffice.  A document's were judged when it was
+ * attached, so that one is left alone.  NULL is no reason.
+ */
+extern void mlc_recording_refuse_one(MlcRecording *recording, const MlcReason *reason);
 
 /* None of the open recordings may be cached.  Each keeps its first reason. */
 extern void mlc_recording_refuse_for(const MlcReason *reason);

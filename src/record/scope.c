@@ -131,6 +131,10 @@ add_setting(List *scope, const char *name)
 List *
 mlc_scope_add_defined(List *scope)
 {
+	const MlcUses nothing = {0};
+
+	if (scope == NIL)
+		scope = mlc_scope_of_uses(&nothing);
 	foreach_ptr(struct config_generic, setting, mlc_defined_settings()->scoped)
 	{
 		if (mlc_defined_is_own(setting))

@@ -41,7 +41,7 @@ extern MlcScopeItem *mlc_scope_item(const char *name, const char *value);
  */
 extern List *mlc_scope_of_uses(const MlcUses *uses);
 
-/* Adds to an automatic scope the session's own values of settings that its key holds anyway. */
+/* Adds to an automatic scope, or to NIL, the roles and settings that its key holds anyway. */
 extern List *mlc_scope_add_defined(List *scope);
 
 /*

@@ -15,23 +15,29 @@
 
 #include "executor/execdesc.h"
 #include "nodes/parsenodes.h"
-#include "rule/uses.h"
+#include "record/recording.h"
 #include "storage/lockdefs.h"
 #include "utils/relcache.h"
 
-/* How many utility statements this session has begun, under a recording or not. */
-extern uint64 mlc_verdict_utilities;
+/* Before a session makes a plan that a load may run. */
+extern void mlc_verdict_prepare(void);
 
-/* The load is about to plan a query, to start a plan, or to call a function. */
+/*
+ * Opens a recording for a key that has been made already.  Its statements must take their
+ * snapshots after this.  It is closed at the latest when its transaction ends or its savepoint
+ * is rolled back.
+ */
+extern MlcRecording *mlc_verdict_begin(void);
+
+/* The load has run.  Returns why it must not be cached, in the current context, or NULL. */
+extern const MlcReason *mlc_verdict_finish(MlcRecording *recording);
+
+/* The load is about to plan a query, or to start a plan. */
 extern void mlc_verdict_planning(Query *query, const char *text);
 extern void mlc_verdict_starting(QueryDesc *desc);
-extern void mlc_verdict_call(Oid function);
 
 /* The load is about to run a utility statement, at any depth. */
 extern void mlc_verdict_utility(Node *statement);
-
-/* The load is about to run a query with these uses, whose plan may be an earlier one. */
-extern void mlc_verdict_uses(const MlcUses *uses);
 
 /* The load makes a value of this type from this text, which may be "now" or NULL. */
 extern void mlc_verdict_input(Oid type, const char *input);

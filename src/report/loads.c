@@ -26,6 +26,7 @@
 #include "read/digest.h"
 #include "read/named.h"
 #include "record/reader.h"
+#include "record/verdict.h"
 #include "redis/claim.h"
 #include "report/claims.h"
 #include "report/loads.h"
@@ -227,7 +228,7 @@ may_record(void)
 static void
 begin(MlcClientLoad *load)
 {
-	MlcRecording *recording = mlc_recording_begin();
+	MlcRecording *recording = mlc_verdict_begin();
 
 	if (recording->refusal)
 	{
@@ -345,7 +346,7 @@ judge(MlcClientLoad *load, MlcRecording *recording, const MlcReason **why)
 {
 	List	   *read = mlc_reader_learned(recording->reader);
 
-	*why = recording->refusal ? recording->refusal : mlc_reader_settle(recording->reader);
+	*why = mlc_verdict_finish(recording);
 	if (*why == NULL && load->is_statement && !recording->reads_table)
 		*why = mlc_reason(MLC_WHY_NO_TABLE);
 	foreach_ptr(char, name, read)

@@ -168,6 +168,7 @@ make_items(void)
 			mlc_digest_put_text(&parts, setting->name);
 		mlc_digest_put_setting(&parts, setting);
 	}
+	mlc_defined_put_plpgsql(&parts);
 	items = list_make4(digest_item(MLC_STATE_ID, &parts), mlc_scope_item("database", database),
 					   mlc_scope_item(MLC_SCOPE_ROLE, psprintf("%u", GetOuterUserId())),
 					   mlc_scope_item(MLC_SCOPE_LOGIN, psprintf("%u", GetSessionUserId())));

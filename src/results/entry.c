@@ -16,9 +16,8 @@
 #include "l1/l1.h"
 #include "miscadmin.h"
 #include "record/defined.h"
-#include "record/notes.h"
 #include "record/observe.h"
-#include "record/plugin.h"
+#include "record/verdict.h"
 #include "results/config.h"
 #include "results/entry.h"
 #include "results/hidden.h"
@@ -154,8 +153,7 @@ mlc_entry_prepare(void)
 	/* Nobody tells of DDL while the cache is off. */
 	mlc_inval_plans += generation != mlc_mode_generation();
 	generation = mlc_mode_generation();
-	mlc_notes_wanted = true;
-	mlc_plugin_install();
+	mlc_verdict_prepare();
 }
 
 void
@@ -256,10 +254,8 @@ mlc_entry_store(MlcEntryLoad *load, const char *value, int len)
 		mlc_observed_add_definition(MLC_NAME_DDL(MyDatabaseId));
 	if (mlc_observed())
 		mlc_observe_end();
-	if ((why = load->recording->refusal) != NULL || (why = mlc_vary_of_load(&vary, load->recording, load->key)) != NULL)
+	if ((why = mlc_verdict_finish(load->recording)) != NULL || (why = mlc_vary_of_load(&vary, load->recording, load->key)) != NULL)
 		return why;
-	if (load->recording->runs_code && mlc_plugin_is_displaced())
-		return mlc_reason(MLC_WHY_OTHER_PLUGIN);
 	if (OidIsValid(load->recording->observed->reads_hidden) && mlc_hidden_is_old())
 		return mlc_reason(MLC_WHY_COORDINATE_SYSTEMS);
 	load->read_settings = vary.names;

@@ -19,8 +19,8 @@
 #include "base/list.h"
 #include "commands/dbcommands.h"
 #include "miscadmin.h"
+#include "record/defined.h"
 #include "record/observed.h"
-#include "record/reader.h"
 #include "record/scope.h"
 #include "results/key.h"
 #include "results/vary.h"
@@ -36,12 +36,6 @@
 #define ITEM_ALL 'a'			/* every setting */
 #define ITEM_DATABASE 'd'		/* its name */
 #define ITEM_PLPGSQL 'p'
-
-/* What decides how PL/pgSQL runs and what it says, with the values until it is loaded. */
-static const char *const of_plpgsql[][2] = {
-	{"plpgsql.check_asserts", "on"}, {"plpgsql.extra_errors", "none"}, {"plpgsql.extra_warnings", "none"},
-	{"plpgsql.print_strict_params", "off"}, {"plpgsql.variable_conflict", "error"}, {"log_min_messages", ""}, {"lc_messages", ""}
-};
 
 static void
 put_item(StringInfo out, char kind, const char *string)
@@ -78,15 +72,13 @@ put_all_settings(StringInfo out)
 	}
 }
 
+/* What decides how PL/pgSQL runs and what it says. */
 static void
 put_plpgsql(StringInfo out)
 {
-	for (int i = 0; i < (int) lengthof(of_plpgsql); i++)
-	{
-		const char *value = GetConfigOption(of_plpgsql[i][0], true, false);
-
-		put_value(out, value ? value : of_plpgsql[i][1]);
-	}
+	mlc_defined_put_plpgsql(out);
+	put_value(out, GetConfigOption("log_min_messages", false, false));
+	put_value(out, GetConfigOption("lc_messages", false, false));
 }
 
 const char *
@@ -210,7 +202,7 @@ static bool
 make_list(MlcVary *vary, const MlcRecording *recording, MlcValues *values)
 {
 	resetStringInfo(&vary->list);
-	foreach_ptr(char, name, list_concat(mlc_values_names(values), mlc_reader_learned(recording->reader)))
+	foreach_ptr(char, name, mlc_values_names(values))
 		put_item(&vary->list, ITEM_NAME, name);
 	foreach_ptr(char, name, recording->observed->overridden)
 	{

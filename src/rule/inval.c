@@ -21,4 +21,3 @@ uint64		mlc_inval_roles = 1;
 uint64		mlc_inval_databases = 1;
 uint64		mlc_inval_servers = 1;
 uint64		mlc_inval_subscriptions = 1;
-TransactionId mlc_inval_first_xmin = InvalidTransactionId;

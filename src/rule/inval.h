@@ -35,9 +35,6 @@ extern uint64 mlc_inval_databases;	/* these alone */
 extern uint64 mlc_inval_servers;
 extern uint64 mlc_inval_subscriptions;
 
-/* Older transactions were over when this session began. */
-extern TransactionId mlc_inval_first_xmin;
-
 /*
  * Brings the counters up to date with what other sessions have committed.  PostgreSQL
  * does this when it takes a new lock, and a hit takes none.  Needs a transaction.

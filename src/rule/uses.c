@@ -72,7 +72,6 @@ typedef struct UseScope
 	bool		in_loader;		/* in its own text, which means the owner */
 	bool		policies;		/* are followed */
 	bool		any_params;		/* parameters are judged when it runs */
-	ParamListInfo params;		/* or else those that are known */
 	struct BodyTraits *body;	/* of the string body around, or NULL */
 	const char *immutable;		/* the IMMUTABLE function around, or NULL */
 	const char *path;
@@ -88,8 +87,6 @@ typedef struct BodyTraits
 {
 	bool		has_time;
 	bool		has_text;
-	TransactionId made_by;		/* xmin of its function, if that is kept
-								 * compiled */
 } BodyTraits;
 
 static bool walk(Node *node, void *arg);
@@ -113,7 +110,7 @@ note_obstacle(UseScope *scope, MlcReasonCode why, const char *name)
 static void
 note_mutable(UseScope *scope)
 {
-	if (scope->immutable && !MLC_FAULT_SKIP("uses-immutable"))
+	if (scope->immutable)
 		note_obstacle(scope, MLC_WHY_IMMUTABLE_READS,
 					  scope->immutable);
 }
@@ -126,11 +123,10 @@ note_scope(UseScope *scope, const char *name)
 }
 
 static void
-note_set(UseScope *scope, const char *name)
+note_set(UseScope *scope)
 {
 	note_mutable(scope);
 	scope->uses->sees |= MLC_SEES_SETTING;
-	scope->uses->sets = lappend(scope->uses->sets, pstrdup(name));
 }
 
 static void
@@ -216,7 +212,7 @@ note_opaque(UseScope *scope, HeapTuple tuple)
 			note_scope(scope, "");
 			break;
 		case MLC_OPAQUE_SETS_SETTING:
-			note_set(scope, "");
+			note_set(scope);
 			break;
 		default:
 			scope->uses->acts |= kind == MLC_OPAQUE_ACTS;
@@ -515,20 +511,9 @@ holds_text(Oid type)
 	return TypeCategory(base) == TYPCATEGORY_STRING || base == JSONOID || base == JSONBOID || IsPolymorphicType(base);
 }
 
-/* PL/pgSQL resolves %TYPE once a session, and does not notice a later change of the column. */
+/* The name may be that of a type, or of a table before %ROWTYPE or before a column and %TYPE. */
 static void
-note_column_type(UseScope *scope, Oid relid, const char *name)
-{
-	HeapTuple	column = SearchSysCacheCopyAttName(relid, name);
-	TransactionId altered_by = column ? HeapTupleHeaderGetXmin(column->t_data) : InvalidTransactionId;
-
-	scope->uses->outdated |= TransactionIdIsValid(scope->body->made_by) &&
-		TransactionIdFollows(altered_by, scope->body->made_by) && !TransactionIdPrecedes(altered_by, mlc_inval_first_xmin);
-}
-
-/* The name may be that of a type, or of a table before %ROWTYPE or before "column" and %TYPE. */
-static void
-use_mentioned_type(UseScope *scope, char *schema, const char *name, const char *column)
+use_mentioned_type(UseScope *scope, char *schema, const char *name)
 {
 	ListCell   *lc;
 
@@ -540,8 +525,6 @@ use_mentioned_type(UseScope *scope, char *schema, const char *name, const char *
 		if (!OidIsValid(type))
 			continue;
 		scope->body->has_time |= note_type(scope, type);
-		if (column)
-			note_column_type(scope, get_typ_typrelid(type), column);
 		if (enter(scope, ConstraintRelationId, type))
 			(void) walk((Node *) mlc_type_checks(type), scope);
 
@@ -560,9 +543,9 @@ use_mentioned_types(UseScope *scope, const MlcMention *mention, const MlcMention
 	if (mention->kind == MLC_MENTION_OPERATOR)
 		scope->body->has_text |= mlc_glob_match_any("->> #>> ||", mention->name);
 	else if (mention->kind == MLC_MENTION_FIELD && mention->schema && next && strcmp(next->name, "%") == 0)
-		use_mentioned_type(scope, mention->outer, mention->schema, mention->name);
+		use_mentioned_type(scope, mention->outer, mention->schema);
 	if (mention->kind != MLC_MENTION_OPERATOR && mention->kind != MLC_MENTION_RELATION)
-		use_mentioned_type(scope, mention->schema, mention->name, NULL);
+		use_mentioned_type(scope, mention->schema, mention->name);
 	scope->body->has_text |= mlc_glob_match_any("character current_setting", mention->name);
 }
 
@@ -624,8 +607,6 @@ use_mentioned_function(UseScope *scope, const MlcMention *mention)
 	{
 		if (reads_setting(lfirst_oid(lc)) && mention->argument)
 			note_setting(scope, mention->argument);
-		else if (lfirst_oid(lc) == F_SET_CONFIG && mention->argument)
-			note_set(scope, mention->argument);
 		else
 			use_function(scope, lfirst_oid(lc), list_length(functions) == 1);
 	}
@@ -798,6 +779,7 @@ enter_body(UseScope *scope, HeapTuple tuple, const char *body)
 	char	  **names;
 	char	   *modes;
 
+	scope->uses->has_body = true;
 	if (!is_sql)
 		note_obstacle(scope, MLC_WHY_LANGUAGE, NameStr(form->proname));
 	if (form->provolatile == PROVOLATILE_IMMUTABLE)
@@ -812,7 +794,6 @@ enter_body(UseScope *scope, HeapTuple tuple, const char *body)
 		traits.has_text |= holds_text(types[i]) && (modes == NULL || modes[i] != PROARGMODE_TABLE);
 	}
 	traits.has_time |= note_type(scope, form->prorettype);
-	traits.made_by = form->prolang != SQLlanguageId ? HeapTupleHeaderGetXmin(tuple->t_data) : InvalidTransactionId;
 	enter_text(scope, body, is_sql, &traits);
 
 	/* A function in SQL has plans for all that it does. */
@@ -849,8 +830,8 @@ enter_function(UseScope scope, HeapTuple tuple)
 }
 
 /* Of built-in functions.  Those that need no time zone are immutable, or take nothing. */
-static bool
-needs_zone(Form_pg_proc form)
+bool
+mlc_uses_needs_zone(Form_pg_proc form)
 {
 	bool		needs = form->pronargs > 0 && form->prorettype == TIMESTAMPTZOID;
 
@@ -865,7 +846,7 @@ bool
 mlc_uses_needs_today(Form_pg_proc form)
 {
 	return form->provolatile == PROVOLATILE_STABLE && form->prorettype == TIMETZOID && form->pronargs > 0 &&
-		mlc_type_parts(form->proargtypes.values[form->pronargs - 1]).time && !needs_zone(form);
+		mlc_type_parts(form->proargtypes.values[form->pronargs - 1]).time && !mlc_uses_needs_zone(form);
 }
 
 static void
@@ -883,7 +864,7 @@ use_function(UseScope *scope, Oid function, bool needs_right)
 	{
 		note_seen(scope, mlc_opaque_sees(NameStr(form->proname)));
 		note_opaque(scope, tuple);
-		scope->uses->zone |= needs_zone(form);
+		scope->uses->zone |= mlc_uses_needs_zone(form);
 		if (!scope->in_text && mlc_uses_needs_today(form))
 			scope->uses->clock = "the zone of a time without a date";
 	}
@@ -932,7 +913,7 @@ use_named_setting(UseScope *scope, Node *node)
 	if (name->constisnull)
 		return true;
 	if (call->funcid == F_SET_CONFIG)
-		note_set(scope, TextDatumGetCString(name->constvalue));
+		note_set(scope);
 	else
 		note_setting(scope, TextDatumGetCString(name->constvalue));
 	return true;
@@ -971,7 +952,6 @@ note_known_text(UseScope *scope, Oid type, Datum value, bool isnull)
 static void
 note_time_input(UseScope *scope, Node *text)
 {
-	ParamListInfo params = scope->params;
 	int			id = IsA(text, Param) && ((Param *) text)->paramkind == PARAM_EXTERN ? ((Param *) text)->paramid : 0;
 
 	check_stack_depth();
@@ -986,8 +966,6 @@ note_time_input(UseScope *scope, Node *text)
 		foreach_ptr(Node, argument, ((CoalesceExpr *) text)->args)
 			note_time_input(scope, argument);
 	}
-	else if (id > 0 && params && params->paramFetch == NULL && id <= params->numParams)
-		note_known_text(scope, exprType(text), params->params[id - 1].value, params->params[id - 1].isnull);
 	else if (id == 0 || !scope->any_params)
 		scope->uses->parses_time = true;
 }
@@ -1011,8 +989,9 @@ note_columns(UseScope *scope, Node *maker, List *types)
 		scope->uses->parses_time = true;
 }
 
-List *
-mlc_uses_checks(Node *node)
+/* The checks of domains that this node may run. */
+static List *
+checks_of(Node *node)
 {
 	List	   *types = IsA(node, RangeTblFunction) ? ((RangeTblFunction *) node)->funccoltypes :
 	IsA(node, TableFunc) ? ((TableFunc *) node)->coltypes : NIL;
@@ -1027,7 +1006,7 @@ mlc_uses_checks(Node *node)
 	return checks;
 }
 
-/* See mlc_uses_add_node(). */
+/* Notes what a node sees without its operands.  True if that accounts for its calls. */
 static bool
 use_node(UseScope *scope, Node *node)
 {
@@ -1087,7 +1066,7 @@ walk(Node *node, void *arg)
 			break;
 	}
 
-	foreach_ptr(Node, check, mlc_uses_checks(node))
+	foreach_ptr(Node, check, checks_of(node))
 		(void) walk(check, scope);
 
 	/* A query that is given as a constant may look at the session. */
@@ -1139,12 +1118,12 @@ mlc_uses_of_function(Oid function, const char *path)
 	return scope.uses;
 }
 
-bool
-mlc_uses_add_node(MlcUses *uses, Node *node, ParamListInfo params)
+void
+mlc_uses_add_node(MlcUses *uses, Node *node)
 {
-	UseScope	scope = {.uses = uses,.params = params};
+	UseScope	scope = {.uses = uses};
 
-	return use_node(&scope, node);
+	(void) use_node(&scope, node);
 }
 
 MlcUses *

@@ -43,18 +43,15 @@ typedef struct MlcUses
 	bool		acts;			/* it takes an advisory lock, or notifies */
 	uint64		digest;			/* of the definitions of all of them */
 
-	/* for recordings; record/known.c must copy and test each of these */
+	/* for keys and for advice; a load is judged by what it runs */
+	bool		has_body;		/* it calls a function that has one */
 	List	   *scope;			/* names of all settings that it reads; ""
 								 * stands for one whose name is computed */
-	List	   *sets;			/* likewise, of those that it gives to
-								 * set_config() */
 	bool		fetches;		/* a body has FETCH or MOVE */
 	bool		zone;			/* it computes in the session's time zone */
 	const char *clock;			/* how it reads the clock, or NULL */
 	bool		parses_time;	/* it may make a date or time of an unknown
 								 * text, which may be "now" */
-	bool		outdated;		/* this session may have compiled a body with
-								 * a former type of a column */
 	const MlcReason *obstacle;	/* what it does that no recording can follow,
 								 * or NULL */
 } MlcUses;
@@ -75,12 +72,8 @@ extern MlcUses *mlc_uses_of_function(Oid function, const char *path);
  */
 extern bool mlc_uses_tell_reads(Oid function, List **relids);
 
-/*
- * Adds what one node of an expression sees by itself, without its operands.
- * True if that accounts for the functions that it calls.  "params" are those of the
- * node's statement, or NULL.
- */
-extern bool mlc_uses_add_node(MlcUses *uses, Node *node, ParamListInfo params);
+/* Adds what one node of an expression sees by itself, without its operands and calls. */
+extern void mlc_uses_add_node(MlcUses *uses, Node *node);
 
 /* Why a call of this kind may not be cached, or MLC_WHY_NONE.  It takes the function's name. */
 extern MlcReasonCode mlc_uses_obstacle(MlcOpaque kind);
@@ -88,8 +81,8 @@ extern MlcReasonCode mlc_uses_obstacle(MlcOpaque kind);
 /* Does this built-in function give a time without a date the offset that its zone has today? */
 extern bool mlc_uses_needs_today(Form_pg_proc form);
 
-/* The checks of domains that this node may run. */
-extern List *mlc_uses_checks(Node *node);
+/* Does this built-in function compute in the session's time zone? */
+extern bool mlc_uses_needs_zone(Form_pg_proc form);
 
 /* What the loader of a rule uses, or the query of a document. */
 extern MlcUses *mlc_uses_of_rule(const MlcRule *rule);

@@ -26,6 +26,7 @@
 #include "read/named.h"
 #include "record/recording.h"
 #include "record/scope.h"
+#include "record/verdict.h"
 #include "session/link.h"
 #include "shm/queries.h"
 #include "shm/segment.h"
@@ -143,7 +144,7 @@ statement_reads_tables(void)
 static void
 open_recording(const MlcNamedLoad *load, List *scope, bool has_ttl, const char *label)
 {
-	MlcRecording *recording = mlc_recording_begin();
+	MlcRecording *recording = mlc_verdict_begin();
 	MemoryContext old = MemoryContextSwitchTo(recording->context);
 	MlcNamedLoad *named = palloc(sizeof(MlcNamedLoad));
 
@@ -246,12 +247,14 @@ mlc_sql_end_recording(PG_FUNCTION_ARGS)
 	if (recording == NULL)
 		return answer(fcinfo, key, false, mlc_reason(MLC_WHY_NOT_RECORDING));
 	page = recording->named->page;
+	why = mlc_verdict_finish(recording);
 	if (PG_ARGISNULL(3) || !PG_GETARG_BOOL(3))
 		why = mlc_reason(MLC_WHY_NOT_KEPT);
 	else
 	{
 		/* The role comes first, and counts as it was at the beginning. */
-		why = recording->refusal ? mlc_reason_copy(CurrentMemoryContext, recording->refusal) : mlc_scope_why(list_copy_tail(recording->scope, 1));
+		if (why == NULL)
+			why = mlc_scope_why(list_copy_tail(recording->scope, 1));
 		why = mlc_named_register(recording->named, recording, why, ns, used, applied);
 	}
 	mlc_recording_end(recording);

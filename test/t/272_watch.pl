@@ -276,22 +276,28 @@ cmp_ok((migrate(1, 20, 'watch-ddl=skip'))[0], '>', 0, 'unless DDL names nothing'
 # Each case has a safeguard, the objects that it needs, a query, and changes of its result.
 # Without the safeguard, the first change leaves the query stale.  # stands for a new number.
 sub constant { return "CREATE OR REPLACE FUNCTION $_[0]() RETURNS int IMMUTABLE RETURN #" }
+sub inlined { return constant(@_) =~ s/IMMUTABLE/STABLE/r }
+sub polymorphic { return "CREATE FUNCTION $_[0](anyelement) RETURNS int STABLE LANGUAGE sql AS 'SELECT $_[1]'" }
 sub plpgsql { return "CREATE FUNCTION $_[0] LANGUAGE plpgsql AS 'BEGIN $_[1]; END'" }
 sub unseen { return "SELECT mlctest.unseen(\$u\$SELECT $_[0]\$u\$)" }
 
 my $relabel = "UPDATE pg_enum SET enumlabel = 'l#' WHERE enumtypid = 'back.hue'::regtype";
 my @cases = (
-	[ 'reach-words', constant('back."In"') . ';' . plpgsql('back.folded() RETURNS int IMMUTABLE', 'RETURN /* " */ "In"()'),
+	[ 'notes-folded-tags', constant('back."In"') . ';' . plpgsql('back.folded() RETURNS int IMMUTABLE', 'RETURN /* " */ "In"()'),
 		unseen('folded()'), constant('back."In"'), constant('front."In"'), 'DROP FUNCTION front."In"' ],
 	[ 'objects-plans', 'CREATE VIEW back.kept AS SELECT 0 n', 'TABLE kept', 'CREATE VIEW front.kept AS SELECT # n', 'DROP VIEW front.kept' ],
-	[ 'reach-stored', constant('back.viewed') . '; CREATE VIEW back.shown AS SELECT viewed();'
+	[ 'reach-stored', inlined('back.viewed') . '; CREATE VIEW back.shown AS SELECT viewed();'
 		  . "CREATE FUNCTION back.showing() RETURNS SETOF int STABLE LANGUAGE sql AS 'TABLE shown';"
 		  . plpgsql('back.show() RETURNS int STABLE', 'RETURN (SELECT * FROM showing())'),
-		unseen('show()'), constant('back.viewed') ],
-	[ 'carry-anything', constant('back.computed') . ';'
+		unseen('show()'), inlined('back.viewed') ],
+	[ 'notes-folded-tags', constant('back.computed') . ';'
 		  . plpgsql('back.dynamic(OUT n int) IMMUTABLE', "EXECUTE ''SELECT comp'' || ''uted()'' INTO n") . ';'
 		  . plpgsql('back.planned() RETURNS int STABLE', 'RETURN dynamic()'),
 		unseen('planned()'), constant('back.computed') ],
+	[ 'reach-words', inlined('back."Of"') . ';' . polymorphic('back.worded', '/* " */ "Of"()'),
+		unseen('worded(1)'), inlined('back."Of"'), inlined('front."Of"'), 'DROP FUNCTION front."Of"' ],
+	[ 'carry-anything', inlined('back.spelled') . ';' . polymorphic('back.escaped', 'U&"sp\\0065lled"()'),
+		unseen('escaped(1)'), inlined('back.spelled') ],
 	[ 'reach-type', 'CREATE TYPE back.duo AS (x int); CREATE DOMAIN back.duos AS duo[]',
 		unseen(q{to_json('{(1)}'::duos)}), 'ALTER TYPE duo RENAME ATTRIBUTE x TO y', 'ALTER TYPE duo RENAME ATTRIBUTE y TO x' ],
 	[ 'objects-row-type', 'CREATE TABLE back.shape (x int)',
@@ -305,9 +311,9 @@ my @cases = (
 	[ 'objects-unnoted', "CREATE TYPE back.hue AS ENUM ('red')", unseen('enum_first(NULL::hue)'), $relabel ],
 	[ 'objects-casts', "CREATE TYPE back.size AS ENUM ('s'); CREATE FUNCTION back.sized(size) RETURNS json RETURN to_json(1)",
 		unseen("to_json('s'::size)"), 'CREATE CAST (size AS json) WITH FUNCTION sized', 'DROP CAST (size AS json)' ],
-	[ 'reach-implicit', "CREATE TYPE back.tone AS ENUM ('a'); CREATE FUNCTION back.toned(tone) RETURNS int RETURN 0;"
-		  . 'CREATE CAST (tone AS int) WITH FUNCTION toned;' . plpgsql('back.pitch() RETURNS int STABLE', "RETURN ''a''::tone::int"),
-		unseen('pitch()'), 'CREATE OR REPLACE FUNCTION back.toned(tone) RETURNS int RETURN #' ],
+	[ 'reach-implicit', "CREATE TYPE back.tone AS ENUM ('a'); CREATE FUNCTION back.toned(tone) RETURNS int STABLE RETURN 0;"
+		  . 'CREATE OPERATOR back.~~~ (rightarg = tone, function = toned);' . plpgsql('back.pitch() RETURNS int STABLE', "RETURN ~~~ ''a''::tone"),
+		unseen('pitch()'), 'CREATE OR REPLACE FUNCTION back.toned(tone) RETURNS int STABLE RETURN #' ],
 	[ 'reach-operator', 'CREATE OPERATOR aside.@@@ (rightarg = int, function = int4um)', unseen('OPERATOR(aside.@@@) 1'),
 		map { "DROP OPERATOR aside.@@@ (NONE, int); CREATE OPERATOR aside.@@@ (rightarg = int, function = $_)" } qw(int4up int4um) ],
 	[ 'reach-hidden', 'CREATE FUNCTION front.near(bigint) RETURNS int STABLE RETURN 0',
@@ -322,10 +328,10 @@ my @cases = (
 		unseen('own_path()'), 'CREATE SCHEMA own;' . constant('own.pinned'), 'DROP SCHEMA own CASCADE' ],
 	[ 'reach-schema', 'CREATE SCHEMA blue CREATE VIEW live AS SELECT 1; CREATE SCHEMA green CREATE VIEW live AS SELECT 2',
 		unseen('* FROM blue.live'), 'ALTER SCHEMA blue RENAME TO swap; ALTER SCHEMA green RENAME TO blue; ALTER SCHEMA swap RENAME TO green' ],
-	[ 'carry-checks', 'CREATE FUNCTION back.most() RETURNS int IMMUTABLE RETURN 0; CREATE TABLE back.elder (n int);'
-		  . "CREATE TABLE back.heir (CHECK (n <= most())) INHERITS (elder); SELECT mlcache.watch('elder');"
+	[ 'carry-checks', 'CREATE FUNCTION back.most(int) RETURNS int IMMUTABLE RETURN 0; CREATE TABLE back.elder (n int);'
+		  . "CREATE TABLE back.heir (CHECK (n <= most(n))) INHERITS (elder); SELECT mlcache.watch('elder');"
 		  . plpgsql('back.heirs() RETURNS int STABLE', 'RETURN count(*) FROM elder WHERE n = 1'),
-		unseen('heirs()'), constant('back.most') . '; INSERT INTO heir VALUES (1)' ]);
+		unseen('heirs()'), 'CREATE OR REPLACE FUNCTION back.most(int) RETURNS int IMMUTABLE RETURN #; INSERT INTO heir VALUES (1)' ]);
 
 sub objects_of
 {
