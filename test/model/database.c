@@ -102,6 +102,12 @@ visible(const State *s)
 }
 
 bool
+is_async(int tx)
+{
+	return scenario->async && scenario->sync != tx + 1;
+}
+
+bool
 is_prepared(int tx)
 {
 	return scenario->prepare == tx + 1;

@@ -23,8 +23,7 @@ crash_server(const State *s)
 	 * that is already on its way still arrives.
 	 */
 	for (int r = 0; r < scenario->readers; r++)
-		if (s->reader[r].phase != READER_READY ||
-			(KEEPS(FLUSH_FIRST) && s->db.flushed < s->reader[r].hi))
+		if (s->reader[r].phase != READER_READY)
 			n.reader[r] = idle_reader;
 	emit(&n, STEP_CRASH, 0);
 }

@@ -52,7 +52,7 @@ typedef enum ReaderPhase
 	READER_IDLE,
 	READER_LEASED,				/* lease granted, no snapshot yet */
 	READER_SNAPPED,				/* row read */
-	READER_READY,				/* insert position read */
+	READER_READY,				/* hi read */
 	READER_OLD_SNAPSHOT,		/* an old snapshot, no lease yet */
 	READER_PLACED,				/* placeholder in L1, Redis not asked yet */
 	READER_HAS					/* a value in hand, to be put into L1 */
@@ -256,6 +256,7 @@ _Static_assert(sizeof(State) == 32, "a state has 32 bytes");
 	X(TAINT, "the taint") \
 	X(RELEASED_LO, "the rule that the relay leaves alone what is no older, not what may be newer") \
 	X(L1_CLOSED, "L1 closed around Redis") \
+	X(L1_CLOSED_TO_LAST, "L1 closed until the last batch in flight is answered") \
 	X(L1_TOKEN, "the placeholder's token") \
 	X(L1_QUARANTINE, "the quarantine of L1") \
 	X(ARMING, "the arming") \
@@ -272,7 +273,8 @@ _Static_assert(sizeof(State) == 32, "a state has 32 bytes");
 	X(REPLIES_FIRST, "applied published only after every reply") \
 	X(STANDBY_CHECK, "the standby's check") \
 	X(STANDBY_APPLYING, "applying in the standby's check") \
-	X(FLUSH_FIRST, "WAL flushed up to hi before the fill") \
+	X(FLUSH_FIRST, "the flush of asynchronous commits before the fill") \
+	X(FLUSH_ANNOUNCED, "the announcement of an asynchronous commit before it is visible") \
 	X(POSITION_AFTER, "hi read after the snapshot") \
 	X(GUARDED_ENTRY, "an entry without its guard is a miss") \
 	X(MARKS_STAY, "a guard with a mark is never evicted") \
@@ -316,7 +318,7 @@ typedef enum Safeguard
 	X(STEP_HIT, "R%d hits Redis") \
 	X(STEP_ROW, "R%d gets no lease and reads the row") \
 	X(STEP_SNAPSHOT, "R%d takes a snapshot and reads the row") \
-	X(STEP_POSITION, "R%d reads the insert position") \
+	X(STEP_POSITION, "R%d reads how far WAL is flushed") \
 	X(STEP_FILL, "R%d fills") \
 	X(STEP_FILL_REFUSED, "R%d: its fill is refused") \
 	X(STEP_FILL_LINE, "R%d fills the line of L1") \
@@ -328,6 +330,8 @@ typedef enum Safeguard
 	X(STEP_REPLAY, "the standby replays a commit") \
 	X(STEP_ADOPT, "relay: adopts the target") \
 	X(STEP_BATCH, "relay: takes a batch, closes L1") \
+	X(STEP_FOLLOW, "relay: sends another batch before it reads replies") \
+	X(STEP_PASS, "relay: calls an earlier batch applied") \
 	X(STEP_APPLYING, "relay: publishes applying") \
 	X(STEP_COMMAND, "relay: one command") \
 	X(STEP_COALESCED, "relay: one command for the whole batch") \
@@ -392,6 +396,8 @@ typedef struct Scenario
 	int			standby;		/* the second reader loads there */
 	int			fresh;			/* Redis is empty at first */
 	int			async;			/* synchronous_commit = off */
+	int			sync;			/* but not for this transaction */
+	int			pipeline;		/* several batches may be in flight */
 	int			confirm;		/* the slot moves on: gaps can be too long */
 	int			readers;
 	int			crashes;		/* of the relay ... */
@@ -457,6 +463,7 @@ extern unsigned wal_prefix(const State *s, int position);
 extern unsigned old_prefix(const State *s, int position);
 extern unsigned visible(const State *s);
 extern unsigned live_commits(const State *s);
+extern bool is_async(int tx);
 extern bool is_prepared(int tx);
 extern bool closes_server(int tx);
 extern void cut_wal(State *s, int len);

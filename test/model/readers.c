@@ -62,6 +62,26 @@ ask_redis(const State * s, int r)
 	}
 }
 
+/* How far a reader flushes WAL, by what asynchronous commits have told it. */
+static int
+position_to_flush(const State * s)
+{
+	int			position = 0;
+
+	for (int i = 1; i <= (int) s->db.len && KEEPS(FLUSH_FIRST); i++)
+	{
+		int			tx = wal_at(s, i);
+
+		if (!is_async(tx))
+			continue;
+		if (tx_phase(s, tx) == TX_DONE)
+			position = i;
+		else if (KEEPS(FLUSH_ANNOUNCED))
+			return s->db.len;
+	}
+	return position;
+}
+
 /* After the fill, or instead of it. */
 static void
 finish_read(State * n, int r)
@@ -128,18 +148,17 @@ reader_steps(const State * s, int r)
 			emit(&n, STEP_SNAPSHOT, r);
 			break;
 		case READER_SNAPPED:
+			if ((int) s->db.flushed < position_to_flush(s))
+				break;			/* waits for STEP_FLUSH */
 			n.reader[r].phase = READER_READY;
 			if (KEEPS(POSITION_AFTER))
-				n.reader[r].hi = old ? s->rest.old_len : standby ? s->db.replayed : s->db.len;
+				n.reader[r].hi = old ? s->rest.old_len : standby ? s->db.replayed : s->db.flushed;
 			emit(&n, STEP_POSITION, r);
 			break;
 		case READER_READY:
 			{
 				bool		filled;
 
-				if (scenario->async && KEEPS(FLUSH_FIRST) &&
-					s->db.flushed < reader->hi)
-					break;		/* waits for STEP_FLUSH */
 				filled = redis_fill(&n, r + 1, reader->content, reader->lo, reader->hi,
 									reader->timeline, old ? 0 : s->rest.timeline);
 				finish_read(&n, r);

@@ -278,7 +278,10 @@ redis_apply(State *s, unsigned txs, int version, int timeline, int nonce)
 	{
 		int			known = r->entry ? KEEPS(RELEASED_LO) ? r->lo : r->hi : r->floor;
 
-		if (!r->marks && r->guard && known >= version)
+		/* What this commit's release has left goes, if nobody has used it. */
+		if (!r->marks && !r->entry && !r->lease && known == version)
+			r->floor = 0;
+		else if (!r->marks && r->guard && known >= version)
 			return;
 	}
 	kill_lease(r);

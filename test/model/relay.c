@@ -17,7 +17,7 @@ close_line(State *n)
 static void
 open_line(State *n)
 {
-	if (KEEPS(L1_CLOSED))
+	if (n->line.closed)
 	{
 		leave_line(n);
 		n->line.closed = 0;
@@ -139,6 +139,39 @@ refused(const State *s)
 
 	relay_is_down(&n);
 	emit(&n, STEP_REFUSED, 0);
+}
+
+/*
+ * Batches follow each other on one connection, so Redis runs the next one after the last
+ * command of those before it.  Their replies are read at any later time.
+ */
+static void
+pipeline_steps(const State *s)
+{
+	const Relay *relay = &s->relay;
+
+	if (relay->arming || relay->phase < RELAY_CHOSEN || relay->phase > RELAY_REPLIED)
+		return;
+	for (int to = relay->to + 1; relay->phase == RELAY_REPLIED && to <= deliverable(s); to++)
+	{
+		State		n = *s;
+
+		n.relay.to = to;
+		n.relay.phase = RELAY_CHOSEN;
+		close_line(&n);
+		emit(&n, STEP_FOLLOW, 0);
+	}
+	for (int pos = relay->pos + 1; pos <= relay->next && pos < relay->to; pos++)
+	{
+		State		n = *s;
+
+		n.relay.pos = pos;
+		forget_prepared(&n, pos);
+		if (!KEEPS(L1_CLOSED_TO_LAST))
+			open_line(&n);
+		if (redis_publish_applied(&n, relay->nonce, relay->pos, pos))
+			emit(&n, STEP_PASS, 0);
+	}
 }
 
 void
@@ -311,6 +344,9 @@ relay_steps(const State *s)
 			}
 			break;
 	}
+
+	if (scenario->pipeline)
+		pipeline_steps(s);
 
 	/* It may look at any time, and starts over. */
 	if (relay->phase != RELAY_DOWN &&

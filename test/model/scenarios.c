@@ -71,6 +71,30 @@ Scenario	scenarios[] = {
 		.readers = 2,.crashes = 1,.server = 1,
 	},
 	{
+		.name = "mixed-async",
+		.words = "strong, invalidate, synchronous_commit = off except for T2",
+		.transactions = 2,.strong = 1,.action = INVALIDATE,.positions = 1,.async = 1,.sync = 2,
+		.readers = 1,.crashes = 1,.server = 1,
+	},
+	{
+		.name = "pipeline-l1",
+		.words = "batches follow each other; L1 before Redis, eventual, update",
+		.transactions = 3,.action = UPDATE,.l1 = 1,.pipeline = 1,
+		.readers = 1,.crashes = 1,.server = 1,.evict = 1,
+	},
+	{
+		.name = "pipeline-failover",
+		.words = "batches follow each other; Redis fails over; eventual, update",
+		.transactions = 2,.action = UPDATE,.pipeline = 1,
+		.readers = 1,.crashes = 1,.failovers = 1,
+	},
+	{
+		.name = "pipeline-standby",
+		.words = "batches follow each other; the second reader loads on a standby",
+		.transactions = 2,.action = INVALIDATE,.standby = 1,.pipeline = 1,
+		.readers = 2,.crashes = 1,
+	},
+	{
 		.name = "standby",
 		.words = "eventual, the second reader loads on a standby",
 		.transactions = 3,.action = UPDATE,.standby = 1,
@@ -152,6 +176,7 @@ const Mutation mutations[] = {
 	{FRESH_SNAPSHOT, "eventual-update"},
 	{POSITION_AFTER, "eventual-update"},
 	{FLUSH_FIRST, "eventual-async"},
+	{FLUSH_ANNOUNCED, "eventual-async"},
 	{LEASE_CHECK, "eventual-update"},
 	{LEASE_DIES, "eventual-update"},
 	{STANDBY_CHECK, "standby"},
@@ -183,6 +208,7 @@ const Mutation mutations[] = {
 	/* 6: L1 */
 	{L1_TOKEN, "l1-eventual"},
 	{L1_CLOSED, "l1-eventual"},
+	{L1_CLOSED_TO_LAST, "pipeline-l1"},
 	{L1_QUARANTINE, "l1-strong"},
 	{L1_PREPARED, "prepared-l1"},
 	/* 7: failures */

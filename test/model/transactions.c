@@ -132,6 +132,8 @@ transaction_steps(const State *s, int tx)
 			}
 			break;
 		case TX_IN_WAL:
+			if (!is_async(tx) && (int) s->db.flushed < wal_position(s, tx))
+				break;
 			set_tx_phase(&n, tx, TX_VISIBLE);
 			emit(&n, STEP_VISIBLE, tx);
 			break;
