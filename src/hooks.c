@@ -77,6 +77,7 @@
 #include "rule/succession.h"
 #include "rule/trust.h"
 #include "session/link.h"
+#include "shm/durable.h"
 #include "shm/progress.h"
 #include "shm/stats.h"
 #include "site/outbox.h"
@@ -173,6 +174,10 @@ before_commit(bool prepare)
 	}
 	if (mlc_reporting)
 		mlc_view_before_commit();
+
+	/* 7. Tell readers of a commit that will be visible before it is durable. */
+	if (!prepare)
+		mlc_durable_before_commit();
 }
 
 /*
@@ -190,6 +195,7 @@ after_transaction(XactEvent event)
 	 */
 	if (mlc_writes_any && !(committed && sends_invalidations))
 		MLC_SPEND(mlc_writes_end(event != XACT_EVENT_ABORT));
+	mlc_durable_end();
 	mlc_succession_end(committed);
 	mlc_roles_end(committed);
 	mlc_xact_end(event);
@@ -489,6 +495,13 @@ finish_write(QueryDesc *query)
 		mlc_outbox_finishing = outer;
 	}
 	PG_END_TRY();
+
+	/* Another extension's commit callback may make the first write. */
+	if (unlikely(mlc_commit_is_logged))
+	{
+		mlc_commit_has_work = true;
+		mlc_durable_before_commit();
+	}
 }
 
 static void

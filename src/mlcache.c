@@ -44,6 +44,7 @@
 #include "rule/opaque.h"
 #include "shm/commits.h"
 #include "shm/directory.h"
+#include "shm/durable.h"
 #include "shm/grants.h"
 #include "shm/lanes.h"
 #include "shm/progress.h"
@@ -75,6 +76,7 @@ _PG_init(void)
 	mlc_trouble_init();
 	mlc_l1_init();
 	mlc_commits_init();
+	mlc_durable_init();
 	mlc_lanes_init();
 	mlc_grants_init();
 	mlc_holds_init();

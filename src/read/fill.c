@@ -21,6 +21,7 @@
 #include "read/rewrite.h"
 #include "redis/calls.h"
 #include "redis/size.h"
+#include "shm/durable.h"
 #include "shm/stats.h"
 #include "utils/builtins.h"
 #include "utils/inval.h"
@@ -349,9 +350,7 @@ mlc_fill_reads(MlcRead *reads, int n, const char *token, bool own_snapshot,
 			mlc_fill_give_back(read);
 		else if (!flushed)
 		{
-			/* a commit that nobody has flushed may yet be lost in a crash */
-			if (!RecoveryInProgress())
-				XLogFlush(hi.lsn);
+			hi.lsn = mlc_durable_flush(hi.lsn);
 			flushed = true;
 			MLC_FAULT("get-before-fill");
 		}

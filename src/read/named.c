@@ -7,13 +7,13 @@
  */
 #include "postgres.h"
 
-#include "access/xlog.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "read/named.h"
 #include "read/read.h"
 #include "record/plan.h"
 #include "session/link.h"
+#include "shm/durable.h"
 #include "shm/segment.h"
 #include "utils/builtins.h"
 
@@ -116,7 +116,7 @@ mlc_named_flushed_version(void)
 	MlcVersion	hi = mlc_read_end_of_wal();
 	char		text[MLC_VERSION_LEN + 1];
 
-	XLogFlush(hi.lsn);
+	hi.lsn = mlc_durable_flush(hi.lsn);
 	mlc_version_print(hi, text);
 	return pstrdup(text);
 }

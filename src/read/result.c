@@ -33,6 +33,7 @@
 #include "redis/size.h"
 #include "rule/disabled.h"
 #include "rule/trust.h"
+#include "shm/durable.h"
 #include "shm/stats.h"
 #include "utils/snapmgr.h"
 
@@ -249,7 +250,7 @@ mlc_result_fill(MlcResult *result)
 	 * L1
 	 */
 	if (read->link)
-		XLogFlush(result->hi.lsn);
+		result->hi.lsn = mlc_durable_flush(result->hi.lsn);
 	MLC_FAULT("fetch-before-fill");
 	filled = read->link == NULL || fill_redis(result);
 	read->state = MLC_READ_DONE;

@@ -31,6 +31,7 @@
 #include "refill/reload.h"
 #include "refill/round.h"
 #include "session/standing.h"
+#include "shm/durable.h"
 #include "shm/uncached.h"
 #include "utils/snapmgr.h"
 #include "utils/timeout.h"
@@ -354,7 +355,6 @@ static void
 load_some(ReloadRound *round)
 {
 	int64		deadline = mlc_clock_ms() + ROUND_TIME;
-	XLogRecPtr	seen = InvalidXLogRecPtr;
 	Size		bytes = 0;
 
 	for (int i = 0; i < round->mailbox->nkeys && bytes < ROUND_BYTES; i++)
@@ -366,14 +366,14 @@ load_some(ReloadRound *round)
 		if (!is_leased(reload))
 			continue;
 		load(reload);
-		seen = Max(seen, reload->hi.lsn);
 		bytes += reload->payloadlen;
 		if (mlc_clock_ms() >= deadline)
 			break;
 	}
 
 	/* A commit that nobody has flushed may yet be lost in a crash. */
-	XLogFlush(seen);
+	for (int i = 0; i < round->mailbox->nkeys; i++)
+		round->reloads[i].hi.lsn = mlc_durable_flush(round->reloads[i].hi.lsn);
 }
 
 void

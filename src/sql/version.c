@@ -25,6 +25,7 @@
 #include "read/publisher.h"
 #include "redis/server.h"
 #include "results/config.h"
+#include "shm/durable.h"
 #include "shm/segment.h"
 #include "utils/builtins.h"
 #include "utils/inval.h"
@@ -61,6 +62,24 @@ mlc_last_commit_version(PG_FUNCTION_ARGS)
 	PG_RETURN_TEXT_P(cstring_to_text(text));
 }
 
+/* The end of a flushed record that no visible commit lies behind. */
+static XLogRecPtr
+durable_record_end(void)
+{
+	XLogRecPtr	end = mlc_wal_insert_end();
+	XLogRecPtr	durable = mlc_durable_flush(end);
+
+	if (durable % XLOG_BLCKSZ != 0)
+		return durable;
+
+	/*
+	 * A flush of whole pages may have cut a record.  Callers wait for this
+	 * version, and neither the relay nor a standby could reach it.
+	 */
+	XLogFlush(end);
+	return end;
+}
+
 /*
  * mlcache.fill_version(): the upper bound of what a snapshot taken before can
  * have seen, for mlc_fill.  WAL is flushed up to it, so that what was loaded
@@ -75,10 +94,7 @@ mlc_fill_version(PG_FUNCTION_ARGS)
 	if (RecoveryInProgress())
 		version.lsn = GetXLogReplayRecPtr(NULL);
 	else
-	{
-		version.lsn = mlc_wal_insert_end();
-		XLogFlush(version.lsn);
-	}
+		version.lsn = durable_record_end();
 	version.tli = mlc_decode_timeline(version.lsn);
 	mlc_version_print(version, text);
 	PG_RETURN_TEXT_P(cstring_to_text(text));
