@@ -71,13 +71,13 @@ give_up(MlcLink *link)
 			 errdetail("%s.", mlc_link_error(link))));
 }
 
-/* Is it connected, and owes no reply? */
+/* Is it connected?  Replies to earlier commands may still be on their way. */
 static bool
 make_ready(MlcLink *link)
 {
 	if (mlc_conn_is_open(link->conn))
 		(void) mlc_conn_check_closed(link->conn);
-	return mlc_link_insist(link) && mlc_link_drain(link);
+	return mlc_link_insist(link);
 }
 
 static MlcReply *
@@ -195,13 +195,18 @@ run_once(MlcLink *link, MlcLockErrand *errands, int n)
 	bool		missing = false;
 	bool		moved = false;
 	char	   *error;
+	int			unread;
 
 	if (!make_ready(link))
 		return again;
+	unread = mlc_conn_pending(link->conn);
 	for (MlcLockErrand *errand = errands; errand < errands + n; errand++)
 		if (errand->answer < 0)
 			mlc_call_append(link->conn, keep_or_release(link, errand->name, errand->owner,
 														errand->ttl, errand->serial));
+
+	/* A failure shows at the next reply. */
+	(void) mlc_conn_skip_many(link->conn, unread);
 	for (MlcLockErrand *errand = errands; errand < errands + n; errand++)
 	{
 		MlcReply   *reply;

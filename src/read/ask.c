@@ -244,9 +244,12 @@ ask_calls(MlcLink *link, MlcRead *reads, int n, const char *token,
 	MlcRead    *call[KEYS_A_CALL];
 	int			count;
 	int			at = 0;
+	int			unread = mlc_conn_pending(link->conn);
 
 	while ((count = next_call(link, reads, n, &at, call)) > 0)
 		append_call(link, call, count, token, bound);
+	if (!mlc_conn_skip_many(link->conn, unread))
+		return false;
 	at = 0;
 	while ((count = next_call(link, reads, n, &at, call)) > 0)
 		if (!take_call(link, call, count, bound))
@@ -378,9 +381,8 @@ take_look(MlcLink *link, MlcRead **call, int count, const MlcBound *bound)
 		npttl += with_pttl(call[i]);
 
 	/* MULTI, the commands; an error comes back from EXEC as well */
-	for (int i = 0; i < 1 + 3 + npttl; i++)
-		if (!mlc_conn_skip(link->conn))
-			return false;
+	if (!mlc_conn_skip_many(link->conn, 1 + 3 + npttl))
+		return false;
 	reply = mlc_conn_reply(link->conn);
 	if (reply == NULL)
 		return false;
@@ -415,9 +417,12 @@ look_calls(MlcLink *link, MlcRead *reads, int n, const char *token,
 	MlcRead    *call[KEYS_A_CALL];
 	int			count;
 	int			at = 0;
+	int			unread = mlc_conn_pending(link->conn);
 
 	while ((count = next_call(link, reads, n, &at, call)) > 0)
 		append_look(link, call, count);
+	if (!mlc_conn_skip_many(link->conn, unread))
+		return false;
 	at = 0;
 	while ((count = next_call(link, reads, n, &at, call)) > 0)
 		if (!take_look(link, call, count, bound))
@@ -444,7 +449,7 @@ talk(MlcLink *link, MlcRead *reads, int n, const char *token,
 
 		if (!mlc_standing_open(link))
 			break;
-		if (mlc_link_drain(link) && exchange(link, reads, n, token, bound))
+		if (mlc_conn_is_open(link->conn) && exchange(link, reads, n, token, bound))
 		{
 			mlc_link_good(link);
 			return;

@@ -116,6 +116,7 @@ ask(MlcLink *link, MlcCommand *question, const char *key, uint32 keylen,
 	MlcCommand	cmd;
 	MlcReply   *reply;
 	MlcReply   *left;
+	int			unread = mlc_conn_pending(link->conn);
 
 	append(link, question, asking);
 	if (pttl)
@@ -127,6 +128,8 @@ ask(MlcLink *link, MlcCommand *question, const char *key, uint32 keylen,
 		mlc_command_add(&cmd, guard.data, guard.len);
 		append(link, &cmd, asking);
 	}
+	if (!mlc_conn_skip_many(link->conn, unread))
+		return NULL;
 	reply = reply_to(link, asking);
 	if (reply == NULL)
 		return NULL;
@@ -155,7 +158,7 @@ peek(MlcLink *link, const char *key, uint32 keylen, int64 *pttl, bool asking)
 
 		if (!mlc_standing_open(link))
 			return NULL;
-		if (mlc_link_drain(link))
+		if (mlc_conn_is_open(link->conn))
 		{
 			MlcCall    *call = mlc_call_peek(key, keylen, link->ns, true);
 			MlcReply   *reply = ask(link, &call->cmd, key, keylen, pttl, asking);

@@ -54,7 +54,7 @@ call(MlcLink *link, MlcArgs *keys)
 
 		if (!mlc_standing_open(link))
 			return NULL;
-		reply = mlc_link_drain(link) ? mlc_call_ask(link->conn, mlc_call_pending(keys, link->ns)) : NULL;
+		reply = mlc_call_ask(link->conn, mlc_call_pending(keys, link->ns));
 		if (reply)
 			return reply;
 	}

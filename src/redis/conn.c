@@ -564,6 +564,17 @@ mlc_conn_skip(MlcConn *conn)
 }
 
 bool
+mlc_conn_skip_many(MlcConn *conn, int count)
+{
+	for (int i = 0; i < count; i++)
+	{
+		if (!mlc_conn_skip(conn))
+			return false;
+	}
+	return true;
+}
+
+bool
 mlc_conn_ready(MlcConn *conn)
 {
 	return conn->redis != NULL && conn->pending > 0 && reply_complete(conn);

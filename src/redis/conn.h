@@ -108,6 +108,12 @@ extern MlcReply *mlc_conn_reply(MlcConn *conn);
 /* The same for one that is of no interest, whatever it says.  False: failed. */
 extern bool mlc_conn_skip(MlcConn *conn);
 
+/*
+ * Skips so many replies.  Skipping those that an earlier caller has left unread only after
+ * the next commands are appended saves a round trip.
+ */
+extern bool mlc_conn_skip_many(MlcConn *conn, int count);
+
 /* Is the next reply complete in the input buffer (so _reply won't wait)? */
 extern bool mlc_conn_ready(MlcConn *conn);
 

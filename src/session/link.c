@@ -594,7 +594,7 @@ mlc_link_call(MlcLink *link, MlcCommand *cmd)
 {
 	for (bool again = mlc_link_is_used(link); mlc_link_insist(link); again = false)
 	{
-		MlcReply   *reply = mlc_link_drain(link) ? mlc_command_call(cmd, link->conn) : NULL;
+		MlcReply   *reply = mlc_command_call(cmd, link->conn);
 
 		/* A demoted master answers, and ends the connection by that. */
 		if (reply && (mlc_conn_is_open(link->conn) || !again))
