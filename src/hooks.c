@@ -18,6 +18,7 @@
 #include "base/compat.h"
 #include "base/fault.h"
 #include "catalog/objectaccess.h"
+#include "commit/concern.h"
 #include "commit/invalidations.h"
 #include "commit/roles.h"
 #include "commit/synchronous.h"
@@ -167,6 +168,8 @@ before_commit(bool prepare)
 		want_resources_released();
 
 	/* 6. Decide whether to wait for the caches after the commit. */
+	if (!prepare)
+		mlc_concern_before_commit();
 	if (!prepare && mlc_guc_commits_wait())
 	{
 		want_resources_released();
@@ -215,6 +218,7 @@ after_transaction(XactEvent event)
 	mlc_invalidations_forget();
 	mlc_tags_end();
 	mlc_synchronous_end(committed);
+	mlc_concern_end();
 	if (unlikely(mlc_always))
 		mlc_always_end();
 	mlc_commit_has_work = false;
@@ -496,10 +500,10 @@ finish_write(QueryDesc *query)
 	}
 	PG_END_TRY();
 
-	/* Another extension's commit callback may make the first write. */
+	/* Another extension's commit callback may write after ours has run. */
 	if (unlikely(mlc_commit_is_logged))
 	{
-		mlc_commit_has_work = true;
+		mlc_concern_note(MLC_CONCERN_RELAY);
 		mlc_durable_before_commit();
 	}
 }
@@ -519,8 +523,8 @@ executor_end(QueryDesc *query)
 	if (query->operation != CMD_SELECT)
 	{
 		mlc_listing_statement_end(query);
-		if (mlc_guc_commits_wait() && query->estate->es_processed > 0)
-			mlc_synchronous_rows_written();
+		if (query->estate->es_processed > 0)
+			mlc_concern_rows_written();
 	}
 	if (mlc_loading)
 		mlc_miss_interrupt();

@@ -33,6 +33,7 @@
 #include "access/xact.h"
 #include "base/clock.h"
 #include "base/fault.h"
+#include "commit/concern.h"
 #include "commit/convoy.h"
 #include "commit/marks.h"
 #include "commit/strong.h"
@@ -200,6 +201,7 @@ report(MlcStrongServer *server, const char *wrong)
 	int			sqlstate = mlc_conn_is_open(server->link->conn) ?
 	ERRCODE_PROTOCOL_VIOLATION : mlc_link_sqlstate(server->link);
 
+	mlc_concern_note(MLC_CONCERN_RELAY);
 	if (server->degrade)
 		ereport(WARNING,
 				(errcode(sqlstate),

@@ -19,17 +19,11 @@ typedef struct MlcSynchronousClient
 
 extern MlcSynchronousClient mlc_synchronous_client;
 
-/* Under the setting, decides whether the commit is to wait.  Call it after every mlc_synchronous_note(). */
+/* Under the setting, decides whether the commit is to wait.  The transaction's concern is known by then. */
 extern void mlc_synchronous_before_commit(void);
 extern void mlc_synchronous_end(bool committed);
 
 /* Waits, if that was decided.  Only the first call after a commit does. */
 extern void mlc_synchronous_wait(void);
-
-/* This transaction gives the relay something to deliver, other than by writing rows. */
-extern void mlc_synchronous_note(void);
-
-/* A statement has written rows. */
-extern void mlc_synchronous_rows_written(void);
 
 #endif							/* MLC_COMMIT_SYNCHRONOUS_H */

@@ -16,7 +16,7 @@
 #include "base/fault.h"
 #include "base/list.h"
 #include "base/message.h"
-#include "commit/synchronous.h"
+#include "commit/concern.h"
 #include "commit/tags.h"
 #include "executor/tuptable.h"
 #include "miscadmin.h"
@@ -41,7 +41,7 @@ need_message(void)
 		appendBinaryStringInfo(&message, (char *) &header, sizeof(header));
 		MemoryContextSwitchTo(old);
 		last_section = 0;
-		mlc_synchronous_note();
+		mlc_concern_note(MLC_CONCERN_RELAY);
 	}
 	return (MlcTagsHeader *) message.data;
 }

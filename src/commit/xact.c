@@ -21,9 +21,9 @@
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/message.h"
+#include "commit/concern.h"
 #include "commit/dirty.h"
 #include "commit/strong.h"
-#include "commit/synchronous.h"
 #include "commit/xact.h"
 #include "http/listing.h"
 #include "lock/barrier.h"
@@ -63,7 +63,7 @@ need_set(void)
 	check_not_written();
 	if (dirty == NULL)
 		dirty = mlc_dirty_begin();
-	mlc_synchronous_note();
+	mlc_concern_note(MLC_CONCERN_KEYS);
 	return dirty;
 }
 
@@ -325,7 +325,10 @@ quarantine(bool prepare)
 	for (int i = 0; i < dirty->nrules; i++)
 	{
 		if (!dirty->rules[i].strong || mlc_disabled_spares(dirty->rules[i].id))
+		{
+			mlc_concern_note(MLC_CONCERN_RELAY);
 			continue;
+		}
 		collect_strong(dirty, i, &strong[n]);
 		if (strong[n].all || strong[n].nkeys > 0)
 			n++;
@@ -334,20 +337,18 @@ quarantine(bool prepare)
 		mlc_strong_quarantine(strong, n, prepare);
 }
 
-/* Ends marks.  True: there is nothing left for the relay to do in a hurry. */
-static bool
+/* Ends the marks of a commit. */
+static void
 release_commit(void)
 {
 	MlcVersion	version = {.lsn = XactLastCommitEnd};
-	bool		only_strong = true;
 
 	/* A standby has neither marks nor a timeline to insert on. */
 	if (dirty == NULL || RecoveryInProgress())
-		return false;
+		return;
 	version.tli = GetWALInsertionTimeLine();
-	for (int i = 0; only_strong && i < dirty->nrules; i++)
-		only_strong = dirty->rules[i].strong;
-	return mlc_strong_release(&version) && only_strong;
+	if (mlc_strong_release(&version))
+		mlc_concern_marked();
 }
 
 /*
@@ -406,7 +407,8 @@ mlc_xact_end(XactEvent event)
 		MLC_FAULT("commit-before-invalidations");
 		if (wake_wanted)
 			mlc_segment_want_relay();
-		notice_commit(!release_commit());
+		release_commit();
+		notice_commit(!mlc_concern_is_settled());
 	}
 	else if (event == XACT_EVENT_PREPARE)
 		mlc_strong_prepared();

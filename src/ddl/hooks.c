@@ -19,8 +19,8 @@
 #include "catalog/pg_database.h"
 #include "catalog/pg_proc.h"
 #include "commands/extension.h"
+#include "commit/concern.h"
 #include "commit/invalidations.h"
-#include "commit/synchronous.h"
 #include "commit/watch_rows.h"
 #include "ddl/carrier.h"
 #include "ddl/document_ddl.h"
@@ -164,7 +164,7 @@ mlc_ddl_utility(ProcessUtility_hook_type next, PlannedStmt *pstmt, const char *q
 		{
 			mlc_stamp_note_finished();
 			mlc_watch_ddl_prepared();
-			mlc_synchronous_note();
+			mlc_concern_note(MLC_CONCERN_RELAY);
 		}
 		return;
 	}

@@ -1,0 +1,160 @@
+/*-------------------------------------------------------------------------
+ *
+ * commit/concern.c
+ *	  What a transaction leaves for the relay to do.
+ *
+ * This decides whether a commit waits for the relay, and whether the relay hurries
+ * for it.  It never decides what is delivered, since the relay decodes all WAL.
+ *
+ * Under wal capture nothing of ours runs in a statement.  So the tables that a
+ * transaction has written are taken from its statistics.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/relation.h"
+#include "access/transam.h"
+#include "access/xact.h"
+#include "base/commit.h"
+#include "base/compat.h"
+#include "base/fault.h"
+#include "base/guc.h"
+#include "commit/concern.h"
+#include "miscadmin.h"
+#include "rule/rule.h"
+#include "shm/segment.h"
+#include "storage/lmgr.h"
+#include "utils/pgstat_internal.h"
+#include "utils/rel.h"
+
+static MlcConcern concern = MLC_CONCERN_NONE;
+static bool marked = false;
+
+void
+mlc_concern_note(MlcConcern part)
+{
+	concern = Max(concern, part);
+	mlc_commit_has_work = true;
+}
+
+static bool
+commit_waits(void)
+{
+	return mlc_guc_commits_wait() && MyBackendType == B_BACKEND;
+}
+
+/* The usual commit is flushed and wakes the relay, whatever it has written. */
+static bool
+tables_matter(void)
+{
+	if (concern == MLC_CONCERN_RELAY)
+		return false;
+	if (concern == MLC_CONCERN_KEYS || commit_waits())
+		return true;
+	return synchronous_commit == SYNCHRONOUS_COMMIT_OFF && mlc_segment_my_relay() != NULL;
+}
+
+static void
+note_table(Oid relid)
+{
+	Relation	relation;
+	MlcRelationRules *rules = NULL;
+
+	if (relid < FirstNormalObjectId)
+		return;
+	if (relid == mlc_rule_relid())
+	{
+		mlc_concern_note(MLC_CONCERN_RELAY);
+		return;
+	}
+
+	/* The transaction holds a lock on it, unless it is a TOAST table. */
+	relation = try_relation_open(relid, AccessShareLock);
+	if (relation == NULL)
+		return;
+	if (relation->rd_rel->relkind == RELKIND_RELATION)
+		rules = mlc_rule_lookup(relation);
+	for (int i = 0; rules && i < rules->nbindings; i++)
+	{
+		if (rules->bindings[i].rule->consistency == MLC_STRONG)
+			mlc_concern_note(MLC_CONCERN_KEYS);
+		else
+			mlc_concern_note(MLC_CONCERN_RELAY);
+	}
+	relation_close(relation, AccessShareLock);
+}
+
+static void
+note_unknown_tables(void)
+{
+	if (mlc_segment_my_relay() != NULL)
+		mlc_concern_note(MLC_CONCERN_RELAY);
+}
+
+static PgStat_TableXactStatus *
+first_written_table(void)
+{
+	if (MLC_FAULT_SKIP("synchronous-tables"))
+		return NULL;
+	return pgstat_get_xact_stack_level(GetCurrentTransactionNestLevel())->first;
+}
+
+/* That list is private to PostgreSQL.  If it misses a write, any table may have been written. */
+void
+mlc_concern_rows_written(void)
+{
+	if (!tables_matter() || !TransactionIdIsValid(GetCurrentTransactionIdIfAny()))
+		return;
+	if (!pgstat_track_counts || first_written_table() == NULL)
+		note_unknown_tables();
+}
+
+/* A commit that does not wait for the caches must not wait for an update of the extension. */
+static bool
+can_read_rules(void)
+{
+	return commit_waits() || ConditionalLockRelationOid(mlc_rule_relid(), AccessShareLock);
+}
+
+void
+mlc_concern_before_commit(void)
+{
+	if (!tables_matter() || !TransactionIdIsValid(GetTopTransactionIdIfAny()))
+		return;
+	if (!OidIsValid(MyDatabaseId) || !OidIsValid(mlc_rule_relid()))
+		return;
+	if (!pgstat_track_counts || !can_read_rules())
+	{
+		note_unknown_tables();
+		return;
+	}
+	for (PgStat_TableXactStatus *table = first_written_table();
+		 table != NULL && concern != MLC_CONCERN_RELAY; table = table->next)
+		note_table(MLC_STATS_RELID(table->parent));
+}
+
+void
+mlc_concern_marked(void)
+{
+	marked = true;
+}
+
+bool
+mlc_concern_any(void)
+{
+	return concern != MLC_CONCERN_NONE;
+}
+
+bool
+mlc_concern_is_settled(void)
+{
+	return concern == MLC_CONCERN_KEYS && marked;
+}
+
+void
+mlc_concern_end(void)
+{
+	concern = MLC_CONCERN_NONE;
+	marked = false;
+}
