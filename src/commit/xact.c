@@ -368,6 +368,11 @@ notice_commit(bool hurry)
 	if (relay == NULL)
 		return;
 	mlc_atomic_raise(&relay->want_lsn, last_commit);
+
+	/* The relay would have to flush this commit, only to find nothing in it. */
+	if (!mlc_concern_any() && !wake_wanted && last_commit > GetFlushRecPtr(NULL))
+		return;
+	mlc_atomic_raise(&relay->due_lsn, last_commit);
 	if (hurry)
 	{
 		mlc_atomic_raise(&relay->hurry_lsn, last_commit);

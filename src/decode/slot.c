@@ -347,7 +347,7 @@ bool
 mlc_slot_has_more(void)
 {
 	return read_up_to < GetFlushRecPtr(NULL) ||
-		read_up_to < pg_atomic_read_u64(&mlc_relay->want_lsn);
+		read_up_to < pg_atomic_read_u64(&mlc_relay->due_lsn);
 }
 
 XLogRecPtr

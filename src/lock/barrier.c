@@ -102,7 +102,9 @@ last_commit(XLogRecPtr limit)
 	}
 	else
 		return InvalidXLogRecPtr;
-	return Min(end, limit);
+	end = Min(end, limit);
+	mlc_delivery_request(relay, end);
+	return end;
 }
 
 XLogRecPtr

@@ -143,6 +143,10 @@ mlc_read_young_enough(const MlcBound *bound)
 	 */
 	if (MLC_FAULT_SKIP("read-age-moment"))
 		wait = INT_MAX;
+	else if (pg_atomic_read_u64(&relay->live_lsn) >= pg_atomic_read_u64(&relay->due_lsn) &&
+			 pg_atomic_read_u64(&relay->away_since) == 0)
+		wait = MOMENT;			/* it lags only by what it has not been asked
+								 * for */
 	else
 		wait = lag <= MLC_RELAY_IDLE + MOMENT ? MOMENT : 0;
 	return mlc_delivery_await(relay, pg_atomic_read_u64(&relay->want_lsn), wait) == MLC_DELIVERED;

@@ -12,6 +12,7 @@
 
 #include "base/clock.h"
 #include "base/fault.h"
+#include "base/guc.h"
 #include "base/list.h"
 #include "base/wal.h"
 #include "decode/catalogs.h"
@@ -28,6 +29,7 @@
 #include "relay/readers.h"
 #include "relay/readsets.h"
 #include "relay/round.h"
+#include "shm/delivery.h"
 
 #define RECORDS_A_TURN 50000	/* of WAL, before the relay does anything else */
 #define POLL_EVERY 256			/* records or events between looks at the
@@ -35,6 +37,7 @@
 #define BUSY 8					/* transactions that make a batch a busy one */
 #define BATCH_DISTANCE 500		/* us from one batch to the next */
 #define BUSY_DISTANCE 1000		/* and after a busy one */
+#define SHORT_TIMEOUT (10 * MLC_RELAY_IDLE) /* ms, of read sets */
 
 static bool busy = false;
 static int	ntagged = 0;		/* commits of watched tables since the last
@@ -215,6 +218,23 @@ set_goal(void)
 	goal = Max(goal, wanted);
 }
 
+/*
+ * Commits that concern no cache are left to the WAL writer for one idle turn.  After that they
+ * would look like a lag, and the entries of read sets would lapse.
+ */
+static void
+pursue_goal(void)
+{
+	bool		lapses_soon = mlc_read_set_timeout > 0 && mlc_read_set_timeout < SHORT_TIMEOUT;
+
+	if (goal_at == 0)
+		set_goal();
+	if (MLC_FAULT_SKIP("relay-goal-clock"))
+		return;
+	if ((lapses_soon || mlc_clock_ms() - goal_at >= MLC_RELAY_IDLE) && goal > GetFlushRecPtr(NULL))
+		mlc_delivery_request(mlc_relay, goal);
+}
+
 /* All that is decoded has been sent.  Weak rules and ways back do not hold read sets up. */
 static void
 check_goal(void)
@@ -232,8 +252,7 @@ mlc_feed_decode(void)
 
 	mlc_readsets_catch_up(mlc_edge_rewind_to(lowest_applied(PG_UINT64_MAX)));
 	keep_distance();
-	if (goal_at == 0)
-		set_goal();
+	pursue_goal();
 	for (int i = 0; i < RECORDS_A_TURN && !mlc_intake_is_full(); i++)
 	{
 		if (i % POLL_EVERY == 0)

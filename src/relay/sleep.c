@@ -37,7 +37,7 @@
 static bool
 flush_async_commits(void)
 {
-	XLogRecPtr	want = pg_atomic_read_u64(&mlc_relay->want_lsn);
+	XLogRecPtr	want = pg_atomic_read_u64(&mlc_relay->due_lsn);
 
 	foreach_ptr(MlcTarget, target, mlc_targets)
 	{
@@ -103,7 +103,7 @@ is_in_hurry(void)
 static void
 nap(void)
 {
-	if (mlc_slot_read_up_to() >= pg_atomic_read_u64(&mlc_relay->want_lsn))
+	if (mlc_slot_read_up_to() >= pg_atomic_read_u64(&mlc_relay->due_lsn))
 		return;
 	ResetLatch(MyLatch);
 	(void) pg_atomic_exchange_u32(&mlc_relay->sleeping, MLC_SLEEP_NAP);
@@ -126,7 +126,7 @@ rest(void)
 
 	(void) pg_atomic_exchange_u32(&mlc_relay->sleeping, MLC_SLEEP_NAP);
 	while (pg_atomic_read_u64(&mlc_relay->hurry_lsn) + LEISURE_WAL <
-		   pg_atomic_read_u64(&mlc_relay->want_lsn) &&
+		   pg_atomic_read_u64(&mlc_relay->due_lsn) &&
 		   pg_atomic_read_u32(&mlc_relay->hurry) == 0)
 	{
 		long		left = TimestampDifferenceMilliseconds(GetCurrentTimestamp(), until);

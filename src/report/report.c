@@ -126,6 +126,7 @@ raise_floor(bool gave_up)
 	if (relay)
 	{
 		mlc_atomic_raise(&relay->want_lsn, end.lsn);
+		mlc_atomic_raise(&relay->due_lsn, end.lsn);
 		mlc_segment_wake(relay);
 	}
 	return true;

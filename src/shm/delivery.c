@@ -14,6 +14,7 @@
  */
 #include "postgres.h"
 
+#include "base/atomic.h"
 #include "base/clock.h"
 #include "base/guc.h"
 #include "miscadmin.h"
@@ -40,6 +41,23 @@ is_hopeless(MlcRelayShared *relay, XLogRecPtr lsn, TimestampTz now, int timeout)
 		return true;
 	return since != 0 && TimestampDifferenceExceeds(since, now, timeout) &&
 		pg_atomic_read_u64(&relay->live_lsn) >= lsn;
+}
+
+void
+mlc_delivery_request(MlcRelayShared *relay, XLogRecPtr lsn)
+{
+	XLogRecPtr	last_commit;
+
+	if (relay == NULL)
+		return;
+
+	/* Unlike lsn, which may come from a user, this is the end of a record. */
+	last_commit = pg_atomic_read_u64(&relay->want_lsn);
+	if (Min(lsn, last_commit) <= pg_atomic_read_u64(&relay->due_lsn))
+		return;
+	mlc_atomic_raise(&relay->due_lsn, last_commit);
+	mlc_atomic_raise(&relay->hurry_lsn, last_commit);
+	mlc_segment_wake(relay);
 }
 
 /* The relay measures its lag by one sample at a time, so this age is up to twice the lag. */
@@ -93,6 +111,7 @@ mlc_delivery_await(MlcRelayShared *relay, XLogRecPtr lsn, int timeout)
 	{
 		HOLD_INTERRUPTS();
 		pg_atomic_fetch_add_u32(&relay->hurry, 1);
+		mlc_delivery_request(relay, lsn);
 		mlc_segment_wake(relay);
 		ConditionVariablePrepareToSleep(&relay->progress);
 		result = sleep_until_delivered(relay, lsn, timeout);

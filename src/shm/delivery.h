@@ -22,6 +22,12 @@ typedef enum MlcDelivery
 } MlcDelivery;
 
 /*
+ * Somebody needs the commits up to lsn applied.  Has the relay flush and pass those that it
+ * would leave to the WAL writer, because they concern no cache.  relay may be NULL.
+ */
+extern void mlc_delivery_request(MlcRelayShared *relay, XLogRecPtr lsn);
+
+/*
  * Waits up to timeout ms until no guarded read, of any server or of L1, lacks a commit
  * that ends at or before lsn.  Never throws, and leaves interrupts pending.
  */

@@ -116,6 +116,8 @@ typedef struct MlcRelayShared
 	pg_atomic_uint32 sleeping;	/* relay sets to an MlcSleep, whoever wakes it
 								 * clears */
 	pg_atomic_uint64 want_lsn;	/* highest commit end of any backend */
+	pg_atomic_uint64 due_lsn;	/* the same, but for unflushed commits that
+								 * concern no cache and that nobody awaits */
 	pg_atomic_uint64 hurry_lsn; /* the same, but for commits that have done
 								 * themselves what the relay is to do */
 	pg_atomic_uint64 decoded_lsn;	/* relay: visible-waited position */

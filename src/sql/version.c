@@ -25,6 +25,7 @@
 #include "read/publisher.h"
 #include "redis/server.h"
 #include "results/config.h"
+#include "shm/delivery.h"
 #include "shm/durable.h"
 #include "shm/segment.h"
 #include "utils/builtins.h"
@@ -57,6 +58,9 @@ mlc_last_commit_version(PG_FUNCTION_ARGS)
 	version.lsn = mlc_xact_last_commit();
 	if (XLogRecPtrIsInvalid(version.lsn))
 		PG_RETURN_NULL();
+
+	/* A reader with this min_version gets no hit until it is applied. */
+	mlc_delivery_request(mlc_segment_my_relay(), version.lsn);
 	version.tli = mlc_decode_timeline(version.lsn);
 	mlc_version_print(version, text);
 	PG_RETURN_TEXT_P(cstring_to_text(text));
@@ -256,6 +260,7 @@ mlc_wait_applied(PG_FUNCTION_ARGS)
 	pg_atomic_fetch_add_u32(&relay->hurry, 1);
 	PG_TRY();
 	{
+		mlc_delivery_request(relay, version.lsn);
 		mlc_segment_wake(relay);
 		ConditionVariablePrepareToSleep(&relay->progress);
 		reached = await_version(relay, version, end);
