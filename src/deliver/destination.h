@@ -23,6 +23,8 @@ typedef struct MlcDestinationKind
 								 * MlcDestination */
 	Size		target_size;	/* and of one that begins with an MlcTarget */
 	const struct MlcDialect *dialect;
+	bool		overlaps;		/* it can have several batches of keys in
+								 * flight */
 
 	/* Makes a target live whose connection has just opened.  Waits. */
 	bool		(*connect) (MlcDestination *destination, MlcTarget *target);

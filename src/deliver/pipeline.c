@@ -34,6 +34,7 @@ struct MlcPipeline
 	int			nasked;
 	int			nanswered;
 	int			npushed;		/* nasked at the last push */
+	uint64		nearlier;		/* commands before the last reset */
 	bool		held;
 	TimestampTz silent_since;
 	TimestampTz oom_until;
@@ -56,6 +57,7 @@ mlc_pipeline_create(void)
 void
 mlc_pipeline_reset(MlcTarget *target)
 {
+	target->pipeline->nearlier += target->pipeline->nasked;
 	target->pipeline->nasked = target->pipeline->nanswered = target->pipeline->npushed = 0;
 	MemoryContextReset(target->pipeline->args);
 }
@@ -156,6 +158,18 @@ bool
 mlc_pipeline_is_idle(MlcTarget *target)
 {
 	return mlc_target_is_live(target) && target->pipeline->nasked == 0;
+}
+
+uint64
+mlc_pipeline_asked(MlcTarget *target)
+{
+	return target->pipeline->nearlier + target->pipeline->nasked;
+}
+
+uint64
+mlc_pipeline_answered(MlcTarget *target)
+{
+	return target->pipeline->nearlier + target->pipeline->nanswered;
 }
 
 bool

@@ -51,4 +51,8 @@ extern bool mlc_pipeline_met_oom(MlcTarget *target);
 /* Fails an idle target whose connection the server has closed. */
 extern void mlc_pipeline_check_closed(MlcTarget *target);
 
+/* Running counts of commands and of their good replies, comparable while the target is live. */
+extern uint64 mlc_pipeline_asked(MlcTarget *target);
+extern uint64 mlc_pipeline_answered(MlcTarget *target);
+
 #endif							/* MLC_DELIVER_PIPELINE_H */

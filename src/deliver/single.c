@@ -236,6 +236,7 @@ const MlcDestinationKind mlc_single_kind = {
 	.size = sizeof(Single),
 	.target_size = sizeof(MlcTarget),
 	.dialect = &dialect,
+	.overlaps = true,
 	.connect = connect_target,
 	.send = send_batch,
 	.poll = poll_batch,

@@ -30,6 +30,7 @@
 #include "relay/readsets.h"
 #include "relay/round.h"
 #include "shm/delivery.h"
+#include "storage/procarray.h"
 
 #define RECORDS_A_TURN 50000	/* of WAL, before the relay does anything else */
 #define POLL_EVERY 256			/* records or events between looks at the
@@ -266,12 +267,31 @@ mlc_feed_decode(void)
 	return false;
 }
 
+/*
+ * Nothing may hold up the replies to the batch in flight: neither the queries of documents,
+ * nor a commit that waits for its standby.
+ */
+bool
+mlc_feed_may_overlap(void)
+{
+	MlcBatch   *batch = mlc_intake_batch();
+
+	if (mlc_batch_is_empty(batch) || mlc_round_is_pending() || !mlc_flow_may_overlap(batch))
+		return false;
+	for (int i = batch->nxids - 1; i >= 0; i--)
+	{
+		if (TransactionIdIsInProgress(batch->xids[i]))
+			return false;
+	}
+	return true;
+}
+
 void
 mlc_feed_dispatch(void)
 {
 	MlcBatch   *batch = mlc_intake_batch();
 
-	if (mlc_flow_in_flight() && !mlc_intake_is_full())
+	if (mlc_flow_in_flight() && !mlc_intake_is_full() && !mlc_feed_may_overlap())
 		return;
 	mlc_intake_advance();
 	mlc_readsets_advance();

@@ -18,6 +18,9 @@ extern bool mlc_feed_decode(void);
 /* Sends what has been decoded, unless it can still grow behind a batch in flight. */
 extern void mlc_feed_dispatch(void);
 
+/* Would that send something now, although a batch is in flight? */
+extern bool mlc_feed_may_overlap(void);
+
 /* Between turns: every change up to this has gone out in a batch. */
 extern MlcVersion mlc_feed_sent(void);
 

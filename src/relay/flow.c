@@ -1,10 +1,13 @@
 /*-------------------------------------------------------------------------
  *
  * relay/flow.c
- *	  The one batch that is in flight to all destinations.
+ *	  The batch that is in flight to all destinations.
  *
  * Its keys are closed in L1 before the first command and opened after the last reply.
  * Then "applied" moves.  Meanwhile the next batch is being decoded.
+ *
+ * For a session that waits, the next one may be sent early (relay/overlap.c).  "applied"
+ * then moves as each is answered, and L1 opens after the last.
  *
  *-------------------------------------------------------------------------
  */
@@ -21,6 +24,7 @@
 #include "deliver/void.h"
 #include "relay/edge.h"
 #include "relay/flow.h"
+#include "relay/overlap.h"
 #include "relay/readers.h"
 #include "relay/refresh.h"
 #include "utils/memutils.h"
@@ -59,12 +63,24 @@ check_claims(List *purges)
 	}
 }
 
+bool
+mlc_flow_may_overlap(const MlcBatch *batch)
+{
+	return in_flight && mlc_overlap_is_allowed(flight, batch);
+}
+
 void
 mlc_flow_send(MlcBatch *batch, MlcVersion end)
 {
 	if (flight == NULL)
 		flight = mlc_batch_create(TopMemoryContext, "flight");
-	mlc_flow_finish();
+	if (mlc_flow_may_overlap(batch))
+		mlc_overlap_push(flight, flight_end, current_at);
+	else
+	{
+		mlc_flow_finish();
+		mlc_overlap_begin();
+	}
 	if (batch->purges != NIL)
 		check_claims(batch->purges);
 	mlc_batch_swap(flight, batch);
@@ -77,7 +93,7 @@ mlc_flow_send(MlcBatch *batch, MlcVersion end)
 }
 
 static void
-advance_all(MlcVersion end, const MlcBatch *batch)
+advance_all(MlcVersion end, int64 covered_at, const MlcBatch *batch)
 {
 	mlc_readers_pass(end);
 	foreach_ptr(MlcDestination, destination, mlc_destinations)
@@ -89,10 +105,10 @@ advance_all(MlcVersion end, const MlcBatch *batch)
 			if (!mlc_target_is_reached(target))
 				continue;
 			mlc_frontier_advance(target, end, batch);
-			target->frontier->current_at = current_at;
+			target->frontier->current_at = covered_at;
 		}
 	}
-	mlc_readers_vouch(current_at);
+	mlc_readers_vouch(covered_at);
 }
 
 void
@@ -108,7 +124,7 @@ mlc_flow_pass(MlcVersion end)
 		flight_end = mlc_version_later(flight_end, end);
 	else
 	{
-		advance_all(end, NULL);
+		advance_all(end, current_at, NULL);
 		mlc_readers_show_progress();
 	}
 }
@@ -124,6 +140,23 @@ first_awaited(void)
 	return NULL;
 }
 
+/* Calls the earlier batches applied, as far as they are answered.  Their keys stay closed in L1. */
+static void
+land_earlier(void)
+{
+	MlcEarlierBatch *earlier;
+	bool		any = false;
+
+	while ((earlier = mlc_overlap_pop()) != NULL)
+	{
+		advance_all(earlier->end, earlier->current_at, earlier->batch);
+		mlc_aside_keep(earlier->batch);
+		any = true;
+	}
+	if (any)
+		mlc_readers_show_progress();
+}
+
 /* Ends the flight if every destination is done with it. */
 static void
 land(void)
@@ -132,6 +165,7 @@ land(void)
 	bool		done = true;
 
 	mlc_aside_put_overdue(flight_end);
+	land_earlier();
 	if (first_awaited() != NULL)
 		return;
 	old = MemoryContextSwitchTo(flight->context);
@@ -141,9 +175,10 @@ land(void)
 	if (!done)
 		return;
 	in_flight = false;
+	mlc_overlap_end();
 	mlc_refresh_queue(flight, true);
 	mlc_readers_open();
-	advance_all(flight_end, flight);
+	advance_all(flight_end, current_at, flight);
 	mlc_aside_keep(flight);
 	MLC_FAULT("relay-before-applied");
 	mlc_readers_show_progress();

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * relay/flow.h
- *	  The one batch that is in flight to all destinations.
+ *	  The batch that is in flight to all destinations.
  *
  *-------------------------------------------------------------------------
  */
@@ -15,13 +15,16 @@
 #define MLC_PUBLISH_PAUSE 20	/* ms between publications of mere progress */
 
 /*
- * Waits for the batch before, then sends this one and leaves it empty.  When it has
- * been answered, all up to end is applied.
+ * Waits for the batch before unless the two may overlap, then sends this one and leaves it
+ * empty.  When it has been answered, all up to end is applied.
  */
 extern void mlc_flow_send(MlcBatch *batch, MlcVersion end);
 
 /* The same where there is nothing to send.  Does not wait. */
 extern void mlc_flow_pass(MlcVersion end);
+
+/* Is a batch in flight, and would this one be sent without waiting for it? */
+extern bool mlc_flow_may_overlap(const MlcBatch *batch);
 
 /* Reads the replies that have come.  finish waits until no batch is in flight. */
 extern void mlc_flow_poll(void);

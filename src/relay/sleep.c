@@ -22,6 +22,7 @@
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "relay/edge.h"
+#include "relay/feed.h"
 #include "relay/flow.h"
 #include "relay/refresh.h"
 #include "relay/round.h"
@@ -194,7 +195,7 @@ mlc_sleep_for_wal(void)
 	 * sleeping.
 	 */
 	(void) pg_atomic_exchange_u32(&mlc_relay->sleeping, MLC_SLEEP_IDLE);
-	idle = !mlc_slot_has_more() && !can_refresh();
+	idle = !mlc_slot_has_more() && !can_refresh() && !mlc_feed_may_overlap();
 	if (idle)
 		wait_at_most(mlc_round_is_pending() ? 1 : MLC_RELAY_IDLE);
 	pg_atomic_write_u32(&mlc_relay->sleeping, MLC_SLEEP_NONE);
