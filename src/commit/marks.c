@@ -29,6 +29,12 @@
 
 #define KEYS_A_CALL 500
 
+/*
+ * A release leaves its version in each guard until the relay comes by, which saves a hot key
+ * one load.  For a rule with more keys than this, those guards could evict entries.
+ */
+#define MAX_TOLD_KEYS 32
+
 /* Read by relay/sweep. */
 void
 mlc_marks_name_owner(char *owner)
@@ -112,6 +118,12 @@ is_closing(MlcStrongRule *rule)
 	return rule->all || rule->nkeys > mlc_quarantine_max_keys;
 }
 
+static bool
+tells_version(const MlcStrongRule *rule)
+{
+	return !rule->degrade && rule->nkeys <= MAX_TOLD_KEYS;
+}
+
 /*
  * What all keys of a rule begin with, as far as that is the same in every
  * encoding.  NULL if this transaction has removed the rule.
@@ -138,7 +150,7 @@ add_rule(MlcStrongCommit *commit, MlcLink *link, MlcStrongRule *rule)
 	char	   *prefix = is_closing(rule) && !rule->servers_too ? prefix_of(rule->id) : NULL;
 
 	server->degrade &= rule->degrade;
-	server->tell &= !rule->degrade;
+	server->tell &= tells_version(rule);
 	if (prefix)
 		server->prefixes = lappend(server->prefixes, prefix);
 	else if (is_closing(rule))
@@ -173,7 +185,7 @@ add_cluster_rule(MlcStrongCommit *commit, MlcLink *whole, MlcStrongRule *rule)
 		MlcStrongServer *server = mlc_marks_server(commit, node ? node : whole);
 
 		server->degrade &= rule->degrade;
-		server->tell &= !rule->degrade;
+		server->tell &= tells_version(rule);
 		mlc_marks_add_key(commit, server, &rule->keys[i]);
 	}
 }

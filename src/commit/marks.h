@@ -48,7 +48,7 @@ typedef struct MlcStrongServer
 {
 	MlcLink    *link;
 	bool		degrade;		/* all of its rules say so */
-	bool		tell;			/* none of them does */
+	bool		tell;			/* releases leave their version behind */
 	bool		close;			/* the server as a whole is to be closed */
 	List	   *prefixes;		/* of rules that are to be closed as a whole */
 	bool		by_guard;		/* its keys were redirected to it */

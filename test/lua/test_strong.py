@@ -453,12 +453,13 @@ class Released(LibraryTest):
         self.release("o1", 120)
         self.assertTrue(0 < self.r.pttl("mlc:{k}") <= 10000)
         self.invalidate(120)
+        self.assertIsNone(self.guard())
         self.assertEqual(self.get()[0], "lease")
 
     def test_a_later_commit_before_the_lease(self):
         self.quarantine("o1", timeout=0)
         self.release("o1", 120)
-        self.invalidate(120)
+        self.invalidate(119)
         self.assertEqual(self.guard()["floor"], V(120))
         self.invalidate(121)
         self.assertIsNone(self.guard())

@@ -48,7 +48,7 @@
 -- would not be safe here).
 
 -- Thousands count what older callers do not understand.
-local VERSION = 3453
+local VERSION = 3460
 
 local MAX_KEYS = 1000
 local MAX_MS = 1000 * 60 * 60 * 24 * 366 * 100
@@ -374,7 +374,7 @@ end
 
 -- The relay will invalidate the key for this commit, too, and has no need to
 -- once somebody has filled after the release: that saves a hot key from being
--- loaded twice.  It has come by when this expires, or does more than it must.
+-- loaded twice.  The relay removes this guard if nobody has used it.
 local RELEASED_MS = '10000'		-- as text: to make it of a number takes longer
 local RELEASED_TAIL = '||released|0||'
 
@@ -918,7 +918,9 @@ local function mlc_invalidate(keys, args)
 	local plan = new_plan()
 	for i = 1, n do
 		local guard, stays
-		if versions and is_plainly_no_older(texts[i], args[2 + i]) then
+		if versions and texts[i] == released_text(args[2 + i]) then
+			stays = false		-- nobody has read the key since this commit
+		elseif versions and is_plainly_no_older(texts[i], args[2 + i]) then
 			stays = true
 		elseif not has_no_marks(texts[i]) then
 			now = now or now_ms()
