@@ -2,6 +2,7 @@
 """Judges what test/history/driver recorded.
 
     check.py MODEL HISTORY COMMITTED     prints a report as JSON
+    check.py ... --async                 a crash may have undone visible commits
     check.py --self-test                 small histories with a known verdict
 
 HISTORY: the driver's record.  COMMITTED: "op id ver gone" a line, what the log
@@ -156,6 +157,14 @@ def eventual(reads, writes, committed):
             last[(r.session, r.key)] = ver
 
 
+def may_be_undone(read: Read, sent: set, committed: dict) -> bool:
+    """Tables may show an asynchronous commit that is then lost, and caches must not.
+
+    A missing row does not say which commit has deleted it.
+    """
+    return read.source == "row" and (read.op is None or read.op in sent and read.op not in committed)
+
+
 def judge(model, reads, writes, found, committed):
     violations = list(found)
     writes = [w for w in writes if w.op in committed]
@@ -226,13 +235,16 @@ def self_test():
 def main():
     if sys.argv[1:] == ["--self-test"]:
         sys.exit(1 if self_test() else 0)
-    model, history, committed = sys.argv[1:]
+    model, history, committed, *options = sys.argv[1:]
     if model not in ("strong", "eventual"):
         sys.exit("the model is strong or eventual")
     with open(history, encoding="utf-8") as lines:
         reads, writes, found = parse(lines)
     with open(committed, encoding="utf-8") as lines:
         known = parse_committed(lines)
+    if options == ["--async"]:
+        sent = {w.op for w in writes}
+        reads = [r for r in reads if not may_be_undone(r, sent, known)]
     print(json.dumps(judge(model, reads, writes, found, known)))
 
 

@@ -103,7 +103,7 @@ sub let_change
 }
 
 # Ends it and judges.  late: called when the driver has ended, for more to put
-# into the record.
+# into the record.  async => 1: crashes may have undone commits.
 sub finish
 {
 	my ($self, %more) = @_;
@@ -115,7 +115,8 @@ sub finish
 	$more{late}->() if $more{late};
 	append_to_file($log,
 		$self->{t}->sql("SELECT op || ' ' || id || ' ' || ver || ' ' || gone FROM $self->{table}_log WHERE op > 0") . "\n");
-	IPC::Run::run([ $python, "$top/test/history/check.py", $self->{model}, $self->{file}, $log ],
+	IPC::Run::run([ $python, "$top/test/history/check.py", $self->{model}, $self->{file}, $log,
+			$more{async} ? '--async' : () ],
 		'>', \$out, '2>', \$err) or die "check.py failed: $err";
 	note($out, $self->{out});
 	return decode_json($out);
