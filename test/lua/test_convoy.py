@@ -17,7 +17,7 @@ class Convoy(LibraryTest):
 
     def one_by_one(self, marks, ends):
         for key, kind, owner, _ in marks:
-            self.call("mlc_quarantine", [key], "", owner, 0, kind // 2)
+            self.call("mlc_quarantine", [key], "", owner, 0, *([1] if kind > 1 else []))
         yield self.picture()
         for key, kind, owner, version in ends:
             row = (60000, "of " + owner) if kind > 1 else ()
@@ -47,6 +47,23 @@ class Convoy(LibraryTest):
                 self.cache(key="b", absent=1)
                 seen.append(list(way(marks[:4], ends)))
             self.assertEqual(*seen, (marks, ends))
+
+    def test_sessions_like_others(self):
+        """Owners in hex digits take the short way through the single calls."""
+        chance = random.Random(2)
+        for _ in range(60):
+            steps = [(chance.choice(KEYS), chance.randrange(2), chance.choice(["", V(200 + i)]))
+                     for i in range(5)]
+            order = chance.sample(range(5), 4)
+            seen = []
+            for prefix in "f-", "g-":
+                self.r.delete(*KEYS, *GUARDS)
+                self.cache(key="a")
+                marks = [(key, tell, f"{prefix}{i}", version)
+                         for i, (key, tell, version) in enumerate(steps)]
+                pictures = list(self.one_by_one(marks[:4], [marks[i] for i in order]))
+                seen.append(repr(pictures).replace(prefix, ""))
+            self.assertEqual(*seen, (steps, order))
 
     def test_unarmed_declines(self):
         self.call("mlc_close", [], "o0")

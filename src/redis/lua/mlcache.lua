@@ -1266,19 +1266,9 @@ local function mlc_release(keys, args)
 		need_version('version', version)
 	end
 	local tell = need_flag('tell', args[4])
-	local only = only_mark_text(owner, 0)
+	local only = only_mark_text(owner, '0')
 	local names = guard_names(keys)
-	local texts
-
-	-- one key, and mostly no mark but its own: that takes one command
-	if n == 1 and committed and tell and not given then
-		texts = {exchange(names[1], released_text(version), 'PX', RELEASED_MS)}
-		if texts[1] == only then
-			return {0, 1, 0}
-		end
-	else
-		texts = redis.call('MGET', unpack(names))
-	end
+	local texts = redis.call('MGET', unpack(names))
 	need_distinct(keys)
 	local nonce, applied
 	if given then
@@ -1511,7 +1501,5 @@ register('mlc_keep', mlc_keep, 'allow-oom')
 register('mlc_mget', mlc_mget, 'allow-oom')
 register('mlc_fill', mlc_fill)
 register('mlc_policy', mlc_policy, 'no-writes')
-register('mlc_quarantine', mlc_quarantine, 'allow-oom')
-register('mlc_release', mlc_release, 'allow-oom')
 register('mlc_sweep', mlc_sweep, 'allow-oom')
 register('mlc_purge', mlc_purge, 'allow-oom')

@@ -1,10 +1,60 @@
 
 -- ======================================================================
--- Strong writers whom mlc_quarantine does not serve: their key is on its way
--- to another node, they have too many keys to name, or they commit together.
+-- Strong writers beside the general mlc_quarantine and mlc_release: they have just
+-- one key, their key is on its way to another node, they have too many keys to name,
+-- or they commit together.
 -- ======================================================================
 
 do
+
+-- A session names itself in hex digits and '-', which are quicker to check than any name.
+local function is_session(owner)
+	return #owner <= 64 and find(owner, '^[0-9a-f-]+$')
+end
+
+-- mlc_quarantine, with less work for the usual call: one key, no nonce, deadline or payload.
+local function quarantine(keys, args)
+	local ns, key, owner = args[1], keys[1], args[3]
+	local usual = #keys == 1 and #args == 4 and args[2] == '' and args[4] == '0' and
+		armed[ns] and is_session(owner)
+	local now = usual and now_ms()
+	if not usual or evicts_marks(now) then
+		return mlc_quarantine(keys, args)
+	end
+	local name, mark = guard_name(key), only_mark_text(owner, '0')
+	redis.call('UNLINK', key)
+	local old = exchange(name, mark)
+	if old and not has_no_marks(old) then
+		redis.call('SET', name, marked_text(old, false, mark, nil, owner, 0, now))
+	end
+	return near.answer(ns, terms[ns] and has_run_out(ns) and 0 or 1, keys)
+end
+
+-- Ends a committed owner's mark with one command, if no other stands beside it.
+-- Otherwise the guard keeps its text, and the caller must go on to mlc_release.
+local function release_only_mark(name, owner, version)
+	local old = exchange(name, released_text(version), 'PX', RELEASED_MS)
+	if old == only_mark_text(owner, '0') then
+		return true
+	end
+	if old then
+		redis.call('SET', name, old)
+	end
+	return false
+end
+
+local ONE_DELETED = {0, 1, 0}
+
+-- mlc_release, likewise: one key of a commit that tells its version and has no payload.
+local function release(keys, args)
+	local owner, version = args[2], args[3]
+	local usual = #keys == 1 and #args == 4 and args[4] == '1' and version ~= '' and
+		armed[args[1]] and is_session(owner)
+	if usual and release_only_mark(guard_name(keys[1]), owner, need_version('version', version)) then
+		return ONE_DELETED
+	end
+	return mlc_release(keys, args)
+end
 
 -- 1 key, a guard; the arguments and answer of mlc_quarantine.
 --
@@ -163,15 +213,7 @@ local function mlc_release_many(keys, args)
 	end
 	for i = 1, n do
 		local kind, owner, version = usual and '1' or sub(kinds, i, i), args[2 + i], args[2 + n + i]
-		local done
-		if kind == '1' and version ~= '' then
-			-- Mostly no other mark stands, and this one command is all it takes.
-			local text = exchange(names[i], released_text(version), 'PX', RELEASED_MS)
-			done = text == only_mark_text(owner, '0')
-			if text and not done then
-				redis.call('SET', names[i], text)
-			end
-		end
+		local done = kind == '1' and version ~= '' and release_only_mark(names[i], owner, version)
 		if kind == '2' or kind == '3' then
 			at = at + 2
 			mlc_release({keys[i]}, {ns, owner, version, kind == '3' and '1' or '0', args[at - 1], args[at]})
@@ -182,6 +224,8 @@ local function mlc_release_many(keys, args)
 	return n
 end
 
+register('mlc_quarantine', quarantine, 'allow-oom')
+register('mlc_release', release, 'allow-oom')
 register('mlc_quarantine_many', mlc_quarantine_many, 'allow-oom')
 register('mlc_release_many', mlc_release_many, 'allow-oom')
 register('mlc_quarantine_guard', mlc_quarantine_guard, 'allow-oom')
