@@ -122,6 +122,12 @@ note(MlcRelayRule *rule, const char *text, uint32 len, MlcVersion version)
 }
 
 bool
+mlc_edge_any(void)
+{
+	return purgers != NIL;
+}
+
+bool
 mlc_edge_has_pages(const MlcRule *rule)
 {
 	ListCell   *lc;

@@ -15,6 +15,8 @@
 /* Makes them what the catalogs say.  Needs a transaction. */
 extern void mlc_edge_load(void);
 
+extern bool mlc_edge_any(void);
+
 /* Is any HTTP cache purged for this rule? */
 extern bool mlc_edge_has_pages(const MlcRule *rule);
 

@@ -17,6 +17,7 @@
 #include "decode/slot.h"
 #include "deliver/arming.h"
 #include "deliver/aside.h"
+#include "deliver/destination.h"
 #include "deliver/frontier.h"
 #include "deliver/pipeline.h"
 #include "miscadmin.h"
@@ -32,6 +33,7 @@
 #define OPENING_TIMEOUT 50		/* ms, while a connection is being opened */
 #define NAP 2					/* ms, once woken by what is in no hurry */
 #define LEISURE 10				/* ms between batches of such commits alone */
+#define UNWATCHED_LEISURE 25	/* ms for both, where nobody follows the relay */
 #define LEISURE_WAL 32768		/* bytes of WAL since the last other one */
 
 /* Asks for the flush of commits that did not wait for one. */
@@ -97,6 +99,18 @@ is_in_hurry(void)
 		mlc_flow_in_flight() || mlc_target_any(MLC_TARGET_CATCHUP);
 }
 
+/* A stream and HTTP caches learn of a strong commit only from the relay. */
+static long
+leisure(long with_followers)
+{
+	foreach_ptr(MlcDestination, destination, mlc_destinations)
+	{
+		if (destination->server->stream > 0)
+			return with_followers;
+	}
+	return mlc_edge_any() ? with_followers : UNWATCHED_LEISURE;
+}
+
 /*
  * Strong commits that have released their marks need the relay only for its
  * progress: a few of them are taken at once.
@@ -110,7 +124,7 @@ nap(void)
 	(void) pg_atomic_exchange_u32(&mlc_relay->sleeping, MLC_SLEEP_NAP);
 	if (!is_in_hurry())
 		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH,
-						 NAP, PG_WAIT_EXTENSION);
+						 leisure(NAP), PG_WAIT_EXTENSION);
 	pg_atomic_write_u32(&mlc_relay->sleeping, MLC_SLEEP_NONE);
 }
 
@@ -122,7 +136,8 @@ nap(void)
 static bool
 rest(void)
 {
-	TimestampTz until = TimestampTzPlusMilliseconds(mlc_flow_sent_at(), LEISURE);
+	long		pause = leisure(LEISURE);
+	TimestampTz until = TimestampTzPlusMilliseconds(mlc_flow_sent_at(), pause);
 	bool		rested = false;
 
 	(void) pg_atomic_exchange_u32(&mlc_relay->sleeping, MLC_SLEEP_NAP);
@@ -133,7 +148,7 @@ rest(void)
 		long		left = TimestampDifferenceMilliseconds(GetCurrentTimestamp(), until);
 		WaitEvent	event;
 
-		if (left <= 0 || left > LEISURE)
+		if (left <= 0 || left > pause)
 			break;
 		rested = true;
 		if (WaitEventSetWait(wait_event_set(), left, &event, 1, PG_WAIT_EXTENSION) == 0 ||
