@@ -13,8 +13,9 @@
  * distant server has room for several calls, or each commit would wait for two
  * round trips.  A lane that has not moved for PATIENCE holds nobody back.
  *
- * Whoever makes room appoints the next leader or takes the posted releases
- * along, so none stay behind in an empty lane.
+ * While a call is under way, releases are posted for the next leader, since Redis
+ * spends more on a request than on a key.  Whoever makes room appoints that leader,
+ * and whoever leaves the lane idle takes the releases along, so none stay behind.
  *
  * Locks: one a lane, a leaf, which also guards the seats of those in the lane.
  *
@@ -148,6 +149,13 @@ static bool
 is_open(Lane *lane, int64 now)
 {
 	return has_room(lane) || is_long_ago(lane->moved_at, now);
+}
+
+/* Is somebody in the lane who is about to leave it, and to see to the posted releases? */
+static bool
+is_attended(Lane *lane, int64 now)
+{
+	return (lane->leaders > 0 || !has_room(lane)) && !is_long_ago(lane->moved_at, now);
 }
 
 static void
@@ -361,13 +369,13 @@ mlc_lanes_leave(MlcConvoy *convoy, MlcLoad *releases)
 		lane->leaders--;
 		learn_distance(lane, now - departed_at);
 	}
-	if (is_open(lane, now) && dlist_is_empty(&lane->queue))
-		take_releases(lane, releases);
-	else if (is_open(lane, now))
+	if (is_open(lane, now) && !dlist_is_empty(&lane->queue))
 	{
 		next = dlist_container(Seat, node, dlist_pop_head_node(&lane->queue));
 		appoint(lane, next, now);
 	}
+	else if (!is_attended(lane, now))
+		take_releases(lane, releases);
 	LWLockRelease(lane->lock);
 	my_lane = NULL;
 	if (next)
@@ -385,7 +393,7 @@ mlc_lanes_post(uint64 route, const MlcLoad *releases)
 	bool		posted;
 
 	LWLockAcquire(lane->lock, LW_EXCLUSIVE);
-	posted = lane->route == route && !is_open(lane, now) &&
+	posted = lane->route == route && is_attended(lane, now) &&
 		append(&lane->releases, releases->data, releases->len);
 	LWLockRelease(lane->lock);
 	return posted;
