@@ -27,6 +27,20 @@ LANGUAGE C STRICT VOLATILE PARALLEL RESTRICTED;
 COMMENT ON FUNCTION mlcache.stat_get_misses()
 IS 'internal: the statements of mlcache.result_payoff';
 
+CREATE FUNCTION mlcache.stat_get_result_verify(OUT runs bigint, OUT matches bigint,
+	OUT mismatches bigint, OUT inconclusive bigint, OUT forgone_ms double precision)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mlc_stat_get_result_verify'
+LANGUAGE C STRICT VOLATILE PARALLEL RESTRICTED ROWS 1;
+COMMENT ON FUNCTION mlcache.stat_get_result_verify()
+IS 'internal: the counters of mlcache.result_verify';
+
+CREATE VIEW mlcache.stat_result_verify AS
+SELECT runs, matches, mismatches, inconclusive, forgone_ms FROM mlcache.stat_get_result_verify();
+COMMENT ON VIEW mlcache.stat_result_verify
+IS 'the hits that mlcache.result_verify has run anyway, those that gave the cached rows, those that proved them wrong, those that differed where two runs may differ too, and the time that they would have saved';
+GRANT SELECT ON mlcache.stat_result_verify TO PUBLIC;
+
 CREATE OR REPLACE VIEW mlcache.result_payoff AS
 SELECT item, pg_catalog.round(ms::numeric, 1) AS ms, hits, misses, reason, cure
 FROM (SELECT part.*, NULL AS reason, NULL AS cure
@@ -37,7 +51,10 @@ FROM (SELECT part.*, NULL AS reason, NULL AS cure
 		(4, 'net gain', t.saved_ms OPERATOR(pg_catalog.-) readers.ms OPERATOR(pg_catalog.-) t.writers_ms, NULL, NULL)
 	  ) part (place, item, ms, hits, misses)
 	  UNION ALL
-	  (SELECT CASE WHEN harmless THEN 6 ELSE 5 END, query, missed_ms, hits, misses, reason, cure
+	  SELECT 5, 'savings forgone by result_verify', forgone_ms, runs, NULL, NULL, NULL
+	  FROM mlcache.stat_result_verify WHERE runs OPERATOR(pg_catalog.>) 0
+	  UNION ALL
+	  (SELECT CASE WHEN harmless THEN 7 ELSE 6 END, query, missed_ms, hits, misses, reason, cure
 	   FROM mlcache.stat_get_misses() ORDER BY 1, missed_ms DESC LIMIT 10)) lines
 ORDER BY place, lines.ms DESC;
 

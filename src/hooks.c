@@ -67,6 +67,7 @@
 #include "results/hidden.h"
 #include "results/miss.h"
 #include "results/notes.h"
+#include "results/shadow.h"
 #include "results/spent.h"
 #include "results/statement.h"
 #include "results/text.h"
@@ -474,6 +475,8 @@ executor_run(QueryDesc *query, ScanDirection direction, uint64 count MLC_RUN_PAR
 	mlc_record_run(next_run, query, direction, count MLC_RUN_ARGUMENT);
 	if (loads)
 		mlc_miss_after_run(query, count);
+	if (mlc_shadowing)
+		mlc_shadow_after_run(query, count);
 	if (query == mlc_shapes_timed)
 		mlc_shapes_ran();
 	if (mlc_reporting)

@@ -41,6 +41,7 @@
 #include "results/shapes.h"
 #include "results/split.h"
 #include "results/verified.h"
+#include "results/verify.h"
 #include "rule/opaque.h"
 #include "shm/commits.h"
 #include "shm/directory.h"
@@ -64,6 +65,7 @@ void
 _PG_init(void)
 {
 	mlc_opaque_define_setting();
+	mlc_verify_define_setting();
 	mlc_guc_define();
 	mlc_hooks_install();
 	if (!process_shared_preload_libraries_in_progress)
@@ -99,6 +101,7 @@ _PG_init(void)
 	mlc_ring_init();
 	mlc_span_init();
 	mlc_verified_init();
+	mlc_verify_init();
 	mlc_prepared_init();
 	mlc_mode_init();
 	mlc_notes_init();

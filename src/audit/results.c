@@ -17,16 +17,15 @@
 #include "audit/walk.h"
 #include "base/compat.h"
 #include "base/fault.h"
-#include "base/list.h"
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "read/free.h"
 #include "read/read.h"
+#include "results/checksum.h"
 #include "shm/queries.h"
 #include "utils/builtins.h"
 #include "utils/memutils.h"
 
-#define ROW_SEPARATOR ",\n "	/* as mlc_query_run() writes it */
 #define SHOWN_TEXT 200			/* bytes of a query in a finding */
 
 /* The places of a copy. */
@@ -43,34 +42,6 @@ typedef struct Comparison
 	MlcVersion	position;		/* the end of WAL after that */
 } Comparison;
 
-static int
-compare_rows(const ListCell *a, const ListCell *b)
-{
-	return strcmp(lfirst(a), lfirst(b));
-}
-
-/* The text between the brackets, with its rows sorted. */
-static char *
-sort_rows(const char *json, size_t len)
-{
-	List	   *rows = NIL;
-	char	   *row = pnstrdup(json + 1, len - 2);
-	char	   *end;
-	StringInfoData sorted;
-
-	for (; (end = strstr(row, ROW_SEPARATOR)) != NULL; row = end + strlen(ROW_SEPARATOR))
-	{
-		*end = '\0';
-		rows = lappend(rows, row);
-	}
-	rows = lappend(rows, row);
-	list_sort(rows, compare_rows);
-	initStringInfo(&sorted);
-	foreach_ptr(char, next, rows)
-		appendStringInfoString(&sorted, next);
-	return sorted.data;
-}
-
 /* Without ORDER BY, a change of a column that was not read may move a row. */
 static MlcVerdict
 judge(MlcCopy *copy, text * value)
@@ -82,7 +53,8 @@ judge(MlcCopy *copy, text * value)
 	copy->row.len = VARSIZE_ANY_EXHDR(value);
 	verdict = mlc_copy_judge(copy, true);
 	if (verdict == MLC_VERDICT_STALE && copy->entrylen == copy->row.len &&
-		strcmp(sort_rows(copy->entry, copy->entrylen), sort_rows(copy->row.payload, copy->row.len)) == 0)
+		mlc_checksum_equal(mlc_checksum_of_json(copy->entry, copy->entrylen),
+						   mlc_checksum_of_json(copy->row.payload, copy->row.len)))
 		return MLC_VERDICT_FRESH;
 	return verdict;
 }

@@ -19,13 +19,13 @@
 #include "executor/executor.h"
 #include "l1/l1.h"
 #include "miscadmin.h"
+#include "results/checksum.h"
 #include "results/key.h"
 #include "results/mode.h"
 #include "results/sample.h"
 #include "results/tuples.h"
 #include "shm/queries.h"
 #include "tcop/tcopprot.h"
-#include "utils/datum.h"
 #include "utils/snapmgr.h"
 
 typedef struct StatementAudit
@@ -33,33 +33,15 @@ typedef struct StatementAudit
 	DestReceiver receiver;
 	const MlcStatementSample *sample;
 	MlcHash128	key;
-	uint64		rows;			/* the sum of their hashes */
+	MlcChecksum rows;
 	bool		skipped;
 	MlcVerdict	verdict;
 } StatementAudit;
 
-static uint64
-hash_row(TupleTableSlot *slot)
-{
-	uint64		hash = 1;
-
-	slot_getallattrs(slot);
-	for (int i = 0; i < slot->tts_tupleDescriptor->natts; i++)
-	{
-		Form_pg_attribute column = TupleDescAttr(slot->tts_tupleDescriptor, i);
-
-		if (!slot->tts_isnull[i])
-			hash += (uint64) datum_image_hash(slot->tts_values[i], column->attbyval, column->attlen) + 1;
-		hash = mlc_readtag_mix(hash);
-	}
-	return hash;
-}
-
-/* Without ORDER BY, a change of a column that was not read may move a row.  So the order does not count. */
 static bool
 add_row(TupleTableSlot *slot, DestReceiver *self)
 {
-	((StatementAudit *) self)->rows += hash_row(slot);
+	mlc_checksum_add(&((StatementAudit *) self)->rows, slot);
 	return true;
 }
 
@@ -85,17 +67,15 @@ gives_rows_of(StatementAudit *audit, Query *query, const MlcEntry *entry)
 	const MlcStatementSample *sample = audit->sample;
 	QueryDesc  *run = CreateQueryDesc(pg_plan_query(query, sample->text, 0, sample->params MLC_PLAN_NO_EXPLAIN), sample->text,
 									  GetActiveSnapshot(), InvalidSnapshot, &audit->receiver, sample->params, NULL, 0);
-	TupleTableSlot *cached;
+	MlcChecksum cached;
 
 	ExecutorStart(run, 0);
 	ExecutorRun(run, ForwardScanDirection, 0 MLC_RUN_ONCE);
-	cached = MakeSingleTupleTableSlot(run->tupDesc, &TTSOpsVirtual);
-	for (int offset = 0; mlc_tuples_next(mlc_tuples_of(entry), &offset, cached);)
-		audit->rows -= hash_row(cached);
+	cached = mlc_checksum_of_tuples(mlc_tuples_of(entry), run->tupDesc);
 	ExecutorFinish(run);
 	ExecutorEnd(run);
 	FreeQueryDesc(run);
-	return audit->rows == 0;
+	return mlc_checksum_equal(cached, audit->rows);
 }
 
 static void

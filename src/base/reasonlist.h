@@ -436,3 +436,6 @@ MLC_REASON(MLC_WHY_REDIS_REFUSED, HARMLESS,
 MLC_REASON(MLC_WHY_L1_REFUSED, HARMLESS,
 		   "L1 refused the fill: the key was removed meanwhile, or the result is too large.",
 		   CURE_PASSES)
+MLC_REASON(MLC_WHY_VERIFIED, HARMLESS,
+		   "It would have been a hit, and mlcache.result_verify has run it.",
+		   "None is needed: that setting asks for it.")

@@ -39,12 +39,14 @@
 #include "funcapi.h"
 #include "miscadmin.h"
 #include "nodes/nodeFuncs.h"
+#include "optimizer/optimizer.h"
 #include "parser/analyze.h"
 #include "parser/parser.h"
 #include "read/digest.h"
 #include "read/query.h"
 #include "record/recording.h"
 #include "record/verdict.h"
+#include "results/undetermined.h"
 #include "rule/inval.h"
 #include "rule/mention.h"
 #include "rule/watched.h"
@@ -708,6 +710,26 @@ mlc_query_run(MlcQuery *query, char **params)
 	memcpy(VARDATA(result), json.data, json.len);
 	SPI_finish();
 	return result;
+}
+
+bool
+mlc_query_is_undetermined(MlcQuery *query, bool has_ttl)
+{
+	CachedPlan *plan;
+	Node	   *tree;
+	bool		undetermined;
+
+	SPI_connect();
+	plan = SPI_plan_get_cached_plan(query->plan);
+	Assert(plan != NULL);
+	undetermined = mlc_undetermined(linitial_node(PlannedStmt, plan->stmt_list), NULL);
+	ReleaseCachedPlan(plan, CurrentResourceOwner);
+	SPI_finish();
+
+	/* query() caches some volatile functions, and with a ttl the clock. */
+	tree = linitial(source_of(query)->query_list);
+	return undetermined || contain_volatile_functions(tree) ||
+		(has_ttl && contain_mutable_functions(tree));
 }
 
 void

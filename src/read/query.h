@@ -77,4 +77,7 @@ extern void mlc_query_close(MlcQuery *query);
 /* From the relcache callback.  InvalidOid stands for all relations. */
 extern void mlc_query_invalidated(Oid relid);
 
+/* For a query that is cached: may two runs differ although no row has changed? */
+extern bool mlc_query_is_undetermined(MlcQuery *query, bool has_ttl);
+
 #endif							/* MLC_READ_QUERY_H */

@@ -17,11 +17,14 @@
 #include "base/guc.h"
 #include "miscadmin.h"
 #include "read/stamped.h"
+#include "results/checksum.h"
 #include "results/config.h"
 #include "results/entry.h"
+#include "results/hidden.h"
 #include "results/key.h"
 #include "results/mode.h"
 #include "results/statement.h"
+#include "results/verify.h"
 #include "shm/segment.h"
 #include "utils/builtins.h"
 
@@ -46,10 +49,39 @@ mlc_stamped_begin(void)
 	return true;
 }
 
-/* An entry's value is its expiry in ms, and then the JSON. */
-static bool
-look(MlcResult *result, MlcHash128 key)
+static MlcChecksum
+checksum_of(const MlcResult *result)
 {
+	return mlc_checksum_of_json(VARDATA_ANY(result->read.value), VARSIZE_ANY_EXHDR(result->read.value));
+}
+
+/* Replaces the value of a hit by that of a run, and compares the two. */
+static void
+verify(MlcResult *result, const MlcWithheld *hit)
+{
+	MlcChecksum cached = checksum_of(result);
+	bool		undetermined;
+
+	mlc_result_run(result);
+	mlc_key_settings_known = false;
+	result->why = mlc_reason(MLC_WHY_VERIFIED);
+	if (mlc_checksum_equal(cached, checksum_of(result)))
+	{
+		mlc_verify_same();
+		return;
+	}
+
+	/* Under query(), the body of a function may call anything. */
+	undetermined = hit->entry->open_ended || mlc_hidden_is_old() ||
+		mlc_query_is_undetermined(result->query, result->read.ttl > 0);
+	mlc_verify_differs(hit, undetermined, mlc_text_of(mlc_query_name(result->query)->text, 0, 0));
+}
+
+/* An entry's value is its expiry in ms, and then the JSON.  Only a recorded one is exact. */
+static bool
+look(MlcResult *result, MlcHash128 key, bool is_recorded)
+{
+	uint32		generation = mlc_mode_generation();
 	MlcEntry   *entry;
 
 	result->looked = true;
@@ -59,6 +91,12 @@ look(MlcResult *result, MlcHash128 key)
 
 		result->read.value = cstring_to_text_with_len(json, (int) (mlc_entry_end(entry) - json));
 		result->read.source = MLC_FROM_L1;
+		if (is_recorded && mlc_verify_chooses(0))
+		{
+			MlcWithheld hit = {entry, key, generation};
+
+			verify(result, &hit);
+		}
 		return true;
 	}
 	if (mlc_result_look(result))
@@ -94,7 +132,7 @@ mlc_stamped_answer(MlcResult *result, const uint8 *digest, void (*run_unrecorded
 	int64		began_ns;
 
 	memcpy(&key, digest, sizeof(key));
-	if (look(result, key))
+	if (look(result, key, run_unrecorded == NULL))
 		return;
 	began = mlc_stamps_now();
 	began_ns = mlc_clock_ns();

@@ -216,6 +216,15 @@ mlc_entry_may_load(void)
 		!is_younger_than_catalogs(mlc_readtag_altered(MyDatabaseId, InvalidOid)) || MLC_FAULT_SKIP("results-dropped");
 }
 
+bool
+mlc_entry_catalogs_are_current(void)
+{
+	return !is_younger_than_catalogs(MLC_NAME_DDL(MyDatabaseId)) &&
+		!is_younger_than_catalogs(MLC_NAME_MEMBERSHIPS) &&
+		!is_younger_than_catalogs(MLC_NAME_DATABASE(MyDatabaseId)) &&
+		!is_younger_than_catalogs(MLC_NAME_SERVER);
+}
+
 /* Some DDL takes no lock, so the session's catalogs may be as old as its transaction. */
 static bool
 has_old_catalogs(const MlcObserved *observed)
@@ -225,8 +234,8 @@ has_old_catalogs(const MlcObserved *observed)
 	const uint64 *names = mlc_observed_definitions(observed, &count);
 	ListCell   *lc;
 
-	if (!is_younger_than_catalogs(MLC_NAME_DDL(MyDatabaseId)) && !is_younger_than_catalogs(MLC_NAME_MEMBERSHIPS))
-		return old;
+	if (mlc_entry_catalogs_are_current())
+		return false;
 	for (int i = 0; i < count; i++)
 		old |= is_younger_than_catalogs(names[i]);
 	foreach(lc, observed->relations)

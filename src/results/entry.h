@@ -74,6 +74,9 @@ extern List *mlc_entry_settings(MlcHash128 key);
  */
 extern bool mlc_entry_may_load(void);
 
+/* Is it certain that this transaction has heard of all DDL? */
+extern bool mlc_entry_catalogs_are_current(void);
+
 /* Before a session makes a plan that a load may run. */
 extern void mlc_entry_prepare(void);
 

@@ -28,6 +28,7 @@
 #include "record/execstate.h"
 #include "record/observe.h"
 #include "results/admission.h"
+#include "results/config.h"
 #include "results/hit.h"
 #include "results/miss.h"
 #include "results/sample.h"
@@ -65,6 +66,8 @@ typedef struct MlcStatementLoad
 } MlcStatementLoad;
 
 MlcStatementLoad *mlc_loading = NULL;
+
+static bool trial_has_passed = false;
 
 /* ---- judging ---- */
 
@@ -112,7 +115,10 @@ end(const MlcReason *refusal)
 	MlcStatementLoad *load = mlc_loading;
 
 	mlc_loading = NULL;
-	mlc_shapes_loaded(load->shape, refusal);
+	if (load->entry.dry_run)
+		trial_has_passed = refusal == NULL;
+	else
+		mlc_shapes_loaded(load->shape, refusal);
 	mlc_verified_release(refusal == NULL);
 	mlc_recording_end(load->entry.recording);
 }
@@ -162,7 +168,7 @@ mlc_miss_abort_subxact(SubTransactionId subxact)
 	if (mlc_loading && mlc_loading->entry.recording->subxact >= subxact)
 	{
 		/* Between two fetches, the error is that of another statement. */
-		if (mlc_loading->active)
+		if (mlc_loading->active && !mlc_loading->entry.dry_run)
 			mlc_shapes_failed();
 		mlc_loading = NULL;
 	}
@@ -170,8 +176,8 @@ mlc_miss_abort_subxact(SubTransactionId subxact)
 		mlc_verified_release(false);
 }
 
-void
-mlc_miss_begin(MlcShape *shape, MlcHash128 key, Query *query)
+static void
+begin(MlcShape *shape, MlcHash128 key, Query *query, bool is_trial)
 {
 	MlcEntryLoad entry;
 
@@ -182,14 +188,38 @@ mlc_miss_begin(MlcShape *shape, MlcHash128 key, Query *query)
 	mlc_loading->shape = shape;
 	mlc_loading->is_planned = true;
 	mlc_loading->active = true;
-	mlc_loading->entry.statement = &mlc_loading->recheck;
+	mlc_loading->entry.dry_run = is_trial;
 	mlc_loading->recheck.began_us = mlc_clock_us();
-	entry.recording->conditions = mlc_conditions_create(entry.recording->context);
+	if (!is_trial)
+	{
+		mlc_loading->entry.statement = &mlc_loading->recheck;
+		entry.recording->conditions = mlc_conditions_create(entry.recording->context);
+	}
 	mlc_miss_judge(query);
 	mlc_loading->cpu_before = mlc_clock_cpu_ns();
 	mlc_loading->blocks_before = pgBufferUsage.shared_blks_read;
 	mlc_loading->spent_ns = -mlc_clock_ns();
 	(void) suspend(mlc_loading);
+}
+
+void
+mlc_miss_begin(MlcShape *shape, MlcHash128 key, Query *query)
+{
+	begin(shape, key, query, false);
+}
+
+void
+mlc_miss_begin_trial(MlcShape *shape, MlcHash128 key, Query *query)
+{
+	trial_has_passed = false;
+	if (mlc_entry_may_load() && mlc_config_apply())
+		begin(shape, key, query, true);
+}
+
+bool
+mlc_miss_trial_has_passed(void)
+{
+	return trial_has_passed;
 }
 
 void
@@ -222,6 +252,19 @@ mlc_miss_other_statement(const PlannedStmt *stmt)
 }
 
 void
+mlc_miss_renew_snapshot(QueryDesc *query)
+{
+	Snapshot	older = query->snapshot;
+
+	if (IsolationUsesXactSnapshot())
+		return;
+	PopActiveSnapshot();
+	PushActiveSnapshot(GetTransactionSnapshot());
+	query->snapshot = RegisterSnapshot(GetActiveSnapshot());
+	UnregisterSnapshot(older);
+}
+
+void
 mlc_miss_start(ExecutorStart_hook_type start, QueryDesc *query)
 {
 	MlcStatementLoad *load = mlc_loading;
@@ -229,15 +272,8 @@ mlc_miss_start(ExecutorStart_hook_type start, QueryDesc *query)
 	MemoryContext old;
 
 	/* The portal may have taken its snapshot before the load read the clock. */
-	if (!IsolationUsesXactSnapshot() && !MLC_FAULT_SKIP("results-new-snapshot"))
-	{
-		Snapshot	older = query->snapshot;
-
-		PopActiveSnapshot();
-		PushActiveSnapshot(GetTransactionSnapshot());
-		query->snapshot = RegisterSnapshot(GetActiveSnapshot());
-		UnregisterSnapshot(older);
-	}
+	if (!MLC_FAULT_SKIP("results-new-snapshot"))
+		mlc_miss_renew_snapshot(query);
 	load->query = query;
 	load->entry.recording->keyed_plan = query->plannedstmt;
 	resume(load);
@@ -355,6 +391,7 @@ store(MlcStatementLoad *load)
 	MlcTuples  *rows = (MlcTuples *) load->rows.data;
 	uint64		fills = mlc_shapes_sum(load->shape, MLC_SHAPE_FILLS);
 	const MlcReason *refusal;
+	bool		is_stored;
 	bool		will_hit;
 
 	load->spent_ns += mlc_clock_ns();
@@ -368,10 +405,11 @@ store(MlcStatementLoad *load)
 	load->recheck.running_ns = rows->running_ns;
 	load->entry.saving = mlc_shapes_saving(load->shape, !load->is_planned, load->spent_ns);
 	refusal = mlc_entry_store(&load->entry, load->rows.data, load->rows.len);
-	if (refusal == NULL && (fills < SAMPLED || fills % SAMPLED == 0))
+	is_stored = refusal == NULL && !load->entry.dry_run;
+	if (is_stored && (fills < SAMPLED || fills % SAMPLED == 0))
 		mlc_statement_sample_keep(&load->entry, load->query, load->entry.recording->observed->relations);
 	MemoryContextSwitchTo(old);
-	will_hit = refusal == NULL && !load->entry.overtaken;
+	will_hit = is_stored && !load->entry.overtaken;
 	end(refusal);
 	if (will_hit && MLC_FAULT_SKIP("results-silence"))
 		elog(INFO, "mlcache: stored");
@@ -397,13 +435,21 @@ mlc_miss_before_run(QueryDesc *query, ScanDirection direction)
 	return true;
 }
 
+bool
+mlc_miss_has_fetched_all(const QueryDesc *query, uint64 count)
+{
+	if (count == 0 || query->estate->es_processed < count)
+		return true;
+
+	/* Some drivers ask for one row, and never for the next. */
+	return mlc_execstate_is_exhausted(query->planstate);
+}
+
 void
 mlc_miss_after_run(QueryDesc *query, uint64 count)
 {
 	query->dest = mlc_loading->client;
-
-	/* Some drivers ask for one row, and never for the next. */
-	if (count == 0 || query->estate->es_processed < count || mlc_execstate_is_exhausted(query->planstate))
+	if (mlc_miss_has_fetched_all(query, count))
 		store(mlc_loading);
 	else
 		(void) suspend(mlc_loading);

@@ -22,6 +22,16 @@ extern struct MlcStatementLoad *mlc_loading;
 
 extern void mlc_miss_begin(MlcShape *shape, MlcHash128 key, Query *query);
 
+/* A trial is a load that stores and counts nothing.  It has passed if it could have been stored. */
+extern void mlc_miss_begin_trial(MlcShape *shape, MlcHash128 key, Query *query);
+extern bool mlc_miss_trial_has_passed(void);
+
+/* Before a client's statement starts: gives it a new snapshot, unless its transaction keeps one. */
+extern void mlc_miss_renew_snapshot(QueryDesc *query);
+
+/* After a run that was asked for "count" rows, or with 0 for all: can no other row follow? */
+extern bool mlc_miss_has_fetched_all(const QueryDesc *query, uint64 count);
+
 /* The session does something else.  That ends a load, unless it happens inside it. */
 extern void mlc_miss_interrupt(void);
 extern void mlc_miss_abort_subxact(SubTransactionId subxact);

@@ -464,11 +464,14 @@ mlc_shapes_saving(const MlcShape *shape, bool plans, int64 nanoseconds)
 	return mlc_admission_saving(&shape->costs[plans || shape->costs[false].plain.samples == 0], nanoseconds);
 }
 
-void
+int64
 mlc_shapes_hit(MlcShape *shape, bool plans, int64 nanoseconds)
 {
+	int64		saving = mlc_shapes_saving(shape, plans, nanoseconds);
+
 	mlc_shapes_count(shape, MLC_SHAPE_HITS, 1);
-	mlc_shapes_count(shape, MLC_SHAPE_SAVED, mlc_shapes_saving(shape, plans, nanoseconds));
+	mlc_shapes_count(shape, MLC_SHAPE_SAVED, saving);
+	return saving;
 }
 
 void

@@ -53,8 +53,8 @@ extern MlcShape *mlc_shapes_awake(uint64 hash, uint64 query_id, MlcText text);
 /* What a hit saves on an entry whose load took so long. */
 extern int64 mlc_shapes_saving(const MlcShape *shape, bool plans, int64 nanoseconds);
 
-/* Counts such a hit. */
-extern void mlc_shapes_hit(MlcShape *shape, bool plans, int64 nanoseconds);
+/* Counts such a hit, and returns that saving. */
+extern int64 mlc_shapes_hit(MlcShape *shape, bool plans, int64 nanoseconds);
 
 /* Counts a miss, and returns whether to load.  The state is good if the entry only does not suit this reader. */
 extern bool mlc_shapes_miss(MlcShape *shape, const MlcLookup *lookup, MlcHash128 key, MlcEntryState state, const MlcEntry *entry);

@@ -22,6 +22,7 @@
 #include "results/key.h"
 #include "results/miss.h"
 #include "results/mode.h"
+#include "results/shadow.h"
 #include "results/statement.h"
 #include "results/tuples.h"
 #include "results/writes.h"
@@ -39,6 +40,7 @@ typedef struct Handover
 	bool		generic;		/* the plan cache may keep the plan */
 	SubTransactionId subxact;
 	MlcEntry   *entry;			/* the plan is a stand-in for this */
+	MlcWithheld withheld;		/* the run is to be compared with this */
 } Handover;
 
 /* What is known of a generic plan.  It lives in the plan's memory. */
@@ -120,37 +122,76 @@ forgive(const MlcEntry *entry, MlcEntryState state)
 	return state != MLC_ENTRY_GOOD && entry != NULL && mlc_entry_is_recent(entry) ? MLC_ENTRY_GOOD : state;
 }
 
-/* Returns a good entry or NULL, and sets whether to load. */
-static MlcEntry *
-look_up(MlcShape *shape, const MlcLookup *lookup, bool *loads)
+static CachedPlanSource *
+named_source(void)
 {
+	return ActivePortal->prepStmtName ? FetchPreparedStatement(ActivePortal->prepStmtName, true)->plansource :
+		mlc_results_execute.source;
+}
+
+/* The query of the statement that is being looked up. */
+static Query *
+query_of(const MlcLookup *lookup)
+{
+	return lookup->query ? (Query *) lookup->query : linitial(named_source()->query_list);
+}
+
+/* Returns the ns that the hit saves. */
+static int64
+count_hit(MlcShape *shape, const MlcEntry *entry, bool saves_planning)
+{
+	int64		load_ns = mlc_tuples_of(entry)->running_ns;
+
+	if (saves_planning)
+		load_ns += mlc_tuples_of(entry)->planning_ns;
+	if (mlc_recheck_usage.kept)
+		mlc_shapes_count(shape, MLC_SHAPE_RECHECKED, 1);
+	return mlc_shapes_hit(shape, saves_planning, Max(load_ns - mlc_recheck_usage.nanoseconds, 0));
+}
+
+/* Returns the entry to serve.  With NULL a load may have begun, or *withheld has been set. */
+static MlcEntry *
+look_up(MlcShape *shape, const MlcLookup *lookup, MlcWithheld *withheld)
+{
+	uint32		generation = mlc_mode_generation();
 	MlcHash128	key = lookup->key;
 	bool		saves_planning = lookup->query != NULL;
 	MlcEntry   *entry;
 	MlcEntryState state;
+	bool		is_exact;
 	bool		suits;
 
+	MLC_FAULT("results-before-lookup");
 	memset(&mlc_recheck_usage, 0, sizeof(mlc_recheck_usage));
 	state = mlc_entry_find(&key, &entry);
+	is_exact = state == MLC_ENTRY_GOOD;
 	state = forgive(entry, state);
 	suits = state == MLC_ENTRY_GOOD && mlc_hit_suits(entry, saves_planning);
 	if (suits && !MLC_FAULT_SKIP("results-locks") && mlc_tuples_of(entry)->locks_more)
 		state = mlc_hit_lock(entry) ? forgive(entry, mlc_entry_judge(entry)) : MLC_ENTRY_LOCKED;
 	if (mlc_recheck_usage.nanoseconds > 0)
 		mlc_shapes_count(shape, MLC_SHAPE_RECHECKING, mlc_recheck_usage.nanoseconds);
-	*loads = false;
 	if (!suits || state != MLC_ENTRY_GOOD)
 	{
-		*loads = mlc_shapes_miss(shape, lookup, key, state, entry) && mlc_entry_may_load() && mlc_config_apply();
-		if (!*loads)
+		if (mlc_shapes_miss(shape, lookup, key, state, entry) && mlc_entry_may_load() && mlc_config_apply())
+			mlc_miss_begin(shape, lookup->key, query_of(lookup));
+		else
 			mlc_verified_release(false);
 		return NULL;
 	}
-	if (mlc_recheck_usage.kept)
-		mlc_shapes_count(shape, MLC_SHAPE_RECHECKED, 1);
-	mlc_shapes_hit(shape, saves_planning,
-				   Max(mlc_tuples_of(entry)->running_ns + (saves_planning ? mlc_tuples_of(entry)->planning_ns : 0) - mlc_recheck_usage.nanoseconds, 0));
-	return entry;
+
+	/* It counts as a hit either way, so a dry run admits the same loads. */
+	if (!mlc_verify_chooses(count_hit(shape, entry, saves_planning)))
+		return entry;
+	if (is_exact)
+	{
+		withheld->entry = entry;
+		withheld->key = key;
+		withheld->generation = generation;
+		if (mlc_shadow_needs_trial(entry))
+			mlc_miss_begin_trial(shape, lookup->key, query_of(lookup));
+	}
+	return NULL;
 }
 
 /* ---- planning ---- */
@@ -174,7 +215,6 @@ look_before_planning(Query *query, const char *source, ParamListInfo params)
 	MlcShape   *shape = mlc_shapes_awake(shape_of(query, text), query->queryId, text);
 	MlcFingerprint fingerprint;
 	MlcLookup	lookup = {.query = query,.source = source,.params = params};
-	bool		loads;
 
 	handover.decided = true;
 	if (shape == NULL)
@@ -187,9 +227,7 @@ look_before_planning(Query *query, const char *source, ParamListInfo params)
 	}
 	lookup.fingerprint = fingerprint.hash;
 	lookup.key = mlc_key_of_call(fingerprint.hash, params, GetSessionUserId());
-	handover.entry = look_up(shape, &lookup, &loads);
-	if (loads)
-		mlc_miss_begin(shape, lookup.key, query);
+	handover.entry = look_up(shape, &lookup, &handover.withheld);
 }
 
 PlannedStmt *
@@ -233,6 +271,7 @@ mlc_results_call(void)
 {
 	note_run();
 	mlc_miss_interrupt();
+	mlc_shadow_interrupt();
 }
 
 /* ---- starting ---- */
@@ -251,13 +290,6 @@ is_named(void)
 {
 	return ActivePortal->cplan != NULL && (ActivePortal->prepStmtName != NULL ||
 										   (mlc_results_execute.source && mlc_results_execute.source->gplan == ActivePortal->cplan));
-}
-
-static CachedPlanSource *
-named_source(void)
-{
-	return ActivePortal->prepStmtName ? FetchPreparedStatement(ActivePortal->prepStmtName, true)->plansource :
-		mlc_results_execute.source;
 }
 
 /* NULL if the portal's plan is not the generic one, or nobody has seen how it was made. */
@@ -292,23 +324,18 @@ keep_plan(const PlannedStmt *stmt, const Handover *made)
 }
 
 static MlcEntry *
-look_before_starting(const KeptPlan *kept, const QueryDesc *query)
+look_before_starting(const KeptPlan *kept, const QueryDesc *query, MlcWithheld *withheld)
 {
 	MlcShape   *shape = mlc_shapes_awake(kept->shape, query->plannedstmt->queryId, kept->text);
 	MlcHash128	key = kept->fingerprint;
 	MlcLookup	lookup = {.params = query->params,.fingerprint = key};
-	MlcEntry   *entry;
-	bool		loads;
 
 	if (shape == NULL)
 		return NULL;
 	if (!mlc_hash128_equal(kept->settings, mlc_key_settings()))
 		key = mlc_key_combine(key, kept->settings);
 	lookup.key = mlc_key_of_call(key, query->params, GetSessionUserId());
-	entry = look_up(shape, &lookup, &loads);
-	if (loads)
-		mlc_miss_begin(shape, lookup.key, linitial(named_source()->query_list));
-	return entry;
+	return look_up(shape, &lookup, withheld);
 }
 
 static void
@@ -327,6 +354,19 @@ start_stand_in(ExecutorStart_hook_type start, QueryDesc *query, const Handover *
 	 */
 	mlc_hit_start(start, query, (MlcEntry *) DatumGetPointer(datumCopy(PointerGetDatum(made->entry), false, -1)),
 				  ExecCleanTypeFromTL(query->plannedstmt->planTree->targetlist));
+}
+
+static void
+start_compared(ExecutorStart_hook_type start, QueryDesc *query, const MlcWithheld *withheld)
+{
+	/* The entry may be newer than the snapshot that the portal has taken. */
+	if (!MLC_FAULT_SKIP("verify-new-snapshot"))
+		mlc_miss_renew_snapshot(query);
+	if (mlc_loading)
+		mlc_miss_start(start, query);
+	else
+		start(query, 0);
+	mlc_shadow_begin(query, withheld);
 }
 
 /* False if the statement has yet to be started. */
@@ -348,10 +388,12 @@ start_for_client(ExecutorStart_hook_type start, QueryDesc *query)
 	if (is_named() && (kept = mlc_memo_attached(ActivePortal->cplan->context, ActivePortal->cplan)) == NULL)
 		kept = keep_plan(query->plannedstmt, &made);
 	if (kept && kept->shape != 0 && !made.decided && mlc_results_are_on())
-		entry = look_before_starting(kept, query);
+		entry = look_before_starting(kept, query, &made.withheld);
 	mlc_shapes_starting(query);
 	if (entry != NULL)
 		mlc_hit_start(start, query, entry, kept->desc);
+	else if (made.withheld.entry != NULL)
+		start_compared(start, query, &made.withheld);
 	else if (mlc_loading)
 		mlc_miss_start(start, query);
 	else
@@ -381,6 +423,8 @@ mlc_results_before_run(QueryDesc *query, ScanDirection direction)
 {
 	if (!mlc_hit_is_serving(query))
 		note_run();
+	if (mlc_shadowing)
+		mlc_shadow_before_run(query, direction);
 	return mlc_loading && mlc_miss_before_run(query, direction);
 }
 
@@ -394,6 +438,7 @@ mlc_results_utility(const Node *statement, bool top_level)
 
 	note_run();
 	mlc_miss_interrupt();
+	mlc_shadow_interrupt();
 	if (IsA(statement, VariableSetStmt) && set->kind == VAR_SET_MULTI && strcmp(set->name, "TRANSACTION SNAPSHOT") == 0 &&
 		!MLC_FAULT_SKIP("results-imported"))
 		mlc_entry_snapshot_tick = 0;

@@ -18,6 +18,7 @@
 #include "results/mode.h"
 #include "results/reasons.h"
 #include "results/shapes.h"
+#include "results/verify.h"
 #include "results/writes.h"
 #include "rule/spi.h"
 #include "shm/queries.h"
@@ -31,6 +32,7 @@ PG_FUNCTION_INFO_V1(mlc_sql_cache_results);
 PG_FUNCTION_INFO_V1(mlc_stat_get_misses);
 PG_FUNCTION_INFO_V1(mlc_stat_get_results);
 PG_FUNCTION_INFO_V1(mlc_stat_get_result_totals);
+PG_FUNCTION_INFO_V1(mlc_stat_get_result_verify);
 
 /* SQL for an argument that is an array of a reg type, by numbers, which need no search path. */
 static const char *
@@ -166,6 +168,23 @@ mlc_stat_get_result_totals(PG_FUNCTION_ARGS)
 	values[0] = BoolGetDatum(mlc_config_apply() && mlc_mode_generation() != 0 && mlc_l1_size > 0);
 	values[1 + MLC_SHAPE_COUNTERS] = Float8GetDatum((double) mlc_shapes_totals(MyDatabaseId, counts) / 1e6);
 	put_counts(values + 1, counts);
+	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
+	return (Datum) 0;
+}
+
+/* mlcache.stat_get_result_verify() */
+Datum
+mlc_stat_get_result_verify(PG_FUNCTION_ARGS)
+{
+	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
+	Datum		values[MLC_VERIFY_COUNTERS];
+	bool		nulls[MLC_VERIFY_COUNTERS] = {false};
+
+	InitMaterializedSRF(fcinfo, 0);
+	mlc_segment_require();
+	for (int i = 0; i < MLC_VERIFY_FORGONE; i++)
+		values[i] = Int64GetDatum((int64) mlc_verify_counted(i));
+	values[MLC_VERIFY_FORGONE] = Float8GetDatum((double) mlc_verify_counted(MLC_VERIFY_FORGONE) / 1e6);
 	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 	return (Datum) 0;
 }

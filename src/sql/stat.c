@@ -36,6 +36,7 @@
 #include "redis/server.h"
 #include "results/config.h"
 #include "results/shapes.h"
+#include "results/verify.h"
 #include "rule/watched.h"
 #include "session/refusal.h"
 #include "shm/directory.h"
@@ -341,6 +342,7 @@ mlc_reset_stats(PG_FUNCTION_ARGS)
 	mlc_stats_reset();
 	mlc_queries_reset();
 	mlc_shapes_reset();
+	mlc_verify_reset();
 	mlc_directory_reset_stat();
 	mlc_l1_reset_stat();
 	mlc_consistency_reset();

@@ -1,6 +1,7 @@
 # A history of the result cache (test/history/results.py) on a primary, a standby and
 # a cascading standby, which are killed and promoted.  Every cached read lies between
 # the plain reads before and after it.  Without a safeguard, some read does not.
+# Under mlcache.result_verify = 1 no read is wrong, and only a missing safeguard raises an alarm.
 #
 # MLC_HISTORY_SEED chooses other changes and reads.
 use strict;
@@ -108,6 +109,31 @@ if (MlcTest::LONG)
 		note $output =~ /(AssertionError: .*)/;
 	}
 	set_fault('');
+}
+
+sub has_alarm { return scalar grep { $_->safe_psql('postgres', 'SELECT mismatches FROM mlcache.stat_result_verify') } $primary, $standby }
+
+$_->append_conf('postgresql.conf', 'mlcache.result_verify = 1') for $primary, $standby;
+for my $safeguard ('counts', MlcTest::LONG ? qw(count-in snapshot own-writes prepared catch-up) : ())
+{
+	set_fault("results-$safeguard=skip");
+	start_history($primary, $safeguard eq 'catch-up' ? $standby : ());
+	ok(MlcWait::comes_true('an alarm', \&has_alarm), "without results-$safeguard, a dry run raises an alarm");
+	ok(!has_ended(), '... and no read is wrong') or diag $output;
+	$driver->kill_kill;
+}
+set_fault('');
+start_history($primary, $standby);
+let_hit('in a dry run', $primary, $standby);
+$driver->finish;
+like($output, qr/\A\d+ reads were right$/, 'every read of the dry run is right');
+for my $node ($primary, $standby)
+{
+	note $node->safe_psql('postgres', 'TABLE mlcache.stat_result_verify');
+	is($node->safe_psql('postgres', 'SELECT matches > runs / 2, mismatches FROM mlcache.stat_result_verify'),
+		't|0', 'the ' . $node->name . ' has compared most, without an alarm');
+	$node->append_conf('postgresql.conf', 'mlcache.result_verify = 0');
+	$node->restart;
 }
 
 start_history($primary, $standby, $cascade);

@@ -44,6 +44,12 @@ for (1 .. 4)
 }
 cmp_ok($kept, '>', $reads / 10, 'rechecks have kept many');
 
+sql('ALTER DATABASE postgres SET mlcache.result_verify = 1');
+like(history($reads / 2), qr/\A\d+ reads were right$/, 'every read of a dry run is right');
+note sql('TABLE mlcache.stat_result_verify');
+is(sql('SELECT matches > 0, mismatches FROM mlcache.stat_result_verify'), 't|0', 'and it raises no alarm');
+sql('ALTER DATABASE postgres RESET mlcache.result_verify');
+
 for my $safeguard (MlcTest::LONG ? qw(old-row arms correlated ties combined nullable once under-way snapshot gap required omitted) : ())
 {
 	like(history(200_000, "recheck-$safeguard"), qr/AssertionError: wrong read/, "without recheck-$safeguard, a read is wrong");

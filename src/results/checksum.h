@@ -1,0 +1,35 @@
+/*-------------------------------------------------------------------------
+ *
+ * results/checksum.h
+ *	  A checksum of rows that does not depend on their order.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_RESULTS_CHECKSUM_H
+#define MLC_RESULTS_CHECKSUM_H
+
+#include "postgres.h"
+
+#include "results/tuples.h"
+
+/* Zeroed, it is that of no rows. */
+typedef struct MlcChecksum
+{
+	uint64		rows;
+	uint64		sum;
+} MlcChecksum;
+
+static inline bool
+mlc_checksum_equal(MlcChecksum a, MlcChecksum b)
+{
+	return a.rows == b.rows && a.sum == b.sum;
+}
+
+/* Adds a row.  These two allocate in the current context. */
+extern void mlc_checksum_add(MlcChecksum *checksum, TupleTableSlot *slot);
+extern MlcChecksum mlc_checksum_of_tuples(const MlcTuples *tuples, TupleDesc desc);
+
+/* Of a JSON array as mlc_query_run() writes it. */
+extern MlcChecksum mlc_checksum_of_json(const char *array, Size len);
+
+#endif							/* MLC_RESULTS_CHECKSUM_H */
