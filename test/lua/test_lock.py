@@ -94,6 +94,15 @@ class Lock(LibraryTest):
         self.unlock("b", "o2")
         self.assertEqual(self.fcall("mlc_locked", [], "db"), [])
 
+    def test_holders_outlive_the_memory_of_the_library(self):
+        self.lock("b", "o2")
+        self.lock("a:1", "o1", "X", 1)
+        self.load(self.r)       # as after a restart or a promotion
+        until(lambda: self.fcall("mlc_lock_sweep", [], "db") and not self.r.keys("mlc:*:db|a*"))
+        self.assertEqual(self.fcall("mlc_locked", [], "db"), ["b"])
+        self.unlock("b", "o2")
+        self.assertEqual(self.r.keys("mlc:*:db|*"), [])
+
     def test_lost(self):
         self.lock("a", "o1")
         self.assertEqual(self.renew("a", "o1"), 1)

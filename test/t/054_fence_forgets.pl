@@ -78,6 +78,13 @@ my $own = $session->ask("SELECT mlcache.lock_acquire('session', '1 h');");
 
 for my $round ('first', 'second')
 {
+	if ($round eq 'second')
+	{
+		# No lock is renewed after this restart.
+		$t->redis->command('SAVE');
+		$t->redis->kill9;
+		$t->redis->start;
+	}
 	churn($round);
 	like(check($_, $late{$_}), qr/mlcache fencing/, "$round: a late holder of $_ is refused") for sort keys %late;
 	like(check('above:held', $late{above}), qr/mlcache fencing/, "$round: also for a rival above a name that is held");

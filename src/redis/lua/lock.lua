@@ -14,8 +14,13 @@
 -- each other's way: one may take over before its predecessor's release is in.
 -- serial tells such a late release from one of the present holder.
 --
--- These hashes never expire, since what can expire can be evicted.  Memory has the
--- deadline of each holder, by which those that have died are removed.
+-- The empty path lies above all names, so its hash lists every holder:
+--
+--	 mlc:intent:<ns>|		  "name|owner" -> deadline
+--
+-- It is saved and replicated with the locks, so a restarted or promoted Redis
+-- still knows which names are held.  These hashes never expire, since what can
+-- expire can be evicted.  Dead holders are found in that list and removed.
 --
 -- In a Redis Cluster the namespace is a hash tag ("{db5}"), so that all of it
 -- is in one slot; a key that is given only says which ("mlc:lock:{db5}").
@@ -27,8 +32,8 @@
 -- close a cycle is refused: so there never is one.
 -- ======================================================================
 
--- By namespace: the deadlines by "name|owner", and when they were last gone through.
-local held = {deadlines = {}, swept = {}}
+-- By namespace: the time of the last sweep, and the pause until the next one.
+local held = {swept = {}}
 
 do
 
@@ -109,42 +114,39 @@ function held.persist(key)
 end
 
 function held.note(ns, name, owner, deadline)
-	held.deadlines[ns] = held.deadlines[ns] or {}
-	held.deadlines[ns][name .. '|' .. owner] = deadline
+	redis.call('HSET', intent_key(ns, ''), name .. '|' .. owner, deadline)
 end
 
--- In a cluster the keys may have left this node.
-function held.remove(ns, name, owner)
-	redis.pcall('HDEL', lock_key(ns, name), owner)
+-- call is redis.call or redis.pcall.
+function held.remove(call, ns, name, owner)
+	local field = name .. '|' .. owner
+	call('HDEL', lock_key(ns, name), owner)
 	for _, path in ipairs(paths_above(name)) do
-		redis.pcall('HDEL', intent_key(ns, path), name .. '|' .. owner)
+		call('HDEL', intent_key(ns, path), field)
 	end
+	call('HDEL', intent_key(ns, ''), field)
 end
 
--- Removes holders whose time is over, once a second unless there are many.
+-- Removes holders whose time is over.  They block nobody, so the sweeps get rarer
+-- as the list gets longer.  In a cluster the keys may be on another node.
 function held.sweep(ns, now)
-	if math.abs(now - (held.swept[ns] or 0)) < 1000 then
+	local last = held.swept[ns]
+	if last and math.abs(now - last.at) < last.pause then
 		return
 	end
-	local deadlines, left = held.deadlines[ns] or {}, MAX_KEYS
-	for field, deadline in pairs(deadlines) do
-		if deadline <= now then
-			local name, owner = match(field, '^(.*)|([^|]*)$')
-			local text = redis.pcall('HGET', lock_key(ns, name), owner)
-			local holder = type(text) == 'string' and parse_holder(text)
-
-			-- Another master may have renewed it while this one was a replica.
-			deadlines[field] = holder and holder.deadline > now and holder.deadline or nil
-			if not deadlines[field] then
-				held.remove(ns, name, owner)
-			end
-			left = left - 1
-			if left == 0 then
-				return
-			end
+	local list = redis.pcall('HGETALL', intent_key(ns, ''))
+	local removed, most = 0, math.max(MAX_KEYS, #list / 20)
+	for i = 1, #list, 2 do
+		local name, owner = match(list[i], '^(.*)|([^|]*)$')
+		if name and (tonumber(list[i + 1]) or 0) <= now then
+			held.remove(redis.pcall, ns, name, owner)
+			removed = removed + 1
+		end
+		if removed >= most then
+			return			-- the next call goes on
 		end
 	end
-	held.swept[ns] = now
+	held.swept[ns] = {at = now, pause = math.max(1000, #list / 4)}
 end
 
 -- Adds to list those in a hash of holders who are in the way of mode.
@@ -412,11 +414,7 @@ local function mlc_unlock(keys, args)
 	if not holder then
 		return 0
 	end
-	redis.call('HDEL', lock_key(ns, name), owner)
-	for _, path in ipairs(paths_above(name)) do
-		redis.call('HDEL', intent_key(ns, path), name .. '|' .. owner)
-	end
-	held.note(ns, name, owner, nil)
+	held.remove(redis.call, ns, name, owner)
 	return 1
 end
 
@@ -498,13 +496,16 @@ function held.tidy(keys, args)
 	return redis.status_reply('OK')
 end
 
--- 0 keys; ns -> the names that have been taken or renewed on this process, and are held.
+-- 0 keys; ns -> the names that are held.
 function held.names(keys, args)
 	need_keys(keys, 0, 0)
 	need_args(args, 1, 1)
 	local now, names = now_ms(), {}
-	for field, deadline in pairs(held.deadlines[args[1]] or {}) do
-		names[#names + 1] = deadline > now and match(field, '^(.*)|') or nil
+	local list = redis.call('HGETALL', intent_key(need_name('namespace', args[1]), ''))
+	for i = 1, #list, 2 do
+		if (tonumber(list[i + 1]) or 0) > now then
+			names[#names + 1] = match(list[i], '^(.*)|')
+		end
 	end
 	return names
 end
