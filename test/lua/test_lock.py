@@ -216,6 +216,33 @@ class Lock(LibraryTest):
         self.assertEqual(self.lock("a", "o3", "S"), "ok")
         self.assertEqual(self.r.hlen("mlc:waits:db"), 2)
 
+    def test_a_free_lock_reads_no_waiters(self):
+        for owner in "holder", "w1", "w2":
+            self.lock("a:busy", owner, "X", 60000, 60000)
+        calls = self.r.pipeline().config_resetstat()
+        for i in range(100):
+            calls.execute_command("FCALL", "mlc_lock", 0, "db", f"a:{i}", "o", "XS"[i % 2], 60000, 0)
+        self.assertEqual(calls.execute()[1:], [[b"ok"]] * 100)
+        self.assertLess(self.r.info("commandstats")["cmdstat_hgetall"]["calls"], 50)
+
+    def test_a_new_waiter_counts_at_once(self):
+        for path in "a", "b", "c":
+            self.assertEqual(self.lock(path + ":1", "o1", "S"), "ok")
+            self.assertEqual(self.lock(path + ":1", "w" + path, "X", 60000, 60000), "busy")
+            self.assertEqual(self.lock(path, "o2", "S"), "busy")
+
+    def test_waiters_outlive_the_memory_of_the_library(self):
+        self.lock("a:1", "o1")
+        self.assertEqual(self.lock("a", "w", "X", 60000, 60000), "busy")
+        self.load(self.r)
+        self.assertEqual(self.lock("a:2", "o2"), "busy")
+
+    def test_a_free_lock_ends_the_wait_of_its_owner(self):
+        self.lock("a", "o1")
+        self.assertEqual(self.lock("a", "o2", "X", 60000, 60000), "busy")
+        self.assertEqual(self.lock("b", "o2"), "ok")
+        self.assertEqual(self.lock("b", "o1", "X", 60000, 60000), "busy")
+
     def test_arguments(self):
         for bad in ("", ":a", "a:", "a::b", "a{b}", "a\nb", "x" * 256):
             self.refuses("MLCARG", "mlc_lock", [], "db", bad, "o", "X", 1000, 0)

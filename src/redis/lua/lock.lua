@@ -32,8 +32,9 @@
 -- close a cycle is refused: so there never is one.
 -- ======================================================================
 
--- By namespace: the time of the last sweep, and the pause until the next one.
-local held = {swept = {}}
+-- By namespace.  swept: the time of the last sweep, and the pause until the next one.
+-- awaited: see held.is_awaited().
+local held = {swept = {}, awaited = {}}
 
 do
 
@@ -177,17 +178,19 @@ local function blockers(ns, name, mode, owner, inside, now)
 	return list
 end
 
--- Does nobody hold name, or a path above or below it, nor anybody wait?  One
--- command tells most callers all there is to know.
-local function nobody_near(ns, name, above, key, waits)
-	if #above == 0 then
-		return redis.call('EXISTS', key, intent_key(ns, name), waits) == 0
-	end
+-- -> does anybody hold name, or a path above or below it?  Does anybody wait for any
+-- lock?  One command tells most callers all there is to know.
+local function look_around(ns, name, above, key, waits)
 	local keys = {key, intent_key(ns, name), waits}
 	for _, path in ipairs(above) do
 		keys[#keys + 1] = lock_key(ns, path)
 	end
-	return redis.call('EXISTS', unpack(keys)) == 0
+	local found = redis.call('EXISTS', unpack(keys))
+	if found == 0 then
+		return false, false
+	end
+	local graphs = redis.call('EXISTS', waits)
+	return found > graphs, graphs > 0
 end
 
 -- ---------- the wait-for graph ----------
@@ -206,6 +209,36 @@ local function read_waits(ns, now)
 		end
 	end
 	return waits
+end
+
+-- Enters a name into a set of awaited ones.  "a:" stands for any name below "a".
+function held.await(names, name)
+	names[name] = true
+	for _, path in ipairs(paths_above(name)) do
+		names[path .. ':'] = true
+	end
+end
+
+-- Might a waiter go before this request?  Memory has the names that are waited for,
+-- so that other requests need not read all waiters.  It is rebuilt from the graph when
+-- it is a second old, which drops ended waits and finds those of an earlier master.
+function held.is_awaited(ns, name, mode, above, now)
+	local awaited = held.awaited[ns]
+	if not awaited or math.abs(now - awaited.at) >= 1000 then
+		awaited = {at = now, names = {}}
+		for _, wait in pairs(read_waits(ns, now)) do
+			held.await(awaited.names, wait.name)
+		end
+		held.awaited[ns] = awaited
+	end
+	for _, path in ipairs(above) do
+		if awaited.names[path] then
+			return true
+		end
+	end
+
+	-- An exclusive request yields only to waiters for a path above it.
+	return mode == 'S' and (awaited.names[name] or awaited.names[name .. ':'])
 end
 
 -- Would two requests stand in each other's way, on any path of theirs?
@@ -330,6 +363,9 @@ local function enter_wait(ns, name, owner, mode, kind, wait, now)
 	redis.call('HSET', key, owner,
 		format('%s|%.0f|%.0f|%s %.0f|%s', mode, now + wait, since, kind, now, name))
 	keep_until(key, now + wait, now)
+	if held.awaited[ns] then
+		held.await(held.awaited[ns].names, name)
+	end
 	if known then
 		return nil			-- whoever came after has looked
 	end
@@ -358,9 +394,10 @@ local function mlc_lock(keys, args)
 	held.sweep(ns, now)
 
 	local above, key, waits = paths_above(name), lock_key(ns, name), 'mlc:waits:' .. ns
-	local untouched = nobody_near(ns, name, above, key, waits)
-	local list = untouched and {} or blockers(ns, name, mode, owner, inside, now)
-	if #list == 0 and not untouched and must_yield(ns, name, mode, owner, now) then
+	local has_holders, has_waiters = look_around(ns, name, above, key, waits)
+	local list = has_holders and blockers(ns, name, mode, owner, inside, now) or {}
+	if #list == 0 and has_waiters and held.is_awaited(ns, name, mode, above, now) and
+		must_yield(ns, name, mode, owner, now) then
 		list[1] = {deadline = now + 20}		-- nobody knows for how long: ask again soon
 	end
 	if #list > 0 then
@@ -388,8 +425,10 @@ local function mlc_lock(keys, args)
 	end
 	redis.call('HSET', key, owner, holder_text(mode, deadline, serial, side))
 	held.note(ns, name, owner, deadline)
-	if not untouched then
+	if has_holders then
 		held.persist(key)
+	end
+	if has_waiters then
 		redis.call('HDEL', waits, owner)
 	end
 	return {'ok'}
