@@ -189,7 +189,7 @@ mlc_audit_rule(MlcAudit *audit, MlcRule *rule)
 		MlcLink    *server = lfirst(lc);
 		ListCell   *node;
 
-		foreach(node, mlc_remote_nodes(server))
+		foreach(node, mlc_remote_nodes(server, audit->timeout))
 			audit_node(audit, rule, server, lfirst(node), &l1_seen);
 	}
 	walk_l1(audit, rule, &l1_seen);

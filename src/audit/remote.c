@@ -24,11 +24,10 @@
 
 #include "audit/remote.h"
 #include "base/fault.h"
+#include "base/process.h"
 #include "foreign/foreign.h"
 #include "miscadmin.h"
-#include "pgstat.h"
 #include "session/standing.h"
-#include "storage/latch.h"
 #include "utils/timestamp.h"
 
 #define KEYS_A_CALL 128			/* of one MGET; in a cluster, one */
@@ -176,27 +175,15 @@ ask_nonce(MlcRemote *remote, char *nonce, size_t size)
 	return nonce[0] != '\0';
 }
 
-void
-mlc_remote_open(MlcRemote *remote, MlcLink *link, int patience)
+/* Sleeps until the next try to connect.  False: the time is up. */
+static bool
+pause_until(TimestampTz end)
 {
-	memset(remote, 0, sizeof(*remote));
-	remote->link = link;
-	remote->serverid = link->serverid;
-	remote->server = GetForeignServer(link->serverid)->servername;
-	if (!mlc_link_open(link) || !mlc_link_drain(link))
-	{
-		int			sqlstate = mlc_conn_sqlstate(link->conn);
-		char	   *reason = pstrdup(mlc_conn_error(link->conn));
-
-		mlc_link_fail(link);
-		fail(remote, sqlstate, reason);
-	}
-	mlc_link_good(link);
-	if (mlc_standing_holder(link) == MLC_HELD_BY_OTHER)
-		fail(remote, ERRCODE_OBJECT_IN_USE, "Its namespace belongs to another database.");
-	if (patience > 0)
-		(void) ask_nonce(remote, remote->nonce, sizeof(remote->nonce));
-	remote->patience = patience;
+	CHECK_FOR_INTERRUPTS();
+	if (GetCurrentTimestamp() >= end)
+		return false;
+	mlc_process_nap(LOOK_AGAIN);
+	return true;
 }
 
 /* Is it back, and armed? */
@@ -236,25 +223,50 @@ reconnect(MlcRemote *remote)
 	remote->outages++;
 	while (!is_back(remote))
 	{
-		CHECK_FOR_INTERRUPTS();
-		if (GetCurrentTimestamp() >= end)
+		if (!pause_until(end))
 			fail(remote, sqlstate, reason);
-		(void) WaitLatch(MyLatch,
-						 WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH,
-						 LOOK_AGAIN, PG_WAIT_EXTENSION);
-		ResetLatch(MyLatch);
 	}
 	for (int i = 0; i < remote->nasked; i++)
 		append(remote, &remote->asked[i]);
 }
 
-List *
-mlc_remote_nodes(MlcLink *server)
+/* Connects, and notes which process it is.  False: the server does not answer. */
+static bool
+greet(MlcRemote *remote)
 {
-	List	   *nodes = list_make1(server);
+	if (!mlc_link_open(remote->link) || !mlc_link_drain(remote->link))
+		return false;
+	if (remote->patience > 0)
+		(void) ask_nonce(remote, remote->nonce, sizeof(remote->nonce));
+	return mlc_conn_is_open(remote->link->conn);
+}
 
-	if (mlc_link_is_cluster(server))
+void
+mlc_remote_open(MlcRemote *remote, MlcLink *link, int patience)
+{
+	memset(remote, 0, sizeof(*remote));
+	remote->link = link;
+	remote->serverid = link->serverid;
+	remote->server = GetForeignServer(link->serverid)->servername;
+	remote->patience = patience;
+	if (!greet(remote))
+		reconnect(remote);
+	mlc_link_good(link);
+	if (mlc_standing_holder(link) == MLC_HELD_BY_OTHER)
+		fail(remote, ERRCODE_OBJECT_IN_USE, "Its namespace belongs to another database.");
+}
+
+List *
+mlc_remote_nodes(MlcLink *server, int patience)
+{
+	TimestampTz end = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), patience);
+	List	   *nodes;
+
+	if (!mlc_link_is_cluster(server))
+		return list_make1(server);
+	do
 		nodes = mlc_link_nodes(server);
+	while (nodes == NIL && pause_until(end));
 	if (nodes == NIL)
 		ereport(ERROR,
 				(errcode(ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION),

@@ -65,7 +65,7 @@ typedef struct MlcRemotePage
  * Redis cannot be reached, is lost, or answers what it should not; everything
  * is allocated in the current context.
  *
- * patience: for how many ms a server that is lost later on is waited for, each
+ * patience: for how many ms a server that does not answer is waited for, each
  * time.  Once it serves again what was not answered is asked again, in the
  * order in which it was; a scan begins again where the process is another one.
  */
@@ -73,9 +73,9 @@ extern void mlc_remote_open(MlcRemote *remote, MlcLink *link, int patience);
 
 /*
  * A server itself, or the masters of a cluster.  ERROR 08001 where no node
- * tells.
+ * tells within patience ms.
  */
-extern List *mlc_remote_nodes(MlcLink *server);
+extern List *mlc_remote_nodes(MlcLink *server, int patience);
 
 /* The number of keys in its database. */
 extern int64 mlc_remote_size(MlcRemote *remote);

@@ -139,10 +139,14 @@ settle(MlcAudit *audit, MlcRemote *remote, const MlcSampledCall *sample, const C
 static bool
 audit_sample(MlcAudit *audit, const MlcSampledCall *sample)
 {
-	MlcLink    *link = mlc_free_link(sample->key, strlen(sample->key));
+	MlcLink    *link = mlc_link_default();
 	Comparison	first = {0};
 	MlcRemote	remote;
 
+	/* Wait until a cluster tells its masters. */
+	if (link != NULL)
+		(void) mlc_remote_nodes(link, audit->timeout);
+	link = mlc_free_link(sample->key, strlen(sample->key));
 	if (link == NULL)
 		return false;
 	mlc_remote_open(&remote, link, audit->timeout);
