@@ -47,7 +47,7 @@ check_relay(const char *function)
 	}
 	else if (mlc_mode_is_present())
 	{
-		/* Those from before the relay would count again once it has gone. */
+		/* Other sessions may still go by stamps. */
 		(void) GetTopTransactionId();
 		mlc_writes_tag(MLC_NAME_FETCHED(MyDatabaseId));
 	}

@@ -49,6 +49,22 @@ mlc_stamped_begin(void)
 	return true;
 }
 
+/*
+ * A relay's invalidations do not reach stamped entries, so those from before a relay must not
+ * be found once it has gone.  Its generation moves whenever a rule comes or goes.
+ */
+static MlcHash128
+make_key(const uint8 *digest)
+{
+	MlcRelayShared *relay = mlc_segment_my_relay();
+	MlcHash128	key;
+
+	memcpy(&key, digest, sizeof(key));
+	if (relay != NULL)
+		key.low ^= pg_atomic_read_u32(&relay->generation);
+	return key;
+}
+
 static MlcChecksum
 checksum_of(const MlcResult *result)
 {
@@ -127,11 +143,10 @@ mlc_stamped_answer(MlcResult *result, const uint8 *digest, void (*run_unrecorded
 {
 	int64		expiry = result->read.ttl > 0 ? mlc_clock_coarse_ms() + result->read.ttl : PG_INT64_MAX;
 	MlcEntryLoad load;
-	MlcHash128	key;
+	MlcHash128	key = make_key(digest);
 	MlcTick		began;
 	int64		began_ns;
 
-	memcpy(&key, digest, sizeof(key));
 	if (look(result, key, run_unrecorded == NULL))
 		return;
 	began = mlc_stamps_now();

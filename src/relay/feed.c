@@ -96,6 +96,8 @@ outgrow(MlcRelayRule *rule)
 		pg_atomic_fetch_add_u64(&stat->purges, 1);
 	mlc_edge_outgrow(rule);
 	mlc_intake_outgrow(rule);
+	if (rule->read_sets)
+		mlc_readsets_end_epoch();
 }
 
 static void
@@ -134,6 +136,8 @@ take_event(const MlcEvent *event, const MlcRule *rule)
 	if ((is_outgrown(rule) && event->op != MLC_OP_TRUNCATE) || is_lost(event))
 		return;
 	mlc_edge_hear(event, rule);
+	if (event->op == MLC_OP_PATTERN)
+		mlc_readsets_hear_pattern(event->key);
 	if (mlc_rule_is_source(rule))
 		mlc_round_note(event, rule);
 	if (mlc_intake_add(event, rule))

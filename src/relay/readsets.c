@@ -198,17 +198,33 @@ send_removal(const MlcReadRemoval *removal, StringInfo outer, MlcTakeEvent take)
 		send_key(&page_rule, MLC_PAGE_PREFIX ":", strlen(MLC_PAGE_PREFIX ":"), removal, take);
 }
 
-/*
- * Clients keep previous values, which have no read sets, under an epoch that they
- * store in the key of all zeros.  Removing it keeps those from outliving a REVOKE.
- */
+/* Skips the filter for purged rules.  A batch that is full goes out with the next event. */
 static void
-send_end_of_epoch(MlcTakeEvent take)
+take_despite_purge(const MlcEvent *event, const MlcRule *rule)
+{
+	(void) mlc_intake_add(event, rule);
+}
+
+/*
+ * Clients keep previous values, which have no read sets, under an epoch that they store in
+ * the key of all zeros.  That key has no guard, so no pattern finds it and no floor hides it.
+ */
+void
+mlc_readsets_end_epoch(void)
 {
 	const MlcReadRemoval epoch = {0};
 
 	foreach_ptr(MlcRule, rule, rules)
-		send_key(rule, rule->key, (int) strcspn(rule->key, "{"), &epoch, take);
+		send_key(rule, rule->key, (int) strcspn(rule->key, "{"), &epoch, take_despite_purge);
+}
+
+void
+mlc_readsets_hear_pattern(const char *glob)
+{
+	size_t		literal = strcspn(glob, "*?[\\");
+
+	if (followed && strncmp(glob, MLC_READ_PREFIX, Min(literal, strlen(MLC_READ_PREFIX))) == 0)
+		mlc_readsets_end_epoch();
 }
 
 /* A NULL key means all of them.  The rule may be gone, and has been purged then. */
@@ -259,6 +275,7 @@ send_purge(MlcTakeEvent take)
 
 		take(&event, rule);
 	}
+	mlc_readsets_end_epoch();
 	send_key(&page_rule, MLC_PAGE_PREFIX, strlen(MLC_PAGE_PREFIX), NULL, take);
 }
 
@@ -392,7 +409,7 @@ mlc_readsets_hear(const char *message, Size len, TransactionId xid, MlcTakeEvent
 
 		altering = lappend_oid(altering, xid);
 		MemoryContextSwitchTo(old);
-		send_end_of_epoch(take);
+		mlc_readsets_end_epoch();
 	}
 
 	/*

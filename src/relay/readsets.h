@@ -30,6 +30,12 @@ extern void mlc_readsets_catch_up(XLogRecPtr lowest);
 /* Takes a message of the transaction that is being decoded.  Its secret has been checked. */
 extern void mlc_readsets_hear(const char *message, Size len, TransactionId xid, MlcTakeEvent take);
 
+/* That transaction ends the stale values of memoized functions.  Call it after any purge. */
+extern void mlc_readsets_end_epoch(void);
+
+/* That transaction invalidates a pattern, which may match the keys of read sets. */
+extern void mlc_readsets_hear_pattern(const char *glob);
+
 /* Between transactions, when all that was decoded is visible. */
 extern void mlc_readsets_advance(void);
 
