@@ -163,6 +163,8 @@ check_node(MlcServer *server, const MlcRedisOptions *options, List *templates)
 	 */
 	ereport(WARNING,
 			(errcode(ERRCODE_OBJECT_IN_USE),
+			 OidIsValid(claim.sibling) ?
+			 errmsg("Redis server \"%s\" shares its namespace with another server", server->name) :
 			 errmsg("Redis server \"%s\" is used by another database", server->name),
 			 errdetail("%s Meanwhile this database caches nothing there, and reads its rows.", claim.detail),
 			 errhint("%s", claim.advice)));

@@ -48,6 +48,12 @@ static const MlcTroubleKind taken = {
 	.lifetime = 60
 };
 
+static const MlcTroubleKind used_twice = {
+	.name = "namespace used by two servers",
+	.critical = true,
+	.lifetime = 60
+};
+
 const MlcTroubleKind mlc_tenure_uncleared = {.name = "old Redis not cleared",.lifetime = 60};
 
 /* Of MlcRelayRule.  The rulebook also has rules that are gone. */
@@ -115,6 +121,35 @@ is_evicted(MlcClaimVerdict *verdict)
 		strcmp(((MlcClaim *) linitial(verdict->rivals))->holder, mlc_claim_holder()) == 0;
 }
 
+static void
+refuse(MlcTarget *target, const MlcClaimVerdict *verdict)
+{
+	const char *name = target->server->name;
+	bool		by_sibling = OidIsValid(verdict->sibling);
+
+	if (mlc_trouble_report(MyDatabaseId, by_sibling ? &used_twice : &taken, name, verdict->detail,
+						   verdict->advice))
+		ereport(WARNING,
+				(errcode(ERRCODE_OBJECT_IN_USE),
+				 by_sibling ?
+				 errmsg("mlcache: server \"%s\" shares its namespace with another server", name) :
+				 errmsg("mlcache: server \"%s\" is used by another database", name),
+				 errdetail("%s", verdict->detail),
+				 errhint("%s", verdict->advice)));
+	target->tenure->refused = true;
+	target->tenure->is_copy = verdict->is_copy;
+	target->tenure->same_keys_as = verdict->same_keyspace ? verdict->sibling : InvalidOid;
+	mlc_target_put_off(target, ASK_AGAIN, verdict->detail);
+}
+
+/* Takes back what refuse() has reported of a server, or with NULL of all. */
+static void
+clear_findings(const char *server)
+{
+	mlc_trouble_clear(MyDatabaseId, &taken, server);
+	mlc_trouble_clear(MyDatabaseId, &used_twice, server);
+}
+
 /* What we held there is given up, since a new rule would read a rival's entries. */
 static void
 stand_back(MlcTarget *target, MlcClaimVerdict *verdict)
@@ -129,16 +164,42 @@ stand_back(MlcTarget *target, MlcClaimVerdict *verdict)
 	}
 	if (verdict->is_copy)
 		mlc_visit_record(target->server, MLC_VISIT_REFUSED, GetWALInsertionTimeLine());
-	if (mlc_trouble_report(MyDatabaseId, &taken, target->server->name, verdict->detail,
-						   verdict->advice))
-		ereport(WARNING,
-				(errcode(ERRCODE_OBJECT_IN_USE),
-				 errmsg("mlcache: server \"%s\" is used by another database", target->server->name),
-				 errdetail("%s", verdict->detail),
-				 errhint("%s", verdict->advice)));
-	target->tenure->refused = true;
-	target->tenure->is_copy = verdict->is_copy;
-	mlc_target_put_off(target, ASK_AGAIN, verdict->detail);
+	refuse(target, verdict);
+}
+
+/*
+ * Readers of a refused server that has the target's namespace and keyspace find it armed.
+ * Returns such a server if a rule goes only there, since nobody invalidates that rule's keys.
+ */
+static const MlcServer *
+find_unfed_sibling(const MlcTarget *target)
+{
+	foreach_ptr(MlcTarget, other, mlc_targets)
+	{
+		if (other->tenure->same_keys_as != target->server->serverid)
+			continue;
+		foreach_ptr(MlcRelayRule, rule, present)
+		{
+			if (mlc_rulebook_names(rule, other->server->name) &&
+				!mlc_rulebook_names(rule, target->server->name))
+				return other->server;
+		}
+	}
+	return NULL;
+}
+
+/* The target keeps its claim, or the two servers would take turns. */
+static void
+disarm_for_sibling(MlcTarget *target, const MlcServer *sibling)
+{
+	const char *ns = target->server->ns;
+	MlcClaimVerdict verdict = {.is_copy = true,.sibling = sibling->serverid};
+
+	verdict.detail = psprintf("Server \"%s\" has other rules for the namespace \"%s\" in this Redis.",
+							  sibling->name, ns);
+	verdict.advice = mlc_claim_namespace_fix(sibling);
+	if (mlc_target_call(target, mlc_call_suspend(ns, mlc_claim_holder(), NULL, false)))
+		refuse(target, &verdict);
 }
 
 static MlcCall *
@@ -166,8 +227,9 @@ end_refusal(MlcTarget *target)
 
 	if (refusal)
 		mlc_visit_remove(refusal);
-	mlc_trouble_clear(MyDatabaseId, &taken, target->server->name);
+	clear_findings(target->server->name);
 	target->tenure->refused = target->tenure->is_copy = false;
+	target->tenure->same_keys_as = InvalidOid;
 }
 
 /* An old url of the Redis just claimed leaves nothing to clear, and may be dead. */
@@ -199,7 +261,13 @@ mlc_tenure_claim(MlcTarget *target)
 	MlcTenure  *tenure = target->tenure;
 	MlcVisit   *visit = mlc_visit_find(target->server, MLC_VISIT_USED);
 	List	   *templates = templates_of(target, &tenure->templates);
+	const MlcServer *unfed = find_unfed_sibling(target);
 
+	if (unfed != NULL)
+	{
+		disarm_for_sibling(target, unfed);
+		return false;
+	}
 	tenure->loads = loads;
 	tenure->visit = visit ? visit->id : pg_prng_uint64(&pg_global_prng_state);
 	for (int attempt = 0; attempt < ATTEMPTS; attempt++)
@@ -273,7 +341,11 @@ mlc_tenure_is_outdated(MlcTarget *target)
 {
 	uint64		hash;
 
-	if (!mlc_target_is_reached(target) || target->tenure->loads == loads)
+	if (!mlc_target_is_reached(target))
+		return false;
+	if (find_unfed_sibling(target) != NULL)
+		return true;
+	if (target->tenure->loads == loads)
 		return false;
 	(void) templates_of(target, &hash);
 	if (hash != target->tenure->templates)
@@ -301,7 +373,7 @@ mlc_tenure_stolen(MlcTarget *target)
 void
 mlc_tenure_close(MlcTarget *target)
 {
-	mlc_trouble_clear(MyDatabaseId, &taken, target->server->name);
+	clear_findings(target->server->name);
 	if (!mlc_target_is_live(target))
 		return;
 
@@ -352,7 +424,7 @@ mlc_tenure_retire(void)
 {
 	ListCell   *lc;
 
-	mlc_trouble_clear(MyDatabaseId, &taken, NULL);
+	clear_findings(NULL);
 	foreach(lc, mlc_visit_list(MyDatabaseId))
 	{
 		MlcVisit   *visit = lfirst(lc);

@@ -14,6 +14,9 @@
  * later timeline of the same system may overlap with the holder for a minute and
  * still succeed it, since an old primary is often stopped after the promotion.
  *
+ * A Redis process arms a namespace once for all its numbered databases.  So of two
+ * servers of one database that meet there, the second is refused like a copy.
+ *
  * Redis' side is in lua/tenure.lua, the relay's in deliver/tenure.c.
  *
  * Locks: none.
@@ -28,6 +31,7 @@
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "base/clock.h"
+#include "base/list.h"
 #include "common/hashfn.h"
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
@@ -123,6 +127,7 @@ read_claim(MlcReply **fields)
 	claim->heard = fields[6]->integer;
 	for (size_t i = 0; i < fields[7]->nelements; i++)
 		claim->templates = lappend(claim->templates, fields[7]->elements[i]->str);
+	claim->visit = fields[8]->str;
 	return claim;
 }
 
@@ -142,7 +147,7 @@ mlc_claim_list(MlcConn *conn, const MlcServer *server, char **error)
 	claims->born = reply->elements[2]->integer;
 	for (size_t i = 3; i < reply->nelements; i++)
 	{
-		if (!mlc_call_fits(reply->elements[i], "[ssssssiS"))
+		if (!mlc_call_fits(reply->elements[i], "[ssssssiSs"))
 			return NULL;
 		claims->all = lappend(claims->all, read_claim(reply->elements[i]->elements));
 	}
@@ -313,6 +318,53 @@ history_tells(const MlcClaim *rival, const MlcServer *server, int64 now)
 		 now - rival->heard > (GetCurrentTimestamp() - PgStartTime) / 1000);
 }
 
+/* The other server of this database that has made the claim and still leads there, or NULL. */
+static MlcServer *
+find_sibling(const MlcClaim *claim, const MlcServer *server)
+{
+	if (!shares(claim, 0, HOLDER_LEN) || strcmp(claim->ns, server->ns) != 0)
+		return NULL;
+	foreach_ptr(MlcVisit, visit, mlc_visit_list(MyDatabaseId))
+	{
+		MlcServer  *sibling;
+
+		if (visit->state != MLC_VISIT_USED || visit->serverid == server->serverid)
+			continue;
+		if (strcmp(mlc_claim_visit(visit->id), claim->visit) != 0)
+			continue;
+
+		/* A session may see DDL that the relay has not yet recorded. */
+		if (IsTransactionState())
+			sibling = mlc_server_find(visit->serverid);
+		else
+			sibling = mlc_visit_server(visit);
+		if (sibling != NULL && sibling->place == visit->place)
+			return sibling;
+	}
+	return NULL;
+}
+
+char *
+mlc_claim_namespace_fix(const MlcServer *server)
+{
+	return psprintf("ALTER SERVER %s OPTIONS (%s namespace '...');", quote_identifier(server->name),
+					mlc_server_option(server->settings, "namespace") ? "SET" : "ADD");
+}
+
+static MlcClaimVerdict
+yield_to_sibling(MlcClaim *claim, const MlcServer *server, const MlcServer *sibling)
+{
+	MlcClaimVerdict verdict = {.outcome = MLC_CLAIM_TAKEN,.is_copy = true};
+
+	verdict.rivals = list_make1(claim);
+	verdict.sibling = sibling->serverid;
+	verdict.same_keyspace = claim->database == server->options.database;
+	verdict.detail = psprintf("The namespace \"%s\" in this Redis belongs to server \"%s\".",
+							  server->ns, sibling->name);
+	verdict.advice = mlc_claim_namespace_fix(server);
+	return verdict;
+}
+
 MlcClaimVerdict
 mlc_claim_judge(const MlcClaims *claims, const MlcServer *server, List *templates,
 				MlcClaimWatch *watch)
@@ -334,7 +386,13 @@ mlc_claim_judge(const MlcClaims *claims, const MlcServer *server, List *template
 		MlcClaimOutcome outcome;
 
 		if (detail == NULL)
+		{
+			MlcServer  *sibling = find_sibling(rival, server);
+
+			if (sibling != NULL)
+				return yield_to_sibling(rival, server, sibling);
 			continue;
+		}
 		outcome = judge_rival(rival, claims->now, watch->since, was_copy);
 		verdict.outcome = Max(verdict.outcome, outcome);
 		verdict.rivals = lappend(verdict.rivals, rival);

@@ -28,6 +28,7 @@ typedef struct MlcClaim
 	char	   *heir;			/* who has evicted the holder; "": nobody */
 	int64		heard;			/* when it last spoke, by the clock of Redis */
 	List	   *templates;
+	char	   *visit;			/* "": it was not made on this process */
 } MlcClaim;
 
 /* What one Redis said at one moment. */
@@ -59,6 +60,8 @@ typedef struct MlcClaimVerdict
 	List	   *rivals;			/* of MlcClaim: all that are in the way */
 	bool		forget;			/* FREE: what is cached may be a rival's */
 	bool		is_copy;		/* TAKEN: and we are not its successor */
+	Oid			sibling;		/* TAKEN: by this server of our own database, */
+	bool		same_keyspace;	/* in the same numbered database of Redis */
 	char	   *detail;			/* TAKEN: by whom */
 	char	   *advice;			/* TAKEN: what to type */
 } MlcClaimVerdict;
@@ -94,6 +97,9 @@ extern const char *mlc_claim_overlap(const MlcClaim *claim, const char *template
  * this one nor a physical copy of it?  Needs no transaction.
  */
 extern bool mlc_claim_stranger(const MlcClaims *claims, const MlcServer *server, List *templates);
+
+/* The command that gives a server a namespace of its own, as a hint. */
+extern char *mlc_claim_namespace_fix(const MlcServer *server);
 
 /* May this database use the server's namespace and the templates' keys? */
 extern MlcClaimVerdict mlc_claim_judge(const MlcClaims *claims,

@@ -49,7 +49,7 @@ do
 
 	-- 0 keys; ns, db -> {serial, now, born, claim...}: the claim to ns and all
 	-- others in the numbered database db, each as {ns, holder, label, db,
-	-- timeline, heir or '', heard, {template...}}.
+	-- timeline, heir or '', heard, {template...}, visit or ''}.
 	local function mlc_claims(keys, args)
 		need_keys(keys, 0, 0)
 		need_args(args, 2, 2)
@@ -57,7 +57,7 @@ do
 		local list = {serial, now_ms(), born}
 		local function add(ns, claim)
 			list[#list + 1] = {ns, claim.holder, claim.label, claim.db, claim.timeline,
-				claim.heir or '', claim.heard, claim.templates}
+				claim.heir or '', claim.heard, claim.templates, claim.visit or ''}
 		end
 		if own then
 			add(args[1], own)
