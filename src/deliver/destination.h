@@ -62,6 +62,14 @@ typedef struct MlcDestinationKind
 	bool		(*recall_state) (MlcTarget *target);
 } MlcDestinationKind;
 
+/* Up to which time commits are applied.  It is measured by one sample at a time. */
+typedef struct MlcFreshness
+{
+	TimestampTz fresh_at;		/* 0: unknown */
+	TimestampTz sampled_at;		/* what was visible then ends before */
+	XLogRecPtr	sample_lsn;		/* this; invalid: a new sample is due */
+} MlcFreshness;
+
 struct MlcDestination
 {
 	const MlcDestinationKind *kind;
@@ -74,6 +82,7 @@ struct MlcDestination
 	uint64		moves;			/* how often keys were seen to change targets */
 	MemoryContext login;		/* of login.c; NULL: it has not changed */
 	struct MlcVoids *voids;		/* of void.c */
+	MlcFreshness freshness;		/* of relay/readers.c */
 };
 
 extern List *mlc_destinations;

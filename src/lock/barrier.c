@@ -5,8 +5,8 @@
  *
  * A holder may read over any connection, to PostgreSQL or to Redis, and neither can tell
  * that reader from others.  So whoever takes a lock waits a moment for the relay.  If the relay
- * is late, the taker raises a barrier in shared memory and in each Redis: a position in WAL
- * that a cache must have applied before it answers anybody.
+ * is late, the taker raises a barrier in shared memory and in each late Redis: a position
+ * in WAL that a cache must have applied before it answers anybody.
  *
  * A table of positions, by the hash of a name, keeps that rare.  It says up to where the sessions
  * that held a lock may have committed, and where a free key or tag was last written.  A collision only
@@ -60,14 +60,23 @@ place_of(int kind, const char *name, size_t len)
 	return (hash_bytes((const unsigned char *) name, (int) len) + murmurhash32(MyDatabaseId) + kind) % MLC_LOCK_POSITIONS;
 }
 
-/* The later of lsn and the name's position.  The table knows nothing of commits before a restart. */
+/* Shared memory knows nothing of the commits before a restart.  They end before this. */
+static XLogRecPtr
+unseen_commits(MlcRelayShared *relay)
+{
+	XLogRecPtr	start = relay ? pg_atomic_read_u64(&relay->start_lsn) : InvalidXLogRecPtr;
+
+	return start != InvalidXLogRecPtr ? start : PG_UINT64_MAX;
+}
+
+/* The later of lsn and the name's position. */
 static XLogRecPtr
 later_of(XLogRecPtr lsn, int kind, const char *name, size_t len)
 {
-	MlcRelayShared *relay = mlc_segment_my_relay();
+	XLogRecPtr	unseen = unseen_commits(mlc_segment_my_relay());
 	XLogRecPtr	position = pg_atomic_read_u64(&mlc_lock_shared->positions[place_of(kind, name, len)]);
 
-	return relay && relay->recovered ? Max(lsn, position) : PG_UINT64_MAX;
+	return Max(Max(lsn, position), unseen);
 }
 
 static bool
@@ -76,25 +85,27 @@ has_caches(void)
 	return mlc_match_any_rule() || mlc_watched_any();
 }
 
-static XLogRecPtr
-unless_passed(XLogRecPtr lsn)
+static bool
+has_passed(Oid serverid, XLogRecPtr lsn)
 {
-	MlcRelayShared *relay = mlc_segment_my_relay();
-	bool		passed = relay && pg_atomic_read_u64(&relay->passed_lsn) >= lsn;
+	return lsn == InvalidXLogRecPtr || mlc_delivery_has_passed(mlc_segment_my_relay(), serverid, lsn);
+}
 
-	pg_read_barrier();
-	return passed ? InvalidXLogRecPtr : lsn;
+static bool
+free_keys_have_passed(XLogRecPtr lsn)
+{
+	return has_passed(mlc_link_default_server(), lsn);
 }
 
 static XLogRecPtr
 last_commit(XLogRecPtr limit)
 {
 	MlcRelayShared *relay = mlc_segment_my_relay();
-	XLogRecPtr	end;
+	XLogRecPtr	end = unseen_commits(relay);
 
 	/* Every commit raises want_lsn before it returns or releases a lock. */
-	if (relay && relay->wanted && relay->recovered)
-		end = pg_atomic_read_u64(&relay->want_lsn);
+	if (relay && relay->wanted && end != PG_UINT64_MAX)
+		end = Max(end, pg_atomic_read_u64(&relay->want_lsn));
 	else if (has_caches())
 	{
 		end = mlc_wal_insert_end();
@@ -110,7 +121,9 @@ last_commit(XLogRecPtr limit)
 XLogRecPtr
 mlc_barrier_undelivered(XLogRecPtr limit)
 {
-	return unless_passed(last_commit(limit));
+	XLogRecPtr	lsn = last_commit(limit);
+
+	return free_keys_have_passed(lsn) ? InvalidXLogRecPtr : lsn;
 }
 
 /* ---- locks ---- */
@@ -144,8 +157,13 @@ tell_servers(XLogRecPtr lsn)
 
 	foreach_ptr(MlcLink, server, mlc_link_all(0, NULL))
 	{
+		if (has_passed(server->serverid, lsn))
+			continue;
 		foreach_ptr(MlcLink, link, mlc_link_is_cluster(server) ? mlc_link_nodes(server) : list_make1(server))
+		{
+			mlc_link_expect_silence(link);
 			(void) mlc_link_call(link, &mlc_call_barrier(link->ns, mlc_claim_holder(), version)->cmd);
+		}
 	}
 }
 
@@ -159,7 +177,7 @@ mlc_barrier_acquire(const char *name)
 	if (name == NULL)
 		pg_atomic_write_u64(&keeper->program_at, mlc_clock_ms());
 	lsn = last_commit(name == NULL || pg_atomic_read_u64(&keeper->program_at) != 0 ? PG_UINT64_MAX : last_release(name));
-	if (unless_passed(lsn) == InvalidXLogRecPtr || MLC_FAULT_SKIP("lock-barrier"))
+	if (has_passed(MLC_ALL_SERVERS, lsn) || MLC_FAULT_SKIP("lock-barrier"))
 		return lsn;
 	if (relay && lsn > pg_atomic_read_u64(&keeper->barrier) && mlc_delivery_await(relay, lsn, MOMENT) == MLC_DELIVERED)
 		return lsn;
@@ -182,12 +200,12 @@ find_keeper(void)
 }
 
 XLogRecPtr
-mlc_barrier_pending(void)
+mlc_barrier_pending(Oid serverid)
 {
 	MlcKeeper  *keeper = find_keeper();
-	XLogRecPtr	lsn = keeper ? unless_passed(pg_atomic_read_u64(&keeper->barrier)) : InvalidXLogRecPtr;
+	XLogRecPtr	lsn = keeper ? pg_atomic_read_u64(&keeper->barrier) : InvalidXLogRecPtr;
 
-	return lsn != InvalidXLogRecPtr && has_caches() ? lsn : InvalidXLogRecPtr;
+	return !has_passed(serverid, lsn) && has_caches() ? lsn : InvalidXLogRecPtr;
 }
 
 bool
@@ -240,7 +258,7 @@ mlc_barrier_end(XLogRecPtr lsn, bool by_holder)
 bool
 mlc_barrier_key_is_delivered(const char *key, uint32 keylen)
 {
-	return unless_passed(later_of(later_of(InvalidXLogRecPtr, OF_KEY, "", 0), OF_KEY, key, keylen)) == InvalidXLogRecPtr;
+	return free_keys_have_passed(later_of(later_of(InvalidXLogRecPtr, OF_KEY, "", 0), OF_KEY, key, keylen));
 }
 
 /* Only decoding tells which commits concern a rule, so any may. */
@@ -270,7 +288,7 @@ mlc_barrier_guards_key(const char *key, uint32 keylen)
 {
 	List	   *held;
 
-	return mlc_barrier_pending() != InvalidXLogRecPtr &&
-		unless_passed(pg_atomic_read_u64(&mlc_lock_shared->by_holders[place_of(OF_KEY, key, keylen)])) != InvalidXLogRecPtr &&
+	return mlc_barrier_pending(mlc_link_default_server()) != InvalidXLogRecPtr &&
+		!free_keys_have_passed(pg_atomic_read_u64(&mlc_lock_shared->by_holders[place_of(OF_KEY, key, keylen)])) &&
 		mlc_remote_names(&held) && held != NIL;
 }

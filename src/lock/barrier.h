@@ -26,13 +26,13 @@ extern XLogRecPtr mlc_barrier_acquire(const char *name);
 /* The commits so far may be those of this lock's holder.  Callable at commit. */
 extern void mlc_barrier_release(const char *name);
 
-/* The barrier, or InvalidXLogRecPtr if every cache has passed it.  Ask before looking into one. */
-extern XLogRecPtr mlc_barrier_pending(void);
+/* The barrier, or InvalidXLogRecPtr if the server has passed it.  Ask before reading there. */
+extern XLogRecPtr mlc_barrier_pending(Oid serverid);
 
 /* Has a program taken a lock in the last ms?  A stale copy of that age may be from before it. */
 extern bool mlc_barrier_program_within(int64 ms);
 
-/* The end of the last commit, but at most limit.  InvalidXLogRecPtr if every cache has passed that. */
+/* The end of the last commit, but at most limit.  InvalidXLogRecPtr if free keys are past that. */
 extern XLogRecPtr mlc_barrier_undelivered(XLogRecPtr limit);
 
 /* This transaction writes the free key.  NULL: it may remove any. */

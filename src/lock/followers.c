@@ -46,6 +46,7 @@ await_server(MlcLink *link, int64 until, MlcLockCell *cell)
 {
 	int64		time = 0;
 
+	mlc_link_expect_silence(link);
 	for (int pause = 1; mlc_clock_ms() <= until; pause = Min(2 * pause, POLL_MAX))
 	{
 		MlcReply   *reply = mlc_link_open(link) ? mlc_link_call(link, &mlc_call_lagging(link->ns, time)->cmd) : NULL;

@@ -52,6 +52,7 @@
 #include "rule/match.h"
 #include "rule/succession.h"
 #include "rule/watched.h"
+#include "shm/delivery.h"
 #include "shm/stats.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
@@ -132,12 +133,13 @@ read_free(MlcRead *read, bool l1, MlcBound *bound)
 {
 	XLogRecPtr	owed;
 	bool		current = false;
+	bool		was_met = bound && bound->met;
 
 	if (mlc_read_is_recorded())
 		mlc_recording_refuse(MLC_WHY_FREE_KEY);
 	if (mlc_free_pending(read->key, read->keylen, &read->value))
 		return;
-	if (!mlc_read_young_enough(bound) || mlc_disabled_rule(MLC_RULE_FREE))
+	if (!mlc_read_young_enough(bound, mlc_link_default_server()) || mlc_disabled_rule(MLC_RULE_FREE))
 		return;
 	owed = mlc_read_owed(bound);
 	if (owed != InvalidXLogRecPtr && mlc_barrier_key_is_delivered(read->key, read->keylen))
@@ -154,6 +156,10 @@ read_free(MlcRead *read, bool l1, MlcBound *bound)
 		read->source = MLC_FROM_L2;
 	else
 		read->lo = no_version;
+
+	/* The caller's other keys may be on a server that is further behind. */
+	if (bound)
+		bound->met = was_met;
 }
 
 /* May the caller see this line of L1? */
@@ -333,12 +339,42 @@ show_pending(MlcRead *reads, MlcPending *pending, int n)
 	} while (mlc_rewrite_missed(&watch));
 }
 
+/* The server whose lag matters: the one that has all these keys, or else MLC_ALL_SERVERS. */
+static Oid
+server_of_reads(const MlcRead *reads, int n, const MlcBound *bound)
+{
+	MlcRelayShared *relay = mlc_segment_my_relay();
+	Oid			common = MLC_ALL_SERVERS;
+
+	/* Spare a hit in L1 the search for its rule, unless the answer may help. */
+	if (likely(relay == NULL || relay->nservers == 0))
+		return MLC_ALL_SERVERS;
+	if (bound == NULL && mlc_barrier_pending(MLC_ALL_SERVERS) == InvalidXLogRecPtr)
+		return MLC_ALL_SERVERS;
+	for (int i = 0; i < n; i++)
+	{
+		MlcRule    *rule;
+		Oid			serverid;
+
+		if (reads[i].key == NULL)
+			continue;
+		rule = mlc_match_key(reads[i].key, reads[i].keylen);
+		serverid = rule ? mlc_link_rule_server(rule) : mlc_link_default_server();
+		if (!OidIsValid(serverid) || (common != MLC_ALL_SERVERS && common != serverid))
+			return MLC_ALL_SERVERS;
+		common = serverid;
+	}
+	return common;
+}
+
 void
 mlc_get_many(MlcRead *reads, int n, MlcBound *bound)
 {
 	bool		row = mlc_read_bypasses() || mlc_read_is_locked();
-	bool		cached = !mlc_disabled_refresh() && !row && mlc_read_young_enough(bound);
-	XLogRecPtr	barrier = mlc_barrier_pending();
+	bool		disabled = mlc_disabled_refresh();
+	Oid			serverid = server_of_reads(reads, n, bound);
+	bool		cached = !disabled && !row && mlc_read_young_enough(bound, serverid);
+	XLogRecPtr	barrier = mlc_barrier_pending(serverid);
 	bool		all_done = true;
 	uint64		start = mlc_stats_sample();
 	uint64		rules_seen = mlc_rule_changes;
@@ -346,7 +382,7 @@ mlc_get_many(MlcRead *reads, int n, MlcBound *bound)
 
 	if (unlikely(mlc_merge_tables() != NIL))
 		pending = ask_pending(reads, n);
-	mlc_read_check_bound(bound);
+	mlc_read_check_bound(bound, serverid);
 	for (int i = 0; i < n; i++)
 	{
 		if (n > 1 && cached && i % EXPECT == 0)

@@ -53,7 +53,7 @@ mlc_read_is_locked(void)
 XLogRecPtr
 mlc_read_owed(MlcBound *bound)
 {
-	XLogRecPtr	barrier = mlc_barrier_pending();
+	XLogRecPtr	barrier = mlc_barrier_pending(mlc_link_default_server());
 	XLogRecPtr	lsn = InvalidXLogRecPtr;
 
 	if (bound && bound->has_version && !bound->met && !RecoveryInProgress())
@@ -82,7 +82,8 @@ mlc_read_await(const char *key, uint32 keylen, XLogRecPtr owed, MlcBound *bound)
 
 	if (unmet ? bound->awaited : !is_for_holder(key, keylen))
 		return;
-	delivered = relay && mlc_delivery_await(relay, owed, mlc_synchronous_apply_timeout) == MLC_DELIVERED;
+	delivered = relay && mlc_delivery_await_server(relay, mlc_link_default_server(), owed,
+												   mlc_synchronous_apply_timeout) == MLC_DELIVERED;
 	CHECK_FOR_INTERRUPTS();
 	if (!delivered && is_for_holder(key, keylen))
 		ereport(ERROR,
@@ -92,7 +93,7 @@ mlc_read_await(const char *key, uint32 keylen, XLogRecPtr owed, MlcBound *bound)
 				 errhint("Try again, or SELECT * FROM mlcache.health();")));
 	if (unmet)
 	{
-		bound->awaited = true;
+		bound->awaited = !delivered;
 		bound->met = delivered;
 	}
 }
@@ -111,9 +112,10 @@ mlc_read_raise_bound(const MlcBound *bound, XLogRecPtr lsn)
 }
 
 bool
-mlc_read_young_enough(const MlcBound *bound)
+mlc_read_young_enough(const MlcBound *bound, Oid serverid)
 {
 	MlcRelayShared *relay;
+	TimestampTz now;
 	TimestampTz fresh_at;
 	double		lag;			/* ms */
 	int			wait;
@@ -129,10 +131,18 @@ mlc_read_young_enough(const MlcBound *bound)
 	relay = mlc_segment_my_relay();
 	if (relay == NULL)
 		return false;
+	now = GetCurrentTimestamp();
 	fresh_at = (TimestampTz) pg_atomic_read_u64(&relay->fresh_at);
+	if (TimestampDifferenceExceeds(fresh_at, now, (int) Min(bound->age, INT_MAX)))
+	{
+		/* It may be another server that is behind. */
+		MlcServerProgress own = mlc_delivery_progress(relay, serverid);
+
+		fresh_at = Max(fresh_at, own.fresh_at);
+	}
 	if (fresh_at == 0)
 		return false;
-	lag = (GetCurrentTimestamp() - fresh_at) / 1000.0;
+	lag = (now - fresh_at) / 1000.0;
 	if (lag <= bound->age && bound->age > 0)
 		return true;
 
@@ -149,16 +159,17 @@ mlc_read_young_enough(const MlcBound *bound)
 								 * for */
 	else
 		wait = lag <= MLC_RELAY_IDLE + MOMENT ? MOMENT : 0;
-	return mlc_delivery_await(relay, pg_atomic_read_u64(&relay->want_lsn), wait) == MLC_DELIVERED;
+	return mlc_delivery_await_server(relay, serverid, pg_atomic_read_u64(&relay->want_lsn),
+									 wait) == MLC_DELIVERED;
 }
 
 /*
- * Has the relay applied the bound's version everywhere?  Then any hit from now
+ * Has the relay applied the bound's version there?  Then any hit from now
  * on will do: asked before the first look, since what was looked up before may
  * have gone meanwhile.
  */
 static bool
-is_applied(MlcVersion version)
+is_applied(MlcVersion version, Oid serverid)
 {
 	MlcRelayShared *relay = mlc_segment_my_relay();
 	MlcVersion	safe;
@@ -166,6 +177,8 @@ is_applied(MlcVersion version)
 	if (relay == NULL || RecoveryInProgress())
 		return false;
 	safe.lsn = pg_atomic_read_u64(&relay->safe_lsn);
+	if (safe.lsn < version.lsn && version.tli == GetWALInsertionTimeLine())
+		safe.lsn = mlc_delivery_progress(relay, serverid).passed_lsn;
 	safe.tli = GetWALInsertionTimeLine();
 	pg_read_barrier();
 	return safe.lsn != InvalidXLogRecPtr &&
@@ -188,7 +201,7 @@ mlc_read_end_of_wal(void)
 }
 
 void
-mlc_read_check_bound(MlcBound *bound)
+mlc_read_check_bound(MlcBound *bound, Oid serverid)
 {
 	char		text[MLC_VERSION_LEN + 1];
 
@@ -196,7 +209,7 @@ mlc_read_check_bound(MlcBound *bound)
 		return;
 	if (mlc_read_new_enough(bound, mlc_read_end_of_wal()))
 	{
-		bound->met = is_applied(bound->version);
+		bound->met = is_applied(bound->version, serverid);
 		bound->awaited = false;
 		return;
 	}

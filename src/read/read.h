@@ -30,8 +30,8 @@ typedef struct MlcBound
 {
 	bool		has_version;
 	MlcVersion	version;
-	bool		met;			/* by whatever is found from now on */
-	bool		awaited;		/* the relay has been waited for */
+	bool		met;			/* by whatever its server gives from now on */
+	bool		awaited;		/* the relay has been waited for in vain */
 	bool		has_age;
 	int64		age;			/* ms */
 } MlcBound;
@@ -84,7 +84,7 @@ extern bool mlc_read_bypasses(void);
 /* Does the session hold a lock?  Then it must see all that has been committed. */
 extern bool mlc_read_is_locked(void);
 
-/* The position that a lock or the bound's version demands, or InvalidXLogRecPtr if it is delivered. */
+/* What a lock or the bound's version demands of a free key; InvalidXLogRecPtr if it is delivered. */
 extern XLogRecPtr mlc_read_owed(MlcBound *bound);
 
 /*
@@ -96,11 +96,11 @@ extern void mlc_read_await(const char *key, uint32 keylen, XLogRecPtr owed, MlcB
 /* A bound that demands this one's version, if any, and lsn. */
 extern const MlcBound *mlc_read_raise_bound(const MlcBound *bound, XLogRecPtr lsn);
 
-/* Is everything older than the bound's age applied?  May wait a moment for that. */
-extern bool mlc_read_young_enough(const MlcBound *bound);
+/* Has the server all that is older than the bound's age?  May wait a moment for that. */
+extern bool mlc_read_young_enough(const MlcBound *bound, Oid serverid);
 
 /* Before the first look: raises 22023 for a version that is yet to come, and sets "met". */
-extern void mlc_read_check_bound(MlcBound *bound);
+extern void mlc_read_check_bound(MlcBound *bound, Oid serverid);
 
 /* Does content that is no older than version meet the bound? */
 static inline bool

@@ -140,13 +140,13 @@ mlc_recorded_query(const MlcQueryCall *call, MlcBound *bound)
 		.start = mlc_stats_sample(),
 		.read.ttl = call->ttl,
 		.params = call->params,
-		.skips_l1 = !mlc_delivery_is_vouched(),
 		.bound = bound,
 		.rule = RULE_RECORDED,
 		.why = mlc_result_bypass_reason()
 	};
 
-	mlc_read_check_bound(bound);
+	result.skips_l1 = !mlc_delivery_is_vouched(mlc_link_default_server());
+	mlc_read_check_bound(bound, mlc_link_default_server());
 
 	/*
 	 * A stamped entry has no version, but on the primary it meets every

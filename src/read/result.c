@@ -48,7 +48,7 @@ mlc_result_bypass_reason(void)
 		return mlc_reason(MLC_WHY_NESTED);
 	if (mlc_read_is_locked())
 		return mlc_reason(MLC_WHY_HOLDS_LOCK);
-	if (mlc_barrier_pending() != InvalidXLogRecPtr)
+	if (mlc_barrier_pending(mlc_link_default_server()) != InvalidXLogRecPtr)
 		return mlc_reason(MLC_WHY_BARRIER);
 	if (IsolationUsesXactSnapshot())
 		return mlc_reason(MLC_WHY_CALL_KEEPS_SNAPSHOT);
@@ -73,7 +73,7 @@ find_link(MlcResult *result)
 		return mlc_reason(MLC_WHY_NO_MASTER);
 	if (link != NULL && !mlc_trust_may_hold(link->serverid, uses))
 		return mlc_reason(MLC_WHY_UNTRUSTED_SERVER);
-	if (!mlc_read_young_enough(result->bound))
+	if (!mlc_read_young_enough(result->bound, mlc_link_default_server()))
 		return mlc_reason(MLC_WHY_BEHIND_MAX_AGE);
 	result->read.link = link;
 	result->looked = true;

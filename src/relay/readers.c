@@ -7,12 +7,14 @@
  */
 #include "postgres.h"
 
+#include "access/xlog.h"
 #include "base/atomic.h"
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "base/wal.h"
 #include "decode/intake.h"
+#include "deliver/destination.h"
 #include "deliver/frontier.h"
 #include "deliver/pipeline.h"
 #include "deliver/tenure.h"
@@ -24,9 +26,7 @@
 static bool l1_serves = false;
 static bool has_evicted = false;	/* keys are closed that belong to no batch */
 static XLogRecPtr closed_up_to = InvalidXLogRecPtr; /* L1 has had all before */
-static TimestampTz age_at;		/* what was visible then lies before age_lsn */
-static XLogRecPtr age_lsn = InvalidXLogRecPtr;	/* invalid: no sample is
-												 * waited for */
+static MlcFreshness freshness;	/* of all servers together */
 
 void
 mlc_readers_close(MlcBatch *batch)
@@ -131,7 +131,10 @@ mlc_readers_forget(void)
 	pg_atomic_write_u64(&mlc_relay->fresh_at, 0);
 	pg_atomic_write_u64(&mlc_relay->caught_up_at, mlc_clock_ms());
 	show_live(PG_UINT64_MAX, true);
-	age_lsn = InvalidXLogRecPtr;
+	memset(&freshness, 0, sizeof(freshness));
+	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
+	mlc_relay->nservers = 0;
+	LWLockRelease(mlc_shared->lock);
 }
 
 /* L1 may have copied from any server, so it is no more current than the last of them. */
@@ -147,15 +150,84 @@ mlc_readers_vouch(int64 time)
 	pg_atomic_write_u64(&mlc_relay->vouched_at, time);
 }
 
+static void
+take_sample(MlcFreshness *age)
+{
+	if (age->sample_lsn != InvalidXLogRecPtr)
+		return;
+	age->sampled_at = GetCurrentTimestamp();
+
+	/* what is visible by now has its commit record before this */
+	age->sample_lsn = mlc_wal_insert_end();
+}
+
+/* Ends the sample if it is applied, and returns the time up to which all commits are. */
+static TimestampTz
+check_sample(MlcFreshness *age, XLogRecPtr applied)
+{
+	if (age->sample_lsn != InvalidXLogRecPtr && applied >= age->sample_lsn)
+	{
+		age->fresh_at = age->sampled_at;
+		age->sample_lsn = InvalidXLogRecPtr;
+	}
+	return age->fresh_at;
+}
+
+/* A server that is alone needs no progress of its own. */
+static List *
+several_destinations(void)
+{
+	return list_length(mlc_destinations) > 1 ? mlc_destinations : NIL;
+}
+
 void
 mlc_readers_sample_age(void)
 {
-	if (age_lsn != InvalidXLogRecPtr)
-		return;
-	age_at = GetCurrentTimestamp();
+	take_sample(&freshness);
+	foreach_ptr(MlcDestination, destination, several_destinations())
+		take_sample(&destination->freshness);
+	if (pg_atomic_read_u64(&mlc_relay->start_lsn) == InvalidXLogRecPtr)
+	{
+		XLogFlush(freshness.sample_lsn);
+		pg_atomic_write_u64(&mlc_relay->start_lsn, freshness.sample_lsn);
+	}
+}
 
-	/* what is visible by now has its commit record before this */
-	age_lsn = mlc_wal_insert_end();
+/* False if the server, or one of its masters, is away. */
+static bool
+measure_progress(MlcDestination *destination, MlcServerProgress *progress)
+{
+	Assert(destination->targets != NIL);
+	progress->serverid = destination->server->serverid;
+	progress->passed_lsn = mlc_intake_position().lsn;
+	progress->vouched_at = PG_INT64_MAX;
+	foreach_ptr(MlcTarget, target, destination->targets)
+	{
+		if (!mlc_target_is_live(target))
+			return false;
+		progress->passed_lsn = Min(progress->passed_lsn, target->frontier->applied.lsn);
+		progress->vouched_at = Min(progress->vouched_at, target->frontier->current_at);
+	}
+	progress->fresh_at = check_sample(&destination->freshness, progress->passed_lsn);
+	return true;
+}
+
+/* Lets the readers of one server go on while another is away. */
+static void
+show_each_server(void)
+{
+	int			count = 0;
+
+	if (several_destinations() == NIL)
+		return;
+	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
+	foreach_ptr(MlcDestination, destination, mlc_destinations)
+	{
+		if (measure_progress(destination, &mlc_relay->servers[count]))
+			count++;
+	}
+	mlc_relay->nservers = count;
+	LWLockRelease(mlc_shared->lock);
 }
 
 /*
@@ -187,13 +259,7 @@ show_safe(void)
 	if (away)
 		return;
 	mlc_atomic_raise(&mlc_relay->passed_lsn, lowest);
-	if (age_lsn != InvalidXLogRecPtr && lowest >= age_lsn)
-	{
-		pg_atomic_write_u64(&mlc_relay->fresh_at,
-							(uint64) age_at);
-		mlc_relay->recovered = true;
-		age_lsn = InvalidXLogRecPtr;
-	}
+	pg_atomic_write_u64(&mlc_relay->fresh_at, check_sample(&freshness, lowest));
 }
 
 void
@@ -231,6 +297,7 @@ mlc_readers_show_progress(void)
 	uint64		applied = pg_atomic_read_u64(&mlc_relay->applied_lsn);
 	uint64		live = pg_atomic_read_u64(&mlc_relay->live_lsn);
 
+	show_each_server();
 	show_safe();
 	show_applied();
 	if (applied != pg_atomic_read_u64(&mlc_relay->applied_lsn) || live != pg_atomic_read_u64(&mlc_relay->live_lsn))

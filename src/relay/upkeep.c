@@ -92,13 +92,33 @@ update_destination(MlcDestination *destination)
 	return same;
 }
 
+/*
+ * A line of L1 counts as no older than the server that its key is read from.  That may be
+ * another one now, or none, and then the keys of read sets lose their namespace too.
+ */
+static void
+notice_server_order(List *servers)
+{
+	static List *known = NIL;
+	MemoryContext old;
+
+	if (equal(servers, known))
+		return;
+	if (known != NIL && mlc_relay->ready)
+		mlc_readers_forget();
+	list_free(known);
+	old = MemoryContextSwitchTo(TopMemoryContext);
+	known = list_copy(servers);
+	MemoryContextSwitchTo(old);
+}
+
 static void
 load_destinations(void)
 {
 	List	   *missing = list_copy(mlc_server_all());
-	bool		had_targets = mlc_targets != NIL;
 	ListCell   *lc;
 
+	notice_server_order(missing);
 	foreach_ptr(MlcDestination, destination, list_copy(mlc_destinations))
 	{
 		if (update_destination(destination))
@@ -106,10 +126,6 @@ load_destinations(void)
 	}
 	foreach(lc, missing)
 		add_destination(lfirst_oid(lc));
-
-	/* L1 goes on alone, and the keys of read sets lose their namespace. */
-	if (had_targets && mlc_targets == NIL && mlc_relay->ready)
-		mlc_readers_forget();
 }
 
 bool

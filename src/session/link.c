@@ -32,6 +32,7 @@
 #include "rule/trust.h"
 #include "session/link.h"
 #include "session/refusal.h"
+#include "shm/delivery.h"
 #include "utils/hsearch.h"
 #include "utils/inval.h"
 #include "utils/memutils.h"
@@ -115,16 +116,16 @@ know_all(void)
 	return all_servers;
 }
 
-static Oid
-first_of_all(void)
+Oid
+mlc_link_default_server(void)
 {
 	List	   *all = know_all();
 
 	return all != NIL ? linitial_oid(all) : InvalidOid;
 }
 
-static Oid
-first_server(MlcRule *rule)
+Oid
+mlc_link_rule_server(MlcRule *rule)
 {
 	for (int i = 0; i < rule->nservers; i++)
 	{
@@ -135,7 +136,7 @@ first_server(MlcRule *rule)
 	}
 	if (rule->nservers > 0)
 		return InvalidOid;
-	return first_of_all();
+	return mlc_link_default_server();
 }
 
 static void
@@ -467,7 +468,7 @@ mlc_link_find(MlcRule *rule, const char *key, uint32 keylen)
 {
 	if (links == NULL)
 		init();
-	return mlc_link_node(find(first_server(rule)), key, keylen);
+	return mlc_link_node(find(mlc_link_rule_server(rule)), key, keylen);
 }
 
 MlcLink *
@@ -475,7 +476,7 @@ mlc_link_default(void)
 {
 	if (links == NULL)
 		init();
-	return find(first_of_all());
+	return find(mlc_link_default_server());
 }
 
 List *
@@ -581,6 +582,21 @@ bool
 mlc_link_insist(MlcLink *link)
 {
 	return open_link(link, link->unreached || link->pause <= FIRST_PAUSE);
+}
+
+void
+mlc_link_expect_silence(MlcLink *link)
+{
+	TimestampTz now = GetCurrentTimestamp();
+
+	if (now < link->wary_until || !mlc_delivery_is_unreachable(link->serverid))
+		return;
+
+	/* A call over an old connection would wait for its whole timeout. */
+	if (mlc_conn_is_open(link->conn))
+		mlc_conn_close(link->conn);
+	link->patience = FIRST_PAUSE;
+	link->wary_until = TimestampTzPlusMilliseconds(now, FIRST_PAUSE * COST_FACTOR);
 }
 
 bool

@@ -64,6 +64,10 @@ extern MlcLink *mlc_link_find(MlcRule *rule, const char *key, uint32 keylen);
 /* The first server of all, by name: what belongs to no rule asks it. */
 extern MlcLink *mlc_link_default(void);
 
+/* The servers of those two functions, or InvalidOid. */
+extern Oid	mlc_link_rule_server(MlcRule *rule);
+extern Oid	mlc_link_default_server(void);
+
 /* All servers of a rule that names these (0: all there are): of MlcLink. */
 extern List *mlc_link_all(int nservers, char **servers);
 
@@ -103,6 +107,12 @@ extern bool mlc_link_open(MlcLink *link);
  * the pause as well, unless the server takes connections and then fails.
  */
 extern bool mlc_link_insist(MlcLink *link);
+
+/*
+ * For a caller that can do without the server.  If the relay gets no connection to it,
+ * the next try waits only briefly, as after a silence that this session has met itself.
+ */
+extern void mlc_link_expect_silence(MlcLink *link);
 
 /*
  * Is there a connection, or the beginning of one, from earlier?  It may have

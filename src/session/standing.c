@@ -25,6 +25,7 @@
 #include "redis/endpoint.h"
 #include "rule/succession.h"
 #include "session/standing.h"
+#include "shm/delivery.h"
 #include "shm/grants.h"
 
 #define LOOK_AGAIN 10			/* ms */
@@ -67,14 +68,18 @@ mlc_standing_open(MlcLink *link)
 	return mlc_link_open(link) && mlc_standing_holder(link) != MLC_HELD_BY_OTHER;
 }
 
-/* The relay has had every server live, and has applied the commit that made the rule. */
+/* The relay has had the server live, and has applied the commit that made the rule. */
 static bool
 is_settled(const MlcRule *rule, Oid serverid)
 {
 	MlcRelayShared *relay = mlc_segment_my_relay();
 
-	return relay && pg_atomic_read_u64(&relay->safe_lsn) != 0 &&
-		(rule == NULL || !mlc_succession_is_pending(rule, serverid));
+	if (relay == NULL)
+		return false;
+	if (pg_atomic_read_u64(&relay->safe_lsn) == InvalidXLogRecPtr &&
+		mlc_delivery_progress(relay, serverid).passed_lsn == InvalidXLogRecPtr)
+		return false;
+	return rule == NULL || !mlc_succession_is_pending(rule, serverid);
 }
 
 bool

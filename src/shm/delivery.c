@@ -25,11 +25,65 @@
 #define LOOK_AGAIN 20			/* ms, since an interrupt does not end the
 								 * sleep */
 
+MlcServerProgress
+mlc_delivery_progress(MlcRelayShared *relay, Oid serverid)
+{
+	MlcServerProgress progress = {0};
+
+	/* Read without the lock, since an empty answer is always safe. */
+	if (serverid == MLC_ALL_SERVERS || relay->nservers == 0)
+		return progress;
+	LWLockAcquire(mlc_shared->lock, LW_SHARED);
+	for (int i = 0; i < relay->nservers; i++)
+	{
+		if (relay->servers[i].serverid == serverid)
+			progress = relay->servers[i];
+	}
+	LWLockRelease(mlc_shared->lock);
+	return progress;
+}
+
+bool
+mlc_delivery_has_passed(MlcRelayShared *relay, Oid serverid, XLogRecPtr lsn)
+{
+	if (relay == NULL)
+		return false;
+	if (pg_atomic_read_u64(&relay->passed_lsn) < lsn)
+		return mlc_delivery_progress(relay, serverid).passed_lsn >= lsn;
+	pg_read_barrier();
+	return true;
+}
+
+bool
+mlc_delivery_is_unreachable(Oid serverid)
+{
+	MlcRelayShared *relay = mlc_segment_my_relay();
+	int			targets = 0;
+	int			unreachable = 0;
+
+	if (relay == NULL || !relay->ready || pg_atomic_read_u64(&relay->away_since) == 0)
+		return false;
+	LWLockAcquire(mlc_shared->lock, LW_SHARED);
+	for (int i = 0; i < MLC_MAX_TARGETS; i++)
+	{
+		const MlcTargetStat *stat = &relay->targets[i];
+		bool		down = stat->state == MLC_TARGET_DOWN || stat->state == MLC_TARGET_GIVEN_UP;
+
+		if (stat->state == MLC_TARGET_UNUSED || stat->serverid != serverid)
+			continue;
+		targets++;
+		if (down && stat->error_kind == MLC_REDIS_NO_CONNECTION)
+			unreachable++;
+	}
+	LWLockRelease(mlc_shared->lock);
+	return targets > 0 && unreachable == targets;
+}
+
 static bool
-is_delivered(MlcRelayShared *relay, XLogRecPtr lsn)
+is_delivered(MlcRelayShared *relay, Oid serverid, XLogRecPtr lsn)
 {
 	/* A relay retires when it has emptied its servers. */
-	return pg_atomic_read_u64(&relay->passed_lsn) >= lsn || (relay->retired && !relay->wanted);
+	return mlc_delivery_has_passed(relay, serverid, lsn) || (relay->retired && !relay->wanted);
 }
 
 static bool
@@ -70,27 +124,33 @@ is_far_behind(MlcRelayShared *relay, int timeout)
 }
 
 bool
-mlc_delivery_is_vouched(void)
+mlc_delivery_is_vouched(Oid serverid)
 {
 	MlcRelayShared *relay = mlc_segment_my_relay();
+	int64		oldest;
 
-	return mlc_read_set_timeout == 0 ||
-		(relay && mlc_clock_coarse_ms() - (int64) pg_atomic_read_u64(&relay->vouched_at) < mlc_read_set_timeout);
+	if (mlc_read_set_timeout == 0)
+		return true;
+	if (relay == NULL)
+		return false;
+	oldest = mlc_clock_coarse_ms() - mlc_read_set_timeout;
+	return (int64) pg_atomic_read_u64(&relay->vouched_at) > oldest ||
+		mlc_delivery_progress(relay, serverid).vouched_at > oldest;
 }
 
 static MlcDelivery
-sleep_until_delivered(MlcRelayShared *relay, XLogRecPtr lsn, int timeout)
+sleep_until_delivered(MlcRelayShared *relay, Oid serverid, XLogRecPtr lsn, int timeout)
 {
 	TimestampTz end = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), timeout);
 
-	while (!is_delivered(relay, lsn))
+	while (!is_delivered(relay, serverid, lsn))
 	{
 		TimestampTz now = GetCurrentTimestamp();
 
 		if (QueryCancelPending || ProcDiePending)
 			return MLC_DELIVERY_INTERRUPTED;
 		if (is_hopeless(relay, lsn, now, timeout))
-			return MLC_DELIVERY_AWAY;
+			return is_delivered(relay, serverid, lsn) ? MLC_DELIVERED : MLC_DELIVERY_AWAY;
 		if (is_far_behind(relay, timeout))
 			return MLC_DELIVERY_BEHIND;
 		if (now >= end)
@@ -103,22 +163,28 @@ sleep_until_delivered(MlcRelayShared *relay, XLogRecPtr lsn, int timeout)
 }
 
 MlcDelivery
-mlc_delivery_await(MlcRelayShared *relay, XLogRecPtr lsn, int timeout)
+mlc_delivery_await_server(MlcRelayShared *relay, Oid serverid, XLogRecPtr lsn, int timeout)
 {
 	MlcDelivery result = MLC_DELIVERED;
 
-	if (!is_delivered(relay, lsn))
+	if (!is_delivered(relay, serverid, lsn))
 	{
 		HOLD_INTERRUPTS();
 		pg_atomic_fetch_add_u32(&relay->hurry, 1);
 		mlc_delivery_request(relay, lsn);
 		mlc_segment_wake(relay);
 		ConditionVariablePrepareToSleep(&relay->progress);
-		result = sleep_until_delivered(relay, lsn, timeout);
+		result = sleep_until_delivered(relay, serverid, lsn, timeout);
 		ConditionVariableCancelSleep();
 		pg_atomic_fetch_sub_u32(&relay->hurry, 1);
 		RESUME_INTERRUPTS();
 	}
 	pg_read_barrier();
 	return result;
+}
+
+MlcDelivery
+mlc_delivery_await(MlcRelayShared *relay, XLogRecPtr lsn, int timeout)
+{
+	return mlc_delivery_await_server(relay, MLC_ALL_SERVERS, lsn, timeout);
 }

@@ -33,7 +33,23 @@ extern void mlc_delivery_request(MlcRelayShared *relay, XLogRecPtr lsn);
  */
 extern MlcDelivery mlc_delivery_await(MlcRelayShared *relay, XLogRecPtr lsn, int timeout);
 
+/* In what follows, a server includes what L1 has copied from it. */
+#define MLC_ALL_SERVERS InvalidOid
+
+/* The same for the reads of one server. */
+extern MlcDelivery mlc_delivery_await_server(MlcRelayShared *relay, Oid serverid, XLogRecPtr lsn,
+											 int timeout);
+
+/* How far one of several servers has come.  All zero if it is away, or the only one. */
+extern MlcServerProgress mlc_delivery_progress(MlcRelayShared *relay, Oid serverid);
+
+/* Do guarded reads that begin now show all commits up to lsn?  relay may be NULL. */
+extern bool mlc_delivery_has_passed(MlcRelayShared *relay, Oid serverid, XLogRecPtr lsn);
+
 /* May L1 serve entries of read sets, as far as mlcache.read_set_timeout goes? */
-extern bool mlc_delivery_is_vouched(void);
+extern bool mlc_delivery_is_vouched(Oid serverid);
+
+/* Does the relay run, and get no connection to the server? */
+extern bool mlc_delivery_is_unreachable(Oid serverid);
 
 #endif							/* MLC_SHM_DELIVERY_H */

@@ -73,6 +73,15 @@ typedef struct MlcTargetStat
 	TimestampTz error_at;
 } MlcTargetStat;
 
+/* The fields of these names in MlcRelayShared, for one server and what L1 has copied from it. */
+typedef struct MlcServerProgress
+{
+	Oid			serverid;
+	XLogRecPtr	passed_lsn;
+	TimestampTz fresh_at;
+	int64		vouched_at;
+} MlcServerProgress;
+
 typedef enum MlcSleep
 {
 	MLC_SLEEP_NONE,
@@ -132,8 +141,8 @@ typedef struct MlcRelayShared
 									 * away; 0: none is */
 	pg_atomic_uint64 fresh_at;	/* relay: safe_lsn covers all commits visible
 								 * at this time; 0: unknown */
-	bool		recovered;		/* relay: passed_lsn covers the commits that
-								 * want_lsn has not seen */
+	pg_atomic_uint64 start_lsn; /* relay: the commits that want_lsn has not
+								 * seen end before this; 0: unknown */
 	pg_atomic_uint64 caught_up_at;	/* relay: mlc_clock_ms() up to which it
 									 * has sent all commits, or of its last
 									 * connect */
@@ -170,6 +179,10 @@ typedef struct MlcRelayShared
 	ConditionVariable progress; /* broadcast when applied_lsn or live_lsn
 								 * moves, or a target changes its state */
 	MlcTargetStat targets[MLC_MAX_TARGETS];
+
+	/* Of several servers, the live ones.  Relay; lock. */
+	int			nservers;
+	MlcServerProgress servers[MLC_MAX_TARGETS];
 } MlcRelayShared;
 
 /* What readers count for a rule. */
