@@ -113,20 +113,33 @@ define_alerts(void)
 							PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
 }
 
+static const struct config_generic *
+find_setting(const char *name)
+{
+	int			count;
+	struct config_generic **all = MLC_ALL_SETTINGS(&count);
+
+	for (int i = 0; i < count; i++)
+		if (strcmp(all[i]->name, name) == 0)
+			return all[i];
+	return NULL;
+}
+
+bool
+mlc_guc_is_default(const char *name)
+{
+	const struct config_generic *setting = find_setting(name);
+
+	return setting && setting->source == PGC_S_DEFAULT;
+}
+
 bool
 mlc_guc_synchronous_is_set(void)
 {
 	static const struct config_generic *setting = NULL;
 
 	if (setting == NULL)
-	{
-		int			count;
-		struct config_generic **all = MLC_ALL_SETTINGS(&count);
-
-		for (int i = 0; i < count; i++)
-			if (strcmp(all[i]->name, "mlcache.synchronous_apply") == 0)
-				setting = all[i];
-	}
+		setting = find_setting("mlcache.synchronous_apply");
 	return setting && setting->source == PGC_S_SESSION;
 }
 
@@ -219,7 +232,7 @@ mlc_guc_define(void)
 
 	DefineCustomIntVariable("mlcache.purge_threshold",
 							"How many changes of one transaction the relay delivers one by one.",
-							"Past it the rule with the most changes is purged, so that later commits need not wait.",
+							"Past it the rule with the most changes is purged, so that later commits need not wait. Unless it is set, more are delivered where a purge would cost more.",
 							&mlc_purge_threshold, 50000, 1, PG_INT32_MAX,
 							PGC_SIGHUP, 0, NULL, NULL, NULL);
 

@@ -71,6 +71,9 @@ extern void mlc_guc_define(void);
 extern bool mlc_synchronous_asked;
 extern bool mlc_guc_synchronous_is_set(void);
 
+/* Has nobody set it, not even to its default value?  Looks through all settings. */
+extern bool mlc_guc_is_default(const char *name);
+
 static inline bool
 mlc_guc_commits_wait(void)
 {

@@ -20,6 +20,7 @@
  */
 #include "postgres.h"
 
+#include "base/clock.h"
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/guc.h"
@@ -35,6 +36,8 @@
 #include "storage/procarray.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
+
+#define OVERTIME 500			/* ms of delivery past the purge threshold */
 
 static MlcVersion position;
 static MlcVersion last_cut;		/* the transaction that was last sent in parts */
@@ -56,6 +59,8 @@ static struct
 	List	   *counted;		/* MlcRelayRule that have a share in these: */
 	int64		nkeys;
 	int64		bytes;			/* that the batches hold */
+	MlcCost		cost;
+	int64		overtime_since; /* mlc_clock_ms() at the threshold, or 0 */
 	int64		largest;		/* bytes of its largest event */
 	List	   *outgrown;		/* ids of the rules that it purges for its
 								 * size */
@@ -136,7 +141,8 @@ mlc_intake_begin(const ReorderBufferTXN *txn, MlcVersion version)
 		rule->nkeys = rule->bytes = 0;
 	xact.counted = xact.outgrown = NIL;
 	MemoryContextReset(xact_context);
-	xact.nkeys = xact.bytes = xact.largest = 0;
+	xact.nkeys = xact.bytes = xact.largest = xact.overtime_since = 0;
+	memset(&xact.cost, 0, sizeof(xact.cost));
 	ntransactions++;
 	mlc_batch_add_xid(current, txn->xid);
 }
@@ -212,11 +218,34 @@ count(MlcRelayRule *rule, int64 nkeys, int64 bytes)
 	xact.largest = Max(xact.largest, bytes);
 }
 
+static bool
+has_too_many_keys(void)
+{
+	if (likely(xact.nkeys <= mlc_large_limit(list_length(xact.outgrown))))
+		return false;
+
+	/* Redis is scanned anyway, and one pass serves several purges. */
+	if (xact.outgrown != NIL)
+		return true;
+	if (!mlc_cost_favors_delivery(&xact.cost))
+		return true;
+	if (MLC_FAULT_SKIP("large-overtime"))
+		return false;
+
+	/* The estimate knows nothing of a slow Redis, filter or machine. */
+	if (xact.overtime_since == 0)
+	{
+		xact.overtime_since = mlc_clock_ms();
+		MLC_FAULT("large-past-threshold");
+	}
+	return mlc_clock_ms() - xact.overtime_since > OVERTIME;
+}
+
 /* One value may be larger than the memory for all others. */
 MlcRelayRule *
 mlc_intake_too_large(void)
 {
-	bool		by_keys = xact.nkeys > mlc_large_limit(list_length(xact.outgrown));
+	bool		by_keys = has_too_many_keys();
 	MlcRelayRule *largest = NULL;
 
 	if (likely(!by_keys && xact.bytes - xact.largest <= (int64) mlc_relay_work_mem * 1024))
@@ -265,7 +294,7 @@ weight_of(const MlcEvent *event)
 
 /* Returns whether all that the batches hold of this transaction is final. */
 static bool
-add_key(MlcRelayRule *rule, const MlcEvent *event)
+add_key(MlcRelayRule *rule, const MlcEvent *event, MlcCostKind kind)
 {
 	MlcBatch   *batch = batch_for(rule);
 	int			nevents = batch->nevents;
@@ -283,6 +312,7 @@ add_key(MlcRelayRule *rule, const MlcEvent *event)
 					  NULL, 0, xact.version);
 	add_to(batch, rule, event);
 	count(rule, (batch->nevents - nevents) * weight_of(event), (int64) batch->bytes - bytes);
+	xact.cost.changes[kind] += batch->nevents - nevents;
 	xact.must_wait |= event->op != MLC_OP_INVALIDATE || !rule->invalidate || MLC_FAULT_SKIP("relay-stream");
 	return !xact.must_wait;
 }
@@ -322,7 +352,8 @@ mlc_intake_add(const MlcEvent *event, const MlcRule *rule)
 	}
 	else if (mlc_batch_goes_last(event->op))
 		add_to(current, copy, event);
-	else if (add_key(copy, event) && (mlc_batch_is_full(current) || mlc_batch_is_full(weak)))
+	else if (add_key(copy, event, mlc_cost_kind(rule)) &&
+			 (mlc_batch_is_full(current) || mlc_batch_is_full(weak)))
 	{
 		cut_batch();
 		return true;

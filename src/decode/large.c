@@ -5,8 +5,8 @@
  *
  * PostgreSQL replays a transaction in one call at its commit record, and all later
  * commits wait for that.  So rows are counted as they are queued.  Past the limit,
- * the table with the most rows is cut off: its further rows are dropped, and the
- * plugin purges its rules at the first row that it sees of it.
+ * unless cost.c finds a purge dearer, the table with the most rows is cut off: its further
+ * rows are dropped, and the plugin purges its rules at the first row that it sees of it.
  *
  * This needs no catalogs, so it also works behind DDL.  The plugin must see a row
  * wherever one was dropped, under the rules of that moment.  So one row of each file
@@ -28,6 +28,7 @@
 #include "utils/memutils.h"
 
 #define FEW_ROWS 1000			/* that a transaction queues without a tally */
+#define MOST_EXTRA_BYTES (48 * 1024 * 1024) /* queued past the limit */
 
 typedef struct LargeTable
 {
@@ -53,6 +54,9 @@ typedef struct LargeTally
 	HTAB	   *files;
 	int64		rows;			/* of the tables that are not cut off */
 	int			ncut;
+	MlcCost		cost;
+	Size		size;			/* of its queue in memory, at the last row */
+	Size		extra_bytes;	/* by which that has grown past the limit */
 	MlcRelFile	catalog;		/* the last one that it has written to */
 } LargeTally;
 
@@ -157,6 +161,23 @@ enter_file(LargeTally *tally, MlcRelFile key)
 	return file;
 }
 
+/* Counts the record's cost.  Must a table be cut off now? */
+static bool
+is_too_large(LargeTally *tally, const MlcLargeRecord *record)
+{
+	Size		size_before = tally->size;
+
+	tally->size = record->txn->total_size;
+	tally->cost.changes[record->cost] += record->rows;
+	if (tally->rows <= mlc_large_limit(tally->ncut))
+		return false;
+
+	/* Wide rows spill to disk, and are read back even if a purge follows. */
+	if (tally->size > size_before)
+		tally->extra_bytes += tally->size - size_before;
+	return tally->extra_bytes > MOST_EXTRA_BYTES || !mlc_cost_favors_delivery(&tally->cost);
+}
+
 /* A file stays with its first table, or the plugin might not hear of a cut. */
 static LargeFile *
 count(LargeTally *tally, const MlcLargeRecord *record)
@@ -178,7 +199,7 @@ count(LargeTally *tally, const MlcLargeRecord *record)
 		return file;
 	file->table->rows += record->rows;
 	tally->rows += record->rows;
-	if (tally->rows > mlc_large_limit(tally->ncut))
+	if (is_too_large(tally, record))
 		cut_largest(tally, file->table, record->xid);
 	return file;
 }

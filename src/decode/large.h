@@ -11,12 +11,13 @@
 #include "postgres.h"
 
 #include "base/compat.h"
+#include "decode/cost.h"
 #include "replication/reorderbuffer.h"
 
 /* The most keys that a CDN of this database takes one by one; 0 without a CDN. */
 extern int	mlc_large_cdn_backlog;
 
-/* How many changes a transaction may deliver singly, once it has purged so many rules. */
+/* How many changes a transaction delivers whatever it costs, once it has purged so many rules. */
 extern int	mlc_large_limit(int purges);
 
 /* A record of WAL that is about to be queued. */
@@ -27,6 +28,7 @@ typedef struct MlcLargeRecord
 	MlcRelFile	file;
 	Oid			table;			/* files with the same one count together */
 	int			rows;
+	MlcCostKind cost;			/* of each */
 	bool		is_certain;		/* if it is queued, the plugin gets to see it */
 	const		MlcRelFile *toast;	/* where its queued chunks lie, or NULL */
 } MlcLargeRecord;

@@ -641,6 +641,25 @@ mlc_decode_shares_keys(Relation relation)
 	return false;
 }
 
+MlcCostKind
+mlc_decode_cost_kind(Relation relation)
+{
+	MlcRelationRules *rules = mlc_rule_lookup(relation);
+	MlcCostKind kind = MLC_COST_REMOVAL;
+
+	for (int i = 0; rules && i < rules->nbindings; i++)
+	{
+		MlcRule    *rule = rules->bindings[i].rule;
+
+		/* A plain tag is one event, however many rows change. */
+		if (rule->tag && rule->template->ncolumns == 0)
+			continue;
+		if (reads_rows(rule))
+			kind = Max(kind, mlc_cost_kind(rule));
+	}
+	return kind;
+}
+
 /* Is the rule purged in place of its rows?  lacks_rows: some of these were not queued. */
 static bool
 passes_over(LogicalDecodingContext *ctx, const MlcRule *rule, bool lacks_rows)

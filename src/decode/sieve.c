@@ -74,6 +74,7 @@ typedef struct SieveFile
 	SieveNeed	need;
 	Oid			root;			/* of a partition's table, or invalid */
 	bool		shares_keys;	/* many rows may have one key */
+	MlcCostKind cost;
 	TransactionId witnessed;	/* the last one whose witness was queued */
 } SieveFile;
 
@@ -170,6 +171,7 @@ need_of_relation(Oid relid, SieveFile *entry)
 
 		entry->root = ancestors != NIL ? llast_oid(ancestors) : InvalidOid;
 		entry->shares_keys = mlc_decode_shares_keys(relation);
+		entry->cost = mlc_decode_cost_kind(relation);
 	}
 	RelationClose(relation);
 	return need;
@@ -214,6 +216,7 @@ ask_catalogs(SieveFile *entry, SieveAuthor *author, ReorderBufferTXN *txn)
 
 	entry->root = InvalidOid;
 	entry->shares_keys = false;
+	entry->cost = MLC_COST_UNKNOWN;
 	entry->need = installed ? need_of_file(entry) : NEED_ROWS;
 	while (author && author->harmless && author->seen < txn->ninvalidations)
 		author->harmless = installed && is_harmless(&txn->invalidations[author->seen++]);
@@ -365,6 +368,7 @@ is_surplus(LogicalDecodingContext *ctx, MlcLargeRecord record)
 	if (record.txn == NULL || (mlc_large_cdn_backlog > 0 && (entry == NULL || entry->shares_keys)))
 		return false;
 	record.table = entry && OidIsValid(entry->root) ? entry->root : MLC_REL_FILE_NUMBER(record.file);
+	record.cost = entry ? entry->cost : MLC_COST_UNKNOWN;
 	return mlc_large_drops(&record);
 }
 

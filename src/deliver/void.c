@@ -561,21 +561,12 @@ drain(MlcDestination *destination)
 	}
 }
 
-/*
- * A server that does not tell its size counts as large.  The scans for one commit, or
- * for one round of ways back, follow each other and count together.
- */
-static bool
-is_small(MlcDestination *destination, MlcVersion version)
+int64
+mlc_void_count_keys(MlcDestination *destination)
 {
-	static Oid	last_server = InvalidOid;
-	static XLogRecPtr last_commit = InvalidXLogRecPtr;
-	static int64 keys = 0;
+	int64		keys = 0;
 
-	if (last_server != destination->server->serverid || last_commit != version.lsn)
-		keys = 0;
-	last_server = destination->server->serverid;
-	last_commit = version.lsn;
+	drain(destination);
 	foreach_ptr(MlcTarget, target, destination->targets)
 	{
 		MlcReply   *reply;
@@ -588,6 +579,22 @@ is_small(MlcDestination *destination, MlcVersion version)
 		else
 			keys += reply->type == MLC_REPLY_INTEGER ? reply->integer : SMALL_KEYSPACE;
 	}
+	return keys;
+}
+
+/* The scans for one commit, or for one round of ways back, follow each other and count together. */
+static bool
+is_small(MlcDestination *destination, MlcVersion version)
+{
+	static Oid	last_server = InvalidOid;
+	static XLogRecPtr last_commit = InvalidXLogRecPtr;
+	static int64 keys = 0;
+
+	if (last_server != destination->server->serverid || last_commit != version.lsn)
+		keys = 0;
+	last_server = destination->server->serverid;
+	last_commit = version.lsn;
+	keys += mlc_void_count_keys(destination);
 	return keys < SMALL_KEYSPACE;
 }
 

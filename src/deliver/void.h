@@ -25,6 +25,9 @@ extern bool mlc_void_begin(MlcDestination *destination, MlcBatchEvent *purge);
  */
 extern void mlc_void_take_over(MlcTarget *target, const char *name, MlcVersion version);
 
+/* How many keys a purge would scan.  A server that does not tell counts as large.  Waits. */
+extern int64 mlc_void_count_keys(MlcDestination *destination);
+
 /* Is a pass to come that removes what is older than version from the scope? */
 extern bool mlc_void_covers(MlcTarget *target, const char *name, MlcVersion version);
 

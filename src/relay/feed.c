@@ -16,12 +16,14 @@
 #include "base/list.h"
 #include "base/wal.h"
 #include "decode/catalogs.h"
+#include "decode/cost.h"
 #include "decode/intake.h"
 #include "decode/slot.h"
 #include "deliver/aside.h"
 #include "deliver/destination.h"
 #include "deliver/frontier.h"
 #include "deliver/term.h"
+#include "deliver/void.h"
 #include "miscadmin.h"
 #include "relay/edge.h"
 #include "relay/feed.h"
@@ -85,6 +87,21 @@ is_lost(const MlcEvent *event)
 #else
 	return false;
 #endif
+}
+
+static int64
+count_keys(void)
+{
+	int64		most = 0;
+
+	mlc_flow_finish();
+	foreach_ptr(MlcDestination, destination, mlc_destinations)
+	{
+		int64		keys = mlc_void_count_keys(destination);
+
+		most = Max(most, keys);
+	}
+	return most;
 }
 
 static void
@@ -337,6 +354,7 @@ mlc_feed_rewind(void)
 	mlc_flow_covers(0);
 	goal_at = 0;
 	mlc_aside_drop(mlc_targets);
+	mlc_cost_count_keys = count_keys;
 	mlc_slot_rewind(&sink, mlc_edge_rewind_to(lowest_applied(InvalidXLogRecPtr)));
 	mlc_catalogs_forget();
 	mlc_intake_reset();
