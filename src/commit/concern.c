@@ -21,21 +21,27 @@
 #include "base/fault.h"
 #include "base/guc.h"
 #include "commit/concern.h"
+#include "foreign/foreign.h"
 #include "miscadmin.h"
 #include "rule/rule.h"
-#include "shm/segment.h"
+#include "shm/delivery.h"
 #include "storage/lmgr.h"
 #include "utils/pgstat_internal.h"
 #include "utils/rel.h"
 
 static MlcConcern concern = MLC_CONCERN_NONE;
 static bool marked = false;
+static Oid	only_server = MLC_ALL_SERVERS;	/* of the rules so far */
+static bool any_server = false; /* it may concern others too */
 
 void
 mlc_concern_note(MlcConcern part)
 {
 	concern = Max(concern, part);
 	mlc_commit_has_work = true;
+
+	/* The rules of marked keys are noted at the commit. */
+	any_server |= part == MLC_CONCERN_RELAY;
 }
 
 static bool
@@ -44,11 +50,33 @@ commit_waits(void)
 	return mlc_guc_commits_wait() && MyBackendType == B_BACKEND;
 }
 
+void
+mlc_concern_note_rule(int32 id, MlcConcern part)
+{
+	MlcRule    *rule = commit_waits() && !any_server ? mlc_rule_by_id(id) : NULL;
+	Oid			serverid = InvalidOid;
+
+	concern = Max(concern, part);
+	mlc_commit_has_work = true;
+	if (rule != NULL && rule->nservers == 1)
+		serverid = get_foreign_server_oid(rule->servers[0], true);
+	if (!OidIsValid(serverid) || (OidIsValid(only_server) && only_server != serverid))
+		any_server = true;
+	only_server = serverid;
+}
+
+/* No further table can add anything. */
+static bool
+concerns_everything(void)
+{
+	return concern == MLC_CONCERN_RELAY && any_server;
+}
+
 /* The usual commit is flushed and wakes the relay, whatever it has written. */
 static bool
 tables_matter(void)
 {
-	if (concern == MLC_CONCERN_RELAY)
+	if (concerns_everything())
 		return false;
 	if (concern == MLC_CONCERN_KEYS || commit_waits())
 		return true;
@@ -77,10 +105,12 @@ note_table(Oid relid)
 		rules = mlc_rule_lookup(relation);
 	for (int i = 0; rules && i < rules->nbindings; i++)
 	{
-		if (rules->bindings[i].rule->consistency == MLC_STRONG)
-			mlc_concern_note(MLC_CONCERN_KEYS);
+		MlcRule    *rule = rules->bindings[i].rule;
+
+		if (rule->consistency == MLC_STRONG)
+			mlc_concern_note_rule(rule->id, MLC_CONCERN_KEYS);
 		else
-			mlc_concern_note(MLC_CONCERN_RELAY);
+			mlc_concern_note_rule(rule->id, MLC_CONCERN_RELAY);
 	}
 	relation_close(relation, AccessShareLock);
 }
@@ -130,7 +160,7 @@ mlc_concern_before_commit(void)
 		return;
 	}
 	for (PgStat_TableXactStatus *table = first_written_table();
-		 table != NULL && concern != MLC_CONCERN_RELAY; table = table->next)
+		 table != NULL && !concerns_everything(); table = table->next)
 		note_table(MLC_STATS_RELID(table->parent));
 }
 
@@ -152,9 +182,16 @@ mlc_concern_is_settled(void)
 	return concern == MLC_CONCERN_KEYS && marked;
 }
 
+Oid
+mlc_concern_server(void)
+{
+	return any_server ? MLC_ALL_SERVERS : only_server;
+}
+
 void
 mlc_concern_end(void)
 {
 	concern = MLC_CONCERN_NONE;
-	marked = false;
+	marked = any_server = false;
+	only_server = MLC_ALL_SERVERS;
 }

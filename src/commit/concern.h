@@ -21,6 +21,9 @@ typedef enum MlcConcern
 /* The transaction concerns a cache, other than by writing rows. */
 extern void mlc_concern_note(MlcConcern part);
 
+/* It changes keys of this rule, and so concerns only that rule's servers. */
+extern void mlc_concern_note_rule(int32 id, MlcConcern part);
+
 /* A statement has written rows. */
 extern void mlc_concern_rows_written(void);
 
@@ -35,6 +38,9 @@ extern bool mlc_concern_any(void);
 
 /* Do all guarded reads show this commit without the relay?  For those, and for strong ones. */
 extern bool mlc_concern_is_settled(void);
+
+/* The only server that a waiting commit concerns, or else MLC_ALL_SERVERS. */
+extern Oid	mlc_concern_server(void);
 
 extern void mlc_concern_end(void);
 

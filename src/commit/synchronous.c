@@ -25,6 +25,7 @@ MlcSynchronousClient mlc_synchronous_client;
 
 static MlcRelayShared *awaited = NULL;	/* from before the commit until the
 										 * wait */
+static Oid	awaited_server = MLC_ALL_SERVERS;
 static bool unserved = false;	/* no cache served before the commit */
 
 /* Has a relay claimed a Redis for this database, and not been refused there since? */
@@ -47,6 +48,7 @@ has_claimed(void)
 void
 mlc_synchronous_end(bool committed)
 {
+	awaited_server = mlc_concern_server();
 	if (!committed || mlc_concern_is_settled())
 		awaited = NULL;
 }
@@ -105,7 +107,8 @@ mlc_synchronous_wait(void)
 	 */
 	if (unserved && !relay->ready)
 		return;
-	delivery = mlc_delivery_await(relay, XactLastCommitEnd, mlc_synchronous_apply_timeout);
+	delivery = mlc_delivery_await(relay, awaited_server, XactLastCommitEnd,
+								  mlc_synchronous_apply_timeout);
 	if (delivery == MLC_DELIVERED)
 	{
 		mlc_synchronous_client.waits++;

@@ -321,14 +321,18 @@ quarantine(bool prepare)
 	strong = MemoryContextAlloc(dirty->context, sizeof(MlcStrongRule) *
 								(dirty->nrules + list_length(closing)));
 	foreach(lc, closing)
+	{
+		mlc_concern_note_rule(lfirst_int(lc), MLC_CONCERN_KEYS);
 		n += collect_closing(lfirst_int(lc), &strong[n]);
+	}
 	for (int i = 0; i < dirty->nrules; i++)
 	{
 		if (!dirty->rules[i].strong || mlc_disabled_spares(dirty->rules[i].id))
 		{
-			mlc_concern_note(MLC_CONCERN_RELAY);
+			mlc_concern_note_rule(dirty->rules[i].id, MLC_CONCERN_RELAY);
 			continue;
 		}
+		mlc_concern_note_rule(dirty->rules[i].id, MLC_CONCERN_KEYS);
 		collect_strong(dirty, i, &strong[n]);
 		if (strong[n].all || strong[n].nkeys > 0)
 			n++;

@@ -179,7 +179,8 @@ mlc_barrier_acquire(const char *name)
 	lsn = last_commit(name == NULL || pg_atomic_read_u64(&keeper->program_at) != 0 ? PG_UINT64_MAX : last_release(name));
 	if (has_passed(MLC_ALL_SERVERS, lsn) || MLC_FAULT_SKIP("lock-barrier"))
 		return lsn;
-	if (relay && lsn > pg_atomic_read_u64(&keeper->barrier) && mlc_delivery_await(relay, lsn, MOMENT) == MLC_DELIVERED)
+	if (relay && lsn > pg_atomic_read_u64(&keeper->barrier) &&
+		mlc_delivery_await(relay, MLC_ALL_SERVERS, lsn, MOMENT) == MLC_DELIVERED)
 		return lsn;
 	CHECK_FOR_INTERRUPTS();
 	mlc_atomic_raise(&keeper->barrier, lsn);

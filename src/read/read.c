@@ -82,8 +82,8 @@ mlc_read_await(const char *key, uint32 keylen, XLogRecPtr owed, MlcBound *bound)
 
 	if (unmet ? bound->awaited : !is_for_holder(key, keylen))
 		return;
-	delivered = relay && mlc_delivery_await_server(relay, mlc_link_default_server(), owed,
-												   mlc_synchronous_apply_timeout) == MLC_DELIVERED;
+	delivered = relay && mlc_delivery_await(relay, mlc_link_default_server(), owed,
+											mlc_synchronous_apply_timeout) == MLC_DELIVERED;
 	CHECK_FOR_INTERRUPTS();
 	if (!delivered && is_for_holder(key, keylen))
 		ereport(ERROR,
@@ -159,8 +159,8 @@ mlc_read_young_enough(const MlcBound *bound, Oid serverid)
 								 * for */
 	else
 		wait = lag <= MLC_RELAY_IDLE + MOMENT ? MOMENT : 0;
-	return mlc_delivery_await_server(relay, serverid, pg_atomic_read_u64(&relay->want_lsn),
-									 wait) == MLC_DELIVERED;
+	return mlc_delivery_await(relay, serverid, pg_atomic_read_u64(&relay->want_lsn),
+							  wait) == MLC_DELIVERED;
 }
 
 /*

@@ -163,7 +163,7 @@ sleep_until_delivered(MlcRelayShared *relay, Oid serverid, XLogRecPtr lsn, int t
 }
 
 MlcDelivery
-mlc_delivery_await_server(MlcRelayShared *relay, Oid serverid, XLogRecPtr lsn, int timeout)
+mlc_delivery_await(MlcRelayShared *relay, Oid serverid, XLogRecPtr lsn, int timeout)
 {
 	MlcDelivery result = MLC_DELIVERED;
 
@@ -181,10 +181,4 @@ mlc_delivery_await_server(MlcRelayShared *relay, Oid serverid, XLogRecPtr lsn, i
 	}
 	pg_read_barrier();
 	return result;
-}
-
-MlcDelivery
-mlc_delivery_await(MlcRelayShared *relay, XLogRecPtr lsn, int timeout)
-{
-	return mlc_delivery_await_server(relay, MLC_ALL_SERVERS, lsn, timeout);
 }

@@ -27,18 +27,15 @@ typedef enum MlcDelivery
  */
 extern void mlc_delivery_request(MlcRelayShared *relay, XLogRecPtr lsn);
 
-/*
- * Waits up to timeout ms until no guarded read, of any server or of L1, lacks a commit
- * that ends at or before lsn.  Never throws, and leaves interrupts pending.
- */
-extern MlcDelivery mlc_delivery_await(MlcRelayShared *relay, XLogRecPtr lsn, int timeout);
-
 /* In what follows, a server includes what L1 has copied from it. */
 #define MLC_ALL_SERVERS InvalidOid
 
-/* The same for the reads of one server. */
-extern MlcDelivery mlc_delivery_await_server(MlcRelayShared *relay, Oid serverid, XLogRecPtr lsn,
-											 int timeout);
+/*
+ * Waits up to timeout ms until no guarded read of the server lacks a commit that ends at
+ * or before lsn.  Never throws, and leaves interrupts pending.
+ */
+extern MlcDelivery mlc_delivery_await(MlcRelayShared *relay, Oid serverid, XLogRecPtr lsn,
+									  int timeout);
 
 /* How far one of several servers has come.  All zero if it is away, or the only one. */
 extern MlcServerProgress mlc_delivery_progress(MlcRelayShared *relay, Oid serverid);

@@ -24,6 +24,11 @@ CREATE TABLE item (id int PRIMARY KEY, n int);
 INSERT INTO item VALUES (1, 0);
 SELECT mlcache.watch('item'), mlcache.attach('item', key => 'one:{id}'),
 	mlcache.attach('item', key => 'two:{id}', servers => '{second,redis}');
+CREATE TABLE here AS SELECT 1 AS id, 0 AS n;
+ALTER TABLE here ADD PRIMARY KEY (id);
+CREATE TABLE there (id int PRIMARY KEY);
+SELECT mlcache.attach('here', key => c || ':{id}', servers => '{redis}', capture => c) FROM unnest('{wal,trigger}'::text[]) c;
+SELECT mlcache.attach('there', key => 'there:{id}', servers => '{second}');
 SQL
 
 sub get { my ($key, $bound) = @_; return "mlcache.get('$key'" . ($bound ? ", $bound" : '') . ")::json ->> 'n'" }
@@ -95,6 +100,16 @@ $t->wait_armed('second');
 $other->kill9;
 $t->wait_state('down', 'second');
 is_served('second is down');
+
+my $writer = MlcSession->new($t);
+my $reads = 'SELECT ' . get('wal:1') . ', ' . get('trigger:1') . ';';
+
+$writer->ask("SET mlcache.synchronous_apply = on; $reads");
+is($writer->ask("UPDATE here SET n = 1; $reads"), '1|1', 'a commit waits only for the server of its rules');
+$writer->ask('SET mlcache.synchronous_apply_timeout = 300;');
+like($writer->ask("BEGIN; $_; UPDATE here SET n = 2; COMMIT;"), qr/may not show it yet/, "but for all beside $_")
+  for 'INSERT INTO there VALUES (1)', q{SELECT mlcache.invalidate('free')};
+$writer->quit;
 $t->node->restart;
 $t->wait_armed;
 is_served('after a restart');
