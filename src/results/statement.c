@@ -18,6 +18,7 @@
 #include "commands/prepare.h"
 #include "nodes/nodeFuncs.h"
 #include "record/memo.h"
+#include "record/notes.h"
 #include "results/hit.h"
 #include "results/key.h"
 #include "results/miss.h"
@@ -470,4 +471,15 @@ mlc_results_end(void)
 	mlc_key_settings_known &= !has_run;
 	has_run = false;
 	mlc_entry_catalogs_tick = mlc_entry_snapshot_tick = mlc_stamps_now();
+
+	/*
+	 * From here on the session pays what one does that has never seen the
+	 * cache on.
+	 */
+	if (mlc_config_is_off() && !mlc_mode_is_present())
+	{
+		mlc_results_in_use = false;
+		mlc_key_settings_known = false;
+		mlc_notes_wanted = mlc_recording_was_used;
+	}
 }

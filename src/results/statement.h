@@ -40,7 +40,7 @@ extern PlannedStmt *mlc_results_plan(planner_hook_type plan, Query *query, const
 extern void mlc_results_utility(const Node *statement, bool top_level);
 extern void mlc_results_abort_subxact(SubTransactionId subxact);
 
-/* Has this session ever found the cache on?  Until then the functions below need not be called. */
+/* Has this session found the cache on, and not off since?  Otherwise the functions below need not be called. */
 extern bool mlc_results_in_use;
 
 extern void mlc_results_start(ExecutorStart_hook_type start, QueryDesc *query, int flags);
