@@ -50,6 +50,7 @@
 #include "read/query.h"
 #include "read/rewrite.h"
 #include "record/always.h"
+#include "record/budget.h"
 #include "record/carry.h"
 #include "record/notes.h"
 #include "record/observe.h"
@@ -214,6 +215,7 @@ after_transaction(XactEvent event)
 		mlc_progress_end();
 
 	/* 3. Forget what lies in the transaction's memory. */
+	mlc_budget_abort();
 	mlc_stamp_end();
 	settle_ddl(false);
 	mlc_invalidations_forget();
@@ -307,6 +309,8 @@ subtransaction_event(SubXactEvent event, SubTransactionId subxact, SubTransactio
 		mlc_results_abort_subxact(subxact);
 		mlc_recording_abort_subxact(subxact);
 		mlc_observed_rollback();
+		if (!mlc_aside)
+			mlc_budget_abort();
 		if (mlc_reporting && !mlc_aside)
 			mlc_view_failed();
 	}
@@ -396,7 +400,7 @@ analyzed(ParseState *state, Query *query, MlcJumbleState *jumble)
 	if (mlc_reporting)
 		mlc_loads_analyzed(state->p_sourcetext, query);
 	if (state->p_post_columnref_hook || mlc_recording)
-		mlc_notes_analyzed(state, query);
+		MLC_BUDGETED(mlc_notes_analyzed(state, query));
 	if (next_analyzed)
 		next_analyzed(state, query, jumble);
 }
@@ -420,7 +424,7 @@ plan_uncached(Query *query, const char *text, int options, ParamListInfo params 
 	/* The result cache has the query of a client's own statement. */
 	if (query->commandType == CMD_SELECT &&
 		(mlc_recording_was_used || ((mlc_recording || mlc_notes_wanted) && text != debug_query_string)))
-		objects = mlc_carry_list(query);
+		MLC_BUDGETED(objects = mlc_carry_list(query));
 	mark = mlc_disguise_planning(query);
 	if (mlc_notes_wanted && query->commandType == CMD_SELECT && (mlc_recording || params == NULL || text != debug_query_string))
 		planned = mlc_notes_plan(next_plan, query, text, options, params MLC_PLAN_ARGUMENT);
@@ -448,10 +452,10 @@ start_uncached(QueryDesc *query, int flags)
 	if (mlc_reporting)
 		mlc_view_starting(query);
 	if (mlc_recording)
-		mlc_verdict_starting(query);
+		MLC_BUDGETED(mlc_verdict_starting(query));
 	next_start(query, flags);
 	if (mlc_recording && !(flags & EXEC_FLAG_EXPLAIN_ONLY))
-		mlc_record_started(query);
+		MLC_BUDGETED(mlc_record_started(query));
 	if (unlikely(IsParallelWorker()))
 		mlc_span_start_worker(query->planstate);
 	if (query->estate->es_opened_result_relations != NIL && !(flags & EXEC_FLAG_EXPLAIN_ONLY))

@@ -365,6 +365,10 @@ bool
 mlc_values_find(Node *node, void *arg)
 {
 	List	   *subqueries = ((MlcValueSearch *) arg)->subqueries;
+	const MlcValues *values = ((MlcValueSearch *) arg)->values;
+
+	if (values->gives_up != NULL && values->gives_up())
+		return true;
 
 	foreach_ptr(ClosedSubquery, subquery, subqueries)
 	{
@@ -402,7 +406,7 @@ take_apart(Node *node, void *search)
 MlcValues
 mlc_values_whole(const MlcValues *values)
 {
-	MlcValues	whole = {CurrentMemoryContext, list_copy(values->clocks), NIL, list_copy(values->names), values->any_name, values->passed};
+	MlcValues	whole = {CurrentMemoryContext, list_copy(values->clocks), NIL, list_copy(values->names), values->any_name, values->passed, NULL};
 	MlcValueSearch search = {.values = &whole};
 
 	(void) take_apart((Node *) values->settings, &search);

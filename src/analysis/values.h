@@ -26,6 +26,7 @@ typedef struct MlcValues
 	bool		any_name;		/* one such name is unknown */
 	List	   *passed;			/* clocks that count only where a parameter
 								 * has their value */
+	bool		(*gives_up) (void); /* true ends a search early; may be NULL */
 } MlcValues;
 
 /* One pass over expressions. */

@@ -285,6 +285,12 @@ MLC_REASON(MLC_WHY_COMMITTING, CIRCUMSTANCE,
 		   "If this lasts, look for a forgotten transaction in pg_prepared_xacts.")
 MLC_REASON(MLC_WHY_EVICTED, CIRCUMSTANCE,
 		   "Its result was evicted.", "Raise mlcache.l1_size.")
+MLC_REASON(MLC_WHY_BUDGET_TIME, CIRCUMSTANCE,
+		   "Following its reads would slow it down too much.",
+		   "Call functions once rather than for each row, or read fewer partitions.")
+MLC_REASON(MLC_WHY_BUDGET_MEMORY, CIRCUMSTANCE,
+		   "Following its reads would take too much memory.",
+		   "Read fewer partitions, or compare them with shorter lists of values.")
 MLC_REASON(MLC_WHY_LOAD_FAILED, CIRCUMSTANCE,
 		   "Its last load failed or was canceled.",
 		   "Look for its error in the log. If it timed out, raise statement_timeout by half.")

@@ -21,6 +21,7 @@
 #include "nodes/makefuncs.h"
 #include "nodes/nodeFuncs.h"
 #include "record/bounds.h"
+#include "record/budget.h"
 #include "record/columns.h"
 #include "record/execstate.h"
 #include "utils/lsyscache.h"
@@ -151,6 +152,8 @@ push_down(PlanState *node, const SortBound *bound, MlcScanLookup lookup)
 	JoinType	type;
 
 	check_stack_depth();
+	if (mlc_budget_is_spent())
+		return;
 	if (scan != NULL)
 		scan->bounds = lappend(scan->bounds, sorts_no_later(bound->keys, bound->count));
 	foreach_ptr(PlanState, member, mlc_execstate_members(node))

@@ -27,9 +27,11 @@
 #include "optimizer/clauses.h"
 #include "optimizer/optimizer.h"
 #include "record/bounds.h"
+#include "record/budget.h"
 #include "record/conditions.h"
 #include "record/fixed.h"
 #include "record/span.h"
+#include "utils/memutils.h"
 #include "utils/rel.h"
 
 #define SLOW_NS 200000			/* about ten times what a recheck takes to
@@ -116,6 +118,8 @@ weaken(ConditionsWalk *walk, Expr *qual)
 	Expr	   *reduced;
 
 	check_stack_depth();
+	if (mlc_budget_is_spent())
+		return mlc_filter_unknown();
 	if (is_andclause(qual) || is_orclause(qual))
 	{
 		List	   *arms = NIL;
@@ -186,6 +190,8 @@ keep_scan(ConditionsWalk *walk, MlcStatementConditions *kept)
 static void
 keep_statement(MlcConditions *conditions, const MlcConditionsRun *run)
 {
+	MemoryContext scratch = AllocSetContextCreate(conditions->context, "mlcache conditions", ALLOCSET_DEFAULT_SIZES);
+	MemoryContext caller = MemoryContextSwitchTo(scratch);
 	ConditionsWalk walk = {.load = conditions,.fixed = mlc_fixed_create(run->root)};
 	bool		is_open = run->kept->is_open;
 
@@ -200,10 +206,12 @@ keep_statement(MlcConditions *conditions, const MlcConditionsRun *run)
 	{
 		walk.scan = scan;
 		walk.values = is_open ? NIL : mlc_scan_values(scan);
-		if (scan->ran || is_open)
+		if ((scan->ran || is_open) && !mlc_budget_is_spent())
 			keep_scan(&walk, run->kept);
 		scan->bounds = NIL;
 	}
+	MemoryContextSwitchTo(caller);
+	MemoryContextDelete(scratch);
 }
 
 /* Then tags tell as much as conditions would. */
@@ -306,7 +314,7 @@ mlc_conditions_finish(MlcConditions *conditions, int64 running_ns, int *count)
 		scans = list_concat(scans, statement->scans);
 	list_sort(scans, compare_tables);
 	filters = palloc(list_length(scans) * sizeof(MlcFilter));
-	for (int i = 0; i < list_length(scans); i++)
+	for (int i = 0; i < list_length(scans) && !mlc_budget_is_spent(); i++)
 		if (put_text(conditions, scans, i, running_ns))
 			filters[(*count)++] = ((ScanCondition *) list_nth(scans, i))->filter;
 	return filters;

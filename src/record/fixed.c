@@ -25,6 +25,7 @@
 #include "nodes/makefuncs.h"
 #include "nodes/nodeFuncs.h"
 #include "optimizer/optimizer.h"
+#include "record/budget.h"
 #include "record/columns.h"
 #include "record/defined.h"
 #include "record/execstate.h"
@@ -67,7 +68,7 @@ find_params(PlanState *node, void *arg)
 		for (int i = 0; i < list_length(init->subplan->setParam); i++)
 			fixed->params = bms_add_member(fixed->params, list_nth_int(init->subplan->setParam, i));
 	}
-	return planstate_tree_walker(node, find_params, fixed);
+	return mlc_budget_is_spent() || planstate_tree_walker(node, find_params, fixed);
 }
 
 MlcFixed *
@@ -261,6 +262,7 @@ reduce(Node *node, void *arg)
 {
 	Reduction  *reduction = arg;
 
+	reduction->failed |= mlc_budget_is_spent();
 	if (node == NULL || reduction->failed)
 		return node;
 	if (IsA(node, List) || IsA(node, CaseWhen))

@@ -11,6 +11,7 @@
 
 #include "access/transam.h"
 #include "nodes/nodeFuncs.h"
+#include "record/budget.h"
 #include "record/execstate.h"
 #include "record/expressions.h"
 #include "record/harmless.h"
@@ -118,7 +119,7 @@ is_noticeable_node(PlanState *node, void *context)
 			return true;
 	}
 	mlc_expressions_walk_node(node->plan, search_expression, &search);
-	return search.found || planstate_tree_walker(node, is_noticeable_node, context);
+	return search.found || mlc_budget_is_spent() || planstate_tree_walker(node, is_noticeable_node, context);
 }
 
 bool

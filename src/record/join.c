@@ -25,6 +25,7 @@
 #include "base/list.h"
 #include "executor/executor.h"
 #include "nodes/nodeFuncs.h"
+#include "record/budget.h"
 #include "record/columns.h"
 #include "record/execstate.h"
 #include "record/harmless.h"
@@ -163,6 +164,8 @@ follow(Search *search, PlanState *node, AttrNumber position)
 	Var		   *var = mlc_columns_variable(expr);
 	MlcReadScan *scan = search->lookup(node);
 
+	if (mlc_budget_is_spent())
+		return;
 	if (scan != NULL)
 		consider(search, scan, mlc_columns_resolve((ScanState *) node, expr));
 	else if (IsA(node, AppendState) || IsA(node, MergeAppendState))
@@ -191,7 +194,7 @@ reads_whole_table(PlanState *node, void *context)
 
 	if (scan != NULL)
 		return scan->conditions == NIL && !scan->covered;
-	return planstate_tree_walker(node, reads_whole_table, context);
+	return mlc_budget_is_spent() || planstate_tree_walker(node, reads_whole_table, context);
 }
 
 static bool
@@ -201,7 +204,9 @@ may_drop_rows(PlanState *node, void *context)
 
 	if (scan != NULL)
 		return mlc_scan_quals(node) != NIL;
-	return IsA(node, LimitState) || node->plan->qual != NIL || planstate_tree_walker(node, may_drop_rows, context);
+	if (IsA(node, LimitState) || node->plan->qual != NIL)
+		return true;
+	return mlc_budget_is_spent() || planstate_tree_walker(node, may_drop_rows, context);
 }
 
 static bool
@@ -432,7 +437,7 @@ would_name_table(PlanState *node, void *context)
 
 	if (scan != NULL)
 		return !scan->ran && scan->conditions == NIL && !scan->covered;
-	return planstate_tree_walker(node, would_name_table, context);
+	return mlc_budget_is_spent() || planstate_tree_walker(node, would_name_table, context);
 }
 
 void
@@ -447,7 +452,7 @@ mlc_join_drain(MlcReadJoin *join, MlcScanLookup lookup)
 		gains |= scan->names.lost != NULL;
 	if (!gains || would_name_table(source, (void *) &lookup) || !mlc_harmless_node(source))
 		return;
-	for (int i = 0; i < DRAIN_ROWS && lacks_values(join); i++)
+	for (int i = 0; i < DRAIN_ROWS && lacks_values(join) && !mlc_budget_is_spent(); i++)
 		(void) ExecProcNode(source);
 }
 

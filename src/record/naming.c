@@ -17,6 +17,7 @@
 #include "catalog/pg_type.h"
 #include "common/hashfn.h"
 #include "miscadmin.h"
+#include "record/budget.h"
 #include "record/columns.h"
 #include "record/naming.h"
 #include "record/recording.h"
@@ -72,12 +73,35 @@ mlc_naming_relations(const PlannedStmt *stmt, MlcMemo *memo)
 		/* From PostgreSQL 16 on, a view is a subquery with a relid. */
 		if (!OidIsValid(entry->relid))
 			continue;
+		if (mlc_budget_is_spent())
+			return;
 		relation = relation_open(entry->relid, NoLock);
 		mlc_recording_add(mlc_watched(relation)->relation, MLC_COLUMNS_ROWS);
 		relation_close(relation, NoLock);
 	}
 	if (memo)
 		memo->named_in = mlc_recording->serial;
+}
+
+void
+mlc_naming_whole_tables(const PlannedStmt *stmt)
+{
+	/*
+	 * Earlier runs may have pruned all scans of a table, and so shown no
+	 * columns.
+	 */
+	uint64		columns = stmt->appendRelations != NIL ? MLC_COLUMNS_ALL : MLC_COLUMNS_ROWS;
+
+	foreach_ptr(RangeTblEntry, entry, stmt->rtable)
+	{
+		Relation	relation;
+
+		if (entry->rtekind != RTE_RELATION || entry->relkind == RELKIND_VIEW)
+			continue;
+		relation = relation_open(entry->relid, NoLock);
+		mlc_recording_add_all_rows(mlc_watched(relation)->relation, columns);
+		relation_close(relation, NoLock);
+	}
 }
 
 static uint64
@@ -300,8 +324,13 @@ add_name(MlcNames *names, uint64 name, MemoryContext memory)
 	if (names->count >= FEW_NAMES)
 	{
 		if (names->seen == NULL)
-			names->seen = nameset_create(memory, 2 * FEW_NAMES, NULL);
-		(void) nameset_insert(names->seen, name, &found);
+			names->seen = nameset_create(mlc_budget_context(memory), 2 * FEW_NAMES, NULL);
+
+		/* Rows are not timed, but a set that grows is. */
+		if (names->seen->members >= names->seen->grow_threshold)
+			MLC_BUDGETED((void) nameset_insert(names->seen, name, &found));
+		else
+			(void) nameset_insert(names->seen, name, &found);
 	}
 	if (found)
 		return false;

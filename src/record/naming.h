@@ -60,6 +60,9 @@ typedef struct MlcNames
 /* Names every relation of a statement, so that DDL removes the entry.  The memo may be NULL. */
 extern void mlc_naming_relations(const PlannedStmt *stmt, MlcMemo *memo);
 
+/* Names all rows of the tables of a plan that the open recordings have followed before. */
+extern void mlc_naming_whole_tables(const PlannedStmt *stmt);
+
 extern void mlc_naming_init_table(MlcScanned *table, ScanState * node, Bitmapset *read);
 
 /* The mask of some of its columns, given as mlc_columns_read() has them. */

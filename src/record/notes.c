@@ -28,6 +28,7 @@
 #include "miscadmin.h"
 #include "nodes/nodeFuncs.h"
 #include "parser/parser.h"
+#include "record/budget.h"
 #include "record/effects.h"
 #include "record/inputs.h"
 #include "record/notes.h"
@@ -79,6 +80,7 @@ typedef enum FoldedCall
 	FOLDED_UNTRUSTED,			/* it has run C that is only labelled harmless */
 	FOLDED_UNFOLLOWED,			/* it has read the clock or the like */
 	FOLDED_TABLE,
+	FOLDED_UNKNOWN,				/* its recording was over its budget */
 	FOLDED_PERSONAL				/* it has read its session, or had an effect */
 } FoldedCall;
 
@@ -99,6 +101,7 @@ typedef struct MlcPlanning
 
 bool		mlc_notes_wanted = false;
 MlcPlanning *mlc_notes_planning = NULL;
+uintptr_t	mlc_notes_plannings = 0;
 
 /* Has a function been parsed without, and with, escapes in plain strings?  That is never done again. */
 static bool has_parsed[2];
@@ -221,6 +224,8 @@ classify(const MlcRecording *folds)
 	const MlcObserved *observed = folds->observed;
 	const MlcValues *values = &observed->values;
 
+	if (folds->refusal && folds->refusal->code == MLC_WHY_BUDGET_TIME)
+		return FOLDED_UNKNOWN;
 	if (folds->refusal || observed->sees_role || values->settings || values->names || values->any_name)
 		return FOLDED_PERSONAL;
 	if (folds->reads_table)
@@ -260,6 +265,8 @@ begin_fold(MlcPlanning *planning, Oid function)
 	if (planning->folds == NULL)
 		planning->folds = mlc_observed_begin(no_relation);
 	planning->folds->is_lenient = true;
+	if (planning->outer == NULL || planning->outer->observed->unasked)
+		mlc_budget_restrict(planning->folds, 0);
 	planning->folds->observed->calendar = mlc_calendar_reads();
 	planning->folding = function;
 	freed->func = end_fold;
@@ -374,7 +381,6 @@ may_read_clock(Node *node, void *arg)
 PlannedStmt *
 mlc_notes_plan(planner_hook_type plan, Query *query, const char *text, int options, ParamListInfo params MLC_PLAN_PARAMETER)
 {
-	static uintptr_t begun = 0;
 	MlcPlanning *outer = mlc_notes_planning;
 	MlcPlanning *planning = palloc0(sizeof(MlcPlanning));
 	PlannedStmt *volatile stmt = NULL;
@@ -382,7 +388,7 @@ mlc_notes_plan(planner_hook_type plan, Query *query, const char *text, int optio
 
 	Assert(mlc_notes_wanted && query->commandType == CMD_SELECT);
 	planning->context = CurrentMemoryContext;
-	planning->serial = ++begun;
+	planning->serial = ++mlc_notes_plannings;
 	planning->outer = mlc_recording;
 	planning->estimates = query->rtable != NIL || query->hasSubLinks || query->hasTargetSRFs || query->jointree->quals ||
 		query->limitCount || query->limitOffset;
@@ -477,6 +483,8 @@ judge_folded(FoldedCall folded, const char *function)
 
 	if (folded == FOLDED_PERSONAL)
 		mlc_recording_refuse(MLC_WHY_NOT_IMMUTABLE, function);
+	else if (folded == FOLDED_UNKNOWN)
+		mlc_recording_refuse(MLC_WHY_BUDGET_TIME);
 	else if (folded == FOLDED_TABLE)
 		mlc_recording_refuse(MLC_WHY_IMMUTABLE_READS, function);
 	else if (folded == FOLDED_UNFOLLOWED || observed->unasked)

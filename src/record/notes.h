@@ -20,6 +20,9 @@ extern bool mlc_notes_wanted;
 /* The innermost call of mlc_notes_plan(), or NULL. */
 extern struct MlcPlanning *mlc_notes_planning;
 
+/* How many such calls have begun. */
+extern uintptr_t mlc_notes_plannings;
+
 /* After the analysis of a statement in a function, or of any under a recording. */
 extern void mlc_notes_analyzed(const ParseState *state, Query *query);
 

@@ -30,6 +30,7 @@
 #include "miscadmin.h"
 #include "nodes/nodeFuncs.h"
 #include "parser/parsetree.h"
+#include "record/budget.h"
 #include "record/carry.h"
 #include "record/clocks.h"
 #include "record/expressions.h"
@@ -405,6 +406,8 @@ judge_node(Node *node, void *arg)
 
 	if (node == NULL)
 		return false;
+	if (mlc_budget_is_spent())
+		return true;
 	pass->has_input = false;
 	pass->is_plain_call = IsA(node, FuncExpr) || IsA(node, RangeTblFunction);
 	(void) check_functions_in_node(node, judge_call, pass);
@@ -636,6 +639,14 @@ mlc_observe_knows(const PlannedStmt *stmt)
 	return mark && (*mark & ~NEEDS_PARAMS) == own_mark();
 }
 
+bool
+mlc_observe_is_final(const PlannedStmt *stmt)
+{
+	const uint32 *mark = mlc_notes_mark(stmt);
+
+	return mark != NULL && *mark == own_mark() && mlc_recording->observed->values.passed == NIL;
+}
+
 static void
 note_relations(MlcObserved *observed, const PlannedStmt *stmt)
 {
@@ -684,8 +695,15 @@ mlc_observe_plan(PlannedStmt *stmt, const char *text, ParamListInfo params, MlcP
 	MemoryContext caller;
 
 	Assert(observed != NULL);
-	if (mark && *mark == own && observed->values.passed == NIL)
+	if (mlc_observe_is_final(stmt))
 		return;
+
+	/*
+	 * Without its parameters a plan depends on whole values, and is judged
+	 * once.
+	 */
+	if (mlc_observe_knows(stmt) && mlc_budget_is_tight())
+		search.params = place.params = NULL;
 	caller = MemoryContextSwitchTo(observed->scratch);
 	search.values = &observed->values;
 	if (mlc_observe_knows(stmt) || judge_plan(observed, stmt, text, params) || observed->values.passed != NIL)

@@ -22,6 +22,9 @@ extern void mlc_observe_query(Query *query);
 /* Has the load run this plan before? */
 extern bool mlc_observe_knows(const PlannedStmt *stmt);
 
+/* And would another run of it, with any parameters, show nothing new? */
+extern bool mlc_observe_is_final(const PlannedStmt *stmt);
+
 /* It runs this plan.  Text and parameters may be NULL. */
 extern void mlc_observe_plan(PlannedStmt *stmt, const char *text, ParamListInfo params, MlcPlanUse use);
 

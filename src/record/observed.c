@@ -13,6 +13,7 @@
 #include "analysis/kept.h"
 #include "base/fault.h"
 #include "miscadmin.h"
+#include "record/budget.h"
 #include "record/observed.h"
 #include "record/reader.h"
 #include "rule/inval.h"
@@ -43,12 +44,14 @@ mlc_observed_attach(MlcRecording *recording)
 {
 	MlcObserved *observed = MemoryContextAllocZero(recording->context, sizeof(MlcObserved));
 
+	mlc_budget_attach(recording);
 	mlc_kept_catch_up();
 	observed->scratch = AllocSetContextCreate(recording->context, "mlcache observed", ALLOCSET_DEFAULT_SIZES);
 	observed->met = metset_create(recording->context, 16, NULL);
 	observed->first_epoch = mlc_reader_epoch;
 	observed->plans = mlc_inval_plans;
 	observed->values.context = recording->context;
+	observed->values.gives_up = mlc_budget_is_spent;
 	observed->calendar = mlc_calendar_reads();
 	recording->observed = observed;
 

@@ -26,6 +26,7 @@
 #include "executor/executor.h"
 #include "lib/ilist.h"
 #include "nodes/nodeFuncs.h"
+#include "record/budget.h"
 #include "record/choice.h"
 #include "record/conditions.h"
 #include "record/effects.h"
@@ -49,6 +50,7 @@ typedef struct Step
 	bool		shared;			/* workers may run it */
 	MlcReadScan *scan;			/* if it scans a table */
 	bool		fresh;			/* that scan has yet to name its present pass */
+	bool		changed;		/* it is in its statement's list of that name */
 	MlcReadRows *rows;			/* that it has returned, or NULL */
 	List	   *choices;		/* for mlc_choice_add() */
 	List	   *exits;			/* the MlcReadRows that still need its output */
@@ -71,6 +73,8 @@ typedef struct Statement
 	List	   *joins;			/* Steps, children before their parents */
 	List	   *sources;		/* Steps that must be read to their end, since
 								 * nobody sees their consumer */
+	List	   *changed;		/* the scans that may have new names */
+	bool		all_changed;	/* so may any other */
 	bool		running;
 	bool		parallel;		/* it may launch workers */
 	bool		shares_spans;	/* with those */
@@ -153,6 +157,33 @@ run_join(Step *step)
 	return slot;
 }
 
+/* A cursor is settled after each fetch, which must not take a pass over all its partitions. */
+static void
+note_change(Statement *statement, Step *step)
+{
+	MemoryContext caller;
+
+	/* Joins, their sources and limits collect names for other nodes. */
+	if (step->scan == NULL || step->feeds != NULL)
+		statement->all_changed = true;
+	if (statement->all_changed || step->changed)
+		return;
+	caller = MemoryContextSwitchTo(statement->estate->es_query_cxt);
+	statement->changed = lappend(statement->changed, step);
+	step->changed = true;
+	MemoryContextSwitchTo(caller);
+}
+
+static void
+name_pass(Step *step, bool found)
+{
+	step->fresh = false;
+
+	/* ExecReScan() runs the callbacks of a node's expression context. */
+	if (mlc_scan_name(step->scan, found) && !MLC_FAULT_SKIP("record-rescan"))
+		RegisterExprContextCallback(step->node->ps_ExprContext, rescanned, PointerGetDatum(step));
+}
+
 /* Stands in for the node's own function for as long as there is something to name. */
 static TupleTableSlot *
 run_step(PlanState *node)
@@ -168,13 +199,14 @@ run_step(PlanState *node)
 		MLC_FAULT("record-before-shared-scan");
 	slot = step->join != NULL && !step->settled ? run_join(step) : step->real(node);
 	statement->run.has_workers |= statement->parallel && mlc_execstate_workers(node) > 0;
-	if (step->fresh)
+	if (mlc_budget_is_spent())
 	{
-		step->fresh = false;
-		/* ExecReScan() runs the callbacks of a node's expression context. */
-		if (mlc_scan_name(step->scan, !TupIsNull(slot)) && !MLC_FAULT_SKIP("record-rescan"))
-			RegisterExprContextCallback(node->ps_ExprContext, rescanned, PointerGetDatum(step));
+		ExecSetExecProcNode(node, step->real);
+		return slot;
 	}
+	note_change(statement, step);
+	if (step->fresh)
+		MLC_BUDGETED(name_pass(step, !TupIsNull(slot)));
 	foreach(lc, step->exits)
 	{
 		if (!TupIsNull(slot) && !mlc_rows_name(lfirst(lc), slot))
@@ -213,7 +245,7 @@ release(Statement *statement)
 static bool
 is_partial(PlanState *node, void *context)
 {
-	return node->plan->parallel_aware || planstate_tree_walker(node, is_partial, context);
+	return node->plan->parallel_aware || mlc_budget_is_spent() || planstate_tree_walker(node, is_partial, context);
 }
 
 /* Gives up the names that may lack what was read out of our sight. */
@@ -251,13 +283,13 @@ add_tags(Statement *statement, MlcRecording *recording)
 
 	foreach_ptr(Step, step, recording->has_spans ? statement->scans : NIL)
 	{
-		if (step->scan->ran)
+		if (step->scan->ran && !mlc_budget_is_spent())
 			mlc_span_settle(recording, statement->run.root, step->scan->table.node, step->shared && statement->run.has_workers);
 	}
 	recording->is_tested = recording->conditions && !recording->refusal && mlc_conditions_keep(recording->conditions, &statement->run);
-	foreach_ptr(Step, step, statement->scans)
+	foreach_ptr(Step, step, statement->all_changed ? statement->scans : statement->changed)
 	{
-		if (step->scan->ran)
+		if (step->scan->ran && !mlc_budget_is_spent())
 			mlc_choice_add(recording, step->scan, step->rows, &step->choices);
 	}
 	recording->is_tested = was_tested;
@@ -269,6 +301,7 @@ settle(Statement *statement, bool finished)
 {
 	MemoryContext caller = MemoryContextSwitchTo(statement->estate->es_query_cxt);
 
+	statement->all_changed |= statement->run.finished || statement->run.has_workers;
 	settle_unseen(statement);
 	for (int i = list_length(statement->joins) - 1; i >= 0; i--)
 	{
@@ -283,6 +316,11 @@ settle(Statement *statement, bool finished)
 	for (MlcRecording *recording = mlc_recording; recording; recording = recording->outer)
 		if (recording->serial <= statement->recording)
 			add_tags(statement, recording);
+	foreach_ptr(Step, step, statement->changed)
+		step->changed = false;
+	list_free(statement->changed);
+	statement->changed = NIL;
+	statement->all_changed = false;
 	MemoryContextSwitchTo(caller);
 }
 
@@ -307,7 +345,9 @@ mlc_record_settle(const MlcRecording *recording)
 			if (step->rows != NULL)
 				step->rows->names.lost = "A row may be on its way to the exit.";
 		}
-		settle(statement, false);
+		statement->all_changed = true;
+		if (!mlc_budget_is_spent())
+			settle(statement, false);
 	}
 	list_free(running);
 }
@@ -368,7 +408,8 @@ run_recorded(Statement *statement, ExecutorRun_hook_type next_run, QueryDesc *qu
 			mlc_effects_begin(&effects);
 		next_run(query, direction, count MLC_RUN_ARGUMENT);
 		statement->run.finished = count == 0 || query->estate->es_processed < count;
-		settle(statement, may_read_on(query->estate, direction, count));
+		if (statement->size > 0 && !mlc_budget_is_spent())
+			MLC_BUDGETED(settle(statement, may_read_on(query->estate, direction, count)));
 		if (at_top)
 			mlc_effects_end(&effects);
 	}
@@ -485,6 +526,8 @@ visit(PlanState *node, void *context)
 
 	if (step == NULL)
 		return false;
+	if (mlc_budget_is_spent())
+		return true;
 	if (above->parent != NULL)
 		step->parent = step_of(walk.statement, above->parent);
 	place(walk.statement, step);
@@ -584,6 +627,22 @@ follow_rows(Statement *statement, Step *step)
 	wrap(exit);
 }
 
+/* Following a statement that runs for each row can cost as much as running it. */
+static bool
+takes_whole_tables(const PlannedStmt *stmt)
+{
+	const MlcObserved *observed = mlc_recording->observed;
+
+	/* An earlier run must have started, and so shown its columns. */
+	if (observed->repeated != stmt || observed->caught || mlc_aside)
+		return false;
+
+	/* A span of time and a trace need the rows. */
+	if (mlc_recording->has_spans || mlc_trace != NULL)
+		return false;
+	return mlc_budget_is_tight();
+}
+
 static void
 follow(QueryDesc *query)
 {
@@ -592,6 +651,7 @@ follow(QueryDesc *query)
 	Walk		walk = {statement, NULL, NULL, OUTER_VAR};
 
 	statement->estate = estate;
+	statement->all_changed = true;
 	statement->memo = mlc_memo_of(query->plannedstmt);
 	statement->recording = mlc_recording->serial;
 	statement->parallel = query->plannedstmt->parallelModeNeeded && mlc_recording->stamped && !MLC_FAULT_SKIP("record-workers");
@@ -603,8 +663,13 @@ follow(QueryDesc *query)
 	statement->freed.arg = statement;
 	MemoryContextRegisterResetCallback(estate->es_query_cxt, &statement->freed);
 	dlist_push_head(&statements, &statement->link);
-	if (mlc_recording_is_fetch(mlc_recording))
+	if (mlc_recording_is_fetch(mlc_recording) || mlc_budget_is_spent())
 		return;
+	if (takes_whole_tables(query->plannedstmt))
+	{
+		mlc_naming_whole_tables(query->plannedstmt);
+		return;
+	}
 
 	if (mlc_recording->observed->repeated != query->plannedstmt)
 		mlc_naming_relations(query->plannedstmt, statement->memo);
@@ -628,6 +693,8 @@ follow(QueryDesc *query)
 
 	foreach_ptr(Step, step, statement->scans)
 	{
+		if (mlc_budget_is_spent())
+			return;
 		step->fresh = true;
 		wrap(step);
 		follow_rows(statement, step);

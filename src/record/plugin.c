@@ -22,9 +22,11 @@
 #include "miscadmin.h"
 #include "nodes/nodeFuncs.h"
 #include "parser/parse_coerce.h"
+#include "record/budget.h"
 #include "record/carry.h"
 #include "record/effects.h"
 #include "record/inputs.h"
+#include "record/notes.h"
 #include "record/observe.h"
 #include "record/plugin.h"
 #include "record/reader.h"
@@ -44,7 +46,21 @@ typedef struct CallFrame
 	int			changed;		/* the variable that it has assigned to */
 	bool		declares;		/* the expression at hand is
 								 * MLC_PLAN_HAS_DECLARED */
+	bool		is_final;		/* judging it again would show nothing new */
 } CallFrame;
+
+/*
+ * A statement that need not be judged again, as long as the counters stay.  Most statements of a
+ * loop take less time than it takes to find their plans.
+ */
+typedef struct JudgedStatement
+{
+	const		PLpgSQL_stmt *statement;
+	uint64		recording;		/* its serial */
+	uint64		changes;		/* see count_changes() */
+} JudgedStatement;
+
+#define JUDGED_STATEMENTS 251
 
 /* For CallFrame.changed. */
 #define NO_VARIABLE (-1)
@@ -106,6 +122,14 @@ judge_expression(CallFrame *frame, const PLpgSQL_expr * expression)
 	PlannedStmt *stmt = simple_plan(expression);
 	ParamListInfoData params = {.paramFetch = fetch_variable,.paramFetchArg = frame,.numParams = frame->function->ndatums};
 
+	/*
+	 * An ELSIF that was not reached may later run the plan of an earlier
+	 * transaction.
+	 */
+	if (stmt != NULL)
+		frame->is_final &= mlc_observe_is_final(stmt);
+	else if (expression != NULL && expression->expr_simple_expr != NULL)
+		frame->is_final = false;
 	if (stmt == NULL || mlc_observed() == NULL || MLC_FAULT_SKIP("observe-simple"))
 		return;
 	if (!mlc_observe_knows(stmt) && has_denied_call((Node *) expression->expr_simple_expr, NULL) && !MLC_FAULT_SKIP("observe-rights"))
@@ -276,6 +300,7 @@ judge_raise(CallFrame *frame, const PLpgSQL_stmt_raise * raise)
 	/* Another reader may log what this one does not. */
 	bool		may_be_sent = raise->elog_level == LOG || message_level_is_interesting(raise->elog_level);
 
+	frame->is_final = false;	/* a SET clause may change what is logged */
 	if (raise->elog_level < ERROR && may_be_sent && !MLC_FAULT_SKIP("observe-raise"))
 		mlc_recording_refuse(MLC_WHY_RAISES);
 	judge_expressions(frame, NULL, raise->params);
@@ -405,25 +430,55 @@ judge_statement(CallFrame *frame)
 
 /* ---- events ---- */
 
-static void
+/* Grows when a statement may get another plan, or its plan another verdict. */
+static inline uint64
+count_changes(void)
+{
+	return mlc_notes_plannings + mlc_reader_epoch + list_length(mlc_recording->observed->values.passed);
+}
+
+static pg_noinline void
+judge_anew(CallFrame *frame, JudgedStatement *judged)
+{
+	MlcObserved *observed = mlc_recording->observed;
+	JudgedStatement now = {frame->pending, mlc_recording->serial, count_changes()};
+	MemoryContext caller = MemoryContextSwitchTo(observed->scratch);
+
+	frame->is_new = mlc_observed_meet(observed, MLC_MET_STATEMENT, (uintptr_t) frame->pending);
+
+	/* Its conversions may run in another time zone than before. */
+	frame->is_new |= observed->sees_zone && observed->first_epoch != mlc_reader_epoch;
+	frame->is_final = observed->values.passed == NIL;
+	MLC_BUDGETED(judge_statement(frame));
+	if (frame->is_final || MLC_FAULT_SKIP("observe-again"))
+		*judged = now;
+	MemoryContextSwitchTo(caller);
+	MemoryContextReset(observed->scratch);
+}
+
+static inline bool
+is_judged(const JudgedStatement *judged, const PLpgSQL_stmt * statement)
+{
+	if (judged->statement != statement || judged->recording != mlc_recording->serial)
+		return false;
+	return judged->changes == count_changes();
+}
+
+static inline void
 judge_pending(CallFrame *frame)
 {
-	MlcObserved *observed = mlc_observed();
+	static JudgedStatement statements[JUDGED_STATEMENTS];
 
-	if (frame->pending && observed)
+	if (frame->pending != NULL)
 	{
-		MemoryContext caller = MemoryContextSwitchTo(observed->scratch);
+		JudgedStatement *judged = &statements[(uintptr_t) frame->pending % JUDGED_STATEMENTS];
 
-		frame->is_new = mlc_observed_meet(observed, MLC_MET_STATEMENT, (uintptr_t) frame->pending);
-
-/* Its conversions may run in another time zone than before. */
-		frame->is_new |= observed->sees_zone && observed->first_epoch != mlc_reader_epoch;
-		judge_statement(frame);
-		MemoryContextSwitchTo(caller);
-		MemoryContextReset(observed->scratch);
+		if (!is_judged(judged, frame->pending) && mlc_observed())
+			judge_anew(frame, judged);
+		frame->pending = NULL;
 	}
-	frame->pending = NULL;
-	mlc_observed_blame(frame->function->fn_oid);
+	if (mlc_recording->refusal != NULL)
+		mlc_observed_blame(frame->function->fn_oid);
 }
 
 static void
@@ -497,7 +552,7 @@ push_frame(MlcObserved *observed, PLpgSQL_execstate * state)
 	observed->frames = lappend(observed->frames, frame);
 	MemoryContextSwitchTo(observed->scratch);
 	if (mlc_observed_meet(observed, MLC_MET_COMPILED, (uintptr_t) state->func))
-		judge_compiled(state->func);
+		MLC_BUDGETED(judge_compiled(state->func));
 	MemoryContextSwitchTo(caller);
 }
 

@@ -262,6 +262,23 @@ mlc_recording_add_table(uint64 relation)
 	}
 }
 
+void
+mlc_recording_add_all_rows(uint64 relation, uint64 columns)
+{
+	foreach_recording(recording)
+	{
+		const Entry *entry = tagtable_lookup(recording->tags, relation);
+		uint64		read = entry != NULL ? entry->tag.columns | columns : MLC_COLUMNS_ALL;
+
+		add_unforgiven(recording, relation, read);
+		mlc_recording_add_to(recording, mlc_readtag_rows(relation), read);
+		if (!recording->stamped)
+			continue;
+		mlc_recording_add_to(recording, mlc_readtag_logged(relation), read);
+		mlc_recording_add_to(recording, mlc_readtag_unseen(relation), read);
+	}
+}
+
 MlcTagKinds
 mlc_recording_kinds(MlcRecording *recording, uint64 name)
 {

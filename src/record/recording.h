@@ -36,6 +36,7 @@ typedef struct MlcRecording
 	List	   *fixed;			/* likewise: further items, which it must not
 								 * set */
 	struct MlcReader *reader;	/* checks the scope; NULL if it is stamped */
+	struct MlcBudget *budget;
 	struct MlcObserved *observed;	/* what the judge has seen */
 	bool		is_lenient;		/* reads that cannot be followed do not refuse
 								 * it */
@@ -121,6 +122,9 @@ extern void mlc_recording_add(uint64 name, uint64 columns);
 
 /* Likewise all tags that a write to the relation may name. */
 extern void mlc_recording_add_table(uint64 relation);
+
+/* Adds the tags of all rows of a relation, for these columns and those that scans have read. */
+extern void mlc_recording_add_all_rows(uint64 relation, uint64 columns);
 
 /* Adds the tag of some rows to one recording. */
 extern void mlc_recording_add_to(MlcRecording *recording, uint64 name, uint64 columns);

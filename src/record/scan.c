@@ -26,6 +26,7 @@
 #include "nodes/makefuncs.h"
 #include "nodes/nodeFuncs.h"
 #include "optimizer/optimizer.h"
+#include "record/budget.h"
 #include "record/columns.h"
 #include "record/execstate.h"
 #include "record/harmless.h"
@@ -300,7 +301,7 @@ condition_of(MlcReadScan *scan, Expr *qual, KeyPlace key)
 static List *
 conditions_of(MlcReadScan *scan, List *found, List *quals, const PlanState *index)
 {
-	for (int i = 0; i < list_length(quals); i++)
+	for (int i = 0; i < list_length(quals) && !mlc_budget_is_spent(); i++)
 	{
 		KeyPlace	key = {NULL, i};
 
@@ -404,7 +405,7 @@ name_elements(MlcNames *names, Term *term, Datum value)
 	ArrayIterator elements = array_create_iterator(DatumGetArrayTypeP(value), 0, NULL);
 	bool		isnull;
 
-	while (!names->lost && array_iterate(elements, &value, &isnull))
+	while (!names->lost && !mlc_budget_is_spent() && array_iterate(elements, &value, &isnull))
 		if (!isnull)
 			mlc_naming_add(names, &term->namer, value);
 	array_free_iterator(elements);

@@ -31,6 +31,7 @@
 #include "nodes/makefuncs.h"
 #include "nodes/nodeFuncs.h"
 #include "optimizer/optimizer.h"
+#include "record/budget.h"
 #include "record/clocks.h"
 #include "record/columns.h"
 #include "record/execstate.h"
@@ -126,6 +127,20 @@ end_at(const ScanSpan *scan, Datum value)
 	return time < span->from || time >= span->until ? span->until : Max(time, span->from + 1);
 }
 
+/* The scan's qual computes the same again, so any time but a plain column is charged. */
+static inline Datum
+time_of_row(const ScanSpan *scan, ExprContext *context, bool *isnull)
+{
+	Datum		value = 0;
+
+	if (IsA(scan->bound.row, Var))
+		return ExecEvalExpr(scan->row, context, isnull);
+	*isnull = true;
+	if (!mlc_budget_is_spent())
+		MLC_BUDGETED(value = ExecEvalExpr(scan->row, context, isnull));
+	return value;
+}
+
 static Datum
 note_row(ExprState *state, ExprContext *context, bool *isnull)
 {
@@ -136,7 +151,7 @@ note_row(ExprState *state, ExprContext *context, bool *isnull)
 
 	foreach_ptr(ScanSpan, scan, qual->spans)
 	{
-		Datum		value = ExecEvalExpr(scan->row, context, isnull);
+		Datum		value = time_of_row(scan, context, isnull);
 		Timestamp	until = *isnull ? scan->span.until : end_at(scan, value);
 
 		if (is_blank)
@@ -317,6 +332,8 @@ add_spans(PlanState *node, void *arg)
 	ScanState  *outer = walk->bitmap;
 	ListCell   *lc;
 
+	if (walk->bounds == NIL || mlc_budget_is_spent())
+		return true;
 	foreach(lc, walk->bounds)
 	{
 		const MlcClockBound *bound = lfirst(lc);

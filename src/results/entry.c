@@ -15,6 +15,7 @@
 #include "catalog/pg_auth_members.h"
 #include "l1/l1.h"
 #include "miscadmin.h"
+#include "record/budget.h"
 #include "record/defined.h"
 #include "record/observe.h"
 #include "record/verdict.h"
@@ -277,7 +278,9 @@ mlc_entry_store(MlcEntryLoad *load, const char *value, int len)
 	{
 		if (vary.clock.len > 0 || IsolationUsesXactSnapshot())
 			load->statement->began_us = mlc_verified_now(true).time_us;
-		mlc_recheck_describe(&recheck, load->statement, load->recording, tags, ntags, load->tick);
+		MLC_BUDGETED(mlc_recheck_describe(&recheck, load->statement, load->recording, tags, ntags, load->tick));
+		if (load->recording->refusal != NULL)
+			return load->recording->refusal;
 	}
 	entry = make_head(tags, ntags, &recheck, &vary.clock, len);
 	entry->tick = load->tick;

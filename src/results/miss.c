@@ -24,6 +24,7 @@
 #include "executor/instrument.h"
 #include "l1/l1.h"
 #include "nodes/nodeFuncs.h"
+#include "record/budget.h"
 #include "record/conditions.h"
 #include "record/execstate.h"
 #include "record/observe.h"
@@ -58,7 +59,6 @@ typedef struct MlcStatementLoad
 	bool		is_planned;		/* before it began */
 	int64		planning_ns;
 	int64		spent_ns;		/* while active: less the clock */
-	int64		cpu_before;		/* ns */
 	int64		blocks_before;	/* read from outside shared buffers */
 	StringInfoData rows;
 	uint64		nrows;
@@ -195,8 +195,8 @@ begin(MlcShape *shape, MlcHash128 key, Query *query, bool is_trial)
 		mlc_loading->entry.statement = &mlc_loading->recheck;
 		entry.recording->conditions = mlc_conditions_create(entry.recording->context);
 	}
-	mlc_miss_judge(query);
-	mlc_loading->cpu_before = mlc_clock_cpu_ns();
+	mlc_budget_restrict(entry.recording, mlc_shapes_plain_time(shape));
+	MLC_BUDGETED(mlc_miss_judge(query));
 	mlc_loading->blocks_before = pgBufferUsage.shared_blks_read;
 	mlc_loading->spent_ns = -mlc_clock_ns();
 	(void) suspend(mlc_loading);
@@ -374,7 +374,7 @@ add_relations(MlcStatementLoad *load, const PlannedStmt *stmt)
 static void
 leave_out_waits(MlcStatementLoad *load)
 {
-	int64		cpu = mlc_clock_cpu_ns() - load->cpu_before;
+	int64		cpu = mlc_clock_cpu_ns() - mlc_budget_began(load->entry.recording);
 
 	if (cpu >= load->spent_ns || pgBufferUsage.shared_blks_read != load->blocks_before || load->query->plannedstmt->parallelModeNeeded)
 		return;

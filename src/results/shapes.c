@@ -465,6 +465,12 @@ mlc_shapes_saving(const MlcShape *shape, bool plans, int64 nanoseconds)
 }
 
 int64
+mlc_shapes_plain_time(const MlcShape *shape)
+{
+	return Max(shape->costs[false].plain.time, shape->costs[true].plain.time);
+}
+
+int64
 mlc_shapes_hit(MlcShape *shape, bool plans, int64 nanoseconds)
 {
 	int64		saving = mlc_shapes_saving(shape, plans, nanoseconds);

@@ -56,6 +56,9 @@ extern int64 mlc_shapes_saving(const MlcShape *shape, bool plans, int64 nanoseco
 /* Counts such a hit, and returns that saving. */
 extern int64 mlc_shapes_hit(MlcShape *shape, bool plans, int64 nanoseconds);
 
+/* The CPU time of a run without a load, in ns.  0 if none was measured. */
+extern int64 mlc_shapes_plain_time(const MlcShape *shape);
+
 /* Counts a miss, and returns whether to load.  The state is good if the entry only does not suit this reader. */
 extern bool mlc_shapes_miss(MlcShape *shape, const MlcLookup *lookup, MlcHash128 key, MlcEntryState state, const MlcEntry *entry);
 

@@ -76,6 +76,8 @@ class Query(random.Random):
         settings = [f"enable_{method} = off" for method in METHODS if self.random() < 0.3]
         settings.append(f"app.me = {self.randrange(20)}")
         if self.random() < 0.2:
+            settings.append(f"mlcache.fault_points = '{FAULTS},budget-first-half=skip'")
+        if self.random() < 0.2:
             settings += PARALLEL
             leaders = ["parallel_leader_participation = on", "parallel_leader_participation = off",
                        f"mlcache.fault_points = '{FAULTS},{LATE}=wait'"]

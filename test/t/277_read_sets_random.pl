@@ -132,7 +132,7 @@ sub run_seed
 		for my $round (0 .. (MlcTest::LONG ? 29 : 11))
 		{
 			# Without its room, a recording soon needs the fallbacks of its scans.
-			my $faults = join ',', map { "$_=skip" } $fault // (), $round % 4 == 3 ? 'record-room' : ();
+			my $faults = join ',', map { "$_=skip" } $fault // (), $round % 4 == 3 ? qw(record-room budget-first-half) : ();
 			my $table = MlcQueries::table();
 
 			$sql .= "SET mlcache.fault_points = '$faults';\n";
