@@ -56,7 +56,7 @@ mlc_tier_third()
 
 	# These have a long form.
 	echo long:{history,storefront,clients:{files,sessions,node},django:commands}
-	echo long:tap:{345,362,277,322,080,093,265,214,035,036,091,001,002,003,004,005,006,007,008,009,010,011,015,018,019}
+	echo long:tap:{410,345,362,277,322,080,093,265,214,035,036,091,001,002,003,004,005,006,007,008,009,010,011,015,018,019}
 	echo long:tap:{030,031,034,038,060,082,100,101,102,103,104,106,133,170,230,231,233,272,275,423}
 
 	echo matrix:{conda,trixie,forky,experimental}
@@ -135,7 +135,7 @@ mlc_jobs_with_needs()			# JOB...
 			esac
 			case ${job#sanitize:} in
 				release:*) echo "build-$job" fetch:npm ;;
-				clients:alchemy | clients:spans | clients:sessions) echo fetch:npm fetch:sqlalchemy ;;
+				clients:alchemy | clients:spans | clients:sessions | tap:410) echo fetch:npm fetch:sqlalchemy ;;
 				clients:* | history | tap:323) echo fetch:npm ;;
 				django:many_to_many | django:suite*) echo fetch:django ;;
 			esac

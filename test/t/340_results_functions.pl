@@ -20,10 +20,8 @@ CREATE ROLE one; CREATE ROLE two NOINHERIT;
 CREATE TABLE item AS SELECT 1 AS id, 'now' AS word;
 SQL
 
-# "PL name() type: BODY" and "SQL name() type: BODY" stand for CREATE OR REPLACE FUNCTION.
-MlcScenes::run(do { local $/ = undef; <DATA> } =~
-	  s/^(\w:) (PL|SQL) (\S+\(.*?\)) (.*?): (.*(?:\n\t.*)*)/"$1 CREATE OR REPLACE FUNCTION $3 RETURNS $4 LANGUAGE "
-	  . ($2 eq 'PL' ? 'plpgsql' : 'sql') . " AS \$body\$ $5 \$body\$"/gemr);
+# 410_every_way.pl plays these scenes too.
+MlcScenes::run(MlcScenes::with_functions(do { local $/ = undef; <DATA> }));
 
 my $name = 'faa';
 
@@ -454,3 +452,57 @@ a: PREPARE p AS SELECT f(); BEGIN
 a! EXECUTE p
 c: DROP FUNCTION f; CREATE FUNCTION f() RETURNS positive STABLE RETURN 1
 a!
+
+# a setting that only a cast reads
+c: CREATE TYPE owned AS (tenant text)
+c: PL own(int) owned STABLE: BEGIN RETURN ROW(current_setting('app.tenant')); END
+c: CREATE CAST (int AS owned) WITH FUNCTION own
+c: PL f() text STABLE: BEGIN RETURN 1::owned; END
+a: SET app.tenant = north
+a! SELECT f()
+a=
+a: SET app.tenant = south
+a!
+
+# one that a plan reads under a SET clause, and then without it
+c: PL g() text STABLE: BEGIN RETURN current_setting('app.tenant'); END
+c: PL pinned() text STABLE SET app.tenant = west: BEGIN RETURN g(); END
+a: SET app.tenant = north
+a! SELECT pinned(), g()
+a=
+a: SET app.tenant = south
+a!
+
+# one that a cast reads inside a folded call
+c: CREATE TYPE owned AS (tenant text)
+c: PL own(int) owned STABLE: BEGIN RETURN ROW(current_setting('app.tenant')); END
+c: CREATE CAST (int AS owned) WITH FUNCTION own
+c: PL f() text IMMUTABLE: BEGIN RETURN 1::owned; END
+a: SET app.tenant = north
+a! SELECT f()
+b: SET app.tenant = south
+b!
+
+# a row type that a session has compiled for another tenant
+c: CREATE SCHEMA SCENE_south; CREATE TABLE SCENE_south.u AS SELECT 7 AS v, 8 AS id
+c: PL f() int STABLE: DECLARE r u%ROWTYPE; BEGIN SELECT * INTO r FROM u; RETURN r.v; END
+a! SELECT f()
+a: SET search_path = SCENE_south, SCENE
+a!
+b: SET search_path = SCENE_south, SCENE
+b!
+b=
+
+# a statement that each session has prepared in its own way
+c: PL f() int: DECLARE n int; BEGIN EXECUTE 'EXECUTE mine' INTO n; RETURN n; END
+a: PREPARE mine AS SELECT 1
+a! SELECT f()
+b: PREPARE mine AS SELECT 2
+b!
+
+# a reader who asks for stricter checks
+c: PL f() int STABLE: DECLARE n int; BEGIN SELECT v INTO n FROM t; RETURN n; END
+a! SELECT f()
+a=
+b: SET plpgsql.extra_errors = too_many_rows
+b! SELECT f() -- fails

@@ -60,6 +60,20 @@ sub replayed
 		sub { observe($standby, "SELECT pg_is_wal_replay_paused() OR pg_last_wal_replay_lsn() >= '$end'") eq 't' });
 }
 
+sub stage
+{
+	my ($schema) = @_;
+
+	return "CREATE SCHEMA $schema; GRANT ALL ON SCHEMA $schema TO PUBLIC; SET search_path = $schema; $TABLES";
+}
+
+# "PL name() type: BODY" and "SQL name() type: BODY" stand for CREATE OR REPLACE FUNCTION.
+sub with_functions
+{
+	return $_[0] =~ s/^(\w:) (PL|SQL) (\S+\(.*?\)) (.*?): (.*(?:\n\t.*)*)/"$1 CREATE OR REPLACE FUNCTION $3 RETURNS $4 LANGUAGE "
+	  . ($2 eq 'PL' ? 'plpgsql' : 'sql') . " AS \$body\$ $5 \$body\$"/gemr;
+}
+
 sub play
 {
 	my ($steps, $cache, $without) = @_;
@@ -67,7 +81,7 @@ sub play
 	my $faults = join ',', map { "$_=skip" } 'results-admission', 'results-worker', $rechecks, $without // ();
 	my (%sessions, $query, @told, @wrong);
 
-	observe($primary, "CREATE SCHEMA $schema; GRANT ALL ON SCHEMA $schema TO PUBLIC; SET search_path = $schema; $TABLES");
+	observe($primary, stage($schema));
 	for (@$steps)
 	{
 		my ($who, $how, $sql) = /^(.)(.) ?(.*)/s;
