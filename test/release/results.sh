@@ -32,14 +32,54 @@ results_work()					# N WHEN
 	is "$(query 'SELECT active FROM my_result_totals')" t "$2: the result cache is active"
 }
 
+# Releases before 1.5 do not see that a cast reads the tenant, and store the result for all.
+HIDDEN_TENANT="CREATE TYPE owned AS (tenant text);
+	CREATE FUNCTION own(int) RETURNS owned STABLE LANGUAGE plpgsql AS 'BEGIN RETURN ROW(current_setting(''app.tenant'')); END';
+	CREATE CAST (int AS owned) WITH FUNCTION own;
+	CREATE FUNCTION whose() RETURNS text STABLE LANGUAGE plpgsql AS 'BEGIN RETURN (1::owned).tenant; END'"
+
+fetched_by()					# TENANT
+{
+	PGOPTIONS="-c app.tenant=$1 -c client_min_messages=warning" \
+		query "SELECT mlcache.fetch('whose', 'SELECT whose()')->0->>'whose'"
+}
+
+served_of()						# KEY...
+{
+	local key namespace
+
+	namespace=$(query 'SELECT mlcache.lock_namespace()')
+	for key; do
+		redis redis FCALL mlc_peek 1 "$key" "$namespace" | sed -n 1p
+	done | grep -cx hit || true
+}
+
+store_wrong_entries()
+{
+	applied "$HIDDEN_TENANT"
+	is "$(fetched_by north) $(fetched_by south)" 'north north' "${release:?} has stored a result for all tenants"
+	query "SELECT mlcache.query('SELECT 1')" >/dev/null
+	mapfile -t read_sets < <(redis redis KEYS '#r:*')
+	is "$(($(served_of "${read_sets[@]}") > 0))" 1 "and it serves read sets"
+}
+
+wrong_entries_are_gone()
+{
+	wait_armed "new library"
+	is "$(fetched_by south)" south "what $release has fetched is not served"
+	is "$(served_of "${read_sets[@]}")" 0 "nor is any of its read sets"
+}
+
 walk_with_results()				# FILE... to store beside that of 1.2
 {
 	run_release store-1.2.sql "$@"
 	is "$(todays_client)" '1 hit' "today's Python client has hits on a server of ${release:?}"
+	store_wrong_entries
 	query "BEGIN; UPDATE sale SET n = 2; PREPARE TRANSACTION 'of $release'"
 	change_library
 	is "$(sum_of sale) $(sum_of sale) $(sum_of sale)" '1 1 1' "what $release has prepared does not show"
 	query "COMMIT PREPARED 'of $release'"
 	is "$(sum_of sale)" 2 "until it is committed"
+	wrong_entries_are_gone
 	walk_on
 }
