@@ -391,10 +391,19 @@ writing(ResultRelInfo *target, EState *estate)
 	mlc_watch_rows_at_once(target, estate);
 }
 
+/* The query that was analyzed last, and when its client's message came. */
+static const Query *analyzed_query = NULL;
+static TimestampTz analyzed_in = 0;
+
 static void
 analyzed(ParseState *state, Query *query, MlcJumbleState *jumble)
 {
 	mlc_text_parsed();
+	if (mlc_recording_was_used)
+	{
+		analyzed_query = query;
+		analyzed_in = GetCurrentStatementStartTimestamp();
+	}
 	if (unlikely(mlc_always))
 		(void) mlc_always_record();
 	if (mlc_reporting)
@@ -405,12 +414,35 @@ analyzed(ParseState *state, Query *query, MlcJumbleState *jumble)
 		next_analyzed(state, query, jumble);
 }
 
+/* Does the plan need notes?  A load that meets one without them has it made again. */
+static bool
+load_may_run(const Query *query, const char *text, ParamListInfo params)
+{
+	if (!mlc_notes_wanted || query->commandType != CMD_SELECT)
+		return false;
+	if (mlc_recording || text != debug_query_string)
+		return true;
+
+	/* A client's custom plan is not kept. */
+	if (params != NULL)
+		return false;
+	if (mlc_results_in_use)
+		return true;
+
+	/*
+	 * Nor is that of the simple protocol, which plans the very query that it
+	 * has analyzed.
+	 */
+	return query != analyzed_query || analyzed_in != GetCurrentStatementStartTimestamp();
+}
+
 static PlannedStmt *
 plan_uncached(Query *query, const char *text, int options, ParamListInfo params MLC_PLAN_PARAMETER)
 {
 	PlannedStmt *planned;
 	List	   *objects = NIL;
 	int			mark;
+	bool		needs_notes;
 
 	mlc_render_check_query();
 	if (unlikely(mlc_always))
@@ -420,13 +452,13 @@ plan_uncached(Query *query, const char *text, int options, ParamListInfo params 
 	mlc_consumers_planning(query);
 	if (text != debug_query_string)
 		mlc_hidden_planning(query);
+	needs_notes = load_may_run(query, text, params);
 
 	/* The result cache has the query of a client's own statement. */
-	if (query->commandType == CMD_SELECT &&
-		(mlc_recording_was_used || ((mlc_recording || mlc_notes_wanted) && text != debug_query_string)))
+	if (needs_notes && (mlc_recording_was_used || text != debug_query_string))
 		MLC_BUDGETED(objects = mlc_carry_list(query));
 	mark = mlc_disguise_planning(query);
-	if (mlc_notes_wanted && query->commandType == CMD_SELECT && (mlc_recording || params == NULL || text != debug_query_string))
+	if (needs_notes)
 		planned = mlc_notes_plan(next_plan, query, text, options, params MLC_PLAN_ARGUMENT);
 	else
 		planned = next_plan(query, text, options, params MLC_PLAN_ARGUMENT);

@@ -197,6 +197,10 @@ find_uses(MlcQuery *query)
 	query->uses = mlc_uses_of_query((Node *) source->query_list, namespace_search_path);
 	MemoryContextSwitchTo(old);
 	query->uses->digest = hash_bytes_extended((unsigned char *) tree, strlen(tree), query->uses->digest);
+
+/* Each hit looks at the settings of that library. */
+	if (query->uses->has_body)
+		load_file("$libdir/plpgsql", false);
 	query->row_security = false;
 	foreach_ptr(MlcUse, use, query->uses->all)
 	{

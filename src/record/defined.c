@@ -16,6 +16,7 @@
 #include "postgres.h"
 
 #include "base/compat.h"
+#include "base/list.h"
 #include "fmgr.h"
 #include "model/glob.h"
 #include "record/defined.h"
@@ -57,6 +58,13 @@ counts(const struct config_generic *setting)
 	return !mlc_glob_match_any(HARMLESS, setting->name);
 }
 
+static bool
+is_of_plpgsql(const struct config_generic *setting)
+{
+	return !(setting->flags & GUC_CUSTOM_PLACEHOLDER) &&
+		strncmp(setting->name, "plpgsql.", strlen("plpgsql.")) == 0;
+}
+
 /* A defined setting stays where it is, and new ones come only with a library. */
 const MlcDefined *
 mlc_defined_settings(void)
@@ -78,6 +86,8 @@ mlc_defined_settings(void)
 	};
 	for (int i = 0; i < count; i++)
 	{
+		if (is_of_plpgsql(all[i]))
+			settings.of_plpgsql = lappend(settings.of_plpgsql, all[i]);
 		if (!counts(all[i]))
 			continue;
 		settings.all[settings.count++] = all[i];
@@ -95,6 +105,19 @@ mlc_defined_is_unscoped(const char *name)
 	return mlc_glob_match_any(UNSCOPED " client_encoding transaction_* role session_authorization", name);
 }
 
+static bool
+plpgsql_has_defaults(void)
+{
+	List	   *settings = mlc_defined_settings()->of_plpgsql;
+
+	foreach_ptr(struct config_generic, setting, settings)
+	{
+		if (setting->source != PGC_S_DEFAULT)
+			return false;
+	}
+	return settings != NIL;
+}
+
 void
 mlc_defined_put_plpgsql(StringInfo out)
 {
@@ -107,11 +130,13 @@ mlc_defined_put_plpgsql(StringInfo out)
 		{"plpgsql.variable_conflict", "error"}
 	};
 
+	if (plpgsql_has_defaults())
+		return;
 	for (int i = 0; i < (int) lengthof(settings); i++)
 	{
 		const char *value = GetConfigOption(settings[i][0], true, false);
 
-		appendStringInfoString(out, value ? value : settings[i][1]);
-		appendStringInfoChar(out, '\0');
+		if (value != NULL && strcmp(value, settings[i][1]) != 0)
+			appendStringInfo(out, "%s=%zu:%s", settings[i][0], strlen(value), value);
 	}
 }

@@ -25,12 +25,13 @@ typedef struct MlcDefined
 	 * has set them.
 	 */
 	List	   *scoped;
+	List	   *of_plpgsql;		/* not among them; NIL until that is loaded */
 } MlcDefined;
 
 /* The settings of this session.  Good until it loads a library. */
 extern const MlcDefined *mlc_defined_settings(void);
 
-/* Appends the settings of PL/pgSQL to a key, alike before and after that is loaded. */
+/* Appends the changed settings of PL/pgSQL to a key.  That is quick once its library is loaded. */
 extern void mlc_defined_put_plpgsql(StringInfo out);
 
 /* May a recording leave it out of its scope, even where it computes the name of a setting? */
