@@ -89,6 +89,12 @@ SELECT fetched($$ SELECT value_of('id FROM own') $$);
 RESET ROLE;
 SET client_min_messages = warning;
 
+-- A reader's temporary table hides one that only dynamic SQL names.
+SELECT ask($$ SELECT value_of('id FROM item') $$) FROM generate_series(1, 2);
+CREATE TEMP TABLE item AS SELECT 2 AS id;
+SELECT ask($$ SELECT value_of('id FROM item') $$);
+DROP TABLE pg_temp.item;
+
 DROP LANGUAGE other CASCADE;
 :done
 \i :end

@@ -218,7 +218,7 @@ mlc_digest_put_uses(StringInfo out, const MlcUses *uses)
 	}
 	if (uses->has_body)
 		mlc_defined_put_plpgsql(out);
-	if (uses->sees & MLC_SEES_ANY_TABLE)
+	if (uses->sees & (MLC_SEES_ANY_TABLE | MLC_SEES_UNKNOWN))
 		put_temporary_schema(out);
 	return scope;
 }
