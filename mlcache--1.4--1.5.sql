@@ -17,6 +17,9 @@ SET jit = off;
 
 -- Read sets
 
+COMMENT ON FUNCTION mlcache.explain_reads(text, text[], interval)
+IS 'runs a query and shows the tags of what it read, why it names a whole table, and why it would not be cached; where the result cache is on and there is no ttl, the answer is for that, with the key or a cure; if all its tables are watched too, it runs once more, for mlcache.query()';
+
 -- Reasons
 
 CREATE FUNCTION mlcache.stat_get_misses(OUT query text, OUT missed_ms double precision,

@@ -95,7 +95,7 @@ RETURNS TABLE (relation regclass, column_name text, value text, columns text[], 
 AS 'MODULE_PATHNAME', 'mlc_sql_explain_reads'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.explain_reads(text, text[], interval)
-IS 'runs a query and shows the tags of what it read, why it names a whole table, and why it would not be cached; unless it has a ttl or all its tables are watched, the answer is for the result cache where that is on, with the key or a cure';
+IS 'runs a query and shows the tags of what it read, why it names a whole table, and why it would not be cached; where the result cache is on and there is no ttl, the answer is for that, with the key or a cure; if all its tables are watched too, it runs once more, for mlcache.query()';
 
 CREATE FUNCTION mlcache.begin_recording(name text, scope text[] DEFAULT NULL,
 	ttl interval DEFAULT NULL, label text DEFAULT NULL, page boolean DEFAULT false)

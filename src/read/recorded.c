@@ -173,9 +173,16 @@ explain(const MlcQueryCall *call, MlcResult *result)
 {
 	const MlcReason *why = mlc_query_uncacheable(result->query);
 	uint8		digest[MLC_READ_KEY_LEN];
-	MlcRecording *recording = run_recorded(call, result, make_key(call, result, digest));
+	List	   *scope = make_key(call, result, digest);
+	MlcRecording *recording;
 
-	if (why == NULL && recording->refusal != NULL)
+	if (result->by_stamps && why == NULL)
+	{
+		mlc_stamped_answer(result, digest, NULL);
+		return result->why;
+	}
+	recording = run_recorded(call, result, scope);
+	if (why == NULL)
 		why = mlc_reason_copy(CurrentMemoryContext, recording->refusal);
 	mlc_recording_end(recording);
 	return why;
@@ -184,10 +191,11 @@ explain(const MlcQueryCall *call, MlcResult *result)
 const MlcReason *
 mlc_recorded_explain(const MlcQueryCall *call, MlcTrace *trace)
 {
-	MlcResult	result = {.params = call->params};
+	MlcResult	result = {.read.ttl = call->ttl,.params = call->params,.dry_run = true};
 	MlcTrace   *outer = mlc_trace;
 	const MlcReason *volatile why = mlc_result_bypass_reason();
 
+	result.by_stamps = why == NULL && mlc_stamped_begin();
 	result.query = mlc_query_open_recorded(call->text, call->nparams, call->params);
 	PG_TRY();
 	{

@@ -31,6 +31,7 @@ typedef struct MlcResult
 	char	  **params;
 	bool		skips_l1;		/* its lines may be too old */
 	bool		by_stamps;		/* see read/stamped.h */
+	bool		dry_run;		/* by stamps it is judged, and not stored */
 	const MlcBound *bound;		/* or NULL */
 	int32		rule;			/* whose counters these are */
 	const char *name;			/* of the key, for findings */

@@ -147,7 +147,7 @@ mlc_stamped_answer(MlcResult *result, const uint8 *digest, void (*run_unrecorded
 	MlcTick		began;
 	int64		began_ns;
 
-	if (look(result, key, run_unrecorded == NULL))
+	if (!result->dry_run && look(result, key, run_unrecorded == NULL))
 		return;
 	began = mlc_stamps_now();
 	began_ns = mlc_clock_ns();
@@ -156,6 +156,7 @@ mlc_stamped_answer(MlcResult *result, const uint8 *digest, void (*run_unrecorded
 	mlc_key_settings_known = false;
 	mlc_entry_begin(&load, key);
 	load.tick = began;
+	load.dry_run = result->dry_run;
 	load.recording->stamped = mlc_config_query_obstacle;
 	load.recording->has_ttl = result->read.ttl > 0;
 	if (run_unrecorded)
@@ -163,7 +164,9 @@ mlc_stamped_answer(MlcResult *result, const uint8 *digest, void (*run_unrecorded
 	else
 		mlc_result_run(result);
 	load.saving = mlc_clock_ns() - began_ns;
-	if (TransactionIdIsValid(GetTopTransactionIdIfAny()))
+	if (load.recording->refusal != NULL)
+		result->why = mlc_reason_copy(CurrentMemoryContext, load.recording->refusal);
+	else if (TransactionIdIsValid(GetTopTransactionIdIfAny()))
 		result->why = mlc_reason(MLC_WHY_CALL_AFTER_WRITE);
 	if (result->why == NULL)
 		store(result, &load, expiry);

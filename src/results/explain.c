@@ -40,7 +40,7 @@ typedef struct DryRun
 	int			nfilters;		/* for rechecks */
 } DryRun;
 
-/* Is the question about mlcache.query() and recordings? */
+/* Could mlcache.query() and recordings follow its tables? */
 static pg_noinline bool
 is_watched(Query *query)
 {
@@ -135,16 +135,11 @@ bypass_reason(const Query *query)
 {
 	if (!mlc_result_cache)
 		return mlc_reason(MLC_WHY_RESULT_CACHE_OFF);
+	if (mlc_recording != NULL)
+		return mlc_reason(MLC_WHY_NESTED);
 	if (IsolationIsSerializable())
 		return mlc_reason(MLC_WHY_SERIALIZABLE);
 	return mlc_results_is_candidate(query) ? NULL : mlc_reason(MLC_WHY_NO_TABLE);
-}
-
-static List *
-describe_refusal(const MlcReason *reason)
-{
-	return list_make2(psprintf("Not cached: %s", reason->message),
-					  psprintf("Cure: %s", mlc_reason_cure(reason->code)));
 }
 
 static List *
@@ -167,51 +162,47 @@ describe_entry(const MlcEntryLoad *load, int nparams)
 	return lines;
 }
 
-static List *
-explain(Query *query, const char *source, ParamListInfo params)
+static void
+explain(MlcExplained *answer, Query *query, const char *source, ParamListInfo params)
 {
 	const MlcHash128 no_key = {0};
-	const MlcReason *bypass = bypass_reason(query);
 	DryRun		run = {.receiver = *None_Receiver};
-	const MlcReason *refusal;
-	List	   *lines;
 
-	if (bypass != NULL)
-		return describe_refusal(bypass);
+	if ((answer->refusal = bypass_reason(query)) != NULL)
+		return;
 	run.receiver.receiveSlot = take_row;
 	mlc_key_settings_known = false;
 	mlc_entry_begin(&run.load, no_key);
 	run.load.dry_run = true;
-	refusal = execute(&run, query, source, params);
-	lines = refusal ? describe_refusal(refusal) : describe_entry(&run.load, params->numParams);
+	answer->refusal = mlc_reason_copy(CurrentMemoryContext, execute(&run, query, source, params));
+	if (answer->refusal == NULL)
+		answer->lines = describe_entry(&run.load, params->numParams);
 	if (run.nfilters > 0)
-		lines = lappend(lines, "Rechecked: It is slow, so it outlives writes to rows that its conditions are found to exclude.");
+		answer->lines = lappend(answer->lines, "Rechecked: It is slow, so it outlives writes to rows that its conditions are found to exclude.");
 	mlc_recording_end(run.load.recording);
-	return lines;
 }
 
-List *
-mlc_explain_statement(const char *source, int nparams, char **params, MlcTrace *trace)
+bool
+mlc_explain_statement(MlcExplained *answer, const char *source, int nparams, char **params,
+					  MlcTrace *trace)
 {
 	List	   *parsed = mlc_l1_size > 0 && mlc_config_apply() ? pg_parse_query(source) : NIL;
 	Oid		   *types = palloc0(nparams * sizeof(Oid));
 	int			ntypes = nparams;
 	MlcTrace   *outer = mlc_trace;
-	List	   *volatile lines = NIL;
 	Query	   *query;
 
 	if (list_length(parsed) != 1 || !IsA(linitial_node(RawStmt, parsed)->stmt, SelectStmt))
-		return NIL;
+		return false;
 	query = parse_analyze_varparams(linitial(parsed), source, &types, &ntypes, NULL);
 	if (query->commandType != CMD_SELECT || query->hasModifyingCTE || ntypes != nparams)
-		return NIL;
+		return false;
 	query = linitial(pg_rewrite_query(query));
-	if (is_watched(query))
-		return NIL;
+	answer->is_watched = is_watched(query);
 	PG_TRY();
 	{
 		mlc_trace = trace;
-		lines = explain(query, source, read_parameters(nparams, params, types));
+		explain(answer, query, source, read_parameters(nparams, params, types));
 	}
 	PG_FINALLY();
 	{
@@ -219,5 +210,5 @@ mlc_explain_statement(const char *source, int nparams, char **params, MlcTrace *
 		mlc_key_settings_known = false; /* the caller's statement goes on */
 	}
 	PG_END_TRY();
-	return lines;
+	return true;
 }

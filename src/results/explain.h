@@ -10,12 +10,21 @@
 
 #include "postgres.h"
 
+#include "base/reason.h"
 #include "record/trace.h"
 
+typedef struct MlcExplained
+{
+	const MlcReason *refusal;
+	List	   *lines;			/* without one: sentences about its entry */
+	bool		is_watched;		/* all tables that its text names are */
+} MlcExplained;
+
 /*
- * Fills the trace, and returns sentences about the verdict and the key.  Returns NIL and runs nothing
- * if the result cache is off, or the text is not one SELECT, or all its tables are watched.
+ * Fills the zeroed answer and the trace.  Returns false and runs nothing if the database has no
+ * result cache, or the text is not one SELECT.
  */
-extern List *mlc_explain_statement(const char *source, int nparams, char **params, MlcTrace *trace);
+extern bool mlc_explain_statement(MlcExplained *answer, const char *source, int nparams,
+								  char **params, MlcTrace *trace);
 
 #endif							/* MLC_RESULTS_EXPLAIN_H */

@@ -8,6 +8,7 @@
 #include "postgres.h"
 
 #include "access/sysattr.h"
+#include "access/xact.h"
 #include "base/list.h"
 #include "catalog/pg_type.h"
 #include "funcapi.h"
@@ -56,12 +57,70 @@ put_line(ReturnSetInfo *result, const MlcTraceLine *line)
 	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 }
 
+/* "by" names the cache, or is empty if that goes without saying. */
+static char *
+not_cached(const char *by, const MlcReason *refusal)
+{
+	return psprintf("Not cached%s: %s", by, refusal->message);
+}
+
+static List *
+describe_plain(const MlcExplained *plain, const char *by)
+{
+	if (plain->refusal == NULL)
+		return plain->lines;
+	return list_make2(not_cached(by, plain->refusal),
+					  psprintf("Cure: %s", mlc_reason_cure(plain->refusal->code)));
+}
+
+static List *
+describe_both(const MlcExplained *plain, const MlcReason *of_query)
+{
+	List	   *lines = describe_plain(plain, " by the result cache");
+
+	if (of_query == NULL)
+		return lappend(lines, "Cached: mlcache.query() stores it.");
+	if (plain->refusal != NULL && plain->refusal->code == of_query->code)
+		return describe_plain(plain, "");
+	return lappend(lines, not_cached(" by mlcache.query()", of_query));
+}
+
+/* Then no cache would store it, and a second run would act again. */
+static bool
+has_acted(const MlcExplained *plain, CommandId before)
+{
+	if (plain->refusal == NULL)
+		return false;
+	return mlc_reason_kind(plain->refusal->code) == MLC_REASON_EFFECT ||
+		GetCurrentCommandId(false) != before;
+}
+
+/* Runs the query for each cache that may store it.  Returns sentences, and sets the last trace. */
+static List *
+explain(const MlcQueryCall *call, MlcTrace **trace)
+{
+	CommandId	before = GetCurrentCommandId(false);
+	MlcExplained plain = {0};
+	const MlcReason *of_query;
+
+	*trace = mlc_trace_create(call->text);
+	if (call->ttl > 0 || !mlc_explain_statement(&plain, call->text, call->nparams, call->params, *trace))
+	{
+		of_query = mlc_recorded_explain(call, *trace);
+		return of_query ? list_make1(not_cached("", of_query)) : NIL;
+	}
+	CommandCounterIncrement();
+	if (!plain.is_watched || has_acted(&plain, before))
+		return describe_plain(&plain, "");
+	*trace = mlc_trace_create(call->text);
+	return describe_both(&plain, mlc_recorded_explain(call, *trace));
+}
+
 /* mlcache.explain_reads(query, params, ttl) */
 Datum
 mlc_sql_explain_reads(PG_FUNCTION_ARGS)
 {
 	List	   *verdict;
-	const MlcReason *refusal;
 	MlcQueryCall call = {0};
 	MlcTrace   *trace;
 
@@ -70,10 +129,7 @@ mlc_sql_explain_reads(PG_FUNCTION_ARGS)
 	call.nparams = mlc_arg_params(fcinfo, 1, &call.params);
 	call.ttl = mlc_arg_call_ttl(fcinfo, 2);
 	InitMaterializedSRF(fcinfo, 0);
-	trace = mlc_trace_create(call.text);
-	verdict = call.ttl > 0 ? NIL : mlc_explain_statement(call.text, call.nparams, call.params, trace);
-	if (verdict == NIL && (refusal = mlc_recorded_explain(&call, trace)) != NULL)
-		verdict = list_make1(psprintf("Not cached: %s", refusal->message));
+	verdict = explain(&call, &trace);
 	foreach_ptr(MlcTraceLine, line, mlc_trace_lines(trace))
 		put_line((ReturnSetInfo *) fcinfo->resultinfo, line);
 	foreach_ptr(char, sentence, verdict)
