@@ -92,7 +92,7 @@ visit(Node *node, void *arg)
 	if (parts.naming != NIL)
 		walk->found |= MLC_LITERAL_NAMING;
 
-/* Another extension may have planned the query under another text. */
+	/* Another extension may have planned the query under another text. */
 	if (parts.time && (size_t) literal->location >= walk->length)
 		walk->found |= MLC_LITERAL_CLOCK;
 	else if (parts.time)

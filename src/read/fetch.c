@@ -150,7 +150,7 @@ run_judged(MlcResult *result)
 	if (refusal != NULL)
 		mlc_result_forgo(result, refusal);
 
-/* A transaction that has written goes past the cache without a notice. */
+	/* A transaction that has written goes past the cache without a notice. */
 	if (!TransactionIdIsValid(GetTopTransactionIdIfAny()))
 		mlc_query_judged(result->query, refusal);
 }
@@ -166,7 +166,7 @@ answer(const MlcFetch *fetch, MlcResult *result)
 	if (result->why == NULL)
 		result->why = mlc_query_uncacheable(result->query);
 
-/* Whoever has the lease will probably give it back without a fill. */
+	/* Whoever has the lease will probably give it back without a fill. */
 	result->read.impatient = mlc_query_was_refused(result->query);
 	if (result->by_stamps && result->why == NULL)
 	{

@@ -198,7 +198,7 @@ find_uses(MlcQuery *query)
 	MemoryContextSwitchTo(old);
 	query->uses->digest = hash_bytes_extended((unsigned char *) tree, strlen(tree), query->uses->digest);
 
-/* Each hit looks at the settings of that library. */
+	/* Each hit looks at the settings of that library. */
 	if (query->uses->has_body)
 		load_file("$libdir/plpgsql", false);
 	query->row_security = false;

@@ -70,7 +70,10 @@ mlc_carry_anything(void)
 static bool
 key_lacks_path(void)
 {
-/* The tags of a folded call go with its plan, to whichever load runs that. */
+	/*
+	 * The tags of a folded call go with its plan, to whichever load runs
+	 * that.
+	 */
 	if (mlc_recording->is_lenient)
 		return mlc_recording_was_used && mlc_scope_is_own("search_path");
 	for (MlcRecording *recording = mlc_recording; recording; recording = recording->outer)

@@ -155,7 +155,7 @@ mlc_notes_analyzed(const ParseState *state, Query *query)
 		return;
 	flags = mlc_literals_of(query, state->p_sourcetext);
 
-/* A stamped load may catch an error that leaves no plan to be judged. */
+	/* A stamped load may catch an error that leaves no plan to be judged. */
 	if (mlc_observed() && mlc_recording->stamped)
 		judge_literals(flags);
 	if (!is_kept)
@@ -350,7 +350,7 @@ note_failure(const MlcPlanning *planning, MlcObserved *observed)
 	if (!planning->estimates || MLC_FAULT_SKIP("notes-estimates"))
 		return;
 
-/* Only a stamped key can grow by all settings. */
+	/* Only a stamped key can grow by all settings. */
 	if (!mlc_recording->stamped)
 		mlc_recording_refuse(MLC_WHY_CATCHES_PLANNER_ERROR);
 	observed->values.any_name = observed->makes_times = observed->any_definition = true;
@@ -409,7 +409,7 @@ mlc_notes_plan(planner_hook_type plan, Query *query, const char *text, int optio
 		if (planning->folds)
 			drop_folds(planning);
 
-/* A read set is refused by the rollback that follows. */
+		/* A read set is refused by the rollback that follows. */
 		if (stmt == NULL && mlc_observed() && (mlc_recording->stamped || mlc_recording->is_lenient))
 			note_failure(planning, mlc_observed());
 	}

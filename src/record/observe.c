@@ -448,7 +448,7 @@ judge_node(Node *node, void *arg)
 				judge_made(pass, exprType(node), pass->has_input);
 			break;
 		case T_Param:
-/* A hit of a plain statement has its parameters checked too. */
+			/* A hit of a plain statement has its parameters checked too. */
 			if (((Param *) node)->paramkind == PARAM_EXTERN && !pass->observed->unasked)
 				judge_domains(pass, exprType(node));
 			(void) judge_type(exprType(node));

@@ -532,7 +532,10 @@ judge_compiled(const PLpgSQL_function * function)
 	if (!mlc_compiled_is_current(function) && !MLC_FAULT_SKIP("observe-compiled"))
 		mlc_recording_refuse(MLC_WHY_OLD_VARIABLES);
 
-/* For a read set, record/reach.c finds the table by the words of the body. */
+	/*
+	 * For a read set, record/reach.c finds the table by the words of the
+	 * body.
+	 */
 	if (mlc_recording->stamped && mlc_compiled_copies_types(function->fn_oid) &&
 		!MLC_FAULT_SKIP("observe-copied-types"))
 		mlc_carry_anything();
