@@ -9,6 +9,11 @@
  *
  *-------------------------------------------------------------------------
  */
+/* A linter reads this file by itself. */
+#ifndef MLC_REASON
+#define MLC_REASON(code, kind, message, cure)
+#endif
+
 /* Cures that several reasons share. */
 #define CURE_ADD_TO_SCOPE "Add it to the scope, or pass its value as a parameter."
 #define CURE_CALL_APART \
