@@ -13,6 +13,10 @@ SET jit = off;
 
 -- Rules
 
+ALTER TABLE mlcache.rule DROP CONSTRAINT rule_action_check,
+	ADD CONSTRAINT rule_action_check
+	CHECK (action IN ('invalidate', 'update', 'replicate', 'refresh', 'delete'));
+
 -- Servers, commits and locks
 
 -- Read sets

@@ -16,7 +16,7 @@ CREATE TABLE mlcache.rule (
 	relation regclass NOT NULL,
 	key text,
 	action text NOT NULL
-		CHECK (action IN ('invalidate', 'update', 'replicate', 'refresh')),
+		CHECK (action IN ('invalidate', 'update', 'replicate', 'refresh', 'delete')),
 	consistency text NOT NULL
 		CHECK (consistency IN ('strong', 'eventual', 'weak')),
 	capture text NOT NULL CHECK (capture IN ('wal', 'trigger')),

@@ -64,7 +64,7 @@ SELECT mlcache.attach('product', key => 'product:{id}', consistency => 'strict')
 \echo :SQLSTATE
 SELECT mlcache.attach('product', key => 'product:{id}', consistency => NULL);
 \echo :SQLSTATE
-SELECT mlcache.attach('product', key => 'product:{id}', action => 'delete');
+SELECT mlcache.attach('product', key => 'product:{id}', action => 'erase');
 \echo :SQLSTATE
 SELECT mlcache.attach('product', key => 'product:{id}', action => NULL);
 SELECT mlcache.attach('product', key => 'product:{id}', capture => 'WAL');

@@ -450,7 +450,7 @@ check_rule(Check *check, MlcRule *rule)
 		add(check, MLC_FINDING_DISABLED, key, pstrdup(DISABLED_DETAIL),
 			psprintf("SELECT mlcache.enable(%s, %s);",
 					 mlc_hint_regclass(rule->relid), quote_literal_cstr(key)));
-	if (stat == NULL || mlc_disabled_rule(rule->id))
+	if (stat == NULL || mlc_disabled_rule(rule->id) || rule->template->verbatim)
 		return;
 	reads = count_reads(stat, &hits);
 	events = pg_atomic_read_u64(&stat->events);

@@ -13,6 +13,7 @@
 #include <limits.h>
 
 #include "base/compat.h"
+#include "base/delays.h"
 #include "base/guc.h"
 #include "miscadmin.h"
 #include "utils/guc_tables.h"
@@ -433,6 +434,7 @@ mlc_guc_define(void)
 							 PGC_SIGHUP, 0, NULL, NULL, NULL);
 
 	define_alerts();
+	mlc_delays_define();
 
 	DefineCustomStringVariable("mlcache.fault_points",
 							   "Named stop points for tests.",

@@ -435,10 +435,9 @@ is_named(const MlcRule *rule, const char *key, const char *tag)
 }
 
 static const char *
-action_name(MlcOp action)
+action_name(const MlcRule *rule)
 {
-	return action == MLC_OP_UPDATE ? "update" : action == MLC_OP_REPLICATE ? "replicate" :
-		action == MLC_OP_REFRESH ? "refresh" : "invalidate";
+	return rule->template->verbatim ? "delete" : mlc_event_op_name(rule->action);
 }
 
 MlcAttach
@@ -451,7 +450,7 @@ mlc_attach_describe(const MlcRule *rule)
 			.key = rule->tag ? NULL : rule->key,
 			.tag = rule->tag,
 			.consistency = rule->consistency == MLC_STRONG ? "strong" : rule->consistency == MLC_WEAK ? "weak" : "eventual",
-			.action = action_name(rule->action),
+			.action = action_name(rule),
 			.ttl = rule->ttl,
 			.negative_ttl = rule->negative_ttl,
 			.stale = rule->stale,

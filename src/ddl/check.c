@@ -18,6 +18,7 @@
 #include "ddl/identity.h"
 #include "ddl/ready.h"
 #include "ddl/unique.h"
+#include "merge/table.h"
 #include "miscadmin.h"
 #include "model/key.h"
 #include "model/keytype.h"
@@ -26,6 +27,7 @@
 #include "rule/bound.h"
 #include "rule/hint.h"
 #include "rule/rule.h"
+#include "rule/spi.h"
 #include "rule/template.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
@@ -58,7 +60,7 @@ parse_action(const char *action)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("unknown action \"%s\"", action),
-				 errhint("Actions are invalidate, update, replicate and refresh.")));
+				 errhint("Actions are invalidate, update, replicate, refresh and delete.")));
 	return op;
 }
 
@@ -115,6 +117,60 @@ check_sizes(const MlcAttach *attach)
 				 errdetail("It has %zu bytes; at most %d are possible.",
 						   strlen(attach->filter), FILTER_MAX),
 				 errhint("Make it a function, and call that.")));
+}
+
+/* The first option that says what mlcache is to store, or NULL. */
+static const char *
+option_about_copies(const MlcAttach *attach)
+{
+	if (attach->ttl > 0)
+		return "ttl";
+	if (attach->negative_ttl > 0)
+		return "negative_ttl";
+	if (attach->stale > 0)
+		return "stale";
+	if (attach->ncolumns > 0)
+		return "columns";
+	if (attach->loader && !(attach->former && attach->former->document))
+		return "loader";
+	return NULL;
+}
+
+/* Before version 1.5, a constraint of mlcache.rule would refuse the rule in a dump. */
+static bool
+catalog_takes_delete(void)
+{
+	return mlc_spi_run("SELECT FROM pg_extension WHERE extname = 'mlcache'"
+					   " AND string_to_array(extversion, '.')::int[] >= '{1,5}'") != NIL;
+}
+
+void
+mlc_check_delete(const MlcAttach *attach)
+{
+	const char *unfit = option_about_copies(attach);
+
+	if (!mlc_template_is_verbatim(attach->action))
+		return;
+	if (attach->merge || (attach->former && mlc_merge_table_of_rule(attach->former->id)))
+		unfit = "merge";
+	if (attach->tag)
+		unfit = "tag";
+	if (unfit)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("action \"delete\" takes no %s", unfit),
+				 errdetail("The application fills these keys, and mlcache only deletes them.")));
+	if (strcmp(attach->consistency, "strong") == 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 errmsg("action \"delete\" cannot be strong"),
+				 errdetail("Nothing can keep the application from setting a key during a commit."),
+				 errhint("Leave consistency out.")));
+	if (!catalog_takes_delete())
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("action \"delete\" needs version 1.5 of the extension"),
+				 errhint("ALTER EXTENSION mlcache UPDATE;")));
 }
 
 /* ---- the table ---- */
@@ -287,6 +343,7 @@ check_template(const MlcAttach *attach, Relation relation)
 						 errmsg("column \"%s\" is named twice in columns",
 								attach->columns[i])));
 	}
+	template->verbatim = mlc_template_is_verbatim(attach->action);
 	mlc_template_set_types(template, RelationGetRelid(relation));
 	mlc_template_check_delimited(template, attach->key);
 	return template;
@@ -326,6 +383,9 @@ check_others(const MlcAttach *attach, MlcRule *rule, Relation relation)
 					 errmsg("table \"%s\" already has the cache rule '%s'",
 							RelationGetRelationName(relation), rule->key),
 					 errhint("%s", mlc_hint_detach(other))));
+		if (rule->template->verbatim != other->template->verbatim)
+			refuse_overlap(rule, other, "A key is filled by the application or by mlcache, not by both.",
+						   "one action");
 		if ((rule->consistency == MLC_STRONG) != (other->consistency == MLC_STRONG))
 			refuse_overlap(rule, other, "A key is strong for all the rules that feed it, or for none.",
 						   "one consistency");
@@ -509,11 +569,7 @@ check_tag_braces(const char *tag, Relation relation)
 static void
 check_tag(const MlcAttach *attach, MlcRule *rule, Relation relation)
 {
-	const char *unfit =
-	rule->action != MLC_OP_INVALIDATE ? "action" :
-	attach->ttl > 0 ? "ttl" : attach->negative_ttl > 0 ? "negative_ttl" :
-	attach->stale > 0 ? "stale" :
-	attach->ncolumns > 0 ? "columns" : attach->loader ? "loader" : NULL;
+	const char *unfit = rule->action != MLC_OP_INVALIDATE ? "action" : option_about_copies(attach);
 	int			len;
 	ListCell   *lc;
 
@@ -626,6 +682,7 @@ mlc_check_attach(const MlcAttach *attach, Relation relation)
 	check_table(relation, attach->tag != NULL);
 	check_words(attach);
 	check_sizes(attach);
+	mlc_check_delete(attach);
 
 	memset(&rule, 0, sizeof(rule));
 	rule.id = attach->former ? attach->former->id : 0;

@@ -54,4 +54,7 @@ extern bool mlc_check_keeps_text(const MlcAttach *attach, MlcBoundKind kind);
 
 extern const char *mlc_check_capture_name(MlcCapture capture);
 
+/* Under the action "delete", refuses the options that do not go with it. */
+extern void mlc_check_delete(const MlcAttach *attach);
+
 #endif							/* MLC_DDL_CHECK_H */

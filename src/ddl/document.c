@@ -49,6 +49,7 @@
 #include "rule/spi.h"
 #include "rule/subscription.h"
 #include "rule/succession.h"
+#include "rule/template.h"
 #include "rule/uses.h"
 #include "rule/written.h"
 #include "rule/watched.h"
@@ -80,7 +81,10 @@ check_word(const char *name, const char *word, const char *one, const char *othe
 static void
 check_options(const MlcAttach *rule)
 {
-	check_word("action", rule->action, "invalidate", "refresh");
+	if (mlc_template_is_verbatim(rule->action))
+		mlc_check_delete(rule);
+	else
+		check_word("action", rule->action, "invalidate", "refresh");
 	check_word("consistency", rule->consistency, "eventual", "strong");
 	check_word("capture", rule->capture, "wal", "trigger");
 	check_word("on_unreachable", rule->on_unreachable, "error", "degrade");
@@ -92,7 +96,7 @@ check_options(const MlcAttach *rule)
 }
 
 static void
-check_key_is_free(const MlcDraft *draft)
+check_key_is_free(const char *key, const MlcTemplate *template, int32 id)
 {
 	ListCell   *lc;
 
@@ -100,10 +104,14 @@ check_key_is_free(const MlcDraft *draft)
 	{
 		MlcRule    *other = lfirst(lc);
 
-		if (mlc_keytype_overlap(draft->template, other->template))
+		/* Where nothing is loaded, it does no harm if two rules give a key. */
+		if (template->verbatim && other->template->verbatim &&
+			(other->document == 0 || strcmp(key, other->key) != 0))
+			continue;
+		if (other->id != id && mlc_keytype_overlap(template, other->template))
 			ereport(ERROR,
 					(errcode(ERRCODE_DUPLICATE_OBJECT),
-					 errmsg("key template '%s' may give the same keys as '%s'", draft->key, other->key),
+					 errmsg("key template '%s' may give the same keys as '%s'", key, other->key),
 					 errhint("Detach that one first, or use another prefix.")));
 	}
 }
@@ -123,6 +131,9 @@ is_recorded(const MlcRule *rule)
 													" 'read set' IN (SELECT reach FROM unnest(sources))"
 													" FROM mlcache.document WHERE rule = %d", rule->id)));
 
+	/* A read set knows only what mlcache has loaded. */
+	if (rule->template->verbatim)
+		return false;
 	return row[2][0] == 't' || (row[1][0] == 'f' && may_record(row[0]));
 }
 
@@ -296,7 +307,9 @@ change_rules(List *tables, const char *sql, bool patient)
 	"    FROM s WHERE r.id = s.id AND r.columns IS NULL AND r.filter IS NULL AND (s.columns, s.filter) IS DISTINCT FROM (NULL, NULL))" \
 	" INSERT INTO mlcache.rule (id, relation, key, action, consistency, capture, columns," \
 	"    loader, filter, on_unreachable, servers, secret)" \
-	" SELECT s.id, s.relation, s.key, 'invalidate', h.consistency, s.capture, s.columns, h.loader," \
+	" SELECT s.id, s.relation, s.key," \
+	"    CASE WHEN h.action = 'delete' AND s.reach = 'column' THEN 'delete' ELSE 'invalidate' END," \
+	"    h.consistency, s.capture, s.columns, h.loader," \
 	"    CASE s.capture WHEN 'trigger' THEN s.filter END, h.on_unreachable, h.servers, " NEW_SECRET \
 	" FROM s, head h WHERE s.id NOT IN (SELECT id FROM mlcache.rule)"
 
@@ -472,7 +485,8 @@ mlc_document_read(const MlcRule *rule)
 	MlcDisguise disguise;
 	ListCell   *lc;
 
-	tree->functions.has_ttl = rule->ttl > 0;
+	/* An application gives its keys a ttl of its own. */
+	tree->functions.has_ttl = rule->ttl > 0 || rule->template->verbatim;
 	tree->functions.has_reads = named != NIL;
 
 	/*
@@ -501,6 +515,7 @@ sources_of_draft(const MlcDeclaration *declaration, const MlcDraft *draft)
 	List	   *sources;
 	ListCell   *lc;
 
+	tree.functions.has_ttl |= mlc_template_is_verbatim(declaration->rule.action);
 	mlc_tree_add_query(&tree, draft->query);
 	add_json_casts(&tree, mlc_uses_of_query((Node *) draft->query, namespace_search_path));
 	add_function_reads(&tree);
@@ -598,6 +613,19 @@ owned_tables(const MlcDeclaration *declaration, const MlcDraft *draft)
 	return tables;
 }
 
+static void
+warn_of_scans(const MlcRule *rule, List *sources)
+{
+	foreach_ptr(MlcSource, source, sources)
+	{
+		if (strcmp(source->reach, "all") == 0)
+			ereport(WARNING,
+					(errmsg("each change of \"%s\" takes a scan of Redis for the keys of '%s'",
+							get_rel_name(source->relid), rule->key),
+					 errdetail("The table has the reach \"all\": %s.", source->detail)));
+	}
+}
+
 /* Gives a stored document its owner and its sources, and returns these. */
 static List *
 complete(const MlcRule *rule, List *tables, int how)
@@ -614,6 +642,8 @@ complete(const MlcRule *rule, List *tables, int how)
 				 errmsg("permission denied for document '%s'", rule->key),
 				 errdetail("%s", obstacle.detail), errhint("%s", obstacle.advice)));
 	mlc_server_check_rule(rule);
+	if (rule->template->verbatim)
+		warn_of_scans(rule, sources);
 	foreach_ptr(MlcSource, source, rule->consistency == MLC_STRONG ? sources : NIL)
 	{
 		(void) mlc_firing_mend(source->relid, MLC_FIRING_ALL);
@@ -643,7 +673,8 @@ mlc_document_attach(const MlcDeclaration *declaration)
 	mlc_attach_await_slot(&attach);
 	LockRelationOid(mlc_spi_document_relid(), ShareRowExclusiveLock);
 	LockRelationOid(mlc_rule_relid(), ShareUpdateExclusiveLock);
-	check_key_is_free(draft);
+	draft->template->verbatim = mlc_template_is_verbatim(attach.action);
+	check_key_is_free(draft->key, draft->template, 0);
 	store(declaration, mlc_view_create(draft, declaration->shape));
 	rule = rule_of(attach.key);
 	mlc_succession_rule_stored(rule);
@@ -730,6 +761,11 @@ mlc_document_alter(const MlcDeclaration *declaration)
 				 errhint("Add query => '...' to the call.")));
 	anew = store_changes(declaration);
 	rule = rule_of(declaration->rule.key);
+	if (rule->template->verbatim != declaration->rule.former->template->verbatim)
+	{
+		check_key_is_free(rule->key, rule->template, rule->id);
+		anew = true;
+	}
 	if (draft)
 		bind_text(rule);
 	else if (follows)

@@ -10,6 +10,7 @@
  */
 #include "postgres.h"
 
+#include "base/list.h"
 #include "decode/rulebook.h"
 #include "model/keytype.h"
 #include "model/tag.h"
@@ -18,6 +19,7 @@
 
 static HTAB *by_id = NULL;
 static List *all = NIL;
+static List *deleting = NIL;	/* those that have ever had that action */
 
 /* While a column is missing, the types stay as they were last known. */
 static void
@@ -33,6 +35,8 @@ renew_template(MlcRelayRule *entry, const MlcTemplate *template)
 		entry->former = entry->signature;
 		entry->signature = signature;
 		entry->template = mlc_keytype_parse(signature);
+		if (mlc_rulebook_deletes(entry))
+			deleting = list_append_unique_ptr(deleting, entry);
 	}
 	MemoryContextSwitchTo(old);
 }
@@ -116,4 +120,28 @@ List *
 mlc_rulebook_all(void)
 {
 	return all;
+}
+
+List *
+mlc_rulebook_deleting(const char *server)
+{
+	List	   *rules = NIL;
+
+	foreach_ptr(MlcRelayRule, rule, deleting)
+	{
+		if (mlc_rulebook_deletes(rule) && !rule->gone && mlc_rulebook_names(rule, server))
+			rules = lappend(rules, rule);
+	}
+	return rules;
+}
+
+bool
+mlc_rulebook_any_gives(List *rules, const char *key)
+{
+	foreach_ptr(MlcRelayRule, rule, rules)
+	{
+		if (mlc_key_gives(rule->template, key, strlen(key)))
+			return true;
+	}
+	return false;
 }

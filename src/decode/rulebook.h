@@ -54,6 +54,19 @@ extern MlcRelayRule *mlc_rulebook_take_former(MlcRelayRule *entry);
 /* All copies, those of detached rules included.  The list is not the caller's. */
 extern List *mlc_rulebook_all(void);
 
+/* Is its action "delete"? */
+static inline bool
+mlc_rulebook_deletes(const MlcRelayRule *rule)
+{
+	return rule->template && rule->template->verbatim;
+}
+
+/* A new list of those that are attached and go to the server of this name. */
+extern List *mlc_rulebook_deleting(const char *server);
+
+/* Could a row give the key under one of these rules?  They must have templates. */
+extern bool mlc_rulebook_any_gives(List *rules, const char *key);
+
 /* Does the rule go to the server of this name? */
 static inline bool
 mlc_rulebook_names(const MlcRelayRule *rule, const char *server)

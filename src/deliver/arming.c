@@ -32,6 +32,7 @@
 #include "deliver/tenure.h"
 #include "deliver/term.h"
 #include "miscadmin.h"
+#include "redis/calls_deliver.h"
 #include "redis/calls_state.h"
 #include "redis/claim.h"
 #include "shm/commits.h"
@@ -238,6 +239,20 @@ mlc_arming_is_suspended(MlcTarget *target, const MlcReply *reply)
 	return true;
 }
 
+/* Commits whose deletions were still to be repeated do not count as applied (repeat.c). */
+static bool
+discount_pending(MlcTarget *target, MlcStateAnswer *state, bool *pending)
+{
+	MlcReply   *reply = mlc_target_call(target, mlc_call_repeat_from(target->server->ns));
+
+	if (reply == NULL)
+		return false;
+	*pending = reply->len > 0;
+	if (*pending && strcmp(reply->str, state->applied) < 0)
+		state->applied = reply->str;
+	return true;
+}
+
 bool
 mlc_arming_connect(MlcTarget *target, bool *purged)
 {
@@ -246,11 +261,14 @@ mlc_arming_connect(MlcTarget *target, bool *purged)
 	MlcVersion	applied;
 	const char *reason;
 	bool		armed = false;
+	bool		pending;
 
 	if (!mlc_tenure_claim(target) ||
 		(reply = mlc_target_call(target, mlc_call_state(target->server->ns))) == NULL)
 		return false;
 	state = mlc_call_read_state(reply);
+	if (!discount_pending(target, state, &pending))
+		return false;
 	reason = gap(state, &applied);
 	if (reason == NULL && mlc_shape_is_unconverted(target))
 		reason = "Its entries are not in UTF-8.";
@@ -261,14 +279,22 @@ mlc_arming_connect(MlcTarget *target, bool *purged)
 		reason = "Another relay has armed it under this namespace.";
 	}
 	*purged = reason != NULL;
+
+	/* A purge stands in for lost commits, and is repeated like them. */
+	if (reason && state->sysid[0] != '\0')
+		target->frontier->has_lost_keys = true;
 	if (reason)
 		return start_over(target, mlc_intake_position(), reason) && finish_connecting(target, false);
+	if (pending)
+		return begin(target, mlc_frontier_new_nonce(), applied) && finish_connecting(target, false);
 	return adopt(target, state, applied, &armed) && finish_connecting(target, armed);
 }
 
 bool
 mlc_arming_continue(MlcTarget *target)
 {
+	/* Its new state does not say which deletions it has missed. */
+	target->frontier->has_lost_keys = true;
 	return mlc_tenure_claim(target) && finish_connecting(target, false);
 }
 

@@ -50,10 +50,34 @@ may_spend(MlcTarget *target, const char *scope, MlcVersion version, int cost)
 	return false;
 }
 
+/* May the pattern match keys of the action "delete"?  Only their beginnings are compared. */
+static bool
+reaches_verbatim_keys(MlcTarget *target, const char *glob)
+{
+	size_t		fixed = strcspn(glob, "*?[\\");
+
+	foreach_ptr(MlcRelayRule, rule, mlc_rulebook_deleting(target->server->name))
+	{
+		const MlcKeyPart *head = &rule->template->parts[0];
+
+		if (memcmp(glob, head->text, Min(fixed, (size_t) head->len)) == 0)
+			return true;
+	}
+	return false;
+}
+
 bool
 mlc_bulk_admit(MlcTarget *target, const MlcBatchEvent *event, int cost)
 {
-	return may_spend(target, mlc_scope_name(event), event->version, cost);
+	const char *scope = mlc_scope_name(event);
+
+	if (event->op != MLC_OP_PATTERN || !reaches_verbatim_keys(target, event->key))
+		return may_spend(target, scope, event->version, cost);
+
+	/* Only a pass looks at keys that have no guard. */
+	if (!mlc_void_covers(target, scope, event->version))
+		mlc_void_take_over(target, scope, event->version);
+	return false;
 }
 
 bool

@@ -7,6 +7,7 @@
  */
 #include "postgres.h"
 
+#include "base/list.h"
 #include "deliver/arming.h"
 #include "deliver/destination.h"
 #include "deliver/frontier.h"
@@ -79,4 +80,15 @@ mlc_destination_drop_target(MlcDestination *destination, MlcTarget *target)
 	destination->targets = list_delete_last(destination->targets);
 	mlc_term_depose(target);
 	mlc_target_destroy(target);
+}
+
+MlcDestination *
+mlc_destination_of(MlcTarget *target)
+{
+	foreach_ptr(MlcDestination, destination, mlc_destinations)
+	{
+		if (destination->server == target->server)
+			return destination;
+	}
+	elog(ERROR, "target \"%s\" has no destination", target->label);
 }

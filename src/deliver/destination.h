@@ -82,6 +82,8 @@ struct MlcDestination
 	uint64		moves;			/* how often keys were seen to change targets */
 	MemoryContext login;		/* of login.c; NULL: it has not changed */
 	struct MlcVoids *voids;		/* of void.c */
+	int64		rests_until;	/* likewise: see is_resting() */
+	struct MlcRepeats *repeats; /* of repeat.c */
 	MlcFreshness freshness;		/* of relay/readers.c */
 };
 
@@ -94,6 +96,7 @@ extern List *mlc_destinations;
 extern MlcDestination *mlc_destination_create(const MlcDestinationKind *kind, MlcServer *server,
 											  MemoryContext context);
 extern void mlc_destination_destroy(MlcDestination *destination);
+extern MlcDestination *mlc_destination_of(MlcTarget *target);
 extern MlcTarget *mlc_destination_add_target(MlcDestination *destination);
 extern void mlc_destination_drop_target(MlcDestination *destination, MlcTarget *target);
 

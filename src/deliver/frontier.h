@@ -25,6 +25,7 @@ typedef struct MlcFrontier
 	XLogRecPtr	held;			/* a purge from here on is not over; or
 								 * invalid */
 	XLogRecPtr	refill_held;	/* the same, of those that a refill waits for */
+	bool		has_lost_keys;	/* that were to be deleted again (repeat.c) */
 
 	/* For read sets.  Times are those of mlc_clock_ms(). */
 	int64		current_at;		/* it has the removals of all commits until

@@ -65,8 +65,10 @@ lay_out_unlink(const MlcParcel *parcel)
 		MlcBatchEvent *event = parcel->events[i];
 		int			start = guards.len;
 
-		mlc_key_guard(event->key, event->keylen, &guards);
 		mlc_command_add(&call->cmd, event->key, event->keylen);
+		if (mlc_rulebook_deletes(event->rule))
+			continue;
+		mlc_key_guard(event->key, event->keylen, &guards);
 		mlc_command_add(&call->cmd, guards.data + start, guards.len - start);
 	}
 	return call;

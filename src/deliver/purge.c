@@ -97,6 +97,7 @@ MlcFound
 mlc_purge_find_by(const MlcReply *names, MlcKeyTest test, List *arg)
 {
 	MlcFound	found = {NIL, NIL};
+	MlcKeyError error;
 
 	for (size_t i = 0; i < names->nelements; i++)
 	{
@@ -107,7 +108,7 @@ mlc_purge_find_by(const MlcReply *names, MlcKeyTest test, List *arg)
 		/* A name with a zero byte stays, since only its first part is used. */
 		if (key == NULL || !test(arg, key, key != name))
 			continue;
-		if (kept)
+		if (kept || (key == name && !mlc_key_check(key, strlen(key), &error)))
 			found.kept = lappend(found.kept, pstrdup(name));
 		else
 			found.keys = lappend(found.keys, pstrdup(key));
@@ -245,12 +246,15 @@ remember(MlcTarget *target, List *rules, bool only)
 }
 
 static List *
-rules_with_keys(void)
+rules_with_keys(MlcTarget *target)
 {
 	List	   *rules = NIL;
 
 	foreach_ptr(MlcRelayRule, rule, mlc_rulebook_all())
 	{
+		/* On a server that it does not name, such keys are somebody else's. */
+		if (mlc_rulebook_deletes(rule) && !mlc_rulebook_names(rule, target->server->name))
+			continue;
 		if (rule->template && !rule->gone)
 			rules = lappend(rules, rule);
 	}
@@ -293,7 +297,7 @@ bool
 mlc_purge_remember(MlcTarget *target)
 {
 	MlcReply   *known = ask_remembered(target);
-	List	   *rules = rules_with_keys();
+	List	   *rules = rules_with_keys(target);
 
 	if (known == NULL)
 		return false;
@@ -431,7 +435,7 @@ bool
 mlc_purge_all(MlcTarget *target)
 {
 	MlcReply   *known = ask_remembered(target);
-	List	   *present = rules_with_keys();
+	List	   *present = rules_with_keys(target);
 	List	   *all = list_copy(present);
 
 	if (known == NULL)

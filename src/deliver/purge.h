@@ -44,7 +44,8 @@ extern bool mlc_purge_depart(MlcTarget *target);
 typedef struct MlcFound
 {
 	List	   *keys;
-	List	   *kept;			/* names of stale copies */
+	List	   *kept;			/* names without guards: stale copies, and
+								 * verbatim keys that can have none */
 } MlcFound;
 
 extern MlcFound mlc_purge_find(const MlcReply *names, List *templates);

@@ -58,6 +58,7 @@ typedef struct ReapWalk
 								 * step: */
 	MlcFound	by_template;
 	MlcFound	by_pattern;
+	List	   *verbatim;		/* keys of an application */
 	List	   *indexes;		/* of ReapIndex; the last ones are asked for */
 	int			asked;			/* of those, the next to be answered */
 	int			unanswered;
@@ -68,6 +69,7 @@ struct MlcReaper
 	MlcDestination *destination;
 	MemoryContext context;		/* of one pass */
 	List	   *templates;		/* of MlcTemplate */
+	List	   *verbatim;		/* of MlcScope with such a template */
 	List	   *patterns;		/* of MlcScope */
 	List	   *indexes;		/* of ReapScope */
 	List	   *tags;			/* likewise */
@@ -101,6 +103,7 @@ mlc_reap_reset(MlcReaper *reaper)
 
 	MemoryContextReset(reaper->context);
 	reaper->templates = reaper->patterns = reaper->indexes = reaper->tags = reaper->scanned = NIL;
+	reaper->verbatim = NIL;
 	reaper->buckets = hash_create("mlcache indexes", 16, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 	for (int i = 0; i < MLC_MAX_TARGETS; i++)
 		reaper->walks[i].page = NULL;
@@ -126,7 +129,9 @@ mlc_reap_add(MlcReaper *reaper, const MlcScope *scope, MlcVersion floor)
 
 	entry->scope = scope;
 	entry->floor = floor;
-	if (scope->template)
+	if (scope->template && scope->template->verbatim)
+		reaper->verbatim = lappend(reaper->verbatim, unconstify(MlcScope *, scope));
+	else if (scope->template)
 		reaper->templates = lappend(reaper->templates, scope->template);
 	else if (scope->kind == MLC_SCOPE_PATTERN)
 		reaper->patterns = lappend(reaper->patterns, unconstify(MlcScope *, scope));
@@ -331,14 +336,38 @@ ask_for_members(MlcReaper *reaper, MlcTarget *target, ReapWalk *walk)
 /* ---- the scan ---- */
 
 static bool
-matches_pattern(List *patterns, const char *key, bool by_guard)
+is_in_scope(List *scopes, const char *key)
 {
-	foreach_ptr(MlcScope, scope, patterns)
+	foreach_ptr(MlcScope, scope, scopes)
 	{
-		if (by_guard && mlc_scope_has(scope, key))
+		if (mlc_scope_has(scope, key))
 			return true;
 	}
 	return false;
+}
+
+static bool
+matches_pattern(List *patterns, const char *key, bool by_guard)
+{
+	return by_guard && is_in_scope(patterns, key);
+}
+
+/* The keys of an application have no guards.  A pattern takes those that a rule gives. */
+static List *
+find_verbatim(MlcReaper *reaper, const MlcReply *names)
+{
+	List	   *deleting = mlc_rulebook_deleting(reaper->destination->server->name);
+	List	   *keys = NIL;
+
+	for (size_t i = 0; i < names->nelements; i++)
+	{
+		const char *key = names->elements[i]->str;
+
+		if (is_in_scope(reaper->verbatim, key) ||
+			(mlc_rulebook_any_gives(deleting, key) && is_in_scope(reaper->patterns, key)))
+			keys = lappend(keys, pstrdup(key));
+	}
+	return keys;
 }
 
 static bool
@@ -357,6 +386,7 @@ read_page(MlcTarget *target, MlcReply *reply, void *arg)
 		walk->by_template = mlc_purge_find(names, reaper->templates);
 	if (reaper->patterns != NIL)
 		walk->by_pattern = mlc_purge_find_by(names, matches_pattern, reaper->patterns);
+	walk->verbatim = find_verbatim(reaper, names);
 	for (size_t i = 0; i < names->nelements; i++)
 		find_index(reaper, target, names->elements[i]->str);
 	MemoryContextSwitchTo(old);
@@ -367,11 +397,13 @@ static void
 ask_for_page(MlcReaper *reaper, MlcTarget *target, const MlcCursor *cursor, int count)
 {
 	StringInfo	glob = makeStringInfo();
+	bool		by_pattern = reaper->patterns != NIL && mlc_rulebook_deleting(target->server->name) != NIL;
+	bool		needs_keys = by_pattern || reaper->templates != NIL || reaper->verbatim != NIL;
 
-	if (list_length(reaper->scanned) == 1)
+	if (list_length(reaper->scanned) == 1 && !by_pattern)
 		mlc_scope_glob(linitial(reaper->scanned), glob);
 	else
-		appendStringInfoString(glob, reaper->templates != NIL ? "*" : "mlc:*");
+		appendStringInfoString(glob, needs_keys ? "*" : "mlc:*");
 	ask(reaper, target, mlc_cursor_scan(cursor, glob->data, count), read_page);
 }
 
@@ -409,7 +441,16 @@ remove_found(MlcReaper *reaper, MlcTarget *target, ReapWalk *walk)
 		mlc_command_add_cstr(&call->cmd, name);
 		ask(reaper, target, call, read_attempt);
 	}
+	for (List *rest = walk->verbatim; rest != NIL; rest = list_copy_tail(rest, KEYS_A_CALL))
+	{
+		MlcArgs    *keys = mlc_call_args(NULL, 0);
+
+		foreach_ptr(char, key, list_copy_head(rest, KEYS_A_CALL))
+			mlc_command_add_cstr(keys, key);
+		ask_here(reaper, target, mlc_call_remove(keys, target->server->ns, ""), read_done);
+	}
 	walk->by_template = walk->by_pattern = none;
+	walk->verbatim = NIL;
 }
 
 bool

@@ -124,6 +124,8 @@ append_call(MlcTarget *target, int32 id, const MlcRule *rule, List *recorded)
 		add_shape(shape, rule);
 	if (shape->argc > 0 && rule->consistency == MLC_STRONG)
 		mlc_command_add_cstr(shape, "strong");
+	else if (shape->argc > 0 && rule->template->verbatim)
+		mlc_command_add_cstr(shape, "delete");
 	else if (shape->argc > 0 && list_member_int(recorded, id))
 		mlc_command_add_cstr(shape, "recorded");
 	mlc_call_append(target->conn, mlc_call_shape(target->server->ns, id, shape));

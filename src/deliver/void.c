@@ -23,6 +23,9 @@
  * them.  Such a rule gets a floor of MLC_SCOPE_ROWS, whose pass waits for the refill.
  * The refill replaces the entries one by one, so a bare GET hardly misses any.
  *
+ * The action "delete" always purges in passes, though its floors have nothing to hide.
+ * That merges the scans of a document which every commit purges.
+ *
  * test/model/void.c is the model.
  *
  *-------------------------------------------------------------------------
@@ -52,6 +55,8 @@
 #define STEP 1000				/* keys that a step looks at */
 #define LONG_STEP 5000			/* and where steps are rare */
 #define MOST_ROUNDS 5			/* however many hash slots move */
+#define LEAST_REST 100			/* ms; see is_resting() */
+#define LONGEST_REST 10000
 #define REFILL_POLL 20			/* ms between questions whether one is over */
 #define REFILL_PATIENCE 10000	/* ms in which it must get on */
 
@@ -85,6 +90,7 @@ typedef struct MlcVoids
 	VoidFloor	all;			/* of them together */
 	VoidFloor	before_refill;	/* the same, without MLC_SCOPE_ROWS */
 	int			round;			/* 0: no pass is under way */
+	int64		began_at;		/* of the pass, by mlc_clock_ms() */
 	bool		lifting;
 	uint64		moves;			/* of the destination, when the round began */
 	MlcReaper  *reaper;
@@ -117,17 +123,6 @@ static bool
 is_total(VoidFloor floor)
 {
 	return mlc_version_compare(floor.version, total) == 0;
-}
-
-static MlcDestination *
-destination_of(MlcTarget *target)
-{
-	foreach_ptr(MlcDestination, destination, mlc_destinations)
-	{
-		if (destination->server == target->server)
-			return destination;
-	}
-	elog(ERROR, "target \"%s\" has no destination", target->label);
 }
 
 static uint32
@@ -284,10 +279,10 @@ read_refilled(MlcTarget *target, MlcReply *reply, void *arg)
 {
 	VoidEntry  *entry = arg;
 
-	destination_of(target)->voids->polls[target->number]--;
+	mlc_destination_of(target)->voids->polls[target->number]--;
 	if (reply->type == MLC_REPLY_ERROR)
 		return false;
-	if (reply->integer == 1 && ++entry->refilled == list_length(destination_of(target)->targets))
+	if (reply->integer == 1 && ++entry->refilled == list_length(mlc_destination_of(target)->targets))
 	{
 		entry->awaits_refill = false;
 		SetLatch(MyLatch);
@@ -399,13 +394,34 @@ begin_round(MlcDestination *destination)
 	mlc_reap_begin_round(destination->voids->reaper);
 }
 
-/* False: all floors wait for refills. */
+static bool
+is_verbatim(const VoidEntry *entry)
+{
+	return entry->scope.template && entry->scope.template->verbatim;
+}
+
+/* Passes that only the action "delete" needs rest for twice as long as the last one took. */
+static bool
+is_resting(MlcDestination *destination)
+{
+	foreach_ptr(VoidEntry, entry, destination->voids->entries)
+	{
+		if (!is_verbatim(entry))
+			return false;
+	}
+	return mlc_clock_ms() < destination->rests_until;
+}
+
+/* False: it is too early, or all floors wait for refills. */
 static bool
 begin_pass(MlcDestination *destination)
 {
 	MlcVoids   *voids = destination->voids;
 	bool		any = false;
 
+	if (is_resting(destination))
+		return false;
+	voids->began_at = mlc_clock_ms();
 	voids->lifting = false;
 	mlc_reap_reset(voids->reaper);
 	foreach_ptr(VoidEntry, entry, voids->entries)
@@ -429,7 +445,9 @@ end_pass(MlcDestination *destination)
 {
 	MlcVoids   *voids = destination->voids;
 	int			kept = 0;
+	int64		now = mlc_clock_ms();
 
+	destination->rests_until = now + Min(Max(2 * (now - voids->began_at), LEAST_REST), LONGEST_REST);
 	voids->round = 0;
 	voids->refill_passes -= voids->refill_passes > 0;
 	foreach_ptr(VoidEntry, entry, voids->entries)
@@ -501,7 +519,8 @@ has_floor(MlcVoids *voids, const char *key)
 {
 	foreach_ptr(VoidEntry, entry, voids->entries)
 	{
-		if (entry->scope.kind == MLC_SCOPE_TEMPLATE && mlc_scope_has(&entry->scope, key))
+		if (entry->scope.kind == MLC_SCOPE_TEMPLATE && !is_verbatim(entry) &&
+			mlc_scope_has(&entry->scope, key))
 			return true;
 	}
 	return false;
@@ -658,6 +677,7 @@ mlc_void_begin(MlcDestination *destination, MlcBatchEvent *purge)
 	const char *name = mlc_scope_name(purge);
 	VoidFloor	floor = {purge->version, purge->version};
 	bool		replicates = rule->replicate && !rule->gone;
+	bool		deletes = mlc_rulebook_deletes(rule);
 	bool		concerns = false;
 	bool		distrusted = false;
 	bool		lacks_rows = false;
@@ -681,7 +701,8 @@ mlc_void_begin(MlcDestination *destination, MlcBatchEvent *purge)
 	if (rule->template)
 		release_keys(destination, purge, replicates);
 	if (name == NULL || MLC_FAULT_SKIP("void-begin") ||
-		(!lacks_rows && find_entry(destination, name) == NULL && is_small(destination, purge->version)))
+		(!lacks_rows && !deletes && find_entry(destination, name) == NULL &&
+		 is_small(destination, purge->version)))
 		return false;
 
 	if (lacks_rows || (replicates && distrusted))
@@ -690,12 +711,12 @@ mlc_void_begin(MlcDestination *destination, MlcBatchEvent *purge)
 	{
 		VoidEntry  *entry;
 
-		if (distrusted)
+		if (distrusted && !deletes)
 			floor.version = total;
 		entry = add_floor(destination, name, floor);
 		entry->last = purge->version;
 		queue_floor(destination, entry);
-		if (rule->template)
+		if (rule->template && !deletes)
 			mlc_shortlist_add_rule(destination->voids->shortlist, rule->id);
 	}
 	show_floors(destination);
@@ -711,7 +732,7 @@ mlc_void_begin(MlcDestination *destination, MlcBatchEvent *purge)
 bool
 mlc_void_covers(MlcTarget *target, const char *name, MlcVersion version)
 {
-	VoidEntry  *entry = find_entry(destination_of(target), name);
+	VoidEntry  *entry = find_entry(mlc_destination_of(target), name);
 
 	return entry && mlc_version_compare(entry->waiting.version, version) >= 0;
 }
@@ -719,7 +740,7 @@ mlc_void_covers(MlcTarget *target, const char *name, MlcVersion version)
 void
 mlc_void_take_over(MlcTarget *target, const char *name, MlcVersion version)
 {
-	MlcDestination *destination = destination_of(target);
+	MlcDestination *destination = mlc_destination_of(target);
 	VoidFloor	floor = {version, version};
 
 	/* A batch keeps only the last removal of a scope. */

@@ -218,7 +218,8 @@ look_up(MlcRead *read, bool cached, bool from_l1, MlcBound *bound)
 		return;
 
 	/* A lease would remove what somebody else keeps under the key. */
-	if (!mlc_key_gives(read->rule->template, read->key, read->keylen))
+	if (read->rule->template->verbatim ||
+		!mlc_key_gives(read->rule->template, read->key, read->keylen))
 		return;
 	read->link = mlc_link_find(read->rule, read->key, read->keylen);
 	if (read->link && !mlc_succession_is_pending(read->rule, read->link->serverid) &&

@@ -148,4 +148,16 @@ mlc_call_forget_template(const char *ns, const char *signature)
 	return mlc_call("mlc_forget_template", "+", "ss", ns, signature);
 }
 
+static inline MlcCall *
+mlc_call_repeat_from(const char *ns)
+{
+	return mlc_call("mlc_repeat_from", "s", "s", ns);
+}
+
+static inline MlcCall *
+mlc_call_set_repeat_from(const char *ns, const char *nonce, MlcVersion pending)
+{
+	return mlc_call("mlc_set_repeat_from", "+", "ssv", ns, nonce, pending);
+}
+
 #endif							/* MLC_REDIS_CALLS_DELIVER_H */

@@ -25,6 +25,7 @@
 #include "decode/intake.h"
 #include "decode/slot.h"
 #include "deliver/frontier.h"
+#include "deliver/repeat.h"
 #include "deliver/tenure.h"
 #include "relay/confirm.h"
 #include "relay/edge.h"
@@ -77,7 +78,7 @@ mlc_confirm_lowest(void)
 		}
 		lowest = Min(lowest, target->frontier->known.lsn);
 	}
-	return lowest;
+	return mlc_repeat_limit(lowest);
 }
 
 /* The bytes of WAL that the slot may hold; PG_UINT64_MAX: any number. */

@@ -19,16 +19,24 @@
 #include "deliver/destination.h"
 #include "deliver/frontier.h"
 #include "deliver/pipeline.h"
+#include "deliver/repeat.h"
 #include "deliver/tenure.h"
 #include "deliver/term.h"
 #include "deliver/void.h"
+#include "miscadmin.h"
+#include "pgstat.h"
+#include "postmaster/interrupt.h"
 #include "relay/edge.h"
 #include "relay/flow.h"
 #include "relay/overlap.h"
 #include "relay/readers.h"
 #include "relay/refresh.h"
+#include "storage/latch.h"
+#include "utils/guc.h"
 #include "utils/memutils.h"
 
+#define FULL_PAUSE 20			/* ms */
+#define LOG_PAUSE 60000			/* ms */
 #define HEARTBEAT 1000			/* ms */
 
 static bool in_flight = false;
@@ -43,8 +51,13 @@ take_off(List *destinations)
 {
 	MemoryContext old = MemoryContextSwitchTo(flight->context);
 
+	/* Under load, only now are the targets idle. */
+	mlc_repeat_run();
 	foreach_ptr(MlcDestination, destination, destinations)
+	{
+		mlc_repeat_note(destination, flight);
 		destination->kind->send(destination, flight);
+	}
 	MemoryContextSwitchTo(old);
 	in_flight = true;
 	mlc_refresh_queue(flight, false);
@@ -69,11 +82,45 @@ mlc_flow_may_overlap(const MlcBatch *batch)
 	return in_flight && mlc_overlap_is_allowed(flight, batch);
 }
 
+/* No deletion may be dropped, so decoding pauses until enough of them are over. */
+static void
+wait_for_repetitions(void)
+{
+	static TimestampTz logged_at = 0;
+
+	if (mlc_repeat_is_full() && TimestampDifferenceExceeds(logged_at, GetCurrentTimestamp(), LOG_PAUSE))
+	{
+		logged_at = GetCurrentTimestamp();
+		ereport(LOG,
+				(errmsg("mlcache: the relay pauses, since pending deletions fill its memory"),
+				 errhint("Raise mlcache.relay_work_mem, or shorten mlcache.delete_delays.")));
+	}
+	while (mlc_repeat_is_full())
+	{
+		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, FULL_PAUSE,
+						 PG_WAIT_EXTENSION);
+		ResetLatch(MyLatch);
+		CHECK_FOR_INTERRUPTS();
+
+		/*
+		 * The settings may end the wait.  The main loop still sees the
+		 * signal.
+		 */
+		if (ConfigReloadPending)
+			ProcessConfigFile(PGC_SIGHUP);
+		mlc_flow_poll();
+		mlc_flow_finish();
+		mlc_flow_publish();
+		mlc_repeat_run();
+	}
+}
+
 void
 mlc_flow_send(MlcBatch *batch, MlcVersion end)
 {
 	if (flight == NULL)
 		flight = mlc_batch_create(TopMemoryContext, "flight");
+	wait_for_repetitions();
 	if (mlc_flow_may_overlap(batch))
 		mlc_overlap_push(flight, flight_end, current_at);
 	else

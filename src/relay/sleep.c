@@ -20,6 +20,7 @@
 #include "deliver/destination.h"
 #include "deliver/frontier.h"
 #include "deliver/pipeline.h"
+#include "deliver/repeat.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "relay/edge.h"
@@ -212,7 +213,7 @@ mlc_sleep_for_wal(void)
 	(void) pg_atomic_exchange_u32(&mlc_relay->sleeping, MLC_SLEEP_IDLE);
 	idle = !mlc_slot_has_more() && !can_refresh() && !mlc_feed_may_overlap();
 	if (idle)
-		wait_at_most(mlc_round_is_pending() ? 1 : MLC_RELAY_IDLE);
+		wait_at_most(mlc_round_is_pending() ? 1 : mlc_repeat_timeout(MLC_RELAY_IDLE));
 	pg_atomic_write_u32(&mlc_relay->sleeping, MLC_SLEEP_NONE);
 	if (idle && !is_in_hurry())
 		nap();

@@ -18,6 +18,7 @@
 #include "base/wal.h"
 #include "decode/catalogs.h"
 #include "decode/slot.h"
+#include "deliver/repeat.h"
 #include "deliver/term.h"
 #include "deliver/void.h"
 #include "miscadmin.h"
@@ -96,6 +97,8 @@ turn(void)
 		mlc_sweep_run(mlc_upkeep_has_strong());
 	}
 	mlc_flow_publish();
+	if (!mlc_flow_in_flight())
+		mlc_repeat_run();
 	mlc_edge_run(mlc_feed_sent().lsn);
 	mlc_confirm_run();
 	mlc_upkeep_every_second();

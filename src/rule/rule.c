@@ -229,7 +229,8 @@ mlc_rule_consistency_parse(const char *name)
 int
 mlc_rule_action_parse(const char *name)
 {
-	if (strcmp(name, "invalidate") == 0)
+	/* What sets "delete" apart is its verbatim template. */
+	if (strcmp(name, "invalidate") == 0 || mlc_template_is_verbatim(name))
 		return MLC_OP_INVALIDATE;
 	if (strcmp(name, "update") == 0)
 		return MLC_OP_UPDATE;
@@ -316,6 +317,7 @@ mlc_rule_from_tuple(HeapTuple tuple, TupleDesc desc)
 	rule->template->wide = mlc_rule_is_indirect(rule);
 	if (rule->tag == NULL && !mlc_rule_is_indirect(rule))
 		mlc_template_set_types(rule->template, rule->relid);
+	rule->template->verbatim = mlc_template_is_verbatim(text_column(tuple, desc, MLC_RULE_ACTION));
 	rule->filter = text_column(tuple, desc, MLC_RULE_FILTER);
 	rule->nservers = names_column(tuple, desc, MLC_RULE_SERVERS, &rule->servers);
 	rule->degrade = strcmp(text_column(tuple, desc, MLC_RULE_ON_UNREACHABLE), "degrade") == 0;

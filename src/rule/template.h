@@ -12,6 +12,13 @@
 
 #include "model/key.h"
 
+/* Do values go into the keys of a rule with this action as they are? */
+static inline bool
+mlc_template_is_verbatim(const char *action)
+{
+	return action && strcmp(action, "delete") == 0;
+}
+
 /* The type in a key of a column that has this type or domain. */
 extern MlcKeyType mlc_template_type(Oid type);
 

@@ -11,7 +11,7 @@ my $t = MlcKeys->new('foreign');
 my $redis = $t->redis;
 my @foreign = qw(user_session_9f8e user_042 user_ user_-0 user_4915112345678 user_1.5);
 my $survivors = join ',', @foreign, 'user_mail_queue';
-my @actions = qw(invalidate);
+my @actions = qw(invalidate delete);
 
 sub survivors { return $t->present(@foreign, 'user_mail_queue', 'user_1') }
 

@@ -187,8 +187,17 @@ local function mlc_remove(keys, args)
 	local now = now_ms()
 	local result = {0, 0, 0}
 	for i = 3, #args do
-		local name = guard_name(args[i])
-		if remove(args[i], name, try_in_slot('GET', name), owner, now) then
+		local key, removed = args[i]
+		local guarded, name = pcall(guard_name, key)
+		if guarded then
+			removed = remove(key, name, try_in_slot('GET', name), owner, now)
+		elseif key ~= '' and sub(key, 1, 4) ~= 'mlc:' then
+			-- The key of an application may have braces that allow no guard.
+			removed = type(try_in_slot('UNLINK', key)) ~= 'table'
+		else
+			arg_error('a key must not be empty, nor begin with "mlc:"')
+		end
+		if removed then
 			result[3] = result[3] + 1
 		else
 			result[#result + 1] = i - 2

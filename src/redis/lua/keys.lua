@@ -254,6 +254,12 @@ do
 			end)
 	end
 
+	-- Is it an application's key, under a rule with the action delete?
+	function keyspace.is_only_deleted(ns, key)
+		return known[ns] and known[ns].any_delete and
+			any_fit(known[ns], key, function(shape, texts) return shape.delete and has_types(shape, texts) end)
+	end
+
 	-- What the guard of a new entry is to say of its owner, if anything.
 	function keyspace.stamp(ns, key)
 		return known[ns] and not is_given(known[ns], key) and '@' .. ns or nil
@@ -332,14 +338,16 @@ do
 	end
 
 	-- 0 keys; ns, rule [, first literal, then for each column: name, kind, size,
-	-- literal after it [, 'strong' or 'recorded']].  Sets the shape of a rule, or forgets it.
+	-- literal after it [, 'strong', 'recorded' or 'delete']].  Sets the shape of a rule, or forgets it.
 	local function mlc_shape(keys, args)
 		need_keys(keys, 0, 0)
 		need_args(args, 2, 1000000)
 		local ns, rule, head = need_name('namespace', args[1]), args[2], args[3]
 		local last = #args % 4 == 0 and args[#args]
-		local flag = (last == 'strong' or last == 'recorded') and table.remove(args)
-		local shape = head and {head = head, rule = rule, strong = flag == 'strong', recorded = flag == 'recorded'}
+		local flag = (last == 'strong' or last == 'recorded' or last == 'delete') and table.remove(args)
+		local shape = head and {
+			head = head, rule = rule, strong = flag == 'strong', recorded = flag == 'recorded', delete = flag == 'delete'
+		}
 		for i = 4, #args, 4 do
 			if not args[i + 3] or not KINDS[args[i + 1]] then
 				arg_error('a column has a name, a known kind, a size and a literal')
@@ -356,6 +364,7 @@ do
 			shapes.by_head[head][rule] = shape
 			shapes.lengths[#head] = true
 			shapes.any_recorded = shapes.any_recorded or shape.recorded
+			shapes.any_delete = shapes.any_delete or shape.delete
 		end
 		return redis.status_reply('OK')
 	end

@@ -48,7 +48,7 @@
 -- would not be safe here).
 
 -- Thousands count what older callers do not understand.
-local VERSION = 3500
+local VERSION = 3510
 
 local MAX_KEYS = 1000
 local MAX_MS = 1000 * 60 * 60 * 24 * 366 * 100
@@ -563,6 +563,7 @@ local function mlc_disarm(keys, args)
 	armed[args[1]] = nil
 	redis.call('HSET', key, 'nonce', args[2], 'sysid', args[3])
 	redis.call('HDEL', key, 'applied', 'applying', 'stream')
+	redis.call('HDEL', key, 'pending')
 	voids.forget(args[1])
 	return redis.status_reply('OK')
 end
@@ -581,6 +582,12 @@ local function mlc_begin(keys, args)
 	armed[args[1]] = nil
 	redis.call('HSET', key, 'nonce', args[2], 'sysid', args[3], 'applied', args[4],
 		'applying', args[4])
+
+	-- What comes after applied is delivered again, with all its deletions (repeat.lua).
+	local pending = redis.call('HGET', key, 'pending')
+	if pending and not before(pending, args[4]) then
+		redis.call('HDEL', key, 'pending')
+	end
 	return redis.status_reply('OK')
 end
 
@@ -998,6 +1005,10 @@ local function look(ns, key, name, payload, text, token, lease_ms, nonce, applie
 	end
 	if payload and is_entry(text) then
 		return {'hit', payload, sub(text, 1, 24), sub(text, 26, 49), applied}
+	end
+
+	if keyspace.is_only_deleted(ns, key) then
+		return {'quarantined'}
 	end
 
 	local guard = parse_guard(text)

@@ -8,6 +8,9 @@ use parent 'MlcTest';
 
 use MlcWait;
 
+# Those of attach_pages().  The last two could have no guard in their hash slots.
+our @PAGES = map { "page:$_" } 'a', 'New York', '/a:b%41', '}{', '{}';
+
 sub new
 {
 	my ($class, $name, %options) = @_;
@@ -59,18 +62,58 @@ sub enlarge
 	return;
 }
 
-# Runs statements that only the next relay hears of.
+# Runs statements, or code, that only the next relay hears of.
 sub without_relay
 {
 	my ($self, $sql) = @_;
 
 	$self->set_conf('mlcache.relay_enabled = off');
 	$self->wait_for('the relay to end', sub { $self->relay_pid eq '' });
-	$self->sql($sql);
+	ref $sql ? $sql->() : $self->sql($sql);
 	$self->clear_fault;
-	$self->wait_armed;
+	$self->running_relay;
 	$self->apply("SELECT mlcache.invalidate('fence')");
 	return;
+}
+
+sub attach_pages
+{
+	my ($self) = @_;
+	my $rows = join ', ', map { "('" . s/^page://r . "', 0)" } @PAGES;
+
+	$self->sql("CREATE TABLE page (name text PRIMARY KEY, n int); INSERT INTO page VALUES $rows");
+	return $self->apply("SELECT mlcache.attach('page', 'page:{name}', action => 'delete')");
+}
+
+# Sets the delays, which hold for the deletions that are pending too.
+sub delays
+{
+	my ($self, $delays) = @_;
+
+	$self->sql("ALTER SYSTEM SET mlcache.delete_delays = '$delays'; SELECT pg_reload_conf()");
+	$self->set_relay_fault if $self->relay_pid ne '';
+	return;
+}
+
+# The position behind which a single Redis is still owed deletions, or ''.
+sub pending
+{
+	my ($self) = @_;
+
+	return $self->redis->command('FCALL', 'mlc_repeat_from', 0, $self->ns);
+}
+
+# The pages are set after a change has been applied, and before a fault.  They must go.
+sub loses_late_set
+{
+	my ($self, $name, %options) = @_;
+
+	$self->delays('10min');
+	$self->apply($options{change} // 'UPDATE page SET n = n + 1');
+	$self->put(@PAGES);
+	$options{fault}->() if $options{fault};
+	$self->delays('1ms');
+	return $self->is_soon(sub { $self->present(@PAGES) }, '', "a late SET goes $name");
 }
 
 1;

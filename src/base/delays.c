@@ -1,0 +1,68 @@
+/*-------------------------------------------------------------------------
+ *
+ * base/delays.c
+ *	  The setting mlcache.delete_delays, a list of times.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/delays.h"
+#include "utils/guc.h"
+
+#define LONGEST_DELAY 600000	/* ms */
+
+MlcDelays	mlc_delete_delays;
+
+static char *delays_text = NULL;
+
+static bool
+parse(const char *list, MlcDelays *delays)
+{
+	int			last = 0;
+
+	delays->n = 0;
+	while (*list != '\0')
+	{
+		size_t		len = strcspn(list, ",");
+		char		item[32];
+		int			ms;
+
+		if (delays->n == MLC_MAX_DELAYS || len >= sizeof(item))
+			return false;
+		strlcpy(item, list, len + 1);
+		if (!parse_int(item, &ms, GUC_UNIT_MS, NULL) || ms <= last || ms > LONGEST_DELAY)
+			return false;
+		delays->ms[delays->n++] = last = ms;
+		list += len + (list[len] == ',');
+	}
+	return true;
+}
+
+static bool
+check_delays(char **value, void **extra, GucSource source)
+{
+	MlcDelays	delays;
+
+	if (parse(*value, &delays))
+		return true;
+	GUC_check_errdetail("Write at most %d ascending times from 1ms to 10min, as in '100ms, 2s'.",
+						MLC_MAX_DELAYS);
+	return false;
+}
+
+static void
+assign_delays(const char *value, void *extra)
+{
+	(void) parse(value, &mlc_delete_delays);
+}
+
+void
+mlc_delays_define(void)
+{
+	DefineCustomStringVariable("mlcache.delete_delays",
+							   "When the action delete repeats a deletion.",
+							   "The last time must cover the slowest load and the lag of a replica.",
+							   &delays_text, "100ms, 2s",
+							   PGC_SIGHUP, GUC_LIST_INPUT, check_delays, assign_delays, NULL);
+}

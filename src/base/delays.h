@@ -1,0 +1,25 @@
+/*-------------------------------------------------------------------------
+ *
+ * base/delays.h
+ *	  The setting mlcache.delete_delays.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_BASE_DELAYS_H
+#define MLC_BASE_DELAYS_H
+
+#include "postgres.h"
+
+#define MLC_MAX_DELAYS 8
+
+typedef struct MlcDelays
+{
+	int			n;
+	int			ms[MLC_MAX_DELAYS]; /* ascending */
+} MlcDelays;
+
+extern MlcDelays mlc_delete_delays;
+
+extern void mlc_delays_define(void);
+
+#endif							/* MLC_BASE_DELAYS_H */

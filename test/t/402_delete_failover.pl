@@ -1,0 +1,65 @@
+# The action "delete" loses no deletion when hash slots move or a master is replaced.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::RealBin/lib";
+use MlcKeys;
+use MlcSentinel;
+use Test::More;
+
+my @pages = @MlcKeys::PAGES;
+my $t = MlcKeys->new('cluster', cluster => {});
+my $cluster = $t->redis;
+
+sub replicate
+{
+	my ($master) = @_;
+
+	$master->command('SET', 'page:a', 'old');
+	return $t->wait_for('the replica', sub { $master->command('WAIT', 1, 100) >= 1 });
+}
+
+$t->attach_pages;
+$t->loses_late_set('in a cluster');
+$t->loses_late_set('after a purge', change => 'ALTER TABLE page ADD extra int');
+$t->put(@pages);
+$t->apply("SELECT mlcache.invalidate_pattern('page:*')");
+is($t->present(@pages), '', 'a pattern reaches all masters');
+
+my $steps = 0;
+
+$t->delays('10min');
+$t->apply('UPDATE page SET n = 0');
+$t->put('page:}{');
+$cluster->move_slot($cluster->slot('page:}{'), $cluster->other_master('page:}{'),
+	between => sub {
+		return if ++$steps != 2;
+		is(scalar $cluster->copies('page:}{'), 1, 'a key is on its way');
+		$t->delays('1ms');
+		$t->is_soon(sub { scalar $cluster->copies('page:}{') }, 0, '...and its deletion follows it');
+		$t->apply('UPDATE page SET n = 1');
+	});
+
+$t->loses_late_set('when a master fails, and the relay with it',
+	fault => sub {
+		my $master = $cluster->owner($cluster->slot('page:a'));
+
+		replicate($master);
+		$t->without_relay(sub { $cluster->fail_over($master) });
+	});
+$t->stop;
+
+my $set = MlcSentinel->new('set')->start(2);
+
+$t = MlcKeys->new('sentinel', sentinel => $set);
+$t->attach_pages;
+$t->loses_late_set('when Sentinel replaces the master',
+	fault => sub {
+		replicate($t->redis);
+		$t->redis->kill9;
+		$t->delays('1ms');
+		$t->{redis} = $set->wait_master_is_not($t->redis);
+	});
+$t->stop;
+
+done_testing();
