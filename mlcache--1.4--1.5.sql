@@ -17,6 +17,17 @@ ALTER TABLE mlcache.rule DROP CONSTRAINT rule_action_check,
 	ADD CONSTRAINT rule_action_check
 	CHECK (action IN ('invalidate', 'update', 'replicate', 'refresh', 'delete'));
 
+CREATE FUNCTION mlcache.preview(relation regclass, key text, action text DEFAULT 'delete',
+	servers name[] DEFAULT NULL, timeout interval DEFAULT '2 s',
+	OUT server name, OUT matching bigint, OUT without_row bigint, OUT complete boolean,
+	OUT examples text[], OUT examples_without_row text[],
+	OUT nearest text[], OUT other_databases int[])
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mlc_sql_preview'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.preview
+IS 'samples each Redis for the keys that a rule with this template would delete, and changes nothing';
+
 -- Servers, commits and locks
 
 -- Read sets

@@ -35,6 +35,17 @@ LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.attach(regclass, text, text, text, interval, name[], text, text, text, text, text, interval, name[], interval)
 IS 'attaches a cache rule to a table; returns the rule, a row of mlcache.rules';
 
+CREATE FUNCTION mlcache.preview(relation regclass, key text, action text DEFAULT 'delete',
+	servers name[] DEFAULT NULL, timeout interval DEFAULT '2 s',
+	OUT server name, OUT matching bigint, OUT without_row bigint, OUT complete boolean,
+	OUT examples text[], OUT examples_without_row text[],
+	OUT nearest text[], OUT other_databases int[])
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mlc_sql_preview'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.preview
+IS 'samples each Redis for the keys that a rule with this template would delete, and changes nothing';
+
 CREATE FUNCTION mlcache.alter_rule(
 	relation regclass,
 	key text DEFAULT NULL,

@@ -58,6 +58,12 @@ typedef struct MlcRow
 	TransactionId xmin;
 } MlcRow;
 
+static inline bool
+mlc_row_is_absent(const MlcRow *row)
+{
+	return row->state == MLC_ROW_NONE || row->state == MLC_ROW_FOREIGN;
+}
+
 typedef struct MlcCopy
 {
 	const char *key;

@@ -59,6 +59,7 @@ struct MlcRows
 	Column		columns[MLC_KEY_MAX_COLUMNS];
 	bool		exact;			/* equal keys have equal texts */
 	bool		comparable;
+	bool		probes;			/* it only asks whether there are rows */
 	SPIPlanPtr	plan;			/* of the join; NULL: key by key */
 	SPITupleTable *table;		/* of the last join: payloads lie in it */
 	Portal		portal;			/* of the walk */
@@ -76,6 +77,8 @@ static void
 put_on(MlcDisguise *disguise, MlcRows *rows)
 {
 	mlc_disguise_put_on(disguise, rows->rule->relid);
+	if (rows->probes)
+		return;					/* there may be no index */
 	(void) set_config_option("enable_hashjoin", "off", PGC_USERSET,
 							 PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
 	(void) set_config_option("enable_mergejoin", "off", PGC_USERSET,
@@ -89,24 +92,32 @@ join_query(MlcRows *rows)
 	StringInfoData query;
 
 	initStringInfo(&query);
-	appendStringInfoString(&query, "SELECT r.xmin, r.ctid, r.tableoid, ");
-	mlc_load_payload(rule, &query);
-	appendStringInfoString(&query, ", k.n");
-	for (int i = 0; i < rows->ncolumns && !rows->exact; i++)
-		appendStringInfo(&query, ", r.%s",
-						 quote_identifier(rule->template->columns[i]));
+	if (rows->probes)
+		appendStringInfoString(&query, "SELECT k.n");
+	else
+	{
+		appendStringInfoString(&query, "SELECT r.xmin, r.ctid, r.tableoid, ");
+		mlc_load_payload(rule, &query);
+		appendStringInfoString(&query, ", k.n");
+		for (int i = 0; i < rows->ncolumns && !rows->exact; i++)
+			appendStringInfo(&query, ", r.%s",
+							 quote_identifier(rule->template->columns[i]));
+	}
 
 	/* In FROM, unnest() would spread a composite value over several columns. */
 	appendStringInfoString(&query, " FROM (SELECT ");
 	for (int i = 0; i < rows->ncolumns; i++)
 		appendStringInfo(&query, "pg_catalog.unnest($%d) AS c%d, ", i + 1, i + 1);
-	appendStringInfoString(&query, "pg_catalog.generate_series(1, pg_catalog.cardinality($1)::pg_catalog.int8) AS n) k JOIN ");
+	appendStringInfoString(&query, "pg_catalog.generate_series(1, pg_catalog.cardinality($1)::pg_catalog.int8) AS n) k");
+	appendStringInfoString(&query, rows->probes ? " WHERE EXISTS (SELECT FROM " : " JOIN ");
 	mlc_load_table(rule, &query);
+	appendStringInfoString(&query, rows->probes ? " WHERE " : " ON (");
 	for (int i = 0; i < rows->ncolumns; i++)
 	{
-		appendStringInfoString(&query, i > 0 ? " AND " : " ON ");
+		appendStringInfoString(&query, i > 0 ? " AND " : "");
 		mlc_equal_append(rule, i, psprintf("k.c%d", i + 1), &query);
 	}
+	appendStringInfoChar(&query, ')');
 	return query.data;
 }
 
@@ -172,8 +183,8 @@ look_at_columns(MlcRows *rows)
 		mlc_unique_covers(rows->relation, binding.attnums, rows->ncolumns);
 }
 
-MlcRows *
-mlc_rows_open(MlcRule *rule)
+static MlcRows *
+open_rows(MlcRule *rule, bool probes)
 {
 	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext,
 												  "mlcache audit rows",
@@ -188,6 +199,7 @@ mlc_rows_open(MlcRule *rule)
 										ALLOCSET_DEFAULT_SIZES);
 	rows->relation = table_open(rule->relid, AccessShareLock);
 	look_at_columns(rows);
+	rows->probes = probes || (rule->template->verbatim && !rows->comparable);
 	put_on(&disguise, rows);
 	SPI_connect();
 	if (rule->loader == NULL)
@@ -195,6 +207,18 @@ mlc_rows_open(MlcRule *rule)
 	mlc_disguise_take_off(&disguise);
 	MemoryContextSwitchTo(old);
 	return rows;
+}
+
+MlcRows *
+mlc_rows_open(MlcRule *rule)
+{
+	return open_rows(rule, false);
+}
+
+MlcRows *
+mlc_rows_open_probe(MlcRule *rule)
+{
+	return open_rows(rule, true);
 }
 
 void
@@ -268,14 +292,20 @@ static void
 read_keys(void *arg)
 {
 	KeyBatch   *keys = arg;
+	const MlcTemplate *template = keys->rows->rule->template;
 
 	for (; keys->next < keys->ncopies; keys->next++)
 	{
 		MlcCopy    *copy = &keys->copies[keys->next];
 		Datum		row[MLC_KEY_MAX_COLUMNS];
 
-		if (!mlc_copy_needs_row(copy))
+		if (!keys->rows->probes && !template->verbatim && !mlc_copy_needs_row(copy))
 			continue;
+		if (template->verbatim && mlc_key_is_ambiguous(template, copy->key, copy->keylen))
+		{
+			copy->row.state = MLC_ROW_MANY;
+			continue;
+		}
 		copy->row.state = MLC_ROW_FOREIGN;
 		if (!read_key(keys->rows, copy, row))
 			continue;
@@ -323,9 +353,14 @@ take_row(MlcRows *rows, HeapTuple tuple, MlcCopy **copies)
 {
 	TupleDesc	desc = rows->table->tupdesc;
 	bool		isnull;
-	int64		number = DatumGetInt64(SPI_getbinval(tuple, desc, JOIN_NUMBER, &isnull));
+	int64		number = DatumGetInt64(SPI_getbinval(tuple, desc, rows->probes ? 1 : JOIN_NUMBER, &isnull));
 	MlcCopy    *copy = copies[number - 1];
 
+	if (rows->probes)
+	{
+		copy->row.state = MLC_ROW_MANY;
+		return;
+	}
 	if (!rows->exact)
 	{
 		char	   *texts[MLC_KEY_MAX_COLUMNS];
@@ -396,7 +431,7 @@ mlc_rows_load(MlcRows *rows, MlcCopy *copies, int n)
 	if (rows->table)
 		SPI_freetuptable(rows->table);
 	rows->table = NULL;
-	if (!rows->comparable)
+	if (!rows->comparable && !rows->probes)
 		return;
 	MemoryContextReset(rows->batch);
 	old = MemoryContextSwitchTo(rows->batch);
@@ -416,7 +451,13 @@ mlc_rows_load(MlcRows *rows, MlcCopy *copies, int n)
 		join(rows, keys.wanted, keys.nkeys, keys.values);
 	mlc_disguise_take_off(&disguise);
 	for (int i = 0; i < keys.nkeys && !rows->plan; i++)
-		load_one(rows, keys.wanted[i]);
+	{
+		/* A key with an array has no join, and a loader needs a stored rule. */
+		if (rows->probes && rows->rule->loader == NULL)
+			keys.wanted[i]->row.state = MLC_ROW_MANY;
+		else
+			load_one(rows, keys.wanted[i]);
+	}
 	MemoryContextSwitchTo(old);
 }
 

@@ -20,6 +20,9 @@ typedef struct MlcRows MlcRows;
  * and locked (ACCESS SHARE) until the transaction ends.  In a transaction.
  */
 extern MlcRows *mlc_rows_open(MlcRule *rule);
+
+/* The same where it only matters whether a key has rows.  It then may get MLC_ROW_MANY. */
+extern MlcRows *mlc_rows_open_probe(MlcRule *rule);
 extern void mlc_rows_close(MlcRows *rows);
 
 /*

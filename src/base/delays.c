@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * base/delays.c
- *	  The setting mlcache.delete_delays, a list of times.
+ *	  The settings of the action "delete".
  *
  *-------------------------------------------------------------------------
  */
@@ -13,6 +13,7 @@
 #define LONGEST_DELAY 600000	/* ms */
 
 MlcDelays	mlc_delete_delays;
+char	   *mlc_confirm_template = NULL;
 
 static char *delays_text = NULL;
 
@@ -65,4 +66,8 @@ mlc_delays_define(void)
 							   "The last time must cover the slowest load and the lag of a replica.",
 							   &delays_text, "100ms, 2s",
 							   PGC_SIGHUP, GUC_LIST_INPUT, check_delays, assign_delays, NULL);
+	DefineCustomStringVariable("mlcache.confirm_template",
+							   "A key template that may take keys which have no row.",
+							   "attach does not look at what Redis holds under this template.",
+							   &mlc_confirm_template, "", PGC_USERSET, 0, NULL, NULL, NULL);
 }

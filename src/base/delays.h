@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * base/delays.h
- *	  The setting mlcache.delete_delays.
+ *	  The settings of the action "delete".
  *
  *-------------------------------------------------------------------------
  */
@@ -19,6 +19,7 @@ typedef struct MlcDelays
 } MlcDelays;
 
 extern MlcDelays mlc_delete_delays;
+extern char *mlc_confirm_template;
 
 extern void mlc_delays_define(void);
 

@@ -9,6 +9,7 @@
 #include "postgres.h"
 
 #include "access/htup_details.h"
+#include "access/relation.h"
 #include "access/table.h"
 #include "base/compat.h"
 #include "catalog/catalog.h"
@@ -716,4 +717,20 @@ mlc_check_attach(const MlcAttach *attach, Relation relation)
 	if (attach->former == NULL)
 		mlc_ready_servers(attach->servers, attach->nservers, attach->key);
 	return pick_capture(attach, &rule, relation);
+}
+
+MlcRule *
+mlc_check_draft(const MlcAttach *attach)
+{
+	Relation	relation = relation_open(attach->relid, AccessShareLock);
+	MlcRule    *rule = palloc0(sizeof(MlcRule));
+
+	check_table(relation, false);
+	rule->id = attach->former ? attach->former->id : 0;
+	rule->relid = attach->relid;
+	rule->key = pstrdup(attach->key);
+	rule->action = parse_action(attach->action);
+	rule->template = check_template(attach, relation);
+	relation_close(relation, AccessShareLock);
+	return rule;
 }

@@ -57,4 +57,7 @@ extern const char *mlc_check_capture_name(MlcCapture capture);
 /* Under the action "delete", refuses the options that do not go with it. */
 extern void mlc_check_delete(const MlcAttach *attach);
 
+/* Checks only the owner, table, action and key, and returns a rule that has no more than these. */
+extern MlcRule *mlc_check_draft(const MlcAttach *attach);
+
 #endif							/* MLC_DDL_CHECK_H */

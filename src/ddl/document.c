@@ -426,8 +426,8 @@ mlc_document_rules(void)
 	return rules;
 }
 
-static MlcRule *
-rule_of(const char *key)
+MlcRule *
+mlc_document_rule(const char *key)
 {
 	ListCell   *lc;
 
@@ -676,7 +676,7 @@ mlc_document_attach(const MlcDeclaration *declaration)
 	draft->template->verbatim = mlc_template_is_verbatim(attach.action);
 	check_key_is_free(draft->key, draft->template, 0);
 	store(declaration, mlc_view_create(draft, declaration->shape));
-	rule = rule_of(attach.key);
+	rule = mlc_document_rule(attach.key);
 	mlc_succession_rule_stored(rule);
 	mlc_listing_attach(rule);
 	if (mlc_written_is_stored())
@@ -697,9 +697,9 @@ mlc_document_lock(const char *key)
 
 	mlc_segment_require();
 	PreventCommandIfReadOnly("alter_query()");
-	check_owner(rule_of(key)->relid, GetUserId());
+	check_owner(mlc_document_rule(key)->relid, GetUserId());
 	LockRelationOid(mlc_spi_document_relid(), ShareRowExclusiveLock);
-	rule = rule_of(key);
+	rule = mlc_document_rule(key);
 	check_owner(rule->relid, GetUserId());
 	LockRelationOid(rule->relid, AccessExclusiveLock);
 	row = linitial(mlc_spi_run(psprintf("SELECT shape, capture, reads IS NOT NULL FROM mlcache.document WHERE rule = %d", rule->id)));
@@ -760,7 +760,7 @@ mlc_document_alter(const MlcDeclaration *declaration)
 				 errmsg("document '%s' does not follow its text, so this change needs a query", declaration->rule.key),
 				 errhint("Add query => '...' to the call.")));
 	anew = store_changes(declaration);
-	rule = rule_of(declaration->rule.key);
+	rule = mlc_document_rule(declaration->rule.key);
 	if (rule->template->verbatim != declaration->rule.former->template->verbatim)
 	{
 		check_key_is_free(rule->key, rule->template, rule->id);
@@ -793,7 +793,7 @@ mlc_document_forget(const MlcRule *rule)
 static MlcRule *
 detachable(const char *key)
 {
-	MlcRule    *rule = rule_of(key);
+	MlcRule    *rule = mlc_document_rule(key);
 
 	if (!mlc_access_may_detach(rule, GetUserId()))
 		check_owner(rule->relid, GetUserId());

@@ -68,4 +68,7 @@ extern void mlc_document_empty(const MlcRule *rule);
 /* The rules of all documents, without their sources. */
 extern List *mlc_document_rules(void);
 
+/* The rule of the document with this key.  Raises 42704 if there is none. */
+extern MlcRule *mlc_document_rule(const char *key);
+
 #endif							/* MLC_DDL_DOCUMENT_H */

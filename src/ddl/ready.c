@@ -10,6 +10,7 @@
 
 #include "access/xlog.h"
 #include "base/compat.h"
+#include "base/list.h"
 #include "base/patroni.h"
 #include "ddl/ready.h"
 #include "foreign/foreign.h"
@@ -123,13 +124,10 @@ mlc_ready_connection_fix(MlcServer *server, MlcConn *conn)
 	return cure ? cure : psprintf("%sALTER SERVER %s OPTIONS (SET url '...');", answers ? "" : "Start Redis there, or ", name);
 }
 
-/* A server, or one master of a cluster.  False: it has warned of another database. */
-static bool
-check_node(MlcServer *server, const MlcRedisOptions *options, List *templates)
+MlcConn *
+mlc_ready_connect(MlcServer *server, const MlcRedisOptions *options)
 {
 	MlcConn    *conn = mlc_conn_create(CurrentMemoryContext, options);
-	char	   *error = NULL;
-	MlcClaimVerdict claim;
 
 	if (!mlc_conn_open(conn))
 		ereport(ERROR,
@@ -137,6 +135,17 @@ check_node(MlcServer *server, const MlcRedisOptions *options, List *templates)
 				 errmsg("could not connect to Redis server \"%s\"", server->name),
 				 errdetail("%s", mlc_conn_error(conn)),
 				 errhint("%s", mlc_ready_connection_fix(server, conn))));
+	return conn;
+}
+
+/* A server, or one master of a cluster.  False: it has warned of another database. */
+static bool
+check_node(MlcServer *server, const MlcRedisOptions *options, List *templates)
+{
+	MlcConn    *conn = mlc_ready_connect(server, options);
+	char	   *error = NULL;
+	MlcClaimVerdict claim;
+
 	if (!mlc_script_ensure(conn, &error))
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
@@ -185,20 +194,16 @@ check_usage(Oid serverid)
 						 quote_identifier(GetUserNameFromId(GetUserId(), false)))));
 }
 
-/* Talks to a server once: an error now is better than silence later. */
-static void
-check_server(Oid serverid, List *templates)
+List *
+mlc_ready_nodes(MlcServer *server)
 {
-	MlcServer  *server = mlc_server_load(serverid);
+	List	   *nodes = NIL;
 	MlcClusterMap *map;
 	char	   *error;
 
-	check_usage(serverid);
+	check_usage(server->serverid);
 	if (server->options.nseeds == 0)
-	{
-		(void) check_node(server, &server->options, templates);
-		return;
-	}
+		return list_make1(&server->options);
 	map = mlc_cluster_ask(&server->options, NULL, NULL, &error, NULL);
 	if (map == NULL)
 		ereport(ERROR,
@@ -210,10 +215,21 @@ check_server(Oid serverid, List *templates)
 						 quote_identifier(server->name))));
 	for (int i = 0; i < map->nnodes; i++)
 	{
-		MlcRedisOptions options;
+		nodes = lappend(nodes, palloc(sizeof(MlcRedisOptions)));
+		mlc_cluster_options(&server->options, &map->nodes[i], llast(nodes));
+	}
+	return nodes;
+}
 
-		mlc_cluster_options(&server->options, &map->nodes[i], &options);
-		if (!check_node(server, &options, templates))
+/* Talks to a server once: an error now is better than silence later. */
+static void
+check_server(Oid serverid, List *templates)
+{
+	MlcServer  *server = mlc_server_load(serverid);
+
+	foreach_ptr(MlcRedisOptions, options, mlc_ready_nodes(server))
+	{
+		if (!check_node(server, options, templates))
 			break;
 	}
 }

@@ -31,4 +31,10 @@ extern const char *mlc_ready_connection_fix(MlcServer *server, MlcConn *conn);
  */
 extern void mlc_ready_servers(char **servers, int n, const char *key);
 
+/* The MlcRedisOptions of a server, or of each master of a cluster.  Needs USAGE on it. */
+extern List *mlc_ready_nodes(MlcServer *server);
+
+/* An open connection to one of those, in the current context.  Raises class 08. */
+extern MlcConn *mlc_ready_connect(MlcServer *server, const MlcRedisOptions *options);
+
 #endif							/* MLC_DDL_READY_H */

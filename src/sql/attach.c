@@ -7,6 +7,7 @@
  */
 #include "postgres.h"
 
+#include "audit/takeover.h"
 #include "base/compat.h"
 #include "base/interval.h"
 #include "catalog/pg_type.h"
@@ -93,9 +94,8 @@ mlc_arg_ttl(FunctionCallInfo fcinfo, int n, const char *name)
 	return ms;
 }
 
-/* The first argument, a relation that exists. */
-static Oid
-relation_arg(FunctionCallInfo fcinfo)
+Oid
+mlc_arg_relation(FunctionCallInfo fcinfo)
 {
 	if (PG_ARGISNULL(0))
 		ereport(ERROR,
@@ -106,6 +106,17 @@ relation_arg(FunctionCallInfo fcinfo)
 				(errcode(ERRCODE_UNDEFINED_TABLE),
 				 errmsg("relation with OID %u does not exist", PG_GETARG_OID(0))));
 	return PG_GETARG_OID(0);
+}
+
+/* Redis is sampled before writers are held off, and judged once the rule is known to be valid. */
+static Datum
+store_rule(const MlcAttach *attach, TupleDesc row)
+{
+	MlcTakeover *takeover = mlc_takeover_sample(attach, false);
+	Datum		rule = mlc_attach_rule(attach, BlessTupleDesc(row));
+
+	mlc_takeover_check(takeover);
+	return rule;
 }
 
 /* Whoever has been denied the first form of attach() is denied the second, too. */
@@ -139,7 +150,7 @@ mlc_attach(PG_FUNCTION_ARGS)
 	if (get_call_result_type(fcinfo, NULL, &row) != TYPEFUNC_COMPOSITE)
 		elog(ERROR, "return type must be a row type");
 	memset(&attach, 0, sizeof(attach));
-	attach.relid = relation_arg(fcinfo);
+	attach.relid = mlc_arg_relation(fcinfo);
 	attach.key = text_arg(fcinfo, 1);
 	attach.tag = text_arg(fcinfo, 8);
 	if (PG_NARGS() > PLAIN_NARGS)
@@ -158,7 +169,7 @@ mlc_attach(PG_FUNCTION_ARGS)
 	attach.negative_ttl = mlc_arg_ttl(fcinfo, 11, "negative_ttl");
 	attach.stale = mlc_arg_ttl(fcinfo, 13, "stale");
 	attach.nservers = mlc_arg_names(fcinfo, 12, "servers", &attach.servers);
-	PG_RETURN_DATUM(mlc_attach_rule(&attach, BlessTupleDesc(row)));
+	PG_RETURN_DATUM(store_rule(&attach, row));
 }
 
 /* Unsets the option of this name; false if a rule has none that can be unset. */
@@ -228,13 +239,13 @@ mlc_sql_alter_rule(PG_FUNCTION_ARGS)
 	if (get_call_result_type(fcinfo, NULL, &row) != TYPEFUNC_COMPOSITE)
 		elog(ERROR, "return type must be a row type");
 	PreventCommandIfReadOnly("alter_rule()");
-	attach = mlc_attach_describe(mlc_attach_lock_rule(relation_arg(fcinfo), text_arg(fcinfo, 1), text_arg(fcinfo, 2)));
+	attach = mlc_attach_describe(mlc_attach_lock_rule(mlc_arg_relation(fcinfo), text_arg(fcinfo, 1), text_arg(fcinfo, 2)));
 	mlc_arg_changes(fcinfo, 6, &attach, NULL);
 	if (!PG_ARGISNULL(3))
 		attach.ncolumns = mlc_arg_names(fcinfo, 3, "columns", &attach.columns);
 	attach.loader = text_or(fcinfo, 4, attach.loader);
 	attach.filter = text_or(fcinfo, 5, attach.filter);
-	PG_RETURN_DATUM(mlc_attach_rule(&attach, BlessTupleDesc(row)));
+	PG_RETURN_DATUM(store_rule(&attach, row));
 }
 
 /* mlcache.detach(relation [, key or tag]) returns how many rules went. */
@@ -243,7 +254,7 @@ mlc_detach(PG_FUNCTION_ARGS)
 {
 	char	   *key = text_arg(fcinfo, 1);
 	char	   *tag = text_arg(fcinfo, 2);
-	Oid			relid = relation_arg(fcinfo);
+	Oid			relid = mlc_arg_relation(fcinfo);
 	int			removed;
 
 	if (key && tag)

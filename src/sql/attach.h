@@ -15,6 +15,9 @@
 #include "ddl/check.h"
 #include "fmgr.h"
 
+/* The first argument, a relation that exists. */
+extern Oid	mlc_arg_relation(FunctionCallInfo fcinfo);
+
 /* A text that must not be NULL. */
 extern char *mlc_arg_required(FunctionCallInfo fcinfo, int n, const char *name);
 

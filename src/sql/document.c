@@ -7,6 +7,7 @@
  */
 #include "postgres.h"
 
+#include "audit/takeover.h"
 #include "catalog/pg_type.h"
 #include "ddl/document.h"
 #include "funcapi.h"
@@ -110,6 +111,7 @@ mlc_sql_attach_query(PG_FUNCTION_ARGS)
 	rule->nservers = mlc_arg_names(fcinfo, 10, "servers", &rule->servers);
 	rule->stale = mlc_arg_ttl(fcinfo, 11, "stale");
 	sources = mlc_document_attach(&declaration);
+	mlc_takeover_check(mlc_takeover_sample(rule, true));
 	tell_missing_indexes(rule->key);
 	return return_sources(fcinfo, sources);
 }
@@ -129,6 +131,7 @@ mlc_sql_alter_query(PG_FUNCTION_ARGS)
 	if (!PG_ARGISNULL(2))
 		declaration.shape = mlc_arg_required(fcinfo, 2, "shape");
 	sources = mlc_document_alter(&declaration);
+	mlc_takeover_check(mlc_takeover_sample(&declaration.rule, true));
 	tell_missing_indexes(declaration.rule.key);
 	return return_sources(fcinfo, sources);
 }

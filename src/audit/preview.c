@@ -1,0 +1,308 @@
+/*-------------------------------------------------------------------------
+ *
+ * audit/preview.c
+ *	  Samples a Redis for the keys that a template would take.
+ *
+ * It makes connections of its own, since it selects other databases, and needs neither
+ * the function library nor a relay.  SCAN goes by hash, so its first pages are a fair sample.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "audit/preview.h"
+#include "audit/rows.h"
+#include "base/clock.h"
+#include "base/list.h"
+#include "ddl/ready.h"
+#include "foreign/foreign.h"
+#include "mb/pg_wchar.h"
+#include "redis/cursor.h"
+#include "redis/server.h"
+#include "rule/match.h"
+#include "utils/snapmgr.h"
+
+#define NEAREST 5				/* keys that are kept */
+#define NEAR_LEN 200			/* bytes of a key that may be among them */
+#define NEAR_RUN 3				/* bytes that it must share with the template */
+
+/* The state of the scans of one server. */
+typedef struct PreviewScan
+{
+	MlcPreview *preview;
+	MlcServer  *server;
+	MlcConn    *conn;
+	List	   *keys;
+	int			wanted;			/* so many keys end a scan */
+} PreviewScan;
+
+/* Connections to a server, or to the masters of a cluster.  They end with the context. */
+static List *
+connect_all(MlcServer *server)
+{
+	List	   *conns = NIL;
+
+	foreach_ptr(MlcRedisOptions, options, mlc_ready_nodes(server))
+		conns = lappend(conns, mlc_ready_connect(server, options));
+	return conns;
+}
+
+static void
+fail(const PreviewScan *scan, const MlcReply *reply)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_CONNECTION_FAILURE),
+			 errmsg("could not read from Redis server \"%s\"", scan->server->name),
+			 errdetail("%s", reply ? reply->str : mlc_conn_error(scan->conn))));
+}
+
+/* Visits the names that match the glob and are text, for one page at least.  True: all. */
+static bool
+visit_names(PreviewScan *scan, const char *glob, int timeout,
+			void (*visit) (PreviewScan *scan, const char *name))
+{
+	int64		deadline = mlc_clock_ms() + timeout;
+	MlcScan		walk = {0};
+	bool		go_on = true;
+
+	while (mlc_cursor_loop(&walk, go_on))
+	{
+		MlcCall    *call = mlc_cursor_scan(&walk.cursor, glob, Min(scan->preview->most, MLC_SCAN_COUNT));
+		MlcReply   *reply = mlc_call_ask(scan->conn, call);
+		MlcReply   *names;
+
+		if (reply == NULL || reply->type == MLC_REPLY_ERROR)
+			fail(scan, reply);
+		names = mlc_cursor_advance(&walk.cursor, reply);
+		MemoryContextSwitchTo(walk.caller);
+		for (size_t i = 0; i < names->nelements; i++)
+		{
+			if (pg_verifymbstr(names->elements[i]->str, (int) names->elements[i]->len, true))
+				visit(scan, names->elements[i]->str);
+		}
+		MemoryContextSwitchTo(walk.context);
+		go_on = mlc_clock_ms() < deadline && list_length(scan->keys) < scan->wanted;
+	}
+	return walk.cursor.done;
+}
+
+/* ---- matches ---- */
+
+static void
+keep_match(PreviewScan *scan, const char *name)
+{
+	if (mlc_key_gives(scan->preview->rule->template, name, strlen(name)))
+		scan->keys = lappend(scan->keys, pstrdup(name));
+}
+
+static bool
+find_matches(PreviewScan *scan, int timeout, int wanted)
+{
+	StringInfo	glob = makeStringInfo();
+
+	scan->keys = NIL;
+	scan->wanted = wanted;
+	mlc_key_glob(scan->preview->rule->template, glob);
+	return visit_names(scan, glob->data, timeout, keep_match);
+}
+
+static bool
+is_of_other_rule(const MlcRule *rule, const char *key)
+{
+	MlcRule    *other = mlc_match_key(key, strlen(key));
+
+	return other && other->id != rule->id && mlc_key_gives(other->template, key, strlen(key));
+}
+
+/* The keys found that have no guard, and that no other rule gives. */
+static List *
+foreign_keys(PreviewScan *scan)
+{
+	List	   *foreign = NIL;
+
+	foreach_ptr(char, key, scan->keys)
+	{
+		MlcCall    *call = mlc_call_plain("EXISTS", "i");
+		MlcCopy		copy;
+
+		mlc_copy_key(&copy, key, strlen(key));
+		mlc_command_add(&call->cmd, copy.guard_name, copy.guard_namelen);
+		mlc_call_append(scan->conn, call);
+	}
+	foreach_ptr(char, key, scan->keys)
+	{
+		MlcReply   *reply = mlc_conn_reply(scan->conn);
+
+		if (reply == NULL)
+			fail(scan, reply);
+		else if (reply->type == MLC_REPLY_INTEGER && reply->integer > 0)
+			continue;
+		if (!is_of_other_rule(scan->preview->rule, key))
+			foreign = lappend(foreign, key);
+	}
+	return foreign;
+}
+
+static int
+by_text(const ListCell *a, const ListCell *b)
+{
+	return strcmp(lfirst(a), lfirst(b));
+}
+
+static void
+look_for_rows(MlcPreview *preview, List *keys)
+{
+	MlcCopy    *copies = palloc(sizeof(MlcCopy) * list_length(keys));
+	MlcRows    *rows = mlc_rows_open_probe(preview->rule);
+	int			n = 0;
+
+	/* SCAN may return a key twice. */
+	list_sort(keys, by_text);
+	foreach_ptr(char, key, keys)
+	{
+		if (n == 0 || strcmp(copies[n - 1].key, key) != 0)
+			mlc_copy_key(&copies[n++], key, strlen(key));
+	}
+	PushActiveSnapshot(GetLatestSnapshot());
+	mlc_rows_load(rows, copies, n);
+	PopActiveSnapshot();
+	mlc_rows_close(rows);
+	for (int i = 0; i < n; i++)
+	{
+		char	   *key = unconstify(char *, copies[i].key);
+
+		if (mlc_row_is_absent(&copies[i].row))
+			preview->without_row = lappend(preview->without_row, key);
+		else
+			preview->with_row = lappend(preview->with_row, key);
+	}
+}
+
+void
+mlc_preview_sample(MlcPreview *preview, Oid serverid)
+{
+	PreviewScan scan = {.preview = preview,.server = mlc_server_load(serverid)};
+	List	   *conns = connect_all(scan.server);
+	List	   *keys = NIL;
+
+	preview->complete = true;
+	foreach_ptr(MlcConn, conn, conns)
+	{
+		scan.conn = conn;
+		preview->complete &= find_matches(&scan, preview->timeout / list_length(conns),
+										  preview->most / list_length(conns));
+		keys = list_concat(keys, preview->foreign_only ? foreign_keys(&scan) : scan.keys);
+		mlc_conn_close(conn);
+	}
+	if (keys != NIL)
+		look_for_rows(preview, keys);
+}
+
+/* ---- where nothing matches ---- */
+
+/* How many runs of bytes in the template's literals does the name have, in any case? */
+static int
+nearness(const MlcTemplate *template, const char *name)
+{
+	int			shared = 0;
+
+	for (int i = 0; i < template->nparts; i++)
+	{
+		const MlcKeyPart *part = &template->parts[i];
+		int			run = i == 0 ? Min(part->len, NEAR_RUN) : NEAR_RUN;
+
+		for (int from = 0; !part->is_column && from + run <= part->len; from++)
+		{
+			const char *at = name;
+
+			while (*at != '\0' && pg_strncasecmp(at, part->text + from, run) != 0)
+				at++;
+			shared += *at != '\0';
+		}
+	}
+	return shared;
+}
+
+static void
+keep_nearest(PreviewScan *scan, const char *name)
+{
+	MlcPreview *preview = scan->preview;
+	const MlcTemplate *template = preview->rule->template;
+	int			place = list_length(preview->nearest);
+	int			score;
+
+	if (strlen(name) > NEAR_LEN || strncmp(name, "mlc:", strlen("mlc:")) == 0)
+		return;
+	score = nearness(template, name);
+	if (score == 0)
+		return;
+	while (place > 0 && nearness(template, list_nth(preview->nearest, place - 1)) < score)
+		place--;
+	if (place < NEAREST)
+		preview->nearest = list_truncate(list_insert_nth(preview->nearest, place, pstrdup(name)), NEAREST);
+}
+
+/* The other databases that have keys, as far as our user may know. */
+static List *
+other_databases(PreviewScan *scan)
+{
+	MlcReply   *info = mlc_command_simple(scan->conn, "INFO", "keyspace", NULL);
+	List	   *numbers = NIL;
+
+	if (info == NULL || info->type != MLC_REPLY_STRING)
+		return NIL;
+	for (const char *line = strstr(info->str, "\ndb"); line; line = strstr(line + 1, "\ndb"))
+		numbers = lappend_int(numbers, (int) strtol(line + strlen("\ndb"), NULL, 10));
+	return list_delete_int(numbers, scan->server->options.database);
+}
+
+static void
+search_databases(PreviewScan *scan, int timeout)
+{
+	List	   *numbers = other_databases(scan);
+
+	for (int i = 0; i < list_length(numbers); i++)
+	{
+		int			number = list_nth_int(numbers, i);
+		MlcReply   *reply = mlc_command_simple(scan->conn, "SELECT", psprintf("%d", number), NULL);
+
+		if (reply && reply->type == MLC_REPLY_ERROR)
+			continue;			/* our user may not go there */
+		(void) find_matches(scan, timeout / list_length(numbers), 1);
+		if (scan->keys != NIL)
+			scan->preview->databases = list_append_unique_int(scan->preview->databases, number);
+	}
+}
+
+void
+mlc_preview_look_around(MlcPreview *preview, Oid serverid)
+{
+	MlcServer  *server = mlc_server_load(serverid);
+	List	   *conns = connect_all(server);
+
+	foreach_ptr(MlcConn, conn, conns)
+	{
+		PreviewScan scan = {.preview = preview,.server = server,.conn = conn,.wanted = PG_INT32_MAX};
+		int			share = preview->timeout / list_length(conns) / 2;
+
+		(void) visit_names(&scan, "*", share, keep_nearest);
+		search_databases(&scan, share);
+		mlc_conn_close(conn);
+	}
+}
+
+List *
+mlc_preview_servers(const MlcAttach *attach)
+{
+	List	   *all = mlc_server_all();
+	List	   *servers = NIL;
+
+	for (int i = 0; i < list_length(all); i++)
+	{
+		ForeignServer *server = GetForeignServer(list_nth_oid(all, i));
+
+		if (mlc_rule_names(attach->servers, attach->nservers, server->servername))
+			servers = lappend(servers, server);
+	}
+	return servers;
+}

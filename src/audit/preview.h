@@ -1,0 +1,45 @@
+/*-------------------------------------------------------------------------
+ *
+ * audit/preview.h
+ *	  Samples a Redis for the keys that a template would take.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_AUDIT_PREVIEW_H
+#define MLC_AUDIT_PREVIEW_H
+
+#include "postgres.h"
+
+#include "ddl/check.h"
+#include "model/rule.h"
+#include "nodes/pg_list.h"
+
+/* Its lists hold strings, but for the last. */
+typedef struct MlcPreview
+{
+	/* set by the caller */
+	MlcRule    *rule;			/* it need not be stored */
+	int			timeout;		/* ms for the scans of one server */
+	int			most;			/* matches after which they end */
+	bool		foreign_only;	/* leave out what is ours already */
+
+	bool		complete;		/* every key has been looked at */
+	List	   *with_row;
+	List	   *without_row;
+	List	   *nearest;
+	List	   *databases;		/* numbers of others that have matches */
+} MlcPreview;
+
+/*
+ * Fills in complete, with_row and without_row.  Changes nothing, and checks no privilege
+ * but USAGE on the server.  Raises class 08 where Redis fails.
+ */
+extern void mlc_preview_sample(MlcPreview *preview, Oid serverid);
+
+/* Likewise for nearest and databases, which help where nothing has matched. */
+extern void mlc_preview_look_around(MlcPreview *preview, Oid serverid);
+
+/* The Redis servers that a rule goes to, as ForeignServer. */
+extern List *mlc_preview_servers(const MlcAttach *attach);
+
+#endif							/* MLC_AUDIT_PREVIEW_H */

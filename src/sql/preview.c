@@ -1,0 +1,111 @@
+/*-------------------------------------------------------------------------
+ *
+ * sql/preview.c
+ *	  SQL: preview.
+ *
+ * A key without a row may be the token of a login.  So those are shown only to the
+ * owner of the server and to mlcache_admin.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "audit/preview.h"
+#include "base/compat.h"
+#include "base/list.h"
+#include "catalog/pg_type.h"
+#include "foreign/foreign.h"
+#include "funcapi.h"
+#include "miscadmin.h"
+#include "shm/segment.h"
+#include "sql/attach.h"
+#include "utils/acl.h"
+#include "utils/array.h"
+#include "utils/builtins.h"
+#include "utils/tuplestore.h"
+
+#define PREVIEW_KEYS 10000
+#define PREVIEW_COLUMNS 8
+#define EXAMPLES 5
+
+PG_FUNCTION_INFO_V1(mlc_sql_preview);
+
+/* Some of the keys, spread evenly over the list so that each kind is likely to show. */
+static Datum
+examples(List *keys)
+{
+	ArrayBuildState *array = initArrayResult(TEXTOID, CurrentMemoryContext, true);
+	int			n = Min(list_length(keys), EXAMPLES);
+
+	for (int i = 0; i < n; i++)
+	{
+		const char *key = list_nth(keys, i * (list_length(keys) - 1) / Max(n - 1, 1));
+
+		accumArrayResult(array, CStringGetTextDatum(key), false, TEXTOID, CurrentMemoryContext);
+	}
+	return makeArrayResult(array, CurrentMemoryContext);
+}
+
+static Datum
+numbers(List *list)
+{
+	ArrayBuildState *array = initArrayResult(INT4OID, CurrentMemoryContext, true);
+
+	for (int i = 0; i < list_length(list); i++)
+		accumArrayResult(array, Int32GetDatum(list_nth_int(list, i)), false, INT4OID,
+						 CurrentMemoryContext);
+	return makeArrayResult(array, CurrentMemoryContext);
+}
+
+static void
+put_server(ReturnSetInfo *rsinfo, MlcPreview preview, const ForeignServer *server)
+{
+	Datum		values[PREVIEW_COLUMNS];
+	bool		nulls[PREVIEW_COLUMNS] = {false};
+	bool		sees_all = has_privs_of_role(GetUserId(), server->owner);
+	int			n = 0;
+
+	sees_all |= has_privs_of_role(GetUserId(), get_role_oid("mlcache_admin", false));
+	mlc_preview_sample(&preview, server->serverid);
+	if (sees_all && preview.with_row == NIL && preview.without_row == NIL)
+		mlc_preview_look_around(&preview, server->serverid);
+	values[n++] = DirectFunctionCall1(namein, CStringGetDatum(server->servername));
+	values[n++] = Int64GetDatum(list_length(preview.with_row) + list_length(preview.without_row));
+	values[n++] = Int64GetDatum(list_length(preview.without_row));
+	values[n++] = BoolGetDatum(preview.complete);
+	values[n++] = examples(preview.with_row);
+	memset(&nulls[n], !sees_all, sizeof(bool) * (PREVIEW_COLUMNS - n));
+	values[n++] = examples(preview.without_row);
+	values[n++] = examples(preview.nearest);
+	values[n] = numbers(preview.databases);
+	tuplestore_putvalues(rsinfo->setResult, rsinfo->setDesc, values, nulls);
+}
+
+/* mlcache.preview(relation, key, action, servers, timeout): one row a server. */
+Datum
+mlc_sql_preview(PG_FUNCTION_ARGS)
+{
+	MlcAttach	attach = {.relid = mlc_arg_relation(fcinfo)};
+	MlcPreview	preview = {.most = PREVIEW_KEYS};
+	int64		timeout = mlc_arg_ttl(fcinfo, 4, "timeout");
+	List	   *servers;
+
+	mlc_segment_require();
+	InitMaterializedSRF(fcinfo, 0);
+	attach.key = mlc_arg_required(fcinfo, 1, "key");
+	attach.action = mlc_arg_required(fcinfo, 2, "action");
+	attach.nservers = mlc_arg_names(fcinfo, 3, "servers", &attach.servers);
+	preview.rule = mlc_check_draft(&attach);
+	servers = mlc_preview_servers(&attach);
+	if (servers == NIL)
+		ereport(ERROR,
+				(errcode(ERRCODE_UNDEFINED_OBJECT),
+				 errmsg("there is no such Redis server to look at"),
+				 errhint("CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '...');")));
+
+	/* Half of a server's time is kept for the case that nothing matches. */
+	preview.timeout = (int) Min(timeout / list_length(servers) / 2, PG_INT32_MAX);
+	foreach_ptr(ForeignServer, server, servers)
+		put_server((ReturnSetInfo *) fcinfo->resultinfo, preview, server);
+	return (Datum) 0;
+}
