@@ -21,6 +21,7 @@
 #include "audit/walk.h"
 #include "l1/l1.h"
 #include "miscadmin.h"
+#include "model/keytype.h"
 #include "shm/progress.h"
 #include "utils/memutils.h"
 
@@ -48,7 +49,7 @@ older_rules(MlcRule *rule)
 		MlcRule    *other = lfirst(lc);
 
 		if (other->id < rule->id &&
-			mlc_key_overlap(other->template, rule->template))
+			mlc_keytype_overlap(other->template, rule->template))
 			older = lappend(older, other);
 	}
 	return older;
@@ -77,12 +78,16 @@ audit_node(MlcAudit *audit, MlcRule *rule, MlcLink *server, MlcLink *link,
 	walk.total = mlc_remote_size(&remote);
 	mlc_seen_begin(&walk.seen);
 	keep = rule->action == MLC_OP_REPLICATE && rule->ttl == 0;
-	by_row = mlc_rows_can_walk(walk.rows) && (keep || mlc_ordered_pays(&walk));
+	by_row = !rule->template->verbatim && mlc_rows_can_walk(walk.rows) &&
+		(keep || mlc_ordered_pays(&walk));
 	walk.rows_expected = by_row ? mlc_rows_estimate(walk.rows) : 0;
 	mlc_progress_begin("audit", rule->relid, walk.total + walk.rows_expected);
 	if (by_row)
 		mlc_ordered_walk(&walk, keep);
-	mlc_cached_walk(&walk);
+	if (rule->template->verbatim)
+		mlc_verbatim_walk(&walk);
+	else
+		mlc_cached_walk(&walk);
 	mlc_progress_end();
 	mlc_rows_close(walk.rows);
 	MemoryContextSwitchTo(old);

@@ -185,7 +185,7 @@ compare_page(MlcAudit *audit, MlcRemote *remote, const MlcRemotePage *page)
 		MlcRule    *rule = rules[i];
 		int			n = 0;
 
-		if (rule == NULL)
+		if (rule == NULL || rule->template->verbatim)
 			continue;
 		for (size_t j = i; j < page->n; j++)
 			if (rules[j] && rules[j]->id == rule->id)

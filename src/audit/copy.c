@@ -206,8 +206,8 @@ mlc_copy_needs_row(const MlcCopy *copy)
 	return copy->kind == MLC_GUARD_ABSENT || may_be_missing(copy);
 }
 
-static bool
-is_json(const char *text, size_t len)
+bool
+mlc_copy_is_json(const char *text, size_t len)
 {
 	return len <= MaxAllocSize / 2 &&
 		pg_verify_mbstr(GetDatabaseEncoding(), text, len, true) &&
@@ -220,10 +220,10 @@ typedef struct JsonComparison
 	bool		same;
 } JsonComparison;
 
-static JsonbContainer *
-parse_json(const char *text, size_t len)
+Jsonb *
+mlc_copy_parse_json(const char *text, size_t len)
 {
-	return &DatumGetJsonbP(DirectFunctionCall1(jsonb_in, CStringGetDatum(pnstrdup(text, len))))->root;
+	return DatumGetJsonbP(DirectFunctionCall1(jsonb_in, CStringGetDatum(pnstrdup(text, len))));
 }
 
 /* Entry and row are valid JSON.  This may raise all the same: jsonb refuses more. */
@@ -232,8 +232,8 @@ compare_json(void *arg)
 {
 	JsonComparison *json = arg;
 
-	json->same = compareJsonbContainers(parse_json(json->copy->entry, json->copy->entrylen),
-										parse_json(json->copy->row.payload, json->copy->row.len)) == 0;
+	json->same = compareJsonbContainers(&mlc_copy_parse_json(json->copy->entry, json->copy->entrylen)->root,
+										&mlc_copy_parse_json(json->copy->row.payload, json->copy->row.len)->root) == 0;
 }
 
 static MlcVerdict
@@ -245,9 +245,9 @@ compare(const MlcCopy *copy)
 	if (copy->entrylen == row->len &&
 		memcmp(copy->entry, row->payload, row->len) == 0)
 		return MLC_VERDICT_FRESH;
-	if (!is_json(row->payload, row->len))
+	if (!mlc_copy_is_json(row->payload, row->len))
 		return MLC_VERDICT_STALE;
-	if (!is_json(copy->entry, copy->entrylen))
+	if (!mlc_copy_is_json(copy->entry, copy->entrylen))
 		return MLC_VERDICT_CORRUPT;
 	if (mlc_subxact_try(compare_json, &json) == NULL && json.same)
 		return MLC_VERDICT_FRESH;

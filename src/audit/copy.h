@@ -15,6 +15,7 @@
 #include "model/version.h"
 #include "rule/rule.h"
 #include "storage/itemptr.h"
+#include "utils/jsonb.h"
 
 typedef enum MlcVerdict
 {
@@ -112,6 +113,10 @@ extern bool mlc_copy_needs_row(const MlcCopy *copy);
  * JSON that says the same in other words is fresh.
  */
 extern MlcVerdict mlc_copy_judge(const MlcCopy *copy, bool comparable);
+
+/* Is it JSON in the database's encoding?  Parsing that may still raise an error. */
+extern bool mlc_copy_is_json(const char *text, size_t len);
+extern Jsonb *mlc_copy_parse_json(const char *text, size_t len);
 
 /* Tells two readings of the same key apart. */
 extern uint64 mlc_copy_digest(const MlcCopy *copy);

@@ -46,6 +46,7 @@ typedef struct MlcAudit
 	/* counted */
 	int64		compared;		/* at first sight, fresh or not */
 	int64		counts[MLC_VERDICTS];
+	int64		incomparable;	/* values in the format of an application */
 	int64		explained;		/* differed at first, rightly */
 	int64		unsettled;		/* nobody can say: the relay was too far
 								 * behind */

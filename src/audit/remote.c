@@ -24,6 +24,7 @@
 
 #include "audit/remote.h"
 #include "base/fault.h"
+#include "base/list.h"
 #include "base/process.h"
 #include "foreign/foreign.h"
 #include "miscadmin.h"
@@ -455,4 +456,24 @@ mlc_remote_types(MlcRemote *remote, MlcCopy **copies, int n,
 {
 	while (!look_at_types(remote, copies, n, types))
 		reconnect(remote);
+}
+
+List *
+mlc_remote_commands(MlcRemote *remote, List *commands)
+{
+	for (;;)
+	{
+		List	   *replies = NIL;
+		MlcReply   *reply;
+
+		begin_asking(remote);
+		foreach_ptr(MlcCommand, cmd, commands)
+			mlc_command_append(cmd, remote->link->conn);
+		while (list_length(replies) < list_length(commands) &&
+			   (reply = mlc_conn_reply(remote->link->conn)) != NULL)
+			replies = lappend(replies, reply);
+		if (list_length(replies) == list_length(commands))
+			return replies;
+		reconnect(remote);
+	}
 }

@@ -97,4 +97,7 @@ extern void mlc_remote_flush(MlcRemote *remote);
 extern void mlc_remote_types(MlcRemote *remote, MlcCopy **copies, int n,
 							 const char **types);
 
+/* Sends a list of MlcCommand in one pipeline, and returns the replies, errors included. */
+extern List *mlc_remote_commands(MlcRemote *remote, List *commands);
+
 #endif							/* MLC_AUDIT_REMOTE_H */

@@ -199,7 +199,7 @@ static char *
 describe_counts(const MlcAudit *audit)
 {
 	StringInfoData list;
-	int64		compared = audit->unsettled;
+	int64		compared = audit->unsettled + audit->incomparable;
 
 	initStringInfo(&list);
 	for (int i = 0; i < MLC_VERDICTS; i++)
@@ -210,6 +210,9 @@ describe_counts(const MlcAudit *audit)
 			appendStringInfo(&list, "%s" INT64_FORMAT " %s", list.len > 0 ? ", " : "",
 							 audit->counts[i], mlc_verdict_name(i));
 	}
+	if (audit->incomparable > 0)
+		appendStringInfo(&list, "%s" INT64_FORMAT " not comparable", list.len > 0 ? ", " : "",
+						 audit->incomparable);
 	return psprintf(INT64_FORMAT " cached keys compared%s%s", compared,
 					list.len > 0 ? ": " : "", list.data);
 }

@@ -1,0 +1,72 @@
+# preview(), the same look by attach, and the audit of keys that an application fills.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::RealBin/lib";
+use MlcKeys;
+use Test::More;
+
+my $t = MlcKeys->new('preview', conf => "mlcache.delete_delays = ''");
+my $redis = $t->redis;
+my @logins = map { "user_session_$_" } 1 .. 3;
+
+sub preview
+{
+	my ($arguments, $role) = @_;
+
+	return $t->sql('SET ROLE ' . ($role // 'NONE') . "; SELECT * FROM mlcache.preview('users', $arguments)");
+}
+
+$t->sql(<<'SQL');
+CREATE TABLE users (id int PRIMARY KEY, name text, active bool, age int, balance numeric);
+INSERT INTO users SELECT g, 'Ann Lee', true, 30, 1.5 FROM generate_series(1, 9) g;
+CREATE ROLE app; CREATE ROLE stranger; ALTER TABLE users OWNER TO app;
+SQL
+$t->put(@logins, 'user_1', 'user_77', 'user_Ann Lee', ':1:member:1', "user_\xff");
+$redis->command('SET', 'member:2', '');
+$redis->command('MOVE', 'member:2', 3);
+
+is(preview("'user_{id}'"), 'redis|2|1|t|{user_1}|{user_77}|{}|{}', 'matches, with a row and without');
+like(preview("'user_{name}'"), qr/^redis\|6\|5\|t\|\{"user_Ann Lee"\}\|.*user_session_3/, 'a text takes its prefix');
+is(preview("'member:{id}'"), 'redis|0|0|t|{}|{}|{:1:member:1}|{3}', 'the nearest keys, and another database');
+is($redis->command('DBSIZE'), 8, 'it changes nothing');
+like($t->messages("SET ROLE $_->[0]; SELECT mlcache.preview('users', 'user_{id}')"), $_->[1], "not for $_->[0]")
+  for [ stranger => qr/must be owner/ ], [ app => qr/permission denied for foreign server/ ];
+$t->sql('GRANT USAGE ON FOREIGN SERVER redis TO app');
+is(preview("'user_{id}'", 'app'), 'redis|2|1|t|{user_1}|||', 'the owner of a table sees only the keys of its rows');
+
+my $attach = "SELECT mlcache.attach('users', 'user_{name}', action => 'delete')";
+
+like($t->messages($_), qr/ERROR:  most keys that match/, "refused: $_")
+  for $attach, "SELECT mlcache.attach_query('user_{n}', 'SELECT id FROM users WHERE name = {n}', 'delete')";
+like($t->messages("BEGIN; SELECT mlcache.attach('users', 'user_{name}');"
+		  . " SELECT mlcache.alter_rule('users', action => 'delete')"),
+	qr/WARNING:  most keys.*ERROR:  most keys/s, 'another action warns, and is no way round');
+is($t->present(@logins), join(',', @logins), '...and the logins are there');
+$t->apply("SET mlcache.confirm_template = 'user_{name}'; $attach");
+is($t->present(@logins), '', 'the user can confirm');
+
+# ---------- the audit ----------
+
+$t->apply("SELECT mlcache.attach('users', 'u:{id}', action => 'delete')");
+$t->put('user_Ann Lee', 'user_Bob', 'u:77');
+$redis->command('MSET',
+	'u:1', '{"name": "Ann Lee", "active": 1, "age": "30", "balance": "$1.50"}',
+	'u:2', '{"age": 29}', 'u:3', "\x04\x08\xff\0", 'u:4', '{"age": "thirty", "name": null}', 'u:5', '"\u0000"');
+$redis->command('HSET', 'u:6', 'name', 'Ann Lee', 'active', 'True');
+$redis->command('HSET', 'u:7', 'active', '0');
+$redis->command('RPUSH', 'u:8', 'x');
+is($t->sql("SELECT string_agg(key || ' ' || class, ', ' ORDER BY key) FROM mlcache.audit('users')"),
+	'u:2 stale, u:7 stale, u:77 orphan, user_Bob orphan', 'the audit finds orphans and fields that differ');
+like($t->messages("SELECT mlcache.audit('users')"),
+	qr/11 cached keys compared: 2 fresh, 2 stale, 2 orphan, 5 not comparable/, '...and counts what it cannot read');
+is($t->sql("SELECT count(*) FROM mlcache.health() WHERE severity = 'critical'"), 0, '...and none is critical');
+$t->apply("SELECT mlcache.audit('users', repair => true)");
+is($t->present(map { "u:$_" } 1 .. 8, 77), 'u:1,u:3,u:4,u:5,u:6,u:8', 'a repair takes only the findings');
+
+$t->enlarge;
+like(preview("'nothing:{id}', timeout => '1 ms'"), qr/^redis\|0\|0\|f\|/, 'a large Redis is sampled');
+
+$t->stop;
+
+done_testing();
