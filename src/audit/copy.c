@@ -21,6 +21,7 @@
 #include "base/subxact.h"
 #include "common/hashfn.h"
 #include "mb/pg_wchar.h"
+#include "model/wrapped.h"
 #include "utils/builtins.h"
 #include "utils/jsonb.h"
 #include "utils/memutils.h"
@@ -273,6 +274,10 @@ mlc_copy_judge(const MlcCopy *copy, bool comparable)
 	if (copy->entry == NULL)
 		return copy->row.state == MLC_ROW_FOUND ? MLC_VERDICT_STALE :
 			MLC_VERDICT_FRESH;
+
+	/* It may also be the application's word for "no such row". */
+	if (mlc_entry_is_wrapped(copy->entry, copy->entrylen))
+		return MLC_VERDICT_FRESH;
 	if (copy->row.state != MLC_ROW_FOUND)
 		return MLC_VERDICT_ORPHAN;
 	return compare(copy);

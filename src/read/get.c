@@ -35,6 +35,7 @@
 #include "lock/barrier.h"
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
+#include "model/wrapped.h"
 #include "read/ask.h"
 #include "read/fill.h"
 #include "read/former.h"
@@ -242,12 +243,21 @@ any_is(MlcRead *reads, int n, MlcReadState state)
 	return false;
 }
 
-/* Takes back an answer of Redis that shows more than the rights were checked for. */
+static bool
+is_wrapped(const MlcRead *read)
+{
+	const text *value = read->value;
+
+	return value && mlc_entry_is_wrapped(VARDATA_ANY(value), VARSIZE_ANY_EXHDR(value));
+}
+
+/* Takes back an answer of Redis that is no row, or shows more than the rights were checked for. */
 static void
 check_columns(MlcRead *read, XLogRecPtr applied)
 {
-	if ((read->source != MLC_FROM_L2 && read->source != MLC_FROM_STALE) || read->rule == NULL ||
-		!mlc_former_columns(read->rule->id, read->value, read->lo, applied))
+	if ((read->source != MLC_FROM_L2 && read->source != MLC_FROM_STALE) || read->rule == NULL)
+		return;
+	if (!is_wrapped(read) && !mlc_former_columns(read->rule->id, read->value, read->lo, applied))
 		return;
 	read->value = NULL;
 	read->source = MLC_FROM_NOWHERE;

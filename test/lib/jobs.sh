@@ -136,7 +136,7 @@ mlc_jobs_with_needs()			# JOB...
 			case ${job#sanitize:} in
 				release:*) echo "build-$job" fetch:npm ;;
 				clients:alchemy | clients:spans | clients:sessions | tap:410) echo fetch:npm fetch:sqlalchemy ;;
-				clients:* | history | tap:323) echo fetch:npm ;;
+				clients:* | history | tap:323 | tap:405) echo fetch:npm ;;
 				django:many_to_many | django:suite*) echo fetch:django ;;
 			esac
 		done
