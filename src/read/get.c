@@ -243,21 +243,17 @@ any_is(MlcRead *reads, int n, MlcReadState state)
 	return false;
 }
 
-static bool
-is_wrapped(const MlcRead *read)
-{
-	const text *value = read->value;
-
-	return value && mlc_entry_is_wrapped(VARDATA_ANY(value), VARSIZE_ANY_EXHDR(value));
-}
-
 /* Takes back an answer of Redis that is no row, or shows more than the rights were checked for. */
 static void
 check_columns(MlcRead *read, XLogRecPtr applied)
 {
+	bool		is_wrapped;
+
 	if ((read->source != MLC_FROM_L2 && read->source != MLC_FROM_STALE) || read->rule == NULL)
 		return;
-	if (!is_wrapped(read) && !mlc_former_columns(read->rule->id, read->value, read->lo, applied))
+	is_wrapped = read->value &&
+		mlc_entry_is_wrapped(VARDATA_ANY(read->value), VARSIZE_ANY_EXHDR(read->value));
+	if (!is_wrapped && !mlc_former_columns(read->rule->id, read->value, read->lo, applied))
 		return;
 	read->value = NULL;
 	read->source = MLC_FROM_NOWHERE;

@@ -941,6 +941,9 @@ local function mlc_invalidate(keys, args)
 		end
 		if not stays then
 			clear(plan, keys[i], names[i], guard)
+		elseif not is_entry(texts[i]) then
+			-- The guard vouches for no entry, but a plain SET may have made one under the mark.
+			drop(plan, keys[i])
 		end
 	end
 	run(plan)
