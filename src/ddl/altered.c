@@ -17,6 +17,7 @@
 #include "commit/definition.h"
 #include "ddl/altered.h"
 #include "miscadmin.h"
+#include "rule/template.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 
@@ -49,10 +50,10 @@ identity_indexes(MlcWhen when, Oid relid)
 }
 
 /* A dropped column keeps its row, so both lists begin with the same columns. */
-static List *
-old_names(Oid relid, MemoryContext result)
+static void
+compare_columns(MlcAltered *altered, MemoryContext result)
 {
-	List	   *names = NIL;
+	Oid			relid = altered->relid;
 	ListCell   *before;
 	ListCell   *after;
 
@@ -61,19 +62,21 @@ old_names(Oid relid, MemoryContext result)
 	{
 		Form_pg_attribute was = (Form_pg_attribute) GETSTRUCT((HeapTuple) lfirst(before));
 		Form_pg_attribute is = (Form_pg_attribute) GETSTRUCT((HeapTuple) lfirst(after));
+		MemoryContext scratch = MemoryContextSwitchTo(result);
 
+		if (!is->attisdropped && mlc_template_type(was->atttypid) != MLC_KEY_TEXT &&
+			mlc_template_type(is->atttypid) == MLC_KEY_TEXT)
+			altered->widened = lappend(altered->widened, pstrdup(NameStr(is->attname)));
 		if (strcmp(NameStr(was->attname), NameStr(is->attname)) != 0 && !is->attisdropped)
 		{
-			MemoryContext scratch = MemoryContextSwitchTo(result);
 			MlcOldName *old = palloc(sizeof(MlcOldName));
 
 			old->attnum = was->attnum;
 			old->name = was->attname;
-			names = lappend(names, old);
-			MemoryContextSwitchTo(scratch);
+			altered->old_names = lappend(altered->old_names, old);
 		}
+		MemoryContextSwitchTo(scratch);
 	}
-	return names;
 }
 
 /* The lists that it sets are in the context "result". */
@@ -103,7 +106,8 @@ compare(MlcAltered *altered, bool in_column, MemoryContext result)
 	altered->identity = was->relreplident != is->relreplident ||
 		list_difference_oid(identity_indexes(MLC_BEFORE, relid), identity_indexes(MLC_AFTER, relid)) != NIL;
 	altered->rows = mlc_definition_changes(relid, MLC_CHANGED_COLUMNS) != 0;
-	altered->old_names = altered->rows ? old_names(relid, result) : NIL;
+	if (altered->rows)
+		compare_columns(altered, result);
 
 	/*
 	 * A new file alone is a move; with an altered column it may hold new

@@ -32,6 +32,8 @@ typedef struct MlcAltered
 	List	   *joined;			/* Oids of its new parents */
 	List	   *left;			/* and of those that it no longer has */
 	List	   *old_names;		/* of MlcOldName */
+	List	   *widened;		/* names of columns that have become texts in
+								 * a key */
 } MlcAltered;
 
 /*

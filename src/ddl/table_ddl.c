@@ -138,6 +138,19 @@ check_old_names(MlcRule *rule, List *old_names)
 }
 
 static void
+warn_of_widened_key(const MlcRule *rule, List *widened)
+{
+	foreach_ptr(char, name, widened)
+	{
+		if (strstr(rule->key, psprintf("{%s}", name)))
+			ereport(WARNING,
+					(errmsg("cache rule '%s' now takes any text for {%s}", rule->key, name),
+					 errdetail("Its next purge deletes every key that matches."),
+					 errhint("mlcache.preview() shows what a template takes.")));
+	}
+}
+
+static void
 check_rule(MlcRule *rule, bool with_filter)
 {
 	Relation	relation = table_open(rule->relid, AccessShareLock);
@@ -206,6 +219,8 @@ follow_table(const MlcAltered *table, DdlOutcome *outcome)
 	{
 		if (rule->relid != table->relid)
 			continue;
+		if (rule->template->verbatim)
+			warn_of_widened_key(rule, table->widened);
 		if (table->old_names != NIL)
 			check_old_names(rule, table->old_names);
 		if (table->renamed || (table->owner && depends_on_owner(rule)))

@@ -31,6 +31,7 @@
 #include "decode/large.h"
 #include "decode/slot.h"
 #include "miscadmin.h"
+#include "model/keytype.h"
 #include "shm/uncached.h"
 #include "storage/lmgr.h"
 #include "storage/procarray.h"
@@ -183,6 +184,33 @@ add_purge(MlcRelayRule *rule)
 	weak->purges = NIL;
 	if (xact.uncached && rule->template)
 		mlc_uncached_clear_template(rule->template);
+}
+
+/*
+ * The same where a column may have changed its type.  The rows had the keys of the old type.
+ * If the new one is text, it takes only what has a guard: the rest of the prefix is no row's yet.
+ */
+static void
+add_typed_purge(MlcRelayRule *rule)
+{
+	if (rule->former)
+	{
+		MlcRelayRule *former = mlc_rulebook_variant(rule, rule->former);
+
+		rule->former = NULL;
+		former->gone = true;
+		add_purge(former);
+		if (mlc_keytype_gains_text(former->template, rule->template))
+			rule->widened = xact.version.lsn;
+	}
+	add_purge(rule);
+	if (rule->widened != xact.version.lsn || rule->distrusted.lsn == xact.version.lsn)
+		return;
+	foreach_ptr(MlcBatchEvent, purge, current->purges)
+	{
+		if (purge->rule == rule)
+			purge->rule = mlc_rulebook_variant(rule, rule->key);
+	}
 }
 
 static MlcBatch *
@@ -346,9 +374,7 @@ mlc_intake_add(const MlcEvent *event, const MlcRule *rule)
 			copy->distrusted = xact.version;
 		copy->gone = rule->is_gone || (copy->gone && !rule->is_new);
 		mlc_rulebook_renew(copy, rule);
-		if (copy->former)
-			add_purge(mlc_rulebook_take_former(copy));
-		add_purge(copy);
+		add_typed_purge(copy);
 	}
 	else if (mlc_batch_goes_last(event->op))
 		add_to(current, copy, event);

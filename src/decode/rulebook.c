@@ -32,7 +32,13 @@ renew_template(MlcRelayRule *entry, const MlcTemplate *template)
 		pfree(signature);
 	else
 	{
-		entry->former = entry->signature;
+		/*
+		 * A relay begins with today's types, and may then decode a purge of
+		 * before.
+		 */
+		bool		goes_back = entry->former && strcmp(entry->former, signature) == 0;
+
+		entry->former = goes_back ? NULL : entry->signature;
 		entry->signature = signature;
 		entry->template = mlc_keytype_parse(signature);
 		if (mlc_rulebook_deletes(entry))
@@ -42,19 +48,16 @@ renew_template(MlcRelayRule *entry, const MlcTemplate *template)
 }
 
 MlcRelayRule *
-mlc_rulebook_take_former(MlcRelayRule *entry)
+mlc_rulebook_variant(const MlcRelayRule *entry, const char *signature)
 {
 	MemoryContext old = MemoryContextSwitchTo(TopMemoryContext);
-	MlcRelayRule *former = palloc(sizeof(MlcRelayRule));
+	MlcRelayRule *variant = palloc(sizeof(MlcRelayRule));
 
-	Assert(entry->former != NULL);
-	*former = *entry;
-	former->signature = entry->former;
-	former->template = mlc_keytype_parse(entry->former);
-	former->gone = true;
-	former->former = entry->former = NULL;
+	*variant = *entry;
+	variant->signature = signature;
+	variant->template = mlc_keytype_parse(signature);
 	MemoryContextSwitchTo(old);
-	return former;
+	return variant;
 }
 
 void

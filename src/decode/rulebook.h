@@ -35,6 +35,7 @@ typedef struct MlcRelayRule
 	char	  **servers;
 	MlcVersion	distrusted;		/* at this purge, versions do not tell old
 								 * entries from new */
+	XLogRecPtr	widened;		/* the commit that made a column a text */
 	bool		gone;			/* its keys may be set as free keys */
 	MlcVersion	outgrown;		/* of the last transaction that purged it for
 								 * its size */
@@ -48,8 +49,8 @@ extern MlcRelayRule *mlc_rulebook_enter(const MlcRule *rule);
 /* Takes the options over that can be altered.  A purge of the rule must follow. */
 extern void mlc_rulebook_renew(MlcRelayRule *entry, const MlcRule *rule);
 
-/* Returns a detached rule that has the former signature, and forgets that. */
-extern MlcRelayRule *mlc_rulebook_take_former(MlcRelayRule *entry);
+/* Returns a lasting copy with another signature, for one purge. */
+extern MlcRelayRule *mlc_rulebook_variant(const MlcRelayRule *entry, const char *signature);
 
 /* All copies, those of detached rules included.  The list is not the caller's. */
 extern List *mlc_rulebook_all(void);

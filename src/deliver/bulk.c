@@ -20,6 +20,7 @@
 #include "deliver/term.h"
 #include "deliver/void.h"
 #include "miscadmin.h"
+#include "model/keytype.h"
 #include "redis/index.h"
 
 #define BUDGET 200000			/* roughly in microseconds of Redis */
@@ -50,17 +51,13 @@ may_spend(MlcTarget *target, const char *scope, MlcVersion version, int cost)
 	return false;
 }
 
-/* May the pattern match keys of the action "delete"?  Only their beginnings are compared. */
+/* May the pattern match keys of the action "delete"? */
 static bool
 reaches_verbatim_keys(MlcTarget *target, const char *glob)
 {
-	size_t		fixed = strcspn(glob, "*?[\\");
-
 	foreach_ptr(MlcRelayRule, rule, mlc_rulebook_deleting(target->server->name))
 	{
-		const MlcKeyPart *head = &rule->template->parts[0];
-
-		if (memcmp(glob, head->text, Min(fixed, (size_t) head->len)) == 0)
+		if (mlc_keytype_may_match(glob, rule->template))
 			return true;
 	}
 	return false;

@@ -37,21 +37,11 @@ mlc_incomplete_wake_refiller(void)
 	}
 }
 
-/* Compares the literal beginnings only, so it may say yes in vain. */
-static bool
-may_match(const char *glob, const MlcTemplate *template)
-{
-	const MlcKeyPart *head = &template->parts[0];
-
-	return head->is_column ||
-		memcmp(glob, head->text, Min(strcspn(glob, "*?[\\"), (size_t) head->len)) == 0;
-}
-
 static bool
 removes_rows(const MlcBatchEvent *event, const MlcRelayRule *rule)
 {
 	if (event->op == MLC_OP_PATTERN)
-		return may_match(event->key, rule->template);
+		return mlc_keytype_may_match(event->key, rule->template);
 	return event->rule->template != NULL && mlc_keytype_overlap(event->rule->template, rule->template);
 }
 

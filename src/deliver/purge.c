@@ -266,7 +266,9 @@ is_in_use(const char *signature)
 {
 	foreach_ptr(MlcRelayRule, rule, mlc_rulebook_all())
 	{
-		if (rule->template && !rule->gone && strcmp(rule->signature, signature) == 0)
+		if (rule->template == NULL || rule->gone)
+			continue;
+		if (strcmp(rule->signature, signature) == 0 || strcmp(rule->key, signature) == 0)
 			return true;
 	}
 	return false;

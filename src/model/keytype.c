@@ -258,3 +258,23 @@ mlc_keytype_same_literals(const MlcTemplate *a, const MlcTemplate *b)
 	}
 	return same;
 }
+
+bool
+mlc_keytype_may_match(const char *glob, const MlcTemplate *template)
+{
+	const MlcKeyPart *head = &template->parts[0];
+
+	return head->is_column ||
+		memcmp(glob, head->text, Min(strcspn(glob, "*?[\\"), (size_t) head->len)) == 0;
+}
+
+bool
+mlc_keytype_gains_text(const MlcTemplate *before, const MlcTemplate *after)
+{
+	for (int i = 0; i < Min(before->ncolumns, after->ncolumns); i++)
+	{
+		if (before->types[i] != MLC_KEY_TEXT && after->types[i] == MLC_KEY_TEXT)
+			return true;
+	}
+	return false;
+}

@@ -38,4 +38,10 @@ extern bool mlc_keytype_overlap(const MlcTemplate *a, const MlcTemplate *b);
 /* Are the templates the same but for the names and types of their columns? */
 extern bool mlc_keytype_same_literals(const MlcTemplate *a, const MlcTemplate *b);
 
+/* May a glob match a key of the template?  Only their beginnings are compared. */
+extern bool mlc_keytype_may_match(const char *glob, const MlcTemplate *template);
+
+/* Has a column of a narrow type become a text? */
+extern bool mlc_keytype_gains_text(const MlcTemplate *before, const MlcTemplate *after);
+
 #endif							/* MLC_MODEL_KEYTYPE_H */

@@ -92,6 +92,17 @@ for my $size (qw(small large))
 		$t->put('code_lock');
 		$t->$method('DROP TABLE code');
 		is($t->present('code_lock'), 'code_lock', '...only once');
+		for my $action (@actions, 'replicate')
+		{
+			$t->apply('CREATE TABLE code (id int PRIMARY KEY);'
+				  . " SELECT mlcache.attach('code', 'code_{id}', action => '$action')");
+			$t->put('code_7', 'code_lock');
+			$t->$method('TRUNCATE code; ALTER TABLE code ALTER id TYPE text');
+			is($t->present('code_7', 'code_lock'), 'code_lock', "...$action: purges up to a wider type keep the old one");
+			$t->apply('DROP TABLE code');
+			is($t->present('code_lock'), '', '...and later ones take the new one');
+		}
+		$t->put('code_lock');
 	}
 }
 

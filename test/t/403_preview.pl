@@ -64,6 +64,8 @@ is($t->sql("SELECT count(*) FROM mlcache.health() WHERE severity = 'critical'"),
 $t->apply("SELECT mlcache.audit('users', repair => true)");
 is($t->present(map { "u:$_" } 1 .. 8, 77), 'u:1,u:3,u:4,u:5,u:6,u:8', 'a repair takes only the findings');
 
+like($t->messages('ALTER TABLE users ALTER id TYPE text'), qr/WARNING: .*now takes any text/, 'a wider type warns');
+
 $t->enlarge;
 like(preview("'nothing:{id}', timeout => '1 ms'"), qr/^redis\|0\|0\|f\|/, 'a large Redis is sampled');
 
