@@ -29,7 +29,7 @@ mlc_tier_first()
 	echo regress docs isolation lua http clients:files tap:{040,090,103,030,050,019,002,100,070,001}
 	echo clients:{blocking,ioredis,holds,node,alchemy,many,merges,memoize,callers,spans,vary}
 	echo django:{querysets,pages,many_to_many,sessions}
-	echo tap:{028,053,071,211,060,008,034,061,190,006,140,004,033,011,202,290,321,012,037,150,160,222,272,310}
+	echo tap:{401,028,053,071,211,060,008,034,061,190,006,140,004,033,011,202,290,321,012,037,150,160,222,272,310}
 	echo tap:{360,361,363,350,101,178,330,340,016,196,020,039,322,331,171,185,300,014,032,120,180,231,240,278}
 	echo tap:{023,134,200,029,124,133,022,026,052,073,151,174,220,121,370,346,347}
 }
