@@ -26,10 +26,12 @@
 #include "rule/rule.h"
 #include "shm/delivery.h"
 #include "storage/lmgr.h"
+#include "utils/memutils.h"
 #include "utils/pgstat_internal.h"
 #include "utils/rel.h"
 
 static MlcConcern concern = MLC_CONCERN_NONE;
+static List *marked_rules = NIL;	/* their ids, in TopTransactionContext */
 static bool marked = false;
 static Oid	only_server = MLC_ALL_SERVERS;	/* of the rules so far */
 static bool any_server = false; /* it may concern others too */
@@ -63,6 +65,13 @@ mlc_concern_note_rule(int32 id, MlcConcern part)
 	if (!OidIsValid(serverid) || (OidIsValid(only_server) && only_server != serverid))
 		any_server = true;
 	only_server = serverid;
+	if (part == MLC_CONCERN_KEYS)
+	{
+		MemoryContext old = MemoryContextSwitchTo(TopTransactionContext);
+
+		marked_rules = lappend_int(marked_rules, id);
+		MemoryContextSwitchTo(old);
+	}
 }
 
 /* No further table can add anything. */
@@ -107,9 +116,8 @@ note_table(Oid relid)
 	{
 		MlcRule    *rule = rules->bindings[i].rule;
 
-		if (rule->consistency == MLC_STRONG)
-			mlc_concern_note_rule(rule->id, MLC_CONCERN_KEYS);
-		else
+		/* Even a strong rule needs the relay if its trigger has not fired. */
+		if (!list_member_int(marked_rules, rule->id))
 			mlc_concern_note_rule(rule->id, MLC_CONCERN_RELAY);
 	}
 	relation_close(relation, AccessShareLock);
@@ -192,6 +200,7 @@ void
 mlc_concern_end(void)
 {
 	concern = MLC_CONCERN_NONE;
+	marked_rules = NIL;
 	marked = any_server = false;
 	only_server = MLC_ALL_SERVERS;
 }

@@ -30,7 +30,7 @@ extern void mlc_concern_rows_written(void);
 /* Adds the tables that the transaction has written, if anybody is going to ask. */
 extern void mlc_concern_before_commit(void);
 
-/* Its marks stood until the commit was visible, and are released. */
+/* Its marks stood until the commit was visible, and are released; or it needs none. */
 extern void mlc_concern_marked(void);
 
 /* Is the transaction known to concern a cache?  For waiting and asynchronous commits. */

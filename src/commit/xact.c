@@ -322,7 +322,7 @@ quarantine(bool prepare)
 								(dirty->nrules + list_length(closing)));
 	foreach(lc, closing)
 	{
-		mlc_concern_note_rule(lfirst_int(lc), MLC_CONCERN_KEYS);
+		mlc_concern_note_rule(lfirst_int(lc), MLC_CONCERN_RELAY);
 		n += collect_closing(lfirst_int(lc), &strong[n]);
 	}
 	for (int i = 0; i < dirty->nrules; i++)
@@ -339,6 +339,8 @@ quarantine(bool prepare)
 	}
 	if (n > 0)
 		mlc_strong_quarantine(strong, n, prepare);
+	else
+		mlc_concern_marked();
 }
 
 /* Ends the marks of a commit. */

@@ -10,14 +10,15 @@ use Test::More;
 my $t = MlcTest->new('waits', no_tables => 1);
 
 $t->sql("CREATE TABLE $_ (id int PRIMARY KEY, n int); INSERT INTO $_ SELECT generate_series(1, 9), 0")
-  for qw(strong lenient eventual twice watched disabled);
+  for qw(strong lenient eventual twice watched disabled filtered silent);
 $t->sql(<<'SQL');
 CREATE TABLE fence (n int);
 SELECT mlcache.attach(name::regclass, key => name || ':{id}', consistency => 'strong')
-  FROM unnest('{strong,twice,watched,disabled}'::text[]) name;
+  FROM unnest('{strong,twice,watched,disabled,silent}'::text[]) name;
 SELECT mlcache.attach('lenient', key => 'lenient:{id}', consistency => 'strong', on_unreachable => 'degrade');
 SELECT mlcache.attach('eventual', key => 'eventual:{id}');
 SELECT mlcache.attach('twice', key => 'again:{id}');
+SELECT mlcache.attach('filtered', key => 'filtered:{id}', consistency => 'strong', filter => 'id < 0');
 SELECT mlcache.watch('watched');
 SELECT mlcache.disable('disabled');
 SQL
@@ -49,13 +50,16 @@ for my $table (qw(strong lenient))
 		'', "$table: a commit that has marked its keys does not wait for the relay");
 	is(shown("$table:1"), 1, "$table: and reads show it");
 }
+is($writer->ask('UPDATE filtered SET n = 1'), '', 'nor does one whose rows have no keys');
 
 $t->redis->command('ACL', 'SETUSER', 'default', '-mset');
 like($writer->ask('UPDATE lenient SET n = 2'), $late, 'one that has degraded waits');
 $t->redis->command('ACL', 'SETUSER', 'default', '+mset');
 
+# The relay purges a rule whose trigger has not fired.
+$t->sql("UPDATE pg_class SET relhastriggers = false WHERE oid = 'silent'::regclass");
 like($writer->ask("BEGIN; UPDATE strong SET n = 2; $_; COMMIT"), $late, "so does one with $_")
-  for (map { "UPDATE $_ SET n = 2" } qw(eventual twice watched disabled)),
+  for (map { "UPDATE $_ SET n = 2" } qw(eventual twice watched disabled silent)),
   "SELECT mlcache.set('free', 'value')", 'TRUNCATE lenient', 'SET LOCAL track_counts = off';
 $writer->ask('RESET ALL');
 $relay->quit;
