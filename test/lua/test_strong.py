@@ -456,6 +456,15 @@ class Released(LibraryTest):
         self.assertIsNone(self.guard())
         self.assertEqual(self.get()[0], "lease")
 
+    def test_relay_before_the_release(self):
+        nonce = self.fcall("mlc_state", [], "db")[3]
+        self.fcall("mlc_publish", [], "db", nonce, V(100), V(100), V(120))
+        for owner in "o1", "a-1":
+            for version in 120, 121:
+                self.quarantine(owner, timeout=0)
+                self.release(owner, version)
+                self.assertEqual(self.guard() is None, version == 120)
+
     def test_a_later_commit_before_the_lease(self):
         self.quarantine("o1", timeout=0)
         self.release("o1", 120)

@@ -56,6 +56,7 @@ local MAX_MS = 1000 * 60 * 60 * 24 * 366 * 100
 local armed = {}
 local terms = {}			-- of armings that run out
 local claims = {}			-- whose the namespaces are
+local announced = {}		-- the relay's last applying, to spare releases a read of the state
 local tags = {}				-- of state keys, where the relay has said so
 local buffers = {}			-- of write-back, by namespace (merge_seal.lua)
 local taking_ns				-- see takes_changes() in merge_open.lua
@@ -382,6 +383,11 @@ local function released_text(version)
 	return '||' .. version .. RELEASED_TAIL
 end
 
+-- A release that the relay has overtaken leaves no such guard, since nobody would remove it.
+local function is_overtaken(ns, version)
+	return announced[ns] and not before(announced[ns], version)
+end
+
 -- Is what such a guard or an entry's tells no older?  Others are to be parsed.
 local function is_plainly_no_older(text, version)
 	if not text then
@@ -578,6 +584,7 @@ local function mlc_begin(keys, args)
 	need_name('system identifier', args[3])
 	need_version('applied', args[4])
 	terms[args[1]], read_sets.terms[args[1]] = nil, nil
+	announced[args[1]] = nil
 	barriers.versions[args[1]] = nil		-- it is armed only once it has all commits so far
 	armed[args[1]] = nil
 	redis.call('HSET', key, 'nonce', args[2], 'sysid', args[3], 'applied', args[4],
@@ -719,6 +726,7 @@ local function mlc_publish(keys, args)
 		return redis.error_reply('MLCCAS applied and applying must not decrease')
 	end
 	redis.call('HSET', state_key(ns), 'applied', args[4], 'applying', args[5])
+	announced[ns] = args[5]
 	if claims[ns] and not claims[ns].heir then
 		claims[ns].heard = now_ms()
 	end
@@ -1280,6 +1288,9 @@ local function mlc_release(keys, args)
 		need_version('version', version)
 	end
 	local tell = need_flag('tell', args[4])
+	if committed and is_overtaken(ns, version) then
+		tell = false
+	end
 	local only = only_mark_text(owner, '0')
 	local names = guard_names(keys)
 	local texts = redis.call('MGET', unpack(names))

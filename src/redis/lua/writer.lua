@@ -32,7 +32,10 @@ end
 
 -- Ends a committed owner's mark with one command, if no other stands beside it.
 -- Otherwise the guard keeps its text, and the caller must go on to mlc_release.
-local function release_only_mark(name, owner, version)
+local function release_only_mark(ns, name, owner, version)
+	if is_overtaken(ns, version) then
+		return false
+	end
 	local old = exchange(name, released_text(version), 'PX', RELEASED_MS)
 	if old == only_mark_text(owner, '0') then
 		return true
@@ -47,10 +50,10 @@ local ONE_DELETED = {0, 1, 0}
 
 -- mlc_release, likewise: one key of a commit that tells its version and has no payload.
 local function release(keys, args)
-	local owner, version = args[2], args[3]
+	local ns, owner, version = args[1], args[2], args[3]
 	local usual = #keys == 1 and #args == 4 and args[4] == '1' and version ~= '' and
-		armed[args[1]] and is_session(owner)
-	if usual and release_only_mark(guard_name(keys[1]), owner, need_version('version', version)) then
+		armed[ns] and is_session(owner) and need_version('version', version)
+	if usual and release_only_mark(ns, guard_name(keys[1]), owner, version) then
 		return ONE_DELETED
 	end
 	return mlc_release(keys, args)
@@ -213,7 +216,7 @@ local function mlc_release_many(keys, args)
 	end
 	for i = 1, n do
 		local kind, owner, version = usual and '1' or sub(kinds, i, i), args[2 + i], args[2 + n + i]
-		local done = kind == '1' and version ~= '' and release_only_mark(names[i], owner, version)
+		local done = kind == '1' and version ~= '' and release_only_mark(ns, names[i], owner, version)
 		if kind == '2' or kind == '3' then
 			at = at + 2
 			mlc_release({keys[i]}, {ns, owner, version, kind == '3' and '1' or '0', args[at - 1], args[at]})
