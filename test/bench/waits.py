@@ -144,7 +144,8 @@ def prepare(db: Database) -> None:
             FOR EACH ROW EXECUTE FUNCTION sync_delete('{CACHE}', 'triggered:')""")
     for name, level in ('eventual', 'eventual'), ('strong', 'strong'), ('cold', 'eventual'):
         create_table(db, name, ROWS)
-        db.run('SELECT mlcache.attach(%s, key => %s, consistency => %s)', name, name + ':{id}', level)
+        db.run('SELECT mlcache.attach(%s, key => %s, consistency => %s)',
+               name, name + ':{id}', level)
     db.set('fsync', 'on')
     measure(db, WRITERS['strong'], NEAR_MS)     # group commit learns the distance
 
