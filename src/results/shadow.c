@@ -18,6 +18,7 @@
 
 #include "base/fault.h"
 #include "executor/executor.h"
+#include "record/budget.h"
 #include "record/execstate.h"
 #include "results/checksum.h"
 #include "results/hidden.h"
@@ -200,7 +201,7 @@ mlc_shadow_after_run(QueryDesc *query, uint64 count)
 
 	if (query == run->query)
 		end_fetch(run, count);
-	else if (!run->calls_undetermined)
-		run->calls_undetermined = inner_query_is_undetermined(query, count);
+	else if (!run->calls_undetermined && !mlc_budget_is_spent())
+		MLC_BUDGETED(run->calls_undetermined = inner_query_is_undetermined(query, count));
 	MemoryContextSwitchTo(old);
 }
