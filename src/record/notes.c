@@ -477,14 +477,18 @@ judge_circumstances(const uint32 *noted, uint32 flags, const char *text, bool is
 }
 
 static void
-judge_folded(FoldedCall folded, const char *function)
+judge_folded(FoldedCall folded, const char *function, const char *text)
 {
 	MlcObserved *observed = mlc_recording->observed;
 
 	if (folded == FOLDED_PERSONAL)
 		mlc_recording_refuse(MLC_WHY_NOT_IMMUTABLE, function);
 	else if (folded == FOLDED_UNKNOWN)
+	{
+		/* The next load may have warmer caches, or a larger budget. */
 		mlc_recording_refuse(MLC_WHY_BUDGET_TIME);
+		mlc_kept_drop(text);
+	}
 	else if (folded == FOLDED_TABLE)
 		mlc_recording_refuse(MLC_WHY_IMMUTABLE_READS, function);
 	else if (folded == FOLDED_UNFOLLOWED || observed->unasked)
@@ -519,7 +523,7 @@ mlc_notes_judge(const PlannedStmt *stmt, const char *text, int traits)
 	/* The key of the client's statement holds what its literals have become. */
 	flags = noted[NOTE_FLAGS] | traits | (is_keyed ? 0 : noted[NOTE_LITERALS]);
 	if (noted[NOTE_FOLDED] != FOLDED_PURE && !MLC_FAULT_SKIP("notes-folded"))
-		judge_folded((FoldedCall) noted[NOTE_FOLDED], get_func_name(noted[NOTE_MUTABLE]));
+		judge_folded((FoldedCall) noted[NOTE_FOLDED], get_func_name(noted[NOTE_MUTABLE]), text);
 	if (mlc_observed())
 		judge_circumstances(noted, flags, text, is_keyed);
 	if (!is_keyed && has_parsed[!MLC_STRINGS_HAVE_ESCAPES] && (text == NULL || strchr(text, '\\')) && !MLC_FAULT_SKIP("notes-backslash"))

@@ -28,6 +28,14 @@ for my $way ('query(', "fetch('total', ")
 	is($t->sql("$read $read") =~ s/\s+/ /gr, '9000 f 9000 t', 'within it, it does');
 }
 
+$t->sql(<<'SQL');
+CREATE FUNCTION folded() RETURNS int IMMUTABLE LANGUAGE plpgsql
+	AS $$ BEGIN FOR n IN 1..500 LOOP EXECUTE 'SELECT 1'; END LOOP; RETURN 1; END $$
+SQL
+like($t->sql("$no_time; SELECT mlcache.fetch('fold', 'SELECT folded()'); RESET mlcache.fault_points;"
+	. "SELECT mlcache.fetch('fold', 'SELECT folded()');" x 2 . 'SELECT (mlcache.last_read()).source'),
+	qr/L[12]$/, 'a call that was once folded past its budget does not spoil its plan');
+
 my $app = MlcRecorder->new($t);
 my $faults = "SELECT set_config('mlcache.fault_points', '%s', false)";
 my $inner = "SELECT mlcache.query('$total WHERE true')::json -> 0 ->> 'sum'";
