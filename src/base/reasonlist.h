@@ -135,6 +135,8 @@ MLC_REASON(MLC_WHY_TEMPORARY_TYPE, READER,
 		   "It has a value of the temporary type %s.", CURE_NO_TEMPORARY_OBJECT)
 MLC_REASON(MLC_WHY_TEMPORARY_FUNCTION, READER,
 		   "It calls the temporary function %s().", CURE_NO_TEMPORARY_OBJECT)
+MLC_REASON(MLC_WHY_CHECK_BELOW_SET, READER,
+		   "It has a domain whose check reads a setting that a function sets.", CURE_MOVE_APART)
 MLC_REASON(MLC_WHY_HELD_CURSOR, READER,
 		   "It fetches from a held cursor.", CURE_MOVE_APART)
 MLC_REASON(MLC_WHY_MAY_FETCH_HELD, READER,

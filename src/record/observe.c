@@ -123,6 +123,7 @@ note_body(MlcObserved *observed, HeapTuple row, MlcCallKind kind)
 	MemoryContext old = MemoryContextSwitchTo(mlc_recording->context);
 
 	note_code(true);
+	observed->runs_as_definer |= ((Form_pg_proc) GETSTRUCT(row))->prosecdef;
 	if (kind == MLC_CALLS_SQL)
 		observed->sql_functions = lappend_oid(observed->sql_functions, ((Form_pg_proc) GETSTRUCT(row))->oid);
 	else
@@ -514,8 +515,16 @@ judge_stored(const Observation *around, Node *tree)
 	Observation pass = {.observed = around->observed,.is_stored = true,.has_workers = around->has_workers};
 	ClockPlace	place = {0};
 	MlcValueSearch search = {.values = &pass.observed->values,.exempts = note_clock,.arg = &place};
+	uint64		epoch = mlc_reader_epoch;
 
 	(void) judge_node(tree, &pass);
+
+	/*
+	 * Unlike a plan, this tree is not judged again once a SET clause has
+	 * ended.
+	 */
+	if (epoch != mlc_reader_epoch)
+		mlc_recording_refuse(MLC_WHY_CHECK_BELOW_SET);
 	pass.observed->inner_clock |= pass.has_clock;
 	if (pass.has_values && mlc_recording->stamped)
 		(void) mlc_values_find(tree, &search);

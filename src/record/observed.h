@@ -48,6 +48,7 @@ typedef struct MlcObserved
 	List	   *sql_functions;	/* Oids */
 	bool		runs_body;		/* of a function in SQL or PL/pgSQL */
 	bool		runs_plpgsql;
+	bool		runs_as_definer;
 	List	   *frames;			/* its running calls in PL/pgSQL, the
 								 * innermost last */
 	List	   *cast_types;		/* Oids of the types that these may convert */

@@ -33,6 +33,7 @@
 #include "record/execstate.h"
 #include "record/fixed.h"
 #include "record/join.h"
+#include "record/observe.h"
 #include "record/observed.h"
 #include "record/plan.h"
 #include "record/recording.h"
@@ -389,6 +390,10 @@ run_recorded(Statement *statement, ExecutorRun_hook_type next_run, QueryDesc *qu
 	MlcEffects	effects;
 
 	dlist_move_head(&statements, &statement->link);
+
+	/* A cursor may outlive the SET clause under which it was judged. */
+	if (mlc_observed() && !mlc_recording->stamped && !mlc_observe_knows(planned))
+		MLC_BUDGETED(mlc_observe_plan(planned, query->sourceText, query->params, MLC_PLAN_STARTS));
 	if (mlc_trace != NULL)
 		mlc_trace_statement(query);
 	if (planned->parallelModeNeeded && !may_have_workers(planned) && !MLC_FAULT_SKIP("record-no-workers"))

@@ -87,8 +87,11 @@ walk_function(PolicyWalk *walk, Oid function)
 	walk->found.unknown |= body.failed;
 	walk->runs_code |= body.tree == NULL;
 
-	/* Below a SET search_path, the body's names may have meant other objects. */
-	walk->runs_code |= walk->observed->overridden != NIL;
+	/*
+	 * Below SET search_path or as another "$user", names may have meant other
+	 * objects.
+	 */
+	walk->runs_code |= walk->observed->overridden != NIL || walk->observed->runs_as_definer;
 	walk_tree(walk, body.tree);
 	defaults = SysCacheGetAttr(PROCOID, row, Anum_pg_proc_proargdefaults, &isnull);
 	if (!isnull)

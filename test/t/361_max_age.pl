@@ -197,3 +197,13 @@ a! SELECT f()
 b: UPDATE u SET v = 1
 a: UPDATE t SET v = 1
 a!
+
+# the text of a policy's function names another table for the owner of a definer function
+b: CREATE ROLE SCENE_owner; CREATE SCHEMA AUTHORIZATION SCENE_owner CREATE TABLE u (id int); INSERT INTO SCENE_owner.u VALUES (1);
+	CREATE FUNCTION mine() RETURNS SETOF int STABLE LANGUAGE sql AS 'SELECT id FROM u';
+	CREATE FUNCTION f() RETURNS bigint STABLE SECURITY DEFINER LANGUAGE sql AS 'SELECT count(*) FROM t';
+	ALTER FUNCTION f OWNER TO SCENE_owner; ALTER TABLE t ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON t USING (id IN (SELECT mine()))
+a: SET search_path = "$user", SCENE; SET ROLE viewer
+a! SELECT f()
+b: DELETE FROM SCENE_owner.u
+a!
