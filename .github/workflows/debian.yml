@@ -27,6 +27,12 @@ jobs:
     steps:
       - name: Install git
         run: apt-get update && apt-get install -y --no-install-recommends git ca-certificates
+      # Other versions of PostgreSQL come from conda-forge.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+          generate-run-shell: false
       - uses: actions/checkout@v4
         with:
           # The jobs "release" build the released commits.

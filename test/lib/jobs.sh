@@ -19,6 +19,9 @@ declare -A MLC_COMMITS=(
 	[1.4]=9b387c73a3787798f8f5a06315deb903eda02053
 )
 
+# The TAP files whose numbers begin with a pattern.
+mlc_tap_jobs() { (cd "$MLC_TOP/test/t" && compgen -G "$1*.pl" | sort | xargs printf 'tap:%.3s\n'); }
+
 mlc_tier_quick() { echo regress isolation lua tap:{030,001,011,022,272} layering format tree; }
 
 # Every feature, with its commonest faults.
@@ -37,10 +40,10 @@ mlc_tier_first()
 # The other variants and faults.  A TAP file that the first tier does not list is here.
 mlc_tier_second()
 {
-	echo lint:clang-tidy build-clang
+	echo lint:clang-tidy build-clang results:18
 	echo tap:{265,093,213,080,092} storefront history clients:examples tap:{091,276,035,260,010,036,323}
 	echo clients:{cluster,asyncio,node-redis,sessions,python_only,guests,replies,imports,pgpool} django:commands "${MLC_RELEASES[@]/#/release:}"
-	(cd "$MLC_TOP/test/t" && printf 'tap:%.3s\n' [0-9]*.pl) | grep -vxFf <(mlc_tier_first | mlc_lines)
+	mlc_tap_jobs '[0-9]' | grep -vxFf <(mlc_tier_first | mlc_lines)
 }
 
 mlc_tier_third()
@@ -52,21 +55,31 @@ mlc_tier_third()
 	# Between them these TAP files reach every worker, every kind of rule and every kind of Redis.
 	echo sanitize:{regress,cached:regress,pgsuite,cached:isolation,isolation,planted}
 	echo sanitize:tap:{277,213,001,002,004,009,011,013,016,019,030,033,034,037,040,050,060,061,071,090,103}
-	echo sanitize:tap:{140,170,171,180,185,190,196,200,202,211,272,278,330,331,350,351,370,371,340,346,347,360,361,362,363}
+	echo sanitize:tap:{140,170,171,180,185,190,196,200,202,211,272,278}
+	mlc_result_cache_jobs | mlc_lines | sed -n 's/^tap:/sanitize:&/p'
 
 	# These have a long form.
 	echo long:{history,storefront,clients:{files,sessions,node},django:commands}
 	echo long:tap:{410,345,362,277,322,080,093,265,214,035,036,091,001,002,003,004,005,006,007,008,009,010,011,015,018,019}
 	echo long:tap:{030,031,034,038,060,082,100,101,102,103,104,106,133,170,230,231,233,272,275,423}
 
-	echo matrix:{conda,trixie,forky,experimental}
+	# 15.1 is the oldest release that conda-forge can install.
+	echo conda:{15.1,16} matrix:{trixie,forky,experimental}
+}
+
+# The tests of the result cache, with its generators of queries.  323 is about drivers.
+mlc_result_cache_jobs()
+{
+	echo tap:{277,345,362,322}
+	mlc_tap_jobs '3[3-9]'
 }
 
 # What runs with each other PostgreSQL.
 mlc_matrix_jobs()
 {
 	echo long:build-clang regress isolation
-	echo tap:{093,277,272,030,004,010,011,014,100,101,102,104,105,106,143,163,181,182,185,278,300,310,330,331,350,351,370,371,322,340,345,346,347,360,361,362,363}
+	echo tap:{093,277,272,030,004,010,011,014,100,101,102,104,105,106,143,163,181,182,185,278,300,310}
+	mlc_result_cache_jobs
 }
 
 mlc_tier_all() { mlc_tier_first && mlc_tier_second && mlc_tier_third; }
@@ -116,7 +129,7 @@ mlc_stage_of()					# JOB
 {
 	case ${1#long:} in
 		build* | fetch:* | lint:* | layering | format | tree | queue | unit | model* | fuzz* | fresh:* | package:*) echo 1 ;;
-		matrix:*) echo 3 ;;
+		matrix:* | conda:* | results:*) echo 3 ;;
 		*) echo 2 ;;
 	esac
 }
@@ -153,7 +166,7 @@ mlc_jobs_staged()				# JOB...
 	short=" $({ mlc_tier_first && mlc_tier_second; } | xargs) "
 	for job; do
 		stage=$(mlc_stage_of "$job") limit=$((60 * MLC_PATIENCE))
-		[[ $short != *" $job "* ]] || limit=$((10 * MLC_PATIENCE))
+		[[ $short != *" $job "* || $stage = 3 ]] || limit=$((10 * MLC_PATIENCE))
 		echo "$job $stage $limit"
 	done
 }
