@@ -35,9 +35,9 @@ note(Oid catalog, Oid object)
 static void
 note_functions_in(Oid schema)
 {
-	List	   *members = mlc_catalog_forms(mlc_catalog_begin_dependents(NamespaceRelationId, schema, 0));
+	SysScanDesc scan = mlc_catalog_begin_dependents(NamespaceRelationId, schema, 0);
 
-	foreach_ptr(FormData_pg_depend, member, members)
+	foreach_ptr(FormData_pg_depend, member, mlc_catalog_forms(scan))
 		note(member->classid, member->objid);
 }
 

@@ -16,6 +16,7 @@
  */
 #include "postgres.h"
 
+#include "base/compat.h"
 #include "base/fault.h"
 #include "executor/executor.h"
 #include "record/budget.h"
@@ -26,7 +27,6 @@
 #include "results/shadow.h"
 #include "results/ties.h"
 #include "results/undetermined.h"
-#include "utils/datum.h"
 
 /* It lives in the executor's memory, and so ends with its statement, also after an error. */
 typedef struct MlcShadowRun
@@ -147,7 +147,8 @@ mlc_shadow_begin(QueryDesc *query, const MlcWithheld *hit)
 	run->receiver.rShutdown = end_rows;
 	run->query = query;
 	run->hit = *hit;
-	run->hit.entry = (MlcEntry *) DatumGetPointer(datumCopy(PointerGetDatum(hit->entry), false, -1));
+	run->hit.entry = palloc(VARSIZE(hit->entry));
+	memcpy(run->hit.entry, hit->entry, VARSIZE(hit->entry));
 	run->ended.func = forget;
 	run->ended.arg = run;
 	MemoryContextRegisterResetCallback(CurrentMemoryContext, &run->ended);
@@ -158,7 +159,9 @@ mlc_shadow_begin(QueryDesc *query, const MlcWithheld *hit)
 void
 mlc_shadow_interrupt(void)
 {
-	if (mlc_shadowing != NULL && mlc_shadowing->client == NULL && !MLC_FAULT_SKIP("verify-interrupt"))
+	if (mlc_shadowing == NULL || MLC_FAULT_SKIP("verify-interrupt"))
+		return;
+	if (mlc_shadowing->client == NULL)
 		mlc_shadowing = NULL;
 }
 
