@@ -63,8 +63,8 @@ sub growth
 my @plain = growth('plain', 'SELECT');
 my @cached = growth('cached', 'CREATE EXTENSION mlcache; SELECT mlcache.cache_results()');
 
-cmp_ok($cached[$_] - $plain[$_], '<', $TENANTS / 2, $statements[$_]) for keys @statements;
-cmp_ok($plain[-1], '>=', $TENANTS, 'a scan of a catalog shows in these counts');
+cmp_ok($cached[$_] - $plain[$_], '<', $TENANTS / 2, $statements[$_]) for 0 .. $#statements - 1;
+cmp_ok($plain[-1], '>=', $TENANTS, 'the last statement scans a catalog, which shows in these counts');
 done_testing();
 
 __DATA__

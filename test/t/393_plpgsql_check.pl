@@ -15,8 +15,12 @@ $node->start;
 
 sub sql { my ($text) = @_; return $node->safe_psql('postgres', $text) }
 
-plan skip_all => 'plpgsql_check is not installed'
-  unless sql("SELECT count(*) FROM pg_available_extensions WHERE name = 'plpgsql_check'");
+if (!sql("SELECT count(*) FROM pg_available_extensions WHERE name = 'plpgsql_check'"))
+{
+	Test::More->builder->skip('plpgsql_check is not installed');
+	done_testing();
+	exit;
+}
 sql(<<'SQL');
 CREATE EXTENSION plpgsql_check; CREATE EXTENSION mlcache; SELECT mlcache.cache_results();
 CREATE TABLE sale AS SELECT 1 AS amount;
