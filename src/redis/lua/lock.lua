@@ -129,13 +129,18 @@ function held.remove(call, ns, name, owner)
 end
 
 -- Removes holders whose time is over.  They block nobody, so the sweeps get rarer
--- as the list gets longer.  In a cluster the keys may be on another node.
+-- as the list gets longer.
 function held.sweep(ns, now)
 	local last = held.swept[ns]
 	if last and math.abs(now - last.at) < last.pause then
 		return
 	end
 	local list = redis.pcall('HGETALL', intent_key(ns, ''))
+	if list.err then
+		-- Another master of the cluster has the locks.  Each try counts in Redis' errorstats.
+		held.swept[ns] = {at = now, pause = 600000}
+		return
+	end
 	local removed, most = 0, math.max(MAX_KEYS, #list / 20)
 	for i = 1, #list, 2 do
 		local name, owner = match(list[i], '^(.*)|([^|]*)$')
