@@ -41,6 +41,7 @@
 
 #define FIRST_PAUSE 50			/* ms */
 #define COST_FACTOR 10			/* wariness, in times of what the failure took */
+#define EXPECTED_SILENCE 1000	/* ms of wariness on the relay's word */
 
 #define MAX_LINKS (2 * MLC_MAX_NODES)
 
@@ -593,10 +594,9 @@ mlc_link_expect_silence(MlcLink *link)
 		return;
 
 	/* A call over an old connection would wait for its whole timeout. */
-	if (mlc_conn_is_open(link->conn))
-		mlc_conn_close(link->conn);
+	mlc_conn_close(link->conn);
 	link->patience = FIRST_PAUSE;
-	link->wary_until = TimestampTzPlusMilliseconds(now, FIRST_PAUSE * COST_FACTOR);
+	link->wary_until = TimestampTzPlusMilliseconds(now, EXPECTED_SILENCE);
 }
 
 bool
