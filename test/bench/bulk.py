@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 from harness import CACHE, QUICK, Database, redis_client
 
-ROWS = int(os.environ.get('BENCH_ROWS', '200000' if QUICK else '1000000'))
+ROWS = int(os.environ.get('BENCH_ROWS', '300000' if QUICK else '1000000'))
 OTHERS = 2 * ROWS
 WANTED = os.environ.get('BENCH_CASES', '').split()
 THRESHOLD = 50_000
