@@ -3,12 +3,11 @@ import json
 import re
 from datetime import date, time
 from decimal import Decimal
-from typing import Mapping
+from typing import Literal, Mapping
 from uuid import UUID
 
 from redis.exceptions import AuthenticationError, BusyLoadingError, ReadOnlyError, ResponseError
 
-from ._base import Taker
 from ._database import awaits_commit
 from ._io import REDIS_ERRORS, Unsent
 from ._postgres import select
@@ -28,7 +27,8 @@ class MergeUnknown(Exception):
     """Redis was sent the change and did not answer.  Sending it again may double it."""
 
 
-async def merge(reader: Reader, key: str, changes: Mapping[str, object]) -> Taker:
+async def merge(reader: Reader, key: str,
+                changes: Mapping[str, object]) -> Literal["redis", "postgres"]:
     if not isinstance(key, str):
         raise TypeError(f"a key must be a string, not {type(key).__name__}")
     if not isinstance(changes, Mapping) or not changes:
