@@ -18,6 +18,7 @@ const { get, getMany, hasOwnView, isStrong, load, select } = require('./postgres
 const { Recorder } = require('./recorder');
 const { Redis, messageOf } = require('./redis');
 const { middleware, request } = require('./requests');
+const { Waiting } = require('./waiting');
 const { withCaching, wrapPool } = require('./wrapper');
 
 /** @import * as api from './index' */
@@ -506,13 +507,13 @@ class Cache {
   async #ask(server, key, token, tags, ttl) {
     const keys = [key, ...tags.map((tag) => tagIndex(tag, key, server))];
     const args = [token, this.#settings.lease, server.namespace];
-    const giveUp = performance.now() + this.#patience();
-    for (let pause = 1; ; pause = Math.min(pause * 2, 50)) {
+    const waiting = new Waiting(this.#patience());
+    for (;;) {
       const reply = await (tags.length > 0
         ? this.#gateway.fcall(server, 'mlc_get_tagged', keys, ...args, ttl)
         : this.#gateway.fcall(server, 'mlc_get', keys, ...args));
-      if (reply[0] !== 'busy' || performance.now() >= giveUp) return reply;
-      await sleep(pause);
+      if (reply[0] !== 'busy' || !waiting.goesOn(reply[1])) return reply;
+      await sleep(waiting.pause);
     }
   }
 

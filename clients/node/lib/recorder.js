@@ -12,6 +12,7 @@ const { messageOf } = require('./redis');
 const { lookAgain } = require('./requests');
 const { Sessions } = require('./sessions');
 const { DIFFERS, Mismatch, catchUp, isDrawn, isSame } = require('./verify');
+const { GIVEN_BACK, Waiting } = require('./waiting');
 
 /** @import { Gateway, Server } from './gateway' */
 /** @import { Request } from './load' */
@@ -29,7 +30,6 @@ const { DIFFERS, Mismatch, catchUp, isDrawn, isSame } = require('./verify');
 const MAX_LABELS = 1000;
 const MAX_REASONS = 20; // of one label
 const MAX_LENGTH = 16e6; // A longer value would hold up the connection that all reads share.
-const MAX_LEASES = 2; // to wait for. Under frequent writes, newer callers may get every next one.
 const MAX_REFUSALS = 5000;
 const REFUSAL_TIME = 60; // times retryAfter
 const MAX_SEEN = 50000;
@@ -208,9 +208,9 @@ class Recorder {
    */
   async #ask(server, load, token, { serializer, mayWait, confirm }) {
     const [{ lease, patience }, { floor }] = [this.settings, this.sessions];
-    const giveUp = performance.now() + (patience ?? lease);
-    let [hasRemoved, leases, left] = [false, 0, 0];
-    for (let pause = 1; ; pause = Math.min(pause * 2, 50)) {
+    const waiting = new Waiting(patience ?? lease);
+    let hasRemoved = false;
+    for (;;) {
       const reply = await (token ? this.#gateway.fcall(server, 'mlc_get', [load.key], token, lease, server.namespace)
         : this.#gateway.fcall(server, 'mlc_peek', [load.key], server.namespace));
       if (reply[0] === 'hit' && (floor === null || reply[4] < floor || await confirm?.() === false)) return { reply: ['too_old'] };
@@ -229,12 +229,9 @@ class Recorder {
         const entry = epoch && unseal(load, (await this.#command(['mget', previousKey(load, epoch)]))?.[0], serializer);
         if (entry) return { reply, entry };
       }
-      if (reply[1] > left) leases += 1;
-      left = reply[1];
-      const isInVain = leases > MAX_LEASES || this.refusalOf(load.source);
-      const isGivenBack = reply[1] <= 1;
-      if ((!isGivenBack && (isInVain || !mayWait())) || performance.now() >= giveUp) return { reply };
-      await sleep(pause);
+      if (!waiting.goesOn(reply[1])) return { reply };
+      if (reply[1] > GIVEN_BACK && (this.refusalOf(load.source) || !mayWait())) return { reply };
+      await sleep(waiting.pause);
     }
   }
 

@@ -8,6 +8,7 @@ from typing import Any, Awaitable, Callable, Iterable, Sequence
 
 from . import _clock as time
 from . import _postgres as postgres
+from ._entries import Waiting
 from ._gateway import Gateway
 from ._holder import Holder, clock
 from ._io import Params
@@ -316,16 +317,14 @@ class Reader:
         """Asks for a copy or a lease, and again for a while if somebody else is loading."""
         indexes = [tag_index(tag, key, server.namespace, server.cluster) for tag in tags]
         args = token, ms(self.options.lease), server.namespace
-        give_up = time.monotonic() + self._patience()
-        pause = 0.001
+        waiting = Waiting(self._patience())
         while True:
             reply = await (
                 self.gateway.fcall(server, "mlc_get_tagged", [key, *indexes], *args, ttl_ms) if tags
                 else self.gateway.fcall(server, "mlc_get", [key], *args))
-            if reply[0] != "busy" or time.monotonic() >= give_up:
+            if reply[0] != "busy" or not waiting.goes_on(reply[1]):
                 return reply
-            await self.io.sleep(pause)
-            pause = min(pause * 2, 0.05)
+            await self.io.sleep(waiting.pause)
 
     def _patience(self) -> float:
         if self.options.patience is not None:

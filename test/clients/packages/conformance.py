@@ -4,8 +4,10 @@ With MLC_CLUSTER, the port of a node, the scenarios are those for a Redis Cluste
 """
 import contextlib
 import functools
+import itertools
 import os
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
 from mlctest import TIMEOUTS, main, until
@@ -284,6 +286,19 @@ class Reads(Scenario):
         self.fails("division by zero", self.cache.by_query, self.key, "SELECT 1 / 0")
         self.fails("loader must return", self.cache.by_function, self.key, "SELECT 1")
         self.all_read("old")
+
+    def test_a_reader_does_not_wait_for_one_load_after_another(self):
+        self.open()
+        lengths = itertools.count(600_000, 1000)
+
+        def begin_a_load():
+            return REDIS.fcall("mlc_get", 1, self.free, "other", next(lengths))
+
+        begin_a_load()
+        with ThreadPoolExecutor(1) as worker:
+            read = worker.submit(self.cache.by_query, self.free, "SELECT 'mine'")
+            until(lambda: begin_a_load() and read.done())
+        self.assertEqual(read.result(), "mine")
 
     def test_a_dead_loader_is_waited_for_but_not_for_ever(self):
         self.open(patience=0.1)

@@ -1,0 +1,26 @@
+'use strict';
+// One caller's wait for the loads of others.
+
+const GIVEN_BACK = 1; // ms that are left of a lease that is given back
+const MAX_LEASES = 2; // to wait for, or the callers of a loader that throws would take turns
+
+class Waiting {
+  pause = 0;
+  #leases = 0;
+  #left = 0;
+
+  /** @param {number} patience */
+  constructor(patience) {
+    this.giveUp = performance.now() + patience;
+  }
+
+  /** Takes the ms that are left of the present lease, and sets the next pause. @param {number} left */
+  goesOn(left) {
+    if (left > Math.max(this.#left, GIVEN_BACK)) this.#leases += 1;
+    this.#left = left;
+    this.pause = Math.min(this.pause * 2 || 1, 50);
+    return this.#leases <= MAX_LEASES && performance.now() < this.giveUp;
+  }
+}
+
+module.exports = { GIVEN_BACK, Waiting };
