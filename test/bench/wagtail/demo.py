@@ -6,7 +6,7 @@ import sys
 import time
 from pathlib import Path
 from types import FrameType
-from typing import Callable
+from typing import Callable, Iterator
 from wsgiref.util import setup_testing_defaults
 
 import django
@@ -66,13 +66,15 @@ def configure(cache: dict[str, object] | None) -> None:
     django.setup()
 
 
-def start(cache: dict[str, object] | None, decorated: bool) -> None:
+def start(cache: dict[str, object] | None, decorated: bool, clients: str) -> None:
     """cache is the setting MLCACHE.  decorated puts cache_view and memoize on the work."""
+    if clients:
+        sys.path.insert(0, clients + "/python")
     configure(cache)
     from wagtail import urls, views
     from wagtail.models import Page, get_page_models
 
-    application, numbers = get_wsgi_application(), itertools.count()
+    application = get_wsgi_application()
 
     def page(url: str) -> bytes:
         def check(status: str, _: object) -> None:
@@ -90,7 +92,8 @@ def start(cache: dict[str, object] | None, decorated: bool) -> None:
     def title(url: str, _: int) -> str:
         return str(Page.objects.get(pk=1).title)
 
-    def missing(function: Callable[[str, int], str]) -> Callable[[str], str]:
+    def calling(function: Callable[[str, int], str],
+                numbers: Iterator[int]) -> Callable[[str], str]:
         function = memoize(vary=tenant)(function) if decorated else function
         return lambda url: function(url, next(numbers))
 
@@ -104,7 +107,9 @@ def start(cache: dict[str, object] | None, decorated: bool) -> None:
         model.template = "page.html"
     urlpatterns.extend([path("documents/", include("wagtail.documents.urls")),
                         path("search/", page, name="search"), path("", include(urls))])
-    works.update(page=page, rendering=missing(rendering), title=missing(title))
+    works.update(page=page, rendering=calling(rendering, itertools.count()),
+                 title=calling(title, itertools.count()),
+                 hit=calling(lambda url, n: title(url, n), itertools.repeat(0)))
 
 
 def tenant() -> str:

@@ -17,9 +17,10 @@ WARMING = 3     # turns; a statement is stored once it repeats, and then copied 
 
 
 class Contender:
-    def __init__(self, cache: dict[str, object] | None = None, decorated: bool = False) -> None:
+    def __init__(self, cache: dict[str, object] | None = None, decorated: bool = False,
+                 clients: str = "") -> None:
         self.process = ProcessPoolExecutor(1)
-        self(demo.start, cache, decorated)
+        self(demo.start, cache, decorated, clients)
 
     def __call__(self, function: Callable[..., Any], *args: object) -> Any:
         return self.process.submit(function, *args).result()
@@ -65,19 +66,33 @@ def spread(ratios: list[float]) -> str:
     return f"{statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
 
 
+def each_client(name: str, cache: dict[str, object],
+                decorated: bool = False) -> dict[str, Contender]:
+    """This client, and that of BENCH_BESIDE with entries of its own."""
+    both = {name: Contender(cache, decorated)}
+    if other := os.environ.get("BENCH_BESIDE"):
+        both[name + ", the other client"] = Contender(
+            {**cache, "OPTIONS": {"release": "other"}}, decorated, other)
+    return both
+
+
 def main() -> None:
-    asking = Contender({"MODELS": ["*"], "SNAPSHOT": False})
-    asking(demo.install)
-    plain, told = Contender(), Contender({"WATCH": ["*"], "SNAPSHOT": False}, decorated=True)
+    asking = each_client("querysets", {"MODELS": ["*"], "SNAPSHOT": False})
+    asking["querysets"](demo.install)
+    plain = Contender()
+    told = each_client("decorated, with vary", {"WATCH": ["*"], "SNAPSHOT": False}, decorated=True)
     limit = Contender({"MODELS": ["*"], "SNAPSHOT": False})
     limit(demo.answer_from_dictionary)
     compare("Pages", "page", {
-        "no cache": plain, "querysets": asking,
-        "querysets, snapshot": Contender({"MODELS": ["*"], "SNAPSHOT": True}),
-        "querysets from a dictionary": limit, "cache_view with vary": told})
-    for title, work in ("renders a page", "rendering"), ("reads one row", "title"):
-        compare(f"A function that {title}", work, {"no cache": plain, "a miss with vary": told})
-    print(f"\nThe process with vary has imported {told(demo.imported_lines)} lines of mlcache.")
+        "no cache": plain, **asking,
+        **each_client("querysets, snapshot", {"MODELS": ["*"], "SNAPSHOT": True}),
+        "querysets from a dictionary": limit, **told})
+    for title, work in (("A miss of a function that renders a page", "rendering"),
+                        ("A miss of a function that reads one row", "title"),
+                        ("A hit of that function", "hit")):
+        compare(title, work, {"no cache": plain, **told})
+    lines = told["decorated, with vary"](demo.imported_lines)
+    print(f"\nThe process with vary has imported {lines} lines of mlcache.")
 
 
 if __name__ == "__main__":
