@@ -137,7 +137,7 @@ export interface MemoizeOptions<Args extends unknown[], Result> {
   scope?: Scope | ((...args: NoInfer<Args>) => Scope);
   /** Gives what the key is made of, instead of all the arguments. */
   key?: (...args: NoInfer<Args>) => unknown;
-  /** Tells apart functions with the same source, and names the function in counts. */
+  /** Must hold what the function encloses. Under `vary`, processes share entries only by a name. It also shows in counts. */
   name?: string;
   /** For results with instances of classes. */
   serializer?: Serializer<NoInfer<Result>>;

@@ -48,6 +48,10 @@ class Load {
   onStorage;
   /** The items of vary that its key holds. @type {string[]} */
   vary = [];
+  /** The functions that have given its vary and scope. @type {unknown[]} */
+  keyedBy = [];
+  /** The digests of what other such functions gave inside it; see nested.js. @type {Map<string, string>} */
+  borrowed = new Map();
   hasUsedHidden = false;
   choosesTenant = false;
   isOpen = false;
@@ -64,7 +68,7 @@ class Load {
     this.ttl = ttl;
     this.stale = stale;
     this.#server = server;
-    this.#keyed = [kind, digest(JSON.stringify(['node', recorder.settings.release, source, name, scope, ttl])), ...claims, ''].join('\0');
+    this.#keyed = [kind, digest(JSON.stringify(['node2', recorder.settings.release, source, name, scope, ttl])), ...claims, ''].join('\0');
     this.key = `#r:${server.namespace}:${digest(this.#keyed)}`;
   }
 

@@ -1,6 +1,6 @@
 'use strict';
 // Functions whose results are cached until something that they have read changes.
-const { randomUUID } = require('node:crypto');
+const { isDeepStrictEqual } = require('node:util');
 const { advise } = require('./advice');
 const { context, openLoads, outside, spoil } = require('./context');
 const { reachable } = require('./lendings');
@@ -8,7 +8,7 @@ const { digest } = require('./load');
 const { checkInteger, checkNames, checkVary } = require('./options');
 const { currentLoan, hasRoom } = require('./pool');
 const { messageOf } = require('./redis');
-const { callerOf, fileDigest } = require('./source');
+const { Identities, callerOf } = require('./source');
 const values = require('./values');
 
 /** @import { MemoizeOptions, Vary } from './index' */
@@ -48,13 +48,13 @@ function itemsOf(vary, args) {
 }
 
 class Memoizer {
-  /** The first function with each name, source and file. @type {Map<string, {work: Work, id: string, isAlone: boolean}>} */
-  #first = new Map();
+  #identities;
   #recorder;
 
   /** @param {Recorder} recorder */
   constructor(recorder) {
     this.#recorder = recorder;
+    this.#identities = new Identities(recorder.monitor);
   }
 
   /**
@@ -79,48 +79,70 @@ class Memoizer {
     /** @type {Inferred | null} */
     const inferred = settings.enabled && !vary && !settings.vary ? require('./inferred') : null;
     if (inferred) advise(inferred.UNTOLD);
-    const identity = settings.enabled ? this.#identify(work, label, callerOf(entry).file, Boolean(name), inferred) : { id: '' };
+    const { file } = callerOf(entry);
+    const identity = settings.enabled ? this.#identities.of(work, label, file, Boolean(name), inferred) : { id: '' };
     const code = digest(JSON.stringify([key, serializer.parse].map(String)));
     const ambient = inferred && scope === undefined ? new inferred.Ambient() : null;
+    const ambientScope = typeof scope === 'function' && scope.length === 0 ? scope : null;
+    const [noteVary, noteScope] = [vary, ambientScope].map((give, role) => (typeof give === 'function'
+      ? this.#recorder.innerVaries.add(JSON.stringify([label, name ? '' : file, String(work), role]), /** @type {Work} */ (give)) : null));
     // Once it has used a connection that its caller was not known to hold, all lent ones count.
     let [mayReachAny, choosesTenant] = [false, false];
 
     const memoized = async (/** @type {any[]} */ ...args) => {
       const spell = () => values.stringify(key ? key(...args) : args);
       const spelled = spell();
-      // The function starts later, when the caller may have changed the objects that it has passed.
-      const run = () => work(...key || values.isSpelled(args, spelled) ? args : values.parse(spelled));
-      const declared = declare(typeof scope === 'function' ? scope(...args) : scope);
+      const scopeNow = () => declare(typeof scope === 'function' ? scope(...args) : scope);
+      const declared = scopeNow();
       // Without a key, the arguments are plain values.
       const { given, held, foreign } = reachable(this.#recorder.sessions, key ? args : [], mayReachAny);
       const [source, lendings] = [`${identity.id} ${code} ${mayReachAny} ${choosesTenant}`, held.map((session) => session.lending)];
       const claimsOf = (/** @type {Session} */ { state }) => this.#recorder.claims.of(source, state, declared.settings);
-      const isOff = context().ofWork === false;
+      const isOff = context().ofWork === false || !settings.enabled || currentLoan(this.#recorder.sessions.pool);
       const stores = this.#storesOf(ambient, label);
       const varied = inferred ? [] : this.#varied(vary, args, label);
-      const reading = stores && varied && await outside(() => this.#reading(label, isOff, given.length > 0, held, claimsOf));
-      if (!reading) {
+      for (const outer of vary?.length === 0 ? openLoads() : []) {
+        if (varied?.[1].some((item) => !outer.vary.includes(item))) outer.refuse(OTHER_VARY);
+      }
+      noteVary?.(openLoads(), args);
+      if (declared.own) noteScope?.(openLoads(), args);
+      const hasChanged = () => !inferred && JSON.stringify(this.#varied(vary, args, label)) !== JSON.stringify(varied);
+      // The function starts later than its call, when the caller may have gone on to another tenant.
+      const run = () => {
+        if (!key && !values.isSpelled(args, spelled)) args = values.parse(spelled);
+        const hasOtherKey = key && args.some((each) => Object(each) === each) && spell() !== spelled;
+        if (!inferred && (hasChanged() || hasOtherKey || !isDeepStrictEqual(scopeNow(), declared))) {
+          throw new Error(`the vary, key or scope of ${label} has changed between the call and its start; give each call its own context and objects`);
+        }
+        return work(...args);
+      };
+      if (isOff && stores && varied) this.#recorder.pass(label, 'off');
+      const startsNow = isOff || !stores || !varied;
+      const reading = startsNow ? null : await outside(() => this.#reading(label, given.length > 0, held, claimsOf));
+      if (startsNow || !reading) {
         // Its statements are recorded for the loads around it, but its scope and ttl are not.
         if (scope !== undefined || ttl) spoil('It calls a function with a scope or a ttl that passed the cache by.');
-        return run();
+        return startsNow ? work(...args) : run();
       }
       const { server, claims, ofPool, standby } = reading;
       const name = JSON.stringify([spelled, foreign, ofPool, inferred ? stores.spelled : varied]);
       return this.#recorder.read(server, { kind: 'function', source, name, label, claims, scope: declared.own, ttl, stale }, {
         serializer,
         standby,
+        storesAtOnce: !identity.isOneOfMany,
         // The caller who loads may be waiting for a connection or a lock that this one holds.
         mayWait: () => held.every((session) => !session.isInTransaction && this.#recorder.sessions.pool.waitingCount === 0),
         produce: async (load) => {
           if (!load) return run();
           if (key && spell() !== spelled) load.refuse('Its arguments were changed meanwhile.');
           load.onStorage = (storage) => stores.onRead(load, storage);
-          if (!inferred && String(this.#varied(vary, args, label)) !== String(varied)) load.skip('Its vary has changed meanwhile.');
+          load.keyedBy = [settings.vary, vary, scope];
           load.vary = varied.flat();
           load.lendings = new Set(lendings);
           try {
             return await load.run(run, inferred?.watchPromises);
           } finally {
+            if (hasChanged()) load.skip('Its vary has changed meanwhile.');
             mayReachAny ||= load.hasUsedHidden;
             choosesTenant ||= load.choosesTenant;
             if (choosesTenant) load.refuse('It changes the role or a setting of its session, and has no scope.');
@@ -137,11 +159,7 @@ class Memoizer {
    */
   #varied(vary, args, label) {
     try {
-      const [shared, own] = [itemsOf(this.#recorder.settings.vary, []), itemsOf(vary, args)];
-      for (const outer of vary?.length === 0 ? openLoads() : []) {
-        if (!own.every((item) => outer.vary.includes(item))) outer.refuse(OTHER_VARY);
-      }
-      return [shared, own];
+      return [itemsOf(this.#recorder.settings.vary, []), itemsOf(vary, args)];
     } catch (error) {
       return this.#keyless(label, `Its vary has failed: ${messageOf(error)}.`);
     }
@@ -167,46 +185,16 @@ class Memoizer {
   }
 
   /**
-   * Closures from one place may differ in what cannot be seen, and other processes may make them in
-   * another order. So each gets entries of its own, unless the application has named it.
-   * @param {Work} work @param {string} label @param {string} file @param {boolean} isNamed @param {Inferred | null} inferred
-   */
-  #identify(work, label, file, isNamed, inferred) {
-    const [{ release }, text] = [this.#recorder.settings, String(work)];
-    const isHidden = text.endsWith('{ [native code] }');
-    const seen = (isHidden || !isNamed) && inferred?.inspect(work);
-    if (seen === null && !isHidden) {
-      this.#recorder.monitor.warn(`${label} hides what it encloses`, 'its entries serve only this process; give it the option vary');
-      return { id: randomUUID() };
-    }
-    const { source, enclosed } = seen || { source: isHidden ? '' : text, enclosed: [] };
-    if (!source && !release) {
-      this.#recorder.monitor.warn(`${label} hides its source`, 'its entries serve only this process; give the cache the option release');
-      return { id: randomUUID() };
-    }
-    const id = digest(JSON.stringify([label, isNamed || file, source, release || fileDigest(file)]));
-    const first = this.#first.get(id) ?? { work, id: digest(JSON.stringify([id, enclosed])), isAlone: true };
-    if (isNamed) return { id };
-    this.#first.set(id, first);
-    if (first.work === work) return first;
-    if (first.isAlone) Object.assign(first, { id: randomUUID(), isAlone: false });
-    this.#recorder.monitor.warn(`${label} is memoized more than once`,
-      'its entries serve only this process; give each function the option name');
-    return { id: randomUUID() };
-  }
-
-  /**
    * Where to look and as whom, or null after counting why not.
-   * @param {string} label @param {boolean} isOff @param {boolean} isGiven Whether the first of `held` is an argument.
+   * @param {string} label @param {boolean} isGiven Whether the first of `held` is an argument.
    * @param {Session[]} held Its caller's, which the function may use. @param {(session: Session) => string[]} claimsOf
    */
-  async #reading(label, isOff, isGiven, held, claimsOf) {
-    const { sessions, settings } = this.#recorder;
+  async #reading(label, isGiven, held, claimsOf) {
+    const { sessions } = this.#recorder;
     const pass = (/** @type {string} */ outcome, reason = '') => {
       this.#recorder.pass(label, outcome, reason);
       return null;
     };
-    if (isOff || !settings.enabled || currentLoan(sessions.pool)) return pass('off');
     // A statement in flight may write, or be a cursor that waits for this call.
     if (held.some((session) => session.hasOwnView || !session.wire.isIdle)) return pass('transaction');
     const look = async (/** @type {Session | null} */ session) => {

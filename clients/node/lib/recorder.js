@@ -11,9 +11,9 @@ const { evict } = require('./lines');
 const { messageOf } = require('./redis');
 const { lookAgain } = require('./requests');
 const { Sessions } = require('./sessions');
-const { DIFFERS, Mismatch, catchUp, isDrawn, isSame } = require('./verify');
 const { GIVEN_BACK, Waiting } = require('./waiting');
 
+/** @import { Kept } from './copies' */
 /** @import { Gateway, Server } from './gateway' */
 /** @import { Request } from './load' */
 /** @import { Serializer } from './index' */
@@ -23,9 +23,11 @@ const { GIVEN_BACK, Waiting } = require('./waiting');
  * @property {(load: Load | null) => Promise<T>} produce Gets no load if nothing is to be cached.
  * @property {Serializer<T>} serializer
  * @property {boolean} standby Whether it reads from one, and so cannot fill.
+ * @property {boolean} [storesAtOnce] Whether a key is stored before it has repeated.
  * @property {() => boolean} mayWait Whether it may wait for the load of another caller.
  * @property {() => Promise<boolean>} [confirm] Has the last word on a hit.
  */
+/** @template T @typedef {Job<T> & {fits: (entry: Kept) => boolean}} Search */
 
 const MAX_LABELS = 1000;
 const MAX_REASONS = 20; // of one label
@@ -38,6 +40,13 @@ const HITS = { near: 'near', hit: 'redis', busy: 'stale' };
 const DEFAULT_LIFE = 3600 * 1000; // ms
 const EPOCH_TTL = 24 * 3600 * 1000; // ms
 
+class Mismatch extends Error {
+  name = 'Mismatch';
+}
+
+/** @param {import('./options').Settings} settings */
+const isDrawn = ({ verify }) => verify === 'raise' || (Number(verify) > 0 && Math.random() < Number(verify));
+
 /** The relay removes this key when rights or definitions change, which ends all previous values. @param {Server} server */
 const epochKey = ({ namespace }) => `#r:${namespace}:${'0'.repeat(32)}`;
 
@@ -45,8 +54,8 @@ const epochKey = ({ namespace }) => `#r:${namespace}:${'0'.repeat(32)}`;
 const previousKey = ({ key }, epoch) => `${key}:${epoch}:previous`;
 
 /** The digest shows an entry that is damaged or was made for another key. @param {Load} load @param {string} text */
-function seal({ key, expires }, text) {
-  const body = `${expires} ${text}`;
+function seal({ key, expires, borrowed }, text) {
+  const body = `${expires} ${JSON.stringify([...borrowed])}\n${text}`;
   return `${digest(key + body)} ${body}`;
 }
 
@@ -55,14 +64,14 @@ function seal({ key, expires }, text) {
  * @template T @param {Load} load @param {unknown} payload @param {Serializer<T>} serializer
  */
 function unseal({ key }, payload, serializer) {
-  const [, check, body, expires, text] = /^(\w+) ((\w+) (.*))$/s.exec(String(payload)) ?? [];
-  return check === digest(key + body) ? entryOf({ text, expires: Number(expires) }, serializer) : null;
+  const [, check, body, expires, borrowed, text] = /^(\w+) ((\w+) ([^\n]*)\n(.*))$/s.exec(String(payload)) ?? [];
+  return check === digest(key + body) ? entryOf({ text, expires: Number(expires), borrowed: JSON.parse(borrowed) }, serializer) : null;
 }
 
-/** @template T @param {import('./copies').Kept} kept @param {Serializer<T>} serializer */
-function entryOf({ text, expires }, serializer) {
+/** @template T @param {Kept} kept @param {Serializer<T>} serializer */
+function entryOf({ text, expires, borrowed }, serializer) {
   try {
-    return { value: serializer.parse(text), text, expires };
+    return { value: serializer.parse(text), text, expires, borrowed };
   } catch {
     return null;
   }
@@ -76,6 +85,8 @@ class Recorder {
   /** The keys of the statements that this process has run. @type {Map<string, null>} */
   #seen = new Map();
   claims = new Claims();
+  /** @type {import('./nested').InnerVaries | undefined} */
+  #innerVaries;
   #copies;
   #gateway;
 
@@ -86,6 +97,10 @@ class Recorder {
     this.sessions = new Sessions(gateway);
     this.monitor = gateway.monitor;
     this.settings = gateway.settings;
+  }
+
+  get innerVaries() {
+    return this.#innerVaries ??= new (require('./nested').InnerVaries)();
   }
 
   uncached() {
@@ -110,10 +125,11 @@ class Recorder {
   /** @template T @param {Server} server @param {Request} request @param {Job<T>} job @returns {Promise<T>} */
   async read(server, request, job) {
     const [load, token, outer] = [new Load(this, server, request), randomUUID(), openLoads()];
-    const mayFill = !job.standby && (request.kind === 'function' || this.#hasRepeated(load));
+    const mayFill = !job.standby && (job.storesAtOnce || this.#hasRepeated(load));
     const mayWait = () => !outer.some(({ key }) => key === load.key) && job.mayWait();
+    const fits = (/** @type {Kept} */ { borrowed }) => borrowed.length === 0 || this.innerVaries.areUnchanged(borrowed, outer);
     const isDoubted = request.kind === 'function' && isDrawn(this.settings);
-    const { reply, entry } = await outside(() => this.#find(server, load, mayFill ? token : '', { ...job, mayWait }, isDoubted));
+    const { reply, entry } = await outside(() => this.#find(server, load, mayFill ? token : '', { ...job, mayWait, fits }, isDoubted));
     const verifies = isDoubted && reply[0] === 'hit';
     // Read before the load, so that a change of rights during it ends its copy.
     const epoch = load.stale && reply[0] === 'lease'
@@ -162,23 +178,23 @@ class Recorder {
    * @template T @param {Server} server @param {Load} load @param {Job<T>} job @param {any[]} reply @param {T} hit
    */
   async #verify(server, load, job, reply, hit) {
-    const isStillThere = async () => {
-      const now = await this.#gateway.fcall(server, 'mlc_peek', [load.key], server.namespace);
-      return [0, 1, 2, 3].every((at) => now[at] === reply[at]);
-    };
+    const { DIFFERS, isSame, isStillGood } = require('./verify');
     load.applied = reply[4];
-    const value = await job.produce(load);
-    if (isSame(hit, value, job.serializer)) {
+    const running = job.produce(load);
+    const [result] = await Promise.allSettled([running]);
+    const cause = result.status === 'rejected' ? result.reason : undefined;
+    if (cause instanceof Mismatch) throw cause; // An inner function has been reported.
+    if (result.status === 'fulfilled' && isSame(hit, result.value, job.serializer)) {
       this.pass(load.label, 'verified');
-    } else if (await outside(async () => await isStillThere() && await catchUp(this.sessions, this.settings) && isStillThere())) {
+    } else if (await outside(() => isStillGood(this.#gateway, this.sessions, server, load.key, reply))) {
       await this.#command(['unlink', load.key]);
       this.pass(load.label, 'differs', DIFFERS);
-      if (this.settings.verify === 'raise') throw new Mismatch(`${load.label}: ${DIFFERS}`);
+      if (this.settings.verify === 'raise') throw new Mismatch(`${load.label}: ${DIFFERS}`, { cause });
       this.settings.onWarning(`${load.label}: ${DIFFERS}`);
     } else {
       this.pass(load.label, 'too_old');
     }
-    return value;
+    return running;
   }
 
   /** Most statements that run once never run again, and storing one costs more than running it. @param {Load} load */
@@ -190,12 +206,12 @@ class Recorder {
 
   /**
    * Looks in this process, and then in Redis.
-   * @template T @param {Server} server @param {Load} load @param {string} token @param {Job<T>} job @param {boolean} skipsCopies
+   * @template T @param {Server} server @param {Load} load @param {string} token @param {Search<T>} job @param {boolean} skipsCopies
    */
   async #find(server, load, token, job, skipsCopies) {
     load.ticket = skipsCopies ? null : await this.#copies.line(server, load.key, this.sessions.floor);
     const entry = load.ticket?.copy && entryOf(load.ticket.copy, job.serializer);
-    if (entry) return await job.confirm?.() === false ? { reply: ['too_old'] } : { reply: ['near'], entry };
+    if (entry && job.fits(entry)) return await job.confirm?.() === false ? { reply: ['too_old'] } : { reply: ['near'], entry };
     const found = await this.#ask(server, load, token, job);
     if (found.entry && found.reply[0] === 'hit') this.#copies.keep(load.key, load.ticket, found.entry);
     lookAgain();
@@ -204,9 +220,9 @@ class Recorder {
 
   /**
    * Asks for the value or, with a token, a lease, and again for a while if somebody else is loading.
-   * @template T @param {Server} server @param {Load} load @param {string} token @param {Job<T>} job
+   * @template T @param {Server} server @param {Load} load @param {string} token @param {Search<T>} job
    */
-  async #ask(server, load, token, { serializer, mayWait, confirm }) {
+  async #ask(server, load, token, { serializer, mayWait, confirm, fits }) {
     const [{ lease, patience }, { floor }] = [this.settings, this.sessions];
     const waiting = new Waiting(patience ?? lease);
     let hasRemoved = false;
@@ -216,8 +232,9 @@ class Recorder {
       if (reply[0] === 'hit' && (floor === null || reply[4] < floor || await confirm?.() === false)) return { reply: ['too_old'] };
       if (reply[0] === 'hit' || reply[0] === 'absent') {
         const entry = unseal(load, reply[1], serializer);
-        if (entry) return { reply, entry };
-        this.monitor.warn('an entry could not be read', `it is loaded again for ${load.label}`);
+        if (entry && fits(entry)) return { reply, entry };
+        if (entry) this.monitor.warn(`${load.label} is loaded again`, 'the vary of a function that it calls has changed; give both the same vary');
+        else this.monitor.warn('an entry could not be read', `it is loaded again for ${load.label}`);
         if (hasRemoved) return { reply: ['refused'] };
         await this.#command(['unlink', load.key]);
         hasRemoved = true;
@@ -227,7 +244,7 @@ class Recorder {
       if (load.stale && lease - reply[1] <= load.stale) {
         const epoch = (await this.#command(['mget', epochKey(server)]))?.[0];
         const entry = epoch && unseal(load, (await this.#command(['mget', previousKey(load, epoch)]))?.[0], serializer);
-        if (entry) return { reply, entry };
+        if (entry && fits(entry)) return { reply, entry };
       }
       if (!waiting.goesOn(reply[1])) return { reply };
       if (reply[1] > GIVEN_BACK && (this.refusalOf(load.source) || !mayWait())) return { reply };
@@ -271,9 +288,9 @@ class Recorder {
     const reply = await this.#gateway.fcall(server, 'mlc_fill', [load.key], token, payload,
       life, load.applied, load.hi, 0, server.namespace);
     if (reply !== 'ok') return load.skip('Redis did not take it: what it read has changed, or it took longer than the option lease.');
-    this.#copies.keep(load.key, load.ticket, { text, expires: load.expires });
+    this.#copies.keep(load.key, load.ticket, { text, expires: load.expires, borrowed: [...load.borrowed] });
     if (load.stale) await this.#command(['set', previousKey(load, epoch), payload, 'px', life + load.stale]);
   }
 }
 
-module.exports = { Recorder };
+module.exports = { Mismatch, Recorder };

@@ -2,6 +2,7 @@
 // Compares a hit with what its function gives now.
 const { isDeepStrictEqual } = require('node:util');
 
+/** @import { Gateway, Server } from './gateway' */
 /** @import { Serializer } from './index' */
 /** @import { Settings } from './options' */
 /** @import { Sessions } from './sessions' */
@@ -9,13 +10,6 @@ const { isDeepStrictEqual } = require('node:util');
 const CAUGHT_UP = 'SELECT mlcache.wait_applied(mlcache.fill_version(), $1) AS ok WHERE NOT pg_catalog.pg_is_in_recovery()';
 const DIFFERS = 'Its hit differs from what it gives now, although nothing that it has read has changed.'
   + ' It depends on something that its vary lacks, such as a tenant or the clock, or reads where that is not recorded.';
-
-class Mismatch extends Error {
-  name = 'Mismatch';
-}
-
-/** @param {Settings} settings */
-const isDrawn = ({ verify }) => verify === 'raise' || (Number(verify) > 0 && Math.random() < Number(verify));
 
 /** Compares the value as it would come back. @template T @param {T} hit @param {T} value @param {Serializer<T>} serializer */
 function isSame(hit, value, serializer) {
@@ -36,4 +30,16 @@ async function catchUp(sessions, { timeout }) {
   return hasCaughtUp;
 }
 
-module.exports = { DIFFERS, Mismatch, catchUp, isDrawn, isSame };
+/**
+ * Does the entry in this reply outlast all commits that a run may have seen? False if that is not known.
+ * @param {Gateway} gateway @param {Sessions} sessions @param {Server} server @param {string} key @param {any[]} reply
+ */
+async function isStillGood(gateway, sessions, server, key, reply) {
+  const isStillThere = async () => {
+    const now = await gateway.fcall(server, 'mlc_peek', [key], server.namespace);
+    return [0, 1, 2, 3].every((at) => now[at] === reply[at]);
+  };
+  return await isStillThere() && await catchUp(sessions, gateway.settings) && isStillThere();
+}
+
+module.exports = { DIFFERS, isSame, isStillGood };

@@ -5,6 +5,7 @@ require('./driver');
 require('./memoize');
 require('./callers');
 require('./vary');
+require('./sharing');
 require('./requests');
 // After its notification on a foreign client, each new cache begins with a floor. So the tests
 // that count outcomes come before it.

@@ -39,7 +39,7 @@ knex({ client: 'pg', connectionPool: cache.pool({ cache: false }) });
 const born = cache.memoize(async (tenant: number, name: string) => new Date(tenant + name.length),
   { ttl: 1000, stale: 100, scope: (tenant) => ({ 'app.tenant': tenant.toFixed() }) });
 (await born(7, 'Ada')).getTime();
-cache.memoize(() => 1, { serializer: JSON, scope: 'shop' });
+cache.memoize(() => 1, { name: 'one', serializer: JSON, scope: 'shop' });
 // @ts-expect-error: the arguments keep their types
 await born('Ada', 7);
 // @ts-expect-error: so do those of the key

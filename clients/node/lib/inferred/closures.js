@@ -1,6 +1,13 @@
 'use strict';
 // What a function encloses or is bound to.
+const { randomUUID } = require('node:crypto');
 const { runInThisContext } = require('node:vm');
+const { digest } = require('../load');
+
+/** @import { Monitor } from '../monitor' */
+
+/** For each cache, the first function of each id. @type {WeakMap<Monitor, Map<string, {work: Function, id: string, isAlone: boolean}>>} */
+const firstsOf = new WeakMap();
 
 /** The inspector evaluates in the main context, which under jest is not that of this file. */
 const mainGlobal = runInThisContext('globalThis');
@@ -69,4 +76,25 @@ function inspect(work) {
   }
 }
 
-module.exports = { inspect };
+/**
+ * Closures from one place may differ in what cannot be seen, and other processes may make them in
+ * another order. So where there are several, each gets entries of its own.
+ * @param {Function} work @param {string} id Stands for its name, source and file.
+ * @param {string} label @param {boolean} isHidden Whether it is bound or a proxy. @param {Monitor} monitor
+ */
+function identify(work, id, label, isHidden, monitor) {
+  const seen = inspect(work);
+  if (!seen && !isHidden) {
+    monitor.warn(`${label} hides what it encloses`, 'its entries serve only this process; give it the options vary and name');
+    return { id: randomUUID() };
+  }
+  const firsts = firstsOf.get(monitor) ?? new Map();
+  const first = firsts.get(id) ?? { work, id: digest(JSON.stringify([id, seen?.enclosed ?? []])), isAlone: true };
+  firstsOf.set(monitor, firsts.set(id, first));
+  if (first.work === work) return first;
+  if (first.isAlone) Object.assign(first, { id: randomUUID(), isAlone: false });
+  monitor.warn(`${label} is memoized more than once`, 'its entries serve only this process; give each function the option name');
+  return { id: randomUUID() };
+}
+
+module.exports = { identify, inspect };

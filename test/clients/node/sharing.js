@@ -1,0 +1,96 @@
+'use strict';
+// Under vary, calls share an entry only where that can be shown to be right.
+// Each application stands for a process.
+const assert = require('node:assert/strict');
+const { AsyncLocalStorage } = require('node:async_hooks');
+const { Mismatch } = require('mlcache');
+const { afterTest, application, applied, entries, test, until } = require('./rig');
+
+const users = new AsyncLocalStorage();
+const user = () => users.getStore().id;
+const asUser = (id, read) => users.run({ id }, read);
+
+test('processes share a closure only under a name, and a commit reaches all', async () => {
+  const said = [];
+  const listen = ({ message }) => said.push(message);
+  process.on('warning', listen);
+  afterTest(() => process.off('warning', listen));
+  const reads = [];
+  for (const [isNamed, last] of [[false, 'miss'], [true, 'redis']]) {
+    for (const [id, name, outcome] of [[1, 'shoe', 'miss'], [2, 'hat', 'miss'], [1, 'shoe', last]]) {
+      const app = application({ vary: [] });
+      const product = () => app.name(id);
+      const read = app.cache.memoize(product, isNamed ? { name: `product ${id}` } : {});
+      assert.deepEqual([await read(), await read(), ...app.outcomes], [name, name, outcome, 'redis']);
+      reads.push(read);
+    }
+  }
+  assert.equal(said.filter((message) => /^product .* no option name/.test(message)).length, 1);
+  await applied("UPDATE product SET name = 'clog'");
+  for (const read of reads) assert.equal(await read(), 'clog');
+});
+
+test('closures that are made for each request do not fill Redis', async () => {
+  const app = application({ vary: [] });
+  const make = () => app.cache.memoize(() => app.name(1));
+  for (let i = 0; i < 12; i++) await make()();
+  assert.equal((await entries()).length, 4 + 1); // The statement has one too.
+  await app.caches(make(), 'shoe');
+});
+
+test('what an inner vary or scope gave is compared at each hit, in any process', async () => {
+  const ways = [{ vary: user }, { vary: (n) => n * user() }, { vary: (n = 0) => (n ? user() : 1) }, { scope: user }];
+  for (const [at, options] of ways.entries()) {
+    const start = () => {
+      const app = application({ vary: () => 1 });
+      const inner = app.cache.memoize(() => app.name(user()), options);
+      app.middle = app.cache.memoize(() => inner(1), { name: `middle ${at}`, scope: 1 });
+      app.outer = app.cache.memoize(() => app.middle(), { name: `outer ${at}`, scope: 1 });
+      return app;
+    };
+    const [first, second] = [start(), start()];
+    for (const read of [first.middle, first.outer, second.outer]) assert.equal(await asUser(1, read), 'shoe');
+    assert.deepEqual(second.outcomes, ['redis']);
+    const inRequest = (id) => second.cache.request(() => asUser(id, second.outer), { snapshot: true });
+    await until(async () => await inRequest(1) && second.outcomes.at(-1) === 'near');
+    assert.equal(await inRequest(2), 'hat');
+  }
+});
+
+test('an inner vary that cannot be compared keeps the outer function uncached', async () => {
+  const app = application({ vary: () => 1 });
+  const make = (name, vary) => app.cache.memoize(() => app.name(user()), { name, vary, key: () => 0 });
+  const twins = [() => 1, user].map((give) => make('twin', () => give()));
+  for (const inner of [twins[1], make('failing', () => user().no.more), make('given', (give) => give())]) {
+    const outer = app.cache.memoize(() => inner(user));
+    assert.deepEqual([await asUser(1, outer), await asUser(2, outer)], ['shoe', 'hat']);
+  }
+  assert.match(JSON.stringify(app.cache.uncached()), /several of that name.*it has failed.*cannot be stored/);
+});
+
+test('a call fails if its tenant changes before it starts, unless the cache is off', async () => {
+  const job = {};
+  for (const option of ['vary', 'key', 'scope']) {
+    for (const [enabled, expected] of [[true, /has changed.*,hat$/], [false, /^shoe,hat$/]]) {
+      const app = application({ vary: [], enabled });
+      const read = app.cache.memoize(() => app.name(job.id), { [option]: () => job.id });
+      assert.match(String(await Promise.all([1, 2].map((id) => read(Object.assign(job, { id })).catch(String)))), expected);
+    }
+  }
+});
+
+test('a value is not stored if its tenant has changed while it ran', async () => {
+  const app = application({ vary: user });
+  await asUser(1, app.cache.memoize(() => app.name(users.getStore().id = 2)));
+  assert.deepEqual(app.outcomes, ['not_stored']);
+});
+
+test('verify reports a call that throws where a good entry exists', async () => {
+  for (const [verify, seen] of [['raise', Mismatch], [1, TypeError]]) {
+    const app = application({ vary: [], verify });
+    const read = app.cache.memoize(async () => (await app.name(user())).length);
+    await asUser(1, read);
+    await assert.rejects(asUser(9, read), seen);
+    assert.deepEqual(app.outcomes, ['miss', 'differs']);
+  }
+});
