@@ -42,7 +42,7 @@ mlc_tier_second()
 {
 	echo lint:clang-tidy build-clang results:18
 	echo tap:{265,093,213,080,092} storefront history clients:examples tap:{091,276,035,260,010,036,323}
-	echo clients:{cluster,asyncio,node-redis,sessions,python_only,guests,replies,imports,pgpool} django:commands "${MLC_RELEASES[@]/#/release:}"
+	echo clients:{cluster,asyncio,node-redis,sessions,python_only,guests,replies,imports,sharing,pgpool} django:{commands,sharing} "${MLC_RELEASES[@]/#/release:}"
 	mlc_tap_jobs '[0-9]' | grep -vxFf <(mlc_tier_first | mlc_lines)
 }
 

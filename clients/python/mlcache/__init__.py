@@ -13,7 +13,6 @@ from ._locks import Deadlock, LockError, LockLost, LockTimeout
 from ._monitor import Stats
 from ._options import Options
 from ._requests import ASGIMiddleware, WSGIMiddleware, request
-from ._verify import Mismatch
 
 __all__ = ["ASGIMiddleware", "AsyncCache", "AsyncLock", "Cache", "Deadlock", "Lock", "LockError",
            "LockLost", "LockTimeout", "MergeUnknown", "Mismatch", "Options", "Stats",
@@ -21,13 +20,15 @@ __all__ = ["ASGIMiddleware", "AsyncCache", "AsyncLock", "Cache", "Deadlock", "Lo
 
 # Few programs need all of these, so each is imported when it is first named.
 _LATE = {"Cache": "._blocking", "Lock": "._blocking", "AsyncCache": "._asyncio",
-         "AsyncLock": "._asyncio", "key": "._keys", "MergeUnknown": "._merge"}
+         "AsyncLock": "._asyncio", "key": "._keys", "MergeUnknown": "._merge",
+         "Mismatch": "._verify"}
 
 if TYPE_CHECKING:
     from ._asyncio import AsyncCache, AsyncLock
     from ._blocking import Cache, Lock
     from ._keys import key
     from ._merge import MergeUnknown
+    from ._verify import Mismatch
 else:
     def __getattr__(name: str) -> object:
         if name not in _LATE:

@@ -22,6 +22,7 @@ import zoneinfo
 from typing import Any, Callable
 
 from . import _rows
+from ._definition import class_name
 from ._stable import REAL, is_model, name_of, slots_of, state_of
 
 Tagged = tuple[str, object]
@@ -167,6 +168,7 @@ def _reference(kind: type) -> str:
     """It has the fields, so that an entry is not taken for a class that has changed since."""
     reference = "\t".join([kind.__module__, kind.__qualname__, *_fields(kind)])
     if _named(reference) is not kind:
+        reference += "\t" + class_name(kind)
         unnamed[reference] = kind
     return reference
 

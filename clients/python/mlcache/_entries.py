@@ -12,11 +12,11 @@ from ._copies import Copies
 from ._gateway import Gateway
 from ._interrupts import let_through
 from ._io import REDIS_ERRORS, Argument
-from ._load import GLOBAL, Load, Request
+from ._load import GLOBAL, INNER, Load, Request
 from ._options import ms
 from ._requests import look_again
 
-FORMAT = "py2"          # is part of every name
+FORMAT = "py3"          # is part of every name
 PREVIOUS = ":previous"
 GIVEN_BACK = 1          # ms that are left of a lease that is given back
 MOST_LEASES = 2         # to wait for, or the callers of a function that raises would take turns
@@ -52,11 +52,6 @@ def decode(request: Request, payload: str) -> tuple[Any, float, dict[str, str]]:
 def _epoch_key(load: Load) -> str:
     """The relay removes it when rights or definitions change, which ends all previous values."""
     return f"#r:{load.server.namespace}:{'0' * 32}"
-
-
-def _look_up_global(name: str) -> str:
-    from ._inferred.callbacks import look_up
-    return look_up(name)
 
 
 class Waiting:
@@ -184,11 +179,7 @@ class Entries:
         try:
             value, expires, borrowed = decode(load.request, payload)
             for name, digest in borrowed.items():
-                is_global = name.startswith(GLOBAL)
-                if digest != (_look_up_global if is_global else self.look_elsewhere)(name):
-                    if is_global:
-                        self.gateway.monitor.warn(f"{load.request.label} is loaded again", (
-                            f"the {name} has changed.  If it tells callers apart, give a scope"))
+                if not self._is_unchanged(load.request.label, name, digest):
                     return False
         except Exception as error:      # a serializer may raise anything
             let_through(error)
@@ -197,6 +188,22 @@ class Entries:
             return False
         load.hit, load.outcome, load.value, load.expires = True, outcome, value, expires
         return True
+
+    def _is_unchanged(self, label: str, name: str, digest: str) -> bool:
+        """Compares one item of Load.borrowed."""
+        if name.startswith(INNER):
+            from . import _nested
+            found = _nested.look_up(name)
+            why = "the vary of a function that it calls has changed.  Give both the same vary"
+        elif name.startswith(GLOBAL):
+            from ._inferred import callbacks
+            found = callbacks.look_up(name)
+            why = f"the {name} has changed.  If it tells callers apart, give a scope"
+        else:
+            return self.look_elsewhere(name) == digest
+        if found != digest:
+            self.gateway.monitor.warn(f"{label} is loaded again", why)
+        return found == digest
 
     async def _command(self, *command: Argument) -> Any:
         try:

@@ -32,10 +32,16 @@ class Request:
     statement: bool = False
     watch: Any = None
     """The Watch of _inferred/ambient.py, if it has neither a vary nor a scope."""
-    vary: frozenset[str] = frozenset()
+    vary: tuple[str, ...] = ()
     """The items of vary that its name holds."""
+    vary_values: Sequence[object] = ()
+    """The same before they were spelled."""
     inner_vary: frozenset[str] = frozenset()
     """Those of them that a load around it must have too."""
+    keyed_by: Sequence[object] = ()
+    """The functions that have given its vary and scope."""
+    private: str = ""
+    """Stands for the objects whose identity its name holds."""
     advice: str = ""
     """What the programmer is told once it is cached."""
 
@@ -102,6 +108,7 @@ class Load:
 
 PAGES = "#p"
 GLOBAL = "global "      # begins the names in Load.borrowed that _inferred/callbacks.py looks up
+INNER = "vary "         # and those that _nested.py does
 THREAD_FAILED = "One of its threads has raised an exception."
 _open: ContextVar[tuple[Load, ...]] = ContextVar("mlcache.loads", default=())
 loads_around = _open.get    # also those that are over

@@ -4,14 +4,17 @@ import functools
 import inspect
 from typing import Any, Callable, TypeVar, cast
 
+from ._code import code_digest, note_file
+from ._definition import PRIVATE, Definition
 from ._drivers import kind_of
+from ._interrupts import tolerated
 from ._io import run
-from ._load import Request, Serializer
+from ._load import Load, Request, Serializer, open_loads, run_within
 from ._options import Vary, positive
-from ._recorder import Recorder
-from ._sources import visit
+from ._recorder import Recorder, settings_in
+from ._sources import configuration, visit
 from ._stable import Opaque, name_of, stable, token
-from ._vary import Definition, Own, note_file, signature_of
+from ._vary import Own, Told, has_same_vary, noter_of, signature_of
 
 F = TypeVar("F", bound=Callable[..., Any])
 Question = tuple[Request, list[Any], bool]      # with its sources, and whether one is an argument
@@ -46,6 +49,26 @@ class Memoizer:
         async def produce(*args: Any, **kwargs: Any) -> Any:
             return function(*args, **kwargs)
 
+        async def resume(load: Load, args: Any, kwargs: Any) -> Any:
+            """Other tasks have run since the call, and may have changed what its key is made of."""
+            async def look() -> Request | None:
+                with tolerated():       # the arguments may no longer have a key
+                    now = await recorder.where_queries_run(run_within, (), describe, args, kwargs)
+                    return now[0] if now and has_same_vary(asked, now[0]) else None
+                return None
+
+            asked = load.request
+            is_inferred = self.vary.vary is None and recorder.gateway.options.vary is None
+            if is_inferred or load.outcome == "off":
+                return await function(*args, **kwargs)
+            if not (request := await look()) or stable(request.scope) != stable(asked.scope):
+                raise RuntimeError(f"the vary or scope of {asked.label} has changed between the"
+                                   " call and its start.  Keep the tenant in a ContextVar")
+            value = await function(*args, **kwargs)
+            if request.name != asked.name or load.token and asked.vary and not await look():
+                load.spoil("Its arguments or its vary have changed meanwhile.", passing=True)
+            return value
+
         def blocking(*args: Any, **kwargs: Any) -> Any:
             if not (question := describe(args, kwargs)):
                 return function(*args, **kwargs)
@@ -58,7 +81,7 @@ class Memoizer:
             if not (question := describe(args, kwargs)):
                 return await function(*args, **kwargs)
             load = await recorder.ask(question[0], await visit(*question[1:], in_loop=True))
-            return await recorder.through(load, functools.partial(function, *args, **kwargs))
+            return await recorder.through(load, lambda: resume(load, args, kwargs))
 
         async def in_threads(*args: Any, **kwargs: Any) -> Any:
             question: Question | None = await recorder.where_queries_run(describe, args, kwargs)
@@ -70,13 +93,13 @@ class Memoizer:
                 return load.value
             try:
                 with load:
-                    value = await function(*args, **kwargs)
+                    value = await resume(load, args, kwargs)
                 await recorder.in_thread(lambda: recorder.finish(load, value))
             except asyncio.CancelledError:
                 recorder.abandon(load)
                 raise
-            except BaseException:
-                await recorder.in_thread(lambda: recorder.finish(load, failed=True))
+            except BaseException as error:
+                await recorder.in_thread(functools.partial(recorder.finish, load, error=error))
                 raise
             return value
 
@@ -92,17 +115,17 @@ class Memoizer:
             [tuple[Any, ...], dict[str, Any]], Question | None]:
         label, signature = name_of(function), signature_of(function)
         serializer = getattr(self.serializer, "__name__", name_of(type(self.serializer)))
-        prefix = stable([label, self.ttl, serializer])
+        key_code = getattr(self.key, "__code__", None)
+        prefix = stable([label, self.ttl, serializer, key_code and code_digest(key_code)])
         names = list(signature.parameters)
         simple = all(each.kind in (each.POSITIONAL_ONLY, each.POSITIONAL_OR_KEYWORD)
                      for each in signature.parameters.values())
-        options, defined = self.recorder.gateway.options, None
-
-        def define(seen: Any) -> str:
-            nonlocal defined
-            defined = defined or self._define(label, function)
-            seen.sources += defined.sources
-            return defined.name
+        has_star = any(each.kind is each.VAR_POSITIONAL for each in signature.parameters.values())
+        options, define = self.recorder.gateway.options, self._definer(function)
+        keyed_by = [options.vary, not self.vary.takes_arguments and self.vary.vary,
+                    not self.scope_takes_arguments and self.scope]
+        note_vary = self.vary.noter(label)
+        note_scope = noter_of(label, not self.scope_takes_arguments and self.scope)
 
         def describe(args: tuple[Any, ...], kwargs: dict[str, Any]) -> Question | None:
             values: Any = args
@@ -119,6 +142,12 @@ class Memoizer:
             if callable(scope):
                 ambient = not self.scope_takes_arguments
                 scope = scope() if ambient else scope(*args, **kwargs)
+            if outers := open_loads():
+                note_vary(*args, **kwargs)
+                if not _is_only_settings(scope):
+                    note_scope()
+                if any(options.vary not in outer.request.keyed_by for outer in outers):
+                    noter_of(label, options.vary)()     # that load is of another cache
             seen: Any = told or self._fingerprint(label)
             try:
                 parts = [prefix, define(seen) if told else seen.enclosed(function)]
@@ -126,6 +155,9 @@ class Memoizer:
                 parts += [_spell(label, what, seen.argument, value) for what, value in arguments]
                 parts += [stable(seen.behind(value)) for value in values
                           if self.key or not kind_of(value)]
+                if told and self.key:
+                    # A decorator that hides the signature has the receiver among its *args.
+                    parts += map(told.class_of, [*values, *args] if has_star else values)
                 is_given = len(seen.sources) > enclosed
                 parts.append(seen.context())
                 is_given |= bool(told) and len(seen.sources) > enclosed
@@ -136,21 +168,49 @@ class Memoizer:
             sources = (seen.sources or seen.global_sources) if options.enabled else []
             return Request("\0".join(parts), label, self.ttl, self.stale, scope, ambient,
                            serializer=self.serializer, watch=seen.watch, vary=seen.vary,
-                           inner_vary=seen.inner_vary, advice=seen.advice), sources, is_given
+                           inner_vary=seen.inner_vary, keyed_by=keyed_by, private=seen.private,
+                           vary_values=seen.vary_values, advice=seen.advice), sources, is_given
 
         return describe
 
-    def _define(self, label: str, function: object) -> Definition:
-        """Two functions that look the same may differ in what is not seen, and share nothing."""
-        defined = Definition(function, self.recorder.gateway.options.release)
-        firsts = self.recorder.functions
-        if len(firsts) < MOST_FUNCTIONS:
-            firsts.setdefault(defined.name, function)
-        if firsts.get(defined.name) != function:
-            defined.name = token(function)
-            self.recorder.refusals.tell_once(
-                f"{label} is memoized more than once, so its entries serve only this process")
-        return defined
+    def _definer(self, function: object) -> Callable[[Told], str]:
+        """Returns what spells the function for a call, and adds the sources that it encloses."""
+        first: tuple[list[str], list[Any]] | None = None
+
+        def define(told: Told) -> str:
+            nonlocal first
+            if not first:
+                first = self._define(function, told)
+            elif self._has_left_its_twins(function, first[0][0]):
+                first[0][0] = PRIVATE + token(function)
+            names, sources = first
+            told.sources += sources
+            # A Session's info and options may name another tenant at each call.
+            now = [told.configuration(each) for each in sources if kind_of(each) == "sqlalchemy"]
+            return " ".join([*map(told.noting, names), *now])
+
+        return define
+
+    def _define(self, function: object, told: Told) -> tuple[list[str], list[Any]]:
+        defined = Definition(function, told.options.release)
+        lasting = [configuration(each) for each in defined.sources if kind_of(each) != "sqlalchemy"]
+        names = [defined.name, Definition(lasting, told.options.release).name]
+        # Two functions that differ only in what their name leaves out must not share.
+        firsts = self.recorder.firsts
+        if defined.name in firsts:
+            self.recorder.twins.add(defined.name)
+        elif len(firsts) < MOST_FUNCTIONS:
+            firsts.setdefault(defined.name, defined.left_out)
+        if list(map(id, firsts.get(defined.name, ()))) != list(map(id, defined.left_out)):
+            names += [PRIVATE + token(each) for each in defined.left_out]
+        return names, defined.sources
+
+    def _has_left_its_twins(self, function: object, name: str) -> bool:
+        """Closures that were once equal share only while what they enclose is unchanged."""
+        is_alone = name in self.recorder.firsts and name not in self.recorder.twins
+        if is_alone or name == PRIVATE + token(function):
+            return False
+        return Definition(function, self.recorder.gateway.options.release).name != name
 
     def _fingerprint(self, label: str) -> object:
         from ._inferred import fingerprint, threads
@@ -175,6 +235,11 @@ def _spell(label: str, what: str, spell: Callable[[object], str], value: object)
     except TypeError as error:
         raise TypeError(f"{label} cannot be memoized by {what}: {error}.  Give memoize() a key, "
                         "or the class a method __cache_key__()") from None
+
+
+def _is_only_settings(scope: object) -> bool:
+    """Those have names, and PostgreSQL checks them for the loads around the call too."""
+    return isinstance(scope, dict) and len(settings_in(scope)) == len(scope)
 
 
 def _takes_arguments(function: Callable[..., Any]) -> bool:

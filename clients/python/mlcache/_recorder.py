@@ -27,7 +27,6 @@ from ._session import (BASE, OWN_VIEW, STANDBY, Report, Session, Tracker, caller
 from ._sources import Given
 from ._sql import QUERY, literal, without_comments
 from ._stable import stable
-from ._verify import CAUGHT_UP, DIFFERS, Mismatch, is_drawn, is_same
 
 T = TypeVar("T")
 
@@ -37,6 +36,8 @@ LOOK_AGAIN = 10     # seconds after which a missing extension is looked for agai
 CLOCK = re.compile(r"'\s*(?:now|today|tomorrow|yesterday)[\s\d:]*'", re.IGNORECASE)
 OTHER_SCOPE = "It calls a memoized function whose scope it does not have."
 OTHER_VARY = "It calls a memoized function whose vary gives something that its own does not."
+MADE_ANEW = ("holds ever new objects that cannot be compared, so only calls that repeat with the"
+             " same object are cached.  Give their class a method __cache_key__()")
 UNTRACED = "It was not traced, since its last loads could not be cached."
 IN_VAIN = 10        # loads in a row that are not cached, after which the next is not traced
 SEVERAL_IDENTITIES = "The caller's connections differ in their roles or settings."
@@ -79,7 +80,9 @@ class Recorder:
         self.spelled = 0
         self.ambient: dict[object, Callable[[], Any]] = {}  # give a connection of the caller
         self.aliases: set[str] = set()      # of Django's connections
-        self.functions: dict[str, object] = {}      # the first that was memoized, by its name
+        # By a definition's name: what that leaves out of the first function that had it.
+        self.firsts: dict[str, list[object]] = {}
+        self.twins: set[str] = set()        # those of these names that a second function has had
         self.missing_until = 0.0
         self.tracks_database = False
         self.surroundings: Callable[[], str] = str  # a framework's part of functions' keys
@@ -164,8 +167,8 @@ class Recorder:
         try:
             with load:
                 value = await produce()
-        except BaseException:
-            await self.finish(load, failed=True)
+        except BaseException as error:
+            await self.finish(load, error=error)
             raise
         await self.finish(load, value)
         return value
@@ -224,7 +227,7 @@ class Recorder:
                 if outer.request.scope != request.scope:
                     outer.spoil(OTHER_SCOPE)
         for outer in outers:
-            if not request.inner_vary <= outer.request.vary:
+            if not request.inner_vary.issubset(outer.request.vary):
                 outer.spoil(OTHER_VARY)
         if request.watch:
             request.watch.is_blind = self.refusals.is_failing(request.label, IN_VAIN)
@@ -234,7 +237,7 @@ class Recorder:
             load.outcome = "uncacheable"
         elif report := await self._identify(load, given):
             self._name(load, report)
-            is_doubted = not request.statement and is_drawn(self.gateway.options)
+            is_doubted = not request.statement and self._is_drawn()
             if outers and not all(_includes(outer, load) for outer in outers):
                 load.outcome = "nested"
             elif is_doubted or not await self.entries.find_near(load):
@@ -257,14 +260,15 @@ class Recorder:
             self.gateway.monitor.count_recorded(load.key, load.outcome)
         return load
 
-    async def finish(self, load: Load, value: object = None, *, failed: bool = False) -> bool:
+    async def finish(self, load: Load, value: object = None, *,
+                     error: BaseException | None = None) -> bool:
         """Stores the value if it may be, or else gives the lease back."""
         if not load.token:
             return False
         if load.verifies:
-            await self._verify(load, value, failed)
+            await self._verify(load, value, error)
             return False
-        request, stored = load.request, False
+        request, stored, failed = load.request, False, error is not None
         try:
             payload = "" if failed else await self._payload(load, value)
             stored = bool(payload) and await self.entries.fill(load, payload, value)
@@ -282,11 +286,18 @@ class Recorder:
         self.gateway.monitor.count_recorded(load.key, load.outcome)
         return stored
 
-    async def _verify(self, load: Load, value: object, failed: bool) -> None:
+    def _is_drawn(self) -> bool:
+        if not self.gateway.options.verify:
+            return False
+        from ._verify import is_drawn
+        return is_drawn(self.gateway.options)
+
+    async def _verify(self, load: Load, value: object, error: BaseException | None) -> None:
+        from ._verify import DIFFERS, Mismatch, is_own_failure, is_same
         label, load.token = load.request.label, ""
-        if failed:
+        if error is not None and not is_own_failure(error):
             load.outcome = "not_stored"
-        elif is_same(load, value):
+        elif error is None and is_same(load, value):
             load.outcome = "verified"
         else:
             load.outcome = "differs" if await self._is_still_good(load) else "too_old"
@@ -295,11 +306,12 @@ class Recorder:
             await self.entries.remove(load)
             self.refusals.count(label, DIFFERS)
             if self.gateway.options.verify == "raise":
-                raise Mismatch(f"{label}: {DIFFERS}")
+                raise Mismatch(f"{label}: {DIFFERS}") from error
             log.error("%s: %s", label, DIFFERS)
 
     async def _is_still_good(self, load: Load) -> bool:
         """Does its entry outlast all commits that its run may have seen?  False if not known."""
+        from ._verify import CAUGHT_UP
         if load.lags or not await self.entries.is_still_there(load):
             return False
         answer = ""
@@ -310,12 +322,20 @@ class Recorder:
         return answer == "true" and await self.entries.is_still_there(load)
 
     async def _find(self, load: Load, standby: bool, nested: bool, wait: bool) -> None:
-        label, is_statement = load.request.label, load.request.statement
-        may_fill = not standby and (not is_statement or self.admission.admits(label, load.key))
+        label = load.request.label
+        may_fill = not standby and self._admits(load)
         await self.entries.find(load, may_fill, not nested,
                                 lambda: wait and not self.refusals.is_failing(label))
         if standby and load.outcome == "not_stored":
             load.outcome = "standby"
+
+    def _admits(self, load: Load) -> bool:
+        request = load.request
+        if request.private and not self.admission.is_among_first(request.label, request.private):
+            self.refusals.tell_once(f"{request.label} {MADE_ANEW}")
+        elif not request.statement:
+            return True
+        return self.admission.admits(request.label, load.key)
 
     async def _payload(self, load: Load, value: object) -> str:
         if not all(connection in sessions for connection in list(load.untracked)):
@@ -450,7 +470,7 @@ class Recorder:
     def _claims(self, request: Request, report: Report) -> tuple[frozenset[str], str]:
         """Returns them, and their part of the key."""
         needs = self.refusals.needs(request.label)
-        declared = {} if request.scope is None else _settings(request.scope)
+        declared = {} if request.scope is None else settings_in(request.scope)
         if not declared and (known := report.claims.get(needs)):
             return known
         names = {*(report.state if "*" in needs else BASE), *needs} - declared.keys()
@@ -484,7 +504,7 @@ def _may_hit(load: Load, reports: Sequence[Report | None]) -> bool:
     return not load.outcome
 
 
-def _settings(scope: object) -> dict[str, str]:
+def settings_in(scope: object) -> dict[str, str]:
     """The part of a scope that PostgreSQL checks."""
     if not isinstance(scope, Mapping):
         return {}

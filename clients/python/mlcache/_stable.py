@@ -146,29 +146,32 @@ def refuse(value: object) -> object:
     raise TypeError(f"{name_of(type(value))} has no stable form")
 
 
-def stable(value: Any, ordered: bool = False, other: Form = refuse) -> str:
+def stable(value: Any, ordered: bool = False, other: Form = refuse,
+           named: Callable[[type], str] = name_of) -> str:
     """other gives what stands for a value that has no such spelling, or raises TypeError.
 
     ordered makes the order in a dict count, which a function may turn into an ORDER BY.
+    named gives what stands for the class of an instance.
     """
     kind: Any = type(value)
     if kind in BY_REPR:
         return repr(value)
     if kind is tuple or kind is list:
-        inner = ",".join([repr(item) if type(item) in BY_REPR else stable(item, ordered, other)
-                          for item in value])
+        inner = ",".join([repr(item) if type(item) in BY_REPR
+                          else stable(item, ordered, other, named) for item in value])
         return f"({inner})" if kind is tuple else f"[{inner}]"
     if kind is dict:
         items = [f"{name!r}:{item!r}" if type(name) is str and type(item) in BY_REPR
-                 else f"{stable(name, ordered, other)}:{stable(item, ordered, other)}"
+                 else f"{stable(name, ordered, other, named)}:{stable(item, ordered, other, named)}"
                  for name, item in items_of(value)]
         return f"{{{','.join(items if ordered else sorted(items))}}}"
     if kind is set:
-        return f"<{','.join(sorted([stable(item, ordered, other) for item in list(value)]))}>"
+        items = [stable(item, ordered, other, named) for item in list(value)]
+        return f"<{','.join(sorted(items))}>"
     if not (form := form_of(kind)):
-        return f"{name_of(kind)}({stable(other(value), ordered, other)})"
+        return f"{name_of(kind)}({stable(other(value), ordered, other, named)})"
     try:
-        return f"{name_of(kind)}({stable(form(value), ordered, other)})"
+        return f"{named(kind)}({stable(form(value), ordered, other, named)})"
     except Opaque:
         raise
     except TypeError as error:

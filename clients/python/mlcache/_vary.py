@@ -1,109 +1,17 @@
 """Names a call by what the programmer has told: the function, its arguments and vary."""
-import contextlib
 import functools
-import hashlib
 import importlib
 import inspect
-import pathlib
 import sys
-from types import BuiltinFunctionType, FunctionType, MethodType, ModuleType, SimpleNamespace
-from typing import Any, Callable
+from typing import Any, Callable, Hashable
 
 from . import _drivers as drivers
+from ._definition import PRIVATE, Definition, class_name, unwrapped
 from ._interrupts import let_through
+from ._load import Request
 from ._options import Options, Vary, check_vary
 from ._sources import configuration
-from ._stable import BY_REPR, Opaque, digest, name_of, refuse, stable, state_of, token
-
-
-@functools.cache
-def _file_digest(file: str) -> str:
-    """Empty for code that has no file."""
-    try:
-        return hashlib.sha256(pathlib.Path(file).read_bytes()).hexdigest()
-    except OSError:
-        return ""
-
-
-def note_file(function: Any) -> None:
-    """Reads a function's file as it is decorated.  By its first call, a deploy may have come."""
-    if code := getattr(inspect.unwrap(function), "__code__", None):
-        _file_digest(code.co_filename)
-
-
-def _place_of(function: Any, release: str | None) -> object:
-    """Where a function is written.  Without a release, an edit of that file begins anew."""
-    code = function.__code__
-    return code.co_firstlineno, release or _file_digest(code.co_filename) or token(code)
-
-
-class Definition:
-    """A function as it is at its first call: where it is written, and what it is bound to.
-
-    The closures of one factory and the methods of two objects are different functions.
-    """
-
-    def __init__(self, function: object, release: str | None) -> None:
-        self.release = release
-        self.sources: list[Any] = []
-        self.seen: set[int] = set()
-        try:
-            self.name = digest(stable(function, True, self._other))
-        except Exception as error:      # a lazy object or __cache_key__() may raise anything
-            let_through(error)
-            raise Opaque(f"a look at what it encloses has raised {type(error).__name__}") from error
-
-    def _other(self, value: Any) -> object:
-        kind = type(value)
-        if drivers.kind_of(source := _unwrapped(value)):
-            self.sources.append(source)
-            return ""
-        if kind is FunctionType:
-            return self._function(value)
-        if kind in (MethodType, BuiltinFunctionType):
-            return getattr(value, "__func__", value.__name__), value.__self__
-        if kind is functools.partial:
-            return value.func, value.args, value.keywords
-        if kind is ModuleType:
-            return value.__name__
-        if issubclass(kind, type):
-            return refuse(value)
-        if name_of(kind) in ("mlcache._blocking.Cache", "mlcache._asyncio.AsyncCache"):
-            return ""
-        return state_of(value).get("__wrapped__") or token(value)
-
-    def _in_decorator(self, value: Any) -> object:
-        """The identity of a library's lock or tracer would keep processes from sharing."""
-        is_neutral = _is_of_library(value) and not drivers.kind_of(_unwrapped(value))
-        return "" if is_neutral else self._other(value)
-
-    def _function(self, function: Any) -> object:
-        if id(function) in self.seen:
-            return name_of(function)
-        self.seen.add(id(function))
-        bound = [*(function.__defaults__ or ()), *(function.__kwdefaults__ or {}).values()]
-        for cell in function.__closure__ or ():
-            with contextlib.suppress(ValueError):   # it is not assigned yet
-                bound.append(cell.cell_contents)
-        if wrapped := vars(function).get("__wrapped__"):
-            return wrapped, stable([each for each in bound if each is not wrapped], True,
-                                   self._in_decorator)
-        return name_of(function), _place_of(function, self.release), bound
-
-
-def _is_of_library(value: Any) -> bool:
-    """Is this function, or this object's class, a part of Python or of an installed package?"""
-    if type(value) in (MethodType, functools.partial, SimpleNamespace):     # they only hold others
-        return False
-    module = value.__globals__.get("__name__") if type(value) is FunctionType else (
-        value if issubclass(type(value), type) else type(value)).__module__
-    file = getattr(sys.modules.get(module), "__file__", None) or ""
-    return str(module).partition(".")[0] in sys.stdlib_module_names or "-packages" in file
-
-
-def _unwrapped(value: Any) -> Any:
-    """A monitoring agent may have put its proxy around a connection."""
-    return drivers.unwrap(value) if hasattr(type(value), "__wrapped__") else value
+from ._stable import BY_REPR, Opaque, refuse, stable, state_of
 
 
 class Told:
@@ -113,16 +21,34 @@ class Told:
     """
 
     watch, advice = None, ""
+    private = ""    # the names in its key that hold the identity of an object
     global_sources = ()
 
     def __init__(self, options: Options, own: Callable[[], object], is_ambient: bool) -> None:
         self.options, self.own, self.is_ambient = options, own, is_ambient
         self.sources: list[Any] = []
-        self.vary = self.inner_vary = frozenset[str]()
+        self.vary: tuple[str, ...] = ()
+        self.vary_values: list[object] = []
+        self.inner_vary = frozenset[str]()
 
     def argument(self, value: object) -> str:
         """Raises TypeError for an object whose class gives it no spelling."""
-        return stable(value, True, lambda each: self._source(each) or refuse(each))
+        return stable(value, True, self._other, self._class_name)
+
+    def noting(self, name: str) -> str:
+        """Returns the name of a definition, which becomes a part of the key."""
+        if name.startswith(PRIVATE):
+            self.private += name
+        return name
+
+    def class_of(self, value: Any) -> str:
+        """A key does not stand for an argument's class: two may inherit one method."""
+        kind = value if issubclass(type(value), type) else type(value)
+        is_plain = kind is not value and (kind in BY_REPR or kind.__module__ == "builtins")
+        return "" if is_plain or drivers.kind_of(unwrapped(value)) else self._class_name(kind)
+
+    def configuration(self, source: object) -> str:
+        return self.noting(Definition(configuration(source), self.options.release).name)
 
     def behind(self, value: object) -> object:
         """A key does not stand for the connections among the arguments and their attributes."""
@@ -138,19 +64,40 @@ class Told:
             let_through(error)
             why = error if isinstance(error, TypeError) else type(error).__name__
             raise Opaque(f"its vary has failed: {why}") from error
-        self.vary = frozenset(shared + own)
+        self.vary = (*shared, *own)
         self.inner_vary = frozenset(own if self.is_ambient else ())
         return repr([shared, own])
 
     def _items(self, value: Any) -> list[str]:
         items = value if type(value) in (tuple, list) else [value]
-        return [self.argument(each) for each in (value.items() if type(value) is dict else items)]
+        if type(value) is dict:
+            items = value.items()
+        self.vary_values += items
+        return [self.argument(each) for each in items]
+
+    def _class_name(self, kind: type) -> str:
+        return self.noting(class_name(kind))
+
+    def _other(self, value: Any) -> object:
+        if issubclass(type(value), type):
+            return self._class_name(value)
+        return self._source(value) or refuse(value)
 
     def _source(self, value: object) -> object:
-        if not drivers.kind_of(source := _unwrapped(value)):
+        if not drivers.kind_of(source := unwrapped(value)):
             return None
         self.sources.append(source)
-        return [Definition(configuration(source), self.options.release).name]
+        return [self.configuration(source)]
+
+
+def has_same_vary(before: Request, now: Request) -> bool:
+    """A model or a Session that has loaded a part of itself is spelled anew, yet is the same."""
+    def is_same(at: int) -> bool:
+        value = before.vary_values[at]
+        has_identity = isinstance(value, Hashable) and not hasattr(type(value), "__cache_key__")
+        return before.vary[at] == now.vary[at] or has_identity and value == now.vary_values[at]
+
+    return len(before.vary) == len(now.vary) and all(map(is_same, range(len(now.vary))))
 
 
 def signature_of(function: Callable[..., Any]) -> inspect.Signature:
@@ -159,6 +106,14 @@ def signature_of(function: Callable[..., Any]) -> inspect.Signature:
     if sys.version_info >= (3, 14):
         options["annotation_format"] = importlib.import_module("annotationlib").Format.STRING
     return inspect.signature(function, **options)
+
+
+def noter_of(label: str, vary: object, takes_arguments: bool = False) -> Callable[..., None]:
+    if not callable(vary):
+        return lambda *_, **__: None
+    from ._nested import InnerVary
+    note = InnerVary(label, vary).note
+    return note if takes_arguments else lambda *_, **__: note()
 
 
 class Own:
@@ -174,6 +129,10 @@ class Own:
         if not self.takes_arguments and any(each.kind != each.KEYWORD_ONLY for each in taken):
             raise TypeError("vary has only optional parameters, so it is unclear whether it takes "
                             "the arguments: give it none, or no default")
+
+    def noter(self, label: str) -> Callable[..., None]:
+        """Returns what a call gives its arguments to, for the sake of the loads around it."""
+        return noter_of(label, self.vary, self.takes_arguments)
 
     def told(self, options: Options, /, *args: Any, **kwargs: Any) -> Told | None:
         """Returns None if the cache has no vary either."""

@@ -4,7 +4,7 @@ from typing import Any, Iterator
 
 from . import _rows
 from ._entries import decode, encode
-from ._interrupts import tolerated
+from ._interrupts import let_through, tolerated
 from ._load import Load
 from ._options import Options
 from ._stable import name_of, stable
@@ -25,7 +25,16 @@ class Mismatch(AssertionError):
 
 def is_drawn(options: Options) -> bool:
     share = 1 if options.verify == "raise" else options.verify
-    return bool(share) and _dice.random() < share
+    return _dice.random() < share
+
+
+def is_own_failure(error: BaseException) -> bool:
+    """A cancellation, a time limit or an inner function's report says nothing about the hit."""
+    try:
+        let_through(error)
+    except BaseException:
+        return False
+    return isinstance(error, Exception) and not isinstance(error, Mismatch)
 
 
 def is_same(load: Load, value: object) -> bool:

@@ -132,6 +132,19 @@ class Scenarios:
                         self.assertEqual(held(types.SimpleNamespace(session=session)), expected)
 
     @scenario
+    def test_a_session_that_a_function_with_vary_encloses(self):
+        def translate(state):
+            state.update_execution_options(schema_translate_map={None: state.session.info["to"]})
+
+        with orm.Session(self.engine) as session:
+            sa.event.listen(session, "do_orm_execute", translate)
+            read = self.memoized(lambda: session.scalar(NAME), vary=())
+            for outcomes in contextlib.nullcontext(), self.outcomes(redis=2):
+                with outcomes:
+                    self.assertEqual([read() for session.info["to"] in ("public", "other")],
+                                     ["shoe", "other shoe"])
+
+    @scenario
     def test_memoize_and_what_else_a_session_holds(self):
         def translating(session, schema):
             sa.event.listen(session, "do_orm_execute", lambda state: state.update_execution_options(

@@ -62,8 +62,8 @@ def _sort(kind: Any) -> str:
 class Fingerprint:
     """One call's look at its function.  Methods raise Opaque if the call must not be cached."""
 
-    vary = inner_vary = frozenset[str]()
-    advice = UNTOLD
+    vary, vary_values, inner_vary = (), (), frozenset[str]()
+    advice, private = UNTOLD, ""
 
     def __init__(self, label: str, has_scope: bool) -> None:
         self.label, self.budget = label, 0 if label in _too_wide else BUDGET

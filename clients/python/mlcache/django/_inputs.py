@@ -172,6 +172,7 @@ class Watch:
     def __init__(self, request: Any) -> None:
         self.request = request
         self.names: set[str] = set()
+        self.assigned: set[str] = set()     # attributes
 
     def __enter__(self) -> "Watch":
         request = self.request
@@ -229,7 +230,7 @@ def is_watched(request: Any) -> bool:
 
 
 @functools.cache
-def _watched_class(kind: type) -> type:
+def _watched_class(kind: Any) -> type:
     def get_attribute(request: Any, name: str) -> Any:
         own = object.__getattribute__(request, "__dict__")
         if name == "__dict__":
@@ -239,6 +240,11 @@ def _watched_class(kind: type) -> type:
             if value is not ABSENT:
                 return value
         return object.__getattribute__(request, name)
+
+    def set_attribute(request: Any, name: str, value: object) -> None:
+        if name != "__class__":
+            object.__getattribute__(request, "_mlcache_watch").assigned.add(name)
+        kind.__setattr__(request, name, value)
 
     def get_scheme(request: Any) -> Any:
         return vars(request)["_mlcache_watch"].scheme
@@ -253,5 +259,5 @@ def _watched_class(kind: type) -> type:
         return object.__new__, (kind,), state
 
     return type(kind.__name__, (kind,), {
-        "__dir__": list_names, "__reduce_ex__": reduce,
+        "__dir__": list_names, "__reduce_ex__": reduce, "__setattr__": set_attribute,
         "__getattribute__": get_attribute, "_get_scheme": get_scheme, "__slots__": ()})

@@ -13,12 +13,13 @@ from django.db.models.manager import BaseManager
 from django.utils.functional import LazyObject, Promise
 
 from .._blocking import Cache
+from .._code import note_file
 from .._interrupts import let_through
 from .._load import Serializer, open_loads, spoil, traced
-from .._options import Vary, check_vary
+from .._options import Vary
 from .._refusals import UNSTORABLE
-from .._stable import BY_REPR, FORMS, form_of, state_of
-from .._vary import note_file
+from .._stable import BY_REPR, FORMS, form_of, name_of, state_of
+from .._vary import Own
 from ._caches import cache_of
 from ._querysets import is_bypassed
 from ._replicas import route_of
@@ -95,7 +96,7 @@ def memoize(*, ttl: float | None = None, scope: object = None, stale: float | No
             key: Callable[..., object] | None = None, serializer: Serializer | None = None,
             vary: Vary | None = None, using: str = DEFAULT_DB_ALIAS) -> Callable[[F], F]:
     """Cache.memoize() with the cache of the database "using"."""
-    check_vary(vary)
+    own = Own(vary)
 
     def decorate(function: F) -> F:
         if isinstance(function, (classmethod, staticmethod)):
@@ -105,10 +106,15 @@ def memoize(*, ttl: float | None = None, scope: object = None, stale: float | No
         # A wrapper would hide from the core what it must refuse.
         refused = not hasattr(function, "__qualname__") or inspect.isgeneratorfunction(function)
         inner: Any = function if refused else _evaluating(function, serializer)
+        note_vary = own.noter("" if refused else name_of(function))
+
+        def uncached(*args: Any, **kwargs: Any) -> Any:
+            note_vary(*args, **kwargs)
+            return function(*args, **kwargs)
 
         @functools.lru_cache(maxsize=4)
         def bound(cache: Cache | None) -> Any:
-            return function if cache is None else cache.memoize(
+            return uncached if cache is None else cache.memoize(
                 ttl=ttl, scope=scope, stale=stale, key=key, serializer=serializer, vary=vary)(inner)
 
         def blocking(*args: Any, **kwargs: Any) -> Any:

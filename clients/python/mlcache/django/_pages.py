@@ -12,7 +12,7 @@ from django.http import HttpRequest, HttpResponse
 from django.utils.cache import patch_cache_control, patch_vary_headers
 
 from .. import _clock as time
-from .. import _codec
+from .._definition import class_name
 from .._interrupts import tolerated
 from .._io import run
 from .._load import Load, Request
@@ -20,9 +20,11 @@ from .._memoize import pass_by
 from .._options import Vary, positive
 from .._stable import name_of, stable
 from .._vary import Own, Told
+from ._effects import Effect, effects_of, is_storable, repeat, report_reads
 from ._inputs import (OF_THE_SERVER, VISITOR, Watch, address_of, header_of, is_rewritten,
                       is_watched, name_of_header, spelled, value_of)
 from ._memoize import prepared_cache, traced_in_thread
+from ._objects import assigned_digest, content_digest
 from ._settings import say_once
 from ._surroundings import surroundings
 from ._views import definer_of, instance_of, is_async, noted_by
@@ -37,6 +39,8 @@ PRIVATE = {"private", "no-store", "no-cache"}
 
 # By view: the inputs in which requests were seen to differ.  Their values are part of the key.
 _splits: dict[str, frozenset[str]] = {}
+# By view: the objects that it leaves on its request, and that were read afterwards.
+_needed: dict[str, set[str]] = {}
 # By page: until when.  Requests for it would else wait for each other's leases.
 _paused: dict[int, float] = {}
 
@@ -56,9 +60,10 @@ def cache_view(*, ttl: float | None = None, scope: Callable[[Any], object] | Non
         instance = instance_of(view)
         named = getattr(view, "view_class", view) if instance is None else type(instance)
         label = name_of(named if hasattr(named, "__qualname__") else type(named))
-        define = definer_of(view)
+        define, note_vary = definer_of(view), own.noter(label)
 
         def blocking(request: Any, *args: Any, **kwargs: Any) -> Any:
+            note_vary(request)
             if not _may_cache(request):
                 return view(request, *args, **kwargs)
             page, response = Page(request, label, ttl, scope, own, define), None
@@ -75,6 +80,7 @@ def cache_view(*, ttl: float | None = None, scope: Callable[[Any], object] | Non
             return response
 
         async def awaiting(request: Any, *args: Any, **kwargs: Any) -> Any:
+            note_vary(request)
             if not _may_cache(request):
                 return await view(request, *args, **kwargs)
             page, response, load = Page(request, label, ttl, scope, own, define), None, None
@@ -128,12 +134,8 @@ def _marks(response: Any) -> dict[str, object]:
     """What decorators such as xframe_options_exempt have left for the middleware."""
     usual = {*vars(HttpResponse()), *getattr(response, "rendering_attrs", ()), "data", "text"}
     usual -= {"_charset", "_reason_phrase"}
-    marks = {}
-    for name in vars(response).keys() - usual:
-        with contextlib.suppress(TypeError):    # the objects that have made the content
-            _codec.dumps(value := vars(response)[name])
-            marks[name] = value
-    return marks
+    return {name: value for name, value in vars(response).items()
+            if name not in usual and is_storable(value)}    # others have made the content
 
 
 def _own_objection(response: Any) -> str:
@@ -160,7 +162,7 @@ class Page:
 
     def __init__(self, request: Any, label: str, ttl: float | None,
                  scope: Callable[[Any], object] | None, own: Own,
-                 define: Callable[[str | None], str]) -> None:
+                 define: Callable[[str | None, Any], str]) -> None:
         self.request, self.label, self.ttl, self.scope_of = request, label, ttl, scope
         self.own, self.define = own, define
         self.recorder: Any = None
@@ -170,6 +172,10 @@ class Page:
         self.is_personal = False            # does its key hold more than the URL shows?
         self.watch = Watch(request)
         self.in_scope: set[str] = set()     # the inputs that scope() or vary() has read
+        self.objects: Inputs = {}           # the digests of the objects among these
+        self.effects: list[Effect] = []
+        self.omitted: list[str] = []
+        self.error: BaseException | None = None     # of the view
 
     def begin(self, view: object, using: str, args: object, kwargs: object) -> Request | None:
         """Returns what to ask the cache for, if anything."""
@@ -186,7 +192,7 @@ class Page:
             self.base = stable([
                 settings.CACHE_MIDDLEWARE_KEY_PREFIX, self.label, self.ttl,
                 *(self._told(view, told) if told else self._inferred(view)),
-                address_of(request), args, kwargs])
+                address_of(request), args, kwargs], named=class_name if told else name_of)
         except (TypeError, RecursionError) as error:
             pass_by(self.recorder, self.label, error)
             return None
@@ -200,7 +206,7 @@ class Page:
         self.in_scope |= set(watch.inputs()) - {VISITOR}
         noted = noted_by(instance_of(view), self.request)
         self.is_personal = bool(told.vary or noted)
-        return [self.define(told.options.release), varied, noted]
+        return [told.noting(self.define(told.options.release, self.request)), varied, noted]
 
     def _inferred(self, view: object) -> list[object]:
         from .._inferred import threads, views
@@ -211,23 +217,43 @@ class Page:
         self.is_personal = seen.is_personal
         return parts
 
+    def _value_of(self, name: str) -> str | None:
+        """An object that scope() or vary() has read counts whole: the view may read more of it."""
+        value = value_of(self.request, name)
+        if value is not None or not self._is_named_attribute(name):
+            return value
+        if name not in self.objects:
+            self.objects[name] = content_digest(self._attribute(name))
+        return self.objects[name]
+
+    def _is_named_attribute(self, name: str) -> bool:
+        kind, _, key = name.partition(":")
+        return name in self.in_scope and kind == "attribute" and key in vars(self.request)
+
+    def _attribute(self, name: str) -> object:
+        return vars(self.request).get(name.partition(":")[2])
+
     def _question(self) -> Request | None:
         self.split = _splits.get(self.label, frozenset())
         name = self.base + stable(
-            {name: value for name in self.split if (value := value_of(self.request, name)) != ""})
+            {name: value for name in self.split if (value := self._value_of(name)) != ""})
         self.pause_key = hash((name, stable(self.scope), surroundings()))
         if time.monotonic() < _paused.get(self.pause_key, 0):
             return None
         return Request(name, self.label, self.ttl, scope=self.scope, page=True,
-                       watch=self.seen.watch, vary=self.seen.vary, advice=self.seen.advice)
+                       watch=self.seen.watch, vary=self.seen.vary, advice=self.seen.advice,
+                       keyed_by=[self.recorder.gateway.options.vary, self.own.vary],
+                       private=self.seen.private)
 
     def take(self, load: Load) -> Request | None:
         """Takes the cache's answer.  If that is another request's page, returns a new question."""
         if not (load.hit or load.verifies):
             self.load = load if load.token else None
             return None
-        inputs, headers, content, marks = load.value
-        differing = {name for name in inputs if value_of(self.request, name) != inputs[name]}
+        inputs, headers, content, marks, effects, omitted = load.value
+        if omitted and _needed.get(self.label, set()).intersection(omitted):
+            return None
+        differing = {name for name in inputs if self._value_of(name) != inputs[name]}
         if not differing and load.verifies:
             self.load, load.value = load, _compared(headers, content)
         elif not differing:
@@ -235,6 +261,8 @@ class Page:
             if "content-type" not in map(str.lower, headers):
                 del self.hit["Content-Type"]
             vars(self.hit).update(marks)
+            repeat(effects, self.request)
+            self._watch_omitted(load, omitted)
             _set_keys(self.hit, load.surrogate_keys)
         if differing <= self.split:
             return None
@@ -243,8 +271,16 @@ class Page:
 
     @contextlib.contextmanager
     def making(self) -> Iterator[None]:
-        with self.load or contextlib.nullcontext(), self.watch:
-            yield
+        if self.load:       # the view may change the objects
+            for name in self.in_scope:
+                self._value_of(name)
+            self.unchanged = {name: assigned_digest(self._attribute(name)) for name in self.objects}
+        try:
+            with self.load or contextlib.nullcontext(), self.watch:
+                yield
+        except BaseException as error:
+            self.error = error
+            raise
 
     def finish(self, response: Any) -> None:
         """response is None if the view has raised an exception."""
@@ -267,19 +303,18 @@ class Page:
         self.watch.names.update(map(name_of_header, _words(response, "Vary")))
         inputs = self.watch.inputs()
         headers = {name: header_of(name) for name in inputs.keys() | self.in_scope}
-        for name in self.in_scope:
-            if name.startswith("attribute:"):
-                inputs.pop(name, None)
+        inputs.update({name: self.objects[name] for name in inputs.keys() & self.objects.keys()})
         if unshared := {name for name, value in inputs.items() if value is None}:
             for name in unshared:
                 if name.startswith("attribute:"):
-                    say_once(f"{self.label} is not cached: it reads {spelled(name)}.  "
-                             "Give cache_view() a vary that reads it too.")
+                    hint = ("Give its class a method __cache_key__()." if name in self.objects
+                            else "Give cache_view() a vary that reads it too.")
+                    say_once(f"{self.label} is not cached: it reads {spelled(name)}.  {hint}")
             self._learn(unshared)
             # This counts for more than a table that is not watched, such as that of the sessions.
             load.passing, load.reason = True, f"{UNSHARED}it reads {spelled(min(unshared))}."
             return None
-        if objection := _own_objection(response):
+        if objection := _own_objection(response) or self._note_effects():
             load.spoil(f"{UNSHARED}{objection}.", passing=True)
             return None
         if vary := sorted(set(filter(None, headers.values()))):
@@ -290,23 +325,46 @@ class Page:
             patch_cache_control(response, private=True)
         return inputs
 
+    def _note_effects(self) -> str:
+        """Returns why a hit could not leave the request as the view has, if it could not."""
+        for name, before in self.unchanged.items():
+            if assigned_digest(self._attribute(name)) != before:
+                return f"it changes {spelled(name)}"
+        try:
+            self.effects, self.omitted = effects_of(self.watch, _needed.get(self.label, set()))
+        except TypeError as error:
+            say_once(f"{self.label} is not cached: {error}.")
+            return str(error)
+        return ""
+
     def _store(self, load: Load, response: Any, inputs: Inputs | None) -> None:
         if load.verifies:
             is_page = getattr(response, "status_code", None) == 200 and not response.streaming
             made = _compared(dict(response.items()), response.content) if is_page else None
-            run(self.recorder.finish(load, made, failed=response is None))
+            run(self.recorder.finish(load, made, error=self.error))
             return
         if inputs is None:
-            run(self.recorder.finish(load, failed=response is None))
+            run(self.recorder.finish(load, error=self.error))
         else:
-            run(self.recorder.finish(
-                load, (inputs, dict(response.items()), response.content, _marks(response))))
+            run(self.recorder.finish(load, (inputs, dict(response.items()), response.content,
+                                            _marks(response), self.effects, self.omitted)))
+            self._watch_omitted(load, self.omitted)
         # After a new split, the page that this key stands for may well be stored.
         if (inputs is None or load.outcome == "uncacheable") and (
                 self.split == _splits.get(self.label, frozenset())):
             if len(_paused) >= MOST_PAUSED:
                 _paused.clear()
             _paused[self.pause_key] = time.monotonic() + PAUSE
+
+    def _watch_omitted(self, load: Load, names: list[str]) -> None:
+        label, entries = self.label, self.recorder.entries
+
+        def withdraw(name: str) -> None:
+            _needed.setdefault(label, set()).add(name)
+            run(entries.remove(load))
+
+        if names:
+            report_reads(self.request, names, withdraw)
 
     def _learn(self, names: set[str]) -> None:
         _splits[self.label] = _splits.get(self.label, frozenset()) | names

@@ -4,8 +4,9 @@ import functools
 import inspect
 from typing import Any, Callable
 
+from .._code import class_files, note_file
+from .._definition import Definition, class_name
 from .._stable import Opaque, name_of, stable, state_of
-from .._vary import Definition, note_file
 
 # What Django and its REST framework put on every instance of a view.
 USUAL = ("request", "args", "kwargs", "action_map")
@@ -24,30 +25,42 @@ def instance_of(view: object) -> object:
     return getattr(view, "func").__self__ if is_method else None
 
 
-def definer_of(view: Any) -> Callable[[str | None], str]:
-    """Returns a function that names the view in a release, with the arguments of as_view()."""
-    instance = instance_of(view)
-    kind = getattr(view, "view_class", getattr(view, "cls", instance and type(instance)))
-    handler = getattr(kind, "get", None) if kind else view
-    note_file(handler)
-    parts = [kind, handler, *(getattr(view, name, None) for name in ARGUMENTS)]
-    return functools.cache(lambda release: Definition(parts, release).name)
+def definer_of(view: Any) -> Callable[[str | None, Any], str]:
+    """Returns a function that names the view in a release, for a request."""
+    if (instance := instance_of(view)) is not None:     # it is decorated anew for each request
+        of_class = [type(instance), getattr(type(instance), "get", None)]
+        return lambda release, request: Definition(
+            [*of_class, _routed_arguments(request)], release).name
+    kind = getattr(view, "view_class", getattr(view, "cls", None))
+    handler = getattr(kind, "get", None)
+    note_file(handler or view)
+    if isinstance(kind, type):
+        class_files(kind, is_importing=True)
+    parts = [kind, handler, view, *(getattr(view, name, None) for name in ARGUMENTS)]
+    named = functools.cache(lambda release: Definition(parts, release).name)
+    return lambda release, _: named(release)
+
+
+def _routed_arguments(request: Any) -> Any:
+    """Those of as_view(), for the view that the URL leads to."""
+    routed = getattr(request.resolver_match, "func", None)
+    return getattr(routed, "view_initkwargs", None) or getattr(routed, "initkwargs", {})
 
 
 def is_usual(instance: object, name: str, value: object, request: Any) -> bool:
     """Does this attribute of a view's instance follow from the URL?"""
-    routed = getattr(request.resolver_match, "func", None)
-    given = getattr(routed, "view_initkwargs", None) or getattr(routed, "initkwargs", {})
+    given = _routed_arguments(request)
     return (name in USUAL or name in given and given[name] is value
             or inspect.ismethod(value) and value.__self__ is instance)
 
 
 def noted_by(instance: object, request: Any) -> list[str]:
     """Spells what setup() has put on it, perhaps from the request, before that was watched."""
-    noted = []
+    noted: list[str] = []
     for name, value in state_of(instance).items():
         try:
-            noted += [] if is_usual(instance, name, value, request) else [name, stable(value, True)]
+            if not is_usual(instance, name, value, request):
+                noted += name, stable(value, True, named=class_name)
         except TypeError:
             raise Opaque(f"self.{name} holds a {name_of(type(value))}, which has no stable form."
                          "  Decorate the result of as_view() instead") from None

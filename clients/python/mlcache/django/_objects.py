@@ -1,0 +1,43 @@
+"""Compares the objects that middleware has put on a request, such as a tenant or a token."""
+import inspect
+from types import FunctionType, MappingProxyType, MethodType, SimpleNamespace
+from typing import Any
+
+from .._definition import Definition, class_name
+from .._interrupts import tolerated
+from .._stable import digest, refuse, stable, state_of
+
+
+def content_digest(value: object) -> str | None:
+    """Stands for all that a view could read of it.  None if a part of that cannot be seen."""
+    with tolerated():       # a lazy object or __cache_key__() may raise anything
+        return digest(stable(value, True, _content, class_name))
+    return None
+
+
+def assigned_digest(value: Any) -> str | None:
+    """Changes when a view writes to the object, but not when the object loads a part of itself."""
+    value = state_of(value).get("_wrapped", value)
+    if not (state := state_of(value)) or hasattr(type(value), "__cache_key__"):
+        return content_digest(value)
+    kind = type(value)
+    return content_digest([item for item in state.items() if not _is_memo(kind, item[0])])
+
+
+def _is_memo(kind: type, name: str) -> bool:
+    of_class = inspect.getattr_static(kind, name, None)
+    return name.startswith("_") or type(of_class).__name__ == "cached_property"
+
+
+def _content(value: Any) -> object:
+    kind: Any = type(value)
+    if kind is MappingProxyType:
+        return dict(value)
+    if issubclass(kind, (type, FunctionType, MethodType)):
+        defined = Definition(value, None)
+        if not (defined.is_private or defined.sources or defined.left_out):
+            return defined.name
+    # An instance of any other class may have state that only code in C sees.
+    elif kind is not object and kind.__new__ in (object.__new__, SimpleNamespace.__new__):
+        return class_name(kind), state_of(value)
+    return refuse(value)

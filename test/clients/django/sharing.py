@@ -1,0 +1,212 @@
+"""Under vary, requests share a page only where that can be shown to be right."""
+import functools
+import os
+import pathlib
+import subprocess
+import sys
+import threading
+import types
+import weakref
+
+from asgiref.sync import async_to_sync, sync_to_async
+from common import Case, start
+from mlctest import PATIENCE, main
+
+now = types.SimpleNamespace()
+Case.session = start("sharing", "MLCACHE['OPTIONS']['vary'] = lambda: 1")
+
+if True:    # models can be imported only now
+    from blog.models import Draft
+    from django.conf import settings
+    from django.http import Http404, HttpResponse
+    from django.test import RequestFactory, override_settings
+    from django.utils.functional import SimpleLazyObject
+    from django.views import View
+    from mlcache import Mismatch
+    from mlcache.django import cache_view, get_cache, memoize, stats, uncached
+    from shop.views import names, runs
+
+MIXIN = "class Mixin:\n    shown = {!r}\n"
+SITE = """import django, pathlib, sys
+django.setup()
+from django import http, test, views
+from django.utils.decorators import method_decorator
+from mlcache.django import cache_view
+from shop.views import names, runs
+import mixin
+class Outside(mixin.Mixin, views.View):
+    def get(self, request):
+        return http.HttpResponse(names() + self.shown)
+@method_decorator(cache_view(), name="dispatch")
+class Inside(Outside):
+    pass
+both = cache_view()(Outside.as_view()), Inside.as_view()
+for deployed in sys.argv[1:]:
+    pathlib.Path(mixin.__file__).write_text(deployed)
+print(*(view(test.RequestFactory().get("/")).content.decode() for view in both), len(runs))
+"""
+
+
+class Token:
+    def __init__(self, **claims):
+        vars(self).update(claims)
+
+    def __getitem__(self, name):
+        return getattr(self, name)
+
+    @functools.cached_property
+    def greeting(self):
+        return self.user
+
+
+def showing(what):
+    return lambda request: HttpResponse(f"{names()}{what(request)}")
+
+
+def both_kinds(view, **options):
+    async def awaiting(request):
+        return await sync_to_async(view)(request)
+
+    return cache_view(**options)(view), async_to_sync(cache_view(**options)(awaiting))
+
+
+def with_options(**options):
+    return override_settings(
+        MLCACHE={**settings.MLCACHE, "OPTIONS": settings.MLCACHE["OPTIONS"] | options})
+
+
+class Sharing(Case):
+    def page(self, view, **attributes):
+        now.request = RequestFactory().get("/" + self.id())
+        vars(now.request).update(attributes)
+        return view(now.request).content.decode()
+
+    def settles(self, pages, expected):
+        for _ in range(3):
+            before = len(runs)
+            self.assertEqual(pages(), expected)
+        self.assertEqual(len(runs), before, get_cache().uncached())
+
+    def test_a_view_reads_more_of_an_object_than_vary_does(self):
+        def check(**options):
+            for view in both_kinds(showing(lambda request: request.token["user"]), **options):
+                for make in dict, Token, lambda **given: SimpleLazyObject(lambda: Token(**given)):
+                    self.settles(lambda: [self.page(view, token=make(shop=1, user=user))
+                                          for user in "ab"], ["a", "b"])
+
+        check(vary=lambda request: request.token["shop"])
+        check(scope=lambda request: request.token["shop"])
+        with with_options(vary=lambda: now.request.token["shop"]):
+            check()
+
+    def test_an_object_counts_as_it_was_before_the_view_and_only_if_that_reads_it(self):
+        cached = cache_view(vary=lambda request: request.token.shop)
+        view = cached(showing(lambda request: request.token.greeting))
+        self.settles(lambda: self.page(view, token=Token(shop=1, user="a")), "a")
+        view = cached(lambda _: HttpResponse(names() + "all"))
+        self.settles(lambda: self.page(view, token=Token(shop=1, user=os.urandom(9))), "all")
+
+    def test_an_object_that_cannot_be_compared(self):
+        view = cache_view(vary=lambda request: request.local.shop)(
+            showing(lambda request: request.local.user))
+        local = threading.local()
+        local.shop = 1
+        with self.assertLogs("mlcache") as logs:
+            self.assertEqual([self.page(view, local=local) for local.user in "aab"], [*"aab"])
+        self.assertRegex(*logs.output, "request.local.*__cache_key__")
+
+    def test_a_hit_leaves_on_the_request_what_the_view_did(self):
+        def mark(request):
+            request.unlisted, request.tags, request.META["NOTE"] = True, ["a"], "seen"
+            del request.banner
+            request._traced, request.router = weakref.ref(request), object()
+            if not hasattr(request, "_site"):
+                request._site = object()
+
+        for view in both_kinds(showing(mark)):
+            before = len(runs)
+            for unlisted in True, False:
+                self.page(view, unlisted=unlisted, banner=1)
+                left = now.request
+                self.assertEqual((left.unlisted, left.tags, left.META["NOTE"]),
+                                 (True, ["a"], "seen"))
+                self.assertNotIn("banner", vars(left))
+            self.assertEqual(len(runs), before + 1)
+
+    def test_a_page_is_not_cached_if_a_hit_could_not_do_that(self):
+        for mark in (lambda request: setattr(request, "_audit", object()),
+                     lambda request: setattr(request, "user", Token(is_authenticated=True)),
+                     lambda request: request.token.tags.append("seen")):
+            view = cache_view(vary=lambda request: request.token.shop)(showing(mark))
+            before = len(runs)
+            for _ in range(3):
+                self.page(view, token=Token(shop=1, tags=[]))
+                getattr(now.request, "_audit", None)    # as middleware would
+            self.assertEqual(len(runs), before + 3)
+
+    def test_the_vary_of_an_inner_function_or_view_is_compared(self):
+        read = memoize(vary=lambda: now.user)(lambda: names() + str(now.user))
+        part = cache_view(vary=lambda: now.user)(showing(lambda _: now.user))
+        for what in (lambda _: read(), lambda _: uncached()(read)(),
+                     lambda request: part(request).content.decode()):
+            for view in both_kinds(showing(what)):
+                now.user = 1
+                self.settles(lambda: self.page(view), "1")
+                now.user = 2
+                self.assertEqual(self.page(view), "2")
+
+    def test_a_function_that_is_made_for_each_request(self):
+        def handle(name):
+            return memoize()(lambda: names() + name)()
+
+        self.settles(lambda: list(map(handle, "ab")), ["a", "b"])
+
+    def test_a_tenant_that_loads_a_part_of_itself_is_still_the_same(self):
+        @memoize(vary=lambda: now.tenant)
+        async def read():
+            now.tenant.plan = await sync_to_async(names)() + "gold"
+            return now.tenant.plan
+
+        self.settles(lambda: [async_to_sync(read)() for now.tenant in [Draft(pk=1)]], ["gold"])
+
+    def test_a_decorator_around_the_view_of_a_class_counts(self):
+        class Shop(View):
+            def get(self, _, shop):
+                return HttpResponse(names() + shop)
+
+        def of_shop(shop):
+            view = Shop.as_view()
+            return cache_view()(functools.wraps(view)(lambda request: view(request, shop)))
+
+        self.settles(lambda: [self.page(of_shop(shop)) for shop in "ab"], ["a", "b"])
+
+    def test_an_edit_of_a_base_class_begins_anew(self):
+        """The second process is still running when the edit comes, and has had no request yet."""
+        def run(*deployed):
+            return subprocess.check_output([sys.executable, "-B", folder / "main.py", *deployed],
+                                           text=True, timeout=PATIENCE).strip()
+
+        (folder := pathlib.Path(os.environ["MLC_WORK"], "edited")).mkdir()
+        (folder / "main.py").write_text(SITE)
+        (folder / "mixin.py").write_text(MIXIN.format("a"))
+        self.assertEqual([run(), run(MIXIN.format("b")), run()], ["a a 2", "a a 0", "b b 2"])
+        (folder / "main.py").write_text(SITE.replace("cache_view()(Outside.as_view()), Inside"
+                                                     ".as_view()", "[Inside.as_view()]"))
+        self.assertEqual([run(MIXIN.format("c")), run()], ["b 1", "c 1"])
+
+    def test_verify_reports_a_view_that_raises(self):
+        def own(_):
+            if now.user != 1:
+                raise Http404
+
+        with with_options(verify="raise"):
+            for view in both_kinds(showing(own)):
+                now.user = 1
+                self.page(view)
+                now.user = 2
+                self.assertRaises(Mismatch, self.page, view)
+                self.assertRaises(Http404, self.page, view)
+            self.assertEqual(stats()["reasons"]["differs"], 2)
+
+
+main()

@@ -1,0 +1,317 @@
+"""Under vary, calls share an entry only where that can be shown to be right."""
+import argparse
+import asyncio
+import collections
+import contextvars
+import dataclasses
+import enum
+import functools
+import os
+import pathlib
+import subprocess
+import sys
+import types
+
+import psycopg
+from psycopg.rows import dict_row, tuple_row
+
+import mlcache
+from mlctest import PATIENCE, main
+from recorded import OPTIONS, URL, Case, entries
+from rig import applied
+
+NAME = "SELECT name FROM item WHERE id = 1"
+PROGRAM = f"""import contextvars, dataclasses, mlcache, psycopg, sys
+connection, user = psycopg.connect(autocommit=True), contextvars.ContextVar("user")
+cache = mlcache.Cache({URL!r}, connection, mlcache.Options(
+    timeout={PATIENCE}, lease={PATIENCE}, vary=lambda: "1"))
+@cache.memoize(vary=user.get)
+def inner():
+    return connection.execute({NAME!r}) and user.get()
+@cache.memoize()
+def outer(query):
+    return inner() + query.shop
+user.set(sys.argv[1])
+Query = dataclasses.make_dataclass("Query", ["most"], namespace=dict(shop=sys.argv[2]))
+print(outer(Query(5)), cache.stats()["misses"] == 0)
+"""
+
+connection = psycopg.connect(autocommit=True)
+tenant, user = contextvars.ContextVar("tenant", default=1), contextvars.ContextVar("user")
+
+
+def loaded(value):
+    connection.execute(NAME)
+    return value
+
+
+def as_user(number, read):
+    return contextvars.Context().run(lambda: user.set(number) and read())
+
+
+def dataclass_of(number):
+    @dataclasses.dataclass(frozen=True)
+    class Query:
+        most: int | None = None
+        shop = number
+    return Query
+
+
+def tuple_of(number):
+    class Query(collections.namedtuple("Query", "most")):
+        shop = property(lambda _: number)
+    return Query
+
+
+def enum_of(number):
+    class Query(enum.Enum):
+        FEW = 5
+        shop = property(lambda _: number)
+    return Query
+
+
+def keyed_of(number):
+    return type("Query", (int,), {"shop": number, "__cache_key__": lambda _: 0})
+
+
+class Sharing(Case):
+    def setUp(self):
+        super().setUp()
+        self.cache = self.cache_with(vary=tenant.get)
+
+    def cache_with(self, **options):
+        return self.enterContext(
+            mlcache.Cache(URL, connection, dataclasses.replace(OPTIONS, **options)))
+
+    def apart(self, read):
+        with self.outcomes(miss=2, redis=2):
+            self.assertEqual([read(number) for number in (1, 2, 1, 2)], [1, 2, 1, 2])
+
+
+class Identity(Sharing):
+    def test_the_class_of_the_receiver_counts(self):
+        class Record:
+            by_key = self.cache.memoize(key=lambda _: 0)
+            method = by_key(lambda record: loaded(record.number))
+            of_class = by_key(classmethod(lambda kind: loaded(kind.number)))
+            hidden = by_key(lambda *args: loaded(args[0].number))
+
+        kinds = {n: type(f"Record{n}", (Record,), {"number": n}) for n in (1, 2)}
+        for name in "method", "of_class", "hidden":
+            self.apart(lambda n: getattr(kinds[n](), name)())
+
+    def test_the_classes_of_a_factory_share_if_they_are_equal(self):
+        read = self.cache.memoize()(lambda queries: loaded(queries[0].shop))
+        for make in dataclass_of, tuple_of, enum_of, keyed_of:
+            with self.subTest(make):
+                self.apart(lambda n: read([make(n)(5)]))
+
+    def test_a_class_that_is_defined_again_under_its_name(self):
+        def define(number):
+            globals()["Query"] = kind = keyed_of(number)
+            return kind()
+
+        read = self.cache.memoize()(lambda query: loaded(query.shop))
+        self.assertEqual([read(define(n)) for n in (1, 2)], [1, 2])
+
+    def test_a_value_comes_back_in_its_own_class(self):
+        kinds = {n: dataclass_of(n) for n in (1, 2)}
+        read = self.cache.memoize()(lambda n: loaded(kinds[n](5)))
+        self.apart(lambda n: read(n).shop)
+
+    def test_functions_that_are_made_anew_share_if_they_are_equal(self):
+        def with_attribute(number):
+            def read():
+                return loaded(read.number)
+            read.number = number
+            return read
+
+        def with_globals(number):
+            return types.FunctionType((lambda: loaded(NAME)).__code__, globals() | {"NAME": number})
+
+        def decorated(number):
+            return functools.wraps(main)((lambda: loaded(1), lambda: loaded(2))[number - 1])
+
+        for make in lambda n: lambda: loaded(n), with_attribute, with_globals, decorated:
+            with self.subTest(make):
+                self.apart(lambda n: self.cache.memoize()(make(n))())
+
+    def test_closures_that_were_once_equal(self):
+        def make(state):
+            return self.cache.memoize()(lambda: loaded(state.get("number")))
+
+        states = {1: {}, 2: {}}
+        reads = {number: make(state) for number, state in states.items()}
+        for number, state in states.items():
+            reads[number]()
+            state["number"] = number
+        self.apart(lambda n: reads[n]())
+
+    def test_decorators_that_differ_in_an_object_of_a_library(self):
+        def make(settings):
+            return self.cache.memoize()(functools.wraps(main)(lambda: loaded(settings.number)))
+
+        reads = {n: make(argparse.Namespace(number=n)) for n in (1, 2)}
+        self.apart(lambda n: reads[n]())
+
+    def test_closures_that_differ_in_their_connection(self):
+        def read(factory):
+            with self.cache.track(psycopg.connect(autocommit=True, row_factory=factory)) as own:
+                return self.cache.memoize()(lambda: own.execute(NAME).fetchone())()
+
+        with self.outcomes(miss=2, redis=2):
+            self.assertEqual(list(map(read, [tuple_row, dict_row] * 2)),
+                             [("shoe",), {"name": "shoe"}] * 2)
+
+    def test_closures_that_cannot_be_compared_do_not_fill_redis(self):
+        def make(request):
+            return self.cache.memoize()(lambda: loaded(request.number))
+
+        with self.assertLogs("mlcache") as logs:
+            for number in range(20):
+                read = make(types.SimpleNamespace(number=number))
+                self.assertEqual(read(), number)
+        self.assertRegex(*logs.output, "__cache_key__")
+        self.assertEqual(len(entries()), 4)
+        with self.outcomes(miss=1, redis=1):    # one that lives on
+            read(), read()
+
+
+class Nested(Sharing):
+    """User 1 of tenant 1 calls first."""
+
+    def check(self, outer):
+        as_user(1, outer)
+        with self.outcomes(redis=1):
+            self.assertEqual(as_user(1, outer), 1)
+        self.assertEqual(as_user(2, outer), 2)
+
+    def test_an_inner_vary_is_compared_also_behind_a_hit(self):
+        inner = self.cache.memoize(vary=user.get)(lambda: loaded(user.get()))
+        middle = self.cache.memoize()(lambda: inner())
+        self.check(middle)
+        as_user(1, middle)
+        self.check(self.cache.memoize()(lambda: middle()))
+
+    def test_one_that_takes_arguments(self):
+        inner = self.cache.memoize(key=lambda _: 0, vary=lambda _: user.get())(
+            lambda _: loaded(user.get()))
+        self.check(self.cache.memoize()(lambda: inner(7)))
+        outer = self.cache.memoize()(lambda: inner(object()))
+        self.assertEqual([as_user(n, outer) for n in (1, 2)], [1, 2])
+        self.assert_reason("arguments that cannot be stored")
+
+    def test_that_of_another_cache(self):
+        inner = self.cache_with(vary=user.get).memoize()(lambda: loaded(user.get()))
+        self.check(self.cache.memoize()(lambda: inner()))
+
+    def test_a_scope(self):
+        inner = self.cache.memoize(scope=user.get)(lambda: loaded(user.get()))
+        self.check(self.cache.memoize(scope=tenant.get)(lambda: inner()))
+
+    def test_one_that_fails(self):
+        inner = self.cache.memoize(vary=user.get)(lambda: loaded(user.get(0)))
+        outer = self.cache.memoize()(lambda: inner())
+        self.assertEqual([outer(), as_user(2, outer)], [0, 2])
+
+    def test_several_of_one_name(self):
+        def make(variable):
+            return self.cache.memoize(vary=lambda: variable.get())(lambda: loaded(variable.get()))
+
+        _, inner = make(tenant), make(user)
+        outer = self.cache.memoize()(lambda: inner())
+        self.assertEqual([as_user(n, outer) for n in (1, 2)], [1, 2])
+        self.assert_reason("several of that name")
+
+    def test_another_process_compares_before_it_has_loaded(self):
+        file = pathlib.Path(os.environ["MLC_WORK"], "nested.py")
+        file.write_text(PROGRAM)
+        for given, is_hit in ("1a", False), ("1a", True), ("1b", False), ("2a", False):
+            said = subprocess.check_output([sys.executable, file, *given], text=True,
+                                           stderr=subprocess.DEVNULL, timeout=PATIENCE)
+            self.assertEqual(said, f"{given} {is_hit}\n")
+
+
+class Coroutines(Sharing):
+    async def caches(self, **options):
+        """Returns both kinds, each with a coroutine function that runs a query."""
+        async def blocking():
+            loaded(0)
+
+        own = await self.enterAsyncContext(await psycopg.AsyncConnection.connect(autocommit=True))
+        awaiting = await self.enterAsyncContext(
+            mlcache.AsyncCache(URL, own, dataclasses.replace(OPTIONS, **options)))
+        return (self.cache_with(**options), blocking), (awaiting, lambda: own.execute(NAME))
+
+    async def test_an_inner_vary_is_compared(self):
+        for cache, query in await self.caches(vary=tenant.get):
+            @cache.memoize(vary=user.get)
+            async def inner():
+                await query()
+                return user.get()
+
+            @cache.memoize()
+            async def outer():
+                return await inner()
+
+            self.assertEqual([user.set(n) and await outer() for n in (1, 1, 2)], [1, 1, 2])
+            self.assertEqual(cache.stats()["hits"], 1)
+
+    async def test_another_task_changes_the_tenant_or_an_argument(self):
+        job, soon = types.SimpleNamespace(), asyncio.get_running_loop().call_soon
+        for cache, query in await self.caches(vary=lambda: job.tenant):
+            @cache.memoize()
+            async def read(tenants):
+                job.tenant = tenants[-1]
+                await query()
+
+            job.tenant = 1
+            soon(setattr, job, "tenant", 2)
+            with self.assertRaisesRegex(RuntimeError, "vary .* has changed"):
+                await read([1])
+            with self.outcomes(cache, not_stored=2, miss=1):
+                await read([3])
+                soon((given := [3]).append, 3)
+                await read(given)
+                await read([3])
+
+    async def test_verify_reports_one_that_raises(self):
+        for cache, query in await self.caches(vary=(), verify="raise"):
+            @cache.memoize()
+            async def read():
+                await query()
+                if error := user.get():
+                    raise error
+
+            user.set(None)
+            await read()
+            for error, seen in (asyncio.CancelledError,) * 2, (KeyError, mlcache.Mismatch):
+                user.set(error)
+                with self.assertRaises(seen):
+                    await read()
+
+
+class Verify(Sharing):
+    def test_a_call_that_raises_is_logged_and_keeps_its_error(self):
+        self.cache = self.cache_with(vary=(), verify=1)
+        read = self.cache.memoize()(lambda: loaded(1) / user.get())
+        as_user(1, read)
+        with self.outcomes(differs=1), self.assertLogs("mlcache", "ERROR"):
+            self.assertRaises(ZeroDivisionError, as_user, 0, read)
+        self.assertEqual(entries(), [])
+
+    def test_one_that_raises_because_of_a_commit_is_not_reported(self):
+        self.cache = self.cache_with(vary=(), verify="raise")
+
+        @self.cache.memoize()
+        def read():
+            if user.get():
+                contextvars.Context().run(applied, "DELETE FROM item")
+            return connection.execute(NAME).fetchall()[0]
+
+        as_user(0, read)
+        with self.outcomes(too_old=1):
+            self.assertRaises(IndexError, as_user, 1, read)
+
+
+main()
