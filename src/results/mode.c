@@ -23,7 +23,6 @@
 #include "base/compat.h"
 #include "base/fault.h"
 #include "miscadmin.h"
-#include "results/key.h"
 #include "results/mode.h"
 #include "results/prepared.h"
 #include "results/replay.h"
@@ -78,7 +77,6 @@ attach(void *memory, bool found, LWLockPadded *locks)
 	lock = &locks->lock;
 	if (!found)
 		memset(table, 0, table_size());
-	mlc_key_prepare();
 }
 
 void

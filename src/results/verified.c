@@ -17,6 +17,7 @@
 #include "base/area.h"
 #include "base/clock.h"
 #include "port/atomics.h"
+#include "results/key.h"
 #include "results/verified.h"
 #include "storage/spin.h"
 #include "utils/timestamp.h"
@@ -57,6 +58,7 @@ attach(void *memory, bool found, LWLockPadded *locks)
 	table = memory;
 	for (int i = 0; !found && i < LOCKS; i++)
 		SpinLockInit(LOCK_OF(i));
+	mlc_key_prepare();
 }
 
 void
