@@ -12,10 +12,10 @@
 #include "audit/serving.h"
 #include "base/guc.h"
 #include "base/patroni.h"
+#include "invalidate/config.h"
+#include "invalidate/database_mode.h"
+#include "invalidate/twophase.h"
 #include "pgstat.h"
-#include "results/config.h"
-#include "results/mode.h"
-#include "results/prepared.h"
 
 #define SUBJECT "result cache"
 #define WINDOW 60				/* s */

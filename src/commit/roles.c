@@ -25,7 +25,7 @@
 #include "catalog/pg_database.h"
 #include "commit/definition.h"
 #include "commit/roles.h"
-#include "results/writes.h"
+#include "invalidate/writes.h"
 #include "rule/inval.h"
 #include "shm/directory.h"
 #include "storage/sinval.h"

@@ -21,6 +21,9 @@
 #include "access/xact.h"
 #include "base/clock.h"
 #include "base/guc.h"
+#include "depend/scope.h"
+#include "invalidate/config.h"
+#include "judge/verdict.h"
 #include "mb/pg_wchar.h"
 #include "model/key.h"
 #include "read/digest.h"
@@ -28,10 +31,7 @@
 #include "read/free.h"
 #include "read/result.h"
 #include "read/stamped.h"
-#include "record/scope.h"
-#include "record/verdict.h"
 #include "redis/calls.h"
-#include "results/config.h"
 #include "utils/builtins.h"
 
 typedef struct FetchCall

@@ -4,7 +4,7 @@
  *	  query() and fetch() where there is no relay.
  *
  * A standby has none, and nor has a database without rules and servers.  There the stamps
- * of the result cache keep the results in L1 true (results/entry.c).
+ * of the result cache keep the results in L1 true (store/entry.c).
  *
  *-------------------------------------------------------------------------
  */
@@ -15,17 +15,17 @@
 #include "base/clock.h"
 #include "base/compat.h"
 #include "base/guc.h"
+#include "invalidate/config.h"
+#include "invalidate/database_mode.h"
 #include "miscadmin.h"
 #include "read/stamped.h"
 #include "results/checksum.h"
-#include "results/config.h"
-#include "results/entry.h"
-#include "results/hidden.h"
-#include "results/key.h"
-#include "results/mode.h"
 #include "results/statement.h"
 #include "results/verify.h"
 #include "shm/segment.h"
+#include "store/entry.h"
+#include "store/key.h"
+#include "store/spatial_refs.h"
 #include "utils/builtins.h"
 
 bool

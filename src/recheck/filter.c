@@ -16,7 +16,7 @@
 #include "postgres.h"
 
 #include "access/table.h"
-#include "analysis/aside.h"
+#include "analysis/sandbox.h"
 #include "base/clock.h"
 #include "base/compat.h"
 #include "base/fault.h"

@@ -13,7 +13,7 @@
 #include "lib/stringinfo.h"
 #include "nodes/pg_list.h"
 
-/* A table is known by mlc_readtag_relation() of its root, and ticks are those of results/stamps.h. */
+/* A table is known by mlc_readtag_relation() of its root, and ticks are those of invalidate/stamps.h. */
 
 /* What slow entries need of a table.  It may be late or too wide, which costs only time. */
 typedef struct MlcRingHint

@@ -10,7 +10,7 @@
 
 #include "postgres.h"
 
-#include "results/tuples.h"
+#include "store/tuples.h"
 
 /* Zeroed, it is that of no rows. */
 typedef struct MlcChecksum

@@ -11,7 +11,7 @@
 #include "postgres.h"
 
 #include "base/reason.h"
-#include "record/trace.h"
+#include "depend/trace.h"
 
 typedef struct MlcExplained
 {

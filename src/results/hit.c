@@ -20,8 +20,8 @@
 #include "nodes/nodeFuncs.h"
 #include "optimizer/optimizer.h"
 #include "results/hit.h"
-#include "results/tuples.h"
 #include "storage/lmgr.h"
+#include "store/tuples.h"
 
 /* Takes the place of the empty node's state, as a custom scan whose name auto_explain shows. */
 typedef struct HitState

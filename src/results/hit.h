@@ -12,7 +12,7 @@
 
 #include "executor/executor.h"
 #include "miscadmin.h"
-#include "results/entry.h"
+#include "store/entry.h"
 
 /* The plan_node_id by which a stand-in plan is known, also in a copy. */
 #define MLC_STAND_IN_NODE (-7)

@@ -11,8 +11,8 @@
 #include "postgres.h"
 
 #include "executor/executor.h"
-#include "record/effects.h"
-#include "results/shapes.h"
+#include "judge/effects.h"
+#include "stats/shapes.h"
 
 /* Shows a client's query to the innermost recording, which may refuse it. */
 extern void mlc_miss_judge(Query *query);

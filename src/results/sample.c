@@ -8,14 +8,14 @@
 #include "postgres.h"
 
 #include "base/list.h"
+#include "depend/keyed_settings.h"
+#include "depend/scope.h"
 #include "libpq/pqformat.h"
 #include "miscadmin.h"
-#include "record/defined.h"
-#include "record/scope.h"
 #include "results/sample.h"
-#include "results/text.h"
 #include "rule/watched.h"
 #include "shm/samples.h"
+#include "store/query_text.h"
 #include "utils/guc.h"
 
 static void

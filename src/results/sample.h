@@ -11,7 +11,7 @@
 #include "postgres.h"
 
 #include "executor/execdesc.h"
-#include "results/entry.h"
+#include "store/entry.h"
 
 typedef struct MlcStatementSample
 {

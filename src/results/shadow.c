@@ -18,15 +18,15 @@
 
 #include "base/compat.h"
 #include "base/fault.h"
+#include "depend/budget.h"
 #include "executor/executor.h"
-#include "record/budget.h"
-#include "record/execstate.h"
+#include "plan/execstate.h"
+#include "plan/ties.h"
+#include "plan/undetermined.h"
 #include "results/checksum.h"
-#include "results/hidden.h"
 #include "results/miss.h"
 #include "results/shadow.h"
-#include "results/ties.h"
-#include "results/undetermined.h"
+#include "store/spatial_refs.h"
 
 /* It lives in the executor's memory, and so ends with its statement, also after an error. */
 typedef struct MlcShadowRun

@@ -12,8 +12,8 @@
 
 #include "base/compat.h"
 #include "executor/executor.h"
+#include "invalidate/config.h"
 #include "optimizer/planner.h"
-#include "results/config.h"
 #include "utils/portal.h"
 
 /* The EXECUTE that the client has sent.  Whoever calls mlc_results_utility() restores it afterwards. */

@@ -10,8 +10,8 @@
 
 #include "postgres.h"
 
-#include "results/entry.h"
-#include "results/text.h"
+#include "store/entry.h"
+#include "store/query_text.h"
 
 /* An entry that would have been served. */
 typedef struct MlcWithheld

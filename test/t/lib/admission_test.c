@@ -3,7 +3,7 @@
  *	  Prints how many of 1,000 misses of one key load.  The first three are the ms of the first
  *	  run, of later plain ones and of loads.  One load in HIT_EVERY gets a hit, or with 0 none.
  */
-#include "results/admission.h"
+#include "stats/admission.h"
 
 #undef printf
 

@@ -1,0 +1,142 @@
+/*-------------------------------------------------------------------------
+ *
+ * depend/keyed_settings.c
+ *	  The defined settings that can change a result.
+ *
+ * Nobody knows which settings an index or a function in C reads.  So every one counts
+ * that a session can set, unless it is listed here as harmless.  Custom settings that
+ * no library defines count by their names (depend/scope.c).
+ *
+ * A library brings its settings when it is loaded, and until then they look like custom
+ * ones.  A key holds the names of all that count, so a session that has not loaded the
+ * library shares no entry with one that has.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/compat.h"
+#include "base/list.h"
+#include "depend/keyed_settings.h"
+#include "fmgr.h"
+#include "model/glob.h"
+#include "utils/memutils.h"
+
+/* By how their category in pg_settings begins. */
+static const char *const harmless_categories[] = {
+	"Connections and Authentication", "Error Handling", "Lock Management", "Query Tuning / Genetic",
+	"Query Tuning / Planner Cost", "Replication", "Reporting and Logging", "Resource Usage", "Statistics",
+	"Vacuuming", "Write-Ahead Log",
+};
+
+/* The roles are in every key by themselves, and results are kept in the server's encoding. */
+#define HARMLESS \
+	"*_timeout debug_* trace_* jit jit_* vacuum_* *transaction_* default_table* default_toast_compression " \
+	"default_statistics_target temp_tablespaces *_preload_libraries plan_cache_mode check_function_bodies " \
+	"gin_pending_list_limit escape_string_warning lc_messages client_encoding role session_authorization seed " \
+	"mlcache.* plpgsql.* auto_explain.* pg_stat_statements.* pgaudit.*"
+
+/*
+ * A recording is not asked for these.  Drivers set the first ones by themselves, and
+ * applications put them into its name.  The others choose among the results that a query
+ * can have, or what else the client is told.
+ */
+#define UNSCOPED \
+	"search_path TimeZone DateStyle IntervalStyle extra_float_digits bytea_output standard_conforming_strings " \
+	"enable_* *_collapse_limit cursor_tuple_fraction client_min_messages"
+
+static bool
+counts(const struct config_generic *setting)
+{
+	const char *category = config_group_names[setting->group];
+
+	if (setting->context < PGC_SU_BACKEND || (setting->flags & GUC_CUSTOM_PLACEHOLDER))
+		return false;
+	for (int i = 0; i < (int) lengthof(harmless_categories); i++)
+		if (strncmp(category, harmless_categories[i], strlen(harmless_categories[i])) == 0)
+			return false;
+	return !mlc_glob_match_any(HARMLESS, setting->name);
+}
+
+static bool
+is_of_plpgsql(const struct config_generic *setting)
+{
+	return !(setting->flags & GUC_CUSTOM_PLACEHOLDER) &&
+		strncmp(setting->name, "plpgsql.", strlen("plpgsql.")) == 0;
+}
+
+/* A defined setting stays where it is, and new ones come only with a library. */
+const MlcDefined *
+mlc_defined_settings(void)
+{
+	static MlcDefined settings;
+	static Size known_libraries = 0;
+	Size		libraries = EstimateLibraryStateSpace();
+	struct config_generic **all;
+	MemoryContext old;
+	int			count;
+
+	if (likely(libraries == known_libraries))
+		return &settings;
+	all = MLC_ALL_SETTINGS(&count);
+	old = MemoryContextSwitchTo(TopMemoryContext);
+	settings = (MlcDefined)
+	{
+		.serial = settings.serial + 1,.all = palloc(count * sizeof(struct config_generic *))
+	};
+	for (int i = 0; i < count; i++)
+	{
+		if (is_of_plpgsql(all[i]))
+			settings.of_plpgsql = lappend(settings.of_plpgsql, all[i]);
+		if (!counts(all[i]))
+			continue;
+		settings.all[settings.count++] = all[i];
+		if (!mlc_glob_match_any(UNSCOPED, all[i]->name))
+			settings.scoped = lappend(settings.scoped, all[i]);
+	}
+	MemoryContextSwitchTo(old);
+	known_libraries = libraries;
+	return &settings;
+}
+
+bool
+mlc_defined_is_unscoped(const char *name)
+{
+	return mlc_glob_match_any(UNSCOPED " client_encoding transaction_* role session_authorization", name);
+}
+
+static bool
+plpgsql_has_defaults(void)
+{
+	List	   *settings = mlc_defined_settings()->of_plpgsql;
+
+	foreach_ptr(struct config_generic, setting, settings)
+	{
+		if (setting->source != PGC_S_DEFAULT)
+			return false;
+	}
+	return settings != NIL;
+}
+
+void
+mlc_defined_put_plpgsql(StringInfo out)
+{
+	/* Each has its default, since it may not be defined yet. */
+	static const char *const settings[][2] = {
+		{"plpgsql.check_asserts", "on"},
+		{"plpgsql.extra_errors", "none"},
+		{"plpgsql.extra_warnings", "none"},
+		{"plpgsql.print_strict_params", "off"},
+		{"plpgsql.variable_conflict", "error"}
+	};
+
+	if (plpgsql_has_defaults())
+		return;
+	for (int i = 0; i < (int) lengthof(settings); i++)
+	{
+		const char *value = GetConfigOption(settings[i][0], true, false);
+
+		if (value != NULL && strcmp(value, settings[i][1]) != 0)
+			appendStringInfo(out, "%s=%zu:%s", settings[i][0], strlen(value), value);
+	}
+}

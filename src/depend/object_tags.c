@@ -1,0 +1,183 @@
+/*-------------------------------------------------------------------------
+ *
+ * depend/object_tags.c
+ *	  Adds the tags of the functions, types and schemas that a load uses.
+ *
+ * A plan no longer shows what was folded or inlined, and may be older than the recording
+ * that runs it.  So the objects of its query are listed before planning, and kept among
+ * its invalItems, which are copied with it.  PostgreSQL passes over these items, since
+ * their cacheId is that of no cache.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/transam.h"
+#include "base/fault.h"
+#include "base/list.h"
+#include "depend/object_cache.h"
+#include "depend/object_tags.h"
+#include "depend/observations.h"
+#include "depend/recording.h"
+#include "depend/scope.h"
+#include "miscadmin.h"
+#include "optimizer/cost.h"
+#include "rule/inval.h"
+
+/* An item has this plus its MlcReachKind as cacheId, and its Oid as hashValue. */
+#define FIRST_CACHE_ID 0x6d6c6300
+
+/* How many of the latest items a new one is compared with.  A repetition only costs time. */
+#define RECENT_ITEMS 32
+
+static void
+list_object(MlcReachKind kind, Oid object, void *arg)
+{
+	List	  **items = arg;
+	int			id = FIRST_CACHE_ID + (int) kind;
+	PlanInvalItem *item;
+
+	for (int i = Max(0, list_length(*items) - RECENT_ITEMS); i < list_length(*items); i++)
+	{
+		item = list_nth(*items, i);
+		if (item->cacheId == id && item->hashValue == object)
+			return;
+	}
+	item = makeNode(PlanInvalItem);
+	item->cacheId = id;
+	item->hashValue = object;
+	*items = lappend(*items, item);
+}
+
+List *
+mlc_carry_list(Query *query)
+{
+	List	   *items = NIL;
+
+	list_object(MLC_REACH_PATH, InvalidOid, &items);
+	mlc_reach_objects((Node *) query, list_object, &items);
+	return items;
+}
+
+void
+mlc_carry_anything(void)
+{
+	if (!MLC_FAULT_SKIP("carry-anything"))
+		mlc_observed_add_definition(mlc_readtag_any_object(MyDatabaseId));
+}
+
+/* Sessions with other paths share such an entry for as long as its names are unique (depend/scope_check.c). */
+static bool
+key_lacks_path(void)
+{
+	/*
+	 * The tags of a folded call go with its plan, to whichever load runs
+	 * that.
+	 */
+	if (mlc_recording->is_lenient)
+		return mlc_recording_was_used && mlc_scope_is_own("search_path");
+	for (MlcRecording *recording = mlc_recording; recording; recording = recording->outer)
+		if (recording->named && !recording->has_path && mlc_scope_find(recording->scope, "search_path") == NULL)
+			return mlc_scope_is_own("search_path");
+	return false;
+}
+
+/* Returns its traits. */
+static int
+carry(MlcReachKind kind, Oid object)
+{
+	const MlcReach *reach;
+	bool		again;
+	bool		anywhere;
+
+	/* ddl/depend.c follows the objects of a document. */
+	if (mlc_recording->only != NIL && mlc_recording->outer == NULL)
+		return 0;
+	reach = mlc_known_reach(kind, object, !mlc_recording->stamped, mlc_recording->serial, &again);
+	if (again)
+		return reach->traits;
+	if (reach->temporary)
+		mlc_recording_refuse(MLC_WHY_TEMPORARY_OBJECT);
+
+	/* A word no longer leads to an object that was renamed during the load. */
+	if (reach->unsure || (reach->by_words && mlc_recording->meanings != mlc_inval_meanings))
+	{
+		mlc_carry_anything();
+		return reach->traits;
+	}
+	anywhere = key_lacks_path();
+	for (int i = 0; i < reach->count; i++)
+		if (anywhere || !reach->names[i].anywhere)
+			mlc_observed_add_definition(reach->names[i].name);
+	return reach->traits;
+}
+
+void
+mlc_carry_function(Oid function)
+{
+	if (function >= FirstNormalObjectId)
+		(void) carry(MLC_REACH_FUNCTION, function);
+}
+
+void
+mlc_carry_path(void)
+{
+	(void) carry(MLC_REACH_PATH, InvalidOid);
+}
+
+void
+mlc_carry_type(Oid type)
+{
+	if (type >= FirstNormalObjectId)
+		(void) carry(MLC_REACH_TYPE, type);
+}
+
+static void
+carry_unkeyed(MlcReachKind kind, Oid object, void *traits)
+{
+	if (kind != MLC_REACH_RELATION && !MLC_FAULT_SKIP("carry-keyed"))
+		*(int *) traits |= carry(kind, object);
+}
+
+int
+mlc_carry_keyed(Query *query)
+{
+	int			traits = 0;
+
+	mlc_reach_objects((Node *) query, carry_unkeyed, &traits);
+	return traits;
+}
+
+static int
+carry_listed(const PlannedStmt *stmt)
+{
+	int			traits = 0;
+	bool		listed = false;
+
+	foreach_ptr(PlanInvalItem, item, stmt->invalItems)
+	{
+		if (item->cacheId < FIRST_CACHE_ID || item->cacheId >= FIRST_CACHE_ID + MLC_REACH_KINDS)
+			continue;
+		listed = true;
+		traits |= carry((MlcReachKind) (item->cacheId - FIRST_CACHE_ID), item->hashValue);
+	}
+	if (!listed)
+		mlc_carry_anything();
+	return traits;
+}
+
+int
+mlc_carry_plan(const PlannedStmt *stmt)
+{
+	int			traits = stmt != mlc_recording->keyed_plan ? carry_listed(stmt) : 0;
+
+	/* The planner may have left out a table whose CHECK calls a function. */
+	if ((stmt->appendRelations == NIL && constraint_exclusion != CONSTRAINT_EXCLUSION_ON) || MLC_FAULT_SKIP("carry-checks"))
+		return traits;
+	foreach_ptr(RangeTblEntry, entry, stmt->rtable)
+	{
+		if (entry->rtekind == RTE_RELATION)
+			traits |= carry(MLC_REACH_CHECKS, entry->relid);
+	}
+	return traits;
+}

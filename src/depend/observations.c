@@ -1,0 +1,232 @@
+/*-------------------------------------------------------------------------
+ *
+ * depend/observations.c
+ *	  What a load has depended on, beside rows.
+ *
+ * judge/observe.c and judge/plpgsql_plugin.c fill it in.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "analysis/datetime_input.h"
+#include "analysis/plancache.h"
+#include "base/fault.h"
+#include "depend/budget.h"
+#include "depend/observations.h"
+#include "depend/scope_check.h"
+#include "miscadmin.h"
+#include "rule/inval.h"
+#include "rule/mention.h"
+#include "utils/lsyscache.h"
+#include "utils/memutils.h"
+
+typedef struct MetObject
+{
+	uint64		key;			/* a hash */
+	bool		is_definition;	/* the key is the name of a tag */
+	char		status;
+} MetObject;
+
+#define SH_PREFIX metset
+#define SH_ELEMENT_TYPE MetObject
+#define SH_KEY_TYPE uint64
+#define SH_KEY key
+#define SH_HASH_KEY(tb, key) ((uint32) (key))
+#define SH_EQUAL(tb, a, b) ((a) == (b))
+#define SH_SCOPE static inline
+#define SH_DEFINE
+#define SH_DECLARE
+#include "lib/simplehash.h"
+
+void
+mlc_observed_attach(MlcRecording *recording)
+{
+	MlcObserved *observed = MemoryContextAllocZero(recording->context, sizeof(MlcObserved));
+
+	mlc_budget_attach(recording);
+	mlc_kept_catch_up();
+	observed->scratch = AllocSetContextCreate(recording->context, "mlcache observed", ALLOCSET_DEFAULT_SIZES);
+	observed->met = metset_create(recording->context, 16, NULL);
+	observed->first_epoch = mlc_reader_epoch;
+	observed->plans = mlc_inval_plans;
+	observed->values.context = recording->context;
+	observed->values.gives_up = mlc_budget_is_spent;
+	observed->calendar = mlc_calendar_reads();
+	recording->observed = observed;
+
+	/*
+	 * The values in the key of a stamped load reach only the innermost
+	 * recording.
+	 */
+	if (recording->outer != NULL && recording->outer->stamped)
+		mlc_recording_refuse_one(recording->outer, mlc_reason(MLC_WHY_BESIDE_RECORDING));
+}
+
+MlcRecording *
+mlc_observed_begin(MlcReasonCode (*stamped) (Relation relation))
+{
+	MlcRecording *recording = mlc_recording_begin_stamped(stamped);
+
+	mlc_observed_attach(recording);
+	return recording;
+}
+
+bool
+mlc_observed_has_read_now(const MlcObserved *observed)
+{
+	return observed->makes_times && observed->calendar != mlc_calendar_reads();
+}
+
+bool
+mlc_observed_meet(MlcObserved *observed, MlcMet kind, uint64 object)
+{
+	bool		found;
+
+	metset_insert(observed->met, mlc_readtag_mix(object ^ (uint64) (kind + 1) << 58), &found)->is_definition = false;
+	return !found;
+}
+
+void
+mlc_observed_append(MlcObserved *observed, List **oids, Oid oid)
+{
+	MemoryContext old = MemoryContextSwitchTo(observed->values.context);
+
+	*oids = lappend_oid(*oids, oid);
+	MemoryContextSwitchTo(old);
+}
+
+void
+mlc_observed_add_definition(uint64 name)
+{
+	bool		found;
+
+	mlc_recording_add(name, MLC_COLUMNS_ROWS);
+	if (mlc_recording && mlc_recording->stamped)
+		metset_insert(mlc_recording->observed->met, name, &found)->is_definition = true;
+}
+
+uint64 *
+mlc_observed_definitions(const MlcObserved *observed, int *count)
+{
+	uint64	   *names = palloc(observed->met->members * sizeof(uint64));
+	metset_iterator iterator;
+
+	*count = 0;
+	metset_start_iterate(observed->met, &iterator);
+	for (const MetObject *met; (met = metset_iterate(observed->met, &iterator)) != NULL;)
+		if (met->is_definition)
+			names[(*count)++] = met->key;
+	return names;
+}
+
+void
+mlc_observed_blame(Oid function)
+{
+	MlcObserved *observed = mlc_recording->observed;
+	const MlcReason *reason = mlc_recording->refusal;
+	const char *name;
+
+	Assert(observed != NULL);
+	if (reason == NULL || observed->blamed || !observed->unasked)
+		return;
+	observed->blamed = true;
+	if ((name = get_func_name(function)) != NULL)
+		mlc_recording->refusal = mlc_reason_copy(mlc_recording->context, mlc_reason_in_function(reason, name));
+}
+
+/* ---- errors that are caught ---- */
+
+static bool
+begins_with(const char *string, const char *start)
+{
+	return string && strncmp(string, start, strlen(start)) == 0;
+}
+
+/*
+ * Any other error may come of a lock, of a lack of memory, or of an object or a right that is
+ * missing.  No commit names what it only adds.
+ */
+static bool
+is_about_values(int code)
+{
+	int			category = ERRCODE_TO_CATEGORY(code);
+
+	return category == ERRCODE_DATA_EXCEPTION || category == ERRCODE_CARDINALITY_VIOLATION || category == ERRCODE_CASE_NOT_FOUND ||
+		category == ERRCODE_INTEGRITY_CONSTRAINT_VIOLATION;
+}
+
+/* No hook shows a statement that fails in the parser.  Only its error has the text. */
+static bool
+may_have_meant_to_write(const ErrorData *error)
+{
+	static const char *const commands[] = {"insert", "update", "delete", "merge"};
+
+	if (error->internalquery == NULL)
+		return false;
+	for (int i = 0; i < (int) lengthof(commands); i++)
+		if (mlc_mention_has_name(error->internalquery, commands[i]))
+			return true;
+	return false;
+}
+
+void
+mlc_observed_error(const ErrorData *error)
+{
+	MlcObserved *observed = mlc_observed();
+
+	if (observed == NULL)
+		return;
+	if (may_have_meant_to_write(error))
+		mlc_recording_refuse(MLC_WHY_FAILED_WRITE);
+	observed->error = error->sqlerrcode;
+	observed->error_depth = mlc_recording_depth;
+	observed->error_repeats = ERRCODE_TO_CATEGORY(error->sqlerrcode) == ERRCODE_PLPGSQL_ERROR ||
+		begins_with(error->funcname, "exec_stmt_raise") || begins_with(error->message_id, "unrecognized configuration parameter");
+}
+
+/* The directory has no tags for all that an error may come of, such as a missing table. */
+static void
+refuse_read_sets(void)
+{
+	foreach_recording(recording)
+	{
+		if (recording->stamped || recording->is_lenient)
+			continue;
+		if (recording->refusal == NULL && !MLC_FAULT_SKIP("record-rollback"))
+			recording->refusal = mlc_reason(MLC_WHY_CATCHES_OR_ROLLS_BACK);
+
+		/* After ROLLBACK TO no caller is left that would end these. */
+		recording->observed->frames = NIL;
+	}
+}
+
+void
+mlc_observed_rollback(void)
+{
+	MlcObserved *observed = mlc_observed();
+
+	if (!mlc_aside)
+		refuse_read_sets();
+	if (observed == NULL || !mlc_recording->stamped)
+		return;
+	if (observed->error == 0)
+		mlc_recording_refuse(MLC_WHY_ROLLS_BACK);
+	else if (!observed->error_repeats && !is_about_values(observed->error) && !MLC_FAULT_SKIP("observe-errors"))
+		mlc_recording_refuse(MLC_WHY_CATCHES_PASSING_ERROR, unpack_sql_state(observed->error));
+	else if (!observed->error_repeats && !MLC_FAULT_SKIP("observe-unplanned"))
+	{
+		/*
+		 * It may be about a literal, in a statement that has no plan to show
+		 * its objects.
+		 */
+		mlc_observed_add_definition(mlc_readtag_any_object(MyDatabaseId));
+	}
+	observed->caught = true;
+
+	/*
+	 * The depth stays, since a block without the right handler passes the
+	 * error on.
+	 */
+	observed->aborted |= observed->error_depth > mlc_recording_depth;
+}

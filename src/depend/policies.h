@@ -1,0 +1,25 @@
+/*-------------------------------------------------------------------------
+ *
+ * depend/policies.h
+ *	  Which of a load's reads decide what row security shows.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_DEPEND_POLICIES_H
+#define MLC_DEPEND_POLICIES_H
+
+#include "depend/observations.h"
+
+typedef struct MlcPolicies
+{
+	bool		hide_rows;		/* a policy or a security barrier applies */
+	bool		unknown;		/* a policy may depend on anything */
+	bool		read_clock;
+	List	   *tags;			/* MlcReadTags of the columns that they test */
+	List	   *tables;			/* Oids of the roots that they may have read */
+} MlcPolicies;
+
+/* For a load that has run to its end.  Waits for no lock, and allocates in the current context. */
+extern MlcPolicies mlc_policies_find(const MlcObserved *observed);
+
+#endif							/* MLC_DEPEND_POLICIES_H */

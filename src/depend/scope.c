@@ -1,0 +1,174 @@
+/*-------------------------------------------------------------------------
+ *
+ * depend/scope.c
+ *	  The role and the settings that the key of an entry tells apart.
+ *
+ * Whoever makes a key declares its scope.  depend/scope_check.c then refuses a load
+ * that depended on anything else about its session.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/compat.h"
+#include "base/list.h"
+#include "depend/keyed_settings.h"
+#include "depend/scope.h"
+#include "miscadmin.h"
+
+MlcScopeItem *
+mlc_scope_item(const char *name, const char *value)
+{
+	MlcScopeItem *item = palloc(sizeof(MlcScopeItem));
+
+	item->name = pstrdup(name);
+	item->value = value ? pstrdup(value) : NULL;
+	return item;
+}
+
+const MlcScopeItem *
+mlc_scope_find(List *scope, const char *name)
+{
+	foreach_ptr(MlcScopeItem, item, scope)
+	{
+		if (pg_strcasecmp(item->name, name) == 0)
+			return item;
+	}
+	return NULL;
+}
+
+char *
+mlc_scope_setting(const char *name)
+{
+	const char *value;
+
+	if (strcmp(name, MLC_SCOPE_SET_ROLE) == 0)
+		name = "role";
+	if ((GetConfigOptionFlags(name, true) & GUC_SUPERUSER_ONLY) == 0)
+		return GetConfigOptionByName(name, NULL, true);
+	value = GetConfigOption(name, true, false);
+	return value ? pstrdup(value) : NULL;
+}
+
+/*
+ * Even a setting that no plan reads may shape the value, as DateStyle does.  A custom
+ * one that was set earlier in the session is empty from then on.
+ */
+const MlcReason *
+mlc_scope_why(List *scope)
+{
+	foreach_ptr(MlcScopeItem, item, scope)
+	{
+		const char *value = pg_strcasecmp(item->name, MLC_SCOPE_ROLE) == 0 ?
+		GetUserNameFromId(GetUserId(), true) : mlc_scope_setting(item->name);
+
+		if (strcmp(value ? value : "", item->value ? item->value : "") != 0)
+			return mlc_reason(MLC_WHY_SCOPE_AT_END, item->name);
+	}
+	return NULL;
+}
+
+bool
+mlc_scope_is_own(const char *name)
+{
+	const MlcDefined *settings = mlc_defined_settings();
+
+	for (int i = 0; i < settings->count; i++)
+		if (strcmp(settings->all[i]->name, name) == 0)
+			return mlc_defined_is_own(settings->all[i]);
+	elog(ERROR, "there is no built-in setting \"%s\"", name);
+	return false;
+}
+
+static bool
+may_be_meant(const struct config_generic *setting, bool automatic)
+{
+	const char *name = setting->name;
+
+	if (pg_strncasecmp(name, "mlcache.", strlen("mlcache.")) == 0 || setting->context < PGC_SU_BACKEND)
+		return false;
+
+	if (setting->source > PGC_S_DATABASE && setting->source != PGC_S_OVERRIDE)
+		return automatic || !mlc_defined_is_unscoped(name);
+
+	/*
+	 * A custom setting that was reset is empty, and one that was never set is
+	 * NULL.
+	 */
+	return automatic && (setting->flags & GUC_CUSTOM_PLACEHOLDER);
+}
+
+List *
+mlc_scope_any_name(bool automatic)
+{
+	List	   *names = automatic ? list_make1(pstrdup(MLC_SCOPE_SET_ROLE)) : NIL;
+	int			count;
+	struct config_generic **all = MLC_ALL_SETTINGS(&count);
+
+	for (int i = 0; i < count; i++)
+		if (may_be_meant(all[i], automatic))
+			names = lappend(names, pstrdup(all[i]->name));
+	return names;
+}
+
+static List *
+add_setting(List *scope, const char *name)
+{
+	MlcScopeItem *item;
+
+	if (pg_strcasecmp(name, "role") == 0)
+		name = MLC_SCOPE_SET_ROLE;
+	if (mlc_scope_find(scope, name) != NULL)
+		return scope;
+	item = mlc_scope_item(name, mlc_scope_setting(name));
+
+	/* A session spells a custom setting as it was first set there. */
+	for (char *c = item->name; *c; c++)
+		*c = (char) pg_ascii_tolower((unsigned char) *c);
+	return lappend(scope, item);
+}
+
+List *
+mlc_scope_add_defined(List *scope)
+{
+	const MlcUses nothing = {0};
+
+	if (scope == NIL)
+		scope = mlc_scope_of_uses(&nothing);
+	foreach_ptr(struct config_generic, setting, mlc_defined_settings()->scoped)
+	{
+		if (mlc_defined_is_own(setting))
+			scope = add_setting(scope, setting->name);
+	}
+	return scope;
+}
+
+static int
+compare_names(const ListCell *a, const ListCell *b)
+{
+	return strcmp(((MlcScopeItem *) lfirst(a))->name, ((MlcScopeItem *) lfirst(b))->name);
+}
+
+List *
+mlc_scope_of_uses(const MlcUses *uses)
+{
+	List	   *scope = list_make2(mlc_scope_item(MLC_SCOPE_ROLE, GetUserNameFromId(GetUserId(), false)),
+								   mlc_scope_item(MLC_SCOPE_LOGIN, GetUserNameFromId(GetSessionUserId(), false)));
+
+	/* The policies of a table that is not known may read any setting. */
+	bool		all = (uses->sees & MLC_SEES_ANY_TABLE) != 0;
+
+	scope = add_setting(scope, "search_path");
+	foreach_ptr(char, name, uses->scope)
+	{
+		if (name[0] == '\0')
+			all = true;
+		else
+			scope = add_setting(scope, name);
+	}
+	foreach_ptr(char, name, all ? mlc_scope_any_name(true) : NIL)
+		scope = add_setting(scope, name);
+	scope = lappend(scope, mlc_scope_item(all ? MLC_SCOPE_ALL : MLC_SCOPE_NAMED, NULL));
+	list_sort(scope, compare_names);
+	return scope;
+}

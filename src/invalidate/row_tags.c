@@ -1,0 +1,190 @@
+/*-------------------------------------------------------------------------
+ *
+ * invalidate/row_tags.c
+ *	  The tags of the rows that a transaction writes, for stamps and for the relay.
+ *
+ * A row is hashed once, and only as far as somebody needs it.  The relay needs all values of a
+ * watched table.  The result cache needs what invalidate/column_hints.c says.  A standby gives no hints, so
+ * while one is connected, small writes are also named by what is indexed.
+ *
+ * Whatever is left out goes into the masks "unseen" and "unnamed", which outdate the entries that
+ * would have needed it.  What a savepoint takes back stays named, which costs some entries at most.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/commit.h"
+#include "base/fault.h"
+#include "base/grow.h"
+#include "base/list.h"
+#include "invalidate/column_hints.h"
+#include "invalidate/row_tags.h"
+#include "invalidate/wal_tags.h"
+#include "miscadmin.h"
+#include "recheck/log.h"
+#include "rule/changes.h"
+#include "utils/rel.h"
+
+#define MAX_VALUES (2 * MLC_WATCHED_NAMES)	/* of all tables together */
+#define STANDBY_ROWS 256		/* of a table, that are named without a hint */
+#define RECENT 256
+
+List	   *mlc_collected = NIL;
+
+static int	all_values = 0;
+
+/* Places among a table's values by the last bits of a name.  A leftover points to another name or past the end. */
+static int	recent[RECENT];
+
+MlcCollected *
+mlc_collect_table(Oid root)
+{
+	MlcCollected *fresh;
+	MemoryContext old;
+
+	foreach_ptr(MlcCollected, table, mlc_collected)
+	{
+		if (table->root == root)
+			return table;
+	}
+	old = MemoryContextSwitchTo(mlc_commit_context());
+	fresh = palloc0(sizeof(MlcCollected));
+	fresh->root = root;
+	fresh->relation = mlc_readtag_relation(MyDatabaseId, root);
+	mlc_collected = lappend(mlc_collected, fresh);
+	MemoryContextSwitchTo(old);
+	return fresh;
+}
+
+bool
+mlc_collect_wants(uint64 relation)
+{
+	return mlc_hints_read(mlc_readtag_unseen(relation)) != 0 || mlc_log_wants(relation) || mlc_notes_have_standby();
+}
+
+void
+mlc_collect_unseen(MlcCollected *table, uint64 columns)
+{
+	int			kept = 0;
+
+	table->unseen |= columns;
+	for (int i = 0; i < table->nvalues; i++)
+		if ((table->values[i].columns & ~table->unseen) != 0)
+			table->values[kept++] = table->values[i];
+	all_values -= table->nvalues - kept;
+	table->nvalues = kept;
+	table->named_rows = 0;
+}
+
+static void
+add_value(MlcCollected *table, uint64 name, uint64 columns)
+{
+	const MlcReadTag value = {name, columns};
+	int		   *place = &recent[name % RECENT];
+
+	if (*place < table->nvalues && table->values[*place].name == name)
+	{
+		table->values[*place].columns |= columns;
+		return;
+	}
+	table->values = mlc_grow(TopTransactionContext, table->values, table->nvalues, &table->values_size, sizeof(MlcReadTag));
+	*place = table->nvalues++;
+	table->values[*place] = value;
+	all_values++;
+	mlc_stamps_prefetch(name);
+}
+
+/* The readers get no turn during a large write, so only its first rows age the hints. */
+static inline uint64
+hint(const MlcCollected *table, uint64 name)
+{
+	return table->rows <= MLC_WATCHED_ROWS ? mlc_hints_use(name) : mlc_hints_read(name);
+}
+
+static inline bool
+serves_standby(const MlcCollected *table)
+{
+	return table->rows <= STANDBY_ROWS && mlc_notes_have_standby();
+}
+
+static uint64
+columns_read(const MlcCollected *table)
+{
+	if (table->watched || serves_standby(table))
+		return MLC_COLUMNS_ALL;
+	return hint(table, mlc_readtag_unseen(table->relation)) | mlc_ring_hint(table->relation).read;
+}
+
+static void
+name_values(MlcCollected *table, const MlcWatched *watched, MlcWrittenRow *write)
+{
+	int			before = table->nvalues;
+	const uint64 *names;
+	int			count;
+
+	write->keys = write->exact = MLC_COLUMNS_ALL;
+	if (!table->watched)
+	{
+		write->keys = hint(table, mlc_readtag_unnamed(table->relation));
+		write->exact = write->keys & watched->indexed;
+		write->keys |= serves_standby(table) ? watched->indexed : 0;
+	}
+	names = mlc_watched_names(watched, write, &count);
+	for (int i = 0; i < count; i++)
+		add_value(table, names[i], write->columns);
+	table->named_rows += table->nvalues > before || write->keys == 0;
+	table->unnamed |= ~write->keys;
+}
+
+void
+mlc_collect_row(MlcCollected *table, Relation relation, TupleTableSlot *old, TupleTableSlot *new)
+{
+	const MlcWatched *watched = mlc_watched_all(relation);
+	MlcWrittenRow write = {.row = old ? old : new,.updated = old ? new : NULL};
+	uint64		read;
+
+	Assert(table->root == watched->root);
+	table->rows++;
+	read = columns_read(table);
+
+	/*
+	 * DDL on a new table names nothing, and may yet change how its values are
+	 * named.
+	 */
+	if (relation->rd_createSubid != InvalidSubTransactionId && !MLC_FAULT_SKIP("tags-new-table"))
+		table->unseen = MLC_COLUMNS_ALL;
+	if (table->unseen == MLC_COLUMNS_ALL)
+		return;
+	write.columns = write.updated ? mlc_changes_of(watched, old, new) : MLC_COLUMNS_ALL;
+	if ((write.columns & ~table->unseen) == 0)
+		return;
+	if ((write.columns & read) == 0 || table->named_rows >= MLC_WATCHED_ROWS || table->nvalues > MLC_WATCHED_NAMES ||
+		all_values > MAX_VALUES)
+	{
+		table->overflowed |= write.columns & read;
+		mlc_collect_unseen(table, write.columns);
+		return;
+	}
+	name_values(table, watched, &write);
+	if (mlc_log_row(watched, write.row, write.updated, write.columns))
+		table->logged |= write.columns;
+	else
+		table->unlogged |= write.columns;
+	if (watched->under_policy && old != NULL && (new != NULL || relation->rd_rel->relispartition))
+		table->revised |= write.columns;
+}
+
+void
+mlc_collect_forget(void)
+{
+	mlc_collected = NIL;
+	all_values = 0;
+}
+
+void
+mlc_collect_drop_hints(const MlcCollected *table)
+{
+	mlc_hints_drop(mlc_readtag_unseen(table->relation), table->overflowed);
+	mlc_ring_unwant(table->relation, table->overflowed);
+}

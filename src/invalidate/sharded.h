@@ -1,0 +1,21 @@
+/*-------------------------------------------------------------------------
+ *
+ * invalidate/sharded.h
+ *	  The tables whose reads and writes another extension sends elsewhere.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_INVALIDATE_SHARDED_H
+#define MLC_INVALIDATE_SHARDED_H
+
+#include "postgres.h"
+
+#include "utils/relcache.h"
+
+/* Does Citus or TimescaleDB own it?  Both functions need a transaction. */
+extern bool mlc_rerouted(Relation relation);
+
+/* Is it such an extension's list of its tables?  A write to that must outdate all results. */
+extern bool mlc_rerouted_is_registry(Oid relid);
+
+#endif							/* MLC_INVALIDATE_SHARDED_H */

@@ -1,0 +1,503 @@
+/*-------------------------------------------------------------------------
+ *
+ * invalidate/writes.c
+ *	  The tags that a transaction writes, from its rows to their stamps.
+ *
+ * commit/capture.c shows the rows of tables that entries read, but not those of COPY, of logical
+ * replication or of code in C.  The heap counts every row for the statistics, however it came.  So
+ * a commit compares that count with the rows that were shown, and stamps the table's rows as unseen
+ * where they differ.  Without track_counts it stamps the whole database.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/transam.h"
+#include "access/xact.h"
+#include "base/commit.h"
+#include "base/compat.h"
+#include "base/fault.h"
+#include "base/grow.h"
+#include "base/list.h"
+#include "invalidate/database_mode.h"
+#include "invalidate/sharded.h"
+#include "invalidate/twophase.h"
+#include "invalidate/wal_tags.h"
+#include "invalidate/writes.h"
+#include "miscadmin.h"
+#include "pgstat.h"
+#include "recheck/log.h"
+#include "rule/inval.h"
+#include "rule/watched.h"
+#include "shm/segment.h"
+#include "storage/sinval.h"
+#include "utils/pgstat_internal.h"
+#include "utils/rel.h"
+
+#define RECENT 16				/* tags */
+
+/* A table or partition whose rows were shown. */
+typedef struct WrittenTable
+{
+	Oid			relid;
+	char		status;
+	MlcCollected *collected;	/* that of its root when it was last looked at */
+	int64		rows;			/* seen, and not rolled back */
+	SubTransactionId subxact;	/* of the latest */
+} WrittenTable;
+
+/* How many rows of a table were seen before a subtransaction wrote to it. */
+typedef struct RowsBefore
+{
+	SubTransactionId subxact;
+	Oid			relid;
+	int64		rows;
+} RowsBefore;
+
+/* A table that the statistics know as written, and the outermost subtransaction that has done so. */
+typedef struct CountedTable
+{
+	Oid			relid;
+	int			level;
+} CountedTable;
+
+#define SH_PREFIX written
+#define SH_ELEMENT_TYPE WrittenTable
+#define SH_KEY_TYPE Oid
+#define SH_KEY relid
+#define SH_HASH_KEY(tb, key) murmurhash32(key)
+#define SH_EQUAL(tb, a, b) ((a) == (b))
+#define SH_SCOPE static inline
+#define SH_DEFINE
+#define SH_DECLARE
+#include "lib/simplehash.h"
+
+/* Its arrays are in TopTransactionContext. */
+typedef struct Writes
+{
+	struct written_hash *tables;
+	uint64		catalogs;		/* mlc_inval_changes at the first of them */
+	MlcWrittenTag *tags;
+	int			ntags;
+	int			tags_size;
+	int64		rows;			/* of all tables */
+	RowsBefore *undo;
+	int			nundo;
+	int			undo_size;
+	CountedTable *own;
+	int			nown;
+	int			own_size;
+	int			own_level;		/* "own" is right for the levels below it */
+	uint64		shared;			/* see mlc_writes_shared(), or 0 */
+	bool		needs_note;		/* WAL may not show what it has changed */
+	bool		unknown;		/* it may have changed anything */
+	bool		committing;
+	bool		prepares;
+	bool		stamped;		/* its database is switched on */
+	bool		sealed;			/* its tags are counted in */
+	int			counted;		/* how many of them this process has to count
+								 * out */
+} Writes;
+
+bool		mlc_writes_any = false;
+static Writes writes;
+static MlcTick own_ticks[MLC_STAMP_GROUPS];
+static MlcTick last_own_tick = 0;
+
+static inline void
+add_tag(uint64 name, uint64 columns)
+{
+	if (columns == 0)
+		return;
+	if (writes.ntags == writes.tags_size || writes.tags == NULL)
+	{
+		mlc_writes_any = true;
+		writes.tags = mlc_grow(mlc_commit_context(), writes.tags, writes.ntags, &writes.tags_size, sizeof(MlcWrittenTag));
+	}
+	writes.tags[writes.ntags].tag.name = name;
+	writes.tags[writes.ntags++].tag.columns = columns;
+}
+
+/* For tags that tend to be repeated, as by the partitions of a table. */
+static void
+merge_tag(uint64 name, uint64 columns)
+{
+	for (int i = Max(writes.ntags - RECENT, 0); i < writes.ntags; i++)
+	{
+		if (writes.tags[i].tag.name == name)
+		{
+			writes.tags[i].tag.columns |= columns;
+			return;
+		}
+	}
+	add_tag(name, columns);
+}
+
+/* A table that is attached and detached again shows no DDL, but its rows have the names of another root. */
+static void
+set_root(WrittenTable *table, Oid root)
+{
+	const MlcCollected *former = table->collected;
+
+	if (former != NULL && former->root == root)
+		return;
+	table->collected = mlc_collect_table(root);
+	if (former != NULL && !MLC_FAULT_SKIP("tags-other-root"))
+	{
+		table->collected->watched |= former->watched;
+		mlc_collect_unseen(table->collected, MLC_COLUMNS_ALL);
+	}
+}
+
+/* Other tables may move. */
+static WrittenTable *
+table_of(const MlcWatched *open)
+{
+	WrittenTable *table;
+	bool		found;
+
+	mlc_writes_any = true;
+	if (writes.tables == NULL)
+	{
+		writes.tables = written_create(mlc_commit_context(), 2, NULL);
+		writes.catalogs = open->changes;
+	}
+	table = written_insert(writes.tables, open->relid, &found);
+	if (!found)
+	{
+		table->collected = NULL;
+		table->rows = 0;
+		table->subxact = TopSubTransactionId;
+	}
+	set_root(table, open->root);
+	return table;
+}
+
+MlcCollected *
+mlc_writes_table(Relation relation)
+{
+	return table_of(mlc_watched(relation))->collected;
+}
+
+static void
+count_row(WrittenTable *table)
+{
+	SubTransactionId subxact = GetCurrentSubTransactionId();
+
+	if (table->subxact != subxact)
+	{
+		RowsBefore	before = {subxact, table->relid, table->rows};
+
+		writes.undo = mlc_grow(TopTransactionContext, writes.undo, writes.nundo, &writes.undo_size, sizeof(RowsBefore));
+		writes.undo[writes.nundo++] = before;
+		table->subxact = subxact;
+	}
+	table->rows++;
+	writes.rows++;
+}
+
+bool
+mlc_writes_row(Relation relation, TupleTableSlot *old, TupleTableSlot *new, bool watched)
+{
+	const MlcWatched *open = mlc_watched(relation);
+	WrittenTable *table = table_of(open);
+
+	/* Beside a trigger that does not always fire, a row may be shown twice. */
+	if (watched == open->watched)
+		count_row(table);
+	table->collected->watched |= watched;
+	mlc_collect_row(table->collected, relation, old, new);
+	return table->collected->unseen != MLC_COLUMNS_ALL;
+}
+
+void
+mlc_writes_end_subxact(void)
+{
+	writes.own_level = Min(writes.own_level, GetCurrentTransactionNestLevel() - 1);
+}
+
+void
+mlc_writes_abort_subxact(SubTransactionId subxact)
+{
+	while (writes.nundo > 0 && writes.undo[writes.nundo - 1].subxact >= subxact && !MLC_FAULT_SKIP("results-savepoint"))
+	{
+		const RowsBefore *before = &writes.undo[--writes.nundo];
+		WrittenTable *table = written_lookup(writes.tables, before->relid);
+
+		Assert(table != NULL);
+		writes.rows -= table->rows - before->rows;
+		table->rows = before->rows;
+	}
+}
+
+/* Makes the tags from this place on count for readers, here and on standbys. */
+static void
+count_in(int first)
+{
+	MlcWrittenTag *tags = writes.tags ? writes.tags + first : NULL;
+
+	if ((writes.needs_note && writes.stamped) || mlc_notes_are_wanted())
+		mlc_notes_write(tags, writes.ntags - first);
+	if (writes.prepares && !MLC_FAULT_SKIP("results-prepared"))
+		mlc_prepared_count_in(GetTopTransactionId(), tags, writes.ntags - first);
+	else if (tags != NULL)
+	{
+		mlc_stamps_count_in(tags, writes.ntags - first);
+		writes.counted = writes.ntags;
+	}
+}
+
+void
+mlc_writes_everything(void)
+{
+	bool		is_late = writes.sealed && !writes.unknown;
+
+	mlc_commit_has_work = mlc_writes_any = writes.unknown = writes.needs_note = true;
+	if (is_late && writes.stamped)
+	{
+		add_tag(MLC_NAME_DATABASE(MyDatabaseId), MLC_COLUMNS_ALL);
+		count_in(writes.ntags - 1);
+	}
+}
+
+bool
+mlc_writes_begin_statement(void)
+{
+	/* Another extension's callback may write after ours has run. */
+	if (unlikely(writes.sealed || !pgstat_track_counts))
+		mlc_writes_everything();
+	return !writes.unknown;
+}
+
+void
+mlc_writes_name(uint64 name, uint64 columns)
+{
+	if (mlc_shared == NULL || !mlc_writes_begin_statement())
+		return;
+	merge_tag(name, columns);
+	merge_tag(MLC_NAME_DDL(MyDatabaseId), MLC_COLUMNS_ALL);
+}
+
+void
+mlc_writes_tag(uint64 name)
+{
+	if (mlc_writes_begin_statement())
+		merge_tag(name, MLC_COLUMNS_ALL);
+	writes.needs_note = true;
+}
+
+/* Runs the variable "counts" through what the statistics know of this transaction's writes, from a level of nesting on. */
+#define foreach_written(from) \
+	for (PgStat_SubXactStatus *level = pgstat_get_xact_stack_level(GetCurrentTransactionNestLevel()); \
+		 level && level->nest_level >= (from); level = level->prev) \
+		for (PgStat_TableXactStatus *counts = level->first; counts; counts = counts->next)
+
+/* A level changes only while it is the innermost, so open savepoints are not walked again. */
+static void
+update_own_tables(void)
+{
+	int			kept = 0;
+
+	mlc_writes_any = true;
+	for (int i = 0; i < writes.nown; i++)
+		if (writes.own[i].level < writes.own_level)
+			writes.own[kept++] = writes.own[i];
+	writes.nown = kept;
+	foreach_written(writes.own_level)
+	{
+		const CountedTable table = {MLC_STATS_RELID(counts->parent), level->nest_level};
+
+		if (counts->upper != NULL)
+			continue;
+		writes.own = mlc_grow(mlc_commit_context(), writes.own, writes.nown, &writes.own_size, sizeof(CountedTable));
+		writes.own[writes.nown++] = table;
+	}
+	writes.own_level = GetCurrentTransactionNestLevel();
+}
+
+bool
+mlc_writes_concern(const MlcReadTag *tags, int ntags)
+{
+	if (!TransactionIdIsValid(GetTopTransactionIdIfAny()) || MLC_FAULT_SKIP("results-own-writes"))
+		return false;
+	if (!mlc_writes_begin_statement())
+		return true;
+	update_own_tables();
+	for (int i = 0; i < writes.nown; i++)
+	{
+		MlcReadTag	relation = {0};
+
+		/* What its DDL means is found out only at its commit. */
+		if (writes.own[i].relid < FirstNormalObjectId)
+			return true;
+		relation.name = mlc_watched_relation(writes.own[i].relid);
+		if (ntags > 0 && bsearch(&relation, tags, ntags, sizeof(MlcReadTag), mlc_readtag_compare))
+			return true;
+	}
+	return false;
+}
+
+MlcTick
+mlc_writes_own_tick(uint64 name)
+{
+	return own_ticks[mlc_stamps_group(name)];
+}
+
+MlcTick
+mlc_writes_last_own_tick(void)
+{
+	return last_own_tick;
+}
+
+void
+mlc_writes_shared(uint64 name)
+{
+	Assert(writes.committing && !writes.sealed);
+	writes.shared = name;
+}
+
+static pg_noinline void
+check_roots(void)
+{
+	written_iterator iterator;
+
+	written_start_iterate(writes.tables, &iterator);
+	for (WrittenTable *table; (table = written_iterate(writes.tables, &iterator)) != NULL;)
+		set_root(table, mlc_watched_root(table->relid));
+}
+
+void
+mlc_writes_begin_commit(void)
+{
+	mlc_writes_any = writes.committing = true;
+	writes.stamped = mlc_mode_begin_commit();
+	if (writes.tables != NULL && writes.catalogs != mlc_inval_changes)
+		check_roots();
+}
+
+bool
+mlc_writes_are_stamped(void)
+{
+	return writes.stamped;
+}
+
+/* Adds a tag for each table of which not all rows were shown.  True if a catalog was written. */
+static bool
+name_unseen(void)
+{
+	bool		has_ddl = false;
+	int64		unlisted = writes.rows;
+
+	foreach_written(0)
+	{
+		Oid			relid = MLC_STATS_RELID(counts->parent);
+		const WrittenTable *table = writes.tables ? written_lookup(writes.tables, relid) : NULL;
+		int64		shown = table ? table->rows : 0;
+		uint64		relation;
+
+		unlisted -= shown;
+		writes.unknown |= relid >= FirstNormalObjectId && mlc_rerouted_is_registry(relid);
+		if (relid < FirstNormalObjectId)
+			has_ddl = true;
+		else if ((counts->truncdropped || counts->tuples_inserted + counts->tuples_updated + counts->tuples_deleted != shown) &&
+				 !MLC_FAULT_SKIP("results-counts") && (relation = mlc_watched_relation(relid)) != 0)
+			merge_tag(counts->truncdropped ? relation : mlc_readtag_unseen(relation), MLC_COLUMNS_ALL);
+	}
+
+	/*
+	 * The list is internal to PostgreSQL, so it is checked against what we
+	 * have seen.
+	 */
+	writes.unknown |= unlisted != 0;
+	return has_ddl;
+}
+
+/* Tags with the same columns are kept together, which shortens the note. */
+static void
+name_collected(const MlcCollected *table, bool in_ring)
+{
+	add_tag(mlc_readtag_unseen(table->relation), table->unseen);
+	if (table->overflowed != 0)
+		mlc_collect_drop_hints(table);
+	if (((table->logged | table->unlogged) & ~table->unseen) == 0)
+		return;
+	add_tag(mlc_readtag_unnamed(table->relation), table->unnamed);
+	add_tag(mlc_readtag_rows(table->relation), table->unlogged | (in_ring ? 0 : table->logged));
+	if (in_ring)
+		add_tag(mlc_readtag_logged(table->relation), table->logged);
+	if (table->revised != 0)
+		add_tag(mlc_readtag_revised(table->relation), table->revised);
+	for (int i = 0; i < table->nvalues; i++)
+		add_tag(table->values[i].name, table->values[i].columns);
+}
+
+/* Makes the tags cover all that the transaction has changed in its database. */
+static void
+complete_tags(void)
+{
+	bool		has_ddl = name_unseen();
+	bool		in_ring = !writes.prepares && mlc_log_before_commit();
+	int			first_of_rows = writes.ntags;
+
+	/* DDL names nothing once the extension is dropped. */
+	writes.unknown |= !pgstat_track_counts || (has_ddl && !OidIsValid(mlc_watched_function()));
+	foreach_ptr(MlcCollected, table, mlc_collected)
+		name_collected(table, in_ring);
+	if (writes.prepares && writes.ntags >= MLC_PREPARED_TAGS)
+	{
+		writes.ntags = first_of_rows;
+		foreach_ptr(MlcCollected, table, mlc_collected)
+			add_tag(mlc_readtag_unseen(table->relation), table->unseen | table->logged | table->unlogged);
+		writes.unknown |= writes.ntags >= MLC_PREPARED_TAGS;
+	}
+}
+
+bool
+mlc_writes_before_commit(bool prepare)
+{
+	SharedInvalidationMessage *messages;
+	bool		init_file;
+
+	writes.prepares = prepare;
+	if (writes.stamped)
+		complete_tags();
+	if (writes.stamped ? writes.unknown : writes.shared != 0)
+	{
+		writes.ntags = 0;
+		add_tag(MLC_NAME_DATABASE(MyDatabaseId), MLC_COLUMNS_ALL);
+	}
+	if (writes.shared != 0)
+		add_tag(writes.shared, MLC_COLUMNS_ALL);
+	if (writes.stamped || writes.shared != 0)
+		count_in(0);
+	writes.sealed = true;
+	MLC_FAULT("results-before-commit");
+	return !prepare && xactGetCommittedInvalidationMessages(&messages, &init_file) > 0;
+}
+
+void
+mlc_writes_end(bool committed)
+{
+	MlcTick		tick = committed && writes.prepares ? MLC_TICK_COMMITTING : 0;
+
+	if (committed)
+		MLC_FAULT("results-before-stamp");
+	if (writes.counted > 0)
+		tick = mlc_stamps_count_out(writes.tags, writes.counted, committed);
+	for (int i = 0; i < writes.ntags; i++)
+	{
+		MlcTick    *own = &own_ticks[mlc_stamps_group(writes.tags[i].tag.name)];
+
+		*own = Max(*own, tick);
+		last_own_tick = Max(last_own_tick, tick);
+	}
+	if (writes.tables != NULL)
+	{
+		mlc_log_end(tick);
+		mlc_collect_forget();
+	}
+	if (writes.committing)
+		mlc_mode_end_commit();
+	memset(&writes, 0, sizeof(writes));
+	mlc_writes_any = false;
+}

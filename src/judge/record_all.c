@@ -1,0 +1,92 @@
+/*-------------------------------------------------------------------------
+ *
+ * judge/record_all.c
+ *	  Runs every statement under a recording, for test/pgsuite.
+ *
+ * This needs a test build, and a server that starts with the fault point
+ * "record-on-request=skip".  Each transaction gets a recording that is never
+ * registered, with a trace as explain_reads() has.  Scans are named whether or not
+ * their table is watched.  A session logs at its end how much was named.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "base/commit.h"
+#include "base/list.h"
+#include "catalog/namespace.h"
+#include "depend/recording.h"
+#include "depend/scope.h"
+#include "depend/trace.h"
+#include "judge/record_all.h"
+#include "judge/verdict.h"
+#include "miscadmin.h"
+#include "storage/ipc.h"
+#include "utils/memutils.h"
+
+bool		mlc_always = false;
+
+static MlcTrace *trace = NULL;	/* of this transaction */
+static long recordings = 0;
+static long values = 0;
+static long tables = 0;
+
+static void
+log_counts(int code, Datum arg)
+{
+	elog(LOG, "mlcache: %ld recordings named %ld values and %ld whole tables", recordings, values, tables);
+}
+
+bool
+mlc_always_record(void)
+{
+	MlcUses		any = {.sees = MLC_SEES_ANY_TABLE};
+	MemoryContext caller;
+
+	if (MyBackendType != B_BACKEND || !IsTransactionState())
+		return false;
+	if (mlc_recording != NULL)
+		return true;
+	if (recordings++ == 0)
+		on_proc_exit(log_counts, 0);
+	caller = MemoryContextSwitchTo(mlc_commit_context());
+	if (trace == NULL)
+		mlc_trace = trace = mlc_trace_create("");
+	mlc_verdict_begin()->scope = mlc_scope_of_uses(&any);
+	MemoryContextSwitchTo(caller);
+	return true;
+}
+
+void
+mlc_always_end(void)
+{
+	MemoryContext caller;
+
+	if (trace == NULL)
+		return;
+	caller = MemoryContextSwitchTo(TopTransactionContext);
+	foreach_ptr(MlcTraceLine, line, mlc_trace_lines(trace))
+	{
+		if (line->attnum > 0)
+			values++;
+		else
+			tables++;
+	}
+	MemoryContextSwitchTo(caller);
+	mlc_trace = trace = NULL;
+}
+
+void
+mlc_always_planning(Query *query)
+{
+	if (mlc_always_record() && query->commandType == CMD_SELECT)
+	{
+		MemoryContext scratch = AllocSetContextCreate(CurrentMemoryContext, "mlcache uses", ALLOCSET_DEFAULT_SIZES);
+		MemoryContext caller = MemoryContextSwitchTo(scratch);
+
+		(void) mlc_uses_of_query((Node *) query, namespace_search_path);
+		MemoryContextSwitchTo(caller);
+		MemoryContextDelete(scratch);
+	}
+}

@@ -1,0 +1,168 @@
+/*-------------------------------------------------------------------------
+ *
+ * plan/walker.c
+ *	  Finds the expressions of a planned statement.
+ *
+ * PostgreSQL has no walker for this.  Expressions that repeat others, such as
+ * hash keys and the steps that prune partitions, are left out, and so are those
+ * of nodes that write.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/list.h"
+#include "miscadmin.h"
+#include "plan/execstate.h"
+#include "plan/walker.h"
+
+#define VISIT(type, field) ((void) walker((Node *) ((type *) plan)->field, arg))
+
+static void
+walk_scan(Plan *plan, bool (*walker) (Node *, void *), void *arg)
+{
+	MlcIndexSearch search = mlc_execstate_index_search(plan);
+
+	(void) walker((Node *) search.quals, arg);
+	(void) walker((Node *) search.distances, arg);
+	switch (nodeTag(plan))
+	{
+		case T_SampleScan:
+			VISIT(SampleScan, tablesample);
+			break;
+		case T_TidScan:
+			VISIT(TidScan, tidquals);
+			break;
+		case T_TidRangeScan:
+			VISIT(TidRangeScan, tidrangequals);
+			break;
+		case T_FunctionScan:
+			VISIT(FunctionScan, functions);
+			break;
+		case T_ValuesScan:
+			VISIT(ValuesScan, values_lists);
+			break;
+		case T_TableFuncScan:
+			VISIT(TableFuncScan, tablefunc);
+			break;
+		case T_CustomScan:
+			VISIT(CustomScan, custom_exprs);
+			VISIT(CustomScan, custom_scan_tlist);
+			break;
+		default:
+			break;
+	}
+}
+
+void
+mlc_expressions_walk_node(Plan *plan, bool (*walker) (Node *, void *), void *arg)
+{
+	VISIT(Plan, targetlist);
+	VISIT(Plan, qual);
+	switch (nodeTag(plan))
+	{
+		case T_Result:
+			VISIT(Result, resconstantqual);
+			break;
+		case T_NestLoop:
+			VISIT(Join, joinqual);
+			break;
+		case T_MergeJoin:
+			VISIT(Join, joinqual);
+			VISIT(MergeJoin, mergeclauses);
+			break;
+		case T_HashJoin:
+			VISIT(Join, joinqual);
+			VISIT(HashJoin, hashclauses);
+			break;
+		case T_WindowAgg:
+			VISIT(WindowAgg, startOffset);
+			VISIT(WindowAgg, endOffset);
+			VISIT(WindowAgg, runCondition);
+			break;
+		case T_Limit:
+			VISIT(Limit, limitOffset);
+			VISIT(Limit, limitCount);
+			break;
+		default:
+			walk_scan(plan, walker, arg);
+	}
+}
+
+/* The children of a node besides its left and right one. */
+static List *
+other_children(Plan *plan)
+{
+	switch (nodeTag(plan))
+	{
+		case T_Append:
+			return ((Append *) plan)->appendplans;
+		case T_MergeAppend:
+			return ((MergeAppend *) plan)->mergeplans;
+		case T_BitmapAnd:
+			return ((BitmapAnd *) plan)->bitmapplans;
+		case T_BitmapOr:
+			return ((BitmapOr *) plan)->bitmapplans;
+		case T_CustomScan:
+			return ((CustomScan *) plan)->custom_plans;
+		case T_SubqueryScan:
+			return list_make1(((SubqueryScan *) plan)->subplan);
+		default:
+			return NIL;
+	}
+}
+
+static List *
+add_plans(List *plans, Plan *plan)
+{
+	if (plan == NULL)
+		return plans;
+	check_stack_depth();
+	plans = add_plans(add_plans(lappend(plans, plan), plan->lefttree), plan->righttree);
+	foreach_ptr(Plan, child, other_children(plan))
+		plans = add_plans(plans, child);
+	return plans;
+}
+
+List *
+mlc_expressions_plans(PlannedStmt *stmt)
+{
+	List	   *plans = add_plans(NIL, stmt->planTree);
+
+	foreach_ptr(Plan, subplan, stmt->subplans)
+		plans = add_plans(plans, subplan);
+	return plans;
+}
+
+void
+mlc_expressions_walk(PlannedStmt *stmt, bool (*walker) (Node *, void *), void *arg)
+{
+	List	   *plans = mlc_expressions_plans(stmt);
+
+	foreach_ptr(Plan, plan, plans)
+		mlc_expressions_walk_node(plan, walker, arg);
+	list_free(plans);
+}
+
+static List *
+add_init_plans(List *found, const List *plans)
+{
+	ListCell   *lc;
+
+	check_stack_depth();
+	foreach(lc, plans)
+	{
+		Plan	   *plan = lfirst(lc);
+
+		if (plan != NULL)
+			found = add_init_plans(list_concat(found, plan->initPlan),
+								   list_concat(list_make2(plan->lefttree, plan->righttree), other_children(plan)));
+	}
+	return found;
+}
+
+List *
+mlc_expressions_init_plans(PlannedStmt *stmt)
+{
+	return stmt->subplans == NIL ? NIL : add_init_plans(NIL, list_concat(list_make1(stmt->planTree), stmt->subplans));
+}

@@ -1,0 +1,32 @@
+/*-------------------------------------------------------------------------
+ *
+ * stats/key_diff.h
+ *	  Finds the parameters, literals and settings that have made a key new.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_STATS_KEY_DIFF_H
+#define MLC_STATS_KEY_DIFF_H
+
+#include "postgres.h"
+
+#include "base/reason.h"
+#include "store/key.h"
+
+/* A client's statement as it is looked up. */
+typedef struct MlcLookup
+{
+	MlcHash128	key;			/* without the settings of store/vary.h */
+	Query	   *query;			/* NULL if it has a plan already */
+	const char *source;			/* what the query's locations refer to */
+	ParamListInfo params;
+	MlcHash128	fingerprint;
+} MlcLookup;
+
+/* From _PG_init only. */
+extern void mlc_split_init(void);
+
+/* Why the key is new to the shape with this number, in the current context. */
+extern const MlcReason *mlc_split_reason(uint64 shape, const MlcLookup *lookup);
+
+#endif							/* MLC_STATS_KEY_DIFF_H */

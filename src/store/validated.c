@@ -1,0 +1,160 @@
+/*-------------------------------------------------------------------------
+ *
+ * store/validated.c
+ *	  When an entry was last known to be right, and who reloads it.
+ *
+ * An entry in L1 never changes, so this lies beside it.  Entries take the cells in turn.  One that
+ * has lost its cell falls back on what its load knew, which costs a longer recheck or a reload.
+ *
+ * Locks: each spinlock guards some cells, and nothing is taken under it.  A hit takes none unless
+ * it has something to add, and the mere passing of time counts only once in a while.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "base/area.h"
+#include "base/clock.h"
+#include "port/atomics.h"
+#include "storage/spin.h"
+#include "store/key.h"
+#include "store/validated.h"
+#include "utils/timestamp.h"
+
+#define CELLS 8192
+#define LOCKS 128
+#define NEWS_US 1000
+
+typedef struct VerifiedCell
+{
+	pg_atomic_uint32 version;	/* odd while it is locked */
+	MlcVerified known;
+	bool		claimed;
+} VerifiedCell;
+
+typedef union VerifiedLock
+{
+	slock_t		lock;
+	char		padding[PG_CACHE_LINE_SIZE];
+} VerifiedLock;
+
+typedef struct VerifiedTable
+{
+	VerifiedLock locks[LOCKS];
+	pg_atomic_uint64 serial;
+	VerifiedCell cells[CELLS];
+} VerifiedTable;
+
+static VerifiedTable *table;
+static uint64 claimed = 0;		/* the serial of the entry that this session
+								 * reloads */
+
+#define LOCK_OF(entry) (&table->locks[(entry) % LOCKS].lock)
+
+static void
+attach(void *memory, bool found, LWLockPadded *locks)
+{
+	table = memory;
+	for (int i = 0; !found && i < LOCKS; i++)
+		SpinLockInit(LOCK_OF(i));
+	mlc_key_prepare();
+}
+
+void
+mlc_verified_init(void)
+{
+	static const MlcArea area = {.name = "mlcache verified results",.on_demand = sizeof(VerifiedTable),.attach = attach};
+
+	mlc_area_want(&area);
+}
+
+MlcVerified
+mlc_verified_now(bool of_transaction)
+{
+	MlcVerified now = {.time_us = mlc_clock_us()};
+
+	if (of_transaction)
+		now.time_us -= Max(GetCurrentTimestamp() - GetCurrentTransactionStartTimestamp(), 0);
+	now.tick = mlc_stamps_now();
+	return now;
+}
+
+uint64
+mlc_verified_serial(void)
+{
+	return pg_atomic_add_fetch_u64(&table->serial, 1);
+}
+
+static VerifiedCell *
+lock_cell(MlcVerified known)
+{
+	VerifiedCell *cell = &table->cells[known.entry % CELLS];
+
+	Assert(known.entry != 0);
+	SpinLockAcquire(LOCK_OF(known.entry));
+	(void) pg_atomic_fetch_add_u32(&cell->version, 1);
+	pg_write_barrier();
+	if (cell->known.entry != known.entry)
+	{
+		cell->known = known;
+		cell->claimed = false;
+	}
+	return cell;
+}
+
+static void
+unlock_cell(VerifiedCell *cell)
+{
+	(void) pg_atomic_fetch_add_u32(&cell->version, 1);
+	SpinLockRelease(LOCK_OF(cell->known.entry));
+}
+
+MlcVerified
+mlc_verified_merge(MlcVerified known, bool is_news)
+{
+	VerifiedCell *cell = &table->cells[known.entry % CELLS];
+	uint32		version = pg_atomic_read_u32(&cell->version);
+	MlcVerified found;
+
+	pg_read_barrier();
+	found = cell->known;
+	pg_read_barrier();
+	if (!is_news && version % 2 == 0 && version == pg_atomic_read_u32(&cell->version) && found.entry == known.entry &&
+		known.time_us < found.time_us + NEWS_US)
+		return found;
+
+	cell = lock_cell(known);
+	known.tick = Max(known.tick, cell->known.tick);
+	known.time_us = Max(known.time_us, cell->known.time_us);
+	known.outdated |= cell->known.outdated;
+	cell->known = known;
+	unlock_cell(cell);
+	return known;
+}
+
+bool
+mlc_verified_claim(MlcVerified known)
+{
+	VerifiedCell *cell;
+
+	mlc_verified_release(false);
+	cell = lock_cell(known);
+	claimed = cell->claimed ? 0 : known.entry;
+	cell->claimed = true;
+	unlock_cell(cell);
+	return claimed != 0;
+}
+
+void
+mlc_verified_release(bool replaced)
+{
+	if (claimed != 0 && !replaced)
+	{
+		SpinLockAcquire(LOCK_OF(claimed));
+		if (table->cells[claimed % CELLS].known.entry == claimed)
+			table->cells[claimed % CELLS].claimed = false;
+		SpinLockRelease(LOCK_OF(claimed));
+	}
+	claimed = 0;
+}
