@@ -165,7 +165,7 @@ before_commit(bool prepare)
 	/* 5. Keep the result cache from serving what it has changed. */
 	sends_invalidations = false;
 	if (mlc_writes_any)
-		MLC_SPEND(sends_invalidations = mlc_writes_before_commit(prepare));
+		MLC_WRITER_TIME(sends_invalidations = mlc_writes_before_commit(prepare));
 	if (sends_invalidations)
 		want_resources_released();
 
@@ -199,7 +199,7 @@ after_transaction(XactEvent event)
 	 * relays.
 	 */
 	if (mlc_writes_any && !(committed && sends_invalidations))
-		MLC_SPEND(mlc_writes_end(event != XACT_EVENT_ABORT));
+		MLC_WRITER_TIME(mlc_writes_end(event != XACT_EVENT_ABORT));
 	mlc_durable_end();
 	mlc_succession_end(committed);
 	mlc_roles_end(committed);
@@ -222,15 +222,15 @@ after_transaction(XactEvent event)
 	mlc_tags_end();
 	mlc_synchronous_end(committed);
 	mlc_concern_end();
-	if (unlikely(mlc_always))
-		mlc_always_end();
+	if (unlikely(mlc_record_all))
+		mlc_record_all_end();
 	mlc_commit_has_work = false;
 
 	/* A session's first transaction is that of its login. */
 	if (unlikely(!has_logged_in))
 	{
 		has_logged_in = true;
-		mlc_notes_login();
+		mlc_wal_tags_login();
 		mlc_results_end();
 	}
 }
@@ -308,10 +308,10 @@ subtransaction_event(SubXactEvent event, SubTransactionId subxact, SubTransactio
 		mlc_depend_abort_subxact(subxact);
 		mlc_results_abort_subxact(subxact);
 		mlc_recording_abort_subxact(subxact);
-		mlc_observed_rollback();
-		if (!mlc_aside)
+		mlc_observations_rollback();
+		if (!mlc_in_sandbox)
 			mlc_budget_abort();
-		if (mlc_reporting && !mlc_aside)
+		if (mlc_reporting && !mlc_in_sandbox)
 			mlc_view_failed();
 	}
 }
@@ -404,12 +404,12 @@ analyzed(ParseState *state, Query *query, MlcJumbleState *jumble)
 		analyzed_query = query;
 		analyzed_in = GetCurrentStatementStartTimestamp();
 	}
-	if (unlikely(mlc_always))
-		(void) mlc_always_record();
+	if (unlikely(mlc_record_all))
+		(void) mlc_record_all_record();
 	if (mlc_reporting)
 		mlc_loads_analyzed(state->p_sourcetext, query);
 	if (state->p_post_columnref_hook || mlc_recording)
-		MLC_BUDGETED(mlc_notes_analyzed(state, query));
+		MLC_BUDGETED(mlc_plan_notes_analyzed(state, query));
 	if (next_analyzed)
 		next_analyzed(state, query, jumble);
 }
@@ -418,7 +418,7 @@ analyzed(ParseState *state, Query *query, MlcJumbleState *jumble)
 static bool
 load_may_run(const Query *query, const char *text, ParamListInfo params)
 {
-	if (!mlc_notes_wanted || query->commandType != CMD_SELECT)
+	if (!mlc_plan_notes_wanted || query->commandType != CMD_SELECT)
 		return false;
 	if (mlc_recording || text != debug_query_string)
 		return true;
@@ -445,21 +445,21 @@ plan_uncached(Query *query, const char *text, int options, ParamListInfo params 
 	bool		needs_notes;
 
 	mlc_render_check_query();
-	if (unlikely(mlc_always))
-		mlc_always_planning(query);
+	if (unlikely(mlc_record_all))
+		mlc_record_all_planning(query);
 	if (mlc_recording)
 		mlc_verdict_planning(query, text);
 	mlc_consumers_planning(query);
 	if (text != debug_query_string)
-		mlc_hidden_planning(query);
+		mlc_spatial_refs_planning(query);
 	needs_notes = load_may_run(query, text, params);
 
 	/* The result cache has the query of a client's own statement. */
 	if (needs_notes && (mlc_recording_was_used || text != debug_query_string))
-		MLC_BUDGETED(objects = mlc_carry_list(query));
+		MLC_BUDGETED(objects = mlc_object_tags_list(query));
 	mark = mlc_disguise_planning(query);
 	if (needs_notes)
-		planned = mlc_notes_plan(next_plan, query, text, options, params MLC_PLAN_ARGUMENT);
+		planned = mlc_plan_notes_plan(next_plan, query, text, options, params MLC_PLAN_ARGUMENT);
 	else
 		planned = next_plan(query, text, options, params MLC_PLAN_ARGUMENT);
 	mlc_disguise_planned(mark);
@@ -479,19 +479,19 @@ static void
 start_uncached(QueryDesc *query, int flags)
 {
 	mlc_render_check_query();
-	if (unlikely(mlc_always))
-		(void) mlc_always_record();
+	if (unlikely(mlc_record_all))
+		(void) mlc_record_all_record();
 	if (mlc_reporting)
 		mlc_view_starting(query);
 	if (mlc_recording)
 		MLC_BUDGETED(mlc_verdict_starting(query));
 	next_start(query, flags);
 	if (mlc_recording && !(flags & EXEC_FLAG_EXPLAIN_ONLY))
-		MLC_BUDGETED(mlc_record_started(query));
+		MLC_BUDGETED(mlc_follow_started(query));
 	if (unlikely(IsParallelWorker()))
 		mlc_span_start_worker(query->planstate);
 	if (query->estate->es_opened_result_relations != NIL && !(flags & EXEC_FLAG_EXPLAIN_ONLY))
-		MLC_SPEND(mlc_capture_start(query, writing));
+		MLC_WRITER_TIME(mlc_capture_start(query, writing));
 }
 
 static void
@@ -508,7 +508,7 @@ executor_run(QueryDesc *query, ScanDirection direction, uint64 count MLC_RUN_PAR
 {
 	bool		loads = mlc_results_in_use && mlc_results_before_run(query, direction);
 
-	mlc_record_run(next_run, query, direction, count MLC_RUN_ARGUMENT);
+	mlc_follow_run(next_run, query, direction, count MLC_RUN_ARGUMENT);
 	if (loads)
 		mlc_miss_after_run(query, count);
 	if (mlc_shadowing)
@@ -607,11 +607,11 @@ object_access(ObjectAccessType access, Oid class, Oid object, int subid, void *a
 	if (access == OAT_FUNCTION_EXECUTE)
 	{
 		mlc_disguise_check_call(object);
-		if (mlc_notes_planning && object >= FirstNormalObjectId)
-			mlc_notes_call(object);
-		if (mlc_observed())
+		if (mlc_plan_notes_planning && object >= FirstNormalObjectId)
+			mlc_plan_notes_call(object);
+		if (mlc_observations())
 			mlc_observe_call(object);
-		if (mlc_results_in_use && !mlc_aside)
+		if (mlc_results_in_use && !mlc_in_sandbox)
 			mlc_results_call();
 		if (mlc_reporting && (object == F_SET_CONFIG || object >= FirstNormalObjectId))
 			mlc_state_may_grow();
@@ -669,5 +669,5 @@ mlc_hooks_install(void)
 	INSTALL(ExecutorFinish_hook, executor_finish, next_finish, standard_ExecutorFinish);
 	INSTALL(ExecutorEnd_hook, executor_end, next_end, standard_ExecutorEnd);
 	INSTALL(ProcessUtility_hook, utility, next_utility, standard_ProcessUtility);
-	mlc_always = MLC_FAULT_SKIP("record-on-request");
+	mlc_record_all = MLC_FAULT_SKIP("record-on-request");
 }

@@ -100,14 +100,14 @@ _PG_init(void)
 	mlc_hints_init();
 	mlc_ring_init();
 	mlc_span_init();
-	mlc_verified_init();
+	mlc_validated_init();
 	mlc_verify_init();
-	mlc_prepared_init();
+	mlc_twophase_init();
 	mlc_mode_init();
-	mlc_notes_init();
+	mlc_wal_tags_init();
 	mlc_replay_init();
 	mlc_shapes_init();
-	mlc_split_init();
+	mlc_key_diff_init();
 	mlc_key_init();
 	mlc_report_init();
 	mlc_launcher_register();

@@ -83,7 +83,7 @@ judge(HeapTuple row, MlcReasonCode *why)
 }
 
 MlcCallKind
-mlc_calls_judge(Oid function, const MlcReason **reason)
+mlc_call_kind(Oid function, const MlcReason **reason)
 {
 	/* The kinds that need no reason.  Every call in every plan comes here. */
 	static uint8 built_in[FirstNormalObjectId];
@@ -110,7 +110,7 @@ mlc_calls_judge(Oid function, const MlcReason **reason)
 }
 
 bool
-mlc_calls_need_zone(Oid function)
+mlc_call_kind_need_zone(Oid function)
 {
 	/* Every call in every plan comes here, and few need it. */
 	static bool is_zoneless[FirstNormalObjectId];
@@ -126,7 +126,7 @@ mlc_calls_need_zone(Oid function)
 }
 
 int
-mlc_calls_see(Oid function)
+mlc_call_kind_see(Oid function)
 {
 	HeapTuple	row = SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(function));
 	Form_pg_proc form;

@@ -36,12 +36,12 @@ typedef enum MlcCallKind
 } MlcCallKind;
 
 /* Sets *reason for the last three kinds, unless that is NULL.  The function may be gone. */
-extern MlcCallKind mlc_calls_judge(Oid function, const MlcReason **reason);
+extern MlcCallKind mlc_call_kind(Oid function, const MlcReason **reason);
 
 /* Is it a built-in function that computes in the session's time zone? */
-extern bool mlc_calls_need_zone(Oid function);
+extern bool mlc_call_kind_need_zone(Oid function);
 
 /* The MLC_SEES_ bits for what a function of the kind OBSTACLE may know of its session. */
-extern int	mlc_calls_see(Oid function);
+extern int	mlc_call_kind_see(Oid function);
 
 #endif							/* MLC_ANALYSIS_CALL_KIND_H */

@@ -114,7 +114,7 @@ mlc_compiled_is_current(const PLpgSQL_function * function)
 	hash = add_string(hash, namespace_search_path);
 	hash = add_string(hash, GetConfigOption("plpgsql.variable_conflict", false, false));
 	hash = add_string(hash, GetConfigOption("plpgsql.print_strict_params", false, false));
-	if (compared[hash % COMPARED] != hash && mlc_aside_try(compile_again, &again) == 0 && again.same)
+	if (compared[hash % COMPARED] != hash && mlc_sandbox_try(compile_again, &again) == 0 && again.same)
 		compared[hash % COMPARED] = hash;
 	return compared[hash % COMPARED] == hash;
 }

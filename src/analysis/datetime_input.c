@@ -41,7 +41,7 @@ computes(pg_tz *zone)
 }
 
 uint64
-mlc_calendar_reads(void)
+mlc_datetime_input_reads(void)
 {
 	static pg_tz *zone = NULL;
 	static bool works = false;
@@ -69,7 +69,7 @@ constant_text(Node *node)
 }
 
 bool
-mlc_calendar_may_name(Node *expression)
+mlc_datetime_input_may_name(Node *expression)
 {
 	const FuncExpr *call = (const FuncExpr *) expression;
 	const char *text = constant_text(expression);

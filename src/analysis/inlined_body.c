@@ -77,7 +77,7 @@ mlc_inlined_body(HeapTuple function)
 		return body.found;
 	}
 	body.text = TextDatumGetCString(SysCacheGetAttr(PROCOID, function, Anum_pg_proc_prosrc, &isnull));
-	body.found.failed = mlc_aside_try(analyze, &body) != 0;
+	body.found.failed = mlc_sandbox_try(analyze, &body) != 0;
 	if (body.found.failed)
 		body.found.literals = mlc_type_input_has_clock(body.text) ? MLC_LITERAL_CLOCK : MLC_LITERAL_ZONED;
 	return body.found;

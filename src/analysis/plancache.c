@@ -35,7 +35,7 @@ saved_plans(void)
 
 /* NULL stands for the texts of all functions. */
 void
-mlc_kept_drop(const char *text)
+mlc_plancache_drop(const char *text)
 {
 	dlist_head *plans = saved_plans();
 	dlist_iter	iter;
@@ -56,11 +56,11 @@ mlc_kept_drop(const char *text)
 }
 
 void
-mlc_kept_catch_up(void)
+mlc_plancache_catch_up(void)
 {
 	static uint64 dropped_at = 0;
 
 	if (dropped_at != mlc_inval_plans && !(dropped_at != 0 && MLC_FAULT_SKIP("notes-sweep")))
-		mlc_kept_drop(NULL);
+		mlc_plancache_drop(NULL);
 	dropped_at = mlc_inval_plans;
 }

@@ -11,9 +11,9 @@
 #include "postgres.h"
 
 /* Drops the SELECTs of all functions, if DDL or a change of roles may have given them another meaning. */
-extern void mlc_kept_catch_up(void);
+extern void mlc_plancache_catch_up(void);
 
 /* Drops the plans of the SELECTs with this text. */
-extern void mlc_kept_drop(const char *text);
+extern void mlc_plancache_drop(const char *text);
 
 #endif							/* MLC_ANALYSIS_PLANCACHE_H */

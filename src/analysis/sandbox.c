@@ -14,7 +14,7 @@
 #include "storage/proc.h"
 #include "utils/guc.h"
 
-bool		mlc_aside = false;
+bool		mlc_in_sandbox = false;
 
 typedef struct AsideWork
 {
@@ -34,9 +34,9 @@ run_work(void *arg)
 }
 
 int
-mlc_aside_try(void (*work) (void *), void *arg)
+mlc_sandbox_try(void (*work) (void *), void *arg)
 {
-	bool		outer = mlc_aside;
+	bool		outer = mlc_in_sandbox;
 	int			messages = client_min_messages;
 	int			lock_timeout = LockTimeout;
 	AsideWork	aside = {work, arg};
@@ -45,7 +45,7 @@ mlc_aside_try(void (*work) (void *), void *arg)
 	Assert(IsTransactionState());
 	if (IsInParallelMode())
 		return ERRCODE_INVALID_TRANSACTION_STATE;
-	mlc_aside = true;
+	mlc_in_sandbox = true;
 	client_min_messages = ERROR;
 	LockTimeout = 1;			/* ms; the parser has no NOWAIT */
 	PG_TRY();
@@ -56,7 +56,7 @@ mlc_aside_try(void (*work) (void *), void *arg)
 	}
 	PG_FINALLY();
 	{
-		mlc_aside = outer;
+		mlc_in_sandbox = outer;
 		client_min_messages = messages;
 		LockTimeout = lock_timeout;
 	}

@@ -11,13 +11,13 @@
 #include "postgres.h"
 
 /* Such work is under way.  What it analyzes or calls is no part of a load. */
-extern bool mlc_aside;
+extern bool mlc_in_sandbox;
 
 /*
  * Runs work in a subtransaction and in the current memory context, without messages to the
  * client.  Returns 0, or the SQLSTATE of its failure.  Only a cancellation is raised again.
  * Work that needs a lock which another session holds fails.
  */
-extern int	mlc_aside_try(void (*work) (void *), void *arg);
+extern int	mlc_sandbox_try(void (*work) (void *), void *arg);
 
 #endif							/* MLC_ANALYSIS_SANDBOX_H */

@@ -49,7 +49,7 @@
 
 typedef struct Closure
 {
-	const MlcValueSearch *search;
+	const MlcStableSearch *search;
 	int			reads;
 	int			sources;		/* nodes that read the clock or a setting */
 	bool		has_passed;
@@ -77,13 +77,13 @@ typedef struct Computation
 /* ---- closed expressions ---- */
 
 bool
-mlc_values_is_clock(const SQLValueFunction *keyword)
+mlc_stable_is_clock(const SQLValueFunction *keyword)
 {
 	return keyword->type != NAMEOID;
 }
 
 Const *
-mlc_values_constant(Node *like, Datum value, bool isnull)
+mlc_stable_constant(Node *like, Datum value, bool isnull)
 {
 	int16		len;
 	bool		by_value;
@@ -99,7 +99,7 @@ is_large(Oid type, Datum value, bool isnull)
 }
 
 const ParamExternData *
-mlc_values_param(const Param *param, ParamListInfo params, ParamExternData *space)
+mlc_stable_param(const Param *param, ParamListInfo params, ParamExternData *space)
 {
 	const ParamExternData *given;
 
@@ -110,7 +110,7 @@ mlc_values_param(const Param *param, ParamListInfo params, ParamExternData *spac
 }
 
 Expr *
-mlc_values_clock_of(const MlcValues *values, const ParamExternData *value)
+mlc_stable_clock_of(const MlcStableExprs *values, const ParamExternData *value)
 {
 	foreach_ptr(PassedClock, passed, value ? values->passed : NIL)
 	{
@@ -121,11 +121,11 @@ mlc_values_clock_of(const MlcValues *values, const ParamExternData *value)
 }
 
 Expr *
-mlc_values_clock_in(const MlcValues *values, const Node *node, ParamListInfo params)
+mlc_stable_clock_in(const MlcStableExprs *values, const Node *node, ParamListInfo params)
 {
 	ParamExternData space;
 
-	return values->passed != NIL && IsA(node, Param) ? mlc_values_clock_of(values, mlc_values_param((const Param *) node, params, &space)) : NULL;
+	return values->passed != NIL && IsA(node, Param) ? mlc_stable_clock_of(values, mlc_stable_param((const Param *) node, params, &space)) : NULL;
 }
 
 /* NULL if it is not known, or large. */
@@ -133,11 +133,11 @@ static Const *
 value_of(Param *param, ParamListInfo params)
 {
 	ParamExternData space;
-	const ParamExternData *given = mlc_values_param(param, params, &space);
+	const ParamExternData *given = mlc_stable_param(param, params, &space);
 
 	if (given == NULL || is_large(given->ptype, given->value, given->isnull))
 		return NULL;
-	return mlc_values_constant((Node *) param, given->value, given->isnull);
+	return mlc_stable_constant((Node *) param, given->value, given->isnull);
 }
 
 /* The expression of a ClosedSubquery in place of its parameter; any other node as it is. */
@@ -164,7 +164,7 @@ static bool
 call_is_open(Oid function, void *arg)
 {
 	Closure    *closure = arg;
-	MlcCallKind kind = function < FirstNormalObjectId ? mlc_calls_judge(function, NULL) : MLC_CALLS_OBSTACLE;
+	MlcCallKind kind = function < FirstNormalObjectId ? mlc_call_kind(function, NULL) : MLC_CALLS_OBSTACLE;
 
 	if (kind == MLC_CALLS_NOW || kind == MLC_CALLS_SETTING)
 		return add_source(closure, kind == MLC_CALLS_NOW ? READS_CLOCK : READS_SETTING);
@@ -180,7 +180,7 @@ node_is_open(Node *node, Closure *closure)
 		case T_Const:
 			return is_large(exprType(node), ((Const *) node)->constvalue, ((Const *) node)->constisnull);
 		case T_Param:
-			if (mlc_values_clock_in(closure->search->values, node, closure->search->params))
+			if (mlc_stable_clock_in(closure->search->values, node, closure->search->params))
 			{
 				closure->has_passed = true;
 				return add_source(closure, READS_CLOCK);
@@ -188,7 +188,7 @@ node_is_open(Node *node, Closure *closure)
 			closure->reads |= READS_PARAM;
 			return value_of((Param *) node, closure->search->params) == NULL;
 		case T_SQLValueFunction:
-			return add_source(closure, READS_CLOCK) || !mlc_values_is_clock((SQLValueFunction *) node);
+			return add_source(closure, READS_CLOCK) || !mlc_stable_is_clock((SQLValueFunction *) node);
 		case T_FuncExpr:
 			return ((FuncExpr *) node)->funcretset || check_functions_in_node(node, call_is_open, closure);
 		case T_ArrayExpr:
@@ -226,20 +226,20 @@ is_open(Node *node, void *closure)
 static Node *
 substitute(Node *node, void *arg)
 {
-	MlcValueSearch *search = arg;
+	MlcStableSearch *search = arg;
 	Expr	   *clock;
 
 	node = resolve(node, search->subqueries);
 	if (node == NULL || !IsA(node, Param))
 		return expression_tree_mutator(node, substitute, search);
-	clock = mlc_values_clock_in(search->values, node, search->params);
+	clock = mlc_stable_clock_in(search->values, node, search->params);
 	return clock ? (Node *) clock : (Node *) value_of((Param *) node, search->params);
 }
 
 Expr *
-mlc_values_closed(MlcValues *values, Node *clock, ParamListInfo params)
+mlc_stable_closed(MlcStableExprs *values, Node *clock, ParamListInfo params)
 {
-	MlcValueSearch search = {.values = values,.params = params};
+	MlcStableSearch search = {.values = values,.params = params};
 	Closure		closure = {.search = &search};
 
 	return is_open(clock, &closure) || (closure.reads & READS_SETTING) ? NULL : (Expr *) substitute(clock, &search);
@@ -249,7 +249,7 @@ mlc_values_closed(MlcValues *values, Node *clock, ParamListInfo params)
 
 /* False if there is no room. */
 static bool
-keep(const MlcValues *values, List **list, Node *expression, int room)
+keep(const MlcStableExprs *values, List **list, Node *expression, int room)
 {
 	MemoryContext old;
 
@@ -264,7 +264,7 @@ keep(const MlcValues *values, List **list, Node *expression, int room)
 }
 
 static bool
-keep_closed(MlcValueSearch *search, List **list, Node *node, int reads)
+keep_closed(MlcStableSearch *search, List **list, Node *node, int reads)
 {
 	/* Nothing is smaller than now(), and there are few of its kind. */
 	bool		is_leaf = IsA(node, SQLValueFunction) || (IsA(node, FuncExpr) && ((FuncExpr *) node)->args == NIL);
@@ -276,21 +276,21 @@ keep_closed(MlcValueSearch *search, List **list, Node *node, int reads)
 }
 
 void
-mlc_values_add_name(MlcValues *values, const char *name)
+mlc_stable_add_name(MlcStableExprs *values, const char *name)
 {
 	(void) keep(values, &values->names,
 				(Node *) makeConst(TEXTOID, -1, DEFAULT_COLLATION_OID, -1, CStringGetTextDatum(name), false, false), PG_INT32_MAX);
 }
 
 void
-mlc_values_add_now(MlcValues *values)
+mlc_stable_add_now(MlcStableExprs *values)
 {
 	(void) keep(values, &values->clocks,
 				(Node *) makeFuncExpr(F_NOW, TIMESTAMPTZOID, NIL, InvalidOid, InvalidOid, COERCE_EXPLICIT_CALL), PG_INT32_MAX);
 }
 
 void
-mlc_values_add_passed(MlcValues *values)
+mlc_stable_add_passed(MlcStableExprs *values)
 {
 	foreach_ptr(PassedClock, passed, MLC_FAULT_SKIP("passed-unseen") ? NIL : values->passed)
 		(void) keep(values, &values->clocks, (Node *) passed->clock, PG_INT32_MAX);
@@ -300,11 +300,11 @@ static bool
 reads_setting(Node *node)
 {
 	return IsA(node, FuncExpr) && ((FuncExpr *) node)->funcid < FirstNormalObjectId &&
-		mlc_calls_judge(((FuncExpr *) node)->funcid, NULL) == MLC_CALLS_SETTING;
+		mlc_call_kind(((FuncExpr *) node)->funcid, NULL) == MLC_CALLS_SETTING;
 }
 
 static void
-keep_name(MlcValueSearch *search, Node *name)
+keep_name(MlcStableSearch *search, Node *name)
 {
 	Closure		closure = {.search = search};
 
@@ -314,7 +314,7 @@ keep_name(MlcValueSearch *search, Node *name)
 
 /* False if the search has to go on in its operands. */
 static bool
-take(MlcValueSearch *search, Node *node)
+take(MlcStableSearch *search, Node *node)
 {
 	Closure		closure = {.search = search};
 
@@ -344,9 +344,9 @@ take(MlcValueSearch *search, Node *node)
 }
 
 void
-mlc_values_see_through(MlcValueSearch *search, const SubPlan * subquery, const Plan *plan)
+mlc_stable_see_through(MlcStableSearch *search, const SubPlan * subquery, const Plan *plan)
 {
-	MlcValueSearch alone = {.values = search->values,.params = search->params};
+	MlcStableSearch alone = {.values = search->values,.params = search->params};
 	Closure		closure = {.search = &alone};
 	ClosedSubquery *closed;
 
@@ -362,10 +362,10 @@ mlc_values_see_through(MlcValueSearch *search, const SubPlan * subquery, const P
 }
 
 bool
-mlc_values_find(Node *node, void *arg)
+mlc_stable_find(Node *node, void *arg)
 {
-	List	   *subqueries = ((MlcValueSearch *) arg)->subqueries;
-	const MlcValues *values = ((MlcValueSearch *) arg)->values;
+	List	   *subqueries = ((MlcStableSearch *) arg)->subqueries;
+	const MlcStableExprs *values = ((MlcStableSearch *) arg)->values;
 
 	if (values->gives_up != NULL && values->gives_up())
 		return true;
@@ -381,12 +381,12 @@ mlc_values_find(Node *node, void *arg)
 
 	/* Its value is not known, or there was no room. */
 	if (IsA(node, Param) && ((Param *) node)->paramkind == PARAM_EXTERN && (exprType(node) == TIMESTAMPTZOID || exprType(node) == TIMESTAMPOID))
-		mlc_values_add_passed(((MlcValueSearch *) arg)->values);
+		mlc_stable_add_passed(((MlcStableSearch *) arg)->values);
 	if (IsA(node, Query))
-		return query_tree_walker((Query *) node, mlc_values_find, arg, 0);
+		return query_tree_walker((Query *) node, mlc_stable_find, arg, 0);
 	if (reads_setting(node))
 		keep_name(arg, linitial(((FuncExpr *) node)->args));
-	return expression_tree_walker(node, mlc_values_find, arg);
+	return expression_tree_walker(node, mlc_stable_find, arg);
 }
 
 static bool
@@ -397,17 +397,17 @@ take_apart(Node *node, void *search)
 	if (node == NULL)
 		return false;
 	if (!is_open(node, &closure) && !(closure.reads & READS_SETTING))
-		return mlc_values_find(node, search);
+		return mlc_stable_find(node, search);
 	if (reads_setting(node))
 		keep_name(search, linitial(((FuncExpr *) node)->args));
 	return expression_tree_walker(node, take_apart, search);
 }
 
-MlcValues
-mlc_values_whole(const MlcValues *values)
+MlcStableExprs
+mlc_stable_whole(const MlcStableExprs *values)
 {
-	MlcValues	whole = {CurrentMemoryContext, list_copy(values->clocks), NIL, list_copy(values->names), values->any_name, values->passed, NULL};
-	MlcValueSearch search = {.values = &whole};
+	MlcStableExprs whole = {CurrentMemoryContext, list_copy(values->clocks), NIL, list_copy(values->names), values->any_name, values->passed, NULL};
+	MlcStableSearch search = {.values = &whole};
 
 	(void) take_apart((Node *) values->settings, &search);
 	Assert(whole.settings == NIL);
@@ -427,15 +427,15 @@ compute(void *arg)
 		bool		isnull;
 		Datum		value = ExecEvalExpr(ExecInitExpr(expression, NULL), context, &isnull);
 
-		computation->results = lappend(computation->results, mlc_values_constant((Node *) expression, value, isnull));
+		computation->results = lappend(computation->results, mlc_stable_constant((Node *) expression, value, isnull));
 	}
 	FreeExprContext(context, true);
 }
 
 bool
-mlc_values_pass(MlcValues *values, Node *clock, ParamListInfo params)
+mlc_stable_pass(MlcStableExprs *values, Node *clock, ParamListInfo params)
 {
-	Expr	   *closed = mlc_values_closed(values, clock, params);
+	Expr	   *closed = mlc_stable_closed(values, clock, params);
 	Computation computation = {list_make1(closed), NIL};
 	ParamExternData value = {.ptype = exprType(clock)};
 	PassedClock *added;
@@ -447,12 +447,12 @@ mlc_values_pass(MlcValues *values, Node *clock, ParamListInfo params)
 		if (equal(passed->clock, closed))
 			return true;
 	}
-	if (list_length(values->passed) == MAX_PASSED || mlc_aside_try(compute, &computation) != 0 || linitial_node(Const, computation.results)->constisnull)
+	if (list_length(values->passed) == MAX_PASSED || mlc_sandbox_try(compute, &computation) != 0 || linitial_node(Const, computation.results)->constisnull)
 		return false;
 
 	/* Two expressions that agree now need not agree later. */
 	value.value = linitial_node(Const, computation.results)->constvalue;
-	if (mlc_values_clock_of(values, &value) && !MLC_FAULT_SKIP("passed-apart"))
+	if (mlc_stable_clock_of(values, &value) && !MLC_FAULT_SKIP("passed-apart"))
 		return false;
 	old = MemoryContextSwitchTo(values->context);
 	added = palloc(sizeof(PassedClock));
@@ -464,7 +464,7 @@ mlc_values_pass(MlcValues *values, Node *clock, ParamListInfo params)
 }
 
 List *
-mlc_values_names(MlcValues *values)
+mlc_stable_names(MlcStableExprs *values)
 {
 	Computation computation = {NIL, NIL};
 	List	   *names = NIL;
@@ -476,7 +476,7 @@ mlc_values_names(MlcValues *values)
 		else
 			computation.expressions = lappend(computation.expressions, name);
 	}
-	values->any_name |= computation.expressions != NIL && mlc_aside_try(compute, &computation) != 0;
+	values->any_name |= computation.expressions != NIL && mlc_sandbox_try(compute, &computation) != 0;
 	foreach_ptr(Const, name, computation.results)
 	{
 		if (!name->constisnull)
@@ -486,7 +486,7 @@ mlc_values_names(MlcValues *values)
 }
 
 char *
-mlc_values_text(List *expressions)
+mlc_stable_text(List *expressions)
 {
 	const char *field = ":location ";
 	const char *rest = nodeToString(expressions);
@@ -531,11 +531,11 @@ parse(const char *text)
 }
 
 bool
-mlc_values_compute(const char *text, StringInfo results)
+mlc_stable_compute(const char *text, StringInfo results)
 {
 	Computation computation = {parse(text), NIL};
 
-	if (mlc_aside_try(compute, &computation) != 0)
+	if (mlc_sandbox_try(compute, &computation) != 0)
 		return false;
 	foreach_ptr(Const, result, computation.results)
 	{

@@ -15,7 +15,7 @@
 #include "nodes/plannodes.h"
 #include "nodes/primnodes.h"
 
-typedef struct MlcValues
+typedef struct MlcStableExprs
 {
 	MemoryContext context;		/* of the lists */
 	List	   *clocks;			/* expressions that read only the clock */
@@ -27,12 +27,12 @@ typedef struct MlcValues
 	List	   *passed;			/* clocks that count only where a parameter
 								 * has their value */
 	bool		(*gives_up) (void); /* true ends a search early; may be NULL */
-} MlcValues;
+} MlcStableExprs;
 
 /* One pass over expressions. */
-typedef struct MlcValueSearch
+typedef struct MlcStableSearch
 {
-	MlcValues  *values;
+	MlcStableExprs *values;
 	ParamListInfo params;		/* or NULL */
 
 	/*
@@ -42,51 +42,51 @@ typedef struct MlcValueSearch
 	bool		(*exempts) (Node *clock, void *arg);
 	void	   *arg;
 	bool		used_params;	/* so other parameters need another pass */
-	List	   *subqueries;		/* see mlc_values_see_through() */
-} MlcValueSearch;
+	List	   *subqueries;		/* see mlc_stable_see_through() */
+} MlcStableSearch;
 
 /* Before the pass: if this init plan only computes from settings, it counts where its result is used. */
-extern void mlc_values_see_through(MlcValueSearch *search, const SubPlan * subquery, const Plan *plan);
+extern void mlc_stable_see_through(MlcStableSearch *search, const SubPlan * subquery, const Plan *plan);
 
-/* A walker that takes an MlcValueSearch.  Leaves garbage in the current context. */
-extern bool mlc_values_find(Node *node, void *arg);
+/* A walker that takes an MlcStableSearch.  Leaves garbage in the current context. */
+extern bool mlc_stable_find(Node *node, void *arg);
 
 /* Is it current_date, or another keyword for the time? */
-extern bool mlc_values_is_clock(const SQLValueFunction *keyword);
+extern bool mlc_stable_is_clock(const SQLValueFunction *keyword);
 
 /* The whole value of this setting counts, or the exact time of the transaction. */
-extern void mlc_values_add_name(MlcValues *values, const char *name);
-extern void mlc_values_add_now(MlcValues *values);
+extern void mlc_stable_add_name(MlcStableExprs *values, const char *name);
+extern void mlc_stable_add_now(MlcStableExprs *values);
 
 /* From now on a parameter that has the time of this expression stands for it.  False if that cannot be. */
-extern bool mlc_values_pass(MlcValues *values, Node *clock, ParamListInfo params);
+extern bool mlc_stable_pass(MlcStableExprs *values, Node *clock, ParamListInfo params);
 
 /* The expression for which a value or a node stands, or NULL. */
-extern Expr *mlc_values_clock_of(const MlcValues *values, const ParamExternData *value);
-extern Expr *mlc_values_clock_in(const MlcValues *values, const Node *node, ParamListInfo params);
+extern Expr *mlc_stable_clock_of(const MlcStableExprs *values, const ParamExternData *value);
+extern Expr *mlc_stable_clock_in(const MlcStableExprs *values, const Node *node, ParamListInfo params);
 
 /* Such a parameter may have been used unseen, so their exact times count. */
-extern void mlc_values_add_passed(MlcValues *values);
+extern void mlc_stable_add_passed(MlcStableExprs *values);
 
 /* Returns values in the current context that have whole settings in place of the expressions of them. */
-extern MlcValues mlc_values_whole(const MlcValues *values);
+extern MlcStableExprs mlc_stable_whole(const MlcStableExprs *values);
 
 /* The names of the whole settings as strings.  Sets any_name if one cannot be computed. */
-extern List *mlc_values_names(MlcValues *values);
+extern List *mlc_stable_names(MlcStableExprs *values);
 
 /* A list of closed expressions as a text, which is the same wherever they stood. */
-extern char *mlc_values_text(List *expressions);
+extern char *mlc_stable_text(List *expressions);
 
 /* Appends the bytes of their results in this session.  False if one raises an error. */
-extern bool mlc_values_compute(const char *text, StringInfo results);
+extern bool mlc_stable_compute(const char *text, StringInfo results);
 
 /* A copy of an expression of the clock without its parameters, or NULL if it is not closed. */
-extern Expr *mlc_values_closed(MlcValues *values, Node *clock, ParamListInfo params);
+extern Expr *mlc_stable_closed(MlcStableExprs *values, Node *clock, ParamListInfo params);
 
 /* The value of an external parameter, which may lie in "space", or NULL if it is not known. */
-extern const ParamExternData *mlc_values_param(const Param *param, ParamListInfo params, ParamExternData *space);
+extern const ParamExternData *mlc_stable_param(const Param *param, ParamListInfo params, ParamExternData *space);
 
 /* A value of an expression's type as a Const. */
-extern Const *mlc_values_constant(Node *like, Datum value, bool isnull);
+extern Const *mlc_stable_constant(Node *like, Datum value, bool isnull);
 
 #endif							/* MLC_ANALYSIS_STABLE_EXPRS_H */

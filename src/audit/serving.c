@@ -31,7 +31,7 @@ mlc_serving_findings(Oid dbid, MlcHistory *history)
 
 	if (!list_member_oid(mlc_mode_databases(), dbid))
 		return NIL;
-	if ((xid = mlc_prepared_obstacle(dbid, WINDOW * 1000, &all)) != InvalidTransactionId)
+	if ((xid = mlc_twophase_obstacle(dbid, WINDOW * 1000, &all)) != InvalidTransactionId)
 		mlc_finding_add(&findings, MLC_FINDING_PREPARED, SUBJECT,
 						psprintf("No statement %s gets a hit until the prepared transaction %u is committed or rolled back.",
 								 all ? "of this database" : "that reads what it has written", xid),

@@ -44,7 +44,7 @@ static bool
 has_body(const Node *node)
 {
 	Oid			function = IsA(node, FuncExpr) ? ((const FuncExpr *) node)->funcid : InvalidOid;
-	MlcCallKind kind = function >= FirstNormalObjectId ? mlc_calls_judge(function, NULL) : MLC_CALLS_PURE;
+	MlcCallKind kind = function >= FirstNormalObjectId ? mlc_call_kind(function, NULL) : MLC_CALLS_PURE;
 
 	return kind == MLC_CALLS_SQL || kind == MLC_CALLS_PLPGSQL;
 }
@@ -60,21 +60,21 @@ find_arguments(Node *node, void *arg)
 		 * A call that is over was followed only with a time that was known
 		 * before.
 		 */
-		if ((search->use == MLC_PLAN_STARTS || IsA(argument, Param) || MLC_FAULT_SKIP("passed-late")) && mlc_clocks_is_running(argument, search->params))
+		if ((search->use == MLC_PLAN_STARTS || IsA(argument, Param) || MLC_FAULT_SKIP("passed-late")) && mlc_comparisons_is_clock(argument, search->params))
 			search->clocks = lappend(search->clocks, argument);
 	}
 	return expression_tree_walker(node, find_arguments, search);
 }
 
 List *
-mlc_passed_find(PlannedStmt *stmt, ParamListInfo params, MlcPlanUse use)
+mlc_clock_params_find(PlannedStmt *stmt, ParamListInfo params, MlcPlanUse use)
 {
 	PassedSearch search = {params, use, NIL};
 	Node	   *value = use == MLC_PLAN_HAS_DECLARED ? (Node *) linitial_node(TargetEntry, stmt->planTree->targetlist)->expr : NULL;
 
-	if (value && mlc_clocks_is_running(value, params))
+	if (value && mlc_comparisons_is_clock(value, params))
 		return list_make1(value);
-	mlc_expressions_walk(stmt, find_arguments, &search);
+	mlc_walker_walk(stmt, find_arguments, &search);
 	return search.clocks;
 }
 
@@ -120,14 +120,14 @@ is_divided_by_time(const RangeTblEntry *rte)
 static List *
 unfolded_operands(Node *node, ParamListInfo params)
 {
-	MlcClockBound bound;
+	MlcClockComparison bound;
 	const FuncExpr *call = (const FuncExpr *) node;
 
 	if (IsA(node, OpExpr) &&
-		(op_volatile(((OpExpr *) node)->opno) != PROVOLATILE_IMMUTABLE || (mlc_clocks_is_bound((Expr *) node, params, &bound) && IsA(bound.row, Var))))
+		(op_volatile(((OpExpr *) node)->opno) != PROVOLATILE_IMMUTABLE || (mlc_comparisons_match((Expr *) node, params, &bound) && IsA(bound.row, Var))))
 		return ((OpExpr *) node)->args;
 	if (IsA(node, FuncExpr) && func_volatile(call->funcid) != PROVOLATILE_IMMUTABLE &&
-		!(call->funcretset && mlc_calls_judge(call->funcid, NULL) == MLC_CALLS_SQL))
+		!(call->funcretset && mlc_call_kind(call->funcid, NULL) == MLC_CALLS_SQL))
 		return call->args;
 	return NIL;
 }
@@ -145,7 +145,7 @@ needs_constant(Node *node, void *params)
 	if (node == NULL || operands != NIL)
 		return false;
 	if (IsA(node, Param))
-		return mlc_clocks_is_running(node, params);
+		return mlc_comparisons_is_clock(node, params);
 	if (IsA(node, RangeTblEntry))
 		return ((RangeTblEntry *) node)->rtekind == RTE_RELATION && is_divided_by_time((RangeTblEntry *) node);
 	if (IsA(node, Query))
@@ -157,7 +157,7 @@ needs_constant(Node *node, void *params)
 typedef struct PassedParams
 {
 	ParamListInfo given;
-	MlcValues  *values;
+	MlcStableExprs *values;
 	bool		needs_constant;
 } PassedParams;
 
@@ -168,26 +168,26 @@ fetch_for_planner(ParamListInfo params, int id, bool speculative, ParamExternDat
 	ParamExternData space;
 
 	*value = passed->given->paramFetch ? *passed->given->paramFetch(passed->given, id, speculative, &space) : passed->given->params[id - 1];
-	if (mlc_values_clock_of(passed->values, value) == NULL)
+	if (mlc_stable_clock_of(passed->values, value) == NULL)
 		return value;
 	if (passed->needs_constant)
-		mlc_values_add_passed(passed->values);
+		mlc_stable_add_passed(passed->values);
 	else
 		value->pflags &= ~PARAM_FLAG_CONST;
 	return value;
 }
 
 ParamListInfo
-mlc_passed_for_planner(Query *query, ParamListInfo params)
+mlc_clock_params_for_planner(Query *query, ParamListInfo params)
 {
 	PassedParams *passed;
 	ParamListInfo wrapped;
 
-	if (params == NULL || mlc_observed() == NULL || mlc_observed()->values.passed == NIL || MLC_FAULT_SKIP("passed-planner"))
+	if (params == NULL || mlc_observations() == NULL || mlc_observations()->values.passed == NIL || MLC_FAULT_SKIP("passed-planner"))
 		return params;
 	passed = palloc(sizeof(PassedParams));
 	passed->given = params;
-	passed->values = &mlc_observed()->values;
+	passed->values = &mlc_observations()->values;
 	passed->needs_constant = needs_constant((Node *) query, params) && !MLC_FAULT_SKIP("passed-constant");
 	wrapped = makeParamList(0);
 	wrapped->paramFetch = fetch_for_planner;

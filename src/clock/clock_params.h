@@ -24,9 +24,9 @@ typedef enum MlcPlanUse
 } MlcPlanUse;
 
 /* The nodes of the running clock that the plan hands to parameters, all of whose uses will be seen. */
-extern List *mlc_passed_find(PlannedStmt *stmt, ParamListInfo params, MlcPlanUse use);
+extern List *mlc_clock_params_find(PlannedStmt *stmt, ParamListInfo params, MlcPlanUse use);
 
 /* The parameters with which to plan a query.  They may be NULL, and there need be no load. */
-extern ParamListInfo mlc_passed_for_planner(Query *query, ParamListInfo params);
+extern ParamListInfo mlc_clock_params_for_planner(Query *query, ParamListInfo params);
 
 #endif							/* MLC_CLOCK_CLOCK_PARAMS_H */

@@ -46,7 +46,7 @@ gives_last(const CoalesceExpr * choice, ParamListInfo params)
 	for (int i = 0; i < list_length(choice->args) - 1; i++)
 	{
 		Node	   *operand = list_nth(choice->args, i);
-		const ParamExternData *value = IsA(operand, Param) ? mlc_values_param((Param *) operand, params, &space) : NULL;
+		const ParamExternData *value = IsA(operand, Param) ? mlc_stable_param((Param *) operand, params, &space) : NULL;
 
 		if (value == NULL || !value->isnull)
 			return false;
@@ -55,33 +55,33 @@ gives_last(const CoalesceExpr * choice, ParamListInfo params)
 }
 
 bool
-mlc_clocks_is_running(const Node *node, ParamListInfo params)
+mlc_comparisons_is_clock(const Node *node, ParamListInfo params)
 {
 	List	   *args = IsA(node, FuncExpr) ? ((const FuncExpr *) node)->args : NIL;
 
 	if (exprType(node) != TIMESTAMPTZOID && exprType(node) != TIMESTAMPOID)
 		return false;
 	if (IsA(node, OpExpr) && ((const OpExpr *) node)->opno < FirstNormalObjectId)
-		return mlc_clocks_is_running(linitial(((const OpExpr *) node)->args), params);
+		return mlc_comparisons_is_clock(linitial(((const OpExpr *) node)->args), params);
 	if (IsA(node, CoalesceExpr))
-		return mlc_clocks_is_running(llast(((const CoalesceExpr *) node)->args), params) && gives_last((const CoalesceExpr *) node, params);
+		return mlc_comparisons_is_clock(llast(((const CoalesceExpr *) node)->args), params) && gives_last((const CoalesceExpr *) node, params);
 	if (!IsA(node, FuncExpr))
-		return IsA(node, SQLValueFunction) || (mlc_observed() && mlc_values_clock_in(&mlc_observed()->values, node, params));
+		return IsA(node, SQLValueFunction) || (mlc_observations() && mlc_stable_clock_in(&mlc_observations()->values, node, params));
 	if (args == NIL)
-		return mlc_calls_judge(((const FuncExpr *) node)->funcid, NULL) == MLC_CALLS_NOW;
+		return mlc_call_kind(((const FuncExpr *) node)->funcid, NULL) == MLC_CALLS_NOW;
 
 	/* A cast, or AT TIME ZONE. */
-	return ((const FuncExpr *) node)->funcid < FirstNormalObjectId && exprType(llast(args)) != exprType(node) && mlc_clocks_is_running(llast(args), params);
+	return ((const FuncExpr *) node)->funcid < FirstNormalObjectId && exprType(llast(args)) != exprType(node) && mlc_comparisons_is_clock(llast(args), params);
 }
 
 Oid
-mlc_clocks_family(void)
+mlc_comparisons_family(void)
 {
 	return lookup_type_cache(TIMESTAMPTZOID, TYPECACHE_BTREE_OPFAMILY)->btree_opf;
 }
 
 bool
-mlc_clocks_is_bound(Expr *expr, ParamListInfo params, MlcClockBound *bound)
+mlc_comparisons_match(Expr *expr, ParamListInfo params, MlcClockComparison *bound)
 {
 	OpExpr	   *comparison = (OpExpr *) expr;
 	int			side;
@@ -89,12 +89,12 @@ mlc_clocks_is_bound(Expr *expr, ParamListInfo params, MlcClockBound *bound)
 
 	if (!is_opclause(expr) || list_length(comparison->args) != 2)
 		return false;
-	side = mlc_clocks_is_running(linitial(comparison->args), params) ? 0 : 1;
+	side = mlc_comparisons_is_clock(linitial(comparison->args), params) ? 0 : 1;
 	bound->clock = list_nth(comparison->args, side);
 	bound->row = list_nth(comparison->args, 1 - side);
-	if (!mlc_clocks_is_running((Node *) bound->clock, params) || comparison->opno >= FirstNormalObjectId)
+	if (!mlc_comparisons_is_clock((Node *) bound->clock, params) || comparison->opno >= FirstNormalObjectId)
 		return false;
-	strategy = get_op_opfamily_strategy(comparison->opno, mlc_clocks_family());
+	strategy = get_op_opfamily_strategy(comparison->opno, mlc_comparisons_family());
 	bound->admits = (strategy < BTEqualStrategyNumber) == (side == 1);
 	bound->type = exprType((Node *) bound->row) == TIMESTAMPTZOID ? TIMESTAMPTZOID : exprType((Node *) bound->clock);
 	return strategy != InvalidStrategy && strategy != BTEqualStrategyNumber;
@@ -103,13 +103,13 @@ mlc_clocks_is_bound(Expr *expr, ParamListInfo params, MlcClockBound *bound)
 static bool
 has_bound(Node *node, void *params)
 {
-	MlcClockBound bound;
+	MlcClockComparison bound;
 
-	return node != NULL && (mlc_clocks_is_bound((Expr *) node, params, &bound) || expression_tree_walker(node, has_bound, params));
+	return node != NULL && (mlc_comparisons_match((Expr *) node, params, &bound) || expression_tree_walker(node, has_bound, params));
 }
 
 bool
-mlc_clocks_has_bound(Expr *expr, ParamListInfo params)
+mlc_comparisons_contained(Expr *expr, ParamListInfo params)
 {
 	return has_bound((Node *) expr, params);
 }
@@ -121,20 +121,20 @@ is_scan(const Plan *plan)
 }
 
 static void
-add_bound(ClockSearch *search, MlcClockBound bound)
+add_bound(ClockSearch *search, MlcClockComparison bound)
 {
-	bound.leader_only |= !mlc_clocks_is_running((Node *) bound.clock, NULL) && !MLC_FAULT_SKIP("passed-workers");
+	bound.leader_only |= !mlc_comparisons_is_clock((Node *) bound.clock, NULL) && !MLC_FAULT_SKIP("passed-workers");
 	search->bounds = lappend(search->bounds, memcpy(palloc(sizeof(bound)), &bound, sizeof(bound)));
 }
 
 static void
 find_in_condition(ClockSearch *search, Expr *part, const Expr *qual, bool in_index)
 {
-	MlcClockBound bound = {.scan = search->plan,.qual = qual,.in_index = in_index};
+	MlcClockComparison bound = {.scan = search->plan,.qual = qual,.in_index = in_index};
 
 	foreach_ptr(Expr, arm, is_andclause(part) || is_orclause(part) ? ((BoolExpr *) part)->args : NIL)
 		find_in_condition(search, arm, qual, in_index);
-	if (!mlc_clocks_is_bound(part, search->params, &bound))
+	if (!mlc_comparisons_match(part, search->params, &bound))
 		return;
 	add_bound(search, bound);
 	search->clocks = lappend(search->clocks, bound.clock);
@@ -158,7 +158,7 @@ sources_of(const Plan *plan, int side)
 
 /* False if not all values of the column come from scans. */
 static bool
-follow_column(ClockSearch *search, MlcClockBound bound)
+follow_column(ClockSearch *search, MlcClockComparison bound)
 {
 	const Var  *column = (const Var *) bound.row;
 	List	   *sources;
@@ -187,12 +187,12 @@ static bool
 find_elsewhere(Node *node, void *arg)
 {
 	ClockSearch *search = arg;
-	MlcClockBound bound = {.scan = search->plan};
+	MlcClockComparison bound = {.scan = search->plan};
 	int			before = list_length(search->bounds);
 
 	if (node == NULL || list_member_ptr(search->conditions, node))
 		return false;
-	if (!mlc_clocks_is_bound((Expr *) node, search->params, &bound))
+	if (!mlc_comparisons_match((Expr *) node, search->params, &bound))
 		return expression_tree_walker(node, find_elsewhere, search);
 	if (follow_column(search, bound))
 		search->clocks = lappend(search->clocks, bound.clock);
@@ -202,11 +202,11 @@ find_elsewhere(Node *node, void *arg)
 }
 
 List *
-mlc_clocks_find(PlannedStmt *stmt, ParamListInfo params, List **clocks)
+mlc_comparisons_find(PlannedStmt *stmt, ParamListInfo params, List **clocks)
 {
 	ClockSearch search = {.params = params};
 
-	foreach_ptr(Plan, plan, mlc_expressions_plans(stmt))
+	foreach_ptr(Plan, plan, mlc_walker_plans(stmt))
 	{
 		search.plan = plan;
 		search.conditions = NIL;
@@ -214,7 +214,7 @@ mlc_clocks_find(PlannedStmt *stmt, ParamListInfo params, List **clocks)
 			find_in_condition(&search, qual, qual, true);
 		foreach_ptr(Expr, qual, is_scan(plan) ? plan->qual : NIL)
 			find_in_condition(&search, qual, qual, false);
-		mlc_expressions_walk_node(plan, find_elsewhere, &search);
+		mlc_walker_walk_node(plan, find_elsewhere, &search);
 	}
 	if (clocks)
 		*clocks = search.clocks;

@@ -60,7 +60,7 @@ typedef struct ClockSpan
 
 typedef struct ScanSpan
 {
-	MlcClockBound bound;
+	MlcClockComparison bound;
 	ClockSpan	span;
 	ExprState  *row;
 	Oid			row_type;
@@ -80,7 +80,7 @@ typedef struct SpanQual
 
 typedef struct SpanWalk
 {
-	MlcFixed   *fixed;
+	MlcConstifier *fixed;
 	List	   *bounds;			/* that have no span yet */
 	ScanState  *bitmap;			/* the scan above a BitmapIndexScan */
 } SpanWalk;
@@ -192,13 +192,13 @@ static bool
 may_have_clock(Node *node, void *params)
 {
 	return node != NULL &&
-		(IsA(node, SQLValueFunction) || (IsA(node, Param) && mlc_clocks_is_running(node, params)) || expression_tree_walker(node, may_have_clock, params));
+		(IsA(node, SQLValueFunction) || (IsA(node, Param) && mlc_comparisons_is_clock(node, params)) || expression_tree_walker(node, may_have_clock, params));
 }
 
 static bool
-is_harmless(const MlcFixed *fixed, Expr *expr)
+is_harmless(const MlcConstifier *fixed, Expr *expr)
 {
-	return mlc_harmless_expression(fixed->estate, expr) && !may_have_clock((Node *) expr, fixed->estate->es_param_list_info);
+	return mlc_safe_eval_expression(fixed->estate, expr) && !may_have_clock((Node *) expr, fixed->estate->es_param_list_info);
 }
 
 /* Are some of these columns of a table in the partition key of an ancestor? */
@@ -251,27 +251,27 @@ may_prune(ScanState * scan, Expr *row)
 }
 
 static Const *
-read_clock(MlcFixed *fixed, ScanState * scan, Expr *clock)
+read_clock(MlcConstifier *fixed, ScanState * scan, Expr *clock)
 {
 	/* A worker has no subtransactions, and its leader has computed the same. */
 	if (IsParallelWorker())
 		return castNode(Const, evaluate_expr(clock, exprType((Node *) clock), -1, InvalidOid));
-	return mlc_fixed_constant(fixed, scan, clock);
+	return mlc_constify_constant(fixed, scan, clock);
 }
 
 /* Would computing the row's time for every row raise no new error? */
 static bool
-can_compute(MlcFixed *fixed, PlanState *node, const MlcClockBound *bound)
+can_compute(MlcConstifier *fixed, PlanState *node, const MlcClockComparison *bound)
 {
 	if (bound->in_index && IsA(node, IndexOnlyScanState) && mlc_execstate_index(node)->rd_rel->relam != BTREE_AM_OID)
 		return false;
 	return is_harmless(fixed, bound->row) ||
-		(!bound->in_index && is_opclause(bound->qual) && bound->qual == linitial(node->plan->qual) && mlc_fixed_is_pure(fixed, bound->row));
+		(!bound->in_index && is_opclause(bound->qual) && bound->qual == linitial(node->plan->qual) && mlc_constify_is_pure(fixed, bound->row));
 }
 
 /* Takes the place of the qual once. */
 static SpanQual *
-follow_scan(const MlcFixed *fixed, ScanState * scan)
+follow_scan(const MlcConstifier *fixed, ScanState * scan)
 {
 	List	   *others = NIL;
 	SpanQual   *forged;
@@ -301,14 +301,14 @@ follow_scan(const MlcFixed *fixed, ScanState * scan)
 
 /* False if it cannot be followed.  The node is the scan, or an index below it. */
 static bool
-add_span(MlcFixed *fixed, ScanState * scan, PlanState *node, const MlcClockBound *bound)
+add_span(MlcConstifier *fixed, ScanState * scan, PlanState *node, const MlcClockComparison *bound)
 {
 	ScanSpan	added = {.bound = *bound,.row_type = exprType((Node *) bound->row),.index = bound->in_index && bound->admits ? node : NULL};
-	MlcValues	of_worker = {0};
+	MlcStableExprs of_worker = {0};
 	SpanQual   *qual;
 	Const	   *now;
 
-	added.span.clock = mlc_values_closed(mlc_observed() ? &mlc_observed()->values : &of_worker,
+	added.span.clock = mlc_stable_closed(mlc_observations() ? &mlc_observations()->values : &of_worker,
 										 (Node *) converted(bound->clock, bound->type), fixed->estate->es_param_list_info);
 	if (added.span.clock == NULL || (bound->qual && may_prune(scan, bound->row)) || !can_compute(fixed, node, bound))
 		return false;
@@ -336,7 +336,7 @@ add_spans(PlanState *node, void *arg)
 		return true;
 	foreach(lc, walk->bounds)
 	{
-		const MlcClockBound *bound = lfirst(lc);
+		const MlcClockComparison *bound = lfirst(lc);
 
 		if (bound->scan == node->plan && add_span(walk->fixed, IsA(node, BitmapIndexScanState) ? outer : (ScanState *) node, node, bound))
 			walk->bounds = foreach_delete_current(walk->bounds, lc);
@@ -352,7 +352,7 @@ add_spans(PlanState *node, void *arg)
 static bool
 follow_bounds(PlanState *root, List *bounds)
 {
-	SpanWalk	walk = {mlc_fixed_create(root), bounds, NULL};
+	SpanWalk	walk = {mlc_constify_create(root), bounds, NULL};
 
 	(void) add_spans(root, &walk);
 	foreach_ptr(PlanState, subplan, root->state->es_subplanstates)
@@ -367,14 +367,14 @@ static void
 keep_exact_time(MlcRecording *recording)
 {
 	if (!MLC_FAULT_SKIP("span-exact"))
-		mlc_values_add_now(&recording->observed->values);
+		mlc_stable_add_now(&recording->observed->values);
 }
 
 bool
 mlc_span_start(MlcRecording *recording, PlanState *root)
 {
 	EState	   *estate = root->state;
-	List	   *bounds = recording->has_spans && mlc_observed() ? mlc_clocks_find(estate->es_plannedstmt, estate->es_param_list_info, NULL) : NIL;
+	List	   *bounds = recording->has_spans && mlc_observations() ? mlc_comparisons_find(estate->es_plannedstmt, estate->es_param_list_info, NULL) : NIL;
 
 	if (bounds == NIL)
 		return false;
@@ -429,7 +429,7 @@ mlc_span_start_worker(PlanState *root)
 		return;
 	leader = cell;
 	old = MemoryContextSwitchTo(root->state->es_query_cxt);
-	if (!follow_bounds(root, mlc_clocks_find(root->state->es_plannedstmt, root->state->es_param_list_info, NULL)))
+	if (!follow_bounds(root, mlc_comparisons_find(root->state->es_plannedstmt, root->state->es_param_list_info, NULL)))
 		mlc_atomic_raise(leader, ~UINT64CONST(1));
 	MemoryContextSwitchTo(old);
 }
@@ -455,7 +455,7 @@ make_key(ScanKey key, Relation index, int place, StrategyNumber strategy, const 
 
 /* One key for each column up to that of the bound.  Returns their number, or 0 unless all before it are equalities. */
 static int
-make_keys(ScanKey keys, MlcFixed *fixed, ScanState * node, const ScanSpan *scan)
+make_keys(ScanKey keys, MlcConstifier *fixed, ScanState * node, const ScanSpan *scan)
 {
 	Relation	index = mlc_execstate_index(scan->index);
 	AttrNumber	attno = mlc_columns_resolve(node, scan->bound.row);
@@ -472,14 +472,14 @@ make_keys(ScanKey keys, MlcFixed *fixed, ScanState * node, const ScanSpan *scan)
 			get_op_opfamily_strategy(qual->opno, index->rd_opfamily[count]) != BTEqualStrategyNumber)
 			continue;
 		op_input_types(qual->opno, &left, &right);
-		if (!make_key(&keys[count], index, count, BTEqualStrategyNumber, mlc_fixed_constant(fixed, node, lsecond(qual->args)), right))
+		if (!make_key(&keys[count], index, count, BTEqualStrategyNumber, mlc_constify_constant(fixed, node, lsecond(qual->args)), right))
 			return 0;
 		if (++count == IndexRelationGetNumberOfKeyAttributes(index))
 			return 0;
 	}
-	return index->rd_index->indkey.values[count] == attno && index->rd_opfamily[count] == mlc_clocks_family() &&
+	return index->rd_index->indkey.values[count] == attno && index->rd_opfamily[count] == mlc_comparisons_family() &&
 		make_key(&keys[count], index, count, BTGreaterEqualStrategyNumber,
-				 mlc_fixed_constant(fixed, node, scan->span.clock), scan->bound.type) ? count + 1 : 0;
+				 mlc_constify_constant(fixed, node, scan->span.clock), scan->bound.type) ? count + 1 : 0;
 }
 
 /* False if it cannot tell. */
@@ -488,7 +488,7 @@ ask_index(PlanState *root, ScanState * node, ScanSpan *scan)
 {
 	Relation	index = mlc_execstate_index(scan->index);
 	ScanKeyData keys[INDEX_MAX_KEYS];
-	int			count = index->rd_rel->relam == BTREE_AM_OID ? make_keys(keys, mlc_fixed_create(root), node, scan) : 0;
+	int			count = index->rd_rel->relam == BTREE_AM_OID ? make_keys(keys, mlc_constify_create(root), node, scan) : 0;
 	SysScanDesc search;
 	HeapTuple	row;
 	bool		isnull;
@@ -548,12 +548,12 @@ Expr *
 mlc_span_widen(const ScanState * scan, Expr *qual)
 {
 	ParamListInfo params = scan->ps.state->es_param_list_info;
-	MlcClockBound bound;
+	MlcClockComparison bound;
 
 	if (spans_of(scan) == NIL || MLC_FAULT_SKIP("span-widen"))
 		return qual;
-	if (!mlc_clocks_is_bound(qual, params, &bound))
-		return mlc_clocks_has_bound(qual, params) ? NULL : qual;
+	if (!mlc_comparisons_match(qual, params, &bound))
+		return mlc_comparisons_contained(qual, params) ? NULL : qual;
 	foreach_ptr(ScanSpan, span, spans_of(scan))
 	{
 		if (bound.admits && span->bound.type == bound.type && equal(span->bound.clock, bound.clock))
@@ -565,7 +565,7 @@ mlc_span_widen(const ScanState * scan, Expr *qual)
 void
 mlc_span_finish(MlcRecording *recording)
 {
-	MlcValues  *values = &recording->observed->values;
+	MlcStableExprs *values = &recording->observed->values;
 	MemoryContext old = MemoryContextSwitchTo(values->context);
 
 	if (recording->has_spans && recording->observed->aborted)

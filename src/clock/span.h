@@ -17,7 +17,7 @@
 extern void mlc_span_init(void);
 
 /*
- * Once the recording "has_spans", this answers for all that mlc_clocks_find() finds in a plan that has
+ * Once the recording "has_spans", this answers for all that mlc_comparisons_find() finds in a plan that has
  * started.  Returns whether it has spans.  It may replace the functions of scans.
  *  Allocates in the current context, which is the executor's.
  */

@@ -36,7 +36,7 @@ name_row(ExprState *condition, ExprContext *context, bool *isnull)
 	TriggerDesc *triggers = target->ri_TrigDesc;
 	bool		wants_more;
 
-	MLC_SPEND(wants_more = mlc_writes_row(target->ri_RelationDesc, context->ecxt_innertuple, context->ecxt_outertuple, false));
+	MLC_WRITER_TIME(wants_more = mlc_writes_row(target->ri_RelationDesc, context->ecxt_innertuple, context->ecxt_outertuple, false));
 
 	/* The executor fetches each old row again for a trigger. */
 	if (!wants_more && triggers->numtriggers == 1)
@@ -60,7 +60,7 @@ needs_trigger(Relation relation)
 {
 	const MlcWatched *table = mlc_watched(relation);
 
-	return !table->watched && mlc_collect_wants(table->relation);
+	return !table->watched && mlc_row_tags_wants(table->relation);
 }
 
 static void

@@ -167,7 +167,7 @@ mlc_tags_expect_row(Relation relation)
 	if (table->queued++ < MLC_WATCHED_ROWS)
 		return true;
 	table->watched = true;
-	mlc_collect_unseen(table, MLC_COLUMNS_ALL);
+	mlc_row_tags_unseen(table, MLC_COLUMNS_ALL);
 	mlc_tags_flag(0);
 	return false;
 }

@@ -193,7 +193,7 @@ mlc_watch_ddl_prepared(void)
 {
 	MlcRelayShared *relay = mlc_segment_my_relay();
 
-	mlc_prepared_sweep();
+	mlc_twophase_sweep();
 	mlc_roles_commit_prepared();
 	if (!(relay && relay->wanted) && needs_new_relay())
 		mlc_segment_want_relay();

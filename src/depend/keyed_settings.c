@@ -66,10 +66,10 @@ is_of_plpgsql(const struct config_generic *setting)
 }
 
 /* A defined setting stays where it is, and new ones come only with a library. */
-const MlcDefined *
-mlc_defined_settings(void)
+const MlcKeyedSettings *
+mlc_keyed_settings(void)
 {
-	static MlcDefined settings;
+	static MlcKeyedSettings settings;
 	static Size known_libraries = 0;
 	Size		libraries = EstimateLibraryStateSpace();
 	struct config_generic **all;
@@ -80,7 +80,7 @@ mlc_defined_settings(void)
 		return &settings;
 	all = MLC_ALL_SETTINGS(&count);
 	old = MemoryContextSwitchTo(TopMemoryContext);
-	settings = (MlcDefined)
+	settings = (MlcKeyedSettings)
 	{
 		.serial = settings.serial + 1,.all = palloc(count * sizeof(struct config_generic *))
 	};
@@ -100,7 +100,7 @@ mlc_defined_settings(void)
 }
 
 bool
-mlc_defined_is_unscoped(const char *name)
+mlc_keyed_is_unscoped(const char *name)
 {
 	return mlc_glob_match_any(UNSCOPED " client_encoding transaction_* role session_authorization", name);
 }
@@ -108,7 +108,7 @@ mlc_defined_is_unscoped(const char *name)
 static bool
 plpgsql_has_defaults(void)
 {
-	List	   *settings = mlc_defined_settings()->of_plpgsql;
+	List	   *settings = mlc_keyed_settings()->of_plpgsql;
 
 	foreach_ptr(struct config_generic, setting, settings)
 	{
@@ -119,7 +119,7 @@ plpgsql_has_defaults(void)
 }
 
 void
-mlc_defined_put_plpgsql(StringInfo out)
+mlc_keyed_put_plpgsql(StringInfo out)
 {
 	/* Each has its default, since it may not be defined yet. */
 	static const char *const settings[][2] = {

@@ -42,7 +42,7 @@
 typedef struct KnownKey
 {
 	uint64		path;			/* hash of search_path */
-	Oid			class;			/* a catalog, or an MlcReachKind */
+	Oid			class;			/* a catalog, or an MlcObjectKind */
 	Oid			object;
 	Oid			role;
 	uint32		by_words;		/* wide, so that there is no padding */
@@ -52,7 +52,7 @@ typedef struct Known
 {
 	KnownKey	key;
 	bool		has_namesake;	/* of a relation or a schema */
-	MlcReach	reach;
+	MlcClosure	reach;
 	uint64		reached_by;		/* serial of the last recording that got it */
 } Known;
 
@@ -95,8 +95,8 @@ add_caller(KnownKey *key)
 	key->path = hash_bytes_extended((const unsigned char *) namespace_search_path, (int) strlen(namespace_search_path), 0);
 }
 
-const MlcReach *
-mlc_known_reach(MlcReachKind kind, Oid object, bool by_words, uint64 serial, bool *again)
+const MlcClosure *
+mlc_object_cache_closure(MlcObjectKind kind, Oid object, bool by_words, uint64 serial, bool *again)
 {
 	KnownKey	key = {.class = kind,.by_words = by_words,.object = object};
 	Known	   *entry;
@@ -106,8 +106,8 @@ mlc_known_reach(MlcReachKind kind, Oid object, bool by_words, uint64 serial, boo
 	{
 		MemoryContext scratch = AllocSetContextCreate(CurrentMemoryContext, "mlcache reach", ALLOCSET_DEFAULT_SIZES);
 		MemoryContext old = MemoryContextSwitchTo(scratch);
-		MlcReach	reach = mlc_reach(kind, object, by_words);
-		Size		size = reach.count * sizeof(MlcReachName);
+		MlcClosure	reach = mlc_closure(kind, object, by_words);
+		Size		size = reach.count * sizeof(MlcClosureTag);
 
 		reach.names = memcpy(MemoryContextAlloc(context, size), reach.names, size);
 		MemoryContextSwitchTo(old);
@@ -216,7 +216,7 @@ schema_has_namesake(Oid schema)
 }
 
 bool
-mlc_known_has_namesake(Oid class, Oid object)
+mlc_object_cache_has_namesake(Oid class, Oid object)
 {
 	KnownKey	key = {.class = class,.object = object};
 	Known	   *entry = find(&key);

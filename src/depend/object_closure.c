@@ -57,19 +57,19 @@
 
 typedef struct ReachVisitor
 {
-	MlcReachVisit visit;
+	MlcObjectVisitor visit;
 	void	   *arg;
 } ReachVisitor;
 
 static void
-visit_one(const ReachVisitor *visitor, MlcReachKind kind, Oid object)
+visit_one(const ReachVisitor *visitor, MlcObjectKind kind, Oid object)
 {
 	if (object >= FirstNormalObjectId)
 		visitor->visit(kind, object, visitor->arg);
 }
 
 static void
-visit_all(const ReachVisitor *visitor, MlcReachKind kind, List *objects)
+visit_all(const ReachVisitor *visitor, MlcObjectKind kind, List *objects)
 {
 	ListCell   *lc;
 
@@ -80,7 +80,7 @@ visit_all(const ReachVisitor *visitor, MlcReachKind kind, List *objects)
 static bool
 visit_function(Oid function, void *visitor)
 {
-	visit_one(visitor, MLC_REACH_FUNCTION, function);
+	visit_one(visitor, MLC_OBJECT_FUNCTION, function);
 	return false;
 }
 
@@ -93,40 +93,40 @@ visit_node(Node *node, void *visitor)
 
 	/* This looks a name up when it runs. */
 	if (IsA(node, CoerceViaIO) && (exprType(node) == REGCONFIGOID || exprType(node) == REGDICTIONARYOID))
-		((ReachVisitor *) visitor)->visit(MLC_REACH_PATH, InvalidOid, ((ReachVisitor *) visitor)->arg);
+		((ReachVisitor *) visitor)->visit(MLC_OBJECT_PATH, InvalidOid, ((ReachVisitor *) visitor)->arg);
 	switch (nodeTag(node))
 	{
 		case T_Query:
 			return query_tree_walker((Query *) node, visit_node, visitor, QTW_EXAMINE_RTES_BEFORE | QTW_EXAMINE_SORTGROUP);
 		case T_RangeTblEntry:
-			visit_one(visitor, MLC_REACH_RELATION, ((RangeTblEntry *) node)->relid);
+			visit_one(visitor, MLC_OBJECT_RELATION, ((RangeTblEntry *) node)->relid);
 			return false;
 		case T_RangeTblFunction:
-			visit_all(visitor, MLC_REACH_TYPE, ((RangeTblFunction *) node)->funccoltypes);
+			visit_all(visitor, MLC_OBJECT_TYPE, ((RangeTblFunction *) node)->funccoltypes);
 			break;
 		case T_TableFunc:
-			visit_all(visitor, MLC_REACH_TYPE, ((TableFunc *) node)->coltypes);
+			visit_all(visitor, MLC_OBJECT_TYPE, ((TableFunc *) node)->coltypes);
 			break;
 		case T_DistinctExpr:
 		case T_NullIfExpr:
 		case T_OpExpr:
-			visit_one(visitor, MLC_REACH_OPERATOR, ((OpExpr *) node)->opno);
+			visit_one(visitor, MLC_OBJECT_OPERATOR, ((OpExpr *) node)->opno);
 			break;
 		case T_ScalarArrayOpExpr:
-			visit_one(visitor, MLC_REACH_OPERATOR, ((ScalarArrayOpExpr *) node)->opno);
+			visit_one(visitor, MLC_OBJECT_OPERATOR, ((ScalarArrayOpExpr *) node)->opno);
 			break;
 		case T_RowCompareExpr:
-			visit_all(visitor, MLC_REACH_OPERATOR, ((RowCompareExpr *) node)->opnos);
+			visit_all(visitor, MLC_OBJECT_OPERATOR, ((RowCompareExpr *) node)->opnos);
 			break;
 		case T_SortGroupClause:
-			visit_one(visitor, MLC_REACH_OPERATOR, ((SortGroupClause *) node)->eqop);
-			visit_one(visitor, MLC_REACH_OPERATOR, ((SortGroupClause *) node)->sortop);
+			visit_one(visitor, MLC_OBJECT_OPERATOR, ((SortGroupClause *) node)->eqop);
+			visit_one(visitor, MLC_OBJECT_OPERATOR, ((SortGroupClause *) node)->sortop);
 			break;
 		case T_Aggref:
 		case T_FuncExpr:
 		case T_WindowFunc:
 			(void) check_functions_in_node(node, visit_function, visitor);
-			visit_one(visitor, MLC_REACH_TYPE, exprType(node));
+			visit_one(visitor, MLC_OBJECT_TYPE, exprType(node));
 			break;
 		case T_ArrayCoerceExpr:
 		case T_ArrayExpr:
@@ -138,17 +138,17 @@ visit_node(Node *node, void *visitor)
 		case T_RelabelType:
 		case T_RowExpr:
 		case T_Var:
-			visit_one(visitor, MLC_REACH_TYPE, exprType(node));
+			visit_one(visitor, MLC_OBJECT_TYPE, exprType(node));
 			break;
 		default:
 			if (MLC_IS_JSON_QUERY(node))
-				visit_one(visitor, MLC_REACH_TYPE, exprType(node));
+				visit_one(visitor, MLC_OBJECT_TYPE, exprType(node));
 	}
 	return expression_tree_walker(node, visit_node, visitor);
 }
 
 void
-mlc_reach_objects(Node *tree, MlcReachVisit visit, void *arg)
+mlc_closure_objects(Node *tree, MlcObjectVisitor visit, void *arg)
 {
 	ReachVisitor visitor = {visit, arg};
 
@@ -159,7 +159,7 @@ mlc_reach_objects(Node *tree, MlcReachVisit visit, void *arg)
 
 typedef struct ReachWalk
 {
-	MlcReach	found;
+	MlcClosure	found;
 	bool		by_words;
 	HTAB	   *entered;
 	bool		knows_implicit;
@@ -176,13 +176,13 @@ typedef struct ReachScope
 	bool		immutable;		/* a plan may hold what this code returned */
 } ReachScope;
 
-static void follow(MlcReachKind kind, Oid object, void *arg);
+static void follow(MlcObjectKind kind, Oid object, void *arg);
 
 static void
 add_name(const ReachScope *scope, uint64 name, bool anywhere)
 {
-	MlcReach   *found = &scope->walk->found;
-	MlcReachName added = {name, anywhere};
+	MlcClosure *found = &scope->walk->found;
+	MlcClosureTag added = {name, anywhere};
 
 	for (int i = 0; i < found->count; i++)
 		if (found->names[i].name == name)
@@ -268,7 +268,7 @@ static void
 follow_stored(ReachScope *scope, const char *tree)
 {
 	if (tree && !MLC_FAULT_SKIP("reach-stored"))
-		mlc_reach_objects(stringToNode(tree), follow, scope);
+		mlc_closure_objects(stringToNode(tree), follow, scope);
 }
 
 /* Follows a column of trees in all rows of the scan, and ends it. */
@@ -331,7 +331,7 @@ follow_unnamed(ReachScope *scope, Oid function)
 	GetSysCacheOid1(PROCOID, Anum_pg_proc_prolang, ObjectIdGetDatum(function));
 
 	if (language != ClanguageId && language != INTERNALlanguageId)
-		follow(MLC_REACH_FUNCTION, function, scope);
+		follow(MLC_OBJECT_FUNCTION, function, scope);
 }
 
 /*
@@ -368,9 +368,9 @@ follow_type(ReachScope *scope, Oid type)
 	form = (Form_pg_type) GETSTRUCT(row);
 	add_object(scope, form->typnamespace, &form->typname, false);
 	foreach(lc, mlc_type_parts(type).types)
-		follow(MLC_REACH_TYPE, lfirst_oid(lc), scope);
+		follow(MLC_OBJECT_TYPE, lfirst_oid(lc), scope);
 	if (form->typtype == TYPTYPE_DOMAIN)
-		mlc_reach_objects((Node *) mlc_type_checks(type), follow, scope);
+		mlc_closure_objects((Node *) mlc_type_checks(type), follow, scope);
 	if (form->typtype == TYPTYPE_RANGE)
 		follow_implicit(scope, InvalidOid);
 	follow_implicit(scope, type);
@@ -416,11 +416,11 @@ follow_operator(ReachScope *scope, Oid opno)
 		return;
 	form = (Form_pg_operator) GETSTRUCT(row);
 	add_object(scope, form->oprnamespace, &form->oprname, false);
-	follow(MLC_REACH_TYPE, form->oprresult, scope);
+	follow(MLC_OBJECT_TYPE, form->oprresult, scope);
 	if (Max(form->oprleft, form->oprright) < FirstNormalObjectId)
 		follow_implicit(scope, InvalidOid);
-	follow(MLC_REACH_TYPE, form->oprleft, scope);
-	follow(MLC_REACH_TYPE, form->oprright, scope);
+	follow(MLC_OBJECT_TYPE, form->oprleft, scope);
+	follow(MLC_OBJECT_TYPE, form->oprright, scope);
 }
 
 static void
@@ -434,7 +434,7 @@ follow_word(ReachScope *scope, const char *word, List *schemas)
 		Form_pg_proc form = (Form_pg_proc) GETSTRUCT(&functions->members[i]->tuple);
 
 		if (list_member_oid(schemas, form->pronamespace))
-			follow(MLC_REACH_FUNCTION, form->oid, scope);
+			follow(MLC_OBJECT_FUNCTION, form->oid, scope);
 	}
 	ReleaseSysCacheList(functions);
 	foreach(lc, schemas)
@@ -443,15 +443,15 @@ follow_word(ReachScope *scope, const char *word, List *schemas)
 
 		if (type < FirstNormalObjectId)
 			continue;
-		follow(MLC_REACH_TYPE, type, scope);
-		follow(MLC_REACH_RELATION, get_typ_typrelid(type), scope);
+		follow(MLC_OBJECT_TYPE, type, scope);
+		follow(MLC_OBJECT_RELATION, get_typ_typrelid(type), scope);
 	}
 }
 
 static void
 follow_text(ReachScope *scope, const char *body)
 {
-	MlcReach   *found = &scope->walk->found;
+	MlcClosure *found = &scope->walk->found;
 	List	   *words = mlc_mention_words(body, &found->unsure);
 	List	   *schemas = lappend_oid(list_copy(scope->schemas), PG_CATALOG_NAMESPACE);
 
@@ -513,11 +513,11 @@ follow_inlined(ReachScope *scope, HeapTuple function)
 {
 	MlcInlined	body = mlc_inlined_body(function);
 
-	scope->walk->found.traits |= MLC_REACH_BODY | body.literals | (body.failed ? MLC_REACH_DENIED : 0);
+	scope->walk->found.traits |= MLC_CLOSURE_BODY | body.literals | (body.failed ? MLC_CLOSURE_DENIED : 0);
 	if (body.tree || body.failed)
-		scope->walk->found.traits |= MLC_REACH_FROZEN;
+		scope->walk->found.traits |= MLC_CLOSURE_FROZEN;
 	if (!MLC_FAULT_SKIP("reach-inlined"))
-		mlc_reach_objects(body.tree, follow, scope);
+		mlc_closure_objects(body.tree, follow, scope);
 	return !body.failed;
 }
 
@@ -536,15 +536,15 @@ follow_function(ReachScope *scope, Oid function)
 		return;
 	form = (Form_pg_proc) GETSTRUCT(row);
 	if (mlc_function_aclcheck(function, scope->role, ACL_EXECUTE) != ACLCHECK_OK)
-		scope->walk->found.traits |= MLC_REACH_DENIED;
+		scope->walk->found.traits |= MLC_CLOSURE_DENIED;
 
 	/* Every recording of a client calls end_recording(). */
 	if (form->prolang == ClanguageId && form->pronamespace == get_namespace_oid("mlcache", true))
 		return;
 	add_object(scope, form->pronamespace, &form->proname, false);
-	follow(MLC_REACH_TYPE, form->prorettype, scope);
+	follow(MLC_OBJECT_TYPE, form->prorettype, scope);
 	for (int i = get_func_arg_info(row, &types, &names, &modes) - 1; i >= 0; i--)
-		follow(MLC_REACH_TYPE, types[i], scope);
+		follow(MLC_OBJECT_TYPE, types[i], scope);
 	follow_stored(scope, text_of(row, Anum_pg_proc_proargdefaults));
 	foreach(lc, form->prokind == PROKIND_AGGREGATE ? mlc_catalog_aggregate(function) : NIL)
 		follow_unnamed(scope, lfirst_oid(lc));
@@ -559,7 +559,7 @@ follow_function(ReachScope *scope, Oid function)
 
 /* True the first time for an object in such a scope. */
 static bool
-enter(const ReachScope *scope, MlcReachKind kind, Oid object)
+enter(const ReachScope *scope, MlcObjectKind kind, Oid object)
 {
 	HASHCTL		ctl = {.keysize = sizeof(uint64),.entrysize = sizeof(uint64),.hcxt = CurrentMemoryContext};
 	uint32		parts[] = {kind, object, scope->role, scope->immutable};
@@ -574,7 +574,7 @@ enter(const ReachScope *scope, MlcReachKind kind, Oid object)
 }
 
 static void
-follow(MlcReachKind kind, Oid object, void *arg)
+follow(MlcObjectKind kind, Oid object, void *arg)
 {
 	ReachScope *scope = arg;
 
@@ -582,30 +582,30 @@ follow(MlcReachKind kind, Oid object, void *arg)
 	CHECK_FOR_INTERRUPTS();
 	if (object < FirstNormalObjectId || scope->walk->found.count == MAX_NAMES || !enter(scope, kind, object))
 		return;
-	if (kind == MLC_REACH_TYPE || kind == MLC_REACH_OPERATOR)
-		scope->walk->found.traits |= MLC_REACH_FROZEN;
-	if (kind == MLC_REACH_RELATION)
+	if (kind == MLC_OBJECT_TYPE || kind == MLC_OBJECT_OPERATOR)
+		scope->walk->found.traits |= MLC_CLOSURE_FROZEN;
+	if (kind == MLC_OBJECT_RELATION)
 		follow_relation(scope, object, false);
-	else if (kind == MLC_REACH_FUNCTION)
+	else if (kind == MLC_OBJECT_FUNCTION)
 		follow_function(scope, object);
-	else if (kind == MLC_REACH_TYPE)
+	else if (kind == MLC_OBJECT_TYPE)
 		follow_type(scope, object);
-	else if (kind == MLC_REACH_OPERATOR)
+	else if (kind == MLC_OBJECT_OPERATOR)
 		follow_operator(scope, object);
 	else
 		follow_checks(scope, object);
 }
 
-MlcReach
-mlc_reach(MlcReachKind kind, Oid object, bool by_words)
+MlcClosure
+mlc_closure(MlcObjectKind kind, Oid object, bool by_words)
 {
-	ReachWalk	walk = {.by_words = by_words,.found.names = palloc(MAX_NAMES * sizeof(MlcReachName))};
+	ReachWalk	walk = {.by_words = by_words,.found.names = palloc(MAX_NAMES * sizeof(MlcClosureTag))};
 	ReachScope	scope = {.walk = &walk,.path = namespace_search_path,.role = GetUserId()};
 
 	enter_path(&scope);
-	if (kind == MLC_REACH_RELATION)
+	if (kind == MLC_OBJECT_RELATION)
 		follow_relation(&scope, object, true);
-	else if (kind != MLC_REACH_PATH)
+	else if (kind != MLC_OBJECT_PATH)
 		follow(kind, object, &scope);
 	return walk.found;
 }

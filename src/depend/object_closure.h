@@ -12,42 +12,42 @@
 
 #include "nodes/pg_list.h"
 
-typedef enum MlcReachKind
+typedef enum MlcObjectKind
 {
-	MLC_REACH_PATH,				/* the search path, which has no Oid */
-	MLC_REACH_RELATION,
-	MLC_REACH_FUNCTION,
-	MLC_REACH_TYPE,
-	MLC_REACH_OPERATOR,
-	MLC_REACH_CHECKS,			/* the CHECK constraints of a table */
-	MLC_REACH_KINDS
-} MlcReachKind;
+	MLC_OBJECT_PATH,			/* the search path, which has no Oid */
+	MLC_OBJECT_RELATION,
+	MLC_OBJECT_FUNCTION,
+	MLC_OBJECT_TYPE,
+	MLC_OBJECT_OPERATOR,
+	MLC_OBJECT_CHECKS,			/* the CHECK constraints of a table */
+	MLC_OBJECT_KINDS
+} MlcObjectKind;
 
-typedef struct MlcReachName
+typedef struct MlcClosureTag
 {
 	uint64		name;			/* of a tag */
 	bool		anywhere;		/* only for a load whose key lacks its path */
-} MlcReachName;
+} MlcClosureTag;
 
 /* Traits of objects, beside those of analysis/literals.h for the bodies that may be inlined. */
-#define MLC_REACH_FROZEN 0x10	/* a plan may hold a part of its definition */
-#define MLC_REACH_BODY 0x20		/* one is a function with a body */
-#define MLC_REACH_DENIED 0x40	/* the role may lack a right on one */
+#define MLC_CLOSURE_FROZEN 0x10 /* a plan may hold a part of its definition */
+#define MLC_CLOSURE_BODY 0x20	/* one is a function with a body */
+#define MLC_CLOSURE_DENIED 0x40 /* the role may lack a right on one */
 
-typedef struct MlcReach
+typedef struct MlcClosure
 {
 	int			traits;
 	bool		unsure;			/* there may be more names */
 	bool		by_words;		/* some were found by the words of a body */
 	bool		temporary;		/* an object belongs to a session */
 	int			count;
-	MlcReachName *names;
-} MlcReach;
+	MlcClosureTag *names;
+} MlcClosure;
 
-typedef void (*MlcReachVisit) (MlcReachKind kind, Oid object, void *arg);
+typedef void (*MlcObjectVisitor) (MlcObjectKind kind, Oid object, void *arg);
 
 /* Visits the objects of an analyzed query or expression, except the built-in ones. */
-extern void mlc_reach_objects(Node *tree, MlcReachVisit visit, void *arg);
+extern void mlc_closure_objects(Node *tree, MlcObjectVisitor visit, void *arg);
 
 /*
  * The names for an object of a rewritten query and for all that it leads to, under the
@@ -55,6 +55,6 @@ extern void mlc_reach_objects(Node *tree, MlcReachVisit visit, void *arg);
  * that run, so only those are followed that may be inlined.  "by_words": where a body has names
  * that no run shows, its words stand for them.
  */
-extern MlcReach mlc_reach(MlcReachKind kind, Oid object, bool by_words);
+extern MlcClosure mlc_closure(MlcObjectKind kind, Oid object, bool by_words);
 
 #endif							/* MLC_DEPEND_OBJECT_CLOSURE_H */

@@ -24,14 +24,14 @@
 #include "optimizer/cost.h"
 #include "rule/inval.h"
 
-/* An item has this plus its MlcReachKind as cacheId, and its Oid as hashValue. */
+/* An item has this plus its MlcObjectKind as cacheId, and its Oid as hashValue. */
 #define FIRST_CACHE_ID 0x6d6c6300
 
 /* How many of the latest items a new one is compared with.  A repetition only costs time. */
 #define RECENT_ITEMS 32
 
 static void
-list_object(MlcReachKind kind, Oid object, void *arg)
+list_object(MlcObjectKind kind, Oid object, void *arg)
 {
 	List	  **items = arg;
 	int			id = FIRST_CACHE_ID + (int) kind;
@@ -50,20 +50,20 @@ list_object(MlcReachKind kind, Oid object, void *arg)
 }
 
 List *
-mlc_carry_list(Query *query)
+mlc_object_tags_list(Query *query)
 {
 	List	   *items = NIL;
 
-	list_object(MLC_REACH_PATH, InvalidOid, &items);
-	mlc_reach_objects((Node *) query, list_object, &items);
+	list_object(MLC_OBJECT_PATH, InvalidOid, &items);
+	mlc_closure_objects((Node *) query, list_object, &items);
 	return items;
 }
 
 void
-mlc_carry_anything(void)
+mlc_object_tags_anything(void)
 {
 	if (!MLC_FAULT_SKIP("carry-anything"))
-		mlc_observed_add_definition(mlc_readtag_any_object(MyDatabaseId));
+		mlc_observations_add_definition(mlc_readtag_any_object(MyDatabaseId));
 }
 
 /* Sessions with other paths share such an entry for as long as its names are unique (depend/scope_check.c). */
@@ -84,16 +84,16 @@ key_lacks_path(void)
 
 /* Returns its traits. */
 static int
-carry(MlcReachKind kind, Oid object)
+carry(MlcObjectKind kind, Oid object)
 {
-	const MlcReach *reach;
+	const MlcClosure *reach;
 	bool		again;
 	bool		anywhere;
 
 	/* ddl/depend.c follows the objects of a document. */
 	if (mlc_recording->only != NIL && mlc_recording->outer == NULL)
 		return 0;
-	reach = mlc_known_reach(kind, object, !mlc_recording->stamped, mlc_recording->serial, &again);
+	reach = mlc_object_cache_closure(kind, object, !mlc_recording->stamped, mlc_recording->serial, &again);
 	if (again)
 		return reach->traits;
 	if (reach->temporary)
@@ -102,49 +102,49 @@ carry(MlcReachKind kind, Oid object)
 	/* A word no longer leads to an object that was renamed during the load. */
 	if (reach->unsure || (reach->by_words && mlc_recording->meanings != mlc_inval_meanings))
 	{
-		mlc_carry_anything();
+		mlc_object_tags_anything();
 		return reach->traits;
 	}
 	anywhere = key_lacks_path();
 	for (int i = 0; i < reach->count; i++)
 		if (anywhere || !reach->names[i].anywhere)
-			mlc_observed_add_definition(reach->names[i].name);
+			mlc_observations_add_definition(reach->names[i].name);
 	return reach->traits;
 }
 
 void
-mlc_carry_function(Oid function)
+mlc_object_tags_function(Oid function)
 {
 	if (function >= FirstNormalObjectId)
-		(void) carry(MLC_REACH_FUNCTION, function);
+		(void) carry(MLC_OBJECT_FUNCTION, function);
 }
 
 void
-mlc_carry_path(void)
+mlc_object_tags_path(void)
 {
-	(void) carry(MLC_REACH_PATH, InvalidOid);
+	(void) carry(MLC_OBJECT_PATH, InvalidOid);
 }
 
 void
-mlc_carry_type(Oid type)
+mlc_object_tags_type(Oid type)
 {
 	if (type >= FirstNormalObjectId)
-		(void) carry(MLC_REACH_TYPE, type);
+		(void) carry(MLC_OBJECT_TYPE, type);
 }
 
 static void
-carry_unkeyed(MlcReachKind kind, Oid object, void *traits)
+carry_unkeyed(MlcObjectKind kind, Oid object, void *traits)
 {
-	if (kind != MLC_REACH_RELATION && !MLC_FAULT_SKIP("carry-keyed"))
+	if (kind != MLC_OBJECT_RELATION && !MLC_FAULT_SKIP("carry-keyed"))
 		*(int *) traits |= carry(kind, object);
 }
 
 int
-mlc_carry_keyed(Query *query)
+mlc_object_tags_keyed(Query *query)
 {
 	int			traits = 0;
 
-	mlc_reach_objects((Node *) query, carry_unkeyed, &traits);
+	mlc_closure_objects((Node *) query, carry_unkeyed, &traits);
 	return traits;
 }
 
@@ -156,18 +156,18 @@ carry_listed(const PlannedStmt *stmt)
 
 	foreach_ptr(PlanInvalItem, item, stmt->invalItems)
 	{
-		if (item->cacheId < FIRST_CACHE_ID || item->cacheId >= FIRST_CACHE_ID + MLC_REACH_KINDS)
+		if (item->cacheId < FIRST_CACHE_ID || item->cacheId >= FIRST_CACHE_ID + MLC_OBJECT_KINDS)
 			continue;
 		listed = true;
-		traits |= carry((MlcReachKind) (item->cacheId - FIRST_CACHE_ID), item->hashValue);
+		traits |= carry((MlcObjectKind) (item->cacheId - FIRST_CACHE_ID), item->hashValue);
 	}
 	if (!listed)
-		mlc_carry_anything();
+		mlc_object_tags_anything();
 	return traits;
 }
 
 int
-mlc_carry_plan(const PlannedStmt *stmt)
+mlc_object_tags_plan(const PlannedStmt *stmt)
 {
 	int			traits = stmt != mlc_recording->keyed_plan ? carry_listed(stmt) : 0;
 
@@ -177,7 +177,7 @@ mlc_carry_plan(const PlannedStmt *stmt)
 	foreach_ptr(RangeTblEntry, entry, stmt->rtable)
 	{
 		if (entry->rtekind == RTE_RELATION)
-			traits |= carry(MLC_REACH_CHECKS, entry->relid);
+			traits |= carry(MLC_OBJECT_CHECKS, entry->relid);
 	}
 	return traits;
 }

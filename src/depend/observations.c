@@ -40,19 +40,19 @@ typedef struct MetObject
 #include "lib/simplehash.h"
 
 void
-mlc_observed_attach(MlcRecording *recording)
+mlc_observations_attach(MlcRecording *recording)
 {
-	MlcObserved *observed = MemoryContextAllocZero(recording->context, sizeof(MlcObserved));
+	MlcObservations *observed = MemoryContextAllocZero(recording->context, sizeof(MlcObservations));
 
 	mlc_budget_attach(recording);
-	mlc_kept_catch_up();
+	mlc_plancache_catch_up();
 	observed->scratch = AllocSetContextCreate(recording->context, "mlcache observed", ALLOCSET_DEFAULT_SIZES);
 	observed->met = metset_create(recording->context, 16, NULL);
-	observed->first_epoch = mlc_reader_epoch;
+	observed->first_epoch = mlc_scope_check_epoch;
 	observed->plans = mlc_inval_plans;
 	observed->values.context = recording->context;
 	observed->values.gives_up = mlc_budget_is_spent;
-	observed->calendar = mlc_calendar_reads();
+	observed->calendar = mlc_datetime_input_reads();
 	recording->observed = observed;
 
 	/*
@@ -64,22 +64,22 @@ mlc_observed_attach(MlcRecording *recording)
 }
 
 MlcRecording *
-mlc_observed_begin(MlcReasonCode (*stamped) (Relation relation))
+mlc_observations_begin(MlcReasonCode (*stamped) (Relation relation))
 {
 	MlcRecording *recording = mlc_recording_begin_stamped(stamped);
 
-	mlc_observed_attach(recording);
+	mlc_observations_attach(recording);
 	return recording;
 }
 
 bool
-mlc_observed_has_read_now(const MlcObserved *observed)
+mlc_observations_has_read_now(const MlcObservations *observed)
 {
-	return observed->makes_times && observed->calendar != mlc_calendar_reads();
+	return observed->makes_times && observed->calendar != mlc_datetime_input_reads();
 }
 
 bool
-mlc_observed_meet(MlcObserved *observed, MlcMet kind, uint64 object)
+mlc_observations_meet(MlcObservations *observed, MlcMet kind, uint64 object)
 {
 	bool		found;
 
@@ -88,7 +88,7 @@ mlc_observed_meet(MlcObserved *observed, MlcMet kind, uint64 object)
 }
 
 void
-mlc_observed_append(MlcObserved *observed, List **oids, Oid oid)
+mlc_observations_append(MlcObservations *observed, List **oids, Oid oid)
 {
 	MemoryContext old = MemoryContextSwitchTo(observed->values.context);
 
@@ -97,7 +97,7 @@ mlc_observed_append(MlcObserved *observed, List **oids, Oid oid)
 }
 
 void
-mlc_observed_add_definition(uint64 name)
+mlc_observations_add_definition(uint64 name)
 {
 	bool		found;
 
@@ -107,7 +107,7 @@ mlc_observed_add_definition(uint64 name)
 }
 
 uint64 *
-mlc_observed_definitions(const MlcObserved *observed, int *count)
+mlc_observations_definitions(const MlcObservations *observed, int *count)
 {
 	uint64	   *names = palloc(observed->met->members * sizeof(uint64));
 	metset_iterator iterator;
@@ -121,9 +121,9 @@ mlc_observed_definitions(const MlcObserved *observed, int *count)
 }
 
 void
-mlc_observed_blame(Oid function)
+mlc_observations_blame(Oid function)
 {
-	MlcObserved *observed = mlc_recording->observed;
+	MlcObservations *observed = mlc_recording->observed;
 	const MlcReason *reason = mlc_recording->refusal;
 	const char *name;
 
@@ -171,9 +171,9 @@ may_have_meant_to_write(const ErrorData *error)
 }
 
 void
-mlc_observed_error(const ErrorData *error)
+mlc_observations_error(const ErrorData *error)
 {
-	MlcObserved *observed = mlc_observed();
+	MlcObservations *observed = mlc_observations();
 
 	if (observed == NULL)
 		return;
@@ -202,11 +202,11 @@ refuse_read_sets(void)
 }
 
 void
-mlc_observed_rollback(void)
+mlc_observations_rollback(void)
 {
-	MlcObserved *observed = mlc_observed();
+	MlcObservations *observed = mlc_observations();
 
-	if (!mlc_aside)
+	if (!mlc_in_sandbox)
 		refuse_read_sets();
 	if (observed == NULL || !mlc_recording->stamped)
 		return;
@@ -220,7 +220,7 @@ mlc_observed_rollback(void)
 		 * It may be about a literal, in a statement that has no plan to show
 		 * its objects.
 		 */
-		mlc_observed_add_definition(mlc_readtag_any_object(MyDatabaseId));
+		mlc_observations_add_definition(mlc_readtag_any_object(MyDatabaseId));
 	}
 	observed->caught = true;
 

@@ -35,7 +35,7 @@
 
 typedef struct PolicyWalk
 {
-	const MlcObserved *observed;
+	const MlcObservations *observed;
 	MlcPolicies found;
 	bool		runs_code;		/* whose body was not walked */
 	List	   *functions;		/* Oids of those that were walked */
@@ -47,7 +47,7 @@ static void walk_tree(PolicyWalk *walk, Node *tree);
 static bool
 is_clock_function(Oid function, void *arg)
 {
-	MlcCallKind kind = mlc_calls_judge(function, NULL);
+	MlcCallKind kind = mlc_call_kind(function, NULL);
 
 	return kind == MLC_CALLS_NOW || kind == MLC_CALLS_TODAY;
 }
@@ -60,7 +60,7 @@ reads_clock(Node *node, void *arg)
 	if (IsA(node, Query))
 		return query_tree_walker((Query *) node, reads_clock, NULL, 0);
 	if (IsA(node, SQLValueFunction))
-		return mlc_values_is_clock((SQLValueFunction *) node);
+		return mlc_stable_is_clock((SQLValueFunction *) node);
 	if (check_functions_in_node(node, is_clock_function, NULL))
 		return true;
 	return expression_tree_walker(node, reads_clock, NULL);
@@ -143,16 +143,16 @@ walk_relation(PolicyWalk *walk, Oid relid)
 }
 
 static void
-walk_object(MlcReachKind kind, Oid object, void *arg)
+walk_object(MlcObjectKind kind, Oid object, void *arg)
 {
 	PolicyWalk *walk = arg;
 
 	CHECK_FOR_INTERRUPTS();
-	if (kind == MLC_REACH_RELATION)
+	if (kind == MLC_OBJECT_RELATION)
 		walk_relation(walk, object);
-	else if (kind == MLC_REACH_FUNCTION)
+	else if (kind == MLC_OBJECT_FUNCTION)
 		walk_function(walk, object);
-	else if (kind == MLC_REACH_OPERATOR)
+	else if (kind == MLC_OBJECT_OPERATOR)
 		walk_function(walk, get_opcode(object));
 	else
 		walk->runs_code = true; /* the checks and casts of a type */
@@ -162,7 +162,7 @@ static void
 walk_tree(PolicyWalk *walk, Node *tree)
 {
 	walk->found.read_clock |= reads_clock(tree, NULL);
-	mlc_reach_objects(tree, walk_object, walk);
+	mlc_closure_objects(tree, walk_object, walk);
 }
 
 static void
@@ -218,7 +218,7 @@ walk_policies(PolicyWalk *walk, Relation relation)
 }
 
 MlcPolicies
-mlc_policies_find(const MlcObserved *observed)
+mlc_policies_find(const MlcObservations *observed)
 {
 	PolicyWalk	walk = {.observed = observed};
 	ListCell   *lc;

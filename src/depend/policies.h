@@ -20,6 +20,6 @@ typedef struct MlcPolicies
 } MlcPolicies;
 
 /* For a load that has run to its end.  Waits for no lock, and allocates in the current context. */
-extern MlcPolicies mlc_policies_find(const MlcObserved *observed);
+extern MlcPolicies mlc_policies_find(const MlcObservations *observed);
 
 #endif							/* MLC_DEPEND_POLICIES_H */

@@ -104,7 +104,7 @@ mlc_recording_begin_scoped(void)
 	if (!mlc_recording_was_used)
 		ResetPlanCache();
 	mlc_recording_was_used = true;
-	recording->reader = mlc_reader_create(recording->context, &recording->scope);
+	recording->reader = mlc_scope_check_create(recording->context, &recording->scope);
 	recording->refusal = why_transaction();
 	return mlc_recording = recording;
 }

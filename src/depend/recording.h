@@ -26,7 +26,8 @@ typedef struct MlcRecording
 	struct MlcNamedLoad *named; /* if it is an application's function or page */
 	uint64		since;			/* see shm/directory.h */
 	uint64		meanings;		/* mlc_inval_meanings when it began */
-	const void *keyed_plan;		/* the plan of mlc_carry_keyed(), or NULL */
+	const void *keyed_plan;		/* the plan of mlc_object_tags_keyed(), or
+								 * NULL */
 	struct tagtable_hash *tags; /* MlcReadTag by name */
 	int			rows;			/* how many of them name returned rows */
 	const MlcReason *refusal;	/* why it must not be cached, or NULL */
@@ -35,9 +36,9 @@ typedef struct MlcRecording
 	List	   *scope;			/* likewise: MlcScopeItems that its key holds */
 	List	   *fixed;			/* likewise: further items, which it must not
 								 * set */
-	struct MlcReader *reader;	/* checks the scope; NULL if it is stamped */
+	struct MlcScopeCheck *reader;	/* checks the scope; NULL if it is stamped */
 	struct MlcBudget *budget;
-	struct MlcObserved *observed;	/* what the judge has seen */
+	struct MlcObservations *observed;	/* what the judge has seen */
 	bool		is_lenient;		/* reads that cannot be followed do not refuse
 								 * it */
 	bool		has_unfollowed; /* it is lenient, and has made such a read */
@@ -52,7 +53,7 @@ typedef struct MlcRecording
 	 * MLC_WHY_NONE.
 	 */
 	MlcReasonCode (*stamped) (Relation relation);
-	struct MlcConditions *conditions;	/* for rechecks, or NULL */
+	struct MlcRecheckQuals *conditions; /* for rechecks, or NULL */
 	bool		is_tested;		/* they answer for the tags that it gets now */
 	bool		has_spans;		/* see clock/span.h */
 	List	   *spans;

@@ -71,11 +71,11 @@ mlc_scope_why(List *scope)
 bool
 mlc_scope_is_own(const char *name)
 {
-	const MlcDefined *settings = mlc_defined_settings();
+	const MlcKeyedSettings *settings = mlc_keyed_settings();
 
 	for (int i = 0; i < settings->count; i++)
 		if (strcmp(settings->all[i]->name, name) == 0)
-			return mlc_defined_is_own(settings->all[i]);
+			return mlc_keyed_is_own(settings->all[i]);
 	elog(ERROR, "there is no built-in setting \"%s\"", name);
 	return false;
 }
@@ -89,7 +89,7 @@ may_be_meant(const struct config_generic *setting, bool automatic)
 		return false;
 
 	if (setting->source > PGC_S_DATABASE && setting->source != PGC_S_OVERRIDE)
-		return automatic || !mlc_defined_is_unscoped(name);
+		return automatic || !mlc_keyed_is_unscoped(name);
 
 	/*
 	 * A custom setting that was reset is empty, and one that was never set is
@@ -135,9 +135,9 @@ mlc_scope_add_defined(List *scope)
 
 	if (scope == NIL)
 		scope = mlc_scope_of_uses(&nothing);
-	foreach_ptr(struct config_generic, setting, mlc_defined_settings()->scoped)
+	foreach_ptr(struct config_generic, setting, mlc_keyed_settings()->scoped)
 	{
-		if (mlc_defined_is_own(setting))
+		if (mlc_keyed_is_own(setting))
 			scope = add_setting(scope, setting->name);
 	}
 	return scope;

@@ -57,7 +57,7 @@ extern char *mlc_scope_setting(const char *name);
 /* Why the session does not have the values that an application has declared, or NULL. */
 extern const MlcReason *mlc_scope_why(List *scope);
 
-/* mlc_defined_is_own() of search_path, or of one of base/formats.h. */
+/* mlc_keyed_is_own() of search_path, or of one of base/formats.h. */
 extern bool mlc_scope_is_own(const char *name);
 
 /* The item of this name, or NULL. */

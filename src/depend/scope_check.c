@@ -29,9 +29,9 @@
 
 #define CAUSE_OWN_SETTING "Its session has set a setting that may change results"
 
-uint64		mlc_reader_epoch = 1;
+uint64		mlc_scope_check_epoch = 1;
 
-struct MlcReader
+struct MlcScopeCheck
 {
 	MemoryContext context;
 	List	   *const *scope;
@@ -63,10 +63,10 @@ drop_outdated_plans(void)
 	rights = mlc_inval_rights;
 }
 
-MlcReader *
-mlc_reader_create(MemoryContext context, List *const *scope)
+MlcScopeCheck *
+mlc_scope_check_create(MemoryContext context, List *const *scope)
 {
-	MlcReader  *reader = MemoryContextAllocZero(context, sizeof(MlcReader));
+	MlcScopeCheck *reader = MemoryContextAllocZero(context, sizeof(MlcScopeCheck));
 
 	reader->context = context;
 	reader->scope = scope;
@@ -81,7 +81,7 @@ mlc_reader_create(MemoryContext context, List *const *scope)
 
 /* The role that called the load, also while a SECURITY DEFINER function of it runs. */
 static char *
-caller_name(const MlcReader *reader)
+caller_name(const MlcScopeCheck *reader)
 {
 	return GetUserNameFromId(OidIsValid(reader->definer) && runs_as_owner() ? reader->definer : GetOuterUserId(), true);
 }
@@ -101,7 +101,7 @@ find_setting(const char *name)
 
 /* Has it its value from the SET clause of a function of the load, and so the same for all? */
 static bool
-is_pinned(const MlcReader *reader, const struct config_generic *setting)
+is_pinned(const MlcScopeCheck *reader, const struct config_generic *setting)
 {
 	const GucStack *change = setting ? setting->stack : NULL;
 
@@ -110,12 +110,12 @@ is_pinned(const MlcReader *reader, const struct config_generic *setting)
 
 	/* The plan at hand may run again outside that function. */
 	if (!MLC_FAULT_SKIP("reader-epoch"))
-		mlc_reader_epoch++;
+		mlc_scope_check_epoch++;
 	return true;
 }
 
 static bool
-holds(const MlcReader *reader, const MlcScopeItem *item)
+holds(const MlcScopeCheck *reader, const MlcScopeItem *item)
 {
 	const char *value;
 
@@ -133,13 +133,13 @@ holds(const MlcReader *reader, const MlcScopeItem *item)
 }
 
 void
-mlc_reader_learn(MlcReader *reader)
+mlc_scope_check_learn(MlcScopeCheck *reader)
 {
 	reader->learns = true;
 }
 
 static void
-learn(MlcReader *reader, const char *name)
+learn(MlcScopeCheck *reader, const char *name)
 {
 	MemoryContext old;
 
@@ -155,7 +155,7 @@ learn(MlcReader *reader, const char *name)
 
 /* Returns MLC_WHY_NONE if the scope has the present value. */
 static MlcReasonCode
-check(MlcReader *reader, const char *name)
+check(MlcScopeCheck *reader, const char *name)
 {
 	const MlcScopeItem *item = mlc_scope_find(*reader->scope, name);
 	MemoryContext old;
@@ -183,20 +183,20 @@ check(MlcReader *reader, const char *name)
 
 /* The cause is the beginning of a sentence. */
 static const MlcReason *
-need(MlcReader *reader, const char *name, const char *cause)
+need(MlcScopeCheck *reader, const char *name, const char *cause)
 {
 	return mlc_reason(check(reader, name), cause, name);
 }
 
 static bool
-is_automatic(const MlcReader *reader)
+is_automatic(const MlcScopeCheck *reader)
 {
 	return mlc_scope_find(*reader->scope, MLC_SCOPE_ALL) || mlc_scope_find(*reader->scope, MLC_SCOPE_NAMED);
 }
 
 /* The key of a recording has current_user.  The setting shows that, or "none" for the role that logged in. */
 static const MlcReason *
-need_role_setting(MlcReader *reader, const char *cause)
+need_role_setting(MlcScopeCheck *reader, const char *cause)
 {
 	const MlcReason *why;
 
@@ -209,7 +209,7 @@ need_role_setting(MlcReader *reader, const char *cause)
 }
 
 static const MlcReason *
-need_any_setting(MlcReader *reader)
+need_any_setting(MlcScopeCheck *reader)
 {
 	const char *cause = "It reads a setting whose name is known only when it runs";
 	const MlcReason *why = NULL;
@@ -229,7 +229,7 @@ need_any_setting(MlcReader *reader)
 }
 
 const MlcReason *
-mlc_reader_setting(MlcReader *reader, const char *name)
+mlc_scope_check_setting(MlcScopeCheck *reader, const char *name)
 {
 	const char *cause = "It reads a setting";
 
@@ -239,13 +239,13 @@ mlc_reader_setting(MlcReader *reader, const char *name)
 }
 
 List *
-mlc_reader_learned(const MlcReader *reader)
+mlc_scope_check_learned(const MlcScopeCheck *reader)
 {
 	return reader->learned;
 }
 
 const MlcReason *
-mlc_reader_role(MlcReader *reader, bool login)
+mlc_scope_check_role(MlcScopeCheck *reader, bool login)
 {
 	if (login)
 		return need(reader, MLC_SCOPE_LOGIN, "It reads session_user");
@@ -253,7 +253,7 @@ mlc_reader_role(MlcReader *reader, bool login)
 }
 
 static const MlcReason *
-need_unless_default(MlcReader *reader, const char *name, const char *default_value)
+need_unless_default(MlcScopeCheck *reader, const char *name, const char *default_value)
 {
 	if (strcmp(GetConfigOption(name, false, false), default_value) == 0)
 		return NULL;
@@ -264,7 +264,7 @@ need_unless_default(MlcReader *reader, const char *name, const char *default_val
 
 /* Two settings let a function succeed that fails for others. */
 const MlcReason *
-mlc_reader_plpgsql(MlcReader *reader)
+mlc_scope_check_plpgsql(MlcScopeCheck *reader)
 {
 	const MlcReason *why;
 
@@ -276,20 +276,20 @@ mlc_reader_plpgsql(MlcReader *reader)
 }
 
 const MlcReason *
-mlc_reader_zone(MlcReader *reader)
+mlc_scope_check_zone(MlcScopeCheck *reader)
 {
 	static const struct config_generic *zone = NULL;
 
 	if (zone == NULL)
 		zone = find_setting("TimeZone");
-	if (is_pinned(reader, zone) || !mlc_defined_is_own(zone))
+	if (is_pinned(reader, zone) || !mlc_keyed_is_own(zone))
 		return NULL;
 	return need(reader, "TimeZone", "It computes in the session's own time zone");
 }
 
 /* Where each tenant has a schema, one name means another table for each. */
 static const MlcReason *
-need_path(MlcReader *reader, Oid relid)
+need_path(MlcScopeCheck *reader, Oid relid)
 {
 	char	   *schema = get_namespace_name(get_rel_namespace(relid));
 	char	   *role = caller_name(reader);
@@ -303,19 +303,19 @@ need_path(MlcReader *reader, Oid relid)
 }
 
 const MlcReason *
-mlc_reader_relation(MlcReader *reader, Oid relid, bool row_security)
+mlc_scope_check_relation(MlcScopeCheck *reader, Oid relid, bool row_security)
 {
 	/* The rows of a role that bypasses the policies are no less its own. */
 	MlcReasonCode fault = row_security ? check(reader, MLC_SCOPE_ROLE) : MLC_WHY_NONE;
 
 	if (fault)
 		return mlc_reason(fault, psprintf("Table \"%s\" has row security", get_rel_name(relid)), MLC_SCOPE_ROLE);
-	return mlc_known_has_namesake(RelationRelationId, relid) && RelationIsVisible(relid) ? need_path(reader, relid) : NULL;
+	return mlc_object_cache_has_namesake(RelationRelationId, relid) && RelationIsVisible(relid) ? need_path(reader, relid) : NULL;
 }
 
 /* A plan does not show the functions that were inlined, so any name in the path's schemas counts. */
 static const MlcReason *
-need_own_path(MlcReader *reader)
+need_own_path(MlcScopeCheck *reader)
 {
 	ListCell   *lc;
 
@@ -325,7 +325,7 @@ need_own_path(MlcReader *reader)
 	{
 		Oid			schema = lfirst_oid(lc);
 
-		if (schema != PG_CATALOG_NAMESPACE && !isTempNamespace(schema) && mlc_known_has_namesake(NamespaceRelationId, schema))
+		if (schema != PG_CATALOG_NAMESPACE && !isTempNamespace(schema) && mlc_object_cache_has_namesake(NamespaceRelationId, schema))
 			return need(reader, "search_path",
 						psprintf("Schema \"%s\" has a function or type whose name is not unique", get_namespace_name(schema)));
 	}
@@ -333,31 +333,31 @@ need_own_path(MlcReader *reader)
 }
 
 const MlcReason *
-mlc_reader_statement(MlcReader *reader)
+mlc_scope_check_statement(MlcScopeCheck *reader)
 {
-	const MlcReason *why = reader->unsettled ? mlc_reader_settle(reader) : NULL;
+	const MlcReason *why = reader->unsettled ? mlc_scope_check_settle(reader) : NULL;
 
 	/* Such a key holds all defined settings. */
 	if (reader->learns)
 		return why;
-	foreach_ptr(struct config_generic, setting, mlc_defined_settings()->scoped)
+	foreach_ptr(struct config_generic, setting, mlc_keyed_settings()->scoped)
 	{
-		if (why == NULL && mlc_defined_is_own(setting))
+		if (why == NULL && mlc_keyed_is_own(setting))
 			why = need(reader, setting->name, CAUSE_OWN_SETTING);
 	}
 	return why ? why : need_own_path(reader);
 }
 
 void
-mlc_reader_unsettle(MlcReader *reader)
+mlc_scope_check_unsettle(MlcScopeCheck *reader)
 {
 	reader->unsettled = true;
 	if (!MLC_FAULT_SKIP("reader-epoch"))
-		mlc_reader_epoch++;
+		mlc_scope_check_epoch++;
 }
 
 const MlcReason *
-mlc_reader_settle(MlcReader *reader)
+mlc_scope_check_settle(MlcScopeCheck *reader)
 {
 	if (MLC_FAULT_SKIP("reader-settle"))
 		return NULL;

@@ -57,7 +57,7 @@ mlc_inputs_setting(const char *name)
 	foreach_recording(recording)
 	{
 		if (recording->reader != NULL)
-			mlc_recording_refuse_one(recording, mlc_reader_setting(recording->reader, name));
+			mlc_recording_refuse_one(recording, mlc_scope_check_setting(recording->reader, name));
 	}
 }
 
@@ -68,14 +68,14 @@ mlc_inputs_role(bool login)
 	{
 		recording->observed->sees_role = true;
 		if (recording->reader != NULL)
-			mlc_recording_refuse_one(recording, mlc_reader_role(recording->reader, login));
+			mlc_recording_refuse_one(recording, mlc_scope_check_role(recording->reader, login));
 		else if (login)
 		{
 			/*
 			 * An audit cannot become the login, and notices that by this
 			 * setting.
 			 */
-			mlc_values_add_name(&recording->observed->values, MLC_SCOPE_LOGIN);
+			mlc_stable_add_name(&recording->observed->values, MLC_SCOPE_LOGIN);
 		}
 	}
 }
@@ -89,7 +89,7 @@ mlc_inputs_zone(void)
 
 		/* The key of a query has all formats. */
 		if (recording->named)
-			mlc_recording_refuse_one(recording, mlc_reader_zone(recording->reader));
+			mlc_recording_refuse_one(recording, mlc_scope_check_zone(recording->reader));
 	}
 }
 
@@ -100,7 +100,7 @@ mlc_inputs_plpgsql(void)
 	{
 		recording->observed->runs_plpgsql = true;
 		if (recording->reader != NULL)
-			mlc_recording_refuse_one(recording, mlc_reader_plpgsql(recording->reader));
+			mlc_recording_refuse_one(recording, mlc_scope_check_plpgsql(recording->reader));
 	}
 }
 
@@ -129,7 +129,7 @@ mlc_inputs_set(const char *name, bool prepares)
 	foreach_recording(recording)
 	{
 		if (recording->reader != NULL)
-			mlc_reader_unsettle(recording->reader);
+			mlc_scope_check_unsettle(recording->reader);
 		if (!may_set(recording, name, prepares) && !MLC_FAULT_SKIP("verdict-sets"))
 			mlc_recording_refuse_one(recording, mlc_reason(MLC_WHY_SETS_SETTING));
 	}

@@ -53,7 +53,7 @@ typedef struct Step
 	bool		fresh;			/* that scan has yet to name its present pass */
 	bool		changed;		/* it is in its statement's list of that name */
 	MlcReadRows *rows;			/* that it has returned, or NULL */
-	List	   *choices;		/* for mlc_choice_add() */
+	List	   *choices;		/* for mlc_tag_choice_add() */
 	List	   *exits;			/* the MlcReadRows that still need its output */
 	MlcReadJoin *join;			/* if it is a join that covers scans */
 	bool		settled;		/* that join will never have to fall back */
@@ -79,7 +79,7 @@ typedef struct Statement
 	bool		running;
 	bool		parallel;		/* it may launch workers */
 	bool		shares_spans;	/* with those */
-	MlcConditionsRun run;
+	MlcRecheckQualsRun run;
 } Statement;
 
 /* Where the walk through a plan stands. */
@@ -181,7 +181,7 @@ name_pass(Step *step, bool found)
 	step->fresh = false;
 
 	/* ExecReScan() runs the callbacks of a node's expression context. */
-	if (mlc_scan_name(step->scan, found) && !MLC_FAULT_SKIP("record-rescan"))
+	if (mlc_scan_tag_pass(step->scan, found) && !MLC_FAULT_SKIP("record-rescan"))
 		RegisterExprContextCallback(step->node->ps_ExprContext, rescanned, PointerGetDatum(step));
 }
 
@@ -210,7 +210,7 @@ run_step(PlanState *node)
 		MLC_BUDGETED(name_pass(step, !TupIsNull(slot)));
 	foreach(lc, step->exits)
 	{
-		if (!TupIsNull(slot) && !mlc_rows_name(lfirst(lc), slot))
+		if (!TupIsNull(slot) && !mlc_rows_tag_row(lfirst(lc), slot))
 			step->exits = foreach_delete_current(step->exits, lc);
 	}
 	if (step->feeds == NULL || step->feeds->taps == NIL)
@@ -221,7 +221,7 @@ run_step(PlanState *node)
 	else if (TupIsNull(slot))
 		step->feeds->complete = true;
 	else
-		mlc_join_name(step->feeds, slot);
+		mlc_join_tag_row(step->feeds, slot);
 	return slot;
 }
 
@@ -253,7 +253,7 @@ is_partial(PlanState *node, void *context)
 static void
 settle_unseen(Statement *statement)
 {
-	MlcFixed   *fixed = NULL;
+	MlcConstifier *fixed = NULL;
 
 	foreach_ptr(Step, step, statement->sources)
 	{
@@ -261,8 +261,8 @@ settle_unseen(Statement *statement)
 
 		if (!bms_is_empty(join->source->plan->extParam))
 		{
-			fixed = fixed ? fixed : mlc_fixed_create(statement->run.root);
-			join->complete &= mlc_fixed_is_node(fixed, join->source);
+			fixed = fixed ? fixed : mlc_constify_create(statement->run.root);
+			join->complete &= mlc_constify_is_node(fixed, join->source);
 		}
 		if (step->shared && statement->run.has_workers && is_partial(join->source, NULL) && !MLC_FAULT_SKIP("record-partial"))
 			join->complete = false;
@@ -273,7 +273,7 @@ settle_unseen(Statement *statement)
 	foreach_ptr(Step, step, statement->run.has_workers ? statement->scans : NIL)
 	{
 		if (step->shared)
-			mlc_scan_name_unseen(step->scan);
+			mlc_scan_tag_parallel(step->scan);
 	}
 }
 
@@ -287,11 +287,11 @@ add_tags(Statement *statement, MlcRecording *recording)
 		if (step->scan->ran && !mlc_budget_is_spent())
 			mlc_span_settle(recording, statement->run.root, step->scan->table.node, step->shared && statement->run.has_workers);
 	}
-	recording->is_tested = recording->conditions && !recording->refusal && mlc_conditions_keep(recording->conditions, &statement->run);
+	recording->is_tested = recording->conditions && !recording->refusal && mlc_recheck_quals_keep(recording->conditions, &statement->run);
 	foreach_ptr(Step, step, statement->all_changed ? statement->scans : statement->changed)
 	{
 		if (step->scan->ran && !mlc_budget_is_spent())
-			mlc_choice_add(recording, step->scan, step->rows, &step->choices);
+			mlc_tag_choice_add(recording, step->scan, step->rows, &step->choices);
 	}
 	recording->is_tested = was_tested;
 }
@@ -326,7 +326,7 @@ settle(Statement *statement, bool finished)
 }
 
 void
-mlc_record_settle(const MlcRecording *recording)
+mlc_follow_flush_tags(const MlcRecording *recording)
 {
 	List	   *running = NIL;
 	dlist_iter	iter;
@@ -392,7 +392,7 @@ run_recorded(Statement *statement, ExecutorRun_hook_type next_run, QueryDesc *qu
 	dlist_move_head(&statements, &statement->link);
 
 	/* A cursor may outlive the SET clause under which it was judged. */
-	if (mlc_observed() && !mlc_recording->stamped && !mlc_observe_knows(planned))
+	if (mlc_observations() && !mlc_recording->stamped && !mlc_observe_knows(planned))
 		MLC_BUDGETED(mlc_observe_plan(planned, query->sourceText, query->params, MLC_PLAN_STARTS));
 	if (mlc_trace != NULL)
 		mlc_trace_statement(query);
@@ -455,7 +455,7 @@ run_near_recording(ExecutorRun_hook_type next_run, QueryDesc *query, ScanDirecti
 }
 
 void
-mlc_record_run(ExecutorRun_hook_type next_run, QueryDesc *query, ScanDirection direction, uint64 count MLC_RUN_PARAMETER)
+mlc_follow_run(ExecutorRun_hook_type next_run, QueryDesc *query, ScanDirection direction, uint64 count MLC_RUN_PARAMETER)
 {
 	if (mlc_recording == NULL && dlist_is_empty(&statements))
 		next_run(query, direction, count MLC_RUN_ARGUMENT);
@@ -636,10 +636,10 @@ follow_rows(Statement *statement, Step *step)
 static bool
 takes_whole_tables(const PlannedStmt *stmt)
 {
-	const MlcObserved *observed = mlc_recording->observed;
+	const MlcObservations *observed = mlc_recording->observed;
 
 	/* An earlier run must have started, and so shown its columns. */
-	if (observed->repeated != stmt || observed->caught || mlc_aside)
+	if (observed->repeated != stmt || observed->caught || mlc_in_sandbox)
 		return false;
 
 	/* A span of time and a trace need the rows. */
@@ -672,12 +672,12 @@ follow(QueryDesc *query)
 		return;
 	if (takes_whole_tables(query->plannedstmt))
 	{
-		mlc_naming_whole_tables(query->plannedstmt);
+		mlc_tagging_whole_tables(query->plannedstmt);
 		return;
 	}
 
 	if (mlc_recording->observed->repeated != query->plannedstmt)
-		mlc_naming_relations(query->plannedstmt, statement->memo);
+		mlc_tagging_relations(query->plannedstmt, statement->memo);
 	statement->shares_spans = mlc_span_start(mlc_recording, query->planstate) && statement->parallel;
 	if (visit(query->planstate, &walk))
 		return;
@@ -708,7 +708,7 @@ follow(QueryDesc *query)
 }
 
 void
-mlc_record_started(QueryDesc *query)
+mlc_follow_started(QueryDesc *query)
 {
 	MemoryContext caller = MemoryContextSwitchTo(query->estate->es_query_cxt);
 	bool		was_tested = mlc_recording->is_tested;

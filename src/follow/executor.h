@@ -15,13 +15,13 @@
 #include "executor/executor.h"
 
 /* Follows a statement that has been started under a recording. */
-extern void mlc_record_started(QueryDesc *query);
+extern void mlc_follow_started(QueryDesc *query);
 
 /* Runs any statement through next_run. */
-extern void mlc_record_run(ExecutorRun_hook_type next_run, QueryDesc *query, ScanDirection direction,
+extern void mlc_follow_run(ExecutorRun_hook_type next_run, QueryDesc *query, ScanDirection direction,
 						   uint64 count MLC_RUN_PARAMETER);
 
 /* Before a recording is registered from inside a statement: adds what the running statements have read so far. */
-extern void mlc_record_settle(const MlcRecording *recording);
+extern void mlc_follow_flush_tags(const MlcRecording *recording);
 
 #endif							/* MLC_FOLLOW_EXECUTOR_H */

@@ -44,8 +44,8 @@
 typedef struct Tap
 {
 	AttrNumber	position;
-	MlcNamer	namer;
-	MlcNames	names;
+	MlcTagger	namer;
+	MlcTagSet	names;
 	uint64		filled;			/* a bit for each element of recent[] */
 	Datum		recent[RECENT];
 } Tap;
@@ -55,7 +55,7 @@ typedef struct Target
 {
 	MlcReadScan *scan;
 	AttrNumber	position;
-	MlcNamer	namer;
+	MlcTagger	namer;
 	bool		covers;			/* or else only a recheck uses the values */
 } Target;
 
@@ -84,11 +84,11 @@ consider(Search *search, MlcReadScan *scan, AttrNumber attno)
 	double		rows = search->input->plan->plan_rows;
 
 	if ((scan->covered && !search->rechecks) || attno == InvalidAttrNumber ||
-		!mlc_naming_init(&target.namer, &scan->table, attno, search->clause->opno,
-						 search->clause->inputcollid, search->type))
+		!mlc_tagging_init(&target.namer, &scan->table, attno, search->clause->opno,
+						  search->clause->inputcollid, search->type))
 		return;
 	target.covers = !scan->covered &&
-		(scan->conditions == NIL || (rows <= FEW_ROWS && rows / mlc_naming_distinct(&target.namer) < mlc_scan_share(scan)));
+		(scan->conditions == NIL || (rows <= FEW_ROWS && rows / mlc_tagging_distinct(&target.namer) < mlc_scan_share(scan)));
 	if (!target.covers && !search->rechecks)
 		return;
 	search->covers += target.covers;
@@ -98,7 +98,7 @@ consider(Search *search, MlcReadScan *scan, AttrNumber attno)
 	{
 		if (other->scan != scan)
 			continue;
-		if (mlc_naming_distinct(&target.namer) > mlc_naming_distinct(&other->namer))
+		if (mlc_tagging_distinct(&target.namer) > mlc_tagging_distinct(&other->namer))
 			*other = target;
 		return;
 	}
@@ -306,20 +306,20 @@ add_tap(MlcReadJoin *join, const Target *target)
 
 	foreach_ptr(Tap, tap, join->taps)
 	{
-		if (tap->position == target->position && mlc_naming_same(&tap->namer, &target->namer))
+		if (tap->position == target->position && mlc_tagging_same(&tap->namer, &target->namer))
 			return tap;
 	}
 	fresh = palloc(sizeof(Tap));
 	fresh->position = target->position;
 	fresh->namer = target->namer;
 	fresh->namer.byval = get_typbyval(target->namer.type);
-	memset(&fresh->names, 0, sizeof(MlcNames));
+	memset(&fresh->names, 0, sizeof(MlcTagSet));
 	fresh->filled = 0;
 	join->taps = lappend(join->taps, fresh);
 	return fresh;
 }
 
-static const MlcNames *
+static const MlcTagSet *
 add_target(MlcReadJoin *join, const Target *target, bool rechecks, const Expr *qual)
 {
 	Tap		   *tap = add_tap(join, target);
@@ -347,7 +347,7 @@ mlc_join_subplan(MlcReadJoin *join, MlcReadScan *scan, const SubPlan * qual, Pla
 		value = (Param *) ((RelabelType *) value)->arg;
 	attno = mlc_columns_resolve(scan->table.node, linitial(clause->args));
 	if (!IsA(value, Param) || value->paramkind != PARAM_EXEC || value->paramid != linitial_int(qual->paramIds) ||
-		!mlc_naming_init(&target.namer, &scan->table, attno, clause->opno, clause->inputcollid, exprType(lsecond(clause->args))))
+		!mlc_tagging_init(&target.namer, &scan->table, attno, clause->opno, clause->inputcollid, exprType(lsecond(clause->args))))
 		return join;
 
 	if (join == NULL)
@@ -376,7 +376,7 @@ mlc_join_create(JoinState * node, MlcScanLookup lookup, bool anchored)
 		(IsA(node, NestLoopState) || node->jointype == JOIN_LEFT || node->jointype == JOIN_ANTI);
 	foreach_ptr(Target, target, best->targets)
 	{
-		const MlcNames *names = add_target(join, target, best->rechecks, NULL);
+		const MlcTagSet *names = add_target(join, target, best->rechecks, NULL);
 
 		if (!target->covers)
 			continue;
@@ -402,12 +402,12 @@ name_value(Tap *tap, Datum value)
 		tap->filled |= UINT64CONST(1) << place;
 		tap->recent[place] = value;
 	}
-	mlc_naming_add_from_row(&tap->names, &tap->namer, value);
+	mlc_tagging_add_from_row(&tap->names, &tap->namer, value);
 	return !tap->names.lost;
 }
 
 void
-mlc_join_name(MlcReadJoin *join, TupleTableSlot *slot)
+mlc_join_tag_row(MlcReadJoin *join, TupleTableSlot *slot)
 {
 	ListCell   *cell;
 
@@ -450,7 +450,7 @@ mlc_join_drain(MlcReadJoin *join, MlcScanLookup lookup)
 		return;
 	foreach_ptr(MlcReadScan, scan, join->scans)
 		gains |= scan->names.lost != NULL;
-	if (!gains || would_name_table(source, (void *) &lookup) || !mlc_harmless_node(source))
+	if (!gains || would_name_table(source, (void *) &lookup) || !mlc_safe_eval_node(source))
 		return;
 	for (int i = 0; i < DRAIN_ROWS && lacks_values(join) && !mlc_budget_is_spent(); i++)
 		(void) ExecProcNode(source);

@@ -46,7 +46,7 @@ extern MlcReadJoin *mlc_join_subplan(MlcReadJoin *join, MlcReadScan *scan, const
 extern bool mlc_join_keeps_unmatched(JoinType type, int side);
 
 /* Takes a row of the source. */
-extern void mlc_join_name(MlcReadJoin *join, TupleTableSlot *slot);
+extern void mlc_join_tag_row(MlcReadJoin *join, TupleTableSlot *slot);
 
 /*
  * Reads the source rows that the join has left, where that spares naming a table.  The

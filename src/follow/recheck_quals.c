@@ -59,22 +59,22 @@ typedef struct MlcStatementConditions
 
 typedef struct ConditionsWalk
 {
-	MlcConditions *load;
-	MlcFixed   *fixed;
+	MlcRecheckQuals *load;
+	MlcConstifier *fixed;
 	MlcReadScan *scan;
 	List	   *values;			/* its MlcScanValues */
-	List	   *sets;			/* the MlcNames that are in the heap */
+	List	   *sets;			/* the MlcTagSet that are in the heap */
 	List	   *offsets;		/* and where */
 } ConditionsWalk;
 
-MlcConditions *
-mlc_conditions_create(MemoryContext context)
+MlcRecheckQuals *
+mlc_recheck_quals_create(MemoryContext context)
 {
-	MlcConditions *conditions;
+	MlcRecheckQuals *conditions;
 
 	if (RecoveryInProgress() || MLC_FAULT_SKIP("recheck"))
 		return NULL;
-	conditions = MemoryContextAllocZero(context, sizeof(MlcConditions));
+	conditions = MemoryContextAllocZero(context, sizeof(MlcRecheckQuals));
 	conditions->context = context;
 	return conditions;
 }
@@ -99,7 +99,7 @@ member_of(ConditionsWalk *walk, const MlcScanValues *values)
 		place++;
 	if (place == list_length(walk->sets))
 	{
-		walk->sets = lappend(walk->sets, unconstify(MlcNames *, values->names));
+		walk->sets = lappend(walk->sets, unconstify(MlcTagSet *, values->names));
 		walk->offsets = lappend_int(walk->offsets, mlc_filter_put_set(&walk->load->heap, values->names->names, values->names->count));
 	}
 	for (int i = 0; i < list_length(values->columns); i++)
@@ -137,7 +137,7 @@ weaken(ConditionsWalk *walk, Expr *qual)
 		if (values->qual == qual)
 			return member_of(walk, values);
 	}
-	reduced = mlc_fixed_reduce(walk->fixed, walk->scan->table.node, mlc_span_widen(walk->scan->table.node, qual));
+	reduced = mlc_constify_reduce(walk->fixed, walk->scan->table.node, mlc_span_widen(walk->scan->table.node, qual));
 	return reduced ? reduced : mlc_filter_unknown();
 }
 
@@ -178,7 +178,7 @@ keep_scan(ConditionsWalk *walk, MlcStatementConditions *kept)
 	pull_varattnos((Node *) parts, 1, &tested);
 	scan->filter.relation = table->relation;
 	scan->filter.relid = RelationGetRelid(table->node->ss_currentRelation);
-	scan->filter.columns.tested = mlc_naming_mask(table, tested);
+	scan->filter.columns.tested = mlc_tagging_mask(table, tested);
 	scan->filter.columns.read = table->columns | scan->filter.columns.tested;
 
 	old = MemoryContextSwitchTo(walk->load->context);
@@ -188,18 +188,18 @@ keep_scan(ConditionsWalk *walk, MlcStatementConditions *kept)
 }
 
 static void
-keep_statement(MlcConditions *conditions, const MlcConditionsRun *run)
+keep_statement(MlcRecheckQuals *conditions, const MlcRecheckQualsRun *run)
 {
 	MemoryContext scratch = AllocSetContextCreate(conditions->context, "mlcache conditions", ALLOCSET_DEFAULT_SIZES);
 	MemoryContext caller = MemoryContextSwitchTo(scratch);
-	ConditionsWalk walk = {.load = conditions,.fixed = mlc_fixed_create(run->root)};
+	ConditionsWalk walk = {.load = conditions,.fixed = mlc_constify_create(run->root)};
 	bool		is_open = run->kept->is_open;
 
 	if (!is_open && (run->root->state->es_top_eflags & (EXEC_FLAG_REWIND | EXEC_FLAG_BACKWARD)) == 0)
 	{
-		mlc_bounds_find(run->root, run->lookup, run->has_workers);
+		mlc_sort_bounds_find(run->root, run->lookup, run->has_workers);
 		foreach_ptr(PlanState, initplan, walk.fixed->initplans)
-			mlc_bounds_find(initplan, run->lookup, run->has_workers);
+			mlc_sort_bounds_find(initplan, run->lookup, run->has_workers);
 	}
 	run->kept->scans = NIL;
 	foreach_ptr(MlcReadScan, scan, run->scans)
@@ -228,7 +228,7 @@ is_by_key(List *scans)
 
 /* A statement in a function whose first rows have gone by their tags stays with those. */
 static bool
-is_wanted(const MlcConditions *conditions, const MlcConditionsRun *run)
+is_wanted(const MlcRecheckQuals *conditions, const MlcRecheckQualsRun *run)
 {
 	int			runs = conditions->runs;
 
@@ -238,7 +238,7 @@ is_wanted(const MlcConditions *conditions, const MlcConditionsRun *run)
 }
 
 bool
-mlc_conditions_keep(MlcConditions *conditions, MlcConditionsRun *run)
+mlc_recheck_quals_keep(MlcRecheckQuals *conditions, MlcRecheckQualsRun *run)
 {
 	run->returns++;
 	if (run->kept == NULL)
@@ -278,7 +278,7 @@ compare_tables(const ListCell *a, const ListCell *b)
 
 /* Sets the offset of a scan's text.  False if an earlier scan stands for this one. */
 static bool
-put_text(MlcConditions *conditions, List *scans, int place, int64 running_ns)
+put_text(MlcRecheckQuals *conditions, List *scans, int place, int64 running_ns)
 {
 	ScanCondition *scan = list_nth(scans, place);
 	int			offset;
@@ -302,7 +302,7 @@ put_text(MlcConditions *conditions, List *scans, int place, int64 running_ns)
 }
 
 MlcFilter *
-mlc_conditions_finish(MlcConditions *conditions, int64 running_ns, int *count)
+mlc_recheck_quals_finish(MlcRecheckQuals *conditions, int64 running_ns, int *count)
 {
 	List	   *scans = NIL;
 	MlcFilter  *filters;

@@ -34,11 +34,11 @@ choose_among(MlcReadRows *rows, const Bitmapset *columns)
 
 	for (int i = bms_next_member(columns, MLC_COLUMNS_MEMBER(0)); i >= 0; i = bms_next_member(columns, i))
 	{
-		MlcNamer	namer;
+		MlcTagger	namer;
 		double		distinct;
 
-		if (mlc_naming_init_column(&namer, &rows->scan->table, (AttrNumber) (i + FirstLowInvalidHeapAttributeNumber)) &&
-			(distinct = mlc_naming_distinct(&namer)) > most)
+		if (mlc_tagging_init_column(&namer, &rows->scan->table, (AttrNumber) (i + FirstLowInvalidHeapAttributeNumber)) &&
+			(distinct = mlc_tagging_distinct(&namer)) > most)
 		{
 			most = distinct;
 			rows->key = namer;
@@ -58,7 +58,7 @@ choose_key(MlcReadRows *rows, List *carried)
 
 	if (bms_is_subset(table->read, rows->deciding))
 		return false;
-	primary = mlc_naming_primary_key(table);
+	primary = mlc_tagging_primary_key(table);
 	columns = carried == NIL ? bms_union(primary, table->read) : NULL;
 	foreach(lc, carried)
 		columns = bms_add_member(columns, MLC_COLUMNS_MEMBER(lfirst_int(lc)));
@@ -163,7 +163,7 @@ mlc_rows_create(MlcReadScan *scan, List *above, bool unseen)
 }
 
 bool
-mlc_rows_name(MlcReadRows *rows, TupleTableSlot *slot)
+mlc_rows_tag_row(MlcReadRows *rows, TupleTableSlot *slot)
 {
 	ScanState  *scan = rows->scan->table.node;
 	bool		isnull;
@@ -178,7 +178,7 @@ mlc_rows_name(MlcReadRows *rows, TupleTableSlot *slot)
 	 * ours.
 	 */
 	if (!isnull)
-		mlc_naming_add_from_row(&rows->names, &rows->key, key);
+		mlc_tagging_add_from_row(&rows->names, &rows->key, key);
 	else if (!rows->primary && !MLC_FAULT_SKIP("record-null-key"))
 		rows->names.lost = "A row has no key.";
 	if (rows->names.count > MAX_ROWS || ++rows->seen > MAX_SEEN)
@@ -187,7 +187,7 @@ mlc_rows_name(MlcReadRows *rows, TupleTableSlot *slot)
 }
 
 bool
-mlc_rows_pay(const MlcReadRows *rows, const MlcNames *names)
+mlc_rows_pay(const MlcReadRows *rows, const MlcTagSet *names)
 {
 	int			count = rows->names.count;
 	bool		cut = rows->limit != NULL && mlc_execstate_has_cut(&rows->limit->ps);
@@ -202,11 +202,11 @@ mlc_rows_pay(const MlcReadRows *rows, const MlcNames *names)
 	 * Statistics know neither how many rows one value has, nor how many a
 	 * wildcard stands for.
 	 */
-	if ((cut || (names != NULL && names->wildcard && count <= FEW_ROWS)) && mlc_naming_is_unique(&rows->key))
+	if ((cut || (names != NULL && names->wildcard && count <= FEW_ROWS)) && mlc_tagging_is_unique(&rows->key))
 		return true;
 	if (!cut && (names == &rows->scan->names || rows->scan->conditions == NIL) && !mlc_scan_filters(rows->scan))
 		return false;
 	if (names != NULL)
-		share = Min(names->count / mlc_naming_distinct(names->namer), 1);
-	return count / mlc_naming_distinct(&rows->key) <= share / 2;
+		share = Min(names->count / mlc_tagging_distinct(names->namer), 1);
+	return count / mlc_tagging_distinct(&rows->key) <= share / 2;
 }

@@ -50,7 +50,7 @@ typedef struct KeyPlace
 /* column = value, or column = ANY (value) */
 typedef struct Term
 {
-	MlcNamer	namer;
+	MlcTagger	namer;
 	Expr	   *value;
 	bool		array;
 	KeyPlace	key;
@@ -64,7 +64,7 @@ typedef struct Condition
 	bool		varies;			/* between rescans */
 	double		share;			/* of the table; 0: not estimated yet */
 	bool		collected;		/* "names" has all its values */
-	MlcNames	names;			/* as a fallback */
+	MlcTagSet	names;			/* as a fallback */
 } Condition;
 
 static List *conditions_of(MlcReadScan *scan, List *found, List *quals, const PlanState *index);
@@ -144,7 +144,7 @@ is_available(MlcReadScan *scan, Condition *condition, bool found)
 			if (!read_value(term, estate, &value, &isnull))
 				return false;
 		}
-		else if (!plan_has_computed && !mlc_harmless_expression(estate, term->value))
+		else if (!plan_has_computed && !mlc_safe_eval_expression(estate, term->value))
 			return false;
 	}
 	return true;
@@ -174,7 +174,7 @@ share_of(Condition *condition)
 	if (condition->share > 0)
 		return condition->share;
 	foreach_ptr(Term, term, condition->terms)
-		condition->share += count_values(term) / mlc_naming_distinct(&term->namer);
+		condition->share += count_values(term) / mlc_tagging_distinct(&term->namer);
 	return condition->share;
 }
 
@@ -224,10 +224,10 @@ equality(MlcReadScan *scan, Expr *column, Oid opno, Oid collation, Expr *value, 
 		return NULL;
 	if (attno == InvalidAttrNumber)
 	{
-		if (!mlc_naming_init_expression(&term.namer, &scan->table, column, mlc_scan_quals(&scan->table.node->ps), opno, collation, type))
+		if (!mlc_tagging_init_expression(&term.namer, &scan->table, column, mlc_scan_quals(&scan->table.node->ps), opno, collation, type))
 			return NULL;
 	}
-	else if (!mlc_naming_init(&term.namer, &scan->table, attno, opno, collation, type))
+	else if (!mlc_tagging_init(&term.namer, &scan->table, attno, opno, collation, type))
 	{
 		if (get_oprrest(opno) == F_EQSEL)
 			scan->why = "Writers name no values for the type, operator or collation of the equality.";
@@ -344,7 +344,7 @@ mlc_scan_create(ScanState * node, Plan *consumer, int side, MlcMemo *memo)
 		read = mlc_columns_read(node, consumer, side);
 		mlc_memo_keep_columns(memo, node->ps.plan, read);
 	}
-	mlc_naming_init_table(&scan->table, node, read);
+	mlc_tagging_init_table(&scan->table, node, read);
 	if (is_approximate(&node->ps))
 		mlc_recording_add_table(scan->table.relation);
 	scan->why = "No equality or join restricts the scan.";
@@ -383,7 +383,7 @@ mlc_scan_is_by_key(MlcReadScan *scan)
 		return false;
 	foreach_ptr(Term, term, ((Condition *) linitial(scan->conditions))->terms)
 	{
-		if (term->namer.expression || !mlc_naming_is_unique(&term->namer))
+		if (term->namer.expression || !mlc_tagging_is_unique(&term->namer))
 			return false;
 	}
 	return true;
@@ -400,20 +400,20 @@ mlc_scan_filters(MlcReadScan *scan)
 /* ---- naming ---- */
 
 static void
-name_elements(MlcNames *names, Term *term, Datum value)
+name_elements(MlcTagSet *names, Term *term, Datum value)
 {
 	ArrayIterator elements = array_create_iterator(DatumGetArrayTypeP(value), 0, NULL);
 	bool		isnull;
 
 	while (!names->lost && !mlc_budget_is_spent() && array_iterate(elements, &value, &isnull))
 		if (!isnull)
-			mlc_naming_add(names, &term->namer, value);
+			mlc_tagging_add(names, &term->namer, value);
 	array_free_iterator(elements);
 }
 
 /* Uses the current memory context. */
 static void
-name_term(MlcNames *names, Term *term, ExprContext *context)
+name_term(MlcTagSet *names, Term *term, ExprContext *context)
 {
 	Datum		value = 0;
 	bool		isnull = true;
@@ -427,12 +427,12 @@ name_term(MlcNames *names, Term *term, ExprContext *context)
 	if (term->array)
 		name_elements(names, term, value);
 	else
-		mlc_naming_add(names, &term->namer, value);
+		mlc_tagging_add(names, &term->namer, value);
 }
 
 /* False if its values cannot be had.  "found": the scan has returned a row under them. */
 static bool
-name_condition(MlcNames *names, MlcReadScan *scan, Condition *condition, bool found)
+name_condition(MlcTagSet *names, MlcReadScan *scan, Condition *condition, bool found)
 {
 	ExprContext *context = scan->table.node->ps.ps_ExprContext;
 	MemoryContext caller;
@@ -463,7 +463,7 @@ name_best(MlcReadScan *scan, bool found)
 }
 
 bool
-mlc_scan_name(MlcReadScan *scan, bool found)
+mlc_scan_tag_pass(MlcReadScan *scan, bool found)
 {
 	bool		again = false;
 
@@ -492,7 +492,7 @@ mlc_scan_name(MlcReadScan *scan, bool found)
 }
 
 void
-mlc_scan_name_unseen(MlcReadScan *scan)
+mlc_scan_tag_parallel(MlcReadScan *scan)
 {
 	List	   *fixed = NIL;
 
@@ -505,15 +505,15 @@ mlc_scan_name_unseen(MlcReadScan *scan)
 		if (given)
 			fixed = lappend(fixed, condition);
 	}
-	memset(&scan->names, 0, sizeof(MlcNames));
+	memset(&scan->names, 0, sizeof(MlcTagSet));
 	scan->ran = false;
 	scan->conditions = fixed;
 	scan->why = "It runs in parallel.";
-	(void) mlc_scan_name(scan, false);
+	(void) mlc_scan_tag_pass(scan, false);
 }
 
-const MlcNames *
-mlc_scan_names(MlcReadScan *scan, int fallback)
+const MlcTagSet *
+mlc_scan_tags(MlcReadScan *scan, int fallback)
 {
 	Condition  *condition;
 

@@ -18,7 +18,7 @@
 /* Unless the names are lost, a row that matters has one of them. */
 typedef struct MlcScanValues
 {
-	const MlcNames *names;
+	const MlcTagSet *names;
 	List	   *columns;		/* attnos of the scanned table */
 	const Expr *qual;			/* if that holds only for the rows that pass
 								 * this subplan */
@@ -29,9 +29,9 @@ typedef struct MlcReadScan
 	MlcScanned	table;
 	List	   *conditions;		/* the most selective first */
 	const char *why;			/* why the table is named if there are none */
-	const MlcNames *covered;	/* by the other side of a join, or NULL */
+	const MlcTagSet *covered;	/* by the other side of a join, or NULL */
 	AttrNumber	covered_column;
-	MlcNames	names;			/* by the best condition of each pass */
+	MlcTagSet	names;			/* by the best condition of each pass */
 	bool		varies;			/* a rescan may add to these */
 	bool		mixed;			/* not all are by the first condition */
 	List	   *joined;			/* MlcScanValues from other nodes */
@@ -56,13 +56,13 @@ extern bool mlc_scan_filters(MlcReadScan *scan);
  * Names the rows of the present pass, after the scan has first returned in it.
  * "found": it returned a row.  Returns whether a rescan may read other rows.
  */
-extern bool mlc_scan_name(MlcReadScan *scan, bool found);
+extern bool mlc_scan_tag_pass(MlcReadScan *scan, bool found);
 
 /* Drops those names, and names all passes of a scan that workers may have run. */
-extern void mlc_scan_name_unseen(MlcReadScan *scan);
+extern void mlc_scan_tag_parallel(MlcReadScan *scan);
 
 /* The names of a scan that has run: with 0 the best, and then those of each fallback.  NULL after the last. */
-extern const MlcNames *mlc_scan_names(MlcReadScan *scan, int fallback);
+extern const MlcTagSet *mlc_scan_tags(MlcReadScan *scan, int fallback);
 
 /* All that the scan's rows are known to pass, in the order in which it is tested. */
 extern List *mlc_scan_quals(PlanState *node);

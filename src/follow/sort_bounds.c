@@ -290,7 +290,7 @@ find_keys(PlanState *node, SortBound *bound)
 }
 
 void
-mlc_bounds_find(PlanState *node, MlcScanLookup lookup, bool has_workers)
+mlc_sort_bounds_find(PlanState *node, MlcScanLookup lookup, bool has_workers)
 {
 	SortBound	bound = {0};
 
@@ -305,8 +305,8 @@ mlc_bounds_find(PlanState *node, MlcScanLookup lookup, bool has_workers)
 	if (IsA(node, GatherMergeState) || (IsA(node, GatherState) && has_workers))
 		return;
 	foreach_ptr(PlanState, member, mlc_execstate_members(node))
-		mlc_bounds_find(member, lookup, has_workers);
-	mlc_bounds_find(outerPlanState(node), lookup, has_workers);
+		mlc_sort_bounds_find(member, lookup, has_workers);
+	mlc_sort_bounds_find(outerPlanState(node), lookup, has_workers);
 	if (IsA(node, HashJoinState) || MLC_FAULT_SKIP("recheck-once"))
-		mlc_bounds_find(innerPlanState(node), lookup, has_workers);
+		mlc_sort_bounds_find(innerPlanState(node), lookup, has_workers);
 }

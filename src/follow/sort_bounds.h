@@ -16,6 +16,6 @@
  * Adds them to the "bounds" of the scans in a plan that has run once and forwards, in the current
  * context.  They refer to the executor's present rows.  "has_workers": a Gather has launched any.
  */
-extern void mlc_bounds_find(PlanState *node, MlcScanLookup lookup, bool has_workers);
+extern void mlc_sort_bounds_find(PlanState *node, MlcScanLookup lookup, bool has_workers);
 
 #endif							/* MLC_FOLLOW_SORT_BOUNDS_H */

@@ -25,7 +25,7 @@
 typedef struct TagChoice
 {
 	uint64		recording;		/* its serial */
-	int			fallback;		/* BY_JOIN, or as for mlc_scan_names() */
+	int			fallback;		/* BY_JOIN, or as for mlc_scan_tags() */
 	int			values;			/* how many of those it has */
 	bool		by_rows;
 	int			rows;			/* likewise */
@@ -51,14 +51,14 @@ choice_of(const MlcRecording *recording, const MlcReadScan *scan, bool by_rows, 
 }
 
 static const uint64 *
-names_from(const MlcNames *names, int first)
+names_from(const MlcTagSet *names, int first)
 {
 	return first < names->count ? names->names + first : NULL;
 }
 
 /* The primary does not hear what a standby searches by, and names what is indexed. */
 static bool
-will_be_named(const MlcRecording *recording, const MlcScanned *table, const MlcNames *names)
+will_be_named(const MlcRecording *recording, const MlcScanned *table, const MlcTagSet *names)
 {
 	return !recording->stamped || !RecoveryInProgress() ||
 		(names->keys & ~mlc_watched_all(table->node->ss_currentRelation)->indexed) == 0;
@@ -66,7 +66,7 @@ will_be_named(const MlcRecording *recording, const MlcScanned *table, const MlcN
 
 /* A writer that stamps may leave out these keys, or the rows that change these columns. */
 static void
-rely_on(MlcRecording *recording, const MlcScanned *table, const MlcNames *names, uint64 columns)
+rely_on(MlcRecording *recording, const MlcScanned *table, const MlcTagSet *names, uint64 columns)
 {
 	if (!recording->stamped || names->keys == 0 || MLC_FAULT_SKIP("record-unnamed"))
 		return;
@@ -75,12 +75,12 @@ rely_on(MlcRecording *recording, const MlcScanned *table, const MlcNames *names,
 }
 
 /* NULL stands for the table. */
-static const MlcNames *
+static const MlcTagSet *
 choose_names(MlcRecording *recording, MlcReadScan *scan, TagChoice *choice)
 {
 	for (;; choice->fallback++, choice->values = 0)
 	{
-		const MlcNames *names = choice->fallback == BY_JOIN ? scan->covered : mlc_scan_names(scan, choice->fallback);
+		const MlcTagSet *names = choice->fallback == BY_JOIN ? scan->covered : mlc_scan_tags(scan, choice->fallback);
 
 		if (names == NULL ||
 			(!names->lost && will_be_named(recording, &scan->table, names) &&
@@ -99,7 +99,7 @@ is_traced(const MlcRecording *recording)
 }
 
 static void
-trace_names(const MlcRecording *recording, const MlcScanned *table, const MlcNames *names, int first, const Bitmapset *read)
+trace_names(const MlcRecording *recording, const MlcScanned *table, const MlcTagSet *names, int first, const Bitmapset *read)
 {
 	for (int i = first; i < list_length(names->lines) && is_traced(recording); i++)
 	{
@@ -115,7 +115,7 @@ add_rows(MlcRecording *recording, const MlcReadRows *rows, TagChoice *choice)
 {
 	const MlcScanned *table = &rows->scan->table;
 	int			first = choice->rows;
-	uint64		columns = mlc_naming_mask(table, rows->read);
+	uint64		columns = mlc_tagging_mask(table, rows->read);
 
 	choice->rows = rows->names.count;
 	if (first < choice->rows &&
@@ -127,11 +127,11 @@ add_rows(MlcRecording *recording, const MlcReadRows *rows, TagChoice *choice)
 }
 
 void
-mlc_choice_add(MlcRecording *recording, MlcReadScan *scan, const MlcReadRows *rows, List **choices)
+mlc_tag_choice_add(MlcRecording *recording, MlcReadScan *scan, const MlcReadRows *rows, List **choices)
 {
 	const MlcScanned *table = &scan->table;
 	TagChoice  *choice = choice_of(recording, scan, rows != NULL, choices);
-	const MlcNames *names = choose_names(recording, scan, choice);
+	const MlcTagSet *names = choose_names(recording, scan, choice);
 	const Bitmapset *read = table->read;
 	uint64		columns = table->columns;
 
@@ -141,7 +141,7 @@ mlc_choice_add(MlcRecording *recording, MlcReadScan *scan, const MlcReadRows *ro
 		if (choice->by_rows)
 		{
 			read = rows->deciding;
-			columns = mlc_naming_mask(table, read);
+			columns = mlc_tagging_mask(table, read);
 		}
 		/* The values of earlier fetches now need all columns. */
 		else if (!MLC_FAULT_SKIP("record-widen"))

@@ -61,7 +61,7 @@ typedef struct Equality
 } Equality;
 
 void
-mlc_naming_relations(const PlannedStmt *stmt, MlcMemo *memo)
+mlc_tagging_relations(const PlannedStmt *stmt, MlcMemo *memo)
 {
 	/* The recordings around this one were open then too. */
 	if (memo && memo->named_in == mlc_recording->serial)
@@ -84,7 +84,7 @@ mlc_naming_relations(const PlannedStmt *stmt, MlcMemo *memo)
 }
 
 void
-mlc_naming_whole_tables(const PlannedStmt *stmt)
+mlc_tagging_whole_tables(const PlannedStmt *stmt)
 {
 	/*
 	 * Earlier runs may have pruned all scans of a table, and so shown no
@@ -127,7 +127,7 @@ mask_of(const MlcWatched *watched, int attno)
 }
 
 void
-mlc_naming_init_table(MlcScanned *table, ScanState * node, Bitmapset *read)
+mlc_tagging_init_table(MlcScanned *table, ScanState * node, Bitmapset *read)
 {
 	const MlcWatched *watched = mlc_watched(node->ss_currentRelation);
 
@@ -135,7 +135,7 @@ mlc_naming_init_table(MlcScanned *table, ScanState * node, Bitmapset *read)
 	table->root = watched->root;
 	table->relation = watched->relation;
 	table->read = read;
-	table->columns = mlc_naming_mask(table, read);
+	table->columns = mlc_tagging_mask(table, read);
 	mlc_recording_add(table->relation, table->columns);
 	for (MlcRecording *recording = mlc_recording; recording; recording = recording->outer)
 		if (recording->stamped)
@@ -143,7 +143,7 @@ mlc_naming_init_table(MlcScanned *table, ScanState * node, Bitmapset *read)
 }
 
 uint64
-mlc_naming_mask(const MlcScanned *table, const Bitmapset *columns)
+mlc_tagging_mask(const MlcScanned *table, const Bitmapset *columns)
 {
 	const MlcWatched *watched = mlc_watched(table->node->ss_currentRelation);
 	uint64		mask = MLC_COLUMNS_ROWS;
@@ -173,7 +173,7 @@ find_equality(Relation relation, AttrNumber attno, Oid opno, Oid collation, Oid 
 }
 
 static void
-init_namer(MlcNamer *namer, const MlcScanned *table, AttrNumber attno, Oid type)
+init_namer(MlcTagger *namer, const MlcScanned *table, AttrNumber attno, Oid type)
 {
 	memset(namer, 0, sizeof(*namer));
 	namer->table = table;
@@ -182,7 +182,7 @@ init_namer(MlcNamer *namer, const MlcScanned *table, AttrNumber attno, Oid type)
 }
 
 bool
-mlc_naming_init(MlcNamer *namer, const MlcScanned *table, AttrNumber attno, Oid opno, Oid collation, Oid type)
+mlc_tagging_init(MlcTagger *namer, const MlcScanned *table, AttrNumber attno, Oid opno, Oid collation, Oid type)
 {
 	Relation	relation = table->node->ss_currentRelation;
 	const Equality *equality = find_equality(relation, attno, opno, collation, type);
@@ -197,7 +197,7 @@ mlc_naming_init(MlcNamer *namer, const MlcScanned *table, AttrNumber attno, Oid 
 }
 
 bool
-mlc_naming_init_expression(MlcNamer *namer, const MlcScanned *table, Expr *expr, List *quals, Oid opno, Oid collation, Oid type)
+mlc_tagging_init_expression(MlcTagger *namer, const MlcScanned *table, Expr *expr, List *quals, Oid opno, Oid collation, Oid type)
 {
 	const MlcIndexed *indexed;
 
@@ -216,7 +216,7 @@ mlc_naming_init_expression(MlcNamer *namer, const MlcScanned *table, Expr *expr,
 }
 
 bool
-mlc_naming_init_column(MlcNamer *namer, const MlcScanned *table, AttrNumber attno)
+mlc_tagging_init_column(MlcTagger *namer, const MlcScanned *table, AttrNumber attno)
 {
 	Relation	relation = table->node->ss_currentRelation;
 	Form_pg_attribute attribute = TupleDescAttr(RelationGetDescr(relation), attno - 1);
@@ -227,7 +227,7 @@ mlc_naming_init_column(MlcNamer *namer, const MlcScanned *table, AttrNumber attn
 }
 
 bool
-mlc_naming_same(const MlcNamer *namer, const MlcNamer *other)
+mlc_tagging_same(const MlcTagger *namer, const MlcTagger *other)
 {
 	return namer->hasher.relation == other->hasher.relation && namer->hasher.attnum == other->hasher.attnum &&
 		namer->type == other->type;
@@ -235,7 +235,7 @@ mlc_naming_same(const MlcNamer *namer, const MlcNamer *other)
 
 /* RelationGetIndexAttrBitmap() would lock all indexes, also those that a cached plan does not. */
 Bitmapset *
-mlc_naming_primary_key(const MlcScanned *table)
+mlc_tagging_primary_key(const MlcScanned *table)
 {
 	Relation	relation = table->node->ss_currentRelation;
 	Bitmapset  *columns = NULL;
@@ -256,7 +256,7 @@ mlc_naming_primary_key(const MlcScanned *table)
 
 /* Is it the primary key, or the only key of its unique index? */
 static bool
-is_key(const MlcNamer *namer)
+is_key(const MlcTagger *namer)
 {
 	Bitmapset  *key;
 	HeapTuple	index;
@@ -264,7 +264,7 @@ is_key(const MlcNamer *namer)
 
 	if (namer->expression == NULL)
 	{
-		key = mlc_naming_primary_key(namer->table);
+		key = mlc_tagging_primary_key(namer->table);
 		is = bms_membership(key) == BMS_SINGLETON && bms_is_member(MLC_COLUMNS_MEMBER(namer->attno), key);
 		bms_free(key);
 	}
@@ -277,7 +277,7 @@ is_key(const MlcNamer *namer)
 }
 
 double
-mlc_naming_distinct(const MlcNamer *namer)
+mlc_tagging_distinct(const MlcTagger *namer)
 {
 	Relation	relation = namer->table->node->ss_currentRelation;
 	Oid			type = namer->type;
@@ -305,16 +305,16 @@ mlc_naming_distinct(const MlcNamer *namer)
 }
 
 bool
-mlc_naming_is_unique(const MlcNamer *namer)
+mlc_tagging_is_unique(const MlcTagger *namer)
 {
 	double		rows = namer->table->node->ss_currentRelation->rd_rel->reltuples;
 
-	return mlc_naming_distinct(namer) >= (rows > 0 ? rows : KEY_DISTINCT);
+	return mlc_tagging_distinct(namer) >= (rows > 0 ? rows : KEY_DISTINCT);
 }
 
 /* Returns whether the name is new. */
 static bool
-add_name(MlcNames *names, uint64 name, MemoryContext memory)
+add_name(MlcTagSet *names, uint64 name, MemoryContext memory)
 {
 	bool		found = false;
 
@@ -342,7 +342,7 @@ add_name(MlcNames *names, uint64 name, MemoryContext memory)
 }
 
 void
-mlc_naming_add(MlcNames *names, const MlcNamer *namer, Datum value)
+mlc_tagging_add(MlcTagSet *names, const MlcTagger *namer, Datum value)
 {
 	ScanState  *node = namer->table->node;
 	MemoryContext memory = node->ps.state->es_query_cxt;
@@ -366,13 +366,13 @@ mlc_naming_add(MlcNames *names, const MlcNamer *namer, Datum value)
 }
 
 void
-mlc_naming_add_from_row(MlcNames *names, const MlcNamer *namer, Datum value)
+mlc_tagging_add_from_row(MlcTagSet *names, const MlcTagger *namer, Datum value)
 {
 	MemoryContext caller;
 
 	if (namer->byval)
 	{
-		mlc_naming_add(names, namer, value);
+		mlc_tagging_add(names, namer, value);
 		return;
 	}
 
@@ -380,7 +380,7 @@ mlc_naming_add_from_row(MlcNames *names, const MlcNamer *namer, Datum value)
 	if (names->scratch == NULL)
 		names->scratch = AllocSetContextCreate(namer->table->node->ps.state->es_query_cxt, "mlcache hashing", ALLOCSET_SMALL_SIZES);
 	caller = MemoryContextSwitchTo(names->scratch);
-	mlc_naming_add(names, namer, value);
+	mlc_tagging_add(names, namer, value);
 	MemoryContextSwitchTo(caller);
 	MemoryContextReset(names->scratch);
 }

@@ -168,7 +168,7 @@ unfollowed(Relation relation)
 	if (relation->rd_rel->relkind == RELKIND_TOASTVALUE ||
 		(relation->rd_tableam != NULL && relation->rd_tableam != GetHeapamTableAmRoutine()))
 		return MLC_WHY_ACCESS_METHOD;
-	if (mlc_rerouted(relation))
+	if (mlc_sharded_table(relation))
 		return MLC_WHY_REROUTED;
 	return mlc_watched(relation)->detaching ? MLC_WHY_DETACHING : MLC_WHY_NONE;
 }

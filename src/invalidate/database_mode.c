@@ -174,7 +174,7 @@ advance(SwitchCell *cell)
 	if (has_unstamped_commit())
 		return;
 	if (!MLC_FAULT_SKIP("results-adopt"))
-		mlc_prepared_adopt();
+		mlc_twophase_adopt();
 	mlc_stamps_write(MLC_NAME_DATABASE(MyDatabaseId), MLC_COLUMNS_ALL, mlc_stamps_advance());
 	enter(cell, SWITCH_ON);
 }

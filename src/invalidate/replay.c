@@ -164,7 +164,7 @@ static bool
 stamp_tags(XLogRecPtr position, MlcTick tick)
 {
 	return position != SEVERAL_RECORDS && seek(&lookback, position, stream.end) && read_record(&lookback) &&
-		mlc_notes_is_note(lookback.reader) && mlc_notes_stamp(lookback.reader, tick);
+		mlc_wal_tags_is_note(lookback.reader) && mlc_wal_tags_stamp(lookback.reader, tick);
 }
 
 static bool
@@ -259,7 +259,7 @@ follow_record(XLogReaderState *record)
 
 	if (manager == RM_XACT_ID)
 		follow_transaction(record);
-	else if (mlc_notes_is_note(record))
+	else if (mlc_wal_tags_is_note(record))
 		writer_of(xid)->tags = writer_of(xid)->tags ? SEVERAL_RECORDS : record->ReadRecPtr;
 	else if (TransactionIdIsValid(xid) && XLogRecGetBlockTagExtended(record, 0, &file, NULL, NULL, NULL) &&
 			 OidIsValid(MLC_REL_FILE_DATABASE(file)))

@@ -38,7 +38,7 @@ static int	all_values = 0;
 static int	recent[RECENT];
 
 MlcCollected *
-mlc_collect_table(Oid root)
+mlc_row_tags_table(Oid root)
 {
 	MlcCollected *fresh;
 	MemoryContext old;
@@ -58,13 +58,13 @@ mlc_collect_table(Oid root)
 }
 
 bool
-mlc_collect_wants(uint64 relation)
+mlc_row_tags_wants(uint64 relation)
 {
-	return mlc_hints_read(mlc_readtag_unseen(relation)) != 0 || mlc_log_wants(relation) || mlc_notes_have_standby();
+	return mlc_hints_read(mlc_readtag_unseen(relation)) != 0 || mlc_log_wants(relation) || mlc_wal_tags_have_standby();
 }
 
 void
-mlc_collect_unseen(MlcCollected *table, uint64 columns)
+mlc_row_tags_unseen(MlcCollected *table, uint64 columns)
 {
 	int			kept = 0;
 
@@ -105,7 +105,7 @@ hint(const MlcCollected *table, uint64 name)
 static inline bool
 serves_standby(const MlcCollected *table)
 {
-	return table->rows <= STANDBY_ROWS && mlc_notes_have_standby();
+	return table->rows <= STANDBY_ROWS && mlc_wal_tags_have_standby();
 }
 
 static uint64
@@ -138,7 +138,7 @@ name_values(MlcCollected *table, const MlcWatched *watched, MlcWrittenRow *write
 }
 
 void
-mlc_collect_row(MlcCollected *table, Relation relation, TupleTableSlot *old, TupleTableSlot *new)
+mlc_row_tags_row(MlcCollected *table, Relation relation, TupleTableSlot *old, TupleTableSlot *new)
 {
 	const MlcWatched *watched = mlc_watched_all(relation);
 	MlcWrittenRow write = {.row = old ? old : new,.updated = old ? new : NULL};
@@ -163,7 +163,7 @@ mlc_collect_row(MlcCollected *table, Relation relation, TupleTableSlot *old, Tup
 		all_values > MAX_VALUES)
 	{
 		table->overflowed |= write.columns & read;
-		mlc_collect_unseen(table, write.columns);
+		mlc_row_tags_unseen(table, write.columns);
 		return;
 	}
 	name_values(table, watched, &write);
@@ -176,14 +176,14 @@ mlc_collect_row(MlcCollected *table, Relation relation, TupleTableSlot *old, Tup
 }
 
 void
-mlc_collect_forget(void)
+mlc_row_tags_forget(void)
 {
 	mlc_collected = NIL;
 	all_values = 0;
 }
 
 void
-mlc_collect_drop_hints(const MlcCollected *table)
+mlc_row_tags_drop_hints(const MlcCollected *table)
 {
 	mlc_hints_drop(mlc_readtag_unseen(table->relation), table->overflowed);
 	mlc_ring_unwant(table->relation, table->overflowed);

@@ -41,21 +41,21 @@ typedef struct MlcCollected
 extern List *mlc_collected;
 
 /* Finds or adds the table with this root. */
-extern MlcCollected *mlc_collect_table(Oid root);
+extern MlcCollected *mlc_row_tags_table(Oid root);
 
 /* Would any entry gain if the rows of the table with this name were shown one by one? */
-extern bool mlc_collect_wants(uint64 relation);
+extern bool mlc_row_tags_wants(uint64 relation);
 
 /* An insert has no old row, and a delete no new one.  Allocates in the current context. */
-extern void mlc_collect_row(MlcCollected *table, Relation relation, TupleTableSlot *old, TupleTableSlot *new);
+extern void mlc_row_tags_row(MlcCollected *table, Relation relation, TupleTableSlot *old, TupleTableSlot *new);
 
 /* Gives up telling apart the rows that change no more than these columns. */
-extern void mlc_collect_unseen(MlcCollected *table, uint64 columns);
+extern void mlc_row_tags_unseen(MlcCollected *table, uint64 columns);
 
 /* Before the commit.  It outdates every entry that reads an unseen column, so later writers need not follow those. */
-extern void mlc_collect_drop_hints(const MlcCollected *table);
+extern void mlc_row_tags_drop_hints(const MlcCollected *table);
 
 /* At the end of the transaction. */
-extern void mlc_collect_forget(void);
+extern void mlc_row_tags_forget(void);
 
 #endif							/* MLC_INVALIDATE_ROW_TAGS_H */

@@ -124,7 +124,7 @@ is_of_timescale(Oid relid)
 }
 
 bool
-mlc_rerouted(Relation relation)
+mlc_sharded_table(Relation relation)
 {
 	MemoryContext caller;
 	bool		rerouted;
@@ -142,7 +142,7 @@ mlc_rerouted(Relation relation)
 }
 
 bool
-mlc_rerouted_is_registry(Oid relid)
+mlc_sharded_is_registry(Oid relid)
 {
 	find_registries();
 	return relid == citus.relid || relid == timescale.relid;

@@ -13,9 +13,9 @@
 #include "utils/relcache.h"
 
 /* Does Citus or TimescaleDB own it?  Both functions need a transaction. */
-extern bool mlc_rerouted(Relation relation);
+extern bool mlc_sharded_table(Relation relation);
 
 /* Is it such an extension's list of its tables?  A write to that must outdate all results. */
-extern bool mlc_rerouted_is_registry(Oid relid);
+extern bool mlc_sharded_is_registry(Oid relid);
 
 #endif							/* MLC_INVALIDATE_SHARDED_H */

@@ -57,7 +57,7 @@ capacity(void)
 }
 
 void
-mlc_prepared_init(void)
+mlc_twophase_init(void)
 {
 	static MlcArea area = {.name = "mlcache prepared tags",.tranche = "mlcache prepared tags",.attach = attach};
 
@@ -115,7 +115,7 @@ add(TransactionId xid, const MlcWrittenTag *tags, int ntags)
 }
 
 void
-mlc_prepared_count_in(TransactionId xid, const MlcWrittenTag *tags, int ntags)
+mlc_twophase_count_in(TransactionId xid, const MlcWrittenTag *tags, int ntags)
 {
 	Assert(ntags <= MLC_PREPARED_TAGS);
 	if (max_prepared_xacts == 0)
@@ -126,7 +126,7 @@ mlc_prepared_count_in(TransactionId xid, const MlcWrittenTag *tags, int ntags)
 }
 
 void
-mlc_prepared_sweep(void)
+mlc_twophase_sweep(void)
 {
 	if (max_prepared_xacts == 0 || table->count == 0 || !LWLockConditionalAcquire(lock, LW_EXCLUSIVE))
 		return;
@@ -145,7 +145,7 @@ is_counted(TransactionId xid)
 
 /* The PGPROC of a prepared transaction keeps its xid until another one takes it. */
 void
-mlc_prepared_adopt(void)
+mlc_twophase_adopt(void)
 {
 	const MlcWrittenTag everything = {.tag = {MLC_NAME_DATABASE(MyDatabaseId), MLC_COLUMNS_ALL}};
 
@@ -162,7 +162,7 @@ mlc_prepared_adopt(void)
 }
 
 TransactionId
-mlc_prepared_obstacle(Oid dbid, int ms, bool *all)
+mlc_twophase_obstacle(Oid dbid, int ms, bool *all)
 {
 	TransactionId found = InvalidTransactionId;
 

@@ -38,7 +38,7 @@ attach(void *memory, bool found, LWLockPadded *locks)
 }
 
 void
-mlc_notes_init(void)
+mlc_wal_tags_init(void)
 {
 	static const MlcArea area = {.name = "mlcache standbys",.on_demand = sizeof(*senders),.attach = attach};
 
@@ -52,7 +52,7 @@ log_out(int code, Datum arg)
 }
 
 void
-mlc_notes_login(void)
+mlc_wal_tags_login(void)
 {
 	if (MyBackendType != B_WAL_SENDER || OidIsValid(MyDatabaseId))
 		return;
@@ -61,15 +61,15 @@ mlc_notes_login(void)
 }
 
 bool
-mlc_notes_have_standby(void)
+mlc_wal_tags_have_standby(void)
 {
 	return pg_atomic_read_u32(senders) != 0;
 }
 
 bool
-mlc_notes_are_wanted(void)
+mlc_wal_tags_are_wanted(void)
 {
-	return XactLastRecEnd != InvalidXLogRecPtr && (mlc_notes_have_standby() || XLogArchivingActive());
+	return XactLastRecEnd != InvalidXLogRecPtr && (mlc_wal_tags_have_standby() || XLogArchivingActive());
 }
 
 static char *
@@ -79,7 +79,7 @@ put(char *end, const void *bytes, Size len)
 }
 
 void
-mlc_notes_write(const MlcWrittenTag *tags, int ntags)
+mlc_wal_tags_write(const MlcWrittenTag *tags, int ntags)
 {
 	char	   *note;
 	char	   *end;
@@ -104,19 +104,19 @@ mlc_notes_write(const MlcWrittenTag *tags, int ntags)
 }
 
 bool
-mlc_notes_is_note(XLogReaderState *record)
+mlc_wal_tags_is_note(XLogReaderState *record)
 {
 	return XLogRecGetRmid(record) == RM_XLOG_ID && (XLogRecGetInfo(record) & XLR_RMGR_INFO_MASK) == XLOG_NOOP &&
 		XLogRecGetDataLen(record) >= MAGIC_SIZE && memcmp(XLogRecGetData(record), MAGIC, MAGIC_SIZE) == 0;
 }
 
 bool
-mlc_notes_stamp(XLogReaderState *record, MlcTick tick)
+mlc_wal_tags_stamp(XLogReaderState *record, MlcTick tick)
 {
 	const char *next = XLogRecGetData(record) + MAGIC_SIZE;
 	const char *end = XLogRecGetData(record) + XLogRecGetDataLen(record);
 
-	Assert(mlc_notes_is_note(record));
+	Assert(mlc_wal_tags_is_note(record));
 	while ((Size) (end - next) >= RUN_HEADER)
 	{
 		uint8		count = (uint8) next[RUN_HEADER - 1];

@@ -141,11 +141,11 @@ set_root(WrittenTable *table, Oid root)
 
 	if (former != NULL && former->root == root)
 		return;
-	table->collected = mlc_collect_table(root);
+	table->collected = mlc_row_tags_table(root);
 	if (former != NULL && !MLC_FAULT_SKIP("tags-other-root"))
 	{
 		table->collected->watched |= former->watched;
-		mlc_collect_unseen(table->collected, MLC_COLUMNS_ALL);
+		mlc_row_tags_unseen(table->collected, MLC_COLUMNS_ALL);
 	}
 }
 
@@ -206,7 +206,7 @@ mlc_writes_row(Relation relation, TupleTableSlot *old, TupleTableSlot *new, bool
 	if (watched == open->watched)
 		count_row(table);
 	table->collected->watched |= watched;
-	mlc_collect_row(table->collected, relation, old, new);
+	mlc_row_tags_row(table->collected, relation, old, new);
 	return table->collected->unseen != MLC_COLUMNS_ALL;
 }
 
@@ -236,10 +236,10 @@ count_in(int first)
 {
 	MlcWrittenTag *tags = writes.tags ? writes.tags + first : NULL;
 
-	if ((writes.needs_note && writes.stamped) || mlc_notes_are_wanted())
-		mlc_notes_write(tags, writes.ntags - first);
+	if ((writes.needs_note && writes.stamped) || mlc_wal_tags_are_wanted())
+		mlc_wal_tags_write(tags, writes.ntags - first);
 	if (writes.prepares && !MLC_FAULT_SKIP("results-prepared"))
-		mlc_prepared_count_in(GetTopTransactionId(), tags, writes.ntags - first);
+		mlc_twophase_count_in(GetTopTransactionId(), tags, writes.ntags - first);
 	else if (tags != NULL)
 	{
 		mlc_stamps_count_in(tags, writes.ntags - first);
@@ -396,7 +396,7 @@ name_unseen(void)
 		uint64		relation;
 
 		unlisted -= shown;
-		writes.unknown |= relid >= FirstNormalObjectId && mlc_rerouted_is_registry(relid);
+		writes.unknown |= relid >= FirstNormalObjectId && mlc_sharded_is_registry(relid);
 		if (relid < FirstNormalObjectId)
 			has_ddl = true;
 		else if ((counts->truncdropped || counts->tuples_inserted + counts->tuples_updated + counts->tuples_deleted != shown) &&
@@ -418,7 +418,7 @@ name_collected(const MlcCollected *table, bool in_ring)
 {
 	add_tag(mlc_readtag_unseen(table->relation), table->unseen);
 	if (table->overflowed != 0)
-		mlc_collect_drop_hints(table);
+		mlc_row_tags_drop_hints(table);
 	if (((table->logged | table->unlogged) & ~table->unseen) == 0)
 		return;
 	add_tag(mlc_readtag_unnamed(table->relation), table->unnamed);
@@ -494,7 +494,7 @@ mlc_writes_end(bool committed)
 	if (writes.tables != NULL)
 	{
 		mlc_log_end(tick);
-		mlc_collect_forget();
+		mlc_row_tags_forget();
 	}
 	if (writes.committing)
 		mlc_mode_end_commit();

@@ -21,7 +21,7 @@ extern bool mlc_writes_any;
 /* Before any statement that may write.  False if naming its rows would gain nothing. */
 extern bool mlc_writes_begin_statement(void);
 
-/* Shows a row of a permanent table, as mlc_collect_row() takes it.  "watched": by the trigger of mlcache.watch().  False once more rows would add nothing. */
+/* Shows a row of a permanent table, as mlc_row_tags_row() takes it.  "watched": by the trigger of mlcache.watch().  False once more rows would add nothing. */
 extern bool mlc_writes_row(Relation relation, TupleTableSlot *old, TupleTableSlot *new, bool watched);
 
 /* Where its rows are collected. */

@@ -102,7 +102,7 @@ note_message(void *context)
 	MemoryContext old;
 	ErrorData  *message;
 
-	if (mlc_recording == NULL || mlc_aside || CritSectionCount > 0)
+	if (mlc_recording == NULL || mlc_in_sandbox || CritSectionCount > 0)
 		return;
 	if (in_error_recursion_trouble() || geterrcode() == ERRCODE_OUT_OF_MEMORY)
 	{
@@ -114,7 +114,7 @@ note_message(void *context)
 	if (message->elevel >= INFO && message->elevel < ERROR && !MLC_FAULT_SKIP("effects-messages"))
 		mlc_recording_refuse(MLC_WHY_SENDS_NOTICE);
 	if (message->elevel == ERROR)
-		mlc_observed_error(message);
+		mlc_observations_error(message);
 	FreeErrorData(message);
 	MemoryContextSwitchTo(old);
 }

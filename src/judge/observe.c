@@ -57,7 +57,7 @@
 /* One pass over the expressions of a plan, or over a stored tree. */
 typedef struct Observation
 {
-	MlcObserved *observed;
+	MlcObservations *observed;
 	ParamListInfo params;		/* of the plan, or NULL */
 	bool		stands_alone;	/* it is a statement that reads no table */
 	bool		is_stored;		/* so nothing is inlined yet */
@@ -116,7 +116,7 @@ judge_library(const Observation *pass, Oid function)
 }
 
 static void
-note_body(MlcObserved *observed, HeapTuple row, MlcCallKind kind)
+note_body(MlcObservations *observed, HeapTuple row, MlcCallKind kind)
 {
 	bool		isnull;
 	Datum		settings = SysCacheGetAttr(PROCOID, row, Anum_pg_proc_proconfig, &isnull);
@@ -156,11 +156,11 @@ judge_body(const Observation *pass, Oid function, MlcCallKind kind)
 
 	if (form == NULL)
 		return;
-	if (mlc_observed_meet(pass->observed, MLC_MET_FUNCTION, function))
+	if (mlc_observations_meet(pass->observed, MLC_MET_FUNCTION, function))
 		note_body(pass->observed, row, kind);
 	if (pass->has_workers && form->proparallel == PROPARALLEL_SAFE && !MLC_FAULT_SKIP("observe-workers"))
 		mlc_recording_refuse(MLC_WHY_CALLS_IN_WORKERS, NameStr(form->proname));
-	if (pass->is_stored && mlc_observed_meet(pass->observed, MLC_MET_INLINED, function))
+	if (pass->is_stored && mlc_observations_meet(pass->observed, MLC_MET_INLINED, function))
 		judge_inlined(pass, row);
 }
 
@@ -176,7 +176,7 @@ need_stamps(Oid function)
 static void
 judge_personal(Oid function)
 {
-	int			sees = mlc_calls_see(function);
+	int			sees = mlc_call_kind_see(function);
 
 	if (sees & MLC_SEES_SESSION)
 		mlc_recording_refuse(MLC_WHY_READS_SESSION);
@@ -200,12 +200,12 @@ judge_call(Oid function, void *arg)
 {
 	Observation *pass = arg;
 	const MlcReason *reason = NULL;
-	MlcCallKind kind = mlc_calls_judge(function, &reason);
+	MlcCallKind kind = mlc_call_kind(function, &reason);
 	ListCell   *lc;
 
 	if (function >= FirstNormalObjectId)
 		judge_library(pass, function);
-	else if (mlc_calls_need_zone(function))
+	else if (mlc_call_kind_need_zone(function))
 		mlc_inputs_zone();
 	if (function == F_SET_CONFIG && !mlc_recording->stamped)
 	{
@@ -230,7 +230,7 @@ judge_call(Oid function, void *arg)
 			break;
 		case MLC_CALLS_SCHEMA:
 			need_stamps(function);
-			mlc_carry_path();
+			mlc_object_tags_path();
 			mlc_inputs_role(false);
 			break;
 		case MLC_CALLS_DATABASE:
@@ -239,13 +239,13 @@ judge_call(Oid function, void *arg)
 			break;
 		case MLC_CALLS_TODAY:
 			mlc_inputs_now(clock_of(function));
-			mlc_values_add_now(&pass->observed->values);
+			mlc_stable_add_now(&pass->observed->values);
 			break;
 		case MLC_CALLS_MEMBERSHIP:
 			need_stamps(function);
 			if (!mlc_recording->stamped)
 				judge_personal(function);
-			mlc_observed_add_definition(mlc_readtag_relation(InvalidOid, AuthMemRelationId));
+			mlc_observations_add_definition(mlc_readtag_relation(InvalidOid, AuthMemRelationId));
 			mlc_inputs_role(false);
 			break;
 		case MLC_CALLS_ROLE:
@@ -293,7 +293,7 @@ judge_json_casts(const List *types)
 		Oid			cast = GetSysCacheOid2(CASTSOURCETARGET, Anum_pg_cast_castfunc,
 										   ObjectIdGetDatum(lfirst_oid(lc)), ObjectIdGetDatum(JSONOID));
 
-		if (OidIsValid(cast) && mlc_calls_judge(cast, NULL) == MLC_CALLS_OBSTACLE)
+		if (OidIsValid(cast) && mlc_call_kind(cast, NULL) == MLC_CALLS_OBSTACLE)
 			(void) judge_call(cast, &pass);
 	}
 }
@@ -313,7 +313,7 @@ judge_type(Oid type)
 static void
 judge_domains(const Observation *pass, Oid type)
 {
-	if (type >= FirstNormalObjectId && mlc_observed_meet(pass->observed, MLC_MET_DOMAINS, (uint64) pass->has_workers << 32 | type) &&
+	if (type >= FirstNormalObjectId && mlc_observations_meet(pass->observed, MLC_MET_DOMAINS, (uint64) pass->has_workers << 32 | type) &&
 		!MLC_FAULT_SKIP("observe-checks"))
 		judge_stored(pass, (Node *) mlc_type_checks(type));
 }
@@ -342,7 +342,7 @@ judge_columns(const Observation *pass, const List *types)
 static void
 judge_keyword(Observation *pass, const SQLValueFunction *keyword)
 {
-	if (mlc_values_is_clock(keyword))
+	if (mlc_stable_is_clock(keyword))
 	{
 		pass->has_values = pass->has_clock = true;
 		mlc_inputs_now(keyword->op == SVFOP_CURRENT_DATE ? "current_date" : "the current time");
@@ -369,7 +369,7 @@ read_argument(Node *argument, ParamListInfo params, Datum *value)
 	}
 	if (!IsA(argument, Param))
 		return false;
-	given = mlc_values_param((Param *) argument, params, &space);
+	given = mlc_stable_param((Param *) argument, params, &space);
 	if (given == NULL || given->isnull)
 		return false;
 	*value = given->value;
@@ -439,7 +439,7 @@ judge_node(Node *node, void *arg)
 			judge_columns(pass, ((TableFunc *) node)->coltypes);
 			break;
 		case T_CoerceViaIO:
-			judge_made(pass, exprType(node), mlc_calendar_may_name((Node *) ((CoerceViaIO *) node)->arg));
+			judge_made(pass, exprType(node), mlc_datetime_input_may_name((Node *) ((CoerceViaIO *) node)->arg));
 			break;
 		case T_Const:
 		case T_CoerceToDomain:
@@ -493,12 +493,12 @@ static bool
 note_clock(Node *clock, void *arg)
 {
 	ClockPlace *place = arg;
-	MlcObserved *observed = mlc_recording->observed;
+	MlcObservations *observed = mlc_recording->observed;
 
 	if (place->stmt && !place->is_searched && observed->unasked)
 	{
-		(void) mlc_clocks_find(place->stmt, place->params, &place->bounds);
-		place->passed = mlc_passed_find(place->stmt, place->params, place->use);
+		(void) mlc_comparisons_find(place->stmt, place->params, &place->bounds);
+		place->passed = mlc_clock_params_find(place->stmt, place->params, place->use);
 	}
 	place->is_searched = true;
 	if (strike_off(&place->bounds, clock))
@@ -506,7 +506,7 @@ note_clock(Node *clock, void *arg)
 		mlc_recording->has_spans = true;
 		return true;
 	}
-	return strike_off(&place->passed, clock) && mlc_values_pass(&observed->values, clock, place->params);
+	return strike_off(&place->passed, clock) && mlc_stable_pass(&observed->values, clock, place->params);
 }
 
 static void
@@ -514,8 +514,8 @@ judge_stored(const Observation *around, Node *tree)
 {
 	Observation pass = {.observed = around->observed,.is_stored = true,.has_workers = around->has_workers};
 	ClockPlace	place = {0};
-	MlcValueSearch search = {.values = &pass.observed->values,.exempts = note_clock,.arg = &place};
-	uint64		epoch = mlc_reader_epoch;
+	MlcStableSearch search = {.values = &pass.observed->values,.exempts = note_clock,.arg = &place};
+	uint64		epoch = mlc_scope_check_epoch;
 
 	(void) judge_node(tree, &pass);
 
@@ -523,11 +523,11 @@ judge_stored(const Observation *around, Node *tree)
 	 * Unlike a plan, this tree is not judged again once a SET clause has
 	 * ended.
 	 */
-	if (epoch != mlc_reader_epoch)
+	if (epoch != mlc_scope_check_epoch)
 		mlc_recording_refuse(MLC_WHY_CHECK_BELOW_SET);
 	pass.observed->inner_clock |= pass.has_clock;
 	if (pass.has_values && mlc_recording->stamped)
-		(void) mlc_values_find(tree, &search);
+		(void) mlc_stable_find(tree, &search);
 }
 
 /* ---- the conversions of PL/pgSQL ---- */
@@ -556,7 +556,7 @@ assignment_casts(void)
 
 /* A type that is built in may be a part of any other. */
 static bool
-may_convert(const MlcObserved *observed, Oid type)
+may_convert(const MlcObservations *observed, Oid type)
 {
 	return type < FirstNormalObjectId || list_member_oid(observed->cast_types, type);
 }
@@ -564,17 +564,17 @@ may_convert(const MlcObserved *observed, Oid type)
 void
 mlc_observe_conversion(Oid type)
 {
-	MlcObserved *observed = mlc_recording->observed;
+	MlcObservations *observed = mlc_recording->observed;
 	Observation pass = {.observed = observed};
 	ListCell   *lc;
 
 	(void) judge_type(type);
 	if (observed->cast_types != NIL && may_convert(observed, type))
 		return;
-	mlc_observed_append(observed, &observed->cast_types, type);
+	mlc_observations_append(observed, &observed->cast_types, type);
 	foreach(lc, mlc_type_parts(type).types)
-		mlc_observed_append(observed, &observed->cast_types, lfirst_oid(lc));
-	mlc_carry_type(type);
+		mlc_observations_append(observed, &observed->cast_types, lfirst_oid(lc));
+	mlc_object_tags_type(type);
 	judge_domains(&pass, type);
 	if (mlc_recording->stamped)
 		distrust(&pass, mlc_opaque_distrust_type(type));
@@ -583,7 +583,7 @@ mlc_observe_conversion(Oid type)
 		if (may_convert(observed, cast->castsource) && may_convert(observed, cast->casttarget))
 		{
 			(void) judge_call(cast->castfunc, &pass);
-			mlc_carry_function(cast->castfunc);
+			mlc_object_tags_function(cast->castfunc);
 		}
 	}
 }
@@ -591,7 +591,7 @@ mlc_observe_conversion(Oid type)
 /* ---- events ---- */
 
 static void
-leave(const MlcObserved *observed, MemoryContext caller)
+leave(const MlcObservations *observed, MemoryContext caller)
 {
 	MemoryContextSwitchTo(caller);
 	if (caller != observed->scratch)
@@ -601,25 +601,25 @@ leave(const MlcObserved *observed, MemoryContext caller)
 void
 mlc_observe_query(Query *query)
 {
-	MlcObserved *observed = mlc_recording->observed;
+	MlcObservations *observed = mlc_recording->observed;
 
 	Assert(observed != NULL && mlc_recording->outer == NULL);
 	observed->unasked = true;
-	observed->keyed_traits = mlc_carry_keyed(query);
+	observed->keyed_traits = mlc_object_tags_keyed(query);
 }
 
 void
 mlc_observe_call(Oid function)
 {
-	Observation pass = {.observed = mlc_observed(),.is_plain_call = true};
+	Observation pass = {.observed = mlc_observations(),.is_plain_call = true};
 	MemoryContext caller;
 
 	Assert(pass.observed != NULL);
-	if (!mlc_observed_meet(pass.observed, MLC_MET_CALL, function))
+	if (!mlc_observations_meet(pass.observed, MLC_MET_CALL, function))
 		return;
 	caller = MemoryContextSwitchTo(pass.observed->scratch);
 	(void) judge_call(function, &pass);
-	mlc_carry_function(function);
+	mlc_object_tags_function(function);
 	leave(pass.observed, caller);
 }
 
@@ -628,14 +628,14 @@ static uint32
 own_mark(void)
 {
 	static uint32 latest = 0;
-	MlcObserved *observed = mlc_recording->observed;
+	MlcObservations *observed = mlc_recording->observed;
 
-	if (observed->epoch != mlc_reader_epoch)
+	if (observed->epoch != mlc_scope_check_epoch)
 	{
 		/* 0 is the mark of a new plan. */
 		latest = latest % PG_INT32_MAX + 1;
 		observed->mark = latest << 1;
-		observed->epoch = mlc_reader_epoch;
+		observed->epoch = mlc_scope_check_epoch;
 	}
 	return observed->mark;
 }
@@ -643,7 +643,7 @@ own_mark(void)
 bool
 mlc_observe_knows(const PlannedStmt *stmt)
 {
-	const uint32 *mark = mlc_notes_mark(stmt);
+	const uint32 *mark = mlc_plan_notes_mark(stmt);
 
 	return mark && (*mark & ~NEEDS_PARAMS) == own_mark();
 }
@@ -651,41 +651,41 @@ mlc_observe_knows(const PlannedStmt *stmt)
 bool
 mlc_observe_is_final(const PlannedStmt *stmt)
 {
-	const uint32 *mark = mlc_notes_mark(stmt);
+	const uint32 *mark = mlc_plan_notes_mark(stmt);
 
 	return mark != NULL && *mark == own_mark() && mlc_recording->observed->values.passed == NIL;
 }
 
 static void
-note_relations(MlcObserved *observed, const PlannedStmt *stmt)
+note_relations(MlcObservations *observed, const PlannedStmt *stmt)
 {
 	ListCell   *lc;
 
 	foreach(lc, stmt->relationOids)
 	{
-		if (mlc_observed_meet(observed, MLC_MET_RELATION, lfirst_oid(lc)))
-			mlc_observed_append(observed, &observed->relations, lfirst_oid(lc));
-		if (stmt != mlc_recording->keyed_plan && mlc_observed_meet(observed, MLC_MET_INNER_RELATION, lfirst_oid(lc)))
-			mlc_observed_append(observed, &observed->inner_relations, lfirst_oid(lc));
+		if (mlc_observations_meet(observed, MLC_MET_RELATION, lfirst_oid(lc)))
+			mlc_observations_append(observed, &observed->relations, lfirst_oid(lc));
+		if (stmt != mlc_recording->keyed_plan && mlc_observations_meet(observed, MLC_MET_INNER_RELATION, lfirst_oid(lc)))
+			mlc_observations_append(observed, &observed->inner_relations, lfirst_oid(lc));
 	}
 }
 
 /* True if it takes values from the clock or from settings that go into its entry. */
 static bool
-judge_plan(MlcObserved *observed, PlannedStmt *stmt, const char *text, ParamListInfo params)
+judge_plan(MlcObservations *observed, PlannedStmt *stmt, const char *text, ParamListInfo params)
 {
 	Observation pass = {.observed = observed,.params = params};
-	int			traits = mlc_carry_plan(stmt) | (stmt == mlc_recording->keyed_plan ? observed->keyed_traits : 0);
+	int			traits = mlc_object_tags_plan(stmt) | (stmt == mlc_recording->keyed_plan ? observed->keyed_traits : 0);
 	ListCell   *lc;
 
 	pass.has_workers = stmt->parallelModeNeeded && mlc_recording->stamped;
 	pass.stands_alone = stmt->relationOids == NIL && observed->frames == NIL;
-	if (traits & MLC_REACH_BODY)
+	if (traits & MLC_CLOSURE_BODY)
 		note_code(true);
 	if (mlc_recording->stamped)
 		note_relations(observed, stmt);
-	mlc_expressions_walk(stmt, judge_node, &pass);
-	foreach(lc, mlc_notes_judge(stmt, text, traits))
+	mlc_walker_walk(stmt, judge_node, &pass);
+	foreach(lc, mlc_plan_notes_judge(stmt, text, traits))
 		(void) judge_call(lfirst_oid(lc), &pass);
 	foreach_ptr(TargetEntry, column, observed->frames != NIL ? stmt->planTree->targetlist : NIL)
 		mlc_observe_conversion(exprType((Node *) column->expr));
@@ -696,11 +696,11 @@ judge_plan(MlcObserved *observed, PlannedStmt *stmt, const char *text, ParamList
 void
 mlc_observe_plan(PlannedStmt *stmt, const char *text, ParamListInfo params, MlcPlanUse use)
 {
-	MlcObserved *observed = mlc_observed();
-	uint32	   *mark = mlc_notes_mark(stmt);
+	MlcObservations *observed = mlc_observations();
+	uint32	   *mark = mlc_plan_notes_mark(stmt);
 	uint32		own = own_mark();
 	ClockPlace	place = {.stmt = stmt,.params = params,.use = use};
-	MlcValueSearch search = {.params = params,.exempts = note_clock,.arg = &place};
+	MlcStableSearch search = {.params = params,.exempts = note_clock,.arg = &place};
 	MemoryContext caller;
 
 	Assert(observed != NULL);
@@ -717,9 +717,9 @@ mlc_observe_plan(PlannedStmt *stmt, const char *text, ParamListInfo params, MlcP
 	search.values = &observed->values;
 	if (mlc_observe_knows(stmt) || judge_plan(observed, stmt, text, params) || observed->values.passed != NIL)
 	{
-		foreach_ptr(SubPlan, subquery, mlc_expressions_init_plans(stmt))
-			mlc_values_see_through(&search, subquery, exec_subplan_get_plan(stmt, subquery));
-		mlc_expressions_walk(stmt, mlc_values_find, &search);
+		foreach_ptr(SubPlan, subquery, mlc_walker_init_plans(stmt))
+			mlc_stable_see_through(&search, subquery, exec_subplan_get_plan(stmt, subquery));
+		mlc_walker_walk(stmt, mlc_stable_find, &search);
 	}
 	Assert(mark != NULL || mlc_recording->refusal != NULL);
 	if (mark)
@@ -738,13 +738,13 @@ mlc_observe_blame(const char *source)
 		bool		isnull;
 
 		if (row && strcmp(source, TextDatumGetCString(SysCacheGetAttr(PROCOID, row, Anum_pg_proc_prosrc, &isnull))) == 0)
-			mlc_observed_blame(lfirst_oid(lc));
+			mlc_observations_blame(lfirst_oid(lc));
 	}
 }
 
 /* A statement names its relations once it has started, and their rows when it returns. */
 static void
-cover_aborted(const MlcObserved *observed)
+cover_aborted(const MlcObservations *observed)
 {
 	ListCell   *lc;
 
@@ -760,7 +760,7 @@ cover_aborted(const MlcObserved *observed)
 void
 mlc_observe_end(void)
 {
-	MlcObserved *observed = mlc_observed();
+	MlcObservations *observed = mlc_observations();
 
 	Assert(observed != NULL);
 	if (observed->frames != NIL)
@@ -772,6 +772,6 @@ mlc_observe_end(void)
 
 	/* The text of an error may quote parameters. */
 	if (observed->caught)
-		mlc_values_add_passed(&observed->values);
+		mlc_stable_add_passed(&observed->values);
 	mlc_span_finish(mlc_recording);
 }

@@ -14,7 +14,7 @@
 #include "depend/observations.h"
 #include "nodes/plannodes.h"
 
-/* All of these need mlc_observed(). */
+/* All of these need mlc_observations(). */
 
 /* The load is that of this rewritten query, which a client has sent. */
 extern void mlc_observe_query(Query *query);

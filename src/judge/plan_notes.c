@@ -99,9 +99,9 @@ typedef struct MlcPlanning
 	FoldedCall	folded;
 } MlcPlanning;
 
-bool		mlc_notes_wanted = false;
-MlcPlanning *mlc_notes_planning = NULL;
-uintptr_t	mlc_notes_plannings = 0;
+bool		mlc_plan_notes_wanted = false;
+MlcPlanning *mlc_plan_notes_planning = NULL;
+uintptr_t	mlc_plan_notes_plannings = 0;
 
 /* Has a function been parsed without, and with, escapes in plain strings?  That is never done again. */
 static bool has_parsed[2];
@@ -127,13 +127,13 @@ judge_literals(uint32 flags)
 /* ---- the parser ---- */
 
 static void
-list_schema(MlcReachKind kind, Oid object, void *arg)
+list_schema(MlcObjectKind kind, Oid object, void *arg)
 {
-	static const int columns[MLC_REACH_KINDS][2] = {
-		[MLC_REACH_RELATION] = {RELOID, Anum_pg_class_relnamespace},
-		[MLC_REACH_FUNCTION] = {PROCOID, Anum_pg_proc_pronamespace},
-		[MLC_REACH_TYPE] = {TYPEOID, Anum_pg_type_typnamespace},
-		[MLC_REACH_OPERATOR] = {OPEROID, Anum_pg_operator_oprnamespace}
+	static const int columns[MLC_OBJECT_KINDS][2] = {
+		[MLC_OBJECT_RELATION] = {RELOID, Anum_pg_class_relnamespace},
+		[MLC_OBJECT_FUNCTION] = {PROCOID, Anum_pg_proc_pronamespace},
+		[MLC_OBJECT_TYPE] = {TYPEOID, Anum_pg_type_typnamespace},
+		[MLC_OBJECT_OPERATOR] = {OPEROID, Anum_pg_operator_oprnamespace}
 	};
 	List	  **schemas = arg;
 	Oid			schema = OidIsValid(object) ? GetSysCacheOid1(columns[kind][0], columns[kind][1], ObjectIdGetDatum(object)) : InvalidOid;
@@ -144,23 +144,23 @@ list_schema(MlcReachKind kind, Oid object, void *arg)
 
 /* The notes of a query are InvalidOid, its flags, the two hashes of formats, and its schemas. */
 void
-mlc_notes_analyzed(const ParseState *state, Query *query)
+mlc_plan_notes_analyzed(const ParseState *state, Query *query)
 {
 	bool		is_kept = state->p_post_columnref_hook != NULL;
 	List	   *schemas = NIL;
 	uint32		flags;
 
 	has_parsed[MLC_STRINGS_HAVE_ESCAPES] |= is_kept;
-	if (!mlc_notes_wanted || query->commandType != CMD_SELECT || state->p_sourcetext == NULL)
+	if (!mlc_plan_notes_wanted || query->commandType != CMD_SELECT || state->p_sourcetext == NULL)
 		return;
 	flags = mlc_literals_of(query, state->p_sourcetext);
 
 	/* A stamped load may catch an error that leaves no plan to be judged. */
-	if (mlc_observed() && mlc_recording->stamped)
+	if (mlc_observations() && mlc_recording->stamped)
 		judge_literals(flags);
 	if (!is_kept)
 		return;
-	mlc_reach_objects((Node *) query, list_schema, &schemas);
+	mlc_closure_objects((Node *) query, list_schema, &schemas);
 	query->constraintDeps = list_concat(list_make4_oid(InvalidOid, flags, mlc_formats_hash(true), mlc_formats_hash_zone()), schemas);
 }
 
@@ -221,8 +221,8 @@ no_relation(Relation relation)
 static FoldedCall
 classify(const MlcRecording *folds)
 {
-	const MlcObserved *observed = folds->observed;
-	const MlcValues *values = &observed->values;
+	const MlcObservations *observed = folds->observed;
+	const MlcStableExprs *values = &observed->values;
 
 	if (folds->refusal && folds->refusal->code == MLC_WHY_BUDGET_TIME)
 		return FOLDED_UNKNOWN;
@@ -230,7 +230,7 @@ classify(const MlcRecording *folds)
 		return FOLDED_PERSONAL;
 	if (folds->reads_table)
 		return FOLDED_TABLE;
-	if (folds->has_unfollowed || observed->sees_database || mlc_observed_has_read_now(observed))
+	if (folds->has_unfollowed || observed->sees_database || mlc_observations_has_read_now(observed))
 		return FOLDED_UNFOLLOWED;
 	return observed->runs_untrusted ? FOLDED_UNTRUSTED : FOLDED_PURE;
 }
@@ -239,7 +239,7 @@ classify(const MlcRecording *folds)
 static void
 end_fold(void *serial)
 {
-	MlcPlanning *planning = mlc_notes_planning;
+	MlcPlanning *planning = mlc_plan_notes_planning;
 	FoldedCall	folded;
 
 	/* After an error that comes later. */
@@ -263,11 +263,11 @@ begin_fold(MlcPlanning *planning, Oid function)
 
 	mlc_recording = planning->folds;
 	if (planning->folds == NULL)
-		planning->folds = mlc_observed_begin(no_relation);
+		planning->folds = mlc_observations_begin(no_relation);
 	planning->folds->is_lenient = true;
 	if (planning->outer == NULL || planning->outer->observed->unasked)
 		mlc_budget_restrict(planning->folds, 0);
-	planning->folds->observed->calendar = mlc_calendar_reads();
+	planning->folds->observed->calendar = mlc_datetime_input_reads();
 	planning->folding = function;
 	freed->func = end_fold;
 	freed->arg = (void *) planning->serial;
@@ -286,16 +286,16 @@ is_call_of_planner(const MlcPlanning *planning)
 }
 
 void
-mlc_notes_call(Oid function)
+mlc_plan_notes_call(Oid function)
 {
-	MlcPlanning *planning = mlc_notes_planning;
+	MlcPlanning *planning = mlc_plan_notes_planning;
 	MlcCallKind kind;
 
 	Assert(planning != NULL);
-	if (mlc_aside || OidIsValid(planning->folding) || !is_call_of_planner(planning) || func_volatile(function) != PROVOLATILE_IMMUTABLE)
+	if (mlc_in_sandbox || OidIsValid(planning->folding) || !is_call_of_planner(planning) || func_volatile(function) != PROVOLATILE_IMMUTABLE)
 		return;
-	planning->flags |= MLC_LITERAL_ZONED | MLC_REACH_FROZEN;
-	kind = mlc_calls_judge(function, NULL);
+	planning->flags |= MLC_LITERAL_ZONED | MLC_CLOSURE_FROZEN;
+	kind = mlc_call_kind(function, NULL);
 	if (kind != MLC_CALLS_SQL && kind != MLC_CALLS_PLPGSQL)
 		add_note(planning, NOTE_CALLED, function);
 	else if (mlc_recording != planning->outer || IsInParallelMode())
@@ -307,9 +307,9 @@ mlc_notes_call(Oid function)
 static void
 note_folds(MlcPlanning *planning)
 {
-	const MlcObserved *observed = planning->folds->observed;
+	const MlcObservations *observed = planning->folds->observed;
 	int			count;
-	const uint64 *names = mlc_observed_definitions(observed, &count);
+	const uint64 *names = mlc_observations_definitions(observed, &count);
 
 	for (int i = 0; i < count; i++)
 	{
@@ -342,7 +342,7 @@ drop_folds(MlcPlanning *planning)
  * planner also computes stable expressions, and fails where a setting is missing or empty.
  */
 static void
-note_failure(const MlcPlanning *planning, MlcObserved *observed)
+note_failure(const MlcPlanning *planning, MlcObservations *observed)
 {
 	if (OidIsValid(planning->folding) || OidIsValid(planning->mutable) ||
 		(planning->estimates && !observed->error_repeats && observed->error != ERRCODE_INVALID_TEXT_REPRESENTATION))
@@ -355,14 +355,14 @@ note_failure(const MlcPlanning *planning, MlcObserved *observed)
 		mlc_recording_refuse(MLC_WHY_CATCHES_PLANNER_ERROR);
 	observed->values.any_name = observed->makes_times = observed->any_definition = true;
 	if (planning->may_read_clock && !MLC_FAULT_SKIP("notes-clock"))
-		mlc_values_add_now(&observed->values);
+		mlc_stable_add_now(&observed->values);
 }
 
 /* A function of a user may bring it by its defaults, or by being inlined. */
 static bool
 may_bring_clock(Oid function, void *arg)
 {
-	MlcCallKind kind = mlc_calls_judge(function, NULL);
+	MlcCallKind kind = mlc_call_kind(function, NULL);
 
 	return kind == MLC_CALLS_NOW || kind == MLC_CALLS_SQL || kind == MLC_CALLS_PLPGSQL;
 }
@@ -374,44 +374,44 @@ may_read_clock(Node *node, void *arg)
 		return false;
 	if (IsA(node, Query))
 		return query_tree_walker((Query *) node, may_read_clock, NULL, 0);
-	return (IsA(node, SQLValueFunction) && mlc_values_is_clock((SQLValueFunction *) node)) ||
+	return (IsA(node, SQLValueFunction) && mlc_stable_is_clock((SQLValueFunction *) node)) ||
 		check_functions_in_node(node, may_bring_clock, NULL) || expression_tree_walker(node, may_read_clock, NULL);
 }
 
 PlannedStmt *
-mlc_notes_plan(planner_hook_type plan, Query *query, const char *text, int options, ParamListInfo params MLC_PLAN_PARAMETER)
+mlc_plan_notes_plan(planner_hook_type plan, Query *query, const char *text, int options, ParamListInfo params MLC_PLAN_PARAMETER)
 {
-	MlcPlanning *outer = mlc_notes_planning;
+	MlcPlanning *outer = mlc_plan_notes_planning;
 	MlcPlanning *planning = palloc0(sizeof(MlcPlanning));
 	PlannedStmt *volatile stmt = NULL;
 	ErrorContextCallback messages;
 
-	Assert(mlc_notes_wanted && query->commandType == CMD_SELECT);
+	Assert(mlc_plan_notes_wanted && query->commandType == CMD_SELECT);
 	planning->context = CurrentMemoryContext;
-	planning->serial = ++mlc_notes_plannings;
+	planning->serial = ++mlc_plan_notes_plannings;
 	planning->outer = mlc_recording;
 	planning->estimates = query->rtable != NIL || query->hasSubLinks || query->hasTargetSRFs || query->jointree->quals ||
 		query->limitCount || query->limitOffset;
-	planning->may_read_clock = planning->estimates && mlc_observed() && mlc_observed()->frames != NIL && may_read_clock((Node *) query, NULL);
+	planning->may_read_clock = planning->estimates && mlc_observations() && mlc_observations()->frames != NIL && may_read_clock((Node *) query, NULL);
 	take_from_parser(planning, query, text);
 	add_note(planning, NOTE_PLANS, (uint32) mlc_inval_plans);
-	mlc_notes_planning = planning;
+	mlc_plan_notes_planning = planning;
 	PG_TRY();
 	{
 		mlc_effects_listen(&messages);
-		stmt = plan(query, text, options, mlc_passed_for_planner(query, params) MLC_PLAN_ARGUMENT);
+		stmt = plan(query, text, options, mlc_clock_params_for_planner(query, params) MLC_PLAN_ARGUMENT);
 		if (planning->folds)
 			note_folds(planning);
 	}
 	PG_FINALLY();
 	{
-		mlc_notes_planning = outer;
+		mlc_plan_notes_planning = outer;
 		if (planning->folds)
 			drop_folds(planning);
 
 		/* A read set is refused by the rollback that follows. */
-		if (stmt == NULL && mlc_observed() && (mlc_recording->stamped || mlc_recording->is_lenient))
-			note_failure(planning, mlc_observed());
+		if (stmt == NULL && mlc_observations() && (mlc_recording->stamped || mlc_recording->is_lenient))
+			note_failure(planning, mlc_observations());
 	}
 	PG_END_TRY();
 	Assert(stmt != NULL);
@@ -431,7 +431,7 @@ mlc_notes_plan(planner_hook_type plan, Query *query, const char *text, int optio
 /* ---- a load ---- */
 
 uint32 *
-mlc_notes_mark(const PlannedStmt *stmt)
+mlc_plan_notes_mark(const PlannedStmt *stmt)
 {
 	for (int i = list_length(stmt->invalItems) - 1; i >= 0; i--)
 	{
@@ -450,7 +450,7 @@ refuse_plan(const char *how, const char *text, bool drop)
 	mlc_recording_refuse(MLC_WHY_OLD_PLAN, how);
 	mlc_recording->observed->passing |= drop;
 	if (drop)
-		mlc_kept_drop(text);
+		mlc_plancache_drop(text);
 }
 
 /*
@@ -461,11 +461,11 @@ static void
 judge_circumstances(const uint32 *noted, uint32 flags, const char *text, bool is_keyed)
 {
 	/* Nobody has noted which rights a folded call has needed. */
-	bool		needs_rights = (flags & MLC_REACH_DENIED) || noted[NOTE_NAME_LOW] != 0;
+	bool		needs_rights = (flags & MLC_CLOSURE_DENIED) || noted[NOTE_NAME_LOW] != 0;
 
 	if (!OidIsValid(noted[NOTE_ROLE]) || (flags & NOTED_UNSEEN))
 		refuse_plan("before the cache followed its session", text, true);
-	else if (is_keyed && (flags & MLC_REACH_FROZEN) && noted[NOTE_PLANS] < (uint32) mlc_recording->observed->plans && !MLC_FAULT_SKIP("notes-meanings"))
+	else if (is_keyed && (flags & MLC_CLOSURE_FROZEN) && noted[NOTE_PLANS] < (uint32) mlc_recording->observed->plans && !MLC_FAULT_SKIP("notes-meanings"))
 		refuse_plan("before a change of the schema or of roles", text, true);
 	else if (noted[NOTE_ROLE] != GetUserId() && needs_rights && !MLC_FAULT_SKIP("notes-rights"))
 		refuse_plan("with the rights of another role", text, true);
@@ -479,7 +479,7 @@ judge_circumstances(const uint32 *noted, uint32 flags, const char *text, bool is
 static void
 judge_folded(FoldedCall folded, const char *function, const char *text)
 {
-	MlcObserved *observed = mlc_recording->observed;
+	MlcObservations *observed = mlc_recording->observed;
 
 	if (folded == FOLDED_PERSONAL)
 		mlc_recording_refuse(MLC_WHY_NOT_IMMUTABLE, function);
@@ -487,7 +487,7 @@ judge_folded(FoldedCall folded, const char *function, const char *text)
 	{
 		/* The next load may have warmer caches, or a larger budget. */
 		mlc_recording_refuse(MLC_WHY_BUDGET_TIME);
-		mlc_kept_drop(text);
+		mlc_plancache_drop(text);
 	}
 	else if (folded == FOLDED_TABLE)
 		mlc_recording_refuse(MLC_WHY_IMMUTABLE_READS, function);
@@ -498,7 +498,7 @@ judge_folded(FoldedCall folded, const char *function, const char *text)
 }
 
 List *
-mlc_notes_judge(const PlannedStmt *stmt, const char *text, int traits)
+mlc_plan_notes_judge(const PlannedStmt *stmt, const char *text, int traits)
 {
 	bool		is_keyed = stmt == mlc_recording->keyed_plan;
 	uint32		noted[NOTE_KINDS] = {0};
@@ -515,7 +515,7 @@ mlc_notes_judge(const PlannedStmt *stmt, const char *text, int traits)
 		if (kind == NOTE_CALLED)
 			called = lappend_oid(called, note->hashValue);
 		else if (kind == NOTE_NAME_LOW && !MLC_FAULT_SKIP("notes-folded-tags"))
-			mlc_observed_add_definition((uint64) noted[NOTE_NAME_HIGH] << 32 | note->hashValue);
+			mlc_observations_add_definition((uint64) noted[NOTE_NAME_HIGH] << 32 | note->hashValue);
 		else if (kind == NOTE_SCHEMA && !may_use(note->hashValue) && !MLC_FAULT_SKIP("notes-schemas"))
 			mlc_recording_refuse(MLC_WHY_PARSED_AS_OTHER);
 	}
@@ -524,7 +524,7 @@ mlc_notes_judge(const PlannedStmt *stmt, const char *text, int traits)
 	flags = noted[NOTE_FLAGS] | traits | (is_keyed ? 0 : noted[NOTE_LITERALS]);
 	if (noted[NOTE_FOLDED] != FOLDED_PURE && !MLC_FAULT_SKIP("notes-folded"))
 		judge_folded((FoldedCall) noted[NOTE_FOLDED], get_func_name(noted[NOTE_MUTABLE]), text);
-	if (mlc_observed())
+	if (mlc_observations())
 		judge_circumstances(noted, flags, text, is_keyed);
 	if (!is_keyed && has_parsed[!MLC_STRINGS_HAVE_ESCAPES] && (text == NULL || strchr(text, '\\')) && !MLC_FAULT_SKIP("notes-backslash"))
 		mlc_recording_refuse(MLC_WHY_OLD_ESCAPES);

@@ -130,7 +130,7 @@ judge_expression(CallFrame *frame, const PLpgSQL_expr * expression)
 		frame->is_final &= mlc_observe_is_final(stmt);
 	else if (expression != NULL && expression->expr_simple_expr != NULL)
 		frame->is_final = false;
-	if (stmt == NULL || mlc_observed() == NULL || MLC_FAULT_SKIP("observe-simple"))
+	if (stmt == NULL || mlc_observations() == NULL || MLC_FAULT_SKIP("observe-simple"))
 		return;
 	if (!mlc_observe_knows(stmt) && has_denied_call((Node *) expression->expr_simple_expr, NULL) && !MLC_FAULT_SKIP("observe-rights"))
 		mlc_recording_refuse(MLC_WHY_CALLS_AS_OTHER);
@@ -191,7 +191,7 @@ judge_value(CallFrame *frame, const PLpgSQL_expr * expression, Oid target)
 {
 	judge_expression(frame, expression);
 	if (frame->is_new && expression && (simple_plan(expression) == NULL || expression->expr_simple_type == TIMEOID ||
-										mlc_calendar_may_name((Node *) expression->expr_simple_expr)))
+										mlc_datetime_input_may_name((Node *) expression->expr_simple_expr)))
 		convert(column_type(expression, 0), target);
 	else if (frame->is_new && expression)
 		note_zone(expression->expr_simple_type, target);
@@ -266,14 +266,14 @@ static void
 judge_returned(const CallFrame *frame, int number)
 {
 	const		PLpgSQL_row *row = (const PLpgSQL_row *) variable_at(frame, number);
-	MlcValues  *values = &mlc_recording->observed->values;
+	MlcStableExprs *values = &mlc_recording->observed->values;
 	ParamListInfoData params = {.paramFetchArg = (void *) frame};
 	ParamExternData value;
 
 	for (int i = 0; row->dtype == PLPGSQL_DTYPE_ROW && i < row->nfields; i++)
 		judge_returned(frame, row->varnos[i]);
-	if (frame->state == NULL || mlc_values_clock_of(values, fetch_variable(&params, number + 1, true, &value)))
-		mlc_values_add_passed(values);
+	if (frame->state == NULL || mlc_stable_clock_of(values, fetch_variable(&params, number + 1, true, &value)))
+		mlc_stable_add_passed(values);
 }
 
 static void
@@ -434,20 +434,20 @@ judge_statement(CallFrame *frame)
 static inline uint64
 count_changes(void)
 {
-	return mlc_notes_plannings + mlc_reader_epoch + list_length(mlc_recording->observed->values.passed);
+	return mlc_plan_notes_plannings + mlc_scope_check_epoch + list_length(mlc_recording->observed->values.passed);
 }
 
 static pg_noinline void
 judge_anew(CallFrame *frame, JudgedStatement *judged)
 {
-	MlcObserved *observed = mlc_recording->observed;
+	MlcObservations *observed = mlc_recording->observed;
 	JudgedStatement now = {frame->pending, mlc_recording->serial, count_changes()};
 	MemoryContext caller = MemoryContextSwitchTo(observed->scratch);
 
-	frame->is_new = mlc_observed_meet(observed, MLC_MET_STATEMENT, (uintptr_t) frame->pending);
+	frame->is_new = mlc_observations_meet(observed, MLC_MET_STATEMENT, (uintptr_t) frame->pending);
 
 	/* Its conversions may run in another time zone than before. */
-	frame->is_new |= observed->sees_zone && observed->first_epoch != mlc_reader_epoch;
+	frame->is_new |= observed->sees_zone && observed->first_epoch != mlc_scope_check_epoch;
 	frame->is_final = observed->values.passed == NIL;
 	MLC_BUDGETED(judge_statement(frame));
 	if (frame->is_final || MLC_FAULT_SKIP("observe-again"))
@@ -473,23 +473,23 @@ judge_pending(CallFrame *frame)
 	{
 		JudgedStatement *judged = &statements[(uintptr_t) frame->pending % JUDGED_STATEMENTS];
 
-		if (!is_judged(judged, frame->pending) && mlc_observed())
+		if (!is_judged(judged, frame->pending) && mlc_observations())
 			judge_anew(frame, judged);
 		frame->pending = NULL;
 	}
 	if (mlc_recording->refusal != NULL)
-		mlc_observed_blame(frame->function->fn_oid);
+		mlc_observations_blame(frame->function->fn_oid);
 }
 
 static void
-pop_frame(MlcObserved *observed)
+pop_frame(MlcObservations *observed)
 {
 	pfree(llast(observed->frames));
 	observed->frames = list_delete_last(observed->frames);
 }
 
 /* A call belongs to the recording that was the innermost when it began.  NULL if there is none. */
-static MlcObserved *
+static MlcObservations *
 owner_of(const PLpgSQL_execstate * state)
 {
 	foreach_recording(recording)
@@ -504,10 +504,10 @@ owner_of(const PLpgSQL_execstate * state)
 }
 
 /* Judges what has run since the last event.  Returns the call's owner, whose last frame it is. */
-static MlcObserved *
+static MlcObservations *
 catch_up(const PLpgSQL_execstate * state)
 {
-	MlcObserved *owner = mlc_aside ? NULL : owner_of(state);
+	MlcObservations *owner = mlc_in_sandbox ? NULL : owner_of(state);
 	CallFrame  *frame;
 
 	if (owner == NULL)
@@ -515,7 +515,7 @@ catch_up(const PLpgSQL_execstate * state)
 	while ((frame = llast(owner->frames))->state != state)
 	{
 		/* It may have had another search path than the one that is left. */
-		mlc_carry_anything();
+		mlc_object_tags_anything();
 		frame->state = NULL;
 		judge_pending(frame);
 		pop_frame(owner);
@@ -533,19 +533,19 @@ judge_compiled(const PLpgSQL_function * function)
 		mlc_recording_refuse(MLC_WHY_OLD_VARIABLES);
 
 	/*
-	 * For a read set, depend/object_closure.c finds the table by the words of the
-	 * body.
+	 * For a read set, depend/object_closure.c finds the table by the words of
+	 * the body.
 	 */
 	if (mlc_recording->stamped && mlc_compiled_copies_types(function->fn_oid) &&
 		!MLC_FAULT_SKIP("observe-copied-types"))
-		mlc_carry_anything();
+		mlc_object_tags_anything();
 	mlc_observe_conversion(function->fn_rettype);
 	for (int i = 0; i < function->ndatums; i++)
 		mlc_observe_conversion(mlc_compiled_type(function->datums[i]));
 }
 
 static void
-push_frame(MlcObserved *observed, PLpgSQL_execstate * state)
+push_frame(MlcObservations *observed, PLpgSQL_execstate * state)
 {
 	MemoryContext caller = MemoryContextSwitchTo(mlc_recording->context);
 	CallFrame  *frame = palloc0(sizeof(CallFrame));
@@ -554,7 +554,7 @@ push_frame(MlcObserved *observed, PLpgSQL_execstate * state)
 	frame->function = state->func;
 	observed->frames = lappend(observed->frames, frame);
 	MemoryContextSwitchTo(observed->scratch);
-	if (mlc_observed_meet(observed, MLC_MET_COMPILED, (uintptr_t) state->func))
+	if (mlc_observations_meet(observed, MLC_MET_COMPILED, (uintptr_t) state->func))
 		MLC_BUDGETED(judge_compiled(state->func));
 	MemoryContextSwitchTo(caller);
 }
@@ -565,8 +565,8 @@ function_setup(PLpgSQL_execstate * state, PLpgSQL_function * function)
 	const size_t given = offsetof(PLpgSQL_plugin, error_callback);
 
 	follow_statements(mlc_recording != NULL && !mlc_plugin_is_displaced());
-	if (mlc_observed() && !mlc_plugin_is_displaced())
-		push_frame(mlc_observed(), state);
+	if (mlc_observations() && !mlc_plugin_is_displaced())
+		push_frame(mlc_observations(), state);
 	if (next == NULL)
 		return;
 
@@ -579,7 +579,7 @@ function_setup(PLpgSQL_execstate * state, PLpgSQL_function * function)
 static void
 function_end(PLpgSQL_execstate * state, PLpgSQL_function * function)
 {
-	MlcObserved *owner = mlc_recording ? catch_up(state) : NULL;
+	MlcObservations *owner = mlc_recording ? catch_up(state) : NULL;
 
 	if (owner)
 		pop_frame(owner);
@@ -590,7 +590,7 @@ function_end(PLpgSQL_execstate * state, PLpgSQL_function * function)
 static void
 statement_begin(PLpgSQL_execstate * state, PLpgSQL_stmt * statement)
 {
-	MlcObserved *owner = mlc_recording ? catch_up(state) : NULL;
+	MlcObservations *owner = mlc_recording ? catch_up(state) : NULL;
 
 	if (owner)
 		((CallFrame *) llast(owner->frames))->pending = statement;

@@ -25,7 +25,7 @@
 #include "storage/ipc.h"
 #include "utils/memutils.h"
 
-bool		mlc_always = false;
+bool		mlc_record_all = false;
 
 static MlcTrace *trace = NULL;	/* of this transaction */
 static long recordings = 0;
@@ -39,7 +39,7 @@ log_counts(int code, Datum arg)
 }
 
 bool
-mlc_always_record(void)
+mlc_record_all_record(void)
 {
 	MlcUses		any = {.sees = MLC_SEES_ANY_TABLE};
 	MemoryContext caller;
@@ -59,7 +59,7 @@ mlc_always_record(void)
 }
 
 void
-mlc_always_end(void)
+mlc_record_all_end(void)
 {
 	MemoryContext caller;
 
@@ -78,9 +78,9 @@ mlc_always_end(void)
 }
 
 void
-mlc_always_planning(Query *query)
+mlc_record_all_planning(Query *query)
 {
-	if (mlc_always_record() && query->commandType == CMD_SELECT)
+	if (mlc_record_all_record() && query->commandType == CMD_SELECT)
 	{
 		MemoryContext scratch = AllocSetContextCreate(CurrentMemoryContext, "mlcache uses", ALLOCSET_DEFAULT_SIZES);
 		MemoryContext caller = MemoryContextSwitchTo(scratch);

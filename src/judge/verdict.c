@@ -59,7 +59,7 @@ is_undecided(void)
 void
 mlc_verdict_prepare(void)
 {
-	mlc_notes_wanted = true;
+	mlc_plan_notes_wanted = true;
 	mlc_plugin_install();
 }
 
@@ -70,12 +70,12 @@ mlc_verdict_begin(void)
 
 	mlc_verdict_prepare();
 	recording = mlc_recording_begin_scoped();
-	mlc_observed_attach(recording);
+	mlc_observations_attach(recording);
 	return recording;
 }
 
 static const MlcReason *
-why_text_time(const MlcObserved *observed)
+why_text_time(const MlcObservations *observed)
 {
 	return mlc_reason(observed->unasked ? MLC_WHY_CLOCK_TEXT : MLC_WHY_CLOCK_TEXT_NO_TTL);
 }
@@ -83,14 +83,14 @@ why_text_time(const MlcObserved *observed)
 const MlcReason *
 mlc_verdict_finish(MlcRecording *recording)
 {
-	const MlcObserved *observed = recording->observed;
+	const MlcObservations *observed = recording->observed;
 
-	if (!recording->has_ttl && mlc_observed_has_read_now(observed) && !MLC_FAULT_SKIP("observe-calendar"))
+	if (!recording->has_ttl && mlc_observations_has_read_now(observed) && !MLC_FAULT_SKIP("observe-calendar"))
 		mlc_recording_refuse_one(recording, why_text_time(observed));
 	if (observed->runs_body && mlc_plugin_is_displaced())
 		mlc_recording_refuse_one(recording, mlc_reason(MLC_WHY_OTHER_PLUGIN));
 	if (recording->reader != NULL)
-		mlc_recording_refuse_one(recording, mlc_reader_settle(recording->reader));
+		mlc_recording_refuse_one(recording, mlc_scope_check_settle(recording->reader));
 
 	/*
 	 * Nobody follows the rest of a function that ends the recording in which
@@ -168,10 +168,10 @@ judge_relation(const RangeTblEntry *rte)
 	foreach_recording(recording)
 	{
 		if (recording->reader != NULL)
-			mlc_recording_refuse_one(recording, mlc_reader_relation(recording->reader, rte->relid, row_security));
+			mlc_recording_refuse_one(recording, mlc_scope_check_relation(recording->reader, rte->relid, row_security));
 	}
 	relation_close(relation, NoLock);
-	return obstacle == MLC_WHY_NONE && !mlc_recording->stamped && !unwatched && !row_security && !mlc_known_has_namesake(RelationRelationId, rte->relid);
+	return obstacle == MLC_WHY_NONE && !mlc_recording->stamped && !unwatched && !row_security && !mlc_object_cache_has_namesake(RelationRelationId, rte->relid);
 }
 
 /* No change of a policy removes a result of mlcache.fetch(). */
@@ -211,13 +211,13 @@ mlc_verdict_starting(QueryDesc *desc)
 	PlannedStmt *stmt = desc->plannedstmt;
 	bool		is_read_set = !mlc_recording->stamped && !mlc_recording->is_lenient;
 
-	if (mlc_aside || !is_undecided())
+	if (mlc_in_sandbox || !is_undecided())
 		return;
 	foreach_recording(recording)
 	{
 		recording->reads_table |= stmt->relationOids != NIL;
 		if (recording->reader != NULL)
-			mlc_recording_refuse_one(recording, mlc_reader_statement(recording->reader));
+			mlc_recording_refuse_one(recording, mlc_scope_check_statement(recording->reader));
 	}
 
 	/*
@@ -229,7 +229,7 @@ mlc_verdict_starting(QueryDesc *desc)
 		judge_relations(stmt, mlc_memo_of(stmt));
 	else if (mlc_recording->observed->repeated == NULL)
 		judge_relations(stmt, NULL);
-	if (mlc_observed())
+	if (mlc_observations())
 		mlc_observe_plan(stmt, desc->sourceText, desc->params, MLC_PLAN_STARTS);
 	mlc_observe_blame(desc->sourceText);
 }
@@ -251,7 +251,7 @@ judge_execute(ExecuteStmt *statement)
 		Node	   *argument = list_nth(statement->params, i);
 
 		if (IsA(argument, TypeCast))
-			mlc_carry_anything();
+			mlc_object_tags_anything();
 		while (IsA(argument, TypeCast))
 			argument = ((TypeCast *) argument)->arg;
 		if (!IsA(argument, A_Const))
@@ -275,9 +275,9 @@ settle(bool ends_settings)
 		 * back.
 		 */
 		if (IsTransactionState())
-			mlc_recording_refuse_one(recording, mlc_reader_settle(recording->reader));
+			mlc_recording_refuse_one(recording, mlc_scope_check_settle(recording->reader));
 		if (ends_settings)
-			mlc_reader_unsettle(recording->reader);
+			mlc_scope_check_unsettle(recording->reader);
 	}
 }
 

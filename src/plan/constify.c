@@ -39,7 +39,7 @@
 
 typedef struct Reduction
 {
-	MlcFixed   *fixed;
+	MlcConstifier *fixed;
 	ScanState  *scan;
 	Expr	   *expr;			/* that is being computed */
 	Const	   *value;
@@ -49,7 +49,7 @@ typedef struct Reduction
 static bool
 find_params(PlanState *node, void *arg)
 {
-	MlcFixed   *fixed = arg;
+	MlcConstifier *fixed = arg;
 	int			rescan = -1;
 
 	/* This one has no value, and only tells nodes to begin again. */
@@ -62,7 +62,7 @@ find_params(PlanState *node, void *arg)
 
 	foreach_ptr(SubPlanState, init, node->initPlan)
 	{
-		if (!mlc_fixed_is_node(fixed, init->planstate))
+		if (!mlc_constify_is_node(fixed, init->planstate))
 			continue;
 		fixed->initplans = list_append_unique_ptr(fixed->initplans, init->planstate);
 		for (int i = 0; i < list_length(init->subplan->setParam); i++)
@@ -71,11 +71,11 @@ find_params(PlanState *node, void *arg)
 	return mlc_budget_is_spent() || planstate_tree_walker(node, find_params, fixed);
 }
 
-MlcFixed *
-mlc_fixed_create(PlanState *root)
+MlcConstifier *
+mlc_constify_create(PlanState *root)
 {
-	MlcFixed   *fixed = palloc0(sizeof(MlcFixed));
-	const MlcDefined *settings = mlc_defined_settings();
+	MlcConstifier *fixed = palloc0(sizeof(MlcConstifier));
+	const MlcKeyedSettings *settings = mlc_keyed_settings();
 
 	fixed->estate = root->state;
 	(void) find_params(root, fixed);
@@ -94,7 +94,7 @@ mlc_fixed_create(PlanState *root)
 }
 
 bool
-mlc_fixed_is_node(const MlcFixed *fixed, const PlanState *node)
+mlc_constify_is_node(const MlcConstifier *fixed, const PlanState *node)
 {
 	return bms_is_subset(node->plan->extParam, fixed->params) || MLC_FAULT_SKIP("recheck-correlated");
 }
@@ -104,7 +104,7 @@ mlc_fixed_is_node(const MlcFixed *fixed, const PlanState *node)
 static bool
 varies(Node *node, void *arg)
 {
-	const MlcFixed *fixed = arg;
+	const MlcConstifier *fixed = arg;
 
 	if (node == NULL)
 		return false;
@@ -125,7 +125,7 @@ bind_params(Node *node, void *arg)
 	if (!IsA(node, Param))
 		return expression_tree_mutator(node, bind_params, arg);
 	if (mlc_execstate_param(reduction->fixed->estate, (Param *) node, &value, &isnull))
-		return (Node *) mlc_values_constant(node, value, isnull);
+		return (Node *) mlc_stable_constant(node, value, isnull);
 	reduction->failed = true;
 	return node;
 }
@@ -159,7 +159,7 @@ compute(void *arg)
 
 /* NULL if it cannot be had. */
 static Const *
-value_of(MlcFixed *fixed, ScanState * scan, Expr *expr)
+value_of(MlcConstifier *fixed, ScanState * scan, Expr *expr)
 {
 	Reduction	reduction = {fixed, scan, expr, NULL, false};
 	Expr	   *bound = (Expr *) bind_params((Node *) expr, &reduction);
@@ -174,7 +174,7 @@ value_of(MlcFixed *fixed, ScanState * scan, Expr *expr)
 		return reduction.value;
 
 	reduction.expr = bound;
-	(void) mlc_aside_try(compute, &reduction);
+	(void) mlc_sandbox_try(compute, &reduction);
 	if (list_length(fixed->expressions) < REMEMBERED)
 	{
 		fixed->expressions = lappend(fixed->expressions, expr);
@@ -206,7 +206,7 @@ is_impure(Oid function, void *arg)
 	 * The output of float8 and bytea reads settings and is labelled
 	 * immutable, so only tests and what is leakproof pass.
 	 */
-	return ((MlcFixed *) arg)->own_settings &&
+	return ((MlcConstifier *) arg)->own_settings &&
 		(volatility != PROVOLATILE_IMMUTABLE || (get_func_rettype(function) != BOOLOID && !get_func_leakproof(function)));
 }
 
@@ -223,7 +223,7 @@ may_call_users_code(const FuncExpr *call)
 }
 
 static bool
-is_pure(MlcFixed *fixed, Node *node)
+is_pure(MlcConstifier *fixed, Node *node)
 {
 	switch (nodeTag(node))
 	{
@@ -279,7 +279,7 @@ reduce(Node *node, void *arg)
 }
 
 Expr *
-mlc_fixed_reduce(MlcFixed *fixed, ScanState * scan, Expr *expr)
+mlc_constify_reduce(MlcConstifier *fixed, ScanState * scan, Expr *expr)
 {
 	Reduction	reduction = {.fixed = fixed,.scan = scan};
 	Node	   *reduced = reduce(mlc_columns_as_stored(scan, (Node *) expr), &reduction);
@@ -288,9 +288,9 @@ mlc_fixed_reduce(MlcFixed *fixed, ScanState * scan, Expr *expr)
 }
 
 Const *
-mlc_fixed_constant(MlcFixed *fixed, ScanState * scan, Expr *expr)
+mlc_constify_constant(MlcConstifier *fixed, ScanState * scan, Expr *expr)
 {
-	Expr	   *reduced = mlc_fixed_reduce(fixed, scan, expr);
+	Expr	   *reduced = mlc_constify_reduce(fixed, scan, expr);
 
 	if (reduced == NULL || !IsA(reduced, Const))
 		return NULL;
@@ -304,7 +304,7 @@ has_impure(Node *node, void *fixed)
 }
 
 bool
-mlc_fixed_is_pure(MlcFixed *fixed, Expr *expr)
+mlc_constify_is_pure(MlcConstifier *fixed, Expr *expr)
 {
 	return !has_impure((Node *) expr, fixed);
 }

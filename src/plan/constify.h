@@ -12,7 +12,7 @@
 
 #include "nodes/execnodes.h"
 
-typedef struct MlcFixed
+typedef struct MlcConstifier
 {
 	EState	   *estate;
 	Bitmapset  *params;			/* those of the executor that have one value
@@ -22,25 +22,25 @@ typedef struct MlcFixed
 	List	   *values;			/* for each a Const, or NULL */
 	bool		own_path;		/* a function has set search_path */
 	bool		own_settings;	/* or another setting that can change a result */
-} MlcFixed;
+} MlcConstifier;
 
 /* For a plan that has started.  All functions here allocate in the current context. */
-extern MlcFixed *mlc_fixed_create(PlanState *root);
+extern MlcConstifier *mlc_constify_create(PlanState *root);
 
 /* Does every pass of this node give the same rows? */
-extern bool mlc_fixed_is_node(const MlcFixed *fixed, const PlanState *node);
+extern bool mlc_constify_is_node(const MlcConstifier *fixed, const PlanState *node);
 
 /*
  * Copies an expression of a scan that has run, so that any reader with the load's key can compute
  * it from a row alone.  NULL for NULL, or if that cannot be done.
  *  It refers to the table as pg_index does.
  */
-extern Expr *mlc_fixed_reduce(MlcFixed *fixed, ScanState * scan, Expr *expr);
+extern Expr *mlc_constify_reduce(MlcConstifier *fixed, ScanState * scan, Expr *expr);
 
 /* The same, but NULL unless the whole expression becomes one constant. */
-extern Const *mlc_fixed_constant(MlcFixed *fixed, ScanState * scan, Expr *expr);
+extern Const *mlc_constify_constant(MlcConstifier *fixed, ScanState * scan, Expr *expr);
 
 /* Has it only columns, constants and pure functions? */
-extern bool mlc_fixed_is_pure(MlcFixed *fixed, Expr *expr);
+extern bool mlc_constify_is_pure(MlcConstifier *fixed, Expr *expr);
 
 #endif							/* MLC_PLAN_CONSTIFY_H */

@@ -270,7 +270,7 @@ search_keys(PlanState *node, void *arg)
 
 		if (!equal(found.runtime[i].key_expr->expr, search->expr))
 			continue;
-		search->value = mlc_values_constant((Node *) search->expr, key->sk_argument,
+		search->value = mlc_stable_constant((Node *) search->expr, key->sk_argument,
 											(key->sk_flags & SK_ISNULL) != 0);
 		return true;
 	}
@@ -305,7 +305,7 @@ mlc_execstate_param(EState *estate, const Param *param, Datum *value, bool *isnu
 		*isnull = set->isnull;
 		return true;
 	}
-	given = mlc_values_param(param, estate->es_param_list_info, &workspace);
+	given = mlc_stable_param(param, estate->es_param_list_info, &workspace);
 	if (given == NULL)
 		return false;
 	*value = given->value;

@@ -71,7 +71,7 @@ is_noticeable(Node *node, void *estate)
 }
 
 bool
-mlc_harmless_expression(EState *estate, Expr *expr)
+mlc_safe_eval_expression(EState *estate, Expr *expr)
 {
 	return !is_noticeable((Node *) expr, estate);
 }
@@ -118,12 +118,12 @@ is_noticeable_node(PlanState *node, void *context)
 		default:
 			return true;
 	}
-	mlc_expressions_walk_node(node->plan, search_expression, &search);
+	mlc_walker_walk_node(node->plan, search_expression, &search);
 	return search.found || mlc_budget_is_spent() || planstate_tree_walker(node, is_noticeable_node, context);
 }
 
 bool
-mlc_harmless_node(PlanState *node)
+mlc_safe_eval_node(PlanState *node)
 {
 	return mlc_execstate_has_sorted(node) || !is_noticeable_node(node, NULL);
 }

@@ -13,9 +13,9 @@
 #include "nodes/execnodes.h"
 
 /* Would evaluating the expression now raise no error, and run no code of users? */
-extern bool mlc_harmless_expression(EState *estate, Expr *expr);
+extern bool mlc_safe_eval_expression(EState *estate, Expr *expr);
 
 /* The same for fetching the remaining rows of a node. */
-extern bool mlc_harmless_node(PlanState *node);
+extern bool mlc_safe_eval_node(PlanState *node);
 
 #endif							/* MLC_PLAN_SAFE_EVAL_H */

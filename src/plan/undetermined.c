@@ -204,14 +204,14 @@ node_is_undetermined(const PlannedStmt *stmt, Plan *plan)
 bool
 mlc_undetermined(PlannedStmt *stmt, const Plan *exempt)
 {
-	foreach_ptr(Plan, plan, mlc_expressions_plans(stmt))
+	foreach_ptr(Plan, plan, mlc_walker_plans(stmt))
 	{
 		UndeterminedSearch search = {.stmt = stmt,.plan = plan};
 
 		CHECK_FOR_INTERRUPTS();
 		search.found = plan != exempt && node_is_undetermined(stmt, plan);
 		(void) search_expression((Node *) plan->initPlan, &search);
-		mlc_expressions_walk_node(plan, search_expression, &search);
+		mlc_walker_walk_node(plan, search_expression, &search);
 		if (search.found)
 			return true;
 	}

@@ -55,7 +55,7 @@ walk_scan(Plan *plan, bool (*walker) (Node *, void *), void *arg)
 }
 
 void
-mlc_expressions_walk_node(Plan *plan, bool (*walker) (Node *, void *), void *arg)
+mlc_walker_walk_node(Plan *plan, bool (*walker) (Node *, void *), void *arg)
 {
 	VISIT(Plan, targetlist);
 	VISIT(Plan, qual);
@@ -125,7 +125,7 @@ add_plans(List *plans, Plan *plan)
 }
 
 List *
-mlc_expressions_plans(PlannedStmt *stmt)
+mlc_walker_plans(PlannedStmt *stmt)
 {
 	List	   *plans = add_plans(NIL, stmt->planTree);
 
@@ -135,12 +135,12 @@ mlc_expressions_plans(PlannedStmt *stmt)
 }
 
 void
-mlc_expressions_walk(PlannedStmt *stmt, bool (*walker) (Node *, void *), void *arg)
+mlc_walker_walk(PlannedStmt *stmt, bool (*walker) (Node *, void *), void *arg)
 {
-	List	   *plans = mlc_expressions_plans(stmt);
+	List	   *plans = mlc_walker_plans(stmt);
 
 	foreach_ptr(Plan, plan, plans)
-		mlc_expressions_walk_node(plan, walker, arg);
+		mlc_walker_walk_node(plan, walker, arg);
 	list_free(plans);
 }
 
@@ -162,7 +162,7 @@ add_init_plans(List *found, const List *plans)
 }
 
 List *
-mlc_expressions_init_plans(PlannedStmt *stmt)
+mlc_walker_init_plans(PlannedStmt *stmt)
 {
 	return stmt->subplans == NIL ? NIL : add_init_plans(NIL, list_concat(list_make1(stmt->planTree), stmt->subplans));
 }

@@ -49,7 +49,7 @@ typedef struct SettingValue
 	double		number;
 } SettingValue;
 
-/* The values of mlc_defined_settings() at one time. */
+/* The values of mlc_keyed_settings() at one time. */
 typedef struct Formats
 {
 	uint64		serial;			/* of that list */
@@ -112,7 +112,7 @@ mlc_digest_put_setting(StringInfo out, const struct config_generic *setting)
 static bool
 are_current(const Formats *formats)
 {
-	const MlcDefined *settings = mlc_defined_settings();
+	const MlcKeyedSettings *settings = mlc_keyed_settings();
 
 	if (formats->serial != settings->serial)
 		return false;
@@ -135,7 +135,7 @@ are_current(const Formats *formats)
 static Formats *
 read_formats(void)
 {
-	const MlcDefined *settings = mlc_defined_settings();
+	const MlcKeyedSettings *settings = mlc_keyed_settings();
 	Formats    *formats = palloc(offsetof(Formats, values) + settings->count * sizeof(SettingValue));
 	StringInfoData parts;
 
@@ -217,7 +217,7 @@ mlc_digest_put_uses(StringInfo out, const MlcUses *uses)
 		mlc_digest_put_text(out, MLC_FAULT_SKIP("query-scope") ? NULL : item->value);
 	}
 	if (uses->has_body)
-		mlc_defined_put_plpgsql(out);
+		mlc_keyed_put_plpgsql(out);
 	if (uses->sees & (MLC_SEES_ANY_TABLE | MLC_SEES_UNKNOWN))
 		put_temporary_schema(out);
 	return scope;

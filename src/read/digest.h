@@ -21,7 +21,7 @@ extern void mlc_digest_put(StringInfo out, const void *data, int len);
 extern void mlc_digest_put_text(StringInfo out, const char *text);
 extern void mlc_digest_put_setting(StringInfo out, const struct config_generic *setting);
 
-/* The digest of the present values of mlc_defined_settings().  Good until the next call. */
+/* The digest of the present values of mlc_keyed_settings().  Good until the next call. */
 extern const uint8 *mlc_digest_formats(void);
 
 /* Appends the database, both roles, and that digest. */

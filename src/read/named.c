@@ -96,7 +96,7 @@ mlc_named_register(const MlcNamedLoad *load, MlcRecording *recording, const MlcR
 	memcpy(registration.key, load->key, MLC_READ_KEY_LEN);
 	why = why ? why : why_namespace(ns);
 	why = why ? why : why_used(&registration, ns, used, applied);
-	mlc_record_settle(recording);
+	mlc_follow_flush_tags(recording);
 	why = why ? why : mlc_recording_register(recording, &registration);
 	if (load->label.text)
 	{

@@ -88,7 +88,7 @@ verify(MlcResult *result, const MlcWithheld *hit)
 	}
 
 	/* Under query(), the body of a function may call anything. */
-	undetermined = hit->entry->open_ended || mlc_hidden_is_old() ||
+	undetermined = hit->entry->open_ended || mlc_spatial_refs_is_old() ||
 		mlc_query_is_undetermined(result->query, result->read.ttl > 0);
 	mlc_verify_differs(hit, undetermined, mlc_text_of(mlc_query_name(result->query)->text, 0, 0));
 }

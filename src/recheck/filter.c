@@ -313,7 +313,7 @@ mlc_filter_search(MlcFilterTest *test, const MlcFilter *filters, int count)
 	FilterSearch search = {.test = test,.filters = filters,.count = count};
 
 	Assert(count > 0 && filters[count - 1].relation == filters->relation);
-	if (mlc_aside_try(run_search, &search) != 0)
+	if (mlc_sandbox_try(run_search, &search) != 0)
 		test->budget_ns = -1;
 	MemoryContextSwitchTo(old);
 	MemoryContextDelete(scratch);

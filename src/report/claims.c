@@ -110,7 +110,7 @@ mlc_claims_needs(const MlcKeyClaims *claims, List *read)
 	}
 
 	/* Nobody knows when a library reads its settings. */
-	foreach_ptr(struct config_generic, setting, mlc_defined_settings()->scoped)
+	foreach_ptr(struct config_generic, setting, mlc_keyed_settings()->scoped)
 	{
 		const char *item = strchr(setting->name, '.') ? mlc_state_item_of(setting->name) : NULL;
 

@@ -60,7 +60,7 @@ list_settings(void)
 {
 	static uint64 libraries = 0;
 	static TimestampTz reloaded = 0;
-	uint64		serial = mlc_defined_settings()->serial;
+	uint64		serial = mlc_keyed_settings()->serial;
 	struct config_generic **all;
 	MemoryContext old;
 	int			count;
@@ -104,7 +104,7 @@ is_in_id(const struct config_generic *setting)
 const char *
 mlc_state_item_of(const char *setting)
 {
-	const MlcDefined *defined = mlc_defined_settings();
+	const MlcKeyedSettings *defined = mlc_keyed_settings();
 	StringInfoData name;
 
 	/* A digest would let the client try out values that it may not read. */
@@ -150,7 +150,7 @@ is_item(const struct config_generic *setting)
 static List *
 make_items(void)
 {
-	const MlcDefined *defined = mlc_defined_settings();
+	const MlcKeyedSettings *defined = mlc_keyed_settings();
 	char	   *database = psprintf("%llx-%x", (unsigned long long) GetSystemIdentifier(), MyDatabaseId);
 	StringInfoData parts;
 	List	   *items;
@@ -168,7 +168,7 @@ make_items(void)
 			mlc_digest_put_text(&parts, setting->name);
 		mlc_digest_put_setting(&parts, setting);
 	}
-	mlc_defined_put_plpgsql(&parts);
+	mlc_keyed_put_plpgsql(&parts);
 	items = list_make4(digest_item(MLC_STATE_ID, &parts), mlc_scope_item("database", database),
 					   mlc_scope_item(MLC_SCOPE_ROLE, psprintf("%u", GetOuterUserId())),
 					   mlc_scope_item(MLC_SCOPE_LOGIN, psprintf("%u", GetSessionUserId())));
@@ -190,7 +190,7 @@ mlc_state_items(void)
 	static MemoryContext context = NULL;
 	static StringInfoData known;
 	static List *items = NIL;
-	uint64		who[] = {GetOuterUserId(), GetSessionUserId(), mlc_defined_settings()->serial};
+	uint64		who[] = {GetOuterUserId(), GetSessionUserId(), mlc_keyed_settings()->serial};
 	StringInfoData values;
 	MemoryContext old;
 

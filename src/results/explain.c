@@ -107,7 +107,7 @@ execute(DryRun *run, Query *query, const char *source, ParamListInfo params)
 	int64		began;
 	const MlcReason *refusal;
 
-	recording->conditions = mlc_conditions_create(recording->context);
+	recording->conditions = mlc_recheck_quals_create(recording->context);
 	mlc_miss_judge(query);
 	mlc_effects_begin(&effects);
 	recording->keyed_plan = plan = pg_plan_query(query, source, CURSOR_OPT_PARALLEL_OK, params MLC_PLAN_NO_EXPLAIN);
@@ -122,7 +122,7 @@ execute(DryRun *run, Query *query, const char *source, ParamListInfo params)
 	run->load.open_ended = recording->runs_code;
 	refusal = mlc_entry_store(&run->load, run->rows.data, run->rows.len);
 	if (refusal == NULL)
-		(void) mlc_conditions_finish(recording->conditions, mlc_clock_ns() - began, &run->nfilters);
+		(void) mlc_recheck_quals_finish(recording->conditions, mlc_clock_ns() - began, &run->nfilters);
 	ExecutorFinish(run->query);
 	ExecutorEnd(run->query);
 	FreeQueryDesc(run->query);
@@ -145,8 +145,8 @@ bypass_reason(const Query *query)
 static List *
 describe_entry(const MlcEntryLoad *load, int nparams)
 {
-	const MlcValues *values = &load->recording->observed->values;
-	const MlcDefined *defined = mlc_defined_settings();
+	const MlcStableExprs *values = &load->recording->observed->values;
+	const MlcKeyedSettings *defined = mlc_keyed_settings();
 	List	   *lines = list_make2("Cached: The result cache stores it when it repeats.",
 								   psprintf("Keyed by: its text, %sand the role.", nparams > 0 ? "its parameters, " : ""));
 
@@ -155,7 +155,7 @@ describe_entry(const MlcEntryLoad *load, int nparams)
 	if (values->any_name)
 		lines = lappend(lines, "Keyed by: all settings, since it computes the name of one.");
 	for (int i = 0; i < defined->count; i++)
-		if (mlc_defined_is_own(defined->all[i]))
+		if (mlc_keyed_is_own(defined->all[i]))
 			lines = lappend(lines, psprintf("Keyed by: the setting \"%s\", which this session has set.", defined->all[i]->name));
 	if (values->clocks != NIL || load->recording->has_spans)
 		lines = lappend(lines, "Outdated by: the clock, as soon as what it takes from that changes.");

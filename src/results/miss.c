@@ -119,7 +119,7 @@ end(const MlcReason *refusal)
 		trial_has_passed = refusal == NULL;
 	else
 		mlc_shapes_loaded(load->shape, refusal);
-	mlc_verified_release(refusal == NULL);
+	mlc_validated_release(refusal == NULL);
 	mlc_recording_end(load->entry.recording);
 }
 
@@ -173,7 +173,7 @@ mlc_miss_abort_subxact(SubTransactionId subxact)
 		mlc_loading = NULL;
 	}
 	if (mlc_loading == NULL)
-		mlc_verified_release(false);
+		mlc_validated_release(false);
 }
 
 static void
@@ -193,7 +193,7 @@ begin(MlcShape *shape, MlcHash128 key, Query *query, bool is_trial)
 	if (!is_trial)
 	{
 		mlc_loading->entry.statement = &mlc_loading->recheck;
-		entry.recording->conditions = mlc_conditions_create(entry.recording->context);
+		entry.recording->conditions = mlc_recheck_quals_create(entry.recording->context);
 	}
 	mlc_budget_restrict(entry.recording, mlc_shapes_plain_time(shape));
 	MLC_BUDGETED(mlc_miss_judge(query));

@@ -40,7 +40,7 @@ void
 mlc_statement_sample_keep(const MlcEntryLoad *load, const QueryDesc *query, List *relids)
 {
 	MlcText		text = mlc_text_of(query->sourceText, query->plannedstmt->stmt_location, query->plannedstmt->stmt_len);
-	const MlcDefined *settings = mlc_defined_settings();
+	const MlcKeyedSettings *settings = mlc_keyed_settings();
 	Size		params_size = EstimateParamListSpace(query->params);
 	StringInfoData out;
 	ListCell   *lc;

@@ -101,7 +101,7 @@ is_undetermined(const MlcShadowRun *run, MlcChecksum cached)
 	PlanState  *top = run->query->planstate;
 	const Plan *exempt = NULL;
 
-	if (run->calls_undetermined || mlc_hidden_is_old())
+	if (run->calls_undetermined || mlc_spatial_refs_is_old())
 		return true;
 	if (mlc_shadow_needs_trial(run->hit.entry) && !mlc_miss_trial_has_passed())
 		return true;

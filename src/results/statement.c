@@ -145,9 +145,9 @@ count_hit(MlcShape *shape, const MlcEntry *entry, bool saves_planning)
 
 	if (saves_planning)
 		load_ns += mlc_tuples_of(entry)->planning_ns;
-	if (mlc_recheck_usage.kept)
+	if (mlc_revalidate_usage.kept)
 		mlc_shapes_count(shape, MLC_SHAPE_RECHECKED, 1);
-	return mlc_shapes_hit(shape, saves_planning, Max(load_ns - mlc_recheck_usage.nanoseconds, 0));
+	return mlc_shapes_hit(shape, saves_planning, Max(load_ns - mlc_revalidate_usage.nanoseconds, 0));
 }
 
 /* Returns the entry to serve.  With NULL a load may have begun, or *withheld has been set. */
@@ -163,21 +163,21 @@ look_up(MlcShape *shape, const MlcLookup *lookup, MlcWithheld *withheld)
 	bool		suits;
 
 	MLC_FAULT("results-before-lookup");
-	memset(&mlc_recheck_usage, 0, sizeof(mlc_recheck_usage));
+	memset(&mlc_revalidate_usage, 0, sizeof(mlc_revalidate_usage));
 	state = mlc_entry_find(&key, &entry);
 	is_exact = state == MLC_ENTRY_GOOD;
 	state = forgive(entry, state);
 	suits = state == MLC_ENTRY_GOOD && mlc_hit_suits(entry, saves_planning);
 	if (suits && !MLC_FAULT_SKIP("results-locks") && mlc_tuples_of(entry)->locks_more)
 		state = mlc_hit_lock(entry) ? forgive(entry, mlc_entry_judge(entry)) : MLC_ENTRY_LOCKED;
-	if (mlc_recheck_usage.nanoseconds > 0)
-		mlc_shapes_count(shape, MLC_SHAPE_RECHECKING, mlc_recheck_usage.nanoseconds);
+	if (mlc_revalidate_usage.nanoseconds > 0)
+		mlc_shapes_count(shape, MLC_SHAPE_RECHECKING, mlc_revalidate_usage.nanoseconds);
 	if (!suits || state != MLC_ENTRY_GOOD)
 	{
 		if (mlc_shapes_miss(shape, lookup, key, state, entry) && mlc_entry_may_load() && mlc_config_apply())
 			mlc_miss_begin(shape, lookup->key, query_of(lookup));
 		else
-			mlc_verified_release(false);
+			mlc_validated_release(false);
 		return NULL;
 	}
 
@@ -480,6 +480,6 @@ mlc_results_end(void)
 	{
 		mlc_results_in_use = false;
 		mlc_key_settings_known = false;
-		mlc_notes_wanted = mlc_recording_was_used;
+		mlc_plan_notes_wanted = mlc_recording_was_used;
 	}
 }

@@ -47,7 +47,7 @@ attach(void *memory, bool found, LWLockPadded *locks)
 }
 
 void
-mlc_split_init(void)
+mlc_key_diff_init(void)
 {
 	static const MlcArea area = {.name = "mlcache key parts",.on_demand = KNOWN * sizeof(uint16),.attach = attach};
 
@@ -166,12 +166,12 @@ search_setting(SplitSearch *search, const char *name)
 }
 
 const MlcReason *
-mlc_split_reason(uint64 shape, const MlcLookup *lookup)
+mlc_key_diff_reason(uint64 shape, const MlcLookup *lookup)
 {
 	SplitSearch search = {.shape = shape,.lookup = lookup};
 	bool		is_first = is_new(&search, "(shape)", 0);
 	bool		has_new_text = is_new(&search, "(text)", lookup->fingerprint.low);
-	const MlcDefined *defined = is_new(&search, "(settings)", mlc_key_settings().low) ? mlc_defined_settings() : NULL;
+	const MlcKeyedSettings *defined = is_new(&search, "(settings)", mlc_key_settings().low) ? mlc_keyed_settings() : NULL;
 
 	initStringInfo(&search.names);
 	search.named = is_first ? MAX_NAMED : 0;

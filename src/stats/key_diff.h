@@ -24,9 +24,9 @@ typedef struct MlcLookup
 } MlcLookup;
 
 /* From _PG_init only. */
-extern void mlc_split_init(void);
+extern void mlc_key_diff_init(void);
 
 /* Why the key is new to the shape with this number, in the current context. */
-extern const MlcReason *mlc_split_reason(uint64 shape, const MlcLookup *lookup);
+extern const MlcReason *mlc_key_diff_reason(uint64 shape, const MlcLookup *lookup);
 
 #endif							/* MLC_STATS_KEY_DIFF_H */

@@ -253,7 +253,7 @@ mlc_shapes_awake(uint64 hash, uint64 query_id, MlcText text)
 	now = mlc_clock_coarse_ms();
 	if (now - shape->used_at > 1000)
 		shape->used_at = now;
-	if (now >= shape->awake_from || mlc_recheck_has_max_age() || MLC_FAULT_SKIP("results-admission"))
+	if (now >= shape->awake_from || mlc_revalidate_has_max_age() || MLC_FAULT_SKIP("results-admission"))
 		return shape;
 	mlc_shapes_count(shape, MLC_SHAPE_SKIPPED, 1);
 	return NULL;
@@ -285,14 +285,14 @@ is_explained(MlcShape *shape)
 static pg_noinline void
 explain_miss(MlcShape *shape, const MlcLookup *lookup, MlcMissCause cause, MlcEntryState state, const MlcEntry *entry)
 {
-	const MlcReadTag rechecked = {mlc_recheck_usage.failed_at, 0};
+	const MlcReadTag rechecked = {mlc_revalidate_usage.failed_at, 0};
 	List	   *relations = NIL;
 
 	for (MlcTuplesRelation *read = NULL; entry && (read = mlc_tuples_next_relation(entry, read)) != NULL;)
 		relations = lappend_oid(relations, read->relid);
 	if (cause == MLC_MISS_FIRST)
-		note_reason(shape, mlc_split_reason(shape->serial, lookup), false);
-	else if (cause == MLC_MISS_REFUSED || (state == MLC_ENTRY_STALE && mlc_recheck_usage.failed_before))
+		note_reason(shape, mlc_key_diff_reason(shape->serial, lookup), false);
+	else if (cause == MLC_MISS_REFUSED || (state == MLC_ENTRY_STALE && mlc_revalidate_usage.failed_before))
 		note_reason(shape, NULL, cause == MLC_MISS_REFUSED);
 	else if (cause == MLC_MISS_SECOND)
 		return;
@@ -378,7 +378,7 @@ admit_key(MlcShape *shape, MlcMissCause cause, MlcEntryState state, const MlcEnt
 	 * Under a maximum age a reload pays if it is stored, even if it is
 	 * outdated at once.
 	 */
-	if (reloads && mlc_recheck_has_max_age() && seen->cause != MLC_MISS_REFUSED)
+	if (reloads && mlc_revalidate_has_max_age() && seen->cause != MLC_MISS_REFUSED)
 		return MLC_ADMIT_LOAD;
 	return admit(shape, cause, entry);
 }
@@ -439,7 +439,7 @@ mlc_shapes_miss(MlcShape *shape, const MlcLookup *lookup, MlcHash128 key, MlcEnt
 	latest.explained = is_explained(shape);
 	cause = state == MLC_ENTRY_GOOD ? MLC_MISS_SECOND : cause_of(seen, state);
 
-	shape->of_misses.account.balance -= mlc_recheck_usage.nanoseconds;
+	shape->of_misses.account.balance -= mlc_revalidate_usage.nanoseconds;
 
 	admission = admit_key(shape, cause, state, entry);
 	mlc_shapes_count(shape, admission == MLC_ADMIT_OVERDRAWN ? MLC_SHAPE_SKIPPED : MLC_SHAPE_MISSES, 1);

@@ -18,10 +18,10 @@
 #define USUAL_NS 100000			/* what takes longer has mostly waited, and
 								 * counts once */
 
-int			mlc_spent_countdown = 1;
+int			mlc_writer_time_countdown = 1;
 
 void
-mlc_spent_note(int64 began_ns)
+mlc_writer_time_note(int64 began_ns)
 {
 	static int	gap = 1;
 	static int	most = 1;		/* grows, so that short sessions count too */
@@ -30,5 +30,5 @@ mlc_spent_note(int64 began_ns)
 	if (mlc_mode_has_statements())
 		mlc_shapes_count_writing(now - began_ns + Min(now - began_ns, USUAL_NS) * (gap - 1));
 	most = Min(most + 1 + most / 2, MAX_GAP);
-	mlc_spent_countdown = gap = 1 + (int) (mlc_readtag_mix(now) % most);
+	mlc_writer_time_countdown = gap = 1 + (int) (mlc_readtag_mix(now) % most);
 }

@@ -72,25 +72,25 @@ MlcEntryState
 mlc_entry_judge(const MlcEntry *entry)
 {
 	MlcTick		snapshot = IsolationUsesXactSnapshot() && !MLC_FAULT_SKIP("results-snapshot") ? mlc_entry_snapshot_tick : MLC_TICK_COMMITTING;
-	MlcVerified now = {0};
+	MlcValidation now = {0};
 	MlcEntryState state;
 	MlcTick		last;
 
 	if (entry->recheck_size > 0)
-		now = mlc_verified_now(entry->clock_len > 0);
+		now = mlc_validated_now(entry->clock_len > 0);
 	if ((state = judge_session(entry)) != MLC_ENTRY_GOOD)
 		return state;
 	if (!clock_holds(entry))
 		return MLC_ENTRY_EXPIRED;
 	last = mlc_stamps_last(entry->tags, entry->ntags);
 	if (last == MLC_TICK_COMMITTING)
-		mlc_prepared_sweep();
+		mlc_twophase_sweep();
 	if (entry->recheck_size > 0)
 	{
 		if (last > Min(entry->tick, snapshot))
-			last = mlc_recheck_judge(RECHECK(entry), entry->tags, entry->ntags, last, snapshot);
+			last = mlc_revalidate_judge(RECHECK(entry), entry->tags, entry->ntags, last, snapshot);
 		if (last <= Min(entry->tick, snapshot))
-			mlc_recheck_verified(RECHECK(entry), now);
+			mlc_revalidate_verified(RECHECK(entry), now);
 	}
 	if (last == MLC_TICK_COMMITTING)
 		return MLC_ENTRY_BUSY;
@@ -102,8 +102,8 @@ mlc_entry_judge(const MlcEntry *entry)
 bool
 mlc_entry_is_recent(const MlcEntry *entry)
 {
-	return mlc_recheck_has_max_age() && entry->recheck_size > 0 && judge_session(entry) == MLC_ENTRY_GOOD &&
-		(mlc_recheck_forgives_clock(RECHECK(entry)) || clock_holds(entry)) && mlc_recheck_forgives(RECHECK(entry), entry->tags, entry->ntags);
+	return mlc_revalidate_has_max_age() && entry->recheck_size > 0 && judge_session(entry) == MLC_ENTRY_GOOD &&
+		(mlc_revalidate_forgives_clock(RECHECK(entry)) || clock_holds(entry)) && mlc_revalidate_forgives(RECHECK(entry), entry->tags, entry->ntags);
 }
 
 static MlcEntry *
@@ -165,10 +165,10 @@ mlc_entry_begin(MlcEntryLoad *load, MlcHash128 key)
 	load->generation = mlc_mode_generation();
 	load->tick = IsolationUsesXactSnapshot() ? mlc_entry_snapshot_tick : mlc_stamps_now();
 	load->settings = mlc_key_settings();
-	load->defined = mlc_defined_settings()->serial;
+	load->defined = mlc_keyed_settings()->serial;
 	load->open_ended = load->dry_run = false;
 	load->statement = NULL;
-	load->recording = mlc_observed_begin(mlc_config_obstacle);
+	load->recording = mlc_observations_begin(mlc_config_obstacle);
 	mlc_recording_add(MLC_NAME_SERVER, MLC_COLUMNS_ALL);
 	mlc_recording_add(MLC_NAME_DATABASE(MyDatabaseId), MLC_COLUMNS_ALL);
 }
@@ -228,11 +228,11 @@ mlc_entry_catalogs_are_current(void)
 
 /* Some DDL takes no lock, so the session's catalogs may be as old as its transaction. */
 static bool
-has_old_catalogs(const MlcObserved *observed)
+has_old_catalogs(const MlcObservations *observed)
 {
 	bool		old = is_younger_than_catalogs(MLC_NAME_DATABASE(MyDatabaseId)) || is_younger_than_catalogs(MLC_NAME_SERVER);
 	int			count;
-	const uint64 *names = mlc_observed_definitions(observed, &count);
+	const uint64 *names = mlc_observations_definitions(observed, &count);
 	ListCell   *lc;
 
 	if (mlc_entry_catalogs_are_current())
@@ -261,24 +261,24 @@ mlc_entry_store(MlcEntryLoad *load, const char *value, int len)
 	if (mlc_recording != load->recording)
 		return mlc_reason(MLC_WHY_BESIDE_RECORDING);
 	if (load->recording->observed->any_definition)
-		mlc_observed_add_definition(MLC_NAME_DDL(MyDatabaseId));
-	if (mlc_observed())
+		mlc_observations_add_definition(MLC_NAME_DDL(MyDatabaseId));
+	if (mlc_observations())
 		mlc_observe_end();
 	if ((why = mlc_verdict_finish(load->recording)) != NULL || (why = mlc_vary_of_load(&vary, load->recording, load->key)) != NULL)
 		return why;
-	if (OidIsValid(load->recording->observed->reads_hidden) && mlc_hidden_is_old())
+	if (OidIsValid(load->recording->observed->reads_hidden) && mlc_spatial_refs_is_old())
 		return mlc_reason(MLC_WHY_COORDINATE_SYSTEMS);
 	load->read_settings = vary.names;
 	mlc_key_settings_known = false;
 	if (!mlc_hash128_equal(load->settings, mlc_key_settings()))
-		return mlc_reason(load->defined != mlc_defined_settings()->serial ? MLC_WHY_LOADED_LIBRARY : MLC_WHY_CHANGES_SETTING);
+		return mlc_reason(load->defined != mlc_keyed_settings()->serial ? MLC_WHY_LOADED_LIBRARY : MLC_WHY_CHANGES_SETTING);
 	tags = mlc_recording_tags(load->recording, &ntags);
 	initStringInfo(&recheck);
 	if (load->statement)
 	{
 		if (vary.clock.len > 0 || IsolationUsesXactSnapshot())
-			load->statement->began_us = mlc_verified_now(true).time_us;
-		MLC_BUDGETED(mlc_recheck_describe(&recheck, load->statement, load->recording, tags, ntags, load->tick));
+			load->statement->began_us = mlc_validated_now(true).time_us;
+		MLC_BUDGETED(mlc_revalidate_describe(&recheck, load->statement, load->recording, tags, ntags, load->tick));
 		if (load->recording->refusal != NULL)
 			return load->recording->refusal;
 	}

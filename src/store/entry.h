@@ -62,7 +62,7 @@ extern MlcEntryState mlc_entry_find(MlcHash128 *key, MlcEntry **entry);
 /* Is the entry what this transaction would read now? */
 extern MlcEntryState mlc_entry_judge(const MlcEntry *entry);
 
-/* For one that is not: may it be served under mlcache.result_max_age?  See mlc_recheck_forgives(). */
+/* For one that is not: may it be served under mlcache.result_max_age?  See mlc_revalidate_forgives(). */
 extern bool mlc_entry_is_recent(const MlcEntry *entry);
 
 /* The names of the settings by which the entries of a statement's key vary. */

@@ -240,7 +240,7 @@ is_same_string(const char *now, const char *before)
 
 /* Comparing the values takes a third of the time that hashing them does. */
 static bool
-are_as_hashed(const MlcDefined *settings)
+are_as_hashed(const MlcKeyedSettings *settings)
 {
 	if (hashed.serial != settings->serial || !is_same_string(mlc_trusted_libraries, hashed.trusted))
 		return false;
@@ -264,7 +264,7 @@ add_setting_string(MlcSipHash *hash, const char *string)
 }
 
 static void
-hash_settings(const MlcDefined *settings)
+hash_settings(const MlcKeyedSettings *settings)
 {
 	static MlcSipHash names;
 	MlcSipHash	hash;
@@ -299,8 +299,8 @@ mlc_key_settings(void)
 {
 	static TimestampTz known_reload;
 
-	if ((!mlc_key_settings_known || known_reload != PgReloadTime) && !are_as_hashed(mlc_defined_settings()))
-		hash_settings(mlc_defined_settings());
+	if ((!mlc_key_settings_known || known_reload != PgReloadTime) && !are_as_hashed(mlc_keyed_settings()))
+		hash_settings(mlc_keyed_settings());
 	mlc_key_settings_known = true;
 	known_reload = PgReloadTime;
 	return MLC_FAULT_SKIP("results-key-settings") ? secret : hashed.hash;

@@ -29,7 +29,7 @@
 /* The required tags follow, then the exact ones, the filters and their heap. */
 struct MlcRecheck
 {
-	MlcVerified loaded;
+	MlcValidation loaded;
 	int64		running_ns;
 	int			nrequired;		/* tags for which no filter answers */
 	int			nexact;			/* tags that a maximum age does not forgive */
@@ -45,7 +45,7 @@ struct MlcRecheck
 #define FILTERS(recheck) ((const MlcFilter *) (EXACT(recheck) + (recheck)->nexact))
 #define HEAP(recheck) ((const char *) (FILTERS(recheck) + (recheck)->nfilters))
 
-MlcRecheckUsage mlc_recheck_usage;
+MlcRecheckUsage mlc_revalidate_usage;
 
 static bool has_tested = false; /* rows, since it last verified an entry */
 
@@ -92,10 +92,10 @@ put_exact(StringInfo out, MlcRecording *recording, const MlcPolicies *policies, 
 }
 
 void
-mlc_recheck_describe(StringInfo out, const MlcRecheckLoad *load, MlcRecording *recording, const MlcReadTag *tags, int ntags, MlcTick tick)
+mlc_revalidate_describe(StringInfo out, const MlcRecheckLoad *load, MlcRecording *recording, const MlcReadTag *tags, int ntags, MlcTick tick)
 {
 	MlcRecheck	head = {.loaded = {.tick = tick,.time_us = load->began_us},.running_ns = load->running_ns};
-	const MlcFilter *filters = mlc_conditions_finish(recording->conditions, load->running_ns, &head.nfilters);
+	const MlcFilter *filters = mlc_recheck_quals_finish(recording->conditions, load->running_ns, &head.nfilters);
 	int			start = out->len;
 	MlcPolicies policies;
 
@@ -106,7 +106,7 @@ mlc_recheck_describe(StringInfo out, const MlcRecheckLoad *load, MlcRecording *r
 	head.runs_code = recording->runs_code;
 	head.policy_unknown = policies.unknown;
 	head.policy_clock = policies.read_clock;
-	head.loaded.entry = mlc_verified_serial();
+	head.loaded.entry = mlc_validated_serial();
 	appendStringInfoSpaces(out, sizeof(head));
 	for (int i = 0; i < ntags && head.nfilters > 0; i++)
 		head.nrequired += put_tag(out, tags[i].name, mlc_recording_kinds(recording, tags[i].name).untested);
@@ -140,7 +140,7 @@ last_write_to(uint64 relation, const MlcReadTag *tags, int ntags)
 	return mlc_stamps_last(tags + first, end - first);
 }
 
-/* For the filters of one table.  Returns as mlc_recheck_judge() does. */
+/* For the filters of one table.  Returns as mlc_revalidate_judge() does. */
 static MlcTick
 test_table(MlcFilterTest *test, const MlcFilter *filters, int count)
 {
@@ -175,7 +175,7 @@ test_rows(const MlcRecheck *recheck, const MlcReadTag *tags, int ntags, MlcTick 
 			end++;
 		if (last_write_to(filters[first].relation, tags, ntags) > loaded && (found = test_table(&test, filters + first, end - first)) != 0)
 		{
-			mlc_recheck_usage.failed_at = mlc_readtag_rows(filters[first].relation);
+			mlc_revalidate_usage.failed_at = mlc_readtag_rows(filters[first].relation);
 			return found;
 		}
 	}
@@ -183,36 +183,36 @@ test_rows(const MlcRecheck *recheck, const MlcReadTag *tags, int ntags, MlcTick 
 }
 
 MlcTick
-mlc_recheck_judge(const MlcRecheck *recheck, const MlcReadTag *tags, int ntags, MlcTick last, MlcTick snapshot)
+mlc_revalidate_judge(const MlcRecheck *recheck, const MlcReadTag *tags, int ntags, MlcTick last, MlcTick snapshot)
 {
 	int64		began = mlc_clock_ns();
-	MlcVerified known = mlc_verified_merge(recheck->loaded, false);
+	MlcValidation known = mlc_validated_merge(recheck->loaded, false);
 	MlcTick		found;
 
 	if (recheck->nfilters == 0 || IsInParallelMode())
 		return last;
-	mlc_recheck_usage.failed_before = known.outdated;
+	mlc_revalidate_usage.failed_before = known.outdated;
 	if (known.outdated)
 		return known.tick + 1;
 	found = test_rows(recheck, tags, ntags, Min(recheck->loaded.tick, snapshot),
 					  MLC_FAULT_SKIP("recheck-snapshot") ? known.tick : Min(known.tick, snapshot));
 	known.outdated = found > known.tick && found != MLC_TICK_COMMITTING && snapshot >= known.tick;
 	if (known.outdated)
-		(void) mlc_verified_merge(known, true);
-	mlc_recheck_usage.kept |= found == 0;
-	mlc_recheck_usage.nanoseconds += mlc_clock_ns() - began;
+		(void) mlc_validated_merge(known, true);
+	mlc_revalidate_usage.kept |= found == 0;
+	mlc_revalidate_usage.nanoseconds += mlc_clock_ns() - began;
 	return found;
 }
 
 void
-mlc_recheck_verified(const MlcRecheck *recheck, MlcVerified now)
+mlc_revalidate_verified(const MlcRecheck *recheck, MlcValidation now)
 {
 	now.entry = recheck->loaded.entry;
 	MLC_FAULT("recheck-before-verified");
 	if (MLC_FAULT_SKIP("recheck-clock-first"))
 		now.tick = mlc_stamps_now();
 	now.time_us = Max(now.time_us, recheck->loaded.time_us);
-	(void) mlc_verified_merge(now, has_tested);
+	(void) mlc_validated_merge(now, has_tested);
 	has_tested = false;
 	for (int i = 0; i < recheck->nfilters; i++)
 		mlc_ring_want(FILTERS(recheck)[i].relation, FILTERS(recheck)[i].columns);
@@ -221,14 +221,14 @@ mlc_recheck_verified(const MlcRecheck *recheck, MlcVerified now)
 /* ---- a maximum age ---- */
 
 bool
-mlc_recheck_has_max_age(void)
+mlc_revalidate_has_max_age(void)
 {
 	return mlc_result_max_age > 0 &&
 		((!IsolationUsesXactSnapshot() && !TransactionIdIsValid(GetTopTransactionIdIfAny())) || MLC_FAULT_SKIP("age-transaction"));
 }
 
 bool
-mlc_recheck_forgives_clock(const MlcRecheck *recheck)
+mlc_revalidate_forgives_clock(const MlcRecheck *recheck)
 {
 	return !recheck->policy_clock || MLC_FAULT_SKIP("age-policy-clock");
 }
@@ -253,13 +253,13 @@ may_lack_own_write(const MlcRecheck *recheck, const MlcReadTag *tags, int ntags,
 }
 
 bool
-mlc_recheck_forgives(const MlcRecheck *recheck, const MlcReadTag *tags, int ntags)
+mlc_revalidate_forgives(const MlcRecheck *recheck, const MlcReadTag *tags, int ntags)
 {
-	MlcVerified known = mlc_verified_merge(recheck->loaded, false);
+	MlcValidation known = mlc_validated_merge(recheck->loaded, false);
 	int64		most = (int64) mlc_result_max_age * 1000;
 	int64		age;
 
-	Assert(mlc_recheck_has_max_age());
+	Assert(mlc_revalidate_has_max_age());
 	if (mlc_stamps_last(EXACT(recheck), recheck->nexact) > recheck->loaded.tick)
 		return false;
 	if (recheck->policy_unknown && !MLC_FAULT_SKIP("age-unknown-policy"))
@@ -269,5 +269,5 @@ mlc_recheck_forgives(const MlcRecheck *recheck, const MlcReadTag *tags, int ntag
 	age = mlc_clock_us() - known.time_us;
 	if (age < most / 2 && !MLC_FAULT_SKIP("age-first-half"))
 		return true;
-	return !mlc_verified_claim(known) && age < most;
+	return !mlc_validated_claim(known) && age < most;
 }

@@ -27,7 +27,7 @@ typedef struct MlcRecheckUsage
 								 * pass, or 0 */
 } MlcRecheckUsage;
 
-extern MlcRecheckUsage mlc_recheck_usage;
+extern MlcRecheckUsage mlc_revalidate_usage;
 
 /* What a load of a client's statement knows beside its recording. */
 typedef struct MlcRecheckLoad
@@ -40,29 +40,29 @@ typedef struct MlcRecheckLoad
  * Appends that part for an entry with these tags and this tick, unless the load was quick and has no
  * maximum age.  From now on writers log the rows that it needs.  Allocates in the current context.
  */
-extern void mlc_recheck_describe(StringInfo out, const MlcRecheckLoad *load, MlcRecording *recording,
-								 const MlcReadTag *tags, int ntags, MlcTick tick);
+extern void mlc_revalidate_describe(StringInfo out, const MlcRecheckLoad *load, MlcRecording *recording,
+									const MlcReadTag *tags, int ntags, MlcTick tick);
 
 /*
  * For an entry whose tags were written at "last".  Returns 0 if it is right now, and was at "snapshot".
  * Otherwise the tick of a commit that may have changed it.
  * A reader without a snapshot of its own gives MLC_TICK_COMMITTING.
  */
-extern MlcTick mlc_recheck_judge(const MlcRecheck *recheck, const MlcReadTag *tags, int ntags, MlcTick last, MlcTick snapshot);
+extern MlcTick mlc_revalidate_judge(const MlcRecheck *recheck, const MlcReadTag *tags, int ntags, MlcTick last, MlcTick snapshot);
 
-/* The entry was found right, by its tags or by that, after mlc_verified_now(). */
-extern void mlc_recheck_verified(const MlcRecheck *recheck, MlcVerified now);
+/* The entry was found right, by its tags or by that, after mlc_validated_now(). */
+extern void mlc_revalidate_verified(const MlcRecheck *recheck, MlcValidation now);
 
 /* Does mlcache.result_max_age hold for the present statement? */
-extern bool mlc_recheck_has_max_age(void);
+extern bool mlc_revalidate_has_max_age(void);
 
 /*
  * If it does: may this entry be served although it is not right?  If not, the session may have
- * claimed the reload, until mlc_verified_release().
+ * claimed the reload, until mlc_validated_release().
  */
-extern bool mlc_recheck_forgives(const MlcRecheck *recheck, const MlcReadTag *tags, int ntags);
+extern bool mlc_revalidate_forgives(const MlcRecheck *recheck, const MlcReadTag *tags, int ntags);
 
 /* Does that go for its values of the clock too? */
-extern bool mlc_recheck_forgives_clock(const MlcRecheck *recheck);
+extern bool mlc_revalidate_forgives_clock(const MlcRecheck *recheck);
 
 #endif							/* MLC_STORE_REVALIDATE_H */

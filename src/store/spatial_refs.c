@@ -23,7 +23,7 @@ static Oid	hidden = InvalidOid;
 static MlcTick first_read;
 
 void
-mlc_hidden_planning(const Query *query)
+mlc_spatial_refs_planning(const Query *query)
 {
 	const RangeTblEntry *rte = list_length(query->rtable) == 1 ? linitial(query->rtable) : NULL;
 	Relation	table;
@@ -52,7 +52,7 @@ is_written(uint64 name)
 }
 
 bool
-mlc_hidden_is_old(void)
+mlc_spatial_refs_is_old(void)
 {
 	uint64		relation = mlc_readtag_relation(MyDatabaseId, hidden);
 

@@ -29,7 +29,7 @@
 typedef struct VerifiedCell
 {
 	pg_atomic_uint32 version;	/* odd while it is locked */
-	MlcVerified known;
+	MlcValidation known;
 	bool		claimed;
 } VerifiedCell;
 
@@ -62,17 +62,17 @@ attach(void *memory, bool found, LWLockPadded *locks)
 }
 
 void
-mlc_verified_init(void)
+mlc_validated_init(void)
 {
 	static const MlcArea area = {.name = "mlcache verified results",.on_demand = sizeof(VerifiedTable),.attach = attach};
 
 	mlc_area_want(&area);
 }
 
-MlcVerified
-mlc_verified_now(bool of_transaction)
+MlcValidation
+mlc_validated_now(bool of_transaction)
 {
-	MlcVerified now = {.time_us = mlc_clock_us()};
+	MlcValidation now = {.time_us = mlc_clock_us()};
 
 	if (of_transaction)
 		now.time_us -= Max(GetCurrentTimestamp() - GetCurrentTransactionStartTimestamp(), 0);
@@ -81,13 +81,13 @@ mlc_verified_now(bool of_transaction)
 }
 
 uint64
-mlc_verified_serial(void)
+mlc_validated_serial(void)
 {
 	return pg_atomic_add_fetch_u64(&table->serial, 1);
 }
 
 static VerifiedCell *
-lock_cell(MlcVerified known)
+lock_cell(MlcValidation known)
 {
 	VerifiedCell *cell = &table->cells[known.entry % CELLS];
 
@@ -110,12 +110,12 @@ unlock_cell(VerifiedCell *cell)
 	SpinLockRelease(LOCK_OF(cell->known.entry));
 }
 
-MlcVerified
-mlc_verified_merge(MlcVerified known, bool is_news)
+MlcValidation
+mlc_validated_merge(MlcValidation known, bool is_news)
 {
 	VerifiedCell *cell = &table->cells[known.entry % CELLS];
 	uint32		version = pg_atomic_read_u32(&cell->version);
-	MlcVerified found;
+	MlcValidation found;
 
 	pg_read_barrier();
 	found = cell->known;
@@ -134,11 +134,11 @@ mlc_verified_merge(MlcVerified known, bool is_news)
 }
 
 bool
-mlc_verified_claim(MlcVerified known)
+mlc_validated_claim(MlcValidation known)
 {
 	VerifiedCell *cell;
 
-	mlc_verified_release(false);
+	mlc_validated_release(false);
 	cell = lock_cell(known);
 	claimed = cell->claimed ? 0 : known.entry;
 	cell->claimed = true;
@@ -147,7 +147,7 @@ mlc_verified_claim(MlcVerified known)
 }
 
 void
-mlc_verified_release(bool replaced)
+mlc_validated_release(bool replaced)
 {
 	if (claimed != 0 && !replaced)
 	{

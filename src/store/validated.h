@@ -12,30 +12,30 @@
 
 #include "invalidate/stamps.h"
 
-typedef struct MlcVerified
+typedef struct MlcValidation
 {
 	uint64		entry;			/* its serial */
 	MlcTick		tick;			/* no commit up to here has changed it */
 	int64		time_us;		/* nor any before this, by mlc_clock_us() */
 	bool		outdated;		/* a recheck would be in vain */
-} MlcVerified;
+} MlcValidation;
 
 /* From _PG_init only. */
-extern void mlc_verified_init(void);
+extern void mlc_validated_init(void);
 
 /* The present, to be read before anything by which an entry is judged.  Its time may be that of the transaction. */
-extern MlcVerified mlc_verified_now(bool of_transaction);
+extern MlcValidation mlc_validated_now(bool of_transaction);
 
 /* A serial for a new entry. */
-extern uint64 mlc_verified_serial(void);
+extern uint64 mlc_validated_serial(void);
 
 /* Adds what the caller knows to what others have found, and returns both together.  What is no news may be left out. */
-extern MlcVerified mlc_verified_merge(MlcVerified known, bool is_news);
+extern MlcValidation mlc_validated_merge(MlcValidation known, bool is_news);
 
 /* Makes this session the one that reloads the entry.  False if another is. */
-extern bool mlc_verified_claim(MlcVerified known);
+extern bool mlc_validated_claim(MlcValidation known);
 
 /* Ends this session's claim, if it has one.  "replaced": nobody needs to claim that entry again. */
-extern void mlc_verified_release(bool replaced);
+extern void mlc_validated_release(bool replaced);
 
 #endif							/* MLC_STORE_VALIDATED_H */

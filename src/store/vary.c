@@ -32,7 +32,7 @@
 #define ITEM_NAME 'n'			/* of a setting */
 #define ITEM_EXISTS 'x'			/* whether a setting does; a SET clause leaves
 								 * it defined */
-#define ITEM_EXPRESSIONS 'e'	/* see mlc_values_text() */
+#define ITEM_EXPRESSIONS 'e'	/* see mlc_stable_text() */
 #define ITEM_ALL 'a'			/* every setting */
 #define ITEM_DATABASE 'd'		/* its name */
 #define ITEM_PLPGSQL 'p'
@@ -76,7 +76,7 @@ put_all_settings(StringInfo out)
 static void
 put_plpgsql(StringInfo out)
 {
-	mlc_defined_put_plpgsql(out);
+	mlc_keyed_put_plpgsql(out);
 	put_value(out, GetConfigOption("log_min_messages", false, false));
 	put_value(out, GetConfigOption("lc_messages", false, false));
 }
@@ -109,7 +109,7 @@ mlc_vary_key(MlcHash128 *key, const char *list)
 			put_all_settings(&values);
 		else if (*item == ITEM_DATABASE)
 			put_value(&values, get_database_name(MyDatabaseId));
-		else if (!mlc_values_compute(item + 1, &values))
+		else if (!mlc_stable_compute(item + 1, &values))
 			return false;
 	}
 	*key = mlc_key_vary(*key, values.data, values.len);
@@ -120,14 +120,14 @@ mlc_vary_key(MlcHash128 *key, const char *list)
 List *
 mlc_vary_names(const char *list)
 {
-	MlcValues	values = {.context = CurrentMemoryContext};
+	MlcStableExprs values = {.context = CurrentMemoryContext};
 	struct config_generic **all = NULL;
 	int			count = 0;
 
 	for (const char *item = list; *item; item += strlen(item) + 1)
 	{
 		if (*item == ITEM_NAME)
-			mlc_values_add_name(&values, item + 1);
+			mlc_stable_add_name(&values, item + 1);
 		else if (*item == ITEM_EXPRESSIONS)
 			values.settings = stringToNode(item + 1);
 		else if (*item == ITEM_ALL)
@@ -135,9 +135,9 @@ mlc_vary_names(const char *list)
 	}
 	for (int i = 0; all && i < count; i++)
 		if (can_differ(all[i]))
-			mlc_values_add_name(&values, all[i]->name);
-	values = mlc_values_whole(&values);
-	return mlc_values_names(&values);
+			mlc_stable_add_name(&values, all[i]->name);
+	values = mlc_stable_whole(&values);
+	return mlc_stable_names(&values);
 }
 
 void
@@ -168,7 +168,7 @@ hash_clock(const char *expressions, MlcHash128 *hash)
 	StringInfoData results;
 
 	initStringInfo(&results);
-	if (!mlc_values_compute(expressions, &results))
+	if (!mlc_stable_compute(expressions, &results))
 		return false;
 	*hash = mlc_key_vary(none, results.data, results.len);
 	return true;
@@ -185,7 +185,7 @@ mlc_vary_clock_holds(const char *clock)
 static bool
 put_clock(StringInfo out, List *clocks)
 {
-	const char *expressions = mlc_values_text(clocks);
+	const char *expressions = mlc_stable_text(clocks);
 	MlcHash128	hash;
 
 	if (!hash_clock(expressions, &hash))
@@ -199,10 +199,10 @@ put_clock(StringInfo out, List *clocks)
 
 /* False if the key cannot be computed. */
 static bool
-make_list(MlcVary *vary, const MlcRecording *recording, MlcValues *values)
+make_list(MlcVary *vary, const MlcRecording *recording, MlcStableExprs *values)
 {
 	resetStringInfo(&vary->list);
-	foreach_ptr(char, name, mlc_values_names(values))
+	foreach_ptr(char, name, mlc_stable_names(values))
 		put_item(&vary->list, ITEM_NAME, name);
 	foreach_ptr(char, name, recording->observed->overridden)
 	{
@@ -214,7 +214,7 @@ make_list(MlcVary *vary, const MlcRecording *recording, MlcValues *values)
 	if (recording->observed->sees_database)
 		put_item(&vary->list, ITEM_DATABASE, "");
 	if (values->settings != NIL)
-		put_item(&vary->list, ITEM_EXPRESSIONS, mlc_values_text(values->settings));
+		put_item(&vary->list, ITEM_EXPRESSIONS, mlc_stable_text(values->settings));
 	if (recording->observed->runs_plpgsql && !MLC_FAULT_SKIP("observe-plpgsql-settings"))
 		put_item(&vary->list, ITEM_PLPGSQL, "");
 	if (vary->list.len == 0)
@@ -225,7 +225,7 @@ make_list(MlcVary *vary, const MlcRecording *recording, MlcValues *values)
 
 /* Has the SET clause of a function changed a format, or one of these settings? */
 static bool
-overrides(const MlcObserved *observed, List *names)
+overrides(const MlcObservations *observed, List *names)
 {
 	foreach_ptr(char, overridden, MLC_FAULT_SKIP("observe-own-settings") ? NIL : observed->overridden)
 	{
@@ -243,14 +243,14 @@ overrides(const MlcObserved *observed, List *names)
 const MlcReason *
 mlc_vary_of_load(MlcVary *vary, const MlcRecording *recording, MlcHash128 key)
 {
-	MlcValues  *values = &recording->observed->values;
-	MlcValues	whole = mlc_values_whole(values);
+	MlcStableExprs *values = &recording->observed->values;
+	MlcStableExprs whole = mlc_stable_whole(values);
 
 	Assert(recording == mlc_recording && recording->refusal == NULL);
 	initStringInfo(&vary->list);
 	initStringInfo(&vary->clock);
 	vary->key = key;
-	vary->names = mlc_values_names(&whole);
+	vary->names = mlc_stable_names(&whole);
 
 	/* A reader computes outside all functions, and an error there is a miss. */
 	if (overrides(recording->observed, vary->names) || recording->has_ttl || whole.any_name || !make_list(vary, recording, values))
