@@ -87,7 +87,7 @@ def measure_reads(seconds: int) -> None:
 
 def commit_rate(action: str) -> float:
     settle()
-    script = f"\\set id random(1, 40000)\nUPDATE w_{action} SET n = n + 1 WHERE id = :id"
+    script = f"\\set id random(1, 40000)\nUPDATE w_{action} SET n = n + 1 WHERE id = :id;\n"
     command = "pgbench -n -M prepared -c 4 -T 3 -f -".split()
     output = subprocess.check_output(command, input=script, text=True)
     return float(re.findall(r"tps = ([\d.]+)", output)[0])
