@@ -27,7 +27,7 @@ const { GIVEN_BACK, Waiting } = require('./waiting');
  * @property {() => boolean} mayWait Whether it may wait for the load of another caller.
  * @property {() => Promise<boolean>} [confirm] Has the last word on a hit.
  */
-/** @template T @typedef {Job<T> & {fits: (entry: Kept) => boolean}} Search */
+/** @template T @typedef {Pick<Job<T>, 'serializer' | 'confirm' | 'mayWait'> & {fits: (entry: Kept) => boolean}} Search */
 
 const MAX_LABELS = 1000;
 const MAX_REASONS = 20; // of one label
@@ -128,8 +128,9 @@ class Recorder {
     const mayFill = !job.standby && (job.storesAtOnce || this.#hasRepeated(load));
     const mayWait = () => !outer.some(({ key }) => key === load.key) && job.mayWait();
     const fits = (/** @type {Kept} */ { borrowed }) => borrowed.length === 0 || this.innerVaries.areUnchanged(borrowed, outer);
+    const search = { serializer: job.serializer, confirm: job.confirm, mayWait, fits };
     const isDoubted = request.kind === 'function' && isDrawn(this.settings);
-    const { reply, entry } = await outside(() => this.#find(server, load, mayFill ? token : '', { ...job, mayWait, fits }, isDoubted));
+    const { reply, entry } = await outside(() => this.#find(server, load, mayFill ? token : '', search, isDoubted));
     const verifies = isDoubted && reply[0] === 'hit';
     // Read before the load, so that a change of rights during it ends its copy.
     const epoch = load.stale && reply[0] === 'lease'
