@@ -64,7 +64,7 @@ UNCONCERNED = {
 
 
 def client_misses(db: Database) -> tuple[float, list[float]]:
-    cache = mlcache.Cache(redis_client(CACHE), db.conn)
+    cache = mlcache.Cache(f'unix://{CACHE}', db.conn, mlcache.Options(timeout=60))
     took: list[float] = []
     end = time.monotonic() + SECONDS
     while (began := time.monotonic()) < end:
