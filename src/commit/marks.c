@@ -12,9 +12,6 @@
  * Everything lives in the current context, TopTransactionContext.  Must not:
  * talk to a server (commit/strong.c does).
  *
- * Redis runs 21,000 instructions to mark a key, 30,000 to release it and 14,000 for the
- * relay's invalidation, against 4,700 for a DEL.
- *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
