@@ -3,12 +3,17 @@
  * clock/clock_params.c
  *	  Follows the running clock into the arguments and variables of functions.
  *
- * A body sees "DEFAULT now()" only as a parameter.  So the load notes the time that was passed, and
- * analysis/stable_exprs.c judges each parameter of that value as the clock itself.  Where one is used
+ * A function's body sees "DEFAULT now()" only as a parameter.  So the load
+ * notes the time that was passed, and analysis/stable_exprs.c judges each
+ * parameter of that value as the clock itself.  Where such a parameter is used
  * outside a plan, the entry keeps the exact time.
  *
- * A custom plan would have a constant in its place.  The planner therefore gets it only as an
- * estimate, unless the constant could give it a better plan.
+ * A custom plan would have a constant in place of the parameter.  The planner
+ * therefore gets the value only as an estimate, unless a constant could give a
+ * better plan.
+ *
+ * The caller has locked the query's tables.  We must not lock their indexes,
+ * which the planner may not need.
  *
  *-------------------------------------------------------------------------
  */
@@ -31,37 +36,57 @@
 #include "utils/rel.h"
 #include "utils/syscache.h"
 
+/* Working state of mlc_clock_params_find(). */
 typedef struct PassedSearch
 {
 	ParamListInfo params;
 	MlcPlanUse	use;
-	List	   *clocks;
+	List	   *clocks;			/* result: arguments that are the clock */
 } PassedSearch;
 
 /* ---- plans ---- */
 
+/* Is the node a call of a user's function in SQL or PL/pgSQL? */
 static bool
-has_body(const Node *node)
+calls_followed_function(const Node *node)
 {
-	Oid			function = IsA(node, FuncExpr) ? ((const FuncExpr *) node)->funcid : InvalidOid;
-	MlcCallKind kind = function >= FirstNormalObjectId ? mlc_call_kind(function, NULL) : MLC_CALLS_PURE;
+	const FuncExpr *call = (const FuncExpr *) node;
+	MlcCallKind kind;
 
+	if (!IsA(node, FuncExpr) || call->funcid < FirstNormalObjectId)
+		return false;
+	kind = mlc_call_kind(call->funcid, NULL);
 	return kind == MLC_CALLS_SQL || kind == MLC_CALLS_PLPGSQL;
 }
 
+/* Does the load know an argument's time before the function's body runs? */
+static bool
+is_known_in_time(const PassedSearch *search, const Node *argument)
+{
+	if (MLC_FAULT_SKIP("passed-late"))
+		return true;
+
+	/* A call that is over was followed only with a time passed in earlier. */
+	return search->use == MLC_PLAN_STARTS || IsA(argument, Param);
+}
+
+/* Walker that collects the arguments by which functions get the clock. */
 static bool
 find_arguments(Node *node, void *arg)
 {
 	PassedSearch *search = arg;
 
-	foreach_ptr(Node, argument, node && has_body(node) ? ((FuncExpr *) node)->args : NIL)
+	if (node == NULL)
+		return false;
+	if (calls_followed_function(node))
 	{
-		/*
-		 * A call that is over was followed only with a time that was known
-		 * before.
-		 */
-		if ((search->use == MLC_PLAN_STARTS || IsA(argument, Param) || MLC_FAULT_SKIP("passed-late")) && mlc_comparisons_is_clock(argument, search->params))
-			search->clocks = lappend(search->clocks, argument);
+		foreach_ptr(Node, argument, ((FuncExpr *) node)->args)
+		{
+			if (!is_known_in_time(search, argument))
+				continue;
+			if (mlc_comparisons_is_clock(argument, search->params))
+				search->clocks = lappend(search->clocks, argument);
+		}
 	}
 	return expression_tree_walker(node, find_arguments, search);
 }
@@ -70,10 +95,14 @@ List *
 mlc_clock_params_find(PlannedStmt *stmt, ParamListInfo params, MlcPlanUse use)
 {
 	PassedSearch search = {params, use, NIL};
-	Node	   *value = use == MLC_PLAN_HAS_DECLARED ? (Node *) linitial_node(TargetEntry, stmt->planTree->targetlist)->expr : NULL;
 
-	if (value && mlc_comparisons_is_clock(value, params))
-		return list_make1(value);
+	if (use == MLC_PLAN_HAS_DECLARED)
+	{
+		Node	   *value = (Node *) linitial_node(TargetEntry, stmt->planTree->targetlist)->expr;
+
+		if (value != NULL && mlc_comparisons_is_clock(value, params))
+			return list_make1(value);
+	}
 	mlc_walker_walk(stmt, find_arguments, &search);
 	return search.clocks;
 }
@@ -83,10 +112,14 @@ mlc_clock_params_find(PlannedStmt *stmt, ParamListInfo params, MlcPlanUse use)
 static bool
 has_time_constant(Node *node, void *arg)
 {
-	return node != NULL && ((IsA(node, Const) && mlc_type_parts(exprType(node)).time) || expression_tree_walker(node, has_time_constant, arg));
+	if (node == NULL)
+		return false;
+	if (IsA(node, Const) && mlc_type_parts(exprType(node)).time)
+		return true;
+	return expression_tree_walker(node, has_time_constant, arg);
 }
 
-/* NULL unless the index is partial.  Does not lock it, since the planner may not need it. */
+/* Returns the predicate of a partial index, or NULL.  Does not lock the index. */
 static Node *
 index_predicate(Oid index)
 {
@@ -110,8 +143,15 @@ is_divided_by_time(const RangeTblEntry *rte)
 	bool		is_divided = table->rd_rel->relhassubclass;
 	ListCell   *lc;
 
-	foreach(lc, is_divided ? NIL : RelationGetIndexList(table))
-		is_divided |= has_time_constant(index_predicate(lfirst_oid(lc)), NULL);
+	Assert(rte->rtekind == RTE_RELATION);
+	if (!is_divided)
+	{
+		foreach(lc, RelationGetIndexList(table))
+		{
+			if (has_time_constant(index_predicate(lfirst_oid(lc)), NULL))
+				is_divided = true;
+		}
+	}
 	relation_close(table, NoLock);
 	return is_divided;
 }
@@ -120,54 +160,82 @@ is_divided_by_time(const RangeTblEntry *rte)
 static List *
 unfolded_operands(Node *node, ParamListInfo params)
 {
-	MlcClockComparison bound;
-	const FuncExpr *call = (const FuncExpr *) node;
+	if (IsA(node, OpExpr))
+	{
+		const OpExpr *op = (const OpExpr *) node;
+		MlcClockComparison bound;
 
-	if (IsA(node, OpExpr) &&
-		(op_volatile(((OpExpr *) node)->opno) != PROVOLATILE_IMMUTABLE || (mlc_comparisons_match((Expr *) node, params, &bound) && IsA(bound.row, Var))))
-		return ((OpExpr *) node)->args;
-	if (IsA(node, FuncExpr) && func_volatile(call->funcid) != PROVOLATILE_IMMUTABLE &&
-		!(call->funcretset && mlc_call_kind(call->funcid, NULL) == MLC_CALLS_SQL))
+		if (op_volatile(op->opno) != PROVOLATILE_IMMUTABLE)
+			return op->args;
+		if (mlc_comparisons_match((Expr *) node, params, &bound) && IsA(bound.row, Var))
+			return op->args;
+	}
+	else if (IsA(node, FuncExpr))
+	{
+		const FuncExpr *call = (const FuncExpr *) node;
+
+		if (func_volatile(call->funcid) == PROVOLATILE_IMMUTABLE)
+			return NIL;
+
+		/* A set-returning SQL function may be inlined as a subquery. */
+		if (call->funcretset && mlc_call_kind(call->funcid, NULL) == MLC_CALLS_SQL)
+			return NIL;
 		return call->args;
+	}
 	return NIL;
 }
 
+/* Walker: could the query get a better plan with the clock as a constant? */
 static bool
 needs_constant(Node *node, void *params)
 {
-	List	   *operands = node ? unfolded_operands(node, params) : NIL;
+	List	   *operands;
 
+	if (node == NULL)
+		return false;
+	operands = unfolded_operands(node, params);
 	foreach_ptr(Node, operand, operands)
 	{
 		if (!IsA(operand, Param) && needs_constant(operand, params))
 			return true;
 	}
-	if (node == NULL || operands != NIL)
+	if (operands != NIL)
 		return false;
 	if (IsA(node, Param))
 		return mlc_comparisons_is_clock(node, params);
 	if (IsA(node, RangeTblEntry))
-		return ((RangeTblEntry *) node)->rtekind == RTE_RELATION && is_divided_by_time((RangeTblEntry *) node);
+	{
+		const RangeTblEntry *rte = (const RangeTblEntry *) node;
+
+		return rte->rtekind == RTE_RELATION && is_divided_by_time(rte);
+	}
 	if (IsA(node, Query))
 		return query_tree_walker((Query *) node, needs_constant, params, QTW_EXAMINE_RTES_BEFORE);
 	return expression_tree_walker(node, needs_constant, params);
 }
 
-/* What the planner's parameters stand for. */
+/* The argument of fetch_for_planner(). */
 typedef struct PassedParams
 {
-	ParamListInfo given;
-	MlcStableExprs *values;
-	bool		needs_constant;
+	ParamListInfo given;		/* the query's real parameters */
+	MlcStableExprs *values;		/* the load's, with the times passed so far */
+	bool		needs_constant; /* let the planner fold the clock */
 } PassedParams;
 
+/*
+ * ParamFetchHook for the planner.  A parameter that holds the clock becomes a
+ * mere estimate, or else the entry depends on the exact time.
+ */
 static ParamExternData *
 fetch_for_planner(ParamListInfo params, int id, bool speculative, ParamExternData *value)
 {
 	const PassedParams *passed = params->paramFetchArg;
 	ParamExternData space;
 
-	*value = passed->given->paramFetch ? *passed->given->paramFetch(passed->given, id, speculative, &space) : passed->given->params[id - 1];
+	if (passed->given->paramFetch != NULL)
+		*value = *passed->given->paramFetch(passed->given, id, speculative, &space);
+	else
+		*value = passed->given->params[id - 1];
 	if (mlc_stable_clock_of(passed->values, value) == NULL)
 		return value;
 	if (passed->needs_constant)
@@ -183,12 +251,18 @@ mlc_clock_params_for_planner(Query *query, ParamListInfo params)
 	PassedParams *passed;
 	ParamListInfo wrapped;
 
-	if (params == NULL || mlc_observations() == NULL || mlc_observations()->values.passed == NIL || MLC_FAULT_SKIP("passed-planner"))
+	if (params == NULL || mlc_observations() == NULL)
+		return params;
+	if (mlc_observations()->values.passed == NIL)
+		return params;
+	if (MLC_FAULT_SKIP("passed-planner"))
 		return params;
 	passed = palloc(sizeof(PassedParams));
 	passed->given = params;
 	passed->values = &mlc_observations()->values;
-	passed->needs_constant = needs_constant((Node *) query, params) && !MLC_FAULT_SKIP("passed-constant");
+	passed->needs_constant = needs_constant((Node *) query, params);
+	if (MLC_FAULT_SKIP("passed-constant"))
+		passed->needs_constant = false;
 	wrapped = makeParamList(0);
 	wrapped->paramFetch = fetch_for_planner;
 	wrapped->paramFetchArg = passed;

@@ -17,16 +17,24 @@
 /* How a load comes to a plan. */
 typedef enum MlcPlanUse
 {
-	MLC_PLAN_STARTS,
+	MLC_PLAN_STARTS,			/* the plan is about to run */
 	MLC_PLAN_HAS_RUN,			/* as a simple expression of PL/pgSQL */
-	MLC_PLAN_HAS_DECLARED		/* likewise, and its value is in a variable
+	MLC_PLAN_HAS_DECLARED		/* as a simple expression, into a variable
 								 * that nothing has read yet */
 } MlcPlanUse;
 
-/* The nodes of the running clock that the plan hands to parameters, all of whose uses will be seen. */
+/*
+ * Lists the clock expressions that a plan hands to arguments or variables, all
+ * of whose uses the load will see.  The list is in the current context and
+ * points into the plan.
+ */
 extern List *mlc_clock_params_find(PlannedStmt *stmt, ParamListInfo params, MlcPlanUse use);
 
-/* The parameters with which to plan a query.  They may be NULL, and there need be no load. */
+/*
+ * Returns the parameters with which to plan a query: "params", or a wrapper in
+ * the current context that keeps the clock from being folded unnoticed.
+ * "params" may be NULL, and there need be no load.
+ */
 extern ParamListInfo mlc_clock_params_for_planner(Query *query, ParamListInfo params);
 
 #endif							/* MLC_CLOCK_CLOCK_PARAMS_H */

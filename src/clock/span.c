@@ -1,13 +1,20 @@
 /*-------------------------------------------------------------------------
  *
  * clock/span.c
- *	  For how long a comparison with the running clock gives the same rows.
+ *	  Finds for how long a comparison with the running clock gives the same rows.
  *
- * "ends > now()" gives each row the same answer until now() reaches the nearest later value.  So the
- * scan notes that value, and the entry keeps "now() is between its own and that" in place of now().
- * An index shows the rows that will leave.  For those that will come, as in "starts <= now()", it
- * is asked once more.  Parallel workers tell their leader the shortest of their spans.
- * Where the nearest value is not certain, the entry keeps the exact time.
+ * "ends > now()" gives each row the same answer until now() reaches the
+ * nearest later value of "ends".  So the scan notes that value, and the entry
+ * depends on now() lying in the span from the load's time up to there.  Where
+ * the nearest value is not certain, the entry keeps the exact time.
+ *
+ * An index scan sees the rows that will leave the result, but not those that
+ * will enter, as with "starts <= now()".  For those we probe the index once
+ * more.
+ *
+ * Parallel workers report their shortest span through one atomic cell for each
+ * leader, without a lock.  We must not raise an error or wait for a lock that
+ * the plan would not.
  *
  *-------------------------------------------------------------------------
  */
@@ -51,67 +58,82 @@
 #define FAR_DAYS 2000000		/* from 2000; nearer times can be converted
 								 * without an error */
 
+/* The values of a clock expression for which a result stays valid. */
 typedef struct ClockSpan
 {
-	Expr	   *clock;			/* converted, and without parameters */
-	Timestamp	from;
-	Timestamp	until;			/* no row has a value in between */
+	Expr	   *clock;			/* of the compared type, without parameters */
+	Timestamp	from;			/* the clock's value in this load */
+	Timestamp	until;			/* exclusive; no row has a value in between */
 } ClockSpan;
 
+/* The span of one comparison, which shrinks as the scan reads rows. */
 typedef struct ScanSpan
 {
 	MlcClockComparison bound;
 	ClockSpan	span;
-	ExprState  *row;
-	Oid			row_type;
-	PlanState  *index;			/* the node that must be asked, or NULL */
+	ExprState  *row;			/* computes bound.row */
+	Oid			row_type;		/* date, timestamp or timestamptz */
+	PlanState  *index;			/* node whose index is yet to probe, or NULL */
 } ScanSpan;
 
 /* Takes the place of a scan's qual. */
 typedef struct SpanQual
 {
-	ExprState	state;
-	ExprState  *real;
+	ExprState	state;			/* must be first; runs note_row() */
+	ExprState  *original;		/* the scan's own qual, or NULL */
 	ExprState  *others;			/* some quals that do not read the clock */
 	List	   *spans;			/* ScanSpans */
 	ExecProcNodeMtd next_row;	/* of a scan that had no qual */
-	bool		by_bitmap;
+	bool		by_bitmap;		/* the scan is a bitmap heap scan */
 } SpanQual;
 
+/* Working state of add_spans(). */
 typedef struct SpanWalk
 {
-	MlcConstifier *fixed;
+	MlcConstifier *constifier;
 	List	   *bounds;			/* that have no span yet */
 	ScanState  *bitmap;			/* the scan above a BitmapIndexScan */
 } SpanWalk;
 
-/* For each process, the complement of its workers' shortest span, which these raise.  0: it wants none. */
-static pg_atomic_uint64 *cells = NULL;
-static pg_atomic_uint64 *leader = NULL; /* in a worker */
+/*
+ * A cell for each process, with the length of its workers' shortest span in
+ * microseconds.  The length is stored as its complement, so that workers only
+ * ever raise the cell. 0 means that the leader wants no reports.
+ */
+static pg_atomic_uint64 *worker_spans = NULL;
+static pg_atomic_uint64 *leader_cell = NULL;	/* in a worker */
 
 /* ---- noting the nearest value ---- */
 
 static Expr *
-call(Oid function, Oid type, List *args)
+make_call(Oid function, Oid type, List *args)
 {
-	return (Expr *) makeFuncExpr(function, type, args, InvalidOid, InvalidOid, COERCE_EXPLICIT_CALL);
+	return (Expr *) makeFuncExpr(function, type, args, InvalidOid, InvalidOid,
+								 COERCE_EXPLICIT_CALL);
 }
 
+/* Builds the cast of a time to the type as which it is compared. */
 static Expr *
-converted(Expr *time, Oid type)
+make_conversion(Expr *time, Oid type)
 {
 	if (exprType((Node *) time) == DATEOID)
-		time = call(F_TIMESTAMP_DATE, TIMESTAMPOID, list_make1(time));
-	return exprType((Node *) time) == type ? time : call(F_TIMESTAMPTZ_TIMESTAMP, type, list_make1(time));
+		time = make_call(F_TIMESTAMP_DATE, TIMESTAMPOID, list_make1(time));
+	if (exprType((Node *) time) == type)
+		return time;
+	return make_call(F_TIMESTAMPTZ_TIMESTAMP, type, list_make1(time));
 }
 
+/* Builds "time < limit" for a timestamp or timestamptz. */
 static Expr *
-is_before(Expr *time, Timestamp limit)
+make_is_before(Expr *time, Timestamp limit)
 {
 	Oid			type = exprType((Node *) time);
+	Const	   *constant = makeConst(type, -1, InvalidOid, sizeof(limit),
+									 TimestampGetDatum(limit), false, FLOAT8PASSBYVAL);
 
-	return call(type == TIMESTAMPOID ? F_TIMESTAMP_LT : F_TIMESTAMPTZ_LT, BOOLOID,
-				list_make2(time, makeConst(type, -1, InvalidOid, sizeof(limit), TimestampGetDatum(limit), false, FLOAT8PASSBYVAL)));
+	if (type == TIMESTAMPOID)
+		return make_call(F_TIMESTAMP_LT, BOOLOID, list_make2(time, constant));
+	return make_call(F_TIMESTAMPTZ_LT, BOOLOID, list_make2(time, constant));
 }
 
 /* Where a row with this value would end the span. */
@@ -119,15 +141,33 @@ static inline Timestamp
 end_at(const ScanSpan *scan, Datum value)
 {
 	const ClockSpan *span = &scan->span;
-	Timestamp	time = scan->row_type == DATEOID ?
-	Max(Min(DatumGetDateADT(value), 2 * FAR_DAYS), -2 * FAR_DAYS) * USECS_PER_DAY : DatumGetTimestamp(value);
+	bool		needs_zone = scan->bound.type == TIMESTAMPTZOID && scan->row_type != TIMESTAMPTZOID;
+	Timestamp	time;
 
-	if (scan->bound.type == TIMESTAMPTZOID && scan->row_type != TIMESTAMPTZOID && time > span->from - ZONE_SHIFT && time < span->until + ZONE_SHIFT)
-		time = DatumGetTimestamp(DirectFunctionCall1(timestamp_timestamptz, TimestampGetDatum(time)));
-	return time < span->from || time >= span->until ? span->until : Max(time, span->from + 1);
+	/* A date is clamped, since its microseconds could overflow. */
+	if (scan->row_type == DATEOID)
+		time = Max(Min(DatumGetDateADT(value), 2 * FAR_DAYS), -2 * FAR_DAYS) * USECS_PER_DAY;
+	else
+		time = DatumGetTimestamp(value);
+
+	/* A time far from the span is outside in any zone, and may not convert. */
+	if (needs_zone && time > span->from - ZONE_SHIFT && time < span->until + ZONE_SHIFT)
+	{
+		Datum		zoned = DirectFunctionCall1(timestamp_timestamptz, TimestampGetDatum(time));
+
+		time = DatumGetTimestamp(zoned);
+	}
+	if (time < span->from || time >= span->until)
+		return span->until;
+
+	/* A span always includes the load's own time. */
+	return Max(time, span->from + 1);
 }
 
-/* The scan's qual computes the same again, so any time but a plain column is charged. */
+/*
+ * Computes the time of the scan's present row.  The qual will compute it
+ * again, so anything but a plain column is charged to the budget.
+ */
 static inline Datum
 time_of_row(const ScanSpan *scan, ExprContext *context, bool *isnull)
 {
@@ -141,32 +181,48 @@ time_of_row(const ScanSpan *scan, ExprContext *context, bool *isnull)
 	return value;
 }
 
+/* The evalfunc of a SpanQual: shortens the spans, then runs the scan's qual. */
 static Datum
 note_row(ExprState *state, ExprContext *context, bool *isnull)
 {
 	const SpanQual *qual = (const SpanQual *) state;
 
 	/* A bitmap scan for count(*) may not have fetched the row. */
-	bool		is_blank = qual->by_bitmap && !ItemPointerIsValid(&context->ecxt_scantuple->tts_tid);
+	bool		is_blank = qual->by_bitmap &&
+	!ItemPointerIsValid(&context->ecxt_scantuple->tts_tid);
 
 	foreach_ptr(ScanSpan, scan, qual->spans)
 	{
 		Datum		value = time_of_row(scan, context, isnull);
-		Timestamp	until = *isnull ? scan->span.until : end_at(scan, value);
+		Timestamp	until = scan->span.until;
 
+		if (!*isnull)
+			until = end_at(scan, value);
 		if (is_blank)
 			until = scan->span.from + 1;
-		if (until >= scan->span.until || !ExecQual(qual->others, context) || MLC_FAULT_SKIP("span-rows"))
+		if (until >= scan->span.until)
 			continue;
+
+		/* A row that fails another qual stays out whatever the clock says. */
+		if (!ExecQual(qual->others, context))
+			continue;
+		if (MLC_FAULT_SKIP("span-rows"))
+			continue;
+		Assert(until > scan->span.from);
 		scan->span.until = until;
-		if (leader != NULL)
-			mlc_atomic_raise(leader, ~(uint64) (until - scan->span.from));
+		if (leader_cell != NULL)
+			mlc_atomic_raise(leader_cell, ~(uint64) (until - scan->span.from));
 	}
 	*isnull = false;
-	return qual->real ? ExecEvalExpr(qual->real, context, isnull) : BoolGetDatum(true);
+	if (qual->original == NULL)
+		return BoolGetDatum(true);
+	return ExecEvalExpr(qual->original, context, isnull);
 }
 
-/* From PostgreSQL 18 on, a scan that has started without a qual need not look for one. */
+/*
+ * Stands in for a scan that had no qual, and shows its rows to note_row().
+ * From PostgreSQL 18 on, such a scan need not look for a qual again.
+ */
 static TupleTableSlot *
 note_returned_row(PlanState *node)
 {
@@ -182,23 +238,34 @@ note_returned_row(PlanState *node)
 	return row;
 }
 
+/* The ScanSpans of any scan, or NIL. */
 static List *
 spans_of(const ScanState * scan)
 {
-	return scan->ps.qual && scan->ps.qual->evalfunc == note_row ? ((const SpanQual *) scan->ps.qual)->spans : NIL;
+	if (scan->ps.qual == NULL || scan->ps.qual->evalfunc != note_row)
+		return NIL;
+	return ((const SpanQual *) scan->ps.qual)->spans;
 }
 
+/* Walker: may the expression read the clock other than by a function call? */
 static bool
 may_have_clock(Node *node, void *params)
 {
-	return node != NULL &&
-		(IsA(node, SQLValueFunction) || (IsA(node, Param) && mlc_comparisons_is_clock(node, params)) || expression_tree_walker(node, may_have_clock, params));
+	if (node == NULL)
+		return false;
+	if (IsA(node, SQLValueFunction))
+		return true;
+	if (IsA(node, Param) && mlc_comparisons_is_clock(node, params))
+		return true;
+	return expression_tree_walker(node, may_have_clock, params);
 }
 
+/* Is the expression safe to compute for any row, and independent of the clock? */
 static bool
-is_harmless(const MlcConstifier *fixed, Expr *expr)
+is_harmless(const MlcConstifier *constifier, Expr *expr)
 {
-	return mlc_safe_eval_expression(fixed->estate, expr) && !may_have_clock((Node *) expr, fixed->estate->es_param_list_info);
+	return mlc_safe_eval_expression(constifier->estate, expr) &&
+		!may_have_clock((Node *) expr, constifier->estate->es_param_list_info);
 }
 
 /* Are some of these columns of a table in the partition key of an ancestor? */
@@ -222,8 +289,9 @@ is_partition_key(Relation ancestor, Relation table, const Bitmapset *columns)
 }
 
 /*
- * May the executor skip partitions by this time of their rows?  It prunes only below the ancestors
- * that the statement has locked, and we must not wait for the others.
+ * May the executor prune partitions by this time of their rows?  We would not
+ * see the rows of those.  Pruning happens only below the ancestors that the
+ * statement has locked, and we must not wait for the others.
  */
 static bool
 may_prune(ScanState * scan, Expr *row)
@@ -244,75 +312,106 @@ may_prune(ScanState * scan, Expr *row)
 		if (!list_member_oid(scan->ps.state->es_plannedstmt->relationOids, lfirst_oid(lc)))
 			break;
 		ancestor = relation_open(lfirst_oid(lc), NoLock);
-		prunes |= is_partition_key(ancestor, table, columns);
+		if (is_partition_key(ancestor, table, columns))
+			prunes = true;
 		relation_close(ancestor, NoLock);
 	}
 	return prunes;
 }
 
+/* Computes a clock expression.  Returns NULL if that is not possible. */
 static Const *
-read_clock(MlcConstifier *fixed, ScanState * scan, Expr *clock)
+read_clock(MlcConstifier *constifier, ScanState * scan, Expr *clock)
 {
 	/* A worker has no subtransactions, and its leader has computed the same. */
 	if (IsParallelWorker())
 		return castNode(Const, evaluate_expr(clock, exprType((Node *) clock), -1, InvalidOid));
-	return mlc_constify_constant(fixed, scan, clock);
+	return mlc_constify_constant(constifier, scan, clock);
 }
 
 /* Would computing the row's time for every row raise no new error? */
 static bool
-can_compute(MlcConstifier *fixed, PlanState *node, const MlcClockComparison *bound)
+can_compute(MlcConstifier *constifier, PlanState *node, const MlcClockComparison *bound)
 {
-	if (bound->in_index && IsA(node, IndexOnlyScanState) && mlc_execstate_index(node)->rd_rel->relam != BTREE_AM_OID)
+	if (bound->in_index && IsA(node, IndexOnlyScanState))
+	{
+		/* Only a B-tree is sure to return the column that it searches by. */
+		if (mlc_execstate_index(node)->rd_rel->relam != BTREE_AM_OID)
+			return false;
+	}
+	if (is_harmless(constifier, bound->row))
+		return true;
+
+	/* The scan itself computes the operands of its first qual for every row. */
+	if (bound->in_index || !is_opclause(bound->qual))
 		return false;
-	return is_harmless(fixed, bound->row) ||
-		(!bound->in_index && is_opclause(bound->qual) && bound->qual == linitial(node->plan->qual) && mlc_constify_is_pure(fixed, bound->row));
+	if (bound->qual != linitial(node->plan->qual))
+		return false;
+	return mlc_constify_is_pure(constifier, bound->row);
 }
 
-/* Takes the place of the qual once. */
+/* Returns the scan's SpanQual, which is installed for the first span. */
 static SpanQual *
-follow_scan(const MlcConstifier *fixed, ScanState * scan)
+wrap_qual(const MlcConstifier *constifier, ScanState * scan)
 {
 	List	   *others = NIL;
-	SpanQual   *forged;
+	SpanQual   *wrapper;
 
 	if (spans_of(scan) != NIL)
 		return (SpanQual *) scan->ps.qual;
 	foreach_ptr(Expr, qual, scan->ps.plan->qual)
 	{
-		if (is_harmless(fixed, qual))
+		if (is_harmless(constifier, qual))
 			others = lappend(others, qual);
 	}
-	forged = palloc0(sizeof(SpanQual));
-	forged->next_row = scan->ps.ExecProcNodeReal;
+	wrapper = palloc0(sizeof(SpanQual));
+	wrapper->next_row = scan->ps.ExecProcNodeReal;
 	if (scan->ps.qual)
-		forged->state = *scan->ps.qual;
+		wrapper->state = *scan->ps.qual;
 	else
 		ExecSetExecProcNode(&scan->ps, note_returned_row);
-	forged->state.type = T_ExprState;
-	forged->state.flags |= EEO_FLAG_IS_QUAL;
-	forged->state.evalfunc = note_row;
-	forged->real = scan->ps.qual;
-	forged->others = ExecInitQual(others, NULL);
-	forged->by_bitmap = IsA(scan, BitmapHeapScanState);
-	scan->ps.qual = &forged->state;
-	return forged;
+	wrapper->state.type = T_ExprState;
+	wrapper->state.flags |= EEO_FLAG_IS_QUAL;
+	wrapper->state.evalfunc = note_row;
+	wrapper->original = scan->ps.qual;
+	wrapper->others = ExecInitQual(others, NULL);
+	wrapper->by_bitmap = IsA(scan, BitmapHeapScanState);
+	scan->ps.qual = &wrapper->state;
+	return wrapper;
 }
 
-/* False if it cannot be followed.  The node is the scan, or an index below it. */
+/*
+ * Begins the span of a comparison, or returns false if its end could not be
+ * known.  "node" is the scan, or a BitmapIndexScan below the scan.
+ */
 static bool
-add_span(MlcConstifier *fixed, ScanState * scan, PlanState *node, const MlcClockComparison *bound)
+add_span(MlcConstifier *constifier, ScanState * scan, PlanState *node,
+		 const MlcClockComparison *bound)
 {
-	ScanSpan	added = {.bound = *bound,.row_type = exprType((Node *) bound->row),.index = bound->in_index && bound->admits ? node : NULL};
+	ScanSpan	added = {.bound = *bound,.row_type = exprType((Node *) bound->row)};
 	MlcStableExprs of_worker = {0};
+	MlcStableExprs *values = &of_worker;
+	Expr	   *clock = make_conversion(bound->clock, bound->type);
+	ParamListInfo params = constifier->estate->es_param_list_info;
 	SpanQual   *qual;
 	Const	   *now;
 
-	added.span.clock = mlc_stable_closed(mlc_observations() ? &mlc_observations()->values : &of_worker,
-										 (Node *) converted(bound->clock, bound->type), fixed->estate->es_param_list_info);
-	if (added.span.clock == NULL || (bound->qual && may_prune(scan, bound->row)) || !can_compute(fixed, node, bound))
+	Assert(bound->scan == node->plan);
+
+	/* An index qual hides the rows that will pass later from the scan. */
+	if (bound->in_index && bound->admits)
+		added.index = node;
+
+	if (mlc_observations() != NULL)
+		values = &mlc_observations()->values;
+	added.span.clock = mlc_stable_closed(values, (Node *) clock, params);
+	if (added.span.clock == NULL)
 		return false;
-	now = read_clock(fixed, scan, added.span.clock);
+	if (bound->qual != NULL && may_prune(scan, bound->row))
+		return false;
+	if (!can_compute(constifier, node, bound))
+		return false;
+	now = read_clock(constifier, scan, added.span.clock);
 	if (now == NULL || now->constisnull)
 		return false;
 	added.span.from = DatumGetTimestamp(now->constvalue);
@@ -320,11 +419,12 @@ add_span(MlcConstifier *fixed, ScanState * scan, PlanState *node, const MlcClock
 	if (added.span.from <= -added.span.until || added.span.from >= added.span.until)
 		return false;
 	added.row = ExecInitExpr(bound->row, NULL);
-	qual = follow_scan(fixed, scan);
+	qual = wrap_qual(constifier, scan);
 	qual->spans = lappend(qual->spans, memcpy(palloc(sizeof(added)), &added, sizeof(added)));
 	return true;
 }
 
+/* Walker that begins spans, and removes their comparisons from the SpanWalk. */
 static bool
 add_spans(PlanState *node, void *arg)
 {
@@ -337,8 +437,13 @@ add_spans(PlanState *node, void *arg)
 	foreach(lc, walk->bounds)
 	{
 		const MlcClockComparison *bound = lfirst(lc);
+		ScanState  *scan = (ScanState *) node;
 
-		if (bound->scan == node->plan && add_span(walk->fixed, IsA(node, BitmapIndexScanState) ? outer : (ScanState *) node, node, bound))
+		if (bound->scan != node->plan)
+			continue;
+		if (IsA(node, BitmapIndexScanState))
+			scan = outer;
+		if (add_span(walk->constifier, scan, node, bound))
 			walk->bounds = foreach_delete_current(walk->bounds, lc);
 	}
 	if (IsA(node, BitmapHeapScanState))
@@ -348,7 +453,10 @@ add_spans(PlanState *node, void *arg)
 	return false;
 }
 
-/* False if some are left over, as those of a partition that was pruned. */
+/*
+ * Begins a span for each comparison, and consumes the list.  Returns false if
+ * some get none, such as those of a pruned partition.
+ */
 static bool
 follow_bounds(PlanState *root, List *bounds)
 {
@@ -363,6 +471,7 @@ follow_bounds(PlanState *root, List *bounds)
 	return walk.bounds == NIL;
 }
 
+/* The fallback: makes the entry depend on the exact value of now(). */
 static void
 keep_exact_time(MlcRecording *recording)
 {
@@ -374,8 +483,11 @@ bool
 mlc_span_start(MlcRecording *recording, PlanState *root)
 {
 	EState	   *estate = root->state;
-	List	   *bounds = recording->has_spans && mlc_observations() ? mlc_comparisons_find(estate->es_plannedstmt, estate->es_param_list_info, NULL) : NIL;
+	List	   *bounds;
 
+	if (!recording->has_spans || mlc_observations() == NULL)
+		return false;
+	bounds = mlc_comparisons_find(estate->es_plannedstmt, estate->es_param_list_info, NULL);
 	if (bounds == NIL)
 		return false;
 	if (follow_bounds(root, bounds))
@@ -387,7 +499,7 @@ mlc_span_start(MlcRecording *recording, PlanState *root)
 /* ---- parallel workers ---- */
 
 static Size
-cells_size(void)
+worker_spans_size(void)
 {
 	return MaxBackends * sizeof(pg_atomic_uint64);
 }
@@ -395,15 +507,19 @@ cells_size(void)
 static void
 attach(void *memory, bool found, LWLockPadded *locks)
 {
-	cells = memory;
+	worker_spans = memory;
 	if (!found)
-		memset(cells, 0, cells_size());
+		memset(worker_spans, 0, worker_spans_size());
 }
 
 void
 mlc_span_init(void)
 {
-	static const MlcArea area = {.name = "mlcache spans",.size = cells_size,.attach = attach};
+	static const MlcArea area = {
+		.name = "mlcache spans",
+		.size = worker_spans_size,
+		.attach = attach
+	};
 
 	mlc_area_want(&area);
 }
@@ -413,53 +529,103 @@ mlc_span_share(bool begins)
 {
 	static int	statements = 0;
 
-	statements += begins ? 1 : -1;
-	if (statements == (int) begins)
-		pg_atomic_write_u64(&cells[mlc_my_proc_number()], begins);
+	/* Nested statements share the cell, which can only shorten their spans. */
+	if (begins)
+	{
+		statements++;
+
+		/* 1 is the complement of a length greater than any span's. */
+		if (statements == 1)
+			pg_atomic_write_u64(&worker_spans[mlc_my_proc_number()], 1);
+	}
+	else
+	{
+		Assert(statements > 0);
+		statements--;
+		if (statements == 0)
+			pg_atomic_write_u64(&worker_spans[mlc_my_proc_number()], 0);
+	}
 }
 
 void
 mlc_span_start_worker(PlanState *root)
 {
-	pg_atomic_uint64 *cell = cells ? &cells[MyProc->lockGroupLeader - ProcGlobal->allProcs] : NULL;
+	EState	   *estate;
+	pg_atomic_uint64 *cell;
+	List	   *bounds;
 	MemoryContext old;
 
 	Assert(IsParallelWorker());
-	if (cell == NULL || pg_atomic_read_u64(cell) == 0 || MLC_FAULT_SKIP("span-workers"))
+	if (worker_spans == NULL)
 		return;
-	leader = cell;
-	old = MemoryContextSwitchTo(root->state->es_query_cxt);
-	if (!follow_bounds(root, mlc_comparisons_find(root->state->es_plannedstmt, root->state->es_param_list_info, NULL)))
-		mlc_atomic_raise(leader, ~UINT64CONST(1));
+	cell = &worker_spans[MyProc->lockGroupLeader - ProcGlobal->allProcs];
+	if (pg_atomic_read_u64(cell) == 0)
+		return;
+	if (MLC_FAULT_SKIP("span-workers"))
+		return;
+
+	leader_cell = cell;
+	estate = root->state;
+	old = MemoryContextSwitchTo(estate->es_query_cxt);
+	bounds = mlc_comparisons_find(estate->es_plannedstmt, estate->es_param_list_info, NULL);
+
+	/* A span of one microsecond amounts to the exact time. */
+	if (!follow_bounds(root, bounds))
+		mlc_atomic_raise(leader_cell, ~UINT64CONST(1));
 	MemoryContextSwitchTo(old);
 }
 
 /* ---- asking an index ---- */
 
+/*
+ * Fills a key for systable_beginscan_ordered() on the index column at "place",
+ * counted from 0.  Returns false if there can be no such key.
+ */
 static bool
-make_key(ScanKey key, Relation index, int place, StrategyNumber strategy, const Const *value, Oid type)
+make_key(ScanKey key, Relation index, int place, StrategyNumber strategy,
+		 const Const *value, Oid type)
 {
-	Oid			member = get_opfamily_member(index->rd_opfamily[place], index->rd_opcintype[place], type, (int16) strategy);
+	AttrNumber	attno = index->rd_index->indkey.values[place];
+	Oid			opno = get_opfamily_member(index->rd_opfamily[place], index->rd_opcintype[place],
+										   type, (int16) strategy);
 
-	if (value == NULL || value->constisnull || !OidIsValid(member) || index->rd_index->indkey.values[place] <= 0)
+	Assert(place < IndexRelationGetNumberOfKeyAttributes(index));
+	if (value == NULL || value->constisnull)
+		return false;
+	if (!OidIsValid(opno) || attno <= 0)
 		return false;
 
-	/* A key is given to the first place that has its column. */
+	/* The search would give the key to the first place that has its column. */
 	for (int i = 0; i < place; i++)
-		if (index->rd_index->indkey.values[i] == index->rd_index->indkey.values[place])
+	{
+		if (index->rd_index->indkey.values[i] == attno)
 			return false;
-	ScanKeyEntryInitialize(key, 0, index->rd_index->indkey.values[place], strategy, type, index->rd_indcollation[place],
-						   get_opcode(member), value->constvalue);
+	}
+	ScanKeyEntryInitialize(key, 0, attno, strategy, type, index->rd_indcollation[place],
+						   get_opcode(opno), value->constvalue);
 	return true;
 }
 
-/* One key for each column up to that of the bound.  Returns their number, or 0 unless all before it are equalities. */
+/* Is the index qual an equality on the column at "place", counted from 0? */
+static bool
+is_equality_on(OpExpr *qual, Relation index, int place)
+{
+	if (!is_opclause(qual) || mlc_columns_index_key(linitial(qual->args)) != place + 1)
+		return false;
+	return get_op_opfamily_strategy(qual->opno, index->rd_opfamily[place]) == BTEqualStrategyNumber;
+}
+
+/*
+ * Makes the key "time >= clock", after the scan's equality for each earlier
+ * column of the index.  Returns the number of keys, or 0 if one is missing.
+ */
 static int
-make_keys(ScanKey keys, MlcConstifier *fixed, ScanState * node, const ScanSpan *scan)
+make_keys(ScanKey keys, MlcConstifier *constifier, ScanState * node, const ScanSpan *scan)
 {
 	Relation	index = mlc_execstate_index(scan->index);
 	AttrNumber	attno = mlc_columns_resolve(node, scan->bound.row);
 	int			count = 0;
+	const Const *value;
 
 	foreach_ptr(OpExpr, qual, mlc_execstate_index_search(scan->index->plan).key_quals)
 	{
@@ -468,37 +634,63 @@ make_keys(ScanKey keys, MlcConstifier *fixed, ScanState * node, const ScanSpan *
 
 		if (index->rd_index->indkey.values[count] == attno)
 			break;
-		if (!is_opclause(qual) || mlc_columns_index_key(linitial(qual->args)) != count + 1 ||
-			get_op_opfamily_strategy(qual->opno, index->rd_opfamily[count]) != BTEqualStrategyNumber)
+		if (!is_equality_on(qual, index, count))
 			continue;
 		op_input_types(qual->opno, &left, &right);
-		if (!make_key(&keys[count], index, count, BTEqualStrategyNumber, mlc_constify_constant(fixed, node, lsecond(qual->args)), right))
+		value = mlc_constify_constant(constifier, node, lsecond(qual->args));
+		if (!make_key(&keys[count], index, count, BTEqualStrategyNumber, value, right))
 			return 0;
-		if (++count == IndexRelationGetNumberOfKeyAttributes(index))
+		count++;
+		if (count == IndexRelationGetNumberOfKeyAttributes(index))
 			return 0;
 	}
-	return index->rd_index->indkey.values[count] == attno && index->rd_opfamily[count] == mlc_comparisons_family() &&
-		make_key(&keys[count], index, count, BTGreaterEqualStrategyNumber,
-				 mlc_constify_constant(fixed, node, scan->span.clock), scan->bound.type) ? count + 1 : 0;
+
+	if (index->rd_index->indkey.values[count] != attno)
+		return 0;
+	if (index->rd_opfamily[count] != mlc_comparisons_family())
+		return 0;
+	value = mlc_constify_constant(constifier, node, scan->span.clock);
+	if (!make_key(&keys[count], index, count, BTGreaterEqualStrategyNumber,
+				  value, scan->bound.type))
+		return 0;
+	return count + 1;
 }
 
-/* False if it cannot tell. */
+/*
+ * Ends a span at the next row that the index qual will admit, under the
+ * statement's snapshot.  Returns false if the index cannot tell.
+ */
 static bool
-ask_index(PlanState *root, ScanState * node, ScanSpan *scan)
+probe_index(PlanState *root, ScanState * node, ScanSpan *scan)
 {
 	Relation	index = mlc_execstate_index(scan->index);
 	ScanKeyData keys[INDEX_MAX_KEYS];
-	int			count = index->rd_rel->relam == BTREE_AM_OID ? make_keys(keys, mlc_constify_create(root), node, scan) : 0;
+	Relation	table = node->ss_currentRelation;
+	ScanDirection direction = ForwardScanDirection;
+	int			count;
 	SysScanDesc search;
 	HeapTuple	row;
-	bool		isnull;
 
+	if (index->rd_rel->relam != BTREE_AM_OID)
+		return false;
+	count = make_keys(keys, mlc_constify_create(root), node, scan);
 	if (count == 0)
 		return false;
-	search = systable_beginscan_ordered(node->ss_currentRelation, index, root->state->es_snapshot, count, keys);
-	row = systable_getnext_ordered(search, index->rd_indoption[count - 1] & INDOPTION_DESC ? BackwardScanDirection : ForwardScanDirection);
-	if (row != NULL && !MLC_FAULT_SKIP("span-index"))
-		scan->span.until = end_at(scan, heap_getattr(row, index->rd_index->indkey.values[count - 1], RelationGetDescr(node->ss_currentRelation), &isnull));
+	if ((index->rd_indoption[count - 1] & INDOPTION_DESC) != 0)
+		direction = BackwardScanDirection;
+
+	search = systable_beginscan_ordered(table, index, root->state->es_snapshot, count, keys);
+	row = systable_getnext_ordered(search, direction);
+	if (MLC_FAULT_SKIP("span-index"))
+		row = NULL;
+	if (row != NULL)
+	{
+		AttrNumber	attno = index->rd_index->indkey.values[count - 1];
+		bool		isnull;
+		Datum		time = heap_getattr(row, attno, RelationGetDescr(table), &isnull);
+
+		scan->span.until = end_at(scan, time);
+	}
 	systable_endscan_ordered(search);
 	scan->index = NULL;
 	return true;
@@ -506,6 +698,10 @@ ask_index(PlanState *root, ScanState * node, ScanSpan *scan)
 
 /* ---- the load ---- */
 
+/*
+ * Adds a span to the recording, which keeps the shortest for each clock
+ * expression.  Returns false if the recording has no room.
+ */
 static bool
 keep_span(MlcRecording *recording, const ClockSpan *span)
 {
@@ -530,16 +726,29 @@ keep_span(MlcRecording *recording, const ClockSpan *span)
 	return true;
 }
 
+/* Accounts for rows that the scan has not seen.  False if that is impossible. */
+static bool
+complete_span(PlanState *root, ScanState * scan, ScanSpan *span, bool shared)
+{
+	if (shared && span->bound.leader_only)
+		return false;
+	if (span->index != NULL)
+		return probe_index(root, scan, span);
+	return true;
+}
+
 void
 mlc_span_settle(MlcRecording *recording, PlanState *root, ScanState * scan, bool shared)
 {
-	uint64		shortest = shared ? ~pg_atomic_read_u64(&cells[mlc_my_proc_number()]) : PG_UINT64_MAX;
+	uint64		shortest = PG_UINT64_MAX;
 
+	if (shared)
+		shortest = ~pg_atomic_read_u64(&worker_spans[mlc_my_proc_number()]);
 	foreach_ptr(ScanSpan, span, spans_of(scan))
 	{
 		if (shortest < (uint64) (span->span.until - span->span.from))
 			span->span.until = span->span.from + (int64) shortest;
-		if ((shared && span->bound.leader_only) || (span->index && !ask_index(root, scan, span)) || !keep_span(recording, &span->span))
+		if (!complete_span(root, scan, span, shared) || !keep_span(recording, &span->span))
 			keep_exact_time(recording);
 	}
 }
@@ -550,16 +759,27 @@ mlc_span_widen(const ScanState * scan, Expr *qual)
 	ParamListInfo params = scan->ps.state->es_param_list_info;
 	MlcClockComparison bound;
 
-	if (spans_of(scan) == NIL || MLC_FAULT_SKIP("span-widen"))
+	if (spans_of(scan) == NIL)
+		return qual;
+	if (MLC_FAULT_SKIP("span-widen"))
 		return qual;
 	if (!mlc_comparisons_match(qual, params, &bound))
-		return mlc_comparisons_contained(qual, params) ? NULL : qual;
+	{
+		/* A comparison deeper in the qual could work in either direction. */
+		if (mlc_comparisons_contained(qual, params))
+			return NULL;
+		return qual;
+	}
+
+	/* A qual that only loses rows is widest now; any other at the span's end. */
+	if (!bound.admits)
+		return qual;
 	foreach_ptr(ScanSpan, span, spans_of(scan))
 	{
-		if (bound.admits && span->bound.type == bound.type && equal(span->bound.clock, bound.clock))
-			return is_before(converted(bound.row, bound.type), span->span.until);
+		if (span->bound.type == bound.type && equal(span->bound.clock, bound.clock))
+			return make_is_before(make_conversion(bound.row, bound.type), span->span.until);
 	}
-	return bound.admits ? NULL : qual;
+	return NULL;
 }
 
 void
@@ -568,12 +788,14 @@ mlc_span_finish(MlcRecording *recording)
 	MlcStableExprs *values = &recording->observed->values;
 	MemoryContext old = MemoryContextSwitchTo(values->context);
 
+	/* A statement that ended in an error has not flushed its spans. */
 	if (recording->has_spans && recording->observed->aborted)
 		keep_exact_time(recording);
 	foreach_ptr(ClockSpan, span, recording->spans)
 	{
 		Assert(span->from < span->until);
-		values->clocks = lappend(lappend(values->clocks, is_before(span->clock, span->from)), is_before(span->clock, span->until));
+		values->clocks = lappend(values->clocks, make_is_before(span->clock, span->from));
+		values->clocks = lappend(values->clocks, make_is_before(span->clock, span->until));
 	}
 	MemoryContextSwitchTo(old);
 }

@@ -13,29 +13,51 @@
 #include "depend/recording.h"
 #include "nodes/execnodes.h"
 
-/* From _PG_init only. */
+/*
+ * Requests the shared memory in which workers report spans.  From _PG_init
+ * only.
+ */
 extern void mlc_span_init(void);
 
 /*
- * Once the recording "has_spans", this answers for all that mlc_comparisons_find() finds in a plan that has
- * started.  Returns whether it has spans.  It may replace the functions of scans.
- *  Allocates in the current context, which is the executor's.
+ * If the recording "has_spans", begins a span for each comparison that
+ * mlc_comparisons_find() finds in a started plan.  Returns true if there are
+ * some and all got a span.  If one gets none, the load depends on the exact
+ * time.  May replace the quals and functions of scans.  The current context
+ * must be the executor's.
  */
 extern bool mlc_span_start(MlcRecording *recording, PlanState *root);
 
-/* Before such a plan runs in parallel, and after it is settled or has failed. */
+/*
+ * Asks this backend's workers to report their spans.  Call with true before a
+ * plan with spans runs in parallel, and with false after its spans are flushed
+ * or it has failed.  Pairs of calls may be nested.
+ */
 extern void mlc_span_share(bool begins);
 
-/* In a parallel worker, for any plan that has started. */
+/*
+ * In a parallel worker: begins the spans of a started plan, if the leader
+ * asks.
+ */
 extern void mlc_span_start_worker(PlanState *root);
 
-/* When the executor returns, for a scan that has run.  "shared": workers may have read some of its rows. */
+/*
+ * Adds the spans of a scan that has run to the recording, or else the exact
+ * time.  Call when the executor returns; may search the scan's index.
+ * "shared": workers may have read some of the rows.
+ */
 extern void mlc_span_settle(MlcRecording *recording, PlanState *root, ScanState * scan, bool shared);
 
-/* A condition for each row that passes a qual of the scan at any time in its spans, or NULL. */
+/*
+ * Returns an expression that holds for each row that passes a qual of the scan
+ * at any time in its spans, or NULL if none is known.
+ */
 extern Expr *mlc_span_widen(const ScanState * scan, Expr *qual);
 
-/* At the end of the load: adds the spans to its values of the clock. */
+/*
+ * At the end of a load: turns each span into two clock expressions, whose
+ * values a reader must share to get a hit.
+ */
 extern void mlc_span_finish(MlcRecording *recording);
 
 #endif							/* MLC_CLOCK_SPAN_H */
