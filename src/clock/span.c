@@ -738,7 +738,7 @@ complete_span(PlanState *root, ScanState * scan, ScanSpan *span, bool shared)
 }
 
 void
-mlc_span_settle(MlcRecording *recording, PlanState *root, ScanState * scan, bool shared)
+mlc_span_flush(MlcRecording *recording, PlanState *root, ScanState * scan, bool shared)
 {
 	uint64		shortest = PG_UINT64_MAX;
 

@@ -46,7 +46,7 @@ extern void mlc_span_start_worker(PlanState *root);
  * time.  Call when the executor returns; may search the scan's index.
  * "shared": workers may have read some of the rows.
  */
-extern void mlc_span_settle(MlcRecording *recording, PlanState *root, ScanState * scan, bool shared);
+extern void mlc_span_flush(MlcRecording *recording, PlanState *root, ScanState * scan, bool shared);
 
 /*
  * Returns an expression that holds for each row that passes a qual of the scan

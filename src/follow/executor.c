@@ -3,16 +3,21 @@
  * follow/executor.c
  *	  Follows the executor under a recording.
  *
- * When a statement has started, we walk its plan and put our own function in place
- * of that of each scan, and of the joins that cover scans (follow/join.c).  A scan
- * names its rows when it first returns, and then gets its own function back until a
- * rescan with other parameters.  A node that never runs names nothing.  The recordings
- * get their tags each time that the executor returns (follow/tag_choice.c).
+ * When a statement has started, we walk its plan and put run_step() in place
+ * of the function of each scan, and of the joins that cover scans
+ * (follow/join.c).  A scan collects its tags when it first returns, and then
+ * gets its own function back until a rescan with other parameters.  A node
+ * that never runs adds no tags for rows.  The tags are flushed to the
+ * recordings each time that the executor returns (follow/tag_choice.c).
  *
- * Workers would run scans that we do not see, so a parallel plan runs without them.  Under
- * the result cache, which nobody has asked for this statement, it keeps them.  If any
- * are launched, only constants, parameters of the statement and sources that the leader has
- * read in full name the rows below a Gather.
+ * Workers would run scans that we do not see, so a parallel plan runs without
+ * them.  The result cache keeps the workers, since nobody has asked for this
+ * statement to be cached.  If any are launched, the tags of scans below a
+ * Gather come only from constants, parameters of the statement, and join
+ * sources that the leader has read in full.
+ *
+ * All state is local to the backend and needs no lock.  Following must not
+ * change the rows that a statement returns.
  *
  *-------------------------------------------------------------------------
  */
@@ -41,58 +46,61 @@
 #include "plan/execstate.h"
 #include "utils/syscache.h"
 
-/* A node of a recorded plan. */
+/* A node of a followed plan.  A "pass" is a run of the node between rescans. */
 typedef struct Step
 {
 	PlanState  *node;
-	struct Step *parent;		/* that takes its rows, or NULL */
-	ExecProcNodeMtd real;
-	bool		wrapped;		/* run_step() has stood in for that */
-	bool		shared;			/* workers may run it */
-	MlcReadScan *scan;			/* if it scans a table */
-	bool		fresh;			/* that scan has yet to name its present pass */
-	bool		changed;		/* it is in its statement's list of that name */
-	MlcReadRows *rows;			/* that it has returned, or NULL */
-	List	   *choices;		/* for mlc_tag_choice_add() */
-	List	   *exits;			/* the MlcReadRows that still need its output */
-	MlcReadJoin *join;			/* if it is a join that covers scans */
-	bool		settled;		/* that join will never have to fall back */
-	MlcReadJoin *feeds;			/* if it is the source of one */
+	struct Step *parent;		/* takes the node's rows; NULL at a root */
+	ExecProcNodeMtd original;	/* the node's own function */
+	bool		wrapped;		/* run_step() has replaced that at some time */
+	bool		shared;			/* workers may run the node */
+	MlcReadScan *scan;			/* NULL unless the node scans a table */
+	bool		pass_untagged;	/* the scan's present pass has no tags yet */
+	bool		changed;		/* listed in Statement.changed */
+	MlcReadRows *rows;			/* tags of the returned rows, or NULL */
+	List	   *choices;		/* state of mlc_tag_choice_add() */
+	List	   *exits;			/* MlcReadRows that need the node's output */
+	MlcReadJoin *join;			/* NULL unless a join that collects tags */
+	bool		join_is_final;	/* run_join() need not watch the join */
+	MlcReadJoin *feeds;			/* the join whose source this is, or NULL */
 } Step;
 
-/* A statement that was started under a recording.  It lives in its executor's memory. */
+/* A statement that was started under a recording, in its executor's memory. */
 typedef struct Statement
 {
-	dlist_node	link;
-	MemoryContextCallback freed;
+	dlist_node	link;			/* in "statements" */
+	MemoryContextCallback freed;	/* unlinks, also after an error */
 	EState	   *estate;
-	MlcMemo    *memo;			/* of its plan, or NULL */
-	uint64		recording;		/* serial of the innermost then; 0: released */
-	Step	  **steps;			/* by plan_node_id */
-	int			size;
-	List	   *scans;			/* Steps */
-	List	   *joins;			/* Steps, children before their parents */
+	MlcMemo    *memo;			/* of the plan, or NULL */
+	uint64		recording;		/* serial of the innermost recording at the
+								 * start; 0 after stop_following() */
+	Step	  **steps;			/* by plan_node_id, with NULLs in between */
+	int			size;			/* length of steps[] */
+	List	   *scans;			/* Steps that scan tables */
+	List	   *joins;			/* Steps of joins, children first */
 	List	   *sources;		/* Steps that must be read to their end, since
-								 * nobody sees their consumer */
-	List	   *changed;		/* the scans that may have new names */
-	bool		all_changed;	/* so may any other */
-	bool		running;
-	bool		parallel;		/* it may launch workers */
-	bool		shares_spans;	/* with those */
-	MlcRecheckQualsRun run;
+								 * we do not see their consumer */
+	List	   *changed;		/* Steps of scans that may have new tags */
+	bool		all_changed;	/* any scan may have new tags */
+	bool		running;		/* inside ExecutorRun */
+	bool		parallel;		/* may launch workers */
+	bool		shares_spans;	/* workers must report their spans */
+	MlcRecheckQualsRun run;		/* state of mlc_recheck_quals_keep() */
 } Statement;
 
 /* Where the walk through a plan stands. */
 typedef struct Walk
 {
 	Statement  *statement;
-	PlanState  *parent;
-	Plan	   *consumer;		/* of the parent's rows */
-	int			side;
+	PlanState  *parent;			/* NULL at the root of a plan or subplan */
+	Plan	   *consumer;		/* uses the parent's rows, or NULL */
+	int			side;			/* OUTER_VAR or INNER_VAR, in the consumer */
 } Walk;
 
-static dlist_head statements = DLIST_STATIC_INIT(statements);	/* the latest used first */
+/* All Statements of this backend, the most recently run first. */
+static dlist_head statements = DLIST_STATIC_INIT(statements);
 
+/* Returns NULL if the executor was not started under a recording. */
 static Statement *
 find_statement(const EState *estate)
 {
@@ -108,6 +116,7 @@ find_statement(const EState *estate)
 	return NULL;
 }
 
+/* The MlcScanLookup for the nodes of any followed statement. */
 static MlcReadScan *
 scan_of(PlanState *node)
 {
@@ -115,56 +124,69 @@ scan_of(PlanState *node)
 	int			id = node->plan->plan_node_id;
 
 	Assert(statement != NULL);
-	return id < statement->size && statement->steps[id] != NULL ? statement->steps[id]->scan : NULL;
+	if (id >= statement->size || statement->steps[id] == NULL)
+		return NULL;
+	return statement->steps[id]->scan;
 }
 
 /* ---- running ---- */
 
 static TupleTableSlot *run_step(PlanState *node);
 
+/* Routes the next calls of the node through run_step(). */
 static void
-wrap(Step *step)
+intercept(Step *step)
 {
 	step->wrapped = true;
 	ExecSetExecProcNode(step->node, run_step);
 }
 
+/* ExprContext callback: the scan's next pass may search for other values. */
 static void
-rescanned(Datum arg)
+on_rescan(Datum arg)
 {
 	Step	   *step = (Step *) DatumGetPointer(arg);
 
-	step->fresh = true;
-	wrap(step);
+	step->pass_untagged = true;
+	intercept(step);
 }
 
+/* Gets a join's next row, and notes whether the output needs the whole source. */
 static TupleTableSlot *
 run_join(Step *step)
 {
 	MlcReadJoin *join = step->join;
 	TupleTableSlot *slot;
 
+	/* The source is about to be rescanned, which ends its previous pass. */
 	if (join->input->chgParam != NULL)
 	{
-		mlc_join_settle(join);
+		mlc_join_check_source(join);
 		join->complete = false;
 	}
-	slot = step->real(step->node);
-	join->due |= !join->streams || TupIsNull(slot);
+	slot = step->original(step->node);
+	if (!join->streams || TupIsNull(slot))
+		join->needs_source = true;
+
+	if (join->taps == NIL)
+		step->join_is_final = true;
 
 	/* A source without parameters stays complete. */
-	if (join->taps == NIL || (join->complete && bms_is_empty(join->input->plan->extParam)))
-		step->settled = true;
+	if (join->complete && bms_is_empty(join->input->plan->extParam))
+		step->join_is_final = true;
 	return slot;
 }
 
-/* A cursor is settled after each fetch, which must not take a pass over all its partitions. */
+/*
+ * Notes that a node may have collected tags.  A cursor flushes tags after each
+ * fetch, and must not visit all its partitions every time.
+ */
 static void
 note_change(Statement *statement, Step *step)
 {
 	MemoryContext caller;
 
-	/* Joins, their sources and limits collect names for other nodes. */
+	/* Joins, their sources and limits collect tags for other nodes. */
 	if (step->scan == NULL || step->feeds != NULL)
 		statement->all_changed = true;
 	if (statement->all_changed || step->changed)
@@ -175,17 +197,39 @@ note_change(Statement *statement, Step *step)
 	MemoryContextSwitchTo(caller);
 }
 
+/* Tags a scan's present pass.  "found": the scan has returned a row. */
 static void
-name_pass(Step *step, bool found)
+tag_pass(Step *step, bool found)
 {
-	step->fresh = false;
+	Assert(step->scan != NULL);
+	step->pass_untagged = false;
+	if (!mlc_scan_tag_pass(step->scan, found))
+		return;
+	if (MLC_FAULT_SKIP("record-rescan"))
+		return;
 
 	/* ExecReScan() runs the callbacks of a node's expression context. */
-	if (mlc_scan_tag_pass(step->scan, found) && !MLC_FAULT_SKIP("record-rescan"))
-		RegisterExprContextCallback(step->node->ps_ExprContext, rescanned, PointerGetDatum(step));
+	RegisterExprContextCallback(step->node->ps_ExprContext, on_rescan, PointerGetDatum(step));
 }
 
-/* Stands in for the node's own function for as long as there is something to name. */
+static inline bool
+is_watched_join(const Step *step)
+{
+	return step->join != NULL && !step->join_is_final;
+}
+
+/* Must we see the next call of a node that feeds no join? */
+static inline bool
+needs_next_call(const Step *step)
+{
+	if (is_watched_join(step) || step->exits != NIL)
+		return true;
+
+	/* A Gather that has no workers may get some after a rescan. */
+	return mlc_execstate_workers(step->node) == 0;
+}
+
+/* Stands in for the node's own function while there are tags to collect. */
 static TupleTableSlot *
 run_step(PlanState *node)
 {
@@ -196,18 +240,24 @@ run_step(PlanState *node)
 
 	Assert(statement != NULL);
 	step = statement->steps[node->plan->plan_node_id];
-	if (step->fresh && step->shared)
+	if (step->pass_untagged && step->shared)
 		MLC_FAULT("record-before-shared-scan");
-	slot = step->join != NULL && !step->settled ? run_join(step) : step->real(node);
-	statement->run.has_workers |= statement->parallel && mlc_execstate_workers(node) > 0;
+
+	if (is_watched_join(step))
+		slot = run_join(step);
+	else
+		slot = step->original(node);
+
+	if (statement->parallel && mlc_execstate_workers(node) > 0)
+		statement->run.has_workers = true;
 	if (mlc_budget_is_spent())
 	{
-		ExecSetExecProcNode(node, step->real);
+		ExecSetExecProcNode(node, step->original);
 		return slot;
 	}
 	note_change(statement, step);
-	if (step->fresh)
-		MLC_BUDGETED(name_pass(step, !TupIsNull(slot)));
+	if (step->pass_untagged)
+		MLC_BUDGETED(tag_pass(step, !TupIsNull(slot)));
 	foreach(lc, step->exits)
 	{
 		if (!TupIsNull(slot) && !mlc_rows_tag_row(lfirst(lc), slot))
@@ -215,8 +265,8 @@ run_step(PlanState *node)
 	}
 	if (step->feeds == NULL || step->feeds->taps == NIL)
 	{
-		if ((step->join == NULL || step->settled) && step->exits == NIL && mlc_execstate_workers(node) != 0)
-			ExecSetExecProcNode(node, step->real);
+		if (!needs_next_call(step))
+			ExecSetExecProcNode(node, step->original);
 	}
 	else if (TupIsNull(slot))
 		step->feeds->complete = true;
@@ -227,7 +277,7 @@ run_step(PlanState *node)
 
 /* Gives the nodes their own functions back, for a cursor that outlives its recording. */
 static void
-release(Statement *statement)
+stop_following(Statement *statement)
 {
 	for (int id = 0; id < statement->size; id++)
 	{
@@ -236,41 +286,63 @@ release(Statement *statement)
 		if (step == NULL || !step->wrapped)
 			continue;
 		if (step->scan != NULL)
-			UnregisterExprContextCallback(step->node->ps_ExprContext, rescanned, PointerGetDatum(step));
-		ExecSetExecProcNode(step->node, step->real);
+			UnregisterExprContextCallback(step->node->ps_ExprContext, on_rescan,
+										  PointerGetDatum(step));
+		ExecSetExecProcNode(step->node, step->original);
 	}
 	statement->size = 0;
 	statement->recording = 0;
 }
 
 static bool
-is_partial(PlanState *node, void *context)
+has_parallel_aware_node(PlanState *node, void *context)
 {
-	return node->plan->parallel_aware || mlc_budget_is_spent() || planstate_tree_walker(node, is_partial, context);
+	if (node->plan->parallel_aware || mlc_budget_is_spent())
+		return true;
+	return planstate_tree_walker(node, has_parallel_aware_node, context);
 }
 
-/* Gives up the names that may lack what was read out of our sight. */
-static void
-settle_unseen(Statement *statement)
+/* May workers have read rows of a join's source that the leader has not? */
+static bool
+source_is_split(const Statement *statement, const Step *source)
 {
-	MlcConstifier *fixed = NULL;
+	if (MLC_FAULT_SKIP("record-partial"))
+		return false;
+	if (!source->shared || !statement->run.has_workers)
+		return false;
+	return has_parallel_aware_node(source->feeds->source, NULL);
+}
+
+/* Gives up the tag sets that may lack what was read out of our sight. */
+static void
+drop_incomplete_tags(Statement *statement)
+{
+	MlcConstifier *constifier = NULL;
 
 	foreach_ptr(Step, step, statement->sources)
 	{
 		MlcReadJoin *join = step->feeds;
 
+		Assert(join != NULL);
+
+		/* One complete pass suffices only if the parameters never change. */
 		if (!bms_is_empty(join->source->plan->extParam))
 		{
-			fixed = fixed ? fixed : mlc_constify_create(statement->run.root);
-			join->complete &= mlc_constify_is_node(fixed, join->source);
+			if (constifier == NULL)
+				constifier = mlc_constify_create(statement->run.root);
+			if (!mlc_constify_is_node(constifier, join->source))
+				join->complete = false;
 		}
-		if (step->shared && statement->run.has_workers && is_partial(join->source, NULL) && !MLC_FAULT_SKIP("record-partial"))
+		if (source_is_split(statement, step))
 			join->complete = false;
-		join->due = true;
-		mlc_join_settle(join);
+		join->needs_source = true;
+		mlc_join_check_source(join);
 	}
 	statement->sources = NIL;
-	foreach_ptr(Step, step, statement->run.has_workers ? statement->scans : NIL)
+
+	if (!statement->run.has_workers)
+		return;
+	foreach_ptr(Step, step, statement->scans)
 	{
 		if (step->shared)
 			mlc_scan_tag_parallel(step->scan);
@@ -278,17 +350,40 @@ settle_unseen(Statement *statement)
 }
 
 static void
+flush_spans(const Statement *statement, MlcRecording *recording)
+{
+	foreach_ptr(Step, step, statement->scans)
+	{
+		bool		in_workers = step->shared && statement->run.has_workers;
+
+		if (step->scan->ran && !mlc_budget_is_spent())
+			mlc_span_flush(recording, statement->run.root, step->scan->table.node, in_workers);
+	}
+}
+
+/*
+ * Gives one recording the statement's spans, recheck quals and tags.  The
+ * order matters: quals are widened to the spans, and each tag notes whether
+ * quals cover its rows.
+ */
+static void
 add_tags(Statement *statement, MlcRecording *recording)
 {
 	bool		was_tested = recording->is_tested;
+	List	   *scans;
 
-	foreach_ptr(Step, step, recording->has_spans ? statement->scans : NIL)
-	{
-		if (step->scan->ran && !mlc_budget_is_spent())
-			mlc_span_settle(recording, statement->run.root, step->scan->table.node, step->shared && statement->run.has_workers);
-	}
-	recording->is_tested = recording->conditions && !recording->refusal && mlc_recheck_quals_keep(recording->conditions, &statement->run);
-	foreach_ptr(Step, step, statement->all_changed ? statement->scans : statement->changed)
+	if (recording->has_spans)
+		flush_spans(statement, recording);
+
+	if (recording->conditions != NULL && recording->refusal == NULL)
+		recording->is_tested = mlc_recheck_quals_keep(recording->conditions, &statement->run);
+	else
+		recording->is_tested = false;
+
+	scans = statement->changed;
+	if (statement->all_changed)
+		scans = statement->scans;
+	foreach_ptr(Step, step, scans)
 	{
 		if (step->scan->ran && !mlc_budget_is_spent())
 			mlc_tag_choice_add(recording, step->scan, step->rows, &step->choices);
@@ -296,23 +391,30 @@ add_tags(Statement *statement, MlcRecording *recording)
 	recording->is_tested = was_tested;
 }
 
-/* Adds the tags of all that it has read so far.  "finished": its plan will not run again. */
+/*
+ * Adds the tags of all that the statement has read so far to the recordings
+ * that were open at its start.  "may_drain": the plan will not run again, and
+ * we may read what its joins have left.
+ */
 static void
-settle(Statement *statement, bool finished)
+flush_tags(Statement *statement, bool may_drain)
 {
 	MemoryContext caller = MemoryContextSwitchTo(statement->estate->es_query_cxt);
 
-	statement->all_changed |= statement->run.finished || statement->run.has_workers;
-	settle_unseen(statement);
+	if (statement->run.finished || statement->run.has_workers)
+		statement->all_changed = true;
+	drop_incomplete_tags(statement);
+
+	/* Parents come first, since draining a join runs the joins below. */
 	for (int i = list_length(statement->joins) - 1; i >= 0; i--)
 	{
 		MlcReadJoin *join = ((Step *) list_nth(statement->joins, i))->join;
 
 		if (join == NULL)
 			continue;
-		if (finished && !statement->parallel)
+		if (may_drain && !statement->parallel)
 			mlc_join_drain(join, scan_of);
-		mlc_join_settle(join);
+		mlc_join_check_source(join);
 	}
 	for (MlcRecording *recording = mlc_recording; recording; recording = recording->outer)
 		if (recording->serial <= statement->recording)
@@ -331,7 +433,7 @@ mlc_follow_flush_tags(const MlcRecording *recording)
 	List	   *running = NIL;
 	dlist_iter	iter;
 
-	/* Settling may run statements, which change the list. */
+	/* Flushing may run statements, which change the list. */
 	dlist_foreach(iter, &statements)
 	{
 		Statement  *statement = dlist_container(Statement, link, iter.cur);
@@ -344,34 +446,47 @@ mlc_follow_flush_tags(const MlcRecording *recording)
 		foreach_ptr(Step, step, statement->scans)
 		{
 			if (step->rows != NULL)
-				step->rows->names.lost = "A row may be on its way to the exit.";
+				step->rows->tags.lost = "A row may be on its way to the exit.";
 		}
 		statement->all_changed = true;
 		if (!mlc_budget_is_spent())
-			settle(statement, false);
+			flush_tags(statement, false);
 	}
 	list_free(running);
 }
 
-/* EXPLAIN ANALYZE would show the rows that are read afterwards, and SERIALIZABLE would lock them. */
+/* After ExecutorRun: could we read more rows of the plan's nodes unnoticed? */
 static bool
-may_read_on(const EState *estate, ScanDirection direction, uint64 count)
+may_drain_joins(const EState *estate, ScanDirection direction, uint64 count)
 {
-	return ScanDirectionIsForward(direction) && (count == 0 || estate->es_processed < count) &&
-		(estate->es_top_eflags & (EXEC_FLAG_REWIND | EXEC_FLAG_BACKWARD)) == 0 &&
-		estate->es_plannedstmt->commandType == CMD_SELECT && !estate->es_plannedstmt->hasModifyingCTE &&
-		!estate->es_instrument && !IsolationIsSerializable();
+	const PlannedStmt *planned = estate->es_plannedstmt;
+	bool		reached_end = count == 0 || estate->es_processed < count;
+
+	/* The executor must never call the plan again. */
+	if (!ScanDirectionIsForward(direction) || !reached_end)
+		return false;
+	if ((estate->es_top_eflags & (EXEC_FLAG_REWIND | EXEC_FLAG_BACKWARD)) != 0)
+		return false;
+
+	if (planned->commandType != CMD_SELECT || planned->hasModifyingCTE)
+		return false;
+
+	/* EXPLAIN ANALYZE would show the rows, and SERIALIZABLE would lock them. */
+	return !estate->es_instrument && !IsolationIsSerializable();
 }
 
+/* May a parallel plan launch workers under the innermost recording? */
 static bool
 may_have_workers(const PlannedStmt *planned)
 {
+	if (MLC_FAULT_SKIP("record-no-workers"))
+		return true;
 	if (!mlc_recording_is_fetch(mlc_recording))
 		return mlc_recording->stamped != NULL;
 
 	/*
-	 * Its rows need no tags, but nobody would see what a user's function does
-	 * in a worker.
+	 * The rows of mlcache.fetch() need no tags, but nobody would see what a
+	 * user's function does in a worker.
 	 */
 	foreach_ptr(PlanInvalItem, item, planned->invalItems)
 	{
@@ -381,14 +496,17 @@ may_have_workers(const PlannedStmt *planned)
 	return true;
 }
 
+/* Runs a followed statement, and flushes its tags unless it fails. */
 static pg_noinline void
-run_recorded(Statement *statement, ExecutorRun_hook_type next_run, QueryDesc *query, ScanDirection direction, uint64 count MLC_RUN_PARAMETER)
+run_recorded(Statement *statement, ExecutorRun_hook_type next_run, QueryDesc *query,
+			 ScanDirection direction, uint64 count MLC_RUN_PARAMETER)
 {
 	PlannedStmt *planned = query->plannedstmt;
 	PlannedStmt serial;
 	bool		at_top = mlc_recording_is_at_top(mlc_recording);
 	MlcEffects	effects;
 
+	Assert(mlc_recording->serial <= statement->recording);
 	dlist_move_head(&statements, &statement->link);
 
 	/* A cursor may outlive the SET clause under which it was judged. */
@@ -396,8 +514,9 @@ run_recorded(Statement *statement, ExecutorRun_hook_type next_run, QueryDesc *qu
 		MLC_BUDGETED(mlc_observe_plan(planned, query->sourceText, query->params, MLC_PLAN_STARTS));
 	if (mlc_trace != NULL)
 		mlc_trace_statement(query);
-	if (planned->parallelModeNeeded && !may_have_workers(planned) && !MLC_FAULT_SKIP("record-no-workers"))
+	if (planned->parallelModeNeeded && !may_have_workers(planned))
 	{
+		/* The plan may be cached, so only a copy is changed. */
 		serial = *planned;
 		serial.parallelModeNeeded = false;
 		query->plannedstmt = &serial;
@@ -414,7 +533,11 @@ run_recorded(Statement *statement, ExecutorRun_hook_type next_run, QueryDesc *qu
 		next_run(query, direction, count MLC_RUN_ARGUMENT);
 		statement->run.finished = count == 0 || query->estate->es_processed < count;
 		if (statement->size > 0 && !mlc_budget_is_spent())
-			MLC_BUDGETED(settle(statement, may_read_on(query->estate, direction, count)));
+		{
+			bool		may_drain = may_drain_joins(query->estate, direction, count);
+
+			MLC_BUDGETED(flush_tags(statement, may_drain));
+		}
 		if (at_top)
 			mlc_effects_end(&effects);
 	}
@@ -433,8 +556,13 @@ run_recorded(Statement *statement, ExecutorRun_hook_type next_run, QueryDesc *qu
 	PG_END_TRY();
 }
 
+/*
+ * Runs a statement while some recording or followed statement exists.  Kept
+ * out of line so that all other statements pay only for mlc_follow_run().
+ */
 static pg_noinline void
-run_near_recording(ExecutorRun_hook_type next_run, QueryDesc *query, ScanDirection direction, uint64 count MLC_RUN_PARAMETER)
+run_near_recording(ExecutorRun_hook_type next_run, QueryDesc *query,
+				   ScanDirection direction, uint64 count MLC_RUN_PARAMETER)
 {
 	Statement  *statement = find_statement(query->estate);
 
@@ -448,14 +576,15 @@ run_near_recording(ExecutorRun_hook_type next_run, QueryDesc *query, ScanDirecti
 		return;
 	}
 	if (statement != NULL)
-		release(statement);
+		stop_following(statement);
 	if (mlc_recording != NULL && !ScanDirectionIsNoMovement(direction))
 		mlc_recording_refuse(MLC_WHY_EARLIER_CURSOR);
 	next_run(query, direction, count MLC_RUN_ARGUMENT);
 }
 
 void
-mlc_follow_run(ExecutorRun_hook_type next_run, QueryDesc *query, ScanDirection direction, uint64 count MLC_RUN_PARAMETER)
+mlc_follow_run(ExecutorRun_hook_type next_run, QueryDesc *query,
+			   ScanDirection direction, uint64 count MLC_RUN_PARAMETER)
 {
 	if (mlc_recording == NULL && dlist_is_empty(&statements))
 		next_run(query, direction, count MLC_RUN_ARGUMENT);
@@ -496,34 +625,74 @@ add_step(Statement *statement, PlanState *node)
 	}
 	step = statement->steps[id] = palloc0(sizeof(Step));
 	step->node = node;
-	step->real = node->ExecProcNodeReal;
+	step->original = node->ExecProcNodeReal;
 	return step;
 }
 
+/* The step of a node that build_steps() has visited. */
 static Step *
 step_of(const Statement *statement, const PlanState *node)
 {
+	Assert(node->plan->plan_node_id < statement->size);
 	return statement->steps[node->plan->plan_node_id];
 }
 
+static bool
+is_gather(const PlanState *node)
+{
+	return mlc_execstate_workers(node) >= 0;
+}
+
+/* Works out who takes a new step's rows, and whether workers may run its node. */
 static void
-place(const Statement *statement, Step *step)
+place_step(const Statement *statement, Step *step)
 {
 	if (list_member_ptr(statement->estate->es_subplanstates, step->node))
 	{
-		/* Its rows go to an expression, and not to the node that has it. */
+		/* A subplan's rows go to an expression, not to the node above. */
 		step->parent = NULL;
 		step->shared = statement->parallel && step->node->plan->parallel_safe;
 	}
-	else if (step->parent != NULL)
-		step->shared = statement->parallel && (step->parent->shared || mlc_execstate_workers(step->parent->node) >= 0);
-	if (statement->parallel && mlc_execstate_workers(step->node) >= 0)
-		wrap(step);
+	else if (statement->parallel && step->parent != NULL)
+		step->shared = step->parent->shared || is_gather(step->parent->node);
+
+	/* run_step() finds out whether a Gather has launched workers. */
+	if (statement->parallel && is_gather(step->node))
+		intercept(step);
 }
 
-/* Returns true, which ends the walk, at a node that cannot be followed. */
+/* Sets walk->consumer and walk->side if the node is an outer or inner child. */
+static void
+find_consumer(Walk *walk, const Walk *above, const PlanState *node)
+{
+	const PlanState *parent = above->parent;
+
+	if (parent == NULL)
+		return;
+	if (IsA(parent, MaterialState) && node == outerPlanState(parent))
+	{
+		/* A Material hands its rows on unchanged. */
+		walk->consumer = above->consumer;
+		walk->side = above->side;
+	}
+	else if (node == outerPlanState(parent))
+	{
+		walk->consumer = parent->plan;
+		walk->side = OUTER_VAR;
+	}
+	else if (node == innerPlanState(parent))
+	{
+		walk->consumer = parent->plan;
+		walk->side = INNER_VAR;
+	}
+}
+
+/*
+ * Walker that makes a Step for each node.  Returns true, which ends the walk,
+ * at a node that cannot be followed or when the budget is spent.
+ */
 static bool
-visit(PlanState *node, void *context)
+build_steps(PlanState *node, void *context)
 {
 	Walk	   *above = context;
 	Walk		walk = {above->statement, node, NULL, OUTER_VAR};
@@ -535,27 +704,19 @@ visit(PlanState *node, void *context)
 		return true;
 	if (above->parent != NULL)
 		step->parent = step_of(walk.statement, above->parent);
-	place(walk.statement, step);
-	if (above->parent != NULL && IsA(above->parent, MaterialState) && node == outerPlanState(above->parent))
-	{
-		walk.consumer = above->consumer;
-		walk.side = above->side;
-	}
-	else if (above->parent != NULL && (node == outerPlanState(above->parent) || node == innerPlanState(above->parent)))
-	{
-		walk.consumer = above->parent->plan;
-		walk.side = node == outerPlanState(above->parent) ? OUTER_VAR : INNER_VAR;
-	}
+	place_step(walk.statement, step);
+	find_consumer(&walk, above, node);
 
 	switch (mlc_execstate_kind(node->plan))
 	{
 		case MLC_NODE_TABLE_SCAN:
-			step->scan = mlc_scan_create((ScanState *) node, walk.consumer, walk.side, walk.statement->memo);
+			step->scan = mlc_scan_create((ScanState *) node, walk.consumer, walk.side,
+										 walk.statement->memo);
 			walk.statement->scans = lappend(walk.statement->scans, step);
 			walk.statement->run.scans = lappend(walk.statement->run.scans, step->scan);
 			break;
 		case MLC_NODE_JOIN:
-			if (planstate_tree_walker(node, visit, &walk))
+			if (planstate_tree_walker(node, build_steps, &walk))
 				return true;
 			walk.statement->joins = lappend(walk.statement->joins, step);
 			return false;
@@ -565,57 +726,62 @@ visit(PlanState *node, void *context)
 			mlc_recording_refuse(MLC_WHY_UNKNOWN_NODE);
 			return true;
 	}
-	return planstate_tree_walker(node, visit, &walk);
+	return planstate_tree_walker(node, build_steps, &walk);
 }
 
+/* Has run_step() give a join the rows of its source.  "join" may be NULL. */
 static void
-feed(Statement *statement, MlcReadJoin *join)
+watch_source(Statement *statement, MlcReadJoin *join)
 {
 	if (join == NULL)
 		return;
 	step_of(statement, join->source)->feeds = join;
-	wrap(step_of(statement, join->source));
+	intercept(step_of(statement, join->source));
 }
 
+/* Lets a join cover scans, unless it does.  "anchored": see mlc_join_create(). */
 static void
-cover(Statement *statement, Step *step, bool anchored)
+follow_join(Statement *statement, Step *step, bool anchored)
 {
 	if (step->join != NULL)
 		return;
 	step->join = mlc_join_create((JoinState *) step->node, scan_of, anchored);
 	if (step->join == NULL)
 		return;
-	feed(statement, step->join);
+	watch_source(statement, step->join);
 
 	/* A parallel hash join replaces its own function. */
-	step->settled = step->join->exhausts || step->shared;
+	step->join_is_final = step->join->exhausts || step->shared;
 	if (step->shared)
 		statement->sources = lappend(statement->sources, step_of(statement, step->join->source));
 	else
-		wrap(step);
+		intercept(step);
 	if (MLC_FAULT_SKIP("record-one-side"))
-		feed(statement, mlc_join_create((JoinState *) step->node, scan_of, false));
+		watch_source(statement, mlc_join_create((JoinState *) step->node, scan_of, false));
 }
 
-/* Finds each IN that no NOT stands above. */
+/* Collects the values of each IN (subplan) that has only AND and OR above it. */
 static void
 follow_subplans(Statement *statement, MlcReadScan *scan, List *quals)
 {
 	foreach_ptr(SubPlan, qual, quals)
 	{
+		PlanState  *subplan;
 		Step	   *source;
 
 		if (is_andclause(qual) || is_orclause(qual))
 			follow_subplans(statement, scan, ((BoolExpr *) qual)->args);
 		if (!IsA(qual, SubPlan))
 			continue;
-		source = step_of(statement, list_nth(statement->estate->es_subplanstates, qual->plan_id - 1));
-		feed(statement, mlc_join_subplan(source->feeds, scan, qual, source->node));
+		subplan = list_nth(statement->estate->es_subplanstates, qual->plan_id - 1);
+		source = step_of(statement, subplan);
+		watch_source(statement, mlc_join_subplan(source->feeds, scan, qual, source->node));
 		if (source->feeds != NULL)
 			statement->sources = list_append_unique_ptr(statement->sources, source);
 	}
 }
 
+/* Arranges to tag the rows that a scan returns, where that may pay. */
 static void
 follow_rows(Statement *statement, Step *step)
 {
@@ -629,10 +795,13 @@ follow_rows(Statement *statement, Step *step)
 		return;
 	exit = step_of(statement, step->rows->exit);
 	exit->exits = lappend(exit->exits, step->rows);
-	wrap(exit);
+	intercept(exit);
 }
 
-/* Following a statement that runs for each row can cost as much as running it. */
+/*
+ * Should the load depend on the statement's whole tables?  Following a
+ * statement that runs for each row can cost as much as running it.
+ */
 static bool
 takes_whole_tables(const PlannedStmt *stmt)
 {
@@ -648,26 +817,42 @@ takes_whole_tables(const PlannedStmt *stmt)
 	return mlc_budget_is_tight();
 }
 
-static void
-follow(QueryDesc *query)
+/* Makes a Statement without steps, which lasts as long as the executor. */
+static Statement *
+create_statement(QueryDesc *query)
 {
 	EState	   *estate = query->estate;
 	Statement  *statement = palloc0(sizeof(Statement));
-	Walk		walk = {statement, NULL, NULL, OUTER_VAR};
 
+	Assert(CurrentMemoryContext == estate->es_query_cxt);
 	statement->estate = estate;
 	statement->all_changed = true;
 	statement->memo = mlc_memo_of(query->plannedstmt);
 	statement->recording = mlc_recording->serial;
-	statement->parallel = query->plannedstmt->parallelModeNeeded && mlc_recording->stamped && !MLC_FAULT_SKIP("record-workers");
+	statement->parallel = query->plannedstmt->parallelModeNeeded && mlc_recording->stamped;
+	if (MLC_FAULT_SKIP("record-workers"))
+		statement->parallel = false;
 	statement->run.root = query->planstate;
 	statement->run.lookup = scan_of;
-	statement->run.is_clients = query->plannedstmt == mlc_recording->keyed_plan;
-	statement->run.started_ns = mlc_recording->conditions ? mlc_clock_ns() : 0;
+	statement->run.is_top_level = query->plannedstmt == mlc_recording->keyed_plan;
+	if (mlc_recording->conditions != NULL)
+		statement->run.started_ns = mlc_clock_ns();
 	statement->freed.func = forget_statement;
 	statement->freed.arg = statement;
 	MemoryContextRegisterResetCallback(estate->es_query_cxt, &statement->freed);
 	dlist_push_head(&statements, &statement->link);
+	return statement;
+}
+
+/* Analyzes a started plan, and intercepts the nodes that will collect tags. */
+static void
+follow_statement(QueryDesc *query)
+{
+	EState	   *estate = query->estate;
+	Statement  *statement = create_statement(query);
+	Walk		walk = {statement, NULL, NULL, OUTER_VAR};
+
+	/* The caller of mlcache.fetch() declares the tags. */
 	if (mlc_recording_is_fetch(mlc_recording) || mlc_budget_is_spent())
 		return;
 	if (takes_whole_tables(query->plannedstmt))
@@ -678,12 +863,13 @@ follow(QueryDesc *query)
 
 	if (mlc_recording->observed->repeated != query->plannedstmt)
 		mlc_tagging_relations(query->plannedstmt, statement->memo);
-	statement->shares_spans = mlc_span_start(mlc_recording, query->planstate) && statement->parallel;
-	if (visit(query->planstate, &walk))
+	if (mlc_span_start(mlc_recording, query->planstate))
+		statement->shares_spans = statement->parallel;
+	if (build_steps(query->planstate, &walk))
 		return;
 	foreach_ptr(PlanState, subplan, estate->es_subplanstates)
 	{
-		if (subplan != NULL && visit(subplan, &walk))
+		if (subplan != NULL && build_steps(subplan, &walk))
 			return;
 	}
 
@@ -692,16 +878,16 @@ follow(QueryDesc *query)
 	 * go down, since a join may have covered a scan of one below it.
 	 */
 	foreach_ptr(Step, step, statement->joins)
-		cover(statement, step, true);
+		follow_join(statement, step, true);
 	for (int i = list_length(statement->joins) - 1; i >= 0; i--)
-		cover(statement, list_nth(statement->joins, i), false);
+		follow_join(statement, list_nth(statement->joins, i), false);
 
 	foreach_ptr(Step, step, statement->scans)
 	{
 		if (mlc_budget_is_spent())
 			return;
-		step->fresh = true;
-		wrap(step);
+		step->pass_untagged = true;
+		intercept(step);
 		follow_rows(statement, step);
 		follow_subplans(statement, step->scan, step->node->plan->qual);
 	}
@@ -713,9 +899,12 @@ mlc_follow_started(QueryDesc *query)
 	MemoryContext caller = MemoryContextSwitchTo(query->estate->es_query_cxt);
 	bool		was_tested = mlc_recording->is_tested;
 
-	/* To choose the tags of another statement may call a function. */
+	/*
+	 * add_tags() may call a function that starts this statement.  The quals
+	 * of the outer statement do not cover the tags of this one.
+	 */
 	mlc_recording->is_tested = false;
-	follow(query);
+	follow_statement(query);
 	mlc_recording->is_tested = was_tested;
 	MemoryContextSwitchTo(caller);
 }

@@ -14,14 +14,25 @@
 #include "depend/recording.h"
 #include "executor/executor.h"
 
-/* Follows a statement that has been started under a recording. */
+/*
+ * Begins to follow a statement.  Call after ExecutorStart, while a recording
+ * is open.  May replace the functions of plan nodes, and may refuse the open
+ * recordings.
+ */
 extern void mlc_follow_started(QueryDesc *query);
 
-/* Runs any statement through next_run. */
-extern void mlc_follow_run(ExecutorRun_hook_type next_run, QueryDesc *query, ScanDirection direction,
-						   uint64 count MLC_RUN_PARAMETER);
+/*
+ * Runs any statement through next_run.  If the statement is followed, adds
+ * tags for what it has read to the recordings.  Refuses a recording that
+ * fetches from a cursor older than itself.
+ */
+extern void mlc_follow_run(ExecutorRun_hook_type next_run, QueryDesc *query,
+						   ScanDirection direction, uint64 count MLC_RUN_PARAMETER);
 
-/* Before a recording is registered from inside a statement: adds what the running statements have read so far. */
+/*
+ * Adds the tags of what the recording's running statements have read so far.
+ * Call before a recording is registered from inside a statement.
+ */
 extern void mlc_follow_flush_tags(const MlcRecording *recording);
 
 #endif							/* MLC_FOLLOW_EXECUTOR_H */

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * follow/join.h
- *	  Names the rows of one side of a join by the values of the other.
+ *	  Tags the rows of one side of a join by the values of the other.
  *
  *-------------------------------------------------------------------------
  */
@@ -12,53 +12,58 @@
 
 #include "follow/scan.h"
 
+/* A join or IN (subplan) whose values are collected as tags for scans. */
 typedef struct MlcReadJoin
 {
-	PlanState  *input;			/* the child whose rows name the other's */
-	PlanState  *source;			/* that node, or the one whose rows it stores */
-	List	   *taps;			/* its columns that still name rows */
-	List	   *scans;			/* the MlcReadScans that it covers */
+	PlanState  *input;			/* the child that gives the values */
+	PlanState  *source;			/* "input" without any Hash or Material on top */
+	List	   *taps;			/* source columns that are still collected */
+	List	   *scans;			/* the covered MlcReadScans */
 	bool		streams;		/* a prefix of the output needs no unread
 								 * source row */
 	bool		exhausts;		/* the join never ends before its source */
 	bool		complete;		/* the source has ended under its present
 								 * parameters */
-	bool		due;			/* the output so far needs a complete source */
+	bool		needs_source;	/* the output so far needs a complete source */
 } MlcReadJoin;
 
 /* The scan that a node is, or NULL. */
 typedef MlcReadScan *(*MlcScanLookup) (PlanState *node);
 
 /*
- * Lets one side of a join name the scans of the other, and marks these as
- * covered.  Returns NULL if that is unsound or gains nothing.  With "anchored",
- * only a side that reads no whole table may name the other.
+ * Chooses the side of a join whose values become tags for the scans of the
+ * other, and marks those scans as covered.  Returns NULL if that is unsound or
+ * gains nothing.  With "anchored", the source must read no whole table.  Needs
+ * an open recording, and allocates in the current context.
  */
 extern MlcReadJoin *mlc_join_create(JoinState * node, MlcScanLookup lookup, bool anchored);
 
 /*
- * For a recheck: lets the rows of a subplan name those of the scan that pass "column IN (subplan)".
- * "join" is NULL, or what this has returned for the same subplan.  May return NULL.
+ * Arranges to collect the values of the scan's qual "column IN (source)" for
+ * rechecks.  "join" is NULL, or an earlier result for this subplan.  Returns
+ * the join that must get the source's rows, or NULL if there is none.
  */
-extern MlcReadJoin *mlc_join_subplan(MlcReadJoin *join, MlcReadScan *scan, const SubPlan * qual, PlanState *source);
+extern MlcReadJoin *mlc_join_subplan(MlcReadJoin *join, MlcReadScan *scan,
+									 const SubPlan * qual, PlanState *source);
 
 /* Does such a join return the rows of the side OUTER_VAR or INNER_VAR that match nothing? */
 extern bool mlc_join_keeps_unmatched(JoinType type, int side);
 
-/* Takes a row of the source. */
+/* Collects the tags of a row that the join's source has returned. */
 extern void mlc_join_tag_row(MlcReadJoin *join, TupleTableSlot *slot);
 
 /*
- * Reads the source rows that the join has left, where that spares naming a table.  The
- * executor must never call the join again, and joins above it must have had their turn.
+ * Reads the source rows that the join has left, where that avoids depending on
+ * a whole table.  The executor must never call the join again, and the joins
+ * above must have been drained first.
  */
 extern void mlc_join_drain(MlcReadJoin *join, MlcScanLookup lookup);
 
 /*
- * If the join's output so far depends on source rows that were never read, lets
- * the covered scans name their rows themselves.  Call it before the source runs
- * with other parameters, and before the executor returns.
+ * Marks the join's tag sets as lost if its output so far depends on source
+ * rows that were never read.  The covered scans then use their own tags.  Call
+ * before the source runs with other parameters, and before tags are flushed.
  */
-extern void mlc_join_settle(MlcReadJoin *join);
+extern void mlc_join_check_source(MlcReadJoin *join);
 
 #endif							/* MLC_FOLLOW_JOIN_H */

@@ -1,14 +1,19 @@
 /*-------------------------------------------------------------------------
  *
  * follow/returned_rows.c
- *	  Names the rows that a scan has returned, each by its key.
+ *	  Tags the rows that a scan has returned, each by its key.
  *
- * While no row is inserted, deleted or changed in a deciding column, a scan returns the same
- * rows.  So its other columns matter only in those.  The key need not be unique, but it counts
- * as read: the first write that changes it still names the old value.
+ * A "deciding" column is one that decides which rows a scan returns.  While no
+ * row is inserted, deleted or changed in such a column, the scan returns the
+ * same rows, so its other columns matter only in those.  The key need not be
+ * unique, but must count as read: the first write that changes the key still
+ * invalidates the tag of the old value.
  *
- * The same holds for the rows that pass a LIMIT, if all that the nodes in between look at
- * counts as deciding.  So the newest twenty have twenty names, also if they come from a sort.
+ * This also holds for the rows that pass a LIMIT, if all that the nodes in
+ * between look at counts as deciding.  So the newest twenty rows have twenty
+ * tags, even if they come from a sort.
+ *
+ * All state is in the executor's memory and needs no lock.
  *
  *-------------------------------------------------------------------------
  */
@@ -24,46 +29,62 @@
 #define MAX_ROWS 500			/* each costs a hit of the result cache one
 								 * stamp */
 #define MAX_SEEN (8 * MAX_ROWS) /* with those that come again */
-#define FEW_ROWS 16
+#define FEW_ROWS 16				/* so many keys are better than a wildcard */
 
-/* Takes the column with the most values.  False if writers name none of them. */
+/*
+ * Makes the column with the most distinct values the key.  Returns false if
+ * writers tag none of the columns.
+ */
 static bool
 choose_among(MlcReadRows *rows, const Bitmapset *columns)
 {
-	double		most = 0;
+	double		most_distinct = 0;
+	int			first = bms_next_member(columns, MLC_COLUMNS_MEMBER(0));
 
-	for (int i = bms_next_member(columns, MLC_COLUMNS_MEMBER(0)); i >= 0; i = bms_next_member(columns, i))
+	for (int i = first; i >= 0; i = bms_next_member(columns, i))
 	{
-		MlcTagger	namer;
+		AttrNumber	attno = (AttrNumber) (i + FirstLowInvalidHeapAttributeNumber);
+		MlcTagger	tagger;
 		double		distinct;
 
-		if (mlc_tagging_init_column(&namer, &rows->scan->table, (AttrNumber) (i + FirstLowInvalidHeapAttributeNumber)) &&
-			(distinct = mlc_tagging_distinct(&namer)) > most)
+		Assert(attno > 0);
+		if (!mlc_tagging_init_column(&tagger, &rows->scan->table, attno))
+			continue;
+		distinct = mlc_tagging_distinct(&tagger);
+		if (distinct > most_distinct)
 		{
-			most = distinct;
-			rows->key = namer;
+			most_distinct = distinct;
+			rows->key = tagger;
 		}
 	}
-	return most > 0;
+	return most_distinct > 0;
 }
 
-/* Chooses the key among the columns of an output, or with NIL in the table's row. */
+/*
+ * Chooses the key.  "carried" has the table's attno for each output column of
+ * the exit, or is NIL if the table's row is at hand.  Returns false if no key
+ * is of use.
+ */
 static bool
 choose_key(MlcReadRows *rows, List *carried)
 {
 	const MlcScanned *table = &rows->scan->table;
 	Bitmapset  *primary;
-	Bitmapset  *columns;
+	Bitmapset  *columns = NULL;
+	bool		chosen = false;
 	ListCell   *lc;
 
+	/* Nothing is gained if every column that is read is deciding. */
 	if (bms_is_subset(table->read, rows->deciding))
 		return false;
 	primary = mlc_tagging_primary_key(table);
-	columns = carried == NIL ? bms_union(primary, table->read) : NULL;
+	if (carried == NIL)
+		columns = bms_union(primary, table->read);
 	foreach(lc, carried)
 		columns = bms_add_member(columns, MLC_COLUMNS_MEMBER(lfirst_int(lc)));
-	if (!(bms_membership(primary) == BMS_SINGLETON && bms_is_subset(primary, columns) && choose_among(rows, primary)) &&
-		!choose_among(rows, columns))
+	if (bms_membership(primary) == BMS_SINGLETON && bms_is_subset(primary, columns))
+		chosen = choose_among(rows, primary);
+	if (!chosen && !choose_among(rows, columns))
 		return false;
 	foreach(lc, carried)
 	{
@@ -77,7 +98,16 @@ choose_key(MlcReadRows *rows, List *carried)
 	return true;
 }
 
-/* Without an order, any update may move a row across the limit. */
+static bool
+is_sort(const PlanState *node)
+{
+	return IsA(node, SortState) || IsA(node, IncrementalSortState);
+}
+
+/*
+ * The nearest Limit above a scan if its input is ordered, or else NULL.
+ * Without an order, any update may move a row across the limit.
+ */
 static LimitState *
 find_limit(PlanState *scan, List *above)
 {
@@ -85,13 +115,18 @@ find_limit(PlanState *scan, List *above)
 
 	foreach_ptr(PlanState, node, above)
 	{
-		if (IsA(node, LimitState))
-			return ordered ? (LimitState *) node : NULL;
-		ordered |= IsA(node, SortState) || IsA(node, IncrementalSortState);
+		if (is_sort(node))
+			ordered = true;
+		if (!IsA(node, LimitState))
+			continue;
+		if (!ordered)
+			return NULL;
+		return (LimitState *) node;
 	}
 	return NULL;
 }
 
+/* Tries to tag the rows that leave the limit.  False if no key gets that far. */
 static bool
 exit_at_limit(MlcReadRows *rows, List *above)
 {
@@ -108,9 +143,11 @@ exit_at_limit(MlcReadRows *rows, List *above)
 		if (IsA(node, LimitState))
 			break;
 	}
+	Assert(rows->exit == &rows->limit->ps);
 	return carried != NIL && choose_key(rows, carried);
 }
 
+/* Tries to tag the rows that leave the scan.  False if no key is of use. */
 static bool
 exit_at_scan(MlcReadRows *rows)
 {
@@ -119,10 +156,21 @@ exit_at_scan(MlcReadRows *rows)
 
 	rows->exit = &scan->ps;
 	rows->deciding = mlc_columns_deciding(scan);
-	if (rows->scan->covered && !MLC_FAULT_SKIP("record-join-column"))
-		rows->deciding = bms_add_member(rows->deciding, MLC_COLUMNS_MEMBER(rows->scan->covered_column));
-	if (IsA(scan, IndexOnlyScanState) && (carried = mlc_columns_returned(scan, &rows->deciding)) == NIL)
-		return false;
+	if (rows->scan->covered)
+	{
+		int			join_column = MLC_COLUMNS_MEMBER(rows->scan->covered_column);
+
+		if (!MLC_FAULT_SKIP("record-join-column"))
+			rows->deciding = bms_add_member(rows->deciding, join_column);
+	}
+
+	/* An index-only scan does not have the table's row. */
+	if (IsA(scan, IndexOnlyScanState))
+	{
+		carried = mlc_columns_returned(scan, &rows->deciding);
+		if (carried == NIL)
+			return false;
+	}
 	return choose_key(rows, carried);
 }
 
@@ -136,10 +184,23 @@ drops_rows(const MlcReadRows *rows, List *above)
 	{
 		if (IsA(node, LimitState))
 			break;
-		if (IsA(node, SortState) || IsA(node, IncrementalSortState) || IsA(node, HashState) || IsA(node, WindowAggState))
+		if (is_sort(node) || IsA(node, HashState) || IsA(node, WindowAggState))
 			return true;
 	}
 	return false;
+}
+
+/* Is the limit a better exit than the scan? */
+static bool
+prefers_limit(const MlcReadRows *rows, List *above, bool unseen)
+{
+	if (rows->limit == NULL)
+		return false;
+
+	/* We see the rows of workers only at a limit that runs in the leader. */
+	if (unseen)
+		return !rows->limit->ps.plan->parallel_safe;
+	return drops_rows(rows, above);
 }
 
 MlcReadRows *
@@ -151,13 +212,15 @@ mlc_rows_create(MlcReadScan *scan, List *above, bool unseen)
 	if (mlc_scan_is_by_key(scan))
 		return NULL;
 	rows.limit = find_limit(&scan->table.node->ps, above);
-	if (rows.limit != NULL && (unseen ? !rows.limit->ps.plan->parallel_safe : drops_rows(&rows, above)))
+	if (prefers_limit(&rows, above, unseen))
 	{
 		found = exit_at_limit(&rows, above);
 		if (!found)
 			rows.limit = NULL;
 	}
-	if (!found && (unseen || !exit_at_scan(&rows)))
+	if (!found && !unseen)
+		found = exit_at_scan(&rows);
+	if (!found)
 		return NULL;
 	return memcpy(palloc(sizeof(rows)), &rows, sizeof(rows));
 }
@@ -167,8 +230,13 @@ mlc_rows_tag_row(MlcReadRows *rows, TupleTableSlot *slot)
 {
 	ScanState  *scan = rows->scan->table.node;
 	bool		isnull;
-	Datum		key = rows->position > 0 ? slot_getattr(slot, rows->position, &isnull) :
-	slot_getattr(scan->ss_ScanTupleSlot, rows->key.attno, &isnull);
+	Datum		key;
+
+	Assert(!TupIsNull(slot));
+	if (rows->position > 0)
+		key = slot_getattr(slot, rows->position, &isnull);
+	else
+		key = slot_getattr(scan->ss_ScanTupleSlot, rows->key.attno, &isnull);
 
 	if (MLC_FAULT_SKIP("record-rows"))
 		return false;
@@ -178,22 +246,30 @@ mlc_rows_tag_row(MlcReadRows *rows, TupleTableSlot *slot)
 	 * ours.
 	 */
 	if (!isnull)
-		mlc_tagging_add_from_row(&rows->names, &rows->key, key);
-	else if (!rows->primary && !MLC_FAULT_SKIP("record-null-key"))
-		rows->names.lost = "A row has no key.";
-	if (rows->names.count > MAX_ROWS || ++rows->seen > MAX_SEEN)
-		rows->names.lost = MLC_TOO_MANY_VALUES;
-	return !rows->names.lost;
+		mlc_tagging_add_from_row(&rows->tags, &rows->key, key);
+	else if (!rows->primary)
+	{
+		if (!MLC_FAULT_SKIP("record-null-key"))
+			rows->tags.lost = "A row has no key.";
+	}
+	rows->seen++;
+	if (rows->tags.count > MAX_ROWS || rows->seen > MAX_SEEN)
+		rows->tags.lost = MLC_TOO_MANY_VALUES;
+	return !rows->tags.lost;
 }
 
 bool
-mlc_rows_pay(const MlcReadRows *rows, const MlcTagSet *names)
+mlc_rows_pay(const MlcReadRows *rows, const MlcTagSet *tags)
 {
-	int			count = rows->names.count;
+	int			count = rows->tags.count;
 	bool		cut = rows->limit != NULL && mlc_execstate_has_cut(&rows->limit->ps);
+	bool		beats_wildcard = tags != NULL && tags->wildcard && count <= FEW_ROWS;
+	bool		by_best_condition = tags == &rows->scan->tags || rows->scan->conditions == NIL;
 	double		share = 1;
 
-	if (rows->names.lost || (names != NULL && names->count == 0))
+	if (rows->tags.lost)
+		return false;
+	if (tags != NULL && tags->count == 0)
 		return false;
 	if (count == 0)
 		return true;
@@ -202,11 +278,13 @@ mlc_rows_pay(const MlcReadRows *rows, const MlcTagSet *names)
 	 * Statistics know neither how many rows one value has, nor how many a
 	 * wildcard stands for.
 	 */
-	if ((cut || (names != NULL && names->wildcard && count <= FEW_ROWS)) && mlc_tagging_is_unique(&rows->key))
+	if ((cut || beats_wildcard) && mlc_tagging_is_unique(&rows->key))
 		return true;
-	if (!cut && (names == &rows->scan->names || rows->scan->conditions == NIL) && !mlc_scan_filters(rows->scan))
+
+	/* The scan has returned every row that the other tags stand for. */
+	if (!cut && by_best_condition && !mlc_scan_filters(rows->scan))
 		return false;
-	if (names != NULL)
-		share = Min(names->count / mlc_tagging_distinct(names->namer), 1);
+	if (tags != NULL)
+		share = Min(tags->count / mlc_tagging_distinct(tags->tagger), 1);
 	return count / mlc_tagging_distinct(&rows->key) <= share / 2;
 }

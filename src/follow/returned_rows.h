@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * follow/returned_rows.h
- *	  Names the rows that a scan has returned, each by its key.
+ *	  Tags the rows that a scan has returned, each by its key.
  *
  *-------------------------------------------------------------------------
  */
@@ -12,31 +12,36 @@
 
 #include "follow/scan.h"
 
+/* The keys of the rows that a scan has contributed to the result. */
 typedef struct MlcReadRows
 {
 	MlcReadScan *scan;
-	PlanState  *exit;			/* where they are seen: the scan, or "limit" */
+	PlanState  *exit;			/* where rows are seen: the scan, or "limit" */
 	LimitState *limit;			/* above the scan, or NULL */
-	MlcTagger	key;
-	bool		primary;		/* it is in the primary key */
+	MlcTagger	key;			/* for the column that identifies a row */
+	bool		primary;		/* that column is in the primary key */
 	AttrNumber	position;		/* of the key in the exit's output; 0: take
 								 * the table's row */
-	Bitmapset  *deciding;		/* the columns that matter in other rows too */
-	Bitmapset  *read;			/* those that matter in these */
-	int			seen;
-	MlcTagSet	names;
+	Bitmapset  *deciding;		/* columns that matter in other rows too */
+	Bitmapset  *read;			/* columns that matter in the returned rows */
+	int			seen;			/* rows so far, with duplicates */
+	MlcTagSet	tags;			/* of the keys so far */
 } MlcReadRows;
 
 /*
- * "above" has the PlanStates that take the scan's rows, the nearest first.  "unseen": workers may
- * run the scan.  Returns NULL if naming its rows can gain nothing.
+ * Prepares to tag a scan's rows, in the current context.  "above" has the
+ * PlanStates that take those rows, the nearest first.  "unseen": workers may
+ * run the scan.  Returns NULL if tags for single rows can gain nothing.
  */
 extern MlcReadRows *mlc_rows_create(MlcReadScan *scan, List *above, bool unseen);
 
-/* Takes a row of the exit.  False if it needs no more. */
+/* Tags a row of the exit node.  Returns false if no more rows are wanted. */
 extern bool mlc_rows_tag_row(MlcReadRows *rows, TupleTableSlot *slot);
 
-/* Are all rows so far named, and much fewer than those that these names stand for?  NULL stands for the table. */
-extern bool mlc_rows_pay(const MlcReadRows *rows, const MlcTagSet *names);
+/*
+ * Do all returned rows have tags, and are they much fewer than the rows that
+ * "tags" stands for?  NULL stands for the whole table.
+ */
+extern bool mlc_rows_pay(const MlcReadRows *rows, const MlcTagSet *tags);
 
 #endif							/* MLC_FOLLOW_RETURNED_ROWS_H */

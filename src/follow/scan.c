@@ -1,17 +1,20 @@
 /*-------------------------------------------------------------------------
  *
  * follow/scan.c
- *	  Names what a scan reads by its own conditions.
+ *	  Derives tags for what a scan reads from its own quals.
  *
- * A condition is an equality, = ANY, or an OR of them.  Every row that the scan
- * returns has one of the condition's values, so these name all rows that matter.
+ * A "condition" is a qual that gives tags: an equality, = ANY, or an OR of
+ * them.  Every row that the scan returns has one of the condition's values, so
+ * the tags of those values stand for all rows that matter.
  *
- * We must not raise an error or call a function that the plan would not.  So the
- * value of an index key is taken from the executor.  Any other is computed only if
- * nobody can notice that, or if the scan has returned a row and so has computed it
- * too.  Otherwise the next best condition names the rows, or the table is named.
+ * We must not raise an error or call a function that the plan would not.  So
+ * the value of an index key is taken from the executor.  Any other value is
+ * computed only if nobody can notice that, or if the scan has returned a row
+ * and so has computed it too.  Otherwise the next best condition gives the
+ * tags, or the load depends on the whole table.
  *
  * The other conditions are fallbacks, in case the best has too many values.
+ * All state is in the executor's memory and needs no lock.
  *
  *-------------------------------------------------------------------------
  */
@@ -43,28 +46,29 @@
 /* Where the executor keeps the value of an index qual. */
 typedef struct KeyPlace
 {
-	const PlanState *node;		/* NULL: nowhere */
-	int			position;
+	const PlanState *node;		/* the index scan; NULL if no key has it */
+	int			position;		/* among the node's index quals */
 } KeyPlace;
 
 /* column = value, or column = ANY (value) */
 typedef struct Term
 {
-	MlcTagger	namer;
-	Expr	   *value;
-	bool		array;
-	KeyPlace	key;
+	MlcTagger	tagger;			/* for the column */
+	Expr	   *value;			/* does not depend on the row */
+	bool		array;			/* the term is an = ANY */
+	KeyPlace	key;			/* where the executor has the value */
 	ExprState  *state;			/* NULL for a key, a constant or a parameter */
 } Term;
 
+/* A qual that restricts the scan to rows with certain values. */
 typedef struct Condition
 {
 	List	   *terms;			/* joined by OR */
 	bool		computed;		/* a row that passes has computed all values */
-	bool		varies;			/* between rescans */
+	bool		varies;			/* a rescan may change the values */
 	double		share;			/* of the table; 0: not estimated yet */
-	bool		collected;		/* "names" has all its values */
-	MlcTagSet	names;			/* as a fallback */
+	bool		collected;		/* mlc_scan_tags() has filled "tags" */
+	MlcTagSet	tags;			/* used only if the condition is a fallback */
 } Condition;
 
 static List *conditions_of(MlcReadScan *scan, List *found, List *quals, const PlanState *index);
@@ -72,11 +76,12 @@ static List *conditions_of(MlcReadScan *scan, List *found, List *quals, const Pl
 /* ---- values ---- */
 
 static bool
-is_plain(const Expr *value)
+is_const_or_param(const Expr *value)
 {
 	return IsA(value, Const) || IsA(value, Param);
 }
 
+/* Walker: may the expression have another value for each row? */
 static bool
 depends_on_row(Node *node, void *context)
 {
@@ -87,6 +92,7 @@ depends_on_row(Node *node, void *context)
 	return expression_tree_walker(node, depends_on_row, context);
 }
 
+/* Walker: is there a parameter that another node of the plan sets? */
 static bool
 has_executor_param(Node *node, void *context)
 {
@@ -102,7 +108,7 @@ static bool
 is_given(Expr *value)
 {
 	if (!IsA(value, ArrayExpr))
-		return is_plain(value) && !has_executor_param((Node *) value, NULL);
+		return is_const_or_param(value) && !has_executor_param((Node *) value, NULL);
 	foreach_ptr(Expr, element, ((ArrayExpr *) value)->elements)
 	{
 		if (!is_given(element))
@@ -152,6 +158,7 @@ is_available(MlcReadScan *scan, Condition *condition, bool found)
 
 /* ---- choosing ---- */
 
+/* Estimates how many values a term compares with. */
 static int
 count_values(const Term *term)
 {
@@ -168,13 +175,14 @@ count_values(const Term *term)
 	return ArrayGetNItems(ARR_NDIM(array), ARR_DIMS(array));
 }
 
+/* Estimates the share of the table's rows that pass a condition. */
 static double
 share_of(Condition *condition)
 {
 	if (condition->share > 0)
 		return condition->share;
 	foreach_ptr(Term, term, condition->terms)
-		condition->share += count_values(term) / mlc_tagging_distinct(&term->namer);
+		condition->share += count_values(term) / mlc_tagging_distinct(&term->tagger);
 	return condition->share;
 }
 
@@ -186,8 +194,12 @@ add_condition(List *conditions, Condition *condition)
 
 	if (condition == NULL)
 		return conditions;
-	while (place < list_length(conditions) && share_of(list_nth(conditions, place)) <= share_of(condition))
+	foreach_ptr(Condition, other, conditions)
+	{
+		if (share_of(other) > share_of(condition))
+			break;
 		place++;
+	}
 	return list_insert_nth(conditions, place, condition);
 }
 
@@ -197,44 +209,62 @@ List *
 mlc_scan_quals(PlanState *node)
 {
 	Relation	index = mlc_execstate_index(node);
-	List	   *quals = index ? RelationGetIndexPredicate(index) : NIL;
+	List	   *quals = NIL;
 
+	/* The planner drops the quals that a partial index implies. */
+	if (index != NULL)
+		quals = RelationGetIndexPredicate(index);
 	if (IsA(node, BitmapHeapScanState))
-		quals = list_concat_unique(mlc_scan_quals(outerPlanState(node)), mlc_execstate_bitmap_quals(node->plan));
+		quals = list_concat_unique(mlc_scan_quals(outerPlanState(node)),
+								   mlc_execstate_bitmap_quals(node->plan));
 	else if (!IsA(node, BitmapIndexScanState))
 		quals = list_concat(quals, mlc_execstate_index_search(node->plan).quals);
 	return list_concat(quals, node->plan->qual);
 }
 
+/*
+ * Makes a condition of "column opno value", or with "array" of "column opno
+ * ANY (value)".  The column may be an indexed expression.  Returns NULL if the
+ * qual gives no tags.
+ */
 static Condition *
-equality(MlcReadScan *scan, Expr *column, Oid opno, Oid collation, Expr *value, bool array, KeyPlace key)
+equality_condition(MlcReadScan *scan, Expr *column, Oid opno, Oid collation, Expr *value,
+				   bool array, KeyPlace key)
 {
 	AttrNumber	attno = mlc_columns_resolve(scan->table.node, column);
 	Term		term = {.array = array,.key = key};
 	Condition  *condition;
+	Relation	table = scan->table.node->ss_currentRelation;
 	Oid			type;
 
-	if (depends_on_row((Node *) value, NULL) ||
-		(attno == InvalidAttrNumber && !mlc_watched_has_expressions(scan->table.node->ss_currentRelation)))
+	if (depends_on_row((Node *) value, NULL))
 		return NULL;
-	type = array ? get_base_element_type(exprType((Node *) value)) : exprType((Node *) value);
+	if (attno == InvalidAttrNumber && !mlc_watched_has_expressions(table))
+		return NULL;
+	type = exprType((Node *) value);
+	if (array)
+		type = get_base_element_type(type);
 	while (IsA(value, RelabelType))
 		value = ((RelabelType *) value)->arg;
-	if (!is_plain(value) && contain_volatile_functions((Node *) value))
+	if (!is_const_or_param(value) && contain_volatile_functions((Node *) value))
 		return NULL;
 	if (attno == InvalidAttrNumber)
 	{
-		if (!mlc_tagging_init_expression(&term.namer, &scan->table, column, mlc_scan_quals(&scan->table.node->ps), opno, collation, type))
+		List	   *quals = mlc_scan_quals(&scan->table.node->ps);
+
+		if (!mlc_tagging_init_expression(&term.tagger, &scan->table, column, quals,
+										 opno, collation, type))
 			return NULL;
 	}
-	else if (!mlc_tagging_init(&term.namer, &scan->table, attno, opno, collation, type))
+	else if (!mlc_tagging_init(&term.tagger, &scan->table, attno, opno, collation, type))
 	{
 		if (get_oprrest(opno) == F_EQSEL)
-			scan->why = "Writers name no values for the type, operator or collation of the equality.";
+			scan->why = "Writers name no values for the type, operator or collation "
+				"of the equality.";
 		return NULL;
 	}
 	term.value = value;
-	term.namer.given = is_given(value);
+	term.tagger.given = is_given(value);
 
 	condition = palloc0(sizeof(Condition));
 	condition->terms = list_make1(memcpy(palloc(sizeof(Term)), &term, sizeof(Term)));
@@ -243,9 +273,9 @@ equality(MlcReadScan *scan, Expr *column, Oid opno, Oid collation, Expr *value, 
 	return condition;
 }
 
-/* An OR, if each of its arms has a condition. */
+/* Combines the best condition of each arm of an OR.  NULL if an arm has none. */
 static Condition *
-disjunction(MlcReadScan *scan, List *arms)
+or_condition(MlcReadScan *scan, List *arms)
 {
 	Condition  *condition = palloc0(sizeof(Condition));
 
@@ -258,43 +288,53 @@ disjunction(MlcReadScan *scan, List *arms)
 			return NULL;
 		best = linitial(found);
 		condition->terms = list_concat(condition->terms, best->terms);
-		condition->varies |= best->varies;
+		if (best->varies)
+			condition->varies = true;
 	}
 	return condition;
 }
 
+/* Treats the qual "column" or "NOT column" as an equality.  May return NULL. */
 static Condition *
-truth(MlcReadScan *scan, Expr *column, bool value)
+boolean_condition(MlcReadScan *scan, Expr *column, bool value)
 {
 	const KeyPlace nowhere = {0};
 
 	if (!IsA(column, Var))
 		return NULL;
-	return equality(scan, column, BooleanEqualOperator, InvalidOid, (Expr *) makeBoolConst(value, false), false, nowhere);
+	return equality_condition(scan, column, BooleanEqualOperator, InvalidOid,
+							  (Expr *) makeBoolConst(value, false), false, nowhere);
 }
 
+/* Makes a condition of any qual, or returns NULL if the qual gives no tags. */
 static Condition *
 condition_of(MlcReadScan *scan, Expr *qual, KeyPlace key)
 {
 	if (is_opclause(qual) && list_length(((OpExpr *) qual)->args) == 2)
 	{
 		OpExpr	   *op = (OpExpr *) qual;
-		int			column = depends_on_row(linitial(op->args), NULL) ? 0 : 1;
+		Expr	   *column = linitial(op->args);
+		Expr	   *value = lsecond(op->args);
 
-		return equality(scan, list_nth(op->args, column), op->opno, op->inputcollid,
-						list_nth(op->args, 1 - column), false, key);
+		if (!depends_on_row((Node *) column, NULL))
+		{
+			column = lsecond(op->args);
+			value = linitial(op->args);
+		}
+		return equality_condition(scan, column, op->opno, op->inputcollid, value, false, key);
 	}
 	if (IsA(qual, ScalarArrayOpExpr) && ((ScalarArrayOpExpr *) qual)->useOr)
 	{
 		ScalarArrayOpExpr *op = (ScalarArrayOpExpr *) qual;
 
-		return equality(scan, linitial(op->args), op->opno, op->inputcollid, lsecond(op->args), true, key);
+		return equality_condition(scan, linitial(op->args), op->opno, op->inputcollid,
+								  lsecond(op->args), true, key);
 	}
 	if (is_orclause(qual))
-		return disjunction(scan, ((BoolExpr *) qual)->args);
+		return or_condition(scan, ((BoolExpr *) qual)->args);
 	if (is_notclause(qual))
-		return truth(scan, get_notclausearg(qual), false);
-	return truth(scan, qual, true);
+		return boolean_condition(scan, get_notclausearg(qual), false);
+	return boolean_condition(scan, qual, true);
 }
 
 /* Adds the conditions among quals.  "index" is NULL, or the node whose index quals they are. */
@@ -312,6 +352,7 @@ conditions_of(MlcReadScan *scan, List *found, List *quals, const PlanState *inde
 	return found;
 }
 
+/* Lists the conditions among a scan's index quals and index predicate. */
 static List *
 index_conditions(MlcReadScan *scan, PlanState *node)
 {
@@ -325,12 +366,24 @@ index_conditions(MlcReadScan *scan, PlanState *node)
 	return conditions_of(scan, found, RelationGetIndexPredicate(mlc_execstate_index(node)), NULL);
 }
 
-/* An extension's index may give only some of the nearest rows, so one that fails the conditions can displace another. */
+/*
+ * Is this a nearest-neighbor search in an extension's index?  Such an index
+ * may give only some of the nearest rows, so a row that fails the quals can
+ * displace another.
+ */
 static bool
 is_approximate(PlanState *node)
 {
 	return mlc_execstate_index_search(node->plan).distances != NIL &&
 		mlc_execstate_index(node)->rd_rel->relam >= FirstNormalObjectId;
+}
+
+/* The most selective condition of a scan that has any. */
+static inline Condition *
+best_condition(const MlcReadScan *scan)
+{
+	Assert(scan->conditions != NIL);
+	return linitial(scan->conditions);
 }
 
 MlcReadScan *
@@ -348,17 +401,19 @@ mlc_scan_create(ScanState * node, Plan *consumer, int side, MlcMemo *memo)
 	if (is_approximate(&node->ps))
 		mlc_recording_add_table(scan->table.relation);
 	scan->why = "No equality or join restricts the scan.";
-	scan->conditions = conditions_of(scan, index_conditions(scan, &node->ps), node->ps.plan->qual, NULL);
+	scan->conditions = index_conditions(scan, &node->ps);
+	scan->conditions = conditions_of(scan, scan->conditions, node->ps.plan->qual, NULL);
 
-	if (mlc_recording->conditions && scan->conditions != NIL && ((Condition *) linitial(scan->conditions))->varies)
-		scan->names.most = MLC_SCAN_VALUES;
+	/* A recheck can use more values of a parameter than a recording can. */
+	if (mlc_recording->conditions && scan->conditions != NIL && best_condition(scan)->varies)
+		scan->tags.max_count = MLC_SCAN_VALUES;
 
 	/* Compile now: EXECUTE is checked for the role that starts the statement. */
 	foreach_ptr(Condition, condition, scan->conditions)
 	{
 		foreach_ptr(Term, term, condition->terms)
 		{
-			if (term->key.node == NULL && !is_plain(term->value))
+			if (term->key.node == NULL && !is_const_or_param(term->value))
 				term->state = ExecInitExpr(term->value, NULL);
 		}
 	}
@@ -372,8 +427,10 @@ mlc_scan_share(MlcReadScan *scan)
 
 	if (scan->conditions == NIL)
 		return 1;
-	best = linitial(scan->conditions);
-	return best->varies ? 0 : share_of(best);
+	best = best_condition(scan);
+	if (best->varies)
+		return 0;
+	return share_of(best);
 }
 
 bool
@@ -381,9 +438,9 @@ mlc_scan_is_by_key(MlcReadScan *scan)
 {
 	if (scan->conditions == NIL)
 		return false;
-	foreach_ptr(Term, term, ((Condition *) linitial(scan->conditions))->terms)
+	foreach_ptr(Term, term, best_condition(scan)->terms)
 	{
-		if (term->namer.expression || !mlc_tagging_is_unique(&term->namer))
+		if (term->tagger.expression || !mlc_tagging_is_unique(&term->tagger))
 			return false;
 	}
 	return true;
@@ -392,28 +449,43 @@ mlc_scan_is_by_key(MlcReadScan *scan)
 bool
 mlc_scan_filters(MlcReadScan *scan)
 {
-	bool		exact = scan->conditions != NIL && ((Condition *) linitial(scan->conditions))->computed;
+	int			nquals = list_length(mlc_scan_quals(&scan->table.node->ps));
 
-	return list_length(mlc_scan_quals(&scan->table.node->ps)) > (exact ? 1 : 0);
+	/*
+	 * An equality is all of its qual, whereas the arms of an OR may test
+	 * more.
+	 */
+	if (scan->conditions != NIL && best_condition(scan)->computed)
+		return nquals > 1;
+	return nquals > 0;
 }
 
-/* ---- naming ---- */
+/* ---- collecting tags ---- */
 
+/* Adds a tag for each element of an array, except NULLs, which match no row. */
 static void
-name_elements(MlcTagSet *names, Term *term, Datum value)
+tag_elements(MlcTagSet *tags, Term *term, Datum value)
 {
 	ArrayIterator elements = array_create_iterator(DatumGetArrayTypeP(value), 0, NULL);
 	bool		isnull;
 
-	while (!names->lost && !mlc_budget_is_spent() && array_iterate(elements, &value, &isnull))
+	Assert(term->array);
+	while (!tags->lost && !mlc_budget_is_spent())
+	{
+		if (!array_iterate(elements, &value, &isnull))
+			break;
 		if (!isnull)
-			mlc_tagging_add(names, &term->namer, value);
+			mlc_tagging_add(tags, &term->tagger, value);
+	}
 	array_free_iterator(elements);
 }
 
-/* Uses the current memory context. */
+/*
+ * Adds the tags of a term whose value is available.  Leaks in the current
+ * context.
+ */
 static void
-name_term(MlcTagSet *names, Term *term, ExprContext *context)
+tag_term(MlcTagSet *tags, Term *term, ExprContext *context)
 {
 	Datum		value = 0;
 	bool		isnull = true;
@@ -425,14 +497,17 @@ name_term(MlcTagSet *names, Term *term, ExprContext *context)
 	if (isnull)
 		return;
 	if (term->array)
-		name_elements(names, term, value);
+		tag_elements(tags, term, value);
 	else
-		mlc_tagging_add(names, &term->namer, value);
+		mlc_tagging_add(tags, &term->tagger, value);
 }
 
-/* False if its values cannot be had.  "found": the scan has returned a row under them. */
+/*
+ * Adds the tags of a condition, or returns false if its values are not
+ * available.  "found": the scan has returned a row under these values.
+ */
 static bool
-name_condition(MlcTagSet *names, MlcReadScan *scan, Condition *condition, bool found)
+tag_condition(MlcTagSet *tags, MlcReadScan *scan, Condition *condition, bool found)
 {
 	ExprContext *context = scan->table.node->ps.ps_ExprContext;
 	MemoryContext caller;
@@ -443,36 +518,46 @@ name_condition(MlcTagSet *names, MlcReadScan *scan, Condition *condition, bool f
 	/* The scan resets this memory at its next call, or its rescan. */
 	caller = MemoryContextSwitchTo(context->ecxt_per_tuple_memory);
 	foreach_ptr(Term, term, condition->terms)
-		name_term(names, term, context);
+		tag_term(tags, term, context);
 	MemoryContextSwitchTo(caller);
 	return true;
 }
 
-/* Returns whether a rescan may have other values. */
+/*
+ * Adds the tags of the first available condition to scan->tags.  Returns
+ * whether a rescan may add more.
+ */
 static bool
-name_best(MlcReadScan *scan, bool found)
+tag_best_condition(MlcReadScan *scan, bool found)
 {
 	foreach_ptr(Condition, condition, scan->conditions)
 	{
-		if (name_condition(&scan->names, scan, condition, found))
-			return condition->varies && !scan->names.lost;
+		if (tag_condition(&scan->tags, scan, condition, found))
+			return condition->varies && !scan->tags.lost;
 		scan->mixed = true;
 	}
-	scan->names.lost = scan->conditions == NIL ? scan->why : NOT_COMPUTED;
+	if (scan->conditions == NIL)
+		scan->tags.lost = scan->why;
+	else
+		scan->tags.lost = NOT_COMPUTED;
 	return false;
 }
 
 bool
 mlc_scan_tag_pass(MlcReadScan *scan, bool found)
 {
-	bool		again = false;
+	bool		fallback_varies = false;
 
-	if (!found && MLC_FAULT_SKIP("record-empty-scan"))
-		return true;
+	if (MLC_FAULT_SKIP("record-empty-scan"))
+	{
+		if (!found)
+			return true;
+	}
 	if (!scan->ran || scan->varies)
-		scan->varies = name_best(scan, found);
+		scan->varies = tag_best_condition(scan, found);
 	scan->ran = true;
-	scan->found |= found;
+	if (found)
+		scan->found = true;
 
 	/*
 	 * The values of a fallback that varies would be gone by the time that it
@@ -482,32 +567,37 @@ mlc_scan_tag_pass(MlcReadScan *scan, bool found)
 	{
 		Condition  *condition = list_nth(scan->conditions, i);
 
-		if (!condition->varies || condition->names.lost)
+		if (!condition->varies || condition->tags.lost)
 			continue;
-		if (!name_condition(&condition->names, scan, condition, false))
-			condition->names.lost = NOT_COMPUTED;
-		again = !MLC_FAULT_SKIP("record-fallback-rescan");
+		if (!tag_condition(&condition->tags, scan, condition, false))
+			condition->tags.lost = NOT_COMPUTED;
+		fallback_varies = true;
 	}
-	return again || scan->varies;
+	if (MLC_FAULT_SKIP("record-fallback-rescan"))
+		fallback_varies = false;
+	return fallback_varies || scan->varies;
 }
 
 void
 mlc_scan_tag_parallel(MlcReadScan *scan)
 {
-	List	   *fixed = NIL;
+	List	   *usable = NIL;
 
 	foreach_ptr(Condition, condition, scan->conditions)
 	{
 		bool		given = !condition->varies;
 
 		foreach_ptr(Term, term, condition->terms)
-			given &= is_plain(term->value);
+		{
+			if (!is_const_or_param(term->value))
+				given = false;
+		}
 		if (given)
-			fixed = lappend(fixed, condition);
+			usable = lappend(usable, condition);
 	}
-	memset(&scan->names, 0, sizeof(MlcTagSet));
+	memset(&scan->tags, 0, sizeof(MlcTagSet));
 	scan->ran = false;
-	scan->conditions = fixed;
+	scan->conditions = usable;
 	scan->why = "It runs in parallel.";
 	(void) mlc_scan_tag_pass(scan, false);
 }
@@ -517,18 +607,37 @@ mlc_scan_tags(MlcReadScan *scan, int fallback)
 {
 	Condition  *condition;
 
+	Assert(fallback >= 0);
 	if (fallback == 0)
-		return &scan->names;
+		return &scan->tags;
 	if (fallback >= list_length(scan->conditions))
 		return NULL;
 	condition = list_nth(scan->conditions, fallback);
 	if (!condition->varies && !condition->collected)
 	{
 		condition->collected = true;
-		if (!MLC_FAULT_SKIP("record-fallback") && !name_condition(&condition->names, scan, condition, scan->found))
-			condition->names.lost = NOT_COMPUTED;
+		if (MLC_FAULT_SKIP("record-fallback"))
+			return &condition->tags;
+		if (!tag_condition(&condition->tags, scan, condition, scan->found))
+			condition->tags.lost = NOT_COMPUTED;
 	}
-	return &condition->names;
+	return &condition->tags;
+}
+
+/* The attnos that a condition compares; InvalidAttrNumber for an expression. */
+static List *
+compared_columns(const Condition *condition)
+{
+	List	   *columns = NIL;
+
+	foreach_ptr(Term, term, condition->terms)
+	{
+		if (term->tagger.expression != NULL)
+			columns = list_append_unique_int(columns, InvalidAttrNumber);
+		else
+			columns = list_append_unique_int(columns, term->tagger.attno);
+	}
+	return columns;
 }
 
 List *
@@ -536,13 +645,19 @@ mlc_scan_values(const MlcReadScan *scan)
 {
 	List	   *all = list_copy(scan->joined);
 
-	for (int i = scan->mixed; i < list_length(scan->conditions); i++)
+	for (int i = 0; i < list_length(scan->conditions); i++)
 	{
 		Condition  *condition = list_nth(scan->conditions, i);
-		MlcScanValues values = {.names = i == 0 ? &scan->names : &condition->names};
+		MlcScanValues values = {.tags = &condition->tags};
 
-		foreach_ptr(Term, term, condition->terms)
-			values.columns = list_append_unique_int(values.columns, term->namer.expression ? InvalidAttrNumber : term->namer.attno);
+		/* The best condition collects into the scan's own set. */
+		if (i == 0)
+		{
+			if (scan->mixed)
+				continue;
+			values.tags = &scan->tags;
+		}
+		values.columns = compared_columns(condition);
 		if (condition->varies && !list_member_int(values.columns, InvalidAttrNumber))
 			all = lappend(all, memcpy(palloc(sizeof(values)), &values, sizeof(values)));
 	}

@@ -1,11 +1,15 @@
 /*-------------------------------------------------------------------------
  *
  * follow/sort_bounds.c
- *	  The conditions that follow from an ordered node not being read to its end.
+ *	  Derives quals from an ordered node that was not read to its end.
  *
- * Whatever has stopped reading it, a LIMIT, min() or a merge join, has seen nothing that sorts after
- * the last row.  So the scan that gives the first sort keys needs only the rows that sort no later,
- * ties included.  The nodes in between must neither combine rows nor put NULL for a missing one.
+ * A LIMIT, min() or merge join that has stopped reading an ordered node has
+ * seen nothing that sorts after the last row.  So the scan that gives the
+ * first sort keys needs only the rows that sort no later, ties included.  The
+ * nodes in between must neither combine rows nor put NULL for a missing one.
+ *
+ * This file only builds expressions.  It must not run the plan, and locks no
+ * table.
  *
  *-------------------------------------------------------------------------
  */
@@ -28,18 +32,20 @@
 #include "utils/rel.h"
 #include "utils/typcache.h"
 
-#define MAX_KEYS 4
-#define MAX_KEY_NODES 200
+#define MAX_KEYS 4				/* further sort keys count as ties */
+#define MAX_KEY_NODES 200		/* in the expression of one key */
 
+/* A sort key, and its value in the last row that was read. */
 typedef struct BoundKey
 {
-	Expr	   *expr;			/* as the node at hand would compute it */
-	Expr	   *last;			/* of the last row; it has no Var */
-	Oid			before;			/* the operator */
+	Expr	   *expr;			/* as the node at hand would compute the key */
+	Expr	   *last;			/* the key with the last row's values for Vars */
+	Oid			before;			/* operator for "sorts before" */
 	Oid			collation;
 	bool		nulls_first;
 } BoundKey;
 
+/* The leading sort keys of a node, the most significant first. */
 typedef struct SortBound
 {
 	int			count;
@@ -49,9 +55,9 @@ typedef struct SortBound
 /* Puts a child's expressions in place of the Vars that stand for its output. */
 typedef struct BoundDescent
 {
-	int			side;
-	List	   *targets;
-	bool		failed;
+	int			side;			/* varno of those Vars */
+	List	   *targets;		/* the child's target list */
+	bool		failed;			/* some Var is no column of this child */
 } BoundDescent;
 
 /* ---- the condition ---- */
@@ -67,35 +73,48 @@ null_test(Expr *expr, NullTestType type)
 	return (Expr *) test;
 }
 
-/* Does the first value sort before the second? */
+/* Builds the qual "first sorts before second", which is never NULL. */
 static Expr *
 sorts_before(const BoundKey *key, Expr *first, Expr *second)
 {
-	Expr	   *compared = make_opclause(key->before, BOOLOID, false, first, second, InvalidOid, key->collation);
+	Expr	   *compared = make_opclause(key->before, BOOLOID, false, first, second,
+										 InvalidOid, key->collation);
 	CoalesceExpr *either = makeNode(CoalesceExpr);
 
 	set_opfuncid((OpExpr *) compared);
 	either->coalescetype = BOOLOID;
 	either->location = -1;
 
-	/* The operator gives NULL only if one of them is. */
-	either->args = list_make2(compared, null_test(key->nulls_first ? second : first, IS_NOT_NULL));
+	/* The operator gives NULL only if an operand is NULL. */
+	if (key->nulls_first)
+		either->args = list_make2(compared, null_test(second, IS_NOT_NULL));
+	else
+		either->args = list_make2(compared, null_test(first, IS_NOT_NULL));
 	return (Expr *) either;
 }
 
+/* Builds the qual "the row sorts no later than the last" for an array of keys. */
 static Expr *
 sorts_no_later(const BoundKey *key, int count)
 {
 	Expr	   *not_after = make_notclause(sorts_before(key, key->last, key->expr));
 	Expr	   *before = sorts_before(key, key->expr, key->last);
+	Expr	   *tie_break;
 
+	Assert(count >= 1 && count <= MAX_KEYS);
 	if (count == 1)
-		return MLC_FAULT_SKIP("recheck-ties") ? before : not_after;
-	return make_andclause(list_make2(not_after, make_orclause(list_make2(before, sorts_no_later(key + 1, count - 1)))));
+	{
+		if (MLC_FAULT_SKIP("recheck-ties"))
+			return before;
+		return not_after;
+	}
+	tie_break = sorts_no_later(key + 1, count - 1);
+	return make_andclause(list_make2(not_after, make_orclause(list_make2(before, tie_break))));
 }
 
 /* ---- from the ordered node down to the scans ---- */
 
+/* Mutator for a BoundDescent.  The result is useless once "failed" is set. */
 static Node *
 in_terms_of_child(Node *node, void *arg)
 {
@@ -106,31 +125,38 @@ in_terms_of_child(Node *node, void *arg)
 		return NULL;
 	if (!IsA(node, Var))
 		return expression_tree_mutator(node, in_terms_of_child, arg);
-	descent->failed |= var->varno != descent->side || var->varattno <= 0;
-	return descent->failed ? node : (Node *) list_nth_node(TargetEntry, descent->targets, var->varattno - 1)->expr;
+	if (var->varno != descent->side || var->varattno <= 0)
+		descent->failed = true;
+	if (descent->failed)
+		return node;
+	return (Node *) list_nth_node(TargetEntry, descent->targets, var->varattno - 1)->expr;
 }
 
 /* A walker that stops when it has seen more nodes than *room. */
 static bool
-exceeds(Node *node, void *room)
+has_too_many_nodes(Node *node, void *room)
 {
 	if (node == NULL)
 		return false;
-	if (--*(int *) room < 0)
+	*(int *) room -= 1;
+	if (*(int *) room < 0)
 		return true;
-	return expression_tree_walker(node, exceeds, room);
+	return expression_tree_walker(node, has_too_many_nodes, room);
 }
 
 static void push_down(PlanState *node, const SortBound *bound, MlcScanLookup lookup);
 
-/* Goes on with the first keys that need only this child. */
+/* Pushes down the leading keys that need only this child, which may be NULL. */
 static void
 descend(PlanState *child, int side, const SortBound *bound, MlcScanLookup lookup)
 {
-	BoundDescent descent = {side, child ? child->plan->targetlist : NIL, false};
+	BoundDescent descent = {.side = side};
 	SortBound	below = *bound;
 
-	for (below.count = 0; child != NULL && below.count < bound->count; below.count++)
+	if (child == NULL)
+		return;
+	descent.targets = child->plan->targetlist;
+	for (below.count = 0; below.count < bound->count; below.count++)
 	{
 		BoundKey   *key = &below.keys[below.count];
 		int			room = MAX_KEY_NODES;
@@ -138,18 +164,32 @@ descend(PlanState *child, int side, const SortBound *bound, MlcScanLookup lookup
 		key->expr = (Expr *) in_terms_of_child((Node *) key->expr, &descent);
 
 		/* A key that uses a column twice doubles with each subquery. */
-		if (descent.failed || exceeds((Node *) key->expr, &room))
+		if (descent.failed || has_too_many_nodes((Node *) key->expr, &room))
 			break;
 	}
 	if (below.count > 0)
 		push_down(child, &below, lookup);
 }
 
+/* Pushes a bound to each side of a join that is never replaced by NULLs. */
+static void
+descend_join(JoinState * join, const SortBound *bound, MlcScanLookup lookup)
+{
+	JoinType	type = join->jointype;
+
+	if (MLC_FAULT_SKIP("recheck-nullable"))
+		type = JOIN_INNER;
+	if (!mlc_join_keeps_unmatched(type, INNER_VAR))
+		descend(outerPlanState(join), OUTER_VAR, bound, lookup);
+	if (!mlc_join_keeps_unmatched(type, OUTER_VAR) && type != JOIN_SEMI)
+		descend(innerPlanState(join), INNER_VAR, bound, lookup);
+}
+
+/* Gives a bound to the scans from which the node takes the keys. */
 static void
 push_down(PlanState *node, const SortBound *bound, MlcScanLookup lookup)
 {
 	MlcReadScan *scan = lookup(node);
-	JoinType	type;
 
 	check_stack_depth();
 	if (mlc_budget_is_spent())
@@ -157,17 +197,18 @@ push_down(PlanState *node, const SortBound *bound, MlcScanLookup lookup)
 	if (scan != NULL)
 		scan->bounds = lappend(scan->bounds, sorts_no_later(bound->keys, bound->count));
 	foreach_ptr(PlanState, member, mlc_execstate_members(node))
-		descend(member, IsA(node, SubqueryScanState) ? (int) ((Scan *) node->plan)->scanrelid : OUTER_VAR, bound, lookup);
+	{
+		if (IsA(node, SubqueryScanState))
+			descend(member, (int) ((Scan *) node->plan)->scanrelid, bound, lookup);
+		else
+			descend(member, OUTER_VAR, bound, lookup);
+	}
 	switch (nodeTag(node))
 	{
 		case T_HashJoinState:
 		case T_MergeJoinState:
 		case T_NestLoopState:
-			type = MLC_FAULT_SKIP("recheck-nullable") ? JOIN_INNER : ((JoinState *) node)->jointype;
-			if (!mlc_join_keeps_unmatched(type, INNER_VAR))
-				descend(outerPlanState(node), OUTER_VAR, bound, lookup);
-			if (!mlc_join_keeps_unmatched(type, OUTER_VAR) && type != JOIN_SEMI)
-				descend(innerPlanState(node), INNER_VAR, bound, lookup);
+			descend_join((JoinState *) node, bound, lookup);
 			break;
 		case T_GatherMergeState:
 		case T_GatherState:
@@ -180,6 +221,7 @@ push_down(PlanState *node, const SortBound *bound, MlcScanLookup lookup)
 			descend(outerPlanState(node), OUTER_VAR, bound, lookup);
 			break;
 		default:
+			/* Any other node may combine rows, so the bound ends here. */
 			if (MLC_FAULT_SKIP("recheck-combined"))
 				descend(outerPlanState(node), OUTER_VAR, bound, lookup);
 	}
@@ -187,8 +229,9 @@ push_down(PlanState *node, const SortBound *bound, MlcScanLookup lookup)
 
 /* ---- ordered nodes ---- */
 
+/* Mutator that replaces columns by the slot's values, without copying these. */
 static Node *
-with_values_of(Node *node, void *slot)
+substitute_values(Node *node, void *slot)
 {
 	const Var  *var = (const Var *) node;
 	Form_pg_attribute column;
@@ -198,36 +241,48 @@ with_values_of(Node *node, void *slot)
 	if (node == NULL)
 		return NULL;
 	if (!IsA(node, Var) || var->varattno <= 0)
-		return expression_tree_mutator(node, with_values_of, slot);
+		return expression_tree_mutator(node, substitute_values, slot);
 	column = TupleDescAttr(((TupleTableSlot *) slot)->tts_tupleDescriptor, var->varattno - 1);
 	value = slot_getattr(slot, var->varattno, &isnull);
-	return (Node *) makeConst(var->vartype, var->vartypmod, var->varcollid, column->attlen, value, isnull, column->attbyval);
+	return (Node *) makeConst(var->vartype, var->vartypmod, var->varcollid, column->attlen,
+							  value, isnull, column->attbyval);
 }
 
 static void
-add_key(SortBound *bound, TupleTableSlot *last, Expr *expr, Oid before, Oid collation, bool nulls_first)
+add_key(SortBound *bound, TupleTableSlot *last, Expr *expr, Oid before, Oid collation,
+		bool nulls_first)
 {
-	BoundKey	key = {expr, (Expr *) with_values_of((Node *) expr, last), before, collation, nulls_first};
+	Expr	   *last_value = (Expr *) substitute_values((Node *) expr, last);
+	BoundKey	key = {expr, last_value, before, collation, nulls_first};
 
 	Assert(bound->count < MAX_KEYS);
 	bound->keys[bound->count++] = key;
 }
 
+/* Makes a Var with the varno "side" for a column of the slot. */
 static Expr *
 column_of(const TupleTableSlot *slot, int side, AttrNumber position)
 {
 	Form_pg_attribute column = TupleDescAttr(slot->tts_tupleDescriptor, position - 1);
 
-	return (Expr *) makeVar(side, position, column->atttypid, column->atttypmod, column->attcollation, 0);
+	return (Expr *) makeVar(side, position, column->atttypid, column->atttypmod,
+							column->attcollation, 0);
 }
 
-/* Sort and GatherMerge have the same fields. */
-#define ADD_SORT_KEYS(bound, last, plan) \
-	for (int i = 0; i < Min((plan)->numCols, MAX_KEYS); i++) \
-		add_key(bound, last, column_of(last, OUTER_VAR, (plan)->sortColIdx[i]), (plan)->sortOperators[i], (plan)->collations[i], (plan)->nullsFirst[i])
-
+/* Adds the keys of a Sort or Gather Merge, given the arrays of its plan. */
 static void
-add_index_keys(SortBound *bound, PlanState *scan, TupleTableSlot *last, const MlcIndexSearch *search)
+add_sort_keys(SortBound *bound, TupleTableSlot *last, int count, const AttrNumber *positions,
+			  const Oid *operators, const Oid *collations, const bool *nulls_first)
+{
+	for (int i = 0; i < Min(count, MAX_KEYS); i++)
+		add_key(bound, last, column_of(last, OUTER_VAR, positions[i]),
+				operators[i], collations[i], nulls_first[i]);
+}
+
+/* Adds the columns of a B-tree as keys, up to its first expression. */
+static void
+add_index_keys(SortBound *bound, PlanState *scan, TupleTableSlot *last,
+			   const MlcIndexSearch *search)
 {
 	Relation	index = mlc_execstate_index(scan);
 	bool		backward = ScanDirectionIsBackward(search->direction);
@@ -235,27 +290,48 @@ add_index_keys(SortBound *bound, PlanState *scan, TupleTableSlot *last, const Ml
 	if (index->rd_rel->relam != BTREE_AM_OID)
 		return;
 
-	/* The index may be searched once for each element. */
+	/* A search for each element of an array may break the index's order. */
 	foreach_ptr(ScalarArrayOpExpr, qual, search->key_quals)
 	{
 		if (IsA(qual, ScalarArrayOpExpr) && mlc_columns_index_key(linitial(qual->args)) != 1)
 			return;
 	}
-	for (int i = 0; i < Min(IndexRelationGetNumberOfKeyAttributes(index), MAX_KEYS) && index->rd_index->indkey.values[i] > 0; i++)
+	for (int i = 0; i < Min(IndexRelationGetNumberOfKeyAttributes(index), MAX_KEYS); i++)
 	{
-		bool		descends = ((index->rd_indoption[i] & INDOPTION_DESC) != 0) != backward;
+		AttrNumber	attno = index->rd_index->indkey.values[i];
+		bool		descends = (index->rd_indoption[i] & INDOPTION_DESC) != 0;
+		bool		nulls_first = (index->rd_indoption[i] & INDOPTION_NULLS_FIRST) != 0;
 		Oid			type = index->rd_opcintype[i];
-		Oid			before = get_opfamily_member(index->rd_opfamily[i], type, type, descends ? BTGreaterStrategyNumber : BTLessStrategyNumber);
+		int16		strategy = BTLessStrategyNumber;
+		Oid			before;
+		Expr	   *column;
 
+		if (attno <= 0)
+			return;
+		if (backward)
+		{
+			descends = !descends;
+			nulls_first = !nulls_first;
+		}
+		if (descends)
+			strategy = BTGreaterStrategyNumber;
+		before = get_opfamily_member(index->rd_opfamily[i], type, type, strategy);
 		if (!OidIsValid(before))
 			return;
-		add_key(bound, last,
-				IsA(scan, IndexScanState) ? column_of(last, 1, index->rd_index->indkey.values[i]) : column_of(last, INDEX_VAR, (AttrNumber) (i + 1)),
-				before, index->rd_indcollation[i], ((index->rd_indoption[i] & INDOPTION_NULLS_FIRST) != 0) != backward);
+
+		/* The row of an index-only scan has the index's columns. */
+		if (IsA(scan, IndexScanState))
+			column = column_of(last, 1, attno);
+		else
+			column = column_of(last, INDEX_VAR, (AttrNumber) (i + 1));
+		add_key(bound, last, column, before, index->rd_indcollation[i], nulls_first);
 	}
 }
 
-/* Other indexes that search for the nearest rows may be approximate. */
+/*
+ * Adds the distance of a nearest-neighbor search as a key.  Only GiST and
+ * SP-GiST qualify, since other indexes may be approximate.
+ */
 static void
 add_distance(SortBound *bound, PlanState *scan, TupleTableSlot *last, Expr *distance)
 {
@@ -266,6 +342,7 @@ add_distance(SortBound *bound, PlanState *scan, TupleTableSlot *last, Expr *dist
 		add_key(bound, last, distance, before, InvalidOid, false);
 }
 
+/* Fills an empty bound, if the node is ordered and its last row is known. */
 static void
 find_keys(PlanState *node, SortBound *bound)
 {
@@ -273,15 +350,22 @@ find_keys(PlanState *node, SortBound *bound)
 	Plan	   *plan = node->plan;
 	MlcIndexSearch search = mlc_execstate_index_search(plan);
 
+	Assert(bound->count == 0);
 	if (last == NULL)
 		return;
 	if (IsA(plan, Sort))
 	{
-		ADD_SORT_KEYS(bound, last, (Sort *) plan);
+		const Sort *sort = (const Sort *) plan;
+
+		add_sort_keys(bound, last, sort->numCols, sort->sortColIdx,
+					  sort->sortOperators, sort->collations, sort->nullsFirst);
 	}
 	else if (IsA(plan, GatherMerge))
 	{
-		ADD_SORT_KEYS(bound, last, (GatherMerge *) plan);
+		const		GatherMerge *merge = (const GatherMerge *) plan;
+
+		add_sort_keys(bound, last, merge->numCols, merge->sortColIdx,
+					  merge->sortOperators, merge->collations, merge->nullsFirst);
 	}
 	else if (search.distances != NIL)
 		add_distance(bound, node, last, linitial(search.distances));
@@ -293,6 +377,7 @@ void
 mlc_sort_bounds_find(PlanState *node, MlcScanLookup lookup, bool has_workers)
 {
 	SortBound	bound = {0};
+	bool		inner_ran_once;
 
 	if (node == NULL)
 		return;
@@ -301,12 +386,17 @@ mlc_sort_bounds_find(PlanState *node, MlcScanLookup lookup, bool has_workers)
 	if (bound.count > 0)
 		push_down(node, &bound, lookup);
 
-	/* Go on only to the children that have run once, and here. */
+	/* Go on only to the children that have run once, and in this process. */
 	if (IsA(node, GatherMergeState) || (IsA(node, GatherState) && has_workers))
 		return;
 	foreach_ptr(PlanState, member, mlc_execstate_members(node))
 		mlc_sort_bounds_find(member, lookup, has_workers);
 	mlc_sort_bounds_find(outerPlanState(node), lookup, has_workers);
-	if (IsA(node, HashJoinState) || MLC_FAULT_SKIP("recheck-once"))
+
+	/* Other joins may rescan or rewind their inner side. */
+	inner_ran_once = IsA(node, HashJoinState);
+	if (MLC_FAULT_SKIP("recheck-once"))
+		inner_ran_once = true;
+	if (inner_ran_once)
 		mlc_sort_bounds_find(innerPlanState(node), lookup, has_workers);
 }

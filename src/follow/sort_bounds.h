@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * follow/sort_bounds.h
- *	  The conditions that follow from an ordered node not being read to its end.
+ *	  Derives quals from an ordered node that was not read to its end.
  *
  *-------------------------------------------------------------------------
  */
@@ -13,8 +13,10 @@
 #include "follow/join.h"
 
 /*
- * Adds them to the "bounds" of the scans in a plan that has run once and forwards, in the current
- * context.  They refer to the executor's present rows.  "has_workers": a Gather has launched any.
+ * Adds the qual "sorts no later than the last row read" to the "bounds" of the
+ * scans at or below a node, which must have run once and forwards.  The quals
+ * are in the current context and point into the executor's present rows.
+ * "has_workers": a Gather has launched workers.
  */
 extern void mlc_sort_bounds_find(PlanState *node, MlcScanLookup lookup, bool has_workers);
 

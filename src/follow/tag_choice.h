@@ -17,6 +17,7 @@
  * Makes the recording's tags cover all that the scan has read so far.  "rows" may be NULL.
  * *choices is NIL at first, and remembers what was added, in the current context.
  */
-extern void mlc_tag_choice_add(MlcRecording *recording, MlcReadScan *scan, const MlcReadRows *rows, List **choices);
+extern void mlc_tag_choice_add(MlcRecording *recording, MlcReadScan *scan,
+							   const MlcReadRows *rows, List **choices);
 
 #endif							/* MLC_FOLLOW_TAG_CHOICE_H */

@@ -1,7 +1,15 @@
 /*-------------------------------------------------------------------------
  *
  * follow/tagging.c
- *	  Makes and collects the names of the values that a scan reads.
+ *	  Makes and collects the tags of the values that a scan reads.
+ *
+ * A reader's tag for a value must be the tag that a writer computes for a row
+ * with that value, so all hashing is left to rule/watched.c.  Tags are
+ * collected in sets, of which follow/tag_choice.c later picks one.  Estimates
+ * only guide that choice.
+ *
+ * The executor has locked the tables.  We must not lock a table or an index
+ * that the plan does not, since that could wait for DDL.
  *
  *-------------------------------------------------------------------------
  */
@@ -32,18 +40,19 @@
 #define KEY_DISTINCT 1e6		/* of a table without statistics */
 #define ENUM_DISTINCT 5
 #define EQUALITIES 256			/* that a session remembers */
-#define FEW_NAMES 16			/* that are searched without a hash table */
+#define FEW_TAGS 16				/* that are searched without a hash table */
 
-typedef struct SeenName
+/* An element of MlcTagSet.seen.  A tag is a hash already. */
+typedef struct SeenTag
 {
-	uint64		name;
+	uint64		tag;
 	char		status;
-} SeenName;
+} SeenTag;
 
-#define SH_PREFIX nameset
-#define SH_ELEMENT_TYPE SeenName
+#define SH_PREFIX tagindex
+#define SH_ELEMENT_TYPE SeenTag
 #define SH_KEY_TYPE uint64
-#define SH_KEY name
+#define SH_KEY tag
 #define SH_HASH_KEY(tb, key) ((uint32) (key))
 #define SH_EQUAL(tb, a, b) ((a) == (b))
 #define SH_SCOPE static inline
@@ -55,15 +64,15 @@ typedef struct SeenName
 typedef struct Equality
 {
 	uint64		changes;		/* mlc_inval_changes before they were read */
-	Oid			key[5];
-	bool		names;			/* its values name all rows that match */
+	Oid			key[5];			/* table, column, operator, collation, type */
+	bool		gives_tags;		/* a value's tag stands for all matching rows */
 	MlcHasher	hasher;
 } Equality;
 
 void
 mlc_tagging_relations(const PlannedStmt *stmt, MlcMemo *memo)
 {
-	/* The recordings around this one were open then too. */
+	/* If this recording has the tags already, so have those around it. */
 	if (memo && memo->named_in == mlc_recording->serial)
 		return;
 	foreach_ptr(RangeTblEntry, entry, stmt->rtable)
@@ -86,11 +95,14 @@ mlc_tagging_relations(const PlannedStmt *stmt, MlcMemo *memo)
 void
 mlc_tagging_whole_tables(const PlannedStmt *stmt)
 {
+	uint64		columns = MLC_COLUMNS_ROWS;
+
 	/*
 	 * Earlier runs may have pruned all scans of a table, and so shown no
 	 * columns.
 	 */
-	uint64		columns = stmt->appendRelations != NIL ? MLC_COLUMNS_ALL : MLC_COLUMNS_ROWS;
+	if (stmt->appendRelations != NIL)
+		columns = MLC_COLUMNS_ALL;
 
 	foreach_ptr(RangeTblEntry, entry, stmt->rtable)
 	{
@@ -104,6 +116,7 @@ mlc_tagging_whole_tables(const PlannedStmt *stmt)
 	}
 }
 
+/* The mask for a user column, a system column, or with 0 the whole row. */
 static uint64
 mask_of(const MlcWatched *watched, int attno)
 {
@@ -119,9 +132,11 @@ mask_of(const MlcWatched *watched, int attno)
 		case MaxTransactionIdAttributeNumber:
 		case MinCommandIdAttributeNumber:
 		case MaxCommandIdAttributeNumber:
+			/* These can change without a write that invalidates anything. */
 			mlc_recording_refuse(MLC_WHY_SYSTEM_COLUMN);
 			return MLC_COLUMNS_SYSTEM;
 		default:
+			Assert(attno > 0);
 			return watched->columns[attno - 1].bit;
 	}
 }
@@ -153,6 +168,10 @@ mlc_tagging_mask(const MlcScanned *table, const Bitmapset *columns)
 	return mask;
 }
 
+/*
+ * Looks up an equality through a direct-mapped cache.  The result is valid
+ * until the next call.
+ */
 static const Equality *
 find_equality(Relation relation, AttrNumber attno, Oid opno, Oid collation, Oid type)
 {
@@ -160,77 +179,84 @@ find_equality(Relation relation, AttrNumber attno, Oid opno, Oid collation, Oid 
 	const Oid	key[5] = {RelationGetRelid(relation), (Oid) attno, opno, collation, type};
 	Equality   *equality = &known[murmurhash32(key[0] * 31 + key[1] + (opno << 16)) % EQUALITIES];
 	uint64		changes = mlc_inval_changes;
-	bool		trusted = !mlc_memo_is_off();
+	bool		may_cache = !mlc_memo_is_off();
 
-	if (trusted && equality->changes == changes && memcmp(equality->key, key, sizeof(key)) == 0)
+	if (may_cache && equality->changes == changes && memcmp(equality->key, key, sizeof(key)) == 0)
 		return equality;
+
+	/* The slot must stay invalid if the lookup raises an error. */
 	equality->changes = 0;
 	memcpy(equality->key, key, sizeof(key));
-	equality->names = mlc_watched_equality(relation, attno, opno, collation, type, &equality->hasher);
-	if (trusted)
+	equality->gives_tags = mlc_watched_equality(relation, attno, opno, collation, type,
+												&equality->hasher);
+	if (may_cache)
 		equality->changes = changes;
 	return equality;
 }
 
 static void
-init_namer(MlcTagger *namer, const MlcScanned *table, AttrNumber attno, Oid type)
+init_tagger(MlcTagger *tagger, const MlcScanned *table, AttrNumber attno, Oid type)
 {
-	memset(namer, 0, sizeof(*namer));
-	namer->table = table;
-	namer->attno = attno;
-	namer->type = type;
+	memset(tagger, 0, sizeof(*tagger));
+	tagger->table = table;
+	tagger->attno = attno;
+	tagger->type = type;
 }
 
 bool
-mlc_tagging_init(MlcTagger *namer, const MlcScanned *table, AttrNumber attno, Oid opno, Oid collation, Oid type)
+mlc_tagging_init(MlcTagger *tagger, const MlcScanned *table, AttrNumber attno,
+				 Oid opno, Oid collation, Oid type)
 {
 	Relation	relation = table->node->ss_currentRelation;
 	const Equality *equality = find_equality(relation, attno, opno, collation, type);
 
-	if (!equality->names)
+	if (!equality->gives_tags)
 		return false;
-	init_namer(namer, table, attno, type);
-	namer->hasher = equality->hasher;
+	init_tagger(tagger, table, attno, type);
+	tagger->hasher = equality->hasher;
 	if (MLC_FAULT_SKIP("record-partition-root"))
-		namer->hasher.relation = mlc_readtag_relation(MyDatabaseId, RelationGetRelid(relation));
+		tagger->hasher.relation = mlc_readtag_relation(MyDatabaseId, RelationGetRelid(relation));
 	return true;
 }
 
 bool
-mlc_tagging_init_expression(MlcTagger *namer, const MlcScanned *table, Expr *expr, List *quals, Oid opno, Oid collation, Oid type)
+mlc_tagging_init_expression(MlcTagger *tagger, const MlcScanned *table, Expr *expr, List *quals,
+							Oid opno, Oid collation, Oid type)
 {
 	const MlcIndexed *indexed;
 
-	init_namer(namer, table, InvalidAttrNumber, type);
+	init_tagger(tagger, table, InvalidAttrNumber, type);
 	expr = (Expr *) mlc_columns_as_stored(table->node, (Node *) expr);
 	while (IsA(expr, RelabelType))
 		expr = ((RelabelType *) expr)->arg;
 	quals = (List *) mlc_columns_as_stored(table->node, (Node *) quals);
-	indexed = mlc_watched_expression(table->node->ss_currentRelation, expr, quals, opno, collation, type, &namer->hasher);
+	indexed = mlc_watched_expression(table->node->ss_currentRelation, expr, quals,
+									 opno, collation, type, &tagger->hasher);
 	if (indexed == NULL)
 		return false;
-	namer->expression = expr;
-	namer->index = indexed->index;
-	namer->attno = indexed->position;
+	tagger->expression = expr;
+	tagger->index = indexed->index;
+	tagger->attno = indexed->position;
 	return true;
 }
 
 bool
-mlc_tagging_init_column(MlcTagger *namer, const MlcScanned *table, AttrNumber attno)
+mlc_tagging_init_column(MlcTagger *tagger, const MlcScanned *table, AttrNumber attno)
 {
 	Relation	relation = table->node->ss_currentRelation;
 	Form_pg_attribute attribute = TupleDescAttr(RelationGetDescr(relation), attno - 1);
 
-	init_namer(namer, table, attno, attribute->atttypid);
-	namer->byval = attribute->attbyval;
-	return mlc_watched_hasher(relation, attno, &namer->hasher);
+	init_tagger(tagger, table, attno, attribute->atttypid);
+	tagger->byval = attribute->attbyval;
+	return mlc_watched_hasher(relation, attno, &tagger->hasher);
 }
 
 bool
-mlc_tagging_same(const MlcTagger *namer, const MlcTagger *other)
+mlc_tagging_same(const MlcTagger *tagger, const MlcTagger *other)
 {
-	return namer->hasher.relation == other->hasher.relation && namer->hasher.attnum == other->hasher.attnum &&
-		namer->type == other->type;
+	return tagger->hasher.relation == other->hasher.relation &&
+		tagger->hasher.attnum == other->hasher.attnum &&
+		tagger->type == other->type;
 }
 
 /* RelationGetIndexAttrBitmap() would lock all indexes, also those that a cached plan does not. */
@@ -254,40 +280,58 @@ mlc_tagging_primary_key(const MlcScanned *table)
 	return columns;
 }
 
-/* Is it the primary key, or the only key of its unique index? */
+/*
+ * Is the tagger's column the whole primary key, or its expression the only key
+ * of a unique index?
+ */
 static bool
-is_key(const MlcTagger *namer)
+is_key(const MlcTagger *tagger)
 {
-	Bitmapset  *key;
-	HeapTuple	index;
-	bool		is = false;
+	HeapTuple	row;
+	Form_pg_index index;
+	bool		result;
 
-	if (namer->expression == NULL)
+	if (tagger->expression == NULL)
 	{
-		key = mlc_tagging_primary_key(namer->table);
-		is = bms_membership(key) == BMS_SINGLETON && bms_is_member(MLC_COLUMNS_MEMBER(namer->attno), key);
+		Bitmapset  *key = mlc_tagging_primary_key(tagger->table);
+
+		result = bms_membership(key) == BMS_SINGLETON &&
+			bms_is_member(MLC_COLUMNS_MEMBER(tagger->attno), key);
 		bms_free(key);
+		return result;
 	}
-	else if (HeapTupleIsValid(index = SearchSysCache1(INDEXRELID, ObjectIdGetDatum(namer->index))))
-	{
-		is = ((Form_pg_index) GETSTRUCT(index))->indisunique && ((Form_pg_index) GETSTRUCT(index))->indnkeyatts == 1;
-		ReleaseSysCache(index);
-	}
-	return is;
+
+	row = SearchSysCache1(INDEXRELID, ObjectIdGetDatum(tagger->index));
+	if (!HeapTupleIsValid(row))
+		return false;
+	index = (Form_pg_index) GETSTRUCT(row);
+	result = index->indisunique && index->indnkeyatts == 1;
+	ReleaseSysCache(row);
+	return result;
 }
 
 double
-mlc_tagging_distinct(const MlcTagger *namer)
+mlc_tagging_distinct(const MlcTagger *tagger)
 {
-	Relation	relation = namer->table->node->ss_currentRelation;
-	Oid			type = namer->type;
+	Relation	relation = tagger->table->node->ss_currentRelation;
+	Oid			type = tagger->type;
 	double		distinct = 0;
+	Oid			analyzed = RelationGetRelid(relation);
 	HeapTuple	statistics;
 
-	if (is_key(namer))
-		return relation->rd_rel->reltuples > 0 ? (double) relation->rd_rel->reltuples + 1 : KEY_DISTINCT;
-	statistics = SearchSysCache3(STATRELATTINH, ObjectIdGetDatum(namer->expression ? namer->index : RelationGetRelid(relation)),
-								 Int16GetDatum(namer->attno), BoolGetDatum(false));
+	if (is_key(tagger))
+	{
+		/* One more than the rows, so that a key beats any other column. */
+		if (relation->rd_rel->reltuples > 0)
+			return (double) relation->rd_rel->reltuples + 1;
+		return KEY_DISTINCT;
+	}
+
+	/* The statistics of an expression belong to its index. */
+	if (tagger->expression != NULL)
+		analyzed = tagger->index;
+	statistics = SearchSysCache3(STATRELATTINH, ObjectIdGetDatum(analyzed),
+								 Int16GetDatum(tagger->attno), BoolGetDatum(false));
 	if (HeapTupleIsValid(statistics))
 	{
 		distinct = ((Form_pg_statistic) GETSTRUCT(statistics))->stadistinct;
@@ -301,86 +345,104 @@ mlc_tagging_distinct(const MlcTagger *namer)
 		return distinct;
 	if (type == BOOLOID)
 		return 2;
-	return type_is_enum(type) ? ENUM_DISTINCT : DEFAULT_NUM_DISTINCT;
+	if (type_is_enum(type))
+		return ENUM_DISTINCT;
+	return DEFAULT_NUM_DISTINCT;
 }
 
 bool
-mlc_tagging_is_unique(const MlcTagger *namer)
+mlc_tagging_is_unique(const MlcTagger *tagger)
 {
-	double		rows = namer->table->node->ss_currentRelation->rd_rel->reltuples;
+	double		rows = tagger->table->node->ss_currentRelation->rd_rel->reltuples;
 
-	return mlc_tagging_distinct(namer) >= (rows > 0 ? rows : KEY_DISTINCT);
+	if (rows > 0)
+		return mlc_tagging_distinct(tagger) >= rows;
+	return mlc_tagging_distinct(tagger) >= KEY_DISTINCT;
 }
 
-/* Returns whether the name is new. */
+/*
+ * Adds a tag to a set, and returns whether the tag is new.  The first FEW_TAGS
+ * tags never enter the hash table.
+ */
 static bool
-add_name(MlcTagSet *names, uint64 name, MemoryContext memory)
+add_tag(MlcTagSet *set, uint64 tag, MemoryContext memory)
 {
 	bool		found = false;
 
-	for (int i = 0; i < Min(names->count, FEW_NAMES); i++)
-		if (names->names[i] == name)
+	for (int i = 0; i < Min(set->count, FEW_TAGS); i++)
+		if (set->tags[i] == tag)
 			return false;
-	if (names->count >= FEW_NAMES)
+	if (set->count >= FEW_TAGS)
 	{
-		if (names->seen == NULL)
-			names->seen = nameset_create(mlc_budget_context(memory), 2 * FEW_NAMES, NULL);
+		if (set->seen == NULL)
+			set->seen = tagindex_create(mlc_budget_context(memory), 2 * FEW_TAGS, NULL);
 
 		/* Rows are not timed, but a set that grows is. */
-		if (names->seen->members >= names->seen->grow_threshold)
-			MLC_BUDGETED((void) nameset_insert(names->seen, name, &found));
+		if (set->seen->members >= set->seen->grow_threshold)
+			MLC_BUDGETED((void) tagindex_insert(set->seen, tag, &found));
 		else
-			(void) nameset_insert(names->seen, name, &found);
+			(void) tagindex_insert(set->seen, tag, &found);
 	}
 	if (found)
 		return false;
-	names->names = mlc_grow(memory, names->names, names->count, &names->size, sizeof(uint64));
-	names->names[names->count++] = name;
-	if (names->count > Max(names->most, MLC_RECORDING_VALUES))
-		names->lost = MLC_TOO_MANY_VALUES;
+	set->tags = mlc_grow(memory, set->tags, set->count, &set->size, sizeof(uint64));
+	Assert(set->count < set->size);
+	set->tags[set->count++] = tag;
+	if (set->count > Max(set->max_count, MLC_RECORDING_VALUES))
+		set->lost = MLC_TOO_MANY_VALUES;
 	return true;
 }
 
 void
-mlc_tagging_add(MlcTagSet *names, const MlcTagger *namer, Datum value)
+mlc_tagging_add(MlcTagSet *set, const MlcTagger *tagger, Datum value)
 {
-	ScanState  *node = namer->table->node;
+	ScanState  *node = tagger->table->node;
 	MemoryContext memory = node->ps.state->es_query_cxt;
 	uint64		wildcard;
+	bool		is_new;
 
-	if (names->lost)
+	if (set->lost)
 		return;
-	names->namer = namer;
-	names->keys |= namer->hasher.key;
-	if (add_name(names, mlc_watched_name(&namer->hasher, value), memory) && unlikely(mlc_trace != NULL))
+	set->tagger = tagger;
+	set->keys |= tagger->hasher.key;
+	is_new = add_tag(set, mlc_watched_name(&tagger->hasher, value), memory);
+	if (is_new && unlikely(mlc_trace != NULL))
 	{
 		MemoryContext caller = MemoryContextSwitchTo(memory);
 
-		while (list_length(names->lines) < names->count)
-			names->lines = lappend(names->lines, NULL);
-		llast(names->lines) = mlc_trace_value(node, namer->hasher.attnum, namer->expression, value, namer->type, namer->given);
+		while (list_length(set->lines) < set->count)
+			set->lines = lappend(set->lines, NULL);
+		llast(set->lines) = mlc_trace_value(node, tagger->hasher.attnum, tagger->expression,
+											value, tagger->type, tagger->given);
 		MemoryContextSwitchTo(caller);
 	}
-	if ((wildcard = mlc_watched_wildcard(&namer->hasher, value)) != 0 && !MLC_FAULT_SKIP("record-wildcard"))
-		names->wildcard |= add_name(names, wildcard, memory);
+
+	wildcard = mlc_watched_wildcard(&tagger->hasher, value);
+	if (wildcard == 0)
+		return;
+	if (MLC_FAULT_SKIP("record-wildcard"))
+		return;
+	if (add_tag(set, wildcard, memory))
+		set->wildcard = true;
 }
 
 void
-mlc_tagging_add_from_row(MlcTagSet *names, const MlcTagger *namer, Datum value)
+mlc_tagging_add_from_row(MlcTagSet *set, const MlcTagger *tagger, Datum value)
 {
 	MemoryContext caller;
 
-	if (namer->byval)
+	if (tagger->byval)
 	{
-		mlc_tagging_add(names, namer, value);
+		mlc_tagging_add(set, tagger, value);
 		return;
 	}
 
 	/* Hashing may detoast.  The scan's own memory may hold its current row. */
-	if (names->scratch == NULL)
-		names->scratch = AllocSetContextCreate(namer->table->node->ps.state->es_query_cxt, "mlcache hashing", ALLOCSET_SMALL_SIZES);
-	caller = MemoryContextSwitchTo(names->scratch);
-	mlc_tagging_add(names, namer, value);
+	if (set->scratch == NULL)
+		set->scratch = AllocSetContextCreate(tagger->table->node->ps.state->es_query_cxt,
+											 "mlcache hashing", ALLOCSET_SMALL_SIZES);
+	caller = MemoryContextSwitchTo(set->scratch);
+	mlc_tagging_add(set, tagger, value);
 	MemoryContextSwitchTo(caller);
-	MemoryContextReset(names->scratch);
+	MemoryContextReset(set->scratch);
 }
