@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * recheck/filter.c
- *	  The conditions of a scan as an entry keeps them, and the test of logged rows against them.
+ *	  Stores the quals of a scan in an entry, and tests logged rows against them.
  *
  * This is precision locking (Neumann, Muehlbauer and Kemper, "Fast Serializable Multi-Version
  * Concurrency Control for Main-Memory Database Systems", 2015): a write matters if its old or its
@@ -10,6 +10,9 @@
  * Conditions run as the reader and in the plan's order, also on rows that it may not see.  A hit or
  * a miss tells what a condition has said.  So where rows are hidden, only leakproof conditions
  * follow one whose answer was not certain.
+ *
+ * Rows are tested under AccessShareLock on their table, for which a recheck
+ * must not wait.  In any doubt a row passes, which costs only a miss.
  *
  *-------------------------------------------------------------------------
  */
@@ -35,16 +38,16 @@
 #include "storage/lmgr.h"
 #include "utils/rel.h"
 
-#define PROBES 8
-#define SMALL_SET 1000			/* values; it errs no more than their hashes
-								 * do */
-#define CLOCK_EVERY 64			/* rows */
+#define PROBES 8				/* bits of a ValueSet for each tag */
+#define SMALL_SET 1000			/* up to so many tags, a set errs no more than
+								 * their hashes do */
+#define CLOCK_EVERY 64			/* rows between checks of the deadline */
 
 /* A Bloom filter. */
 typedef struct ValueSet
 {
-	uint32		mask;			/* its bits, less one */
-	bool		lossy;
+	uint32		mask;			/* number of bits, a power of 2, less one */
+	bool		lossy;			/* has more than SMALL_SET tags */
 	uint8		bits[FLEXIBLE_ARRAY_MEMBER];
 } ValueSet;
 
@@ -54,30 +57,32 @@ typedef struct RowTest
 	Expr	   *expr;
 	List	   *arms;			/* RowTests, of an AND or an OR */
 	List	   *columns;		/* the Vars of a leaf */
-	ExprState  *state;			/* of an expression */
-	bool		leaks;
-	const ValueSet *set;
+	ExprState  *state;			/* NULL unless the leaf is a plain expression */
+	bool		leaks;			/* could reveal the values of a hidden row */
+	const ValueSet *set;		/* of a usable member leaf, or NULL */
 	MlcHasher  *hashers;		/* with a set: for each column */
 } RowTest;
 
+/* The state of one MlcFilter during a search. */
 typedef struct OpenFilter
 {
-	RowTest    *test;			/* NULL until a row needs it */
-	TupleTableSlot *row;
-	bool	   *known;
+	RowTest    *test;			/* NULL until a row needs the filter */
+	TupleTableSlot *row;		/* the logged row at hand */
+	bool	   *known;			/* for each column: was its value logged? */
 } OpenFilter;
 
+/* Working state of mlc_filter_search(). */
 typedef struct FilterSearch
 {
 	MlcFilterTest *test;
 	const MlcFilter *filters;
-	OpenFilter *open;
-	int			count;
+	OpenFilter *open;			/* one for each filter */
+	int			count;			/* of filters */
 	ExprContext *context;
-	bool		unsure;			/* of the present row */
-	int			rows;
-	int64		deadline_ns;
-	uint64		found;
+	bool		unsure;			/* a leaf was not certain of the present row */
+	int			rows;			/* seen so far */
+	int64		deadline_ns;	/* by mlc_clock_ns() */
+	uint64		found;			/* result of mlc_ring_search() */
 } FilterSearch;
 
 /* ---- making conditions ---- */
@@ -85,20 +90,24 @@ typedef struct FilterSearch
 Expr *
 mlc_filter_unknown(void)
 {
-	return (Expr *) makeFuncExpr(InvalidOid, BOOLOID, NIL, InvalidOid, InvalidOid, COERCE_EXPLICIT_CALL);
+	return (Expr *) makeFuncExpr(InvalidOid, BOOLOID, NIL, InvalidOid, InvalidOid,
+								 COERCE_EXPLICIT_CALL);
 }
 
 Expr *
 mlc_filter_member(List *columns, int set)
 {
 	FuncExpr   *leaf = (FuncExpr *) mlc_filter_unknown();
+	Const	   *offset = makeConst(INT4OID, -1, InvalidOid, sizeof(int32),
+								   Int32GetDatum(set), false, true);
 
-	leaf->args = lcons(makeConst(INT4OID, -1, InvalidOid, sizeof(int32), Int32GetDatum(set), false, true), columns);
+	leaf->args = lcons(offset, columns);
 	return (Expr *) leaf;
 }
 
+/* Appends zeroed, aligned space and returns its offset.  The heap may move. */
 static int
-allocate(StringInfo heap, Size size)
+extend_heap(StringInfo heap, Size size)
 {
 	int			offset = heap->len;
 
@@ -109,25 +118,26 @@ allocate(StringInfo heap, Size size)
 }
 
 static inline uint32
-bit_of(const ValueSet *set, uint64 name, int probe)
+bit_of(const ValueSet *set, uint64 tag, int probe)
 {
-	return mlc_readtag_mix(name + probe) & set->mask;
+	return mlc_readtag_mix(tag + probe) & set->mask;
 }
 
 int
-mlc_filter_put_set(StringInfo heap, const uint64 *names, int count)
+mlc_filter_put_set(StringInfo heap, const uint64 *tags, int count)
 {
-	uint32		bits = pg_nextpower2_32((count + 1) * (count > SMALL_SET ? 16 : 64));
-	int			offset = allocate(heap, offsetof(ValueSet, bits) + bits / BITS_PER_BYTE);
+	int			bits_per_tag = count > SMALL_SET ? 16 : 64;
+	uint32		bits = pg_nextpower2_32((count + 1) * bits_per_tag);
+	int			offset = extend_heap(heap, offsetof(ValueSet, bits) + bits / BITS_PER_BYTE);
 	ValueSet   *set = (ValueSet *) (heap->data + offset);
 
 	set->mask = bits - 1;
 	set->lossy = count > SMALL_SET;
 	for (int i = 0; i < count * PROBES; i++)
 	{
-		uint32		bit = bit_of(set, names[i / PROBES], i % PROBES);
+		uint32		bit = bit_of(set, tags[i / PROBES], i % PROBES);
 
-		set->bits[bit / BITS_PER_BYTE] |= 1 << bit % BITS_PER_BYTE;
+		set->bits[bit / BITS_PER_BYTE] |= 1 << (bit % BITS_PER_BYTE);
 	}
 	return offset;
 }
@@ -137,7 +147,7 @@ mlc_filter_put_condition(StringInfo heap, const Expr *condition)
 {
 	char	   *text = nodeToString(condition);
 	Size		size = strlen(text) + 1;
-	int			offset = allocate(heap, size);
+	int			offset = extend_heap(heap, size);
 
 	memcpy(heap->data + offset, text, size);
 	pfree(text);
@@ -146,14 +156,37 @@ mlc_filter_put_condition(StringInfo heap, const Expr *condition)
 
 /* ---- running them ---- */
 
+/*
+ * Is this an unknown or a member leaf?  Both are written as calls of
+ * InvalidOid, so that nodeToString() can store them.
+ */
 static bool
 is_own_leaf(const Expr *expr)
 {
 	return IsA(expr, FuncExpr) && !OidIsValid(((const FuncExpr *) expr)->funcid);
 }
 
+/* Prepares a member leaf, which counts as unknown if a column has no hasher. */
+static void
+prepare_member(RowTest *leaf, const char *heap, Relation table)
+{
+	const Const *offset = linitial_node(Const, ((FuncExpr *) leaf->expr)->args);
+
+	Assert(is_own_leaf(leaf->expr));
+	leaf->set = (const ValueSet *) (heap + DatumGetInt32(offset->constvalue));
+	leaf->hashers = palloc(list_length(leaf->columns) * sizeof(MlcHasher));
+	for (int i = 0; i < list_length(leaf->columns); i++)
+	{
+		const Var  *column = list_nth_node(Var, leaf->columns, i);
+
+		if (!mlc_watched_hasher(table, column->varattno, &leaf->hashers[i]))
+			leaf->set = NULL;
+	}
+}
+
+/* Compiles a condition for the rows of a table, in the current context. */
 static RowTest *
-prepare(const MlcFilterTest *test, Relation table, Expr *expr)
+prepare_test(const MlcFilterTest *test, Relation table, Expr *expr)
 {
 	RowTest    *ready = palloc0(sizeof(RowTest));
 
@@ -162,57 +195,61 @@ prepare(const MlcFilterTest *test, Relation table, Expr *expr)
 	if (is_andclause(expr) || is_orclause(expr))
 	{
 		foreach_ptr(Expr, arm, ((BoolExpr *) expr)->args)
-			ready->arms = lappend(ready->arms, prepare(test, table, arm));
+			ready->arms = lappend(ready->arms, prepare_test(test, table, arm));
 		return ready;
 	}
 	ready->columns = pull_var_clause((Node *) expr, 0);
 	if (!is_own_leaf(expr))
 	{
 		ready->state = ExecInitQual(list_make1(expr), NULL);
-		ready->leaks = test->hides_rows && contain_leaked_vars((Node *) expr) && !MLC_FAULT_SKIP("recheck-leakproof");
+		ready->leaks = test->hides_rows && contain_leaked_vars((Node *) expr);
+		if (MLC_FAULT_SKIP("recheck-leakproof"))
+			ready->leaks = false;
 	}
 	else if (ready->columns != NIL)
-	{
-		ready->set = (const ValueSet *) (test->heap + DatumGetInt32(linitial_node(Const, ((FuncExpr *) expr)->args)->constvalue));
-		ready->hashers = palloc(list_length(ready->columns) * sizeof(MlcHasher));
-		for (int i = 0; i < list_length(ready->columns); i++)
-			if (!mlc_watched_hasher(table, list_nth_node(Var, ready->columns, i)->varattno, &ready->hashers[i]))
-				ready->set = NULL;
-	}
+		prepare_member(ready, test->heap, table);
 	return ready;
 }
 
-/* False if DDL has the table, or waits for it.  The time does not count, since a load would read the same catalogs. */
+/*
+ * Locks a filter's table and compiles its condition.  Returns false if DDL
+ * holds or awaits a conflicting lock.  The time is not charged, since a load
+ * would read the same catalogs.
+ */
 static bool
 open_filter(FilterSearch *search, const MlcFilter *filter, OpenFilter *open)
 {
 	int64		began = mlc_clock_ns();
 	Relation	table;
 
+	Assert(open->test == NULL);
 	if (!ConditionalLockRelationOid(filter->relid, AccessShareLock))
 		return false;
 	table = table_open(filter->relid, NoLock);
-	open->row = MakeSingleTupleTableSlot(CreateTupleDescCopy(RelationGetDescr(table)), &TTSOpsVirtual);
+	open->row = MakeSingleTupleTableSlot(CreateTupleDescCopy(RelationGetDescr(table)),
+										 &TTSOpsVirtual);
 	open->known = palloc(RelationGetDescr(table)->natts * sizeof(bool));
-	open->test = prepare(search->test, table, stringToNode(search->test->heap + filter->condition));
+	open->test = prepare_test(search->test, table,
+							  stringToNode(search->test->heap + filter->condition));
 	table_close(table, NoLock);
 	search->deadline_ns += mlc_clock_ns() - began;
 	return true;
 }
 
 static bool
-has_name(const ValueSet *set, uint64 name)
+may_contain(const ValueSet *set, uint64 tag)
 {
 	for (int probe = 0; probe < PROBES; probe++)
 	{
-		uint32		bit = bit_of(set, name, probe);
+		uint32		bit = bit_of(set, tag, probe);
 
-		if ((set->bits[bit / BITS_PER_BYTE] >> bit % BITS_PER_BYTE & 1) == 0)
+		if ((set->bits[bit / BITS_PER_BYTE] & (1 << (bit % BITS_PER_BYTE))) == 0)
 			return false;
 	}
 	return true;
 }
 
+/* May one of the leaf's columns have a value of its set?  All must be known. */
 static bool
 is_member(const RowTest *test, const TupleTableSlot *row)
 {
@@ -220,34 +257,70 @@ is_member(const RowTest *test, const TupleTableSlot *row)
 	{
 		int			place = list_nth_node(Var, test->columns, i)->varattno - 1;
 
-		if (!row->tts_isnull[place] && has_name(test->set, mlc_watched_name(&test->hashers[i], row->tts_values[place])))
+		if (row->tts_isnull[place])
+			continue;
+		if (may_contain(test->set, mlc_watched_name(&test->hashers[i], row->tts_values[place])))
 			return true;
 	}
 	return false;
 }
 
+/* Is it possible, and safe, to evaluate a leaf for the present row? */
+static inline bool
+can_evaluate(const FilterSearch *search, const OpenFilter *open, const RowTest *leaf)
+{
+	if (leaf->state == NULL && leaf->set == NULL)
+		return false;
+
+	/* An earlier qual might have hidden this row from the user. */
+	if (leaf->leaks && search->unsure)
+		return false;
+	foreach_ptr(Var, column, leaf->columns)
+	{
+		if (!open->known[column->varattno - 1])
+			return false;
+	}
+	return true;
+}
+
+/* Returns false only if the present row is certain to fail the condition. */
 static bool
 may_pass(FilterSearch *search, const OpenFilter *open, const RowTest *test)
 {
-	bool		can_tell = (test->state || test->set) && !(test->leaks && search->unsure);
-
-	if (is_andclause(test->expr) || is_orclause(test->expr))
+	if (is_andclause(test->expr))
 	{
 		foreach_ptr(RowTest, arm, test->arms)
 		{
-			if (may_pass(search, open, arm) == is_orclause(test->expr))
-				return is_orclause(test->expr);
+			if (!may_pass(search, open, arm))
+				return false;
 		}
-		return is_andclause(test->expr);
+		return true;
 	}
-	foreach_ptr(Var, column, test->columns)
-		can_tell &= open->known[column->varattno - 1];
-	search->unsure |= !can_tell || (test->set && test->set->lossy);
-	if (!can_tell)
-		return !MLC_FAULT_SKIP("recheck-unknown") || test->columns == NIL;
-	return test->set ? is_member(test, open->row) : ExecQual(test->state, search->context);
+	if (is_orclause(test->expr))
+	{
+		foreach_ptr(RowTest, arm, test->arms)
+		{
+			if (may_pass(search, open, arm))
+				return true;
+		}
+		return false;
+	}
+
+	if (!can_evaluate(search, open, test))
+	{
+		search->unsure = true;
+		if (MLC_FAULT_SKIP("recheck-unknown"))
+			return test->columns == NIL;
+		return true;
+	}
+	if (test->set == NULL)
+		return ExecQual(test->state, search->context);
+	if (test->set->lossy)
+		search->unsure = true;
+	return is_member(test, open->row);
 }
 
+/* May the row pass the filter of a scan that reads one of its changed columns? */
 static bool
 row_matters(FilterSearch *search, const MlcLoggedRow *row)
 {
@@ -274,18 +347,35 @@ row_matters(FilterSearch *search, const MlcLoggedRow *row)
 	return passes;
 }
 
+/* Has the writer left out rows that change a column which some scan reads? */
+static bool
+lacks_needed_rows(const FilterSearch *search, const MlcRingRows *table)
+{
+	if (table->omitted == 0)
+		return false;
+	if (MLC_FAULT_SKIP("recheck-omitted"))
+		return false;
+	for (int i = 0; i < search->count; i++)
+	{
+		if ((table->omitted & search->filters[i].columns.read) != 0)
+			return true;
+	}
+	return false;
+}
+
+/* Callback of mlc_ring_search().  Also returns true when time is up. */
 static bool
 commit_matters(const MlcRingRows *table, void *arg)
 {
 	FilterSearch *search = arg;
 
-	for (int i = 0; table->omitted != 0 && i < search->count; i++)
-		if ((table->omitted & search->filters[i].columns.read) != 0 && !MLC_FAULT_SKIP("recheck-omitted"))
-			return true;
+	if (lacks_needed_rows(search, table))
+		return true;
 	mlc_log_foreach(row, table)
 	{
 		CHECK_FOR_INTERRUPTS();
-		if (++search->rows % CLOCK_EVERY == 0)
+		search->rows++;
+		if (search->rows % CLOCK_EVERY == 0)
 			search->test->budget_ns = search->deadline_ns - mlc_clock_ns();
 		if (search->test->budget_ns < 0 || row_matters(search, row))
 			return true;
@@ -293,6 +383,7 @@ commit_matters(const MlcRingRows *table, void *arg)
 	return false;
 }
 
+/* Runs in the sandbox, since a qual may raise an error for a new row. */
 static void
 run_search(void *arg)
 {
@@ -301,14 +392,16 @@ run_search(void *arg)
 	search->open = palloc0(search->count * sizeof(OpenFilter));
 	search->context = CreateStandaloneExprContext();
 	search->deadline_ns = mlc_clock_ns() + search->test->budget_ns;
-	search->found = mlc_ring_search(search->filters->relation, search->test->since, commit_matters, search);
+	search->found = mlc_ring_search(search->filters->relation, search->test->since,
+									commit_matters, search);
 	FreeExprContext(search->context, true);
 }
 
 uint64
 mlc_filter_search(MlcFilterTest *test, const MlcFilter *filters, int count)
 {
-	MemoryContext scratch = AllocSetContextCreate(CurrentMemoryContext, "mlcache recheck", ALLOCSET_DEFAULT_SIZES);
+	MemoryContext scratch = AllocSetContextCreate(CurrentMemoryContext, "mlcache recheck",
+												  ALLOCSET_DEFAULT_SIZES);
 	MemoryContext old = MemoryContextSwitchTo(scratch);
 	FilterSearch search = {.test = test,.filters = filters,.count = count};
 
@@ -317,5 +410,9 @@ mlc_filter_search(MlcFilterTest *test, const MlcFilter *filters, int count)
 		test->budget_ns = -1;
 	MemoryContextSwitchTo(old);
 	MemoryContextDelete(scratch);
-	return test->budget_ns < 0 ? test->since + 1 : search.found;
+
+	/* Having given up, assume that the earliest possible commit matters. */
+	if (test->budget_ns < 0)
+		return test->since + 1;
+	return search.found;
 }

@@ -3,9 +3,13 @@
  * recheck/log.c
  *	  The rows that a transaction keeps for rechecks, and their format.
  *
- * A row has only the values that conditions test, and none that is large or out of line.  Each
- * value says what it is, so a reader needs no history of the table's columns.  What a savepoint
- * takes back stays in the log, which costs a miss at most.
+ * A logged row has only the values that quals test, and none that is large or
+ * out of line.  Each value carries its column and type, so a reader needs no
+ * history of the table's columns.  What a savepoint takes back stays in the
+ * log, which costs a miss at most.
+ *
+ * The log is local until the commit copies it to recheck/ring.c, and needs no
+ * lock.  A row that was taken must not be dropped without a mark in "omitted".
  *
  *-------------------------------------------------------------------------
  */
@@ -21,20 +25,21 @@
 
 #define LARGEST_VALUE 2048		/* bytes */
 
-/* Of one table in one transaction. */
-#define MOST_BYTES Min(mlc_ring_size() / 8, (Size) 16 * 1024 * 1024)
+/* The limit for the rows of one table in one transaction. */
+#define MAX_TABLE_BYTES Min(mlc_ring_size() / 8, (Size) 16 * 1024 * 1024)
 
-/* It is followed by a Datum, or by the bytes that one would point to. */
+/* Header of a value.  A Datum follows, or the bytes that one would point to. */
 typedef struct LoggedValue
 {
 	Oid			type;
 	AttrNumber	attno;
-	uint16		size;			/* aligned; 0: NULL */
+	uint16		size;			/* aligned bytes that follow; 0 for NULL */
 } LoggedValue;
 
 static List *tables = NIL;		/* MlcRingRows, in TopTransactionContext */
-static bool in_ring = false;
+static bool in_ring = false;	/* the commit has copied "tables" */
 
+/* Finds or begins the transaction's log for the table with this tag. */
 static MlcRingRows *
 table_of(uint64 relation)
 {
@@ -55,7 +60,10 @@ table_of(uint64 relation)
 	return fresh;
 }
 
-/* Writes a value so many bytes past the end, and returns its size. */
+/*
+ * Writes a column's value "offset" bytes past the end of "out", whose length
+ * stays.  Returns the bytes used, or 0 if the value is not logged.
+ */
 static uint32
 put_value(StringInfo out, uint32 offset, TupleTableSlot *row, AttrNumber attno)
 {
@@ -63,14 +71,19 @@ put_value(StringInfo out, uint32 offset, TupleTableSlot *row, AttrNumber attno)
 	bool		isnull;
 	Datum		value = slot_getattr(row, attno, &isnull);
 	const void *bytes = &value;
-	Size		len = isnull ? 0 : sizeof(Datum);
+	Size		len = sizeof(Datum);
 	LoggedValue *head;
 
-	if (!isnull && !column->attbyval)
+	Assert(offset == MAXALIGN(offset));
+	if (isnull)
+		len = 0;
+	else if (!column->attbyval)
 	{
 		bytes = DatumGetPointer(value);
 		len = datumGetSize(value, false, column->attlen);
-		if (len > LARGEST_VALUE || (column->attlen == -1 && VARATT_IS_EXTERNAL(bytes)))
+		if (len > LARGEST_VALUE)
+			return 0;
+		if (column->attlen == -1 && VARATT_IS_EXTERNAL(bytes))
 			return 0;
 	}
 	enlargeStringInfo(out, (int) (offset + sizeof(LoggedValue) + MAXALIGN(len)));
@@ -82,9 +95,13 @@ put_value(StringInfo out, uint32 offset, TupleTableSlot *row, AttrNumber attno)
 	return sizeof(LoggedValue) + head->size;
 }
 
-/* The length moves last, so that an error leaves no half row. */
+/*
+ * Appends a row with its tested columns.  The length of "out" moves last, so
+ * that an error leaves no half row.
+ */
 static void
-put_row(StringInfo out, const MlcWatched *watched, TupleTableSlot *row, uint64 changed, uint64 tested)
+put_row(StringInfo out, const MlcWatched *watched, TupleTableSlot *row,
+		uint64 changed, uint64 tested)
 {
 	MlcLoggedRow head = {changed, watched->relid, sizeof(MlcLoggedRow)};
 
@@ -98,7 +115,7 @@ put_row(StringInfo out, const MlcWatched *watched, TupleTableSlot *row, uint64 c
 
 /* Gives up the rows that change no more than these columns, which leaves room for the others. */
 static void
-omit(MlcRingRows *table, uint64 columns)
+omit_rows(MlcRingRows *table, uint64 columns)
 {
 	char	   *data = table->rows.data;
 	int			kept = 0;
@@ -108,6 +125,7 @@ omit(MlcRingRows *table, uint64 columns)
 	{
 		MlcLoggedRow row = *(MlcLoggedRow *) (data + offset);
 
+		Assert(row.size >= sizeof(MlcLoggedRow));
 		if ((row.changed & ~table->omitted) != 0)
 		{
 			memmove(data + kept, data + offset, row.size);
@@ -129,11 +147,25 @@ mlc_log_row(const MlcWatched *watched, TupleTableSlot *row, TupleTableSlot *upda
 	table = table_of(watched->relation);
 	if ((changed & ~table->omitted) == 0)
 		return true;
-	put_row(&table->rows, watched, updated ? updated : row, changed, hint.tested);
-	if (updated && (changed & hint.tested) != 0 && !MLC_FAULT_SKIP("recheck-old-row"))
+
+	if (updated == NULL)
 		put_row(&table->rows, watched, row, changed, hint.tested);
-	if ((Size) table->rows.len > MOST_BYTES)
-		omit(table, changed);
+	else
+	{
+		/*
+		 * Quals cannot tell the versions apart unless a tested column
+		 * changed.
+		 */
+		bool		needs_old_row = (changed & hint.tested) != 0;
+
+		if (MLC_FAULT_SKIP("recheck-old-row"))
+			needs_old_row = false;
+		put_row(&table->rows, watched, updated, changed, hint.tested);
+		if (needs_old_row)
+			put_row(&table->rows, watched, row, changed, hint.tested);
+	}
+	if ((Size) table->rows.len > MAX_TABLE_BYTES)
+		omit_rows(table, changed);
 	return true;
 }
 
@@ -141,7 +173,8 @@ bool
 mlc_log_before_commit(void)
 {
 	Assert(!in_ring);
-	return in_ring = tables != NIL && mlc_ring_begin_commit(tables);
+	in_ring = tables != NIL && mlc_ring_begin_commit(tables);
+	return in_ring;
 }
 
 void
@@ -157,20 +190,30 @@ void
 mlc_log_read(const MlcLoggedRow *row, TupleTableSlot *slot, bool *known)
 {
 	TupleDesc	desc = slot->tts_tupleDescriptor;
+	const char *next = (const char *) (row + 1);
+	const char *end = (const char *) row + row->size;
 
 	ExecClearTuple(slot);
 	memset(known, false, desc->natts);
-	for (const LoggedValue *value = (const LoggedValue *) (row + 1); (const char *) value < (const char *) row + row->size;
-		 value = (const LoggedValue *) ((const char *) (value + 1) + value->size))
+	while (next < end)
 	{
+		const LoggedValue *value = (const LoggedValue *) next;
 		int			i = value->attno - 1;
 
+		next += sizeof(LoggedValue) + value->size;
+		Assert(next <= end);
+
+		/* The writer may have seen another definition of the table. */
 		if (i >= desc->natts || TupleDescAttr(desc, i)->atttypid != value->type)
 			continue;
 		known[i] = true;
 		slot->tts_isnull[i] = value->size == 0;
-		if (value->size > 0)
-			slot->tts_values[i] = TupleDescAttr(desc, i)->attbyval ? *(const Datum *) (value + 1) : PointerGetDatum(value + 1);
+		if (value->size == 0)
+			continue;
+		if (TupleDescAttr(desc, i)->attbyval)
+			slot->tts_values[i] = *(const Datum *) (value + 1);
+		else
+			slot->tts_values[i] = PointerGetDatum(value + 1);
 	}
 	ExecStoreVirtualTuple(slot);
 }

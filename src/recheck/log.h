@@ -17,32 +17,47 @@
 /* One version of a row.  Some of its values follow. */
 typedef struct MlcLoggedRow
 {
-	uint64		changed;		/* columns */
+	uint64		changed;		/* mask of the columns that the write changed */
 	Oid			relid;			/* of the partition */
-	uint32		size;			/* with the values */
+	uint32		size;			/* in bytes, with this header and the values */
 } MlcLoggedRow;
 
+/* Declares "row", and runs it through the rows of an MlcRingRows. */
 #define mlc_log_foreach(row, table) \
-	for (const MlcLoggedRow *row = (const MlcLoggedRow *) (table)->rows.data; /* NOLINT(bugprone-macro-parentheses) */ \
+	for (const MlcLoggedRow *row = /* NOLINT(bugprone-macro-parentheses) */ \
+		 (const MlcLoggedRow *) (table)->rows.data; \
 		 (const char *) (row) < (table)->rows.data + (table)->rows.len; \
 		 (row) = (const MlcLoggedRow *) ((const char *) (row) + (row)->size))
 
-/* Might mlc_log_row() take a row of the table with this name? */
+/* Might mlc_log_row() take a row of the table with this tag? */
 #define mlc_log_wants(relation) (mlc_ring_hint(relation).read != 0)
 
 /*
- * Offers a row that was inserted or deleted, or else updated.  True if the log answers for it.
- * For any other row the caller stamps a gap.
+ * Offers a written row to the log.  For an update, "row" is the old version
+ * and "updated" the new; otherwise "updated" is NULL.  Returns true if
+ * rechecks will learn of the write.  If not, the caller must stamp a gap: a
+ * tag that no recheck overrules.
  */
-extern bool mlc_log_row(const MlcWatched *watched, TupleTableSlot *row, TupleTableSlot *updated, uint64 changed);
+extern bool mlc_log_row(const MlcWatched *watched, TupleTableSlot *row,
+						TupleTableSlot *updated, uint64 changed);
 
-/* Before the commit is visible.  If this returns false or is not called, all rows are gaps. */
+/*
+ * Copies the log into the ring.  Call once, before the commit is visible.  If
+ * this returns false or is not called, all rows are gaps.
+ */
 extern bool mlc_log_before_commit(void);
 
-/* After any transaction that has offered a row: its tick or a later one, or 0 if it has failed. */
+/*
+ * Ends the log of a transaction that has offered a row.  "tick" is the
+ * commit's tick or a later one, or 0 after an abort.  Never throws.
+ */
 extern void mlc_log_end(uint64 tick);
 
-/* Puts a row's values into a virtual slot of its table, and sets for each column whether it is known. */
+/*
+ * Puts a logged row into a virtual slot of its table, and sets known[] for
+ * each column.  Unknown columns must not be read.  The slot points into the
+ * row.
+ */
 extern void mlc_log_read(const MlcLoggedRow *row, TupleTableSlot *slot, bool *known);
 
 #endif							/* MLC_RECHECK_LOG_H */

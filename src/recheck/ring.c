@@ -8,11 +8,12 @@
  * clears the cell.  Readers look at the cells first, so they miss no commit.
  *
  * A link has the latest tick of all that it leads to.  So a reader knows where to stop, and
- * whether it needs a record that is gone.  It copies a record first, and then looks whether the
- * ring has come round.  A commit that would overwrite one under way gets no room.
+ * whether it needs a record that is gone.  A reader copies a record first, and then checks
+ * whether the ring has come round.  A commit that would overwrite one under way gets no room.
  * test/model/rechecks.py checks the order of these steps.
  *
- * Locks: one spinlock guards the head, the list of cells and the chains.  No row is copied under it.
+ * Locks: one spinlock guards the head, the list of cells and the chains.  No row may be
+ * copied under that lock.
  *
  *-------------------------------------------------------------------------
  */
@@ -27,45 +28,56 @@
 #include "recheck/ring.h"
 #include "storage/spin.h"
 
-#define TABLES 4096				/* those with one place share hint and chain */
-#define SMALLEST 4096
+#define BUCKETS 4096			/* tables in one bucket share hint and chain */
+#define MIN_RING_BYTES 4096
 
-/* Positions count bytes from the start of the server, and are never 0. */
+/*
+ * Points to a record.  Positions count bytes without wrapping, and are never
+ * 0.
+ */
 typedef struct RingLink
 {
 	uint64		position;
-	uint64		tick;			/* 0: the chain ends */
+	uint64		tick;			/* the latest from here on; 0: the chain ends */
 } RingLink;
 
-/* Its rows follow. */
+/*
+ * Header of the rows that one commit wrote to one table.  Only the committing
+ * backend writes a record.
+ */
 typedef struct RingRecord
 {
-	RingLink	earlier;
-	uint64		relation;
-	uint64		omitted;
-	uint32		len;
-	bool		is_last;		/* of its commit */
+	RingLink	earlier;		/* next in the chain; set under the lock */
+	uint64		relation;		/* the table's tag */
+	uint64		omitted;		/* see MlcRingRows */
+	uint32		len;			/* bytes of rows that follow */
+	bool		is_last;		/* the commit has no further record */
 } RingRecord;
 
+/* The committed records of a bucket.  Writers change a chain under the lock. */
 typedef struct RingChain
 {
 	RingLink	newest;
-	uint64		unread;			/* the first record since a reader came, or 0 */
+	uint64		unread;			/* position of the first record since
+								 * mlc_ring_want(), which zeroes this without
+								 * the lock */
 } RingChain;
 
+/* A backend's cell, which shows its commit under way. */
 typedef struct RingWriter
 {
-	dlist_node	link;
-	uint64		reserved;		/* where its records begin, or 0 */
-	pg_atomic_uint64 shown;		/* the same, once they are copied */
+	dlist_node	link;			/* in RowRing.under_way, under the lock */
+	uint64		reserved;		/* position of the first record, or 0 */
+	pg_atomic_uint64 published; /* "reserved" once the records are copied;
+								 * read without the lock */
 } RingWriter;
 
 typedef struct RowRing
 {
-	MlcRingHint hints[TABLES];	/* read and written without the lock */
-	RingChain	chains[TABLES];
+	MlcRingHint hints[BUCKETS]; /* read and written without the lock */
+	RingChain	chains[BUCKETS];
 	slock_t		lock;
-	pg_atomic_uint64 head;		/* all before it is reserved */
+	pg_atomic_uint64 head;		/* the first position that is not reserved */
 	dlist_head	under_way;		/* RingWriters, the oldest first */
 	char		bytes[FLEXIBLE_ARRAY_MEMBER];
 } RowRing;
@@ -76,7 +88,7 @@ static RingWriter *writers;
 Size
 mlc_ring_size(void)
 {
-	return Max((Size) mlc_l1_size * 1024 / 8, SMALLEST);
+	return Max((Size) mlc_l1_size * 1024 / 8, MIN_RING_BYTES);
 }
 
 static void
@@ -108,7 +120,11 @@ void
 mlc_ring_init(void)
 {
 	static MlcArea rows = {.name = "mlcache written rows",.attach = attach_ring};
-	static const MlcArea cells = {.name = "mlcache row writers",.size = writers_size,.attach = attach_writers};
+	static const MlcArea cells = {
+		.name = "mlcache row writers",
+		.size = writers_size,
+		.attach = attach_writers
+	};
 
 	rows.on_demand = offsetof(RowRing, bytes) + mlc_ring_size();
 	mlc_area_want(&rows);
@@ -121,6 +137,10 @@ record_at(uint64 position)
 	return (RingRecord *) (ring->bytes + position % mlc_ring_size());
 }
 
+/*
+ * May a writer have reused this position?  If not, what the caller has copied
+ * from there before the call is intact, thanks to the barrier.
+ */
 static inline bool
 is_overwritten(uint64 position)
 {
@@ -132,7 +152,9 @@ is_overwritten(uint64 position)
 static inline uint64
 next_position(const RingRecord *record, uint64 position)
 {
-	return record->is_last ? 0 : position + sizeof(RingRecord) + record->len;
+	if (record->is_last)
+		return 0;
+	return position + sizeof(RingRecord) + record->len;
 }
 
 /* ---- hints ---- */
@@ -140,16 +162,17 @@ next_position(const RingRecord *record, uint64 position)
 MlcRingHint
 mlc_ring_hint(uint64 relation)
 {
-	return ring->hints[relation % TABLES];
+	return ring->hints[relation % BUCKETS];
 }
 
 void
 mlc_ring_want(uint64 relation, MlcRingHint hint)
 {
-	MlcRingHint *shared = &ring->hints[relation % TABLES];
+	MlcRingHint *shared = &ring->hints[relation % BUCKETS];
 
-	if (ring->chains[relation % TABLES].unread != 0)
-		ring->chains[relation % TABLES].unread = 0;
+	/* Write only what changes, so that readers can share the cache lines. */
+	if (ring->chains[relation % BUCKETS].unread != 0)
+		ring->chains[relation % BUCKETS].unread = 0;
 	if ((hint.read & ~shared->read) != 0 || (hint.tested & ~shared->tested) != 0)
 	{
 		shared->tested |= hint.tested;
@@ -160,7 +183,7 @@ mlc_ring_want(uint64 relation, MlcRingHint hint)
 void
 mlc_ring_unwant(uint64 relation, uint64 columns)
 {
-	MlcRingHint *shared = &ring->hints[relation % TABLES];
+	MlcRingHint *shared = &ring->hints[relation % BUCKETS];
 
 	if ((shared->read & columns) != 0)
 		shared->read &= ~columns;
@@ -168,7 +191,10 @@ mlc_ring_unwant(uint64 relation, uint64 columns)
 
 /* ---- writers ---- */
 
-/* The records of a commit never wrap round the end. */
+/*
+ * Reserves len bytes that do not wrap round the ring's end.  Returns false if
+ * that would overwrite a commit under way, or exceed the ring.
+ */
 static bool
 reserve(RingWriter *writer, Size len)
 {
@@ -181,7 +207,9 @@ reserve(RingWriter *writer, Size len)
 	start = pg_atomic_read_u64(&ring->head);
 	if (start % size + len > size)
 		start += size - start % size;
-	oldest = dlist_is_empty(&ring->under_way) ? start : (dlist_head_element(RingWriter, link, &ring->under_way))->reserved;
+	oldest = start;
+	if (!dlist_is_empty(&ring->under_way))
+		oldest = (dlist_head_element(RingWriter, link, &ring->under_way))->reserved;
 	if (start + len - oldest <= size)
 	{
 		writer->reserved = start;
@@ -189,6 +217,8 @@ reserve(RingWriter *writer, Size len)
 		pg_atomic_write_u64(&ring->head, start + len);
 	}
 	SpinLockRelease(&ring->lock);
+
+	/* Readers must see the new head before any byte is overwritten. */
 	pg_write_barrier();
 	return writer->reserved != 0;
 }
@@ -216,16 +246,21 @@ mlc_ring_begin_commit(List *tables)
 		memcpy(record + 1, table->rows.data, record->len);
 		record = (RingRecord *) ((char *) (record + 1) + record->len);
 	}
+
+	/* A reader that sees the position must find whole records. */
 	pg_write_barrier();
-	pg_atomic_write_u64(&writer->shown, writer->reserved);
+	pg_atomic_write_u64(&writer->published, writer->reserved);
 	return true;
 }
 
-/* The caller has the lock. */
+/*
+ * Makes a committed record the newest of its chain.  The caller holds the
+ * lock.
+ */
 static void
 link_record(RingRecord *record, uint64 position, uint64 tick)
 {
-	RingChain  *chain = &ring->chains[record->relation % TABLES];
+	RingChain  *chain = &ring->chains[record->relation % BUCKETS];
 	uint64		unread = chain->unread;
 
 	record->earlier = chain->newest;
@@ -236,7 +271,7 @@ link_record(RingRecord *record, uint64 position, uint64 tick)
 	if (unread == 0)
 		chain->unread = position;
 	else if (is_overwritten(unread))
-		memset(&ring->hints[record->relation % TABLES], 0, sizeof(MlcRingHint));
+		memset(&ring->hints[record->relation % BUCKETS], 0, sizeof(MlcRingHint));
 }
 
 void
@@ -252,28 +287,39 @@ mlc_ring_end_commit(uint64 tick)
 		SpinLockAcquire(&ring->lock);
 		if (tick != 0)
 			link_record(record, position, tick);
-		if ((position = next_position(record, position)) == 0)
+		position = next_position(record, position);
+		if (position == 0)
 			dlist_delete(&writer->link);
 		SpinLockRelease(&ring->lock);
 	}
+
+	/*
+	 * A reader that sees the cleared cell must find the records in the
+	 * chains.
+	 */
 	pg_write_barrier();
-	pg_atomic_write_u64(&writer->shown, 0);
+	pg_atomic_write_u64(&writer->published, 0);
 	writer->reserved = 0;
 }
 
 /* ---- readers ---- */
 
+/* Working state of mlc_ring_search(). */
 typedef struct RingSearch
 {
 	bool		(*matters) (const MlcRingRows *, void *);
 	void	   *arg;
-	RingRecord	record;			/* copies of the latest */
-	MlcRingRows table;
+	RingRecord	record;			/* copy of the header that was read last */
+	MlcRingRows table;			/* copy of the rows for matters() */
 } RingSearch;
 
-/* False if the record is gone, or matters. */
+/*
+ * Copies and tests a record.  Returns false if the record is overwritten or
+ * matters.  The header is validated first, since a torn length must not be
+ * used.
+ */
 static bool
-pass_record(RingSearch *search, uint64 position)
+record_is_harmless(RingSearch *search, uint64 position)
 {
 	const RingRecord *shared = record_at(position);
 
@@ -284,33 +330,59 @@ pass_record(RingSearch *search, uint64 position)
 		return true;
 	search->table.omitted = search->record.omitted;
 	resetStringInfo(&search->table.rows);
-	appendBinaryStringInfoNT(&search->table.rows, (const char *) (shared + 1), (int) search->record.len);
+	appendBinaryStringInfoNT(&search->table.rows, (const char *) (shared + 1),
+							 (int) search->record.len);
 	return !is_overwritten(position) && !search->matters(&search->table, search->arg);
 }
 
+/* Is some commit under way that matters, or whose record we failed to copy? */
+static bool
+commit_under_way_matters(RingSearch *search)
+{
+	if (MLC_FAULT_SKIP("recheck-under-way"))
+		return false;
+	for (int i = 0; i < MaxBackends; i++)
+	{
+		uint64		position = pg_atomic_read_u64(&writers[i].published);
+
+		while (position != 0)
+		{
+			pg_read_barrier();
+			if (!record_is_harmless(search, position))
+				return true;
+			position = next_position(&search->record, position);
+		}
+	}
+	return false;
+}
+
 uint64
-mlc_ring_search(uint64 relation, uint64 since, bool (*matters) (const MlcRingRows *, void *), void *arg)
+mlc_ring_search(uint64 relation, uint64 since,
+				bool (*matters) (const MlcRingRows *, void *), void *arg)
 {
 	RingSearch	search = {.matters = matters,.arg = arg,.table.relation = relation};
 	RingLink	link;
 
 	initStringInfo(&search.table.rows);
-	for (int i = MLC_FAULT_SKIP("recheck-under-way") ? MaxBackends : 0; i < MaxBackends; i++)
-	{
-		for (uint64 position = pg_atomic_read_u64(&writers[i].shown); position != 0; position = next_position(&search.record, position))
-		{
-			pg_read_barrier();
-			if (!pass_record(&search, position))
-				return MLC_RING_UNDER_WAY;
-		}
-	}
+	if (commit_under_way_matters(&search))
+		return MLC_RING_UNDER_WAY;
 
+	/* A commit that had left its cell is in the chain by now. */
 	pg_read_barrier();
 	SpinLockAcquire(&ring->lock);
-	link = ring->chains[relation % TABLES].newest;
+	link = ring->chains[relation % BUCKETS].newest;
 	SpinLockRelease(&ring->lock);
+
 	for (; link.tick > since; link = search.record.earlier)
-		if (!pass_record(&search, link.position))
-			return MLC_FAULT_SKIP("recheck-overrun") && is_overwritten(link.position) ? 0 : link.tick;
+	{
+		if (record_is_harmless(&search, link.position))
+			continue;
+		if (MLC_FAULT_SKIP("recheck-overrun"))
+		{
+			if (is_overwritten(link.position))
+				return 0;
+		}
+		return link.tick;
+	}
 	return 0;
 }
