@@ -11,6 +11,8 @@
  * ones.  A key holds the names of all that count, so a session that has not loaded the
  * library shares no entry with one that has.
  *
+ * Locks: none.  Must not: take an unknown setting for harmless.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -22,35 +24,52 @@
 #include "model/glob.h"
 #include "utils/memutils.h"
 
-/* By how their category in pg_settings begins. */
+/* Prefixes of the categories in pg_settings whose settings change no result. */
 static const char *const harmless_categories[] = {
-	"Connections and Authentication", "Error Handling", "Lock Management", "Query Tuning / Genetic",
-	"Query Tuning / Planner Cost", "Replication", "Reporting and Logging", "Resource Usage", "Statistics",
-	"Vacuuming", "Write-Ahead Log",
+	"Connections and Authentication",
+	"Error Handling",
+	"Lock Management",
+	"Query Tuning / Genetic",
+	"Query Tuning / Planner Cost",
+	"Replication",
+	"Reporting and Logging",
+	"Resource Usage",
+	"Statistics",
+	"Vacuuming",
+	"Write-Ahead Log",
 };
 
-/* The roles are in every key by themselves, and results are kept in the server's encoding. */
+/*
+ * Patterns of other settings that a key leaves out.  The roles are in every key by themselves,
+ * and results are kept in the server's encoding.
+ */
 #define HARMLESS \
-	"*_timeout debug_* trace_* jit jit_* vacuum_* *transaction_* default_table* default_toast_compression " \
-	"default_statistics_target temp_tablespaces *_preload_libraries plan_cache_mode check_function_bodies " \
-	"gin_pending_list_limit escape_string_warning lc_messages client_encoding role session_authorization seed " \
+	"*_timeout debug_* trace_* jit jit_* vacuum_* *transaction_* default_table* " \
+	"default_toast_compression default_statistics_target temp_tablespaces *_preload_libraries " \
+	"plan_cache_mode check_function_bodies gin_pending_list_limit escape_string_warning " \
+	"lc_messages client_encoding role session_authorization seed " \
 	"mlcache.* plpgsql.* auto_explain.* pg_stat_statements.* pgaudit.*"
 
 /*
- * A recording is not asked for these.  Drivers set the first ones by themselves, and
- * applications put them into its name.  The others choose among the results that a query
- * can have, or what else the client is told.
+ * Patterns of the settings that a recording's scope need not hold.  Drivers set those up to
+ * standard_conforming_strings by themselves, and applications put them into the recording's
+ * name.  The others choose among the results that a query can have, or what else the client is
+ * told.
  */
 #define UNSCOPED \
-	"search_path TimeZone DateStyle IntervalStyle extra_float_digits bytea_output standard_conforming_strings " \
+	"search_path TimeZone DateStyle IntervalStyle extra_float_digits bytea_output " \
+	"standard_conforming_strings " \
 	"enable_* *_collapse_limit cursor_tuple_fraction client_min_messages"
 
 static bool
-counts(const struct config_generic *setting)
+can_change_results(const struct config_generic *setting)
 {
 	const char *category = config_group_names[setting->group];
 
-	if (setting->context < PGC_SU_BACKEND || (setting->flags & GUC_CUSTOM_PLACEHOLDER))
+	/* No session can have a value of its own. */
+	if (setting->context < PGC_SU_BACKEND)
+		return false;
+	if (setting->flags & GUC_CUSTOM_PLACEHOLDER)
 		return false;
 	for (int i = 0; i < (int) lengthof(harmless_categories); i++)
 		if (strncmp(category, harmless_categories[i], strlen(harmless_categories[i])) == 0)
@@ -59,13 +78,16 @@ counts(const struct config_generic *setting)
 }
 
 static bool
-is_of_plpgsql(const struct config_generic *setting)
+is_plpgsql_setting(const struct config_generic *setting)
 {
 	return !(setting->flags & GUC_CUSTOM_PLACEHOLDER) &&
 		strncmp(setting->name, "plpgsql.", strlen("plpgsql.")) == 0;
 }
 
-/* A defined setting stays where it is, and new ones come only with a library. */
+/*
+ * A defined setting keeps its address, and new ones come only with a library.  So the lists hold
+ * until the list of loaded libraries grows.
+ */
 const MlcKeyedSettings *
 mlc_keyed_settings(void)
 {
@@ -86,9 +108,9 @@ mlc_keyed_settings(void)
 	};
 	for (int i = 0; i < count; i++)
 	{
-		if (is_of_plpgsql(all[i]))
+		if (is_plpgsql_setting(all[i]))
 			settings.of_plpgsql = lappend(settings.of_plpgsql, all[i]);
-		if (!counts(all[i]))
+		if (!can_change_results(all[i]))
 			continue;
 		settings.all[settings.count++] = all[i];
 		if (!mlc_glob_match_any(UNSCOPED, all[i]->name))
@@ -102,9 +124,12 @@ mlc_keyed_settings(void)
 bool
 mlc_keyed_is_unscoped(const char *name)
 {
-	return mlc_glob_match_any(UNSCOPED " client_encoding transaction_* role session_authorization", name);
+	const char *patterns = UNSCOPED " client_encoding transaction_* role session_authorization";
+
+	return mlc_glob_match_any(patterns, name);
 }
 
+/* Is PL/pgSQL loaded, with all its settings at their defaults? */
 static bool
 plpgsql_has_defaults(void)
 {
@@ -121,8 +146,12 @@ plpgsql_has_defaults(void)
 void
 mlc_keyed_put_plpgsql(StringInfo out)
 {
-	/* Each has its default, since it may not be defined yet. */
-	static const char *const settings[][2] = {
+	/* The defaults are repeated here, since PL/pgSQL may not be loaded. */
+	static const struct
+	{
+		const char *name;
+		const char *default_value;
+	}			settings[] = {
 		{"plpgsql.check_asserts", "on"},
 		{"plpgsql.extra_errors", "none"},
 		{"plpgsql.extra_warnings", "none"},
@@ -134,9 +163,9 @@ mlc_keyed_put_plpgsql(StringInfo out)
 		return;
 	for (int i = 0; i < (int) lengthof(settings); i++)
 	{
-		const char *value = GetConfigOption(settings[i][0], true, false);
+		const char *value = GetConfigOption(settings[i].name, true, false);
 
-		if (value != NULL && strcmp(value, settings[i][1]) != 0)
-			appendStringInfo(out, "%s=%zu:%s", settings[i][0], strlen(value), value);
+		if (value != NULL && strcmp(value, settings[i].default_value) != 0)
+			appendStringInfo(out, "%s=%zu:%s", settings[i].name, strlen(value), value);
 	}
 }

@@ -16,32 +16,33 @@
 
 typedef struct MlcKeyedSettings
 {
-	uint64		serial;			/* moves when the list is made anew */
-	int			count;
+	uint64		serial;			/* advances when the lists are rebuilt */
+	int			count;			/* length of "all" */
 	struct config_generic **all;	/* in the order of their names */
 
-	/*
-	 * Those of them that a recording must have in its scope, if the session
-	 * has set them.
-	 */
+	/* The part of "all" that a scope must hold if the session has set it. */
 	List	   *scoped;
-	List	   *of_plpgsql;		/* not among them; NIL until that is loaded */
+
+	/* PL/pgSQL's settings, which are not in "all"; NIL until it is loaded. */
+	List	   *of_plpgsql;
 } MlcKeyedSettings;
 
-/* The settings of this session.  Good until it loads a library. */
+/* Returns the settings that can change a result.  Valid until the session loads a library. */
 extern const MlcKeyedSettings *mlc_keyed_settings(void);
 
 /* Appends the changed settings of PL/pgSQL to a key.  That is quick once its library is loaded. */
 extern void mlc_keyed_put_plpgsql(StringInfo out);
 
-/* May a recording leave it out of its scope, even where it computes the name of a setting? */
+/* May a scope leave this setting out, even if the load computes the name of a setting? */
 extern bool mlc_keyed_is_unscoped(const char *name);
 
-/* Has the session, its client or its role set it, and no SET clause of a function? */
+/* Is the value from the session, its client or its role, and not from a function's SET clause? */
 static inline bool
 mlc_keyed_is_own(const struct config_generic *setting)
 {
-	return setting->source > PGC_S_DATABASE && !(setting->stack && setting->stack->state == GUC_SAVE);
+	if (setting->source <= PGC_S_DATABASE)
+		return false;
+	return setting->stack == NULL || setting->stack->state != GUC_SAVE;
 }
 
 #endif							/* MLC_DEPEND_KEYED_SETTINGS_H */

@@ -13,16 +13,18 @@
 #include "depend/object_closure.h"
 
 /*
- * mlc_closure(), good until the next call of a function here.  *again: the last call for this
- * object had the same serial.
+ * Returns the object's mlc_closure(), valid until the next call into this module.  "serial" is
+ * that of the recording that asks.  Sets *again if that recording was also the last to get this
+ * closure, and so has its tags already.
  */
 extern const MlcClosure *mlc_object_cache_closure(MlcObjectKind kind, Oid object, bool by_words,
 												  uint64 serial, bool *again);
 
 /*
- * Has another schema a relation of the same name as this one, so that search_path
- * decides?  For a schema: does that hold for one of its functions, operators, types,
- * collations or objects of text search?
+ * Does search_path decide what a name means?  With RelationRelationId as "class": has another
+ * schema a relation of this relation's name?  With NamespaceRelationId: does one of this
+ * schema's functions, operators, types, collations or text search objects share its name with
+ * one in another schema?
  */
 extern bool mlc_object_cache_has_namesake(Oid class, Oid object);
 

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * depend/object_closure.h
- *	  The names under which DDL can change what an object means to a query.
+ *	  Finds the tags by which DDL can change what an object means to a query.
  *
  *-------------------------------------------------------------------------
  */
@@ -25,23 +25,27 @@ typedef enum MlcObjectKind
 
 typedef struct MlcClosureTag
 {
-	uint64		name;			/* of a tag */
+	uint64		tag;
 	bool		anywhere;		/* only for a load whose key lacks its path */
 } MlcClosureTag;
 
-/* Traits of objects, beside those of analysis/literals.h for the bodies that may be inlined. */
-#define MLC_CLOSURE_FROZEN 0x10 /* a plan may hold a part of its definition */
-#define MLC_CLOSURE_BODY 0x20	/* one is a function with a body */
-#define MLC_CLOSURE_DENIED 0x40 /* the role may lack a right on one */
+/*
+ * Bits of MlcClosure.traits, each set if true of any object in the closure.  The lower bits are
+ * those of analysis/literals.h, for the bodies that may be inlined.
+ */
+#define MLC_CLOSURE_FROZEN 0x10 /* a plan may hold a part of the definition */
+#define MLC_CLOSURE_BODY 0x20	/* the object is a function with a body */
+#define MLC_CLOSURE_DENIED 0x40 /* the role may lack a privilege */
 
+/* The tags of an object and of all that its definition leads to. */
 typedef struct MlcClosure
 {
-	int			traits;
-	bool		unsure;			/* there may be more names */
-	bool		by_words;		/* some were found by the words of a body */
-	bool		temporary;		/* an object belongs to a session */
-	int			count;
-	MlcClosureTag *names;
+	int			traits;			/* see above */
+	bool		incomplete;		/* tags may be missing */
+	bool		by_words;		/* the words of a body were followed */
+	bool		temporary;		/* an object is in a temporary schema */
+	int			count;			/* length of "tags" */
+	MlcClosureTag *tags;		/* without duplicates */
 } MlcClosure;
 
 typedef void (*MlcObjectVisitor) (MlcObjectKind kind, Oid object, void *arg);
@@ -50,10 +54,10 @@ typedef void (*MlcObjectVisitor) (MlcObjectKind kind, Oid object, void *arg);
 extern void mlc_closure_objects(Node *tree, MlcObjectVisitor visit, void *arg);
 
 /*
- * The names for an object of a rewritten query and for all that it leads to, under the
- * current role and search path.  Allocates in the current context.  The load sees the bodies
- * that run, so only those are followed that may be inlined.  "by_words": where a body has names
- * that no run shows, its words stand for them.
+ * Returns the closure of an object of a rewritten query, under the current role and search path,
+ * in the current context.  The load sees the function bodies that run, so only those are
+ * followed that may be inlined.  With "by_words", where a body uses objects that no run shows,
+ * every object counts that is spelled like one of its words.
  */
 extern MlcClosure mlc_closure(MlcObjectKind kind, Oid object, bool by_words);
 

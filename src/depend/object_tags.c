@@ -8,6 +8,9 @@
  * its invalItems, which are copied with it.  PostgreSQL passes over these items, since
  * their cacheId is that of no cache.
  *
+ * Locks: those of mlc_closure().  Must not: trust an incomplete closure, or a plan without a
+ * list.  The load then depends on a tag that stands for all objects.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -66,77 +69,93 @@ mlc_object_tags_anything(void)
 		mlc_observations_add_definition(mlc_readtag_any_object(MyDatabaseId));
 }
 
-/* Sessions with other paths share such an entry for as long as its names are unique (depend/scope_check.c). */
+/*
+ * Has the session a search_path of its own that the load's key does not hold?  Sessions with
+ * other paths share such an entry for as long as its objects have no namesakes
+ * (depend/scope_check.c), so a new namesake in any schema must invalidate the entry.
+ */
 static bool
 key_lacks_path(void)
 {
-	/*
-	 * The tags of a folded call go with its plan, to whichever load runs
-	 * that.
-	 */
+	/* A folded call's tags go to whichever load runs its plan. */
 	if (mlc_recording->is_lenient)
 		return mlc_recording_was_used && mlc_scope_is_own("search_path");
-	for (MlcRecording *recording = mlc_recording; recording; recording = recording->outer)
-		if (recording->named && !recording->has_path && mlc_scope_find(recording->scope, "search_path") == NULL)
+	foreach_recording(recording)
+	{
+		if (recording->named == NULL || recording->has_path)
+			continue;
+		if (mlc_scope_find(recording->scope, "search_path") == NULL)
 			return mlc_scope_is_own("search_path");
+	}
 	return false;
 }
 
-/* Returns its traits. */
+/* Adds the tags of an object's closure to the open recordings, and returns its traits. */
 static int
-carry(MlcObjectKind kind, Oid object)
+add_closure(MlcObjectKind kind, Oid object)
 {
-	const MlcClosure *reach;
-	bool		again;
-	bool		anywhere;
+	const MlcClosure *closure;
+	bool		already_added;
+	bool		words_are_stale;
+	bool		lacks_path;
+
+	Assert(mlc_recording != NULL);
+	Assert(kind < MLC_OBJECT_KINDS);
 
 	/* ddl/depend.c follows the objects of a document. */
 	if (mlc_recording->only != NIL && mlc_recording->outer == NULL)
 		return 0;
-	reach = mlc_object_cache_closure(kind, object, !mlc_recording->stamped, mlc_recording->serial, &again);
-	if (again)
-		return reach->traits;
-	if (reach->temporary)
+	closure = mlc_object_cache_closure(kind, object, !mlc_recording->stamped,
+									   mlc_recording->serial, &already_added);
+	if (already_added)
+		return closure->traits;
+	if (closure->temporary)
 		mlc_recording_refuse(MLC_WHY_TEMPORARY_OBJECT);
 
 	/* A word no longer leads to an object that was renamed during the load. */
-	if (reach->unsure || (reach->by_words && mlc_recording->meanings != mlc_inval_meanings))
+	words_are_stale = closure->by_words && mlc_recording->meanings != mlc_inval_meanings;
+	if (closure->incomplete || words_are_stale)
 	{
 		mlc_object_tags_anything();
-		return reach->traits;
+		return closure->traits;
 	}
-	anywhere = key_lacks_path();
-	for (int i = 0; i < reach->count; i++)
-		if (anywhere || !reach->names[i].anywhere)
-			mlc_observations_add_definition(reach->names[i].name);
-	return reach->traits;
+	lacks_path = key_lacks_path();
+	for (int i = 0; i < closure->count; i++)
+	{
+		if (lacks_path || !closure->tags[i].anywhere)
+			mlc_observations_add_definition(closure->tags[i].tag);
+	}
+	return closure->traits;
 }
 
 void
 mlc_object_tags_function(Oid function)
 {
 	if (function >= FirstNormalObjectId)
-		(void) carry(MLC_OBJECT_FUNCTION, function);
+		(void) add_closure(MLC_OBJECT_FUNCTION, function);
 }
 
 void
 mlc_object_tags_path(void)
 {
-	(void) carry(MLC_OBJECT_PATH, InvalidOid);
+	(void) add_closure(MLC_OBJECT_PATH, InvalidOid);
 }
 
 void
 mlc_object_tags_type(Oid type)
 {
 	if (type >= FirstNormalObjectId)
-		(void) carry(MLC_OBJECT_TYPE, type);
+		(void) add_closure(MLC_OBJECT_TYPE, type);
 }
 
 static void
-carry_unkeyed(MlcObjectKind kind, Oid object, void *traits)
+add_unless_relation(MlcObjectKind kind, Oid object, void *traits)
 {
-	if (kind != MLC_OBJECT_RELATION && !MLC_FAULT_SKIP("carry-keyed"))
-		*(int *) traits |= carry(kind, object);
+	if (kind == MLC_OBJECT_RELATION)
+		return;
+	if (MLC_FAULT_SKIP("carry-keyed"))
+		return;
+	*(int *) traits |= add_closure(kind, object);
 }
 
 int
@@ -144,12 +163,16 @@ mlc_object_tags_keyed(Query *query)
 {
 	int			traits = 0;
 
-	mlc_closure_objects((Node *) query, carry_unkeyed, &traits);
+	mlc_closure_objects((Node *) query, add_unless_relation, &traits);
 	return traits;
 }
 
+/*
+ * Adds the objects that mlc_object_tags_list() has left in a plan, and returns their traits.  A
+ * list always has the item of the search path, so a plan without our items was never listed.
+ */
 static int
-carry_listed(const PlannedStmt *stmt)
+add_listed_objects(const PlannedStmt *stmt)
 {
 	int			traits = 0;
 	bool		listed = false;
@@ -159,7 +182,7 @@ carry_listed(const PlannedStmt *stmt)
 		if (item->cacheId < FIRST_CACHE_ID || item->cacheId >= FIRST_CACHE_ID + MLC_OBJECT_KINDS)
 			continue;
 		listed = true;
-		traits |= carry((MlcObjectKind) (item->cacheId - FIRST_CACHE_ID), item->hashValue);
+		traits |= add_closure((MlcObjectKind) (item->cacheId - FIRST_CACHE_ID), item->hashValue);
 	}
 	if (!listed)
 		mlc_object_tags_anything();
@@ -169,15 +192,20 @@ carry_listed(const PlannedStmt *stmt)
 int
 mlc_object_tags_plan(const PlannedStmt *stmt)
 {
-	int			traits = stmt != mlc_recording->keyed_plan ? carry_listed(stmt) : 0;
+	int			traits = 0;
+
+	if (stmt != mlc_recording->keyed_plan)
+		traits = add_listed_objects(stmt);
 
 	/* The planner may have left out a table whose CHECK calls a function. */
-	if ((stmt->appendRelations == NIL && constraint_exclusion != CONSTRAINT_EXCLUSION_ON) || MLC_FAULT_SKIP("carry-checks"))
+	if (stmt->appendRelations == NIL && constraint_exclusion != CONSTRAINT_EXCLUSION_ON)
+		return traits;
+	if (MLC_FAULT_SKIP("carry-checks"))
 		return traits;
 	foreach_ptr(RangeTblEntry, entry, stmt->rtable)
 	{
 		if (entry->rtekind == RTE_RELATION)
-			traits |= carry(MLC_OBJECT_CHECKS, entry->relid);
+			traits |= add_closure(MLC_OBJECT_CHECKS, entry->relid);
 	}
 	return traits;
 }

@@ -19,20 +19,27 @@
  */
 extern List *mlc_object_tags_list(Query *query);
 
-/* The others need an open recording.  Some return the traits of the objects (depend/object_closure.h). */
+/* The functions below need an open recording.  For traits, see depend/object_closure.h. */
 
-/* The load starts this plan, calls this function, or has a value of this type. */
+/* Adds the tags of the objects of a plan that the load starts, and returns their traits. */
 extern int	mlc_object_tags_plan(const PlannedStmt *stmt);
+
+/* Adds the tags of a function that the load calls, unless the function is built in. */
 extern void mlc_object_tags_function(Oid function);
+
+/* Adds the tags of a type that the load uses, unless the type is built in. */
 extern void mlc_object_tags_type(Oid type);
 
-/* For a query whose key holds the Oids of its relations.  Its plan needs no list. */
+/*
+ * Adds the tags of a query's objects, except relations, whose Oids the load's key must hold.
+ * Returns their traits.  The query's plan needs no list if it is the recording's keyed_plan.
+ */
 extern int	mlc_object_tags_keyed(Query *query);
 
-/* It depends on which schemas of the search path its role can use. */
+/* Makes the load depend on which schemas of the search path its role can use. */
 extern void mlc_object_tags_path(void);
 
-/* The load may have used any function, type or schema. */
+/* Makes the load depend on every function, type and schema of the database. */
 extern void mlc_object_tags_anything(void);
 
 #endif							/* MLC_DEPEND_OBJECT_TAGS_H */

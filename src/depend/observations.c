@@ -3,7 +3,11 @@
  * depend/observations.c
  *	  What a load has depended on, beside rows.
  *
- * judge/observe.c and judge/plpgsql_plugin.c fill it in.
+ * Each recording has one MlcObservations, which judge/observe.c and judge/plpgsql_plugin.c fill
+ * in.  The errors that a load catches are dependencies too: its result may be stored only if the
+ * same rows and settings would raise them again.
+ *
+ * Locks: none of ours.  Must not: read a catalog while an error is raised or rolled back.
  *
  *-------------------------------------------------------------------------
  */
@@ -21,11 +25,12 @@
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 
+/* An object that the load has met, or a tag of a definition that the load depends on. */
 typedef struct MetObject
 {
-	uint64		key;			/* a hash */
-	bool		is_definition;	/* the key is the name of a tag */
-	char		status;
+	uint64		key;			/* a hash of kind and object, or a tag */
+	bool		is_definition;	/* the key is a tag */
+	char		status;			/* for simplehash */
 } MetObject;
 
 #define SH_PREFIX metset
@@ -46,7 +51,8 @@ mlc_observations_attach(MlcRecording *recording)
 
 	mlc_budget_attach(recording);
 	mlc_plancache_catch_up();
-	observed->scratch = AllocSetContextCreate(recording->context, "mlcache observed", ALLOCSET_DEFAULT_SIZES);
+	observed->scratch = AllocSetContextCreate(recording->context, "mlcache observed",
+											  ALLOCSET_DEFAULT_SIZES);
 	observed->met = metset_create(recording->context, 16, NULL);
 	observed->first_epoch = mlc_scope_check_epoch;
 	observed->plans = mlc_inval_plans;
@@ -81,9 +87,12 @@ mlc_observations_has_read_now(const MlcObservations *observed)
 bool
 mlc_observations_meet(MlcObservations *observed, MlcMet kind, uint64 object)
 {
+	uint64		kind_bits = (uint64) (kind + 1) << 58;
+	MetObject  *met;
 	bool		found;
 
-	metset_insert(observed->met, mlc_readtag_mix(object ^ (uint64) (kind + 1) << 58), &found)->is_definition = false;
+	met = metset_insert(observed->met, mlc_readtag_mix(object ^ kind_bits), &found);
+	met->is_definition = false;
 	return !found;
 }
 
@@ -97,27 +106,34 @@ mlc_observations_append(MlcObservations *observed, List **oids, Oid oid)
 }
 
 void
-mlc_observations_add_definition(uint64 name)
+mlc_observations_add_definition(uint64 tag)
 {
 	bool		found;
 
-	mlc_recording_add(name, MLC_COLUMNS_ROWS);
-	if (mlc_recording && mlc_recording->stamped)
-		metset_insert(mlc_recording->observed->met, name, &found)->is_definition = true;
+	mlc_recording_add(tag, MLC_COLUMNS_ROWS);
+	if (mlc_recording != NULL && mlc_recording->stamped)
+		metset_insert(mlc_recording->observed->met, tag, &found)->is_definition = true;
 }
 
 uint64 *
 mlc_observations_definitions(const MlcObservations *observed, int *count)
 {
-	uint64	   *names = palloc(observed->met->members * sizeof(uint64));
+	uint64	   *tags = palloc(observed->met->members * sizeof(uint64));
 	metset_iterator iterator;
 
 	*count = 0;
 	metset_start_iterate(observed->met, &iterator);
-	for (const MetObject *met; (met = metset_iterate(observed->met, &iterator)) != NULL;)
+	for (;;)
+	{
+		const MetObject *met = metset_iterate(observed->met, &iterator);
+
+		if (met == NULL)
+			break;
 		if (met->is_definition)
-			names[(*count)++] = met->key;
-	return names;
+			tags[(*count)++] = met->key;
+	}
+	Assert((uint32) *count <= observed->met->members);
+	return tags;
 }
 
 void
@@ -128,11 +144,16 @@ mlc_observations_blame(Oid function)
 	const char *name;
 
 	Assert(observed != NULL);
-	if (reason == NULL || observed->blamed || !observed->unasked)
+	if (reason == NULL || observed->blamed)
+		return;
+	if (!observed->unasked)
 		return;
 	observed->blamed = true;
-	if ((name = get_func_name(function)) != NULL)
-		mlc_recording->refusal = mlc_reason_copy(mlc_recording->context, mlc_reason_in_function(reason, name));
+	name = get_func_name(function);
+	if (name == NULL)
+		return;
+	reason = mlc_reason_in_function(reason, name);
+	mlc_recording->refusal = mlc_reason_copy(mlc_recording->context, reason);
 }
 
 /* ---- errors that are caught ---- */
@@ -144,16 +165,34 @@ begins_with(const char *string, const char *start)
 }
 
 /*
- * Any other error may come of a lock, of a lack of memory, or of an object or a right that is
- * missing.  No commit names what it only adds.
+ * Does this SQLSTATE follow from values alone?  Any other error may come of a lock, of a lack of
+ * memory, or of a missing object or privilege.  A commit that only adds those invalidates no
+ * tag.
  */
 static bool
-is_about_values(int code)
+is_error_about_values(int code)
 {
-	int			category = ERRCODE_TO_CATEGORY(code);
+	switch (ERRCODE_TO_CATEGORY(code))
+	{
+		case ERRCODE_CARDINALITY_VIOLATION:
+		case ERRCODE_CASE_NOT_FOUND:
+		case ERRCODE_DATA_EXCEPTION:
+		case ERRCODE_INTEGRITY_CONSTRAINT_VIOLATION:
+			return true;
+		default:
+			return false;
+	}
+}
 
-	return category == ERRCODE_DATA_EXCEPTION || category == ERRCODE_CARDINALITY_VIOLATION || category == ERRCODE_CASE_NOT_FOUND ||
-		category == ERRCODE_INTEGRITY_CONSTRAINT_VIOLATION;
+/* Is the error PL/pgSQL's own, from RAISE, or about a setting that is not set? */
+static bool
+is_repeatable_error(const ErrorData *error)
+{
+	if (ERRCODE_TO_CATEGORY(error->sqlerrcode) == ERRCODE_PLPGSQL_ERROR)
+		return true;
+	if (begins_with(error->funcname, "exec_stmt_raise"))
+		return true;
+	return begins_with(error->message_id, "unrecognized configuration parameter");
 }
 
 /* No hook shows a statement that fails in the parser.  Only its error has the text. */
@@ -181,8 +220,7 @@ mlc_observations_error(const ErrorData *error)
 		mlc_recording_refuse(MLC_WHY_FAILED_WRITE);
 	observed->error = error->sqlerrcode;
 	observed->error_depth = mlc_recording_depth;
-	observed->error_repeats = ERRCODE_TO_CATEGORY(error->sqlerrcode) == ERRCODE_PLPGSQL_ERROR ||
-		begins_with(error->funcname, "exec_stmt_raise") || begins_with(error->message_id, "unrecognized configuration parameter");
+	observed->error_repeats = is_repeatable_error(error);
 }
 
 /* The directory has no tags for all that an error may come of, such as a missing table. */
@@ -193,12 +231,37 @@ refuse_read_sets(void)
 	{
 		if (recording->stamped || recording->is_lenient)
 			continue;
-		if (recording->refusal == NULL && !MLC_FAULT_SKIP("record-rollback"))
-			recording->refusal = mlc_reason(MLC_WHY_CATCHES_OR_ROLLS_BACK);
+		if (recording->refusal == NULL)
+		{
+			if (!MLC_FAULT_SKIP("record-rollback"))
+				recording->refusal = mlc_reason(MLC_WHY_CATCHES_OR_ROLLS_BACK);
+		}
 
 		/* After ROLLBACK TO no caller is left that would end these. */
 		recording->observed->frames = NIL;
 	}
+}
+
+/* A stamped load has caught an error that is not known to be repeatable. */
+static void
+judge_caught_error(int code)
+{
+	if (!is_error_about_values(code))
+	{
+		if (!MLC_FAULT_SKIP("observe-errors"))
+		{
+			mlc_recording_refuse(MLC_WHY_CATCHES_PASSING_ERROR, unpack_sql_state(code));
+			return;
+		}
+	}
+	if (MLC_FAULT_SKIP("observe-unplanned"))
+		return;
+
+	/*
+	 * The error may be about a literal, in a statement that has no plan to
+	 * show its objects.
+	 */
+	mlc_observations_add_definition(mlc_readtag_any_object(MyDatabaseId));
 }
 
 void
@@ -212,21 +275,14 @@ mlc_observations_rollback(void)
 		return;
 	if (observed->error == 0)
 		mlc_recording_refuse(MLC_WHY_ROLLS_BACK);
-	else if (!observed->error_repeats && !is_about_values(observed->error) && !MLC_FAULT_SKIP("observe-errors"))
-		mlc_recording_refuse(MLC_WHY_CATCHES_PASSING_ERROR, unpack_sql_state(observed->error));
-	else if (!observed->error_repeats && !MLC_FAULT_SKIP("observe-unplanned"))
-	{
-		/*
-		 * It may be about a literal, in a statement that has no plan to show
-		 * its objects.
-		 */
-		mlc_observations_add_definition(mlc_readtag_any_object(MyDatabaseId));
-	}
+	else if (!observed->error_repeats)
+		judge_caught_error(observed->error);
 	observed->caught = true;
 
 	/*
 	 * The depth stays, since a block without the right handler passes the
 	 * error on.
 	 */
-	observed->aborted |= observed->error_depth > mlc_recording_depth;
+	if (observed->error_depth > mlc_recording_depth)
+		observed->aborted = true;
 }

@@ -14,58 +14,58 @@
 #include "analysis/stable_exprs.h"
 #include "depend/recording.h"
 
-/* It lives in its recording's memory. */
+/* What the judge has seen of one load.  Lives in the recording's memory. */
 typedef struct MlcObservations
 {
 	MemoryContext scratch;		/* reset after each event */
 	struct metset_hash *met;	/* see mlc_observations_meet() */
-	bool		unasked;		/* it is a plain statement, and no call of
-								 * mlcache.query() */
-	uint32		mark;			/* of the plans that it has judged */
-	uint64		epoch;			/* mlc_scope_check_epoch of that mark */
-	uint64		first_epoch;	/* and when it began */
-	uint64		plans;			/* mlc_inval_plans when it began */
-	int			keyed_traits;	/* what mlc_object_tags_keyed() has returned */
-	const void *repeated;		/* the plan that started last, if it had run
-								 * before */
-	List	   *relations;		/* Oids, of all its plans */
-	List	   *inner_relations;	/* those of the statements in its
-									 * functions */
+	bool		unasked;		/* a plain statement, not mlcache.query() */
 
-	MlcStableExprs values;
-	bool		inner_clock;	/* not only its own plan reads the clock */
+	/* The load's plans */
+	uint32		mark;			/* put on the plans that have been judged */
+	uint64		epoch;			/* mlc_scope_check_epoch of that mark */
+	uint64		first_epoch;	/* mlc_scope_check_epoch at the start */
+	uint64		plans;			/* mlc_inval_plans at the start */
+	int			keyed_traits;	/* result of mlc_object_tags_keyed() */
+	const void *repeated;		/* the latest plan, if it had run before */
+	List	   *relations;		/* Oids of the relations of all plans */
+	List	   *inner_relations;	/* those of plans inside functions */
+
+	/* What the load takes from the clock and the session */
+	MlcStableExprs values;		/* see analysis/stable_exprs.h */
+	bool		inner_clock;	/* the clock is read outside the top plan */
 	Oid			reads_hidden;	/* a function that has an
 								 * mlc_opaque_hidden_table() */
-	bool		sees_role;
-	bool		sees_zone;
-	bool		runs_untrusted; /* code in C that a plain statement must not */
-	bool		sees_database;	/* its name */
-	List	   *overridden;		/* the names in the SET clauses of its
-								 * functions */
-	uint64		calendar;		/* mlc_datetime_input_reads() when it began */
-	bool		makes_times;	/* of texts that may be "now" */
+	bool		sees_role;		/* reads current_user or session_user */
+	bool		sees_zone;		/* computes in the session's time zone */
+	bool		runs_untrusted; /* C code that a plain statement must not run */
+	bool		sees_database;	/* reads the database's name */
+	List	   *overridden;		/* names in the SET clauses of functions */
+	uint64		calendar;		/* mlc_datetime_input_reads() at the start */
+	bool		makes_times;	/* converts texts that may be "now" */
 
-	List	   *sql_functions;	/* Oids */
-	bool		runs_body;		/* of a function in SQL or PL/pgSQL */
-	bool		runs_plpgsql;
-	bool		runs_as_definer;
-	List	   *frames;			/* its running calls in PL/pgSQL, the
-								 * innermost last */
+	/* The load's functions */
+	List	   *sql_functions;	/* Oids of those in SQL */
+	bool		runs_body;		/* one is in SQL or PL/pgSQL */
+	bool		runs_plpgsql;	/* one is in PL/pgSQL */
+	bool		runs_as_definer;	/* one is SECURITY DEFINER */
+	List	   *frames;			/* running PL/pgSQL calls, innermost last */
 	List	   *cast_types;		/* Oids of the types that these may convert */
 
-	int			error;			/* the SQLSTATE of the latest, or 0 */
-	bool		error_repeats;	/* it is raised again for the same rows and
-								 * settings */
-	int			error_depth;	/* mlc_recording_depth where it was raised */
-	bool		caught;
-	bool		any_definition; /* it has used relations that are not known */
+	/* Errors inside the load */
+	int			error;			/* SQLSTATE of the latest, or 0 */
+	bool		error_repeats;	/* the same rows and settings raise it again */
+	int			error_depth;	/* mlc_recording_depth of that error */
+	bool		caught;			/* a subtransaction was rolled back */
+	bool		any_definition; /* unknown relations were used */
 	bool		aborted;		/* a statement has ended in an error */
 
-	bool		blamed;			/* its refusal names a function */
-	bool		passing;		/* its refusal need not hold for the next load */
+	/* The recording's refusal */
+	bool		blamed;			/* mentions a function */
+	bool		passing;		/* need not hold for the next load */
 } MlcObservations;
 
-/* What a load meets. */
+/* The kinds of object that mlc_observations_meet() keeps apart. */
 typedef enum MlcMet
 {
 	MLC_MET_RELATION,
@@ -79,8 +79,9 @@ typedef enum MlcMet
 } MlcMet;
 
 /*
- * That of the innermost recording, while any open one may still be stored; or NULL.  The
- * innermost judges for all, since those around it were open during all that it has seen.
+ * Returns the observations of the innermost recording, or NULL in the sandbox and when no open
+ * recording may still be stored.  The innermost judges for all, since the outer ones were open
+ * during all that it has seen.
  */
 static inline MlcObservations *
 mlc_observations(void)
@@ -93,34 +94,40 @@ mlc_observations(void)
 	return NULL;
 }
 
-/* Gives a recording that has just begun its own. */
+/* Gives a recording that has just begun its observations and its budget. */
 extern void mlc_observations_attach(MlcRecording *recording);
 
-/* Opens a recording that has one, as mlc_recording_begin_stamped() does. */
+/* Opens a recording with mlc_recording_begin_stamped(), and attaches its observations. */
 extern MlcRecording *mlc_observations_begin(MlcReasonCode (*stamped) (Relation relation));
 
-/* May it have made a date or time of a text such as "now"? */
+/* May the load have made a date or time of a text such as "now"? */
 extern bool mlc_observations_has_read_now(const MlcObservations *observed);
 
-/* True the first time for an Oid or an address. */
+/* Notes that the load has met an object, given by Oid or address.  True the first time. */
 extern bool mlc_observations_meet(MlcObservations *observed, MlcMet kind, uint64 object);
 
-/* Appends to one of its lists of Oids. */
+/* Appends to one of the Oid lists in "observed", in the recording's memory. */
 extern void mlc_observations_append(MlcObservations *observed, List **oids, Oid oid);
 
-/* Adds a tag that only DDL names to the open recordings, of whichever kind. */
-extern void mlc_observations_add_definition(uint64 name);
+/* Adds a tag that only DDL invalidates to all open recordings. */
+extern void mlc_observations_add_definition(uint64 tag);
 
-/* The names of these, in the current context. */
+/* Returns a stamped load's tags from mlc_observations_add_definition(), in the current context. */
 extern uint64 *mlc_observations_definitions(const MlcObservations *observed, int *count);
 
-/* If the innermost recording is refused, its reason names this function, unless it names one already. */
+/*
+ * If the innermost recording is of a plain statement and is refused, adds this function to its
+ * reason, unless one was added already.  Needs an open recording.
+ */
 extern void mlc_observations_blame(Oid function);
 
-/* An error is being raised.  Reads no catalog. */
+/* Notes an error that is being raised, in case the load catches it.  Reads no catalog. */
 extern void mlc_observations_error(const ErrorData *error);
 
-/* A subtransaction inside the load has been rolled back.  Reads no catalog. */
+/*
+ * Call this when a subtransaction inside a load has been rolled back.  Refuses the recordings
+ * whose tags do not cover the cause.  Reads no catalog.
+ */
 extern void mlc_observations_rollback(void);
 
 #endif							/* MLC_DEPEND_OBSERVATIONS_H */

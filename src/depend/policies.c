@@ -3,12 +3,14 @@
  * depend/policies.c
  *	  Which of a load's reads decide what row security shows.
  *
- * A plan does not say which of its parts came from a policy, so we walk the policies themselves,
- * through their views and the functions that the planner may have inlined.  Any other code of a user
- * runs statements of its own.  We cannot tell those from the statements of the query's functions, so
- * all that any function of the load has read then counts.
+ * A maximum age forgives changed rows, but not the changes that decide who may see a row.
  *
- * This may find too much, and must never find too little.
+ * A plan does not say which of its parts came from a policy, so we walk the policies themselves,
+ * through their views and the functions that the planner may have inlined.  Any other code of a
+ * user runs statements of its own.  We cannot tell those from the statements of the query's
+ * functions, so all that any function of the load has read then counts.
+ *
+ * Locks: waits for none.  Must not: find too little.  Finding too much only costs hits.
  *
  *-------------------------------------------------------------------------
  */
@@ -35,11 +37,11 @@
 
 typedef struct PolicyWalk
 {
-	const MlcObservations *observed;
-	MlcPolicies found;
-	bool		runs_code;		/* whose body was not walked */
-	List	   *functions;		/* Oids of those that were walked */
-	List	   *relations;		/* likewise */
+	const MlcObservations *observed;	/* of the load */
+	MlcPolicies found;			/* the result so far */
+	bool		runs_code;		/* a policy runs code that we cannot walk */
+	List	   *functions;		/* Oids of the functions walked so far */
+	List	   *relations;		/* Oids of the relations walked so far */
 } PolicyWalk;
 
 static void walk_tree(PolicyWalk *walk, Node *tree);
@@ -84,14 +86,17 @@ walk_function(PolicyWalk *walk, Oid function)
 		return;
 	}
 	body = mlc_inlined_body(row);
-	walk->found.unknown |= body.failed;
-	walk->runs_code |= body.tree == NULL;
+	if (body.failed)
+		walk->found.unknown = true;
+	if (body.tree == NULL)
+		walk->runs_code = true;
 
 	/*
 	 * Below SET search_path or as another "$user", names may have meant other
 	 * objects.
 	 */
-	walk->runs_code |= walk->observed->overridden != NIL || walk->observed->runs_as_definer;
+	if (walk->observed->overridden != NIL || walk->observed->runs_as_definer)
+		walk->runs_code = true;
 	walk_tree(walk, body.tree);
 	defaults = SysCacheGetAttr(PROCOID, row, Anum_pg_proc_proargdefaults, &isnull);
 	if (!isnull)
@@ -100,7 +105,7 @@ walk_function(PolicyWalk *walk, Oid function)
 
 /* The tables that inherit from one, apart from partitions, which share their root's tags. */
 static List *
-heirs_of(Relation relation)
+inheritors_of(Relation relation)
 {
 	if (relation->rd_rel->relkind != RELKIND_RELATION || !relation->rd_rel->relhassubclass)
 		return NIL;
@@ -113,7 +118,8 @@ open_relation(PolicyWalk *walk, Oid relid)
 {
 	Relation	relation = RelationIdGetRelation(relid);
 
-	walk->found.unknown |= relation == NULL;
+	if (relation == NULL)
+		walk->found.unknown = true;
 	return relation;
 }
 
@@ -123,20 +129,23 @@ add_table(PolicyWalk *walk, Oid relid)
 	walk->found.tables = list_append_unique_oid(walk->found.tables, mlc_watched_root(relid));
 }
 
-/* For a relation that a policy reads.  The policy of another role has not read it in this load. */
+/* Adds a relation that a policy reads, with its inheritors or the query of its view. */
 static void
 walk_relation(PolicyWalk *walk, Oid relid)
 {
 	Relation	relation;
 
-	if (!list_member_oid(walk->observed->relations, relid) || list_member_oid(walk->relations, relid))
+	/* The policy may be another role's, which this load has not run. */
+	if (!list_member_oid(walk->observed->relations, relid))
+		return;
+	if (list_member_oid(walk->relations, relid))
 		return;
 	walk->relations = lappend_oid(walk->relations, relid);
 	relation = open_relation(walk, relid);
 	if (relation == NULL)
 		return;
 	add_table(walk, relid);
-	walk->found.tables = list_concat(walk->found.tables, heirs_of(relation));
+	walk->found.tables = list_concat(walk->found.tables, inheritors_of(relation));
 	if (relation->rd_rel->relkind == RELKIND_VIEW)
 		walk_tree(walk, copyObjectImpl(get_view_query(relation)));
 	RelationClose(relation);
@@ -161,19 +170,25 @@ walk_object(MlcObjectKind kind, Oid object, void *arg)
 static void
 walk_tree(PolicyWalk *walk, Node *tree)
 {
-	walk->found.read_clock |= reads_clock(tree, NULL);
+	if (reads_clock(tree, NULL))
+		walk->found.read_clock = true;
 	mlc_closure_objects(tree, walk_object, walk);
 }
 
+/* Adds the two tags that an update of these columns may invalidate. */
 static void
-add_tags(PolicyWalk *walk, uint64 relation, uint64 columns)
+add_update_tags(PolicyWalk *walk, uint64 relation, uint64 columns)
 {
 	MlcReadTag *tags = palloc(2 * sizeof(MlcReadTag));
 
+	Assert(columns != 0);
 	tags[0].name = mlc_readtag_revised(relation);
+	tags[0].columns = columns;
+	walk->found.tags = lappend(walk->found.tags, &tags[0]);
+
 	tags[1].name = mlc_readtag_unseen(relation);
-	tags[0].columns = tags[1].columns = columns;
-	walk->found.tags = lappend(lappend(walk->found.tags, &tags[0]), &tags[1]);
+	tags[1].columns = columns;
+	walk->found.tags = lappend(walk->found.tags, &tags[1]);
 }
 
 /* The mask of the columns whose update may change this one. */
@@ -204,7 +219,9 @@ walk_policies(PolicyWalk *walk, Relation relation)
 		return;
 	foreach_ptr(RowSecurityPolicy, policy, relation->rd_rsdesc->policies)
 	{
-		if (policy->qual != NULL && (policy->polcmd == '*' || policy->polcmd == ACL_SELECT_CHR))
+		bool		applies_to_select = policy->polcmd == '*' || policy->polcmd == ACL_SELECT_CHR;
+
+		if (policy->qual != NULL && applies_to_select)
 			quals = lappend(quals, copyObject(policy->qual));
 	}
 	walk_tree(walk, (Node *) quals);
@@ -212,9 +229,9 @@ walk_policies(PolicyWalk *walk, Relation relation)
 		columns |= mask_of_column(relation, column->varattno);
 	if (columns == 0)
 		return;
-	add_tags(walk, mlc_watched(relation)->relation, columns);
-	foreach(lc, heirs_of(relation))
-		add_tags(walk, mlc_readtag_relation(MyDatabaseId, lfirst_oid(lc)), MLC_COLUMNS_ALL);
+	add_update_tags(walk, mlc_watched(relation)->relation, columns);
+	foreach(lc, inheritors_of(relation))
+		add_update_tags(walk, mlc_readtag_relation(MyDatabaseId, lfirst_oid(lc)), MLC_COLUMNS_ALL);
 }
 
 MlcPolicies
@@ -243,11 +260,13 @@ mlc_policies_find(const MlcObservations *observed)
 	 * A statement that has failed in the planner has shown none of its
 	 * policies.
 	 */
-	walk.found.unknown |= observed->any_definition;
+	if (observed->any_definition)
+		walk.found.unknown = true;
 	if (!walk.runs_code)
 		return walk.found;
 	foreach(lc, observed->inner_relations)
 		add_table(&walk, lfirst_oid(lc));
-	walk.found.read_clock |= observed->inner_clock;
+	if (observed->inner_clock)
+		walk.found.read_clock = true;
 	return walk.found;
 }

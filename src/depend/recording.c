@@ -3,6 +3,14 @@
  * depend/recording.c
  *	  What the loads under way in this session have read.
  *
+ * A recording collects the tags that one load depends on, each with a mask of columns, and the
+ * first reason to refuse the load.  Loads nest, so the open recordings form a stack.  The number
+ * of tags is limited: a caller that finds no room for fine tags takes coarser ones, and past
+ * MAX_TAGS the load is refused.
+ *
+ * Locks: only those that shm/directory.c takes.  Must not: drop a tag for lack of room without
+ * refusing the load or telling the caller.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -22,20 +30,24 @@
 #include "utils/inval.h"
 #include "utils/memutils.h"
 
+/* The most tags of one recording, not counting those of returned rows. */
 #define MAX_TAGS 16384
-#define RESERVE 100				/* values of one relation, for each fallback */
-#define MAX_ROWS 2000			/* beside MAX_TAGS */
+#define MAX_ROW_TAGS 2000
 
-typedef struct Entry
+/* Room beyond MLC_RECORDING_VALUES; see mlc_recording_fits(). */
+#define VALUES_PER_FALLBACK 100
+
+typedef struct RecordedTag
 {
-	MlcReadTag	tag;
-	MlcTagKinds kinds;
-	int			values;			/* of a relation: how many are named */
-	char		status;
-} Entry;
+	MlcReadTag	tag;			/* with all columns that were read */
+	MlcTagKinds kinds;			/* subsets of those columns */
+	int			values;			/* in a relation's tag: its number of value
+								 * tags */
+	char		status;			/* for simplehash */
+} RecordedTag;
 
 #define SH_PREFIX tagtable
-#define SH_ELEMENT_TYPE Entry
+#define SH_ELEMENT_TYPE RecordedTag
 #define SH_KEY_TYPE uint64
 #define SH_KEY tag.name
 #define SH_HASH_KEY(tb, key) murmurhash32((uint32) ((key) ^ (key) >> 32))
@@ -49,11 +61,11 @@ typedef struct Entry
 MlcRecording *mlc_recording = NULL;
 int			mlc_recording_depth = 0;
 bool		mlc_recording_was_used = false;
-static uint64 begun = 0;
+static uint64 last_serial = 0;
 
 /* Why this transaction sees more, or less, than a cache may show; or NULL. */
 static const MlcReason *
-why_transaction(void)
+transaction_refusal(void)
 {
 	if (RecoveryInProgress())
 		return mlc_reason(MLC_WHY_LOAD_ON_STANDBY);
@@ -61,19 +73,23 @@ why_transaction(void)
 		return mlc_reason(MLC_WHY_LOAD_KEEPS_SNAPSHOT);
 	if (TransactionIdIsValid(GetTopTransactionIdIfAny()))
 		return mlc_reason(MLC_WHY_LOAD_AFTER_WRITE);
-	return mlc_disabled_refresh() ? mlc_reason(MLC_WHY_DISABLED) : NULL;
+	if (mlc_disabled_refresh())
+		return mlc_reason(MLC_WHY_DISABLED);
+	return NULL;
 }
 
+/* The caller pushes the recording onto the stack once nothing more can fail. */
 static MlcRecording *
-begin(void)
+create_recording(void)
 {
-	MemoryContext context = AllocSetContextCreate(TopTransactionContext, "mlcache recording", ALLOCSET_DEFAULT_SIZES);
+	MemoryContext context = AllocSetContextCreate(TopTransactionContext, "mlcache recording",
+												  ALLOCSET_DEFAULT_SIZES);
 	MlcRecording *recording = MemoryContextAllocZero(context, sizeof(MlcRecording));
 
 	recording->outer = mlc_recording;
 	recording->context = context;
 	recording->depth = mlc_recording_depth;
-	recording->serial = ++begun;
+	recording->serial = ++last_serial;
 	recording->subxact = GetCurrentSubTransactionId();
 	recording->tags = tagtable_create(context, 32, NULL);
 	return recording;
@@ -82,17 +98,18 @@ begin(void)
 MlcRecording *
 mlc_recording_begin_stamped(MlcReasonCode (*stamped) (Relation relation))
 {
-	MlcRecording *recording = begin();
+	MlcRecording *recording = create_recording();
 
 	recording->stamped = stamped;
 	recording->meanings = mlc_inval_meanings;
-	return mlc_recording = recording;
+	mlc_recording = recording;
+	return recording;
 }
 
 MlcRecording *
 mlc_recording_begin_scoped(void)
 {
-	MlcRecording *recording = begin();
+	MlcRecording *recording = create_recording();
 
 	recording->since = mlc_directory_since();
 
@@ -105,8 +122,9 @@ mlc_recording_begin_scoped(void)
 		ResetPlanCache();
 	mlc_recording_was_used = true;
 	recording->reader = mlc_scope_check_create(recording->context, &recording->scope);
-	recording->refusal = why_transaction();
-	return mlc_recording = recording;
+	recording->refusal = transaction_refusal();
+	mlc_recording = recording;
+	return recording;
 }
 
 void
@@ -131,25 +149,34 @@ mlc_recording_start_over(MlcRecording *recording)
 	recording->refusal = NULL;
 }
 
-/* Goes by the first bits of the name, so a few of other tables are kept too. */
+/*
+ * Does the recording want this tag?  A document wants only the tags of some tables.  A tag holds
+ * just the high bits of its table's hash, so a few of other tables are kept too.
+ */
 static inline bool
-keeps(const MlcRecording *recording, uint64 name)
+keeps_tag(const MlcRecording *recording, uint64 tag)
 {
 	ListCell   *lc;
 
 	foreach(lc, recording->only)
 	{
-		if ((name ^ mlc_readtag_relation(MyDatabaseId, lfirst_oid(lc))) >> (64 - MLC_READTAG_RELATION_BITS) == 0)
+		uint64		table = mlc_readtag_relation(MyDatabaseId, lfirst_oid(lc));
+		uint64		differing_bits = (tag ^ table) >> (64 - MLC_READTAG_RELATION_BITS);
+
+		if (differing_bits == 0)
 			return true;
 	}
 	return recording->only == NIL && !mlc_recording_is_fetch(recording);
 }
 
-/* Returns NULL if there is no room.  Other entries may move. */
-static Entry *
-add_tag(MlcRecording *recording, uint64 name, uint64 columns)
+/*
+ * Adds a tag, or more columns to a known one, and returns its entry.  Other entries may move.
+ * If there is no room, refuses the recording and returns NULL.
+ */
+static RecordedTag *
+add_tag(MlcRecording *recording, uint64 tag, uint64 columns)
 {
-	Entry	   *entry;
+	RecordedTag *entry;
 	bool		found;
 
 	if (recording->tags->members - recording->rows >= MAX_TAGS)
@@ -158,94 +185,122 @@ add_tag(MlcRecording *recording, uint64 name, uint64 columns)
 			recording->refusal = mlc_reason(MLC_WHY_TOO_MANY_TAGS);
 		return NULL;
 	}
-	entry = tagtable_insert(recording->tags, name, &found);
-	entry->tag.columns = (found ? entry->tag.columns : 0) | columns;
+	entry = tagtable_insert(recording->tags, tag, &found);
 	if (!found)
 	{
+		entry->tag.columns = 0;
 		entry->values = 0;
-		entry->kinds.schema = entry->kinds.untested = 0;
+		entry->kinds.schema = 0;
+		entry->kinds.untested = 0;
 	}
-	entry->kinds.untested |= recording->is_tested ? 0 : columns;
+	entry->tag.columns |= columns;
+	if (!recording->is_tested)
+		entry->kinds.untested |= columns;
+	Assert((entry->kinds.untested & ~entry->tag.columns) == 0);
 	return entry;
 }
 
+/* Are at most "room" of these tags new to the recording?  A negative "room" counts as 0. */
 static bool
-has_room(MlcRecording *recording, const uint64 *names, int count, int room)
+has_room(MlcRecording *recording, const uint64 *tags, int count, int room)
 {
-	int			fresh = count;
+	int			new_tags = count;
 
-	for (int i = 0; i < count && fresh > room; i++)
-		fresh -= tagtable_lookup(recording->tags, names[i]) != NULL;
-	return fresh <= Max(room, 0);
+	for (int i = 0; i < count && new_tags > room; i++)
+	{
+		if (tagtable_lookup(recording->tags, tags[i]) != NULL)
+			new_tags--;
+	}
+	return new_tags <= Max(room, 0);
 }
 
-/* Returns how many of them were new. */
+/* Returns how many of the tags were new. */
 static int
-add_names(MlcRecording *recording, const uint64 *names, int count, uint64 columns)
+add_tags(MlcRecording *recording, const uint64 *tags, int count, uint64 columns)
 {
 	uint32		before = recording->tags->members;
 
 	for (int i = 0; i < count; i++)
-		mlc_recording_add_to(recording, names[i], columns);
+		mlc_recording_add_to(recording, tags[i], columns);
 	return (int) (recording->tags->members - before);
 }
 
 bool
-mlc_recording_fits(MlcRecording *recording, uint64 relation, const uint64 *names, int count, int fallback)
+mlc_recording_fits(MlcRecording *recording, uint64 relation, const uint64 *tags, int count,
+				   int fallback)
 {
-	const Entry *entry = tagtable_lookup(recording->tags, relation);
-	int			most = MLC_FAULT_SKIP("record-room") ? 1 + 2 * fallback : MLC_RECORDING_VALUES + fallback * RESERVE;
+	const RecordedTag *entry = tagtable_lookup(recording->tags, relation);
+	int			room = MLC_RECORDING_VALUES + fallback * VALUES_PER_FALLBACK;
 
-	return has_room(recording, names, count, most - (entry ? entry->values : 0));
+	if (MLC_FAULT_SKIP("record-room"))
+		room = 1 + 2 * fallback;
+	if (entry != NULL)
+		room -= entry->values;
+	return has_room(recording, tags, count, room);
 }
 
 void
-mlc_recording_add_values(MlcRecording *recording, uint64 relation, const uint64 *names, int count, uint64 columns)
+mlc_recording_add_values(MlcRecording *recording, uint64 relation, const uint64 *tags, int count,
+						 uint64 columns)
 {
-	int			fresh = add_names(recording, names, count, columns);
-	Entry	   *entry = fresh > 0 ? add_tag(recording, relation, columns) : NULL;
+	int			new_tags = add_tags(recording, tags, count, columns);
+	RecordedTag *entry;
 
+	Assert(new_tags >= 0);
+	if (new_tags == 0)
+		return;
+	entry = add_tag(recording, relation, columns);
 	if (entry != NULL)
-		entry->values += fresh;
+		entry->values += new_tags;
 }
 
 bool
-mlc_recording_add_rows(MlcRecording *recording, uint64 relation, const uint64 *names, int count, uint64 columns)
+mlc_recording_add_rows(MlcRecording *recording, uint64 relation, const uint64 *tags, int count,
+					   uint64 columns)
 {
-	/*
-	 * One for each kB of the directory, which refuses an entry that would
-	 * take much of it.
-	 */
-	int			most = recording->stamped ? MAX_ROWS : Min(MAX_ROWS, mlc_read_set_size);
+	int			limit = MAX_ROW_TAGS;
 
-	if (!has_room(recording, names, count, most - recording->rows))
+	/*
+	 * The directory refuses an entry that would take much of its space, so
+	 * allow one row for each kB.
+	 */
+	if (!recording->stamped)
+		limit = Min(limit, mlc_read_set_size);
+
+	if (!has_room(recording, tags, count, limit - recording->rows))
 		return false;
 	mlc_recording_add_to(recording, relation, columns);
-	recording->rows += add_names(recording, names, count, columns);
+	recording->rows += add_tags(recording, tags, count, columns);
 	return true;
 }
 
 void
-mlc_recording_add_to(MlcRecording *recording, uint64 name, uint64 columns)
+mlc_recording_add_to(MlcRecording *recording, uint64 tag, uint64 columns)
 {
-	if (keeps(recording, name))
-		add_tag(recording, name, columns);
+	if (keeps_tag(recording, tag))
+		add_tag(recording, tag, columns);
 }
 
+/* Adds a tag whose invalidation no recheck and no maximum age forgives. */
 static void
-add_unforgiven(MlcRecording *recording, uint64 name, uint64 columns)
+add_strict_tag(MlcRecording *recording, uint64 tag, uint64 columns)
 {
-	Entry	   *entry = keeps(recording, name) ? add_tag(recording, name, columns) : NULL;
+	RecordedTag *entry;
 
-	if (entry != NULL)
-		entry->kinds.untested |= entry->kinds.schema |= columns;
+	if (!keeps_tag(recording, tag))
+		return;
+	entry = add_tag(recording, tag, columns);
+	if (entry == NULL)
+		return;
+	entry->kinds.schema |= columns;
+	entry->kinds.untested |= entry->kinds.schema;
 }
 
 void
-mlc_recording_add(uint64 name, uint64 columns)
+mlc_recording_add(uint64 tag, uint64 columns)
 {
 	foreach_recording(recording)
-		add_unforgiven(recording, name, columns);
+		add_strict_tag(recording, tag, columns);
 }
 
 void
@@ -257,8 +312,8 @@ mlc_recording_add_table(uint64 relation)
 	{
 		if (!recording->stamped)
 			continue;
-		add_unforgiven(recording, mlc_readtag_logged(relation), MLC_COLUMNS_ALL);
-		add_unforgiven(recording, mlc_readtag_unseen(relation), MLC_COLUMNS_ALL);
+		add_strict_tag(recording, mlc_readtag_logged(relation), MLC_COLUMNS_ALL);
+		add_strict_tag(recording, mlc_readtag_unseen(relation), MLC_COLUMNS_ALL);
 	}
 }
 
@@ -267,10 +322,13 @@ mlc_recording_add_all_rows(uint64 relation, uint64 columns)
 {
 	foreach_recording(recording)
 	{
-		const Entry *entry = tagtable_lookup(recording->tags, relation);
-		uint64		read = entry != NULL ? entry->tag.columns | columns : MLC_COLUMNS_ALL;
+		const RecordedTag *entry = tagtable_lookup(recording->tags, relation);
+		uint64		read = MLC_COLUMNS_ALL;
 
-		add_unforgiven(recording, relation, read);
+		if (entry != NULL)
+			read = entry->tag.columns | columns;
+
+		add_strict_tag(recording, relation, read);
 		mlc_recording_add_to(recording, mlc_readtag_rows(relation), read);
 		if (!recording->stamped)
 			continue;
@@ -280,14 +338,16 @@ mlc_recording_add_all_rows(uint64 relation, uint64 columns)
 }
 
 MlcTagKinds
-mlc_recording_kinds(MlcRecording *recording, uint64 name)
+mlc_recording_kinds(MlcRecording *recording, uint64 tag)
 {
-	const Entry *entry = tagtable_lookup(recording->tags, name);
+	const RecordedTag *entry = tagtable_lookup(recording->tags, tag);
 
 	Assert(entry != NULL);
+	Assert((entry->kinds.schema & ~entry->kinds.untested) == 0);
 	return entry->kinds;
 }
 
+/* Keeps the first reason.  A lenient recording only notes a read that cannot be followed. */
 static void
 refuse(MlcRecording *recording, const MlcReason *reason)
 {
@@ -326,13 +386,21 @@ mlc_recording_refuse(MlcReasonCode code,...)
 MlcReadTag *
 mlc_recording_tags(MlcRecording *recording, int *count)
 {
-	MlcReadTag *tags = MemoryContextAlloc(recording->context, sizeof(MlcReadTag) * recording->tags->members);
+	Size		size = sizeof(MlcReadTag) * recording->tags->members;
+	MlcReadTag *tags = MemoryContextAlloc(recording->context, size);
 	tagtable_iterator iterator;
-	const Entry *entry;
 
+	*count = 0;
 	tagtable_start_iterate(recording->tags, &iterator);
-	for (*count = 0; (entry = tagtable_iterate(recording->tags, &iterator)) != NULL; ++*count)
-		tags[*count] = entry->tag;
+	for (;;)
+	{
+		const RecordedTag *entry = tagtable_iterate(recording->tags, &iterator);
+
+		if (entry == NULL)
+			break;
+		tags[(*count)++] = entry->tag;
+	}
+	Assert((uint32) *count == recording->tags->members);
 	qsort(tags, *count, sizeof(MlcReadTag), mlc_readtag_compare);
 	return tags;
 }
@@ -349,9 +417,15 @@ mlc_recording_register(MlcRecording *recording, MlcRegistration *load)
 	MlcRegistered outcome;
 
 	for (Size i = 0; i < (Size) load->ninner; i++)
-		add_tag(recording, mlc_readtag_entry(MyDatabaseId, load->inner + i * MLC_READ_KEY_LEN), MLC_COLUMNS_ALL);
+	{
+		uint64		inner = mlc_readtag_entry(MyDatabaseId, load->inner + i * MLC_READ_KEY_LEN);
+
+		add_tag(recording, inner, MLC_COLUMNS_ALL);
+	}
+
+	/* The load itself may have written since the recording began. */
 	if (recording->refusal == NULL)
-		recording->refusal = why_transaction();
+		recording->refusal = transaction_refusal();
 	if (recording->refusal != NULL)
 		return mlc_reason_copy(CurrentMemoryContext, recording->refusal);
 
@@ -360,17 +434,23 @@ mlc_recording_register(MlcRecording *recording, MlcRegistration *load)
 	MLC_FAULT("recording-before-register");
 	outcome = mlc_directory_register(load);
 	recording->overtaken = outcome == MLC_REGISTER_CHANGED;
+	Assert((Size) outcome < lengthof(reasons));
 	return mlc_reason(reasons[outcome]);
 }
 
 char *
 mlc_recording_key(const char *ns, const uint8 *key)
 {
-	/* Every hit comes here, and psprintf() is slow. */
-	char	   *text = palloc(sizeof(MLC_READ_PREFIX ":") + strlen(ns) + (Size) 2 * MLC_READ_KEY_LEN);
-	char	   *hex = stpcpy(stpcpy(stpcpy(text, MLC_READ_PREFIX), ns), ":");
+	Size		hex_length = (Size) 2 * MLC_READ_KEY_LEN;
+	char	   *text = palloc(sizeof(MLC_READ_PREFIX ":") + strlen(ns) + hex_length);
+	char	   *end;
 
-	hex[hex_encode((const char *) key, MLC_READ_KEY_LEN, hex)] = '\0';
+	/* Every hit comes here, and psprintf() is slow. */
+	end = stpcpy(text, MLC_READ_PREFIX);
+	end = stpcpy(end, ns);
+	end = stpcpy(end, ":");
+	end += hex_encode((const char *) key, MLC_READ_KEY_LEN, end);
+	*end = '\0';
 	return text;
 }
 

@@ -16,57 +16,61 @@
 #include "utils/hsearch.h"
 #include "utils/relcache.h"
 
+/*
+ * The dependencies of one load.  A stamped recording is for the result cache, whose entries are
+ * checked against stamps.  Any other has a key that was made before the load, with a scope.
+ */
 typedef struct MlcRecording
 {
-	struct MlcRecording *outer;
-	MemoryContext context;		/* goes with it */
-	SubTransactionId subxact;	/* in which it began */
-	int			depth;			/* mlc_recording_depth of its own statements */
-	uint64		serial;			/* larger for a later one, never 0 */
-	struct MlcNamedLoad *named; /* if it is an application's function or page */
+	struct MlcRecording *outer; /* the next on the stack, or NULL */
+	MemoryContext context;		/* deleted when the recording ends */
+	SubTransactionId subxact;	/* in which the recording began */
+	int			depth;			/* mlc_recording_depth of the top statements */
+	uint64		serial;			/* larger for a later recording, never 0 */
+	struct MlcNamedLoad *named; /* an application's function or page, or NULL */
 	uint64		since;			/* see shm/directory.h */
-	uint64		meanings;		/* mlc_inval_meanings when it began */
-	const void *keyed_plan;		/* the plan of mlc_object_tags_keyed(), or
-								 * NULL */
-	struct tagtable_hash *tags; /* MlcReadTag by name */
-	int			rows;			/* how many of them name returned rows */
-	const MlcReason *refusal;	/* why it must not be cached, or NULL */
-	bool		has_ttl;		/* set by the caller: it may read the clock */
-	bool		has_path;		/* likewise: its key holds search_path anyway */
-	List	   *scope;			/* likewise: MlcScopeItems that its key holds */
-	List	   *fixed;			/* likewise: further items, which it must not
-								 * set */
-	struct MlcScopeCheck *reader;	/* checks the scope; NULL if it is stamped */
-	struct MlcBudget *budget;
+	uint64		meanings;		/* mlc_inval_meanings at the start */
+	const void *keyed_plan;		/* see mlc_object_tags_keyed(); or NULL */
+	struct tagtable_hash *tags; /* the tags so far, with their columns */
+	int			rows;			/* how many tags are of returned rows */
+	const MlcReason *refusal;	/* why the load must not be stored, or NULL */
+
+	/* Set by whoever has opened the recording */
+	bool		has_ttl;		/* the load may read the clock */
+	bool		has_path;		/* the key holds search_path anyway */
+	List	   *scope;			/* MlcScopeItems that the key holds */
+	List	   *fixed;			/* further items, which the load must not set */
+
+	struct MlcScopeCheck *reader;	/* the scope check; NULL if stamped */
+	struct MlcBudget *budget;	/* see depend/budget.h */
 	struct MlcObservations *observed;	/* what the judge has seen */
-	bool		is_lenient;		/* reads that cannot be followed do not refuse
-								 * it */
-	bool		has_unfollowed; /* it is lenient, and has made such a read */
-	List	   *only;			/* for a document: the Oids of the root tables
-								 * whose tags it keeps; NIL: all */
-	bool		reads_table;
-	bool		runs_code;		/* it calls a function that is not built in */
-	bool		overtaken;		/* a change has kept it from being registered */
+	bool		is_lenient;		/* allows reads that cannot be followed */
+	bool		has_unfollowed; /* is lenient, and has seen such a read */
+	List	   *only;			/* for a document, the Oids of the root tables
+								 * whose tags are kept; NIL keeps all */
+	bool		reads_table;	/* the load has used a relation */
+	bool		runs_code;		/* has called a function that is not built in */
+	bool		overtaken;		/* a change has prevented the registration */
 
 	/*
-	 * For the result cache: why a relation's writes are not stamped, or
-	 * MLC_WHY_NONE.
+	 * NULL unless the recording is stamped.  Returns why the writes to a
+	 * relation are not stamped, or MLC_WHY_NONE.
 	 */
 	MlcReasonCode (*stamped) (Relation relation);
-	struct MlcRecheckQuals *conditions; /* for rechecks, or NULL */
-	bool		is_tested;		/* they answer for the tags that it gets now */
-	bool		has_spans;		/* see clock/span.h */
-	List	   *spans;
+	struct MlcRecheckQuals *conditions; /* quals for rechecks, or NULL */
+	bool		is_tested;		/* those quals cover the tags now being added */
+	bool		has_spans;		/* scans get spans; see clock/span.h */
+	List	   *spans;			/* the ClockSpans kept so far */
 } MlcRecording;
 
-/* The innermost that is open, or NULL. */
+/* The innermost open recording, or NULL. */
 extern MlcRecording *mlc_recording;
 
-/* Runs a new variable through all that are open, from the innermost on. */
+/* Declares "each", and loops over the open recordings from the innermost outwards. */
 #define foreach_recording(each) \
 	for (MlcRecording *each = mlc_recording; (each) != NULL; (each) = (each)->outer)
 
-/* Is it the load of mlcache.fetch(), whose caller declares the tags? */
+/* Is this the load of mlcache.fetch(), whose caller declares the tags? */
 static inline bool
 mlc_recording_is_fetch(const MlcRecording *recording)
 {
@@ -79,7 +83,7 @@ extern bool mlc_recording_was_used;
 /* How many recorded statements are running, one inside the other. */
 extern int	mlc_recording_depth;
 
-/* Would a statement that starts now be the load's own, and not that of a function which it calls? */
+/* Would a statement that starts now be the load's own, and not that of a function? */
 static inline bool
 mlc_recording_is_at_top(const MlcRecording *recording)
 {
@@ -90,66 +94,83 @@ mlc_recording_is_at_top(const MlcRecording *recording)
 extern void mlc_recording_abort_subxact(SubTransactionId subxact);
 
 /*
- * The part of mlc_verdict_begin() that needs no judge.
+ * Opens and returns a recording with a scope check, for mlc_verdict_begin().  Needs a
+ * transaction.  The recording is refused from the start if the transaction may see other rows
+ * than a cache may show.
  */
 extern MlcRecording *mlc_recording_begin_scoped(void);
 
 /*
- * The same for a load that stamps keep true.  Its caller judges the transaction, and adds to
- * the key what the load has read of its session.
+ * Opens and returns a stamped recording.  Needs a transaction.  The caller checks that the
+ * transaction may store results, and adds to the key what the load has read of its session.
  */
 extern MlcRecording *mlc_recording_begin_stamped(MlcReasonCode (*stamped) (Relation relation));
 
-/* Its tags so far, sorted, in its own context. */
+/* Returns a sorted array of the tags so far, in the recording's context, and sets *count. */
 extern MlcReadTag *mlc_recording_tags(MlcRecording *recording, int *count);
 
-/* Some of the columns of one of those tags. */
+/* The columns of a recorded tag whose changes a recheck cannot forgive. */
 typedef struct MlcTagKinds
 {
-	uint64		schema;			/* those from mlc_recording_add() */
-	uint64		untested;		/* those for which no condition answers */
+	uint64		schema;			/* strict ones, as from mlc_recording_add() */
+	uint64		untested;		/* those, and all that no kept qual covers */
 } MlcTagKinds;
 
-extern MlcTagKinds mlc_recording_kinds(MlcRecording *recording, uint64 name);
+/* Returns the MlcTagKinds of a tag, which the recording must have. */
+extern MlcTagKinds mlc_recording_kinds(MlcRecording *recording, uint64 tag);
 
-/* Closes and frees it.  Those that began after it stay open. */
+/* Closes and frees a recording, if it is still open.  Later recordings stay open. */
 extern void mlc_recording_end(MlcRecording *recording);
 
-/* Drops its tags and its refusal. */
+/* Drops the recording's tags and its refusal. */
 extern void mlc_recording_start_over(MlcRecording *recording);
 
-/* Adds a tag to all open recordings, which no recheck and no maximum age forgives. */
-extern void mlc_recording_add(uint64 name, uint64 columns);
+/* Adds a strict tag to all open recordings: one that no recheck and no maximum age forgives. */
+extern void mlc_recording_add(uint64 tag, uint64 columns);
 
-/* Likewise all tags that a write to the relation may name. */
+/* Adds strict tags to all open recordings, so that any write to the relation invalidates them. */
 extern void mlc_recording_add_table(uint64 relation);
 
-/* Adds the tags of all rows of a relation, for these columns and those that scans have read. */
+/*
+ * Makes all open recordings depend on every row of a relation, in these columns and those
+ * recorded so far.  A recording that lacks the relation's tag depends on all columns.
+ */
 extern void mlc_recording_add_all_rows(uint64 relation, uint64 columns);
 
 /* Adds the tag of some rows to one recording. */
-extern void mlc_recording_add_to(MlcRecording *recording, uint64 name, uint64 columns);
+extern void mlc_recording_add_to(MlcRecording *recording, uint64 tag, uint64 columns);
 
 /* The most values of one relation that a recording takes, but for a reserve. */
 #define MLC_RECORDING_VALUES 1000
 
-/* Has it room for these values of a relation?  Each further "fallback" of a scan gets a little more. */
-extern bool mlc_recording_fits(MlcRecording *recording, uint64 relation, const uint64 *names, int count, int fallback);
-extern void mlc_recording_add_values(MlcRecording *recording, uint64 relation, const uint64 *names, int count, uint64 columns);
+/*
+ * Has the recording room for these tags of a relation's values?  Each further "fallback" of a
+ * scan gets a little more room.
+ */
+extern bool mlc_recording_fits(MlcRecording *recording, uint64 relation,
+							   const uint64 *tags, int count, int fallback);
 
-/* Adds the names of returned rows, which have room of their own.  False, and adds none, if that is full. */
-extern bool mlc_recording_add_rows(MlcRecording *recording, uint64 relation, const uint64 *names, int count, uint64 columns);
+/* Adds tags of a relation's values, and counts the new ones for mlc_recording_fits(). */
+extern void mlc_recording_add_values(MlcRecording *recording, uint64 relation,
+									 const uint64 *tags, int count, uint64 columns);
 
 /*
- * This recording's own scope or ttl does not suffice.  A document's were judged when it was
- * attached, so that one is left alone.  NULL is no reason.
+ * Adds the tags of returned rows, which have a limit of their own.  Returns false, and adds
+ * nothing, if they would exceed that limit.
+ */
+extern bool mlc_recording_add_rows(MlcRecording *recording, uint64 relation,
+								   const uint64 *tags, int count, uint64 columns);
+
+/*
+ * Refuses one recording, whose own scope or ttl does not suffice.  Does nothing if "reason" is
+ * NULL, or for a document, whose scope and ttl were judged when it was attached.
  */
 extern void mlc_recording_refuse_one(MlcRecording *recording, const MlcReason *reason);
 
-/* None of the open recordings may be cached.  Each keeps its first reason. */
+/* Refuses all open recordings, unless "reason" is NULL.  Each keeps a copy of its first reason. */
 extern void mlc_recording_refuse_for(const MlcReason *reason);
 
-/* The same with the arguments of mlc_reason(). */
+/* Refuses all open recordings.  Takes the arguments of mlc_reason(). */
 extern void mlc_recording_refuse(MlcReasonCode code,...);
 
 /*
@@ -159,7 +180,7 @@ extern void mlc_recording_refuse(MlcReasonCode code,...);
  */
 extern const MlcReason *mlc_recording_register(MlcRecording *recording, MlcRegistration *load);
 
-/* The key in Redis for these bytes, in the current context. */
+/* Returns the Redis key for a namespace and MLC_READ_KEY_LEN bytes, in the current context. */
 extern char *mlc_recording_key(const char *ns, const uint8 *key);
 
 #endif							/* MLC_DEPEND_RECORDING_H */

@@ -6,6 +6,11 @@
  * Whoever makes a key declares its scope.  depend/scope_check.c then refuses a load
  * that depended on anything else about its session.
  *
+ * An application lists the items of its scope itself.  An automatic scope is one that we derive
+ * from what a query uses.
+ *
+ * Locks: none of ours.  Must not: put a value into a reason, since the value may be a secret.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -22,7 +27,9 @@ mlc_scope_item(const char *name, const char *value)
 	MlcScopeItem *item = palloc(sizeof(MlcScopeItem));
 
 	item->name = pstrdup(name);
-	item->value = value ? pstrdup(value) : NULL;
+	item->value = NULL;
+	if (value != NULL)
+		item->value = pstrdup(value);
 	return item;
 }
 
@@ -46,23 +53,37 @@ mlc_scope_setting(const char *name)
 		name = "role";
 	if ((GetConfigOptionFlags(name, true) & GUC_SUPERUSER_ONLY) == 0)
 		return GetConfigOptionByName(name, NULL, true);
+
+	/* GetConfigOptionByName() would demand a privilege. */
 	value = GetConfigOption(name, true, false);
-	return value ? pstrdup(value) : NULL;
+	if (value == NULL)
+		return NULL;
+	return pstrdup(value);
 }
 
-/*
- * Even a setting that no plan reads may shape the value, as DateStyle does.  A custom
- * one that was set earlier in the session is empty from then on.
- */
+bool
+mlc_scope_item_has_value(const MlcScopeItem *item, const char *value)
+{
+	if (value == NULL)
+		value = "";
+	if (item->value == NULL)
+		return value[0] == '\0';
+	return strcmp(value, item->value) == 0;
+}
+
+/* All items count: even a setting that no plan reads may change a result, as DateStyle does. */
 const MlcReason *
 mlc_scope_why(List *scope)
 {
 	foreach_ptr(MlcScopeItem, item, scope)
 	{
-		const char *value = pg_strcasecmp(item->name, MLC_SCOPE_ROLE) == 0 ?
-		GetUserNameFromId(GetUserId(), true) : mlc_scope_setting(item->name);
+		const char *value;
 
-		if (strcmp(value ? value : "", item->value ? item->value : "") != 0)
+		if (pg_strcasecmp(item->name, MLC_SCOPE_ROLE) == 0)
+			value = GetUserNameFromId(GetUserId(), true);
+		else
+			value = mlc_scope_setting(item->name);
+		if (!mlc_scope_item_has_value(item, value))
 			return mlc_reason(MLC_WHY_SCOPE_AT_END, item->name);
 	}
 	return NULL;
@@ -80,14 +101,20 @@ mlc_scope_is_own(const char *name)
 	return false;
 }
 
+/* Does the setting belong into the result of mlc_scope_any_name()? */
 static bool
-may_be_meant(const struct config_generic *setting, bool automatic)
+computed_name_may_mean(const struct config_generic *setting, bool automatic)
 {
 	const char *name = setting->name;
 
-	if (pg_strncasecmp(name, "mlcache.", strlen("mlcache.")) == 0 || setting->context < PGC_SU_BACKEND)
+	if (pg_strncasecmp(name, "mlcache.", strlen("mlcache.")) == 0)
 		return false;
 
+	/* No session can have a value of its own. */
+	if (setting->context < PGC_SU_BACKEND)
+		return false;
+
+	/* The session, its client or its role has set the value. */
 	if (setting->source > PGC_S_DATABASE && setting->source != PGC_S_OVERRIDE)
 		return automatic || !mlc_keyed_is_unscoped(name);
 
@@ -101,16 +128,20 @@ may_be_meant(const struct config_generic *setting, bool automatic)
 List *
 mlc_scope_any_name(bool automatic)
 {
-	List	   *names = automatic ? list_make1(pstrdup(MLC_SCOPE_SET_ROLE)) : NIL;
+	List	   *names = NIL;
 	int			count;
-	struct config_generic **all = MLC_ALL_SETTINGS(&count);
+	struct config_generic **all;
 
+	if (automatic)
+		names = list_make1(pstrdup(MLC_SCOPE_SET_ROLE));
+	all = MLC_ALL_SETTINGS(&count);
 	for (int i = 0; i < count; i++)
-		if (may_be_meant(all[i], automatic))
+		if (computed_name_may_mean(all[i], automatic))
 			names = lappend(names, pstrdup(all[i]->name));
 	return names;
 }
 
+/* Appends a setting with its present value, unless the scope has the setting already. */
 static List *
 add_setting(List *scope, const char *name)
 {
@@ -152,8 +183,10 @@ compare_names(const ListCell *a, const ListCell *b)
 List *
 mlc_scope_of_uses(const MlcUses *uses)
 {
-	List	   *scope = list_make2(mlc_scope_item(MLC_SCOPE_ROLE, GetUserNameFromId(GetUserId(), false)),
-								   mlc_scope_item(MLC_SCOPE_LOGIN, GetUserNameFromId(GetSessionUserId(), false)));
+	const char *role = GetUserNameFromId(GetUserId(), false);
+	const char *login = GetUserNameFromId(GetSessionUserId(), false);
+	List	   *scope = list_make2(mlc_scope_item(MLC_SCOPE_ROLE, role),
+								   mlc_scope_item(MLC_SCOPE_LOGIN, login));
 
 	/* The policies of a table that is not known may read any setting. */
 	bool		all = (uses->sees & MLC_SEES_ANY_TABLE) != 0;
@@ -166,9 +199,14 @@ mlc_scope_of_uses(const MlcUses *uses)
 		else
 			scope = add_setting(scope, name);
 	}
-	foreach_ptr(char, name, all ? mlc_scope_any_name(true) : NIL)
-		scope = add_setting(scope, name);
-	scope = lappend(scope, mlc_scope_item(all ? MLC_SCOPE_ALL : MLC_SCOPE_NAMED, NULL));
+	if (all)
+	{
+		foreach_ptr(char, name, mlc_scope_any_name(true))
+			scope = add_setting(scope, name);
+		scope = lappend(scope, mlc_scope_item(MLC_SCOPE_ALL, NULL));
+	}
+	else
+		scope = lappend(scope, mlc_scope_item(MLC_SCOPE_NAMED, NULL));
 	list_sort(scope, compare_names);
 	return scope;
 }

@@ -32,8 +32,14 @@ typedef struct MlcScopeItem
 								 * is no such setting */
 } MlcScopeItem;
 
-/* A new item with copies of both; value may be NULL. */
+/* Returns a new item with copies of the name and the value, which may be NULL. */
 extern MlcScopeItem *mlc_scope_item(const char *name, const char *value);
+
+/*
+ * Has the item this value?  NULL equals the empty string, since a custom setting is empty once
+ * it has been set and reset.
+ */
+extern bool mlc_scope_item_has_value(const MlcScopeItem *item, const char *value);
 
 /*
  * The scope for a query with these uses, with the session's present values and in
@@ -51,16 +57,19 @@ extern List *mlc_scope_add_defined(List *scope);
  */
 extern List *mlc_scope_any_name(bool automatic);
 
-/* What current_setting() would show, or NULL.  Checks no right. */
+/* What current_setting() would show, or NULL.  Checks no privilege. */
 extern char *mlc_scope_setting(const char *name);
 
 /* Why the session does not have the values that an application has declared, or NULL. */
 extern const MlcReason *mlc_scope_why(List *scope);
 
-/* mlc_keyed_is_own() of search_path, or of one of base/formats.h. */
+/*
+ * Returns mlc_keyed_is_own() of a setting.  Raises an error unless mlc_keyed_settings() has a
+ * setting of exactly this name, such as search_path.
+ */
 extern bool mlc_scope_is_own(const char *name);
 
-/* The item of this name, or NULL. */
+/* Returns the item of this name, ignoring case, or NULL. */
 extern const MlcScopeItem *mlc_scope_find(List *scope, const char *name);
 
 #endif							/* MLC_DEPEND_SCOPE_H */

@@ -7,7 +7,7 @@
  * function may read it later, so after SET or set_config() all names that have
  * been needed are compared again, and so they are at the end.
  *
- * Must not: put a value into a reason, since it may be a secret.
+ * Locks: only on catalogs.  Must not: put a value into a reason, since it may be a secret.
  *
  *-------------------------------------------------------------------------
  */
@@ -33,15 +33,15 @@ uint64		mlc_scope_check_epoch = 1;
 
 struct MlcScopeCheck
 {
-	MemoryContext context;
-	List	   *const *scope;
+	MemoryContext context;		/* holds this struct and its lists */
+	List	   *const *scope;	/* points to the recording's scope */
 	List	   *needed;			/* the items that the load has depended on */
 	Oid			definer;		/* the role of a SECURITY DEFINER function
 								 * around the whole load, or InvalidOid */
 	int			nest_level;		/* of settings, in a function that the load
 								 * calls */
-	bool		unsettled;
-	bool		learns;			/* although it has a scope */
+	bool		settings_changed;	/* so each statement checks "needed" */
+	bool		learns;			/* see mlc_scope_check_learn() */
 	List	   *learned;		/* names that no scope holds */
 };
 
@@ -53,37 +53,40 @@ runs_as_owner(void)
 
 /* A cached plan may keep the policies of memberships that its role has lost since. */
 static void
-drop_outdated_plans(void)
+drop_stale_plans(void)
 {
-	static uint64 rights = 1;
+	static uint64 privileges = 1;
 
 	mlc_inval_catch_up();
-	if (rights != mlc_inval_rights)
+	if (privileges != mlc_inval_rights)
 		ResetPlanCache();
-	rights = mlc_inval_rights;
+	privileges = mlc_inval_rights;
 }
 
 MlcScopeCheck *
 mlc_scope_check_create(MemoryContext context, List *const *scope)
 {
-	MlcScopeCheck *reader = MemoryContextAllocZero(context, sizeof(MlcScopeCheck));
+	MlcScopeCheck *check = MemoryContextAllocZero(context, sizeof(MlcScopeCheck));
 
-	reader->context = context;
-	reader->scope = scope;
-	reader->definer = runs_as_owner() ? GetUserId() : InvalidOid;
+	check->context = context;
+	check->scope = scope;
+	if (runs_as_owner())
+		check->definer = GetUserId();
 
 	/* PostgreSQL tells the level only to whoever opens one. */
-	reader->nest_level = NewGUCNestLevel();
-	AtEOXact_GUC(true, reader->nest_level);
-	drop_outdated_plans();
-	return reader;
+	check->nest_level = NewGUCNestLevel();
+	AtEOXact_GUC(true, check->nest_level);
+	drop_stale_plans();
+	return check;
 }
 
 /* The role that called the load, also while a SECURITY DEFINER function of it runs. */
 static char *
-caller_name(const MlcScopeCheck *reader)
+caller_name(const MlcScopeCheck *check)
 {
-	return GetUserNameFromId(OidIsValid(reader->definer) && runs_as_owner() ? reader->definer : GetOuterUserId(), true);
+	if (OidIsValid(check->definer) && runs_as_owner())
+		return GetUserNameFromId(check->definer, true);
+	return GetUserNameFromId(GetOuterUserId(), true);
 }
 
 /* NULL if this session has none of that name. */
@@ -99,13 +102,20 @@ find_setting(const char *name)
 	return NULL;
 }
 
-/* Has it its value from the SET clause of a function of the load, and so the same for all? */
+/*
+ * Does the setting have its value from the SET clause of a function that the load has called?
+ * Then the value is the same for all callers.  A yes advances mlc_scope_check_epoch.
+ */
 static bool
-is_pinned(const MlcScopeCheck *reader, const struct config_generic *setting)
+is_pinned(const MlcScopeCheck *check, const struct config_generic *setting)
 {
-	const GucStack *change = setting ? setting->stack : NULL;
+	if (setting == NULL || setting->stack == NULL)
+		return false;
+	if (setting->stack->state != GUC_SAVE)
+		return false;
 
-	if (change == NULL || change->state != GUC_SAVE || change->nest_level < reader->nest_level)
+	/* A function around the load is a part of the caller. */
+	if (setting->stack->nest_level < check->nest_level)
 		return false;
 
 	/* The plan at hand may run again outside that function. */
@@ -114,256 +124,324 @@ is_pinned(const MlcScopeCheck *reader, const struct config_generic *setting)
 	return true;
 }
 
+/* Has the session the value that the item declares, or a pinned one? */
 static bool
-holds(const MlcScopeCheck *reader, const MlcScopeItem *item)
+item_holds(const MlcScopeCheck *check, const MlcScopeItem *item)
 {
 	const char *value;
 
 	if (pg_strcasecmp(item->name, MLC_SCOPE_ROLE) == 0)
-		value = caller_name(reader);
+		value = caller_name(check);
 	else if (pg_strcasecmp(item->name, MLC_SCOPE_LOGIN) == 0)
 		value = GetUserNameFromId(GetSessionUserId(), true);
 	else
 		value = mlc_scope_setting(item->name);
 
-	/* A custom setting is empty once it has been set and reset. */
-	if (strcmp(value ? value : "", item->value ? item->value : "") == 0)
+	if (mlc_scope_item_has_value(item, value))
 		return true;
-	return is_pinned(reader, find_setting(item->name));
+	return is_pinned(check, find_setting(item->name));
 }
 
 void
-mlc_scope_check_learn(MlcScopeCheck *reader)
+mlc_scope_check_learn(MlcScopeCheck *check)
 {
-	reader->learns = true;
+	check->learns = true;
 }
 
 static void
-learn(MlcScopeCheck *reader, const char *name)
+learn_name(MlcScopeCheck *check, const char *name)
 {
 	MemoryContext old;
 
-	foreach_ptr(char, known, reader->learned)
+	Assert(check->learns);
+	foreach_ptr(char, known, check->learned)
 	{
 		if (strcmp(known, name) == 0)
 			return;
 	}
-	old = MemoryContextSwitchTo(reader->context);
-	reader->learned = lappend(reader->learned, pstrdup(name));
+	old = MemoryContextSwitchTo(check->context);
+	check->learned = lappend(check->learned, pstrdup(name));
 	MemoryContextSwitchTo(old);
 }
 
-/* Returns MLC_WHY_NONE if the scope has the present value. */
+/*
+ * Returns MLC_WHY_NONE if the load may depend on the present value of this role or setting.  An
+ * item that passes is remembered, to be compared again later.
+ */
 static MlcReasonCode
-check(MlcScopeCheck *reader, const char *name)
+check_item(MlcScopeCheck *check, const char *name)
 {
-	const MlcScopeItem *item = mlc_scope_find(*reader->scope, name);
+	const MlcScopeItem *item = mlc_scope_find(*check->scope, name);
 	MemoryContext old;
 
 	if (MLC_FAULT_SKIP("reader-scope"))
 		return MLC_WHY_NONE;
-	if (item == NULL && reader->learns)
+	if (item == NULL && check->learns)
 	{
-		learn(reader, name);
+		learn_name(check, name);
 		return MLC_WHY_NONE;
 	}
 
 	/* A scope of all settings leaves out those that the session has not set. */
-	if (item == NULL && mlc_scope_find(*reader->scope, MLC_SCOPE_ALL))
+	if (item == NULL && mlc_scope_find(*check->scope, MLC_SCOPE_ALL))
 		return MLC_WHY_NONE;
 	if (item == NULL)
-		return is_pinned(reader, find_setting(name)) ? MLC_WHY_NONE : MLC_WHY_SCOPE_LACKS;
-	if (!holds(reader, item))
+	{
+		if (is_pinned(check, find_setting(name)))
+			return MLC_WHY_NONE;
+		return MLC_WHY_SCOPE_LACKS;
+	}
+	if (!item_holds(check, item))
 		return MLC_WHY_SCOPE_DIFFERS;
-	old = MemoryContextSwitchTo(reader->context);
-	reader->needed = list_append_unique_ptr(reader->needed, unconstify(MlcScopeItem *, item));
+	old = MemoryContextSwitchTo(check->context);
+	check->needed = list_append_unique_ptr(check->needed, unconstify(MlcScopeItem *, item));
 	MemoryContextSwitchTo(old);
 	return MLC_WHY_NONE;
 }
 
-/* The cause is the beginning of a sentence. */
+/* Returns the outcome of check_item() as a reason, or NULL.  "cause" begins its sentence. */
 static const MlcReason *
-need(MlcScopeCheck *reader, const char *name, const char *cause)
+require_item(MlcScopeCheck *check, const char *name, const char *cause)
 {
-	return mlc_reason(check(reader, name), cause, name);
+	return mlc_reason(check_item(check, name), cause, name);
 }
 
 static bool
-is_automatic(const MlcScopeCheck *reader)
+is_automatic(const MlcScopeCheck *check)
 {
-	return mlc_scope_find(*reader->scope, MLC_SCOPE_ALL) || mlc_scope_find(*reader->scope, MLC_SCOPE_NAMED);
+	return mlc_scope_find(*check->scope, MLC_SCOPE_ALL) ||
+		mlc_scope_find(*check->scope, MLC_SCOPE_NAMED);
 }
 
-/* The key of a recording has current_user.  The setting shows that, or "none" for the role that logged in. */
+/*
+ * The load reads the setting "role".  An application's scope has current_user under that name.
+ * The setting shows current_user, or "none" for the role that logged in, so the scope needs both
+ * roles.
+ */
 static const MlcReason *
-need_role_setting(MlcScopeCheck *reader, const char *cause)
+require_role_setting(MlcScopeCheck *check, const char *cause)
 {
 	const MlcReason *why;
 
-	if (is_automatic(reader))
-		return need(reader, MLC_SCOPE_SET_ROLE, cause);
-	if (OidIsValid(reader->definer) || GetCurrentRoleId() == GetSessionUserId())
+	if (is_automatic(check))
+		return require_item(check, MLC_SCOPE_SET_ROLE, cause);
+	if (OidIsValid(check->definer) || GetCurrentRoleId() == GetSessionUserId())
 		return mlc_reason(MLC_WHY_ROLE_SETTING);
-	why = need(reader, MLC_SCOPE_ROLE, cause);
-	return why ? why : need(reader, MLC_SCOPE_LOGIN, cause);
+	why = require_item(check, MLC_SCOPE_ROLE, cause);
+	if (why != NULL)
+		return why;
+	return require_item(check, MLC_SCOPE_LOGIN, cause);
 }
 
+/* The load computes the name of a setting, and so may read any. */
 static const MlcReason *
-need_any_setting(MlcScopeCheck *reader)
+require_any_setting(MlcScopeCheck *check)
 {
 	const char *cause = "It reads a setting whose name is known only when it runs";
-	const MlcReason *why = NULL;
+	const MlcReason *why;
+	List	   *names;
 
 	/* A session that has set one more would compute the same key. */
-	if (mlc_scope_find(*reader->scope, MLC_SCOPE_NAMED) && !MLC_FAULT_SKIP("reader-unforeseen"))
-		return mlc_reason(MLC_WHY_UNFORESEEN_NAME);
-	if (OidIsValid(reader->definer) && !is_automatic(reader))
-		return need_role_setting(reader, cause);
-	foreach_ptr(char, name, reader->learns ? list_make1(pstrdup(MLC_READER_ANY)) : mlc_scope_any_name(false))
-		why = why ? why : need(reader, name, cause);
+	if (mlc_scope_find(*check->scope, MLC_SCOPE_NAMED))
+	{
+		if (!MLC_FAULT_SKIP("reader-unforeseen"))
+			return mlc_reason(MLC_WHY_UNFORESEEN_NAME);
+	}
+	if (OidIsValid(check->definer) && !is_automatic(check))
+		return require_role_setting(check, cause);
+
+	if (check->learns)
+		names = list_make1(pstrdup(MLC_READER_ANY));
+	else
+		names = mlc_scope_any_name(false);
+	foreach_ptr(char, name, names)
+	{
+		why = require_item(check, name, cause);
+		if (why != NULL)
+			return why;
+	}
 
 	/* A setting that the scope claims may be read although it is not set. */
-	foreach_ptr(MlcScopeItem, item, *reader->scope)
-		why = why ? why : need(reader, item->name, cause);
-	return why;
-}
-
-const MlcReason *
-mlc_scope_check_setting(MlcScopeCheck *reader, const char *name)
-{
-	const char *cause = "It reads a setting";
-
-	if (name[0] == '\0')
-		return need_any_setting(reader);
-	return pg_strcasecmp(name, "role") == 0 ? need_role_setting(reader, cause) : need(reader, name, cause);
-}
-
-List *
-mlc_scope_check_learned(const MlcScopeCheck *reader)
-{
-	return reader->learned;
-}
-
-const MlcReason *
-mlc_scope_check_role(MlcScopeCheck *reader, bool login)
-{
-	if (login)
-		return need(reader, MLC_SCOPE_LOGIN, "It reads session_user");
-	return need(reader, MLC_SCOPE_ROLE, "It reads current_user");
-}
-
-static const MlcReason *
-need_unless_default(MlcScopeCheck *reader, const char *name, const char *default_value)
-{
-	if (strcmp(GetConfigOption(name, false, false), default_value) == 0)
-		return NULL;
-	if (find_setting(name)->source <= PGC_S_DATABASE)
-		return NULL;
-	return need(reader, name, CAUSE_OWN_SETTING);
-}
-
-/* Two settings let a function succeed that fails for others. */
-const MlcReason *
-mlc_scope_check_plpgsql(MlcScopeCheck *reader)
-{
-	const MlcReason *why;
-
-	/* Such a key holds all settings of that language. */
-	if (is_automatic(reader) || reader->learns)
-		return NULL;
-	why = need_unless_default(reader, "plpgsql.check_asserts", "on");
-	return why ? why : need_unless_default(reader, "plpgsql.variable_conflict", "error");
-}
-
-const MlcReason *
-mlc_scope_check_zone(MlcScopeCheck *reader)
-{
-	static const struct config_generic *zone = NULL;
-
-	if (zone == NULL)
-		zone = find_setting("TimeZone");
-	if (is_pinned(reader, zone) || !mlc_keyed_is_own(zone))
-		return NULL;
-	return need(reader, "TimeZone", "It computes in the session's own time zone");
-}
-
-/* Where each tenant has a schema, one name means another table for each. */
-static const MlcReason *
-need_path(MlcScopeCheck *reader, Oid relid)
-{
-	char	   *schema = get_namespace_name(get_rel_namespace(relid));
-	char	   *role = caller_name(reader);
-	const char *cause = psprintf("Several schemas have a \"%s\"", get_rel_name(relid));
-	const MlcReason *why = mlc_scope_is_own("search_path") ? need(reader, "search_path", cause) : NULL;
-
-	/* The path may have "$user". */
-	if (why == NULL && schema && role && strcmp(schema, role) == 0)
-		why = need(reader, MLC_SCOPE_ROLE, cause);
-	return why;
-}
-
-const MlcReason *
-mlc_scope_check_relation(MlcScopeCheck *reader, Oid relid, bool row_security)
-{
-	/* The rows of a role that bypasses the policies are no less its own. */
-	MlcReasonCode fault = row_security ? check(reader, MLC_SCOPE_ROLE) : MLC_WHY_NONE;
-
-	if (fault)
-		return mlc_reason(fault, psprintf("Table \"%s\" has row security", get_rel_name(relid)), MLC_SCOPE_ROLE);
-	return mlc_object_cache_has_namesake(RelationRelationId, relid) && RelationIsVisible(relid) ? need_path(reader, relid) : NULL;
-}
-
-/* A plan does not show the functions that were inlined, so any name in the path's schemas counts. */
-static const MlcReason *
-need_own_path(MlcScopeCheck *reader)
-{
-	ListCell   *lc;
-
-	if (!mlc_scope_is_own("search_path") || check(reader, "search_path") == MLC_WHY_NONE)
-		return NULL;
-	foreach(lc, fetch_search_path(false))
+	foreach_ptr(MlcScopeItem, item, *check->scope)
 	{
-		Oid			schema = lfirst_oid(lc);
-
-		if (schema != PG_CATALOG_NAMESPACE && !isTempNamespace(schema) && mlc_object_cache_has_namesake(NamespaceRelationId, schema))
-			return need(reader, "search_path",
-						psprintf("Schema \"%s\" has a function or type whose name is not unique", get_namespace_name(schema)));
+		why = require_item(check, item->name, cause);
+		if (why != NULL)
+			return why;
 	}
 	return NULL;
 }
 
 const MlcReason *
-mlc_scope_check_statement(MlcScopeCheck *reader)
+mlc_scope_check_setting(MlcScopeCheck *check, const char *name)
 {
-	const MlcReason *why = reader->unsettled ? mlc_scope_check_settle(reader) : NULL;
+	const char *cause = "It reads a setting";
 
-	/* Such a key holds all defined settings. */
-	if (reader->learns)
+	if (name[0] == '\0')
+		return require_any_setting(check);
+	if (pg_strcasecmp(name, "role") == 0)
+		return require_role_setting(check, cause);
+	return require_item(check, name, cause);
+}
+
+List *
+mlc_scope_check_learned(const MlcScopeCheck *check)
+{
+	return check->learned;
+}
+
+const MlcReason *
+mlc_scope_check_role(MlcScopeCheck *check, bool login)
+{
+	if (login)
+		return require_item(check, MLC_SCOPE_LOGIN, "It reads session_user");
+	return require_item(check, MLC_SCOPE_ROLE, "It reads current_user");
+}
+
+/* Requires a setting only if the session, its client or its role has changed the default. */
+static const MlcReason *
+require_unless_default(MlcScopeCheck *check, const char *name, const char *default_value)
+{
+	if (strcmp(GetConfigOption(name, false, false), default_value) == 0)
+		return NULL;
+	if (find_setting(name)->source <= PGC_S_DATABASE)
+		return NULL;
+	return require_item(check, name, CAUSE_OWN_SETTING);
+}
+
+/* Two settings let a function succeed that fails for others. */
+const MlcReason *
+mlc_scope_check_plpgsql(MlcScopeCheck *check)
+{
+	const MlcReason *why;
+
+	/* Such a key holds all settings of that language. */
+	if (is_automatic(check) || check->learns)
+		return NULL;
+	why = require_unless_default(check, "plpgsql.check_asserts", "on");
+	if (why != NULL)
+		return why;
+	return require_unless_default(check, "plpgsql.variable_conflict", "error");
+}
+
+const MlcReason *
+mlc_scope_check_zone(MlcScopeCheck *check)
+{
+	static const struct config_generic *zone = NULL;
+
+	if (zone == NULL)
+		zone = find_setting("TimeZone");
+	Assert(zone != NULL);
+	if (is_pinned(check, zone) || !mlc_keyed_is_own(zone))
+		return NULL;
+	return require_item(check, "TimeZone", "It computes in the session's own time zone");
+}
+
+/* Where each tenant has a schema, one name means another table for each. */
+static const MlcReason *
+require_path_for_relation(MlcScopeCheck *check, Oid relid)
+{
+	char	   *schema = get_namespace_name(get_rel_namespace(relid));
+	char	   *role = caller_name(check);
+	const char *cause = psprintf("Several schemas have a \"%s\"", get_rel_name(relid));
+
+	if (mlc_scope_is_own("search_path"))
+	{
+		const MlcReason *why = require_item(check, "search_path", cause);
+
+		if (why != NULL)
+			return why;
+	}
+	if (schema == NULL || role == NULL)
+		return NULL;
+
+	/* The path may have "$user". */
+	if (strcmp(schema, role) == 0)
+		return require_item(check, MLC_SCOPE_ROLE, cause);
+	return NULL;
+}
+
+const MlcReason *
+mlc_scope_check_relation(MlcScopeCheck *check, Oid relid, bool row_security)
+{
+	/* The rows of a role that bypasses the policies are no less its own. */
+	if (row_security)
+	{
+		MlcReasonCode code = check_item(check, MLC_SCOPE_ROLE);
+
+		if (code != MLC_WHY_NONE)
+			return mlc_reason(code, psprintf("Table \"%s\" has row security", get_rel_name(relid)),
+							  MLC_SCOPE_ROLE);
+	}
+	if (!mlc_object_cache_has_namesake(RelationRelationId, relid))
+		return NULL;
+
+	/* The path has not chosen a relation that it does not show. */
+	if (!RelationIsVisible(relid))
+		return NULL;
+	return require_path_for_relation(check, relid);
+}
+
+/* A plan does not show inlined functions, so any namesake in the path's schemas counts. */
+static const MlcReason *
+require_path_if_ambiguous(MlcScopeCheck *check)
+{
+	ListCell   *lc;
+
+	if (!mlc_scope_is_own("search_path") || check_item(check, "search_path") == MLC_WHY_NONE)
+		return NULL;
+	foreach(lc, fetch_search_path(false))
+	{
+		Oid			schema = lfirst_oid(lc);
+		const char *cause;
+
+		if (schema == PG_CATALOG_NAMESPACE || isTempNamespace(schema))
+			continue;
+		if (!mlc_object_cache_has_namesake(NamespaceRelationId, schema))
+			continue;
+		cause = psprintf("Schema \"%s\" has a function or type whose name is not unique",
+						 get_namespace_name(schema));
+		return require_item(check, "search_path", cause);
+	}
+	return NULL;
+}
+
+const MlcReason *
+mlc_scope_check_statement(MlcScopeCheck *check)
+{
+	const MlcReason *why = NULL;
+
+	if (check->settings_changed)
+		why = mlc_scope_check_settle(check);
+
+	/* The key of a load that learns holds all defined settings. */
+	if (check->learns)
 		return why;
 	foreach_ptr(struct config_generic, setting, mlc_keyed_settings()->scoped)
 	{
 		if (why == NULL && mlc_keyed_is_own(setting))
-			why = need(reader, setting->name, CAUSE_OWN_SETTING);
+			why = require_item(check, setting->name, CAUSE_OWN_SETTING);
 	}
-	return why ? why : need_own_path(reader);
+	if (why != NULL)
+		return why;
+	return require_path_if_ambiguous(check);
 }
 
 void
-mlc_scope_check_unsettle(MlcScopeCheck *reader)
+mlc_scope_check_unsettle(MlcScopeCheck *check)
 {
-	reader->unsettled = true;
+	check->settings_changed = true;
 	if (!MLC_FAULT_SKIP("reader-epoch"))
 		mlc_scope_check_epoch++;
 }
 
 const MlcReason *
-mlc_scope_check_settle(MlcScopeCheck *reader)
+mlc_scope_check_settle(MlcScopeCheck *check)
 {
 	if (MLC_FAULT_SKIP("reader-settle"))
 		return NULL;
-	foreach_ptr(MlcScopeItem, item, reader->needed)
+	foreach_ptr(MlcScopeItem, item, check->needed)
 	{
-		if (!holds(reader, item))
+		if (!item_holds(check, item))
 			return mlc_reason(MLC_WHY_SCOPE_CHANGED, item->name);
 	}
 	return NULL;

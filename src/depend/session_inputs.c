@@ -4,8 +4,10 @@
  *	  Tells all open recordings what a load takes from the clock and from its session.
  *
  * One judge sees what runs, but each recording has its own key and ttl.  The key of a stamped
- * load grows by what it has read (analysis/stable_exprs.c).  Any other key was made before the load, so
- * its reader refuses what that lacks (depend/scope_check.c).
+ * load grows by what the load has read (analysis/stable_exprs.c).  Any other key was made before
+ * the load, so its scope check refuses a load that reads more (depend/scope_check.c).
+ *
+ * Locks: none of ours.  Must not: refuse one recording for what the key of another lacks.
  *
  *-------------------------------------------------------------------------
  */
@@ -17,10 +19,13 @@
 #include "depend/session_inputs.h"
 
 static void
-need_ttl(MlcRecording *recording, const char *how)
+require_ttl(MlcRecording *recording, const char *how)
 {
-	/* A plain statement cannot be given one. */
-	const char *advice = recording->observed->unasked ? "" : ", and has no ttl";
+	const char *advice = ", and has no ttl";
+
+	/* A plain statement cannot be given a ttl. */
+	if (recording->observed->unasked)
+		advice = "";
 
 	if (!recording->has_ttl)
 		mlc_recording_refuse_one(recording, mlc_reason(MLC_WHY_CLOCK, how, advice));
@@ -33,7 +38,7 @@ mlc_inputs_now(const char *how)
 	foreach_recording(recording)
 	{
 		if (!recording->observed->unasked)
-			need_ttl(recording, how);
+			require_ttl(recording, how);
 	}
 }
 
@@ -41,7 +46,7 @@ void
 mlc_inputs_clock(const char *how)
 {
 	foreach_recording(recording)
-		need_ttl(recording, how);
+		require_ttl(recording, how);
 }
 
 void
@@ -104,7 +109,10 @@ mlc_inputs_plpgsql(void)
 	}
 }
 
-/* A hit would not set it.  Only an application's own recording can make up for that. */
+/*
+ * May the load change this setting and still be stored?  A hit would skip the change, and only
+ * an application's own recording can make up for that.
+ */
 static bool
 may_set(const MlcRecording *recording, const char *name, bool prepares)
 {
@@ -130,7 +138,10 @@ mlc_inputs_set(const char *name, bool prepares)
 	{
 		if (recording->reader != NULL)
 			mlc_scope_check_unsettle(recording->reader);
-		if (!may_set(recording, name, prepares) && !MLC_FAULT_SKIP("verdict-sets"))
-			mlc_recording_refuse_one(recording, mlc_reason(MLC_WHY_SETS_SETTING));
+		if (may_set(recording, name, prepares))
+			continue;
+		if (MLC_FAULT_SKIP("verdict-sets"))
+			continue;
+		mlc_recording_refuse_one(recording, mlc_reason(MLC_WHY_SETS_SETTING));
 	}
 }

@@ -9,6 +9,8 @@
  * the constants and parameters of the caller's own query are shown.  All other
  * values of a column become one line, which does not tell their number.
  *
+ * Locks: none of ours.  Must not: show a value that plain SQL would hide from the caller.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -25,26 +27,25 @@
 #include "utils/rls.h"
 #include "utils/ruleutils.h"
 
-typedef struct Key
+typedef struct TraceKey
 {
-	uint64		name;			/* of the tag */
-	uint64		own;			/* 1: its value stands in the caller's query
-								 * or parameters */
-} Key;
+	uint64		tag;
+	uint64		own;			/* MlcTraceLine.own; wide to avoid padding */
+} TraceKey;
 
-typedef struct Entry
+typedef struct TraceEntry
 {
-	Key			key;
+	TraceKey	key;
 	MlcTraceLine line;
-} Entry;
+} TraceEntry;
 
 struct MlcTrace
 {
-	MemoryContext context;
-	Oid			role;
-	const char *query;
-	HTAB	   *entries;
-	bool		hides;			/* something was read that the role may not */
+	MemoryContext context;		/* holds the trace and its lines */
+	Oid			role;			/* the caller of explain_reads() */
+	const char *query;			/* the text of the caller's query */
+	HTAB	   *entries;		/* TraceEntry by TraceKey */
+	bool		hides_values;	/* something was read that the role may not */
 };
 
 MlcTrace   *mlc_trace = NULL;
@@ -52,8 +53,9 @@ MlcTrace   *mlc_trace = NULL;
 static HTAB *
 create_entries(void)
 {
-	HASHCTL		ctl = {.keysize = sizeof(Key),.entrysize = sizeof(Entry),.hcxt = CurrentMemoryContext};
+	HASHCTL		ctl = {.keysize = sizeof(TraceKey),.entrysize = sizeof(TraceEntry)};
 
+	ctl.hcxt = CurrentMemoryContext;
 	return hash_create("mlcache trace", 32, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 }
 
@@ -71,54 +73,73 @@ mlc_trace_create(const char *query)
 
 /* May the role select all rows and columns of the table? */
 static bool
-is_open(Oid relid, Oid role)
+may_read_in_full(Oid relid, Oid role)
 {
-	return pg_class_aclcheck(relid, role, ACL_SELECT) == ACLCHECK_OK &&
-		mlc_schema_aclcheck(get_rel_namespace(relid), role, ACL_USAGE) == ACLCHECK_OK &&
-		check_enable_rls(relid, role, true) != RLS_ENABLED;
+	if (pg_class_aclcheck(relid, role, ACL_SELECT) != ACLCHECK_OK)
+		return false;
+	if (mlc_schema_aclcheck(get_rel_namespace(relid), role, ACL_USAGE) != ACLCHECK_OK)
+		return false;
+	return check_enable_rls(relid, role, true) != RLS_ENABLED;
+}
+
+/* May this entry of a range table yield values that the role could not select by itself? */
+static bool
+may_yield_hidden_values(const RangeTblEntry *entry, Oid role)
+{
+	if (entry->rtekind != RTE_RELATION || entry->relkind == RELKIND_VIEW)
+		return false;
+
+	/* A view may read a foreign table with its owner's user mapping. */
+	if (entry->relkind == RELKIND_FOREIGN_TABLE)
+		return true;
+	if (may_read_in_full(entry->relid, role))
+		return false;
+
+	/* A partition can also be read through its root. */
+	return !may_read_in_full(mlc_watched_root(entry->relid), role);
 }
 
 void
 mlc_trace_statement(const QueryDesc *query)
 {
-	Oid			role = mlc_trace->role;
-
-	mlc_trace->hides |= GetUserId() != role;
+	Assert(mlc_trace != NULL);
+	if (GetUserId() != mlc_trace->role)
+		mlc_trace->hides_values = true;
 	foreach_ptr(RangeTblEntry, entry, query->plannedstmt->rtable)
 	{
-		if (entry->rtekind != RTE_RELATION || entry->relkind == RELKIND_VIEW)
-			continue;
-		/* A view may read a foreign table with its owner's user mapping. */
-		if (entry->relkind == RELKIND_FOREIGN_TABLE ||
-			!(is_open(entry->relid, role) || is_open(mlc_watched_root(entry->relid), role)))
-			mlc_trace->hides = true;
+		if (may_yield_hidden_values(entry, mlc_trace->role))
+			mlc_trace->hides_values = true;
 	}
 }
 
+/* Enters a copy of the line, or adds its columns to the line that the key already has. */
 static void
-enter(HTAB *entries, Key key, const MlcTraceLine *line)
+merge_line(HTAB *entries, TraceKey key, const MlcTraceLine *line)
 {
 	bool		found;
-	Entry	   *entry = hash_search(entries, &key, HASH_ENTER, &found);
-	Bitmapset  *read = found ? entry->line.read : NULL;
+	TraceEntry *entry = hash_search(entries, &key, HASH_ENTER, &found);
 
 	if (!found)
 	{
 		entry->line = *line;
-		entry->line.value = line->value ? pstrdup(line->value) : NULL;
-		entry->line.expression = line->expression ? pstrdup(line->expression) : NULL;
+		entry->line.read = NULL;
+		if (line->value != NULL)
+			entry->line.value = pstrdup(line->value);
+		if (line->expression != NULL)
+			entry->line.expression = pstrdup(line->expression);
 	}
-	entry->line.read = bms_add_members(read, line->read);
+	entry->line.read = bms_add_members(entry->line.read, line->read);
 }
 
 /* Fills in the table, and turns a partition's column numbers into those of its root. */
 void
-mlc_trace_tag(const ScanState * scan, uint64 name, const Bitmapset *read, MlcTraceLine line)
+mlc_trace_tag(const ScanState * scan, uint64 tag, const Bitmapset *read, MlcTraceLine line)
 {
-	Key			key = {name, line.own};
+	TraceKey	key = {tag, line.own};
 	const MlcWatched *table = mlc_watched(scan->ss_currentRelation);
 	MemoryContext caller;
 
+	Assert(mlc_trace != NULL);
 	line.root = table->root;
 	for (int i = bms_next_member(read, -1); i >= 0; i = bms_next_member(read, i))
 	{
@@ -129,15 +150,26 @@ mlc_trace_tag(const ScanState * scan, uint64 name, const Bitmapset *read, MlcTra
 		line.read = bms_add_member(line.read, attno - FirstLowInvalidHeapAttributeNumber);
 	}
 	caller = MemoryContextSwitchTo(mlc_trace->context);
-	enter(mlc_trace->entries, key, &line);
+	merge_line(mlc_trace->entries, key, &line);
 	MemoryContextSwitchTo(caller);
 	bms_free(line.read);
 }
 
-MlcTraceLine *
-mlc_trace_value(const ScanState * scan, AttrNumber attnum, Expr *expression, Datum value, Oid type, bool given)
+/* Is the scan a part of the caller's own query, running as the caller? */
+static bool
+is_in_callers_query(const ScanState * scan)
 {
 	const char *source = scan->ps.state->es_sourceText;
+
+	if (GetUserId() != mlc_trace->role)
+		return false;
+	return source != NULL && strcmp(source, mlc_trace->query) == 0;
+}
+
+MlcTraceLine *
+mlc_trace_value(const ScanState * scan, AttrNumber attnum, Expr *expression,
+				Datum value, Oid type, bool given)
+{
 	Relation	relation = scan->ss_currentRelation;
 	MlcTraceLine *line = palloc0(sizeof(MlcTraceLine));
 	Oid			output;
@@ -145,10 +177,13 @@ mlc_trace_value(const ScanState * scan, AttrNumber attnum, Expr *expression, Dat
 
 	line->attnum = attnum;
 	if (expression != NULL)
-		line->expression = deparse_expression((Node *) expression,
-											  deparse_context_for(RelationGetRelationName(relation), RelationGetRelid(relation)),
-											  false, false);
-	line->own = given && GetUserId() == mlc_trace->role && source != NULL && strcmp(source, mlc_trace->query) == 0;
+	{
+		List	   *context = deparse_context_for(RelationGetRelationName(relation),
+												  RelationGetRelid(relation));
+
+		line->expression = deparse_expression((Node *) expression, context, false, false);
+	}
+	line->own = given && is_in_callers_query(scan);
 	getTypeOutputInfo(type, &output, &varlena);
 	line->value = OidOutputFunctionCall(output, value);
 	return line;
@@ -165,8 +200,12 @@ compare_lines(const ListCell *a, const ListCell *b)
 		return x->root < y->root ? -1 : 1;
 	if (x->attnum != y->attnum)
 		return x->attnum - y->attnum;
-	if (x->value == NULL || y->value == NULL)
-		return (x->value == NULL) - (y->value == NULL);
+	if (x->value == NULL && y->value == NULL)
+		return 0;
+	if (x->value == NULL)
+		return 1;
+	if (y->value == NULL)
+		return -1;
 	if (strlen(x->value) != strlen(y->value))
 		return strlen(x->value) < strlen(y->value) ? -1 : 1;
 	return strcmp(x->value, y->value);
@@ -178,24 +217,26 @@ mlc_trace_lines(MlcTrace *trace)
 	HTAB	   *shown = create_entries();
 	List	   *lines = NIL;
 	HASH_SEQ_STATUS status;
-	Entry	   *entry;
+	TraceEntry *entry;
 
 	hash_seq_init(&status, trace->entries);
-	while ((entry = hash_seq_search(&status)) != NULL)
+	for (entry = hash_seq_search(&status); entry != NULL; entry = hash_seq_search(&status))
 	{
 		MlcTraceLine line = entry->line;
-		Key			key = {entry->key.name, 0};
+		TraceKey	key = {entry->key.tag, 0};
+		bool		may_be_from_row = line.value != NULL && !entry->key.own;
 
-		if (trace->hides && line.value != NULL && !entry->key.own)
+		if (trace->hides_values && may_be_from_row)
 		{
-			key.name = (uint64) line.root << 32 | (uint32) line.attnum;
+			/* One key for the column also hides the number of values. */
+			key.tag = (uint64) line.root << 32 | (uint32) line.attnum;
 			line.value = NULL;
 			line.why = "The values are hidden, since the query reads more than this role may.";
 		}
-		enter(shown, key, &line);
+		merge_line(shown, key, &line);
 	}
 	hash_seq_init(&status, shown);
-	while ((entry = hash_seq_search(&status)) != NULL)
+	for (entry = hash_seq_search(&status); entry != NULL; entry = hash_seq_search(&status))
 		lines = lappend(lines, &entry->line);
 	list_sort(lines, compare_lines);
 	return lines;
