@@ -12,35 +12,38 @@
 
 #include "nodes/execnodes.h"
 
+/* What is known to be fixed for one run of a statement. */
 typedef struct MlcConstifier
 {
 	EState	   *estate;
-	Bitmapset  *params;			/* those of the executor that have one value
-								 * for the whole run */
+	Bitmapset  *params;			/* PARAM_EXEC ids that keep one value */
 	List	   *initplans;		/* the PlanStates that set them */
-	List	   *expressions;	/* that were computed */
-	List	   *values;			/* for each a Const, or NULL */
-	bool		own_path;		/* a function has set search_path */
-	bool		own_settings;	/* or another setting that can change a result */
+	List	   *expressions;	/* fixed expressions that were computed */
+	List	   *values;			/* for each a Const, or NULL if that failed */
+	bool		path_overridden;	/* a SET clause has set search_path */
+	bool		settings_overridden;	/* or another keyed setting */
 } MlcConstifier;
 
-/* For a plan that has started.  All functions here allocate in the current context. */
+/*
+ * Returns a constifier for a plan whose executor has started.  All functions here allocate in
+ * the current context.
+ */
 extern MlcConstifier *mlc_constify_create(PlanState *root);
 
-/* Does every pass of this node give the same rows? */
-extern bool mlc_constify_is_node(const MlcConstifier *fixed, const PlanState *node);
+/* Does the node depend only on fixed parameters, so that every rescan gives the same rows? */
+extern bool mlc_constify_is_node(const MlcConstifier *constifier, const PlanState *node);
 
 /*
- * Copies an expression of a scan that has run, so that any reader with the load's key can compute
- * it from a row alone.  NULL for NULL, or if that cannot be done.
- *  It refers to the table as pg_index does.
+ * Copies an expression of a scan that has run, so that any session with the load's key can
+ * compute the copy from a row alone.  Its Vars have varno 1, as in pg_index.  Returns NULL if
+ * that cannot be done, or if "expr" is NULL.
  */
-extern Expr *mlc_constify_reduce(MlcConstifier *fixed, ScanState * scan, Expr *expr);
+extern Expr *mlc_constify_reduce(MlcConstifier *constifier, ScanState * scan, Expr *expr);
 
-/* The same, but NULL unless the whole expression becomes one constant. */
-extern Const *mlc_constify_constant(MlcConstifier *fixed, ScanState * scan, Expr *expr);
+/* Returns the constant that mlc_constify_reduce() makes of the whole expression, or NULL. */
+extern Const *mlc_constify_constant(MlcConstifier *constifier, ScanState * scan, Expr *expr);
 
-/* Has it only columns, constants and pure functions? */
-extern bool mlc_constify_is_pure(MlcConstifier *fixed, Expr *expr);
+/* Does the expression consist only of columns, constants and pure functions? */
+extern bool mlc_constify_is_pure(MlcConstifier *constifier, Expr *expr);
 
 #endif							/* MLC_PLAN_CONSTIFY_H */

@@ -11,7 +11,7 @@
  * A node that was pruned at the start has no state at all.  A statement that has raised an error is
  * never looked at again: the load depends on all its tables instead.
  *
- * Must not: cast a node without testing its tag, or run any part of a plan.
+ * Locks: none of ours.  Must not: cast a node without testing its tag, or run any part of a plan.
  *
  *-------------------------------------------------------------------------
  */
@@ -38,13 +38,14 @@ typedef struct IndexKeys
 	int			nkeys;
 	IndexRuntimeKeyInfo *runtime;	/* the keys that are not constants */
 	int			nruntime;
-	bool		runtime_ready;
+	bool		runtime_ready;	/* this process has computed those */
 } IndexKeys;
 
+/* The state of mlc_execstate_find_key(). */
 typedef struct KeySearch
 {
-	Expr	   *expr;
-	Const	   *value;
+	Expr	   *expr;			/* to look for among the runtime keys */
+	Const	   *value;			/* its value, or NULL */
 } KeySearch;
 
 /* ---- plans ---- */
@@ -93,7 +94,7 @@ mlc_execstate_kind(const Plan *plan)
 		case T_ValuesScan:
 		case T_WindowAgg:
 		case T_WorkTableScan:
-			/* The last three are refused by their relations. */
+			/* A load with one of the next three is refused for its relations. */
 		case T_ForeignScan:
 		case T_LockRows:
 		case T_ModifyTable:
@@ -158,45 +159,46 @@ mlc_execstate_index_expression(const Plan *plan, const Var *var)
 
 /* ---- index keys ---- */
 
+/* Returns all zeroes for a node that is no index scan. */
 static IndexKeys
 index_keys(const PlanState *node)
 {
-	IndexKeys	found = {0};
+	IndexKeys	state = {0};
 
 	if (IsA(node, IndexScanState))
 	{
 		const IndexScanState *scan = (const IndexScanState *) node;
 
-		found.index = scan->iss_RelationDesc;
-		found.keys = scan->iss_ScanKeys;
-		found.nkeys = scan->iss_NumScanKeys;
-		found.runtime = scan->iss_RuntimeKeys;
-		found.nruntime = scan->iss_NumRuntimeKeys;
-		found.runtime_ready = scan->iss_RuntimeKeysReady;
+		state.index = scan->iss_RelationDesc;
+		state.keys = scan->iss_ScanKeys;
+		state.nkeys = scan->iss_NumScanKeys;
+		state.runtime = scan->iss_RuntimeKeys;
+		state.nruntime = scan->iss_NumRuntimeKeys;
+		state.runtime_ready = scan->iss_RuntimeKeysReady;
 	}
 	else if (IsA(node, IndexOnlyScanState))
 	{
 		const IndexOnlyScanState *scan = (const IndexOnlyScanState *) node;
 
-		found.index = scan->ioss_RelationDesc;
-		found.keys = scan->ioss_ScanKeys;
-		found.nkeys = scan->ioss_NumScanKeys;
-		found.runtime = scan->ioss_RuntimeKeys;
-		found.nruntime = scan->ioss_NumRuntimeKeys;
-		found.runtime_ready = scan->ioss_RuntimeKeysReady;
+		state.index = scan->ioss_RelationDesc;
+		state.keys = scan->ioss_ScanKeys;
+		state.nkeys = scan->ioss_NumScanKeys;
+		state.runtime = scan->ioss_RuntimeKeys;
+		state.nruntime = scan->ioss_NumRuntimeKeys;
+		state.runtime_ready = scan->ioss_RuntimeKeysReady;
 	}
 	else if (IsA(node, BitmapIndexScanState))
 	{
 		const BitmapIndexScanState *scan = (const BitmapIndexScanState *) node;
 
-		found.index = scan->biss_RelationDesc;
-		found.keys = scan->biss_ScanKeys;
-		found.nkeys = scan->biss_NumScanKeys;
-		found.runtime = scan->biss_RuntimeKeys;
-		found.nruntime = scan->biss_NumRuntimeKeys;
-		found.runtime_ready = scan->biss_RuntimeKeysReady;
+		state.index = scan->biss_RelationDesc;
+		state.keys = scan->biss_ScanKeys;
+		state.nkeys = scan->biss_NumScanKeys;
+		state.runtime = scan->biss_RuntimeKeys;
+		state.nruntime = scan->biss_NumRuntimeKeys;
+		state.runtime_ready = scan->biss_RuntimeKeysReady;
 	}
-	return found;
+	return state;
 }
 
 Relation
@@ -210,9 +212,9 @@ mlc_execstate_index(const PlanState *node)
  * the process that builds the bitmap does, and a BitmapAnd stops at its first empty input.
  */
 static bool
-has_computed_keys(const PlanState *node, const IndexKeys *found)
+has_computed_keys(const PlanState *node, const IndexKeys *state)
 {
-	if (found->nruntime == 0)
+	if (state->nruntime == 0)
 		return true;
 	if (MLC_FAULT_SKIP("execstate-computed"))
 		return true;
@@ -220,55 +222,57 @@ has_computed_keys(const PlanState *node, const IndexKeys *found)
 	/* Until the rescan, the keys point to the previous parameters. */
 	if (node->chgParam != NULL)
 		return false;
-	return found->runtime_ready;
+	return state->runtime_ready;
 }
 
 bool
 mlc_execstate_keeps_key(const PlanState *node, int position)
 {
-	IndexKeys	found = index_keys(node);
+	IndexKeys	state = index_keys(node);
 	Node	   *qual;
 
-	if (position >= found.nkeys)
+	Assert(position >= 0);
+	if (position >= state.nkeys)
 		return false;
 	qual = list_nth(mlc_execstate_index_search(node->plan).key_quals, position);
 
 	/* An index that cannot search arrays gets one element at a time. */
 	if (IsA(qual, ScalarArrayOpExpr))
-		return (found.keys[position].sk_flags & SK_SEARCHARRAY) != 0;
+		return (state.keys[position].sk_flags & SK_SEARCHARRAY) != 0;
 	return IsA(qual, OpExpr);
 }
 
 bool
 mlc_execstate_key(const PlanState *node, int position, Datum *value, bool *isnull)
 {
-	IndexKeys	found = index_keys(node);
+	IndexKeys	state = index_keys(node);
 
-	if (position >= found.nkeys || !has_computed_keys(node, &found))
+	if (position >= state.nkeys || !has_computed_keys(node, &state))
 		return false;
 	Assert(mlc_execstate_keeps_key(node, position));
-	*value = found.keys[position].sk_argument;
-	*isnull = (found.keys[position].sk_flags & SK_ISNULL) != 0;
+	*value = state.keys[position].sk_argument;
+	*isnull = (state.keys[position].sk_flags & SK_ISNULL) != 0;
 	return true;
 }
 
+/* Looks at the runtime keys of a scan, or of the index scans below a bitmap heap scan. */
 static bool
 search_keys(PlanState *node, void *arg)
 {
 	KeySearch  *search = arg;
-	IndexKeys	found = index_keys(node);
+	IndexKeys	state = index_keys(node);
 
 	if (IsA(node, BitmapHeapScanState))
 		return search_keys(outerPlanState(node), search);
 	if (IsA(node, BitmapAndState) || IsA(node, BitmapOrState))
 		return planstate_tree_walker(node, search_keys, search);
-	if (!has_computed_keys(node, &found))
+	if (!has_computed_keys(node, &state))
 		return false;
-	for (int i = 0; i < found.nruntime; i++)
+	for (int i = 0; i < state.nruntime; i++)
 	{
-		const ScanKeyData *key = found.runtime[i].scan_key;
+		const ScanKeyData *key = state.runtime[i].scan_key;
 
-		if (!equal(found.runtime[i].key_expr->expr, search->expr))
+		if (!equal(state.runtime[i].key_expr->expr, search->expr))
 			continue;
 		search->value = mlc_stable_constant((Node *) search->expr, key->sk_argument,
 											(key->sk_flags & SK_ISNULL) != 0);
@@ -296,9 +300,9 @@ mlc_execstate_param(EState *estate, const Param *param, Datum *value, bool *isnu
 
 	if (param->paramkind == PARAM_EXEC)
 	{
-		const		ParamExecData *set = &estate->es_param_exec_vals[param->paramid];
+		const ParamExecData *set = &estate->es_param_exec_vals[param->paramid];
 
-		/* The initplan that sets it has not run in this process. */
+		/* The initplan that sets the value has not run in this process. */
 		if (set->execPlan != NULL)
 			return false;
 		*value = set->value;
@@ -318,7 +322,9 @@ mlc_execstate_has_called(const PlanState *node, const Node *call)
 {
 	ExprState  *qual = node->qual;
 
-	for (int i = 0; qual != NULL && i < qual->steps_len; i++)
+	if (qual == NULL)
+		return false;
+	for (int i = 0; i < qual->steps_len; i++)
 	{
 		ExprEvalStep *step = &qual->steps[i];
 		ExprEvalOp	op = ExecEvalStepOp(qual, step);
@@ -326,7 +332,7 @@ mlc_execstate_has_called(const PlanState *node, const Node *call)
 		if (op < EEOP_FUNCEXPR || op > EEOP_FUNCEXPR_STRICT_FUSAGE)
 			continue;
 
-		/* The handlers of both languages set fn_extra at the first call. */
+		/* SQL and PL/pgSQL set fn_extra at the first call. */
 		if (step->d.func.finfo->fn_extra != NULL && equal(step->d.func.finfo->fn_expr, call))
 			return true;
 	}
@@ -378,6 +384,7 @@ mlc_execstate_last_row(const PlanState *node)
 	{
 		const GatherMergeState *merge = (const GatherMergeState *) node;
 
+		/* The heap's top is the input whose row was returned last. */
 		if (merge->gm_initialized && !binaryheap_empty(merge->gm_heap))
 			row = merge->gm_slots[DatumGetInt32(binaryheap_first(merge->gm_heap))];
 	}
@@ -401,7 +408,13 @@ mlc_execstate_workers(const PlanState *node)
 bool
 mlc_execstate_has_sorted(const PlanState *node)
 {
-	return IsA(node, SortState) && node->chgParam == NULL && ((const SortState *) node)->sort_Done;
+	if (!IsA(node, SortState))
+		return false;
+
+	/* A pending rescan sorts again. */
+	if (node->chgParam != NULL)
+		return false;
+	return ((const SortState *) node)->sort_Done;
 }
 
 bool
@@ -414,6 +427,8 @@ mlc_execstate_has_cut(const PlanState *node)
 	limit = (const LimitState *) node;
 	if (limit->offset > 0)
 		return true;
+
+	/* Only these two states are taken to mean that no row was left out. */
 	return limit->lstate != LIMIT_EMPTY && limit->lstate != LIMIT_SUBPLANEOF;
 }
 
@@ -421,20 +436,24 @@ mlc_execstate_has_cut(const PlanState *node)
 static bool
 finds_one_row(const PlanState *node)
 {
-	IndexKeys	found = index_keys(node);
+	IndexKeys	state = index_keys(node);
 	Form_pg_index index;
 
-	Assert(found.index != NULL);
-	index = found.index->rd_index;
+	Assert(state.index != NULL);
+	index = state.index->rd_index;
 
 	/* A key WITHOUT OVERLAPS is unique in GiST, which has other strategies. */
-	if (found.index->rd_rel->relam != BTREE_AM_OID)
+	if (state.index->rd_rel->relam != BTREE_AM_OID)
 		return false;
-	if (!index->indisunique || !index->indimmediate || found.nkeys != index->indnkeyatts)
+
+	/* A deferrable constraint allows duplicates for a while. */
+	if (!index->indisunique || !index->indimmediate)
 		return false;
-	for (int i = 0; i < found.nkeys; i++)
+	if (state.nkeys != index->indnkeyatts)
+		return false;
+	for (int i = 0; i < state.nkeys; i++)
 	{
-		const ScanKeyData *key = &found.keys[i];
+		const ScanKeyData *key = &state.keys[i];
 
 		if (key->sk_attno != i + 1 || key->sk_strategy != BTEqualStrategyNumber)
 			return false;
@@ -448,6 +467,7 @@ finds_one_row(const PlanState *node)
 	return true;
 }
 
+/* Has a Limit returned all that its count allows?  WITH TIES may always return more. */
 static bool
 has_reached_count(const LimitState * limit)
 {

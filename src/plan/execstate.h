@@ -12,24 +12,27 @@
 
 typedef enum MlcNodeKind
 {
-	MLC_NODE_UNKNOWN,			/* a load that runs it must be refused */
+	MLC_NODE_UNKNOWN,			/* the load must be refused */
 	MLC_NODE_TABLE_SCAN,		/* its state is a ScanState with a relation */
 	MLC_NODE_JOIN,				/* its state is a JoinState */
-	MLC_NODE_OTHER				/* it reads no table by itself */
+	MLC_NODE_OTHER				/* reads no table by itself */
 } MlcNodeKind;
 
 /* How a node searches its index.  The lists are NIL if the node has no index. */
 typedef struct MlcIndexSearch
 {
 	List	   *quals;			/* in terms of the scan's rows */
-	List	   *key_quals;		/* the same in terms of the index's columns */
+	List	   *key_quals;		/* in terms of the index's columns */
 	List	   *distances;		/* the ORDER BY of a nearest-neighbor search */
-	ScanDirection direction;
+	ScanDirection direction;	/* NoMovement for a bitmap scan or no index */
 } MlcIndexSearch;
 
 /* ---- what the plan says; every function accepts any node ---- */
 
+/* Classifies a plan node.  A CustomScan, or a node new to PostgreSQL, is MLC_NODE_UNKNOWN. */
 extern MlcNodeKind mlc_execstate_kind(const Plan *plan);
+
+/* Returns how the node searches its index.  The lists belong to the plan. */
 extern MlcIndexSearch mlc_execstate_index_search(const Plan *plan);
 
 /* The index quals that the rows of a bitmap heap scan pass, or NIL. */

@@ -7,6 +7,8 @@
  * A memo lives in its plan's own memory context instead, and is found among that
  * context's reset callbacks.
  *
+ * Locks: none.  Must not: keep a finding that depends on the role, a setting or a parameter.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -15,23 +17,23 @@
 #include "rule/inval.h"
 #include "utils/memutils.h"
 
-/* Only its address matters. */
+/* Does nothing.  Its address tells our callbacks from others. */
 static void
-mark(void *arg)
+attachment_marker(void *arg)
 {
 }
 
 typedef struct Attachment
 {
-	MemoryContextCallback mark; /* its argument is the key */
-	uint64		data[FLEXIBLE_ARRAY_MEMBER];
+	MemoryContextCallback callback; /* must be first; "arg" is the key */
+	uint64		data[FLEXIBLE_ARRAY_MEMBER];	/* the caller's bytes */
 } Attachment;
 
 void *
 mlc_memo_attached(MemoryContext context, const void *key)
 {
 	for (MemoryContextCallback *callback = context->reset_cbs; callback; callback = callback->next)
-		if (callback->func == mark && callback->arg == key)
+		if (callback->func == attachment_marker && callback->arg == key)
 			return ((Attachment *) callback)->data;
 	return NULL;
 }
@@ -39,19 +41,25 @@ mlc_memo_attached(MemoryContext context, const void *key)
 void *
 mlc_memo_attach(MemoryContext context, void *key, Size size)
 {
-	static bool findable = true;
+	static bool callbacks_are_visible = true;
 	Attachment *attachment;
 
-	/* Other plans do not outlive their statement. */
-	if (!findable || MemoryContextGetParent(context) != CacheMemoryContext)
+	if (!callbacks_are_visible)
+		return NULL;
+
+	/* A plan outside the plan cache does not outlive its statement. */
+	if (MemoryContextGetParent(context) != CacheMemoryContext)
 		return NULL;
 	attachment = MemoryContextAllocZero(context, offsetof(Attachment, data) + size);
-	attachment->mark.func = mark;
-	attachment->mark.arg = key;
-	MemoryContextRegisterResetCallback(context, &attachment->mark);
+	attachment->callback.func = attachment_marker;
+	attachment->callback.arg = key;
+	MemoryContextRegisterResetCallback(context, &attachment->callback);
 
-	/* The list is private.  Memos that it does not show would pile up. */
-	findable = context->reset_cbs == &attachment->mark;
+	/*
+	 * The list is private to PostgreSQL.  Should a release keep callbacks
+	 * elsewhere, stop attaching, or memos that we cannot find would pile up.
+	 */
+	callbacks_are_visible = context->reset_cbs == &attachment->callback;
 	return attachment->data;
 }
 
@@ -59,17 +67,23 @@ MlcMemo *
 mlc_memo_of(PlannedStmt *stmt)
 {
 	MemoryContext context = GetMemoryChunkContext(stmt);
+	Size		flags_size = list_length(stmt->rtable) * sizeof(bool);
 	MlcMemo    *memo;
 
 	if (mlc_memo_is_off())
 		return NULL;
-	if ((memo = mlc_memo_attached(context, stmt)) == NULL)
-		memo = mlc_memo_attach(context, stmt, offsetof(MlcMemo, plain_relations) + list_length(stmt->rtable) * sizeof(bool));
-	if (memo && memo->changes != mlc_inval_changes)
+	memo = mlc_memo_attached(context, stmt);
+	if (memo == NULL)
+		memo = mlc_memo_attach(context, stmt, offsetof(MlcMemo, plain_relations) + flags_size);
+	if (memo == NULL)
+		return NULL;
+
+	/* The columns depend on the plan alone, and outlast catalog changes. */
+	if (memo->changes != mlc_inval_changes)
 	{
 		memo->context = context;
 		memo->changes = mlc_inval_changes;
-		memset(memo->plain_relations, 0, list_length(stmt->rtable) * sizeof(bool));
+		memset(memo->plain_relations, 0, flags_size);
 		memo->named_in = 0;
 	}
 	return memo;
@@ -78,7 +92,9 @@ mlc_memo_of(PlannedStmt *stmt)
 Bitmapset *
 mlc_memo_columns(const MlcMemo *memo, const Plan *scan)
 {
-	return memo && scan->plan_node_id < list_length(memo->columns) ? list_nth(memo->columns, scan->plan_node_id) : NULL;
+	if (memo == NULL || scan->plan_node_id >= list_length(memo->columns))
+		return NULL;
+	return list_nth(memo->columns, scan->plan_node_id);
 }
 
 void
@@ -88,6 +104,7 @@ mlc_memo_keep_columns(MlcMemo *memo, const Plan *scan, const Bitmapset *columns)
 
 	if (memo == NULL)
 		return;
+	Assert(scan->plan_node_id >= 0);
 	old = MemoryContextSwitchTo(memo->context);
 	while (list_length(memo->columns) <= scan->plan_node_id)
 		memo->columns = lappend(memo->columns, NULL);

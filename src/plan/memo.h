@@ -13,17 +13,17 @@
 #include "base/guc.h"
 #include "nodes/plannodes.h"
 
-/* It holds nothing that depends on the role, a setting or a parameter. */
+/* Findings that hold for every run of a plan, whatever the role, settings and parameters. */
 typedef struct MlcMemo
 {
-	MemoryContext context;
+	MemoryContext context;		/* the plan's */
 	List	   *columns;		/* Bitmapsets by plan_node_id; NULL: not known */
-	uint64		changes;		/* mlc_inval_changes of what follows */
-	uint64		named_in;		/* serial of a recording that has its
-								 * relations */
+	uint64		changes;		/* mlc_inval_changes of the fields below */
+	uint64		named_in;		/* serial of a recording that has the tags of
+								 * the plan's relations, or 0 */
 
-	/* "Plain" leaves the verdict nothing to check, whoever reads. */
-	bool		plain_relations[FLEXIBLE_ARRAY_MEMBER]; /* as in its rtable */
+	/* By range table position: the verdict has nothing to check there. */
+	bool		plain_relations[FLEXIBLE_ARRAY_MEMBER];
 } MlcMemo;
 
 /* A fault point changes what is found out, so nothing is remembered under one. */
@@ -34,17 +34,25 @@ mlc_memo_is_off(void)
 }
 
 /*
- * The memo of a plan, which goes with the plan; NULL if that is not in the plan cache.
- * If a catalog changes before a finding is stored, the next call drops the finding.
+ * Returns the memo of a plan, which is freed with the plan.  Returns NULL if the plan is not in
+ * the plan cache, or if memos are off.  If a catalog changes before a finding about relations is
+ * stored, the next call drops the finding.
  */
 extern MlcMemo *mlc_memo_of(PlannedStmt *stmt);
 
-/* mlc_columns_read() of a scan in that plan, or NULL if none is kept.  Do not change it. */
+/* Returns the kept mlc_columns_read() of a scan, read-only, or NULL.  "memo" may be NULL. */
 extern Bitmapset *mlc_memo_columns(const MlcMemo *memo, const Plan *scan);
+
+/* Keeps a copy of a scan's columns for mlc_memo_columns().  Does nothing if "memo" is NULL. */
 extern void mlc_memo_keep_columns(MlcMemo *memo, const Plan *scan, const Bitmapset *columns);
 
-/* Zeroed bytes that go with the memory context of a cached plan, or NULL; and finding them again. */
+/*
+ * Attaches "size" zeroed bytes under "key" to the memory context of a cached plan, and returns
+ * them.  Returns NULL if that cannot be done, as for a context outside CacheMemoryContext.
+ */
 extern void *mlc_memo_attach(MemoryContext context, void *key, Size size);
+
+/* Returns the bytes that mlc_memo_attach() has put under this key, or NULL. */
 extern void *mlc_memo_attached(MemoryContext context, const void *key);
 
 #endif							/* MLC_PLAN_MEMO_H */

@@ -3,7 +3,11 @@
  * plan/safe_eval.c
  *	  What the recorder may compute although the plan has not.
  *
+ * Finer tags may need a value or a row that the statement has not asked for.  We may compute
+ * that only if the user cannot notice: no error may be raised, and no code of a user may run.
  * Only built-in functions that are leakproof count, since no argument makes these fail.
+ *
+ * Locks: none of ours.  Must not: evaluate anything, or take an unknown kind of node for safe.
  *
  *-------------------------------------------------------------------------
  */
@@ -17,11 +21,12 @@
 #include "plan/walker.h"
 #include "utils/lsyscache.h"
 
-typedef struct HarmSearch
+/* mlc_walker_walk_node() ignores what its walker returns, so the result is kept here. */
+typedef struct UnsafeSearch
 {
-	EState	   *estate;
-	bool		found;
-} HarmSearch;
+	EState	   *estate;			/* has the values of parameters */
+	bool		found;			/* an expression is unsafe */
+} UnsafeSearch;
 
 static bool
 may_fail(Oid function, void *context)
@@ -30,7 +35,7 @@ may_fail(Oid function, void *context)
 }
 
 static bool
-is_noticeable(Node *node, void *estate)
+is_unsafe_expression(Node *node, void *estate)
 {
 	Datum		value;
 	bool		isnull;
@@ -40,6 +45,7 @@ is_noticeable(Node *node, void *estate)
 	switch (nodeTag(node))
 	{
 		case T_Param:
+			/* A parameter without a value may start an initplan. */
 			return !mlc_execstate_param(estate, (Param *) node, &value, &isnull);
 		case T_FuncExpr:
 		case T_OpExpr:
@@ -48,6 +54,7 @@ is_noticeable(Node *node, void *estate)
 				return true;
 			break;
 		case T_ArrayExpr:
+			/* Subarrays of different dimensions raise an error. */
 			if (((ArrayExpr *) node)->multidims)
 				return true;
 			break;
@@ -67,34 +74,45 @@ is_noticeable(Node *node, void *estate)
 		default:
 			return true;
 	}
-	return expression_tree_walker(node, is_noticeable, estate);
+	return expression_tree_walker(node, is_unsafe_expression, estate);
 }
 
 bool
 mlc_safe_eval_expression(EState *estate, Expr *expr)
 {
-	return !is_noticeable((Node *) expr, estate);
+	return !is_unsafe_expression((Node *) expr, estate);
 }
 
 static bool
 search_expression(Node *node, void *context)
 {
-	HarmSearch *search = context;
+	UnsafeSearch *search = context;
 
-	search->found |= is_noticeable(node, search->estate);
+	if (is_unsafe_expression(node, search->estate))
+		search->found = true;
 	return search->found;
 }
 
-static bool
-is_noticeable_node(PlanState *node, void *context)
+static void
+search_sort_operators(const Sort *sort, UnsafeSearch *search)
 {
-	HarmSearch	search = {node->state, false};
+	Assert(IsA(sort, Sort));
+	for (int i = 0; i < sort->numCols; i++)
+	{
+		if (may_fail(get_opcode(sort->sortOperators[i]), NULL))
+			search->found = true;
+	}
+}
+
+static bool
+is_unsafe_node(PlanState *node, void *context)
+{
+	UnsafeSearch search = {node->state, false};
 
 	switch (nodeTag(node))
 	{
 		case T_SortState:
-			for (int i = 0; i < ((Sort *) node->plan)->numCols; i++)
-				search.found |= may_fail(get_opcode(((Sort *) node->plan)->sortOperators[i]), NULL);
+			search_sort_operators((Sort *) node->plan, &search);
 			break;
 		case T_BitmapHeapScanState:
 			(void) search_expression((Node *) mlc_execstate_bitmap_quals(node->plan), &search);
@@ -119,11 +137,20 @@ is_noticeable_node(PlanState *node, void *context)
 			return true;
 	}
 	mlc_walker_walk_node(node->plan, search_expression, &search);
-	return search.found || mlc_budget_is_spent() || planstate_tree_walker(node, is_noticeable_node, context);
+	if (search.found)
+		return true;
+
+	/* An unfinished walk proves nothing. */
+	if (mlc_budget_is_spent())
+		return true;
+	return planstate_tree_walker(node, is_unsafe_node, context);
 }
 
 bool
 mlc_safe_eval_node(PlanState *node)
 {
-	return mlc_execstate_has_sorted(node) || !is_noticeable_node(node, NULL);
+	/* A finished Sort does not run its input again. */
+	if (mlc_execstate_has_sorted(node))
+		return true;
+	return !is_unsafe_node(node, NULL);
 }

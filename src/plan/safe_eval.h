@@ -15,7 +15,7 @@
 /* Would evaluating the expression now raise no error, and run no code of users? */
 extern bool mlc_safe_eval_expression(EState *estate, Expr *expr);
 
-/* The same for fetching the remaining rows of a node. */
+/* Would fetching the node's remaining rows raise no error, and run no code of users? */
 extern bool mlc_safe_eval_node(PlanState *node);
 
 #endif							/* MLC_PLAN_SAFE_EVAL_H */

@@ -7,9 +7,12 @@
  * of row security policies nor only the used ones of a view.  A scan that saves
  * its projection returns all columns, so its consumer tells which of them count.
  * An index adds its keys, which order the rows, and its predicate, which the
- * planner drops from the conditions.
+ * planner drops from the quals.
  *
  * A partition key needs no place here: a row that moves is deleted and inserted.
+ *
+ * Locks: none of ours.  Must not: miss a column.  Below an unknown node, all of the output
+ * counts.
  *
  *-------------------------------------------------------------------------
  */
@@ -24,24 +27,27 @@
 #include "utils/rel.h"
 
 /* The positions of a child's output that a node refers to. */
-typedef struct Outputs
+typedef struct UsedOutputs
 {
-	int			side;
-	Bitmapset  *positions;
-} Outputs;
+	int			side;			/* the varno that stands for the child */
+	Bitmapset  *positions;		/* from 1; 0 is the whole row */
+} UsedOutputs;
 
-typedef struct Columns
+/* The columns of a scanned table that have been found so far. */
+typedef struct ScanColumns
 {
 	ScanState  *scan;
-	Bitmapset  *read;
-} Columns;
+	Bitmapset  *read;			/* see MLC_COLUMNS_MEMBER() */
+} ScanColumns;
 
 Var *
 mlc_columns_variable(Expr *expr)
 {
 	while (IsA(expr, RelabelType))
 		expr = ((RelabelType *) expr)->arg;
-	return IsA(expr, Var) ? (Var *) expr : NULL;
+	if (!IsA(expr, Var))
+		return NULL;
+	return (Var *) expr;
 }
 
 AttrNumber
@@ -67,29 +73,35 @@ mlc_columns_resolve(ScanState * scan, Expr *expr)
 }
 
 static Node *
-as_stored(Node *node, void *scan)
+as_stored_mutator(Node *node, void *context)
 {
+	ScanState  *scan = context;
 	Var		   *var = (Var *) node;
 
 	if (node == NULL)
 		return NULL;
 	if (!IsA(node, Var))
-		return expression_tree_mutator(node, as_stored, scan);
+		return expression_tree_mutator(node, as_stored_mutator, scan);
 	if (var->varno == INDEX_VAR)
-		return as_stored((Node *) mlc_execstate_index_expression(((ScanState *) scan)->ps.plan, var), scan);
+	{
+		Expr	   *indexed = mlc_execstate_index_expression(scan->ps.plan, var);
+
+		return as_stored_mutator((Node *) indexed, scan);
+	}
 	return (Node *) makeVar(1, var->varattno, var->vartype, var->vartypmod, var->varcollid, 0);
 }
 
 Node *
 mlc_columns_as_stored(ScanState * scan, Node *node)
 {
-	return as_stored(node, scan);
+	return as_stored_mutator(node, scan);
 }
 
+/* Adds the positions that an expression refers to.  "context" is a UsedOutputs. */
 static bool
 find_outputs(Node *node, void *context)
 {
-	Outputs    *outputs = context;
+	UsedOutputs *outputs = context;
 
 	if (node == NULL)
 		return false;
@@ -101,15 +113,18 @@ find_outputs(Node *node, void *context)
 }
 
 static void
-add_positions(Outputs *outputs, const AttrNumber *positions, int count)
+add_positions(UsedOutputs *outputs, const AttrNumber *positions, int count)
 {
 	for (int i = 0; i < count; i++)
 		outputs->positions = bms_add_member(outputs->positions, positions[i]);
 }
 
-/* Finds what a node uses of its child's output, apart from its target list.  False: not known. */
+/*
+ * Adds what a node uses of its child's output, apart from its target list.  Returns false if
+ * that is not known.
+ */
 static bool
-find_used(Plan *plan, Outputs *outputs)
+find_used_outputs(Plan *plan, UsedOutputs *outputs)
 {
 	switch (nodeTag(plan))
 	{
@@ -139,14 +154,18 @@ find_used(Plan *plan, Outputs *outputs)
 			add_positions(outputs, ((Sort *) plan)->sortColIdx, ((Sort *) plan)->numCols);
 			break;
 		case T_MergeAppend:
-			add_positions(outputs, ((MergeAppend *) plan)->sortColIdx, ((MergeAppend *) plan)->numCols);
+			add_positions(outputs, ((MergeAppend *) plan)->sortColIdx,
+						  ((MergeAppend *) plan)->numCols);
 			break;
 		case T_GatherMerge:
-			add_positions(outputs, ((GatherMerge *) plan)->sortColIdx, ((GatherMerge *) plan)->numCols);
+			add_positions(outputs, ((GatherMerge *) plan)->sortColIdx,
+						  ((GatherMerge *) plan)->numCols);
 			break;
 		case T_WindowAgg:
-			add_positions(outputs, ((WindowAgg *) plan)->partColIdx, ((WindowAgg *) plan)->partNumCols);
-			add_positions(outputs, ((WindowAgg *) plan)->ordColIdx, ((WindowAgg *) plan)->ordNumCols);
+			add_positions(outputs, ((WindowAgg *) plan)->partColIdx,
+						  ((WindowAgg *) plan)->partNumCols);
+			add_positions(outputs, ((WindowAgg *) plan)->ordColIdx,
+						  ((WindowAgg *) plan)->ordNumCols);
 			break;
 		case T_Limit:
 			add_positions(outputs, ((Limit *) plan)->uniqColIdx, ((Limit *) plan)->uniqNumCols);
@@ -167,10 +186,11 @@ find_used(Plan *plan, Outputs *outputs)
 	return true;
 }
 
+/* Adds the table's columns in an expression of the scan.  "context" is a ScanColumns. */
 static bool
 find_columns(Node *node, void *context)
 {
-	Columns    *columns = context;
+	ScanColumns *columns = context;
 	Var		   *var = (Var *) node;
 
 	if (node == NULL)
@@ -178,23 +198,31 @@ find_columns(Node *node, void *context)
 	if (!IsA(node, Var))
 		return expression_tree_walker(node, find_columns, context);
 	if (var->varno == INDEX_VAR)
-		return find_columns((Node *) mlc_execstate_index_expression(columns->scan->ps.plan, var), context);
+	{
+		Expr	   *indexed = mlc_execstate_index_expression(columns->scan->ps.plan, var);
+
+		return find_columns((Node *) indexed, context);
+	}
+	Assert(var->varattno > FirstLowInvalidHeapAttributeNumber);
 	columns->read = bms_add_member(columns->read, MLC_COLUMNS_MEMBER(var->varattno));
 	return false;
 }
 
+/* Adds the columns in the predicates and keys of the indexes that a scan uses. */
 static bool
 find_index_columns(PlanState *node, void *context)
 {
-	Columns    *columns = context;
+	ScanColumns *columns = context;
 	Relation	index = mlc_execstate_index(node);
-	bool		expressions = false;
+	bool		has_expressions = false;
 
 	if (IsA(node, BitmapAndState) || IsA(node, BitmapOrState))
 		return planstate_tree_walker(node, find_index_columns, context);
 	if (index == NULL)
 		return false;
 	find_columns((Node *) RelationGetIndexPredicate(index), columns);
+
+	/* A bitmap loses the order of the keys. */
 	if (IsA(node, BitmapIndexScanState))
 		return false;
 	for (int i = 0; i < IndexRelationGetNumberOfKeyAttributes(index); i++)
@@ -202,11 +230,11 @@ find_index_columns(PlanState *node, void *context)
 		AttrNumber	attno = index->rd_index->indkey.values[i];
 
 		if (attno == InvalidAttrNumber)
-			expressions = true;
+			has_expressions = true;
 		else
 			columns->read = bms_add_member(columns->read, MLC_COLUMNS_MEMBER(attno));
 	}
-	if (expressions)
+	if (has_expressions)
 		find_columns((Node *) RelationGetIndexExpressions(index), columns);
 	return false;
 }
@@ -215,7 +243,7 @@ Bitmapset *
 mlc_columns_deciding(ScanState * scan)
 {
 	Plan	   *plan = scan->ps.plan;
-	Columns		columns = {scan, NULL};
+	ScanColumns columns = {scan, NULL};
 
 	if (!MLC_FAULT_SKIP("record-filter-columns"))
 		find_columns((Node *) plan->qual, &columns);
@@ -234,7 +262,8 @@ mlc_columns_deciding(ScanState * scan)
 			break;
 		default:
 			/* TID and sample scans pick rows by where they lie. */
-			columns.read = bms_add_member(columns.read, MLC_COLUMNS_MEMBER(SelfItemPointerAttributeNumber));
+			columns.read = bms_add_member(columns.read,
+										  MLC_COLUMNS_MEMBER(SelfItemPointerAttributeNumber));
 			break;
 	}
 	return columns.read;
@@ -243,15 +272,18 @@ mlc_columns_deciding(ScanState * scan)
 Bitmapset *
 mlc_columns_read(ScanState * scan, Plan *consumer, int side)
 {
-	Columns		columns = {scan, mlc_columns_deciding(scan)};
-	Outputs		outputs = {side, NULL};
-	bool		all = consumer == NULL || !find_used(consumer, &outputs);
+	ScanColumns columns = {scan, mlc_columns_deciding(scan)};
+	UsedOutputs outputs = {side, NULL};
+	bool		uses_all = consumer == NULL || !find_used_outputs(consumer, &outputs);
 
-	if (!all)
+	if (!uses_all)
 		find_outputs((Node *) consumer->targetlist, &outputs);
 	foreach_ptr(TargetEntry, entry, scan->ps.plan->targetlist)
 	{
-		if (all || !IsA(entry->expr, Var) || bms_is_member(entry->resno, outputs.positions))
+		bool		is_used = uses_all || bms_is_member(entry->resno, outputs.positions);
+
+		/* The scan computes an expression even if nobody uses its value. */
+		if (is_used || !IsA(entry->expr, Var))
 			find_columns((Node *) entry->expr, &columns);
 	}
 	return columns.read;
@@ -260,45 +292,76 @@ mlc_columns_read(ScanState * scan, Plan *consumer, int side)
 List *
 mlc_columns_returned(ScanState * scan, Bitmapset **deciding)
 {
-	Columns		computed = {scan, *deciding};
+	ScanColumns computed = {scan, *deciding};
 	List	   *carried = NIL;
 
 	foreach_ptr(TargetEntry, entry, scan->ps.plan->targetlist)
 	{
-		carried = lappend_int(carried, IsA(entry->expr, Var) ? mlc_columns_resolve(scan, entry->expr) : InvalidAttrNumber);
-		if (llast_int(carried) == InvalidAttrNumber)
+		AttrNumber	attno = InvalidAttrNumber;
+
+		if (IsA(entry->expr, Var))
+			attno = mlc_columns_resolve(scan, entry->expr);
+		carried = lappend_int(carried, attno);
+		if (attno == InvalidAttrNumber)
 			find_columns((Node *) entry->expr, &computed);
 	}
 	*deciding = computed.read;
 	return carried;
 }
 
+/* The varno by which the expressions of a node refer to this child. */
+static int
+varno_of_child(const PlanState *node, const PlanState *child)
+{
+	if (IsA(node->plan, SubqueryScan))
+		return (int) ((Scan *) node->plan)->scanrelid;
+	if (child == innerPlanState(node))
+		return INNER_VAR;
+	return OUTER_VAR;
+}
+
 List *
 mlc_columns_carry(PlanState *node, PlanState *child, List *carried, Bitmapset **deciding)
 {
 	Plan	   *plan = node->plan;
-	Outputs		outputs = {child == innerPlanState(node) ? INNER_VAR : OUTER_VAR, NULL};
+	UsedOutputs outputs = {varno_of_child(node, child), NULL};
 	List	   *above = NIL;
 
-	if (IsA(plan, SubqueryScan))
-		outputs.side = (int) ((Scan *) plan)->scanrelid;
-	if (carried == NIL || IsA(plan, Agg) || IsA(plan, Group) || !find_used(plan, &outputs))
+	if (carried == NIL)
+		return NIL;
+
+	/* A group stands for many rows. */
+	if (IsA(plan, Agg) || IsA(plan, Group))
+		return NIL;
+	if (!find_used_outputs(plan, &outputs))
 		return NIL;
 	foreach_ptr(TargetEntry, entry, plan->targetlist)
 	{
 		Var		   *var = (Var *) entry->expr;
-		bool		copies = IsA(var, Var) && var->varno == outputs.side && var->varattno > 0;
+		bool		is_from_child = IsA(var, Var) && var->varno == outputs.side;
 
-		above = lappend_int(above, copies ? list_nth_int(carried, var->varattno - 1) : InvalidAttrNumber);
-		if (!copies)
+		if (is_from_child && var->varattno > 0)
+			above = lappend_int(above, list_nth_int(carried, var->varattno - 1));
+		else
+		{
+			above = lappend_int(above, InvalidAttrNumber);
 			find_outputs((Node *) entry->expr, &outputs);
+		}
 	}
+	Assert(list_length(above) == list_length(plan->targetlist));
 	if (MLC_FAULT_SKIP("record-sort-columns"))
 		return above;
 
-	/* Position 0 is the whole row of a subquery. */
 	for (int i = 0; i < list_length(carried); i++)
-		if (list_nth_int(carried, i) != InvalidAttrNumber && (bms_is_member(i + 1, outputs.positions) || bms_is_member(0, outputs.positions)))
-			*deciding = bms_add_member(*deciding, MLC_COLUMNS_MEMBER(list_nth_int(carried, i)));
+	{
+		int			attno = list_nth_int(carried, i);
+
+		if (attno == InvalidAttrNumber)
+			continue;
+
+		/* Position 0 is the whole row of a subquery. */
+		if (bms_is_member(i + 1, outputs.positions) || bms_is_member(0, outputs.positions))
+			*deciding = bms_add_member(*deciding, MLC_COLUMNS_MEMBER(attno));
+	}
 	return above;
 }

@@ -13,16 +13,16 @@
 #include "access/sysattr.h"
 #include "nodes/execnodes.h"
 
-/* A column as a member of the sets here. */
+/* The member that stands for a column in the sets here.  System columns have negative numbers. */
 #define MLC_COLUMNS_MEMBER(attno) ((attno) - FirstLowInvalidHeapAttributeNumber)
 
-/* The variable that an expression is, apart from binary casts, or NULL. */
+/* If the expression is a Var, perhaps below binary casts, returns that Var; else NULL. */
 extern Var *mlc_columns_variable(Expr *expr);
 
-/* The column of the index that an operand of one of its key quals is, or 0. */
+/* If an operand of an index qual is a column of the index, returns its number; else 0. */
 extern AttrNumber mlc_columns_index_key(Expr *operand);
 
-/* The column of the scanned table that an expression of a scan is, or 0. */
+/* If an expression of a scan is a user column of the table, returns its number; else 0. */
 extern AttrNumber mlc_columns_resolve(ScanState * scan, Expr *expr);
 
 /*
@@ -32,19 +32,28 @@ extern AttrNumber mlc_columns_resolve(ScanState * scan, Expr *expr);
  */
 extern Bitmapset *mlc_columns_read(ScanState * scan, Plan *consumer, int side);
 
-/* Those of them that decide which rows it returns, and in what order. */
+/* Returns the set of columns that decide which rows a scan returns, and in what order. */
 extern Bitmapset *mlc_columns_deciding(ScanState * scan);
 
-/* For each position of a scan's output, the column that it is, or 0.  Adds the inputs of the others to *deciding. */
+/*
+ * Returns an integer list with the table's column for each position of a scan's output, or 0
+ * where the output is no plain column.  Adds the inputs of those positions to *deciding.
+ */
 extern List *mlc_columns_returned(ScanState * scan, Bitmapset **deciding);
 
 /*
- * Turns such a list for a child's output into that for the node's, and adds the columns that the
- * node looks at to *deciding.  NIL if the node does not hand rows on one by one.
+ * Follows columns one node up.  "carried" gives the table's column for each position of the
+ * child's output, as from mlc_columns_returned().  Returns that list for the node's output, or
+ * NIL if the node does not hand rows on one by one.  Adds the columns that the node looks at to
+ * *deciding.
  */
-extern List *mlc_columns_carry(PlanState *node, PlanState *child, List *carried, Bitmapset **deciding);
+extern List *mlc_columns_carry(PlanState *node, PlanState *child, List *carried,
+							   Bitmapset **deciding);
 
-/* A copy of expressions of a scan that refers to its table as pg_index does. */
+/*
+ * Returns a copy of a scan's expressions whose Vars are the table's, with varno 1 as in
+ * pg_index.
+ */
 extern Node *mlc_columns_as_stored(ScanState * scan, Node *node);
 
 #endif							/* MLC_PLAN_SCAN_COLUMNS_H */

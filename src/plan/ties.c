@@ -3,8 +3,11 @@
  * plan/ties.c
  *	  Proves that the rows of a plan node have no ties in some columns.
  *
- * The proof follows the columns down to unique indexes and to the keys of groups.  Whatever it
- * does not know may have ties.  It reads plans, and no state of the executor.
+ * Two rows tie if they agree in the key columns and differ elsewhere.  The proof follows the
+ * keys down to unique indexes and to the keys of groups.  A node that the proof does not know
+ * may have ties.
+ *
+ * Locks: the caller holds those of the statement's tables.  Must not: read executor state.
  *
  *-------------------------------------------------------------------------
  */
@@ -50,6 +53,7 @@ mlc_ties_are_identical(const Expr *expression)
 			return true;
 		case BPCHAROID:
 		case NUMERICOID:
+			/* A typmod fixes the padding or the scale. */
 			return typmod >= 0;
 		case FLOAT4OID:
 		case FLOAT8OID:
@@ -62,6 +66,7 @@ mlc_ties_are_identical(const Expr *expression)
 bool
 mlc_ties_are_identical_in(const Plan *plan, AttrNumber column)
 {
+	Assert(column >= 1 && column <= list_length(plan->targetlist));
 	return mlc_ties_are_identical(list_nth_node(TargetEntry, plan->targetlist, column - 1)->expr);
 }
 
@@ -108,25 +113,35 @@ keys_in_input(Plan *plan, const Bitmapset *keys, int varno)
 
 /* ---- scans ---- */
 
-/* The columns that the conditions equate with a value that is fixed during the scan. */
+/* Is the qual a hashable equality under a deterministic collation? */
+static bool
+is_exact_equality(const OpExpr *qual)
+{
+	if (!IsA(qual, OpExpr))
+		return false;
+	if (!op_hashjoinable(qual->opno, exprType(linitial(qual->args))))
+		return false;
+	return compares_bytes(qual->inputcollid);
+}
+
+/* The columns that the quals equate with a value that is fixed during the scan. */
 static Bitmapset *
 equated_columns(Scan *scan)
 {
-	List	   *conditions = list_copy(scan->plan.qual);
+	List	   *quals = list_copy(scan->plan.qual);
 	Bitmapset  *columns = NULL;
 
-	conditions = list_concat(conditions, mlc_execstate_index_search(&scan->plan).quals);
-	conditions = list_concat(conditions, mlc_execstate_bitmap_quals(&scan->plan));
-	foreach_ptr(OpExpr, condition, conditions)
+	quals = list_concat(quals, mlc_execstate_index_search(&scan->plan).quals);
+	quals = list_concat(quals, mlc_execstate_bitmap_quals(&scan->plan));
+	foreach_ptr(OpExpr, qual, quals)
 	{
-		bool		is_equality = IsA(condition, OpExpr) &&
-		op_hashjoinable(condition->opno, exprType(linitial(condition->args))) &&
-		compares_bytes(condition->inputcollid);
-
-		for (int side = 0; is_equality && side < 2; side++)
+		if (!is_exact_equality(qual))
+			continue;
+		Assert(list_length(qual->args) == 2);
+		for (int side = 0; side < 2; side++)
 		{
-			Expr	   *column = list_nth(condition->args, side);
-			Node	   *value = list_nth(condition->args, 1 - side);
+			Expr	   *column = list_nth(qual->args, side);
+			Node	   *value = list_nth(qual->args, 1 - side);
 
 			if (mlc_ties_are_identical(column) && !contain_var_clause(value))
 				columns = add_column(columns, &scan->plan, column, (int) scan->scanrelid);
@@ -135,6 +150,7 @@ equated_columns(Scan *scan)
 	return columns;
 }
 
+/* Is the index unique, valid and not partial, with all its keys among these columns? */
 static bool
 index_makes_unique(Oid index, const Bitmapset *columns)
 {
@@ -153,6 +169,7 @@ index_makes_unique(Oid index, const Bitmapset *columns)
 	return unique;
 }
 
+/* Do the keys, together with the columns that the quals fix, cover a unique index? */
 static bool
 scan_is_unique(const PlannedStmt *stmt, Plan *plan, const Bitmapset *keys)
 {
@@ -163,19 +180,29 @@ scan_is_unique(const PlannedStmt *stmt, Plan *plan, const Bitmapset *keys)
 	bool		unique = false;
 	ListCell   *lc;
 
+	Assert(mlc_execstate_kind(plan) == MLC_NODE_TABLE_SCAN);
+
 	/* A unique index allows many NULLs, and they tie. */
 	for (int column = 1; column <= RelationGetNumberOfAttributes(table); column++)
-		if (bms_is_member(column, key_columns) &&
-			TupleDescAttr(RelationGetDescr(table), column - 1)->attnotnull)
+	{
+		bool		is_not_null = TupleDescAttr(RelationGetDescr(table), column - 1)->attnotnull;
+
+		if (is_not_null && bms_is_member(column, key_columns))
 			columns = bms_add_member(columns, column);
+	}
 	foreach(lc, RelationGetIndexList(table))
-		unique = unique || index_makes_unique(lfirst_oid(lc), columns);
+	{
+		unique = index_makes_unique(lfirst_oid(lc), columns);
+		if (unique)
+			break;
+	}
 	table_close(table, NoLock);
 	return unique;
 }
 
 /* ---- other nodes ---- */
 
+/* The keys must identify the outer row, and the inner one too where several can match. */
 static bool
 join_is_unique(const PlannedStmt *stmt, Join *join, const Bitmapset *keys)
 {
@@ -191,6 +218,7 @@ join_is_unique(const PlannedStmt *stmt, Join *join, const Bitmapset *keys)
 		is_unique(stmt, innerPlan(plan), keys_in_input(plan, keys, INNER_VAR));
 }
 
+/* The keys must cover all grouping columns.  Grouping sets may repeat a key. */
 static bool
 groups_are_unique(Agg * agg, const Bitmapset *keys)
 {
@@ -231,13 +259,16 @@ is_unique(const PlannedStmt *stmt, Plan *plan, const Bitmapset *keys)
 		case T_Sort:
 		case T_Unique:
 		case T_WindowAgg:
-			return outerPlan(plan) == NULL ||
-				is_unique(stmt, outerPlan(plan), keys_in_input(plan, keys, OUTER_VAR));
+			/* A Result without an input returns one row at most. */
+			if (outerPlan(plan) == NULL)
+				return true;
+			return is_unique(stmt, outerPlan(plan), keys_in_input(plan, keys, OUTER_VAR));
 		default:
 			return false;
 	}
 }
 
+/* Rows that consist only of keys and constants cannot differ, so they need not be unique. */
 bool
 mlc_ties_possible(const PlannedStmt *stmt, Plan *plan, const Bitmapset *keys)
 {

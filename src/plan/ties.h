@@ -15,10 +15,10 @@
 /* Are equal values of the expression also identical?  The numerics 1.0 and 1.00 are not. */
 extern bool mlc_ties_are_identical(const Expr *expression);
 
-/* The same for a column of a node's target list. */
+/* Are equal values in this column of the node's target list, counted from 1, also identical? */
 extern bool mlc_ties_are_identical_in(const Plan *plan, AttrNumber column);
 
-/* Adds those of the node's columns to "keys" for which that holds. */
+/* Adds to "keys" those of the columns whose equal values are identical, and returns the set. */
 extern Bitmapset *mlc_ties_add_keys(Bitmapset *keys, const Plan *plan,
 									const AttrNumber *columns, int count);
 
@@ -28,7 +28,10 @@ extern Bitmapset *mlc_ties_add_keys(Bitmapset *keys, const Plan *plan,
  */
 extern bool mlc_ties_possible(const PlannedStmt *stmt, Plan *plan, const Bitmapset *keys);
 
-/* The same for the columns by which the query orders the node's rows, which may be none. */
+/*
+ * Can the node return two different rows that agree in the columns by which the query orders
+ * them?  There may be no such column.  The statement's tables must be locked.
+ */
 extern bool mlc_ties_possible_in_order(const PlannedStmt *stmt, Plan *plan);
 
 #endif							/* MLC_PLAN_TIES_H */

@@ -7,6 +7,9 @@
  * That order shows if a node keeps only some rows, numbers them, folds them with an operation
  * that does not commute, or picks one of several equal values.  In doubt a plan is undetermined.
  *
+ * Locks: the caller holds those of the statement's tables.  Must not: take a plan for determined
+ * without proof, since mlcache.result_verify would raise a false alarm.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -27,30 +30,34 @@ typedef struct UndeterminedSearch
 {
 	PlannedStmt *stmt;
 	Plan	   *plan;			/* the node whose expressions are searched */
-	bool		found;
+	bool		found;			/* the node is undetermined */
 } UndeterminedSearch;
 
 /* These built-in aggregates ignore the order of their input, unless they round it as floats. */
-static const char *const commutative[] = {
+static const char *const commutative_aggregates[] = {
 	"avg", "bit_and", "bit_or", "bit_xor", "bool_and", "bool_or", "count", "every",
 	"stddev", "stddev_pop", "stddev_samp", "sum", "var_pop", "var_samp", "variance"
 };
 
 /* ---- expressions ---- */
 
-/* "argument" is the first, or NULL. */
+/* Is the result the same for any order of input?  "argument" is the first one, or NULL. */
 static bool
 aggregate_ignores_order(Oid function, Oid result_type, const Expr *argument)
 {
 	const char *name;
 
-	if (function >= FirstGenbkiObjectId || result_type == FLOAT4OID || result_type == FLOAT8OID)
+	if (function >= FirstGenbkiObjectId)
+		return false;
+	if (result_type == FLOAT4OID || result_type == FLOAT8OID)
 		return false;
 	name = get_func_name(function);
+
+	/* These two return any one of several equal values. */
 	if (strcmp(name, "min") == 0 || strcmp(name, "max") == 0)
 		return mlc_ties_are_identical(argument);
-	for (int i = 0; i < (int) lengthof(commutative); i++)
-		if (strcmp(name, commutative[i]) == 0)
+	for (int i = 0; i < (int) lengthof(commutative_aggregates); i++)
+		if (strcmp(name, commutative_aggregates[i]) == 0)
 			return true;
 	return false;
 }
@@ -58,10 +65,14 @@ aggregate_ignores_order(Oid function, Oid result_type, const Expr *argument)
 static bool
 aggregate_is_undetermined(const UndeterminedSearch *search, const Aggref *call)
 {
-	const Expr *first = call->args ? linitial_node(TargetEntry, call->args)->expr : NULL;
+	const Expr *first = NULL;
 	Oid			result_type = get_func_rettype(call->aggfnoid);
 	Bitmapset  *keys = NULL;
 	bool		sorts_by_all = true;
+
+	Assert(IsA(search->plan, Agg));
+	if (call->args != NIL)
+		first = linitial_node(TargetEntry, call->args)->expr;
 
 	/* The partial aggregate below has the real arguments. */
 	if (DO_AGGSPLIT_COMBINE(call->aggsplit))
@@ -77,9 +88,12 @@ aggregate_is_undetermined(const UndeterminedSearch *search, const Aggref *call)
 	/* The call's own ORDER BY or DISTINCT may leave no choice. */
 	foreach_ptr(TargetEntry, argument, call->args)
 	{
-		if (argument->ressortgroupref == 0 || !mlc_ties_are_identical(argument->expr))
-			sorts_by_all &= IsA(argument->expr, Const);
-		else if (IsA(argument->expr, Var))
+		bool		is_sort_key;
+
+		is_sort_key = argument->ressortgroupref != 0 && mlc_ties_are_identical(argument->expr);
+		if (!is_sort_key && !IsA(argument->expr, Const))
+			sorts_by_all = false;
+		if (is_sort_key && IsA(argument->expr, Var))
 			keys = bms_add_member(keys, ((Var *) argument->expr)->varattno);
 	}
 	return !sorts_by_all && mlc_ties_possible(search->stmt, outerPlan(search->plan), keys);
@@ -89,21 +103,30 @@ static bool
 window_is_undetermined(const UndeterminedSearch *search, const WindowFunc * call)
 {
 	const		WindowAgg *window = (const WindowAgg *) search->plan;
-	const Expr *first = call->args ? linitial(call->args) : NULL;
+	const Expr *first = NULL;
+	bool		counts_rows = (window->frameOptions & FRAMEOPTION_ROWS) != 0;
 	Plan	   *input = outerPlan(window);
 	Bitmapset  *keys;
+
+	Assert(IsA(window, WindowAgg));
+	if (call->args != NIL)
+		first = linitial(call->args);
 
 	/* Ranks, and frames that do not count rows, treat tied rows alike. */
 	if (call->winfnoid == F_RANK_ || call->winfnoid == F_DENSE_RANK_)
 		return false;
-	if ((window->frameOptions & FRAMEOPTION_ROWS) == 0 &&
-		aggregate_ignores_order(call->winfnoid, call->wintype, first))
+	if (!counts_rows && aggregate_ignores_order(call->winfnoid, call->wintype, first))
 		return false;
 	keys = mlc_ties_add_keys(NULL, input, window->partColIdx, window->partNumCols);
 	keys = mlc_ties_add_keys(keys, input, window->ordColIdx, window->ordNumCols);
 	return mlc_ties_possible(search->stmt, input, keys);
 }
 
+/*
+ * Looks for aggregates, window functions and ARRAY(SELECT ...) that show the order of their
+ * input.  A call outside the node that computes it has an unknown input, and counts as
+ * undetermined.
+ */
 static bool
 search_expression(Node *node, void *arg)
 {
@@ -163,19 +186,21 @@ set_is_undetermined(const Plan *plan)
 
 /* Does the scan number or pair the rows of a user's function, which may come in any order? */
 static bool
-shows_order_of_function(const FunctionScan * scan)
+shows_order_of_function(const FunctionScan *scan)
 {
 	if (!scan->funcordinality && list_length(scan->functions) == 1)
 		return false;
 	foreach_ptr(RangeTblFunction, function, scan->functions)
 	{
-		if (!IsA(function->funcexpr, FuncExpr) ||
-			((FuncExpr *) function->funcexpr)->funcid >= FirstNormalObjectId)
+		if (!IsA(function->funcexpr, FuncExpr))
+			return true;
+		if (((FuncExpr *) function->funcexpr)->funcid >= FirstNormalObjectId)
 			return true;
 	}
 	return false;
 }
 
+/* Judges what the node itself does with its input, apart from its expressions. */
 static bool
 node_is_undetermined(const PlannedStmt *stmt, Plan *plan)
 {

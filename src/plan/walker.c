@@ -7,6 +7,8 @@
  * hash keys and the steps that prune partitions, are left out, and so are those
  * of nodes that write.
  *
+ * Locks: none.  Must not: change the plan, which may be in the plan cache.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -16,8 +18,10 @@
 #include "plan/execstate.h"
 #include "plan/walker.h"
 
+/* Calls "walker" with "arg" for a field of "plan".  All three are variables of the caller. */
 #define VISIT(type, field) ((void) walker((Node *) ((type *) plan)->field, arg))
 
+/* Walks the expressions that only scans have.  Accepts any node. */
 static void
 walk_scan(Plan *plan, bool (*walker) (Node *, void *), void *arg)
 {
@@ -112,13 +116,16 @@ other_children(Plan *plan)
 	}
 }
 
+/* Appends a node and all below it, parents first.  An unused subplan is NULL. */
 static List *
 add_plans(List *plans, Plan *plan)
 {
 	if (plan == NULL)
 		return plans;
 	check_stack_depth();
-	plans = add_plans(add_plans(lappend(plans, plan), plan->lefttree), plan->righttree);
+	plans = lappend(plans, plan);
+	plans = add_plans(plans, plan->lefttree);
+	plans = add_plans(plans, plan->righttree);
 	foreach_ptr(Plan, child, other_children(plan))
 		plans = add_plans(plans, child);
 	return plans;
@@ -144,6 +151,7 @@ mlc_walker_walk(PlannedStmt *stmt, bool (*walker) (Node *, void *), void *arg)
 	list_free(plans);
 }
 
+/* Appends the initplans of these nodes and of all below them.  "plans" may hold NULLs. */
 static List *
 add_init_plans(List *found, const List *plans)
 {
@@ -153,10 +161,13 @@ add_init_plans(List *found, const List *plans)
 	foreach(lc, plans)
 	{
 		Plan	   *plan = lfirst(lc);
+		List	   *children;
 
-		if (plan != NULL)
-			found = add_init_plans(list_concat(found, plan->initPlan),
-								   list_concat(list_make2(plan->lefttree, plan->righttree), other_children(plan)));
+		if (plan == NULL)
+			continue;
+		children = list_concat(list_make2(plan->lefttree, plan->righttree), other_children(plan));
+		found = list_concat(found, plan->initPlan);
+		found = add_init_plans(found, children);
 	}
 	return found;
 }
@@ -164,5 +175,8 @@ add_init_plans(List *found, const List *plans)
 List *
 mlc_walker_init_plans(PlannedStmt *stmt)
 {
-	return stmt->subplans == NIL ? NIL : add_init_plans(NIL, list_concat(list_make1(stmt->planTree), stmt->subplans));
+	/* The plan of every initplan is among the subplans. */
+	if (stmt->subplans == NIL)
+		return NIL;
+	return add_init_plans(NIL, list_concat(list_make1(stmt->planTree), stmt->subplans));
 }

@@ -13,18 +13,21 @@
 #include "nodes/plannodes.h"
 
 /*
- * Calls the walker for each expression, or list of them, in all plan nodes and
- * subplans.  It must accept NULL.  What it returns is ignored.
+ * Calls the walker for each expression, or list of expressions, in all plan nodes and subplans.
+ * The walker must accept NULL, and its result is ignored.
  */
 extern void mlc_walker_walk(PlannedStmt *stmt, bool (*walker) (Node *, void *), void *arg);
 
-/* The same for one node, without its children. */
+/*
+ * Calls the walker for the expressions of one node, without its children.  The walker must
+ * accept NULL, and its result is ignored.
+ */
 extern void mlc_walker_walk_node(Plan *plan, bool (*walker) (Node *, void *), void *arg);
 
-/* All those nodes, as a list in the current context. */
+/* Returns all Plan nodes of a statement and of its subplans, as a list in the current context. */
 extern List *mlc_walker_plans(PlannedStmt *stmt);
 
-/* The SubPlans of all nodes that run at most once for their parameters. */
+/* Returns the SubPlan nodes of all initplans of a statement, as a list in the current context. */
 extern List *mlc_walker_init_plans(PlannedStmt *stmt);
 
 #endif							/* MLC_PLAN_WALKER_H */
