@@ -8,6 +8,10 @@
  * To compare settings would not do, since a load that sets the value which its own
  * session has already would still have to set it in another.
  *
+ * Locks: none.
+ *
+ * Must not: change or suppress a message.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -27,8 +31,9 @@ static MemoryContext
 portals_context(void)
 {
 	static MemoryContext portals = NULL;
+	MemoryContext child;
 
-	for (MemoryContext child = TopMemoryContext->firstchild; portals == NULL; child = child->nextchild)
+	for (child = TopMemoryContext->firstchild; portals == NULL; child = child->nextchild)
 	{
 		if (child == NULL)
 			elog(ERROR, "there is no memory context for portals");
@@ -65,18 +70,25 @@ open_cursors(void)
 	{
 		Portal		portal = portal_of(child);
 
-		if (portal != NULL && portal->visible && portal->status == PORTAL_READY)
+		if (portal == NULL)
+			continue;
+		if (portal->visible && portal->status == PORTAL_READY)
 			names = lappend(names, pstrdup(portal->name));
 	}
 	return names;
 }
 
+/* Does this cursor return stored rows, whose reads no executor hook would show? */
 static bool
 is_held(const char *cursor)
 {
 	Portal		portal = GetPortalByName(cursor);
 
-	return portal && portal->holdStore && portal->status != PORTAL_ACTIVE && !MLC_FAULT_SKIP("verdict-held");
+	if (portal == NULL || portal->holdStore == NULL)
+		return false;
+	if (MLC_FAULT_SKIP("verdict-held"))
+		return false;
+	return portal->status != PORTAL_ACTIVE;
 }
 
 bool
@@ -93,16 +105,22 @@ mlc_effects_is_held(const char *cursor)
 }
 
 /*
- * PostgreSQL asks for the context of every message that it sends or logs.  One that
- * client_min_messages suppresses is not seen, so the key of a query holds that setting.
+ * Error context callback that refuses a load which sends a message.  PostgreSQL
+ * asks for the context of every message that it sends or logs.  A message that
+ * client_min_messages suppresses is not seen, so the key of a query holds that
+ * setting.
  */
 static void
-note_message(void *context)
+judge_message(void *context)
 {
 	MemoryContext old;
 	ErrorData  *message;
 
-	if (mlc_recording == NULL || mlc_in_sandbox || CritSectionCount > 0)
+	if (mlc_recording == NULL || mlc_in_sandbox)
+		return;
+
+	/* Copying the message allocates, which is not always possible. */
+	if (CritSectionCount > 0)
 		return;
 	if (in_error_recursion_trouble() || geterrcode() == ERRCODE_OUT_OF_MEMORY)
 	{
@@ -111,8 +129,11 @@ note_message(void *context)
 	}
 	old = MemoryContextSwitchTo(context);
 	message = CopyErrorData();
-	if (message->elevel >= INFO && message->elevel < ERROR && !MLC_FAULT_SKIP("effects-messages"))
-		mlc_recording_refuse(MLC_WHY_SENDS_NOTICE);
+	if (message->elevel >= INFO && message->elevel < ERROR)
+	{
+		if (!MLC_FAULT_SKIP("effects-messages"))
+			mlc_recording_refuse(MLC_WHY_SENDS_NOTICE);
+	}
 	if (message->elevel == ERROR)
 		mlc_observations_error(message);
 	FreeErrorData(message);
@@ -122,7 +143,7 @@ note_message(void *context)
 void
 mlc_effects_listen(ErrorContextCallback *messages)
 {
-	messages->callback = note_message;
+	messages->callback = judge_message;
 	messages->arg = CurrentMemoryContext;
 	messages->previous = error_context_stack;
 	error_context_stack = messages;
@@ -131,8 +152,12 @@ mlc_effects_listen(ErrorContextCallback *messages)
 void
 mlc_effects_begin(MlcEffects *effects)
 {
+	Assert(mlc_recording != NULL);
+
 	effects->runs_code = mlc_recording->runs_code;
-	effects->cursors = effects->runs_code ? open_cursors() : NIL;
+	effects->cursors = NIL;
+	if (effects->runs_code)
+		effects->cursors = open_cursors();
 	mlc_effects_listen(&effects->messages);
 }
 
@@ -142,20 +167,33 @@ compare_names(const ListCell *a, const ListCell *b)
 	return strcmp(lfirst(a), lfirst(b));
 }
 
+/* Do two lists hold the same strings?  Sorts both in place. */
+static bool
+have_same_names(List *before, List *after)
+{
+	list_sort(before, compare_names);
+	list_sort(after, compare_names);
+	if (list_length(before) != list_length(after))
+		return false;
+	for (int i = 0; i < list_length(before); i++)
+	{
+		if (strcmp(list_nth(before, i), list_nth(after, i)) != 0)
+			return false;
+	}
+	return true;
+}
+
 void
 mlc_effects_end(MlcEffects *effects)
 {
-	List	   *before = effects->cursors;
-	List	   *after;
-	bool		same;
+	List	   *after = NIL;
 
 	error_context_stack = effects->messages.previous;
-	after = effects->runs_code ? open_cursors() : NIL;
-	list_sort(before, compare_names);
-	list_sort(after, compare_names);
-	same = list_length(before) == list_length(after);
-	for (int i = 0; same && i < list_length(before); i++)
-		same = strcmp(list_nth(before, i), list_nth(after, i)) == 0;
-	if (!same && !MLC_FAULT_SKIP("effects-cursors"))
-		mlc_recording_refuse(MLC_WHY_CHANGES_CURSORS);
+	if (effects->runs_code)
+		after = open_cursors();
+	if (have_same_names(effects->cursors, after))
+		return;
+	if (MLC_FAULT_SKIP("effects-cursors"))
+		return;
+	mlc_recording_refuse(MLC_WHY_CHANGES_CURSORS);
 }

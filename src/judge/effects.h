@@ -12,24 +12,33 @@
 
 #include "nodes/pg_list.h"
 
+/* The state between mlc_effects_begin() and mlc_effects_end(). */
 typedef struct MlcEffects
 {
-	ErrorContextCallback messages;
+	ErrorContextCallback messages;	/* our link in error_context_stack */
 	bool		runs_code;		/* only then are cursors compared */
 	List	   *cursors;		/* the names of those that were open before */
 } MlcEffects;
 
 /*
- * Around the run of a load's statement.  If that sends the client a message, or opens or
- * closes a cursor, the open recordings are refused.  An error needs no call of the second.
+ * Call before a load's statement runs, under its recording.  From now on a message
+ * to the client refuses the open recordings.
  */
 extern void mlc_effects_begin(MlcEffects *effects);
+
+/*
+ * Call after the run, unless an error has ended it.  Stops listening, and refuses
+ * the open recordings if the statement has opened or closed a cursor.
+ */
 extern void mlc_effects_end(MlcEffects *effects);
 
 /* Only watches messages and errors, until the caller restores error_context_stack. */
 extern void mlc_effects_listen(ErrorContextCallback *messages);
 
-/* Has this cursor its rows stored, so that it returns them without the executor?  NULL: has any? */
+/*
+ * Does this cursor return stored rows, without the executor?  NULL asks whether any
+ * open cursor does.
+ */
 extern bool mlc_effects_is_held(const char *cursor);
 
 #endif							/* MLC_JUDGE_EFFECTS_H */

@@ -3,13 +3,21 @@
  * judge/observe.c
  *	  Judges a load by the plans that it runs.
  *
- * No function is judged by its text or its label.  Each statement of a body has a plan, which shows
- * its calls with their casts and defaults, and the functions that were inlined.  The executor brings
- * those of statements, and judge/plpgsql_plugin.c those of simple expressions.  What a plan no longer
- * shows is in its notes (judge/plan_notes.c).  Only the checks of domains and the casts of PL/pgSQL run
- * without one, and are judged by the catalogs.
+ * No function is judged by its text or its volatility label.  Each statement of a
+ * body has a plan, which shows its calls with their casts and defaults, and the
+ * functions that were inlined.  The executor hook brings the plans of statements,
+ * and judge/plpgsql_plugin.c those of simple expressions.  What planning has
+ * removed is in the plan notes (judge/plan_notes.c).  Only the checks of domains
+ * and the casts of PL/pgSQL run without a plan, and are judged by the catalogs.
  *
- * Must not: raise an error that the load would not raise, or keep memory for each call.
+ * To judge means to note what the result depends on, and to refuse the load if a
+ * dependency cannot be followed.  A function may run a plan for every row, so a
+ * judged plan gets a mark that lets later runs skip the work.
+ *
+ * Locks: none of ours; all state belongs to the session.
+ *
+ * Must not: raise an error that the load would not raise, or keep memory for each
+ * call.
  *
  *-------------------------------------------------------------------------
  */
@@ -51,130 +59,185 @@
 #include "utils/memutils.h"
 #include "utils/syscache.h"
 
-/* A plan's mark is that of the last recording that has judged it, plus this bit. */
+/*
+ * A plan's mark is current_mark() of the last recording that has judged the plan.
+ * This bit is added if a run with other parameters may have other stable
+ * expressions.
+ */
 #define NEEDS_PARAMS 1U
 
 /* One pass over the expressions of a plan, or over a stored tree. */
-typedef struct Observation
+typedef struct JudgePass
 {
-	MlcObservations *observed;
+	MlcObservations *observed;	/* where findings go */
 	ParamListInfo params;		/* of the plan, or NULL */
-	bool		stands_alone;	/* it is a statement that reads no table */
-	bool		is_stored;		/* so nothing is inlined yet */
-	bool		has_workers;
-	bool		has_values;
-	bool		has_clock;
-	bool		is_plain_call;	/* its arguments are judged with its node */
-	bool		has_input;		/* the node at hand calls a function of the
-								 * kind INPUT */
-} Observation;
+	bool		stands_alone;	/* no table is read, and no PL/pgSQL runs */
+	bool		is_stored;		/* a tree from the catalogs, not yet inlined */
+	bool		has_workers;	/* parallel workers may run the expressions */
 
-static void judge_stored(const Observation *around, Node *tree);
+	/* Found so far: */
+	bool		has_stable_exprs;	/* work for mlc_stable_find() */
+	bool		has_clock;		/* a read of the transaction's time */
 
-/* Those who ask for a cache answer for the libraries that they use.  NULL is no reason. */
+	/* About the current node: */
+	bool		is_plain_call;	/* the call's arguments are judged too */
+	bool		has_input;		/* calls a function of MLC_CALLS_INPUT */
+} JudgePass;
+
+static void judge_stored(const JudgePass *around, Node *tree);
+
+/*
+ * Notes code of a library that we cannot vouch for; a NULL reason means none.  Only
+ * a plain statement is refused: callers who ask for a cache answer for their
+ * libraries.
+ */
 static void
-distrust(const Observation *pass, const MlcReason *reason)
+note_untrusted(const JudgePass *pass, const MlcReason *reason)
 {
-	if (reason == NULL || MLC_FAULT_SKIP("results-libraries"))
+	if (reason == NULL)
 		return;
+	if (MLC_FAULT_SKIP("results-libraries"))
+		return;
+
 	pass->observed->runs_untrusted = true;
 	if (pass->observed->unasked)
 		mlc_recording_refuse_for(reason);
 }
 
+/* Tells all open recordings that a function runs which is not built in. */
 static void
 note_code(bool has_body)
 {
 	foreach_recording(recording)
 	{
 		recording->runs_code = true;
-		recording->observed->runs_body |= has_body;
+		if (has_body)
+			recording->observed->runs_body = true;
 	}
 }
 
-/* Any write to the table outdates the load. */
+/* The relation tag under which writes to a table are reported. */
+static uint64
+root_tag(Oid relid)
+{
+	return mlc_readtag_relation(MyDatabaseId, mlc_watched_root(relid));
+}
+
+/* Lets any write to the table invalidate the result. */
 static void
-read_whole(Oid relid)
+depend_on_whole_table(Oid relid)
 {
 	mlc_recording->reads_table = true;
-	mlc_recording_add_table(mlc_readtag_relation(MyDatabaseId, mlc_watched_root(relid)));
+	mlc_recording_add_table(root_tag(relid));
 }
 
 /* ---- calls ---- */
 
+/* Judges where a function comes from, and whether it reads a table that no plan shows. */
 static void
-judge_library(const Observation *pass, Oid function)
+judge_library(const JudgePass *pass, Oid function)
 {
+	Assert(function >= FirstNormalObjectId);
+
 	if (!mlc_recording->stamped)
 	{
 		note_code(false);
 		return;
 	}
-	distrust(pass, mlc_opaque_distrust(function));
-	if (OidIsValid(mlc_opaque_hidden_table(function)) && !MLC_FAULT_SKIP("results-hidden-table"))
-		pass->observed->reads_hidden = function;
+	note_untrusted(pass, mlc_opaque_distrust(function));
+	if (!OidIsValid(mlc_opaque_hidden_table(function)))
+		return;
+	if (MLC_FAULT_SKIP("results-hidden-table"))
+		return;
+	pass->observed->reads_hidden = function;
 }
 
+/* Notes the language, SECURITY DEFINER and SET clauses of a row of pg_proc. */
 static void
 note_body(MlcObservations *observed, HeapTuple row, MlcCallKind kind)
 {
+	Form_pg_proc form = (Form_pg_proc) GETSTRUCT(row);
 	bool		isnull;
 	Datum		settings = SysCacheGetAttr(PROCOID, row, Anum_pg_proc_proconfig, &isnull);
 	MemoryContext old = MemoryContextSwitchTo(mlc_recording->context);
 
+	Assert(kind == MLC_CALLS_SQL || kind == MLC_CALLS_PLPGSQL);
+
 	note_code(true);
-	observed->runs_as_definer |= ((Form_pg_proc) GETSTRUCT(row))->prosecdef;
+	if (form->prosecdef)
+		observed->runs_as_definer = true;
 	if (kind == MLC_CALLS_SQL)
-		observed->sql_functions = lappend_oid(observed->sql_functions, ((Form_pg_proc) GETSTRUCT(row))->oid);
+		observed->sql_functions = lappend_oid(observed->sql_functions, form->oid);
 	else
 		observed->runs_plpgsql = true;
-	foreach_ptr(DefElem, setting, isnull ? NIL : untransformRelOptions(settings))
-		observed->overridden = lappend(observed->overridden, setting->defname);
+	if (!isnull)
+	{
+		foreach_ptr(DefElem, setting, untransformRelOptions(settings))
+			observed->overridden = lappend(observed->overridden, setting->defname);
+	}
 	MemoryContextSwitchTo(old);
 }
 
-/* What the planner may have put in the place of a call that a stored tree has. */
+/*
+ * Judges the body and the defaults of a function that a stored tree calls.  The
+ * planner may put both in the place of the call, and no hook shows the result.
+ */
 static void
-judge_inlined(const Observation *pass, HeapTuple row)
+judge_inlined(const JudgePass *pass, HeapTuple row)
 {
+	Form_pg_proc form = (Form_pg_proc) GETSTRUCT(row);
 	MlcInlined	body = mlc_inlined_body(row);
 	bool		isnull;
 	Datum		defaults = SysCacheGetAttr(PROCOID, row, Anum_pg_proc_proargdefaults, &isnull);
 
 	if (body.failed || (body.literals & ~MLC_LITERAL_FORMATTED) != 0)
-		mlc_recording_refuse(MLC_WHY_CHECK_UNSEEN, NameStr(((Form_pg_proc) GETSTRUCT(row))->proname));
+		mlc_recording_refuse(MLC_WHY_CHECK_UNSEEN, NameStr(form->proname));
 	judge_stored(pass, body.tree);
 	if (!isnull)
 		judge_stored(pass, stringToNode(TextDatumGetCString(defaults)));
 }
 
+/*
+ * Judges a call in SQL or PL/pgSQL.  The statements of the body are judged when
+ * they run.
+ */
 static void
-judge_body(const Observation *pass, Oid function, MlcCallKind kind)
+judge_body(const JudgePass *pass, Oid function, MlcCallKind kind)
 {
 	HeapTuple	row = SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(function));
-	Form_pg_proc form = row ? (Form_pg_proc) GETSTRUCT(row) : NULL;
+	Form_pg_proc form;
 
-	if (form == NULL)
+	if (row == NULL)
 		return;
+	form = (Form_pg_proc) GETSTRUCT(row);
 	if (mlc_observations_meet(pass->observed, MLC_MET_FUNCTION, function))
 		note_body(pass->observed, row, kind);
-	if (pass->has_workers && form->proparallel == PROPARALLEL_SAFE && !MLC_FAULT_SKIP("observe-workers"))
-		mlc_recording_refuse(MLC_WHY_CALLS_IN_WORKERS, NameStr(form->proname));
+
+	/* A parallel worker has no recording, so the body would run unseen. */
+	if (pass->has_workers && form->proparallel == PROPARALLEL_SAFE)
+	{
+		if (!MLC_FAULT_SKIP("observe-workers"))
+			mlc_recording_refuse(MLC_WHY_CALLS_IN_WORKERS, NameStr(form->proname));
+	}
 	if (pass->is_stored && mlc_observations_meet(pass->observed, MLC_MET_INLINED, function))
 		judge_inlined(pass, row);
 }
 
 /* Only stamps follow the search path, memberships and the name of the database. */
 static void
-need_stamps(Oid function)
+refuse_unless_stamped(Oid function)
 {
 	if (!mlc_recording->stamped)
 		mlc_recording_refuse(MLC_WHY_READS_SERVER, get_func_name(function));
 }
 
-/* mlcache.fetch() caches a call that cannot be followed, unless that tells readers apart. */
+/*
+ * Judges what a call that cannot be followed may know of the session.
+ * mlcache.fetch() tolerates such a call, unless two sessions may get different
+ * results from it.
+ */
 static void
-judge_personal(Oid function)
+judge_session_use(Oid function)
 {
 	int			sees = mlc_call_kind_see(function);
 
@@ -186,19 +249,23 @@ judge_personal(Oid function)
 		mlc_inputs_setting("");
 }
 
-/* How a function reads the clock, for a reason. */
+/* Says how a function reads the clock, for the message of a refusal. */
 static const char *
-clock_of(Oid function)
+describe_clock(Oid function)
 {
 	if (get_func_rettype(function) == TIMETZOID)
 		return "the zone of a time without a date";
 	return psprintf("%s()", get_func_name(function));
 }
 
+/*
+ * Judges one call by its kind.  This is a callback of check_functions_in_node(),
+ * with a JudgePass, and returns false so that all calls are visited.
+ */
 static bool
 judge_call(Oid function, void *arg)
 {
-	Observation *pass = arg;
+	JudgePass  *pass = arg;
 	const MlcReason *reason = NULL;
 	MlcCallKind kind = mlc_call_kind(function, &reason);
 	ListCell   *lc;
@@ -207,44 +274,51 @@ judge_call(Oid function, void *arg)
 		judge_library(pass, function);
 	else if (mlc_call_kind_need_zone(function))
 		mlc_inputs_zone();
+
+	/* judge_setting_call() reads the arguments of a plain set_config(). */
 	if (function == F_SET_CONFIG && !mlc_recording->stamped)
 	{
 		if (!pass->is_plain_call)
 			mlc_inputs_set("", false);
 		return false;
 	}
-	pass->has_clock |= kind == MLC_CALLS_NOW || kind == MLC_CALLS_TODAY;
+
+	if (kind == MLC_CALLS_NOW || kind == MLC_CALLS_TODAY)
+		pass->has_clock = true;
 	switch (kind)
 	{
 		case MLC_CALLS_PURE:
 			break;
 		case MLC_CALLS_NOW:
-			pass->has_values = true;
-			mlc_inputs_now(clock_of(function));
+			pass->has_stable_exprs = true;
+			mlc_inputs_now(describe_clock(function));
 			break;
 		case MLC_CALLS_SETTING:
-			pass->has_values = true;
-			pass->observed->values.any_name |= !pass->is_plain_call;
+			pass->has_stable_exprs = true;
 			if (!pass->is_plain_call)
+			{
+				/* Behind an operator or aggregate, any setting may be read. */
+				pass->observed->values.any_name = true;
 				mlc_inputs_setting("");
+			}
 			break;
 		case MLC_CALLS_SCHEMA:
-			need_stamps(function);
+			refuse_unless_stamped(function);
 			mlc_object_tags_path();
 			mlc_inputs_role(false);
 			break;
 		case MLC_CALLS_DATABASE:
-			need_stamps(function);
+			refuse_unless_stamped(function);
 			pass->observed->sees_database = true;
 			break;
 		case MLC_CALLS_TODAY:
-			mlc_inputs_now(clock_of(function));
+			mlc_inputs_now(describe_clock(function));
 			mlc_stable_add_now(&pass->observed->values);
 			break;
 		case MLC_CALLS_MEMBERSHIP:
-			need_stamps(function);
+			refuse_unless_stamped(function);
 			if (!mlc_recording->stamped)
-				judge_personal(function);
+				judge_session_use(function);
 			mlc_observations_add_definition(mlc_readtag_relation(InvalidOid, AuthMemRelationId));
 			mlc_inputs_role(false);
 			break;
@@ -257,7 +331,7 @@ judge_call(Oid function, void *arg)
 			break;
 		case MLC_CALLS_AGGREGATE:
 			pass->is_plain_call = false;
-			mlc_inputs_text_time(); /* its first state is a text */
+			mlc_inputs_text_time(); /* initcond is read from a text */
 			foreach(lc, mlc_catalog_aggregate(function))
 				(void) judge_call(lfirst_oid(lc), pass);
 			break;
@@ -266,14 +340,14 @@ judge_call(Oid function, void *arg)
 			judge_body(pass, function, kind);
 			break;
 		case MLC_CALLS_VOLATILE:
-			distrust(pass, reason);
+			note_untrusted(pass, reason);
 			break;
 		case MLC_CALLS_CLOCK:
-			mlc_inputs_clock(clock_of(function));
+			mlc_inputs_clock(describe_clock(function));
 			break;
 		case MLC_CALLS_OBSTACLE:
 			mlc_recording_refuse_for(reason);
-			judge_personal(function);
+			judge_session_use(function);
 			break;
 	}
 	return false;
@@ -281,24 +355,29 @@ judge_call(Oid function, void *arg)
 
 /* ---- expressions ---- */
 
-/* Making JSON calls these casts without a hook.  A body in SQL or PL/pgSQL shows when it runs. */
+/*
+ * Judges the casts of these types to json, which to_json() and its kin call without
+ * a hook.  Only obstacles matter here: a body in SQL or PL/pgSQL is seen when it
+ * runs.
+ */
 static void
 judge_json_casts(const List *types)
 {
-	Observation pass = {.observed = mlc_recording->observed};
+	JudgePass	pass = {.observed = mlc_recording->observed};
 	ListCell   *lc;
 
 	foreach(lc, types)
 	{
 		Oid			cast = GetSysCacheOid2(CASTSOURCETARGET, Anum_pg_cast_castfunc,
-										   ObjectIdGetDatum(lfirst_oid(lc)), ObjectIdGetDatum(JSONOID));
+										   ObjectIdGetDatum(lfirst_oid(lc)),
+										   ObjectIdGetDatum(JSONOID));
 
 		if (OidIsValid(cast) && mlc_call_kind(cast, NULL) == MLC_CALLS_OBSTACLE)
 			(void) judge_call(cast, &pass);
 	}
 }
 
-/* True if it holds a date or time. */
+/* Judges a type and its parts.  Returns true if one of them is a date or time. */
 static bool
 judge_type(Oid type)
 {
@@ -310,52 +389,78 @@ judge_type(Oid type)
 	return parts.time;
 }
 
+/* Judges the CHECK constraints of the domains in a type. */
 static void
-judge_domains(const Observation *pass, Oid type)
+judge_domains(const JudgePass *pass, Oid type)
 {
-	if (type >= FirstNormalObjectId && mlc_observations_meet(pass->observed, MLC_MET_DOMAINS, (uint64) pass->has_workers << 32 | type) &&
-		!MLC_FAULT_SKIP("observe-checks"))
-		judge_stored(pass, (Node *) mlc_type_checks(type));
+	uint64		met_key = type;
+
+	if (type < FirstNormalObjectId)
+		return;
+
+	/* A check that has passed without workers may be refused with them. */
+	if (pass->has_workers)
+		met_key |= UINT64CONST(1) << 32;
+	if (!mlc_observations_meet(pass->observed, MLC_MET_DOMAINS, met_key))
+		return;
+	if (MLC_FAULT_SKIP("observe-checks"))
+		return;
+	judge_stored(pass, (Node *) mlc_type_checks(type));
 }
 
-/* The node makes a value of this type, and with "from_text" of a text that may be "now". */
+/* Judges the making of a value.  "from_text": the source is a text that may be "now". */
 static void
-judge_made(const Observation *pass, Oid type, bool from_text)
+judge_new_value(const JudgePass *pass, Oid type, bool from_text)
 {
+	bool		may_hold_time;
+
 	judge_domains(pass, type);
-	if (!(judge_type(type) || type == RECORDOID) || !from_text)
+	may_hold_time = judge_type(type) || type == RECORDOID;
+	if (!may_hold_time || !from_text)
 		return;
 	mlc_inputs_text_time();
-	if (pass->has_workers && type != RECORDOID && !mlc_recording->has_ttl)
+
+	/* analysis/datetime_input.c sees only the input of this process. */
+	if (!pass->has_workers || type == RECORDOID)
+		return;
+	if (!mlc_recording->has_ttl)
 		mlc_recording_refuse(MLC_WHY_CLOCK_IN_WORKERS);
 }
 
+/* Judges a column definition list, whose values may be made from texts. */
 static void
-judge_columns(const Observation *pass, const List *types)
+judge_columns(const JudgePass *pass, const List *types)
 {
 	ListCell   *lc;
 
 	foreach(lc, types)
-		judge_made(pass, lfirst_oid(lc), true);
+		judge_new_value(pass, lfirst_oid(lc), true);
 }
 
+/* Judges current_date, current_user and the other calls that are keywords. */
 static void
-judge_keyword(Observation *pass, const SQLValueFunction *keyword)
+judge_keyword(JudgePass *pass, const SQLValueFunction *keyword)
 {
 	if (mlc_stable_is_clock(keyword))
 	{
-		pass->has_values = pass->has_clock = true;
-		mlc_inputs_now(keyword->op == SVFOP_CURRENT_DATE ? "current_date" : "the current time");
+		pass->has_stable_exprs = true;
+		pass->has_clock = true;
+		if (keyword->op == SVFOP_CURRENT_DATE)
+			mlc_inputs_now("current_date");
+		else
+			mlc_inputs_now("the current time");
 		if (keyword->type != TIMESTAMPTZOID)
 			mlc_inputs_zone();
 	}
-	else if (keyword->op == SVFOP_CURRENT_SCHEMA || keyword->op == SVFOP_CURRENT_CATALOG)
-		(void) judge_call(keyword->op == SVFOP_CURRENT_SCHEMA ? F_CURRENT_SCHEMA : F_CURRENT_DATABASE, pass);
+	else if (keyword->op == SVFOP_CURRENT_SCHEMA)
+		(void) judge_call(F_CURRENT_SCHEMA, pass);
+	else if (keyword->op == SVFOP_CURRENT_CATALOG)
+		(void) judge_call(F_CURRENT_DATABASE, pass);
 	else
 		mlc_inputs_role(keyword->op == SVFOP_SESSION_USER);
 }
 
-/* The value of a constant or a parameter.  False if it is NULL, or not known. */
+/* Reads a constant or a parameter.  Returns false if the value is NULL or unknown. */
 static bool
 read_argument(Node *argument, ParamListInfo params, Datum *value)
 {
@@ -378,32 +483,52 @@ read_argument(Node *argument, ParamListInfo params, Datum *value)
 
 /* The first argument of current_setting() or set_config(), or "" if it is not known. */
 static const char *
-setting_of(const FuncExpr *call, ParamListInfo params)
+setting_name(const FuncExpr *call, ParamListInfo params)
 {
 	Datum		name;
 
-	return read_argument(linitial(call->args), params, &name) ? TextDatumGetCString(name) : "";
+	if (!read_argument(linitial(call->args), params, &name))
+		return "";
+	return TextDatumGetCString(name);
 }
 
-/* A plan that sets is judged at each run, so only its parameters can be relied on. */
+/*
+ * Tells the scope check which setting a call reads or sets.  A plan that sets one
+ * is judged at each run, so its parameters can be relied on.  A plan that only
+ * reads is judged once, so only a constant tells the name.
+ */
 static void
-judge_setting_call(const Observation *pass, const FuncExpr *call)
+judge_setting_call(const JudgePass *pass, const FuncExpr *call)
 {
 	Datum		is_local;
 
 	if (call->funcid == F_CURRENT_SETTING_TEXT || call->funcid == F_CURRENT_SETTING_TEXT_BOOL)
-		mlc_inputs_setting(setting_of(call, NULL));
+		mlc_inputs_setting(setting_name(call, NULL));
 	if (call->funcid != F_SET_CONFIG)
 		return;
 	if (!read_argument(lthird(call->args), pass->params, &is_local))
 		is_local = BoolGetDatum(false);
-	mlc_inputs_set(setting_of(call, pass->params), pass->stands_alone && DatumGetBool(is_local));
+	mlc_inputs_set(setting_name(call, pass->params), pass->stands_alone && DatumGetBool(is_local));
 }
 
+/* Judges a function in FROM.  Returns the node whose children remain to be judged. */
+static Node *
+judge_range_function(JudgePass *pass, RangeTblFunction * function)
+{
+	judge_columns(pass, function->funccoltypes);
+	if (function->funccoltypes == NIL || !IsA(function->funcexpr, FuncExpr))
+		return (Node *) function;
+
+	/* The listed columns are all that the record holds, so skip its type. */
+	(void) check_functions_in_node(function->funcexpr, judge_call, pass);
+	return function->funcexpr;
+}
+
+/* Tree walker that judges all calls and types.  Stops when the budget is spent. */
 static bool
 judge_node(Node *node, void *arg)
 {
-	Observation *pass = arg;
+	JudgePass  *pass = arg;
 
 	if (node == NULL)
 		return false;
@@ -415,7 +540,7 @@ judge_node(Node *node, void *arg)
 	if (IsA(node, FuncExpr) && !mlc_recording->stamped)
 		judge_setting_call(pass, (FuncExpr *) node);
 	if (mlc_recording->stamped)
-		distrust(pass, mlc_opaque_distrust_node(node));
+		note_untrusted(pass, mlc_opaque_distrust_node(node));
 	switch (nodeTag(node))
 	{
 		case T_Query:
@@ -427,26 +552,21 @@ judge_node(Node *node, void *arg)
 			mlc_recording_refuse(MLC_WHY_TABLESAMPLE);
 			break;
 		case T_RangeTblFunction:
-			judge_columns(pass, ((RangeTblFunction *) node)->funccoltypes);
-			if (((RangeTblFunction *) node)->funccoltypes != NIL && IsA(((RangeTblFunction *) node)->funcexpr, FuncExpr))
-			{
-				/* These columns are all that its record holds. */
-				node = ((RangeTblFunction *) node)->funcexpr;
-				(void) check_functions_in_node(node, judge_call, pass);
-			}
+			node = judge_range_function(pass, (RangeTblFunction *) node);
 			break;
 		case T_TableFunc:
 			judge_columns(pass, ((TableFunc *) node)->coltypes);
 			break;
 		case T_CoerceViaIO:
-			judge_made(pass, exprType(node), mlc_datetime_input_may_name((Node *) ((CoerceViaIO *) node)->arg));
+			judge_new_value(pass, exprType(node),
+							mlc_datetime_input_may_name((Node *) ((CoerceViaIO *) node)->arg));
 			break;
 		case T_Const:
 		case T_CoerceToDomain:
 		case T_FuncExpr:
 		case T_OpExpr:
 			if (!IsA(node, FuncExpr) || ((FuncExpr *) node)->funcid != F_PG_TYPEOF)
-				judge_made(pass, exprType(node), pass->has_input);
+				judge_new_value(pass, exprType(node), pass->has_input);
 			break;
 		case T_Param:
 			/* A hit of a plain statement has its parameters checked too. */
@@ -462,25 +582,29 @@ judge_node(Node *node, void *arg)
 			break;
 		default:
 			if (MLC_IS_JSON_QUERY(node))
-				judge_made(pass, exprType(node), true);
+				judge_new_value(pass, exprType(node), true);
 	}
 	return expression_tree_walker(node, judge_node, pass);
 }
 
-/* Where the clock is looked for. */
-typedef struct ClockPlace
+/* The state of clock_is_exempt() for one plan or stored tree. */
+typedef struct ClockSearch
 {
-	PlannedStmt *stmt;			/* NULL: a stored tree */
-	ParamListInfo params;
-	MlcPlanUse	use;
-	bool		is_searched;
-	List	   *bounds;			/* their nodes of the clock */
-	List	   *passed;			/* likewise */
-} ClockPlace;
+	PlannedStmt *stmt;			/* NULL for a stored tree */
+	ParamListInfo params;		/* of the plan, or NULL */
+	MlcPlanUse	use;			/* how the load came to the plan */
+	bool		is_searched;	/* the lists below have been made */
+	List	   *bounds;			/* clock nodes for which a span answers */
+	List	   *passed;			/* clock nodes that are handed to parameters */
+} ClockSearch;
 
-/* Each member counts once, since another part of the plan may share the node. */
+/*
+ * Removes one occurrence of a node, and returns whether there was one.  Each
+ * occurrence exempts one use only, since another part of the plan may share the
+ * node.
+ */
 static bool
-strike_off(List **nodes, Node *node)
+remove_member(List **nodes, Node *node)
 {
 	bool		is_member = list_member_ptr(*nodes, node);
 
@@ -488,33 +612,51 @@ strike_off(List **nodes, Node *node)
 	return is_member;
 }
 
-/* Each largest expression of the clock comes here.  True leaves it to clock/span.c, or to the parameter that gets it. */
+/*
+ * Called for each largest expression of the clock.  Returns true if the entry need
+ * not depend on its exact value, because a span (clock/span.c) answers for the
+ * expression, or because we follow the parameter that receives it.
+ */
 static bool
-note_clock(Node *clock, void *arg)
+clock_is_exempt(Node *clock, void *arg)
 {
-	ClockPlace *place = arg;
+	ClockSearch *clocks = arg;
 	MlcObservations *observed = mlc_recording->observed;
+	bool		may_exempt = clocks->stmt != NULL && observed->unasked;
 
-	if (place->stmt && !place->is_searched && observed->unasked)
+	/* Search only now, so that a plan without a clock pays nothing. */
+	if (may_exempt && !clocks->is_searched)
 	{
-		(void) mlc_comparisons_find(place->stmt, place->params, &place->bounds);
-		place->passed = mlc_clock_params_find(place->stmt, place->params, place->use);
+		(void) mlc_comparisons_find(clocks->stmt, clocks->params, &clocks->bounds);
+		clocks->passed = mlc_clock_params_find(clocks->stmt, clocks->params, clocks->use);
 	}
-	place->is_searched = true;
-	if (strike_off(&place->bounds, clock))
+	clocks->is_searched = true;
+
+	if (remove_member(&clocks->bounds, clock))
 	{
 		mlc_recording->has_spans = true;
 		return true;
 	}
-	return strike_off(&place->passed, clock) && mlc_stable_pass(&observed->values, clock, place->params);
+	if (!remove_member(&clocks->passed, clock))
+		return false;
+	return mlc_stable_pass(&observed->values, clock, clocks->params);
 }
 
+/* Judges a tree from the catalogs that runs without a plan, on behalf of another pass. */
 static void
-judge_stored(const Observation *around, Node *tree)
+judge_stored(const JudgePass *around, Node *tree)
 {
-	Observation pass = {.observed = around->observed,.is_stored = true,.has_workers = around->has_workers};
-	ClockPlace	place = {0};
-	MlcStableSearch search = {.values = &pass.observed->values,.exempts = note_clock,.arg = &place};
+	JudgePass	pass = {
+		.observed = around->observed,
+		.is_stored = true,
+		.has_workers = around->has_workers
+	};
+	ClockSearch clocks = {0};
+	MlcStableSearch search = {
+		.values = &pass.observed->values,
+		.exempts = clock_is_exempt,
+		.arg = &clocks
+	};
 	uint64		epoch = mlc_scope_check_epoch;
 
 	(void) judge_node(tree, &pass);
@@ -525,26 +667,35 @@ judge_stored(const Observation *around, Node *tree)
 	 */
 	if (epoch != mlc_scope_check_epoch)
 		mlc_recording_refuse(MLC_WHY_CHECK_BELOW_SET);
-	pass.observed->inner_clock |= pass.has_clock;
-	if (pass.has_values && mlc_recording->stamped)
+	if (pass.has_clock)
+		pass.observed->inner_clock = true;
+	if (pass.has_stable_exprs && mlc_recording->stamped)
 		(void) mlc_stable_find(tree, &search);
 }
 
 /* ---- the conversions of PL/pgSQL ---- */
 
-/* Copies of the users' casts that an assignment may apply.  A hook shows their calls only once in a transaction. */
+/*
+ * Returns copies of the user-defined casts that an assignment may apply.  We cannot
+ * wait for their calls, which a hook shows only once in a transaction.
+ */
 static List *
 assignment_casts(void)
 {
 	static uint64 none_at = 0;
 	uint64		changes = mlc_inval_changes;
 	List	   *casts = NIL;
+	List	   *user_casts;
 	ScanKeyData key;
 
+	/* Most databases have none, which holds until the catalogs change. */
 	if (none_at == changes)
 		return NIL;
-	ScanKeyInit(&key, Anum_pg_cast_oid, BTGreaterEqualStrategyNumber, F_OIDGE, ObjectIdGetDatum(FirstNormalObjectId));
-	foreach_ptr(FormData_pg_cast, cast, mlc_catalog_forms(mlc_catalog_begin_keys(CastRelationId, CastOidIndexId, NULL, 1, &key)))
+	ScanKeyInit(&key, Anum_pg_cast_oid, BTGreaterEqualStrategyNumber, F_OIDGE,
+				ObjectIdGetDatum(FirstNormalObjectId));
+	user_casts = mlc_catalog_forms(mlc_catalog_begin_keys(CastRelationId, CastOidIndexId,
+														  NULL, 1, &key));
+	foreach_ptr(FormData_pg_cast, cast, user_casts)
 	{
 		if (OidIsValid(cast->castfunc) && cast->castcontext != COERCION_CODE_EXPLICIT)
 			casts = lappend(casts, cast);
@@ -554,7 +705,7 @@ assignment_casts(void)
 	return casts;
 }
 
-/* A type that is built in may be a part of any other. */
+/* May PL/pgSQL convert from or to this type?  A built-in type may be part of any other. */
 static bool
 may_convert(const MlcObservations *observed, Oid type)
 {
@@ -565,10 +716,12 @@ void
 mlc_observe_conversion(Oid type)
 {
 	MlcObservations *observed = mlc_recording->observed;
-	Observation pass = {.observed = observed};
+	JudgePass	pass = {.observed = observed};
 	ListCell   *lc;
 
 	(void) judge_type(type);
+
+	/* After the first call, only a new type can bring further casts. */
 	if (observed->cast_types != NIL && may_convert(observed, type))
 		return;
 	mlc_observations_append(observed, &observed->cast_types, type);
@@ -577,8 +730,11 @@ mlc_observe_conversion(Oid type)
 	mlc_object_tags_type(type);
 	judge_domains(&pass, type);
 	if (mlc_recording->stamped)
-		distrust(&pass, mlc_opaque_distrust_type(type));
-	foreach_ptr(FormData_pg_cast, cast, MLC_FAULT_SKIP("observe-casts") ? NIL : assignment_casts())
+		note_untrusted(&pass, mlc_opaque_distrust_type(type));
+
+	if (MLC_FAULT_SKIP("observe-casts"))
+		return;
+	foreach_ptr(FormData_pg_cast, cast, assignment_casts())
 	{
 		if (may_convert(observed, cast->castsource) && may_convert(observed, cast->casttarget))
 		{
@@ -590,8 +746,12 @@ mlc_observe_conversion(Oid type)
 
 /* ---- events ---- */
 
+/*
+ * Switches back to the caller's context.  Events nest, and the outermost frees the
+ * garbage.
+ */
 static void
-leave(const MlcObservations *observed, MemoryContext caller)
+leave_scratch(const MlcObservations *observed, MemoryContext caller)
 {
 	MemoryContextSwitchTo(caller);
 	if (caller != observed->scratch)
@@ -611,7 +771,7 @@ mlc_observe_query(Query *query)
 void
 mlc_observe_call(Oid function)
 {
-	Observation pass = {.observed = mlc_observations(),.is_plain_call = true};
+	JudgePass	pass = {.observed = mlc_observations(),.is_plain_call = true};
 	MemoryContext caller;
 
 	Assert(pass.observed != NULL);
@@ -620,12 +780,15 @@ mlc_observe_call(Oid function)
 	caller = MemoryContextSwitchTo(pass.observed->scratch);
 	(void) judge_call(function, &pass);
 	mlc_object_tags_function(function);
-	leave(pass.observed, caller);
+	leave_scratch(pass.observed, caller);
 }
 
-/* A new mark has all plans judged again. */
+/*
+ * Returns the mark of the plans that the innermost recording has judged.  A new
+ * epoch of the scope check brings a new mark, so that all plans are judged again.
+ */
 static uint32
-own_mark(void)
+current_mark(void)
 {
 	static uint32 latest = 0;
 	MlcObservations *observed = mlc_recording->observed;
@@ -637,6 +800,7 @@ own_mark(void)
 		observed->mark = latest << 1;
 		observed->epoch = mlc_scope_check_epoch;
 	}
+	Assert((observed->mark & NEEDS_PARAMS) == 0);
 	return observed->mark;
 }
 
@@ -645,7 +809,7 @@ mlc_observe_knows(const PlannedStmt *stmt)
 {
 	const uint32 *mark = mlc_plan_notes_mark(stmt);
 
-	return mark && (*mark & ~NEEDS_PARAMS) == own_mark();
+	return mark && (*mark & ~NEEDS_PARAMS) == current_mark();
 }
 
 bool
@@ -653,9 +817,14 @@ mlc_observe_is_final(const PlannedStmt *stmt)
 {
 	const uint32 *mark = mlc_plan_notes_mark(stmt);
 
-	return mark != NULL && *mark == own_mark() && mlc_recording->observed->values.passed == NIL;
+	if (mark == NULL || *mark != current_mark())
+		return false;
+
+	/* Any parameter of the next run may carry a passed clock. */
+	return mlc_recording->observed->values.passed == NIL;
 }
 
+/* Lists the relations of a plan, each once in a load. */
 static void
 note_relations(MlcObservations *observed, const PlannedStmt *stmt)
 {
@@ -663,20 +832,30 @@ note_relations(MlcObservations *observed, const PlannedStmt *stmt)
 
 	foreach(lc, stmt->relationOids)
 	{
-		if (mlc_observations_meet(observed, MLC_MET_RELATION, lfirst_oid(lc)))
-			mlc_observations_append(observed, &observed->relations, lfirst_oid(lc));
-		if (stmt != mlc_recording->keyed_plan && mlc_observations_meet(observed, MLC_MET_INNER_RELATION, lfirst_oid(lc)))
-			mlc_observations_append(observed, &observed->inner_relations, lfirst_oid(lc));
+		Oid			relid = lfirst_oid(lc);
+
+		if (mlc_observations_meet(observed, MLC_MET_RELATION, relid))
+			mlc_observations_append(observed, &observed->relations, relid);
+		if (stmt == mlc_recording->keyed_plan)
+			continue;
+		if (mlc_observations_meet(observed, MLC_MET_INNER_RELATION, relid))
+			mlc_observations_append(observed, &observed->inner_relations, relid);
 	}
 }
 
-/* True if it takes values from the clock or from settings that go into its entry. */
+/*
+ * Judges a plan that lacks the current mark.  Returns true if the plan takes values
+ * from the clock or from settings that must go into the entry or its key.
+ */
 static bool
 judge_plan(MlcObservations *observed, PlannedStmt *stmt, const char *text, ParamListInfo params)
 {
-	Observation pass = {.observed = observed,.params = params};
-	int			traits = mlc_object_tags_plan(stmt) | (stmt == mlc_recording->keyed_plan ? observed->keyed_traits : 0);
+	JudgePass	pass = {.observed = observed,.params = params};
+	int			traits = mlc_object_tags_plan(stmt);
 	ListCell   *lc;
+
+	if (stmt == mlc_recording->keyed_plan)
+		traits |= observed->keyed_traits;
 
 	pass.has_workers = stmt->parallelModeNeeded && mlc_recording->stamped;
 	pass.stands_alone = stmt->relationOids == NIL && observed->frames == NIL;
@@ -687,10 +866,16 @@ judge_plan(MlcObservations *observed, PlannedStmt *stmt, const char *text, Param
 	mlc_walker_walk(stmt, judge_node, &pass);
 	foreach(lc, mlc_plan_notes_judge(stmt, text, traits))
 		(void) judge_call(lfirst_oid(lc), &pass);
-	foreach_ptr(TargetEntry, column, observed->frames != NIL ? stmt->planTree->targetlist : NIL)
-		mlc_observe_conversion(exprType((Node *) column->expr));
-	observed->inner_clock |= pass.has_clock && stmt != mlc_recording->keyed_plan;
-	return pass.has_values && mlc_recording->stamped;
+
+	/* PL/pgSQL may convert each column to the type of a variable. */
+	if (observed->frames != NIL)
+	{
+		foreach_ptr(TargetEntry, column, stmt->planTree->targetlist)
+			mlc_observe_conversion(exprType((Node *) column->expr));
+	}
+	if (pass.has_clock && stmt != mlc_recording->keyed_plan)
+		observed->inner_clock = true;
+	return pass.has_stable_exprs && mlc_recording->stamped;
 }
 
 void
@@ -698,10 +883,11 @@ mlc_observe_plan(PlannedStmt *stmt, const char *text, ParamListInfo params, MlcP
 {
 	MlcObservations *observed = mlc_observations();
 	uint32	   *mark = mlc_plan_notes_mark(stmt);
-	uint32		own = own_mark();
-	ClockPlace	place = {.stmt = stmt,.params = params,.use = use};
-	MlcStableSearch search = {.params = params,.exempts = note_clock,.arg = &place};
+	uint32		new_mark = current_mark();
+	ClockSearch clocks = {.stmt = stmt,.params = params,.use = use};
+	MlcStableSearch search = {.params = params,.exempts = clock_is_exempt,.arg = &clocks};
 	MemoryContext caller;
+	bool		needs_search;
 
 	Assert(observed != NULL);
 	if (mlc_observe_is_final(stmt))
@@ -712,19 +898,35 @@ mlc_observe_plan(PlannedStmt *stmt, const char *text, ParamListInfo params, MlcP
 	 * once.
 	 */
 	if (mlc_observe_knows(stmt) && mlc_budget_is_tight())
-		search.params = place.params = NULL;
+	{
+		clocks.params = NULL;
+		search.params = NULL;
+	}
 	caller = MemoryContextSwitchTo(observed->scratch);
 	search.values = &observed->values;
-	if (mlc_observe_knows(stmt) || judge_plan(observed, stmt, text, params) || observed->values.passed != NIL)
+
+	/* A known plan comes here only for the sake of its parameters. */
+	if (mlc_observe_knows(stmt))
+		needs_search = true;
+	else
+		needs_search = judge_plan(observed, stmt, text, params);
+	if (needs_search || observed->values.passed != NIL)
 	{
 		foreach_ptr(SubPlan, subquery, mlc_walker_init_plans(stmt))
 			mlc_stable_see_through(&search, subquery, exec_subplan_get_plan(stmt, subquery));
 		mlc_walker_walk(stmt, mlc_stable_find, &search);
 	}
+
+	if (MLC_FAULT_SKIP("observe-params"))
+		search.used_params = false;
+	if (search.used_params)
+		new_mark |= NEEDS_PARAMS;
+
+	/* A plan without notes has been refused. */
 	Assert(mark != NULL || mlc_recording->refusal != NULL);
-	if (mark)
-		*mark = own | (search.used_params && !MLC_FAULT_SKIP("observe-params") ? NEEDS_PARAMS : 0);
-	leave(observed, caller);
+	if (mark != NULL)
+		*mark = new_mark;
+	leave_scratch(observed, caller);
 }
 
 void
@@ -732,28 +934,41 @@ mlc_observe_blame(const char *source)
 {
 	ListCell   *lc;
 
-	foreach(lc, source && mlc_recording->refusal ? mlc_recording->observed->sql_functions : NIL)
+	if (source == NULL || mlc_recording->refusal == NULL)
+		return;
+	foreach(lc, mlc_recording->observed->sql_functions)
 	{
 		HeapTuple	row = SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(lfirst_oid(lc)));
+		Datum		body;
 		bool		isnull;
 
-		if (row && strcmp(source, TextDatumGetCString(SysCacheGetAttr(PROCOID, row, Anum_pg_proc_prosrc, &isnull))) == 0)
+		if (row == NULL)
+			continue;
+		body = SysCacheGetAttr(PROCOID, row, Anum_pg_proc_prosrc, &isnull);
+		if (strcmp(source, TextDatumGetCString(body)) == 0)
 			mlc_observations_blame(lfirst_oid(lc));
 	}
 }
 
-/* A statement names its relations once it has started, and their rows when it returns. */
+/*
+ * Makes up for the tags that a caught error has cost.  A statement adds the tags of
+ * its relations once it has started, and those of their rows only when it returns.
+ */
 static void
-cover_aborted(const MlcObservations *observed)
+depend_on_inner_relations(const MlcObservations *observed)
 {
 	ListCell   *lc;
 
+	Assert(observed->caught);
+
+	if (MLC_FAULT_SKIP("observe-aborted"))
+		return;
 	foreach(lc, observed->inner_relations)
 	{
 		if (observed->aborted)
-			read_whole(lfirst_oid(lc));
+			depend_on_whole_table(lfirst_oid(lc));
 		else
-			mlc_recording_add(mlc_readtag_relation(MyDatabaseId, mlc_watched_root(lfirst_oid(lc))), MLC_COLUMNS_ROWS);
+			mlc_recording_add(root_tag(lfirst_oid(lc)), MLC_COLUMNS_ROWS);
 	}
 }
 
@@ -763,12 +978,14 @@ mlc_observe_end(void)
 	MlcObservations *observed = mlc_observations();
 
 	Assert(observed != NULL);
+
+	/* A frame is left if its error was caught outside of PL/pgSQL. */
 	if (observed->frames != NIL)
 		mlc_recording_refuse(MLC_WHY_CATCHES_IN_C);
-	if (observed->caught && !MLC_FAULT_SKIP("observe-aborted"))
-		cover_aborted(observed);
+	if (observed->caught)
+		depend_on_inner_relations(observed);
 	if (OidIsValid(observed->reads_hidden))
-		read_whole(mlc_opaque_hidden_table(observed->reads_hidden));
+		depend_on_whole_table(mlc_opaque_hidden_table(observed->reads_hidden));
 
 	/* The text of an error may quote parameters. */
 	if (observed->caught)

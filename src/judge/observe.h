@@ -14,30 +14,46 @@
 #include "depend/observations.h"
 #include "nodes/plannodes.h"
 
-/* All of these need mlc_observations(). */
+/* These functions work on the innermost recording, and need one to be open. */
 
-/* The load is that of this rewritten query, which a client has sent. */
+/*
+ * Declares the load to be that of a plain statement, and adds the tags of the
+ * objects in its rewritten query.  The recording must be the only open one.
+ */
 extern void mlc_observe_query(Query *query);
 
-/* Has the load run this plan before? */
+/* Has the load judged this plan, in the current epoch of the scope check? */
 extern bool mlc_observe_knows(const PlannedStmt *stmt);
 
-/* And would another run of it, with any parameters, show nothing new? */
+/* Is the plan judged so far that another run, with any parameters, shows nothing new? */
 extern bool mlc_observe_is_final(const PlannedStmt *stmt);
 
-/* It runs this plan.  Text and parameters may be NULL. */
-extern void mlc_observe_plan(PlannedStmt *stmt, const char *text, ParamListInfo params, MlcPlanUse use);
+/*
+ * Judges a plan that the load runs.  "text" and "params" may be NULL.  Needs
+ * mlc_observations().
+ */
+extern void mlc_observe_plan(PlannedStmt *stmt, const char *text, ParamListInfo params,
+							 MlcPlanUse use);
 
-/* It is about to call this function. */
+/* Judges a function that the load is about to call.  Needs mlc_observations(). */
 extern void mlc_observe_call(Oid function);
 
-/* PL/pgSQL may convert a value from or to this type.  Leaves garbage in the current context. */
+/*
+ * Judges the casts and domain checks that PL/pgSQL may run to convert a value from
+ * or to this type.  Leaves garbage in the current context.
+ */
 extern void mlc_observe_conversion(Oid type);
 
-/* It is stamped, and has run to its end. */
+/*
+ * Adds the dependencies that are known only once a stamped load has run to its end.
+ * May refuse the load.  Needs mlc_observations().
+ */
 extern void mlc_observe_end(void);
 
-/* Needs no more than a recording: a refusal names the function in SQL that has this text. */
+/*
+ * If the load is refused, lets the reason mention the SQL function whose body is
+ * "source".  Does nothing for NULL.
+ */
 extern void mlc_observe_blame(const char *source);
 
 #endif							/* MLC_JUDGE_OBSERVE_H */

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * judge/plan_notes.h
- *	  Under which circumstances a plan was made, and whether a new session would make the same.
+ *	  Notes how a plan was made, and judges whether a new session would make the same.
  *
  *-------------------------------------------------------------------------
  */
@@ -20,25 +20,41 @@ extern bool mlc_plan_notes_wanted;
 /* The innermost call of mlc_plan_notes_plan(), or NULL. */
 extern struct MlcPlanning *mlc_plan_notes_planning;
 
-/* How many such calls have begun. */
+/* How many calls of mlc_plan_notes_plan() have begun in this session. */
 extern uintptr_t mlc_plan_notes_plannings;
 
-/* After the analysis of a statement in a function, or of any under a recording. */
+/*
+ * Call after the analysis of a statement in a function, or of any statement under a
+ * recording.  Attaches the parser's notes to a function's SELECT, and judges the
+ * literals for a stamped load.
+ */
 extern void mlc_plan_notes_analyzed(const ParseState *state, Query *query);
 
-/* In place of the planner, for a SELECT whose plan a load may run. */
-extern PlannedStmt *mlc_plan_notes_plan(planner_hook_type plan, Query *query, const char *text, int options,
+/*
+ * Calls "plan" for a SELECT that a load may run, and returns the plan with its
+ * notes.  Needs mlc_plan_notes_wanted.
+ */
+extern PlannedStmt *mlc_plan_notes_plan(planner_hook_type plan, Query *query, const char *text,
+										int options,
 										ParamListInfo params MLC_PLAN_PARAMETER);
 
-/* During that, a function that is not built in is about to be called. */
+/*
+ * Call before a function that is not built in runs during planning.  If the planner
+ * is folding the call, notes or records it.  Needs mlc_plan_notes_planning.
+ */
 extern void mlc_plan_notes_call(Oid function);
 
-/* A word that goes with the plan, for its observer.  It is 0 at first.  NULL if the plan has no notes. */
+/*
+ * Returns a word in the plan that judge/observe.c may write, and that is 0 in a new
+ * plan.  Returns NULL if the plan has no notes.
+ */
 extern uint32 *mlc_plan_notes_mark(const PlannedStmt *stmt);
 
 /*
- * Refuses the observed load unless a new session would have made this plan.  "traits" are those
- * of its objects (depend/object_closure.h).  Returns the Oids of the functions in C that the planner has called.
+ * Refuses the load unless a new session would have made this plan, and adds the
+ * tags of folded calls.  "traits" are the MLC_CLOSURE_ bits of the plan's objects.
+ * Returns the Oids of the folded functions in C, for the caller to judge.  Needs a
+ * recording.
  */
 extern List *mlc_plan_notes_judge(const PlannedStmt *stmt, const char *text, int traits);
 

@@ -3,9 +3,20 @@
  * judge/plpgsql_plugin.c
  *	  Follows the statements of PL/pgSQL under a load, as a plugin of that language.
  *
- * A simple expression never reaches the executor, and has a plan only once it has run.  A statement
- * computes its own expressions before any statement inside it begins.  So it is judged at the next
- * event of its function, or of a caller that has caught its error.
+ * A simple expression never reaches the executor, and has a plan only once it has
+ * run.  So a statement that begins is only noted as pending.  A statement computes
+ * its own expressions before any statement inside it begins, and can therefore be
+ * judged at the next event of its function, or of a caller that has caught its
+ * error.
+ *
+ * PL/pgSQL also converts values when it assigns or returns them.  No plan shows
+ * that, so conversions that may read the clock or the time zone are found by their
+ * types.
+ *
+ * Locks: none of ours.
+ *
+ * Must not: read the variables of a call that an error has ended, or keep an event
+ * from the plugin that was installed before.
  *
  *-------------------------------------------------------------------------
  */
@@ -36,17 +47,18 @@
 #include "utils/memutils.h"
 #include "utils/syscache.h"
 
-/* A running call. */
+/* A running call of a function in PL/pgSQL. */
 typedef struct CallFrame
 {
-	PLpgSQL_execstate *state;	/* NULL once an error has ended it */
-	const		PLpgSQL_function *function;
-	const		PLpgSQL_stmt *pending;	/* it has begun, and is not judged yet */
-	bool		is_new;			/* the load runs that for the first time */
+	PLpgSQL_execstate *state;	/* NULL once an error has ended the call */
+	const PLpgSQL_function *function;	/* outlives the state */
+	const PLpgSQL_stmt *pending;	/* begun but not yet judged, or NULL */
+
+	/* While the pending statement is being judged: */
+	bool		is_new;			/* its conversions have yet to be judged */
 	int			changed;		/* the variable that it has assigned to */
-	bool		declares;		/* the expression at hand is
-								 * MLC_PLAN_HAS_DECLARED */
-	bool		is_final;		/* judging it again would show nothing new */
+	bool		declares;		/* the expression is MLC_PLAN_HAS_DECLARED */
+	bool		is_final;		/* another run would show nothing new */
 } CallFrame;
 
 /*
@@ -55,92 +67,142 @@ typedef struct CallFrame
  */
 typedef struct JudgedStatement
 {
-	const		PLpgSQL_stmt *statement;
-	uint64		recording;		/* its serial */
+	const PLpgSQL_stmt *statement;
+	uint64		recording;		/* serial of the recording that has judged */
 	uint64		changes;		/* see count_changes() */
 } JudgedStatement;
 
+/* The slots of a cache by address; a prime, since addresses are aligned. */
 #define JUDGED_STATEMENTS 251
 
 /* For CallFrame.changed. */
 #define NO_VARIABLE (-1)
 #define ANY_VARIABLE (-2)
 
-#define AS(kind) ((const PLpgSQL_stmt_##kind *) frame->pending)
+/* The pending statement of the variable "frame", as the struct of its kind. */
+#define PENDING(kind) ((const PLpgSQL_stmt_##kind *) frame->pending)
 
 static PLpgSQL_plugin plugin;
-static PLpgSQL_plugin * *place = NULL;
-static PLpgSQL_plugin * next = NULL;
+static PLpgSQL_plugin **rendezvous = NULL;	/* where PL/pgSQL finds its plugin */
+static PLpgSQL_plugin *next_plugin = NULL;	/* the one that was there before */
 
 static void follow_statements(bool follow);
 
 /* ---- expressions ---- */
 
-/* Gives the value that a variable had for the pending statement, or no type. */
+/*
+ * A ParamFetchHook that gives the value which a variable had when the pending
+ * statement began.  Sets ptype to InvalidOid if that value is not known.
+ */
 static ParamExternData *
 fetch_variable(ParamListInfo params, int id, bool speculative, ParamExternData *value)
 {
 	const CallFrame *frame = params->paramFetchArg;
-	const		PLpgSQL_var *variable = (const PLpgSQL_var *) frame->state->datums[id - 1];
+	const PLpgSQL_var *variable = (const PLpgSQL_var *) frame->state->datums[id - 1];
 
 	value->ptype = InvalidOid;
-	if (variable->dtype == PLPGSQL_DTYPE_VAR && variable->dno != frame->changed && variable->dno != frame->state->found_varno)
-	{
-		value->ptype = variable->datatype->typoid;
-		value->value = variable->value;
-		value->isnull = variable->isnull;
-	}
+	if (variable->dtype != PLPGSQL_DTYPE_VAR)
+		return value;
+
+	/* The statement has run, and may have overwritten these two. */
+	if (variable->dno == frame->changed || variable->dno == frame->state->found_varno)
+		return value;
+
+	value->ptype = variable->datatype->typoid;
+	value->value = variable->value;
+	value->isnull = variable->isnull;
 	return value;
 }
 
-/* NULL unless it has run as a simple expression in this transaction, which then holds its plan. */
+/*
+ * Returns the plan of an expression that has run as a simple one in this
+ * transaction, or else NULL.  Only then is the plan pinned, and safe to read.
+ */
 static PlannedStmt *
-simple_plan(const PLpgSQL_expr * expression)
+simple_plan(const PLpgSQL_expr *expression)
 {
-	if (expression == NULL || expression->expr_simple_expr == NULL || expression->expr_simple_plan == NULL ||
-		expression->expr_simple_plan_lxid != MLC_MY_LXID)
+	if (expression == NULL || expression->expr_simple_expr == NULL)
+		return NULL;
+	if (expression->expr_simple_plan == NULL || expression->expr_simple_plan_lxid != MLC_MY_LXID)
 		return NULL;
 	return linitial_node(PlannedStmt, expression->expr_simple_plan->stmt_list);
 }
 
+/* Does the current role lack the privilege to execute this function? */
 static bool
 is_denied(Oid function, void *arg)
 {
-	return SearchSysCacheExists1(PROCOID, ObjectIdGetDatum(function)) && mlc_function_aclcheck(function, GetUserId(), ACL_EXECUTE) != ACLCHECK_OK;
+	if (!SearchSysCacheExists1(PROCOID, ObjectIdGetDatum(function)))
+		return false;
+	return mlc_function_aclcheck(function, GetUserId(), ACL_EXECUTE) != ACLCHECK_OK;
 }
 
-/* PL/pgSQL checks the rights of a simple expression for the first role of a transaction only. */
+/*
+ * Tree walker that finds a call which the current role may not make.  PL/pgSQL
+ * checks the privileges of a simple expression for the first role of a transaction
+ * only.
+ */
 static bool
 has_denied_call(Node *node, void *arg)
 {
-	return node != NULL && (check_functions_in_node(node, is_denied, NULL) || expression_tree_walker(node, has_denied_call, NULL));
+	if (node == NULL)
+		return false;
+	if (check_functions_in_node(node, is_denied, NULL))
+		return true;
+	return expression_tree_walker(node, has_denied_call, NULL);
 }
 
+/*
+ * Judges an expression, or NULL, if it has run as a simple one.  The executor shows
+ * others.
+ */
 static void
-judge_expression(CallFrame *frame, const PLpgSQL_expr * expression)
+judge_expression(CallFrame *frame, const PLpgSQL_expr *expression)
 {
 	PlannedStmt *stmt = simple_plan(expression);
-	ParamListInfoData params = {.paramFetch = fetch_variable,.paramFetchArg = frame,.numParams = frame->function->ndatums};
+	ParamListInfoData variables = {
+		.paramFetch = fetch_variable,
+		.paramFetchArg = frame,
+		.numParams = frame->function->ndatums
+	};
+	ParamListInfo params = NULL;
+	MlcPlanUse	use = MLC_PLAN_HAS_RUN;
 
-	/*
-	 * An ELSIF that was not reached may later run the plan of an earlier
-	 * transaction.
-	 */
-	if (stmt != NULL)
-		frame->is_final &= mlc_observe_is_final(stmt);
-	else if (expression != NULL && expression->expr_simple_expr != NULL)
-		frame->is_final = false;
-	if (stmt == NULL || mlc_observations() == NULL || MLC_FAULT_SKIP("observe-simple"))
+	if (stmt == NULL)
+	{
+		/*
+		 * An ELSIF that was not reached may later run the plan of an earlier
+		 * transaction.
+		 */
+		if (expression != NULL && expression->expr_simple_expr != NULL)
+			frame->is_final = false;
 		return;
-	if (!mlc_observe_knows(stmt) && has_denied_call((Node *) expression->expr_simple_expr, NULL) && !MLC_FAULT_SKIP("observe-rights"))
-		mlc_recording_refuse(MLC_WHY_CALLS_AS_OTHER);
-	else
-		mlc_observe_plan(stmt, expression->query, frame->state && frame->changed != ANY_VARIABLE ? &params : NULL,
-						 frame->declares ? MLC_PLAN_HAS_DECLARED : MLC_PLAN_HAS_RUN);
+	}
+	if (!mlc_observe_is_final(stmt))
+		frame->is_final = false;
+	if (mlc_observations() == NULL)
+		return;
+	if (MLC_FAULT_SKIP("observe-simple"))
+		return;
+
+	if (!mlc_observe_knows(stmt) && has_denied_call((Node *) expression->expr_simple_expr, NULL))
+	{
+		if (!MLC_FAULT_SKIP("observe-rights"))
+		{
+			mlc_recording_refuse(MLC_WHY_CALLS_AS_OTHER);
+			return;
+		}
+	}
+
+	if (frame->state != NULL && frame->changed != ANY_VARIABLE)
+		params = &variables;
+	if (frame->declares)
+		use = MLC_PLAN_HAS_DECLARED;
+	mlc_observe_plan(stmt, expression->query, params, use);
 }
 
 static void
-judge_expressions(CallFrame *frame, const PLpgSQL_expr * first, List *others)
+judge_expressions(CallFrame *frame, const PLpgSQL_expr *first, List *others)
 {
 	judge_expression(frame, first);
 	foreach_ptr(PLpgSQL_expr, expression, others)
@@ -149,35 +211,56 @@ judge_expressions(CallFrame *frame, const PLpgSQL_expr * first, List *others)
 
 /* ---- conversions to dates and times, which no plan shows ---- */
 
+/* Depends on the time zone if timestamptz is converted from or to another date or time. */
 static void
 note_zone(Oid source, Oid target)
 {
-	Oid			other = source == TIMESTAMPTZOID ? target : source;
+	Oid			other;
 
-	if (source != TIMESTAMPTZOID && target != TIMESTAMPTZOID)
+	if (source == TIMESTAMPTZOID)
+		other = target;
+	else if (target == TIMESTAMPTZOID)
+		other = source;
+	else
 		return;
 	if (other == DATEOID || other == TIMESTAMPOID || other == TIMEOID || other == TIMETZOID)
 		mlc_inputs_zone();
 }
 
-/* InvalidOid stands for a type that is not known.  A time without a date may get today's offset. */
+/* Judges a conversion that may go through a text.  InvalidOid is an unknown type. */
 static void
-convert(Oid source, Oid target)
+judge_conversion(Oid source, Oid target)
 {
 	note_zone(source, target);
-	if (OidIsValid(source) && (source == target || (TypeCategory(source) == TYPCATEGORY_DATETIME && source != TIMEOID)))
-		return;
+	if (OidIsValid(source))
+	{
+		if (source == target)
+			return;
+
+		/* No date prints as "now", but a bare time may get today's offset. */
+		if (TypeCategory(source) == TYPCATEGORY_DATETIME && source != TIMEOID)
+			return;
+	}
 	if (!OidIsValid(target) || mlc_type_parts(target).time)
 		mlc_inputs_text_time();
 }
 
+/* The type of a query's column, counted from 0, or InvalidOid if it is not known. */
 static Oid
-column_type(const PLpgSQL_expr * query, int column)
+column_type(const PLpgSQL_expr *query, int column)
 {
-	List	   *sources = query && query->plan ? SPI_plan_get_plan_sources(query->plan) : NIL;
-	TupleDesc	columns = list_length(sources) == 1 ? ((CachedPlanSource *) linitial(sources))->resultDesc : NULL;
+	List	   *sources;
+	TupleDesc	columns;
 
-	return columns && column < columns->natts ? TupleDescAttr(columns, column)->atttypid : InvalidOid;
+	if (query == NULL || query->plan == NULL)
+		return InvalidOid;
+	sources = SPI_plan_get_plan_sources(query->plan);
+	if (list_length(sources) != 1)
+		return InvalidOid;
+	columns = ((CachedPlanSource *) linitial(sources))->resultDesc;
+	if (columns == NULL || column >= columns->natts)
+		return InvalidOid;
+	return TupleDescAttr(columns, column)->atttypid;
 }
 
 static Oid
@@ -186,62 +269,105 @@ variable_type(const CallFrame *frame, int number)
 	return mlc_compiled_type(frame->function->datums[number]);
 }
 
+/* Might converting the value of this expression to a date or time read the clock? */
+static bool
+conversion_may_read_clock(const PLpgSQL_expr *expression)
+{
+	if (simple_plan(expression) == NULL || expression->expr_simple_type == TIMEOID)
+		return true;
+	return mlc_datetime_input_may_name((Node *) expression->expr_simple_expr);
+}
+
+/* Judges an expression, or NULL, and the conversion of its value to the type "target". */
 static void
-judge_value(CallFrame *frame, const PLpgSQL_expr * expression, Oid target)
+judge_value(CallFrame *frame, const PLpgSQL_expr *expression, Oid target)
 {
 	judge_expression(frame, expression);
-	if (frame->is_new && expression && (simple_plan(expression) == NULL || expression->expr_simple_type == TIMEOID ||
-										mlc_datetime_input_may_name((Node *) expression->expr_simple_expr)))
-		convert(column_type(expression, 0), target);
-	else if (frame->is_new && expression)
+	if (!frame->is_new || expression == NULL)
+		return;
+	if (conversion_may_read_clock(expression))
+		judge_conversion(column_type(expression, 0), target);
+	else
 		note_zone(expression->expr_simple_type, target);
 }
 
-/* The rows of a query, or with NULL unknown ones, go into these variables. */
+/* Judges the conversion of a query's columns to the fields of a composite type. */
 static void
-judge_into(const CallFrame *frame, const PLpgSQL_expr * query, const PLpgSQL_variable * target)
+judge_into_record(const PLpgSQL_expr *query, Oid type)
 {
-	const		PLpgSQL_row *row = (const PLpgSQL_row *) target;
+	Oid			relid = get_typ_typrelid(getBaseType(type));
 	FormData_pg_attribute field;
 	int			column = 0;
 
+	for (int attnum = 1; mlc_catalog_column(relid, attnum, &field); attnum++)
+	{
+		if (!field.attisdropped)
+			judge_conversion(column_type(query, column++), field.atttypid);
+	}
+}
+
+/*
+ * Judges the assignment of a query's rows to "target".  A NULL query has unknown
+ * columns.
+ */
+static void
+judge_into(const CallFrame *frame, const PLpgSQL_expr *query, const PLpgSQL_variable *target)
+{
 	if (!frame->is_new || target == NULL)
 		return;
 	if (target->dtype == PLPGSQL_DTYPE_ROW)
 	{
-		for (; column < row->nfields; column++)
-			convert(column_type(query, column), variable_type(frame, row->varnos[column]));
+		const PLpgSQL_row *row = (const PLpgSQL_row *) target;
+
+		for (int i = 0; i < row->nfields; i++)
+			judge_conversion(column_type(query, i), variable_type(frame, row->varnos[i]));
 	}
-	else if (target->dtype != PLPGSQL_DTYPE_REC)
-		convert(InvalidOid, variable_type(frame, target->dno));
+	else if (target->dtype == PLPGSQL_DTYPE_REC)
+		judge_into_record(query, variable_type(frame, target->dno));
 	else
-	{
-		for (int i = 1; mlc_catalog_column(get_typ_typrelid(getBaseType(variable_type(frame, target->dno))), i, &field); i++)
-			if (!field.attisdropped)
-				convert(column_type(query, column++), field.atttypid);
-	}
+		judge_conversion(InvalidOid, variable_type(frame, target->dno));
 }
 
+/* The variable with this number, or NULL for a negative one. */
 static const PLpgSQL_variable *
 variable_at(const CallFrame *frame, int number)
 {
-	return number < 0 ? NULL : (const PLpgSQL_variable *) frame->function->datums[number];
+	Assert(number < frame->function->ndatums);
+
+	if (number < 0)
+		return NULL;
+	return (const PLpgSQL_variable *) frame->function->datums[number];
 }
 
 /* ---- statements ---- */
 
-/* Has the variable got a time as it was computed, and no later default read it? */
+/*
+ * Does the block's variable at this position hold a timestamp exactly as its
+ * default computed it, which no later default has read?  Then all uses of the value
+ * are still to come, and the clock can be followed through the variable.
+ */
 static bool
-has_unread_time(const CallFrame *frame, const PLpgSQL_stmt_block * block, int position)
+has_unread_time(const CallFrame *frame, const PLpgSQL_stmt_block *block, int position)
 {
-	const		PLpgSQL_var *variable = (const PLpgSQL_var *) variable_at(frame, block->initvarnos[position]);
-	Oid			type = variable->dtype == PLPGSQL_DTYPE_VAR && simple_plan(variable->default_val) ? variable->default_val->expr_simple_type : InvalidOid;
+	int			number = block->initvarnos[position];
+	const PLpgSQL_var *variable = (const PLpgSQL_var *) variable_at(frame, number);
+	Oid			type;
 
-	if ((type != TIMESTAMPTZOID && type != TIMESTAMPOID) || variable->datatype->typoid != type || variable->datatype->atttypmod >= 0)
+	if (variable->dtype != PLPGSQL_DTYPE_VAR || simple_plan(variable->default_val) == NULL)
 		return false;
-	for (int i = position + 1; i < block->n_initvars && !MLC_FAULT_SKIP("passed-late"); i++)
+	type = variable->default_val->expr_simple_type;
+	if (type != TIMESTAMPTZOID && type != TIMESTAMPOID)
+		return false;
+
+	/* A cast or a precision would have changed the value. */
+	if (variable->datatype->typoid != type || variable->datatype->atttypmod >= 0)
+		return false;
+
+	if (MLC_FAULT_SKIP("passed-late"))
+		return true;
+	for (int i = position + 1; i < block->n_initvars; i++)
 	{
-		const		PLpgSQL_expr *later = variable_at(frame, block->initvarnos[i])->default_val;
+		const PLpgSQL_expr *later = variable_at(frame, block->initvarnos[i])->default_val;
 
 		if (later && bms_is_member(variable->dno, later->paramnos))
 			return false;
@@ -249,105 +375,130 @@ has_unread_time(const CallFrame *frame, const PLpgSQL_stmt_block * block, int po
 	return true;
 }
 
+/* Judges the defaults of the variables that a block declares. */
 static void
-judge_block(CallFrame *frame, const PLpgSQL_stmt_block * block)
+judge_block(CallFrame *frame, const PLpgSQL_stmt_block *block)
 {
 	frame->changed = NO_VARIABLE;
 	for (int i = 0; i < block->n_initvars; i++)
 	{
+		int			number = block->initvarnos[i];
+
 		frame->declares = has_unread_time(frame, block, i);
-		judge_value(frame, variable_at(frame, block->initvarnos[i])->default_val, variable_type(frame, block->initvarnos[i]));
+		judge_value(frame, variable_at(frame, number)->default_val, variable_type(frame, number));
 	}
 	frame->declares = false;
 }
 
-/* RETURN takes a variable, or the row of OUT arguments, without a plan. */
+/*
+ * RETURN takes a variable, or the row of OUT arguments, without a plan.  If a
+ * passed clock may leave the function in this way, the result depends on its exact
+ * time.
+ */
 static void
 judge_returned(const CallFrame *frame, int number)
 {
-	const		PLpgSQL_row *row = (const PLpgSQL_row *) variable_at(frame, number);
+	const PLpgSQL_row *row = (const PLpgSQL_row *) variable_at(frame, number);
 	MlcStableExprs *values = &mlc_recording->observed->values;
 	ParamListInfoData params = {.paramFetchArg = (void *) frame};
 	ParamExternData value;
 
-	for (int i = 0; row->dtype == PLPGSQL_DTYPE_ROW && i < row->nfields; i++)
-		judge_returned(frame, row->varnos[i]);
-	if (frame->state == NULL || mlc_stable_clock_of(values, fetch_variable(&params, number + 1, true, &value)))
+	Assert(number >= 0);
+
+	if (row->dtype == PLPGSQL_DTYPE_ROW)
+	{
+		for (int i = 0; i < row->nfields; i++)
+			judge_returned(frame, row->varnos[i]);
+	}
+	if (frame->state == NULL ||
+		mlc_stable_clock_of(values, fetch_variable(&params, number + 1, true, &value)))
 		mlc_stable_add_passed(values);
 }
 
+/* Judges RETURN or RETURN NEXT.  "variable" is negative unless a variable is returned. */
 static void
-judge_return(CallFrame *frame, const PLpgSQL_expr * expression, int variable)
+judge_return(CallFrame *frame, const PLpgSQL_expr *expression, int variable)
 {
 	frame->changed = NO_VARIABLE;
 	judge_value(frame, expression, frame->function->fn_rettype);
 	if (variable >= 0 && mlc_recording->observed->values.passed != NIL)
 		judge_returned(frame, variable);
 	if (frame->is_new && variable >= 0)
-		convert(variable_type(frame, variable), frame->function->fn_rettype);
+		judge_conversion(variable_type(frame, variable), frame->function->fn_rettype);
 }
 
+/* Judges the assignment of arguments, if there are any, to the parameters of a cursor. */
 static void
-judge_cursor(const CallFrame *frame, int cursor, const PLpgSQL_expr * arguments)
+judge_cursor(const CallFrame *frame, int cursor, const PLpgSQL_expr *arguments)
 {
-	if (arguments)
-		judge_into(frame, arguments, variable_at(frame, ((const PLpgSQL_var *) variable_at(frame, cursor))->cursor_explicit_argrow));
+	const PLpgSQL_var *variable;
+
+	if (arguments == NULL)
+		return;
+	variable = (const PLpgSQL_var *) variable_at(frame, cursor);
+	judge_into(frame, arguments, variable_at(frame, variable->cursor_explicit_argrow));
 }
 
+/* Refuses a RAISE whose message a hit would fail to send, and judges its arguments. */
 static void
-judge_raise(CallFrame *frame, const PLpgSQL_stmt_raise * raise)
+judge_raise(CallFrame *frame, const PLpgSQL_stmt_raise *raise)
 {
-	/* Another reader may log what this one does not. */
-	bool		may_be_sent = raise->elog_level == LOG || message_level_is_interesting(raise->elog_level);
+	/* Another session may log what this one does not. */
+	bool		may_be_sent = raise->elog_level == LOG ||
+	message_level_is_interesting(raise->elog_level);
 
 	frame->is_final = false;	/* a SET clause may change what is logged */
-	if (raise->elog_level < ERROR && may_be_sent && !MLC_FAULT_SKIP("observe-raise"))
-		mlc_recording_refuse(MLC_WHY_RAISES);
+	if (raise->elog_level < ERROR && may_be_sent)
+	{
+		if (!MLC_FAULT_SKIP("observe-raise"))
+			mlc_recording_refuse(MLC_WHY_RAISES);
+	}
 	judge_expressions(frame, NULL, raise->params);
 	foreach_ptr(PLpgSQL_raise_option, option, raise->options)
 		judge_expression(frame, option->expr);
 }
 
-/* Those that run a query or use a cursor.  False for any other. */
+/* Judges a pending statement that runs a query or uses a cursor.  False for any other. */
 static bool
 judge_query(CallFrame *frame)
 {
 	switch (frame->pending->cmd_type)
 	{
 		case PLPGSQL_STMT_PERFORM:
-			judge_expression(frame, AS(perform)->expr);
+			judge_expression(frame, PENDING(perform)->expr);
 			return true;
 		case PLPGSQL_STMT_EXECSQL:
-			judge_expression(frame, AS(execsql)->sqlstmt);
-			judge_into(frame, AS(execsql)->sqlstmt, AS(execsql)->target);
+			judge_expression(frame, PENDING(execsql)->sqlstmt);
+			judge_into(frame, PENDING(execsql)->sqlstmt, PENDING(execsql)->target);
 			return true;
 		case PLPGSQL_STMT_DYNEXECUTE:
-			judge_expressions(frame, AS(dynexecute)->query, AS(dynexecute)->params);
-			judge_into(frame, NULL, AS(dynexecute)->target);
+			judge_expressions(frame, PENDING(dynexecute)->query, PENDING(dynexecute)->params);
+			judge_into(frame, NULL, PENDING(dynexecute)->target);
 			return true;
 		case PLPGSQL_STMT_RETURN_QUERY:
 			frame->changed = NO_VARIABLE;
-			judge_expressions(frame, AS(return_query)->dynquery, AS(return_query)->params);
+			judge_expressions(frame, PENDING(return_query)->dynquery,
+							  PENDING(return_query)->params);
 			return true;
 		case PLPGSQL_STMT_FORS:
-			judge_into(frame, AS(fors)->query, AS(fors)->var);
+			judge_into(frame, PENDING(fors)->query, PENDING(fors)->var);
 			return true;
 		case PLPGSQL_STMT_DYNFORS:
-			judge_expressions(frame, AS(dynfors)->query, AS(dynfors)->params);
-			judge_into(frame, NULL, AS(dynfors)->var);
+			judge_expressions(frame, PENDING(dynfors)->query, PENDING(dynfors)->params);
+			judge_into(frame, NULL, PENDING(dynfors)->var);
 			return true;
 		case PLPGSQL_STMT_FORC:
-			judge_expression(frame, AS(forc)->argquery);
-			judge_cursor(frame, AS(forc)->curvar, AS(forc)->argquery);
+			judge_expression(frame, PENDING(forc)->argquery);
+			judge_cursor(frame, PENDING(forc)->curvar, PENDING(forc)->argquery);
 			return true;
 		case PLPGSQL_STMT_OPEN:
-			judge_expression(frame, AS(open)->argquery);
-			judge_expressions(frame, AS(open)->dynquery, AS(open)->params);
-			judge_cursor(frame, AS(open)->curvar, AS(open)->argquery);
+			judge_expression(frame, PENDING(open)->argquery);
+			judge_expressions(frame, PENDING(open)->dynquery, PENDING(open)->params);
+			judge_cursor(frame, PENDING(open)->curvar, PENDING(open)->argquery);
 			return true;
 		case PLPGSQL_STMT_FETCH:
-			judge_expression(frame, AS(fetch)->expr);
-			judge_into(frame, NULL, AS(fetch)->target);
+			judge_expression(frame, PENDING(fetch)->expr);
+			judge_into(frame, NULL, PENDING(fetch)->target);
 			if (frame->is_new && mlc_effects_is_held(NULL))
 				mlc_recording_refuse(MLC_WHY_MAY_FETCH_HELD);
 			return true;
@@ -356,70 +507,87 @@ judge_query(CallFrame *frame)
 	}
 }
 
-/* Those that branch or loop.  False for any other. */
+static void
+judge_if(CallFrame *frame, const PLpgSQL_stmt_if *statement)
+{
+	frame->changed = NO_VARIABLE;
+	judge_expression(frame, statement->cond);
+	foreach_ptr(PLpgSQL_if_elsif, branch, statement->elsif_list)
+		judge_expression(frame, branch->cond);
+}
+
+static void
+judge_case(CallFrame *frame, const PLpgSQL_stmt_case *statement)
+{
+	judge_expression(frame, statement->t_expr);
+	foreach_ptr(PLpgSQL_case_when, branch, statement->case_when_list)
+		judge_expression(frame, branch->expr);
+}
+
+/* Judges a pending statement that branches or loops.  Returns false for any other. */
 static bool
 judge_control(CallFrame *frame)
 {
 	switch (frame->pending->cmd_type)
 	{
 		case PLPGSQL_STMT_IF:
-			frame->changed = NO_VARIABLE;
-			judge_expression(frame, ((const PLpgSQL_stmt_if *) frame->pending)->cond);
-			foreach_ptr(PLpgSQL_if_elsif, branch, ((const PLpgSQL_stmt_if *) frame->pending)->elsif_list)
-				judge_expression(frame, branch->cond);
+			judge_if(frame, (const PLpgSQL_stmt_if *) frame->pending);
 			return true;
 		case PLPGSQL_STMT_CASE:
-			judge_expression(frame, ((const PLpgSQL_stmt_case *) frame->pending)->t_expr);
-			foreach_ptr(PLpgSQL_case_when, branch, ((const PLpgSQL_stmt_case *) frame->pending)->case_when_list)
-				judge_expression(frame, branch->expr);
+			judge_case(frame, (const PLpgSQL_stmt_case *) frame->pending);
 			return true;
 		case PLPGSQL_STMT_WHILE:
 			judge_expression(frame, ((const PLpgSQL_stmt_while *) frame->pending)->cond);
 			return true;
 		case PLPGSQL_STMT_FORI:
-			judge_expressions(frame, AS(fori)->lower, list_make2(AS(fori)->upper, AS(fori)->step));
+			judge_expressions(frame, PENDING(fori)->lower,
+							  list_make2(PENDING(fori)->upper, PENDING(fori)->step));
 			return true;
 		case PLPGSQL_STMT_FOREACH_A:
-			judge_expression(frame, AS(foreach_a)->expr);
-			judge_into(frame, NULL, variable_at(frame, AS(foreach_a)->varno));
+			judge_expression(frame, PENDING(foreach_a)->expr);
+			judge_into(frame, NULL, variable_at(frame, PENDING(foreach_a)->varno));
 			return true;
 		case PLPGSQL_STMT_EXIT:
-			judge_expression(frame, AS(exit)->cond);
+			judge_expression(frame, PENDING(exit)->cond);
 			return true;
 		default:
 			return frame->pending->cmd_type == PLPGSQL_STMT_LOOP;
 	}
 }
 
+/* Judges the pending statement, without those inside it.  An unlisted kind is refused. */
 static void
 judge_statement(CallFrame *frame)
 {
-	const		PLpgSQL_stmt_return *result = (const PLpgSQL_stmt_return *) frame->pending;
+	const PLpgSQL_stmt_return *result = (const PLpgSQL_stmt_return *) frame->pending;
 
+	Assert(frame->pending != NULL);
+
+	/* Trust no variable's value, unless the kind of statement says more. */
 	frame->changed = ANY_VARIABLE;
 	switch (frame->pending->cmd_type)
 	{
 		case PLPGSQL_STMT_BLOCK:
-			judge_block(frame, AS(block));
+			judge_block(frame, PENDING(block));
 			break;
 		case PLPGSQL_STMT_ASSIGN:
-			frame->changed = AS(assign)->varno;
-			judge_value(frame, AS(assign)->expr, variable_type(frame, AS(assign)->varno));
+			frame->changed = PENDING(assign)->varno;
+			judge_value(frame, PENDING(assign)->expr, variable_type(frame, PENDING(assign)->varno));
 			break;
 		case PLPGSQL_STMT_RETURN:
 			judge_return(frame, result->expr, result->retvarno);
 			break;
 		case PLPGSQL_STMT_RETURN_NEXT:
-			judge_return(frame, AS(return_next)->expr, AS(return_next)->retvarno);
+			judge_return(frame, PENDING(return_next)->expr, PENDING(return_next)->retvarno);
 			break;
 		case PLPGSQL_STMT_RAISE:
-			judge_raise(frame, AS(raise));
+			judge_raise(frame, PENDING(raise));
 			break;
 		case PLPGSQL_STMT_ASSERT:
-			judge_expressions(frame, AS(assert)->cond, list_make1(AS(assert)->message));
+			judge_expressions(frame, PENDING(assert)->cond, list_make1(PENDING(assert)->message));
 			break;
 		case PLPGSQL_STMT_GETDIAG:
-			foreach_ptr(PLpgSQL_diag_item, item, AS(getdiag)->diag_items)
+			foreach_ptr(PLpgSQL_diag_item, item, PENDING(getdiag)->diag_items)
 				judge_into(frame, NULL, variable_at(frame, item->target));
 			break;
 		default:
@@ -434,9 +602,14 @@ judge_statement(CallFrame *frame)
 static inline uint64
 count_changes(void)
 {
-	return mlc_plan_notes_plannings + mlc_scope_check_epoch + list_length(mlc_recording->observed->values.passed);
+	return mlc_plan_notes_plannings + mlc_scope_check_epoch +
+		list_length(mlc_recording->observed->values.passed);
 }
 
+/*
+ * The slow path of judge_pending().  Fills "judged" if the statement can be skipped
+ * later.
+ */
 static pg_noinline void
 judge_anew(CallFrame *frame, JudgedStatement *judged)
 {
@@ -446,24 +619,28 @@ judge_anew(CallFrame *frame, JudgedStatement *judged)
 
 	frame->is_new = mlc_observations_meet(observed, MLC_MET_STATEMENT, (uintptr_t) frame->pending);
 
-	/* Its conversions may run in another time zone than before. */
-	frame->is_new |= observed->sees_zone && observed->first_epoch != mlc_scope_check_epoch;
+	/* The conversions may run in another time zone than before. */
+	if (observed->sees_zone && observed->first_epoch != mlc_scope_check_epoch)
+		frame->is_new = true;
 	frame->is_final = observed->values.passed == NIL;
 	MLC_BUDGETED(judge_statement(frame));
-	if (frame->is_final || MLC_FAULT_SKIP("observe-again"))
+	if (MLC_FAULT_SKIP("observe-again"))
+		frame->is_final = true;
+	if (frame->is_final)
 		*judged = now;
 	MemoryContextSwitchTo(caller);
 	MemoryContextReset(observed->scratch);
 }
 
 static inline bool
-is_judged(const JudgedStatement *judged, const PLpgSQL_stmt * statement)
+is_judged(const JudgedStatement *judged, const PLpgSQL_stmt *statement)
 {
 	if (judged->statement != statement || judged->recording != mlc_recording->serial)
 		return false;
 	return judged->changes == count_changes();
 }
 
+/* Judges the frame's pending statement, if any, and lets a refusal mention the function. */
 static inline void
 judge_pending(CallFrame *frame)
 {
@@ -484,13 +661,18 @@ judge_pending(CallFrame *frame)
 static void
 pop_frame(MlcObservations *observed)
 {
+	Assert(observed->frames != NIL);
+
 	pfree(llast(observed->frames));
 	observed->frames = list_delete_last(observed->frames);
 }
 
-/* A call belongs to the recording that was the innermost when it began.  NULL if there is none. */
+/*
+ * Returns the observations that hold the frame of a call, or NULL.  A call belongs
+ * to the recording that was the innermost when the call began.
+ */
 static MlcObservations *
-owner_of(const PLpgSQL_execstate * state)
+owner_of(const PLpgSQL_execstate *state)
 {
 	foreach_recording(recording)
 	{
@@ -503,18 +685,28 @@ owner_of(const PLpgSQL_execstate * state)
 	return NULL;
 }
 
-/* Judges what has run since the last event.  Returns the call's owner, whose last frame it is. */
+/*
+ * Judges what has run since the last event.  Returns the call's owner, whose last
+ * frame is then that of the call, or NULL if the call is not followed.
+ */
 static MlcObservations *
-catch_up(const PLpgSQL_execstate * state)
+judge_since_last_event(const PLpgSQL_execstate *state)
 {
-	MlcObservations *owner = mlc_in_sandbox ? NULL : owner_of(state);
+	MlcObservations *owner;
 	CallFrame  *frame;
 
+	Assert(mlc_recording != NULL);
+
+	if (mlc_in_sandbox)
+		return NULL;
+	owner = owner_of(state);
 	if (owner == NULL)
 		return NULL;
-	while ((frame = llast(owner->frames))->state != state)
+
+	/* Later frames are those of callees that an error has ended. */
+	for (frame = llast(owner->frames); frame->state != state; frame = llast(owner->frames))
 	{
-		/* It may have had another search path than the one that is left. */
+		/* The callee may have had another search path than the current one. */
 		mlc_object_tags_anything();
 		frame->state = NULL;
 		judge_pending(frame);
@@ -524,28 +716,35 @@ catch_up(const PLpgSQL_execstate * state)
 	return owner;
 }
 
+/* Judges what compiling has fixed in a function: the types of its variables and result. */
 static void
-judge_compiled(const PLpgSQL_function * function)
+judge_compiled(const PLpgSQL_function *function)
 {
 	mlc_observe_call(function->fn_oid);
 	mlc_inputs_plpgsql();
-	if (!mlc_compiled_is_current(function) && !MLC_FAULT_SKIP("observe-compiled"))
-		mlc_recording_refuse(MLC_WHY_OLD_VARIABLES);
+	if (!mlc_compiled_is_current(function))
+	{
+		if (!MLC_FAULT_SKIP("observe-compiled"))
+			mlc_recording_refuse(MLC_WHY_OLD_VARIABLES);
+	}
 
 	/*
-	 * For a read set, depend/object_closure.c finds the table by the words of
-	 * the body.
+	 * Nothing tells which table a %TYPE refers to.  For a read set,
+	 * depend/object_closure.c finds the table by the words of the body.
 	 */
-	if (mlc_recording->stamped && mlc_compiled_copies_types(function->fn_oid) &&
-		!MLC_FAULT_SKIP("observe-copied-types"))
-		mlc_object_tags_anything();
+	if (mlc_recording->stamped && mlc_compiled_copies_types(function->fn_oid))
+	{
+		if (!MLC_FAULT_SKIP("observe-copied-types"))
+			mlc_object_tags_anything();
+	}
 	mlc_observe_conversion(function->fn_rettype);
 	for (int i = 0; i < function->ndatums; i++)
 		mlc_observe_conversion(mlc_compiled_type(function->datums[i]));
 }
 
+/* Begins to follow a call, and judges the compiled function once in a load. */
 static void
-push_frame(MlcObservations *observed, PLpgSQL_execstate * state)
+push_frame(MlcObservations *observed, PLpgSQL_execstate *state)
 {
 	MemoryContext caller = MemoryContextSwitchTo(mlc_recording->context);
 	CallFrame  *frame = palloc0(sizeof(CallFrame));
@@ -559,52 +758,60 @@ push_frame(MlcObservations *observed, PLpgSQL_execstate * state)
 	MemoryContextSwitchTo(caller);
 }
 
+/* The first callback of each call, and the only one of ours that is always set. */
 static void
-function_setup(PLpgSQL_execstate * state, PLpgSQL_function * function)
+function_setup(PLpgSQL_execstate *state, PLpgSQL_function *function)
 {
-	const size_t given = offsetof(PLpgSQL_plugin, error_callback);
+	const size_t services_at = offsetof(PLpgSQL_plugin, error_callback);
 
 	follow_statements(mlc_recording != NULL && !mlc_plugin_is_displaced());
 	if (mlc_observations() && !mlc_plugin_is_displaced())
 		push_frame(mlc_observations(), state);
-	if (next == NULL)
+	if (next_plugin == NULL)
 		return;
 
-	/* PL/pgSQL hands its plugin some functions. */
-	memcpy((char *) next + given, (char *) &plugin + given, sizeof(plugin) - given);
-	if (next->func_setup)
-		next->func_setup(state, function);
+	/* PL/pgSQL fills the last fields of its plugin with functions to call. */
+	memcpy((char *) next_plugin + services_at, (char *) &plugin + services_at,
+		   sizeof(plugin) - services_at);
+	if (next_plugin->func_setup)
+		next_plugin->func_setup(state, function);
 }
 
 static void
-function_end(PLpgSQL_execstate * state, PLpgSQL_function * function)
+function_end(PLpgSQL_execstate *state, PLpgSQL_function *function)
 {
-	MlcObservations *owner = mlc_recording ? catch_up(state) : NULL;
+	if (mlc_recording != NULL)
+	{
+		MlcObservations *owner = judge_since_last_event(state);
 
-	if (owner)
-		pop_frame(owner);
-	if (next && next->func_end)
-		next->func_end(state, function);
+		if (owner != NULL)
+			pop_frame(owner);
+	}
+	if (next_plugin && next_plugin->func_end)
+		next_plugin->func_end(state, function);
 }
 
 static void
-statement_begin(PLpgSQL_execstate * state, PLpgSQL_stmt * statement)
+statement_begin(PLpgSQL_execstate *state, PLpgSQL_stmt *statement)
 {
-	MlcObservations *owner = mlc_recording ? catch_up(state) : NULL;
+	if (mlc_recording != NULL)
+	{
+		MlcObservations *owner = judge_since_last_event(state);
 
-	if (owner)
-		((CallFrame *) llast(owner->frames))->pending = statement;
-	if (next && next->stmt_beg)
-		next->stmt_beg(state, statement);
+		if (owner != NULL)
+			((CallFrame *) llast(owner->frames))->pending = statement;
+	}
+	if (next_plugin && next_plugin->stmt_beg)
+		next_plugin->stmt_beg(state, statement);
 }
 
 static void
-statement_end(PLpgSQL_execstate * state, PLpgSQL_stmt * statement)
+statement_end(PLpgSQL_execstate *state, PLpgSQL_stmt *statement)
 {
 	if (mlc_recording)
-		(void) catch_up(state);
-	if (next && next->stmt_end)
-		next->stmt_end(state, statement);
+		(void) judge_since_last_event(state);
+	if (next_plugin && next_plugin->stmt_end)
+		next_plugin->stmt_end(state, statement);
 }
 
 /*
@@ -618,10 +825,12 @@ follow_statements(bool follow)
 	static const PLpgSQL_plugin following = {
 		.func_end = function_end,.stmt_beg = statement_begin,.stmt_end = statement_end
 	};
-	const		PLpgSQL_plugin *callbacks = next ? next : &none;
+	const PLpgSQL_plugin *callbacks = &none;
 
 	if (follow)
 		callbacks = &following;
+	else if (next_plugin != NULL)
+		callbacks = next_plugin;
 	plugin.func_end = callbacks->func_end;
 	plugin.stmt_beg = callbacks->stmt_beg;
 	plugin.stmt_end = callbacks->stmt_end;
@@ -630,26 +839,27 @@ follow_statements(bool follow)
 void
 mlc_plugin_yield(void)
 {
-	if (place != NULL && mlc_plugin_is_displaced())
+	if (rendezvous != NULL && mlc_plugin_is_displaced())
 		follow_statements(false);
 }
 
 void
 mlc_plugin_install(void)
 {
-	if (place != NULL)
+	if (rendezvous != NULL)
 		return;
-	place = (PLpgSQL_plugin * *) find_rendezvous_variable("PLpgSQL_plugin");
-	next = *place;
+	rendezvous = (PLpgSQL_plugin **) find_rendezvous_variable("PLpgSQL_plugin");
+	next_plugin = *rendezvous;
 	plugin.func_setup = function_setup;
-	plugin.func_beg = next ? next->func_beg : NULL;
+	if (next_plugin != NULL)
+		plugin.func_beg = next_plugin->func_beg;
 	follow_statements(false);
-	*place = &plugin;
+	*rendezvous = &plugin;
 }
 
 bool
 mlc_plugin_is_displaced(void)
 {
-	Assert(place != NULL);
-	return *place != &plugin;
+	Assert(rendezvous != NULL);
+	return *rendezvous != &plugin;
 }

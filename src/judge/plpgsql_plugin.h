@@ -13,10 +13,13 @@
 /* Becomes PL/pgSQL's plugin, once, and passes all events on to the one that was there. */
 extern void mlc_plugin_install(void);
 
-/* Has another plugin taken that place since? */
+/* Has another plugin replaced ours?  Needs an earlier mlc_plugin_install(). */
 extern bool mlc_plugin_is_displaced(void);
 
-/* After a query under a recording: if it has loaded such a plugin, takes no more events. */
+/*
+ * Call after a query under a recording.  If the query has loaded a plugin that
+ * replaces ours, stops following statements.
+ */
 extern void mlc_plugin_yield(void);
 
 #endif							/* MLC_JUDGE_PLPGSQL_PLUGIN_H */

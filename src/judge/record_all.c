@@ -4,9 +4,13 @@
  *	  Runs every statement under a recording, for test/pgsuite.
  *
  * This needs a test build, and a server that starts with the fault point
- * "record-on-request=skip".  Each transaction gets a recording that is never
- * registered, with a trace as explain_reads() has.  Scans are named whether or not
- * their table is watched.  A session logs at its end how much was named.
+ * "record-on-request=skip".  Each transaction gets a recording with a trace, as
+ * explain_reads() has.  Scans are tagged whether or not their table is watched.  At
+ * its end a session logs how many tags there were.
+ *
+ * Locks: none of ours.
+ *
+ * Must not: register the recording, or change what a statement returns.
  *
  *-------------------------------------------------------------------------
  */
@@ -28,14 +32,17 @@
 bool		mlc_record_all = false;
 
 static MlcTrace *trace = NULL;	/* of this transaction */
+
+/* The totals of this session, for log_counts(). */
 static long recordings = 0;
-static long values = 0;
-static long tables = 0;
+static long value_tags = 0;
+static long table_tags = 0;
 
 static void
 log_counts(int code, Datum arg)
 {
-	elog(LOG, "mlcache: %ld recordings named %ld values and %ld whole tables", recordings, values, tables);
+	elog(LOG, "mlcache: %ld recordings named %ld values and %ld whole tables",
+		 recordings, value_tags, table_tags);
 }
 
 bool
@@ -52,7 +59,10 @@ mlc_record_all_record(void)
 		on_proc_exit(log_counts, 0);
 	caller = MemoryContextSwitchTo(mlc_commit_context());
 	if (trace == NULL)
-		mlc_trace = trace = mlc_trace_create("");
+	{
+		trace = mlc_trace_create("");
+		mlc_trace = trace;
+	}
 	mlc_verdict_begin()->scope = mlc_scope_of_uses(&any);
 	MemoryContextSwitchTo(caller);
 	return true;
@@ -69,24 +79,28 @@ mlc_record_all_end(void)
 	foreach_ptr(MlcTraceLine, line, mlc_trace_lines(trace))
 	{
 		if (line->attnum > 0)
-			values++;
+			value_tags++;
 		else
-			tables++;
+			table_tags++;
 	}
 	MemoryContextSwitchTo(caller);
-	mlc_trace = trace = NULL;
+	trace = NULL;
+	mlc_trace = NULL;
 }
 
 void
 mlc_record_all_planning(Query *query)
 {
-	if (mlc_record_all_record() && query->commandType == CMD_SELECT)
-	{
-		MemoryContext scratch = AllocSetContextCreate(CurrentMemoryContext, "mlcache uses", ALLOCSET_DEFAULT_SIZES);
-		MemoryContext caller = MemoryContextSwitchTo(scratch);
+	MemoryContext scratch;
+	MemoryContext caller;
 
-		(void) mlc_uses_of_query((Node *) query, namespace_search_path);
-		MemoryContextSwitchTo(caller);
-		MemoryContextDelete(scratch);
-	}
+	Assert(mlc_record_all);
+
+	if (!mlc_record_all_record() || query->commandType != CMD_SELECT)
+		return;
+	scratch = AllocSetContextCreate(CurrentMemoryContext, "mlcache uses", ALLOCSET_DEFAULT_SIZES);
+	caller = MemoryContextSwitchTo(scratch);
+	(void) mlc_uses_of_query((Node *) query, namespace_search_path);
+	MemoryContextSwitchTo(caller);
+	MemoryContextDelete(scratch);
 }

@@ -12,15 +12,22 @@
 
 #include "nodes/parsenodes.h"
 
-/* Is it on?  Only in a test build. */
+/*
+ * Is every statement recorded?  Only a test build sets this; the functions below
+ * need it.
+ */
 extern bool mlc_record_all;
 
-/* Opens a recording unless one is open.  False if there can be none now. */
+/*
+ * Opens a recording unless one is open.  Returns false outside a client's backend
+ * or a live transaction.
+ */
 extern bool mlc_record_all_record(void);
 
-/* Also judges a SELECT beforehand, as that of mlcache.query() is. */
+/* Before planning: opens a recording, and analyzes a SELECT as mlcache.query() would. */
 extern void mlc_record_all_planning(Query *query);
 
+/* At the end of a transaction: adds its trace to the session's totals. */
 extern void mlc_record_all_end(void);
 
 #endif							/* MLC_JUDGE_RECORD_ALL_H */

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * judge/text_estimate.h
- *	  What a statement would read, judged by its text alone.
+ *	  Estimates what a statement would read, by its text alone.
  *
  *-------------------------------------------------------------------------
  */
@@ -16,12 +16,16 @@
 typedef struct MlcEstimate
 {
 	List	   *by_value;		/* a column equals a value */
-	List	   *by_join;		/* or another column; or a function reads it */
-	List	   *whole;
-	bool		needs_ttl;
+	List	   *by_join;		/* joined, or read by a function */
+	List	   *whole;			/* read without an equality */
+	bool		needs_ttl;		/* the statement may read the clock */
 } MlcEstimate;
 
-/* Runs no code of users.  Raises 0A000 with the reason if the result would not be cached. */
+/*
+ * Fills *estimate for the text of one SELECT, in the current context.  Needs a
+ * transaction.  Raises 0A000 with the reason if the result would not be cached, and
+ * passes on the errors of the parser.
+ */
 extern void mlc_estimate_statement(const char *text, MlcEstimate *estimate);
 
 #endif							/* MLC_JUDGE_TEXT_ESTIMATE_H */

@@ -6,6 +6,11 @@
  * Every load is judged by what it runs, whichever cache it is for.  Its relations and utility
  * statements are judged here, and its expressions and calls in judge/observe.c.
  *
+ * Recordings nest.  A finding about what runs goes to all open ones, but each has a
+ * scope check of its own, since each has its own key.
+ *
+ * Locks: AccessShareLock on each judged relation, until the transaction ends.
+ *
  * Must not: raise an error that the load would not raise.
  *
  *-------------------------------------------------------------------------
@@ -48,7 +53,9 @@ is_undecided(void)
 {
 	foreach_recording(recording)
 	{
-		if (recording->refusal == NULL || MLC_FAULT_SKIP("verdict-decided"))
+		if (recording->refusal == NULL)
+			return true;
+		if (MLC_FAULT_SKIP("verdict-decided"))
 			return true;
 	}
 	return false;
@@ -74,10 +81,19 @@ mlc_verdict_begin(void)
 	return recording;
 }
 
-static const MlcReason *
-why_text_time(const MlcObservations *observed)
+/* Refuses a load without a ttl that may have made a time of a text such as "now". */
+static void
+judge_text_time(MlcRecording *recording)
 {
-	return mlc_reason(observed->unasked ? MLC_WHY_CLOCK_TEXT : MLC_WHY_CLOCK_TEXT_NO_TTL);
+	if (recording->has_ttl || !mlc_observations_has_read_now(recording->observed))
+		return;
+	if (MLC_FAULT_SKIP("observe-calendar"))
+		return;
+
+	if (recording->observed->unasked)
+		mlc_recording_refuse_one(recording, mlc_reason(MLC_WHY_CLOCK_TEXT));
+	else
+		mlc_recording_refuse_one(recording, mlc_reason(MLC_WHY_CLOCK_TEXT_NO_TTL));
 }
 
 const MlcReason *
@@ -85,8 +101,11 @@ mlc_verdict_finish(MlcRecording *recording)
 {
 	const MlcObservations *observed = recording->observed;
 
-	if (!recording->has_ttl && mlc_observations_has_read_now(observed) && !MLC_FAULT_SKIP("observe-calendar"))
-		mlc_recording_refuse_one(recording, why_text_time(observed));
+	Assert(observed != NULL);
+
+	judge_text_time(recording);
+
+	/* Without our plugin, simple expressions may have run unseen. */
 	if (observed->runs_body && mlc_plugin_is_displaced())
 		mlc_recording_refuse_one(recording, mlc_reason(MLC_WHY_OTHER_PLUGIN));
 	if (recording->reader != NULL)
@@ -96,15 +115,20 @@ mlc_verdict_finish(MlcRecording *recording)
 	 * Nobody follows the rest of a function that ends the recording in which
 	 * it began.
 	 */
-	for (MlcRecording *outer = recording->outer; outer && observed->frames; outer = outer->outer)
-		mlc_recording_refuse_one(outer, mlc_reason(MLC_WHY_BESIDE_RECORDING));
+	if (observed->frames != NIL)
+	{
+		for (MlcRecording *outer = recording->outer; outer != NULL; outer = outer->outer)
+			mlc_recording_refuse_one(outer, mlc_reason(MLC_WHY_BESIDE_RECORDING));
+	}
 	return mlc_reason_copy(CurrentMemoryContext, recording->refusal);
 }
 
 void
 mlc_verdict_input(Oid type, const char *input)
 {
-	if (input && mlc_recording && mlc_type_input_has_clock(input) && mlc_type_parts(type).time)
+	if (input == NULL || mlc_recording == NULL)
+		return;
+	if (mlc_type_input_has_clock(input) && mlc_type_parts(type).time)
 		mlc_inputs_clock(MLC_CLOCK_LITERAL);
 }
 
@@ -135,57 +159,92 @@ mlc_verdict_relation(Relation relation, LOCKMODE lock)
 bool
 mlc_verdict_is_unwatched(Relation relation)
 {
-	return relation->rd_rel->relkind != RELKIND_VIEW && relation->rd_rel->relkind != RELKIND_MATVIEW &&
-		!mlc_watched(relation)->watched;
+	char		relkind = relation->rd_rel->relkind;
+
+	if (relkind == RELKIND_VIEW || relkind == RELKIND_MATVIEW)
+		return false;
+	return !mlc_watched(relation)->watched;
 }
 
-/* A document follows its other tables by their ways back. */
+/*
+ * Is the only load that of a document, which follows this table by its way back
+ * from a row to the key?  Such a table needs no watch.
+ */
 static bool
 has_way_back(Relation relation)
 {
-	return mlc_recording->only != NIL && mlc_recording->outer == NULL &&
-		!list_member_oid(mlc_recording->only, mlc_watched(relation)->root);
+	if (mlc_recording->only == NIL || mlc_recording->outer != NULL)
+		return false;
+	return !list_member_oid(mlc_recording->only, mlc_watched(relation)->root);
 }
 
-/* True if it is the same for all readers, and can be followed. */
+/* The name of a relation for a message, with its schema unless the search path finds it. */
+static const char *
+display_name(Relation relation)
+{
+	if (RelationIsVisible(RelationGetRelid(relation)))
+		return RelationGetRelationName(relation);
+	return psprintf("%s.%s", get_namespace_name(RelationGetNamespace(relation)),
+					RelationGetRelationName(relation));
+}
+
+/*
+ * Refuses the load if changes of the relation cannot be followed.  Returns true if
+ * later runs of the plan may skip the relation: it can be followed by a read set,
+ * and is the same for all roles and search paths.
+ */
 static bool
 judge_relation(const RangeTblEntry *rte)
 {
 	Relation	relation = relation_open(rte->relid, AccessShareLock);
 	MlcReasonCode obstacle = mlc_verdict_relation(relation, rte->rellockmode);
-	bool		unwatched = obstacle == MLC_WHY_NONE && !mlc_recording->stamped && mlc_verdict_is_unwatched(relation);
-	bool		row_security = relation->rd_rel->relrowsecurity;
+	bool		unwatched = false;
+	bool		row_security;
 
+	if (obstacle == MLC_WHY_NONE && !mlc_recording->stamped)
+		unwatched = mlc_verdict_is_unwatched(relation);
+	row_security = relation->rd_rel->relrowsecurity;
 	if (obstacle == MLC_WHY_NONE && mlc_recording->stamped)
 		obstacle = mlc_recording->stamped(relation);
 	if (unwatched && !has_way_back(relation))
 		obstacle = MLC_WHY_UNWATCHED;
-	if (obstacle && RelationIsVisible(rte->relid))
-		mlc_recording_refuse(obstacle, RelationGetRelationName(relation));
-	else if (obstacle)
-		mlc_recording_refuse(obstacle, psprintf("%s.%s", get_namespace_name(RelationGetNamespace(relation)),
-												RelationGetRelationName(relation)));
+	if (obstacle != MLC_WHY_NONE)
+		mlc_recording_refuse(obstacle, display_name(relation));
+
 	foreach_recording(recording)
 	{
-		if (recording->reader != NULL)
-			mlc_recording_refuse_one(recording, mlc_scope_check_relation(recording->reader, rte->relid, row_security));
+		const MlcReason *reason;
+
+		if (recording->reader == NULL)
+			continue;
+		reason = mlc_scope_check_relation(recording->reader, rte->relid, row_security);
+		mlc_recording_refuse_one(recording, reason);
 	}
 	relation_close(relation, NoLock);
-	return obstacle == MLC_WHY_NONE && !mlc_recording->stamped && !unwatched && !row_security && !mlc_object_cache_has_namesake(RelationRelationId, rte->relid);
+
+	if (obstacle != MLC_WHY_NONE || unwatched)
+		return false;
+	if (mlc_recording->stamped || row_security)
+		return false;
+	return !mlc_object_cache_has_namesake(RelationRelationId, rte->relid);
 }
 
-/* No change of a policy removes a result of mlcache.fetch(). */
+/*
+ * Refuses row security under mlcache.fetch(): no change of a policy invalidates its
+ * result.
+ */
 static void
 judge_fetched_relation(const PlannedStmt *stmt, RangeTblEntry *rte)
 {
-	const		MlcRights *rights = MLC_PLAN_RIGHTS(stmt, rte);
+	const		MlcRights *privileges = MLC_PLAN_RIGHTS(stmt, rte);
 
-	if (rights == NULL || rights->requiredPerms == 0)
+	if (privileges == NULL || privileges->requiredPerms == 0)
 		return;
-	if (check_enable_rls(rte->relid, rights->checkAsUser, true) == RLS_ENABLED)
+	if (check_enable_rls(rte->relid, privileges->checkAsUser, true) == RLS_ENABLED)
 		mlc_recording_refuse(MLC_WHY_ROW_SECURITY);
 }
 
+/* Judges the range table.  "memo", unless NULL, remembers what later runs may skip. */
 static void
 judge_relations(const PlannedStmt *stmt, MlcMemo *memo)
 {
@@ -194,7 +253,11 @@ judge_relations(const PlannedStmt *stmt, MlcMemo *memo)
 		RangeTblEntry *rte = list_nth(stmt->rtable, i);
 
 		/* From PostgreSQL 16 on a view is a subquery that has a relid. */
-		if (!OidIsValid(rte->relid) || (memo && memo->plain_relations[i]) || !is_undecided())
+		if (!OidIsValid(rte->relid))
+			continue;
+		if (memo != NULL && memo->plain_relations[i])
+			continue;
+		if (!is_undecided())
 			continue;
 		if (mlc_recording_is_fetch(mlc_recording))
 			judge_fetched_relation(stmt, rte);
@@ -215,16 +278,21 @@ mlc_verdict_starting(QueryDesc *desc)
 		return;
 	foreach_recording(recording)
 	{
-		recording->reads_table |= stmt->relationOids != NIL;
+		if (stmt->relationOids != NIL)
+			recording->reads_table = true;
 		if (recording->reader != NULL)
 			mlc_recording_refuse_one(recording, mlc_scope_check_statement(recording->reader));
 	}
 
+	if (mlc_observe_knows(stmt))
+		mlc_recording->observed->repeated = stmt;
+	else
+		mlc_recording->observed->repeated = NULL;
+
 	/*
-	 * The key of a read set may lack the search path, which can differ at
-	 * each run.
+	 * A read set judges its relations at each run: its key may lack the
+	 * search path, which can differ from run to run.
 	 */
-	mlc_recording->observed->repeated = mlc_observe_knows(stmt) ? stmt : NULL;
 	if (is_read_set)
 		judge_relations(stmt, mlc_memo_of(stmt));
 	else if (mlc_recording->observed->repeated == NULL)
@@ -234,7 +302,28 @@ mlc_verdict_starting(QueryDesc *desc)
 	mlc_observe_blame(desc->sourceText);
 }
 
-/* EXECUTE evaluates its arguments outside any plan. */
+/* EXECUTE evaluates its arguments outside any plan, so only literals are accepted. */
+static void
+judge_execute_argument(Node *argument, Oid type)
+{
+	A_Const    *literal;
+
+	/* The raw tree does not tell which type or function a cast resolves to. */
+	if (IsA(argument, TypeCast))
+		mlc_object_tags_anything();
+	while (IsA(argument, TypeCast))
+		argument = ((TypeCast *) argument)->arg;
+	if (!IsA(argument, A_Const))
+	{
+		mlc_recording_refuse(MLC_WHY_EXECUTE_ARGUMENT);
+		return;
+	}
+	literal = (A_Const *) argument;
+	if (!literal->isnull && IsA(&literal->val, String))
+		mlc_verdict_input(type, strVal(&literal->val));
+}
+
+/* Judges the name and the arguments of an EXECUTE.  The plan is judged when it starts. */
 static void
 judge_execute(ExecuteStmt *statement)
 {
@@ -246,24 +335,34 @@ judge_execute(ExecuteStmt *statement)
 		if (!recording->named)
 			mlc_recording_refuse_one(recording, mlc_reason(MLC_WHY_PREPARED));
 	}
-	for (int i = 0; prepared && i < Min(list_length(statement->params), prepared->plansource->num_params); i++)
-	{
-		Node	   *argument = list_nth(statement->params, i);
 
-		if (IsA(argument, TypeCast))
-			mlc_object_tags_anything();
-		while (IsA(argument, TypeCast))
-			argument = ((TypeCast *) argument)->arg;
-		if (!IsA(argument, A_Const))
-			mlc_recording_refuse(MLC_WHY_EXECUTE_ARGUMENT);
-		else if (!((A_Const *) argument)->isnull && IsA(&((A_Const *) argument)->val, String))
-			mlc_verdict_input(prepared->plansource->param_types[i], strVal(&((A_Const *) argument)->val));
-	}
+	/* PostgreSQL will report a wrong name or number of arguments. */
+	if (prepared == NULL)
+		return;
+	for (int i = 0; i < Min(list_length(statement->params), prepared->plansource->num_params); i++)
+		judge_execute_argument(list_nth(statement->params, i),
+							   prepared->plansource->param_types[i]);
 }
 
-/* Checks what the load has depended on so far, which the statement may change. */
+/* Reports a SET or RESET, and whether its effect ends with the transaction. */
 static void
-settle(bool ends_settings)
+judge_set(const VariableSetStmt *set)
+{
+	const char *name = "";
+	bool		is_set_transaction;
+
+	if (set->name != NULL)
+		name = set->name;
+	is_set_transaction = set->kind == VAR_SET_MULTI && strcmp(name, "TRANSACTION") == 0;
+	mlc_inputs_set(name, set->is_local || is_set_transaction);
+}
+
+/*
+ * Checks what the loads have read of the session so far, before a utility statement
+ * changes the session.  "ends_settings": the statement may undo earlier SETs.
+ */
+static void
+run_scope_checks(bool ends_settings)
 {
 	foreach_recording(recording)
 	{
@@ -281,21 +380,28 @@ settle(bool ends_settings)
 	}
 }
 
+/* Accepts a statement that drivers send by themselves, but not from inside a function. */
+static void
+refuse_inside_function(Node *statement)
+{
+	foreach_recording(recording)
+	{
+		if (!mlc_recording_is_at_top(recording))
+			mlc_recording_refuse_one(recording,
+									 mlc_reason(MLC_WHY_UTILITY, CreateCommandName(statement)));
+	}
+}
+
 void
 mlc_verdict_utility(Node *statement)
 {
 	if (!is_undecided())
 		return;
-	settle(IsA(statement, TransactionStmt));
+	run_scope_checks(IsA(statement, TransactionStmt));
 	switch (nodeTag(statement))
 	{
 		case T_VariableSetStmt:
-			{
-				VariableSetStmt *set = (VariableSetStmt *) statement;
-				const char *name = set->name ? set->name : "";
-
-				mlc_inputs_set(name, set->is_local || (set->kind == VAR_SET_MULTI && strcmp(name, "TRANSACTION") == 0));
-			}
+			judge_set((VariableSetStmt *) statement);
 			break;
 		case T_ExecuteStmt:
 			judge_execute((ExecuteStmt *) statement);
@@ -311,12 +417,7 @@ mlc_verdict_utility(Node *statement)
 		case T_PrepareStmt:
 		case T_DeallocateStmt:
 		case T_ConstraintsSetStmt:
-			/* Drivers send these by themselves, and functions do not. */
-			foreach_recording(recording)
-			{
-				if (!mlc_recording_is_at_top(recording))
-					mlc_recording_refuse_one(recording, mlc_reason(MLC_WHY_UTILITY, CreateCommandName(statement)));
-			}
+			refuse_inside_function(statement);
 			break;
 		default:
 			mlc_recording_refuse(MLC_WHY_UTILITY, CreateCommandName(statement));
@@ -342,12 +443,16 @@ judge_targets(Node *node, void *arg)
 void
 mlc_verdict_planning(Query *query, const char *text)
 {
-	bool		writes = query->commandType != CMD_SELECT || query->hasModifyingCTE || query->rowMarks != NIL;
+	bool		writes = query->commandType != CMD_SELECT || query->hasModifyingCTE;
 
-	/* The planner may raise an error, and a function may catch that. */
-	if (writes && is_undecided() && !MLC_FAULT_SKIP("verdict-meant-to-write"))
-	{
-		(void) judge_targets((Node *) query, NULL);
-		mlc_observe_blame(text);
-	}
+	if (!writes && query->rowMarks == NIL)
+		return;
+	if (!is_undecided())
+		return;
+	if (MLC_FAULT_SKIP("verdict-meant-to-write"))
+		return;
+
+	/* Do not wait for the plan: a function may catch the planner's error. */
+	(void) judge_targets((Node *) query, NULL);
+	mlc_observe_blame(text);
 }

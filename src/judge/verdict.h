@@ -3,8 +3,8 @@
  * judge/verdict.h
  *	  Finds out, while a load runs, whether its result may be cached.
  *
- * Each function refuses the open recordings that must not be.  Without one it
- * does nothing.
+ * A finding raises no error.  The load runs on, and its recording keeps the
+ * refusal.
  *
  *-------------------------------------------------------------------------
  */
@@ -19,33 +19,50 @@
 #include "storage/lockdefs.h"
 #include "utils/relcache.h"
 
-/* Before a session makes a plan that a load may run. */
+/*
+ * Turns on plan notes and the PL/pgSQL plugin for the rest of the session.  Call
+ * before making a plan that a load may run.
+ */
 extern void mlc_verdict_prepare(void);
 
 /*
- * Opens a recording for a key that has been made already.  Its statements must take their
- * snapshots after this.  It is closed at the latest when its transaction ends or its savepoint
- * is rolled back.
+ * Opens and returns a recording for a key that has been made already.  The load's
+ * statements must take their snapshots after this.  The recording is closed at the
+ * latest when its transaction ends or its savepoint is rolled back.
  */
 extern MlcRecording *mlc_verdict_begin(void);
 
-/* The load has run.  Returns why it must not be cached, in the current context, or NULL. */
+/*
+ * Makes the last checks after the load has run.  Returns why the result must not be
+ * cached, in the current context, or NULL.  The recording stays open.
+ */
 extern const MlcReason *mlc_verdict_finish(MlcRecording *recording);
 
-/* The load is about to plan a query, or to start a plan. */
+/* Before a query is planned: refuses the open recordings if it writes or locks rows. */
 extern void mlc_verdict_planning(Query *query, const char *text);
+
+/* Before a plan starts: judges its relations and expressions.  Needs a recording. */
 extern void mlc_verdict_starting(QueryDesc *desc);
 
-/* The load is about to run a utility statement, at any depth. */
+/*
+ * Judges a utility statement that is about to run, at any depth.  Needs no
+ * recording, and may be called in an aborted transaction.
+ */
 extern void mlc_verdict_utility(Node *statement);
 
-/* The load makes a value of this type from this text, which may be "now" or NULL. */
+/*
+ * Notes a read of the clock if "input" is a text such as "now" and the type holds a
+ * date or time.  Does nothing for a NULL input, or without a recording.
+ */
 extern void mlc_verdict_input(Oid type, const char *input);
 
-/* Does it need a watch, and have none? */
+/* Would a read set need a watch on this relation, which has none? */
 extern bool mlc_verdict_is_unwatched(Relation relation);
 
-/* Why even a watch would not help, or MLC_WHY_NONE.  The reason takes the relation's name. */
+/*
+ * Returns why a relation that is used under this lock keeps a result from being
+ * cached, watched or not, or MLC_WHY_NONE.  The reason takes the relation's name.
+ */
 extern MlcReasonCode mlc_verdict_relation(Relation relation, LOCKMODE lock);
 
 #endif							/* MLC_JUDGE_VERDICT_H */
