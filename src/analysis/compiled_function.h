@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * analysis/compiled_function.h
- *	  What a function in PL/pgSQL holds since this session has compiled it.
+ *	  Tells whether a compiled function of PL/pgSQL is what a new session would get.
  *
  *-------------------------------------------------------------------------
  */
@@ -12,13 +12,16 @@
 
 #include "plpgsql.h"
 
-/* Would it be the same if it were compiled now, by the current role? */
-extern bool mlc_compiled_is_current(const PLpgSQL_function * function);
+/*
+ * Would the function get its present variables and options if the current role
+ * compiled it now?  Also false if compiling fails.  Needs a transaction.
+ */
+extern bool mlc_compiled_is_current(const PLpgSQL_function *function);
 
-/* May it have a variable with %TYPE?  Nothing tells of which column. */
+/* May the function declare a variable with %TYPE?  Goes by the text; errs towards true. */
 extern bool mlc_compiled_copies_types(Oid function);
 
 /* The declared type of a variable; InvalidOid for a list of them, or for a field. */
-extern Oid	mlc_compiled_type(const PLpgSQL_datum * variable);
+extern Oid	mlc_compiled_type(const PLpgSQL_datum *variable);
 
 #endif							/* MLC_ANALYSIS_COMPILED_FUNCTION_H */

@@ -3,12 +3,17 @@
  * analysis/datetime_input.c
  *	  Notices that the input of a date or time has looked at the clock.
  *
- * Any text that becomes a date may be "today", and no hook shows it.  But the input functions ask
- * GetCurrentDateTime(), which remembers its last answer and the time zone of that.  We leave it an
- * answer for a zone that no session has.  If it has to compute that again, somebody has asked in
- * between.  That it computes shows in the static result of pg_localtime().
+ * Any text that becomes a date may be "today", and no hook shows the conversion.
+ * But the input functions ask GetCurrentDateTime(), which caches its last answer
+ * together with the time zone.  We leave an answer there for a zone that no session
+ * has.  If our next question has to be computed again, somebody has asked in
+ * between.  The computation shows in the static result of pg_localtime(), which it
+ * overwrites.
  *
- * Where PostgreSQL does not behave so, the count moves at each call.
+ * Locks: none.
+ *
+ * Must not: miss a read.  Where PostgreSQL does not behave so, the count moves at
+ * each call.
  *
  *-------------------------------------------------------------------------
  */
@@ -26,17 +31,17 @@
 
 /* Asks for the time in a zone.  True if the answer was not the remembered one. */
 static bool
-computes(pg_tz *zone)
+probe_recomputes(pg_tz *zone)
 {
 	const pg_time_t epoch = 0;
 	const struct pg_tm *shared = pg_localtime(&epoch, zone);
 	int			year = shared->tm_year;
-	pg_tz	   *own = session_timezone;
+	pg_tz	   *session_zone = session_timezone;
 	struct pg_tm now;
 
 	session_timezone = zone;
 	GetCurrentDateTime(&now);
-	session_timezone = own;
+	session_timezone = session_zone;
 	return shared->tm_year != year;
 }
 
@@ -44,20 +49,30 @@ uint64
 mlc_datetime_input_reads(void)
 {
 	static pg_tz *zone = NULL;
-	static bool works = false;
+	static bool probe_works = false;
 	static uint64 reads = 0;
+	bool		is_blind;
 
-	if (unlikely(zone == NULL) && (zone = pg_tzset("MLCACHE0")) != NULL)
+	if (unlikely(zone == NULL))
 	{
-		(void) computes(zone);
-		(void) DirectFunctionCall1(date_in, CStringGetDatum("today"));
-		works = computes(zone);
+		zone = pg_tzset("MLCACHE0");
+		if (zone != NULL)
+		{
+			/* Test the probe on a read that it has to notice. */
+			(void) probe_recomputes(zone);
+			(void) DirectFunctionCall1(date_in, CStringGetDatum("today"));
+			probe_works = probe_recomputes(zone);
+		}
 	}
-	reads += !works || zone == session_timezone || computes(zone);
+
+	/* A session that has chosen our zone would leave our answer in place. */
+	is_blind = !probe_works || zone == session_timezone;
+	if (is_blind || probe_recomputes(zone))
+		reads++;
 	return reads;
 }
 
-/* NULL unless it is a constant text. */
+/* The value of a constant of type text, with "" for SQL's NULL.  NULL for other nodes. */
 static const char *
 constant_text(Node *node)
 {
@@ -65,20 +80,37 @@ constant_text(Node *node)
 
 	if (!IsA(node, Const) || constant->consttype != TEXTOID)
 		return NULL;
-	return constant->constisnull ? "" : TextDatumGetCString(constant->constvalue);
+	if (constant->constisnull)
+		return "";
+	return TextDatumGetCString(constant->constvalue);
+}
+
+static bool
+is_timestamp_to_char(const Node *node)
+{
+	const FuncExpr *call = (const FuncExpr *) node;
+
+	if (!IsA(node, FuncExpr))
+		return false;
+	return call->funcid == F_TO_CHAR_TIMESTAMPTZ_TEXT || call->funcid == F_TO_CHAR_TIMESTAMP_TEXT;
 }
 
 bool
 mlc_datetime_input_may_name(Node *expression)
 {
-	const FuncExpr *call = (const FuncExpr *) expression;
 	const char *text = constant_text(expression);
 
 	if (text != NULL)
 		return mlc_type_input_has_clock(text);
+	if (is_timestamp_to_char(expression))
+	{
+		const char *format = constant_text(lsecond(((FuncExpr *) expression)->args));
 
-	/* These patterns of a format give digits. */
-	if (IsA(expression, FuncExpr) && (call->funcid == F_TO_CHAR_TIMESTAMPTZ_TEXT || call->funcid == F_TO_CHAR_TIMESTAMP_TEXT))
-		return (text = constant_text(lsecond(call->args))) == NULL || text[strspn(text, "YMDHISymdhis0123456789-/.: ")] != '\0';
+		if (format == NULL)
+			return true;
+
+		/* A format of only these characters cannot give such a word. */
+		return format[strspn(format, "YMDHISymdhis0123456789-/.: ")] != '\0';
+	}
 	return TypeCategory(exprType(expression)) != TYPCATEGORY_DATETIME;
 }

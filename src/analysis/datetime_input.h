@@ -13,12 +13,14 @@
 #include "nodes/nodes.h"
 
 /*
- * Has moved since the last call in this transaction if a text such as "now" was read.  So
- * it has after current_date, localtime and their kin, and the input of a time without a date.
+ * Returns a counter, to be compared with an earlier value of this transaction.  The
+ * counter has moved if a text such as "now" was read in between.  It also moves
+ * after current_date, localtime and their kin, and after the input of a time
+ * without a date.
  */
 extern uint64 mlc_datetime_input_reads(void);
 
-/* May the value of this expression be such a text? */
+/* May the value of this expression, as a text, be "now", "today" or the like? */
 extern bool mlc_datetime_input_may_name(Node *expression);
 
 #endif							/* MLC_ANALYSIS_DATETIME_INPUT_H */

@@ -15,14 +15,17 @@
 
 typedef struct MlcInlined
 {
-	Node	   *tree;			/* not rewritten; NULL: it is never inlined,
-								 * or has failed */
-	int			literals;		/* see analysis/literals.h */
-	bool		failed;			/* it is polymorphic, or the role cannot
-								 * analyze it */
+	Node	   *tree;			/* not rewritten; NULL if the function is
+								 * never inlined, or on failure */
+	int			literals;		/* MLC_LITERAL_ bits */
+	bool		failed;			/* analysis has failed, as for a polymorphic
+								 * function or a missing privilege */
 } MlcInlined;
 
-/* Of a row of pg_proc, under the current role and settings.  Allocates in the current context. */
+/*
+ * Returns the body of a row of pg_proc, analyzed under the current role and
+ * settings, in the current context.  Needs a transaction.
+ */
 extern MlcInlined mlc_inlined_body(HeapTuple function);
 
 #endif							/* MLC_ANALYSIS_INLINED_BODY_H */

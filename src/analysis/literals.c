@@ -3,7 +3,14 @@
  * analysis/literals.c
  *	  What the parser has frozen into the constants of a query.
  *
- * The tree says which literals have become times, and where each stands in the text.
+ * After analysis, 'now' is a timestamp like any other.  But the tree says which
+ * literals have become times, and where each stands in the text, so we read them
+ * there.
+ *
+ * Locks: none of ours.
+ *
+ * Must not: take a time for fixed whose literal cannot be read.  It counts as the
+ * clock.
  *
  *-------------------------------------------------------------------------
  */
@@ -19,92 +26,141 @@
 
 typedef struct LiteralWalk
 {
-	const char *text;
-	size_t		length;
-	int			found;
+	const char *text;			/* what the query's locations refer to */
+	size_t		length;			/* of the text, in bytes */
+	int			found;			/* MLC_LITERAL_ bits so far */
 } LiteralWalk;
 
-/* The content of the string that begins here.  NULL if it may hold other letters than it shows. */
+/* Skips white space and comments that end with their line. */
+static const char *
+skip_space(const char *at)
+{
+	for (;;)
+	{
+		at += strspn(at, " \t\n\r\f\v");
+		if (strncmp(at, "--", 2) != 0)
+			return at;
+		at += strcspn(at, "\n\r");
+	}
+}
+
+/*
+ * Returns a copy of the content of the string literal that begins here.  Returns
+ * NULL if there is none, or if escapes or a continuation may hide some of its
+ * letters.
+ */
 static char *
 content_at(const char *start)
 {
-	const char *tag_end;
+	const char *quote_end;		/* the last character of ' or $name$ */
+	const char *content;
 	const char *end;
-	const char *next;
 
 	if (*start == 'E' || *start == 'e')
 		start++;
-	if (*start != '$' && *start != '\'')
+	if (*start == '\'')
+		quote_end = start;
+	else if (*start == '$')
+		quote_end = strchr(start + 1, '$');
+	else
 		return NULL;
-	tag_end = *start == '$' ? strchr(start + 1, '$') : start;
-	end = tag_end ? strstr(tag_end + 1, pnstrdup(start, tag_end + 1 - start)) : NULL;
+	if (quote_end == NULL)
+		return NULL;
+	content = quote_end + 1;
+	end = strstr(content, pnstrdup(start, content - start));
 	if (end == NULL)
 		return NULL;
 
-	/* Drivers escape the quotes of a range in an array. */
+	/* Accept only the escapes with which drivers quote a range in an array. */
 	for (const char *at = start; at < end; at++)
-		if (at[0] == '\\' && at[1] != '\\' && at[1] != '"')
+	{
+		if (at[0] != '\\')
+			continue;
+		if (at[1] != '\\' && at[1] != '"')
 			return NULL;
+	}
 
-	/* A string may go on in a later line. */
-	next = end + 1;
-	while (next += strspn(next, " \t\n\r\f\v"), strncmp(next, "--", 2) == 0)
-		next += strcspn(next, "\n\r");
-	return *next == '\'' ? NULL : pnstrdup(tag_end + 1, end - tag_end - 1);
+	/* A string may go on after a doubled quote, or in a later line. */
+	if (*skip_space(end + 1) == '\'')
+		return NULL;
+	return pnstrdup(content, end - content);
 }
 
+/* The bits for a literal whose type holds a date or time.  NULL is an unknown content. */
 static int
-judge_time(Oid type, const char *content)
+classify_time(Oid type, const char *content)
 {
-	/* A time without a date and an offset gets that which its zone has today. */
-	if (content == NULL || mlc_type_input_has_clock(content) || (type == TIMETZOID && strpbrk(content, "+-") == NULL))
+	if (content == NULL || mlc_type_input_has_clock(content))
 		return MLC_LITERAL_CLOCK;
-	return type == DATEOID || type == TIMEOID || type == TIMESTAMPOID ? 0 : MLC_LITERAL_ZONED;
+
+	/* A time without a date or offset gets the offset of its zone today. */
+	if (type == TIMETZOID && strpbrk(content, "+-") == NULL)
+		return MLC_LITERAL_CLOCK;
+	if (type == DATEOID || type == TIMEOID || type == TIMESTAMPOID)
+		return 0;
+	return MLC_LITERAL_ZONED;
 }
 
+/* The bits for a constant that the parser has made from the text. */
+static int
+classify_literal(const LiteralWalk *walk, const Const *literal)
+{
+	Oid			type = literal->consttype;
+	MlcTypeParts parts = mlc_type_parts(type);
+	int			found = 0;
+	Oid			input;
+	Oid			parameter;
+
+	Assert(!literal->constisnull && literal->location >= 0);
+
+	getTypeInputInfo(type, &input, &parameter);
+	if (func_volatile(input) != PROVOLATILE_IMMUTABLE)
+		found |= MLC_LITERAL_FORMATTED;
+	if (parts.domains != NIL && contain_mutable_functions((Node *) mlc_type_checks(type)))
+		found |= MLC_LITERAL_CHECKED;
+	if (parts.naming != NIL)
+		found |= MLC_LITERAL_NAMING;
+	if (!parts.time)
+		return found;
+
+	/* Another extension may have planned the query under another text. */
+	if ((size_t) literal->location >= walk->length)
+		return found | MLC_LITERAL_CLOCK;
+	return found | classify_time(type, content_at(walk->text + literal->location));
+}
+
+/* Tree walker that collects the bits of all literals in a LiteralWalk. */
 static bool
-visit(Node *node, void *arg)
+find_literals(Node *node, void *arg)
 {
 	LiteralWalk *walk = arg;
 	const Const *literal = (const Const *) node;
-	MlcTypeParts parts;
-	Oid			input;
-	Oid			parameter;
 
 	if (node == NULL)
 		return false;
 	if (IsA(node, Query))
-		return query_tree_walker((Query *) node, visit, walk, QTW_IGNORE_JOINALIASES);
+		return query_tree_walker((Query *) node, find_literals, walk, QTW_IGNORE_JOINALIASES);
 
-	/* transform_null_equals makes the one of the other. */
-	if (IsA(node, NullTest) || (IsA(node, Const) && literal->constisnull))
+	/* transform_null_equals decides if "= NULL" gives a test or a constant. */
+	if (IsA(node, NullTest))
 		walk->found |= MLC_LITERAL_FORMATTED;
 	if (!IsA(node, Const))
-		return expression_tree_walker(node, visit, walk);
-	if (literal->constisnull || literal->location < 0)
-		return false;
-	parts = mlc_type_parts(literal->consttype);
-	getTypeInputInfo(literal->consttype, &input, &parameter);
-	if (func_volatile(input) != PROVOLATILE_IMMUTABLE)
+		return expression_tree_walker(node, find_literals, walk);
+	if (literal->constisnull)
 		walk->found |= MLC_LITERAL_FORMATTED;
-	if (parts.domains != NIL && contain_mutable_functions((Node *) mlc_type_checks(literal->consttype)))
-		walk->found |= MLC_LITERAL_CHECKED;
-	if (parts.naming != NIL)
-		walk->found |= MLC_LITERAL_NAMING;
-
-	/* Another extension may have planned the query under another text. */
-	if (parts.time && (size_t) literal->location >= walk->length)
-		walk->found |= MLC_LITERAL_CLOCK;
-	else if (parts.time)
-		walk->found |= judge_time(literal->consttype, content_at(walk->text + literal->location));
+	else if (literal->location >= 0)
+		walk->found |= classify_literal(walk, literal);
 	return false;
 }
 
 int
 mlc_literals_of(Query *query, const char *text)
 {
-	LiteralWalk walk = {text, strlen(text), strchr(text, '\\') ? MLC_LITERAL_FORMATTED : 0};
+	LiteralWalk walk = {.text = text,.length = strlen(text)};
 
-	(void) visit((Node *) query, &walk);
+	/* Settings decide what a backslash means. */
+	if (strchr(text, '\\') != NULL)
+		walk.found = MLC_LITERAL_FORMATTED;
+	(void) find_literals((Node *) query, &walk);
 	return walk.found;
 }

@@ -1,10 +1,15 @@
 /*-------------------------------------------------------------------------
  *
  * analysis/plancache.c
- *	  Has the plan cache make the plans of functions again, and leaves the client's statements alone.
+ *	  Invalidates chosen plans in PostgreSQL's plan cache.
  *
- * ResetPlanCache() would also analyze the client's prepared statements again, and one whose
- * columns have changed meanwhile would fail.
+ * A function's statement is analyzed and planned again.  A client's prepared
+ * statement only loses its generic plan.
+ *
+ * Locks: none; the plan cache belongs to the session.
+ *
+ * Must not: call ResetPlanCache().  That would also analyze the client's prepared
+ * statements again, and one whose columns have changed meanwhile would fail.
  *
  *-------------------------------------------------------------------------
  */
@@ -15,7 +20,10 @@
 #include "rule/inval.h"
 #include "utils/plancache.h"
 
-/* The list is private and circular, and a plan that has just been saved is its last. */
+/*
+ * Returns PostgreSQL's list of saved plans.  The list is private, but circular, so
+ * its head follows the plan that was saved last.
+ */
 static dlist_head *
 saved_plans(void)
 {
@@ -33,7 +41,6 @@ saved_plans(void)
 	return head;
 }
 
-/* NULL stands for the texts of all functions. */
 void
 mlc_plancache_drop(const char *text)
 {
@@ -46,8 +53,13 @@ mlc_plancache_drop(const char *text)
 		bool		of_function = source->parserSetup != NULL;
 
 		Assert(source->magic == CACHEDPLANSOURCE_MAGIC);
-		if (source->commandTag != CMDTAG_SELECT || (text ? strcmp(text, source->query_string) != 0 : !of_function))
+		if (source->commandTag != CMDTAG_SELECT)
 			continue;
+		if (text == NULL && !of_function)
+			continue;
+		if (text != NULL && strcmp(text, source->query_string) != 0)
+			continue;
+
 		if (of_function)
 			source->is_valid = false;
 		if (source->gplan)
@@ -55,12 +67,21 @@ mlc_plancache_drop(const char *text)
 	}
 }
 
+/* A test can take out every sweep but the session's first. */
+static bool
+test_keeps_plans(uint64 dropped_at)
+{
+	return dropped_at != 0 && MLC_FAULT_SKIP("notes-sweep");
+}
+
 void
 mlc_plancache_catch_up(void)
 {
 	static uint64 dropped_at = 0;
 
-	if (dropped_at != mlc_inval_plans && !(dropped_at != 0 && MLC_FAULT_SKIP("notes-sweep")))
+	if (dropped_at == mlc_inval_plans)
+		return;
+	if (!test_keeps_plans(dropped_at))
 		mlc_plancache_drop(NULL);
 	dropped_at = mlc_inval_plans;
 }

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * analysis/plancache.h
- *	  Has the plan cache make the plans of functions again, and leaves the client's statements alone.
+ *	  Invalidates chosen plans in PostgreSQL's plan cache.
  *
  *-------------------------------------------------------------------------
  */
@@ -10,10 +10,16 @@
 
 #include "postgres.h"
 
-/* Drops the SELECTs of all functions, if DDL or a change of roles may have given them another meaning. */
+/*
+ * Invalidates the SELECTs of all functions, if DDL or a change of roles may have
+ * given them another meaning since the last call.
+ */
 extern void mlc_plancache_catch_up(void);
 
-/* Drops the plans of the SELECTs with this text. */
+/*
+ * Invalidates the plans of the SELECTs with this text, or for NULL those of all
+ * functions.
+ */
 extern void mlc_plancache_drop(const char *text);
 
 #endif							/* MLC_ANALYSIS_PLANCACHE_H */

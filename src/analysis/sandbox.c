@@ -1,7 +1,14 @@
 /*-------------------------------------------------------------------------
  *
  * analysis/sandbox.c
- *	  Work of our own in the middle of a client's statement, which must not notice it.
+ *	  Runs work of our own in the middle of a client's statement, unnoticed.
+ *
+ * To judge a load we parse, compile and compute things that the statement itself
+ * might not.  A subtransaction catches the errors of that work.
+ *
+ * Locks: the work waits at most a millisecond for a heavyweight lock.
+ *
+ * Must not: send the client a notice, or swallow a cancellation.
  *
  *-------------------------------------------------------------------------
  */
@@ -16,18 +23,19 @@
 
 bool		mlc_in_sandbox = false;
 
-typedef struct AsideWork
+/* The arguments of mlc_sandbox_try(), on their way to run_work(). */
+typedef struct SandboxWork
 {
 	void		(*work) (void *);
 	void	   *arg;
-} AsideWork;
+} SandboxWork;
 
 static void
 run_work(void *arg)
 {
-	const AsideWork *aside = arg;
+	const SandboxWork *job = arg;
 
-	aside->work(aside->arg);
+	job->work(job->arg);
 
 	/* A lock timeout that came with the grant must not strike the statement. */
 	CHECK_FOR_INTERRUPTS();
@@ -36,13 +44,15 @@ run_work(void *arg)
 int
 mlc_sandbox_try(void (*work) (void *), void *arg)
 {
-	bool		outer = mlc_in_sandbox;
-	int			messages = client_min_messages;
-	int			lock_timeout = LockTimeout;
-	AsideWork	aside = {work, arg};
+	bool		saved_in_sandbox = mlc_in_sandbox;
+	int			saved_min_messages = client_min_messages;
+	int			saved_lock_timeout = LockTimeout;
+	SandboxWork job = {work, arg};
 	ErrorData  *volatile error = NULL;
 
 	Assert(IsTransactionState());
+
+	/* Parallel mode may forbid a subtransaction. */
 	if (IsInParallelMode())
 		return ERRCODE_INVALID_TRANSACTION_STATE;
 	mlc_in_sandbox = true;
@@ -52,14 +62,17 @@ mlc_sandbox_try(void (*work) (void *), void *arg)
 	{
 		/* Whoever watches the errors of the statement must not see ours. */
 		error_context_stack = NULL;
-		error = mlc_subxact_try(run_work, &aside);
+		error = mlc_subxact_try(run_work, &job);
 	}
 	PG_FINALLY();
 	{
-		mlc_in_sandbox = outer;
-		client_min_messages = messages;
-		LockTimeout = lock_timeout;
+		mlc_in_sandbox = saved_in_sandbox;
+		client_min_messages = saved_min_messages;
+		LockTimeout = saved_lock_timeout;
 	}
 	PG_END_TRY();
-	return error ? error->sqlerrcode : 0;
+
+	if (error == NULL)
+		return 0;
+	return error->sqlerrcode;
 }

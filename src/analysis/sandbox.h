@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * analysis/sandbox.h
- *	  Work of our own in the middle of a client's statement, which must not notice it.
+ *	  Runs work of our own in the middle of a client's statement, unnoticed.
  *
  *-------------------------------------------------------------------------
  */
@@ -10,13 +10,14 @@
 
 #include "postgres.h"
 
-/* Such work is under way.  What it analyzes or calls is no part of a load. */
+/* True during mlc_sandbox_try().  What is analyzed or called then is no part of a load. */
 extern bool mlc_in_sandbox;
 
 /*
- * Runs work in a subtransaction and in the current memory context, without messages to the
- * client.  Returns 0, or the SQLSTATE of its failure.  Only a cancellation is raised again.
- * Work that needs a lock which another session holds fails.
+ * Runs work(arg) in a subtransaction and in the current memory context, without
+ * notices to the client.  Returns 0, or the SQLSTATE of the failure; only a
+ * cancellation is raised again.  Fails in parallel mode, and if the work needs a
+ * lock that another session holds.  Needs a transaction.
  */
 extern int	mlc_sandbox_try(void (*work) (void *), void *arg);
 

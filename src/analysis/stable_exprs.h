@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * analysis/stable_exprs.h
- *	  What a load has taken from the clock and from settings, as expressions that a reader can compute.
+ *	  Finds the expressions by which a load has read the clock and settings.
  *
  *-------------------------------------------------------------------------
  */
@@ -15,6 +15,7 @@
 #include "nodes/plannodes.h"
 #include "nodes/primnodes.h"
 
+/* What one load has read.  The banner of stable_exprs.c explains "closed" and "passed". */
 typedef struct MlcStableExprs
 {
 	MemoryContext context;		/* of the lists */
@@ -32,61 +33,86 @@ typedef struct MlcStableExprs
 /* One pass over expressions. */
 typedef struct MlcStableSearch
 {
-	MlcStableExprs *values;
-	ParamListInfo params;		/* or NULL */
+	MlcStableExprs *values;		/* where findings go */
+	ParamListInfo params;		/* of the expressions, or NULL */
 
 	/*
 	 * Gets each largest expression of the clock, and returns true to leave it
 	 * out.  May be NULL.
 	 */
 	bool		(*exempts) (Node *clock, void *arg);
-	void	   *arg;
-	bool		used_params;	/* so other parameters need another pass */
+	void	   *arg;			/* for exempts() */
+	bool		used_params;	/* out: other parameters need another pass */
 	List	   *subqueries;		/* see mlc_stable_see_through() */
 } MlcStableSearch;
 
-/* Before the pass: if this init plan only computes from settings, it counts where its result is used. */
-extern void mlc_stable_see_through(MlcStableSearch *search, const SubPlan * subquery, const Plan *plan);
+/*
+ * Call for each init plan before the pass.  One that only computes from settings
+ * then counts as a part of the expressions that use its result.
+ */
+extern void mlc_stable_see_through(MlcStableSearch *search, const SubPlan * subquery,
+								   const Plan *plan);
 
-/* A walker that takes an MlcStableSearch.  Leaves garbage in the current context. */
+/*
+ * Tree walker, with an MlcStableSearch, that keeps the largest closed expressions
+ * of the clock and of settings.  Returns true if it has given up.  Leaves garbage
+ * in the current context.
+ */
 extern bool mlc_stable_find(Node *node, void *arg);
 
-/* Is it current_date, or another keyword for the time? */
+/* Is the keyword current_date, or another one for the time? */
 extern bool mlc_stable_is_clock(const SQLValueFunction *keyword);
 
-/* The whole value of this setting counts, or the exact time of the transaction. */
+/* Depends on the whole value of this setting. */
 extern void mlc_stable_add_name(MlcStableExprs *values, const char *name);
+
+/* Depends on the exact time of the transaction. */
 extern void mlc_stable_add_now(MlcStableExprs *values);
 
-/* From now on a parameter that has the time of this expression stands for it.  False if that cannot be. */
+/*
+ * Makes a closed timestamp expression a passed clock: from now on a parameter with
+ * its value stands for it.  Returns false if there is no room, or if the value
+ * cannot be computed, is NULL, or is that of another passed clock.
+ */
 extern bool mlc_stable_pass(MlcStableExprs *values, Node *clock, ParamListInfo params);
 
-/* The expression for which a value or a node stands, or NULL. */
+/* Returns the passed clock that has this value, or NULL.  "value" may be NULL. */
 extern Expr *mlc_stable_clock_of(const MlcStableExprs *values, const ParamExternData *value);
-extern Expr *mlc_stable_clock_in(const MlcStableExprs *values, const Node *node, ParamListInfo params);
 
-/* Such a parameter may have been used unseen, so their exact times count. */
+/* Returns the passed clock for which the node, if it is a parameter, stands; or NULL. */
+extern Expr *mlc_stable_clock_in(const MlcStableExprs *values, const Node *node,
+								 ParamListInfo params);
+
+/* Depends on the exact values of all passed clocks, since one may have been used unseen. */
 extern void mlc_stable_add_passed(MlcStableExprs *values);
 
-/* Returns values in the current context that have whole settings in place of the expressions of them. */
+/*
+ * Returns a copy, in the current context, that depends on whole settings in place
+ * of the expressions over them.  The copy shares nodes with the original.
+ */
 extern MlcStableExprs mlc_stable_whole(const MlcStableExprs *values);
 
 /* The names of the whole settings as strings.  Sets any_name if one cannot be computed. */
 extern List *mlc_stable_names(MlcStableExprs *values);
 
-/* A list of closed expressions as a text, which is the same wherever they stood. */
+/* Serializes closed expressions without their locations, in the current context. */
 extern char *mlc_stable_text(List *expressions);
 
-/* Appends the bytes of their results in this session.  False if one raises an error. */
+/*
+ * Computes the expressions of a text from mlc_stable_text() in the sandbox, and
+ * appends the bytes of their values.  Returns false, and appends nothing, if that
+ * fails.
+ */
 extern bool mlc_stable_compute(const char *text, StringInfo results);
 
 /* A copy of an expression of the clock without its parameters, or NULL if it is not closed. */
 extern Expr *mlc_stable_closed(MlcStableExprs *values, Node *clock, ParamListInfo params);
 
 /* The value of an external parameter, which may lie in "space", or NULL if it is not known. */
-extern const ParamExternData *mlc_stable_param(const Param *param, ParamListInfo params, ParamExternData *space);
+extern const ParamExternData *mlc_stable_param(const Param *param, ParamListInfo params,
+											   ParamExternData *space);
 
-/* A value of an expression's type as a Const. */
+/* Returns a Const with this value, and with the type, typmod and collation of "like". */
 extern Const *mlc_stable_constant(Node *like, Datum value, bool isnull);
 
 #endif							/* MLC_ANALYSIS_STABLE_EXPRS_H */
