@@ -13,52 +13,68 @@
  *
  * Locks: none.  A lost update costs a wrong decision, and never a wrong result.
  *
+ * Must not: call into the server, even by Assert().  A test links this file alone.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
 #include "stats/admission.h"
 
+/* Times, in nanoseconds. */
 #define US INT64CONST(1000)
-#define SLOW (1000 * US)
-#define LOOKUP US
-#define HIT (10 * US)			/* at most */
-#define RECORDING (4 * US)		/* at least */
-#define COLD_START (2000 * US)	/* what empty caches add to a session's first
-								 * run */
-#define TOLERANCE 128
-#define FUTILE 8				/* misses */
-#define CONTROL 8				/* one in so many new keys always waits */
-#define RECENT_KEYS 32
-#define MAX_FAILURES 8			/* that lengthen the pause */
+#define SLOW_RUN (1000 * US)
+#define LOOKUP_COST US
+#define MAX_HIT_COST (10 * US)
+#define MIN_RECORDING_COST (4 * US)
+#define COLD_START (2000 * US)	/* what empty caches add to a first run */
 
+#define TOLERANCE 128			/* a slow shape may lose one part in so many */
+#define COLLECT_EVERY 8			/* misses between two readings of the savings */
+#define CONTROL_EVERY 8			/* one in so many new keys always waits */
+#define RECENT_KEYS 32			/* waiting keys at which the counts are halved */
+#define MAX_FAILURES 8			/* further ones do not lengthen the pause */
+
+/* Estimates a plain run; 0 if unknown.  A load does more, so its time is an upper bound. */
 static int64
 plain_time(const MlcRunCosts *costs)
 {
 	int64		plain = costs->plain.time;
 	int64		load = costs->load.time;
 
-	return plain == 0 || (load != 0 && load < plain) ? load : plain;
+	if (plain == 0)
+		return load;
+	if (load == 0)
+		return plain;
+	return Min(load, plain);
 }
 
+/* What a load costs beyond a plain run. */
 static int64
-overhead(const MlcRunCosts *costs)
+load_overhead(const MlcRunCosts *costs)
 {
 	int64		plain = plain_time(costs);
 
-	return Max(costs->load.time - plain, RECORDING + plain / TOLERANCE);
+	return Max(costs->load.time - plain, MIN_RECORDING_COST + plain / TOLERANCE);
 }
 
+/* How far the balance may go below zero. */
 static int64
 credit(const MlcRunCosts *costs)
 {
-	return SLOW + 4 * plain_time(costs);
+	return SLOW_RUN + 4 * plain_time(costs);
+}
+
+static inline bool
+is_overdrawn(const MlcAccount *account, const MlcRunCosts *costs)
+{
+	return account->balance + credit(costs) <= 0;
 }
 
 bool
 mlc_admission_is_slow(const MlcRunCosts *costs)
 {
-	return plain_time(costs) >= SLOW;
+	return plain_time(costs) >= SLOW_RUN;
 }
 
 /* Noise only adds time, so the estimate falls at once and rises slowly. */
@@ -67,7 +83,10 @@ mlc_admission_measure(MlcRunCost *cost, int64 time)
 {
 	int64		known = cost->time;
 
-	cost->time = known == 0 || time < known ? time : known + Min(time - known, known) / 8;
+	if (known == 0 || time < known)
+		cost->time = time;
+	else
+		cost->time = known + Min(time - known, known) / 8;
 	cost->samples++;
 }
 
@@ -80,26 +99,35 @@ mlc_admission_saving(const MlcRunCosts *costs, int64 load)
 
 	/*
 	 * Some keys of a shape are much slower than the others, and some wait for
-	 * the disk.
+	 * the disk.  So a load that a cold start cannot explain is scaled, and
+	 * any other counts for at most a usual plain run.
 	 */
 	if (plain > 0)
-		run = run > usual + COLD_START ? (int64) ((double) run * (double) plain / (double) usual) : Min(run, plain);
-	return run - Min(run / 2, HIT);
+	{
+		if (run > usual + COLD_START)
+			run = (int64) ((double) run * (double) plain / (double) usual);
+		else
+			run = Min(run, plain);
+	}
+	return run - Min(run / 2, MAX_HIT_COST);
 }
 
+/* Adds to the balance, which is capped so that old savings do not hide new losses. */
 static void
 pay_in(MlcAccount *account, const MlcRunCosts *costs, int64 amount)
 {
-	int64		most = 8 * SLOW + credit(costs);
+	int64		max_balance = 8 * SLOW_RUN + credit(costs);
 
-	account->balance = Min(account->balance + amount, most);
+	account->balance = Min(account->balance + amount, max_balance);
 }
 
 /* The savings lie in cache lines that hits write, so quick misses read them seldom. */
 bool
 mlc_admission_wants_savings(const MlcAccount *account, const MlcRunCosts *costs)
 {
-	return account->misses % FUTILE == FUTILE - 1 || account->balance + credit(costs) <= 0 || mlc_admission_is_slow(costs);
+	if (account->misses % COLLECT_EVERY == COLLECT_EVERY - 1)
+		return true;
+	return is_overdrawn(account, costs) || mlc_admission_is_slow(costs);
 }
 
 void
@@ -114,17 +142,31 @@ mlc_admission_collect(MlcAccount *account, const MlcRunCosts *costs, uint64 save
 	account->misses = 0;
 }
 
-/* To load a new key gains a hit if it repeats.  If not, it wastes the overhead and some memory. */
+/*
+ * Counts a new key, and returns whether to load it at once.  That gains a hit if
+ * the key repeats, and otherwise wastes the overhead and some memory.  The odds
+ * come from the keys that had to wait, so a control group always waits.
+ */
 static bool
 loads_new_key(MlcAccount *account, const MlcRunCosts *costs)
 {
 	int64		gain = mlc_admission_saving(costs, plain_time(costs));
 	int			repeated = account->repeated;
+	uint32		key_number = ++account->new_keys;
+	bool		may_load = key_number % CONTROL_EVERY != 0 && repeated >= 3;
+	int			waiting;
 
-	if (++account->new_keys % CONTROL != 0 && repeated >= 3 && account->balance > 0 &&
-		repeated * gain > (account->waiting - repeated) * (overhead(costs) + gain / 4))
-		return true;
-	if (++account->waiting >= RECENT_KEYS)
+	if (may_load && account->balance > 0)
+	{
+		int64		waste = (account->waiting - repeated) * (load_overhead(costs) + gain / 4);
+
+		if (repeated * gain > waste)
+			return true;
+	}
+
+	/* Halve both counts now and then, so that the odds follow the workload. */
+	waiting = ++account->waiting;
+	if (waiting >= RECENT_KEYS)
 	{
 		account->repeated = Min(repeated, RECENT_KEYS) / 2;
 		account->waiting = RECENT_KEYS / 2;
@@ -132,20 +174,31 @@ loads_new_key(MlcAccount *account, const MlcRunCosts *costs)
 	return false;
 }
 
-/* The first plain run was cold, and so hides what loads add.  Measure again when they keep failing. */
+/*
+ * Should this miss run without a load, to be measured?  The first plain run was
+ * cold, and so hides what loads add.  Measure again when loads keep bringing no
+ * hits.
+ */
 static bool
 needs_plain_run(const MlcAccount *account, const MlcRunCosts *costs)
 {
-	return costs->plain.samples < 3 && account->misses > 5 * Max(costs->plain.samples, 1) && account->misses % 2 == 0;
+	if (costs->plain.samples >= 3)
+		return false;
+	if (account->misses <= 5 * Max(costs->plain.samples, 1))
+		return false;
+	return account->misses % 2 == 0;
 }
 
 MlcAdmission
 mlc_admission_decide(MlcAccount *account, const MlcRunCosts *costs, MlcMissCause cause)
 {
-	bool		overdrawn = account->balance + credit(costs) <= 0;
+	bool		overdrawn = is_overdrawn(account, costs);
 
 	account->misses++;
-	pay_in(account, costs, mlc_admission_is_slow(costs) ? plain_time(costs) / TOLERANCE : -LOOKUP);
+	if (mlc_admission_is_slow(costs))
+		pay_in(account, costs, plain_time(costs) / TOLERANCE);
+	else
+		pay_in(account, costs, -LOOKUP_COST);
 	if (overdrawn)
 		return MLC_ADMIT_OVERDRAWN;
 	if (account->pause > 0)
@@ -160,19 +213,24 @@ mlc_admission_decide(MlcAccount *account, const MlcRunCosts *costs, MlcMissCause
 		 * to warm up.
 		 */
 		account->repeated = Min(account->repeated + 1, RECENT_KEYS);
-		pay_in(account, costs, 8 * LOOKUP);
+		pay_in(account, costs, 8 * LOOKUP_COST);
 		return MLC_ADMIT_LOAD;
 	}
-	if (cause == MLC_MISS_UNUSABLE || (cause == MLC_MISS_FIRST ? !loads_new_key(account, costs) : needs_plain_run(account, costs)))
+	if (cause == MLC_MISS_UNUSABLE)
 		return MLC_ADMIT_RUN;
-	account->balance -= overhead(costs);
+	if (cause == MLC_MISS_FIRST && !loads_new_key(account, costs))
+		return MLC_ADMIT_RUN;
+	if (cause != MLC_MISS_FIRST && needs_plain_run(account, costs))
+		return MLC_ADMIT_RUN;
+
+	account->balance -= load_overhead(costs);
 	return MLC_ADMIT_LOAD;
 }
 
 void
 mlc_admission_refused(MlcAccount *account, const MlcRunCosts *costs)
 {
-	account->balance -= overhead(costs) + 8 * LOOKUP;
+	account->balance -= load_overhead(costs) + 8 * LOOKUP_COST;
 }
 
 /*
@@ -186,15 +244,22 @@ mlc_admission_failed(MlcAccount *account)
 	account->failures = Min(account->failures + 1, MAX_FAILURES);
 }
 
-/* The only load so far may have been a cold one, whose overhead would pay for thousands of lookups. */
 void
 mlc_admission_retry(MlcAccount *account, const MlcRunCosts *costs)
 {
-	account->balance = 100 * LOOKUP + 2 * Min(overhead(costs), plain_time(costs) / 2) - credit(costs);
+	/*
+	 * The only load so far may have been a cold one, whose overhead would pay
+	 * for thousands of lookups.
+	 */
+	int64		one_load = Min(load_overhead(costs), plain_time(costs) / 2);
+
+	account->balance = 100 * LOOKUP_COST + 2 * one_load - credit(costs);
 }
 
 int64
 mlc_admission_cost(const MlcRunCosts *costs, bool loads)
 {
-	return LOOKUP + (loads ? overhead(costs) : 0);
+	if (loads)
+		return LOOKUP_COST + load_overhead(costs);
+	return LOOKUP_COST;
 }

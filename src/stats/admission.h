@@ -12,28 +12,27 @@
 
 /* Times are in nanoseconds.  All of this is shared and has no lock. */
 
-/* The CPU time of a kind of run.  0: none was measured. */
+/* The CPU time of a kind of run. */
 typedef struct MlcRunCost
 {
-	int64		time;
-	uint64		samples;
+	int64		time;			/* a running estimate; 0: none was measured */
+	uint64		samples;		/* how many runs were measured */
 } MlcRunCost;
 
 typedef struct MlcRunCosts
 {
-	MlcRunCost	plain;
-	MlcRunCost	load;
+	MlcRunCost	plain;			/* of a run without a recording */
+	MlcRunCost	load;			/* of a run whose result is to be stored */
 } MlcRunCosts;
 
-/* Only misses use it.  Zeroed, it is new. */
+/* The account of a shape, which only misses read and write.  A zeroed one is new. */
 typedef struct MlcAccount
 {
-	int64		balance;		/* saved less spent; it may go below 0 by its
-								 * credit */
-	uint64		collected;		/* how much of the shape's savings it has got */
-	uint32		misses;			/* since it last got any */
-	uint32		new_keys;		/* all that have come */
-	int			waiting;		/* recent ones that were not loaded at once */
+	int64		balance;		/* saved less spent; may be negative */
+	uint64		collected;		/* the shape's savings when last collected */
+	uint32		misses;			/* since savings last came in */
+	uint32		new_keys;		/* all first misses that were considered */
+	int			waiting;		/* recent new keys, not loaded at once */
 	int			repeated;		/* how many of those came again */
 	int			failures;		/* of loads, since one was last stored */
 	int			pause;			/* so many further misses do not load */
@@ -45,35 +44,38 @@ typedef struct MlcAccount
 typedef enum MlcMissCause
 {
 	MLC_MISS_FIRST,				/* the key is new */
-	MLC_MISS_SECOND,			/* it came once, and was not loaded */
-	MLC_MISS_REFUSED,			/* its last load was not stored */
-	MLC_MISS_EVICTED,
-	MLC_MISS_OUTDATED,
+	MLC_MISS_SECOND,			/* the key came once, and was not loaded */
+	MLC_MISS_REFUSED,			/* the key's last load was not stored */
+	MLC_MISS_EVICTED,			/* an entry was stored, and is gone */
+	MLC_MISS_OUTDATED,			/* the entry was invalidated */
 	MLC_MISS_UNUSABLE			/* no load could be stored now */
 } MlcMissCause;
 
 typedef enum MlcAdmission
 {
-	MLC_ADMIT_LOAD,
-	MLC_ADMIT_RUN,
-	MLC_ADMIT_OVERDRAWN			/* it runs, since the shape has used up its
-								 * credit */
+	MLC_ADMIT_LOAD,				/* run under a recording */
+	MLC_ADMIT_RUN,				/* just run */
+	MLC_ADMIT_OVERDRAWN			/* just run: the shape's credit is used up */
 } MlcAdmission;
 
 /* Is a lookup, or a reading of the CPU clock, negligible beside a run? */
 extern bool mlc_admission_is_slow(const MlcRunCosts *costs);
 
+/* Updates an estimate with the CPU time of one run. */
 extern void mlc_admission_measure(MlcRunCost *cost, int64 time);
 
 /* What a hit saves on an entry whose load took so long. */
 extern int64 mlc_admission_saving(const MlcRunCosts *costs, int64 load);
 
-/* Before a decision: if the first is true, give the second all that the shape's hits have saved so far. */
+/* Should mlc_admission_collect() be called before the next decision? */
 extern bool mlc_admission_wants_savings(const MlcAccount *account, const MlcRunCosts *costs);
+
+/* Pays in what is new in "saved", the total that the shape's hits have saved so far. */
 extern void mlc_admission_collect(MlcAccount *account, const MlcRunCosts *costs, uint64 saved);
 
 /* Decides about a miss, and books its cost. */
-extern MlcAdmission mlc_admission_decide(MlcAccount *account, const MlcRunCosts *costs, MlcMissCause cause);
+extern MlcAdmission mlc_admission_decide(MlcAccount *account, const MlcRunCosts *costs,
+										 MlcMissCause cause);
 
 /* Books a load that was not stored. */
 extern void mlc_admission_refused(MlcAccount *account, const MlcRunCosts *costs);

@@ -17,16 +17,19 @@
 typedef struct MlcLookup
 {
 	MlcHash128	key;			/* without the settings of store/vary.h */
-	Query	   *query;			/* NULL if it has a plan already */
+	Query	   *query;			/* NULL if the statement has a plan already */
 	const char *source;			/* what the query's locations refer to */
-	ParamListInfo params;
-	MlcHash128	fingerprint;
+	ParamListInfo params;		/* the bound values, or NULL */
+	MlcHash128	fingerprint;	/* of the query, with its literals */
 } MlcLookup;
 
-/* From _PG_init only. */
+/* Requests the shared memory.  Call from _PG_init only. */
 extern void mlc_key_diff_init(void);
 
-/* Why the key is new to the shape with this number, in the current context. */
+/*
+ * Returns why the key is new to the shape with this serial, in the current context,
+ * and remembers the key's parts.  Needs a transaction.
+ */
 extern const MlcReason *mlc_key_diff_reason(uint64 shape, const MlcLookup *lookup);
 
 #endif							/* MLC_STATS_KEY_DIFF_H */

@@ -3,8 +3,12 @@
  * stats/reason_tally.c
  *	  The commonest reasons for the recent misses of a shape.
  *
- * Each sample adds to the weight of its reason and lets the others fade, so a reason that has been
- * cured gives way.  A new reason replaces the lightest.
+ * Each sample adds to the weight of its reason and lets the others fade, so a
+ * reason whose cause has been fixed gives way.  A new reason replaces the lightest.
+ *
+ * Locks: the caller holds that of the tally's shape, or has a copy.
+ *
+ * Must not: allocate, or keep a pointer.  A tally lies in shared memory.
  *
  *-------------------------------------------------------------------------
  */
@@ -13,26 +17,39 @@
 #include "mb/pg_wchar.h"
 #include "stats/reason_tally.h"
 
-#define SAMPLE 1024
-#define MEMORY 32				/* samples */
+#define SAMPLE_WEIGHT 1024
+#define FADE_DIVISOR 32			/* about so many samples are remembered */
 
-/* -1 if there is none. */
+/*
+ * The slot of the heaviest refusal, or of the heaviest other reason; -1 if there is
+ * none.
+ */
 static int
 heaviest(const MlcTally *tally, bool refusal)
 {
 	int			found = -1;
+	int			max_weight = 0;
 
 	for (int i = 0; i < MLC_TALLY_REASONS; i++)
-		if (tally->refusals[i] == refusal && tally->weights[i] > (found < 0 ? 0 : tally->weights[found]))
+	{
+		if (tally->refusals[i] == refusal && tally->weights[i] > max_weight)
+		{
 			found = i;
+			max_weight = tally->weights[i];
+		}
+	}
 	return found;
 }
 
+/* Returns the slot with the reason's message.  A new message takes the lightest slot. */
 static int
-place_of(MlcTally *tally, const MlcReason *reason)
+find_or_replace(MlcTally *tally, const MlcReason *reason)
 {
-	int			len = pg_mbcliplen(reason->message, (int) strlen(reason->message), MLC_REASON_SIZE - 1);
+	int			full_len = (int) strlen(reason->message);
+	int			len = pg_mbcliplen(reason->message, full_len, MLC_REASON_SIZE - 1);
 	int			lightest = 0;
+
+	Assert(len < MLC_REASON_SIZE);
 
 	for (int i = 0; i < MLC_TALLY_REASONS; i++)
 	{
@@ -50,15 +67,19 @@ place_of(MlcTally *tally, const MlcReason *reason)
 void
 mlc_tally_add(MlcTally *tally, const MlcReason *reason, bool refusal)
 {
-	int			place = reason ? place_of(tally, reason) : heaviest(tally, refusal);
+	int			slot;
 
-	if (place < 0)
+	if (reason != NULL)
+		slot = find_or_replace(tally, reason);
+	else
+		slot = heaviest(tally, refusal);
+	if (slot < 0)
 		return;
 	for (int i = 0; i < MLC_TALLY_REASONS; i++)
-		tally->weights[i] -= tally->weights[i] / MEMORY;
-	tally->weights[place] += SAMPLE;
-	tally->refusals[place] = refusal;
-	tally->last = place;
+		tally->weights[i] -= tally->weights[i] / FADE_DIVISOR;
+	tally->weights[slot] += SAMPLE_WEIGHT;
+	tally->refusals[slot] = refusal;
+	tally->last = slot;
 }
 
 int
@@ -67,5 +88,9 @@ mlc_tally_main(const MlcTally *tally, bool has_stored)
 	int			refusal = heaviest(tally, true);
 	int			other = Max(heaviest(tally, false), 0);
 
-	return refusal >= 0 && (!has_stored || tally->weights[refusal] > tally->weights[other]) ? refusal : other;
+	if (refusal < 0)
+		return other;
+	if (!has_stored || tally->weights[refusal] > tally->weights[other])
+		return refusal;
+	return other;
 }

@@ -15,20 +15,26 @@
 #define MLC_REASON_SIZE 256
 #define MLC_TALLY_REASONS 4
 
-/* Zeroed, it is empty.  Its owner locks it. */
+/* Each reason has one slot in all arrays.  A zeroed tally is empty. */
 typedef struct MlcTally
 {
-	int			last;
-	int			weights[MLC_TALLY_REASONS];
-	bool		refusals[MLC_TALLY_REASONS];
-	MlcReasonCode codes[MLC_TALLY_REASONS];
-	char		reasons[MLC_TALLY_REASONS][MLC_REASON_SIZE];
+	int			last;			/* the slot of the latest sample */
+	int			weights[MLC_TALLY_REASONS]; /* 0: the slot is free */
+	bool		refusals[MLC_TALLY_REASONS];	/* see mlc_tally_add() */
+	MlcReasonCode codes[MLC_TALLY_REASONS]; /* MlcReason.code */
+	char		reasons[MLC_TALLY_REASONS][MLC_REASON_SIZE];	/* messages */
 } MlcTally;
 
-/* "refusal": it is why a load was not stored.  A NULL reason repeats the heaviest of that sort. */
+/*
+ * Adds a sample.  "refusal" says that the reason is why a load was not stored.  A
+ * NULL reason repeats the heaviest of that sort, if there is one.
+ */
 extern void mlc_tally_add(MlcTally *tally, const MlcReason *reason, bool refusal);
 
-/* The place of the heaviest reason.  While nothing can be stored, a refusal goes before all others. */
+/*
+ * Returns the slot of the heaviest reason, or 0 for an empty tally.  Unless the
+ * shape has stored an entry, a refusal goes before all others.
+ */
 extern int	mlc_tally_main(const MlcTally *tally, bool has_stored);
 
 #endif							/* MLC_STATS_REASON_TALLY_H */

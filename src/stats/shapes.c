@@ -3,17 +3,21 @@
  * stats/shapes.c
  *	  Counters for each shape of statement, and whether caching it pays.
  *
- * A shape is a query id, or without one a text apart from its literals, as one role of one
- * database sends it.  stats/admission.c decides which of its misses load, and here is what it goes
- * by: which keys have come before, and the CPU time of runs.  A quick shape that is overdrawn
- * rests for many times as long as its credit has lasted, and its statements just run.  A slow
- * one is still looked up.
+ * A shape is a query id, or without one a text apart from its literals, as one role
+ * of one database sends it.  stats/admission.c decides which misses of a shape
+ * load.  This file gathers the evidence: which keys have come before, and the CPU
+ * time of runs.  A quick shape that is overdrawn rests for many times as long as
+ * its credit has lasted, and its statements just run.  A slow one is still looked
+ * up.
  *
- * Shapes are read and written without a lock, and a cell may pass to another shape while
- * somebody counts in it.  Either costs a wrong count, and never a wrong result.
+ * Shapes lie in a set-associative table.  They are read and written without a lock,
+ * and a cell may pass to another shape while somebody counts in it.  Either costs a
+ * wrong count, and never a wrong result.
  *
- * Locks: each guards some sets, against changes of their shapes and reasons.  A statement only
- * tries it, and only for a new shape or a sample of its misses.
+ * Locks: each LWLock guards some sets against changes of their shapes and reasons.
+ * A statement takes one only for a new shape or for a sample of its misses.
+ *
+ * Must not: make a statement wait for such a lock.
  *
  *-------------------------------------------------------------------------
  */
@@ -36,15 +40,21 @@
 #define LOCKS 16
 #define STRIPES 8				/* of counters, so that processors share fewer
 								 * cache lines */
-#define SEEN (256 * 1024)		/* statements that are remembered */
-#define TOTALS 1024				/* databases */
+#define SEEN_KEYS (256 * 1024)	/* missed keys that are remembered */
+#define DATABASE_SLOTS 1024		/* of EvictedCounts */
 
-#define TIMED 16				/* a quick shape's first runs, and then one in
-								 * so many */
-#define EXPLAINED 64			/* likewise, for the reasons of misses */
-#define REST_FACTOR 63
+/* A quick shape has so many of its first misses timed or explained, then one in so many. */
+#define TIME_EVERY 16
+#define EXPLAIN_EVERY 64
+
+#define REST_FACTOR 63			/* time at rest for each unit of time awake */
 #define REST_MAX_MS 2000
 
+/* The members of MlcShape.costs. */
+#define WITH_KEPT_PLAN 0
+#define WITH_PLANNING 1
+
+/* One cache line with a share of each counter. */
 typedef union CounterStripe
 {
 	pg_atomic_uint64 counts[MLC_SHAPE_COUNTERS];
@@ -59,53 +69,56 @@ struct MlcShape
 	{
 		MlcAccount	account;
 		char		padding[64];
-	}			of_misses;
+	}			of_misses;		/* in a cache line that no hit reads */
 	MlcRunCosts costs[2];		/* with a kept plan, and with planning */
-	int64		awake_from;		/* ms */
-	int64		used_at;		/* ms, to a second */
-	uint64		serial;			/* differs after a reset */
-	uint32		explained;		/* misses, up to EXPLAINED */
-	Oid			dbid;
-	MlcShapeName name;
+	int64		awake_from;		/* ms; the shape rests until then */
+	int64		used_at;		/* ms, to a second; decides eviction */
+	uint64		serial;			/* for key_diff.c; differs after a reset */
+	uint32		explained;		/* misses, up to EXPLAIN_EVERY */
+	Oid			dbid;			/* set under the lock */
+	MlcShapeName name;			/* what the statistics show */
 }			pg_attribute_aligned(64);
 
 /* The counts of a database's shapes that were evicted, and the ns of its writers. */
 typedef struct EvictedCounts
 {
-	pg_atomic_uint32 dbid;
-	CounterStripe stripe;
-	pg_atomic_uint64 writing;
+	pg_atomic_uint32 dbid;		/* the database that has the slot now */
+	CounterStripe stripe;		/* the sums of its evicted shapes */
+	pg_atomic_uint64 writing;	/* see mlc_shapes_count_writing() */
 } EvictedCounts;
 
-/* A key that has missed. */
+/* A key that has missed.  Any session writes this, without a lock. */
 typedef struct SeenKey
 {
-	uint16		bits;			/* of the key */
-	uint8		cause:4;		/* of its next miss, if there is no entry then */
+	uint16		bits;			/* the key's highest, to notice a collision */
+	uint8		cause:4;		/* of the next miss, if there is no entry then */
 	uint8		pause:4;		/* so many further misses do not load */
-	uint8		stamps;			/* a hash of them when a load was last denied,
-								 * or 0 */
+	uint8		stamps;			/* see writes_have_ceased(); 0 at first */
 } SeenKey;
 
-/* The session's latest miss. */
+StaticAssertDecl(MLC_ADMISSION_PAUSE < 16 && MLC_MISS_UNUSABLE < 16,
+				 "a pause and a cause must fit in four bits each");
+
+/* The session's latest miss.  The pointers lead into shared memory. */
 typedef struct LatestMiss
 {
-	MlcShape   *shape;
-	bool		explained;
-	SeenKey    *seen;
-	MlcRunCosts *costs;
-	MlcRunCost *timed;			/* what its run is a sample of, or NULL */
-	int64		began;			/* by the CPU clock */
-	int64		began_ns;
-	int			weight;			/* the runs that it stands for */
+	MlcShape   *shape;			/* of the statement */
+	bool		explained;		/* the miss is a sample for the reasons */
+	SeenKey    *seen;			/* the slot of the key */
+	MlcRunCosts *costs;			/* the member of shape->costs that applies */
+	MlcRunCost *timed;			/* what the run is a sample of, or NULL */
+	int64		began_cpu_ns;	/* start of a timed run, by the CPU clock */
+	int64		began_ns;		/* and by mlc_clock_ns() */
+	int			weight;			/* the runs that a timed run stands for */
 } LatestMiss;
 
+/* The shared memory.  The number of a cell is set * WAYS + way. */
 typedef struct ShapeTable
 {
-	uint64		ids[SETS * WAYS];	/* 0: free */
-	MlcShape	shapes[WAYS][SETS];
-	SeenKey		seen[SEEN];
-	EvictedCounts evicted[TOTALS];
+	uint64		ids[SETS * WAYS];	/* by cell; 0: free */
+	MlcShape	shapes[WAYS][SETS]; /* see shape_at() */
+	SeenKey		seen[SEEN_KEYS];	/* by hash of the key */
+	EvictedCounts evicted[DATABASE_SLOTS];	/* by hash of the database */
 } ShapeTable;
 
 const void *mlc_shapes_timed = NULL;
@@ -131,7 +144,11 @@ void
 mlc_shapes_init(void)
 {
 	static const MlcArea area = {
-		.name = "mlcache shapes",.on_demand = sizeof(ShapeTable),.tranche = "mlcache shapes",.count_locks = count_locks,.attach = attach
+		.name = "mlcache shapes",
+		.on_demand = sizeof(ShapeTable),
+		.tranche = "mlcache shapes",
+		.count_locks = count_locks,
+		.attach = attach
 	};
 
 	mlc_area_want(&area);
@@ -140,13 +157,19 @@ mlc_shapes_init(void)
 static inline MlcShape *
 shape_at(int cell)
 {
+	Assert(cell >= 0 && cell < SETS * WAYS);
+
 	return &table->shapes[cell % WAYS][cell / WAYS];
 }
+
+StaticAssertDecl(SETS % LOCKS == 0, "all ways of a set must have one lock");
 
 static LWLock *
 lock_of(const MlcShape *shape)
 {
-	return &locks[((const char *) shape - (const char *) table->shapes) / sizeof(MlcShape) % LOCKS].lock;
+	size_t		index = ((const char *) shape - (const char *) table->shapes) / sizeof(MlcShape);
+
+	return &locks[index % LOCKS].lock;
 }
 
 /* ---- counters ---- */
@@ -154,7 +177,9 @@ lock_of(const MlcShape *shape)
 void
 mlc_shapes_count(MlcShape *shape, MlcShapeCounter counter, int64 amount)
 {
-	(void) pg_atomic_fetch_add_u64(&shape->stripes[mlc_my_proc_number() % STRIPES].counts[counter], amount);
+	CounterStripe *stripe = &shape->stripes[mlc_my_proc_number() % STRIPES];
+
+	(void) pg_atomic_fetch_add_u64(&stripe->counts[counter], amount);
 }
 
 uint64
@@ -167,9 +192,12 @@ mlc_shapes_sum(MlcShape *shape, MlcShapeCounter counter)
 	return sum;
 }
 
-#define EVICTED(dbid) (&table->evicted[murmurhash32(dbid) % TOTALS])
+#define EVICTED(dbid) (&table->evicted[murmurhash32(dbid) % DATABASE_SLOTS])
 
-/* Of two databases with one place, the later starts at zero. */
+/*
+ * Claims the slot of a database.  Of two databases with one slot, the later starts
+ * at zero.
+ */
 static EvictedCounts *
 evicted_of(Oid dbid)
 {
@@ -191,19 +219,24 @@ mlc_shapes_count_writing(int64 nanoseconds)
 
 /* ---- finding ---- */
 
+/* Returns the shape with this id in the set that begins at cell "first", or NULL. */
 static inline MlcShape *
-find(int first, uint64 id)
+find_in_set(int first, uint64 id)
 {
+	Assert(first % WAYS == 0 && id != 0);
+
 	for (int cell = first; cell < first + WAYS; cell++)
 		if (table->ids[cell] == id)
 			return shape_at(cell);
 	return NULL;
 }
 
+/* Makes a new shape in a free cell of the set, or else in the least recently used one. */
 static MlcShape *
 replace_oldest(int first, uint64 id, uint64 query_id, MlcText text)
 {
 	int			oldest = first;
+	int64		now;
 	MlcShape   *shape;
 
 	Assert(LWLockHeldByMeInMode(lock_of(shape_at(first)), LW_EXCLUSIVE));
@@ -211,29 +244,39 @@ replace_oldest(int first, uint64 id, uint64 query_id, MlcText text)
 		if (table->ids[cell] == 0 || shape_at(cell)->used_at < shape_at(oldest)->used_at)
 			oldest = cell;
 	shape = shape_at(oldest);
+
+	/* The totals of a database keep the counts of its evicted shapes. */
 	for (int i = 0; table->ids[oldest] != 0 && i < MLC_SHAPE_COUNTERS; i++)
-		(void) pg_atomic_fetch_add_u64(&evicted_of(shape->dbid)->stripe.counts[i], (int64) mlc_shapes_sum(shape, i));
+		(void) pg_atomic_fetch_add_u64(&evicted_of(shape->dbid)->stripe.counts[i],
+									   (int64) mlc_shapes_sum(shape, i));
+
 	memset(shape, 0, sizeof(MlcShape));
-	shape->awake_from = shape->used_at = mlc_clock_coarse_ms();
+	now = mlc_clock_coarse_ms();
+	shape->used_at = now;
+	shape->awake_from = now;
 	shape->serial = id + mlc_clock_ns();
 	shape->dbid = MyDatabaseId;
 	shape->name.role = GetUserId();
 	shape->name.query_id = query_id;
 	mlc_text_mask(text, shape->name.text, sizeof(shape->name.text));
+
+	/* Lookups take no lock, so publish the id last. */
 	pg_write_barrier();
 	table->ids[oldest] = id;
 	return shape;
 }
 
+/* Adds a shape, unless another session has just done so.  NULL if the lock is busy. */
 static pg_noinline MlcShape *
-enter(int first, uint64 id, uint64 query_id, MlcText text)
+enter_shape(int first, uint64 id, uint64 query_id, MlcText text)
 {
 	LWLock	   *lock = lock_of(shape_at(first));
 	MlcShape   *shape;
 
 	if (!LWLockConditionalAcquire(lock, LW_EXCLUSIVE))
 		return NULL;
-	if ((shape = find(first, id)) == NULL)
+	shape = find_in_set(first, id);
+	if (shape == NULL)
 		shape = replace_oldest(first, id, query_id, text);
 	LWLockRelease(lock);
 	return shape;
@@ -244,16 +287,22 @@ mlc_shapes_awake(uint64 hash, uint64 query_id, MlcText text)
 {
 	uint64		id = mlc_readtag_mix(hash ^ mlc_readtag_relation(MyDatabaseId, GetUserId())) | 1;
 	int			first = (int) (id >> 32 & (SETS - 1)) * WAYS;
-	MlcShape   *shape = find(first, id);
+	MlcShape   *shape = find_in_set(first, id);
 	int64		now;
 
 	latest.timed = NULL;
-	if (shape == NULL && (shape = enter(first, id, query_id, text)) == NULL)
+	if (shape == NULL)
+		shape = enter_shape(first, id, query_id, text);
+	if (shape == NULL)
 		return NULL;
+
+	/* Write seldom to a cache line that all hits of the shape read. */
 	now = mlc_clock_coarse_ms();
 	if (now - shape->used_at > 1000)
 		shape->used_at = now;
-	if (now >= shape->awake_from || mlc_revalidate_has_max_age() || MLC_FAULT_SKIP("results-admission"))
+	if (now >= shape->awake_from || mlc_revalidate_has_max_age())
+		return shape;
+	if (MLC_FAULT_SKIP("results-admission"))
 		return shape;
 	mlc_shapes_count(shape, MLC_SHAPE_SKIPPED, 1);
 	return NULL;
@@ -261,6 +310,7 @@ mlc_shapes_awake(uint64 hash, uint64 query_id, MlcText text)
 
 /* ---- reasons ---- */
 
+/* Calls mlc_tally_add() for the shape.  The sample is dropped if the lock is busy. */
 static void
 note_reason(MlcShape *shape, const MlcReason *reason, bool refusal)
 {
@@ -270,42 +320,75 @@ note_reason(MlcShape *shape, const MlcReason *reason, bool refusal)
 	LWLockRelease(lock_of(shape));
 }
 
+/* Is the latest miss among the samples whose reason is worked out? */
 static bool
-is_explained(MlcShape *shape)
+should_explain(MlcShape *shape)
 {
 	static uint64 misses = 0;
 
-	if (shape->explained >= EXPLAINED)
-		return mlc_readtag_mix(++misses + MyStartTimestamp) % EXPLAINED == 0 || mlc_admission_is_slow(latest.costs);
-	shape->explained++;
-	return true;
+	if (shape->explained < EXPLAIN_EVERY)
+	{
+		shape->explained++;
+		return true;
+	}
+
+	/* Sample at random, since the statements of a workload come in cycles. */
+	misses++;
+	if (mlc_readtag_mix(misses + MyStartTimestamp) % EXPLAIN_EVERY == 0)
+		return true;
+	return mlc_admission_is_slow(latest.costs);
 }
 
-/* The second miss of a key has the reason of its first.  A recheck may have let later writes pass. */
+/* The Oids of the relations that an entry lists; NIL without an entry. */
+static List *
+relations_of(const MlcEntry *entry)
+{
+	List	   *relations = NIL;
+	MlcTuplesRelation *relation;
+
+	if (entry == NULL)
+		return NIL;
+	relation = mlc_tuples_next_relation(entry, NULL);
+	while (relation != NULL)
+	{
+		relations = lappend_oid(relations, relation->relid);
+		relation = mlc_tuples_next_relation(entry, relation);
+	}
+	return relations;
+}
+
+/*
+ * Adds the reason of a miss to the shape's tally.  The second miss of a key adds
+ * none, having the reason of the first.  Where a recheck has failed, its tag is
+ * blamed, since the recheck may have let the writes to other tags pass.
+ */
 static pg_noinline void
-explain_miss(MlcShape *shape, const MlcLookup *lookup, MlcMissCause cause, MlcEntryState state, const MlcEntry *entry)
+explain_miss(MlcShape *shape, const MlcLookup *lookup, MlcMissCause cause,
+			 MlcEntryState state, const MlcEntry *entry)
 {
 	const MlcReadTag rechecked = {mlc_revalidate_usage.failed_at, 0};
-	List	   *relations = NIL;
+	List	   *relations = relations_of(entry);
 
-	for (MlcTuplesRelation *read = NULL; entry && (read = mlc_tuples_next_relation(entry, read)) != NULL;)
-		relations = lappend_oid(relations, read->relid);
 	if (cause == MLC_MISS_FIRST)
 		note_reason(shape, mlc_key_diff_reason(shape->serial, lookup), false);
-	else if (cause == MLC_MISS_REFUSED || (state == MLC_ENTRY_STALE && mlc_revalidate_usage.failed_before))
-		note_reason(shape, NULL, cause == MLC_MISS_REFUSED);
+	else if (cause == MLC_MISS_REFUSED)
+		note_reason(shape, NULL, true);
+	else if (state == MLC_ENTRY_STALE && mlc_revalidate_usage.failed_before)
+		note_reason(shape, NULL, false);
 	else if (cause == MLC_MISS_SECOND)
 		return;
 	else if (entry == NULL || rechecked.name != 0)
 		note_reason(shape, mlc_reasons_of_entry(state, &rechecked, 1, relations), false);
 	else
-		note_reason(shape, mlc_reasons_of_entry(state, entry->tags, entry->ntags, relations), false);
+		note_reason(shape, mlc_reasons_of_entry(state, entry->tags, entry->ntags, relations),
+					false);
 }
 
 /* ---- admission ---- */
 
+/* Stops the lookups of a shape for a while, unless another session has just done so. */
 static void
-rest(MlcShape *shape)
+begin_rest(MlcShape *shape)
 {
 	int64		now = mlc_clock_coarse_ms();
 
@@ -313,17 +396,27 @@ rest(MlcShape *shape)
 		shape->awake_from = now + Min(Max(now - shape->awake_from, 2) * REST_FACTOR, REST_MAX_MS);
 }
 
+/* Why has the key missed?  Without an entry, only the key's history tells. */
 static MlcMissCause
 cause_of(const SeenKey *seen, MlcEntryState state)
 {
+	/* The entry only does not suit this session, so the key does repeat. */
+	if (state == MLC_ENTRY_GOOD)
+		return MLC_MISS_SECOND;
 	if (state == MLC_ENTRY_ABSENT)
 		return (MlcMissCause) seen->cause;
-	return mlc_entry_is_unusable(state) ? MLC_MISS_UNUSABLE : MLC_MISS_OUTDATED;
+	if (mlc_entry_is_unusable(state))
+		return MLC_MISS_UNUSABLE;
+	return MLC_MISS_OUTDATED;
 }
 
-/* Has nothing that an outdated entry read been written since the last call?  Then a load would have hit. */
+/*
+ * Has no tag of an invalidated entry been stamped since the last call for this key?
+ * Then a load at that time would have given a hit now.  Only a hash of the latest
+ * tick is remembered, so there are false positives.
+ */
 static bool
-has_settled(SeenKey *seen, const MlcEntry *entry)
+writes_have_ceased(SeenKey *seen, const MlcEntry *entry)
 {
 	uint8		before = seen->stamps;
 
@@ -339,36 +432,61 @@ has_settled(SeenKey *seen, const MlcEntry *entry)
 	return seen->stamps == before;
 }
 
+/* Decides about the latest miss by the shape's account, and deals with an overdraft. */
 static MlcAdmission
-admit(MlcShape *shape, MlcMissCause cause, const MlcEntry *entry)
+admit_by_account(MlcShape *shape, MlcMissCause cause, const MlcEntry *entry)
 {
 	MlcAccount *account = &shape->of_misses.account;
 	MlcAdmission admission;
 
 	if (MLC_FAULT_SKIP("results-admission"))
-		return cause == MLC_MISS_UNUSABLE ? MLC_ADMIT_RUN : MLC_ADMIT_LOAD;
+	{
+		if (cause == MLC_MISS_UNUSABLE)
+			return MLC_ADMIT_RUN;
+		return MLC_ADMIT_LOAD;
+	}
+
 	if (mlc_admission_wants_savings(account, latest.costs))
 		mlc_admission_collect(account, latest.costs, mlc_shapes_sum(shape, MLC_SHAPE_SAVED));
 	admission = mlc_admission_decide(account, latest.costs, cause);
 	if (admission != MLC_ADMIT_OVERDRAWN)
 		return admission;
+
+	/* Even lookups are too dear for a quick shape.  Try again after a rest. */
 	if (!mlc_admission_is_slow(latest.costs))
-		rest(shape);
-	else if (cause == MLC_MISS_OUTDATED && has_settled(latest.seen, entry))
-		admission = MLC_ADMIT_LOAD;
-	else
-		return admission;
-	mlc_admission_retry(account, latest.costs);
-	return admission;
+	{
+		begin_rest(shape);
+		mlc_admission_retry(account, latest.costs);
+		return MLC_ADMIT_OVERDRAWN;
+	}
+	if (cause == MLC_MISS_OUTDATED && writes_have_ceased(latest.seen, entry))
+	{
+		mlc_admission_retry(account, latest.costs);
+		return MLC_ADMIT_LOAD;
+	}
+	return MLC_ADMIT_OVERDRAWN;
 }
 
+/* Is the key kept from loading, because its last load has failed or is still running? */
+static inline bool
+is_paused(const SeenKey *seen)
+{
+	if (MLC_FAULT_SKIP("results-admission"))
+		return false;
+	return seen->pause > 0;
+}
+
+/*
+ * Decides about the latest miss: first by the key's history, then by the shape's
+ * account.
+ */
 static MlcAdmission
 admit_key(MlcShape *shape, MlcMissCause cause, MlcEntryState state, const MlcEntry *entry)
 {
 	SeenKey    *seen = latest.seen;
 	bool		reloads = entry != NULL && !mlc_entry_is_own_view(state);
 
-	if (seen->pause > 0 && !MLC_FAULT_SKIP("results-admission"))
+	if (is_paused(seen))
 	{
 		seen->pause--;
 		return MLC_ADMIT_RUN;
@@ -376,31 +494,49 @@ admit_key(MlcShape *shape, MlcMissCause cause, MlcEntryState state, const MlcEnt
 
 	/*
 	 * Under a maximum age a reload pays if it is stored, even if it is
-	 * outdated at once.
+	 * invalidated at once.
 	 */
-	if (reloads && mlc_revalidate_has_max_age() && seen->cause != MLC_MISS_REFUSED)
-		return MLC_ADMIT_LOAD;
-	return admit(shape, cause, entry);
+	if (reloads && mlc_revalidate_has_max_age())
+	{
+		if (seen->cause != MLC_MISS_REFUSED)
+			return MLC_ADMIT_LOAD;
+	}
+	return admit_by_account(shape, cause, entry);
 }
 
-/* The CPU clock leaves out waits for clients, locks and other processes, but takes a system call. */
+/*
+ * Starts to time the run of the latest miss.  The CPU clock leaves out waits for
+ * clients, locks and other processes, but takes a system call, so quick runs are
+ * only sampled.
+ */
 static void
 begin_timing(MlcRunCost *cost)
 {
 	static uint64 runs = 0;
 
-	latest.weight = cost->samples < TIMED || mlc_admission_is_slow(latest.costs) ? 1 : TIMED;
-	if (latest.weight > 1 && mlc_readtag_mix(++runs + MyStartTimestamp) % TIMED != 0)
-		return;
+	Assert(cost == &latest.costs->load || cost == &latest.costs->plain);
+
+	if (cost->samples < TIME_EVERY || mlc_admission_is_slow(latest.costs))
+		latest.weight = 1;
+	else
+	{
+		latest.weight = TIME_EVERY;
+		runs++;
+		if (mlc_readtag_mix(runs + MyStartTimestamp) % TIME_EVERY != 0)
+			return;
+	}
 	latest.timed = cost;
 	latest.began_ns = mlc_clock_ns();
-	latest.began = mlc_clock_cpu_ns();
+	latest.began_cpu_ns = mlc_clock_cpu_ns();
 }
 
 void
 mlc_shapes_starting(const void *query)
 {
-	mlc_shapes_timed = latest.timed ? query : NULL;
+	if (latest.timed != NULL)
+		mlc_shapes_timed = query;
+	else
+		mlc_shapes_timed = NULL;
 }
 
 void
@@ -408,10 +544,14 @@ mlc_shapes_ran(void)
 {
 	if (latest.timed != NULL)
 	{
-		mlc_admission_measure(latest.timed, mlc_clock_cpu_ns() - latest.began);
-		mlc_shapes_count(latest.shape, MLC_SHAPE_SPENT, latest.weight * mlc_admission_cost(latest.costs, latest.timed == &latest.costs->load));
-		latest.shape->name.timed_runs += latest.weight;
-		latest.shape->name.timed_ns += (double) (latest.weight * (mlc_clock_ns() - latest.began_ns));
+		MlcShape   *shape = latest.shape;
+		bool		was_load = latest.timed == &latest.costs->load;
+
+		mlc_admission_measure(latest.timed, mlc_clock_cpu_ns() - latest.began_cpu_ns);
+		mlc_shapes_count(shape, MLC_SHAPE_SPENT,
+						 latest.weight * mlc_admission_cost(latest.costs, was_load));
+		shape->name.timed_runs += latest.weight;
+		shape->name.timed_ns += (double) (latest.weight * (mlc_clock_ns() - latest.began_ns));
 	}
 	mlc_shapes_forget_run();
 }
@@ -424,10 +564,11 @@ mlc_shapes_forget_run(void)
 }
 
 bool
-mlc_shapes_miss(MlcShape *shape, const MlcLookup *lookup, MlcHash128 key, MlcEntryState state, const MlcEntry *entry)
+mlc_shapes_miss(MlcShape *shape, const MlcLookup *lookup, MlcHash128 key,
+				MlcEntryState state, const MlcEntry *entry)
 {
 	const SeenKey fresh = {.bits = (uint16) (key.high >> 48),.cause = MLC_MISS_FIRST};
-	SeenKey    *seen = &table->seen[key.high % SEEN];
+	SeenKey    *seen = &table->seen[key.high % SEEN_KEYS];
 	MlcAdmission admission;
 	MlcMissCause cause;
 
@@ -435,14 +576,21 @@ mlc_shapes_miss(MlcShape *shape, const MlcLookup *lookup, MlcHash128 key, MlcEnt
 		*seen = fresh;
 	latest.seen = seen;
 	latest.shape = shape;
-	latest.costs = &shape->costs[lookup->query != NULL];
-	latest.explained = is_explained(shape);
-	cause = state == MLC_ENTRY_GOOD ? MLC_MISS_SECOND : cause_of(seen, state);
+	if (lookup->query != NULL)
+		latest.costs = &shape->costs[WITH_PLANNING];
+	else
+		latest.costs = &shape->costs[WITH_KEPT_PLAN];
+	latest.explained = should_explain(shape);
+	cause = cause_of(seen, state);
 
+	/* A recheck that has ended in a miss was a loss. */
 	shape->of_misses.account.balance -= mlc_revalidate_usage.nanoseconds;
 
 	admission = admit_key(shape, cause, state, entry);
-	mlc_shapes_count(shape, admission == MLC_ADMIT_OVERDRAWN ? MLC_SHAPE_SKIPPED : MLC_SHAPE_MISSES, 1);
+	if (admission == MLC_ADMIT_OVERDRAWN)
+		mlc_shapes_count(shape, MLC_SHAPE_SKIPPED, 1);
+	else
+		mlc_shapes_count(shape, MLC_SHAPE_MISSES, 1);
 	if (latest.explained)
 		explain_miss(shape, lookup, cause, state, entry);
 	if (admission == MLC_ADMIT_LOAD)
@@ -450,24 +598,30 @@ mlc_shapes_miss(MlcShape *shape, const MlcLookup *lookup, MlcHash128 key, MlcEnt
 		/* The key is charged now, since a load need not come to its end. */
 		seen->cause = MLC_MISS_REFUSED;
 		seen->pause = MLC_ADMISSION_PAUSE;
+		begin_timing(&latest.costs->load);
+		return true;
 	}
-	else if (cause == MLC_MISS_FIRST)
+	if (cause == MLC_MISS_FIRST)
 		seen->cause = MLC_MISS_SECOND;
-	begin_timing(admission == MLC_ADMIT_LOAD ? &latest.costs->load : &latest.costs->plain);
-	return admission == MLC_ADMIT_LOAD;
+	begin_timing(&latest.costs->plain);
+	return false;
 }
 
 int64
 mlc_shapes_saving(const MlcShape *shape, bool plans, int64 nanoseconds)
 {
+	const MlcRunCosts *costs = &shape->costs[WITH_KEPT_PLAN];
+
 	/* A run with planning is an upper bound for one without. */
-	return mlc_admission_saving(&shape->costs[plans || shape->costs[false].plain.samples == 0], nanoseconds);
+	if (plans || costs->plain.samples == 0)
+		costs = &shape->costs[WITH_PLANNING];
+	return mlc_admission_saving(costs, nanoseconds);
 }
 
 int64
 mlc_shapes_plain_time(const MlcShape *shape)
 {
-	return Max(shape->costs[false].plain.time, shape->costs[true].plain.time);
+	return Max(shape->costs[WITH_KEPT_PLAN].plain.time, shape->costs[WITH_PLANNING].plain.time);
 }
 
 int64
@@ -488,7 +642,7 @@ mlc_shapes_loaded(MlcShape *shape, const MlcReason *refusal)
 	if (refusal != NULL)
 	{
 		mlc_admission_refused(&shape->of_misses.account, latest.costs);
-		if (latest.explained || latest.costs->load.samples < TIMED)
+		if (latest.explained || latest.costs->load.samples < TIME_EVERY)
 			note_reason(shape, refusal, true);
 		return;
 	}
@@ -529,6 +683,13 @@ mlc_shapes_next(int *cursor, MlcShapeName *name, uint64 *counts)
 	return found;
 }
 
+/* Does the cell hold a shape of this database?  The answer may change at any moment. */
+static inline bool
+cell_belongs_to(int cell, Oid dbid)
+{
+	return table->ids[cell] != 0 && shape_at(cell)->dbid == dbid;
+}
+
 uint64
 mlc_shapes_totals(Oid dbid, uint64 *totals)
 {
@@ -536,11 +697,19 @@ mlc_shapes_totals(Oid dbid, uint64 *totals)
 	bool		is_own = pg_atomic_read_u32(&evicted->dbid) == dbid;
 
 	for (int i = 0; i < MLC_SHAPE_COUNTERS; i++)
-		totals[i] = is_own ? pg_atomic_read_u64(&evicted->stripe.counts[i]) : 0;
+	{
+		totals[i] = 0;
+		if (is_own)
+			totals[i] = pg_atomic_read_u64(&evicted->stripe.counts[i]);
+	}
 	for (int cell = 0; cell < SETS * WAYS; cell++)
-		for (int i = 0; table->ids[cell] != 0 && shape_at(cell)->dbid == dbid && i < MLC_SHAPE_COUNTERS; i++)
+	{
+		for (int i = 0; cell_belongs_to(cell, dbid) && i < MLC_SHAPE_COUNTERS; i++)
 			totals[i] += mlc_shapes_sum(shape_at(cell), i);
-	return is_own ? pg_atomic_read_u64(&evicted->writing) : 0;
+	}
+	if (!is_own)
+		return 0;
+	return pg_atomic_read_u64(&evicted->writing);
 }
 
 void
@@ -548,6 +717,6 @@ mlc_shapes_reset(void)
 {
 	pg_atomic_write_u32(&EVICTED(MyDatabaseId)->dbid, InvalidOid);
 	for (int cell = 0; cell < SETS * WAYS; cell++)
-		if (table->ids[cell] != 0 && shape_at(cell)->dbid == MyDatabaseId)
+		if (cell_belongs_to(cell, MyDatabaseId))
 			table->ids[cell] = 0;
 }

@@ -21,9 +21,9 @@ typedef enum MlcShapeCounter
 {
 	MLC_SHAPE_HITS,
 	MLC_SHAPE_MISSES,
-	MLC_SHAPE_FILLS,
+	MLC_SHAPE_FILLS,			/* loads that were stored */
 	MLC_SHAPE_SKIPPED,			/* ran while the shape was overdrawn */
-	MLC_SHAPE_SAVED,			/* ns */
+	MLC_SHAPE_SAVED,			/* ns that hits have saved */
 	MLC_SHAPE_RECHECKED,		/* hits that a recheck has kept */
 	MLC_SHAPE_RECHECKING,		/* ns of all rechecks */
 	MLC_SHAPE_SPENT				/* ns that lookups and loads have added to
@@ -32,20 +32,25 @@ typedef enum MlcShapeCounter
 
 #define MLC_SHAPE_COUNTERS (MLC_SHAPE_SPENT + 1)
 
+/* What the statistics show of a shape, beside its counters. */
 typedef struct MlcShapeName
 {
-	Oid			role;
+	Oid			role;			/* that sends the statements */
 	uint64		query_id;		/* 0: the server computes none */
-	char		text[1024];
-	MlcTally	tally;
+	char		text[1024];		/* the first statement, literals masked */
+	MlcTally	tally;			/* reasons of misses; written under the lock */
 	double		timed_runs;		/* the misses that the timed ones stand for */
 	double		timed_ns;		/* how long these have taken */
 } MlcShapeName;
 
-/* From _PG_init only. */
+/* Requests the shared memory and the locks.  Call from _PG_init only. */
 extern void mlc_shapes_init(void);
 
-/* The shape with this hash for the current role.  NULL if its statement is just to run. */
+/*
+ * Finds or makes the shape with this hash for the current role and database.
+ * Returns NULL if the statement is just to run: the shape rests, or is new and its
+ * lock is busy.
+ */
 extern MlcShape *mlc_shapes_awake(uint64 hash, uint64 query_id, MlcText text);
 
 /* Below, "plans" says that the statement would be planned, and has no plan from earlier. */
@@ -53,41 +58,61 @@ extern MlcShape *mlc_shapes_awake(uint64 hash, uint64 query_id, MlcText text);
 /* What a hit saves on an entry whose load took so long. */
 extern int64 mlc_shapes_saving(const MlcShape *shape, bool plans, int64 nanoseconds);
 
-/* Counts such a hit, and returns that saving. */
+/* Counts a hit on an entry whose load took so long.  Returns the ns that the hit saves. */
 extern int64 mlc_shapes_hit(MlcShape *shape, bool plans, int64 nanoseconds);
 
 /* The CPU time of a run without a load, in ns.  0 if none was measured. */
 extern int64 mlc_shapes_plain_time(const MlcShape *shape);
 
-/* Counts a miss, and returns whether to load.  The state is good if the entry only does not suit this reader. */
-extern bool mlc_shapes_miss(MlcShape *shape, const MlcLookup *lookup, MlcHash128 key, MlcEntryState state, const MlcEntry *entry);
-
 /*
- * Times the run of a miss.  Call the first when the client's statement starts, the second when
- * the executor has run mlc_shapes_timed, and the third at the end of a transaction.
+ * Counts a miss, makes it the session's latest, and returns whether to load.
+ * "entry" is what the lookup has found, or NULL.  "state" is MLC_ENTRY_GOOD if the
+ * entry is valid but does not suit this session.
  */
+extern bool mlc_shapes_miss(MlcShape *shape, const MlcLookup *lookup, MlcHash128 key,
+							MlcEntryState state, const MlcEntry *entry);
+
+/* The statement whose run is being timed, as given to mlc_shapes_starting(), or NULL. */
 extern const void *mlc_shapes_timed;
+
+/* Call when the client's statement starts.  Sets mlc_shapes_timed if its miss is timed. */
 extern void mlc_shapes_starting(const void *query);
+
+/* Call when the executor has run mlc_shapes_timed.  Books the time of the run. */
 extern void mlc_shapes_ran(void);
+
+/* Stops timing, and books nothing.  Call at the end of a transaction. */
 extern void mlc_shapes_forget_run(void);
 
-/* Counts a load.  "refusal" is NULL if it was stored. */
+/* Counts the load of the latest miss.  "refusal" is NULL if the result was stored. */
 extern void mlc_shapes_loaded(MlcShape *shape, const MlcReason *refusal);
 
 /* Counts the session's load, which an error has ended.  Safe in an abort callback. */
 extern void mlc_shapes_failed(void);
 
+/* Adds to a counter of the shape, without a lock. */
 extern void mlc_shapes_count(MlcShape *shape, MlcShapeCounter counter, int64 amount);
+
+/* Returns the value of a counter.  Reads cache lines that hits write. */
 extern uint64 mlc_shapes_sum(MlcShape *shape, MlcShapeCounter counter);
 
 /* Adds to the time that the writers of this database have spent. */
 extern void mlc_shapes_count_writing(int64 nanoseconds);
 
-/* Copies the next shape of this database; *cursor begins at 0.  False at the end. */
+/*
+ * Copies the name and the MLC_SHAPE_COUNTERS counts of this database's next shape.
+ * *cursor begins at 0.  Returns false at the end, and the outputs then mean
+ * nothing.
+ */
 extern bool mlc_shapes_next(int *cursor, MlcShapeName *name, uint64 *counts);
 
-/* The sums of a database, with the shapes that were evicted.  Returns the ns of its writers. */
+/*
+ * Fills "totals" with the MLC_SHAPE_COUNTERS sums of a database, evicted shapes
+ * included.  Returns the ns that its writers have spent.
+ */
 extern uint64 mlc_shapes_totals(Oid dbid, uint64 *totals);
+
+/* Forgets the shapes and totals of the current database. */
 extern void mlc_shapes_reset(void);
 
 #endif							/* MLC_STATS_SHAPES_H */

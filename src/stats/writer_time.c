@@ -3,8 +3,12 @@
  * stats/writer_time.c
  *	  Estimates the time that writers spend for the result cache.
  *
- * One step in about a hundred is timed, and counts for all since the last.  The gaps are random, since
- * the steps of a workload come in cycles.
+ * One step in about a hundred is timed, and counts for all since the last.  The
+ * gaps are random, since the steps of a workload come in cycles.
+ *
+ * Locks: none.
+ *
+ * Must not: raise an error, allocate or wait.  Commit callbacks come here.
  *
  *-------------------------------------------------------------------------
  */
@@ -23,12 +27,16 @@ int			mlc_writer_time_countdown = 1;
 void
 mlc_writer_time_note(int64 began_ns)
 {
-	static int	gap = 1;
-	static int	most = 1;		/* grows, so that short sessions count too */
+	static int	gap = 1;		/* the steps that this one stands for */
+	static int	max_gap = 1;	/* grows, so that short sessions count too */
 	int64		now = mlc_clock_ns();
+	int64		elapsed = now - began_ns;
+
+	Assert(gap >= 1 && gap <= MAX_GAP);
 
 	if (mlc_mode_has_statements())
-		mlc_shapes_count_writing(now - began_ns + Min(now - began_ns, USUAL_NS) * (gap - 1));
-	most = Min(most + 1 + most / 2, MAX_GAP);
-	mlc_writer_time_countdown = gap = 1 + (int) (mlc_readtag_mix(now) % most);
+		mlc_shapes_count_writing(elapsed + Min(elapsed, USUAL_NS) * (gap - 1));
+	max_gap = Min(max_gap + 1 + max_gap / 2, MAX_GAP);
+	gap = 1 + (int) (mlc_readtag_mix(now) % max_gap);
+	mlc_writer_time_countdown = gap;
 }

@@ -15,13 +15,19 @@
 /* Steps until the next that is timed. */
 extern int	mlc_writer_time_countdown;
 
-/* Does not throw, so a commit callback may call it. */
+/*
+ * Books a step that began at this mlc_clock_ns(), and restarts the countdown.
+ * Raises no error, so a commit callback may call this.
+ */
 extern void mlc_writer_time_note(int64 began_ns);
 
-/* Runs one step of a writer's work. */
+/* Runs one step of a writer's work, and times it when the countdown has run out. */
 #define MLC_WRITER_TIME(step) \
 	do { \
-		int64		began_ns = unlikely(--mlc_writer_time_countdown <= 0) ? mlc_clock_ns() : 0; \
+		int64		began_ns = 0; \
+		mlc_writer_time_countdown--; \
+		if (unlikely(mlc_writer_time_countdown <= 0)) \
+			began_ns = mlc_clock_ns(); \
 		(step); \
 		if (unlikely(began_ns != 0)) \
 			mlc_writer_time_note(began_ns); \
