@@ -163,7 +163,7 @@ mlc_call_kind(Oid function, const MlcReason **reason)
 }
 
 bool
-mlc_call_kind_need_zone(Oid function)
+mlc_call_kind_needs_zone(Oid function)
 {
 	/* Every call in every plan comes here, and few need the zone. */
 	static bool is_zoneless[FirstNormalObjectId];
@@ -180,7 +180,7 @@ mlc_call_kind_need_zone(Oid function)
 }
 
 int
-mlc_call_kind_see(Oid function)
+mlc_call_kind_sees(Oid function)
 {
 	HeapTuple	row = SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(function));
 	Form_pg_proc form;

@@ -40,9 +40,9 @@ typedef enum MlcCallKind
 extern MlcCallKind mlc_call_kind(Oid function, const MlcReason **reason);
 
 /* Is this a built-in function that computes in the session's time zone? */
-extern bool mlc_call_kind_need_zone(Oid function);
+extern bool mlc_call_kind_needs_zone(Oid function);
 
 /* The MLC_SEES_ bits for what a function of the kind OBSTACLE may know of its session. */
-extern int	mlc_call_kind_see(Oid function);
+extern int	mlc_call_kind_sees(Oid function);
 
 #endif							/* MLC_ANALYSIS_CALL_KIND_H */

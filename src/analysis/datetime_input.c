@@ -96,7 +96,7 @@ is_timestamp_to_char(const Node *node)
 }
 
 bool
-mlc_datetime_input_may_name(Node *expression)
+mlc_datetime_input_may_be_now(Node *expression)
 {
 	const char *text = constant_text(expression);
 

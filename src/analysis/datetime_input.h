@@ -21,6 +21,6 @@
 extern uint64 mlc_datetime_input_reads(void);
 
 /* May the value of this expression, as a text, be "now", "today" or the like? */
-extern bool mlc_datetime_input_may_name(Node *expression);
+extern bool mlc_datetime_input_may_be_now(Node *expression);
 
 #endif							/* MLC_ANALYSIS_DATETIME_INPUT_H */

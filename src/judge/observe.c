@@ -239,7 +239,7 @@ refuse_unless_stamped(Oid function)
 static void
 judge_session_use(Oid function)
 {
-	int			sees = mlc_call_kind_see(function);
+	int			sees = mlc_call_kind_sees(function);
 
 	if (sees & MLC_SEES_SESSION)
 		mlc_recording_refuse(MLC_WHY_READS_SESSION);
@@ -272,7 +272,7 @@ judge_call(Oid function, void *arg)
 
 	if (function >= FirstNormalObjectId)
 		judge_library(pass, function);
-	else if (mlc_call_kind_need_zone(function))
+	else if (mlc_call_kind_needs_zone(function))
 		mlc_inputs_zone();
 
 	/* judge_setting_call() reads the arguments of a plain set_config(). */
@@ -559,7 +559,7 @@ judge_node(Node *node, void *arg)
 			break;
 		case T_CoerceViaIO:
 			judge_new_value(pass, exprType(node),
-							mlc_datetime_input_may_name((Node *) ((CoerceViaIO *) node)->arg));
+							mlc_datetime_input_may_be_now((Node *) ((CoerceViaIO *) node)->arg));
 			break;
 		case T_Const:
 		case T_CoerceToDomain:

@@ -275,7 +275,7 @@ conversion_may_read_clock(const PLpgSQL_expr *expression)
 {
 	if (simple_plan(expression) == NULL || expression->expr_simple_type == TIMEOID)
 		return true;
-	return mlc_datetime_input_may_name((Node *) expression->expr_simple_expr);
+	return mlc_datetime_input_may_be_now((Node *) expression->expr_simple_expr);
 }
 
 /* Judges an expression, or NULL, and the conversion of its value to the type "target". */
