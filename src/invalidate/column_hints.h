@@ -10,21 +10,21 @@
 
 #include "postgres.h"
 
-/* Nothing here throws.  The names are those with MLC_READTAG_HINTED. */
+/* Nothing here throws.  Each tag must have the bits of MLC_READTAG_HINTED. */
 
-/* From _PG_init only. */
+/* Requests shared memory.  From _PG_init only. */
 extern void mlc_hints_init(void);
 
-/* An entry that is stored or looked up carries this tag. */
-extern void mlc_hints_note(uint64 name, uint64 columns);
+/* Notes that an entry which is stored or looked up depends on these columns of the tag. */
+extern void mlc_hints_note(uint64 tag, uint64 columns);
 
-/* The columns that such entries have had lately. */
-extern uint64 mlc_hints_read(uint64 name);
+/* Returns the columns that have been noted for the tag lately, or 0. */
+extern uint64 mlc_hints_read(uint64 tag);
 
-/* The same for a writer that is about to spend time on a row for their sake. */
-extern uint64 mlc_hints_use(uint64 name);
+/* Ages the hint and returns its columns.  For a writer that is about to process a row. */
+extern uint64 mlc_hints_use(uint64 tag);
 
-/* No entry with these columns is left. */
-extern void mlc_hints_drop(uint64 name, uint64 columns);
+/* Removes columns from the hint, when no entry that depends on them is left. */
+extern void mlc_hints_drop(uint64 tag, uint64 columns);
 
 #endif							/* MLC_INVALIDATE_COLUMN_HINTS_H */

@@ -20,13 +20,23 @@ extern uint64 mlc_config_off_at;
 /* All that a statement pays in a database without the result cache. */
 #define mlc_config_is_off() (mlc_config_off_at == mlc_inval_changes)
 
-/* Returns whether the cache is asked for, and moves the switch accordingly.  Needs a transaction. */
+/*
+ * Returns whether the cache is asked for, and starts or stops the database's
+ * mode to match.  Also returns false while DDL has our tables locked.  Needs a
+ * transaction.
+ */
 extern bool mlc_config_apply(void);
 
-/* After that: why the relation is not cached, or MLC_WHY_NONE.  The reason takes its name. */
+/*
+ * Returns why statements on the relation are not cached, or MLC_WHY_NONE.  The
+ * reason's argument is the relation's name.  Call mlc_config_apply() first.
+ */
 extern MlcReasonCode mlc_config_obstacle(Relation relation);
 
-/* The same for mlcache.query(), which also caches what is watched. */
+/*
+ * Returns why mlcache.query() cannot cache the relation, or MLC_WHY_NONE.  A
+ * watched table qualifies even if the configuration leaves it out.
+ */
 extern MlcReasonCode mlc_config_query_obstacle(Relation relation);
 
 /* Does the database have watched tables, but neither a server nor a relay? */

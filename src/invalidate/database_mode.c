@@ -3,16 +3,18 @@
  * invalidate/database_mode.c
  *	  In which databases commits are stamped, and results may be served.
  *
- * Sessions learn of mlcache.cache_results() from the catalogs, each at its own time.  So
- * writers and readers agree through shared memory instead.  A database is absent there, and
- * then starting: its commits are stamped, but some that are not may still be under way.  Each
- * of those has raised its process's flag before it looked.  When no flag is left, all entries
- * are stamped as outdated and the database is on.  Nobody waits for that.
+ * Sessions learn of mlcache.cache_results() from the catalogs, each at its own
+ * time.  So writers and readers agree through shared memory instead.  A
+ * database is absent there, and then starting: its commits are stamped, but
+ * some that are not may still be under way.  Each of those has raised its
+ * process's flag before it looked.  When no flag is left, all entries are
+ * invalidated and the database is on.  Nobody waits for that.
  *
- * To switch a database off is always safe, since the next reader switches it on again.
+ * To switch a database off is always safe, since the next reader switches it
+ * on again.
  *
- * Locks: the area's lock guards the table.  Each process keeps a copy of its database's
- * cell, and takes the lock only when "changes" has moved.
+ * Locks: the area's lock guards the table.  Each process keeps a copy of its
+ * database's cell, and takes the lock only when "changes" has moved.
  *
  *-------------------------------------------------------------------------
  */
@@ -29,21 +31,22 @@
 
 #define MAX_DATABASES 4096
 
-typedef enum SwitchState
+typedef enum DatabaseMode
 {
-	SWITCH_ABSENT,
-	SWITCH_STARTING,
-	SWITCH_ON,
-	SWITCH_REPLAYING			/* on until the standby is promoted */
-} SwitchState;
+	MODE_ABSENT,				/* commits are not stamped */
+	MODE_STARTING,				/* new commits are stamped; nothing is served */
+	MODE_ON,					/* all commits are stamped */
+	MODE_REPLAYING				/* on until the standby is promoted */
+} DatabaseMode;
 
-typedef struct SwitchCell
+typedef struct ModeCell
 {
 	Oid			dbid;
-	SwitchState state;
-	bool		statements;		/* plain ones too, and not only query() */
+	DatabaseMode state;
+	bool		statements;		/* plain statements are cached, not only
+								 * query() */
 	uint32		generation;		/* "changes" when the state began */
-} SwitchCell;
+} ModeCell;
 
 typedef union UnstampedFlag
 {
@@ -51,23 +54,24 @@ typedef union UnstampedFlag
 	char		padding[PG_CACHE_LINE_SIZE];
 } UnstampedFlag;
 
-typedef struct SwitchTable
+typedef struct ModeTable
 {
-	pg_atomic_uint32 changes;
-	int			count;
-	SwitchCell	cells[MAX_DATABASES];
+	pg_atomic_uint32 changes;	/* counts changes of state; read without the
+								 * lock */
+	int			count;			/* cells in use */
+	ModeCell	cells[MAX_DATABASES];
 	UnstampedFlag flags[FLEXIBLE_ARRAY_MEMBER]; /* each written by its process */
-} SwitchTable;
+} ModeTable;
 
-static SwitchTable *table = NULL;
+static ModeTable *table = NULL;
 static LWLock *lock;
-static SwitchCell mine;
-static uint32 mine_at = 0;
+static ModeCell my_cell;
+static uint32 my_cell_copied_at = 0;
 
 static Size
 table_size(void)
 {
-	return offsetof(SwitchTable, flags) + MaxBackends * sizeof(UnstampedFlag);
+	return offsetof(ModeTable, flags) + MaxBackends * sizeof(UnstampedFlag);
 }
 
 static void
@@ -83,14 +87,15 @@ void
 mlc_mode_init(void)
 {
 	static const MlcArea area = {
-		.name = "mlcache result databases",.size = table_size,.tranche = "mlcache result databases",.attach = attach
+		.name = "mlcache result databases",.size = table_size,
+		.tranche = "mlcache result databases",.attach = attach
 	};
 
 	mlc_area_want(&area);
 }
 
-static SwitchCell *
-find(Oid dbid)
+static ModeCell *
+find_cell(Oid dbid)
 {
 	Assert(LWLockHeldByMe(lock));
 	for (int i = 0; i < table->count; i++)
@@ -100,48 +105,56 @@ find(Oid dbid)
 }
 
 static pg_noinline void
-copy_mine(void)
+copy_my_cell(void)
 {
-	const SwitchCell absent = {0};
-	const SwitchCell *cell;
+	const ModeCell absent = {0};
+	const ModeCell *cell;
 
 	LWLockAcquire(lock, LW_SHARED);
-	cell = find(MyDatabaseId);
-	mine = cell ? *cell : absent;
-	mine_at = pg_atomic_read_u32(&table->changes);
+	cell = find_cell(MyDatabaseId);
+	if (cell != NULL)
+		my_cell = *cell;
+	else
+		my_cell = absent;
+	my_cell_copied_at = pg_atomic_read_u32(&table->changes);
 	LWLockRelease(lock);
 }
 
-static inline SwitchState
+static inline DatabaseMode
 my_state(void)
 {
-	if (table != NULL && unlikely(mine_at != pg_atomic_read_u32(&table->changes)))
-		copy_mine();
-	return mine.state;
+	if (table != NULL && unlikely(my_cell_copied_at != pg_atomic_read_u32(&table->changes)))
+		copy_my_cell();
+	return my_cell.state;
 }
 
 bool
 mlc_mode_is_present(void)
 {
-	return my_state() != SWITCH_ABSENT;
+	return my_state() != MODE_ABSENT;
 }
 
 bool
 mlc_mode_has_statements(void)
 {
-	return mlc_mode_is_present() && mine.statements;
+	return mlc_mode_is_present() && my_cell.statements;
 }
 
 uint32
 mlc_mode_generation(void)
 {
-	SwitchState state = my_state();
+	DatabaseMode state = my_state();
 
-	return state == SWITCH_ON || (state == SWITCH_REPLAYING && RecoveryInProgress()) ? mine.generation : 0;
+	if (state == MODE_ON)
+		return my_cell.generation;
+	if (state == MODE_REPLAYING && RecoveryInProgress())
+		return my_cell.generation;
+	return 0;
 }
 
+/* Changes a cell's state, and makes every process copy its cell again. */
 static void
-enter(SwitchCell *cell, SwitchState state)
+set_state(ModeCell *cell, DatabaseMode state)
 {
 	Assert(LWLockHeldByMeInMode(lock, LW_EXCLUSIVE));
 	cell->state = state;
@@ -154,62 +167,85 @@ has_unstamped_commit(void)
 	/* Either a commit sees the new state, or we see its flag. */
 	pg_memory_barrier();
 	for (int i = 0; i < MaxBackends; i++)
-		if (pg_atomic_read_u32(&table->flags[i].dbid) == MyDatabaseId)
-			return !MLC_FAULT_SKIP("results-unstamped");
+	{
+		if (pg_atomic_read_u32(&table->flags[i].dbid) != MyDatabaseId)
+			continue;
+		if (MLC_FAULT_SKIP("results-unstamped"))
+			return false;
+		return true;
+	}
 	pg_read_barrier();
 	return false;
 }
 
+/* Switches this database on, or leaves it starting while an unstamped commit is under way. */
 static void
-advance(SwitchCell *cell)
+try_to_switch_on(ModeCell *cell)
 {
 	if (RecoveryInProgress())
 	{
 		mlc_replay_follow();
-		enter(cell, SWITCH_REPLAYING);
+		set_state(cell, MODE_REPLAYING);
 		return;
 	}
-	if (cell->state != SWITCH_STARTING)
-		enter(cell, SWITCH_STARTING);
+	if (cell->state != MODE_STARTING)
+		set_state(cell, MODE_STARTING);
 	if (has_unstamped_commit())
 		return;
 	if (!MLC_FAULT_SKIP("results-adopt"))
 		mlc_twophase_adopt();
+
+	/* Entries from an earlier time may have missed commits. */
 	mlc_stamps_write(MLC_NAME_DATABASE(MyDatabaseId), MLC_COLUMNS_ALL, mlc_stamps_advance());
-	enter(cell, SWITCH_ON);
+	set_state(cell, MODE_ON);
+}
+
+/* Gives this database a cell.  In a full table, that switches another database off. */
+static ModeCell *
+add_cell(void)
+{
+	ModeCell   *cell;
+
+	Assert(LWLockHeldByMeInMode(lock, LW_EXCLUSIVE));
+	if (table->count < MAX_DATABASES)
+		cell = &table->cells[table->count++];
+	else
+		cell = &table->cells[MyDatabaseId % MAX_DATABASES];
+	cell->dbid = MyDatabaseId;
+	cell->state = MODE_ABSENT;
+	return cell;
 }
 
 void
 mlc_mode_start(bool statements)
 {
-	SwitchCell *cell;
+	ModeCell   *cell;
+	DatabaseMode serving = MODE_ON;
 
 	LWLockAcquire(lock, LW_EXCLUSIVE);
-	cell = find(MyDatabaseId);
+	cell = find_cell(MyDatabaseId);
 	if (cell == NULL)
-	{
-		cell = &table->cells[table->count < MAX_DATABASES ? (Oid) table->count++ : MyDatabaseId % MAX_DATABASES];
-		cell->dbid = MyDatabaseId;
-		cell->state = SWITCH_ABSENT;
-	}
+		cell = add_cell();
 	if (cell->statements != statements)
-		enter(cell, SWITCH_ABSENT);
+		set_state(cell, MODE_ABSENT);
 	cell->statements = statements;
-	if (cell->state != (RecoveryInProgress() ? SWITCH_REPLAYING : SWITCH_ON))
-		advance(cell);
+	if (RecoveryInProgress())
+		serving = MODE_REPLAYING;
+	if (cell->state != serving)
+		try_to_switch_on(cell);
 	LWLockRelease(lock);
 }
 
 void
 mlc_mode_stop(Oid dbid)
 {
-	SwitchCell *cell;
+	ModeCell   *cell;
 
 	LWLockAcquire(lock, LW_EXCLUSIVE);
-	cell = find(dbid);
+	cell = find_cell(dbid);
 	if (cell != NULL)
 	{
-		enter(cell, SWITCH_ABSENT);
+		set_state(cell, MODE_ABSENT);
 		*cell = table->cells[--table->count];
 	}
 	LWLockRelease(lock);
@@ -220,6 +256,8 @@ mlc_mode_begin_commit(void)
 {
 	if (mlc_mode_is_present())
 		return true;
+
+	/* Raise the flag and look again.  Pairs with has_unstamped_commit(). */
 	pg_atomic_write_u32(&table->flags[mlc_my_proc_number()].dbid, MyDatabaseId);
 	pg_memory_barrier();
 	return mlc_mode_is_present();

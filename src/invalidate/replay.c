@@ -3,14 +3,16 @@
  * invalidate/replay.c
  *	  Stamps on a standby: who reads the tags in WAL, and when.
  *
- * A commit's tags are in its note (invalidate/wal_tags.c).  A standby's ticks are positions in WAL.  Its stamps count
- * once they have every commit up to the record that is being replayed.  A reader that is
- * close catches up by itself, and a worker keeps the gap small.  Replay waits for neither.
+ * A commit's tags are in its note (invalidate/wal_tags.c).  A standby's ticks
+ * are positions in WAL.  Its stamps count once they have every commit up to
+ * the record that is being replayed.  A reader that is close catches up by
+ * itself, and a worker keeps the gap small.  Replay waits for neither.
  *
- * Whatever is not known outdates more: a commit that wrote rows and has no tags outdates its
- * database, and WAL that cannot be read all databases.
+ * Whatever is not known invalidates more: a commit that wrote rows and has no
+ * tags invalidates its database, and WAL that cannot be read all databases.
  *
- * Locks: the area's lock guards all but "position", which it only guards for writing.
+ * Locks: the area's lock guards all but "position", which it only guards for
+ * writing.
  *
  *-------------------------------------------------------------------------
  */
@@ -46,7 +48,11 @@
 #define WRITERS 65536
 #define SLICE ((uint64) 128 * 1024) /* bytes of WAL that are read under one
 									 * lock */
+
+/* With more bytes than this unread, invalidating everything is preferred to reading. */
 #define MAX_GAP ((uint64) 256 * 1024 * 1024)
+
+/* The worker's shortest and longest sleep, and the least time between two starts. */
 #define NAP_MS 10
 #define IDLE_NAP_MS 200
 #define RESTART_MS 5000
@@ -56,19 +62,20 @@
 typedef struct ReplayedWriter
 {
 	TransactionId xid;
-	Oid			dbid;			/* where it wrote rows */
-	XLogRecPtr	tags;			/* its record of tags, if any */
+	Oid			dbid;			/* the database of the rows written, if any */
+	XLogRecPtr	tags;			/* the position of the note, if any */
 } ReplayedWriter;
 
+/* In ReplayedWriter.tags: there is more than one note, so the tags count as unknown. */
 #define SEVERAL_RECORDS PG_UINT64_MAX
 
 typedef struct Replay
 {
 	pg_atomic_uint64 position;	/* all commits up to here are stamped */
-	TimeLineID	timeline;
-	TransactionId unknown;		/* this and older ones may lack their cell */
+	TimeLineID	timeline;		/* being read; 0 before the first use */
+	TransactionId unknown;		/* xids up to this one may lack their cell */
 	Latch	   *worker;			/* or NULL; may be read without the lock */
-	int64		started_ms;
+	int64		started_ms;		/* when a worker was last requested */
 	ReplayedWriter writers[WRITERS];	/* by xid */
 } Replay;
 
@@ -76,8 +83,8 @@ typedef struct Replay
 typedef struct WalSource
 {
 	XLogReaderState *reader;
-	XLogRecPtr	end;
-	int			file;
+	XLogRecPtr	end;			/* nothing is read beyond this */
+	int			file;			/* descriptor of "segment", or -1 */
 	XLogSegNo	segment;
 } WalSource;
 
@@ -85,7 +92,7 @@ static Replay *replay;
 static LWLock *lock;
 static WalSource stream = {.file = -1};
 
-/* This one goes back to the tags of a commit. */
+/* While "stream" stays at a commit, this reader goes back to the commit's note. */
 static WalSource lookback = {.file = -1};
 
 PGDLLEXPORT void mlc_replay_main(Datum arg);
@@ -100,7 +107,12 @@ attach(void *memory, bool found, LWLockPadded *locks)
 void
 mlc_replay_init(void)
 {
-	static const MlcArea area = {.name = WORKER,.on_demand = sizeof(Replay),.tranche = WORKER,.attach = attach};
+	static const MlcArea area = {
+		.name = WORKER,
+		.on_demand = sizeof(Replay),
+		.tranche = WORKER,
+		.attach = attach
+	};
 
 	mlc_area_want(&area);
 }
@@ -133,18 +145,29 @@ read_page(XLogReaderState *reader, XLogRecPtr page, int needed, XLogRecPtr recor
 		XLogFilePath(path, replay->timeline, source->segment, wal_segment_size);
 		source->file = BasicOpenFile(path, O_RDONLY | PG_BINARY);
 	}
-	return source->file >= 0 && pread(source->file, buffer, len, (off_t) XLogSegmentOffset(page, wal_segment_size)) == len ? len : -1;
+	if (source->file < 0)
+		return -1;
+	if (pread(source->file, buffer, len, (off_t) XLogSegmentOffset(page, wal_segment_size)) != len)
+		return -1;
+	return len;
 }
 
+/* Prepares to read from "position" up to "end".  Returns false if out of memory. */
 static bool
 seek(WalSource *source, XLogRecPtr position, XLogRecPtr end)
 {
 	/* PostgreSQL 15 must not be asked to begin at the header of a page. */
 	if (position % XLOG_BLCKSZ == 0)
-		position += XLogSegmentOffset(position, wal_segment_size) == 0 ? SizeOfXLogLongPHD : SizeOfXLogShortPHD;
+	{
+		if (XLogSegmentOffset(position, wal_segment_size) == 0)
+			position += SizeOfXLogLongPHD;
+		else
+			position += SizeOfXLogShortPHD;
+	}
 	source->end = end;
 	if (source->reader == NULL)
-		source->reader = XLogReaderAllocate(wal_segment_size, NULL, XL_ROUTINE(.page_read = read_page), source);
+		source->reader = XLogReaderAllocate(wal_segment_size, NULL,
+											XL_ROUTINE(.page_read = read_page), source);
 	if (source->reader != NULL)
 		XLogBeginRead(source->reader, position);
 	return source->reader != NULL;
@@ -160,19 +183,27 @@ read_record(WalSource *source)
 
 /* ---- stamping ---- */
 
+/* Stamps the tags of the note at "position".  Returns false if the note cannot be read. */
 static bool
-stamp_tags(XLogRecPtr position, MlcTick tick)
+stamp_note(XLogRecPtr position, MlcTick tick)
 {
-	return position != SEVERAL_RECORDS && seek(&lookback, position, stream.end) && read_record(&lookback) &&
-		mlc_wal_tags_is_note(lookback.reader) && mlc_wal_tags_stamp(lookback.reader, tick);
+	Assert(position != InvalidXLogRecPtr);
+	if (position == SEVERAL_RECORDS)
+		return false;
+	if (!seek(&lookback, position, stream.end) || !read_record(&lookback))
+		return false;
+	return mlc_wal_tags_is_note(lookback.reader) && mlc_wal_tags_stamp(lookback.reader, tick);
 }
 
+/* Might we have skipped or forgotten records of this transaction? */
 static bool
-is_unknown(TransactionId xid)
+may_be_untracked(TransactionId xid)
 {
-	return TransactionIdIsValid(replay->unknown) && TransactionIdPrecedesOrEquals(xid, replay->unknown);
+	return TransactionIdIsValid(replay->unknown) &&
+		TransactionIdPrecedesOrEquals(xid, replay->unknown);
 }
 
+/* Finds or takes the cell of an xid.  A transaction that loses its cell becomes untracked. */
 static ReplayedWriter *
 writer_of(TransactionId xid)
 {
@@ -180,7 +211,7 @@ writer_of(TransactionId xid)
 
 	if (writer->xid != xid)
 	{
-		if (TransactionIdIsValid(writer->xid) && !is_unknown(writer->xid))
+		if (TransactionIdIsValid(writer->xid) && !may_be_untracked(writer->xid))
 			replay->unknown = writer->xid;
 		memset(writer, 0, sizeof(*writer));
 		writer->xid = xid;
@@ -188,33 +219,60 @@ writer_of(TransactionId xid)
 	return writer;
 }
 
-/* Frees the cells of a transaction and its subtransactions, and returns what they have in all. */
+static void
+add_note(ReplayedWriter *writer, XLogRecPtr position)
+{
+	if (writer->tags == InvalidXLogRecPtr)
+		writer->tags = position;
+	else
+		writer->tags = SEVERAL_RECORDS;
+}
+
+/* Merges the cell of an xid, if there is one, into *all, and frees the cell. */
+static void
+take_writer(ReplayedWriter *all, TransactionId xid)
+{
+	ReplayedWriter *writer = &replay->writers[xid % WRITERS];
+
+	if (writer->xid != xid)
+		return;
+	all->dbid = Max(all->dbid, writer->dbid);
+	if (writer->tags != InvalidXLogRecPtr)
+		add_note(all, writer->tags);
+	writer->xid = InvalidTransactionId;
+}
+
+/* Frees the cells of a transaction and its subtransactions, and returns them merged. */
 static ReplayedWriter
 take_writers(TransactionId xid, const TransactionId *subxacts, int nsubxacts)
 {
 	ReplayedWriter all = {.xid = xid};
 
-	for (int i = 0; i <= nsubxacts; i++)
-	{
-		TransactionId part = i < nsubxacts ? subxacts[i] : xid;
-		ReplayedWriter *writer = &replay->writers[part % WRITERS];
-
-		if (writer->xid != part)
-			continue;
-		all.dbid = Max(all.dbid, writer->dbid);
-		if (writer->tags != InvalidXLogRecPtr)
-			all.tags = all.tags != InvalidXLogRecPtr ? SEVERAL_RECORDS : writer->tags;
-		writer->xid = InvalidTransactionId;
-	}
+	for (int i = 0; i < nsubxacts; i++)
+		take_writer(&all, subxacts[i]);
+	take_writer(&all, xid);
 	return all;
+}
+
+/* The transaction that a commit or abort record ends. */
+static TransactionId
+ended_xid(XLogReaderState *record, TransactionId twophase_xid)
+{
+	if (TransactionIdIsValid(twophase_xid))
+		return twophase_xid;
+	return XLogRecGetXid(record);
 }
 
 static bool
 changes_roles(const xl_xact_parsed_commit *commit)
 {
 	for (int i = 0; i < commit->nmsgs; i++)
-		if (commit->msgs[i].id == AUTHOID || commit->msgs[i].id == AUTHMEMROLEMEM || commit->msgs[i].id == DATABASEOID)
+	{
+		int8		cache = commit->msgs[i].id;
+
+		if (cache == AUTHOID || cache == AUTHMEMROLEMEM || cache == DATABASEOID)
 			return true;
+	}
 	return false;
 }
 
@@ -224,12 +282,19 @@ stamp_commit(XLogReaderState *record)
 	MlcTick		tick = record->EndRecPtr;
 	xl_xact_parsed_commit commit;
 	ReplayedWriter writer;
+	bool		has_note;
 
 	ParseCommitRecord(XLogRecGetInfo(record), (xl_xact_commit *) XLogRecGetData(record), &commit);
-	writer = take_writers(commit.twophase_xid ? commit.twophase_xid : XLogRecGetXid(record), commit.subxacts, commit.nsubxacts);
-	if ((writer.tags != InvalidXLogRecPtr && stamp_tags(writer.tags, tick)) || MLC_FAULT_SKIP("results-untagged"))
+	writer = take_writers(ended_xid(record, commit.twophase_xid), commit.subxacts,
+						  commit.nsubxacts);
+	has_note = writer.tags != InvalidXLogRecPtr;
+	if (has_note && stamp_note(writer.tags, tick))
 		return;
-	if (writer.tags != InvalidXLogRecPtr || is_unknown(writer.xid) || changes_roles(&commit))
+	if (MLC_FAULT_SKIP("results-untagged"))
+		return;
+
+	/* Without tags, invalidate all that the commit can have changed. */
+	if (has_note || may_be_untracked(writer.xid) || changes_roles(&commit))
 		mlc_stamps_write(MLC_NAME_SERVER, MLC_COLUMNS_ALL, tick);
 	else if (OidIsValid(writer.dbid))
 		mlc_stamps_write(MLC_NAME_DATABASE(writer.dbid), MLC_COLUMNS_ALL, tick);
@@ -246,8 +311,19 @@ follow_transaction(XLogReaderState *record)
 	else if (kind == XLOG_XACT_ABORT || kind == XLOG_XACT_ABORT_PREPARED)
 	{
 		ParseAbortRecord(XLogRecGetInfo(record), (xl_xact_abort *) XLogRecGetData(record), &abort);
-		(void) take_writers(abort.twophase_xid ? abort.twophase_xid : XLogRecGetXid(record), abort.subxacts, abort.nsubxacts);
+		(void) take_writers(ended_xid(record, abort.twophase_xid), abort.subxacts, abort.nsubxacts);
 	}
+}
+
+/* Does the record belong to a transaction, and change a page in a database?  Then sets *file. */
+static bool
+writes_to_database(XLogReaderState *record, MlcRelFile * file)
+{
+	if (!TransactionIdIsValid(XLogRecGetXid(record)))
+		return false;
+	if (!XLogRecGetBlockTagExtended(record, 0, file, NULL, NULL, NULL))
+		return false;
+	return OidIsValid(MLC_REL_FILE_DATABASE(*file));
 }
 
 static void
@@ -255,14 +331,14 @@ follow_record(XLogReaderState *record)
 {
 	TransactionId xid = XLogRecGetXid(record);
 	RmgrId		manager = XLogRecGetRmid(record);
+	uint8		kind = XLogRecGetInfo(record) & XLR_RMGR_INFO_MASK;
 	MlcRelFile	file;
 
 	if (manager == RM_XACT_ID)
 		follow_transaction(record);
 	else if (mlc_wal_tags_is_note(record))
-		writer_of(xid)->tags = writer_of(xid)->tags ? SEVERAL_RECORDS : record->ReadRecPtr;
-	else if (TransactionIdIsValid(xid) && XLogRecGetBlockTagExtended(record, 0, &file, NULL, NULL, NULL) &&
-			 OidIsValid(MLC_REL_FILE_DATABASE(file)))
+		add_note(writer_of(xid), record->ReadRecPtr);
+	else if (writes_to_database(record, &file))
 		writer_of(xid)->dbid = MLC_REL_FILE_DATABASE(file);
 	else if (manager == RM_DBASE_ID)
 	{
@@ -270,15 +346,22 @@ follow_record(XLogReaderState *record)
 		 * Each of these records begins with the Oid, which a new database may
 		 * get again.
 		 */
-		mlc_stamps_write(MLC_NAME_DATABASE(*(const Oid *) XLogRecGetData(record)), MLC_COLUMNS_ALL, record->EndRecPtr);
+		Oid			dbid = *(const Oid *) XLogRecGetData(record);
+
+		mlc_stamps_write(MLC_NAME_DATABASE(dbid), MLC_COLUMNS_ALL, record->EndRecPtr);
 	}
-	else if (manager == RM_STANDBY_ID && (XLogRecGetInfo(record) & XLR_RMGR_INFO_MASK) == XLOG_RUNNING_XACTS &&
-			 !is_unknown(((xl_running_xacts *) XLogRecGetData(record))->oldestRunningXid))
-		replay->unknown = InvalidTransactionId;
+	else if (manager == RM_STANDBY_ID && kind == XLOG_RUNNING_XACTS)
+	{
+		TransactionId oldest = ((xl_running_xacts *) XLogRecGetData(record))->oldestRunningXid;
+
+		/* Forget the limit when it is passed, since xids wrap around. */
+		if (!may_be_untracked(oldest))
+			replay->unknown = InvalidTransactionId;
+	}
 }
 
 static void
-publish(XLogRecPtr position)
+publish_position(XLogRecPtr position)
 {
 	Assert(LWLockHeldByMeInMode(lock, LW_EXCLUSIVE));
 	pg_write_barrier();
@@ -294,10 +377,29 @@ skip_ahead(void)
 	replay->unknown = ReadNextTransactionId();
 	TransactionIdRetreat(replay->unknown);
 	mlc_stamps_write(MLC_NAME_SERVER, MLC_COLUMNS_ALL, position);
-	publish(position);
+	publish_position(position);
 }
 
-/* Reads a slice of what is left, or skips it all if that is more than max_gap.  The caller has the lock. */
+/* Follows about SLICE bytes of records, at most up to "end".  False if WAL is unreadable. */
+static bool
+follow_records(XLogRecPtr position, XLogRecPtr end)
+{
+	XLogRecPtr	stop = Min(end, position + SLICE);
+
+	if (!seek(&stream, position, end))
+		return false;
+	while (position < stop)
+	{
+		if (!read_record(&stream))
+			return false;
+		follow_record(stream.reader);
+		position = stream.reader->EndRecPtr;
+		publish_position(position);
+	}
+	return true;
+}
+
+/* Reads a slice of the unread WAL, or skips all of it if there is more than max_gap bytes. */
 static void
 read_slice(uint64 max_gap)
 {
@@ -305,13 +407,11 @@ read_slice(uint64 max_gap)
 	TimeLineID	timeline;
 	XLogRecPtr	end = GetCurrentReplayRecPtr(&timeline);
 	MemoryContext old = MemoryContextSwitchTo(TopMemoryContext);
-	bool		readable = timeline == replay->timeline && end - position <= max_gap && seek(&stream, position, end);
+	bool		readable = false;
 
-	for (XLogRecPtr stop = Min(end, position + SLICE); readable && position < stop && (readable = read_record(&stream));)
-	{
-		follow_record(stream.reader);
-		publish(position = stream.reader->EndRecPtr);
-	}
+	Assert(LWLockHeldByMeInMode(lock, LW_EXCLUSIVE));
+	if (timeline == replay->timeline && end - position <= max_gap)
+		readable = follow_records(position, end);
 	close_source(&stream);
 	close_source(&lookback);
 	MemoryContextSwitchTo(old);
@@ -324,12 +424,16 @@ read_slice(uint64 max_gap)
 static void
 start_worker(void)
 {
-	if (replay->worker != NULL || MLC_FAULT_SKIP("results-worker") ||
-		(replay->started_ms != 0 && mlc_clock_coarse_ms() - replay->started_ms < RESTART_MS))
+	Assert(LWLockHeldByMeInMode(lock, LW_EXCLUSIVE));
+	if (replay->worker != NULL)
+		return;
+	if (MLC_FAULT_SKIP("results-worker"))
+		return;
+	if (replay->started_ms != 0 && mlc_clock_coarse_ms() - replay->started_ms < RESTART_MS)
 		return;
 	replay->started_ms = mlc_clock_coarse_ms();
 
-	/* Without room for it, entries last only while readers keep up. */
+	/* Without a free worker, entries last only while readers keep up. */
 	(void) mlc_process_start(WORKER, "mlc_replay_main", InvalidOid, 0, NULL);
 }
 
@@ -355,7 +459,9 @@ catch_up(void)
 		Latch	   *worker = replay->worker;
 
 		pg_read_barrier();
-		if (position >= end || MLC_FAULT_SKIP("results-catch-up"))
+		if (position >= end)
+			return true;
+		if (MLC_FAULT_SKIP("results-catch-up"))
 			return true;
 		if (worker != NULL && end - position > SLICE)
 		{
@@ -366,14 +472,21 @@ catch_up(void)
 			return false;
 		if (LWLockAcquireOrWait(lock, LW_EXCLUSIVE))
 		{
-			read_slice(worker ? MAX_GAP : 8 * SLICE);
+			/* Without a worker, nobody would close a large gap. */
+			if (worker != NULL)
+				read_slice(MAX_GAP);
+			else
+				read_slice(8 * SLICE);
 			start_worker();
 			LWLockRelease(lock);
 		}
 	}
 }
 
-/* The replay position lies under a spinlock, so a session asks for it only after a transaction has ended. */
+/*
+ * The replay position lies under a spinlock, so a session asks for it only
+ * after a transaction has ended.
+ */
 bool
 mlc_replay_catch_up(void)
 {
@@ -388,7 +501,7 @@ mlc_replay_catch_up(void)
 }
 
 static void
-resign(int code, Datum arg)
+unregister_worker(int code, Datum arg)
 {
 	replay->worker = NULL;
 }
@@ -403,7 +516,7 @@ mlc_replay_main(Datum arg)
 	LWLockAcquire(lock, LW_EXCLUSIVE);
 	if (replay->worker == NULL)
 	{
-		before_shmem_exit(resign, 0);
+		before_shmem_exit(unregister_worker, 0);
 		replay->worker = MyLatch;
 	}
 	LWLockRelease(lock);

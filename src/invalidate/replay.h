@@ -12,13 +12,16 @@
 
 #include "invalidate/stamps.h"
 
-/* From _PG_init only. */
+/* Requests shared memory.  From _PG_init only. */
 extern void mlc_replay_init(void);
 
-/* On a standby: from now on its commits are stamped, in all databases. */
+/* Starts to stamp the commits that this standby replays, in all databases. */
 extern void mlc_replay_follow(void);
 
-/* After that: is every commit stamped that is visible by now?  Does a bounded amount of work. */
+/*
+ * Reads a bounded amount of WAL, and returns whether every visible commit is
+ * stamped.  Some process must have called mlc_replay_follow().
+ */
 extern bool mlc_replay_catch_up(void);
 
 #endif							/* MLC_INVALIDATE_REPLAY_H */

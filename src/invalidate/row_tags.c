@@ -3,12 +3,14 @@
  * invalidate/row_tags.c
  *	  The tags of the rows that a transaction writes, for stamps and for the relay.
  *
- * A row is hashed once, and only as far as somebody needs it.  The relay needs all values of a
- * watched table.  The result cache needs what invalidate/column_hints.c says.  A standby gives no hints, so
- * while one is connected, small writes are also named by what is indexed.
+ * A row is hashed once, and only as far as somebody needs it.  The relay needs
+ * all values of a watched table.  The result cache needs what the column hints
+ * say.  A standby gives no hints, so while one is connected, small writes are
+ * also tagged by what is indexed.
  *
- * Whatever is left out goes into the masks "unseen" and "unnamed", which outdate the entries that
- * would have needed it.  What a savepoint takes back stays named, which costs some entries at most.
+ * Whatever is left out goes into the masks "unseen" and "unnamed", which
+ * invalidate the entries that would have needed it.  The tags of a savepoint
+ * that is rolled back stay, which costs some entries at most.
  *
  *-------------------------------------------------------------------------
  */
@@ -27,14 +29,19 @@
 #include "utils/rel.h"
 
 #define MAX_VALUES (2 * MLC_WATCHED_NAMES)	/* of all tables together */
-#define STANDBY_ROWS 256		/* of a table, that are named without a hint */
+#define STANDBY_ROWS 256		/* rows of a table that are tagged without a
+								 * hint */
 #define RECENT 256
 
 List	   *mlc_collected = NIL;
 
 static int	all_values = 0;
 
-/* Places among a table's values by the last bits of a name.  A leftover points to another name or past the end. */
+/*
+ * Finds repeated values: positions in a table's "values", by the low bits of
+ * the tag.  The array is never cleared, since a leftover points to another tag
+ * or past the end.
+ */
 static int	recent[RECENT];
 
 MlcCollected *
@@ -60,7 +67,8 @@ mlc_row_tags_table(Oid root)
 bool
 mlc_row_tags_wants(uint64 relation)
 {
-	return mlc_hints_read(mlc_readtag_unseen(relation)) != 0 || mlc_log_wants(relation) || mlc_wal_tags_have_standby();
+	return mlc_hints_read(mlc_readtag_unseen(relation)) != 0 || mlc_log_wants(relation) ||
+		mlc_wal_tags_have_standby();
 }
 
 void
@@ -68,38 +76,42 @@ mlc_row_tags_unseen(MlcCollected *table, uint64 columns)
 {
 	int			kept = 0;
 
+	/* A value whose columns are all unseen would invalidate nothing more. */
 	table->unseen |= columns;
 	for (int i = 0; i < table->nvalues; i++)
 		if ((table->values[i].columns & ~table->unseen) != 0)
 			table->values[kept++] = table->values[i];
 	all_values -= table->nvalues - kept;
 	table->nvalues = kept;
-	table->named_rows = 0;
+	table->tagged_rows = 0;
 }
 
 static void
-add_value(MlcCollected *table, uint64 name, uint64 columns)
+add_value(MlcCollected *table, uint64 tag, uint64 columns)
 {
-	const MlcReadTag value = {name, columns};
-	int		   *place = &recent[name % RECENT];
+	const MlcReadTag value = {tag, columns};
+	int		   *place = &recent[tag % RECENT];
 
-	if (*place < table->nvalues && table->values[*place].name == name)
+	if (*place < table->nvalues && table->values[*place].name == tag)
 	{
 		table->values[*place].columns |= columns;
 		return;
 	}
-	table->values = mlc_grow(TopTransactionContext, table->values, table->nvalues, &table->values_size, sizeof(MlcReadTag));
+	table->values = mlc_grow(TopTransactionContext, table->values, table->nvalues,
+							 &table->values_size, sizeof(MlcReadTag));
 	*place = table->nvalues++;
 	table->values[*place] = value;
 	all_values++;
-	mlc_stamps_prefetch(name);
+	mlc_stamps_prefetch(tag);
 }
 
 /* The readers get no turn during a large write, so only its first rows age the hints. */
 static inline uint64
-hint(const MlcCollected *table, uint64 name)
+hinted_columns(const MlcCollected *table, uint64 tag)
 {
-	return table->rows <= MLC_WATCHED_ROWS ? mlc_hints_use(name) : mlc_hints_read(name);
+	if (table->rows <= MLC_WATCHED_ROWS)
+		return mlc_hints_use(tag);
+	return mlc_hints_read(tag);
 }
 
 static inline bool
@@ -108,70 +120,100 @@ serves_standby(const MlcCollected *table)
 	return table->rows <= STANDBY_ROWS && mlc_wal_tags_have_standby();
 }
 
+/* The columns of the table that some entry may read. */
 static uint64
 columns_read(const MlcCollected *table)
 {
 	if (table->watched || serves_standby(table))
 		return MLC_COLUMNS_ALL;
-	return hint(table, mlc_readtag_unseen(table->relation)) | mlc_ring_hint(table->relation).read;
+	return hinted_columns(table, mlc_readtag_unseen(table->relation)) |
+		mlc_ring_hint(table->relation).read;
 }
 
+/* Adds a tag for each value of the row by which an entry may have searched. */
 static void
-name_values(MlcCollected *table, const MlcWatched *watched, MlcWrittenRow *write)
+tag_values(MlcCollected *table, const MlcWatched *watched, MlcWrittenRow *write)
 {
 	int			before = table->nvalues;
-	const uint64 *names;
+	const uint64 *tags;
 	int			count;
 
 	write->keys = write->exact = MLC_COLUMNS_ALL;
 	if (!table->watched)
 	{
-		write->keys = hint(table, mlc_readtag_unnamed(table->relation));
+		write->keys = hinted_columns(table, mlc_readtag_unnamed(table->relation));
 		write->exact = write->keys & watched->indexed;
-		write->keys |= serves_standby(table) ? watched->indexed : 0;
+		if (serves_standby(table))
+			write->keys |= watched->indexed;
 	}
-	names = mlc_watched_names(watched, write, &count);
+	tags = mlc_watched_names(watched, write, &count);
 	for (int i = 0; i < count; i++)
-		add_value(table, names[i], write->columns);
-	table->named_rows += table->nvalues > before || write->keys == 0;
+		add_value(table, tags[i], write->columns);
+	if (table->nvalues > before || write->keys == 0)
+		table->tagged_rows++;
 	table->unnamed |= ~write->keys;
+}
+
+static inline bool
+has_too_many_tags(const MlcCollected *table)
+{
+	return table->tagged_rows >= MLC_WATCHED_ROWS ||
+		table->nvalues > MLC_WATCHED_NAMES ||
+		all_values > MAX_VALUES;
+}
+
+/*
+ * DDL on a table of this transaction invalidates nothing, and may yet change
+ * how the table's values are tagged.
+ */
+static inline bool
+is_new_table(Relation relation)
+{
+	if (MLC_FAULT_SKIP("tags-new-table"))
+		return false;
+	return relation->rd_createSubid != InvalidSubTransactionId;
 }
 
 void
 mlc_row_tags_row(MlcCollected *table, Relation relation, TupleTableSlot *old, TupleTableSlot *new)
 {
 	const MlcWatched *watched = mlc_watched_all(relation);
-	MlcWrittenRow write = {.row = old ? old : new,.updated = old ? new : NULL};
+	MlcWrittenRow write = {.row = new,.columns = MLC_COLUMNS_ALL};
 	uint64		read;
 
 	Assert(table->root == watched->root);
 	table->rows++;
 	read = columns_read(table);
-
-	/*
-	 * DDL on a new table names nothing, and may yet change how its values are
-	 * named.
-	 */
-	if (relation->rd_createSubid != InvalidSubTransactionId && !MLC_FAULT_SKIP("tags-new-table"))
+	if (is_new_table(relation))
 		table->unseen = MLC_COLUMNS_ALL;
 	if (table->unseen == MLC_COLUMNS_ALL)
 		return;
-	write.columns = write.updated ? mlc_changes_of(watched, old, new) : MLC_COLUMNS_ALL;
+
+	if (old != NULL)
+	{
+		write.row = old;
+		write.updated = new;
+	}
+	if (write.updated != NULL)
+		write.columns = mlc_changes_of(watched, old, new);
 	if ((write.columns & ~table->unseen) == 0)
 		return;
-	if ((write.columns & read) == 0 || table->named_rows >= MLC_WATCHED_ROWS || table->nvalues > MLC_WATCHED_NAMES ||
-		all_values > MAX_VALUES)
+	if ((write.columns & read) == 0 || has_too_many_tags(table))
 	{
 		table->overflowed |= write.columns & read;
 		mlc_row_tags_unseen(table, write.columns);
 		return;
 	}
-	name_values(table, watched, &write);
+	tag_values(table, watched, &write);
 	if (mlc_log_row(watched, write.row, write.updated, write.columns))
 		table->logged |= write.columns;
 	else
 		table->unlogged |= write.columns;
-	if (watched->under_policy && old != NULL && (new != NULL || relation->rd_rel->relispartition))
+	if (!watched->under_policy || old == NULL)
+		return;
+
+	/* An update that moves a row out of a partition arrives as a delete. */
+	if (new != NULL || relation->rd_rel->relispartition)
 		table->revised |= write.columns;
 }
 

@@ -16,46 +16,54 @@
 /* What was written to a table and its partitions. */
 typedef struct MlcCollected
 {
-	Oid			root;
-	uint64		relation;		/* its name */
-	bool		watched;		/* the relay needs it too */
+	Oid			root;			/* of the partition tree, or the table itself */
+	uint64		relation;		/* the root's tag */
+	bool		watched;		/* the relay needs the tags too */
 
-	/* The changed columns of some rows.  See the tags of model/readtag.h. */
-	uint64		unseen;
-	uint64		logged;
-	uint64		unlogged;
-	uint64		revised;
+	/* Changed columns, by kind of row.  model/readtag.h has the tags. */
+	uint64		unseen;			/* rows that were not followed one by one */
+	uint64		logged;			/* rows that were kept for rechecks */
+	uint64		unlogged;		/* rows that were tagged, but not kept */
+	uint64		revised;		/* rows that were updated under row security */
 
-	uint64		overflowed;		/* those of "unseen" that entries read */
-	uint64		unnamed;		/* keys */
-	MlcReadTag *values;
+	uint64		overflowed;		/* the columns of "unseen" that entries read */
+	uint64		unnamed;		/* keys for which some row got no tag */
+	MlcReadTag *values;			/* the tags of the rows' values */
 	int			nvalues;
-	int			values_size;
-	int			named_rows;		/* since the last overflow, but those that
+	int			values_size;	/* allocated length of "values" */
+	int			tagged_rows;	/* since the last overflow, except rows that
 								 * only repeat values */
-	int64		rows;			/* all that were shown */
-	int64		queued;			/* by the trigger of a watched table */
+	int64		rows;			/* all rows that were captured */
+	int64		queued;			/* counted by the trigger of a watched table */
 } MlcCollected;
 
-/* Of MlcCollected, in TopTransactionContext. */
+/* The transaction's MlcCollected, one for each root, in TopTransactionContext. */
 extern List *mlc_collected;
 
 /* Finds or adds the table with this root. */
 extern MlcCollected *mlc_row_tags_table(Oid root);
 
-/* Would any entry gain if the rows of the table with this name were shown one by one? */
+/* Would any entry gain if the rows of the table with this tag were captured one by one? */
 extern bool mlc_row_tags_wants(uint64 relation);
 
-/* An insert has no old row, and a delete no new one.  Allocates in the current context. */
-extern void mlc_row_tags_row(MlcCollected *table, Relation relation, TupleTableSlot *old, TupleTableSlot *new);
+/*
+ * Adds the tags of a written row.  "old" is NULL for an insert, and "new" for
+ * a delete.  Allocates in the current context.
+ */
+extern void mlc_row_tags_row(MlcCollected *table, Relation relation, TupleTableSlot *old,
+							 TupleTableSlot *new);
 
 /* Gives up telling apart the rows that change no more than these columns. */
 extern void mlc_row_tags_unseen(MlcCollected *table, uint64 columns);
 
-/* Before the commit.  It outdates every entry that reads an unseen column, so later writers need not follow those. */
+/*
+ * Drops the column hints of overflowed columns, before the commit.  The commit
+ * invalidates every entry that reads such a column, so later writers need not
+ * follow it.
+ */
 extern void mlc_row_tags_drop_hints(const MlcCollected *table);
 
-/* At the end of the transaction. */
+/* Empties mlc_collected at the end of the transaction. */
 extern void mlc_row_tags_forget(void);
 
 #endif							/* MLC_INVALIDATE_ROW_TAGS_H */

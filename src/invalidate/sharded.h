@@ -12,10 +12,13 @@
 
 #include "utils/relcache.h"
 
-/* Does Citus or TimescaleDB own it?  Both functions need a transaction. */
+/* Does Citus or TimescaleDB own the relation?  Needs a transaction. */
 extern bool mlc_sharded_table(Relation relation);
 
-/* Is it such an extension's list of its tables?  A write to that must outdate all results. */
+/*
+ * Is the relation such an extension's list of its tables?  A write to the list
+ * must invalidate all results.  Needs a transaction.
+ */
 extern bool mlc_sharded_is_registry(Oid relid);
 
 #endif							/* MLC_INVALIDATE_SHARDED_H */

@@ -3,16 +3,19 @@
  * invalidate/stamps.c
  *	  When each tag was last written, and whether a commit is under way with it.
  *
- * A result is good while none of its tags is being committed or has a later tick than its
- * load.  So a writer touches only stamps, and its cost does not grow with the cache.
+ * A result is good while none of its tags is being committed or has a later
+ * tick than its load.  So a writer touches only stamps, and its cost does not
+ * grow with the cache.
  *
- * Names hash into buckets.  A name that an entry carries has one of its bucket's ways, and
- * there an exact stamp.  All other names of the bucket share one stamp, the rest.  A new way
- * begins as a copy of the rest, and an evicted one is merged into it, so a name never seems
- * older than it is.  Nor does it seem younger than the last write of its table, so the writes of
- * other tables do not reach it through the rest.  test/model/stamps.py checks these rules.
+ * Tags hash into buckets.  A tag that an entry carries has one of its bucket's
+ * ways, and there an exact stamp.  All other tags of the bucket share one
+ * stamp, the rest.  A new way begins as a copy of the rest, and an evicted one
+ * is merged into it, so a tag never seems older than it is.  Nor does it seem
+ * younger than the last write of its table, so the writes of other tables do
+ * not reach it through the rest.  test/model/stamps.py checks these rules.
  *
- * Locks: each bucket is a seqlock, and nothing is taken under it.  Readers take none.
+ * Locks: each bucket is a seqlock, and nothing is taken under it.  Readers
+ * take none.
  *
  *-------------------------------------------------------------------------
  */
@@ -32,9 +35,9 @@
 #include "storage/spin.h"
 
 #define WAYS 7
-#define REST WAYS				/* its place among a bucket's stamps */
+#define REST WAYS				/* index of the shared stamp in a bucket */
 #define LATEST 2				/* writes whose columns a stamp tells apart */
-#define READ_TRIES 1000
+#define READ_TRIES 1000			/* then a reader gives up, and misses */
 
 /* A standby's ticks are positions in WAL.  After a promotion all of them are in the past. */
 #define PRIMARY_TICKS (UINT64CONST(1) << 63)
@@ -47,9 +50,10 @@ typedef struct StampWrite
 
 typedef struct TagStamp
 {
-	uint32		committing;
-	bool		inherits;		/* the rest's commits under way may have this
-								 * name */
+	uint32		committing;		/* commits that are counted in */
+	bool		inherits;		/* in a way: the rest's commits under way may
+								 * have this tag; in the rest: some way
+								 * inherits */
 	bool		used;			/* since the eviction hand passed; set without
 								 * the lock */
 	uint64		pending;		/* the columns of those committing */
@@ -63,14 +67,14 @@ typedef struct TagStamp
 typedef struct StampBucket
 {
 	pg_atomic_uint32 version;	/* odd: locked */
-	uint32		hand;
-	uint64		names[WAYS];	/* 0: free */
+	uint32		hand;			/* the next way to consider for eviction */
+	uint64		tags[WAYS];		/* 0: free */
 	TagStamp	stamps[WAYS + 1];
 } StampBucket;
 
 typedef struct StampTable
 {
-	pg_atomic_uint64 ticks;
+	pg_atomic_uint64 ticks;		/* the primary's clock, less PRIMARY_TICKS */
 	pg_atomic_uint64 written;	/* the latest tick of mlc_stamps_write() */
 	char		padding[PG_CACHE_LINE_SIZE - 2 * sizeof(pg_atomic_uint64)];
 	pg_atomic_uint64 groups[MLC_STAMP_GROUPS];	/* the latest tick of each */
@@ -96,7 +100,10 @@ mlc_stamps_init(void)
 	mlc_area_want(&area);
 }
 
-/* The position lies under a spinlock.  An earlier one is as good until a transaction ends or something is stamped. */
+/*
+ * A standby's clock.  The replay position lies under a spinlock, so an earlier
+ * reading is reused until a transaction ends or something is stamped.
+ */
 static pg_noinline MlcTick
 replayed_tick(void)
 {
@@ -107,7 +114,12 @@ replayed_tick(void)
 	if (read_at != ended || replayed < pg_atomic_read_u64(&table->written))
 	{
 		replayed = GetXLogReplayRecPtr(NULL);
-		read_at = replayed == GetCurrentReplayRecPtr(NULL) ? ended : 0;
+
+		/* A reading taken while a record is being replayed is not reused. */
+		if (replayed == GetCurrentReplayRecPtr(NULL))
+			read_at = ended;
+		else
+			read_at = 0;
 	}
 	return replayed;
 }
@@ -115,8 +127,14 @@ replayed_tick(void)
 MlcTick
 mlc_stamps_now(void)
 {
-	MlcTick		now = RecoveryInProgress() ? replayed_tick() : PRIMARY_TICKS + pg_atomic_read_u64(&table->ticks);
+	MlcTick		now;
 
+	if (RecoveryInProgress())
+		now = replayed_tick();
+	else
+		now = PRIMARY_TICKS + pg_atomic_read_u64(&table->ticks);
+
+	/* The caller's snapshot must be read after the clock. */
 	pg_read_barrier();
 	return now;
 }
@@ -138,6 +156,11 @@ last_write(const TagStamp *stamp, uint64 columns)
 	return stamp->earlier;
 }
 
+/*
+ * Makes a write the newest of a stamp.  If that needs room, the second newest
+ * is merged into its successor or into "earlier".  Either way columns only
+ * come to seem younger.
+ */
 static void
 note_write(TagStamp *stamp, MlcTick tick, uint64 columns)
 {
@@ -151,7 +174,7 @@ note_write(TagStamp *stamp, MlcTick tick, uint64 columns)
 	if (newest->columns != 0)
 	{
 		/*
-		 * Several counters in turn must not outdate the readers of other
+		 * Several counters in turn must not invalidate the readers of other
 		 * columns.
 		 */
 		if (stamp->wanted != 0 && (second->columns & stamp->wanted) == 0)
@@ -167,7 +190,7 @@ note_write(TagStamp *stamp, MlcTick tick, uint64 columns)
 
 /* Makes every column at least as young as the last write of another stamp. */
 static void
-merge(TagStamp *stamp, const TagStamp *other)
+merge_stamp(TagStamp *stamp, const TagStamp *other)
 {
 	MlcTick		tick = other->latest[0].tick;
 
@@ -179,20 +202,21 @@ merge(TagStamp *stamp, const TagStamp *other)
 /* ---- buckets ---- */
 
 static inline StampBucket *
-bucket_of(uint64 name)
+bucket_of(uint64 tag)
 {
-	return &table->buckets[(name & PG_UINT32_MAX) * nbuckets >> 32];
+	return &table->buckets[(tag & PG_UINT32_MAX) * nbuckets >> 32];
 }
 
-/* The highest bit is set in a way's name, so that no name looks like a free way. */
-#define WAY_NAME(name) ((name) | UINT64CONST(1) << 63)
+/* The highest bit is set in a way's tag, so that no tag looks like a free way. */
+#define WAY_TAG(tag) ((tag) | UINT64CONST(1) << 63)
 
+/* Returns the tag's way, or REST if the tag has none. */
 static inline int
-way_of(const StampBucket *bucket, uint64 name)
+way_of(const StampBucket *bucket, uint64 tag)
 {
 	int			way = 0;
 
-	while (way < REST && bucket->names[way] != WAY_NAME(name))
+	while (way < REST && bucket->tags[way] != WAY_TAG(tag))
 		way++;
 	return way;
 }
@@ -202,7 +226,9 @@ try_lock(StampBucket *bucket)
 {
 	uint32		version = pg_atomic_read_u32(&bucket->version);
 
-	if (version % 2 != 0 || !pg_atomic_compare_exchange_u32(&bucket->version, &version, version + 1))
+	if (version % 2 != 0)
+		return false;
+	if (!pg_atomic_compare_exchange_u32(&bucket->version, &version, version + 1))
 		return false;
 
 	/* On ARM a reader could otherwise see a change before the odd version. */
@@ -211,9 +237,9 @@ try_lock(StampBucket *bucket)
 }
 
 static StampBucket *
-lock_bucket(uint64 name)
+lock_bucket(uint64 tag)
 {
-	StampBucket *bucket = bucket_of(name);
+	StampBucket *bucket = bucket_of(tag);
 	SpinDelayStatus delay;
 
 	if (likely(try_lock(bucket)))
@@ -236,18 +262,18 @@ unlock_bucket(StampBucket *bucket)
 /* ---- writers ---- */
 
 static void
-stamp_name(StampBucket *bucket, uint64 name, uint64 columns, MlcTick tick)
+stamp_tag(StampBucket *bucket, uint64 tag, uint64 columns, MlcTick tick)
 {
 	Assert(columns != 0 && pg_atomic_read_u32(&bucket->version) % 2 == 1);
-	mlc_atomic_raise(&table->groups[mlc_stamps_group(name)], tick);
-	note_write(&bucket->stamps[way_of(bucket, name)], tick, columns);
+	mlc_atomic_raise(&table->groups[mlc_stamps_group(tag)], tick);
+	note_write(&bucket->stamps[way_of(bucket, tag)], tick, columns);
 }
 
 void
-mlc_stamps_prefetch(uint64 name)
+mlc_stamps_prefetch(uint64 tag)
 {
-	__builtin_prefetch(bucket_of(name), 1);
-	__builtin_prefetch(&bucket_of(name)->stamps[REST], 1);
+	__builtin_prefetch(bucket_of(tag), 1);
+	__builtin_prefetch(&bucket_of(tag)->stamps[REST], 1);
 }
 
 void
@@ -267,22 +293,27 @@ mlc_stamps_count_in(MlcWrittenTag *tags, int ntags)
 MlcTick
 mlc_stamps_count_out(const MlcWrittenTag *tags, int ntags, bool committed)
 {
-	MlcTick		tick = committed && ntags > 0 ? mlc_stamps_advance() : 0;
+	MlcTick		tick = 0;
 
+	if (committed && ntags > 0)
+		tick = mlc_stamps_advance();
 	for (const MlcWrittenTag *written = tags; written < tags + ntags; written++)
 	{
 		StampBucket *bucket = lock_bucket(written->tag.name);
 		TagStamp   *counted = &bucket->stamps[written->way];
 
-		/* The name may have got a way since it was counted in. */
+		/* The tag may have got a way since it was counted in. */
 		if (committed)
-			stamp_name(bucket, written->tag.name, written->tag.columns, tick);
+			stamp_tag(bucket, written->tag.name, written->tag.columns, tick);
 		Assert(counted->committing > 0);
-		if (--counted->committing == 0)
+		counted->committing--;
+		if (counted->committing == 0)
 		{
-			/* In the rest, "inherits" says that some way does. */
-			for (int way = 0; written->way == REST && counted->inherits; way++)
-				bucket->stamps[way].inherits = false;
+			if (written->way == REST && counted->inherits)
+			{
+				for (int way = 0; way <= REST; way++)
+					bucket->stamps[way].inherits = false;
+			}
 			counted->pending = 0;
 		}
 		unlock_bucket(bucket);
@@ -291,38 +322,49 @@ mlc_stamps_count_out(const MlcWrittenTag *tags, int ntags, bool committed)
 }
 
 void
-mlc_stamps_write(uint64 name, uint64 columns, MlcTick tick)
+mlc_stamps_write(uint64 tag, uint64 columns, MlcTick tick)
 {
-	StampBucket *bucket = lock_bucket(name);
+	StampBucket *bucket = lock_bucket(tag);
 
-	stamp_name(bucket, name, columns, tick);
+	stamp_tag(bucket, tag, columns, tick);
 	unlock_bucket(bucket);
 	mlc_atomic_raise(&table->written, tick);
 }
 
 /* ---- readers ---- */
 
-/* Evicts by the clock algorithm.  A way with a commit under way stays. */
+/*
+ * Gives a tag a way of its own, evicting by the clock algorithm.  A way with a
+ * commit under way stays, since the commit will count itself out there.
+ */
 static pg_noinline void
-give_way(uint64 name, uint64 columns)
+assign_way(uint64 tag, uint64 columns)
 {
-	StampBucket *bucket = lock_bucket(name);
+	StampBucket *bucket = lock_bucket(tag);
 	TagStamp   *rest = &bucket->stamps[REST];
 
-	for (int left = way_of(bucket, name) == REST ? 2 * WAYS : 0; left > 0; left--)
+	/* Another reader may have been quicker. */
+	if (way_of(bucket, tag) != REST)
+	{
+		unlock_bucket(bucket);
+		return;
+	}
+
+	/* The first round may do no more than clear "used". */
+	for (int step = 0; step < 2 * WAYS; step++)
 	{
 		uint32		way = bucket->hand++ % WAYS;
 		TagStamp   *stamp = &bucket->stamps[way];
 
 		if (!stamp->used && stamp->committing == 0)
 		{
-			merge(rest, stamp);
+			merge_stamp(rest, stamp);
 			rest->inherits = rest->committing > 0;
 			*stamp = *rest;
 			stamp->committing = 0;
 			stamp->pending = 0;
 			stamp->wanted = columns;
-			bucket->names[way] = WAY_NAME(name);
+			bucket->tags[way] = WAY_TAG(tag);
 			break;
 		}
 		stamp->used = false;
@@ -331,37 +373,42 @@ give_way(uint64 name, uint64 columns)
 }
 
 MlcTick
-mlc_stamps_read(uint64 name, uint64 columns)
+mlc_stamps_read(uint64 tag, uint64 columns)
 {
-	StampBucket *bucket = bucket_of(name);
-	bool		ignores_pending = MLC_FAULT_SKIP("results-count-in");
+	StampBucket *bucket = bucket_of(tag);
 
-	if ((name & MLC_READTAG_HINTED) == MLC_READTAG_HINTED)
-		mlc_hints_note(name, columns);
+	if ((tag & MLC_READTAG_HINTED) == MLC_READTAG_HINTED)
+		mlc_hints_note(tag, columns);
 	for (int tries = 0; tries < READ_TRIES; tries++)
 	{
 		uint32		version = pg_atomic_read_u32(&bucket->version);
 		TagStamp   *stamp;
 		uint64		pending;
 		MlcTick		tick;
-		MlcTick		bound;
+		MlcTick		group_tick;
 
 		pg_read_barrier();
-		stamp = &bucket->stamps[way_of(bucket, name)];
-		pending = stamp->pending | (stamp->inherits ? bucket->stamps[REST].pending : 0);
+		stamp = &bucket->stamps[way_of(bucket, tag)];
+		pending = stamp->pending;
+		if (stamp->inherits)
+			pending |= bucket->stamps[REST].pending;
 		tick = last_write(stamp, columns);
-		bound = pg_atomic_read_u64(&table->groups[mlc_stamps_group(name)]);
+		group_tick = pg_atomic_read_u64(&table->groups[mlc_stamps_group(tag)]);
 		pg_read_barrier();
 		if (unlikely(version % 2 != 0 || version != pg_atomic_read_u32(&bucket->version)))
 			continue;
 		if (stamp == &bucket->stamps[REST])
-			give_way(name, columns);
+			assign_way(tag, columns);
 		else if (!stamp->used || (columns & ~stamp->wanted) != 0)
 		{
 			stamp->used = true;
 			stamp->wanted |= columns;
 		}
-		return (pending & columns) && !ignores_pending ? MLC_TICK_COMMITTING : Min(tick, bound);
+		if (MLC_FAULT_SKIP("results-count-in"))
+			pending = 0;
+		if ((pending & columns) != 0)
+			return MLC_TICK_COMMITTING;
+		return Min(tick, group_tick);
 	}
 	return MLC_TICK_COMMITTING;
 }

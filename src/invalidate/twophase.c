@@ -3,12 +3,13 @@
  * invalidate/twophase.c
  *	  The tags of prepared transactions, which stay counted in until these are over.
  *
- * Any process may finish a prepared transaction, and an apply worker does so without calling a
- * hook.  So whoever comes by looks which are over.  That is told by the lock on the xid, which
- * goes after the invalidation messages; pg_prepared_xacts loses a transaction before them.
+ * Any process may finish a prepared transaction, and an apply worker does so
+ * without calling a hook.  So whoever comes by looks which are over.  That is
+ * told by the lock on the xid, which goes after the invalidation messages;
+ * pg_prepared_xacts loses a transaction before them.
  *
- * Locks: the area's lock guards all cells.  Buckets of stamps and of the lock manager are
- * taken under it.
+ * Locks: the area's lock guards all cells.  Buckets of stamps and of the lock
+ * manager are taken under it.
  *
  *-------------------------------------------------------------------------
  */
@@ -28,7 +29,7 @@ typedef struct PreparedCell
 {
 	TransactionId xid;
 	Oid			dbid;
-	int64		since;			/* ms */
+	int64		since;			/* when the tags were counted in, in ms */
 	int			ntags;
 	MlcWrittenTag tags[MLC_PREPARED_TAGS];
 } PreparedCell;
@@ -53,13 +54,19 @@ attach(void *memory, bool found, LWLockPadded *locks)
 static int
 capacity(void)
 {
-	return max_prepared_xacts > 0 ? max_prepared_xacts + MaxConnections + max_worker_processes : 0;
+	if (max_prepared_xacts == 0)
+		return 0;
+	return max_prepared_xacts + MaxConnections + max_worker_processes;
 }
 
 void
 mlc_twophase_init(void)
 {
-	static MlcArea area = {.name = "mlcache prepared tags",.tranche = "mlcache prepared tags",.attach = attach};
+	static MlcArea area = {
+		.name = "mlcache prepared tags",
+		.tranche = "mlcache prepared tags",
+		.attach = attach
+	};
 
 	area.on_demand = offsetof(PreparedTable, cells) + capacity() * sizeof(PreparedCell);
 	mlc_area_want(&area);
@@ -74,7 +81,7 @@ is_over(TransactionId xid)
 	return LockWaiterCount(&tag) == 0;	/* counts the holder, too */
 }
 
-/* One that was rolled back counts as committed, which costs some entries. */
+/* Counts out finished transactions.  A rollback counts as a commit, which costs some entries. */
 static void
 sweep(void)
 {
@@ -86,13 +93,14 @@ sweep(void)
 		if (!is_over(cell->xid))
 			continue;
 		(void) mlc_stamps_count_out(cell->tags, cell->ntags, true);
-		if (i < --table->count)
+		table->count--;
+		if (i < table->count)
 			*cell = table->cells[table->count];
 	}
 }
 
 static void
-add(TransactionId xid, const MlcWrittenTag *tags, int ntags)
+add_transaction(TransactionId xid, const MlcWrittenTag *tags, int ntags)
 {
 	PreparedCell *cell;
 
@@ -121,14 +129,16 @@ mlc_twophase_count_in(TransactionId xid, const MlcWrittenTag *tags, int ntags)
 	if (max_prepared_xacts == 0)
 		return;					/* PostgreSQL is about to refuse */
 	LWLockAcquire(lock, LW_EXCLUSIVE);
-	add(xid, tags, ntags);
+	add_transaction(xid, tags, ntags);
 	LWLockRelease(lock);
 }
 
 void
 mlc_twophase_sweep(void)
 {
-	if (max_prepared_xacts == 0 || table->count == 0 || !LWLockConditionalAcquire(lock, LW_EXCLUSIVE))
+	if (max_prepared_xacts == 0 || table->count == 0)
+		return;
+	if (!LWLockConditionalAcquire(lock, LW_EXCLUSIVE))
 		return;
 	sweep();
 	LWLockRelease(lock);
@@ -137,6 +147,7 @@ mlc_twophase_sweep(void)
 static bool
 is_counted(TransactionId xid)
 {
+	Assert(LWLockHeldByMe(lock));
 	for (int i = 0; i < table->count; i++)
 		if (table->cells[i].xid == xid)
 			return true;
@@ -156,9 +167,22 @@ mlc_twophase_adopt(void)
 		TransactionId xid = proc->xid;
 
 		if (proc->databaseId == MyDatabaseId && !is_over(xid) && !is_counted(xid))
-			add(xid, &everything, 1);
+			add_transaction(xid, &everything, 1);
 	}
 	LWLockRelease(lock);
+}
+
+static bool
+stops_all_hits(const PreparedCell *cell, Oid dbid)
+{
+	for (int i = 0; i < cell->ntags; i++)
+	{
+		uint64		tag = cell->tags[i].tag.name;
+
+		if (tag == MLC_NAME_DATABASE(dbid) || tag == MLC_NAME_SERVER)
+			return true;
+	}
+	return false;
 }
 
 TransactionId
@@ -168,13 +192,17 @@ mlc_twophase_obstacle(Oid dbid, int ms, bool *all)
 
 	*all = false;
 	LWLockAcquire(lock, LW_SHARED);
-	for (const PreparedCell *cell = table->cells; cell < table->cells + table->count && !*all; cell++)
+	for (const PreparedCell *cell = table->cells; cell < table->cells + table->count; cell++)
 	{
 		if (cell->ntags == 0 || is_over(cell->xid))
 			continue;
-		for (int i = 0; i < cell->ntags; i++)
-			*all |= cell->tags[i].tag.name == MLC_NAME_DATABASE(dbid) || cell->tags[i].tag.name == MLC_NAME_SERVER;
-		if (*all || (cell->dbid == dbid && mlc_clock_coarse_ms() - cell->since > ms))
+		if (stops_all_hits(cell, dbid))
+		{
+			*all = true;
+			found = cell->xid;
+			break;
+		}
+		if (cell->dbid == dbid && mlc_clock_coarse_ms() - cell->since > ms)
 			found = cell->xid;
 	}
 	LWLockRelease(lock);

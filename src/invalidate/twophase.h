@@ -14,19 +14,26 @@
 
 #define MLC_PREPARED_TAGS 256	/* of one transaction */
 
-/* From _PG_init only. */
+/* Requests shared memory.  From _PG_init only. */
 extern void mlc_twophase_init(void);
 
-/* Before PREPARE TRANSACTION.  The tags are copied. */
+/*
+ * Counts in a copy of at most MLC_PREPARED_TAGS tags, before PREPARE
+ * TRANSACTION.  Raises an error if no cell is free.
+ */
 extern void mlc_twophase_count_in(TransactionId xid, const MlcWrittenTag *tags, int ntags);
 
-/* Counts out those that are over, unless another process is at it.  Never throws. */
+/* Counts out finished transactions, unless another process has the lock.  Never throws. */
 extern void mlc_twophase_sweep(void);
 
-/* Lets this database's prepared transactions whose tags are not known name all its entries. */
+/* Counts in the database's tag for each of its prepared transactions whose tags are unknown. */
 extern void mlc_twophase_adopt(void);
 
-/* One that stops all hits of a database, which sets *all, or else one that has stopped some for so long; or 0. */
+/*
+ * Returns a prepared transaction that stops all hits of a database, and sets
+ * *all.  Failing that, returns one that has stopped some hits for more than
+ * "ms", or InvalidTransactionId.
+ */
 extern TransactionId mlc_twophase_obstacle(Oid dbid, int ms, bool *all);
 
 #endif							/* MLC_INVALIDATE_TWOPHASE_H */

@@ -3,12 +3,13 @@
  * invalidate/wal_tags.c
  *	  The note in WAL that tells standbys the tags of a commit.
  *
- * A note is a NOOP record, which recovery and logical decoding pass over and which no user can
- * write.  After a magic word come runs of tags, not aligned: their columns, their number in one
- * byte, and their names.
+ * A note is a NOOP record, which recovery and logical decoding pass over and
+ * which no user can write.  After a magic word come runs of tags, not aligned:
+ * their columns, their number in one byte, and the tags themselves.
  *
- * A commit that wrote rows and has no note outdates its database on a standby (invalidate/replay.c).
- * So notes can be left out while no standby is connected and WAL is not archived.
+ * A commit that wrote rows and has no note invalidates its database on a
+ * standby (invalidate/replay.c).  So notes can be left out while no standby is
+ * connected and WAL is not archived.
  *
  *-------------------------------------------------------------------------
  */
@@ -24,12 +25,15 @@
 #include "port/atomics.h"
 #include "storage/ipc.h"
 
-/* It must change whenever readers come to rely on a tag that older writers lack, or writers to leave one out. */
+/*
+ * The magic word must change whenever readers come to rely on a tag that older
+ * writers lack, or writers to leave one out.
+ */
 #define MAGIC "mlc2"
 #define MAGIC_SIZE (sizeof(MAGIC) - 1)
 #define RUN_HEADER (sizeof(uint64) + 1)
 
-static pg_atomic_uint32 *senders;
+static pg_atomic_uint32 *senders;	/* physical WAL senders, in shared memory */
 
 static void
 attach(void *memory, bool found, LWLockPadded *locks)
@@ -40,13 +44,17 @@ attach(void *memory, bool found, LWLockPadded *locks)
 void
 mlc_wal_tags_init(void)
 {
-	static const MlcArea area = {.name = "mlcache standbys",.on_demand = sizeof(*senders),.attach = attach};
+	static const MlcArea area = {
+		.name = "mlcache standbys",
+		.on_demand = sizeof(*senders),
+		.attach = attach
+	};
 
 	mlc_area_want(&area);
 }
 
 static void
-log_out(int code, Datum arg)
+uncount_sender(int code, Datum arg)
 {
 	(void) pg_atomic_fetch_sub_u32(senders, 1);
 }
@@ -56,7 +64,7 @@ mlc_wal_tags_login(void)
 {
 	if (MyBackendType != B_WAL_SENDER || OidIsValid(MyDatabaseId))
 		return;
-	on_shmem_exit(log_out, 0);
+	on_shmem_exit(uncount_sender, 0);
 	(void) pg_atomic_fetch_add_u32(senders, 1);
 }
 
@@ -69,11 +77,26 @@ mlc_wal_tags_have_standby(void)
 bool
 mlc_wal_tags_are_wanted(void)
 {
-	return XactLastRecEnd != InvalidXLogRecPtr && (mlc_wal_tags_have_standby() || XLogArchivingActive());
+	if (XactLastRecEnd == InvalidXLogRecPtr)
+		return false;
+	return mlc_wal_tags_have_standby() || XLogArchivingActive();
+}
+
+/*  How many tags at the start of the array can form one run? */
+static uint8
+run_length(const MlcWrittenTag *tags, int ntags)
+{
+	int			limit = Min(ntags, PG_UINT8_MAX);
+	uint8		count = 1;
+
+	Assert(ntags > 0);
+	while (count < limit && tags[count].tag.columns == tags[0].tag.columns)
+		count++;
+	return count;
 }
 
 static char *
-put(char *end, const void *bytes, Size len)
+put_bytes(char *end, const void *bytes, Size len)
 {
 	return (char *) memcpy(end, bytes, len) + len;
 }
@@ -84,18 +107,21 @@ mlc_wal_tags_write(const MlcWrittenTag *tags, int ntags)
 	char	   *note;
 	char	   *end;
 
-	if (!XLogStandbyInfoActive() || MLC_FAULT_SKIP("results-log"))
+	if (!XLogStandbyInfoActive())
+		return;
+	if (MLC_FAULT_SKIP("results-log"))
 		return;
 	note = palloc(MAGIC_SIZE + ntags * (RUN_HEADER + sizeof(uint64)));
-	end = put(note, MAGIC, MAGIC_SIZE);
-	for (int i = 0; i < ntags;)
+	end = put_bytes(note, MAGIC, MAGIC_SIZE);
+	for (int first = 0; first < ntags;)
 	{
-		uint64		columns = tags[i].tag.columns;
-		uint8	   *count = (uint8 *) put(end, &columns, sizeof(columns));
+		uint8		count = run_length(tags + first, ntags - first);
 
-		end += RUN_HEADER;
-		for (*count = 0; i < ntags && tags[i].tag.columns == columns && *count < PG_UINT8_MAX; ++*count)
-			end = put(end, &tags[i++].tag.name, sizeof(uint64));
+		end = put_bytes(end, &tags[first].tag.columns, sizeof(uint64));
+		end = put_bytes(end, &count, sizeof(count));
+		for (int i = first; i < first + count; i++)
+			end = put_bytes(end, &tags[i].tag.name, sizeof(uint64));
+		first += count;
 	}
 	XLogBeginInsert();
 	XLogRegisterData(note, (int) (end - note));
@@ -106,8 +132,12 @@ mlc_wal_tags_write(const MlcWrittenTag *tags, int ntags)
 bool
 mlc_wal_tags_is_note(XLogReaderState *record)
 {
-	return XLogRecGetRmid(record) == RM_XLOG_ID && (XLogRecGetInfo(record) & XLR_RMGR_INFO_MASK) == XLOG_NOOP &&
-		XLogRecGetDataLen(record) >= MAGIC_SIZE && memcmp(XLogRecGetData(record), MAGIC, MAGIC_SIZE) == 0;
+	if (XLogRecGetRmid(record) != RM_XLOG_ID)
+		return false;
+	if ((XLogRecGetInfo(record) & XLR_RMGR_INFO_MASK) != XLOG_NOOP)
+		return false;
+	return XLogRecGetDataLen(record) >= MAGIC_SIZE &&
+		memcmp(XLogRecGetData(record), MAGIC, MAGIC_SIZE) == 0;
 }
 
 bool
@@ -125,9 +155,11 @@ mlc_wal_tags_stamp(XLogReaderState *record, MlcTick tick)
 		if ((Size) (end - next) < RUN_HEADER + count * sizeof(uint64))
 			return false;
 		memcpy(&tag.columns, next, sizeof(uint64));
-		for (next += RUN_HEADER; count-- > 0; next += sizeof(uint64))
+		next += RUN_HEADER;
+		for (int i = 0; i < count; i++)
 		{
 			memcpy(&tag.name, next, sizeof(uint64));
+			next += sizeof(uint64);
 			mlc_stamps_write(tag.name, tag.columns, tick);
 		}
 	}

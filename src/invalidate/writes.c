@@ -3,10 +3,18 @@
  * invalidate/writes.c
  *	  The tags that a transaction writes, from its rows to their stamps.
  *
- * commit/capture.c shows the rows of tables that entries read, but not those of COPY, of logical
- * replication or of code in C.  The heap counts every row for the statistics, however it came.  So
- * a commit compares that count with the rows that were shown, and stamps the table's rows as unseen
- * where they differ.  Without track_counts it stamps the whole database.
+ * commit/capture.c captures the rows of tables that entries read, but not
+ * those of COPY, of logical replication or of code in C.  The heap counts
+ * every row for the statistics, however it came.  So a commit compares that
+ * count with the rows that were captured, and stamps the table's rows as
+ * unseen where they differ.  Without track_counts it stamps the whole
+ * database.
+ *
+ * The tags are counted in before the commit is visible, and counted out with a
+ * new tick afterwards.  So no reader can see the new rows and still find the
+ * old stamps.
+ *
+ * Locks: none of its own; the state here is private to the backend.
  *
  *-------------------------------------------------------------------------
  */
@@ -34,16 +42,16 @@
 #include "utils/pgstat_internal.h"
 #include "utils/rel.h"
 
-#define RECENT 16				/* tags */
+#define RECENT 16				/* how many tags merge_tag() looks back */
 
-/* A table or partition whose rows were shown. */
+/* A table or partition whose rows were captured. */
 typedef struct WrittenTable
 {
 	Oid			relid;
-	char		status;
+	char		status;			/* for simplehash */
 	MlcCollected *collected;	/* that of its root when it was last looked at */
 	int64		rows;			/* seen, and not rolled back */
-	SubTransactionId subxact;	/* of the latest */
+	SubTransactionId subxact;	/* that wrote the latest row */
 } WrittenTable;
 
 /* How many rows of a table were seen before a subtransaction wrote to it. */
@@ -54,7 +62,10 @@ typedef struct RowsBefore
 	int64		rows;
 } RowsBefore;
 
-/* A table that the statistics know as written, and the outermost subtransaction that has done so. */
+/*
+ * A table that the statistics know as written, and the outermost
+ * subtransaction that has done so.
+ */
 typedef struct CountedTable
 {
 	Oid			relid;
@@ -72,68 +83,73 @@ typedef struct CountedTable
 #define SH_DECLARE
 #include "lib/simplehash.h"
 
-/* Its arrays are in TopTransactionContext. */
+/* The current transaction's writes.  The arrays are in TopTransactionContext. */
 typedef struct Writes
 {
-	struct written_hash *tables;
-	uint64		catalogs;		/* mlc_inval_changes at the first of them */
-	MlcWrittenTag *tags;
+	struct written_hash *tables;	/* WrittenTables by relid, or NULL */
+	uint64		catalogs;		/* mlc_inval_changes when "tables" was made */
+	MlcWrittenTag *tags;		/* what the commit will stamp */
 	int			ntags;
 	int			tags_size;
 	int64		rows;			/* of all tables */
-	RowsBefore *undo;
+	RowsBefore *undo;			/* a stack, for subtransactions that fail */
 	int			nundo;
 	int			undo_size;
-	CountedTable *own;
+	CountedTable *own;			/* written tables, for mlc_writes_concern() */
 	int			nown;
 	int			own_size;
 	int			own_level;		/* "own" is right for the levels below it */
 	uint64		shared;			/* see mlc_writes_shared(), or 0 */
-	bool		needs_note;		/* WAL may not show what it has changed */
-	bool		unknown;		/* it may have changed anything */
-	bool		committing;
-	bool		prepares;
+	bool		needs_note;		/* WAL may not show what has changed */
+	bool		unknown;		/* anything in the database may have changed */
+	bool		committing;		/* mlc_mode_end_commit() is due */
+	bool		prepares;		/* PREPARE, not COMMIT */
 	bool		stamped;		/* its database is switched on */
 	bool		sealed;			/* its tags are counted in */
-	int			counted;		/* how many of them this process has to count
-								 * out */
+	int			counted;		/* tags that this process has to count out */
 } Writes;
 
 bool		mlc_writes_any = false;
 static Writes writes;
+
+/* The ticks of this session's commits, which a maximum age must not hide from the session. */
 static MlcTick own_ticks[MLC_STAMP_GROUPS];
 static MlcTick last_own_tick = 0;
 
 static inline void
-add_tag(uint64 name, uint64 columns)
+add_tag(uint64 tag, uint64 columns)
 {
 	if (columns == 0)
 		return;
 	if (writes.ntags == writes.tags_size || writes.tags == NULL)
 	{
 		mlc_writes_any = true;
-		writes.tags = mlc_grow(mlc_commit_context(), writes.tags, writes.ntags, &writes.tags_size, sizeof(MlcWrittenTag));
+		writes.tags = mlc_grow(mlc_commit_context(), writes.tags, writes.ntags,
+							   &writes.tags_size, sizeof(MlcWrittenTag));
 	}
-	writes.tags[writes.ntags].tag.name = name;
+	writes.tags[writes.ntags].tag.name = tag;
 	writes.tags[writes.ntags++].tag.columns = columns;
 }
 
 /* For tags that tend to be repeated, as by the partitions of a table. */
 static void
-merge_tag(uint64 name, uint64 columns)
+merge_tag(uint64 tag, uint64 columns)
 {
 	for (int i = Max(writes.ntags - RECENT, 0); i < writes.ntags; i++)
 	{
-		if (writes.tags[i].tag.name == name)
+		if (writes.tags[i].tag.name == tag)
 		{
 			writes.tags[i].tag.columns |= columns;
 			return;
 		}
 	}
-	add_tag(name, columns);
+	add_tag(tag, columns);
 }
 
-/* A table that is attached and detached again shows no DDL, but its rows have the names of another root. */
+/*
+ * A table that is attached and detached again shows no DDL, but its rows have
+ * the tags of another root.
+ */
 static void
 set_root(WrittenTable *table, Oid root)
 {
@@ -142,14 +158,16 @@ set_root(WrittenTable *table, Oid root)
 	if (former != NULL && former->root == root)
 		return;
 	table->collected = mlc_row_tags_table(root);
-	if (former != NULL && !MLC_FAULT_SKIP("tags-other-root"))
+	if (MLC_FAULT_SKIP("tags-other-root"))
+		return;
+	if (former != NULL)
 	{
 		table->collected->watched |= former->watched;
 		mlc_row_tags_unseen(table->collected, MLC_COLUMNS_ALL);
 	}
 }
 
-/* Other tables may move. */
+/* Finds or adds a table.  The pointer is valid only until the next call. */
 static WrittenTable *
 table_of(const MlcWatched *open)
 {
@@ -188,7 +206,8 @@ count_row(WrittenTable *table)
 	{
 		RowsBefore	before = {subxact, table->relid, table->rows};
 
-		writes.undo = mlc_grow(TopTransactionContext, writes.undo, writes.nundo, &writes.undo_size, sizeof(RowsBefore));
+		writes.undo = mlc_grow(TopTransactionContext, writes.undo, writes.nundo,
+							   &writes.undo_size, sizeof(RowsBefore));
 		writes.undo[writes.nundo++] = before;
 		table->subxact = subxact;
 	}
@@ -202,7 +221,10 @@ mlc_writes_row(Relation relation, TupleTableSlot *old, TupleTableSlot *new, bool
 	const MlcWatched *open = mlc_watched(relation);
 	WrittenTable *table = table_of(open);
 
-	/* Beside a trigger that does not always fire, a row may be shown twice. */
+	/*
+	 * Beside a trigger that does not always fire, a row may be captured
+	 * twice.
+	 */
 	if (watched == open->watched)
 		count_row(table);
 	table->collected->watched |= watched;
@@ -219,7 +241,9 @@ mlc_writes_end_subxact(void)
 void
 mlc_writes_abort_subxact(SubTransactionId subxact)
 {
-	while (writes.nundo > 0 && writes.undo[writes.nundo - 1].subxact >= subxact && !MLC_FAULT_SKIP("results-savepoint"))
+	if (MLC_FAULT_SKIP("results-savepoint"))
+		return;
+	while (writes.nundo > 0 && writes.undo[writes.nundo - 1].subxact >= subxact)
 	{
 		const RowsBefore *before = &writes.undo[--writes.nundo];
 		WrittenTable *table = written_lookup(writes.tables, before->relid);
@@ -234,15 +258,24 @@ mlc_writes_abort_subxact(SubTransactionId subxact)
 static void
 count_in(int first)
 {
-	MlcWrittenTag *tags = writes.tags ? writes.tags + first : NULL;
+	MlcWrittenTag *tags = NULL;
+	int			ntags = writes.ntags - first;
+	bool		requires_note = writes.needs_note && writes.stamped;
+	bool		is_twophase = writes.prepares;
 
-	if ((writes.needs_note && writes.stamped) || mlc_wal_tags_are_wanted())
-		mlc_wal_tags_write(tags, writes.ntags - first);
-	if (writes.prepares && !MLC_FAULT_SKIP("results-prepared"))
-		mlc_twophase_count_in(GetTopTransactionId(), tags, writes.ntags - first);
+	Assert(ntags >= 0);
+	if (MLC_FAULT_SKIP("results-prepared"))
+		is_twophase = false;
+	if (writes.tags != NULL)
+		tags = writes.tags + first;
+
+	if (requires_note || mlc_wal_tags_are_wanted())
+		mlc_wal_tags_write(tags, ntags);
+	if (is_twophase)
+		mlc_twophase_count_in(GetTopTransactionId(), tags, ntags);
 	else if (tags != NULL)
 	{
-		mlc_stamps_count_in(tags, writes.ntags - first);
+		mlc_stamps_count_in(tags, ntags);
 		writes.counted = writes.ntags;
 	}
 }
@@ -252,7 +285,12 @@ mlc_writes_everything(void)
 {
 	bool		is_late = writes.sealed && !writes.unknown;
 
-	mlc_commit_has_work = mlc_writes_any = writes.unknown = writes.needs_note = true;
+	mlc_commit_has_work = true;
+	mlc_writes_any = true;
+	writes.unknown = true;
+	writes.needs_note = true;
+
+	/* The other tags are counted in already, so this one follows alone. */
 	if (is_late && writes.stamped)
 	{
 		add_tag(MLC_NAME_DATABASE(MyDatabaseId), MLC_COLUMNS_ALL);
@@ -270,25 +308,29 @@ mlc_writes_begin_statement(void)
 }
 
 void
-mlc_writes_name(uint64 name, uint64 columns)
+mlc_writes_name(uint64 tag, uint64 columns)
 {
 	if (mlc_shared == NULL || !mlc_writes_begin_statement())
 		return;
-	merge_tag(name, columns);
+	merge_tag(tag, columns);
 	merge_tag(MLC_NAME_DDL(MyDatabaseId), MLC_COLUMNS_ALL);
 }
 
 void
-mlc_writes_tag(uint64 name)
+mlc_writes_tag(uint64 tag)
 {
 	if (mlc_writes_begin_statement())
-		merge_tag(name, MLC_COLUMNS_ALL);
+		merge_tag(tag, MLC_COLUMNS_ALL);
 	writes.needs_note = true;
 }
 
-/* Runs the variable "counts" through what the statistics know of this transaction's writes, from a level of nesting on. */
+/*
+ * Runs the variable "counts" through what the statistics know of this
+ * transaction's writes, from a level of nesting on.
+ */
 #define foreach_written(from) \
-	for (PgStat_SubXactStatus *level = pgstat_get_xact_stack_level(GetCurrentTransactionNestLevel()); \
+	for (PgStat_SubXactStatus *level = \
+		 pgstat_get_xact_stack_level(GetCurrentTransactionNestLevel()); \
 		 level && level->nest_level >= (from); level = level->prev) \
 		for (PgStat_TableXactStatus *counts = level->first; counts; counts = counts->next)
 
@@ -309,7 +351,8 @@ update_own_tables(void)
 
 		if (counts->upper != NULL)
 			continue;
-		writes.own = mlc_grow(mlc_commit_context(), writes.own, writes.nown, &writes.own_size, sizeof(CountedTable));
+		writes.own = mlc_grow(mlc_commit_context(), writes.own, writes.nown, &writes.own_size,
+							  sizeof(CountedTable));
 		writes.own[writes.nown++] = table;
 	}
 	writes.own_level = GetCurrentTransactionNestLevel();
@@ -318,7 +361,9 @@ update_own_tables(void)
 bool
 mlc_writes_concern(const MlcReadTag *tags, int ntags)
 {
-	if (!TransactionIdIsValid(GetTopTransactionIdIfAny()) || MLC_FAULT_SKIP("results-own-writes"))
+	if (!TransactionIdIsValid(GetTopTransactionIdIfAny()))
+		return false;
+	if (MLC_FAULT_SKIP("results-own-writes"))
 		return false;
 	if (!mlc_writes_begin_statement())
 		return true;
@@ -327,7 +372,7 @@ mlc_writes_concern(const MlcReadTag *tags, int ntags)
 	{
 		MlcReadTag	relation = {0};
 
-		/* What its DDL means is found out only at its commit. */
+		/* The tags of DDL are not known before the commit. */
 		if (writes.own[i].relid < FirstNormalObjectId)
 			return true;
 		relation.name = mlc_watched_relation(writes.own[i].relid);
@@ -338,9 +383,9 @@ mlc_writes_concern(const MlcReadTag *tags, int ntags)
 }
 
 MlcTick
-mlc_writes_own_tick(uint64 name)
+mlc_writes_own_tick(uint64 tag)
 {
-	return own_ticks[mlc_stamps_group(name)];
+	return own_ticks[mlc_stamps_group(tag)];
 }
 
 MlcTick
@@ -350,20 +395,27 @@ mlc_writes_last_own_tick(void)
 }
 
 void
-mlc_writes_shared(uint64 name)
+mlc_writes_shared(uint64 tag)
 {
 	Assert(writes.committing && !writes.sealed);
-	writes.shared = name;
+	writes.shared = tag;
 }
 
+/* After DDL, a written table may belong to another partition tree. */
 static pg_noinline void
-check_roots(void)
+refresh_roots(void)
 {
 	written_iterator iterator;
 
 	written_start_iterate(writes.tables, &iterator);
-	for (WrittenTable *table; (table = written_iterate(writes.tables, &iterator)) != NULL;)
+	for (;;)
+	{
+		WrittenTable *table = written_iterate(writes.tables, &iterator);
+
+		if (table == NULL)
+			break;
 		set_root(table, mlc_watched_root(table->relid));
+	}
 }
 
 void
@@ -372,7 +424,7 @@ mlc_writes_begin_commit(void)
 	mlc_writes_any = writes.committing = true;
 	writes.stamped = mlc_mode_begin_commit();
 	if (writes.tables != NULL && writes.catalogs != mlc_inval_changes)
-		check_roots();
+		refresh_roots();
 }
 
 bool
@@ -381,9 +433,42 @@ mlc_writes_are_stamped(void)
 	return writes.stamped;
 }
 
-/* Adds a tag for each table of which not all rows were shown.  True if a catalog was written. */
+static inline int64
+captured_rows(Oid relid)
+{
+	const WrittenTable *table;
+
+	if (writes.tables == NULL)
+		return 0;
+	table = written_lookup(writes.tables, relid);
+	if (table == NULL)
+		return 0;
+	return table->rows;
+}
+
+/* Tags a table as a whole if the statistics know of other changes than the captured rows. */
+static inline void
+tag_if_uncaptured(Oid relid, const PgStat_TableXactStatus *counts, int64 captured)
+{
+	int64		counted = counts->tuples_inserted + counts->tuples_updated + counts->tuples_deleted;
+	uint64		relation;
+
+	if (!counts->truncdropped && counted == captured)
+		return;
+	if (MLC_FAULT_SKIP("results-counts"))
+		return;
+	relation = mlc_watched_relation(relid);
+	if (relation == 0)
+		return;
+	if (counts->truncdropped)
+		merge_tag(relation, MLC_COLUMNS_ALL);
+	else
+		merge_tag(mlc_readtag_unseen(relation), MLC_COLUMNS_ALL);
+}
+
+/* Adds a tag for each table of which not all rows were captured.  True if a catalog was written. */
 static bool
-name_unseen(void)
+tag_uncaptured_tables(void)
 {
 	bool		has_ddl = false;
 	int64		unlisted = writes.rows;
@@ -391,30 +476,31 @@ name_unseen(void)
 	foreach_written(0)
 	{
 		Oid			relid = MLC_STATS_RELID(counts->parent);
-		const WrittenTable *table = writes.tables ? written_lookup(writes.tables, relid) : NULL;
-		int64		shown = table ? table->rows : 0;
-		uint64		relation;
+		int64		captured = captured_rows(relid);
 
-		unlisted -= shown;
-		writes.unknown |= relid >= FirstNormalObjectId && mlc_sharded_is_registry(relid);
+		unlisted -= captured;
 		if (relid < FirstNormalObjectId)
+		{
 			has_ddl = true;
-		else if ((counts->truncdropped || counts->tuples_inserted + counts->tuples_updated + counts->tuples_deleted != shown) &&
-				 !MLC_FAULT_SKIP("results-counts") && (relation = mlc_watched_relation(relid)) != 0)
-			merge_tag(counts->truncdropped ? relation : mlc_readtag_unseen(relation), MLC_COLUMNS_ALL);
+			continue;
+		}
+		if (mlc_sharded_is_registry(relid))
+			writes.unknown = true;
+		tag_if_uncaptured(relid, counts, captured);
 	}
 
 	/*
 	 * The list is internal to PostgreSQL, so it is checked against what we
 	 * have seen.
 	 */
-	writes.unknown |= unlisted != 0;
+	if (unlisted != 0)
+		writes.unknown = true;
 	return has_ddl;
 }
 
 /* Tags with the same columns are kept together, which shortens the note. */
 static void
-name_collected(const MlcCollected *table, bool in_ring)
+add_collected_tags(const MlcCollected *table, bool in_ring)
 {
 	add_tag(mlc_readtag_unseen(table->relation), table->unseen);
 	if (table->overflowed != 0)
@@ -422,9 +508,13 @@ name_collected(const MlcCollected *table, bool in_ring)
 	if (((table->logged | table->unlogged) & ~table->unseen) == 0)
 		return;
 	add_tag(mlc_readtag_unnamed(table->relation), table->unnamed);
-	add_tag(mlc_readtag_rows(table->relation), table->unlogged | (in_ring ? 0 : table->logged));
 	if (in_ring)
+	{
+		add_tag(mlc_readtag_rows(table->relation), table->unlogged);
 		add_tag(mlc_readtag_logged(table->relation), table->logged);
+	}
+	else
+		add_tag(mlc_readtag_rows(table->relation), table->unlogged | table->logged);
 	if (table->revised != 0)
 		add_tag(mlc_readtag_revised(table->relation), table->revised);
 	for (int i = 0; i < table->nvalues; i++)
@@ -435,20 +525,29 @@ name_collected(const MlcCollected *table, bool in_ring)
 static void
 complete_tags(void)
 {
-	bool		has_ddl = name_unseen();
+	bool		has_ddl = tag_uncaptured_tables();
 	bool		in_ring = !writes.prepares && mlc_log_before_commit();
 	int			first_of_rows = writes.ntags;
 
-	/* DDL names nothing once the extension is dropped. */
-	writes.unknown |= !pgstat_track_counts || (has_ddl && !OidIsValid(mlc_watched_function()));
+	if (!pgstat_track_counts)
+		writes.unknown = true;
+	else if (has_ddl && !OidIsValid(mlc_watched_function()))
+	{
+		/* DDL yields no tags once the extension is dropped. */
+		writes.unknown = true;
+	}
 	foreach_ptr(MlcCollected, table, mlc_collected)
-		name_collected(table, in_ring);
+		add_collected_tags(table, in_ring);
+
+	/* A prepared transaction has little room: try one tag for each table. */
 	if (writes.prepares && writes.ntags >= MLC_PREPARED_TAGS)
 	{
 		writes.ntags = first_of_rows;
 		foreach_ptr(MlcCollected, table, mlc_collected)
-			add_tag(mlc_readtag_unseen(table->relation), table->unseen | table->logged | table->unlogged);
-		writes.unknown |= writes.ntags >= MLC_PREPARED_TAGS;
+			add_tag(mlc_readtag_unseen(table->relation),
+					table->unseen | table->logged | table->unlogged);
+		if (writes.ntags >= MLC_PREPARED_TAGS)
+			writes.unknown = true;
 	}
 }
 
@@ -457,11 +556,20 @@ mlc_writes_before_commit(bool prepare)
 {
 	SharedInvalidationMessage *messages;
 	bool		init_file;
+	bool		whole_database;
 
 	writes.prepares = prepare;
 	if (writes.stamped)
+	{
 		complete_tags();
-	if (writes.stamped ? writes.unknown : writes.shared != 0)
+		whole_database = writes.unknown;
+	}
+	else
+	{
+		/* A shared tag brings a note, which a standby takes to be complete. */
+		whole_database = writes.shared != 0;
+	}
+	if (whole_database)
 	{
 		writes.ntags = 0;
 		add_tag(MLC_NAME_DATABASE(MyDatabaseId), MLC_COLUMNS_ALL);
@@ -478,8 +586,11 @@ mlc_writes_before_commit(bool prepare)
 void
 mlc_writes_end(bool committed)
 {
-	MlcTick		tick = committed && writes.prepares ? MLC_TICK_COMMITTING : 0;
+	MlcTick		tick = 0;
 
+	/* This session will not learn when a prepared transaction commits. */
+	if (committed && writes.prepares)
+		tick = MLC_TICK_COMMITTING;
 	if (committed)
 		MLC_FAULT("results-before-stamp");
 	if (writes.counted > 0)

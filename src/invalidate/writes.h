@@ -18,50 +18,75 @@
 /* False if the transaction has left mlc_writes_end() nothing to do. */
 extern bool mlc_writes_any;
 
-/* Before any statement that may write.  False if naming its rows would gain nothing. */
+/*
+ * Call before any statement that may write.  Returns false if the commit will
+ * invalidate the whole database, so that tagging rows would gain nothing.
+ */
 extern bool mlc_writes_begin_statement(void);
 
-/* Shows a row of a permanent table, as mlc_row_tags_row() takes it.  "watched": by the trigger of mlcache.watch().  False once more rows would add nothing. */
-extern bool mlc_writes_row(Relation relation, TupleTableSlot *old, TupleTableSlot *new, bool watched);
+/*
+ * Counts and tags a written row of a permanent table.  "old" is NULL for an
+ * insert, and "new" for a delete.  "watched" says that the caller is the
+ * trigger of mlcache.watch().  Returns false once further rows of the table
+ * would add nothing.
+ */
+extern bool mlc_writes_row(Relation relation, TupleTableSlot *old, TupleTableSlot *new,
+						   bool watched);
 
-/* Where its rows are collected. */
+/* Finds or adds the collection of tags for the relation's root. */
 extern MlcCollected *mlc_writes_table(Relation relation);
 
-/* DDL outdates the entries with this tag, or all of the database. */
-extern void mlc_writes_name(uint64 name, uint64 columns);
+/* For DDL: makes the commit invalidate the entries that depend on these columns of the tag. */
+extern void mlc_writes_name(uint64 tag, uint64 columns);
+
+/* Makes the commit invalidate all entries of the database. */
 extern void mlc_writes_everything(void);
 
-/* The same for a tag that stands for no DDL. */
-extern void mlc_writes_tag(uint64 name);
+/* Makes the commit invalidate the entries that depend on a tag which stands for no DDL. */
+extern void mlc_writes_tag(uint64 tag);
 
-/* A name that entries of any database may carry.  It replaces an earlier one. */
-extern void mlc_writes_shared(uint64 name);
+/*
+ * Makes the commit stamp a tag on which entries of any database may depend, in
+ * place of an earlier such tag.  Only between mlc_writes_begin_commit() and
+ * mlc_writes_before_commit().
+ */
+extern void mlc_writes_shared(uint64 tag);
 
-/* Has this transaction written a catalog, or a table among these tags?  They are sorted. */
+/* Might this transaction have written a catalog, or a table among these sorted tags? */
 extern bool mlc_writes_concern(const MlcReadTag *tags, int ntags);
 
 /*
- * No earlier than this session's last commit with a name of the same group, or 0.  After a
- * PREPARE with one it is MLC_TICK_COMMITTING for good.
+ * Returns a tick no earlier than this session's last commit with a tag of the
+ * same group, or 0.  After a PREPARE with such a tag, returns
+ * MLC_TICK_COMMITTING for good.
  */
-extern MlcTick mlc_writes_own_tick(uint64 name);
+extern MlcTick mlc_writes_own_tick(uint64 tag);
 
-/* The latest of these ticks, for any table. */
+/* Returns the latest mlc_writes_own_tick() of any tag. */
 extern MlcTick mlc_writes_last_own_tick(void);
 
-/* At the end of any subtransaction, and of one that fails. */
+/* Notes that a subtransaction ends, in whichever way. */
 extern void mlc_writes_end_subxact(void);
+
+/* Takes the rows of a failed subtransaction out of the counts.  Their tags stay. */
 extern void mlc_writes_abort_subxact(SubTransactionId subxact);
 
-/*
- * The commit or PREPARE of a transaction with an xid.  If it is stamped, its DDL has to be
- * named between these calls.  The last returns whether it will send invalidation messages.
- */
+/* Begins the commit or PREPARE of a transaction with an xid. */
 extern void mlc_writes_begin_commit(void);
+
+/* Is the commit that has begun stamped?  Then the caller must add the tags of its DDL. */
 extern bool mlc_writes_are_stamped(void);
+
+/*
+ * Completes the tags and counts them in, before the commit is visible.
+ * Returns whether the commit will send invalidation messages.
+ */
 extern bool mlc_writes_before_commit(bool prepare);
 
-/* After the transaction, and after those messages.  Never throws. */
+/*
+ * Counts the tags out and forgets the transaction, after its end and after its
+ * invalidation messages.  Never throws.
+ */
 extern void mlc_writes_end(bool committed);
 
 #endif							/* MLC_INVALIDATE_WRITES_H */
