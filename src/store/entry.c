@@ -3,6 +3,17 @@
  * store/entry.c
  *	  Entries in L1 that are kept true by stamps: when one may be stored, and when served.
  *
+ * An entry has the tags that its load depends on, and a tick from before the
+ * load's snapshot.  Writers never touch entries.  Each reader compares the
+ * stamps of the tags with that tick, and store/revalidate.c may still save an
+ * entry that fails the comparison.
+ *
+ * Stamps tell only of commits.  A session that sees other rows, through its
+ * own writes, an old snapshot or temporary tables, must not be served the
+ * entry.
+ *
+ * Locks: none of its own.  An entry is judged as a private copy.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -41,12 +52,28 @@ has_temporary_schema(void)
 	Oid			toast;
 
 	GetTempNamespaceState(&temp, &toast);
-	return OidIsValid(temp) && !MLC_FAULT_SKIP("results-temporary");
+	if (MLC_FAULT_SKIP("results-temporary"))
+		return false;
+	return OidIsValid(temp);
 }
 
 #define RECHECK(entry) ((const MlcRecheck *) &(entry)->tags[(entry)->ntags])
 
-/* Good if the stamps can tell what this session would read. */
+/* Do the stamps know of every commit that is visible? */
+static inline bool
+stamps_are_complete(void)
+{
+	if (RecoveryInProgress())
+		return mlc_replay_catch_up();
+
+	/*
+	 * A promotion since the statement began leaves the last replayed commits
+	 * unstamped.
+	 */
+	return mlc_mode_generation() != 0;
+}
+
+/* Returns MLC_ENTRY_GOOD if the stamps can tell what this session would read. */
 static MlcEntryState
 judge_session(const MlcEntry *entry)
 {
@@ -54,12 +81,9 @@ judge_session(const MlcEntry *entry)
 		return MLC_ENTRY_TEMPORARY;
 	if (mlc_writes_concern(entry->tags, entry->ntags))
 		return MLC_ENTRY_OWN_WRITES;
-
-	/*
-	 * A promotion since the statement began leaves the last replayed commits
-	 * unstamped.
-	 */
-	return (RecoveryInProgress() ? mlc_replay_catch_up() : mlc_mode_generation() != 0) ? MLC_ENTRY_GOOD : MLC_ENTRY_BEHIND;
+	if (!stamps_are_complete())
+		return MLC_ENTRY_BEHIND;
+	return MLC_ENTRY_GOOD;
 }
 
 static bool
@@ -68,53 +92,88 @@ clock_holds(const MlcEntry *entry)
 	return entry->clock_len == 0 || mlc_vary_clock_holds(mlc_entry_clock(entry));
 }
 
+/* The tick up to which the reader surely sees commits.  READ COMMITTED has no such limit. */
+static inline MlcTick
+snapshot_tick(void)
+{
+	if (MLC_FAULT_SKIP("results-snapshot"))
+		return MLC_TICK_COMMITTING;
+	if (IsolationUsesXactSnapshot())
+		return mlc_entry_snapshot_tick;
+	return MLC_TICK_COMMITTING;
+}
+
 MlcEntryState
 mlc_entry_judge(const MlcEntry *entry)
 {
-	MlcTick		snapshot = IsolationUsesXactSnapshot() && !MLC_FAULT_SKIP("results-snapshot") ? mlc_entry_snapshot_tick : MLC_TICK_COMMITTING;
+	MlcTick		snapshot = snapshot_tick();
 	MlcValidation now = {0};
 	MlcEntryState state;
 	MlcTick		last;
 
+	/* Read the clock first: a commit is either seen below, or is later. */
 	if (entry->recheck_size > 0)
 		now = mlc_validated_now(entry->clock_len > 0);
-	if ((state = judge_session(entry)) != MLC_ENTRY_GOOD)
+	state = judge_session(entry);
+	if (state != MLC_ENTRY_GOOD)
 		return state;
 	if (!clock_holds(entry))
 		return MLC_ENTRY_EXPIRED;
 	last = mlc_stamps_last(entry->tags, entry->ntags);
+
+	/* A prepared transaction may be over, and not yet be counted out. */
 	if (last == MLC_TICK_COMMITTING)
 		mlc_twophase_sweep();
 	if (entry->recheck_size > 0)
 	{
-		if (last > Min(entry->tick, snapshot))
+		MlcTick		seen_by_both = Min(entry->tick, snapshot);
+
+		if (last > seen_by_both)
 			last = mlc_revalidate_judge(RECHECK(entry), entry->tags, entry->ntags, last, snapshot);
-		if (last <= Min(entry->tick, snapshot))
+		if (last <= seen_by_both)
 			mlc_revalidate_verified(RECHECK(entry), now);
 	}
 	if (last == MLC_TICK_COMMITTING)
 		return MLC_ENTRY_BUSY;
 	if (last > snapshot)
 		return MLC_ENTRY_OLD_SNAPSHOT;
-	return last > entry->tick ? MLC_ENTRY_STALE : MLC_ENTRY_GOOD;
+	if (last > entry->tick)
+		return MLC_ENTRY_STALE;
+	return MLC_ENTRY_GOOD;
 }
 
 bool
 mlc_entry_is_recent(const MlcEntry *entry)
 {
-	return mlc_revalidate_has_max_age() && entry->recheck_size > 0 && judge_session(entry) == MLC_ENTRY_GOOD &&
-		(mlc_revalidate_forgives_clock(RECHECK(entry)) || clock_holds(entry)) && mlc_revalidate_forgives(RECHECK(entry), entry->tags, entry->ntags);
+	if (!mlc_revalidate_has_max_age() || entry->recheck_size == 0)
+		return false;
+	if (judge_session(entry) != MLC_ENTRY_GOOD)
+		return false;
+	if (!mlc_revalidate_forgives_clock(RECHECK(entry)) && !clock_holds(entry))
+		return false;
+	return mlc_revalidate_forgives(RECHECK(entry), entry->tags, entry->ntags);
+}
+
+/*  Has a lookup found the lists of store/vary.c?  A result always has tags. */
+static inline bool
+holds_vary_lists(const MlcEntry *entry)
+{
+	return entry != NULL && entry->ntags == 0;
 }
 
 static MlcEntry *
-get(MlcHash128 key)
+get_entry(MlcHash128 key)
 {
 	return (MlcEntry *) mlc_l1_get_stamped(key);
 }
 
-/* The entry of the first list that leads to one.  Without any, *key is that of the first which has values. */
+/*
+ * Returns the entry of the first list that leads to one, and sets *key to its
+ * key.  If none does, returns NULL and sets *key by the first list whose
+ * values can be computed.
+ */
 static MlcEntry *
-get_varied(MlcHash128 *key, const char *lists)
+get_varied_entry(MlcHash128 *key, const char *lists)
 {
 	MlcHash128	statement = *key;
 	MlcEntry   *entry = NULL;
@@ -123,7 +182,10 @@ get_varied(MlcHash128 *key, const char *lists)
 	{
 		MlcHash128	varied = statement;
 
-		if (mlc_vary_key(&varied, list) && ((entry = get(varied)) != NULL || mlc_hash128_equal(*key, statement)))
+		if (!mlc_vary_key(&varied, list))
+			continue;
+		entry = get_entry(varied);
+		if (entry != NULL || mlc_hash128_equal(*key, statement))
 			*key = varied;
 	}
 	Assert(entry == NULL || entry->ntags > 0);
@@ -133,17 +195,22 @@ get_varied(MlcHash128 *key, const char *lists)
 MlcEntryState
 mlc_entry_find(MlcHash128 *key, MlcEntry **entry)
 {
-	if ((*entry = get(*key)) != NULL && (*entry)->ntags == 0)
-		*entry = get_varied(key, mlc_entry_value(*entry));
-	return *entry ? mlc_entry_judge(*entry) : MLC_ENTRY_ABSENT;
+	*entry = get_entry(*key);
+	if (holds_vary_lists(*entry))
+		*entry = get_varied_entry(key, mlc_entry_value(*entry));
+	if (*entry == NULL)
+		return MLC_ENTRY_ABSENT;
+	return mlc_entry_judge(*entry);
 }
 
 List *
 mlc_entry_settings(MlcHash128 key)
 {
-	const MlcEntry *lists = get(key);
+	const MlcEntry *lists = get_entry(key);
 
-	return lists && lists->ntags == 0 ? mlc_vary_names(mlc_entry_value(lists)) : NIL;
+	if (!holds_vary_lists(lists))
+		return NIL;
+	return mlc_vary_names(mlc_entry_value(lists));
 }
 
 void
@@ -152,7 +219,8 @@ mlc_entry_prepare(void)
 	static uint32 generation = 0;
 
 	/* Nobody tells of DDL while the cache is off. */
-	mlc_inval_plans += generation != mlc_mode_generation();
+	if (generation != mlc_mode_generation())
+		mlc_inval_plans++;
 	generation = mlc_mode_generation();
 	mlc_verdict_prepare();
 }
@@ -163,7 +231,10 @@ mlc_entry_begin(MlcEntryLoad *load, MlcHash128 key)
 	mlc_entry_prepare();
 	load->key = key;
 	load->generation = mlc_mode_generation();
-	load->tick = IsolationUsesXactSnapshot() ? mlc_entry_snapshot_tick : mlc_stamps_now();
+	if (IsolationUsesXactSnapshot())
+		load->tick = mlc_entry_snapshot_tick;
+	else
+		load->tick = mlc_stamps_now();
 	load->settings = mlc_key_settings();
 	load->defined = mlc_keyed_settings()->serial;
 	load->open_ended = load->dry_run = false;
@@ -173,15 +244,28 @@ mlc_entry_begin(MlcEntryLoad *load, MlcHash128 key)
 	mlc_recording_add(MLC_NAME_DATABASE(MyDatabaseId), MLC_COLUMNS_ALL);
 }
 
-/* All that stands before a value of this length. */
+/*
+ * Builds all of an entry that precedes a value of "len" bytes.  "recheck" and
+ * "clock" may be NULL.
+ */
 static MlcEntry *
-make_head(const MlcReadTag *tags, int ntags, const StringInfoData *recheck, const StringInfoData *clock, int len)
+make_head(const MlcReadTag *tags, int ntags, const StringInfoData *recheck,
+		  const StringInfoData *clock, int len)
 {
-	Size		clock_len = clock ? MAXALIGN(clock->len) : 0;
-	Size		size = offsetof(MlcEntry, tags) + ntags * sizeof(MlcReadTag) + clock_len;
-	int			recheck_size = recheck && size + recheck->len + len <= mlc_l1_largest_stamped() ? recheck->len : 0;
-	MlcEntry   *entry = palloc0(size + recheck_size);
+	Size		clock_len = 0;
+	int			recheck_size = 0;
+	Size		size;
+	MlcEntry   *entry;
 
+	if (clock != NULL)
+		clock_len = MAXALIGN(clock->len);
+	size = offsetof(MlcEntry, tags) + ntags * sizeof(MlcReadTag) + clock_len;
+
+	/* An entry that cannot be rechecked is better than one that is too large. */
+	if (recheck != NULL && size + recheck->len + len <= mlc_l1_largest_stamped())
+		recheck_size = recheck->len;
+
+	entry = palloc0(size + recheck_size);
 	SET_VARSIZE(entry, size + recheck_size);
 	entry->recheck_size = recheck_size;
 	if (recheck_size > 0)
@@ -196,25 +280,41 @@ make_head(const MlcReadTag *tags, int ntags, const StringInfoData *recheck, cons
 
 /* Makes the statement's own key lead to that of the entry. */
 static void
-put_lists(MlcHash128 key, MlcVary *vary, int64 saving)
+put_vary_lists(MlcHash128 key, MlcVary *vary, int64 saving)
 {
-	const MlcEntry *earlier = get(key);
+	const MlcEntry *earlier = get_entry(key);
 
-	mlc_vary_add_lists(vary, earlier && earlier->ntags == 0 ? mlc_entry_value(earlier) : NULL);
-	(void) mlc_l1_put_stamped(key, (text *) make_head(NULL, 0, NULL, NULL, 0), vary->list.data, vary->list.len, saving);
+	if (holds_vary_lists(earlier))
+		mlc_vary_add_lists(vary, mlc_entry_value(earlier));
+	else
+		mlc_vary_add_lists(vary, NULL);
+	(void) mlc_l1_put_stamped(key, (text *) make_head(NULL, 0, NULL, NULL, 0), vary->list.data,
+							  vary->list.len, saving);
 }
 
+/* Might the tag have been written by a commit of which this transaction has not heard? */
 static bool
-is_younger_than_catalogs(uint64 name)
+is_younger_than_catalogs(uint64 tag)
 {
-	return mlc_stamps_read(name, MLC_COLUMNS_ALL) > mlc_entry_catalogs_tick && !MLC_FAULT_SKIP("results-catalogs");
+	MlcTick		written = mlc_stamps_read(tag, MLC_COLUMNS_ALL);
+
+	if (MLC_FAULT_SKIP("results-catalogs"))
+		return false;
+	return written > mlc_entry_catalogs_tick;
 }
 
 bool
 mlc_entry_may_load(void)
 {
-	return !IsTransactionBlock() || !is_younger_than_catalogs(MLC_NAME_DDL(MyDatabaseId)) ||
-		!is_younger_than_catalogs(mlc_readtag_altered(MyDatabaseId, InvalidOid)) || MLC_FAULT_SKIP("results-dropped");
+	bool		may_miss_drop;
+
+	if (!IsTransactionBlock())
+		return true;
+	may_miss_drop = is_younger_than_catalogs(MLC_NAME_DDL(MyDatabaseId)) &&
+		is_younger_than_catalogs(mlc_readtag_altered(MyDatabaseId, InvalidOid));
+	if (MLC_FAULT_SKIP("results-dropped"))
+		return true;
+	return !may_miss_drop;
 }
 
 bool
@@ -230,27 +330,75 @@ mlc_entry_catalogs_are_current(void)
 static bool
 has_old_catalogs(const MlcObservations *observed)
 {
-	bool		old = is_younger_than_catalogs(MLC_NAME_DATABASE(MyDatabaseId)) || is_younger_than_catalogs(MLC_NAME_SERVER);
+	bool		old = is_younger_than_catalogs(MLC_NAME_DATABASE(MyDatabaseId)) ||
+	is_younger_than_catalogs(MLC_NAME_SERVER);
 	int			count;
-	const uint64 *names = mlc_observations_definitions(observed, &count);
+	const uint64 *tags = mlc_observations_definitions(observed, &count);
 	ListCell   *lc;
 
 	if (mlc_entry_catalogs_are_current())
 		return false;
+
+	/* No early exit: reading gives each tag an exact stamp for the next load. */
 	for (int i = 0; i < count; i++)
-		old |= is_younger_than_catalogs(names[i]);
+	{
+		if (is_younger_than_catalogs(tags[i]))
+			old = true;
+	}
 	foreach(lc, observed->relations)
 	{
-		old |= is_younger_than_catalogs(mlc_readtag_altered(MyDatabaseId, lfirst_oid(lc)));
-		old |= is_younger_than_catalogs(mlc_readtag_altered(MyDatabaseId, mlc_watched_root(lfirst_oid(lc))));
+		Oid			relid = lfirst_oid(lc);
+
+		if (is_younger_than_catalogs(mlc_readtag_altered(MyDatabaseId, relid)))
+			old = true;
+		if (is_younger_than_catalogs(mlc_readtag_altered(MyDatabaseId, mlc_watched_root(relid))))
+			old = true;
 	}
 	return old;
+}
+
+/* Judges what the load has run and read, and fills *vary.  Returns a refusal, or NULL. */
+static const MlcReason *
+judge_load(MlcEntryLoad *load, MlcVary *vary)
+{
+	const MlcReason *refusal;
+
+	Assert(mlc_recording == load->recording);
+	if (load->recording->observed->any_definition)
+		mlc_observations_add_definition(MLC_NAME_DDL(MyDatabaseId));
+	if (mlc_observations())
+		mlc_observe_end();
+	refusal = mlc_verdict_finish(load->recording);
+	if (refusal != NULL)
+		return refusal;
+	return mlc_vary_of_load(vary, load->recording, load->key);
+}
+
+/*
+ * Puts a good entry into L1, unless the stamps may have missed a change.
+ * Returns a refusal, or NULL.
+ */
+static const MlcReason *
+put_entry(const MlcEntryLoad *load, MlcVary *vary, MlcEntry *head, const char *value, int len)
+{
+	Assert(!load->dry_run);
+
+	/* While the cache was off, commits have left no stamps. */
+	if (load->generation == 0 || load->generation != mlc_mode_generation())
+		return mlc_reason(MLC_WHY_SWITCHING);
+	if (has_old_catalogs(load->recording->observed))
+		return mlc_reason(MLC_WHY_OLD_CATALOGS);
+	if (vary->list.len > 0)
+		put_vary_lists(load->key, vary, load->saving);
+	if (!mlc_l1_put_stamped(vary->key, (text *) head, value, len, load->saving))
+		return mlc_reason(MLC_WHY_TOO_LARGE);
+	return NULL;
 }
 
 const MlcReason *
 mlc_entry_store(MlcEntryLoad *load, const char *value, int len)
 {
-	const MlcReason *why;
+	const MlcReason *refusal;
 	MlcVary		vary;
 	MlcReadTag *tags;
 	MlcEntry   *entry;
@@ -260,25 +408,31 @@ mlc_entry_store(MlcEntryLoad *load, const char *value, int len)
 
 	if (mlc_recording != load->recording)
 		return mlc_reason(MLC_WHY_BESIDE_RECORDING);
-	if (load->recording->observed->any_definition)
-		mlc_observations_add_definition(MLC_NAME_DDL(MyDatabaseId));
-	if (mlc_observations())
-		mlc_observe_end();
-	if ((why = mlc_verdict_finish(load->recording)) != NULL || (why = mlc_vary_of_load(&vary, load->recording, load->key)) != NULL)
-		return why;
+	refusal = judge_load(load, &vary);
+	if (refusal != NULL)
+		return refusal;
 	if (OidIsValid(load->recording->observed->reads_hidden) && mlc_spatial_refs_is_old())
 		return mlc_reason(MLC_WHY_COORDINATE_SYSTEMS);
 	load->read_settings = vary.names;
+
+	/* The key has the settings from before the load, so they must still hold. */
 	mlc_key_settings_known = false;
 	if (!mlc_hash128_equal(load->settings, mlc_key_settings()))
-		return mlc_reason(load->defined != mlc_keyed_settings()->serial ? MLC_WHY_LOADED_LIBRARY : MLC_WHY_CHANGES_SETTING);
+	{
+		if (load->defined != mlc_keyed_settings()->serial)
+			return mlc_reason(MLC_WHY_LOADED_LIBRARY);
+		return mlc_reason(MLC_WHY_CHANGES_SETTING);
+	}
+
 	tags = mlc_recording_tags(load->recording, &ntags);
 	initStringInfo(&recheck);
 	if (load->statement)
 	{
+		/* With the transaction's clock or snapshot, the result is that old. */
 		if (vary.clock.len > 0 || IsolationUsesXactSnapshot())
 			load->statement->began_us = mlc_validated_now(true).time_us;
-		MLC_BUDGETED(mlc_revalidate_describe(&recheck, load->statement, load->recording, tags, ntags, load->tick));
+		MLC_BUDGETED(mlc_revalidate_describe(&recheck, load->statement, load->recording, tags,
+											 ntags, load->tick));
 		if (load->recording->refusal != NULL)
 			return load->recording->refusal;
 	}
@@ -287,18 +441,21 @@ mlc_entry_store(MlcEntryLoad *load, const char *value, int len)
 	entry->open_ended = load->open_ended;
 	MLC_FAULT("results-before-store");
 
-	/* Its readers find out whether a write that has overtaken it matters. */
+	/*
+	 * An entry that can be rechecked is stored even if a write has overtaken
+	 * the load.  Readers find out whether that write matters.
+	 */
 	load->overtaken = entry->recheck_size > 0 && mlc_stamps_last(tags, ntags) > load->tick;
-	state = entry->recheck_size > 0 || load->dry_run ? judge_session(entry) : mlc_entry_judge(entry);
+	if (entry->recheck_size > 0 || load->dry_run)
+		state = judge_session(entry);
+	else
+		state = mlc_entry_judge(entry);
 	if (state != MLC_ENTRY_GOOD)
 		return mlc_reasons_of_entry(state, tags, ntags, load->recording->observed->relations);
-	if (load->dry_run)
-		return VARSIZE(entry) + (Size) len > mlc_l1_largest_stamped() ? mlc_reason(MLC_WHY_TOO_LARGE) : NULL;
-	if (load->generation == 0 || load->generation != mlc_mode_generation())
-		return mlc_reason(MLC_WHY_SWITCHING);
-	if (has_old_catalogs(load->recording->observed))
-		return mlc_reason(MLC_WHY_OLD_CATALOGS);
-	if (vary.list.len > 0)
-		put_lists(load->key, &vary, load->saving);
-	return mlc_l1_put_stamped(vary.key, (text *) entry, value, len, load->saving) ? NULL : mlc_reason(MLC_WHY_TOO_LARGE);
+
+	if (!load->dry_run)
+		return put_entry(load, &vary, entry, value, len);
+	if (VARSIZE(entry) + (Size) len > mlc_l1_largest_stamped())
+		return mlc_reason(MLC_WHY_TOO_LARGE);
+	return NULL;
 }

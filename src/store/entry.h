@@ -22,10 +22,10 @@ typedef struct MlcEntry
 	int32		vl_len_;
 	uint16		ntags;			/* 0: the value is lists of store/vary.h */
 	bool		open_ended;		/* a session's temporary objects could change
-								 * what it reads */
-	MlcTick		tick;			/* before its snapshot */
-	int			recheck_size;
-	uint32		clock_len;		/* aligned; 0: it has not read the clock */
+								 * what the statement reads */
+	MlcTick		tick;			/* read before the load's snapshot */
+	int			recheck_size;	/* bytes; 0: there is no MlcRecheck */
+	uint32		clock_len;		/* bytes, aligned; 0: the clock was not read */
 	MlcReadTag	tags[FLEXIBLE_ARRAY_MEMBER];	/* sorted */
 } MlcEntry;
 
@@ -33,20 +33,27 @@ typedef struct MlcEntry
 #define mlc_entry_value(entry) (mlc_entry_clock(entry) + (entry)->clock_len)
 #define mlc_entry_end(entry) ((char *) (entry) + VARSIZE(entry))
 
+/* A run whose result is to be stored. */
 typedef struct MlcEntryLoad
 {
-	MlcHash128	key;
-	MlcHash128	settings;
-	uint64		defined;		/* the serial of their list */
-	uint32		generation;
-	MlcTick		tick;
-	bool		open_ended;		/* the caller sets it */
-	int64		saving;			/* likewise: the ns that a hit saves */
-	bool		dry_run;		/* likewise: it is judged, and not stored */
-	bool		overtaken;		/* it was stored, but needs a recheck already */
-	MlcRecording *recording;	/* the caller ends it */
-	MlcRecheckLoad *statement;	/* NULL, unless it is a client's */
-	List	   *read_settings;	/* their names, once it is stored */
+	/* Set by mlc_entry_begin(). */
+	MlcHash128	key;			/* of the statement, before store/vary.c
+								 * extends it */
+	MlcHash128	settings;		/* mlc_key_settings() at the start */
+	uint64		defined;		/* the serial of the list of settings */
+	uint32		generation;		/* mlc_mode_generation() at the start */
+	MlcTick		tick;			/* read before the snapshot */
+	MlcRecording *recording;	/* the caller ends the recording */
+
+	/* Set by the caller. */
+	bool		open_ended;		/* see MlcEntry */
+	bool		dry_run;		/* judge the result, but store nothing */
+	int64		saving;			/* the ns that a hit saves */
+	MlcRecheckLoad *statement;	/* NULL, except for a client's statement */
+
+	/* Set by mlc_entry_store(). */
+	bool		overtaken;		/* the entry needs a recheck already */
+	List	   *read_settings;	/* names of the settings that were read */
 } MlcEntryLoad;
 
 /* Ticks from before this transaction began, and from before its first snapshot. */
@@ -54,36 +61,51 @@ extern MlcTick mlc_entry_catalogs_tick;
 extern MlcTick mlc_entry_snapshot_tick;
 
 /*
- * Copies the entry into the current context, and makes *key the one under which it would
- * lie.  The caller has seen the cache on since the statement took its snapshot.
+ * Looks up a statement's entry and judges it.  Sets *entry to a copy in the
+ * current context, or to NULL, and *key to the key under which the entry lies
+ * or would lie.  The caller must have seen the cache on since the statement
+ * took its snapshot.
  */
 extern MlcEntryState mlc_entry_find(MlcHash128 *key, MlcEntry **entry);
 
-/* Is the entry what this transaction would read now? */
+/*
+ * Returns MLC_ENTRY_GOOD if the entry is what this transaction would read now,
+ * or else what stands in the way.  May run a recheck.
+ */
 extern MlcEntryState mlc_entry_judge(const MlcEntry *entry);
 
-/* For one that is not: may it be served under mlcache.result_max_age?  See mlc_revalidate_forgives(). */
+/*
+ * May an entry that is not good be served under mlcache.result_max_age?  This
+ * can claim the reload; see mlc_revalidate_forgives().
+ */
 extern bool mlc_entry_is_recent(const MlcEntry *entry);
 
 /* The names of the settings by which the entries of a statement's key vary. */
 extern List *mlc_entry_settings(MlcHash128 key);
 
 /*
- * False if this transaction may still use a function or type that is gone.  A load reads the
- * catalogs, so the session would hear of that in the middle of its statement, and fail.
+ * False if this transaction may still use a function or type that is gone.  A
+ * load reads the catalogs, so the session would hear of that in the middle of
+ * its statement, and fail.
  */
 extern bool mlc_entry_may_load(void);
 
 /* Is it certain that this transaction has heard of all DDL? */
 extern bool mlc_entry_catalogs_are_current(void);
 
-/* Before a session makes a plan that a load may run. */
+/* Readies the session for loads.  Call this before making a plan that a load may run. */
 extern void mlc_entry_prepare(void);
 
-/* Opens the recording of a load.  Under READ COMMITTED that must take its snapshot afterwards. */
+/*
+ * Fills *load and opens its recording.  Under READ COMMITTED the load must
+ * take its snapshot afterwards, so that it sees every commit up to its tick.
+ */
 extern void mlc_entry_begin(MlcEntryLoad *load, MlcHash128 key);
 
-/* Returns NULL if the value is stored, or else why not.  Allocates in the current context. */
+/*
+ * Stores the value of a finished load.  Returns NULL, or the reason for
+ * refusing the value.  Allocates in the current context.
+ */
 extern const MlcReason *mlc_entry_store(MlcEntryLoad *load, const char *value, int len);
 
 #endif							/* MLC_STORE_ENTRY_H */

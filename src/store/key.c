@@ -3,8 +3,13 @@
  * store/key.c
  *	  The key of a cached result: the statement, its parameters, the roles and the settings.
  *
- * The text says what a statement does, and its analyzed tree what the names and literals meant
- * on the day it was parsed.  Views and policies are in the tree, too; a change of them is DDL.
+ * The text says what a statement does, and its analyzed tree what the names
+ * and literals meant on the day it was parsed.  Views and policies are in the
+ * tree, too; a change of them is DDL.
+ *
+ * A key is only a hash, and no text is compared on a hit.  The hash is
+ * therefore keyed with a secret, so that no role can construct a collision
+ * with another role's statement.
  *
  *-------------------------------------------------------------------------
  */
@@ -39,16 +44,16 @@ typedef struct TreeWalk
 typedef union HashedValue
 {
 	const char *string;
-	uint64		bits;
+	uint64		bits;			/* of any setting that is not a string */
 } HashedValue;
 
 /* The session's settings when they were last hashed. */
 typedef struct HashedSettings
 {
-	MemoryContext context;
+	MemoryContext context;		/* holds "values" and the strings */
 	uint64		serial;			/* of their list; 0: none */
-	const char *trusted;
-	HashedValue *values;
+	const char *trusted;		/* a copy of mlc_trusted_libraries */
+	HashedValue *values;		/* in the order of the list */
 	MlcHash128	hash;
 } HashedSettings;
 
@@ -77,10 +82,15 @@ add_hash(MlcSipHash *hash, MlcHash128 part)
 	mlc_siphash_word(hash, part.high);
 }
 
+/* The terminator is hashed too, so that NULL differs from an empty string. */
 static void
 add_string(MlcSipHash *hash, const char *string)
 {
-	mlc_siphash_bytes(hash, string, string ? strlen(string) + 1 : 0);
+	Size		size = 0;
+
+	if (string != NULL)
+		size = strlen(string) + 1;
+	mlc_siphash_bytes(hash, string, size);
 }
 
 static void
@@ -151,7 +161,10 @@ meaning_of(Node *node)
 	}
 }
 
-/* A prepared statement keeps the columns that "*" has taken from a row type, whatever becomes of that. */
+/*
+ * A prepared statement keeps the columns that "*" has taken from a row type,
+ * whatever becomes of that.
+ */
 static void
 add_column_names(MlcSipHash *hash, Node *node)
 {
@@ -159,13 +172,16 @@ add_column_names(MlcSipHash *hash, Node *node)
 
 	if (IsA(node, TargetEntry) && IsA(((TargetEntry *) node)->expr, FieldSelect))
 		add_string(hash, ((TargetEntry *) node)->resname);
-	else if (IsA(node, RangeTblEntry) && source->rtekind == RTE_FUNCTION && !MLC_FAULT_SKIP("results-key-columns"))
+	else if (IsA(node, RangeTblEntry) && source->rtekind == RTE_FUNCTION)
 	{
+		if (MLC_FAULT_SKIP("results-key-columns"))
+			return;
 		foreach_ptr(String, name, source->eref->colnames)
 			add_string(hash, name->sval);
 	}
 }
 
+/* A tree walker that hashes what parse analysis has made of each node. */
 static bool
 add_node(Node *node, void *arg)
 {
@@ -179,24 +195,28 @@ add_node(Node *node, void *arg)
 	{
 		case T_Query:
 			return query_tree_walker((Query *) node, add_node, walk,
-									 QTW_EXAMINE_RTES_BEFORE | QTW_EXAMINE_SORTGROUP | QTW_IGNORE_JOINALIASES);
+									 QTW_EXAMINE_RTES_BEFORE | QTW_EXAMINE_SORTGROUP |
+									 QTW_IGNORE_JOINALIASES);
 		case T_RangeTblEntry:
 			mlc_siphash_pair(&walk->hash, T_RangeTblEntry, ((RangeTblEntry *) node)->relid);
 			return false;
 		case T_Var:
-			mlc_siphash_pair(&walk->hash, (uint32) ((Var *) node)->varattno << 16 | T_Var, ((Var *) node)->vartype);
+			mlc_siphash_pair(&walk->hash, (uint32) ((Var *) node)->varattno << 16 | T_Var,
+							 ((Var *) node)->vartype);
 			return false;
 		case T_Const:
 			{
 				Const	   *value = (Const *) node;
 
 				mlc_siphash_pair(&walk->hash, T_Const, 0);
-				add_value(&walk->hash, value->consttype, value->constvalue, value->constisnull, value->constlen, value->constbyval);
+				add_value(&walk->hash, value->consttype, value->constvalue, value->constisnull,
+						  value->constlen, value->constbyval);
 			}
 			return false;
 		default:
 			meaning = meaning_of(node);
-			walk->found->has_params |= IsA(node, Param) && ((Param *) node)->paramkind == PARAM_EXTERN;
+			if (IsA(node, Param) && ((Param *) node)->paramkind == PARAM_EXTERN)
+				walk->found->has_params = true;
 			mlc_siphash_pair(&walk->hash, nodeTag(node), meaning);
 			return expression_tree_walker(node, add_node, walk);
 	}
@@ -226,8 +246,11 @@ bits_of(const struct config_generic *setting)
 
 	if (setting->vartype == PGC_BOOL)
 		return MLC_SETTING_VALUE(setting, bool);
-	if (setting->vartype != PGC_REAL)
-		return setting->vartype == PGC_INT ? MLC_SETTING_VALUE(setting, int) : MLC_SETTING_VALUE(setting, enum);
+	if (setting->vartype == PGC_INT)
+		return MLC_SETTING_VALUE(setting, int);
+	if (setting->vartype == PGC_ENUM)
+		return MLC_SETTING_VALUE(setting, enum);
+	Assert(setting->vartype == PGC_REAL);
 	memcpy(&bits, &MLC_SETTING_VALUE(setting, real), sizeof(bits));
 	return bits;
 }
@@ -235,34 +258,44 @@ bits_of(const struct config_generic *setting)
 static inline bool
 is_same_string(const char *now, const char *before)
 {
-	return now && before ? strcmp(now, before) == 0 : now == before;
+	if (now == NULL || before == NULL)
+		return now == before;
+	return strcmp(now, before) == 0;
+}
+
+static inline bool
+setting_has_value(const struct config_generic *setting, HashedValue value)
+{
+	if (setting->vartype == PGC_STRING)
+		return is_same_string(MLC_SETTING_VALUE(setting, string), value.string);
+	return bits_of(setting) == value.bits;
 }
 
 /* Comparing the values takes a third of the time that hashing them does. */
 static bool
-are_as_hashed(const MlcKeyedSettings *settings)
+settings_are_unchanged(const MlcKeyedSettings *settings)
 {
 	if (hashed.serial != settings->serial || !is_same_string(mlc_trusted_libraries, hashed.trusted))
 		return false;
 	for (int i = 0; i < settings->count; i++)
 	{
-		const struct config_generic *setting = settings->all[i];
-
-		if (setting->vartype == PGC_STRING ? !is_same_string(MLC_SETTING_VALUE(setting, string), hashed.values[i].string) :
-			bits_of(setting) != hashed.values[i].bits)
+		if (!setting_has_value(settings->all[i], hashed.values[i]))
 			return false;
 	}
 	return true;
 }
 
-/* Returns a copy. */
+/* Hashes a string or NULL, and returns a copy for later comparisons. */
 static const char *
 add_setting_string(MlcSipHash *hash, const char *string)
 {
 	add_string(hash, string);
-	return string ? MemoryContextStrdup(hashed.context, string) : NULL;
+	if (string == NULL)
+		return NULL;
+	return MemoryContextStrdup(hashed.context, string);
 }
 
+/* Fills "hashed" anew.  The names are hashed again only if the list has changed. */
 static void
 hash_settings(const MlcKeyedSettings *settings)
 {
@@ -277,7 +310,8 @@ hash_settings(const MlcKeyedSettings *settings)
 	}
 	hashed.serial = 0;			/* in case of an error */
 	if (hashed.context == NULL)
-		hashed.context = AllocSetContextCreate(TopMemoryContext, "mlcache settings", ALLOCSET_DEFAULT_SIZES);
+		hashed.context = AllocSetContextCreate(TopMemoryContext, "mlcache settings",
+											   ALLOCSET_DEFAULT_SIZES);
 	MemoryContextReset(hashed.context);
 	hashed.values = MemoryContextAlloc(hashed.context, settings->count * sizeof(HashedValue));
 
@@ -285,10 +319,16 @@ hash_settings(const MlcKeyedSettings *settings)
 	hashed.trusted = add_setting_string(&hash, mlc_trusted_libraries);
 	for (int i = 0; i < settings->count; i++)
 	{
-		if (settings->all[i]->vartype == PGC_STRING)
-			hashed.values[i].string = add_setting_string(&hash, MLC_SETTING_VALUE(settings->all[i], string));
+		const struct config_generic *setting = settings->all[i];
+		HashedValue *value = &hashed.values[i];
+
+		if (setting->vartype == PGC_STRING)
+			value->string = add_setting_string(&hash, MLC_SETTING_VALUE(setting, string));
 		else
-			mlc_siphash_word(&hash, hashed.values[i].bits = bits_of(settings->all[i]));
+		{
+			value->bits = bits_of(setting);
+			mlc_siphash_word(&hash, value->bits);
+		}
 	}
 	hashed.hash = mlc_siphash_end(&hash);
 	hashed.serial = settings->serial;
@@ -298,12 +338,15 @@ MlcHash128
 mlc_key_settings(void)
 {
 	static TimestampTz known_reload;
+	bool		may_have_changed = !mlc_key_settings_known || known_reload != PgReloadTime;
 
-	if ((!mlc_key_settings_known || known_reload != PgReloadTime) && !are_as_hashed(mlc_keyed_settings()))
+	if (may_have_changed && !settings_are_unchanged(mlc_keyed_settings()))
 		hash_settings(mlc_keyed_settings());
 	mlc_key_settings_known = true;
 	known_reload = PgReloadTime;
-	return MLC_FAULT_SKIP("results-key-settings") ? secret : hashed.hash;
+	if (MLC_FAULT_SKIP("results-key-settings"))
+		return secret;
+	return hashed.hash;
 }
 
 MlcHash128

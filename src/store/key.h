@@ -14,33 +14,42 @@
 #include "nodes/parsenodes.h"
 #include "store/query_text.h"
 
+/* The part of a key that is the same for every run of a statement. */
 typedef struct MlcFingerprint
 {
-	MlcHash128	hash;
-	bool		has_params;
+	MlcHash128	hash;			/* of the text and the analyzed tree */
+	bool		has_params;		/* the tree has parameters of the client */
 } MlcFingerprint;
 
-/* Whoever lets something run that may change a setting clears this. */
+/*
+ * True while the last hash of the settings is known to be current.  Whoever
+ * lets something run that may change a setting clears this flag.
+ */
 extern bool mlc_key_settings_known;
 
-/* From _PG_init only. */
+/* Draws the secret that all keys are hashed with.  From _PG_init only. */
 extern void mlc_key_init(void);
 
 /* Lists the settings once all libraries are loaded, so that backends inherit the list. */
 extern void mlc_key_prepare(void);
 
-/* Of a query that is rewritten and not yet planned. */
+/* Returns the fingerprint of a query that is rewritten and not yet planned. */
 extern MlcFingerprint mlc_key_fingerprint(Query *query, MlcText text);
 
-/* Of the session's defined settings that can change a result. */
+/* Returns a hash of the session's defined settings that can change a result. */
 extern MlcHash128 mlc_key_settings(void);
 
+/* Returns a hash of two hashes, whose order matters. */
 extern MlcHash128 mlc_key_combine(MlcHash128 first, MlcHash128 second);
 
-/* Of a run by the current role under these settings.  "params" may be NULL. */
+/*
+ * Returns the key for a run of the statement in this database, by the current
+ * role and under the current settings.  "login" is the session's user.
+ * "params" may be NULL.
+ */
 extern MlcHash128 mlc_key_of_call(MlcHash128 statement, ParamListInfo params, Oid login);
 
-/* Adds further bytes. */
+/* Returns a key that is derived from "key" and further bytes. */
 extern MlcHash128 mlc_key_vary(MlcHash128 key, const char *bytes, int len);
 
 #endif							/* MLC_STORE_KEY_H */

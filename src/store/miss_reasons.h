@@ -14,16 +14,17 @@
 #include "model/readtag.h"
 #include "nodes/pg_list.h"
 
+/* The outcome of a lookup.  The macros below rely on the order. */
 typedef enum MlcEntryState
 {
 	MLC_ENTRY_GOOD,
 	MLC_ENTRY_ABSENT,
-	MLC_ENTRY_STALE,
+	MLC_ENTRY_STALE,			/* a tag was written after the load */
 	MLC_ENTRY_EXPIRED,			/* the clock gives other values */
 
 	/* From here on a load would be in vain. */
 	MLC_ENTRY_BUSY,				/* a commit is under way */
-	MLC_ENTRY_LOCKED,
+	MLC_ENTRY_LOCKED,			/* a relation cannot be locked at once */
 	MLC_ENTRY_BEHIND,			/* replayed commits are not stamped yet */
 
 	/* From here on the transaction sees other rows than the cache. */
@@ -35,7 +36,12 @@ typedef enum MlcEntryState
 #define mlc_entry_is_unusable(state) ((state) >= MLC_ENTRY_BUSY)
 #define mlc_entry_is_own_view(state) ((state) >= MLC_ENTRY_OWN_WRITES)
 
-/* For an entry that is not good, with the tags that may be to blame and the Oids of its relations.  In the current context. */
-extern const MlcReason *mlc_reasons_of_entry(MlcEntryState state, const MlcReadTag *tags, int ntags, List *relations);
+/*
+ * Returns the reason to show for a state other than MLC_ENTRY_GOOD, in the
+ * current context.  "tags" are those that may be to blame, and "relations" has
+ * the Oids of the statement's relations.
+ */
+extern const MlcReason *mlc_reasons_of_entry(MlcEntryState state, const MlcReadTag *tags,
+											 int ntags, List *relations);
 
 #endif							/* MLC_STORE_MISS_REASONS_H */

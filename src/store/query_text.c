@@ -3,11 +3,13 @@
  * store/query_text.c
  *	  The text of a statement without its comments, and without its literals.
  *
- * PostgreSQL's scanner would cost as much again as parsing, and may raise notices.  This one
- * knows only quotes and comments, and relies on the parser having accepted the text.
+ * PostgreSQL's scanner would cost as much again as parsing, and may raise
+ * notices.  This one knows only quotes and comments, and relies on the parser
+ * having accepted the text.
  *
- * A prepared statement does not say under which standard_conforming_strings it was parsed.  In
- * a session that has used both values, all that follows a quote behind a backslash is one literal.
+ * A prepared statement does not say under which standard_conforming_strings it
+ * was parsed.  In a session that has used both values, all that follows a
+ * quote behind a backslash is one literal.
  *
  *-------------------------------------------------------------------------
  */
@@ -26,7 +28,7 @@ typedef enum PieceKind
 
 typedef struct TextScan
 {
-	MlcText		rest;
+	MlcText		rest;			/* not scanned yet */
 	int			backslashes;	/* what they mean in a string that comes next */
 } TextScan;
 
@@ -37,7 +39,10 @@ mlc_text_of(const char *source, int location, int len)
 {
 	MlcText		text = {.start = source + Max(location, 0)};
 
-	text.end = text.start + (location >= 0 && len > 0 ? (Size) len : strlen(text.start));
+	if (location >= 0 && len > 0)
+		text.end = text.start + len;
+	else
+		text.end = text.start + strlen(text.start);
 	return text;
 }
 
@@ -49,10 +54,18 @@ is_digit(char c)
 	return c >= '0' && c <= '9';
 }
 
+/* The bit 0x20 makes an ASCII letter lower case. */
 static inline bool
-is_of_word(char c)
+is_letter(char c)
 {
-	return IS_HIGHBIT_SET(c) || ((c | 0x20) >= 'a' && (c | 0x20) <= 'z') || is_digit(c) || c == '_' || c == '$';
+	return (c | 0x20) >= 'a' && (c | 0x20) <= 'z';
+}
+
+/* Can the byte be part of an identifier without quotes? */
+static inline bool
+is_word_char(char c)
+{
+	return IS_HIGHBIT_SET(c) || is_letter(c) || is_digit(c) || c == '_' || c == '$';
 }
 
 /* The scanner takes no other control characters outside quotes. */
@@ -66,26 +79,38 @@ is_blank(char c)
 static const char *
 skip_string(const char *p, const char *end, int backslashes)
 {
+	Assert(*p == '\'');
 	for (p++; p < end && *p != '\''; p++)
 	{
 		if (*p != '\\' || backslashes == MLC_BACKSLASH_PLAIN)
 			continue;
-		if (*++p == '\'' && backslashes != MLC_BACKSLASH_ESCAPES)
+		p++;
+
+		/* If the backslash may mean either, the string's end is unknown. */
+		if (*p == '\'' && backslashes != MLC_BACKSLASH_ESCAPES)
 			return end;
 	}
 	return Min(p + 1, end);
 }
 
 static const char *
-skip_dollar_quote(const char *tag, const char *end)
+skip_dollar_quote(const char *delimiter, const char *end)
 {
-	const char *p = memchr(tag + 1, '$', end - tag - 1);
-	ptrdiff_t	len = p ? p + 1 - tag : 0;
+	const char *p = memchr(delimiter + 1, '$', end - delimiter - 1);
+	ptrdiff_t	len;
 
-	while (p && (p = memchr(p + 1, '$', end - p - 1)) != NULL)
-		if (end - p >= len && memcmp(p, tag, len) == 0)
+	Assert(*delimiter == '$');
+	if (p == NULL)
+		return end;
+	len = p + 1 - delimiter;
+	for (;;)
+	{
+		p = memchr(p + 1, '$', end - p - 1);
+		if (p == NULL)
+			return end;
+		if (end - p >= len && memcmp(p, delimiter, len) == 0)
 			return p + len;
-	return end;
+	}
 }
 
 /* The source ends with a zero, so there is always one more byte to look at. */
@@ -100,54 +125,105 @@ skip_comment(const char *p, const char *end)
 	{
 		do
 		{
-			int			step = (p[0] == '/' && p[1] == '*') - (p[0] == '*' && p[1] == '/');
-
-			depth += step;
-			p += step ? 2 : 1;
+			if (p[0] == '/' && p[1] == '*')
+			{
+				depth++;
+				p += 2;
+			}
+			else if (p[0] == '*' && p[1] == '/')
+			{
+				depth--;
+				p += 2;
+			}
+			else
+				p++;
 		} while (depth > 0 && p < end);
 	}
 	return Min(p, end);
 }
 
+/* Does a string or a comment begin at p, in code that began at "start"? */
+static inline bool
+ends_code(const char *p, const char *start)
+{
+	if (*p == '-')
+		return p[1] == '-';
+	if (*p == '/')
+		return p[1] == '*';
+	if (*p != '$')
+		return *p == '\'';
+
+	/* A dollar sign may also begin a parameter, or stand in an identifier. */
+	if (is_digit(p[1]))
+		return false;
+	return p == start || !is_word_char(p[-1]);
+}
+
+/* Returns the start of the next string or comment, or "end".  Quoted identifiers are code. */
 static const char *
 skip_code(const char *start, const char *end)
 {
-	static const bool special[256] = {['"'] = true,['\''] = true,['$'] = true,['-'] = true,['/'] = true};
+	static const bool special[256] = {
+		['"'] = true,
+		['\''] = true,
+		['$'] = true,
+		['-'] = true,
+		['/'] = true
+	};
 	const char *p;
 
 	for (p = start; p < end; p++)
 	{
 		if (likely(!special[(uint8) *p]))
 			continue;
-		if (*p == '"' && (p = memchr(p + 1, '"', end - p - 1)) == NULL)
-			return end;
-		if (*p == '\'' || (*p == '-' && p[1] == '-') || (*p == '/' && p[1] == '*') ||
-			(*p == '$' && !is_digit(p[1]) && (p == start || !is_of_word(p[-1]))))
+		if (*p == '"')
+		{
+			p = memchr(p + 1, '"', end - p - 1);
+			if (p == NULL)
+				return end;
+		}
+		else if (ends_code(p, start))
 			break;
 	}
 	return p;
 }
 
-/* The prefix E makes backslashes escape.  A string behind nothing but blanks continues the last one. */
+/* Does the code end with the E of E'...', rather than with a longer word? */
+static inline bool
+ends_with_escape_prefix(MlcText code)
+{
+	Assert(code.start < code.end);
+	if ((code.end[-1] | 0x20) != 'e' || *code.end != '\'')
+		return false;
+	return code.end - 1 == code.start || !is_word_char(code.end[-2]);
+}
+
+/* What backslashes mean in a string that follows the code. */
 static int
 backslashes_after(MlcText code, int before)
 {
-	if ((code.end[-1] | 0x20) == 'e' && *code.end == '\'' && (code.end - 1 == code.start || !is_of_word(code.end[-2])))
+	if (ends_with_escape_prefix(code))
 		return MLC_BACKSLASH_ESCAPES;
+
+	/* A string behind nothing but blanks continues the last one. */
 	while (code.start < code.end && is_blank(*code.start))
 		code.start++;
-	return code.start == code.end ? before : mlc_text_backslashes;
+	if (code.start == code.end)
+		return before;
+	return mlc_text_backslashes;
 }
 
 /* Takes the next piece.  A hint for pg_hint_plan counts as code. */
 static PieceKind
 take_piece(TextScan *scan, MlcText *piece)
 {
-	const char *p = piece->start = scan->rest.start;
+	const char *p = scan->rest.start;
 	const char *end = scan->rest.end;
 	PieceKind	kind = PIECE_LITERAL;
 
-	if ((piece->end = skip_code(p, end)) > p)
+	piece->start = p;
+	piece->end = skip_code(p, end);
+	if (piece->end > p)
 	{
 		kind = PIECE_CODE;
 		scan->backslashes = backslashes_after(*piece, scan->backslashes);
@@ -159,13 +235,17 @@ take_piece(TextScan *scan, MlcText *piece)
 	else
 	{
 		piece->end = skip_comment(p, end);
-		kind = *p == '/' && p[2] == '+' ? PIECE_CODE : PIECE_COMMENT;
+		if (*p == '/' && p[2] == '+')
+			kind = PIECE_CODE;
+		else
+			kind = PIECE_COMMENT;
 	}
 	Assert(p < piece->end && piece->end <= end);
 	scan->rest.start = piece->end;
 	return kind;
 }
 
+/* Declares "scan", from which the loop's body must take a piece. */
 #define foreach_piece(text) \
 	for (TextScan scan = {(text), mlc_text_backslashes}; scan.rest.start < scan.rest.end;)
 
@@ -176,13 +256,16 @@ static inline bool
 would_join(char left, char right)
 {
 	static const bool of_operator[256] = {
-		['~'] = true,['!'] = true,['@'] = true,['#'] = true,['^'] = true,['&'] = true,['|'] = true,['`'] = true,['?'] = true,
-		['+'] = true,['-'] = true,['*'] = true,['/'] = true,['%'] = true,['<'] = true,['>'] = true,['='] = true
+		['~'] = true,['!'] = true,['@'] = true,['#'] = true,['^'] = true,['&'] = true,
+		['|'] = true,['`'] = true,['?'] = true,['+'] = true,['-'] = true,['*'] = true,
+		['/'] = true,['%'] = true,['<'] = true,['>'] = true,['='] = true
 	};
 
-	if (is_of_word(left))
-		return is_of_word(right);
-	return left == '"' ? right == '"' : of_operator[(uint8) left] && of_operator[(uint8) right];
+	if (is_word_char(left))
+		return is_word_char(right);
+	if (left == '"')
+		return right == '"';
+	return of_operator[(uint8) left] && of_operator[(uint8) right];
 }
 
 /* Code is gathered in a buffer, so that the hash does not depend on where comments have cut it. */
@@ -200,15 +283,20 @@ mlc_text_hash(MlcText text, MlcSipHash *hash)
 		PieceKind	kind = take_piece(&scan, &piece);
 		bool		quoted = false;
 
-		gap |= kind == PIECE_COMMENT;
+		if (kind == PIECE_COMMENT)
+		{
+			gap = true;
+			continue;
+		}
 		if (kind == PIECE_LITERAL)
 		{
 			mlc_siphash_bytes(hash, code, len);
 			mlc_siphash_bytes(hash, piece.start, piece.end - piece.start);
 			len = 0;
 			last = '\0';
+			continue;
 		}
-		for (const char *p = piece.start; kind == PIECE_CODE && p < piece.end; p++)
+		for (const char *p = piece.start; p < piece.end; p++)
 		{
 			if (is_blank(*p) && !quoted)
 			{
@@ -217,9 +305,13 @@ mlc_text_hash(MlcText text, MlcSipHash *hash)
 			}
 			if (gap && would_join(last, *p))
 				code[len++] = ' ';
-			code[len++] = last = *p;
+			last = *p;
+			code[len++] = last;
 			gap = false;
-			quoted ^= last == '"';
+			if (last == '"')
+				quoted = !quoted;
+
+			/* The next round may add a blank and a character. */
 			if (len + 2 > sizeof(code))
 			{
 				mlc_siphash_bytes(hash, code, len);
@@ -245,7 +337,9 @@ mlc_text_shape(MlcText text)
 			continue;
 		for (const uint8 *p = (const uint8 *) piece.start; p < (const uint8 *) piece.end; p++)
 		{
-			in_name = is_digit((char) *p) ? in_name : *p >= 'A' && is_of_word((char) *p);
+			/* A digit counts only as part of an identifier. */
+			if (!is_digit((char) *p))
+				in_name = *p >= 'A' && is_word_char((char) *p);
 			if (*p >= '<' || in_name)
 				shape = shape * 131 + *p;
 		}
@@ -265,11 +359,15 @@ mlc_text_mask(MlcText text, char *out, int size)
 
 		if (kind == PIECE_LITERAL && len < size - 1)
 			out[len++] = '?';
-		for (const char *p = piece.start; kind == PIECE_CODE && p < piece.end && len < size - 1; p++)
+		if (kind != PIECE_CODE)
+			continue;
+		for (const char *p = piece.start; p < piece.end && len < size - 1; p++)
 		{
-			if (is_digit(*p) && (len == 0 || !is_of_word(out[len - 1])))
+			bool		starts_number = is_digit(*p) && (len == 0 || !is_word_char(out[len - 1]));
+
+			if (starts_number)
 			{
-				while (p + 1 < piece.end && (is_of_word(p[1]) || p[1] == '.'))
+				while (p + 1 < piece.end && (is_word_char(p[1]) || p[1] == '.'))
 					p++;
 				out[len++] = '?';
 			}

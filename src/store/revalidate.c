@@ -3,12 +3,14 @@
  * store/revalidate.c
  *	  Keeps an entry whose tags have been written: by a recheck, or for a maximum age.
  *
- * Stamps stay the first test, table by table, and always against the tick of the load: a row that a
- * recheck has let pass is in no tag.  Where they fail, the table's rows are tested that were written
- * since the entry was last verified.  The clock is read first, so a commit is either tested now or has
+ * Stamps stay the first test, table by table, and always against the tick of
+ * the load: a row that a recheck has let pass is in no tag.  Where they fail,
+ * the table's rows are tested that were written since the entry was last
+ * verified.  The clock is read first, so a commit is either tested now or has
  * a later tick.  test/model/rechecks.py checks that order.
  *
- * A maximum age forgives only the rows of others, and none that decide what a policy shows.
+ * A maximum age forgives only the rows of others, and none that decide what a
+ * policy shows.
  *
  *-------------------------------------------------------------------------
  */
@@ -29,15 +31,15 @@
 /* The required tags follow, then the exact ones, the filters and their heap. */
 struct MlcRecheck
 {
-	MlcValidation loaded;
-	int64		running_ns;
+	MlcValidation loaded;		/* the entry's serial, and when the load began */
+	int64		running_ns;		/* of the load */
 	int			nrequired;		/* tags for which no filter answers */
 	int			nexact;			/* tags that a maximum age does not forgive */
-	int			nfilters;
-	bool		hides_rows;
-	bool		runs_code;
+	int			nfilters;		/* those of one table are adjacent */
+	bool		hides_rows;		/* by row security or a security barrier */
+	bool		runs_code;		/* so another run may read other tables */
 	bool		policy_unknown; /* so a maximum age forgives nothing */
-	bool		policy_clock;	/* a policy may have read it */
+	bool		policy_clock;	/* a policy may have read the clock */
 };
 
 #define REQUIRED(recheck) ((const MlcReadTag *) ((recheck) + 1))
@@ -47,44 +49,66 @@ struct MlcRecheck
 
 MlcRecheckUsage mlc_revalidate_usage;
 
-static bool has_tested = false; /* rows, since it last verified an entry */
+/* Have rows been tested since mlc_revalidate_verified()?  Others should not repeat that work. */
+static bool has_tested_rows = false;
 
-/* Now and then it says yes for a name of another table. */
+/* A tag holds only the high bits of its table's tag, so there are false positives. */
 static inline bool
-may_belong(uint64 name, uint64 relation)
+tag_may_belong_to_table(uint64 tag, uint64 relation)
 {
-	return (name ^ relation) >> (64 - MLC_READTAG_RELATION_BITS) == 0;
+	return mlc_stamps_group(tag ^ relation) == 0;
 }
 
 /* ---- a load ---- */
 
-/* Returns how many it has put: none without columns. */
+/* Appends a tag unless it has no columns.  Returns the number of tags appended. */
 static int
-put_tag(StringInfo out, uint64 name, uint64 columns)
+put_tag(StringInfo out, uint64 tag, uint64 columns)
 {
-	MlcReadTag	tag = {name, columns};
+	MlcReadTag	item = {tag, columns};
 
-	if (columns != 0)
-		appendBinaryStringInfo(out, (const char *) &tag, sizeof(tag));
-	return columns != 0;
+	if (columns == 0)
+		return 0;
+	appendBinaryStringInfo(out, (const char *) &item, sizeof(item));
+	return 1;
 }
 
+/*
+ * The columns of a tag whose writes a maximum age must not forgive: those that
+ * stand for DDL, or all if a policy reads the table.
+ */
+static uint64
+exact_columns(MlcRecording *recording, const MlcPolicies *policies, const MlcReadTag *tag)
+{
+	uint64		columns = 0;
+	ListCell   *lc;
+
+	if (!MLC_FAULT_SKIP("age-schema"))
+		columns = mlc_recording_kinds(recording, tag->name).schema;
+	if (MLC_FAULT_SKIP("age-policies"))
+		return columns;
+	foreach(lc, policies->tables)
+	{
+		if (tag_may_belong_to_table(tag->name, mlc_readtag_relation(MyDatabaseId, lfirst_oid(lc))))
+			return tag->columns;
+	}
+	return columns;
+}
+
+/* Appends the tags that a maximum age does not forgive, and returns their number. */
 static int
-put_exact(StringInfo out, MlcRecording *recording, const MlcPolicies *policies, const MlcReadTag *tags, int ntags)
+put_exact_tags(StringInfo out, MlcRecording *recording, const MlcPolicies *policies,
+			   const MlcReadTag *tags, int ntags)
 {
 	int			count = 0;
 
 	for (const MlcReadTag *tag = tags; tag < tags + ntags; tag++)
+		count += put_tag(out, tag->name, exact_columns(recording, policies, tag));
+	if (MLC_FAULT_SKIP("age-owner"))
+		return count;
+	foreach_ptr(MlcReadTag, tag, policies->tags)
 	{
-		uint64		columns = MLC_FAULT_SKIP("age-schema") ? 0 : mlc_recording_kinds(recording, tag->name).schema;
-
-		for (int i = 0; i < list_length(policies->tables) && !MLC_FAULT_SKIP("age-policies"); i++)
-			if (may_belong(tag->name, mlc_readtag_relation(MyDatabaseId, list_nth_oid(policies->tables, i))))
-				columns = tag->columns;
-		count += put_tag(out, tag->name, columns);
-	}
-	foreach_ptr(MlcReadTag, tag, MLC_FAULT_SKIP("age-owner") ? NIL : policies->tags)
-	{
+		/* Reading gives the tag an exact stamp. */
 		(void) mlc_stamps_read(tag->name, tag->columns);
 		count += put_tag(out, tag->name, tag->columns);
 	}
@@ -92,10 +116,15 @@ put_exact(StringInfo out, MlcRecording *recording, const MlcPolicies *policies, 
 }
 
 void
-mlc_revalidate_describe(StringInfo out, const MlcRecheckLoad *load, MlcRecording *recording, const MlcReadTag *tags, int ntags, MlcTick tick)
+mlc_revalidate_describe(StringInfo out, const MlcRecheckLoad *load, MlcRecording *recording,
+						const MlcReadTag *tags, int ntags, MlcTick tick)
 {
-	MlcRecheck	head = {.loaded = {.tick = tick,.time_us = load->began_us},.running_ns = load->running_ns};
-	const MlcFilter *filters = mlc_recheck_quals_finish(recording->conditions, load->running_ns, &head.nfilters);
+	MlcRecheck	head = {
+		.loaded = {.tick = tick,.time_us = load->began_us},
+		.running_ns = load->running_ns
+	};
+	const MlcFilter *filters = mlc_recheck_quals_finish(recording->conditions, load->running_ns,
+														&head.nfilters);
 	int			start = out->len;
 	MlcPolicies policies;
 
@@ -107,10 +136,19 @@ mlc_revalidate_describe(StringInfo out, const MlcRecheckLoad *load, MlcRecording
 	head.policy_unknown = policies.unknown;
 	head.policy_clock = policies.read_clock;
 	head.loaded.entry = mlc_validated_serial();
+
+	/* The head is filled in when the tags have been counted. */
 	appendStringInfoSpaces(out, sizeof(head));
-	for (int i = 0; i < ntags && head.nfilters > 0; i++)
-		head.nrequired += put_tag(out, tags[i].name, mlc_recording_kinds(recording, tags[i].name).untested);
-	head.nexact = put_exact(out, recording, &policies, tags, ntags);
+	if (head.nfilters > 0)
+	{
+		for (int i = 0; i < ntags; i++)
+		{
+			uint64		untested = mlc_recording_kinds(recording, tags[i].name).untested;
+
+			head.nrequired += put_tag(out, tags[i].name, untested);
+		}
+	}
+	head.nexact = put_exact_tags(out, recording, &policies, tags, ntags);
 	memcpy(out->data + start, &head, sizeof(head));
 	if (head.nfilters == 0)
 		return;
@@ -127,53 +165,97 @@ mlc_revalidate_describe(StringInfo out, const MlcRecheckLoad *load, MlcRecording
 
 /* ---- a recheck ---- */
 
+/* The latest stamp among one table's tags, which are adjacent since tags are sorted. */
 static MlcTick
 last_write_to(uint64 relation, const MlcReadTag *tags, int ntags)
 {
 	int			first = 0;
 	int			end;
 
-	while (first < ntags && !may_belong(tags[first].name, relation))
+	while (first < ntags && !tag_may_belong_to_table(tags[first].name, relation))
 		first++;
-	for (end = first; end < ntags && may_belong(tags[end].name, relation);)
+	end = first;
+	while (end < ntags && tag_may_belong_to_table(tags[end].name, relation))
 		end++;
 	return mlc_stamps_last(tags + first, end - first);
 }
 
-/* For the filters of one table.  Returns as mlc_revalidate_judge() does. */
+/*
+ * Tests the rows written to one table after test->since against the table's
+ * filters.  Returns 0 if none matters, or else the tick of a commit that may.
+ */
 static MlcTick
 test_table(MlcFilterTest *test, const MlcFilter *filters, int count)
 {
-	MlcReadTag	gaps[] = {{mlc_readtag_rows(filters->relation), 0}, {mlc_readtag_unseen(filters->relation), 0}};
-	MlcTick		gap;
+	MlcReadTag	unlogged[] = {
+		{mlc_readtag_rows(filters->relation), 0},
+		{mlc_readtag_unseen(filters->relation), 0}
+	};
+	uint64		columns = 0;
+	MlcTick		last_unlogged;
 
+	Assert(count > 0);
 	for (int i = 0; i < count; i++)
-		gaps[0].columns = gaps[1].columns |= filters[i].columns.read;
-	gap = mlc_stamps_last(gaps, lengthof(gaps));
-	if (gap > test->since && !MLC_FAULT_SKIP("recheck-gap"))
-		return gap;
-	if (mlc_stamps_read(mlc_readtag_logged(filters->relation), gaps[0].columns) <= test->since)
+		columns |= filters[i].columns.read;
+
+	/* Rows that are not in the ring cannot be tested. */
+	unlogged[0].columns = columns;
+	unlogged[1].columns = columns;
+	last_unlogged = mlc_stamps_last(unlogged, lengthof(unlogged));
+	if (MLC_FAULT_SKIP("recheck-gap"))
+		last_unlogged = 0;
+	if (last_unlogged > test->since)
+		return last_unlogged;
+
+	if (mlc_stamps_read(mlc_readtag_logged(filters->relation), columns) <= test->since)
 		return 0;
-	has_tested = true;
+	has_tested_rows = true;
 	return mlc_filter_search(test, filters, count);
 }
 
-static MlcTick
-test_rows(const MlcRecheck *recheck, const MlcReadTag *tags, int ntags, MlcTick loaded, MlcTick verified)
+/* The ns that a recheck may take.  Tests must not depend on time, so they get none or plenty. */
+static inline int64
+recheck_budget(const MlcRecheck *recheck)
 {
-	MlcFilterTest test = {HEAP(recheck), recheck->hides_rows, recheck->running_ns / BUDGET_SHARE, verified};
+	if (MLC_FAULT_SKIP("recheck-slow"))
+	{
+		if (MLC_FAULT_SKIP("recheck-budget"))
+			return 0;
+		return PG_INT64_MAX / 2;
+	}
+	return recheck->running_ns / BUDGET_SHARE;
+}
+
+/*
+ * For each table with a stamp after "loaded", tests the rows written after
+ * "verified".  Returns 0 if none matters, or else the tick of a commit that
+ * may.
+ */
+static MlcTick
+test_rows(const MlcRecheck *recheck, const MlcReadTag *tags, int ntags, MlcTick loaded,
+		  MlcTick verified)
+{
+	MlcFilterTest test = {
+		.heap = HEAP(recheck),
+		.hides_rows = recheck->hides_rows,
+		.budget_ns = recheck_budget(recheck),
+		.since = verified
+	};
 	const MlcFilter *filters = FILTERS(recheck);
 	MlcTick		found = mlc_stamps_last(REQUIRED(recheck), recheck->nrequired);
 
-	if (found > loaded && !MLC_FAULT_SKIP("recheck-required"))
+	if (MLC_FAULT_SKIP("recheck-required"))
+		found = 0;
+	if (found > loaded)
 		return found;
-	if (MLC_FAULT_SKIP("recheck-slow"))
-		test.budget_ns = MLC_FAULT_SKIP("recheck-budget") ? 0 : PG_INT64_MAX / 2;
 	for (int first = 0, end = 0; first < recheck->nfilters; first = end)
 	{
 		while (end < recheck->nfilters && filters[end].relation == filters[first].relation)
 			end++;
-		if (last_write_to(filters[first].relation, tags, ntags) > loaded && (found = test_table(&test, filters + first, end - first)) != 0)
+		if (last_write_to(filters[first].relation, tags, ntags) <= loaded)
+			continue;
+		found = test_table(&test, filters + first, end - first);
+		if (found != 0)
 		{
 			mlc_revalidate_usage.failed_at = mlc_readtag_rows(filters[first].relation);
 			return found;
@@ -182,24 +264,45 @@ test_rows(const MlcRecheck *recheck, const MlcReadTag *tags, int ntags, MlcTick 
 	return 0;
 }
 
+/* Should other readers be spared a recheck that has failed at the tick "found"? */
+static inline bool
+fails_for_everyone(MlcTick found, MlcTick verified, MlcTick snapshot)
+{
+	/* A commit under way may yet fail. */
+	if (found == MLC_TICK_COMMITTING)
+		return false;
+
+	/* A reader with an old snapshot has tested more than others have to. */
+	if (snapshot < verified)
+		return false;
+	return found > verified;
+}
+
 MlcTick
-mlc_revalidate_judge(const MlcRecheck *recheck, const MlcReadTag *tags, int ntags, MlcTick last, MlcTick snapshot)
+mlc_revalidate_judge(const MlcRecheck *recheck, const MlcReadTag *tags, int ntags, MlcTick last,
+					 MlcTick snapshot)
 {
 	int64		began = mlc_clock_ns();
 	MlcValidation known = mlc_validated_merge(recheck->loaded, false);
+	MlcTick		verified = Min(known.tick, snapshot);
 	MlcTick		found;
 
 	if (recheck->nfilters == 0 || IsInParallelMode())
 		return last;
-	mlc_revalidate_usage.failed_before = known.outdated;
-	if (known.outdated)
+	mlc_revalidate_usage.failed_before = known.recheck_failed;
+	if (known.recheck_failed)
 		return known.tick + 1;
-	found = test_rows(recheck, tags, ntags, Min(recheck->loaded.tick, snapshot),
-					  MLC_FAULT_SKIP("recheck-snapshot") ? known.tick : Min(known.tick, snapshot));
-	known.outdated = found > known.tick && found != MLC_TICK_COMMITTING && snapshot >= known.tick;
-	if (known.outdated)
+	if (MLC_FAULT_SKIP("recheck-snapshot"))
+		verified = known.tick;
+	found = test_rows(recheck, tags, ntags, Min(recheck->loaded.tick, snapshot), verified);
+
+	if (found == 0)
+		mlc_revalidate_usage.kept = true;
+	else if (fails_for_everyone(found, known.tick, snapshot))
+	{
+		known.recheck_failed = true;
 		(void) mlc_validated_merge(known, true);
-	mlc_revalidate_usage.kept |= found == 0;
+	}
 	mlc_revalidate_usage.nanoseconds += mlc_clock_ns() - began;
 	return found;
 }
@@ -212,8 +315,8 @@ mlc_revalidate_verified(const MlcRecheck *recheck, MlcValidation now)
 	if (MLC_FAULT_SKIP("recheck-clock-first"))
 		now.tick = mlc_stamps_now();
 	now.time_us = Max(now.time_us, recheck->loaded.time_us);
-	(void) mlc_validated_merge(now, has_tested);
-	has_tested = false;
+	(void) mlc_validated_merge(now, has_tested_rows);
+	has_tested_rows = false;
 	for (int i = 0; i < recheck->nfilters; i++)
 		mlc_ring_want(FILTERS(recheck)[i].relation, FILTERS(recheck)[i].columns);
 }
@@ -223,14 +326,42 @@ mlc_revalidate_verified(const MlcRecheck *recheck, MlcValidation now)
 bool
 mlc_revalidate_has_max_age(void)
 {
-	return mlc_result_max_age > 0 &&
-		((!IsolationUsesXactSnapshot() && !TransactionIdIsValid(GetTopTransactionIdIfAny())) || MLC_FAULT_SKIP("age-transaction"));
+	if (mlc_result_max_age <= 0)
+		return false;
+	if (MLC_FAULT_SKIP("age-transaction"))
+		return true;
+
+	/* An older result would contradict the transaction's snapshot. */
+	if (IsolationUsesXactSnapshot())
+		return false;
+
+	/* A transaction that has written must see current rows. */
+	return !TransactionIdIsValid(GetTopTransactionIdIfAny());
 }
 
 bool
 mlc_revalidate_forgives_clock(const MlcRecheck *recheck)
 {
-	return !recheck->policy_clock || MLC_FAULT_SKIP("age-policy-clock");
+	if (MLC_FAULT_SKIP("age-policy-clock"))
+		return true;
+	return !recheck->policy_clock;
+}
+
+static inline bool
+has_unknown_policy(const MlcRecheck *recheck)
+{
+	if (MLC_FAULT_SKIP("age-unknown-policy"))
+		return false;
+	return recheck->policy_unknown;
+}
+
+/*  A reload begins at half the maximum age, so that it can end before the entry expires. */
+static inline bool
+reload_is_due(int64 age_us, int64 max_age_us)
+{
+	if (MLC_FAULT_SKIP("age-first-half"))
+		return true;
+	return age_us >= max_age_us / 2;
 }
 
 /* Has this session committed a write since that tick which a run might show? */
@@ -256,18 +387,22 @@ bool
 mlc_revalidate_forgives(const MlcRecheck *recheck, const MlcReadTag *tags, int ntags)
 {
 	MlcValidation known = mlc_validated_merge(recheck->loaded, false);
-	int64		most = (int64) mlc_result_max_age * 1000;
-	int64		age;
+	int64		max_age_us = (int64) mlc_result_max_age * 1000;
+	int64		age_us;
 
 	Assert(mlc_revalidate_has_max_age());
 	if (mlc_stamps_last(EXACT(recheck), recheck->nexact) > recheck->loaded.tick)
 		return false;
-	if (recheck->policy_unknown && !MLC_FAULT_SKIP("age-unknown-policy"))
+	if (has_unknown_policy(recheck))
 		return false;
 	if (may_lack_own_write(recheck, tags, ntags, known.tick))
 		return false;
-	age = mlc_clock_us() - known.time_us;
-	if (age < most / 2 && !MLC_FAULT_SKIP("age-first-half"))
+	age_us = mlc_clock_us() - known.time_us;
+	if (!reload_is_due(age_us, max_age_us))
 		return true;
-	return !mlc_validated_claim(known) && age < most;
+
+	/* One session reloads, and the others are served meanwhile. */
+	if (mlc_validated_claim(known))
+		return false;
+	return age_us < max_age_us;
 }

@@ -14,17 +14,18 @@
 #include "lib/stringinfo.h"
 #include "store/validated.h"
 
-/* The part of an entry that this needs. */
+/* The part of an entry that a recheck or a maximum age needs. */
 typedef struct MlcRecheck MlcRecheck;
 
-/* Of this session's rechecks since the caller has last zeroed it. */
+/* What this session's rechecks have done since the caller last zeroed the struct. */
 typedef struct MlcRecheckUsage
 {
 	int64		nanoseconds;
-	bool		kept;			/* an entry */
-	bool		failed_before;	/* so none was tried */
-	uint64		failed_at;		/* a name of the table whose rows did not
-								 * pass, or 0 */
+	bool		kept;			/* a recheck has saved an entry */
+	bool		failed_before;	/* an earlier recheck failed, so none was
+								 * tried */
+	uint64		failed_at;		/* a tag of the table whose rows did not pass,
+								 * or 0 */
 } MlcRecheckUsage;
 
 extern MlcRecheckUsage mlc_revalidate_usage;
@@ -33,36 +34,48 @@ extern MlcRecheckUsage mlc_revalidate_usage;
 typedef struct MlcRecheckLoad
 {
 	int64		began_us;		/* before its snapshot and its clock */
-	int64		running_ns;
+	int64		running_ns;		/* without planning; bounds a recheck's time */
 } MlcRecheckLoad;
 
 /*
- * Appends that part for an entry with these tags and this tick, unless the load was quick and has no
- * maximum age.  From now on writers log the rows that it needs.  Allocates in the current context.
+ * Appends the MlcRecheck for an entry with these tags and this tick, unless
+ * the load was quick and has no maximum age.  From now on writers log the rows
+ * that the entry needs.  Allocates in the current context.
  */
-extern void mlc_revalidate_describe(StringInfo out, const MlcRecheckLoad *load, MlcRecording *recording,
+extern void mlc_revalidate_describe(StringInfo out, const MlcRecheckLoad *load,
+									MlcRecording *recording,
 									const MlcReadTag *tags, int ntags, MlcTick tick);
 
 /*
- * For an entry whose tags were written at "last".  Returns 0 if it is right now, and was at "snapshot".
- * Otherwise the tick of a commit that may have changed it.
- * A reader without a snapshot of its own gives MLC_TICK_COMMITTING.
+ * Rechecks an entry whose tags were written at "last".  Returns 0 if the entry
+ * is valid now and was so at "snapshot", or else the tick of a commit that may
+ * have changed the result.  A reader without a transaction snapshot passes
+ * MLC_TICK_COMMITTING.
  */
-extern MlcTick mlc_revalidate_judge(const MlcRecheck *recheck, const MlcReadTag *tags, int ntags, MlcTick last, MlcTick snapshot);
+extern MlcTick mlc_revalidate_judge(const MlcRecheck *recheck, const MlcReadTag *tags,
+									int ntags, MlcTick last, MlcTick snapshot);
 
-/* The entry was found right, by its tags or by that, after mlc_validated_now(). */
+/*
+ * Records that stamps or a recheck have found the entry valid, so that later
+ * rechecks can start there.  "now" must have come from mlc_validated_now()
+ * before the entry was judged.
+ */
 extern void mlc_revalidate_verified(const MlcRecheck *recheck, MlcValidation now);
 
 /* Does mlcache.result_max_age hold for the present statement? */
 extern bool mlc_revalidate_has_max_age(void);
 
 /*
- * If it does: may this entry be served although it is not right?  If not, the session may have
- * claimed the reload, until mlc_validated_release().
+ * May this invalid entry be served for its age?  Needs
+ * mlc_revalidate_has_max_age().  After false, the session may have claimed the
+ * reload, until mlc_validated_release().
  */
 extern bool mlc_revalidate_forgives(const MlcRecheck *recheck, const MlcReadTag *tags, int ntags);
 
-/* Does that go for its values of the clock too? */
+/*
+ * Does a maximum age also forgive old values of the clock?  Not if a policy
+ * may have read them.
+ */
 extern bool mlc_revalidate_forgives_clock(const MlcRecheck *recheck);
 
 #endif							/* MLC_STORE_REVALIDATE_H */

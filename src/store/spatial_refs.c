@@ -1,10 +1,11 @@
 /*-------------------------------------------------------------------------
  *
  * store/spatial_refs.c
- *	  Whether a library in this session may remember old rows of its hidden table.
+ *	  Whether PostGIS in this session may remember old rows of spatial_ref_sys.
  *
- * PostGIS reads a coordinate system once, and keeps it until the session ends.  After a write to
- * spatial_ref_sys such a session may compute what no new one would, so others must not get its results.
+ * PostGIS reads a coordinate system once, and keeps it until the session ends.
+ * After a write to spatial_ref_sys such a session may compute what no new one
+ * would, so others must not get its results.
  *
  *-------------------------------------------------------------------------
  */
@@ -19,17 +20,21 @@
 #include "store/spatial_refs.h"
 #include "utils/rel.h"
 
-static Oid	hidden = InvalidOid;
+static Oid	spatial_ref_sys = InvalidOid;	/* valid once the table was read */
 static MlcTick first_read;
 
 void
 mlc_spatial_refs_planning(const Query *query)
 {
-	const RangeTblEntry *rte = list_length(query->rtable) == 1 ? linitial(query->rtable) : NULL;
+	const RangeTblEntry *rte;
 	Relation	table;
 
-	if (rte == NULL || rte->rtekind != RTE_RELATION || rte->relid == hidden || query->commandType != CMD_SELECT ||
-		strcmp(rte->eref->aliasname, MLC_OPAQUE_HIDDEN_TABLE) != 0 || mlc_shared == NULL)
+	if (list_length(query->rtable) != 1 || query->commandType != CMD_SELECT)
+		return;
+	rte = linitial(query->rtable);
+	if (rte->rtekind != RTE_RELATION || rte->relid == spatial_ref_sys)
+		return;
+	if (strcmp(rte->eref->aliasname, MLC_OPAQUE_HIDDEN_TABLE) != 0 || mlc_shared == NULL)
 		return;
 
 	/*
@@ -39,23 +44,28 @@ mlc_spatial_refs_planning(const Query *query)
 	table = relation_open(rte->relid, NoLock);
 	if (table->rd_createSubid == InvalidSubTransactionId)
 	{
-		hidden = rte->relid;
+		spatial_ref_sys = rte->relid;
 		first_read = mlc_stamps_now();
 	}
 	relation_close(table, NoLock);
 }
 
 static bool
-is_written(uint64 name)
+is_written_since_read(uint64 tag)
 {
-	return mlc_stamps_read(name, MLC_COLUMNS_ALL) > first_read;
+	return mlc_stamps_read(tag, MLC_COLUMNS_ALL) > first_read;
 }
 
 bool
 mlc_spatial_refs_is_old(void)
 {
-	uint64		relation = mlc_readtag_relation(MyDatabaseId, hidden);
+	uint64		relation = mlc_readtag_relation(MyDatabaseId, spatial_ref_sys);
 
-	return OidIsValid(hidden) && !MLC_FAULT_SKIP("results-hidden-old") &&
-		(is_written(mlc_readtag_rows(relation)) || is_written(mlc_readtag_logged(relation)) || is_written(mlc_readtag_unseen(relation)));
+	if (!OidIsValid(spatial_ref_sys))
+		return false;
+	if (MLC_FAULT_SKIP("results-hidden-old"))
+		return false;
+	return is_written_since_read(mlc_readtag_rows(relation)) ||
+		is_written_since_read(mlc_readtag_logged(relation)) ||
+		is_written_since_read(mlc_readtag_unseen(relation));
 }

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * store/spatial_refs.h
- *	  Whether a library in this session may remember old rows of its hidden table.
+ *	  Whether PostGIS in this session may remember old rows of spatial_ref_sys.
  *
  *-------------------------------------------------------------------------
  */
@@ -12,10 +12,13 @@
 
 #include "nodes/parsenodes.h"
 
-/* Before a statement of a function is planned, whether or not the cache is on. */
+/*
+ * Notes the session's first read of spatial_ref_sys.  Call this before a
+ * statement of a function is planned, whether or not the cache is on.
+ */
 extern void mlc_spatial_refs_planning(const Query *query);
 
-/* Has the table been written since this session's first read of it? */
+/* Has spatial_ref_sys been written since this session first read the table? */
 extern bool mlc_spatial_refs_is_old(void);
 
 #endif							/* MLC_STORE_SPATIAL_REFS_H */

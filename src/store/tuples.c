@@ -3,11 +3,13 @@
  * store/tuples.c
  *	  The value of a cached statement: its rows, and what else its plan would have shown.
  *
- * Rows are kept as datums, so the client's formats and encoding apply to a hit as to a run.
+ * Rows are kept as datums, so the client's formats and encoding apply to a hit
+ * as to a run.
  *
- * A heap tuple has a header of 24 bytes, which would be most of a narrow row.  So a row here is a
- * bit for each column that is NULL, and then the other values.  Only those are aligned that a slot
- * will point to.  As in a heap tuple, padding is zero, which no short header is.
+ * A heap tuple has a header of 24 bytes, which would be most of a narrow row.
+ * So a row here is a bit for each column that is NULL, and then the other
+ * values.  Only those are aligned that a slot will point to.  As in a heap
+ * tuple, padding is zero, which no short header is.
  *
  *-------------------------------------------------------------------------
  */
@@ -66,6 +68,15 @@ mlc_tuples_begin(StringInfo out, TupleDesc desc)
 	HEAD(out)->end_of_rows = out->len;
 }
 
+/* May the value get a header of one byte?  This is the rule for heap tuples. */
+static inline bool
+can_shorten_header(Form_pg_attribute column, char *data)
+{
+	if (column->attlen != -1 || column->attstorage == TYPSTORAGE_PLAIN)
+		return false;
+	return VARATT_CAN_MAKE_SHORT(data);
+}
+
 /* The value is not NULL, and not stored out of line. */
 static inline void
 append_value(StringInfo out, Form_pg_attribute column, Datum value)
@@ -79,7 +90,7 @@ append_value(StringInfo out, Form_pg_attribute column, Datum value)
 		store_att_byval(&word, value, column->attlen);
 		memcpy(extend(out, column->attlen), &word, column->attlen);
 	}
-	else if (column->attlen == -1 && column->attstorage != TYPSTORAGE_PLAIN && VARATT_CAN_MAKE_SHORT(data))
+	else if (can_shorten_header(column, data))
 	{
 		Size		size = VARATT_CONVERTED_SHORT_SIZE(data);
 		char	   *copy = extend(out, size);
@@ -112,11 +123,16 @@ mlc_tuples_append(StringInfo out, TupleTableSlot *slot, Size limit)
 		Datum		value = slot->tts_values[i];
 
 		if (slot->tts_isnull[i])
-			((uint8 *) out->data)[nulls + i / BITS_PER_BYTE] |= 1 << i % BITS_PER_BYTE;
+			((uint8 *) out->data)[nulls + i / BITS_PER_BYTE] |= 1 << (i % BITS_PER_BYTE);
 		else if (column->attlen != -1)
 			append_value(out, column, value);
 		else if (out->len + toast_datum_size(value) <= limit)
-			append_value(out, column, PointerGetDatum(detoast_external_attr((struct varlena *) DatumGetPointer(value))));
+		{
+			struct varlena *stored = (struct varlena *) DatumGetPointer(value);
+
+			/* Vacuum may remove what a TOAST pointer points to. */
+			append_value(out, column, PointerGetDatum(detoast_external_attr(stored)));
+		}
 		else
 			return false;
 	}
@@ -129,7 +145,9 @@ mlc_tuples_add_relation(StringInfo out, const MlcTuplesRelation *relation, const
 {
 	MlcTuplesRelation copy = *relation;
 
-	copy.columns_size = columns ? offsetof(Bitmapset, words) + columns->nwords * sizeof(bitmapword) : 0;
+	copy.columns_size = 0;
+	if (columns)
+		copy.columns_size = offsetof(Bitmapset, words) + columns->nwords * sizeof(bitmapword);
 	append_aligned(out, &copy, sizeof(copy));
 	if (columns)
 		append_aligned(out, columns, copy.columns_size);
@@ -138,10 +156,15 @@ mlc_tuples_add_relation(StringInfo out, const MlcTuplesRelation *relation, const
 MlcTuplesRelation *
 mlc_tuples_next_relation(const MlcEntry *entry, MlcTuplesRelation *last)
 {
-	char	   *next = last ? (char *) last + MAXALIGN(sizeof(*last)) + MAXALIGN(last->columns_size) :
-	mlc_entry_value(entry) + MAXALIGN(mlc_tuples_of(entry)->end_of_rows);
+	char	   *next;
 
-	return next < mlc_entry_end(entry) ? (MlcTuplesRelation *) next : NULL;
+	if (last == NULL)
+		next = mlc_entry_value(entry) + MAXALIGN(mlc_tuples_of(entry)->end_of_rows);
+	else
+		next = (char *) last + MAXALIGN(sizeof(*last)) + MAXALIGN(last->columns_size);
+	if (next >= mlc_entry_end(entry))
+		return NULL;
+	return (MlcTuplesRelation *) next;
 }
 
 TupleTableSlot *
@@ -161,7 +184,7 @@ mlc_tuples_next(const MlcTuples *rows, int *offset, TupleTableSlot *slot)
 	{
 		Form_pg_attribute column = TupleDescAttr(desc, i);
 
-		slot->tts_isnull[i] = nulls[i / BITS_PER_BYTE] >> i % BITS_PER_BYTE & 1;
+		slot->tts_isnull[i] = (nulls[i / BITS_PER_BYTE] >> (i % BITS_PER_BYTE)) & 1;
 		if (slot->tts_isnull[i])
 			slot->tts_values[i] = (Datum) 0;
 		else if (column->attbyval)

@@ -15,42 +15,66 @@
 #include "nodes/bitmapset.h"
 #include "store/entry.h"
 
-/* This is followed by the rows, and those by the relations. */
+/* The head of a value.  The rows follow, and then the relations. */
 typedef struct MlcTuples
 {
 	Cost		cost;			/* of the plan, and of making it, as the plan
 								 * cache counts */
-	int64		planning_ns;
-	int64		running_ns;
-	int			first_row;		/* offsets from here */
-	int			end_of_rows;
-	bool		locks_more;		/* than the relations in its text and views */
+	int64		planning_ns;	/* what the load spent on planning */
+	int64		running_ns;		/* and on running */
+	int			first_row;		/* offset from the start of this struct */
+	int			end_of_rows;	/* offset just past the last row */
+	bool		locks_more;		/* the load locked more than the relations in
+								 * its text and views */
 	bool		generic;		/* its plan was made without the parameters */
 	int32		typmods[FLEXIBLE_ARRAY_MEMBER]; /* the planner may know them
 												 * better than the parser */
 } MlcTuples;
 
-/* A relation that the load has locked.  A Bitmapset of the columns whose rights count follows. */
+/*
+ * A relation that the load has locked.  A Bitmapset of the columns whose
+ * privileges count follows.
+ */
 typedef struct MlcTuplesRelation
 {
 	Oid			relid;
-	Oid			check_as;
+	Oid			check_as;		/* whose privileges count; 0: the current user */
 	char		relkind;
-	bool		checked;		/* the statement itself needs SELECT on it */
-	uint16		columns_size;
+	bool		checked;		/* the statement itself needs SELECT here */
+	uint16		columns_size;	/* bytes of the Bitmapset, or 0 */
 } MlcTuplesRelation;
 
 #define mlc_tuples_of(entry) ((MlcTuples *) mlc_entry_value(entry))
-#define mlc_tuples_columns(relation) \
-	((relation)->columns_size ? (Bitmapset *) ((char *) (relation) + MAXALIGN(sizeof(MlcTuplesRelation))) : NULL)
 
-/* Building a value.  To append allocates in the current context, and fails past "limit" bytes. */
+/* Returns the columns whose privileges count, or NULL.  The set lies inside the entry. */
+static inline Bitmapset *
+mlc_tuples_columns(const MlcTuplesRelation *relation)
+{
+	if (relation->columns_size == 0)
+		return NULL;
+	return (Bitmapset *) ((char *) relation + MAXALIGN(sizeof(MlcTuplesRelation)));
+}
+
+/* Initializes "out" as a value without rows, in the current context. */
 extern void mlc_tuples_begin(StringInfo out, TupleDesc desc);
-extern bool mlc_tuples_append(StringInfo out, TupleTableSlot *slot, Size limit);
-extern void mlc_tuples_add_relation(StringInfo out, const MlcTuplesRelation *relation, const Bitmapset *columns);
 
-/* Reading one: begin with 0 and with NULL.  Both return NULL at the end.  The slot is virtual. */
+/*
+ * Appends a row, detoasting in the current context.  Returns false if the
+ * value would exceed "limit" bytes, after which no row may be appended.
+ */
+extern bool mlc_tuples_append(StringInfo out, TupleTableSlot *slot, Size limit);
+
+/* Appends a relation, after the last row.  "columns" may be NULL. */
+extern void mlc_tuples_add_relation(StringInfo out, const MlcTuplesRelation *relation,
+									const Bitmapset *columns);
+
+/*
+ * Stores the row at *offset in a virtual slot, which then points into "rows",
+ * and advances *offset.  Begin with 0.  Returns the slot, or NULL at the end.
+ */
 extern TupleTableSlot *mlc_tuples_next(const MlcTuples *rows, int *offset, TupleTableSlot *slot);
+
+/* Returns the relation after "last", or the first if that is NULL.  Returns NULL at the end. */
 extern MlcTuplesRelation *mlc_tuples_next_relation(const MlcEntry *entry, MlcTuplesRelation *last);
 
 #endif							/* MLC_STORE_TUPLES_H */

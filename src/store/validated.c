@@ -1,13 +1,15 @@
 /*-------------------------------------------------------------------------
  *
  * store/validated.c
- *	  When an entry was last known to be right, and who reloads it.
+ *	  When an entry was last known to be valid, and who reloads it.
  *
- * An entry in L1 never changes, so this lies beside it.  Entries take the cells in turn.  One that
- * has lost its cell falls back on what its load knew, which costs a longer recheck or a reload.
+ * An entry in L1 never changes, so its state lies in a table beside L1.
+ * Entries take the cells in turn.  One that has lost its cell falls back on
+ * what its load knew, which costs a longer recheck or a reload.
  *
- * Locks: each spinlock guards some cells, and nothing is taken under it.  A hit takes none unless
- * it has something to add, and the mere passing of time counts only once in a while.
+ * Locks: each spinlock guards some cells, and nothing is taken under it.  A
+ * hit takes none unless it has something to add, and the mere passing of time
+ * counts only once in a while.
  *
  *-------------------------------------------------------------------------
  */
@@ -24,13 +26,15 @@
 
 #define CELLS 8192
 #define LOCKS 128
+
+/* A later time alone is worth the lock only if it is later by this much. */
 #define NEWS_US 1000
 
 typedef struct VerifiedCell
 {
-	pg_atomic_uint32 version;	/* odd while it is locked */
+	pg_atomic_uint32 version;	/* odd while "known" is being changed */
 	MlcValidation known;
-	bool		claimed;
+	bool		claimed;		/* some session is reloading the entry */
 } VerifiedCell;
 
 typedef union VerifiedLock
@@ -42,7 +46,7 @@ typedef union VerifiedLock
 typedef struct VerifiedTable
 {
 	VerifiedLock locks[LOCKS];
-	pg_atomic_uint64 serial;
+	pg_atomic_uint64 serial;	/* the last one given to an entry */
 	VerifiedCell cells[CELLS];
 } VerifiedTable;
 
@@ -56,15 +60,22 @@ static void
 attach(void *memory, bool found, LWLockPadded *locks)
 {
 	table = memory;
-	for (int i = 0; !found && i < LOCKS; i++)
-		SpinLockInit(LOCK_OF(i));
+	if (!found)
+	{
+		for (int i = 0; i < LOCKS; i++)
+			SpinLockInit(LOCK_OF(i));
+	}
 	mlc_key_prepare();
 }
 
 void
 mlc_validated_init(void)
 {
-	static const MlcArea area = {.name = "mlcache verified results",.on_demand = sizeof(VerifiedTable),.attach = attach};
+	static const MlcArea area = {
+		.name = "mlcache verified results",
+		.on_demand = sizeof(VerifiedTable),
+		.attach = attach
+	};
 
 	mlc_area_want(&area);
 }
@@ -86,6 +97,7 @@ mlc_validated_serial(void)
 	return pg_atomic_add_fetch_u64(&table->serial, 1);
 }
 
+/* Locks the entry's cell, and takes the cell over if another entry has it. */
 static VerifiedCell *
 lock_cell(MlcValidation known)
 {
@@ -106,6 +118,7 @@ lock_cell(MlcValidation known)
 static void
 unlock_cell(VerifiedCell *cell)
 {
+	Assert(pg_atomic_read_u32(&cell->version) % 2 == 1);
 	(void) pg_atomic_fetch_add_u32(&cell->version, 1);
 	SpinLockRelease(LOCK_OF(cell->known.entry));
 }
@@ -120,14 +133,22 @@ mlc_validated_merge(MlcValidation known, bool is_news)
 	pg_read_barrier();
 	found = cell->known;
 	pg_read_barrier();
-	if (!is_news && version % 2 == 0 && version == pg_atomic_read_u32(&cell->version) && found.entry == known.entry &&
-		known.time_us < found.time_us + NEWS_US)
-		return found;
+	if (!is_news)
+	{
+		bool		is_consistent;
+		bool		is_recent;
+
+		is_consistent = version % 2 == 0 && version == pg_atomic_read_u32(&cell->version);
+		is_recent = found.entry == known.entry && known.time_us < found.time_us + NEWS_US;
+		if (is_consistent && is_recent)
+			return found;
+	}
 
 	cell = lock_cell(known);
 	known.tick = Max(known.tick, cell->known.tick);
 	known.time_us = Max(known.time_us, cell->known.time_us);
-	known.outdated |= cell->known.outdated;
+	if (cell->known.recheck_failed)
+		known.recheck_failed = true;
 	cell->known = known;
 	unlock_cell(cell);
 	return known;
@@ -140,7 +161,9 @@ mlc_validated_claim(MlcValidation known)
 
 	mlc_validated_release(false);
 	cell = lock_cell(known);
-	claimed = cell->claimed ? 0 : known.entry;
+	Assert(claimed == 0);
+	if (!cell->claimed)
+		claimed = known.entry;
 	cell->claimed = true;
 	unlock_cell(cell);
 	return claimed != 0;

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * store/validated.h
- *	  When an entry was last known to be right, and who reloads it.
+ *	  When an entry was last known to be valid, and who reloads it.
  *
  *-------------------------------------------------------------------------
  */
@@ -14,22 +14,30 @@
 
 typedef struct MlcValidation
 {
-	uint64		entry;			/* its serial */
-	MlcTick		tick;			/* no commit up to here has changed it */
+	uint64		entry;			/* the entry's serial */
+	MlcTick		tick;			/* no commit up to here has changed the result */
 	int64		time_us;		/* nor any before this, by mlc_clock_us() */
-	bool		outdated;		/* a recheck would be in vain */
+	bool		recheck_failed; /* a recheck would be in vain */
 } MlcValidation;
 
-/* From _PG_init only. */
+/* Requests shared memory.  From _PG_init only. */
 extern void mlc_validated_init(void);
 
-/* The present, to be read before anything by which an entry is judged.  Its time may be that of the transaction. */
+/*
+ * Returns the current tick and time, to be read before anything by which an
+ * entry is judged.  With "of_transaction" the time is that of the
+ * transaction's start.
+ */
 extern MlcValidation mlc_validated_now(bool of_transaction);
 
-/* A serial for a new entry. */
+/* Returns a serial for a new entry, never 0. */
 extern uint64 mlc_validated_serial(void);
 
-/* Adds what the caller knows to what others have found, and returns both together.  What is no news may be left out. */
+/*
+ * Adds what the caller knows of an entry to what others have found, and
+ * returns both together.  Unless "is_news", the caller's part may be left out,
+ * which spares a lock.
+ */
 extern MlcValidation mlc_validated_merge(MlcValidation known, bool is_news);
 
 /* Makes this session the one that reloads the entry.  False if another is. */

@@ -3,11 +3,13 @@
  * store/vary.c
  *	  The settings in the key of an entry, and the clock in the entry itself.
  *
- * What a load takes from settings is known only once it has run.  Its key then leads to a list of
- * that, as HTTP's Vary does, and the entry lies under a key with the list and its values.  Loads of
- * one statement may take other branches, so the latest few lists are kept.
+ * What a load takes from settings is known only once it has run.  Its key then
+ * leads to a list of that, as HTTP's Vary does, and the entry lies under a key
+ * with the list and its values.  Loads of one statement may take other
+ * branches, so the latest few lists are kept.
  *
- * A list is a row of strings that an empty one ends.  Each begins with a letter for its kind.
+ * A list is a sequence of strings that an empty one ends.  Each begins with a
+ * letter for its kind.
  *
  *-------------------------------------------------------------------------
  */
@@ -29,13 +31,13 @@
 
 #define MAX_LISTS 4
 
-#define ITEM_NAME 'n'			/* of a setting */
-#define ITEM_EXISTS 'x'			/* whether a setting does; a SET clause leaves
-								 * it defined */
+#define ITEM_NAME 'n'			/* the value of the setting with this name */
+#define ITEM_EXISTS 'x'			/* whether a setting exists; a SET clause
+								 * leaves it defined */
 #define ITEM_EXPRESSIONS 'e'	/* see mlc_stable_text() */
 #define ITEM_ALL 'a'			/* every setting */
-#define ITEM_DATABASE 'd'		/* its name */
-#define ITEM_PLPGSQL 'p'
+#define ITEM_DATABASE 'd'		/* the database's name */
+#define ITEM_PLPGSQL 'p'		/* see put_plpgsql() */
 
 static void
 put_item(StringInfo out, char kind, const char *string)
@@ -47,14 +49,21 @@ put_item(StringInfo out, char kind, const char *string)
 static void
 put_value(StringInfo out, const char *value)
 {
-	put_item(out, value ? '=' : '-', value ? value : "");
+	if (value == NULL)
+		put_item(out, '-', "");
+	else
+		put_item(out, '=', value);
 }
 
-/* A custom setting that was reset is empty, and one that was never set is NULL. */
+/* Can the setting tell this session from another? */
 static bool
 can_differ(const struct config_generic *setting)
 {
-	return (setting->source != PGC_S_DEFAULT || (setting->flags & GUC_CUSTOM_PLACEHOLDER)) && setting->context != PGC_POSTMASTER;
+	if (setting->context == PGC_POSTMASTER)
+		return false;
+
+	/* A custom setting is empty if it was reset, and NULL if never set. */
+	return setting->source != PGC_S_DEFAULT || (setting->flags & GUC_CUSTOM_PLACEHOLDER) != 0;
 }
 
 static void
@@ -81,6 +90,36 @@ put_plpgsql(StringInfo out)
 	put_value(out, GetConfigOption("lc_messages", false, false));
 }
 
+/* Appends this session's value for an item of a list.  False if that cannot be computed. */
+static bool
+put_item_value(StringInfo out, char kind, const char *argument)
+{
+	switch (kind)
+	{
+		case ITEM_NAME:
+			put_value(out, mlc_scope_setting(argument));
+			return true;
+		case ITEM_EXISTS:
+			if (mlc_scope_setting(argument) != NULL)
+				put_value(out, "");
+			else
+				put_value(out, NULL);
+			return true;
+		case ITEM_PLPGSQL:
+			put_plpgsql(out);
+			return true;
+		case ITEM_ALL:
+			put_all_settings(out);
+			return true;
+		case ITEM_DATABASE:
+			put_value(out, get_database_name(MyDatabaseId));
+			return true;
+		default:
+			Assert(kind == ITEM_EXPRESSIONS);
+			return mlc_stable_compute(argument, out);
+	}
+}
+
 const char *
 mlc_vary_next_list(const char *list)
 {
@@ -97,19 +136,11 @@ mlc_vary_key(MlcHash128 *key, const char *list)
 	Assert(*list != '\0');
 	initStringInfo(&values);
 	appendBinaryStringInfo(&values, list, (int) (mlc_vary_next_list(list) - list));
-	for (const char *item = list; *item && !MLC_FAULT_SKIP("results-key-vary"); item += strlen(item) + 1)
+	for (const char *item = list; *item; item += strlen(item) + 1)
 	{
-		if (*item == ITEM_NAME)
-			put_value(&values, mlc_scope_setting(item + 1));
-		else if (*item == ITEM_EXISTS)
-			put_value(&values, mlc_scope_setting(item + 1) ? "" : NULL);
-		else if (*item == ITEM_PLPGSQL)
-			put_plpgsql(&values);
-		else if (*item == ITEM_ALL)
-			put_all_settings(&values);
-		else if (*item == ITEM_DATABASE)
-			put_value(&values, get_database_name(MyDatabaseId));
-		else if (!mlc_stable_compute(item + 1, &values))
+		if (MLC_FAULT_SKIP("results-key-vary"))
+			break;
+		if (!put_item_value(&values, item[0], item + 1))
 			return false;
 	}
 	*key = mlc_key_vary(*key, values.data, values.len);
@@ -147,7 +178,9 @@ mlc_vary_add_lists(MlcVary *vary, const char *earlier)
 	int			count = 1;
 
 	Assert(own > 0);
-	for (const char *list = earlier; list && *list && count < MAX_LISTS; list = mlc_vary_next_list(list))
+	if (earlier == NULL)
+		earlier = "";
+	for (const char *list = earlier; *list && count < MAX_LISTS; list = mlc_vary_next_list(list))
 	{
 		int			len = (int) (mlc_vary_next_list(list) - list);
 
@@ -178,8 +211,11 @@ bool
 mlc_vary_clock_holds(const char *clock)
 {
 	MlcHash128	hash;
+	bool		is_computed = hash_clock(clock + sizeof(hash), &hash);
 
-	return (hash_clock(clock + sizeof(hash), &hash) && memcmp(clock, &hash, sizeof(hash)) == 0) || MLC_FAULT_SKIP("results-clock");
+	if (MLC_FAULT_SKIP("results-clock"))
+		return true;
+	return is_computed && memcmp(clock, &hash, sizeof(hash)) == 0;
 }
 
 static bool
@@ -197,11 +233,29 @@ put_clock(StringInfo out, List *clocks)
 
 /* ---- a load ---- */
 
-/* False if the key cannot be computed. */
+static bool
+varies_by_all_settings(const MlcStableExprs *values)
+{
+	if (MLC_FAULT_SKIP("observe-any-name"))
+		return false;
+	return values->any_name;
+}
+
+static bool
+varies_by_plpgsql(const MlcObservations *observed)
+{
+	if (MLC_FAULT_SKIP("observe-plpgsql-settings"))
+		return false;
+	return observed->runs_plpgsql;
+}
+
+/* Builds vary->list and extends vary->key by it.  False if the key cannot be computed. */
 static bool
 make_list(MlcVary *vary, const MlcRecording *recording, MlcStableExprs *values)
 {
 	resetStringInfo(&vary->list);
+
+	/* This also sets values->any_name, if a name cannot be computed. */
 	foreach_ptr(char, name, mlc_stable_names(values))
 		put_item(&vary->list, ITEM_NAME, name);
 	foreach_ptr(char, name, recording->observed->overridden)
@@ -209,13 +263,13 @@ make_list(MlcVary *vary, const MlcRecording *recording, MlcStableExprs *values)
 		if (strchr(name, GUC_QUALIFIER_SEPARATOR))
 			put_item(&vary->list, ITEM_EXISTS, name);
 	}
-	if (values->any_name && !MLC_FAULT_SKIP("observe-any-name"))
+	if (varies_by_all_settings(values))
 		put_item(&vary->list, ITEM_ALL, "");
 	if (recording->observed->sees_database)
 		put_item(&vary->list, ITEM_DATABASE, "");
 	if (values->settings != NIL)
 		put_item(&vary->list, ITEM_EXPRESSIONS, mlc_stable_text(values->settings));
-	if (recording->observed->runs_plpgsql && !MLC_FAULT_SKIP("observe-plpgsql-settings"))
+	if (varies_by_plpgsql(recording->observed))
 		put_item(&vary->list, ITEM_PLPGSQL, "");
 	if (vary->list.len == 0)
 		return true;
@@ -227,7 +281,9 @@ make_list(MlcVary *vary, const MlcRecording *recording, MlcStableExprs *values)
 static bool
 overrides(const MlcObservations *observed, List *names)
 {
-	foreach_ptr(char, overridden, MLC_FAULT_SKIP("observe-own-settings") ? NIL : observed->overridden)
+	if (MLC_FAULT_SKIP("observe-own-settings"))
+		return false;
+	foreach_ptr(char, overridden, observed->overridden)
 	{
 		if (mlc_formats_find(overridden))
 			return true;
@@ -245,6 +301,7 @@ mlc_vary_of_load(MlcVary *vary, const MlcRecording *recording, MlcHash128 key)
 {
 	MlcStableExprs *values = &recording->observed->values;
 	MlcStableExprs whole = mlc_stable_whole(values);
+	bool		needs_whole_settings;
 
 	Assert(recording == mlc_recording && recording->refusal == NULL);
 	initStringInfo(&vary->list);
@@ -252,12 +309,26 @@ mlc_vary_of_load(MlcVary *vary, const MlcRecording *recording, MlcHash128 key)
 	vary->key = key;
 	vary->names = mlc_stable_names(&whole);
 
-	/* A reader computes outside all functions, and an error there is a miss. */
-	if (overrides(recording->observed, vary->names) || recording->has_ttl || whole.any_name || !make_list(vary, recording, values))
-		(void) make_list(vary, recording, values = &whole);
-	if ((values->clocks == NIL && values->passed == NIL) || recording->has_ttl)
+	/*
+	 * Key by expressions over settings if possible, and else by the whole
+	 * settings.  A reader computes the expressions outside all functions,
+	 * where no SET clause holds, and an error there is a miss.
+	 */
+	needs_whole_settings = overrides(recording->observed, vary->names) ||
+		recording->has_ttl || whole.any_name;
+	if (needs_whole_settings || !make_list(vary, recording, values))
+	{
+		values = &whole;
+		(void) make_list(vary, recording, values);
+	}
+
+	if (values->clocks == NIL && values->passed == NIL)
+		return NULL;
+	if (recording->has_ttl)
 		return NULL;
 	if (overrides(recording->observed, NIL))
 		return mlc_reason(MLC_WHY_CLOCK_AND_ZONE);
-	return values->clocks == NIL || put_clock(&vary->clock, values->clocks) ? NULL : mlc_reason(MLC_WHY_CLOCK_ERROR);
+	if (values->clocks != NIL && !put_clock(&vary->clock, values->clocks))
+		return mlc_reason(MLC_WHY_CLOCK_ERROR);
+	return NULL;
 }

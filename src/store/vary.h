@@ -19,20 +19,33 @@ typedef struct MlcVary
 {
 	MlcHash128	key;			/* under which its entry is to lie */
 	StringInfoData list;		/* empty if that is the statement's own key */
-	StringInfoData clock;		/* for mlc_vary_clock_holds(); empty if it has
-								 * read none */
-	List	   *names;			/* of all settings that it is known to have
-								 * read */
+	StringInfoData clock;		/* for mlc_vary_clock_holds(); empty if the
+								 * load has not read the clock */
+	List	   *names;			/* of the settings that the load is known to
+								 * have read */
 } MlcVary;
 
-/* Fills it in the current context, for the innermost recording.  Returns why that cannot be stored, or NULL. */
-extern const MlcReason *mlc_vary_of_load(MlcVary *vary, const MlcRecording *recording, MlcHash128 key);
+/*
+ * Fills *vary in the current context, from the innermost recording, which must
+ * not be refused.  Returns a reason to refuse the load, or NULL.
+ */
+extern const MlcReason *mlc_vary_of_load(MlcVary *vary, const MlcRecording *recording,
+										 MlcHash128 key);
 
-/* Makes vary->list a row of lists that an empty one ends, with some of these earlier ones or NULL. */
+/*
+ * Turns vary->list into a sequence of lists that an empty one ends: the load's
+ * own list, and then the newest others from the sequence "earlier", which may
+ * be NULL.
+ */
 extern void mlc_vary_add_lists(MlcVary *vary, const char *earlier);
+
+/* Returns the list that follows in such a sequence. */
 extern const char *mlc_vary_next_list(const char *list);
 
-/* Adds this session's values for a list.  False, and leaves the key alone, if one cannot be computed. */
+/*
+ * Extends *key by a list and this session's values for the list.  Returns
+ * false, and leaves the key alone, if a value cannot be computed.
+ */
 extern bool mlc_vary_key(MlcHash128 *key, const char *list);
 
 /* Does this transaction get from the clock what the load got?  The bytes need no alignment. */
