@@ -3,8 +3,8 @@
  * results/checksum.c
  *	  A checksum of rows that does not depend on their order.
  *
- * Without ORDER BY, a change of a column that was not read may move a row.  So the hashes of
- * the rows are added up.
+ * Without ORDER BY, a change of a column that was not read may move a row.  So
+ * the hashes of the rows are added up.
  *
  *-------------------------------------------------------------------------
  */
@@ -27,8 +27,8 @@ hash_memory(const void *data, Size len)
 }
 
 /*
- * Other types may store one value in several ways: a row can have compressed fields, and
- * padding need not be zero.
+ * Other types may store one value in several ways: a row can have compressed
+ * fields, and padding need not be zero.
  */
 static bool
 is_hashed_as_stored(Oid type)
@@ -68,9 +68,14 @@ mlc_checksum_add(MlcChecksum *checksum, TupleTableSlot *slot)
 	slot_getallattrs(slot);
 	for (int i = 0; i < desc->natts; i++)
 	{
-		hash = mlc_readtag_mix(hash + 1 + slot->tts_isnull[i]);
-		if (!slot->tts_isnull[i])
-			hash = mlc_readtag_mix(hash + hash_value(TupleDescAttr(desc, i), slot->tts_values[i]));
+		/* Each column leaves a mark, so the position of a NULL counts. */
+		if (slot->tts_isnull[i])
+		{
+			hash = mlc_readtag_mix(hash + 2);
+			continue;
+		}
+		hash = mlc_readtag_mix(hash + 1);
+		hash = mlc_readtag_mix(hash + hash_value(TupleDescAttr(desc, i), slot->tts_values[i]));
 	}
 	checksum->rows++;
 	checksum->sum += hash;
@@ -105,9 +110,12 @@ mlc_checksum_of_json(const char *array, Size len)
 
 		CHECK_FOR_INTERRUPTS();
 		checksum.rows++;
-		checksum.sum += hash_memory(row, (separator ? separator : end) - row);
 		if (separator == NULL)
+		{
+			checksum.sum += hash_memory(row, end - row);
 			break;
+		}
+		checksum.sum += hash_memory(row, separator - row);
 		row = separator + strlen(ROW_SEPARATOR);
 	}
 	return checksum;

@@ -15,14 +15,15 @@
 
 typedef struct MlcExplained
 {
-	const MlcReason *refusal;
-	List	   *lines;			/* without one: sentences about its entry */
-	bool		is_watched;		/* all tables that its text names are */
+	const MlcReason *refusal;	/* why the result is not cached, or NULL */
+	List	   *lines;			/* if cached: sentences about the entry */
+	bool		is_watched;		/* all tables of the query are watched */
 } MlcExplained;
 
 /*
- * Fills the zeroed answer and the trace.  Returns false and runs nothing if the database has no
- * result cache, or the text is not one SELECT.
+ * Runs the statement, and fills the zeroed answer and the trace.  Returns
+ * false and runs nothing if the database has no result cache, or the text is
+ * not one SELECT.
  */
 extern bool mlc_explain_statement(MlcExplained *answer, const char *source, int nparams,
 								  char **params, MlcTrace *trace);

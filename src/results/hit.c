@@ -3,9 +3,10 @@
  * results/hit.c
  *	  Answers a statement with the rows of an entry.
  *
- * A hit passes through the executor with a plan of one empty node, which has the relations
- * and the query id of the real one.  So PostgreSQL checks the rights, applies row limits and
- * formats, and other extensions see an ordinary statement.
+ * A hit passes through the executor with a plan of one empty node, which has
+ * the relations and the query id of the real one.  So PostgreSQL checks the
+ * privileges, applies row limits and formats, and other extensions see an
+ * ordinary statement.
  *
  *-------------------------------------------------------------------------
  */
@@ -28,7 +29,7 @@ typedef struct HitState
 {
 	CustomScanState scan;
 	const MlcTuples *rows;
-	int			offset;
+	int			offset;			/* of the next row, for mlc_tuples_next() */
 } HitState;
 
 Cost
@@ -41,21 +42,29 @@ mlc_hit_planning_cost(const PlannedStmt *stmt)
 bool
 mlc_hit_suits(const MlcEntry *entry, bool plans)
 {
-	return !plans || !mlc_tuples_of(entry)->generic || MLC_FAULT_SKIP("results-generic");
+	if (MLC_FAULT_SKIP("results-generic"))
+		return true;
+	return !plans || !mlc_tuples_of(entry)->generic;
 }
 
 /* The plans in the reader's own functions may need fewer locks, so only a run waits for one. */
 bool
 mlc_hit_lock(const MlcEntry *entry)
 {
+	MlcTuplesRelation *taken;
 	MlcTuplesRelation *denied = mlc_tuples_next_relation(entry, NULL);
 
 	while (denied != NULL && ConditionalLockRelationOid(denied->relid, AccessShareLock))
 		denied = mlc_tuples_next_relation(entry, denied);
 	if (denied == NULL)
 		return true;
-	for (MlcTuplesRelation *taken = NULL; (taken = mlc_tuples_next_relation(entry, taken)) != denied;)
+
+	taken = mlc_tuples_next_relation(entry, NULL);
+	while (taken != denied)
+	{
 		UnlockRelationOid(taken->relid, AccessShareLock);
+		taken = mlc_tuples_next_relation(entry, taken);
+	}
 	return false;
 }
 
@@ -73,21 +82,22 @@ empty_plan(uint64 query_id, int location, int len)
 	return stmt;
 }
 
+/* Makes the executor check the privileges on a relation as it would for the real plan. */
 static void
 add_relation(PlannedStmt *stmt, const MlcTuplesRelation *relation)
 {
 	RangeTblEntry *rte = makeNode(RangeTblEntry);
-	MlcRights  *rights;
+	MlcRights  *privileges;
 
 	rte->rtekind = RTE_RELATION;
 	rte->relid = relation->relid;
 	rte->relkind = relation->relkind;
 	rte->rellockmode = AccessShareLock;
 	rte->eref = makeAlias("cached", NIL);
-	rights = MLC_PLAN_ADD_RIGHTS(stmt, rte);
-	rights->requiredPerms = ACL_SELECT;
-	rights->checkAsUser = relation->check_as;
-	rights->selectedCols = mlc_tuples_columns(relation);
+	privileges = MLC_PLAN_ADD_RIGHTS(stmt, rte);
+	privileges->requiredPerms = ACL_SELECT;
+	privileges->checkAsUser = relation->check_as;
+	privileges->selectedCols = mlc_tuples_columns(relation);
 	stmt->rtable = lappend(stmt->rtable, rte);
 }
 
@@ -97,21 +107,29 @@ mlc_hit_plan(const Query *query, const MlcEntry *entry)
 	PlannedStmt *stmt = empty_plan(query->queryId, query->stmt_location, query->stmt_len);
 	const MlcTuples *rows = mlc_tuples_of(entry);
 	Plan	   *plan = stmt->planTree;
+	MlcTuplesRelation *relation = mlc_tuples_next_relation(entry, NULL);
 
 	/* A planner may scribble on its query. */
 	foreach_ptr(TargetEntry, target, query->targetList)
 	{
 		Node	   *value = (Node *) target->expr;
+		int32		typmod;
 
 		if (target->resjunk)
 			continue;
-		target->expr = (Expr *) makeConst(exprType(value), rows->typmods[list_length(plan->targetlist)],
-										  exprCollation(value), -1, 0, true, false);
+		typmod = rows->typmods[list_length(plan->targetlist)];
+		target->expr = (Expr *) makeConst(exprType(value), typmod, exprCollation(value),
+										  -1, 0, true, false);
 		plan->targetlist = lappend(plan->targetlist, target);
 	}
-	for (MlcTuplesRelation *relation = NULL; (relation = mlc_tuples_next_relation(entry, relation)) != NULL;)
+	while (relation != NULL)
+	{
 		if (relation->checked)
 			add_relation(stmt, relation);
+		relation = mlc_tuples_next_relation(entry, relation);
+	}
+
+	/* The plan cache must choose between custom and generic as without us. */
 	plan->total_cost = rows->cost - mlc_hit_planning_cost(stmt);
 	plan->plan_node_id = MLC_STAND_IN_NODE;
 	return stmt;
@@ -133,11 +151,16 @@ rewind_rows(CustomScanState *node)
 }
 
 static const CustomScanMethods plan_methods = {.CustomName = "mlcache hit"};
-static const CustomExecMethods scan_methods = {.CustomName = "mlcache hit",.EndCustomScan = rewind_rows,.ReScanCustomScan = rewind_rows};
+static const CustomExecMethods scan_methods = {
+	.CustomName = "mlcache hit",
+	.EndCustomScan = rewind_rows,
+	.ReScanCustomScan = rewind_rows
+};
 static CustomScan shown_plan = {.scan.plan.type = T_CustomScan,.methods = &plan_methods};
 
 void
-mlc_hit_start(ExecutorStart_hook_type start, QueryDesc *query, const MlcEntry *entry, TupleDesc desc)
+mlc_hit_start(ExecutorStart_hook_type start, QueryDesc *query, const MlcEntry *entry,
+			  TupleDesc desc)
 {
 	const PlannedStmt *real = query->plannedstmt;
 	HitState   *hit = palloc0(sizeof(HitState));
@@ -145,6 +168,8 @@ mlc_hit_start(ExecutorStart_hook_type start, QueryDesc *query, const MlcEntry *e
 	query->plannedstmt = empty_plan(real->queryId, real->stmt_location, real->stmt_len);
 	MLC_PLAN_SHARE_RELATIONS(query->plannedstmt, real);
 	start(query, 0);
+
+	/* The privileges are checked.  Put our node in place of the empty one. */
 	hit->scan.ss.ps = castNode(ResultState, query->planstate)->ps;
 	hit->scan.ss.ps.type = T_CustomScanState;
 	hit->scan.ss.ps.plan = &shown_plan.scan.plan;

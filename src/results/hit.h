@@ -21,17 +21,34 @@
 /* What the plan cache adds to a custom plan's cost for its relations. */
 extern Cost mlc_hit_planning_cost(const PlannedStmt *stmt);
 
-/* May it serve a statement that is about to be planned, or with false one that has its plan? */
+/*
+ * May the entry serve this reader?  "plans" is true if the reader's statement
+ * is about to be planned, and false if it has its plan.
+ */
 extern bool mlc_hit_suits(const MlcEntry *entry, bool plans);
 
-/* Takes the locks of the load, or none if that would mean to wait.  Judge the entry again afterwards. */
+/*
+ * Takes the relation locks of the entry's load.  Takes none and returns false
+ * if that would mean to wait.  Judge the entry again afterwards, since DDL may
+ * have committed meanwhile.
+ */
 extern bool mlc_hit_lock(const MlcEntry *entry);
 
-/* A stand-in plan, which describes the columns, the rights and the cost.  It must never run. */
+/*
+ * Returns a stand-in plan, which describes the columns, the privileges and the
+ * cost, and must never run.  Overwrites the query's target list, and points
+ * into the entry.
+ */
 extern PlannedStmt *mlc_hit_plan(const Query *query, const MlcEntry *entry);
 
-/* Starts the executor on the entry's rows.  Entry, desc and the current context outlive it. */
-extern void mlc_hit_start(ExecutorStart_hook_type start, QueryDesc *query, const MlcEntry *entry, TupleDesc desc);
+/*
+ * Starts the executor on the entry's rows.  The entry, "desc" and the current
+ * context must outlive the executor.
+ */
+extern void mlc_hit_start(ExecutorStart_hook_type start, QueryDesc *query,
+						  const MlcEntry *entry, TupleDesc desc);
+
+/* Was this running statement started by mlc_hit_start()? */
 extern bool mlc_hit_is_serving(const QueryDesc *query);
 
 #endif							/* MLC_RESULTS_HIT_H */

@@ -3,9 +3,10 @@
  * results/miss.c
  *	  Runs a client's statement under a recording, and stores its rows.
  *
- * Planning, starting and each fetch are calls of their own, and the client may send other
- * statements between them.  So the recording is open only during these calls, and anything
- * else that the session does ends the load.  The statement itself goes on in any case.
+ * Planning, starting and each fetch are calls of their own, and the client may
+ * send other statements between them.  So the recording is open only during
+ * these calls, and anything else that the session does ends the load.  The
+ * statement itself goes on in any case.
  *
  * Must not: raise an error that the statement would not raise.
  *
@@ -43,26 +44,27 @@
 /* Of each shape, the audit knows the first loads and then one in so many. */
 #define SAMPLED 64
 
-/* Likewise for the rows of a load whose sending is timed. */
+/* Sending is timed for this many first rows of a load, and then for one row in so many. */
 #define TIMED_ROWS 17
 
-/* It lives in its recording's memory. */
+/* The load of a client's statement, in the memory of its recording. */
 typedef struct MlcStatementLoad
 {
-	DestReceiver receiver;		/* stands before the client's */
+	DestReceiver receiver;		/* must be first; passes rows on to "client" */
 	DestReceiver *client;
 	MlcEntryLoad entry;
 	MlcRecheckLoad recheck;
 	MlcShape   *shape;
-	QueryDesc  *query;			/* NULL until it has started */
+	QueryDesc  *query;			/* NULL until the executor starts */
 	bool		active;			/* inside one of the calls */
-	bool		is_planned;		/* before it began */
+	bool		is_planned;		/* the plan was made before the load began */
 	int64		planning_ns;
-	int64		spent_ns;		/* while active: less the clock */
-	int64		blocks_before;	/* read from outside shared buffers */
-	StringInfoData rows;
+	int64		spent_ns;		/* in the calls; while active, add
+								 * mlc_clock_ns() */
+	int64		blocks_before;	/* shared_blks_read at the start */
+	StringInfoData rows;		/* the value, as store/tuples.c builds it */
 	uint64		nrows;
-	MlcRunCost	sending;		/* of one */
+	MlcRunCost	sending;		/* the time to keep and send one row */
 } MlcStatementLoad;
 
 MlcStatementLoad *mlc_loading = NULL;
@@ -71,6 +73,14 @@ static bool trial_has_passed = false;
 
 /* ---- judging ---- */
 
+/* The number of an anonymous row type means another type in each session. */
+static bool
+has_pseudo_type(const Node *expr)
+{
+	return get_typtype(exprType(expr)) == TYPTYPE_PSEUDO;
+}
+
+/* A tree walker that refuses untrusted libraries and parameters of pseudo-types. */
 static bool
 judge_node(Node *node, void *arg)
 {
@@ -79,12 +89,14 @@ judge_node(Node *node, void *arg)
 	if (node == NULL)
 		return false;
 	if (IsA(node, Query))
-		return query_tree_walker((Query *) node, judge_node, NULL, QTW_IGNORE_JOINALIASES | QTW_EXAMINE_SORTGROUP);
-	if ((reason = mlc_opaque_distrust_node(node)) != NULL && !MLC_FAULT_SKIP("results-libraries"))
+		return query_tree_walker((Query *) node, judge_node, NULL,
+								 QTW_IGNORE_JOINALIASES | QTW_EXAMINE_SORTGROUP);
+	reason = mlc_opaque_distrust_node(node);
+	if (MLC_FAULT_SKIP("results-libraries"))
+		reason = NULL;
+	if (reason != NULL)
 		mlc_recording_refuse_for(reason);
-
-	/* The number of an anonymous row type means another type in each session. */
-	if (IsA(node, Param) && ((Param *) node)->paramkind == PARAM_EXTERN && get_typtype(exprType(node)) == TYPTYPE_PSEUDO)
+	if (IsA(node, Param) && ((Param *) node)->paramkind == PARAM_EXTERN && has_pseudo_type(node))
 		mlc_recording_refuse(MLC_WHY_PSEUDO_PARAMETER);
 	return expression_tree_walker(node, judge_node, NULL);
 }
@@ -92,9 +104,11 @@ judge_node(Node *node, void *arg)
 static void
 judge_columns(const Query *query)
 {
+	if (MLC_FAULT_SKIP("results-records"))
+		return;
 	foreach_ptr(TargetEntry, target, query->targetList)
 	{
-		if (!target->resjunk && get_typtype(exprType((Node *) target->expr)) == TYPTYPE_PSEUDO && !MLC_FAULT_SKIP("results-records"))
+		if (!target->resjunk && has_pseudo_type((Node *) target->expr))
 			mlc_recording_refuse(MLC_WHY_PSEUDO_RESULT);
 	}
 }
@@ -109,8 +123,9 @@ mlc_miss_judge(Query *query)
 
 /* ---- the calls ---- */
 
+/* Counts the outcome and frees the load.  "refusal" is NULL if the result was accepted. */
 static void
-end(const MlcReason *refusal)
+end_load(const MlcReason *refusal)
 {
 	MlcStatementLoad *load = mlc_loading;
 
@@ -123,8 +138,9 @@ end(const MlcReason *refusal)
 	mlc_recording_end(load->entry.recording);
 }
 
+/* Makes the load's recording the innermost one, and starts to count time. */
 static void
-resume(MlcStatementLoad *load)
+resume_load(MlcStatementLoad *load)
 {
 	load->entry.recording->outer = mlc_recording;
 	mlc_recording = load->entry.recording;
@@ -132,9 +148,9 @@ resume(MlcStatementLoad *load)
 	load->spent_ns -= mlc_clock_ns();
 }
 
-/* False if the load is over instead. */
+/* Closes the recording until the next call.  A refused load ends instead, with false. */
 static bool
-suspend(MlcStatementLoad *load)
+suspend_load(MlcStatementLoad *load)
 {
 	MlcRecording *recording = load->entry.recording;
 
@@ -143,7 +159,7 @@ suspend(MlcStatementLoad *load)
 	if (mlc_recording != recording || recording->outer != NULL)
 		recording->refusal = mlc_reason(MLC_WHY_BESIDE_RECORDING);
 	if (recording->refusal)
-		end(recording->refusal);
+		end_load(recording->refusal);
 	else
 		mlc_recording = NULL;
 	return mlc_loading != NULL;
@@ -158,8 +174,8 @@ mlc_miss_interrupt(void)
 		return;
 	if (load->entry.recording->refusal == NULL)
 		load->entry.recording->refusal = mlc_reason(MLC_WHY_PARTLY_FETCHED);
-	resume(load);
-	(void) suspend(load);
+	resume_load(load);
+	(void) suspend_load(load);
 }
 
 void
@@ -177,7 +193,7 @@ mlc_miss_abort_subxact(SubTransactionId subxact)
 }
 
 static void
-begin(MlcShape *shape, MlcHash128 key, Query *query, bool is_trial)
+begin_load(MlcShape *shape, MlcHash128 key, Query *query, bool is_trial)
 {
 	MlcEntryLoad entry;
 
@@ -199,13 +215,13 @@ begin(MlcShape *shape, MlcHash128 key, Query *query, bool is_trial)
 	MLC_BUDGETED(mlc_miss_judge(query));
 	mlc_loading->blocks_before = pgBufferUsage.shared_blks_read;
 	mlc_loading->spent_ns = -mlc_clock_ns();
-	(void) suspend(mlc_loading);
+	(void) suspend_load(mlc_loading);
 }
 
 void
 mlc_miss_begin(MlcShape *shape, MlcHash128 key, Query *query)
 {
-	begin(shape, key, query, false);
+	begin_load(shape, key, query, false);
 }
 
 void
@@ -213,7 +229,7 @@ mlc_miss_begin_trial(MlcShape *shape, MlcHash128 key, Query *query)
 {
 	trial_has_passed = false;
 	if (mlc_entry_may_load() && mlc_config_apply())
-		begin(shape, key, query, true);
+		begin_load(shape, key, query, true);
 }
 
 bool
@@ -225,8 +241,9 @@ mlc_miss_trial_has_passed(void)
 void
 mlc_miss_before_planning(MlcEffects *effects)
 {
+	Assert(mlc_loading != NULL);
 	mlc_loading->is_planned = false;
-	resume(mlc_loading);
+	resume_load(mlc_loading);
 	mlc_effects_begin(effects);
 }
 
@@ -236,7 +253,7 @@ mlc_miss_after_planning(MlcEffects *effects)
 	MlcStatementLoad *load = mlc_loading;
 
 	mlc_effects_end(effects);
-	if (suspend(load))
+	if (suspend_load(load))
 		load->planning_ns = load->spent_ns;
 }
 
@@ -246,6 +263,8 @@ mlc_miss_other_statement(const PlannedStmt *stmt)
 	mlc_miss_interrupt();
 	if (mlc_loading == NULL)
 		return;
+
+	/* A hit would hide the statements of functions from an auditing hook. */
 	if (ExecutorCheckPerms_hook != NULL && stmt->relationOids != NIL)
 		mlc_recording_refuse(MLC_WHY_AUDITED);
 	mlc_loading->entry.open_ended = true;
@@ -271,12 +290,14 @@ mlc_miss_start(ExecutorStart_hook_type start, QueryDesc *query)
 	ErrorContextCallback messages;
 	MemoryContext old;
 
+	Assert(load != NULL);
+
 	/* The portal may have taken its snapshot before the load read the clock. */
 	if (!MLC_FAULT_SKIP("results-new-snapshot"))
 		mlc_miss_renew_snapshot(query);
 	load->query = query;
 	load->entry.recording->keyed_plan = query->plannedstmt;
-	resume(load);
+	resume_load(load);
 
 	/* Pruning partitions calls functions. */
 	mlc_effects_listen(&messages);
@@ -285,7 +306,7 @@ mlc_miss_start(ExecutorStart_hook_type start, QueryDesc *query)
 	old = MemoryContextSwitchTo(load->entry.recording->context);
 	mlc_tuples_begin(&load->rows, query->tupDesc);
 	MemoryContextSwitchTo(old);
-	(void) suspend(load);
+	(void) suspend_load(load);
 }
 
 /* ---- the rows ---- */
@@ -304,13 +325,16 @@ pass_row(TupleTableSlot *slot, DestReceiver *self)
 {
 	MlcStatementLoad *load = (MlcStatementLoad *) self;
 	MemoryContext old;
-	bool		is_timed = ++load->nrows <= TIMED_ROWS || load->nrows % TIMED_ROWS == 0;
+	bool		is_timed;
 	bool		wants_more;
-	int64		began;
+	int64		began = 0;
 
+	load->nrows++;
 	if (load->entry.recording->refusal)
 		return load->client->receiveSlot(slot, load->client);
-	began = is_timed ? mlc_clock_ns() : 0;
+	is_timed = load->nrows <= TIMED_ROWS || load->nrows % TIMED_ROWS == 0;
+	if (is_timed)
+		began = mlc_clock_ns();
 	old = MemoryContextSwitchTo(GetPerTupleMemoryContext(load->query->estate));
 	if (!mlc_tuples_append(&load->rows, slot, mlc_l1_largest_stamped()))
 		mlc_recording_refuse(MLC_WHY_TOO_LARGE);
@@ -338,7 +362,10 @@ end_rows(DestReceiver *self)
 	client->rShutdown(client);
 }
 
-/* Returns whether the parser has not locked them all. */
+/*
+ * Appends the relations that a hit must lock or check privileges on.  Returns
+ * whether there may be some that the parser does not lock.
+ */
 static bool
 add_relations(MlcStatementLoad *load, const PlannedStmt *stmt)
 {
@@ -348,19 +375,27 @@ add_relations(MlcStatementLoad *load, const PlannedStmt *stmt)
 	foreach_ptr(RangeTblEntry, rte, stmt->rtable)
 	{
 		MlcTuplesRelation relation = {.relid = rte->relid,.relkind = rte->relkind};
-		const		MlcRights *rights = MLC_PLAN_RIGHTS(stmt, rte);
+		const		MlcRights *privileges = MLC_PLAN_RIGHTS(stmt, rte);
+		const Bitmapset *columns = NULL;
 
 		if (!OidIsValid(rte->relid))
 			continue;
-		relation.checked = rights && rights->requiredPerms != 0;
-		relation.check_as = rights ? rights->checkAsUser : InvalidOid;
-		mlc_tuples_add_relation(&load->rows, &relation, rights ? rights->selectedCols : NULL);
-		has_children |= rte->relkind == RELKIND_PARTITIONED_TABLE;
+		if (privileges != NULL)
+		{
+			relation.checked = privileges->requiredPerms != 0;
+			relation.check_as = privileges->checkAsUser;
+			columns = privileges->selectedCols;
+		}
+		mlc_tuples_add_relation(&load->rows, &relation, columns);
+		if (rte->relkind == RELKIND_PARTITIONED_TABLE)
+			has_children = true;
 
-		/* A temporary table can inherit from it. */
-		load->entry.open_ended |= rte->relkind == RELKIND_RELATION && has_subclass(rte->relid);
+		/* A child by inheritance may be some session's temporary table. */
+		if (rte->relkind == RELKIND_RELATION && has_subclass(rte->relid))
+			load->entry.open_ended = true;
 	}
-	load->entry.open_ended |= load->entry.recording->runs_code;
+	if (load->entry.recording->runs_code)
+		load->entry.open_ended = true;
 	foreach(lc, load->entry.recording->observed->inner_relations)
 	{
 		MlcTuplesRelation relation = {.relid = lfirst_oid(lc)};
@@ -370,20 +405,28 @@ add_relations(MlcStatementLoad *load, const PlannedStmt *stmt)
 	return has_children || load->entry.open_ended;
 }
 
-/* Unless a load had to wait for the disk or for workers, it has waited for a CPU or a lock, which a hit does not save. */
+/*
+ * Unless a load had to wait for the disk or for workers, it has waited for a
+ * CPU or a lock, which a hit does not save.
+ */
 static void
 leave_out_waits(MlcStatementLoad *load)
 {
 	int64		cpu = mlc_clock_cpu_ns() - mlc_budget_began(load->entry.recording);
 
-	if (cpu >= load->spent_ns || pgBufferUsage.shared_blks_read != load->blocks_before || load->query->plannedstmt->parallelModeNeeded)
+	if (cpu >= load->spent_ns)
+		return;
+	if (pgBufferUsage.shared_blks_read != load->blocks_before)
+		return;
+	if (load->query->plannedstmt->parallelModeNeeded)
 		return;
 	load->planning_ns = Min(load->planning_ns, cpu / 2);
 	load->spent_ns = cpu;
 }
 
+/* Completes the value, stores it unless the load is refused, and ends the load. */
 static void
-store(MlcStatementLoad *load)
+store_result(MlcStatementLoad *load)
 {
 	const PlannedStmt *stmt = load->query->plannedstmt;
 	MemoryContext old = MemoryContextSwitchTo(load->entry.recording->context);
@@ -391,6 +434,7 @@ store(MlcStatementLoad *load)
 	MlcTuples  *rows = (MlcTuples *) load->rows.data;
 	uint64		fills = mlc_shapes_sum(load->shape, MLC_SHAPE_FILLS);
 	const MlcReason *refusal;
+	bool		is_sampled = fills < SAMPLED || fills % SAMPLED == 0;
 	bool		is_stored;
 	bool		will_hit;
 
@@ -406,13 +450,17 @@ store(MlcStatementLoad *load)
 	load->entry.saving = mlc_shapes_saving(load->shape, !load->is_planned, load->spent_ns);
 	refusal = mlc_entry_store(&load->entry, load->rows.data, load->rows.len);
 	is_stored = refusal == NULL && !load->entry.dry_run;
-	if (is_stored && (fills < SAMPLED || fills % SAMPLED == 0))
-		mlc_statement_sample_keep(&load->entry, load->query, load->entry.recording->observed->relations);
+	if (is_stored && is_sampled)
+		mlc_statement_sample_keep(&load->entry, load->query,
+								  load->entry.recording->observed->relations);
 	MemoryContextSwitchTo(old);
 	will_hit = is_stored && !load->entry.overtaken;
-	end(refusal);
-	if (will_hit && MLC_FAULT_SKIP("results-silence"))
-		elog(INFO, "mlcache: stored");
+	end_load(refusal);
+	if (MLC_FAULT_SKIP("results-silence"))
+	{
+		if (will_hit)
+			elog(INFO, "mlcache: stored");
+	}
 }
 
 bool
@@ -420,6 +468,7 @@ mlc_miss_before_run(QueryDesc *query, ScanDirection direction)
 {
 	MlcStatementLoad *load = mlc_loading;
 
+	Assert(load != NULL);
 	if (load->query != query || !ScanDirectionIsForward(direction))
 	{
 		mlc_miss_interrupt();
@@ -431,7 +480,7 @@ mlc_miss_before_run(QueryDesc *query, ScanDirection direction)
 	load->receiver.rShutdown = end_rows;
 	load->receiver.mydest = query->dest->mydest;
 	query->dest = &load->receiver;
-	resume(load);
+	resume_load(load);
 	return true;
 }
 
@@ -450,7 +499,7 @@ mlc_miss_after_run(QueryDesc *query, uint64 count)
 {
 	query->dest = mlc_loading->client;
 	if (mlc_miss_has_fetched_all(query, count))
-		store(mlc_loading);
+		store_result(mlc_loading);
 	else
-		(void) suspend(mlc_loading);
+		(void) suspend_load(mlc_loading);
 }

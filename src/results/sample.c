@@ -3,6 +3,11 @@
  * results/sample.c
  *	  A cached statement with all that an audit needs to run it again.
  *
+ * An entry has only a hash of its statement, so some loads leave a sample in
+ * shm/samples.c.  A sample holds, in this order: the Oids of the relations,
+ * ended by InvalidOid; the two roles; the key; the text; names and values of
+ * settings, ended by an empty name; and the parameters.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -39,7 +44,8 @@ put_setting(StringInfo out, const char *name)
 void
 mlc_statement_sample_keep(const MlcEntryLoad *load, const QueryDesc *query, List *relids)
 {
-	MlcText		text = mlc_text_of(query->sourceText, query->plannedstmt->stmt_location, query->plannedstmt->stmt_len);
+	MlcText		text = mlc_text_of(query->sourceText, query->plannedstmt->stmt_location,
+								   query->plannedstmt->stmt_len);
 	const MlcKeyedSettings *settings = mlc_keyed_settings();
 	Size		params_size = EstimateParamListSpace(query->params);
 	StringInfoData out;
@@ -66,9 +72,11 @@ mlc_statement_sample_keep(const MlcEntryLoad *load, const QueryDesc *query, List
 	end = out.data + out.len;
 	SerializeParamList(query->params, &end);
 	out.len = (int) (end - out.data);
-	mlc_samples_keep(MLC_SAMPLE_STATEMENT, hash_bytes_extended((const unsigned char *) out.data, out.len, 0), &out);
+	mlc_samples_keep(MLC_SAMPLE_STATEMENT,
+					 hash_bytes_extended((const unsigned char *) out.data, out.len, 0), &out);
 }
 
+/* Parses the part of a sample after its relations.  The result points into "in". */
 static MlcStatementSample *
 read_sample(StringInfo in)
 {
@@ -79,11 +87,34 @@ read_sample(StringInfo in)
 	sample->login = pq_getmsgint(in, sizeof(Oid));
 	pq_copymsgbytes(in, (char *) &sample->key, sizeof(sample->key));
 	sample->text = pq_getmsgrawstring(in);
-	for (const char *name; *(name = pq_getmsgrawstring(in));)
+	for (;;)
+	{
+		const char *name = pq_getmsgrawstring(in);
+
+		if (*name == '\0')
+			break;
 		sample->settings = lappend(sample->settings, mlc_scope_item(name, pq_getmsgrawstring(in)));
+	}
 	params = in->data + in->cursor;
 	sample->params = RestoreParamList(&params);
 	return sample;
+}
+
+/* Consumes all relations of a sample, and returns whether one has the same root as relid. */
+static bool
+sample_reads_relation(StringInfo in, Oid relid)
+{
+	bool		found = false;
+
+	for (;;)
+	{
+		Oid			listed = pq_getmsgint(in, sizeof(Oid));
+
+		if (!OidIsValid(listed))
+			return found;
+		if (!found)
+			found = mlc_watched_root(listed) == mlc_watched_root(relid);
+	}
 }
 
 MlcStatementSample *
@@ -91,14 +122,12 @@ mlc_statement_sample_next(int *cursor, Oid relid)
 {
 	StringInfoData in;
 
-	for (initStringInfo(&in); mlc_samples_next(MLC_SAMPLE_STATEMENT, cursor, &in); resetStringInfo(&in))
+	initStringInfo(&in);
+	while (mlc_samples_next(MLC_SAMPLE_STATEMENT, cursor, &in))
 	{
-		bool		reads = false;
-
-		for (Oid read; OidIsValid(read = pq_getmsgint(&in, sizeof(Oid)));)
-			reads = reads || mlc_watched_root(read) == mlc_watched_root(relid);
-		if (reads)
+		if (sample_reads_relation(&in, relid))
 			return read_sample(&in);
+		resetStringInfo(&in);
 	}
 	return NULL;
 }

@@ -3,12 +3,14 @@
  * results/shadow.c
  *	  Follows a run that takes the place of a hit, and compares its rows with the entry.
  *
- * The run is a plain one.  Its rows pass through a checksum on their way to the client, in as many
- * fetches as the client likes.  Anything else that the session does in between ends the comparison,
- * since it may change what the rest of the run sees.
+ * The run is a plain one.  Its rows pass through a checksum on their way to
+ * the client, in as many fetches as the client likes.  Anything else that the
+ * session does in between ends the comparison, since it may change what the
+ * rest of the run sees.
  *
- * A session can keep a function compiled in a way that gives another result than a new session
- * gets.  Only a load notices that, so a statement that calls functions also runs as a trial load.
+ * A session can keep a function compiled in a way that gives another result
+ * than a new session gets.  Only a load notices that, so a statement that
+ * calls functions also runs as a trial load.
  *
  * Must not: change what the client gets.
  *
@@ -28,17 +30,21 @@
 #include "results/shadow.h"
 #include "store/spatial_refs.h"
 
-/* It lives in the executor's memory, and so ends with its statement, also after an error. */
+/*
+ * A comparison lives in the executor's memory, and so ends with its statement,
+ * also after an error.
+ */
 typedef struct MlcShadowRun
 {
-	DestReceiver receiver;		/* stands before the client's */
+	DestReceiver receiver;		/* must be first; passes rows on to "client" */
 	DestReceiver *client;		/* NULL between fetches */
 	QueryDesc  *query;
-	MemoryContextCallback ended;
+	MemoryContextCallback ended;	/* clears mlc_shadowing */
 	MlcWithheld hit;
-	MlcChecksum returned;
+	MlcChecksum returned;		/* of the rows sent so far */
 	bool		is_cut_short;	/* the client's receiver has stopped the run */
-	bool		calls_undetermined; /* a query in one of its functions is */
+	bool		calls_undetermined; /* a function ran a query with several
+									 * correct results */
 } MlcShadowRun;
 
 MlcShadowRun *mlc_shadowing = NULL;
@@ -78,7 +84,9 @@ end_rows(DestReceiver *self)
 bool
 mlc_shadow_needs_trial(const MlcEntry *entry)
 {
-	return entry->open_ended && !MLC_FAULT_SKIP("verify-trial");
+	if (MLC_FAULT_SKIP("verify-trial"))
+		return false;
+	return entry->open_ended;
 }
 
 /* A function may take only the first row of its query, or go through the rows in order. */
@@ -95,6 +103,7 @@ inner_query_is_undetermined(const QueryDesc *query, uint64 count)
 	return mlc_undetermined(stmt, NULL);
 }
 
+/* Could two runs on the same data differ too?  Then a difference proves nothing. */
 static bool
 is_undetermined(const MlcShadowRun *run, MlcChecksum cached)
 {
@@ -113,7 +122,7 @@ is_undetermined(const MlcShadowRun *run, MlcChecksum cached)
 }
 
 static void
-conclude(const MlcShadowRun *run)
+compare_with_entry(const MlcShadowRun *run)
 {
 	const QueryDesc *query = run->query;
 	const PlannedStmt *stmt = query->plannedstmt;
@@ -129,7 +138,7 @@ conclude(const MlcShadowRun *run)
 /* ---- the calls ---- */
 
 static void
-forget(void *run)
+forget_run(void *run)
 {
 	if (mlc_shadowing == run)
 		mlc_shadowing = NULL;
@@ -149,7 +158,7 @@ mlc_shadow_begin(QueryDesc *query, const MlcWithheld *hit)
 	run->hit = *hit;
 	run->hit.entry = palloc(VARSIZE(hit->entry));
 	memcpy(run->hit.entry, hit->entry, VARSIZE(hit->entry));
-	run->ended.func = forget;
+	run->ended.func = forget_run;
 	run->ended.arg = run;
 	MemoryContextRegisterResetCallback(CurrentMemoryContext, &run->ended);
 	MemoryContextSwitchTo(old);
@@ -159,7 +168,9 @@ mlc_shadow_begin(QueryDesc *query, const MlcWithheld *hit)
 void
 mlc_shadow_interrupt(void)
 {
-	if (mlc_shadowing == NULL || MLC_FAULT_SKIP("verify-interrupt"))
+	if (mlc_shadowing == NULL)
+		return;
+	if (MLC_FAULT_SKIP("verify-interrupt"))
 		return;
 	if (mlc_shadowing->client == NULL)
 		mlc_shadowing = NULL;
@@ -170,6 +181,7 @@ mlc_shadow_before_run(QueryDesc *query, ScanDirection direction)
 {
 	MlcShadowRun *run = mlc_shadowing;
 
+	Assert(run != NULL);
 	if (query != run->query || !ScanDirectionIsForward(direction))
 	{
 		mlc_shadow_interrupt();
@@ -192,7 +204,7 @@ end_fetch(MlcShadowRun *run, uint64 count)
 	else if (mlc_miss_has_fetched_all(query, count))
 	{
 		mlc_shadowing = NULL;
-		conclude(run);
+		compare_with_entry(run);
 	}
 }
 

@@ -3,10 +3,13 @@
  * results/statement.c
  *	  The result cache: which statements are the client's own, and what becomes of each.
  *
- * Planning mostly costs more than running, so we look before the planner does, and on a hit
- * return a stand-in plan.  The executor starts within the same message of the client, and takes
- * the entry over.  A prepared statement with a generic plan does not pass the planner, so for
- * that we look when the executor starts.
+ * Planning mostly costs more than running, so we look before the planner does,
+ * and on a hit return a stand-in plan.  The executor starts within the same
+ * message of the client, and takes the entry over.  A prepared statement with
+ * a generic plan does not pass the planner, so for that we look when the
+ * executor starts.
+ *
+ * Must not: let a stand-in plan run, or stay valid in the plan cache.
  *
  *-------------------------------------------------------------------------
  */
@@ -35,11 +38,11 @@
 /* What the planner leaves for the executor's start of the client's statement. */
 typedef struct Handover
 {
-	bool		planning;
-	bool		planned;
+	bool		planning;		/* the client's statement is in the planner */
+	bool		planned;		/* the planner has returned */
 	bool		decided;		/* the cache was asked, or is not to be */
 	bool		generic;		/* the plan cache may keep the plan */
-	SubTransactionId subxact;
+	SubTransactionId subxact;	/* in which planning began */
 	MlcEntry   *entry;			/* the plan is a stand-in for this */
 	MlcWithheld withheld;		/* the run is to be compared with this */
 } Handover;
@@ -47,11 +50,11 @@ typedef struct Handover
 /* What is known of a generic plan.  It lives in the plan's memory. */
 typedef struct KeptPlan
 {
-	uint64		shape;			/* 0: it is no candidate */
+	uint64		shape;			/* 0: the statement is no candidate */
 	MlcText		text;
 	MlcHash128	fingerprint;
 	MlcHash128	settings;		/* under which its constants were folded */
-	TupleDesc	desc;
+	TupleDesc	desc;			/* of the result */
 } KeptPlan;
 
 bool		mlc_results_in_use = false;
@@ -61,12 +64,13 @@ static Handover handover;
 static bool has_run = false;	/* something but hits, in this transaction */
 
 /*
- * The addresses of the texts of named statements without parameters.  The plan cache keeps
- * their first plan, so from their second run on they get a real one.
+ * The addresses of the texts of named statements without parameters.  The plan
+ * cache keeps their first plan, so from their second run on they get a real
+ * one.
  */
-static const char *named[61];
+static const char *needs_real_plan[61];
 
-#define NAMED(text) named[(uintptr_t) (text) % lengthof(named)]
+#define NEEDS_REAL_PLAN(text) needs_real_plan[(uintptr_t) (text) % lengthof(needs_real_plan)]
 
 /* Anything but a hit may change settings, now or when its transaction ends. */
 static inline void
@@ -90,7 +94,9 @@ may_read_table(Node *node, void *arg)
 {
 	if (node == NULL)
 		return false;
-	if (IsA(node, SubLink) || (IsA(node, FuncExpr) && ((FuncExpr *) node)->funcid >= FirstNormalObjectId))
+	if (IsA(node, SubLink))
+		return true;
+	if (IsA(node, FuncExpr) && ((FuncExpr *) node)->funcid >= FirstNormalObjectId)
 		return true;
 	return expression_tree_walker(node, may_read_table, NULL);
 }
@@ -98,43 +104,88 @@ may_read_table(Node *node, void *arg)
 bool
 mlc_results_is_candidate(const Query *query)
 {
-	return query->commandType == CMD_SELECT && query->querySource == QSRC_ORIGINAL && query->canSetTag && !query->hasModifyingCTE &&
-		(query->rtable != NIL || may_read_table((Node *) query->targetList, NULL));
+	if (query->commandType != CMD_SELECT || query->hasModifyingCTE)
+		return false;
+
+	/* A query that a rule has added is not what the text says. */
+	if (query->querySource != QSRC_ORIGINAL || !query->canSetTag)
+		return false;
+	return query->rtable != NIL || may_read_table((Node *) query->targetList, NULL);
 }
 
 bool
 mlc_results_are_on(void)
 {
-	if (!mlc_result_cache || mlc_l1_size == 0 || IsolationIsSerializable() || mlc_recording != NULL)
+	if (!mlc_result_cache || mlc_l1_size == 0)
 		return false;
-	return (mlc_mode_generation() != 0 && mlc_mode_has_statements()) ||
-		(!mlc_config_is_off() && mlc_config_apply() && mlc_mode_generation() != 0);
+
+	/* A hit takes no predicate locks, and shows a recording no scans. */
+	if (IsolationIsSerializable() || mlc_recording != NULL)
+		return false;
+	if (mlc_mode_generation() != 0 && mlc_mode_has_statements())
+		return true;
+
+	/* The cache may be asked for, and not be switched on yet. */
+	if (mlc_config_is_off() || !mlc_config_apply())
+		return false;
+	return mlc_mode_generation() != 0;
 }
 
+/* Identifies the statement's shape.  The lowest bit is set, since 0 stands for none. */
 static uint64
 shape_of(const Query *query, MlcText text)
 {
-	return (query->queryId != 0 ? (uint64) query->queryId : mlc_text_shape(text) << 1) | 1;
+	if (query->queryId != 0)
+		return (uint64) query->queryId | 1;
+	return (mlc_text_shape(text) << 1) | 1;
 }
 
+/* Returns "state", or MLC_ENTRY_GOOD if mlcache.result_max_age lets the entry be served. */
 static MlcEntryState
-forgive(const MlcEntry *entry, MlcEntryState state)
+apply_max_age(const MlcEntry *entry, MlcEntryState state)
 {
-	return state != MLC_ENTRY_GOOD && entry != NULL && mlc_entry_is_recent(entry) ? MLC_ENTRY_GOOD : state;
+	if (state == MLC_ENTRY_GOOD || entry == NULL)
+		return state;
+	if (mlc_entry_is_recent(entry))
+		return MLC_ENTRY_GOOD;
+	return state;
 }
 
+/* The prepared statement of the active portal, by the protocol or by EXECUTE. */
 static CachedPlanSource *
-named_source(void)
+prepared_source(void)
 {
-	return ActivePortal->prepStmtName ? FetchPreparedStatement(ActivePortal->prepStmtName, true)->plansource :
-		mlc_results_execute.source;
+	if (ActivePortal->prepStmtName != NULL)
+		return FetchPreparedStatement(ActivePortal->prepStmtName, true)->plansource;
+	return mlc_results_execute.source;
 }
 
 /* The query of the statement that is being looked up. */
 static Query *
 query_of(const MlcLookup *lookup)
 {
-	return lookup->query ? (Query *) lookup->query : linitial(named_source()->query_list);
+	if (lookup->query != NULL)
+		return (Query *) lookup->query;
+	return linitial(prepared_source()->query_list);
+}
+
+/*
+ *  Takes the locks that a run would take beyond the parser's.  Returns the
+ * good entry's new state.
+ */
+static inline MlcEntryState
+lock_for_hit(const MlcEntry *entry)
+{
+	Assert(entry != NULL);
+	if (MLC_FAULT_SKIP("results-locks"))
+		return MLC_ENTRY_GOOD;
+	if (!mlc_tuples_of(entry)->locks_more)
+		return MLC_ENTRY_GOOD;
+	if (!mlc_hit_lock(entry))
+		return MLC_ENTRY_LOCKED;
+
+	/* DDL may have committed before we got the locks. */
+	return apply_max_age(entry, mlc_entry_judge(entry));
 }
 
 /* Returns the ns that the hit saves. */
@@ -147,7 +198,8 @@ count_hit(MlcShape *shape, const MlcEntry *entry, bool saves_planning)
 		load_ns += mlc_tuples_of(entry)->planning_ns;
 	if (mlc_revalidate_usage.kept)
 		mlc_shapes_count(shape, MLC_SHAPE_RECHECKED, 1);
-	return mlc_shapes_hit(shape, saves_planning, Max(load_ns - mlc_revalidate_usage.nanoseconds, 0));
+	return mlc_shapes_hit(shape, saves_planning,
+						  Max(load_ns - mlc_revalidate_usage.nanoseconds, 0));
 }
 
 /* Returns the entry to serve.  With NULL a load may have begun, or *withheld has been set. */
@@ -166,24 +218,28 @@ look_up(MlcShape *shape, const MlcLookup *lookup, MlcWithheld *withheld)
 	memset(&mlc_revalidate_usage, 0, sizeof(mlc_revalidate_usage));
 	state = mlc_entry_find(&key, &entry);
 	is_exact = state == MLC_ENTRY_GOOD;
-	state = forgive(entry, state);
+	state = apply_max_age(entry, state);
 	suits = state == MLC_ENTRY_GOOD && mlc_hit_suits(entry, saves_planning);
-	if (suits && !MLC_FAULT_SKIP("results-locks") && mlc_tuples_of(entry)->locks_more)
-		state = mlc_hit_lock(entry) ? forgive(entry, mlc_entry_judge(entry)) : MLC_ENTRY_LOCKED;
+	if (suits)
+		state = lock_for_hit(entry);
 	if (mlc_revalidate_usage.nanoseconds > 0)
 		mlc_shapes_count(shape, MLC_SHAPE_RECHECKING, mlc_revalidate_usage.nanoseconds);
 	if (!suits || state != MLC_ENTRY_GOOD)
 	{
-		if (mlc_shapes_miss(shape, lookup, key, state, entry) && mlc_entry_may_load() && mlc_config_apply())
+		bool		is_admitted = mlc_shapes_miss(shape, lookup, key, state, entry);
+
+		if (is_admitted && mlc_entry_may_load() && mlc_config_apply())
 			mlc_miss_begin(shape, lookup->key, query_of(lookup));
 		else
 			mlc_validated_release(false);
 		return NULL;
 	}
 
-	/* It counts as a hit either way, so a dry run admits the same loads. */
+	/* A withheld hit counts too, so a dry run admits the same loads. */
 	if (!mlc_verify_chooses(count_hit(shape, entry, saves_planning)))
 		return entry;
+
+	/* An entry that is good only by its age may differ from the run. */
 	if (is_exact)
 	{
 		withheld->entry = entry;
@@ -205,10 +261,24 @@ is_planned_for_client(const char *source)
 		return false;
 	if (ActivePortal == NULL)
 		return source == debug_query_string;
-	return mlc_results_execute.source && ActivePortal == mlc_results_execute.portal &&
-		source == mlc_results_execute.source->query_string;
+	if (mlc_results_execute.source == NULL || ActivePortal != mlc_results_execute.portal)
+		return false;
+	return source == mlc_results_execute.source->query_string;
 }
 
+static inline bool
+database_caches_statements(void)
+{
+	if (mlc_mode_has_statements())
+		return true;
+
+	/* Reading our table would leave a predicate lock. */
+	if (IsolationIsSerializable())
+		return false;
+	return mlc_config_apply();
+}
+
+/* Looks the query up, and leaves the outcome in "handover". */
 static void
 look_before_planning(Query *query, const char *source, ParamListInfo params)
 {
@@ -217,12 +287,14 @@ look_before_planning(Query *query, const char *source, ParamListInfo params)
 	MlcFingerprint fingerprint;
 	MlcLookup	lookup = {.query = query,.source = source,.params = params};
 
+	Assert(handover.planning);
 	handover.decided = true;
 	if (shape == NULL)
 		return;
 	fingerprint = mlc_key_fingerprint(query, text);
 	if (fingerprint.has_params && params == NULL)
 	{
+		/* A generic plan gets its parameters when the executor starts. */
 		handover.decided = false;
 		return;
 	}
@@ -232,19 +304,20 @@ look_before_planning(Query *query, const char *source, ParamListInfo params)
 }
 
 PlannedStmt *
-mlc_results_plan(planner_hook_type plan, Query *query, const char *source, int options, ParamListInfo params MLC_PLAN_PARAMETER)
+mlc_results_plan(planner_hook_type plan, Query *query, const char *source, int options,
+				 ParamListInfo params MLC_PLAN_PARAMETER)
 {
 	PlannedStmt *stmt;
 	MlcEffects	effects;
 	bool		for_client = is_planned_for_client(source);
 
 	mlc_miss_interrupt();
-
-	/* Reading our table would leave a predicate lock. */
-	if (!for_client || !(mlc_mode_has_statements() || (!IsolationIsSerializable() && mlc_config_apply())) || !mlc_results_is_candidate(query))
+	if (!for_client || !database_caches_statements() || !mlc_results_is_candidate(query))
 		return plan(query, source, options, params MLC_PLAN_ARGUMENT);
 
-	has_run |= !mlc_results_in_use; /* it has not been followed so far */
+	/* A transaction that we have not followed may have run anything. */
+	if (!mlc_results_in_use)
+		has_run = true;
 	mlc_results_in_use = true;
 	if (mlc_result_cache)
 		mlc_entry_prepare();
@@ -252,14 +325,17 @@ mlc_results_plan(planner_hook_type plan, Query *query, const char *source, int o
 	handover.planning = true;
 	handover.generic = params == NULL;
 	handover.subxact = GetCurrentSubTransactionId();
-	if (params == NULL && NAMED(source) == source)
-		NAMED(source) = NULL;
+	if (params == NULL && NEEDS_REAL_PLAN(source) == source)
+		NEEDS_REAL_PLAN(source) = NULL;
 	else if (mlc_results_are_on())
 		look_before_planning(query, source, params);
 
 	if (mlc_loading)
 		mlc_miss_before_planning(&effects);
-	stmt = handover.entry ? mlc_hit_plan(query, handover.entry) : plan(query, source, options, params MLC_PLAN_ARGUMENT);
+	if (handover.entry != NULL)
+		stmt = mlc_hit_plan(query, handover.entry);
+	else
+		stmt = plan(query, source, options, params MLC_PLAN_ARGUMENT);
 	if (mlc_loading)
 		mlc_miss_after_planning(&effects);
 	handover.planning = false;
@@ -281,23 +357,33 @@ mlc_results_call(void)
 static bool
 starts_portal(const QueryDesc *query, int flags)
 {
-	return flags == 0 && !handover.planning && ActivePortal && ActivePortal->status == PORTAL_DEFINED &&
-		ActivePortal->strategy == PORTAL_ONE_SELECT && linitial(ActivePortal->stmts) == query->plannedstmt;
+	if (flags != 0 || handover.planning || ActivePortal == NULL)
+		return false;
+	if (ActivePortal->status != PORTAL_DEFINED || ActivePortal->strategy != PORTAL_ONE_SELECT)
+		return false;
+	return linitial(ActivePortal->stmts) == query->plannedstmt;
 }
 
-/* Does it run a statement that the client has prepared under a name? */
+/* Does the active portal run a statement that the client has prepared under a name? */
 static bool
-is_named(void)
+portal_is_prepared(void)
 {
-	return ActivePortal->cplan != NULL && (ActivePortal->prepStmtName != NULL ||
-										   (mlc_results_execute.source && mlc_results_execute.source->gplan == ActivePortal->cplan));
+	if (ActivePortal->cplan == NULL)
+		return false;
+	if (ActivePortal->prepStmtName != NULL)
+		return true;
+	return mlc_results_execute.source != NULL &&
+		mlc_results_execute.source->gplan == ActivePortal->cplan;
 }
 
-/* NULL if the portal's plan is not the generic one, or nobody has seen how it was made. */
+/*
+ * Attaches a KeptPlan to the portal's plan.  Returns NULL if the plan is not
+ * the generic one, or if we have not seen under which settings it was made.
+ */
 static KeptPlan *
-keep_plan(const PlannedStmt *stmt, const Handover *made)
+keep_plan(const PlannedStmt *stmt, const Handover *from_planner)
 {
-	CachedPlanSource *source = named_source();
+	CachedPlanSource *source = prepared_source();
 	CachedPlan *plan = ActivePortal->cplan;
 	Query	   *query = linitial(source->query_list);
 	KeptPlan   *kept;
@@ -305,14 +391,15 @@ keep_plan(const PlannedStmt *stmt, const Handover *made)
 
 	if (plan != source->gplan)
 		return NULL;
-	if (!made->planned && mlc_results_is_candidate(query))
+	if (!from_planner->planned && mlc_results_is_candidate(query))
 	{
-		/* The plan cache makes it anew for the next run. */
-		plan->is_valid &= mlc_config_is_off() || !mlc_results_are_on();
+		/* Have the plan cache plan again for the next run, in our sight. */
+		if (!mlc_config_is_off() && mlc_results_are_on())
+			plan->is_valid = false;
 		return NULL;
 	}
 	kept = mlc_memo_attach(plan->context, plan, sizeof(KeptPlan));
-	if (kept == NULL || !made->planned)
+	if (kept == NULL || !from_planner->planned)
 		return kept;
 	kept->text = mlc_text_of(source->query_string, query->stmt_location, query->stmt_len);
 	kept->fingerprint = mlc_key_fingerprint(query, kept->text).hash;
@@ -324,6 +411,7 @@ keep_plan(const PlannedStmt *stmt, const Handover *made)
 	return kept;
 }
 
+/* Looks up a run of a generic plan.  Returns the entry to serve, or NULL as look_up() does. */
 static MlcEntry *
 look_before_starting(const KeptPlan *kept, const QueryDesc *query, MlcWithheld *withheld)
 {
@@ -333,30 +421,45 @@ look_before_starting(const KeptPlan *kept, const QueryDesc *query, MlcWithheld *
 
 	if (shape == NULL)
 		return NULL;
+
+	/* Constants that were folded under other settings can change the result. */
 	if (!mlc_hash128_equal(kept->settings, mlc_key_settings()))
 		key = mlc_key_combine(key, kept->settings);
 	lookup.key = mlc_key_of_call(key, query->params, GetSessionUserId());
 	return look_up(shape, &lookup, withheld);
 }
 
+/* Serves the entry that was found before planning. */
 static void
-start_stand_in(ExecutorStart_hook_type start, QueryDesc *query, const Handover *made)
+start_stand_in(ExecutorStart_hook_type start, QueryDesc *query, const Handover *from_planner)
 {
-	if (made->generic && ActivePortal->cplan != NULL)
+	TupleDesc	desc;
+	Datum		entry;
+
+	Assert(from_planner->entry != NULL);
+
+	/* The plan cache must not use the stand-in a second time. */
+	if (from_planner->generic && ActivePortal->cplan != NULL)
 	{
 		ActivePortal->cplan->is_valid = false;
-		if (is_named())
-			NAMED(named_source()->query_string) = named_source()->query_string;
+		if (portal_is_prepared())
+		{
+			const char *source = prepared_source()->query_string;
+
+			NEEDS_REAL_PLAN(source) = source;
+		}
 	}
+	desc = ExecCleanTypeFromTL(query->plannedstmt->planTree->targetlist);
 
 	/*
 	 * The planner's memory goes with the client's message, and the portal's
 	 * does not.
 	 */
-	mlc_hit_start(start, query, (MlcEntry *) DatumGetPointer(datumCopy(PointerGetDatum(made->entry), false, -1)),
-				  ExecCleanTypeFromTL(query->plannedstmt->planTree->targetlist));
+	entry = datumCopy(PointerGetDatum(from_planner->entry), false, -1);
+	mlc_hit_start(start, query, (MlcEntry *) DatumGetPointer(entry), desc);
 }
 
+/* Starts a run whose rows are to be compared with a withheld entry. */
 static void
 start_compared(ExecutorStart_hook_type start, QueryDesc *query, const MlcWithheld *withheld)
 {
@@ -370,31 +473,38 @@ start_compared(ExecutorStart_hook_type start, QueryDesc *query, const MlcWithhel
 	mlc_shadow_begin(query, withheld);
 }
 
-/* False if the statement has yet to be started. */
+/* Starts a hit, a comparison or a load.  Returns false if the caller must start a plain run. */
 static bool
 start_for_client(ExecutorStart_hook_type start, QueryDesc *query)
 {
-	Handover	made = handover;
+	Handover	from_planner = handover;
 	KeptPlan   *kept = NULL;
 	MlcEntry   *entry = NULL;
 
 	memset(&handover, 0, sizeof(handover));
-	if (made.entry != NULL)
+	if (from_planner.entry != NULL)
 	{
-		start_stand_in(start, query, &made);
+		start_stand_in(start, query, &from_planner);
 		return true;
 	}
-	if (!made.planned)
+	if (!from_planner.planned)
 		mlc_miss_interrupt();
-	if (is_named() && (kept = mlc_memo_attached(ActivePortal->cplan->context, ActivePortal->cplan)) == NULL)
-		kept = keep_plan(query->plannedstmt, &made);
-	if (kept && kept->shape != 0 && !made.decided && mlc_results_are_on())
-		entry = look_before_starting(kept, query, &made.withheld);
+	if (portal_is_prepared())
+	{
+		bool		is_candidate;
+
+		kept = mlc_memo_attached(ActivePortal->cplan->context, ActivePortal->cplan);
+		if (kept == NULL)
+			kept = keep_plan(query->plannedstmt, &from_planner);
+		is_candidate = kept != NULL && kept->shape != 0;
+		if (is_candidate && !from_planner.decided && mlc_results_are_on())
+			entry = look_before_starting(kept, query, &from_planner.withheld);
+	}
 	mlc_shapes_starting(query);
 	if (entry != NULL)
 		mlc_hit_start(start, query, entry, kept->desc);
-	else if (made.withheld.entry != NULL)
-		start_compared(start, query, &made.withheld);
+	else if (from_planner.withheld.entry != NULL)
+		start_compared(start, query, &from_planner.withheld);
 	else if (mlc_loading)
 		mlc_miss_start(start, query);
 	else
@@ -405,7 +515,10 @@ start_for_client(ExecutorStart_hook_type start, QueryDesc *query)
 void
 mlc_results_start(ExecutorStart_hook_type start, QueryDesc *query, int flags)
 {
-	if (starts_portal(query, flags) && (handover.planned || is_named()) && start_for_client(start, query))
+	bool		for_client;
+
+	for_client = starts_portal(query, flags) && (handover.planned || portal_is_prepared());
+	if (for_client && start_for_client(start, query))
 		return;
 	if (mlc_hit_is_stand_in(query->plannedstmt))
 		ereport(ERROR,
@@ -431,23 +544,38 @@ mlc_results_before_run(QueryDesc *query, ScanDirection direction)
 
 /* ---- other statements, and transactions ---- */
 
+static bool
+imports_snapshot(const Node *statement)
+{
+	const VariableSetStmt *set = (const VariableSetStmt *) statement;
+
+	if (!IsA(statement, VariableSetStmt))
+		return false;
+	if (MLC_FAULT_SKIP("results-imported"))
+		return false;
+	return set->kind == VAR_SET_MULTI && strcmp(set->name, "TRANSACTION SNAPSHOT") == 0;
+}
+
 void
 mlc_results_utility(const Node *statement, bool top_level)
 {
-	const VariableSetStmt *set = (const VariableSetStmt *) statement;
 	PreparedStatement *prepared = NULL;
 
 	note_run();
 	mlc_miss_interrupt();
 	mlc_shadow_interrupt();
-	if (IsA(statement, VariableSetStmt) && set->kind == VAR_SET_MULTI && strcmp(set->name, "TRANSACTION SNAPSHOT") == 0 &&
-		!MLC_FAULT_SKIP("results-imported"))
+
+	/* An imported snapshot may be of any age. */
+	if (imports_snapshot(statement))
 		mlc_entry_snapshot_tick = 0;
 	else if (!FirstSnapshotSet && !mlc_config_is_off())
 		mlc_entry_snapshot_tick = mlc_stamps_now();
 	if (top_level && IsA(statement, ExecuteStmt))
 		prepared = FetchPreparedStatement(((const ExecuteStmt *) statement)->name, false);
-	mlc_results_execute.source = prepared ? prepared->plansource : NULL;
+	if (prepared != NULL)
+		mlc_results_execute.source = prepared->plansource;
+	else
+		mlc_results_execute.source = NULL;
 	mlc_results_execute.portal = ActivePortal;
 	(void) mlc_writes_begin_statement();
 }
@@ -468,7 +596,8 @@ mlc_results_end(void)
 	mlc_miss_abort_subxact(TopSubTransactionId);
 	mlc_shapes_forget_run();
 	drop_handover();
-	mlc_key_settings_known &= !has_run;
+	if (has_run)
+		mlc_key_settings_known = false;
 	has_run = false;
 	mlc_entry_catalogs_tick = mlc_entry_snapshot_tick = mlc_stamps_now();
 

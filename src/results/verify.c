@@ -3,11 +3,13 @@
  * results/verify.c
  *	  mlcache.result_verify: which hits run anyway, and what a difference means.
  *
- * The run takes its snapshots after the entry was found good.  If the entry is still good when
- * the run has ended, the cache claims that no commit up to then has changed it.  So it claims
- * the entry for each of these snapshots, and a difference refutes that.
+ * The run takes its snapshots after the entry was found good.  If the entry is
+ * still good when the run has ended, the cache claims that no commit up to
+ * then has changed it.  So it claims the entry for each of these snapshots,
+ * and a difference refutes that.
  *
- * Locks: one guards the giving of counters to a database.  Counting takes none.
+ * Locks: one guards the giving of counters to a database.  Counting takes
+ * none.
  *
  *-------------------------------------------------------------------------
  */
@@ -44,13 +46,14 @@ static const MlcTroubleKind mismatch = {.name = "result mismatch",.critical = tr
 
 static VerifyTable *table;
 static LWLock *lock;
-static double share = 0;
+static double share = 0;		/* mlcache.result_verify */
 
 void
 mlc_verify_define_setting(void)
 {
 	DefineCustomRealVariable("mlcache.result_verify",
-							 "The share of the result cache's hits that run anyway, and are compared.",
+							 "The share of the result cache's hits that run anyway, "
+							 "and are compared.",
 							 "1 is a dry run, in which nothing is served from the cache.",
 							 &share, 0, 0, 1,
 							 PGC_SUSET, 0, NULL, NULL, NULL);
@@ -119,7 +122,7 @@ make_counts(void)
 }
 
 static void
-count(MlcVerifyCounter counter, int64 amount)
+add_to_counter(MlcVerifyCounter counter, int64 amount)
 {
 	VerifyCounts *cell = find_counts();
 
@@ -133,7 +136,9 @@ mlc_verify_counted(MlcVerifyCounter counter)
 {
 	VerifyCounts *cell = find_counts();
 
-	return cell ? pg_atomic_read_u64(&cell->counts[counter]) : 0;
+	if (cell == NULL)
+		return 0;
+	return pg_atomic_read_u64(&cell->counts[counter]);
 }
 
 void
@@ -154,17 +159,18 @@ mlc_verify_chooses(int64 saving)
 	if (share == 0 || pg_prng_double(&pg_global_prng_state) >= share)
 		return false;
 	MLC_FAULT("verify-chosen");
-	count(MLC_VERIFY_RUNS, 1);
-	count(MLC_VERIFY_FORGONE, saving);
+	add_to_counter(MLC_VERIFY_RUNS, 1);
+	add_to_counter(MLC_VERIFY_FORGONE, saving);
 	return true;
 }
 
 void
 mlc_verify_same(void)
 {
-	count(MLC_VERIFY_MATCHES, 1);
+	add_to_counter(MLC_VERIFY_MATCHES, 1);
 }
 
+/* Does the cache claim that the entry is what the finished run had to return? */
 static bool
 is_exact_for_run(const MlcWithheld *hit)
 {
@@ -210,10 +216,10 @@ mlc_verify_differs(const MlcWithheld *hit, bool undetermined, MlcText statement)
 		return;
 	if (undetermined)
 	{
-		count(MLC_VERIFY_INCONCLUSIVE, 1);
+		add_to_counter(MLC_VERIFY_INCONCLUSIVE, 1);
 		return;
 	}
 	mlc_l1_drop_stamped(hit->key);
-	count(MLC_VERIFY_MISMATCHES, 1);
+	add_to_counter(MLC_VERIFY_MISMATCHES, 1);
 	report_mismatch(statement);
 }

@@ -23,33 +23,40 @@ typedef struct MlcWithheld
 
 typedef enum MlcVerifyCounter
 {
-	MLC_VERIFY_RUNS,			/* also those that were not compared */
+	MLC_VERIFY_RUNS,			/* hits that ran, compared or not */
 	MLC_VERIFY_MATCHES,
 	MLC_VERIFY_MISMATCHES,
-	MLC_VERIFY_INCONCLUSIVE,
+	MLC_VERIFY_INCONCLUSIVE,	/* differences that two runs may show too */
 	MLC_VERIFY_FORGONE			/* ns that the hits would have saved */
 } MlcVerifyCounter;
 
 #define MLC_VERIFY_COUNTERS (MLC_VERIFY_FORGONE + 1)
 
-/* From _PG_init only. */
+/* Defines mlcache.result_verify.  From _PG_init only. */
 extern void mlc_verify_define_setting(void);
+
+/* Requests shared memory.  From _PG_init only. */
 extern void mlc_verify_init(void);
 
-/* Is this hit, which would save so many ns, to run anyway?  Then it is counted. */
+/* Draws whether a hit that would save so many ns is to run anyway, and if so counts the run. */
 extern bool mlc_verify_chooses(int64 saving);
 
-/* The run has returned the rows of its entry. */
+/* Counts a run that has returned the rows of its entry. */
 extern void mlc_verify_same(void);
 
 /*
- * It has returned other rows.  Call this before the session does anything else.  "undetermined":
- * two runs may differ as well.  The statement's literals are not logged.
+ * Handles a run that has returned other rows than its entry.  If the entry is
+ * still good, removes it and reports a mismatch, without the statement's
+ * literals.  With "undetermined", two runs may differ as well, and the
+ * difference is only counted.  Call this before the session does anything
+ * else.
  */
 extern void mlc_verify_differs(const MlcWithheld *hit, bool undetermined, MlcText statement);
 
-/* For this database.  A reset also ends the finding of health(). */
+/* Returns a counter of this database. */
 extern uint64 mlc_verify_counted(MlcVerifyCounter counter);
+
+/* Zeroes this database's counters, and ends the finding of health(). */
 extern void mlc_verify_reset(void);
 
 #endif							/* MLC_RESULTS_VERIFY_H */
