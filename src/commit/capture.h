@@ -12,11 +12,13 @@
 
 #include "executor/execdesc.h"
 
+/* Called for a table or partition that a statement writes. */
 typedef void (*MlcTargetHook) (ResultRelInfo *target, EState *estate);
 
 /*
- * After the executor has started a statement that writes.  Whether the result cache is on or
- * not, hook is called for each target, and for a partition after the first row routed to it.
+ * Arranges to capture the rows of a writing statement that the executor has
+ * just started.  Whether the result cache is on or not, "hook" is called for
+ * each target, and for a partition after the first row routed to it.
  */
 extern void mlc_capture_start(QueryDesc *query, MlcTargetHook hook);
 
