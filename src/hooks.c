@@ -405,7 +405,7 @@ analyzed(ParseState *state, Query *query, MlcJumbleState *jumble)
 		analyzed_in = GetCurrentStatementStartTimestamp();
 	}
 	if (unlikely(mlc_record_all))
-		(void) mlc_record_all_record();
+		(void) mlc_record_all_begin();
 	if (mlc_reporting)
 		mlc_loads_analyzed(state->p_sourcetext, query);
 	if (state->p_post_columnref_hook || mlc_recording)
@@ -480,7 +480,7 @@ start_uncached(QueryDesc *query, int flags)
 {
 	mlc_render_check_query();
 	if (unlikely(mlc_record_all))
-		(void) mlc_record_all_record();
+		(void) mlc_record_all_begin();
 	if (mlc_reporting)
 		mlc_view_starting(query);
 	if (mlc_recording)

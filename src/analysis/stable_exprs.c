@@ -357,7 +357,7 @@ keep_closed(MlcStableSearch *search, List **list, Node *node, int reads)
 }
 
 void
-mlc_stable_add_name(MlcStableExprs *values, const char *name)
+mlc_stable_add_setting(MlcStableExprs *values, const char *name)
 {
 	Const	   *constant = makeConst(TEXTOID, -1, DEFAULT_COLLATION_OID, -1,
 									 CStringGetTextDatum(name), false, false);
@@ -545,7 +545,7 @@ find_whole_settings(Node *node, void *search)
 }
 
 MlcStableExprs
-mlc_stable_whole(const MlcStableExprs *values)
+mlc_stable_whole_settings(const MlcStableExprs *values)
 {
 	MlcStableExprs whole = {
 		.context = CurrentMemoryContext,
@@ -626,7 +626,7 @@ mlc_stable_pass(MlcStableExprs *values, Node *clock, ParamListInfo params)
 }
 
 List *
-mlc_stable_names(MlcStableExprs *values)
+mlc_stable_setting_names(MlcStableExprs *values)
 {
 	Computation computation = {NIL, NIL};
 	List	   *names = NIL;

@@ -64,7 +64,7 @@ extern bool mlc_stable_find(Node *node, void *arg);
 extern bool mlc_stable_is_clock(const SQLValueFunction *keyword);
 
 /* Depends on the whole value of this setting. */
-extern void mlc_stable_add_name(MlcStableExprs *values, const char *name);
+extern void mlc_stable_add_setting(MlcStableExprs *values, const char *name);
 
 /* Depends on the exact time of the transaction. */
 extern void mlc_stable_add_now(MlcStableExprs *values);
@@ -90,10 +90,10 @@ extern void mlc_stable_add_passed(MlcStableExprs *values);
  * Returns a copy, in the current context, that depends on whole settings in place
  * of the expressions over them.  The copy shares nodes with the original.
  */
-extern MlcStableExprs mlc_stable_whole(const MlcStableExprs *values);
+extern MlcStableExprs mlc_stable_whole_settings(const MlcStableExprs *values);
 
 /* The names of the whole settings as strings.  Sets any_name if one cannot be computed. */
-extern List *mlc_stable_names(MlcStableExprs *values);
+extern List *mlc_stable_setting_names(MlcStableExprs *values);
 
 /* Serializes closed expressions without their locations, in the current context. */
 extern char *mlc_stable_text(List *expressions);

@@ -71,7 +71,7 @@ static void
 name_with_ancestors(MlcWhen when, Oid relid)
 {
 	mlc_tags_name_relation(relid);
-	mlc_writes_name(mlc_readtag_altered(MyDatabaseId, relid), MLC_COLUMNS_ALL);
+	mlc_writes_ddl_tag(mlc_readtag_altered(MyDatabaseId, relid), MLC_COLUMNS_ALL);
 	foreach_ptr(HeapTupleData, row, mlc_definition_rows(when, InheritsRelationId, InheritsRelidSeqnoIndexId,
 														Anum_pg_inherits_inhrelid, relid))
 		name_with_ancestors(when, ((Form_pg_inherits) GETSTRUCT(row))->inhparent);
@@ -104,7 +104,7 @@ follow_relation(Oid relid, bool in_vacuum)
 	if ((changes & MLC_CHANGED_EXPRESSIONS) && !MLC_FAULT_SKIP("watch-expressions"))
 	{
 		mlc_tags_name(mlc_watched_any_expression(mlc_readtag_relation(MyDatabaseId, mlc_watched_root(relid))));
-		mlc_writes_name(mlc_readtag_altered(MyDatabaseId, mlc_watched_root(relid)), MLC_COLUMNS_ALL);
+		mlc_writes_ddl_tag(mlc_readtag_altered(MyDatabaseId, mlc_watched_root(relid)), MLC_COLUMNS_ALL);
 	}
 	changes &= ~MLC_CHANGED_EXPRESSIONS;
 

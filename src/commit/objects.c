@@ -305,7 +305,7 @@ name_users(HeapTuple was, bool as_row_type)
 	if (isAnyTempNamespace(schema) && !(is_untracked(catalog) && is_used(catalog, oid_of(was))))
 		return;
 	if (!as_row_type && row_at(MLC_AFTER, catalog, oid_of(was)) == NULL)
-		mlc_writes_name(mlc_readtag_altered(MyDatabaseId, InvalidOid), MLC_COLUMNS_ALL);
+		mlc_writes_ddl_tag(mlc_readtag_altered(MyDatabaseId, InvalidOid), MLC_COLUMNS_ALL);
 	if (!as_row_type)
 		drop_plans();
 	else if (row_at(MLC_AFTER, catalog, oid_of(was)))
@@ -406,7 +406,7 @@ follow_object(const ObjectCatalog *catalog, MlcWhen when, HeapTuple row)
 
 	/* A load that has found it by its old name may carry the new one. */
 	if (when == MLC_AFTER && !isAnyTempNamespace(schema_of(row)) && row_at(MLC_BEFORE, catalog->catalog, oid_of(row)))
-		mlc_writes_name(mlc_readtag_object(MyDatabaseId, schema_of(row), NameStr(*name_of(row))), MLC_COLUMNS_ALL);
+		mlc_writes_ddl_tag(mlc_readtag_object(MyDatabaseId, schema_of(row), NameStr(*name_of(row))), MLC_COLUMNS_ALL);
 }
 
 /* Nobody has used an object that is new. */

@@ -172,12 +172,12 @@ mlc_roles_before_commit(bool prepare)
 		changed = has_changed_role(prepare) || has_lost_membership() || has_gained_membership() ||
 			has_changed_database_owner();
 		mlc_definition_end();
-		mlc_writes_shared(MLC_NAME_MEMBERSHIPS);
+		mlc_writes_shared(MLC_TAG_MEMBERSHIPS);
 	}
 	if (changed || finishes_change)
 	{
 		changer = GetTopTransactionId();
-		mlc_writes_shared(MLC_NAME_SERVER);
+		mlc_writes_shared(MLC_TAG_SERVER);
 	}
 	return changed;
 }

@@ -77,7 +77,7 @@ add_relation(Oid root, uint64 columns)
 }
 
 static void
-add_table(const MlcCollected *table)
+add_table(const MlcTableWrites *table)
 {
 	if (!MLC_FAULT_SKIP("tags-overflow"))
 		add_relation(table->root, table->unseen);
@@ -91,7 +91,7 @@ write_message(void)
 {
 	MlcRule    *rule;
 
-	foreach_ptr(MlcCollected, table, mlc_collected)
+	foreach_ptr(MlcTableWrites, table, mlc_table_writes)
 	{
 		if (table->watched)
 			add_table(table);
@@ -124,7 +124,7 @@ write_if_late(void)
 void
 mlc_tags_name_relation(Oid root)
 {
-	mlc_writes_name(mlc_readtag_relation(MyDatabaseId, root), MLC_COLUMNS_ALL);
+	mlc_writes_ddl_tag(mlc_readtag_relation(MyDatabaseId, root), MLC_COLUMNS_ALL);
 	add_relation(root, MLC_COLUMNS_ALL);
 	mlc_tags_flag(MLC_TAGS_DDL);
 }
@@ -132,7 +132,7 @@ mlc_tags_name_relation(Oid root)
 void
 mlc_tags_name_moved(Oid root)
 {
-	mlc_writes_name(mlc_readtag_relation(MyDatabaseId, root), MLC_COLUMNS_SYSTEM);
+	mlc_writes_ddl_tag(mlc_readtag_relation(MyDatabaseId, root), MLC_COLUMNS_SYSTEM);
 	add_relation(root, MLC_COLUMNS_SYSTEM);
 	mlc_tags_flag(0);
 }
@@ -140,7 +140,7 @@ mlc_tags_name_moved(Oid root)
 void
 mlc_tags_name(uint64 name)
 {
-	mlc_writes_name(name, MLC_COLUMNS_ALL);
+	mlc_writes_ddl_tag(name, MLC_COLUMNS_ALL);
 	add_tag(InvalidOid, name, MLC_COLUMNS_ALL);
 	mlc_tags_flag(MLC_TAGS_DDL);
 }
@@ -162,7 +162,7 @@ mlc_tags_name_row(Relation relation, TupleTableSlot *old, TupleTableSlot *new)
 bool
 mlc_tags_expect_row(Relation relation)
 {
-	MlcCollected *table = mlc_writes_table(relation);
+	MlcTableWrites *table = mlc_writes_table(relation);
 
 	if (table->queued++ < MLC_WATCHED_ROWS)
 		return true;

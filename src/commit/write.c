@@ -49,7 +49,7 @@ check_relay(const char *function)
 	{
 		/* Other sessions may still go by stamps. */
 		(void) GetTopTransactionId();
-		mlc_writes_tag(MLC_NAME_FETCHED(MyDatabaseId));
+		mlc_writes_tag(MLC_TAG_FETCHED(MyDatabaseId));
 	}
 	relay = mlc_segment_my_relay();
 	if ((relay == NULL || !relay->wanted) && mlc_rule_every() == NIL && !mlc_watched_any())

@@ -122,7 +122,7 @@ mlc_budget_restrict(MlcRecording *recording, int64 plain_ns)
 }
 
 int64
-mlc_budget_began(const MlcRecording *recording)
+mlc_budget_start_cpu_ns(const MlcRecording *recording)
 {
 	return recording->budget->cpu_before_ns;
 }

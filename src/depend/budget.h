@@ -20,7 +20,7 @@ extern void mlc_budget_attach(MlcRecording *recording);
 extern void mlc_budget_restrict(MlcRecording *recording, int64 plain_ns);
 
 /* The CPU time of this process when the recording began, in ns. */
-extern int64 mlc_budget_began(const MlcRecording *recording);
+extern int64 mlc_budget_start_cpu_ns(const MlcRecording *recording);
 
 /*
  * Runs a step of our own work, and charges its time to all open recordings.  One that is then over

@@ -146,7 +146,7 @@ mlc_observations_blame(Oid function)
 	Assert(observed != NULL);
 	if (reason == NULL || observed->blamed)
 		return;
-	if (!observed->unasked)
+	if (!observed->is_plain)
 		return;
 	observed->blamed = true;
 	name = get_func_name(function);

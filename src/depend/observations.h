@@ -19,7 +19,7 @@ typedef struct MlcObservations
 {
 	MemoryContext scratch;		/* reset after each event */
 	struct metset_hash *met;	/* see mlc_observations_meet() */
-	bool		unasked;		/* a plain statement, not mlcache.query() */
+	bool		is_plain;		/* a plain statement, not mlcache.query() */
 
 	/* The load's plans */
 	uint32		mark;			/* put on the plans that have been judged */

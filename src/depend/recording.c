@@ -121,7 +121,7 @@ mlc_recording_begin_scoped(void)
 	if (!mlc_recording_was_used)
 		ResetPlanCache();
 	mlc_recording_was_used = true;
-	recording->reader = mlc_scope_check_create(recording->context, &recording->scope);
+	recording->scope_check = mlc_scope_check_create(recording->context, &recording->scope);
 	recording->refusal = transaction_refusal();
 	mlc_recording = recording;
 	return recording;

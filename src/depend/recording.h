@@ -41,7 +41,7 @@ typedef struct MlcRecording
 	List	   *scope;			/* MlcScopeItems that the key holds */
 	List	   *fixed;			/* further items, which the load must not set */
 
-	struct MlcScopeCheck *reader;	/* the scope check; NULL if stamped */
+	struct MlcScopeCheck *scope_check;	/* the scope check; NULL if stamped */
 	struct MlcBudget *budget;	/* see depend/budget.h */
 	struct MlcObservations *observed;	/* what the judge has seen */
 	bool		is_lenient;		/* allows reads that cannot be followed */
@@ -57,7 +57,7 @@ typedef struct MlcRecording
 	 * relation are not stamped, or MLC_WHY_NONE.
 	 */
 	MlcReasonCode (*stamped) (Relation relation);
-	struct MlcRecheckQuals *conditions; /* quals for rechecks, or NULL */
+	struct MlcRecheckQuals *quals;	/* quals for rechecks, or NULL */
 	bool		is_tested;		/* those quals cover the tags now being added */
 	bool		has_spans;		/* scans get spans; see clock/span.h */
 	List	   *spans;			/* the ClockSpans kept so far */

@@ -73,7 +73,7 @@ mlc_scope_item_has_value(const MlcScopeItem *item, const char *value)
 
 /* All items count: even a setting that no plan reads may change a result, as DateStyle does. */
 const MlcReason *
-mlc_scope_why(List *scope)
+mlc_scope_mismatch(List *scope)
 {
 	foreach_ptr(MlcScopeItem, item, scope)
 	{

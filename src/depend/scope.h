@@ -61,7 +61,7 @@ extern List *mlc_scope_any_name(bool automatic);
 extern char *mlc_scope_setting(const char *name);
 
 /* Why the session does not have the values that an application has declared, or NULL. */
-extern const MlcReason *mlc_scope_why(List *scope);
+extern const MlcReason *mlc_scope_mismatch(List *scope);
 
 /*
  * Returns mlc_keyed_is_own() of a setting.  Raises an error unless mlc_keyed_settings() has a

@@ -251,7 +251,7 @@ require_any_setting(MlcScopeCheck *check)
 		return require_role_setting(check, cause);
 
 	if (check->learns)
-		names = list_make1(pstrdup(MLC_READER_ANY));
+		names = list_make1(pstrdup(MLC_SCOPE_ANY_SETTING));
 	else
 		names = mlc_scope_any_name(false);
 	foreach_ptr(char, name, names)
@@ -411,7 +411,7 @@ mlc_scope_check_statement(MlcScopeCheck *check)
 	const MlcReason *why = NULL;
 
 	if (check->settings_changed)
-		why = mlc_scope_check_settle(check);
+		why = mlc_scope_check_again(check);
 
 	/* The key of a load that learns holds all defined settings. */
 	if (check->learns)
@@ -427,7 +427,7 @@ mlc_scope_check_statement(MlcScopeCheck *check)
 }
 
 void
-mlc_scope_check_unsettle(MlcScopeCheck *check)
+mlc_scope_check_note_change(MlcScopeCheck *check)
 {
 	check->settings_changed = true;
 	if (!MLC_FAULT_SKIP("reader-epoch"))
@@ -435,7 +435,7 @@ mlc_scope_check_unsettle(MlcScopeCheck *check)
 }
 
 const MlcReason *
-mlc_scope_check_settle(MlcScopeCheck *check)
+mlc_scope_check_again(MlcScopeCheck *check)
 {
 	if (MLC_FAULT_SKIP("reader-settle"))
 		return NULL;

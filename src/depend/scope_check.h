@@ -26,7 +26,7 @@ typedef struct MlcScopeCheck MlcScopeCheck;
 extern MlcScopeCheck *mlc_scope_check_create(MemoryContext context, List *const *scope);
 
 /* Among the learned names, stands for a setting whose name is computed. */
-#define MLC_READER_ANY "*"
+#define MLC_SCOPE_ANY_SETTING "*"
 
 /* From now on, collects the names that the scope lacks instead of refusing the load. */
 extern void mlc_scope_check_learn(MlcScopeCheck *check);
@@ -54,10 +54,10 @@ extern const MlcReason *mlc_scope_check_relation(MlcScopeCheck *check, Oid relid
 extern const MlcReason *mlc_scope_check_statement(MlcScopeCheck *check);
 
 /* Notes that the load is about to change a setting or the role, so later statements check again. */
-extern void mlc_scope_check_unsettle(MlcScopeCheck *check);
+extern void mlc_scope_check_note_change(MlcScopeCheck *check);
 
 /* Compares all items that the load has depended on with the session's present values. */
-extern const MlcReason *mlc_scope_check_settle(MlcScopeCheck *check);
+extern const MlcReason *mlc_scope_check_again(MlcScopeCheck *check);
 
 /* The names of the settings that the load has read beyond a scope. */
 extern List *mlc_scope_check_learned(const MlcScopeCheck *check);

@@ -24,7 +24,7 @@ require_ttl(MlcRecording *recording, const char *how)
 	const char *advice = ", and has no ttl";
 
 	/* A plain statement cannot be given a ttl. */
-	if (recording->observed->unasked)
+	if (recording->observed->is_plain)
 		advice = "";
 
 	if (!recording->has_ttl)
@@ -37,7 +37,7 @@ mlc_inputs_now(const char *how)
 	/* The entry of a plain statement holds what it has taken from that time. */
 	foreach_recording(recording)
 	{
-		if (!recording->observed->unasked)
+		if (!recording->observed->is_plain)
 			require_ttl(recording, how);
 	}
 }
@@ -61,8 +61,9 @@ mlc_inputs_setting(const char *name)
 {
 	foreach_recording(recording)
 	{
-		if (recording->reader != NULL)
-			mlc_recording_refuse_one(recording, mlc_scope_check_setting(recording->reader, name));
+		if (recording->scope_check != NULL)
+			mlc_recording_refuse_one(recording,
+									 mlc_scope_check_setting(recording->scope_check, name));
 	}
 }
 
@@ -72,15 +73,16 @@ mlc_inputs_role(bool login)
 	foreach_recording(recording)
 	{
 		recording->observed->sees_role = true;
-		if (recording->reader != NULL)
-			mlc_recording_refuse_one(recording, mlc_scope_check_role(recording->reader, login));
+		if (recording->scope_check != NULL)
+			mlc_recording_refuse_one(recording,
+									 mlc_scope_check_role(recording->scope_check, login));
 		else if (login)
 		{
 			/*
 			 * An audit cannot become the login, and notices that by this
 			 * setting.
 			 */
-			mlc_stable_add_name(&recording->observed->values, MLC_SCOPE_LOGIN);
+			mlc_stable_add_setting(&recording->observed->values, MLC_SCOPE_LOGIN);
 		}
 	}
 }
@@ -94,7 +96,7 @@ mlc_inputs_zone(void)
 
 		/* The key of a query has all formats. */
 		if (recording->named)
-			mlc_recording_refuse_one(recording, mlc_scope_check_zone(recording->reader));
+			mlc_recording_refuse_one(recording, mlc_scope_check_zone(recording->scope_check));
 	}
 }
 
@@ -104,8 +106,8 @@ mlc_inputs_plpgsql(void)
 	foreach_recording(recording)
 	{
 		recording->observed->runs_plpgsql = true;
-		if (recording->reader != NULL)
-			mlc_recording_refuse_one(recording, mlc_scope_check_plpgsql(recording->reader));
+		if (recording->scope_check != NULL)
+			mlc_recording_refuse_one(recording, mlc_scope_check_plpgsql(recording->scope_check));
 	}
 }
 
@@ -136,8 +138,8 @@ mlc_inputs_set(const char *name, bool prepares)
 {
 	foreach_recording(recording)
 	{
-		if (recording->reader != NULL)
-			mlc_scope_check_unsettle(recording->reader);
+		if (recording->scope_check != NULL)
+			mlc_scope_check_note_change(recording->scope_check);
 		if (may_set(recording, name, prepares))
 			continue;
 		if (MLC_FAULT_SKIP("verdict-sets"))

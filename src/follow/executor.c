@@ -330,7 +330,7 @@ drop_incomplete_tags(Statement *statement)
 		{
 			if (constifier == NULL)
 				constifier = mlc_constify_create(statement->run.root);
-			if (!mlc_constify_is_node(constifier, join->source))
+			if (!mlc_constify_is_fixed_node(constifier, join->source))
 				join->complete = false;
 		}
 		if (source_is_split(statement, step))
@@ -375,8 +375,8 @@ add_tags(Statement *statement, MlcRecording *recording)
 	if (recording->has_spans)
 		flush_spans(statement, recording);
 
-	if (recording->conditions != NULL && recording->refusal == NULL)
-		recording->is_tested = mlc_recheck_quals_keep(recording->conditions, &statement->run);
+	if (recording->quals != NULL && recording->refusal == NULL)
+		recording->is_tested = mlc_recheck_quals_keep(recording->quals, &statement->run);
 	else
 		recording->is_tested = false;
 
@@ -835,7 +835,7 @@ create_statement(QueryDesc *query)
 	statement->run.root = query->planstate;
 	statement->run.lookup = scan_of;
 	statement->run.is_top_level = query->plannedstmt == mlc_recording->keyed_plan;
-	if (mlc_recording->conditions != NULL)
+	if (mlc_recording->quals != NULL)
 		statement->run.started_ns = mlc_clock_ns();
 	statement->freed.func = forget_statement;
 	statement->freed.arg = statement;

@@ -256,7 +256,7 @@ may_drop_rows(PlanState *node, void *context)
 static bool
 pays_for_recheck(const PlanState *node, const PlanState *source)
 {
-	if (mlc_recording->conditions == NULL || source->plan->plan_rows > MLC_SCAN_VALUES)
+	if (mlc_recording->quals == NULL || source->plan->plan_rows > MLC_SCAN_VALUES)
 		return false;
 	if (MLC_FAULT_SKIP("recheck-slow"))
 		return true;

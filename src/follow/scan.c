@@ -405,7 +405,7 @@ mlc_scan_create(ScanState * node, Plan *consumer, int side, MlcMemo *memo)
 	scan->conditions = conditions_of(scan, scan->conditions, node->ps.plan->qual, NULL);
 
 	/* A recheck can use more values of a parameter than a recording can. */
-	if (mlc_recording->conditions && scan->conditions != NIL && best_condition(scan)->varies)
+	if (mlc_recording->quals && scan->conditions != NIL && best_condition(scan)->varies)
 		scan->tags.max_count = MLC_SCAN_VALUES;
 
 	/* Compile now: EXECUTE is checked for the role that starts the statement. */

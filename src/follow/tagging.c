@@ -73,7 +73,7 @@ void
 mlc_tagging_relations(const PlannedStmt *stmt, MlcMemo *memo)
 {
 	/* If this recording has the tags already, so have those around it. */
-	if (memo && memo->named_in == mlc_recording->serial)
+	if (memo && memo->tagged_in == mlc_recording->serial)
 		return;
 	foreach_ptr(RangeTblEntry, entry, stmt->rtable)
 	{
@@ -89,7 +89,7 @@ mlc_tagging_relations(const PlannedStmt *stmt, MlcMemo *memo)
 		relation_close(relation, NoLock);
 	}
 	if (memo)
-		memo->named_in = mlc_recording->serial;
+		memo->tagged_in = mlc_recording->serial;
 }
 
 void

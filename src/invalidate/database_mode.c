@@ -196,7 +196,7 @@ try_to_switch_on(ModeCell *cell)
 		mlc_twophase_adopt();
 
 	/* Entries from an earlier time may have missed commits. */
-	mlc_stamps_write(MLC_NAME_DATABASE(MyDatabaseId), MLC_COLUMNS_ALL, mlc_stamps_advance());
+	mlc_stamps_write(MLC_TAG_DATABASE(MyDatabaseId), MLC_COLUMNS_ALL, mlc_stamps_advance());
 	set_state(cell, MODE_ON);
 }
 

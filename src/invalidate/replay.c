@@ -295,9 +295,9 @@ stamp_commit(XLogReaderState *record)
 
 	/* Without tags, invalidate all that the commit can have changed. */
 	if (has_note || may_be_untracked(writer.xid) || changes_roles(&commit))
-		mlc_stamps_write(MLC_NAME_SERVER, MLC_COLUMNS_ALL, tick);
+		mlc_stamps_write(MLC_TAG_SERVER, MLC_COLUMNS_ALL, tick);
 	else if (OidIsValid(writer.dbid))
-		mlc_stamps_write(MLC_NAME_DATABASE(writer.dbid), MLC_COLUMNS_ALL, tick);
+		mlc_stamps_write(MLC_TAG_DATABASE(writer.dbid), MLC_COLUMNS_ALL, tick);
 }
 
 static void
@@ -348,7 +348,7 @@ follow_record(XLogReaderState *record)
 		 */
 		Oid			dbid = *(const Oid *) XLogRecGetData(record);
 
-		mlc_stamps_write(MLC_NAME_DATABASE(dbid), MLC_COLUMNS_ALL, record->EndRecPtr);
+		mlc_stamps_write(MLC_TAG_DATABASE(dbid), MLC_COLUMNS_ALL, record->EndRecPtr);
 	}
 	else if (manager == RM_STANDBY_ID && kind == XLOG_RUNNING_XACTS)
 	{
@@ -376,7 +376,7 @@ skip_ahead(void)
 
 	replay->unknown = ReadNextTransactionId();
 	TransactionIdRetreat(replay->unknown);
-	mlc_stamps_write(MLC_NAME_SERVER, MLC_COLUMNS_ALL, position);
+	mlc_stamps_write(MLC_TAG_SERVER, MLC_COLUMNS_ALL, position);
 	publish_position(position);
 }
 

@@ -33,7 +33,7 @@
 								 * hint */
 #define RECENT 256
 
-List	   *mlc_collected = NIL;
+List	   *mlc_table_writes = NIL;
 
 static int	all_values = 0;
 
@@ -44,22 +44,22 @@ static int	all_values = 0;
  */
 static int	recent[RECENT];
 
-MlcCollected *
+MlcTableWrites *
 mlc_row_tags_table(Oid root)
 {
-	MlcCollected *fresh;
+	MlcTableWrites *fresh;
 	MemoryContext old;
 
-	foreach_ptr(MlcCollected, table, mlc_collected)
+	foreach_ptr(MlcTableWrites, table, mlc_table_writes)
 	{
 		if (table->root == root)
 			return table;
 	}
 	old = MemoryContextSwitchTo(mlc_commit_context());
-	fresh = palloc0(sizeof(MlcCollected));
+	fresh = palloc0(sizeof(MlcTableWrites));
 	fresh->root = root;
 	fresh->relation = mlc_readtag_relation(MyDatabaseId, root);
-	mlc_collected = lappend(mlc_collected, fresh);
+	mlc_table_writes = lappend(mlc_table_writes, fresh);
 	MemoryContextSwitchTo(old);
 	return fresh;
 }
@@ -72,7 +72,7 @@ mlc_row_tags_wants(uint64 relation)
 }
 
 void
-mlc_row_tags_unseen(MlcCollected *table, uint64 columns)
+mlc_row_tags_unseen(MlcTableWrites *table, uint64 columns)
 {
 	int			kept = 0;
 
@@ -87,7 +87,7 @@ mlc_row_tags_unseen(MlcCollected *table, uint64 columns)
 }
 
 static void
-add_value(MlcCollected *table, uint64 tag, uint64 columns)
+add_value(MlcTableWrites *table, uint64 tag, uint64 columns)
 {
 	const MlcReadTag value = {tag, columns};
 	int		   *place = &recent[tag % RECENT];
@@ -107,7 +107,7 @@ add_value(MlcCollected *table, uint64 tag, uint64 columns)
 
 /* The readers get no turn during a large write, so only its first rows age the hints. */
 static inline uint64
-hinted_columns(const MlcCollected *table, uint64 tag)
+hinted_columns(const MlcTableWrites *table, uint64 tag)
 {
 	if (table->rows <= MLC_WATCHED_ROWS)
 		return mlc_hints_use(tag);
@@ -115,14 +115,14 @@ hinted_columns(const MlcCollected *table, uint64 tag)
 }
 
 static inline bool
-serves_standby(const MlcCollected *table)
+serves_standby(const MlcTableWrites *table)
 {
 	return table->rows <= STANDBY_ROWS && mlc_wal_tags_have_standby();
 }
 
 /* The columns of the table that some entry may read. */
 static uint64
-columns_read(const MlcCollected *table)
+columns_read(const MlcTableWrites *table)
 {
 	if (table->watched || serves_standby(table))
 		return MLC_COLUMNS_ALL;
@@ -132,7 +132,7 @@ columns_read(const MlcCollected *table)
 
 /* Adds a tag for each value of the row by which an entry may have searched. */
 static void
-tag_values(MlcCollected *table, const MlcWatched *watched, MlcWrittenRow *write)
+tag_values(MlcTableWrites *table, const MlcWatched *watched, MlcWrittenRow *write)
 {
 	int			before = table->nvalues;
 	const uint64 *tags;
@@ -155,7 +155,7 @@ tag_values(MlcCollected *table, const MlcWatched *watched, MlcWrittenRow *write)
 }
 
 static inline bool
-has_too_many_tags(const MlcCollected *table)
+has_too_many_tags(const MlcTableWrites *table)
 {
 	return table->tagged_rows >= MLC_WATCHED_ROWS ||
 		table->nvalues > MLC_WATCHED_NAMES ||
@@ -175,7 +175,7 @@ is_new_table(Relation relation)
 }
 
 void
-mlc_row_tags_row(MlcCollected *table, Relation relation, TupleTableSlot *old, TupleTableSlot *new)
+mlc_row_tags_row(MlcTableWrites *table, Relation relation, TupleTableSlot *old, TupleTableSlot *new)
 {
 	const MlcWatched *watched = mlc_watched_all(relation);
 	MlcWrittenRow write = {.row = new,.columns = MLC_COLUMNS_ALL};
@@ -220,12 +220,12 @@ mlc_row_tags_row(MlcCollected *table, Relation relation, TupleTableSlot *old, Tu
 void
 mlc_row_tags_forget(void)
 {
-	mlc_collected = NIL;
+	mlc_table_writes = NIL;
 	all_values = 0;
 }
 
 void
-mlc_row_tags_drop_hints(const MlcCollected *table)
+mlc_row_tags_drop_hints(const MlcTableWrites *table)
 {
 	mlc_hints_drop(mlc_readtag_unseen(table->relation), table->overflowed);
 	mlc_ring_unwant(table->relation, table->overflowed);

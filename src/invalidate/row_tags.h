@@ -14,7 +14,7 @@
 #include "rule/watched.h"
 
 /* What was written to a table and its partitions. */
-typedef struct MlcCollected
+typedef struct MlcTableWrites
 {
 	Oid			root;			/* of the partition tree, or the table itself */
 	uint64		relation;		/* the root's tag */
@@ -35,13 +35,13 @@ typedef struct MlcCollected
 								 * only repeat values */
 	int64		rows;			/* all rows that were captured */
 	int64		queued;			/* counted by the trigger of a watched table */
-} MlcCollected;
+} MlcTableWrites;
 
-/* The transaction's MlcCollected, one for each root, in TopTransactionContext. */
-extern List *mlc_collected;
+/* The transaction's MlcTableWrites, one for each root, in TopTransactionContext. */
+extern List *mlc_table_writes;
 
 /* Finds or adds the table with this root. */
-extern MlcCollected *mlc_row_tags_table(Oid root);
+extern MlcTableWrites *mlc_row_tags_table(Oid root);
 
 /* Would any entry gain if the rows of the table with this tag were captured one by one? */
 extern bool mlc_row_tags_wants(uint64 relation);
@@ -50,20 +50,20 @@ extern bool mlc_row_tags_wants(uint64 relation);
  * Adds the tags of a written row.  "old" is NULL for an insert, and "new" for
  * a delete.  Allocates in the current context.
  */
-extern void mlc_row_tags_row(MlcCollected *table, Relation relation, TupleTableSlot *old,
+extern void mlc_row_tags_row(MlcTableWrites *table, Relation relation, TupleTableSlot *old,
 							 TupleTableSlot *new);
 
 /* Gives up telling apart the rows that change no more than these columns. */
-extern void mlc_row_tags_unseen(MlcCollected *table, uint64 columns);
+extern void mlc_row_tags_unseen(MlcTableWrites *table, uint64 columns);
 
 /*
  * Drops the column hints of overflowed columns, before the commit.  The commit
  * invalidates every entry that reads such a column, so later writers need not
  * follow it.
  */
-extern void mlc_row_tags_drop_hints(const MlcCollected *table);
+extern void mlc_row_tags_drop_hints(const MlcTableWrites *table);
 
-/* Empties mlc_collected at the end of the transaction. */
+/* Empties mlc_table_writes at the end of the transaction. */
 extern void mlc_row_tags_forget(void);
 
 #endif							/* MLC_INVALIDATE_ROW_TAGS_H */

@@ -20,14 +20,14 @@ typedef uint64 MlcTick;
 #define MLC_TICK_COMMITTING PG_UINT64_MAX	/* later than any tick */
 
 /* The tags that count for every entry of a database, and for every entry of the server. */
-#define MLC_NAME_DATABASE(dbid) mlc_readtag_relation(dbid, 1)
-#define MLC_NAME_SERVER MLC_NAME_DATABASE(InvalidOid)
+#define MLC_TAG_DATABASE(dbid) mlc_readtag_relation(dbid, 1)
+#define MLC_TAG_SERVER MLC_TAG_DATABASE(InvalidOid)
 
 /* The tag of any write to the catalogs of roles.  Needs catalog/pg_auth_members.h. */
-#define MLC_NAME_MEMBERSHIPS mlc_readtag_relation(InvalidOid, AuthMemRelationId)
+#define MLC_TAG_MEMBERSHIPS mlc_readtag_relation(InvalidOid, AuthMemRelationId)
 
 /* The tag of any DDL that has invalidated something.  Loads under way check this tag. */
-#define MLC_NAME_DDL(dbid) mlc_readtag_relation(dbid, 2)
+#define MLC_TAG_DDL(dbid) mlc_readtag_relation(dbid, 2)
 
 /* The tags of one relation are in one group, which few others share. */
 #define MLC_STAMP_GROUPS (1 << MLC_READTAG_RELATION_BITS)

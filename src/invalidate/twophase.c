@@ -158,7 +158,7 @@ is_counted(TransactionId xid)
 void
 mlc_twophase_adopt(void)
 {
-	const MlcWrittenTag everything = {.tag = {MLC_NAME_DATABASE(MyDatabaseId), MLC_COLUMNS_ALL}};
+	const MlcWrittenTag everything = {.tag = {MLC_TAG_DATABASE(MyDatabaseId), MLC_COLUMNS_ALL}};
 
 	LWLockAcquire(lock, LW_EXCLUSIVE);
 	for (int i = 0; i < max_prepared_xacts; i++)
@@ -179,7 +179,7 @@ stops_all_hits(const PreparedCell *cell, Oid dbid)
 	{
 		uint64		tag = cell->tags[i].tag.name;
 
-		if (tag == MLC_NAME_DATABASE(dbid) || tag == MLC_NAME_SERVER)
+		if (tag == MLC_TAG_DATABASE(dbid) || tag == MLC_TAG_SERVER)
 			return true;
 	}
 	return false;

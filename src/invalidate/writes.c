@@ -49,7 +49,7 @@ typedef struct WrittenTable
 {
 	Oid			relid;
 	char		status;			/* for simplehash */
-	MlcCollected *collected;	/* that of its root when it was last looked at */
+	MlcTableWrites *collected;	/* that of its root when it was last looked at */
 	int64		rows;			/* seen, and not rolled back */
 	SubTransactionId subxact;	/* that wrote the latest row */
 } WrittenTable;
@@ -153,7 +153,7 @@ merge_tag(uint64 tag, uint64 columns)
 static void
 set_root(WrittenTable *table, Oid root)
 {
-	const MlcCollected *former = table->collected;
+	const MlcTableWrites *former = table->collected;
 
 	if (former != NULL && former->root == root)
 		return;
@@ -191,7 +191,7 @@ table_of(const MlcWatched *open)
 	return table;
 }
 
-MlcCollected *
+MlcTableWrites *
 mlc_writes_table(Relation relation)
 {
 	return table_of(mlc_watched(relation))->collected;
@@ -293,7 +293,7 @@ mlc_writes_everything(void)
 	/* The other tags are counted in already, so this one follows alone. */
 	if (is_late && writes.stamped)
 	{
-		add_tag(MLC_NAME_DATABASE(MyDatabaseId), MLC_COLUMNS_ALL);
+		add_tag(MLC_TAG_DATABASE(MyDatabaseId), MLC_COLUMNS_ALL);
 		count_in(writes.ntags - 1);
 	}
 }
@@ -308,12 +308,12 @@ mlc_writes_begin_statement(void)
 }
 
 void
-mlc_writes_name(uint64 tag, uint64 columns)
+mlc_writes_ddl_tag(uint64 tag, uint64 columns)
 {
 	if (mlc_shared == NULL || !mlc_writes_begin_statement())
 		return;
 	merge_tag(tag, columns);
-	merge_tag(MLC_NAME_DDL(MyDatabaseId), MLC_COLUMNS_ALL);
+	merge_tag(MLC_TAG_DDL(MyDatabaseId), MLC_COLUMNS_ALL);
 }
 
 void
@@ -500,7 +500,7 @@ tag_uncaptured_tables(void)
 
 /* Tags with the same columns are kept together, which shortens the note. */
 static void
-add_collected_tags(const MlcCollected *table, bool in_ring)
+add_collected_tags(const MlcTableWrites *table, bool in_ring)
 {
 	add_tag(mlc_readtag_unseen(table->relation), table->unseen);
 	if (table->overflowed != 0)
@@ -536,14 +536,14 @@ complete_tags(void)
 		/* DDL yields no tags once the extension is dropped. */
 		writes.unknown = true;
 	}
-	foreach_ptr(MlcCollected, table, mlc_collected)
+	foreach_ptr(MlcTableWrites, table, mlc_table_writes)
 		add_collected_tags(table, in_ring);
 
 	/* A prepared transaction has little room: try one tag for each table. */
 	if (writes.prepares && writes.ntags >= MLC_PREPARED_TAGS)
 	{
 		writes.ntags = first_of_rows;
-		foreach_ptr(MlcCollected, table, mlc_collected)
+		foreach_ptr(MlcTableWrites, table, mlc_table_writes)
 			add_tag(mlc_readtag_unseen(table->relation),
 					table->unseen | table->logged | table->unlogged);
 		if (writes.ntags >= MLC_PREPARED_TAGS)
@@ -572,7 +572,7 @@ mlc_writes_before_commit(bool prepare)
 	if (whole_database)
 	{
 		writes.ntags = 0;
-		add_tag(MLC_NAME_DATABASE(MyDatabaseId), MLC_COLUMNS_ALL);
+		add_tag(MLC_TAG_DATABASE(MyDatabaseId), MLC_COLUMNS_ALL);
 	}
 	if (writes.shared != 0)
 		add_tag(writes.shared, MLC_COLUMNS_ALL);

@@ -34,10 +34,10 @@ extern bool mlc_writes_row(Relation relation, TupleTableSlot *old, TupleTableSlo
 						   bool watched);
 
 /* Finds or adds the collection of tags for the relation's root. */
-extern MlcCollected *mlc_writes_table(Relation relation);
+extern MlcTableWrites *mlc_writes_table(Relation relation);
 
 /* For DDL: makes the commit invalidate the entries that depend on these columns of the tag. */
-extern void mlc_writes_name(uint64 tag, uint64 columns);
+extern void mlc_writes_ddl_tag(uint64 tag, uint64 columns);
 
 /* Makes the commit invalidate all entries of the database. */
 extern void mlc_writes_everything(void);

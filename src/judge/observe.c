@@ -100,7 +100,7 @@ note_untrusted(const JudgePass *pass, const MlcReason *reason)
 		return;
 
 	pass->observed->runs_untrusted = true;
-	if (pass->observed->unasked)
+	if (pass->observed->is_plain)
 		mlc_recording_refuse_for(reason);
 }
 
@@ -570,7 +570,7 @@ judge_node(Node *node, void *arg)
 			break;
 		case T_Param:
 			/* A hit of a plain statement has its parameters checked too. */
-			if (((Param *) node)->paramkind == PARAM_EXTERN && !pass->observed->unasked)
+			if (((Param *) node)->paramkind == PARAM_EXTERN && !pass->observed->is_plain)
 				judge_domains(pass, exprType(node));
 			(void) judge_type(exprType(node));
 			break;
@@ -622,7 +622,7 @@ clock_is_exempt(Node *clock, void *arg)
 {
 	ClockSearch *clocks = arg;
 	MlcObservations *observed = mlc_recording->observed;
-	bool		may_exempt = clocks->stmt != NULL && observed->unasked;
+	bool		may_exempt = clocks->stmt != NULL && observed->is_plain;
 
 	/* Search only now, so that a plan without a clock pays nothing. */
 	if (may_exempt && !clocks->is_searched)
@@ -764,7 +764,7 @@ mlc_observe_query(Query *query)
 	MlcObservations *observed = mlc_recording->observed;
 
 	Assert(observed != NULL && mlc_recording->outer == NULL);
-	observed->unasked = true;
+	observed->is_plain = true;
 	observed->keyed_traits = mlc_object_tags_keyed(query);
 }
 

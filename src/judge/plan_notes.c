@@ -325,7 +325,7 @@ begin_fold(MlcPlanning *planning, Oid function)
 	if (planning->folds == NULL)
 		planning->folds = mlc_observations_begin(reject_relation);
 	planning->folds->is_lenient = true;
-	if (planning->outer == NULL || planning->outer->observed->unasked)
+	if (planning->outer == NULL || planning->outer->observed->is_plain)
 		mlc_budget_restrict(planning->folds, 0);
 	planning->folds->observed->calendar = mlc_datetime_input_reads();
 	planning->folding = function;
@@ -667,7 +667,7 @@ judge_folded(FoldedCall folded, const char *function, const char *text)
 	}
 	else if (folded == FOLDED_TABLE)
 		mlc_recording_refuse(MLC_WHY_IMMUTABLE_READS, function);
-	else if (folded == FOLDED_UNFOLLOWED || observed->unasked)
+	else if (folded == FOLDED_UNFOLLOWED || observed->is_plain)
 		mlc_recording_refuse(MLC_WHY_IMMUTABLE_VARIES, function);
 	else
 		observed->runs_untrusted = true;

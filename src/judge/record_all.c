@@ -46,7 +46,7 @@ log_counts(int code, Datum arg)
 }
 
 bool
-mlc_record_all_record(void)
+mlc_record_all_begin(void)
 {
 	MlcUses		any = {.sees = MLC_SEES_ANY_TABLE};
 	MemoryContext caller;
@@ -96,7 +96,7 @@ mlc_record_all_planning(Query *query)
 
 	Assert(mlc_record_all);
 
-	if (!mlc_record_all_record() || query->commandType != CMD_SELECT)
+	if (!mlc_record_all_begin() || query->commandType != CMD_SELECT)
 		return;
 	scratch = AllocSetContextCreate(CurrentMemoryContext, "mlcache uses", ALLOCSET_DEFAULT_SIZES);
 	caller = MemoryContextSwitchTo(scratch);

@@ -22,7 +22,7 @@ extern bool mlc_record_all;
  * Opens a recording unless one is open.  Returns false outside a client's backend
  * or a live transaction.
  */
-extern bool mlc_record_all_record(void);
+extern bool mlc_record_all_begin(void);
 
 /* Before planning: opens a recording, and analyzes a SELECT as mlcache.query() would. */
 extern void mlc_record_all_planning(Query *query);

@@ -90,7 +90,7 @@ judge_text_time(MlcRecording *recording)
 	if (MLC_FAULT_SKIP("observe-calendar"))
 		return;
 
-	if (recording->observed->unasked)
+	if (recording->observed->is_plain)
 		mlc_recording_refuse_one(recording, mlc_reason(MLC_WHY_CLOCK_TEXT));
 	else
 		mlc_recording_refuse_one(recording, mlc_reason(MLC_WHY_CLOCK_TEXT_NO_TTL));
@@ -108,8 +108,8 @@ mlc_verdict_finish(MlcRecording *recording)
 	/* Without our plugin, simple expressions may have run unseen. */
 	if (observed->runs_body && mlc_plugin_is_displaced())
 		mlc_recording_refuse_one(recording, mlc_reason(MLC_WHY_OTHER_PLUGIN));
-	if (recording->reader != NULL)
-		mlc_recording_refuse_one(recording, mlc_scope_check_settle(recording->reader));
+	if (recording->scope_check != NULL)
+		mlc_recording_refuse_one(recording, mlc_scope_check_again(recording->scope_check));
 
 	/*
 	 * Nobody follows the rest of a function that ends the recording in which
@@ -215,9 +215,9 @@ judge_relation(const RangeTblEntry *rte)
 	{
 		const MlcReason *reason;
 
-		if (recording->reader == NULL)
+		if (recording->scope_check == NULL)
 			continue;
-		reason = mlc_scope_check_relation(recording->reader, rte->relid, row_security);
+		reason = mlc_scope_check_relation(recording->scope_check, rte->relid, row_security);
 		mlc_recording_refuse_one(recording, reason);
 	}
 	relation_close(relation, NoLock);
@@ -280,8 +280,8 @@ mlc_verdict_starting(QueryDesc *desc)
 	{
 		if (stmt->relationOids != NIL)
 			recording->reads_table = true;
-		if (recording->reader != NULL)
-			mlc_recording_refuse_one(recording, mlc_scope_check_statement(recording->reader));
+		if (recording->scope_check != NULL)
+			mlc_recording_refuse_one(recording, mlc_scope_check_statement(recording->scope_check));
 	}
 
 	if (mlc_observe_knows(stmt))
@@ -366,7 +366,7 @@ run_scope_checks(bool ends_settings)
 {
 	foreach_recording(recording)
 	{
-		if (recording->reader == NULL)
+		if (recording->scope_check == NULL)
 			continue;
 
 		/*
@@ -374,9 +374,9 @@ run_scope_checks(bool ends_settings)
 		 * back.
 		 */
 		if (IsTransactionState())
-			mlc_recording_refuse_one(recording, mlc_scope_check_settle(recording->reader));
+			mlc_recording_refuse_one(recording, mlc_scope_check_again(recording->scope_check));
 		if (ends_settings)
-			mlc_scope_check_unsettle(recording->reader);
+			mlc_scope_check_note_change(recording->scope_check);
 	}
 }
 

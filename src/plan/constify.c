@@ -76,7 +76,7 @@ find_fixed_params(PlanState *node, void *arg)
 	{
 		const List *outputs = init->subplan->setParam;
 
-		if (!mlc_constify_is_node(constifier, init->planstate))
+		if (!mlc_constify_is_fixed_node(constifier, init->planstate))
 			continue;
 		constifier->initplans = list_append_unique_ptr(constifier->initplans, init->planstate);
 		for (int i = 0; i < list_length(outputs); i++)
@@ -111,7 +111,7 @@ mlc_constify_create(PlanState *root)
 }
 
 bool
-mlc_constify_is_node(const MlcConstifier *constifier, const PlanState *node)
+mlc_constify_is_fixed_node(const MlcConstifier *constifier, const PlanState *node)
 {
 	if (bms_is_subset(node->plan->extParam, constifier->params))
 		return true;

@@ -31,7 +31,7 @@ typedef struct MlcConstifier
 extern MlcConstifier *mlc_constify_create(PlanState *root);
 
 /* Does the node depend only on fixed parameters, so that every rescan gives the same rows? */
-extern bool mlc_constify_is_node(const MlcConstifier *constifier, const PlanState *node);
+extern bool mlc_constify_is_fixed_node(const MlcConstifier *constifier, const PlanState *node);
 
 /*
  * Copies an expression of a scan that has run, so that any session with the load's key can

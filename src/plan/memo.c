@@ -84,7 +84,7 @@ mlc_memo_of(PlannedStmt *stmt)
 		memo->context = context;
 		memo->changes = mlc_inval_changes;
 		memset(memo->plain_relations, 0, flags_size);
-		memo->named_in = 0;
+		memo->tagged_in = 0;
 	}
 	return memo;
 }

@@ -19,7 +19,7 @@ typedef struct MlcMemo
 	MemoryContext context;		/* the plan's */
 	List	   *columns;		/* Bitmapsets by plan_node_id; NULL: not known */
 	uint64		changes;		/* mlc_inval_changes of the fields below */
-	uint64		named_in;		/* serial of a recording that has the tags of
+	uint64		tagged_in;		/* serial of a recording that has the tags of
 								 * the plan's relations, or 0 */
 
 	/* By range table position: the verdict has nothing to check there. */

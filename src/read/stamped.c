@@ -160,7 +160,7 @@ mlc_stamped_answer(MlcResult *result, const uint8 *digest, void (*run_unrecorded
 	load.recording->stamped = mlc_config_query_obstacle;
 	load.recording->has_ttl = result->read.ttl > 0;
 	if (run_unrecorded)
-		mlc_recording_add(MLC_NAME_FETCHED(MyDatabaseId), MLC_COLUMNS_ALL);
+		mlc_recording_add(MLC_TAG_FETCHED(MyDatabaseId), MLC_COLUMNS_ALL);
 	else
 		mlc_result_run(result);
 	load.saving = mlc_clock_ns() - began_ns;

@@ -62,7 +62,7 @@ mlc_claims_broken(const MlcKeyClaims *claims)
 		if (strcmp(item ? item->value : "", claim->value) != 0)
 			broken = lappend(broken, claim->name);
 	}
-	foreach_ptr(MlcScopeItem, item, mlc_scope_find(claims->reported, MLC_READER_ANY) ? items : NIL)
+	foreach_ptr(MlcScopeItem, item, mlc_scope_find(claims->reported, MLC_SCOPE_ANY_SETTING) ? items : NIL)
 	{
 		if (!has(claims, item->name))
 			broken = lappend(broken, pstrdup(item->name));
@@ -75,7 +75,7 @@ is_read(List *read, const char *item)
 {
 	foreach_ptr(char, name, read)
 	{
-		if (strcmp(name, MLC_READER_ANY) == 0 || strcmp(mlc_state_item_of(name), item) == 0)
+		if (strcmp(name, MLC_SCOPE_ANY_SETTING) == 0 || strcmp(mlc_state_item_of(name), item) == 0)
 			return true;
 	}
 	return false;
@@ -92,7 +92,7 @@ mlc_claims_why(const MlcKeyClaims *claims, List *broken, List *read, bool reads_
 			return mlc_reason(MLC_WHY_KEY_OTHER_SESSION);
 		return mlc_reason(MLC_WHY_KEY_OTHER_SETTING, name);
 	}
-	return reads_table ? mlc_scope_why(claims->declared) : NULL;
+	return reads_table ? mlc_scope_mismatch(claims->declared) : NULL;
 }
 
 const char *
@@ -100,7 +100,7 @@ mlc_claims_needs(const MlcKeyClaims *claims, List *read)
 {
 	StringInfoData needs;
 
-	if (mlc_scope_find(claims->reported, MLC_READER_ANY))
+	if (mlc_scope_find(claims->reported, MLC_SCOPE_ANY_SETTING))
 		return NULL;
 	initStringInfo(&needs);
 	foreach_ptr(char, name, read)

@@ -247,7 +247,7 @@ begin(MlcClientLoad *load)
 
 	/* A statement may set nothing, like a query of mlcache.query(). */
 	recording->named = load->is_statement ? NULL : &load->named;
-	mlc_scope_check_learn(recording->reader);
+	mlc_scope_check_learn(recording->scope_check);
 }
 
 /* What a function sets shows in the state that its later statements are checked against. */
@@ -344,7 +344,7 @@ why_state(MlcClientLoad *load, MlcRecording *recording, List *read)
 static const char *
 judge(MlcClientLoad *load, MlcRecording *recording, const MlcReason **why)
 {
-	List	   *read = mlc_scope_check_learned(recording->reader);
+	List	   *read = mlc_scope_check_learned(recording->scope_check);
 
 	*why = mlc_verdict_finish(recording);
 	if (*why == NULL && load->is_statement && !recording->reads_table)
@@ -365,7 +365,7 @@ end(MlcClientLoad *load, MlcRecording *recording)
 {
 	const MlcReason *why;
 	const char *code = judge(load, recording, &why);
-	const char *needs = code ? NULL : mlc_claims_needs(&load->claims, mlc_scope_check_learned(recording->reader));
+	const char *needs = code ? NULL : mlc_claims_needs(&load->claims, mlc_scope_check_learned(recording->scope_check));
 	bool		has_value = recording->reads_table || recording->runs_code || recording->has_ttl || load->used != NIL;
 
 	if (needs)

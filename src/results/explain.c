@@ -117,7 +117,7 @@ plan_and_run(DryRun *run, Query *query, const char *source, ParamListInfo params
 	int64		began;
 	const MlcReason *refusal;
 
-	recording->conditions = mlc_recheck_quals_create(recording->context);
+	recording->quals = mlc_recheck_quals_create(recording->context);
 	mlc_miss_judge(query);
 	mlc_effects_begin(&effects);
 	plan = pg_plan_query(query, source, CURSOR_OPT_PARALLEL_OK, params MLC_PLAN_NO_EXPLAIN);
@@ -134,7 +134,7 @@ plan_and_run(DryRun *run, Query *query, const char *source, ParamListInfo params
 	run->load.open_ended = recording->runs_code;
 	refusal = mlc_entry_store(&run->load, run->rows.data, run->rows.len);
 	if (refusal == NULL)
-		(void) mlc_recheck_quals_finish(recording->conditions, mlc_clock_ns() - began,
+		(void) mlc_recheck_quals_finish(recording->quals, mlc_clock_ns() - began,
 										&run->nfilters);
 	ExecutorFinish(run->query);
 	ExecutorEnd(run->query);

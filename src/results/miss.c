@@ -209,7 +209,7 @@ begin_load(MlcShape *shape, MlcHash128 key, Query *query, bool is_trial)
 	if (!is_trial)
 	{
 		mlc_loading->entry.statement = &mlc_loading->recheck;
-		entry.recording->conditions = mlc_recheck_quals_create(entry.recording->context);
+		entry.recording->quals = mlc_recheck_quals_create(entry.recording->context);
 	}
 	mlc_budget_restrict(entry.recording, mlc_shapes_plain_time(shape));
 	MLC_BUDGETED(mlc_miss_judge(query));
@@ -412,7 +412,7 @@ add_relations(MlcStatementLoad *load, const PlannedStmt *stmt)
 static void
 leave_out_waits(MlcStatementLoad *load)
 {
-	int64		cpu = mlc_clock_cpu_ns() - mlc_budget_began(load->entry.recording);
+	int64		cpu = mlc_clock_cpu_ns() - mlc_budget_start_cpu_ns(load->entry.recording);
 
 	if (cpu >= load->spent_ns)
 		return;

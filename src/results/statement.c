@@ -283,7 +283,7 @@ static void
 look_before_planning(Query *query, const char *source, ParamListInfo params)
 {
 	MlcText		text = mlc_text_of(source, query->stmt_location, query->stmt_len);
-	MlcShape   *shape = mlc_shapes_awake(shape_of(query, text), query->queryId, text);
+	MlcShape   *shape = mlc_shapes_find_awake(shape_of(query, text), query->queryId, text);
 	MlcFingerprint fingerprint;
 	MlcLookup	lookup = {.query = query,.source = source,.params = params};
 
@@ -415,7 +415,7 @@ keep_plan(const PlannedStmt *stmt, const Handover *from_planner)
 static MlcEntry *
 look_before_starting(const KeptPlan *kept, const QueryDesc *query, MlcWithheld *withheld)
 {
-	MlcShape   *shape = mlc_shapes_awake(kept->shape, query->plannedstmt->queryId, kept->text);
+	MlcShape   *shape = mlc_shapes_find_awake(kept->shape, query->plannedstmt->queryId, kept->text);
 	MlcHash128	key = kept->fingerprint;
 	MlcLookup	lookup = {.params = query->params,.fingerprint = key};
 

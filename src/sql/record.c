@@ -254,7 +254,7 @@ mlc_sql_end_recording(PG_FUNCTION_ARGS)
 	{
 		/* The role comes first, and counts as it was at the beginning. */
 		if (why == NULL)
-			why = mlc_scope_why(list_copy_tail(recording->scope, 1));
+			why = mlc_scope_mismatch(list_copy_tail(recording->scope, 1));
 		why = mlc_named_register(recording->named, recording, why, ns, used, applied);
 	}
 	mlc_recording_end(recording);

@@ -85,7 +85,7 @@ put_counts(Datum *values, const uint64 *counts)
 
 /* The time of all runs without a hit, estimated from those that were timed. */
 static double
-missed_ms(const MlcShapeName *name, const uint64 *counts)
+missed_ms(const MlcShapeInfo *name, const uint64 *counts)
 {
 	double		runs = (double) (counts[MLC_SHAPE_MISSES] + counts[MLC_SHAPE_SKIPPED]);
 
@@ -98,7 +98,7 @@ mlc_stat_get_misses(PG_FUNCTION_ARGS)
 {
 	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
 	uint64		counts[MLC_SHAPE_COUNTERS];
-	MlcShapeName name;
+	MlcShapeInfo name;
 
 	InitMaterializedSRF(fcinfo, 0);
 	mlc_segment_require();
@@ -130,7 +130,7 @@ mlc_stat_get_results(PG_FUNCTION_ARGS)
 {
 	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
 	uint64		counts[MLC_SHAPE_COUNTERS];
-	MlcShapeName name;
+	MlcShapeInfo name;
 
 	InitMaterializedSRF(fcinfo, 0);
 	mlc_segment_require();

@@ -47,7 +47,7 @@ typedef enum MlcMissCause
 	MLC_MISS_SECOND,			/* the key came once, and was not loaded */
 	MLC_MISS_REFUSED,			/* the key's last load was not stored */
 	MLC_MISS_EVICTED,			/* an entry was stored, and is gone */
-	MLC_MISS_OUTDATED,			/* the entry was invalidated */
+	MLC_MISS_INVALIDATED,		/* the entry was invalidated */
 	MLC_MISS_UNUSABLE			/* no load could be stored now */
 } MlcMissCause;
 

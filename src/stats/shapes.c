@@ -76,7 +76,7 @@ struct MlcShape
 	uint64		serial;			/* for key_diff.c; differs after a reset */
 	uint32		explained;		/* misses, up to EXPLAIN_EVERY */
 	Oid			dbid;			/* set under the lock */
-	MlcShapeName name;			/* what the statistics show */
+	MlcShapeInfo name;			/* what the statistics show */
 }			pg_attribute_aligned(64);
 
 /* The counts of a database's shapes that were evicted, and the ns of its writers. */
@@ -283,7 +283,7 @@ enter_shape(int first, uint64 id, uint64 query_id, MlcText text)
 }
 
 MlcShape *
-mlc_shapes_awake(uint64 hash, uint64 query_id, MlcText text)
+mlc_shapes_find_awake(uint64 hash, uint64 query_id, MlcText text)
 {
 	uint64		id = mlc_readtag_mix(hash ^ mlc_readtag_relation(MyDatabaseId, GetUserId())) | 1;
 	int			first = (int) (id >> 32 & (SETS - 1)) * WAYS;
@@ -407,7 +407,7 @@ cause_of(const SeenKey *seen, MlcEntryState state)
 		return (MlcMissCause) seen->cause;
 	if (mlc_entry_is_unusable(state))
 		return MLC_MISS_UNUSABLE;
-	return MLC_MISS_OUTDATED;
+	return MLC_MISS_INVALIDATED;
 }
 
 /*
@@ -459,7 +459,7 @@ admit_by_account(MlcShape *shape, MlcMissCause cause, const MlcEntry *entry)
 		mlc_admission_retry(account, latest.costs);
 		return MLC_ADMIT_OVERDRAWN;
 	}
-	if (cause == MLC_MISS_OUTDATED && writes_have_ceased(latest.seen, entry))
+	if (cause == MLC_MISS_INVALIDATED && writes_have_ceased(latest.seen, entry))
 	{
 		mlc_admission_retry(account, latest.costs);
 		return MLC_ADMIT_LOAD;
@@ -663,7 +663,7 @@ mlc_shapes_failed(void)
 /* ---- statistics ---- */
 
 bool
-mlc_shapes_next(int *cursor, MlcShapeName *name, uint64 *counts)
+mlc_shapes_next(int *cursor, MlcShapeInfo *name, uint64 *counts)
 {
 	bool		found = false;
 

@@ -33,7 +33,7 @@ typedef enum MlcShapeCounter
 #define MLC_SHAPE_COUNTERS (MLC_SHAPE_SPENT + 1)
 
 /* What the statistics show of a shape, beside its counters. */
-typedef struct MlcShapeName
+typedef struct MlcShapeInfo
 {
 	Oid			role;			/* that sends the statements */
 	uint64		query_id;		/* 0: the server computes none */
@@ -41,7 +41,7 @@ typedef struct MlcShapeName
 	MlcTally	tally;			/* reasons of misses; written under the lock */
 	double		timed_runs;		/* the misses that the timed ones stand for */
 	double		timed_ns;		/* how long these have taken */
-} MlcShapeName;
+} MlcShapeInfo;
 
 /* Requests the shared memory and the locks.  Call from _PG_init only. */
 extern void mlc_shapes_init(void);
@@ -51,7 +51,7 @@ extern void mlc_shapes_init(void);
  * Returns NULL if the statement is just to run: the shape rests, or is new and its
  * lock is busy.
  */
-extern MlcShape *mlc_shapes_awake(uint64 hash, uint64 query_id, MlcText text);
+extern MlcShape *mlc_shapes_find_awake(uint64 hash, uint64 query_id, MlcText text);
 
 /* Below, "plans" says that the statement would be planned, and has no plan from earlier. */
 
@@ -104,7 +104,7 @@ extern void mlc_shapes_count_writing(int64 nanoseconds);
  * *cursor begins at 0.  Returns false at the end, and the outputs then mean
  * nothing.
  */
-extern bool mlc_shapes_next(int *cursor, MlcShapeName *name, uint64 *counts);
+extern bool mlc_shapes_next(int *cursor, MlcShapeInfo *name, uint64 *counts);
 
 /*
  * Fills "totals" with the MLC_SHAPE_COUNTERS sums of a database, evicted shapes

@@ -240,8 +240,8 @@ mlc_entry_begin(MlcEntryLoad *load, MlcHash128 key)
 	load->open_ended = load->dry_run = false;
 	load->statement = NULL;
 	load->recording = mlc_observations_begin(mlc_config_obstacle);
-	mlc_recording_add(MLC_NAME_SERVER, MLC_COLUMNS_ALL);
-	mlc_recording_add(MLC_NAME_DATABASE(MyDatabaseId), MLC_COLUMNS_ALL);
+	mlc_recording_add(MLC_TAG_SERVER, MLC_COLUMNS_ALL);
+	mlc_recording_add(MLC_TAG_DATABASE(MyDatabaseId), MLC_COLUMNS_ALL);
 }
 
 /*
@@ -310,7 +310,7 @@ mlc_entry_may_load(void)
 
 	if (!IsTransactionBlock())
 		return true;
-	may_miss_drop = is_younger_than_catalogs(MLC_NAME_DDL(MyDatabaseId)) &&
+	may_miss_drop = is_younger_than_catalogs(MLC_TAG_DDL(MyDatabaseId)) &&
 		is_younger_than_catalogs(mlc_readtag_altered(MyDatabaseId, InvalidOid));
 	if (MLC_FAULT_SKIP("results-dropped"))
 		return true;
@@ -320,18 +320,18 @@ mlc_entry_may_load(void)
 bool
 mlc_entry_catalogs_are_current(void)
 {
-	return !is_younger_than_catalogs(MLC_NAME_DDL(MyDatabaseId)) &&
-		!is_younger_than_catalogs(MLC_NAME_MEMBERSHIPS) &&
-		!is_younger_than_catalogs(MLC_NAME_DATABASE(MyDatabaseId)) &&
-		!is_younger_than_catalogs(MLC_NAME_SERVER);
+	return !is_younger_than_catalogs(MLC_TAG_DDL(MyDatabaseId)) &&
+		!is_younger_than_catalogs(MLC_TAG_MEMBERSHIPS) &&
+		!is_younger_than_catalogs(MLC_TAG_DATABASE(MyDatabaseId)) &&
+		!is_younger_than_catalogs(MLC_TAG_SERVER);
 }
 
 /* Some DDL takes no lock, so the session's catalogs may be as old as its transaction. */
 static bool
 has_old_catalogs(const MlcObservations *observed)
 {
-	bool		old = is_younger_than_catalogs(MLC_NAME_DATABASE(MyDatabaseId)) ||
-	is_younger_than_catalogs(MLC_NAME_SERVER);
+	bool		old = is_younger_than_catalogs(MLC_TAG_DATABASE(MyDatabaseId)) ||
+	is_younger_than_catalogs(MLC_TAG_SERVER);
 	int			count;
 	const uint64 *tags = mlc_observations_definitions(observed, &count);
 	ListCell   *lc;
@@ -365,7 +365,7 @@ judge_load(MlcEntryLoad *load, MlcVary *vary)
 
 	Assert(mlc_recording == load->recording);
 	if (load->recording->observed->any_definition)
-		mlc_observations_add_definition(MLC_NAME_DDL(MyDatabaseId));
+		mlc_observations_add_definition(MLC_TAG_DDL(MyDatabaseId));
 	if (mlc_observations())
 		mlc_observe_end();
 	refusal = mlc_verdict_finish(load->recording);

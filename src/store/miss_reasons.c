@@ -43,9 +43,9 @@ describe_write(uint64 blamed, List *relations, bool *wrote_rows)
 {
 	ListCell   *lc;
 
-	if (blamed == MLC_NAME_DATABASE(MyDatabaseId))
+	if (blamed == MLC_TAG_DATABASE(MyDatabaseId))
 		return "a change that concerns the whole database";
-	if (blamed == MLC_NAME_SERVER)
+	if (blamed == MLC_TAG_SERVER)
 		return "a change of roles";
 	foreach(lc, relations)
 	{

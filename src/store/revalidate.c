@@ -123,7 +123,7 @@ mlc_revalidate_describe(StringInfo out, const MlcRecheckLoad *load, MlcRecording
 		.loaded = {.tick = tick,.time_us = load->began_us},
 		.running_ns = load->running_ns
 	};
-	const MlcFilter *filters = mlc_recheck_quals_finish(recording->conditions, load->running_ns,
+	const MlcFilter *filters = mlc_recheck_quals_finish(recording->quals, load->running_ns,
 														&head.nfilters);
 	int			start = out->len;
 	MlcPolicies policies;
@@ -154,7 +154,7 @@ mlc_revalidate_describe(StringInfo out, const MlcRecheckLoad *load, MlcRecording
 		return;
 
 	appendBinaryStringInfo(out, (const char *) filters, (int) (head.nfilters * sizeof(MlcFilter)));
-	appendBinaryStringInfo(out, recording->conditions->heap.data, recording->conditions->heap.len);
+	appendBinaryStringInfo(out, recording->quals->heap.data, recording->quals->heap.len);
 	for (const MlcFilter *filter = filters; filter < filters + head.nfilters; filter++)
 	{
 		mlc_ring_want(filter->relation, filter->columns);

@@ -158,7 +158,7 @@ mlc_vary_names(const char *list)
 	for (const char *item = list; *item; item += strlen(item) + 1)
 	{
 		if (*item == ITEM_NAME)
-			mlc_stable_add_name(&values, item + 1);
+			mlc_stable_add_setting(&values, item + 1);
 		else if (*item == ITEM_EXPRESSIONS)
 			values.settings = stringToNode(item + 1);
 		else if (*item == ITEM_ALL)
@@ -166,9 +166,9 @@ mlc_vary_names(const char *list)
 	}
 	for (int i = 0; all && i < count; i++)
 		if (can_differ(all[i]))
-			mlc_stable_add_name(&values, all[i]->name);
-	values = mlc_stable_whole(&values);
-	return mlc_stable_names(&values);
+			mlc_stable_add_setting(&values, all[i]->name);
+	values = mlc_stable_whole_settings(&values);
+	return mlc_stable_setting_names(&values);
 }
 
 void
@@ -256,7 +256,7 @@ make_list(MlcVary *vary, const MlcRecording *recording, MlcStableExprs *values)
 	resetStringInfo(&vary->list);
 
 	/* This also sets values->any_name, if a name cannot be computed. */
-	foreach_ptr(char, name, mlc_stable_names(values))
+	foreach_ptr(char, name, mlc_stable_setting_names(values))
 		put_item(&vary->list, ITEM_NAME, name);
 	foreach_ptr(char, name, recording->observed->overridden)
 	{
@@ -300,14 +300,14 @@ const MlcReason *
 mlc_vary_of_load(MlcVary *vary, const MlcRecording *recording, MlcHash128 key)
 {
 	MlcStableExprs *values = &recording->observed->values;
-	MlcStableExprs whole = mlc_stable_whole(values);
+	MlcStableExprs whole = mlc_stable_whole_settings(values);
 	bool		needs_whole_settings;
 
 	Assert(recording == mlc_recording && recording->refusal == NULL);
 	initStringInfo(&vary->list);
 	initStringInfo(&vary->clock);
 	vary->key = key;
-	vary->names = mlc_stable_names(&whole);
+	vary->names = mlc_stable_setting_names(&whole);
 
 	/*
 	 * Key by expressions over settings if possible, and else by the whole

@@ -29,7 +29,7 @@ main(int argc, char **argv)
 	{
 		if (mlc_admission_wants_savings(&account, &costs))
 			mlc_admission_collect(&account, &costs, saved);
-		if (mlc_admission_decide(&account, &costs, miss == 0 ? MLC_MISS_SECOND : MLC_MISS_OUTDATED) != MLC_ADMIT_LOAD)
+		if (mlc_admission_decide(&account, &costs, miss == 0 ? MLC_MISS_SECOND : MLC_MISS_INVALIDATED) != MLC_ADMIT_LOAD)
 		{
 			mlc_admission_measure(&costs.plain, number(argv[2]) * ms);
 			continue;
