@@ -46,6 +46,7 @@ typedef enum MlcRowState
 	MLC_ROW_NONE,
 	MLC_ROW_FOUND,
 	MLC_ROW_MANY,				/* nobody can say what the key should hold */
+	MLC_ROW_UNKNOWN,			/* its rows cannot be looked up */
 	MLC_ROW_FOREIGN				/* a key that no row can ever have */
 } MlcRowState;
 

@@ -171,7 +171,8 @@ look_for_rows(MlcPreview *preview, List *keys)
 	{
 		char	   *key = unconstify(char *, copies[i].key);
 
-		if (mlc_row_is_absent(&copies[i].row))
+		/* A key that is not known to be a row's may be a login. */
+		if (mlc_row_is_absent(&copies[i].row) || copies[i].row.state == MLC_ROW_UNKNOWN)
 			preview->without_row = lappend(preview->without_row, key);
 		else
 			preview->with_row = lappend(preview->with_row, key);

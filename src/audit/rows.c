@@ -303,7 +303,7 @@ read_keys(void *arg)
 			continue;
 		if (template->verbatim && mlc_key_is_ambiguous(template, copy->key, copy->keylen))
 		{
-			copy->row.state = MLC_ROW_MANY;
+			copy->row.state = MLC_ROW_UNKNOWN;
 			continue;
 		}
 		copy->row.state = MLC_ROW_FOREIGN;
@@ -454,7 +454,7 @@ mlc_rows_load(MlcRows *rows, MlcCopy *copies, int n)
 	{
 		/* A key with an array has no join, and a loader needs a stored rule. */
 		if (rows->probes && rows->rule->loader == NULL)
-			keys.wanted[i]->row.state = MLC_ROW_MANY;
+			keys.wanted[i]->row.state = MLC_ROW_UNKNOWN;
 		else
 			load_one(rows, keys.wanted[i]);
 	}

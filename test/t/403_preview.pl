@@ -35,6 +35,16 @@ like($t->messages("SET ROLE $_->[0]; SELECT mlcache.preview('users', 'user_{id}'
 $t->sql('GRANT USAGE ON FOREIGN SERVER redis TO app');
 is(preview("'user_{id}'", 'app'), 'redis|2|1|t|{user_1}|||', 'the owner of a table sees only the keys of its rows');
 
+$t->sql('CREATE TABLE odd (a text, b text, list text[]); ALTER TABLE odd OWNER TO app');
+$t->put('login:web:7:secret', 'token:{secret}');
+for my $key ('login:{a}:{b}', 'token:{list}')
+{
+	is($t->sql("SET ROLE app; SELECT * FROM mlcache.preview('odd', '$key')"),
+		'redis|1|1|t|{}|||', "a key whose row cannot be looked up is not shown: $key");
+	like($t->messages("BEGIN; SELECT mlcache.attach('odd', '$key', action => 'delete')"),
+		qr/ERROR:  most keys that match/, '...nor deleted without a confirmation');
+}
+
 my $attach = "SELECT mlcache.attach('users', 'user_{name}', action => 'delete')";
 
 like($t->messages($_), qr/ERROR:  most keys that match/, "refused: $_")
