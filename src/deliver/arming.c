@@ -35,6 +35,7 @@
 #include "redis/calls_deliver.h"
 #include "redis/calls_state.h"
 #include "redis/claim.h"
+#include "redis/visit.h"
 #include "shm/commits.h"
 
 struct MlcArming
@@ -42,12 +43,16 @@ struct MlcArming
 	MlcCommits *commits;		/* whose marks may be lost; NULL: they are
 								 * over */
 	XLogRecPtr	goal;			/* counts once they are */
+	bool		was_used;		/* its server was ours before this connection */
 };
 
 MlcArming *
-mlc_arming_create(void)
+mlc_arming_create(const MlcServer *server)
 {
-	return palloc0(sizeof(MlcArming));
+	MlcArming  *arming = palloc0(sizeof(MlcArming));
+
+	arming->was_used = mlc_visit_find(server, MLC_VISIT_USED) != NULL;
+	return arming;
 }
 
 static char *
@@ -244,12 +249,19 @@ static bool
 discount_pending(MlcTarget *target, MlcStateAnswer *state, bool *pending)
 {
 	MlcReply   *reply = mlc_target_call(target, mlc_call_repeat_from(target->server->ns));
+	MlcVersion	from;
+	MlcVersion	applied;
 
 	if (reply == NULL)
 		return false;
-	*pending = reply->len > 0;
-	if (*pending && strcmp(reply->str, state->applied) < 0)
-		state->applied = reply->str;
+	*pending = mlc_version_parse(reply->str, reply->len, &from);
+	if (!*pending || !mlc_version_parse(state->applied, strlen(state->applied), &applied))
+		return true;
+	if (from.tli == MLC_REPEAT_LOST_KEYS)
+		target->frontier->has_lost_keys = true;
+	applied.lsn = Min(applied.lsn, from.lsn);
+	mlc_version_print(applied, reply->str);
+	state->applied = reply->str;
 	return true;
 }
 
@@ -281,8 +293,9 @@ mlc_arming_connect(MlcTarget *target, bool *purged)
 	*purged = reason != NULL;
 
 	/* A purge stands in for lost commits, and is repeated like them. */
-	if (reason && state->sysid[0] != '\0')
+	if (reason && (target->arming->was_used || state->sysid[0] != '\0'))
 		target->frontier->has_lost_keys = true;
+	target->arming->was_used = true;
 	if (reason)
 		return start_over(target, mlc_intake_position(), reason) && finish_connecting(target, false);
 	if (pending)

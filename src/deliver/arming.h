@@ -14,7 +14,7 @@
 
 typedef struct MlcArming MlcArming;
 
-extern MlcArming *mlc_arming_create(void);
+extern MlcArming *mlc_arming_create(const MlcServer *server);
 
 /*
  * Makes the target live.  It goes on from what Redis has applied if that can be

@@ -64,11 +64,16 @@ typedef struct MlcRepeats
 
 static const MlcVersion nothing = {0};
 
+/* The result has MLC_REPEAT_LOST_KEYS if either has. */
 static MlcVersion
 earlier(MlcVersion a, MlcVersion b)
 {
-	if (a.lsn == InvalidXLogRecPtr || (b.lsn != InvalidXLogRecPtr && b.lsn < a.lsn))
+	if (a.lsn == InvalidXLogRecPtr)
 		return b;
+	if (b.lsn == InvalidXLogRecPtr)
+		return a;
+	a.tli = Min(a.tli, b.tli);
+	a.lsn = Min(a.lsn, b.lsn);
 	return a;
 }
 
@@ -103,7 +108,8 @@ tell(MlcRepeats *repeats, MlcTarget *target, MlcVersion pending)
 
 	if (!mlc_target_is_live(target))
 		return;
-	if (strcmp(told->nonce, target->frontier->nonce) == 0 && told->version.lsn == pending.lsn)
+	if (strcmp(told->nonce, target->frontier->nonce) == 0 &&
+		mlc_version_compare(told->version, pending) == 0)
 		return;
 	strlcpy(told->nonce, target->frontier->nonce, sizeof(told->nonce));
 	told->version = pending;
@@ -170,11 +176,13 @@ make_up_for_lost_keys(MlcDestination *destination)
 {
 	foreach_ptr(MlcTarget, target, destination->targets)
 	{
+		MlcVersion	before = {MLC_REPEAT_LOST_KEYS, target->frontier->applied.lsn};
+
 		if (!target->frontier->has_lost_keys || !mlc_target_is_live(target))
 			continue;
 		target->frontier->has_lost_keys = false;
 		foreach_ptr(MlcRelayRule, rule, mlc_rulebook_deleting(target->server->name))
-			enqueue_purge(destination, target->frontier->applied, rule);
+			enqueue_purge(destination, before, rule);
 	}
 }
 

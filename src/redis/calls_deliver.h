@@ -148,6 +148,9 @@ mlc_call_forget_template(const char *ns, const char *signature)
 	return mlc_call("mlc_forget_template", "+", "ss", ns, signature);
 }
 
+/* As the timeline of "pending": a purge is owed too, which no commit would bring again. */
+#define MLC_REPEAT_LOST_KEYS 0
+
 static inline MlcCall *
 mlc_call_repeat_from(const char *ns)
 {

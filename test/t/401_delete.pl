@@ -90,6 +90,12 @@ $t->loses_late_set('across the loss of the slot',
 		$t->without_relay('SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots');
 		$t->put(@pages);
 	});
+$t->loses_late_set('when the relay ends before it has repeated that purge',
+	fault => sub {
+		$t->without_relay('SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots');
+		$t->put(@pages);
+		$t->without_relay('SELECT');
+	});
 
 $t->delays('10min');
 $t->apply('UPDATE page SET n = 5');

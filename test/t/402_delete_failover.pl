@@ -4,6 +4,7 @@ use warnings;
 use FindBin;
 use lib "$FindBin::RealBin/lib";
 use MlcKeys;
+use MlcRedis;
 use MlcSentinel;
 use Test::More;
 
@@ -61,5 +62,22 @@ $t->loses_late_set('when Sentinel replaces the master',
 		$t->{redis} = $set->wait_master_is_not($t->redis);
 	});
 $t->stop;
+
+# With a second server the relay decodes on, so only a purge brings the change to the first.
+my $other = MlcRedis->new('other');
+
+$other->start;
+$t = MlcKeys->new('empty', conf => "mlcache.delete_delays = ''");
+$t->sql("CREATE SERVER other FOREIGN DATA WRAPPER mlcache OPTIONS (url '${\ $other->url}')");
+$t->attach_pages;
+$t->redis->kill9;
+$other->command('SET', 'page:a', 'old');
+$t->sql('UPDATE page SET n = 1');
+$t->wait_for('the other server', sub { !$other->command('EXISTS', 'page:a') });
+$t->delays('10min');
+$t->redis->start;
+$t->loses_late_set('when Redis has come back empty', change => "SELECT mlcache.invalidate('fence')");
+$t->stop;
+$other->stop;
 
 done_testing();
