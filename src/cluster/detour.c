@@ -120,7 +120,7 @@ send_asking(MlcTarget *target)
 }
 
 void
-mlc_detour_ask(MlcTarget *target, MlcCall *call, MlcScopeCheck reader, void *arg)
+mlc_detour_ask(MlcTarget *target, MlcCall *call, MlcReader reader, void *arg)
 {
 	mlc_pipeline_ask(target, mlc_call_plain("ASKING", "+"), NULL, NULL);
 	mlc_pipeline_ask(target, call, reader, arg);

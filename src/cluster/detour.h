@@ -24,7 +24,7 @@ extern void mlc_detour_add_keys(MlcTarget *target, const MlcReply *keys);
 extern void mlc_detour_add_indexes(MlcTarget *target, const MlcBulk *bulk, const MlcReply *tags);
 
 /* As mlc_pipeline_ask() and mlc_target_call(), but they reach keys that the master is receiving, too. */
-extern void mlc_detour_ask(MlcTarget *target, MlcCall *call, MlcScopeCheck reader, void *arg);
+extern void mlc_detour_ask(MlcTarget *target, MlcCall *call, MlcReader reader, void *arg);
 extern MlcReply *mlc_detour_call(MlcTarget *target, MlcCall *call);
 
 /* Removes what one index leads to at this master, and notes what is there only in part. */

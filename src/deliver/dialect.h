@@ -34,7 +34,7 @@ typedef struct MlcDialect
 	 * As mlc_pipeline_ask() and mlc_target_call(), for whatever keys the
 	 * target has.
 	 */
-	void		(*ask) (MlcTarget *target, MlcCall *call, MlcScopeCheck reader, void *arg);
+	void		(*ask) (MlcTarget *target, MlcCall *call, MlcReader reader, void *arg);
 	MlcReply   *(*call) (MlcTarget *target, MlcCall *call);
 
 	/* Removes entries and leases.  Of the marks only those of owner go. */

@@ -23,7 +23,7 @@ typedef struct Awaited
 {
 	const char *function;
 	const char *shape;			/* of its answer; NULL: any */
-	MlcScopeCheck reader;
+	MlcReader	reader;
 	void	   *arg;
 } Awaited;
 
@@ -63,7 +63,7 @@ mlc_pipeline_reset(MlcTarget *target)
 }
 
 void
-mlc_pipeline_ask(MlcTarget *target, MlcCall *call, MlcScopeCheck reader, void *arg)
+mlc_pipeline_ask(MlcTarget *target, MlcCall *call, MlcReader reader, void *arg)
 {
 	MlcPipeline *pipeline = target->pipeline;
 	Awaited		awaited = {call->function, call->answer, reader, arg};

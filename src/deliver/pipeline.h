@@ -20,13 +20,13 @@ extern MlcPipeline *mlc_pipeline_create(void);
  * Takes a reply, which has the shape that its call names or is an error.  It may
  * ask for more.  Returning false fails the target.
  */
-typedef bool (*MlcScopeCheck) (MlcTarget *target, MlcReply *reply, void *arg);
+typedef bool (*MlcReader) (MlcTarget *target, MlcReply *reply, void *arg);
 
 /* Forgets what was asked over an earlier connection. */
 extern void mlc_pipeline_reset(MlcTarget *target);
 
 /* Queues a call and frees it.  Without a reader, any reply but an error is good. */
-extern void mlc_pipeline_ask(MlcTarget *target, MlcCall *call, MlcScopeCheck reader, void *arg);
+extern void mlc_pipeline_ask(MlcTarget *target, MlcCall *call, MlcReader reader, void *arg);
 
 /* Memory for a reader's arg.  It lasts until everything has been answered. */
 extern MemoryContext mlc_pipeline_context(MlcTarget *target);

@@ -198,7 +198,7 @@ read_attempt(MlcTarget *target, MlcReply *reply, void *arg)
 }
 
 static void
-ask(MlcReaper *reaper, MlcTarget *target, MlcCall *call, MlcScopeCheck reader)
+ask(MlcReaper *reaper, MlcTarget *target, MlcCall *call, MlcReader reader)
 {
 	reaper->walks[target->number].unanswered++;
 	mlc_pipeline_ask(target, call, reader, reaper);
@@ -206,7 +206,7 @@ ask(MlcReaper *reaper, MlcTarget *target, MlcCall *call, MlcScopeCheck reader)
 
 /* The same for a call about whatever keys the target has. */
 static void
-ask_here(MlcReaper *reaper, MlcTarget *target, MlcCall *call, MlcScopeCheck reader)
+ask_here(MlcReaper *reaper, MlcTarget *target, MlcCall *call, MlcReader reader)
 {
 	reaper->walks[target->number].unanswered++;
 	target->dialect->ask(target, call, reader, reaper);
