@@ -118,7 +118,7 @@ RESET ROLE; SET mlcache.fault_points = 'query-scope=skip'; SET ROLE regress_app;
 SELECT ask('SELECT body FROM note');
 SET app.tenant = 'a';
 SELECT ask('SELECT body FROM note');
-RESET ROLE; SET mlcache.fault_points = 'reader-settle=skip'; SET ROLE regress_app;
+RESET ROLE; SET mlcache.fault_points = 'reader-settle=skip,reader-epoch=skip'; SET ROLE regress_app;
 :late;
 RESET ROLE; SET mlcache.fault_points = 'uses-policies=skip'; SET ROLE regress_app;
 SELECT ask('SELECT notes() AS again') FROM generate_series(1, 2);
