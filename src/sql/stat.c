@@ -455,7 +455,14 @@ check_node(ReturnSetInfo *rsinfo, MlcServer *server, MlcNode *node)
 		return;
 	}
 	claim = mlc_claim_check(conn, server, mlc_claim_templates(server));
-	if (claim.outcome == MLC_CLAIM_TAKEN)
+
+	/*
+	 * A second server may be there only to try a new url, so its own row
+	 * still says if that works.
+	 */
+	if (OidIsValid(claim.sibling))
+		report(rsinfo, psprintf("namespace of %s", server->name), false, claim.detail, claim.advice);
+	if (claim.outcome == MLC_CLAIM_TAKEN && !OidIsValid(claim.sibling))
 		report(rsinfo, item, false, claim.detail, claim.advice);
 	else if (node == NULL && mlc_cluster_is_one(conn))
 		report(rsinfo, item, false, "It runs in cluster mode.",
