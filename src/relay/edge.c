@@ -34,7 +34,7 @@ static MemoryContext loaded = NULL; /* holds the list and the options */
 static List *purgers = NIL;
 static long timeout = PG_INT32_MAX;
 static bool accepted = false;	/* by a Redis, so this is no copy of another */
-static List *judged = NIL;		/* MlcRelayRule whose purges the sink takes */
+static List *judged = NIL;		/* ids of rules whose purges the sink takes */
 
 /* Of the transaction that is being decoded. */
 static MemoryContext decoded = NULL;
@@ -178,7 +178,7 @@ mlc_edge_hear(const MlcEvent *event, const MlcRule *rule)
 	/* Documents are also purged after decoding, by relay/round.c. */
 	MemoryContextSwitchTo(TopMemoryContext);
 	if (rule->document == 0)
-		judged = list_append_unique_ptr(judged, copy);
+		judged = list_append_unique_int(judged, copy->id);
 	MemoryContextSwitchTo(old);
 }
 
@@ -249,7 +249,7 @@ mlc_edge_note(MlcBatch *batch)
 	{
 		MlcBatchEvent *purge = lfirst(lc);
 
-		if (!list_member_ptr(judged, purge->rule))
+		if (!list_member_int(judged, purge->rule->id))
 			note(purge->rule, NULL, 0, purge->version);
 	}
 	for (int i = 0; i < batch->nevents; i++)
