@@ -46,6 +46,9 @@
 #include "plan/execstate.h"
 #include "utils/syscache.h"
 
+/* More returned rows than this, over all scans of a statement, fit no recording. */
+#define MAX_RETURNED_ROWS 10000
+
 /* A node of a followed plan.  A "pass" is a run of the node between rescans. */
 typedef struct Step
 {
@@ -82,6 +85,8 @@ typedef struct Statement
 								 * we do not see their consumer */
 	List	   *changed;		/* Steps of scans that may have new tags */
 	bool		all_changed;	/* any scan may have new tags */
+	int			returned_rows;	/* that were tagged, with duplicates */
+	int			flushes;		/* calls of flush_tags(), counted up to 2 */
 	bool		running;		/* inside ExecutorRun */
 	bool		parallel;		/* may launch workers */
 	bool		shares_spans;	/* workers must report their spans */
@@ -212,6 +217,19 @@ tag_pass(Step *step, bool found)
 	RegisterExprContextCallback(step->node->ps_ExprContext, on_rescan, PointerGetDatum(step));
 }
 
+/* Returns false if no more rows are wanted. */
+static inline bool
+tag_returned_row(Statement *statement, MlcReadRows *rows, TupleTableSlot *slot)
+{
+	if (statement->returned_rows == MAX_RETURNED_ROWS)
+	{
+		rows->tags.lost = MLC_TOO_MANY_VALUES;
+		return false;
+	}
+	statement->returned_rows++;
+	return mlc_rows_tag_row(rows, slot);
+}
+
 static inline bool
 is_watched_join(const Step *step)
 {
@@ -260,7 +278,7 @@ run_step(PlanState *node)
 		MLC_BUDGETED(tag_pass(step, !TupIsNull(slot)));
 	foreach(lc, step->exits)
 	{
-		if (!TupIsNull(slot) && !mlc_rows_tag_row(lfirst(lc), slot))
+		if (!TupIsNull(slot) && !tag_returned_row(statement, lfirst(lc), slot))
 			step->exits = foreach_delete_current(step->exits, lc);
 	}
 	if (step->feeds == NULL || step->feeds->taps == NIL)
@@ -424,7 +442,28 @@ flush_tags(Statement *statement, bool may_drain)
 	list_free(statement->changed);
 	statement->changed = NIL;
 	statement->all_changed = false;
+	statement->flushes = Min(statement->flushes + 1, 2);
 	MemoryContextSwitchTo(caller);
+}
+
+/* After ExecutorRun: can a flush add anything?  After most fetches of a cursor it cannot. */
+static inline bool
+needs_flush(const Statement *statement)
+{
+	if (statement->size == 0)
+		return false;
+	if (statement->run.finished || statement->all_changed || statement->changed != NIL)
+		return true;
+
+	/* Any row may shorten a span, without passing run_step(). */
+	if (mlc_recording->has_spans)
+		return true;
+
+	/*
+	 * The second flush makes recheck quals cover all later fetches.  The
+	 * client's statement gets its quals only once it has proved slow.
+	 */
+	return statement->flushes < 2 || statement->run.is_top_level;
 }
 
 void
@@ -532,7 +571,7 @@ run_recorded(Statement *statement, ExecutorRun_hook_type next_run, QueryDesc *qu
 			mlc_effects_begin(&effects);
 		next_run(query, direction, count MLC_RUN_ARGUMENT);
 		statement->run.finished = count == 0 || query->estate->es_processed < count;
-		if (statement->size > 0 && !mlc_budget_is_spent())
+		if (needs_flush(statement) && !mlc_budget_is_spent())
 		{
 			bool		may_drain = may_drain_joins(query->estate, direction, count);
 

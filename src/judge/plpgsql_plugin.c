@@ -641,7 +641,7 @@ is_judged(const JudgedStatement *judged, const PLpgSQL_stmt *statement)
 }
 
 /* Judges the frame's pending statement, if any, and lets a refusal mention the function. */
-static inline void
+static pg_attribute_always_inline void
 judge_pending(CallFrame *frame)
 {
 	static JudgedStatement statements[JUDGED_STATEMENTS];
@@ -714,6 +714,32 @@ judge_since_last_event(const PLpgSQL_execstate *state)
 	}
 	judge_pending(frame);
 	return owner;
+}
+
+/*
+ * Judges what has run since the last event, and returns the call's frame or NULL.  This runs twice
+ * for each statement, and nearly always for the innermost call of the innermost recording.
+ */
+static pg_attribute_always_inline CallFrame *
+advance_call(const PLpgSQL_execstate *state)
+{
+	const List *frames = mlc_recording->observed->frames;
+	MlcObservations *owner;
+
+	if (likely(frames != NIL && !mlc_in_sandbox))
+	{
+		CallFrame  *frame = llast(frames);
+
+		if (likely(frame->state == state))
+		{
+			judge_pending(frame);
+			return frame;
+		}
+	}
+	owner = judge_since_last_event(state);
+	if (owner == NULL)
+		return NULL;
+	return llast(owner->frames);
 }
 
 /* Judges what compiling has fixed in a function: the types of its variables and result. */
@@ -796,10 +822,10 @@ statement_begin(PLpgSQL_execstate *state, PLpgSQL_stmt *statement)
 {
 	if (mlc_recording != NULL)
 	{
-		MlcObservations *owner = judge_since_last_event(state);
+		CallFrame  *frame = advance_call(state);
 
-		if (owner != NULL)
-			((CallFrame *) llast(owner->frames))->pending = statement;
+		if (frame != NULL)
+			frame->pending = statement;
 	}
 	if (next_plugin && next_plugin->stmt_beg)
 		next_plugin->stmt_beg(state, statement);
@@ -809,7 +835,7 @@ static void
 statement_end(PLpgSQL_execstate *state, PLpgSQL_stmt *statement)
 {
 	if (mlc_recording)
-		(void) judge_since_last_event(state);
+		(void) advance_call(state);
 	if (next_plugin && next_plugin->stmt_end)
 		next_plugin->stmt_end(state, statement);
 }
