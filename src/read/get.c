@@ -7,7 +7,7 @@
  *
  *	 a ticket of L1, then Redis is asked;
  *	 a lease of Redis, then a new snapshot, then hi = the end of WAL;
- *	 WAL flushed up to hi, then the fill of Redis;
+ *	 the asynchronous commits up to hi flushed, then the fill of Redis;
  *	 the fill of Redis sent, then the fill of L1.
  *
  * A transaction that has an xid reads the row and caches nothing, lest data
