@@ -99,6 +99,10 @@ analyze_body(void *arg)
 	body->found.tree = (Node *) query;
 }
 
+/*
+ * An error in the analysis only sets "failed", since the client's statement may
+ * never run this body.  A function that cannot be inlined gets no tree.
+ */
 MlcInlined
 mlc_inlined_body(HeapTuple function)
 {

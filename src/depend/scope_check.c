@@ -206,6 +206,7 @@ require_item(MlcScopeCheck *check, const char *name, const char *cause)
 	return mlc_reason(check_item(check, name), cause, name);
 }
 
+/* Was the scope made by mlc_scope_of_uses(), rather than given by an application? */
 static bool
 is_automatic(const MlcScopeCheck *check)
 {
@@ -214,9 +215,12 @@ is_automatic(const MlcScopeCheck *check)
 }
 
 /*
- * The load reads the setting "role".  An application's scope has current_user under that name.
- * The setting shows current_user, or "none" for the role that logged in, so the scope needs both
- * roles.
+ * Checks the scope for a read of the setting "role".  Returns a refusal, or
+ * NULL.  An automatic scope holds the setting itself.  An application's scope
+ * has current_user under that name, while the setting shows "none" for the role
+ * that logged in, so that scope needs both roles.  Even both do not tell the
+ * setting under SECURITY DEFINER or after SET ROLE to the login role, so those
+ * loads are refused.
  */
 static const MlcReason *
 require_role_setting(MlcScopeCheck *check, const char *cause)

@@ -596,8 +596,10 @@ run_recorded(Statement *statement, ExecutorRun_hook_type next_run, QueryDesc *qu
 }
 
 /*
- * Runs a statement while some recording or followed statement exists.  Kept
- * out of line so that all other statements pay only for mlc_follow_run().
+ * Runs a statement while some recording or followed statement exists.  A cursor
+ * is no longer followed once it is fetched outside the recordings that saw it
+ * start, and such a fetch refuses the open ones, which lack its earlier tags.
+ * Kept out of line so that all other statements pay only for mlc_follow_run().
  */
 static pg_noinline void
 run_near_recording(ExecutorRun_hook_type next_run, QueryDesc *query,

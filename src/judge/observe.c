@@ -234,7 +234,8 @@ refuse_unless_stamped(Oid function)
 /*
  * Judges what a call that cannot be followed may know of the session.
  * mlcache.fetch() tolerates such a call, unless two sessions may get different
- * results from it.
+ * results from it.  So reading the session's state or privileges refuses the
+ * load, and unknown code counts as reading any setting.
  */
 static void
 judge_session_use(Oid function)
@@ -437,7 +438,10 @@ judge_columns(const JudgePass *pass, const List *types)
 		judge_new_value(pass, lfirst_oid(lc), true);
 }
 
-/* Judges current_date, current_user and the other calls that are keywords. */
+/*
+ * Notes what current_date, current_user or another keyword reads.  Each open
+ * recording then decides whether its key or entry can hold that input.
+ */
 static void
 judge_keyword(JudgePass *pass, const SQLValueFunction *keyword)
 {
@@ -705,7 +709,10 @@ assignment_casts(void)
 	return casts;
 }
 
-/* May PL/pgSQL convert from or to this type?  A built-in type may be part of any other. */
+/*
+ * May PL/pgSQL convert from or to this type in this load?  True for the types
+ * noted so far, and for every built-in type, which may be part of any other.
+ */
 static bool
 may_convert(const MlcObservations *observed, Oid type)
 {

@@ -154,6 +154,7 @@ mlc_validated_merge(MlcValidation known, bool is_news)
 	return known;
 }
 
+/* A session has at most one claim, so an earlier one is released, even if this one fails. */
 bool
 mlc_validated_claim(MlcValidation known)
 {
