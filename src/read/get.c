@@ -346,40 +346,12 @@ show_pending(MlcRead *reads, MlcPending *pending, int n)
 	} while (mlc_rewrite_missed(&watch));
 }
 
-/* The server whose lag matters: the one that has all these keys, or else MLC_ALL_SERVERS. */
-static Oid
-server_of_reads(const MlcRead *reads, int n, const MlcBound *bound)
-{
-	MlcRelayShared *relay = mlc_segment_my_relay();
-	Oid			common = MLC_ALL_SERVERS;
-
-	/* Spare a hit in L1 the search for its rule, unless the answer may help. */
-	if (likely(relay == NULL || relay->nservers == 0))
-		return MLC_ALL_SERVERS;
-	if (bound == NULL && mlc_barrier_pending(MLC_ALL_SERVERS) == InvalidXLogRecPtr)
-		return MLC_ALL_SERVERS;
-	for (int i = 0; i < n; i++)
-	{
-		MlcRule    *rule;
-		Oid			serverid;
-
-		if (reads[i].key == NULL)
-			continue;
-		rule = mlc_match_key(reads[i].key, reads[i].keylen);
-		serverid = rule ? mlc_link_rule_server(rule) : mlc_link_default_server();
-		if (!OidIsValid(serverid) || (common != MLC_ALL_SERVERS && common != serverid))
-			return MLC_ALL_SERVERS;
-		common = serverid;
-	}
-	return common;
-}
-
-void
-mlc_get_many(MlcRead *reads, int n, MlcBound *bound)
+/* Reads the keys, and judges their caches by the progress of this server, or of all. */
+static void
+get_from(Oid serverid, MlcRead *reads, int n, MlcBound *bound)
 {
 	bool		row = mlc_read_bypasses() || mlc_read_is_locked();
 	bool		disabled = mlc_disabled_refresh();
-	Oid			serverid = server_of_reads(reads, n, bound);
 	bool		cached = !disabled && !row && mlc_read_young_enough(bound, serverid);
 	XLogRecPtr	barrier = mlc_barrier_pending(serverid);
 	bool		all_done = true;
@@ -404,6 +376,87 @@ mlc_get_many(MlcRead *reads, int n, MlcBound *bound)
 	mlc_tally_reads(reads, n, cached, start);
 	if (unlikely(pending != NULL))
 		show_pending(reads, pending, n);
+}
+
+/* The server that the key is read from, or MLC_ALL_SERVERS if there is none. */
+static Oid
+server_of(const MlcRead *read)
+{
+	MlcRule    *rule = read->key ? mlc_match_key(read->key, read->keylen) : NULL;
+
+	return rule ? mlc_link_rule_server(rule) : mlc_link_default_server();
+}
+
+/* The server that has all these keys, or else MLC_ALL_SERVERS. */
+static Oid
+common_server(const MlcRead *reads, int n)
+{
+	Oid			first = n > 0 ? server_of(&reads[0]) : MLC_ALL_SERVERS;
+
+	for (int i = 1; i < n; i++)
+	{
+		if (server_of(&reads[i]) != first)
+			return MLC_ALL_SERVERS;
+	}
+	return first;
+}
+
+/* Reads the keys of one server after those of another, so that none suffers another's lag. */
+static void
+get_by_server(MlcRead *reads, int n, MlcBound *bound)
+{
+	MlcRead    *group = palloc_extended(sizeof(MlcRead) * n, MCXT_ALLOC_HUGE);
+	Oid		   *servers = palloc(sizeof(Oid) * n);
+	List	   *distinct = NIL;
+	ListCell   *lc;
+
+	for (int i = 0; i < n; i++)
+	{
+		servers[i] = server_of(&reads[i]);
+		distinct = list_append_unique_oid(distinct, servers[i]);
+	}
+	foreach(lc, distinct)
+	{
+		Oid			serverid = lfirst_oid(lc);
+		int			count = 0;
+
+		for (int i = 0; i < n; i++)
+		{
+			if (servers[i] == serverid)
+				group[count++] = reads[i];
+		}
+
+		/* The rules may have changed while the last group was read. */
+		get_from(common_server(group, count), group, count, bound);
+		count = 0;
+		for (int i = 0; i < n; i++)
+		{
+			if (servers[i] == serverid)
+				reads[i] = group[count++];
+		}
+	}
+}
+
+/* A hit in L1 is spared the search for its server, unless the lag of that may matter. */
+static bool
+server_matters(const MlcRelayShared *relay, const MlcBound *bound)
+{
+	if (relay == NULL || relay->nservers == 0)
+		return false;
+	return bound != NULL || mlc_barrier_pending(MLC_ALL_SERVERS) != InvalidXLogRecPtr;
+}
+
+void
+mlc_get_many(MlcRead *reads, int n, MlcBound *bound)
+{
+	MlcRelayShared *relay = mlc_segment_my_relay();
+
+	if (likely(!server_matters(relay, bound)))
+		get_from(MLC_ALL_SERVERS, reads, n, bound);
+	else if (n > 1 && pg_atomic_read_u64(&relay->away_since) != 0)
+		get_by_server(reads, n, bound);
+	else
+		get_from(common_server(reads, n), reads, n, bound);
 	if (n > 0)
 		mlc_read_set_last(reads[n - 1].source, reads[n - 1].lo);
 }

@@ -34,6 +34,14 @@ SQL
 sub get { my ($key, $bound) = @_; return "mlcache.get('$key'" . ($bound ? ", $bound" : '') . ")::json ->> 'n'" }
 sub bounds { return (q{max_age => '0'}, "min_version => '$version'") }
 
+# The lowest n among the rows of these keys.
+sub get_all
+{
+	my ($keys, @bound) = @_;
+
+	return "min((value::json ->> 'n')::int) FROM mlcache.mget(" . join(', ', "'{$keys}'", @bound) . ')';
+}
+
 sub change
 {
 	$n++;
@@ -91,8 +99,10 @@ for my $pair ([ 'redis', 'second' ], [ 'second', 'redis' ])
 	is( $t->sql("SET mlcache.synchronous_apply_timeout = 1; SELECT value::json ->> 'n'
 			FROM mlcache.mget('{unset,$key_on{$ahead},$key}', min_version => '$version') WHERE key = '$key'"),
 		$n, 'nor among keys of the other server');
+	hits(get_all("$key,NULL,$key_on{$ahead}", $_), "those still hit in an mget with $_") for bounds();
 	$t->sql($lock);
-	is($t->sql('SELECT ' . get($key)), $n, 'nor after a lock');
+	is($t->sql('SELECT ' . get($key)), $n, 'no old row is shown after a lock');
+	hits(get_all("$key_on{$ahead},$key,$key_on{$ahead}"), "and $ahead still hits in an mget");
 	$t->sql("SELECT mlcache.resume('$behind')");
 }
 
