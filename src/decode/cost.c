@@ -16,7 +16,7 @@
 #include "decode/cost.h"
 
 #define MOST_REMOVALS 250000
-#define MOST_VALUES 75000
+#define MOST_VALUES 60000
 
 /* What a purge may cost for each key in Redis, which it scans, and perhaps judges in Lua. */
 #define REMOVALS_A_KEY 10

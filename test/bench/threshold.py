@@ -9,8 +9,8 @@ from harness import CACHE, REPETITIONS, Database, redis_client
 OTHERS = 400_000
 SIZES = {
     'invalidate': (45_000, 55_000, 240_000, 300_000),
-    'update': (22_500, 27_500, 70_000),
-    'replicate': (45_000, 55_000, 70_000),
+    'update': (22_500, 27_500, 60_000),
+    'replicate': (45_000, 55_000, 60_000),
 }
 WANTED = os.environ.get('BENCH_CASES', '').split()
 

@@ -39,7 +39,8 @@ is(outcome(52_000, "action => 'replicate'"), 'delivered', 'but replicated rows w
 is(outcome(52_000, $_), 'delivered', "beside many keys: $_") for $plain, "capture => 'trigger'";
 is(outcome(26_000, "action => 'update'"), 'delivered', 'and values too');
 is(outcome(252_000, $plain), 'purged', 'up to what would hold later commits up');
-is(outcome(80_000, $plain, pad => 1900), 'purged', 'which wide rows do sooner') if MlcTest::LONG;
+is(outcome(62_000, "action => 'update'"), 'purged', 'which values do sooner');
+is(outcome(80_000, $plain, pad => 1900), 'purged', 'and so do wide rows') if MlcTest::LONG;
 
 $t->set_relay_conf("mlcache.purge_threshold = 50000\n", 'large-overtime=skip');
 is(outcome(52_000, $_), 'purged', "a threshold that is set holds, even at the default's value: $_")
