@@ -111,7 +111,9 @@ mlc_synchronous_wait(void)
 								  mlc_synchronous_apply_timeout);
 	if (delivery == MLC_DELIVERED)
 	{
-		mlc_synchronous_client.waits++;
+		/* The client may read from another server than the awaited one. */
+		if (awaited_server == MLC_ALL_SERVERS)
+			mlc_synchronous_client.waits++;
 		return;
 	}
 	mlc_synchronous_client.gave_up = true;

@@ -14,7 +14,7 @@
 typedef struct MlcSynchronousClient
 {
 	bool		gave_up;		/* a commit did; reset by whoever tells it */
-	uint64		waits;			/* how many have waited to the end */
+	uint64		waits;			/* how many have waited for all servers */
 } MlcSynchronousClient;
 
 extern MlcSynchronousClient mlc_synchronous_client;
