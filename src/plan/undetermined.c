@@ -200,6 +200,26 @@ shows_order_of_function(const FunctionScan *scan)
 	return false;
 }
 
+/* Does a select list pair the rows of a user's set-returning function with those of another? */
+static bool
+pairs_rows_of_function(const Plan *plan)
+{
+	int			sets = 0;
+	bool		has_users = false;
+
+	foreach_ptr(TargetEntry, target, plan->targetlist)
+	{
+		if (!expression_returns_set((Node *) target->expr))
+			continue;
+		sets++;
+		if (!IsA(target->expr, FuncExpr))
+			has_users = true;
+		else if (((FuncExpr *) target->expr)->funcid >= FirstNormalObjectId)
+			has_users = true;
+	}
+	return sets > 1 && has_users;
+}
+
 /* Judges what the node itself does with its input, apart from its expressions. */
 static bool
 node_is_undetermined(const PlannedStmt *stmt, Plan *plan)
@@ -218,6 +238,8 @@ node_is_undetermined(const PlannedStmt *stmt, Plan *plan)
 			return set_is_undetermined(plan);
 		case T_RecursiveUnion:
 			return ((RecursiveUnion *) plan)->numCols > 0 && set_is_undetermined(plan);
+		case T_ProjectSet:
+			return pairs_rows_of_function(plan);
 		case T_FunctionScan:
 			return shows_order_of_function((FunctionScan *) plan);
 		default:

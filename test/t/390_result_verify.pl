@@ -330,5 +330,6 @@ open: SELECT sum(v) OVER (ORDER BY grp ROWS 1 PRECEDING) FROM item
 open: SELECT any_v()
 open: SELECT last_v()
 open: SELECT * FROM all_v() WITH ORDINALITY
+open: SELECT all_v(), generate_series(1, 3)
 open: SELECT mlcache.query('SELECT v FROM item LIMIT 1')
 open: SELECT mlcache.query('SELECT v, statement_timestamp() FROM item', ttl => '1h')
