@@ -420,6 +420,13 @@ load_may_run(const Query *query, const char *text, ParamListInfo params)
 {
 	if (!mlc_plan_notes_wanted || query->commandType != CMD_SELECT)
 		return false;
+
+	/*
+	 * Dynamic SQL is planned for each run, so its notes must end with the
+	 * budget.
+	 */
+	if (mlc_recording && mlc_budget_is_spent())
+		return mlc_plan_notes_is_of_function(query);
 	if (mlc_recording || text != debug_query_string)
 		return true;
 

@@ -188,6 +188,8 @@ mlc_plan_notes_analyzed(const ParseState *state, Query *query)
 		return;
 	if (query->commandType != CMD_SELECT || state->p_sourcetext == NULL)
 		return;
+	if (!is_of_function && mlc_observations() == NULL)
+		return;
 	flags = mlc_literals_of(query, state->p_sourcetext);
 
 	/* A stamped load may catch an error that leaves no plan to be judged. */
@@ -489,6 +491,20 @@ load_is_in_plpgsql(void)
 	return observed != NULL && observed->frames != NIL;
 }
 
+bool
+mlc_plan_notes_is_of_function(const Query *query)
+{
+	return query->constraintDeps != NIL;
+}
+
+static void
+note_formats(MlcPlanning *planning)
+{
+	add_note(planning, NOTE_FORMATS, mlc_formats_hash(true));
+	add_note(planning, NOTE_OUTPUT, mlc_formats_hash(false));
+	add_note(planning, NOTE_ZONE, mlc_formats_hash_zone());
+}
+
 PlannedStmt *
 mlc_plan_notes_plan(planner_hook_type plan, Query *query, const char *text, int options,
 					ParamListInfo params MLC_PLAN_PARAMETER)
@@ -505,7 +521,7 @@ mlc_plan_notes_plan(planner_hook_type plan, Query *query, const char *text, int 
 	planning->estimates = needs_estimates(query);
 	if (planning->estimates && load_is_in_plpgsql())
 		planning->may_read_clock = may_read_clock((Node *) query, NULL);
-	take_from_parser(planning, query, text);
+	MLC_BUDGETED(take_from_parser(planning, query, text));
 	add_note(planning, NOTE_PLANS, (uint32) mlc_inval_plans);
 	mlc_plan_notes_planning = planning;
 	PG_TRY();
@@ -533,11 +549,7 @@ mlc_plan_notes_plan(planner_hook_type plan, Query *query, const char *text, int 
 	Assert(stmt != NULL);
 	add_note(planning, NOTE_FLAGS, planning->flags);
 	if (may_run_unkeyed(text))
-	{
-		add_note(planning, NOTE_FORMATS, mlc_formats_hash(true));
-		add_note(planning, NOTE_OUTPUT, mlc_formats_hash(false));
-		add_note(planning, NOTE_ZONE, mlc_formats_hash_zone());
-	}
+		MLC_BUDGETED(note_formats(planning));
 	add_note(planning, NOTE_ROLE, GetUserId());
 	add_note(planning, NOTE_MARK, 0);
 	stmt->invalItems = list_concat(stmt->invalItems, planning->notes);

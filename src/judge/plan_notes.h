@@ -58,4 +58,7 @@ extern uint32 *mlc_plan_notes_mark(const PlannedStmt *stmt);
  */
 extern List *mlc_plan_notes_judge(const PlannedStmt *stmt, const char *text, int traits);
 
+/* May this be a statement of a function's body, whose plan is kept?  False for dynamic SQL. */
+extern bool mlc_plan_notes_is_of_function(const Query *query);
+
 #endif							/* MLC_JUDGE_PLAN_NOTES_H */

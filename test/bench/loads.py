@@ -31,6 +31,8 @@ CREATE FUNCTION total_size() RETURNS int STABLE LANGUAGE plpgsql AS '
 CREATE FUNCTION odd_numbers(last int) RETURNS int STABLE LANGUAGE plpgsql AS '
     DECLARE n int := 0;
     BEGIN FOR i IN 1..last LOOP IF i % 2 = 1 THEN n := n + 1; END IF; END LOOP; RETURN n; END';
+CREATE FUNCTION dynamic(last int) RETURNS int STABLE LANGUAGE plpgsql
+    AS $$ BEGIN FOR i IN 1..last LOOP EXECUTE 'SELECT ' || i; END LOOP; RETURN last; END $$;
 CREATE EXTENSION mlcache; SELECT mlcache.cache_results()"""
 STEPS = ", ".join(f"step{n} AS (SELECT id, CASE WHEN cost > {n} THEN cost - 1 ELSE cost END cost"
                   f" FROM step{n - 1} ORDER BY id)" for n in range(1, 12))
@@ -48,6 +50,7 @@ READS = {
     "a function of a setting for each row": "SELECT max(setting('tenant', cost)) FROM task",
     "a lookup function for each row": "SELECT max(region_of(team)) FROM task WHERE cost < 20",
     "a loop in PL/pgSQL": "SELECT odd_numbers(300000)",
+    "a loop of dynamic SQL": "SELECT dynamic(5000)",
 }
 
 
