@@ -83,8 +83,12 @@ check_options(const MlcAttach *rule)
 {
 	if (mlc_template_is_verbatim(rule->action))
 		mlc_check_delete(rule);
-	else
-		check_word("action", rule->action, "invalidate", "refresh");
+	else if (strcmp(rule->action, "invalidate") != 0 && strcmp(rule->action, "refresh") != 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("action of a document must be invalidate or refresh, not \"%s\"",
+						rule->action),
+				 errhint("For keys that the application fills, use action => 'delete'.")));
 	check_word("consistency", rule->consistency, "eventual", "strong");
 	check_word("capture", rule->capture, "wal", "trigger");
 	check_word("on_unreachable", rule->on_unreachable, "error", "degrade");

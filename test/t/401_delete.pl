@@ -51,6 +51,8 @@ SELECT mlcache.attach_query('upper:{name}', 'SELECT n FROM page WHERE upper(name
 SQL
 like($t->messages("SELECT mlcache.attach_query('paged:{p}', 'SELECT * FROM page LIMIT 2 OFFSET {p}', 'delete')"),
 	qr/WARNING: .*takes a scan of Redis/, 'a document warns of scans');
+like($t->messages("SELECT mlcache.attach_query('x', 'TABLE page', 'del')"), qr/HINT: .*'delete'/,
+	'the error for a wrong action names this one');
 $t->apply('UPDATE page SET n = 2');
 $t->put(@lists, 'by:a', 'paged:lock');
 $t->apply("UPDATE page SET n = 3 WHERE name = 'New York'");
