@@ -197,6 +197,20 @@ deletes_key(const MlcBatchEvent *event, List *deleting)
 	return mlc_rulebook_deletes(event->rule);
 }
 
+/* The template of a detached rule may live on in another, as after a new attach. */
+static bool
+stays_attached(const MlcRelayRule *purged, List *deleting)
+{
+	if (!mlc_rulebook_deletes(purged))
+		return false;
+	foreach_ptr(MlcRelayRule, rule, deleting)
+	{
+		if (strcmp(rule->signature, purged->signature) == 0)
+			return true;
+	}
+	return false;
+}
+
 void
 mlc_repeat_note(MlcDestination *destination, const MlcBatch *batch)
 {
@@ -222,7 +236,7 @@ mlc_repeat_note(MlcDestination *destination, const MlcBatch *batch)
 
 		if (deletes_key(event, deleting))
 			appendBinaryStringInfo(&keys, event->key, (int) event->keylen + 1);
-		else if (event->op == MLC_OP_TRUNCATE && !is_attach && list_member_ptr(deleting, event->rule))
+		else if (event->op == MLC_OP_TRUNCATE && !is_attach && stays_attached(event->rule, deleting))
 			enqueue_purge(destination, before, event->rule);
 	}
 	if (keys.len > 0)

@@ -98,6 +98,16 @@ $t->loses_late_set('when the relay ends before it has repeated that purge',
 		$t->put(@pages);
 		$t->without_relay('SELECT');
 	});
+$t->loses_late_set('when the relay and the data of Redis are both lost',
+	fault => sub {
+		$t->without_relay(sub { $redis->command('FLUSHALL') });
+		$t->put(@pages);
+	});
+
+my $attach = "SELECT mlcache.attach('page', 'page:{name}', action => 'delete')";
+
+$t->loses_late_set('when a migration attaches the rule anew',
+	change => "BEGIN; UPDATE page SET n = 4; SELECT mlcache.detach('page'); $attach; COMMIT");
 
 $t->delays('10min');
 $t->apply('UPDATE page SET n = 5');
@@ -122,6 +132,16 @@ is($t->present($first, $last), $last, 'a full queue pauses decoding');
 $t->put($first);
 $t->delays('1ms');
 $t->is_soon(sub { $t->present($first, $last) }, '', '...and drops nothing');
+
+$t->loses_late_set('when Redis was down at the commit, and comes back empty',
+	change => "SELECT mlcache.invalidate('fence')",
+	fault => sub {
+		$redis->stop;
+		$t->sql('UPDATE page SET n = 6 WHERE length(name) < 250');
+		$redis->start;
+		$t->apply("SELECT mlcache.invalidate('fence')");
+		$t->put(@pages);
+	});
 
 $t->stop;
 
