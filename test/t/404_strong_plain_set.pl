@@ -33,6 +33,26 @@ for my $action (qw(invalidate update))
 	}
 }
 
+# Here the key has an entry that is as new as the commit, and the relay would leave it.
+for my $case ([ invalidate => 'fill' ], [ update => 'write-through' ])
+{
+	my ($action, $source) = @$case;
+	my @keys = ("$action:1", "$action:2");
+	my $read = sub { $t->sql("SELECT mlcache.get('$_')") for @keys };
+
+	$read->();
+	my $relay = $t->hold('relay-turn');
+
+	$t->set_fault('relay-turn=wait');
+	$t->wait_held('relay-turn');
+	$t->sql("UPDATE t_$action SET n = 2");
+	$t->wait_for("the $source", sub { $read->(); $t->present(@keys) eq join ',', @keys });
+	$t->put($keys[0]);
+	$relay->quit;
+	$t->apply("SELECT mlcache.invalidate('fence')");
+	is($t->present(@keys), $keys[1], "a SET over a $source goes, and an untouched entry stays");
+}
+
 $t->stop;
 
 done_testing();

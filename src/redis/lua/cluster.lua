@@ -62,7 +62,7 @@ local function deliver(key, name, found, op, version, ttl, payload, applied, now
 		end
 		found = false			-- no guard of ours
 	end
-	local action, guard, probe = decide(op, version, found, applied, now)
+	local action, guard, probe = decide(op, version, found, applied, now, key)
 	if action == 'set' and probe then
 		local there = redis.pcall('EXISTS', key)
 		if there ~= 1 and there ~= 0 then

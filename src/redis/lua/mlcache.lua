@@ -48,7 +48,7 @@
 -- would not be safe here).
 
 -- Thousands count what older callers do not understand.
-local VERSION = 3510
+local VERSION = 3511
 
 local MAX_KEYS = 1000
 local MAX_MS = 1000 * 60 * 60 * 24 * 366 * 100
@@ -61,7 +61,7 @@ local tags = {}				-- of state keys, where the relay has said so
 local buffers = {}			-- of write-back, by namespace (merge_seal.lua)
 local taking_ns				-- see takes_changes() in merge_open.lua
 local reading = {ns = false, epoch = 0}		-- see hit.lua
-local keyspace = {}			-- functions of keys.lua
+local keyspace = {}			-- functions of keys.lua and overwrite.lua
 local near = {directories = {}}		-- and of near.lua
 
 -- The entries of read sets: their prefix, their longest life without a ttl, and by
@@ -737,7 +737,7 @@ end
 
 -- What becomes of an entry ('set', 'skip' or 'delete'), what its guard is to
 -- be if it is not set (nil: none), and whether it must be there to be set.
-local function decide(op, version, text, applied, now)
+local function decide(op, version, text, applied, now, key)
 	local guard = parse_marked_guard(text, now)
 	if guard and guard.standing > 0 then
 		raise_floor(guard, version)		-- marks are their owners', or the sweep's
@@ -750,6 +750,8 @@ local function decide(op, version, text, applied, now)
 			return 'set'
 		end
 		return 'skip'
+	elseif keyspace.is_overwritten(key, text, version) then
+		return 'delete'
 	elseif not before(guard.lo, version) then
 		return 'skip', guard
 	elseif before(guard.hi, version) then
@@ -851,7 +853,7 @@ local function mlc_apply(keys, args)
 		if not (plain and text and #text == PLAIN_ENTRY_LEN and byte(text) ~= BAR and
 			sub(text, 26, 49) < version) then
 			now = now or now_ms()
-			action, guard, probe = decide(op, version, text, applied, now)
+			action, guard, probe = decide(op, version, text, applied, now, key)
 		end
 
 		if action == 'set' then
@@ -947,7 +949,7 @@ local function mlc_invalidate(keys, args)
 			guard = parse_guard(texts[i])
 			stays = guard and not before(latest(guard.lo, guard.floor), args[2 + i])
 		end
-		if not stays then
+		if not stays or keyspace.is_overwritten(keys[i], texts[i], args[2 + i]) then
 			clear(plan, keys[i], names[i], guard)
 		elseif not is_entry(texts[i]) then
 			-- The guard vouches for no entry, but a plain SET may have made one under the mark.
@@ -1156,6 +1158,10 @@ local function mlc_fill(keys, args)
 		ttl = read_sets.LIFE_MS
 	end
 
+	if before(applied, lo) then
+		keyspace.note_digest(key, lo .. '|' .. hi, not absent and payload)
+	end
+
 	-- A stale copy must not come back when this answer has gone.
 	local kept = sub(key, 1, 1) ~= '#' and kept_name(name)
 	if kept and redis.acl_check_cmd('UNLINK', kept) then
@@ -1327,6 +1333,7 @@ local function mlc_release(keys, args)
 			(guard.floor == '' or before(guard.floor, version)) then
 			put(plan, key, args[4 + 2 * i], ttl)
 			put(plan, name, entry_text(version, version, false), ttl)
+			keyspace.note_digest(key, version .. '|' .. version, args[4 + 2 * i])
 			set = set + 1
 		elseif tell and committed and own and not guard.taint then
 			drop(plan, key)
