@@ -213,7 +213,10 @@ mlc_audit_names(MlcAudit *audit, MlcRule *rule, MlcRemote *remote,
 	MlcWalk		walk;
 
 	mlc_walk_begin(&walk, audit, rule, remote);
-	mlc_cached_names(&walk, names, n);
+	if (rule->template->verbatim)
+		mlc_verbatim_names(&walk, names, n);
+	else
+		mlc_cached_names(&walk, names, n);
 	mlc_walk_settle(&walk, true);
 	mlc_rows_close(walk.rows);
 	MemoryContextSwitchTo(old);

@@ -98,6 +98,9 @@ position_of(MlcLink *link)
 static void
 log_finding(void *arg, const MlcFinding *finding)
 {
+	/* An application's key without a row may be a login, and so a secret. */
+	if (finding->verdict == MLC_VERDICT_ORPHAN && finding->rule->template->verbatim)
+		return;
 	if (logged++ < LOGGED_MAX)
 		ereport(LOG,
 				(errmsg("mlcache: cached copy \"%.*s\" on server \"%s\" is %s",
@@ -185,7 +188,7 @@ compare_page(MlcAudit *audit, MlcRemote *remote, const MlcRemotePage *page)
 		MlcRule    *rule = rules[i];
 		int			n = 0;
 
-		if (rule == NULL || rule->template->verbatim)
+		if (rule == NULL)
 			continue;
 		for (size_t j = i; j < page->n; j++)
 			if (rules[j] && rules[j]->id == rule->id)

@@ -183,16 +183,16 @@ look(MlcWalk *walk, List *fields, MlcCopy *copies, int n, bool is_second)
 
 /* Fills in the copies for the names that are to be compared, and returns how many. */
 static int
-pick_keys(MlcWalk *walk, const MlcRemotePage *page, MlcCopy *copies)
+pick_keys(MlcWalk *walk, MlcReply **names, size_t nnames, MlcCopy *copies)
 {
 	int			n = 0;
 
-	for (size_t i = 0; i < page->n; i++)
+	for (size_t i = 0; i < nnames; i++)
 	{
 		MlcCopy    *copy = &copies[n];
 		bool		is_guard;
 
-		if (!mlc_copy_name(copy, walk->rule, page->names[i]->str, page->names[i]->len, &is_guard) ||
+		if (!mlc_copy_name(copy, walk->rule, names[i]->str, names[i]->len, &is_guard) ||
 			is_guard || mlc_seen_has(&walk->seen, copy->hash) || !mlc_walk_is_ours(walk, copy) ||
 			!mlc_walk_in_sample(walk->audit, copy->key, copy->keylen))
 			continue;
@@ -200,6 +200,36 @@ pick_keys(MlcWalk *walk, const MlcRemotePage *page, MlcCopy *copies)
 		n++;
 	}
 	return n;
+}
+
+/* Returns false if the relay has not caught up within patience ms. */
+static bool
+compare_names(MlcWalk *walk, List *fields, MlcReply **names, size_t nnames, int patience)
+{
+	MlcCopy    *copies = palloc(sizeof(MlcCopy) * nnames);
+	int			n = pick_keys(walk, names, nnames, copies);
+
+	if (n > 0)
+		n = look(walk, fields, copies, n, false);
+	if (n == 0)
+		return true;
+	if (!mlc_recheck_wait(walk->remote->serverid, mlc_wal_insert_end(), patience))
+	{
+		walk->audit->unsettled += n;
+		return false;
+	}
+	(void) look(walk, fields, copies, n, true);
+	return true;
+}
+
+void
+mlc_verbatim_names(MlcWalk *walk, MlcReply **names, size_t n)
+{
+	/* Lists and documents have no fields, and may cost a scan of the table. */
+	if (walk->rule->loader != NULL || !mlc_rows_are_comparable(walk->rows))
+		return;
+	mlc_seen_begin(&walk->seen);
+	(void) compare_names(walk, mlc_fields_of(walk->rule), names, n, walk->audit->timeout);
 }
 
 void
@@ -212,26 +242,14 @@ mlc_verbatim_walk(MlcWalk *walk)
 	while (mlc_cursor_loop(&scan, true))
 	{
 		MlcRemotePage page;
-		MlcCopy    *copies;
-		int			n;
 
 		mlc_remote_ask_page(walk->remote, &scan.cursor, walk->pattern, PAGE);
 		mlc_remote_page(walk->remote, &scan.cursor, &page);
 		mlc_progress_add(Min(PAGE, Max(walk->total - walk->looked_at, 0)));
 		walk->looked_at += PAGE;
-		copies = palloc(sizeof(MlcCopy) * page.n);
-		n = pick_keys(walk, &page, copies);
-		if (n > 0)
-			n = look(walk, fields, copies, n, false);
-		if (n == 0)
-			continue;
-		if (mlc_recheck_wait(walk->remote->serverid, mlc_wal_insert_end(), patience))
-			(void) look(walk, fields, copies, n, true);
-		else
-		{
-			/* A relay that is stuck is waited for only once. */
-			walk->audit->unsettled += n;
+
+		/* A relay that is stuck is waited for only once. */
+		if (!compare_names(walk, fields, page.names, page.n, patience))
 			patience = 0;
-		}
 	}
 }

@@ -70,11 +70,23 @@ is($t->sql("SELECT string_agg(key || ' ' || class, ', ' ORDER BY key) FROM mlcac
 	'u:2 stale, u:7 stale, u:77 orphan, user_Bob orphan', 'the audit finds orphans and fields that differ');
 like($t->messages("SELECT mlcache.audit('users')"),
 	qr/11 cached keys compared: 2 fresh, 2 stale, 2 orphan, 5 not comparable/, '...and counts what it cannot read');
+$t->set_conf('mlcache.audit_rate = 1000');
+$t->wait_log(qr/(cached copy "u:2" on server "redis" is stale.*){2}/s);
+$t->set_conf('mlcache.audit_rate = 0');
+unlike(PostgreSQL::Test::Utils::slurp_file($t->node->logfile), qr/is orphan/,
+	'...the auditor logs stale values, but no key without a row');
 is($t->sql("SELECT count(*) FROM mlcache.health() WHERE severity = 'critical'"), 0, '...and none is critical');
 $t->apply("SELECT mlcache.audit('users', repair => true)");
 is($t->present(map { "u:$_" } 1 .. 8, 77), 'u:1,u:3,u:4,u:5,u:6,u:8', 'a repair takes only the findings');
 
 like($t->messages('ALTER TABLE users ALTER id TYPE text'), qr/WARNING: .*now takes any text/, 'a wider type warns');
+
+$t->sql('CREATE DOMAIN slow AS int CHECK (pg_sleep(20) IS NOT NULL); CREATE TABLE tardy (id slow)');
+$t->put('tardy:1');
+is($t->sql("SELECT * FROM mlcache.preview('tardy', 'tardy:{id}', timeout => '100 ms')"),
+	'redis|1||f|{}|{}|{}|{}', 'the timeout ends the lookup of rows');
+like($t->messages("SET statement_timeout = 200; SELECT mlcache.preview('tardy', 'tardy:{id}', timeout => '1 h')"),
+	qr/statement timeout/, '...and any other cancellation is an error');
 
 $t->enlarge;
 like(preview("'nothing:{id}', timeout => '1 ms'"), qr/^redis\|0\|0\|f\|/, 'a large Redis is sampled');
