@@ -14,6 +14,7 @@
 #include "audit/rows.h"
 #include "base/clock.h"
 #include "base/list.h"
+#include "base/timelimit.h"
 #include "ddl/ready.h"
 #include "foreign/foreign.h"
 #include "mb/pg_wchar.h"
@@ -149,20 +150,31 @@ by_text(const ListCell *a, const ListCell *b)
 	return strcmp(lfirst(a), lfirst(b));
 }
 
-static void
-look_for_rows(MlcPreview *preview, List *keys)
+/* SCAN may return a key twice. */
+static List *
+sort_distinct(List *keys)
 {
-	MlcCopy    *copies = palloc(sizeof(MlcCopy) * list_length(keys));
-	MlcRows    *rows = mlc_rows_open_probe(preview->rule);
-	int			n = 0;
+	List	   *distinct = NIL;
 
-	/* SCAN may return a key twice. */
 	list_sort(keys, by_text);
 	foreach_ptr(char, key, keys)
 	{
-		if (n == 0 || strcmp(copies[n - 1].key, key) != 0)
-			mlc_copy_key(&copies[n++], key, strlen(key));
+		if (distinct == NIL || strcmp(llast(distinct), key) != 0)
+			distinct = lappend(distinct, key);
 	}
+	return distinct;
+}
+
+static void
+look_for_rows(void *arg)
+{
+	MlcPreview *preview = arg;
+	MlcCopy    *copies = palloc(sizeof(MlcCopy) * list_length(preview->matches));
+	MlcRows    *rows = mlc_rows_open_probe(preview->rule);
+	int			n = 0;
+
+	foreach_ptr(char, key, preview->matches)
+		mlc_copy_key(&copies[n++], key, strlen(key));
 	PushActiveSnapshot(GetLatestSnapshot());
 	mlc_rows_load(rows, copies, n);
 	PopActiveSnapshot();
@@ -195,8 +207,13 @@ mlc_preview_sample(MlcPreview *preview, Oid serverid)
 		keys = list_concat(keys, preview->foreign_only ? foreign_keys(&scan) : scan.keys);
 		mlc_conn_close(conn);
 	}
-	if (keys != NIL)
-		look_for_rows(preview, keys);
+	if (keys == NIL)
+		return;
+	preview->matches = sort_distinct(keys);
+	if (!preview->limits_lookup)
+		look_for_rows(preview);
+	else if (!mlc_timelimit_run(look_for_rows, preview, preview->timeout))
+		preview->complete = false;
 }
 
 /* ---- where nothing matches ---- */

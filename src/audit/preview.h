@@ -22,17 +22,19 @@ typedef struct MlcPreview
 	int			timeout;		/* ms for the scans of one server */
 	int			most;			/* matches after which they end */
 	bool		foreign_only;	/* leave out what is ours already */
+	bool		limits_lookup;	/* the rows get as much time as the scans */
 
 	bool		complete;		/* every key has been looked at */
-	List	   *with_row;
+	List	   *matches;
+	List	   *with_row;		/* both NIL if the lookup has timed out */
 	List	   *without_row;
 	List	   *nearest;
 	List	   *databases;		/* numbers of others that have matches */
 } MlcPreview;
 
 /*
- * Fills in complete, with_row and without_row.  Changes nothing, and checks no privilege
- * but USAGE on the server.  Raises class 08 where Redis fails.
+ * Fills in complete, matches, with_row and without_row.  Changes nothing, and checks no
+ * privilege but USAGE on the server.  Raises class 08 where Redis fails.
  */
 extern void mlc_preview_sample(MlcPreview *preview, Oid serverid);
 

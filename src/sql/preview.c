@@ -67,10 +67,11 @@ put_server(ReturnSetInfo *rsinfo, MlcPreview preview, const ForeignServer *serve
 
 	sees_all |= has_privs_of_role(GetUserId(), get_role_oid("mlcache_admin", false));
 	mlc_preview_sample(&preview, server->serverid);
-	if (sees_all && preview.with_row == NIL && preview.without_row == NIL)
+	if (sees_all && preview.matches == NIL)
 		mlc_preview_look_around(&preview, server->serverid);
 	values[n++] = DirectFunctionCall1(namein, CStringGetDatum(server->servername));
-	values[n++] = Int64GetDatum(list_length(preview.with_row) + list_length(preview.without_row));
+	values[n++] = Int64GetDatum(list_length(preview.matches));
+	nulls[n] = preview.matches != NIL && preview.with_row == NIL && preview.without_row == NIL;
 	values[n++] = Int64GetDatum(list_length(preview.without_row));
 	values[n++] = BoolGetDatum(preview.complete);
 	values[n++] = examples(preview.with_row);
@@ -86,7 +87,7 @@ Datum
 mlc_sql_preview(PG_FUNCTION_ARGS)
 {
 	MlcAttach	attach = {.relid = mlc_arg_relation(fcinfo)};
-	MlcPreview	preview = {.most = PREVIEW_KEYS};
+	MlcPreview	preview = {.most = PREVIEW_KEYS,.limits_lookup = true};
 	int64		timeout = mlc_arg_ttl(fcinfo, 4, "timeout");
 	List	   *servers;
 
@@ -103,7 +104,7 @@ mlc_sql_preview(PG_FUNCTION_ARGS)
 				 errmsg("there is no such Redis server to look at"),
 				 errhint("CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '...');")));
 
-	/* Half of a server's time is kept for the case that nothing matches. */
+	/* Half of a server's time is kept for the rows, or for the nearest keys. */
 	preview.timeout = (int) Min(timeout / list_length(servers) / 2, PG_INT32_MAX);
 	foreach_ptr(ForeignServer, server, servers)
 		put_server((ReturnSetInfo *) fcinfo->resultinfo, preview, server);
