@@ -1,5 +1,5 @@
-# The cache libraries of Rails, Django, Laravel and Keyv under the action "delete", and the
-# two stores of contrib/.  Their programs are in test/libraries.
+# The cache libraries of Rails, Django, Laravel, Keyv and Symfony under the action "delete", and
+# the two stores of contrib/.  Their programs are in test/libraries.
 use strict;
 use warnings;
 use FindBin;
@@ -56,6 +56,17 @@ for my $library ([ 'shop:', 'ruby', 'rails.rb' ], [ $laravel, 'php', 'laravel.ph
 	is($fetch->('d'), "a d d c c c c\n", '...TRUNCATE and detach leave the login');
 	is($t->redis->command('LLEN', "${prefix}user_mail_queue"), 1, '...and the queue');
 }
+
+# Symfony allows neither a slash nor a colon in a key, so it has no pages.
+my $symfony = sub { (run('php', 'symfony.php', shift, qw(user_session_9f user_1 user_2)))[0] };
+
+$symfony->('a');
+$t->apply("SELECT mlcache.attach('users', 'pool:user_{id}', action => 'delete')");
+is($symfony->('b'), "a b b\n", 'symfony.php: attach leaves the login');
+$t->apply('INSERT INTO users VALUES (1)');
+is($symfony->('c'), "a c b\n", '...a commit deletes the keys of its rows');
+$t->apply("TRUNCATE users; SELECT mlcache.detach('users')");
+is($symfony->('d'), "a d d\n", '...TRUNCATE and detach leave the login');
 
 # The applications read from a replica that stays behind.
 my $replica = $t->new_standby('replica', "recovery_min_apply_delay = '1h'");
