@@ -11,9 +11,8 @@ const { ANY_TAG, evict } = require('./lines');
 const { Floor, Lock, anyHeld } = require('./lock');
 const { Memoizer } = require('./memoize');
 const { Monitor } = require('./monitor');
-const { checkInteger, withDefaults } = require('./options');
+const { checkInteger, hasPosition, withDefaults } = require('./options');
 const { currentLoan, mayBeInTransaction } = require('./pool');
-const { Positions, hasPosition } = require('./positions');
 const { get, getMany, hasOwnView, isStrong, load, select } = require('./postgres');
 const { Recorder } = require('./recorder');
 const { Redis, messageOf } = require('./redis');
@@ -86,7 +85,8 @@ class Cache {
   #isClosed = false;
   /** @type {import('./merge').Merger | undefined} */
   #merger;
-  #positions;
+  /** @type {import('./positions').Positions | undefined} */
+  #knownPositions;
   #floor;
   #recorder;
   #memoizer;
@@ -116,12 +116,15 @@ class Cache {
       this.#redis.reconnect();
       this.#merger?.close();
     });
-    this.#positions = new Positions(this.#database);
     this.#floor = new Floor(this.#gateway);
     this.#recorder = new Recorder(this.#gateway);
     this.#memoizer = new Memoizer(this.#recorder);
     // Without a listener, node-redis ends the process when it loses its connection.
     this.#redis.client?.on('error', this.#onError);
+  }
+
+  get #positions() {
+    return this.#knownPositions ??= new (require('./positions').Positions)(this.#database);
   }
 
   /** @param {string} key @param {api.ReadOptions} options */

@@ -67,4 +67,9 @@ function withDefaults(options) {
   return { ...DEFAULTS, ...Object.fromEntries(given) };
 }
 
-module.exports = { checkInteger, checkNames, checkVary, withDefaults };
+const POSITION = /^[0-9a-f]{1,8}\/[0-9a-f]{1,8}$/i;
+
+/** @param {import('./index').ReadOptions} options */
+const hasPosition = ({ minVersion }) => typeof minVersion === 'string' && POSITION.test(minVersion);
+
+module.exports = { checkInteger, checkNames, checkVary, hasPosition, withDefaults };

@@ -3,14 +3,10 @@
 
 const { select } = require('./postgres');
 
-const POSITION = /^[0-9a-f]{1,8}\/[0-9a-f]{1,8}$/i;
 const KEPT = 1000;
 // mget() waits for the subscription, or raises SQLSTATE 55000.
 const TRANSLATE = `(SELECT mlcache.fill_version()
 FROM (SELECT count(*) FROM mlcache.mget('{}', min_version => $1)) arrived)`;
-
-/** @param {import('./index').ReadOptions} options */
-const hasPosition = ({ minVersion }) => typeof minVersion === 'string' && POSITION.test(minVersion);
 
 class Positions {
   /** @type {Map<string, string>} */
@@ -38,4 +34,4 @@ class Positions {
   }
 }
 
-module.exports = { Positions, hasPosition };
+module.exports = { Positions };
