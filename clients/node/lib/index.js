@@ -3,6 +3,6 @@
 const { Cache, MergeUnknown } = require('./cache');
 const { key } = require('./keys');
 const { Deadlock, LockError, LockLost, LockTimeout } = require('./lock');
-const { Mismatch } = require('./recorder');
+const { Mismatch } = require('./monitor');
 
 module.exports = { Cache, Deadlock, LockError, LockLost, LockTimeout, MergeUnknown, Mismatch, key };

@@ -5,6 +5,10 @@ const { messageOf } = require('./redis');
 
 const WARNING_PAUSE = 60000; // ms between two warnings of one kind
 
+class Mismatch extends Error {
+  name = 'Mismatch';
+}
+
 class Monitor {
   /** @type {Record<string, number>} */
   #outcomes = {};
@@ -51,4 +55,4 @@ class Monitor {
   #hookFailed = (/** @type {unknown} */ error) => this.warn('onRead has failed', error);
 }
 
-module.exports = { Monitor };
+module.exports = { Mismatch, Monitor };

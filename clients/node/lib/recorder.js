@@ -40,10 +40,6 @@ const HITS = { near: 'near', hit: 'redis', busy: 'stale' };
 const DEFAULT_LIFE = 3600 * 1000; // ms
 const EPOCH_TTL = 24 * 3600 * 1000; // ms
 
-class Mismatch extends Error {
-  name = 'Mismatch';
-}
-
 /** @param {import('./options').Settings} settings */
 const isDrawn = ({ verify }) => verify === 'raise' || (Number(verify) > 0 && Math.random() < Number(verify));
 
@@ -140,7 +136,10 @@ class Recorder {
     if (request.kind === 'function' && (!entry || verifies || outer.length > 0)) await nextTurn();
     load.expires = entry?.expires ?? Date.now() + (load.ttl ?? DEFAULT_LIFE);
     for (const each of outer) each.include(load);
-    if (entry && verifies) return this.#verify(server, load, job, reply, entry.value);
+    if (entry && verifies) {
+      const hit = { server, reply, value: entry.value, remove: () => this.#command(['unlink', load.key]) };
+      return require('./verify').verify(this, this.#gateway, load, job, hit);
+    }
     if (entry) {
       for (const each of outer) {
         if (reply[0] !== 'busy') each.used.add(load.key);
@@ -172,30 +171,6 @@ class Recorder {
       const unfilled = isHopeless ? 'uncacheable' : 'not_stored';
       this.pass(load.label, reason ? unfilled : 'miss', reason);
     }
-  }
-
-  /**
-   * Runs a function although it has a hit, and reports if that differs while its entry is still good.
-   * @template T @param {Server} server @param {Load} load @param {Job<T>} job @param {any[]} reply @param {T} hit
-   */
-  async #verify(server, load, job, reply, hit) {
-    const { DIFFERS, isSame, isStillGood } = require('./verify');
-    load.applied = reply[4];
-    const running = job.produce(load);
-    const [result] = await Promise.allSettled([running]);
-    const cause = result.status === 'rejected' ? result.reason : undefined;
-    if (cause instanceof Mismatch) throw cause; // An inner function has been reported.
-    if (result.status === 'fulfilled' && isSame(hit, result.value, job.serializer)) {
-      this.pass(load.label, 'verified');
-    } else if (await outside(() => isStillGood(this.#gateway, this.sessions, server, load.key, reply))) {
-      await this.#command(['unlink', load.key]);
-      this.pass(load.label, 'differs', DIFFERS);
-      if (this.settings.verify === 'raise') throw new Mismatch(`${load.label}: ${DIFFERS}`, { cause });
-      this.settings.onWarning(`${load.label}: ${DIFFERS}`);
-    } else {
-      this.pass(load.label, 'too_old');
-    }
-    return running;
   }
 
   /** Most statements that run once never run again, and storing one costs more than running it. @param {Load} load */
@@ -294,4 +269,4 @@ class Recorder {
   }
 }
 
-module.exports = { Mismatch, Recorder };
+module.exports = { Recorder };

@@ -71,7 +71,7 @@ class Sessions {
    * @template T @param {(session: Session | null) => T | Promise<T>} work @returns {Promise<T>}
    */
   async withSpare(work) {
-    if (heldSessions(this).length > 0 && !hasRoom(this.pool)) throw new Error(NONE_FREE);
+    if (!this.mayHaveSpare) throw new Error(NONE_FREE);
     /** @type {Promise<any>} */
     const borrowed = this.pool.connect();
     const client = await new Promise((resolve, reject) => {
@@ -82,6 +82,11 @@ class Sessions {
       borrowed.then(resolve, reject).finally(() => clearTimeout(timer));
     });
     return useAndRelease(client, async () => work(this.of(client)));
+  }
+
+  /** A caller that holds a connection of a full pool might wait for itself. */
+  get mayHaveSpare() {
+    return heldSessions(this).length === 0 || hasRoom(this.pool);
   }
 
   get #mustLookUp() {

@@ -1,13 +1,19 @@
 'use strict';
 // Compares a hit with what its function gives now.
+const { setTimeout: sleep } = require('node:timers/promises');
 const { isDeepStrictEqual } = require('node:util');
+const { outside } = require('./context');
+const { Mismatch } = require('./monitor');
 
 /** @import { Gateway, Server } from './gateway' */
 /** @import { Serializer } from './index' */
 /** @import { Settings } from './options' */
+/** @import { Load } from './load' */
+/** @import { Job, Recorder } from './recorder' */
 /** @import { Sessions } from './sessions' */
 
 const CAUGHT_UP = 'SELECT mlcache.wait_applied(mlcache.fill_version(), $1) AS ok WHERE NOT pg_catalog.pg_is_in_recovery()';
+const BLIND_WAIT = 1000; // ms that commits get to reach Redis, at most, where no connection can wait for them
 const DIFFERS = 'Its hit differs from what it gives now, although nothing that it has read has changed.'
   + ' It depends on something that its vary lacks, such as a tenant or the clock, or reads where that is not recorded.';
 
@@ -21,8 +27,13 @@ function isSame(hit, value, serializer) {
   }
 }
 
-/** Waits until Redis has all commits that a run may have seen. False if that is not known. @param {Sessions} sessions @param {Settings} settings */
-async function catchUp(sessions, { timeout }) {
+/**
+ * Waits until Redis has all commits that a run may have seen. False if that is not known.
+ * @param {Sessions} sessions @param {Settings} settings @param {boolean} hasFailed
+ */
+async function catchUp(sessions, { timeout }, hasFailed) {
+  // The error may have aborted the transaction of the only connection.
+  if (hasFailed && !sessions.mayHaveSpare) return sleep(Math.min(timeout, BLIND_WAIT), true);
   let hasCaughtUp = false;
   await sessions.withSpare((session) => session?.turn(sessions, async () => {
     hasCaughtUp = (await session.wire.query(CAUGHT_UP, [`${timeout} ms`])).rows[0]?.ok;
@@ -33,13 +44,38 @@ async function catchUp(sessions, { timeout }) {
 /**
  * Does the entry in this reply outlast all commits that a run may have seen? False if that is not known.
  * @param {Gateway} gateway @param {Sessions} sessions @param {Server} server @param {string} key @param {any[]} reply
+ * @param {boolean} hasFailed Whether the run has thrown.
  */
-async function isStillGood(gateway, sessions, server, key, reply) {
+async function isStillGood(gateway, sessions, server, key, reply, hasFailed) {
   const isStillThere = async () => {
     const now = await gateway.fcall(server, 'mlc_peek', [key], server.namespace);
     return [0, 1, 2, 3].every((at) => now[at] === reply[at]);
   };
-  return await isStillThere() && await catchUp(sessions, gateway.settings) && isStillThere();
+  return await isStillThere() && await catchUp(sessions, gateway.settings, hasFailed) && isStillThere();
 }
 
-module.exports = { DIFFERS, isSame, isStillGood };
+/**
+ * Runs a function although it has a hit, and reports if that differs while its entry is still good.
+ * @template T @param {Recorder} recorder @param {Gateway} gateway @param {Load} load @param {Job<T>} job
+ * @param {{server: Server, reply: any[], value: T, remove: () => unknown}} hit
+ */
+async function verify(recorder, gateway, load, job, { server, reply, value, remove }) {
+  load.applied = reply[4];
+  const running = job.produce(load);
+  const [result] = await Promise.allSettled([running]);
+  const cause = result.status === 'rejected' ? result.reason : undefined;
+  if (cause instanceof Mismatch) throw cause; // An inner function has been reported.
+  if (result.status === 'fulfilled' && isSame(value, result.value, job.serializer)) {
+    recorder.pass(load.label, 'verified');
+  } else if (await outside(() => isStillGood(gateway, recorder.sessions, server, load.key, reply, result.status === 'rejected'))) {
+    await remove();
+    recorder.pass(load.label, 'differs', DIFFERS);
+    if (recorder.settings.verify === 'raise') throw new Mismatch(`${load.label}: ${DIFFERS}`, { cause });
+    recorder.settings.onWarning(`${load.label}: ${DIFFERS}`);
+  } else {
+    recorder.pass(load.label, 'too_old');
+  }
+  return running;
+}
+
+module.exports = { verify };

@@ -16,10 +16,9 @@ from ._database import IDLE
 from ._drivers.django import run_hooks
 from ._entries import FORMAT, Entries, Waiting, encode
 from ._gateway import Gateway
-from ._interrupts import let_through, tolerated
-from ._io import Io, log, run
+from ._interrupts import let_through
+from ._io import Io, run
 from ._load import Load, Request, open_loads
-from ._options import ms
 from ._recording import record
 from ._refusals import NO_QUERY, RAISED, UNREGISTERED, UNSTORABLE, UNTRACKED, Refusals
 from ._session import (BASE, OWN_VIEW, STANDBY, Report, Session, Tracker, callers_sessions, floors,
@@ -266,7 +265,9 @@ class Recorder:
         if not load.token:
             return False
         if load.verifies:
-            await self._verify(load, value, error)
+            from ._verify import Verifier
+            await Verifier(self.gateway, self.entries, self.refusals, _usable(self._held(())),
+                           self._session).verify(load, value, error)
             return False
         request, stored, failed = load.request, False, error is not None
         try:
@@ -291,35 +292,6 @@ class Recorder:
             return False
         from ._verify import is_drawn
         return is_drawn(self.gateway.options)
-
-    async def _verify(self, load: Load, value: object, error: BaseException | None) -> None:
-        from ._verify import DIFFERS, Mismatch, is_own_failure, is_same
-        label, load.token = load.request.label, ""
-        if error is not None and not is_own_failure(error):
-            load.outcome = "not_stored"
-        elif error is None and is_same(load, value):
-            load.outcome = "verified"
-        else:
-            load.outcome = "differs" if await self._is_still_good(load) else "too_old"
-        self.gateway.monitor.count_recorded(load.key, load.outcome)
-        if load.outcome == "differs":
-            await self.entries.remove(load)
-            self.refusals.count(label, DIFFERS)
-            if self.gateway.options.verify == "raise":
-                raise Mismatch(f"{label}: {DIFFERS}") from error
-            log.error("%s: %s", label, DIFFERS)
-
-    async def _is_still_good(self, load: Load) -> bool:
-        """Does its entry outlast all commits that its run may have seen?  False if not known."""
-        from ._verify import CAUGHT_UP
-        if load.lags or not await self.entries.is_still_there(load):
-            return False
-        answer = ""
-        with tolerated():
-            async with self._session(_usable(self._held(()))) as session:
-                query = CAUGHT_UP.format(ms(self.gateway.options.timeout))
-                answer = await record(session, (), query, session.text)
-        return answer == "true" and await self.entries.is_still_there(load)
 
     async def _find(self, load: Load, standby: bool, nested: bool, wait: bool) -> None:
         label = load.request.label

@@ -1,17 +1,25 @@
 """Compares a hit with what its function gives now."""
+import dataclasses
 import random
-from typing import Any, Iterator
+from typing import Any, AsyncContextManager, Callable, Iterator
 
 from . import _rows
-from ._entries import decode, encode
+from ._database import FAILED
+from ._entries import Entries, decode, encode
+from ._gateway import Gateway
 from ._interrupts import let_through, tolerated
+from ._io import log
 from ._load import Load
-from ._options import Options
+from ._options import Options, ms
+from ._recording import record
+from ._refusals import Refusals
+from ._session import Session
 from ._stable import name_of, stable
 
 # A run may have seen a commit that Redis lacks so far.  Only the primary can wait for that.
 CAUGHT_UP = ("SELECT mlcache.wait_applied(mlcache.fill_version(), '{} ms')::text"
              " WHERE NOT pg_catalog.pg_is_in_recovery()")
+BLIND_WAIT = 1.0    # seconds that commits get to reach Redis, at most, where nobody can be asked
 DIFFERS = ("Its hit differs from what it gives now, although nothing that it has read has changed."
            " It depends on something that its vary lacks, such as a tenant or the clock,"
            " or reads where that is not recorded.")
@@ -21,6 +29,48 @@ _dice = random.SystemRandom()   # the application may have seeded the module's
 
 class Mismatch(AssertionError):
     """With verify="raise", a hit was not what its function gives."""
+
+
+@dataclasses.dataclass
+class Verifier:
+    gateway: Gateway
+    entries: Entries
+    refusals: Refusals
+    held: list[Session]     # by the caller
+    session: Callable[[list[Session]], AsyncContextManager[Any]]    # one of those, or another
+
+    async def verify(self, load: Load, value: object, error: BaseException | None) -> None:
+        label, load.token = load.request.label, ""
+        if error is not None and not is_own_failure(error):
+            load.outcome = "not_stored"
+        elif error is None and is_same(load, value):
+            load.outcome = "verified"
+        else:
+            load.outcome = "differs" if await self._is_still_good(load) else "too_old"
+        self.gateway.monitor.count_recorded(load.key, load.outcome)
+        if load.outcome == "differs":
+            await self.entries.remove(load)
+            self.refusals.count(label, DIFFERS)
+            if self.gateway.options.verify == "raise":
+                raise Mismatch(f"{label}: {DIFFERS}") from error
+            log.error("%s: %s", label, DIFFERS)
+
+    async def _is_still_good(self, load: Load) -> bool:
+        """Does its entry outlast all commits that its run may have seen?  False if not known."""
+        if load.lags or not await self.entries.is_still_there(load):
+            return False
+        return await self._catch_up() and await self.entries.is_still_there(load)
+
+    async def _catch_up(self) -> bool:
+        timeout = self.gateway.options.timeout
+        was_aborted = any(session.status() == FAILED for session in self.held)
+        with tolerated():
+            async with self.session(self.held) as session:
+                query = CAUGHT_UP.format(ms(timeout))
+                return bool(await record(session, (), query, session.text) == "true")
+        if was_aborted:     # there is no other connection, and only the caller may roll back
+            await self.gateway.io.sleep(min(timeout, BLIND_WAIT))
+        return was_aborted
 
 
 def is_drawn(options: Options) -> bool:

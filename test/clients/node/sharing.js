@@ -68,7 +68,7 @@ test('an inner vary that cannot be compared keeps the outer function uncached', 
   assert.match(JSON.stringify(app.cache.uncached()), /several of that name.*it has failed.*cannot be stored/);
 });
 
-test('a call fails if its tenant changes before it starts, unless the cache is off', async () => {
+test('a call fails if its caller changes the tenant before it starts, unless the cache is off', async () => {
   const job = {};
   for (const option of ['vary', 'key', 'scope']) {
     for (const [enabled, expected] of [[true, /has changed.*,hat$/], [false, /^shoe,hat$/]]) {
@@ -76,6 +76,19 @@ test('a call fails if its tenant changes before it starts, unless the cache is o
       const read = app.cache.memoize(() => app.name(job.id), { [option]: () => job.id });
       assert.match(String(await Promise.all([1, 2].map((id) => read(Object.assign(job, { id })).catch(String)))), expected);
     }
+  }
+});
+
+test('verify reports an error that aborts the transaction of the only connection', async () => {
+  const app = application({ vary: [], verify: 'raise', pool: { max: 1 } });
+  const client = await app.pool.connect();
+  const read = app.cache.memoize((on) => app.one('SELECT min(id) / $1 FROM product', [user()], on), { key: () => 0 });
+  try {
+    await asUser(1, () => read(client));
+    await client.query('BEGIN');
+    await assert.rejects(asUser(0, () => read(client)), Mismatch);
+  } finally {
+    client.release(true);
   }
 });
 

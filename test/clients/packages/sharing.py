@@ -300,6 +300,14 @@ class Verify(Sharing):
             self.assertRaises(ZeroDivisionError, as_user, 0, read)
         self.assertEqual(entries(), [])
 
+    def test_an_error_that_aborts_the_transaction_of_the_only_connection(self):
+        self.cache = self.cache_with(vary=(), verify="raise")
+        query = "SELECT min(id) / %s FROM item"
+        read = self.cache.memoize()(lambda: connection.execute(query, [user.get()]).fetchall())
+        as_user(1, read)
+        with self.assertRaises(mlcache.Mismatch), connection.transaction():
+            as_user(0, read)
+
     def test_one_that_raises_because_of_a_commit_is_not_reported(self):
         self.cache = self.cache_with(vary=(), verify="raise")
 
