@@ -1,6 +1,5 @@
 'use strict';
 // Functions whose results are cached until something that they have read changes.
-const { isDeepStrictEqual } = require('node:util');
 const { advise } = require('./advice');
 const { context, openLoads, outside, spoil } = require('./context');
 const { reachable } = require('./lendings');
@@ -17,9 +16,11 @@ const values = require('./values');
 /** @typedef {(...args: any[]) => any} Work */
 /** @typedef {typeof import('./inferred')} Inferred */
 /** @typedef {{settings: Map<string, string>, own: string}} Declared */
+/** @typedef {{give: () => unknown, spell: (value: unknown) => string, atCall: string}} KeyPart */
 
 const OTHER_SETTINGS = 'Its caller holds a connection with settings of its own, which its scope does not name.';
 const OTHER_VARY = 'It calls a function whose vary gives something that its own does not.';
+const CHANGED = 'Its vary, key or scope has changed between its call and its start.';
 const SETTINGS = /\.|^(?:role|search_path|session_authorization|timezone|datestyle|intervalstyle)$/i;
 
 /** In a plain object, the names of settings are settings. All else is the application's own. @param {any} scope @returns {Declared} */
@@ -41,11 +42,26 @@ function declare(scope) {
   return { settings, own: own.length > 0 ? values.stringify(Object.fromEntries(own)) : '' };
 }
 
-/** Throws TypeError for what cannot be part of a key. @param {Vary<any[]> | null} vary @param {unknown[]} args */
-function itemsOf(vary, args) {
-  const value = typeof vary === 'function' ? vary(...args) : [];
-  return (Array.isArray(value) ? value : [value]).map((item) => values.stringify(item));
+/** Throws TypeError for what cannot be part of a key. @param {unknown} value */
+const spellItems = (value) => (Array.isArray(value) ? value : [value]).map((item) => values.stringify(item));
+
+/** @param {Vary<any[]> | null} vary @param {unknown[]} args */
+const itemsOf = (vary, args) => spellItems(typeof vary === 'function' ? vary(...args) : []);
+
+/** @param {Declared} declared */
+const spellScope = ({ settings, own }) => JSON.stringify([...settings, own]);
+
+/** @param {KeyPart} part */
+function isChanged({ give, spell, atCall }) {
+  try {
+    return spell(give()) !== atCall;
+  } catch {
+    return true; // It did not fail at the call.
+  }
 }
+
+/** @param {KeyPart} part */
+const isChangedByCode = (part) => isChanged(part) && !require('./clocked').changesByItself(part.give, part.spell);
 
 class Memoizer {
   #identities;
@@ -92,8 +108,7 @@ class Memoizer {
     const memoized = async (/** @type {any[]} */ ...args) => {
       const spell = () => values.stringify(key ? key(...args) : args);
       const spelled = spell();
-      const scopeNow = () => declare(typeof scope === 'function' ? scope(...args) : scope);
-      const declared = scopeNow();
+      const declared = declare(typeof scope === 'function' ? scope(...args) : scope);
       // Without a key, the arguments are plain values.
       const { given, held, foreign } = reachable(this.#recorder.sessions, key ? args : [], mayReachAny);
       const [source, lendings] = [`${identity.id} ${code} ${mayReachAny} ${choosesTenant}`, held.map((session) => session.lending)];
@@ -107,22 +122,15 @@ class Memoizer {
       noteVary?.(openLoads(), args);
       if (declared.own) noteScope?.(openLoads(), args);
       const hasChanged = () => !inferred && JSON.stringify(this.#varied(vary, args, label)) !== JSON.stringify(varied);
-      // The function starts later than its call, when the caller may have gone on to another tenant.
-      const run = () => {
-        if (!key && !values.isSpelled(args, spelled)) args = values.parse(spelled);
-        const hasOtherKey = key && args.some((each) => Object(each) === each) && spell() !== spelled;
-        if (!inferred && (hasChanged() || hasOtherKey || !isDeepStrictEqual(scopeNow(), declared))) {
-          throw new Error(`the vary, key or scope of ${label} has changed between the call and its start; give each call its own context and objects`);
-        }
-        return work(...args);
-      };
       if (isOff && stores && varied) this.#recorder.pass(label, 'off');
       const startsNow = isOff || !stores || !varied;
+      const run = startsNow ? () => work(...args)
+        : this.#starter(work, label, args, spelled, { key, scope, vary }, inferred ? null : { varied, declared });
       const reading = startsNow ? null : await outside(() => this.#reading(label, given.length > 0, held, claimsOf));
       if (startsNow || !reading) {
         // Its statements are recorded for the loads around it, but its scope and ttl are not.
         if (scope !== undefined || ttl) spoil('It calls a function with a scope or a ttl that passed the cache by.');
-        return startsNow ? work(...args) : run();
+        return run();
       }
       const { server, claims, ofPool, standby } = reading;
       const name = JSON.stringify([spelled, foreign, ofPool, inferred ? stores.spelled : varied]);
@@ -140,7 +148,7 @@ class Memoizer {
           load.vary = varied.flat();
           load.lendings = new Set(lendings);
           try {
-            return await load.run(run, inferred?.watchPromises);
+            return await load.run(() => run(load), inferred?.watchPromises);
           } finally {
             if (hasChanged()) load.skip('Its vary has changed meanwhile.');
             mayReachAny ||= load.hasUsedHidden;
@@ -151,6 +159,45 @@ class Memoizer {
       });
     };
     return Object.defineProperty(memoized, 'name', { value: work.name });
+  }
+
+  /**
+   * Returns what starts the function, which is later than its call. That fails if the caller has gone on to another
+   * tenant without waiting. What changes later or by itself, such as a flag or the time, only keeps the value from being stored.
+   * @param {Work} work @param {string} label @param {any[]} args @param {string} spelled
+   * @param {{key?: Work, scope: unknown, vary: unknown}} options
+   * @param {{varied: string[][], declared: Declared} | null} told Null if the key is inferred.
+   */
+  #starter(work, label, args, spelled, { key, scope, vary }, told) {
+    /** @type {KeyPart[]} */
+    const parts = [];
+    /** @param {unknown} give @param {unknown[]} given @param {KeyPart['spell']} spell @param {string} atCall */
+    const add = (give, given, spell, atCall) => {
+      if (typeof give === 'function') parts.push({ give: () => give(...given), spell, atCall });
+    };
+    if (told) {
+      const spellVary = (/** @type {unknown} */ value) => String(spellItems(value));
+      add(this.#recorder.settings.vary, [], spellVary, String(told.varied[0]));
+      add(vary, args, spellVary, String(told.varied[1]));
+      add(scope, args, (value) => spellScope(declare(value)), spellScope(told.declared));
+      if (args.some((each) => Object(each) === each)) add(key, args, values.stringify, spelled);
+    }
+    /** @type {KeyPart[]} */
+    let changedAtOnce = [];
+    if (parts.length > 0) Promise.resolve().then(() => { changedAtOnce = parts.filter(isChanged); });
+
+    /** @param {import('./load').Load} [load] */
+    return (load) => {
+      if (!key && !values.isSpelled(args, spelled)) args.splice(0, args.length, ...values.parse(spelled));
+      if (changedAtOnce.some(isChangedByCode)) {
+        throw new Error(`the vary, key or scope of ${label} has changed between the call and its start; give each call its own context and objects`);
+      }
+      if (parts.some(isChanged)) {
+        load?.skip(CHANGED);
+        this.#recorder.monitor.warn(`a call of ${label} is not cached`, CHANGED);
+      }
+      return work(...args);
+    };
   }
 
   /**

@@ -12,6 +12,7 @@ from ._io import run
 from ._load import Load, Request, Serializer, open_loads, run_within
 from ._options import Vary, positive
 from ._recorder import Recorder, settings_in
+from ._siblings import Siblings, of_this_turn
 from ._sources import configuration, visit
 from ._stable import Opaque, name_of, stable, token
 from ._vary import Own, Told, has_same_vary, noter_of, signature_of
@@ -20,6 +21,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 Question = tuple[Request, list[Any], bool]      # with its sources, and whether one is an argument
 
 MOST_FUNCTIONS = 10_000
+CHANGED = "Its vary or scope has changed between its call and its start."
 
 
 class Memoizer:
@@ -45,27 +47,34 @@ class Memoizer:
             raise TypeError(f"{name_of(function)} is a generator, which cannot be memoized")
         note_file(function)
         recorder, describe = self.recorder, self._describer(function)
+        turns: dict[object, Siblings] = {}
 
         async def produce(*args: Any, **kwargs: Any) -> Any:
             return function(*args, **kwargs)
 
-        async def resume(load: Load, args: Any, kwargs: Any) -> Any:
+        async def resume(load: Load, siblings: Siblings, args: Any, kwargs: Any) -> Any:
             """Other tasks have run since the call, and may have changed what its key is made of."""
             async def look() -> Request | None:
                 with tolerated():       # the arguments may no longer have a key
                     now = await recorder.where_queries_run(run_within, (), describe, args, kwargs)
-                    return now[0] if now and has_same_vary(asked, now[0]) else None
+                    return now[0] if now else None
                 return None
 
             asked = load.request
             is_inferred = self.vary.vary is None and recorder.gateway.options.vary is None
             if is_inferred or load.outcome == "off":
                 return await function(*args, **kwargs)
-            if not (request := await look()) or stable(request.scope) != stable(asked.scope):
-                raise RuntimeError(f"the vary or scope of {asked.label} has changed between the"
-                                   " call and its start.  Keep the tenant in a ContextVar")
+            start = await look()
+            if not start or not _has_same_tenant(asked, start):
+                if start and any(_has_same_tenant(each, start) for each in siblings.requests):
+                    raise RuntimeError(f"the vary or scope of {asked.label} has changed to that of"
+                                       " another task.  Keep the tenant in a ContextVar")
+                recorder.refusals.tell_once(f"a call of {asked.label} is not cached: {CHANGED}")
+                load.spoil(CHANGED, passing=True)
+                return await function(*args, **kwargs)
             value = await function(*args, **kwargs)
-            if request.name != asked.name or load.token and asked.vary and not await look():
+            end = await look() if load.token and asked.vary else start
+            if start.name != asked.name or not end or not has_same_vary(asked, end):
                 load.spoil("Its arguments or its vary have changed meanwhile.", passing=True)
             return value
 
@@ -78,22 +87,26 @@ class Memoizer:
             return run(recorder.through(load, lambda: produce(*args, **kwargs)))
 
         async def awaiting(*args: Any, **kwargs: Any) -> Any:
+            siblings = of_this_turn(turns)
             if not (question := describe(args, kwargs)):
                 return await function(*args, **kwargs)
+            siblings.add(question[0])
             load = await recorder.ask(question[0], await visit(*question[1:], in_loop=True))
-            return await recorder.through(load, lambda: resume(load, args, kwargs))
+            return await recorder.through(load, lambda: resume(load, siblings, args, kwargs))
 
         async def in_threads(*args: Any, **kwargs: Any) -> Any:
+            siblings = of_this_turn(turns)
             question: Question | None = await recorder.where_queries_run(describe, args, kwargs)
             if not question:
                 return await function(*args, **kwargs)
+            siblings.add(question[0])
             load = await recorder.ask_in_threads(
                 question[0], await visit(*question[1:], in_loop=True))
             if load.hit:
                 return load.value
             try:
                 with load:
-                    value = await resume(load, args, kwargs)
+                    value = await resume(load, siblings, args, kwargs)
                 await recorder.in_thread(lambda: recorder.finish(load, value))
             except asyncio.CancelledError:
                 recorder.abandon(load)
@@ -225,6 +238,10 @@ def pass_by(recorder: Recorder, label: str, error: Exception) -> None:
     recorder.refusals.count(label, reason := f"It has no key: {why}.")
     recorder.refusals.tell_once(f"{label} is not cached: {reason}")
     recorder.gateway.monitor.count_recorded("", "uncacheable")
+
+
+def _has_same_tenant(before: Request, now: Request) -> bool:
+    return has_same_vary(before, now) and stable(before.scope) == stable(now.scope)
 
 
 def _spell(label: str, what: str, spell: Callable[[object], str], value: object) -> str:

@@ -79,6 +79,21 @@ test('a call fails if its caller changes the tenant before it starts, unless the
   }
 });
 
+test('a call runs uncached if the time or a flag changes before it starts', async () => {
+  const flags = { version: 0 };
+  const gives = [Date.now, Math.random, () => Math.floor(Date.now() / 20), () => Math.floor(performance.now() / 20), () => flags.version];
+  for (const option of ['vary', 'key', 'scope']) {
+    for (const give of gives) {
+      const app = application({ vary: [] });
+      const result = app.cache.memoize(() => app.name(1), { [option]: give })({});
+      setImmediate(() => { flags.version += 1; });
+      for (const end = Date.now() + 22; Date.now() < end;); // The caller is busy meanwhile.
+      assert.deepEqual([await result, app.outcomes.at(-1)], ['shoe', option === 'key' ? 'uncacheable' : 'not_stored'], `${option}: ${give}`);
+      assert.match(String(app.warnings), /has changed between/);
+    }
+  }
+});
+
 test('verify reports an error that aborts the transaction of the only connection', async () => {
   const app = application({ vary: [], verify: 'raise', pool: { max: 1 } });
   const client = await app.pool.connect();
