@@ -21,6 +21,7 @@
 #include "depend/object_cache.h"
 #include "depend/object_tags.h"
 #include "depend/observations.h"
+#include "depend/privileges.h"
 #include "depend/recording.h"
 #include "depend/scope.h"
 #include "miscadmin.h"
@@ -105,6 +106,8 @@ add_closure(MlcObjectKind kind, Oid object)
 	/* ddl/depend.c follows the objects of a document. */
 	if (mlc_recording->only != NIL && mlc_recording->outer == NULL)
 		return 0;
+	if (kind == MLC_OBJECT_FUNCTION)
+		mlc_privileges_note_function(object);
 	closure = mlc_object_cache_closure(kind, object, !mlc_recording->stamped,
 									   mlc_recording->serial, &already_added);
 	if (already_added)

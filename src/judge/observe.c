@@ -40,6 +40,7 @@
 #include "depend/budget.h"
 #include "depend/object_closure.h"
 #include "depend/object_tags.h"
+#include "depend/privileges.h"
 #include "depend/scope.h"
 #include "depend/scope_check.h"
 #include "depend/session_inputs.h"
@@ -271,6 +272,7 @@ judge_call(Oid function, void *arg)
 	MlcCallKind kind = mlc_call_kind(function, &reason);
 	ListCell   *lc;
 
+	mlc_privileges_note_function(function);
 	if (function >= FirstNormalObjectId)
 		judge_library(pass, function);
 	else if (mlc_call_kind_needs_zone(function))

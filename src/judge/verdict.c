@@ -28,6 +28,7 @@
 #include "commands/prepare.h"
 #include "depend/object_cache.h"
 #include "depend/object_tags.h"
+#include "depend/privileges.h"
 #include "depend/recording.h"
 #include "depend/scope_check.h"
 #include "depend/session_inputs.h"
@@ -240,6 +241,11 @@ judge_fetched_relation(const PlannedStmt *stmt, RangeTblEntry *rte)
 
 	if (privileges == NULL || privileges->requiredPerms == 0)
 		return;
+
+	/* A call that the planner makes for a fetch has a recording of its own. */
+	mlc_privileges_note_relation(rte->relid, privileges->checkAsUser);
+	if (!mlc_recording_is_fetch(mlc_recording))
+		return;
 	if (check_enable_rls(rte->relid, privileges->checkAsUser, true) == RLS_ENABLED)
 		mlc_recording_refuse(MLC_WHY_ROW_SECURITY);
 }
@@ -259,7 +265,7 @@ judge_relations(const PlannedStmt *stmt, MlcMemo *memo)
 			continue;
 		if (!is_undecided())
 			continue;
-		if (mlc_recording_is_fetch(mlc_recording))
+		if (mlc_recording->is_lenient)
 			judge_fetched_relation(stmt, rte);
 		if (judge_relation(rte) && memo)
 			memo->plain_relations[i] = true;

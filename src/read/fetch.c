@@ -12,7 +12,8 @@
  * all that it uses and all settings that its result may depend on in front of the
  * caller's key.  That one is an index of its own, through which
  * mlcache.invalidate(key) finds them all.  And rights are checked each time, hit
- * or not (read/query.c).  A line in L1 has the caller's tags and key as its tags.
+ * or not (read/query.c, depend/privileges.c).
+ * A line in L1 has the caller's tags and key as its tags.
  *
  *-------------------------------------------------------------------------
  */
@@ -21,6 +22,8 @@
 #include "access/xact.h"
 #include "base/clock.h"
 #include "base/guc.h"
+#include "base/list.h"
+#include "depend/privileges.h"
 #include "depend/scope.h"
 #include "invalidate/config.h"
 #include "judge/verdict.h"
@@ -34,16 +37,20 @@
 #include "redis/calls.h"
 #include "utils/builtins.h"
 
+/* How many copies that need a lost privilege a call passes over, before it runs uncached. */
+#define MAX_LOST 8
+
 typedef struct FetchCall
 {
 	MlcResult	result;			/* first, so that a read leads to its call */
 	const MlcFetch *fetch;
 	List	   *scope;			/* of its key */
+	List	   *lost;			/* privileges of the copies passed over */
 } FetchCall;
 
 /* Hashes all that two calls must have in common to see one copy.  Returns the scope. */
 static List *
-make_digest(const MlcFetch *fetch, const MlcUses *uses, uint8 *digest)
+make_digest(const MlcFetch *fetch, const MlcUses *uses, List *lost, uint8 *digest)
 {
 	StringInfoData parts;
 	MlcUses		expected = *uses;
@@ -59,6 +66,8 @@ make_digest(const MlcFetch *fetch, const MlcUses *uses, uint8 *digest)
 	mlc_digest_put(&parts, &fetch->ntags, sizeof(fetch->ntags));
 	for (int i = 0; i < fetch->ntags; i++)
 		mlc_digest_put(&parts, fetch->tags[i], (int) fetch->lens[i]);
+	foreach_ptr(char, privilege, lost)
+		mlc_digest_put_text(&parts, privilege);
 
 	/*
 	 * Code that cannot be read may tell users apart by any setting or
@@ -75,11 +84,12 @@ make_digest(const MlcFetch *fetch, const MlcUses *uses, uint8 *digest)
 static void
 make_key(const MlcFetch *fetch, MlcResult *result, uint8 *digest)
 {
+	FetchCall  *call = (FetchCall *) result;
 	char		hex[2 * MLC_DIGEST_BYTES];
 	StringInfoData key;
 	MlcKeyError error;
 
-	((FetchCall *) result)->scope = make_digest(fetch, mlc_query_uses(result->query), digest);
+	call->scope = make_digest(fetch, mlc_query_uses(result->query), call->lost, digest);
 	hex_encode((const char *) digest, MLC_DIGEST_BYTES, hex);
 	initStringInfo(&key);
 	appendStringInfoChar(&key, MLC_FETCH_PREFIX);
@@ -144,8 +154,13 @@ run_judged(MlcResult *result)
 	recording->refusal = NULL;
 	recording->is_lenient = true;
 	recording->scope = mlc_scope_add_defined(((FetchCall *) result)->scope);
+	mlc_privileges_begin(recording);
 	mlc_result_run(result);
 	refusal = mlc_verdict_finish(recording);
+
+	/* read/query.c checks all that a query without functions needs. */
+	if (refusal == NULL && recording->runs_code)
+		result->read.value = mlc_privileges_prepend(result->read.value);
 	mlc_recording_end(recording);
 	if (refusal != NULL)
 		mlc_result_forgo(result, refusal);
@@ -186,6 +201,33 @@ answer(const MlcFetch *fetch, MlcResult *result)
 	}
 }
 
+/*
+ * Passes over a copy whose load has used a privilege that is lost.  The query may no longer need
+ * that, so it gets another key, under which it can be cached again.
+ */
+static void
+answer_with_privileges(FetchCall *call)
+{
+	const MlcResult unanswered = call->result;
+	MlcRead    *read = &call->result.read;
+
+	for (;;)
+	{
+		char	   *lost = NULL;
+		bool		is_hit;
+
+		answer(call->fetch, &call->result);
+		is_hit = read->source == MLC_FROM_L1 || read->source == MLC_FROM_L2;
+		read->value = mlc_privileges_strip(read->value, is_hit ? &lost : NULL);
+		if (lost == NULL)
+			return;
+		call->result = unanswered;
+		call->lost = lappend(call->lost, lost);
+		if (list_length(call->lost) == MAX_LOST)
+			call->result.why = mlc_reason(MLC_WHY_READS_PRIVILEGES);
+	}
+}
+
 text *
 mlc_fetch(const MlcFetch *fetch)
 {
@@ -207,7 +249,7 @@ mlc_fetch(const MlcFetch *fetch)
 	call.result.query = mlc_query_open(fetch->query, fetch->nparams, fetch->params);
 	PG_TRY();
 	{
-		answer(fetch, &call.result);
+		answer_with_privileges(&call);
 	}
 	PG_FINALLY();
 	{
