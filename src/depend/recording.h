@@ -67,8 +67,10 @@ typedef struct MlcRecording
 extern MlcRecording *mlc_recording;
 
 /* Declares "each", and loops over the open recordings from the innermost outwards. */
+/* NOLINTBEGIN(bugprone-macro-parentheses): the argument is declared here */
 #define foreach_recording(each) \
 	for (MlcRecording *each = mlc_recording; (each) != NULL; (each) = (each)->outer)
+/* NOLINTEND(bugprone-macro-parentheses) */
 
 /* Is this the load of mlcache.fetch(), whose caller declares the tags? */
 static inline bool

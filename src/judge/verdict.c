@@ -254,6 +254,7 @@ judge_fetched_relation(const PlannedStmt *stmt, RangeTblEntry *rte)
 static void
 judge_relations(const PlannedStmt *stmt, MlcMemo *memo)
 {
+	Assert(stmt != NULL);
 	for (int i = 0; i < list_length(stmt->rtable); i++)
 	{
 		RangeTblEntry *rte = list_nth(stmt->rtable, i);

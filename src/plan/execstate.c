@@ -229,12 +229,14 @@ bool
 mlc_execstate_keeps_key(const PlanState *node, int position)
 {
 	IndexKeys	state = index_keys(node);
+	List	   *quals = mlc_execstate_index_search(node->plan).key_quals;
 	Node	   *qual;
 
 	Assert(position >= 0);
 	if (position >= state.nkeys)
 		return false;
-	qual = list_nth(mlc_execstate_index_search(node->plan).key_quals, position);
+	Assert(quals != NIL && list_length(quals) == found.nkeys);
+	qual = list_nth(quals, position);
 
 	/* An index that cannot search arrays gets one element at a time. */
 	if (IsA(qual, ScalarArrayOpExpr))
