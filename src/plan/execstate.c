@@ -235,7 +235,7 @@ mlc_execstate_keeps_key(const PlanState *node, int position)
 	Assert(position >= 0);
 	if (position >= state.nkeys)
 		return false;
-	Assert(quals != NIL && list_length(quals) == found.nkeys);
+	Assert(quals != NIL && list_length(quals) == state.nkeys);
 	qual = list_nth(quals, position);
 
 	/* An index that cannot search arrays gets one element at a time. */
