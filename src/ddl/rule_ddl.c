@@ -20,6 +20,7 @@
 #include "catalog/namespace.h"
 #include "catalog/pg_cast.h"
 #include "catalog/pg_class.h"
+#include "catalog/pg_extension.h"
 #include "catalog/pg_policy.h"
 #include "catalog/pg_proc.h"
 #include "catalog/pg_rewrite.h"
@@ -43,6 +44,7 @@
 #include "miscadmin.h"
 #include "rule/match.h"
 #include "rule/written.h"
+#include "storage/lmgr.h"
 #include "utils/lsyscache.h"
 
 /* ---- before the statement ---- */
@@ -82,6 +84,22 @@ is_capture_trigger(CreateTrigStmt *stmt)
 	return strcmp(stmt->trigname, MLC_TRIGGER_NAME) == 0 && !stmt->isconstraint;
 }
 
+/*
+ * The update scripts lock our tables in another order than the flusher does.  Each of its
+ * transactions locks the extension first, so the same lock keeps the two from a deadlock.
+ */
+static void
+before_update(void)
+{
+	Oid			extension = get_extension_oid("mlcache", true);
+
+	mlc_capacity_check_update();
+
+	/* Anybody else is about to be refused, and must not hold up the flusher. */
+	if (OidIsValid(extension) && superuser())
+		LockDatabaseObject(ExtensionRelationId, extension, 0, AccessExclusiveLock);
+}
+
 PlannedStmt *
 mlc_rule_ddl_before(MlcStatement *statement, PlannedStmt *pstmt)
 {
@@ -109,7 +127,7 @@ mlc_rule_ddl_before(MlcStatement *statement, PlannedStmt *pstmt)
 	else if (IsA(node, CreateEventTrigStmt))
 		mlc_carrier_before_trigger((CreateEventTrigStmt *) node);
 	else if (IsA(node, AlterExtensionStmt) && strcmp(((AlterExtensionStmt *) node)->extname, "mlcache") == 0)
-		mlc_capacity_check_update();
+		before_update();
 	else if (IsA(node, GrantStmt))
 		pstmt = mlc_grant_spell_out(pstmt);
 	else if (IsA(node, CreateFunctionStmt) && is_restored_holder((CreateFunctionStmt *) node))
