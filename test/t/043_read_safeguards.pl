@@ -18,6 +18,7 @@ CREATE TABLE firm (LIKE item INCLUDING ALL);
 CREATE TABLE mine (who name);
 INSERT INTO item SELECT generate_series(1, 30), 0;
 INSERT INTO firm TABLE item;
+ALTER TABLE item ADD code numeric UNIQUE; UPDATE item SET code = id;
 INSERT INTO mine VALUES ('ann'), ('bob');
 CREATE ROLE ann IN ROLE mlcache_reader;
 CREATE ROLE bob IN ROLE mlcache_reader;
@@ -25,6 +26,7 @@ CREATE FUNCTION cached(id int) RETURNS text STABLE LANGUAGE plpgsql AS $$ BEGIN 
 SELECT mlcache.watch('item');
 GRANT SELECT ON mine TO ann, bob;
 SELECT mlcache.attach('item', key => 'item:{id}'), mlcache.attach('item', key => 'big:{id}', filter => 'n > 100'),
+	mlcache.attach('item', key => 'code:{code}'),
 	mlcache.attach('firm', key => 'firm:{id}', consistency => 'strong');
 SQL
 $t->wait_published;
@@ -59,14 +61,14 @@ sub across_a_change
 
 my ($new, $old) = (qr/"n\\?": ?1/, qr/"n\\?": ?0/);
 
-guards('load-canonical', $new, $old, sub { across_a_change($_[0], "mlcache.get('item:0$id')") });
+guards('load-canonical', $new, $old, sub { across_a_change($_[0], "mlcache.get('code:0$id')") });
 guards('load-filter', $new, $old, sub { across_a_change($_[0], "mlcache.get('big:$id')") });
 guards('read-recorded', $new, $old,
 	sub {
 		$_[0]->ask("SELECT mlcache.get('item:$id');");
 		across_a_change($_[0], "mlcache.query('SELECT cached($id) FROM item WHERE id = 30')");
 	});
-guards('fetch-role', qr/bob/, qr/ann/,
+guards('fetch-role=skip,query-scope', qr/bob/, qr/ann/,
 	sub {
 		my ($session) = @_;
 		my $read = "SELECT mlcache.fetch('k$id', 'SELECT who FROM mine WHERE who = current_user');";

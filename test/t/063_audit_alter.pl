@@ -14,7 +14,7 @@ CONF
 
 $t->sql(<<'SQL');
 CREATE TABLE fence (n int);
-CREATE TABLE a (id int PRIMARY KEY, v int);
+CREATE TABLE a (id numeric PRIMARY KEY, v int);
 CREATE TABLE d (id int PRIMARY KEY, v int);
 INSERT INTO a SELECT g, 0 FROM generate_series(1, 3000) g;
 INSERT INTO d SELECT g, 0 FROM generate_series(1, 3000) g;
