@@ -69,7 +69,7 @@ $MlcScenes::primary = $node;
 $MlcScenes::rechecks = 'recheck-slow=skip,budget-first-half';
 MlcScenes::run(<<'SCENES');
 # with a tight budget, a statement that is repeated depends on all rows, but not on all columns
-a: CREATE FUNCTION f(int) RETURNS int STABLE LANGUAGE sql AS 'SELECT v FROM t WHERE id = $1'
+a: CREATE FUNCTION f(int) RETURNS int STABLE LANGUAGE sql AS 'SELECT v FROM t WHERE id = $1'; SET plan_cache_mode = force_generic_plan
 a! SELECT f(n) FROM generate_series(1, 3) n
 b: UPDATE t SET w = 1
 a=
