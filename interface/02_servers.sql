@@ -34,7 +34,7 @@ AS 'MODULE_PATHNAME', 'mlc_resume'
 LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp;
 COMMENT ON FUNCTION mlcache.resume(name)
-IS 'takes up delivery to a paused server again';
+IS 'resumes delivery to a paused server';
 REVOKE ALL ON FUNCTION mlcache.resume(name) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION mlcache.resume(name) TO mlcache_admin;
 
@@ -43,20 +43,20 @@ CREATE FUNCTION mlcache.take_over(server name) RETURNS boolean
 AS 'MODULE_PATHNAME', 'mlc_take_over'
 LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.take_over(name)
-IS 'takes the namespace and the keys of a server from the database that has them; false if none has';
+IS 'makes this database the owner of a server''s namespace and keys, in place of another database. Returns false if no other database owns them';
 REVOKE ALL ON FUNCTION mlcache.take_over(name) FROM PUBLIC;
 
 CREATE FUNCTION mlcache.claim_prefix() RETURNS text
 AS 'MODULE_PATHNAME', 'mlc_sql_claim_prefix'
 LANGUAGE C STRICT VOLATILE PARALLEL RESTRICTED;
 COMMENT ON FUNCTION mlcache.claim_prefix()
-IS 'how the name begins under which this database holds a namespace in Redis; a copy of the database has another';
+IS 'returns the prefix of the name that identifies this database in Redis. A copy of the database has a different one';
 
 CREATE FUNCTION mlcache.forget_server(server name) RETURNS int
 AS 'MODULE_PATHNAME', 'mlc_forget_server'
 LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.forget_server(name)
-IS 'stops trying to clear the Redis servers that a server has left; returns how many there were';
+IS 'stops trying to clean up each Redis that this server used to point to. Returns how many there were';
 REVOKE ALL ON FUNCTION mlcache.forget_server(name) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION mlcache.forget_server(name) TO mlcache_admin;
 
@@ -68,7 +68,7 @@ CREATE FUNCTION mlcache.surrogate_key(key text) RETURNS text
 AS 'MODULE_PATHNAME', 'mlc_sql_surrogate_key'
 LANGUAGE C STRICT IMMUTABLE PARALLEL SAFE;
 COMMENT ON FUNCTION mlcache.surrogate_key(text)
-IS 'a key or tag as HTTP caches are told it, and as the headers of a page must name it';
+IS 'encodes a key or tag for the response header by which an HTTP cache purges a page';
 
 -- A dump leaves it out, since OIDs mean nothing elsewhere.
 CREATE TABLE mlcache.http_owner (

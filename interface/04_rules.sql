@@ -79,7 +79,7 @@ CREATE FUNCTION mlcache.disable() RETURNS int
 AS 'MODULE_PATHNAME', 'mlc_disable'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.disable()
-IS 'makes sessions read rows and commit without Redis';
+IS 'makes reads in this database bypass the caches, and lets strong commits succeed without Redis';
 REVOKE ALL ON FUNCTION mlcache.disable() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION mlcache.disable() TO mlcache_admin;
 

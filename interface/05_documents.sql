@@ -17,7 +17,7 @@ RETURNS TABLE (relation regclass, reach text, detail text)
 AS 'MODULE_PATHNAME', 'mlc_sql_attach_query'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.attach_query(text, text, text, interval, regclass[], text, text, text, text, interval, name[], interval)
-IS 'caches the result of a query under a key template; returns how a changed row of each table finds its documents';
+IS 'caches the result of a query under a key template. Returns a row for each table, which says how mlcache finds the keys that a change affects';
 
 CREATE FUNCTION mlcache.alter_query(
 	key text,
@@ -79,7 +79,7 @@ FROM mlcache.document d
 	CROSS JOIN ROWS FROM (pg_catalog.unnest(d.source_rules), pg_catalog.unnest(d.sources)) s (rule)
 	JOIN mlcache.rule r ON r.id OPERATOR(pg_catalog.=) s.rule;
 COMMENT ON VIEW mlcache.document_sources
-IS 'for each table of an attached query, how a changed row finds its documents';
+IS 'shows, for each table of an attached query, how mlcache finds the keys that a changed row affects';
 GRANT SELECT ON mlcache.document_sources TO pg_monitor, mlcache_admin;
 
 CREATE FUNCTION mlcache.parameter(number int, type anyelement) RETURNS anyelement
@@ -133,7 +133,7 @@ BEGIN
 END
 $$;
 COMMENT ON FUNCTION mlcache.advise(int)
-IS 'the statements of pg_stat_statements that would gain most from a cache, each with the line to type';
+IS 'lists the statements in pg_stat_statements that would gain most from a cache, each with the SQL that would cache it';
 
 -- There are taken to be as many entries as the smallest table that a value names has
 -- rows.  Of an entry's reads and removals, a read hits if a read came last.

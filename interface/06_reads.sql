@@ -6,7 +6,7 @@ RETURNS text
 AS 'MODULE_PATHNAME', 'mlc_sql_get'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.get(text, interval, text)
-IS 'the value of a key, from the cache or else from its row, which is then cached; NULL where there is no such row; never older than max_age, or than the commit min_version';
+IS 'returns the cached value of a key, and loads it from the table on a miss. Returns NULL if there is no such row. The value lags by at most max_age, and shows at least the commit min_version';
 
 CREATE FUNCTION mlcache.mget(keys text[], max_age interval DEFAULT NULL,
 	min_version text DEFAULT NULL)
@@ -21,7 +21,7 @@ RETURNS anyelement
 AS 'MODULE_PATHNAME', 'mlc_sql_get_row'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.get_row(anyelement, VARIADIC "any")
-IS 'the row of a table as it is cached, found by the columns of the key: get_row(NULL::product, 42)';
+IS 'reads a row through the cache, and returns it with the table''s row type. Pass the values of the key''s columns, as in get_row(NULL::product, 42)';
 
 CREATE FUNCTION mlcache.exists(key text) RETURNS boolean
 AS 'MODULE_PATHNAME', 'mlc_sql_exists'
@@ -36,20 +36,20 @@ RETURNS json
 AS 'MODULE_PATHNAME', 'mlc_sql_fetch'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.fetch(text, text, text[], interval, text[])
-IS 'the result of a query as a JSON array of its rows, cached for this role until its ttl ends, the key or one of its tags is invalidated; params are the texts of $1, $2, ...';
+IS 'returns a query''s rows as a JSON array, and caches them for this role until the ttl ends, or the key or one of the tags is invalidated. Pass the values of $1, $2 and so on as texts in params';
 
 CREATE FUNCTION mlcache.is_strong(key text) RETURNS boolean
 AS 'MODULE_PATHNAME', 'mlc_sql_is_strong'
 LANGUAGE C STRICT STABLE PARALLEL RESTRICTED;
 COMMENT ON FUNCTION mlcache.is_strong(text)
-IS 'whether a strong rule gives this key';
+IS 'whether the key belongs to a strong rule';
 
 CREATE FUNCTION mlcache.last_read(OUT source text, OUT version text)
 RETURNS record
 AS 'MODULE_PATHNAME', 'mlc_sql_last_read'
 LANGUAGE C STRICT VOLATILE PARALLEL RESTRICTED;
 COMMENT ON FUNCTION mlcache.last_read()
-IS 'where this session''s last read came from: L1, L2 (Redis), stale (a removed copy), load (the row, now cached) or row; and the version that a cached value is no older than';
+IS 'tells where this session''s last read came from: L1 (shared memory), L2 (Redis), stale (an invalidated entry), load (the table, now cached) or row (the table, not cached). A cached value shows all commits up to the returned version';
 
 CREATE FUNCTION mlcache.warm(relation regclass, filter text DEFAULT NULL,
 	max_rows bigint DEFAULT NULL)
@@ -57,7 +57,7 @@ RETURNS bigint
 AS 'MODULE_PATHNAME', 'mlc_sql_warm'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.warm(regclass, text, bigint)
-IS 'fills ahead what is cached of the rows that satisfy filter, max_rows at most a rule; returns how many entries were filled';
+IS 'loads the rows that match the filter into the cache, at most max_rows for each rule. Returns how many entries it stored';
 
 -- ---------------------------------------------------------------------
 -- Reading one's own writes across connections
@@ -73,11 +73,11 @@ CREATE FUNCTION mlcache.fill_version() RETURNS text
 AS 'MODULE_PATHNAME', 'mlc_fill_version'
 LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.fill_version()
-IS 'upper bound of what this transaction''s snapshot has seen, flushed: the argument hi of the Redis function mlc_fill; call it after the loading query, or in it';
+IS 'returns a version that is at least as new as every commit that this transaction has seen, and makes sure that WAL is flushed up to it. A client calls it in or after the query that loads a value, and passes the result to the Redis function mlc_fill as its argument hi';
 
 CREATE FUNCTION mlcache.wait_applied(version text, timeout interval DEFAULT '10 s')
 RETURNS boolean
 AS 'MODULE_PATHNAME', 'mlc_wait_applied'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.wait_applied(text, interval)
-IS 'waits until every commit up to a version has reached all servers; false on timeout; NULL timeout waits for ever';
+IS 'waits until every commit up to the version has reached all servers. Returns false on a timeout. A NULL timeout means no limit';

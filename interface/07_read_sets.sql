@@ -13,7 +13,7 @@ RETURNS json
 AS 'MODULE_PATHNAME', 'mlc_sql_query'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.query(text, text[], interval, interval, text)
-IS 'the result of a query as a JSON array of its rows, cached for this role until something that it has read changes; params are the texts of $1, $2, ...';
+IS 'returns a query''s rows as a JSON array, and caches them for this role until something that it has read changes. Its tables must be watched. Pass the values of $1, $2 and so on as texts in params';
 
 CREATE FUNCTION mlcache.stat_get_read_sets(
 	OUT budget bigint, OUT used bigint, OUT used_here bigint, OUT entries bigint,
@@ -30,7 +30,7 @@ CREATE VIEW mlcache.stat_read_sets AS
 SELECT budget, used, used_here, entries, registered, overtaken, no_room, evicted
 FROM mlcache.stat_get_read_sets();
 COMMENT ON VIEW mlcache.stat_read_sets
-IS 'the directory of read sets: its bytes, those used by all databases and by this one; of this database its entries, the loads registered, those refused because a change overtook them or for lack of room, and evictions';
+IS 'the use of the shared memory that tracks what cached queries have read';
 GRANT SELECT ON mlcache.stat_read_sets TO pg_monitor, mlcache_admin;
 
 CREATE FUNCTION mlcache.stat_get_queries(
@@ -52,14 +52,14 @@ SELECT roleid::pg_catalog.regrole AS role, kind, query, hits_l1, hits_l2, misses
 	   evicted
 FROM mlcache.stat_get_queries();
 COMMENT ON VIEW mlcache.stat_queries
-IS 'for each role and each text of mlcache.query() or named recording: hits, misses, fills, results that were not cached and the last reason, and entries that changes of each table removed; texts of other roles are for pg_read_all_stats';
+IS 'hits, misses and invalidations of each cached query of watched tables, for each role';
 GRANT SELECT ON mlcache.stat_queries TO PUBLIC;
 
 CREATE FUNCTION mlcache.watch(relation regclass) RETURNS int
 AS 'MODULE_PATHNAME', 'mlc_sql_watch'
 LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.watch(regclass)
-IS 'lets read sets follow a table, or the tables under a view; returns how many were not watched before';
+IS 'allows queries of a table to be cached. For a view, it watches the tables under it. Returns how many tables were not watched before';
 
 CREATE FUNCTION mlcache.unwatch(relation regclass) RETURNS int
 AS 'MODULE_PATHNAME', 'mlc_sql_unwatch'
@@ -95,7 +95,7 @@ RETURNS TABLE (relation regclass, column_name text, value text, columns text[], 
 AS 'MODULE_PATHNAME', 'mlc_sql_explain_reads'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.explain_reads(text, text[], interval)
-IS 'runs a query and shows the tags of what it read, why it names a whole table, and why it would not be cached; where the result cache is on and there is no ttl, the answer is for that, with the key or a cure; if all its tables are watched too, it runs once more, for mlcache.query()';
+IS 'runs a query, and shows which rows and columns its cached result would depend on, or why it would not be cached. If the result cache is on and you pass no ttl, it answers for that cache, and adds the key or a fix. If all the tables are also watched, it runs the query a second time to answer for mlcache.query()';
 
 CREATE FUNCTION mlcache.begin_recording(name text, scope text[] DEFAULT NULL,
 	ttl interval DEFAULT NULL, label text DEFAULT NULL, page boolean DEFAULT false)
@@ -103,7 +103,7 @@ RETURNS text
 AS 'MODULE_PATHNAME', 'mlc_sql_begin_recording'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.begin_recording(text, text[], interval, text, boolean)
-IS 'records what the following statements of this transaction read, for the value of this name, role and scope; returns its key';
+IS 'starts recording what this transaction reads, so that the application can cache a value that it computes from those reads. Returns the Redis key for the value';
 
 CREATE FUNCTION mlcache.end_recording(key text, used text[] DEFAULT NULL,
 	applied text DEFAULT NULL, keep boolean DEFAULT true,
@@ -112,4 +112,4 @@ RETURNS record
 AS 'MODULE_PATHNAME', 'mlc_sql_end_recording'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.end_recording(text, text[], text, boolean)
-IS 'ends a recording; if fill is true, a change of what it read, or of the entries in used, removes the key from now on';
+IS 'ends a recording. If it returns fill as true, the application may store the value. The value is invalidated when something that was read changes, or one of the entries listed in the argument used is invalidated';

@@ -6,7 +6,7 @@ RETURNS void
 AS 'MODULE_PATHNAME', 'mlc_sql_set'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.set(text, text, interval, text[])
-IS 'caches a value under a key that no rule gives, if and when the transaction commits';
+IS 'stores a value when the transaction commits. The key must not belong to a rule';
 REVOKE ALL ON FUNCTION mlcache.set(text, text, interval, text[]) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION mlcache.set(text, text, interval, text[]) TO mlcache_writer, mlcache_admin;
 
@@ -14,7 +14,7 @@ CREATE FUNCTION mlcache.touch(key text, ttl interval DEFAULT NULL) RETURNS void
 AS 'MODULE_PATHNAME', 'mlc_sql_touch'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.touch(text, interval)
-IS 'gives the entry of a key that no rule gives another time to live, if and when the transaction commits; NULL: for ever';
+IS 'gives a value of set() a new time to live when the transaction commits. With NULL it never expires';
 REVOKE ALL ON FUNCTION mlcache.touch(text, interval) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION mlcache.touch(text, interval) TO mlcache_writer, mlcache_admin;
 
@@ -30,7 +30,7 @@ CREATE FUNCTION mlcache.invalidate(key text) RETURNS void
 AS 'MODULE_PATHNAME', 'mlc_sql_invalidate'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.invalidate(text)
-IS 'removes what is cached under a key, be it a row''s, set or fetched, if and when the transaction commits';
+IS 'invalidates a key of a rule, set() or fetch() when the transaction commits';
 REVOKE ALL ON FUNCTION mlcache.invalidate(text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION mlcache.invalidate(text) TO mlcache_writer, mlcache_admin;
 
@@ -38,7 +38,7 @@ CREATE FUNCTION mlcache.invalidate_tag(tag text) RETURNS void
 AS 'MODULE_PATHNAME', 'mlc_sql_invalidate_tag'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.invalidate_tag(text)
-IS 'removes all that was filled with a tag, if and when the transaction commits';
+IS 'invalidates all entries with the tag when the transaction commits';
 REVOKE ALL ON FUNCTION mlcache.invalidate_tag(text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION mlcache.invalidate_tag(text) TO mlcache_writer, mlcache_admin;
 
@@ -46,6 +46,6 @@ CREATE FUNCTION mlcache.invalidate_pattern(glob text) RETURNS void
 AS 'MODULE_PATHNAME', 'mlc_sql_invalidate_pattern'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.invalidate_pattern(text)
-IS 'removes all that is cached under keys that match a glob of Redis, if and when the transaction commits; looks at every key there is';
+IS 'invalidates all keys that match a Redis glob when the transaction commits. This scans every key in Redis';
 REVOKE ALL ON FUNCTION mlcache.invalidate_pattern(text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION mlcache.invalidate_pattern(text) TO mlcache_writer, mlcache_admin;

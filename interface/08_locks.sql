@@ -6,7 +6,7 @@ RETURNS bigint
 AS 'MODULE_PATHNAME', 'mlc_sql_lock_acquire'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.lock_acquire(text, interval, interval, boolean)
-IS 'takes a lock until it is released or the session ends; returns its fencing token, or NULL where it was not to be had within the wait';
+IS 'takes a lock, and holds it until you release it or the session ends. Returns its fencing token, or NULL if the wait timed out';
 REVOKE ALL ON FUNCTION mlcache.lock_acquire(text, interval, interval, boolean) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION mlcache.lock_acquire(text, interval, interval, boolean) TO mlcache_admin;
 
@@ -16,7 +16,7 @@ RETURNS bigint
 AS 'MODULE_PATHNAME', 'mlc_sql_lock_acquire_xact'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.lock_acquire_xact(text, interval, interval, boolean)
-IS 'takes a lock until the transaction, or the savepoint it was taken in, ends';
+IS 'like lock_acquire(), but holds the lock until the transaction ends or rolls back to an earlier savepoint';
 REVOKE ALL ON FUNCTION mlcache.lock_acquire_xact(text, interval, interval, boolean) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION mlcache.lock_acquire_xact(text, interval, interval, boolean) TO mlcache_admin;
 
@@ -24,7 +24,7 @@ CREATE FUNCTION mlcache.lock_release(name text) RETURNS void
 AS 'MODULE_PATHNAME', 'mlc_sql_lock_release'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.lock_release(text)
-IS 'gives a lock of this session back';
+IS 'releases a lock that this session holds';
 REVOKE ALL ON FUNCTION mlcache.lock_release(text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION mlcache.lock_release(text) TO mlcache_admin;
 
@@ -33,7 +33,7 @@ RETURNS timestamptz
 AS 'MODULE_PATHNAME', 'mlc_sql_lock_renew'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.lock_renew(text, interval)
-IS 'prolongs a lock at once, with a new ttl where one is given; returns until when it is held without another renewal';
+IS 'renews a lock now, optionally with a new ttl. Returns when it would expire without another renewal';
 REVOKE ALL ON FUNCTION mlcache.lock_renew(text, interval) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION mlcache.lock_renew(text, interval) TO mlcache_admin;
 
@@ -44,7 +44,7 @@ RETURNS SETOF record
 AS 'MODULE_PATHNAME', 'mlc_sql_lock_holders'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.lock_holders(text)
-IS 'who holds a lock, and what lies below it, as Redis has it: sessions and programs outside';
+IS 'asks Redis who holds a lock or any lock below its path. The answer includes programs outside PostgreSQL';
 REVOKE ALL ON FUNCTION mlcache.lock_holders(text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION mlcache.lock_holders(text) TO mlcache_admin;
 
@@ -52,7 +52,7 @@ CREATE FUNCTION mlcache.lock_token() RETURNS bigint
 AS 'MODULE_PATHNAME', 'mlc_sql_lock_token'
 LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.lock_token()
-IS 'a fencing token for a program outside that holds a lock; ask after taking it, and renew before using it';
+IS 'returns a fencing token for a program that has taken a lock directly in Redis. Take the lock, call this, and renew the lock before you use the token';
 REVOKE ALL ON FUNCTION mlcache.lock_token() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION mlcache.lock_token() TO mlcache_admin;
 
@@ -60,7 +60,7 @@ CREATE FUNCTION mlcache.lock_token(shared boolean) RETURNS bigint
 AS 'MODULE_PATHNAME', 'mlc_sql_lock_token'
 LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.lock_token(boolean)
-IS 'a fencing token for a program outside; shared ones do not refuse each other';
+IS 'like lock_token(), but can return a token for a shared lock. Shared tokens do not make each other fail fence_check()';
 REVOKE ALL ON FUNCTION mlcache.lock_token(boolean) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION mlcache.lock_token(boolean) TO mlcache_admin;
 
@@ -129,7 +129,7 @@ BEGIN
 END
 $$;
 COMMENT ON FUNCTION mlcache.fence_check(text, bigint)
-IS 'true, or ERROR ML002 where a newer fencing token has been seen for a lock that excludes this one; holds off such checks until the transaction ends';
+IS 'raises SQLSTATE ML002 if a newer token has been checked for a conflicting lock, and otherwise returns true. Conflicting checks then wait until this transaction ends';
 REVOKE ALL ON FUNCTION mlcache.fence_check(text, bigint) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION mlcache.fence_check(text, bigint) TO mlcache_admin;
 
@@ -137,7 +137,7 @@ CREATE FUNCTION mlcache.fence_guard() RETURNS trigger
 AS 'MODULE_PATHNAME', 'mlc_sql_fence_guard'
 LANGUAGE C SECURITY INVOKER;
 COMMENT ON FUNCTION mlcache.fence_guard()
-IS 'BEFORE trigger: fence_check() with a lock named after the row and the token that a column brings';
+IS 'a BEFORE trigger that calls fence_check(). It builds the lock''s name from the row, and takes the token from a column';
 REVOKE ALL ON FUNCTION mlcache.fence_guard() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION mlcache.fence_guard() TO mlcache_admin;
 

@@ -28,25 +28,25 @@ CREATE FUNCTION mlcache.merge(key text, changes jsonb) RETURNS void
 AS 'MODULE_PATHNAME', 'mlc_sql_merge'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.merge(text, jsonb)
-IS 'merges operands into the columns of a row, if the transaction commits; locks no row';
+IS 'queues changes for the row with this key, without locking the row. After the commit, each is combined with its column by the column''s merge rule';
 
 CREATE FUNCTION mlcache.flush(relation regclass) RETURNS void
 AS 'MODULE_PATHNAME', 'mlc_sql_flush'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.flush(regclass)
-IS 'returns when all changes that were merged before are in the table, or in mlcache.rejected';
+IS 'waits until all changes that were queued earlier have reached the table, or mlcache.rejected';
 
 CREATE FUNCTION mlcache.retry(id bigint, changes jsonb DEFAULT NULL) RETURNS void
 AS 'MODULE_PATHNAME', 'mlc_sql_retry'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.retry(bigint, jsonb)
-IS 'writes a row of mlcache.rejected, or other changes in its place, and removes it from there';
+IS 'tries a change from mlcache.rejected again, and removes it from that list. Pass changes to write corrected values instead';
 
 CREATE FUNCTION mlcache.undo(id bigint) RETURNS void
 AS 'MODULE_PATHNAME', 'mlc_sql_undo'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.undo(bigint)
-IS 'writes the value that lost in a row of mlcache.conflicts, and removes it from there';
+IS 'restores the value that lost a conflict, and removes that conflict from mlcache.conflicts';
 
 -- ---------------------------------------------------------------------
 -- Tables

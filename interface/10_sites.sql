@@ -124,7 +124,7 @@ SELECT split_part(o.id, '/', 1) AS name, o.id = s.id AS local,
 	p.heard_at, p.vector, o.id
 FROM (TABLE mlcache.site_self LIMIT 1) s, mlcache.site_origin o LEFT JOIN mlcache.site_peer p USING (id),
 	LATERAL (SELECT CASE WHEN o.id = s.id THEN o.applied ELSE coalesce((p.vector ->> s.id)::bigint, 0) END) k (confirmed);
-COMMENT ON VIEW mlcache.sites IS 'one row a site: how far it is, as this one knows';
+COMMENT ON VIEW mlcache.sites IS 'the state and replication progress of each site, as far as this site knows';
 GRANT SELECT ON mlcache.sites TO pg_monitor, mlcache_admin;
 
 CREATE VIEW mlcache.site_table AS
@@ -241,7 +241,7 @@ BEGIN
 END
 $$;
 COMMENT ON FUNCTION mlcache.site_expect
-IS 'has all sites keep what a new site will need, however long its copy takes';
+IS 'announces a new site, so that all sites keep the changes that it will need, however long its initial copy takes';
 REVOKE ALL ON FUNCTION mlcache.site_expect FROM PUBLIC;
 
 CREATE FUNCTION mlcache.site_remove(name text)
@@ -288,12 +288,12 @@ BEGIN
 END
 $$;
 COMMENT ON FUNCTION mlcache.site_leave
-IS 'sends this site''s last changes and ends its membership; where that is over, forgets all about sites';
+IS 'sends this site''s last changes, and ends its membership. If the membership has already ended, it removes what this database knows about sites';
 REVOKE ALL ON FUNCTION mlcache.site_leave FROM PUBLIC;
 
 CREATE FUNCTION mlcache.site_send(relation regclass) RETURNS bigint
 AS 'MODULE_PATHNAME', 'mlc_sql_site_send'
 LANGUAGE C VOLATILE STRICT PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.site_send
-IS 'sends every row of a table to all sites, in place of theirs with the same key; returns how many';
+IS 'sends every row of a table to all sites, where it replaces the row with the same key. Returns the number of rows';
 REVOKE ALL ON FUNCTION mlcache.site_send FROM PUBLIC;

@@ -6,7 +6,7 @@ RETURNS SETOF record
 AS 'MODULE_PATHNAME', 'mlc_sql_site_audit'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.site_audit
-IS 'compares a shared table with the other sites: one row a difference; repair makes their rows like those here';
+IS 'compares a shared table with the other sites, and returns a row for each difference. With repair, it changes their rows to match this site''s';
 
 CREATE TABLE mlcache.site_audits (
 	relation	regclass,

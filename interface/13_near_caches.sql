@@ -5,7 +5,7 @@ RETURNS TABLE (kind text, name text, server text, state text)
 AS 'MODULE_PATHNAME', 'mlc_sql_lines'
 LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.lines(text)
-IS 'who has a key, and in which state: Modified, Exclusive, Shared or Invalid';
+IS 'lists the caches that have a key, each with its state: Modified, Exclusive, Shared or Invalid';
 REVOKE ALL ON FUNCTION mlcache.lines(text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION mlcache.lines(text) TO pg_monitor, mlcache_admin;
 
@@ -27,7 +27,7 @@ SELECT s.srvname::text AS server, caches, directory_bytes, grants, invalidations
 FROM mlcache.stat_get_near() n
 	JOIN pg_catalog.pg_foreign_server s ON s.oid OPERATOR(pg_catalog.=) n.serverid;
 COMMENT ON VIEW mlcache.stat_near
-IS 'for each server with near caches: their holds, and what they have cost strong commits';
+IS 'the activity of each server''s near caches, and how long strong commits have waited for them';
 GRANT SELECT ON mlcache.stat_near TO pg_monitor, mlcache_admin;
 
 CREATE FUNCTION mlcache.stat_get_near_caches()
@@ -44,5 +44,5 @@ SELECT s.srvname::text AS server, name, hold_ms
 FROM mlcache.stat_get_near_caches() n
 	JOIN pg_catalog.pg_foreign_server s ON s.oid OPERATOR(pg_catalog.=) n.serverid;
 COMMENT ON VIEW mlcache.near_caches
-IS 'the near caches that have a hold, and for how long it lasts';
+IS 'the near caches that may currently serve strong keys, and for how long';
 GRANT SELECT ON mlcache.near_caches TO pg_monitor, mlcache_admin;

@@ -6,7 +6,7 @@ RETURNS SETOF record
 AS 'MODULE_PATHNAME', 'mlc_check_setup'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.check_setup()
-IS 'one row a prerequisite: fulfilled or not, and the line to type';
+IS 'checks each prerequisite of mlcache, and gives a fix for those that are not met';
 REVOKE ALL ON FUNCTION mlcache.check_setup() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION mlcache.check_setup() TO pg_monitor, mlcache_admin;
 
@@ -19,7 +19,7 @@ RETURNS SETOF record
 AS 'MODULE_PATHNAME', 'mlc_sql_audit'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.audit(regclass, double precision, boolean)
-IS 'compares what is cached of a table with its rows: one row a copy that is stale, missing, orphan, corrupt or unguarded; repair removes it when the transaction commits';
+IS 'compares a table''s cached values with its rows, and returns a row for each bad entry. With repair, it removes those entries when the transaction commits';
 
 CREATE FUNCTION mlcache.health(
 	OUT severity text, OUT subject text, OUT finding text, OUT detail text,
@@ -28,7 +28,7 @@ RETURNS SETOF record
 AS 'MODULE_PATHNAME', 'mlc_health'
 LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.health()
-IS 'one row a finding, worst first, with the line to type; none when all is well';
+IS 'returns a row for each problem, worst first, with advice on how to fix it. Returns no rows when all is well';
 REVOKE ALL ON FUNCTION mlcache.health() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION mlcache.health() TO pg_monitor, mlcache_admin;
 
@@ -37,7 +37,7 @@ AS 'MODULE_PATHNAME', 'mlc_report_page'
 LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE
 SET search_path = pg_catalog, pg_temp;
 COMMENT ON FUNCTION mlcache.report()
-IS 'how things are, as one HTML page for a browser: \o report.html';
+IS 'returns the findings and statistics as one HTML page';
 REVOKE ALL ON FUNCTION mlcache.report() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION mlcache.report() TO pg_monitor, mlcache_admin;
 
@@ -66,7 +66,7 @@ SELECT "window", checked, violations,
 	   p999 AS convergence_p999_ms, max AS convergence_max_ms
 FROM mlcache.stat_get_consistency();
 COMMENT ON VIEW mlcache.consistency
-IS 'cached copies that were compared with their rows, those found wrong, and the time from a commit to its effect in every Redis; nines count up to what the number of copies can show';
+IS 'how many cached values audits have found wrong, and how long commits take to reach Redis';
 GRANT SELECT ON mlcache.consistency TO pg_monitor, mlcache_admin;
 
 CREATE FUNCTION mlcache.fault_lock(point text, OUT classid int, OUT objid int)

@@ -17,7 +17,7 @@ CREATE VIEW mlcache.stat AS
 SELECT operation, count, p50, p99, p999, max, mean, since
 FROM mlcache.stat_get_operations();
 COMMENT ON VIEW mlcache.stat
-IS 'how often and how fast, one row an operation, in ms: calls of get and of fetch by where the answer came from, fills, quarantine and release of strong commits, commit to applied, locks; since the start or reset_stats()';
+IS 'the count and latency of each kind of operation';
 GRANT SELECT ON mlcache.stat TO pg_monitor, mlcache_admin;
 
 CREATE FUNCTION mlcache.stat_get_servers(
@@ -109,7 +109,7 @@ WHERE r.id OPERATOR(pg_catalog.>) 0
 	OR t.events OPERATOR(pg_catalog.+) t.hits_l1 OPERATOR(pg_catalog.+) t.hits_l2
 		OPERATOR(pg_catalog.+) t.misses OPERATOR(pg_catalog.+) t.bypassed OPERATOR(pg_catalog.>) 0;
 COMMENT ON VIEW mlcache.stat_rules
-IS 'counters of each rule: decoded events, changes skipped for a NULL in the key, purges; and of its reads in SQL, a key each: hits, misses, those that might not use the cache, fills taken and refused; row 0: of free keys, row -1: of fetch, where events are copies that a tag or key removed';
+IS 'the changes, hits and misses of each rule';
 GRANT SELECT ON mlcache.stat_rules TO pg_monitor, mlcache_admin;
 
 CREATE FUNCTION mlcache.stat_get_l1(
@@ -133,7 +133,7 @@ SELECT budget, used, lines, payload,
 	   fills, refused, evictions, closed
 FROM mlcache.stat_get_l1();
 COMMENT ON VIEW mlcache.stat_l1
-IS 'the cache in this server''s shared memory: bytes, lines, hits; all databases together';
+IS 'the size, hits and evictions of the cache in shared memory, for all databases together';
 GRANT SELECT ON mlcache.stat_l1 TO pg_monitor, mlcache_admin;
 
 CREATE FUNCTION mlcache.stat_get_progress(
@@ -162,7 +162,7 @@ SELECT activity, relid::pg_catalog.regclass::text, done, total, rate, state,
 	   ended
 FROM mlcache.stat_get_progress();
 COMMENT ON VIEW mlcache.stat_progress
-IS 'work under way, or failed within the last hour: catch-up in bytes of WAL, audit in keys of the server looked at, warm in rows; rate a second';
+IS 'long-running work, and work that has failed within the last hour';
 GRANT SELECT ON mlcache.stat_progress TO pg_monitor, mlcache_admin;
 
 CREATE FUNCTION mlcache.stat_get_history(
@@ -184,7 +184,7 @@ SELECT at, seconds, lag_ms, lag_mb, retained_mb, apply_p50, apply_p99,
 	   hits, misses, events, evictions, checked, violations, down
 FROM mlcache.stat_get_history();
 COMMENT ON VIEW mlcache.stat_history
-IS 'the last ten minutes by the second (seconds = 1), the last day by the minute (seconds = 60): counts are sums, all else the worst of the time; lag_ms is the age of the oldest change not applied everywhere, apply_* ms from commit to applied, down the servers that did not serve';
+IS 'lag, hits and other statistics for each second of the last ten minutes, and each minute of the last day';
 GRANT SELECT ON mlcache.stat_history TO pg_monitor, mlcache_admin;
 
 CREATE FUNCTION mlcache.hot_keys(n int DEFAULT 100)
