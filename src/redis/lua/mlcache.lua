@@ -48,7 +48,7 @@
 -- would not be safe here).
 
 -- Thousands count what older callers do not understand.
-local VERSION = 3511
+local VERSION = 3512
 
 local MAX_KEYS = 1000
 local MAX_MS = 1000 * 60 * 60 * 24 * 366 * 100
@@ -1364,9 +1364,13 @@ end
 
 -- redis.pcall for the first command in a slot.  Where that slot is on its way,
 -- Redis 8 looks for the key in the slot of the command before, unless that had none.
+-- A cluster that is down refuses the keys that are here too, so that fails the call.
 local function try_in_slot(command, name)
 	local reply = redis.pcall(command, name)
 	if type(reply) == 'table' and reply.err then
+		if find(reply.err, 'cluster is down', 1, true) then
+			error(reply)
+		end
 		redis.call('TIME')
 		return redis.pcall(command, name)
 	end

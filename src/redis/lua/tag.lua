@@ -398,9 +398,9 @@ local function mlc_untag_slots(keys, args)
 		local err = type(n) == 'table' and n.err or page and page.err
 		cursor = '0'
 		if err then
-			-- a user that lacks a right would otherwise look like slots that have left
+			-- A missing privilege, or a cluster that is down, must not look like slots that have left.
 			if find(err, 'NOPERM', 1, true) or find(err, 'ACL failure', 1, true) or
-				find(err, 'user executing the script', 1, true) then
+				find(err, 'user executing the script', 1, true) or find(err, 'cluster is down', 1, true) then
 				return redis.error_reply(err)
 			end
 			if not find(err, 'WRONGTYPE', 1, true) then
