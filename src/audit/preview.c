@@ -14,6 +14,7 @@
 #include "audit/rows.h"
 #include "base/clock.h"
 #include "base/list.h"
+#include "base/strings.h"
 #include "base/timelimit.h"
 #include "ddl/ready.h"
 #include "foreign/foreign.h"
@@ -144,27 +145,6 @@ foreign_keys(PreviewScan *scan)
 	return foreign;
 }
 
-static int
-by_text(const ListCell *a, const ListCell *b)
-{
-	return strcmp(lfirst(a), lfirst(b));
-}
-
-/* SCAN may return a key twice. */
-static List *
-sort_distinct(List *keys)
-{
-	List	   *distinct = NIL;
-
-	list_sort(keys, by_text);
-	foreach_ptr(char, key, keys)
-	{
-		if (distinct == NIL || strcmp(llast(distinct), key) != 0)
-			distinct = lappend(distinct, key);
-	}
-	return distinct;
-}
-
 static void
 look_for_rows(void *arg)
 {
@@ -209,7 +189,9 @@ mlc_preview_sample(MlcPreview *preview, Oid serverid)
 	}
 	if (keys == NIL)
 		return;
-	preview->matches = sort_distinct(keys);
+
+	/* SCAN may return a key twice. */
+	preview->matches = mlc_strings_sort_distinct(keys);
 	if (!preview->limits_lookup)
 		look_for_rows(preview);
 	else if (!mlc_timelimit_run(look_for_rows, preview, preview->timeout))

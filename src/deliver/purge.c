@@ -25,6 +25,7 @@
 
 #include "base/fault.h"
 #include "base/list.h"
+#include "base/strings.h"
 #include "base/utf8.h"
 #include "deliver/dialect.h"
 #include "deliver/layout.h"
@@ -72,27 +73,6 @@ matches(List *templates, const char *key, bool by_guard)
 	return false;
 }
 
-static int
-by_text(const ListCell *a, const ListCell *b)
-{
-	return strcmp(lfirst(a), lfirst(b));
-}
-
-/* A key may be met by its entry and by its guard. */
-static List *
-without_duplicates(List *keys)
-{
-	List	   *distinct = NIL;
-
-	list_sort(keys, by_text);
-	foreach_ptr(char, key, keys)
-	{
-		if (distinct == NIL || strcmp(llast(distinct), key) != 0)
-			distinct = lappend(distinct, key);
-	}
-	return distinct;
-}
-
 MlcFound
 mlc_purge_find_by(const MlcReply *names, MlcKeyTest test, List *arg)
 {
@@ -113,7 +93,9 @@ mlc_purge_find_by(const MlcReply *names, MlcKeyTest test, List *arg)
 		else
 			found.keys = lappend(found.keys, pstrdup(key));
 	}
-	found.keys = without_duplicates(found.keys);
+
+	/* A key may be met by its entry and by its guard. */
+	found.keys = mlc_strings_sort_distinct(found.keys);
 	return found;
 }
 

@@ -19,6 +19,7 @@
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/list.h"
+#include "base/strings.h"
 #include "depend/observations.h"
 #include "depend/recording.h"
 #include "judge/effects.h"
@@ -161,18 +162,12 @@ mlc_effects_begin(MlcEffects *effects)
 	mlc_effects_listen(&effects->messages);
 }
 
-static int
-compare_names(const ListCell *a, const ListCell *b)
-{
-	return strcmp(lfirst(a), lfirst(b));
-}
-
 /* Do two lists hold the same strings?  Sorts both in place. */
 static bool
 have_same_names(List *before, List *after)
 {
-	list_sort(before, compare_names);
-	list_sort(after, compare_names);
+	mlc_strings_sort(before);
+	mlc_strings_sort(after);
 	if (list_length(before) != list_length(after))
 		return false;
 	for (int i = 0; i < list_length(before); i++)

@@ -15,6 +15,7 @@
 
 #include "base/compat.h"
 #include "base/list.h"
+#include "base/strings.h"
 #include "lib/stringinfo.h"
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
@@ -326,18 +327,11 @@ mlc_mention_all(const char *text, bool in_strings)
 	return mentions;
 }
 
-static int
-compare_words(const ListCell *a, const ListCell *b)
-{
-	return strcmp(lfirst(a), lfirst(b));
-}
-
 /* A string or comment may have a lone double quote, so each is tried as an opening one. */
 List *
 mlc_mention_words(const char *text, bool *escaped)
 {
 	List	   *words = NIL;
-	List	   *distinct = NIL;
 
 	for (const char *at = text; *at;)
 	{
@@ -349,13 +343,7 @@ mlc_mention_words(const char *text, bool *escaped)
 			words = lappend(words, read_identifier(&scan));
 		at = *at == '"' ? at + strspn(at, "\"") : Max(scan.at, at + 1);
 	}
-	list_sort(words, compare_words);
-	foreach_ptr(char, word, words)
-	{
-		if (distinct == NIL || strcmp(llast(distinct), word) != 0)
-			distinct = lappend(distinct, word);
-	}
-	return distinct;
+	return mlc_strings_sort_distinct(words);
 }
 
 static bool

@@ -1,0 +1,36 @@
+/*-------------------------------------------------------------------------
+ *
+ * base/strings.c
+ *	  Lists of C strings.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/strings.h"
+
+static int
+compare_strings(const ListCell *a, const ListCell *b)
+{
+	return strcmp(lfirst(a), lfirst(b));
+}
+
+void
+mlc_strings_sort(List *strings)
+{
+	list_sort(strings, compare_strings);
+}
+
+List *
+mlc_strings_sort_distinct(List *strings)
+{
+	List	   *distinct = NIL;
+
+	mlc_strings_sort(strings);
+	foreach_ptr(char, string, strings)
+	{
+		if (distinct == NIL || strcmp(llast(distinct), string) != 0)
+			distinct = lappend(distinct, string);
+	}
+	return distinct;
+}

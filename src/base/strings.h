@@ -1,0 +1,19 @@
+/*-------------------------------------------------------------------------
+ *
+ * base/strings.h
+ *	  Lists of C strings.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_BASE_STRINGS_H
+#define MLC_BASE_STRINGS_H
+
+#include "base/list.h"
+
+/* Sorts the list in place, in the order of strcmp(). */
+extern void mlc_strings_sort(List *strings);
+
+/* Does the same, and returns a new list that has each of the strings once. */
+extern List *mlc_strings_sort_distinct(List *strings);
+
+#endif							/* MLC_BASE_STRINGS_H */
