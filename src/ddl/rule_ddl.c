@@ -94,6 +94,8 @@ before_update(void)
 	Oid			extension = get_extension_oid("mlcache", true);
 
 	mlc_capacity_check_update();
+	if (MLC_FAULT_SKIP("update-lock"))
+		return;
 
 	/* Anybody else is about to be refused, and must not hold up the flusher. */
 	if (OidIsValid(extension) && superuser())

@@ -10,6 +10,7 @@
  */
 #include "postgres.h"
 
+#include "base/fault.h"
 #include "base/guc.h"
 #include "commands/vacuum.h"
 #include "flusher/pass.h"
@@ -90,6 +91,7 @@ look(void *horizon)
 	MlcStamp	oldest = look_at_queue();
 
 	look_at_rejected();
+	MLC_FAULT("flusher-before-prune");
 	dead_rows += mlc_stamp_prune(Min(oldest, *(MlcStamp *) horizon));
 }
 
