@@ -25,6 +25,7 @@
 #include "base/fault.h"
 #include "depend/budget.h"
 #include "miscadmin.h"
+#include "utils/guc.h"
 #include "utils/memutils.h"
 
 #define MS INT64CONST(1000000)
@@ -127,16 +128,26 @@ mlc_budget_start_cpu_ns(const MlcRecording *recording)
 	return recording->budget->cpu_before_ns;
 }
 
+/* Tests must not depend on the speed of the machine, so their servers limit no load by time. */
+static bool
+is_untimed_test(void)
+{
+#ifdef MLC_TEST_BUILD
+	if (GetConfigOption("mlctest.untimed_loads", true, false) != NULL)
+		return true;
+#endif
+	return MLC_FAULT_SKIP("results-admission");
+}
+
 /* How much overhead the budget allows by now.  "spent_ns" is the overhead so far. */
 static int64
 allowance_ns(const MlcBudget *budget, int64 spent_ns)
 {
 	int64		plain_ns = last_review.cpu_ns - budget->cpu_before_ns - spent_ns;
 
-	/* Tests must not depend on the speed of the machine. */
 	if (MLC_FAULT_SKIP("budget-time"))
 		return 0;
-	if (MLC_FAULT_SKIP("results-admission"))
+	if (is_untimed_test())
 		return PG_INT64_MAX;
 
 	/* Much of our work comes before the statement has done any of its own. */

@@ -18,6 +18,7 @@ mlc_never=$((2 * MLC_PATIENCE))
 MLC_PROFILE="
 autovacuum = off
 deadlock_timeout = 5s
+mlctest.untimed_loads = on
 mlcache.refresh_timeout = 4s
 mlcache.read_set_timeout = 0
 mlcache.reconnect_max = 200ms

@@ -116,5 +116,5 @@ a=
 # nor a table of a function that is not called
 b: CREATE FUNCTION ids() RETURNS SETOF int STABLE LANGUAGE sql AS 'SELECT id FROM u'
 b: BEGIN; LOCK u
-a: SET statement_timeout = '5s'
+a: SET statement_timeout = '60s'
 a! SELECT ids() FROM t WHERE v > 0

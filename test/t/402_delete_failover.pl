@@ -68,7 +68,7 @@ my $other = MlcRedis->new('other');
 
 $other->start;
 $t = MlcKeys->new('empty', conf => "mlcache.delete_delays = ''");
-$t->sql("CREATE SERVER other FOREIGN DATA WRAPPER mlcache OPTIONS (url '${\ $other->url}')");
+$t->sql("CREATE SERVER other FOREIGN DATA WRAPPER mlcache OPTIONS (url '${\ $other->url}', $MlcWait::TIMEOUTS)");
 $t->attach_pages;
 $t->redis->kill9;
 $other->command('SET', 'page:a', 'old');

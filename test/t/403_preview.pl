@@ -9,11 +9,13 @@ use Test::More;
 my $t = MlcKeys->new('preview', conf => "mlcache.delete_delays = ''");
 my $redis = $t->redis;
 my @logins = map { "user_session_$_" } 1 .. 3;
+my $patiently = "timeout => '$MlcWait::PATIENCE s'";
 
 sub preview
 {
 	my ($arguments, $role) = @_;
 
+	$arguments .= ", $patiently" unless $arguments =~ /timeout/;
 	return $t->sql('SET ROLE ' . ($role // 'NONE') . "; SELECT * FROM mlcache.preview('users', $arguments)");
 }
 
@@ -39,7 +41,7 @@ $t->sql('CREATE TABLE odd (a text, b text, list text[]); ALTER TABLE odd OWNER T
 $t->put('login:web:7:secret', 'token:{secret}');
 for my $key ('login:{a}:{b}', 'token:{list}')
 {
-	is($t->sql("SET ROLE app; SELECT * FROM mlcache.preview('odd', '$key')"),
+	is($t->sql("SET ROLE app; SELECT * FROM mlcache.preview('odd', '$key', $patiently)"),
 		'redis|1|1|t|{}|||', "a key whose row cannot be looked up is not shown: $key");
 	like($t->messages("BEGIN; SELECT mlcache.attach('odd', '$key', action => 'delete')"),
 		qr/ERROR:  most keys that match/, '...nor deleted without a confirmation');
