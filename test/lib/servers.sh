@@ -220,15 +220,15 @@ regress_prepare()
 	cd "$out"
 }
 
-# Runs prove with what PostgreSQL's test modules ask for (TESTDIR up to 15, the two
+# Runs a file with what PostgreSQL's test modules ask for (TESTDIR up to 15, the two
 # after it since 16).  It needs "tree", "out" and temp.conf, as regress_prepare makes them.
 # Cluster.pm appends TEMP_CONFIG to each node's configuration; what a test
 # appends itself comes after and counts.
-mlc_tap()						# prove ARGUMENT...
+mlc_tap()						# FILE
 {
 	MLC_TOP=$tree TESTDIR=$out TESTDATADIR=$out/tmp_check TESTLOGDIR=$out/tmp_check/log \
 		PG_TEST_PORT_DIR=${MLC_CHECK:-$out}/portlock TEMP_CONFIG=$MLC_WORK/temp.conf \
 		PG_REGRESS=$MLC_PGXS_DIR/src/test/regress/pg_regress \
 		PATH=$MLC_PG_BINDIR:$PATH TMPDIR=$MLC_WORK \
-		mlc_as "$@" -I "$MLC_PGXS_DIR/src/test/perl" -I "$tree/test/t"
+		mlc_as perl -I "$MLC_PGXS_DIR/src/test/perl" -I "$tree/test/t" "$1"
 }

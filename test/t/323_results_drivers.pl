@@ -82,11 +82,15 @@ compare('asyncpg', [ $python, "$drivers/with_asyncpg.py" ], 'fetch', @reads);
 compare('ruby-pg', [ 'ruby', "$drivers/ruby_pg.rb" ], $_, @reads) for 'prepared', 'unnamed binary';
 compare('PDO', [ 'php', "$drivers/pdo.php" ], $_, @reads) for 'prepared', 'emulated';
 compare('node-postgres', [ 'node', "$drivers/node_postgres.js" ], $_, @reads) for 'unnamed', 'prepared binary';
-compare('JDBC', [ 'java', '-cp', '/usr/share/java/postgresql.jar', "$drivers/Jdbc.java" ], $_, @reads)
+compare('JDBC', [ 'java', '-XX:TieredStopAtLevel=1', '-cp', '/usr/share/java/postgresql.jar', "$drivers/Jdbc.java" ], $_, @reads)
   for 'defaultRowFetchSize=2&prepareThreshold=0', 'defaultRowFetchSize=3&prepareThreshold=-1';
 
-@ENV{qw(GO111MODULE GOPATH GOCACHE)} = ('off', '/usr/share/gocode', PostgreSQL::Test::Utils::tempdir());
-compare('Go', [ 'go', 'run', "$drivers/sql.go" ], $_, @reads) for 'pgx', 'postgres', 'postgres prepared';
+my $built = PostgreSQL::Test::Utils::tempdir();
+
+@ENV{qw(GO111MODULE GOPATH GOCACHE CGO_ENABLED GOGC)} = ('off', '/usr/share/gocode', $built, 0, 400);
+IPC::Run::run([ 'go', 'build', '-gcflags=all=-N -l -dwarf=false', '-o', "$built/sql", "$drivers/sql.go" ])
+  or die 'go build has failed';
+compare('Go', ["$built/sql"], $_, @reads) for 'pgx', 'postgres', 'postgres prepared';
 
 SKIP:
 {
