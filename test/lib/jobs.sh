@@ -29,28 +29,35 @@ mlc_tier_first()
 {
 	echo lint:{tsc,shellcheck,flake8,mypy,eslint,luacheck,perlcritic,actionlint}
 	echo queue model-rechecks format unit tree layering build-plain
-	echo regress docs isolation lua http clients:files tap:{040,090,103,030,050,019,002,100,070,001}
-	echo clients:{blocking,ioredis,holds,node,alchemy,many,merges,memoize,callers,spans,vary}
+	echo regress docs isolation lua http clients:files tap:{040,090,103,030,050,100,070,001}
+	echo clients:{blocking,ioredis,holds,node,alchemy,merges,memoize,callers,spans,vary}
 	echo django:{querysets,pages,many_to_many,sessions}
-	echo tap:{401,028,053,071,211,060,008,034,061,190,006,140,004,033,011,202,290,321,012,037,150,160,222,272,310}
-	echo tap:{360,361,363,350,101,178,330,340,016,196,020,039,322,331,171,185,300,014,032,120,180,231,240,278}
-	echo tap:{023,134,200,029,124,133,022,026,052,073,151,174,220,121,370,346,347}
+	echo tap:{401,028,071,211,060,034,061,190,004,011,202,290,321,012,150,160,222,272,310}
+	echo tap:{360,361,363,350,330,340,016,196,020,331,300,014,032,120,240,278}
+	echo tap:{023,134,200,029,124,022,052,073,151,174,220,121,370}
 }
 
-# The other variants and faults.  A TAP file that the first tier does not list is here.
+# Costly variants of what other files test.  Only the third tier runs them, some in their long form.
+MLC_LATE_TAP=(tap:{213,092,162,212})
+MLC_ONLY_LONG_TAP=(tap:{214,036,091})
+
+# The other variants and faults.  A TAP file is here unless it is listed above.
 mlc_tier_second()
 {
 	echo lint:clang-tidy build-clang results:18
-	echo tap:{265,093,213,080,092} storefront history clients:examples tap:{091,276,035,260,010,036,323}
-	echo clients:{cluster,asyncio,node-redis,sessions,python_only,guests,replies,imports,sharing,pgpool} django:{commands,sharing} "${MLC_RELEASES[@]/#/release:}"
-	mlc_tap_jobs '[0-9]' | grep -vxFf <(mlc_tier_first | mlc_lines)
+	echo tap:{265,093,080} history clients:examples tap:{410,276,035,260,010,323,362,345}
+	echo clients:{asyncio,node-redis,many,sessions,python_only,guests,replies,imports,sharing,pgpool} django:{commands,sharing}
+	printf 'release:%s\n' "${MLC_RELEASES[0]}" "${MLC_RELEASES[@]: -2}"
+	mlc_tap_jobs '[0-9]' | grep -vxFf <(echo "$(mlc_tier_first)" "${MLC_LATE_TAP[@]}" "${MLC_ONLY_LONG_TAP[@]}" | mlc_lines)
 }
 
 mlc_tier_third()
 {
-	echo model model-stamps fuzz-mutants fuzz long:lint:clang-tidy long:build-clang
+	echo model model-stamps fuzz-mutants fuzz long:lint:{clang-tidy,shellcheck,flake8,eslint,perlcritic} long:build-clang
 	echo fresh:{quickstart,check,readme,docker} package:{trixie,forky}
 	echo django:{suite,crawl,migrators} lua-mutants pgsuite patroni pg_upgrade:{trixie,forky} clients:{prisma,jest,debian-pg}
+	echo clients:cluster "${MLC_LATE_TAP[@]}"
+	printf 'release:%s\n' "${MLC_RELEASES[@]:1:${#MLC_RELEASES[@]}-3}"
 
 	# Between them these TAP files reach every worker, every kind of rule and every kind of Redis.
 	echo sanitize:{regress,cached:regress,pgsuite,cached:isolation,isolation,planted}
@@ -59,8 +66,8 @@ mlc_tier_third()
 	mlc_result_cache_jobs | mlc_lines | sed -n 's/^tap:/sanitize:&/p'
 
 	# These have a long form.
-	echo long:{history,storefront,clients:{files,sessions,node},django:commands}
-	echo long:tap:{410,345,362,277,322,080,093,265,214,035,036,091,001,002,003,004,005,006,007,008,009,010,011,015,018,019}
+	echo long:{history,storefront,clients:{files,sessions,node},django:commands} "${MLC_ONLY_LONG_TAP[@]/#/long:}"
+	echo long:tap:{410,345,362,277,322,080,093,265,035,001,002,003,004,005,006,007,008,009,010,011,015,018,019}
 	echo long:tap:{030,031,034,038,060,082,100,101,102,103,104,106,133,170,230,231,233,272,275,423}
 
 	# 15.1 is the oldest release that conda-forge can install.
@@ -78,7 +85,7 @@ mlc_result_cache_jobs()
 mlc_matrix_jobs()
 {
 	echo long:build-clang regress isolation
-	echo tap:{093,277,272,030,004,010,011,014,100,101,102,104,105,106,143,163,181,182,185,278,300,310}
+	echo tap:{093,277,272,030,004,010,011,014,100,101,102,104,105,106,143,163,181,182,185,278,300,310,440}
 	mlc_result_cache_jobs
 }
 
