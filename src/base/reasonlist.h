@@ -22,8 +22,7 @@
 #define CURE_GRANT "Grant the role the privilege that it lacks."
 #define CURE_MATCH_SCOPE "Run the whole load with the values that its key was made for."
 #define CURE_MOVE_APART \
-	"A hit could not repeat that. Move it into a statement of its own, so that the rest " \
-	"is cached."
+	"That part cannot be cached. If the rest is slow, send it as a statement of its own."
 #define CURE_NO_RAISE "Remove the RAISE, or whatever else sends the message."
 #define CURE_NO_ROW_LOCKS "Leave out FOR UPDATE or FOR SHARE where nothing is written afterwards."
 #define CURE_NO_TEMPORARY_OBJECT "Create it in an ordinary schema."
@@ -35,6 +34,7 @@
 #define CURE_OWN_NAMESPACE "Give the client the namespace of this database's server."
 #define CURE_PASSES "None is needed: this passes."
 #define CURE_PASS_VALUE "Pass the value as a parameter."
+#define CURE_PLAIN_SELECT "If its result is small, send it as a plain SELECT."
 #define CURE_PRELOAD "Add the library to session_preload_libraries."
 #define CURE_READ_COMMITTED "Use READ COMMITTED."
 #define CURE_READ_FIRST "Read before the first write, or after the commit."
@@ -175,7 +175,7 @@ MLC_REASON(MLC_WHY_CATCHES_PLANNER_ERROR, READER,
 MLC_REASON(MLC_WHY_CATCHES_IN_C, READER,
 		   "It calls a function in C that catches an error.", CURE_MOVE_APART)
 MLC_REASON(MLC_WHY_PSEUDO_PARAMETER, READER,
-		   "It has a parameter of a pseudo-type.", CURE_MOVE_APART)
+		   "It has a parameter of a pseudo-type.", "Give the parameter a named type.")
 MLC_REASON(MLC_WHY_PSEUDO_RESULT, READER,
 		   "It returns a pseudo-type, such as an anonymous record.",
 		   "Return columns, a named row type or JSON.")
@@ -241,7 +241,7 @@ MLC_REASON(MLC_WHY_CLOCK_FUNCTION, UNFOLLOWED,
 		   "It reads the clock through %s().", CURE_ROUND_CLOCK)
 MLC_REASON(MLC_WHY_CLOCK_TEXT, UNFOLLOWED,
 		   "It reads the clock, and makes a date or time of a text that may be \"now\".",
-		   CURE_ROUND_CLOCK)
+		   "Convert the text with to_date() or to_timestamp(), and write now() for 'now'.")
 MLC_REASON(MLC_WHY_CLOCK_TEXT_NO_TTL, UNFOLLOWED,
 		   "It reads the clock through a text that may be \"now\" and become a date or time, "
 		   "and has no ttl.", "Give it a ttl.")
@@ -261,7 +261,7 @@ MLC_REASON(MLC_WHY_CATCHES_OR_ROLLS_BACK, UNFOLLOWED,
 MLC_REASON(MLC_WHY_CATCHES_PASSING_ERROR, UNFOLLOWED,
 		   "It catches the error %s, which need not happen again.", CURE_MOVE_APART)
 MLC_REASON(MLC_WHY_TOO_MANY_TAGS, UNFOLLOWED,
-		   "It has too many tags.", CURE_MOVE_APART)
+		   "It has too many tags.", "Read fewer tables in one statement.")
 
 /* The state of the cache, the session or the transaction stands in the way. */
 MLC_REASON(MLC_WHY_NEW_SETTING, CIRCUMSTANCE,
@@ -273,15 +273,45 @@ MLC_REASON(MLC_WHY_NEW_LOGIN, CIRCUMSTANCE,
 MLC_REASON(MLC_WHY_NEW_VALUES, CIRCUMSTANCE,
 		   "It comes with new values of %s.",
 		   "Each value has its own result, so an id or a search term hits only once it repeats. "
-		   "Round times to the minute, and leave out values that are unique to a request.")
+		   "Round it if it stands for a time. Leave it out if it is unique to a request.")
+MLC_REASON(MLC_WHY_NEW_TIMES, CIRCUMSTANCE,
+		   "It comes with new values of %s.", "Round the time, for example to the minute.")
+
+/* These differ in what a maximum age would do; see MlcAgeEffect. */
 MLC_REASON(MLC_WHY_OUTDATED_BY_WRITES, CIRCUMSTANCE,
 		   "Its result was outdated by %s.",
-		   "Select fewer columns, filter by equality on an indexed column, or accept older "
-		   "results with SET mlcache.result_max_age.")
+		   "Accept older results with SET mlcache.result_max_age.")
+MLC_REASON(MLC_WHY_OUTDATED_PAST_AGE, CIRCUMSTANCE,
+		   "Its result was outdated by %s.",
+		   "Raise the maximum age to more than twice the time between two runs.")
+MLC_REASON(MLC_WHY_OUTDATED_IN_SNAPSHOT, CIRCUMSTANCE,
+		   "Its result was outdated by %s.",
+		   "Use READ COMMITTED with mlcache.result_max_age, which is ignored under "
+		   "REPEATABLE READ.")
+MLC_REASON(MLC_WHY_OUTDATED_IN_WRITER, CIRCUMSTANCE,
+		   "Its result was outdated by %s.",
+		   "Read before the first write, with mlcache.result_max_age, which is ignored once a "
+		   "transaction has written.")
+MLC_REASON(MLC_WHY_OUTDATED_BY_SESSION, CIRCUMSTANCE,
+		   "Its result was outdated by %s.",
+		   "Read in a session that does not write, with mlcache.result_max_age, which is "
+		   "ignored after a session's own writes.")
+MLC_REASON(MLC_WHY_OUTDATED_UNDER_POLICY, CIRCUMSTANCE,
+		   "Its result was outdated by %s.",
+		   "Try SET mlcache.result_max_age. It is ignored if a row security policy depends on "
+		   "these writes.")
+MLC_REASON(MLC_WHY_OUTDATED_FOR_POLICY, CIRCUMSTANCE,
+		   "Its result was outdated by %s.",
+		   "There is none. A row security policy may depend on these writes, so a maximum age "
+		   "is ignored.")
 MLC_REASON(MLC_WHY_OUTDATED_BY_CLOCK, CIRCUMSTANCE,
 		   "Its result was outdated by the clock.",
 		   "Round the time, as with date_trunc('minute', now()), or accept older results with "
 		   "SET mlcache.result_max_age.")
+MLC_REASON(MLC_WHY_OUTDATED_BY_EXACT_CLOCK, CIRCUMSTANCE,
+		   "Its result was outdated by the clock.",
+		   "Round the time, as with date_trunc('minute', now()).")
+
 MLC_REASON(MLC_WHY_OUTDATED_BY_DDL, CIRCUMSTANCE,
 		   "Its result was outdated by %s.", "Keep DDL, TRUNCATE and GRANT out of regular work.")
 MLC_REASON(MLC_WHY_OLD_CATALOGS, CIRCUMSTANCE,
@@ -325,13 +355,17 @@ MLC_REASON(MLC_WHY_CALL_KEEPS_SNAPSHOT, CIRCUMSTANCE,
 		   "The transaction keeps one snapshot.", CURE_READ_COMMITTED)
 MLC_REASON(MLC_WHY_SERIALIZABLE, CIRCUMSTANCE,
 		   "Its transaction is SERIALIZABLE.", "Use READ COMMITTED or REPEATABLE READ.")
+MLC_REASON(MLC_WHY_CURSOR, CIRCUMSTANCE,
+		   "It declares a cursor.", CURE_PLAIN_SELECT)
+MLC_REASON(MLC_WHY_COPY, CIRCUMSTANCE,
+		   "It runs inside COPY.", CURE_PLAIN_SELECT)
 MLC_REASON(MLC_WHY_RESULT_CACHE_OFF, CIRCUMSTANCE,
 		   "mlcache.result_cache is off.", "SET mlcache.result_cache = on.")
 MLC_REASON(MLC_WHY_DISABLED, CIRCUMSTANCE,
 		   "Caching is disabled.", "Call mlcache.enable().")
 MLC_REASON(MLC_WHY_TEMPORARY_SCHEMA, CIRCUMSTANCE,
 		   "Its session has temporary objects, which could change what it reads.",
-		   "Send it from a session that has made no temporary objects.")
+		   "Send it from a session that has no temporary objects.")
 MLC_REASON(MLC_WHY_COORDINATE_SYSTEMS, CIRCUMSTANCE,
 		   "Its session may remember coordinate systems from before a write to spatial_ref_sys.",
 		   "Connect anew.")
@@ -345,7 +379,7 @@ MLC_REASON(MLC_WHY_UNTRUSTED_LIBRARY, CIRCUMSTANCE,
 		   "mlcache.trusted_libraries.")
 MLC_REASON(MLC_WHY_AUDITED, CIRCUMSTANCE,
 		   "Its functions read tables, and an extension such as pgaudit observes that.",
-		   CURE_MOVE_APART)
+		   "Read the tables in the statement itself, or through a view.")
 MLC_REASON(MLC_WHY_TABLE_LOCKED, CIRCUMSTANCE,
 		   "Another session holds a lock on a table that it reads.",
 		   "Look in pg_locks for the session that holds it.")

@@ -59,7 +59,6 @@ find_or_replace(MlcTally *tally, const MlcReason *reason)
 			lightest = i;
 	}
 	strlcpy(tally->reasons[lightest], reason->message, len + 1);
-	tally->codes[lightest] = reason->code;
 	tally->weights[lightest] = 0;
 	return lightest;
 }
@@ -70,7 +69,11 @@ mlc_tally_add(MlcTally *tally, const MlcReason *reason, bool refusal)
 	int			slot;
 
 	if (reason != NULL)
+	{
+		/* One message may have several cures, and the latest applies. */
 		slot = find_or_replace(tally, reason);
+		tally->codes[slot] = reason->code;
+	}
 	else
 		slot = heaviest(tally, refusal);
 	if (slot < 0)

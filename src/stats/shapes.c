@@ -339,16 +339,13 @@ should_explain(MlcShape *shape)
 	return mlc_admission_is_slow(latest.costs);
 }
 
-/* The Oids of the relations that an entry lists; NIL without an entry. */
+/* The Oids of the relations that an entry lists. */
 static List *
 relations_of(const MlcEntry *entry)
 {
 	List	   *relations = NIL;
-	MlcTuplesRelation *relation;
+	MlcTuplesRelation *relation = mlc_tuples_next_relation(entry, NULL);
 
-	if (entry == NULL)
-		return NIL;
-	relation = mlc_tuples_next_relation(entry, NULL);
 	while (relation != NULL)
 	{
 		relations = lappend_oid(relations, relation->relid);
@@ -358,17 +355,28 @@ relations_of(const MlcEntry *entry)
 }
 
 /*
+ * Why an entry was of no use.  Where a recheck has failed, its tag is blamed, since
+ * the recheck may have let the writes to other tags pass.
+ */
+static const MlcReason *
+reason_of_entry(const MlcEntry *entry, MlcEntryState state)
+{
+	const MlcReadTag rechecked = {mlc_revalidate_usage.failed_at, 0};
+	MlcAgeEffect age = mlc_entry_age_effect(entry, state);
+
+	if (rechecked.name != 0)
+		return mlc_reasons_of_entry(state, &rechecked, 1, relations_of(entry), age);
+	return mlc_reasons_of_entry(state, entry->tags, entry->ntags, relations_of(entry), age);
+}
+
+/*
  * Adds the reason of a miss to the shape's tally.  The second miss of a key adds
- * none, having the reason of the first.  Where a recheck has failed, its tag is
- * blamed, since the recheck may have let the writes to other tags pass.
+ * none, having the reason of the first.
  */
 static pg_noinline void
 explain_miss(MlcShape *shape, const MlcLookup *lookup, MlcMissCause cause,
 			 MlcEntryState state, const MlcEntry *entry)
 {
-	const MlcReadTag rechecked = {mlc_revalidate_usage.failed_at, 0};
-	List	   *relations = relations_of(entry);
-
 	if (cause == MLC_MISS_FIRST)
 		note_reason(shape, mlc_key_diff_reason(shape->serial, lookup), false);
 	else if (cause == MLC_MISS_REFUSED)
@@ -377,11 +385,10 @@ explain_miss(MlcShape *shape, const MlcLookup *lookup, MlcMissCause cause,
 		note_reason(shape, NULL, false);
 	else if (cause == MLC_MISS_SECOND)
 		return;
-	else if (entry == NULL || rechecked.name != 0)
-		note_reason(shape, mlc_reasons_of_entry(state, &rechecked, 1, relations), false);
+	else if (entry == NULL)
+		note_reason(shape, mlc_reason(MLC_WHY_EVICTED), false);
 	else
-		note_reason(shape, mlc_reasons_of_entry(state, entry->tags, entry->ntags, relations),
-					false);
+		note_reason(shape, reason_of_entry(entry, state), false);
 }
 
 /* ---- admission ---- */

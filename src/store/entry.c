@@ -154,7 +154,17 @@ mlc_entry_is_recent(const MlcEntry *entry)
 	return mlc_revalidate_forgives(RECHECK(entry), entry->tags, entry->ntags);
 }
 
-/*  Has a lookup found the lists of store/vary.c?  A result always has tags. */
+MlcAgeEffect
+mlc_entry_age_effect(const MlcEntry *entry, MlcEntryState state)
+{
+	const MlcRecheck *recheck = NULL;
+
+	if (entry->recheck_size > 0)
+		recheck = RECHECK(entry);
+	return mlc_revalidate_age_effect(recheck, entry->tags, entry->ntags, entry->tick, state);
+}
+
+/* Has a lookup found the lists of store/vary.c?  A result always has tags. */
 static inline bool
 holds_vary_lists(const MlcEntry *entry)
 {
@@ -451,7 +461,8 @@ mlc_entry_store(MlcEntryLoad *load, const char *value, int len)
 	else
 		state = mlc_entry_judge(entry);
 	if (state != MLC_ENTRY_GOOD)
-		return mlc_reasons_of_entry(state, tags, ntags, load->recording->observed->relations);
+		return mlc_reasons_of_entry(state, tags, ntags, load->recording->observed->relations,
+									mlc_entry_age_effect(entry, state));
 
 	if (!load->dry_run)
 		return put_entry(load, &vary, entry, value, len);

@@ -80,6 +80,9 @@ extern MlcEntryState mlc_entry_judge(const MlcEntry *entry);
  */
 extern bool mlc_entry_is_recent(const MlcEntry *entry);
 
+/* What a maximum age would do for an entry in this state.  For advice only. */
+extern MlcAgeEffect mlc_entry_age_effect(const MlcEntry *entry, MlcEntryState state);
+
 /* The names of the settings by which the entries of a statement's key vary. */
 extern List *mlc_entry_settings(MlcHash128 key);
 

@@ -18,6 +18,7 @@
 #include "rule/watched.h"
 #include "store/miss_reasons.h"
 #include "utils/lsyscache.h"
+#include "utils/rls.h"
 
 /* Returns the tag with the latest stamp, or 0 if there are no tags. */
 static uint64
@@ -65,11 +66,33 @@ describe_write(uint64 blamed, List *relations, bool *wrote_rows)
 	return "DDL on an object that it uses";
 }
 
-const MlcReason *
-mlc_reasons_of_entry(MlcEntryState state, const MlcReadTag *tags, int ntags, List *relations)
+static bool
+has_row_security(List *relations)
 {
+	ListCell   *lc;
+
+	foreach(lc, relations)
+	{
+		if (check_enable_rls(lfirst_oid(lc), InvalidOid, true) != RLS_NONE)
+			return true;
+	}
+	return false;
+}
+
+const MlcReason *
+mlc_reasons_of_entry(MlcEntryState state, const MlcReadTag *tags, int ntags, List *relations,
+					 MlcAgeEffect age)
+{
+	static const MlcReasonCode after_writes[] = {
+		[MLC_AGE_HELPS] = MLC_WHY_OUTDATED_BY_WRITES,
+		[MLC_AGE_TOO_SHORT] = MLC_WHY_OUTDATED_PAST_AGE,
+		[MLC_AGE_SNAPSHOT] = MLC_WHY_OUTDATED_IN_SNAPSHOT,
+		[MLC_AGE_WRITER] = MLC_WHY_OUTDATED_IN_WRITER,
+		[MLC_AGE_OWN_COMMIT] = MLC_WHY_OUTDATED_BY_SESSION,
+		[MLC_AGE_POLICY] = MLC_WHY_OUTDATED_FOR_POLICY,
+		[MLC_AGE_UNKNOWN_POLICY] = MLC_WHY_OUTDATED_UNDER_POLICY
+	};
 	static const MlcReasonCode without_writer[] = {
-		[MLC_ENTRY_ABSENT] = MLC_WHY_EVICTED,
 		[MLC_ENTRY_EXPIRED] = MLC_WHY_OUTDATED_BY_CLOCK,
 		[MLC_ENTRY_LOCKED] = MLC_WHY_TABLE_LOCKED,
 		[MLC_ENTRY_BEHIND] = MLC_WHY_CATCHING_UP,
@@ -80,7 +103,11 @@ mlc_reasons_of_entry(MlcEntryState state, const MlcReadTag *tags, int ntags, Lis
 	const char *writer;
 	bool		wrote_rows = false;
 
-	Assert(state != MLC_ENTRY_GOOD);
+	Assert(state != MLC_ENTRY_GOOD && state != MLC_ENTRY_ABSENT);
+	if (age == MLC_AGE_UNKNOWN_POLICY && !has_row_security(relations))
+		age = MLC_AGE_HELPS;
+	if (state == MLC_ENTRY_EXPIRED && age != MLC_AGE_HELPS)
+		return mlc_reason(MLC_WHY_OUTDATED_BY_EXACT_CLOCK);
 	if (without_writer[state] != MLC_WHY_NONE)
 		return mlc_reason(without_writer[state]);
 	Assert(state == MLC_ENTRY_STALE || state == MLC_ENTRY_BUSY);
@@ -88,6 +115,6 @@ mlc_reasons_of_entry(MlcEntryState state, const MlcReadTag *tags, int ntags, Lis
 	if (state != MLC_ENTRY_STALE)
 		return mlc_reason(MLC_WHY_COMMITTING, writer);
 	if (wrote_rows)
-		return mlc_reason(MLC_WHY_OUTDATED_BY_WRITES, writer);
+		return mlc_reason(after_writes[age], writer);
 	return mlc_reason(MLC_WHY_OUTDATED_BY_DDL, writer);
 }

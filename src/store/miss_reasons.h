@@ -36,12 +36,24 @@ typedef enum MlcEntryState
 #define mlc_entry_is_unusable(state) ((state) >= MLC_ENTRY_BUSY)
 #define mlc_entry_is_own_view(state) ((state) >= MLC_ENTRY_OWN_WRITES)
 
+/* What mlcache.result_max_age would do for this reader of an invalidated entry. */
+typedef enum MlcAgeEffect
+{
+	MLC_AGE_HELPS,
+	MLC_AGE_TOO_SHORT,			/* it is set, and has run out */
+	MLC_AGE_SNAPSHOT,			/* the transaction keeps its snapshot */
+	MLC_AGE_WRITER,				/* the transaction has written */
+	MLC_AGE_OWN_COMMIT,			/* the session has written since the load */
+	MLC_AGE_POLICY,				/* row security may depend on the change */
+	MLC_AGE_UNKNOWN_POLICY		/* it helps unless that is so */
+} MlcAgeEffect;
+
 /*
- * Returns the reason to show for a state other than MLC_ENTRY_GOOD, in the
+ * Returns the reason to show for an entry that is not MLC_ENTRY_GOOD, in the
  * current context.  "tags" are those that may be to blame, and "relations" has
- * the Oids of the statement's relations.
+ * the Oids of the statement's relations.  "age" decides the cure.
  */
 extern const MlcReason *mlc_reasons_of_entry(MlcEntryState state, const MlcReadTag *tags,
-											 int ntags, List *relations);
+											 int ntags, List *relations, MlcAgeEffect age);
 
 #endif							/* MLC_STORE_MISS_REASONS_H */

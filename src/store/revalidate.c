@@ -375,12 +375,21 @@ may_lack_own_write(const MlcRecheck *recheck, const MlcReadTag *tags, int ntags,
 	 * After a forgiven write, a function may go on to tables that it had not
 	 * read.
 	 */
-	if (recheck->runs_code)
+	if (recheck != NULL && recheck->runs_code)
 		return mlc_writes_last_own_tick() > verified;
 	for (int i = 0; i < ntags; i++)
 		if (mlc_writes_own_tick(tags[i].name) > verified)
 			return true;
 	return false;
+}
+
+/* Has DDL come since the load, or a write on which a policy may depend? */
+static bool
+has_unforgivable_write(const MlcRecheck *recheck)
+{
+	if (mlc_stamps_last(EXACT(recheck), recheck->nexact) > recheck->loaded.tick)
+		return true;
+	return has_unknown_policy(recheck);
 }
 
 bool
@@ -391,9 +400,7 @@ mlc_revalidate_forgives(const MlcRecheck *recheck, const MlcReadTag *tags, int n
 	int64		age_us;
 
 	Assert(mlc_revalidate_has_max_age());
-	if (mlc_stamps_last(EXACT(recheck), recheck->nexact) > recheck->loaded.tick)
-		return false;
-	if (has_unknown_policy(recheck))
+	if (has_unforgivable_write(recheck))
 		return false;
 	if (may_lack_own_write(recheck, tags, ntags, known.tick))
 		return false;
@@ -405,4 +412,27 @@ mlc_revalidate_forgives(const MlcRecheck *recheck, const MlcReadTag *tags, int n
 	if (mlc_validated_claim(known))
 		return false;
 	return age_us < max_age_us;
+}
+
+MlcAgeEffect
+mlc_revalidate_age_effect(const MlcRecheck *recheck, const MlcReadTag *tags, int ntags,
+						  MlcTick loaded, MlcEntryState state)
+{
+	if (recheck != NULL && has_unforgivable_write(recheck))
+		return MLC_AGE_POLICY;
+	if (recheck != NULL && state == MLC_ENTRY_EXPIRED && recheck->policy_clock)
+		return MLC_AGE_POLICY;
+	if (IsolationUsesXactSnapshot())
+		return MLC_AGE_SNAPSHOT;
+	if (may_lack_own_write(recheck, tags, ntags, loaded))
+		return MLC_AGE_OWN_COMMIT;
+	if (TransactionIdIsValid(GetTopTransactionIdIfAny()))
+		return MLC_AGE_WRITER;
+	if (mlc_result_max_age > 0)
+		return MLC_AGE_TOO_SHORT;
+
+	/* A quick load does not analyze its policies. */
+	if (recheck == NULL)
+		return MLC_AGE_UNKNOWN_POLICY;
+	return MLC_AGE_HELPS;
 }

@@ -12,6 +12,7 @@
 
 #include "depend/policies.h"
 #include "lib/stringinfo.h"
+#include "store/miss_reasons.h"
 #include "store/validated.h"
 
 /* The part of an entry that a recheck or a maximum age needs. */
@@ -77,5 +78,12 @@ extern bool mlc_revalidate_forgives(const MlcRecheck *recheck, const MlcReadTag 
  * may have read them.
  */
 extern bool mlc_revalidate_forgives_clock(const MlcRecheck *recheck);
+
+/*
+ * Says why a maximum age has not saved an entry that was loaded at this tick,
+ * for advice only.  "recheck" is NULL if the entry has none.
+ */
+extern MlcAgeEffect mlc_revalidate_age_effect(const MlcRecheck *recheck, const MlcReadTag *tags,
+											  int ntags, MlcTick loaded, MlcEntryState state);
 
 #endif							/* MLC_STORE_REVALIDATE_H */

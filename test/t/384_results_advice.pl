@@ -1,0 +1,71 @@
+# A cure is offered only where it works, and what passes the cache by is counted.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::RealBin/lib";
+use MlcNode;
+use MlcScenes;
+use Test::More;
+
+my $node = MlcNode->new('advice');
+$node->init;
+$node->append_conf('postgresql.conf', <<'CONF');
+shared_preload_libraries = 'mlcache'
+mlcache.fault_points = 'results-admission=skip,recheck=skip'
+autovacuum = off
+CONF
+$node->start;
+
+sub sql { return MlcScenes::observe($node, $_[0]) }
+
+sql(<<'SQL');
+CREATE EXTENSION mlcache; SELECT mlcache.cache_results(); CREATE ROLE reader IN ROLE pg_read_all_data;
+CREATE TABLE item AS SELECT 1 AS id, 0 AS v, now() AS at; CREATE TABLE visit (); CREATE TABLE secret AS SELECT 1 AS n;
+ALTER TABLE secret ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON secret USING (n < (SELECT v FROM item) AND now() > '2020-01-01'::date + n)
+SQL
+
+# A new session runs "first", and then the script four times, with # as 1 to 4.  Another one runs
+# "beside" before each time.  Returns columns of the statement that has a column "it".
+sub outcome
+{
+	my ($columns, $script, %with) = @_;
+
+	sql($_) for 'SELECT mlcache.cache_results(), mlcache.reset_stats()', 'TABLE mlcache.stat_result_totals';
+	my $session = MlcScenes::session($node);
+	my $run = sub { ($session->run([ [ $_, 0 ] ]))[0] == 0 or die "$_ has failed" for split /; /, $_[0] };
+
+	$run->($with{first} // '');
+	for my $turn (1 .. 4)
+	{
+		sql($with{beside}) if $with{beside};
+		$run->($script =~ s/#/$turn/gr);
+	}
+	$session->quit;
+	return sql("SELECT $columns FROM mlcache.stat_results WHERE query ~ 'AS it '");
+}
+
+my $sum = 'SELECT sum(v) AS it FROM item';
+my $write = 'UPDATE item SET v = v + 1';
+my $age = "SET mlcache.result_max_age = '1h'";
+my $repeatable = 'BEGIN ISOLATION LEVEL REPEATABLE READ';
+
+like(outcome('hits, cure', $sum, beside => $write), qr/^0\|Accept older/, 'a maximum age is offered');
+is(outcome('hits', $sum, beside => $write, first => $age), 3, '...and works');
+like(outcome('hits, cure', $sum, beside => "$write RETURNING pg_sleep(0.002)", first => 'SET mlcache.result_max_age = 1'),
+	qr/^0\|Raise/, 'one that has run out is not offered again');
+for ([ "$repeatable; $sum; COMMIT", 'Use READ COMMITTED with' ],
+	[ "BEGIN; INSERT INTO visit DEFAULT VALUES; $sum; COMMIT", 'Read before the first write' ],
+	[ "$write; $sum", 'Read in a session that does not write' ],
+	[ "$repeatable; SELECT now() AS it FROM visit; COMMIT", 'Round the time(?!.*max_age)' ],
+	[ 'SET ROLE reader; SELECT now() AS it FROM secret', 'Round the time(?!.*max_age)' ])
+{
+	my ($script, $cure) = @$_;
+
+	like(outcome('hits, cure', $script, beside => $write, first => $_), qr/^0\|$cure/, "$_: $script") for '', $age;
+}
+sql('ALTER POLICY p ON secret USING (n < (SELECT v FROM item))');
+my @under_policy = ('hits, cure', 'SET ROLE reader; SELECT n AS it FROM secret', beside => $write);
+like(outcome(@under_policy), qr/^0\|Try .* policy/, 'a quick load has not analyzed its policies');
+like(outcome(@under_policy, first => $age), qr/^0\|There is none/, '...but does under a maximum age');
+
+done_testing();
