@@ -595,7 +595,7 @@ utility(PlannedStmt *statement, const char *text, bool read_only_tree, ProcessUt
 	mlc_verdict_utility(command);
 	PG_TRY();
 	{
-		mlc_results_utility(command, context == PROCESS_UTILITY_TOPLEVEL);
+		mlc_results_utility(statement, text, context == PROCESS_UTILITY_TOPLEVEL);
 		mlc_ddl_utility(next_utility, statement, text, read_only_tree, context, params, env, dest, completion);
 	}
 	PG_FINALLY();

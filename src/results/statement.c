@@ -113,22 +113,51 @@ mlc_results_is_candidate(const Query *query)
 	return query->rtable != NIL || may_read_table((Node *) query->targetList, NULL);
 }
 
-bool
-mlc_results_are_on(void)
+static bool
+apply_config(void)
+{
+	/* Reading our table would leave a predicate lock. */
+	if (IsolationIsSerializable())
+		return false;
+	return mlc_config_apply();
+}
+
+/* Is the current statement to be looked up, or else to be counted as bypassing the cache? */
+static bool
+cache_is_wanted(void)
 {
 	if (!mlc_result_cache || mlc_l1_size == 0)
 		return false;
 
-	/* A hit takes no predicate locks, and shows a recording no scans. */
-	if (IsolationIsSerializable() || mlc_recording != NULL)
+	/* A hit shows a recording no scans. */
+	if (mlc_recording != NULL)
 		return false;
 	if (mlc_mode_generation() != 0 && mlc_mode_has_statements())
 		return true;
 
 	/* The cache may be asked for, and not be switched on yet. */
-	if (mlc_config_is_off() || !mlc_config_apply())
+	if (mlc_config_is_off() || !apply_config())
 		return false;
 	return mlc_mode_generation() != 0;
+}
+
+bool
+mlc_results_are_on(void)
+{
+	/* A hit takes no predicate locks. */
+	return !IsolationIsSerializable() && cache_is_wanted();
+}
+
+/* Returns the shape of a statement that is to be looked up.  Any other is only counted. */
+static MlcShape *
+shape_to_look_up(uint64 hash, uint64 query_id, MlcText text, bool plans)
+{
+	MlcShape   *shape = mlc_shapes_find_awake(hash, query_id, text);
+
+	if (shape == NULL || !IsolationIsSerializable())
+		return shape;
+	mlc_shapes_bypass(shape, plans, MLC_WHY_SERIALIZABLE);
+	return NULL;
 }
 
 /* Identifies the statement's shape.  The lowest bit is set, since 0 stands for none. */
@@ -269,13 +298,17 @@ is_planned_for_client(const char *source)
 static inline bool
 database_caches_statements(void)
 {
-	if (mlc_mode_has_statements())
-		return true;
+	return mlc_mode_has_statements() || apply_config();
+}
 
-	/* Reading our table would leave a predicate lock. */
-	if (IsolationIsSerializable())
-		return false;
-	return mlc_config_apply();
+/* Has the hooks follow this session's statements from now on. */
+static inline void
+follow_session(void)
+{
+	/* A transaction that we have not followed may have run anything. */
+	if (!mlc_results_in_use)
+		has_run = true;
+	mlc_results_in_use = true;
 }
 
 /* Looks the query up, and leaves the outcome in "handover". */
@@ -283,7 +316,7 @@ static void
 look_before_planning(Query *query, const char *source, ParamListInfo params)
 {
 	MlcText		text = mlc_text_of(source, query->stmt_location, query->stmt_len);
-	MlcShape   *shape = mlc_shapes_find_awake(shape_of(query, text), query->queryId, text);
+	MlcShape   *shape = shape_to_look_up(shape_of(query, text), query->queryId, text, true);
 	MlcFingerprint fingerprint;
 	MlcLookup	lookup = {.query = query,.source = source,.params = params};
 
@@ -315,10 +348,7 @@ mlc_results_plan(planner_hook_type plan, Query *query, const char *source, int o
 	if (!for_client || !database_caches_statements() || !mlc_results_is_candidate(query))
 		return plan(query, source, options, params MLC_PLAN_ARGUMENT);
 
-	/* A transaction that we have not followed may have run anything. */
-	if (!mlc_results_in_use)
-		has_run = true;
-	mlc_results_in_use = true;
+	follow_session();
 	if (mlc_result_cache)
 		mlc_entry_prepare();
 	drop_handover();
@@ -327,7 +357,7 @@ mlc_results_plan(planner_hook_type plan, Query *query, const char *source, int o
 	handover.subxact = GetCurrentSubTransactionId();
 	if (params == NULL && NEEDS_REAL_PLAN(source) == source)
 		NEEDS_REAL_PLAN(source) = NULL;
-	else if (mlc_results_are_on())
+	else if (cache_is_wanted())
 		look_before_planning(query, source, params);
 
 	if (mlc_loading)
@@ -394,7 +424,7 @@ keep_plan(const PlannedStmt *stmt, const Handover *from_planner)
 	if (!from_planner->planned && mlc_results_is_candidate(query))
 	{
 		/* Have the plan cache plan again for the next run, in our sight. */
-		if (!mlc_config_is_off() && mlc_results_are_on())
+		if (!mlc_config_is_off() && cache_is_wanted())
 			plan->is_valid = false;
 		return NULL;
 	}
@@ -415,7 +445,8 @@ keep_plan(const PlannedStmt *stmt, const Handover *from_planner)
 static MlcEntry *
 look_before_starting(const KeptPlan *kept, const QueryDesc *query, MlcWithheld *withheld)
 {
-	MlcShape   *shape = mlc_shapes_find_awake(kept->shape, query->plannedstmt->queryId, kept->text);
+	uint64		query_id = query->plannedstmt->queryId;
+	MlcShape   *shape = shape_to_look_up(kept->shape, query_id, kept->text, false);
 	MlcHash128	key = kept->fingerprint;
 	MlcLookup	lookup = {.params = query->params,.fingerprint = key};
 
@@ -497,7 +528,7 @@ start_for_client(ExecutorStart_hook_type start, QueryDesc *query)
 		if (kept == NULL)
 			kept = keep_plan(query->plannedstmt, &from_planner);
 		is_candidate = kept != NULL && kept->shape != 0;
-		if (is_candidate && !from_planner.decided && mlc_results_are_on())
+		if (is_candidate && !from_planner.decided && cache_is_wanted())
 			entry = look_before_starting(kept, query, &from_planner.withheld);
 	}
 	mlc_shapes_starting(query);
@@ -556,9 +587,43 @@ imports_snapshot(const Node *statement)
 	return set->kind == VAR_SET_MULTI && strcmp(set->name, "TRANSACTION SNAPSHOT") == 0;
 }
 
-void
-mlc_results_utility(const Node *statement, bool top_level)
+/* Counts a client's utility statement if it wraps a SELECT, which we do not look up. */
+static void
+count_wrapped_select(const PlannedStmt *utility, const char *source)
 {
+	const Node *statement = utility->utilityStmt;
+	const Node *copied = NULL;
+	MlcReasonCode why = MLC_WHY_COPY;
+	MlcText		text;
+	MlcText		hashed;
+	MlcShape   *shape;
+
+	if (IsA(statement, CopyStmt))
+		copied = ((const CopyStmt *) statement)->query;
+	if (IsA(statement, DeclareCursorStmt))
+		why = MLC_WHY_CURSOR;
+	else if (copied == NULL || !IsA(copied, SelectStmt))
+		return;
+	if (mlc_config_is_off() || !cache_is_wanted())
+		return;
+
+	hashed = text = mlc_text_of(source, utility->stmt_location, utility->stmt_len);
+	if (why == MLC_WHY_CURSOR)
+	{
+		/* Drivers give each cursor a new name, which must not make a shape. */
+		while (hashed.start < hashed.end && pg_strncasecmp(hashed.start, "select", 6) != 0)
+			hashed.start++;
+	}
+	shape = mlc_shapes_find_awake(mlc_text_shape(hashed) << 1, 0, text);
+	if (shape != NULL)
+		mlc_shapes_bypass(shape, true, why);
+	mlc_shapes_forget_run();
+}
+
+void
+mlc_results_utility(const PlannedStmt *utility, const char *source, bool top_level)
+{
+	const Node *statement = utility->utilityStmt;
 	PreparedStatement *prepared = NULL;
 
 	note_run();
@@ -570,6 +635,8 @@ mlc_results_utility(const Node *statement, bool top_level)
 		mlc_entry_snapshot_tick = 0;
 	else if (!FirstSnapshotSet && !mlc_config_is_off())
 		mlc_entry_snapshot_tick = mlc_stamps_now();
+	if (top_level)
+		count_wrapped_select(utility, source);
 	if (top_level && IsA(statement, ExecuteStmt))
 		prepared = FetchPreparedStatement(((const ExecuteStmt *) statement)->name, false);
 	if (prepared != NULL)
@@ -577,6 +644,10 @@ mlc_results_utility(const Node *statement, bool top_level)
 	else
 		mlc_results_execute.source = NULL;
 	mlc_results_execute.portal = ActivePortal;
+
+	/* EXPLAIN may have made the plan, so that the planner is not called. */
+	if (prepared != NULL && !mlc_results_in_use && !mlc_config_is_off() && cache_is_wanted())
+		follow_session();
 	(void) mlc_writes_begin_statement();
 }
 

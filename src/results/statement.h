@@ -45,7 +45,7 @@ extern PlannedStmt *mlc_results_plan(planner_hook_type plan, Query *query, const
 									 ParamListInfo params MLC_PLAN_PARAMETER);
 
 /* Notes that a utility statement is about to run.  To be called in every session. */
-extern void mlc_results_utility(const Node *statement, bool top_level);
+extern void mlc_results_utility(const PlannedStmt *utility, const char *source, bool top_level);
 
 /* Forgets what a failed subtransaction has begun.  To be called in every session. */
 extern void mlc_results_abort_subxact(SubTransactionId subxact);

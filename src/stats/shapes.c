@@ -570,6 +570,28 @@ mlc_shapes_forget_run(void)
 	mlc_shapes_timed = NULL;
 }
 
+/* Makes a run of this shape the session's latest miss. */
+static void
+set_latest(MlcShape *shape, bool plans)
+{
+	latest.shape = shape;
+	if (plans)
+		latest.costs = &shape->costs[WITH_PLANNING];
+	else
+		latest.costs = &shape->costs[WITH_KEPT_PLAN];
+	latest.explained = should_explain(shape);
+}
+
+void
+mlc_shapes_bypass(MlcShape *shape, bool plans, MlcReasonCode why)
+{
+	set_latest(shape, plans);
+	mlc_shapes_count(shape, MLC_SHAPE_SKIPPED, 1);
+	if (latest.explained)
+		note_reason(shape, mlc_reason(why), false);
+	begin_timing(&latest.costs->plain);
+}
+
 bool
 mlc_shapes_miss(MlcShape *shape, const MlcLookup *lookup, MlcHash128 key,
 				MlcEntryState state, const MlcEntry *entry)
@@ -582,12 +604,7 @@ mlc_shapes_miss(MlcShape *shape, const MlcLookup *lookup, MlcHash128 key,
 	if (seen->bits != fresh.bits)
 		*seen = fresh;
 	latest.seen = seen;
-	latest.shape = shape;
-	if (lookup->query != NULL)
-		latest.costs = &shape->costs[WITH_PLANNING];
-	else
-		latest.costs = &shape->costs[WITH_KEPT_PLAN];
-	latest.explained = should_explain(shape);
+	set_latest(shape, lookup->query != NULL);
 	cause = cause_of(seen, state);
 
 	/* A recheck that has ended in a miss was a loss. */

@@ -22,7 +22,7 @@ typedef enum MlcShapeCounter
 	MLC_SHAPE_HITS,
 	MLC_SHAPE_MISSES,
 	MLC_SHAPE_FILLS,			/* loads that were stored */
-	MLC_SHAPE_SKIPPED,			/* ran while the shape was overdrawn */
+	MLC_SHAPE_SKIPPED,			/* bypassed, or ran while overdrawn */
 	MLC_SHAPE_SAVED,			/* ns that hits have saved */
 	MLC_SHAPE_RECHECKED,		/* hits that a recheck has kept */
 	MLC_SHAPE_RECHECKING,		/* ns of all rechecks */
@@ -71,6 +71,9 @@ extern int64 mlc_shapes_plain_time(const MlcShape *shape);
  */
 extern bool mlc_shapes_miss(MlcShape *shape, const MlcLookup *lookup, MlcHash128 key,
 							MlcEntryState state, const MlcEntry *entry);
+
+/* Counts a run that cannot be looked up, and makes it the session's latest miss. */
+extern void mlc_shapes_bypass(MlcShape *shape, bool plans, MlcReasonCode why);
 
 /* The statement whose run is being timed, as given to mlc_shapes_starting(), or NULL. */
 extern const void *mlc_shapes_timed;

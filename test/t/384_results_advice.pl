@@ -68,4 +68,12 @@ my @under_policy = ('hits, cure', 'SET ROLE reader; SELECT n AS it FROM secret',
 like(outcome(@under_policy), qr/^0\|Try .* policy/, 'a quick load has not analyzed its policies');
 like(outcome(@under_policy, first => $age), qr/^0\|There is none/, '...but does under a maximum age');
 
+my $serializable = 'SET default_transaction_isolation = serializable';
+my $counted = 'hits, misses, skipped, main_reason';
+is(outcome($counted, $_, first => "PREPARE p AS $sum; $serializable"), '0|0|4|Its transaction is SERIALIZABLE.', "counted: $_")
+  for $sum, 'EXECUTE p';
+is(outcome($counted, "BEGIN; DECLARE c# CURSOR FOR $sum; FETCH c#; COMMIT"), '0|0|4|It declares a cursor.', 'so are cursors');
+is(outcome($counted, "COPY ($sum) TO '/dev/null'"), '0|0|4|It runs inside COPY.', 'and COPY');
+is(outcome('hits', 'EXECUTE p', first => "PREPARE p AS $sum; EXPLAIN EXECUTE p"), 2, 'a plan that EXPLAIN has made is replaced');
+
 done_testing();
