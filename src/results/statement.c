@@ -318,7 +318,7 @@ look_before_planning(Query *query, const char *source, ParamListInfo params)
 	MlcText		text = mlc_text_of(source, query->stmt_location, query->stmt_len);
 	MlcShape   *shape = shape_to_look_up(shape_of(query, text), query->queryId, text, true);
 	MlcFingerprint fingerprint;
-	MlcLookup	lookup = {.query = query,.source = source,.params = params};
+	MlcLookup	lookup = {.query = query,.params = params};
 
 	Assert(handover.planning);
 	handover.decided = true;

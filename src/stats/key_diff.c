@@ -20,10 +20,13 @@
 
 #include "base/area.h"
 #include "base/list.h"
+#include "catalog/pg_type.h"
 #include "depend/keyed_settings.h"
 #include "depend/scope.h"
 #include "miscadmin.h"
 #include "nodes/nodeFuncs.h"
+#include "optimizer/optimizer.h"
+#include "parser/parsetree.h"
 #include "stats/key_diff.h"
 #include "store/entry.h"
 #include "utils/datum.h"
@@ -31,12 +34,11 @@
 
 #define KNOWN_VALUES (128 * 1024)	/* values */
 #define MAX_BLAMED 3			/* parts in one reason */
-#define CONTEXT_BYTES 40		/* bytes that show where a literal stands */
 
 typedef struct KeyDiff
 {
 	uint64		shape;			/* keeps the values of shapes apart */
-	const MlcLookup *lookup;	/* the statement whose key is new */
+	List	   *path;			/* nodes above the current, outermost first */
 	StringInfoData names;		/* of the blamed parts, joined by "and" */
 	int			blamed;			/* how many parts; MAX_BLAMED admits no more */
 	MlcReasonCode first;		/* of the first part, which decides the hint */
@@ -97,12 +99,23 @@ blame(KeyDiff *diff, MlcReasonCode code, const char *part)
 {
 	Assert(diff->blamed < MAX_BLAMED);
 
+	/* Both ends of a range have one name. */
+	if (strstr(diff->names.data, part) != NULL)
+		return;
 	if (diff->blamed == 0)
 		diff->first = code;
 	else
 		appendStringInfoString(&diff->names, " and ");
 	appendStringInfoString(&diff->names, part);
 	diff->blamed++;
+}
+
+static MlcReasonCode
+code_for_type(Oid type)
+{
+	if (type == TIMESTAMPTZOID || type == TIMESTAMPOID)
+		return MLC_WHY_NEW_TIMES;
+	return MLC_WHY_NEW_VALUES;
 }
 
 static void
@@ -121,40 +134,66 @@ search_parameters(KeyDiff *diff, ParamListInfo params)
 		if (!param->isnull)
 			hash = datum_image_hash(param->value, by_value, len);
 		if (note_value(diff, "$", hash))
-			blame(diff, MLC_WHY_NEW_VALUES, psprintf("parameter $%d", i + 1));
+			blame(diff, code_for_type(param->ptype), psprintf("parameter $%d", i + 1));
 	}
 }
 
-/* The last few words before a place in the statement, without their literals. */
+/* The name of the first column of this query that an expression has, or NULL. */
 static const char *
-words_before(const MlcLookup *lookup, int location)
+first_column(Node *expression, const Query *query)
 {
-	const Query *query = lookup->query;
-	MlcText		text = mlc_text_of(lookup->source, query->stmt_location, query->stmt_len);
-	ptrdiff_t	offset = location - (text.start - lookup->source);
-	char	   *masked;
-	int			len;
-	int			start;
-
-	text.end = text.start + Max(Min(offset, text.end - text.start), 0);
-	len = (int) (text.end - text.start) + CONTEXT_BYTES;
-
-	masked = palloc(len);
-	mlc_text_mask(text, masked, len);
-	len = (int) strlen(masked);
-	while (len > 0 && masked[len - 1] == ' ')
-		masked[--len] = '\0';
-
-	/* Cut only at the start of a word, which splits no character. */
-	start = len;
-	for (int i = len - 1, words = 0; i >= Max(len - CONTEXT_BYTES, 0) && words < 2; i--)
+	foreach_ptr(Var, column, pull_vars_of_level(expression, 0))
 	{
-		if (i > 0 && masked[i - 1] != ' ')
-			continue;
-		start = i;
-		words++;
+		if (IsA(column, Var) && column->varattno > 0)
+			return get_rte_attribute_name(rt_fetch(column->varno, query->rtable), column->varattno);
 	}
-	return masked + start;
+	return NULL;
+}
+
+/* The name that a node of this query gives the literals below it, or NULL. */
+static const char *
+name_from_node(Node *node, const Query *query)
+{
+	const char *column = NULL;
+
+	if (node == query->limitCount)
+		return "its LIMIT";
+	if (node == query->limitOffset)
+		return "its OFFSET";
+	if (IsA(node, TargetEntry))
+		column = ((TargetEntry *) node)->resname;
+	else if (IsA(node, OpExpr) || IsA(node, ScalarArrayOpExpr) || IsA(node, DistinctExpr) ||
+			 IsA(node, RowCompareExpr) || IsA(node, FuncExpr) || IsA(node, SubLink))
+		column = first_column(node, query);
+	if (column == NULL)
+		return NULL;
+	return psprintf("the literal for column \"%s\"", column);
+}
+
+/* Names the literal at the end of a path: by the nearest column, or else by a function. */
+static const char *
+name_literal(List *path)
+{
+	const Query *query = linitial(path);
+	const char *name = NULL;
+	Oid			function = InvalidOid;
+
+	foreach_ptr(Node, node, path)
+	{
+		const char *nearer = name_from_node(node, query);
+
+		if (nearer != NULL)
+			name = nearer;
+		if (IsA(node, Query))
+			query = (Query *) node;
+		if (IsA(node, FuncExpr) && ((FuncExpr *) node)->funcformat == COERCE_EXPLICIT_CALL)
+			function = ((FuncExpr *) node)->funcid;
+	}
+	if (name != NULL)
+		return name;
+	if (OidIsValid(function))
+		return psprintf("an argument of %s()", get_func_name(function));
+	return "a literal that is compared with no column";
 }
 
 /* Tree walker that mixes all constants other than NULL into the uint64 at "arg". */
@@ -175,31 +214,38 @@ hash_literals(Node *node, void *arg)
 	return expression_tree_walker(node, hash_literals, hash);
 }
 
-/* Tree walker that blames new literals.  An array, as of an IN list, counts as one. */
-static bool
-search_literals(Node *node, void *arg)
+/* Blames a constant or an array if its value is new. */
+static void
+search_literal(KeyDiff *diff, Node *node)
 {
-	KeyDiff    *diff = arg;
 	uint64		hash = 0;
 	int			location;
-
-	if (node == NULL)
-		return false;
-	if (IsA(node, Query))
-		return query_tree_walker((Query *) node, search_literals, diff, QTW_IGNORE_JOINALIASES);
-	if (!IsA(node, Const) && !IsA(node, ArrayExpr))
-		return expression_tree_walker(node, search_literals, diff);
 
 	if (IsA(node, Const))
 		location = exprLocation(node);
 	else
 		location = exprLocation((Node *) ((ArrayExpr *) node)->elements);
 	(void) hash_literals(node, &hash);
-	if (location < 0 || hash == 0)
+	if (location >= 0 && hash != 0 && note_value(diff, "?", hash))
+		blame(diff, code_for_type(exprType(node)), name_literal(diff->path));
+}
+
+/* Tree walker that blames new literals.  An array, as of an IN list, counts as one. */
+static bool
+search_literals(Node *node, void *arg)
+{
+	KeyDiff    *diff = arg;
+
+	if (node == NULL)
 		return false;
-	if (note_value(diff, "?", hash))
-		blame(diff, MLC_WHY_NEW_VALUES,
-			  psprintf("the literal after \"%s\"", words_before(diff->lookup, location)));
+	diff->path = lappend(diff->path, node);
+	if (IsA(node, Query))
+		(void) query_tree_walker((Query *) node, search_literals, diff, QTW_IGNORE_JOINALIASES);
+	else if (IsA(node, Const) || IsA(node, ArrayExpr))
+		search_literal(diff, node);
+	else
+		(void) expression_tree_walker(node, search_literals, diff);
+	diff->path = list_delete_last(diff->path);
 	return false;
 }
 
@@ -213,7 +259,7 @@ search_setting(KeyDiff *diff, const char *name)
 const MlcReason *
 mlc_key_diff_reason(uint64 shape, const MlcLookup *lookup)
 {
-	KeyDiff		diff = {.shape = shape,.lookup = lookup};
+	KeyDiff		diff = {.shape = shape};
 	bool		is_first = note_value(&diff, "(shape)", 0);
 	bool		has_new_text = note_value(&diff, "(text)", lookup->fingerprint.low);
 	const MlcKeyedSettings *defined = NULL;

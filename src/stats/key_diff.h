@@ -18,7 +18,6 @@ typedef struct MlcLookup
 {
 	MlcHash128	key;			/* without the settings of store/vary.h */
 	Query	   *query;			/* NULL if the statement has a plan already */
-	const char *source;			/* what the query's locations refer to */
 	ParamListInfo params;		/* the bound values, or NULL */
 	MlcHash128	fingerprint;	/* of the query, with its literals */
 } MlcLookup;

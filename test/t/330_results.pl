@@ -39,7 +39,7 @@ is(sql("SET ROLE one; SELECT count(query) + count(last_reason) FROM mlcache.stat
 
 # A quick shape has credit for 1,000 to 5,000 lookups, by the speed of the machine.
 sql(join '', map { "SELECT id AS once FROM item WHERE id = $_;" } 1 .. 5100);
-is(counts('id AS once', 'fills < 5, skipped > 0, main_reason'), 't|t|It comes with new values of the literal after "id =".', 'what never repeats is left alone');
+is(counts('id AS once', 'fills < 5, skipped > 0, main_reason'), 't|t|It comes with new values of the literal for column "id".', 'what never repeats is left alone');
 sql('UPDATE item SET v = v + 1 WHERE id = 2; SELECT sum(v) AS hot FROM item;' x 250);
 is(counts('sum(v) AS hot', 'hits, skipped > 0'), '0|t', 'so is what every write outdates');
 

@@ -44,8 +44,8 @@ my $write = 'UPDATE item SET v = v + 1';
 my $new = 'It comes with new values of';
 
 misses($sum, 'It had not been sent before.', 'None');
-misses("$sum WHERE id = 1 AND 'secret' <> 'secret#'", qq($new the literal after "? <>".), 'Round');
-misses("$sum WHERE id IN (0, #, 1#)", qq{$new the literal after "IN (".}, 'Round');
+misses("$sum WHERE id = 1 AND 'secret' <> 'secret#'", qq($new a literal that is compared with no column.), 'Round');
+misses("$sum WHERE id IN (0, #, 1#)", qq{$new the literal for column "id".}, 'Round');
 misses("SET plan_cache_mode = force_${_}_plan; EXECUTE p(1, #)", "$new parameter \$2.", 'Round',
 	"PREPARE p AS $sum $_ WHERE id = \$1 AND v < \$2;") for qw(custom generic);
 misses("SET SESSION AUTHORIZATION login#; SET ROLE pg_read_all_data; $sum", "$new the login role.", 'one role',

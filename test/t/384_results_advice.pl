@@ -76,4 +76,15 @@ is(outcome($counted, "BEGIN; DECLARE c# CURSOR FOR $sum; FETCH c#; COMMIT"), '0|
 is(outcome($counted, "COPY ($sum) TO '/dev/null'"), '0|0|4|It runs inside COPY.', 'and COPY');
 is(outcome('hits', 'EXECUTE p', first => "PREPARE p AS $sum; EXPLAIN EXECUTE p"), 2, 'a plan that EXPLAIN has made is replaced');
 
+for ([ 'WHERE id = 0 AND v BETWEEN # AND 1#', 'the literal for column "v"' ],
+	[ 'WHERE # + 0 = abs(id)', 'the literal for column "id"' ],
+	[ 'WHERE id IN (VALUES (0), (#))', 'the literal for column "id"' ],
+	[ 'WHERE id IN (SELECT 0 FROM secret WHERE n = #)', 'the literal for column "n"' ],
+	[ ', generate_series(0, #)', 'an argument of generate_series()' ],
+	[ 'LIMIT 9 OFFSET #', 'its OFFSET' ])
+{
+	is(outcome('main_reason', "$sum $_->[0]"), "It comes with new values of $_->[1].", $_->[0]);
+}
+like(outcome('cure', "$sum WHERE at > '2020-01-01 00:00:0#'"), qr/^Round the time/, 'a time can be rounded');
+
 done_testing();
