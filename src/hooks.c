@@ -17,6 +17,7 @@
 #include "base/commit.h"
 #include "base/compat.h"
 #include "base/fault.h"
+#include "base/parallel.h"
 #include "catalog/objectaccess.h"
 #include "clock/span.h"
 #include "commit/capture.h"
@@ -510,12 +511,21 @@ executor_start(QueryDesc *query, int flags)
 		start_uncached(query, flags);
 }
 
+/* A parallel worker has run its part of the leader's plan. */
+static void
+report_to_leader(void)
+{
+	(void) pg_atomic_fetch_add_u64(&mlc_parallel_sums()->cpu_ns, mlc_clock_cpu_ns());
+}
+
 static void
 executor_run(QueryDesc *query, ScanDirection direction, uint64 count MLC_RUN_PARAMETER)
 {
 	bool		loads = mlc_results_in_use && mlc_results_before_run(query, direction);
 
 	mlc_follow_run(next_run, query, direction, count MLC_RUN_ARGUMENT);
+	if (unlikely(query->dest->mydest == DestTupleQueue))
+		report_to_leader();
 	if (loads)
 		mlc_miss_after_run(query, count);
 	if (mlc_shadowing)

@@ -14,8 +14,8 @@
 #include "audit/history.h"
 #include "base/compat.h"
 #include "base/guc.h"
+#include "base/parallel.h"
 #include "buffer/taken.h"
-#include "clock/span.h"
 #include "commit/xact.h"
 #include "fmgr.h"
 #include "hooks.h"
@@ -99,7 +99,7 @@ _PG_init(void)
 	mlc_stamps_init();
 	mlc_hints_init();
 	mlc_ring_init();
-	mlc_span_init();
+	mlc_parallel_init();
 	mlc_validated_init();
 	mlc_verify_init();
 	mlc_twophase_init();

@@ -25,11 +25,11 @@
 #include "access/nbtree.h"
 #include "access/parallel.h"
 #include "access/relation.h"
-#include "base/area.h"
 #include "base/atomic.h"
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/list.h"
+#include "base/parallel.h"
 #include "catalog/partition.h"
 #include "catalog/pg_am.h"
 #include "catalog/pg_type.h"
@@ -46,7 +46,6 @@
 #include "plan/execstate.h"
 #include "plan/safe_eval.h"
 #include "plan/scan_columns.h"
-#include "storage/proc.h"
 #include "utils/date.h"
 #include "utils/fmgroids.h"
 #include "utils/fmgrprotos.h"
@@ -96,11 +95,10 @@ typedef struct SpanWalk
 } SpanWalk;
 
 /*
- * A cell for each process, with the length of its workers' shortest span in
+ * MlcWorkerSums.span has the length of the workers' shortest span in
  * microseconds.  The length is stored as its complement, so that workers only
  * ever raise the cell. 0 means that the leader wants no reports.
  */
-static pg_atomic_uint64 *worker_spans = NULL;
 static pg_atomic_uint64 *leader_cell = NULL;	/* in a worker */
 
 /* ---- noting the nearest value ---- */
@@ -498,32 +496,6 @@ mlc_span_start(MlcRecording *recording, PlanState *root)
 
 /* ---- parallel workers ---- */
 
-static Size
-worker_spans_size(void)
-{
-	return MaxBackends * sizeof(pg_atomic_uint64);
-}
-
-static void
-attach(void *memory, bool found, LWLockPadded *locks)
-{
-	worker_spans = memory;
-	if (!found)
-		memset(worker_spans, 0, worker_spans_size());
-}
-
-void
-mlc_span_init(void)
-{
-	static const MlcArea area = {
-		.name = "mlcache spans",
-		.size = worker_spans_size,
-		.attach = attach
-	};
-
-	mlc_area_want(&area);
-}
-
 void
 mlc_span_share(bool begins)
 {
@@ -536,14 +508,14 @@ mlc_span_share(bool begins)
 
 		/* 1 is the complement of a length greater than any span's. */
 		if (statements == 1)
-			pg_atomic_write_u64(&worker_spans[mlc_my_proc_number()], 1);
+			pg_atomic_write_u64(&mlc_parallel_sums()->span, 1);
 	}
 	else
 	{
 		Assert(statements > 0);
 		statements--;
 		if (statements == 0)
-			pg_atomic_write_u64(&worker_spans[mlc_my_proc_number()], 0);
+			pg_atomic_write_u64(&mlc_parallel_sums()->span, 0);
 	}
 }
 
@@ -556,9 +528,7 @@ mlc_span_start_worker(PlanState *root)
 	MemoryContext old;
 
 	Assert(IsParallelWorker());
-	if (worker_spans == NULL)
-		return;
-	cell = &worker_spans[MyProc->lockGroupLeader - ProcGlobal->allProcs];
+	cell = &mlc_parallel_sums()->span;
 	if (pg_atomic_read_u64(cell) == 0)
 		return;
 	if (MLC_FAULT_SKIP("span-workers"))
@@ -743,7 +713,7 @@ mlc_span_flush(MlcRecording *recording, PlanState *root, ScanState * scan, bool 
 	uint64		shortest = PG_UINT64_MAX;
 
 	if (shared)
-		shortest = ~pg_atomic_read_u64(&worker_spans[mlc_my_proc_number()]);
+		shortest = ~pg_atomic_read_u64(&mlc_parallel_sums()->span);
 	foreach_ptr(ScanSpan, span, spans_of(scan))
 	{
 		if (shortest < (uint64) (span->span.until - span->span.from))

@@ -81,7 +81,7 @@ typedef struct FilterSearch
 	ExprContext *context;
 	bool		unsure;			/* a leaf was not certain of the present row */
 	int			rows;			/* seen so far */
-	int64		deadline_ns;	/* by mlc_clock_ns() */
+	int64		deadline_ns;	/* by mlc_clock_cpu_ns() */
 	uint64		found;			/* result of mlc_ring_search() */
 } FilterSearch;
 
@@ -219,7 +219,7 @@ prepare_test(const MlcFilterTest *test, Relation table, Expr *expr)
 static bool
 open_filter(FilterSearch *search, const MlcFilter *filter, OpenFilter *open)
 {
-	int64		began = mlc_clock_ns();
+	int64		began = mlc_clock_cpu_ns();
 	Relation	table;
 
 	Assert(open->test == NULL);
@@ -232,7 +232,7 @@ open_filter(FilterSearch *search, const MlcFilter *filter, OpenFilter *open)
 	open->test = prepare_test(search->test, table,
 							  stringToNode(search->test->heap + filter->condition));
 	table_close(table, NoLock);
-	search->deadline_ns += mlc_clock_ns() - began;
+	search->deadline_ns += mlc_clock_cpu_ns() - began;
 	return true;
 }
 
@@ -376,7 +376,7 @@ commit_matters(const MlcRingRows *table, void *arg)
 		CHECK_FOR_INTERRUPTS();
 		search->rows++;
 		if (search->rows % CLOCK_EVERY == 0)
-			search->test->budget_ns = search->deadline_ns - mlc_clock_ns();
+			search->test->budget_ns = search->deadline_ns - mlc_clock_cpu_ns();
 		if (search->test->budget_ns < 0 || row_matters(search, row))
 			return true;
 	}
@@ -391,7 +391,7 @@ run_search(void *arg)
 
 	search->open = palloc0(search->count * sizeof(OpenFilter));
 	search->context = CreateStandaloneExprContext();
-	search->deadline_ns = mlc_clock_ns() + search->test->budget_ns;
+	search->deadline_ns = mlc_clock_cpu_ns() + search->test->budget_ns;
 	search->found = mlc_ring_search(search->filters->relation, search->test->since,
 									commit_matters, search);
 	FreeExprContext(search->context, true);

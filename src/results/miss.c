@@ -20,10 +20,10 @@
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/list.h"
+#include "base/parallel.h"
 #include "catalog/pg_inherits.h"
 #include "catalog/pg_type.h"
 #include "depend/budget.h"
-#include "executor/instrument.h"
 #include "follow/recheck_quals.h"
 #include "invalidate/config.h"
 #include "judge/observe.h"
@@ -61,7 +61,7 @@ typedef struct MlcStatementLoad
 	int64		planning_ns;
 	int64		spent_ns;		/* in the calls; while active, add
 								 * mlc_clock_ns() */
-	int64		blocks_before;	/* shared_blks_read at the start */
+	uint64		workers_before; /* MlcWorkerSums.cpu_ns at the start */
 	StringInfoData rows;		/* the value, as store/tuples.c builds it */
 	uint64		nrows;
 	MlcRunCost	sending;		/* the time to keep and send one row */
@@ -213,7 +213,7 @@ begin_load(MlcShape *shape, MlcHash128 key, Query *query, bool is_trial)
 	}
 	mlc_budget_restrict(entry.recording, mlc_shapes_plain_time(shape));
 	MLC_BUDGETED(mlc_miss_judge(query));
-	mlc_loading->blocks_before = pgBufferUsage.shared_blks_read;
+	mlc_loading->workers_before = pg_atomic_read_u64(&mlc_parallel_sums()->cpu_ns);
 	mlc_loading->spent_ns = -mlc_clock_ns();
 	(void) suspend_load(mlc_loading);
 }
@@ -406,22 +406,22 @@ add_relations(MlcStatementLoad *load, const PlannedStmt *stmt)
 }
 
 /*
- * Unless a load had to wait for the disk or for workers, it has waited for a
- * CPU or a lock, which a hit does not save.
+ * Turns the load's time into CPU time, with that of its workers.  A wait for a
+ * CPU, a lock or the disk need not come again, so hits get no credit for it.
  */
 static void
 leave_out_waits(MlcStatementLoad *load)
 {
 	int64		cpu = mlc_clock_cpu_ns() - mlc_budget_start_cpu_ns(load->entry.recording);
+	uint64		workers = pg_atomic_read_u64(&mlc_parallel_sums()->cpu_ns) - load->workers_before;
 
-	if (cpu >= load->spent_ns)
-		return;
-	if (pgBufferUsage.shared_blks_read != load->blocks_before)
-		return;
-	if (load->query->plannedstmt->parallelModeNeeded)
-		return;
-	load->planning_ns = Min(load->planning_ns, cpu / 2);
-	load->spent_ns = cpu;
+	cpu = Max(cpu - (int64) load->nrows * load->sending.time, cpu / 2);
+	if (cpu < load->spent_ns)
+	{
+		load->planning_ns = Min(load->planning_ns, cpu / 2);
+		load->spent_ns = cpu;
+	}
+	load->spent_ns += (int64) workers;
 }
 
 /* Completes the value, stores it unless the load is refused, and ends the load. */

@@ -227,8 +227,7 @@ count_hit(MlcShape *shape, const MlcEntry *entry, bool saves_planning)
 		load_ns += mlc_tuples_of(entry)->planning_ns;
 	if (mlc_revalidate_usage.kept)
 		mlc_shapes_count(shape, MLC_SHAPE_RECHECKED, 1);
-	return mlc_shapes_hit(shape, saves_planning,
-						  Max(load_ns - mlc_revalidate_usage.nanoseconds, 0));
+	return mlc_shapes_hit(shape, saves_planning, load_ns);
 }
 
 /* Returns the entry to serve.  With NULL a load may have begun, or *withheld has been set. */

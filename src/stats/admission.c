@@ -98,9 +98,9 @@ mlc_admission_saving(const MlcRunCosts *costs, int64 load)
 	int64		run = Max(load, 0);
 
 	/*
-	 * Some keys of a shape are much slower than the others, and some wait for
-	 * the disk.  So a load that a cold start cannot explain is scaled, and
-	 * any other counts for at most a usual plain run.
+	 * Some keys of a shape are much slower than the others, and some have
+	 * workers.  So a load that a cold start cannot explain is scaled, and any
+	 * other counts for at most a usual plain run.
 	 */
 	if (plain > 0)
 	{

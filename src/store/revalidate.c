@@ -193,6 +193,8 @@ test_table(MlcFilterTest *test, const MlcFilter *filters, int count)
 	};
 	uint64		columns = 0;
 	MlcTick		last_unlogged;
+	MlcTick		found;
+	int64		began;
 
 	Assert(count > 0);
 	for (int i = 0; i < count; i++)
@@ -210,7 +212,10 @@ test_table(MlcFilterTest *test, const MlcFilter *filters, int count)
 	if (mlc_stamps_read(mlc_readtag_logged(filters->relation), columns) <= test->since)
 		return 0;
 	has_tested_rows = true;
-	return mlc_filter_search(test, filters, count);
+	began = mlc_clock_cpu_ns();
+	found = mlc_filter_search(test, filters, count);
+	mlc_revalidate_usage.nanoseconds += mlc_clock_cpu_ns() - began;
+	return found;
 }
 
 /* The ns that a recheck may take.  Tests must not depend on time, so they get none or plenty. */
@@ -282,7 +287,6 @@ MlcTick
 mlc_revalidate_judge(const MlcRecheck *recheck, const MlcReadTag *tags, int ntags, MlcTick last,
 					 MlcTick snapshot)
 {
-	int64		began = mlc_clock_ns();
 	MlcValidation known = mlc_validated_merge(recheck->loaded, false);
 	MlcTick		verified = Min(known.tick, snapshot);
 	MlcTick		found;
@@ -303,7 +307,6 @@ mlc_revalidate_judge(const MlcRecheck *recheck, const MlcReadTag *tags, int ntag
 		known.recheck_failed = true;
 		(void) mlc_validated_merge(known, true);
 	}
-	mlc_revalidate_usage.nanoseconds += mlc_clock_ns() - began;
 	return found;
 }
 

@@ -21,7 +21,7 @@ typedef struct MlcRecheck MlcRecheck;
 /* What this session's rechecks have done since the caller last zeroed the struct. */
 typedef struct MlcRecheckUsage
 {
-	int64		nanoseconds;
+	int64		nanoseconds;	/* of CPU time, for testing rows */
 	bool		kept;			/* a recheck has saved an entry */
 	bool		failed_before;	/* an earlier recheck failed, so none was
 								 * tried */

@@ -5,6 +5,7 @@ use FindBin;
 use lib "$FindBin::RealBin/lib";
 use MlcNode;
 use MlcScenes;
+use MlcWait;
 use Test::More;
 
 my $node = MlcNode->new('advice');
@@ -86,5 +87,18 @@ for ([ 'WHERE id = 0 AND v BETWEEN # AND 1#', 'the literal for column "v"' ],
 	is(outcome('main_reason', "$sum $_->[0]"), "It comes with new values of $_->[1].", $_->[0]);
 }
 like(outcome('cure', "$sum WHERE at > '2020-01-01 00:00:0#'"), qr/^Round the time/, 'a time can be rounded');
+
+# The load waits for the lock of a partition, which the parser does not take.
+sql('CREATE TABLE sale (n int) PARTITION BY LIST (n); CREATE TABLE sale_1 PARTITION OF sale DEFAULT; INSERT INTO sale VALUES (1)');
+$node->restart;
+my ($holder, $waiter) = map { MlcScenes::session($node) } 1, 2;
+my $report = 'SELECT sum(n) AS waited FROM sale';
+$waiter->run([ [ 'TABLE visit', 0 ] ]);
+$holder->run([ [ 'BEGIN; LOCK sale_1', 0 ] ]);
+$waiter->put('Q', "$report; $report\0");
+MlcWait::wait_for('a second of waiting', sub { sql("SELECT count(*) FROM pg_locks WHERE waitstart < now() - interval '1 s'") });
+$holder->quit;
+$waiter->answer;
+is(sql("SELECT hits, saved_ms < missed_ms - 900 FROM mlcache.stat_results WHERE query ~ 'waited'"), '1|t', 'a wait is not saved');
 
 done_testing();
