@@ -175,20 +175,25 @@ walk_tree(PolicyWalk *walk, Node *tree)
 	mlc_closure_objects(tree, walk_object, walk);
 }
 
-/* Adds the two tags that an update of these columns may invalidate. */
+/* Adds the tags that an update of these columns may invalidate. */
 static void
 add_update_tags(PolicyWalk *walk, uint64 relation, uint64 columns)
 {
-	MlcReadTag *tags = palloc(2 * sizeof(MlcReadTag));
+	const uint64 names[] = {
+		mlc_readtag_revised(relation),
+		mlc_readtag_unseen(relation),
+		mlc_readtag_unseen_in(relation, InvalidOid)
+	};
 
 	Assert(columns != 0);
-	tags[0].name = mlc_readtag_revised(relation);
-	tags[0].columns = columns;
-	walk->found.tags = lappend(walk->found.tags, &tags[0]);
+	for (int i = 0; i < (int) lengthof(names); i++)
+	{
+		MlcReadTag *tag = palloc(sizeof(MlcReadTag));
 
-	tags[1].name = mlc_readtag_unseen(relation);
-	tags[1].columns = columns;
-	walk->found.tags = lappend(walk->found.tags, &tags[1]);
+		tag->name = names[i];
+		tag->columns = columns;
+		walk->found.tags = lappend(walk->found.tags, tag);
+	}
 }
 
 /* The mask of the columns whose update may change this one. */

@@ -314,6 +314,7 @@ mlc_recording_add_table(uint64 relation)
 			continue;
 		add_strict_tag(recording, mlc_readtag_logged(relation), MLC_COLUMNS_ALL);
 		add_strict_tag(recording, mlc_readtag_unseen(relation), MLC_COLUMNS_ALL);
+		add_strict_tag(recording, mlc_readtag_unseen_in(relation, InvalidOid), MLC_COLUMNS_ALL);
 	}
 }
 
@@ -334,6 +335,7 @@ mlc_recording_add_all_rows(uint64 relation, uint64 columns)
 			continue;
 		mlc_recording_add_to(recording, mlc_readtag_logged(relation), read);
 		mlc_recording_add_to(recording, mlc_readtag_unseen(relation), read);
+		mlc_recording_add_to(recording, mlc_readtag_unseen_in(relation, InvalidOid), read);
 	}
 }
 

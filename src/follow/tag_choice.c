@@ -89,7 +89,7 @@ depend_on_untagged_writes(MlcRecording *recording, const MlcScanned *table,
 	if (!recording->stamped || set->keys == 0)
 		return;
 	mlc_recording_add_to(recording, mlc_readtag_unnamed(table->relation), set->keys);
-	mlc_recording_add_to(recording, mlc_readtag_unseen(table->relation), columns);
+	mlc_tagging_unseen_rows(recording, table, columns);
 }
 
 /* Can the recording take the rest of the set that is chosen at present? */

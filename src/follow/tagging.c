@@ -40,6 +40,7 @@
 #define KEY_DISTINCT 1e6		/* of a table without statistics */
 #define ENUM_DISTINCT 5
 #define EQUALITIES 256			/* that a session remembers */
+#define MAX_PARTITION_TAGS 1000 /* a larger plan depends on any partition */
 #define FEW_TAGS 16				/* that are searched without a hash table */
 
 /* An element of MlcTagSet.seen.  A tag is a hash already. */
@@ -154,7 +155,21 @@ mlc_tagging_init_table(MlcScanned *table, ScanState * node, Bitmapset *read)
 	mlc_recording_add(table->relation, table->columns);
 	for (MlcRecording *recording = mlc_recording; recording; recording = recording->outer)
 		if (recording->stamped)
-			mlc_recording_add_to(recording, mlc_readtag_unseen(table->relation), table->columns);
+			mlc_tagging_unseen_rows(recording, table, table->columns);
+}
+
+void
+mlc_tagging_unseen_rows(MlcRecording *recording, const MlcScanned *table, uint64 columns)
+{
+	Oid			partition = RelationGetRelid(table->node->ss_currentRelation);
+
+	Assert(recording->stamped);
+	mlc_recording_add_to(recording, mlc_readtag_unseen(table->relation), columns);
+	if (partition == table->root)
+		return;
+	if (table->node->ps.state->es_range_table_size > MAX_PARTITION_TAGS)
+		partition = InvalidOid;
+	mlc_recording_add_to(recording, mlc_readtag_unseen_in(table->relation, partition), columns);
 }
 
 uint64

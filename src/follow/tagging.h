@@ -10,6 +10,7 @@
 
 #include "postgres.h"
 
+#include "depend/recording.h"
 #include "nodes/execnodes.h"
 #include "plan/memo.h"
 #include "rule/watched.h"
@@ -78,6 +79,10 @@ extern void mlc_tagging_whole_tables(const PlannedStmt *stmt);
  * recordings depend on the table's own tag.  Keeps the pointer "read".
  */
 extern void mlc_tagging_init_table(MlcScanned *table, ScanState * node, Bitmapset *read);
+
+/* Makes a stamped recording depend on the scanned table's rows that writers do not follow. */
+extern void mlc_tagging_unseen_rows(MlcRecording *recording, const MlcScanned *table,
+									uint64 columns);
 
 /*
  * Converts columns in the form of mlc_columns_read() to a tag's mask.  Refuses

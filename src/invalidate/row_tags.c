@@ -163,6 +163,18 @@ has_too_many_tags(const MlcTableWrites *table)
 }
 
 /*
+ * Rows that the log has given up fail the rechecks of all partitions.  As
+ * unseen rows they concern only their own.
+ */
+static inline bool
+overflows_partition(const MlcTableWrites *table, Relation relation, uint64 columns)
+{
+	if (!relation->rd_rel->relispartition || table->watched || table->logged == 0)
+		return false;
+	return (columns & ~mlc_log_omitted(table->relation)) == 0;
+}
+
+/*
  * DDL on a table of this transaction invalidates nothing, and may yet change
  * how the table's values are tagged.
  */
@@ -198,7 +210,8 @@ mlc_row_tags_row(MlcTableWrites *table, Relation relation, TupleTableSlot *old, 
 		write.columns = mlc_changes_of(watched, old, new);
 	if ((write.columns & ~table->unseen) == 0)
 		return;
-	if ((write.columns & read) == 0 || has_too_many_tags(table))
+	if ((write.columns & read) == 0 || has_too_many_tags(table) ||
+		overflows_partition(table, relation, write.columns))
 	{
 		table->overflowed |= write.columns & read;
 		mlc_row_tags_unseen(table, write.columns);

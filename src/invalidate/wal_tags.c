@@ -29,7 +29,7 @@
  * The magic word must change whenever readers come to rely on a tag that older
  * writers lack, or writers to leave one out.
  */
-#define MAGIC "mlc2"
+#define MAGIC "mlc3"
 #define MAGIC_SIZE (sizeof(MAGIC) - 1)
 #define RUN_HEADER (sizeof(uint64) + 1)
 

@@ -100,6 +100,7 @@ typedef struct Writes
 	int			own_size;
 	int			own_level;		/* "own" is right for the levels below it */
 	uint64		shared;			/* see mlc_writes_shared(), or 0 */
+	bool		has_new_root;	/* a written table has changed its root */
 	bool		needs_note;		/* WAL may not show what has changed */
 	bool		unknown;		/* anything in the database may have changed */
 	bool		committing;		/* mlc_mode_end_commit() is due */
@@ -162,6 +163,7 @@ set_root(WrittenTable *table, Oid root)
 		return;
 	if (former != NULL)
 	{
+		writes.has_new_root = true;
 		table->collected->watched |= former->watched;
 		mlc_row_tags_unseen(table->collected, MLC_COLUMNS_ALL);
 	}
@@ -446,6 +448,23 @@ captured_rows(Oid relid)
 	return table->rows;
 }
 
+/* Tags rows that were not followed one by one.  "relation" is the tag of the table's root. */
+static void
+tag_unseen_rows(uint64 relation, Oid relid, uint64 columns)
+{
+	bool		is_partition = relation != mlc_readtag_relation(MyDatabaseId, relid);
+
+	/* A prepared transaction has no room for a tag for each partition. */
+	if (!is_partition || writes.prepares)
+	{
+		merge_tag(mlc_readtag_unseen(relation), columns);
+		return;
+	}
+	merge_tag(mlc_readtag_unseen_in(relation, InvalidOid), columns);
+	if (!MLC_FAULT_SKIP("tags-partition"))
+		merge_tag(mlc_readtag_unseen_in(relation, relid), columns);
+}
+
 /* Tags a table as a whole if the statistics know of other changes than the captured rows. */
 static inline void
 tag_if_uncaptured(Oid relid, const PgStat_TableXactStatus *counts, int64 captured)
@@ -463,7 +482,7 @@ tag_if_uncaptured(Oid relid, const PgStat_TableXactStatus *counts, int64 capture
 	if (counts->truncdropped)
 		merge_tag(relation, MLC_COLUMNS_ALL);
 	else
-		merge_tag(mlc_readtag_unseen(relation), MLC_COLUMNS_ALL);
+		tag_unseen_rows(relation, relid, MLC_COLUMNS_ALL);
 }
 
 /* Adds a tag for each table of which not all rows were captured.  True if a catalog was written. */
@@ -498,11 +517,35 @@ tag_uncaptured_tables(void)
 	return has_ddl;
 }
 
+/* Tags the captured rows that have no tags of their own.  They may lie in any written partition. */
+static void
+tag_left_out_rows(const MlcTableWrites *collected)
+{
+	written_iterator iterator;
+
+	if (writes.has_new_root)
+	{
+		add_tag(mlc_readtag_unseen(collected->relation), collected->unseen);
+		return;
+	}
+	written_start_iterate(writes.tables, &iterator);
+	for (;;)
+	{
+		const WrittenTable *table = written_iterate(writes.tables, &iterator);
+
+		if (table == NULL)
+			break;
+		if (table->collected == collected)
+			tag_unseen_rows(collected->relation, table->relid, collected->unseen);
+	}
+}
+
 /* Tags with the same columns are kept together, which shortens the note. */
 static void
 add_collected_tags(const MlcTableWrites *table, bool in_ring)
 {
-	add_tag(mlc_readtag_unseen(table->relation), table->unseen);
+	if (table->unseen != 0)
+		tag_left_out_rows(table);
 	if (table->overflowed != 0)
 		mlc_row_tags_drop_hints(table);
 	if (((table->logged | table->unlogged) & ~table->unseen) == 0)

@@ -91,6 +91,16 @@ mlc_readtag_unseen(uint64 relation)
 }
 
 /*
+ * For stamps, in place of that: such rows of one partition, which only its own scans depend on.
+ * InvalidOid stands for any partition.
+ */
+static inline uint64
+mlc_readtag_unseen_in(uint64 relation, Oid partition)
+{
+	return mlc_readtag_value(relation, -1, partition);
+}
+
+/*
  * For stamps: its mask has keys, which are the bits of columns and expressions.  A commit has those
  * that some row was not named by, and a load those whose values it carries.
  */

@@ -169,6 +169,12 @@ mlc_log_row(const MlcWatched *watched, TupleTableSlot *row, TupleTableSlot *upda
 	return true;
 }
 
+uint64
+mlc_log_omitted(uint64 relation)
+{
+	return table_of(relation)->omitted;
+}
+
 bool
 mlc_log_before_commit(void)
 {

@@ -60,4 +60,7 @@ extern void mlc_log_end(uint64 tick);
  */
 extern void mlc_log_read(const MlcLoggedRow *row, TupleTableSlot *slot, bool *known);
 
+/* The columns whose rows the log has given up.  Only after mlc_log_row() has taken a row. */
+extern uint64 mlc_log_omitted(uint64 relation);
+
 #endif							/* MLC_RECHECK_LOG_H */
