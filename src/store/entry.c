@@ -22,7 +22,6 @@
 #include "access/xlog.h"
 #include "base/compat.h"
 #include "base/fault.h"
-#include "catalog/namespace.h"
 #include "catalog/pg_auth_members.h"
 #include "depend/budget.h"
 #include "depend/keyed_settings.h"
@@ -35,6 +34,7 @@
 #include "judge/verdict.h"
 #include "l1/l1.h"
 #include "miscadmin.h"
+#include "rule/temporary.h"
 #include "rule/watched.h"
 #include "store/entry.h"
 #include "store/key.h"
@@ -46,15 +46,11 @@ MlcTick		mlc_entry_catalogs_tick = 0;
 MlcTick		mlc_entry_snapshot_tick = 0;
 
 static bool
-has_temporary_schema(void)
+has_temporary_objects(void)
 {
-	Oid			temp;
-	Oid			toast;
-
-	GetTempNamespaceState(&temp, &toast);
 	if (MLC_FAULT_SKIP("results-temporary"))
 		return false;
-	return OidIsValid(temp);
+	return mlc_temporary_objects_exist();
 }
 
 #define RECHECK(entry) ((const MlcRecheck *) &(entry)->tags[(entry)->ntags])
@@ -77,7 +73,7 @@ stamps_are_complete(void)
 static MlcEntryState
 judge_session(const MlcEntry *entry)
 {
-	if (entry->open_ended && has_temporary_schema())
+	if (entry->open_ended && has_temporary_objects())
 		return MLC_ENTRY_TEMPORARY;
 	if (mlc_writes_concern(entry->tags, entry->ntags))
 		return MLC_ENTRY_OWN_WRITES;

@@ -67,3 +67,27 @@ a: SET ROLE viewer; SET mlcache.result_max_age = '1h'
 a! SELECT count(*) FROM e
 b: UPDATE e2 SET v = -v
 a!
+
+# a temporary table costs hits only while it exists [results-temporary]
+b: PL f() bigint STABLE: BEGIN RETURN count(*) FROM t; END
+b! SELECT f()
+a: CREATE TEMP TABLE t () ON COMMIT DROP
+a=
+a: CREATE TEMP TABLE t (); DISCARD PLANS
+a!
+a: BEGIN; DROP TABLE t
+a!
+a: ROLLBACK; DISCARD PLANS
+a!
+a: DISCARD TEMP
+a=
+b: DELETE FROM t
+a!
+b=
+
+# an empty temporary schema can still be the current one
+b: PL f() name STABLE SET search_path = pg_temp: BEGIN RETURN current_schema; END
+a: CREATE TEMP TABLE x () ON COMMIT DROP
+b: CREATE TEMP TABLE x () ON COMMIT DROP
+a! SELECT f() ~ 'temp'
+b!

@@ -1,0 +1,39 @@
+/*-------------------------------------------------------------------------
+ *
+ * rule/temporary.c
+ *	  Whether the session has temporary objects.
+ *
+ * A session keeps its temporary schema once it has had one, even after DISCARD ALL.  An
+ * empty schema hides nothing, so we look into it after each change of the catalogs.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/catalog.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_namespace.h"
+#include "rule/inval.h"
+#include "rule/temporary.h"
+
+bool
+mlc_temporary_objects_exist(void)
+{
+	static uint64 looked_at = 0;
+	static bool exist = false;
+	uint64		changes = mlc_inval_changes;
+	Oid			schema;
+	Oid			toast;
+	SysScanDesc scan;
+
+	GetTempNamespaceState(&schema, &toast);
+	if (!OidIsValid(schema))
+		return false;
+	if (looked_at == changes)
+		return exist;
+	scan = mlc_catalog_begin_dependents(NamespaceRelationId, schema, 0);
+	exist = HeapTupleIsValid(systable_getnext(scan));
+	mlc_catalog_end(scan);
+	looked_at = changes;
+	return exist;
+}
