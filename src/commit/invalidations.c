@@ -185,7 +185,7 @@ mlc_invalidations_name(bool prepare, bool in_vacuum, bool roles_changed)
 	relids = relations_of(messages, n);
 	watching = mlc_watched_any();
 	if ((watching || prepare) && roles_changed)
-		mlc_objects_void_all();
+		mlc_tags_flag(MLC_TAGS_PURGE | MLC_TAGS_DDL);
 	mlc_definition_begin(FirstCommandId);
 
 	/* Nothing is voided while no table is watched, so all goes with the last. */

@@ -9,7 +9,8 @@
  * shared memory, and then purges its read sets.  A crash purges them anyway.
  *
  * Only what an existing role sees counts.  Where credentials are rotated, roles come,
- * go and get new passwords all the time.
+ * go and get new passwords all the time.  Stamped entries know their roles
+ * (depend/role_tags.c), so a change costs only the entries of the changed role.
  *
  *-------------------------------------------------------------------------
  */
@@ -33,6 +34,8 @@
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
 #include "utils/syscache.h"
+
+#define MAX_STAMPED_ROLES 1000
 
 /* The shared catalogs that say what a role may read, by one of their caches. */
 static const int role_caches[] = {AUTHOID, AUTHMEMROLEMEM, DATABASEOID};
@@ -161,6 +164,65 @@ has_changed_database_owner(void)
 	return false;
 }
 
+/* Lists the roles that are gone or have other attributes.  Sets *renamed if one has a new name. */
+static List *
+altered_roles(bool *renamed)
+{
+	List	   *roles = NIL;
+
+	foreach_ptr(HeapTupleData, row, mlc_definition_written(MLC_BEFORE, AuthIdRelationId))
+	{
+		Form_pg_authid was = (Form_pg_authid) GETSTRUCT(row);
+		Form_pg_authid is = role_at(MLC_AFTER, was->oid);
+
+		if (is == NULL || !sees_the_same(was, is))
+			roles = lappend_oid(roles, was->oid);
+		if (is != NULL && strcmp(NameStr(was->rolname), NameStr(is->rolname)) != 0)
+			*renamed = true;
+	}
+	return roles;
+}
+
+/* Appends the existing roles that have lost (MLC_BEFORE) or gained a role to inherit from. */
+static List *
+add_heirs(List *roles, MlcWhen when)
+{
+	foreach_ptr(HeapTupleData, row, mlc_definition_written(when, AuthMemRelationId))
+	{
+		Oid			member = ((Form_pg_auth_members) GETSTRUCT(row))->member;
+		Form_pg_authid was = role_at(MLC_BEFORE, member);
+
+		if (was != NULL && has_option(row, "inherit_option", was->rolinherit))
+			roles = lappend_oid(roles, member);
+	}
+	return roles;
+}
+
+/* "changed" says that an existing role may see other rows. */
+static void
+stamp_roles(bool prepare, bool changed)
+{
+	bool		renamed = false;
+	List	   *roles = add_heirs(add_heirs(altered_roles(&renamed), MLC_BEFORE), MLC_AFTER);
+	bool		lacks_room = list_length(roles) > MAX_STAMPED_ROLES;
+	ListCell   *lc;
+
+	if (prepare)
+		lacks_room = changed || roles != NIL;
+
+	/* No entry has a tag for the name of its login, or for pg_database_owner. */
+	if (lacks_room || renamed || has_changed_database_owner())
+	{
+		mlc_writes_shared(MLC_TAG_SERVER);
+		return;
+	}
+	mlc_writes_shared(MLC_TAG_MEMBERSHIPS);
+	if (changed)
+		mlc_writes_shared(mlc_readtag_role(InvalidOid));
+	foreach(lc, roles)
+		mlc_writes_shared(mlc_readtag_role(lfirst_oid(lc)));
+}
+
 bool
 mlc_roles_before_commit(bool prepare)
 {
@@ -171,14 +233,13 @@ mlc_roles_before_commit(bool prepare)
 		mlc_definition_begin(FirstCommandId);
 		changed = has_changed_role(prepare) || has_lost_membership() || has_gained_membership() ||
 			has_changed_database_owner();
+		stamp_roles(prepare, changed);
 		mlc_definition_end();
-		mlc_writes_shared(MLC_TAG_MEMBERSHIPS);
 	}
-	if (changed || finishes_change)
-	{
-		changer = GetTopTransactionId();
+	if (finishes_change)
 		mlc_writes_shared(MLC_TAG_SERVER);
-	}
+	if (changed || finishes_change)
+		changer = GetTopTransactionId();
 	return changed;
 }
 

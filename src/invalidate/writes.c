@@ -99,7 +99,9 @@ typedef struct Writes
 	int			nown;
 	int			own_size;
 	int			own_level;		/* "own" is right for the levels below it */
-	uint64		shared;			/* see mlc_writes_shared(), or 0 */
+	uint64	   *shared;			/* see mlc_writes_shared() */
+	int			nshared;
+	int			shared_size;
 	bool		has_new_root;	/* a written table has changed its root */
 	bool		needs_note;		/* WAL may not show what has changed */
 	bool		unknown;		/* anything in the database may have changed */
@@ -400,7 +402,9 @@ void
 mlc_writes_shared(uint64 tag)
 {
 	Assert(writes.committing && !writes.sealed);
-	writes.shared = tag;
+	writes.shared = mlc_grow(mlc_commit_context(), writes.shared, writes.nshared,
+							 &writes.shared_size, sizeof(uint64));
+	writes.shared[writes.nshared++] = tag;
 }
 
 /* After DDL, a written table may belong to another partition tree. */
@@ -610,16 +614,16 @@ mlc_writes_before_commit(bool prepare)
 	else
 	{
 		/* A shared tag brings a note, which a standby takes to be complete. */
-		whole_database = writes.shared != 0;
+		whole_database = writes.nshared > 0;
 	}
 	if (whole_database)
 	{
 		writes.ntags = 0;
 		add_tag(MLC_TAG_DATABASE(MyDatabaseId), MLC_COLUMNS_ALL);
 	}
-	if (writes.shared != 0)
-		add_tag(writes.shared, MLC_COLUMNS_ALL);
-	if (writes.stamped || writes.shared != 0)
+	for (int i = 0; i < writes.nshared; i++)
+		merge_tag(writes.shared[i], MLC_COLUMNS_ALL);
+	if (writes.stamped || writes.nshared > 0)
 		count_in(0);
 	writes.sealed = true;
 	MLC_FAULT("results-before-commit");

@@ -46,9 +46,9 @@ extern void mlc_writes_everything(void);
 extern void mlc_writes_tag(uint64 tag);
 
 /*
- * Makes the commit stamp a tag on which entries of any database may depend, in
- * place of an earlier such tag.  Only between mlc_writes_begin_commit() and
- * mlc_writes_before_commit().
+ * Makes the commit stamp a tag on which entries of any database may depend.  A
+ * prepared transaction has room for one.  Only between mlc_writes_begin_commit()
+ * and mlc_writes_before_commit().
  */
 extern void mlc_writes_shared(uint64 tag);
 

@@ -42,6 +42,7 @@
 #include "depend/object_closure.h"
 #include "depend/object_tags.h"
 #include "depend/privileges.h"
+#include "depend/role_tags.h"
 #include "depend/scope.h"
 #include "depend/scope_check.h"
 #include "depend/session_inputs.h"
@@ -147,6 +148,7 @@ judge_library(const JudgePass *pass, Oid function)
 		note_code(false);
 		return;
 	}
+	mlc_role_tags_function(function);
 	note_untrusted(pass, mlc_opaque_distrust(function));
 	if (!OidIsValid(mlc_opaque_hidden_table(function)))
 		return;
@@ -176,7 +178,11 @@ note_body(MlcObservations *observed, HeapTuple row, MlcCallKind kind)
 	if (!isnull)
 	{
 		foreach_ptr(DefElem, setting, untransformRelOptions(settings))
+		{
 			observed->overridden = lappend(observed->overridden, setting->defname);
+			if (mlc_recording->stamped)
+				mlc_role_tags_setting(setting->defname);
+		}
 	}
 	MemoryContextSwitchTo(old);
 }
@@ -1002,6 +1008,7 @@ mlc_observe_end(void)
 	/* A frame is left if its error was caught outside of PL/pgSQL. */
 	if (observed->frames != NIL)
 		mlc_recording_refuse(MLC_WHY_CATCHES_IN_C);
+	mlc_role_tags_finish();
 	if (observed->caught)
 		depend_on_inner_relations(observed);
 	if (OidIsValid(observed->reads_hidden))

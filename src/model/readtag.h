@@ -124,6 +124,16 @@ mlc_readtag_altered(Oid dbid, Oid relid)
 	return mlc_readtag_value(mlc_readtag_relation(dbid, relid), 0, PG_UINT32_MAX);
 }
 
+/*
+ * For stamps: the attributes of a role, and the roles that it inherits from directly.  InvalidOid
+ * stands for any role.  These names are in the group of the server's own.
+ */
+static inline uint64
+mlc_readtag_role(Oid role)
+{
+	return mlc_readtag_value(mlc_readtag_relation(InvalidOid, 1), 1, role);
+}
+
 /* The name that a load carries for another entry whose value it has used. */
 static inline uint64
 mlc_readtag_entry(Oid dbid, const uint8 *key)

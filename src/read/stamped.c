@@ -15,6 +15,7 @@
 #include "base/clock.h"
 #include "base/compat.h"
 #include "base/guc.h"
+#include "depend/role_tags.h"
 #include "invalidate/config.h"
 #include "invalidate/database_mode.h"
 #include "miscadmin.h"
@@ -160,7 +161,10 @@ mlc_stamped_answer(MlcResult *result, const uint8 *digest, void (*run_unrecorded
 	load.recording->stamped = mlc_config_query_obstacle;
 	load.recording->has_ttl = result->read.ttl > 0;
 	if (run_unrecorded)
+	{
 		mlc_recording_add(MLC_TAG_FETCHED(MyDatabaseId), MLC_COLUMNS_ALL);
+		mlc_role_tags_any();
+	}
 	else
 		mlc_result_run(result);
 	load.saving = mlc_clock_ns() - began_ns;

@@ -46,8 +46,6 @@ describe_write(uint64 blamed, List *relations, bool *wrote_rows)
 
 	if (blamed == MLC_TAG_DATABASE(MyDatabaseId))
 		return "a change that concerns the whole database";
-	if (blamed == MLC_TAG_SERVER)
-		return "a change of roles";
 	foreach(lc, relations)
 	{
 		uint64		relation = mlc_watched_relation(lfirst_oid(lc));
@@ -63,6 +61,8 @@ describe_write(uint64 blamed, List *relations, bool *wrote_rows)
 		*wrote_rows = true;
 		return psprintf("writes to \"%s\"", table);
 	}
+	if (mlc_stamps_group(blamed) == mlc_stamps_group(MLC_TAG_SERVER))
+		return "a change of roles";
 	return "DDL on an object that it uses";
 }
 

@@ -20,6 +20,8 @@ $MlcScenes::standby->start;
 my %setups = (
 	PARTITIONS => 'CREATE TABLE e (k int, v int) PARTITION BY LIST (k); CREATE TABLE e1 PARTITION OF e FOR VALUES IN (1);'
 	  . 'CREATE TABLE e2 PARTITION OF e FOR VALUES IN (2); INSERT INTO e VALUES (1, 1)',
+	ROLES => 'CREATE ROLE SCENE_top; CREATE ROLE SCENE_team; CREATE ROLE SCENE_app IN ROLE SCENE_team;'
+	  . 'ALTER TABLE t ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON t TO SCENE_top USING (true)',
 );
 my $scenes = do { local $/ = undef; <DATA> };
 
@@ -91,3 +93,75 @@ a: CREATE TEMP TABLE x () ON COMMIT DROP
 b: CREATE TEMP TABLE x () ON COMMIT DROP
 a! SELECT f() ~ 'temp'
 b!
+
+# the life of another login costs no hits
+b: ROLES; CREATE VIEW seen AS TABLE t; GRANT SELECT ON seen TO PUBLIC
+a: SET ROLE SCENE_app
+a! SELECT count(*) FROM seen
+b: CREATE ROLE SCENE_login LOGIN
+b: GRANT SCENE_team TO SCENE_login
+b: ALTER ROLE SCENE_login BYPASSRLS
+b: REVOKE SCENE_team FROM SCENE_login
+b: DROP ROLE SCENE_login
+b: CREATE ROLE SCENE_login LOGIN
+a=
+
+# a change of the reader's role or of its groups does [roles-groups]
+b: ROLES
+b: PL f() bigint STABLE: BEGIN RETURN count(*) FROM t; END
+a: SET ROLE SCENE_app
+A: SET ROLE SCENE_app
+a! SELECT f()
+A!
+A=
+b: GRANT SCENE_top TO SCENE_team
+a!
+A!
+a:
+a=
+b: DROP ROLE SCENE_team
+a!
+a:
+a=
+b: CREATE ROLE SCENE_new ROLE SCENE_app
+a!
+a:
+a=
+b: GRANT SCENE_top TO SCENE_new
+a!
+a:
+a=
+b: REVOKE SCENE_top FROM SCENE_new
+a!
+a:
+a=
+b: ALTER ROLE SCENE_app BYPASSRLS
+a!
+
+# also among very many groups
+b: ROLES; DO $$BEGIN FOR n IN 1..40 LOOP EXECUTE format('CREATE ROLE SCENE_%s ROLE SCENE_app', n); END LOOP; END$$
+b: PL f() bigint STABLE: BEGIN RETURN count(*) FROM t; END
+a: SET ROLE SCENE_app
+a! SELECT f()
+a=
+b: GRANT SCENE_top TO SCENE_40
+a!
+
+# so does one of a view's owner [roles-views]
+b: ROLES; CREATE VIEW seen AS TABLE t; ALTER VIEW seen OWNER TO SCENE_app
+b: SQL f() SETOF t STABLE: TABLE seen
+a! SELECT count(*) FROM f()
+a=
+b: GRANT SCENE_top TO SCENE_team
+a!
+
+# or of a role that a function acts as [roles-definer]
+b: PL f() bigint STABLE SECURITY DEFINER: BEGIN RETURN count(*) FROM t; END
+b: ROLES; ALTER FUNCTION f OWNER TO SCENE_app
+b: PL g() bigint STABLE SET role = SCENE_app: BEGIN RETURN count(*) FROM t; END
+a! SELECT f()
+a=
+a! SELECT g()
+b: GRANT SCENE_top TO SCENE_team
+a!
+a! SELECT f()
