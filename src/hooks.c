@@ -14,6 +14,7 @@
 #include "access/parallel.h"
 #include "access/xact.h"
 #include "access/xlog.h"
+#include "analysis/datetime_input.h"
 #include "base/commit.h"
 #include "base/compat.h"
 #include "base/fault.h"
@@ -61,6 +62,7 @@
 #include "miscadmin.h"
 #include "optimizer/planner.h"
 #include "parser/analyze.h"
+#include "plan/current_date.h"
 #include "read/load.h"
 #include "read/query.h"
 #include "read/rewrite.h"
@@ -483,17 +485,34 @@ plan(Query *query, const char *text, int options, ParamListInfo params MLC_PLAN_
 	return mlc_results_plan(plan_uncached, query, text, options, params MLC_PLAN_ARGUMENT);
 }
 
+/* Is this a parallel worker's part of its leader's plan? */
+static inline bool
+is_part_of_leader(const QueryDesc *query)
+{
+	return IsParallelWorker() && query->dest->mydest == DestTupleQueue;
+}
+
 static void
 start_uncached(QueryDesc *query, int flags)
 {
+	bool		watches_texts = false;	/* for one such as "now" */
+
 	mlc_render_check_query();
 	if (unlikely(mlc_record_all))
 		(void) mlc_record_all_begin();
 	if (mlc_reporting)
 		mlc_view_starting(query);
 	if (mlc_recording)
+	{
 		MLC_BUDGETED(mlc_verdict_starting(query));
-	next_start(query, flags);
+		watches_texts = mlc_observe_needs_calendar();
+	}
+	if (unlikely(is_part_of_leader(query)) && mlc_datetime_input_begin_worker())
+		watches_texts = true;
+	if (watches_texts)
+		mlc_current_date_start(next_start, query, flags);
+	else
+		next_start(query, flags);
 	if (mlc_recording && !(flags & EXEC_FLAG_EXPLAIN_ONLY))
 		MLC_BUDGETED(mlc_follow_started(query));
 	if (unlikely(IsParallelWorker()))
@@ -516,6 +535,7 @@ static void
 report_to_leader(void)
 {
 	(void) pg_atomic_fetch_add_u64(&mlc_parallel_sums()->cpu_ns, mlc_clock_cpu_ns());
+	mlc_datetime_input_end_worker();
 }
 
 static void
@@ -524,7 +544,7 @@ executor_run(QueryDesc *query, ScanDirection direction, uint64 count MLC_RUN_PAR
 	bool		loads = mlc_results_in_use && mlc_results_before_run(query, direction);
 
 	mlc_follow_run(next_run, query, direction, count MLC_RUN_ARGUMENT);
-	if (unlikely(query->dest->mydest == DestTupleQueue))
+	if (unlikely(is_part_of_leader(query)))
 		report_to_leader();
 	if (loads)
 		mlc_miss_after_run(query, count);

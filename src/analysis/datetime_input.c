@@ -10,6 +10,8 @@
  * between.  The computation shows in the static result of pg_localtime(), which it
  * overwrites.
  *
+ * A parallel worker counts as having read the clock until it has finished without.
+ *
  * Locks: none.
  *
  * Must not: miss a read.  Where PostgreSQL does not behave so, the count moves at
@@ -19,7 +21,10 @@
  */
 #include "postgres.h"
 
+#include "access/xact.h"
 #include "analysis/datetime_input.h"
+#include "base/fault.h"
+#include "base/parallel.h"
 #include "catalog/pg_type.h"
 #include "nodes/nodeFuncs.h"
 #include "parser/parse_coerce.h"
@@ -28,6 +33,9 @@
 #include "utils/builtins.h"
 #include "utils/datetime.h"
 #include "utils/fmgroids.h"
+
+static uint64 own_reads = 0;
+static bool is_watched_worker = false;
 
 /* Asks for the time in a zone.  True if the answer was not the remembered one. */
 static bool
@@ -45,12 +53,12 @@ probe_recomputes(pg_tz *zone)
 	return shared->tm_year != year;
 }
 
-uint64
-mlc_datetime_input_reads(void)
+/* May this process have read the clock since the last call? */
+static bool
+has_read_clock(void)
 {
 	static pg_tz *zone = NULL;
 	static bool probe_works = false;
-	static uint64 reads = 0;
 	bool		is_blind;
 
 	if (unlikely(zone == NULL))
@@ -67,9 +75,50 @@ mlc_datetime_input_reads(void)
 
 	/* A session that has chosen our zone would leave our answer in place. */
 	is_blind = !probe_works || zone == session_timezone;
-	if (is_blind || probe_recomputes(zone))
-		reads++;
-	return reads;
+	return is_blind || probe_recomputes(zone);
+}
+
+uint64
+mlc_datetime_input_reads(void)
+{
+	if (has_read_clock())
+		own_reads++;
+	return own_reads + pg_atomic_read_u64(&mlc_parallel_sums()->clock_reads);
+}
+
+void
+mlc_datetime_input_forget(void)
+{
+	(void) has_read_clock();
+}
+
+void
+mlc_datetime_input_watch_workers(void)
+{
+	pg_atomic_write_u64(&mlc_parallel_sums()->watched_in, GetCurrentTransactionStartTimestamp());
+}
+
+bool
+mlc_datetime_input_begin_worker(void)
+{
+	MlcWorkerSums *sums = mlc_parallel_sums();
+
+	if (pg_atomic_read_u64(&sums->watched_in) != (uint64) GetCurrentTransactionStartTimestamp())
+		return false;
+	if (MLC_FAULT_SKIP("calendar-workers"))
+		return false;
+	is_watched_worker = true;
+	(void) pg_atomic_fetch_add_u64(&sums->clock_reads, 1);
+	mlc_datetime_input_forget();
+	return true;
+}
+
+void
+mlc_datetime_input_end_worker(void)
+{
+	if (is_watched_worker && own_reads == 0 && !has_read_clock())
+		(void) pg_atomic_fetch_sub_u64(&mlc_parallel_sums()->clock_reads, 1);
+	is_watched_worker = false;
 }
 
 /* The value of a constant of type text, with "" for SQL's NULL.  NULL for other nodes. */

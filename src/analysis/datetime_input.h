@@ -20,6 +20,18 @@
  */
 extern uint64 mlc_datetime_input_reads(void);
 
+/* Leaves the reads since the last mlc_datetime_input_reads() uncounted. */
+extern void mlc_datetime_input_forget(void);
+
+/* Has the reads of parallel workers counted too, for the rest of this transaction. */
+extern void mlc_datetime_input_watch_workers(void);
+
+/* Call in a parallel worker before it starts its plan.  Returns whether it is watched. */
+extern bool mlc_datetime_input_begin_worker(void);
+
+/* Call in a parallel worker that has run its plan. */
+extern void mlc_datetime_input_end_worker(void);
+
 /* May the value of this expression, as a text, be "now", "today" or the like? */
 extern bool mlc_datetime_input_may_be_now(Node *expression);
 

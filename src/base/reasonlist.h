@@ -245,10 +245,6 @@ MLC_REASON(MLC_WHY_CLOCK_TEXT, UNFOLLOWED,
 MLC_REASON(MLC_WHY_CLOCK_TEXT_NO_TTL, UNFOLLOWED,
 		   "It reads the clock through a text that may be \"now\" and become a date or time, "
 		   "and has no ttl.", "Give it a ttl.")
-MLC_REASON(MLC_WHY_CLOCK_IN_WORKERS, UNFOLLOWED,
-		   "It makes a date or time of a text in parallel workers, where \"now\" would not be "
-		   "seen.",
-		   CURE_NO_WORKERS)
 MLC_REASON(MLC_WHY_CLOCK_AND_ZONE, UNFOLLOWED,
 		   "It reads the clock, and calls a function that sets a time zone or a format.",
 		   "Pass the time as a parameter.")

@@ -42,6 +42,7 @@ typedef struct MlcObservations
 	bool		sees_database;	/* reads the database's name */
 	List	   *overridden;		/* names in the SET clauses of functions */
 	uint64		calendar;		/* mlc_datetime_input_reads() at the start */
+	bool		has_current_date;	/* a plan has that keyword */
 	bool		makes_times;	/* converts texts that may be "now" */
 
 	/* The load's functions */

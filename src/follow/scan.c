@@ -32,6 +32,7 @@
 #include "nodes/makefuncs.h"
 #include "nodes/nodeFuncs.h"
 #include "optimizer/optimizer.h"
+#include "plan/current_date.h"
 #include "plan/execstate.h"
 #include "plan/safe_eval.h"
 #include "plan/scan_columns.h"
@@ -414,7 +415,7 @@ mlc_scan_create(ScanState * node, Plan *consumer, int side, MlcMemo *memo)
 		foreach_ptr(Term, term, condition->terms)
 		{
 			if (term->key.node == NULL && !is_const_or_param(term->value))
-				term->state = ExecInitExpr(term->value, NULL);
+				term->state = ExecInitExpr(mlc_current_date_replace(term->value), NULL);
 		}
 	}
 	return scan;

@@ -439,12 +439,8 @@ judge_new_value(const JudgePass *pass, Oid type, bool from_text)
 	if (!may_hold_time || !from_text)
 		return;
 	mlc_inputs_text_time();
-
-	/* analysis/datetime_input.c sees only the input of this process. */
-	if (!pass->has_workers || type == RECORDOID)
-		return;
-	if (!mlc_recording->has_ttl)
-		mlc_recording_refuse(MLC_WHY_CLOCK_IN_WORKERS);
+	if (pass->has_workers)
+		mlc_datetime_input_watch_workers();
 }
 
 /* Judges a column definition list, whose values may be made from texts. */
@@ -469,7 +465,10 @@ judge_keyword(JudgePass *pass, const SQLValueFunction *keyword)
 		pass->has_stable_exprs = true;
 		pass->has_clock = true;
 		if (keyword->op == SVFOP_CURRENT_DATE)
+		{
+			pass->observed->has_current_date = true;
 			mlc_inputs_now("current_date");
+		}
 		else
 			mlc_inputs_now("the current time");
 		if (keyword->type != TIMESTAMPTZOID)
@@ -953,6 +952,18 @@ mlc_observe_plan(PlannedStmt *stmt, const char *text, ParamListInfo params, MlcP
 	if (mark != NULL)
 		*mark = new_mark;
 	leave_scratch(observed, caller);
+}
+
+bool
+mlc_observe_needs_calendar(void)
+{
+	const MlcObservations *observed = mlc_observations();
+
+	if (observed == NULL || !observed->is_plain || !observed->has_current_date)
+		return false;
+
+	/* The conversions in a function show only when it runs. */
+	return observed->makes_times || observed->runs_plpgsql || observed->sql_functions != NIL;
 }
 
 void

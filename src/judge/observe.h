@@ -56,4 +56,7 @@ extern void mlc_observe_end(void);
  */
 extern void mlc_observe_blame(const char *source);
 
+/* Must the plan that was just judged be started by mlc_current_date_start()? */
+extern bool mlc_observe_needs_calendar(void);
+
 #endif							/* MLC_JUDGE_OBSERVE_H */

@@ -491,6 +491,12 @@ load_is_in_plpgsql(void)
 	return observed != NULL && observed->frames != NIL;
 }
 
+static bool
+load_is_plain(void)
+{
+	return mlc_recording != NULL && mlc_recording->observed->is_plain;
+}
+
 bool
 mlc_plan_notes_is_of_function(const Query *query)
 {
@@ -523,6 +529,8 @@ mlc_plan_notes_plan(planner_hook_type plan, Query *query, const char *text, int 
 		planning->may_read_clock = may_read_clock((Node *) query, NULL);
 	MLC_BUDGETED(take_from_parser(planning, query, text));
 	add_note(planning, NOTE_PLANS, (uint32) mlc_inval_plans);
+	if (load_is_plain())
+		(void) mlc_datetime_input_reads();
 	mlc_plan_notes_planning = planning;
 	PG_TRY();
 	{
@@ -547,6 +555,10 @@ mlc_plan_notes_plan(planner_hook_type plan, Query *query, const char *text, int 
 	}
 	PG_END_TRY();
 	Assert(stmt != NULL);
+
+	/* Estimates compute current_date, but leave no value in the plan. */
+	if (load_is_plain())
+		mlc_datetime_input_forget();
 	add_note(planning, NOTE_FLAGS, planning->flags);
 	if (may_run_unkeyed(text))
 		MLC_BUDGETED(note_formats(planning));

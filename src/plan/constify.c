@@ -33,6 +33,7 @@
 #include "nodes/nodeFuncs.h"
 #include "optimizer/optimizer.h"
 #include "plan/constify.h"
+#include "plan/current_date.h"
 #include "plan/execstate.h"
 #include "plan/scan_columns.h"
 #include "rule/opaque.h"
@@ -218,7 +219,7 @@ fixed_value(MlcConstifier *constifier, ScanState * scan, Expr *expr)
 	if (reduction.failed || has_new_call((Node *) expr, scan))
 		return NULL;
 
-	reduction.expr = bound;
+	reduction.expr = mlc_current_date_replace(bound);
 	(void) mlc_sandbox_try(evaluate_read_only, &reduction);
 	if (list_length(constifier->expressions) < MAX_CACHED_VALUES)
 	{

@@ -10,6 +10,9 @@ use Test::More;
 our $node = $MlcScenes::primary = MlcNode->new('unrelated');
 $node->init(allows_streaming => 1);
 $node->append_conf('postgresql.conf', "shared_preload_libraries = 'mlcache'\nautovacuum = off\nmax_prepared_transactions = 1\n");
+
+# It is about noon there, so current_date does not change.
+$node->append_conf('postgresql.conf', "timezone = 'NOON" . ((gmtime)[2] - 12) . "'");
 $node->start;
 $node->safe_psql('postgres', 'CREATE EXTENSION mlcache; SELECT mlcache.cache_results(); CREATE ROLE viewer');
 $node->backup('base');
@@ -22,6 +25,9 @@ my %setups = (
 	  . 'CREATE TABLE e2 PARTITION OF e FOR VALUES IN (2); INSERT INTO e VALUES (1, 1)',
 	ROLES => 'CREATE ROLE SCENE_top; CREATE ROLE SCENE_team; CREATE ROLE SCENE_app IN ROLE SCENE_team;'
 	  . 'ALTER TABLE t ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON t TO SCENE_top USING (true)',
+	TEXTS => "CREATE TABLE d AS SELECT '2020-01-01' AS word, date '2020-01-01' AS day",
+	WORKERS => 'SET parallel_setup_cost = 0; SET parallel_tuple_cost = 0; SET min_parallel_table_scan_size = 0;'
+	  . 'SET parallel_leader_participation = off',
 );
 my $scenes = do { local $/ = undef; <DATA> };
 
@@ -165,3 +171,37 @@ a! SELECT g()
 b: GRANT SCENE_top TO SCENE_team
 a!
 a! SELECT f()
+
+# a date from a text is cached beside current_date, unless the text is "now"
+b: TEXTS; CREATE INDEX ON d (day)
+b: PL parse(text) timestamp STABLE: BEGIN RETURN $1::timestamp; END
+a! SELECT count(*) FROM d WHERE parse(word) < current_date AND day <> current_date
+a=
+a! SELECT count(*) FROM d WHERE coalesce(word::date, current_date) > day OR day = current_date
+a=
+a: SET enable_seqscan = off
+a! SELECT max(word::date) FROM d WHERE day = current_date
+a=
+b: INSERT INTO d VALUES ('2020-02-02', current_date)
+a!
+a: PREPARE p AS SELECT count(*) FROM d WHERE word::timestamp < current_date - 1 AND day < current_date
+a! EXECUTE p
+a=
+a: EXPLAIN (COSTS OFF) EXECUTE p
+b: INSERT INTO d VALUES ('now', '2020-01-01')
+a!
+a!
+a! SELECT count(*) FROM d WHERE parse(word) < current_date
+a!
+
+# parallel workers say whether they have read "now"
+b: TEXTS; INSERT INTO d SELECT d.* FROM d, generate_series(1, 2000); ANALYZE d
+a: WORKERS
+a! SELECT count(*) FROM d WHERE word::timestamp < current_date
+a=
+b: INSERT INTO d VALUES ('now')
+a!
+a!
+a: SET mlcache.fault_points = 'results-admission=skip,calendar-workers=skip'
+a!
+a=
