@@ -32,7 +32,6 @@
 #include "base/catalog.h"
 #include "base/compat.h"
 #include "base/fault.h"
-#include "catalog/namespace.h"
 #include "catalog/pg_auth_members.h"
 #include "catalog/pg_cast.h"
 #include "catalog/pg_proc.h"
@@ -53,12 +52,12 @@
 #include "parser/parsetree.h"
 #include "plan/walker.h"
 #include "rule/inval.h"
+#include "rule/temporary.h"
 #include "rule/types.h"
 #include "rule/uses.h"
 #include "rule/watched.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
-#include "utils/formatting.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/syscache.h"
@@ -240,14 +239,6 @@ refuse_unless_stamped(Oid function)
 		mlc_recording_refuse(MLC_WHY_READS_SERVER, get_func_name(function));
 }
 
-/* The path may make current_schema the temporary one, whose name differs between sessions. */
-static void
-refuse_temporary_path(void)
-{
-	if (strstr(asc_tolower(namespace_search_path, strlen(namespace_search_path)), "pg_temp"))
-		mlc_recording_refuse(MLC_WHY_READS_SESSION);
-}
-
 /*
  * Judges what a call that cannot be followed may know of the session.
  * mlcache.fetch() tolerates such a call, unless two sessions may get different
@@ -323,7 +314,8 @@ judge_call(Oid function, void *arg)
 			break;
 		case MLC_CALLS_SCHEMA:
 			refuse_unless_stamped(function);
-			refuse_temporary_path();
+			if (mlc_temporary_schema_is_current())
+				mlc_recording_refuse(MLC_WHY_READS_SESSION);
 			mlc_object_tags_path();
 			mlc_inputs_role(false);
 			break;

@@ -12,15 +12,13 @@
 #include "postgres.h"
 
 #include "access/xact.h"
-#include "base/catalog.h"
-#include "catalog/namespace.h"
-#include "catalog/pg_namespace.h"
 #include "commit/synchronous.h"
 #include "lib/ilist.h"
 #include "lock/held.h"
 #include "miscadmin.h"
 #include "report/state.h"
 #include "report/view.h"
+#include "rule/temporary.h"
 #include "storage/lock.h"
 #include "storage/proc.h"
 
@@ -34,27 +32,11 @@ static bool writes = false;		/* or locks, or has tried to */
 static bool collided = false;
 static uint64 waits_before = 0; /* commits that had waited by then */
 
-static Oid
-temporary_schema(void)
-{
-	Oid			schema;
-	Oid			toast;
-
-	GetTempNamespaceState(&schema, &toast);
-	return schema;
-}
-
 static void
 look_for_temporary(void)
 {
-	SysScanDesc scan;
-
 	looked = true;
-	if (!OidIsValid(temporary_schema()))
-		return;
-	scan = mlc_catalog_begin_dependents(NamespaceRelationId, temporary_schema(), 0);
-	has_temporary = HeapTupleIsValid(systable_getnext(scan));
-	mlc_catalog_end(scan);
+	has_temporary = mlc_temporary_objects_exist();
 }
 
 static void
@@ -67,7 +49,7 @@ collide(void)
 void
 mlc_view_begin(void)
 {
-	has_temporary = OidIsValid(temporary_schema());
+	has_temporary = OidIsValid(mlc_temporary_schema());
 }
 
 void

@@ -16,17 +16,37 @@
 #include "rule/inval.h"
 #include "rule/temporary.h"
 
+Oid
+mlc_temporary_schema(void)
+{
+	Oid			schema;
+	Oid			toast;
+
+	GetTempNamespaceState(&schema, &toast);
+	return schema;
+}
+
+bool
+mlc_temporary_schema_is_current(void)
+{
+	List	   *path;
+
+	/* Asking for the path could create the schema. */
+	if (!OidIsValid(mlc_temporary_schema()))
+		return false;
+	path = fetch_search_path(false);
+	return path != NIL && linitial_oid(path) == mlc_temporary_schema();
+}
+
 bool
 mlc_temporary_objects_exist(void)
 {
 	static uint64 looked_at = 0;
 	static bool exist = false;
 	uint64		changes = mlc_inval_changes;
-	Oid			schema;
-	Oid			toast;
+	Oid			schema = mlc_temporary_schema();
 	SysScanDesc scan;
 
-	GetTempNamespaceState(&schema, &toast);
 	if (!OidIsValid(schema))
 		return false;
 	if (looked_at == changes)

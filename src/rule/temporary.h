@@ -10,7 +10,13 @@
 
 #include "postgres.h"
 
-/* Needs a transaction. */
+/* The session's temporary schema, or InvalidOid. */
+extern Oid	mlc_temporary_schema(void);
+
+/* Is that what current_schema gives?  Its name differs between sessions.  Needs a transaction. */
+extern bool mlc_temporary_schema_is_current(void);
+
+/* Does the schema hold any object?  Needs a transaction. */
 extern bool mlc_temporary_objects_exist(void);
 
 #endif							/* MLC_RULE_TEMPORARY_H */
