@@ -35,13 +35,19 @@ SELECT FROM mlcache.attach(:'t', tag => $$shelf's:{shelf}$$);
 SELECT FROM mlcache.attach(:'t', 'open:{id}', filter => 'state = 1');
 SELECT obey(format($q$SELECT mlcache.attach(%L, $$it's:{code}$$)$q$, :'t'));
 SELECT obey(format($q$SELECT mlcache.attach(%L, tag => $$shelf's:{shelf}$$)$q$, :'t'));
+-- These do not commit.  A server with assertions cannot decode a transaction that has
+-- reused the place of a catalog row of an aborted subtransaction.
+BEGIN;
 SELECT obey(format('ALTER TABLE %s %s', :'t', change))
 FROM unnest(ARRAY['RENAME code TO "a}"', 'RENAME shelf TO "a}"']) change;
+ROLLBACK;
 SELECT obey(format('SELECT mlcache.set(%L, %L)', 'it''s:' || repeat('x', 200), 'v'));
 SELECT mlcache.lock_acquire($$Bob's$$) > 0;
 SELECT obey($q$SELECT mlcache.lock_release($$Bob's:drawer$$)$q$);
+BEGIN;
 SELECT obey(format('ALTER TABLE %s %s', :'t', change))
 FROM unnest('{ENABLE ROW LEVEL SECURITY, SET UNLOGGED}'::text[]) change;
+ROLLBACK;
 
 -- an operator of the cache need not have the schema
 CREATE ROLE mlctest_operator IN ROLE mlcache_admin;
