@@ -24,6 +24,7 @@
 #include "catalog/pg_am.h"
 #include "catalog/pg_proc.h"
 #include "executor/execExpr.h"
+#include "executor/tuptable.h"
 #include "lib/binaryheap.h"
 #include "nodes/nodeFuncs.h"
 #include "plan/execstate.h"

@@ -29,6 +29,7 @@
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "base/clock.h"
+#include "base/compat.h"
 #include "base/fault.h"
 #include "base/guc.h"
 #include "depend/recording.h"

@@ -16,6 +16,7 @@
 #include "lib/ilist.h"
 #include "lock/held.h"
 #include "miscadmin.h"
+#include "nodes/parsenodes.h"
 #include "report/state.h"
 #include "report/view.h"
 #include "rule/temporary.h"

@@ -10,6 +10,7 @@
  */
 #include "postgres.h"
 
+#include "access/tupmacs.h"
 #include "base/compat.h"
 #include "catalog/pg_type.h"
 #include "common/hashfn.h"
