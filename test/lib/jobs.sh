@@ -62,8 +62,9 @@ mlc_tier_third()
 	# Between them these TAP files reach every worker, every kind of rule and every kind of Redis.
 	echo sanitize:{regress,cached:regress,pgsuite,cached:isolation,isolation,planted}
 	echo sanitize:tap:{277,213,001,002,004,009,011,013,016,019,030,033,034,037,040,050,060,061,071,090,103}
-	echo sanitize:tap:{140,170,171,180,185,190,196,200,202,211,272,278}
-	mlc_result_cache_jobs | mlc_lines | sed -n 's/^tap:/sanitize:&/p'
+	echo sanitize:tap:{140,170,171,180,185,190,196,200,202,211,272,278,401,403,422}
+	# 352 starts no server.
+	mlc_result_cache_jobs | mlc_lines | sed -n '/:352/d; s/^tap:/sanitize:&/p'
 
 	# These have a long form.
 	echo long:{history,storefront,clients:{files,sessions,node},django:commands} "${MLC_ONLY_LONG_TAP[@]/#/long:}"
