@@ -12,8 +12,8 @@ const { Floor, Lock, anyHeld } = require('./lock');
 const { Memoizer } = require('./memoize');
 const { Monitor } = require('./monitor');
 const { checkInteger, hasPosition, withDefaults } = require('./options');
-const { currentLoan, mayBeInTransaction } = require('./pool');
-const { get, getMany, hasOwnView, isStrong, load, select } = require('./postgres');
+const { currentLoan, mayBeInTransaction, withConnection } = require('./pool');
+const { hasOwnView, load, select } = require('./postgres');
 const { Recorder } = require('./recorder');
 const { Redis, messageOf } = require('./redis');
 const { middleware, request } = require('./requests');
@@ -165,7 +165,8 @@ class Cache {
       const copy = copies[at];
       return !(copy instanceof Error || copy.outcome === 'redis' || copy.outcome === 'near');
     });
-    const loaded = misses.length > 0 ? await getMany(this.#database, misses, options) : [];
+    const loaded = misses.length === 0 ? []
+      : await withConnection(this.#database, (connection) => require('./bykey').getMany(connection, misses, options));
     /** @type {Map<string, string | null>} */
     const values = new Map();
     let next = 0;
@@ -227,7 +228,7 @@ class Cache {
             filled = await this.#fill(server, key, token, loaded, ttl, reply[1], began);
           }
           // Only the extension can make a standby catch up for a strong key.
-          if (!(loaded.standby && await isStrong(this.#database, key))) {
+          if (!(loaded.standby && await withConnection(this.#database, (connection) => require('./bykey').isStrong(connection, key)))) {
             const unfilled = loaded.standby ? 'standby' : 'not_stored';
             const outcome = leased && !filled ? unfilled : outcomeOf(reply);
             return { value: loaded.value, version: filled ? reply[1] : '', tags, outcome };
@@ -370,7 +371,8 @@ class Cache {
    * @returns {Promise<Copy>}
    */
   async #select(key, options, outcome) {
-    return { value: await get(this.#database, key, options), version: '', outcome };
+    const value = await withConnection(this.#database, (connection) => require('./bykey').get(connection, key, options));
+    return { value, version: '', outcome };
   }
 
   /**

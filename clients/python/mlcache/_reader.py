@@ -6,6 +6,7 @@ import secrets
 from collections import OrderedDict
 from typing import Any, Awaitable, Callable, Iterable, Sequence
 
+from . import _bykey as bykey
 from . import _clock as time
 from . import _postgres as postgres
 from ._entries import Waiting
@@ -56,7 +57,7 @@ class Reader:
                     server, "mlc_peek", [key], server.namespace, 1)
                 if copy := _peeked(reply, min_version):
                     return copy
-            return Copy(await postgres.get(self.io, key, min_version), outcome=_outcome(reply))
+            return Copy(await bykey.get(self.io, key, min_version), outcome=_outcome(reply))
 
         return await self._read(key, [ANY_TAG], None, min_version, near, read)
 
@@ -78,7 +79,7 @@ class Reader:
             found.update(await self._cached_copies(rest, min_version, near))
         if missed := [key for key, copy in found.items()
                       if isinstance(copy, Copy) and copy.outcome not in HITS]:
-            for key, value in zip(missed, await postgres.get_many(self.io, missed, min_version)):
+            for key, value in zip(missed, await bykey.get_many(self.io, missed, min_version)):
                 failed = isinstance(value, Exception)
                 found[key] = value if failed else found[key]._replace(value=value)
         values = {}
@@ -148,12 +149,12 @@ class Reader:
                     if server and loaded.bound:
                         filled = await self._fill(server, key, token, loaded, ttl, reply[1], began)
                     # Only the extension can make a standby catch up for a strong key.
-                    by_rule = loaded.on_standby and await postgres.is_strong(self.io, key)
+                    by_rule = loaded.on_standby and await bykey.is_strong(self.io, key)
             finally:
                 if server and leased and not filled:
                     await self._give_back(server, key, token)
             if by_rule:
-                return Copy(await postgres.get(self.io, key, min_version), outcome=outcome)
+                return Copy(await bykey.get(self.io, key, min_version), outcome=outcome)
             if leased and not filled:
                 outcome = "standby" if loaded.on_standby else "not_stored"
             return Copy(loaded.value, reply[1] if filled else "", tags, outcome)
@@ -210,7 +211,7 @@ class Reader:
         """Checks the arguments, decides whether a cache may answer, and counts the outcome."""
         _check([key], min_version)
         if self.queued and time.monotonic() < self.queued.get(key, 0):
-            copy = Copy(await postgres.get(self.io, key, min_version), outcome="queued")
+            copy = Copy(await bykey.get(self.io, key, min_version), outcome="queued")
         elif not self.options.enabled:
             copy = (await read(None, None))._replace(outcome="off")
         elif await postgres.has_own_view(self.io):
