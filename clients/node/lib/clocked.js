@@ -1,19 +1,23 @@
 'use strict';
 // Tells a vary, key or scope that gives the time from one that its caller has changed.
 
-const CLOCKS = ['Date', 'performance', 'Temporal'];
+/** @type {[object, string[]][]} */
+const CLOCKS = [[globalThis, ['Date', 'performance', 'Temporal']], [process, ['hrtime', 'uptime']]];
 
-/** The clocks are watched only during this one call, and keep their values. @param {() => unknown} give */
-function namesClock(give) {
+/**
+ * The clocks are watched only during this one call, and keep their values.
+ * @param {() => unknown} give @param {object} owner @param {string[]} names The properties of `owner` that are clocks.
+ */
+function namesClock(give, owner, names) {
   let isNamed = false;
   /** @type {PropertyDescriptorMap} */
   const originals = {};
-  for (const name of CLOCKS) {
-    const clock = Reflect.get(globalThis, name);
-    const original = Object.getOwnPropertyDescriptor(globalThis, name);
+  for (const name of names) {
+    const clock = Reflect.get(owner, name);
+    const original = Object.getOwnPropertyDescriptor(owner, name);
     if (!original?.configurable) continue;
     originals[name] = original;
-    Object.defineProperty(globalThis, name, {
+    Object.defineProperty(owner, name, {
       get() {
         isNamed = true;
         return clock;
@@ -23,7 +27,7 @@ function namesClock(give) {
   try {
     give();
   } finally {
-    Object.defineProperties(globalThis, originals);
+    Object.defineProperties(owner, originals);
   }
   return isNamed;
 }
@@ -34,7 +38,7 @@ function namesClock(give) {
  */
 function changesByItself(give, spell) {
   try {
-    if (namesClock(give)) return true;
+    if (CLOCKS.some(([owner, names]) => namesClock(give, owner, names))) return true;
     // It may have kept a reference to a clock, as `vary: Date.now` does.
     const before = spell(give());
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1);

@@ -8,19 +8,20 @@ const { checkInteger, checkNames, checkVary } = require('./options');
 const { currentLoan, hasRoom } = require('./pool');
 const { messageOf } = require('./redis');
 const { Identities, callerOf } = require('./source');
+const { Starter } = require('./start');
 const values = require('./values');
 
 /** @import { MemoizeOptions, Vary } from './index' */
 /** @import { Recorder } from './recorder' */
 /** @import { Session } from './session' */
+/** @import { KeyPart } from './start' */
 /** @typedef {(...args: any[]) => any} Work */
 /** @typedef {typeof import('./inferred')} Inferred */
 /** @typedef {{settings: Map<string, string>, own: string}} Declared */
-/** @typedef {{give: () => unknown, spell: (value: unknown) => string, atCall: string}} KeyPart */
 
 const OTHER_SETTINGS = 'Its caller holds a connection with settings of its own, which its scope does not name.';
 const OTHER_VARY = 'It calls a function whose vary gives something that its own does not.';
-const CHANGED = 'Its vary, key or scope has changed between its call and its start.';
+const HASTY_CALLER = 'A caller has changed its vary, key or scope without waiting for it.';
 const SETTINGS = /\.|^(?:role|search_path|session_authorization|timezone|datestyle|intervalstyle)$/i;
 
 /** In a plain object, the names of settings are settings. All else is the application's own. @param {any} scope @returns {Declared} */
@@ -50,18 +51,6 @@ const itemsOf = (vary, args) => spellItems(typeof vary === 'function' ? vary(...
 
 /** @param {Declared} declared */
 const spellScope = ({ settings, own }) => JSON.stringify([...settings, own]);
-
-/** @param {KeyPart} part */
-function isChanged({ give, spell, atCall }) {
-  try {
-    return spell(give()) !== atCall;
-  } catch {
-    return true; // It did not fail at the call.
-  }
-}
-
-/** @param {KeyPart} part */
-const isChangedByCode = (part) => isChanged(part) && !require('./clocked').changesByItself(part.give, part.spell);
 
 class Memoizer {
   #identities;
@@ -104,6 +93,7 @@ class Memoizer {
       ? this.#recorder.innerVaries.add(JSON.stringify([label, name ? '' : file, String(work), role]), /** @type {Work} */ (give)) : null));
     // Once it has used a connection that its caller was not known to hold, all lent ones count.
     let [mayReachAny, choosesTenant] = [false, false];
+    const starter = new Starter(work, label, this.#recorder.monitor);
 
     const memoized = async (/** @type {any[]} */ ...args) => {
       const spell = () => values.stringify(key ? key(...args) : args);
@@ -123,9 +113,12 @@ class Memoizer {
       if (declared.own) noteScope?.(openLoads(), args);
       const hasChanged = () => !inferred && JSON.stringify(this.#varied(vary, args, label)) !== JSON.stringify(varied);
       if (isOff && stores && varied) this.#recorder.pass(label, 'off');
-      const startsNow = isOff || !stores || !varied;
+      const mayCache = !isOff && stores && varied;
+      const startsNow = !mayCache || starter.mustStartAtCall();
+      if (mayCache && startsNow) this.#keyless(label, HASTY_CALLER);
+      const told = inferred || !varied ? null : { varied, declared };
       const run = startsNow ? () => work(...args)
-        : this.#starter(work, label, args, spelled, { key, scope, vary }, inferred ? null : { varied, declared });
+        : starter.defer(args, key ? null : spelled, this.#keyParts(args, spelled, { key, scope, vary }, told));
       const reading = startsNow ? null : await outside(() => this.#reading(label, given.length > 0, held, claimsOf));
       if (startsNow || !reading) {
         // Its statements are recorded for the loads around it, but its scope and ttl are not.
@@ -162,13 +155,12 @@ class Memoizer {
   }
 
   /**
-   * Returns what starts the function, which is later than its call. That fails if the caller has gone on to another
-   * tenant without waiting. What changes later or by itself, such as a flag or the time, only keeps the value from being stored.
-   * @param {Work} work @param {string} label @param {any[]} args @param {string} spelled
+   * The parts of a call's key that its caller could change before the function starts.
+   * @param {any[]} args @param {string} spelled
    * @param {{key?: Work, scope: unknown, vary: unknown}} options
    * @param {{varied: string[][], declared: Declared} | null} told Null if the key is inferred.
    */
-  #starter(work, label, args, spelled, { key, scope, vary }, told) {
+  #keyParts(args, spelled, { key, scope, vary }, told) {
     /** @type {KeyPart[]} */
     const parts = [];
     /** @param {unknown} give @param {unknown[]} given @param {KeyPart['spell']} spell @param {string} atCall */
@@ -182,22 +174,7 @@ class Memoizer {
       add(scope, args, (value) => spellScope(declare(value)), spellScope(told.declared));
       if (args.some((each) => Object(each) === each)) add(key, args, values.stringify, spelled);
     }
-    /** @type {KeyPart[]} */
-    let changedAtOnce = [];
-    if (parts.length > 0) Promise.resolve().then(() => { changedAtOnce = parts.filter(isChanged); });
-
-    /** @param {import('./load').Load} [load] */
-    return (load) => {
-      if (!key && !values.isSpelled(args, spelled)) args.splice(0, args.length, ...values.parse(spelled));
-      if (changedAtOnce.some(isChangedByCode)) {
-        throw new Error(`the vary, key or scope of ${label} has changed between the call and its start; give each call its own context and objects`);
-      }
-      if (parts.some(isChanged)) {
-        load?.skip(CHANGED);
-        this.#recorder.monitor.warn(`a call of ${label} is not cached`, CHANGED);
-      }
-      return work(...args);
-    };
+    return parts;
   }
 
   /**

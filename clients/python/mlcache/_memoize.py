@@ -9,7 +9,7 @@ from ._definition import PRIVATE, Definition
 from ._drivers import kind_of
 from ._interrupts import tolerated
 from ._io import run
-from ._load import Load, Request, Serializer, open_loads, run_within
+from ._load import Load, Request, Serializer, open_loads, run_within, spoil
 from ._options import Vary, positive
 from ._recorder import Recorder, settings_in
 from ._siblings import Siblings, of_this_turn
@@ -22,6 +22,7 @@ Question = tuple[Request, list[Any], bool]      # with its sources, and whether 
 
 MOST_FUNCTIONS = 10_000
 CHANGED = "Its vary or scope has changed between its call and its start."
+SHARED = "Tasks that call it share a variable that its vary or scope reads."
 
 
 class Memoizer:
@@ -48,12 +49,15 @@ class Memoizer:
         note_file(function)
         recorder, describe = self.recorder, self._describer(function)
         turns: dict[object, Siblings] = {}
+        tasks_share_tenant = False
 
         async def produce(*args: Any, **kwargs: Any) -> Any:
             return function(*args, **kwargs)
 
         async def resume(load: Load, siblings: Siblings, args: Any, kwargs: Any) -> Any:
             """Other tasks have run since the call, and may have changed what its key is made of."""
+            nonlocal tasks_share_tenant
+
             async def look() -> Request | None:
                 with tolerated():       # the arguments may no longer have a key
                     now = await recorder.where_queries_run(run_within, (), describe, args, kwargs)
@@ -67,6 +71,7 @@ class Memoizer:
             start = await look()
             if not start or not _has_same_tenant(asked, start):
                 if start and any(_has_same_tenant(each, start) for each in siblings.requests):
+                    tasks_share_tenant = True
                     raise RuntimeError(f"the vary or scope of {asked.label} has changed to that of"
                                        " another task.  Keep the tenant in a ContextVar")
                 recorder.refusals.tell_once(f"a call of {asked.label} is not cached: {CHANGED}")
@@ -78,6 +83,13 @@ class Memoizer:
                 load.spoil("Its arguments or its vary have changed meanwhile.", passing=True)
             return value
 
+        async def start_at_call(args: Any, kwargs: Any) -> Any:
+            """Runs it uncached, so that no other task can change the tenant before it starts."""
+            _tell_uncached(recorder, name_of(function), SHARED)
+            # The keys of the loads around it may lack its vary, scope or ttl.
+            spoil(f"It calls {name_of(function)}, which is not cached.")
+            return await function(*args, **kwargs)
+
         def blocking(*args: Any, **kwargs: Any) -> Any:
             if not (question := describe(args, kwargs)):
                 return function(*args, **kwargs)
@@ -87,6 +99,8 @@ class Memoizer:
             return run(recorder.through(load, lambda: produce(*args, **kwargs)))
 
         async def awaiting(*args: Any, **kwargs: Any) -> Any:
+            if tasks_share_tenant:
+                return await start_at_call(args, kwargs)
             siblings = of_this_turn(turns)
             if not (question := describe(args, kwargs)):
                 return await function(*args, **kwargs)
@@ -95,6 +109,8 @@ class Memoizer:
             return await recorder.through(load, lambda: resume(load, siblings, args, kwargs))
 
         async def in_threads(*args: Any, **kwargs: Any) -> Any:
+            if tasks_share_tenant:
+                return await start_at_call(args, kwargs)
             siblings = of_this_turn(turns)
             question: Question | None = await recorder.where_queries_run(describe, args, kwargs)
             if not question:
@@ -235,7 +251,11 @@ class Memoizer:
 def pass_by(recorder: Recorder, label: str, error: Exception) -> None:
     """Tells why a call that has no key runs uncached."""
     why = "a value holds itself" if isinstance(error, RecursionError) else error
-    recorder.refusals.count(label, reason := f"It has no key: {why}.")
+    _tell_uncached(recorder, label, f"It has no key: {why}.")
+
+
+def _tell_uncached(recorder: Recorder, label: str, reason: str) -> None:
+    recorder.refusals.count(label, reason)
     recorder.refusals.tell_once(f"{label} is not cached: {reason}")
     recorder.gateway.monitor.count_recorded("", "uncacheable")
 

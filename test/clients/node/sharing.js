@@ -79,9 +79,55 @@ test('a call fails if its caller changes the tenant before it starts, unless the
   }
 });
 
+test('once a caller has changed the tenant without waiting, the function starts at its call', async () => {
+  for (const option of ['vary', 'key', 'scope']) {
+    const app = application({ vary: [] });
+    const job = {};
+    let product; // It changes along with the job, so restoring or watching the job would not do.
+    const read = app.cache.memoize(() => app.name(product), { [option]: () => job.id });
+    const loop = () => Promise.all([1, 2, 1, 2].map((id) => {
+      job.id = product = id;
+      return read(job).catch(String);
+    }));
+    assert.match(String(await loop()), /has changed.*,hat,shoe,hat$/);
+    assert.deepEqual(await loop(), ['shoe', 'hat', 'shoe', 'hat']);
+    assert.match(JSON.stringify(app.cache.uncached()), /without waiting/);
+    assert.match(String(app.warnings), /without waiting/);
+  }
+});
+
+test('no call fails if the tenant is first changed after a hit', async () => {
+  let tenant = 1;
+  const app = application({ vary: () => tenant });
+  const read = app.cache.memoize(() => app.name(tenant));
+  const readAs = (id) => {
+    tenant = id;
+    const result = read();
+    tenant = null;
+    return result;
+  };
+  assert.deepEqual([await read(), await readAs(1), await readAs(2)], ['shoe', 'shoe', 'hat']);
+});
+
+test('a loop stays cached if each call has its own context or plain arguments', async () => {
+  const job = {};
+  const enter = (id, read) => {
+    users.enterWith({ id });
+    return read();
+  };
+  for (const [vary, call] of [[user, asUser], [user, enter], [({ id }) => id, (id, read) => read(Object.assign(job, { id }))]]) {
+    const app = application({ vary: [] });
+    const read = app.cache.memoize((given) => app.name(vary(given)), { vary });
+    for (const id of [1, 2]) await call(id, read);
+    assert.deepEqual(await Promise.all([1, 2, 1].map((id) => call(id, read))), ['shoe', 'hat', 'shoe']);
+    assert.deepEqual(app.outcomes, ['miss', 'miss', 'redis', 'redis', 'redis']);
+  }
+});
+
 test('a call runs uncached if the time or a flag changes before it starts', async () => {
   const flags = { version: 0 };
-  const gives = [Date.now, Math.random, () => Math.floor(Date.now() / 20), () => Math.floor(performance.now() / 20), () => flags.version];
+  const gives = [Date.now, Math.random, () => Math.floor(Date.now() / 20), () => Math.floor(performance.now() / 20),
+    () => Math.floor(process.uptime() * 50), () => process.hrtime.bigint() / 20_000_000n, () => flags.version];
   for (const option of ['vary', 'key', 'scope']) {
     for (const give of gives) {
       const app = application({ vary: [] });

@@ -290,7 +290,7 @@ class Coroutines(Sharing):
                     with self.outcomes(cache, not_stored=1):
                         self.assertEqual(await read(), 7)
 
-    async def test_tasks_that_share_the_variable_of_their_tenant_fail(self):
+    async def test_tasks_that_share_the_variable_of_their_tenant_fail_only_once(self):
         async def report(number):
             job.tenant = number
             return await read()
@@ -302,6 +302,15 @@ class Coroutines(Sharing):
                 first, second = await asyncio.gather(report(1), report(2), return_exceptions=True)
             self.assertIsInstance(first, RuntimeError)
             self.assertEqual(second, 2)
+            with self.outcomes(cache, uncacheable=2), self.assertLogs("mlcache", "WARNING"):
+                self.assertEqual(await asyncio.gather(report(3), report(4)), [3, 4])
+
+            @cache.memoize()
+            async def outer():
+                return await read()
+
+            with self.outcomes(cache, uncacheable=2):
+                self.assertEqual(await outer(), 4)
 
     async def test_tasks_on_both_sides_of_a_full_second_do_not_fail(self):
         async def report():
