@@ -394,19 +394,12 @@ writing(ResultRelInfo *target, EState *estate)
 	mlc_watch_rows_at_once(target, estate);
 }
 
-/* The query that was analyzed last, and when its client's message came. */
-static const Query *analyzed_query = NULL;
-static TimestampTz analyzed_in = 0;
-
 static void
 analyzed(ParseState *state, Query *query, MlcJumbleState *jumble)
 {
 	mlc_text_parsed();
-	if (mlc_recording_was_used)
-	{
-		analyzed_query = query;
-		analyzed_in = GetCurrentStatementStartTimestamp();
-	}
+	if (mlc_plan_notes_wanted)
+		mlc_plan_notes_remember(query);
 	if (unlikely(mlc_record_all))
 		(void) mlc_record_all_begin();
 	if (mlc_reporting)
@@ -415,35 +408,6 @@ analyzed(ParseState *state, Query *query, MlcJumbleState *jumble)
 		MLC_BUDGETED(mlc_plan_notes_analyzed(state, query));
 	if (next_analyzed)
 		next_analyzed(state, query, jumble);
-}
-
-/* Does the plan need notes?  A load that meets one without them has it made again. */
-static bool
-load_may_run(const Query *query, const char *text, ParamListInfo params)
-{
-	if (!mlc_plan_notes_wanted || query->commandType != CMD_SELECT)
-		return false;
-
-	/*
-	 * Dynamic SQL is planned for each run, so its notes must end with the
-	 * budget.
-	 */
-	if (mlc_recording && mlc_budget_is_spent())
-		return mlc_plan_notes_is_of_function(query);
-	if (mlc_recording || text != debug_query_string)
-		return true;
-
-	/* A client's custom plan is not kept. */
-	if (params != NULL)
-		return false;
-	if (mlc_results_in_use)
-		return true;
-
-	/*
-	 * Nor is that of the simple protocol, which plans the very query that it
-	 * has analyzed.
-	 */
-	return query != analyzed_query || analyzed_in != GetCurrentStatementStartTimestamp();
 }
 
 static PlannedStmt *
@@ -462,7 +426,7 @@ plan_uncached(Query *query, const char *text, int options, ParamListInfo params 
 	mlc_consumers_planning(query);
 	if (text != debug_query_string)
 		mlc_spatial_refs_planning(query);
-	needs_notes = load_may_run(query, text, params);
+	needs_notes = mlc_plan_notes_wanted && mlc_plan_notes_are_needed(query, text, params);
 
 	/* The result cache has the query of a client's own statement. */
 	if (needs_notes && (mlc_recording_was_used || text != debug_query_string))

@@ -124,6 +124,10 @@ uintptr_t	mlc_plan_notes_plannings = 0;
  */
 static bool has_parsed[2];
 
+/* The query that was analyzed last, and when its client's message came. */
+static const Query *analyzed_query = NULL;
+static TimestampTz analyzed_in = 0;
+
 /* Does the schema exist, and has the current role USAGE on it? */
 static bool
 has_schema_usage(Oid schema)
@@ -497,10 +501,44 @@ load_is_plain(void)
 	return mlc_recording != NULL && mlc_recording->observed->is_plain;
 }
 
-bool
-mlc_plan_notes_is_of_function(const Query *query)
+/* May this be a statement of a function's body, whose plan is kept?  False for dynamic SQL. */
+static bool
+may_be_of_function(const Query *query)
 {
 	return query->constraintDeps != NIL;
+}
+
+void
+mlc_plan_notes_remember(const Query *query)
+{
+	analyzed_query = query;
+	analyzed_in = GetCurrentStatementStartTimestamp();
+}
+
+bool
+mlc_plan_notes_are_needed(const Query *query, const char *text, ParamListInfo params)
+{
+	if (query->commandType != CMD_SELECT)
+		return false;
+
+	/*
+	 * Dynamic SQL is planned for each run, so its notes must end with the
+	 * budget.
+	 */
+	if (mlc_recording && mlc_budget_is_spent())
+		return may_be_of_function(query);
+	if (mlc_recording || text != debug_query_string)
+		return true;
+
+	/* A client's custom plan is not kept. */
+	if (params != NULL)
+		return false;
+
+	/*
+	 * Nor is that of the simple protocol, which plans the very query that it
+	 * has analyzed.
+	 */
+	return query != analyzed_query || analyzed_in != GetCurrentStatementStartTimestamp();
 }
 
 static void

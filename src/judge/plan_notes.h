@@ -58,7 +58,10 @@ extern uint32 *mlc_plan_notes_mark(const PlannedStmt *stmt);
  */
 extern List *mlc_plan_notes_judge(const PlannedStmt *stmt, const char *text, int traits);
 
-/* May this be a statement of a function's body, whose plan is kept?  False for dynamic SQL. */
-extern bool mlc_plan_notes_is_of_function(const Query *query);
+/* Call after the analysis of each query, while mlc_plan_notes_wanted. */
+extern void mlc_plan_notes_remember(const Query *query);
+
+/* May a load run this query's plan?  One that meets a plan without notes has it made again. */
+extern bool mlc_plan_notes_are_needed(const Query *query, const char *text, ParamListInfo params);
 
 #endif							/* MLC_JUDGE_PLAN_NOTES_H */
