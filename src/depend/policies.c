@@ -17,6 +17,7 @@
 #include "postgres.h"
 
 #include "analysis/call_kind.h"
+#include "analysis/clock_search.h"
 #include "analysis/inlined_body.h"
 #include "base/compat.h"
 #include "base/list.h"
@@ -52,20 +53,6 @@ is_clock_function(Oid function, void *arg)
 	MlcCallKind kind = mlc_call_kind(function, NULL);
 
 	return kind == MLC_CALLS_NOW || kind == MLC_CALLS_TODAY;
-}
-
-static bool
-reads_clock(Node *node, void *arg)
-{
-	if (node == NULL)
-		return false;
-	if (IsA(node, Query))
-		return query_tree_walker((Query *) node, reads_clock, NULL, 0);
-	if (IsA(node, SQLValueFunction))
-		return mlc_stable_is_clock((SQLValueFunction *) node);
-	if (check_functions_in_node(node, is_clock_function, NULL))
-		return true;
-	return expression_tree_walker(node, reads_clock, NULL);
 }
 
 static void
@@ -170,7 +157,7 @@ walk_object(MlcObjectKind kind, Oid object, void *arg)
 static void
 walk_tree(PolicyWalk *walk, Node *tree)
 {
-	if (reads_clock(tree, NULL))
+	if (mlc_clock_search(tree, is_clock_function))
 		walk->found.read_clock = true;
 	mlc_closure_objects(tree, walk_object, walk);
 }

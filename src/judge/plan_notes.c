@@ -25,6 +25,7 @@
 
 #include "access/xact.h"
 #include "analysis/call_kind.h"
+#include "analysis/clock_search.h"
 #include "analysis/datetime_input.h"
 #include "analysis/literals.h"
 #include "analysis/plancache.h"
@@ -460,21 +461,6 @@ may_bring_clock(Oid function, void *arg)
 	return kind == MLC_CALLS_NOW || kind == MLC_CALLS_SQL || kind == MLC_CALLS_PLPGSQL;
 }
 
-/* Tree walker: may the planner read the transaction's time when it estimates this tree? */
-static bool
-may_read_clock(Node *node, void *arg)
-{
-	if (node == NULL)
-		return false;
-	if (IsA(node, Query))
-		return query_tree_walker((Query *) node, may_read_clock, NULL, 0);
-	if (IsA(node, SQLValueFunction) && mlc_stable_is_clock((SQLValueFunction *) node))
-		return true;
-	if (check_functions_in_node(node, may_bring_clock, NULL))
-		return true;
-	return expression_tree_walker(node, may_read_clock, NULL);
-}
-
 /* Is the query more than a list of expressions, so that the planner estimates rows? */
 static bool
 needs_estimates(const Query *query)
@@ -564,7 +550,7 @@ mlc_plan_notes_plan(planner_hook_type plan, Query *query, const char *text, int 
 	planning->outer = mlc_recording;
 	planning->estimates = needs_estimates(query);
 	if (planning->estimates && load_is_in_plpgsql())
-		planning->may_read_clock = may_read_clock((Node *) query, NULL);
+		planning->may_read_clock = mlc_clock_search((Node *) query, may_bring_clock);
 	MLC_BUDGETED(take_from_parser(planning, query, text));
 	add_note(planning, NOTE_PLANS, (uint32) mlc_inval_plans);
 	if (load_is_plain())
