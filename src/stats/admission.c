@@ -4,9 +4,11 @@
  *	  Whether a miss is worth a load, by what its shape has cost and saved.
  *
  * Each shape has an account.  Hits pay in what they save, lookups and loads take out what they
- * cost beyond a plain run, and an overdrawn shape loads nothing.  A slow miss also pays in a 128th
+ * cost beyond a plain run, and an overdrawn shape loads nothing.  A slow miss also pays in a 100th
  * of a plain run.  That bounds what a shape without hits can lose, and lets one whose loads cost
  * next to nothing go on trying.
+ *
+ * A slow shape that has never had a hit is on trial, and loses its credit after a few loads.
  *
  * A key is loaded when it comes for the second time.  It is loaded at once only if the shape's
  * new keys tend to repeat, however much its old ones earn.
@@ -29,10 +31,12 @@
 #define MIN_RECORDING_COST (4 * US)
 #define COLD_START (2000 * US)	/* what empty caches add to a first run */
 
-#define TOLERANCE 128			/* a slow shape may lose one part in so many */
+#define TOLERANCE 100			/* a slow shape may lose one part in so many */
 #define COLLECT_EVERY 8			/* misses between two readings of the savings */
 #define CONTROL_EVERY 8			/* one in so many new keys always waits */
 #define RECENT_KEYS 32			/* waiting keys at which the counts are halved */
+#define MIN_TRIAL 2				/* reloads; fewer do not tell what they cost */
+#define MAX_TRIAL 9
 #define MAX_FAILURES 8			/* further ones do not lengthen the pause */
 
 /* Estimates a plain run; 0 if unknown.  A load does more, so its time is an upper bound. */
@@ -184,15 +188,33 @@ needs_plain_run(const MlcAccount *account, const MlcRunCosts *costs)
 {
 	if (costs->plain.samples >= 3)
 		return false;
-	if (account->misses <= 5 * Max(costs->plain.samples, 1))
+	if (account->misses <= 3 * Max(costs->plain.samples, 1))
 		return false;
 	return account->misses % 2 == 0;
+}
+
+/*
+ * Counts a load of a shape on trial.  Have its loads wasted as much as a hit would
+ * save, or after MAX_TRIAL more than next to nothing?  The balance alone would not
+ * tell, since the first loads were charged before their cost was known.
+ */
+static bool
+fails_trial(MlcAccount *account, const MlcRunCosts *costs)
+{
+	int			reloads = Min(account->reloads + 1, TOLERANCE);
+	int64		waste = Max((reloads + 1) * load_overhead(costs), -account->balance);
+
+	account->reloads = reloads;
+	if (reloads >= MAX_TRIAL)
+		return waste > plain_time(costs) / TOLERANCE * 2 * reloads;
+	return reloads >= MIN_TRIAL && waste >= plain_time(costs);
 }
 
 MlcAdmission
 mlc_admission_decide(MlcAccount *account, const MlcRunCosts *costs, MlcMissCause cause)
 {
 	bool		overdrawn = is_overdrawn(account, costs);
+	bool		is_on_trial = account->collected == 0 && mlc_admission_is_slow(costs);
 
 	account->misses++;
 	if (mlc_admission_is_slow(costs))
@@ -223,6 +245,8 @@ mlc_admission_decide(MlcAccount *account, const MlcRunCosts *costs, MlcMissCause
 	if (cause != MLC_MISS_FIRST && needs_plain_run(account, costs))
 		return MLC_ADMIT_RUN;
 
+	if (is_on_trial && cause != MLC_MISS_FIRST && fails_trial(account, costs))
+		account->balance = -credit(costs);
 	account->balance -= load_overhead(costs);
 	return MLC_ADMIT_LOAD;
 }

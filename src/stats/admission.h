@@ -32,6 +32,7 @@ typedef struct MlcAccount
 	uint64		collected;		/* the shape's savings when last collected */
 	uint32		misses;			/* since savings last came in */
 	uint32		new_keys;		/* all first misses that were considered */
+	int			reloads;		/* paid for before the first hit */
 	int			waiting;		/* recent new keys, not loaded at once */
 	int			repeated;		/* how many of those came again */
 	int			failures;		/* of loads, since one was last stored */

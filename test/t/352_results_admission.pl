@@ -21,7 +21,7 @@ sub loads
 {
 	my (%given) = @_;
 
-	return (run_command([ $program, $given{first} // 100, 100, $given{load}, $given{hit_every} // 0 ]))[0];
+	return (run_command([ $program, $given{first} // 100, 100, $given{load}, $given{hit_every} // 0, $given{misses} // 1000 ]))[0];
 }
 
 cmp_ok(loads(load => 200), '<', 25, 'a report that is always outdated is left alone');
@@ -30,4 +30,6 @@ cmp_ok(loads(load => 200, first => 500), '<', 30, 'a cold first run does not hid
 cmp_ok(loads(load => 101), '>', 990, 'loads that cost next to nothing go on');
 cmp_ok(loads(load => 110, hit_every => 10), '>', 990, 'and so do those that rare hits pay for');
 cmp_ok(loads(load => 200, hit_every => 10), '<', 30, 'but not those that cost more than they save');
+cmp_ok(loads(load => 130, first => 200, misses => 25), '<=', 4, 'one that has never hit is given up soon');
+cmp_ok(loads(load => 108, misses => 25), '<=', 11, '...also if its loads are cheap');
 done_testing();

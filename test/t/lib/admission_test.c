@@ -1,6 +1,6 @@
 /*
- * admission_test FIRST PLAIN LOAD HIT_EVERY
- *	  Prints how many of 1,000 misses of one key load.  The first three are the ms of the first
+ * admission_test FIRST PLAIN LOAD HIT_EVERY MISSES
+ *	  Prints how many of the MISSES of one key load.  The first three are the ms of the first
  *	  run, of later plain ones and of loads.  One load in HIT_EVERY gets a hit, or with 0 none.
  */
 #include "stats/admission.h"
@@ -25,7 +25,7 @@ main(int argc, char **argv)
 	int			loads = 0;
 
 	mlc_admission_measure(&costs.plain, number(argv[1]) * ms);
-	for (int miss = 0; miss < 1000; miss++)
+	for (int miss = 0; miss < number(argv[5]); miss++)
 	{
 		if (mlc_admission_wants_savings(&account, &costs))
 			mlc_admission_collect(&account, &costs, saved);
