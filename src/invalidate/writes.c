@@ -485,8 +485,9 @@ tag_if_uncaptured(Oid relid, const PgStat_TableXactStatus *counts, int64 capture
 		return;
 	if (counts->truncdropped)
 		merge_tag(relation, MLC_COLUMNS_ALL);
-	else
-		tag_unseen_rows(relation, relid, MLC_COLUMNS_ALL);
+
+	/* Also after TRUNCATE, for those who ask only whether rows have changed. */
+	tag_unseen_rows(relation, relid, MLC_COLUMNS_ALL);
 }
 
 /* Adds a tag for each table of which not all rows were captured.  True if a catalog was written. */

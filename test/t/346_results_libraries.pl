@@ -101,6 +101,15 @@ a!
 b!
 b: DELETE FROM public.spatial_ref_sys WHERE srid = 990000
 
+# nor of one that TRUNCATE has removed
+b: CREATE TABLE systems AS TABLE public.spatial_ref_sys; INSERT INTO public.spatial_ref_sys (srid, proj4text) VALUES (990000, '+proj=merc')
+a: SELECT public.ST_X(public.ST_Transform(public.ST_SetSRID(public.ST_Point(v, v), 4326), 990000)) FROM t
+b: TRUNCATE public.spatial_ref_sys
+a!
+a!
+a!
+b: INSERT INTO public.spatial_ref_sys TABLE systems
+
 # the planner may fold a function in SQL that projects
 a: SELECT public.ST_Intersects(public.ST_Point(v, v)::public.geography, public.ST_Buffer('POINT(10 50)'::public.geography, 1)) FROM t
 a! SELECT count(*) FROM t WHERE public.ST_Intersects(public.ST_Point(v, v)::public.geography, public.ST_Buffer('POINT(10 50)'::public.geography, 9))
