@@ -269,7 +269,7 @@ mlc_admission_failed(MlcAccount *account)
 }
 
 void
-mlc_admission_retry(MlcAccount *account, const MlcRunCosts *costs)
+mlc_admission_retry(MlcAccount *account, const MlcRunCosts *costs, int lookups)
 {
 	/*
 	 * The only load so far may have been a cold one, whose overhead would pay
@@ -277,7 +277,7 @@ mlc_admission_retry(MlcAccount *account, const MlcRunCosts *costs)
 	 */
 	int64		one_load = Min(load_overhead(costs), plain_time(costs) / 2);
 
-	account->balance = 100 * LOOKUP_COST + 2 * one_load - credit(costs);
+	account->balance = lookups * LOOKUP_COST + 2 * one_load - credit(costs);
 }
 
 int64

@@ -84,8 +84,8 @@ extern void mlc_admission_refused(MlcAccount *account, const MlcRunCosts *costs)
 /* Books a load that has ended in an error. */
 extern void mlc_admission_failed(MlcAccount *account);
 
-/* Gives an overdrawn account enough for a few loads. */
-extern void mlc_admission_retry(MlcAccount *account, const MlcRunCosts *costs);
+/* Gives an overdrawn account enough for a few loads, and for so many lookups. */
+extern void mlc_admission_retry(MlcAccount *account, const MlcRunCosts *costs, int lookups);
 
 /* What a miss costs beyond a plain run. */
 extern int64 mlc_admission_cost(const MlcRunCosts *costs, bool loads);

@@ -49,6 +49,8 @@
 
 #define REST_FACTOR 63			/* time at rest for each unit of time awake */
 #define REST_MAX_MS 2000
+#define RETRY_LOOKUPS 100		/* that an overdrawn shape is granted */
+#define FEW_RETRY_LOOKUPS 8
 
 /* The members of MlcShape.costs. */
 #define WITH_KEPT_PLAN 0
@@ -398,9 +400,20 @@ static void
 begin_rest(MlcShape *shape)
 {
 	int64		now = mlc_clock_coarse_ms();
+	int64		rest = Max(now - shape->awake_from, 2) * REST_FACTOR;
+	int			lookups = RETRY_LOOKUPS;
 
-	if (now >= shape->awake_from)
-		shape->awake_from = now + Min(Max(now - shape->awake_from, 2) * REST_FACTOR, REST_MAX_MS);
+	if (now < shape->awake_from)
+		return;
+
+	/*
+	 * A shape that comes seldom would otherwise be awake for most of its
+	 * runs.
+	 */
+	if (rest > REST_MAX_MS)
+		lookups = FEW_RETRY_LOOKUPS;
+	shape->awake_from = now + Min(rest, REST_MAX_MS);
+	mlc_admission_retry(&shape->of_misses.account, latest.costs, lookups);
 }
 
 /* Why has the key missed?  Without an entry, only the key's history tells. */
@@ -463,12 +476,11 @@ admit_by_account(MlcShape *shape, MlcMissCause cause, const MlcEntry *entry)
 	if (!mlc_admission_is_slow(latest.costs))
 	{
 		begin_rest(shape);
-		mlc_admission_retry(account, latest.costs);
 		return MLC_ADMIT_OVERDRAWN;
 	}
 	if (cause == MLC_MISS_INVALIDATED && writes_have_ceased(latest.seen, entry))
 	{
-		mlc_admission_retry(account, latest.costs);
+		mlc_admission_retry(account, latest.costs, RETRY_LOOKUPS);
 		return MLC_ADMIT_LOAD;
 	}
 	return MLC_ADMIT_OVERDRAWN;
