@@ -187,7 +187,8 @@ is_new_table(Relation relation)
 }
 
 void
-mlc_row_tags_row(MlcTableWrites *table, Relation relation, TupleTableSlot *old, TupleTableSlot *new)
+mlc_row_tags_row(MlcTableWrites *table, Relation relation, TupleTableSlot *old, TupleTableSlot *new,
+				 bool is_repeat)
 {
 	const MlcWatched *watched = mlc_watched_all(relation);
 	MlcWrittenRow write = {.row = new,.columns = MLC_COLUMNS_ALL};
@@ -218,7 +219,9 @@ mlc_row_tags_row(MlcTableWrites *table, Relation relation, TupleTableSlot *old, 
 		return;
 	}
 	tag_values(table, watched, &write);
-	if (mlc_log_row(watched, write.row, write.updated, write.columns))
+	if (MLC_FAULT_SKIP("log-once"))
+		is_repeat = false;
+	if (is_repeat || mlc_log_row(watched, old, new, write.columns))
 		table->logged |= write.columns;
 	else
 		table->unlogged |= write.columns;

@@ -48,10 +48,11 @@ extern bool mlc_row_tags_wants(uint64 relation);
 
 /*
  * Adds the tags of a written row.  "old" is NULL for an insert, and "new" for
- * a delete.  Allocates in the current context.
+ * a delete.  "is_repeat" says that another call has the same write, and logs it.
+ * Allocates in the current context.
  */
 extern void mlc_row_tags_row(MlcTableWrites *table, Relation relation, TupleTableSlot *old,
-							 TupleTableSlot *new);
+							 TupleTableSlot *new, bool is_repeat);
 
 /* Gives up telling apart the rows that change no more than these columns. */
 extern void mlc_row_tags_unseen(MlcTableWrites *table, uint64 columns);

@@ -227,12 +227,14 @@ mlc_writes_row(Relation relation, TupleTableSlot *old, TupleTableSlot *new, bool
 
 	/*
 	 * Beside a trigger that does not always fire, a row may be captured
-	 * twice.
+	 * twice.  It is counted and logged once.
 	 */
-	if (watched == open->watched)
+	bool		is_repeat = watched != open->watched;
+
+	if (!is_repeat)
 		count_row(table);
 	table->collected->watched |= watched;
-	mlc_row_tags_row(table->collected, relation, old, new);
+	mlc_row_tags_row(table->collected, relation, old, new, is_repeat);
 	return table->collected->unseen != MLC_COLUMNS_ALL;
 }
 
@@ -245,6 +247,7 @@ mlc_writes_end_subxact(void)
 void
 mlc_writes_abort_subxact(SubTransactionId subxact)
 {
+	mlc_log_abort_subxact(subxact);
 	if (MLC_FAULT_SKIP("results-savepoint"))
 		return;
 	while (writes.nundo > 0 && writes.undo[writes.nundo - 1].subxact >= subxact)
@@ -641,6 +644,8 @@ mlc_writes_end(bool committed)
 		tick = MLC_TICK_COMMITTING;
 	if (committed)
 		MLC_FAULT("results-before-stamp");
+	else
+		MLC_FAULT("results-before-abort");
 	if (writes.counted > 0)
 		tick = mlc_stamps_count_out(writes.tags, writes.counted, committed);
 	for (int i = 0; i < writes.ntags; i++)

@@ -6,7 +6,7 @@
  * A logged row has only the values that quals test, and none that is large or
  * out of line.  Each value carries its column and type, so a reader needs no
  * history of the table's columns.  What a savepoint takes back stays in the
- * log, which costs a miss at most.
+ * log, which then says that it is not exact.
  *
  * The log is local until the commit copies it to recheck/ring.c, and needs no
  * lock.  A row that was taken must not be dropped without a mark in "omitted".
@@ -15,6 +15,7 @@
  */
 #include "postgres.h"
 
+#include "access/xact.h"
 #include "base/commit.h"
 #include "base/compat.h"
 #include "base/fault.h"
@@ -54,6 +55,7 @@ table_of(uint64 relation)
 	old = MemoryContextSwitchTo(mlc_commit_context());
 	fresh = palloc0(sizeof(MlcRingRows));
 	fresh->relation = relation;
+	fresh->xid = GetTopFullTransactionId();
 	initStringInfo(&fresh->rows);
 	tables = lcons(fresh, tables);
 	MemoryContextSwitchTo(old);
@@ -101,9 +103,9 @@ put_value(StringInfo out, uint32 offset, TupleTableSlot *row, AttrNumber attno)
  */
 static void
 put_row(StringInfo out, const MlcWatched *watched, TupleTableSlot *row,
-		uint64 changed, uint64 tested)
+		uint64 changed, uint64 tested, int sign)
 {
-	MlcLoggedRow head = {changed, watched->relid, sizeof(MlcLoggedRow)};
+	MlcLoggedRow head = {changed, watched->relid, sizeof(MlcLoggedRow), sign};
 
 	enlargeStringInfo(out, sizeof(head));
 	for (int i = 0; i < row->tts_tupleDescriptor->natts; i++)
@@ -136,8 +138,17 @@ omit_rows(MlcRingRows *table, uint64 columns)
 	table->rows.len = kept;
 }
 
+/* Readers cannot tell the versions of an update apart unless a tested column has changed. */
+static inline bool
+needs_old_row(uint64 changed, uint64 tested)
+{
+	if (MLC_FAULT_SKIP("recheck-old-row"))
+		return false;
+	return (changed & tested) != 0;
+}
+
 bool
-mlc_log_row(const MlcWatched *watched, TupleTableSlot *row, TupleTableSlot *updated, uint64 changed)
+mlc_log_row(const MlcWatched *watched, TupleTableSlot *old, TupleTableSlot *new, uint64 changed)
 {
 	MlcRingHint hint = mlc_ring_hint(watched->relation);
 	MlcRingRows *table;
@@ -148,21 +159,15 @@ mlc_log_row(const MlcWatched *watched, TupleTableSlot *row, TupleTableSlot *upda
 	if ((changed & ~table->omitted) == 0)
 		return true;
 
-	if (updated == NULL)
-		put_row(&table->rows, watched, row, changed, hint.tested);
+	table->subxact = GetCurrentSubTransactionId();
+	if (old != NULL && new != NULL && !needs_old_row(changed, hint.tested))
+		put_row(&table->rows, watched, new, changed, hint.tested, 0);
 	else
 	{
-		/*
-		 * Quals cannot tell the versions apart unless a tested column
-		 * changed.
-		 */
-		bool		needs_old_row = (changed & hint.tested) != 0;
-
-		if (MLC_FAULT_SKIP("recheck-old-row"))
-			needs_old_row = false;
-		put_row(&table->rows, watched, updated, changed, hint.tested);
-		if (needs_old_row)
-			put_row(&table->rows, watched, row, changed, hint.tested);
+		if (new != NULL)
+			put_row(&table->rows, watched, new, changed, hint.tested, 1);
+		if (old != NULL)
+			put_row(&table->rows, watched, old, changed, hint.tested, -1);
 	}
 	if ((Size) table->rows.len > MAX_TABLE_BYTES)
 		omit_rows(table, changed);
@@ -173,6 +178,16 @@ uint64
 mlc_log_omitted(uint64 relation)
 {
 	return table_of(relation)->omitted;
+}
+
+void
+mlc_log_abort_subxact(SubTransactionId subxact)
+{
+	foreach_ptr(MlcRingRows, table, tables)
+	{
+		if (table->subxact >= subxact)
+			table->has_rolled_back = true;
+	}
 }
 
 bool
@@ -192,34 +207,54 @@ mlc_log_end(uint64 tick)
 	tables = NIL;
 }
 
+/* Runs the variable "logged" through the values of a row. */
+#define foreach_value(row) \
+	for (const LoggedValue *logged = (const LoggedValue *) ((row) + 1); \
+		 (const char *) logged < (const char *) (row) + (row)->size; \
+		 logged = (const LoggedValue *) ((const char *) (logged + 1) + logged->size))
+
+/* Returns false if the writer has seen another definition of the column. */
+static inline bool
+read_value(const LoggedValue *logged, Form_pg_attribute column, Datum *value, bool *isnull)
+{
+	if (column->atttypid != logged->type)
+		return false;
+	*isnull = logged->size == 0;
+	if (*isnull)
+		return true;
+	if (column->attbyval)
+		*value = *(const Datum *) (logged + 1);
+	else
+		*value = PointerGetDatum(logged + 1);
+	return true;
+}
+
 void
 mlc_log_read(const MlcLoggedRow *row, TupleTableSlot *slot, bool *known)
 {
 	TupleDesc	desc = slot->tts_tupleDescriptor;
-	const char *next = (const char *) (row + 1);
-	const char *end = (const char *) row + row->size;
 
 	ExecClearTuple(slot);
 	memset(known, false, desc->natts);
-	while (next < end)
+	foreach_value(row)
 	{
-		const LoggedValue *value = (const LoggedValue *) next;
-		int			i = value->attno - 1;
+		int			i = logged->attno - 1;
 
-		next += sizeof(LoggedValue) + value->size;
-		Assert(next <= end);
-
-		/* The writer may have seen another definition of the table. */
-		if (i >= desc->natts || TupleDescAttr(desc, i)->atttypid != value->type)
-			continue;
-		known[i] = true;
-		slot->tts_isnull[i] = value->size == 0;
-		if (value->size == 0)
-			continue;
-		if (TupleDescAttr(desc, i)->attbyval)
-			slot->tts_values[i] = *(const Datum *) (value + 1);
-		else
-			slot->tts_values[i] = PointerGetDatum(value + 1);
+		if (i < desc->natts)
+			known[i] = read_value(logged, TupleDescAttr(desc, i),
+								  &slot->tts_values[i], &slot->tts_isnull[i]);
 	}
 	ExecStoreVirtualTuple(slot);
+}
+
+bool
+mlc_log_value(const MlcLoggedRow *row, AttrNumber attno, Form_pg_attribute column,
+			  Datum *value, bool *isnull)
+{
+	foreach_value(row)
+	{
+		if (logged->attno == attno)
+			return read_value(logged, column, value, isnull);
+	}
+	return false;
 }

@@ -19,7 +19,9 @@ typedef struct MlcLoggedRow
 {
 	uint64		changed;		/* mask of the columns that the write changed */
 	Oid			relid;			/* of the partition */
-	uint32		size;			/* in bytes, with this header and the values */
+	uint32		size:30;		/* in bytes, with this header and the values */
+	int32		sign:2;			/* 1: it enters; -1: it leaves; 0: it stands
+								 * for both versions of an update */
 } MlcLoggedRow;
 
 /* Declares "row", and runs it through the rows of an MlcRingRows. */
@@ -33,13 +35,16 @@ typedef struct MlcLoggedRow
 #define mlc_log_wants(relation) (mlc_ring_hint(relation).read != 0)
 
 /*
- * Offers a written row to the log.  For an update, "row" is the old version
- * and "updated" the new; otherwise "updated" is NULL.  Returns true if
+ * Offers a written row to the log.  "old" is NULL for an insert, and "new"
+ * for a delete.  Each write must be offered only once.  Returns true if
  * rechecks will learn of the write.  If not, the caller must stamp a gap: a
  * tag that no recheck overrules.
  */
-extern bool mlc_log_row(const MlcWatched *watched, TupleTableSlot *row,
-						TupleTableSlot *updated, uint64 changed);
+extern bool mlc_log_row(const MlcWatched *watched, TupleTableSlot *old, TupleTableSlot *new,
+						uint64 changed);
+
+/* Marks the logs that have rows of a failed subtransaction.  Never throws. */
+extern void mlc_log_abort_subxact(SubTransactionId subxact);
 
 /*
  * Copies the log into the ring.  Call once, before the commit is visible.  If
@@ -59,6 +64,13 @@ extern void mlc_log_end(uint64 tick);
  * row.
  */
 extern void mlc_log_read(const MlcLoggedRow *row, TupleTableSlot *slot, bool *known);
+
+/*
+ * Reads one value of a logged row, which may point into the row.  "column" gives
+ * the type.  Returns false, and sets nothing, if the value was not logged.
+ */
+extern bool mlc_log_value(const MlcLoggedRow *row, AttrNumber attno, Form_pg_attribute column,
+						  Datum *value, bool *isnull);
 
 /* The columns whose rows the log has given up.  Only after mlc_log_row() has taken a row. */
 extern uint64 mlc_log_omitted(uint64 relation);

@@ -50,7 +50,9 @@ typedef struct RingRecord
 	RingLink	earlier;		/* next in the chain; set under the lock */
 	uint64		relation;		/* the table's tag */
 	uint64		omitted;		/* see MlcRingRows */
+	FullTransactionId xid;
 	uint32		len;			/* bytes of rows that follow */
+	bool		has_rolled_back;	/* see MlcRingRows */
 	bool		is_last;		/* the commit has no further record */
 } RingRecord;
 
@@ -241,6 +243,8 @@ mlc_ring_begin_commit(List *tables)
 	{
 		record->relation = table->relation;
 		record->omitted = table->omitted;
+		record->xid = table->xid;
+		record->has_rolled_back = table->has_rolled_back;
 		record->len = table->rows.len;
 		record->is_last = table == llast(tables);
 		memcpy(record + 1, table->rows.data, record->len);
@@ -329,6 +333,8 @@ record_is_harmless(RingSearch *search, uint64 position)
 	if (search->record.relation != search->table.relation)
 		return true;
 	search->table.omitted = search->record.omitted;
+	search->table.xid = search->record.xid;
+	search->table.has_rolled_back = search->record.has_rolled_back;
 	resetStringInfo(&search->table.rows);
 	appendBinaryStringInfoNT(&search->table.rows, (const char *) (shared + 1),
 							 (int) search->record.len);
@@ -364,8 +370,10 @@ mlc_ring_search(uint64 relation, uint64 since,
 	RingLink	link;
 
 	initStringInfo(&search.table.rows);
+	search.table.is_under_way = true;
 	if (commit_under_way_matters(&search))
 		return MLC_RING_UNDER_WAY;
+	search.table.is_under_way = false;
 
 	/* A commit that had left its cell is in the chain by now. */
 	pg_read_barrier();

@@ -10,6 +10,7 @@
 
 #include "postgres.h"
 
+#include "access/transam.h"
 #include "lib/stringinfo.h"
 #include "nodes/pg_list.h"
 
@@ -33,6 +34,11 @@ typedef struct MlcRingRows
 {
 	uint64		relation;
 	uint64		omitted;		/* the changed columns of rows left out */
+	FullTransactionId xid;
+	bool		has_rolled_back;	/* a savepoint has taken back some rows */
+	bool		is_under_way;	/* for readers: it may yet fail, or have done
+								 * so */
+	SubTransactionId subxact;	/* for the writer: that of its latest row */
 	StringInfoData rows;		/* see recheck/log.h */
 } MlcRingRows;
 
