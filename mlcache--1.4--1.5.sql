@@ -197,3 +197,38 @@ FROM (SELECT part.*, NULL AS reason, NULL AS cure
 ORDER BY place, lines.ms DESC;
 
 -- The result cache
+
+CREATE FUNCTION mlcache.stat_get_statements(
+	OUT userid oid, OUT dbid oid, OUT queryid bigint, OUT query text, OUT last_reason text,
+	OUT hits bigint, OUT misses bigint, OUT fills bigint, OUT skipped bigint, OUT saved_ms double precision,
+	OUT rechecked bigint, OUT recheck_ms double precision, OUT spent_ms double precision,
+	OUT missed_ms double precision, OUT main_reason text, OUT cure text,
+	OUT maintained bigint)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mlc_stat_get_results'
+LANGUAGE C STRICT VOLATILE PARALLEL RESTRICTED;
+COMMENT ON FUNCTION mlcache.stat_get_statements()
+IS 'internal: counters of the result cache, one row for each role and query';
+
+CREATE OR REPLACE VIEW mlcache.stat_results AS
+SELECT userid, dbid, queryid, query, hits, misses, fills, skipped, saved_ms, last_reason, rechecked, recheck_ms,
+	   spent_ms, missed_ms, main_reason, cure, maintained
+FROM mlcache.stat_get_statements();
+COMMENT ON VIEW mlcache.stat_results
+IS 'the result cache for each role and query: hits, misses, fills, runs for which it was not asked, the time saved, the reason for a recent miss, the hits that a recheck has kept, the time of all rechecks, the time that the cache has added to misses, the time of all runs without a hit, their commonest reason with its cure, and the hits that a delta has given; texts of other roles are for pg_read_all_stats';
+
+CREATE FUNCTION mlcache.stat_get_statement_totals(OUT active boolean,
+	OUT hits bigint, OUT misses bigint, OUT fills bigint, OUT skipped bigint, OUT saved_ms double precision,
+	OUT rechecked bigint, OUT recheck_ms double precision, OUT spent_ms double precision, OUT writers_ms double precision,
+	OUT maintained bigint)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mlc_stat_get_result_totals'
+LANGUAGE C STRICT VOLATILE PARALLEL RESTRICTED ROWS 1;
+COMMENT ON FUNCTION mlcache.stat_get_statement_totals()
+IS 'internal: the sums of the result cache';
+
+CREATE OR REPLACE VIEW mlcache.stat_result_totals AS
+SELECT active, hits, misses, fills, skipped, saved_ms, rechecked, recheck_ms, spent_ms, writers_ms, maintained
+FROM mlcache.stat_get_statement_totals();
+COMMENT ON VIEW mlcache.stat_result_totals
+IS 'whether the result cache serves this database, the sums of mlcache.stat_results, and the time that writers have spent for it';

@@ -20,6 +20,8 @@
 #include "fmgr.h"
 #include "hooks.h"
 #include "http/edges.h"
+#include "incremental/account.h"
+#include "incremental/maintain.h"
 #include "invalidate/column_hints.h"
 #include "invalidate/database_mode.h"
 #include "invalidate/replay.h"
@@ -66,6 +68,7 @@ _PG_init(void)
 {
 	mlc_opaque_define_setting();
 	mlc_verify_define_setting();
+	mlc_maintain_define_setting();
 	mlc_guc_define();
 	mlc_hooks_install();
 	if (!process_shared_preload_libraries_in_progress)
@@ -102,6 +105,7 @@ _PG_init(void)
 	mlc_parallel_init();
 	mlc_validated_init();
 	mlc_verify_init();
+	mlc_account_init();
 	mlc_twophase_init();
 	mlc_mode_init();
 	mlc_wal_tags_init();

@@ -20,6 +20,7 @@
 #include "invalidate/database_mode.h"
 #include "l1/l1.h"
 #include "miscadmin.h"
+#include "plan/undetermined.h"
 #include "results/checksum.h"
 #include "results/sample.h"
 #include "shm/queries.h"
@@ -74,6 +75,13 @@ gives_rows_of(StatementAudit *audit, Query *query, const MlcEntry *entry)
 	cached = mlc_checksum_of_tuples(mlc_tuples_of(entry), run->tupDesc);
 	ExecutorFinish(run);
 	ExecutorEnd(run);
+
+	/*
+	 * A maintained result came from another plan, in which ties may fall
+	 * otherwise.
+	 */
+	audit->skipped = mlc_tuples_of(entry)->account != 0 && !mlc_checksum_equal(cached, audit->rows) &&
+		mlc_undetermined(run->plannedstmt, NULL);
 	FreeQueryDesc(run);
 	return mlc_checksum_equal(cached, audit->rows);
 }
@@ -100,8 +108,7 @@ compare(void *arg)
 	PushActiveSnapshot(GetLatestSnapshot());
 	same = gives_rows_of(audit, query, entry);
 	PopActiveSnapshot();
-	audit->skipped = false;
-	if (mlc_entry_judge(entry) == MLC_ENTRY_GOOD && generation == mlc_mode_generation())
+	if (!audit->skipped && mlc_entry_judge(entry) == MLC_ENTRY_GOOD && generation == mlc_mode_generation())
 		audit->verdict = same ? MLC_VERDICT_FRESH : MLC_VERDICT_STALE;
 }
 

@@ -188,6 +188,29 @@ mlc_create_wait_event_set(int nevents)
 #define MLC_GROUP_EXPRESSIONS(rte) NIL
 #endif
 
+/* Puts those expressions back, in a query without grouping sets. */
+#if PG_VERSION_NUM >= 180000
+#include "optimizer/optimizer.h"
+
+static inline void
+mlc_flatten_grouping(Query *query)
+{
+	if (!query->hasGroupRTE)
+		return;
+	query->targetList = (List *) flatten_group_exprs(NULL, query, (Node *) query->targetList);
+	query->havingQual = flatten_group_exprs(NULL, query, query->havingQual);
+	query->hasGroupRTE = false;
+	foreach_node(RangeTblEntry, rte, query->rtable)
+	{
+		if (rte->rtekind == RTE_GROUP)
+			rte->rtekind = RTE_RESULT;
+		rte->groupexprs = NIL;
+	}
+}
+#else
+#define mlc_flatten_grouping(query) ((void) 0)
+#endif
+
 /* PostgreSQL 17 took the number out of PGPROC. */
 static inline int
 mlc_my_proc_number(void)
@@ -228,6 +251,13 @@ mlc_my_proc_number(void)
 #define MLC_PLAN_RIGHTS(stmt, rte) ((rte)->rtekind == RTE_RELATION ? (rte) : NULL)
 #define MLC_PLAN_ADD_RIGHTS(stmt, rte) (rte)
 #define MLC_PLAN_SHARE_RELATIONS(stmt, other) ((stmt)->rtable = (other)->rtable)
+#endif
+
+/* And for a query that shares the range table of another. */
+#if PG_VERSION_NUM >= 160000
+#define MLC_QUERY_SHARE_RIGHTS(query, other) ((query)->rteperminfos = (other)->rteperminfos)
+#else
+#define MLC_QUERY_SHARE_RIGHTS(query, other) ((void) 0)
 #endif
 
 /* PostgreSQL 16 counts the settings as it lists them. */

@@ -308,6 +308,72 @@ MLC_REASON(MLC_WHY_OUTDATED_BY_EXACT_CLOCK, CIRCUMSTANCE,
 		   "Its result was outdated by the clock.",
 		   "Round the time, as with date_trunc('minute', now()).")
 
+/* These two take the place of the above where mlcache.result_incremental would help. */
+MLC_REASON(MLC_WHY_OUTDATED_MAINTAINABLE, CIRCUMSTANCE,
+		   "Its result was outdated by %s.",
+		   "SET mlcache.result_incremental = on, which keeps the result exact. "
+		   "mlcache.result_max_age is ignored for this reader.")
+MLC_REASON(MLC_WHY_OUTDATED_MAINTAINABLE_OR_AGE, CIRCUMSTANCE,
+		   "Its result was outdated by %s.",
+		   "SET mlcache.result_incremental = on, which keeps the result exact, or accept older "
+		   "results with SET mlcache.result_max_age.")
+
+/* Under mlcache.result_incremental. */
+#define NOT_MAINTAINED(why) "Its result was outdated, and was not maintained: " why "."
+MLC_REASON(MLC_WHY_DELTA_AGGREGATE, CIRCUMSTANCE,
+		   NOT_MAINTAINED("it has an aggregate or a grouping key of another kind"),
+		   "Use count, sum, avg, min and max. Cast floats to numeric before you sum them.")
+MLC_REASON(MLC_WHY_DELTA_CLOCK, CIRCUMSTANCE,
+		   NOT_MAINTAINED("it compares with the running clock"),
+		   "Round the time, as with date_trunc('hour', now()).")
+MLC_REASON(MLC_WHY_DELTA_COST, CIRCUMSTANCE,
+		   NOT_MAINTAINED("that would cost too much beside a run"),
+		   "If it has joins, index their columns on both sides.")
+MLC_REASON(MLC_WHY_DELTA_ERROR, CIRCUMSTANCE,
+		   NOT_MAINTAINED("its delta or its load failed or was refused"),
+		   "If this lasts, look for an expression that fails or sends a notice for some rows.")
+MLC_REASON(MLC_WHY_DELTA_EXTREME, CIRCUMSTANCE,
+		   NOT_MAINTAINED("a minimum, a maximum, a NaN or an infinity was removed"),
+		   "Ask for min and max in a statement of their own.")
+MLC_REASON(MLC_WHY_DELTA_FUNCTION, CIRCUMSTANCE,
+		   NOT_MAINTAINED("it calls a function that may read tables"),
+		   "Read the tables in the statement itself, or through a view.")
+MLC_REASON(MLC_WHY_DELTA_GAP, CIRCUMSTANCE,
+		   NOT_MAINTAINED("some written rows were not logged, or DDL has come"),
+		   "Write with INSERT instead of COPY and in smaller transactions, or raise "
+		   "mlcache.l1_size.")
+MLC_REASON(MLC_WHY_DELTA_GROUPING_SETS, CIRCUMSTANCE,
+		   NOT_MAINTAINED("it has grouping sets"),
+		   "Send one statement for each level, or join them with UNION ALL.")
+MLC_REASON(MLC_WHY_DELTA_INHERITANCE, CIRCUMSTANCE,
+		   NOT_MAINTAINED("it reads a table with children by inheritance"),
+		   "Use declarative partitions.")
+MLC_REASON(MLC_WHY_DELTA_LIST_CHANGED, CIRCUMSTANCE,
+		   NOT_MAINTAINED("written rows reach one of its lists or subqueries"),
+		   "There is none. A list that may have changed is loaded again.")
+MLC_REASON(MLC_WHY_DELTA_MANY_TABLES, CIRCUMSTANCE,
+		   NOT_MAINTAINED("more than four of its joined tables were written"),
+		   "Join fewer tables that change.")
+MLC_REASON(MLC_WHY_DELTA_OTHER_ROWS, CIRCUMSTANCE,
+		   NOT_MAINTAINED("it reads a written table other than by an inner join"),
+		   "Use an inner join for the table that changes, in place of an outer join or a "
+		   "subquery.")
+MLC_REASON(MLC_WHY_DELTA_SIZE, CIRCUMSTANCE,
+		   NOT_MAINTAINED("it has too many groups or distinct values"),
+		   "Raise mlcache.l1_size, or count fewer distinct values in one statement.")
+MLC_REASON(MLC_WHY_DELTA_SYSTEM_COLUMN, CIRCUMSTANCE,
+		   NOT_MAINTAINED("it reads a system column"),
+		   "Leave out ctid, xmin and tableoid.")
+MLC_REASON(MLC_WHY_DELTA_TIME, CIRCUMSTANCE,
+		   NOT_MAINTAINED("that would take too long"),
+		   "If statement_timeout is set, raise it to four times the time of a run.")
+MLC_REASON(MLC_WHY_DELTA_UNDETERMINED, CIRCUMSTANCE,
+		   NOT_MAINTAINED("a subquery may give other rows at each run"),
+		   "Give each LIMIT and window in a subquery an ORDER BY without ties.")
+MLC_REASON(MLC_WHY_DELTA_VOLATILE, CIRCUMSTANCE,
+		   NOT_MAINTAINED("it calls a VOLATILE function"),
+		   "Declare the function STABLE.")
+
 MLC_REASON(MLC_WHY_OUTDATED_BY_DDL, CIRCUMSTANCE,
 		   "Its result was outdated by %s.", "Keep DDL, TRUNCATE and GRANT out of regular work.")
 MLC_REASON(MLC_WHY_OLD_CATALOGS, CIRCUMSTANCE,

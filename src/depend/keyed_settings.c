@@ -59,7 +59,7 @@ static const char *const harmless_categories[] = {
 #define UNSCOPED \
 	"search_path TimeZone DateStyle IntervalStyle extra_float_digits bytea_output " \
 	"standard_conforming_strings " \
-	"enable_* *_collapse_limit cursor_tuple_fraction client_min_messages"
+	"enable_* *_collapse_limit cursor_tuple_fraction client_min_messages mlcache.*"
 
 static bool
 can_change_results(const struct config_generic *setting)
@@ -74,6 +74,10 @@ can_change_results(const struct config_generic *setting)
 	for (int i = 0; i < (int) lengthof(harmless_categories); i++)
 		if (strncmp(category, harmless_categories[i], strlen(harmless_categories[i])) == 0)
 			return false;
+
+	/* Ties may fall otherwise, which only those who have asked should see. */
+	if (strcmp(setting->name, "mlcache.result_incremental") == 0)
+		return true;
 	return !mlc_glob_match_any(HARMLESS, setting->name);
 }
 

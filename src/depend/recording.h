@@ -38,6 +38,8 @@ typedef struct MlcRecording
 	/* Set by whoever has opened the recording */
 	bool		has_ttl;		/* the load may read the clock */
 	bool		has_path;		/* the key holds search_path anyway */
+	bool		ignores_rows;	/* scans give neither tags nor spans */
+	bool		is_tentative;	/* the statement runs again after a refusal */
 	List	   *scope;			/* MlcScopeItems that the key holds */
 	List	   *fixed;			/* further items, which the load must not set */
 

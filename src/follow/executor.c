@@ -728,6 +728,14 @@ find_consumer(Walk *walk, const Walk *above, const PlanState *node)
 	}
 }
 
+/* Only incremental/ gives a client's statement a tuplestore, and it answers for the rows. */
+static bool
+scans_own_tuplestore(const Statement *statement, const PlanState *node)
+{
+	return IsA(node->plan, NamedTuplestoreScan) && statement->run.is_top_level &&
+		mlc_recording->is_tentative;
+}
+
 /*
  * Walker that makes a Step for each node.  Returns true, which ends the walk,
  * at a node that cannot be followed or when the budget is spent.
@@ -764,6 +772,8 @@ build_steps(PlanState *node, void *context)
 		case MLC_NODE_OTHER:
 			break;
 		case MLC_NODE_UNKNOWN:
+			if (scans_own_tuplestore(walk.statement, node))
+				break;
 			mlc_recording_refuse(MLC_WHY_UNKNOWN_NODE);
 			return true;
 	}
@@ -851,6 +861,8 @@ takes_whole_tables(const PlannedStmt *stmt)
 	/* An earlier run must have started, and so shown its columns. */
 	if (observed->repeated != stmt || observed->caught || mlc_in_sandbox)
 		return false;
+	if (mlc_recording->ignores_rows)
+		return false;
 
 	/* A span of time and a trace need the rows. */
 	if (mlc_recording->has_spans || mlc_trace != NULL)
@@ -904,6 +916,8 @@ follow_statement(QueryDesc *query)
 
 	if (mlc_recording->observed->repeated != query->plannedstmt)
 		mlc_tagging_relations(query->plannedstmt, statement->memo);
+	if (mlc_recording->ignores_rows)
+		return;
 	if (mlc_span_start(mlc_recording, query->planstate))
 		statement->shares_spans = statement->parallel;
 	if (build_steps(query->planstate, &walk))

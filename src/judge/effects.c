@@ -10,7 +10,7 @@
  *
  * Locks: none.
  *
- * Must not: change or suppress a message.
+ * Must not: change a message, or suppress one that will not be sent again.
  *
  *-------------------------------------------------------------------------
  */
@@ -134,6 +134,10 @@ judge_message(void *context)
 	{
 		if (!MLC_FAULT_SKIP("effects-messages"))
 			mlc_recording_refuse(MLC_WHY_SENDS_NOTICE);
+
+		/* The client must hear only what the statement's own run says. */
+		if (mlc_recording->is_tentative && INTERRUPTS_CAN_BE_PROCESSED())
+			elog(ERROR, "a tentative load has a message for the client");
 	}
 	if (message->elevel == ERROR)
 		mlc_observations_error(message);

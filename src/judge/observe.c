@@ -638,6 +638,9 @@ clock_is_exempt(Node *clock, void *arg)
 	MlcObservations *observed = mlc_recording->observed;
 	bool		may_exempt = clocks->stmt != NULL && observed->is_plain;
 
+	if (mlc_recording->ignores_rows)
+		return false;
+
 	/* Search only now, so that a plan without a clock pays nothing. */
 	if (may_exempt && !clocks->is_searched)
 	{

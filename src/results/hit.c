@@ -19,7 +19,6 @@
 #include "nodes/extensible.h"
 #include "nodes/makefuncs.h"
 #include "nodes/nodeFuncs.h"
-#include "optimizer/optimizer.h"
 #include "results/hit.h"
 #include "storage/lmgr.h"
 #include "store/tuples.h"
@@ -31,12 +30,6 @@ typedef struct HitState
 	const MlcTuples *rows;
 	int			offset;			/* of the next row, for mlc_tuples_next() */
 } HitState;
-
-Cost
-mlc_hit_planning_cost(const PlannedStmt *stmt)
-{
-	return 1000 * cpu_operator_cost * list_length(stmt->rtable);
-}
 
 /* A generic plan has neither the cost nor the partitions of the reader's custom one. */
 bool
@@ -130,7 +123,7 @@ mlc_hit_plan(const Query *query, const MlcEntry *entry)
 	}
 
 	/* The plan cache must choose between custom and generic as without us. */
-	plan->total_cost = rows->cost - mlc_hit_planning_cost(stmt);
+	plan->total_cost = rows->cost - mlc_tuples_planning_cost(stmt);
 	plan->plan_node_id = MLC_STAND_IN_NODE;
 	return stmt;
 }

@@ -18,9 +18,6 @@
 #define MLC_STAND_IN_NODE (-7)
 #define mlc_hit_is_stand_in(stmt) ((stmt)->planTree->plan_node_id == MLC_STAND_IN_NODE)
 
-/* What the plan cache adds to a custom plan's cost for its relations. */
-extern Cost mlc_hit_planning_cost(const PlannedStmt *stmt);
-
 /*
  * May the entry serve this reader?  "plans" is true if the reader's statement
  * is about to be planned, and false if it has its plan.

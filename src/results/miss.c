@@ -21,16 +21,15 @@
 #include "base/fault.h"
 #include "base/list.h"
 #include "base/parallel.h"
-#include "catalog/pg_inherits.h"
 #include "catalog/pg_type.h"
 #include "depend/budget.h"
 #include "follow/recheck_quals.h"
+#include "incremental/maintain.h"
 #include "invalidate/config.h"
 #include "judge/observe.h"
 #include "l1/l1.h"
 #include "nodes/nodeFuncs.h"
 #include "plan/execstate.h"
-#include "results/hit.h"
 #include "results/miss.h"
 #include "results/sample.h"
 #include "rule/opaque.h"
@@ -362,47 +361,19 @@ end_rows(DestReceiver *self)
 	client->rShutdown(client);
 }
 
-/*
- * Appends the relations that a hit must lock or check privileges on.  Returns
- * whether there may be some that the parser does not lock.
- */
-static bool
+/* Appends the relations that a hit must lock or check privileges on.  Returns the value's head. */
+static MlcTuples *
 add_relations(MlcStatementLoad *load, const PlannedStmt *stmt)
 {
-	bool		has_children = false;
-	ListCell   *lc;
+	MlcTuples  *rows;
 
-	foreach_ptr(RangeTblEntry, rte, stmt->rtable)
-	{
-		MlcTuplesRelation relation = {.relid = rte->relid,.relkind = rte->relkind};
-		const		MlcRights *privileges = MLC_PLAN_RIGHTS(stmt, rte);
-		const Bitmapset *columns = NULL;
-
-		if (!OidIsValid(rte->relid))
-			continue;
-		if (privileges != NULL)
-		{
-			relation.checked = privileges->requiredPerms != 0;
-			relation.check_as = privileges->checkAsUser;
-			columns = privileges->selectedCols;
-		}
-		mlc_tuples_add_relation(&load->rows, &relation, columns);
-		if (rte->relkind == RELKIND_PARTITIONED_TABLE)
-			has_children = true;
-
-		/* A child by inheritance may be some session's temporary table. */
-		if (rte->relkind == RELKIND_RELATION && has_subclass(rte->relid))
-			load->entry.open_ended = true;
-	}
-	if (load->entry.recording->runs_code)
+	if (mlc_tuples_add_plan(&load->rows, stmt) || load->entry.recording->runs_code)
 		load->entry.open_ended = true;
-	foreach(lc, load->entry.recording->observed->inner_relations)
-	{
-		MlcTuplesRelation relation = {.relid = lfirst_oid(lc)};
-
-		mlc_tuples_add_relation(&load->rows, &relation, NULL);
-	}
-	return has_children || load->entry.open_ended;
+	mlc_tuples_add_locks(&load->rows, load->entry.recording->observed->inner_relations);
+	rows = (MlcTuples *) load->rows.data;
+	if (load->entry.open_ended)
+		rows->locks_more = true;
+	return rows;
 }
 
 /*
@@ -430,8 +401,7 @@ store_result(MlcStatementLoad *load)
 {
 	const PlannedStmt *stmt = load->query->plannedstmt;
 	MemoryContext old = MemoryContextSwitchTo(load->entry.recording->context);
-	bool		locks_more = add_relations(load, stmt);
-	MlcTuples  *rows = (MlcTuples *) load->rows.data;
+	MlcTuples  *rows = add_relations(load, stmt);
 	uint64		fills = mlc_shapes_sum(load->shape, MLC_SHAPE_FILLS);
 	const MlcReason *refusal;
 	bool		is_sampled = fills < SAMPLED || fills % SAMPLED == 0;
@@ -440,13 +410,16 @@ store_result(MlcStatementLoad *load)
 
 	load->spent_ns += mlc_clock_ns();
 	load->spent_ns = Max(load->spent_ns, load->planning_ns);
+	rows->elapsed_ms = (uint32) (load->spent_ns / 1000000);
 	leave_out_waits(load);
-	rows->locks_more = locks_more;
+	rows->has_span = load->entry.recording->has_spans;
 	rows->generic = load->is_planned && load->query->params != NULL;
-	rows->cost = stmt->planTree->total_cost + mlc_hit_planning_cost(stmt);
 	rows->planning_ns = load->planning_ns;
 	rows->running_ns = load->spent_ns - load->planning_ns;
 	load->recheck.running_ns = rows->running_ns;
+
+	/* Maintenance begins from an outdated entry. */
+	load->entry.keeps_stale = mlc_result_incremental && mlc_maintain_is_slow(rows->running_ns);
 	load->entry.saving = mlc_shapes_saving(load->shape, !load->is_planned, load->spent_ns);
 	refusal = mlc_entry_store(&load->entry, load->rows.data, load->rows.len);
 	is_stored = refusal == NULL && !load->entry.dry_run;

@@ -25,11 +25,11 @@
 #include "nodes/nodeFuncs.h"
 #include "plan/memo.h"
 #include "results/hit.h"
+#include "results/lookup.h"
 #include "results/miss.h"
 #include "results/shadow.h"
 #include "results/statement.h"
 #include "store/key.h"
-#include "store/tuples.h"
 #include "tcop/pquery.h"
 #include "tcop/tcopprot.h"
 #include "utils/datum.h"
@@ -169,17 +169,6 @@ shape_of(const Query *query, MlcText text)
 	return (mlc_text_shape(text) << 1) | 1;
 }
 
-/* Returns "state", or MLC_ENTRY_GOOD if mlcache.result_max_age lets the entry be served. */
-static MlcEntryState
-apply_max_age(const MlcEntry *entry, MlcEntryState state)
-{
-	if (state == MLC_ENTRY_GOOD || entry == NULL)
-		return state;
-	if (mlc_entry_is_recent(entry))
-		return MLC_ENTRY_GOOD;
-	return state;
-}
-
 /* The prepared statement of the active portal, by the protocol or by EXECUTE. */
 static CachedPlanSource *
 prepared_source(void)
@@ -189,94 +178,10 @@ prepared_source(void)
 	return mlc_results_execute.source;
 }
 
-/* The query of the statement that is being looked up. */
 static Query *
-query_of(const MlcLookup *lookup)
+prepared_query(void)
 {
-	if (lookup->query != NULL)
-		return (Query *) lookup->query;
 	return linitial(prepared_source()->query_list);
-}
-
-/*
- *  Takes the locks that a run would take beyond the parser's.  Returns the
- * good entry's new state.
- */
-static inline MlcEntryState
-lock_for_hit(const MlcEntry *entry)
-{
-	Assert(entry != NULL);
-	if (MLC_FAULT_SKIP("results-locks"))
-		return MLC_ENTRY_GOOD;
-	if (!mlc_tuples_of(entry)->locks_more)
-		return MLC_ENTRY_GOOD;
-	if (!mlc_hit_lock(entry))
-		return MLC_ENTRY_LOCKED;
-
-	/* DDL may have committed before we got the locks. */
-	return apply_max_age(entry, mlc_entry_judge(entry));
-}
-
-/* Returns the ns that the hit saves. */
-static int64
-count_hit(MlcShape *shape, const MlcEntry *entry, bool saves_planning)
-{
-	int64		load_ns = mlc_tuples_of(entry)->running_ns;
-
-	if (saves_planning)
-		load_ns += mlc_tuples_of(entry)->planning_ns;
-	if (mlc_revalidate_usage.kept)
-		mlc_shapes_count(shape, MLC_SHAPE_RECHECKED, 1);
-	return mlc_shapes_hit(shape, saves_planning, load_ns);
-}
-
-/* Returns the entry to serve.  With NULL a load may have begun, or *withheld has been set. */
-static MlcEntry *
-look_up(MlcShape *shape, const MlcLookup *lookup, MlcWithheld *withheld)
-{
-	uint32		generation = mlc_mode_generation();
-	MlcHash128	key = lookup->key;
-	bool		saves_planning = lookup->query != NULL;
-	MlcEntry   *entry;
-	MlcEntryState state;
-	bool		is_exact;
-	bool		suits;
-
-	MLC_FAULT("results-before-lookup");
-	memset(&mlc_revalidate_usage, 0, sizeof(mlc_revalidate_usage));
-	state = mlc_entry_find(&key, &entry);
-	is_exact = state == MLC_ENTRY_GOOD;
-	state = apply_max_age(entry, state);
-	suits = state == MLC_ENTRY_GOOD && mlc_hit_suits(entry, saves_planning);
-	if (suits)
-		state = lock_for_hit(entry);
-	if (mlc_revalidate_usage.nanoseconds > 0)
-		mlc_shapes_count(shape, MLC_SHAPE_RECHECKING, mlc_revalidate_usage.nanoseconds);
-	if (!suits || state != MLC_ENTRY_GOOD)
-	{
-		bool		is_admitted = mlc_shapes_miss(shape, lookup, key, state, entry);
-
-		if (is_admitted && mlc_entry_may_load() && mlc_config_apply())
-			mlc_miss_begin(shape, lookup->key, query_of(lookup));
-		else
-			mlc_validated_release(false);
-		return NULL;
-	}
-
-	/* A withheld hit counts too, so a dry run admits the same loads. */
-	if (!mlc_verify_chooses(count_hit(shape, entry, saves_planning)))
-		return entry;
-
-	/* An entry that is good only by its age may differ from the run. */
-	if (is_exact)
-	{
-		withheld->entry = entry;
-		withheld->key = key;
-		withheld->generation = generation;
-		if (mlc_shadow_needs_trial(entry))
-			mlc_miss_begin_trial(shape, lookup->key, query_of(lookup));
-	}
-	return NULL;
 }
 
 /* ---- planning ---- */
@@ -317,7 +222,7 @@ look_before_planning(Query *query, const char *source, ParamListInfo params)
 	MlcText		text = mlc_text_of(source, query->stmt_location, query->stmt_len);
 	MlcShape   *shape = shape_to_look_up(shape_of(query, text), query->queryId, text, true);
 	MlcFingerprint fingerprint;
-	MlcLookup	lookup = {.query = query,.params = params};
+	MlcLookup	lookup = {.query = query,.source = source,.params = params};
 
 	Assert(handover.planning);
 	handover.decided = true;
@@ -332,7 +237,7 @@ look_before_planning(Query *query, const char *source, ParamListInfo params)
 	}
 	lookup.fingerprint = fingerprint.hash;
 	lookup.key = mlc_key_of_call(fingerprint.hash, params, GetSessionUserId());
-	handover.entry = look_up(shape, &lookup, &handover.withheld);
+	handover.entry = mlc_lookup(shape, &lookup, NULL, &handover.withheld);
 }
 
 PlannedStmt *
@@ -440,14 +345,14 @@ keep_plan(const PlannedStmt *stmt, const Handover *from_planner)
 	return kept;
 }
 
-/* Looks up a run of a generic plan.  Returns the entry to serve, or NULL as look_up() does. */
+/* Looks up a run of a generic plan.  Returns the entry to serve, or NULL as mlc_lookup() does. */
 static MlcEntry *
 look_before_starting(const KeptPlan *kept, const QueryDesc *query, MlcWithheld *withheld)
 {
 	uint64		query_id = query->plannedstmt->queryId;
 	MlcShape   *shape = shape_to_look_up(kept->shape, query_id, kept->text, false);
 	MlcHash128	key = kept->fingerprint;
-	MlcLookup	lookup = {.params = query->params,.fingerprint = key};
+	MlcLookup	lookup = {.source = query->sourceText,.params = query->params,.fingerprint = key};
 
 	if (shape == NULL)
 		return NULL;
@@ -456,7 +361,7 @@ look_before_starting(const KeptPlan *kept, const QueryDesc *query, MlcWithheld *
 	if (!mlc_hash128_equal(kept->settings, mlc_key_settings()))
 		key = mlc_key_combine(key, kept->settings);
 	lookup.key = mlc_key_of_call(key, query->params, GetSessionUserId());
-	return look_up(shape, &lookup, withheld);
+	return mlc_lookup(shape, &lookup, prepared_query, withheld);
 }
 
 /* Serves the entry that was found before planning. */

@@ -76,10 +76,13 @@ mlc_sql_cache_results(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
+/* The counters that are adjacent columns.  The others come last, where older functions lack them. */
+#define ADJACENT MLC_SHAPE_MAINTAINED
+
 static void
 put_counts(Datum *values, const uint64 *counts)
 {
-	for (int i = 0; i < MLC_SHAPE_COUNTERS; i++)
+	for (int i = 0; i < ADJACENT; i++)
 		values[i] = i == MLC_SHAPE_SAVED || i >= MLC_SHAPE_RECHECKING ? Float8GetDatum((double) counts[i] / 1e6) : Int64GetDatum((int64) counts[i]);
 }
 
@@ -124,7 +127,7 @@ mlc_stat_get_misses(PG_FUNCTION_ARGS)
 	return (Datum) 0;
 }
 
-/* mlcache.stat_get_shapes(), and stat_get_results() with fewer columns */
+/* mlcache.stat_get_statements(), and older functions with fewer columns */
 Datum
 mlc_stat_get_results(PG_FUNCTION_ARGS)
 {
@@ -139,35 +142,37 @@ mlc_stat_get_results(PG_FUNCTION_ARGS)
 		bool		hidden = !mlc_queries_may_see(name.role);
 		const char *last = name.tally.reasons[name.tally.last];
 		int			place = mlc_tally_main(&name.tally, counts[MLC_SHAPE_FILLS] > 0);
-		Datum		values[8 + MLC_SHAPE_COUNTERS] = {
+		Datum		values[9 + ADJACENT] = {
 			ObjectIdGetDatum(name.role), ObjectIdGetDatum(MyDatabaseId), Int64GetDatum((int64) name.query_id),
 			CStringGetTextDatum(name.text), CStringGetTextDatum(last),
-			[5 + MLC_SHAPE_COUNTERS] = Float8GetDatum(missed_ms(&name, counts)),
+			[5 + ADJACENT] = Float8GetDatum(missed_ms(&name, counts)),
 			CStringGetTextDatum(name.tally.reasons[place]), CStringGetTextDatum(mlc_reason_cure(name.tally.codes[place]))
 		};
 		bool		nulls[lengthof(values)] = {false, false, hidden || name.query_id == 0, hidden};
 
-		nulls[4] = nulls[6 + MLC_SHAPE_COUNTERS] = nulls[7 + MLC_SHAPE_COUNTERS] = hidden || last[0] == '\0';
+		nulls[4] = nulls[6 + ADJACENT] = nulls[7 + ADJACENT] = hidden || last[0] == '\0';
 		put_counts(values + 5, counts);
+		values[8 + ADJACENT] = Int64GetDatum((int64) counts[MLC_SHAPE_MAINTAINED]);
 		tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 	}
 	return (Datum) 0;
 }
 
-/* mlcache.stat_get_shape_totals(), and stat_get_result_totals() with fewer columns */
+/* mlcache.stat_get_statement_totals(), and older functions with fewer columns */
 Datum
 mlc_stat_get_result_totals(PG_FUNCTION_ARGS)
 {
 	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
 	uint64		counts[MLC_SHAPE_COUNTERS];
-	Datum		values[2 + MLC_SHAPE_COUNTERS];
+	Datum		values[3 + ADJACENT];
 	bool		nulls[lengthof(values)] = {false};
 
 	InitMaterializedSRF(fcinfo, 0);
 	mlc_segment_require();
 	values[0] = BoolGetDatum(mlc_config_apply() && mlc_mode_generation() != 0 && mlc_l1_size > 0);
-	values[1 + MLC_SHAPE_COUNTERS] = Float8GetDatum((double) mlc_shapes_totals(MyDatabaseId, counts) / 1e6);
+	values[1 + ADJACENT] = Float8GetDatum((double) mlc_shapes_totals(MyDatabaseId, counts) / 1e6);
 	put_counts(values + 1, counts);
+	values[2 + ADJACENT] = Int64GetDatum((int64) counts[MLC_SHAPE_MAINTAINED]);
 	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 	return (Datum) 0;
 }

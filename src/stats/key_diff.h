@@ -18,8 +18,15 @@ typedef struct MlcLookup
 {
 	MlcHash128	key;			/* without the settings of store/vary.h */
 	Query	   *query;			/* NULL if the statement has a plan already */
+	const char *source;			/* what the query's locations refer to */
 	ParamListInfo params;		/* the bound values, or NULL */
 	MlcHash128	fingerprint;	/* of the query, with its literals */
+
+	/* What incremental/maintain.c has to say about a miss: */
+	MlcReasonCode obstacle;		/* the reason to give, if known */
+	bool		offers_deltas;	/* mlcache.result_incremental is the cure */
+	bool		needs_entry;	/* that setting is on */
+	bool		forbids_load;
 } MlcLookup;
 
 /* Requests the shared memory.  Call from _PG_init only. */

@@ -56,11 +56,11 @@
 #define WITH_KEPT_PLAN 0
 #define WITH_PLANNING 1
 
-/* One cache line with a share of each counter. */
+/* Two cache lines with a share of each counter. */
 typedef union CounterStripe
 {
 	pg_atomic_uint64 counts[MLC_SHAPE_COUNTERS];
-	char		padding[64];
+	char		padding[128];
 } CounterStripe;
 
 /* Hits write only their stripe, and what they read is seldom written. */
@@ -371,6 +371,19 @@ reason_of_entry(const MlcEntry *entry, MlcEntryState state)
 	return mlc_reasons_of_entry(state, entry->tags, entry->ntags, relations_of(entry), age);
 }
 
+/* The same reason, with mlcache.result_incremental in its cure. */
+static const MlcReason *
+offer_deltas(const MlcReason *reason)
+{
+	MlcReason  *offer = palloc(sizeof(MlcReason));
+
+	offer->message = reason->message;
+	offer->code = MLC_WHY_OUTDATED_MAINTAINABLE;
+	if (reason->code == MLC_WHY_OUTDATED_BY_WRITES)
+		offer->code = MLC_WHY_OUTDATED_MAINTAINABLE_OR_AGE;
+	return offer;
+}
+
 /*
  * Adds the reason of a miss to the shape's tally.  The second miss of a key adds
  * none, having the reason of the first.
@@ -383,12 +396,16 @@ explain_miss(MlcShape *shape, const MlcLookup *lookup, MlcMissCause cause,
 		note_reason(shape, mlc_key_diff_reason(shape->serial, lookup), false);
 	else if (cause == MLC_MISS_REFUSED)
 		note_reason(shape, NULL, true);
+	else if (lookup->obstacle != MLC_WHY_NONE)
+		note_reason(shape, mlc_reason(lookup->obstacle), false);
 	else if (state == MLC_ENTRY_STALE && mlc_revalidate_usage.failed_before)
 		note_reason(shape, NULL, false);
 	else if (cause == MLC_MISS_SECOND)
 		return;
 	else if (entry == NULL)
 		note_reason(shape, mlc_reason(MLC_WHY_EVICTED), false);
+	else if (lookup->offers_deltas)
+		note_reason(shape, offer_deltas(reason_of_entry(entry, state)), false);
 	else
 		note_reason(shape, reason_of_entry(entry, state), false);
 }
@@ -500,11 +517,14 @@ is_paused(const SeenKey *seen)
  * account.
  */
 static MlcAdmission
-admit_key(MlcShape *shape, MlcMissCause cause, MlcEntryState state, const MlcEntry *entry)
+admit_key(MlcShape *shape, const MlcLookup *lookup, MlcMissCause cause, MlcEntryState state,
+		  const MlcEntry *entry)
 {
 	SeenKey    *seen = latest.seen;
 	bool		reloads = entry != NULL && !mlc_entry_is_own_view(state);
 
+	if (lookup->forbids_load)
+		return MLC_ADMIT_RUN;
 	if (is_paused(seen))
 	{
 		seen->pause--;
@@ -519,6 +539,13 @@ admit_key(MlcShape *shape, MlcMissCause cause, MlcEntryState state, const MlcEnt
 	{
 		if (seen->cause != MLC_MISS_REFUSED)
 			return MLC_ADMIT_LOAD;
+	}
+
+	/* Maintenance may pay where loads have not, and it begins from an entry. */
+	if (lookup->needs_entry && cause == MLC_MISS_SECOND && mlc_admission_is_slow(latest.costs))
+	{
+		(void) admit_by_account(shape, cause, entry);
+		return MLC_ADMIT_LOAD;
 	}
 	return admit_by_account(shape, cause, entry);
 }
@@ -622,7 +649,7 @@ mlc_shapes_miss(MlcShape *shape, const MlcLookup *lookup, MlcHash128 key,
 	/* A recheck that has ended in a miss was a loss. */
 	shape->of_misses.account.balance -= mlc_revalidate_usage.nanoseconds;
 
-	admission = admit_key(shape, cause, state, entry);
+	admission = admit_key(shape, lookup, cause, state, entry);
 	if (admission == MLC_ADMIT_OVERDRAWN)
 		mlc_shapes_count(shape, MLC_SHAPE_SKIPPED, 1);
 	else
@@ -685,6 +712,14 @@ mlc_shapes_loaded(MlcShape *shape, const MlcReason *refusal)
 	latest.seen->cause = MLC_MISS_EVICTED;
 	shape->of_misses.account.failures = 0;
 	mlc_shapes_count(shape, MLC_SHAPE_FILLS, 1);
+}
+
+void
+mlc_shapes_reloaded(MlcShape *shape, MlcReasonCode why)
+{
+	mlc_shapes_count(shape, MLC_SHAPE_MISSES, 1);
+	mlc_shapes_count(shape, MLC_SHAPE_FILLS, 1);
+	note_reason(shape, mlc_reason(why), false);
 }
 
 void

@@ -26,11 +26,12 @@ typedef enum MlcShapeCounter
 	MLC_SHAPE_SAVED,			/* ns that hits have saved */
 	MLC_SHAPE_RECHECKED,		/* hits that a recheck has kept */
 	MLC_SHAPE_RECHECKING,		/* ns of all rechecks */
-	MLC_SHAPE_SPENT				/* ns that lookups and loads have added to
+	MLC_SHAPE_SPENT,			/* ns that lookups and loads have added to
 								 * misses */
+	MLC_SHAPE_MAINTAINED		/* hits that a delta has given */
 } MlcShapeCounter;
 
-#define MLC_SHAPE_COUNTERS (MLC_SHAPE_SPENT + 1)
+#define MLC_SHAPE_COUNTERS (MLC_SHAPE_MAINTAINED + 1)
 
 /* What the statistics show of a shape, beside its counters. */
 typedef struct MlcShapeInfo
@@ -71,6 +72,9 @@ extern int64 mlc_shapes_plain_time(const MlcShape *shape);
  */
 extern bool mlc_shapes_miss(MlcShape *shape, const MlcLookup *lookup, MlcHash128 key,
 							MlcEntryState state, const MlcEntry *entry);
+
+/* Counts a miss that has loaded a maintained result.  "why" may be MLC_WHY_NONE. */
+extern void mlc_shapes_reloaded(MlcShape *shape, MlcReasonCode why);
 
 /* Counts a run that cannot be looked up, and makes it the session's latest miss. */
 extern void mlc_shapes_bypass(MlcShape *shape, bool plans, MlcReasonCode why);

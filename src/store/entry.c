@@ -174,39 +174,52 @@ get_entry(MlcHash128 key)
 }
 
 /*
- * Returns the entry of the first list that leads to one, and sets *key to its
- * key.  If none does, returns NULL and sets *key by the first list whose
- * values can be computed.
+ * Finds the entry of the first list that leads to one.  If none does, sets the key
+ * by the first list whose values can be computed.
  */
-static MlcEntry *
-get_varied_entry(MlcHash128 *key, const char *lists)
+static void
+get_varied_entry(MlcFoundEntry *found, const char *lists)
 {
-	MlcHash128	statement = *key;
-	MlcEntry   *entry = NULL;
+	MlcHash128	statement = found->key;
 
-	for (const char *list = lists; *list && entry == NULL; list = mlc_vary_next_list(list))
+	found->entry = NULL;
+	for (const char *list = lists; *list && found->entry == NULL; list = mlc_vary_next_list(list))
 	{
 		MlcHash128	varied = statement;
 
 		if (!mlc_vary_key(&varied, list))
 			continue;
-		entry = get_entry(varied);
-		if (entry != NULL || mlc_hash128_equal(*key, statement))
-			*key = varied;
+		found->entry = get_entry(varied);
+		if (found->entry == NULL && found->vary != NULL)
+			continue;
+		found->key = varied;
+		found->vary = list;
 	}
-	Assert(entry == NULL || entry->ntags > 0);
-	return entry;
+	Assert(found->entry == NULL || found->entry->ntags > 0);
+}
+
+MlcEntryState
+mlc_entry_find_varied(MlcHash128 key, MlcFoundEntry *found)
+{
+	found->key = key;
+	found->vary = NULL;
+	found->entry = get_entry(key);
+	if (holds_vary_lists(found->entry))
+		get_varied_entry(found, mlc_entry_value(found->entry));
+	if (found->entry == NULL)
+		return MLC_ENTRY_ABSENT;
+	return mlc_entry_judge(found->entry);
 }
 
 MlcEntryState
 mlc_entry_find(MlcHash128 *key, MlcEntry **entry)
 {
-	*entry = get_entry(*key);
-	if (holds_vary_lists(*entry))
-		*entry = get_varied_entry(key, mlc_entry_value(*entry));
-	if (*entry == NULL)
-		return MLC_ENTRY_ABSENT;
-	return mlc_entry_judge(*entry);
+	MlcFoundEntry found;
+	MlcEntryState state = mlc_entry_find_varied(*key, &found);
+
+	*key = found.key;
+	*entry = found.entry;
+	return state;
 }
 
 List *
@@ -243,11 +256,26 @@ mlc_entry_begin(MlcEntryLoad *load, MlcHash128 key)
 		load->tick = mlc_stamps_now();
 	load->settings = mlc_key_settings();
 	load->defined = mlc_keyed_settings()->serial;
-	load->open_ended = load->dry_run = false;
+	load->open_ended = load->dry_run = load->keeps_stale = false;
 	load->statement = NULL;
 	load->recording = mlc_observations_begin(mlc_config_obstacle);
 	mlc_recording_add(MLC_TAG_SERVER, MLC_COLUMNS_ALL);
 	mlc_recording_add(MLC_TAG_DATABASE(MyDatabaseId), MLC_COLUMNS_ALL);
+}
+
+void
+mlc_entry_inherit(MlcEntryLoad *load, const MlcFoundEntry *from)
+{
+	const MlcEntry *entry = from->entry;
+
+	Assert(mlc_recording == load->recording);
+	for (int i = 0; i < entry->ntags; i++)
+		mlc_recording_add(entry->tags[i].name, entry->tags[i].columns);
+	load->open_ended = entry->open_ended;
+	if (from->vary != NULL)
+		mlc_vary_inherit_list(load->recording, from->vary);
+	if (entry->clock_len > 0)
+		mlc_vary_inherit_clock(load->recording, mlc_entry_clock(entry));
 }
 
 /*
@@ -451,8 +479,10 @@ mlc_entry_store(MlcEntryLoad *load, const char *value, int len)
 	 * An entry that can be rechecked is stored even if a write has overtaken
 	 * the load.  Readers find out whether that write matters.
 	 */
-	load->overtaken = entry->recheck_size > 0 && mlc_stamps_last(tags, ntags) > load->tick;
-	if (entry->recheck_size > 0 || load->dry_run)
+	if (entry->recheck_size > 0)
+		load->keeps_stale = true;
+	load->overtaken = load->keeps_stale && mlc_stamps_last(tags, ntags) > load->tick;
+	if (load->keeps_stale || load->dry_run)
 		state = judge_session(entry);
 	else
 		state = mlc_entry_judge(entry);
@@ -461,8 +491,11 @@ mlc_entry_store(MlcEntryLoad *load, const char *value, int len)
 									mlc_entry_age_effect(entry, state));
 
 	if (!load->dry_run)
-		return put_entry(load, &vary, entry, value, len);
-	if (VARSIZE(entry) + (Size) len > mlc_l1_largest_stamped())
-		return mlc_reason(MLC_WHY_TOO_LARGE);
-	return NULL;
+		refusal = put_entry(load, &vary, entry, value, len);
+	else if (VARSIZE(entry) + (Size) len > mlc_l1_largest_stamped())
+		refusal = mlc_reason(MLC_WHY_TOO_LARGE);
+	load->made.entry = entry;
+	load->made.key = vary.key;
+	load->made.vary = vary.list.data;
+	return refusal;
 }

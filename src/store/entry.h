@@ -33,6 +33,14 @@ typedef struct MlcEntry
 #define mlc_entry_value(entry) (mlc_entry_clock(entry) + (entry)->clock_len)
 #define mlc_entry_end(entry) ((char *) (entry) + VARSIZE(entry))
 
+/* An entry with the way that leads to it. */
+typedef struct MlcFoundEntry
+{
+	MlcEntry   *entry;			/* or NULL */
+	MlcHash128	key;			/* under which it lies or would lie */
+	const char *vary;			/* its list of store/vary.h, or NULL */
+} MlcFoundEntry;
+
 /* A run whose result is to be stored. */
 typedef struct MlcEntryLoad
 {
@@ -48,11 +56,13 @@ typedef struct MlcEntryLoad
 	/* Set by the caller. */
 	bool		open_ended;		/* see MlcEntry */
 	bool		dry_run;		/* judge the result, but store nothing */
+	bool		keeps_stale;	/* store it even if a write has overtaken it */
 	int64		saving;			/* the ns that a hit saves */
 	MlcRecheckLoad *statement;	/* NULL, except for a client's statement */
 
 	/* Set by mlc_entry_store(). */
-	bool		overtaken;		/* the entry needs a recheck already */
+	bool		overtaken;		/* the entry is out of date already */
+	MlcFoundEntry made;			/* the entry without its value */
 	List	   *read_settings;	/* names of the settings that were read */
 } MlcEntryLoad;
 
@@ -67,6 +77,9 @@ extern MlcTick mlc_entry_snapshot_tick;
  * took its snapshot.
  */
 extern MlcEntryState mlc_entry_find(MlcHash128 *key, MlcEntry **entry);
+
+/* The same, for a caller who may inherit from the entry. */
+extern MlcEntryState mlc_entry_find_varied(MlcHash128 key, MlcFoundEntry *found);
 
 /*
  * Returns MLC_ENTRY_GOOD if the entry is what this transaction would read now,
@@ -104,6 +117,9 @@ extern void mlc_entry_prepare(void);
  * take its snapshot afterwards, so that it sees every commit up to its tick.
  */
 extern void mlc_entry_begin(MlcEntryLoad *load, MlcHash128 key);
+
+/* Makes a load that has just begun depend on all that an entry does, whose value it will use. */
+extern void mlc_entry_inherit(MlcEntryLoad *load, const MlcFoundEntry *from);
 
 /*
  * Stores the value of a finished load.  Returns NULL, or the reason for

@@ -19,7 +19,9 @@
 #include "access/htup_details.h"
 #include "base/compat.h"
 #include "base/list.h"
+#include "catalog/pg_inherits.h"
 #include "nodes/makefuncs.h"
+#include "optimizer/optimizer.h"
 #include "store/tuples.h"
 #include "utils/datum.h"
 #include "utils/memutils.h"
@@ -140,8 +142,8 @@ mlc_tuples_append(StringInfo out, TupleTableSlot *slot, Size limit)
 	return (Size) out->len <= limit;
 }
 
-void
-mlc_tuples_add_relation(StringInfo out, const MlcTuplesRelation *relation, const Bitmapset *columns)
+static void
+add_relation(StringInfo out, const MlcTuplesRelation *relation, const Bitmapset *columns)
 {
 	MlcTuplesRelation copy = *relation;
 
@@ -151,6 +153,55 @@ mlc_tuples_add_relation(StringInfo out, const MlcTuplesRelation *relation, const
 	append_aligned(out, &copy, sizeof(copy));
 	if (columns)
 		append_aligned(out, columns, copy.columns_size);
+}
+
+Cost
+mlc_tuples_planning_cost(const PlannedStmt *stmt)
+{
+	return 1000 * cpu_operator_cost * list_length(stmt->rtable);
+}
+
+bool
+mlc_tuples_add_plan(StringInfo out, const PlannedStmt *stmt)
+{
+	bool		has_children = false;
+
+	HEAD(out)->cost = stmt->planTree->total_cost + mlc_tuples_planning_cost(stmt);
+	foreach_ptr(RangeTblEntry, rte, stmt->rtable)
+	{
+		MlcTuplesRelation relation = {.relid = rte->relid,.relkind = rte->relkind};
+		const		MlcRights *privileges = MLC_PLAN_RIGHTS(stmt, rte);
+		const Bitmapset *columns = NULL;
+
+		if (!OidIsValid(rte->relid))
+			continue;
+		if (privileges != NULL)
+		{
+			relation.checked = privileges->requiredPerms != 0;
+			relation.check_as = privileges->checkAsUser;
+			columns = privileges->selectedCols;
+		}
+		add_relation(out, &relation, columns);
+		if (rte->relkind == RELKIND_PARTITIONED_TABLE)
+			HEAD(out)->locks_more = true;
+		if (rte->relkind == RELKIND_RELATION && has_subclass(rte->relid))
+			has_children = true;
+	}
+	return has_children;
+}
+
+void
+mlc_tuples_add_locks(StringInfo out, const List *relids)
+{
+	ListCell   *lc;
+
+	foreach(lc, relids)
+	{
+		MlcTuplesRelation relation = {.relid = lfirst_oid(lc)};
+
+		add_relation(out, &relation, NULL);
+		HEAD(out)->locks_more = true;
+	}
 }
 
 MlcTuplesRelation *

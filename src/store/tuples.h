@@ -13,6 +13,7 @@
 #include "executor/tuptable.h"
 #include "lib/stringinfo.h"
 #include "nodes/bitmapset.h"
+#include "nodes/plannodes.h"
 #include "store/entry.h"
 
 /* The head of a value.  The rows follow, and then the relations. */
@@ -22,11 +23,15 @@ typedef struct MlcTuples
 								 * cache counts */
 	int64		planning_ns;	/* what the load spent on planning */
 	int64		running_ns;		/* and on running */
+	uint32		elapsed_ms;		/* on both, with all its waits */
+	uint32		account;		/* of a maintained result, or 0; see
+								 * incremental/account.h */
 	int			first_row;		/* offset from the start of this struct */
 	int			end_of_rows;	/* offset just past the last row */
 	bool		locks_more;		/* the load locked more than the relations in
 								 * its text and views */
 	bool		generic;		/* its plan was made without the parameters */
+	bool		has_span;		/* it compares with the running clock */
 	int32		typmods[FLEXIBLE_ARRAY_MEMBER]; /* the planner may know them
 												 * better than the parser */
 } MlcTuples;
@@ -64,9 +69,17 @@ extern void mlc_tuples_begin(StringInfo out, TupleDesc desc);
  */
 extern bool mlc_tuples_append(StringInfo out, TupleTableSlot *slot, Size limit);
 
-/* Appends a relation, after the last row.  "columns" may be NULL. */
-extern void mlc_tuples_add_relation(StringInfo out, const MlcTuplesRelation *relation,
-									const Bitmapset *columns);
+/* What the plan cache adds to a custom plan's cost for its relations. */
+extern Cost mlc_tuples_planning_cost(const PlannedStmt *stmt);
+
+/*
+ * Notes the cost and the relations of the statement's plan, after the last row.
+ * Returns whether one has children by inheritance, which may be temporary.
+ */
+extern bool mlc_tuples_add_plan(StringInfo out, const PlannedStmt *stmt);
+
+/* Appends the Oids of relations that a hit must only lock, after the last row. */
+extern void mlc_tuples_add_locks(StringInfo out, const List *relids);
 
 /*
  * Stores the row at *offset in a virtual slot, which then points into "rows",

@@ -148,27 +148,63 @@ mlc_vary_key(MlcHash128 *key, const char *list)
 	return true;
 }
 
+/* Turns a list back into what make_list() has made it of, in the current context. */
+static void
+read_list(MlcObservations *observed, const char *list)
+{
+	for (const char *item = list; *item; item += strlen(item) + 1)
+	{
+		switch (*item)
+		{
+			case ITEM_NAME:
+				mlc_stable_add_setting(&observed->values, item + 1);
+				break;
+			case ITEM_EXISTS:
+				observed->overridden = lappend(observed->overridden, pstrdup(item + 1));
+				break;
+			case ITEM_PLPGSQL:
+				observed->runs_plpgsql = true;
+				break;
+			case ITEM_ALL:
+				observed->values.any_name = true;
+				break;
+			case ITEM_DATABASE:
+				observed->sees_database = true;
+				break;
+			default:
+				Assert(*item == ITEM_EXPRESSIONS && observed->values.settings == NIL);
+				observed->values.settings = stringToNode(item + 1);
+		}
+	}
+}
+
 List *
 mlc_vary_names(const char *list)
 {
-	MlcStableExprs values = {.context = CurrentMemoryContext};
-	struct config_generic **all = NULL;
-	int			count = 0;
+	MlcObservations observed = {.values.context = CurrentMemoryContext};
+	MlcStableExprs whole;
 
-	for (const char *item = list; *item; item += strlen(item) + 1)
+	read_list(&observed, list);
+	if (observed.values.any_name)
 	{
-		if (*item == ITEM_NAME)
-			mlc_stable_add_setting(&values, item + 1);
-		else if (*item == ITEM_EXPRESSIONS)
-			values.settings = stringToNode(item + 1);
-		else if (*item == ITEM_ALL)
-			all = MLC_ALL_SETTINGS(&count);
+		int			count;
+		struct config_generic **all = MLC_ALL_SETTINGS(&count);
+
+		for (int i = 0; i < count; i++)
+			if (can_differ(all[i]))
+				mlc_stable_add_setting(&observed.values, all[i]->name);
 	}
-	for (int i = 0; all && i < count; i++)
-		if (can_differ(all[i]))
-			mlc_stable_add_setting(&values, all[i]->name);
-	values = mlc_stable_whole_settings(&values);
-	return mlc_stable_setting_names(&values);
+	whole = mlc_stable_whole_settings(&observed.values);
+	return mlc_stable_setting_names(&whole);
+}
+
+void
+mlc_vary_inherit_list(MlcRecording *recording, const char *list)
+{
+	MemoryContext old = MemoryContextSwitchTo(recording->context);
+
+	read_list(recording->observed, list);
+	MemoryContextSwitchTo(old);
 }
 
 void
@@ -218,6 +254,16 @@ mlc_vary_clock_holds(const char *clock)
 	return is_computed && memcmp(clock, &hash, sizeof(hash)) == 0;
 }
 
+void
+mlc_vary_inherit_clock(MlcRecording *recording, const char *clock)
+{
+	MemoryContext old = MemoryContextSwitchTo(recording->context);
+
+	Assert(recording->observed->values.clocks == NIL);
+	recording->observed->values.clocks = stringToNode(clock + sizeof(MlcHash128));
+	MemoryContextSwitchTo(old);
+}
+
 static bool
 put_clock(StringInfo out, List *clocks)
 {
@@ -249,6 +295,18 @@ varies_by_plpgsql(const MlcObservations *observed)
 	return observed->runs_plpgsql;
 }
 
+/* A list that is inherited again and again must not grow. */
+static void
+put_item_once(StringInfo list, char kind, const char *name)
+{
+	for (const char *item = list->data; *item; item += strlen(item) + 1)
+	{
+		if (*item == kind && strcmp(item + 1, name) == 0)
+			return;
+	}
+	put_item(list, kind, name);
+}
+
 /* Builds vary->list and extends vary->key by it.  False if the key cannot be computed. */
 static bool
 make_list(MlcVary *vary, const MlcRecording *recording, MlcStableExprs *values)
@@ -257,11 +315,11 @@ make_list(MlcVary *vary, const MlcRecording *recording, MlcStableExprs *values)
 
 	/* This also sets values->any_name, if a name cannot be computed. */
 	foreach_ptr(char, name, mlc_stable_setting_names(values))
-		put_item(&vary->list, ITEM_NAME, name);
+		put_item_once(&vary->list, ITEM_NAME, name);
 	foreach_ptr(char, name, recording->observed->overridden)
 	{
 		if (strchr(name, GUC_QUALIFIER_SEPARATOR))
-			put_item(&vary->list, ITEM_EXISTS, name);
+			put_item_once(&vary->list, ITEM_EXISTS, name);
 	}
 	if (varies_by_all_settings(values))
 		put_item(&vary->list, ITEM_ALL, "");

@@ -54,4 +54,8 @@ extern bool mlc_vary_clock_holds(const char *clock);
 /* The names of the settings that count in a list, in the current context. */
 extern List *mlc_vary_names(const char *list);
 
+/* Make a recording that has read nothing yet depend on a list, and on an entry's clock. */
+extern void mlc_vary_inherit_list(MlcRecording *recording, const char *list);
+extern void mlc_vary_inherit_clock(MlcRecording *recording, const char *clock);
+
 #endif							/* MLC_STORE_VARY_H */

@@ -1,0 +1,157 @@
+/*-------------------------------------------------------------------------
+ *
+ * incremental/account.c
+ *	  Whether maintaining a result pays, by what it has cost and saved.
+ *
+ * The measure is the result cache without maintenance, in which a recheck keeps
+ * many results for less than a delta costs.  So an account first learns which
+ * share of the reads miss there.  A refresh that finds no change earns only that
+ * share of a run.
+ *
+ * Locks: none.  Accounts lie in a table by hash, and may be lost or mixed up.
+ * That costs a wrong decision, and never a wrong result.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/area.h"
+#include "base/fault.h"
+#include "common/pg_prng.h"
+#include "incremental/account.h"
+
+#define SETS 4096
+#define WAYS 4
+
+#define RECENT_READS 1024		/* at which the counts are halved */
+#define CHEAP_DELTA_NS 200000	/* planning and running for a few rows */
+#define COLD_START_NS 2000000	/* what empty caches add in a new session */
+#define WORTHWHILE 0.8			/* a refresh must save a fifth */
+#define TOLERANCE 32			/* a key may lose one part in so many */
+#define MIN_PAUSE 4
+#define MAX_PAUSE 4096
+#define MAX_FAILURES 5
+
+static MlcKeyAccount (*accounts)[WAYS];
+
+static void
+attach(void *memory, bool found, LWLockPadded *locks)
+{
+	accounts = memory;
+}
+
+void
+mlc_account_init(void)
+{
+	static const MlcArea area = {
+		.name = "mlcache maintained results",
+		.on_demand = sizeof(MlcKeyAccount) * SETS * WAYS,
+		.attach = attach
+	};
+
+	mlc_area_want(&area);
+}
+
+static MlcKeyAccount *
+find_in_set(MlcKeyAccount *set, uint32 id)
+{
+	for (int way = 0; way < WAYS; way++)
+	{
+		if (set[way].id == id)
+			return &set[way];
+	}
+	return NULL;
+}
+
+MlcKeyAccount *
+mlc_account_find(uint32 id)
+{
+	Assert(id != 0);
+	return find_in_set(accounts[id % SETS], id);
+}
+
+MlcKeyAccount *
+mlc_account_open(uint32 id)
+{
+	MlcKeyAccount *set = accounts[id % SETS];
+	MlcKeyAccount *account = find_in_set(set, 0);
+
+	if (account == NULL)
+		account = &set[pg_prng_uint32(&pg_global_prng_state) % WAYS];
+	memset(account, 0, sizeof(*account));
+	account->id = id;
+	return account;
+}
+
+void
+mlc_account_read(MlcKeyAccount *account, bool has_missed)
+{
+	uint32		pause = account->pause;
+
+	if (account->reads >= RECENT_READS)
+	{
+		account->reads /= 2;
+		account->misses /= 2;
+	}
+	account->reads++;
+	if (!has_missed)
+		return;
+	account->misses++;
+	if (pause > 0)
+		account->pause = pause - 1;
+}
+
+/* What a read costs on average without maintenance.  A new account assumes that all miss. */
+static int64
+mean_cost(const MlcKeyAccount *account, int64 plain)
+{
+	return (int64) ((double) plain * (account->misses + 1.0) / (account->reads + 1.0));
+}
+
+bool
+mlc_account_wants(const MlcKeyAccount *account, int64 plain)
+{
+	if (MLC_FAULT_SKIP("delta-account"))
+		return true;
+	if (account->pause > 0 || account->misses == 0)
+		return false;
+	return mean_cost(account, plain) > CHEAP_DELTA_NS;
+}
+
+bool
+mlc_account_book(MlcKeyAccount *account, int64 plain, int64 cost, bool has_changed)
+{
+	int64		credit = plain / 2 + COLD_START_NS;
+	int64		earned = plain;
+	int64		balance;
+
+	if (MLC_FAULT_SKIP("delta-account"))
+		return true;
+	if (!has_changed)
+		earned = mean_cost(account, plain);
+	balance = account->balance + (int64) (WORTHWHILE * (double) earned) - cost;
+
+	/* The balance is capped, so that old savings do not hide new losses. */
+	if (balance >= 4 * credit)
+	{
+		balance = 4 * credit;
+		account->failures = 0;
+	}
+	account->balance = balance;
+	return balance > -credit;
+}
+
+void
+mlc_account_pause(MlcKeyAccount *account, int64 plain, int64 lost, MlcReasonCode why)
+{
+	int			failures = account->failures;
+	int64		pause = (MIN_PAUSE + TOLERANCE * Max(lost, 0) / Max(plain, 1)) << failures;
+
+	account->obstacle = why;
+	account->balance = 0;
+	account->loading_until = 0;
+	if (MLC_FAULT_SKIP("delta-account"))
+		return;
+	account->pause = (uint32) Min(pause, MAX_PAUSE);
+	account->failures = (uint8) Min(failures + 1, MAX_FAILURES);
+}

@@ -1,0 +1,59 @@
+/*-------------------------------------------------------------------------
+ *
+ * incremental/account.h
+ *	  Whether maintaining a result pays, by what it has cost and saved.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_INCREMENTAL_ACCOUNT_H
+#define MLC_INCREMENTAL_ACCOUNT_H
+
+#include "postgres.h"
+
+#include "base/reason.h"
+#include "datatype/timestamp.h"
+
+/* The account of one key.  Times are ns of CPU. */
+typedef struct MlcKeyAccount
+{
+	uint32		id;
+
+	/* While the result is not maintained: */
+	uint32		reads;			/* recent ones, after the first miss */
+	uint32		misses;			/* those of them that found it outdated */
+	uint32		pause;			/* so many further misses do not begin */
+	uint64		loaded_at;		/* tick of the latest outdated entry */
+	uint32		rows_hash;		/* and a hash of its rows */
+	bool		has_repeated;	/* the entry before had the same rows */
+	bool		is_list;		/* partial aggregates are ruled out */
+	bool		would_help;		/* for advice, where the setting is off */
+	uint8		failures;		/* each doubles the next pause */
+	MlcReasonCode obstacle;		/* why it is not maintained, if known */
+
+	/* While it is: */
+	int64		balance;
+	TimestampTz loading_until;	/* the deadline of a load under way, or 0 */
+} MlcKeyAccount;
+
+/* Requests shared memory.  From _PG_init only. */
+extern void mlc_account_init(void);
+
+/* Returns the account with this id, which is not 0, or NULL. */
+extern MlcKeyAccount *mlc_account_find(uint32 id);
+
+/* Returns a new account, which may replace another. */
+extern MlcKeyAccount *mlc_account_open(uint32 id);
+
+/* Counts a read of a result that is not maintained. */
+extern void mlc_account_read(MlcKeyAccount *account, bool has_missed);
+
+/* Do enough reads miss for maintenance to begin?  "plain" is the time of a run. */
+extern bool mlc_account_wants(const MlcKeyAccount *account, int64 plain);
+
+/* Books a refresh, and returns false if maintenance has ceased to pay. */
+extern bool mlc_account_book(MlcKeyAccount *account, int64 plain, int64 cost, bool has_changed);
+
+/* Ends maintenance for long enough to make up for the time that it has lost. */
+extern void mlc_account_pause(MlcKeyAccount *account, int64 plain, int64 lost, MlcReasonCode why);
+
+#endif							/* MLC_INCREMENTAL_ACCOUNT_H */

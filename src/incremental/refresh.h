@@ -1,0 +1,41 @@
+/*-------------------------------------------------------------------------
+ *
+ * incremental/refresh.h
+ *	  Gives the current result of a maintained statement, from its tables or by deltas.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_INCREMENTAL_REFRESH_H
+#define MLC_INCREMENTAL_REFRESH_H
+
+#include "postgres.h"
+
+#include "incremental/attempt.h"
+#include "store/entry.h"
+
+typedef struct MlcRefresh
+{
+	/* Set by the caller. */
+	MlcClientQuery client;
+	MlcHash128	statement;		/* its key, without store/vary.h */
+	MlcFoundEntry state;		/* for a delta: found good by this statement */
+	const MlcEntry *previous;	/* the result that is out of date */
+	uint32		account;		/* see MlcTuples */
+	int64		saving;			/* the ns that a hit saves */
+	bool		may_aggregate;	/* for a load: the strategies to try */
+	bool		may_list;
+	bool		is_private;		/* store nothing; a load may set this too */
+
+	/* Set by the refresh. */
+	MlcEntry   *result;			/* NULL if a load has found no strategy */
+	MlcHash128	result_key;
+	bool		has_changed;	/* a delta was not empty */
+	bool		is_list;		/* a load has ruled out partial aggregates */
+	MlcReasonCode obstacle;		/* why, if known */
+} MlcRefresh;
+
+/* The two kinds of work for mlc_attempt(), each with an MlcRefresh. */
+extern void mlc_refresh_by_load(void *arg);
+extern void mlc_refresh_by_delta(void *arg);
+
+#endif							/* MLC_INCREMENTAL_REFRESH_H */

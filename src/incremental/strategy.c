@@ -1,0 +1,107 @@
+/*-------------------------------------------------------------------------
+ *
+ * incremental/strategy.c
+ *	  Chooses how to split a statement, by the planner's costs.
+ *
+ * Estimates only rule out what is clearly bad, such as aggregating a whole table
+ * for a query that stops at a LIMIT.  incremental/account.c judges the rest by
+ * what it measures.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/fault.h"
+#include "base/list.h"
+#include "incremental/attempt.h"
+#include "incremental/strategy.h"
+#include "l1/l1.h"
+
+/* As shares of the plain plan's cost, which may have workers where these have none. */
+#define MAX_JOIN_COST 4.0
+#define MAX_FINAL_COST 0.7
+
+/* By how much the planner may overestimate the size of partial aggregates. */
+#define SIZE_TOLERANCE 4
+
+static Cost
+cost_of(Query *query)
+{
+	return mlc_attempt_plan(query, 0)->planTree->total_cost;
+}
+
+/* The planner knows the number of groups only for columns, and not for expressions. */
+static bool
+is_far_too_large(const MlcPart *part, const Plan *load)
+{
+	foreach_ptr(MlcPartial, partial, part->partials)
+	{
+		if (!IsA(partial->of_group, Var) && !IsA(partial->of_group, Aggref))
+			return false;
+	}
+	return load->plan_rows * load->plan_width > SIZE_TOLERANCE * (double) mlc_l1_largest_stamped();
+}
+
+/* The cost of grouping is left out, since it rests on the number of groups. */
+static bool
+is_too_costly(const MlcSplit *split, Cost plain)
+{
+	Cost		joins = 0;
+
+	if (MLC_FAULT_SKIP("delta-costs"))
+		return false;
+	if (!split->is_closed && cost_of(split->final) > MAX_FINAL_COST * plain)
+		return true;
+	foreach_ptr(MlcPart, part, split->aggregates)
+		joins += cost_of(part->rows);
+	return joins > MAX_JOIN_COST * plain;
+}
+
+/* Sets chosen->split if the strategy will do.  Returns what stands against it. */
+static MlcReasonCode
+try_strategy(MlcChosenSplit *chosen, Query *query, MlcStrategy strategy)
+{
+	MlcSplit   *split = mlc_split(query, strategy);
+	List	   *loads = NIL;
+
+	if (split->parts == NIL)
+		return split->obstacle;
+	if (chosen->plain == NULL)
+		chosen->plain = mlc_attempt_plan(query, CURSOR_OPT_PARALLEL_OK);
+	if (is_too_costly(split, chosen->plain->planTree->total_cost))
+		return MLC_WHY_DELTA_COST;
+	foreach_ptr(MlcPart, part, split->aggregates)
+	{
+		PlannedStmt *load = mlc_attempt_plan(part->load, CURSOR_OPT_PARALLEL_OK);
+
+		if (is_far_too_large(part, load->planTree))
+			return MLC_WHY_DELTA_SIZE;
+		loads = lappend(loads, load);
+	}
+	chosen->split = split;
+	chosen->loads = loads;
+	return MLC_WHY_NONE;
+}
+
+MlcChosenSplit
+mlc_strategy_choose(Query *query, bool may_aggregate, bool may_list)
+{
+	const bool	is_allowed[] = {
+		[MLC_STRATEGY_INNERMOST] = may_aggregate,
+		[MLC_STRATEGY_OUTERMOST] = may_aggregate,
+		[MLC_STRATEGY_LIST] = may_list
+	};
+	MlcChosenSplit chosen = {0};
+
+	for (int strategy = 0; strategy < (int) lengthof(is_allowed); strategy++)
+	{
+		MlcReasonCode obstacle;
+
+		if (chosen.split != NULL || !is_allowed[strategy])
+			continue;
+		obstacle = try_strategy(&chosen, query, (MlcStrategy) strategy);
+		if (chosen.obstacle == MLC_WHY_NONE)
+			chosen.obstacle = obstacle;
+	}
+	return chosen;
+}

@@ -1,0 +1,27 @@
+/*-------------------------------------------------------------------------
+ *
+ * incremental/strategy.h
+ *	  Chooses how to split a statement, by the planner's costs.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_INCREMENTAL_STRATEGY_H
+#define MLC_INCREMENTAL_STRATEGY_H
+
+#include "postgres.h"
+
+#include "incremental/split.h"
+#include "nodes/plannodes.h"
+
+typedef struct MlcChosenSplit
+{
+	MlcSplit   *split;			/* NULL if no strategy is left */
+	PlannedStmt *plain;			/* the plan of the statement as it is */
+	List	   *loads;			/* a plan for each of the split's aggregates */
+	MlcReasonCode obstacle;		/* the first against a strategy, if known */
+} MlcChosenSplit;
+
+/* Tries the strategies with partial aggregates, and then a list.  For the work of an attempt. */
+extern MlcChosenSplit mlc_strategy_choose(Query *query, bool may_aggregate, bool may_list);
+
+#endif							/* MLC_INCREMENTAL_STRATEGY_H */
