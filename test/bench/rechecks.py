@@ -59,7 +59,8 @@ def view(_):
         time.sleep(0.1)
 
 
-def run(db):
+def make_databases(db):
+    """Returns a session of each of the databases "off" and "on", which have the same sales."""
     db.set('max_parallel_workers_per_gather', 0)    # their time would not be counted
     db.run('CREATE DATABASE off')
     first = Database('dbname=off')
@@ -71,8 +72,13 @@ def run(db):
     first.conn.close()
     db.run('CREATE DATABASE "on" TEMPLATE "off"')
     others = {name: Database(f'dbname={name}') for name in ('off', 'on')}
+    others['on'].run('CREATE EXTENSION mlcache; SELECT mlcache.cache_results()')
+    return others
+
+
+def run(db):
+    others = make_databases(db)
     cached = others['on']
-    cached.run('CREATE EXTENSION mlcache; SELECT mlcache.cache_results()')
 
     def load():
         for _ in range(3):

@@ -4,12 +4,13 @@ CREATE FUNCTION some_value() RETURNS int RETURN nullif((random() * 41)::int, 41)
 CREATE TABLE version AS SELECT 0 AS n;
 CREATE TABLE a (id serial PRIMARY KEY, x int DEFAULT some_value(), y int DEFAULT some_value(), z bigint DEFAULT some_value(),
     body text DEFAULT left(md5(random()::text), 4), ends timestamptz DEFAULT now() + (random() * 30 - 5) * interval '1 s',
-    kind text DEFAULT (random() * 4)::int);
+    kind text DEFAULT (random() * 4)::int,
+    price numeric DEFAULT coalesce(round(nullif(some_value(), 7) / 8.0, (random() ^ 4 * 6)::int), CASE WHEN random() < 0.3 THEN 'NaN'::numeric END));
 CREATE TABLE b (LIKE a INCLUDING ALL);
 CREATE TABLE guarded (LIKE a INCLUDING ALL);
 CREATE TABLE part (LIKE a INCLUDING DEFAULTS) PARTITION BY RANGE (x);
 CREATE TABLE part_rest PARTITION OF part DEFAULT;
-CREATE TABLE part_low (kind text, ends timestamptz, body text, z bigint, y int, x int, id int NOT NULL);
+CREATE TABLE part_low (price numeric, kind text, ends timestamptz, body text, z bigint, y int, x int, id int NOT NULL);
 ALTER TABLE part ATTACH PARTITION part_low FOR VALUES FROM (0) TO (20);
 CREATE TABLE flood (n int);
 CREATE INDEX ON a (x, y DESC);

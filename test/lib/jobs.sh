@@ -44,7 +44,7 @@ MLC_ONLY_LONG_TAP=(tap:{214,036,091})
 # The other variants and faults.  A TAP file is here unless it is listed above.
 mlc_tier_second()
 {
-	echo lint:clang-tidy build-clang results:18
+	echo model-deltas lint:clang-tidy build-clang results:18
 	echo tap:{265,093,080} history clients:examples tap:{410,276,035,260,010,323,362,345}
 	echo clients:{asyncio,node-redis,many,sessions,python_only,guests,replies,imports,sharing,pgpool} django:{commands,sharing}
 	printf 'release:%s\n' "${MLC_RELEASES[0]}" "${MLC_RELEASES[@]: -2}"

@@ -7,8 +7,9 @@ are left out, so every reader rechecks.  Each rule is then broken in turn.  Prin
 """
 from __future__ import annotations
 
-import sys
 from typing import Callable, NamedTuple
+
+from orders import can_reach, ordered, report
 
 RULES = SHOW, LINK, LATEST, CLOCK, CELLS, COPY, SNAPSHOT, LOAD = (
     "rows are shown before their commit is visible",
@@ -42,10 +43,6 @@ class State(NamedTuple):
 
 
 Step = Callable[[State], State]
-
-
-def ordered(keep: bool, *steps: Step) -> list[Step]:
-    return list(steps if keep else reversed(steps))
 
 
 def commit(matters: bool, broken: str) -> list[Step]:
@@ -95,24 +92,7 @@ def is_right(repeatable: bool, broken: str) -> bool:
                    lambda s: s._replace(result=s.changed))
     processes = [commit(True, broken), commit(False, broken),
                  begin + load + recheck(repeatable, broken) + begin + recheck(False, broken)]
-    todo: list[tuple[tuple[int, ...], State]] = [((0, 0, 0), State())]
-    seen = set(todo)
-    while todo:
-        places, state = todo.pop()
-        if state.wrong:
-            return False
-        after = {((*places[:i], place + 1, *places[i + 1:]), processes[i][place](state))
-                 for i, place in enumerate(places) if place < len(processes[i])} - seen
-        seen |= after
-        todo += after
-    return True
+    return not can_reach(processes, State(), lambda s: s.wrong)
 
 
-failures = 0
-for number, rule in enumerate(("", *RULES), 1):
-    passed = (is_right(False, rule) and is_right(True, rule)) == (not rule)
-    failures += not passed
-    print("ok" if passed else "not ok", number, "-",
-          f"a read is wrong unless {rule}" if rule else "every read is right")
-print(f"1..{len(RULES) + 1}")
-sys.exit(failures > 0)
+report(RULES, lambda rule: is_right(False, rule) and is_right(True, rule))

@@ -8,7 +8,8 @@
 #
 #	a: SQL		runs it					a= SQL	must be a hit			a! SQL	must be none
 #	a& SQL		runs until it waits		a<		lets it finish; its output is not compared
-#	a@ POINT	will wait at that fault point until the step "a<"
+#	a@ POINT	will wait at that fault point until the step "a<", or "a< POINT" among several
+#	a>			lets it finish, and compares its output
 #	a? SQL		runs it only with the cache off, where PostgreSQL itself would be wrong
 #	-: PERL		runs that
 #
@@ -104,8 +105,10 @@ sub play
 		$sql ||= $query;
 		if ($how eq '@')
 		{
-			observe($node, "SELECT pg_advisory_lock(classid, objid) FROM mlcache.fault_lock('$sql')");
-			$wire->run([ [ "SET mlcache.fault_points = '$faults,$sql=wait'", 0 ] ]);
+			my ($point, $further) = $sql =~ /^([^,]+)(.*)/;
+
+			observe($node, "SELECT pg_advisory_lock(classid, objid) FROM mlcache.fault_lock('$point')");
+			$wire->run([ [ "SET mlcache.fault_points = '$faults,$point=wait$further'", 0 ] ]);
 		}
 		elsif ($how eq '?')
 		{
@@ -119,10 +122,11 @@ sub play
 				  || observe($node, "SELECT wait_event_type FROM pg_stat_activity WHERE application_name = '$schema$who'") =~ /^(Lock|Extension)$/;
 			});
 		}
-		elsif ($how eq '<')
+		elsif ($how =~ /[<>]/)
 		{
-			observe($node, 'SELECT pg_advisory_unlock_all()');
-			$wire->answer == 0 or die $wire->{err};
+			observe($node, /^.. / ? "SELECT pg_advisory_unlock(classid, objid) FROM mlcache.fault_lock('$sql')" : 'SELECT pg_advisory_unlock_all()');
+			$wire->answer == 0 or $how eq '>' or die $wire->{err};
+			push @told, "$_ -> $wire->{out} $wire->{err}" if $how eq '>';
 			$wire->run([]);
 		}
 		else

@@ -1,0 +1,407 @@
+# mlcache.result_incremental: each rule that keeps a maintained result exact.
+#
+# Here every second run begins to maintain its statement, whatever that costs.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::RealBin/lib";
+use MlcNode;
+use MlcScenes;
+use Test::More;
+
+my $node = $MlcScenes::primary = MlcNode->new('incremental');
+$node->init;
+$node->append_conf('postgresql.conf', <<'CONF');
+shared_preload_libraries = mlcache
+max_prepared_transactions = 2
+mlcache.l1_size = 1MB
+mlcache.result_incremental = on
+wal_level = logical
+autovacuum = off
+jit = off
+CONF
+$node->start;
+$node->safe_psql('postgres', 'CREATE EXTENSION mlcache; SELECT mlcache.cache_results(); CREATE ROLE one');
+
+# "a* SQL" stands for the two misses after which a statement is maintained.
+my $scenes = do { local $/ = undef; <DATA> };
+$scenes =~ s/^(\w)\* (.*(?:\n\t.*)*)/$1! $2\n$1!/gm;
+$MlcScenes::rechecks = 'recheck=skip,delta-costs=skip,delta-lock-timeout=skip,delta-account';
+MlcScenes::run($scenes);
+done_testing();
+
+__DATA__
+# inserts, updates and deletes reach every session [delta-result-tags]
+a* SELECT w, count(*), count(v), sum(v), avg(v), min(v), max(v) FROM t GROUP BY w ORDER BY w
+b: INSERT INTO t VALUES (3, 5, 0), (4, NULL, 1), (5, 7, NULL), (6, 3, 0)
+a=
+b: UPDATE t SET w = 1 WHERE id = 6; DELETE FROM t WHERE id = 5
+c=
+b: INSERT INTO t VALUES (4, 9, 1) ON CONFLICT (id) DO UPDATE SET v = excluded.v
+b=
+b: MERGE INTO t USING (VALUES (4), (7)) s (id) ON s.id = t.id
+	WHEN MATCHED THEN UPDATE SET v = 11 WHEN NOT MATCHED THEN INSERT VALUES (s.id, 1, 2)
+a=
+
+# all exact types, and what stands above the groups
+a* SELECT w % 2, sum(v::int2), avg(v::int2), sum(v::int8), avg(v::int8), sum(v::money), avg(v / 7.0),
+	sum(v * interval '1 month 1 hour'), avg(v * interval '1 day'), bool_or(v > 3), max(id::varchar),
+	count(DISTINCT (v, w)), array_agg(DISTINCT v) FILTER (WHERE v > 0), sum(10 / v) FILTER (WHERE v <> 0),
+	rank() OVER (ORDER BY count(*)) FROM t GROUP BY 1 HAVING count(*) > 1 ORDER BY 1 LIMIT 2
+b: INSERT INTO t VALUES (3, 5, 0), (4, 1, 1), (5, 7, 1), (6, 7, 3), (7, NULL, 0)
+a=
+b: DELETE FROM t WHERE id IN (3, 5)
+a=
+
+# a group without rows goes [delta-empty-group]
+a* SELECT DISTINCT v FROM t ORDER BY v
+b: UPDATE t SET v = 1
+a=
+
+# a sum without values is NULL [delta-null-sum]
+b: UPDATE t SET v = NULL WHERE id = 1
+a* SELECT count(*), sum(v) FROM t
+b: DELETE FROM t WHERE id = 2
+a=
+b: DELETE FROM t
+a=
+
+# a sum loses the scale of a value that leaves [delta-scale]
+b: CREATE TABLE n AS SELECT unnest('{1.5, 2.125}'::numeric[]) AS x
+a* SELECT sum(x), avg(x) FROM n
+b: DELETE FROM n WHERE x > 2
+a=
+
+# a key looks like one of its rows [delta-key-text]
+b: CREATE TABLE n AS SELECT unnest('{1.0, 1.00}'::numeric[]) AS x
+a* SELECT CASE WHEN count(*) = 1 THEN x END FROM n GROUP BY x
+b: DELETE FROM n WHERE scale(x) = 1
+a=
+
+# an extreme that leaves is loaded again, unless a better one comes [delta-extreme]
+b: UPDATE t SET v = id
+a* SELECT max(v), sum(w) FROM t
+b: UPDATE t SET v = 3 WHERE id = 2
+a=
+b: UPDATE t SET w = 1 WHERE id = 2
+a=
+b: DELETE FROM t WHERE id = 2
+a!
+b: UPDATE t SET v = 0
+a=
+
+# so is a NaN [delta-nan]
+b: CREATE TABLE n AS SELECT 1::numeric(5, 1) AS x
+a* SELECT sum(x) FROM n
+b: INSERT INTO n VALUES ('NaN')
+a=
+b: DELETE FROM n WHERE x = 'NaN'
+a!
+
+# a sum of floats is kept while no row reaches it
+a* SELECT sum(v::float8) FROM t WHERE w = 0
+b: INSERT INTO t VALUES (3, 1, 1)
+a=
+b: INSERT INTO t VALUES (4, 1, 0)
+a!
+
+# two new rows that match each other count once [delta-cross-terms]
+a* SELECT count(*), sum(t.v + u.v) FROM t JOIN u USING (id)
+b: INSERT INTO t VALUES (3, 1, 0); INSERT INTO u VALUES (3, 2), (2, 5)
+a=
+
+# a table may be joined four times, and no more
+a* SELECT count(*), sum(a.v + d.v) FROM t a JOIN t b USING (w) JOIN t c USING (w) JOIN t d USING (w)
+b: INSERT INTO t VALUES (3, 1, 0); UPDATE t SET w = 1, v = 4 WHERE id = 1
+a=
+a* SELECT count(*) FROM t a, t b, t c, t d, t e
+b: DELETE FROM t WHERE id = 3
+a!
+
+# an error of rows that never met is a miss
+a* SELECT sum(6 / (t.v - u.v + 1)) FROM t JOIN u USING (id)
+b: UPDATE t SET v = 2; UPDATE u SET v = 1
+a!
+b: UPDATE t SET v = 0
+a! SELECT sum(6 / (t.v - u.v + 1)) FROM t JOIN u USING (id) -- fails
+
+# only the kept side of an outer join takes deltas [delta-outer-join]
+a* SELECT count(*), count(u.v) FROM t LEFT JOIN u USING (id)
+b: INSERT INTO t VALUES (3, 0, 0)
+a=
+b: INSERT INTO u VALUES (3, 0)
+a!
+
+# a subquery in a condition must keep its rows
+a* SELECT count(*) FROM t WHERE id IN (SELECT id FROM u WHERE v = 0)
+b: INSERT INTO u VALUES (2, 1); DELETE FROM t WHERE id = 1
+a=
+b: UPDATE u SET v = 0
+a!
+a* SELECT count(*) FROM t WHERE NOT EXISTS (SELECT FROM u WHERE u.id = t.id)
+b: UPDATE u SET v = 7; INSERT INTO t VALUES (9, 0, 0)
+a=
+b: INSERT INTO u VALUES (9, 0)
+a!
+
+# and must not choose among ties [delta-undetermined]
+b: INSERT INTO u VALUES (2, 0), (3, 0)
+a* SELECT sum(t.v) FROM t JOIN (SELECT id FROM u LIMIT 2) s USING (id)
+b: UPDATE t SET v = 1 WHERE id = 1
+a!
+b: UPDATE u SET v = 1 WHERE id = 1; UPDATE t SET v = 2 WHERE id = 2
+a!
+
+# aggregates in subqueries, CTEs and unions
+a* SELECT * FROM (WITH rows AS (SELECT * FROM t WHERE id < 9), groups AS (SELECT w, sum(v) FROM rows GROUP BY w)
+	SELECT (SELECT count(*) FROM rows), sum FROM groups WHERE sum >= (SELECT avg(sum) FROM groups)
+	UNION ALL SELECT count(*), max(v) FROM u) s ORDER BY 1, 2
+b: INSERT INTO t VALUES (3, 4, 1), (9, 9, 9); INSERT INTO u VALUES (2, 2)
+a=
+
+# the final query may read other tables
+a* SELECT w, count(*), (SELECT max(v) FROM u WHERE u.id = t.w) FROM t GROUP BY w ORDER BY w
+b: INSERT INTO t VALUES (3, 0, 1)
+a=
+b: UPDATE u SET v = 8
+a=
+
+# prepared statements, with either kind of plan
+a: PREPARE p (int) AS SELECT count(*) + $1 FROM t WHERE w = $1
+a* EXECUTE p (0)
+a: SET plan_cache_mode = force_generic_plan
+b: INSERT INTO t VALUES (3, 0, 0)
+a=
+a* EXECUTE p (1)
+b: INSERT INTO t VALUES (4, 0, 1), (5, 0, 0)
+a=
+a= EXECUTE p (0)
+
+# a feed stays until its stranger is followed
+a* SELECT t.* FROM t JOIN u ON u.v = t.w WHERE u.id = 1 ORDER BY t.id DESC LIMIT 2
+b: INSERT INTO t VALUES (3, 0, 5); INSERT INTO u VALUES (2, 5)
+a=
+b: INSERT INTO u VALUES (1, 5)
+a!
+b: UPDATE t SET v = 1 WHERE id = 3
+a!
+b: DELETE FROM t WHERE id = 3; DELETE FROM u WHERE v = 5
+a!
+
+# a list depends on every branch of a union, and on the order of a subquery
+a* SELECT v FROM t WHERE w = 0 UNION ALL SELECT v FROM u
+b: UPDATE u SET v = 1
+a!
+a* SELECT array_agg(id) FROM (SELECT id FROM t ORDER BY v, id) s
+b: UPDATE t SET v = 1 WHERE id = 1
+a!
+
+# partitions may order their columns otherwise [delta-column-map]
+b: CREATE TABLE p (k int, x int) PARTITION BY LIST (k); CREATE TABLE p1 PARTITION OF p FOR VALUES IN (1);
+	CREATE TABLE p2 (x int, k int); ALTER TABLE p ATTACH PARTITION p2 FOR VALUES IN (2)
+a* SELECT k, sum(x) FROM p GROUP BY k ORDER BY k
+b: INSERT INTO p VALUES (1, 10), (2, 20)
+a=
+b: UPDATE p SET k = 2 WHERE x = 10
+a=
+b: COPY p1 FROM PROGRAM 'echo 1,5' (FORMAT csv)
+a!
+b: ALTER TABLE p DETACH PARTITION p2
+a!
+
+# a partition does not take the rows of another [delta-other-partition]
+b: CREATE TABLE p (k int) PARTITION BY LIST (k); CREATE TABLE p1 PARTITION OF p FOR VALUES IN (1);
+	CREATE TABLE p2 PARTITION OF p DEFAULT
+a* SELECT count(*) FROM p1
+b: INSERT INTO p VALUES (1), (2)
+a=
+
+# children by inheritance are not maintained [delta-children]
+b: CREATE TABLE child () INHERITS (u)
+a! SELECT count(*) FROM u
+a=
+b: INSERT INTO child VALUES (1, 1)
+a!
+
+# a policy hides logged rows too [delta-policies]
+b: ALTER TABLE t ENABLE ROW LEVEL SECURITY; CREATE POLICY own ON t USING (w = current_setting('app.w')::int)
+a: SET ROLE one; SET app.w = 0
+a* SELECT count(*) FROM t
+a: SET app.w = 1
+a* SELECT count(*) FROM t
+b: INSERT INTO t VALUES (3, 0, 0), (4, 0, 1), (5, 0, 2)
+a=
+a: SET app.w = 0
+a=
+b: REVOKE ALL ON t FROM PUBLIC
+a! SELECT count(*) FROM t -- fails
+
+# a delta that runs nothing still depends on what the load has read [delta-inherit]
+a: SET app.w = 0
+a* SELECT count(*) FROM t WHERE w = current_setting('app.w')::int
+b: INSERT INTO t VALUES (3, 0, 0); DELETE FROM t WHERE id = 3
+a=
+a: SET app.w = 1
+a!
+
+# a new row may lead a function to a setting
+b: CREATE FUNCTION f(x int) RETURNS int STABLE LANGUAGE plpgsql AS
+	$$ BEGIN IF x = 0 THEN RETURN 1; END IF; RETURN current_setting('app.x'); END $$
+a: SET app.x = 5
+a* SELECT sum(f(v)) FROM t
+b: INSERT INTO t VALUES (3, 1, 0)
+a=
+b: INSERT INTO t VALUES (4, 0, 0)
+a=
+a: SET app.x = 6
+a!
+
+# or to a table [delta-functions]
+b: CREATE FUNCTION f(x int) RETURNS int STABLE LANGUAGE plpgsql AS
+	$$ BEGIN IF x = 0 THEN RETURN 1; END IF; RETURN (SELECT max(v) FROM u); END $$
+a* SELECT sum(f(v)) FROM t
+b: INSERT INTO t VALUES (3, 1, 0)
+a!
+b: UPDATE u SET v = 7
+a!
+
+# or to a notice, which the client gets once
+b: CREATE FUNCTION f(x int) RETURNS int STABLE LANGUAGE plpgsql AS
+	$$ BEGIN IF x > 0 THEN RAISE NOTICE 'large'; END IF; RETURN x; END $$
+a* SELECT sum(f(v)) FROM t
+b: INSERT INTO t VALUES (3, 1, 0)
+a!
+
+# a function in FROM may bring tables into the plan [delta-inlined]
+b: CREATE FUNCTION f() RETURNS SETOF u STABLE LANGUAGE sql AS 'SELECT * FROM u'
+a! SELECT count(*) FROM t JOIN f() USING (id)
+a=
+b: INSERT INTO u VALUES (2, 0)
+a!
+
+# rows that were never logged [delta-gap]
+a* SELECT count(*) FROM t
+b: COPY t FROM PROGRAM 'echo 3,0,0' (FORMAT csv)
+a!
+b: BEGIN; DELETE FROM t WHERE id = 1; PREPARE TRANSACTION 'SCENE'
+a!
+b: COMMIT PREPARED 'SCENE'
+a!
+b: TRUNCATE t
+a!
+
+# also if they come after the state was found [delta-late-gap]
+a* SELECT sum(v) FROM t
+b: INSERT INTO t VALUES (3, 1, 0)
+a@ delta-before-snapshot
+a&
+b: COPY t FROM PROGRAM 'echo 4,-5,0' (FORMAT csv); INSERT INTO t VALUES (5, 5, 0)
+a>
+
+# rows that a savepoint has taken back [delta-inexact]
+a* SELECT count(*) FROM t
+b: BEGIN; SAVEPOINT s; INSERT INTO t VALUES (3, 0, 0); RELEASE s; SAVEPOINT s; ROLLBACK TO s; COMMIT
+a=
+b: BEGIN; SAVEPOINT s; INSERT INTO t VALUES (4, 0, 0); ROLLBACK TO s; INSERT INTO t VALUES (5, 0, 0); COMMIT
+a!
+
+# more rows than a commit may log [delta-inexact]
+a* SELECT count(*) FROM t
+b: INSERT INTO t SELECT generate_series(3, 3000)
+a!
+
+# rows that the ring has overwritten [recheck-overrun]
+a* SELECT count(*) FROM u
+a* SELECT count(*) FROM t
+b: INSERT INTO t VALUES (3, 0, 0)
+b: DO $$ BEGIN FOR i IN 1 .. 20 LOOP INSERT INTO u SELECT generate_series(1, 800); COMMIT; END LOOP; END $$
+a!
+
+# a value that is too large for the log [delta-missing-value]
+b: CREATE TABLE n (x text); ALTER TABLE n ALTER x SET STORAGE external
+a* SELECT sum(length(x)) FROM n
+b: INSERT INTO n VALUES (repeat('x', 5000))
+a!
+a* SELECT count(*) FROM (SELECT * FROM n) s
+b: DELETE FROM n
+a=
+
+# a row that two triggers show [log-once]
+b: CREATE TRIGGER mlcache_watch AFTER INSERT OR UPDATE OR DELETE ON t FOR EACH ROW EXECUTE FUNCTION mlcache.watch_rows()
+b: ALTER TABLE t ENABLE REPLICA TRIGGER mlcache_watch; SET session_replication_role = replica
+a* SELECT count(*) FROM t
+b: INSERT INTO t VALUES (3, 0, 0)
+a=
+
+# an older snapshot takes commits back [delta-older-tick]
+a* SELECT count(*), sum(v) FROM t
+c: BEGIN ISOLATION LEVEL REPEATABLE READ; VALUES (1)
+b: INSERT INTO t VALUES (3, 4, 0)
+a=
+c=
+a=
+
+# and takes no later ones [delta-reader-snapshot]
+a* SELECT count(*) FROM t
+c: BEGIN ISOLATION LEVEL REPEATABLE READ; VALUES (1)
+b: INSERT INTO t VALUES (3, 4, 0)
+c=
+
+# a transaction gets no delta for a table that it has written
+a* SELECT count(*) FROM t
+a: BEGIN; INSERT INTO t VALUES (3, 0, 0)
+a!
+b: INSERT INTO t VALUES (4, 0, 0)
+b=
+a: ROLLBACK
+a=
+
+# one that has stored the state may write afterwards [delta-own-xid]
+a* SELECT count(*) FROM t
+a: BEGIN; INSERT INTO u VALUES (2, 0)
+b: INSERT INTO t VALUES (3, 0, 0)
+a=
+a: INSERT INTO t VALUES (4, 0, 0); COMMIT
+a=
+
+# a commit is visible before it has its tick [recheck-under-way]
+a* SELECT count(*) FROM t
+b@ results-before-stamp
+b& INSERT INTO t VALUES (3, 0, 0)
+a=
+b<
+a=
+
+# and is not applied again once it has it [delta-stored-snapshot]
+a* SELECT count(*) FROM t
+b@ results-before-stamp
+b& INSERT INTO t VALUES (3, 0, 0)
+a=
+b<
+a=
+
+# nor when one reader meets it twice [delta-once]
+a* SELECT count(*) FROM t
+b@ results-before-stamp
+b& INSERT INTO t VALUES (3, 0, 0)
+a@ delta-under-way
+a&
+b< results-before-stamp
+a>
+
+# a commit under way may have failed [delta-failed-commit]
+a* SELECT count(*) FROM t
+b: INSERT INTO t VALUES (3, 0, 0)
+b@ results-before-abort,results-before-commit=error
+b& INSERT INTO t VALUES (4, 0, 0)
+a=
+b>
+
+# a commit just after the snapshot is left to the next reader [delta-tick-first]
+a* SELECT count(*) FROM t
+b: INSERT INTO t VALUES (3, 0, 0)
+a@ delta-after-snapshot
+a&
+b: INSERT INTO t VALUES (4, 0, 0)
+a<
+c=

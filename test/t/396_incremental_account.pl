@@ -1,0 +1,96 @@
+# mlcache.result_incremental: when it begins and ends, what it is offered for, and who checks it.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::RealBin/lib";
+use MlcNode;
+use Test::More;
+
+my $node = MlcNode->new('account');
+$node->init;
+$node->append_conf('postgresql.conf', <<'CONF');
+shared_preload_libraries = mlcache
+mlcache.fault_points = 'results-admission=skip'
+mlcache.result_incremental = on
+autovacuum = off
+jit = off
+CONF
+$node->start;
+
+sub sql { my ($text) = @_; return $node->safe_psql('postgres', $text) }
+
+sql(<<'SQL');
+CREATE EXTENSION mlcache; SELECT mlcache.cache_results();
+CREATE TABLE sale AS SELECT n AS id, n % 100 AS shop, now() AS at FROM generate_series(1, 2000) n;
+CREATE TABLE shop AS SELECT generate_series(0, 99) AS shop;
+CREATE INDEX ON sale (id);
+ANALYZE;
+TABLE shop;
+SQL
+
+# A run takes many times the CPU time of a delta, on any machine.
+my $slow = "md5(repeat(id::text, 1000)) <> ''";
+my $sell = 'INSERT INTO sale VALUES (1, 1, now());';
+my $off = 'SET mlcache.result_incremental = off;';
+my $statements = 0;
+
+# Runs a new statement once, and again after each of so many writes.  Returns some of its statistics.
+sub repeated
+{
+	my ($settings, $query, $write, $times, $columns) = @_;
+	my $name = 'q' . ++$statements . '_';
+
+	$query =~ s/ FROM/ AS $name FROM/;
+	sql("$settings $query;" . "$write $query;" x $times);
+	return sql("SELECT $columns FROM mlcache.stat_results WHERE query ~ '$name'");
+}
+
+my $count = "SELECT count(*) FROM sale WHERE $slow";
+
+is(repeated('', $count, $sell, 5, 'hits, maintained, misses'), '3|3|3', 'the third changed run is a hit');
+is(sql('SELECT maintained FROM mlcache.stat_result_totals'), 3, 'the totals count it');
+like(repeated($off, $count, $sell, 3, 'hits, cure'), qr/^0\|SET mlcache.result_incremental/, 'with the setting off, it is the cure');
+
+my $copy = "COPY sale (id) FROM PROGRAM 'echo 1';";
+my %hopeless = (
+	'another kind' => [ "SELECT sum(id::float8) FROM sale WHERE $slow", $sell ],
+	'running clock' => [ "$count AND at > now() - interval '1 day'", $sell ],
+	'grouping sets' => [ "$count GROUP BY ROLLUP (shop)", $sell ],
+	'other than by an inner join' => [ "SELECT count(id) FROM shop LEFT JOIN sale ON sale.shop = shop.shop AND $slow", $sell ],
+	'not logged' => [ $count, $copy ]);
+
+for my $reason (sort keys %hopeless)
+{
+	like(repeated('', @{ $hopeless{$reason} }, 3, 'maintained, last_reason'), qr/^0\|.*$reason/, "not maintained: $reason");
+	unlike(repeated($off, @{ $hopeless{$reason} }, 1, 'cure'), qr/incremental|^$/, '... and not offered');
+}
+
+like(repeated('', "SELECT count(*) FROM sale WHERE $slow GROUP BY id ORDER BY id LIMIT 100", $sell, 3, 'maintained, last_reason'),
+	qr/^0\|.*cost too much/, 'a table is not aggregated for a query that stops early');
+
+# Each delta has twice the table's rows.
+sql('CREATE TABLE churn AS TABLE sale');
+like(repeated('', $count =~ s/sale/churn/r, 'UPDATE churn SET id = id + 10000;', 9, 'maintained, last_reason'),
+	qr/^[1-4]\|.*cost too much/, 'it ends where deltas cost more than runs');
+
+# Here every attempt waits for its deadline.
+like(repeated("SET mlcache.fault_points = 'delta-stall=skip';", $count, $sell, 4, 'maintained, main_reason || last_reason'),
+	qr/^0\|.*too long/, 'a load that takes too long gives way to the statement');
+
+# An update whose old row is not logged spoils the sum.
+my $sum = "SELECT sum(shop) FROM churn WHERE $slow;";
+my $raise = 'UPDATE churn SET shop = shop + 1 WHERE id = (SELECT max(id) FROM churn);';
+my $spoil = "SET mlcache.fault_points = 'recheck-old-row=skip'; $raise RESET mlcache.fault_points;";
+
+sub is_right { return sql($sum) eq sql("SET mlcache.result_cache = off; $sum") }
+
+sql("$raise $sum" x 4);
+is(sql("SELECT class FROM mlcache.audit('churn')"), '', 'the audit finds nothing in a maintained result');
+sql("$spoil $sum");
+ok(!is_right(), 'a spoiled sum is wrong');
+is(sql("SELECT class FROM mlcache.audit('churn')"), 'stale', 'the audit finds that');
+sql("$raise SET mlcache.result_verify = 1; $sum");
+is(sql('SELECT mismatches FROM mlcache.stat_result_verify'), 1, 'so does result_verify');
+is(scalar(grep { sql($raise); !is_right() } 1 .. 4), 0, 'and the spoiled state is not used again');
+
+done_testing();
