@@ -398,7 +398,7 @@ static void
 analyzed(ParseState *state, Query *query, MlcJumbleState *jumble)
 {
 	mlc_text_parsed();
-	if (mlc_plan_notes_wanted)
+	if (mlc_recording_was_used)
 		mlc_plan_notes_remember(query);
 	if (unlikely(mlc_record_all))
 		(void) mlc_record_all_begin();
@@ -426,7 +426,8 @@ plan_uncached(Query *query, const char *text, int options, ParamListInfo params 
 	mlc_consumers_planning(query);
 	if (text != debug_query_string)
 		mlc_spatial_refs_planning(query);
-	needs_notes = mlc_plan_notes_wanted && mlc_plan_notes_are_needed(query, text, params);
+	needs_notes = mlc_plan_notes_wanted &&
+		mlc_plan_notes_are_needed(query, text, params, mlc_results_in_use);
 
 	/* The result cache has the query of a client's own statement. */
 	if (needs_notes && (mlc_recording_was_used || text != debug_query_string))

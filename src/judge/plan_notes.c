@@ -502,7 +502,8 @@ mlc_plan_notes_remember(const Query *query)
 }
 
 bool
-mlc_plan_notes_are_needed(const Query *query, const char *text, ParamListInfo params)
+mlc_plan_notes_are_needed(const Query *query, const char *text, ParamListInfo params,
+						  bool caches_results)
 {
 	if (query->commandType != CMD_SELECT)
 		return false;
@@ -520,9 +521,13 @@ mlc_plan_notes_are_needed(const Query *query, const char *text, ParamListInfo pa
 	if (params != NULL)
 		return false;
 
+	/* The test below mistakes a statement that Bind has analyzed again. */
+	if (caches_results)
+		return true;
+
 	/*
-	 * Nor is that of the simple protocol, which plans the very query that it
-	 * has analyzed.
+	 * No plan is kept by the simple protocol, which plans the very query that
+	 * it has analyzed.
 	 */
 	return query != analyzed_query || analyzed_in != GetCurrentStatementStartTimestamp();
 }

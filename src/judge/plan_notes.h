@@ -58,10 +58,14 @@ extern uint32 *mlc_plan_notes_mark(const PlannedStmt *stmt);
  */
 extern List *mlc_plan_notes_judge(const PlannedStmt *stmt, const char *text, int traits);
 
-/* Call after the analysis of each query, while mlc_plan_notes_wanted. */
+/* Call after the analysis of each query, once mlc_recording_was_used. */
 extern void mlc_plan_notes_remember(const Query *query);
 
-/* May a load run this query's plan?  One that meets a plan without notes has it made again. */
-extern bool mlc_plan_notes_are_needed(const Query *query, const char *text, ParamListInfo params);
+/*
+ * May a load run this query's plan?  One that meets a plan without notes has it made
+ * again.  "caches_results" says that the session uses the result cache.
+ */
+extern bool mlc_plan_notes_are_needed(const Query *query, const char *text, ParamListInfo params,
+									  bool caches_results);
 
 #endif							/* MLC_JUDGE_PLAN_NOTES_H */
