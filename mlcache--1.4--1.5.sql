@@ -122,6 +122,12 @@ COMMENT ON VIEW mlcache.stat_progress
 IS 'long-running work, and work that has failed within the last hour';
 COMMENT ON VIEW mlcache.stat_history
 IS 'lag, hits and other statistics for each second of the last ten minutes, and each minute of the last day';
+COMMENT ON FUNCTION mlcache.cache_results(boolean, regnamespace[], regclass[])
+IS 'turns the result cache on for this database, or off if you pass false. Each call replaces the arguments of the previous one, and empties the cache';
+COMMENT ON VIEW mlcache.result_payoff
+IS 'shows whether the result cache saves more time than it costs. It also lists the ten statements that could gain most, with why they miss and how to fix that';
+COMMENT ON VIEW mlcache.stat_result_history
+IS 'the hits, misses, savings and costs of the result cache for each interval of mlcache.stat_history';
 
 -- DDL
 
@@ -176,7 +182,7 @@ IS 'internal: the counters of mlcache.result_verify';
 CREATE VIEW mlcache.stat_result_verify AS
 SELECT runs, matches, mismatches, inconclusive, forgone_ms FROM mlcache.stat_get_result_verify();
 COMMENT ON VIEW mlcache.stat_result_verify
-IS 'the hits that mlcache.result_verify has run anyway, those that gave the cached rows, those that proved them wrong, those that differed where two runs may differ too, and the time that they would have saved';
+IS 'how many hits mlcache.result_verify has checked, and how many were wrong';
 GRANT SELECT ON mlcache.stat_result_verify TO PUBLIC;
 
 CREATE OR REPLACE VIEW mlcache.result_payoff AS
@@ -215,7 +221,7 @@ SELECT userid, dbid, queryid, query, hits, misses, fills, skipped, saved_ms, las
 	   spent_ms, missed_ms, main_reason, cure, maintained
 FROM mlcache.stat_get_statements();
 COMMENT ON VIEW mlcache.stat_results
-IS 'the result cache for each role and query: hits, misses, fills, runs for which it was not asked, the time saved, the reason for a recent miss, the hits that a recheck has kept, the time of all rechecks, the time that the cache has added to misses, the time of all runs without a hit, their commonest reason with its cure, and the hits that a delta has given; texts of other roles are for pg_read_all_stats';
+IS 'the hits, misses, savings and costs of the result cache for each role and query';
 
 CREATE FUNCTION mlcache.stat_get_statement_totals(OUT active boolean,
 	OUT hits bigint, OUT misses bigint, OUT fills bigint, OUT skipped bigint, OUT saved_ms double precision,

@@ -16,7 +16,7 @@ RETURNS void
 AS 'MODULE_PATHNAME', 'mlc_sql_cache_results'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.cache_results(boolean, regnamespace[], regclass[])
-IS 'answers repeated SELECTs of this database from shared memory, or with false stops that; each call replaces the last and empties the cache';
+IS 'turns the result cache on for this database, or off if you pass false. Each call replaces the arguments of the previous one, and empties the cache';
 REVOKE ALL ON FUNCTION mlcache.cache_results(boolean, regnamespace[], regclass[]) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION mlcache.cache_results(boolean, regnamespace[], regclass[]) TO pg_database_owner, mlcache_admin;
 
@@ -66,7 +66,7 @@ SELECT userid, dbid, queryid, query, hits, misses, fills, skipped, saved_ms, las
 	   spent_ms, missed_ms, main_reason, cure, maintained
 FROM mlcache.stat_get_statements();
 COMMENT ON VIEW mlcache.stat_results
-IS 'the result cache for each role and query: hits, misses, fills, runs for which it was not asked, the time saved, the reason for a recent miss, the hits that a recheck has kept, the time of all rechecks, the time that the cache has added to misses, the time of all runs without a hit, their commonest reason with its cure, and the hits that a delta has given; texts of other roles are for pg_read_all_stats';
+IS 'the hits, misses, savings and costs of the result cache for each role and query';
 GRANT SELECT ON mlcache.stat_results TO PUBLIC;
 
 CREATE FUNCTION mlcache.stat_get_shape_totals(OUT active boolean,
@@ -114,7 +114,7 @@ IS 'internal: the counters of mlcache.result_verify';
 CREATE VIEW mlcache.stat_result_verify AS
 SELECT runs, matches, mismatches, inconclusive, forgone_ms FROM mlcache.stat_get_result_verify();
 COMMENT ON VIEW mlcache.stat_result_verify
-IS 'the hits that mlcache.result_verify has run anyway, those that gave the cached rows, those that proved them wrong, those that differed where two runs may differ too, and the time that they would have saved';
+IS 'how many hits mlcache.result_verify has checked, and how many were wrong';
 GRANT SELECT ON mlcache.stat_result_verify TO PUBLIC;
 
 CREATE VIEW mlcache.result_payoff AS
@@ -134,7 +134,7 @@ FROM (SELECT part.*, NULL AS reason, NULL AS cure
 	   FROM mlcache.stat_get_misses() ORDER BY 1, missed_ms DESC LIMIT 10)) lines
 ORDER BY place, lines.ms DESC;
 COMMENT ON VIEW mlcache.result_payoff
-IS 'whether the result cache pays: the time saved, spent by readers, spent by writers and gained, and then the ten statements whose misses have taken longest, with reasons and cures; those that need no cure come last';
+IS 'shows whether the result cache saves more time than it costs. It also lists the ten statements that could gain most, with why they miss and how to fix that';
 GRANT SELECT ON mlcache.result_payoff TO PUBLIC;
 
 CREATE FUNCTION mlcache.stat_get_result_history(OUT at timestamptz, OUT seconds int,
@@ -148,5 +148,5 @@ IS 'internal: the samples of the result cache';
 CREATE VIEW mlcache.stat_result_history AS
 SELECT at, seconds, hits, misses, saved_ms, spent_ms FROM mlcache.stat_get_result_history();
 COMMENT ON VIEW mlcache.stat_result_history
-IS 'the result cache at the times of mlcache.stat_history: hits, runs without a hit, the time saved, and the time spent by readers and writers';
+IS 'the hits, misses, savings and costs of the result cache for each interval of mlcache.stat_history';
 GRANT SELECT ON mlcache.stat_result_history TO PUBLIC;

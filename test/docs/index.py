@@ -15,9 +15,12 @@ def prose(page: Path) -> str:
     return re.sub(r"^```.*?^```", "", page.read_text("utf-8"), flags=re.M | re.S)
 
 
+def anchor_of(heading: str) -> str:
+    return re.sub(r"[^\w -]", "", heading).lower().replace(" ", "-")
+
+
 def anchors(page: Path) -> set[str]:
-    return {re.sub(r"[^\w -]", "", heading).lower().replace(" ", "-")
-            for heading in re.findall(r"^#+ (.*)", prose(page), re.M)}
+    return {anchor_of(heading) for heading in re.findall(r"^#+ (.*)", prose(page), re.M)}
 
 
 def faults() -> Iterator[str]:

@@ -1,17 +1,27 @@
-"""Prints docs/reference.md, from the comments of the extension in the database of PG*."""
+"""Prints docs/reference.md, from the comments of the extension in the database of PG*.
+
+It fails if a view has a column that the manual does not explain (see columns.py).
+"""
 import re
 import textwrap
-from pathlib import Path
 from typing import Any, Iterator
 
 import psycopg2
+from columns import link_to_columns
+from index import TOP
 
-TOP = Path(__file__).resolve().parents[2]
 HEAD = """# Reference
 
-Every public function, view and option; [settings](settings.md) have their own page. \
-Functions and views are in the schema `mlcache`. \
-An argument in brackets is NULL by default, and a column without a type is a `bigint`. \
+Look up the arguments of a function, the columns of a view or the options of a server here. \
+[Settings](settings.md) have their own page, and the [glossary](README.md#glossary) \
+explains the terms.
+
+All functions and views are in the schema `mlcache`. \
+An argument in brackets is optional, and NULL by default. \
+So you can call `get(key text, [max_age interval])` as `mlcache.get('product:42')` \
+or as `mlcache.get('product:42', max_age => '1 s')`. \
+A column without a type is a `bigint`.
+
 `test/docs/run --write-reference` makes this page from the extension's own comments.
 """
 # For the files of interface/, in the order of the page: a heading, and the page that says more.
@@ -89,10 +99,14 @@ def objects(cursor: Any) -> Iterator[str]:
         sentence = comment if re.match(r"\w+\(", comment) else comment[0].upper() + comment[1:]
         sentence = re.sub(r"[\w.]+\([^()]*\)|\$\d|\\o \S+|mlcache\.\w+|\w*[_*][\w*]*",
                           r"`\g<0>`", sentence)
+        if not sentence.endswith("."):
+            sentence += "."
+        if arguments is None and name not in TABLES:
+            columns = {column.split()[0] for column in result.split(", ")}
+            sentence += f" See [its columns]({link_to_columns(name, columns)})."
         heading, last = "" if name == last else f"### {name}\n\n", name
         entries[topics[name].pop(0)].append(
-            f"{heading}```\n{signature(name, arguments, result)}\n```\n\n"
-            f"{sentence}{'' if sentence.endswith('.') else '.'}\n")
+            f"{heading}```\n{signature(name, arguments, result)}\n```\n\n{sentence}\n")
     for topic, (heading, page) in TOPICS.items():
         yield f"## {heading}\n\nSee [{page}]({page}).\n"
         yield from entries[topic]
