@@ -35,10 +35,15 @@
 #define KNOWN_VALUES (128 * 1024)	/* values */
 #define MAX_BLAMED 3			/* parts in one reason */
 
+/* Each search for a column may walk most of the statement, so there must be few. */
+#define MAX_NAMED 8				/* new literals that get a name */
+#define MAX_DISTANCE 16			/* nodes above a literal that may name it */
+
 typedef struct KeyDiff
 {
 	uint64		shape;			/* keeps the values of shapes apart */
 	List	   *path;			/* nodes above the current, outermost first */
+	int			named;			/* literals so far, up to MAX_NAMED */
 	StringInfoData names;		/* of the blamed parts, joined by "and" */
 	int			blamed;			/* how many parts; MAX_BLAMED admits no more */
 	MlcReasonCode first;		/* of the first part, which decides the hint */
@@ -177,11 +182,15 @@ name_literal(List *path)
 	const Query *query = linitial(path);
 	const char *name = NULL;
 	Oid			function = InvalidOid;
+	int			distance = list_length(path);
 
 	foreach_ptr(Node, node, path)
 	{
-		const char *nearer = name_from_node(node, query);
+		const char *nearer = NULL;
 
+		distance--;
+		if (distance <= MAX_DISTANCE)
+			nearer = name_from_node(node, query);
 		if (nearer != NULL)
 			name = nearer;
 		if (IsA(node, Query))
@@ -226,8 +235,12 @@ search_literal(KeyDiff *diff, Node *node)
 	else
 		location = exprLocation((Node *) ((ArrayExpr *) node)->elements);
 	(void) hash_literals(node, &hash);
-	if (location >= 0 && hash != 0 && note_value(diff, "?", hash))
-		blame(diff, code_for_type(exprType(node)), name_literal(diff->path));
+	if (location < 0 || hash == 0 || !note_value(diff, "?", hash))
+		return;
+	if (diff->named == MAX_NAMED)
+		return;
+	diff->named++;
+	blame(diff, code_for_type(exprType(node)), name_literal(diff->path));
 }
 
 /* Tree walker that blames new literals.  An array, as of an IN list, counts as one. */

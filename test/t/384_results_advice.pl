@@ -86,6 +86,13 @@ for ([ 'WHERE id = 0 AND v BETWEEN # AND 1#', 'the literal for column "v"' ],
 {
 	is(outcome('main_reason', "$sum $_->[0]"), "It comes with new values of $_->[1].", $_->[0]);
 }
+
+# Without these limits, naming takes a time that grows with the square of the statement's length.
+my $rows = join ', ', map { "($_#)" } 1 .. 20;
+is(outcome('main_reason', "$sum WHERE id IN (VALUES $rows) AND v = #"),
+	'It comes with new values of the literal for column "id".', 'only the first new literals are named');
+is(outcome('main_reason', "$sum WHERE id = abs(#)" . ' + 0' x 20),
+	'It comes with new values of an argument of abs().', 'and only by what is near');
 like(outcome('cure', "$sum WHERE at > '2020-01-01 00:00:0#'"), qr/^Round the time/, 'a time can be rounded');
 
 # The load waits for the lock of a partition, which the parser does not take.
