@@ -3,7 +3,7 @@
  * depend/role_tags.c
  *	  The roles whose privileges and policies a stamped load depends on.
  *
- * A load acts as the current role, as the owners of its views, and as those of its
+ * A load acts as the current role, and as the owners of its views, its aggregates and its
  * SECURITY DEFINER functions.  It depends on these and on all that they inherit from.  So
  * a commit stamps only the roles that it has changed (commit/roles.c), and need not know
  * their members, which another transaction may be adding to.
@@ -81,7 +81,9 @@ mlc_role_tags_function(Oid function)
 	if (row == NULL)
 		return;
 	form = (Form_pg_proc) GETSTRUCT(row);
-	if (form->prosecdef)
+
+	/* An aggregate's owner needs the privilege to call its support functions. */
+	if (form->prosecdef || form->prokind == PROKIND_AGGREGATE)
 		depend_on_role(form->proowner);
 	ReleaseSysCache(row);
 }

@@ -172,6 +172,18 @@ b: GRANT SCENE_top TO SCENE_team
 a!
 a! SELECT f()
 
+# or of the owner of an aggregate, who must be allowed to call its functions [roles-definer]
+b: SQL step(int, int) int IMMUTABLE: SELECT $2
+b: ROLES; REVOKE ALL ON FUNCTION step FROM PUBLIC; GRANT ALL ON FUNCTION step TO SCENE_team;
+	CREATE AGGREGATE latest(int) (sfunc = step, stype = int); ALTER AGGREGATE latest(int) OWNER TO SCENE_app
+a! SELECT latest(v) FROM u
+a=
+a! SELECT latest(v) OVER () FROM u
+a=
+b: REVOKE SCENE_team FROM SCENE_app
+a: SELECT latest(v) OVER () FROM u -- fails
+a: SELECT latest(v) FROM u -- fails
+
 # a date from a text is cached beside current_date, unless the text is "now"
 b: TEXTS; CREATE INDEX ON d (day)
 b: PL parse(text) timestamp STABLE: BEGIN RETURN $1::timestamp; END
