@@ -78,6 +78,7 @@
 #include "rule/render.h"
 #include "rule/rule.h"
 #include "rule/succession.h"
+#include "rule/temporary.h"
 #include "rule/trust.h"
 #include "session/link.h"
 #include "shm/durable.h"
@@ -358,6 +359,8 @@ catalog_changed(Datum arg, int cache, uint32 hash)
 	mlc_inval_subscriptions += (concerns & SUBSCRIPTIONS) != 0;
 	mlc_inval_meanings += (concerns & ROLES) != 0 || (cache == NAMESPACEOID && hash == 0);
 	mlc_inval_plans += (concerns & ROLES) != 0 || cache == TRFOID;
+	if (cache == TYPEOID)
+		mlc_temporary_type_invalidated();
 	if (concerns & TRUST)
 		mlc_trust_invalidated(cache);
 	if (concerns & SERVERS)

@@ -10,7 +10,9 @@
  */
 #include "postgres.h"
 
+#include "access/xact.h"
 #include "base/catalog.h"
+#include "base/fault.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_namespace.h"
 #include "rule/inval.h"
@@ -56,4 +58,22 @@ mlc_temporary_objects_exist(void)
 	mlc_catalog_end(scan);
 	looked_at = changes;
 	return exist;
+}
+
+/*
+ * PostgreSQL keeps a plan whose type has been dropped or rolled back.  A temporary type or
+ * row type may have hidden another, so a load with that plan would give other sessions a
+ * wrong result.
+ */
+void
+mlc_temporary_type_invalidated(void)
+{
+	/* A session hears of its own changes before their transaction is over. */
+	bool		may_be_own = TransactionIdIsValid(GetTopTransactionIdIfAny());
+
+	if (!may_be_own || !OidIsValid(mlc_temporary_schema()))
+		return;
+	if (MLC_FAULT_SKIP("temporary-plans"))
+		return;
+	mlc_inval_plans++;
 }

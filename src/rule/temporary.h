@@ -19,4 +19,7 @@ extern bool mlc_temporary_schema_is_current(void);
 /* Does the schema hold any object?  Needs a transaction. */
 extern bool mlc_temporary_objects_exist(void);
 
+/* Call for each invalidation of a type.  Reads no catalog. */
+extern void mlc_temporary_type_invalidated(void);
+
 #endif							/* MLC_RULE_TEMPORARY_H */

@@ -93,6 +93,33 @@ b: DELETE FROM t
 a!
 b=
 
+# a plan that was made with a temporary type fills no entry once that is gone [temporary-plans]
+b: CREATE TYPE mood AS ENUM ('a', 'b')
+b: SQL less() bool STABLE: SELECT 'a'::mood < 'b'::mood
+a: CREATE TYPE pg_temp.mood AS ENUM ('b', 'a')
+a: PREPARE p AS SELECT less() FROM u
+b: PREPARE p AS SELECT less() FROM u
+a! EXECUTE p
+a: DISCARD TEMP
+a!
+b!
+b=
+
+# nor does one with the row type of a temporary table, dropped or rolled back [temporary-plans]
+b: PL f() text STABLE: BEGIN RETURN (ROW(1, 1.5)::u).v::text; END
+a: BEGIN; CREATE TEMP TABLE u (id int, v numeric)
+a! SELECT f()
+a: ROLLBACK
+a? DISCARD PLANS
+a!
+b=
+a: BEGIN; CREATE TEMP TABLE u (id int, v numeric) ON COMMIT DROP; DISCARD PLANS
+a! SELECT f() FROM t
+a: COMMIT
+a? DISCARD PLANS
+a!
+b=
+
 # an empty temporary schema can still be the current one
 b: PL f() name STABLE SET search_path = pg_temp: BEGIN RETURN current_schema; END
 a: CREATE TEMP TABLE x () ON COMMIT DROP
