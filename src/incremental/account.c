@@ -5,8 +5,8 @@
  *
  * The measure is the result cache without maintenance, in which a recheck keeps
  * many results for less than a delta costs.  So an account first learns which
- * share of the reads miss there.  A refresh that finds no change earns only that
- * share of a run.
+ * share of the reads after a write miss there.  A refresh that finds no change
+ * earns only that share of a run.
  *
  * Locks: none.  Accounts lie in a table by hash, and may be lost or mixed up.
  * That costs a wrong decision, and never a wrong result.
@@ -28,6 +28,7 @@
 #define COLD_START_NS 2000000	/* what empty caches add in a new session */
 #define WORTHWHILE 0.8			/* a refresh must save a fifth */
 #define TOLERANCE 32			/* a key may lose one part in so many */
+#define MAX_CREDITS 4
 #define MIN_PAUSE 4
 #define MAX_PAUSE 4096
 #define MAX_FAILURES 5
@@ -84,10 +85,14 @@ mlc_account_open(uint32 id)
 }
 
 void
-mlc_account_read(MlcKeyAccount *account, bool has_missed)
+mlc_account_read(MlcKeyAccount *account, uint64 written_at, bool has_missed)
 {
 	uint32		pause = account->pause;
 
+	/* Without a write, a maintained result would be a plain hit too. */
+	if (!has_missed && written_at == account->written_at)
+		return;
+	account->written_at = written_at;
 	if (account->reads >= RECENT_READS)
 	{
 		account->reads /= 2;
@@ -118,27 +123,54 @@ mlc_account_wants(const MlcKeyAccount *account, int64 plain)
 	return mean_cost(account, plain) > CHEAP_DELTA_NS;
 }
 
+/* Rechecks know a list's LIMIT and deltas do not, so deltas take over only where most fail. */
+bool
+mlc_account_wants_list(const MlcKeyAccount *account)
+{
+	if (MLC_FAULT_SKIP("delta-account"))
+		return true;
+	return account->has_repeated && 2 * account->misses >= account->reads;
+}
+
+/* How far the balance may go below zero. */
+static int64
+credit(int64 plain)
+{
+	return plain / 2 + COLD_START_NS;
+}
+
+static int64
+balance_after(const MlcKeyAccount *account, int64 earned, int64 cost)
+{
+	if (MLC_FAULT_SKIP("delta-account"))
+		return 0;
+	return account->balance + (int64) (WORTHWHILE * (double) earned) - cost;
+}
+
+bool
+mlc_account_affords_load(const MlcKeyAccount *account, int64 plain, int64 spent)
+{
+	return balance_after(account, mean_cost(account, plain), spent + plain) > -credit(plain);
+}
+
 bool
 mlc_account_book(MlcKeyAccount *account, int64 plain, int64 cost, bool has_changed)
 {
-	int64		credit = plain / 2 + COLD_START_NS;
 	int64		earned = plain;
 	int64		balance;
 
-	if (MLC_FAULT_SKIP("delta-account"))
-		return true;
 	if (!has_changed)
 		earned = mean_cost(account, plain);
-	balance = account->balance + (int64) (WORTHWHILE * (double) earned) - cost;
+	balance = balance_after(account, earned, cost);
 
 	/* The balance is capped, so that old savings do not hide new losses. */
-	if (balance >= 4 * credit)
+	if (balance >= MAX_CREDITS * credit(plain))
 	{
-		balance = 4 * credit;
+		balance = MAX_CREDITS * credit(plain);
 		account->failures = 0;
 	}
 	account->balance = balance;
-	return balance > -credit;
+	return balance > -credit(plain);
 }
 
 void

@@ -19,9 +19,10 @@ typedef struct MlcKeyAccount
 	uint32		id;
 
 	/* While the result is not maintained: */
-	uint32		reads;			/* recent ones, after the first miss */
+	uint32		reads;			/* recent ones that came after a write */
 	uint32		misses;			/* those of them that found it outdated */
 	uint32		pause;			/* so many further misses do not begin */
+	uint64		written_at;		/* the tables' stamp at the latest read */
 	uint64		loaded_at;		/* tick of the latest outdated entry */
 	uint32		rows_hash;		/* and a hash of its rows */
 	bool		has_repeated;	/* the entry before had the same rows */
@@ -44,11 +45,17 @@ extern MlcKeyAccount *mlc_account_find(uint32 id);
 /* Returns a new account, which may replace another. */
 extern MlcKeyAccount *mlc_account_open(uint32 id);
 
-/* Counts a read of a result that is not maintained. */
-extern void mlc_account_read(MlcKeyAccount *account, bool has_missed);
+/* Counts a read of a result that is not maintained, whose tables have this stamp. */
+extern void mlc_account_read(MlcKeyAccount *account, uint64 written_at, bool has_missed);
 
 /* Do enough reads miss for maintenance to begin?  "plain" is the time of a run. */
 extern bool mlc_account_wants(const MlcKeyAccount *account, int64 plain);
+
+/* Do loads often give the rows that were cached, so that keeping a list may pay? */
+extern bool mlc_account_wants_list(const MlcKeyAccount *account);
+
+/* Can the account pay for a load, after a failed delta that has cost so much? */
+extern bool mlc_account_affords_load(const MlcKeyAccount *account, int64 plain, int64 spent);
 
 /* Books a refresh, and returns false if maintenance has ceased to pay. */
 extern bool mlc_account_book(MlcKeyAccount *account, int64 plain, int64 cost, bool has_changed);

@@ -26,6 +26,7 @@
 #include "incremental/state.h"
 #include "invalidate/config.h"
 #include "l1/l1.h"
+#include "rule/watched.h"
 #include "storage/proc.h"
 #include "utils/datum.h"
 #include "utils/guc.h"
@@ -237,7 +238,11 @@ continue_maintenance(MlcMaintenance *work, MlcKeyAccount *account)
 	if (!work->is_refreshed)
 	{
 		why = work->obstacle;
-		load_state(work, account, true);
+		if (is_behind(work->entry) ||
+			mlc_account_affords_load(account, work->plain_ns, work->spent_ns))
+			load_state(work, account, true);
+		else
+			give_up(work, account, work->plain_ns / 4, why);
 	}
 	if (!work->is_refreshed)
 		return;
@@ -267,13 +272,11 @@ static void
 consider_maintenance(MlcMaintenance *work, MlcKeyAccount *account)
 {
 	note_rows(account, work->entry);
-	if (MLC_FAULT_SKIP("delta-account"))
-		account->has_repeated = true;
 	work->obstacle = account->obstacle;
 	if (mlc_tuples_of(work->entry)->has_span)
 		work->obstacle = MLC_WHY_DELTA_CLOCK;
 	else if (mlc_account_wants(account, work->plain_ns))
-		load_state(work, account, account->has_repeated);
+		load_state(work, account, mlc_account_wants_list(account));
 }
 
 static void
@@ -303,6 +306,31 @@ is_outdated(MlcEntryState state, bool is_maintained)
 	return state == MLC_ENTRY_STALE || state == MLC_ENTRY_BUSY || state == MLC_ENTRY_OLD_SNAPSHOT;
 }
 
+/* The stamp of the latest row that was written to any of the entry's tables. */
+static MlcTick
+last_write(const MlcEntry *entry)
+{
+	MlcTuplesRelation *relation = mlc_tuples_next_relation(entry, NULL);
+	MlcTick		last = 0;
+
+	for (; relation != NULL; relation = mlc_tuples_next_relation(entry, relation))
+	{
+		MlcReadTag	rows[] = {{0, MLC_COLUMNS_ALL}, {0, MLC_COLUMNS_ALL}};
+		uint64		table;
+		MlcTick		written;
+
+		/* This leaves out partitions, which share the tags of their parent. */
+		if (!relation->checked)
+			continue;
+		table = mlc_watched_relation(relation->relid);
+		rows[0].name = mlc_readtag_rows(table);
+		rows[1].name = mlc_readtag_logged(table);
+		written = mlc_stamps_last(rows, lengthof(rows));
+		last = Max(last, written);
+	}
+	return last;
+}
+
 void
 mlc_maintain(MlcMaintenance *work)
 {
@@ -320,7 +348,7 @@ mlc_maintain(MlcMaintenance *work)
 	if (account != NULL && account->pause > 0)
 		is_maintained = false;
 	if (account != NULL && !is_maintained)
-		mlc_account_read(account, has_missed);
+		mlc_account_read(account, last_write(work->entry), has_missed);
 	if (!has_missed || !mlc_entry_may_load() || !mlc_config_apply())
 		return;
 	if (account == NULL)
