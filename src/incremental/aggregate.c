@@ -29,7 +29,6 @@
 #include "parser/parse_coerce.h"
 #include "parser/parse_oper.h"
 #include "plan/ties.h"
-#include "utils/float.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
@@ -170,10 +169,6 @@ add_key(LevelRewrite *rewrite, Expr *value)
 		return add_partial(rewrite, key);
 	if (MLC_FAULT_SKIP("delta-key-text"))
 		return add_partial(rewrite, key);
-
-	/* With rounded floats, different values could have one text. */
-	if (extra_float_digits <= 0 && exprType((Node *) value) != NUMERICOID)
-		rewrite->is_refused = true;
 	text = makeNode(CoerceViaIO);
 	text->arg = value;
 	text->resulttype = TEXTOID;

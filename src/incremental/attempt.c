@@ -42,7 +42,8 @@ typedef struct RunningAttempt
 	void		(*work) (void *);
 	void	   *arg;
 	int			saved_lock_timeout;
-	MemoryContext memory;
+	MemoryContext memory;		/* the executors below it obey work_mem */
+	MemoryContext tuplestore_memory;
 	QueryEnvironment *tuplestores;
 	MlcReasonCode failure;
 } RunningAttempt;
@@ -137,6 +138,8 @@ mlc_attempt(const MlcClientQuery *client, TimestampTz deadline, void (*work) (vo
 	attempt.arg = arg;
 	attempt.saved_lock_timeout = LockTimeout;
 	attempt.memory = CurrentMemoryContext;
+	attempt.tuplestore_memory = AllocSetContextCreate(attempt.memory, "mlcache tuplestores",
+													  ALLOCSET_DEFAULT_SIZES);
 	attempt.tuplestores = create_queryEnv();
 	attempt.failure = MLC_WHY_NONE;
 	is_overdue = false;
@@ -171,14 +174,22 @@ mlc_attempt_raise(MlcReasonCode reason)
 void
 mlc_attempt_check_memory(void)
 {
-	if (MemoryContextMemAllocated(attempt.memory, false) > MAX_BYTES)
+	Size		bytes = MemoryContextMemAllocated(attempt.memory, false) +
+	MemoryContextMemAllocated(attempt.tuplestore_memory, true);
+
+	CHECK_FOR_INTERRUPTS();
+	if (bytes > MAX_BYTES)
 		mlc_attempt_fail(MLC_WHY_DELTA_SIZE);
 }
 
 Tuplestorestate *
 mlc_attempt_tuplestore(void)
 {
-	return tuplestore_begin_heap(false, false, MAX_KILOBYTES);
+	MemoryContext old = MemoryContextSwitchTo(attempt.tuplestore_memory);
+	Tuplestorestate *store = tuplestore_begin_heap(false, false, MAX_KILOBYTES);
+
+	MemoryContextSwitchTo(old);
+	return store;
 }
 
 void

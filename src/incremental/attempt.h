@@ -42,7 +42,7 @@ extern MlcReasonCode mlc_attempt(const MlcClientQuery *client, TimestampTz deadl
 #define mlc_attempt_fail(reason) (mlc_attempt_raise(reason), pg_unreachable())
 extern void mlc_attempt_raise(MlcReasonCode reason);
 
-/* Fails if the attempt's memory context has grown too large. */
+/* Checks for interrupts, and fails if the attempt's memory has grown too large. */
 extern void mlc_attempt_check_memory(void);
 
 /* Returns an empty tuplestore that stays in memory. */

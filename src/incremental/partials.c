@@ -192,6 +192,24 @@ begin_group(const MlcPart *part, TupleTableSlot *group, const MlcWeightedRow *ro
 	ExecStoreVirtualTuple(group);
 }
 
+/* Different values can have one text, as rounded floats do.  They must not share a group. */
+static void
+check_values(const MlcPart *part, const TupleTableSlot *group, const MlcWeightedRow *row)
+{
+	if (MLC_FAULT_SKIP("delta-key-bytes"))
+		return;
+	for (int i = 0; i < part->desc->natts; i++)
+	{
+		const MlcPartial *partial = list_nth(part->partials, i);
+		Form_pg_attribute type = TupleDescAttr(part->desc, i);
+
+		if (partial->kind != MLC_PARTIAL_VALUE || row->nulls[i] || group->tts_isnull[i])
+			continue;
+		if (!datum_image_eq(row->values[i], group->tts_values[i], type->attbyval, type->attlen))
+			mlc_attempt_fail(MLC_WHY_DELTA_AGGREGATE);
+	}
+}
+
 /* Applies the rows of a delta that have the keys of the group in a virtual slot. */
 static void
 apply_to_group(const MlcPart *part, TupleTableSlot *group, List *rows)
@@ -201,6 +219,7 @@ apply_to_group(const MlcPart *part, TupleTableSlot *group, List *rows)
 
 	foreach_ptr(MlcWeightedRow, row, rows)
 	{
+		check_values(part, group, row);
 		if (row->weight < 0)
 			staying += row->weight;
 		else

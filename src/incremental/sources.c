@@ -30,6 +30,8 @@ typedef struct FoundParts
 {
 	List	   *parts;			/* the inner ones first */
 	List	   *levels;			/* the Query of each */
+	List	   *columns;		/* expressions of subqueries and joins that
+								 * were visited */
 	bool		reads_partials;
 } FoundParts;
 
@@ -81,14 +83,21 @@ enter_level(const SourceWalk *walk, Query *level)
 
 /* ---- columns ---- */
 
-/* Visits the expression behind a column, or all of them for a whole row. */
+/*
+ * Visits the expression behind a column, or all of them for a whole row.  Doing so
+ * at each mention would take exponential time.  Tested mentions come first.
+ */
 static void
 visit_column(List *expressions, AttrNumber attno, SourceWalk *walk)
 {
-	if (attno == InvalidAttrNumber)
-		(void) visit((Node *) expressions, walk);
-	else
-		(void) visit(list_nth(expressions, attno - 1), walk);
+	Node	   *column = (Node *) expressions;
+
+	if (attno != InvalidAttrNumber)
+		column = list_nth(expressions, attno - 1);
+	if (list_member_ptr(walk->found->columns, column))
+		return;
+	walk->found->columns = lappend(walk->found->columns, column);
+	(void) visit(column, walk);
 }
 
 static void

@@ -18,6 +18,7 @@
 #include "nodes/nodeFuncs.h"
 #include "optimizer/optimizer.h"
 #include "rewrite/rewriteManip.h"
+#include "utils/lsyscache.h"
 
 #define EXAMINE_RTES (QTW_EXAMINE_RTES_BEFORE | QTW_IGNORE_JOINALIASES)
 
@@ -45,6 +46,20 @@ has_children(const RangeTblEntry *rte)
 	return rte->inh && has_subclass(rte->relid);
 }
 
+/* After mlc_flatten_grouping(), the planner could move such a HAVING below the grouping. */
+static bool
+filters_loose_groups(const Query *query)
+{
+	if (query->havingQual == NULL)
+		return false;
+	foreach_ptr(Node, key, get_sortgrouplist_exprs(query->groupClause, query->targetList))
+	{
+		if (OidIsValid(exprCollation(key)) && !get_collation_isdeterministic(exprCollation(key)))
+			return true;
+	}
+	return false;
+}
+
 static MlcReasonCode
 obstacle_in_node(Node *node)
 {
@@ -52,6 +67,8 @@ obstacle_in_node(Node *node)
 		return MLC_WHY_DELTA_SYSTEM_COLUMN;
 	if (IsA(node, Query) && ((Query *) node)->groupingSets != NIL)
 		return MLC_WHY_DELTA_GROUPING_SETS;
+	if (IsA(node, Query) && filters_loose_groups((Query *) node))
+		return MLC_WHY_DELTA_AGGREGATE;
 	if (IsA(node, RangeTblFunction) && may_be_inlined((RangeTblFunction *) node))
 		return MLC_WHY_DELTA_FUNCTION;
 	if (IsA(node, RangeTblEntry) && has_children((RangeTblEntry *) node))
@@ -161,13 +178,16 @@ mlc_tree_reads_only_tuplestores(Query *query)
 
 /* ---- normalizing ---- */
 
-/* Copies of a CTE must all give the same rows, which a LIMIT among ties need not. */
+/*
+ * Beyond what the planner inlines, only a plain join of tables is safe.  Copies of
+ * any other CTE could differ among ties, or let quals sink below a grouping.
+ */
 static bool
 can_inline(const CommonTableExpr * cte)
 {
 	const Query *body = castNode(Query, cte->ctequery);
 
-	if (cte->cterecursive)
+	if (cte->cterecursive || cte->ctematerialized == CTEMaterializeAlways)
 		return false;
 	if (cte->cterefcount <= 1)
 		return true;

@@ -405,3 +405,16 @@ a&
 b: INSERT INTO t VALUES (4, 0, 0)
 a<
 c=
+
+# a condition stays above a materialized CTE
+b: CREATE TABLE n AS SELECT unnest('{1.0, 1.00}'::numeric[]) AS x
+a* SELECT * FROM (WITH g AS MATERIALIZED (SELECT x, count(*) FROM n GROUP BY x) SELECT count FROM g WHERE scale(x) = 1) s
+
+# two keys may have one text [delta-key-bytes]
+b: CREATE TABLE n AS SELECT 0.11::float8 AS x
+a: SET extra_float_digits = -15
+a* SELECT count(DISTINCT x) FROM n
+b: INSERT INTO n VALUES (0.11)
+a=
+b: INSERT INTO n VALUES (0.12)
+a!

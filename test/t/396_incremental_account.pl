@@ -68,6 +68,11 @@ for my $reason (sort keys %hopeless)
 like(repeated('', "SELECT count(*) FROM sale WHERE $slow GROUP BY id ORDER BY id LIMIT 100", $sell, 3, 'maintained, last_reason'),
 	qr/^0\|.*cost too much/, 'a table is not aggregated for a query that stops early');
 
+# Each level uses the column below it three times.
+my $nested = "SELECT id FROM sale WHERE $slow";
+$nested = "SELECT id + id - id AS id FROM ($nested) s ORDER BY 1" for 1 .. 30;
+is(repeated('', "SELECT sum(id) FROM ($nested) s", $sell, 3, 'maintained'), 1, 'deep subqueries are analyzed once');
+
 # Each delta has twice the table's rows.
 sql('CREATE TABLE churn AS TABLE sale');
 like(repeated('', $count =~ s/sale/churn/r, 'UPDATE churn SET id = id + 10000;', 9, 'maintained, last_reason'),
