@@ -6,18 +6,18 @@ use strict;
 use warnings;
 use FindBin;
 use lib "$FindBin::RealBin/lib";
-use MlcHistory;
+use MlcRandomReads;
 use MlcTest;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-my $node = MlcHistory::start();
+my $node = MlcRandomReads::start();
 
-MlcHistory::right_and_verified(MlcTest::LONG ? 15_000 : 2500, 'rechecked');
+MlcRandomReads::right_and_verified(MlcTest::LONG ? 15_000 : 2500, 'rechecked');
 if (MlcTest::LONG)
 {
-	MlcHistory::wrong_without("recheck-$_") for qw(old-row arms correlated ties combined nullable once under-way snapshot gap required omitted);
-	MlcHistory::play(20_000, 'execstate-computed');
+	MlcRandomReads::wrong_without("recheck-$_") for qw(old-row arms correlated ties combined nullable once under-way snapshot gap required omitted);
+	MlcRandomReads::play(20_000, 'execstate-computed');
 	MlcWait::wait_for('the crash', sub { slurp_file($node->logfile) =~ /terminated by signal/ });
 	like(slurp_file($node->logfile), qr/terminated by signal 11/, 'without execstate-computed, a late leader crashes');
 	$node->stop('immediate', fail_ok => 1);

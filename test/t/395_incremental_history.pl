@@ -6,17 +6,17 @@ use strict;
 use warnings;
 use FindBin;
 use lib "$FindBin::RealBin/lib";
-use MlcHistory;
+use MlcRandomReads;
 use MlcTest;
 use Test::More;
 
-MlcHistory::start('mlcache.result_incremental = on');
+MlcRandomReads::start('mlcache.result_incremental = on');
 
 my $reads = MlcTest::LONG ? 10_000 : 1500;
 my @always = qw(delta-account delta-costs);
 
-MlcHistory::right_and_verified($reads, 'maintained', @always);
-MlcHistory::wrong_without("delta-$_", @always) for MlcTest::LONG
+MlcRandomReads::right_and_verified($reads, 'maintained', @always);
+MlcRandomReads::wrong_without("delta-$_", @always) for MlcTest::LONG
   ? qw(reader-snapshot stored-snapshot older-tick inexact gap missing-value cross-terms outer-join policies column-map
 	empty-group null-sum scale key-text extreme nan result-tags)
   : ();
