@@ -11,6 +11,7 @@ import re
 
 COUNT = re.compile(r"^(\d+) passed, (\d+) failed$", re.M)
 SKIPPED = re.compile(r"^ok \d+.*# skip *(.*)", re.M | re.I)
+SKIPPED_WHOLE = re.compile(r"^1\.\.0 # skip *(.*)", re.M | re.I)
 FAILURE = re.compile(r"not ok\b[ \d:-]*(?!.*# TODO)(.*)")
 
 
@@ -42,6 +43,7 @@ def judge(job: str, log: str, succeeded: bool) -> Result:
     lines = log.splitlines()
     skips = SKIPPED.findall(log)
     reasons = set(skips) if len(set(skips)) <= 3 else {f"{len(skips)} tests, as its log says"}
+    reasons.update(SKIPPED_WHOLE.findall(log))
     result = Result(job, notes=[f"skip: {job} ({reason})" for reason in reasons])
     result.notes += [line for line in lines if line.startswith(("skip: ", "ran: "))]
     failures = [found[1] for line in lines if (found := FAILURE.match(line))]

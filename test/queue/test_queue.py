@@ -47,6 +47,9 @@ class Queue(unittest.TestCase):
                         "tap": "echo 'ok 1'; echo 'ok 2 - x # SKIP why'; echo '  ok 1'"},
                        0, "skip: tap (why)", "8 passed, 0 failed")
 
+    def test_a_file_that_is_skipped_whole_is_named(self):
+        self.ends_with({"tap": "echo '1..0 # SKIP why'"}, 0, "skip: tap (why)", "0 passed, 0 failed")
+
     def test_the_last_lines_name_what_has_failed(self):
         self.ends_with({"tap:1": "echo 'not ok 3 - t/1.pl: a case'; seq 500; exit 1", "next": ":"},
                        1, "not ok - tap:1: t/1.pl: a case", "1 passed, 1 failed")
