@@ -107,6 +107,7 @@ b=
 
 # nor does one with the row type of a temporary table, dropped or rolled back [temporary-plans]
 b: PL f() text STABLE: BEGIN RETURN (ROW(1, 1.5)::u).v::text; END
+a: CREATE TEMP TABLE x () ON COMMIT DROP -- making the schema later would reset all plans
 a: BEGIN; CREATE TEMP TABLE u (id int, v numeric)
 a! SELECT f()
 a: ROLLBACK
