@@ -14,12 +14,6 @@
 #include "nodes/execnodes.h"
 
 /*
- * Requests the shared memory in which workers report spans.  From _PG_init
- * only.
- */
-extern void mlc_span_init(void);
-
-/*
  * If the recording "has_spans", begins a span for each comparison that
  * mlc_comparisons_find() finds in a started plan.  Returns true if there are
  * some and all got a span.  If one gets none, the load depends on the exact

@@ -460,7 +460,7 @@ mlc_aggregate_split(Query *level, MlcPart *part)
 		return NULL;
 
 	input->rtindex = 1;
-	outer->rtable = list_make1(mlc_tree_tuplestore(part->name, part->desc, 1));
+	outer->rtable = list_make1(mlc_tree_tuplestore(part->name, part->desc));
 	outer->jointree = makeFromExpr(list_make1(input), NULL);
 	outer->groupClause = group_by_sorting(level->groupClause);
 	outer->distinctClause = group_by_sorting(level->distinctClause);

@@ -26,9 +26,11 @@
 #include "executor/executor.h"
 #include "incremental/attempt.h"
 #include "judge/effects.h"
+#include "l1/l1.h"
 #include "miscadmin.h"
 #include "nodes/nodeFuncs.h"
 #include "optimizer/optimizer.h"
+#include "store/tuples.h"
 #include "utils/guc.h"
 #include "utils/snapmgr.h"
 #include "utils/timeout.h"
@@ -270,4 +272,11 @@ mlc_attempt_run(PlannedStmt *plan, MlcRowCallback callback, void *arg)
 	ExecutorFinish(query);
 	ExecutorEnd(query);
 	FreeQueryDesc(query);
+}
+
+void
+mlc_attempt_append_row(TupleTableSlot *row, void *out)
+{
+	if (!mlc_tuples_append(out, row, mlc_l1_largest_stamped()))
+		mlc_attempt_fail(MLC_WHY_DELTA_SIZE);
 }

@@ -60,4 +60,7 @@ extern PlannedStmt *mlc_attempt_plan(Query *query, int cursor_options);
  */
 extern void mlc_attempt_run(PlannedStmt *plan, MlcRowCallback callback, void *arg);
 
+/* A callback that appends to the MlcTuples in a StringInfo, and fails if no entry can hold them. */
+extern void mlc_attempt_append_row(TupleTableSlot *row, void *out);
+
 #endif							/* MLC_INCREMENTAL_ATTEMPT_H */

@@ -127,7 +127,7 @@ run_terms(DeltaRun *run, List *replaced, List *others, int sign)
 		RangeTblEntry table = *rte;
 		List	   *subset = lappend(list_copy(replaced), written);
 
-		*rte = *mlc_tree_tuplestore(written->name, written->source->desc, 1);
+		*rte = *mlc_tree_tuplestore(written->name, written->source->desc);
 		if (!MLC_FAULT_SKIP("delta-policies"))
 			rte->securityQuals = table.securityQuals;
 		run_signs(run, plan_term(run->part, subset), subset, sign);

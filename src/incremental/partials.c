@@ -16,7 +16,6 @@
 #include "catalog/pg_type.h"
 #include "incremental/attempt.h"
 #include "incremental/partials.h"
-#include "l1/l1.h"
 #include "miscadmin.h"
 #include "utils/datum.h"
 #include "utils/fmgrprotos.h"
@@ -53,8 +52,8 @@ append_group(TupleTableSlot *group, void *out)
 
 	if (MLC_FAULT_SKIP("delta-empty-group"))
 		is_empty = false;
-	if (!is_empty && !mlc_tuples_append(out, group, mlc_l1_largest_stamped()))
-		mlc_attempt_fail(MLC_WHY_DELTA_SIZE);
+	if (!is_empty)
+		mlc_attempt_append_row(group, out);
 }
 
 MlcTuples *

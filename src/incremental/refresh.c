@@ -26,7 +26,6 @@
 #include "incremental/state.h"
 #include "incremental/strategy.h"
 #include "judge/observe.h"
-#include "l1/l1.h"
 #include "miscadmin.h"
 #include "rule/watched.h"
 #include "utils/snapmgr.h"
@@ -69,13 +68,6 @@ store_entry(MlcEntryLoad *load, MlcRefresh *refresh, const StringInfoData *value
 
 /* ---- the result ---- */
 
-static void
-append_row(TupleTableSlot *row, void *out)
-{
-	if (!mlc_tuples_append(out, row, mlc_l1_largest_stamped()))
-		mlc_attempt_fail(MLC_WHY_DELTA_SIZE);
-}
-
 /* Makes the rows of a plan the state's result. */
 static void
 run_for_result(MlcMaintainedState *state, PlannedStmt *plan)
@@ -85,7 +77,7 @@ run_for_result(MlcMaintainedState *state, PlannedStmt *plan)
 	initStringInfo(&out);
 	appendBinaryStringInfo(&out, (const char *) state->result, state->result->first_row);
 	((MlcTuples *) out.data)->end_of_rows = out.len;
-	mlc_attempt_run(plan, append_row, &out);
+	mlc_attempt_run(plan, mlc_attempt_append_row, &out);
 	state->result = (MlcTuples *) out.data;
 	state->head.has_result = true;
 }

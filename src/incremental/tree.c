@@ -277,13 +277,13 @@ mlc_tree_select(const Query *level, List *expressions)
 }
 
 RangeTblEntry *
-mlc_tree_tuplestore(char *name, TupleDesc desc, double rows)
+mlc_tree_tuplestore(char *name, TupleDesc desc)
 {
 	RangeTblEntry *rte = makeNode(RangeTblEntry);
 
 	rte->rtekind = RTE_NAMEDTUPLESTORE;
 	rte->enrname = name;
-	rte->enrtuples = rows;
+	rte->enrtuples = 1;
 	rte->eref = makeAlias(name, NIL);
 
 	/* A dropped column has the type InvalidOid, here as in the descriptor. */

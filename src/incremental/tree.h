@@ -32,7 +32,7 @@ extern bool mlc_tree_reads_only_tuplestores(Query *query);
 /* Returns a query that shares the level's FROM and WHERE, and selects these expressions. */
 extern Query *mlc_tree_select(const Query *level, List *expressions);
 
-/* Returns a range table entry for the tuplestore with this name and about so many rows. */
-extern RangeTblEntry *mlc_tree_tuplestore(char *name, TupleDesc desc, double rows);
+/* Returns a range table entry for the tuplestore with this name. */
+extern RangeTblEntry *mlc_tree_tuplestore(char *name, TupleDesc desc);
 
 #endif							/* MLC_INCREMENTAL_TREE_H */

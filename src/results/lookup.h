@@ -15,8 +15,7 @@
 
 /*
  * Returns the entry to serve.  With NULL a load may have begun, or *withheld has
- * been set.  prepared() gives the query of a lookup that lacks one, and is not
- * called for a plain hit.
+ * been set.  prepared() gives the query of a lookup that lacks one.
  */
 extern MlcEntry *mlc_lookup(MlcShape *shape, MlcLookup *lookup, Query *(*prepared) (void),
 							MlcWithheld *withheld);
