@@ -37,15 +37,18 @@
 #define CURE_PLAIN_SELECT "If its result is small, send it as a plain SELECT."
 #define CURE_PRELOAD "Add the library to session_preload_libraries."
 #define CURE_READ_COMMITTED "Use READ COMMITTED."
+#define CURE_READ_DIRECTLY "Read the tables in the statement itself, or through a view."
 #define CURE_READ_FIRST "Read before the first write, or after the commit."
 #define CURE_RECONNECT \
 	"If this lasts, connect anew, and keep one search path and format in a session."
 #define CURE_REPEAT "None is needed if it repeats: a result is stored the second time."
-#define CURE_ROUND_CLOCK "Use current_date or a rounded now(), or pass the time as a parameter."
+#define CURE_ROUND_CLOCK \
+	"Use current_date or a rounded now(), or pass a rounded time as a parameter."
 #define CURE_SEE_HEALTH "See what mlcache.health() reports."
 #define CURE_SEE_PROTOCOL "Compare the client with docs/protocol.md."
 #define CURE_USE_PRIMARY "Load it on the primary."
 #define CURE_USE_QUERY "Use mlcache.query() in place of mlcache.fetch()."
+#define ONLY_IF_REREAD "That helps only if the rows are read more often than they change."
 
 /* A hit would skip something that the load did. */
 MLC_REASON(MLC_WHY_WRITES, EFFECT,
@@ -65,7 +68,7 @@ MLC_REASON(MLC_WHY_LOCKS_OR_NOTIFIES, EFFECT,
 MLC_REASON(MLC_WHY_CALLS_EFFECT, EFFECT,
 		   "It calls %s(), which a hit would skip.", CURE_CALL_APART)
 MLC_REASON(MLC_WHY_USES_SEQUENCE, EFFECT,
-		   "It uses a sequence through %s().", CURE_CALL_APART)
+		   "It uses a sequence through %s().", CURE_MOVE_APART)
 MLC_REASON(MLC_WHY_RAISES, EFFECT,
 		   "It raises a message.", CURE_NO_RAISE)
 MLC_REASON(MLC_WHY_SENDS_NOTICE, EFFECT,
@@ -226,7 +229,8 @@ MLC_REASON(MLC_WHY_NAMING_LITERAL, UNFOLLOWED,
 		   "It has a literal of a type such as regclass, whose text changes with the catalogs.",
 		   CURE_MOVE_APART)
 MLC_REASON(MLC_WHY_VOLATILE, UNFOLLOWED,
-		   "It calls the volatile function %s().", CURE_CALL_APART)
+		   "It calls the volatile function %s().",
+		   CURE_MOVE_APART " Passing the value as a parameter helps only if it repeats.")
 MLC_REASON(MLC_WHY_READS_SERVER, UNFOLLOWED,
 		   "It calls %s(), which reads catalogs, statistics or the session.", CURE_CALL_APART)
 MLC_REASON(MLC_WHY_UNLISTED_FUNCTION, UNFOLLOWED,
@@ -247,7 +251,7 @@ MLC_REASON(MLC_WHY_CLOCK_TEXT_NO_TTL, UNFOLLOWED,
 		   "and has no ttl.", "Give it a ttl.")
 MLC_REASON(MLC_WHY_CLOCK_AND_ZONE, UNFOLLOWED,
 		   "It reads the clock, and calls a function that sets a time zone or a format.",
-		   "Pass the time as a parameter.")
+		   "Pass a rounded time as a parameter.")
 MLC_REASON(MLC_WHY_CLOCK_ERROR, UNFOLLOWED,
 		   "It reads the clock in an expression that raises an error.", CURE_MOVE_APART)
 MLC_REASON(MLC_WHY_ROLLS_BACK, UNFOLLOWED,
@@ -337,7 +341,7 @@ MLC_REASON(MLC_WHY_DELTA_EXTREME, CIRCUMSTANCE,
 		   "Ask for min and max in a statement of their own.")
 MLC_REASON(MLC_WHY_DELTA_FUNCTION, CIRCUMSTANCE,
 		   NOT_MAINTAINED("it calls a function that may read tables"),
-		   "Read the tables in the statement itself, or through a view.")
+		   CURE_READ_DIRECTLY)
 MLC_REASON(MLC_WHY_DELTA_GAP, CIRCUMSTANCE,
 		   NOT_MAINTAINED("some written rows were not logged, or DDL has come"),
 		   "Write with INSERT instead of COPY and in smaller transactions, or raise "
@@ -372,7 +376,7 @@ MLC_REASON(MLC_WHY_DELTA_UNDETERMINED, CIRCUMSTANCE,
 		   "Give each LIMIT and window in a subquery an ORDER BY without ties.")
 MLC_REASON(MLC_WHY_DELTA_VOLATILE, CIRCUMSTANCE,
 		   NOT_MAINTAINED("it calls a VOLATILE function"),
-		   "Declare the function STABLE.")
+		   CURE_DECLARE_STABLE)
 
 MLC_REASON(MLC_WHY_OUTDATED_BY_DDL, CIRCUMSTANCE,
 		   "Its result was outdated by %s.", "Keep DDL, TRUNCATE and GRANT out of regular work.")
@@ -403,14 +407,15 @@ MLC_REASON(MLC_WHY_NO_ROOM_FOR_TAGS, CIRCUMSTANCE,
 		   "There is no room for its tags in mlcache.read_set_size.",
 		   "Raise mlcache.read_set_size.")
 MLC_REASON(MLC_WHY_OWN_WRITES, CIRCUMSTANCE,
-		   "Its transaction has written to what it reads.", CURE_READ_FIRST)
+		   "Its transaction has written to what it reads.",
+		   CURE_READ_FIRST " " ONLY_IF_REREAD)
 MLC_REASON(MLC_WHY_LOAD_AFTER_WRITE, CIRCUMSTANCE,
 		   "Its transaction has written.", CURE_READ_FIRST)
 MLC_REASON(MLC_WHY_CALL_AFTER_WRITE, CIRCUMSTANCE,
 		   "The transaction has written.", CURE_READ_FIRST)
 MLC_REASON(MLC_WHY_OLD_SNAPSHOT, CIRCUMSTANCE,
 		   "Its transaction's snapshot is older than the last write to what it reads.",
-		   "Use READ COMMITTED, or shorter transactions.")
+		   "Use READ COMMITTED, or shorter transactions. " ONLY_IF_REREAD)
 MLC_REASON(MLC_WHY_LOAD_KEEPS_SNAPSHOT, CIRCUMSTANCE,
 		   "Its transaction keeps a snapshot.", CURE_READ_COMMITTED)
 MLC_REASON(MLC_WHY_CALL_KEEPS_SNAPSHOT, CIRCUMSTANCE,
@@ -441,7 +446,7 @@ MLC_REASON(MLC_WHY_UNTRUSTED_LIBRARY, CIRCUMSTANCE,
 		   "mlcache.trusted_libraries.")
 MLC_REASON(MLC_WHY_AUDITED, CIRCUMSTANCE,
 		   "Its functions read tables, and an extension such as pgaudit observes that.",
-		   "Read the tables in the statement itself, or through a view.")
+		   CURE_READ_DIRECTLY)
 MLC_REASON(MLC_WHY_TABLE_LOCKED, CIRCUMSTANCE,
 		   "Another session holds a lock on a table that it reads.",
 		   "Look in pg_locks for the session that holds it.")

@@ -150,13 +150,13 @@ mlc_results_are_on(void)
 
 /* Returns the shape of a statement that is to be looked up.  Any other is only counted. */
 static MlcShape *
-shape_to_look_up(uint64 hash, uint64 query_id, MlcText text, bool plans)
+shape_to_look_up(uint64 hash, uint64 query_id, MlcText text, Query *to_plan)
 {
 	MlcShape   *shape = mlc_shapes_find_awake(hash, query_id, text);
 
 	if (shape == NULL || !IsolationIsSerializable())
 		return shape;
-	mlc_shapes_bypass(shape, plans, MLC_WHY_SERIALIZABLE);
+	mlc_shapes_bypass(shape, to_plan, MLC_WHY_SERIALIZABLE);
 	return NULL;
 }
 
@@ -220,7 +220,7 @@ static void
 look_before_planning(Query *query, const char *source, ParamListInfo params)
 {
 	MlcText		text = mlc_text_of(source, query->stmt_location, query->stmt_len);
-	MlcShape   *shape = shape_to_look_up(shape_of(query, text), query->queryId, text, true);
+	MlcShape   *shape = shape_to_look_up(shape_of(query, text), query->queryId, text, query);
 	MlcFingerprint fingerprint;
 	MlcLookup	lookup = {.query = query,.source = source,.params = params};
 
@@ -350,7 +350,7 @@ static MlcEntry *
 look_before_starting(const KeptPlan *kept, const QueryDesc *query, MlcWithheld *withheld)
 {
 	uint64		query_id = query->plannedstmt->queryId;
-	MlcShape   *shape = shape_to_look_up(kept->shape, query_id, kept->text, false);
+	MlcShape   *shape = shape_to_look_up(kept->shape, query_id, kept->text, NULL);
 	MlcHash128	key = kept->fingerprint;
 	MlcLookup	lookup = {.source = query->sourceText,.params = query->params,.fingerprint = key};
 
@@ -520,7 +520,7 @@ count_wrapped_select(const PlannedStmt *utility, const char *source)
 	}
 	shape = mlc_shapes_find_awake(mlc_text_shape(hashed) << 1, 0, text);
 	if (shape != NULL)
-		mlc_shapes_bypass(shape, true, why);
+		mlc_shapes_bypass(shape, NULL, why);
 	mlc_shapes_forget_run();
 }
 

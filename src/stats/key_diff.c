@@ -170,7 +170,9 @@ name_from_node(Node *node, const Query *query)
 	else if (IsA(node, OpExpr) || IsA(node, ScalarArrayOpExpr) || IsA(node, DistinctExpr) ||
 			 IsA(node, RowCompareExpr) || IsA(node, FuncExpr) || IsA(node, SubLink))
 		column = first_column(node, query);
-	if (column == NULL)
+
+	/* The parser gives this name to an output column that has none. */
+	if (column == NULL || strcmp(column, "?column?") == 0)
 		return NULL;
 	return psprintf("the literal for column \"%s\"", column);
 }

@@ -31,6 +31,7 @@
 #include "miscadmin.h"
 #include "model/readtag.h"
 #include "stats/admission.h"
+#include "stats/forecast.h"
 #include "stats/shapes.h"
 #include "store/miss_reasons.h"
 #include "store/tuples.h"
@@ -322,6 +323,21 @@ note_reason(MlcShape *shape, const MlcReason *reason, bool refusal)
 	LWLockRelease(lock_of(shape));
 }
 
+/* Notes why a run was not loaded, unless its cure would only lead to a refusal. */
+static void
+note_unjudged(MlcShape *shape, Query *query, const MlcReason *reason)
+{
+	bool		asks_for_change = mlc_reason_kind(reason->code) != MLC_REASON_HARMLESS;
+	const MlcReason *refusal = NULL;
+
+	if (asks_for_change && query != NULL && mlc_shapes_sum(shape, MLC_SHAPE_FILLS) == 0)
+		refusal = mlc_forecast_refusal(query);
+	if (refusal != NULL)
+		note_reason(shape, refusal, true);
+	else
+		note_reason(shape, reason, false);
+}
+
 /* Is the latest miss among the samples whose reason is worked out? */
 static bool
 should_explain(MlcShape *shape)
@@ -393,7 +409,7 @@ explain_miss(MlcShape *shape, const MlcLookup *lookup, MlcMissCause cause,
 			 MlcEntryState state, const MlcEntry *entry)
 {
 	if (cause == MLC_MISS_FIRST)
-		note_reason(shape, mlc_key_diff_reason(shape->serial, lookup), false);
+		note_unjudged(shape, lookup->query, mlc_key_diff_reason(shape->serial, lookup));
 	else if (cause == MLC_MISS_REFUSED)
 		note_reason(shape, NULL, true);
 	else if (lookup->obstacle != MLC_WHY_NONE)
@@ -622,12 +638,12 @@ set_latest(MlcShape *shape, bool plans)
 }
 
 void
-mlc_shapes_bypass(MlcShape *shape, bool plans, MlcReasonCode why)
+mlc_shapes_bypass(MlcShape *shape, Query *query, MlcReasonCode why)
 {
-	set_latest(shape, plans);
+	set_latest(shape, query != NULL);
 	mlc_shapes_count(shape, MLC_SHAPE_SKIPPED, 1);
 	if (latest.explained)
-		note_reason(shape, mlc_reason(why), false);
+		note_unjudged(shape, query, mlc_reason(why));
 	begin_timing(&latest.costs->plain);
 }
 

@@ -76,8 +76,11 @@ extern bool mlc_shapes_miss(MlcShape *shape, const MlcLookup *lookup, MlcHash128
 /* Counts a miss that has loaded a maintained result.  "why" may be MLC_WHY_NONE. */
 extern void mlc_shapes_reloaded(MlcShape *shape, MlcReasonCode why);
 
-/* Counts a run that cannot be looked up, and makes it the session's latest miss. */
-extern void mlc_shapes_bypass(MlcShape *shape, bool plans, MlcReasonCode why);
+/*
+ * Counts a run that cannot be looked up, and makes it the session's latest miss.
+ * "query" is about to be planned, or NULL.
+ */
+extern void mlc_shapes_bypass(MlcShape *shape, Query *query, MlcReasonCode why);
 
 /* The statement whose run is being timed, as given to mlc_shapes_starting(), or NULL. */
 extern const void *mlc_shapes_timed;

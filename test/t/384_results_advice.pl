@@ -82,10 +82,22 @@ for ([ 'WHERE id = 0 AND v BETWEEN # AND 1#', 'the literal for column "v"' ],
 	[ 'WHERE id IN (VALUES (0), (#))', 'the literal for column "id"' ],
 	[ 'WHERE id IN (SELECT 0 FROM secret WHERE n = #)', 'the literal for column "n"' ],
 	[ ', generate_series(0, #)', 'an argument of generate_series()' ],
+	[ 'WHERE EXISTS (SELECT #)', 'a literal that is compared with no column' ],
 	[ 'LIMIT 9 OFFSET #', 'its OFFSET' ])
 {
 	is(outcome('main_reason', "$sum $_->[0]"), "It comes with new values of $_->[1].", $_->[0]);
 }
+
+for ([ 'SELECT 1 AS it FROM pg_class WHERE oid = #', '', 'It reads the catalog "pg_class".' ],
+	[ "$sum WHERE id = # AND random() < 1", '', 'It calls the volatile function random().' ],
+	[ 'SELECT v AS it FROM item FOR UPDATE', $serializable, 'It locks rows of "item".' ],
+	[ 'EXECUTE p(#0); EXECUTE p(#)', 'PREPARE p AS SELECT v AS it FROM item WHERE id = $1 FOR SHARE', 'It locks rows of "item".' ])
+{
+	my ($script, $first, $reason) = @$_;
+
+	is(outcome('main_reason', $script, first => "SET mlcache.fault_points = ''; $first"), $reason, "never loaded: $script");
+}
+like(outcome('cure', "$sum WHERE random() < 1"), qr/^That part cannot/, 'a random parameter would not repeat');
 
 # Without these limits, naming takes a time that grows with the square of the statement's length.
 my $rows = join ', ', map { "($_#)" } 1 .. 20;
