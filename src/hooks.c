@@ -6,6 +6,8 @@
  * Each kind is registered once, here.  A session has ten relcache callbacks for PostgreSQL
  * and all extensions together.  Every statement and every transaction passes this file, also
  * in databases without the extension, so a feature that is not in use must return at once.
+ * What every SELECT calls is marked pg_attribute_hot, here and in other files.  The linker
+ * then puts it on a few pages, and fetching that code is most of its cost.
  *
  *-------------------------------------------------------------------------
  */
@@ -268,7 +270,7 @@ want_resources_released(void)
 }
 
 /* The commit of a transaction that has only read takes none of the steps above. */
-static void
+static pg_attribute_hot void
 transaction_event(XactEvent event, void *arg)
 {
 	static XLogRecPtr last_commit = InvalidXLogRecPtr;
@@ -397,7 +399,7 @@ writing(ResultRelInfo *target, EState *estate)
 	mlc_watch_rows_at_once(target, estate);
 }
 
-static void
+static pg_attribute_hot void
 analyzed(ParseState *state, Query *query, MlcJumbleState *jumble)
 {
 	mlc_text_parsed();
@@ -413,7 +415,7 @@ analyzed(ParseState *state, Query *query, MlcJumbleState *jumble)
 		next_analyzed(state, query, jumble);
 }
 
-static PlannedStmt *
+static pg_attribute_hot PlannedStmt *
 plan_uncached(Query *query, const char *text, int options, ParamListInfo params MLC_PLAN_PARAMETER)
 {
 	PlannedStmt *planned;
@@ -445,7 +447,7 @@ plan_uncached(Query *query, const char *text, int options, ParamListInfo params 
 	return planned;
 }
 
-static PlannedStmt *
+static pg_attribute_hot PlannedStmt *
 plan(Query *query, const char *text, int options, ParamListInfo params MLC_PLAN_PARAMETER)
 {
 	if (mlc_config_is_off())
@@ -460,7 +462,7 @@ is_part_of_leader(const QueryDesc *query)
 	return IsParallelWorker() && query->dest->mydest == DestTupleQueue;
 }
 
-static void
+static pg_attribute_hot void
 start_uncached(QueryDesc *query, int flags)
 {
 	bool		watches_texts = false;	/* for one such as "now" */
@@ -489,7 +491,7 @@ start_uncached(QueryDesc *query, int flags)
 		MLC_WRITER_TIME(mlc_capture_start(query, writing));
 }
 
-static void
+static pg_attribute_hot void
 executor_start(QueryDesc *query, int flags)
 {
 	if (mlc_results_in_use)
@@ -506,7 +508,7 @@ report_to_leader(void)
 	mlc_datetime_input_end_worker();
 }
 
-static void
+static pg_attribute_hot void
 executor_run(QueryDesc *query, ScanDirection direction, uint64 count MLC_RUN_PARAMETER)
 {
 	bool		loads = mlc_results_in_use && mlc_results_before_run(query, direction);
@@ -552,7 +554,7 @@ finish_write(QueryDesc *query)
 	}
 }
 
-static void
+static pg_attribute_hot void
 executor_finish(QueryDesc *query)
 {
 	if (query->operation == CMD_SELECT && !query->plannedstmt->hasModifyingCTE)
@@ -561,7 +563,7 @@ executor_finish(QueryDesc *query)
 		finish_write(query);
 }
 
-static void
+static pg_attribute_hot void
 executor_end(QueryDesc *query)
 {
 	if (query->operation != CMD_SELECT)
@@ -606,7 +608,7 @@ utility(PlannedStmt *statement, const char *text, bool read_only_tree, ProcessUt
 /* ---- objects and calls ---- */
 
 /* The function manager's hook leaves out built-in functions, and this one does not. */
-static void
+static pg_attribute_hot void
 object_access(ObjectAccessType access, Oid class, Oid object, int subid, void *arg)
 {
 	if (access == OAT_FUNCTION_EXECUTE)

@@ -245,7 +245,7 @@ fetch_for_planner(ParamListInfo params, int id, bool speculative, ParamExternDat
 	return value;
 }
 
-ParamListInfo
+pg_attribute_hot ParamListInfo
 mlc_clock_params_for_planner(Query *query, ParamListInfo params)
 {
 	PassedParams *passed;

@@ -324,7 +324,7 @@ has_outer_join(const Query *query)
 	return false;
 }
 
-void
+pg_attribute_hot void
 mlc_consumers_planning(Query *query)
 {
 	TableListQuery found = {0};

@@ -214,7 +214,7 @@ charge_step(void)
 		review_budgets(now_ns, step_ns);
 }
 
-bool
+pg_attribute_hot bool
 mlc_budget_enter(void)
 {
 	/* A nested step is charged as a part of the outer one. */

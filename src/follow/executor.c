@@ -623,7 +623,7 @@ run_near_recording(ExecutorRun_hook_type next_run, QueryDesc *query,
 	next_run(query, direction, count MLC_RUN_ARGUMENT);
 }
 
-void
+pg_attribute_hot void
 mlc_follow_run(ExecutorRun_hook_type next_run, QueryDesc *query,
 			   ScanDirection direction, uint64 count MLC_RUN_PARAMETER)
 {

@@ -128,19 +128,19 @@ my_state(void)
 	return my_cell.state;
 }
 
-bool
+pg_attribute_hot bool
 mlc_mode_is_present(void)
 {
 	return my_state() != MODE_ABSENT;
 }
 
-bool
+pg_attribute_hot bool
 mlc_mode_has_statements(void)
 {
 	return mlc_mode_is_present() && my_cell.statements;
 }
 
-uint32
+pg_attribute_hot uint32
 mlc_mode_generation(void)
 {
 	DatabaseMode state = my_state();

@@ -124,7 +124,7 @@ replayed_tick(void)
 	return replayed;
 }
 
-MlcTick
+pg_attribute_hot MlcTick
 mlc_stamps_now(void)
 {
 	MlcTick		now;

@@ -145,7 +145,7 @@ judge_message(void *context)
 	MemoryContextSwitchTo(old);
 }
 
-void
+pg_attribute_hot void
 mlc_effects_listen(ErrorContextCallback *messages)
 {
 	messages->callback = judge_message;

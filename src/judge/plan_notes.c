@@ -501,7 +501,7 @@ mlc_plan_notes_remember(const Query *query)
 	analyzed_in = GetCurrentStatementStartTimestamp();
 }
 
-bool
+pg_attribute_hot bool
 mlc_plan_notes_are_needed(const Query *query, const char *text, ParamListInfo params,
 						  bool caches_results)
 {
@@ -540,7 +540,7 @@ note_formats(MlcPlanning *planning)
 	add_note(planning, NOTE_ZONE, mlc_formats_hash_zone());
 }
 
-PlannedStmt *
+pg_attribute_hot PlannedStmt *
 mlc_plan_notes_plan(planner_hook_type plan, Query *query, const char *text, int options,
 					ParamListInfo params MLC_PLAN_PARAMETER)
 {

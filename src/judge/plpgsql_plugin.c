@@ -869,7 +869,7 @@ mlc_plugin_yield(void)
 		follow_statements(false);
 }
 
-void
+pg_attribute_hot void
 mlc_plugin_install(void)
 {
 	if (rendezvous != NULL)

@@ -64,7 +64,7 @@ is_undecided(void)
 
 /* ---- the beginning and the end ---- */
 
-void
+pg_attribute_hot void
 mlc_verdict_prepare(void)
 {
 	mlc_plan_notes_wanted = true;

@@ -29,7 +29,7 @@ typedef struct Attachment
 	uint64		data[FLEXIBLE_ARRAY_MEMBER];	/* the caller's bytes */
 } Attachment;
 
-void *
+pg_attribute_hot void *
 mlc_memo_attached(MemoryContext context, const void *key)
 {
 	for (MemoryContextCallback *callback = context->reset_cbs; callback; callback = callback->next)

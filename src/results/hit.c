@@ -174,7 +174,7 @@ mlc_hit_start(ExecutorStart_hook_type start, QueryDesc *query, const MlcEntry *e
 	ExecSetExecProcNode(query->planstate, next_row);
 }
 
-bool
+pg_attribute_hot bool
 mlc_hit_is_serving(const QueryDesc *query)
 {
 	return query->planstate->ExecProcNodeReal == next_row;

@@ -164,7 +164,7 @@ suspend_load(MlcStatementLoad *load)
 	return mlc_loading != NULL;
 }
 
-void
+pg_attribute_hot void
 mlc_miss_interrupt(void)
 {
 	MlcStatementLoad *load = mlc_loading;
@@ -177,7 +177,7 @@ mlc_miss_interrupt(void)
 	(void) suspend_load(load);
 }
 
-void
+pg_attribute_hot void
 mlc_miss_abort_subxact(SubTransactionId subxact)
 {
 	if (mlc_loading && mlc_loading->entry.recording->subxact >= subxact)

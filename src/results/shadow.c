@@ -165,7 +165,7 @@ mlc_shadow_begin(QueryDesc *query, const MlcWithheld *hit)
 	mlc_shadowing = run;
 }
 
-void
+pg_attribute_hot void
 mlc_shadow_interrupt(void)
 {
 	if (mlc_shadowing == NULL)

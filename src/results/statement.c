@@ -101,7 +101,7 @@ may_read_table(Node *node, void *arg)
 	return expression_tree_walker(node, may_read_table, NULL);
 }
 
-bool
+pg_attribute_hot bool
 mlc_results_is_candidate(const Query *query)
 {
 	if (query->commandType != CMD_SELECT || query->hasModifyingCTE)
@@ -123,7 +123,7 @@ apply_config(void)
 }
 
 /* Is the current statement to be looked up, or else to be counted as bypassing the cache? */
-static bool
+static pg_attribute_hot bool
 cache_is_wanted(void)
 {
 	if (!mlc_result_cache || mlc_l1_size == 0)
@@ -240,7 +240,7 @@ look_before_planning(Query *query, const char *source, ParamListInfo params)
 	handover.entry = mlc_lookup(shape, &lookup, NULL, &handover.withheld);
 }
 
-PlannedStmt *
+pg_attribute_hot PlannedStmt *
 mlc_results_plan(planner_hook_type plan, Query *query, const char *source, int options,
 				 ParamListInfo params MLC_PLAN_PARAMETER)
 {
@@ -277,7 +277,7 @@ mlc_results_plan(planner_hook_type plan, Query *query, const char *source, int o
 	return stmt;
 }
 
-void
+pg_attribute_hot void
 mlc_results_call(void)
 {
 	note_run();
@@ -447,7 +447,7 @@ start_for_client(ExecutorStart_hook_type start, QueryDesc *query)
 	return true;
 }
 
-void
+pg_attribute_hot void
 mlc_results_start(ExecutorStart_hook_type start, QueryDesc *query, int flags)
 {
 	bool		for_client;
@@ -467,7 +467,7 @@ mlc_results_start(ExecutorStart_hook_type start, QueryDesc *query, int flags)
 	start(query, flags);
 }
 
-bool
+pg_attribute_hot bool
 mlc_results_before_run(QueryDesc *query, ScanDirection direction)
 {
 	if (!mlc_hit_is_serving(query))
@@ -565,7 +565,7 @@ mlc_results_abort_subxact(SubTransactionId subxact)
 		drop_handover();
 }
 
-void
+pg_attribute_hot void
 mlc_results_end(void)
 {
 	mlc_miss_abort_subxact(TopSubTransactionId);

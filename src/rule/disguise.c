@@ -320,7 +320,7 @@ mlc_disguise_bars(Oid function)
 	return barred;
 }
 
-void
+pg_attribute_hot void
 mlc_disguise_check_call(Oid function)
 {
 	/* A parallel worker has the security context of its leader. */
@@ -336,7 +336,7 @@ mlc_disguise_check_call(Oid function)
  * Dynamic SQL and triggers read tables that nobody has announced.  They count while
  * they are planned, which is when their indexes, statistics and constraints run.
  */
-int
+pg_attribute_hot int
 mlc_disguise_planning(Query *query)
 {
 	int			outer = nchoices;
@@ -350,7 +350,7 @@ mlc_disguise_planning(Query *query)
 	return outer;
 }
 
-void
+pg_attribute_hot void
 mlc_disguise_planned(int mark)
 {
 	nchoices = mark;

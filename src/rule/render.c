@@ -25,7 +25,7 @@
 static bool no_queries = false;
 static bool wanted_query = false;
 
-void
+pg_attribute_hot void
 mlc_render_check_query(void)
 {
 	if (!no_queries)

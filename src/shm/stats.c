@@ -178,7 +178,7 @@ report_rule(MlcLocalHits *local)
 	local->hits = 0;
 }
 
-void
+pg_attribute_hot void
 mlc_stats_report(void)
 {
 	Histogram  *histogram;

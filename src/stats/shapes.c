@@ -177,7 +177,7 @@ lock_of(const MlcShape *shape)
 
 /* ---- counters ---- */
 
-void
+pg_attribute_hot void
 mlc_shapes_count(MlcShape *shape, MlcShapeCounter counter, int64 amount)
 {
 	CounterStripe *stripe = &shape->stripes[mlc_my_proc_number() % STRIPES];
@@ -285,7 +285,7 @@ enter_shape(int first, uint64 id, uint64 query_id, MlcText text)
 	return shape;
 }
 
-MlcShape *
+pg_attribute_hot MlcShape *
 mlc_shapes_find_awake(uint64 hash, uint64 query_id, MlcText text)
 {
 	uint64		id = mlc_readtag_mix(hash ^ mlc_readtag_relation(MyDatabaseId, GetUserId())) | 1;
@@ -592,7 +592,7 @@ begin_timing(MlcRunCost *cost)
 	latest.began_cpu_ns = mlc_clock_cpu_ns();
 }
 
-void
+pg_attribute_hot void
 mlc_shapes_starting(const void *query)
 {
 	if (latest.timed != NULL)
@@ -618,7 +618,7 @@ mlc_shapes_ran(void)
 	mlc_shapes_forget_run();
 }
 
-void
+pg_attribute_hot void
 mlc_shapes_forget_run(void)
 {
 	latest.timed = NULL;

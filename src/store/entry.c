@@ -232,7 +232,7 @@ mlc_entry_settings(MlcHash128 key)
 	return mlc_vary_names(mlc_entry_value(lists));
 }
 
-void
+pg_attribute_hot void
 mlc_entry_prepare(void)
 {
 	static uint32 generation = 0;

@@ -34,7 +34,7 @@ typedef struct TextScan
 
 int			mlc_text_backslashes = 0;
 
-MlcText
+pg_attribute_hot MlcText
 mlc_text_of(const char *source, int location, int len)
 {
 	MlcText		text = {.start = source + Max(location, 0)};
@@ -214,7 +214,7 @@ backslashes_after(MlcText code, int before)
 }
 
 /* Takes the next piece.  A hint for pg_hint_plan counts as code. */
-static PieceKind
+static pg_attribute_hot PieceKind
 take_piece(TextScan *scan, MlcText *piece)
 {
 	const char *p = scan->rest.start;
@@ -323,7 +323,7 @@ mlc_text_hash(MlcText text, MlcSipHash *hash)
 }
 
 /* Digits, commas and blanks all come before '<', so lists of any length look alike. */
-uint64
+pg_attribute_hot uint64
 mlc_text_shape(MlcText text)
 {
 	uint64		shape = 0;

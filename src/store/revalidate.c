@@ -326,7 +326,7 @@ mlc_revalidate_verified(const MlcRecheck *recheck, MlcValidation now)
 
 /* ---- a maximum age ---- */
 
-bool
+pg_attribute_hot bool
 mlc_revalidate_has_max_age(void)
 {
 	if (mlc_result_max_age <= 0)

@@ -170,7 +170,7 @@ mlc_validated_claim(MlcValidation known)
 	return claimed != 0;
 }
 
-void
+pg_attribute_hot void
 mlc_validated_release(bool replaced)
 {
 	if (claimed != 0 && !replaced)
