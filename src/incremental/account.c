@@ -26,12 +26,14 @@
 #define RECENT_READS 1024		/* at which the counts are halved */
 #define CHEAP_DELTA_NS 200000	/* planning and running for a few rows */
 #define COLD_START_NS 2000000	/* what empty caches add in a new session */
-#define WORTHWHILE 0.8			/* a refresh must save a fifth */
 #define TOLERANCE 32			/* a key may lose one part in so many */
 #define MAX_CREDITS 4
 #define MIN_PAUSE 4
 #define MAX_PAUSE 4096
 #define MAX_FAILURES 5
+
+/* A refresh must save a quarter, since the time of a run is often known only from loads. */
+#define WORTHWHILE 0.75
 
 static MlcKeyAccount (*accounts)[WAYS];
 

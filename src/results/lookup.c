@@ -137,7 +137,7 @@ maintain(RunningLookup *run)
 	if (work.has_loaded)
 		mlc_shapes_reloaded(run->shape, work.obstacle);
 	else
-		mlc_shapes_count(run->shape, MLC_SHAPE_MAINTAINED, 1);
+		mlc_shapes_maintained(run->shape, work.spent_ns);
 	return true;
 }
 

@@ -8,7 +8,7 @@
  * of a plain run.  That bounds what a shape without hits can lose, and lets one whose loads cost
  * next to nothing go on trying.
  *
- * A slow shape that has never had a hit is on trial, and loses its credit after a few loads.
+ * A slow shape that has never saved time is on trial, and loses its credit after a few loads.
  *
  * A key is loaded when it comes for the second time.  It is loaded at once only if the shape's
  * new keys tend to repeat, however much its old ones earn.
@@ -139,11 +139,18 @@ mlc_admission_collect(MlcAccount *account, const MlcRunCosts *costs, uint64 save
 {
 	int64		fresh = (int64) (saved - account->collected);
 
-	account->collected = saved;
 	if (fresh <= 0)
 		return;
+	account->collected = saved;
+	account->has_earned = true;
 	pay_in(account, costs, fresh);
 	account->misses = 0;
+}
+
+void
+mlc_admission_deduct(MlcAccount *account, int64 cost)
+{
+	account->collected += cost;
 }
 
 /*
@@ -214,7 +221,7 @@ MlcAdmission
 mlc_admission_decide(MlcAccount *account, const MlcRunCosts *costs, MlcMissCause cause)
 {
 	bool		overdrawn = is_overdrawn(account, costs);
-	bool		is_on_trial = account->collected == 0 && mlc_admission_is_slow(costs);
+	bool		is_on_trial = !account->has_earned && mlc_admission_is_slow(costs);
 
 	account->misses++;
 	if (mlc_admission_is_slow(costs))

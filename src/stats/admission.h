@@ -29,7 +29,8 @@ typedef struct MlcRunCosts
 typedef struct MlcAccount
 {
 	int64		balance;		/* saved less spent; may be negative */
-	uint64		collected;		/* the shape's savings when last collected */
+	uint64		collected;		/* the savings that were paid in or deducted */
+	bool		has_earned;		/* some were paid in */
 	uint32		misses;			/* since savings last came in */
 	uint32		new_keys;		/* all first misses that were considered */
 	int			reloads;		/* paid for before the first hit */
@@ -73,6 +74,9 @@ extern bool mlc_admission_wants_savings(const MlcAccount *account, const MlcRunC
 
 /* Pays in what is new in "saved", the total that the shape's hits have saved so far. */
 extern void mlc_admission_collect(MlcAccount *account, const MlcRunCosts *costs, uint64 saved);
+
+/* Takes what a hit has cost out of the savings that are yet to be collected. */
+extern void mlc_admission_deduct(MlcAccount *account, int64 cost);
 
 /* Decides about a miss, and books its cost. */
 extern MlcAdmission mlc_admission_decide(MlcAccount *account, const MlcRunCosts *costs,

@@ -731,6 +731,13 @@ mlc_shapes_loaded(MlcShape *shape, const MlcReason *refusal)
 }
 
 void
+mlc_shapes_maintained(MlcShape *shape, int64 nanoseconds)
+{
+	mlc_shapes_count(shape, MLC_SHAPE_MAINTAINED, 1);
+	mlc_admission_deduct(&shape->of_misses.account, nanoseconds);
+}
+
+void
 mlc_shapes_reloaded(MlcShape *shape, MlcReasonCode why)
 {
 	mlc_shapes_count(shape, MLC_SHAPE_MISSES, 1);

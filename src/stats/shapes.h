@@ -73,6 +73,9 @@ extern int64 mlc_shapes_plain_time(const MlcShape *shape);
 extern bool mlc_shapes_miss(MlcShape *shape, const MlcLookup *lookup, MlcHash128 key,
 							MlcEntryState state, const MlcEntry *entry);
 
+/* Counts a delta that took so long.  Its hit earns the shape only the rest of a run. */
+extern void mlc_shapes_maintained(MlcShape *shape, int64 nanoseconds);
+
 /* Counts a miss that has loaded a maintained result.  "why" may be MLC_WHY_NONE. */
 extern void mlc_shapes_reloaded(MlcShape *shape, MlcReasonCode why);
 

@@ -21,7 +21,8 @@ sub loads
 {
 	my (%given) = @_;
 
-	return (run_command([ $program, $given{first} // 100, 100, $given{load}, $given{hit_every} // 0, $given{misses} // 1000 ]))[0];
+	return (run_command([ $program, $given{first} // 100, 100, $given{load}, $given{hit_every} // 0, $given{misses} // 1000,
+		$given{delta} // 0 ]))[0];
 }
 
 cmp_ok(loads(load => 200), '<', 25, 'a report that is always outdated is left alone');
@@ -32,4 +33,6 @@ cmp_ok(loads(load => 110, hit_every => 10), '>', 990, 'and so do those that rare
 cmp_ok(loads(load => 200, hit_every => 10), '<', 30, 'but not those that cost more than they save');
 cmp_ok(loads(load => 130, first => 200, misses => 25), '<=', 4, 'one that has never hit is given up soon');
 cmp_ok(loads(load => 108, misses => 25), '<=', 11, '...also if its loads are cheap');
+cmp_ok(loads(load => 130, hit_every => 1, delta => 100, misses => 25), '<=', 4, 'hits that cost a run pay for no loads');
+cmp_ok(loads(load => 130, hit_every => 1, delta => 50), '>', 990, '...but cheaper ones do');
 done_testing();

@@ -1,7 +1,8 @@
 /*
- * admission_test FIRST PLAIN LOAD HIT_EVERY MISSES
+ * admission_test FIRST PLAIN LOAD HIT_EVERY MISSES DELTA
  *	  Prints how many of the MISSES of one key load.  The first three are the ms of the first
  *	  run, of later plain ones and of loads.  One load in HIT_EVERY gets a hit, or with 0 none.
+ *	  A hit costs DELTA ms.
  */
 #include "stats/admission.h"
 
@@ -37,7 +38,10 @@ main(int argc, char **argv)
 		mlc_admission_measure(&costs.load, load);
 		loads++;
 		if (hit_every > 0 && loads % hit_every == 0)
+		{
+			mlc_admission_deduct(&account, number(argv[6]) * ms);
 			saved += mlc_admission_saving(&costs, load);
+		}
 	}
 	return printf("%d\n", loads) < 0;
 }
