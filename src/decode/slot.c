@@ -45,6 +45,7 @@ static XLogRecPtr read_up_to = InvalidXLogRecPtr;	/* flushed, and read */
 static XLogRecPtr started_at = InvalidXLogRecPtr;
 static uint64 dead_rows = 0;
 static bool positioned = false; /* has a record been read since the rewind? */
+static bool ran_out = false;	/* has this read wanted more than is flushed? */
 
 /*
  * Reads a page of WAL up to what has been flushed.  With no more there it
@@ -76,6 +77,7 @@ read_page(XLogReaderState *state, XLogRecPtr targetPagePtr, int reqLen,
 	else if (targetPagePtr + reqLen > flushed)
 	{
 		read_up_to = flushed;
+		ran_out = true;
 		return -1;
 	}
 	else
@@ -316,8 +318,11 @@ mlc_slot_read(void)
 	/* WAL that is not there kills as surely as what cannot be decoded */
 	pg_atomic_write_u64(&mlc_relay->decoding,
 						decoding->reader->EndRecPtr);
+	ran_out = false;
 	record = XLogReadRecord(decoding->reader, &error);
-	if (error)
+
+	/* Early minor releases of 15 report a half-flushed record as an error. */
+	if (error && !ran_out)
 		ereport(ERROR,
 				(errcode(ERRCODE_DATA_CORRUPTED),
 				 errmsg("could not read WAL at %X/%X: %s",

@@ -88,7 +88,8 @@ for my $skip (1, 0)
 		  . " INSERT INTO own$skip VALUES (2); SAVEPOINT b; INSERT INTO own$skip VALUES (3); COMMIT");
 	$t->sql("INSERT INTO ruled VALUES (1$skip, repeat('x', 9000))");
 	$t->sql(<<"SQL");
-BEGIN; CREATE TABLE new$skip (id int PRIMARY KEY); INSERT INTO new$skip VALUES (1), (2);
+-- Older minor releases would create the file before the transaction has an id.
+BEGIN; SELECT pg_current_xact_id(); CREATE TABLE new$skip (id int PRIMARY KEY); INSERT INTO new$skip VALUES (1), (2);
 	SELECT replicate('new$skip'); INSERT INTO new$skip VALUES (3); COMMIT;
 BEGIN; CREATE TABLE twig$skip PARTITION OF tree FOR VALUES FROM (1$skip) TO (1$skip + 1);
 	INSERT INTO tree VALUES (1$skip); COMMIT;

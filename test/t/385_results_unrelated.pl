@@ -149,11 +149,14 @@ a! SELECT f()
 A!
 A=
 b: GRANT SCENE_top TO SCENE_team
+a? DISCARD PLANS -- older minor releases keep the function's plan with its policies
+A? DISCARD PLANS
 a!
 A!
 a:
 a=
 b: DROP ROLE SCENE_team
+a? DISCARD PLANS
 a!
 a:
 a=
@@ -162,14 +165,17 @@ a!
 a:
 a=
 b: GRANT SCENE_top TO SCENE_new
+a? DISCARD PLANS
 a!
 a:
 a=
 b: REVOKE SCENE_top FROM SCENE_new
+a? DISCARD PLANS
 a!
 a:
 a=
 b: ALTER ROLE SCENE_app BYPASSRLS
+a? DISCARD PLANS
 a!
 
 # also among very many groups
@@ -179,6 +185,7 @@ a: SET ROLE SCENE_app
 a! SELECT f()
 a=
 b: GRANT SCENE_top TO SCENE_40
+a? DISCARD PLANS
 a!
 
 # so does one of a view's owner [roles-views]
@@ -197,6 +204,7 @@ a! SELECT f()
 a=
 a! SELECT g()
 b: GRANT SCENE_top TO SCENE_team
+a? DISCARD PLANS
 a!
 a! SELECT f()
 
