@@ -5,8 +5,7 @@
  *
  * Each shape has an account.  Hits pay in what they save, lookups and loads take out what they
  * cost beyond a plain run, and an overdrawn shape loads nothing.  A slow miss also pays in a 100th
- * of a plain run.  That bounds what a shape without hits can lose, and lets one whose loads cost
- * next to nothing go on trying.
+ * of a plain run.  That bounds what a shape without hits can lose, and lets it go on trying.
  *
  * A slow shape that has never saved time is on trial, and loses its credit after a few loads.
  *
@@ -32,6 +31,7 @@
 #define COLD_START (2000 * US)	/* what empty caches add to a first run */
 
 #define TOLERANCE 100			/* a slow shape may lose one part in so many */
+#define MIN_OVERHEAD 20			/* a load adds at least one part in so many */
 #define COLLECT_EVERY 8			/* misses between two readings of the savings */
 #define CONTROL_EVERY 8			/* one in so many new keys always waits */
 #define RECENT_KEYS 32			/* waiting keys at which the counts are halved */
@@ -53,13 +53,16 @@ plain_time(const MlcRunCosts *costs)
 	return Min(load, plain);
 }
 
-/* What a load costs beyond a plain run. */
+/*
+ * What a load costs beyond a plain run.  The two estimates may be of different keys
+ * and moments, so a difference below that of the simplest loads is not believed.
+ */
 static int64
 load_overhead(const MlcRunCosts *costs)
 {
 	int64		plain = plain_time(costs);
 
-	return Max(costs->load.time - plain, MIN_RECORDING_COST + plain / TOLERANCE);
+	return Max(costs->load.time - plain, MIN_RECORDING_COST + plain / MIN_OVERHEAD);
 }
 
 /* How far the balance may go below zero. */
@@ -201,19 +204,19 @@ needs_plain_run(const MlcAccount *account, const MlcRunCosts *costs)
 }
 
 /*
- * Counts a load of a shape on trial.  Have its loads wasted as much as a hit would
- * save, or after MAX_TRIAL more than next to nothing?  The balance alone would not
- * tell, since the first loads were charged before their cost was known.
+ * Counts a load of a shape on trial.  Has it had MAX_TRIAL of them, or have they
+ * wasted as much as a hit would save?  The balance alone would not tell, since the
+ * first loads were charged before their cost was known.
  */
 static bool
 fails_trial(MlcAccount *account, const MlcRunCosts *costs)
 {
-	int			reloads = Min(account->reloads + 1, TOLERANCE);
+	int			reloads = Min(account->reloads + 1, MAX_TRIAL);
 	int64		waste = Max((reloads + 1) * load_overhead(costs), -account->balance);
 
 	account->reloads = reloads;
 	if (reloads >= MAX_TRIAL)
-		return waste > plain_time(costs) / TOLERANCE * 2 * reloads;
+		return true;
 	return reloads >= MIN_TRIAL && waste >= plain_time(costs);
 }
 

@@ -28,8 +28,8 @@ sub loads
 cmp_ok(loads(load => 200), '<', 25, 'a report that is always outdated is left alone');
 cmp_ok(loads(load => 200), '>', 10, 'but tried again');
 cmp_ok(loads(load => 200, first => 500), '<', 30, 'a cold first run does not hide what its loads cost');
-cmp_ok(loads(load => 101), '>', 990, 'loads that cost next to nothing go on');
-cmp_ok(loads(load => 110, hit_every => 10), '>', 990, 'and so do those that rare hits pay for');
+cmp_ok(loads(load => 100), '<', 250, 'nor does noise that makes loads seem free');
+cmp_ok(loads(load => 110, hit_every => 10), '>', 990, 'loads that rare hits pay for go on');
 cmp_ok(loads(load => 200, hit_every => 10), '<', 30, 'but not those that cost more than they save');
 cmp_ok(loads(load => 130, first => 200, misses => 25), '<=', 4, 'one that has never hit is given up soon');
 cmp_ok(loads(load => 108, misses => 25), '<=', 11, '...also if its loads are cheap');
