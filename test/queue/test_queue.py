@@ -48,7 +48,8 @@ class Queue(unittest.TestCase):
                        0, "skip: tap (why)", "8 passed, 0 failed")
 
     def test_a_file_that_is_skipped_whole_is_named(self):
-        self.ends_with({"tap": "echo '1..0 # SKIP why'"}, 0, "skip: tap (why)", "0 passed, 0 failed")
+        self.ends_with({"tap": "echo '1..0 # SKIP why'"},
+                       0, "skip: tap (why)", "0 passed, 0 failed")
 
     def test_the_last_lines_name_what_has_failed(self):
         self.ends_with({"tap:1": "echo 'not ok 3 - t/1.pl: a case'; seq 500; exit 1", "next": ":"},
