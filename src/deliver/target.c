@@ -33,14 +33,28 @@ mlc_target_has_room(void)
 	return false;
 }
 
-static int
-unused_number(void)
+static uint64
+used_numbers(void)
 {
 	uint64		used = 0;
 
 	foreach_ptr(MlcTarget, target, mlc_targets)
 		used |= UINT64CONST(1) << target->number;
-	return pg_rightmost_one_pos64(~used);
+	return used;
+}
+
+void
+mlc_target_clear_unused(void)
+{
+	uint64		used = used_numbers();
+
+	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
+	for (int number = 0; number < MLC_MAX_TARGETS; number++)
+	{
+		if ((used & (UINT64CONST(1) << number)) == 0)
+			memset(&mlc_relay->targets[number], 0, sizeof(MlcTargetStat));
+	}
+	LWLockRelease(mlc_shared->lock);
 }
 
 MlcTarget *
@@ -53,7 +67,7 @@ mlc_target_create(MlcServer *server, Size size)
 
 	target->server = server;
 	target->label = server->name;
-	target->number = unused_number();
+	target->number = pg_rightmost_one_pos64(~used_numbers());
 	target->stat = &mlc_relay->targets[target->number];
 	target->context = context;
 	target->options = server->options;

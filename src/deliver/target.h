@@ -71,6 +71,12 @@ extern bool mlc_target_has_room(void);
 extern MlcTarget *mlc_target_create(MlcServer *server, Size size);
 extern void mlc_target_destroy(MlcTarget *target);
 
+/*
+ * Clears the shared records that no target has.  An earlier relay has left its own
+ * as down, and may have numbered them differently.
+ */
+extern void mlc_target_clear_unused(void);
+
 /* Live: it is armed or being caught up.  Reached: live, and not set aside. */
 static inline bool
 mlc_target_is_live(MlcTarget *target)

@@ -126,6 +126,7 @@ load_destinations(void)
 	}
 	foreach(lc, missing)
 		add_destination(lfirst_oid(lc));
+	mlc_target_clear_unused();
 }
 
 bool
