@@ -142,6 +142,12 @@ mlc_admission_collect(MlcAccount *account, const MlcRunCosts *costs, uint64 save
 {
 	int64		fresh = (int64) (saved - account->collected);
 
+	/*
+	 * A debt is capped, since a race may have left another shape's total
+	 * here.
+	 */
+	if (fresh < -credit(costs))
+		account->collected = saved + credit(costs);
 	if (fresh <= 0)
 		return;
 	account->collected = saved;

@@ -15,6 +15,7 @@
 
 #include "access/relation.h"
 #include "analysis/call_kind.h"
+#include "base/list.h"
 #include "judge/verdict.h"
 #include "nodes/nodeFuncs.h"
 #include "stats/forecast.h"
@@ -43,7 +44,8 @@ find_refusal(Node *node, void *arg)
 {
 	const MlcReason **refusal = arg;
 
-	if (node == NULL)
+	/* The planner drops the columns of a view or subquery that are not used. */
+	if (node == NULL || IsA(node, TargetEntry))
 		return false;
 	if (IsA(node, Query))
 		return query_tree_walker((Query *) node, find_refusal, arg,
@@ -64,5 +66,10 @@ mlc_forecast_refusal(Query *query)
 	const MlcReason *refusal = NULL;
 
 	(void) find_refusal((Node *) query, &refusal);
+	foreach_ptr(TargetEntry, column, query->targetList)
+	{
+		if (refusal == NULL)
+			(void) find_refusal((Node *) column->expr, &refusal);
+	}
 	return refusal;
 }

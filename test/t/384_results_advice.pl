@@ -90,6 +90,8 @@ for ([ 'WHERE id = 0 AND v BETWEEN # AND 1#', 'the literal for column "v"' ],
 
 for ([ 'SELECT 1 AS it FROM pg_class WHERE oid = #', '', 'It reads the catalog "pg_class".' ],
 	[ "$sum WHERE id = # AND random() < 1", '', 'It calls the volatile function random().' ],
+	[ 'SELECT random() AS it FROM item', $serializable, 'It calls the volatile function random().' ],
+	[ 'SELECT v AS it FROM (SELECT v, statement_timestamp() FROM item) s', $serializable, 'Its transaction is SERIALIZABLE.' ],
 	[ 'SELECT v AS it FROM item FOR UPDATE', $serializable, 'It locks rows of "item".' ],
 	[ 'EXECUTE p(#0); EXECUTE p(#)', 'PREPARE p AS SELECT v AS it FROM item WHERE id = $1 FOR SHARE', 'It locks rows of "item".' ])
 {
