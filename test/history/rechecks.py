@@ -55,6 +55,15 @@ RARE = [
 
 # Without one of these safeguards, only the queries run that may need it.
 NEEDS = {"execstate-computed": rf"kind = .*\n.*seqscan.*indexscan.*{LATE}",
+         "delta-column-map": r"^(?!.*p\.[^xy]).*p\.[xy].*FROM part p WHERE",
+         "delta-extreme": r"min\(p.*FROM [ab] p WHERE",
+         "delta-key-text": r"FROM [ab] p WHERE.*GROUP BY p\.price",
+         "delta-missing-value": r"max\(p\.body.*FROM [ab] p WHERE",
+         "delta-nan": r"sum\(p\.price.*FROM [ab] p WHERE",
+         "delta-null-sum": r"sum\(p\.[xyz]\) FILTER.*FROM [ab] p WHERE.*GROUP BY",
+         "delta-outer-join": r"FROM [ab] p LEFT JOIN [ab] q ON \S+ = \S+ WHERE",
+         "delta-policies": r"FROM guarded p WHERE",
+         "delta-scale": r"sum\(p\.price.*FROM [ab] p WHERE.*GROUP BY 1",
          "recheck-arms": r"OR ( ?EXISTS|least_after|t\.. NOT IN)",
          "recheck-correlated": r"> \(SELECT t\.",
          "recheck-combined": r"OVER \(\).*ORDER BY [13][^)]*LIMIT",
@@ -72,7 +81,7 @@ reads = 0
 def query_named(name: str) -> Query:
     kind = Aggregate if "delta-account" in without else Query
     queries = (kind(f"{name}.{attempt}", FAULTS) for attempt in itertools.count())
-    needed = NEEDS.get("".join(without), "")
+    needed = NEEDS.get("".join(without[:1]), "")
     return next(each for each in queries if re.search(needed, f"{each.text}\n{each.settings}"))
 
 

@@ -10,7 +10,7 @@ CREATE TABLE b (LIKE a INCLUDING ALL);
 CREATE TABLE guarded (LIKE a INCLUDING ALL);
 CREATE TABLE part (LIKE a INCLUDING DEFAULTS) PARTITION BY RANGE (x);
 CREATE TABLE part_rest PARTITION OF part DEFAULT;
-CREATE TABLE part_low (price numeric, kind text, ends timestamptz, body text, z bigint, y int, x int, id int NOT NULL);
+CREATE TABLE part_low (price numeric, y int, x int, kind text, ends timestamptz, body text, z bigint, id int NOT NULL);
 ALTER TABLE part ATTACH PARTITION part_low FOR VALUES FROM (0) TO (20);
 CREATE TABLE flood (n int);
 CREATE INDEX ON a (x, y DESC);
