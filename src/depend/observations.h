@@ -38,6 +38,7 @@ typedef struct MlcObservations
 								 * mlc_opaque_hidden_table() */
 	bool		sees_role;		/* reads current_user or session_user */
 	bool		sees_zone;		/* computes in the session's time zone */
+	bool		sees_any_setting;	/* runs code that may read any */
 	bool		runs_untrusted; /* C code that a plain statement must not run */
 	bool		sees_database;	/* reads the database's name */
 	List	   *overridden;		/* names in the SET clauses of functions */

@@ -61,6 +61,8 @@ mlc_inputs_setting(const char *name)
 {
 	foreach_recording(recording)
 	{
+		if (name[0] == '\0')
+			recording->observed->sees_any_setting = true;
 		if (recording->scope_check != NULL)
 			mlc_recording_refuse_one(recording,
 									 mlc_scope_check_setting(recording->scope_check, name));

@@ -85,6 +85,7 @@ typedef enum NoteKind
 #define NOTED_OTHER_FORMATS 0x200	/* formats changed after parsing */
 #define NOTED_PLPGSQL 0x400		/* a folded call has run PL/pgSQL */
 #define NOTED_ZONE 0x800		/* a folded call has computed in the time zone */
+#define NOTED_ANY_SETTING 0x1000	/* a folded call may have read any */
 #define NOTED_SENSITIVE (MLC_LITERAL_FORMATTED | MLC_LITERAL_ZONED)
 
 /* What a folded call has done beyond computing from its arguments, in rising order. */
@@ -403,6 +404,8 @@ note_folds(MlcPlanning *planning)
 	add_note(planning, NOTE_WORST_FUNCTION, planning->worst_function);
 	if (observed->sees_zone)
 		planning->flags |= NOTED_ZONE;
+	if (observed->sees_any_setting)
+		planning->flags |= NOTED_ANY_SETTING;
 	if (OidIsValid(observed->reads_hidden))
 		add_note(planning, NOTE_CALLED, observed->reads_hidden);
 	if (observed->runs_plpgsql)
@@ -613,6 +616,17 @@ mlc_plan_notes_mark(const PlannedStmt *stmt)
 	return NULL;
 }
 
+bool
+mlc_plan_notes_have_folds(const PlannedStmt *stmt)
+{
+	foreach_ptr(PlanInvalItem, note, stmt->invalItems)
+	{
+		if (note->cacheId == FIRST_CACHE_ID + NOTE_FOLDED)
+			return true;
+	}
+	return false;
+}
+
 /* Refuses the load, and sees to it that the next one gets a new plan. */
 static void
 refuse_and_replan(const char *how, const char *text)
@@ -776,5 +790,7 @@ mlc_plan_notes_judge(const PlannedStmt *stmt, const char *text, int traits)
 		mlc_inputs_plpgsql();
 	if (flags & NOTED_ZONE)
 		mlc_inputs_zone();
+	if (flags & NOTED_ANY_SETTING)
+		mlc_inputs_setting("");
 	return called;
 }

@@ -50,6 +50,9 @@ extern void mlc_plan_notes_call(Oid function);
  */
 extern uint32 *mlc_plan_notes_mark(const PlannedStmt *stmt);
 
+/* Does the plan hold the result of a function in SQL or PL/pgSQL? */
+extern bool mlc_plan_notes_have_folds(const PlannedStmt *stmt);
+
 /*
  * Refuses the load unless a new session would have made this plan, and adds the
  * tags of folded calls.  "traits" are the MLC_CLOSURE_ bits of the plan's objects.

@@ -93,6 +93,11 @@ for (qw(redis alone))
 	is_cached('casts()');
 
 	like(fetch('folds()', $_), qr/^$_\|/, "tenant $_ gets its own value of a call that the planner makes") for 1, 2;
+
+	# From its sixth load on, a session keeps the plan.
+	my $loads = join '', map { "UPDATE vault.pay SET v = $_; SELECT mlcache.fetch('folded:$_', 'SELECT fixed_pay() AS v');" } 1 .. 8;
+
+	is($node->safe_psql($database, $loads) =~ s/\D//gr, '12345678', 'and each load makes such a call again');
 }
 
 done_testing();
