@@ -115,8 +115,8 @@ class Aggregate(Query):
 
     def aggregate(self, aliases: str) -> str:
         alias, column = self.choice(aliases), self.column(aliases)
-        summed = self.choice([column, f"{alias}.price", f"{alias}.price", f"{column} / 8.0",
-                              f"{column} * interval '1 day 1 minute'"])
+        summed = self.choice([column, f"{alias}.price", f"{alias}.price::numeric(9, 2)",
+                              f"{column} / 8.0", f"{column} * interval '1 day 1 minute'"])
         call = self.choice([
             "count(*)", f"count({column})", f"sum({summed})", f"sum({summed})", f"avg({summed})",
             f"min({column})", f"max({alias}.body)", f"count(DISTINCT {column} % 7)",
