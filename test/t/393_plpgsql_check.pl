@@ -24,7 +24,7 @@ if (!sql("SELECT count(*) FROM pg_available_extensions WHERE name = 'plpgsql_che
 sql(<<'SQL');
 CREATE EXTENSION plpgsql_check; CREATE EXTENSION mlcache; SELECT mlcache.cache_results();
 CREATE TABLE sale AS SELECT 1 AS amount;
-CREATE FUNCTION total(factor int) RETURNS bigint LANGUAGE plpgsql AS 'BEGIN RETURN factor * sum(amount) FROM sale; END';
+CREATE FUNCTION total(factor int) RETURNS bigint LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT factor * sum(amount) FROM sale); END';
 CREATE FUNCTION faults() RETURNS bigint LANGUAGE plpgsql AS $$BEGIN RETURN count(*) FROM plpgsql_check_function('total'); END$$;
 SQL
 
