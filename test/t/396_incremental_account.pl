@@ -65,7 +65,7 @@ for my $reason (sort keys %hopeless)
 	unlike(repeated($off, @{ $hopeless{$reason} }, 1, 'cure'), qr/incremental|^$/, '... and not offered');
 }
 
-like(repeated('', "SELECT count(*) FROM sale WHERE $slow GROUP BY id ORDER BY id LIMIT 100", $sell, 3, 'maintained, last_reason'),
+like(repeated('', "SELECT count(*) FROM sale WHERE md5(repeat(id::text, 20000)) <> '' GROUP BY id ORDER BY id LIMIT 100", $sell, 3, 'maintained, last_reason'),
 	qr/^0\|.*cost too much/, 'a table is not aggregated for a query that stops early');
 
 # Each level uses the column below it three times.
