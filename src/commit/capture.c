@@ -170,7 +170,8 @@ route_row(PlanState *source)
 		ModifyTableState *modify = insert->node;
 		ResultRelInfo *partition;
 
-		partition = ExecFindPartition(modify, modify->rootResultRelInfo,
+		/* In early releases of 15, rootResultRelInfo lacks the ON CONFLICT. */
+		partition = ExecFindPartition(modify, modify->resultRelInfo,
 									  modify->mt_partition_tuple_routing, row, source->state);
 		add_trigger(partition, source->state);
 	}

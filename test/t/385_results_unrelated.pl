@@ -57,6 +57,13 @@ b: BEGIN; COPY e1 FROM PROGRAM 'echo 1,1' CSV; PREPARE TRANSACTION 'p'
 b: COMMIT PREPARED 'p'
 a!
 
+# so does an upsert through the parent
+b: PARTITIONS; CREATE UNIQUE INDEX ON e (k)
+a! SELECT sum(v) FROM e WHERE k = 1
+a=
+b: INSERT INTO e VALUES (1, 5) ON CONFLICT (k) DO UPDATE SET v = excluded.v
+a!
+
 # and those who prune while they run [tags-partition]
 b: PARTITIONS
 a: SET plan_cache_mode = force_generic_plan; PREPARE p AS SELECT sum(v) FROM e WHERE k = $1
