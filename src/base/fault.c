@@ -18,7 +18,9 @@
 #include "base/fault.h"
 #include "common/hashfn.h"
 #include "miscadmin.h"
+#include "storage/ipc.h"
 #include "storage/lock.h"
+#include "storage/proc.h"
 
 #define MLC_FAULT_CLASS 0x6d6c63	/* "mlc" */
 
@@ -53,6 +55,16 @@ mlc_fault_lock_key(const char *name, uint32 *key1, uint32 *key2)
 	*key2 = hash_bytes((const unsigned char *) name, strlen(name));
 }
 
+/*
+ * A worker may wait outside of a transaction.  If it then ends with the postmaster,
+ * no abort takes it out of the queue, and the holder would crash on waking it.
+ */
+static void
+leave_lock_queue(int code, Datum arg)
+{
+	LockErrorCleanup();
+}
+
 static void
 wait_at(const char *name)
 {
@@ -64,7 +76,9 @@ wait_at(const char *name)
 
 	/* the tag of pg_advisory_lock(int, int) in this database */
 	SET_LOCKTAG_ADVISORY(tag, MyDatabaseId, key1, key2, 2);
+	PG_ENSURE_ERROR_CLEANUP(leave_lock_queue, 0);
 	(void) LockAcquire(&tag, ShareLock, true, false);
+	PG_END_ENSURE_ERROR_CLEANUP(leave_lock_queue, 0);
 	LockRelease(&tag, ShareLock, true);
 }
 

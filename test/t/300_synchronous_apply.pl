@@ -162,5 +162,27 @@ for my $table (sort keys %waits)
 $t->node->crash_postmaster;
 $_->{run}->kill_kill for @sessions;
 unlike(slurp_file($t->node->logfile), qr/PANIC/, 'they end with the postmaster, and none is said to have failed');
+
+# The relay waits at a fault point outside of any transaction.  A busy session outlives it.
+my $holder = hold_relay();
+
+$holder->query_safe(<<'SQL');
+CREATE FUNCTION outlive_waiter() RETURNS text LANGUAGE plpgsql AS $$
+DECLARE
+	waiter int := pid FROM pg_locks WHERE NOT granted;
+BEGIN
+	SET application_name = busy;
+	WHILE waiter IN (SELECT pid FROM pg_stat_activity) LOOP
+		PERFORM pg_stat_clear_snapshot();
+	END LOOP;
+	PERFORM pg_advisory_unlock_all();
+	RETURN 'released';
+END $$;
+SQL
+$holder->query_until(qr/begun\n/, "\\echo begun\nSELECT outlive_waiter();\n");
+$t->is_soon("SELECT count(*) FROM pg_stat_activity WHERE application_name = 'busy'", 1, 'a session is busy');
+$t->node->crash_postmaster;
+is($holder->query_until(qr/\n/, ''), "released\n", 'it can release a lock whose waiter has ended with the postmaster');
+$holder->{run}->kill_kill;
 $t->stop;
 done_testing();
