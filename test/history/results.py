@@ -59,9 +59,10 @@ WRITES = [
     [DEBT, "DELETE FROM owner WHERE id = {id}"],
     [DEBT, "UPDATE {t} SET grp = {h}, n = 1 WHERE id = {id}"],
     [DEBT, "UPDATE {t} SET id = -id, grp = {h}, n = 1 WHERE id = {id}"],
+    # With several source rows, PostgreSQL 15.1 may take a concurrently updated row for unmatched.
     [DEBT, "MERGE INTO {t} t USING (VALUES ({id}), ({id} + 2), ({h})) s (id) ON t.id = s.id"
            " WHEN MATCHED AND n < 0 THEN DELETE WHEN MATCHED THEN UPDATE SET m = m + 1"
-           " WHEN NOT MATCHED THEN INSERT VALUES (s.id, {h}, 1)"],
+           " WHEN NOT MATCHED AND s.id <> {h} THEN INSERT VALUES (s.id, {h}, 1)"],
     ["INSERT INTO {t} AS t VALUES ({g}, {h}, 1), ({id}, {h}, 1)"
      " ON CONFLICT (id) DO UPDATE SET n = t.n + 1"],
     ["WITH gone AS (DELETE FROM {t} WHERE grp = {g} AND id <> grp AND n > 0 RETURNING n)"
