@@ -288,7 +288,7 @@ consider_advice(MlcMaintenance *work, MlcKeyAccount *account)
 		return;
 	if (account->misses % ADVISE_EVERY == 0)
 		account->would_help = mlc_advice_would_help(work->client.query, work->entry);
-	work->would_help = account->would_help;
+	work->would_help = account->would_help && work->state == MLC_ENTRY_STALE;
 }
 
 /* ---- a lookup ---- */

@@ -602,29 +602,30 @@ mlc_plan_notes_plan(planner_hook_type plan, Query *query, const char *text, int 
 
 /* ---- a load ---- */
 
-uint32 *
-mlc_plan_notes_mark(const PlannedStmt *stmt)
+/* Returns the value of the plan's last note of this kind, or NULL. */
+static uint32 *
+last_note(const PlannedStmt *stmt, NoteKind kind)
 {
-	/* The mark is the last of our notes, so search from the end. */
 	for (int i = list_length(stmt->invalItems) - 1; i >= 0; i--)
 	{
 		PlanInvalItem *note = list_nth(stmt->invalItems, i);
 
-		if (note->cacheId == FIRST_CACHE_ID + NOTE_MARK)
+		if (note->cacheId == FIRST_CACHE_ID + (int) kind)
 			return &note->hashValue;
 	}
 	return NULL;
 }
 
+uint32 *
+mlc_plan_notes_mark(const PlannedStmt *stmt)
+{
+	return last_note(stmt, NOTE_MARK);
+}
+
 bool
 mlc_plan_notes_have_folds(const PlannedStmt *stmt)
 {
-	foreach_ptr(PlanInvalItem, note, stmt->invalItems)
-	{
-		if (note->cacheId == FIRST_CACHE_ID + NOTE_FOLDED)
-			return true;
-	}
-	return false;
+	return last_note(stmt, NOTE_FOLDED) != NULL;
 }
 
 /* Refuses the load, and sees to it that the next one gets a new plan. */

@@ -179,9 +179,8 @@ has_way_back(Relation relation)
 	return !list_member_oid(mlc_recording->only, mlc_watched(relation)->root);
 }
 
-/* The name of a relation for a message, with its schema unless the search path finds it. */
-static const char *
-display_name(Relation relation)
+const char *
+mlc_verdict_relation_name(Relation relation)
 {
 	if (RelationIsVisible(RelationGetRelid(relation)))
 		return RelationGetRelationName(relation);
@@ -210,7 +209,7 @@ judge_relation(const RangeTblEntry *rte)
 	if (unwatched && !has_way_back(relation))
 		obstacle = MLC_WHY_UNWATCHED;
 	if (obstacle != MLC_WHY_NONE)
-		mlc_recording_refuse(obstacle, display_name(relation));
+		mlc_recording_refuse(obstacle, mlc_verdict_relation_name(relation));
 
 	foreach_recording(recording)
 	{

@@ -65,4 +65,7 @@ extern bool mlc_verdict_is_unwatched(Relation relation);
  */
 extern MlcReasonCode mlc_verdict_relation(Relation relation, LOCKMODE lock);
 
+/* The name of a relation for a reason, with its schema unless the search path finds it. */
+extern const char *mlc_verdict_relation_name(Relation relation);
+
 #endif							/* MLC_JUDGE_VERDICT_H */

@@ -19,7 +19,6 @@
 #include "judge/verdict.h"
 #include "nodes/nodeFuncs.h"
 #include "stats/forecast.h"
-#include "utils/rel.h"
 
 static const MlcReason *
 refusal_of_entry(const RangeTblEntry *rte)
@@ -33,7 +32,7 @@ refusal_of_entry(const RangeTblEntry *rte)
 	relation = relation_open(rte->relid, NoLock);
 	why = mlc_verdict_relation(relation, rte->rellockmode);
 	if (why != MLC_WHY_NONE)
-		refusal = mlc_reason(why, RelationGetRelationName(relation));
+		refusal = mlc_reason(why, mlc_verdict_relation_name(relation));
 	relation_close(relation, NoLock);
 	return refusal;
 }

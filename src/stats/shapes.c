@@ -420,7 +420,7 @@ explain_miss(MlcShape *shape, const MlcLookup *lookup, MlcMissCause cause,
 		return;
 	else if (entry == NULL)
 		note_reason(shape, mlc_reason(MLC_WHY_EVICTED), false);
-	else if (lookup->offers_deltas && state == MLC_ENTRY_STALE)
+	else if (lookup->offers_deltas)
 		note_reason(shape, offer_deltas(reason_of_entry(entry, state)), false);
 	else
 		note_reason(shape, reason_of_entry(entry, state), false);
