@@ -67,6 +67,21 @@ mlc_plancache_drop(const char *text)
 	}
 }
 
+void
+mlc_plancache_drop_generic(bool (*is_chosen) (const PlannedStmt *stmt))
+{
+	dlist_head *plans = saved_plans();
+	dlist_iter	iter;
+
+	dlist_foreach(iter, plans)
+	{
+		CachedPlan *plan = dlist_container(CachedPlanSource, node, iter.cur)->gplan;
+
+		if (plan != NULL && plan->stmt_list != NIL && is_chosen(linitial(plan->stmt_list)))
+			plan->is_valid = false;
+	}
+}
+
 /* A test can take out every sweep but the session's first. */
 static bool
 test_keeps_plans(uint64 dropped_at)

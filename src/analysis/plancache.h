@@ -10,6 +10,8 @@
 
 #include "postgres.h"
 
+#include "nodes/plannodes.h"
+
 /*
  * Invalidates the SELECTs of all functions, if DDL or a change of roles may have
  * given them another meaning since the last call.
@@ -21,5 +23,8 @@ extern void mlc_plancache_catch_up(void);
  * functions.
  */
 extern void mlc_plancache_drop(const char *text);
+
+/* Drops the chosen generic plans.  Their statements are not analyzed again. */
+extern void mlc_plancache_drop_generic(bool (*is_chosen) (const PlannedStmt *stmt));
 
 #endif							/* MLC_ANALYSIS_PLANCACHE_H */

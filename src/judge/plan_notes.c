@@ -86,6 +86,7 @@ typedef enum NoteKind
 #define NOTED_PLPGSQL 0x400		/* a folded call has run PL/pgSQL */
 #define NOTED_ZONE 0x800		/* a folded call has computed in the time zone */
 #define NOTED_ANY_SETTING 0x1000	/* a folded call may have read any */
+#define NOTED_IMPURE 0x2000		/* a folded call may give another result later */
 #define NOTED_SENSITIVE (MLC_LITERAL_FORMATTED | MLC_LITERAL_ZONED)
 
 /* What a folded call has done beyond computing from its arguments, in rising order. */
@@ -125,6 +126,9 @@ uintptr_t	mlc_plan_notes_plannings = 0;
  * kept.
  */
 static bool has_parsed[2];
+
+/* Has a plan got NOTED_IMPURE since mlc_plan_notes_drop_impure()? */
+static bool has_impure_plans = false;
 
 /* The query that was analyzed last, and when its client's message came. */
 static const Query *analyzed_query = NULL;
@@ -377,7 +381,11 @@ mlc_plan_notes_call(Oid function)
 	planning->flags |= MLC_LITERAL_ZONED | MLC_CLOSURE_FROZEN;
 	kind = mlc_call_kind(function, NULL);
 	if (kind != MLC_CALLS_SQL && kind != MLC_CALLS_PLPGSQL)
+	{
 		add_note(planning, NOTE_CALLED, function);
+		if (kind != MLC_CALLS_PURE)
+			planning->flags |= NOTED_IMPURE;
+	}
 	else if (mlc_recording != planning->outer || IsInParallelMode())
 		planning->flags |= NOTED_UNSEEN;
 	else
@@ -536,6 +544,16 @@ mlc_plan_notes_are_needed(const Query *query, const char *text, ParamListInfo pa
 }
 
 static void
+note_flags(MlcPlanning *planning)
+{
+	if (planning->folded != FOLDED_PURE || (planning->flags & NOTED_UNSEEN))
+		planning->flags |= NOTED_IMPURE;
+	if (planning->flags & NOTED_IMPURE)
+		has_impure_plans = true;
+	add_note(planning, NOTE_FLAGS, planning->flags);
+}
+
+static void
 note_formats(MlcPlanning *planning)
 {
 	add_note(planning, NOTE_FORMATS, mlc_formats_hash(true));
@@ -591,7 +609,7 @@ mlc_plan_notes_plan(planner_hook_type plan, Query *query, const char *text, int 
 	/* Estimates compute current_date, but leave no value in the plan. */
 	if (load_is_plain())
 		mlc_datetime_input_forget();
-	add_note(planning, NOTE_FLAGS, planning->flags);
+	note_flags(planning);
 	if (may_run_unkeyed(text))
 		MLC_BUDGETED(note_formats(planning));
 	add_note(planning, NOTE_ROLE, GetUserId());
@@ -622,10 +640,20 @@ mlc_plan_notes_mark(const PlannedStmt *stmt)
 	return last_note(stmt, NOTE_MARK);
 }
 
-bool
-mlc_plan_notes_have_folds(const PlannedStmt *stmt)
+static bool
+is_impure(const PlannedStmt *stmt)
 {
-	return last_note(stmt, NOTE_FOLDED) != NULL;
+	const uint32 *flags = last_note(stmt, NOTE_FLAGS);
+
+	return flags != NULL && (*flags & NOTED_IMPURE);
+}
+
+void
+mlc_plan_notes_drop_impure(void)
+{
+	if (has_impure_plans)
+		mlc_plancache_drop_generic(is_impure);
+	has_impure_plans = false;
 }
 
 /* Refuses the load, and sees to it that the next one gets a new plan. */

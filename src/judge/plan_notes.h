@@ -50,8 +50,8 @@ extern void mlc_plan_notes_call(Oid function);
  */
 extern uint32 *mlc_plan_notes_mark(const PlannedStmt *stmt);
 
-/* Does the plan hold the result of a function in SQL or PL/pgSQL? */
-extern bool mlc_plan_notes_have_folds(const PlannedStmt *stmt);
+/* Drops the session's plans that hold the result of a function which may not be truly immutable. */
+extern void mlc_plan_notes_drop_impure(void);
 
 /*
  * Refuses the load unless a new session would have made this plan, and adds the

@@ -246,6 +246,7 @@ mlc_fetch(const MlcFetch *fetch)
 
 	mlc_free_check_key(fetch->key, fetch->keylen);
 	call.result.by_stamps = call.result.why == NULL && mlc_config_watches_alone() && mlc_stamped_begin();
+	mlc_verdict_prepare();
 	call.result.query = mlc_query_open(fetch->query, fetch->nparams, fetch->params);
 	PG_TRY();
 	{

@@ -665,23 +665,14 @@ mlc_query_name(MlcQuery *query)
 	return &query->name;
 }
 
-/* fetch() accepts an IMMUTABLE function that reads tables, so each of its runs must call that anew. */
-static void
-forget_folded_calls(MlcQuery *query)
-{
-	CachedPlan *plan = source_of(query)->gplan;
-
-	if (plan != NULL && mlc_plan_notes_have_folds(linitial_node(PlannedStmt, plan->stmt_list)))
-		plan->is_valid = false;
-}
-
 void
 mlc_query_execute(MlcQuery *query, char **params, long limit)
 {
 	int			rc;
 
+	/* fetch() accepts an IMMUTABLE function that reads tables. */
 	if (!query->recorded)
-		forget_folded_calls(query);
+		mlc_plan_notes_drop_impure();
 	rc = SPI_execute_plan_with_paramlist(query->plan, parse_params(query, params), query->writes == NULL, limit);
 	if (rc != SPI_OK_SELECT)
 		ereport(ERROR,

@@ -33,6 +33,12 @@ CREATE FUNCTION to_tenant(int) RETURNS box_of_tenant IMMUTABLE LANGUAGE plpgsql 
 CREATE CAST (int AS box_of_tenant) WITH FUNCTION to_tenant;
 CREATE FUNCTION folds() RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN (1::box_of_tenant).v; END';
 CREATE FUNCTION fixed_pay() RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN (TABLE vault.pay); END';
+CREATE FUNCTION outer_pay() RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN fixed_pay(); END';
+CREATE LANGUAGE unknown HANDLER plpgsql_call_handler;
+CREATE FUNCTION hidden_pay() RETURNS int IMMUTABLE LANGUAGE unknown AS 'BEGIN RETURN (TABLE vault.pay); END';
+CREATE FUNCTION hidden_setting(text) RETURNS text STABLE STRICT LANGUAGE internal AS 'show_config_by_name';
+CREATE FUNCTION fixed_tenant() RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$BEGIN RETURN hidden_setting('app.tenant'); END$$;
+CREATE FUNCTION outer_tenant() RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN fixed_tenant(); END';
 SQL
 $node->safe_psql('alone', "SELECT mlcache.watch('partly')");
 $node->safe_psql('redis', <<"SQL");
@@ -94,10 +100,20 @@ for (qw(redis alone))
 
 	like(fetch('folds()', $_), qr/^$_\|/, "tenant $_ gets its own value of a call that the planner makes") for 1, 2;
 
-	# From its sixth load on, a session keeps the plan.
-	my $loads = join '', map { "UPDATE vault.pay SET v = $_; SELECT mlcache.fetch('folded:$_', 'SELECT fixed_pay() AS v');" } 1 .. 8;
+	# A function keeps its plans at once, and fetch() from its sixth load on.
+	for my $call ('fixed_pay()', 'outer_pay()', 'outer_tenant()', 'hidden_pay()')
+	{
+		my $loads = join '', map {
+			"UPDATE vault.pay SET v = $_; SET app.tenant = $_; SELECT mlcache.fetch('folded:$_', \$\$SELECT $call AS v\$\$);"
+		} 1 .. 8;
 
-	is($node->safe_psql($database, $loads) =~ s/\D//gr, '12345678', 'and each load makes such a call again');
+		is($node->safe_psql($database, $loads) =~ s/\D//gr, '12345678', "$database: each load computes $call again");
+		is($node->safe_psql($database, "BEGIN; $loads COMMIT") =~ s/\D//gr, '12345678', '... and so does each bypass');
+	}
+	like(fetch('outer_tenant()', $_), qr/^$_\|/, "tenant $_ gets its own value of unknown code below such a call") for 1, 2;
+	$key = 'kept';
+	$node->safe_psql($database, 'UPDATE vault.pay SET v = 7; ALTER FUNCTION fixed_pay SECURITY DEFINER');
+	is_cached('outer_pay()');
 }
 
 done_testing();
