@@ -649,8 +649,16 @@ is_impure(const PlannedStmt *stmt)
 }
 
 void
-mlc_plan_notes_drop_impure(void)
+mlc_plan_notes_drop_impure(CachedPlan *own)
 {
+	if (own != NULL)
+	{
+		const PlannedStmt *stmt = linitial(own->stmt_list);
+
+		/* Even a pure call may depend on DDL that the plan cache ignores. */
+		if (is_impure(stmt) || last_note(stmt, NOTE_FOLDED) != NULL)
+			own->is_valid = false;
+	}
 	if (has_impure_plans)
 		mlc_plancache_drop_generic(is_impure);
 	has_impure_plans = false;

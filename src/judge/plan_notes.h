@@ -13,6 +13,7 @@
 #include "base/compat.h"
 #include "optimizer/planner.h"
 #include "parser/parse_node.h"
+#include "utils/plancache.h"
 
 /* Does this session run loads?  Until then nothing is noted. */
 extern bool mlc_plan_notes_wanted;
@@ -50,8 +51,11 @@ extern void mlc_plan_notes_call(Oid function);
  */
 extern uint32 *mlc_plan_notes_mark(const PlannedStmt *stmt);
 
-/* Drops the session's plans that hold the result of a function which may not be truly immutable. */
-extern void mlc_plan_notes_drop_impure(void);
+/*
+ * Call before a query runs, with its generic plan or NULL.  Drops that plan and those
+ * of functions, if they hold the result of a call that may not be truly immutable.
+ */
+extern void mlc_plan_notes_drop_impure(CachedPlan *own);
 
 /*
  * Refuses the load unless a new session would have made this plan, and adds the

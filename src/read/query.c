@@ -672,7 +672,7 @@ mlc_query_execute(MlcQuery *query, char **params, long limit)
 
 	/* fetch() accepts an IMMUTABLE function that reads tables. */
 	if (!query->recorded)
-		mlc_plan_notes_drop_impure();
+		mlc_plan_notes_drop_impure(source_of(query)->gplan);
 	rc = SPI_execute_plan_with_paramlist(query->plan, parse_params(query, params), query->writes == NULL, limit);
 	if (rc != SPI_OK_SELECT)
 		ereport(ERROR,

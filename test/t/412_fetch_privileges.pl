@@ -116,4 +116,25 @@ for (qw(redis alone))
 	is_cached('outer_pay()');
 }
 
+my (undef, $out, $err) = $node->psql('redis', <<'SQL');
+SELECT mlcache.unwatch('partly');
+CREATE TYPE mood AS ENUM ('sad');
+CREATE FUNCTION first_mood() RETURNS text IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN enum_first(NULL::mood)::text; END';
+SELECT mlcache.fetch('mood:' || n, 'SELECT first_mood()') FROM generate_series(1, 7) n;
+ALTER TYPE mood RENAME VALUE 'sad' TO 'blue';
+SELECT mlcache.fetch('mood', 'SELECT first_mood()');
+SQL
+like($out, qr/sad.*blue/s, 'a call that the planner makes sees a changed type') or diag $err;
+
+$out = $node->safe_psql('redis', <<'SQL');
+SET track_functions = 'all';
+BEGIN;
+SELECT mlcache.fetch('pay', 'SELECT fixed_pay()') FROM generate_series(1, 3);
+SELECT mlcache.fetch('another', 'SELECT 1');
+SELECT pg_stat_get_xact_function_calls('fixed_pay'::regproc);
+SELECT mlcache.fetch('pay', 'SELECT fixed_pay()'), (mlcache.last_read()).source;
+SELECT pg_stat_get_xact_function_calls('fixed_pay'::regproc);
+SQL
+like($out, qr/\n(\d+)\n.*\|L\d\n\1$/, 'the load of another query does not have a hit repeat such a call');
+
 done_testing();
