@@ -106,6 +106,15 @@ mlc_recording_begin_stamped(MlcReasonCode (*stamped) (Relation relation))
 	return recording;
 }
 
+void
+mlc_recording_prepare(void)
+{
+	/* Earlier plans do not list their objects (depend/object_tags.c). */
+	if (!mlc_recording_was_used)
+		ResetPlanCache();
+	mlc_recording_was_used = true;
+}
+
 MlcRecording *
 mlc_recording_begin_scoped(void)
 {
@@ -117,10 +126,7 @@ mlc_recording_begin_scoped(void)
 	AcceptInvalidationMessages();
 	recording->meanings = mlc_inval_meanings;
 
-	/* Earlier plans do not list their objects (depend/object_tags.c). */
-	if (!mlc_recording_was_used)
-		ResetPlanCache();
-	mlc_recording_was_used = true;
+	mlc_recording_prepare();
 	recording->scope_check = mlc_scope_check_create(recording->context, &recording->scope);
 	recording->refusal = transaction_refusal();
 	mlc_recording = recording;

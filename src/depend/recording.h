@@ -81,7 +81,7 @@ mlc_recording_is_fetch(const MlcRecording *recording)
 	return recording->is_lenient && !recording->stamped;
 }
 
-/* This session has called mlc_recording_begin_scoped(). */
+/* This session has called mlc_recording_prepare(). */
 extern bool mlc_recording_was_used;
 
 /* How many recorded statements are running, one inside the other. */
@@ -96,6 +96,9 @@ mlc_recording_is_at_top(const MlcRecording *recording)
 
 /* Closes the recordings that began in this subtransaction. */
 extern void mlc_recording_abort_subxact(SubTransactionId subxact);
+
+/* The first call in a session drops its plans.  mlc_recording_begin_scoped() calls this. */
+extern void mlc_recording_prepare(void);
 
 /*
  * Opens and returns a recording with a scope check, for mlc_verdict_begin().  Needs a

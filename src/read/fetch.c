@@ -170,6 +170,15 @@ run_judged(MlcResult *result)
 		mlc_query_judged(result->query, refusal);
 }
 
+/* Plans need notes here too, for mlc_plan_notes_drop_impure(). */
+static void
+run_uncached(MlcResult *result)
+{
+	mlc_verdict_prepare();
+	mlc_recording_prepare();
+	mlc_result_run(result);
+}
+
 static void
 answer(const MlcFetch *fetch, MlcResult *result)
 {
@@ -196,7 +205,7 @@ answer(const MlcFetch *fetch, MlcResult *result)
 		if (result->read.state == MLC_READ_LEASE)
 			run_judged(result);
 		else
-			mlc_result_run(result);
+			run_uncached(result);
 		(void) mlc_result_fill(result);
 	}
 }
@@ -246,7 +255,6 @@ mlc_fetch(const MlcFetch *fetch)
 
 	mlc_free_check_key(fetch->key, fetch->keylen);
 	call.result.by_stamps = call.result.why == NULL && mlc_config_watches_alone() && mlc_stamped_begin();
-	mlc_verdict_prepare();
 	call.result.query = mlc_query_open(fetch->query, fetch->nparams, fetch->params);
 	PG_TRY();
 	{

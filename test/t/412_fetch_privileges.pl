@@ -109,6 +109,8 @@ for (qw(redis alone))
 
 		is($node->safe_psql($database, $loads) =~ s/\D//gr, '12345678', "$database: each load computes $call again");
 		is($node->safe_psql($database, "BEGIN; $loads COMMIT") =~ s/\D//gr, '12345678', '... and so does each bypass');
+		is($node->safe_psql($database, "SET app.tenant = 8; SELECT $call; BEGIN; $loads COMMIT") =~ s/\D//gr,
+			'812345678', '... also if the session has made the call before');
 	}
 	like(fetch('outer_tenant()', $_), qr/^$_\|/, "tenant $_ gets its own value of unknown code below such a call") for 1, 2;
 	$key = 'kept';
@@ -116,6 +118,18 @@ for (qw(redis alone))
 	is_cached('outer_pay()');
 }
 
+my $calls = $node->safe_psql('redis', <<'SQL');
+SET track_functions = 'all';
+BEGIN;
+SELECT mlcache.fetch('pay', 'SELECT fixed_pay()') FROM generate_series(1, 3);
+SELECT mlcache.fetch('another', 'SELECT 1');
+SELECT pg_stat_get_xact_function_calls('fixed_pay'::regproc);
+SELECT mlcache.fetch('pay', 'SELECT fixed_pay()'), (mlcache.last_read()).source;
+SELECT pg_stat_get_xact_function_calls('fixed_pay'::regproc);
+SQL
+like($calls, qr/\n(\d+)\n.*\|L\d\n\1$/, 'the load of another query does not have a hit repeat such a call');
+
+# This comes last: without a watched table the relay stops, and fetch() no longer hits.
 my (undef, $out, $err) = $node->psql('redis', <<'SQL');
 SELECT mlcache.unwatch('partly');
 CREATE TYPE mood AS ENUM ('sad');
@@ -125,16 +139,5 @@ ALTER TYPE mood RENAME VALUE 'sad' TO 'blue';
 SELECT mlcache.fetch('mood', 'SELECT first_mood()');
 SQL
 like($out, qr/sad.*blue/s, 'a call that the planner makes sees a changed type') or diag $err;
-
-$out = $node->safe_psql('redis', <<'SQL');
-SET track_functions = 'all';
-BEGIN;
-SELECT mlcache.fetch('pay', 'SELECT fixed_pay()') FROM generate_series(1, 3);
-SELECT mlcache.fetch('another', 'SELECT 1');
-SELECT pg_stat_get_xact_function_calls('fixed_pay'::regproc);
-SELECT mlcache.fetch('pay', 'SELECT fixed_pay()'), (mlcache.last_read()).source;
-SELECT pg_stat_get_xact_function_calls('fixed_pay'::regproc);
-SQL
-like($out, qr/\n(\d+)\n.*\|L\d\n\1$/, 'the load of another query does not have a hit repeat such a call');
 
 done_testing();
