@@ -133,9 +133,12 @@ SELECT armed();
 SELECT mlcache.get('bin:%281,2%29:1'), mlcache.get('bin:%283,4%29:2');
 SELECT redis('SET bin:%283,4%29:2 x KEEPTTL');
 SELECT key, class FROM mlcache.audit('bin');
-DROP TABLE p, u, r, bin;
+-- one rule stays, since every key with a guard goes with the last one
+DROP TABLE p, u, r;
+SELECT settle();
 -- neither repairs nor purges have touched the keys that no row could give
 SELECT redis('DEL p:x p:06 p:six mlc:{p:06} mlc:{p:six}');
+DROP TABLE bin;
 DROP TYPE place;
 DROP FUNCTION found;
 DROP ROLE mlctest_owner, mlctest_other, mlctest_admin;
