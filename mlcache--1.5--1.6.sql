@@ -1,0 +1,14 @@
+/* mlcache--1.5--1.6.sql */
+
+-- complain if script is sourced in psql, rather than via ALTER EXTENSION
+\echo Use "ALTER EXTENSION mlcache UPDATE TO '1.6'" to load this file. \quit
+
+-- Rules
+
+-- Servers
+
+-- Locks and audits
+
+-- The result cache
+
+-- Write-back and sites
