@@ -4,7 +4,8 @@
 #
 # A job is STEP or STEP:PART, and test/step runs it.  "long:" before a job asks for
 # its heavier loads and longer random runs, "sanitize:" for a server with assertions
-# and sanitizers.  Jobs start in the order of these lists, so the longest stand first.
+# and sanitizers, and "plain:" for the library that users build, with default settings.
+# Jobs start in the order of these lists, so the longest stand first.
 #
 # Source test/lib/env.sh first.
 
@@ -20,7 +21,7 @@ declare -A MLC_COMMITS=(
 )
 
 # The TAP files whose numbers begin with a pattern.
-mlc_tap_jobs() { (cd "$MLC_TOP/test/t" && compgen -G "$1*.pl" | sort | xargs printf 'tap:%.3s\n'); }
+mlc_tap_jobs() { (cd "$MLC_TOP/test/t" && compgen -G "$1*.pl" || true) | sort | xargs -r printf 'tap:%.3s\n'; }
 
 mlc_tier_quick() { echo regress isolation lua tap:{030,001,011,022,272} layering format tree; }
 
@@ -28,7 +29,7 @@ mlc_tier_quick() { echo regress isolation lua tap:{030,001,011,022,272} layering
 mlc_tier_first()
 {
 	echo lint:{tsc,shellcheck,flake8,mypy,eslint,luacheck,perlcritic,actionlint}
-	echo queue model-rechecks format unit tree layering build-plain
+	echo queue model-rechecks format unit tree layering build-switches
 	echo regress docs isolation lua http clients:files tap:{040,090,103,030,050,100,070,001}
 	echo clients:{blocking,ioredis,holds,node,alchemy,merges,memoize,callers,spans,vary}
 	echo django:{querysets,pages,many_to_many,sessions}
@@ -42,13 +43,15 @@ MLC_LATE_TAP=(tap:{213,092,162,212})
 MLC_ONLY_LONG_TAP=(tap:{214,036,091})
 
 # The other variants and faults.  A TAP file is here unless it is listed above.
+# Those from 500 to 599 run on the plain build.
 mlc_tier_second()
 {
 	echo model-deltas lint:clang-tidy build-clang results:18
+	mlc_tap_jobs 5 | sed 's/^/plain:/'
 	echo tap:{265,093,080} history clients:examples tap:{410,276,035,260,010,323,362,345}
 	echo clients:{asyncio,node-redis,many,sessions,python_only,guests,replies,imports,sharing,pgpool} django:{commands,sharing}
 	printf 'release:%s\n' "${MLC_RELEASES[0]}" "${MLC_RELEASES[@]: -2}"
-	mlc_tap_jobs '[0-9]' | grep -vxFf <(echo "$(mlc_tier_first)" "${MLC_LATE_TAP[@]}" "${MLC_ONLY_LONG_TAP[@]}" | mlc_lines)
+	mlc_tap_jobs '[0-46-9]' | grep -vxFf <(echo "$(mlc_tier_first)" "${MLC_LATE_TAP[@]}" "${MLC_ONLY_LONG_TAP[@]}" | mlc_lines)
 }
 
 mlc_tier_third()
@@ -118,7 +121,7 @@ mlc_jobs_named()				# WORD...
 	local word job
 
 	for word; do
-		job=${word#long:} job=${job#sanitize:}
+		job=${word#long:} job=${job#sanitize:} job=${job#plain:}
 		if declare -F "mlc_tier_$word" >/dev/null; then
 			"mlc_tier_$word"
 		elif mlc_tier_all | mlc_lines | awk -v word="$word" '$0 == word { exact = 1 }
@@ -151,9 +154,11 @@ mlc_jobs_with_needs()			# JOB...
 		for job in "${@#long:}"; do
 			case $job in
 				sanitize:*) echo build-sanitized ;;
+				plain:*) echo build-plain ;;
 				lua | lua:* | lua-mutants* | quickstart) ;;
 				*) [ "$(mlc_stage_of "$job")" != 2 ] || echo build ;;
 			esac
+			job=${job#plain:}
 			case ${job#sanitize:} in
 				release:*) echo "build-$job" fetch:npm ;;
 				clients:alchemy | clients:spans | clients:sessions | tap:410) echo fetch:npm fetch:sqlalchemy ;;

@@ -30,5 +30,9 @@ mlcache.synchronous_apply_timeout = ${mlc_never}s"
 # The options of CREATE SERVER that belong to the profile.
 export MLC_TIMEOUTS="connect_timeout '${mlc_never}000', timeout '${mlc_never}000'"
 
+# A job with "plain:" has no profile.  The options cannot be empty, so they name a default.
+# shellcheck disable=SC2034
+[ -z "${MLC_DEFAULTS:-}" ] || MLC_PROFILE='' MLC_TIMEOUTS="connect_timeout '1000'"
+
 # For mlctest.py.
 export PYTHONPATH=$MLC_TOP/test/lib PYTHONDONTWRITEBYTECODE=1

@@ -46,7 +46,7 @@ sub new
 
 	# Tests hold the relay for as long as they like, and expect hits meanwhile.
 	$opt{server} = join ', ', "arming_timeout '0'", $opt{server} // ()
-	  if ($opt{cluster} || $opt{sentinel}) && !$opt{terms};
+	  if ($opt{cluster} || $opt{sentinel}) && !$opt{terms} && !$ENV{MLC_DEFAULTS};
 	if ($opt{cluster})
 	{
 		$self->{redis} = MlcCluster->new("$name-redis", %{ $opt{cluster} })->start;
@@ -98,9 +98,9 @@ shared_buffers = 32MB
 restart_after_crash = on
 log_statement = none
 log_replication_commands = off
-deadlock_timeout = 50ms
-include_if_exists = 'fault.conf'
 CONF
+	$node->append_conf('postgresql.conf', 'deadlock_timeout = 50ms') unless $ENV{MLC_DEFAULTS};
+	$node->append_conf('postgresql.conf', "include_if_exists = 'fault.conf'");
 	$node->append_conf('postgresql.conf', $conf) if $conf;
 	return $node;
 }
