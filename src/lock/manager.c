@@ -103,11 +103,18 @@ wait_for(LOCKTAG *tag, LOCKMODE mode, bool xact, TimestampTz until)
 	PG_CATCH();
 	{
 		LockTimeout = users;
+
+		/* The lock may have been granted just before the error. */
+		LockErrorCleanup();
+		had = mlc_lock_held_by_me(tag, mode);
 		if (!ours || geterrcode() != ERRCODE_LOCK_NOT_AVAILABLE)
+		{
+			if (had)
+				(void) LockRelease(tag, mode, !xact);
 			PG_RE_THROW();
+		}
 		MemoryContextSwitchTo(context);
 		FlushErrorState();
-		had = false;
 	}
 	PG_END_TRY();
 	LockTimeout = users;
