@@ -8,6 +8,9 @@
  * its last transaction.  A purge kills the rule's earlier events, so purges
  * can all be carried out before the events.
  *
+ * Rules with different servers keep an event each, and a server gets the last
+ * of those that are meant for it.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -76,7 +79,30 @@ is_replaced_by(const MlcBatchEvent *event, const MlcRelayRule *rule, MlcOp op)
 	/* Two rules with one tag may go to different servers. */
 	if (mlc_batch_goes_last(op) || mlc_batch_goes_last(event->op))
 		return event->op == op && event->rule == rule;
-	return !event->dead;
+	return !event->dead && (event->rule == rule || mlc_rulebook_same_servers(event->rule, rule));
+}
+
+/* Decides between the event and those of its key that go to other servers. */
+static void
+order_among_servers(MlcBatch *batch, const EventEntry *entry, MlcBatchEvent *event)
+{
+	MemoryContext old = MemoryContextSwitchTo(batch->context);
+
+	list_free(event->overtaken_by);
+	event->overtaken_by = NIL;
+	for (int i = entry->first; i >= 0; i = batch->events[i].next)
+	{
+		MlcBatchEvent *other = &batch->events[i];
+
+		if (other == event || other->dead || mlc_batch_goes_last(other->op) ||
+			other->keylen != event->keylen || memcmp(other->key, event->key, event->keylen) != 0)
+			continue;
+		if (mlc_version_compare(other->version, event->version) > 0)
+			event->overtaken_by = lappend(event->overtaken_by, other->rule);
+		else
+			other->overtaken_by = list_append_unique_ptr(other->overtaken_by, event->rule);
+	}
+	MemoryContextSwitchTo(old);
 }
 
 static inline MlcBatchEvent *
@@ -172,6 +198,8 @@ mlc_batch_add(MlcBatch *batch, MlcRelayRule *rule, MlcOp op,
 	event->version = version;
 	event->committed = 0;
 	event->dead = false;
+	if (found && !mlc_batch_goes_last(op))
+		order_among_servers(batch, entry, event);
 	drop_payload(batch, event);
 	if (payload)
 	{

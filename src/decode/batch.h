@@ -23,6 +23,7 @@ typedef struct MlcBatchEvent
 	bool		suspect;		/* a replicated row that Redis may have
 								 * removed */
 	MlcRelayRule *rule;
+	List	   *overtaken_by;	/* rules whose servers get a later event */
 	char	   *key;			/* or the tag or pattern; NULL for a purge */
 	uint32		keylen;
 	uint32		payloadlen;
@@ -84,7 +85,7 @@ mlc_batch_is_probe(const MlcBatchEvent *event)
 #define MLC_BATCH_OVER 1
 extern int64 mlc_batch_time_left(const MlcBatchEvent *event, int64 ms);
 
-/* Adds an event, or replaces the one of the same key.  Copies.  NULL: that one is newer. */
+/* Adds an event, or replaces the one of the same key and servers.  Copies.  NULL: that one is newer. */
 extern MlcBatchEvent *mlc_batch_add(MlcBatch *batch, MlcRelayRule *rule, MlcOp op,
 									const char *key, uint32 keylen,
 									const char *payload, uint32 payloadlen,

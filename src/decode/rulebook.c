@@ -148,3 +148,16 @@ mlc_rulebook_any_gives(List *rules, const char *key)
 	}
 	return false;
 }
+
+bool
+mlc_rulebook_same_servers(const MlcRelayRule *a, const MlcRelayRule *b)
+{
+	if (a->nservers != b->nservers)
+		return false;
+	for (int i = 0; i < a->nservers; i++)
+	{
+		if (strcmp(a->servers[i], b->servers[i]) != 0)
+			return false;
+	}
+	return true;
+}

@@ -75,4 +75,7 @@ mlc_rulebook_names(const MlcRelayRule *rule, const char *server)
 	return mlc_rule_names(rule->servers, rule->nservers, server);
 }
 
+/* Do both name the same servers, in the same order? */
+extern bool mlc_rulebook_same_servers(const MlcRelayRule *a, const MlcRelayRule *b);
+
 #endif							/* MLC_DECODE_RULEBOOK_H */

@@ -20,6 +20,11 @@
 bool
 mlc_plan_concerns(const MlcBatchEvent *event, const char *server, MlcVersion applied)
 {
+	foreach_ptr(MlcRelayRule, rule, event->overtaken_by)
+	{
+		if (mlc_rulebook_names(rule, server))
+			return false;
+	}
 	return !event->dead && mlc_rulebook_names(event->rule, server) &&
 		mlc_version_compare(event->version, applied) > 0;
 }
