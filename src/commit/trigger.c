@@ -218,12 +218,12 @@ capture(MlcBinding *binding, TriggerData *trigdata, StringInfo key)
 
 /* Does what is made of a row depend on who makes it, and on settings? */
 static bool
-wants_disguise(MlcBinding *binding, Relation relation)
+wants_disguise(MlcBinding *binding)
 {
 	return binding->pin_format || binding->disguise ||
 		binding->filter_varies ||
 		(mlc_rule_writes_through(binding->rule) && !binding->broken &&
-		 mlc_payload_wants_pin(binding, RelationGetDescr(relation)));
+		 mlc_payload_wants_pin(binding));
 }
 
 static void
@@ -234,7 +234,7 @@ capture_disguised(MlcRelationRules *rules, MlcBinding *binding,
 
 	if (binding->rule->filter && binding->filter == NULL && !binding->broken)
 		prepare_filter(binding, trigdata->tg_relation, rules->context);
-	if (!wants_disguise(binding, trigdata->tg_relation))
+	if (!wants_disguise(binding))
 	{
 		capture(binding, trigdata, key);
 		return;

@@ -42,6 +42,7 @@
 #include "shm/segment.h"
 #include "site/setup.h"
 #include "site/state.h"
+#include "storage/ipc.h"
 #include "tcop/pquery.h"
 
 PG_FUNCTION_INFO_V1(mlc_sql_documents_on_ddl);
@@ -62,6 +63,17 @@ typedef struct Nesting
 static Nesting current;
 
 /* ---- hooks ---- */
+
+/*
+ * FATAL skips the PG_FINALLY of a statement.  The exit then frees the statement's memory, and
+ * goes on to send invalidations and to drop temporary tables.
+ */
+static void
+forget_statements_at_exit(void)
+{
+	if (proc_exit_inprogress)
+		memset(&current, 0, sizeof(current));
+}
 
 static bool
 is_installed(void)
@@ -187,6 +199,7 @@ mlc_ddl_object(ObjectAccessType access, Oid classid, Oid objectid, int subid, vo
 	bool		removing = (access == OAT_DROP || access == OAT_TRUNCATE) &&
 	classid == RelationRelationId && is_installed();
 
+	forget_statements_at_exit();
 	if (removing && subid == 0)
 		mlc_listing_ddl_removing(access, objectid);
 	if (removing && objectid != mlc_rule_relid())
@@ -210,6 +223,7 @@ mlc_ddl_object(ObjectAccessType access, Oid classid, Oid objectid, int subid, vo
 void
 mlc_ddl_invalidated(Oid relid)
 {
+	forget_statements_at_exit();
 	if (current.for_rules)
 		mlc_rule_ddl_invalidated(current.for_rules, relid);
 }

@@ -153,13 +153,10 @@ type_needs_disguise(Oid type)
 }
 
 static bool
-payload_needs_disguise(MlcBinding *binding, TupleDesc desc)
+payload_needs_disguise(TupleDesc payload)
 {
-	TupleDesc	payload = binding->payload_desc ? binding->payload_desc : desc;
-
 	for (int i = 0; i < payload->natts; i++)
-		if (!TupleDescAttr(payload, i)->attisdropped &&
-			type_needs_disguise(TupleDescAttr(payload, i)->atttypid))
+		if (type_needs_disguise(TupleDescAttr(payload, i)->atttypid))
 			return true;
 	return false;
 }
@@ -179,7 +176,8 @@ find_column(TupleDesc desc, const char *name)
 
 /*
  * The payload of a partition takes the columns in the root's order, so that
- * it reads like what a loader gets from the root.
+ * it reads like what a loader gets from the root.  Every payload has a descriptor
+ * of its own, since a lookup of the table's row type would lock the table.
  */
 static bool
 bind_payload(MlcRule *rule, Relation relation, MlcBinding *binding,
@@ -188,13 +186,11 @@ bind_payload(MlcRule *rule, Relation relation, MlcBinding *binding,
 	TupleDesc	desc = RelationGetDescr(relation);
 	const char **names;
 	int			n = 0;
-	bool		asis = true;
 
 	if (rule->ncolumns > 0)
 	{
 		names = (const char **) rule->columns;
 		n = rule->ncolumns;
-		asis = false;
 	}
 	else
 	{
@@ -219,18 +215,10 @@ bind_payload(MlcRule *rule, Relation relation, MlcBinding *binding,
 			if (att->attisdropped)
 				continue;
 			names[n++] = pstrdup(NameStr(att->attname));
-			if (rootdesc != desc &&
-				(i >= desc->natts || TupleDescAttr(desc, i)->attisdropped ||
-				 strcmp(NameStr(TupleDescAttr(desc, i)->attname),
-						NameStr(att->attname)) != 0))
-				asis = false;
 		}
 		if (root)
 			RelationClose(root);
 	}
-
-	if (asis)
-		return true;
 
 	binding->npayload = n;
 	binding->payload_attnums = palloc(sizeof(AttrNumber) * Max(n, 1));
@@ -320,7 +308,7 @@ mlc_bind_rule(MlcRule *rule, Relation relation, MlcBinding *binding,
 		if (!bind_payload(rule, relation, binding, missing))
 			return false;
 		binding->disguise |= rule->action != MLC_OP_INVALIDATE &&
-			payload_needs_disguise(binding, desc);
+			payload_needs_disguise(binding->payload_desc);
 	}
 	return true;
 }

@@ -214,43 +214,30 @@ put_value(StringInfo out, Datum value, Oid type)
 
 /* Any row, by the function itself. */
 static void
-render_any(MlcBinding *binding, HeapTuple tuple, TupleDesc desc,
-		   const Datum *values, const bool *nulls, StringInfo out)
+render_any(MlcBinding *binding, const Datum *values, const bool *nulls, StringInfo out)
 {
+	Datum	   *chosen = palloc(sizeof(Datum) * binding->npayload);
+	bool	   *chosen_nulls = palloc(sizeof(bool) * binding->npayload);
 	Datum		row;
 	text	   *json;
 
-	if (binding->payload_desc)
+	for (int i = 0; i < binding->npayload; i++)
 	{
-		Datum	   *chosen = palloc(sizeof(Datum) * binding->npayload);
-		bool	   *chosen_nulls = palloc(sizeof(bool) * binding->npayload);
-
-		for (int i = 0; i < binding->npayload; i++)
-		{
-			chosen[i] = values[binding->payload_attnums[i] - 1];
-			chosen_nulls[i] = nulls[binding->payload_attnums[i] - 1];
-		}
-		row = HeapTupleGetDatum(heap_form_tuple(binding->payload_desc, chosen,
-												chosen_nulls));
+		chosen[i] = values[binding->payload_attnums[i] - 1];
+		chosen_nulls[i] = nulls[binding->payload_attnums[i] - 1];
 	}
-	else
-		row = heap_copy_tuple_as_datum(tuple, desc);
+	row = HeapTupleGetDatum(heap_form_tuple(binding->payload_desc, chosen, chosen_nulls));
 	json = DatumGetTextPP(DirectFunctionCall1(row_to_json, row));
 	resetStringInfo(out);
 	appendBinaryStringInfo(out, VARDATA_ANY(json), VARSIZE_ANY_EXHDR(json));
 }
 
 bool
-mlc_payload_wants_pin(MlcBinding *binding, TupleDesc desc)
+mlc_payload_wants_pin(MlcBinding *binding)
 {
-	int			n = binding->payload_desc ? binding->npayload : desc->natts;
-
-	for (int i = 0; i < n; i++)
+	for (int i = 0; i < binding->npayload; i++)
 	{
-		int			at = binding->payload_desc ?
-		binding->payload_attnums[i] - 1 : i;
-
-		switch (TupleDescAttr(desc, at)->atttypid)
+		switch (TupleDescAttr(binding->payload_desc, i)->atttypid)
 		{
 			case BOOLOID:
 			case INT2OID:
@@ -308,17 +295,16 @@ runs_function(Oid type)
 }
 
 bool
-mlc_payload_runs_functions(MlcBinding *binding, TupleDesc desc)
+mlc_payload_runs_functions(MlcBinding *binding)
 {
-	TupleDesc	payload = binding->payload_desc ? binding->payload_desc : desc;
+	TupleDesc	payload = binding->payload_desc;
 
 	for (int i = 0; i < payload->natts; i++)
 	{
 		Form_pg_attribute att = TupleDescAttr(payload, i);
 
 		/* built-in types have no such casts */
-		if (!att->attisdropped && att->atttypid >= FirstNormalObjectId &&
-			runs_function(att->atttypid))
+		if (att->atttypid >= FirstNormalObjectId && runs_function(att->atttypid))
 			return true;
 	}
 	return false;
@@ -330,20 +316,16 @@ mlc_payload_render(MlcBinding *binding, HeapTuple tuple, TupleDesc desc,
 {
 	Datum	   *values = palloc(sizeof(Datum) * desc->natts);
 	bool	   *nulls = palloc(sizeof(bool) * desc->natts);
-	int			n = binding->payload_desc ? binding->npayload : desc->natts;
 	bool		usual = true;
 
 	heap_deform_tuple(tuple, desc, values, nulls);
 	resetStringInfo(out);
 	appendStringInfoCharMacro(out, '{');
-	for (int i = 0; i < n; i++)
+	for (int i = 0; i < binding->npayload; i++)
 	{
-		int			at = binding->payload_desc ?
-		binding->payload_attnums[i] - 1 : i;
+		int			at = binding->payload_attnums[i] - 1;
 		Form_pg_attribute att = TupleDescAttr(desc, at);
 
-		if (att->attisdropped)
-			continue;
 		if (is_external(att, values[at], nulls[at]))
 			return false;
 		if (HeapTupleHasExternal(tuple) && !nulls[at] &&
@@ -364,6 +346,6 @@ mlc_payload_render(MlcBinding *binding, HeapTuple tuple, TupleDesc desc,
 	if (usual)
 		appendStringInfoCharMacro(out, '}');
 	else
-		render_any(binding, tuple, desc, values, nulls, out);
+		render_any(binding, values, nulls, out);
 	return true;
 }

@@ -21,13 +21,13 @@ extern bool mlc_payload_is_missing(HeapTuple tuple, TupleDesc desc,
 extern bool mlc_payload_lacks_key(MlcBinding *binding, HeapTuple tuple, TupleDesc desc);
 
 /* Does its text depend on settings of the session, as far as types tell? */
-extern bool mlc_payload_wants_pin(MlcBinding *binding, TupleDesc desc);
+extern bool mlc_payload_wants_pin(MlcBinding *binding);
 
 /*
  * Are functions run for it that are not written in C, the cast of some type to
  * JSON?  Under a historic snapshot that would crash the server.
  */
-extern bool mlc_payload_runs_functions(MlcBinding *binding, TupleDesc desc);
+extern bool mlc_payload_runs_functions(MlcBinding *binding);
 
 /*
  * The row as JSON into out, letter by letter what a loader's row_to_json()

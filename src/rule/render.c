@@ -19,7 +19,9 @@
 #include "base/subxact.h"
 #include "rule/payload.h"
 #include "rule/render.h"
+#include "rule/types.h"
 #include "shm/uncached.h"
+#include "storage/lmgr.h"
 #include "utils/snapmgr.h"
 
 static bool no_queries = false;
@@ -93,17 +95,47 @@ attempt(void (*render) (void *), MlcRendering *job, bool isolated)
 	return job->failure == MLC_FAILURE_NONE;
 }
 
+/*
+ * PostgreSQL locks a table or composite type to print a value of it.  Decoding must not
+ * wait for a migration, so it takes these locks first, and gives up if one is not free.
+ */
+static bool
+lock_row_types(MlcRendering *job, const AttrNumber *attnums, int count)
+{
+	ListCell   *lc;
+
+	if (!job->binding->disguise || !HistoricSnapshotActive())
+		return true;
+	for (int i = 0; i < count; i++)
+	{
+		foreach(lc, mlc_type_parts(TupleDescAttr(job->desc, attnums[i] - 1)->atttypid).relations)
+		{
+			if (ConditionalLockRelationOid(lfirst_oid(lc), AccessShareLock))
+				continue;
+			job->failure = MLC_FAILURE_NOT_HERE;
+			job->reason = "the type of a column was locked";
+			return false;
+		}
+	}
+	return true;
+}
+
 bool
 mlc_render_key(MlcRendering *job)
 {
+	if (!lock_row_types(job, job->binding->attnums, job->binding->rule->template->ncolumns))
+		return false;
 	return attempt(render_key, job, job->binding->pin_format && job->binding->disguise);
 }
 
 bool
 mlc_render_row(MlcRendering *job)
 {
-	bool		interpreted = mlc_payload_runs_functions(job->binding, job->desc);
+	bool		interpreted;
 
+	if (!lock_row_types(job, job->binding->payload_attnums, job->binding->npayload))
+		return false;
+	interpreted = mlc_payload_runs_functions(job->binding);
 	if (interpreted && HistoricSnapshotActive())
 	{
 		job->failure = MLC_FAILURE_NOT_HERE;
