@@ -18,7 +18,10 @@ catch_error(void (*work) (void *), void *arg, void (*abort) (void))
 {
 	MemoryContext context = CurrentMemoryContext;
 	ErrorData  *volatile error = NULL;
+	bool		exits_on_error = ExitOnAnyError;
 
+	/* An error that we expect must not end the session. */
+	ExitOnAnyError = false;
 	PG_TRY();
 	{
 		work(arg);
@@ -34,6 +37,7 @@ catch_error(void (*work) (void *), void *arg, void (*abort) (void))
 		RESUME_INTERRUPTS();
 	}
 	PG_END_TRY();
+	ExitOnAnyError = exits_on_error;
 	MemoryContextSwitchTo(context);
 	return error;
 }

@@ -3,74 +3,209 @@
  * base/timelimit.c
  *	  Runs work under a time limit of its own.
  *
- * Workers borrow the timer of statement_timeout.  In a session that one is the user's.
+ * This is the library's one cancelling timer.  Workers may also borrow that of
+ * statement_timeout, but in a session that one is the user's.
+ *
+ * Only a cancellation stops any code, and gets past WHEN OTHERS.  PostgreSQL has one flag
+ * for all of them, so ours and the user's must never be pending together.  The timer
+ * does not cancel while the user's is on its way, and once it has, SIGINT is put
+ * aside until the work has ended.
+ *
+ * Must not: lose a cancellation, or let its own reach the caller.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include <signal.h>
+
+#include "base/fault.h"
 #include "base/subxact.h"
 #include "base/timelimit.h"
 #include "miscadmin.h"
+#include "storage/ipc.h"
+#include "storage/proc.h"
 #include "utils/timeout.h"
+#include "utils/timestamp.h"
 
+/* The timer repeats, since the work may begin to wait, or may catch its cancellation. */
+#define LOOK_EVERY_MS 5
+
+/* Signal handlers use this, so other code changes it only while the timer is off. */
 typedef struct TimedWork
 {
 	void		(*work) (void *);
 	void	   *arg;
-	int			timeout;
+	MlcTimeLimit limit;
+	volatile sig_atomic_t has_cancelled;
+	volatile sig_atomic_t has_deferred; /* a SIGINT has come since */
+	struct sigaction on_sigint; /* to put back, if has_cancelled */
 } TimedWork;
 
 static TimeoutId timer = MAX_TIMEOUTS;
-static volatile sig_atomic_t has_cancelled = false;
+static TimedWork timed;
 
-/* A signal handler.  A cancellation that is pending already stays the user's. */
+/* ---- signal handlers ---- */
+
 static void
-cancel_work(void)
+defer_sigint(int signal_number)
 {
-	has_cancelled = !QueryCancelPending;
+	/* lock_timeout sends this signal too, and ends only the work. */
+	if (!get_timeout_indicator(LOCK_TIMEOUT, false))
+		timed.has_deferred = true;
+}
+
+/* Is a cancellation pending, or have we interrupted the handler that is about to ask for one? */
+static bool
+is_being_cancelled(void)
+{
+	sigset_t	blocked;
+
+	sigprocmask(SIG_BLOCK, NULL, &blocked);
+	return QueryCancelPending || sigismember(&blocked, SIGINT);
+}
+
+static bool
+must_end(void)
+{
+	if (timed.has_cancelled || GetCurrentTimestamp() >= timed.limit.deadline)
+		return true;
+	return timed.limit.yields && MyProc->waitLock != NULL;
+}
+
+static void
+cancel_if_due(void)
+{
+	struct sigaction deferring = {.sa_handler = defer_sigint,.sa_flags = SA_RESTART};
+
+	/* FATAL leaves the timer on. */
+	if (proc_exit_inprogress || !must_end())
+		return;
+	if (!timed.has_cancelled)
+	{
+		sigemptyset(&deferring.sa_mask);
+		sigaction(SIGINT, &deferring, &timed.on_sigint);
+		if (is_being_cancelled())
+		{
+			sigaction(SIGINT, &timed.on_sigint, NULL);
+			return;
+		}
+	}
+	timed.has_cancelled = true;
 	QueryCancelPending = true;
 	InterruptPending = true;
+}
+
+/* ---- the work ---- */
+
+static void
+start_timer(void)
+{
+	TimestampTz first = timed.limit.deadline;
+
+	if (timed.limit.yields)
+		first = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), LOOK_EVERY_MS);
+	enable_timeout_every(timer, first, LOOK_EVERY_MS);
+}
+
+/* Takes our cancellation back if it is still pending, and leaves those of others pending. */
+static void
+stop_timer(void)
+{
+	disable_timeout(timer, false);
+	if (timed.has_cancelled)
+	{
+		QueryCancelPending = get_timeout_indicator(LOCK_TIMEOUT, false);
+		sigaction(SIGINT, &timed.on_sigint, NULL);
+	}
+	if (timed.has_deferred && !MLC_FAULT_SKIP("timelimit-deferred"))
+		(void) raise(SIGINT);
 }
 
 static void
 run_with_timer(void *arg)
 {
-	TimedWork  *timed = arg;
-
-	enable_timeout_after(timer, timed->timeout);
+	start_timer();
 	PG_TRY();
 	{
-		timed->work(timed->arg);
+		timed.work(timed.arg);
 	}
 	PG_FINALLY();
 	{
-		disable_timeout(timer, false);
+		stop_timer();
 	}
 	PG_END_TRY();
 
-	/* A timer that fired at the last moment must not cancel the caller. */
+	/* A lock timeout that came with the grant belongs to the work. */
+	timed.has_cancelled = false;
 	CHECK_FOR_INTERRUPTS();
+}
+
+/* Has statement_timeout fired, and left nothing for CHECK_FOR_INTERRUPTS() to find? */
+static bool
+statement_timeout_is_spent(void)
+{
+	return !get_timeout_active(STATEMENT_TIMEOUT) &&
+		!get_timeout_indicator(STATEMENT_TIMEOUT, false);
+}
+
+ErrorData *
+mlc_timelimit_catch(MlcTimeLimit *limit, void (*work) (void *), void *arg)
+{
+	const TimedWork fresh = {.work = work,.arg = arg,.limit = *limit};
+	bool		had_timeout = get_timeout_active(STATEMENT_TIMEOUT);
+	bool		is_inner;
+	bool		is_cancelled;
+	TimedWork	outer;
+	ErrorData  *volatile error = NULL;
+
+	if (timer == MAX_TIMEOUTS)
+		timer = RegisterTimeout(USER_TIMEOUT, cancel_if_due);
+	is_inner = get_timeout_active(timer);
+	disable_timeout(timer, false);
+	outer = timed;
+	timed = fresh;
+	PG_TRY();
+	{
+		CHECK_FOR_INTERRUPTS();
+		if (limit->is_pure)
+			error = mlc_subxact_try_pure(run_with_timer, NULL);
+		else
+			error = mlc_subxact_catch(run_with_timer, NULL);
+	}
+	PG_FINALLY();
+	{
+		limit->has_expired = timed.has_cancelled;
+		timed = outer;
+		if (is_inner)
+			start_timer();
+	}
+	PG_END_TRY();
+
+	is_cancelled = error != NULL && error->sqlerrcode == ERRCODE_QUERY_CANCELED;
+	if (is_cancelled && !limit->has_expired)
+		ReThrowError(error);
+	limit->has_expired = is_cancelled;
+
+	/* Timeouts that are due together raise only one error. */
+	if (had_timeout && statement_timeout_is_spent())
+	{
+		QueryCancelPending = false;
+		ereport(ERROR,
+				(errcode(ERRCODE_QUERY_CANCELED),
+				 errmsg("canceling statement due to statement timeout")));
+	}
+	CHECK_FOR_INTERRUPTS();
+	return error;
 }
 
 bool
 mlc_timelimit_run(void (*work) (void *), void *arg, int timeout)
 {
-	TimedWork	timed = {work, arg, timeout};
-	ErrorData  *error;
+	MlcTimeLimit limit = {.deadline = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), timeout)};
+	ErrorData  *error = mlc_timelimit_catch(&limit, work, arg);
 
-	if (timer == MAX_TIMEOUTS)
-		timer = RegisterTimeout(USER_TIMEOUT, cancel_work);
-	if (get_timeout_active(timer))
-	{
-		work(arg);
-		return true;
-	}
-	has_cancelled = false;
-	error = mlc_subxact_catch(run_with_timer, &timed);
-	if (error == NULL)
-		return true;
-	if (!has_cancelled || error->sqlerrcode != ERRCODE_QUERY_CANCELED)
+	if (error != NULL && !limit.has_expired)
 		ReThrowError(error);
-	return false;
+	return error == NULL;
 }

@@ -10,9 +10,10 @@
  * Unlike work in analysis/sandbox.c, these queries pass the judge: their result
  * goes to the client.  They run as the client's role and under its settings.
  *
- * Locks: an attempt waits at most a millisecond for a heavyweight lock.
+ * Locks: an attempt that waits for a heavyweight lock ends within milliseconds, and none
+ * keeps a lock.  The hit takes those of the statement's own plan.
  *
- * Must not: swallow a cancellation.
+ * Must not: change a setting, send a message, or swallow a cancellation.
  *
  *-------------------------------------------------------------------------
  */
@@ -21,10 +22,11 @@
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/list.h"
-#include "base/subxact.h"
+#include "base/timelimit.h"
 #include "depend/recording.h"
 #include "executor/executor.h"
 #include "incremental/attempt.h"
+#include "jit/jit.h"
 #include "judge/effects.h"
 #include "l1/l1.h"
 #include "miscadmin.h"
@@ -33,17 +35,14 @@
 #include "store/tuples.h"
 #include "utils/guc.h"
 #include "utils/snapmgr.h"
-#include "utils/timeout.h"
 
 #define MAX_BYTES ((Size) 64 * 1024 * 1024)
 
 typedef struct RunningAttempt
 {
 	const MlcClientQuery *client;
-	TimestampTz deadline;
 	void		(*work) (void *);
 	void	   *arg;
-	int			saved_lock_timeout;
 	MemoryContext memory;		/* the executors below it obey work_mem */
 	MemoryContext tuplestore_memory;
 	QueryEnvironment *tuplestores;
@@ -60,107 +59,56 @@ typedef struct CallbackReceiver
 
 static RunningAttempt attempt;
 
-/* The deadline has asked for a cancellation, and nobody else had. */
-static volatile sig_atomic_t is_overdue = false;
-
-/* Runs in a signal handler.  Unlike other errors, a cancellation gets past WHEN OTHERS. */
+/* For tests: waits for the deadline, and may then act as a user who cancels at that moment. */
 static void
-cancel_attempt(void)
+stall(void)
 {
-	is_overdue = !QueryCancelPending;
-	QueryCancelPending = true;
-	InterruptPending = true;
-}
-
-static TimeoutId
-deadline_timer(void)
-{
-	static TimeoutId timer = MAX_TIMEOUTS;
-
-	if (timer == MAX_TIMEOUTS)
-		timer = RegisterTimeout(USER_TIMEOUT, cancel_attempt);
-	return timer;
-}
-
-static pg_noinline void
-run_work(void)
-{
-	ErrorContextCallback messages;
-
-	if (!MLC_FAULT_SKIP("delta-lock-timeout"))
-		LockTimeout = 1;
-	enable_timeout_at(deadline_timer(), attempt.deadline);
-	while (MLC_FAULT_SKIP("delta-stall"))
-		CHECK_FOR_INTERRUPTS();
-	mlc_effects_listen(&messages);
-	attempt.work(attempt.arg);
-	error_context_stack = messages.previous;
-
-	/* A lock timeout that came with the grant must not strike later. */
+	while (!QueryCancelPending && !ProcDiePending)
+		pg_usleep(1000);
+	if (MLC_FAULT_SKIP("delta-late-cancel"))
+		(void) raise(SIGINT);
 	CHECK_FOR_INTERRUPTS();
 }
 
 static void
-stop_timers(void)
+run_work(void *arg)
 {
-	LockTimeout = attempt.saved_lock_timeout;
-	disable_timeout(deadline_timer(), false);
+	ErrorContextCallback messages;
 
-	/* A deadline that has just passed must not strike the statement. */
-	if (is_overdue && QueryCancelPending)
-		is_overdue = QueryCancelPending = false;
-}
-
-static void
-run_until_deadline(void *arg)
-{
-	PG_TRY();
-	{
-		run_work();
-	}
-	PG_CATCH();
-	{
-		stop_timers();
-		PG_RE_THROW();
-	}
-	PG_END_TRY();
-	stop_timers();
+	MLC_FAULT("delta-attempt");
+	if (MLC_FAULT_SKIP("delta-stall"))
+		stall();
+	mlc_effects_listen(&messages);
+	attempt.work(attempt.arg);
+	error_context_stack = messages.previous;
+	if (!MLC_FAULT_SKIP("delta-unlock"))
+		LockReleaseCurrentOwner(NULL, 0);
 }
 
 MlcReasonCode
 mlc_attempt(const MlcClientQuery *client, TimestampTz deadline, void (*work) (void *), void *arg)
 {
-	bool		has_timeout = get_timeout_active(STATEMENT_TIMEOUT);
+	MlcTimeLimit limit = {.deadline = deadline,.yields = !MLC_FAULT_SKIP("delta-lock-timeout")};
 	ErrorData  *error;
 
-	CHECK_FOR_INTERRUPTS();
 	attempt.client = client;
-	attempt.deadline = deadline;
 	attempt.work = work;
 	attempt.arg = arg;
-	attempt.saved_lock_timeout = LockTimeout;
 	attempt.memory = CurrentMemoryContext;
 	attempt.tuplestore_memory = AllocSetContextCreate(attempt.memory, "mlcache tuplestores",
 													  ALLOCSET_DEFAULT_SIZES);
 	attempt.tuplestores = create_queryEnv();
 	attempt.failure = MLC_WHY_NONE;
-	is_overdue = false;
-	error = mlc_subxact_catch(run_until_deadline, NULL);
-	if (error != NULL && error->sqlerrcode == ERRCODE_QUERY_CANCELED && !is_overdue)
-		ReThrowError(error);
-
-	/* Two cancellations that are due together raise only one error. */
-	if (has_timeout && !get_timeout_active(STATEMENT_TIMEOUT))
-		enable_timeout_after(STATEMENT_TIMEOUT, 0);
-
+	error = mlc_timelimit_catch(&limit, run_work, NULL);
 	if (error == NULL || attempt.failure != MLC_WHY_NONE)
 		return attempt.failure;
 
-	/* The message could show the values of rows. */
-	ereport(DEBUG1,
-			(errmsg_internal("mlcache: incremental maintenance failed with SQLSTATE %s in %s",
-							 unpack_sql_state(error->sqlerrcode), error->funcname)));
-	if (is_overdue)
+	/* The message could show the values of rows.  The client hears nothing. */
+	if (client_min_messages > DEBUG1)
+		ereport(DEBUG1,
+				(errmsg_internal("mlcache: incremental maintenance failed with SQLSTATE %s in %s",
+								 unpack_sql_state(error->sqlerrcode), error->funcname)));
+	if (limit.has_expired)
 		return MLC_WHY_DELTA_TIME;
 	return MLC_WHY_DELTA_ERROR;
 }
@@ -229,6 +177,8 @@ set_row_counts(Node *node, void *arg)
 PlannedStmt *
 mlc_attempt_plan(Query *query, int cursor_options)
 {
+	PlannedStmt *plan;
+
 	Assert(mlc_recording != NULL);
 	mlc_attempt_check_memory();
 	query = copyObjectImpl(query);
@@ -236,8 +186,16 @@ mlc_attempt_plan(Query *query, int cursor_options)
 
 	/* pg_stat_statements counts the client's statement, and not ours. */
 	query->queryId = 0;
-	return planner(query, attempt.client->text, cursor_options,
+	plan = planner(query, attempt.client->text, cursor_options,
 				   attempt.client->params MLC_PLAN_NO_EXPLAIN);
+
+	/*
+	 * Compiling cannot be interrupted, and our queries can take far longer to
+	 * compile.
+	 */
+	if (!MLC_FAULT_SKIP("delta-jit"))
+		plan->jitFlags = PGJIT_NONE;
+	return plan;
 }
 
 static bool

@@ -17,7 +17,6 @@
 #include "incremental/attempt.h"
 #include "incremental/delta.h"
 #include "incremental/tree.h"
-#include "jit/jit.h"
 #include "plan/undetermined.h"
 
 typedef struct WrittenSource
@@ -104,9 +103,6 @@ plan_term(const MlcPart *part, List *replaced)
 	foreach_ptr(WrittenSource, written, replaced)
 		mlc_attempt_provide(written->name, written->source->desc, larger_side(written));
 	plan = mlc_attempt_plan(part->rows, 0);
-
-	/* A tuplestore has no statistics, so the cost is no reason to compile. */
-	plan->jitFlags = PGJIT_NONE;
 	if (MLC_FAULT_SKIP("delta-undetermined"))
 		return plan;
 

@@ -16,6 +16,7 @@
  */
 #include "postgres.h"
 
+#include "access/xact.h"
 #include "base/compat.h"
 #include "base/fault.h"
 #include "base/list.h"
@@ -134,11 +135,15 @@ judge_message(void *context)
 	{
 		if (!MLC_FAULT_SKIP("effects-messages"))
 			mlc_recording_refuse(MLC_WHY_SENDS_NOTICE);
-
-		/* The client must hear only what the statement's own run says. */
-		if (mlc_recording->is_tentative && INTERRUPTS_CAN_BE_PROCESSED())
-			elog(ERROR, "a tentative load has a message for the client");
 	}
+
+	/*
+	 * The client must hear only what the statement's own run says.  A
+	 * subtransaction that is ending must not be given another error.
+	 */
+	if (mlc_recording->is_tentative && message->output_to_client && message->elevel < ERROR &&
+		IsTransactionState())
+		elog(ERROR, "a tentative load has a message for the client");
 	if (message->elevel == ERROR)
 		mlc_observations_error(message);
 	FreeErrorData(message);

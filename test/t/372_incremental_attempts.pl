@@ -1,0 +1,125 @@
+# mlcache.result_incremental: a session cannot tell an attempt from its own statement.
+#
+# Here every second run begins to maintain its statement, whatever that costs.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::RealBin/lib";
+use MlcNode;
+use MlcScenes;
+use Test::More;
+
+my $node = MlcNode->new('attempts');
+$node->init;
+$node->append_conf('postgresql.conf', <<'CONF');
+shared_preload_libraries = 'mlcache, pg_stat_statements, auto_explain'
+mlcache.result_incremental = on
+mlcache.fault_points = 'results-admission=skip,delta-account=skip'
+autovacuum = off
+jit = off
+CONF
+$node->start;
+
+my $wire = MlcScenes::session($node);
+my $statements = 0;
+
+# Returns the rows and the messages of some statements, up to the first error.
+sub ask
+{
+	my (@statements) = @_;
+	my (undef, $rows, $messages) = $wire->run([ map { [ $_, 0 ] } @statements ]);
+
+	return $rows . $messages;
+}
+
+sub other { my ($sql) = @_; return MlcScenes::observe($node, $sql) }
+
+# Gives a query a shape of its own, and loads it in a clean session.  Its next run is an attempt.
+sub loaded
+{
+	my ($query, @settings) = @_;
+
+	$query =~ s/ FROM/' AS q' . ++$statements . ' FROM'/e;
+	ask('ROLLBACK', 'RESET ALL', 'SELECT mlcache.reset_stats()', @settings, $query);
+	return $query;
+}
+
+# Without "results-admission", attempts have their real deadline.
+sub skipping
+{
+	my (@switches) = @_;
+
+	return "SET mlcache.fault_points = '" . join(',', map { /=/ ? $_ : "$_=skip" } 'delta-account', @switches) . "'";
+}
+
+sub stats { my ($columns) = @_; return other("SELECT $columns FROM mlcache.stat_results WHERE query ~ 'q$statements '") }
+
+ask(<<'SQL');
+CREATE EXTENSION mlcache; CREATE EXTENSION pg_stat_statements; SELECT mlcache.cache_results();
+CREATE TABLE sale AS SELECT n AS id FROM generate_series(1, 3000) n;
+CREATE TABLE event (day int, kind int) PARTITION BY LIST (day);
+CREATE TABLE event_1 PARTITION OF event FOR VALUES IN (1);
+CREATE TABLE event_2 PARTITION OF event FOR VALUES IN (2);
+INSERT INTO event VALUES (2, 0);
+CREATE VIEW daily AS SELECT day, count(*) FROM event GROUP BY day;
+CREATE FUNCTION inverse(n int) RETURNS int STABLE LANGUAGE plpgsql SET lock_timeout = '5s' AS 'BEGIN RETURN 1 / n; END';
+CREATE FUNCTION loud(n int) RETURNS int STABLE PARALLEL SAFE LANGUAGE plpgsql AS
+	$$ BEGIN IF n = -1 THEN RAISE LOG 'heard'; ELSIF n = -2 THEN RAISE NOTICE 'heard'; END IF; RETURN n; END $$;
+ANALYZE;
+SQL
+
+my $count = 'SELECT count(*) FROM sale';
+my $touch = 'INSERT INTO sale VALUES (1); DELETE FROM sale WHERE id = 1; INSERT INTO sale VALUES (1)';
+my $query = loaded($count);
+
+is(ask(skipping('delta-stall'), $query), 3000, 'the deadline of an attempt does not cancel the statement');
+like(ask(skipping('delta-stall', 'delta-late-cancel'), $query), qr/due to user request/, 'a cancellation at the same moment does');
+is(ask(skipping('delta-stall', 'delta-late-cancel', 'timelimit-deferred'), $query), 3000, '... but not without timelimit-deferred');
+
+$query = loaded($count);
+other("SELECT pg_advisory_lock(classid, objid) FROM mlcache.fault_lock('delta-attempt')");
+is(ask(skipping('results-admission', 'delta-attempt=wait'), $query), 3000, 'an attempt does not wait for a lock');
+other('SELECT pg_advisory_unlock_all()');
+
+$query = loaded("SELECT current_setting('lock_timeout'), count(*) FROM sale");
+is(ask($query), '0|3000', 'it has the settings of the session');
+$query = loaded('SELECT sum(inverse(id)) FROM sale');
+like(ask($query, 'INSERT INTO sale VALUES (0)', $query), qr/division by zero/, 'a function with a SET clause fails');
+is(ask('DELETE FROM sale WHERE id = 0', 'SHOW lock_timeout'), 0, 'and leaves no setting');
+
+$query = loaded('SELECT max(id) FROM sale', 'INSERT INTO sale VALUES (9000)', 'SET exit_on_error = on');
+is(ask($query, 'DELETE FROM sale WHERE id = 9000', $query, 'SHOW exit_on_error', 'RESET ALL'), "9000\n3000\non",
+	'a delta that fails does not end a session under exit_on_error');
+
+my $in_workers = 'SET parallel_setup_cost = 0; SET min_parallel_table_scan_size = 0; SET parallel_leader_participation = off';
+
+for my $case ([ -1, 'SET client_min_messages = log' ], [ -2, $in_workers ])
+{
+	my ($id, $settings) = @$case;
+
+	$query = loaded('SELECT sum(loud(id)) FROM sale', $settings);
+	is(scalar(() = ask("INSERT INTO sale VALUES ($id)", $query) =~ /heard/g), 1, "a message comes once after $settings");
+	ask('DELETE FROM sale WHERE id < 0');
+}
+
+for my $without ([], ['delta-unlock'])
+{
+	$query = loaded('SELECT count FROM daily WHERE day = 2');
+	is(ask(skipping('results-admission', @$without), 'BEGIN', $query, "SELECT count(*) FROM pg_locks WHERE relation = 'event_1'::regclass"),
+		"1\n" . @$without, @$without ? '... but not without delta-unlock' : 'a pruned partition stays unlocked');
+}
+
+SKIP:
+for my $without ([], ['delta-jit'])
+{
+	skip 'this PostgreSQL has no JIT', 2 if ask('SET jit = on', 'SELECT pg_jit_available()') ne 't';
+	$query = loaded($count);
+
+	my $offset = -s $node->logfile;
+
+	ask(skipping('results-admission', @$without), 'SET jit = on; SET jit_above_cost = 0; SET auto_explain.log_min_duration = 0', $query);
+	is(scalar(PostgreSQL::Test::Utils::slurp_file($node->logfile, $offset) =~ /JIT:/), !!@$without,
+		@$without ? '... but not without delta-jit' : 'an attempt compiles nothing');
+}
+
+done_testing();
