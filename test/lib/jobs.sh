@@ -10,7 +10,7 @@
 # Source test/lib/env.sh first.
 
 # A new release gets a line here, and a walk in test/release.
-MLC_RELEASES=(1.0 1.1 1.2 1.3 1.4)
+MLC_RELEASES=(1.0 1.1 1.2 1.3 1.4 1.5)
 # shellcheck disable=SC2034
 declare -A MLC_COMMITS=(
 	[1.0]=d09c537da78acc375ea7493e438fb478774a8b94
@@ -18,6 +18,7 @@ declare -A MLC_COMMITS=(
 	[1.2]=69d50add29e4a88ddd8dff6b5da585d6967eb168
 	[1.3]=2e0d0527c449f182d4eb72892044e5e7ce3e5cc8
 	[1.4]=9b387c73a3787798f8f5a06315deb903eda02053
+	[1.5]=d928976d883449dc6a5ed4df554a1e48240e6af0
 )
 
 # The TAP files whose numbers begin with a pattern.
@@ -50,7 +51,7 @@ mlc_tier_second()
 	mlc_tap_jobs 5 | sed 's/^/plain:/'
 	echo tap:{265,093,080} history clients:examples tap:{410,276,035,260,010,323,362,345}
 	echo clients:{asyncio,node-redis,many,sessions,python_only,guests,replies,imports,sharing,pgpool} django:{commands,sharing}
-	printf 'release:%s\n' "${MLC_RELEASES[0]}" "${MLC_RELEASES[@]: -2}"
+	printf 'release:%s\n' "${MLC_RELEASES[0]}" "${MLC_RELEASES[-1]}"
 	mlc_tap_jobs '[0-46-9]' | grep -vxFf <(echo "$(mlc_tier_first)" "${MLC_LATE_TAP[@]}" "${MLC_ONLY_LONG_TAP[@]}" | mlc_lines)
 }
 
@@ -60,7 +61,7 @@ mlc_tier_third()
 	echo fresh:{quickstart,check,readme,docker} package:{trixie,forky}
 	echo django:{suite,crawl,migrators} lua-mutants pgsuite patroni pg_upgrade:{trixie,forky} clients:{prisma,jest,debian-pg}
 	echo clients:cluster "${MLC_LATE_TAP[@]}"
-	printf 'release:%s\n' "${MLC_RELEASES[@]:1:${#MLC_RELEASES[@]}-3}"
+	printf 'release:%s\n' "${MLC_RELEASES[@]:1:${#MLC_RELEASES[@]}-2}"
 
 	# Between them these TAP files reach every worker, every kind of rule and every kind of Redis.
 	echo sanitize:{regress,cached:regress,pgsuite,cached:isolation,isolation,planted}

@@ -33,6 +33,7 @@ results_work()					# N WHEN
 }
 
 # Releases before 1.5 do not see that a cast reads the tenant, and store the result for all.
+mixes_tenants() { [[ ${release:?} = 1.[34] ]]; }
 HIDDEN_TENANT="CREATE TYPE owned AS (tenant text);
 	CREATE FUNCTION own(int) RETURNS owned STABLE LANGUAGE plpgsql AS 'BEGIN RETURN ROW(current_setting(''app.tenant'')); END';
 	CREATE CAST (int AS owned) WITH FUNCTION own;
@@ -74,12 +75,12 @@ walk_with_results()				# FILE... to store beside that of 1.2
 {
 	run_release store-1.2.sql "$@"
 	is "$(todays_client)" '1 hit' "today's Python client has hits on a server of ${release:?}"
-	store_wrong_entries
+	! mixes_tenants || store_wrong_entries
 	query "BEGIN; UPDATE sale SET n = 2; PREPARE TRANSACTION 'of $release'"
 	change_library
 	is "$(sum_of sale) $(sum_of sale) $(sum_of sale)" '1 1 1' "what $release has prepared does not show"
 	query "COMMIT PREPARED 'of $release'"
 	is "$(sum_of sale)" 2 "until it is committed"
-	wrong_entries_are_gone
+	! mixes_tenants || wrong_entries_are_gone
 	walk_on
 }
