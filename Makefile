@@ -6,7 +6,8 @@
 #   make WERROR=yes      the same with warnings as errors, as test builds have them
 #   make install         library, control file and install script
 #   make installcheck    sql/ and test/isolation/ against a running server, with
-#                        a private Redis
+#                        a private Redis; with REGRESS=get or ISOLATION=deadlock,
+#                        only the tests that are named
 #   make check-regress   the same against a private server and a private Redis
 #   test/check           tests every feature; "quick" and "all" run fewer and more tests
 
@@ -80,6 +81,9 @@ override with_llvm = no
 
 EXTRA_CLEAN = $(OBJS:.o=.d) src/build.stamp src/redis/script_text.c src/audit/report_text.c $(mlc_outdated)
 
+# PGXS's own installcheck would run REGRESS and ISOLATION without a Redis.
+NO_INSTALLCHECK = 1
+
 PGXS := $(shell $(PG_CONFIG) --pgxs)
 ifeq ($(PGXS),)
 $(error $(PG_CONFIG) not found: install postgresql-server-dev, or name it: make PG_CONFIG=/path/to/pg_config)
@@ -139,7 +143,7 @@ src/audit/report_text.c: $(call mlc_path,src/audit/report.html)
 .PHONY: check-regress check-installed
 installcheck: check-installed
 check-installed:
-	PG_CONFIG=$(PG_CONFIG) $(srcdir)/test/installcheck
+	PG_CONFIG=$(PG_CONFIG) REGRESS='$(REGRESS)' ISOLATION='$(ISOLATION)' $(srcdir)/test/installcheck
 
 check-regress:
 	PG_CONFIG=$(PG_CONFIG) $(srcdir)/test/check regress isolation
