@@ -1,4 +1,5 @@
 <?php
+
 // A Redis cache for Laravel whose remember() fills under a lease of mlcache, so that no slow
 // load leaves an old value.  It needs phpredis.  See docs/your-cache.md.
 //

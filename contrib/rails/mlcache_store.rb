@@ -1,3 +1,9 @@
+# frozen_string_literal: true
+
+require 'active_support/cache'
+require 'active_support/cache/redis_cache_store'
+require 'securerandom'
+
 # A Redis store for Rails whose fetch fills under a lease of mlcache, so that no slow load
 # leaves an old value.  See docs/your-cache.md.
 #
@@ -5,17 +11,15 @@
 #
 # Each of "keys" matches the keys of one rule, with a group for each column.  All other keys
 # behave as in RedisCacheStore.
-require 'active_support/cache'
-require 'active_support/cache/redis_cache_store'
-require 'securerandom'
-
 class MlcacheStore < ActiveSupport::Cache::RedisCacheStore
   RuleKey = Class.new(String)
   WRAPPER = /\A\{"mlcache:opaque":"(.*)"\}\z/n
 
   def initialize(keys:, mlcache_namespace:, lease: 10, **options)
     super(**options)
-    @keys, @mlcache_namespace, @lease_ms = keys, mlcache_namespace, (lease * 1000).to_i
+    @keys = keys
+    @mlcache_namespace = mlcache_namespace
+    @lease_ms = (lease * 1000).to_i
   end
 
   def fetch(name, options = nil)
@@ -110,7 +114,8 @@ class MlcacheStore < ActiveSupport::Cache::RedisCacheStore
   def unwrap(kind = nil, payload = nil, *)
     return unless kind == 'hit' && (match = WRAPPER.match(payload.b))
 
-    value, version = Marshal.load(match[1].unpack1('m0'))
+    # RedisCacheStore trusts its Redis in the same way.
+    value, version = Marshal.load(match[1].unpack1('m0')) # rubocop:disable Security/MarshalLoad
     ActiveSupport::Cache::Entry.new(value, version: version, compress: false)
   end
 

@@ -29,7 +29,7 @@ mlc_tier_quick() { echo regress isolation lua tap:{030,001,011,022,272} layering
 # Every feature, with its commonest faults.
 mlc_tier_first()
 {
-	echo lint:{tsc,shellcheck,flake8,mypy,eslint,luacheck,perlcritic,actionlint}
+	echo lint:{tsc,shellcheck,flake8,mypy,eslint,luacheck,perlcritic,rubocop,phpcs,actionlint}
 	echo queue model-rechecks format unit tree layering build-switches
 	echo regress docs isolation lua http clients:files tap:{040,090,103,030,050,100,070,001}
 	echo clients:{blocking,ioredis,holds,node,alchemy,merges,memoize,callers,spans,vary}

@@ -1,4 +1,5 @@
 <?php
+
 // laravel.php VALUE KEY...: remembers each key in Laravel's own cache, and prints what it gets.
 $store = require __DIR__ . '/laravel_setup.php';
 $cache = new Illuminate\Cache\Repository($store);

@@ -1,4 +1,5 @@
 <?php
+
 // Returns Laravel's Redis store, with the prefixes of a new application.
 foreach (['Cache', 'Container', 'Database', 'Redis'] as $component) {
     require_once "Illuminate/$component/autoload.php";

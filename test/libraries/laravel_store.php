@@ -1,12 +1,12 @@
 <?php
+
 // laravel_store.php NAME...: puts the cache of contrib/ through its cases, and prints a line for each.
 $store = require __DIR__ . '/laravel_setup.php';
 require __DIR__ . '/../../contrib/laravel/MlcacheRepository.php';
 
-function show(string $case, mixed ...$values): void
-{
+$show = function (string $case, mixed ...$values): void {
     echo "$case: ", implode(' ', array_map(fn ($value) => trim(json_encode($value), '"'), $values)), "\n";
-}
+};
 
 $manager = new Illuminate\Database\Capsule\Manager();
 $manager->addConnection(['driver' => 'pgsql', 'database' => 'postgres',
@@ -24,21 +24,21 @@ foreach (array_slice($argv, 1) as $name) {
     $load = fn () => $db->table('page')->where('name', $name)->first();
     $change('old');
     $slow = $cache->remember($key, 3600, fn () => tap($load(), fn () => $change('new')));
-    show('race', $slow->body, $cache->remember($key, 3600, $load)->body);
-    show('hit', $cache->remember($key, 3600, fn () => 1 / 0)->body, $cache->many([$key])[$key]->body);
+    $show('race', $slow->body, $cache->remember($key, 3600, $load)->body);
+    $show('hit', $cache->remember($key, 3600, fn () => 1 / 0)->body, $cache->many([$key])[$key]->body);
 }
 
 $loaded = fn () => 'loaded';
-show('write', $cache->put($key, 'written', 3600), $cache->has($key));
-show('transaction', $db->transaction(fn () => $cache->remember($key, 3600, fn () => 'own')), $cache->has($key));
+$show('write', $cache->put($key, 'written', 3600), $cache->has($key));
+$show('transaction', $db->transaction(fn () => $cache->remember($key, 3600, fn () => 'own')), $cache->has($key));
 try {
     $cache->remember($key, 3600, fn () => 1 / 0);
 } catch (DivisionByZeroError) {
-    show('after an error', $cache->rememberForever($key, $loaded), $cache->has($key));
+    $show('after an error', $cache->rememberForever($key, $loaded), $cache->has($key));
 }
-show('delete', $cache->forget($key), $cache->has($key));
+$show('delete', $cache->forget($key), $cache->has($key));
 $writer->prepare('SELECT mlcache.get(?)')->execute(["laravel_database_laravel_cache:$key"]);
-show('after SQL', $cache->remember($key, 3600, $loaded), $cache->has($key));
-show('citext', $cache->remember('mail/Ann', 3600, $loaded), $cache->has('mail/Ann'));
+$show('after SQL', $cache->remember($key, 3600, $loaded), $cache->has($key));
+$show('citext', $cache->remember('mail/Ann', 3600, $loaded), $cache->has('mail/Ann'));
 $cache->put('other', 'written', 3600);
-show('other', $cache->remember('other', 3600, $loaded));
+$show('other', $cache->remember('other', 3600, $loaded));

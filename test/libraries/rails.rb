@@ -1,3 +1,5 @@
+# frozen_string_literal: true
+
 # rails.rb VALUE KEY...: fetches each key with Rails' own store, and prints what it gets.
 require 'active_support/all'
 

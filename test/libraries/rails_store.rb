@@ -1,13 +1,16 @@
+# frozen_string_literal: true
+
 # rails_store.rb NAME...: puts the store of contrib/ through its cases, and prints a line for each.
 require 'active_record'
 require 'active_support/all'
 require_relative '../../contrib/rails/mlcache_store'
 
 ActiveRecord::Base.legacy_connection_handling = false if ActiveRecord::VERSION::MAJOR < 7
-ActiveRecord::Base.connects_to(database: {
+databases = {
   writing: { adapter: 'postgresql', database: 'postgres' },
   reading: { adapter: 'postgresql', database: 'postgres', port: ENV.fetch('REPLICA_PORT') }
-})
+}
+ActiveRecord::Base.connects_to(database: databases)
 class Page < ActiveRecord::Base
   self.table_name = 'page'
 end

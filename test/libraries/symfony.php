@@ -1,4 +1,5 @@
 <?php
+
 // symfony.php VALUE KEY...: gets each key from Symfony's own cache, and prints what it gets.
 require 'Symfony/Component/Cache/autoload.php';
 
