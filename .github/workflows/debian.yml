@@ -24,6 +24,8 @@ jobs:
       options: ${{ inputs.options }} --shm-size=1g
     env:
       MLC_CACHE: /var/cache/mlcache
+      CCACHE_DIR: /var/cache/mlcache/ccache
+      CCACHE_MAXSIZE: 300M
     steps:
       - name: Install git
         run: apt-get update && apt-get install -y --no-install-recommends git ca-certificates
