@@ -22,7 +22,7 @@ declare -A MLC_COMMITS=(
 )
 
 # The TAP files whose numbers begin with a pattern.
-mlc_tap_jobs() { (cd "$MLC_TOP/test/t" && compgen -G "$1*.pl" || true) | sort | xargs -r printf 'tap:%.3s\n'; }
+mlc_tap_jobs() { (cd "$MLC_TOP/test/t" && { compgen -G "$1*.pl" || true; }) | sort | xargs -r printf 'tap:%.3s\n'; }
 
 mlc_tier_quick() { echo regress isolation lua tap:{030,001,011,022,272} layering format tree; }
 
