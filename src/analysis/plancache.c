@@ -78,9 +78,7 @@ mlc_plancache_drop_generic(bool (*is_chosen) (const PlannedStmt *stmt))
 		CachedPlanSource *source = dlist_container(CachedPlanSource, node, iter.cur);
 		CachedPlan *plan = source->gplan;
 
-		if (source->parserSetup == NULL || plan == NULL)
-			continue;
-		if (plan->stmt_list != NIL && is_chosen(linitial(plan->stmt_list)))
+		if (plan != NULL && plan->stmt_list != NIL && is_chosen(linitial(plan->stmt_list)))
 			plan->is_valid = false;
 	}
 }

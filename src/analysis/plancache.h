@@ -24,7 +24,7 @@ extern void mlc_plancache_catch_up(void);
  */
 extern void mlc_plancache_drop(const char *text);
 
-/* Drops the chosen generic plans of functions.  Their statements are not analyzed again. */
+/* Drops the chosen generic plans.  Their statements are not analyzed again. */
 extern void mlc_plancache_drop_generic(bool (*is_chosen) (const PlannedStmt *stmt));
 
 #endif							/* MLC_ANALYSIS_PLANCACHE_H */

@@ -47,6 +47,7 @@
 #include "nodes/nodeFuncs.h"
 #include "parser/parser.h"
 #include "rule/inval.h"
+#include "rule/opaque.h"
 #include "rule/uses.h"
 #include "tcop/tcopprot.h"
 #include "utils/lsyscache.h"
@@ -127,8 +128,11 @@ uintptr_t	mlc_plan_notes_plannings = 0;
  */
 static bool has_parsed[2];
 
-/* Has a plan got NOTED_IMPURE since mlc_plan_notes_drop_impure()? */
-static bool has_impure_plans = false;
+/* May a plan have become doubtful since mlc_plan_notes_drop_doubtful()? */
+static bool has_doubtful_plans = false;
+
+/* mlc_inval_changes at its last call. */
+static uint64 dropped_at = 0;
 
 /* The query that was analyzed last, and when its client's message came. */
 static const Query *analyzed_query = NULL;
@@ -383,7 +387,7 @@ mlc_plan_notes_call(Oid function)
 	if (kind != MLC_CALLS_SQL && kind != MLC_CALLS_PLPGSQL)
 	{
 		add_note(planning, NOTE_CALLED, function);
-		if (kind != MLC_CALLS_PURE)
+		if (kind != MLC_CALLS_PURE || mlc_opaque_distrust(function) != NULL)
 			planning->flags |= NOTED_IMPURE;
 	}
 	else if (mlc_recording != planning->outer || IsInParallelMode())
@@ -506,6 +510,14 @@ may_be_of_function(const Query *query)
 }
 
 void
+mlc_plan_notes_want(void)
+{
+	if (!mlc_plan_notes_wanted)
+		has_doubtful_plans = true;
+	mlc_plan_notes_wanted = true;
+}
+
+void
 mlc_plan_notes_remember(const Query *query)
 {
 	analyzed_query = query;
@@ -524,7 +536,10 @@ mlc_plan_notes_are_needed(const Query *query, const char *text, ParamListInfo pa
 	 * budget.
 	 */
 	if (mlc_recording && mlc_budget_is_spent())
+	{
+		has_doubtful_plans = true;
 		return may_be_of_function(query);
+	}
 	if (mlc_recording || text != debug_query_string)
 		return true;
 
@@ -546,10 +561,10 @@ mlc_plan_notes_are_needed(const Query *query, const char *text, ParamListInfo pa
 static void
 note_flags(MlcPlanning *planning)
 {
-	if (planning->folded != FOLDED_PURE || (planning->flags & NOTED_UNSEEN))
+	if (planning->folded != FOLDED_PURE || (planning->flags & (NOTED_UNSEEN | NOTED_ANY_SETTING)))
 		planning->flags |= NOTED_IMPURE;
 	if (planning->flags & NOTED_IMPURE)
-		has_impure_plans = true;
+		has_doubtful_plans = true;
 	add_note(planning, NOTE_FLAGS, planning->flags);
 }
 
@@ -640,28 +655,29 @@ mlc_plan_notes_mark(const PlannedStmt *stmt)
 	return last_note(stmt, NOTE_MARK);
 }
 
+/* May the plan hold the result of a call that would give another one now? */
 static bool
-is_impure(const PlannedStmt *stmt)
+is_doubtful(const PlannedStmt *stmt)
 {
 	const uint32 *flags = last_note(stmt, NOTE_FLAGS);
 
-	return flags != NULL && (*flags & NOTED_IMPURE);
+	if (stmt->commandType != CMD_SELECT)
+		return false;
+	if (flags == NULL || (*flags & NOTED_IMPURE))
+		return true;
+
+	/* Even a pure call may depend on DDL that the plan cache ignores. */
+	return dropped_at != mlc_inval_changes && last_note(stmt, NOTE_FOLDED) != NULL;
 }
 
 void
-mlc_plan_notes_drop_impure(CachedPlan *own)
+mlc_plan_notes_drop_doubtful(void)
 {
-	if (own != NULL)
-	{
-		const PlannedStmt *stmt = linitial(own->stmt_list);
-
-		/* Even a pure call may depend on DDL that the plan cache ignores. */
-		if (is_impure(stmt) || last_note(stmt, NOTE_FOLDED) != NULL)
-			own->is_valid = false;
-	}
-	if (has_impure_plans)
-		mlc_plancache_drop_generic(is_impure);
-	has_impure_plans = false;
+	Assert(mlc_plan_notes_wanted);
+	if (has_doubtful_plans || dropped_at != mlc_inval_changes)
+		mlc_plancache_drop_generic(is_doubtful);
+	has_doubtful_plans = false;
+	dropped_at = mlc_inval_changes;
 }
 
 /* Refuses the load, and sees to it that the next one gets a new plan. */
@@ -753,6 +769,20 @@ judge_circumstances(const uint32 *noted, uint32 flags, const char *text, bool is
 		refuse_and_replan("under another format", text);
 }
 
+/*
+ * mlcache.fetch() tolerates reads that cannot be followed, but not those of the
+ * planner, which may have made them for another caller.
+ */
+static void
+refuse_fetches(const char *function)
+{
+	foreach_recording(recording)
+	{
+		if (mlc_recording_is_fetch(recording))
+			mlc_recording_refuse_one(recording, mlc_reason(MLC_WHY_NOT_IMMUTABLE, function));
+	}
+}
+
 /* Judges a plan that holds the result of a function which is not truly immutable. */
 static void
 judge_folded(FoldedCall folded, const char *function, const char *text)
@@ -775,6 +805,8 @@ judge_folded(FoldedCall folded, const char *function, const char *text)
 		mlc_recording_refuse(MLC_WHY_IMMUTABLE_VARIES, function);
 	else
 		observed->runs_untrusted = true;
+	if (folded != FOLDED_UNTRUSTED)
+		refuse_fetches(function);
 }
 
 List *
@@ -793,7 +825,11 @@ mlc_plan_notes_judge(const PlannedStmt *stmt, const char *text, int traits)
 			continue;
 		noted[kind] = note->hashValue;
 		if (kind == NOTE_CALLED)
+		{
 			called = lappend_oid(called, note->hashValue);
+			if (mlc_call_kind(note->hashValue, NULL) == MLC_CALLS_OBSTACLE)
+				refuse_fetches(get_func_name(note->hashValue));
+		}
 		else if (kind == NOTE_TAG_LOW)
 		{
 			uint64		tag = (uint64) noted[NOTE_TAG_HIGH] << 32 | note->hashValue;

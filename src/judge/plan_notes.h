@@ -13,7 +13,6 @@
 #include "base/compat.h"
 #include "optimizer/planner.h"
 #include "parser/parse_node.h"
-#include "utils/plancache.h"
 
 /* Does this session run loads?  Until then nothing is noted. */
 extern bool mlc_plan_notes_wanted;
@@ -23,6 +22,9 @@ extern struct MlcPlanning *mlc_plan_notes_planning;
 
 /* How many calls of mlc_plan_notes_plan() have begun in this session. */
 extern uintptr_t mlc_plan_notes_plannings;
+
+/* Sets mlc_plan_notes_wanted. */
+extern void mlc_plan_notes_want(void);
 
 /*
  * Call after the analysis of a statement in a function, or of any statement under a
@@ -52,10 +54,10 @@ extern void mlc_plan_notes_call(Oid function);
 extern uint32 *mlc_plan_notes_mark(const PlannedStmt *stmt);
 
 /*
- * Call before a query runs, with its generic plan or NULL.  Drops that plan and those
- * of functions, if they hold the result of a call that may not be truly immutable.
+ * Call before a query runs for a user.  Drops each of the session's plans that may hold
+ * the result of a call that is not truly immutable.  Needs mlc_plan_notes_wanted.
  */
-extern void mlc_plan_notes_drop_impure(CachedPlan *own);
+extern void mlc_plan_notes_drop_doubtful(void);
 
 /*
  * Refuses the load unless a new session would have made this plan, and adds the

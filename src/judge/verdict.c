@@ -67,7 +67,7 @@ is_undecided(void)
 pg_attribute_hot void
 mlc_verdict_prepare(void)
 {
-	mlc_plan_notes_wanted = true;
+	mlc_plan_notes_want();
 	mlc_plugin_install();
 }
 

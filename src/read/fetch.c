@@ -170,15 +170,6 @@ run_judged(MlcResult *result)
 		mlc_query_judged(result->query, refusal);
 }
 
-/* Plans need notes here too, for mlc_plan_notes_drop_impure(). */
-static void
-run_uncached(MlcResult *result)
-{
-	mlc_verdict_prepare();
-	mlc_recording_prepare();
-	mlc_result_run(result);
-}
-
 static void
 answer(const MlcFetch *fetch, MlcResult *result)
 {
@@ -205,7 +196,7 @@ answer(const MlcFetch *fetch, MlcResult *result)
 		if (result->read.state == MLC_READ_LEASE)
 			run_judged(result);
 		else
-			run_uncached(result);
+			mlc_result_run(result);
 		(void) mlc_result_fill(result);
 	}
 }

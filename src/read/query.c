@@ -670,9 +670,16 @@ mlc_query_execute(MlcQuery *query, char **params, long limit)
 {
 	int			rc;
 
-	/* fetch() accepts an IMMUTABLE function that reads tables. */
-	if (!query->recorded)
-		mlc_plan_notes_drop_impure(source_of(query)->gplan);
+	/*
+	 * The planner computes calls of IMMUTABLE functions, also of one that
+	 * reads the tenant.  invalItems lists the query's functions that are not
+	 * built in, with those of its views and policies.
+	 */
+	if (source_of(query)->invalItems != NIL)
+	{
+		mlc_verdict_prepare();
+		mlc_plan_notes_drop_doubtful();
+	}
 	rc = SPI_execute_plan_with_paramlist(query->plan, parse_params(query, params), query->writes == NULL, limit);
 	if (rc != SPI_OK_SELECT)
 		ereport(ERROR,

@@ -265,6 +265,15 @@ is_harmless_alias(HeapTuple function)
 		judge_built_in(NameStr(form->proname), form) == MLC_OPAQUE_HARMLESS;
 }
 
+/* Is it another name for a built-in function that reads the session, such as current_setting()? */
+static bool
+is_personal_alias(HeapTuple function)
+{
+	char	   *original = get_func_name(fmgr_internal_function(symbol_of(function)));
+
+	return original != NULL && mlc_opaque_sees(original) != 0;
+}
+
 MlcOpaque
 mlc_opaque_judge(HeapTuple function)
 {
@@ -298,6 +307,8 @@ mlc_opaque_judge(HeapTuple function)
 		return MLC_OPAQUE_INPUT;
 	if (judged || (form->prolang == ClanguageId && is_vouched_for(library)))
 		return MLC_OPAQUE_HARMLESS;
+	if (form->prolang == INTERNALlanguageId && is_personal_alias(function))
+		return MLC_OPAQUE_UNKNOWN;
 	if (immutable)
 		return MLC_OPAQUE_UNTRUSTED;
 

@@ -77,7 +77,6 @@ for (qw(redis alone))
 		[ "run('SELECT lent()')", 'SELECT ON vault.pay', 'clerk' ],
 		[ "run('SELECT called()')", 'EXECUTE ON FUNCTION called', 'PUBLIC' ],
 		[ "run('SELECT around()')", 'EXECUTE ON FUNCTION inlined', 'PUBLIC' ],
-		[ "run('SELECT fixed_pay()')", 'SELECT ON vault.pay', 'staff' ],
 		[ 'of_partly()', 'SELECT (v) ON partly', 'staff' ],
 		[ 'casts()', 'staff', 'ann' ])
 	{
@@ -114,20 +113,9 @@ for (qw(redis alone))
 	}
 	like(fetch('outer_tenant()', $_), qr/^$_\|/, "tenant $_ gets its own value of unknown code below such a call") for 1, 2;
 	$key = 'kept';
-	$node->safe_psql($database, 'UPDATE vault.pay SET v = 7; ALTER FUNCTION fixed_pay SECURITY DEFINER');
-	is_cached('outer_pay()');
+	$node->safe_psql($database, 'UPDATE vault.pay SET v = 7; ALTER FUNCTION fixed_pay SECURITY DEFINER; ALTER FUNCTION hidden_pay SECURITY DEFINER');
+	like(fetch($_), qr/^7\|[^L]/, "$database: $_ is not cached") for ('outer_pay()', 'hidden_pay()') x 2;
 }
-
-my $calls = $node->safe_psql('redis', <<'SQL');
-SET track_functions = 'all';
-BEGIN;
-SELECT mlcache.fetch('pay', 'SELECT fixed_pay()') FROM generate_series(1, 3);
-SELECT mlcache.fetch('another', 'SELECT 1');
-SELECT pg_stat_get_xact_function_calls('fixed_pay'::regproc);
-SELECT mlcache.fetch('pay', 'SELECT fixed_pay()'), (mlcache.last_read()).source;
-SELECT pg_stat_get_xact_function_calls('fixed_pay'::regproc);
-SQL
-like($calls, qr/\n(\d+)\n.*\|L\d\n\1$/, 'the load of another query does not have a hit repeat such a call');
 
 # This comes last: without a watched table the relay stops, and fetch() no longer hits.
 my (undef, $out, $err) = $node->psql('redis', <<'SQL');
