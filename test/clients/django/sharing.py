@@ -115,9 +115,9 @@ class Sharing(Case):
             self.assertEqual([self.page(view, local=local) for local.user in "aab"], [*"aab"])
         self.assertRegex(*logs.output, "request.local.*__cache_key__")
 
-    def test_a_hit_leaves_on_the_request_what_the_view_did(self):
+    def test_a_hit_takes_from_the_request_what_the_view_did_and_adds_no_value(self):
         def mark(request):
-            request.unlisted, request.tags, request.META["NOTE"] = True, ["a"], "seen"
+            request.theme, request.tags, request.unlisted = None, ["a"], request.unlisted
             del request.banner
             request._traced, request.router = weakref.ref(request), object()
             if not hasattr(request, "_site"):
@@ -125,13 +125,48 @@ class Sharing(Case):
 
         for view in both_kinds(showing(mark)):
             before = len(runs)
-            for unlisted in True, False:
-                self.page(view, unlisted=unlisted, banner=1)
-                left = now.request
-                self.assertEqual((left.unlisted, left.tags, left.META["NOTE"]),
-                                 (True, ["a"], "seen"))
-                self.assertNotIn("banner", vars(left))
+            for theme in None, "dark":
+                self.page(view, theme=theme, banner=1, unlisted=True)
+                self.assertIsNone(now.request.theme)
+                self.assertNotIn("banner", vars(now.request))
             self.assertEqual(len(runs), before + 1)
+            self.assertNotIn("tags", vars(now.request))
+            self.page(view, banner=1, unlisted=True, tags=[])
+            self.assertEqual(now.request.tags, ["a"])
+
+    def test_each_visitor_gets_a_token_of_its_own(self):
+        def check(leave, find):
+            for view in both_kinds(showing(lambda request: leave(request, os.urandom(9).hex()))):
+                tokens = set()
+                for _ in range(4):
+                    self.page(view, old="")
+                    tokens.add(find(now.request))       # as middleware would
+                self.assertEqual(len(tokens), 4)
+
+        check(lambda request, new: setattr(request, "cart", new), lambda request: request.cart)
+        check(lambda request, new: setattr(request, "old", new), lambda request: request.old)
+        check(lambda request, new: hasattr(request, "_cart") or setattr(request, "_cart", [new]),
+              lambda request: request._cart[0])
+        check(lambda request, new: request.META.__setitem__("CART", new),
+              lambda request: request.META["CART"])
+        check(lambda request, new: request.COOKIES.__setitem__("cart", new),
+              lambda request: request.COOKIES["cart"])
+
+    def test_a_lazy_object_that_the_view_leaves_is_not_evaluated(self):
+        def leaving(name):
+            def view(request):
+                response = HttpResponse(names())
+                response.cart = SimpleLazyObject(lambda: now.evaluated.append(name))
+                setattr(request, name, response.cart)
+                return response
+
+            return view
+
+        now.evaluated = []
+        for name in "basket", "user":
+            for view in both_kinds(leaving(name)) * 2:
+                self.page(view)
+        self.assertEqual(now.evaluated, [])
 
     def test_a_page_is_not_cached_if_a_hit_could_not_do_that(self):
         for mark in (lambda request: setattr(request, "_audit", object()),

@@ -1,17 +1,19 @@
-"""What a view leaves on its request for the middleware.  A hit leaves the same.
+"""What a view leaves on its request for the middleware.
 
-Frameworks also pass objects to themselves in this way, which cannot be stored.  A hit omits such
-an attribute, until somebody is seen to read it after the view.
+A hit repeats a deletion or a None.  Any other value may be one visitor's own, such as a new token.
+Frameworks pass many such values only to themselves, so a hit omits a new attribute, until somebody
+is seen to read it after the view.  From then on the page is not cached.
 """
 import functools
 import weakref
 from typing import Any, Callable
 
 from .. import _codec
+from .._stable import name_of
 from ._inputs import ABSENT, OF_THE_VISITOR, Watch
 
 ATTRIBUTES = "__dict__"
-# Which dictionary of the request, the key, and the new value unless the key was deleted.
+# Which dictionary of the request, the key, and None unless the key was deleted.
 Effect = list[Any]
 
 
@@ -27,19 +29,22 @@ def effects_of(watch: Watch, needed: set[str]) -> tuple[list[Effect], list[str]]
         changed = {key for key in {*before, *after}
                    if before.get(key, ABSENT) is not after.get(key, ABSENT)}
         if holder == ATTRIBUTES:
-            # A cached property fills itself.  An assignment counts even if it has changed nothing.
-            changed = {key for key in changed if not hasattr(watch.kind, key)} | watch.assigned
+            # A cached property fills itself.  An assignment that has changed nothing may do so in
+            # another request, unless the old value is among the page's inputs.
+            changed = {key for key in changed
+                       if key in watch.assigned or not hasattr(watch.kind, key)}
+            changed |= {key for key in watch.assigned if "attribute:" + key not in watch.names}
         for key in changed:
             if key not in after:
                 effects.append([holder, key])
-            elif is_storable(after[key]):
-                effects.append([holder, key, after[key]])
-            elif holder == ATTRIBUTES and _is_dispensable(watch, key, after[key]):
+            elif after[key] is None:
+                effects.append([holder, key, None])
+            elif holder == ATTRIBUTES and _is_dispensable(key, after[key]):
                 continue
             elif holder == ATTRIBUTES and key not in {*needed, *before, *OF_THE_VISITOR}:
                 omitted.append(key)
             else:
-                raise TypeError(f"it sets {key} on its request, to an object that cannot be stored")
+                raise TypeError(f"it sets {key} on its request, which a hit would not do")
     return effects, sorted(omitted)
 
 
@@ -63,7 +68,7 @@ def _reporting_class(kind: Any, names: tuple[str, ...]) -> type:
 def repeat(effects: list[Effect], request: Any) -> None:
     for holder, key, *value in effects:
         if value:
-            getattr(request, holder)[key] = value[0]
+            getattr(request, holder)[key] = None
         else:
             getattr(request, holder).pop(key, None)
 
@@ -76,12 +81,13 @@ def is_storable(value: object) -> bool:
     return True
 
 
-def _is_dispensable(watch: Watch, name: str, value: Any) -> bool:
-    """Can those who read the attribute do without it?"""
+def _is_dispensable(name: str, value: Any) -> bool:
+    """Can those who read the attribute do without it?
+
+    isinstance() or a look at an attribute would evaluate a lazy object.
+    """
     if name in OF_THE_VISITOR:      # Django REST framework sets an anonymous user of its own
-        return not getattr(value, "is_authenticated", True)
-    if isinstance(value, weakref.ref):      # as Sentry leaves one; nobody can rely on its object
+        return "django.contrib.auth.models.AnonymousUser" in map(name_of, type(value).__mro__)
+    if issubclass(type(value), weakref.ref):    # as Sentry leaves; nobody can rely on its object
         return True
-    was_missed = "attribute:" + name in watch.names and name not in watch.attributes
-    is_memo = name.startswith("_") and was_missed
-    return is_memo or name == "_files"
+    return name == "_files"

@@ -32,6 +32,7 @@ from ._views import definer_of, instance_of, is_async, noted_by
 F = TypeVar("F", bound=Callable[..., Any])
 Inputs = dict[str, str | None]
 
+FORMAT = 2              # of an entry; clients of two releases may share one Redis
 PAUSE = 10              # seconds for which a page that could not be stored is not tried again
 MOST_PAUSED = 10_000
 UNSHARED = "Its response cannot be shared: "
@@ -39,7 +40,7 @@ PRIVATE = {"private", "no-store", "no-cache"}
 
 # By view: the inputs in which requests were seen to differ.  Their values are part of the key.
 _splits: dict[str, frozenset[str]] = {}
-# By view: the objects that it leaves on its request, and that were read afterwards.
+# By view: the attributes that it leaves on its request, and that were read afterwards.
 _needed: dict[str, set[str]] = {}
 # By page: until when.  Requests for it would else wait for each other's leases.
 _paused: dict[int, float] = {}
@@ -190,7 +191,7 @@ class Page:
         try:
             told = self.own.told(self.recorder.gateway.options, request)
             self.base = stable([
-                settings.CACHE_MIDDLEWARE_KEY_PREFIX, self.label, self.ttl,
+                FORMAT, settings.CACHE_MIDDLEWARE_KEY_PREFIX, self.label, self.ttl,
                 *(self._told(view, told) if told else self._inferred(view)),
                 address_of(request), args, kwargs], named=class_name if told else name_of)
         except (TypeError, RecursionError) as error:
@@ -251,7 +252,8 @@ class Page:
             self.load = load if load.token else None
             return None
         inputs, headers, content, marks, effects, omitted = load.value
-        if omitted and _needed.get(self.label, set()).intersection(omitted):
+        if any(name in _needed.get(self.label, ()) or name in vars(self.request)
+               for name in omitted):
             return None
         differing = {name for name in inputs if self._value_of(name) != inputs[name]}
         if not differing and load.verifies:
