@@ -103,6 +103,13 @@ classify_opaque(HeapTuple row, MlcReasonCode *why)
 		*why = mlc_uses_obstacle(MLC_OPAQUE_VOLATILE);
 		return MLC_CALLS_VOLATILE;
 	}
+
+	/* Storage can change without a write, and a logged row does not show it. */
+	if (form->oid == F_PG_COLUMN_SIZE)
+	{
+		*why = MLC_WHY_READS_STORAGE;
+		return MLC_CALLS_VOLATILE;
+	}
 	if (built_in)
 		return classify_built_in(form);
 	return MLC_CALLS_PURE;

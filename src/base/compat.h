@@ -188,28 +188,25 @@ mlc_create_wait_event_set(int nevents)
 #define MLC_GROUP_EXPRESSIONS(rte) NIL
 #endif
 
-/* Puts those expressions back, in a query without grouping sets. */
-#if PG_VERSION_NUM >= 180000
-#include "optimizer/optimizer.h"
-
-static inline void
-mlc_flatten_grouping(Query *query)
-{
-	if (!query->hasGroupRTE)
-		return;
-	query->targetList = (List *) flatten_group_exprs(NULL, query, (Node *) query->targetList);
-	query->havingQual = flatten_group_exprs(NULL, query, query->havingQual);
-	query->hasGroupRTE = false;
-	foreach_node(RangeTblEntry, rte, query->rtable)
-	{
-		if (rte->rtekind == RTE_GROUP)
-			rte->rtekind = RTE_RESULT;
-		rte->groupexprs = NIL;
-	}
-}
+/* The timeouts that end a running statement, with their settings.  PostgreSQL 17 added one. */
+#if PG_VERSION_NUM >= 170000
+#define MLC_STATEMENT_TIMEOUTS \
+	{{STATEMENT_TIMEOUT, StatementTimeout}, {TRANSACTION_TIMEOUT, TransactionTimeout}}
 #else
-#define mlc_flatten_grouping(query) ((void) 0)
+#define MLC_STATEMENT_TIMEOUTS {{STATEMENT_TIMEOUT, StatementTimeout}}
 #endif
+
+/* PostgreSQL 19 renamed what extensions measure of a whole query, and its running time. */
+#if PG_VERSION_NUM >= 190000
+#define MLC_QUERY_USAGE(query) ((query)->query_instr)
+#define MLC_USAGE_TIME(usage) ((usage)->total)
+#else
+#define MLC_QUERY_USAGE(query) ((query)->totaltime)
+#define MLC_USAGE_TIME(usage) ((usage)->counter)
+#endif
+
+/* Reads the clock of those measurements. */
+#define MLC_USAGE_NOW(time) INSTR_TIME_SET_CURRENT(time)
 
 /* PostgreSQL 17 took the number out of PGPROC. */
 static inline int

@@ -231,6 +231,9 @@ MLC_REASON(MLC_WHY_NAMING_LITERAL, UNFOLLOWED,
 MLC_REASON(MLC_WHY_VOLATILE, UNFOLLOWED,
 		   "It calls the volatile function %s().",
 		   CURE_MOVE_APART " Passing the value as a parameter helps only if it repeats.")
+MLC_REASON(MLC_WHY_READS_STORAGE, UNFOLLOWED,
+		   "It calls %s(), which shows how a value is stored.",
+		   "Use octet_length(), which depends only on the value.")
 MLC_REASON(MLC_WHY_READS_SERVER, UNFOLLOWED,
 		   "It calls %s(), which reads catalogs, statistics or the session.", CURE_CALL_APART)
 MLC_REASON(MLC_WHY_UNLISTED_FUNCTION, UNFOLLOWED,
@@ -315,12 +318,20 @@ MLC_REASON(MLC_WHY_OUTDATED_BY_EXACT_CLOCK, CIRCUMSTANCE,
 /* These two take the place of the above where mlcache.result_incremental would help. */
 MLC_REASON(MLC_WHY_OUTDATED_MAINTAINABLE, CIRCUMSTANCE,
 		   "Its result was outdated by %s.",
-		   "SET mlcache.result_incremental = on, which keeps the result exact. "
+		   "SET mlcache.result_incremental = on, which may keep the result cached and exact. "
 		   "mlcache.result_max_age is ignored for this reader.")
 MLC_REASON(MLC_WHY_OUTDATED_MAINTAINABLE_OR_AGE, CIRCUMSTANCE,
 		   "Its result was outdated by %s.",
-		   "SET mlcache.result_incremental = on, which keeps the result exact, or accept older "
-		   "results with SET mlcache.result_max_age.")
+		   "SET mlcache.result_incremental = on, which may keep the result cached and exact, or "
+		   "accept older results with SET mlcache.result_max_age.")
+MLC_REASON(MLC_WHY_OUTDATED_ON_STANDBY, CIRCUMSTANCE,
+		   "Its result was outdated by %s.",
+		   "Set mlcache.standby_rows = on for the primary, and write at most 256 rows of a table "
+		   "in one transaction, or SET mlcache.result_max_age.")
+MLC_REASON(MLC_WHY_OUTDATED_UNWATCHED, CIRCUMSTANCE,
+		   "Its result was outdated by %s.",
+		   "If the rows come by COPY or logical replication, call mlcache.watch() on the table. "
+		   "Else write fewer rows in one transaction, or SET mlcache.result_max_age.")
 
 /* Under mlcache.result_incremental. */
 #define NOT_MAINTAINED(why) "Its result was outdated, and was not maintained: " why "."
@@ -344,8 +355,8 @@ MLC_REASON(MLC_WHY_DELTA_FUNCTION, CIRCUMSTANCE,
 		   CURE_READ_DIRECTLY)
 MLC_REASON(MLC_WHY_DELTA_GAP, CIRCUMSTANCE,
 		   NOT_MAINTAINED("some written rows were not logged, or DDL has come"),
-		   "Write with INSERT instead of COPY and in smaller transactions, or raise "
-		   "mlcache.l1_size.")
+		   "Call mlcache.watch() on tables that COPY or logical replication writes to, write in "
+		   "smaller transactions, or raise mlcache.l1_size.")
 MLC_REASON(MLC_WHY_DELTA_GROUPING_SETS, CIRCUMSTANCE,
 		   NOT_MAINTAINED("it has grouping sets"),
 		   "Send one statement for each level, or join them with UNION ALL.")
@@ -358,19 +369,30 @@ MLC_REASON(MLC_WHY_DELTA_LIST_CHANGED, CIRCUMSTANCE,
 MLC_REASON(MLC_WHY_DELTA_MANY_TABLES, CIRCUMSTANCE,
 		   NOT_MAINTAINED("more than four of its joined tables were written"),
 		   "Join fewer tables that change.")
+MLC_REASON(MLC_WHY_DELTA_ORDER, CIRCUMSTANCE,
+		   NOT_MAINTAINED("it relies on an order that no ORDER BY gives"),
+		   "Add an ORDER BY to the outermost query, and to each LIMIT, window and aggregate that "
+		   "depends on the order.")
 MLC_REASON(MLC_WHY_DELTA_OTHER_ROWS, CIRCUMSTANCE,
 		   NOT_MAINTAINED("it reads a written table other than by an inner join"),
 		   "Use an inner join for the table that changes, in place of an outer join or a "
 		   "subquery.")
+MLC_REASON(MLC_WHY_DELTA_PARTITIONS, CIRCUMSTANCE,
+		   NOT_MAINTAINED("that would read partitions which a run leaves out"),
+		   "Put the condition on the partition key into the query that has the GROUP BY.")
 MLC_REASON(MLC_WHY_DELTA_SIZE, CIRCUMSTANCE,
 		   NOT_MAINTAINED("it has too many groups or distinct values"),
 		   "Raise mlcache.l1_size, or count fewer distinct values in one statement.")
+MLC_REASON(MLC_WHY_DELTA_SPELLING, CIRCUMSTANCE,
+		   NOT_MAINTAINED("it goes on to use a group's key, which its rows spell in several ways"),
+		   "Group by one spelling, as with lower() or round().")
 MLC_REASON(MLC_WHY_DELTA_SYSTEM_COLUMN, CIRCUMSTANCE,
 		   NOT_MAINTAINED("it reads a system column"),
 		   "Leave out ctid, xmin and tableoid.")
 MLC_REASON(MLC_WHY_DELTA_TIME, CIRCUMSTANCE,
 		   NOT_MAINTAINED("that would take too long"),
-		   "If statement_timeout is set, raise it to four times the time of a run.")
+		   "Raise statement_timeout and transaction_timeout, if they are set, to four times the "
+		   "time of a run.")
 MLC_REASON(MLC_WHY_DELTA_UNDETERMINED, CIRCUMSTANCE,
 		   NOT_MAINTAINED("a subquery may give other rows at each run"),
 		   "Give each LIMIT and window in a subquery an ORDER BY without ties.")

@@ -13,7 +13,7 @@
 #include "postgres.h"
 
 #include "access/htup_details.h"
-#include "access/transam.h"
+#include "analysis/call_kind.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "catalog/pg_aggregate.h"
@@ -50,10 +50,15 @@ static const ExactSum exact_sums[] = {
 	{F_SUM_MONEY, InvalidOid, F_SUM_MONEY}
 };
 
+/* The range table of a rewritten level. */
+#define PARTIALS_INDEX 1
+#define GROUPING_INDEX 2
+
 typedef struct LevelRewrite
 {
 	List	   *partials;		/* MlcPartials so far */
 	List	   *grouped;		/* the expressions that the level groups by */
+	int			grouping;		/* the entry that lists them, or 0 */
 	Index		depth;			/* of the present subquery below the level */
 	bool		is_refused;
 } LevelRewrite;
@@ -151,8 +156,8 @@ add_partial(LevelRewrite *rewrite, MlcPartial wanted)
 		*partial = wanted;
 		rewrite->partials = lappend(rewrite->partials, partial);
 	}
-	return (Expr *) makeVar(1, attno, exprType(value), exprTypmod(value), exprCollation(value),
-							rewrite->depth);
+	return (Expr *) makeVar(PARTIALS_INDEX, attno, exprType(value), exprTypmod(value),
+							exprCollation(value), rewrite->depth);
 }
 
 /*
@@ -301,6 +306,23 @@ rewrite_distinct(LevelRewrite *rewrite, const Aggref *call)
 	return (Expr *) outer;
 }
 
+/* Those of citext and other types in C count too.  A user's own code would pass no judge. */
+Oid
+mlc_aggregate_sort_operator(Oid aggregate)
+{
+	Datum		key = ObjectIdGetDatum(aggregate);
+	Oid			sort_operator = GetSysCacheOid1(AGGFNOID, Anum_pg_aggregate_aggsortop, key);
+	Oid			step = GetSysCacheOid1(AGGFNOID, Anum_pg_aggregate_aggtransfn, key);
+	Oid			final = GetSysCacheOid1(AGGFNOID, Anum_pg_aggregate_aggfinalfn, key);
+
+	if (!OidIsValid(sort_operator) || OidIsValid(final) || !func_strict(step))
+		return InvalidOid;
+	if (mlc_call_kind(step, NULL) != MLC_CALLS_PURE ||
+		mlc_call_kind(get_opcode(sort_operator), NULL) != MLC_CALLS_PURE)
+		return InvalidOid;
+	return sort_operator;
+}
+
 /* Returns NULL for an aggregate that cannot be maintained. */
 static Expr *
 rewrite_aggregate(LevelRewrite *rewrite, Aggref *call)
@@ -321,10 +343,8 @@ rewrite_aggregate(LevelRewrite *rewrite, Aggref *call)
 			return rewrite_sum(rewrite, call, kind);
 	}
 
-	/* min(), max(), bool_and() and bool_or() have such an operator. */
-	sort_operator = GetSysCacheOid1(AGGFNOID, Anum_pg_aggregate_aggsortop,
-									ObjectIdGetDatum(call->aggfnoid));
-	if (!OidIsValid(sort_operator) || call->aggfnoid >= FirstNormalObjectId)
+	sort_operator = mlc_aggregate_sort_operator(call->aggfnoid);
+	if (!OidIsValid(sort_operator))
 		return NULL;
 	if (call->aggtype == BOOLOID)
 		return rewrite_distinct(rewrite, call);
@@ -353,9 +373,16 @@ rewrite_node(Node *node, void *arg)
 		return (Node *) add_key(rewrite, (Expr *) node);
 	if (IsA(node, Var) && ((Var *) node)->varlevelsup == rewrite->depth)
 	{
-		/* A subquery uses a key, or a primary key determines the column. */
 		Var		   *column = copyObjectImpl(node);
 
+		if (column->varno == rewrite->grouping)
+		{
+			column->varno = GROUPING_INDEX;
+			column->varnosyn = GROUPING_INDEX;
+			return (Node *) column;
+		}
+
+		/* A subquery uses a key, or a primary key determines the column. */
 		column->varlevelsup = 0;
 		return (Node *) add_key(rewrite, (Expr *) column);
 	}
@@ -438,8 +465,28 @@ mlc_aggregate_groups(const Query *level)
 	return level->distinctClause != NIL && !level->hasDistinctOn && !level->hasWindowFuncs;
 }
 
+/*
+ * Returns a list with the rewritten entry of the level's grouping, or NIL if it has none.
+ * By that entry the planner knows which conditions it must not test below the grouping.
+ */
+static List *
+rewrite_grouping(LevelRewrite *rewrite, const Query *level)
+{
+	for (int i = 0; i < list_length(level->rtable); i++)
+	{
+		RangeTblEntry *rte = list_nth(level->rtable, i);
+
+		if (mlc_tree_group_keys(rte) == NIL)
+			continue;
+		rewrite->grouping = i + 1;
+		rewrite->grouped = mlc_tree_group_keys(rte);
+		return range_table_mutator(list_make1(rte), rewrite_node, rewrite, 0);
+	}
+	return NIL;
+}
+
 Query *
-mlc_aggregate_split(Query *level, MlcPart *part)
+mlc_aggregate_split(Query *level, MlcPart *part, bool is_top)
 {
 	Query	   *outer = makeNode(Query);
 	RangeTblRef *input = makeNode(RangeTblRef);
@@ -453,14 +500,20 @@ mlc_aggregate_split(Query *level, MlcPart *part)
 	(void) add_count(&rewrite, NULL, NULL);
 
 	*outer = *level;
+	outer->rtable = rewrite_grouping(&rewrite, level);
 	outer->targetList = (List *) rewrite_node((Node *) level->targetList, &rewrite);
 	outer->havingQual = rewrite_node(level->havingQual, &rewrite);
 	part->partials = rewrite.partials;
+	foreach_ptr(MlcPartial, partial, part->partials)
+	{
+		if (partial->kind == MLC_PARTIAL_VALUE && (!is_top || level->havingQual != NULL))
+			partial->is_tested = list_member(rewrite.grouped, partial->of_group);
+	}
 	if (rewrite.is_refused || !make_queries(part, level))
 		return NULL;
 
-	input->rtindex = 1;
-	outer->rtable = list_make1(mlc_tree_tuplestore(part->name, part->desc));
+	input->rtindex = PARTIALS_INDEX;
+	outer->rtable = lcons(mlc_tree_tuplestore(part->name, part->desc), outer->rtable);
 	outer->jointree = makeFromExpr(list_make1(input), NULL);
 	outer->groupClause = group_by_sorting(level->groupClause);
 	outer->distinctClause = group_by_sorting(level->distinctClause);

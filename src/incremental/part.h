@@ -43,6 +43,7 @@ typedef struct MlcPartial
 	Expr	   *of_group;		/* how a load computes the column */
 	AttrNumber	count;			/* of a sum: the column that counts its values */
 	Oid			beats;			/* of an extreme: the function of < or > */
+	bool		is_tested;		/* of a value: its spelling may choose rows */
 } MlcPartial;
 
 /*

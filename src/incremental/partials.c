@@ -20,6 +20,8 @@
 #include "utils/datum.h"
 #include "utils/fmgrprotos.h"
 #include "utils/numeric.h"
+#include "utils/sortsupport.h"
+#include "utils/typcache.h"
 
 typedef struct SumType
 {
@@ -311,6 +313,44 @@ mlc_partials_apply(const MlcPart *part, MlcTuples *stored, const MlcRowSet *delt
 	return (MlcTuples *) out.data;
 }
 
+/* ---- for the final query ---- */
+
+static int
+compare_values(const void *a, const void *b, void *order)
+{
+	CHECK_FOR_INTERRUPTS();
+	return ApplySortComparator(*(const Datum *) a, false, *(const Datum *) b, false, order);
+}
+
+/*
+ * Fails if a key is spelled in two ways.  A run shows the spelling that it meets first,
+ * and a condition above the grouping may then keep or drop the whole group.
+ */
+static void
+require_one_spelling(const MlcTuples *stored, int64 ngroups, TupleTableSlot *group, int column)
+{
+	Form_pg_attribute type = TupleDescAttr(group->tts_tupleDescriptor, column);
+	SortSupportData order = {.ssup_cxt = CurrentMemoryContext,.ssup_collation = type->attcollation};
+	Datum	   *values = palloc(ngroups * sizeof(Datum));
+	int			count = 0;
+	int			offset = 0;
+
+	PrepareSortSupportFromOrderingOp(lookup_type_cache(type->atttypid, TYPECACHE_LT_OPR)->lt_opr,
+									 &order);
+	while (mlc_tuples_next(stored, &offset, group) != NULL)
+	{
+		if (!group->tts_isnull[column])
+			values[count++] = group->tts_values[column];
+	}
+	qsort_arg(values, count, sizeof(Datum), compare_values, &order);
+	for (int i = 1; i < count; i++)
+	{
+		if (compare_values(&values[i - 1], &values[i], &order) == 0 &&
+			!datum_image_eq(values[i - 1], values[i], type->attbyval, type->attlen))
+			mlc_attempt_fail(MLC_WHY_DELTA_SPELLING);
+	}
+}
+
 void
 mlc_partials_provide(const MlcPart *part, const MlcTuples *stored)
 {
@@ -322,6 +362,11 @@ mlc_partials_provide(const MlcPart *part, const MlcTuples *stored)
 	{
 		CHECK_FOR_INTERRUPTS();
 		tuplestore_puttupleslot(store, group);
+	}
+	for (int i = 0; i < part->desc->natts; i++)
+	{
+		if (((MlcPartial *) list_nth(part->partials, i))->is_tested)
+			require_one_spelling(stored, tuplestore_tuple_count(store), group, i);
 	}
 	mlc_attempt_provide(part->name, part->desc, store);
 }

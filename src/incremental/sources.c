@@ -120,6 +120,8 @@ visit_var(const Var *var, SourceWalk walk)
 	}
 	else if (rte->rtekind == RTE_JOIN)
 		visit_column(rte->joinaliasvars, var->varattno, &walk);
+	else if (mlc_tree_group_keys(rte) != NIL)
+		visit_column(mlc_tree_group_keys(rte), var->varattno, &walk);
 	else if (is_merged(level, rte))
 	{
 		walk = enter_level(&walk, rte->subquery);

@@ -32,7 +32,7 @@ split_level(MlcSplit *split, Query *level)
 		return;
 	part = palloc0(sizeof(MlcPart));
 	part->name = psprintf("partial aggregates %d", list_length(split->aggregates) + 1);
-	outer = mlc_aggregate_split(level, part);
+	outer = mlc_aggregate_split(level, part, level == split->final);
 	if (outer == NULL)
 	{
 		split->obstacle = MLC_WHY_DELTA_AGGREGATE;
@@ -86,8 +86,8 @@ mlc_split(Query *query, MlcStrategy strategy)
 		split->is_closed = true;
 		return split;
 	}
-	(void) split_levels((Node *) query, split);
 	split->final = query;
+	(void) split_levels((Node *) query, split);
 	split->is_closed = mlc_tree_reads_only_tuplestores(query);
 	return split;
 }

@@ -14,6 +14,7 @@
 #include "base/fault.h"
 #include "base/list.h"
 #include "incremental/attempt.h"
+#include "incremental/order.h"
 #include "incremental/strategy.h"
 #include "l1/l1.h"
 
@@ -66,6 +67,8 @@ try_strategy(MlcChosenSplit *chosen, Query *query, MlcStrategy strategy)
 
 	if (split->parts == NIL)
 		return split->obstacle;
+	if (mlc_order_matters(split) && !MLC_FAULT_SKIP("delta-order"))
+		return MLC_WHY_DELTA_ORDER;
 	if (chosen->plain == NULL)
 		chosen->plain = mlc_attempt_plan(query, CURSOR_OPT_PARALLEL_OK);
 	if (is_too_costly(split, chosen->plain->planTree->total_cost))

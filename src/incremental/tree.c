@@ -17,8 +17,9 @@
 #include "nodes/makefuncs.h"
 #include "nodes/nodeFuncs.h"
 #include "optimizer/optimizer.h"
+#include "parser/parsetree.h"
+#include "plan/ties.h"
 #include "rewrite/rewriteManip.h"
-#include "utils/lsyscache.h"
 
 #define EXAMINE_RTES (QTW_EXAMINE_RTES_BEFORE | QTW_IGNORE_JOINALIASES)
 
@@ -46,20 +47,6 @@ has_children(const RangeTblEntry *rte)
 	return rte->inh && has_subclass(rte->relid);
 }
 
-/* After mlc_flatten_grouping(), the planner could move such a HAVING below the grouping. */
-static bool
-filters_loose_groups(const Query *query)
-{
-	if (query->havingQual == NULL)
-		return false;
-	foreach_ptr(Node, key, get_sortgrouplist_exprs(query->groupClause, query->targetList))
-	{
-		if (OidIsValid(exprCollation(key)) && !get_collation_isdeterministic(exprCollation(key)))
-			return true;
-	}
-	return false;
-}
-
 static MlcReasonCode
 obstacle_in_node(Node *node)
 {
@@ -67,8 +54,6 @@ obstacle_in_node(Node *node)
 		return MLC_WHY_DELTA_SYSTEM_COLUMN;
 	if (IsA(node, Query) && ((Query *) node)->groupingSets != NIL)
 		return MLC_WHY_DELTA_GROUPING_SETS;
-	if (IsA(node, Query) && filters_loose_groups((Query *) node))
-		return MLC_WHY_DELTA_AGGREGATE;
 	if (IsA(node, RangeTblFunction) && may_be_inlined((RangeTblFunction *) node))
 		return MLC_WHY_DELTA_FUNCTION;
 	if (IsA(node, RangeTblEntry) && has_children((RangeTblEntry *) node))
@@ -104,6 +89,31 @@ mlc_tree_obstacle(Query *query)
 }
 
 /* ---- tests ---- */
+
+List *
+mlc_tree_group_keys(const RangeTblEntry *rte)
+{
+	return MLC_GROUP_EXPRESSIONS(rte);
+}
+
+static bool
+add_from_items(Node *node, void *arg)
+{
+	Bitmapset **items = arg;
+
+	if (node != NULL && IsA(node, RangeTblRef))
+		*items = bms_add_member(*items, ((RangeTblRef *) node)->rtindex);
+	return expression_tree_walker(node, add_from_items, items);
+}
+
+Bitmapset *
+mlc_tree_from_items(Node *tree)
+{
+	Bitmapset  *items = NULL;
+
+	(void) add_from_items(tree, (void *) &items);
+	return items;
+}
 
 bool
 mlc_tree_is_plain(const Query *query)
@@ -215,6 +225,41 @@ inline_reference(RangeTblEntry *rte, List *ctes)
 	}
 }
 
+/* Mutator that puts a level's grouping expressions in the place of references to them. */
+static Node *
+expand_keys(Node *node, void *arg)
+{
+	const Var  *var = (const Var *) node;
+	List	   *keys = NIL;
+
+	if (node != NULL && IsA(node, Var) && var->varlevelsup == 0)
+		keys = mlc_tree_group_keys(rt_fetch(var->varno, ((Query *) arg)->rtable));
+	if (keys != NIL)
+		return copyObjectImpl(list_nth(keys, var->varattno - 1));
+	return expression_tree_mutator(node, expand_keys, arg);
+}
+
+/*
+ * The planner tests a HAVING on the keys before it groups, so the aggregates never see the
+ * other rows.  Ours must not either, or they would fail where the statement does not.
+ */
+static void
+copy_having_to_where(Query *level)
+{
+	if (level->havingQual == NULL || level->groupClause == NIL || level->hasTargetSRFs)
+		return;
+	foreach_ptr(Expr, key, get_sortgrouplist_exprs(level->groupClause, level->targetList))
+	{
+		if (!mlc_ties_are_identical(key))
+			return;
+	}
+	foreach_ptr(Node, qual, make_ands_implicit((Expr *) level->havingQual))
+	{
+		if (!checkExprHasSubLink(qual) && !contain_aggs_of_level(qual, 0))
+			level->jointree->quals = make_and_qual(level->jointree->quals, expand_keys(qual, level));
+	}
+}
+
 /* Walker whose argument has, for each level from the innermost outwards, the CTEs to inline. */
 static bool
 normalize_node(Node *node, void *arg)
@@ -226,7 +271,7 @@ normalize_node(Node *node, void *arg)
 	if (node == NULL || !IsA(node, Query))
 		return expression_tree_walker(node, normalize_node, arg);
 
-	mlc_flatten_grouping(query);
+	copy_having_to_where(query);
 	foreach_ptr(CommonTableExpr, cte, query->cteList)
 	{
 		if (can_inline(cte))
@@ -253,13 +298,28 @@ mlc_tree_normalize(Query *query)
 
 /* ---- new nodes ---- */
 
+/* A query that does not group must not have the entry of a grouping. */
+static RangeTblEntry *
+without_grouping(RangeTblEntry *rte)
+{
+	RangeTblEntry *unused;
+
+	if (mlc_tree_group_keys(rte) == NIL)
+		return rte;
+	unused = makeNode(RangeTblEntry);
+	unused->rtekind = RTE_RESULT;
+	unused->eref = rte->eref;
+	return unused;
+}
+
 Query *
 mlc_tree_select(const Query *level, List *expressions)
 {
 	Query	   *query = makeNode(Query);
 
 	query->commandType = CMD_SELECT;
-	query->rtable = level->rtable;
+	foreach_ptr(RangeTblEntry, rte, level->rtable)
+		query->rtable = lappend(query->rtable, without_grouping(rte));
 	MLC_QUERY_SHARE_RIGHTS(query, level);
 	query->jointree = level->jointree;
 	query->cteList = level->cteList;

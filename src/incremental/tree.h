@@ -20,6 +20,12 @@ extern MlcReasonCode mlc_tree_obstacle(Query *query);
 /* Returns a copy in which CTEs are subqueries where possible.  The query must have no obstacle. */
 extern Query *mlc_tree_normalize(Query *query);
 
+/* The expressions of the entry by which PostgreSQL 18 refers to a GROUP BY.  Otherwise NIL. */
+extern List *mlc_tree_group_keys(const RangeTblEntry *rte);
+
+/* The indexes in the range table of the leaves of a join tree, or of a tree of set operations. */
+extern Bitmapset *mlc_tree_from_items(Node *tree);
+
 /* Does this level give exactly one row for each row of its FROM and WHERE? */
 extern bool mlc_tree_is_plain(const Query *query);
 

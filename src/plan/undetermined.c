@@ -41,9 +41,8 @@ static const char *const commutative_aggregates[] = {
 
 /* ---- expressions ---- */
 
-/* Is the result the same for any order of input?  "argument" is the first one, or NULL. */
-static bool
-aggregate_ignores_order(Oid function, Oid result_type, const Expr *argument)
+bool
+mlc_undetermined_commutes(Oid function, Oid result_type, const Expr *argument)
 {
 	const char *name;
 
@@ -81,7 +80,7 @@ aggregate_is_undetermined(const UndeterminedSearch *search, const Aggref *call)
 	/* DISTINCT keeps either of 1.0 and 1.00, which only a count hides. */
 	if (call->aggdistinct == NIL || call->aggfnoid == F_COUNT_ANY)
 	{
-		if (aggregate_ignores_order(call->aggfnoid, result_type, first))
+		if (mlc_undetermined_commutes(call->aggfnoid, result_type, first))
 			return false;
 	}
 
@@ -115,7 +114,7 @@ window_is_undetermined(const UndeterminedSearch *search, const WindowFunc * call
 	/* Ranks, and frames that do not count rows, treat tied rows alike. */
 	if (call->winfnoid == F_RANK_ || call->winfnoid == F_DENSE_RANK_)
 		return false;
-	if (!counts_rows && aggregate_ignores_order(call->winfnoid, call->wintype, first))
+	if (!counts_rows && mlc_undetermined_commutes(call->winfnoid, call->wintype, first))
 		return false;
 	keys = mlc_ties_add_keys(NULL, input, window->partColIdx, window->partNumCols);
 	keys = mlc_ties_add_keys(keys, input, window->ordColIdx, window->ordNumCols);

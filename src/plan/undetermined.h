@@ -19,4 +19,7 @@
  */
 extern bool mlc_undetermined(PlannedStmt *stmt, const Plan *exempt);
 
+/* Is an aggregate the same for any order of input?  "argument" is the first one, or NULL. */
+extern bool mlc_undetermined_commutes(Oid function, Oid result_type, const Expr *argument);
+
 #endif							/* MLC_PLAN_UNDETERMINED_H */

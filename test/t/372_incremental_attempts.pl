@@ -122,4 +122,39 @@ for my $without ([], ['delta-jit'])
 		@$without ? '... but not without delta-jit' : 'an attempt compiles nothing');
 }
 
+my $groups = '(SELECT id % 9 AS k, count(*) AS n FROM sale GROUP BY 1) g';
+my $ranking = '(SELECT id % 9 AS k, count(*) AS n FROM sale GROUP BY 1 ORDER BY 2, 1) g';
+my @unordered = (
+	"SELECT k FROM $groups OFFSET 2",
+	"SELECT array_agg(k) FROM $groups",
+	"SELECT sum(n / 7.0::float8) FROM $groups",
+	"SELECT k, row_number() OVER () FROM $groups ORDER BY k",
+	"SELECT sum(n) OVER (ROWS 1 PRECEDING) FROM $groups",
+	"SELECT DISTINCT ON (n) k FROM $groups ORDER BY n",
+	"SELECT ARRAY(SELECT k FROM $groups)",
+	"WITH c AS MATERIALIZED (SELECT k FROM $groups) TABLE c LIMIT 1",
+	"SELECT day FROM event WHERE day IN (SELECT k FROM $groups) LIMIT 1",
+	"SELECT k FROM $ranking JOIN event ON day = k",
+	"SELECT array_agg(k) FROM $ranking GROUP BY n ORDER BY n",
+	'SELECT DISTINCT id FROM (TABLE sale ORDER BY id DESC) s');
+my @ordered = (
+	"$count LIMIT 1",
+	"SELECT k, sum(n) OVER (), rank() OVER (ORDER BY n) FROM $groups",
+	"SELECT array_agg(k ORDER BY k), max(n / 7.0) FROM $groups",
+	"SELECT json_agg(g) FROM $ranking",
+	"SELECT k, row_number() OVER () FROM $ranking, ($count) total LIMIT 3",
+	"SELECT k FROM $ranking JOIN event ON day = k ORDER BY n");
+
+sub is_maintained
+{
+	my ($text) = @_;
+
+	$query = loaded($text, skipping('results-admission', 'delta-costs'));
+	ask($query, $touch, $query);
+	return stats('maintained');
+}
+
+is(is_maintained($_), 0, "the order matters to $_") for @unordered;
+is(is_maintained($_), 1, "it does not to $_") for @ordered;
+
 done_testing();

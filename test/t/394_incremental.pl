@@ -21,7 +21,7 @@ autovacuum = off
 jit = off
 CONF
 $node->start;
-$node->safe_psql('postgres', 'CREATE EXTENSION mlcache; SELECT mlcache.cache_results(); CREATE ROLE one');
+$node->safe_psql('postgres', 'CREATE EXTENSION mlcache; CREATE EXTENSION citext; SELECT mlcache.cache_results(); CREATE ROLE one');
 
 # "a* SQL" stands for the two misses after which a statement is maintained.
 my $scenes = do { local $/ = undef; <DATA> };
@@ -408,7 +408,8 @@ c=
 
 # a condition stays above a materialized CTE
 b: CREATE TABLE n AS SELECT unnest('{1.0, 1.00}'::numeric[]) AS x
-a* SELECT * FROM (WITH g AS MATERIALIZED (SELECT x, count(*) FROM n GROUP BY x) SELECT count FROM g WHERE scale(x) = 1) s
+a! SELECT * FROM (WITH g AS MATERIALIZED (SELECT x, count(*) FROM n GROUP BY x) SELECT count FROM g WHERE scale(x) = 1) s
+a=
 
 # two keys may have one text [delta-key-bytes]
 b: CREATE TABLE n AS SELECT 0.11::float8 AS x
@@ -417,4 +418,32 @@ a* SELECT count(DISTINCT x) FROM n
 b: INSERT INTO n VALUES (0.11)
 a=
 b: INSERT INTO n VALUES (0.12)
+a!
+
+# a HAVING on the keys guards the aggregates
+a* SELECT v, sum(6 / v) FROM t GROUP BY v HAVING v <> 0 AND count(*) > 0 ORDER BY v
+b: INSERT INTO t VALUES (3, 2, 0), (4, 0, 0)
+a=
+
+# citext has extremes, and its spelling does not decide which groups pass
+b: CREATE TABLE n AS SELECT unnest('{a, a, b}'::public.citext[]) AS x
+a: SET search_path = SCENE, public
+a* SELECT max(x) FROM n
+a* SELECT count FROM (SELECT x, count(*) FROM n GROUP BY x) s WHERE x = 'a'::varchar
+b: INSERT INTO n VALUES ('a'), ('C')
+a=
+b: INSERT INTO n VALUES ('A')
+a!
+a= SELECT max(x) FROM n
+
+# how a value is stored is not cached
+b: CREATE TABLE n AS SELECT repeat('word ', 900) AS x; CREATE FUNCTION size(text) RETURNS int STABLE RETURN pg_column_size($1)
+a* SELECT sum(size(x)) FROM n
+b: INSERT INTO n VALUES ('short')
+a!
+
+# a page without ORDER BY has the groups that a run gives it [delta-order]
+b: INSERT INTO u SELECT n, n FROM generate_series(2, 40) n
+a* SELECT v, count(*) FROM u GROUP BY v LIMIT 5
+b: INSERT INTO u VALUES (0, 0)
 a!
