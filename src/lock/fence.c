@@ -22,15 +22,50 @@
 #include "access/xlog.h"
 #include "base/wal.h"
 #include "catalog/namespace.h"
-#include "commands/sequence.h"
+#include "catalog/pg_authid.h"
+#include "catalog/pg_class.h"
 #include "lock/fence.h"
 #include "lock/registry.h"
+#include "rule/disguise.h"
 #include "storage/lmgr.h"
 #include "utils/fmgrprotos.h"
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
 
-#define RANGE 2048				/* numbers; a token takes two */
+#define UNIT 2048				/* numbers for each value of the sequence; a
+								 * token takes two */
+#define STEP 32					/* values that are drawn at once */
+#define RANGE (UNIT * STEP)
+
+/* The sequence's last value, or 0 if it has never been used. */
+static int64
+last_value(Oid seqid)
+{
+	LOCAL_FCINFO(fcinfo, 1);
+	Datum		value;
+
+	InitFunctionCallInfoData(*fcinfo, NULL, 1, InvalidOid, NULL, NULL);
+	fcinfo->args[0].value = ObjectIdGetDatum(seqid);
+	fcinfo->args[0].isnull = false;
+	value = pg_sequence_last_value(fcinfo);
+	return fcinfo->isnull ? 0 : DatumGetInt64(value);
+}
+
+/* Returns the first of STEP new values.  nextval() would change the session's lastval(). */
+static int64
+advance(Oid seqid)
+{
+	MlcDisguise disguise;
+	int64		last;
+
+	mlc_disguise_become(&disguise, BOOTSTRAP_SUPERUSERID);
+	LockDatabaseObject(RelationRelationId, seqid, 0, ExclusiveLock);
+	last = last_value(seqid);
+	(void) DirectFunctionCall2(setval_oid, ObjectIdGetDatum(seqid), Int64GetDatum(last + STEP));
+	UnlockDatabaseObject(RelationRelationId, seqid, 0, ExclusiveLock);
+	mlc_disguise_take_off(&disguise);
+	return last + 1;
+}
 
 /* The first token of a range that nobody has had. */
 static int64
@@ -51,7 +86,7 @@ draw_range(void)
 	XactReadOnly = false;
 	PG_TRY();
 	{
-		value = nextval_internal(seqid, false);
+		value = advance(seqid);
 	}
 	PG_FINALLY();
 	{
@@ -60,7 +95,7 @@ draw_range(void)
 	PG_END_TRY();
 	XLogFlush(mlc_wal_insert_end());
 	return ((int64) GetWALInsertionTimeLine() << MLC_TOKEN_COUNTER_BITS) +
-		MLC_TOKEN_HAS_MODE + value * RANGE;
+		MLC_TOKEN_HAS_MODE + value * UNIT;
 }
 
 int64
@@ -104,18 +139,11 @@ mlc_fence_next(bool shared)
 bool
 mlc_fence_was_used(void)
 {
-	LOCAL_FCINFO(fcinfo, 1);
 	Oid			seqid = get_relname_relid("fence_seq", get_namespace_oid("mlcache", true));
 
 	if (!OidIsValid(seqid))
 		return false;
 	if (!ConditionalLockRelationOid(seqid, RowExclusiveLock))
 		return true;
-	if (!SearchSysCacheExists1(SEQRELID, ObjectIdGetDatum(seqid)))
-		return false;
-	InitFunctionCallInfoData(*fcinfo, NULL, 1, InvalidOid, NULL, NULL);
-	fcinfo->args[0].value = ObjectIdGetDatum(seqid);
-	fcinfo->args[0].isnull = false;
-	(void) pg_sequence_last_value(fcinfo);
-	return !fcinfo->isnull;
+	return SearchSysCacheExists1(SEQRELID, ObjectIdGetDatum(seqid)) && last_value(seqid) != 0;
 }
