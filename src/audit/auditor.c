@@ -36,6 +36,7 @@
 #include "redis/command.h"
 #include "rule/match.h"
 #include "session/link.h"
+#include "shm/delivery.h"
 #include "shm/segment.h"
 #include "storage/lmgr.h"
 #include "utils/guc.h"
@@ -59,26 +60,6 @@ typedef struct Position
 static MlcRelayShared *relay;
 static Position positions[MLC_MAX_TARGETS];
 static int	logged;				/* in this tick */
-
-static bool
-is_armed(Oid serverid)
-{
-	int			armed = 0;
-	int			others = 0;
-
-	LWLockAcquire(mlc_shared->lock, LW_SHARED);
-	for (int i = 0; i < MLC_MAX_TARGETS; i++)
-		if (relay->targets[i].state != MLC_TARGET_UNUSED &&
-			relay->targets[i].serverid == serverid)
-		{
-			if (relay->targets[i].state == MLC_TARGET_ARMED)
-				armed++;
-			else
-				others++;
-		}
-	LWLockRelease(mlc_shared->lock);
-	return armed > 0 && others == 0;
-}
 
 static Position *
 position_of(MlcLink *link)
@@ -299,7 +280,7 @@ compare_all(void)
 	{
 		MlcLink    *link = lfirst(lc);
 
-		if (!is_armed(link->serverid))
+		if (!mlc_delivery_is_armed(link->serverid))
 			continue;
 		if (mlc_link_is_cluster(link))
 			links = list_concat(links, mlc_link_nodes(link));
@@ -375,7 +356,7 @@ probe(void)
 		MlcLink    *link = mlc_link_node(lfirst(lc), marker_name(),
 										 strlen(marker_name()));
 
-		if (link && is_armed(link->serverid) && set_marker(link))
+		if (link && mlc_delivery_is_armed(link->serverid) && set_marker(link))
 			links = lappend(links, link);
 	}
 	PopActiveSnapshot();

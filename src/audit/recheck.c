@@ -47,8 +47,10 @@
 #include "common/hashfn.h"
 #include "miscadmin.h"
 #include "pgstat.h"
+#include "shm/delivery.h"
 #include "shm/segment.h"
 #include "storage/condition_variable.h"
+#include "storage/ipc.h"
 #include "storage/latch.h"
 #include "utils/hsearch.h"
 #include "utils/inval.h"
@@ -195,7 +197,7 @@ wait_for_relay(Oid serverid, XLogRecPtr position, int timeout, bool for_refill)
 	/* what no commit has flushed, pruning say, the relay would not get to see */
 	XLogFlush(position);
 	pg_atomic_fetch_add_u32(&relay->hurry, 1);
-	PG_TRY();
+	PG_ENSURE_ERROR_CLEANUP(mlc_delivery_end_hurry, PointerGetDatum(relay));
 	{
 		mlc_segment_wake(relay);
 		ConditionVariablePrepareToSleep(&relay->progress);
@@ -205,11 +207,8 @@ wait_for_relay(Oid serverid, XLogRecPtr position, int timeout, bool for_refill)
 											   PG_WAIT_EXTENSION);
 		ConditionVariableCancelSleep();
 	}
-	PG_FINALLY();
-	{
-		pg_atomic_fetch_sub_u32(&relay->hurry, 1);
-	}
-	PG_END_TRY();
+	PG_END_ENSURE_ERROR_CLEANUP(mlc_delivery_end_hurry, PointerGetDatum(relay));
+	mlc_delivery_end_hurry(0, PointerGetDatum(relay));
 	return applied;
 }
 

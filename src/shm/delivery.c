@@ -182,3 +182,30 @@ mlc_delivery_await(MlcRelayShared *relay, Oid serverid, XLogRecPtr lsn, int time
 	pg_read_barrier();
 	return result;
 }
+
+bool
+mlc_delivery_is_armed(Oid serverid)
+{
+	MlcRelayShared *relay = mlc_segment_my_relay();
+	int			targets = 0;
+	int			armed = 0;
+
+	LWLockAcquire(mlc_shared->lock, LW_SHARED);
+	for (int i = 0; relay && i < MLC_MAX_TARGETS; i++)
+	{
+		const MlcTargetStat *stat = &relay->targets[i];
+
+		if (stat->state == MLC_TARGET_UNUSED || stat->serverid != serverid)
+			continue;
+		targets++;
+		armed += stat->state == MLC_TARGET_ARMED;
+	}
+	LWLockRelease(mlc_shared->lock);
+	return targets > 0 && armed == targets;
+}
+
+void
+mlc_delivery_end_hurry(int code, Datum arg)
+{
+	pg_atomic_fetch_sub_u32(&((MlcRelayShared *) DatumGetPointer(arg))->hurry, 1);
+}

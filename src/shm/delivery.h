@@ -49,4 +49,10 @@ extern bool mlc_delivery_is_vouched(Oid serverid);
 /* Does the relay run, and get no connection to the server? */
 extern bool mlc_delivery_is_unreachable(Oid serverid);
 
+/* Has the relay armed the server; of a cluster, every master? */
+extern bool mlc_delivery_is_armed(Oid serverid);
+
+/* Undoes an increment of the relay's "hurry".  For PG_ENSURE_ERROR_CLEANUP, with the relay as arg. */
+extern void mlc_delivery_end_hurry(int code, Datum arg);
+
 #endif							/* MLC_SHM_DELIVERY_H */

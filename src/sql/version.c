@@ -28,6 +28,7 @@
 #include "shm/delivery.h"
 #include "shm/durable.h"
 #include "shm/segment.h"
+#include "storage/ipc.h"
 #include "utils/builtins.h"
 #include "utils/inval.h"
 #include "utils/timestamp.h"
@@ -258,7 +259,7 @@ mlc_wait_applied(PG_FUNCTION_ARGS)
 	}
 
 	pg_atomic_fetch_add_u32(&relay->hurry, 1);
-	PG_TRY();
+	PG_ENSURE_ERROR_CLEANUP(mlc_delivery_end_hurry, PointerGetDatum(relay));
 	{
 		mlc_delivery_request(relay, version.lsn);
 		mlc_segment_wake(relay);
@@ -266,11 +267,8 @@ mlc_wait_applied(PG_FUNCTION_ARGS)
 		reached = await_version(relay, version, end);
 		ConditionVariableCancelSleep();
 	}
-	PG_FINALLY();
-	{
-		pg_atomic_fetch_sub_u32(&relay->hurry, 1);
-	}
-	PG_END_TRY();
+	PG_END_ENSURE_ERROR_CLEANUP(mlc_delivery_end_hurry, PointerGetDatum(relay));
+	mlc_delivery_end_hurry(0, PointerGetDatum(relay));
 	PG_RETURN_BOOL(reached);
 }
 
