@@ -578,6 +578,8 @@ executor_end(QueryDesc *query)
 		mlc_plugin_yield();
 	if (mlc_reporting)
 		mlc_view_ending(query);
+	if (unlikely(mlc_held))
+		mlc_held_reconcile();
 	next_end(query);
 }
 

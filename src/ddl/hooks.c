@@ -37,6 +37,7 @@
 #include "ddl/watch_ddl.h"
 #include "http/listing.h"
 #include "invalidate/database_mode.h"
+#include "lock/servers.h"
 #include "merge/stamp.h"
 #include "miscadmin.h"
 #include "shm/segment.h"
@@ -105,6 +106,7 @@ follow(MlcStatement *statement, ProcessUtility_hook_type next, PlannedStmt *pstm
 	   QueryEnvironment *env, DestReceiver *dest, QueryCompletion *qc)
 {
 	Nesting		outer = current;
+	Oid			lock_server = mlc_servers_before_ddl(statement->node);
 
 	/*
 	 * Inside ALTER TABLE the catalogs may be ahead of the rows, which then
@@ -137,6 +139,7 @@ follow(MlcStatement *statement, ProcessUtility_hook_type next, PlannedStmt *pstm
 
 	mlc_partial_utility(next, pstmt, query, read_only_tree, context, params, env, dest, qc);
 
+	mlc_servers_after_ddl(lock_server);
 	if (current.for_rules == statement)
 	{
 		mlc_rule_ddl_after(statement, context == PROCESS_UTILITY_TOPLEVEL, outer.for_rules == NULL);

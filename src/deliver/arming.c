@@ -31,6 +31,7 @@
 #include "deliver/shape.h"
 #include "deliver/tenure.h"
 #include "deliver/term.h"
+#include "lock/keeper.h"
 #include "miscadmin.h"
 #include "redis/calls_deliver.h"
 #include "redis/calls_state.h"
@@ -194,7 +195,10 @@ go_live(MlcTarget *target, bool armed)
 		mlc_commits_snapshot(target->context, MyDatabaseId);
 	mlc_target_set_state(target, armed ? MLC_TARGET_ARMED : MLC_TARGET_CATCHUP);
 	if (armed)
+	{
+		mlc_keeper_before_arming();
 		mlc_incomplete_wake_refiller();
+	}
 	LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
 
 /* It rises when the floors are known: see mlc_void_join(). */
@@ -324,6 +328,7 @@ static void
 arm(MlcTarget *target)
 {
 	MLC_FAULT("relay-before-arm");
+	mlc_keeper_before_arming();
 	if (target->server->term > 0 && !mlc_term_begin(target))
 		return;
 	if (!mlc_frontier_vouch_first(target) ||

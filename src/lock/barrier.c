@@ -11,7 +11,8 @@
  * A table of positions, by the hash of a name, keeps that rare.  It says up to where the sessions
  * that held a lock may have committed, and where a free key or tag was last written.  A collision only
  * makes a position later.  Programs release their locks in Redis alone, so once there are
- * any, every commit counts.
+ * any, every commit counts.  So it does while a session has yet to raise the position, since
+ * DISCARD ALL lets the next holder in before the session knows of it.
  *
  * Locks: none.
  *
@@ -19,6 +20,7 @@
  */
 #include "postgres.h"
 
+#include "access/xact.h"
 #include "access/xlog.h"
 #include "base/atomic.h"
 #include "base/clock.h"
@@ -30,6 +32,7 @@
 #include "lock/barrier.h"
 #include "lock/registry.h"
 #include "lock/remote.h"
+#include "lock/servers.h"
 #include "miscadmin.h"
 #include "port/pg_bitutils.h"
 #include "redis/calls_state.h"
@@ -58,6 +61,13 @@ static uint32
 place_of(int kind, const char *name, size_t len)
 {
 	return (hash_bytes((const unsigned char *) name, (int) len) + murmurhash32(MyDatabaseId) + kind) % MLC_LOCK_POSITIONS;
+}
+
+static void
+note(uint32 place)
+{
+	noted[place / 64] |= UINT64CONST(1) << (place % 64);
+	any_noted = mlc_lock_shared != NULL;
 }
 
 /* Shared memory knows nothing of the commits before a restart.  They end before this. */
@@ -128,55 +138,124 @@ mlc_barrier_undelivered(XLogRecPtr limit)
 
 /* ---- locks ---- */
 
-void
-mlc_barrier_release(const char *name)
+static XLogRecPtr
+announced_commits(void)
 {
 	MlcRelayShared *relay = mlc_segment_my_relay();
-	XLogRecPtr	lsn = relay ? pg_atomic_read_u64(&relay->want_lsn) : InvalidXLogRecPtr;
 
-	mlc_atomic_raise(&mlc_lock_shared->positions[place_of(OF_LOCK, name, strlen(name))], lsn);
+	return relay ? pg_atomic_read_u64(&relay->want_lsn) : InvalidXLogRecPtr;
+}
+
+/* Counts a holder in (1) or out (-1). */
+static void
+count_at(uint32 place, bool shared, int change)
+{
+	if (change < 0)
+	{
+		mlc_atomic_raise(&mlc_lock_shared->positions[place], announced_commits());
+
+		/* What it has written under the lock may be yet to commit. */
+		if (IsTransactionState() && TransactionIdIsValid(GetTopTransactionIdIfAny()))
+			note(place);
+	}
+	pg_atomic_fetch_add_u32(&mlc_lock_shared->holders[place][shared], change);
+}
+
+static void
+count_holder(const char *name, bool shared, int change)
+{
+	count_at(place_of(OF_LOCK, name, strlen(name)), shared, change);
 	for (const char *colon = strchr(name, ':'); colon; colon = strchr(colon + 1, ':'))
-		mlc_atomic_raise(&mlc_lock_shared->positions[place_of(OF_LOCKS_BELOW, name, colon - name)], lsn);
+		count_at(place_of(OF_LOCKS_BELOW, name, colon - name), shared, change);
+	pg_atomic_fetch_add_u32(&mlc_registry_keeper()->nheld, change);
+}
+
+void
+mlc_barrier_hold(const char *name, bool shared)
+{
+	mlc_atomic_raise(&mlc_registry_keeper()->session_at, mlc_clock_ms());
+	count_holder(name, shared, 1);
+}
+
+void
+mlc_barrier_release(const char *name, bool shared)
+{
+	count_holder(name, shared, -1);
+}
+
+void
+mlc_barrier_end_releases(void)
+{
+	if (any_noted)
+		mlc_barrier_end(announced_commits(), false);
+}
+
+/* later_of() for a lock that a request in this mode has just got past. */
+static XLogRecPtr
+later_release(XLogRecPtr lsn, int kind, const char *name, size_t len, bool shared)
+{
+	pg_atomic_uint32 *holders = mlc_lock_shared->holders[place_of(kind, name, len)];
+
+	if (pg_atomic_read_u32(&holders[false]) > 0 || (!shared && pg_atomic_read_u32(&holders[true]) > 0))
+		return PG_UINT64_MAX;
+	pg_read_barrier();
+	return later_of(lsn, kind, name, len);
 }
 
 static XLogRecPtr
-last_release(const char *name)
+last_release(const char *name, bool shared)
 {
-	XLogRecPtr	lsn = later_of(InvalidXLogRecPtr, OF_LOCKS_BELOW, name, strlen(name));
+	XLogRecPtr	lsn = later_release(InvalidXLogRecPtr, OF_LOCKS_BELOW, name, strlen(name), shared);
 
 	for (const char *colon = strchr(name, ':'); colon; colon = strchr(colon + 1, ':'))
-		lsn = later_of(lsn, OF_LOCK, name, colon - name);
-	return later_of(lsn, OF_LOCK, name, strlen(name));
+		lsn = later_release(lsn, OF_LOCK, name, colon - name, shared);
+	return later_release(lsn, OF_LOCK, name, strlen(name), shared);
 }
 
-/* A server that is out of reach does not fail the lock. */
+/*
+ * The Redis that has just granted the lock is up, whatever the relay last saw, so it must take the
+ * barrier.  No other fails the lock.  A program may have locked in a Redis that we cannot reach, and
+ * among several we do not know in which.
+ */
 static void
-tell_servers(XLogRecPtr lsn)
+tell_servers(XLogRecPtr lsn, bool for_program)
 {
 	MlcVersion	version = {.tli = GetWALInsertionTimeLine(),.lsn = lsn};
+	List	   *servers = mlc_link_all(0, NULL);
+	MlcLink    *own = for_program && list_length(servers) > 1 ? NULL : mlc_servers_own();
 
-	foreach_ptr(MlcLink, server, mlc_link_all(0, NULL))
+	foreach_ptr(MlcLink, server, servers)
 	{
 		if (has_passed(server->serverid, lsn))
 			continue;
 		foreach_ptr(MlcLink, link, mlc_link_is_cluster(server) ? mlc_link_nodes(server) : list_make1(server))
 		{
-			mlc_link_expect_silence(link);
-			(void) mlc_link_call(link, &mlc_call_barrier(link->ns, mlc_claim_holder(), version)->cmd);
+			MlcReply   *reply;
+
+			if (own == NULL || own->serverid != link->serverid)
+				mlc_link_expect_silence(link);
+			reply = mlc_link_call(link, &mlc_call_barrier(link->ns, mlc_claim_holder(), version)->cmd);
+
+			/* Without the library it serves nobody. */
+			if (link == own && (reply ? reply->error != MLC_REDIS_NO_FUNCTION : !for_program))
+				mlc_remote_need(link, reply);
 		}
 	}
 }
 
 XLogRecPtr
-mlc_barrier_acquire(const char *name)
+mlc_barrier_acquire(const char *name, bool shared)
 {
 	MlcKeeper  *keeper = mlc_registry_keeper();
 	MlcRelayShared *relay = mlc_segment_my_relay();
 	XLogRecPtr	lsn;
 
 	if (name == NULL)
-		pg_atomic_write_u64(&keeper->program_at, mlc_clock_ms());
-	lsn = last_commit(name == NULL || pg_atomic_read_u64(&keeper->program_at) != 0 ? PG_UINT64_MAX : last_release(name));
+	{
+		keeper->has_programs = true;
+		mlc_atomic_raise(&keeper->program_at, mlc_clock_ms());
+	}
+	lsn = last_commit(name == NULL || keeper->has_programs ? PG_UINT64_MAX : last_release(name, shared));
 	if (has_passed(MLC_ALL_SERVERS, lsn) || MLC_FAULT_SKIP("lock-barrier"))
 		return lsn;
 	if (relay && lsn > pg_atomic_read_u64(&keeper->barrier) &&
@@ -184,48 +263,31 @@ mlc_barrier_acquire(const char *name)
 		return lsn;
 	CHECK_FOR_INTERRUPTS();
 	mlc_atomic_raise(&keeper->barrier, lsn);
-	tell_servers(lsn);
+	tell_servers(lsn, name == NULL);
 	return lsn;
-}
-
-/* Unlike mlc_registry_keeper(), this claims none for a database without locks. */
-static MlcKeeper *
-find_keeper(void)
-{
-	uint32		n = mlc_lock_shared ? pg_atomic_read_u32(&mlc_lock_shared->nkeepers) : 0;
-
-	for (uint32 i = 0; i < n; i++)
-		if (mlc_lock_shared->keepers[i].dbid == MyDatabaseId)
-			return &mlc_lock_shared->keepers[i];
-	return NULL;
 }
 
 XLogRecPtr
 mlc_barrier_pending(Oid serverid)
 {
-	MlcKeeper  *keeper = find_keeper();
+	MlcKeeper  *keeper = mlc_registry_find_keeper();
 	XLogRecPtr	lsn = keeper ? pg_atomic_read_u64(&keeper->barrier) : InvalidXLogRecPtr;
 
 	return !has_passed(serverid, lsn) && has_caches() ? lsn : InvalidXLogRecPtr;
 }
 
 bool
-mlc_barrier_program_within(int64 ms)
+mlc_barrier_lock_within(int64 ms)
 {
-	MlcKeeper  *keeper = find_keeper();
+	MlcKeeper  *keeper = mlc_registry_find_keeper();
 	int64		at = keeper ? (int64) pg_atomic_read_u64(&keeper->program_at) : 0;
 
+	if (keeper && pg_atomic_read_u32(&keeper->nheld) > 0)
+		at = Max(at, (int64) pg_atomic_read_u64(&keeper->session_at));
 	return at != 0 && mlc_clock_ms() - at <= ms;
 }
 
 /* ---- free keys ---- */
-
-static void
-note(uint32 place)
-{
-	noted[place / 64] |= UINT64CONST(1) << (place % 64);
-	any_noted = mlc_lock_shared != NULL;
-}
 
 void
 mlc_barrier_note_key(const char *key, uint32 keylen)

@@ -20,17 +20,22 @@ extern TimestampTz mlc_barrier_fenced_in;
 /*
  * For whoever has just got the lock.  NULL: a program has, and the name is not known.
  * Returns the position up to which earlier holders may have committed.
+ * ERROR if the lock's own Redis does not take the barrier.
  */
-extern XLogRecPtr mlc_barrier_acquire(const char *name);
+extern XLogRecPtr mlc_barrier_acquire(const char *name, bool shared);
 
-/* The commits so far may be those of this lock's holder.  Callable at commit. */
-extern void mlc_barrier_release(const char *name);
+/* A session begins and ends to hold a lock.  Neither throws. */
+extern void mlc_barrier_hold(const char *name, bool shared);
+extern void mlc_barrier_release(const char *name, bool shared);
+
+/* A transaction is over, and its commit counts for the locks that it has released. */
+extern void mlc_barrier_end_releases(void);
 
 /* The barrier, or InvalidXLogRecPtr if the server has passed it.  Ask before reading there. */
 extern XLogRecPtr mlc_barrier_pending(Oid serverid);
 
-/* Has a program taken a lock in the last ms?  A stale copy of that age may be from before it. */
-extern bool mlc_barrier_program_within(int64 ms);
+/* May a lock be held that was taken in the last ms?  Then no outdated copy of that age may be served. */
+extern bool mlc_barrier_lock_within(int64 ms);
 
 /* The end of the last commit, but at most limit.  InvalidXLogRecPtr if free keys are past that. */
 extern XLogRecPtr mlc_barrier_undelivered(XLogRecPtr limit);

@@ -19,34 +19,23 @@
 #include "base/list.h"
 #include "base/process.h"
 #include "lock/followers.h"
-#include "lock/held.h"
-#include "lock/remote.h"
+#include "lock/registry.h"
+#include "lock/servers.h"
 #include "redis/calls_state.h"
 #include "session/link.h"
 #include "shm/segment.h"
-#include "utils/timestamp.h"
 
 #define LEASE 1000				/* ms, as in lua/stream.lua */
 #define POLL_MAX 16				/* ms */
 
-/* The keeper renews a lock only once it is granted. */
-static void
-keep_alive(MlcLockCell *cell)
-{
-	TimestampTz deadline = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), cell->ttl);
-
-	if (!mlc_remote_renew(cell->name, cell->owner, cell->ttl, cell->serial))
-		mlc_held_report_lost(cell->name);
-	pg_atomic_write_u64(&cell->deadline, deadline);
-}
-
 /* False if the server does not tell, which does not fail the lock. */
 static bool
-await_server(MlcLink *link, int64 until, MlcLockCell *cell)
+await_server(MlcLink *link, int64 until)
 {
 	int64		time = 0;
 
-	mlc_link_expect_silence(link);
+	if (link != mlc_servers_own())
+		mlc_link_expect_silence(link);
 	for (int pause = 1; mlc_clock_ms() <= until; pause = Min(2 * pause, POLL_MAX))
 	{
 		MlcReply   *reply = mlc_link_open(link) ? mlc_link_call(link, &mlc_call_lagging(link->ns, time)->cmd) : NULL;
@@ -56,14 +45,13 @@ await_server(MlcLink *link, int64 until, MlcLockCell *cell)
 		time = reply->integer;
 		if (time == 0)
 			break;
-		keep_alive(cell);
 		mlc_process_nap(pause);
 	}
 	return true;
 }
 
 void
-mlc_followers_await(XLogRecPtr lsn, MlcLockCell *cell)
+mlc_followers_await(XLogRecPtr lsn)
 {
 	MlcKeeper  *keeper = mlc_registry_keeper();
 	MlcRelayShared *relay = mlc_segment_my_relay();
@@ -77,7 +65,7 @@ mlc_followers_await(XLogRecPtr lsn, MlcLockCell *cell)
 	foreach_ptr(MlcLink, link, mlc_link_all(0, NULL))
 	{
 		/* Clients keep no near cache beside a cluster. */
-		if (link->streams && !mlc_link_is_cluster(link) && !await_server(link, until, cell))
+		if (link->streams && !mlc_link_is_cluster(link) && !await_server(link, until))
 			passed = InvalidXLogRecPtr;
 	}
 	mlc_atomic_raise(&keeper->followed, passed);

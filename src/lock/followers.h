@@ -11,12 +11,11 @@
 #include "postgres.h"
 
 #include "access/xlogdefs.h"
-#include "lock/registry.h"
 
 /*
  * Returns when no near cache serves a copy that lacks a commit up to lsn.  Those commits
- * must be delivered, or behind a barrier.  cell is the lock that is being taken.
+ * must be delivered, or behind a barrier.
  */
-extern void mlc_followers_await(XLogRecPtr lsn, MlcLockCell *cell);
+extern void mlc_followers_await(XLogRecPtr lsn);
 
 #endif							/* MLC_LOCK_FOLLOWERS_H */

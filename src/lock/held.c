@@ -4,9 +4,9 @@
  *	  Which locks this session holds, and how they end with its transactions,
  *	  its savepoints and itself.
  *
- * A lock that ends so is handed to the keeper through its cell's state: no
- * waiting, no allocation, no error in a callback.  PostgreSQL's part ends by
- * itself.
+ * An entry owns its lock's state from the first step of taking it to the last of
+ * releasing it, and mlc_held_drop() is the only end.  That hands the cell to the keeper,
+ * so no callback waits for Redis.  read/README.md has the states and their transitions.
  *
  * Locks: none of its own.
  *
@@ -26,7 +26,10 @@
 #include "utils/memutils.h"
 
 HTAB	   *mlc_held = NULL;
-char		mlc_held_owner[MLC_LOCK_OWNER_LEN];
+
+static char owner[MLC_LOCK_OWNER_LEN];	/* what Redis knows this session by */
+static int64 last_serial = 0;
+static dlist_head of_session = DLIST_STATIC_INIT(of_session);
 
 static void
 leave_all(int code, Datum arg)
@@ -34,12 +37,10 @@ leave_all(int code, Datum arg)
 	HASH_SEQ_STATUS status;
 	MlcHeld    *lock;
 
+	mlc_held_reconcile();
 	hash_seq_init(&status, mlc_held);
 	while ((lock = hash_seq_search(&status)) != NULL)
-	{
-		mlc_registry_abandon(lock->cell);
-		mlc_held_remove(lock->name);
-	}
+		mlc_held_drop(lock);
 }
 
 void
@@ -47,13 +48,14 @@ mlc_held_begin(void)
 {
 	HASHCTL		ctl;
 
+	mlc_held_reconcile();
 	if (mlc_held)
 		return;
 	memset(&ctl, 0, sizeof(ctl));
 	ctl.keysize = MLC_LOCK_NAME_LEN;
 	ctl.entrysize = sizeof(MlcHeld);
 	ctl.hcxt = TopMemoryContext;
-	snprintf(mlc_held_owner, sizeof(mlc_held_owner), "pg-%d-%llx%s", MyProcPid,
+	snprintf(owner, sizeof(owner), "pg-%d-%llx%s", MyProcPid,
 			 (unsigned long long) MyStartTimestamp, mlc_orphan_mark());
 	mlc_held = hash_create("mlcache locks", 16, &ctl,
 						   HASH_ELEM | HASH_STRINGS | HASH_CONTEXT);
@@ -64,13 +66,6 @@ MlcHeld *
 mlc_held_find(const char *name)
 {
 	return mlc_held ? hash_search(mlc_held, name, HASH_FIND, NULL) : NULL;
-}
-
-void
-mlc_held_drop(MlcHeld *lock)
-{
-	mlc_registry_abandon(lock->cell);
-	mlc_held_remove(lock->name);
 }
 
 void
@@ -142,34 +137,124 @@ mlc_held_cover(const char *name)
 	return NULL;
 }
 
+/* ---------- transitions ---------- */
+
 MlcHeld *
-mlc_held_add(MlcLockCell *cell, const char *name, bool shared)
+mlc_held_add(const char *name, bool shared, int64 ttl, bool *start)
 {
 	MlcHeld    *lock = hash_search(mlc_held, name, HASH_ENTER, NULL);
+	MlcLockCell *cell;
 
-	lock->cell = cell;
+	memset(&lock->cell, 0, sizeof(MlcHeld) - offsetof(MlcHeld, cell));
 	lock->shared = shared;
-	lock->told = false;
-	lock->sessions = lock->level = 0;
-	lock->first_token = (int64) pg_atomic_read_u64(&cell->token);
-	lock->asked_in = GetCurrentStatementStartTimestamp();
+	lock->level = GetCurrentTransactionNestLevel();
+	lock->cell = cell = mlc_registry_claim(mlc_registry_keeper(), start);
+	strlcpy(cell->name, name, sizeof(cell->name));
+	strlcpy(cell->owner, owner, sizeof(cell->owner));
+	cell->serial = ++last_serial;
+	cell->shared = shared;
+	cell->xact = true;
+	cell->ttl = ttl;
 	return lock;
 }
 
-void
-mlc_held_remove(const char *name)
+static void
+set_sessions(MlcHeld *lock, int sessions)
 {
-	mlc_barrier_release(name);
-	(void) hash_search(mlc_held, name, HASH_REMOVE, NULL);
+	if (lock->sessions == 0 && sessions > 0)
+		dlist_push_head(&of_session, &lock->node);
+	if (lock->sessions > 0 && sessions == 0)
+	{
+		dlist_delete(&lock->node);
+		hash_destroy(lock->members);
+		lock->members = NULL;
+	}
+	lock->sessions = sessions;
+	lock->cell->xact = sessions == 0;
 }
 
 void
 mlc_held_enter(MlcHeld *lock, bool xact)
 {
+	mlc_manager_lock_again(lock->name, lock->shared, xact);
 	if (!xact)
-		lock->sessions++;
+		set_sessions(lock, lock->sessions + 1);
 	else if (lock->level == 0)
 		lock->level = GetCurrentTransactionNestLevel();
+}
+
+void
+mlc_held_grant(MlcHeld *lock, int64 token, bool xact)
+{
+	if (!xact)
+	{
+		mlc_held_enter(lock, false);
+		mlc_manager_unlock(lock->name, lock->shared, true);
+		lock->level = 0;
+	}
+	mlc_barrier_hold(lock->name, lock->shared);
+	lock->granted = true;
+	lock->first_token = token;
+	lock->asked_in = GetCurrentStatementStartTimestamp();
+	pg_atomic_write_u64(&lock->cell->token, token);
+}
+
+void
+mlc_held_drop(MlcHeld *lock)
+{
+	if (lock->granted)
+		mlc_barrier_release(lock->name, lock->shared);
+	else
+		mlc_remote_forget_wait(owner, false);
+	for (; lock->sessions > 0; set_sessions(lock, lock->sessions - 1))
+		mlc_manager_unlock(lock->name, lock->shared, false);
+	if (lock->cell)
+		mlc_registry_abandon(lock->cell);
+	(void) hash_search(mlc_held, lock->name, HASH_REMOVE, NULL);
+}
+
+void
+mlc_held_leave(MlcHeld *lock)
+{
+	char	   *name = pstrdup(lock->name);
+	bool		shared = lock->shared;
+	bool		last = lock->sessions == 1 && lock->level == 0;
+	bool		lost;
+
+	/* While Redis is told, it is the transaction's again. */
+	if (last)
+		mlc_held_enter(lock, true);
+	mlc_manager_unlock(name, shared, false);
+	set_sessions(lock, lock->sessions - 1);
+	if (!last)
+	{
+		mlc_held_check(lock);
+		return;
+	}
+	lost = mlc_registry_is_lost(lock->cell);
+	pg_atomic_write_u32(&lock->cell->state, MLC_LOCK_PENDING);
+	lost |= !mlc_remote_tell(lock->cell, 0);
+	pg_atomic_write_u64(&lock->cell->deadline, 0);
+	mlc_held_drop(lock);
+	mlc_manager_unlock(name, shared, true);
+	if (lost)
+		mlc_held_report_lost(name);
+}
+
+/* They are taken away all at once, so a look at one tells. */
+void
+mlc_held_reconcile(void)
+{
+	while (!dlist_is_empty(&of_session))
+	{
+		MlcHeld    *lock = dlist_head_element(MlcHeld, node, &of_session);
+
+		if (mlc_manager_session_holds(lock->name, lock->shared))
+			return;
+		set_sessions(lock, 0);
+		if (lock->level == 0)
+			mlc_held_drop(lock);
+	}
 }
 
 /* ---------- transactions ---------- */
@@ -239,32 +324,29 @@ end_level(int level)
 	{
 		if (lock->level >= level)
 			lock->level = 0;
-
-		/*
-		 * DISCARD ALL takes the lock manager's part away, and lets the next
-		 * holder in before we know
-		 */
-		if (lock->level == 0 &&
-			(lock->sessions == 0 ||
-			 (level == 1 && !mlc_manager_holds(lock->name, lock->shared))))
+		if (lock->level == 0 && lock->sessions == 0)
 			mlc_held_drop(lock);
-		else if (level == 1)
-			mlc_barrier_release(lock->name);
 	}
 }
 
 void
 mlc_held_before_commit(bool prepare)
 {
-	if (mlc_held_any())
-		(prepare ? refuse_prepare : check_all) ();
+	mlc_held_reconcile();
+	if (!mlc_held_any())
+		return;
+	if (prepare)
+		refuse_prepare();
+	check_all();
 }
 
 void
 mlc_held_end(void)
 {
+	mlc_held_reconcile();
 	if (mlc_held_any())
 		end_level(1);
+	mlc_barrier_end_releases();
 }
 
 void

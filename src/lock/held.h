@@ -10,6 +10,7 @@
 
 #include "postgres.h"
 
+#include "lib/ilist.h"
 #include "lock/registry.h"
 #include "nodes/pg_list.h"
 #include "utils/hsearch.h"
@@ -22,8 +23,12 @@ typedef struct MlcHeld
 	char		name[MLC_LOCK_NAME_LEN];	/* hash key */
 	MlcLockCell *cell;
 	bool		shared;
+	bool		granted;		/* its token has been drawn */
 	bool		told;			/* an error has said that it is lost */
 	int			sessions;		/* how often for the session */
+	dlist_node	node;			/* among the session's, while sessions > 0 */
+	HTAB	   *members;		/* of lock/members.c; NULL: it comes from no
+								 * escalation */
 	int			level;			/* nest level of the transaction's; 0: none */
 	int64		first_token;	/* its own, or the oldest that it took over */
 	TimestampTz asked_in;		/* start of the statement that last asked
@@ -32,9 +37,6 @@ typedef struct MlcHeld
 
 /* All of them, to walk over; NULL before mlc_held_begin(). */
 extern HTAB *mlc_held;
-
-/* What Redis knows this session by. */
-extern char mlc_held_owner[MLC_LOCK_OWNER_LEN];
 
 static inline bool
 mlc_held_any(void)
@@ -49,7 +51,7 @@ extern void mlc_held_before_commit(bool prepare);
 extern void mlc_held_end(void);
 extern void mlc_held_end_subxact(bool committed);
 
-/* Before a session's first lock; more than once is fine. */
+/* Before each request for a lock. */
 extern void mlc_held_begin(void);
 
 /* NULL: it holds none of this name. */
@@ -58,17 +60,26 @@ extern MlcHeld *mlc_held_find(const char *name);
 /* The lock on a path above name that holds it, too; NULL: none. */
 extern MlcHeld *mlc_held_cover(const char *name);
 
-/* A new one, not yet anybody's: see mlc_held_enter(). */
-extern MlcHeld *mlc_held_add(MlcLockCell *cell, const char *name, bool shared);
+/*
+ * A new one with a pending cell.  It is the transaction's until it is granted, so whatever
+ * ends the statement ends it too.  *start and errors: as mlc_registry_claim().
+ */
+extern MlcHeld *mlc_held_add(const char *name, bool shared, int64 ttl, bool *start);
+
+/* It has been taken, for the transaction or the session. */
+extern void mlc_held_grant(MlcHeld *lock, int64 token, bool xact);
 
 /* Once more for the session, or for the transaction if it is not its yet. */
 extern void mlc_held_enter(MlcHeld *lock, bool xact);
 
-/* Forgets it; the cell is the caller's. */
-extern void mlc_held_remove(const char *name);
+/* Once less for the session, and tells Redis if that ends it.  ERROR ML001 if it had been lost. */
+extern void mlc_held_leave(MlcHeld *lock);
 
-/* Forgets it and hands the cell to the keeper.  Callable at commit. */
+/* Ends it, and leaves Redis to the keeper.  The transaction's part in the lock manager stays. */
 extern void mlc_held_drop(MlcHeld *lock);
+
+/* Ends the locks that DISCARD ALL or pg_advisory_unlock_all() has taken away.  Callable at commit. */
+extern void mlc_held_reconcile(void);
 
 /* ERROR ML001. */
 extern void mlc_held_report_lost(const char *name);

@@ -23,6 +23,7 @@
 #include "postgres.h"
 
 #include "access/xact.h"
+#include "base/clock.h"
 #include "base/fault.h"
 #include "base/process.h"
 #include "lock/fence.h"
@@ -38,6 +39,7 @@
 #define TICK 500				/* ms between two looks, at most */
 #define RETRY 200				/* ms until Redis is asked again */
 #define ROOM_WAIT 5000			/* ms that a session waits for a worker */
+#define COPY_WAIT 1000			/* ms that the relay waits for copies */
 #define PIPELINE 1024			/* errands at a time */
 
 static MlcKeeper *me = NULL;
@@ -150,8 +152,50 @@ mlc_keeper_resume(void)
 	LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
 	keeper->in_use = keeper->orphans = true;
 	keeper->checks = MLC_FORGET_CHECKS;
+
+	/* A program may hold a lock from before the start. */
+	pg_atomic_write_u64(&keeper->program_at, mlc_clock_ms());
 	LWLockRelease(mlc_lock_shared->lock);
 	mlc_segment_wake_launcher();
+}
+
+static bool
+lacks_copies(uint32 armings)
+{
+	bool		lacks = false;
+
+	LWLockAcquire(mlc_lock_shared->lock, LW_SHARED);
+	for (int i = 0; i < mlc_lock_shared->nused && !lacks; i++)
+	{
+		MlcLockCell *cell = &mlc_lock_shared->cells[i];
+
+		lacks = cell->dbid == MyDatabaseId && pg_atomic_read_u32(&cell->state) == MLC_LOCK_HELD &&
+			cell->armings != armings;
+	}
+	LWLockRelease(mlc_lock_shared->lock);
+	return lacks;
+}
+
+void
+mlc_keeper_before_arming(void)
+{
+	int64		start = mlc_clock_ms();
+	MlcKeeper  *keeper;
+	uint32		armings;
+
+	if (mlc_registry_find_keeper() == NULL)
+		return;
+	keeper = mlc_registry_keeper();
+	LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
+	armings = pg_atomic_add_fetch_u32(&keeper->armings, 1);
+	keeper->orphans = true;
+	LWLockRelease(mlc_lock_shared->lock);
+	mlc_registry_wake();
+	mlc_segment_wake_launcher();
+
+	/* The relay's latch must keep its wakeups. */
+	while (lacks_copies(armings) && mlc_clock_ms_since(start) < COPY_WAIT)
+		pg_usleep(1000);
 }
 
 bool
@@ -175,6 +219,7 @@ typedef struct Round
 	int			at;				/* the cell to go on with */
 	bool		used;			/* is there any lock? */
 	TimestampTz next;			/* when the next round is due */
+	uint32		armings;		/* as of its start */
 	int			n;
 	MlcLockErrand errands[PIPELINE];
 } Round;
@@ -194,7 +239,7 @@ collect(Round *round)
 
 	round->n = 0;
 	LWLockAcquire(mlc_lock_shared->lock, LW_SHARED);
-	while (round->at < mlc_lock_shared->ncells && round->n < PIPELINE)
+	while (round->at < mlc_lock_shared->nused && round->n < PIPELINE)
 	{
 		MlcLockCell *cell = &mlc_lock_shared->cells[round->at++];
 		MlcLockErrand *errand = &round->errands[round->n];
@@ -204,7 +249,7 @@ collect(Round *round)
 			continue;
 		round->used = true;
 		pg_read_barrier();
-		if (state == MLC_LOCK_HELD && now < renewal_of(cell))
+		if (state == MLC_LOCK_HELD && now < renewal_of(cell) && cell->armings == round->armings)
 			round->next = Min(round->next, Max(now + 10000, renewal_of(cell)));
 		else if (state == MLC_LOCK_HELD || state == MLC_LOCK_RELEASE)
 		{
@@ -231,6 +276,13 @@ settle(Round *round, const MlcLockErrand *errand, TimestampTz sent)
 
 	if (!mlc_registry_matches(cell, errand))
 		return false;
+	if (errand->ttl > 0)
+	{
+		/* The session may be releasing it by now. */
+		if (pg_atomic_read_u32(&cell->state) != MLC_LOCK_HELD)
+			return false;
+		cell->armings = round->armings;
+	}
 	if (errand->answer < 0)
 		round->next = Min(round->next, TimestampTzPlusMilliseconds(sent, RETRY));
 	if (errand->ttl == 0)
@@ -282,10 +334,16 @@ look(Round *round)
 	/* Whoever takes a lock while we look must wake us. */
 	pg_atomic_write_u64(&me->next_look, PG_INT64_MAX);
 	pg_memory_barrier();
+	if (round->armings != pg_atomic_read_u32(&me->armings))
+	{
+		/* A server is back, so our failures to reach it count no more. */
+		round->armings = pg_atomic_read_u32(&me->armings);
+		mlc_link_invalidated();
+	}
 	round->at = 0;
 	round->used = false;
 	round->next = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), TICK);
-	while (round->at < mlc_lock_shared->ncells)
+	while (round->at < mlc_lock_shared->nused)
 	{
 		collect(round);
 		if (round->n > 0)
@@ -296,15 +354,12 @@ look(Round *round)
 
 /* ---------- chores ---------- */
 
-static bool reaping = false;	/* is a walk over the orphans under way? */
+static bool reaping = false;	/* are orphans yet to be released? */
 
-/* Takes a step of that walk, if one is needed.  True: go on at once. */
-static bool
+static void
 reap_orphans(void)
 {
-	static MlcCursor cursor;
-	static TimestampTz failed_at = 0;
-	bool		answered;
+	static TimestampTz tried_at = 0;
 
 	if (!reaping)
 	{
@@ -314,19 +369,12 @@ reap_orphans(void)
 		LWLockRelease(mlc_lock_shared->lock);
 	}
 	if (!reaping ||
-		!TimestampDifferenceExceeds(failed_at, GetCurrentTimestamp(), TICK))
-		return false;
+		!TimestampDifferenceExceeds(tried_at, GetCurrentTimestamp(), TICK))
+		return;
 	StartTransactionCommand();
-	answered = mlc_orphan_step(&cursor);
+	reaping = !mlc_orphan_release_all();
 	CommitTransactionCommand();
-	if (answered)
-		reaping = !cursor.done;
-	else
-	{
-		memset(&cursor, 0, sizeof(cursor));
-		failed_at = GetCurrentTimestamp();
-	}
-	return answered;
+	tried_at = GetCurrentTimestamp();
 }
 
 /* Sees to it that programs find the lock functions.  False: there is no need. */
@@ -392,7 +440,7 @@ void
 mlc_keeper_main(Datum arg)
 {
 	TimestampTz busy_at = GetCurrentTimestamp();
-	Round	   *round = palloc(sizeof(Round));
+	Round	   *round = palloc0(sizeof(Round));
 
 	me = &mlc_lock_shared->keepers[DatumGetInt32(arg)];
 	on_shmem_exit(forget_me, (Datum) 0);
@@ -405,14 +453,14 @@ mlc_keeper_main(Datum arg)
 
 	for (;;)
 	{
-		bool		hurry;
+		bool		hurry = false;
 		bool		useful;
 
 		(void) mlc_process_reload();
 		look(round);
 		if (mlc_process_is_unwelcome(MyDatabaseId) && leave(false))
 			return;
-		hurry = reap_orphans();
+		reap_orphans();
 		useful = provide() || reaping;
 		useful |= mlc_forget_step(me, &hurry);
 		if (round->used)

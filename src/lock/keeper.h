@@ -34,6 +34,12 @@ extern bool mlc_keeper_revive(int number);
  */
 extern void mlc_keeper_resume(void);
 
+/*
+ * For the relay, before it calls a server armed.  That server may have missed locks and
+ * releases.  Waits up to a second for the keeper to copy the locks that are held.
+ */
+extern void mlc_keeper_before_arming(void);
+
 /* Does a keeper run in the database, or is one about to? */
 extern bool mlc_keeper_runs(Oid dbid);
 

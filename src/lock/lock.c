@@ -25,6 +25,7 @@
 
 #include "access/xact.h"
 #include "access/xlog.h"
+#include "base/clock.h"
 #include "base/fault.h"
 #include "base/guc.h"
 #include "base/process.h"
@@ -35,37 +36,34 @@
 #include "lock/keeper.h"
 #include "lock/lock.h"
 #include "lock/manager.h"
+#include "lock/members.h"
 #include "lock/remote.h"
 #include "miscadmin.h"
 #include "shm/segment.h"
 #include "storage/proc.h"
 #include "utils/builtins.h"
+#include "utils/memutils.h"
 
-#define POLL_MIN 1				/* ms between two questions to Redis */
-#define POLL_MAX 20
+#define POLL_MAX 20				/* ms between two questions to Redis */
 #define POLL_GRACE 2000			/* a waiter that does not ask again is gone */
+#define JUST_TAKEN 10			/* ms for which Redis' grant answers a check */
 
-static int64 last_serial = 0;
 static int64 last_token = 0;
+static int64 last_token_at = 0; /* mlc_clock_ms() */
 
 /* ---------- acquiring ---------- */
 
 /* A request under way. */
 typedef struct Attempt
 {
-	const MlcLockRequest *request;
+	MlcLockCell *cell;
 	TimestampTz until;
-	bool		waits;			/* entered into the wait-for graph */
 } Attempt;
 
-static void
-report_deadlock(const char *cycle)
+static int64
+time_left(const Attempt *attempt)
 {
-	ereport(ERROR,
-			(errcode(ERRCODE_T_R_DEADLOCK_DETECTED),
-			 errmsg("deadlock detected"),
-			 errdetail("%s", cycle),
-			 errhint("Sessions are named pg-PID-start; other owners name themselves.")));
+	return TimestampDifferenceMilliseconds(GetCurrentTimestamp(), attempt->until);
 }
 
 /* Before this session waits in PostgreSQL's lock manager. */
@@ -73,76 +71,43 @@ static void
 enter_wait(void *arg)
 {
 	Attempt    *attempt = arg;
-	int64		left = TimestampDifferenceMilliseconds(GetCurrentTimestamp(),
-													   attempt->until);
-	char	   *cycle;
 
-	/* nobody waits for a session that holds nothing */
-	if (hash_get_num_entries(mlc_held) == 0 || MLC_FAULT_SKIP("lock-wait-graph"))
-		return;
-	attempt->waits = true;
-	if (mlc_remote_wait(attempt->request->name, mlc_held_owner,
-						attempt->request->shared, left + POLL_GRACE, &cycle))
-		report_deadlock(cycle);
+	/* nobody waits for a session that holds no other lock */
+	if (hash_get_num_entries(mlc_held) > 1 && !MLC_FAULT_SKIP("lock-wait-graph"))
+		mlc_remote_wait(attempt->cell, time_left(attempt) + 1);
 }
 
-/* Asks Redis until it says yes; false: not in time. */
-static bool
-ask_redis(Attempt *attempt, MlcLockCell *cell)
+/* Asks Redis until the lock is not busy, or the time is up. */
+static MlcRemoteAnswer
+ask_redis(Attempt *attempt)
 {
-	const MlcLockRequest *request = attempt->request;
-	int64		pause = POLL_MIN;
-	TimestampTz began = GetCurrentTimestamp();
+	int64		began = mlc_clock_ms();
+	MlcRemoteAnswer answer = mlc_remote_lock(attempt->cell, 0);
+	MemoryContext context;
+	MemoryContext old;
 
-	for (;;)
+	if (answer != MLC_REMOTE_BUSY)
+		return answer;
+	context = AllocSetContextCreate(CurrentMemoryContext, "mlcache lock wait", ALLOCSET_DEFAULT_SIZES);
+	old = MemoryContextSwitchTo(context);
+	for (int64 pause = 0; answer == MLC_REMOTE_BUSY && time_left(attempt) > 0; pause = Min(2 * pause + 1, POLL_MAX))
 	{
-		TimestampTz start = GetCurrentTimestamp();
-		int64		left = attempt->until <= start ? 0 :
-		TimestampDifferenceMilliseconds(start, attempt->until);
-		char	   *cycle;
+		int64		left = time_left(attempt);
 
-		pg_atomic_write_u64(&cell->deadline, start + request->ttl * 1000);
-		attempt->waits |= left > 0;
-		switch (mlc_remote_lock(request->name, mlc_held_owner, request->shared,
-								request->ttl,
-								left > 0 ? Min(left, POLL_GRACE) + POLL_GRACE : 0,
-								cell->serial, &cycle))
-		{
-			case MLC_REMOTE_OK:
-				attempt->waits = false;
-				return true;
-			case MLC_REMOTE_DEADLOCK:
-				report_deadlock(cycle);
-				break;
-			case MLC_REMOTE_BUSY:
-				break;
-		}
-		if (left <= 0)
-			return false;
-		if (LockTimeout > 0 &&
-			TimestampDifferenceExceeds(began, GetCurrentTimestamp(), LockTimeout))
+		if (LockTimeout > 0 && mlc_clock_ms_since(began) >= LockTimeout)
 			ereport(ERROR,
 					(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
 					 errmsg("canceling statement due to lock timeout"),
 					 errdetail("A program outside PostgreSQL is in the way of lock \"%s\".",
-							   request->name)));
-		mlc_process_nap(Min(pause, left));
-		pause = Min(pause * 2, POLL_MAX);
+							   attempt->cell->name)));
+		if (pause > 0)
+			mlc_process_nap(Min(pause, left));
+		MemoryContextReset(context);
+		answer = mlc_remote_lock(attempt->cell, Min(left, POLL_GRACE) + POLL_GRACE);
 	}
-}
-
-static MlcLockCell *
-claim_cell(const MlcLockRequest *request, bool *start)
-{
-	MlcLockCell *cell = mlc_registry_claim(mlc_registry_keeper(), start);
-
-	strlcpy(cell->name, request->name, sizeof(cell->name));
-	strlcpy(cell->owner, mlc_held_owner, sizeof(cell->owner));
-	cell->serial = ++last_serial;
-	cell->shared = request->shared;
-	cell->xact = request->xact;
-	cell->ttl = request->ttl;
-	return cell;
+	MemoryContextSwitchTo(old);
+	MemoryContextDelete(context);
+	return answer;
 }
 
 /* The keeper may sleep for longer than this lock lives. */
@@ -157,72 +122,57 @@ tell_keeper(MlcLockCell *cell)
 		mlc_registry_wake();
 }
 
+/* The lock manager and Redis have given the lock.  Returns its token. */
+static int64
+finish_taking(MlcHeld *lock, bool xact)
+{
+	pg_write_barrier();
+	pg_atomic_write_u32(&lock->cell->state, MLC_LOCK_HELD);
+	tell_keeper(lock->cell);
+
+	/* A server that was armed meanwhile lacks its copy. */
+	if (lock->cell->armings != pg_atomic_read_u32(&mlc_registry_keeper()->armings))
+		mlc_held_check(lock);
+	mlc_followers_await(mlc_barrier_acquire(lock->name, lock->shared));
+	MLC_FAULT("lock-before-token");
+	last_token = mlc_fence_next(lock->shared);
+	last_token_at = mlc_clock_ms();
+
+	/* somebody else's may have been drawn before it then */
+	if (mlc_registry_is_lost(lock->cell))
+		mlc_held_report_lost(lock->name);
+	mlc_held_grant(lock, last_token, xact);
+	return last_token;
+}
+
 /* Takes a lock that this session does not hold; 0: not in time. */
 static int64
 acquire_new(const MlcLockRequest *request)
 {
-	MlcLockCell *volatile cell;
-	volatile bool locked = false;
-	volatile bool asked = false;
-	volatile int64 token = 0;
-	Attempt		attempt = {request, 0, false};
-	bool		start = false;
+	Attempt		attempt = {NULL, TimestampTzPlusMilliseconds(GetCurrentTimestamp(), request->wait)};
+	MlcRemoteAnswer answer;
 
-	attempt.until = TimestampTzPlusMilliseconds(GetCurrentTimestamp(),
-												request->wait);
-	cell = claim_cell(request, &start);
-	PG_TRY();
+	do
 	{
+		bool		start = false;
+		MlcHeld    *lock = mlc_held_add(request->name, request->shared, request->ttl, &start);
+
 		if (start && !mlc_keeper_start(mlc_registry_keeper()))
 			mlc_process_report_lack(ERROR, MLC_KEEPER_TYPE, MyDatabaseId, "Nobody could renew the lock.", mlc_process_advice(0));
-		if (mlc_manager_lock(request->name, request->shared, request->xact,
-							 attempt.until, enter_wait, &attempt))
+		attempt.cell = lock->cell;
+		answer = MLC_REMOTE_BUSY;
+		if (mlc_manager_lock(request->name, request->shared, attempt.until, enter_wait, &attempt))
 		{
-			locked = true;
-			asked = true;
-			if (ask_redis(&attempt, cell))
-			{
-				MlcHeld    *lock;
-
-				mlc_followers_await(mlc_barrier_acquire(request->name), cell);
-				MLC_FAULT("lock-before-token");
-				token = last_token = mlc_fence_next(request->shared);
-				pg_atomic_write_u64(&cell->token, token);
-				/* somebody else's may have been drawn before it then */
-				if (mlc_registry_is_lost(cell))
-					mlc_held_report_lost(request->name);
-				lock = mlc_held_add(cell, request->name, request->shared);
-				mlc_held_enter(lock, request->xact);
-				pg_write_barrier();
-				pg_atomic_write_u32(&cell->state, MLC_LOCK_HELD);
-			}
+			lock->cell->armings = pg_atomic_read_u32(&mlc_registry_keeper()->armings);
+			answer = ask_redis(&attempt);
+			if (answer == MLC_REMOTE_OK)
+				return finish_taking(lock, request->xact);
+			mlc_manager_unlock(request->name, request->shared, true);
 		}
-	}
-	PG_CATCH();
-	{
-		if (locked && !request->xact)
-			mlc_manager_unlock(request->name, request->shared, false);
-		if (attempt.waits)
-			mlc_remote_forget_wait(mlc_held_owner);
-		if (asked)
-			mlc_registry_abandon(cell); /* Redis may have said yes */
-		else
-			mlc_registry_vacate(cell);
-		PG_RE_THROW();
-	}
-	PG_END_TRY();
-
-	if (attempt.waits)
-		mlc_remote_forget_wait(mlc_held_owner);
-	if (token == 0)
-	{
-		if (locked)
-			mlc_manager_unlock(request->name, request->shared, request->xact);
-		mlc_registry_vacate(cell);
-		return 0;
-	}
-	tell_keeper(cell);
-	return token;
+		mlc_remote_forget_wait(lock->cell->owner, true);
+		mlc_held_drop(lock);
+	} while (answer == MLC_REMOTE_STEP_BACK);
+	return 0;
 }
 
 /* Takes once more what this session holds. */
@@ -236,8 +186,6 @@ acquire_again(const MlcLockRequest *request, MlcHeld *lock)
 				 errmsg("lock \"%s\" is held in shared mode", lock->name),
 				 errdetail("Two holders that both ask for more would wait for each other."),
 				 errhint("Release it first, or take it exclusively from the start.")));
-	(void) mlc_manager_lock(lock->name, lock->shared, request->xact, 0, NULL,
-							NULL);
 	mlc_held_enter(lock, request->xact);
 	return (int64) pg_atomic_read_u64(&lock->cell->token);
 }
@@ -254,19 +202,6 @@ is_below(MlcHeld *lock, const char *path, const MlcLockRequest *request)
 		(lock->sessions > 0) == !request->xact &&
 		(lock->level > 0) == request->xact &&
 		lock->shared == request->shared;
-}
-
-/* Gives back a lock for whose paths another one stands now. */
-static void
-give_back(MlcHeld *lock)
-{
-	while (lock->sessions > 0)
-	{
-		mlc_manager_unlock(lock->name, lock->shared, false);
-		lock->sessions--;
-	}
-	/* a transaction's part in the lock manager ends with the transaction */
-	mlc_held_drop(lock);
 }
 
 /*
@@ -306,6 +241,8 @@ escalate(const MlcLockRequest *request)
 	if (token == 0)
 		return 0;
 	cover = mlc_held_find(path);
+	if (!request->xact)
+		mlc_members_add(cover, request->name, 1);
 	mlc_held_verify(below);
 	foreach(lc, below)
 	{
@@ -317,7 +254,8 @@ escalate(const MlcLockRequest *request)
 		if (lock->level < cover->level || mlc_registry_is_lost(lock->cell))
 			continue;
 		cover->first_token = Min(cover->first_token, lock->first_token);
-		give_back(lock);
+		mlc_members_take_over(cover, lock);
+		mlc_held_drop(lock);
 	}
 	return token;
 }
@@ -350,6 +288,8 @@ mlc_lock_acquire(const MlcLockRequest *request)
 		if (request->xact && lock->level == 0)
 			return acquire_again(request, lock);
 		mlc_held_check_once(lock);
+		if (!request->xact && lock->members)
+			mlc_members_add(lock, request->name, 1);
 		return (int64) pg_atomic_read_u64(&lock->cell->token);
 	}
 	token = escalate(request);
@@ -388,7 +328,7 @@ report_not_held(const char *name)
 			 pid ? errdetail("It is held by the session with PID %d.", pid) : 0));
 }
 
-/* The lock, which must be this session's. */
+/* The lock, or the escalated one that stands for it, which must be this session's. */
 static MlcHeld *
 need_held(const char *name)
 {
@@ -396,13 +336,10 @@ need_held(const char *name)
 
 	mlc_segment_require();
 	mlc_lock_check_name(name);
-	lock = mlc_held_find(name);
-	if (lock && lock->level == 0 && !mlc_manager_holds(lock->name, lock->shared))
-	{
-		/* DISCARD ALL or pg_advisory_unlock_all() in this very transaction */
-		mlc_held_drop(lock);
-		lock = NULL;
-	}
+	mlc_held_reconcile();
+	lock = mlc_members_find(name);
+	if (lock == NULL)
+		lock = mlc_held_find(name);
 	if (lock == NULL)
 		report_not_held(name);
 	return lock;
@@ -412,40 +349,16 @@ void
 mlc_lock_release(const char *name)
 {
 	MlcHeld    *lock = need_held(name);
-	MlcLockCell *cell = lock->cell;
-	bool		shared = lock->shared;
-	bool		lost;
 
 	if (lock->sessions == 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("cannot release \"%s\" before the transaction ends", name),
 				 errdetail("It was taken with mlcache.lock_acquire_xact().")));
-	if (--lock->sessions > 0 || lock->level > 0)
-	{
-		cell->xact = lock->sessions == 0;
-		mlc_manager_unlock(name, shared, false);
-		mlc_held_check(lock);
-		return;
-	}
-
-	lost = mlc_registry_is_lost(cell);
-	mlc_held_remove(name);
-	PG_TRY();
-	{
-		lost |= !mlc_remote_unlock(name, mlc_held_owner, cell->serial);
-	}
-	PG_CATCH();
-	{
-		mlc_registry_abandon(cell);
-		mlc_manager_unlock(name, shared, false);
-		PG_RE_THROW();
-	}
-	PG_END_TRY();
-	mlc_registry_vacate(cell);
-	mlc_manager_unlock(name, shared, false);
-	if (lost)
-		mlc_held_report_lost(name);
+	if (strcmp(lock->name, name) == 0 || mlc_members_remove(lock, name))
+		mlc_held_leave(lock);
+	else
+		mlc_held_check_once(lock);
 }
 
 TimestampTz
@@ -458,11 +371,10 @@ mlc_lock_renew(const char *name, int64 ttl)
 
 	if (ttl == 0)
 		ttl = cell->ttl;
-	if (mlc_registry_is_lost(cell) ||
-		!mlc_remote_renew(name, mlc_held_owner, ttl, cell->serial))
+	if (mlc_registry_is_lost(cell) || !mlc_remote_tell(cell, ttl))
 	{
 		pg_atomic_write_u32(&cell->state, MLC_LOCK_LOST);
-		mlc_held_report_lost(name);
+		mlc_held_report_lost(lock->name);
 	}
 	deadline = start + ttl * 1000;
 	LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
@@ -481,6 +393,7 @@ find_by_token(int64 token)
 
 	if (mlc_held == NULL)
 		return NULL;
+	mlc_held_reconcile();
 	hash_seq_init(&status, mlc_held);
 	while ((lock = hash_seq_search(&status)) != NULL)
 	{
@@ -498,6 +411,8 @@ mlc_lock_check_token(int64 token, bool once)
 {
 	MlcHeld    *lock = find_by_token(token);
 
+	/* So fence_check(name, lock_acquire(name)) costs no second round trip. */
+	once |= token == last_token && mlc_clock_ms() - last_token_at < JUST_TAKEN;
 	if (lock && once)
 		mlc_held_check_once(lock);
 	else if (lock)
@@ -527,9 +442,7 @@ mlc_lock_outlasts(const char *name, int64 token, int64 newer)
 		lock = mlc_held_find(path);
 		if (lock && lock->first_token <= token &&
 			token <= (int64) pg_atomic_read_u64(&lock->cell->token))
-			return !mlc_registry_is_lost(lock->cell) &&
-				mlc_remote_renew(path, mlc_held_owner, lock->cell->ttl,
-								 lock->cell->serial);
+			return !mlc_registry_is_lost(lock->cell) && mlc_remote_tell(lock->cell, lock->cell->ttl);
 	}
 	return false;
 }

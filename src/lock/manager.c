@@ -12,21 +12,21 @@
  * Modes: exclusive ExclusiveLock, shared ShareLock; intents RowExclusiveLock
  * and RowShareLock.  Their conflicts are those of Gray's hierarchical locks.
  *
- * A bounded wait uses lock_timeout, for the one call.  Its ERROR is caught
- * without a savepoint: nothing but the lock manager has run, which has cleaned
- * up before it threw, and a lock that a savepoint of ours handed to its parent
- * would belong to another resource owner.
+ * A bounded wait is cancelled by base/timelimit.c.  That ERROR is caught without a
+ * savepoint: nothing but the lock manager has run, and a lock that a savepoint of ours
+ * handed to its parent would belong to another resource owner.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
 #include "base/compat.h"
+#include "base/locallock.h"
+#include "base/timelimit.h"
 #include "common/hashfn.h"
 #include "lock/manager.h"
 #include "miscadmin.h"
 #include "storage/lock.h"
-#include "storage/proc.h"
 
 #define MLC_LOCK_MARK 77		/* field4; as good as any */
 
@@ -80,89 +80,87 @@ unlock(const char *name, bool shared, bool xact, int n)
 	}
 }
 
+typedef struct LockWait
+{
+	const char *name;
+	LOCKTAG    *tag;
+	LOCKMODE	mode;
+} LockWait;
+
+/* PostgreSQL's messages show only the hash. */
+static void
+name_lock(void *arg)
+{
+	errcontext("waiting for mlcache lock \"%s\"", ((LockWait *) arg)->name);
+}
+
+static void
+wait_in_queue(void *arg)
+{
+	LockWait   *wait = arg;
+	ErrorContextCallback context = {error_context_stack, name_lock, wait};
+
+	error_context_stack = &context;
+	(void) LockAcquire(wait->tag, wait->mode, false, false);
+	error_context_stack = context.previous;
+}
+
 /* Waits for one lock until the given time; false: not had. */
 static bool
-wait_for(LOCKTAG *tag, LOCKMODE mode, bool xact, TimestampTz until)
+wait_for(const char *name, LOCKTAG *tag, LOCKMODE mode, TimestampTz until)
 {
-	MemoryContext context = CurrentMemoryContext;
-	int			users = LockTimeout;
-	int64		left = TimestampDifferenceMilliseconds(GetCurrentTimestamp(),
-													   until);
-	bool		ours;
-	volatile bool had = true;
+	LockWait	wait = {name, tag, mode};
+	MlcTimeLimit limit = {.deadline = until,.is_pure = true};
+	ErrorData  *error;
 
-	if (left <= 0)
+	if (until <= GetCurrentTimestamp())
 		return false;
-	ours = users == 0 || left < users;
-	PG_TRY();
-	{
-		if (ours)
-			LockTimeout = (int) Min(left, PG_INT32_MAX);
-		(void) LockAcquire(tag, mode, !xact, false);
-	}
-	PG_CATCH();
-	{
-		LockTimeout = users;
+	error = mlc_timelimit_catch(&limit, wait_in_queue, &wait);
+	if (error && !limit.has_expired)
+		ReThrowError(error);
 
-		/* The lock may have been granted just before the error. */
-		LockErrorCleanup();
-		had = mlc_lock_held_by_me(tag, mode);
-		if (!ours || geterrcode() != ERRCODE_LOCK_NOT_AVAILABLE)
-		{
-			if (had)
-				(void) LockRelease(tag, mode, !xact);
-			PG_RE_THROW();
-		}
-		MemoryContextSwitchTo(context);
-		FlushErrorState();
-	}
-	PG_END_TRY();
-	LockTimeout = users;
-	return had;
+	/* The lock may have been granted just before the time was up. */
+	return mlc_lock_held_by_me(tag, mode);
 }
 
 bool
-mlc_manager_lock(const char *name, bool shared, bool xact, TimestampTz until,
+mlc_manager_lock(const char *name, bool shared, TimestampTz until,
 				 void (*before_wait) (void *arg), void *arg)
 {
-	volatile int n = 0;
-	volatile bool had = true;
+	bool		waited = false;
+	int			n = 0;
 
-	PG_TRY();
+	for (size_t len = next_path(name, 0); len > 0; len = next_path(name, len), n++)
 	{
-		bool		waited = false;
+		LOCKTAG		tag;
+		LOCKMODE	mode = mode_of(name, len, shared);
 
-		for (size_t len = next_path(name, 0); len > 0;
-			 len = next_path(name, len))
+		set_tag(&tag, name, len);
+		if (LockAcquire(&tag, mode, false, true) != LOCKACQUIRE_NOT_AVAIL)
+			continue;
+		if (!waited && until > GetCurrentTimestamp())
+			before_wait(arg);
+		waited = true;
+		if (!wait_for(name, &tag, mode, until))
 		{
-			LOCKTAG		tag;
-			LOCKMODE	mode = mode_of(name, len, shared);
-
-			set_tag(&tag, name, len);
-			if (LockAcquire(&tag, mode, !xact, true) == LOCKACQUIRE_NOT_AVAIL)
-			{
-				if (!waited && until > GetCurrentTimestamp())
-					before_wait(arg);
-				waited = true;
-				if (!wait_for(&tag, mode, xact, until))
-				{
-					had = false;
-					break;
-				}
-			}
-			n++;
+			unlock(name, shared, true, n);
+			return false;
 		}
 	}
-	PG_CATCH();
+	return true;
+}
+
+void
+mlc_manager_lock_again(const char *name, bool shared, bool xact)
+{
+	LOCKTAG		tag;
+
+	for (size_t len = next_path(name, 0); len > 0; len = next_path(name, len))
 	{
-		if (!xact)
-			unlock(name, shared, false, n);
-		PG_RE_THROW();
+		set_tag(&tag, name, len);
+		Assert(mlc_lock_held_by_me(&tag, mode_of(name, len, shared)));
+		(void) LockAcquire(&tag, mode_of(name, len, shared), !xact, false);
 	}
-	PG_END_TRY();
-	if (!had)
-		unlock(name, shared, xact, n);
-	return had;
 }
 
 void
@@ -172,11 +170,21 @@ mlc_manager_unlock(const char *name, bool shared, bool xact)
 }
 
 bool
-mlc_manager_holds(const char *name, bool shared)
+mlc_manager_session_holds(const char *name, bool shared)
 {
-	LOCKTAG		tag;
 	size_t		len = strlen(name);
+	LOCKMODE	mode = mode_of(name, len, shared);
+	LOCKTAG		tag;
+	LOCALLOCK  *local;
 
 	set_tag(&tag, name, len);
-	return mlc_lock_held_by_me(&tag, mode_of(name, len, shared));
+	if (!mlc_lock_held_by_me(&tag, mode))
+		return false;
+
+	/* The owner NULL is the session. */
+	local = mlc_local_lock(&tag, mode);
+	for (int i = 0; i < local->numLockOwners; i++)
+		if (local->lockOwners[i].owner == NULL)
+			return true;
+	return false;
 }

@@ -51,21 +51,21 @@ is_orphan(const MlcLockErrand *errand)
 	bool		orphan = pg_str_endswith(errand->owner, mlc_orphan_mark());
 
 	LWLockAcquire(mlc_lock_shared->lock, LW_SHARED);
-	for (int i = 0; i < mlc_lock_shared->ncells && orphan; i++)
+	for (int i = 0; i < mlc_lock_shared->nused && orphan; i++)
 		orphan = !mlc_registry_matches(&mlc_lock_shared->cells[i], errand);
 	LWLockRelease(mlc_lock_shared->lock);
 	return orphan;
 }
 
 bool
-mlc_orphan_step(MlcCursor *cursor)
+mlc_orphan_release_all(void)
 {
 	List	   *found = NIL;
 	MlcLockErrand *orphans;
 	int			n = 0;
 	ListCell   *lc;
 
-	if (!mlc_remote_scan(cursor, &found))
+	if (!mlc_remote_scan(&found))
 		return false;
 	orphans = palloc(sizeof(MlcLockErrand) * list_length(found));
 	foreach(lc, found)

@@ -10,15 +10,10 @@
 
 #include "postgres.h"
 
-#include "redis/cursor.h"
-
 /* What the owner names of this database's sessions end with, on this server. */
 extern const char *mlc_orphan_mark(void);
 
-/*
- * One step of a walk that releases orphans.
- * False: Redis did not answer, and the walk must begin anew.  In a transaction.
- */
-extern bool mlc_orphan_step(MlcCursor *cursor);
+/* False: Redis did not answer.  In a transaction. */
+extern bool mlc_orphan_release_all(void);
 
 #endif							/* MLC_LOCK_ORPHAN_H */

@@ -74,6 +74,17 @@ mlc_registry_keeper(void)
 	return my_keeper;
 }
 
+MlcKeeper *
+mlc_registry_find_keeper(void)
+{
+	uint32		n = mlc_lock_shared ? pg_atomic_read_u32(&mlc_lock_shared->nkeepers) : 0;
+
+	for (uint32 i = 0; i < n; i++)
+		if (mlc_lock_shared->keepers[i].dbid == MyDatabaseId)
+			return &mlc_lock_shared->keepers[i];
+	return NULL;
+}
+
 void
 mlc_registry_forget(MlcKeeper *keeper)
 {
@@ -87,7 +98,7 @@ mlc_registry_forget(MlcKeeper *keeper)
 			mlc_registry_vacate_locked(cell);
 	}
 	keeper->dbid = InvalidOid;
-	keeper->in_use = keeper->orphans = false;
+	keeper->in_use = keeper->orphans = keeper->has_programs = false;
 	keeper->token_next = keeper->token_end = keeper->checks = 0;
 	pg_atomic_write_u64(&keeper->program_at, 0);
 	pg_atomic_write_u64(&keeper->barrier, 0);
@@ -139,6 +150,7 @@ mlc_registry_claim(MlcKeeper *keeper, bool *start)
 	if (mlc_lock_shared->first_vacant < mlc_max_locks)
 	{
 		cell = &mlc_lock_shared->cells[mlc_lock_shared->first_vacant];
+		mlc_lock_shared->nused = Max(mlc_lock_shared->nused, mlc_lock_shared->first_vacant + 1);
 		mlc_lock_shared->first_vacant += 1 + cell->skip;
 		cell->dbid = MyDatabaseId;
 		cell->pid = MyProcPid;
@@ -165,6 +177,8 @@ mlc_registry_errand(MlcLockCell *cell, int64 ttl, MlcLockErrand *errand)
 	errand->cell = cell;
 	strlcpy(errand->name, cell->name, sizeof(errand->name));
 	strlcpy(errand->owner, cell->owner, sizeof(errand->owner));
+	errand->serverid = cell->serverid;
+	errand->shared = cell->shared;
 	errand->serial = cell->serial;
 	errand->ttl = ttl;
 	errand->answer = -1;
@@ -186,17 +200,52 @@ mlc_registry_vacate_locked(MlcLockCell *cell)
 	mlc_lock_shared->first_vacant = cell - mlc_lock_shared->cells;
 }
 
-void
-mlc_registry_vacate(MlcLockCell *cell)
+int64
+mlc_registry_shortest_ttl(void)
 {
-	LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
-	mlc_registry_vacate_locked(cell);
+	int64		shortest = INT_MAX;
+
+	LWLockAcquire(mlc_lock_shared->lock, LW_SHARED);
+	for (int i = 0; i < mlc_lock_shared->nused; i++)
+	{
+		MlcLockCell *cell = &mlc_lock_shared->cells[i];
+
+		if (cell->dbid == MyDatabaseId && pg_atomic_read_u32(&cell->state) == MLC_LOCK_HELD)
+			shortest = Min(shortest, cell->ttl);
+	}
 	LWLockRelease(mlc_lock_shared->lock);
+	return shortest;
+}
+
+List *
+mlc_registry_ended(void)
+{
+	List	   *errands = NIL;
+
+	LWLockAcquire(mlc_lock_shared->lock, LW_SHARED);
+	for (int i = 0; i < mlc_lock_shared->nused; i++)
+	{
+		MlcLockCell *cell = &mlc_lock_shared->cells[i];
+
+		if (cell->pid != MyProcPid || pg_atomic_read_u32(&cell->state) != MLC_LOCK_RELEASE)
+			continue;
+		errands = lappend(errands, palloc(sizeof(MlcLockErrand)));
+		mlc_registry_errand(cell, 0, llast(errands));
+	}
+	LWLockRelease(mlc_lock_shared->lock);
+	return errands;
 }
 
 void
 mlc_registry_abandon(MlcLockCell *cell)
 {
+	if (pg_atomic_read_u64(&cell->deadline) == 0)
+	{
+		LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
+		mlc_registry_vacate_locked(cell);
+		LWLockRelease(mlc_lock_shared->lock);
+		return;
+	}
 	pg_atomic_write_u64(&cell->kept_until,
 						TimestampTzPlusMilliseconds(GetCurrentTimestamp(), PATIENCE));
 	pg_write_barrier();

@@ -11,6 +11,7 @@
 
 #include "postgres.h"
 
+#include "nodes/pg_list.h"
 #include "port/atomics.h"
 #include "storage/latch.h"
 #include "storage/lwlock.h"
@@ -24,7 +25,7 @@
 typedef enum MlcLockState
 {
 	MLC_LOCK_VACANT,			/* in the free list */
-	MLC_LOCK_PENDING,			/* its session is asking for it */
+	MLC_LOCK_PENDING,			/* its session is taking or releasing it */
 	MLC_LOCK_HELD,
 	MLC_LOCK_LOST,				/* held by its session, but not in Redis */
 	MLC_LOCK_RELEASE			/* the keeper is to release it in Redis */
@@ -33,7 +34,7 @@ typedef enum MlcLockState
 /*
  * One lock of one session.  Its session writes everything while the state is
  * PENDING; then deadline and ttl (under the lock).  State: the session, but
- * from HELD to LOST and from RELEASE to FREE, which the keeper does.  A session
+ * from HELD to LOST and from RELEASE to VACANT, which the keeper does.  A session
  * that finds no free cell may take over one in the state RELEASE.
  */
 typedef struct MlcLockCell
@@ -44,12 +45,16 @@ typedef struct MlcLockCell
 	int			pid;
 	char		name[MLC_LOCK_NAME_LEN];
 	char		owner[MLC_LOCK_OWNER_LEN];	/* in Redis */
+	Oid			serverid;		/* the lock server that was asked */
+	uint32		armings;		/* the keeper's, when all servers were last
+								 * told */
 	int64		serial;			/* of this acquisition, in Redis */
 	bool		shared;
 	bool		xact;			/* ends with the transaction */
 	int64		ttl;			/* ms */
 	pg_atomic_uint64 token;		/* 0: not drawn yet */
-	pg_atomic_uint64 deadline;	/* TimestampTz; Redis forgets it no sooner */
+	pg_atomic_uint64 deadline;	/* TimestampTz; Redis forgets it no sooner.
+								 * 0: no Redis has it */
 	pg_atomic_uint64 kept_until;	/* TimestampTz; in the state RELEASE it is
 									 * not taken over before */
 } MlcLockCell;
@@ -60,6 +65,8 @@ typedef struct MlcLockErrand
 	MlcLockCell *cell;
 	char		name[MLC_LOCK_NAME_LEN];
 	char		owner[MLC_LOCK_OWNER_LEN];
+	Oid			serverid;
+	bool		shared;
 	int64		serial;
 	int64		ttl;			/* ms to renew it for; 0: release it */
 	int			answer;			/* 1: done, 0: not held, -1: nobody knows */
@@ -79,6 +86,10 @@ typedef struct MlcKeeper
 	pg_atomic_uint64 next_look; /* keeper: TimestampTz, when it wakes */
 	pg_atomic_uint64 program_at;	/* any session: mlc_clock_ms() of the last
 									 * lock of a program, or 0 */
+	pg_atomic_uint64 session_at;	/* likewise, of a session */
+	pg_atomic_uint32 nheld;		/* any session: how many locks sessions hold */
+	pg_atomic_uint32 armings;	/* relay: how often it has armed a server */
+	bool		has_programs;	/* any session sets it: programs take locks */
 	pg_atomic_uint64 barrier;	/* any session raises it: see lock/barrier.c */
 	pg_atomic_uint64 followed;	/* likewise: near caches have passed this LSN */
 	int64		token_next;		/* lock */
@@ -89,12 +100,17 @@ typedef struct MlcLockShared
 {
 	LWLock	   *lock;			/* a leaf */
 	int			ncells;
+	int			nused;			/* lock; the cells from here on have always
+								 * been vacant */
 	int			first_vacant;	/* lock; ncells: none */
 	bool		crowded;		/* launcher: idle keepers are to make room */
 	pg_atomic_uint32 nkeepers;
 	MlcKeeper	keepers[MLC_MAX_KEEPERS];
 	pg_atomic_uint64 positions[MLC_LOCK_POSITIONS]; /* of lock/barrier.c */
 	pg_atomic_uint64 by_holders[MLC_LOCK_POSITIONS];	/* of writes under locks */
+	pg_atomic_uint32 holders[MLC_LOCK_POSITIONS][2];	/* exclusive and shared
+														 * ones that are yet to
+														 * raise the position */
 	MlcLockCell cells[FLEXIBLE_ARRAY_MEMBER];
 } MlcLockShared;
 
@@ -108,6 +124,9 @@ extern void mlc_registry_init(void);
  * are too many.
  */
 extern MlcKeeper *mlc_registry_keeper(void);
+
+/* The same, but NULL for a database without locks. */
+extern MlcKeeper *mlc_registry_find_keeper(void);
 
 /*
  * A cell in state PENDING.  ERROR 53400 when all are held; for those of locks
@@ -129,10 +148,13 @@ extern void mlc_registry_forget(MlcKeeper *keeper);
 /* mlc_registry_vacate() for who holds the lock exclusively. */
 extern void mlc_registry_vacate_locked(MlcLockCell *cell);
 
-/* Back to the free list. */
-extern void mlc_registry_vacate(MlcLockCell *cell);
+/* The shortest ttl of a lock that is held in this database, in ms; INT_MAX if there is none. */
+extern int64 mlc_registry_shortest_ttl(void);
 
-/* Hands it to the keeper, which releases it in Redis.  Never throws. */
+/* Errands for this session's locks that the keeper has yet to release. */
+extern List *mlc_registry_ended(void);
+
+/* Vacates it, or hands it to the keeper if a Redis may have the lock.  Never throws. */
 extern void mlc_registry_abandon(MlcLockCell *cell);
 
 /* Wakes the keeper of this database.  Never throws; callable at commit. */

@@ -3,10 +3,9 @@
  * lock/remote.c
  *	  Locks as Redis has them: the calls of lua/lock.lua.
  *
- * All locks of a database are in one Redis, the first by name: a lock in two
- * places would be two locks.  In a Redis Cluster their namespace is a hash tag,
- * so that they are in one slot.  The connection is the one that reads use.  A
- * server that lacks the function library is given it.
+ * Each call goes to the lock server, whose answer counts, and to the others
+ * (lock/servers.c), which can only say that a program has the lock there.  The connections
+ * are those that reads use.  A server that lacks the function library is given it.
  *
  * Locks: none.
  *
@@ -14,106 +13,162 @@
  */
 #include "postgres.h"
 
+#include "base/list.h"
 #include "lock/remote.h"
+#include "lock/servers.h"
 #include "mb/pg_wchar.h"
+#include "miscadmin.h"
 #include "redis/calls_lock.h"
 #include "redis/cluster.h"
 #include "redis/script.h"
-#include "session/link.h"
+#include "shm/delivery.h"
+#include "utils/memutils.h"
 
-static MlcLink *waiting = NULL; /* where this session's wait was entered */
+#define TRIES 3					/* the locks may be with another master, and
+								 * that may lack the library */
 
-/* Of a server, or of a cluster the master that has the slot of the locks. */
-static MlcLink *
-place_of_locks(void)
+/* Where this session's wait was entered. */
+static List *waiting_links = NIL;
+static char waiting_ns[2 * NAMEDATALEN];
+
+/* ---------- calls ---------- */
+
+/* The replies to the calls, or NIL if the connection fails. */
+static List *
+send_once(MlcLink *link, List *calls, int patience)
 {
-	MlcLink    *whole = mlc_link_default();
-	MlcLink    *link;
+	List	   *replies = NIL;
 
-	if (whole == NULL)
-		return NULL;
-	link = mlc_link_node(whole, whole->ns, strlen(whole->ns));
-	return link ? link : whole;
+	foreach_ptr(MlcCall, call, calls)
+		mlc_command_append(&call->cmd, link->conn);
+
+	/* Replies to earlier commands may still be on their way. */
+	for (int left = Max(mlc_conn_pending(link->conn), list_length(calls)); left > 0; left--)
+	{
+		MlcReply   *reply = mlc_link_reply_within(link, patience);
+
+		if (reply == NULL)
+			return NIL;
+		if (left <= list_length(calls))
+			replies = lappend(replies, reply);
+	}
+	return replies;
 }
 
-static const char *
-namespace_of(MlcLink *link)
+/* Removes the cause of an error among the replies.  True: the calls are worth repeating. */
+static bool
+recover(MlcLink *link, List *replies)
 {
-	return mlc_link_is_cluster(link) ? psprintf("{%s}", link->ns) : link->ns;
+	foreach_ptr(MlcReply, reply, replies)
+	{
+		char	   *error;
+
+		if (mlc_cluster_is_redirect(reply) || mlc_cluster_has_moved(reply))
+		{
+			mlc_link_moved(link);
+			return true;
+		}
+		if (reply->error != MLC_REDIS_NO_FUNCTION)
+			continue;
+		if (mlc_script_ensure(link->conn, &error))
+			return true;
+		reply->str = error;
+		return false;
+	}
+
+	/* A demoted master answers, and ends the connection by that. */
+	return !mlc_conn_is_open(link->conn);
 }
 
-static MlcLink *
-find_link(void)
+/* The keeper must not spend on a silent server the time in which it has to renew locks.  In ms. */
+static int
+patience_with(const MlcLockServers *servers, MlcLink *link)
 {
-	MlcLink    *link = place_of_locks();
+	if (link == servers->own || !IsBackgroundWorker || mlc_registry_keeper()->pid != MyProcPid)
+		return INT_MAX;
+	return (int) (mlc_registry_shortest_ttl() / 8 / list_length(servers->others)) + 1;
+}
 
-	if (link == NULL)
+/*
+ * Sends calls that may safely arrive twice, in one pipeline.
+ * Returns their replies, or NIL if the server is out of reach.
+ */
+static List *
+exchange(const MlcLockServers *servers, MlcLink *link, List *calls)
+{
+	int			patience = patience_with(servers, link);
+	List	   *replies = NIL;
+
+	for (int tries = 0; tries < TRIES && calls != NIL; tries++)
+	{
+		bool		was_used = mlc_link_is_used(link);
+		bool		open = mlc_link_insist_within(link, patience);
+
+		replies = open ? send_once(link, calls, patience) : NIL;
+		if (replies != NIL)
+		{
+			mlc_link_good(link);
+			if (!recover(link, replies))
+				break;
+		}
+		else
+		{
+			if (open)
+				mlc_link_fail(link);
+
+			/*
+			 * An old connection may have been lost unnoticed, and a master
+			 * replaced.
+			 */
+			if (tries > 0 || !((open && was_used) || mlc_link_is_cluster(link)))
+				break;
+			mlc_link_moved(link);
+		}
+		link = mlc_servers_node(link, servers->ns);
+	}
+	return replies;
+}
+
+/* The lock server comes last, so that a wait for another takes nothing of a lock's ttl there. */
+static List *
+all_links(const MlcLockServers *servers)
+{
+	return lappend(list_copy(servers->others), servers->own);
+}
+
+static MlcLockServers
+need_servers(void)
+{
+	MlcLockServers servers = mlc_servers_find();
+
+	if (servers.own == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("locks need a Redis server"),
 				 errdetail("Programs outside PostgreSQL see locks there."),
 				 errhint("CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url 'redis://...');")));
-	return link;
+	return servers;
 }
 
 char *
 mlc_remote_namespace(void)
 {
-	return pstrdup(namespace_of(find_link()));
+	return pstrdup(need_servers().ns);
 }
 
-static void
-give_up(MlcLink *link)
+void
+mlc_remote_need(MlcLink *link, const MlcReply *reply)
 {
-	ereport(ERROR,
-			(errcode(mlc_link_sqlstate(link)),
-			 errmsg("could not ask Redis for a lock"),
-			 errdetail("%s.", mlc_link_error(link))));
-}
-
-/* Is it connected?  Replies to earlier commands may still be on their way. */
-static bool
-make_ready(MlcLink *link)
-{
-	if (mlc_conn_is_open(link->conn))
-		(void) mlc_conn_check_closed(link->conn);
-	return mlc_link_insist(link);
-}
-
-static MlcReply *
-call_or_load(MlcLink *link, MlcCommand *cmd, char **error)
-{
-	MlcReply   *reply = mlc_link_call(link, cmd);
-
-	*error = NULL;
-	if (mlc_link_is_cluster(link) &&
-		(reply == NULL || mlc_cluster_is_redirect(reply) || mlc_cluster_has_moved(reply)))
-	{
-		/* another master has the slot, or has taken this one's place */
-		mlc_link_moved(link);
-		link = place_of_locks();
-		reply = mlc_link_call(link, cmd);
-	}
-	if (reply && reply->error == MLC_REDIS_NO_FUNCTION && mlc_script_ensure(link->conn, error))
-		reply = mlc_link_call(link, cmd);
-	return reply;
-}
-
-/* The answer of a call; no error reply. */
-static MlcReply *
-call(MlcLink *link, MlcCall *what)
-{
-	char	   *error;
-	MlcReply   *reply = call_or_load(link, &what->cmd, &error);
-
 	if (reply == NULL)
-		give_up(link);
+		ereport(ERROR,
+				(errcode(mlc_link_sqlstate(link)),
+				 errmsg("could not ask Redis for a lock"),
+				 errdetail("%s.", mlc_link_error(link))));
 	if (reply->type == MLC_REPLY_ERROR)
 		ereport(ERROR,
 				(errcode(ERRCODE_SYSTEM_ERROR),
 				 errmsg("Redis refused a lock function"),
-				 errdetail("%s", error ? error : reply->str)));
-	return reply;
+				 errdetail("%s", reply->str)));
 }
 
 static void
@@ -124,143 +179,254 @@ wrong_reply(void)
 			 errmsg("unexpected answer of a lock function of Redis")));
 }
 
-/* 'ok', 'busy' or 'deadlock'. */
-static MlcRemoteAnswer
-take_answer(MlcReply *reply, char **detail)
+/* The answer to the last call.  Without one, the lock server raises an error, and another gives NULL. */
+static MlcReply *
+last_answer(const MlcLockServers *servers, MlcLink *link, List *replies, const char *shape)
 {
-	MlcReply  **element = reply->elements;
+	MlcReply   *reply = replies != NIL ? llast(replies) : NULL;
 
-	if (!mlc_call_fits(reply, "[s"))
+	if (reply && mlc_call_fits(reply, shape))
+		return reply;
+	if (link == servers->own)
+	{
+		mlc_remote_need(link, reply);
 		wrong_reply();
-	if (strcmp(element[0]->str, "ok") == 0)
-		return MLC_REMOTE_OK;
-	if (strcmp(element[0]->str, "busy") == 0)
-		return MLC_REMOTE_BUSY;
-	if (strcmp(element[0]->str, "deadlock") != 0 || !mlc_call_fits(reply, "[ss"))
-		wrong_reply();
-	*detail = element[1]->str;
-	return MLC_REMOTE_DEADLOCK;
+	}
+	return NULL;
 }
 
-static bool
-take_boolean(MlcReply *reply)
+/* ---------- taking a lock ---------- */
+
+static const char *
+mode_of(bool shared)
 {
-	if (reply->type != MLC_REPLY_INTEGER)
+	return shared ? "S" : "X";
+}
+
+/* Redis must know which locks of a waiter have ended, or it would find cycles through them. */
+static List *
+releases_before_wait(const char *ns)
+{
+	List	   *calls = NIL;
+
+	foreach_ptr(MlcLockErrand, errand, mlc_registry_ended())
+		calls = lappend(calls, mlc_call_unlock(ns, errand->name, errand->owner, errand->serial));
+	return calls;
+}
+
+static void
+note_wait(MlcLink *link, const char *ns)
+{
+	MemoryContext old = MemoryContextSwitchTo(TopMemoryContext);
+
+	waiting_links = list_append_unique_ptr(waiting_links, link);
+	strlcpy(waiting_ns, ns, sizeof(waiting_ns));
+	MemoryContextSwitchTo(old);
+}
+
+static MlcRemoteAnswer
+read_answer(MlcReply *reply)
+{
+	const char *word = reply->elements[0]->str;
+
+	if (strcmp(word, "ok") == 0)
+	{
+		/* Shared memory has forgotten the programs from before a restart. */
+		if (reply->nelements > 1)
+			mlc_registry_keeper()->has_programs = true;
+		return MLC_REMOTE_OK;
+	}
+	if (strcmp(word, "deadlock") == 0 && mlc_call_fits(reply, "[ss"))
+		ereport(ERROR,
+				(errcode(ERRCODE_T_R_DEADLOCK_DETECTED),
+				 errmsg("deadlock detected"),
+				 errdetail("%s", reply->elements[1]->str),
+				 errhint("Sessions are named pg-PID-start; other owners name themselves.")));
+	if (strcmp(word, "busy") != 0)
 		wrong_reply();
-	return reply->integer == 1;
+	return reply->nelements > 2 ? MLC_REMOTE_STEP_BACK : MLC_REMOTE_BUSY;
+}
+
+/* A server that has not answered may have given the lock to a program, unless it is down. */
+static bool
+may_be_in_use(MlcLink *link)
+{
+	return mlc_link_sqlstate(link) != ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION &&
+		mlc_delivery_is_armed(link->serverid);
 }
 
 MlcRemoteAnswer
-mlc_remote_lock(const char *name, const char *owner, bool shared, int64 ttl,
-				int64 wait, int64 serial, char **detail)
+mlc_remote_lock(MlcLockCell *cell, int64 wait)
 {
-	MlcLink    *link = find_link();
-	MlcCall    *lock = mlc_call_lock(namespace_of(link), name, owner, shared ? "S" : "X",
-									 ttl, wait, serial);
+	MlcLockServers servers = need_servers();
+	List	   *calls = wait > 0 ? releases_before_wait(servers.ns) : NIL;
+	uint64		former = pg_atomic_read_u64(&cell->deadline);
 
-	if (wait > 0)
-		waiting = link;
-	return take_answer(call(link, lock), detail);
+	calls = lappend(calls, mlc_call_lock(servers.ns, cell->name, cell->owner, mode_of(cell->shared),
+										 cell->ttl, wait, cell->serial));
+	cell->serverid = servers.own->serverid;
+	foreach_ptr(MlcLink, link, all_links(&servers))
+	{
+		List	   *replies;
+		MlcReply   *reply;
+		MlcRemoteAnswer answer;
+
+		if (wait > 0)
+			note_wait(link, servers.ns);
+		pg_atomic_write_u64(&cell->deadline, TimestampTzPlusMilliseconds(GetCurrentTimestamp(), cell->ttl));
+		replies = exchange(&servers, link, calls);
+		reply = last_answer(&servers, link, replies, "[s");
+		if (replies == NIL && may_be_in_use(link))
+			return MLC_REMOTE_BUSY;
+		answer = reply ? read_answer(reply) : MLC_REMOTE_OK;
+		if (answer != MLC_REMOTE_OK)
+		{
+			if (servers.others == NIL)
+				pg_atomic_write_u64(&cell->deadline, former);
+			return answer;
+		}
+		waiting_links = list_delete_ptr(waiting_links, link);
+	}
+	return MLC_REMOTE_OK;
 }
 
-/* mlc_unlock, or mlc_renew where there is a ttl. */
-static MlcCall *
-keep_or_release(MlcLink *link, const char *name, const char *owner, int64 ttl, int64 serial)
+void
+mlc_remote_wait(MlcLockCell *cell, int64 wait)
 {
-	return ttl > 0 ? mlc_call_renew(namespace_of(link), name, owner, ttl, serial) :
-		mlc_call_unlock(namespace_of(link), name, owner, serial);
-}
+	MlcLockServers servers = need_servers();
+	List	   *calls = lappend(releases_before_wait(servers.ns),
+								mlc_call_lock_wait(servers.ns, cell->name, cell->owner, mode_of(cell->shared), wait));
 
-bool
-mlc_remote_unlock(const char *name, const char *owner, int64 serial)
-{
-	MlcLink    *link = find_link();
-
-	return take_boolean(call(link, keep_or_release(link, name, owner, 0, serial)));
-}
-
-bool
-mlc_remote_renew(const char *name, const char *owner, int64 ttl, int64 serial)
-{
-	MlcLink    *link = find_link();
-
-	return take_boolean(call(link, keep_or_release(link, name, owner, ttl, serial)));
-}
-
-/* Sends the errands without an answer.  True: another try may get more. */
-static bool
-run_once(MlcLink *link, MlcLockErrand *errands, int n)
-{
-	bool		again = mlc_link_is_used(link) || mlc_link_is_cluster(link);
-	bool		missing = false;
-	bool		moved = false;
-	char	   *error;
-	int			unread;
-
-	if (!make_ready(link))
-		return again;
-	unread = mlc_conn_pending(link->conn);
-	for (MlcLockErrand *errand = errands; errand < errands + n; errand++)
-		if (errand->answer < 0)
-			mlc_call_append(link->conn, keep_or_release(link, errand->name, errand->owner,
-														errand->ttl, errand->serial));
-
-	/* A failure shows at the next reply. */
-	(void) mlc_conn_skip_many(link->conn, unread);
-	for (MlcLockErrand *errand = errands; errand < errands + n; errand++)
+	foreach_ptr(MlcLink, link, all_links(&servers))
 	{
 		MlcReply   *reply;
 
-		if (errand->answer >= 0)
-			continue;
-		reply = mlc_conn_reply(link->conn);
-		if (reply == NULL)
-		{
-			mlc_link_fail(link);
-			return again;
-		}
-		if (reply->type == MLC_REPLY_INTEGER)
-			errand->answer = reply->integer == 1;
-		missing |= reply->error == MLC_REDIS_NO_FUNCTION;
-		moved |= mlc_cluster_is_redirect(reply);
+		note_wait(link, servers.ns);
+		reply = last_answer(&servers, link, exchange(&servers, link, calls), "[s");
+		if (reply)
+			(void) read_answer(reply);
 	}
-	mlc_link_good(link);
-	if (moved)
-		mlc_link_moved(link);
-	return moved || (missing && mlc_script_ensure(link->conn, &error));
+}
+
+void
+mlc_remote_forget_wait(const char *owner, bool await)
+{
+	while (waiting_links != NIL)
+	{
+		MlcLink    *link = llast(waiting_links);
+
+		waiting_links = list_delete_last(waiting_links);
+		if (link->conn == NULL || !mlc_conn_is_open(link->conn))
+			continue;
+		mlc_call_append(link->conn, mlc_call_lock_nowait(waiting_ns, owner));
+		if (mlc_conn_push(link->conn) && await)
+			(void) mlc_link_drain(link);
+	}
+}
+
+/* ---------- renewing and releasing ---------- */
+
+static MlcCall *
+call_for(const MlcLockErrand *errand, const char *ns, bool own)
+{
+	if (errand->ttl == 0)
+		return mlc_call_unlock(ns, errand->name, errand->owner, errand->serial);
+	if (own)
+		return mlc_call_renew(ns, errand->name, errand->owner, errand->ttl, errand->serial);
+	return mlc_call_lock_copy(ns, errand->name, errand->owner, mode_of(errand->shared), errand->ttl, errand->serial);
+}
+
+/* Takes the errands to one server, and returns its replies. */
+static List *
+run_at(const MlcLockServers *servers, MlcLink *link, MlcLockErrand *errands, int n)
+{
+	bool		own = link == servers->own;
+	List	   *sent = NIL;
+	List	   *calls = NIL;
+	List	   *replies;
+
+	for (MlcLockErrand *errand = errands; errand < errands + n; errand++)
+	{
+		if (errand->ttl > 0 && errand->answer == 0)
+			continue;
+		sent = lappend(sent, errand);
+		calls = lappend(calls, call_for(errand, servers->ns, own));
+	}
+	replies = exchange(servers, link, calls);
+	for (int i = 0; i < list_length(replies); i++)
+	{
+		MlcLockErrand *errand = list_nth(sent, i);
+		MlcReply   *reply = list_nth(replies, i);
+
+		if (reply->type != MLC_REPLY_INTEGER || errand->answer == 0)
+			continue;
+		if (own || (errand->ttl > 0 && reply->integer == 0))
+			errand->answer = reply->integer == 1;
+	}
+	return replies;
+}
+
+/* Returns the replies of the lock server. */
+static List *
+run(const MlcLockServers *servers, MlcLockErrand *errands, int n)
+{
+	List	   *replies;
+
+	/* A lock ends with its server's term as the lock server. */
+	for (int i = 0; i < n; i++)
+		if (servers->own == NULL || (errands[i].cell && errands[i].serverid != servers->own->serverid))
+			errands[i].answer = 0;
+	if (servers->own == NULL)
+		return NIL;
+	replies = run_at(servers, servers->own, errands, n);
+	foreach_ptr(MlcLink, link, servers->others)
+		(void) run_at(servers, link, errands, n);
+	return replies;
 }
 
 void
 mlc_remote_run(MlcLockErrand *errands, int n)
 {
-	/* The locks may be with another master, and that may lack the library. */
-	for (int tries = 0; tries < 3 && n > 0; tries++)
-	{
-		MlcLink    *link = place_of_locks();
+	MlcLockServers servers = mlc_servers_find();
 
-		if (link == NULL || !run_once(link, errands, n))
-			return;
-	}
+	(void) run(&servers, errands, n);
+}
+
+bool
+mlc_remote_tell(MlcLockCell *cell, int64 ttl)
+{
+	MlcLockServers servers = mlc_servers_find();
+	MlcLockErrand errand;
+	List	   *replies;
+
+	mlc_registry_errand(cell, ttl, &errand);
+	replies = run(&servers, &errand, 1);
+	if (errand.answer < 0)
+		(void) last_answer(&servers, servers.own, replies, "i");
+	return errand.answer > 0;
 }
 
 bool
 mlc_remote_provide(void)
 {
 	static bool failed = false;
-	MlcLink    *link = mlc_link_default();
+	MlcLockServers servers = mlc_servers_find();
+	MlcLink    *link = servers.own;
 	char	   *error;
 
 	if (link == NULL)
 		return false;
 	mlc_link_moved(link);		/* nothing else would tell of a new master */
-	link = place_of_locks();
-	if (link == NULL || !make_ready(link))
+	link = mlc_servers_node(link, servers.ns);
+	if (mlc_conn_is_open(link->conn))
+		(void) mlc_conn_check_closed(link->conn);
+	if (!mlc_link_insist(link))
 		return true;
 	if (mlc_script_ensure(link->conn, &error))
 	{
 		mlc_link_good(link);
 		failed = false;
-		if (mlc_call_ask(link->conn, mlc_call_lock_sweep(namespace_of(link))) == NULL)
+		if (mlc_call_ask(link->conn, mlc_call_lock_sweep(servers.ns)) == NULL)
 			mlc_link_fail(link);
 	}
 	else if (!failed)
@@ -272,22 +438,32 @@ mlc_remote_provide(void)
 	return true;
 }
 
-bool
-mlc_remote_names(List **names)
-{
-	MlcLink    *link = place_of_locks();
-	MlcReply   *reply;
+/* ---------- who holds what ---------- */
 
-	*names = NIL;
-	if (link == NULL || !make_ready(link))
-		return false;
-	reply = mlc_call_ask(link->conn, mlc_call_locked(namespace_of(link)));
-	if (reply == NULL || reply->type != MLC_REPLY_ARRAY)
+/* Appends the names that are held in one server.  False: it did not answer. */
+static bool
+add_names(const MlcLockServers *servers, MlcLink *link, List **names)
+{
+	List	   *replies = exchange(servers, link, list_make1(mlc_call_locked(servers->ns)));
+	MlcReply   *reply = replies != NIL ? linitial(replies) : NULL;
+
+	if (reply == NULL || !mlc_call_fits(reply, "S"))
 		return false;
 	for (size_t i = 0; i < reply->nelements; i++)
 		if (pg_verifymbstr(reply->elements[i]->str, (int) reply->elements[i]->len, true))
-			*names = lappend(*names, pstrdup(reply->elements[i]->str));
+			*names = lappend(*names, reply->elements[i]->str);
 	return true;
+}
+
+bool
+mlc_remote_names(List **names)
+{
+	MlcLockServers servers = mlc_servers_find();
+
+	*names = NIL;
+	foreach_ptr(MlcLink, link, servers.others)
+		(void) add_names(&servers, link, names);
+	return servers.own && add_names(&servers, servers.own, names);
 }
 
 /* Adds the sessions in a hash of holders, which lua/lock.lua describes. */
@@ -315,83 +491,75 @@ add_sessions(List *errands, const char *name, const MlcReply *hash)
 	return errands;
 }
 
-bool
-mlc_remote_scan(MlcCursor *cursor, List **errands)
+static int
+by_name(const ListCell *a, const ListCell *b)
 {
-	MlcLink    *link = place_of_locks();
-	MlcReply   *page;
-	MlcReply   *keys;
-	char	   *prefix;
+	return strcmp(lfirst(a), lfirst(b));
+}
 
-	if (link == NULL)
-	{
-		*cursor = (MlcCursor)
-		{
-			.done = true
-		};
-		return true;
-	}
-	if (!make_ready(link))
+static bool
+scan_at(const MlcLockServers *servers, MlcLink *link, List **errands)
+{
+	List	   *held = NIL;
+	List	   *names = NIL;
+	List	   *calls = NIL;
+	List	   *hashes;
+
+	if (!add_names(servers, link, &held))
 		return false;
-	prefix = psprintf("mlc:lock:%s|", namespace_of(link));
-	page = mlc_call_ask(link->conn, mlc_cursor_scan(cursor, psprintf("%s*", prefix), 2000));
-	if (page == NULL || page->type == MLC_REPLY_ERROR)
-		return false;
-	keys = mlc_cursor_advance(cursor, page);
-	for (size_t i = 0; i < keys->nelements; i++)
-	{
-		const char *argv[] = {"HGETALL", keys->elements[i]->str};
 
-		if (keys->elements[i]->len < strlen(prefix))
-			return false;
-		mlc_conn_append(link->conn, lengthof(argv), argv, NULL);
-	}
-	for (size_t i = 0; i < keys->nelements; i++)
+	/* A name comes once for each of its holders. */
+	list_sort(held, by_name);
+	foreach_ptr(char, name, held)
 	{
-		MlcReply   *hash = mlc_conn_reply(link->conn);
+		MlcCall    *call;
 
-		if (hash == NULL)
-			return false;
-		*errands = add_sessions(*errands, keys->elements[i]->str + strlen(prefix), hash);
+		if (names != NIL && strcmp(llast(names), name) == 0)
+			continue;
+		call = mlc_call_plain("HGETALL", "S");
+		mlc_command_add_cstr(&call->cmd, psprintf("mlc:lock:%s|%s", servers->ns, name));
+		calls = lappend(calls, call);
+		names = lappend(names, name);
 	}
-	return true;
+	hashes = exchange(servers, link, calls);
+	for (int i = 0; i < list_length(hashes); i++)
+		*errands = add_sessions(*errands, list_nth(names, i), list_nth(hashes, i));
+	return list_length(hashes) == list_length(names);
 }
 
 bool
-mlc_remote_wait(const char *name, const char *owner, bool shared, int64 wait,
-				char **detail)
+mlc_remote_scan(List **errands)
 {
-	MlcLink    *link = find_link();
-	MlcCall    *enter = mlc_call_lock_wait(namespace_of(link), name, owner,
-										   shared ? "S" : "X", wait);
+	MlcLockServers servers = mlc_servers_find();
 
-	waiting = link;
-	return take_answer(call(link, enter), detail) == MLC_REMOTE_DEADLOCK;
+	/* One that does not answer is scanned again when it is armed. */
+	foreach_ptr(MlcLink, link, servers.others)
+		(void) scan_at(&servers, link, errands);
+	return servers.own == NULL || scan_at(&servers, servers.own, errands);
 }
 
-void
-mlc_remote_forget_wait(const char *owner)
-{
-	MlcLink    *link = waiting;
-
-	waiting = NULL;
-	if (link == NULL || link->conn == NULL || !mlc_conn_is_open(link->conn))
-		return;
-	mlc_call_append(link->conn, mlc_call_lock_nowait(namespace_of(link), owner));
-	(void) mlc_conn_push(link->conn);
-}
-
-MlcReply *
+List *
 mlc_remote_holders(const char *name)
 {
-	MlcLink    *link = find_link();
-	MlcReply   *reply = call(link, mlc_call_holders(namespace_of(link), name));
+	MlcLockServers servers = need_servers();
+	List	   *calls = list_make1(mlc_call_holders(servers.ns, name));
+	List	   *holders = NIL;
 
-	if (reply->type != MLC_REPLY_ARRAY || reply->nelements % 5 != 0)
-		wrong_reply();
-	for (size_t i = 0; i < reply->nelements; i++)
-		if (reply->elements[i]->type !=
-			(i % 5 == 3 ? MLC_REPLY_INTEGER : MLC_REPLY_STRING))
-			wrong_reply();
-	return reply;
+	foreach_ptr(MlcLink, link, all_links(&servers))
+	{
+		MlcReply   *reply = last_answer(&servers, link, exchange(&servers, link, calls), "[");
+
+		for (size_t i = 0; reply && i < reply->nelements; i += 5)
+		{
+			MlcReply	rest = {.type = MLC_REPLY_ARRAY,.elements = reply->elements + i,.nelements = reply->nelements - i};
+
+			if (!mlc_call_fits(&rest, "[sssis"))
+				wrong_reply();
+
+			/* What the others have of sessions are copies. */
+			if (link == servers.own || rest.elements[4]->str[0] != 'i')
+				holders = lappend(holders, rest.elements);
+		}
+	}
+	return holders;
 }

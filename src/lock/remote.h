@@ -4,7 +4,7 @@
  *	  Locks as Redis has them: the calls of lua/lock.lua.
  *
  * Unless they say otherwise they wait for the answer and throw: 55000
- * without a server, 08xxx when it cannot be reached, 58000 when it refuses.
+ * without a server, 08xxx when the lock server cannot be reached, 58000 when it refuses.
  *
  *-------------------------------------------------------------------------
  */
@@ -15,41 +15,39 @@
 
 #include "lock/registry.h"
 #include "nodes/pg_list.h"
-#include "redis/cursor.h"
-#include "redis/command.h"
+#include "session/link.h"
 
 typedef enum MlcRemoteAnswer
 {
 	MLC_REMOTE_OK,
 	MLC_REMOTE_BUSY,
-	MLC_REMOTE_DEADLOCK
+	MLC_REMOTE_STEP_BACK		/* busy, until the sessions that are queued
+								 * behind this one may pass */
 } MlcRemoteAnswer;
 
 /* Namespace of the locks, in the current context. */
 extern char *mlc_remote_namespace(void);
 
+/* Throws if the reply is NULL or an error. */
+extern void mlc_remote_need(MlcLink *link, const MlcReply *reply);
+
 /*
- * Asks for a lock once.  wait (ms): how long this session will wait as far as
- * it knows; 0: not at all.  *detail: the cycle (MLC_REMOTE_DEADLOCK).
+ * Asks each server once for the lock of a pending cell, and sets its deadline.  wait (ms): how
+ * long this session will wait as far as it knows; 0: not at all.  ERROR 40P01 for a deadlock.
  */
-extern MlcRemoteAnswer mlc_remote_lock(const char *name, const char *owner,
-									   bool shared, int64 ttl, int64 wait,
-									   int64 serial, char **detail);
+extern MlcRemoteAnswer mlc_remote_lock(MlcLockCell *cell, int64 wait);
 
-/* False: owner did not hold it. */
-extern bool mlc_remote_unlock(const char *name, const char *owner, int64 serial);
-extern bool mlc_remote_renew(const char *name, const char *owner, int64 ttl,
-							 int64 serial);
+/* Renews the lock for ttl ms, or releases it if that is 0.  False: it had been lost. */
+extern bool mlc_remote_tell(MlcLockCell *cell, int64 ttl);
 
-/* This session is about to wait in the lock manager; true: do not. */
-extern bool mlc_remote_wait(const char *name, const char *owner, bool shared,
-							int64 wait, char **detail);
+/* This session is about to wait in the lock manager.  ERROR 40P01 for a deadlock. */
+extern void mlc_remote_wait(MlcLockCell *cell, int64 wait);
 
-/* It waits no more.  Sends, and neither waits nor throws. */
-extern void mlc_remote_forget_wait(const char *owner);
+/* It waits no more, if it did.  Unless it is to await the answer, it neither waits nor throws. */
+extern void mlc_remote_forget_wait(const char *owner, bool await);
 
-/* The answer of mlc_holders, checked: five elements a holder. */
-extern MlcReply *mlc_remote_holders(const char *name);
+/* The holders in all servers.  Each is the five MlcReply pointers that mlc_holders has for it. */
+extern List *mlc_remote_holders(const char *name);
 
 /* The rest does not throw for trouble with Redis, or without a server. */
 
@@ -62,10 +60,7 @@ extern bool mlc_remote_provide(void);
 /* The names that sessions and programs hold.  False: Redis did not answer. */
 extern bool mlc_remote_names(List **names);
 
-/*
- * One step of a walk over the locks that Redis has of sessions.  Appends to
- * *errands one that would release each.  False: Redis did not answer.
- */
-extern bool mlc_remote_scan(MlcCursor *cursor, List **errands);
+/* An errand that would release each lock that a Redis has of a session.  False: Redis did not answer. */
+extern bool mlc_remote_scan(List **errands);
 
 #endif							/* MLC_LOCK_REMOTE_H */

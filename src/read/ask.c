@@ -113,7 +113,7 @@ pttl_of(MlcReply *reply)
 static bool
 takes_stale(MlcRead *read, const MlcBound *bound)
 {
-	return read->rule && read->rule->stale > 0 && bound == NULL && !mlc_barrier_program_within(read->rule->stale);
+	return read->rule && read->rule->stale > 0 && bound == NULL && !mlc_barrier_lock_within(read->rule->stale);
 }
 
 static bool

@@ -24,6 +24,12 @@ mlc_call_renew(const char *ns, const char *name, const char *owner, int64 ttl, i
 }
 
 static inline MlcCall *
+mlc_call_lock_copy(const char *ns, const char *name, const char *owner, const char *mode, int64 ttl, int64 serial)
+{
+	return mlc_call("mlc_lock_copy", "i", "ssssll", ns, name, owner, mode, ttl, serial);
+}
+
+static inline MlcCall *
 mlc_call_unlock(const char *ns, const char *name, const char *owner, int64 serial)
 {
 	return mlc_call("mlc_unlock", "i", "sssl", ns, name, owner, serial);

@@ -50,6 +50,7 @@ static const Option known[] = {
 	{"namespace", ForeignServerRelationId, false, 0, 0},
 	{"stream", ForeignServerRelationId, true, 0, PG_INT32_MAX},
 	{"cluster", ForeignServerRelationId, false, 0, 0},
+	{"locks", ForeignServerRelationId, false, 0, 0},
 	{"sentinel", ForeignServerRelationId, false, 0, 0},
 	{"tls_ca_file", ForeignServerRelationId, false, 0, 0},
 	{"tls_server_name", ForeignServerRelationId, false, 0, 0},
@@ -233,6 +234,11 @@ mlc_server_validate(List *options, Oid catalog)
 			validate_namespace(defGetString(def));
 		else if (strcmp(option->name, "tls_verify") == 0)
 			(void) defGetBoolean(def);
+		else if (strcmp(option->name, "locks") == 0 && !defGetBoolean(def))
+			ereport(ERROR,
+					(errcode(ERRCODE_FDW_INVALID_ATTRIBUTE_VALUE),
+					 errmsg("option \"locks\" can only be true"),
+					 errhint("Drop the option, and add it to the server that is to keep the locks.")));
 		have_cert |= strcmp(option->name, "tls_cert_file") == 0;
 		have_key |= strcmp(option->name, "tls_key_file") == 0;
 		if (catalog == ForeignServerRelationId &&
@@ -348,7 +354,12 @@ mlc_server_make(Oid dbid, Oid serverid, char *name, List *settings)
 						 errdetail("%s", wrong)));
 			server->place = hash_text(value, dbid);
 		}
-		appendStringInfo(&fingerprint, "%s=%s\n", def->defname, value);
+
+		/* It changes nothing for connections or entries. */
+		if (strcmp(def->defname, "locks") == 0)
+			server->has_locks = true;
+		else
+			appendStringInfo(&fingerprint, "%s=%s\n", def->defname, value);
 	}
 	foreach(lc, settings)
 	{

@@ -23,6 +23,7 @@ typedef struct MlcServer
 	MlcRedisOptions options;
 	char	   *ns;				/* namespace of the state key */
 	int64		stream;			/* cap of mlc:events; 0: none */
+	bool		has_locks;		/* the option "locks" */
 	bool		paused;			/* mlcache.pause() */
 	char	   *fingerprint;	/* of all options, to see changes */
 	uint64		place;			/* a hash of where its keys are: of url and

@@ -22,6 +22,7 @@
  */
 #include "postgres.h"
 
+#include "base/clock.h"
 #include "base/guc.h"
 #include "common/hashfn.h"
 #include "foreign/foreign.h"
@@ -66,8 +67,9 @@ struct MlcLinkCluster
 
 static HTAB *links = NULL;
 static List *all_servers = NIL; /* by name; in CacheMemoryContext */
-static bool all_known = false;
-static uint64 admissions = 0;	/* changes of rights and rules by then */
+static uint64 server_changes = 1;
+static uint64 known_at = 0;		/* changes of servers, rights and rules by
+								 * then */
 
 void
 mlc_link_invalidated(void)
@@ -75,7 +77,7 @@ mlc_link_invalidated(void)
 	HASH_SEQ_STATUS status;
 	MlcLink    *link;
 
-	all_known = false;
+	server_changes++;
 	if (links == NULL)
 		return;
 	hash_seq_init(&status, links);
@@ -100,20 +102,24 @@ init(void)
 static List *
 know_all(void)
 {
+	uint64		changes = server_changes + mlc_trust_changes + mlc_rule_changes;
 	List	   *all;
 	MemoryContext old;
 
-	if (likely(all_known && admissions == mlc_trust_changes + mlc_rule_changes))
+	if (likely(known_at == changes))
 		return all_servers;
 
-	/* a change that comes in while we look must not be lost */
-	all_known = true;
-	admissions = mlc_trust_changes + mlc_rule_changes;
+	/*
+	 * After an error here, or a change that comes in meanwhile, the next call
+	 * looks again.
+	 */
 	all = mlc_server_all();
-	list_free(all_servers);
 	old = MemoryContextSwitchTo(CacheMemoryContext);
-	all_servers = list_copy(all);
+	all = list_copy(all);
 	MemoryContextSwitchTo(old);
+	list_free(all_servers);
+	all_servers = all;
+	known_at = changes;
 	return all_servers;
 }
 
@@ -213,6 +219,8 @@ load(MlcLink *link)
 	link->identity = hash_bytes_extended((const unsigned char *) server->fingerprint,
 										 strlen(server->fingerprint), MyDatabaseId);
 	link->served_at = 0;
+	link->timeout = server->options.timeout;
+	link->has_locks = server->has_locks;
 	link->streams = server->stream > 0;
 	link->state = psprintf("mlc:state:%s", server->ns);
 	link->conn = mlc_conn_create(context, &server->options);
@@ -583,6 +591,35 @@ bool
 mlc_link_insist(MlcLink *link)
 {
 	return open_link(link, link->unreached || link->pause <= FIRST_PAUSE);
+}
+
+bool
+mlc_link_insist_within(MlcLink *link, int patience)
+{
+	if (patience < mlc_link_whole(link)->timeout && !mlc_conn_is_open(link->conn))
+	{
+		link->patience = patience;
+		link->wary_until = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), patience);
+	}
+	return mlc_link_insist(link);
+}
+
+MlcReply *
+mlc_link_reply_within(MlcLink *link, int patience)
+{
+	int64		start;
+
+	if (patience >= mlc_link_whole(link)->timeout)
+		return mlc_conn_reply(link->conn);
+	start = mlc_clock_ms();
+	while (mlc_conn_push(link->conn) && !mlc_conn_ready(link->conn))
+	{
+		int			left = patience - mlc_clock_ms_since(start);
+
+		if (left <= 0 || !mlc_conn_wait_for(link->conn, left))
+			return NULL;
+	}
+	return mlc_conn_reply(link->conn);
 }
 
 void

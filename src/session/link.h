@@ -34,6 +34,8 @@ typedef struct MlcLink
 	char	   *ns;				/* namespace of the state key */
 	uint64		place;			/* these two are the server's (MlcServer), */
 	int			term;			/* and not set in links to nodes */
+	int			timeout;		/* likewise; ms */
+	bool		has_locks;		/* likewise */
 	bool		plain;			/* neither Sentinel nor a cluster */
 	TimestampTz checked_at;		/* standby: that its master is still fed */
 	uint64		identity;		/* a hash of its database and all its options */
@@ -107,6 +109,10 @@ extern bool mlc_link_open(MlcLink *link);
  * the pause as well, unless the server takes connections and then fails.
  */
 extern bool mlc_link_insist(MlcLink *link);
+
+/* mlc_link_insist() and mlc_conn_reply(), which wait no longer than patience ms. */
+extern bool mlc_link_insist_within(MlcLink *link, int patience);
+extern MlcReply *mlc_link_reply_within(MlcLink *link, int patience);
 
 /*
  * For a caller that can do without the server.  If the relay gets no connection to it,

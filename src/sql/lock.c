@@ -132,7 +132,7 @@ mlc_sql_lock_token(PG_FUNCTION_ARGS)
 
 	mlc_segment_require();
 	token = mlc_fence_next(PG_NARGS() > 0 && PG_GETARG_BOOL(0));
-	mlc_barrier_acquire(NULL);
+	mlc_barrier_acquire(NULL, false);
 	PG_RETURN_INT64(token);
 }
 
@@ -166,15 +166,14 @@ mlc_sql_lock_holders(PG_FUNCTION_ARGS)
 {
 	ReturnSetInfo *rsinfo = (ReturnSetInfo *) fcinfo->resultinfo;
 	char	   *name = need_name(fcinfo);
-	MlcReply   *reply;
+	ListCell   *lc;
 
 	mlc_segment_require();
 	mlc_lock_check_name(name);
 	InitMaterializedSRF(fcinfo, 0);
-	reply = mlc_remote_holders(name);
-	for (size_t i = 0; i + 4 < reply->nelements; i += 5)
+	foreach(lc, mlc_remote_holders(name))
 	{
-		MlcReply  **element = &reply->elements[i];
+		MlcReply  **element = lfirst(lc);
 		Datum		values[6];
 		bool		nulls[6] = {0};
 		char		mode = element[1]->str[0];
@@ -222,7 +221,7 @@ mlc_stat_get_locks(PG_FUNCTION_ARGS)
 		copy = *cell;
 		LWLockRelease(mlc_lock_shared->lock);
 		if ((state != MLC_LOCK_HELD && state != MLC_LOCK_LOST) ||
-			copy.dbid != MyDatabaseId)
+			copy.dbid != MyDatabaseId || pg_atomic_read_u64(&copy.token) == 0)
 			continue;
 		values[0] = CStringGetTextDatum(copy.name);
 		values[1] = CStringGetTextDatum(copy.shared ? "shared" : "exclusive");

@@ -23,6 +23,8 @@
 #include "base/list.h"
 #include "follow/recheck_quals.h"
 #include "invalidate/writes.h"
+#include "lock/barrier.h"
+#include "lock/held.h"
 #include "miscadmin.h"
 #include "store/revalidate.h"
 
@@ -338,6 +340,10 @@ mlc_revalidate_has_max_age(void)
 	if (IsolationUsesXactSnapshot())
 		return false;
 
+	/* The holder of a lock must see what earlier holders have committed. */
+	if (mlc_held_or_fenced())
+		return false;
+
 	/* A transaction that has written must see current rows. */
 	return !TransactionIdIsValid(GetTopTransactionIdIfAny());
 }
@@ -408,6 +414,10 @@ mlc_revalidate_forgives(const MlcRecheck *recheck, const MlcReadTag *tags, int n
 	if (may_lack_own_write(recheck, tags, ntags, known.tick))
 		return false;
 	age_us = mlc_clock_us() - known.time_us;
+
+	/* The reader may hold a lock on another connection. */
+	if (mlc_barrier_lock_within(age_us / 1000 + 1))
+		return false;
 	if (!reload_is_due(age_us, max_age_us))
 		return true;
 

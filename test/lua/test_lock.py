@@ -172,7 +172,39 @@ class Lock(LibraryTest):
         self.lock("e", "pg-2", "X", 60000, 0, 4)
         self.assertEqual(self.wait("c:2", "pg-1"), "ok")
         self.assertEqual(self.lock("c", "pg-2", "X", 60000, 60000, 5), "busy")
-        self.assertEqual(self.lock("b", "o5", "X", 60000, 60000), "deadlock")
+        self.assertEqual(self.lock("b", "o5", "X", 60000, 60000), "busy")
+        # so it is told to let pg-1 pass
+        self.assertEqual(self.fcall("mlc_lock", [], "db", "c", "pg-2", "X", 60000, 60000, 5)[2:], [1])
+
+    def test_sessions_of_two_servers(self):
+        one, two, far = (f"pg-{pid}-306f0123456780000000{mark}" for pid, mark in ("1a", "2a", "3b"))
+        for name, owner in ("a", one), ("b", two), ("c", far):
+            self.lock(name, owner, "X", 60000, 0, 1)
+        self.assertEqual(self.lock("a", far, "X", 60000, 60000, 2), "busy")
+        # PostgreSQL finds the cycle among its own sessions, but not the other
+        self.assertEqual([self.wait("b", one), self.wait("a", two)], ["ok", "ok"])
+        self.assertEqual(self.lock("c", two, "X", 60000, 60000, 2), "deadlock")
+
+    def test_programs_and_sessions_take_turns(self):
+        self.lock("a", "pg-1", "X", 60000, 0, 1)
+        self.lock("a", "o1", "X", 60000, 60000)
+        time.sleep(0.06)        # its turn comes after 50 ms
+        self.assertEqual(self.lock("a", "pg-1", "X", 60000, 60000, 2), "busy")
+        self.assertEqual(self.lock("a", "o1"), "ok")
+        time.sleep(0.06)
+        self.unlock("a", "o1")
+        self.assertEqual(self.lock("a", "o1"), "busy")
+        self.assertEqual(self.lock("a", "pg-1", "X", 60000, 0, 2), "ok")
+
+    def test_late_and_repeated_calls(self):
+        self.lock("a", "pg-1", "X", 60000, 0, 1)
+        self.assertEqual([self.unlock("a", "pg-1", serial) for serial in (1, 1, 2, 2)], [1, 1, 0, 0])
+        self.lock("a", "pg-1", "X", 60000, 0, 2)
+        self.fcall("mlc_lock_copy", [], "db", "a", "pg-1", "X", 60000, 1)
+        self.assertEqual(self.r.keys("mlc:lock:*"), [])
+        for serial in 4, 3:
+            self.lock("a", "pg-1", "X", 60000, 0, serial)
+        self.assertEqual(self.renew("a", "pg-1", 60000, 4), 1)
 
     def test_sharers_yield_to_an_exclusive_waiter(self):
         self.lock("a", "o1", "S")

@@ -44,13 +44,6 @@ sub start
 	return \%run;
 }
 sub finish { my ($run) = @_; $run->{handle}->finish; return $run->{out} . $run->{err} }
-sub wait_waiting
-{
-	my ($n, $what) = @_;
-
-	$t->wait_for("$n waiting",
-		sub { $t->redis->command('HLEN', "mlc:waits:$ns") >= $n });
-}
 
 # ---------- renewal ----------
 
@@ -186,7 +179,7 @@ $t->ok_soon(sub { $t->redis->command('HLEN', "mlc:waits:$ns") == 0 && holders('q
 	  && $t->sql("SELECT count(*) FROM pg_locks WHERE locktype = 'userlock'") == 0 }, 'and nothing is left');
 
 # a lock that was over before its token was drawn is not given
-$t->set_fault('lock-before-token=wait');
+$t->set_fault('lock-before-token=wait', 'keeper-renews=skip');
 $gate = $t->hold('lock-before-token');
 $out = start("SELECT mlcache.lock_acquire('late', ttl => '300 ms')");
 $t->wait_held('lock-before-token');
@@ -209,20 +202,6 @@ $t->is_soon(sub { take('c', 'outside', 'X', 100, 0) }, 'ok', 'a killed session\'
 # ---------- deadlocks ----------
 
 # of two inside
-my $b = $node->background_psql('postgres', on_error_stop => 0);
-$b->query("SELECT mlcache.lock_acquire('d2')");
-my $first = start("SELECT mlcache.lock_acquire('d1'); "
-	  . "SELECT 'had ' || (mlcache.lock_acquire('d2', wait => '$PATIENCE s') IS NOT NULL)");
-wait_waiting(1);
-$out = $b->query("SELECT mlcache.lock_acquire('d1', wait => '$PATIENCE s')");
-is($out, '', 'one of two sessions is the victim');
-$b->query("SELECT mlcache.lock_release('d2')");
-like(finish($first), qr/had true/, 'the other one goes on');
-$b->quit;
-$t->wait_for('release', sub { holders('d1') == 0 && holders('d2') == 0 });
-
-# the same for PostgreSQL's own detector, with the graph of Redis left out
-$t->set_fault('lock-wait-graph=skip');
 my @two = map {
 	my ($x, $y) = @$_;
 	start("SELECT mlcache.lock_acquire('$x'); DO \$\$ BEGIN WHILE NOT EXISTS (SELECT FROM mlcache.lock_holders('$y'))"
@@ -232,6 +211,8 @@ my @two = map {
 } ([ 'd1', 'd2' ], [ 'd2', 'd1' ]);
 my $all = join '', map { finish($_) } @two;
 is(() = $all =~ /40P01/g, 1, 'PostgreSQL\'s detector finds one victim among sessions');
+
+$t->set_fault('lock-wait-graph=skip');
 
 # Of three, one of them outside: found by the graph only.  The wait that closes
 # the ring comes last, when the lock that it stops at is let go.

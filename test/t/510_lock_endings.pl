@@ -7,11 +7,14 @@ use MlcSession;
 use MlcTest;
 use Test::More;
 
-my $t = MlcTest->new('lock_endings', no_tables => 1);
+my $t = MlcTest->new('lock_endings', no_tables => 1,
+	conf => "mlcache.max_locks = 16\nmlcache.lock_escalation_threshold = 3");
 my ($holder, $waiter) = map { MlcSession->new($t) } 1, 2;
 my $pid = $waiter->ask('SELECT pg_backend_pid()');
 
 sub activity { return $t->sql("SELECT $_[0] FROM pg_stat_activity WHERE pid = $pid") }
+sub in_redis { return $t->redis->command('EXISTS', 'mlc:intent:' . $t->ns . '|', 'mlc:waits:' . $t->ns) }
+sub program { my ($function, @args) = @_; return $t->redis->command('FCALL', $function, 0, $t->ns, @args) }
 sub in_manager { return $t->sql("SELECT count(*) FROM pg_locks WHERE locktype = 'userlock'") }
 
 # Stops the waiter in its wait, so that it finds at once all that the code does.  Returns its answer.
@@ -34,6 +37,15 @@ sub let_pass
 	return $t->sql("SELECT pg_sleep('$time')");
 }
 
+sub all_is_free
+{
+	my ($name) = @_;
+
+	$t->is_soon(sub { in_manager() + in_redis() }, 0, "$name: no lock or wait is left");
+	return is($t->sql("SELECT count(mlcache.lock_acquire_xact('cell' || i)) FROM generate_series(1, 16) i"),
+		16, "$name: every cell is vacant");
+}
+
 # ---------- a grant at the end of a wait ----------
 
 $holder->ask("SELECT mlcache.lock_acquire('invoice:7')");
@@ -48,6 +60,83 @@ $answer = while_stopped("SELECT mlcache.lock_acquire('invoice:8', wait => '1 h')
 	sub { $holder->ask("SELECT mlcache.lock_release('invoice:8'), pg_cancel_backend($pid)") });
 like($answer, qr/due to user request/, 'a cancel counts although the lock has been granted');
 is(in_manager(), 0, 'and the lock is free');
+
+# ---------- the user's timers ----------
+
+$holder->ask("SELECT mlcache.lock_acquire('busy')");
+my $wait = "SELECT mlcache.lock_acquire_xact('busy', wait => '3 s')";
+
+$waiter->ask("SET statement_timeout = '3.1 s'");
+like(while_stopped($wait, sub { let_pass(3.1) }), qr/statement timeout/, 'the end of a wait swallows no statement_timeout');
+$waiter->ask('RESET statement_timeout');
+like($waiter->ask("SET lock_timeout = 10; $wait; RESET lock_timeout"), qr/lock timeout.*lock "busy"/s,
+	'lock_timeout is an error that names the lock');
+
+# ---------- terminated waiters ----------
+
+program('mlc_lock', 'outside', 'program', 'X', 3_600_000, 0);
+for my $name ('busy', 'outside')
+{
+	my $victim = MlcSession->new($t);
+	my $its = $victim->ask('SELECT pg_backend_pid()');
+
+	$victim->begin("SELECT mlcache.lock_acquire('own', '1 h'), mlcache.lock_acquire('$name', '1 h', '1 h')");
+	$t->wait_for('its wait', sub { grep { /^pg-$its-/ } @{ $t->redis->command('HKEYS', 'mlc:waits:' . $t->ns) } });
+	$t->sql("SELECT pg_terminate_backend($its)");
+	$victim->{psql}{run}->kill_kill;
+}
+program('mlc_unlock', 'outside', 'program');
+$holder->ask('DISCARD ALL');
+all_is_free('terminated waiters');
+
+# ---------- pg_advisory_unlock_all() ----------
+
+$holder->ask("BEGIN; SELECT mlcache.lock_acquire('a', '1 h'); SELECT pg_advisory_unlock_all()");
+all_is_free('pg_advisory_unlock_all() in an open transaction');
+is($holder->ask("SELECT mlcache.lock_acquire('a') < (pg_advisory_unlock_all()::text || mlcache.lock_acquire('a'))::bigint"),
+	't', 'even within a statement, the lock is then taken anew');
+$holder->ask("SELECT mlcache.lock_acquire_xact('a'), pg_advisory_unlock_all()");
+is($t->sql('SELECT scope FROM mlcache.locks'), 'transaction', 'the transaction keeps its part');
+$holder->ask('COMMIT');
+all_is_free('a lock of both scopes');
+
+# ---------- escalation ----------
+
+$holder->ask("SELECT mlcache.lock_acquire('job:' || i / 5 || ':' || i) FROM generate_series(0, 19) i");
+$holder->ask("SELECT mlcache.lock_acquire('job:last'), mlcache.lock_acquire('job:0:0')");
+is($holder->ask("SELECT count(mlcache.lock_release('job:' || i / 5 || ':' || i)) FROM generate_series(0, 19) i"),
+	20, 'escalated locks are released by their own names');
+$holder->ask("SELECT mlcache.lock_release('job:last')");
+is($t->sql('SELECT name FROM mlcache.locks'), 'job', 'the path is held while one of them is');
+$holder->ask("SELECT mlcache.lock_release('job:0:0')");
+all_is_free('the last of them');
+
+# ---------- PREPARE ----------
+
+$holder->ask("CREATE TABLE purchase (id serial); SELECT mlcache.lock_acquire('payout')");
+my $prepare = "BEGIN; INSERT INTO purchase VALUES (0); PREPARE TRANSACTION 'p'";
+
+is($holder->ask("$prepare; COMMIT PREPARED 'p'"), '', 'a holder commits in two phases');
+$t->redis->command('FLUSHALL');
+like($holder->ask($prepare), qr/"payout" has been lost/, 'unless it has lost its lock');
+$holder->ask('DISCARD ALL');
+
+# ---------- lost replies ----------
+
+$waiter->ask("SELECT mlcache.lock_acquire('slow', '1 h')");
+$t->redis->freeze;
+like($waiter->ask("SET statement_timeout = 200; SELECT mlcache.lock_release('slow'); RESET statement_timeout"),
+	qr/statement timeout/, 'a release is cancelled while Redis stands still');
+like($holder->ask("SET statement_timeout = 200; SELECT mlcache.lock_acquire('late', '1 h'); RESET statement_timeout"),
+	qr/statement timeout/, 'so is a request');
+$t->redis->thaw;
+all_is_free('lost replies');
+
+# ---------- the session ----------
+
+is( $t->sql('INSERT INTO purchase DEFAULT VALUES;'
+		  . ' SELECT count(DISTINCT mlcache.lock_token()) FROM generate_series(1, 40000); SELECT lastval()'),
+	"40000\n1", 'new ranges of tokens leave lastval() alone');
 
 $_->quit for $holder, $waiter;
 $t->stop;

@@ -10,7 +10,7 @@
 --
 -- mode is X (exclusive) or S (shared), for an intent x or s.  side is i for
 -- PostgreSQL's sessions and o for everybody else.  PostgreSQL's lock manager
--- has settled who comes first among its sessions, so here they never stand in
+-- has settled who comes first among the sessions of one server, so here they never stand in
 -- each other's way: one may take over before its predecessor's release is in.
 -- serial tells such a late release from one of the present holder.
 --
@@ -29,12 +29,13 @@
 -- wait-for graph; asked is when the waiter last asked.
 -- kind is o (outside), r (a session that PostgreSQL let pass, waiting
 -- here) or m (one that waits in PostgreSQL's lock manager).  A wait that would
--- close a cycle is refused: so there never is one.
+-- close a cycle of holders is refused, unless all are sessions of one server:
+-- that is for PostgreSQL to find.
 -- ======================================================================
 
 -- By namespace.  swept: the time of the last sweep, and the pause until the next one.
--- awaited: see held.is_awaited().
-local held = {swept = {}, awaited = {}}
+-- awaited: see held.is_awaited().  programs: has a program used a lock?
+local held = {swept = {}, awaited = {}, programs = {}}
 
 do
 
@@ -92,6 +93,31 @@ local function parse_holder(text)
 	return mode and {mode = mode, deadline = tonumber(deadline), serial = serial, side = side}
 end
 
+-- Where a request comes from: 'program', or the mark of a session's server (lock/orphan.c).
+function held.origin(owner, inside)
+	if not inside then
+		return 'program'
+	end
+	return #owner >= 26 and sub(owner, -8) or ''		-- the names of release 1.0 have no mark
+end
+
+-- The answers to the latest releases of sessions, in two generations.  A session repeats a release
+-- whose reply was lost, and its request for a lock may arrive after the keeper's release of it.
+held.releases = {new = {}, old = {}, count = 0}
+
+-- -> the answer to the release of this acquisition, if there was one, and its key.
+function held.recall_release(name, owner, serial)
+	local key = owner .. '|' .. serial .. '|' .. name
+	return held.releases.new[key] or held.releases.old[key], key
+end
+
+function held.note_release(key, answer)
+	if held.releases.count >= 1000 then
+		held.releases = {new = {}, old = held.releases.new, count = 0}
+	end
+	held.releases.new[key], held.releases.count = answer, held.releases.count + 1
+end
+
 -- Keeps a hash until its last deadline.
 local function keep_until(key, deadline, now)
 	local left = redis.call('PTTL', key)
@@ -112,10 +138,6 @@ function held.persist(key)
 	for i = 1, #hash, 2 do
 		redis.call('HSET', key, hash[i], hash[i + 1])
 	end
-end
-
-function held.note(ns, name, owner, deadline)
-	redis.call('HSET', intent_key(ns, ''), name .. '|' .. owner, deadline)
 end
 
 -- call is redis.call or redis.pcall.
@@ -165,7 +187,7 @@ local function add_blockers(list, key, mode, owner, inside, now)
 		else
 			holder.owner = match(hash[i], '|([^|]*)$') or hash[i]
 			if holder.owner ~= owner and find(CLASH[mode], holder.mode, 1, true) and
-				not (inside and holder.side == 'i') then
+				not (inside and held.origin(holder.owner, holder.side == 'i') == held.origin(owner, true)) then
 				list[#list + 1] = holder
 			end
 		end
@@ -210,29 +232,31 @@ local function read_waits(ns, now)
 			redis.call('HDEL', key, hash[i])
 		else
 			waits[hash[i]] = {mode = mode, since = tonumber(since), kind = kind, name = name,
-				asked = tonumber(asked) or 0}
+				asked = tonumber(asked) or 0, origin = held.origin(hash[i], kind ~= 'o')}
 		end
 	end
 	return waits
 end
 
--- Enters a name into a set of awaited ones.  "a:" stands for any name below "a".
-function held.await(names, name)
-	names[name] = true
+-- Enters a name into a set of awaited ones, with the origin of its waiters, or true if there are
+-- several.  "a:" stands for any name below "a".
+function held.await(names, name, origin)
+	names[name] = (names[name] or origin) ~= origin or origin
 	for _, path in ipairs(paths_above(name)) do
-		names[path .. ':'] = true
+		local below = path .. ':'
+		names[below] = (names[below] or origin) ~= origin or origin
 	end
 end
 
 -- Might a waiter go before this request?  Memory has the names that are waited for,
 -- so that other requests need not read all waiters.  It is rebuilt from the graph when
 -- it is a second old, which drops ended waits and finds those of an earlier master.
-function held.is_awaited(ns, name, mode, above, now)
+function held.is_awaited(ns, name, mode, origin, above, now)
 	local awaited = held.awaited[ns]
 	if not awaited or math.abs(now - awaited.at) >= 1000 then
 		awaited = {at = now, names = {}}
 		for _, wait in pairs(read_waits(ns, now)) do
-			held.await(awaited.names, wait.name)
+			held.await(awaited.names, wait.name, wait.origin)
 		end
 		held.awaited[ns] = awaited
 	end
@@ -242,8 +266,11 @@ function held.is_awaited(ns, name, mode, above, now)
 		end
 	end
 
-	-- An exclusive request yields only to waiters for a path above it.
-	return mode == 'S' and (awaited.names[name] or awaited.names[name .. ':'])
+	local same, below = awaited.names[name], awaited.names[name .. ':']
+	if mode == 'S' then
+		return same or below
+	end
+	return (same or origin) ~= origin or (below or origin) ~= origin
 end
 
 -- Would two requests stand in each other's way, on any path of theirs?
@@ -263,37 +290,41 @@ local function requests_clash(a, b)
 	return false
 end
 
--- The owners that a waiter waits for.
+-- The owners that a waiter waits for.  Each is a 'holder', or a session that is 'ahead' of it.
 local function waits_for(ns, waits, owner, now)
 	local wait, found = waits[owner], {}
-	for _, holder in ipairs(blockers(ns, wait.name, wait.mode, owner, wait.kind == 'r', now)) do
-		found[holder.owner] = true
-	end
 	if wait.kind == 'm' then
-		-- in the lock manager it waits for sessions that came first, also
+		-- in the lock manager it may wait for sessions that came first, also
 		-- for those that are no holders yet
 		for other, theirs in pairs(waits) do
 			if other ~= owner and (theirs.kind == 'r' or
 				theirs.kind == 'm' and theirs.since < wait.since) and
-				requests_clash(wait, theirs) then
-				found[other] = true
+				theirs.origin == wait.origin and requests_clash(wait, theirs) then
+				found[other] = 'ahead'
 			end
 		end
+	end
+	for _, holder in ipairs(blockers(ns, wait.name, wait.mode, owner, wait.kind == 'r', now)) do
+		found[holder.owner] = 'holder'
 	end
 	return found
 end
 
--- The cycle that begins and ends with owner, as text, or nil.
-local function find_cycle(ns, owner, now)
-	local waits, seen = read_waits(ns, now), {}
-	local function walk(at, depth)
-		seen[at] = true
-		for other in pairs(waits_for(ns, waits, at, now)) do
+-- The cycle that begins and ends with owner, as text, or nil.  It leads from holder to holder, and
+-- through somebody whom the owner's lock manager does not know.  role is that of the owner in it.
+-- Such a cycle is real, since a session tells of all its releases before it waits.
+local function find_cycle(ns, owner, role, now)
+	local waits, seen = read_waits(ns, now), {[true] = {}, [false] = {}}
+	local function walk(at, depth, outside)
+		seen[outside][at] = true
+		outside = outside or waits[at].kind == 'o' or waits[at].origin ~= waits[owner].origin
+		for other, theirs in pairs(waits_for(ns, waits, at, now)) do
 			local rest
 			if other == owner then
-				rest = ''
-			elseif waits[other] and not seen[other] and depth < 200 then
-				rest = walk(other, depth + 1)
+				rest = outside and theirs == role and ''
+			elseif waits[other] and not seen[outside][other] and depth < 200 and
+				(theirs == 'holder' or role == 'ahead') then
+				rest = walk(other, depth + 1, outside)
 			end
 			if rest then
 				return format('%s waits for the %s lock "%s", blocked by %s.%s', at,
@@ -302,22 +333,28 @@ local function find_cycle(ns, owner, now)
 			end
 		end
 	end
-	return walk(owner, 0)
+	return walk(owner, 0, false)
 end
 
 -- Must a request that no holder is in the way of let an earlier waiter go first?
 -- Otherwise sharers that overlap would keep an exclusive waiter out for ever,
--- and holders below a path would do the same to a waiter for the path.
-local function must_yield(ns, name, mode, owner, now)
+-- holders below a path would do the same to a waiter for the path, and sessions,
+-- which hand over without a gap, to a program.
+local function must_yield(ns, name, mode, owner, origin, now)
 	local SILENCE = 3000		-- ms without asking after which a waiter is passed
+	local TURN = 50				-- ms; the lock is idle until a waiter asks again, so do not yield at once
 	local waits, seen = read_waits(ns, now), {}
 	local queued = waits[owner] and waits[owner].name == name and waits[owner].mode == mode
-	local request = queued and waits[owner] or {name = name, mode = mode, since = math.huge}
+	local request = queued and waits[owner] or {name = name, mode = mode, since = math.huge, origin = origin}
+
+	local function has_turn(first, second)
+		return first.origin ~= second.origin and first.since / 1000 + TURN <= now
+	end
 
 	local function goes_before(first, second)
-		return first.kind ~= 'm' and first.since < second.since and
-			first.asked + SILENCE > now and
-			(second.mode == 'S' or #first.name < #second.name) and requests_clash(first, second)
+		return first.kind ~= 'm' and first.since < second.since and first.asked + SILENCE > now and
+			(second.mode == 'S' or #first.name < #second.name or has_turn(first, second)) and
+			requests_clash(first, second)
 	end
 
 	-- To yield to somebody who waits for us, however indirectly, is a deadlock.
@@ -341,7 +378,7 @@ local function must_yield(ns, name, mode, owner, now)
 	for other, theirs in pairs(waits) do
 		-- an exclusive newcomer may take what nobody holds, as for one name
 		if other ~= owner and goes_before(theirs, request) and
-			(mode == 'S' or queued or next(waits_for(ns, waits, other, now))) then
+			(mode == 'S' or queued or has_turn(theirs, request) or next(waits_for(ns, waits, other, now))) then
 			seen = {}
 			if not needs_owner(other) then
 				return true
@@ -369,16 +406,47 @@ local function enter_wait(ns, name, owner, mode, kind, wait, now)
 		format('%s|%.0f|%.0f|%s %.0f|%s', mode, now + wait, since, kind, now, name))
 	keep_until(key, now + wait, now)
 	if held.awaited[ns] then
-		held.await(held.awaited[ns].names, name)
+		held.await(held.awaited[ns].names, name, held.origin(owner, kind ~= 'o'))
 	end
 	if known then
 		return nil			-- whoever came after has looked
 	end
-	local cycle = find_cycle(ns, owner, now)
+	local cycle = find_cycle(ns, owner, 'holder', now)
 	if cycle then
 		redis.call('HDEL', key, owner)
 	end
 	return cycle
+end
+
+-- Writes the records of a holder.
+function held.enter(ns, name, above, owner, mode, deadline, serial)
+	local side = serial ~= '' and 'i' or 'o'
+	for _, path in ipairs(above) do
+		local intent = intent_key(ns, path)
+		redis.call('HSET', intent, name .. '|' .. owner,
+			holder_text(INTENT[mode], deadline, serial, side))
+		held.persist(intent)
+	end
+	redis.call('HSET', lock_key(ns, name), owner, holder_text(mode, deadline, serial, side))
+	redis.call('HSET', intent_key(ns, ''), name .. '|' .. owner, deadline)
+end
+
+-- The live record of a holder, or nil.
+function held.find(ns, name, owner, now)
+	local text = redis.call('HGET', lock_key(ns, name), owner)
+	local holder = text and parse_holder(text)
+	return holder and holder.deadline > now and holder or nil
+end
+
+-- -> has a session's request been overtaken by its own release, or by the session's next request?
+-- Removes the record of an earlier acquisition, whose release is on its way, so that it costs no program its turn.
+function held.is_late(ns, name, owner, serial, has_holders, now)
+	local own = has_holders and held.find(ns, name, owner, now)
+	local lead = own and (tonumber(own.serial) or 0) - tonumber(serial) or 0
+	if lead < 0 and held.programs[ns] then
+		held.remove(redis.call, ns, name, owner)
+	end
+	return lead > 0 or held.recall_release(name, owner, serial) ~= nil
 end
 
 -- 0 keys; ns, name, owner, mode (X or S), ttl (ms), wait (ms, 0: do not queue)
@@ -387,7 +455,9 @@ end
 --	 {'busy', ms}		   somebody is in the way, at most so long as it looks;
 --						   ask again.  With wait, the wait is known for so long
 --	 {'deadlock', text}	   waiting would close this cycle; not waiting
--- A holder that asks again holds it anew.
+-- A holder that asks again holds it anew.  Only sessions get:
+--	 {'ok', 1}			   and programs use locks here
+--	 {'busy', ms, 1}	   and the holder waits for a session that is queued behind this one
 local function mlc_lock(keys, args)
 	need_keys(keys, 0, 1)
 	need_args(args, 6, 7)
@@ -397,12 +467,17 @@ local function mlc_lock(keys, args)
 	local serial, inside = need_serial(args[7]), args[7] ~= nil
 	local now = now_ms()
 	held.sweep(ns, now)
+	held.programs[ns] = held.programs[ns] or not inside
 
 	local above, key, waits = paths_above(name), lock_key(ns, name), 'mlc:waits:' .. ns
 	local has_holders, has_waiters = look_around(ns, name, above, key, waits)
+	if inside and held.is_late(ns, name, owner, serial, has_holders, now) then
+		return {'busy', 0}
+	end
 	local list = has_holders and blockers(ns, name, mode, owner, inside, now) or {}
-	if #list == 0 and has_waiters and held.is_awaited(ns, name, mode, above, now) and
-		must_yield(ns, name, mode, owner, now) then
+	local origin = has_waiters and held.origin(owner, inside)
+	if #list == 0 and has_waiters and held.is_awaited(ns, name, mode, origin, above, now) and
+		must_yield(ns, name, mode, owner, origin, now) then
 		list[1] = {deadline = now + 20}		-- nobody knows for how long: ask again soon
 	end
 	if #list > 0 then
@@ -418,32 +493,40 @@ local function mlc_lock(keys, args)
 		for i = 2, #list do
 			first = math.min(first, list[i].deadline)
 		end
-		return {'busy', first - now}
+		return {'busy', first - now, inside and wait > 0 and find_cycle(ns, owner, 'ahead', now) and 1 or nil}
 	end
 
-	local deadline, side = now + ttl, inside and 'i' or 'o'
-	for _, path in ipairs(above) do
-		local intent = intent_key(ns, path)
-		redis.call('HSET', intent, name .. '|' .. owner,
-			holder_text(INTENT[mode], deadline, serial, side))
-		held.persist(intent)
-	end
-	redis.call('HSET', key, owner, holder_text(mode, deadline, serial, side))
-	held.note(ns, name, owner, deadline)
+	held.enter(ns, name, above, owner, mode, now + ttl, serial)
 	if has_holders then
 		held.persist(key)
 	end
 	if has_waiters then
 		redis.call('HDEL', waits, owner)
 	end
-	return {'ok'}
+	return {'ok', inside and held.programs[ns] and 1 or nil}
 end
 
--- The live record of a holder, or nil.
+-- 0 keys; ns, name, owner, mode, ttl (ms), serial: enters or renews a lock that a session holds
+-- in another Redis.  -> 1, or 0 if somebody else holds it here.
+function held.copy(keys, args)
+	need_keys(keys, 0, 0)
+	need_args(args, 6, 6)
+	local ns, owner = need_name('namespace', args[1]), need_name('owner', args[3])
+	local name, mode = need_lock_name(args[2]), need_mode(args[4])
+	local ttl, serial, now = need_ms('ttl', args[5], 1), need_serial(args[6]), now_ms()
+	if #blockers(ns, name, mode, owner, true, now) > 0 then
+		return 0
+	end
+	if not held.is_late(ns, name, owner, serial, true, now) then
+		held.enter(ns, name, paths_above(name), owner, mode, now + ttl, serial)
+	end
+	return 1
+end
+
+-- The live record of this very acquisition, or nil.
 local function find_holder(ns, name, owner, serial, now)
-	local text = redis.call('HGET', lock_key(ns, name), owner)
-	local holder = text and parse_holder(text)
-	if holder and holder.deadline > now and holder.serial == serial then
+	local holder = held.find(ns, name, owner, now)
+	if holder and holder.serial == serial then
 		return holder
 	end
 end
@@ -455,11 +538,17 @@ local function mlc_unlock(keys, args)
 	local ns, owner = need_name('namespace', args[1]), need_name('owner', args[3])
 	local name, serial = need_lock_name(args[2]), need_serial(args[4])
 	local holder = find_holder(ns, name, owner, serial, now_ms())
-	if not holder then
-		return 0
+	if holder then
+		held.remove(redis.call, ns, name, owner)
 	end
-	held.remove(redis.call, ns, name, owner)
-	return 1
+	if serial == '' then
+		held.programs[ns] = true
+		return holder and 1 or 0
+	end
+	local earlier, key = held.recall_release(name, owner, serial)
+	local answer = holder and 1 or earlier or 0
+	held.note_release(key, answer)
+	return answer
 end
 
 -- 0 keys; ns, name, owner, ttl (ms) [, serial] -> 1, or 0 when owner does not
@@ -474,17 +563,8 @@ local function mlc_renew(keys, args)
 	if not holder then
 		return 0
 	end
-	local deadline = now + ttl
-	for _, path in ipairs(paths_above(name)) do
-		local key = intent_key(ns, path)
-		redis.call('HSET', key, name .. '|' .. owner,
-			holder_text(INTENT[holder.mode], deadline, serial, holder.side))
-		held.persist(key)
-	end
-	redis.call('HSET', lock_key(ns, name), owner,
-		holder_text(holder.mode, deadline, serial, holder.side))
+	held.enter(ns, name, paths_above(name), owner, holder.mode, now + ttl, serial)
 	held.persist(lock_key(ns, name))
-	held.note(ns, name, owner, deadline)
 	return 1
 end
 
@@ -557,6 +637,7 @@ end
 register('mlc_locked', held.names, 'no-writes')
 register('mlc_lock_sweep', held.tidy, 'allow-oom')
 register('mlc_lock', mlc_lock)
+register('mlc_lock_copy', held.copy, 'allow-oom')
 register('mlc_unlock', mlc_unlock, 'allow-oom')
 register('mlc_renew', mlc_renew, 'allow-oom')
 register('mlc_lock_wait', mlc_lock_wait)
