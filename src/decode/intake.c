@@ -373,6 +373,7 @@ mlc_intake_add(const MlcEvent *event, const MlcRule *rule)
 		if (rule->is_new)
 			copy->distrusted = xact.version;
 		copy->gone = rule->is_gone || (copy->gone && !rule->is_new);
+		copy->purge_reason = event->payload;
 		mlc_rulebook_renew(copy, rule);
 		add_typed_purge(copy);
 	}

@@ -61,12 +61,16 @@ typedef struct DecodeData
 	List	   *purge_again;	/* of those, the ones to purge at the end */
 	List	   *tagged;			/* ids of rules whose tag went out as written */
 	int			ntags;			/* made of rows so far */
+	const char *reason;			/* of the last purge */
 	MlcArrivals arrivals;
 	MemoryContext transaction;	/* those lists; reset at commit */
 } DecodeData;
 
 /* Past so many tags in a transaction, all tags of their rules go instead. */
 #define ROW_TAGS_MAX 10000
+
+#define NO_KEY "The key of a changed row could not be read from WAL."
+#define NO_WAY_BACK "A table has changed that has no way back to its documents."
 
 static bool admit_row_tag(LogicalDecodingContext *ctx, const MlcRule *rule);
 
@@ -168,7 +172,7 @@ begin_cb(LogicalDecodingContext *ctx, ReorderBufferTXN *txn)
 		data->sink->begin(txn, data->version);
 }
 
-static void purge(LogicalDecodingContext *ctx, const MlcRule *rule);
+static void purge(LogicalDecodingContext *ctx, const MlcRule *rule, const char *reason);
 
 /*
  * The rule that a source's event is sent under, or NULL.  Only the relay can
@@ -189,7 +193,7 @@ redirect(LogicalDecodingContext *ctx, const MlcRule *source, MlcOp *op)
 	}
 	if (*op != MLC_OP_TRUNCATE && source->template->ncolumns > 0 && data->sink)
 		return source;
-	purge(ctx, document);
+	purge(ctx, document, *op == MLC_OP_TRUNCATE ? data->reason : NO_WAY_BACK);
 	return NULL;
 }
 
@@ -219,6 +223,8 @@ emit(LogicalDecodingContext *ctx, const MlcRule *rule, MlcOp op,
 	{
 		if (rule->stat)
 			pg_atomic_fetch_add_u64(&rule->stat->events, 1);
+		if (op == MLC_OP_TRUNCATE)
+			event.payload = data->reason;
 		data->sink->event(&event, rule);
 		return;
 	}
@@ -229,10 +235,12 @@ emit(LogicalDecodingContext *ctx, const MlcRule *rule, MlcOp op,
 
 /* All that the rule is about goes. */
 static void
-emit_all(LogicalDecodingContext *ctx, const MlcRule *rule)
+emit_all(LogicalDecodingContext *ctx, const MlcRule *rule, const char *reason)
 {
+	DecodeData *data = ctx->output_plugin_private;
 	StringInfoData tag;
 
+	data->reason = reason;
 	if (rule->id == MLC_RULE_FREE)
 		return;
 	if (rule->tag == NULL)
@@ -264,7 +272,7 @@ note(DecodeData *data, List **list, int32 id)
  * the purge need another one, which is put off until the end.
  */
 static void
-purge(LogicalDecodingContext *ctx, const MlcRule *rule)
+purge(LogicalDecodingContext *ctx, const MlcRule *rule, const char *reason)
 {
 	DecodeData *data = ctx->output_plugin_private;
 
@@ -275,12 +283,12 @@ purge(LogicalDecodingContext *ctx, const MlcRule *rule)
 	note(data, &data->purged, rule->id);
 	if (data->sink && rule->stat && rule->tag == NULL)
 		pg_atomic_fetch_add_u64(&rule->stat->purges, 1);
-	emit_all(ctx, rule);
+	emit_all(ctx, rule, reason);
 }
 
 /* The same without putting it off, so that the values that follow stay. */
 static void
-purge_now(LogicalDecodingContext *ctx, const MlcRule *rule)
+purge_now(LogicalDecodingContext *ctx, const MlcRule *rule, const char *reason)
 {
 	DecodeData *data = ctx->output_plugin_private;
 
@@ -289,7 +297,7 @@ purge_now(LogicalDecodingContext *ctx, const MlcRule *rule)
 		data->refilled = list_delete_int(data->refilled, rule->id);
 		data->purged = list_delete_int(data->purged, rule->id);
 	}
-	purge(ctx, rule);
+	purge(ctx, rule, reason);
 }
 
 /* Programs for version 1.0 may fill with a tag as it is written, braces and all. */
@@ -312,7 +320,7 @@ admit_row_tag(LogicalDecodingContext *ctx, const MlcRule *rule)
 
 	if (data->ntags == ROW_TAGS_MAX)
 	{
-		purge(ctx, rule);
+		purge(ctx, rule, MLC_PURGE_TOO_LARGE);
 		return false;
 	}
 	data->ntags++;
@@ -331,14 +339,14 @@ render(LogicalDecodingContext *ctx, MlcBinding *binding, HeapTuple tuple,
 	resetStringInfo(out);
 	if (mlc_payload_lacks_key(binding, tuple, desc))
 	{
-		purge(ctx, binding->rule);
+		purge(ctx, binding->rule, NO_KEY);
 		return false;
 	}
 	if (!mlc_render_key(&job))
 	{
 		/* Where others can render the key, they may have cached it. */
 		if (job.failure != MLC_FAILURE_DATA)
-			purge(ctx, binding->rule);
+			purge(ctx, binding->rule, NO_KEY);
 		if (data->sink)
 			mlc_uncached_report(binding->rule->key, strlen(binding->rule->key),
 								job.reason, NULL);
@@ -355,7 +363,7 @@ render(LogicalDecodingContext *ctx, MlcBinding *binding, HeapTuple tuple,
 		case MLC_RENDER_TOO_LONG:
 			/* such a key cannot be cached, so there is nothing to remove */
 			if (mlc_rule_is_indirect(binding->rule))
-				purge(ctx, binding->rule);
+				purge(ctx, binding->rule, NO_KEY);
 			return false;
 	}
 	return false;
@@ -431,7 +439,7 @@ apply_binding(LogicalDecodingContext *ctx, MlcBinding *binding,
 		if (rule->tag)
 			emit_written_tag(ctx, rule);
 		else
-			purge(ctx, rule);
+			purge(ctx, rule, NO_KEY);
 		return;
 	}
 
@@ -442,7 +450,7 @@ apply_binding(LogicalDecodingContext *ctx, MlcBinding *binding,
 	if (mlc_rule_is_recorded(rule))
 	{
 		if (data->sink == NULL || data->sink->has_pages(rule))
-			purge(ctx, rule);
+			purge(ctx, rule, NO_WAY_BACK);
 		return;
 	}
 
@@ -450,7 +458,7 @@ apply_binding(LogicalDecodingContext *ctx, MlcBinding *binding,
 	if (rule->tag && !mlc_rule_tags_rows(rule) && rule->capture == MLC_CAPTURE_WAL)
 	{
 		if (!MLC_FAULT_SKIP("decode-tag"))
-			purge(ctx, rule);
+			purge(ctx, rule, "Its table has changed.");
 		return;
 	}
 
@@ -477,7 +485,7 @@ apply_binding(LogicalDecodingContext *ctx, MlcBinding *binding,
 		case REORDER_BUFFER_CHANGE_UPDATE:
 			if (newtuple == NULL || !binding->identity)
 			{
-				purge(ctx, rule);
+				purge(ctx, rule, NO_KEY);
 				break;
 			}
 
@@ -490,7 +498,7 @@ apply_binding(LogicalDecodingContext *ctx, MlcBinding *binding,
 			{
 				if (render(ctx, binding, oldtuple, desc, &data->oldkey))
 					emit_old(ctx, binding, oldtuple, relation, &data->oldkey);
-				purge(ctx, rule);
+				purge(ctx, rule, NO_KEY);
 				break;
 			}
 			have_new = render(ctx, binding, newtuple, desc, &data->key);
@@ -505,7 +513,7 @@ apply_binding(LogicalDecodingContext *ctx, MlcBinding *binding,
 
 		case REORDER_BUFFER_CHANGE_DELETE:
 			if (oldtuple == NULL || !binding->identity)
-				purge(ctx, rule);
+				purge(ctx, rule, NO_KEY);
 			else if (render(ctx, binding, oldtuple, desc, &data->oldkey))
 				emit_old(ctx, binding, oldtuple, relation, &data->oldkey);
 			break;
@@ -544,14 +552,14 @@ rule_changed(LogicalDecodingContext *ctx, Relation relation,
 		MlcRule    *rule = mlc_rule_from_tuple(oldtuple, desc);
 
 		rule->is_gone = newtuple == NULL;
-		emit_all(ctx, rule);
+		emit_all(ctx, rule, rule->is_gone ? "The rule was detached." : "The rule was altered.");
 	}
 	if (newtuple)
 	{
 		MlcRule    *rule = mlc_rule_from_tuple(newtuple, desc);
 
 		rule->is_new = change->action == REORDER_BUFFER_CHANGE_INSERT;
-		emit_all(ctx, rule);
+		emit_all(ctx, rule, rule->is_new ? "The rule was attached." : "The rule was altered.");
 	}
 }
 
@@ -671,7 +679,7 @@ passes_over(LogicalDecodingContext *ctx, const MlcRule *rule, bool lacks_rows)
 	if (likely(!lacks_rows) || !reads_rows(rule))
 		return false;
 	if (rule->tag || mlc_rule_is_source(rule))
-		purge(ctx, rule);
+		purge(ctx, rule, MLC_PURGE_TOO_LARGE);
 	else
 		data->sink->outgrow(rule);
 	return true;
@@ -720,7 +728,7 @@ truncate_cb(LogicalDecodingContext *ctx, ReorderBufferTXN *txn, int nrelations,
 		if (rules == NULL)
 			continue;
 		for (int j = 0; j < rules->nbindings; j++)
-			purge_now(ctx, rules->bindings[j].rule);
+			purge_now(ctx, rules->bindings[j].rule, "Its table was truncated.");
 	}
 }
 
@@ -796,7 +804,7 @@ message_cb(LogicalDecodingContext *ctx, ReorderBufferTXN *txn, XLogRecPtr lsn,
 		if (!probe)
 			note(data, &data->covered, rule->id);
 		if (section.flags & MLC_MESSAGE_ALL)
-			purge(ctx, rule);
+			purge(ctx, rule, "A transaction has altered what it caches, or has changed too many of its rows.");
 		if (data->sink && data->sink->is_outgrown(rule))
 			continue;
 		while ((result = mlc_event_message_next_key(&reader, &op, &key, &keylen)) > 0)
@@ -853,14 +861,14 @@ commit_cb(LogicalDecodingContext *ctx, ReorderBufferTXN *txn,
 					(errmsg("transaction %u changed the table of cache rule %d without its trigger",
 							txn->xid, rule->id),
 					 errdetail("All entries of the rule are removed.")));
-		purge(ctx, rule);
+		purge(ctx, rule, "Its table was changed without its trigger.");
 	}
 	foreach(lc, data->purge_again)
 	{
 		MlcRule    *rule = mlc_rule_by_id(lfirst_int(lc));
 
 		if (rule)
-			purge_now(ctx, rule);
+			purge_now(ctx, rule, data->reason);
 	}
 	if (data->sink)
 		data->sink->commit();

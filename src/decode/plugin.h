@@ -20,9 +20,12 @@
 
 struct ReorderBufferTXN;
 
+#define MLC_PURGE_TOO_LARGE "A transaction has changed too many of its rows."
+
 /*
  * Where events go inside the relay.  Called under a historic snapshot: no
  * SPI, no waiting.  What the pointers reach is good during the call only.
+ * The payload of a purge is a constant sentence that gives its reason.
  */
 typedef struct MlcSink
 {

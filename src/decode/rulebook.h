@@ -10,6 +10,7 @@
 
 #include "postgres.h"
 
+#include "base/throttle.h"
 #include "rule/rule.h"
 
 /* What sending needs to know of a rule; lives as long as the relay. */
@@ -35,6 +36,8 @@ typedef struct MlcRelayRule
 	char	  **servers;
 	MlcVersion	distrusted;		/* at this purge, versions do not tell old
 								 * entries from new */
+	const char *purge_reason;	/* of its last purge: a constant sentence */
+	MlcThrottle throttle;		/* of that in the log */
 	XLogRecPtr	widened;		/* the commit that made a column a text */
 	bool		gone;			/* its keys may be set as free keys */
 	MlcVersion	outgrown;		/* of the last transaction that purged it for

@@ -355,6 +355,15 @@ remove_stream(MlcTarget *target)
 
 /* ---- purges ---- */
 
+void
+mlc_purge_log(MlcRelayRule *rule, const char *reason)
+{
+	if (mlc_throttle_admits(&rule->throttle, reason))
+		ereport(LOG,
+				(errmsg("mlcache: purging the entries of '%s'", rule->key ? rule->key : rule->tag_glob),
+				 errdetail("%s", reason)));
+}
+
 static bool
 remember_or_forget(MlcTarget *target, MlcRelayRule *rule)
 {

@@ -54,4 +54,7 @@ extern MlcFound mlc_purge_find(const MlcReply *names, List *templates);
 typedef bool (*MlcKeyTest) (List *arg, const char *key, bool by_guard);
 extern MlcFound mlc_purge_find_by(const MlcReply *names, MlcKeyTest test, List *arg);
 
+/* Logs that the rule is purged.  reason is a constant sentence. */
+extern void mlc_purge_log(MlcRelayRule *rule, const char *reason);
+
 #endif							/* MLC_DELIVER_PURGE_H */

@@ -697,6 +697,7 @@ mlc_void_begin(MlcDestination *destination, MlcBatchEvent *purge)
 	}
 	if (!concerns)
 		return true;
+	mlc_purge_log(rule, rule->purge_reason);
 	drain(destination);
 	if (rule->template)
 		release_keys(destination, purge, replicates);

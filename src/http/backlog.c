@@ -183,3 +183,23 @@ mlc_backlog_age(MlcBacklog *backlog)
 {
 	return first(backlog) ? (GetCurrentTimestamp() - first(backlog)->since) / 1000.0 : 0;
 }
+
+bool
+mlc_backlog_has_all(MlcBacklog *backlog)
+{
+	return first(backlog) && first(backlog)->key[0] == '\0';
+}
+
+void
+mlc_backlog_rewind(MlcBacklog *backlog, uint64 now)
+{
+	dlist_iter	iter;
+
+	backlog->offered = 0;
+	dlist_foreach(iter, &backlog->order)
+	{
+		WaitingKey *waiting = dlist_container(WaitingKey, link, iter.cur);
+
+		waiting->settled = Min(waiting->settled, now);
+	}
+}

@@ -51,4 +51,10 @@ extern uint64 mlc_backlog_settled(MlcBacklog *backlog, uint64 now);
 /* For how many ms the oldest key has been waiting; 0 if there is none. */
 extern double mlc_backlog_age(MlcBacklog *backlog);
 
+/* Do all pages wait? */
+extern bool mlc_backlog_has_all(MlcBacklog *backlog);
+
+/* The clock is set back to this reading.  A purge that is under way counts for nothing. */
+extern void mlc_backlog_rewind(MlcBacklog *backlog, uint64 now);
+
 #endif							/* MLC_HTTP_BACKLOG_H */

@@ -62,7 +62,7 @@ mlc_purger_create(const MlcHttpServer *server)
 	purger->server = server;
 	purger->identity = mlc_position_identity(server);
 	purger->heard = purger->to_save = mlc_position_read(server->serverid, purger->identity);
-	purger->repeated = purger->saved = purger->heard;
+	purger->repeated = purger->saved = purger->to_keep = purger->heard;
 	purger->most = server->provider->keys;
 	purger->stat = mlc_edges_claim(server->serverid);
 	purger->call = mlc_call_create();
@@ -103,12 +103,38 @@ mlc_purger_add(MlcPurger *purger, const char *text, size_t len, XLogRecPtr commi
 {
 	char		key[MLC_SURROGATE_LEN + 1];
 
-	if (commit <= purger->heard || (text && len == 0))
+	if (commit <= purger->heard || len == 0)
 		return;
-	if (text)
-		mlc_provider_spell(text, len, key);
-	mlc_backlog_add(&purger->changes, text ? key : NULL, purger->heard, commit, 0,
-					purger->server->backlog);
+	mlc_provider_spell(text, len, key);
+	mlc_backlog_add(&purger->changes, key, purger->heard, commit, 0, purger->server->backlog);
+}
+
+void
+mlc_purger_add_all(MlcPurger *purger, XLogRecPtr commit, const char *reason)
+{
+	if (commit <= purger->heard)
+		return;
+	purger->reason = reason;
+	mlc_backlog_add(&purger->changes, NULL, purger->heard, commit, 0, 0);
+}
+
+/* The caches in front of this one wait until it has passed the position again. */
+static void
+take_back_progress(MlcPurger *purger, XLogRecPtr position)
+{
+	purger->to_save = Min(purger->to_save, position);
+	purger->repeated = Min(purger->repeated, position);
+	purger->saved = Min(purger->saved, position);
+}
+
+void
+mlc_purger_rewind(MlcPurger *purger, XLogRecPtr position)
+{
+	if (position >= purger->heard)
+		return;
+	purger->heard = position;
+	take_back_progress(purger, position);
+	mlc_backlog_rewind(&purger->changes, position);
 }
 
 /* ---- answers ---- */
@@ -143,6 +169,22 @@ follow_up(MlcPurger *purger, TimestampTz now)
 }
 
 static void
+log_purge(MlcPurger *purger)
+{
+	const MlcHttpServer *server = purger->server;
+	const char *reason = purger->reason ? purger->reason : "More keys were waiting than its backlog holds.";
+
+	if (server->provider->is_cdn && !server->all_key)
+		ereport(LOG,
+				(errmsg("mlcache: server \"%s\" has dropped everything that it had cached", server->name),
+				 errdetail("%s", reason)));
+	else if (mlc_throttle_admits(&purger->throttle, reason))
+		ereport(LOG,
+				(errmsg("mlcache: server \"%s\" has dropped all its pages", server->name),
+				 errdetail("%s", reason)));
+}
+
+static void
 succeed(MlcPurger *purger, TimestampTz now)
 {
 	MlcTargetStat *stat = purger->stat;
@@ -160,12 +202,12 @@ succeed(MlcPurger *purger, TimestampTz now)
 		stat->lag_ms_max = Max(stat->lag_ms_max, stat->lag_ms);
 	}
 	LWLockRelease(mlc_shared->lock);
-	if (first_time && purger->keys == NIL && purger->server->provider->is_cdn && !purger->server->all_key)
-		ereport(LOG,
-				(errmsg("mlcache: server \"%s\" has dropped everything that it had cached",
-						purger->server->name)));
+	if (first_time && purger->keys == NIL)
+		log_purge(purger);
 	follow_up(purger, now);
 	mlc_backlog_done(purger->served);
+	if (first_time && !mlc_backlog_has_all(&purger->changes))
+		purger->reason = NULL;
 	if (mlc_backlog_age(purger->served) == 0)
 		purger->most = purger->server->provider->keys;
 	purger->doubt = MLC_DOUBT_NONE;
@@ -200,8 +242,11 @@ blame_keys(MlcPurger *purger, MlcHttpVerdict verdict)
 	if (count > 1 && (doubt == MLC_DOUBT_KEYS || purger->most < most))
 		purger->most = count / 2;
 	else if (doubt == MLC_DOUBT_KEYS)
+	{
+		purger->reason = "It has refused a key.";
 		mlc_backlog_add(purger->served, NULL, purger->served->offered_at,
 						purger->served->offered_at, 0, 0);
+	}
 	else
 		purger->doubt = MLC_DOUBT_OPEN;
 	return doubt == MLC_DOUBT_KEYS || purger->most < most;
@@ -346,7 +391,7 @@ tell_foreign(MlcPurger *purger, TimestampTz now)
 }
 
 static void
-tell_progress(MlcPurger *purger, TimestampTz now)
+tell_progress(MlcPurger *purger, XLogRecPtr owed, TimestampTz now)
 {
 	const MlcHttpServer *server = purger->server;
 	XLogRecPtr	purged = mlc_backlog_settled(&purger->changes, purger->heard);
@@ -363,7 +408,8 @@ tell_progress(MlcPurger *purger, TimestampTz now)
 	{
 		purger->repeated = purger->to_save;
 		purger->saved = mlc_backlog_settled(&purger->overtaken, purger->repeated);
-		mlc_position_save(server->serverid, purger->identity, purger->saved);
+		mlc_position_save(server->serverid, purger->identity, Min(purger->saved, purger->to_keep));
+		purger->to_keep = owed;
 		purger->to_save = purged;
 		purger->save_at =
 			TimestampTzPlusMilliseconds(now, Max(server->repeat_after, SAVE_DISTANCE));
@@ -371,7 +417,7 @@ tell_progress(MlcPurger *purger, TimestampTz now)
 }
 
 long
-mlc_purger_run(MlcPurger *purger, XLogRecPtr applied, XLogRecPtr behind)
+mlc_purger_run(MlcPurger *purger, XLogRecPtr applied, XLogRecPtr behind, XLogRecPtr owed)
 {
 	TimestampTz now;
 	MlcBacklog *backlog;
@@ -391,7 +437,7 @@ mlc_purger_run(MlcPurger *purger, XLogRecPtr applied, XLogRecPtr behind)
 	}
 	tell_lag(purger);
 	tell_foreign(purger, now);
-	tell_progress(purger, now);
+	tell_progress(purger, owed, now);
 
 	/* The longer an answer takes, the less often it is looked for. */
 	if (purger->calling)

@@ -10,6 +10,7 @@
 
 #include "postgres.h"
 
+#include "base/throttle.h"
 #include "http/backlog.h"
 #include "shm/segment.h"
 
@@ -41,6 +42,12 @@ typedef struct MlcPurger
 	XLogRecPtr	saved;			/* the same, but not past a key that is
 								 * overtaken */
 
+	/* As to_save, for the file.  It passes no change that is owed a purge. */
+	XLogRecPtr	to_keep;
+	const char *reason;			/* why all pages are to go; NULL: too many
+								 * keys */
+	MlcThrottle throttle;
+
 	MlcHttpCall *call;
 	MemoryContext call_context;
 	MlcBacklog *served;			/* by the last call */
@@ -66,15 +73,23 @@ extern void mlc_purger_configure(MlcPurger *purger, const MlcHttpServer *server)
 /* Forgets the cache, its position included. */
 extern void mlc_purger_destroy(MlcPurger *purger);
 
-/* A commit has changed a key or tag; NULL: it may concern any page. */
+/* A commit has changed a key or tag. */
 extern void mlc_purger_add(MlcPurger *purger, const char *text, size_t len,
 						   XLogRecPtr commit);
+
+/* A commit may concern any page.  reason is a constant sentence, for the log. */
+extern void mlc_purger_add_all(MlcPurger *purger, XLogRecPtr commit, const char *reason);
+
+/* Takes the changes after this position once more, when they are added again. */
+extern void mlc_purger_rewind(MlcPurger *purger, XLogRecPtr position);
 
 /*
  * Takes an answer and begins the next call.  All changes up to "applied" have
  * been added, and applied by Redis.  The gateways that this cache may fetch its
- * pages from are done up to "behind".  Returns in how many ms to call again.
+ * pages from are done up to "behind".  Changes after "owed" may need a further
+ * purge.  Returns in how many ms to call again.
  */
-extern long mlc_purger_run(MlcPurger *purger, XLogRecPtr applied, XLogRecPtr behind);
+extern long mlc_purger_run(MlcPurger *purger, XLogRecPtr applied, XLogRecPtr behind,
+						   XLogRecPtr owed);
 
 #endif							/* MLC_HTTP_PURGER_H */

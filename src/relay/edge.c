@@ -34,7 +34,7 @@ static MemoryContext loaded = NULL; /* holds the list and the options */
 static List *purgers = NIL;
 static long timeout = PG_INT32_MAX;
 static bool accepted = false;	/* by a Redis, so this is no copy of another */
-static List *judged = NIL;		/* ids of rules whose purges the sink takes */
+static XLogRecPtr owed_after = PG_UINT64_MAX;	/* see mlc_edge_owe() */
 
 /* Of the transaction that is being decoded. */
 static MemoryContext decoded = NULL;
@@ -44,9 +44,9 @@ static List *listings = NIL;	/* StringInfo */
 
 /* Changes up to the position will not come, so their keys are not known. */
 static void
-close_gap(MlcPurger *purger)
+close_gap(MlcPurger *purger, MlcVersion position)
 {
-	mlc_purger_add(purger, NULL, 0, mlc_intake_position().lsn);
+	mlc_purger_add_all(purger, position.lsn, "It is new, or the WAL with its changes is gone.");
 }
 
 /* Takes the purger of this cache out of the list, or makes one. */
@@ -68,7 +68,7 @@ purger_for(const MlcHttpServer *server)
 		}
 	}
 	purger = mlc_purger_create(server);
-	close_gap(purger);
+	close_gap(purger, mlc_version_later(mlc_intake_position(), mlc_intake_version()));
 	return purger;
 }
 
@@ -107,6 +107,16 @@ mlc_edge_load(void)
 	}
 }
 
+/* A NULL text stands for all pages. */
+static void
+add(MlcPurger *purger, const MlcRelayRule *rule, const char *text, size_t len, XLogRecPtr commit)
+{
+	if (text)
+		mlc_purger_add(purger, text, len, commit);
+	else
+		mlc_purger_add_all(purger, commit, rule->id == MLC_RULE_FREE ? "A pattern was invalidated." : rule->purge_reason);
+}
+
 static void
 note(MlcRelayRule *rule, const char *text, uint32 len, MlcVersion version)
 {
@@ -117,7 +127,7 @@ note(MlcRelayRule *rule, const char *text, uint32 len, MlcVersion version)
 		MlcPurger  *purger = lfirst(lc);
 
 		if (mlc_rulebook_names(rule, purger->server->name))
-			mlc_purger_add(purger, text, len, version.lsn);
+			add(purger, rule, text, len, version.lsn);
 	}
 }
 
@@ -174,18 +184,30 @@ mlc_edge_hear(const MlcEvent *event, const MlcRule *rule)
 	copy = mlc_rulebook_enter(rule);
 	old = switch_to_decoded();
 	purged = list_append_unique_ptr(purged, copy);
-
-	/* Documents are also purged after decoding, by relay/round.c. */
-	MemoryContextSwitchTo(TopMemoryContext);
-	if (rule->document == 0)
-		judged = list_append_unique_int(judged, copy->id);
 	MemoryContextSwitchTo(old);
 }
 
 void
-mlc_edge_outgrow(MlcRelayRule *rule)
+mlc_edge_purge(MlcRelayRule *rule)
 {
 	note(rule, NULL, 0, mlc_intake_version());
+}
+
+void
+mlc_edge_owe(XLogRecPtr after)
+{
+	owed_after = after;
+}
+
+void
+mlc_edge_note_late(MlcRelayRule *rule, const char *key)
+{
+	foreach_ptr(MlcPurger, purger, purgers)
+	{
+		if (mlc_rulebook_names(rule, purger->server->name))
+			mlc_purger_rewind(purger, owed_after);
+	}
+	note(rule, key, key ? strlen(key) : 0, mlc_intake_version());
 }
 
 void
@@ -216,10 +238,10 @@ purge_rule(MlcPurger *purger, const MlcRelayRule *rule, XLogRecPtr commit)
 		if (head->serverid != purger->server->serverid || head->rule != rule->id)
 			continue;
 		for (char *key = (char *) (head + 1); key < listing->data + listing->len; key += strlen(key) + 1)
-			mlc_purger_add(purger, key, strlen(key), commit);
+			add(purger, rule, key, strlen(key), commit);
 		return;
 	}
-	mlc_purger_add(purger, NULL, 0, commit);
+	add(purger, rule, NULL, 0, commit);
 }
 
 void
@@ -241,17 +263,8 @@ mlc_edge_commit(void)
 void
 mlc_edge_note(MlcBatch *batch)
 {
-	ListCell   *lc;
-
 	if (purgers == NIL)
 		return;
-	foreach(lc, batch->purges)
-	{
-		MlcBatchEvent *purge = lfirst(lc);
-
-		if (!list_member_int(judged, purge->rule->id))
-			note(purge->rule, NULL, 0, purge->version);
-	}
 	for (int i = 0; i < batch->nevents; i++)
 	{
 		MlcBatchEvent *event = &batch->events[i];
@@ -323,7 +336,7 @@ mlc_edge_run(XLogRecPtr sent)
 	{
 		long		wanted = mlc_purger_run(lfirst(lc),
 											may_purge() ? applied_by_redis(sent) : InvalidXLogRecPtr,
-											done_behind(lfirst(lc)));
+											done_behind(lfirst(lc)), owed_after);
 
 		timeout = Min(timeout, wanted);
 	}
@@ -346,13 +359,21 @@ mlc_edge_rewind_to(XLogRecPtr start)
 }
 
 void
+mlc_edge_rewind(XLogRecPtr start)
+{
+	foreach_ptr(MlcPurger, purger, purgers)
+		mlc_purger_rewind(purger, Min(start, owed_after));
+	owed_after = PG_UINT64_MAX;
+}
+
+void
 mlc_edge_rewound(void)
 {
 	ListCell   *lc;
 
 	forget_decoded();
 	foreach(lc, purgers)
-		close_gap(lfirst(lc));
+		close_gap(lfirst(lc), mlc_intake_position());
 }
 
 void

@@ -28,8 +28,14 @@ extern void mlc_edge_hear(const MlcEvent *event, const MlcRule *rule);
 extern void mlc_edge_listing(const char *message, Size len);
 extern void mlc_edge_commit(void);
 
-/* The transaction purges the rule for its size, so no listing has all its keys. */
-extern void mlc_edge_outgrow(MlcRelayRule *rule);
+/* The relay itself purges the rule at the last decoded commit, so no listing has its keys. */
+extern void mlc_edge_purge(MlcRelayRule *rule);
+
+/* Keys of commits after this are still to come, though Redis is done; PG_UINT64_MAX: none. */
+extern void mlc_edge_owe(XLogRecPtr after);
+
+/* Notes such a key, or with NULL all pages. */
+extern void mlc_edge_note_late(MlcRelayRule *rule, const char *key);
 
 /* Notes the keys and tags of a batch that goes to Redis. */
 extern void mlc_edge_note(MlcBatch *batch);
@@ -42,6 +48,9 @@ extern long mlc_edge_timeout(void);
 
 /* Where decoding must begin again, if Redis needs it from start. */
 extern XLogRecPtr mlc_edge_rewind_to(XLogRecPtr start);
+
+/* Decoding is about to begin again.  A Redis lacks the changes after start, and so may pages. */
+extern void mlc_edge_rewind(XLogRecPtr start);
 
 /* Decoding has begun again: who needed more than it gives loses all pages. */
 extern void mlc_edge_rewound(void);

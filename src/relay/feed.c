@@ -111,7 +111,8 @@ outgrow(MlcRelayRule *rule)
 
 	if (stat)
 		pg_atomic_fetch_add_u64(&stat->purges, 1);
-	mlc_edge_outgrow(rule);
+	rule->purge_reason = MLC_PURGE_TOO_LARGE;
+	mlc_edge_purge(rule);
 	mlc_intake_outgrow(rule);
 	if (rule->read_sets)
 		mlc_readsets_end_epoch();
@@ -355,6 +356,7 @@ mlc_feed_rewind(void)
 	goal_at = 0;
 	mlc_aside_drop(mlc_targets);
 	mlc_cost_count_keys = count_keys;
+	mlc_edge_rewind(lowest_applied(PG_UINT64_MAX));
 	mlc_slot_rewind(&sink, mlc_edge_rewind_to(lowest_applied(InvalidXLogRecPtr)));
 	mlc_catalogs_forget();
 	mlc_intake_reset();

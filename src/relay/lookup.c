@@ -3,9 +3,13 @@
  * relay/lookup.c
  *	  Runs one way back in the relay.
  *
- * It runs read-only, as the document does, within the time that the round gives it, and
- * waits for no lock.  One that fails or runs out of time is reported to health(), and is
- * left alone for ten times as long as it took.
+ * It runs read-only, as the document does, within the time that the round gives it.
+ * One that fails or runs out of time is reported to health(), and is left alone for ten
+ * times as long as it took.
+ *
+ * It stands in the queue of a lock only for a moment, so that other changes are delivered
+ * and no session deadlocks with it.  That moment is long enough for a VACUUM that truncates
+ * the table, which looks for waiters every 20 ms and then gives way.
  *
  *-------------------------------------------------------------------------
  */
@@ -35,6 +39,7 @@
 #define KEY_COST 128			/* bytes that a key takes in a batch, roughly */
 #define REST 10					/* times as long as a failure took */
 #define CANCEL_AGAIN 10			/* ms */
+#define LOCK_WAIT 30			/* ms */
 #define SLOW_SHARE 5			/* a fifth of the timeout counts as slow */
 
 static const MlcTroubleKind slow = {.name = "slow way back",.lifetime = 300};
@@ -154,14 +159,14 @@ typedef struct LookupRun
 	bool		complete;
 } LookupRun;
 
-/* The shortest lock_timeout that there is. */
 static void
-begin_transaction(void)
+begin_transaction(long lock_wait)
 {
 	StartTransactionCommand();
 	XactIsoLevel = XACT_READ_COMMITTED;
 	XactReadOnly = true;
-	(void) set_config_option("lock_timeout", "1ms", PGC_SUSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
+	(void) set_config_option("lock_timeout", psprintf("%ld", Max(lock_wait, 1)), PGC_SUSET,
+							 PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
 }
 
 /* The timer repeats, since a function may catch the cancellation. */
@@ -170,7 +175,7 @@ run_search(void *arg)
 {
 	LookupRun  *run = arg;
 
-	begin_transaction();
+	begin_transaction(run->lookup->locked_out ? 0 : Min(LOCK_WAIT, run->limit / 2));
 	enable_timeout_every(STATEMENT_TIMEOUT, TimestampTzPlusMilliseconds(GetCurrentTimestamp(), run->limit),
 						 CANCEL_AGAIN);
 	run->complete = search(run->lookup, run->batch, run->version);
@@ -190,7 +195,7 @@ report(void *arg)
 	char	  **row;
 	char	   *detail;
 
-	begin_transaction();
+	begin_transaction(0);
 	row = read_source(lookup, "relation, missing_index");
 	if (row != NULL && (error != NULL || row[1] != NULL))
 	{
@@ -234,13 +239,19 @@ mlc_lookup_run(MlcLookup *lookup, MlcBatch *batch, MlcVersion version, long limi
 	lookup->took = TimestampDifferenceMilliseconds(began, GetCurrentTimestamp());
 	if (lookup->error && lookup->error->sqlerrcode == ERRCODE_QUERY_CANCELED)
 		return MLC_LOOKUP_LATE;
+	if (lookup->error && lookup->error->sqlerrcode == ERRCODE_LOCK_NOT_AVAILABLE)
+		return MLC_LOOKUP_LOCKED;
 	return run.complete && lookup->error == NULL ? MLC_LOOKUP_DONE : MLC_LOOKUP_FAILED;
 }
 
 void
 mlc_lookup_finish(MlcLookup *lookup, bool may_report)
 {
-	if (lookup->error)
+	bool		locked = lookup->locked_since != 0;
+
+	if (locked && !lookup->locked_out)
+		may_report = false;
+	if (lookup->error && !locked)
 		lookup->not_before = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), REST * lookup->took);
 
 	/* If our own tables are locked, the next failure is reported instead. */
@@ -248,6 +259,8 @@ mlc_lookup_finish(MlcLookup *lookup, bool may_report)
 		(void) attempt(report, lookup);
 	lookup->error = NULL;
 	lookup->took = 0;
-	lookup->overflowed = false;
+	if (locked)
+		return;
+	lookup->overflowed = lookup->locked_out = lookup->has_news = false;
 	mlc_batch_reset(lookup->rows);
 }

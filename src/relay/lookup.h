@@ -27,6 +27,12 @@ typedef struct MlcLookup
 	uint64		read_at;		/* mlc_rule_changes at that time */
 	int			depth;			/* likewise: the tables that it reads */
 
+	/* While a lock is in its way, it keeps its rows from round to round. */
+	TimestampTz locked_since;	/* 0: there is none */
+	bool		locked_out;		/* for so long that the document was purged */
+	bool		has_news;		/* rows that Redis has had no removal for */
+	XLogRecPtr	rows_after;		/* the commits of all rows come after this */
+
 	/* Of its last run in this round; the error is in the round's context. */
 	long		took;			/* ms */
 	ErrorData  *error;
@@ -36,6 +42,7 @@ typedef enum MlcLookupResult
 {
 	MLC_LOOKUP_DONE,
 	MLC_LOOKUP_LATE,			/* more time might do */
+	MLC_LOOKUP_LOCKED,			/* and so might a later round */
 	MLC_LOOKUP_FAILED			/* every document must go */
 } MlcLookupResult;
 
@@ -45,7 +52,7 @@ typedef enum MlcLookupResult
  */
 extern MlcLookupResult mlc_lookup_run(MlcLookup *lookup, MlcBatch *batch, MlcVersion version, long limit);
 
-/* At the end of a round, and called likewise: forgets the rows, and may tell health(). */
+/* At the end of a round, likewise: forgets the rows unless it is locked, and may tell health(). */
 extern void mlc_lookup_finish(MlcLookup *lookup, bool may_report);
 
 #endif							/* MLC_RELAY_LOOKUP_H */

@@ -35,6 +35,7 @@
 #include "utils/guc.h"
 #include "utils/memutils.h"
 
+#define FORGOTTEN "What the entries have read is no longer known, or DDL has changed its meaning."
 #define FIRST_RULE (MLC_RULE_FETCHED - 1)
 
 /* Stands for pages.  Its removals are for HTTP caches, and find nothing in Redis. */
@@ -238,6 +239,8 @@ send_document(int32 id, const char *key, bool evicted, MlcTakeEvent take)
 		return;
 	if (key)
 		event.op = evicted ? MLC_OP_INVALIDATE : rule->action;
+	else
+		event.payload = FORGOTTEN;
 	if (rule->stat)
 		pg_atomic_fetch_add_u64(key ? &rule->stat->events : &rule->stat->purges, 1);
 	take(&event, rule);
@@ -271,7 +274,7 @@ send_purge(MlcTakeEvent take)
 	purge_documents(documents, take);
 	foreach_ptr(MlcRule, rule, rules)
 	{
-		MlcEvent	event = {.op = MLC_OP_TRUNCATE,.rule = rule->id};
+		MlcEvent	event = {.op = MLC_OP_TRUNCATE,.rule = rule->id,.payload = FORGOTTEN};
 
 		take(&event, rule);
 	}

@@ -16,6 +16,12 @@
  * after as many steps as the longest way back has tables.  It ends at once when
  * no snapshot has seen more than what is looked up.
  *
+ * A way back that meets a lock keeps its rows for the next round, and "applied" waits.
+ * After mlcache.document_timeout it is locked out: the document is purged, and "applied"
+ * goes on.  HTTP caches are not emptied again under that lock, but get the keys of all
+ * rows when it has ended.  Redis cannot wait for that, since a session that already has
+ * its locks may still fill a document, so it is cleared of them after further changes.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -27,6 +33,7 @@
 #include "base/wal.h"
 #include "decode/catalogs.h"
 #include "decode/intake.h"
+#include "relay/edge.h"
 #include "relay/lookup.h"
 #include "relay/round.h"
 #include "utils/memutils.h"
@@ -35,6 +42,7 @@
 #define HURRIED_REST 8			/* in a hurry, it rests an eighth of a round */
 #define LEAST_SHARE 10			/* ms for one way back */
 #define REPORT_TIME 50			/* ms for the reports of a round */
+#define LOCKED_REST 50			/* ms between rounds while one is locked out */
 #define KEEP_IDLE 600000		/* ms that a source without rows is kept */
 
 typedef struct RoundHold
@@ -56,6 +64,7 @@ static int64 nwaiting = 0;
 static Size waiting_bytes = 0;
 static MlcVersion waiting_before;
 static TimestampTz waiting_since;
+static XLogRecPtr owed_after = PG_UINT64_MAX;	/* see mlc_edge_owe() */
 
 static MlcLookup *
 lookup_of(const MlcRule *source)
@@ -100,8 +109,11 @@ mlc_round_note(const MlcEvent *event, const MlcRule *source)
 		waiting_before = mlc_intake_position();
 		waiting_since = mlc_intake_committed();
 	}
+	lookup->has_news = true;
 	if (lookup->overflowed)
 		return;
+	if (lookup->rows->nevents == 0)
+		lookup->rows_after = mlc_intake_position().lsn;
 	waiting_bytes -= lookup->rows->bytes;
 	mlc_batch_add(lookup->rows, lookup->document, MLC_OP_INVALIDATE, event->key,
 				  event->keylen, NULL, 0, mlc_intake_version());
@@ -139,12 +151,56 @@ waiting_lookups(TimestampTz now)
 }
 
 static void
-empty_document(const MlcLookup *lookup, MlcBatch *batch, List **emptied)
+purge_document(const MlcLookup *lookup, MlcBatch *batch, const char *reason)
 {
+	lookup->document->purge_reason = reason;
 	mlc_batch_purge(batch, lookup->document, mlc_intake_version());
-	*emptied = lappend(*emptied, lookup->document);
+	if (lookup->locked_out)
+		mlc_edge_note_late(lookup->document, NULL);
+	else
+		mlc_edge_purge(lookup->document);
 	if (lookup->stat)
 		pg_atomic_fetch_add_u64(&lookup->stat->purges, 1);
+}
+
+static bool
+is_locked_out(const MlcRelayRule *document)
+{
+	foreach_ptr(MlcLookup, lookup, lookups)
+	{
+		if (lookup->document == document && lookup->locked_out)
+			return true;
+	}
+	return false;
+}
+
+/* since is when earlier rounds first met the lock, or 0. */
+static void
+meet_lock(MlcLookup *lookup, MlcBatch *batch, TimestampTz since)
+{
+	TimestampTz now = GetCurrentTimestamp();
+
+	lookup->locked_since = since != 0 && since < now ? since : now;
+	if (!is_locked_out(lookup->document))
+	{
+		if (!TimestampDifferenceExceeds(lookup->locked_since, now, mlc_document_timeout))
+			return;
+		purge_document(lookup, batch, "A table was locked for longer than mlcache.document_timeout.");
+	}
+	else if (lookup->has_news)
+		mlc_batch_purge(batch, lookup->document, mlc_intake_version());
+	lookup->locked_out = true;
+	lookup->has_news = false;
+}
+
+static void
+hand_over_late_keys(MlcRelayRule *document, const MlcBatch *batch)
+{
+	for (int i = 0; i < batch->nevents; i++)
+	{
+		if (batch->events[i].rule == document)
+			mlc_edge_note_late(document, batch->events[i].key);
+	}
 }
 
 /*
@@ -162,8 +218,10 @@ share_time(List *waiting, MlcBatch *batch, TimestampTz deadline, List **emptied)
 		long		left = Min(TimestampDifferenceMilliseconds(GetCurrentTimestamp(), deadline), mlc_document_timeout);
 		long		share = Min(left, Max(left / sharers, LEAST_SHARE));
 		MlcLookupResult result = MLC_LOOKUP_FAILED;
+		TimestampTz locked_since = lookup->locked_since;
 
 		sharers--;
+		lookup->locked_since = 0;
 		if (list_member_ptr(*emptied, lookup->document))
 			continue;
 		if (share > 2 * lookup->took)
@@ -171,7 +229,14 @@ share_time(List *waiting, MlcBatch *batch, TimestampTz deadline, List **emptied)
 		if (result == MLC_LOOKUP_LATE)
 			late = lappend(late, lookup);
 		else if (result == MLC_LOOKUP_FAILED)
-			empty_document(lookup, batch, emptied);
+		{
+			purge_document(lookup, batch, "The documents of changed rows could not be looked up.");
+			*emptied = lappend(*emptied, lookup->document);
+		}
+		else if (result == MLC_LOOKUP_LOCKED)
+			meet_lock(lookup, batch, locked_since);
+		else if (lookup->locked_out)
+			hand_over_late_keys(lookup->document, batch);
 	}
 	return late;
 }
@@ -189,11 +254,18 @@ look_up_all(MlcBatch *batch, TimestampTz now)
 	for (List *open = waiting; open != NIL;)
 		open = share_time(open, batch, deadline, &emptied);
 	deadline = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), REPORT_TIME);
+	nwaiting = waiting_bytes = 0;
+	owed_after = PG_UINT64_MAX;
 	foreach_ptr(MlcLookup, lookup, waiting)
 	{
 		depth = Max(depth, lookup->depth);
 		mlc_lookup_finish(lookup, GetCurrentTimestamp() < deadline);
+		nwaiting += lookup->has_news;
+		waiting_bytes += lookup->rows->bytes;
+		if (lookup->locked_out)
+			owed_after = Min(owed_after, lookup->rows_after);
 	}
+	mlc_edge_owe(owed_after);
 	mlc_catalogs_forget();
 	return depth;
 }
@@ -206,14 +278,13 @@ run_round(MlcBatch *batch)
 	RoundHold  *hold = MemoryContextAlloc(context, sizeof(RoundHold));
 
 	MLC_FAULT("document-round");
-	hold->before = waiting_before;
+	hold->before = nwaiting > 0 ? waiting_before : mlc_intake_position();
 	hold->steps = look_up_all(batch, began);
 	hold->until = horizon = mlc_wal_insert_end();
 	MemoryContextSwitchTo(context);
 	holds = lappend(holds, hold);
 	MemoryContextSwitchTo(old);
 	mlc_batch_committed(batch, waiting_since);
-	nwaiting = waiting_bytes = 0;
 	ended_at = GetCurrentTimestamp();
 	took = Min(ended_at - began, mlc_document_timeout * INT64CONST(1000));
 
@@ -248,6 +319,11 @@ is_due(void)
 	int64		rested = GetCurrentTimestamp() - ended_at;
 	bool		hurry = nwaiting >= MLC_BATCH_EVENTS || pg_atomic_read_u32(&mlc_relay->hurry) > 0;
 
+	if (owed_after == PG_UINT64_MAX && nwaiting == 0)
+		return false;
+	if (owed_after != PG_UINT64_MAX && rested >= 0 && rested < LOCKED_REST * INT64CONST(1000))
+		return false;
+
 	/* What was committed during a long round must not wait for the next. */
 	return rested < 0 || rested >= (hurry ? took / HURRIED_REST : REST_SHARE * took) ||
 		MLC_FAULT_SKIP("document-rest");
@@ -256,7 +332,7 @@ is_due(void)
 void
 mlc_round_run(MlcBatch *batch)
 {
-	if (nwaiting > 0 && is_due())
+	if (is_due())
 		run_round(batch);
 	if (nwaiting == 0)
 		step_holds(mlc_intake_position().lsn);
@@ -286,5 +362,6 @@ mlc_round_reset(void)
 	if (context)
 		MemoryContextReset(context);
 	lookups = holds = NIL;
+	owed_after = PG_UINT64_MAX;
 	nwaiting = waiting_bytes = 0;
 }

@@ -151,14 +151,27 @@ $t->sql("UPDATE part SET n = 2; SELECT mlcache.invalidate_pattern('part:2*')");
 my $version = rename_agency(7);
 
 $writer->query_safe('BEGIN; LOCK actor, agency, film_actor, part');
-$t->set_conf($patient);
+$t->set_conf('mlcache.document_timeout = 1s');
 $t->sql('SELECT pg_terminate_backend(' . $t->running_relay . ')');
 $holder->quit;
 is($t->sql("SELECT mlcache.wait_applied('$version', '$PATIENCE s')"), 't', 'changes are applied while all tables are locked');
-is(cached('page:20'), undef, 'a way back that meets a lock removes all documents');
+is(cached('page:20'), undef, 'a way back that meets a long lock removes all documents');
 $writer->quit;
 like($t->sql("SELECT detail FROM mlcache.health() WHERE finding = 'slow way back' AND subject = 'page:{id}'"),
 	qr/met a locked table/, 'health() says so');
+
+# A lock that ends in time costs no other document, and holds up no other key.
+$t->set_relay_conf($patient);
+fill('page:20', 'page:9', 'page:10');
+$writer = $t->node->background_psql('postgres');
+$writer->query_safe('BEGIN; REINDEX TABLE actor');
+$version = rename_agency(9);
+$t->sql("SELECT mlcache.invalidate('page:10')");
+$t->is_soon(sub { cached('page:10') }, undef, 'other keys are delivered while a way back is locked');
+is($t->sql("SELECT mlcache.wait_applied('$version', '0')"), 'f', 'but its commit is not applied');
+$writer->quit;
+$t->wait_applied;
+is_deeply([ map { scalar cached($_) } 'page:9', 'page:20' ], [ undef, 'old' ], 'after the lock only its document goes');
 
 # Ways back that never end share their time with one that does, whichever comes first.
 $t->sql(<<'SQL');
