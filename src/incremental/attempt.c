@@ -26,6 +26,7 @@
 #include "depend/recording.h"
 #include "executor/executor.h"
 #include "incremental/attempt.h"
+#include "incremental/usage.h"
 #include "jit/jit.h"
 #include "judge/effects.h"
 #include "l1/l1.h"
@@ -99,7 +100,9 @@ mlc_attempt(const MlcClientQuery *client, TimestampTz deadline, void (*work) (vo
 													  ALLOCSET_DEFAULT_SIZES);
 	attempt.tuplestores = create_queryEnv();
 	attempt.failure = MLC_WHY_NONE;
+	mlc_usage_begin();
 	error = mlc_timelimit_catch(&limit, run_work, NULL);
+	mlc_usage_end();
 	if (error == NULL || attempt.failure != MLC_WHY_NONE)
 		return attempt.failure;
 

@@ -19,6 +19,7 @@
 #include "access/xact.h"
 #include "base/fault.h"
 #include "commands/prepare.h"
+#include "incremental/usage.h"
 #include "invalidate/database_mode.h"
 #include "invalidate/writes.h"
 #include "judge/plan_notes.h"
@@ -472,6 +473,8 @@ mlc_results_before_run(QueryDesc *query, ScanDirection direction)
 {
 	if (!mlc_hit_is_serving(query))
 		note_run();
+	if (unlikely(mlc_usage_is_due))
+		mlc_usage_charge(query);
 	if (mlc_shadowing)
 		mlc_shadow_before_run(query, direction);
 	return mlc_loading && mlc_miss_before_run(query, direction);
@@ -573,6 +576,7 @@ mlc_results_end(void)
 	drop_handover();
 	if (has_run)
 		mlc_key_settings_known = false;
+	mlc_usage_is_due = false;
 	has_run = false;
 	mlc_entry_catalogs_tick = mlc_entry_snapshot_tick = mlc_stamps_now();
 

@@ -122,6 +122,11 @@ for my $without ([], ['delta-jit'])
 		@$without ? '... but not without delta-jit' : 'an attempt compiles nothing');
 }
 
+$query = loaded('SELECT sum(id) FROM sale');
+ask('SELECT pg_stat_statements_reset()', $query);
+is(other("SELECT calls, rows, shared_blks_hit >= pg_relation_size('sale') / 8192 FROM pg_stat_statements WHERE query ~ 'sum.id'"),
+	'1|1|t', 'pg_stat_statements counts the scan as part of the statement');
+
 my $groups = '(SELECT id % 9 AS k, count(*) AS n FROM sale GROUP BY 1) g';
 my $ranking = '(SELECT id % 9 AS k, count(*) AS n FROM sale GROUP BY 1 ORDER BY 2, 1) g';
 my @unordered = (
