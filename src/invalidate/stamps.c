@@ -37,6 +37,7 @@
 #define WAYS 7
 #define REST WAYS				/* index of the shared stamp in a bucket */
 #define LATEST 2				/* writes whose columns a stamp tells apart */
+#define COUNT_BITS 7			/* of the count of each column's commits */
 #define READ_TRIES 1000			/* then a reader gives up, and misses */
 
 /* A standby's ticks are positions in WAL.  After a promotion all of them are in the past. */
@@ -64,12 +65,23 @@ typedef struct TagStamp
 								 * hint, set without the lock */
 } TagStamp;
 
+/*
+ * For each column, how many tags of a bucket are being committed with it.  Word i has
+ * bit i of all 64 counts.  They wrap around, and so are right while the total is small.
+ */
+typedef struct ColumnCounts
+{
+	uint64		total;
+	uint64		bits[COUNT_BITS];
+} ColumnCounts;
+
 typedef struct StampBucket
 {
 	pg_atomic_uint32 version;	/* odd: locked */
 	uint32		hand;			/* the next way to consider for eviction */
 	uint64		tags[WAYS];		/* 0: free */
 	TagStamp	stamps[WAYS + 1];
+	ColumnCounts committing;	/* only for writers */
 } StampBucket;
 
 typedef struct StampTable
@@ -269,11 +281,47 @@ stamp_tag(StampBucket *bucket, uint64 tag, uint64 columns, MlcTick tick)
 	note_write(&bucket->stamps[way_of(bucket, tag)], tick, columns);
 }
 
+static inline void
+count_columns_in(ColumnCounts *counts, uint64 columns)
+{
+	counts->total++;
+	for (int i = 0; i < COUNT_BITS && columns != 0; i++)
+	{
+		counts->bits[i] ^= columns;
+		columns &= ~counts->bits[i];	/* the carry */
+	}
+}
+
+static inline void
+count_columns_out(ColumnCounts *counts, uint64 columns)
+{
+	counts->total--;
+	for (int i = 0; i < COUNT_BITS && columns != 0; i++)
+	{
+		counts->bits[i] ^= columns;
+		columns &= counts->bits[i]; /* the borrow */
+	}
+}
+
+/* The columns that some commit under way may have. */
+static uint64
+counted_columns(const ColumnCounts *counts)
+{
+	uint64		columns = 0;
+
+	if (counts->total >= 1 << COUNT_BITS)
+		return MLC_COLUMNS_ALL;
+	for (int i = 0; i < COUNT_BITS; i++)
+		columns |= counts->bits[i];
+	return columns;
+}
+
 void
 mlc_stamps_prefetch(uint64 tag)
 {
 	__builtin_prefetch(bucket_of(tag), 1);
 	__builtin_prefetch(&bucket_of(tag)->stamps[REST], 1);
+	__builtin_prefetch(&bucket_of(tag)->committing, 1);
 }
 
 void
@@ -286,6 +334,7 @@ mlc_stamps_count_in(MlcWrittenTag *tags, int ntags)
 		written->way = way_of(bucket, written->tag.name);
 		bucket->stamps[written->way].committing++;
 		bucket->stamps[written->way].pending |= written->tag.columns;
+		count_columns_in(&bucket->committing, written->tag.columns);
 		unlock_bucket(bucket);
 	}
 }
@@ -307,7 +356,12 @@ mlc_stamps_count_out(const MlcWrittenTag *tags, int ntags, bool committed)
 			stamp_tag(bucket, written->tag.name, written->tag.columns, tick);
 		Assert(counted->committing > 0);
 		counted->committing--;
-		if (counted->committing == 0)
+		count_columns_out(&bucket->committing, written->tag.columns);
+
+		/* On a busy table some commit is always under way. */
+		if (counted->committing > 0)
+			counted->pending &= counted_columns(&bucket->committing);
+		else
 		{
 			if (written->way == REST && counted->inherits)
 			{

@@ -28,7 +28,7 @@ def struct(name, **fields):
 
 
 # A history is a tuple of (tick, columns), the oldest first.
-Stamp = struct('Stamp', count=0, pending=0, history=((0, ALL),), inherits=False)
+Stamp = struct('Stamp', count=0, pending=(), history=((0, ALL),), inherits=False)
 Entry = struct('Entry', tick=0, result=NOBODY)
 Process = struct(
     'Process', at=0, tick=0, generation=0,
@@ -123,9 +123,9 @@ def put(items, index, item):
 def is_good(shared, name, columns, tick):
     stamps = bucket(shared, name)
     stamp = stamps.get(name, stamps[''])
-    pending = stamp.pending | (stamps[''].pending if stamp.inherits else 0)
+    pending = stamp.pending + (stamps[''].pending if stamp.inherits else ())
     last = min(last_write(stamp.history, columns), shared.tables[TABLE_OF[name]])
-    return not pending & columns and last <= tick
+    return not any(mask & columns for mask in pending) and last <= tick
 
 
 class Model(Rules):
@@ -154,7 +154,7 @@ class Model(Rules):
         if ddl:
             changes['ddl'] = ALL
         count_in = [('count_in', *change) for change in changes.items()]
-        count_out = [('count_out', name) for name in changes]
+        count_out = [('count_out', *change) for change in changes.items()]
         if aborts:
             return self.add('writer', count_in + count_out)
         stamp = [('stamp', *change) for change in changes.items()]
@@ -214,7 +214,8 @@ class Model(Rules):
             stamps = bucket(s.shared, name)
             place = name if name in stamps else ''
             stamp = stamps[place]
-            stamps[place] = stamp._replace(count=stamp.count + 1, pending=stamp.pending | columns)
+            stamps[place] = stamp._replace(count=stamp.count + 1,
+                                           pending=tuple(sorted((*stamp.pending, columns))))
             s = s._replace(shared=with_bucket(s.shared, name, stamps))
             p = p._replace(in_ways=p.in_ways | {name}) if place else p
         yield s, p
@@ -250,15 +251,16 @@ class Model(Rules):
                 tables=put(tables, table, tick)))
         yield s, p
 
-    def count_out(self, s, p, name):
+    def count_out(self, s, p, name, columns):
         stamps = bucket(s.shared, name)
         exact = name in (p.in_ways if self.has('counting out where it counted in') else stamps)
         place = name if exact else ''
         if p.stamps and place in stamps:
             stamp = stamps[place]
-            busy = stamp.count > 1 and self.has('pending columns until the count is 0')
-            stamps[place] = stamp._replace(count=stamp.count - 1,
-                                           pending=stamp.pending if busy else 0)
+            others = list(stamp.pending) if self.has('the pending columns of others') else []
+            if columns in others:
+                others.remove(columns)
+            stamps[place] = stamp._replace(count=stamp.count - 1, pending=tuple(others))
             if not stamps[''].count:
                 stamps = {key: way._replace(inherits=False) for key, way in stamps.items()}
             s = s._replace(shared=with_bucket(s.shared, name, stamps))
@@ -266,7 +268,7 @@ class Model(Rules):
 
     def stamp(self, s, p, name, columns):
         for after in self.record(s, p, name, columns):
-            yield from self.count_out(*after, name)
+            yield from self.count_out(*after, name, columns)
 
     # A reader
 
@@ -568,7 +570,7 @@ SCENARIOS = {
                   'stamping and counting out at once', 'ticks that never go back',
                   "the tick before a load's snapshot", "a table's latest tick"],
     two_columns: ['counting out where it counted in'],
-    an_abort: ['pending columns until the count is 0'],
+    an_abort: ['the pending columns of others'],
     eviction: ["the copy of the rest's history", 'inheriting commits under way',
                'stamping the way of now', 'evicting only idle ways', 'merging an evicted way'],
     two_ways: [],

@@ -341,3 +341,15 @@ b: TRUNCATE t
 f:
 b: CREATE EXTENSION mlcache; select mlcache.cache_results()
 b:
+
+# a finished commit does not stay pending beside another, which does
+a! SELECT v FROM t
+c! SELECT w FROM t
+b@ results-before-stamp
+b& UPDATE t SET w = 1 WHERE id = 1
+d: INSERT INTO t VALUES (3, 0, 0)
+a! SELECT v FROM t
+a=
+c! SELECT w FROM t
+c!
+b<
