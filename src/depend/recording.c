@@ -345,6 +345,15 @@ mlc_recording_add_all_rows(uint64 relation, uint64 columns)
 	}
 }
 
+void
+mlc_recording_relax(MlcRecording *recording, uint64 tag)
+{
+	RecordedTag *entry = tagtable_lookup(recording->tags, tag);
+
+	if (entry != NULL)
+		entry->kinds.schema = 0;
+}
+
 MlcTagKinds
 mlc_recording_kinds(MlcRecording *recording, uint64 tag)
 {

@@ -147,6 +147,9 @@ extern void mlc_recording_add_all_rows(uint64 relation, uint64 columns);
 /* Adds the tag of some rows to one recording. */
 extern void mlc_recording_add_to(MlcRecording *recording, uint64 tag, uint64 columns);
 
+/* Lets a maximum age forgive a strict tag, which the caller knows to stand for rows. */
+extern void mlc_recording_relax(MlcRecording *recording, uint64 tag);
+
 /* The most values of one relation that a recording takes, but for a reserve. */
 #define MLC_RECORDING_VALUES 1000
 

@@ -127,6 +127,7 @@ try_refresh(MlcMaintenance *work, MlcRefresh *refresh, void (*kind) (void *), Ti
 	refresh->previous = work->entry;
 	refresh->is_private = is_behind(work->entry);
 	refresh->saving = work->plain_ns;
+	refresh->began_us = mlc_clock_us();
 	failure = mlc_attempt(&work->client, deadline, kind, refresh);
 	MemoryContextSwitchTo(old);
 	if (failure == MLC_WHY_NONE && refresh->result != NULL)
@@ -140,6 +141,7 @@ try_refresh(MlcMaintenance *work, MlcRefresh *refresh, void (*kind) (void *), Ti
 		work->entry = (MlcEntry *) DatumGetPointer(copy);
 		work->key = refresh->result_key;
 		work->is_refreshed = true;
+		mlc_validated_release(!refresh->is_private);
 	}
 	MemoryContextDelete(memory);
 	work->spent_ns += cpu_ns() - began;

@@ -27,6 +27,7 @@
 #include "incremental/strategy.h"
 #include "judge/observe.h"
 #include "miscadmin.h"
+#include "optimizer/optimizer.h"
 #include "rule/watched.h"
 #include "utils/snapmgr.h"
 
@@ -90,16 +91,50 @@ run_final_query(MlcMaintainedState *state, const MlcSplit *split)
 	run_for_result(state, mlc_attempt_plan(split->final, 0));
 }
 
+/* Adds the logged rows to the inherited tags.  A maximum age may forgive all but DDL. */
 static void
-depend_on_logged_rows(const MlcSplit *split)
+depend_on_rows(const MlcSplit *split)
 {
 	if (MLC_FAULT_SKIP("delta-result-tags"))
 		return;
 	foreach_ptr(MlcPart, part, split->parts)
 	{
 		foreach_ptr(MlcSource, source, part->sources)
-			mlc_recording_add(mlc_readtag_logged(source->relation), source->masks.read);
+		{
+			MlcReadTag	gaps[MLC_GAP_TAGS];
+
+			mlc_recording_add_to(mlc_recording, mlc_readtag_logged(source->relation),
+								 source->masks.read);
+			mlc_sources_gap_tags(source, gaps);
+			for (int i = 1; i < MLC_GAP_TAGS; i++)
+				mlc_recording_relax(mlc_recording, gaps[i].name);
+		}
 	}
+}
+
+/*
+ * A maximum age must know what the policies depend on, and this recording has not run the
+ * parts.  So tell it what a run of the whole statement would have shown.
+ */
+static void
+observe_whole_statement(MlcRecording *recording, Query *query, const MlcEntry *state)
+{
+	MlcObservations *observed = recording->observed;
+	List	   *relations;
+	List	   *functions;
+	bool		has_policies;
+	ListCell   *lc;
+
+	if (MLC_FAULT_SKIP("delta-age-policies"))
+		return;
+	extract_query_dependencies((Node *) query, &relations, &functions, &has_policies);
+	foreach(lc, relations)
+	{
+		if (mlc_observations_meet(observed, MLC_MET_RELATION, lfirst_oid(lc)))
+			mlc_observations_append(observed, &observed->relations, lfirst_oid(lc));
+	}
+	observed->inner_clock |= state->clock_len > 0;
+	recording->runs_code |= state->open_ended;
 }
 
 /* Stores the result of a state that "stored" has just stored, and hands it to the caller. */
@@ -107,18 +142,21 @@ static void
 store_result(MlcRefresh *refresh, MlcMaintainedState *state, const MlcSplit *split,
 			 const MlcEntryLoad *stored)
 {
+	MlcRecheckLoad aging = {.began_us = refresh->began_us,.is_maintained = true};
 	MlcEntryLoad load;
 	StringInfoData value;
 	List	   *inner_relations;
 	Size		head_size;
 
 	begin_entry(&load, refresh, refresh->statement);
+	load.statement = &aging;
 	load.tick = stored->tick;
 	load.generation = stored->generation;
 	mlc_entry_inherit(&load, &stored->made);
-	depend_on_logged_rows(split);
+	depend_on_rows(split);
 	if (!state->head.has_result)
 		run_final_query(state, split);
+	observe_whole_statement(load.recording, refresh->client.query, stored->made.entry);
 
 	/* A hit would hide the statements of functions from an auditing hook. */
 	inner_relations = load.recording->observed->inner_relations;

@@ -22,6 +22,7 @@ typedef struct MlcRefresh
 	const MlcEntry *previous;	/* the result that is out of date */
 	uint32		account;		/* see MlcTuples */
 	int64		saving;			/* the ns that a hit saves */
+	int64		began_us;		/* from when a maximum age counts */
 	bool		may_aggregate;	/* for a load: the strategies to try */
 	bool		may_list;
 	bool		is_private;		/* store nothing; a load may set this too */

@@ -27,7 +27,10 @@ extern bool mlc_sources_any_linear(const MlcPart *part);
 
 #define MLC_GAP_TAGS 4
 
-/* Fills in the tags that a commit stamps if it changes the source without logging its rows. */
+/*
+ * Fills in the tags that a commit stamps if it changes the source without logging its rows.
+ * The first is that of DDL, and the last that of rows which were seen but not asked for.
+ */
 extern void mlc_sources_gap_tags(const MlcSource *source, MlcReadTag tags[MLC_GAP_TAGS]);
 
 #endif							/* MLC_INCREMENTAL_SOURCES_H */

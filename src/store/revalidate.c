@@ -130,7 +130,7 @@ mlc_revalidate_describe(StringInfo out, const MlcRecheckLoad *load, MlcRecording
 	int			start = out->len;
 	MlcPolicies policies;
 
-	if (head.nfilters == 0 && mlc_result_max_age == 0)
+	if (head.nfilters == 0 && mlc_result_max_age == 0 && !load->is_maintained)
 		return;
 	policies = mlc_policies_find(recording->observed);
 	head.hides_rows = policies.hide_rows;

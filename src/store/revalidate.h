@@ -36,6 +36,7 @@ typedef struct MlcRecheckLoad
 {
 	int64		began_us;		/* before its snapshot and its clock */
 	int64		running_ns;		/* without planning; bounds a recheck's time */
+	bool		is_maintained;	/* it is slow, though it keeps no quals */
 } MlcRecheckLoad;
 
 /*

@@ -447,3 +447,22 @@ b: INSERT INTO u SELECT n, n FROM generate_series(2, 40) n
 a* SELECT v, count(*) FROM u GROUP BY v LIMIT 5
 b: INSERT INTO u VALUES (0, 0)
 a!
+
+# a maximum age forgives rows, logged or not, but no DDL
+a* SELECT count(*) > 0 FROM t
+c: SET mlcache.result_max_age = '1h'
+b: COPY t FROM PROGRAM 'echo 3,0,0' (FORMAT csv); INSERT INTO t VALUES (4, 0, 0)
+c=
+b: TRUNCATE t
+c!
+
+# nor what a policy reads [delta-age-policies]
+b: CREATE VIEW ids AS SELECT id FROM u; GRANT ALL ON ids TO one;
+	ALTER TABLE t ENABLE ROW LEVEL SECURITY; CREATE POLICY own ON t USING (w = 0 AND id IN (TABLE ids))
+a: SET ROLE one
+a* SELECT count(*) FROM t
+a: SET mlcache.result_max_age = '1h'
+b: INSERT INTO u VALUES (2, 0)
+a!
+b: UPDATE t SET w = 1 WHERE id = 1
+a=
