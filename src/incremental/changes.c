@@ -45,6 +45,8 @@ typedef struct ChangeSearch
 	Datum	   *values;			/* room for one row */
 	bool	   *nulls;
 	MlcRowSet  *changes;
+	int64		commits;		/* taken so far */
+	MlcRowSet  *entered;		/* rows, each weighing its commit's number */
 } ChangeSearch;
 
 /* ---- snapshots ---- */
@@ -195,6 +197,26 @@ read_values(ChangeSearch *search, const LoggedTable *table, const MlcLoggedRow *
 	}
 }
 
+/*
+ * A commit may replace a version that it has written itself.  No snapshot shows that
+ * version, so where rows are hidden the reader's conditions must not see it either.
+ */
+static void
+refuse_passing_version(ChangeSearch *search, const MlcLoggedRow *row)
+{
+	MlcWeightedRow *version;
+
+	if (!search->source->hides_rows || (row->changed & search->source->masks.tested) == 0)
+		return;
+	if (search->entered == NULL)
+		search->entered = mlc_rowset_create(search->source->desc, NULL);
+	version = mlc_rowset_enter(search->entered, search->values, search->nulls);
+	if (row->sign > 0)
+		version->weight = search->commits;
+	else if (version->weight == search->commits)
+		mlc_attempt_fail(MLC_WHY_DELTA_LIST_CHANGED);
+}
+
 static void
 take_row(ChangeSearch *search, const MlcLoggedRow *row, int weight)
 {
@@ -213,7 +235,10 @@ take_row(ChangeSearch *search, const MlcLoggedRow *row, int weight)
 	 * cancel.
 	 */
 	if (search->part->partials == NIL)
+	{
+		refuse_passing_version(search, row);
 		change->weight = 1;
+	}
 	else
 		change->weight += (int64) weight * row->sign;
 }
@@ -239,6 +264,7 @@ take_commit(const MlcRingRows *commit, void *arg)
 		return false;
 	if (!is_exact(commit, columns))
 		mlc_attempt_fail(MLC_WHY_DELTA_GAP);
+	search->commits++;
 	mlc_log_foreach(row, commit)
 	{
 		CHECK_FOR_INTERRUPTS();

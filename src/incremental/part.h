@@ -19,6 +19,7 @@ typedef struct MlcSource
 {
 	RangeTblEntry *rte;			/* lies in the part's query */
 	bool		is_linear;		/* logged rows can take the table's place */
+	bool		hides_rows;		/* by a policy or a security barrier */
 	Bitmapset  *read;			/* the columns whose changes matter; 0: all */
 	Bitmapset  *tested;			/* those whose values a delta needs */
 	MlcRingHint masks;			/* the same two as masks of tags */

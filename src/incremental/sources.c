@@ -42,6 +42,7 @@ typedef struct SourceWalk
 	MlcPart    *part;
 	List	   *levels;			/* Queries, from the innermost outwards */
 	bool		is_tested;		/* a delta computes the present expression */
+	bool		is_below_barrier;
 } SourceWalk;
 
 static bool visit(Node *node, void *arg);
@@ -137,7 +138,7 @@ visit_from_item(const RangeTblRef * item, SourceWalk *walk)
 	SourceWalk	inner;
 
 	if (rte->rtekind == RTE_RELATION)
-		(void) source_of(walk->part, rte);
+		source_of(walk->part, rte)->hides_rows = walk->is_below_barrier || rte->securityQuals != NIL;
 	if (rte->rtekind == RTE_NAMEDTUPLESTORE)
 		walk->found->reads_partials = true;
 	if (!is_merged(level, rte))
@@ -147,6 +148,7 @@ visit_from_item(const RangeTblRef * item, SourceWalk *walk)
 		return;
 	}
 	inner = enter_level(walk, rte->subquery);
+	inner.is_below_barrier |= rte->security_barrier;
 	(void) visit((Node *) rte->subquery->jointree, &inner);
 	foreach_ptr(TargetEntry, target, rte->subquery->targetList)
 	{
@@ -291,7 +293,7 @@ describe_source(MlcSource *source, bool is_linear)
 static void
 add_part(FoundParts *found, MlcPart *part, Query *level)
 {
-	SourceWalk	walk = {found, part, list_make1(level), true};
+	SourceWalk	walk = {found, part, list_make1(level), true, false};
 	List	   *linear = linear_tables(level, (Node *) level->jointree);
 
 	(void) query_tree_walker(part->rows, visit, &walk, QTW_IGNORE_RANGE_TABLE);

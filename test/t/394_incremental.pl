@@ -466,3 +466,13 @@ b: INSERT INTO u VALUES (2, 0)
 a!
 b: UPDATE t SET w = 1 WHERE id = 1
 a=
+
+# a list under a policy is not tested on a version that no snapshot shows
+b: ALTER TABLE t ENABLE ROW LEVEL SECURITY; CREATE POLICY own ON t USING (w = 0)
+a: SET ROLE one
+a* SELECT id FROM t WHERE v < 5
+b: INSERT INTO t VALUES (3, 9, 0)
+b: UPDATE t SET w = 1 WHERE id = 3
+a=
+b: INSERT INTO t VALUES (4, 9, 0); UPDATE t SET w = 1 WHERE id = 4
+a!
