@@ -77,8 +77,11 @@ MlcKeyAccount *
 mlc_account_open(uint32 id)
 {
 	MlcKeyAccount *set = accounts[id % SETS];
-	MlcKeyAccount *account = find_in_set(set, 0);
+	MlcKeyAccount *account = find_in_set(set, id);
 
+	if (account != NULL)
+		return account;
+	account = find_in_set(set, 0);
 	if (account == NULL)
 		account = &set[pg_prng_uint32(&pg_global_prng_state) % WAYS];
 	memset(account, 0, sizeof(*account));
@@ -86,11 +89,20 @@ mlc_account_open(uint32 id)
 	return account;
 }
 
-void
-mlc_account_read(MlcKeyAccount *account, uint64 written_at, bool has_missed)
+bool
+mlc_account_is_paused(MlcKeyAccount *account)
 {
 	uint32		pause = account->pause;
 
+	account->misses++;
+	if (pause > 0)
+		account->pause = pause - 1;
+	return pause > 0;
+}
+
+void
+mlc_account_read(MlcKeyAccount *account, uint64 written_at, bool has_missed)
+{
 	/* Without a write, a maintained result would be a plain hit too. */
 	if (!has_missed && written_at == account->written_at)
 		return;
@@ -101,11 +113,8 @@ mlc_account_read(MlcKeyAccount *account, uint64 written_at, bool has_missed)
 		account->misses /= 2;
 	}
 	account->reads++;
-	if (!has_missed)
-		return;
-	account->misses++;
-	if (pause > 0)
-		account->pause = pause - 1;
+	if (has_missed)
+		(void) mlc_account_is_paused(account);
 }
 
 /* What a read costs on average without maintenance.  A new account assumes that all miss. */

@@ -13,7 +13,10 @@
 #include "base/reason.h"
 #include "datatype/timestamp.h"
 
-/* The account of one key.  Times are ns of CPU. */
+/*
+ * The account of one key.  Times are ns of CPU.  A shape has one too, which spares its other
+ * keys an attempt that has been in vain, and another for advice.
+ */
 typedef struct MlcKeyAccount
 {
 	uint32		id;
@@ -42,8 +45,11 @@ extern void mlc_account_init(void);
 /* Returns the account with this id, which is not 0, or NULL. */
 extern MlcKeyAccount *mlc_account_find(uint32 id);
 
-/* Returns a new account, which may replace another. */
+/* The same, but makes a missing account, which may replace another. */
 extern MlcKeyAccount *mlc_account_open(uint32 id);
+
+/* Counts a miss, and returns whether it fell into a pause. */
+extern bool mlc_account_is_paused(MlcKeyAccount *account);
 
 /* Counts a read of a result that is not maintained, whose tables have this stamp. */
 extern void mlc_account_read(MlcKeyAccount *account, uint64 written_at, bool has_missed);

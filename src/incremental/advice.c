@@ -1,25 +1,20 @@
 /*-------------------------------------------------------------------------
  *
  * incremental/advice.c
- *	  Whether to offer mlcache.result_incremental as a cure.
+ *	  What the stamps tell of the writes that have outdated a result.
+ *
+ * Must not: decide whether a result is right.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
-#include "analysis/sandbox.h"
 #include "base/list.h"
 #include "incremental/advice.h"
 #include "incremental/delta.h"
 #include "incremental/sources.h"
-#include "incremental/split.h"
-
-typedef struct AdviceSearch
-{
-	Query	   *query;
-	MlcTick		loaded_at;
-	bool		would_help;
-} AdviceSearch;
+#include "rule/watched.h"
+#include "store/tuples.h"
 
 /* Could a delta follow the writes to a part's tables since this tick? */
 static bool
@@ -45,30 +40,70 @@ can_follow(const MlcPart *part, MlcTick since)
 	return true;
 }
 
-static void
-search_advice(void *arg)
+bool
+mlc_advice_can_follow(const MlcSplit *split, MlcTick since)
 {
-	AdviceSearch *search = arg;
-	MlcSplit   *split = mlc_split(search->query, MLC_STRATEGY_INNERMOST);
-
-	/* Only a plan could tell whether the tables of a final query are cheap. */
-	if (!split->is_closed)
-		return;
 	foreach_ptr(MlcPart, part, split->parts)
 	{
-		if (!can_follow(part, search->loaded_at))
-			return;
+		if (!can_follow(part, since))
+			return false;
 	}
-	search->would_help = split->parts != NIL;
+	return true;
 }
 
-bool
-mlc_advice_would_help(Query *query, const MlcEntry *entry)
+/* The latest of what "written" says of each of the entry's tables, given its tag. */
+static MlcTick
+latest_of_tables(const MlcEntry *entry, MlcTick (*written) (uint64))
 {
-	AdviceSearch search = {query, entry->tick, false};
+	MlcTuplesRelation *relation = mlc_tuples_next_relation(entry, NULL);
+	MlcTick		last = 0;
 
-	/* A function may read tables. */
-	if (entry->open_ended)
-		return false;
-	return mlc_sandbox_try(search_advice, &search) == 0 && search.would_help;
+	for (; relation != NULL; relation = mlc_tuples_next_relation(entry, relation))
+	{
+		MlcTick		tick;
+
+		/* This leaves out partitions, which share the tags of their parent. */
+		if (!relation->checked)
+			continue;
+		tick = written(mlc_watched_relation(relation->relid));
+		last = Max(last, tick);
+	}
+	return last;
+}
+
+static MlcTick
+last_seen_row(uint64 table)
+{
+	const MlcReadTag tags[] = {
+		{mlc_readtag_rows(table), MLC_COLUMNS_ALL},
+		{mlc_readtag_logged(table), MLC_COLUMNS_ALL}
+	};
+
+	return mlc_stamps_last(tags, lengthof(tags));
+}
+
+/* Updates of columns that nobody reads go unseen too, and do not count. */
+static MlcTick
+last_unseen_row(uint64 table)
+{
+	const MlcReadTag tags[] = {
+		{mlc_readtag_unseen(table), MLC_COLUMNS_ROWS},
+		{mlc_readtag_unseen_in(table, InvalidOid), MLC_COLUMNS_ROWS}
+	};
+
+	return mlc_stamps_last(tags, lengthof(tags));
+}
+
+MlcTick
+mlc_advice_last_write(const MlcEntry *entry)
+{
+	return latest_of_tables(entry, last_seen_row);
+}
+
+MlcReasonCode
+mlc_advice_for_rows(const MlcEntry *entry)
+{
+	if (latest_of_tables(entry, last_unseen_row) > entry->tick)
+		return MLC_WHY_OUTDATED_UNWATCHED;
+	return MLC_WHY_NONE;
 }

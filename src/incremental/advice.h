@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * incremental/advice.h
- *	  Whether to offer mlcache.result_incremental as a cure.
+ *	  What the stamps tell of the writes that have outdated a result.
  *
  *-------------------------------------------------------------------------
  */
@@ -10,10 +10,16 @@
 
 #include "postgres.h"
 
-#include "nodes/parsenodes.h"
+#include "incremental/split.h"
 #include "store/entry.h"
 
-/* Could deltas have brought this outdated entry of the query up to date?  Plans nothing. */
-extern bool mlc_advice_would_help(Query *query, const MlcEntry *entry);
+/* Could deltas have followed the writes to a split's tables since this tick? */
+extern bool mlc_advice_can_follow(const MlcSplit *split, MlcTick since);
+
+/* The stamp of the latest row that was written to any of the entry's tables. */
+extern MlcTick mlc_advice_last_write(const MlcEntry *entry);
+
+/* Returns a reason whose cure would bring the entry's written rows into the ring, or none. */
+extern MlcReasonCode mlc_advice_for_rows(const MlcEntry *entry);
 
 #endif							/* MLC_INCREMENTAL_ADVICE_H */

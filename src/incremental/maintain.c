@@ -16,6 +16,7 @@
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "base/clock.h"
+#include "base/compat.h"
 #include "base/fault.h"
 #include "base/parallel.h"
 #include "common/hashfn.h"
@@ -26,7 +27,6 @@
 #include "incremental/state.h"
 #include "invalidate/config.h"
 #include "l1/l1.h"
-#include "rule/watched.h"
 #include "storage/proc.h"
 #include "utils/datum.h"
 #include "utils/guc.h"
@@ -35,15 +35,25 @@
 #include "utils/timestamp.h"
 
 #define SLOW_NS 1000000
-#define ADVISE_EVERY 16			/* misses */
+
+/* Advice is renewed after so many misses of a shape, and takes one part in so many of their time. */
+#define ADVISE_EVERY 16
+#define ADVICE_SHARE 200
+#define ADVICE_PLANS 4			/* that a forecast usually makes */
 
 /* An attempt may take so many times as long as a run, and this much more on a busy machine. */
 #define DELTA_RUNS 1
 #define LOAD_RUNS 4
 #define SPARE_MS 200
 
-/* A failed attempt and the run after it must leave this share of statement_timeout unused. */
+/* A failed attempt and the run after it must leave this share of each timeout unused. */
 #define TIMEOUT_RESERVE 0.3
+
+typedef struct UserTimeout
+{
+	TimeoutId	timer;
+	int			setting_ms;
+} UserTimeout;
 
 bool		mlc_result_incremental = false;
 
@@ -72,6 +82,7 @@ mlc_maintain_is_slow(int64 running_ns)
 static TimestampTz
 deadline_for(const MlcMaintenance *work, int runs)
 {
+	const UserTimeout timeouts[] = MLC_STATEMENT_TIMEOUTS;
 	int64		run_ms = mlc_tuples_of(work->entry)->elapsed_ms;
 	int64		allowed_ms = runs * run_ms + SPARE_MS;
 	TimestampTz now = GetCurrentTimestamp();
@@ -79,13 +90,15 @@ deadline_for(const MlcMaintenance *work, int runs)
 	/* Tests must not depend on the speed of the machine. */
 	if (MLC_FAULT_SKIP("results-admission"))
 		allowed_ms = (int64) SECS_PER_HOUR * 1000;
-	if (get_timeout_active(STATEMENT_TIMEOUT))
+	for (const UserTimeout *each = timeouts; each < timeouts + lengthof(timeouts); each++)
 	{
-		TimestampTz timeout = get_timeout_finish_time(STATEMENT_TIMEOUT);
-		int64		left_ms = TimestampDifferenceMilliseconds(now, timeout);
-		int64		reserve_ms = (int64) (TIMEOUT_RESERVE * StatementTimeout) + run_ms;
+		int64		left_ms = TimestampDifferenceMilliseconds(now, get_timeout_finish_time(each->timer));
+		int64		reserve_ms = (int64) (TIMEOUT_RESERVE * each->setting_ms) + run_ms;
 
-		allowed_ms = Min(allowed_ms, left_ms - reserve_ms);
+		if (MLC_FAULT_SKIP("delta-late"))
+			left_ms /= 4;
+		if (get_timeout_active(each->timer))
+			allowed_ms = Min(allowed_ms, left_ms - reserve_ms);
 	}
 	return TimestampTzPlusMilliseconds(now, allowed_ms);
 }
@@ -181,8 +194,8 @@ claim_load(MlcMaintenance *work, MlcKeyAccount *account)
 	return 0;
 }
 
-/* Loads the state and the result from the tables. */
-static void
+/* Loads the state and the result from the tables.  Returns true if that has taken time in vain. */
+static bool
 load_state(MlcMaintenance *work, MlcKeyAccount *account, bool may_list)
 {
 	MlcRefresh	refresh = {
@@ -194,10 +207,10 @@ load_state(MlcMaintenance *work, MlcKeyAccount *account, bool may_list)
 	MlcReasonCode failure;
 
 	if (!refresh.may_aggregate && !may_list)
-		return;
+		return false;
 	deadline = claim_load(work, account);
 	if (deadline == 0)
-		return;
+		return false;
 	failure = try_refresh(work, &refresh, mlc_refresh_by_load, deadline);
 	account->loading_until = 0;
 	work->has_loaded = work->is_refreshed;
@@ -209,6 +222,7 @@ load_state(MlcMaintenance *work, MlcKeyAccount *account, bool may_list)
 		give_up(work, account, work->spent_ns, failure);
 	else if (!work->is_refreshed && may_list)
 		give_up(work, account, work->spent_ns, account->obstacle);
+	return !work->is_refreshed && (failure != MLC_WHY_NONE || refresh.has_planned);
 }
 
 /* ---- a maintained result ---- */
@@ -242,7 +256,7 @@ continue_maintenance(MlcMaintenance *work, MlcKeyAccount *account)
 		why = work->obstacle;
 		if (is_behind(work->entry) ||
 			mlc_account_affords_load(account, work->plain_ns, work->spent_ns))
-			load_state(work, account, true);
+			(void) load_state(work, account, true);
 		else
 			give_up(work, account, work->plain_ns / 4, why);
 	}
@@ -270,6 +284,31 @@ note_rows(MlcKeyAccount *account, const MlcEntry *entry)
 	account->loaded_at = entry->tick;
 }
 
+/* Sessions with the setting off have an account of their own, for advice. */
+static MlcKeyAccount *
+account_of_shape(const MlcMaintenance *work)
+{
+	return mlc_account_open(murmurhash32((uint32) work->shape + mlc_result_incremental) | 1);
+}
+
+/* What has kept one key from beginning is likely to keep the others of its shape. */
+static void
+begin_maintenance(MlcMaintenance *work, MlcKeyAccount *account)
+{
+	MlcKeyAccount *shape = account_of_shape(work);
+	bool		is_list = account->is_list;
+
+	if (mlc_account_is_paused(shape) && shape->is_list == is_list)
+		work->obstacle = shape->obstacle;
+	else if (load_state(work, account, mlc_account_wants_list(account)))
+	{
+		mlc_account_pause(shape, work->plain_ns, work->spent_ns, work->obstacle);
+		shape->is_list = is_list;
+	}
+	else if (work->is_refreshed)
+		shape->failures = 0;
+}
+
 static void
 consider_maintenance(MlcMaintenance *work, MlcKeyAccount *account)
 {
@@ -278,19 +317,30 @@ consider_maintenance(MlcMaintenance *work, MlcKeyAccount *account)
 	if (mlc_tuples_of(work->entry)->has_span)
 		work->obstacle = MLC_WHY_DELTA_CLOCK;
 	else if (mlc_account_wants(account, work->plain_ns))
-		load_state(work, account, mlc_account_wants_list(account));
+		begin_maintenance(work, account);
 }
 
 static void
-consider_advice(MlcMaintenance *work, MlcKeyAccount *account)
+consider_advice(MlcMaintenance *work)
 {
-	if (mlc_tuples_of(work->entry)->has_span)
+	const MlcTuples *rows = mlc_tuples_of(work->entry);
+	MlcKeyAccount *shape = account_of_shape(work);
+	MlcRefresh	forecast = {.may_aggregate = true};
+
+	if (rows->has_span || !has_time_for_load(work, deadline_for(work, LOAD_RUNS)))
 		return;
-	if (!has_time_for_load(work, deadline_for(work, LOAD_RUNS)))
-		return;
-	if (account->misses % ADVISE_EVERY == 0)
-		account->would_help = mlc_advice_would_help(work->client.query, work->entry);
-	work->would_help = account->would_help && work->state == MLC_ENTRY_STALE;
+
+	/* Nobody has asked for advice, so the misses must first have cost more than its plans. */
+	if (!mlc_account_is_paused(shape) &&
+		shape->misses * rows->running_ns >= ADVICE_PLANS * rows->planning_ns)
+	{
+		shape->pause = ADVISE_EVERY;
+		(void) try_refresh(work, &forecast, mlc_refresh_forecast, deadline_for(work, 0));
+		shape->would_help = forecast.would_help;
+		shape->pause = Max(ADVISE_EVERY, ADVICE_SHARE * work->spent_ns / Max(work->plain_ns, SLOW_NS));
+	}
+	if (shape->would_help)
+		work->offer = MLC_WHY_OUTDATED_MAINTAINABLE;
 }
 
 /* ---- a lookup ---- */
@@ -306,31 +356,6 @@ is_outdated(MlcEntryState state, bool is_maintained)
 	if (state == MLC_ENTRY_EXPIRED)
 		return is_maintained;
 	return state == MLC_ENTRY_STALE || state == MLC_ENTRY_BUSY || state == MLC_ENTRY_OLD_SNAPSHOT;
-}
-
-/* The stamp of the latest row that was written to any of the entry's tables. */
-static MlcTick
-last_write(const MlcEntry *entry)
-{
-	MlcTuplesRelation *relation = mlc_tuples_next_relation(entry, NULL);
-	MlcTick		last = 0;
-
-	for (; relation != NULL; relation = mlc_tuples_next_relation(entry, relation))
-	{
-		MlcReadTag	rows[] = {{0, MLC_COLUMNS_ALL}, {0, MLC_COLUMNS_ALL}};
-		uint64		table;
-		MlcTick		written;
-
-		/* This leaves out partitions, which share the tags of their parent. */
-		if (!relation->checked)
-			continue;
-		table = mlc_watched_relation(relation->relid);
-		rows[0].name = mlc_readtag_rows(table);
-		rows[1].name = mlc_readtag_logged(table);
-		written = mlc_stamps_last(rows, lengthof(rows));
-		last = Max(last, written);
-	}
-	return last;
 }
 
 void
@@ -350,18 +375,23 @@ mlc_maintain(MlcMaintenance *work)
 	if (account != NULL && account->pause > 0)
 		is_maintained = false;
 	if (account != NULL && !is_maintained)
-		mlc_account_read(account, last_write(work->entry), has_missed);
+		mlc_account_read(account, mlc_advice_last_write(work->entry), has_missed);
 	if (!has_missed || !mlc_entry_may_load() || !mlc_config_apply())
 		return;
 	if (account == NULL)
 		account = mlc_account_open(id);
 
 	if (is_maintained)
+	{
 		continue_maintenance(work, account);
-	else if (mlc_revalidate_has_max_age())
 		return;
-	else if (mlc_result_incremental)
+	}
+	if (mlc_revalidate_has_max_age())
+		return;
+	if (work->state == MLC_ENTRY_STALE)
+		work->offer = mlc_advice_for_rows(work->entry);
+	if (mlc_result_incremental)
 		consider_maintenance(work, account);
-	else
-		consider_advice(work, account);
+	else if (work->state == MLC_ENTRY_STALE && work->offer == MLC_WHY_NONE)
+		consider_advice(work);
 }

@@ -19,6 +19,7 @@ typedef struct MlcMaintenance
 	/* Set by the caller, who zeroes the rest. */
 	MlcClientQuery client;
 	MlcHash128	statement;		/* its key, without store/vary.h */
+	uint64		shape;			/* the serial of its shape */
 	int64		plain_ns;		/* the CPU time of a run */
 	MlcEntryState state;
 
@@ -29,7 +30,7 @@ typedef struct MlcMaintenance
 	bool		is_refreshed;	/* the entry is the statement's result */
 	bool		has_loaded;		/* it came from the tables, and is no hit */
 	bool		forbids_load;	/* a load would replace a maintained result */
-	bool		would_help;		/* the setting is off, and should be offered */
+	MlcReasonCode offer;		/* a reason with a better cure, or none */
 	MlcReasonCode obstacle;		/* why no delta has served, if known */
 	int64		spent_ns;		/* CPU time */
 } MlcMaintenance;

@@ -19,6 +19,7 @@
 #include "base/list.h"
 #include "depend/observations.h"
 #include "executor/executor.h"
+#include "incremental/advice.h"
 #include "incremental/delta.h"
 #include "incremental/partials.h"
 #include "incremental/refresh.h"
@@ -271,6 +272,32 @@ describe_plan(MlcMaintainedState *state, const PlannedStmt *plan, const MlcTuple
 	}
 }
 
+static MlcChosenSplit
+choose_split(MlcRefresh *refresh)
+{
+	MlcChosenSplit chosen = mlc_strategy_choose(refresh->client.query,
+												mlc_tuples_of(refresh->previous),
+												refresh->may_aggregate, refresh->may_list);
+
+	refresh->obstacle = chosen.obstacle;
+	refresh->is_list = chosen.loads == NIL;
+	refresh->has_planned = chosen.plain != NULL;
+	return chosen;
+}
+
+void
+mlc_refresh_forecast(void *arg)
+{
+	MlcRefresh *refresh = arg;
+	MlcEntryLoad load;
+	const MlcSplit *split;
+
+	begin_state(&load, refresh);
+	split = choose_split(refresh).split;
+	refresh->would_help = split != NULL && mlc_advice_can_follow(split, refresh->previous->tick);
+	mlc_recording_end(load.recording);
+}
+
 void
 mlc_refresh_by_load(void *arg)
 {
@@ -280,9 +307,7 @@ mlc_refresh_by_load(void *arg)
 	MlcChosenSplit chosen;
 
 	begin_state(&load, refresh);
-	chosen = mlc_strategy_choose(refresh->client.query, refresh->may_aggregate, refresh->may_list);
-	refresh->obstacle = chosen.obstacle;
-	refresh->is_list = chosen.loads == NIL;
+	chosen = choose_split(refresh);
 	if (chosen.split == NULL)
 	{
 		mlc_recording_end(load.recording);

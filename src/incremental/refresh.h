@@ -32,11 +32,16 @@ typedef struct MlcRefresh
 	MlcHash128	result_key;
 	bool		has_changed;	/* a delta was not empty */
 	bool		is_list;		/* a load has ruled out partial aggregates */
+	bool		has_planned;	/* a load's choice has taken plans */
+	bool		would_help;		/* what a forecast has found */
 	MlcReasonCode obstacle;		/* why, if known */
 } MlcRefresh;
 
-/* The two kinds of work for mlc_attempt(), each with an MlcRefresh. */
+/* The kinds of work for mlc_attempt(), each with an MlcRefresh. */
 extern void mlc_refresh_by_load(void *arg);
 extern void mlc_refresh_by_delta(void *arg);
+
+/* Chooses as a load would, and asks whether deltas could have followed the latest writes. */
+extern void mlc_refresh_forecast(void *arg);
 
 #endif							/* MLC_INCREMENTAL_REFRESH_H */

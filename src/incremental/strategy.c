@@ -5,7 +5,7 @@
  *
  * Estimates only rule out what is clearly bad, such as aggregating a whole table
  * for a query that stops at a LIMIT.  incremental/account.c judges the rest by
- * what it measures.
+ * what it measures.  Advice asks here too, so that it offers what maintenance would try.
  *
  *-------------------------------------------------------------------------
  */
@@ -16,7 +16,9 @@
 #include "incremental/attempt.h"
 #include "incremental/order.h"
 #include "incremental/strategy.h"
+#include "incremental/tree.h"
 #include "l1/l1.h"
+#include "utils/lsyscache.h"
 
 /* As shares of the plain plan's cost, which may have workers where these have none. */
 #define MAX_JOIN_COST 4.0
@@ -58,9 +60,39 @@ is_too_costly(const MlcSplit *split, Cost plain)
 	return joins > MAX_JOIN_COST * plain;
 }
 
+/* Might a part call the function that has read a table?  Only the final query may. */
+static bool
+hides_tables(const MlcSplit *split, const MlcTuples *previous)
+{
+	if (!previous->has_inner_reads)
+		return false;
+	if (split->final == NULL)
+		return true;
+	foreach_ptr(MlcPart, part, split->aggregates)
+	{
+		if (mlc_tree_calls_user_code(part->rows))
+			return true;
+	}
+	return false;
+}
+
+/* A condition above the grouping prunes partitions for the statement, and not for a load. */
+static bool
+reads_more_partitions(const PlannedStmt *load, const PlannedStmt *plain)
+{
+	ListCell   *lc;
+
+	foreach(lc, list_difference_oid(load->relationOids, plain->relationOids))
+	{
+		if (get_rel_relispartition(lfirst_oid(lc)))
+			return true;
+	}
+	return false;
+}
+
 /* Sets chosen->split if the strategy will do.  Returns what stands against it. */
 static MlcReasonCode
-try_strategy(MlcChosenSplit *chosen, Query *query, MlcStrategy strategy)
+try_strategy(MlcChosenSplit *chosen, Query *query, const MlcTuples *previous, MlcStrategy strategy)
 {
 	MlcSplit   *split = mlc_split(query, strategy);
 	List	   *loads = NIL;
@@ -69,6 +101,8 @@ try_strategy(MlcChosenSplit *chosen, Query *query, MlcStrategy strategy)
 		return split->obstacle;
 	if (mlc_order_matters(split) && !MLC_FAULT_SKIP("delta-order"))
 		return MLC_WHY_DELTA_ORDER;
+	if (hides_tables(split, previous))
+		return MLC_WHY_DELTA_FUNCTION;
 	if (chosen->plain == NULL)
 		chosen->plain = mlc_attempt_plan(query, CURSOR_OPT_PARALLEL_OK);
 	if (is_too_costly(split, chosen->plain->planTree->total_cost))
@@ -77,6 +111,8 @@ try_strategy(MlcChosenSplit *chosen, Query *query, MlcStrategy strategy)
 	{
 		PlannedStmt *load = mlc_attempt_plan(part->load, CURSOR_OPT_PARALLEL_OK);
 
+		if (reads_more_partitions(load, chosen->plain))
+			return MLC_WHY_DELTA_PARTITIONS;
 		if (is_far_too_large(part, load->planTree))
 			return MLC_WHY_DELTA_SIZE;
 		loads = lappend(loads, load);
@@ -87,7 +123,7 @@ try_strategy(MlcChosenSplit *chosen, Query *query, MlcStrategy strategy)
 }
 
 MlcChosenSplit
-mlc_strategy_choose(Query *query, bool may_aggregate, bool may_list)
+mlc_strategy_choose(Query *query, const MlcTuples *previous, bool may_aggregate, bool may_list)
 {
 	const bool	is_allowed[] = {
 		[MLC_STRATEGY_INNERMOST] = may_aggregate,
@@ -102,7 +138,7 @@ mlc_strategy_choose(Query *query, bool may_aggregate, bool may_list)
 
 		if (chosen.split != NULL || !is_allowed[strategy])
 			continue;
-		obstacle = try_strategy(&chosen, query, (MlcStrategy) strategy);
+		obstacle = try_strategy(&chosen, query, previous, (MlcStrategy) strategy);
 		if (chosen.obstacle == MLC_WHY_NONE)
 			chosen.obstacle = obstacle;
 	}

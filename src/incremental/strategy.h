@@ -12,16 +12,21 @@
 
 #include "incremental/split.h"
 #include "nodes/plannodes.h"
+#include "store/tuples.h"
 
 typedef struct MlcChosenSplit
 {
 	MlcSplit   *split;			/* NULL if no strategy is left */
-	PlannedStmt *plain;			/* the plan of the statement as it is */
+	PlannedStmt *plain;			/* the plan of the statement as it is, or NULL if nothing was planned */
 	List	   *loads;			/* a plan for each of the split's aggregates */
 	MlcReasonCode obstacle;		/* the first against a strategy, if known */
 } MlcChosenSplit;
 
-/* Tries the strategies with partial aggregates, and then a list.  For the work of an attempt. */
-extern MlcChosenSplit mlc_strategy_choose(Query *query, bool may_aggregate, bool may_list);
+/*
+ * Tries the strategies with partial aggregates, and then a list, and runs nothing.
+ * "previous" is the statement's last result.  For the work of an attempt.
+ */
+extern MlcChosenSplit mlc_strategy_choose(Query *query, const MlcTuples *previous,
+										  bool may_aggregate, bool may_list);
 
 #endif							/* MLC_INCREMENTAL_STRATEGY_H */

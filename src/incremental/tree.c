@@ -186,6 +186,29 @@ mlc_tree_reads_only_tuplestores(Query *query)
 	return !reads_more((Node *) query, NULL);
 }
 
+static bool
+is_users(Oid function, void *arg)
+{
+	return function >= FirstNormalObjectId && is_impure(function, NULL);
+}
+
+static bool
+calls_user_code(Node *node, void *arg)
+{
+	if (node == NULL)
+		return false;
+	if (IsA(node, Query))
+		return query_tree_walker((Query *) node, calls_user_code, NULL, QTW_IGNORE_JOINALIASES);
+	return check_functions_in_node(node, is_users, NULL) ||
+		expression_tree_walker(node, calls_user_code, NULL);
+}
+
+bool
+mlc_tree_calls_user_code(Query *query)
+{
+	return calls_user_code((Node *) query, NULL);
+}
+
 /* ---- normalizing ---- */
 
 /*

@@ -35,6 +35,9 @@ extern bool mlc_tree_is_self_contained(Query *query);
 /* Does the result depend on nothing but tuplestores and what the key of an entry holds? */
 extern bool mlc_tree_reads_only_tuplestores(Query *query);
 
+/* Does the query call a function that could run statements of its own? */
+extern bool mlc_tree_calls_user_code(Query *query);
+
 /* Returns a query that shares the level's FROM and WHERE, and selects these expressions. */
 extern Query *mlc_tree_select(const Query *level, List *expressions);
 

@@ -107,6 +107,7 @@ maintain(RunningLookup *run)
 	MlcMaintenance work = {
 		.client = {query_of(run), lookup->source, lookup->params},
 		.statement = lookup->key,
+		.shape = mlc_shapes_serial(run->shape),
 		.plain_ns = mlc_shapes_saving(run->shape, run->saves_planning, load_time(run)),
 		.state = run->state,
 		.entry = run->entry,
@@ -115,7 +116,7 @@ maintain(RunningLookup *run)
 
 	mlc_maintain(&work);
 	lookup->obstacle = work.obstacle;
-	lookup->offers_deltas = work.would_help;
+	lookup->offer = work.offer;
 	lookup->forbids_load = work.forbids_load;
 	if (work.has_loaded)
 		work.spent_ns -= work.plain_ns;

@@ -24,8 +24,8 @@ typedef struct MlcLookup
 
 	/* What incremental/maintain.c has to say about a miss: */
 	MlcReasonCode obstacle;		/* the reason to give, if known */
-	bool		offers_deltas;	/* mlcache.result_incremental is the cure */
-	bool		needs_entry;	/* that setting is on */
+	MlcReasonCode offer;		/* a reason with a better cure, or none */
+	bool		needs_entry;	/* mlcache.result_incremental is on */
 	bool		forbids_load;
 } MlcLookup;
 

@@ -76,7 +76,7 @@ struct MlcShape
 	MlcRunCosts costs[2];		/* with a kept plan, and with planning */
 	int64		awake_from;		/* ms; the shape rests until then */
 	int64		used_at;		/* ms, to a second; decides eviction */
-	uint64		serial;			/* for key_diff.c; differs after a reset */
+	uint64		serial;			/* differs after a reset */
 	uint32		explained;		/* misses, up to EXPLAIN_EVERY */
 	Oid			dbid;			/* set under the lock */
 	MlcShapeInfo name;			/* what the statistics show */
@@ -311,6 +311,12 @@ mlc_shapes_find_awake(uint64 hash, uint64 query_id, MlcText text)
 	return NULL;
 }
 
+uint64
+mlc_shapes_serial(const MlcShape *shape)
+{
+	return shape->serial;
+}
+
 /* ---- reasons ---- */
 
 /* Calls mlc_tally_add() for the shape.  The sample is dropped if the lock is busy. */
@@ -387,15 +393,17 @@ reason_of_entry(const MlcEntry *entry, MlcEntryState state)
 	return mlc_reasons_of_entry(state, entry->tags, entry->ntags, relations_of(entry), age);
 }
 
-/* The same reason, with mlcache.result_incremental in its cure. */
+/* The same reason, with the cure of another code. */
 static const MlcReason *
-offer_deltas(const MlcReason *reason)
+with_cure_of(const MlcReason *reason, MlcReasonCode code)
 {
 	MlcReason  *offer = palloc(sizeof(MlcReason));
 
+	if (reason->code == MLC_WHY_OUTDATED_BY_DDL)
+		return reason;
 	offer->message = reason->message;
-	offer->code = MLC_WHY_OUTDATED_MAINTAINABLE;
-	if (reason->code == MLC_WHY_OUTDATED_BY_WRITES)
+	offer->code = code;
+	if (code == MLC_WHY_OUTDATED_MAINTAINABLE && reason->code == MLC_WHY_OUTDATED_BY_WRITES)
 		offer->code = MLC_WHY_OUTDATED_MAINTAINABLE_OR_AGE;
 	return offer;
 }
@@ -420,8 +428,8 @@ explain_miss(MlcShape *shape, const MlcLookup *lookup, MlcMissCause cause,
 		return;
 	else if (entry == NULL)
 		note_reason(shape, mlc_reason(MLC_WHY_EVICTED), false);
-	else if (lookup->offers_deltas)
-		note_reason(shape, offer_deltas(reason_of_entry(entry, state)), false);
+	else if (lookup->offer != MLC_WHY_NONE)
+		note_reason(shape, with_cure_of(reason_of_entry(entry, state), lookup->offer), false);
 	else
 		note_reason(shape, reason_of_entry(entry, state), false);
 }

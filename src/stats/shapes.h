@@ -54,6 +54,9 @@ extern void mlc_shapes_init(void);
  */
 extern MlcShape *mlc_shapes_find_awake(uint64 hash, uint64 query_id, MlcText text);
 
+/* A number by which others can remember the shape, until the statistics are reset. */
+extern uint64 mlc_shapes_serial(const MlcShape *shape);
+
 /* Below, "plans" says that the statement would be planned, and has no plan from earlier. */
 
 /* What a hit saves on an entry whose load took so long. */

@@ -200,6 +200,7 @@ mlc_tuples_add_locks(StringInfo out, const List *relids)
 		MlcTuplesRelation relation = {.relid = lfirst_oid(lc)};
 
 		add_relation(out, &relation, NULL);
+		HEAD(out)->has_inner_reads = true;
 		HEAD(out)->locks_more = true;
 	}
 }

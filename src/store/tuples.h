@@ -32,6 +32,7 @@ typedef struct MlcTuples
 								 * its text and views */
 	bool		generic;		/* its plan was made without the parameters */
 	bool		has_span;		/* it compares with the running clock */
+	bool		has_inner_reads;	/* a function has read a table */
 	int32		typmods[FLEXIBLE_ARRAY_MEMBER]; /* the planner may know them
 												 * better than the parser */
 } MlcTuples;

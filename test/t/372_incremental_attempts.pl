@@ -159,6 +159,7 @@ sub is_maintained
 	return stats('maintained');
 }
 
+is(is_maintained('SELECT count FROM daily, (SELECT max(id) FROM sale) s WHERE day = 2'), 0, 'no load reads a pruned partition');
 is(is_maintained($_), 0, "the order matters to $_") for @unordered;
 is(is_maintained($_), 1, "it does not to $_") for @ordered;
 

@@ -4,6 +4,7 @@ use warnings;
 use FindBin;
 use lib "$FindBin::RealBin/lib";
 use MlcNode;
+use MlcScenes;
 use Test::More;
 
 my $node = MlcNode->new('account');
@@ -67,6 +68,50 @@ for my $reason (sort keys %hopeless)
 
 like(repeated('', "SELECT count(*) FROM sale WHERE md5(repeat(id::text, 20000)) <> '' GROUP BY id ORDER BY id LIMIT 100", $sell, 3, 'maintained, last_reason'),
 	qr/^0\|.*cost too much/, 'a table is not aggregated for a query that stops early');
+
+sql(<<'SQL');
+CREATE FUNCTION cents(n int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN n * 100; END';
+CREATE FUNCTION shops() RETURNS bigint STABLE LANGUAGE sql AS 'SELECT count(*) FROM shop';
+SQL
+my $totals = "(SELECT id, count(*) AS n FROM sale WHERE $slow GROUP BY id) s";
+my %advised = (
+	"SELECT n FROM $totals JOIN shop ON shop = id" => 1,
+	"SELECT sum(cents(id)) FROM sale WHERE $slow" => 1,
+	"SELECT n FROM $totals LIMIT 1500" => 0,
+	"SELECT n FROM " . $totals =~ s/1000/100000/r . ' WHERE id BETWEEN 5 AND 9' => 0,
+	"$count AND shop < (SELECT shops())" => 0);
+
+for my $query (sort keys %advised)
+{
+	is(repeated($off, $query, $sell, 2, "(cure ~ 'incremental')::int") . repeated('', $query, $sell, 3, 'maintained'),
+		$advised{$query} x 2, "advice and maintenance agree on $query");
+}
+like(repeated($off, $count, $copy, 1, 'cure'), qr/mlcache\.watch/, 'after COPY the advice is to watch the table');
+
+# Runs a query three times for each of four keys, and returns how often that has scanned the table.
+sub scans
+{
+	my ($query) = @_;
+	my $reader = MlcScenes::session($node, enable_indexscan => 'off', enable_bitmapscan => 'off');
+
+	$reader->run([ [ 'BEGIN', 0 ] ]);
+	for my $key (map { ($_) x 3 } 1 .. 4)
+	{
+		sql($sell);
+		$reader->run([ [ $query =~ s/KEY/-$key/r, 0 ] ]);
+	}
+	return ($reader->run([ [ "SELECT pg_stat_get_xact_numscans('sale'::regclass)", 0 ] ]))[1];
+}
+
+is(scans("$count AND shop > KEY AND shop < (SELECT shops())"), 12, 'a function that reads a table is refused before any load');
+is(scans("SELECT * FROM (SELECT id, sum(1 / (id - 2000)) FROM sale WHERE $slow AND shop > KEY GROUP BY id) s WHERE id < 2000"),
+	13, 'a load that fails is not tried for each key');
+
+for my $timeout (split /\n/, sql("SELECT name FROM pg_settings WHERE name ~ '^(statement|transaction)_timeout'"))
+{
+	like(repeated("SET mlcache.fault_points = 'results-admission=skip,delta-late=skip'; SET $timeout = '1h';", $count, $sell, 2, 'last_reason'),
+		qr/too long/, "no load begins when $timeout is near");
+}
 
 # Each level uses the column below it three times.
 my $nested = "SELECT id FROM sale WHERE $slow";
