@@ -262,6 +262,7 @@ describe_plan(MlcMaintainedState *state, const PlannedStmt *plan, const MlcTuple
 	state->result = (MlcTuples *) value.data;
 	state->result->planning_ns = previous->planning_ns;
 	state->result->running_ns = previous->running_ns;
+	state->result->loads = previous->loads;
 	state->result->elapsed_ms = previous->elapsed_ms;
 
 	foreach(lc, plan->relationOids)

@@ -169,7 +169,7 @@ begin_miss(const RunningLookup *run)
 	run->lookup->needs_entry = mlc_result_incremental;
 	is_admitted = mlc_shapes_miss(run->shape, run->lookup, run->key, run->state, run->entry);
 	if (is_admitted && mlc_entry_may_load() && mlc_config_apply())
-		mlc_miss_begin(run->shape, run->lookup->key, query_of(run));
+		mlc_miss_begin(run->shape, run->lookup->key, query_of(run), run->entry);
 	else
 		mlc_validated_release(false);
 }

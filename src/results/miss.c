@@ -46,6 +46,10 @@
 /* Sending is timed for this many first rows of a load, and then for one row in so many. */
 #define TIMED_ROWS 17
 
+/* The time of a key is the mean of so many loads, and begins anew if one differs by this factor. */
+#define AVERAGED_LOADS 8
+#define OUTLIER 4
+
 /* The load of a client's statement, in the memory of its recording. */
 typedef struct MlcStatementLoad
 {
@@ -62,6 +66,7 @@ typedef struct MlcStatementLoad
 								 * mlc_clock_ns() */
 	uint64		workers_before; /* MlcWorkerSums.cpu_ns at the start */
 	StringInfoData rows;		/* the value, as store/tuples.c builds it */
+	MlcTuples  *previous;		/* the head of the key's last value, or NULL */
 	uint64		nrows;
 	MlcRunCost	sending;		/* the time to keep and send one row */
 } MlcStatementLoad;
@@ -218,9 +223,14 @@ begin_load(MlcShape *shape, MlcHash128 key, Query *query, bool is_trial)
 }
 
 void
-mlc_miss_begin(MlcShape *shape, MlcHash128 key, Query *query)
+mlc_miss_begin(MlcShape *shape, MlcHash128 key, Query *query, const MlcEntry *previous)
 {
 	begin_load(shape, key, query, false);
+	if (mlc_loading == NULL || previous == NULL)
+		return;
+	mlc_loading->previous = MemoryContextAlloc(mlc_loading->entry.recording->context,
+											   sizeof(MlcTuples));
+	*mlc_loading->previous = *mlc_tuples_of(previous);
 }
 
 void
@@ -395,6 +405,21 @@ leave_out_waits(MlcStatementLoad *load)
 	load->spent_ns += (int64) workers;
 }
 
+/* Each hit is credited with these times, and those of one load vary twofold on a busy machine. */
+static void
+average_times(MlcTuples *rows, const MlcTuples *previous)
+{
+	rows->loads = 1;
+	if (previous == NULL || previous->generic != rows->generic)
+		return;
+	if (Max(rows->running_ns, previous->running_ns) >
+		OUTLIER * Min(rows->running_ns, previous->running_ns))
+		return;
+	rows->loads = Min(previous->loads + 1, AVERAGED_LOADS);
+	rows->planning_ns = (previous->planning_ns * (rows->loads - 1) + rows->planning_ns) / rows->loads;
+	rows->running_ns = (previous->running_ns * (rows->loads - 1) + rows->running_ns) / rows->loads;
+}
+
 /* Completes the value, stores it unless the load is refused, and ends the load. */
 static void
 store_result(MlcStatementLoad *load)
@@ -417,6 +442,7 @@ store_result(MlcStatementLoad *load)
 	rows->planning_ns = load->planning_ns;
 	rows->running_ns = load->spent_ns - load->planning_ns;
 	load->recheck.running_ns = rows->running_ns;
+	average_times(rows, load->previous);
 
 	/* Maintenance begins from an outdated entry. */
 	load->entry.keeps_stale = mlc_result_incremental && mlc_maintain_is_slow(rows->running_ns);

@@ -20,8 +20,11 @@ extern void mlc_miss_judge(Query *query);
 /* The session's load, or NULL.  Any call here may end it, and so does the end of a transaction. */
 extern struct MlcStatementLoad *mlc_loading;
 
-/* Begins a load of the query under "key".  mlc_loading stays NULL if it is refused at once. */
-extern void mlc_miss_begin(MlcShape *shape, MlcHash128 key, Query *query);
+/*
+ * Begins a load of the query under "key".  "previous" is the key's outdated entry, or NULL.
+ * mlc_loading stays NULL if the load is refused at once.
+ */
+extern void mlc_miss_begin(MlcShape *shape, MlcHash128 key, Query *query, const MlcEntry *previous);
 
 /* Begins a trial, if the session may load: a load that stores and counts nothing. */
 extern void mlc_miss_begin_trial(MlcShape *shape, MlcHash128 key, Query *query);

@@ -21,9 +21,9 @@ typedef struct MlcTuples
 {
 	Cost		cost;			/* of the plan, and of making it, as the plan
 								 * cache counts */
-	int64		planning_ns;	/* what the load spent on planning */
-	int64		running_ns;		/* and on running */
-	uint32		elapsed_ms;		/* on both, with all its waits */
+	int64		planning_ns;	/* the mean of the key's recent loads for planning */
+	int64		running_ns;		/* and for running */
+	uint32		elapsed_ms;		/* of the last load, with all its waits */
 	uint32		account;		/* of a maintained result, or 0; see
 								 * incremental/account.h */
 	int			first_row;		/* offset from the start of this struct */
@@ -33,6 +33,7 @@ typedef struct MlcTuples
 	bool		generic;		/* its plan was made without the parameters */
 	bool		has_span;		/* it compares with the running clock */
 	bool		has_inner_reads;	/* a function has read a table */
+	uint8		loads;			/* that the means stand for */
 	int32		typmods[FLEXIBLE_ARRAY_MEMBER]; /* the planner may know them
 												 * better than the parser */
 } MlcTuples;
