@@ -50,18 +50,23 @@ static const char of_results[] =
 " (SELECT json_agg(json_build_array(round(extract(epoch FROM at), 3), seconds, hits, misses, saved_ms, spent_ms))"
 "  FROM mlcache.stat_result_history) AS result_history";
 
+static const char of_verify[] =
+", (SELECT to_json(v) FROM mlcache.stat_result_verify v WHERE runs > 0) AS verify";
+
 /* The document; in the current context. */
 static char *
 document(void)
 {
 	MemoryContext context = CurrentMemoryContext;
 	bool		has_results = OidIsValid(get_relname_relid("result_payoff", get_namespace_oid("mlcache", false)));
+	bool		has_verify = OidIsValid(get_relname_relid("stat_result_verify", get_namespace_oid("mlcache", false)));
 	char	   *json;
 	char	   *copy;
 
 	if (SPI_connect() != SPI_OK_CONNECT)
 		elog(ERROR, "could not connect to SPI");
-	if (SPI_execute(psprintf("%s%s) d", query, has_results ? of_results : ""), true, 1) != SPI_OK_SELECT || SPI_processed != 1)
+	if (SPI_execute(psprintf("%s%s%s) d", query, has_results ? of_results : "", has_verify ? of_verify : ""),
+					true, 1) != SPI_OK_SELECT || SPI_processed != 1)
 		elog(ERROR, "could not gather the report");
 	json = SPI_getvalue(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1);
 	copy = MemoryContextStrdup(context, json);

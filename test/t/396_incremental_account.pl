@@ -141,6 +141,7 @@ ok(!is_right(), 'a spoiled sum is wrong');
 is(sql("SELECT class FROM mlcache.audit('churn')"), 'stale', 'the audit finds that');
 sql("$raise SET mlcache.result_verify = 1; $sum");
 is(sql('SELECT mismatches FROM mlcache.stat_result_verify'), 1, 'so does result_verify');
+like(sql('SELECT mlcache.report()'), qr/"verify":\{"runs":1,"matches":0,"mismatches":1/, 'the report has what it has found');
 is(scalar(grep { sql($raise); !is_right() } 1 .. 4), 0, 'and the spoiled state is not used again');
 
 done_testing();
