@@ -46,6 +46,7 @@
 #include "plan/execstate.h"
 #include "plan/safe_eval.h"
 #include "plan/scan_columns.h"
+#include "storage/ipc.h"
 #include "utils/date.h"
 #include "utils/fmgroids.h"
 #include "utils/fmgrprotos.h"
@@ -496,10 +497,22 @@ mlc_span_start(MlcRecording *recording, PlanState *root)
 
 /* ---- parallel workers ---- */
 
+/* After FATAL, the next process with this number would have its workers follow spans. */
+static void
+stop_sharing(int code, Datum arg)
+{
+	pg_atomic_write_u64(&mlc_parallel_sums()->span, 0);
+}
+
 void
 mlc_span_share(bool begins)
 {
 	static int	statements = 0;
+	static bool has_callback = false;
+
+	if (!has_callback)
+		on_shmem_exit(stop_sharing, 0);
+	has_callback = true;
 
 	/* Nested statements share the cell, which can only shorten their spans. */
 	if (begins)
@@ -515,7 +528,7 @@ mlc_span_share(bool begins)
 		Assert(statements > 0);
 		statements--;
 		if (statements == 0)
-			pg_atomic_write_u64(&mlc_parallel_sums()->span, 0);
+			stop_sharing(0, 0);
 	}
 }
 
