@@ -128,9 +128,8 @@ mlc_budget_start_cpu_ns(const MlcRecording *recording)
 	return recording->budget->cpu_before_ns;
 }
 
-/* Tests must not depend on the speed of the machine, so their servers limit no load by time. */
-static bool
-is_untimed_test(void)
+bool
+mlc_budget_is_untimed_test(void)
 {
 #ifdef MLC_TEST_BUILD
 	if (GetConfigOption("mlctest.untimed_loads", true, false) != NULL)
@@ -147,7 +146,7 @@ allowance_ns(const MlcBudget *budget, int64 spent_ns)
 
 	if (MLC_FAULT_SKIP("budget-time"))
 		return 0;
-	if (is_untimed_test())
+	if (mlc_budget_is_untimed_test())
 		return PG_INT64_MAX;
 
 	/* Much of our work comes before the statement has done any of its own. */

@@ -20,6 +20,7 @@
 #include "base/fault.h"
 #include "base/parallel.h"
 #include "common/hashfn.h"
+#include "depend/budget.h"
 #include "incremental/account.h"
 #include "incremental/advice.h"
 #include "incremental/maintain.h"
@@ -87,8 +88,7 @@ deadline_for(const MlcMaintenance *work, int runs)
 	int64		allowed_ms = runs * run_ms + SPARE_MS;
 	TimestampTz now = GetCurrentTimestamp();
 
-	/* Tests must not depend on the speed of the machine. */
-	if (MLC_FAULT_SKIP("results-admission"))
+	if (mlc_budget_is_untimed_test() && !MLC_FAULT_SKIP("delta-stall"))
 		allowed_ms = (int64) SECS_PER_HOUR * 1000;
 	for (const UserTimeout *each = timeouts; each < timeouts + lengthof(timeouts); each++)
 	{
@@ -330,7 +330,10 @@ consider_advice(MlcMaintenance *work)
 	if (rows->has_span || !has_time_for_load(work, deadline_for(work, LOAD_RUNS)))
 		return;
 
-	/* Nobody has asked for advice, so the misses must first have cost more than its plans. */
+	/*
+	 * Nobody has asked for advice, so the misses must first have cost more
+	 * than its plans.
+	 */
 	if (!mlc_account_is_paused(shape) &&
 		shape->misses * rows->running_ns >= ADVICE_PLANS * rows->planning_ns)
 	{

@@ -17,7 +17,8 @@
 typedef struct MlcChosenSplit
 {
 	MlcSplit   *split;			/* NULL if no strategy is left */
-	PlannedStmt *plain;			/* the plan of the statement as it is, or NULL if nothing was planned */
+	PlannedStmt *plain;			/* the plan of the statement as it is, or NULL
+								 * if nothing was planned */
 	List	   *loads;			/* a plan for each of the split's aggregates */
 	MlcReasonCode obstacle;		/* the first against a strategy, if known */
 } MlcChosenSplit;

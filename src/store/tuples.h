@@ -21,7 +21,8 @@ typedef struct MlcTuples
 {
 	Cost		cost;			/* of the plan, and of making it, as the plan
 								 * cache counts */
-	int64		planning_ns;	/* the mean of the key's recent loads for planning */
+	int64		planning_ns;	/* the mean of the key's recent loads for
+								 * planning */
 	int64		running_ns;		/* and for running */
 	uint32		elapsed_ms;		/* of the last load, with all its waits */
 	uint32		account;		/* of a maintained result, or 0; see

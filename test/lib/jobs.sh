@@ -35,7 +35,7 @@ mlc_tier_first()
 	echo clients:{blocking,ioredis,holds,node,alchemy,merges,memoize,callers,spans,vary}
 	echo django:{querysets,pages,many_to_many,sessions}
 	echo tap:{401,028,071,211,060,034,061,190,004,011,202,290,321,012,150,160,222,272,310}
-	echo tap:{360,361,363,350,330,340,016,196,020,331,300,014,032,120,240,278}
+	echo tap:{394,360,361,363,350,330,340,016,196,020,331,300,014,032,120,240,278}
 	echo tap:{023,134,200,029,124,022,052,073,151,174,220,121,370}
 }
 

@@ -44,7 +44,6 @@ sub loaded
 	return $query;
 }
 
-# Without "results-admission", attempts have their real deadline.
 sub skipping
 {
 	my (@switches) = @_;
