@@ -134,6 +134,7 @@ append_call(MlcLink *link, MlcRead **call, int count, const char *token,
 	for (int i = 0; i < count; i++)
 	{
 		mlc_command_add(&cmd, call[i]->key, call[i]->keylen);
+		call[i]->token = token;
 		stale |= takes_stale(call[i], bound);
 	}
 	mlc_call_append(link->conn, has_own_question(call[0]) ? call[0]->question(call[0], token) :

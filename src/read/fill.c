@@ -28,6 +28,7 @@
 #include "utils/snapmgr.h"
 
 #define ANSWERED_FILLS 32		/* the first so many, and then one in so many */
+#define LEASE_SHARE 8			/* no load begins after this part of a lease */
 #define UNANSWERED_SIZE 8192	/* bytes that Redis takes in one read */
 
 /* ---- the steps of everybody who fills ---- */
@@ -111,8 +112,7 @@ mlc_fill_give_back(MlcRead *read)
 	read->state = MLC_READ_ROW;
 	if (read->link == NULL)
 		return;
-	mlc_call_append(read->link->conn, mlc_call_invalidate(mlc_call_args(read->key, read->keylen),
-														  read->link->ns, "", NULL));
+	mlc_call_append(read->link->conn, mlc_call_give_back(read->key, read->keylen, read->token));
 	(void) mlc_conn_push(read->link->conn);
 }
 
@@ -154,30 +154,36 @@ fills_document(const MlcRead *read)
 
 /*
  * Loads what is left, all with one snapshot.  Returns the end of WAL read after
- * it was taken: it has seen no more.
+ * it was taken: it has seen no more.  Under leases, it lowers *n to what it had time for.
  */
 static MlcVersion
-load(MlcRead *reads, int n, bool own_snapshot)
+load(MlcRead *reads, int *n, bool own_snapshot, bool leased)
 {
+	int64		start = leased && *n > 1 ? mlc_clock_ms() : 0;
 	MlcFillIntent intent = {0};
 	MlcVersion	hi;
 
 	MLC_FAULT("get-before-load");
-	for (int i = 0; i < n && intent.since == 0; i++)
+	for (int i = 0; i < *n && intent.since == 0; i++)
 		if (fills_document(&reads[i]))
 			mlc_readset_intend(&intent);
 	hi = mlc_fill_push_snapshot(own_snapshot);
 	MLC_FAULT("get-snapshot");
-	for (int i = 0; i < n; i++)
-		if (reads[i].state != MLC_READ_DONE)
-			load_one(&reads[i], fills_document(&reads[i]) ? &intent : NULL);
+	for (int i = 0; i < *n; i++)
+	{
+		if (reads[i].state == MLC_READ_DONE)
+			continue;
+		load_one(&reads[i], fills_document(&reads[i]) ? &intent : NULL);
+		if (start != 0 && mlc_clock_ms() - start > mlc_lease_timeout / LEASE_SHARE)
+			*n = i + 1;
+	}
 	PopActiveSnapshot();
 	return hi;
 }
 
 /* The same; where a loader fails, others need not wait for our leases. */
 static MlcVersion
-load_or_give_back(MlcRead *reads, int n, bool own_snapshot)
+load_or_give_back(MlcRead *reads, int n, bool own_snapshot, bool leased, int *loaded)
 {
 	MlcVersion	hi;
 
@@ -187,7 +193,7 @@ load_or_give_back(MlcRead *reads, int n, bool own_snapshot)
 
 		mlc_rewrite_watch(&watch);
 		do
-			hi = load(reads, n, own_snapshot);
+			hi = load(reads, loaded, own_snapshot, leased);
 		while (mlc_rewrite_missed(&watch));
 	}
 	PG_CATCH();
@@ -322,17 +328,22 @@ forgo_detached(MlcRead *reads, int n, uint64 rules_seen)
 			reads[i].own = false;
 }
 
-void
-mlc_fill_reads(MlcRead *reads, int n, const char *token, bool own_snapshot,
+int
+mlc_fill_reads(MlcRead *reads, int total, const char *token, bool own_snapshot,
 			   uint64 rules_seen)
 {
 	MlcVersion	hi;
 	bool		flushed = false;
+	bool		leased = false;
+	int			n = total;
 
-	for (int i = 0; i < n; i++)
+	for (int i = 0; i < total; i++)
+	{
 		if (reads[i].state == MLC_READ_LEASE && !may_fill(&reads[i]))
 			mlc_fill_give_back(&reads[i]);
-	hi = load_or_give_back(reads, n, own_snapshot);
+		leased |= reads[i].state == MLC_READ_LEASE && reads[i].link != NULL;
+	}
+	hi = load_or_give_back(reads, total, own_snapshot, leased, &n);
 	if (token)
 		forgo_detached(reads, n, rules_seen);
 	for (int i = 0; i < n; i++)
@@ -358,6 +369,15 @@ mlc_fill_reads(MlcRead *reads, int n, const char *token, bool own_snapshot,
 	for (int i = 0; i < n; i++)
 		if (reads[i].state == MLC_READ_LEASE)
 			fill_link(reads[i].link, reads, n, token, hi);
+	for (int i = n; i < total; i++)
+	{
+		if (reads[i].state != MLC_READ_LEASE || reads[i].link == NULL)
+			continue;
+		mlc_fill_give_back(&reads[i]);
+		reads[i].state = MLC_READ_ASK;
+		reads[i].busy = 0;
+	}
+	return n;
 }
 
 void

@@ -261,12 +261,13 @@ check_columns(MlcRead *read, XLogRecPtr applied)
 	read->state = MLC_READ_ROW;
 }
 
-/* What the first look did not find. */
-static void
-go_on(MlcRead *reads, int n, bool own_snapshot, const MlcBound *bound,
-	  uint64 rules_seen)
+/* Asks, loads and fills under one set of leases.  Returns as mlc_fill_reads(). */
+static int
+read_batch(MlcRead *reads, int n, bool own_snapshot, const MlcBound *bound,
+		   uint64 rules_seen)
 {
 	const char *token = NULL;
+	int			done = n;
 
 	if (any_is(reads, n, MLC_READ_ASK))
 	{
@@ -283,10 +284,30 @@ go_on(MlcRead *reads, int n, bool own_snapshot, const MlcBound *bound,
 	}
 	check_standby(reads, n);
 	if (any_is(reads, n, MLC_READ_LEASE) || any_is(reads, n, MLC_READ_ROW))
-		mlc_fill_reads(reads, n, token, own_snapshot, rules_seen);
+		done = mlc_fill_reads(reads, n, token, own_snapshot, rules_seen);
 	MLC_FAULT("get-before-l1");
 	for (int i = 0; i < n; i++)
+	{
 		mlc_fill_l1(&reads[i]);
+
+		/* A hit may come by again in the next batch. */
+		if (i >= done && reads[i].state == MLC_READ_DONE)
+			reads[i].ticket.token = 0;
+	}
+	return done;
+}
+
+/* What the first look did not find.  With a slow loader, that takes several batches. */
+static void
+go_on(MlcRead *reads, int n, bool own_snapshot, const MlcBound *bound, uint64 rules_seen)
+{
+	for (int at = 0, size = n; at < n;)
+	{
+		int			done = read_batch(reads + at, size, own_snapshot, bound, rules_seen);
+
+		at += done;
+		size = Min(2 * done, n - at);
+	}
 }
 
 /* The memory for a few keys is asked for before any of it is needed. */

@@ -60,6 +60,7 @@ typedef struct MlcRead
 	MlcRule    *rule;
 	MlcLink    *link;
 	MlcL1Ticket ticket;
+	const char *token;			/* of the lease */
 	MlcVersion	applied;		/* as the lease said */
 	MlcVersion	applying;
 	bool		moved;			/* another node of the cluster has it */

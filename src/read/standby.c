@@ -138,7 +138,7 @@ fill(List *missing, const char *token, uint64 rules_seen)
 		leased[n++] = *read;
 		read->own = true;
 	}
-	mlc_fill_reads(leased, n, token, true, rules_seen);
+	n = mlc_fill_reads(leased, n, token, true, rules_seen);
 	for (int i = 0; i < n; i++)
 	{
 		cachable &= leased[i].state != MLC_READ_ROW;

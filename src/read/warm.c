@@ -353,7 +353,7 @@ mlc_warm_relation(Oid relid, const char *filter, int64 limit)
 		ereport(WARNING,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("warm() stopped, since nothing can be filled"),
-				 errdetail("No server gave leave to fill any key of a batch."),
+				 errdetail("No server gave leave to fill any key of a batch, or each took longer to load than mlcache.lease_timeout."),
 				 errhint("SELECT * FROM mlcache.stat_servers;")));
 	return filled;
 }

@@ -129,6 +129,12 @@ mlc_call_policy(const char *policy, int ms)
 
 /* ---- removing ---- */
 
+static inline MlcCall *
+mlc_call_give_back(const char *key, uint32 keylen, const char *token)
+{
+	return mlc_call("mlc_give_back", "i", "b;s", key, keylen, token);
+}
+
 /* Set, skipped and deleted; then the numbers of keys that are elsewhere. */
 #define MLC_CALL_COUNTS "[iii"
 
