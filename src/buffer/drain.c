@@ -24,8 +24,8 @@
 #include "buffer/registry.h"
 #include "buffer/report.h"
 #include "buffer/taken.h"
-#include "merge/apply.h"
 #include "merge/ledger.h"
+#include "merge/reorder.h"
 #include "merge/transaction.h"
 #include "redis/claim.h"
 #include "utils/memutils.h"
@@ -336,7 +336,7 @@ apply_changes(MlcBuffer *buffer, const MlcSealedBatch *batch)
 	MlcApplied	applied;
 	ListCell   *lc;
 
-	applied = mlc_apply_changes(writer, batch->changes, false);
+	applied = mlc_reorder_first_try(writer, batch->changes, false);
 	if (buffer->waiting)
 		mlc_waiting_add(buffer->waiting, applied.deferred);
 	foreach(lc, batch->unreadable)

@@ -129,8 +129,9 @@ is_in_partition(const MlcChange *change, void *arg)
 	return mlc_subxact_try(test_key, test) == NULL && test->inside;
 }
 
+/* Applies or drops the queued changes of one partition. */
 static void
-truncate_partition(const MlcMergeTable *table, Oid relid)
+drain_partition(const MlcMergeTable *table, Oid relid, bool apply)
 {
 	PartitionTest test = {.table = table};
 	MlcQueueTake take = {.rule = table->rule->id,.filter = is_in_partition,.arg = &test};
@@ -138,7 +139,7 @@ truncate_partition(const MlcMergeTable *table, Oid relid)
 
 	mlc_owner_put_on(&disguise, table);
 	test.bounds = mlc_removal_bounds(table, relid);
-	mlc_write_drain(&take, false);
+	mlc_write_drain(&take, apply);
 	mlc_disguise_take_off(&disguise);
 }
 
@@ -160,7 +161,7 @@ mlc_merge_ddl_after(const MlcStatement *statement)
 		if (table && table->rule->relid == lfirst_oid(lc))
 			mlc_write_drain(&take, false);
 		else if (table && !list_member_oid(statement->truncated, table->rule->relid))
-			truncate_partition(table, lfirst_oid(lc));
+			drain_partition(table, lfirst_oid(lc), false);
 		else
 			continue;
 		mlc_removal_note_truncate(table, lfirst_oid(lc));
@@ -180,7 +181,10 @@ flush_for_partition(RangeVar *partition, RangeVar *owned)
 	mlc_write_close(table);
 	(void) mlc_flush_await(MLC_WRITE_PATIENCE);
 	LockRelationOid(table->rule->relid, AccessExclusiveLock);
-	mlc_write_flush(table);
+
+	/* The statement itself would not wait for a row of another partition. */
+	if ((table = mlc_merge_table_of_relation(relid)) != NULL)
+		drain_partition(table, relid, true);
 }
 
 bool

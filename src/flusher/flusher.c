@@ -20,9 +20,11 @@
 #include "buffer/writer.h"
 #include "flusher/flusher.h"
 #include "flusher/pass.h"
+#include "flusher/revisit.h"
 #include "flusher/upkeep.h"
 #include "merge/flush.h"
 #include "merge/owner.h"
+#include "merge/parked.h"
 #include "merge/table.h"
 #include "merge/transaction.h"
 #include "merge/writer.h"
@@ -153,6 +155,17 @@ watch(void *arg)
 	((WriterState *) arg)->writer->watch();
 }
 
+/* All that any writer had before this stamp has had its first try. */
+static MlcStamp
+tried_up_to(void)
+{
+	MlcStamp	tried = pass.reached;
+
+	for (int i = 0; writers[i]; i++)
+		tried = Min(tried, states[i].tried);
+	return tried;
+}
+
 /* Gives a turn to all writers, or to those that have more.  True: some still do. */
 static bool
 go_round(bool all)
@@ -187,6 +200,7 @@ go_round(bool all)
 	{
 		pass = mlc_pass_run();
 		taken += pass.taken;
+		taken += mlc_revisit_refused(tried_up_to());
 	}
 	return more || pass.more;
 }
@@ -195,14 +209,12 @@ go_round(bool all)
 static void
 tell_progress(void)
 {
-	MlcStamp	tried = pass.reached;
-	MlcStamp	served = pass.reached;
+	MlcStamp	undecided = mlc_parked_undecided();
+	MlcStamp	tried = Min(tried_up_to(), undecided);
+	MlcStamp	served = tried;
 
 	for (int i = 0; writers[i]; i++)
-	{
-		tried = Min(tried, states[i].tried);
 		served = Min(served, states[i].served);
-	}
 	mlc_atomic_raise(&shared->served, served);
 	mlc_atomic_raise(&shared->tried, tried);
 	ConditionVariableBroadcast(&shared->progress);
@@ -290,11 +302,14 @@ work(void)
 		upkeep_took = mlc_clock_ms() - now;
 	}
 	tell_progress();
+	if (due)
+		taken += mlc_revisit_busy(more || is_asked());
 
 	/* Autovacuum knows only from this that the tables have changed. */
 	(void) pgstat_report_stat(false);
 	if (more || is_asked())
 		return 0;
+	now = mlc_clock_ms();
 	return held ? TICK : Max(0, Min(TICK, round_at + mlc_flush_interval - now));
 }
 

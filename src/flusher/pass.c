@@ -13,12 +13,12 @@
 #include "access/xlog.h"
 #include "base/fault.h"
 #include "flusher/pass.h"
-#include "merge/apply.h"
 #include "merge/flush.h"
 #include "merge/horizon.h"
 #include "merge/ledger.h"
 #include "merge/parked.h"
 #include "merge/queue.h"
+#include "merge/reorder.h"
 #include "merge/transaction.h"
 #include "miscadmin.h"
 #include "rule/spi.h"
@@ -100,6 +100,16 @@ list_rules(void *arg)
 		mlc_parked_reset(work->rules);
 }
 
+void
+mlc_pass_count(int64 rows, int64 refused)
+{
+	if (rows + refused == 0)
+		return;
+	(void) mlc_ledger_advance(MLC_QUEUE_WRITER, mlc_ledger_applied(MLC_QUEUE_WRITER) + 1);
+	mlc_ledger_count(MLC_QUEUE_WRITER, rows, refused, 0);
+	MLC_FAULT("flusher-before-commit");
+}
+
 static void
 apply_batch(void *arg)
 {
@@ -115,13 +125,8 @@ apply_batch(void *arg)
 	changes = mlc_parked_take(work->take.rule, &work->more_parked);
 	changes = list_concat(changes, mlc_queue_take(&work->take));
 	work->taken = list_length(changes);
-	work->done = mlc_apply_changes(MLC_QUEUE_WRITER, changes, false);
-	if (work->done.rows + work->done.refused > 0)
-	{
-		(void) mlc_ledger_advance(MLC_QUEUE_WRITER, mlc_ledger_applied(MLC_QUEUE_WRITER) + 1);
-		mlc_ledger_count(MLC_QUEUE_WRITER, work->done.rows, work->done.refused, 0);
-		MLC_FAULT("flusher-before-commit");
-	}
+	work->done = mlc_reorder_first_try(MLC_QUEUE_WRITER, changes, false);
+	mlc_pass_count(work->done.rows, work->done.refused);
 }
 
 /* Returns the position before which the rule has only parked and uncommitted changes. */
@@ -150,7 +155,7 @@ pass_rule(PassWork *work, int32 rule)
 	if (work->take.more)
 	{
 		work->pass.reached = Min(work->pass.reached, work->take.position);
-		work->pass.more |= list_length(work->done.deferred) < work->taken;
+		work->pass.more |= list_length(work->done.deferred) - list_length(work->done.doubtful) < work->taken;
 	}
 	if (work->take.missed != 0)
 		return work->take.missed;

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * flusher/pass.h
- *	  The flusher's pass over the queue.  Both calls are made outside a transaction.
+ *	  The flusher's pass over the queue.
  *
  *-------------------------------------------------------------------------
  */
@@ -21,8 +21,11 @@ typedef struct MlcPass
 	bool		more;			/* the next pass should follow at once */
 } MlcPass;
 
-/* Applies one batch of each table, each in a transaction of its own. */
+/* Applies one batch of each table, each in a transaction of its own.  Call it outside one. */
 extern MlcPass mlc_pass_run(void);
+
+/* Within the transaction of a batch of the queue: enters it in the ledger. */
+extern void mlc_pass_count(int64 rows, int64 refused);
 
 /* Lets readers return to the caches for what the relay has delivered by now. */
 extern void mlc_pass_show(void);

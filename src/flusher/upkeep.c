@@ -12,10 +12,12 @@
 
 #include "base/fault.h"
 #include "base/guc.h"
+#include "base/list.h"
 #include "commands/vacuum.h"
 #include "flusher/pass.h"
 #include "flusher/upkeep.h"
 #include "merge/flush.h"
+#include "merge/horizon.h"
 #include "merge/queue.h"
 #include "merge/stamp.h"
 #include "merge/transaction.h"
@@ -37,20 +39,28 @@ static const MlcTroubleKind rejected = {.name = "changes rejected"};
 
 static int64 dead_rows = 0;		/* since the last vacuum */
 static uint64 idle_rounds = 0;
+static bool held_back = false;	/* pruning and vacuum would free nothing */
+static uint64 pruned_after = 0; /* MlcFlushShared.finished at the last pruning */
 
 /* Returns the stamp of the oldest change. */
 static MlcStamp
 look_at_queue(void)
 {
-	const char *sql =
-	"SELECT sum(n) OVER (), since, relation FROM"
-	" (SELECT rule, count(*) n, min(since) since FROM mlcache.merge_queue GROUP BY 1) q"
-	" LEFT JOIN mlcache.rule r ON r.id = q.rule ORDER BY since LIMIT 1";
-	List	   *rows = mlc_spi_run(sql);
-	char	  **row = rows != NIL ? linitial(rows) : NULL;
-	int64		count = row ? pg_strtoint64(row[0]) : 0;
-	MlcStamp	oldest = row ? pg_strtoint64(row[1]) : PG_INT64_MAX;
-	int64		age = (mlc_flush_stamp() - oldest) / 1000;
+	const MlcMergeTable *slowest = NULL;
+	int64		count = 0;
+	MlcStamp	oldest = PG_INT64_MAX;
+	int64		age;
+
+	foreach_ptr(MlcMergeTable, table, mlc_merge_tables())
+	{
+		MlcStamp	since;
+
+		count += mlc_queue_count(table->rule->id, &since);
+		if (since < oldest)
+			slowest = table;
+		oldest = Min(oldest, since);
+	}
+	age = (mlc_flush_stamp() - oldest) / 1000;
 
 	/* The running count knows nothing of rollbacks. */
 	pg_atomic_write_u64(&mlc_flush_here()->backlog, count);
@@ -58,9 +68,9 @@ look_at_queue(void)
 		(void) mlc_trouble_report(MyDatabaseId, &full, MLC_QUEUE_WRITER,
 								  "mlcache.merge() locks and updates rows itself until there is room.",
 								  "SELECT * FROM mlcache.stat_writers; -- or raise mlcache.merge_queue_limit");
-	if (row && mlc_alert_lag > 0 && age > (int64) mlc_alert_lag + mlc_flush_interval)
+	if (slowest && mlc_alert_lag > 0 && age > (int64) mlc_alert_lag + mlc_flush_interval)
 		(void) mlc_trouble_report(MyDatabaseId, &waiting, MLC_QUEUE_WRITER,
-								  psprintf("A change of %s has waited for %lld s. %s", row[2] ? row[2] : "a table", (long long) age / 1000,
+								  psprintf("A change of %s has waited for %lld s. %s", mlc_merge_table_name(slowest), (long long) age / 1000,
 										   mlc_queue_is_being_restored() ? "The session that restored it is still open." :
 										   "Its row or table is locked, or the flusher cannot keep up."),
 								  "SELECT pid, xact_start, query FROM pg_stat_activity ORDER BY xact_start;");
@@ -89,10 +99,16 @@ static void
 look(void *horizon)
 {
 	MlcStamp	oldest = look_at_queue();
+	uint64		finished = pg_atomic_read_u64(&mlc_flush_here()->finished);
 
 	look_at_rejected();
 	MLC_FAULT("flusher-before-prune");
-	dead_rows += mlc_stamp_prune(Min(oldest, *(MlcStamp *) horizon));
+	held_back = mlc_horizon_held_back() > 0;
+
+	/* Pruning also gives a prepared deletion the time of its commit. */
+	if (!held_back || finished != pruned_after)
+		dead_rows += mlc_stamp_prune(Min(oldest, *(MlcStamp *) horizon));
+	pruned_after = finished;
 }
 
 /* VACUUM would wait five seconds for the lock that it shrinks a table under. */
@@ -138,14 +154,14 @@ mlc_merge_upkeep(MlcStamp horizon, int64 taken)
 	bool		shrink;
 
 	dead_rows += taken;
-	idle_rounds = dead_rows > before ? 0 : idle_rounds + 1;
+	idle_rounds = dead_rows > before || held_back ? 0 : idle_rounds + 1;
 
 	/*
 	 * An old snapshot may be in the way, so it is tried at doubling
 	 * intervals.
 	 */
 	shrink = idle_rounds > 1 && (idle_rounds & (idle_rounds - 1)) == 0;
-	if (error == NULL && (dead_rows >= VACUUM_ROWS || shrink))
+	if (error == NULL && !held_back && (dead_rows >= VACUUM_ROWS || shrink))
 	{
 		/* VACUUM keeps there what outlasts its transactions. */
 		PortalContext = CurrentMemoryContext;

@@ -16,6 +16,7 @@
 
 #include "access/table.h"
 #include "access/xact.h"
+#include "base/guc.h"
 #include "base/list.h"
 #include "base/subxact.h"
 #include "catalog/pg_inherits.h"
@@ -43,6 +44,10 @@
 /* For locks that cannot be skipped, as those of triggers and foreign keys. */
 #define LOCK_PATIENCE "5ms"
 #define MAX_SETBACKS 32			/* of a batch, before the rest of it waits */
+#define MAX_ORPHANS 40			/* failures of foreign keys in a row, before
+								 * halving ends */
+#define MAX_STEPS 8				/* changes of a row that get a second try one
+								 * by one */
 #define MAX_DIVISIONS 64		/* which the refused rows of a table share */
 
 typedef struct ApplyWork
@@ -53,6 +58,7 @@ typedef struct ApplyWork
 	List	   *settings;		/* of the owner */
 	int			depth;			/* of triggers, when it began */
 	int			setbacks;
+	int			orphans;
 	List	   *changes;
 	int			next;			/* the change to read next */
 	List	   *alike;			/* rows with the same columns */
@@ -60,6 +66,7 @@ typedef struct ApplyWork
 } ApplyWork;
 
 const char *mlc_apply_writer = NULL;
+bool		mlc_apply_direct = false;
 void		(*mlc_apply_dropped_hook) (const MlcMergeTable *, const char *, List *) = NULL;
 static const ApplyWork *current = NULL;
 
@@ -185,16 +192,28 @@ write_range(void *arg, int from, int to)
 	foreach_ptr(MlcMergeRow, row, rows)
 		row->change->setback = work->setbacks >= MAX_SETBACKS;
 	if (work->setbacks >= MAX_SETBACKS || (error = try_rows_twice(work, rows)) == NULL)
+	{
+		work->orphans = 0;
 		return NULL;
+	}
 	if (mlc_subxact_is_transient(error) && work->wait)
 		ReThrowError(error);
 	work->setbacks += mlc_subxact_is_transient(error);
-	if (list_length(rows) > 1)
+
+	/*
+	 * So many rows are likely to be ahead of their parents.  The second try
+	 * tells them apart.
+	 */
+	work->orphans = error->sqlerrcode == ERRCODE_FOREIGN_KEY_VIOLATION ? work->orphans + 1 : 0;
+	if (list_length(rows) > 1 && work->orphans < MAX_ORPHANS)
 		return error;
-	if (mlc_subxact_is_transient(error))
-		((MlcMergeRow *) linitial(rows))->change->setback = true;
-	else
-		refuse(((MlcMergeRow *) linitial(rows))->change, error);
+	foreach_ptr(MlcMergeRow, row, rows)
+	{
+		if (mlc_subxact_is_transient(error))
+			row->change->setback = true;
+		else
+			refuse(row->change, error);
+	}
 	FreeErrorData(error);
 	return NULL;
 }
@@ -218,6 +237,7 @@ refuse_outdated(const ApplyWork *work, const MlcMergeRow *row)
 	if (later == NIL)
 	{
 		refuse(row->change, &removed);
+		row->change->outdated = true;
 		return;
 	}
 	refuse(&earlier, &removed);
@@ -316,13 +336,27 @@ mlc_apply_rows(const MlcMergeTable *table, const char *writer, List *changes, bo
 	mlc_disguise_take_off(&disguise);
 }
 
+/* Might other changes, had they been written first, have prevented this error? */
+static bool
+depends_on_order(int sqlstate)
+{
+	int			category = ERRCODE_TO_CATEGORY(sqlstate);
+
+	/*
+	 * A trigger may raise any code, so only those about the change itself are
+	 * excepted.
+	 */
+	return category != ERRCODE_DATA_EXCEPTION && category != ERRCODE_SYNTAX_ERROR_OR_ACCESS_RULE_VIOLATION;
+}
+
 static ErrorData *
 try_now(const MlcMergeTable *table, MlcChange *change, MlcApplyWay way)
 {
 	ApplyWork	work = {.table = table,.wait = true};
 	MlcDisguise disguise;
 	MlcMergeRow *row;
-	ErrorData  *error;
+	ErrorData  *volatile error = NULL;
+	bool		outer = mlc_apply_direct;
 
 	mlc_owner_put_on(&disguise, table);
 	row = mlc_rows_read(table, change);
@@ -331,7 +365,16 @@ try_now(const MlcMergeTable *table, MlcChange *change, MlcApplyWay way)
 		mlc_disguise_take_off(&disguise);
 	else
 		work.settings = mlc_owner_settings(table->rule->relid);
-	error = try_rows_twice(&work, list_make1(row));
+	mlc_apply_direct = true;
+	PG_TRY();
+	{
+		error = try_rows_twice(&work, list_make1(row));
+	}
+	PG_FINALLY();
+	{
+		mlc_apply_direct = outer;
+	}
+	PG_END_TRY();
 	if (way != MLC_APPLY_CALLER)
 		mlc_disguise_take_off(&disguise);
 	return error;
@@ -362,6 +405,11 @@ mlc_apply_now(const MlcMergeTable *table, MlcChange *change, MlcApplyWay way)
 		(error->sqlerrcode == ERRCODE_TRIGGERED_ACTION_EXCEPTION || error->sqlerrcode == ERRCODE_NO_DATA_FOUND))
 		return false;
 
+	/* The write has overtaken the queue, which may hold the row's parent. */
+	if (error && (way == MLC_APPLY_GENTLY || way == MLC_APPLY_EXISTING) && mlc_merge_queue_limit > 0 &&
+		depends_on_order(error->sqlerrcode) && !mlc_subxact_is_transient(error))
+		return false;
+
 	/* The detail shows all that the owner may see of the row. */
 	if (error && pg_class_aclcheck(table->rule->relid, GetUserId(), ACL_SELECT) != ACLCHECK_OK)
 		error->detail = NULL;
@@ -385,11 +433,24 @@ typedef struct Disposal
 } Disposal;
 
 /* Columns that were changed apart wait apart, since the table may yet refuse one. */
-static void
-defer(Disposal *work, MlcChange *change)
+void
+mlc_apply_defer(const MlcMergeTable *table, MlcChange *change, bool wait)
 {
-	int32		rule = work->table->rule->id;
+	foreach_ptr(MlcChange, share, mlc_divide_by_columns(table, change))
+	{
+		share->blocker = change->blocker;
+		share->holders = change->holders;
+		if (!wait && (change->setback || TransactionIdIsValid(change->blocker)))
+			mlc_parked_add(table->rule->id, share);
+		else
+			(void) mlc_queue_add(table->rule->id, share, false);
+	}
+}
 
+/* From here on the change counts as one of the queue. */
+static void
+hand_to_queue(Disposal *work, MlcChange *change)
+{
 	/* Another machine's clock must not decide that a DELETE has voided a sum. */
 	foreach_ptr(MlcOperand, operand, strcmp(work->writer, MLC_QUEUE_WRITER) != 0 ? change->operands : NIL)
 	{
@@ -398,15 +459,22 @@ defer(Disposal *work, MlcChange *change)
 		if (column && column->how != MLC_MERGE_LAST)
 			operand->stamp = 0;
 	}
-	foreach_ptr(MlcChange, share, mlc_divide_by_columns(work->table, change))
-	{
-		share->blocker = change->blocker;
-		if (!work->wait && (change->setback || TransactionIdIsValid(change->blocker)))
-			mlc_parked_add(rule, share);
-		else
-			(void) mlc_queue_add(rule, share, false);
-	}
 	work->done->deferred = lappend(work->done->deferred, unconstify(char *, change->key));
+}
+
+/* Rows swap unique values by way of a third value, which only their single changes have. */
+static void
+doubt(Disposal *work, MlcChange *change)
+{
+	bool		in_steps = mlc_change_collides(change->sqlstate) && list_length(change->parts) <= MAX_STEPS;
+
+	foreach_ptr(MlcChange, step, in_steps ? change->parts : list_make1(change))
+	{
+		step->sqlstate = change->sqlstate;
+		step->rule = work->table->rule->id;
+		hand_to_queue(work, step);
+		work->done->doubtful = lappend(work->done->doubtful, step);
+	}
 }
 
 /* No part of a change fares better if its row is missing. */
@@ -432,13 +500,18 @@ settle(Disposal *work, MlcChange *change)
 	}
 	if (sides != NIL)
 		return;
-	if (change->outcome == MLC_CHANGE_REFUSED)
+	if (change->outcome == MLC_CHANGE_REFUSED && depends_on_order(change->sqlstate) && !change->outdated)
+		doubt(work, change);
+	else if (change->outcome == MLC_CHANGE_REFUSED)
 	{
 		mlc_ledger_reject(work->table, work->writer, change);
 		work->done->refused++;
 	}
 	else if (change->outcome == MLC_CHANGE_WAITS)
-		defer(work, change);
+	{
+		hand_to_queue(work, change);
+		mlc_apply_defer(work->table, change, work->wait);
+	}
 	else
 		work->done->rows++;
 }

@@ -22,6 +22,9 @@ extern void (*mlc_apply_dropped_hook) (const MlcMergeTable *table, const char *k
 /* Whose changes are being applied, for triggers to see; otherwise NULL. */
 extern const char *mlc_apply_writer;
 
+/* Is a session writing a change itself, by mlc_apply_now()? */
+extern bool mlc_apply_direct;
+
 /*
  * Applies changes with distinct keys as the table's owner, and sets the outcome
  * of each.  What waits or is refused is left to the caller.  Unless wait is set
@@ -34,13 +37,18 @@ typedef struct MlcApplied
 	int64		rows;
 	int64		refused;
 	List	   *deferred;		/* the keys that wait in the queue */
+	List	   *doubtful;		/* refused changes, for merge/reorder.h */
 } MlcApplied;
 
 /*
  * Disposes of any changes of any tables.  Each ends up in its table, in
- * mlcache.rejected or, if its row or table is locked, in the queue.
+ * mlcache.rejected or, if its row or table is locked, in the queue.  Only those
+ * that another order of writing might have let through are left to the caller.
  */
 extern MlcApplied mlc_apply_changes(const char *writer, List *changes, bool wait);
+
+/* Puts a gathered change back into the queue, which mlc_apply_rows() has left waiting. */
+extern void mlc_apply_defer(const MlcMergeTable *table, MlcChange *change, bool wait);
 
 /* How mlc_apply_now() writes. */
 typedef enum MlcApplyWay

@@ -72,6 +72,7 @@ mlc_change_gather(List *changes)
 		whole->parts = lappend(whole->parts, part);
 		whole->may_insert |= part->may_insert;
 		whole->since = Min(whole->since, part->since);
+		whole->holders = Max(whole->holders, part->holders);
 	}
 	return gathered;
 }

@@ -44,14 +44,27 @@ typedef struct MlcChange
 	MlcStamp	since;			/* when its oldest part was written; 0:
 								 * unknown */
 	List	   *parts;			/* the changes that it was gathered from */
+	int			holders;		/* how many it has waited for, one after the
+								 * other */
+	const char *origin;			/* at its second try, the writer that brought
+								 * it */
 
 	/* set by merge/apply */
 	MlcOutcome	outcome;
 	int			sqlstate;		/* these two say why it was refused */
 	const char *error;
+	bool		outdated;		/* the reason is that its row was removed */
+	int32		rule;			/* of one that gets a second try */
 	TransactionId blocker;		/* it waits for this one's row, */
 	bool		setback;		/* or after an error that may pass */
 } MlcChange;
+
+/* Does the error say that another row has one of the values? */
+static inline bool
+mlc_change_collides(int sqlstate)
+{
+	return sqlstate == ERRCODE_UNIQUE_VIOLATION || sqlstate == ERRCODE_EXCLUSION_VIOLATION;
+}
 
 /* Both allocate in the current context, and do not copy the strings. */
 extern MlcChange *mlc_change_make(const char *key);

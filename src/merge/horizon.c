@@ -10,15 +10,20 @@
  */
 #include "postgres.h"
 
+#include "access/table.h"
 #include "access/twophase.h"
 #include "access/xact.h"
+#include "base/clock.h"
 #include "base/list.h"
 #include "merge/horizon.h"
 #include "merge/table.h"
 #include "miscadmin.h"
 #include "storage/proc.h"
+#include "storage/procarray.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
+
+#define SHORT_SNAPSHOT 5		/* seconds */
 
 typedef struct QueueWriter
 {
@@ -130,4 +135,22 @@ mlc_horizon_start(const MlcFlushSweep *sweep, int32 rule)
 			!XidInMVCCSnapshot(sweep->open[i].xid, GetActiveSnapshot()))
 			start = Min(start, sweep->open[i].from);
 	return start;
+}
+
+int64
+mlc_horizon_held_back(void)
+{
+	static TransactionId awaited = InvalidTransactionId;
+	static int64 since;
+	Relation	queue = table_open(mlc_merge_relid("merge_queue"), AccessShareLock);
+	TransactionId oldest = GetOldestNonRemovableTransactionId(queue);
+	int64		now = mlc_clock_ms() / 1000;
+
+	table_close(queue, AccessShareLock);
+	if (TransactionIdFollowsOrEquals(oldest, awaited))
+	{
+		awaited = GetLatestSnapshot()->xmax;
+		since = now;
+	}
+	return Max(0, now - since - SHORT_SNAPSHOT);
 }

@@ -29,4 +29,10 @@ extern int64 mlc_horizon_look(MlcFlushSweep *sweep);
  */
 extern int64 mlc_horizon_start(const MlcFlushSweep *sweep, int32 rule);
 
+/*
+ * For the flusher, in a transaction: for how many seconds an old snapshot or transaction has
+ * kept vacuum from removing rows.  The first few do not count.
+ */
+extern int64 mlc_horizon_held_back(void);
+
 #endif							/* MLC_MERGE_HORIZON_H */

@@ -11,6 +11,7 @@
 #include "access/htup_details.h"
 #include "access/table.h"
 #include "base/compat.h"
+#include "base/sequence.h"
 #include "catalog/pg_type.h"
 #include "merge/ledger.h"
 #include "rule/spi.h"
@@ -67,12 +68,18 @@ mlc_ledger_count(const char *writer, int64 rows, int64 refused, int64 lost)
 								(long long) rows, (long long) refused, (long long) lost));
 }
 
+int64
+mlc_ledger_next_id(void)
+{
+	return mlc_sequence_advance(mlc_merge_relid("merge_id_seq"), 1);
+}
+
 void
 mlc_ledger_reject(const MlcMergeTable *table, const char *writer, const MlcChange *change)
 {
 	const char *sql =
-	"INSERT INTO mlcache.merge_rejected (relation, key, writer, columns, operands, sqlstate, error)"
-	" VALUES (nullif(%u::oid, 0), %s, %s, %s, %s, %s, %s)";
+	"INSERT INTO mlcache.merge_rejected (id, relation, key, writer, columns, operands, sqlstate, error)"
+	" VALUES (%lld, nullif(%u::oid, 0), %s, %s, %s, %s, %s, %s)";
 	List	   *columns = NIL;
 	List	   *operands = NIL;
 	ListCell   *lc;
@@ -84,7 +91,7 @@ mlc_ledger_reject(const MlcMergeTable *table, const char *writer, const MlcChang
 		columns = lappend(columns, unconstify(char *, operand->column));
 		operands = lappend(operands, unconstify(char *, operand->value));
 	}
-	(void) mlc_spi_run(psprintf(sql, table ? table->rule->relid : InvalidOid,
+	(void) mlc_spi_run(psprintf(sql, (long long) mlc_ledger_next_id(), table ? table->rule->relid : InvalidOid,
 								mlc_spi_text(change->key), mlc_spi_text(writer),
 								mlc_spi_texts(columns), mlc_spi_texts(operands),
 								mlc_spi_text(unpack_sql_state(change->sqlstate)),
@@ -96,10 +103,10 @@ mlc_ledger_conflict(const MlcMergeTable *table, const char *key, const char *wri
 					const MlcOperand *loser, const MlcOperand *winner)
 {
 	const char *sql =
-	"INSERT INTO mlcache.merge_conflict (relation, key, column_name, writer, lost, lost_at, won, won_at)"
-	" VALUES (%u::oid, %s, %s, %s, %s, to_timestamp(%lld / 1e6::float8), %s, to_timestamp(%lld / 1e6::float8))";
+	"INSERT INTO mlcache.merge_conflict (id, relation, key, column_name, writer, lost, lost_at, won, won_at)"
+	" VALUES (%lld, %u::oid, %s, %s, %s, %s, to_timestamp(%lld / 1e6::float8), %s, to_timestamp(%lld / 1e6::float8))";
 
-	(void) mlc_spi_run(psprintf(sql, table->rule->relid, mlc_spi_text(key),
+	(void) mlc_spi_run(psprintf(sql, (long long) mlc_ledger_next_id(), table->rule->relid, mlc_spi_text(key),
 								mlc_spi_text(loser->column), mlc_spi_text(writer),
 								mlc_spi_text(loser->value), (long long) loser->stamp,
 								mlc_spi_text(winner->value), (long long) winner->stamp));

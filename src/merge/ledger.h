@@ -27,6 +27,9 @@ extern bool mlc_ledger_advance(const char *writer, int64 number);
 /* Adds to the writer's counters in mlcache.stat_writers. */
 extern void mlc_ledger_count(const char *writer, int64 rows, int64 refused, int64 lost);
 
+/* An id for a rejected change or a conflict.  Unlike nextval(), it leaves lastval() alone. */
+extern int64 mlc_ledger_next_id(void);
+
 /* Keeps a change with its sqlstate and error.  table may be NULL. */
 extern void mlc_ledger_reject(const MlcMergeTable *table, const char *writer, const MlcChange *change);
 

@@ -41,8 +41,9 @@ typedef struct OwnerSetting
 
 /* Beginnings of the names of settings that belong to the process, not to the write. */
 static const char *const left_alone[] = {
-	"application_name", "client_", "default_transaction_", "exit_on_error", "idle_", "jit", "lock_timeout",
-	"mlcache.", "role", "session_authorization", "statement_timeout", "transaction_", "zero_damaged_pages",
+	"application_name", "client_", "deadlock_timeout", "default_transaction_", "exit_on_error", "idle_", "jit",
+	"lock_timeout", "log_lock_waits", "mlcache.", "role", "session_authorization", "statement_timeout",
+	"transaction_", "zero_damaged_pages",
 };
 
 static bool

@@ -42,6 +42,7 @@ typedef struct ProbeIndex
 struct MlcProbe
 {
 	List	   *indexes;
+	bool		incomplete;
 };
 
 /* Fills in the rest.  False: the index does not make the key unique. */
@@ -109,9 +110,12 @@ mlc_probe_begin(const MlcMergeTable *table, bool held)
 	{
 		ProbeIndex *found;
 
-		if (get_rel_relkind(lfirst_oid(lc)) == RELKIND_RELATION && (!held || has_other_writers(lfirst_oid(lc))) &&
-			(found = open_index(table, lfirst_oid(lc))) != NULL)
+		if (get_rel_relkind(lfirst_oid(lc)) != RELKIND_RELATION || (held && !has_other_writers(lfirst_oid(lc))))
+			continue;
+		if ((found = open_index(table, lfirst_oid(lc))) != NULL)
 			probe->indexes = lappend(probe->indexes, found);
+		else
+			probe->incomplete = true;
 	}
 	return probe;
 }
@@ -151,6 +155,31 @@ mlc_probe_sees(MlcProbe *probe, const Datum *keys, Snapshot snapshot)
 		systable_endscan_ordered(scan);
 	}
 	return seen;
+}
+
+TupleTableSlot *
+mlc_probe_fetch(MlcProbe *probe, const Datum *keys, Snapshot snapshot)
+{
+	TupleTableSlot *copy = NULL;
+
+	for (int i = 0; i < list_length(probe->indexes) && copy == NULL; i++)
+	{
+		SysScanDesc scan = begin_scan(list_nth(probe->indexes, i), keys, snapshot);
+
+		if (HeapTupleIsValid(systable_getnext_ordered(scan, ForwardScanDirection)))
+		{
+			copy = MakeSingleTupleTableSlot(CreateTupleDescCopy(scan->slot->tts_tupleDescriptor), &TTSOpsVirtual);
+			ExecCopySlot(copy, scan->slot);
+		}
+		systable_endscan_ordered(scan);
+	}
+	return copy;
+}
+
+bool
+mlc_probe_is_complete(const MlcProbe *probe)
+{
+	return !probe->incomplete;
 }
 
 static bool

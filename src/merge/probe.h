@@ -10,6 +10,7 @@
 
 #include "postgres.h"
 
+#include "executor/tuptable.h"
 #include "merge/table.h"
 #include "utils/snapshot.h"
 
@@ -21,6 +22,12 @@ extern MlcProbe *mlc_probe_begin(const MlcMergeTable *table, bool held);
 
 /* Does the snapshot see a row with these values of the key's columns? */
 extern bool mlc_probe_sees(MlcProbe *probe, const Datum *keys, Snapshot snapshot);
+
+/* Returns a copy of that row, laid out as its partition has it, or NULL. */
+extern TupleTableSlot *mlc_probe_fetch(MlcProbe *probe, const Datum *keys, Snapshot snapshot);
+
+/* Has it found an index for each partition? */
+extern bool mlc_probe_is_complete(const MlcProbe *probe);
 
 /* Another transaction that is inserting, changing or locking the row; invalid if there is none. */
 extern TransactionId mlc_probe_holder(MlcProbe *probe, const Datum *keys);

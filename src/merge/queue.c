@@ -171,6 +171,44 @@ mlc_queue_take(MlcQueueTake *take)
 	return changes;
 }
 
+static int64
+count_range(Relation queue, int32 rule, int64 position, int64 end, MlcStamp *oldest)
+{
+	SysScanDesc scan = begin_scan(queue, QUEUE_RULE, rule, position, end);
+	int64		count = 0;
+	HeapTuple	tuple;
+
+	for (; HeapTupleIsValid(tuple = systable_getnext(scan)); count++)
+	{
+		bool		isnull;
+		MlcStamp	since = DatumGetInt64(heap_getattr(tuple, QUEUE_SINCE + 1, RelationGetDescr(queue), &isnull));
+
+		CHECK_FOR_INTERRUPTS();
+		*oldest = Min(*oldest, since);
+	}
+	systable_endscan(scan);
+	return count;
+}
+
+int64
+mlc_queue_count(int32 rule, MlcStamp *oldest)
+{
+	Relation	queue = table_open(mlc_merge_relid("merge_queue"), AccessShareLock);
+	int64		emptied = pg_atomic_read_u64(&mlc_flush_lane(rule)->emptied);
+	MlcFlushSweep sweep;
+	int64		count;
+
+	mlc_flush_get_sweep(&sweep);
+	CommandCounterIncrement();
+	PushActiveSnapshot(GetLatestSnapshot());
+	*oldest = PG_INT64_MAX;
+	count = count_range(queue, rule, MLC_QUEUE_PARKED + emptied, 0, oldest);
+	count += count_range(queue, rule, mlc_horizon_start(&sweep, rule), PG_INT64_MAX, oldest);
+	PopActiveSnapshot();
+	table_close(queue, AccessShareLock);
+	return count;
+}
+
 static List *
 read_key(Relation queue, const char *key, int64 position, int64 end)
 {

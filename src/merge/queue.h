@@ -49,6 +49,9 @@ extern int64 mlc_queue_add(int32 rule, const MlcChange *change, bool parked);
 /* Removes a batch of what is committed by now, or our own, and returns it. */
 extern List *mlc_queue_take(MlcQueueTake *take);
 
+/* How many changes of the rule are committed or ours, and when the oldest was written. */
+extern int64 mlc_queue_count(int32 rule, MlcStamp *oldest);
+
 /*
  * The changes of a key that the active snapshot sees: the parked ones from a stamp
  * on, and the others from a position on.  With 0 and 0 these are all.

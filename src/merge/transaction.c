@@ -14,6 +14,7 @@
 #include "merge/table.h"
 #include "merge/transaction.h"
 #include "storage/lmgr.h"
+#include "utils/guc.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
 
@@ -59,4 +60,10 @@ mlc_transaction_try(void (*work) (void *), void *arg)
 	TransactionWork inner = {work, arg};
 
 	return mlc_subxact_try_outside(transact, &inner);
+}
+
+void
+mlc_transaction_set(const char *name, const char *value)
+{
+	(void) set_config_option(name, value, PGC_SUSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
 }

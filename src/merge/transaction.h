@@ -19,4 +19,7 @@ extern ErrorData *mlc_transaction_try(void (*work) (void *), void *arg);
 /* Begins such a transaction, with a snapshot, and stays in the memory context. */
 extern void mlc_transaction_begin(void);
 
+/* As SET LOCAL. */
+extern void mlc_transaction_set(const char *name, const char *value);
+
 #endif							/* MLC_MERGE_TRANSACTION_H */

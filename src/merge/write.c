@@ -21,7 +21,9 @@
 #include "merge/flush.h"
 #include "merge/owner.h"
 #include "merge/removal.h"
+#include "merge/reorder.h"
 #include "merge/rights.h"
+#include "merge/wait.h"
 #include "merge/write.h"
 #include "miscadmin.h"
 #include "rule/disguise.h"
@@ -273,8 +275,51 @@ mlc_write_undo(int64 id)
 	write_again(lock_table_of(change->key), change, false);
 }
 
-void
-mlc_write_drain(MlcQueueTake *take, bool apply)
+static void drain(MlcQueueTake *take, bool apply, List *outer);
+
+/* False: the table has lost its merge rules. */
+static bool
+lock_for_flush(int32 rule)
+{
+	const MlcMergeTable *table = mlc_merge_table_of_rule(rule);
+
+	if (table && mlc_apply_lock(table, true))
+		return true;
+	if (table && mlc_merge_table_of_rule(rule))
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("table %s has no unique index on its key", mlc_merge_table_name(table)),
+				 errhint("If it is being restored, wait until that has ended.")));
+	return false;
+}
+
+/* If parents are missing, their tables are flushed too, unless their rules are among drained. */
+static void
+apply_batch(int32 rule, List *changes, List *drained)
+{
+	List	   *doubtful;
+
+	(void) lock_for_flush(rule);
+	doubtful = mlc_apply_changes(MLC_QUEUE_WRITER, changes, true).doubtful;
+	drained = lappend_int(list_copy(drained), rule);
+	foreach_ptr(MlcChange, change, doubtful)
+	{
+		List	   *parents = list_difference_int(mlc_reorder_prerequisites(change), drained);
+
+		for (int i = 0; i < list_length(parents); i++)
+		{
+			MlcQueueTake take = {.rule = list_nth_int(parents, i)};
+
+			drain(&take, true, drained);
+			drained = lappend_int(drained, take.rule);
+		}
+	}
+	mlc_reorder_second_try(doubtful, true);
+}
+
+/* outer has the rules that are being drained further up. */
+static void
+drain(MlcQueueTake *take, bool apply, List *outer)
 {
 	MemoryContext batch = AllocSetContextCreate(CurrentMemoryContext, "mlcache batch", ALLOCSET_DEFAULT_SIZES);
 	MemoryContext old = MemoryContextSwitchTo(batch);
@@ -298,13 +343,28 @@ mlc_write_drain(MlcQueueTake *take, bool apply)
 			List	   *changes = mlc_queue_take(take);
 
 			again |= changes != NIL || take->missed != 0;
-			if (apply)
-				(void) mlc_apply_changes(MLC_QUEUE_WRITER, changes, true);
+			if (apply && changes != NIL)
+				apply_batch(take->rule, changes, outer);
 			MemoryContextReset(batch);
 		} while (take->more);
 	}
 	MemoryContextSwitchTo(old);
 	MemoryContextDelete(batch);
+}
+
+static void
+apply_all(void *take)
+{
+	drain(take, true, NIL);
+}
+
+void
+mlc_write_drain(MlcQueueTake *take, bool apply)
+{
+	if (apply)
+		mlc_wait_yielding(apply_all, take);
+	else
+		drain(take, false, NIL);
 }
 
 void
@@ -336,11 +396,6 @@ mlc_write_flush(const MlcMergeTable *table)
 {
 	MlcQueueTake take = {.rule = table->rule->id};
 
-	if (mlc_apply_lock(table, true))
+	if (lock_for_flush(take.rule))
 		mlc_write_drain(&take, true);
-	else if (mlc_merge_table_of_rule(take.rule))
-		ereport(ERROR,
-				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("table %s has no unique index on its key", mlc_merge_table_name(table)),
-				 errhint("If it is being restored, wait until that has ended.")));
 }

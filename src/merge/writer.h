@@ -7,7 +7,7 @@
  *
  * 	if (mlc_ledger_advance(name, number))
  * 	{
- * 		MlcApplied	done = mlc_apply_changes(name, changes, false);
+ * 		MlcApplied	done = mlc_reorder_first_try(name, changes, false);
  *
  * 		mlc_ledger_count(name, done.rows, done.refused, 0);
  * 	}

@@ -12,6 +12,7 @@
 #include "funcapi.h"
 #include "merge/flush.h"
 #include "merge/trigger.h"
+#include "merge/wait.h"
 #include "merge/write.h"
 #include "miscadmin.h"
 #include "site/outbox.h"
@@ -85,25 +86,39 @@ mlc_sql_flush(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* mlcache.retry(id, changes) */
-Datum
-mlc_sql_retry(PG_FUNCTION_ARGS)
+static void
+retry(void *arg)
 {
+	FunctionCallInfo fcinfo = arg;
 	int64		id = DatumGetInt64(required(fcinfo, 0, "id"));
 
 	if (!mlc_patch_retry(id, !PG_ARGISNULL(1)))
 		mlc_write_retry(id, PG_ARGISNULL(1) ? NULL : PG_GETARG_JSONB_P(1));
+}
+
+/* mlcache.retry(id, changes) */
+Datum
+mlc_sql_retry(PG_FUNCTION_ARGS)
+{
+	mlc_wait_yielding(retry, fcinfo);
 	PG_RETURN_VOID();
+}
+
+static void
+undo(void *arg)
+{
+	FunctionCallInfo fcinfo = arg;
+	int64		id = DatumGetInt64(required(fcinfo, 0, "id"));
+
+	if (!mlc_patch_undo(id))
+		mlc_write_undo(id);
 }
 
 /* mlcache.undo(id) */
 Datum
 mlc_sql_undo(PG_FUNCTION_ARGS)
 {
-	int64		id = DatumGetInt64(required(fcinfo, 0, "id"));
-
-	if (!mlc_patch_undo(id))
-		mlc_write_undo(id);
+	mlc_wait_yielding(undo, fcinfo);
 	PG_RETURN_VOID();
 }
 

@@ -101,7 +101,7 @@ class Site(Session):
     """A database on the server of that name.  It is empty, or else restored from a dump."""
 
     def __init__(self, name, schema="", dump=None, skew=0, encoding="UTF8", options="",
-                 version=None, programs=BIN):
+                 version=None, programs=BIN, named=True):
         if name not in servers:
             servers[name] = Server(name, skew, programs)
         self.name, self.server, self.hears = name, servers[name], []
@@ -122,7 +122,8 @@ class Site(Session):
         self(f"CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url %s, {TIMEOUTS})",
              f"unix://{self.socket}")
         self.script(schema)
-        self("SELECT mlcache.site(%s)", name)
+        if named:
+            self("SELECT mlcache.site(%s)", name)
 
     def script(self, text):
         run("psql", "-Xq", "-v", "ON_ERROR_STOP=1", self.dsn, input=text.encode())

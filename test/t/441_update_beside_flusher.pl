@@ -17,8 +17,8 @@ sub waits
 		WHERE backend_type = '$type' AND locktype <> 'advisory' AND NOT granted");
 }
 
-# The flusher has read the rules, and will write a table that the script of 1.2 locks.  The script
-# of 1.5 then locks the rules.
+# The flusher has read the rejected changes, and will write a table that the script of 1.2 locks.
+# LOCK stands for a later script that alters the first table.
 sub deadlocks
 {
 	my ($faults) = @_;
@@ -36,7 +36,7 @@ sub deadlocks
 	$holder->quit;
 	$admin->ask('SELECT');
 	$t->wait_for('the flusher to wait', sub { waits('mlcache flusher') });
-	$admin->ask('ALTER EXTENSION mlcache UPDATE; COMMIT');
+	$admin->ask('ALTER EXTENSION mlcache UPDATE; LOCK mlcache.merge_rejected; COMMIT');
 	$admin->quit;
 	$t->is_soon('SELECT n FROM counter', 1, 'the change is flushed');
 	$t->sql('DROP EXTENSION mlcache CASCADE; DROP TABLE counter');

@@ -1,0 +1,16 @@
+/*-------------------------------------------------------------------------
+ *
+ * base/sequence.h
+ *	  Draws from one of our sequences without changing the session's lastval().
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_BASE_SEQUENCE_H
+#define MLC_BASE_SEQUENCE_H
+
+#include "postgres.h"
+
+/* Returns the first of so many new values.  Nobody may call nextval() on that sequence. */
+extern int64 mlc_sequence_advance(Oid seqid, int count);
+
+#endif							/* MLC_BASE_SEQUENCE_H */
