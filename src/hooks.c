@@ -87,6 +87,7 @@
 #include "shm/progress.h"
 #include "shm/stats.h"
 #include "site/outbox.h"
+#include "site/pause.h"
 #include "stats/writer_time.h"
 #include "store/query_text.h"
 #include "store/spatial_refs.h"
@@ -468,6 +469,8 @@ start_uncached(QueryDesc *query, int flags)
 	bool		watches_texts = false;	/* for one such as "now" */
 
 	mlc_render_check_query();
+	if (query->operation != CMD_SELECT || query->plannedstmt->hasModifyingCTE || query->plannedstmt->rowMarks != NIL)
+		mlc_pause_observe(query->plannedstmt);
 	if (unlikely(mlc_record_all))
 		(void) mlc_record_all_begin();
 	if (mlc_reporting)

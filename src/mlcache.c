@@ -54,6 +54,8 @@
 #include "shm/stats.h"
 #include "shm/trouble.h"
 #include "site/dropped.h"
+#include "site/pages.h"
+#include "site/pause.h"
 #include "stats/key_diff.h"
 #include "stats/shapes.h"
 #include "store/key.h"
@@ -90,6 +92,8 @@ _PG_init(void)
 	mlc_edges_init();
 	mlc_heat_init();
 	mlc_flush_init();
+	mlc_pages_init();
+	mlc_pause_init();
 	mlc_taken_init();
 	mlc_hosts_init();
 	mlc_progress_init();

@@ -15,19 +15,26 @@
  */
 #include "postgres.h"
 
+#include "base/list.h"
 #include "site/apply.h"
 #include "site/bytes.h"
+#include "site/contention.h"
 #include "site/inbox.h"
 #include "site/loss.h"
 #include "site/outbox.h"
+#include "site/pages.h"
 #include "site/restate.h"
 #include "site/seal.h"
 #include "site/store.h"
-#include "storage/lmgr.h"
 #include "utils/memutils.h"
 
-/* So many parts stay in memory because rows of theirs wait for a unique value. */
-#define KEPT_PARTS 20
+/* The passes over a batch of several parts. */
+typedef enum ApplyPass
+{
+	APPLY_LOCKS,
+	APPLY_DELETES,				/* which free unique values for any other part */
+	APPLY_REST
+} ApplyPass;
 
 typedef struct Arrival
 {
@@ -40,11 +47,11 @@ typedef struct Arrival
 typedef struct Applying
 {
 	MlcSiteSelf *self;
-	bool		exclusive;
 	List	   *batches;
 	List	   *arrivals;		/* of the present part, sorted by row */
 	List	   *rows;			/* their rows, sorted */
 	bool		more;
+	bool		wrote;
 } Applying;
 
 static int
@@ -87,38 +94,20 @@ add_waiting_rows(Applying *work)
 	}
 }
 
-/* Writers may take several tables in either order, so this takes turns. */
-static void
-lock_tables(List *arrivals)
+static bool
+is_removal(const MlcSiteChange *change)
 {
-	static bool backwards = false;
-	List	   *tables = NIL;
-	ListCell   *lc;
-
-	backwards = !backwards;
-	foreach(lc, arrivals)
-		tables = list_append_unique_oid(tables, ((Arrival *) lfirst(lc))->change->table->relid);
-	for (int i = 0, n = list_length(tables); i < n; i++)
-		LockRelationOid(list_nth_oid(tables, backwards ? n - 1 - i : i), ExclusiveLock);
+	return change->kind == MLC_SITE_DELETE || change->kind == MLC_SITE_ABSENT;
 }
 
-/* Reads one part of all batches, and locks its rows. */
+/* Gives the arrivals their rows, and locks these. */
 static void
-take_part(Applying *work, int part, bool with_waiting)
+lock_arrivals(Applying *work)
 {
 	MlcSiteRow *row = NULL;
 	ListCell   *lc;
 
-	work->arrivals = work->rows = NIL;
-	for (int i = 0; i < list_length(work->batches); i++)
-	{
-		MlcSiteBatch *batch = list_nth(work->batches, i);
-
-		foreach(lc, mlc_inbox_read(batch, part))
-			arrive(work, lfirst(lc), &batch->source);
-	}
-	if (with_waiting)
-		add_waiting_rows(work);
+	work->rows = NIL;
 	list_sort(work->arrivals, compare_arrivals);
 	foreach(lc, work->arrivals)
 	{
@@ -132,15 +121,14 @@ take_part(Applying *work, int part, bool with_waiting)
 		}
 		arrival->row = row;
 	}
-	if (work->exclusive)
-		lock_tables(work->arrivals);
 	mlc_site_store_lock(work->rows);
 }
 
 bool
 mlc_site_apply_finds_unsealed(const List *rows)
 {
-	SPITupleTable *unsealed = mlc_site_query("SELECT relation, key FROM mlcache.site_outbox WHERE event <> 'r'", "");
+	SPITupleTable *unsealed = mlc_site_query("SELECT relation, key FROM " MLC_OUTBOX_IN_USE " WHERE event <> 'r'",
+											 "t", mlc_pages_in_use());
 	bool		found = false;
 
 	for (uint64 i = 0; i < unsealed->numvals && !found; i++)
@@ -197,16 +185,14 @@ restating_of(Applying *work, List **known, const MlcSiteSource *source)
 	return restating;
 }
 
-/* Merges and writes the rows of the part.  Returns those that collide. */
-static List *
-write_part(Applying *work)
+static void
+merge_arrivals(Applying *work)
 {
 	List	   *restatings = NIL;
-	List	   *colliding;
-	int			skipped = 0;
 	ListCell   *lc;
 
 	mlc_site_fault("site-before-write");
+	work->wrote = true;
 	foreach(lc, work->rows)
 		mlc_site_row_recall(lfirst(lc));
 	foreach(lc, work->arrivals)
@@ -220,6 +206,17 @@ write_part(Applying *work)
 	}
 	foreach(lc, work->rows)
 		mlc_site_apply_finish(work->self, lfirst(lc));
+}
+
+/* Merges and writes the rows of the part.  Returns those that collide, which leave no trace. */
+static List *
+write_part(Applying *work)
+{
+	List	   *colliding;
+	int			skipped = 0;
+	ListCell   *lc;
+
+	merge_arrivals(work);
 	colliding = mlc_site_store_write(work->rows);
 	mlc_site_apply_require_sealed(work->rows);
 	foreach(lc, work->rows)
@@ -244,36 +241,70 @@ untangle(Applying *work, List *rows)
 		close_row(work, lfirst(lc));
 }
 
-/* Goes through a large batch twice, first only to lock its rows. */
+/* Returns the part's changes for this pass.  Of a write, it returns only those that collide. */
+static List *
+pass_over_part(Applying *work, MlcSiteBatch *batch, int part, ApplyPass pass)
+{
+	List	   *changes = mlc_inbox_read(batch, part);
+	List	   *colliding;
+
+	work->arrivals = NIL;
+	foreach_ptr(MlcSiteChange, change, changes)
+	{
+		if (pass == APPLY_LOCKS || is_removal(change) == (pass == APPLY_DELETES))
+			arrive(work, change, &batch->source);
+	}
+	lock_arrivals(work);
+	if (pass == APPLY_LOCKS)
+		return changes;
+	colliding = write_part(work);
+	changes = NIL;
+	foreach_ptr(Arrival, arrival, work->arrivals)
+	{
+		if (mlc_site_row_find(colliding, arrival->row->table->relid, arrival->row->key))
+			changes = lappend(changes, arrival->change);
+	}
+	return changes;
+}
+
+/* Only the changes that collide stay in memory.  They are merged again, and written together. */
 static void
-apply_in_parts(Applying *work, int parts)
+apply_in_parts(Applying *work, MlcSiteBatch *batch)
 {
 	MemoryContext outer = CurrentMemoryContext;
+	MemoryContext context = AllocSetContextCreate(outer, "mlcache site part", ALLOCSET_DEFAULT_SIZES);
+	Bitmapset  *deleting = NULL;
 	List	   *postponed = NIL;
-	int			kept = 0;
 
-	for (int i = 0; i < 2 * parts; i++)
+	for (ApplyPass pass = APPLY_LOCKS; pass <= APPLY_REST; pass++)
 	{
-		MemoryContext context = AllocSetContextCreate(outer, "mlcache site part", ALLOCSET_DEFAULT_SIZES);
-		List	   *colliding = NIL;
-
-		MemoryContextSwitchTo(context);
-		if (i == parts)
-			(void) mlc_seal(work->self);
-		take_part(work, i % parts, false);
-		if (i >= parts)
-			colliding = write_part(work);
-		if (colliding && kept++ >= KEPT_PARTS)
+		for (int part = 0; part < batch->parts; part++)
 		{
-			untangle(work, colliding);
-			colliding = NIL;
+			List	   *changes;
+
+			if (pass == APPLY_DELETES && !bms_is_member(part, deleting))
+				continue;
+			MemoryContextSwitchTo(context);
+			changes = pass_over_part(work, batch, part, pass);
+			MemoryContextSwitchTo(outer);
+			foreach_ptr(MlcSiteChange, change, changes)
+			{
+				if (pass != APPLY_LOCKS)
+					postponed = lappend(postponed, mlc_site_wire_copy(change));
+				else if (is_removal(change))
+					deleting = bms_add_member(deleting, part);
+			}
+			MemoryContextReset(context);
 		}
-		MemoryContextSwitchTo(outer);
-		postponed = list_concat(postponed, colliding);
-		if (colliding == NIL)
-			MemoryContextDelete(context);
+		if (pass == APPLY_LOCKS)
+			(void) mlc_seal(work->self);
 	}
-	untangle(work, postponed);
+	work->arrivals = NIL;
+	foreach_ptr(MlcSiteChange, change, postponed)
+		arrive(work, change, &batch->source);
+	lock_arrivals(work);
+	merge_arrivals(work);
+	untangle(work, work->rows);
 }
 
 static void
@@ -284,10 +315,16 @@ apply(void *argument)
 
 	if (parts > 1)
 	{
-		apply_in_parts(work, parts);
+		apply_in_parts(work, linitial(work->batches));
 		return;
 	}
-	take_part(work, 0, true);
+	foreach_ptr(MlcSiteBatch, batch, work->batches)
+	{
+		foreach_ptr(MlcSiteChange, change, mlc_inbox_read(batch, 0))
+			arrive(work, change, &batch->source);
+	}
+	add_waiting_rows(work);
+	lock_arrivals(work);
 	if (mlc_seal(work->self) > 0)
 		mlc_site_store_lock(work->rows);
 	if (work->rows)
@@ -295,11 +332,12 @@ apply(void *argument)
 }
 
 bool
-mlc_site_apply(MlcSiteSelf *self, bool exclusive)
+mlc_site_apply(MlcSiteSelf *self)
 {
-	Applying	work = {.self = self,.exclusive = exclusive};
+	Applying	work = {.self = self};
 	ListCell   *lc;
 
+	mlc_contention_resume(mlc_site_store_lock);
 	work.batches = mlc_inbox_choose(&work.more);
 	mlc_outbox_bypass(apply, &work);
 	foreach(lc, work.batches)
@@ -308,7 +346,7 @@ mlc_site_apply(MlcSiteSelf *self, bool exclusive)
 
 		(void) mlc_site_query("SELECT mlcache.site_advance($1, $2)", "ti", batch->source.origin, batch->source.number);
 	}
-	if (work.rows)
+	if (work.wrote)
 		mlc_site_fault("site-applied");
 	return work.more;
 }

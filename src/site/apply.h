@@ -14,11 +14,10 @@
 #include "site/state.h"
 
 /*
- * Seals, and applies what is ready.  Returns true if more may be.  With exclusive it
- * holds off all writers of the tables.  Needs SPI and mlc_site_lock().  Raises 40001
- * or 55P03 where a writer was in the way; the transaction is then to be repeated.
+ * Seals, and applies what is ready.  Returns true if more may be.  Needs SPI and
+ * mlc_site_lock(), within mlc_contention_run().
  */
-extern bool mlc_site_apply(MlcSiteSelf *self, bool exclusive);
+extern bool mlc_site_apply(MlcSiteSelf *self);
 
 /* Has one of these rows, which are sorted, a change in the outbox?  The second raises 40001. */
 extern bool mlc_site_apply_finds_unsealed(const List *rows);

@@ -15,6 +15,7 @@
 #include "site/bytes.h"
 #include "site/dropped.h"
 #include "site/loss.h"
+#include "site/pages.h"
 #include "site/state.h"
 #include "site/sum.h"
 
@@ -23,8 +24,8 @@ static bool
 was_deleted_here(const MlcSiteRow *row, const char *self)
 {
 	return (row->mark && strcmp(row->mark->origin, self) == 0) ||
-		mlc_site_query("SELECT FROM mlcache.site_outbox WHERE relation = $1::oid AND key = $2 AND event = 'd' LIMIT 1",
-					   "ib", (int64) row->table->relid, row->key)->numvals > 0;
+		mlc_site_query("SELECT FROM " MLC_OUTBOX_IN_USE " WHERE relation = $2::oid AND key = $3 AND event = 'd' LIMIT 1",
+					   "tib", mlc_pages_in_use(), (int64) row->table->relid, row->key)->numvals > 0;
 }
 
 static void

@@ -27,6 +27,7 @@
 #include "site/bytes.h"
 #include "site/migration.h"
 #include "site/outbox.h"
+#include "site/pages.h"
 #include "site/row.h"
 #include "site/state.h"
 #include "site/sum.h"
@@ -118,7 +119,8 @@ insert_event(const OutboxSource *source)
 		merge = mlc_merge_table_of_relation(target->relid);
 		if (merge == NULL || merge->rule->relid != table->relid)
 			continue;
-		if (mlc_apply_writer || plan->operation == CMD_MERGE || plan->onConflictAction == ONCONFLICT_UPDATE)
+		if (mlc_apply_writer || mlc_apply_direct ||
+			plan->operation == CMD_MERGE || plan->onConflictAction == ONCONFLICT_UPDATE)
 			return bms_is_member(0, source->introduced) ? MLC_OUTBOX_ENSURE : MLC_OUTBOX_UPSERT;
 		if (plan->onConflictAction != ONCONFLICT_NONE)
 			return MLC_OUTBOX_ENSURE;
@@ -188,8 +190,10 @@ note_at(Oid relid, const MlcSiteRow *row, char event, StringInfo detail, MlcStam
 		mlc_bytes_datum(row->key), mlc_bytes_datum(detail)
 	};
 	bool		nulls[lengthof(values)] = {0};
+	HeapTuple	tuple = heap_form_tuple(RelationGetDescr(outbox), values, nulls);
 
-	simple_heap_insert(outbox, heap_form_tuple(RelationGetDescr(outbox), values, nulls));
+	simple_heap_insert(outbox, tuple);
+	mlc_pages_note_insert(&tuple->t_self);
 	table_close(outbox, NoLock);
 }
 

@@ -150,8 +150,10 @@ mlc_site_row_key(const MlcSiteRow *row)
 	char	  **texts = palloc0(row->table->nkeys * sizeof(char *));
 
 	mlc_bytes_garbled = false;
-	for (int i = 0; i < row->table->nkeys && in.cursor < in.len; i++)
-		texts[i] = mlc_bytes_name(&in);
+
+	/* The table may have had a shorter key when this one was noted. */
+	for (int i = 0; i < row->table->nkeys; i++)
+		texts[i] = in.cursor < in.len ? mlc_bytes_name(&in) : "";
 	return texts;
 }
 

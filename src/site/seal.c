@@ -20,9 +20,11 @@
 #include "site/judge.h"
 #include "site/loss.h"
 #include "site/outbox.h"
+#include "site/pages.h"
 #include "site/seal.h"
 #include "site/store.h"
 #include "site/sum.h"
+#include "utils/builtins.h"
 #include "utils/inval.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
@@ -175,7 +177,7 @@ push_snapshot(void)
 
 		CommandCounterIncrement();
 		PushCopiedSnapshot(GetLatestSnapshot());
-		tables = mlc_site_query("SELECT DISTINCT relation FROM mlcache.site_outbox", "");
+		tables = mlc_site_query("SELECT DISTINCT relation FROM " MLC_OUTBOX_IN_USE, "t", mlc_pages_in_use());
 		for (uint64 i = 0; i < tables->numvals; i++)
 			locked = list_append_unique_oid(locked, DatumGetObjectId(mlc_site_field(tables, i, 0)));
 		if (list_length(locked) == before)
@@ -238,14 +240,17 @@ drain(const char *condition, RowVisitor visit, Sealing *sealing)
 	MemoryContext context = AllocSetContextCreate(outer, "mlcache outbox entry", ALLOCSET_DEFAULT_SIZES);
 	OutboxWalk	walk = {.visit = visit,.sealing = sealing};
 	Relation	outbox = table_open(mlc_merge_relid("site_outbox"), RowExclusiveLock);
+	Oid			type = TEXTOID;
+	Datum		ranges;
 	Portal		cursor;
 	uint64		count;
 
 	walk.row_context = AllocSetContextCreate(outer, "mlcache outbox row", ALLOCSET_DEFAULT_SIZES);
 	push_snapshot();
+	ranges = CStringGetTextDatum(mlc_pages_in_use());
 	cursor = SPI_cursor_open_with_args(NULL, psprintf("SELECT ctid, relation, key, event, stamp, detail"
-													  " FROM mlcache.site_outbox WHERE %s ORDER BY 2, 3", condition),
-									   0, NULL, NULL, NULL, true, CURSOR_OPT_NO_SCROLL);
+													  " FROM " MLC_OUTBOX_IN_USE " WHERE %s ORDER BY 2, 3", condition),
+									   1, &type, &ranges, NULL, true, CURSOR_OPT_NO_SCROLL);
 	do
 	{
 		SPITupleTable *entries;
@@ -400,21 +405,28 @@ read_row(void *row)
 	mlc_site_store_read(row);
 }
 
-/* False: DDL has made the key invalid since it was noted.  That stops no other row. */
+/*
+ * False: DDL has made the key invalid since it was noted.  That stops no other row.  After any
+ * other error the change is good, so it is sent or stays in the outbox.
+ */
 static bool
 find_row(MlcSiteRow *row, bool careful)
 {
+	ErrorData  *error = NULL;
+
 	mlc_site_table_become(row->table);
-	if (!careful)
+	if (careful)
+		error = mlc_site_attempt(read_row, row);
+	else
 		read_row(row);
-	else if (mlc_site_attempt(read_row, row) != NULL)
-	{
-		(void) mlc_trouble_report(MyDatabaseId, &unsent, row->table->name,
-								  "The table's key was altered before a change of it was sealed.",
-								  "Compare the table with the other sites. mlcache.site_send() sends all of its rows.");
-		return false;
-	}
-	return true;
+	if (error == NULL)
+		return true;
+	if (!mlc_site_store_is_bad_key(error->sqlerrcode))
+		ReThrowError(error);
+	(void) mlc_trouble_report(MyDatabaseId, &unsent, row->table->name,
+							  "The table's key was altered before a change of it was sealed.",
+							  "Compare the table with the other sites. mlcache.site_send() sends all of its rows.");
+	return false;
 }
 
 static void
@@ -573,7 +585,7 @@ mlc_seal(MlcSiteSelf *self)
 	sealing.wire.context = CurrentMemoryContext;
 	sealing.careful = failed;
 	failed = true;
-	if (mlc_site_query("SELECT FROM mlcache.site_outbox LIMIT 1", "")->numvals > 0)
+	if (mlc_site_query("SELECT FROM " MLC_OUTBOX_IN_USE " LIMIT 1", "t", mlc_pages_in_use())->numvals > 0)
 		drain("true", seal_row, &sealing);
 	failed = false;
 	if (sealing.rows == 0 && !self->must_speak)

@@ -13,16 +13,20 @@
 #include "access/htup_details.h"
 #include "base/subxact.h"
 #include "commands/trigger.h"
+#include "merge/change.h"
 #include "merge/owner.h"
+#include "merge/probe.h"
 #include "miscadmin.h"
 #include "rule/equal.h"
 #include "site/bytes.h"
+#include "site/contention.h"
 #include "site/state.h"
 #include "site/store.h"
 #include "site/sum.h"
 #include "site/unique.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
+#include "utils/snapmgr.h"
 
 #define MAX_PLANS 64			/* for each table */
 #define UNTANGLE_ROUNDS 8
@@ -232,29 +236,65 @@ has_key(MlcSiteRow *row)
 	return true;
 }
 
+/* Unless by_name is set, the tuple has the columns in the order of the description. */
 static void
-fetch(MlcSiteRow *row, StoreStatement statement)
+take_stored(MlcSiteRow *row, HeapTuple tuple, TupleDesc desc, bool by_name)
 {
-	execute(row, statement, NULL);
 	row->stored = NULL;
-	if (SPI_processed > 0)
+	if (tuple)
 	{
-		HeapTuple	tuple = heap_copytuple(SPI_tuptable->vals[0]);
-
 		row->stored = palloc(row->table->ncolumns * sizeof(NullableDatum));
 		for (int i = 0; i < row->table->ncolumns; i++)
-			row->stored[i].value = heap_getattr(tuple, i + 1, SPI_tuptable->tupdesc, &row->stored[i].isnull);
+		{
+			int			number = by_name ? SPI_fnumber(desc, row->table->columns[i].merge.name) : i + 1;
+
+			row->stored[i].value = heap_getattr(tuple, number, desc, &row->stored[i].isnull);
+		}
 		if (!has_key(row))
 			row->stored = NULL;
 	}
 	row->exists = row->stored != NULL;
+}
+
+static void
+fetch(MlcSiteRow *row, StoreStatement statement)
+{
+	execute(row, statement, NULL);
+	take_stored(row, SPI_processed > 0 ? heap_copytuple(SPI_tuptable->vals[0]) : NULL, SPI_tuptable->tupdesc, false);
 	SPI_freetuptable(SPI_tuptable);
 }
 
+/* Needs no privilege, but looks into every partition.  False: the key has no index. */
+static bool
+fetch_by_index(MlcSiteRow *row, Snapshot snapshot)
+{
+	MlcSiteTable *table = row->table;
+	char	  **texts = mlc_site_row_key(row);
+	Datum		keys[MLC_KEY_MAX_COLUMNS];
+	MlcProbe   *probe = mlc_probe_begin(table->merge, false);
+	bool		complete = mlc_probe_is_complete(probe);
+	TupleTableSlot *slot;
+
+	for (int i = 0; i < table->nkeys; i++)
+		keys[i] = mlc_site_table_parse_exactly(table, &table->columns[i], texts[i]).value;
+	slot = mlc_probe_fetch(probe, keys, snapshot);
+	mlc_probe_end(probe);
+	take_stored(row, slot ? ExecCopySlotHeapTuple(slot) : NULL, slot ? slot->tts_tupleDescriptor : NULL, true);
+	return complete;
+}
+
+/* What the application has committed must be sent, even while the owner may not read it. */
 void
 mlc_site_store_read(MlcSiteRow *row)
 {
-	fetch(row, STORE_READ);
+	if (row->table->readable || !fetch_by_index(row, GetActiveSnapshot()))
+		fetch(row, STORE_READ);
+}
+
+bool
+mlc_site_store_is_bad_key(int sqlstate)
+{
+	return ERRCODE_TO_CATEGORY(sqlstate) == ERRCODE_DATA_EXCEPTION || sqlstate == ERRCODE_CHECK_VIOLATION;
 }
 
 static void
@@ -320,28 +360,44 @@ act_on_each(List *rows, void (*act) (MlcSiteRow *row))
 void
 mlc_site_store_lock_one(MlcSiteRow *row)
 {
+	mlc_contention_locking(row);
 	fetch(row, STORE_LOCK);
+}
+
+/* A missing row needs no lock, and an upsert must know that it is to make one. */
+static void
+excuse_if_missing(MlcSiteRow *row)
+{
+	MlcSiteRow	seen = {.table = row->table,.key = row->key};
+
+	if (fetch_by_index(&seen, SnapshotSelf) && !seen.exists)
+		row->error = NULL;
 }
 
 void
 mlc_site_store_lock(List *rows)
 {
 	List	   *missing = NIL;
+	List	   *unread = NIL;
 	ListCell   *lc;
 
 	foreach(lc, rows)
 		if (((MlcSiteRow *) lfirst(lc))->stored == NULL)
 		missing = lappend(missing, lfirst(lc));
 	act_on_each(missing, mlc_site_store_lock_one);
+	mlc_contention_locking(NULL);
 
 	/* If the table cannot hold the key, it has no such row. */
 	foreach(lc, missing)
 	{
 		MlcSiteRow *row = lfirst(lc);
 
-		if (ERRCODE_TO_CATEGORY(row->sqlstate) == ERRCODE_DATA_EXCEPTION || row->sqlstate == ERRCODE_CHECK_VIOLATION)
+		if (mlc_site_store_is_bad_key(row->sqlstate))
 			row->error = NULL;
+		else if (row->error)
+			unread = lappend(unread, row);
 	}
+	act_on_each(unread, excuse_if_missing);
 }
 
 static void
@@ -400,7 +456,7 @@ colliding(List *rows)
 	{
 		MlcSiteRow *row = lfirst(lc);
 
-		if (row->error && (row->sqlstate == ERRCODE_UNIQUE_VIOLATION || row->sqlstate == ERRCODE_EXCLUSION_VIOLATION))
+		if (row->error && mlc_change_collides(row->sqlstate))
 			found = lappend(found, row);
 	}
 	return found;

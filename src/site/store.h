@@ -15,8 +15,11 @@
 
 #include "site/row.h"
 
-/* Sets stored and exists, as the current role and the active snapshot see the row. */
+/* As the owner: sets stored and exists, as the active snapshot sees the row. */
 extern void mlc_site_store_read(MlcSiteRow *row);
+
+/* Does this error of a read say that the table cannot hold the key? */
+extern bool mlc_site_store_is_bad_key(int sqlstate);
 
 /* The same for the newest versions, which it locks.  Skips rows found before. */
 extern void mlc_site_store_lock(List *rows);

@@ -9,6 +9,7 @@
 
 #include "access/table.h"
 #include "access/xact.h"
+#include "base/catalog.h"
 #include "commands/trigger.h"
 #include "executor/executor.h"
 #include "merge/owner.h"
@@ -18,6 +19,7 @@
 #include "rule/disguise.h"
 #include "site/state.h"
 #include "site/table.h"
+#include "utils/acl.h"
 #include "utils/builtins.h"
 #include "utils/datum.h"
 #include "utils/lsyscache.h"
@@ -138,6 +140,16 @@ read_names(MlcSiteTable *table)
 	}
 }
 
+static bool
+is_readable(Oid relid)
+{
+	Oid			owner = mlc_catalog_owner(relid);
+
+	return pg_class_aclcheck(relid, owner, ACL_SELECT) == ACLCHECK_OK &&
+		DatumGetBool(DirectFunctionCall3(has_schema_privilege_id_id, ObjectIdGetDatum(owner),
+										 ObjectIdGetDatum(get_rel_namespace(relid)), CStringGetTextDatum("USAGE")));
+}
+
 static void
 forget(void *unused)
 {
@@ -170,6 +182,7 @@ mlc_site_table_open(Oid relid)
 		callback->func = forget;
 		MemoryContextRegisterResetCallback(TopTransactionContext, callback);
 		read_names(table);
+		table->readable = is_readable(table->relid);
 		opened = lappend(opened, table);
 	}
 	MemoryContextSwitchTo(old);

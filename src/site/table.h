@@ -42,6 +42,7 @@ typedef struct MlcSiteTable
 	List	   *dropped;		/* names of columns that it no longer has */
 	List	   *plans;			/* see site/store.c */
 	bool		has_code;		/* checks or triggers run when we apply */
+	bool		readable;		/* by its owner; known once it is open */
 	List	   *settings;		/* of its owner, once they are needed */
 } MlcSiteTable;
 

@@ -28,6 +28,7 @@
 #include "site/unique.h"
 #include "tcop/tcopprot.h"
 #include "utils/fmgroids.h"
+#include "utils/memutils.h"
 #include "utils/rel.h"
 #include "utils/snapmgr.h"
 
@@ -232,6 +233,8 @@ run_update(PlannedStmt *statement, const char *sql, ParamListInfo params)
 uint64
 mlc_unique_update(const char *sql, ParamListInfo params)
 {
+	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext, "mlcache swap", ALLOCSET_DEFAULT_SIZES);
+	MemoryContext outer = MemoryContextSwitchTo(context);
 	Oid		   *types = palloc(params->numParams * sizeof(Oid));
 	uint64		processed = 0;
 
@@ -251,5 +254,7 @@ mlc_unique_update(const char *sql, ParamListInfo params)
 			count = run_update(linitial(pg_plan_queries(list_make1(query), sql, 0, params)), sql, params);
 		processed += query->canSetTag ? count : 0;
 	}
+	MemoryContextSwitchTo(outer);
+	MemoryContextDelete(context);
 	return processed;
 }

@@ -69,6 +69,9 @@ typedef struct MlcSiteWire
 
 extern void mlc_site_wire_add_step(MlcSiteChange *change, MlcSiteColumn *column, MlcSiteVerb verb, int64 stamp, const char *value);
 
+/* Copies a change into the current context. */
+extern MlcSiteChange *mlc_site_wire_copy(const MlcSiteChange *change);
+
 extern void mlc_site_wire_put(MlcSiteWire *wire, const MlcSiteChange *change);
 
 /* Returns what has been put, compressed, and begins the next part. */

@@ -420,7 +420,7 @@ def test_a_flusher_that_waits_long_gives_way_in_a_deadlock():
     def has_given_way():
         if ams("SELECT count(*) FROM pg_locks WHERE locktype = 'transactionid' AND NOT granted"
                " AND waitstart < clock_timestamp() - interval '0.2 s'"):
-            holders[0]("SELECT FROM line WHERE id = 1 FOR SHARE")
+            holders[0]("SAVEPOINT s; LOCK line IN EXCLUSIVE MODE; ROLLBACK TO s")
             take_turn()
         elif ams("SELECT now() - xact_start > '1 s' FROM pg_stat_activity WHERE pid = %s",
                  holders[0].connection.get_backend_pid()):

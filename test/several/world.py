@@ -252,7 +252,7 @@ def stop_at(site, point):
         for name in "site-turn", point:
             holder(call.format("lock", name))
         site.server.configure("mlcache.fault_points",
-                              f"site-turn=wait, {point}=wait, site-exclusive=skip")
+                              f"site-turn=wait, {point}=wait, site-pause=skip")
         reached()       # So it knows the setting.
         holder(call.format("unlock", "site-turn"))
         yield reached

@@ -1,0 +1,133 @@
+"""Two sites beside busy rows, long transactions, autovacuum and missing privileges."""
+import time
+
+from application import (SLOW_TO_VACUUM, VACUUM_PID, attach, like_two_posts, merge,
+                         open_transaction, start_autovacuum, waiters, writers)
+from world import Site, agreed, apart, connect, same, settle, until
+
+BOTH = ams, fra = [Site(name, SLOW_TO_VACUUM + attach("post", n="sum")) for name in ("ams", "fra")]
+connect(BOTH)
+
+
+def share(table: str, more: str = "", after: str = "") -> None:
+    for site in BOTH:
+        site(f"CREATE TABLE {table} (id int PRIMARY KEY, n int DEFAULT 0{more}); {after};"
+             + attach(table, n="sum"))
+
+
+def test_hot_rows_beside_autovacuum_and_a_long_transaction() -> None:
+    vacuum = start_autovacuum(ams)
+    with open_transaction(ams, "UPDATE post SET note = 'long' WHERE id = 999"), \
+            writers([ams] * 8, like_two_posts) as likes:
+        until("the writers", lambda: len(likes) > 20)
+        for note in "abc":
+            fra("UPDATE post SET note = %s WHERE id <= 40", note)
+            until("the batch", lambda: ams("SELECT note = %s FROM post WHERE id = 1", note))
+    same(agreed(BOTH, "SELECT sum(n) FROM post"), [(2 * len(likes),)])
+    same(ams(VACUUM_PID), vacuum)
+
+
+def test_a_batch_that_waits_holds_no_other_row() -> None:
+    def next_attempt() -> None:
+        now = ams("SELECT now()")
+        until("an attempt", lambda: ams(
+            "SELECT count(*) FROM pg_locks WHERE locktype = 'transactionid' AND waitstart > %s",
+            now))
+
+    with open_transaction(ams, "SELECT FROM post WHERE id = 52 FOR UPDATE"):
+        fra("UPDATE post SET n = 1 WHERE id IN (51, 52)")
+        next_attempt()
+        next_attempt()
+        locker = ams("SELECT xmax FROM post WHERE id = 51")
+        next_attempt()
+        same(ams("SELECT xmax FROM post WHERE id = 51"), locker)
+    same(agreed(BOTH, "SELECT n FROM post WHERE id = 52"), [(1,)])
+
+
+def test_writers_that_only_lock_the_row() -> None:
+    with writers([ams] * 4, lambda: "SELECT FROM post WHERE id = 60 FOR UPDATE;"
+                 "SELECT pg_sleep(0.2)"):
+        until("the queue", lambda: waiters(ams) > 1)
+        fra("UPDATE post SET n = 1 WHERE id = 60")
+        until("the batch", lambda: ams("SELECT n FROM post WHERE id = 60"))
+
+
+def test_an_owner_without_privileges() -> None:
+    share("owned", after="CREATE ROLE keeper; ALTER TABLE owned OWNER TO keeper;"
+          "INSERT INTO owned VALUES (1), (2)")
+    ams("REVOKE USAGE ON SCHEMA public FROM PUBLIC")
+    fra("REVOKE ALL ON owned FROM keeper")
+    ams("UPDATE owned SET n = 5; DELETE FROM owned WHERE id = 2; INSERT INTO owned VALUES (3, 3)")
+    fra("INSERT INTO owned VALUES (4, 4), (1, 0) ON CONFLICT (id) DO UPDATE SET n = owned.n + 1")
+    settle(BOTH)
+    for site in BOTH:
+        site("GRANT USAGE ON SCHEMA public TO PUBLIC; GRANT ALL ON owned TO keeper")
+        site("SELECT mlcache.retry(id) FROM mlcache.rejected")
+    same(agreed(BOTH, "TABLE owned ORDER BY id"), [(1, 6), (3, 3), (4, 4)])
+
+
+def test_merges_that_a_session_writes_itself_add_up() -> None:
+    share("word")
+    with apart(BOTH):
+        ams("SET LOCAL mlcache.merge_queue_limit = 0;" + merge("word:1", n=1))
+        fra(merge("word:1", n=100))
+        fra.sealed()
+    same(agreed(BOTH, "SELECT n FROM word"), [(101,)])
+
+
+def test_unique_values_move_across_many_parts() -> None:
+    share("item", ", sku int UNIQUE, body text",
+          "INSERT INTO item SELECT 100 + i, 0, i FROM generate_series(1, 24) i")
+    ams("DELETE FROM item;"
+        "INSERT INTO item SELECT i, 0, i, repeat('a', 1050000) FROM generate_series(1, 24) i")
+    same(agreed(BOTH, "SELECT count(*) FROM item WHERE sku = id"), [(24,)])
+    ams("UPDATE item SET sku = NULL;"
+        "UPDATE item SET sku = id % 24 + 1, n = n + 1, body = repeat('b', 1050000)")
+    same(agreed(BOTH, "SELECT sum(n) FROM item WHERE sku = id % 24 + 1"), [(24,)])
+
+
+def test_what_was_sent_is_not_read_again() -> None:
+    def pages_read() -> int:
+        """Makes one more batch, and waits until the flusher has reported that."""
+        nonlocal sent
+        ams("UPDATE word SET n = n + 1")
+        sent += 1
+        return int(until("the statistics", lambda: ams(
+            "SELECT pg_stat_get_blocks_fetched(relid) FROM pg_stat_all_tables"
+            " WHERE relname = 'site_outbox' AND n_tup_del >= %s", sent)))
+
+    def pages_in_a_turn() -> float:
+        before, began = pages_read(), time.monotonic()
+        return (pages_read() - before) / (10 * max(1, time.monotonic() - began))
+
+    share("wide", ", body text", "ALTER TABLE mlcache.site_outbox SET (autovacuum_enabled = off)")
+    with open_transaction(ams, "UPDATE post SET n = 7 WHERE id = 70"):
+        ams("INSERT INTO wide SELECT i, 0, repeat('x', 1800) FROM generate_series(1, 4000) i;"
+            "DELETE FROM wide")
+        ams.sealed()
+        sent = until("the statistics", lambda: ams(
+            "SELECT n_tup_del FROM pg_stat_all_tables"
+            " WHERE relname = 'site_outbox' AND n_tup_del >= 8000"))
+        until("turns that skip the outbox's 1,000 pages", lambda: pages_in_a_turn() < 200)
+    same(agreed(BOTH, "SELECT n FROM post WHERE id = 70"), [(7,)])
+    with open_transaction(ams, "SELECT mlcache.site_lock()"):
+        ams("UPDATE post SET n = 8 WHERE id = 70")
+        ams("VACUUM FULL mlcache.site_outbox")
+    same(agreed(BOTH, "SELECT n FROM post WHERE id = 70"), [(8,)])
+
+
+def test_a_quiet_site_is_not_given_up() -> None:
+    def state_after(lag: str) -> str:
+        """What becomes of a site that was silent for a day, if nothing may be held for it."""
+        with open_transaction(ams, "SELECT mlcache.site_lock()") as session:
+            state = session("""UPDATE mlcache.site_peer SET heard_at = now() - interval '1 day';
+                UPDATE mlcache.site_batch SET sealed_at = now() - %s::interval WHERE part = 0;
+                SELECT mlcache.site_give_up('1 h', 0);
+                SELECT state FROM mlcache.sites WHERE NOT local""", lag)
+            session("ROLLBACK")
+        return str(state)
+
+    with open_transaction(fra, "SELECT FROM word FOR UPDATE"):
+        ams("UPDATE word SET n = 0")
+        ams.sealed()
+        same((state_after("1 min"), state_after("2 h")), ("member", "given up"))
