@@ -262,7 +262,7 @@ mlc_sql_site_on_ddl(PG_FUNCTION_ARGS)
 	if (creating_extension && CurrentExtensionObject == get_extension_oid("mlcache", true))
 		PG_RETURN_VOID();
 	if (mlc_site_exists())
-		mlc_site_after_ddl();
+		mlc_site_after_ddl(CALLED_AS_EVENT_TRIGGER(fcinfo) ? ((EventTriggerData *) fcinfo->context)->parsetree : NULL);
 	PG_RETURN_VOID();
 }
 

@@ -94,6 +94,13 @@ add_waiting_rows(Applying *work)
 	}
 }
 
+static void
+list_strays(const MlcSiteBatch *batch)
+{
+	foreach_ptr(MlcSiteChange, change, batch->wire.strays)
+		mlc_loss_record_stray(change, batch->source.origin);
+}
+
 static bool
 is_removal(const MlcSiteChange *change)
 {
@@ -257,6 +264,8 @@ pass_over_part(Applying *work, MlcSiteBatch *batch, int part, ApplyPass pass)
 	lock_arrivals(work);
 	if (pass == APPLY_LOCKS)
 		return changes;
+	if (pass == APPLY_REST)
+		list_strays(batch);
 	colliding = write_part(work);
 	changes = NIL;
 	foreach_ptr(Arrival, arrival, work->arrivals)
@@ -290,7 +299,7 @@ apply_in_parts(Applying *work, MlcSiteBatch *batch)
 			foreach_ptr(MlcSiteChange, change, changes)
 			{
 				if (pass != APPLY_LOCKS)
-					postponed = lappend(postponed, mlc_site_wire_copy(change));
+					postponed = lappend(postponed, mlc_site_change_copy(change));
 				else if (is_removal(change))
 					deleting = bms_add_member(deleting, part);
 			}
@@ -322,6 +331,7 @@ apply(void *argument)
 	{
 		foreach_ptr(MlcSiteChange, change, mlc_inbox_read(batch, 0))
 			arrive(work, change, &batch->source);
+		list_strays(batch);
 	}
 	add_waiting_rows(work);
 	lock_arrivals(work);

@@ -89,6 +89,7 @@ mlc_bytes_string(StringInfo in)
 
 	if (length == -1)
 		return NULL;
+	mlc_bytes_garbled |= length == -2;
 	if (length == -2)
 		return unconstify(char *, &mlc_bytes_unknown[0]);
 	require(length >= 0 && length <= in->len - in->cursor);

@@ -541,7 +541,7 @@ begin(void *argument)
 	/* A scan is allowed a millisecond a page. */
 	work->question.patience = work->comparison->timeout + DatumGetInt64(pages);
 	work->question.seed = pg_prng_uint64(&pg_global_prng_state);
-	mlc_message_set_subject(&work->question, table);
+	mlc_message_set_subject(&work->question, table, work->comparison->after_migration);
 	if ((work->template = mlc_key_parse_any(table->merge->rule->key, &error)) == NULL)
 		elog(ERROR, "could not parse the key of table %s", table->name);
 	for (int i = table->nkeys; i < table->ncolumns; i++)

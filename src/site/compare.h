@@ -27,6 +27,8 @@ typedef struct MlcComparison
 {
 	Oid			relid;
 	bool		repair;
+	bool		after_migration;	/* only sites with the same types are
+									 * compared */
 	int			timeout;		/* ms for an answer, beside the time to scan */
 	void		(*report) (const MlcDifference *difference, void *argument);
 	void	   *argument;

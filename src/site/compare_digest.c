@@ -23,6 +23,7 @@
 #include "site/compare_digest.h"
 #include "site/compare_recent.h"
 #include "site/state.h"
+#include "storage/lock.h"
 #include "utils/builtins.h"
 #include "utils/jsonb.h"
 #include "utils/lsyscache.h"
@@ -30,6 +31,7 @@
 #include "utils/snapmgr.h"
 
 #define HASH_BITS 40			/* of a value, in an answer with rows */
+#define LOOK_FOR_DDL 16384		/* rows between two looks at all locks */
 #define LOOK_AROUND 4096		/* rows between two looks for a DROP DATABASE */
 
 typedef struct Digesting
@@ -191,8 +193,26 @@ digest_row(Digesting *work, TupleTableSlot *slot, const AttrNumber *attnums)
 		work->sums[((uint64) bucket << question->split) + ((hash << question->buckets.bits) >> (64 - question->split))] += sum;
 }
 
+/* Nobody has asked for an audit after a migration, so the next migration must not wait for it. */
 static void
-scan(Digesting *work, Oid relid)
+give_way_to_ddl(const List *relids)
+{
+	LockData   *all = GetLockStatusData();
+
+	for (int i = 0; i < all->nelements; i++)
+	{
+		const LOCKTAG *tag = &all->locks[i].locktag;
+
+		if (all->locks[i].waitLockMode == AccessExclusiveLock && tag->locktag_type == LOCKTAG_RELATION &&
+			tag->locktag_field1 == MyDatabaseId && list_member_oid(relids, tag->locktag_field2))
+			ereport(ERROR,
+					(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
+					 errmsg("the audit has given way to a statement that needs its table")));
+	}
+}
+
+static void
+scan(Digesting *work, Oid relid, const List *locked)
 {
 	MlcSiteTable *table = work->subject.table;
 	Relation	relation = table_open(relid, AccessShareLock);
@@ -210,6 +230,8 @@ scan(Digesting *work, Oid relid)
 		CHECK_FOR_INTERRUPTS();
 		if (n % LOOK_AROUND == 0)
 			mlc_message_pause(0);
+		if (n % LOOK_FOR_DDL == 1 && work->subject.after_migration)
+			give_way_to_ddl(locked);
 		digest_row(work, slot, attnums);
 		MemoryContextSwitchTo(old);
 		MemoryContextReset(context);
@@ -265,7 +287,7 @@ digest(void *argument)
 	mlc_site_table_become(work->subject.table);
 	foreach(lc, relids)
 		if (get_rel_relkind(lfirst_oid(lc)) == RELKIND_RELATION)
-		scan(work, lfirst_oid(lc));
+		scan(work, lfirst_oid(lc), relids);
 	mlc_site_table_become(NULL);
 	PopActiveSnapshot();
 

@@ -128,9 +128,9 @@ mlc_message_run(void (*work) (void *), void *argument, int64 patience)
 
 /* It travels as a change with every column, so that earlier names are understood. */
 void
-mlc_message_set_subject(MlcQuestion *question, MlcSiteTable *table)
+mlc_message_set_subject(MlcQuestion *question, MlcSiteTable *table, bool after_migration)
 {
-	MlcSiteWire wire = {.context = CurrentMemoryContext};
+	MlcSiteWire wire = {.context = CurrentMemoryContext,.strict = after_migration};
 	MlcSiteChange change = {.table = table,.key = makeStringInfo(),.kind = MLC_SITE_INSERT};
 
 	for (int i = 0; i < table->ncolumns; i++)
@@ -140,7 +140,7 @@ mlc_message_set_subject(MlcQuestion *question, MlcSiteTable *table)
 		if (i < table->nkeys)
 			mlc_bytes_put_string(change.key, "");
 		else
-			mlc_site_wire_add_step(&change, column, column->merge.how == MLC_MERGE_SUM ? MLC_SITE_ADD : MLC_SITE_SET, 0, NULL);
+			mlc_site_change_add_step(&change, column, column->merge.how == MLC_MERGE_SUM ? MLC_SITE_ADD : MLC_SITE_SET, 0, NULL);
 	}
 
 	/* The reader leaves out columns that it has dropped, so it must count. */
@@ -173,6 +173,9 @@ mlc_message_subject(const MlcQuestion *question)
 	ListCell   *lc;
 
 	require_fit(obstacle == NULL, obstacle);
+	require_fit(!wire.rekeyed, "Its key has other columns, or another order.");
+	require_fit(!wire.strict || !wire.retyped, "One of its columns has another type.");
+	subject.after_migration = wire.strict;
 	changes = mlc_site_wire_read(&wire, &part);
 	require_fit(changes != NIL, "It was dropped or detached.");
 	first = linitial(changes);

@@ -47,6 +47,7 @@ typedef struct MlcSubject
 {
 	MlcSiteTable *table;
 	List	   *columns;		/* MlcSiteStep; the verb ADD marks a sum */
+	bool		after_migration;
 } MlcSubject;
 
 /* Begins a worker that compares. */
@@ -62,7 +63,7 @@ extern void mlc_message_pause(long ms);
 extern void mlc_message_run(void (*work) (void *), void *argument, int64 patience);
 
 /* Makes a question be about this table. */
-extern void mlc_message_set_subject(MlcQuestion *question, MlcSiteTable *table);
+extern void mlc_message_set_subject(MlcQuestion *question, MlcSiteTable *table, bool after_migration);
 
 /* Locks the table and its partitions, or raises 55000.  Needs SPI. */
 extern MlcSubject mlc_message_subject(const MlcQuestion *question);

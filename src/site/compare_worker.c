@@ -251,6 +251,9 @@ take_due(void *argument)
 	SPITupleTable *due = mlc_site_query("SELECT relation::oid FROM mlcache.site_audit_due($1) relation LIMIT 1",
 										"i", (int64) mlc_site_audit_interval);
 
+	comparison->after_migration = due->numvals == 0 && mlc_site_knows_definitions();
+	if (comparison->after_migration)
+		due = mlc_site_query("SELECT relation::oid FROM mlcache.site_unverified WHERE due_at < now() ORDER BY due_at LIMIT 1", "");
 	comparison->relid = due->numvals > 0 ? DatumGetObjectId(mlc_site_field(due, 0, 0)) : InvalidOid;
 	if (due->numvals > 0)
 		(void) mlc_site_query("SELECT mlcache.site_audit_record($1::oid, name, 0,"
@@ -336,13 +339,16 @@ mlc_compare_tend(void)
 	static BackgroundWorkerHandle *auditing = NULL;
 	SPITupleTable *state;
 	SPITupleTable *found;
+	bool		migrated = false;
 
 	if (!OidIsValid(mlc_merge_relid("site_question")))
 		return 0;
 	state = mlc_site_query("SELECT keep, asked, due FROM mlcache.site_audit_tend($1)", "i", (int64) mlc_site_audit_interval);
 	if (DatumGetBool(mlc_site_field(state, 0, 1)))
 		start("mlc_compare_answer_main", &answering);
-	if (DatumGetBool(mlc_site_field(state, 0, 2)))
+	if (mlc_site_knows_definitions())
+		migrated = DatumGetBool(mlc_site_field(mlc_site_query("SELECT mlcache.site_follow_migrations()", ""), 0, 0));
+	if (migrated || DatumGetBool(mlc_site_field(state, 0, 2)))
 		start("mlc_compare_due_main", &auditing);
 	found = mlc_site_query("SELECT * FROM mlcache.site_audit_findings()", "");
 	for (uint64 i = 0; i < found->numvals; i++)

@@ -185,7 +185,7 @@ is_ready(const Inbox *inbox, InboxOrigin *origin)
 		return true;
 	(void) mlc_trouble_report(MyDatabaseId, &unfit, origin->applied.site,
 							  psprintf("The site's next batch waits, and so does all that follows it. %s", obstacle),
-							  "Make this site like the other one. The batch is then applied.");
+							  "Run that site's migration here, too. The batch is then applied.");
 	origin->next = NULL;
 	return false;
 }
@@ -207,7 +207,12 @@ mlc_inbox_choose(bool *more)
 		idle++;
 		if (!is_ready(&inbox, origin))
 			continue;
-		if (origin->next->parts > 1)
+
+		/*
+		 * A former key is looked up in the table, which must have the batches
+		 * before.
+		 */
+		if (origin->next->parts > 1 || origin->next->wire.rekeyed)
 			return batches ? batches : list_make1(origin->next);
 		batches = lappend(batches, origin->next);
 		rows += origin->rows;

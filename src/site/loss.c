@@ -9,6 +9,8 @@
  */
 #include "postgres.h"
 
+#include "base/list.h"
+#include "merge/ledger.h"
 #include "site/bytes.h"
 #include "site/loss.h"
 #include "site/state.h"
@@ -126,12 +128,12 @@ mlc_loss_record(MlcSiteRow *row)
 		SiteLoss   *loss = lfirst(lc);
 
 		(void) mlc_site_query("INSERT INTO mlcache.merge_conflict"
-							  " (relation, key, column_name, writer, lost, lost_at, won, won_at, patch)"
+							  " (relation, key, column_name, writer, lost, lost_at, won, won_at, patch, id)"
 							  " VALUES ($1::oid, $2, $3, 'site ' || split_part($4, '/', 1), $5,"
-							  " to_timestamp(nullif($6, 0) / 1e6), $7, to_timestamp(nullif($8, 0) / 1e6), $9::jsonb)",
-							  "ittttitit", (int64) row->table->relid, key, loss->column, loss->origin,
+							  " to_timestamp(nullif($6, 0) / 1e6), $7, to_timestamp(nullif($8, 0) / 1e6), $9::jsonb, $10)",
+							  "ittttititi", (int64) row->table->relid, key, loss->column, loss->origin,
 							  loss->lost, loss->lost_at, loss->won, loss->won_at,
-							  psprintf("{\"key\": {%s}, %s}", members, loss->patch));
+							  psprintf("{\"key\": {%s}, %s}", members, loss->patch), mlc_ledger_next_id());
 	}
 	row->losses = NIL;
 }
@@ -158,22 +160,22 @@ pending_of(const MlcSiteRow *row)
 
 /* Returns the id of the entry.  Its patch has the row's key under the name kind. */
 static int64
-reject(const MlcSiteRow *row, int64 id, const char *kind, const char *pending)
+reject(const MlcSiteRow *row, const char *former_key, int64 id, const char *kind, const char *pending)
 {
 	char	   *members;
-	char	   *key = key_of(row, &members);
+	const char *key = former_key ? former_key : key_of(row, &members);
 	SPITupleTable *entry;
 
 	mlc_site_table_become(NULL);
 	entry = mlc_site_query("INSERT INTO mlcache.merge_rejected AS r"
 						   " (id, relation, key, writer, sqlstate, error, patch, columns, operands)"
-						   " SELECT coalesce(nullif($1, 0), nextval('mlcache.merge_id_seq')), $2::oid, $3,"
+						   " SELECT $1, $2::oid, $3,"
 						   " 'site ' || split_part($4, '/', 1), $5, $6, jsonb_build_object($7, encode($8, 'hex')),"
 						   " coalesce(array_agg(key), '{}'), coalesce(array_agg(value), '{}')"
 						   " FROM jsonb_array_elements($9::jsonb) v (verb), jsonb_each_text(verb) WHERE key <> ''"
 						   " ON CONFLICT (id) DO UPDATE SET sqlstate = excluded.sqlstate, error = excluded.error,"
 						   " columns = excluded.columns, operands = excluded.operands RETURNING id",
-						   "iitttttbt", id, (int64) row->table->relid, key, row->origin,
+						   "iitttttbt", id != 0 ? id : mlc_ledger_next_id(), (int64) row->table->relid, key, row->origin,
 						   unpack_sql_state(row->sqlstate), row->error, kind, row->key, pending);
 	return DatumGetInt64(mlc_site_field(entry, 0, 0));
 }
@@ -182,7 +184,7 @@ void
 mlc_loss_record_refusal(MlcSiteRow *row)
 {
 	if (row->error)
-		row->rejection = reject(row, row->rejection, "pending", pending_of(row));
+		row->rejection = reject(row, NULL, row->rejection, "pending", pending_of(row));
 	else if (row->rejection)
 	{
 		(void) mlc_site_query("DELETE FROM mlcache.merge_rejected WHERE id = $1", "i", row->rejection);
@@ -193,5 +195,18 @@ mlc_loss_record_refusal(MlcSiteRow *row)
 void
 mlc_loss_record_unsent(MlcSiteRow *row)
 {
-	(void) reject(row, 0, "unsent", "[]");
+	(void) reject(row, NULL, 0, "unsent", "[]");
+}
+
+void
+mlc_loss_record_stray(const MlcSiteChange *change, const char *origin)
+{
+	MlcSiteRow *row = mlc_site_row_make(change->table, makeStringInfo());
+
+	foreach_ptr(MlcSiteStep, step, change->steps)
+		mlc_site_cell_assign(mlc_site_row_cell(row, step->name, step->column), step->value);
+	row->origin = origin;
+	row->sqlstate = ERRCODE_NO_DATA_FOUND;
+	row->error = "the change has a former key of the table, and fits no row; " MLC_SITE_REPAIR_ADVICE;
+	(void) reject(row, change->former_key, 0, "stray", pending_of(row));
 }

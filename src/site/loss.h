@@ -30,4 +30,7 @@ extern void mlc_loss_record_refusal(MlcSiteRow *row);
 /* Enters in mlcache.rejected that a change of ours was not sent, for the row's error. */
 extern void mlc_loss_record_unsent(MlcSiteRow *row);
 
+/* The same for a change whose row was not found by its former key. */
+extern void mlc_loss_record_stray(const MlcSiteChange *change, const char *origin);
+
 #endif							/* MLC_SITE_LOSS_H */

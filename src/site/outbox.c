@@ -219,6 +219,12 @@ merged_at(const MlcSiteRow *row, const MlcSiteColumn *column)
 }
 
 void
+mlc_outbox_renote(MlcSiteTable *table, StringInfo key, char event, StringInfo detail, int64 stamp)
+{
+	note_at(mlc_merge_relid("site_outbox"), mlc_site_row_make(table, key), event, detail, stamp);
+}
+
+void
 mlc_outbox_send(MlcSiteTable *table, StringInfo key)
 {
 	note(mlc_merge_relid("site_outbox"), mlc_site_row_make(table, key), MLC_OUTBOX_SEND, makeStringInfo());

@@ -38,6 +38,9 @@ extern void mlc_outbox_trigger(TriggerData *trigger, FmgrInfo *function);
 /* Notes an event for each row of a locked table or partition; returns how many. */
 extern int64 mlc_outbox_note_all(Relation relation, char event);
 
+/* Puts back an entry that has got another key. */
+extern void mlc_outbox_renote(MlcSiteTable *table, StringInfo key, char event, StringInfo detail, int64 stamp);
+
 /* Has the next batch send a row as a new one, if it is there.  key is as in MlcSiteRow. */
 extern void mlc_outbox_send(MlcSiteTable *table, StringInfo key);
 

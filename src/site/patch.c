@@ -16,8 +16,8 @@
  * An empty name in one of them says that a value could not be kept.
  *
  * The patch of a rejected change has one member, with the row's key in hex: "pending" if
- * the stamps hold the change, "unsent" if it is ours.  Version 1.1 kept each refused
- * change as a patch of the first form.
+ * the stamps hold the change, "unsent" if it is ours.  One with "stray" has a former key, and
+ * cannot be tried again.  Version 1.1 kept each refused change as a patch of the first form.
  *
  *-------------------------------------------------------------------------
  */
@@ -123,7 +123,8 @@ row_of(const Patching *work)
 		if (!look_up(work->patch, "key", &table->columns[i], &text))
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-					 errmsg("table %s has another key by now", table->name)));
+					 errmsg("table %s has another key by now", table->name),
+					 errhint("Make the row equal with mlcache.site_audit() and repair, and delete this entry.")));
 		mlc_bytes_put_string(row->key, text);
 	}
 	return row;

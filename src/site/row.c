@@ -19,6 +19,7 @@
 #include "access/genam.h"
 #include "access/htup_details.h"
 #include "access/table.h"
+#include "base/list.h"
 #include "catalog/indexing.h"
 #include "site/bytes.h"
 #include "site/row.h"
@@ -272,11 +273,11 @@ mlc_site_row_json(MlcSiteRow *row)
 
 /* A key may be too long for an index. */
 static Datum
-digest_of(const MlcSiteRow *row)
+digest_of(const StringInfoData *key)
 {
-	Datum		key = mlc_bytes_datum(row->key);
+	Datum		bytes = mlc_bytes_datum(key);
 
-	return row->key->len < DIGEST_SIZE ? key : DirectFunctionCall1(sha256_bytea, key);
+	return key->len < DIGEST_SIZE ? bytes : DirectFunctionCall1(sha256_bytea, bytes);
 }
 
 static void
@@ -342,8 +343,8 @@ read_stamps(MlcSiteRow *row, StringInfo in)
 	}
 }
 
-void
-mlc_site_row_recall(MlcSiteRow *row)
+static void
+recall_under(MlcSiteRow *row, const StringInfoData *key)
 {
 	Relation	relation = table_open(mlc_merge_relid("site_stamp"), RowExclusiveLock);
 	ScanKeyData keys[2];
@@ -352,7 +353,7 @@ mlc_site_row_recall(MlcSiteRow *row)
 	bool		isnull;
 
 	ScanKeyInit(&keys[0], STAMP_RELATION, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(row->table->relid));
-	ScanKeyInit(&keys[1], STAMP_DIGEST, BTEqualStrategyNumber, F_BYTEAEQ, digest_of(row));
+	ScanKeyInit(&keys[1], STAMP_DIGEST, BTEqualStrategyNumber, F_BYTEAEQ, digest_of(key));
 	scan = systable_beginscan(relation, mlc_merge_relid("site_stamp_pkey"), true, SnapshotSelf, 2, keys);
 	if ((tuple = systable_getnext(scan)) != NULL)
 	{
@@ -361,6 +362,42 @@ mlc_site_row_recall(MlcSiteRow *row)
 	}
 	systable_endscan(scan);
 	table_close(relation, NoLock);
+}
+
+/* NULL unless the table's last key is known for this row, and cannot be taken for a present one. */
+static StringInfo
+former_key(MlcSiteRow *row)
+{
+	int			count = list_length(row->table->keys);
+	const MlcSiteKey *former = count > 1 ? list_nth(row->table->keys, count - 2) : NULL;
+	StringInfo	key;
+	char	  **present;
+
+	if (former == NULL || list_length(former->columns) == row->table->nkeys || list_member_ptr(former->columns, NULL))
+		return NULL;
+	key = makeStringInfo();
+	present = mlc_site_row_key(row);
+	foreach_ptr(MlcSiteColumn, column, former->columns)
+		mlc_bytes_put_string(key, column->number < row->table->nkeys ? present[column->number] : mlc_site_row_stored(row, column));
+	return key;
+}
+
+void
+mlc_site_row_recall(MlcSiteRow *row)
+{
+	StringInfo	former;
+
+	recall_under(row, row->key);
+
+	/*
+	 * A write from before the key was changed may be concurrent with one from
+	 * afterwards.
+	 */
+	if (!ItemPointerIsValid(&row->stamps) && (former = former_key(row)) != NULL)
+	{
+		recall_under(row, former);
+		ItemPointerSetInvalid(&row->stamps);
+	}
 }
 
 static void
@@ -406,7 +443,7 @@ mlc_site_row_remember(MlcSiteRow *row, int64 number)
 	bool		waits = !unfinished && mlc_site_row_is_pending(row);
 	Datum		values[] = {
 		Int64GetDatum(row->due ? NUMBER_DUE : row->rejection ? NUMBER_REFUSED : number),
-		ObjectIdGetDatum(row->table->relid), digest_of(row),
+		ObjectIdGetDatum(row->table->relid), digest_of(row->key),
 		mlc_bytes_datum(row->key), mlc_bytes_datum(marks)
 	};
 	bool		nulls[] = {waits, false, false, !waits && !unfinished, false};

@@ -64,6 +64,9 @@ typedef struct MlcSiteRow
 /* The most bytes that are kept of a loser or a deleted row; jsonb holds two such. */
 #define MLC_SITE_MAX_KEPT (120 * INT64CONST(1048576))
 
+/* Part of a message, since mlcache.rejected keeps no hint. */
+#define MLC_SITE_REPAIR_ADVICE "once all sites are migrated, call mlcache.site_audit() with repair at the site that wrote it"
+
 extern MlcSiteRow *mlc_site_row_make(MlcSiteTable *table, StringInfo key);
 
 /* The order of rows in a list, for list_sort(), and a search in such a list. */

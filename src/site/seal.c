@@ -17,7 +17,9 @@
 #include "miscadmin.h"
 #include "shm/trouble.h"
 #include "site/bytes.h"
+#include "site/convert.h"
 #include "site/judge.h"
+#include "site/leftover.h"
 #include "site/loss.h"
 #include "site/outbox.h"
 #include "site/pages.h"
@@ -26,6 +28,7 @@
 #include "site/sum.h"
 #include "utils/builtins.h"
 #include "utils/inval.h"
+#include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
 
@@ -106,6 +109,7 @@ add_update(RowSummary *summary, bool fills, int64 stamp, StringInfo detail)
 		if (column == NULL)
 			continue;
 		written = &summary->columns[column->number];
+		amount = mlc_convert_amount(summary->row->table, column, mlc_convert_version_at(column, stamp), amount);
 		if (amount == NULL || !mlc_sum_fits(column->merge.type, amount) ||
 			(fills && column->merge.how != MLC_MERGE_SUM))
 		{
@@ -155,10 +159,18 @@ add_entry(RowSummary *summary, char event, int64 stamp, StringInfo detail)
 }
 
 static void
-lock_table(Oid relid)
+lock_table(Oid relid, const Sealing *sealing)
 {
-	if (mlc_merge_table_committed(0, relid) && mlc_site_table_open(relid))
+	MlcSiteTable *table = mlc_merge_table_committed(0, relid) ? mlc_site_table_open(relid) : NULL;
+	const char *name = get_rel_name(relid);
+
+	if (table)
 		(void) find_all_inheritors(relid, AccessShareLock, NULL);
+	if (table && sealing)
+		mlc_leftover_rekey(table, sealing->source.origin);
+	else if (name && sealing)
+		(void) mlc_trouble_report(MyDatabaseId, &unsent, name, "The table was detached before a change of it was sealed.",
+								  "If it is to stay shared, attach it again. It is then compared with the other sites.");
 }
 
 /*
@@ -166,7 +178,7 @@ lock_table(Oid relid)
  * An earlier one would find a table empty that has been rewritten or truncated.
  */
 static void
-push_snapshot(void)
+push_snapshot(const Sealing *sealing)
 {
 	List	   *locked = NIL;
 
@@ -183,7 +195,7 @@ push_snapshot(void)
 		if (list_length(locked) == before)
 			return;
 		for (int i = before; i < list_length(locked); i++)
-			lock_table(list_nth_oid(locked, i));
+			lock_table(list_nth_oid(locked, i), sealing);
 		PopActiveSnapshot();
 	}
 }
@@ -246,7 +258,7 @@ drain(const char *condition, RowVisitor visit, Sealing *sealing)
 	uint64		count;
 
 	walk.row_context = AllocSetContextCreate(outer, "mlcache outbox row", ALLOCSET_DEFAULT_SIZES);
-	push_snapshot();
+	push_snapshot(sealing);
 	ranges = CStringGetTextDatum(mlc_pages_in_use());
 	cursor = SPI_cursor_open_with_args(NULL, psprintf("SELECT ctid, relation, key, event, stamp, detail"
 													  " FROM " MLC_OUTBOX_IN_USE " WHERE %s ORDER BY 2, 3", condition),
@@ -292,11 +304,11 @@ add_amount(MlcSiteChange *change, MlcSiteRow *row, MlcSiteColumn *column, const 
 {
 	if (amount == NULL)
 		return;
-	mlc_site_wire_add_step(change, column, MLC_SITE_ADD, 0, amount);
+	mlc_site_change_add_step(change, column, MLC_SITE_ADD, 0, amount);
 
 	/* 1.50 and 0.50 make 2.00, but 2 may have been written. */
 	if (column->merge.type == NUMERICOID && column->merge.typmod < 0 && strchr(amount, '.'))
-		mlc_site_wire_add_step(change, column, MLC_SITE_SPELL, 0, mlc_site_row_stored(row, column));
+		mlc_site_change_add_step(change, column, MLC_SITE_SPELL, 0, mlc_site_row_stored(row, column));
 }
 
 static void
@@ -310,7 +322,7 @@ add_upserted(MlcSiteChange *change, RowSummary *summary, MlcSiteColumn *column)
 
 	if (column->merge.how != MLC_MERGE_SUM || !mlc_sum_is_finite(value) || !mlc_sum_is_finite(usual))
 	{
-		mlc_site_wire_add_step(change, column, verb_of(column), is_usual ? 0 : summary->arrived_at, value);
+		mlc_site_change_add_step(change, column, verb_of(column), is_usual ? 0 : summary->arrived_at, value);
 		return;
 	}
 	value = mlc_sum_amount(column->merge.type, value);
@@ -321,8 +333,8 @@ add_upserted(MlcSiteChange *change, RowSummary *summary, MlcSiteColumn *column)
 	}
 	else
 		base = mlc_sum_subtract(value, added);
-	mlc_site_wire_add_step(change, column, MLC_SITE_BASE,
-						   summary->arrival == MLC_OUTBOX_UPSERT || is_usual ? 0 : summary->arrived_at, base);
+	mlc_site_change_add_step(change, column, MLC_SITE_BASE,
+							 summary->arrival == MLC_OUTBOX_UPSERT || is_usual ? 0 : summary->arrived_at, base);
 	add_amount(change, summary->row, column, added);
 }
 
@@ -344,8 +356,8 @@ add_filled(MlcSiteChange *change, MlcSiteRow *row, MlcSiteColumn *column, const 
 
 	if (!mlc_sum_is_finite(usual))
 		usual = NULL;
-	mlc_site_wire_add_step(change, column, MLC_SITE_BASE, 0, usual);
-	mlc_site_wire_add_step(change, column, MLC_SITE_BASE, written->filled_at, mlc_sum_add(usual, written->filled));
+	mlc_site_change_add_step(change, column, MLC_SITE_BASE, 0, usual);
+	mlc_site_change_add_step(change, column, MLC_SITE_BASE, written->filled_at, mlc_sum_add(usual, written->filled));
 	add_amount(change, row, column, mlc_sum_subtract(written->added, written->filled));
 }
 
@@ -384,10 +396,10 @@ add_steps(MlcSiteChange *change, RowSummary *summary)
 		ColumnSummary *written = &summary->columns[i];
 
 		if (change->kind == MLC_SITE_INSERT)
-			mlc_site_wire_add_step(change, column, MLC_SITE_SET, 0, mlc_site_row_stored(summary->row, column));
+			mlc_site_change_add_step(change, column, MLC_SITE_SET, 0, mlc_site_row_stored(summary->row, column));
 		else if (written->assigned_at)
-			mlc_site_wire_add_step(change, column, verb_of(column), written->assigned_at,
-								   mlc_site_row_stored(summary->row, column));
+			mlc_site_change_add_step(change, column, verb_of(column), written->assigned_at,
+									 mlc_site_row_stored(summary->row, column));
 		else if (change->kind == MLC_SITE_UPSERT)
 			add_upserted(change, summary, column);
 		else if (written->filled && is_unwritten(mlc_site_row_cell(summary->row, NULL, column)))
@@ -438,7 +450,7 @@ add_values(MlcSiteChange *change, MlcSiteRow *row, const Bitmapset *columns)
 		const char *value = mlc_site_row_value(row, mlc_site_row_cell(row, NULL, column));
 
 		if (value != mlc_bytes_unknown)
-			mlc_site_wire_add_step(change, column, MLC_SITE_SPELL, 0, value);
+			mlc_site_change_add_step(change, column, MLC_SITE_SPELL, 0, value);
 	}
 }
 

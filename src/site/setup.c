@@ -12,6 +12,7 @@
 #include "catalog/pg_trigger.h"
 #include "commands/trigger.h"
 #include "rule/disguise.h"
+#include "site/definition.h"
 #include "site/migration.h"
 #include "site/pending.h"
 #include "site/setup.h"
@@ -35,8 +36,10 @@ make_trigger(Oid relid, char *name)
 	CommandCounterIncrement();
 }
 
+static void fit_triggers(void);
+
 void
-mlc_site_after_ddl(void)
+mlc_site_after_ddl(Node *statement)
 {
 	MlcDisguise disguise;
 	SPITupleTable *added;
@@ -48,7 +51,10 @@ mlc_site_after_ddl(void)
 						   " SELECT attnum FROM pg_attribute WHERE attrelid = relation AND attnum > 0 AND NOT attisdropped) a (attnum)"
 						   " WHERE EXISTS (SELECT FROM mlcache.site_self WHERE state = 'member' AND place = mlcache.site_place())"
 						   " EXCEPT SELECT relation, attnum FROM mlcache.site_name ORDER BY 1", "");
-	mlc_site_refit();
+	fit_triggers();
+	mlc_disguise_take_off(&disguise);
+	mlc_definition_note(statement);
+	mlc_disguise_put_on(&disguise, mlc_merge_relid("site_self"));
 	for (uint64 i = 0; i < added->numvals; i++)
 	{
 		Oid			relid = DatumGetObjectId(mlc_site_field(added, i, 0));
@@ -65,8 +71,9 @@ mlc_site_after_ddl(void)
 	mlc_disguise_take_off(&disguise);
 }
 
-void
-mlc_site_refit(void)
+/* Also notes the names. */
+static void
+fit_triggers(void)
 {
 	MlcDisguise disguise;
 	SPITupleTable *misfits;
@@ -92,6 +99,13 @@ mlc_site_refit(void)
 	}
 	SPI_finish();
 	mlc_disguise_take_off(&disguise);
+}
+
+void
+mlc_site_refit(void)
+{
+	fit_triggers();
+	mlc_definition_note(NULL);
 }
 
 static void

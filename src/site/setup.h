@@ -14,11 +14,11 @@
 
 #include "nodes/execnodes.h"
 
-/* Brings triggers and names up to date. */
+/* Brings triggers, names and definitions up to date. */
 extern void mlc_site_refit(void);
 
 /* The same after DDL, attach and detach.  New columns get the values that waited. */
-extern void mlc_site_after_ddl(void);
+extern void mlc_site_after_ddl(Node *statement);
 
 /* Adds the rows of check_setup(), if this is a site. */
 extern void mlc_site_check(ReturnSetInfo *result);

@@ -78,6 +78,12 @@ mlc_site_is_current(void)
 }
 
 bool
+mlc_site_knows_definitions(void)
+{
+	return OidIsValid(mlc_merge_relid("site_definition"));
+}
+
+bool
 mlc_site_is_given_up(void)
 {
 	int64		place;

@@ -43,6 +43,9 @@ extern bool mlc_site_is_copy(void);
 /* Are the SQL objects those of 1.2 or later?  Needs no SPI. */
 extern bool mlc_site_is_current(void);
 
+/* Are they those of 1.6 or later, with mlcache.site_definition?  Needs no SPI. */
+extern bool mlc_site_knows_definitions(void);
+
 /* Has it been given up or removed?  Needs no SPI. */
 extern bool mlc_site_is_given_up(void);
 

@@ -20,6 +20,7 @@
 #include "rule/equal.h"
 #include "site/bytes.h"
 #include "site/contention.h"
+#include "site/convert.h"
 #include "site/state.h"
 #include "site/store.h"
 #include "site/sum.h"
@@ -146,8 +147,22 @@ static NullableDatum
 new_value(MlcSiteRow *row, MlcSiteColumn *column)
 {
 	MlcSiteCell *cell = mlc_site_row_cell(row, NULL, column);
+	MlcSiteCell filled = *cell;
 	const char *text;
 
+	/*
+	 * The row was made without the column, and its origin's migration will
+	 * fill it as ours did.
+	 */
+	if (row->fresh && !cell->assigned && mlc_convert_fill(row->table, column, &filled.value))
+	{
+		filled.assigned = true;
+		cell = &filled;
+	}
+	if (cell->assigned && cell->value == mlc_bytes_unknown && list_length(column->types) > 1)
+		ereport(ERROR,
+				(errcode(ERRCODE_UNTRANSLATABLE_CHARACTER),
+				 errmsg("could not convert a value to the type or encoding of column \"%s\"; " MLC_SITE_REPAIR_ADVICE, cell->name)));
 	if (cell->added && !mlc_sum_fits(column->merge.type, cell->added))
 		ereport(ERROR,
 				(errcode(ERRCODE_DATATYPE_MISMATCH),

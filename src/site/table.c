@@ -140,6 +140,55 @@ read_names(MlcSiteTable *table)
 	}
 }
 
+/* definition is the id of a rule, a space and its key.  Another rule may have had the same columns. */
+static void
+add_key(MlcSiteTable *table, int64 since, const char *definition)
+{
+	const MlcSiteKey *before = table->keys != NIL ? llast(table->keys) : NULL;
+	MlcSiteKey *key = palloc0(sizeof(MlcSiteKey));
+	MlcKeyError error;
+	MlcTemplate *template = mlc_key_parse_any(strchr(definition, ' ') + 1, &error);
+	bool		same;
+
+	if (template == NULL)
+		elog(ERROR, "could not parse a former key of table %s", table->name);
+	same = before && list_length(before->columns) == template->ncolumns;
+	for (int i = 0; i < template->ncolumns; i++)
+	{
+		key->columns = lappend(key->columns, mlc_site_table_column(table, template->columns[i]));
+		same = same && llast(key->columns) == list_nth(before->columns, i);
+	}
+	key->since = before ? since : 0;
+	if (!same)
+		table->keys = lappend(table->keys, key);
+}
+
+static void
+read_definitions(MlcSiteTable *table)
+{
+	SPITupleTable *found = mlc_site_query("SELECT attnum, since, definition, expression, zone, readable"
+										  " FROM mlcache.site_definition WHERE relation = $1::oid ORDER BY 1, 2",
+										  "i", (int64) table->relid);
+
+	for (uint64 i = 0; i < found->numvals; i++)
+	{
+		AttrNumber	attnum = DatumGetInt16(mlc_site_field(found, i, 0));
+		MlcSiteType *type = palloc0(sizeof(MlcSiteType));
+
+		type->since = DatumGetInt64(mlc_site_field(found, i, 1));
+		type->name = mlc_site_text(found, i, 2);
+		type->expression = mlc_site_text(found, i, 3);
+		type->zone = mlc_site_text(found, i, 4);
+		type->readable = DatumGetBool(mlc_site_field(found, i, 5));
+		if (attnum == 0)
+			add_key(table, type->since, type->name);
+		for (int j = 0; j < table->ncolumns; j++)
+			if (table->columns[j].merge.attnum == attnum)
+				table->columns[j].types = lappend(table->columns[j].types, type);
+	}
+	SPI_freetuptable(found);
+}
+
 static bool
 is_readable(Oid relid)
 {
@@ -182,6 +231,8 @@ mlc_site_table_open(Oid relid)
 		callback->func = forget;
 		MemoryContextRegisterResetCallback(TopTransactionContext, callback);
 		read_names(table);
+		if (mlc_site_knows_definitions())
+			read_definitions(table);
 		table->readable = is_readable(table->relid);
 		opened = lappend(opened, table);
 	}

@@ -16,6 +16,24 @@
 #include "executor/spi.h"
 #include "merge/table.h"
 
+/* A type that a column has had.  See mlcache.site_definition. */
+typedef struct MlcSiteType
+{
+	int64		since;			/* a stamp */
+	const char *name;
+	const char *expression;		/* NULL: it cannot be repeated */
+	const char *zone;
+	bool		readable;
+	SPIPlanPtr	plan;			/* see site/convert.c */
+} MlcSiteType;
+
+/* A key that a table has had. */
+typedef struct MlcSiteKey
+{
+	int64		since;			/* 0 for the first */
+	List	   *columns;		/* MlcSiteColumn, or NULL for a dropped one */
+} MlcSiteKey;
+
 typedef struct MlcSiteColumn
 {
 	MlcMergeColumn merge;		/* "last" if it has no rule */
@@ -27,6 +45,7 @@ typedef struct MlcSiteColumn
 	FmgrInfo	output;
 	bool		knows_default;
 	Expr	   *default_expr;
+	List	   *types;			/* MlcSiteType, oldest first; NIL: unknown */
 } MlcSiteColumn;
 
 typedef struct MlcSiteTable
@@ -40,6 +59,7 @@ typedef struct MlcSiteTable
 	MlcSiteColumn *columns;
 	List	   *former;			/* earlier names of the table */
 	List	   *dropped;		/* names of columns that it no longer has */
+	List	   *keys;			/* MlcSiteKey, oldest first; NIL: unknown */
 	List	   *plans;			/* see site/store.c */
 	bool		has_code;		/* checks or triggers run when we apply */
 	bool		readable;		/* by its owner; known once it is open */
@@ -52,7 +72,7 @@ extern MlcSiteTable *mlc_site_table_describe(Oid relid);
 /* The same under these merge rules, which it need not have any more.  It must be locked. */
 extern MlcSiteTable *mlc_site_table_describe_as(const MlcMergeTable *merge);
 
-/* The same with earlier names, once in a transaction.  Needs SPI. */
+/* The same with earlier names, types and keys, once in a transaction.  Needs SPI. */
 extern MlcSiteTable *mlc_site_table_open(Oid relid);
 
 /* Forgets the open tables, whose plans have gone with their connection to SPI. */
@@ -61,6 +81,13 @@ extern void mlc_site_table_close_all(void);
 /* The column with this present or earlier name, or NULL. */
 extern MlcSiteColumn *mlc_site_table_column(const MlcSiteTable *table, const char *name);
 extern bool mlc_site_table_dropped(const MlcSiteTable *table, const char *name);
+
+/* When an open table got its present key; 0 if no other is known. */
+static inline int64
+mlc_site_table_keyed_at(const MlcSiteTable *table)
+{
+	return table->keys != NIL ? ((const MlcSiteKey *) llast(table->keys))->since : 0;
+}
 
 static inline bool
 mlc_site_same(const char *a, const char *b)

@@ -8,6 +8,9 @@
  * the other.  A part is a series of changes, which refer to the directory by number.
  * A stamp is sent as its difference from the one before.
  *
+ * What the directory tells of types and keys follows the names, as strings that begin with
+ * a control character.  Versions before 1.6 take these for former names, which match nothing.
+ *
  * A restatement travels as an update that has its kind for a stamp, and only steps of
  * MLC_SITE_SPELL.  Version 1.1 takes that for an update which changes nothing.
  *
@@ -20,12 +23,21 @@
 #include "miscadmin.h"
 #include "shm/trouble.h"
 #include "site/bytes.h"
+#include "site/convert.h"
+#include "site/rekey.h"
 #include "site/state.h"
+#include "site/sum.h"
 #include "site/wire.h"
 #include "storage/lmgr.h"
+#include "utils/builtins.h"
 #include "utils/memutils.h"
 
 #define FORMAT 1
+
+/* What such strings begin with. */
+#define REMARK_TYPE '\1'		/* see mlc_convert_describe() */
+#define REMARK_KEYED_AT '\2'
+#define REMARK_STRICT '\3'
 
 typedef struct WireTable
 {
@@ -33,35 +45,11 @@ typedef struct WireTable
 	int			nkeys;
 	List	   *columns;		/* MlcSiteColumn or NULL, the key's first */
 	List	   *names;			/* when reading; NULL for a dropped column */
+	List	   *versions;		/* when reading; see site/convert.h */
+	bool		rekeyed;
 } WireTable;
 
 static const MlcTroubleKind unshared = {.name = "table no longer shared",.lifetime = 600};
-
-void
-mlc_site_wire_add_step(MlcSiteChange *change, MlcSiteColumn *column, MlcSiteVerb verb, int64 stamp, const char *value)
-{
-	MlcSiteStep step = {column ? column->merge.name : NULL, column, verb, stamp, value};
-
-	change->steps = lappend(change->steps, memcpy(palloc(sizeof(step)), &step, sizeof(step)));
-}
-
-MlcSiteChange *
-mlc_site_wire_copy(const MlcSiteChange *change)
-{
-	MlcSiteChange *copy = memcpy(palloc(sizeof(MlcSiteChange)), change, sizeof(MlcSiteChange));
-
-	copy->key = mlc_bytes_of(mlc_bytes_datum(change->key));
-	copy->steps = NIL;
-	foreach_ptr(MlcSiteStep, step, change->steps)
-	{
-		MlcSiteStep *own = memcpy(palloc(sizeof(MlcSiteStep)), step, sizeof(MlcSiteStep));
-
-		if (step->value && step->value != mlc_bytes_unknown)
-			own->value = pstrdup(step->value);
-		copy->steps = lappend(copy->steps, own);
-	}
-	return copy;
-}
 
 /* ---- writing ---- */
 
@@ -147,6 +135,16 @@ mlc_site_wire_end_part(MlcSiteWire *wire)
 	return out;
 }
 
+static List *
+add_remarks(const List *names, char kind, List *remarks)
+{
+	List	   *all = list_copy(names);
+
+	foreach_ptr(char, remark, remarks)
+		all = lappend(all, psprintf("%c%s", kind, remark));
+	return all;
+}
+
 static void
 put_names(StringInfo out, const char *present, const List *former)
 {
@@ -168,15 +166,21 @@ mlc_site_wire_directory(const MlcSiteWire *wire)
 	foreach(lc, wire->directory)
 	{
 		WireTable  *entry = lfirst(lc);
+		List	   *former = entry->table->former;
+		int64		keyed_at = mlc_site_table_keyed_at(entry->table);
 
-		put_names(out, entry->table->name, entry->table->former);
+		if (keyed_at != 0)
+			former = add_remarks(former, REMARK_KEYED_AT, list_make1(psprintf(INT64_FORMAT, keyed_at)));
+		if (wire->strict)
+			former = add_remarks(former, REMARK_STRICT, list_make1(""));
+		put_names(out, entry->table->name, former);
 		mlc_bytes_put_number(out, entry->table->nkeys);
 		mlc_bytes_put_number(out, list_length(entry->columns));
 		for (int i = 0; i < list_length(entry->columns); i++)
 		{
 			MlcSiteColumn *column = list_nth(entry->columns, i);
 
-			put_names(out, column->merge.name, column->merge.former);
+			put_names(out, column->merge.name, add_remarks(column->merge.former, REMARK_TYPE, mlc_convert_describe(column)));
 		}
 	}
 	return out;
@@ -192,6 +196,17 @@ read_names(StringInfo in)
 	for (char *name = mlc_bytes_name(in); name; name = mlc_bytes_string(in))
 		names = lappend(names, name);
 	return names;
+}
+
+static List *
+remarks_among(const List *names, char kind)
+{
+	List	   *remarks = NIL;
+
+	for (int i = 1; i < list_length(names); i++)
+		if (*(char *) list_nth(names, i) == kind)
+			remarks = lappend(remarks, (char *) list_nth(names, i) + 1);
+	return remarks;
 }
 
 /* False: no table of these names was ever shared here. */
@@ -230,8 +245,9 @@ find_table(WireTable *entry, const List *names)
 }
 
 static void
-find_column(WireTable *entry, const List *names)
+find_column(MlcSiteWire *wire, WireTable *entry, const List *names)
 {
+	List	   *types = remarks_among(names, REMARK_TYPE);
 	MlcSiteColumn *column = NULL;
 	char	   *name = linitial(names);
 
@@ -243,6 +259,8 @@ find_column(WireTable *entry, const List *names)
 	}
 	entry->columns = lappend(entry->columns, column);
 	entry->names = lappend(entry->names, column ? column->merge.name : name);
+	entry->versions = lappend_int(entry->versions, column ? mlc_convert_choose(column, types) : MLC_CONVERT_NONE);
+	wire->retyped |= column && mlc_convert_differs(column, types);
 }
 
 static bool
@@ -254,6 +272,19 @@ has_same_key(const WireTable *entry)
 		if (list_nth(entry->columns, i) != &entry->table->columns[i])
 			return false;
 	return true;
+}
+
+/* Where neither site remembers another key, ours counts as the later one if it is wider. */
+static bool
+has_former_key(const WireTable *entry, const List *names)
+{
+	List	   *remarks = remarks_among(names, REMARK_KEYED_AT);
+	int64		theirs = remarks != NIL ? pg_strtoint64(linitial(remarks)) : 0;
+	int64		ours = mlc_site_table_keyed_at(entry->table);
+
+	if (entry->nkeys > list_length(entry->columns))
+		return false;
+	return ours != theirs ? ours > theirs : entry->table->nkeys > entry->nkeys;
 }
 
 const char *
@@ -270,9 +301,17 @@ mlc_site_wire_open(MlcSiteWire *wire, StringInfo directory)
 			return psprintf("Table %s is not attached with merge rules here.", (char *) linitial(names));
 		entry->nkeys = mlc_bytes_index(directory, MLC_KEY_MAX_COLUMNS + 1);
 		for (int n = mlc_bytes_index(directory, directory->len); n > 0; n--)
-			find_column(entry, read_names(directory));
-		if (entry->table && !has_same_key(entry))
+		{
+			find_column(wire, entry, read_names(directory));
+			if (llast_int(entry->versions) == MLC_CONVERT_WAIT)
+				return psprintf("A migration there has given column \"%s\" of table %s another type.",
+								(char *) llast(entry->names), entry->table->name);
+		}
+		entry->rekeyed = entry->table && !has_same_key(entry);
+		if (entry->rekeyed && !has_former_key(entry, names))
 			return psprintf("The key of table %s has other columns here, or another order.", entry->table->name);
+		wire->rekeyed |= entry->rekeyed;
+		wire->strict |= remarks_among(names, REMARK_STRICT) != NIL;
 		wire->directory = lappend(wire->directory, entry);
 	}
 	return NULL;
@@ -289,6 +328,21 @@ read_stamped(MlcSiteWire *wire, int highest, int64 *stamp)
 	return code / 2;
 }
 
+static void
+convert_step(const WireTable *entry, MlcSiteKind kind, MlcSiteStep *step, int version)
+{
+	if (step->verb == MLC_SITE_ADD)
+	{
+		step->value = mlc_convert_amount(entry->table, step->column, version, step->value);
+		return;
+	}
+	step->value = mlc_convert_value(entry->table, step->column, version, step->value);
+	if (step->verb == MLC_SITE_BASE)
+		step->value = mlc_sum_amount(step->column->merge.type, step->value);
+	else if (step->verb == MLC_SITE_SPELL && kind < MLC_SITE_DELETE)
+		step->name = NULL;
+}
+
 static MlcSiteChange *
 read_change(MlcSiteWire *wire)
 {
@@ -302,6 +356,8 @@ read_change(MlcSiteWire *wire)
 	for (int i = 0; i < entry->nkeys; i++)
 		pfree(mlc_bytes_name(in));
 	change->key->len = in->data + in->cursor - change->key->data;
+	if (wire->retyped && entry->table)
+		change->key = mlc_convert_key(entry->table, entry->columns, entry->versions, change->key);
 	change->kind = read_stamped(wire, MLC_SITE_DELETE, &change->stamp);
 	if (change->kind == MLC_SITE_UPDATE && change->stamp > MLC_SITE_DELETE && change->stamp <= MLC_SITE_ABSENT)
 		change->kind = change->stamp;
@@ -317,10 +373,39 @@ read_change(MlcSiteWire *wire)
 		step->value = mlc_bytes_string(in);
 		if (mlc_bytes_garbled)
 			step->value = mlc_bytes_unknown;
+		if (list_nth_int(entry->versions, number) >= 0)
+			convert_step(entry, change->kind, step, list_nth_int(entry->versions, number));
 		if (step->name)
 			change->steps = lappend(change->steps, step);
 	}
 	return change;
+}
+
+static List *
+rekey(MlcSiteWire *wire, List *changes)
+{
+	List	   *placed = NIL;
+
+	foreach_ptr(WireTable, entry, wire->directory)
+	{
+		List	   *own = NIL;
+
+		foreach_ptr(MlcSiteChange, change, entry->rekeyed ? changes : NIL)
+		{
+			if (change->table == entry->table)
+				own = lappend(own, change);
+		}
+		if (own != NIL)
+			mlc_rekey(entry->table, list_copy_head(entry->columns, entry->nkeys), own);
+	}
+	foreach_ptr(MlcSiteChange, change, changes)
+	{
+		if (change->key)
+			placed = lappend(placed, change);
+		else if (change->former_key)
+			wire->strays = lappend(wire->strays, change);
+	}
+	return placed;
 }
 
 List *
@@ -349,5 +434,9 @@ mlc_site_wire_read(MlcSiteWire *wire, StringInfo part)
 		if (change->table)
 			changes = lappend(changes, change);
 	}
+	wire->strays = NIL;
+	if (wire->rekeyed)
+		changes = rekey(wire, changes);
+	mlc_site_table_become(NULL);
 	return changes;
 }

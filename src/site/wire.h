@@ -3,8 +3,6 @@
  * site/wire.h
  *	  Changes as they travel between sites.
  *
- * The numbers of both enums are stored and sent, so they never change.
- *
  *-------------------------------------------------------------------------
  */
 #ifndef MLC_SITE_WIRE_H
@@ -12,51 +10,7 @@
 
 #include "postgres.h"
 
-#include "site/table.h"
-
-typedef enum MlcSiteKind
-{
-	MLC_SITE_UPDATE,
-	MLC_SITE_UPSERT,			/* an update that makes the row if need be */
-	MLC_SITE_INSERT,			/* a new row, in place of any with its key */
-	MLC_SITE_DELETE,
-
-	/* The rest say what a row holds; see site/restate.c. */
-	MLC_SITE_COLUMNS,			/* some of its values */
-	MLC_SITE_PRESENT,			/* all of them */
-	MLC_SITE_ABSENT
-} MlcSiteKind;
-
-typedef enum MlcSiteVerb
-{
-	MLC_SITE_SET,
-	MLC_SITE_ADD,
-	MLC_SITE_BASE,				/* what the sum of an upserted row began with */
-	MLC_SITE_SPELL,				/* how to spell a sum if it has this value */
-	MLC_SITE_GREATEST,
-	MLC_SITE_LEAST,
-	MLC_SITE_UNION
-} MlcSiteVerb;
-
-/* What a change does to one column. */
-typedef struct MlcSiteStep
-{
-	const char *name;
-	MlcSiteColumn *column;		/* NULL: this site does not have it yet */
-	MlcSiteVerb verb;
-	int64		stamp;			/* 0: none, or a default that yields to all */
-	const char *value;
-} MlcSiteStep;
-
-/* All that a batch does to one row. */
-typedef struct MlcSiteChange
-{
-	MlcSiteTable *table;
-	StringInfo	key;			/* a string of site/bytes for each column */
-	MlcSiteKind kind;
-	int64		stamp;
-	List	   *steps;
-} MlcSiteChange;
+#include "site/change.h"
 
 /* A batch that is being written or read.  It begins zeroed but for context. */
 typedef struct MlcSiteWire
@@ -65,12 +19,15 @@ typedef struct MlcSiteWire
 	List	   *directory;
 	StringInfoData part;
 	int64		stamp;			/* the last one in the part */
+	bool		strict;			/* it asks for an audit only if the types
+								 * agree */
+
+	/* when reading */
+	bool		retyped;		/* the sender has another type for a column */
+	bool		rekeyed;		/* the sender has a former key of a table */
+	List	   *strays;			/* changes of the last part whose rows were
+								 * not found by that */
 } MlcSiteWire;
-
-extern void mlc_site_wire_add_step(MlcSiteChange *change, MlcSiteColumn *column, MlcSiteVerb verb, int64 stamp, const char *value);
-
-/* Copies a change into the current context. */
-extern MlcSiteChange *mlc_site_wire_copy(const MlcSiteChange *change);
 
 extern void mlc_site_wire_put(MlcSiteWire *wire, const MlcSiteChange *change);
 
@@ -83,7 +40,7 @@ extern StringInfo mlc_site_wire_directory(const MlcSiteWire *wire);
 /* Finds those tables here.  Returns NULL, or why the batch must wait. */
 extern const char *mlc_site_wire_open(MlcSiteWire *wire, StringInfo directory);
 
-/* The changes of a part, without those of dropped tables and columns. */
+/* The changes of a part, fitted to our types and keys.  Dropped tables and columns are left out. */
 extern List *mlc_site_wire_read(MlcSiteWire *wire, StringInfo part);
 
 #endif							/* MLC_SITE_WIRE_H */

@@ -1,0 +1,144 @@
+"""Types, defaults and keys that change at ams first, while both sites write."""
+from application import attach, open_transaction
+from world import Site, agreed, connect, refusal, same, settle, until
+
+BOTH = ams, fra = Site("ams"), Site("fra")
+connect(BOTH)
+for each in BOTH:
+    each("SET TimeZone = 'Europe/Berlin'")
+
+
+def share(table: str, columns: str, values: str = "", **rules: str) -> None:
+    for site in BOTH:
+        site(f"CREATE TABLE {table} (id int PRIMARY KEY, {columns});"
+             + (f"INSERT INTO {table} VALUES {values};" if values else "") + attach(table, **rules))
+
+
+def old_site_writes(statements: str) -> None:
+    fra(statements)
+    batch = fra.sealed()
+    until("the batch", lambda: ams.has(*batch))
+
+
+def rows(table: str) -> list[str]:
+    same(agreed(BOTH, "SELECT key, error FROM mlcache.rejected"), [])
+    return [row for row, in agreed(BOTH, f"SELECT t::text FROM {table} t ORDER BY id")]
+
+
+def rekey(table: str, change: str) -> str:
+    return (f"SELECT mlcache.detach('{table}'); ALTER TABLE {table} DROP CONSTRAINT {table}_pkey,"
+            f" {change} ADD PRIMARY KEY (tenant, id);" + attach(table, "{tenant}:{id}", n="sum"))
+
+
+def test_a_time_gets_the_zone_of_the_migration() -> None:
+    migration = "ALTER TABLE talk ALTER at TYPE timestamptz"
+    share("talk", "at timestamp")
+    ams(migration + "; INSERT INTO talk VALUES (1, '2024-07-01 09:00')")
+    old_site_writes("INSERT INTO talk VALUES (2, '2024-01-01 09:00')")
+    assert "another type" in until("the advice", lambda: fra.finding(
+        "batch of a site does not fit"))
+    fra(migration)
+    same(rows("talk"), ['(1,"2024-07-01 09:00:00+02")', '(2,"2024-01-01 09:00:00+01")'])
+
+
+def test_a_migration_that_is_rolled_back() -> None:
+    migration = "ALTER TABLE talk ALTER at TYPE timestamp"
+    ams(migration + "; UPDATE talk SET at = '2024-07-01 10:00' WHERE id = 1")
+    old_site_writes("UPDATE talk SET at = '2024-07-01 10:00' WHERE id = 2")
+    fra(migration)
+    same(rows("talk"), ['(1,"2024-07-01 10:00:00")', '(2,"2024-07-01 10:00:00")'])
+
+
+def test_using_converts_values_and_amounts() -> None:
+    migration = """UPDATE bill SET due = due + 1 WHERE id = 1;
+        ALTER TABLE bill ALTER due TYPE numeric(9, 2) USING due / 100.0,
+            ALTER tags TYPE text[] USING string_to_array(tags, ' '),
+            ALTER paid TYPE int USING CAST(paid AS int);
+        ALTER TABLE bill ALTER paid TYPE text USING CASE paid WHEN 1 THEN 'yes' ELSE 'no' END;"""
+    share("bill", "due int, tags text, paid boolean", "(1, 100, 'a', false)", due="sum")
+    ams(migration + "UPDATE bill SET due = due + 2")
+    old_site_writes("UPDATE bill SET due = due + 50, tags = 'b c', paid = true;"
+                    "INSERT INTO bill VALUES (2, 250, NULL, NULL) ON CONFLICT DO NOTHING")
+    fra(migration)
+    same(rows("bill"), ['(1,3.52,"{b,c}",yes)', "(2,2.50,,no)"])
+
+
+def test_what_cannot_be_converted_is_listed_and_repaired() -> None:
+    migration = "ALTER TABLE lot ALTER price TYPE bigint USING price * size"
+    share("lot", "price int, size int", "(1, 1, 10)")
+    ams(migration)
+    old_site_writes("UPDATE lot SET price = 2; INSERT INTO lot VALUES (2, 3, 10)")
+    same(ams.rows("SELECT key FROM mlcache.rejected WHERE error ~ 'site_audit' ORDER BY 1"),
+         [("lot:1",), ("lot:2",)])
+    fra(migration)
+    fra("SELECT mlcache.site_audit('lot', repair => true)")
+    same(rows("lot"), ["(1,20,10)", "(2,30,10)"])
+
+
+def test_a_new_column_gets_what_the_old_rows_got() -> None:
+    migration = """ALTER TABLE note ADD pinned boolean DEFAULT true NOT NULL, ADD color text,
+            ADD tags int[] DEFAULT '{1,2}';
+        ALTER TABLE note ALTER pinned DROP DEFAULT, ALTER color SET DEFAULT 'red';
+        ALTER TABLE note ALTER id TYPE bigint, ALTER tags DROP DEFAULT"""
+    share("note", "n int")
+    ams(migration)
+    old_site_writes("INSERT INTO note VALUES (1, 1)")
+    fra(migration)
+    same(rows("note"), ['(1,1,t,,"{1,2}")'])
+
+
+def test_refused_rows_follow_the_migration() -> None:
+    migration = "ALTER TABLE tag ALTER name TYPE varchar(9), DROP required"
+    share("tag", "name varchar(2), required int NOT NULL")
+    ams(migration + "; INSERT INTO tag VALUES (1, 'longer')")
+    until("the refusal", lambda: fra("SELECT count(*) FROM mlcache.rejected"))
+    fra(migration)
+    until("the row", lambda: fra("SELECT count(*) FROM tag"))
+    same(rows("tag"), ["(1,longer)"])
+
+
+def test_a_wider_key() -> None:
+    share("task", "tenant int NOT NULL, n int", "(1, 7, 0), (2, 8, 0), (3, 9, 0)", n="sum")
+    ams("UPDATE task SET n = n + 1; DELETE FROM task WHERE id = 3;" + rekey("task", "")
+        + "INSERT INTO task VALUES (5, 7, 0)")
+    with open_transaction(ams, "SELECT mlcache.site_lock()"):
+        for statement in ("INSERT INTO task VALUES (4, 6, 0); DELETE FROM task WHERE id = 2",
+                          "UPDATE task SET n = n + 10 WHERE id <> 3"):
+            fra(statement)
+            fra.sealed()
+    fra("UPDATE task SET n = n + 100 WHERE id = 1;" + rekey("task", ""))
+    settle(BOTH)
+    same(agreed(BOTH, "TABLE task ORDER BY id"), [(1, 7, 111), (4, 6, 10), (5, 7, 0)])
+    same(agreed(BOTH, "SELECT key, error FROM mlcache.rejected"), [])
+
+
+def test_a_key_with_a_new_column() -> None:
+    migration = rekey("card", "ADD tenant int DEFAULT 1,")
+    share("card", "n int", "(1, 0), (2, 0), (4, 0)", n="sum")
+    ams(migration + "INSERT INTO card VALUES (2, 0, 2)")
+    old_site_writes("UPDATE card SET n = n + 1; INSERT INTO card VALUES (3, 3)")
+    fra("DELETE FROM card WHERE id = 4;" + migration)
+    same(ams.rows("SELECT key, changes FROM mlcache.rejected"), [("2", {"n": "1"})])
+    same(refusal(ams, "SELECT mlcache.retry(id) FROM mlcache.rejected"), "55000")
+    settle(BOTH)
+    same(fra.rows("SELECT key, mended FROM mlcache.site_audit('card', repair => true)"),
+         [("card:1:2", True)])
+    ams("DELETE FROM mlcache.rejected")
+
+
+def test_what_the_migrations_leave_different_is_found() -> None:
+    share("drawn", "n int", "(1, 0)")
+    share("scaled", "n int")
+    for site in BOTH:
+        site("ALTER TABLE drawn ADD made timestamptz DEFAULT now();"
+             "ALTER TABLE scaled ALTER n TYPE int USING n * 10")
+        if site is ams:
+            old_site_writes("INSERT INTO scaled VALUES (1, 1)")
+    for table in "drawn", "scaled":
+        until("the finding", lambda: fra(
+            "SELECT count(*) FROM mlcache.health() WHERE finding = 'sites differ'"
+            " AND subject ~ %s", table), 0.2)
+        same(fra.rows("SELECT key FROM mlcache.site_audit(%s, repair => true)", table),
+             [(f"{table}:1",)])
+    until("the audits to end", lambda: not fra(
+        "SELECT count(*) FROM mlcache.site_definition WHERE to_audit"), 0.2)
