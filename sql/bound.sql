@@ -25,7 +25,6 @@ CREATE OPERATOR < (leftarg = numeric, rightarg = int, function = later);
 CREATE FUNCTION label(int) RETURNS text LANGUAGE plpgsql AS $$ BEGIN RAISE 'the later function'; END $$;
 -- parsed anew, they are taken
 SET mlcache.fault_points = 'rule-bound=skip';
-UPDATE t SET spare = 1;
 SELECT mlcache.get('doc:1');
 RESET mlcache.fault_points;
 ALTER TABLE t DROP spare;

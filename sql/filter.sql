@@ -44,7 +44,7 @@ SET search_path = public, mlctest;
 SELECT * FROM events();
 DROP TABLE app.a;
 
--- an error in the filter is an error of the statement
+-- an error in the filter fails no statement, and the key is invalidated
 CREATE TABLE e (id int PRIMARY KEY, n int);
 SELECT mlcache.attach('e', key => 'e:{id}', filter => '10 / n > 1');
 SELECT listen() \gset

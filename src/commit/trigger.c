@@ -15,17 +15,13 @@
 
 #include "access/htup_details.h"
 #include "base/fault.h"
-#include "catalog/partition.h"
 #include "commands/trigger.h"
+#include "commit/filter.h"
 #include "commit/handover.h"
 #include "commit/strong.h"
 #include "commit/xact.h"
-#include "executor/executor.h"
 #include "fmgr.h"
 #include "miscadmin.h"
-#include "nodes/makefuncs.h"
-#include "optimizer/optimizer.h"
-#include "rule/bound.h"
 #include "rule/disguise.h"
 #include "rule/payload.h"
 #include "rule/render.h"
@@ -37,57 +33,10 @@
 
 PG_FUNCTION_INFO_V1(mlc_capture);
 
-/* The filter over the relation, whose columns may lie elsewhere than its root's. */
-static Node *
-filter_for(MlcRule *rule, Relation relation)
-{
-	Node	   *expr = mlc_bound_filter(rule);
-
-	if (mlc_bound_is_suspended(rule))
-		return makeBoolConst(true, false);
-	if (rule->relid != RelationGetRelid(relation))
-	{
-		/* The lock on the partition keeps the root's columns as they are. */
-		Relation	root = RelationIdGetRelation(rule->relid);
-
-		expr = linitial(map_partition_varattnos(list_make1(expr), 1, relation, root));
-		RelationClose(root);
-	}
-	return (Node *) expression_planner((Expr *) expr);
-}
-
-/* In the disguise, since planning runs and inlines functions. */
-static void
-prepare_filter(MlcBinding *binding, Relation relation, MemoryContext context)
-{
-	MemoryContext old = MemoryContextSwitchTo(context);
-	MlcDisguise disguise;
-	Node	   *expr;
-
-	mlc_disguise_put_on(&disguise, binding->rule->relid);
-	expr = filter_for(binding->rule, relation);
-	binding->filter_varies = contain_mutable_functions(expr);
-	binding->estate = CreateExecutorState();
-	MemoryContextSwitchTo(binding->estate->es_query_cxt);
-	binding->filter = ExecPrepareQual(list_make1(expr), binding->estate);
-	mlc_disguise_take_off(&disguise);
-	MemoryContextSwitchTo(old);
-}
-
-/* Does the row satisfy the rule's filter?  NULL means no. */
 static bool
 passes(MlcBinding *binding, TupleTableSlot *slot)
 {
-	ExprContext *econtext;
-	bool		result;
-
-	if (binding->rule->filter == NULL)
-		return true;
-	econtext = GetPerTupleExprContext(binding->estate);
-	econtext->ecxt_scantuple = slot;
-	result = ExecQual(binding->filter, econtext);
-	ResetExprContext(econtext);
-	return result;
+	return binding->filter == NULL || !mlc_filter_excludes(binding->filter, slot);
 }
 
 /* Did an UPDATE change nothing that the rule looks at? */
@@ -221,7 +170,7 @@ static bool
 wants_disguise(MlcBinding *binding)
 {
 	return binding->pin_format || binding->disguise ||
-		binding->filter_varies ||
+		(binding->filter && mlc_filter_needs_owner(binding->filter)) ||
 		(mlc_rule_writes_through(binding->rule) && !binding->broken &&
 		 mlc_payload_wants_pin(binding));
 }
@@ -233,7 +182,7 @@ capture_disguised(MlcRelationRules *rules, MlcBinding *binding,
 	MlcDisguise disguise;
 
 	if (binding->rule->filter && binding->filter == NULL && !binding->broken)
-		prepare_filter(binding, trigdata->tg_relation, rules->context);
+		binding->filter = mlc_filter_prepare(binding->rule, trigdata->tg_relation, rules->context);
 	if (!wants_disguise(binding))
 	{
 		capture(binding, trigdata, key);

@@ -29,8 +29,10 @@
 #include "postgres.h"
 
 #include "access/table.h"
+#include "access/xact.h"
 #include "base/caught.h"
 #include "base/fault.h"
+#include "base/subxact.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_type.h"
 #include "document/view.h"
@@ -106,7 +108,7 @@ mlc_load_table(MlcRule *rule, StringInfo query)
 
 /* $0 stands for the loader or the filter; see mlc_bound_parser_setup(). */
 static char *
-query_text(MlcRule *rule)
+query_text(MlcRule *rule, bool with_filter)
 {
 	StringInfoData query;
 
@@ -120,7 +122,7 @@ query_text(MlcRule *rule)
 		appendStringInfo(&query, ", r.%s",
 						 quote_identifier(rule->template->columns[i]));
 	if (rule->filter)
-		appendStringInfoString(&query, ", $0");
+		appendStringInfoString(&query, with_filter ? ", $0" : ", false");
 	appendStringInfoString(&query, " FROM ");
 	mlc_load_table(rule, &query);
 	for (int i = 0; i < rule->template->ncolumns; i++)
@@ -133,7 +135,7 @@ query_text(MlcRule *rule)
 
 /* The plan needs context for as long as it lives. */
 static SPIPlanPtr
-prepare(MlcRule *rule, MemoryContext context)
+prepare(MlcRule *rule, bool with_filter, MemoryContext context)
 {
 	MemoryContext old = MemoryContextSwitchTo(context);
 	MlcBoundSource *source = mlc_bound_source(rule, rule->loader ? MLC_BOUND_LOADER : MLC_BOUND_FILTER);
@@ -142,7 +144,7 @@ prepare(MlcRule *rule, MemoryContext context)
 	MemoryContextSwitchTo(old);
 	if (rule->document)
 		source->read = mlc_view_query;
-	plan = SPI_prepare_params(query_text(rule), mlc_bound_parser_setup, source, 0);
+	plan = SPI_prepare_params(query_text(rule, with_filter), mlc_bound_parser_setup, source, 0);
 	if (plan == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_INTERNAL_ERROR),
@@ -236,7 +238,7 @@ fill_loader(Loader *loader, MlcRule *rule, Relation relation)
 			getTypeOutputInfo(att->atttypid, &function, &varlena);
 			fmgr_info_cxt(function, &loader->output[i], loader->context);
 		}
-		loader->plan = prepare(rule, loader->context);
+		loader->plan = prepare(rule, true, loader->context);
 		SPI_keepplan(loader->plan);
 	}
 	PG_CATCH();
@@ -337,6 +339,41 @@ is_inside(MlcRule *rule, HeapTuple tuple, TupleDesc desc)
 								   &isnull));
 }
 
+typedef struct LoaderRun
+{
+	SPIPlanPtr	plan;
+	ParamListInfo params;
+	int			result;
+} LoaderRun;
+
+static void
+execute_plan(void *arg)
+{
+	LoaderRun  *call = arg;
+
+	call->result = SPI_execute_plan_with_paramlist(call->plan, call->params, true, 2);
+}
+
+/* A row for which the filter raises an error is read as one that fails it. */
+static int
+execute(Loader *loader, MlcRule *rule, ParamListInfo params)
+{
+	LoaderRun	call = {.plan = loader->plan,.params = params};
+
+	if (rule->filter && rule->loader == NULL && !IsInParallelMode())
+	{
+		ErrorData  *error = mlc_subxact_try(execute_plan, &call);
+
+		if (error == NULL)
+			return call.result;
+		if (mlc_subxact_is_transient(error))
+			ReThrowError(error);
+		call.plan = prepare(rule, false, CurrentMemoryContext);
+	}
+	execute_plan(&call);
+	return call.result;
+}
+
 /* Runs the query; *own tells whether the row's own key is this one. */
 static MlcLoad
 run(Loader *loader, MlcRule *rule, const char *key, uint32 keylen,
@@ -357,7 +394,7 @@ run(Loader *loader, MlcRule *rule, const char *key, uint32 keylen,
 	loader->busy++;
 	PG_TRY();
 	{
-		rc = SPI_execute_plan_with_paramlist(loader->plan, params, true, 2);
+		rc = execute(loader, rule, params);
 	}
 	PG_FINALLY();
 	{

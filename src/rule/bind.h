@@ -43,13 +43,11 @@ typedef struct MlcBinding
 	bool		knows_deferrable;	/* commit/handover has found that out */
 	bool		unheard;		/* the trigger that it needs does not fire */
 
-	/* payload: NULL tupdesc means the row as it is */
+	/* the payload, if the rule has values or names columns */
 	TupleDesc	payload_desc;
 	int			npayload;
 	AttrNumber *payload_attnums;
-	struct ExprState *filter;	/* prepared by commit/trigger */
-	bool		filter_varies;	/* by settings, or by who evaluates it */
-	struct EState *estate;
+	struct MlcFilter *filter;	/* prepared by commit/trigger */
 } MlcBinding;
 
 /*
