@@ -23,7 +23,7 @@ BEGIN;
 CREATE OR REPLACE FUNCTION unrelated() RETURNS int RETURN 1;
 SELECT count(*) FROM pg_locks WHERE pid = pg_backend_pid() AND relation IN ('store.film'::regclass, '"title:{id}_document"'::regclass);
 CREATE FUNCTION loud(int) RETURNS int RETURN 1;
-SELECT count(*) > 0 FROM pg_locks WHERE pid = pg_backend_pid() AND relation = 'store.film'::regclass;
+SELECT count(*) > 0 FROM pg_locks WHERE pid = pg_backend_pid() AND relation = '"title:{id}_document"'::regclass;
 ROLLBACK;
 
 -- The owner of the document loses a right, and gets it back.

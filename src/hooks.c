@@ -36,6 +36,7 @@
 #include "ddl/depend.h"
 #include "ddl/hooks.h"
 #include "ddl/identity.h"
+#include "ddl/open_writers.h"
 #include "ddl/rebind.h"
 #include "ddl/uninstall.h"
 #include "ddl/unique.h"
@@ -151,6 +152,8 @@ before_commit(bool prepare)
 	if (!prepare)
 		mlc_succession_before_commit();
 	settle_ddl(true);
+	if (TransactionIdIsValid(GetTopTransactionIdIfAny()) && mlc_open_writers_before_commit(prepare))
+		want_resources_released();
 
 	/* 3. Find the tags that its changes of roles and relations name. */
 	if (TransactionIdIsValid(GetTopTransactionIdIfAny()))
@@ -209,6 +212,8 @@ after_transaction(XactEvent event)
 		MLC_WRITER_TIME(mlc_writes_end(event != XACT_EVENT_ABORT));
 	mlc_durable_end();
 	mlc_succession_end(committed);
+	if (!committed)
+		mlc_open_writers_end();
 	mlc_roles_end(committed);
 	mlc_xact_end(event);
 	mlc_held_end();				/* the next holder must find the commit
@@ -249,6 +254,7 @@ resources_released(ResourceReleasePhase phase, bool committed, bool top_level, v
 	if (!top_level || !committed || phase != RESOURCE_RELEASE_AFTER_LOCKS)
 		return;
 	mlc_commit_enter_epilogue();
+	mlc_open_writers_end();
 	if (sends_invalidations)
 	{
 		sends_invalidations = false;

@@ -24,8 +24,6 @@
 #include "catalog/indexing.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_class.h"
-#include "catalog/pg_inherits.h"
-#include "commands/sequence.h"
 #include "commit/xact.h"
 #include "ddl/attach.h"
 #include "ddl/capacity.h"
@@ -33,6 +31,7 @@
 #include "ddl/declare.h"
 #include "ddl/firing.h"
 #include "ddl/holder.h"
+#include "ddl/locks.h"
 #include "ddl/purge.h"
 #include "ddl/ready.h"
 #include "ddl/unique.h"
@@ -45,6 +44,7 @@
 #include "redis/server.h"
 #include "rule/detached.h"
 #include "rule/rule.h"
+#include "rule/spi.h"
 #include "rule/subscription.h"
 #include "rule/succession.h"
 #include "storage/lmgr.h"
@@ -56,7 +56,6 @@
 
 #define SLOT_TIMEOUT 3000		/* ms that attach() waits for the slot */
 #define FLUSH_PATIENCE 3000		/* ms that detach() waits for a stuck writer */
-#define RESTORE_RETREATS 1000	/* see lock_out_writers() */
 
 /* Bytes of a rule's row; past toast_tuple_target it would be moved out of line. */
 #define RULE_SIZE_MAX 8000
@@ -87,6 +86,21 @@ text_datum(const char *text, bool *isnull)
 {
 	*isnull = text == NULL;
 	return text ? CStringGetTextDatum(text) : (Datum) 0;
+}
+
+/* nextval() would change the session's lastval().  A restore may have brought higher ids. */
+int32
+mlc_attach_new_id(void)
+{
+	Oid			sequence = get_relname_relid("rule_id_seq", get_namespace_oid("mlcache", false));
+	char	  **row;
+
+	LockRelationOid(mlc_rule_relid(), AccessShareLock);
+	LockDatabaseObject(RelationRelationId, sequence, 0, ExclusiveLock);
+	row = linitial(mlc_spi_run("SELECT setval('mlcache.rule_id_seq', greatest(last_value + is_called::int,"
+							   " (SELECT max(id) + 1 FROM mlcache.rule))) FROM mlcache.rule_id_seq"));
+	UnlockDatabaseObject(RelationRelationId, sequence, 0, ExclusiveLock);
+	return pg_strtoint32(row[0]);
 }
 
 static int64
@@ -169,7 +183,6 @@ stored_row(Relation catalog, const MlcRule *rule)
 static MlcRule *
 store(const MlcAttach *attach, MlcCapture capture, TupleDesc view, Datum *row)
 {
-	Oid			nsp = get_namespace_oid("mlcache", false);
 	Relation	catalog = table_open(mlc_rule_relid(), RowExclusiveLock);
 	Datum		values[MLC_RULE_NATTS];
 	bool		nulls[MLC_RULE_NATTS] = {false};
@@ -182,7 +195,7 @@ store(const MlcAttach *attach, MlcCapture capture, TupleDesc view, Datum *row)
 		elog(ERROR, "mlcache.rule has %d columns, expected %d",
 			 RelationGetNumberOfAttributes(catalog), MLC_RULE_NATTS);
 
-	id = former ? attach->former->id : (int32) nextval_internal(get_relname_relid("rule_id_seq", nsp), false);
+	id = former ? attach->former->id : mlc_attach_new_id();
 #define SET(attnum, value) values[(attnum) - 1] = (value)
 #define NULLS(attnum) &nulls[(attnum) - 1]
 	SET(MLC_RULE_ID, Int32GetDatum(id));
@@ -234,7 +247,7 @@ store(const MlcAttach *attach, MlcCapture capture, TupleDesc view, Datum *row)
 	return rule;
 }
 
-/* The tables, with their partitions, of the rules that this transaction has stored. */
+/* Locks that keep writers from the tables of the rules that this transaction has stored. */
 static List *
 newly_ruled_tables(void)
 {
@@ -250,39 +263,10 @@ newly_ruled_tables(void)
 		if ((kind == RELKIND_RELATION || kind == RELKIND_PARTITIONED_TABLE) &&
 			!(tuple->t_data->t_infomask & HEAP_UPDATED) &&
 			TransactionIdIsCurrentTransactionId(HeapTupleHeaderGetXmin(tuple->t_data)))
-			tables = list_concat(tables, find_all_inheritors(relid, NoLock, NULL));
+			tables = mlc_locks_add_tree(tables, relid, ShareLock);
 	}
 	mlc_catalog_end(scan);
 	return tables;
-}
-
-/*
- * Other workers of a parallel restore lock two tables at once, so this waits for
- * a table without holding any other.  Only where writers keep coming does it
- * hold on to those that it has.
- */
-static void
-lock_out_writers(List *tables)
-{
-	int			held = 0;
-	int			retreats = 0;
-
-	while (held < list_length(tables))
-	{
-		Oid			relid = list_nth_oid(tables, held);
-
-		if (held == 0 || retreats == RESTORE_RETREATS)
-			LockRelationOid(relid, ShareLock);
-		else if (!ConditionalLockRelationOid(relid, ShareLock))
-		{
-			tables = lcons_oid(relid, list_delete_nth_cell(tables, held));
-			for (; held > 0; held--)
-				UnlockRelationOid(list_nth_oid(tables, held), ShareLock);
-			retreats++;
-			continue;
-		}
-		held++;
-	}
 }
 
 void
@@ -292,7 +276,7 @@ mlc_attach_restored(bool inserted)
 
 	CommandCounterIncrement();
 	if (inserted && OidIsValid(mlc_rule_relid()))
-		lock_out_writers(newly_ruled_tables());
+		mlc_locks_need(newly_ruled_tables());
 	foreach(lc, mlc_rule_every())
 	{
 		mlc_ddl_invalidate(((MlcRule *) lfirst(lc))->relid);
@@ -312,6 +296,14 @@ mlc_attach_restored(bool inserted)
 }
 
 /* ---- attach and detach ---- */
+
+/* Others must not get to lock the table. */
+static void
+require_owner(Oid relid)
+{
+	if (!mlc_is_table_owner(relid, GetUserId()))
+		aclcheck_error(ACLCHECK_NOT_OWNER, OBJECT_TABLE, get_rel_name(relid));
+}
 
 /* What has held the slot up for one attach() would do so for each of the next. */
 static bool
@@ -370,29 +362,34 @@ mlc_attach_await_slot(const MlcAttach *attach)
 			 errhint("SELECT mlcache.wait_applied(mlcache.last_commit_version()) waits for it.")));
 }
 
-Datum
-mlc_attach_rule(const MlcAttach *attach, TupleDesc view)
+typedef struct AttachCall
 {
+	const MlcAttach *attach;
+	TupleDesc	view;
+	Datum		row;			/* the result */
+} AttachCall;
+
+static void
+attach_rule(void *arg)
+{
+	AttachCall *call = arg;
+	const MlcAttach *attach = call->attach;
 	Relation	relation;
 	MlcCapture	capture;
 	MlcRule    *rule;
-	Datum		row;
 
-	mlc_segment_require();
-	if (attach->former == NULL)
-		mlc_attach_await_slot(attach);
 	mlc_firing_lock_writers(attach->relid);
 	relation = table_open(attach->relid, NoLock);
 
 	/* one at a time, so that each sees the rules that are there */
-	LockRelationOid(mlc_rule_relid(), ShareUpdateExclusiveLock);
+	mlc_locks_need_one(mlc_rule_relid(), ShareUpdateExclusiveLock);
 	capture = mlc_check_attach(attach, relation);
 	if (attach->former && attach->loader && mlc_merge_table_of_rule(attach->former->id))
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("a rule with merge rules cannot have a loader")));
 
-	rule = store(attach, capture, view, &row);
+	rule = store(attach, capture, call->view, &call->row);
 	CommandCounterIncrement();
 	if (attach->merge)
 	{
@@ -420,7 +417,19 @@ mlc_attach_rule(const MlcAttach *attach, TupleDesc view)
 	mlc_capacity_warn();
 	if (rule->consistency == MLC_STRONG)
 		mlc_subscription_warn_strong(attach->relid);
-	return row;
+}
+
+Datum
+mlc_attach_rule(const MlcAttach *attach, TupleDesc view)
+{
+	AttachCall	call = {.attach = attach,.view = view};
+
+	mlc_segment_require();
+	if (attach->former == NULL)
+		mlc_attach_await_slot(attach);
+	require_owner(attach->relid);
+	mlc_locks_run(attach_rule, &call);
+	return call.row;
 }
 
 /* Is it the one with this key, or this tag?  Without either any will do. */
@@ -470,8 +479,7 @@ mlc_attach_lock_rule(Oid relid, const char *key, const char *tag)
 {
 	List	   *named = NIL;
 
-	if (!mlc_is_table_owner(relid, GetUserId()))
-		aclcheck_error(ACLCHECK_NOT_OWNER, OBJECT_TABLE, get_rel_name(relid));
+	require_owner(relid);
 	mlc_firing_lock_writers(relid);
 	foreach_ptr(MlcRule, rule, mlc_rule_of_table(relid))
 	{
@@ -535,39 +543,73 @@ delete_rules(Oid relid, const char *key, const char *tag)
 	return removed;
 }
 
+typedef struct DetachCall
+{
+	Oid			relid;
+	const char *key;
+	const char *tag;
+	int			removed;		/* the result */
+} DetachCall;
+
+static void
+detach_rules(void *arg)
+{
+	DetachCall *call = arg;
+
+	mlc_locks_need_one(call->relid, ShareRowExclusiveLock);
+	call->removed = delete_rules(call->relid, call->key, call->tag);
+}
+
+static void
+flush_and_detach(void *arg)
+{
+	DetachCall *call = arg;
+	MlcMergeTable *merges;
+
+	mlc_locks_need_one(call->relid, ShareRowExclusiveLock);
+	require_owner(call->relid);
+	merges = named_merges(call->relid, call->key, call->tag);
+	if (merges)
+	{
+		/*
+		 * Its triggers go, and the flush is too much work to repeat for their
+		 * locks.
+		 */
+		mlc_locks_need(mlc_locks_add_tree(NIL, call->relid, AccessExclusiveLock));
+		mlc_write_flush(merges);
+	}
+	detach_rules(call);
+	CommandCounterIncrement();
+	if (merges)
+		mlc_declare_forget(merges->rule->id, call->relid, NULL);
+}
+
 int
 mlc_attach_remove(Oid relid, const char *key, const char *tag)
 {
+	DetachCall	call = {.relid = relid,.key = key,.tag = tag};
 	MlcMergeTable *merges;
-	int			removed;
 
 	mlc_segment_require();
+	require_owner(relid);
 
 	/* What a Redis out of reach sends later is kept in mlcache.rejected. */
 	merges = named_merges(relid, key, tag);
-	if (merges && mlc_is_table_owner(relid, GetUserId()))
+	if (merges)
 	{
 		mlc_write_close(merges);
 		(void) mlc_flush_await(FLUSH_PATIENCE);
 	}
-	LockRelationOid(relid, ShareRowExclusiveLock);
-	if (!mlc_is_table_owner(relid, GetUserId()))
-		aclcheck_error(ACLCHECK_NOT_OWNER, OBJECT_TABLE, get_rel_name(relid));
-	merges = named_merges(relid, key, tag);
-	if (merges)
-		mlc_write_flush(merges);
-	removed = delete_rules(relid, key, tag);
-	CommandCounterIncrement();
-	if (merges)
-		mlc_declare_forget(merges->rule->id, relid, NULL);
-	return removed;
+	mlc_locks_run(flush_and_detach, &call);
+	return call.removed;
 }
 
 void
 mlc_attach_remove_rule(const MlcRule *rule)
 {
-	LockRelationOid(rule->relid, ShareRowExclusiveLock);
-	(void) delete_rules(rule->relid, rule->tag ? NULL : rule->key, rule->tag);
+	DetachCall	call = {.relid = rule->relid,.key = rule->tag ? NULL : rule->key,.tag = rule->tag};
+
+	mlc_locks_run(detach_rules, &call);
 }
 
 void

@@ -20,6 +20,9 @@
  */
 extern Datum mlc_attach_rule(const MlcAttach *attach, TupleDesc view);
 
+/* An id that no rule has had. */
+extern int32 mlc_attach_new_id(void);
+
 /* The arguments that would attach the rule as it is, with former set, to be altered. */
 extern MlcAttach mlc_attach_describe(const MlcRule *rule);
 

@@ -272,8 +272,8 @@ restore_rule(void *arg)
 								"  'secret', uuid_hash_extended(gen_random_uuid(), (j ->> 'id')::int)) || j) r", json, row[1]));
 }
 
-void
-mlc_carrier_skip_used_ids(void)
+static void
+skip_used_ids(void)
 {
 	(void) mlc_spi_run("SELECT setval('mlcache.rule_id_seq', id) FROM (SELECT max(id) AS id FROM mlcache.rule) r,"
 					   " mlcache.rule_id_seq WHERE id >= last_value + is_called::int");
@@ -312,7 +312,7 @@ mlc_carrier_restore(void)
 		restored += error == NULL;
 	}
 	if (restored > 0)
-		mlc_carrier_skip_used_ids();
+		skip_used_ids();
 	mlc_carrier_note(MLC_CARRIER_ALL);
 	return restored;
 }

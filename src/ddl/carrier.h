@@ -42,7 +42,4 @@ extern void mlc_carrier_after_trigger(const CreateEventTrigStmt * stmt);
 /* Returns the COPY to run, which passes over rows that carriers have brought. */
 extern PlannedStmt *mlc_carrier_before_copy(PlannedStmt *pstmt);
 
-/* A restore may have brought rules, and not yet the value of their sequence. */
-extern void mlc_carrier_skip_used_ids(void);
-
 #endif							/* MLC_DDL_CARRIER_H */

@@ -11,6 +11,7 @@
 #include "access/htup_details.h"
 #include "access/relation.h"
 #include "access/table.h"
+#include "base/catalog.h"
 #include "base/compat.h"
 #include "catalog/catalog.h"
 #include "catalog/pg_class.h"
@@ -178,93 +179,83 @@ mlc_check_delete(const MlcAttach *attach)
 
 /* Where DDL has made the table unfit, its rules are what stands in the way. */
 static int
-hint_detach(Relation relation)
+hint_detach(Oid relid)
 {
-	List	   *rules = mlc_rule_with_ancestors(RelationGetRelid(relation));
+	List	   *rules = mlc_rule_with_ancestors(relid);
 
 	return rules == NIL ? 0 : errhint("%s Then change the table.", mlc_hint_detach(linitial(rules)));
 }
 
 static void
-refuse_table(Relation relation, const char *why)
+refuse_table(Oid relid, const char *why)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_WRONG_OBJECT_TYPE),
 			 errmsg("\"%s\" cannot have cache rules",
-					RelationGetRelationName(relation)),
+					get_rel_name(relid)),
 			 errdetail("%s", why),
-			 hint_detach(relation)));
+			 hint_detach(relid)));
 }
 
 static void
-check_leaf_storage(Relation relation)
+check_storage(Oid relid)
 {
-	switch (relation->rd_rel->relkind)
+	Form_pg_class class = mlc_catalog_form(RelationRelationId, NULL, relid);
+
+	if (class == NULL)
+		return;
+	switch (class->relkind)
 	{
 		case RELKIND_RELATION:
 		case RELKIND_PARTITIONED_TABLE:
 			break;
 		case RELKIND_FOREIGN_TABLE:
-			refuse_table(relation, "Changes of foreign tables are not in WAL.");
+			refuse_table(relid, "Changes of foreign tables are not in WAL.");
 			break;
 		case RELKIND_VIEW:
 		case RELKIND_MATVIEW:
-			refuse_table(relation, "Views have no changes of their own; attach the tables they read.");
+			refuse_table(relid, "Views have no changes of their own; attach the tables they read.");
 			break;
 		default:
-			refuse_table(relation, "It is not a table.");
+			refuse_table(relid, "It is not a table.");
 	}
-	if (relation->rd_rel->relpersistence == RELPERSISTENCE_UNLOGGED)
-		refuse_table(relation, "Changes of unlogged tables are not in WAL.");
-	if (relation->rd_rel->relpersistence == RELPERSISTENCE_TEMP)
-		refuse_table(relation, "Temporary tables are visible to one session only.");
+	if (class->relpersistence == RELPERSISTENCE_UNLOGGED)
+		refuse_table(relid, "Changes of unlogged tables are not in WAL.");
+	if (class->relpersistence == RELPERSISTENCE_TEMP)
+		refuse_table(relid, "Temporary tables are visible to one session only.");
 }
 
-static void
-check_storage(Relation relation)
+/* It reads the catalogs, and locks no partition.  DDL on one of those has its own check. */
+void
+mlc_check_table(Oid relid, bool by_tag)
 {
-	List	   *tree;
+	Form_pg_class class = mlc_catalog_form(RelationRelationId, NULL, relid);
 	ListCell   *lc;
 
-	check_leaf_storage(relation);
-	if (relation->rd_rel->relkind != RELKIND_PARTITIONED_TABLE)
-		return;
-	tree = find_all_inheritors(RelationGetRelid(relation), AccessShareLock, NULL);
-	foreach(lc, tree)
-	{
-		Relation	leaf = table_open(lfirst_oid(lc), NoLock);
-
-		check_leaf_storage(leaf);
-		table_close(leaf, NoLock);
-	}
-}
-
-void
-mlc_check_table(Relation relation, bool by_tag)
-{
-	check_storage(relation);
-	if (relation->rd_rel->relkind == RELKIND_RELATION &&
-		find_inheritance_children(RelationGetRelid(relation), NoLock) != NIL)
-		refuse_table(relation, "Other tables inherit from it, and their rows would be missed; partitioned tables are fine.");
-	if (relation->rd_rel->relrowsecurity && !by_tag)
+	foreach(lc, class->relkind == RELKIND_PARTITIONED_TABLE ? find_all_inheritors(relid, NoLock, NULL) : list_make1_oid(relid))
+		check_storage(lfirst_oid(lc));
+	if (class->relkind == RELKIND_RELATION &&
+		find_inheritance_children(relid, NoLock) != NIL)
+		refuse_table(relid, "Other tables inherit from it, and their rows would be missed; partitioned tables are fine.");
+	if (class->relrowsecurity && !by_tag)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("\"%s\" cannot have cache rules",
-						RelationGetRelationName(relation)),
+						get_rel_name(relid)),
 				 errdetail("The table has row security, which a shared copy in a cache cannot keep."),
-				 hint_detach(relation)));
+				 hint_detach(relid)));
 }
 
 static void
-check_table(Relation relation, bool by_tag)
+check_table(Oid relid, bool by_tag)
 {
-	if (!mlc_is_table_owner(RelationGetRelid(relation), GetUserId()))
+	if (!mlc_is_table_owner(relid, GetUserId()))
 		aclcheck_error(ACLCHECK_NOT_OWNER, OBJECT_TABLE,
-					   RelationGetRelationName(relation));
-	if (IsCatalogRelation(relation) ||
-		RelationGetRelid(relation) == mlc_rule_relid())
-		refuse_table(relation, "It is a catalog.");
-	mlc_check_table(relation, by_tag);
+					   get_rel_name(relid));
+	if (IsCatalogRelationOid(relid) ||
+		relid == mlc_rule_relid())
+		refuse_table(relid, "It is a catalog.");
+	mlc_check_table(relid, by_tag);
 }
 
 /* ---- the template ---- */
@@ -680,7 +671,7 @@ mlc_check_attach(const MlcAttach *attach, Relation relation)
 	const char *missing;
 
 	mlc_ready_prerequisites();
-	check_table(relation, attach->tag != NULL);
+	check_table(attach->relid, attach->tag != NULL);
 	check_words(attach);
 	check_sizes(attach);
 	mlc_check_delete(attach);
@@ -725,7 +716,7 @@ mlc_check_draft(const MlcAttach *attach)
 	Relation	relation = relation_open(attach->relid, AccessShareLock);
 	MlcRule    *rule = palloc0(sizeof(MlcRule));
 
-	check_table(relation, false);
+	check_table(attach->relid, false);
 	rule->id = attach->former ? attach->former->id : 0;
 	rule->relid = attach->relid;
 	rule->key = pstrdup(attach->key);

@@ -47,7 +47,7 @@ extern MlcCapture mlc_check_attach(const MlcAttach *attach, Relation relation);
  * WAL, and nothing else inherits from it; 0A000 if it has row security, unless
  * the rule is by tag and so caches no row.
  */
-extern void mlc_check_table(Relation relation, bool by_tag);
+extern void mlc_check_table(Oid relid, bool by_tag);
 
 /* Is the loader or filter of an altered rule the same as before? */
 extern bool mlc_check_keeps_text(const MlcAttach *attach, MlcBoundKind kind);

@@ -79,7 +79,7 @@ mlc_columns_dropping(const MlcRule *rule, const char *name)
 
 	if (!mlc_rule_names_column(rule, name) || (!is_in_key(rule, name) && can_remember()))
 		return;
-	if (!can_remember() || !IsTransactionBlock() || mlc_merge_table_of_rule(rule->id) != NULL)
+	if (!can_remember() || mlc_merge_table_of_rule(rule->id) != NULL)
 		refuse_drop(rule, name);
 	old = MemoryContextSwitchTo(mlc_commit_context());
 	keyless = list_append_unique_int(keyless, rule->id);

@@ -15,7 +15,7 @@
 
 /*
  * Before a column of the rule's table is dropped.  Raises 2BP01 if the rule needs it; for
- * a column of the key in a transaction block, only if the name is missing at the commit.
+ * a column of the key, only if the name is missing at the commit.
  */
 extern void mlc_columns_dropping(const MlcRule *rule, const char *name);
 extern void mlc_columns_xact_event(bool committing);

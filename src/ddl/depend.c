@@ -22,7 +22,6 @@
 #include "base/fault.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_cast.h"
-#include "catalog/pg_inherits.h"
 #include "catalog/pg_language.h"
 #include "catalog/pg_namespace.h"
 #include "catalog/pg_operator.h"
@@ -33,6 +32,7 @@
 #include "catalog/pg_type.h"
 #include "commands/extension.h"
 #include "ddl/depend.h"
+#include "ddl/open_writers.h"
 #include "ddl/purge.h"
 #include "miscadmin.h"
 #include "rule/bound.h"
@@ -40,7 +40,6 @@
 #include "rule/succession.h"
 #include "rule/types.h"
 #include "rule/uses.h"
-#include "storage/lmgr.h"
 #include "utils/fmgroids.h"
 #include "utils/formatting.h"
 #include "utils/hsearch.h"
@@ -186,6 +185,23 @@ visit_bodies(DependWalk *walk, const char *name)
 
 /* ---- the walk ---- */
 
+/* Values in the rule's table are printed otherwise.  Writers print keys, and under some actions rows. */
+static void
+values_changed(DependWalk *walk, MlcRule *rule)
+{
+	bool		printed = rule->action == MLC_OP_UPDATE || rule->action == MLC_OP_REPLICATE || rule->filter;
+
+	for (int i = 0; i < rule->template->ncolumns; i++)
+	{
+		MlcTypeParts parts = mlc_type_parts(get_atttype(rule->relid, get_attnum(rule->relid, rule->template->columns[i])));
+
+		printed |= parts.types != NIL || parts.catalogs != NIL;
+	}
+	if (printed)
+		mlc_open_writers_note(rule);
+	walk->outdated = lappend(walk->outdated, rule);
+}
+
 static void
 visit_column(DependWalk *walk, Oid relid, AttrNumber attnum)
 {
@@ -197,7 +213,7 @@ visit_column(DependWalk *walk, Oid relid, AttrNumber attnum)
 		MlcRule    *rule = lfirst(lc);
 
 		if (rule->ncolumns == 0 || mlc_rule_names_column(rule, name))
-			walk->outdated = lappend(walk->outdated, rule);
+			values_changed(walk, rule);
 	}
 }
 
@@ -213,13 +229,8 @@ visit_dependent(DependWalk *walk, Oid used_class, const ObjectAddress *object)
 			rule = mlc_bound_rule(object->objectId, &kind);
 			if (rule == NULL)
 				break;
-
-			/* Writers that have judged rows by the old filter come first. */
-			if (kind == MLC_BOUND_FILTER && walk->origin->classid != RelationRelationId)
-			{
-				LockRelationOid(rule->relid, ShareLock);
-				(void) find_all_inheritors(rule->relid, ShareLock, NULL);
-			}
+			if (kind == MLC_BOUND_FILTER)
+				mlc_open_writers_note(rule);
 			walk->outdated = lappend(walk->outdated, rule);
 			return;
 		case RelationRelationId:
@@ -344,7 +355,7 @@ purge_dependents(void)
 	foreach(lc, renamed ? rules : NIL)
 	{
 		if (rule_shows_names(lfirst(lc), renamed))
-			walk.outdated = lappend(walk.outdated, lfirst(lc));
+			values_changed(&walk, lfirst(lc));
 	}
 	list_sort(walk.outdated, by_id);
 	foreach(lc, walk.outdated)

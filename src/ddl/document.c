@@ -26,13 +26,13 @@
 #include "catalog/pg_type.h"
 #include "commit/xact.h"
 #include "ddl/capacity.h"
-#include "ddl/carrier.h"
 #include "ddl/check.h"
 #include "ddl/depend.h"
 #include "ddl/document.h"
 #include "ddl/firing.h"
 #include "ddl/formats.h"
 #include "ddl/identity.h"
+#include "ddl/locks.h"
 #include "ddl/ready.h"
 #include "ddl/rebind.h"
 #include "ddl/watch.h"
@@ -53,7 +53,6 @@
 #include "rule/uses.h"
 #include "rule/written.h"
 #include "rule/watched.h"
-#include "storage/lmgr.h"
 #include "tcop/utility.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
@@ -162,7 +161,7 @@ checked_sources(MlcTree *tree, const MlcTemplate *template, bool recorded)
 					(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 					 errmsg("the query of a document cannot read catalog \"%s\"",
 							RelationGetRelationName(relation))));
-		mlc_check_table(relation, false);
+		mlc_check_table(RelationGetRelid(relation), false);
 		relation_close(relation, NoLock);
 	}
 	return sources;
@@ -271,24 +270,33 @@ watched_tables(int32 id)
 	return tables;
 }
 
-/* Runs a statement that changes the rules of these tables. */
-static void
-change_rules(List *tables, const char *sql, bool patient)
+typedef struct RuleChange
 {
-	MlcDisguise disguise;
+	List	   *tables;
+	const char *sql;
+} RuleChange;
+
+static void
+lock_writers(List *tables)
+{
 	ListCell   *lc;
 
 	list_sort(tables, list_oid_cmp);
 	foreach(lc, tables)
-	{
-		if (patient)
-			mlc_firing_lock_writers(lfirst_oid(lc));
-		else
-			mlc_firing_try_lock_writers(lfirst_oid(lc));
-	}
-	(void) mlc_spi_run(sql);
+		mlc_firing_lock_writers(lfirst_oid(lc));
+}
+
+static void
+apply_change(void *arg)
+{
+	RuleChange *change = arg;
+	MlcDisguise disguise;
+	ListCell   *lc;
+
+	lock_writers(change->tables);
+	(void) mlc_spi_run(change->sql);
 	CacheInvalidateRelcacheByRelid(mlc_rule_relid());
-	foreach(lc, tables)
+	foreach(lc, change->tables)
 	{
 		/* Reading a partition key runs functions of the table's owner. */
 		mlc_disguise_put_on(&disguise, lfirst_oid(lc));
@@ -298,10 +306,18 @@ change_rules(List *tables, const char *sql, bool patient)
 	}
 }
 
+/* Runs a statement that changes the rules of these tables. */
+static void
+change_rules(List *tables, const char *sql)
+{
+	RuleChange	change = {tables, sql};
+
+	mlc_locks_run(apply_change, &change);
+}
+
 /* Stores the sources.  Each gets a new rule, unless it is given the id of an old one. */
 #define REPLACE_SOURCES \
-	"WITH d AS (UPDATE mlcache.document SET sources = %s, source_rules =" \
-	"    ARRAY(SELECT coalesce(id::int, nextval('mlcache.rule_id_seq')) FROM unnest(%s) id)" \
+	"WITH d AS (UPDATE mlcache.document SET sources = %s, source_rules = %s::int[]" \
 	"    WHERE rule = %d RETURNING *)," \
 	"  head AS (SELECT r.* FROM mlcache.rule r JOIN d ON r.id = d.rule)," \
 	"  s AS (SELECT s.* FROM d, unnest(d.source_rules, %s, d.sources) s (id, capture))," \
@@ -369,9 +385,15 @@ mlc_document_follow(const MlcRule *rule, MlcTree *tree, int how)
 		if (!bms_is_member(source->id, kept))
 			changing = list_append_unique_oid(changing, source->relid);
 	}
-	mlc_carrier_skip_used_ids();
-	change_rules(changing, psprintf(REPLACE_SOURCES, array, mlc_spi_texts(ids), rule->id, mlc_spi_texts(captures)),
-				 !(how & MLC_FOLLOW_IMPATIENT));
+
+	/* An attempt that has to give way is to use up no ids. */
+	lock_writers(changing);
+	foreach(lc, ids)
+	{
+		if (lfirst(lc) == NULL)
+			lfirst(lc) = psprintf("%d", mlc_attach_new_id());
+	}
+	change_rules(changing, psprintf(REPLACE_SOURCES, array, mlc_spi_texts(ids), rule->id, mlc_spi_texts(captures)));
 	return sources;
 }
 
@@ -398,7 +420,7 @@ mlc_document_unfollow(const MlcRule *rule)
 
 	/* The statement that took a column from these tables has locked them. */
 	if (unfit != NIL)
-		change_rules(unfit, "SELECT", true);
+		change_rules(unfit, "SELECT");
 }
 
 void
@@ -587,12 +609,13 @@ store(const MlcDeclaration *declaration, Oid view)
 	for (int i = 0; i < rule->nservers; i++)
 		servers = lappend(servers, rule->servers[i]);
 	(void) mlc_spi_run(psprintf("WITH d AS (INSERT INTO mlcache.document (rule, query, shape, capture, reads)"
-								"  VALUES (nextval('mlcache.rule_id_seq'), %s, %s, %s, %s::text[]) RETURNING rule)"
+								"  VALUES (%d, %s, %s, %s, %s::text[]) RETURNING rule)"
 								" INSERT INTO mlcache.rule (id, relation, key, action, consistency, capture,"
 								"  ttl, negative_ttl, stale, loader, on_unreachable, servers, secret)"
 								" SELECT rule, %u::oid, %s, %s, %s, 'wal', nullif(%lld, 0), nullif(%lld, 0),"
 								"  nullif(%lld, 0), '" MLC_RULE_DOCUMENT "' || rule, %s, nullif(%s, '{}'), "
 								NEW_SECRET " FROM d",
+								mlc_attach_new_id(),
 								mlc_spi_text(declaration->query),
 								mlc_spi_text(declaration->shape),
 								mlc_spi_text(rule->capture),
@@ -675,8 +698,9 @@ mlc_document_attach(const MlcDeclaration *declaration)
 	attach.relid = llast_oid(tables);
 	mlc_ready_servers(attach.servers, attach.nservers, attach.key);
 	mlc_attach_await_slot(&attach);
-	LockRelationOid(mlc_spi_document_relid(), ShareRowExclusiveLock);
-	LockRelationOid(mlc_rule_relid(), ShareUpdateExclusiveLock);
+	lock_writers(tables);
+	mlc_locks_need_one(mlc_spi_document_relid(), ShareRowExclusiveLock);
+	mlc_locks_need_one(mlc_rule_relid(), ShareUpdateExclusiveLock);
 	draft->template->verbatim = mlc_template_is_verbatim(attach.action);
 	check_key_is_free(draft->key, draft->template, 0);
 	store(declaration, mlc_view_create(draft, declaration->shape));
@@ -702,10 +726,10 @@ mlc_document_lock(const char *key)
 	mlc_segment_require();
 	PreventCommandIfReadOnly("alter_query()");
 	check_owner(mlc_document_rule(key)->relid, GetUserId());
-	LockRelationOid(mlc_spi_document_relid(), ShareRowExclusiveLock);
+	mlc_locks_need_one(mlc_spi_document_relid(), ShareRowExclusiveLock);
 	rule = mlc_document_rule(key);
 	check_owner(rule->relid, GetUserId());
-	LockRelationOid(rule->relid, AccessExclusiveLock);
+	mlc_locks_need_one(rule->relid, AccessExclusiveLock);
 	row = linitial(mlc_spi_run(psprintf("SELECT shape, capture, reads IS NOT NULL FROM mlcache.document WHERE rule = %d", rule->id)));
 	declaration.rule = mlc_attach_describe(rule);
 	declaration.rule.capture = row[1];
@@ -791,7 +815,7 @@ mlc_document_forget(const MlcRule *rule)
 	mlc_detached_add(rule);
 	change_rules(watched_tables(id),
 				 psprintf("WITH d AS (DELETE FROM mlcache.document WHERE rule = %d)"
-						  " DELETE FROM mlcache.rule WHERE loader = '" MLC_RULE_DOCUMENT "%d'", id, id), true);
+						  " DELETE FROM mlcache.rule WHERE loader = '" MLC_RULE_DOCUMENT "%d'", id, id));
 }
 
 static MlcRule *
@@ -815,11 +839,9 @@ mlc_document_detach(const char *key)
 	 * for.
 	 */
 	(void) detachable(key);
-	LockRelationOid(mlc_spi_document_relid(), ShareRowExclusiveLock);
+	mlc_locks_need_one(mlc_spi_document_relid(), ShareRowExclusiveLock);
 	rule = detachable(key);
-
-	/* Wait for readers before the writers of the tables are held off. */
-	LockRelationOid(rule->relid, AccessExclusiveLock);
+	mlc_locks_need_one(rule->relid, AccessExclusiveLock);
 	mlc_document_forget(rule);
 	ObjectAddressSet(view, RelationRelationId, rule->relid);
 	performDeletion(&view, DROP_RESTRICT, 0);

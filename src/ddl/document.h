@@ -51,10 +51,8 @@ extern MlcTree *mlc_document_read(const MlcRule *rule);
 
 /* A new table may be the current role's, and not only the document owner's. */
 #define MLC_FOLLOW_BY_USER 0x1
-/* Raises 55P03 rather than wait long for the writers of a table. */
-#define MLC_FOLLOW_IMPATIENT 0x2
 /* Sources that are the same get new rules, too. */
-#define MLC_FOLLOW_ANEW 0x4
+#define MLC_FOLLOW_ANEW 0x2
 
 /* Makes the document's sources those of the tree, and returns them. */
 extern List *mlc_document_follow(const MlcRule *rule, MlcTree *tree, int how);

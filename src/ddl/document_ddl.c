@@ -8,9 +8,10 @@
  * it, since it knows nothing of function bodies that are text.  Where that fails, the
  * document is marked, and tried again after later DDL.
  *
- * Locks: a migration holds its own table, so it must not wait for the writers of
- * another, who may be waiting for that.  The monitor finishes what it leaves.  Nor may
- * it hold its table while it waits for a view that a reader or another migration has.
+ * Locks: a command locks the views of the documents that it concerns, and no others.  It
+ * holds its own table, so it must not wait for another, whose users may be waiting for
+ * that.  What ddl/lock_ahead.c has not locked it takes only if it is free, and the monitor
+ * finishes what it leaves.
  *
  *-------------------------------------------------------------------------
  */
@@ -18,6 +19,7 @@
 
 #include "access/htup_details.h"
 #include "access/xact.h"
+#include "base/catalog.h"
 #include "base/compat.h"
 #include "base/list.h"
 #include "base/subxact.h"
@@ -38,9 +40,11 @@
 #include "ddl/carrier.h"
 #include "ddl/document.h"
 #include "ddl/document_ddl.h"
-#include "ddl/firing.h"
+#include "ddl/locks.h"
+#include "ddl/obstacles.h"
 #include "ddl/rebind.h"
 #include "miscadmin.h"
+#include "nodes/makefuncs.h"
 #include "rule/access.h"
 #include "rule/mention.h"
 #include "rule/settings.h"
@@ -54,18 +58,22 @@
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
 
+/* Functions have no subobjects.  rule/bound.c locks number 1. */
+#define DEFINITION 2
+
 /* What a command has touched. */
 typedef struct DdlChange
 {
 	List	   *relations;
 	List	   *functions;
+	ObjectAddresses *retyped;	/* altered types and their users, or NULL */
 	bool		anything;		/* something whose uses are not tracked */
 	bool		replaces;		/* one of the functions was there before */
 	bool		mends;			/* it makes something that a text may lack */
 	bool		removes;		/* it drops or alters something */
 	bool		owners;			/* the relations have new owners; if none is
 								 * listed, any may */
-	List	   *names;			/* that it has given to something */
+	List	   *names;			/* that it has given, as RangeVars */
 	bool		migrates;		/* it is on tables, or drops: never refused */
 	bool		only_keys;		/* it adds constraints, and no more */
 	bool		only_names;		/* it concerns no text but one that has a name */
@@ -78,7 +86,11 @@ typedef struct Renewal
 	MlcRule    *rule;
 	const DdlChange *change;
 	bool		direct;			/* the query uses what the command touched */
+	bool		changed;		/* its entries have to go */
+	bool		was_unfollowed;
 	MlcTree    *tree;			/* NULL until it has been read */
+	void		(*step) (struct Renewal *); /* see run_step() */
+	bool		followed;		/* the analysis has succeeded */
 } Renewal;
 
 /*
@@ -111,6 +123,47 @@ is_new_function(Oid function)
 	return tuple && !(tuple->t_data->t_infomask & HEAP_UPDATED);
 }
 
+/* The name is NULL if the object has been dropped. */
+static void
+note_name(DdlChange *change, Oid schema, char *name)
+{
+	if (name && OidIsValid(schema))
+		change->names = lappend(change->names, makeRangeVar(get_namespace_name(schema), name, -1));
+}
+
+static void
+note_altered_type(DdlChange *change, Oid type)
+{
+	Form_pg_type form = mlc_catalog_form(TypeRelationId, NULL, type);
+
+	if (change->retyped == NULL)
+		change->retyped = new_object_addresses();
+	mlc_obstacles_add_dependents(change->retyped, TypeRelationId, type);
+	if (form)
+		note_name(change, form->typnamespace, NameStr(form->typname));
+}
+
+/* No query can call the function of a trigger. */
+static void
+note_function(DdlChange *change, Oid function)
+{
+	char	   *name = get_func_name(function);
+
+	if (name && get_func_rettype(function) == TRIGGEROID)
+		return;
+	change->functions = lappend_oid(change->functions, function);
+	note_name(change, get_func_namespace(function), name);
+	if (is_new_function(function))
+		return;
+	change->replaces = true;
+
+	/*
+	 * A document that begins to call it must see this change, or be seen
+	 * here.
+	 */
+	LockDatabaseObject(ProcedureRelationId, function, DEFINITION, RowExclusiveLock);
+}
+
 static void
 note_object(DdlChange *change, Oid class, Oid object, bool altered)
 {
@@ -118,22 +171,25 @@ note_object(DdlChange *change, Oid class, Oid object, bool altered)
 	{
 		case RelationRelationId:
 			change->relations = lappend_oid(change->relations, object);
-			change->names = lappend(change->names, get_rel_name(object));
+			note_name(change, get_rel_namespace(object), get_rel_name(object));
 			if (altered)
 				change->relations = list_concat(change->relations,
 												find_all_inheritors(object, NoLock, NULL));
-			change->anything |= altered && get_rel_relkind(object) == RELKIND_COMPOSITE_TYPE;
+			if (altered && get_rel_relkind(object) == RELKIND_COMPOSITE_TYPE)
+				note_altered_type(change, get_rel_type_id(object));
 			break;
 		case ProcedureRelationId:
-			change->functions = lappend_oid(change->functions, object);
-			change->names = lappend(change->names, get_func_name(object));
-			change->replaces |= !is_new_function(object);
+			note_function(change, object);
+			break;
+		case TypeRelationId:
+			change->mends |= !change->removes;
+			if (altered)
+				note_altered_type(change, object);
 			break;
 		case CastRelationId:
 		case OperatorRelationId:
 			change->anything = true;
 			break;
-		case TypeRelationId:
 		case CollationRelationId:
 		case ExtensionRelationId:
 		case TSConfigRelationId:
@@ -166,18 +222,23 @@ read_change(EventTriggerData *event, DdlChange *change)
 	{
 		RangeVar   *table = IsA(stmt, CreateStmt) ? ((CreateStmt *) stmt)->relation : ((CreateTableAsStmt *) stmt)->into->rel;
 
-		change->names = list_make1(table->relname);
+		if (table->relpersistence == RELPERSISTENCE_TEMP)
+			return false;
+		note_name(change, RangeVarGetCreationNamespace(table), table->relname);
 		change->only_names = true;
-		return table->relpersistence != RELPERSISTENCE_TEMP;
+		return true;
 	}
 	if (!dropped &&
 		((!altered && strncmp(tag, "CREATE", 6) != 0) || IsA(stmt, IndexStmt) || IsA(stmt, AlterOwnerStmt) ||
 		 (IsA(stmt, AlterTableStmt) && !changes_query((AlterTableStmt *) stmt, change))))
 	{
+		RangeVar   *table;
+
 		/* The jobs of a restore add keys at once, and mend no text by that. */
 		if (!change->only_keys || !check_function_bodies)
 			return IsA(stmt, GrantStmt);
-		change->names = list_make1(((AlterTableStmt *) stmt)->relation->relname);
+		table = ((AlterTableStmt *) stmt)->relation;
+		note_name(change, get_rel_namespace(RangeVarGetRelid(table, NoLock, true)), table->relname);
 		change->only_names = true;
 		return true;
 	}
@@ -194,7 +255,7 @@ read_change(EventTriggerData *event, DdlChange *change)
 
 		note_object(change, atooid(row[0]), atooid(row[1]), altered);
 	}
-	return change->anything || change->mends || change->relations != NIL || change->functions != NIL;
+	return change->anything || change->retyped || change->mends || change->relations != NIL || change->functions != NIL;
 }
 
 /* Has a relation got a name that the body of one of its functions has? */
@@ -205,13 +266,28 @@ is_named_in_body(const MlcRule *rule, const DdlChange *change)
 	{
 		const char *used = use->class == RelationRelationId && use->in_text ? get_rel_name(use->object) : NULL;
 
-		foreach_ptr(char, name, change->names)
+		foreach_ptr(RangeVar, name, used ? change->names : NIL)
 		{
-			if (used && name && strcmp(used, name) == 0)
+			if (strcmp(used, name->relname) == 0 && get_rel_namespace(use->object) == get_namespace_oid(name->schemaname, true))
 				return true;
 		}
 	}
 	return false;
+}
+
+static bool
+uses_any(const MlcRule *rule, const ObjectAddresses * objects)
+{
+	ObjectAddress address;
+
+	foreach_ptr(MlcUse, use, mlc_uses_of_rule(rule)->all)
+	{
+		ObjectAddressSet(address, use->class, use->object);
+		if (object_address_present(&address, objects))
+			return true;
+	}
+	ObjectAddressSet(address, RelationRelationId, rule->relid);
+	return object_address_present(&address, objects);
 }
 
 /* Sets renewal->direct too.  It runs no code of users, and raises no error. */
@@ -230,11 +306,32 @@ is_concerned(Renewal *renewal)
 		return false;
 	row = linitial(rows);
 	renewal->direct = row[0][0] == 't';
-	if (change->replaces)
-		LockRelationOid(rule->relid, ShareUpdateExclusiveLock);
 	foreach_ptr(MlcUse, use, change->functions != NIL ? mlc_uses_of_rule(rule)->all : NIL)
 		renewal->direct |= use->class == ProcedureRelationId && list_member_oid(change->functions, use->object);
-	return renewal->direct || change->anything || (row[1][0] == 't' && (change->replaces || is_named_in_body(rule, change)));
+	if (renewal->direct || change->anything || (change->retyped && uses_any(rule, change->retyped)))
+		return true;
+	return row[1][0] == 't' && (change->replaces || change->retyped || is_named_in_body(rule, change));
+}
+
+/* Keeps the document's functions from being replaced until this transaction ends. */
+static void
+lock_functions(const MlcRule *rule)
+{
+	List	   *locked = NIL;
+	int			known;
+
+	/* The transaction that is waited for may have made one call others. */
+	do
+	{
+		known = list_length(locked);
+		foreach_ptr(MlcUse, use, mlc_uses_of_rule(rule)->all)
+		{
+			if (use->class != ProcedureRelationId)
+				continue;
+			LockDatabaseObject(ProcedureRelationId, use->object, DEFINITION, ShareLock);
+			locked = list_append_unique_oid(locked, use->object);
+		}
+	} while (list_length(locked) > known);
 }
 
 static void
@@ -248,10 +345,11 @@ analyze(void *arg)
 			ereport(ERROR,
 					(errcode(ERRCODE_DEPENDENT_OBJECTS_STILL_EXIST),
 					 errmsg("cannot rename parameter {%s}", rule->template->columns[i])));
+	lock_functions(rule);
 	renewal->tree = mlc_document_read(rule);
 	if (check_function_bodies || !renewal->tree->has_stand_in)
-		(void) mlc_document_follow(rule, renewal->tree, (mlc_written_is_stored() ? MLC_FOLLOW_IMPATIENT : 0) |
-								   (renewal->direct && mlc_access_may_detach(rule, GetUserId()) ? MLC_FOLLOW_BY_USER : 0));
+		(void) mlc_document_follow(rule, renewal->tree,
+								   renewal->direct && mlc_access_may_detach(rule, GetUserId()) ? MLC_FOLLOW_BY_USER : 0);
 }
 
 /*
@@ -271,16 +369,19 @@ is_refused(const Renewal *renewal, const ErrorData *error)
 	return mlc_access_may_detach(renewal->rule, GetUserId()) && (renewal->direct || change->removes);
 }
 
-/* May a name in the text have come to mean another object? */
+/* May a name in the text have come to mean another object?  Release 1.1 noted no search path. */
 static bool
 is_named(const MlcWritten *written, const DdlChange *change)
 {
 	char	   *text = psprintf("%s %s", written->text, written->last_query ? written->last_query : "");
 
 	text = asc_tolower(text, strlen(text));
-	foreach_ptr(char, name, change->names)
+	foreach_ptr(RangeVar, name, change->names)
 	{
-		if (name && mlc_mention_has_lower(text, asc_tolower(name, strlen(name))))
+		if (!mlc_mention_has_lower(text, asc_tolower(name->relname, strlen(name->relname))))
+			continue;
+		if (written->parser == NIL || strcmp(name->schemaname, "pg_catalog") == 0 ||
+			mlc_mention_has_name(linitial(written->parser), name->schemaname) || mlc_mention_has_name(text, name->schemaname))
 			return true;
 	}
 	return false;
@@ -295,25 +396,55 @@ mark_unchecked(const MlcRule *rule, bool unchecked)
 		mlc_carrier_note(rule->id);
 }
 
-/* False if the document is left uncached. */
-static bool
-follow_view(Renewal *renewal, bool unfollowed)
+static void
+parse_text(Renewal *renewal)
 {
-	MlcRule    *rule = renewal->rule;
-	ErrorData  *error = mlc_subxact_try_ddl(analyze, renewal);
-	bool		busy = error && error->sqlerrcode == ERRCODE_LOCK_NOT_AVAILABLE && mlc_written_is_stored();
+	renewal->changed |= mlc_rebind(renewal->rule, NULL);
+}
 
-	if (error && !busy && (mlc_subxact_is_transient(error) || (!unfollowed && is_refused(renewal, error))))
+static void
+follow_view(Renewal *renewal)
+{
+	ErrorData  *error = mlc_subxact_try_ddl(analyze, renewal);
+
+	if (error && (mlc_subxact_is_transient(error) || (!renewal->was_unfollowed && is_refused(renewal, error))))
 		ReThrowError(error);
-	mark_unchecked(rule, busy);
-	if (busy && !unfollowed)
-		ereport(NOTICE,
-				(errmsg("document '%s' is not cached until the open writers of its tables have ended", rule->key)));
-	else if (error && !unfollowed)
+	if (error && !renewal->was_unfollowed)
 		ereport(WARNING,
 				(errcode(error->sqlerrcode),
-				 errmsg("document '%s' is not cached until it can be analyzed again: %s", rule->key, error->message)));
-	return error == NULL;
+				 errmsg("document '%s' is not cached until it can be analyzed again: %s", renewal->rule->key, error->message)));
+	renewal->followed = error == NULL;
+}
+
+/*
+ * The document's other tables are locked only while the step reads their definitions.  From
+ * then on the lock on the view holds up the DDL that could change what it has read.
+ */
+static void
+step_with_tables(void *arg)
+{
+	Renewal    *renewal = arg;
+	List	   *borrowed = NIL;
+
+	foreach_ptr(MlcTableLock, lock, mlc_locks_add_reads(NIL, renewal->rule))
+	{
+		if (!mlc_locks_holds(lock->relid, lock->mode))
+			borrowed = lappend(borrowed, lock);
+	}
+	mlc_locks_need(borrowed);
+	renewal->step(renewal);
+	mlc_locks_release(borrowed);
+}
+
+/* False if a table is in use.  The objects of 1.1 cannot tell the monitor, so there it waits. */
+static bool
+run_step(Renewal *renewal, void (*step) (Renewal *))
+{
+	renewal->step = step;
+	if (mlc_written_is_stored())
+		return mlc_locks_run_briefly(step_with_tables, renewal);
+	step(renewal);
+	return true;
 }
 
 /*
@@ -327,16 +458,20 @@ renew(MlcRule *rule, const DdlChange *change, const MlcViewAside *aside)
 	MlcWritten *written = mlc_written_read(rule->id);
 	bool		by_hand = list_member_oid(change->relations, rule->relid);
 	bool		unfollowed;
-	bool		changed;
-	bool		retried;
-	bool		followed = false;
+	bool		due;
+	bool		busy = false;
 
 	if (written == NULL || (change->only_keys && written->last_query == NULL))
 		return;
 	unfollowed = mlc_spi_is_unfollowed(rule->id);
-	changed = aside || is_concerned(&renewal);
-	retried = change->repairs || (!change->only_names && (unfollowed || written->drift));
-	if (!changed && !retried && !is_named(written, change))
+	renewal.changed = aside || is_concerned(&renewal);
+	due = renewal.changed || change->repairs || is_named(written, change);
+
+	/*
+	 * Other DDL may mend a broken document by chance, which is not worth a
+	 * wait.
+	 */
+	if (!due && (change->only_names || !(unfollowed || written->drift)))
 		return;
 
 	/* A view that has stepped aside is seen to when its statement is over. */
@@ -344,21 +479,32 @@ renew(MlcRule *rule, const DdlChange *change, const MlcViewAside *aside)
 		return;
 
 	/* Of two commands at once, the second sees what the first has done. */
-	LockRelationOid(rule->relid, ShareUpdateExclusiveLock);
-	if (!by_hand)
-		changed |= mlc_rebind(rule, aside);
-	if (!changed && !unfollowed && !(change->repairs && change->owners))
+	if (due)
+		mlc_locks_need_one(rule->relid, ShareUpdateExclusiveLock);
+	else if (!mlc_locks_acquire(mlc_locks_add(NIL, rule->relid, ShareUpdateExclusiveLock), false))
+		return;
+	if (!mlc_rule_exists(rule->id))
+		return;
+	renewal.was_unfollowed = unfollowed = mlc_spi_is_unfollowed(rule->id);
+	if (aside)
+		(void) mlc_rebind(rule, aside);
+	else if (!by_hand)
+		busy = !run_step(&renewal, parse_text);
+	if (!busy && !renewal.changed && !unfollowed && !(change->repairs && change->owners))
 	{
 		mark_unchecked(rule, false);
 		return;
 	}
-	if (by_hand || !mlc_rebind_is_empty(rule->relid))
-		followed = follow_view(&renewal, unfollowed);
-	else
-		mark_unchecked(rule, false);
-	if (!followed)
+	if (!busy && (by_hand || !mlc_rebind_is_empty(rule->relid)))
+		busy = !run_step(&renewal, follow_view);
+	renewal.followed &= !busy;
+	mark_unchecked(rule, busy);
+	if (busy && !unfollowed)
+		ereport(NOTICE,
+				(errmsg("document '%s' is not cached until the open writers of its tables have ended", rule->key)));
+	if (!renewal.followed)
 		mlc_document_unfollow(rule);
-	if (changed || followed == unfollowed)
+	if (renewal.changed || renewal.followed == unfollowed)
 		mlc_document_empty(rule);
 }
 
@@ -404,37 +550,13 @@ mlc_document_on_ddl(EventTriggerData *event)
 		return;
 
 	/* A query that is being attached must see this change, or be seen here. */
-	if (change.anything || change.relations != NIL || change.functions != NIL)
-		LockRelationOid(mlc_spi_document_relid(), RowExclusiveLock);
+	if (change.anything || change.retyped || change.relations != NIL || change.functions != NIL)
+		mlc_locks_need_one(mlc_spi_document_relid(), RowExclusiveLock);
 	follow_change(&change);
 }
 
-static LOCKMODE
-mode_of(Oid relid)
-{
-	return relid == mlc_spi_document_relid() ? RowExclusiveLock : AccessExclusiveLock;
-}
-
-/* Locks all of them, or else none and returns one that is busy. */
-static Oid
-try_lock_all(List *relids)
-{
-	for (int i = 0; i < list_length(relids); i++)
-	{
-		Oid			relid = list_nth_oid(relids, i);
-
-		if (ConditionalLockRelationOid(relid, mode_of(relid)))
-			continue;
-		while (--i >= 0)
-			UnlockRelationOid(list_nth_oid(relids, i), mode_of(list_nth_oid(relids, i)));
-		return relid;
-	}
-	return InvalidOid;
-}
-
-/* The table, if the statement locks it exclusively and then has its documents parsed. */
-static Oid
-migrated_table(Node *node)
+Oid
+mlc_document_migrated_table(Node *node)
 {
 	DdlChange	change = {0};
 	RenameStmt *rename = IsA(node, RenameStmt) ? (RenameStmt *) node : NULL;
@@ -446,35 +568,6 @@ migrated_table(Node *node)
 	return InvalidOid;
 }
 
-void
-mlc_document_lock_ahead(Node *statement)
-{
-	Oid			table = migrated_table(statement);
-	List	   *relids = NIL;
-
-	foreach_ptr(MlcRule, source, OidIsValid(table) ? mlc_rule_with_ancestors(table) : NIL)
-	{
-		MlcRule    *rule = source->document ? mlc_rule_read(source->document) : NULL;
-
-		if (rule && rule->relid != table)
-			relids = list_append_unique_oid(relids, rule->relid);
-	}
-	if (relids == NIL || !mlc_is_table_owner(table, GetUserId()))
-		return;
-	relids = lcons_oid(table, lcons_oid(mlc_spi_document_relid(), relids));
-
-	/* Wait for one at a time, and hold none of the others meanwhile. */
-	for (Oid awaited = table; OidIsValid(awaited);)
-	{
-		Oid			busy;
-
-		LockRelationOid(awaited, mode_of(awaited));
-		busy = try_lock_all(relids);
-		UnlockRelationOid(awaited, mode_of(awaited));
-		awaited = busy;
-	}
-}
-
 List *
 mlc_document_step_aside(List *rules, bool adds_column)
 {
@@ -484,8 +577,8 @@ mlc_document_step_aside(List *rules, bool adds_column)
 	{
 		MlcViewAside *aside;
 
-		LockRelationOid(mlc_spi_document_relid(), RowExclusiveLock);
-		LockRelationOid(rule->relid, AccessExclusiveLock);
+		mlc_locks_need_one(mlc_spi_document_relid(), RowExclusiveLock);
+		mlc_locks_need_one(rule->relid, AccessExclusiveLock);
 		if (mlc_rule_exists(rule->id) && (aside = mlc_rebind_step_aside(rule, adds_column)) != NULL)
 			all = lappend(all, aside);
 	}
@@ -510,10 +603,10 @@ mlc_document_after_setting(const AlterDatabaseSetStmt * stmt)
 	if (get_database_oid(stmt->dbname, true) != MyDatabaseId || !OidIsValid(mlc_spi_document_relid()) ||
 		(stmt->setstmt->name && !mlc_settings_may_decide(stmt->setstmt->name)))
 		return;
-	LockRelationOid(mlc_spi_document_relid(), RowExclusiveLock);
+	mlc_locks_need_one(mlc_spi_document_relid(), RowExclusiveLock);
 	foreach_ptr(MlcRule, rule, mlc_document_rules())
 	{
-		LockRelationOid(rule->relid, ShareUpdateExclusiveLock);
+		mlc_locks_need_one(rule->relid, ShareUpdateExclusiveLock);
 		mlc_document_empty(rule);
 	}
 }
@@ -525,7 +618,7 @@ mlc_document_repair(void)
 
 	if (!OidIsValid(mlc_spi_document_relid()))
 		return;
-	LockRelationOid(mlc_spi_document_relid(), RowExclusiveLock);
+	mlc_locks_need_one(mlc_spi_document_relid(), RowExclusiveLock);
 	follow_change(&change);
 }
 
@@ -543,10 +636,17 @@ check_one(void *id)
 	DdlChange	change = {.repairs = true};
 	MlcRule    *rule;
 
-	LockRelationOid(mlc_spi_document_relid(), RowExclusiveLock);
+	mlc_locks_need_one(mlc_spi_document_relid(), RowExclusiveLock);
 	rule = mlc_rule_read(pg_strtoint32(id));
 	if (rule && get_rel_name(rule->relid))
 		follow_document(rule, &change, NULL);
+}
+
+/* A document whose view is in use stays unchecked until the next call. */
+static void
+check_one_briefly(void *id)
+{
+	(void) mlc_locks_run_briefly(check_one, id);
 }
 
 void
@@ -559,16 +659,14 @@ mlc_document_catch_up(void)
 
 	if (done_at == changes || XactReadOnly || !OidIsValid(mlc_rule_relid()) || !mlc_written_is_stored())
 		return;
-	(void) set_config_option("lock_timeout", mlc_firing_patience(), PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
 	(void) set_config_option("synchronous_commit", "local", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
-	error = mlc_subxact_try_ddl(list_unchecked, &ids);
-	if (error == NULL && ids == NIL)
+	if (mlc_locks_run_briefly(list_unchecked, &ids) && ids == NIL)
 		done_at = changes;
 	for (int i = 0; i < list_length(ids); i++)
 	{
 		char	  **row = list_nth(ids, i);
 
-		error = mlc_subxact_try_ddl(check_one, row[0]);
+		error = mlc_subxact_try_ddl(check_one_briefly, row[0]);
 		if (error == NULL || mlc_subxact_is_transient(error))
 			continue;
 		ereport(WARNING,

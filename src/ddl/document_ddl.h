@@ -18,11 +18,8 @@
  */
 extern void mlc_document_on_ddl(EventTriggerData *event);
 
-/*
- * Before any DDL.  If it migrates a table, locks that together with the views of its
- * documents, and holds neither while it waits for the other.
- */
-extern void mlc_document_lock_ahead(Node *statement);
+/* The table, if the statement locks it exclusively and then has its documents parsed. */
+extern Oid	mlc_document_migrated_table(Node *node);
 
 /* Empties all documents if their results can depend on the setting. */
 extern void mlc_document_after_setting(const AlterDatabaseSetStmt * stmt);

@@ -16,25 +16,42 @@
 #include "access/xact.h"
 #include "base/catalog.h"
 #include "base/fault.h"
+#include "base/list.h"
 #include "catalog/indexing.h"
 #include "catalog/pg_inherits.h"
 #include "catalog/pg_trigger.h"
 #include "commands/trigger.h"
 #include "ddl/firing.h"
+#include "ddl/locks.h"
 #include "ddl/purge.h"
 #include "rule/disguise.h"
 #include "rule/rule.h"
-#include "rule/spi.h"
 #include "storage/lmgr.h"
-#include "storage/proc.h"
-#include "utils/guc.h"
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
 
-#define PATIENCE_MAX 100		/* ms; new writers queue up behind us
-								 * meanwhile */
-
 /* ---- making and dropping it ---- */
+
+/* A writer that names a partition has no lock on its root, and the root's lock keeps the tree as it is. */
+static void
+lock_tree(Oid relid, LOCKMODE mode)
+{
+	mlc_locks_need_one(relid, mode);
+	mlc_locks_need(mlc_locks_add_tree(NIL, relid, mode));
+}
+
+void
+mlc_firing_lock_writers(Oid relid)
+{
+	lock_tree(relid, ShareRowExclusiveLock);
+}
+
+void
+mlc_firing_drop(Oid relid, Oid trigger)
+{
+	lock_tree(relid, AccessExclusiveLock);
+	mlc_catalog_drop(TriggerRelationId, trigger);
+}
 
 /* Removes the table's own trigger, and so those of its partitions. */
 static void
@@ -43,7 +60,7 @@ drop_trigger(Oid relid)
 	Form_pg_trigger trigger = mlc_catalog_form(TriggerRelationId, NULL, get_trigger_oid(relid, MLC_TRIGGER_NAME, true));
 
 	if (trigger && !OidIsValid(trigger->tgparentid))
-		mlc_catalog_drop(TriggerRelationId, trigger->oid);
+		mlc_firing_drop(relid, trigger->oid);
 }
 
 /* The table's partitions, upper ones first; locked against writers. */
@@ -52,46 +69,18 @@ partitions(Oid relid)
 {
 	if (get_rel_relkind(relid) != RELKIND_PARTITIONED_TABLE)
 		return NIL;
-	return list_delete_oid(find_all_inheritors(relid, ShareRowExclusiveLock,
-											   NULL), relid);
+	mlc_firing_lock_writers(relid);
+	return list_delete_oid(find_all_inheritors(relid, NoLock, NULL), relid);
 }
 
 void
-mlc_firing_lock_writers(Oid relid)
+mlc_firing_drop_own(Oid relid)
 {
-	LockRelationOid(relid, ShareRowExclusiveLock);
-
-	/* A writer that names a partition has no lock on its root. */
-	(void) partitions(relid);
-}
-
-char *
-mlc_firing_patience(void)
-{
-	return psprintf("%dms", Min(PATIENCE_MAX, (DeadlockTimeout + 1) / 2));
-}
-
-/*
- * A writer that waits for us looks for a deadlock once, and must not find us waiting
- * for it.  One that begins to wait later looks only when we have given up.
- */
-void
-mlc_firing_try_lock_writers(Oid relid)
-{
-	int			nestlevel;
-	bool		locked = true;
 	ListCell   *lc;
 
-	foreach(lc, find_all_inheritors(relid, NoLock, NULL))
-		locked = locked && ConditionalLockRelationOid(lfirst_oid(lc), ShareRowExclusiveLock);
-	if (!locked && mlc_spi_run("SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))") != NIL)
-		ereport(ERROR,
-				(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
-				 errmsg("table \"%s\" is being written", get_rel_name(relid))));
-	nestlevel = NewGUCNestLevel();
-	(void) set_config_option("lock_timeout", mlc_firing_patience(), PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
-	mlc_firing_lock_writers(relid);
-	AtEOXact_GUC(true, nestlevel);
+	drop_trigger(relid);
+	foreach(lc, partitions(relid))
+		drop_trigger(lfirst_oid(lc));
 }
 
 void
@@ -116,12 +105,9 @@ mlc_firing_create(Oid relid, char *name, char *function)
 static void
 make_trigger(Oid relid)
 {
-	ListCell   *lc;
-
 	if (OidIsValid(get_trigger_oid(relid, MLC_TRIGGER_NAME, true)))
 		return;
-	foreach(lc, partitions(relid))
-		drop_trigger(lfirst_oid(lc));
+	mlc_firing_drop_own(relid);
 	mlc_firing_create(relid, MLC_TRIGGER_NAME, "capture");
 }
 
@@ -207,7 +193,7 @@ mend(Relation relation, bool strong, MlcFiringMend how, bool *undone)
 
 	if (!is_to_mend(mlc_bind_trigger_state(relation, NULL), strong, how))
 		return false;
-	LockRelation(relation, ShareRowExclusiveLock);
+	mlc_locks_need_one(RelationGetRelid(relation), ShareRowExclusiveLock);
 	*undone |= mlc_bind_trigger_state(relation, &trigger) != TRIGGER_FIRES_ON_ORIGIN;
 	if (OidIsValid(trigger))
 	{
@@ -235,6 +221,12 @@ mlc_firing_mend(Oid relid, MlcFiringMend how)
 		Relation	relation;
 		bool		strong;
 
+		/*
+		 * A statement has locked the partitions whose triggers it has
+		 * changed.
+		 */
+		if (how != MLC_FIRING_ALL && !mlc_locks_holds(lfirst_oid(lc), AccessShareLock))
+			continue;
 		if (!mlc_firing_is_needed(lfirst_oid(lc), &strong))
 			continue;
 		relation = table_open(lfirst_oid(lc), AccessShareLock);

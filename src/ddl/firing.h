@@ -21,14 +21,14 @@ typedef enum MlcFiringMend
 	MLC_FIRING_ALL				/* makes and enables those of all rules */
 } MlcFiringMend;
 
-/* Waits for the writers of a table and its partitions, and keeps others out. */
+/* Locks the writers of a table and its partitions out, by mlc_locks_need(). */
 extern void mlc_firing_lock_writers(Oid relid);
 
-/* The same, but raises 55P03 after a short wait, and at once if anybody waits for us. */
-extern void mlc_firing_try_lock_writers(Oid relid);
+/* Drops a trigger of the table, with its clones.  That locks readers out too. */
+extern void mlc_firing_drop(Oid relid, Oid trigger);
 
-/* That wait, as a value for lock_timeout. */
-extern char *mlc_firing_patience(void);
+/* Drops the capture triggers of a table and its partitions, except clones from above. */
+extern void mlc_firing_drop_own(Oid relid);
 
 /* Makes or drops the trigger of a locked table whose rules have changed. */
 extern void mlc_firing_fit(Oid relid);

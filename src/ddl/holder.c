@@ -25,6 +25,7 @@
 #include "commands/extension.h"
 #include "ddl/depend.h"
 #include "ddl/holder.h"
+#include "ddl/locks.h"
 #include "ddl/purge.h"
 #include "rule/hint.h"
 #include "rule/uses.h"
@@ -134,8 +135,7 @@ lock_and_bind(void *arg)
 
 	/* The workers of a parallel restore must not deadlock over this. */
 	if (!call->patient)
-		(void) set_config_option("lock_timeout", "100", PGC_USERSET,
-								 PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+		mlc_locks_limit_waits(100);
 	mlc_holder_lock();
 	if (call->kind == MLC_BOUND_FILTER)
 		mlc_holder_drop(call->rule, MLC_BOUND_FILTER);

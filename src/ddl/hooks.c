@@ -26,6 +26,7 @@
 #include "ddl/document_ddl.h"
 #include "ddl/hooks.h"
 #include "ddl/listing_ddl.h"
+#include "ddl/lock_ahead.h"
 #include "ddl/merge_ddl.h"
 #include "ddl/partial.h"
 #include "ddl/privileges.h"
@@ -94,6 +95,8 @@ describe(Node *node)
 		{
 			if (command->subtype == AT_DetachPartition)
 				statement.detach = castNode(PartitionCmd, command->def);
+			if (command->subtype == AT_AttachPartition)
+				statement.attach = castNode(PartitionCmd, command->def);
 		}
 	}
 	return statement;
@@ -115,7 +118,7 @@ follow(MlcStatement *statement, ProcessUtility_hook_type next, PlannedStmt *pstm
 	bool		listings = !outer.in_alter_table && mlc_listing_is_active();
 
 	if (!IsBinaryUpgrade)
-		mlc_document_lock_ahead(statement->node);
+		mlc_lock_ahead(statement);
 	if (listings)
 		mlc_listing_ddl_before(statement);
 	current.in_alter_table |= statement->alter != NULL;
@@ -133,7 +136,6 @@ follow(MlcStatement *statement, ProcessUtility_hook_type next, PlannedStmt *pstm
 	{
 		current.for_rules = statement;
 		pstmt = mlc_rule_ddl_before(statement, pstmt);
-		mlc_watch_ddl_before(statement->node);
 		mlc_privileges_note(pstmt->utilityStmt);
 	}
 

@@ -18,11 +18,13 @@
 #include "access/xact.h"
 #include "base/commit.h"
 #include "base/fault.h"
+#include "base/list.h"
 #include "catalog/indexing.h"
 #include "catalog/pg_inherits.h"
 #include "ddl/carrier.h"
 #include "ddl/firing.h"
 #include "ddl/identity.h"
+#include "ddl/locks.h"
 #include "ddl/purge.h"
 #include "decode/consumers.h"
 #include "rule/rule.h"
@@ -135,17 +137,30 @@ mlc_identity_changed(Oid relid)
 }
 
 static void
+mend_table(void *relid)
+{
+	foreach_ptr(MlcRule, rule, mlc_rule_with_ancestors(*(Oid *) relid))
+		(void) mlc_identity_mend(rule, *(Oid *) relid);
+}
+
+/* DDL on a partition has not locked the others.  The rules are right without the trigger, too. */
+static void
 mend_changed(void)
 {
 	ListCell   *table;
-	ListCell   *lc;
 
 	CommandCounterIncrement();
 	PushActiveSnapshot(GetTransactionSnapshot());
 	foreach(table, changed)
 	{
-		foreach(lc, mlc_rule_with_ancestors(lfirst_oid(table)))
-			(void) mlc_identity_mend(lfirst(lc), lfirst_oid(table));
+		Oid			relid = lfirst_oid(table);
+
+		if (!mlc_locks_run_briefly(mend_table, &relid))
+			ereport(WARNING,
+					(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
+					 errmsg("a cache rule of \"%s\" needs capture \"trigger\" now, but other partitions are in use", get_rel_name(relid)),
+					 errdetail("Until it has that, each UPDATE or DELETE of this table purges the rule."),
+					 errhint("SELECT mlcache.repair_rules();")));
 	}
 	PopActiveSnapshot();
 }

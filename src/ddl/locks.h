@@ -10,6 +10,8 @@
 
 #include "postgres.h"
 
+#include "fmgr.h"
+#include "model/rule.h"
 #include "nodes/pg_list.h"
 #include "storage/lockdefs.h"
 
@@ -19,17 +21,59 @@ typedef struct MlcTableLock
 	LOCKMODE	mode;
 } MlcTableLock;
 
+/* Append to a list of MlcTableLock.  The second adds the table's partitions too. */
+extern List *mlc_locks_add(List *locks, Oid relid, LOCKMODE mode);
+extern List *mlc_locks_add_tree(List *locks, Oid relid, LOCKMODE mode);
+
+/* Appends the locks that parsing the rule's loader or query takes. */
+extern List *mlc_locks_add_reads(List *locks, const MlcRule *rule);
+
+/* Does this transaction hold the lock, or a stronger one? */
+extern bool mlc_locks_holds(Oid relid, LOCKMODE mode);
+
 /*
- * Takes all of the locks, a list of MlcTableLock.  While one cannot be had, none of them is
- * held.  Without wait it returns false then.  Raises 40P01, and 55P03 after lock_timeout or
- * if they are never free together.
+ * Runs work in a subtransaction.  If it needs a lock that is not free, it is rolled back, and
+ * runs again once all that it has asked for is locked.  Within other such work this is a plain
+ * call.  Raises 55P03 after lock_timeout, and 40P01 if the application waits for an older
+ * lock of this transaction, so that giving way does not help.
+ */
+extern void mlc_locks_run(void (*work) (void *), void *arg);
+
+/* The same for the body of an SQL function. */
+extern Datum mlc_locks_call(PGFunction body, FunctionCallInfo fcinfo);
+
+/*
+ * Runs work that can be left for later, in a subtransaction whose waits last a moment at
+ * most.  Returns false if a lock was not free, and raises any other error.
+ */
+extern bool mlc_locks_run_briefly(void (*work) (void *), void *arg);
+
+/* Takes locks for the work under way.  Outside any, it waits as mlc_locks_run() does. */
+extern void mlc_locks_need(List *locks);
+extern void mlc_locks_need_one(Oid relid, LOCKMODE mode);
+
+/* Releases locks that the work under way has taken, however often. */
+extern void mlc_locks_release(List *locks);
+
+/*
+ * For work that can be split by table.  Without wait it returns false unless all locks are
+ * free.  With wait it also raises 55P03 if they are never free together.
  */
 extern bool mlc_locks_acquire(List *locks, bool wait);
 
 /*
- * For a process that has polled for a lock since this mlc_clock_ms().  Raises 55P03 after
- * lock_timeout, and 40P01 if a holder, of the table or of a partition, waits for this process.
+ * Runs work once, in a subtransaction, with ordinary waits.  If these end in a deadlock, this
+ * process is the victim: that error is returned, and any other is raised.
  */
+extern ErrorData *mlc_locks_run_as_victim(void (*work) (void *), void *arg);
+
+/* Lowers lock_timeout to so many ms, until the current GUC nest level ends.  0 changes nothing. */
+extern void mlc_locks_limit_waits(int timeout);
+
+/* Raises 40P01 if a holder, of the table or of a partition, waits for this process. */
+extern void mlc_locks_check_deadlock(const MlcTableLock *lock);
+
+/* For a process that has polled since this mlc_clock_ms(): the same now and then, and lock_timeout. */
 extern void mlc_locks_check_wait(const MlcTableLock *lock, int64 since);
 
 #endif							/* MLC_DDL_LOCKS_H */

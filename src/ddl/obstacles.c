@@ -35,6 +35,7 @@ typedef struct ObstacleWalk
 {
 	MlcObstacles found;
 	ObjectAddresses *seen;
+	bool		locks;			/* it takes the statement's own locks */
 } ObstacleWalk;
 
 static MlcRule *
@@ -86,7 +87,7 @@ visit_column(ObstacleWalk *walk, Oid relid, const AlterTableCmd * command)
 {
 	ListCell   *lc;
 
-	foreach(lc, find_all_inheritors(relid, AccessExclusiveLock, NULL))
+	foreach(lc, find_all_inheritors(relid, walk->locks ? AccessExclusiveLock : NoLock, NULL))
 	{
 		AttrNumber	attnum = get_attnum(lfirst_oid(lc), command->name);
 
@@ -110,9 +111,10 @@ visit_altered(ObstacleWalk *walk, AlterTableStmt *stmt)
 			continue;
 
 		/* This is the statement's own lock, and its check of ownership. */
-		relid = AlterTableLookupRelation(stmt, AccessExclusiveLock);
+		relid = AlterTableLookupRelation(stmt, walk->locks ? AccessExclusiveLock : NoLock);
 		if (!OidIsValid(relid))
 			return;
+		walk->found.tables = list_append_unique_oid(walk->found.tables, relid);
 		if (command->subtype == AT_DropConstraint)
 			visit(walk, ConstraintRelationId, get_relation_constraint_oid(relid, command->name, true));
 		else
@@ -128,12 +130,19 @@ owns_schema_of(const ObjectAddress *object)
 	return has_privs_of_role(GetUserId(), GetSysCacheOid1(NAMESPACEOID, Anum_pg_namespace_nspowner, ObjectIdGetDatum(schema)));
 }
 
+static int
+count_found(const ObstacleWalk *walk)
+{
+	return list_length(walk->found.documents) + list_length(walk->found.holders);
+}
+
 /* A role that may not drop the object must not get to lock the views of documents. */
 static void
 visit_dropped(ObstacleWalk *walk, DropStmt * stmt)
 {
 	ObjectType	type = stmt->removeType;
-	bool		relations = type == OBJECT_TABLE || type == OBJECT_VIEW;
+	bool		relations = type == OBJECT_TABLE || type == OBJECT_VIEW || type == OBJECT_MATVIEW ||
+	type == OBJECT_FOREIGN_TABLE || type == OBJECT_SEQUENCE;
 	bool		others = type == OBJECT_FUNCTION || type == OBJECT_ROUTINE || type == OBJECT_AGGREGATE ||
 	type == OBJECT_TYPE || type == OBJECT_DOMAIN || type == OBJECT_COLLATION;
 
@@ -141,7 +150,7 @@ visit_dropped(ObstacleWalk *walk, DropStmt * stmt)
 	{
 		Relation	unused;
 		ObjectAddress object;
-		int			known = list_length(walk->found.documents);
+		int			known = count_found(walk);
 
 		if (relations)
 			ObjectAddressSet(object, RelationRelationId,
@@ -149,7 +158,7 @@ visit_dropped(ObstacleWalk *walk, DropStmt * stmt)
 		else
 			object = get_object_address(type, name, &unused, AccessShareLock, true);
 		visit(walk, object.classId, object.objectId);
-		if (list_length(walk->found.documents) == known)
+		if (count_found(walk) == known)
 			continue;
 		if (!relations && !owns_schema_of(&object))
 			check_object_ownership(GetUserId(), type, object, name, NULL);
@@ -160,8 +169,10 @@ visit_dropped(ObstacleWalk *walk, DropStmt * stmt)
 		 * This is the statement's own lock.  Loads, too, take it before that
 		 * of the view.
 		 */
-		if (relations)
+		if (relations && walk->locks)
 			LockRelationOid(object.objectId, AccessExclusiveLock);
+		if (relations)
+			walk->found.tables = lappend_oid(walk->found.tables, object.objectId);
 	}
 
 	/* A loader or filter keeps the functions and types that it needs. */
@@ -176,9 +187,9 @@ by_id(const ListCell *a, const ListCell *b)
 }
 
 MlcObstacles
-mlc_obstacles_find(const MlcStatement *statement)
+mlc_obstacles_find(const MlcStatement *statement, bool locks)
 {
-	ObstacleWalk walk = {0};
+	ObstacleWalk walk = {.locks = locks};
 
 	if (IsBinaryUpgrade || (statement->alter == NULL && !IsA(statement->node, DropStmt)))
 		return walk.found;
@@ -190,4 +201,12 @@ mlc_obstacles_find(const MlcStatement *statement)
 	free_object_addresses(walk.seen);
 	list_sort(walk.found.documents, by_id);
 	return walk.found;
+}
+
+void
+mlc_obstacles_add_dependents(ObjectAddresses * objects, Oid class, Oid object)
+{
+	ObstacleWalk walk = {.seen = objects};
+
+	visit(&walk, class, object);
 }

@@ -33,6 +33,7 @@
 #include "ddl/carrier.h"
 #include "ddl/clock.h"
 #include "ddl/formats.h"
+#include "ddl/locks.h"
 #include "ddl/rebind.h"
 #include "document/source.h"
 #include "document/view.h"
@@ -47,7 +48,6 @@
 #include "rule/spi.h"
 #include "rule/uses.h"
 #include "rule/written.h"
-#include "storage/lmgr.h"
 #include "tcop/tcopprot.h"
 #include "utils/builtins.h"
 #include "utils/inval.h"
@@ -171,7 +171,7 @@ store_query(Oid view, Query *query)
 	bool		isnull = false;
 	ObjectAddress rule;
 
-	LockRelationOid(view, AccessExclusiveLock);
+	mlc_locks_need_one(view, AccessExclusiveLock);
 	catalog = table_open(RewriteRelationId, RowExclusiveLock);
 	tuple = select_rule(view);
 	store_column_types(view, query);

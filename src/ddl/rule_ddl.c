@@ -13,6 +13,7 @@
  */
 #include "postgres.h"
 
+#include "access/table.h"
 #include "access/transam.h"
 #include "access/xact.h"
 #include "base/fault.h"
@@ -21,6 +22,7 @@
 #include "catalog/pg_cast.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_extension.h"
+#include "catalog/pg_inherits.h"
 #include "catalog/pg_policy.h"
 #include "catalog/pg_proc.h"
 #include "catalog/pg_rewrite.h"
@@ -29,6 +31,8 @@
 #include "catalog/pg_ts_dict.h"
 #include "catalog/pg_type.h"
 #include "commands/extension.h"
+#include "commands/tablecmds.h"
+#include "commands/trigger.h"
 #include "ddl/altered.h"
 #include "ddl/attach.h"
 #include "ddl/capacity.h"
@@ -41,8 +45,10 @@
 #include "ddl/obstacles.h"
 #include "ddl/rule_ddl.h"
 #include "ddl/table_ddl.h"
+#include "ddl/watch.h"
 #include "miscadmin.h"
 #include "rule/match.h"
+#include "rule/watched.h"
 #include "rule/written.h"
 #include "storage/lmgr.h"
 #include "utils/lsyscache.h"
@@ -52,10 +58,40 @@
 static void
 step_aside(MlcStatement *statement)
 {
-	MlcObstacles obstacles = mlc_obstacles_find(statement);
+	MlcObstacles obstacles = mlc_obstacles_find(statement, true);
 
 	statement->documents = mlc_document_step_aside(obstacles.documents, obstacles.adds_column);
 	statement->aside = mlc_holder_set_aside(obstacles.holders);
+}
+
+/*
+ * A new partition gets clones of its parent's triggers, whose names its own would have.
+ * These are the statement's own locks and checks of ownership.
+ */
+static void
+before_attach(const MlcStatement *statement)
+{
+	Oid			relid = AlterTableLookupRelation(statement->alter, AlterTableGetLockLevel(statement->alter->cmds));
+	Relation	parent;
+	bool		watched;
+	bool		captured;
+
+	if (get_rel_relkind(relid) != RELKIND_PARTITIONED_TABLE)
+		return;
+	parent = table_open(relid, NoLock);
+	watched = mlc_watched_trigger(parent) != NULL && !MLC_FAULT_SKIP("watch-attach");
+	captured = OidIsValid(get_trigger_oid(relid, MLC_TRIGGER_NAME, true));
+	table_close(parent, NoLock);
+	if (!watched && !captured)
+		return;
+	relid = RangeVarGetRelidExtended(statement->attach->name, AccessExclusiveLock, 0, RangeVarCallbackOwnsRelation, NULL);
+	if (get_rel_relkind(relid) != RELKIND_RELATION && get_rel_relkind(relid) != RELKIND_PARTITIONED_TABLE)
+		return;
+	(void) find_all_inheritors(relid, AccessExclusiveLock, NULL);
+	if (watched)
+		(void) mlc_watch_drop_own(relid);
+	if (captured)
+		mlc_firing_drop_own(relid);
 }
 
 static void
@@ -119,6 +155,8 @@ mlc_rule_ddl_before(MlcStatement *statement, PlannedStmt *pstmt)
 		pstmt = copyObject(pstmt);
 		castNode(DropStmt, pstmt->utilityStmt)->missing_ok = true;
 	}
+	else if (statement->attach)
+		before_attach(statement);
 	else if (statement->alter || IsA(node, DropStmt))
 		step_aside(statement);
 	else if (IsA(node, RenameStmt))
@@ -217,6 +255,8 @@ mlc_rule_ddl_object(MlcStatement *statement, ObjectAccessType access, Oid classi
 		note_oid(statement, &statement->in_column, objectid);
 	if (subid == 0 && (access == OAT_DROP || (access == OAT_POST_ALTER && is_renaming(statement->node))))
 		mlc_depend_name_going(classid, objectid);
+	if (access == OAT_POST_CREATE && classid == RelationRelationId && !IsA(statement->node, IndexStmt))
+		statement->made_relation = true;
 	if (access == OAT_POST_CREATE && classid == ProcedureRelationId &&
 		IsA(statement->node, CreateFunctionStmt))
 		statement->function = objectid;
@@ -369,8 +409,11 @@ mlc_rule_ddl_after(const MlcStatement *statement, bool toplevel, bool outermost)
 		mlc_depend_changed(RelationRelationId,
 						   RangeVarGetRelid(((RefreshMatViewStmt *) node)->relation, NoLock, true));
 
-	/* A loader or filter may have waited for a column, a key or a right. */
+	/*
+	 * A loader or filter may have waited for a relation, a column, a key or a
+	 * right.
+	 */
 	if ((toplevel && (statement->alter || IsA(node, GrantStmt)) && superuser()) ||
-		(outermost && (statement->alter || IsA(node, RenameStmt) || IsA(node, CreateStmt)) && mlc_written_is_stored()))
+		(outermost && (statement->alter || is_renaming(node) || statement->made_relation) && mlc_written_is_stored()))
 		(void) mlc_holder_bind_missing(DEBUG1, false);
 }

@@ -17,6 +17,7 @@ typedef struct MlcStatement
 	/* set by ddl/hooks.c */
 	Node	   *node;
 	AlterTableStmt *alter;		/* the same if it is one, or NULL */
+	PartitionCmd *attach;		/* of ATTACH PARTITION, or NULL */
 	PartitionCmd *detach;		/* of DETACH PARTITION, or NULL */
 	MemoryContext context;		/* of the lists */
 
@@ -27,6 +28,7 @@ typedef struct MlcStatement
 	Oid			renamed;		/* a relation that leaves its name */
 	char	   *old_name;
 	Oid			function;		/* made by CREATE FUNCTION */
+	bool		made_relation;
 	bool		trigger_dropped;
 	List	   *aside;			/* bound functions that would be in its way */
 	List	   *documents;		/* MlcViewAside, likewise */

@@ -164,17 +164,17 @@ check_rule(MlcRule *rule, bool with_filter)
 		mlc_template_check_delimited(rule->template, rule->key);
 
 	/* pg_depend does not protect a filter that is not bound yet. */
-	if (rule->filter && with_filter && !keyless)
+	if (rule->filter && !rule->document && with_filter && !keyless)
 		(void) mlc_bound_filter(rule);
-	mlc_check_table(relation, rule->tag != NULL);
+	mlc_check_table(rule->relid, rule->tag != NULL);
 	table_close(relation, NoLock);
 }
 
-/* Loaders and filters run as the owner, and may see who that is. */
+/* Loaders and filters run as the owner, and may see who that is.  Those of a document's sources do not. */
 static bool
 depends_on_owner(MlcRule *rule)
 {
-	return rule->loader || (rule->filter && contain_mutable_functions(mlc_bound_filter(rule)));
+	return rule->loader || (rule->filter && !rule->document && contain_mutable_functions(mlc_bound_filter(rule)));
 }
 
 /* The table has become, or has ceased to be, a child of these parents. */
@@ -186,7 +186,10 @@ follow_parents(const MlcAltered *table, DdlOutcome *outcome)
 	ListCell   *lc;
 
 	foreach(lc, table->joined)
-		add_rules(&outcome->check, mlc_rule_with_ancestors(lfirst_oid(lc)));
+	{
+		foreach_ptr(MlcRule, rule, mlc_rule_with_ancestors(lfirst_oid(lc)))
+			mlc_check_table(rule->relid, rule->tag != NULL);
+	}
 	foreach(lc, with_rows ? parents : NIL)
 	{
 		add_rules(&outcome->purge, mlc_rule_with_ancestors(lfirst_oid(lc)));

@@ -85,7 +85,7 @@ mlc_watch_drop_own(Oid relid)
 
 		if (!find_trigger(lfirst_oid(lc), &trigger) || trigger.tgisclone)
 			continue;
-		mlc_catalog_drop(TriggerRelationId, trigger.tgoid);
+		mlc_firing_drop(lfirst_oid(lc), trigger.tgoid);
 		dropped++;
 	}
 	return dropped;
@@ -300,7 +300,6 @@ static List *
 locks_for(Oid relid, bool on)
 {
 	List	   *tree = get_rel_relkind(relid) == RELKIND_PARTITIONED_TABLE ? find_all_inheritors(relid, NoLock, NULL) : list_make1_oid(relid);
-	List	   *locks = NIL;
 	bool		anew = !on;		/* all triggers in the tree are dropped */
 	LOCKMODE	mode = NoLock;
 	ListCell   *lc;
@@ -319,15 +318,7 @@ locks_for(Oid relid, bool on)
 			mode = Max(mode, ShareRowExclusiveLock);
 		UnlockRelationOid(member, AccessShareLock);
 	}
-	foreach(lc, mode == NoLock ? NIL : tree)
-	{
-		MlcTableLock *lock = palloc(sizeof(MlcTableLock));
-
-		lock->relid = lfirst_oid(lc);
-		lock->mode = mode;
-		locks = lappend(locks, lock);
-	}
-	return locks;
+	return mode == NoLock ? NIL : mlc_locks_add_tree(NIL, relid, mode);
 }
 
 /* The table is locked, and may have been dropped or given away before that. */

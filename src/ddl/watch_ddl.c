@@ -3,14 +3,13 @@
  * ddl/watch_ddl.c
  *	  What DDL means for watched tables.
  *
- * No statement is refused.  This file keeps the trigger out of the way and firing,
+ * No statement is refused.  This file keeps the trigger firing,
  * and the relay running.  What is voided is decided in commit/invalidations.c.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
-#include "access/table.h"
 #include "access/xlog.h"
 #include "base/fault.h"
 #include "base/list.h"
@@ -18,11 +17,11 @@
 #include "catalog/namespace.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_inherits.h"
-#include "commands/tablecmds.h"
 #include "commit/invalidations.h"
 #include "commit/roles.h"
 #include "commit/tags.h"
 #include "commit/xact.h"
+#include "ddl/locks.h"
 #include "ddl/watch.h"
 #include "ddl/watch_ddl.h"
 #include "invalidate/twophase.h"
@@ -36,44 +35,9 @@
 
 static bool has_made_server = false;	/* since the last commit */
 
-/*
- * The new partition gets a clone of its parent's trigger, whose name its own would
- * have.  These are the statement's own locks and checks of ownership.
- */
-static void
-make_room(AlterTableStmt *stmt, PartitionCmd *attach)
-{
-	Oid			relid = AlterTableLookupRelation(stmt, AlterTableGetLockLevel(stmt->cmds));
-	Relation	parent;
-	bool		watched;
-
-	if (get_rel_relkind(relid) != RELKIND_PARTITIONED_TABLE || MLC_FAULT_SKIP("watch-attach"))
-		return;
-	parent = table_open(relid, NoLock);
-	watched = mlc_watched_trigger(parent) != NULL;
-	table_close(parent, NoLock);
-	if (!watched)
-		return;
-	relid = RangeVarGetRelidExtended(attach->name, AccessExclusiveLock, 0, RangeVarCallbackOwnsRelation, NULL);
-	if (get_rel_relkind(relid) == RELKIND_RELATION || get_rel_relkind(relid) == RELKIND_PARTITIONED_TABLE)
-		(void) mlc_watch_drop_own(relid);
-}
-
-void
-mlc_watch_ddl_before(Node *statement)
-{
-	if (!IsA(statement, AlterTableStmt) || !OidIsValid(mlc_watched_function()))
-		return;
-	foreach_ptr(AlterTableCmd, command, ((AlterTableStmt *) statement)->cmds)
-	{
-		if (command->subtype == AT_AttachPartition)
-			make_room((AlterTableStmt *) statement, castNode(PartitionCmd, command->def));
-	}
-}
-
 /* Enabling or restoring a trigger leaves it firing on the origin only. */
 static void
-keep_firing(Oid relid, bool partitions)
+keep_firing(Oid relid)
 {
 	char		kind = get_rel_relkind(relid);
 	ListCell   *lc;
@@ -81,9 +45,15 @@ keep_firing(Oid relid, bool partitions)
 	if ((kind != RELKIND_RELATION && kind != RELKIND_PARTITIONED_TABLE && kind != RELKIND_FOREIGN_TABLE) ||
 		MLC_FAULT_SKIP("watch-always"))
 		return;
-	foreach(lc, partitions && kind == RELKIND_PARTITIONED_TABLE ?
-			find_all_inheritors(relid, AccessShareLock, NULL) : list_make1_oid(relid))
-		(void) mlc_watch_fire_always(lfirst_oid(lc), false);
+	foreach(lc, kind == RELKIND_PARTITIONED_TABLE ? find_all_inheritors(relid, NoLock, NULL) : list_make1_oid(relid))
+	{
+		/*
+		 * The statement has locked the partitions whose triggers it has
+		 * changed.
+		 */
+		if (mlc_locks_holds(lfirst_oid(lc), AccessShareLock))
+			(void) mlc_watch_fire_always(lfirst_oid(lc), false);
+	}
 }
 
 static bool
@@ -148,14 +118,14 @@ mlc_watch_ddl_after(Node *statement)
 	else
 		table = new_partition(statement);
 	if (table)
-		keep_firing(RangeVarGetRelid(table, AccessShareLock, true), table->inh);
+		keep_firing(RangeVarGetRelid(table, AccessShareLock, true));
 }
 
 void
 mlc_watch_ddl_unseen(Oid relid)
 {
 	if (OidIsValid(mlc_watched_function()) && !IsBinaryUpgrade)
-		keep_firing(relid, true);
+		keep_firing(relid);
 }
 
 /* Of a first server and a first watch that commit together, the later one must see the other. */

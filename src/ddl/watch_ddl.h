@@ -13,8 +13,7 @@
 #include "access/xact.h"
 #include "nodes/nodes.h"
 
-/* Around a DDL statement. */
-extern void mlc_watch_ddl_before(Node *statement);
+/* After a DDL statement. */
 extern void mlc_watch_ddl_after(Node *statement);
 
 /* After ALTER TABLE where the library is not preloaded. */

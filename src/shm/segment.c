@@ -301,6 +301,8 @@ mlc_segment_rule_stat(Oid dbid, int32 rule)
 		pg_atomic_init_u64(&found->purges, 0);
 		pg_atomic_init_u32(&found->inheriting, 0);
 		pg_atomic_init_u64(&found->inherited_at, 0);
+		pg_atomic_init_u32(&found->redefinitions.under_way, 0);
+		pg_atomic_init_u64(&found->redefinitions.ended_at, 0);
 		for (int i = 0; i < MLC_RULE_COUNTERS; i++)
 			pg_atomic_init_u64(&found->counters[i], 0);
 		pg_write_barrier();

@@ -198,6 +198,13 @@ typedef enum MlcRuleCounter
 
 #define MLC_RULE_COUNTERS (MLC_RULE_REFUSED + 1)
 
+/* Commits that give rows another meaning; sessions write it, see ddl/open_writers.c. */
+typedef struct MlcRedefinitions
+{
+	pg_atomic_uint32 under_way;
+	pg_atomic_uint64 ended_at;	/* of the last one, as a TimestampTz */
+} MlcRedefinitions;
+
 /* Counters of one rule; cells are claimed under the lock, freed with the database. */
 typedef struct MlcRuleStat
 {
@@ -208,6 +215,7 @@ typedef struct MlcRuleStat
 	pg_atomic_uint64 purges;
 	pg_atomic_uint32 inheriting;	/* sessions: see rule/succession.c */
 	pg_atomic_uint64 inherited_at;	/* the same */
+	MlcRedefinitions redefinitions;
 	pg_atomic_uint64 counters[MLC_RULE_COUNTERS];	/* readers; shm/stats.h */
 } MlcRuleStat;
 
@@ -242,6 +250,7 @@ typedef struct MlcShared
 	MlcEndpoint endpoints[MLC_MAX_ENDPOINTS];
 	pg_atomic_uint64 endpoint_epochs[MLC_ENDPOINT_EPOCHS];	/* by hash of the
 															 * address */
+	MlcRedefinitions redefinitions; /* of all rules */
 	pg_atomic_uint32 nrule_stats;
 	MlcRuleStat rule_stats[MLC_MAX_RULE_STATS];
 } MlcShared;

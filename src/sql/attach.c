@@ -14,6 +14,7 @@
 #include "commands/trigger.h"
 #include "ddl/attach.h"
 #include "ddl/document_ddl.h"
+#include "ddl/locks.h"
 #include "ddl/repair.h"
 #include "fmgr.h"
 #include "funcapi.h"
@@ -230,8 +231,8 @@ mlc_arg_changes(FunctionCallInfo fcinfo, int n, MlcAttach *attach, bool *has_rea
 }
 
 /* mlcache.alter_rule(relation, key, tag, columns, loader, filter, and the changes) */
-Datum
-mlc_sql_alter_rule(PG_FUNCTION_ARGS)
+static Datum
+alter_rule(PG_FUNCTION_ARGS)
 {
 	MlcAttach	attach;
 	TupleDesc	row;
@@ -246,6 +247,12 @@ mlc_sql_alter_rule(PG_FUNCTION_ARGS)
 	attach.loader = text_or(fcinfo, 4, attach.loader);
 	attach.filter = text_or(fcinfo, 5, attach.filter);
 	PG_RETURN_DATUM(store_rule(&attach, row));
+}
+
+Datum
+mlc_sql_alter_rule(PG_FUNCTION_ARGS)
+{
+	return mlc_locks_call(alter_rule, fcinfo);
 }
 
 /* mlcache.detach(relation [, key or tag]) returns how many rules went. */
@@ -287,10 +294,16 @@ mlc_rules_restored(PG_FUNCTION_ARGS)
 }
 
 /* mlcache.repair_rules() returns how many things it has put right. */
-Datum
-mlc_repair_rules(PG_FUNCTION_ARGS)
+static Datum
+repair_rules(PG_FUNCTION_ARGS)
 {
 	PreventCommandIfReadOnly("mlcache.repair_rules()");
 	mlc_document_repair();
 	PG_RETURN_INT32(mlc_repair_all());
+}
+
+Datum
+mlc_repair_rules(PG_FUNCTION_ARGS)
+{
+	return mlc_locks_call(repair_rules, fcinfo);
 }

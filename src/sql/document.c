@@ -10,6 +10,7 @@
 #include "audit/takeover.h"
 #include "catalog/pg_type.h"
 #include "ddl/document.h"
+#include "ddl/locks.h"
 #include "funcapi.h"
 #include "rule/spi.h"
 #include "sql/attach.h"
@@ -94,8 +95,8 @@ tell_missing_indexes(const char *key)
 	}
 }
 
-Datum
-mlc_sql_attach_query(PG_FUNCTION_ARGS)
+static Datum
+attach_query(PG_FUNCTION_ARGS)
 {
 	MlcDeclaration declaration;
 	MlcAttach  *rule = &declaration.rule;
@@ -113,11 +114,17 @@ mlc_sql_attach_query(PG_FUNCTION_ARGS)
 	sources = mlc_document_attach(&declaration);
 	mlc_takeover_check(mlc_takeover_sample(rule, true));
 	tell_missing_indexes(rule->key);
-	return return_sources(fcinfo, sources);
+	PG_RETURN_POINTER(sources);
 }
 
 Datum
-mlc_sql_alter_query(PG_FUNCTION_ARGS)
+mlc_sql_attach_query(PG_FUNCTION_ARGS)
+{
+	return return_sources(fcinfo, (List *) DatumGetPointer(mlc_locks_call(attach_query, fcinfo)));
+}
+
+static Datum
+alter_query(PG_FUNCTION_ARGS)
 {
 	MlcDeclaration declaration = mlc_document_lock(mlc_arg_required(fcinfo, 0, "key"));
 	List	   *sources;
@@ -133,7 +140,13 @@ mlc_sql_alter_query(PG_FUNCTION_ARGS)
 	sources = mlc_document_alter(&declaration);
 	mlc_takeover_check(mlc_takeover_sample(&declaration.rule, true));
 	tell_missing_indexes(declaration.rule.key);
-	return return_sources(fcinfo, sources);
+	PG_RETURN_POINTER(sources);
+}
+
+Datum
+mlc_sql_alter_query(PG_FUNCTION_ARGS)
+{
+	return return_sources(fcinfo, (List *) DatumGetPointer(mlc_locks_call(alter_query, fcinfo)));
 }
 
 Datum
@@ -145,9 +158,15 @@ mlc_sql_explain_query(PG_FUNCTION_ARGS)
 	return return_sources(fcinfo, mlc_document_explain(&declaration));
 }
 
-Datum
-mlc_sql_detach_query(PG_FUNCTION_ARGS)
+static Datum
+detach_query(PG_FUNCTION_ARGS)
 {
 	mlc_document_detach(mlc_arg_required(fcinfo, 0, "key"));
 	PG_RETURN_VOID();
+}
+
+Datum
+mlc_sql_detach_query(PG_FUNCTION_ARGS)
+{
+	return mlc_locks_call(detach_query, fcinfo);
 }

@@ -36,7 +36,7 @@ mlc_tier_first()
 	echo django:{querysets,pages,many_to_many,sessions}
 	echo tap:{401,028,071,211,060,034,061,190,004,011,202,290,321,012,150,160,222,272,310}
 	echo tap:{394,360,361,363,350,330,340,016,196,020,331,300,014,032,120,240,278}
-	echo tap:{023,134,200,029,124,022,052,073,151,174,220,121,370}
+	echo tap:{023,134,200,029,124,022,052,073,151,174,220,121,370,452}
 }
 
 # Costly variants of what other files test.  Only the third tier runs them, some in their long form.
@@ -66,7 +66,7 @@ mlc_tier_third()
 	# Between them these TAP files reach every worker, every kind of rule and every kind of Redis.
 	echo sanitize:{regress,cached:regress,pgsuite,cached:isolation,isolation,planted}
 	echo sanitize:tap:{277,213,001,002,004,009,011,013,016,019,030,033,034,037,040,050,060,061,071,090,103}
-	echo sanitize:tap:{140,170,171,180,185,190,196,200,202,211,272,278,401,403,422}
+	echo sanitize:tap:{140,170,171,180,185,190,196,200,202,211,272,278,401,403,422,450,451,452,500}
 	# 352 starts no server.
 	mlc_result_cache_jobs | mlc_lines | sed -n '/:352/d; s/^tap:/sanitize:&/p'
 
@@ -90,7 +90,7 @@ mlc_result_cache_jobs()
 mlc_matrix_jobs()
 {
 	echo long:build-clang regress isolation
-	echo tap:{093,277,272,030,004,010,011,014,100,101,102,104,105,106,143,163,181,182,185,278,300,310,440}
+	echo tap:{093,277,272,030,004,010,011,014,100,101,102,104,105,106,143,163,181,182,185,278,300,310,440,450,451,452}
 	mlc_result_cache_jobs
 }
 

@@ -1,0 +1,168 @@
+/*-------------------------------------------------------------------------
+ *
+ * ddl/lock_ahead.c
+ *	  Takes the locks that a migration needs for our sake, before it begins.
+ *
+ * A migration of a table changes the views of its documents.  If it renames, retypes or drops
+ * what a query uses, that query has to be parsed again before the commit, which locks its other
+ * tables for reading.  To wait for any of these with the table locked would stop the application,
+ * or deadlock with it.  So the statement waits for one lock at a time, and holds none of the
+ * others meanwhile.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/compat.h"
+#include "base/list.h"
+#include "ddl/document_ddl.h"
+#include "ddl/holder.h"
+#include "ddl/lock_ahead.h"
+#include "ddl/locks.h"
+#include "ddl/obstacles.h"
+#include "miscadmin.h"
+#include "rule/match.h"
+#include "rule/spi.h"
+#include "storage/lmgr.h"
+
+static List *
+add_document(List *locks, const MlcRule *document, bool with_reads)
+{
+	locks = mlc_locks_add(locks, mlc_spi_document_relid(), RowExclusiveLock);
+	locks = mlc_locks_add(locks, document->relid, AccessExclusiveLock);
+	return with_reads ? mlc_locks_add_reads(locks, document) : locks;
+}
+
+static List *
+add_loaders(List *locks, List *functions)
+{
+	ListCell   *lc;
+
+	foreach(lc, functions)
+	{
+		MlcBoundKind kind;
+		MlcRule    *rule = mlc_bound_rule(lfirst_oid(lc), &kind);
+
+		if (rule && kind == MLC_BOUND_LOADER)
+			locks = mlc_locks_add_reads(locks, rule);
+	}
+	return locks;
+}
+
+/* For the documents and loaders that follow a table without being in the statement's way. */
+static List *
+add_followers(List *locks, Oid table, const Node *node)
+{
+	bool		renames = IsA(node, RenameStmt);
+
+	foreach_ptr(MlcRule, source, mlc_rule_of_table(table))
+	{
+		MlcRule    *rule = source->document ? mlc_rule_read(source->document) : NULL;
+
+		if (rule && rule->relid != table)
+			locks = add_document(locks, rule, renames);
+	}
+	if (renames && ((const RenameStmt *) node)->renameType == OBJECT_COLUMN)
+		locks = add_loaders(locks, mlc_holder_of_relation(table));
+	return locks;
+}
+
+/* Takes all of the locks, or else none and returns one that is busy. */
+static MlcTableLock *
+try_all(List *locks)
+{
+	List	   *taken = NIL;
+
+	foreach_ptr(MlcTableLock, lock, locks)
+	{
+		if (mlc_locks_holds(lock->relid, lock->mode))
+			continue;
+		if (!ConditionalLockRelationOid(lock->relid, lock->mode))
+		{
+			foreach_ptr(MlcTableLock, ours, taken)
+				UnlockRelationOid(ours->relid, ours->mode);
+			return lock;
+		}
+		taken = lappend(taken, lock);
+	}
+	return NULL;
+}
+
+static void
+await_lock(void *arg)
+{
+	const MlcTableLock *lock = arg;
+	bool		upgrades = mlc_locks_holds(lock->relid, AccessShareLock);
+
+	mlc_locks_check_deadlock(lock);
+	LockRelationOid(lock->relid, lock->mode);
+
+	/*
+	 * Somebody who waits for our weaker lock would make each further try
+	 * fail.
+	 */
+	if (!upgrades)
+		UnlockRelationOid(lock->relid, lock->mode);
+}
+
+/*
+ * The statement's own locks are waited for as without us.  Returns NULL, or the deadlock that
+ * an older lock of the transaction has caused.
+ */
+static ErrorData *
+lock_together(List *tables, List *locks)
+{
+	for (;;)
+	{
+		MlcTableLock *busy;
+		ErrorData  *deadlock;
+		ListCell   *lc;
+
+		foreach(lc, tables)
+			LockRelationOid(lfirst_oid(lc), AccessExclusiveLock);
+		busy = try_all(locks);
+		if (busy == NULL)
+			return NULL;
+		foreach(lc, tables)
+			UnlockRelationOid(lfirst_oid(lc), AccessExclusiveLock);
+		deadlock = mlc_locks_run_as_victim(await_lock, busy);
+		if (deadlock)
+			return deadlock;
+		CHECK_FOR_INTERRUPTS();
+	}
+}
+
+void
+mlc_lock_ahead(const MlcStatement *statement)
+{
+	Node	   *node = statement->node;
+	MlcObstacles obstacles;
+	List	   *locks = NIL;
+	Oid			table;
+	bool		required;
+	ErrorData  *deadlock;
+
+	if (statement->alter == NULL && !IsA(node, RenameStmt) && !IsA(node, DropStmt))
+		return;
+	if (!mlc_match_any_rule())
+		return;
+	obstacles = mlc_obstacles_find(statement, false);
+	foreach_ptr(MlcRule, document, obstacles.documents)
+		locks = add_document(locks, document, true);
+	locks = add_loaders(locks, obstacles.holders);
+	required = locks != NIL;
+
+	table = mlc_document_migrated_table(node);
+	if (OidIsValid(table) && mlc_is_table_owner(table, GetUserId()))
+	{
+		obstacles.tables = list_append_unique_oid(obstacles.tables, table);
+		locks = add_followers(locks, table, node);
+	}
+	if (locks == NIL)
+		return;
+
+	/* A document that is not in the way can be left to the monitor. */
+	deadlock = lock_together(obstacles.tables, locks);
+	if (deadlock && required)
+		ReThrowError(deadlock);
+}
