@@ -14,9 +14,9 @@
 #include "postgres.h"
 
 #include "access/table.h"
-#include "base/fault.h"
 #include "base/list.h"
 #include "catalog/pg_attribute.h"
+#include "incremental/linear.h"
 #include "incremental/sources.h"
 #include "incremental/tree.h"
 #include "miscadmin.h"
@@ -62,15 +62,6 @@ source_of(MlcPart *part, RangeTblEntry *rte)
 	fresh->rte = rte;
 	part->sources = lappend(part->sources, fresh);
 	return fresh;
-}
-
-/* Is the entry a subquery whose tables count as those of the level itself? */
-static bool
-is_merged(const Query *level, const RangeTblEntry *rte)
-{
-	if (rte->rtekind != RTE_SUBQUERY || level->setOperations != NULL)
-		return false;
-	return mlc_tree_is_plain(rte->subquery);
 }
 
 static SourceWalk
@@ -123,7 +114,7 @@ visit_var(const Var *var, SourceWalk walk)
 		visit_column(rte->joinaliasvars, var->varattno, &walk);
 	else if (mlc_tree_group_keys(rte) != NIL)
 		visit_column(mlc_tree_group_keys(rte), var->varattno, &walk);
-	else if (is_merged(level, rte))
+	else if (mlc_tree_is_merged(level, rte))
 	{
 		walk = enter_level(&walk, rte->subquery);
 		visit_column(rte->subquery->targetList, var->varattno, &walk);
@@ -141,7 +132,7 @@ visit_from_item(const RangeTblRef * item, SourceWalk *walk)
 		source_of(walk->part, rte)->hides_rows = walk->is_below_barrier || rte->securityQuals != NIL;
 	if (rte->rtekind == RTE_NAMEDTUPLESTORE)
 		walk->found->reads_partials = true;
-	if (!is_merged(level, rte))
+	if (!mlc_tree_is_merged(level, rte))
 	{
 		/* This covers policies, the arguments of functions and subqueries. */
 		(void) range_table_entry_walker(rte, visit, walk, 0);
@@ -197,57 +188,6 @@ visit(Node *node, void *arg)
 	return false;
 }
 
-/* ---- linear tables ---- */
-
-static List *linear_tables(Query *level, Node *node);
-
-static List *
-linear_tables_of_item(Query *level, const RangeTblRef * item)
-{
-	RangeTblEntry *rte = rt_fetch(item->rtindex, level->rtable);
-	List	   *tables;
-
-	if (rte->rtekind == RTE_RELATION)
-		return list_make1(rte);
-	if (!is_merged(level, rte))
-		return NIL;
-	tables = linear_tables(rte->subquery, (Node *) rte->subquery->jointree);
-
-	/*
-	 * The delta of two tables joins rows that never existed together.  A
-	 * barrier must not show such a pair to the quals above it.
-	 */
-	if (rte->security_barrier)
-		return list_truncate(tables, 1);
-	return tables;
-}
-
-/* The tables in a join tree of which each row contributes whatever the table's other rows are. */
-static List *
-linear_tables(Query *level, Node *node)
-{
-	List	   *tables = NIL;
-	JoinType	type;
-
-	check_stack_depth();
-	if (IsA(node, RangeTblRef))
-		return linear_tables_of_item(level, (RangeTblRef *) node);
-	if (IsA(node, FromExpr))
-	{
-		foreach_ptr(Node, item, ((FromExpr *) node)->fromlist)
-			tables = list_concat(tables, linear_tables(level, item));
-		return tables;
-	}
-	type = castNode(JoinExpr, node)->jointype;
-	if (MLC_FAULT_SKIP("delta-outer-join"))
-		type = JOIN_INNER;
-	if (type == JOIN_INNER || type == JOIN_LEFT)
-		tables = linear_tables(level, ((JoinExpr *) node)->larg);
-	if (type == JOIN_INNER || type == JOIN_RIGHT)
-		tables = list_concat(tables, linear_tables(level, ((JoinExpr *) node)->rarg));
-	return tables;
-}
-
 /* ---- parts ---- */
 
 /* The mask of some columns.  A whole row or a virtual column gives MLC_COLUMNS_ALL. */
@@ -294,7 +234,7 @@ static void
 add_part(FoundParts *found, MlcPart *part, Query *level)
 {
 	SourceWalk	walk = {found, part, list_make1(level), true, false};
-	List	   *linear = linear_tables(level, (Node *) level->jointree);
+	List	   *linear = mlc_linear_tables(level);
 
 	(void) query_tree_walker(part->rows, visit, &walk, QTW_IGNORE_RANGE_TABLE);
 	walk.is_tested = false;

@@ -127,6 +127,14 @@ mlc_tree_is_plain(const Query *query)
 	return query->setOperations == NULL && query->cteList == NIL;
 }
 
+bool
+mlc_tree_is_merged(const Query *level, const RangeTblEntry *rte)
+{
+	if (rte->rtekind != RTE_SUBQUERY || level->setOperations != NULL)
+		return false;
+	return mlc_tree_is_plain(rte->subquery);
+}
+
 /* Walker whose argument counts the levels that it has entered. */
 static bool
 refers_outside(Node *node, void *arg)

@@ -29,6 +29,9 @@ extern Bitmapset *mlc_tree_from_items(Node *tree);
 /* Does this level give exactly one row for each row of its FROM and WHERE? */
 extern bool mlc_tree_is_plain(const Query *query);
 
+/* Is the entry a subquery whose tables count as those of the level itself? */
+extern bool mlc_tree_is_merged(const Query *level, const RangeTblEntry *rte);
+
 /* Can the query run without the levels around it? */
 extern bool mlc_tree_is_self_contained(Query *query);
 

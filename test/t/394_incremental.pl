@@ -132,6 +132,20 @@ a=
 b: INSERT INTO u VALUES (3, 0)
 a!
 
+# unless a condition above rejects its NULLs, also through a view or a later join
+b: CREATE VIEW tu AS SELECT t.id, u.v FROM t FULL JOIN u USING (id)
+a* SELECT count(*) FROM t LEFT JOIN u USING (id) WHERE u.v >= 0
+c* SELECT count(*) FROM tu JOIN t ON t.v = tu.v
+b: INSERT INTO u VALUES (2, 0), (3, 0)
+c=
+a= SELECT count(*) FROM t LEFT JOIN u USING (id) WHERE u.v >= 0
+
+# which these conditions do not [delta-outer-join]
+a* SELECT count(*) FROM t LEFT JOIN u USING (id) LEFT JOIN t s ON s.id = u.id
+	WHERE (u.v = 0 OR t.v = 0) AND coalesce(u.v, 0) = 0 AND u.v <> ALL ('{}')
+b: INSERT INTO u VALUES (2, 0)
+a!
+
 # a subquery in a condition must keep its rows
 a* SELECT count(*) FROM t WHERE id IN (SELECT id FROM u WHERE v = 0)
 b: INSERT INTO u VALUES (2, 1); DELETE FROM t WHERE id = 1
