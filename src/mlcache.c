@@ -26,6 +26,7 @@
 #include "invalidate/database_mode.h"
 #include "invalidate/replay.h"
 #include "invalidate/twophase.h"
+#include "invalidate/wal_rows.h"
 #include "invalidate/wal_tags.h"
 #include "l1/heat.h"
 #include "l1/partition.h"
@@ -71,6 +72,7 @@ _PG_init(void)
 	mlc_opaque_define_setting();
 	mlc_verify_define_setting();
 	mlc_maintain_define_setting();
+	mlc_wal_rows_define_setting();
 	mlc_guc_define();
 	mlc_hooks_install();
 	if (!process_shared_preload_libraries_in_progress)

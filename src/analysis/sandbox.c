@@ -16,6 +16,7 @@
 
 #include "access/xact.h"
 #include "analysis/sandbox.h"
+#include "base/conflict.h"
 #include "base/subxact.h"
 #include "miscadmin.h"
 #include "storage/proc.h"
@@ -47,6 +48,7 @@ mlc_sandbox_try(void (*work) (void *), void *arg)
 	bool		saved_in_sandbox = mlc_in_sandbox;
 	int			saved_min_messages = client_min_messages;
 	int			saved_lock_timeout = LockTimeout;
+	bool		defers_conflict;
 	SandboxWork job = {work, arg};
 	ErrorData  *volatile error = NULL;
 
@@ -58,8 +60,11 @@ mlc_sandbox_try(void (*work) (void *), void *arg)
 	mlc_in_sandbox = true;
 	client_min_messages = ERROR;
 	LockTimeout = 1;			/* ms; the parser has no NOWAIT */
+	defers_conflict = mlc_conflict_defer();
 	PG_TRY();
 	{
+		CHECK_FOR_INTERRUPTS();
+
 		/* Whoever watches the errors of the statement must not see ours. */
 		error_context_stack = NULL;
 		error = mlc_subxact_try(run_work, &job);
@@ -69,6 +74,8 @@ mlc_sandbox_try(void (*work) (void *), void *arg)
 		mlc_in_sandbox = saved_in_sandbox;
 		client_min_messages = saved_min_messages;
 		LockTimeout = saved_lock_timeout;
+		if (defers_conflict)
+			mlc_conflict_resume();
 	}
 	PG_END_TRY();
 

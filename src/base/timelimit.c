@@ -19,6 +19,7 @@
 
 #include <signal.h>
 
+#include "base/conflict.h"
 #include "base/fault.h"
 #include "base/subxact.h"
 #include "base/timelimit.h"
@@ -68,6 +69,8 @@ is_being_cancelled(void)
 static bool
 must_end(void)
 {
+	if (mlc_conflict_is_deferred())
+		return true;
 	if (timed.has_cancelled || GetCurrentTimestamp() >= timed.limit.deadline)
 		return true;
 	return timed.limit.yields && MyProc->waitLock != NULL;
@@ -156,6 +159,7 @@ mlc_timelimit_catch(MlcTimeLimit *limit, void (*work) (void *), void *arg)
 	bool		had_timeout = get_timeout_active(STATEMENT_TIMEOUT);
 	bool		is_inner;
 	bool		is_cancelled;
+	bool		defers_conflict;
 	TimedWork	outer;
 	ErrorData  *volatile error = NULL;
 
@@ -165,6 +169,7 @@ mlc_timelimit_catch(MlcTimeLimit *limit, void (*work) (void *), void *arg)
 	disable_timeout(timer, false);
 	outer = timed;
 	timed = fresh;
+	defers_conflict = limit->yields && mlc_conflict_defer();
 	PG_TRY();
 	{
 		CHECK_FOR_INTERRUPTS();
@@ -177,6 +182,8 @@ mlc_timelimit_catch(MlcTimeLimit *limit, void (*work) (void *), void *arg)
 	{
 		limit->has_expired = timed.has_cancelled;
 		timed = outer;
+		if (defers_conflict)
+			mlc_conflict_resume();
 		if (is_inner)
 			start_timer();
 	}

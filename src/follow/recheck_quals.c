@@ -18,7 +18,6 @@
  */
 #include "postgres.h"
 
-#include "access/xlog.h"
 #include "base/clock.h"
 #include "base/compat.h"
 #include "base/fault.h"
@@ -79,8 +78,6 @@ mlc_recheck_quals_create(MemoryContext context)
 	MlcRecheckQuals *conditions;
 
 	if (MLC_FAULT_SKIP("recheck"))
-		return NULL;
-	if (RecoveryInProgress())
 		return NULL;
 	conditions = MemoryContextAllocZero(context, sizeof(MlcRecheckQuals));
 	conditions->context = context;

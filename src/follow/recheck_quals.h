@@ -39,10 +39,7 @@ typedef struct MlcRecheckQualsRun
 	struct MlcStatementConditions *kept;	/* the quals so far, or NULL */
 } MlcRecheckQualsRun;
 
-/*
- * Makes an empty set of quals.  Returns NULL on a standby, which never
- * rechecks.
- */
+/* Makes an empty set of quals.  Returns NULL if a test has turned rechecks off. */
 extern MlcRecheckQuals *mlc_recheck_quals_create(MemoryContext context);
 
 /*

@@ -9,10 +9,12 @@
  */
 #include "postgres.h"
 
+#include "access/xlog.h"
 #include "base/list.h"
 #include "incremental/advice.h"
 #include "incremental/delta.h"
 #include "incremental/sources.h"
+#include "invalidate/wal_rows.h"
 #include "rule/watched.h"
 #include "store/tuples.h"
 
@@ -103,6 +105,9 @@ mlc_advice_last_write(const MlcEntry *entry)
 MlcReasonCode
 mlc_advice_for_rows(const MlcEntry *entry)
 {
+	if (RecoveryInProgress() && mlc_advice_last_write(entry) > entry->tick &&
+		latest_of_tables(entry, mlc_wal_rows_last_sent) <= entry->tick)
+		return MLC_WHY_OUTDATED_ON_STANDBY;
 	if (latest_of_tables(entry, last_unseen_row) > entry->tick)
 		return MLC_WHY_OUTDATED_UNWATCHED;
 	return MLC_WHY_NONE;

@@ -36,6 +36,7 @@
 #include "store/tuples.h"
 #include "utils/guc.h"
 #include "utils/snapmgr.h"
+#include "utils/wait_event.h"
 
 #define MAX_BYTES ((Size) 64 * 1024 * 1024)
 
@@ -60,12 +61,12 @@ typedef struct CallbackReceiver
 
 static RunningAttempt attempt;
 
-/* For tests: waits for the deadline, and may then act as a user who cancels at that moment. */
+/* For tests: waits for an interrupt, and may then act as a user who cancels at that moment. */
 static void
 stall(void)
 {
-	while (!QueryCancelPending && !ProcDiePending)
-		pg_usleep(1000);
+	while (!InterruptPending)
+		(void) WaitLatch(NULL, WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, 5, PG_WAIT_EXTENSION);
 	if (MLC_FAULT_SKIP("delta-late-cancel"))
 		(void) raise(SIGINT);
 	CHECK_FOR_INTERRUPTS();
@@ -77,7 +78,7 @@ run_work(void *arg)
 	ErrorContextCallback messages;
 
 	MLC_FAULT("delta-attempt");
-	if (MLC_FAULT_SKIP("delta-stall"))
+	while (MLC_FAULT_SKIP("delta-stall"))
 		stall();
 	mlc_effects_listen(&messages);
 	attempt.work(attempt.arg);

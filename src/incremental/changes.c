@@ -51,34 +51,33 @@ typedef struct ChangeSearch
 
 /* ---- snapshots ---- */
 
-/* Adds the epoch to an xid that is no later than "next". */
-static uint64
-widen(TransactionId xid, uint64 next)
-{
-	return next - (TransactionId) ((TransactionId) next - xid);
-}
-
 MlcStoredSnapshot *
 mlc_changes_snapshot(MlcTick tick)
 {
 	Snapshot	active = GetActiveSnapshot();
-	uint64		next = U64FromFullTransactionId(ReadNextFullTransactionId());
+	FullTransactionId next = ReadNextFullTransactionId();
 	TransactionId own = GetTopTransactionIdIfAny();
-	MlcStoredSnapshot *stored = palloc0(MLC_STORED_SNAPSHOT_SIZE(active->xcnt + 1));
+	const TransactionId *running = active->xip;
+	uint32		nrunning = active->xcnt;
+	MlcStoredSnapshot *stored;
 
-	/* A transaction can outlast a promotion, and its xids are then in subxip. */
-	if (active->takenDuringRecovery)
-		mlc_attempt_fail(MLC_WHY_DELTA_GAP);
+	/* A standby cannot tell transactions from subtransactions, and lists all as the latter. */
+	if (active->takenDuringRecovery && !MLC_FAULT_SKIP("standby-subxip"))
+	{
+		running = active->subxip;
+		nrunning = active->subxcnt;
+	}
+	stored = palloc0(MLC_STORED_SNAPSHOT_SIZE(nrunning + 1));
 	stored->tick = tick;
-	stored->xmax = widen(active->xmax, next);
-	for (uint32 i = 0; i < active->xcnt; i++)
-		stored->running[stored->nrunning++] = widen(active->xip[i], next);
+	stored->xmax = mlc_ring_widen_xid(active->xmax, next);
+	for (uint32 i = 0; i < nrunning; i++)
+		stored->running[stored->nrunning++] = mlc_ring_widen_xid(running[i], next);
 	if (MLC_FAULT_SKIP("delta-own-xid"))
 		return stored;
 
 	/* A snapshot does not list its own transaction, which may yet write. */
 	if (TransactionIdIsValid(own))
-		stored->running[stored->nrunning++] = widen(own, next);
+		stored->running[stored->nrunning++] = mlc_ring_widen_xid(own, next);
 	return stored;
 }
 

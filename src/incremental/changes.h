@@ -26,7 +26,7 @@ typedef struct MlcStoredSnapshot
 #define MLC_STORED_SNAPSHOT_SIZE(nrunning) \
 	(offsetof(MlcStoredSnapshot, running) + (nrunning) * sizeof(uint64))
 
-/* Describes the active snapshot, which was taken after "tick" was read.  Not on a standby. */
+/* Describes the active snapshot, which was taken after "tick" was read. */
 extern MlcStoredSnapshot *mlc_changes_snapshot(MlcTick tick);
 
 /*

@@ -14,7 +14,6 @@
 #include "postgres.h"
 
 #include "access/xact.h"
-#include "access/xlog.h"
 #include "base/clock.h"
 #include "base/compat.h"
 #include "base/fault.h"
@@ -88,7 +87,7 @@ deadline_for(const MlcMaintenance *work, int runs)
 	int64		allowed_ms = runs * run_ms + SPARE_MS;
 	TimestampTz now = GetCurrentTimestamp();
 
-	if (mlc_budget_is_untimed_test() && !MLC_FAULT_SKIP("delta-stall"))
+	if (mlc_budget_is_untimed_test() && !MLC_FAULT_SKIP("delta-untimed"))
 		allowed_ms = (int64) SECS_PER_HOUR * 1000;
 	for (const UserTimeout *each = timeouts; each < timeouts + lengthof(timeouts); each++)
 	{
@@ -251,7 +250,10 @@ continue_maintenance(MlcMaintenance *work, MlcKeyAccount *account)
 	if (refresh.state.entry != NULL)
 		pfree(refresh.state.entry);
 
-	if (!work->is_refreshed)
+	/* The state will do once the WAL reader has caught up. */
+	if (work->obstacle == MLC_WHY_CATCHING_UP)
+		work->forbids_load = true;
+	else if (!work->is_refreshed)
 	{
 		why = work->obstacle;
 		if (is_behind(work->entry) ||
@@ -369,9 +371,6 @@ mlc_maintain(MlcMaintenance *work)
 	bool		has_missed = is_outdated(work->state, is_maintained);
 	MlcKeyAccount *account;
 
-	/* A standby has no logged rows. */
-	if (RecoveryInProgress())
-		return;
 	if (!is_maintained)
 		id = Max((uint32) work->key.high, 1);
 	account = mlc_account_find(id);
@@ -393,6 +392,8 @@ mlc_maintain(MlcMaintenance *work)
 		return;
 	if (work->state == MLC_ENTRY_STALE)
 		work->offer = mlc_advice_for_rows(work->entry);
+	if (work->offer == MLC_WHY_OUTDATED_ON_STANDBY)
+		return;
 	if (mlc_result_incremental)
 		consider_maintenance(work, account);
 	else if (work->state == MLC_ENTRY_STALE && work->offer == MLC_WHY_NONE)

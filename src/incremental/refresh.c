@@ -59,8 +59,11 @@ store_entry(MlcEntryLoad *load, MlcRefresh *refresh, const StringInfoData *value
 		code = refusal->code;
 	mlc_recording_end(load->recording);
 
-	/* Such a load has used the catalogs that a run would use. */
-	if (code == MLC_WHY_OLD_CATALOGS && refresh->state.entry == NULL)
+	/*
+	 * Such a load has used the catalogs that a run would use.  And a standby that
+	 * has fallen behind since the snapshot still has the right result.
+	 */
+	if ((code == MLC_WHY_OLD_CATALOGS && refresh->state.entry == NULL) || code == MLC_WHY_CATCHING_UP)
 		refresh->is_private = true;
 	else if (code == MLC_WHY_TOO_LARGE)
 		mlc_attempt_fail(MLC_WHY_DELTA_SIZE);
@@ -371,6 +374,7 @@ mlc_refresh_by_delta(void *arg)
 	MlcRefresh *refresh = arg;
 	MlcMaintainedState state = mlc_state_read(refresh->state.entry);
 	MlcSplit   *split = mlc_split(refresh->client.query, state.head.strategy);
+	MlcStoredSnapshot *snapshot;
 	MlcEntryLoad load;
 
 	if (mlc_split_signature(split) != state.head.signature)
@@ -379,7 +383,12 @@ mlc_refresh_by_delta(void *arg)
 	if (!MLC_FAULT_SKIP("delta-inherit"))
 		mlc_entry_inherit(&load, &refresh->state);
 	depend_on_gaps(split);
-	refresh->has_changed = apply_deltas(&state, split, push_snapshot(&load));
+	snapshot = push_snapshot(&load);
+
+	/* Replay shows a commit before the ring has it, and after a promotion it never will. */
+	if (!MLC_FAULT_SKIP("standby-catch-up") && !mlc_entry_stamps_are_complete())
+		mlc_attempt_fail(MLC_WHY_CATCHING_UP);
+	refresh->has_changed = apply_deltas(&state, split, snapshot);
 	if (has_gap(refresh->state.entry, load.tick))
 		mlc_attempt_fail(MLC_WHY_DELTA_GAP);
 	if (refresh->has_changed)

@@ -186,6 +186,17 @@ is_new_table(Relation relation)
 	return relation->rd_createSubid != InvalidSubTransactionId;
 }
 
+/* A standby may connect, or the setting change, in the middle of a transaction. */
+static inline void
+keep_for_standby(MlcTableWrites *table, const MlcWatched *watched, TupleTableSlot *old,
+				 TupleTableSlot *new, uint64 changed)
+{
+	if (mlc_standby_rows && serves_standby(table))
+		mlc_wal_rows_keep(&table->sent, watched, old, new, changed);
+	else if (!MLC_FAULT_SKIP("standby-whole"))
+		table->sent.is_incomplete = true;
+}
+
 void
 mlc_row_tags_row(MlcTableWrites *table, Relation relation, TupleTableSlot *old, TupleTableSlot *new,
 				 bool is_repeat)
@@ -221,6 +232,8 @@ mlc_row_tags_row(MlcTableWrites *table, Relation relation, TupleTableSlot *old, 
 	tag_values(table, watched, &write);
 	if (MLC_FAULT_SKIP("log-once"))
 		is_repeat = false;
+	if (!is_repeat)
+		keep_for_standby(table, watched, old, new, write.columns);
 	if (is_repeat || mlc_log_row(watched, old, new, write.columns))
 		table->logged |= write.columns;
 	else
@@ -231,6 +244,16 @@ mlc_row_tags_row(MlcTableWrites *table, Relation relation, TupleTableSlot *old, 
 	/* An update that moves a row out of a partition arrives as a delete. */
 	if (new != NULL || relation->rd_rel->relispartition)
 		table->revised |= write.columns;
+}
+
+void
+mlc_row_tags_abort_subxact(SubTransactionId subxact)
+{
+	foreach_ptr(MlcTableWrites, table, mlc_table_writes)
+	{
+		if (table->sent.subxact >= subxact)
+			table->sent.has_rolled_back = true;
+	}
 }
 
 void

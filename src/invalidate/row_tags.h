@@ -11,6 +11,7 @@
 #include "postgres.h"
 
 #include "executor/tuptable.h"
+#include "invalidate/wal_rows.h"
 #include "rule/watched.h"
 
 /* What was written to a table and its partitions. */
@@ -35,6 +36,8 @@ typedef struct MlcTableWrites
 								 * only repeat values */
 	int64		rows;			/* all rows that were captured */
 	int64		queued;			/* counted by the trigger of a watched table */
+	MlcSentRows sent;			/* for standbys */
+	bool		has_section;	/* the note tells of "logged" and "unlogged" by one */
 } MlcTableWrites;
 
 /* The transaction's MlcTableWrites, one for each root, in TopTransactionContext. */
@@ -63,6 +66,9 @@ extern void mlc_row_tags_unseen(MlcTableWrites *table, uint64 columns);
  * follow it.
  */
 extern void mlc_row_tags_drop_hints(const MlcTableWrites *table);
+
+/* Marks the sent rows that a failed subtransaction may have written.  Never throws. */
+extern void mlc_row_tags_abort_subxact(SubTransactionId subxact);
 
 /* Empties mlc_table_writes at the end of the transaction. */
 extern void mlc_row_tags_forget(void);

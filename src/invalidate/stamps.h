@@ -38,6 +38,7 @@ typedef struct MlcWrittenTag
 	MlcReadTag	tag;
 	int			way;			/* the way of its bucket where the tag is
 								 * counted in */
+	bool		is_local;		/* the commit's note leaves it out */
 } MlcWrittenTag;
 
 /* Requests shared memory.  From _PG_init only. */

@@ -5,7 +5,8 @@
  *
  * A note is a NOOP record, which recovery and logical decoding pass over and
  * which no user can write.  After a magic word come runs of tags, not aligned:
- * their columns, their number in one byte, and the tags themselves.
+ * their columns, their number in one byte, and the tags themselves.  After the
+ * number 0 comes a section of invalidate/wal_rows.c instead.
  *
  * A commit that wrote rows and has no note invalidates its database on a
  * standby (invalidate/replay.c).  So notes can be left out while no standby is
@@ -29,9 +30,10 @@
  * The magic word must change whenever readers come to rely on a tag that older
  * writers lack, or writers to leave one out.
  */
-#define MAGIC "mlc3"
+#define ANY_MAGIC "mlc"
+#define MAGIC ANY_MAGIC "4"
 #define MAGIC_SIZE (sizeof(MAGIC) - 1)
-#define RUN_HEADER (sizeof(uint64) + 1)
+#define RUN_HEADER ((int) sizeof(uint64) + 1)
 
 static pg_atomic_uint32 *senders;	/* physical WAL senders, in shared memory */
 
@@ -82,51 +84,59 @@ mlc_wal_tags_are_wanted(void)
 	return mlc_wal_tags_have_standby() || XLogArchivingActive();
 }
 
-/*  How many tags at the start of the array can form one run? */
-static uint8
-run_length(const MlcWrittenTag *tags, int ntags)
+/* Appends the header of a run without tags, and returns the offset of their number. */
+static int
+begin_run(StringInfo note, uint64 columns)
 {
-	int			limit = Min(ntags, PG_UINT8_MAX);
-	uint8		count = 1;
-
-	Assert(ntags > 0);
-	while (count < limit && tags[count].tag.columns == tags[0].tag.columns)
-		count++;
-	return count;
-}
-
-static char *
-put_bytes(char *end, const void *bytes, Size len)
-{
-	return (char *) memcpy(end, bytes, len) + len;
+	appendBinaryStringInfoNT(note, (const char *) &columns, sizeof(columns));
+	appendStringInfoChar(note, 0);
+	return note->len - 1;
 }
 
 void
-mlc_wal_tags_write(const MlcWrittenTag *tags, int ntags)
+mlc_wal_tags_begin(StringInfo note, const MlcWrittenTag *tags, int ntags)
 {
-	char	   *note;
-	char	   *end;
+	uint64		columns = 0;
+	uint8		count = 0;
+	int			run = 0;
 
-	if (!XLogStandbyInfoActive())
-		return;
-	if (MLC_FAULT_SKIP("results-log"))
-		return;
-	note = palloc(MAGIC_SIZE + ntags * (RUN_HEADER + sizeof(uint64)));
-	end = put_bytes(note, MAGIC, MAGIC_SIZE);
-	for (int first = 0; first < ntags;)
+	initStringInfo(note);
+	appendStringInfoString(note, MAGIC);
+	for (int i = 0; i < ntags; i++)
 	{
-		uint8		count = run_length(tags + first, ntags - first);
-
-		end = put_bytes(end, &tags[first].tag.columns, sizeof(uint64));
-		end = put_bytes(end, &count, sizeof(count));
-		for (int i = first; i < first + count; i++)
-			end = put_bytes(end, &tags[i].tag.name, sizeof(uint64));
-		first += count;
+		if (tags[i].is_local)
+			continue;
+		if (tags[i].tag.columns != columns || count == PG_UINT8_MAX)
+		{
+			columns = tags[i].tag.columns;
+			count = 0;
+			run = begin_run(note, columns);
+		}
+		Assert(run > 0);
+		note->data[run] = (char) ++count;
+		appendBinaryStringInfoNT(note, (const char *) &tags[i].tag.name, sizeof(uint64));
 	}
-	XLogBeginInsert();
-	XLogRegisterData(note, (int) (end - note));
-	(void) XLogInsert(RM_XLOG_ID, XLOG_NOOP);
-	pfree(note);
+}
+
+void
+mlc_wal_tags_add_section(StringInfo note, uint64 relation, uint64 columns, const MlcSentRows *sent)
+{
+	(void) begin_run(note, columns);
+	mlc_wal_rows_write(note, relation, sent);
+}
+
+void
+mlc_wal_tags_write(StringInfo note)
+{
+	if (MLC_FAULT_SKIP("results-release"))
+		note->data[MAGIC_SIZE - 1]--;
+	if (XLogStandbyInfoActive() && !MLC_FAULT_SKIP("results-log"))
+	{
+		XLogBeginInsert();
+		XLogRegisterData(note->data, note->len);
+		(void) XLogInsert(RM_XLOG_ID, XLOG_NOOP);
+	}
+	pfree(note->data);
 }
 
 bool
@@ -137,31 +147,43 @@ mlc_wal_tags_is_note(XLogReaderState *record)
 	if ((XLogRecGetInfo(record) & XLR_RMGR_INFO_MASK) != XLOG_NOOP)
 		return false;
 	return XLogRecGetDataLen(record) >= MAGIC_SIZE &&
-		memcmp(XLogRecGetData(record), MAGIC, MAGIC_SIZE) == 0;
+		memcmp(XLogRecGetData(record), ANY_MAGIC, strlen(ANY_MAGIC)) == 0;
+}
+
+/* The caller has checked the note's length. */
+static uint64
+read_word(StringInfo note)
+{
+	uint64		word;
+
+	memcpy(&word, note->data + note->cursor, sizeof(word));
+	note->cursor += (int) sizeof(word);
+	return word;
 }
 
 bool
 mlc_wal_tags_stamp(XLogReaderState *record, MlcTick tick)
 {
-	const char *next = XLogRecGetData(record) + MAGIC_SIZE;
-	const char *end = XLogRecGetData(record) + XLogRecGetDataLen(record);
+	StringInfoData note = {
+		.data = XLogRecGetData(record),
+		.len = (int) XLogRecGetDataLen(record),
+		.cursor = MAGIC_SIZE
+	};
 
 	Assert(mlc_wal_tags_is_note(record));
-	while ((Size) (end - next) >= RUN_HEADER)
+	if (memcmp(note.data, MAGIC, MAGIC_SIZE) != 0)
+		return false;
+	while (note.len - note.cursor >= RUN_HEADER)
 	{
-		uint8		count = (uint8) next[RUN_HEADER - 1];
-		MlcReadTag	tag;
+		uint64		columns = read_word(&note);
+		uint8		count = (uint8) note.data[note.cursor++];
 
-		if ((Size) (end - next) < RUN_HEADER + count * sizeof(uint64))
+		if (note.len - note.cursor < count * (int) sizeof(uint64))
 			return false;
-		memcpy(&tag.columns, next, sizeof(uint64));
-		next += RUN_HEADER;
+		if (count == 0 && !mlc_wal_rows_replay(&note, columns, XLogRecGetXid(record), tick))
+			return false;
 		for (int i = 0; i < count; i++)
-		{
-			memcpy(&tag.name, next, sizeof(uint64));
-			next += sizeof(uint64);
-			mlc_stamps_write(tag.name, tag.columns, tick);
-		}
+			mlc_stamps_write(read_word(&note), columns, tick);
 	}
-	return next == end;
+	return note.cursor == note.len;
 }

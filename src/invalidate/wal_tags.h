@@ -12,6 +12,7 @@
 
 #include "access/xlogreader.h"
 #include "invalidate/stamps.h"
+#include "invalidate/wal_rows.h"
 
 /* Requests shared memory.  From _PG_init only. */
 extern void mlc_wal_tags_init(void);
@@ -28,13 +29,20 @@ extern bool mlc_wal_tags_have_standby(void);
  */
 extern bool mlc_wal_tags_are_wanted(void);
 
-/* Writes the transaction's note, even without tags.  The commit then waits for the disk. */
-extern void mlc_wal_tags_write(const MlcWrittenTag *tags, int ntags);
+/* Begins a note in the current context, with the tags that are not local.  There may be none. */
+extern void mlc_wal_tags_begin(StringInfo note, const MlcWrittenTag *tags, int ntags);
 
-/* Is the record a note in this release's format? */
+/* Adds that rows have changed these columns of the table with this tag. */
+extern void mlc_wal_tags_add_section(StringInfo note, uint64 relation, uint64 columns,
+									 const MlcSentRows *sent);
+
+/* Writes the note and frees it.  The commit then waits for the disk. */
+extern void mlc_wal_tags_write(StringInfo note);
+
+/* Is the record a note, of any release? */
 extern bool mlc_wal_tags_is_note(XLogReaderState *record);
 
-/* Stamps the tags of a note.  False if the note is malformed. */
+/* Stamps a note's tags, and logs its rows.  False if it has another format.  Never throws. */
 extern bool mlc_wal_tags_stamp(XLogReaderState *record, MlcTick tick);
 
 #endif							/* MLC_INVALIDATE_WAL_TAGS_H */

@@ -130,6 +130,7 @@ add_tag(uint64 tag, uint64 columns)
 		writes.tags = mlc_grow(mlc_commit_context(), writes.tags, writes.ntags,
 							   &writes.tags_size, sizeof(MlcWrittenTag));
 	}
+	writes.tags[writes.ntags].is_local = false;
 	writes.tags[writes.ntags].tag.name = tag;
 	writes.tags[writes.ntags++].tag.columns = columns;
 }
@@ -248,6 +249,7 @@ void
 mlc_writes_abort_subxact(SubTransactionId subxact)
 {
 	mlc_log_abort_subxact(subxact);
+	mlc_row_tags_abort_subxact(subxact);
 	if (MLC_FAULT_SKIP("results-savepoint"))
 		return;
 	while (writes.nundo > 0 && writes.undo[writes.nundo - 1].subxact >= subxact)
@@ -259,6 +261,21 @@ mlc_writes_abort_subxact(SubTransactionId subxact)
 		writes.rows -= table->rows - before->rows;
 		table->rows = before->rows;
 	}
+}
+
+static void
+write_note(const MlcWrittenTag *tags, int ntags)
+{
+	StringInfoData note;
+
+	mlc_wal_tags_begin(&note, tags, ntags);
+	foreach_ptr(MlcTableWrites, table, mlc_table_writes)
+	{
+		if (table->has_section)
+			mlc_wal_tags_add_section(&note, table->relation, table->logged | table->unlogged,
+									 &table->sent);
+	}
+	mlc_wal_tags_write(&note);
 }
 
 /* Makes the tags from this place on count for readers, here and on standbys. */
@@ -277,7 +294,7 @@ count_in(int first)
 		tags = writes.tags + first;
 
 	if (requires_note || mlc_wal_tags_are_wanted())
-		mlc_wal_tags_write(tags, ntags);
+		write_note(tags, ntags);
 	if (is_twophase)
 		mlc_twophase_count_in(GetTopTransactionId(), tags, ntags);
 	else if (tags != NULL)
@@ -548,9 +565,27 @@ tag_left_out_rows(const MlcTableWrites *collected)
 	}
 }
 
+/* A standby's ring may have other rows than ours.  Then a section stands for these tags. */
+static void
+add_row_tags(MlcTableWrites *table, bool in_ring)
+{
+	int			first = writes.ntags;
+
+	if (in_ring)
+	{
+		add_tag(mlc_readtag_rows(table->relation), table->unlogged);
+		add_tag(mlc_readtag_logged(table->relation), table->logged);
+	}
+	else
+		add_tag(mlc_readtag_rows(table->relation), table->unlogged | table->logged);
+	table->has_section = table->logged != 0 || mlc_wal_rows_are_sent(&table->sent);
+	for (int i = first; i < writes.ntags; i++)
+		writes.tags[i].is_local = table->has_section;
+}
+
 /* Tags with the same columns are kept together, which shortens the note. */
 static void
-add_collected_tags(const MlcTableWrites *table, bool in_ring)
+add_collected_tags(MlcTableWrites *table, bool in_ring)
 {
 	if (table->unseen != 0)
 		tag_left_out_rows(table);
@@ -559,13 +594,7 @@ add_collected_tags(const MlcTableWrites *table, bool in_ring)
 	if (((table->logged | table->unlogged) & ~table->unseen) == 0)
 		return;
 	add_tag(mlc_readtag_unnamed(table->relation), table->unnamed);
-	if (in_ring)
-	{
-		add_tag(mlc_readtag_rows(table->relation), table->unlogged);
-		add_tag(mlc_readtag_logged(table->relation), table->logged);
-	}
-	else
-		add_tag(mlc_readtag_rows(table->relation), table->unlogged | table->logged);
+	add_row_tags(table, in_ring);
 	if (table->revised != 0)
 		add_tag(mlc_readtag_revised(table->relation), table->revised);
 	for (int i = 0; i < table->nvalues; i++)

@@ -22,6 +22,7 @@
 #include "analysis/sandbox.h"
 #include "base/clock.h"
 #include "base/compat.h"
+#include "base/conflict.h"
 #include "base/fault.h"
 #include "base/list.h"
 #include "catalog/pg_type.h"
@@ -363,7 +364,7 @@ lacks_needed_rows(const FilterSearch *search, const MlcRingRows *table)
 	return false;
 }
 
-/* Callback of mlc_ring_search().  Also returns true when time is up. */
+/* Callback of mlc_ring_search().  Also returns true when time is up, or replay waits. */
 static bool
 commit_matters(const MlcRingRows *table, void *arg)
 {
@@ -377,7 +378,7 @@ commit_matters(const MlcRingRows *table, void *arg)
 		search->rows++;
 		if (search->rows % CLOCK_EVERY == 0)
 			search->test->budget_ns = search->deadline_ns - mlc_clock_cpu_ns();
-		if (search->test->budget_ns < 0 || row_matters(search, row))
+		if (search->test->budget_ns < 0 || mlc_conflict_is_deferred() || row_matters(search, row))
 			return true;
 	}
 	return false;

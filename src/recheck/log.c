@@ -67,7 +67,7 @@ table_of(uint64 relation)
  * stays.  Returns the bytes used, or 0 if the value is not logged.
  */
 static uint32
-put_value(StringInfo out, uint32 offset, TupleTableSlot *row, AttrNumber attno)
+put_value(StringInfo out, uint32 offset, TupleTableSlot *row, AttrNumber attno, Size longest)
 {
 	Form_pg_attribute column = TupleDescAttr(row->tts_tupleDescriptor, attno - 1);
 	bool		isnull;
@@ -83,7 +83,7 @@ put_value(StringInfo out, uint32 offset, TupleTableSlot *row, AttrNumber attno)
 	{
 		bytes = DatumGetPointer(value);
 		len = datumGetSize(value, false, column->attlen);
-		if (len > LARGEST_VALUE)
+		if (len > longest)
 			return 0;
 		if (column->attlen == -1 && VARATT_IS_EXTERNAL(bytes))
 			return 0;
@@ -93,6 +93,10 @@ put_value(StringInfo out, uint32 offset, TupleTableSlot *row, AttrNumber attno)
 	head->type = column->atttypid;
 	head->attno = attno;
 	head->size = MAXALIGN(len);
+
+	/* The row may go into WAL, where its padding must not show stray memory. */
+	if (len > 0)
+		memset((char *) (head + 1) + head->size - MAXIMUM_ALIGNOF, 0, MAXIMUM_ALIGNOF);
 	memcpy(head + 1, bytes, len);
 	return sizeof(LoggedValue) + head->size;
 }
@@ -103,16 +107,24 @@ put_value(StringInfo out, uint32 offset, TupleTableSlot *row, AttrNumber attno)
  */
 static void
 put_row(StringInfo out, const MlcWatched *watched, TupleTableSlot *row,
-		uint64 changed, uint64 tested, int sign)
+		uint64 changed, uint64 tested, int sign, Size longest)
 {
 	MlcLoggedRow head = {changed, watched->relid, sizeof(MlcLoggedRow), sign};
 
 	enlargeStringInfo(out, sizeof(head));
 	for (int i = 0; i < row->tts_tupleDescriptor->natts; i++)
 		if (watched->columns[i].bit & tested)
-			head.size += put_value(out, head.size, row, (AttrNumber) (i + 1));
+			head.size += put_value(out, head.size, row, (AttrNumber) (i + 1), longest);
 	memcpy(out->data + out->len, &head, sizeof(head));
 	out->len += (int) head.size;
+}
+
+void
+mlc_log_append(StringInfo out, const MlcWatched *watched, TupleTableSlot *row, uint64 changed,
+			   int sign, Size longest)
+{
+	slot_getallattrs(row);
+	put_row(out, watched, row, changed, MLC_COLUMNS_ALL, sign, longest);
 }
 
 /* Gives up the rows that change no more than these columns, which leaves room for the others. */
@@ -161,13 +173,13 @@ mlc_log_row(const MlcWatched *watched, TupleTableSlot *old, TupleTableSlot *new,
 
 	table->subxact = GetCurrentSubTransactionId();
 	if (old != NULL && new != NULL && !needs_old_row(changed, hint.tested))
-		put_row(&table->rows, watched, new, changed, hint.tested, 0);
+		put_row(&table->rows, watched, new, changed, hint.tested, 0, LARGEST_VALUE);
 	else
 	{
 		if (new != NULL)
-			put_row(&table->rows, watched, new, changed, hint.tested, 1);
+			put_row(&table->rows, watched, new, changed, hint.tested, 1, LARGEST_VALUE);
 		if (old != NULL)
-			put_row(&table->rows, watched, old, changed, hint.tested, -1);
+			put_row(&table->rows, watched, old, changed, hint.tested, -1, LARGEST_VALUE);
 	}
 	if ((Size) table->rows.len > MAX_TABLE_BYTES)
 		omit_rows(table, changed);

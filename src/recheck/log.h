@@ -43,6 +43,10 @@ typedef struct MlcLoggedRow
 extern bool mlc_log_row(const MlcWatched *watched, TupleTableSlot *old, TupleTableSlot *new,
 						uint64 changed);
 
+/* Appends an MlcLoggedRow to rows of the caller's, with each value of up to "longest" bytes. */
+extern void mlc_log_append(StringInfo out, const MlcWatched *watched, TupleTableSlot *row,
+						   uint64 changed, int sign, Size longest);
+
 /* Marks the logs that have rows of a failed subtransaction.  Never throws. */
 extern void mlc_log_abort_subxact(SubTransactionId subxact);
 

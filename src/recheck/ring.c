@@ -225,6 +225,20 @@ reserve(RingWriter *writer, Size len)
 	return writer->reserved != 0;
 }
 
+/* Fills a reserved record, and returns the place of the next. */
+static RingRecord *
+copy_record(RingRecord *record, const MlcRingRows *table, bool is_last)
+{
+	record->relation = table->relation;
+	record->omitted = table->omitted;
+	record->xid = table->xid;
+	record->has_rolled_back = table->has_rolled_back;
+	record->len = table->rows.len;
+	record->is_last = is_last;
+	memcpy(record + 1, table->rows.data, record->len);
+	return (RingRecord *) ((char *) (record + 1) + record->len);
+}
+
 bool
 mlc_ring_begin_commit(List *tables)
 {
@@ -240,16 +254,7 @@ mlc_ring_begin_commit(List *tables)
 
 	record = record_at(writer->reserved);
 	foreach_ptr(MlcRingRows, table, tables)
-	{
-		record->relation = table->relation;
-		record->omitted = table->omitted;
-		record->xid = table->xid;
-		record->has_rolled_back = table->has_rolled_back;
-		record->len = table->rows.len;
-		record->is_last = table == llast(tables);
-		memcpy(record + 1, table->rows.data, record->len);
-		record = (RingRecord *) ((char *) (record + 1) + record->len);
-	}
+		record = copy_record(record, table, table == llast(tables));
 
 	/* A reader that sees the position must find whole records. */
 	pg_write_barrier();
@@ -304,6 +309,18 @@ mlc_ring_end_commit(uint64 tick)
 	pg_write_barrier();
 	pg_atomic_write_u64(&writer->published, 0);
 	writer->reserved = 0;
+}
+
+bool
+mlc_ring_add_replayed(const MlcRingRows *table, uint64 tick)
+{
+	RingWriter *writer = &writers[mlc_my_proc_number()];
+
+	if (!reserve(writer, sizeof(RingRecord) + table->rows.len))
+		return false;
+	(void) copy_record(record_at(writer->reserved), table, true);
+	mlc_ring_end_commit(tick);
+	return true;
 }
 
 /* ---- readers ---- */

@@ -44,6 +44,13 @@ typedef struct MlcRingRows
 
 #define MLC_RING_UNDER_WAY PG_UINT64_MAX	/* later than any tick */
 
+/* Adds the epoch to an xid that is no later than "next". */
+static inline uint64
+mlc_ring_widen_xid(TransactionId xid, FullTransactionId next)
+{
+	return U64FromFullTransactionId(next) - (TransactionId) (XidFromFullTransactionId(next) - xid);
+}
+
 /* Requests the ring's shared memory.  From _PG_init only. */
 extern void mlc_ring_init(void);
 
@@ -74,6 +81,9 @@ extern bool mlc_ring_begin_commit(List *tables);
  * later one, or 0 after an abort.  Never throws.
  */
 extern void mlc_ring_end_commit(uint64 tick);
+
+/* On a standby: adds the rows of a commit with this tick, if there is room.  Never throws. */
+extern bool mlc_ring_add_replayed(const MlcRingRows *table, uint64 tick);
 
 /*
  * Calls matters() with a copy of each commit of a table that is under way or

@@ -55,9 +55,8 @@ has_temporary_objects(void)
 
 #define RECHECK(entry) ((const MlcRecheck *) &(entry)->tags[(entry)->ntags])
 
-/* Do the stamps know of every commit that is visible? */
-static inline bool
-stamps_are_complete(void)
+bool
+mlc_entry_stamps_are_complete(void)
 {
 	if (RecoveryInProgress())
 		return mlc_replay_catch_up();
@@ -77,7 +76,7 @@ judge_session(const MlcEntry *entry)
 		return MLC_ENTRY_TEMPORARY;
 	if (mlc_writes_concern(entry->tags, entry->ntags))
 		return MLC_ENTRY_OWN_WRITES;
-	if (!stamps_are_complete())
+	if (!mlc_entry_stamps_are_complete())
 		return MLC_ENTRY_BEHIND;
 	return MLC_ENTRY_GOOD;
 }
@@ -473,6 +472,9 @@ mlc_entry_store(MlcEntryLoad *load, const char *value, int len)
 	entry = make_head(tags, ntags, &recheck, &vary.clock, len);
 	entry->tick = load->tick;
 	entry->open_ended = load->open_ended;
+	load->made.entry = entry;
+	load->made.key = vary.key;
+	load->made.vary = vary.list.data;
 	MLC_FAULT("results-before-store");
 
 	/*
@@ -494,8 +496,5 @@ mlc_entry_store(MlcEntryLoad *load, const char *value, int len)
 		refusal = put_entry(load, &vary, entry, value, len);
 	else if (VARSIZE(entry) + (Size) len > mlc_l1_largest_stamped())
 		refusal = mlc_reason(MLC_WHY_TOO_LARGE);
-	load->made.entry = entry;
-	load->made.key = vary.key;
-	load->made.vary = vary.list.data;
 	return refusal;
 }

@@ -78,6 +78,9 @@ extern MlcTick mlc_entry_snapshot_tick;
  */
 extern MlcEntryState mlc_entry_find(MlcHash128 *key, MlcEntry **entry);
 
+/* Do the stamps and the ring know of every commit that is visible? */
+extern bool mlc_entry_stamps_are_complete(void);
+
 /* The same, for a caller who may inherit from the entry. */
 extern MlcEntryState mlc_entry_find_varied(MlcHash128 key, MlcFoundEntry *found);
 

@@ -6,6 +6,9 @@ all that can be maintained is, most reads are aggregates.
 Under REPEATABLE READ a cached read must equal the plain one.  Under READ COMMITTED it must equal
 the plain read before or after it, unless the version shows that two commits lay between those.
 The first wrong read or unexpected error ends it with status 1.
+
+With MLC_STANDBY, a connection string, the reads go there, and its replay pauses now and then.
+With MLC_FAILOVER too, that server crashes, and is later promoted and takes the writes.
 """
 from __future__ import annotations
 
@@ -15,8 +18,10 @@ import itertools
 import os
 import random
 import re
+import signal
 import sys
 import threading
+import time
 import traceback
 from typing import Any, Callable
 
@@ -39,6 +44,7 @@ CHANGES = ["INSERT INTO {t} DEFAULT VALUES", f"DELETE FROM {{t}} WHERE {ONE}",
 PLAIN = [f"{{change}}; {{other}}; {RAISE}"]
 RARE = [
     ["BEGIN; {change}", "ROLLBACK"],
+    [f"BEGIN; {CHANGES[0]}", "SELECT", "SELECT", f"{RAISE}; COMMIT"],
     ["BEGIN; SAVEPOINT s; {change}; ROLLBACK TO s; {other}", f"{RAISE}; COMMIT"],
     [f"BEGIN; {{change}}; {RAISE}; PREPARE TRANSACTION '{{salt}}'", "COMMIT PREPARED '{salt}'"],
     [f"BEGIN; DELETE FROM {{t}} WHERE {ONE}", "COPY {t} (body) FROM STDIN", f"{RAISE}; COMMIT"],
@@ -46,6 +52,7 @@ RARE = [
     ["UPDATE {t} SET z = (z + 1) % 41;" * 4 + f"{{other}}; {RAISE}"],
     [f"DO $$ BEGIN {{change}}; {{other}}; {RAISE}; FOR i IN 1..24 LOOP COMMIT;"
      " INSERT INTO flood SELECT generate_series(1, 100); DELETE FROM flood; END LOOP; END $$"],
+    [f"{{change}}; SET LOCAL mlcache.standby_rows = off; {CHANGES[0]}; {RAISE}"],
     ["VACUUM FULL {t}"],
     ["VACUUM ANALYZE {t}, flood, version"],
     [f"ALTER TABLE a ALTER z TYPE bigint USING (z + 1) % 41; {RAISE}"],
@@ -54,7 +61,9 @@ RARE = [
 ]
 
 # Without one of these safeguards, only the queries run that may need it.
-NEEDS = {"execstate-computed": rf"kind = .*\n.*seqscan.*indexscan.*{LATE}",
+NEEDS = {**{f"standby-{rule}": r"^SELECT \S+ k, count.*FROM [ab] p WHERE [^(]* GROUP BY 1 ORDER"
+            for rule in ("whole", "savepoint", "catch-up", "subxip", "own-ring")},
+         "execstate-computed": rf"kind = .*\n.*seqscan.*indexscan.*{LATE}",
          "delta-column-map": r"^(?!.*p\.[^xy]).*p\.[xy].*FROM part p WHERE",
          "delta-extreme": r"min\(p.*FROM [ab] p WHERE",
          "delta-key-text": r"FROM [ab] p WHERE.*GROUP BY p\.price",
@@ -72,7 +81,9 @@ NEEDS = {"execstate-computed": rf"kind = .*\n.*seqscan.*indexscan.*{LATE}",
 
 seed, wanted, conninfo, *without = sys.argv[1:]
 FAULTS = ",".join([*(f"{name}=skip" for name in ("results-admission", "recheck-slow", *without)),
-                   "results-before-stamp=wait"])
+                   "results-before-stamp=wait", "delta-before-snapshot=wait"])
+standby = os.environ.get("MLC_STANDBY")
+crashed = threading.Event()
 progress = threading.Condition()
 reads = 0
 
@@ -85,8 +96,8 @@ def query_named(name: str) -> Query:
     return next(each for each in queries if re.search(needed, f"{each.text}\n{each.settings}"))
 
 
-def connect() -> Any:
-    connection = psycopg2.connect(conninfo)
+def connect(server: str | None = None) -> Any:
+    connection = psycopg2.connect(server or conninfo)
     connection.autocommit = True
     cursor = connection.cursor()
     cursor.execute("SET mlcache.fault_points = %s", [FAULTS])
@@ -121,24 +132,27 @@ def compare(cursor: Any, query: Query, repeatable: bool) -> bool:
 
 def read(chance: random.Random) -> None:
     global reads
-    cursor = connect()
+    cursor = connect(standby)
     cursor.execute("SET ROLE reader")
     while reads < int(wanted):
         query = query_named(f"{seed}.{reads // LIFE}.{chance.randrange(AT_ONCE)}")
         try:
+            cursor.execute("SELECT count(*) FROM flood WHERE n < 0")
             judged = compare(cursor, query, chance.random() < 0.4)
         except CONFLICTS:
             judged = False
-        cursor.execute("ROLLBACK; SELECT count(*) FROM flood WHERE n < 0")
+        cursor.execute("ROLLBACK")
         with progress:
             reads += judged
             progress.notify_all()
 
 
 def write(chance: random.Random) -> None:
-    cursor = connect()
+    server, cursor = conninfo, connect()
     cursor.execute("SELECT setseed(%s)", [chance.random()])
     while reads < int(wanted):
+        if server != conninfo:
+            server, cursor = conninfo, connect()
         words = {"t": chance.choice(TABLES), "salt": str(chance.random())}
         change = chance.choice(CHANGES).format(**words)
         other = chance.choice(CHANGES).format(t=chance.choice(TABLES), salt=chance.random())
@@ -159,21 +173,58 @@ def write(chance: random.Random) -> None:
 
 def delay_leaders(chance: random.Random) -> None:
     """Keeps late leaders from their scans for about as long as a worker takes to start."""
-    cursor = connect()
+    cursor = connect(standby)
     while reads < int(wanted):
         cursor.execute(f"{HOLD}('{LATE}'); SELECT pg_sleep({chance.uniform(0.005, 0.04)})")
 
 
+def delay_standby(chance: random.Random) -> None:
+    """Lets replay pass a delta's lookup, and now and then leaves the WAL reader far behind."""
+    cursor = connect(standby)
+    while reads < int(wanted):
+        cursor.execute(f"{HOLD}('delta-before-snapshot'); SELECT pg_sleep(0.01)")
+        cursor.execute("SELECT pg_sleep(0.03)")
+        if chance.random() < 0.02 and conninfo != standby:
+            cursor.execute("SELECT pg_wal_replay_pause()")
+            connect().execute("SELECT pg_logical_emit_message(true, '', repeat('x', 400000))")
+            cursor.execute("SELECT pg_sleep(0.1); SELECT pg_wal_replay_resume()")
+        if "MLC_FAILOVER" in os.environ:
+            fail_over(cursor)
+
+
+def fail_over(cursor: Any) -> None:
+    global conninfo
+    if reads > int(wanted) / 3 and not crashed.is_set():
+        crashed.set()
+        os.kill(cursor.connection.get_backend_pid(), signal.SIGKILL)
+    elif reads > int(wanted) * 2 / 3 and standby and conninfo != standby:
+        cursor.execute("SELECT pg_promote(); SELECT gid FROM pg_prepared_xacts")
+        for gid in cursor.fetchall():
+            cursor.execute("COMMIT PREPARED %s", gid)
+        conninfo = standby
+
+
+def play_through_crash(part: Callable[[random.Random], None], chance: random.Random) -> None:
+    while True:
+        try:
+            return part(chance)
+        except psycopg2.Error as error:
+            if not crashed.is_set() or error.pgcode:
+                raise
+            time.sleep(0.05)
+
+
 def play(part: Callable[[random.Random], None], number: int) -> None:
     try:
-        part(random.Random(f"{seed}.{number}"))
+        play_through_crash(part, random.Random(f"{seed}.{number}"))
     except Exception:
         print(traceback.format_exc(), flush=True)
         os._exit(1)
 
 
+parts = [read, read, read, write, write, delay_leaders, *([delay_standby] if standby else [])]
 threads = [threading.Thread(target=play, args=(part, number))
-           for number, part in enumerate([read, read, read, write, write, delay_leaders])]
+           for number, part in enumerate(parts)]
 for thread in threads:
     thread.start()
 for thread in threads:

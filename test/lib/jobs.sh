@@ -47,7 +47,7 @@ MLC_ONLY_LONG_TAP=(tap:{214,036,091})
 # Those from 500 to 599 run on the plain build.
 mlc_tier_second()
 {
-	echo model-deltas lint:clang-tidy build-clang results:18
+	echo model-deltas model-replay lint:clang-tidy build-clang results:18
 	mlc_tap_jobs 5 | sed 's/^/plain:/'
 	echo tap:{265,093,080} history plain:installcheck clients:examples tap:{410,276,035,260,010,323,362,345}
 	echo clients:{asyncio,node-redis,many,sessions,python_only,guests,replies,imports,sharing,pgpool} django:{commands,sharing}
@@ -72,7 +72,7 @@ mlc_tier_third()
 
 	# These have a long form.
 	echo long:{plain:installcheck,history,storefront,clients:{files,sessions,node},django:commands} "${MLC_ONLY_LONG_TAP[@]/#/long:}"
-	echo long:tap:{410,345,362,395,277,322,080,093,265,035,001,002,003,004,005,006,007,008,009,010,011,015,018,019}
+	echo long:tap:{410,345,362,395,398,277,322,080,093,265,035,001,002,003,004,005,006,007,008,009,010,011,015,018,019}
 	echo long:tap:{030,031,034,038,060,082,100,101,102,103,104,106,133,170,230,231,233,272,275,423}
 
 	# 15.1 is the oldest release that conda-forge can install.

@@ -71,9 +71,9 @@ my $count = 'SELECT count(*) FROM sale';
 my $touch = 'INSERT INTO sale VALUES (1); DELETE FROM sale WHERE id = 1; INSERT INTO sale VALUES (1)';
 my $query = loaded($count);
 
-is(ask(skipping('delta-stall'), $query), 3000, 'the deadline of an attempt does not cancel the statement');
-like(ask(skipping('delta-stall', 'delta-late-cancel'), $query), qr/due to user request/, 'a cancellation at the same moment does');
-is(ask(skipping('delta-stall', 'delta-late-cancel', 'timelimit-deferred'), $query), 3000, '... but not without timelimit-deferred');
+is(ask(skipping('delta-untimed', 'delta-stall'), $query), 3000, 'the deadline of an attempt does not cancel the statement');
+like(ask(skipping('delta-untimed', 'delta-stall', 'delta-late-cancel'), $query), qr/due to user request/, 'a cancellation at the same moment does');
+is(ask(skipping('delta-untimed', 'delta-stall', 'delta-late-cancel', 'timelimit-deferred'), $query), 3000, '... but not without timelimit-deferred');
 
 $query = loaded($count);
 other("SELECT pg_advisory_lock(classid, objid) FROM mlcache.fault_lock('delta-attempt')");

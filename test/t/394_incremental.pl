@@ -23,11 +23,7 @@ CONF
 $node->start;
 $node->safe_psql('postgres', 'CREATE EXTENSION mlcache; CREATE EXTENSION citext; SELECT mlcache.cache_results(); CREATE ROLE one');
 
-# "a* SQL" stands for the two misses after which a statement is maintained.
-my $scenes = do { local $/ = undef; <DATA> };
-$scenes =~ s/^(\w)\* (.*(?:\n\t.*)*)/$1! $2\n$1!/gm;
-$MlcScenes::rechecks = 'recheck=skip,delta-costs=skip,delta-lock-timeout=skip,delta-account';
-MlcScenes::run($scenes);
+MlcScenes::run_maintained(do { local $/ = undef; <DATA> });
 done_testing();
 
 __DATA__

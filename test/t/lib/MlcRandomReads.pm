@@ -5,24 +5,37 @@ package MlcRandomReads;
 use strict;
 use warnings;
 use FindBin;
+use MlcNode;
 use MlcTest;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
 my $history = "$FindBin::RealBin/../history";
-my $node;
+my ($node, $reader);
 
 sub sql { my ($text) = @_; return $node->safe_psql('postgres', $text) }
+sub of_reader { my ($text) = @_; return $reader->safe_psql('postgres', "SET mlcache.result_cache = off; $text") }
 
 sub start
 {
 	my (@settings) = @_;
 
-	$node = MlcTest->new_node('primary',
+	$reader = $node = MlcTest->new_node('primary',
 		join "\n", 'mlcache.l1_size = 1MB', 'deadlock_timeout = 50ms', 'log_statement = none', 'jit = off', @settings);
 	$node->start;
 	sql('CREATE EXTENSION mlcache;' . slurp_file("$history/rechecks.sql"));
 	return $node;
+}
+
+# From now on the reads go to a standby.
+sub add_standby
+{
+	$node->backup('backup');
+	$reader = MlcNode->new('standby');
+	$reader->init_from_backup($node, 'backup', has_streaming => 1);
+	$reader->append_conf('postgresql.conf', "hot_standby_feedback = on\nmax_standby_streaming_delay = -1\nwal_retrieve_retry_interval = 50ms");
+	$reader->start;
+	return $reader;
 }
 
 # Returns what the script has printed.
@@ -30,6 +43,9 @@ sub play
 {
 	my ($reads, @without) = @_;
 
+	local $ENV{MLC_STANDBY} = $reader == $node ? '' : $reader->connstr('postgres');
+
+	$node->wait_for_catchup($reader) if $reader != $node;
 	return join '', run_command([ $ENV{MLC_PYTHON} // '/usr/bin/python3', "$history/rechecks.py",
 		$ENV{MLC_HISTORY_SEED} // 1, $reads, $node->connstr('postgres'), @without ]);
 }
@@ -44,7 +60,7 @@ sub right_and_verified
 	for (1 .. 4)
 	{
 		like(play($reads, @without), qr/\A\d+ reads were right$/, 'every read is right');
-		$kept = sql("SELECT sum($counter) FROM mlcache.stat_results WHERE query !~ 'flood'");
+		$kept = of_reader("SELECT sum($counter) FROM mlcache.stat_results WHERE query !~ 'flood'");
 		last if $kept > $reads / 10;
 	}
 	cmp_ok($kept, '>', $reads / 10, "many were $counter");
@@ -52,8 +68,8 @@ sub right_and_verified
 
 	sql('ALTER DATABASE postgres SET mlcache.result_verify = 1');
 	like(play($reads / 2, @without), qr/\A\d+ reads were right$/, 'every read of a dry run is right');
-	note sql('TABLE mlcache.stat_result_verify');
-	is(sql('SELECT matches > 0, mismatches FROM mlcache.stat_result_verify'), 't|0', 'and it raises no alarm');
+	note of_reader('TABLE mlcache.stat_result_verify');
+	is(of_reader('SELECT matches > 0, mismatches FROM mlcache.stat_result_verify'), 't|0', 'and it raises no alarm');
 	sql('ALTER DATABASE postgres RESET mlcache.result_verify');
 	return;
 }
@@ -64,6 +80,7 @@ sub wrong_without
 
 	like(play(200_000, @without), qr/AssertionError: wrong read/, "without $without[0], a read is wrong");
 	$node->restart;
+	$reader->restart if $reader != $node;
 	sql("ROLLBACK PREPARED '$_'") for split /\n/, sql('SELECT gid FROM pg_prepared_xacts');
 	return;
 }

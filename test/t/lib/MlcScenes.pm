@@ -162,4 +162,13 @@ sub run
 	}
 }
 
+# Maintains all that can be.  "a* SQL" stands for the two misses after which a statement is.
+sub run_maintained
+{
+	my ($text) = @_;
+
+	local $rechecks = 'recheck=skip,delta-costs=skip,delta-lock-timeout=skip,delta-account';
+	run($text =~ s/^(\w)\* (.*(?:\n\t.*)*)/$1! $2\n$1!/gmr);
+}
+
 1;

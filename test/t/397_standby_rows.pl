@@ -1,0 +1,164 @@
+# mlcache.standby_rows: each rule that keeps the rechecks and deltas of a standby exact.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::RealBin/lib";
+use MlcNode;
+use MlcScenes;
+use MlcWait;
+use Test::More;
+
+my $primary = $MlcScenes::primary = MlcNode->new('primary');
+$primary->init(allows_streaming => 1);
+$primary->append_conf('postgresql.conf', <<'CONF');
+shared_preload_libraries = mlcache
+max_prepared_transactions = 2
+mlcache.l1_size = 1MB
+mlcache.standby_rows = on
+mlcache.fault_points = 'results-worker=skip'
+CONF
+$primary->start;
+$primary->safe_psql('postgres', 'CREATE EXTENSION mlcache; SELECT mlcache.cache_results(); CREATE TABLE item AS SELECT 0 AS v');
+$primary->backup('backup');
+
+my $standby = $MlcScenes::standby = MlcNode->new('standby');
+$standby->init_from_backup($primary, 'backup', has_streaming => 1);
+$standby->append_conf('postgresql.conf', "max_standby_streaming_delay = 0\nhot_standby_feedback = on");
+$standby->start;
+
+sub written { my ($sql) = @_; MlcScenes::observe($primary, "RESET search_path; $sql"); return MlcScenes::replayed() }
+sub on_standby { my ($sql) = @_; return MlcScenes::observe($standby, $sql) }
+
+my ($rechecks, $deltas) = split /^----\n/m, do { local $/ = undef; <DATA> };
+
+written('UPDATE item SET v = 1');
+$standby->safe_psql('postgres', 'TABLE item');
+$MlcScenes::rechecks = 'recheck-slow';
+MlcScenes::run($rechecks);
+
+written('ALTER DATABASE postgres SET mlcache.result_incremental = on');
+MlcScenes::run_maintained($deltas);
+
+my $forced = join ',', map { "$_=skip" } qw(results-admission results-worker delta-account);
+
+# Returns a session that has run a new statement so often, and the statement.
+sub reader
+{
+	my ($name, $runs) = @_;
+	my $wire = MlcScenes::session($standby, application_name => $name, 'mlcache.fault_points' => $forced);
+	my $query = "SELECT count(*) AS $name FROM item";
+
+	$wire->run([ ([ $query, 0 ]) x $runs ]);
+	return ($wire, $query);
+}
+
+sub begin_until_wait
+{
+	my ($wire, $query, $faults, $event) = @_;
+
+	$wire->run([ [ "SET mlcache.fault_points = '$forced,$faults'", 0 ] ]);
+	$wire->put('Q', "$query\0");
+	return MlcWait::wait_for($event, sub { on_standby("SELECT wait_event_type FROM pg_stat_activity WHERE query = '$query'") eq $event });
+}
+
+for my $case ([ 'conflict', '', qr/ERROR: +canceling statement due to conflict/ ], [ 'unguarded', ',standby-conflict=skip', qr/FATAL/ ])
+{
+	my ($name, $without, $outcome) = @$case;
+	my ($wire, $query) = reader($name, 1);
+
+	begin_until_wait($wire, $query, "delta-stall=skip$without", 'Extension');
+	written('BEGIN; LOCK item; UPDATE item SET v = 2; COMMIT');
+	$wire->answer;
+	like($wire->{err}, $outcome, $without ? '... but not without standby-conflict' : 'a conflict with recovery leaves the session of an attempt alive');
+}
+
+my ($wire, $query) = reader('promoted', 2);
+my $pause = 'delta-lock-timeout=skip,delta-before-snapshot=wait';
+
+written('INSERT INTO item VALUES (1)');
+on_standby("SELECT pg_advisory_lock(classid, objid) FROM mlcache.fault_lock('delta-before-snapshot')");
+begin_until_wait($wire, $query, $pause, 'Lock');
+written('INSERT INTO item VALUES (1)');
+$standby->promote;
+on_standby('SELECT pg_advisory_unlock_all()');
+$wire->answer;
+is($wire->{out}, "3\n", 'a delta that a promotion overtakes misses no commit');
+
+done_testing();
+
+__DATA__
+# a recheck tests old and new rows, in any column
+A! SELECT sum(v) FROM t WHERE w < 5
+a: INSERT INTO t VALUES (3, 1, 7); UPDATE t SET v = 2 WHERE id = 3
+A=
+a: UPDATE t SET w = 4 WHERE id = 3
+A!
+a: UPDATE t SET w = 8 WHERE id = 3
+A!
+a: DELETE FROM t WHERE id = 3
+A=
+
+# rows that only the primary has logged are a gap [standby-own-ring]
+a! SELECT sum(v) FROM t WHERE w < 5
+A!
+a: SET mlcache.standby_rows = off; INSERT INTO t VALUES (3, 1, 0)
+A!
+
+# so is the note of another release
+A! SELECT sum(v) FROM t WHERE w < 5
+a: SET mlcache.fault_points = 'results-release=skip'; INSERT INTO t VALUES (3, 1, 7)
+A!
+
+# a long value is not tested
+a: CREATE TABLE n (x text)
+A! SELECT count(*) FROM n WHERE x LIKE '%a'
+a: INSERT INTO n VALUES ('b'), (NULL), (repeat('b', 60))
+A=
+a: INSERT INTO n VALUES (repeat('a', 70))
+A!
+----
+# deltas follow joins, savepoints that stay, and prepared transactions
+A* SELECT w, count(*), sum(t.v + u.v) FROM t JOIN u USING (id) GROUP BY w ORDER BY w
+a: BEGIN; SAVEPOINT s; INSERT INTO t VALUES (3, 5, NULL); INSERT INTO u VALUES (3, 1), (2, 2); COMMIT
+A=
+a: BEGIN; DELETE FROM t WHERE id = 1; PREPARE TRANSACTION 'SCENE'
+A=
+a: COMMIT PREPARED 'SCENE'
+A=
+
+# a table's rows are sent whole or not at all [standby-whole]
+A* SELECT count(*) FROM u
+a: INSERT INTO u VALUES (2, 0); SET LOCAL mlcache.standby_rows = off; INSERT INTO u VALUES (3, 0)
+A!
+a: INSERT INTO u SELECT generate_series(1, 256)
+A=
+a: INSERT INTO u SELECT generate_series(1, 257)
+A!
+
+# rows that a savepoint has taken back [standby-savepoint]
+A* SELECT count(*) FROM t
+a: BEGIN; SAVEPOINT s; INSERT INTO t VALUES (3, 0, 0); ROLLBACK TO s; INSERT INTO t VALUES (4, 0, 0); COMMIT
+A!
+
+# a commit that is replayed between the lookup and the snapshot [standby-catch-up]
+A* SELECT count(*) FROM t
+a: INSERT INTO t VALUES (3, 0, 0)
+A@ delta-before-snapshot
+A&
+a: INSERT INTO t VALUES (4, 0, 0)
+A<
+B=
+
+# a transaction that was running at the load [standby-subxip]
+a: BEGIN; INSERT INTO t VALUES (3, 0, 0)
+b: INSERT INTO t VALUES (4, 0, 0)
+A* SELECT count(*) FROM t
+a: COMMIT
+A=
+
+# an older snapshot takes commits back
+A* SELECT count(*) FROM t
+B: BEGIN ISOLATION LEVEL REPEATABLE READ; VALUES (1)
+a: INSERT INTO t VALUES (3, 0, 0)
+A=
+B=
