@@ -86,15 +86,22 @@ mlc_subscription_counts(Oid relid)
 }
 
 bool
-mlc_subscription_is_cached(Oid relid)
+mlc_subscription_is_watched(Oid relid)
 {
 	Oid			watcher = mlc_watched_function();
-	bool		cached = get_rel_relkind(relid) != '\0' && mlc_rule_with_ancestors(relid) != NIL;
+	bool		watched = false;
 	SysScanDesc scan = mlc_catalog_begin(TriggerRelationId, TriggerRelidNameIndexId, NULL, Anum_pg_trigger_tgrelid, relid);
 
 	foreach_ptr(FormData_pg_trigger, trigger, mlc_catalog_forms(scan))
-		cached |= trigger->tgfoid == watcher;
-	return cached;
+		watched |= trigger->tgfoid == watcher;
+	return watched;
+}
+
+bool
+mlc_subscription_is_cached(Oid relid)
+{
+	return mlc_subscription_is_watched(relid) ||
+		(get_rel_relkind(relid) != '\0' && mlc_rule_with_ancestors(relid) != NIL);
 }
 
 static void

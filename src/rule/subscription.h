@@ -43,6 +43,9 @@ extern List *mlc_subscription_tables(void);
 /* May a read with a bound see this subscribed table?  Any may while a table is watched. */
 extern bool mlc_subscription_counts(Oid relid);
 
+/* Is the table watched?  Does not lock it. */
+extern bool mlc_subscription_is_watched(Oid relid);
+
 /* Has the table a rule, or is it watched?  Does not lock it. */
 extern bool mlc_subscription_is_cached(Oid relid);
 

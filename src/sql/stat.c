@@ -36,6 +36,7 @@
 #include "redis/script.h"
 #include "redis/server.h"
 #include "results/verify.h"
+#include "rule/subscription.h"
 #include "rule/watched.h"
 #include "session/refusal.h"
 #include "shm/directory.h"
@@ -540,6 +541,19 @@ check_relay(ReturnSetInfo *rsinfo)
 		   "Look into the server log; mlcache.relay_enabled must be on, and max_worker_processes leave room.");
 }
 
+/* An unwatched table costs only hits, so the setup is in order all the same. */
+static void
+check_subscribed(ReturnSetInfo *rsinfo)
+{
+	foreach_ptr(MlcSubscribedTable, table, mlc_subscription_tables())
+	{
+		if (!mlc_subscription_is_watched(table->relid))
+			report(rsinfo, "subscribed table", true,
+				   psprintf("It is not watched, so each replicated write invalidates all results that read %s. See mlcache.watch().",
+							DatumGetCString(DirectFunctionCall1(regclassout, ObjectIdGetDatum(table->relid)))), NULL);
+	}
+}
+
 static void
 check_results(ReturnSetInfo *rsinfo)
 {
@@ -549,6 +563,7 @@ check_results(ReturnSetInfo *rsinfo)
 		report(rsinfo, "result cache", true, "It is on, and needs track_counts and L1.", NULL);
 	foreach_ptr(MlcHealthFinding, finding, findings)
 		report(rsinfo, "result cache", false, finding->detail, finding->advice);
+	check_subscribed(rsinfo);
 }
 
 /* mlcache.check_setup() */
