@@ -64,7 +64,7 @@ mlc_tier_third()
 	printf 'release:%s\n' "${MLC_RELEASES[@]:1:${#MLC_RELEASES[@]}-2}"
 
 	# Between them these TAP files reach every worker, every kind of rule and every kind of Redis.
-	echo sanitize:{regress,cached:regress,pgsuite,cached:isolation,isolation,planted}
+	echo sanitize:{regress,cached:regress,maintained:regress,pgsuite,cached:isolation,isolation,planted}
 	echo sanitize:tap:{277,213,001,002,004,009,011,013,016,019,030,033,034,037,040,050,060,061,071,090,103}
 	echo sanitize:tap:{140,170,171,180,185,190,196,200,202,211,272,278,401,403,422,450,451,452,500}
 	# 352 starts no server.

@@ -1,8 +1,11 @@
-"""repeat.py LISTEN SERVER: a proxy between unix sockets that turns loads into hits.
+"""repeat.py LISTEN SERVER MODE: a proxy between unix sockets that turns loads into hits.
 
 With the fault point "results-silence", the server says when the result cache has stored a
 statement.  The proxy drops that answer and sends the statement again, so the client gets the
 hit.  It repeats only simple queries of one statement, and prints a line for each.
+
+In the MODE "maintained", groups that no ORDER BY sorts may come in another order.  If the rows are
+otherwise the same, the client gets the first order.
 
 A session's first transaction after another's DDL stores nothing, and in the isolation suite
 that is nearly every one.  So an empty query goes before each BEGIN.
@@ -16,6 +19,7 @@ import sys
 from typing import Iterator
 
 STORED = b"\0Mmlcache: stored\0"
+ENDS_SORTED = re.compile(rb"ORDER\s+BY([^()]|\([^()]*\))*$", re.I)
 EMPTY_QUERY = b"Q\0\0\0\5\0"
 OTHER_NOTICES = b"SWARNING\0Mthe repeated statement has sent other notices\0\0"
 
@@ -38,6 +42,7 @@ class Answer:
         self.first = first
         self.held: list[bytes] = []
         self.notices: list[bytes] = []
+        self.rows: list[bytes] = []
         self.stored = False
         self.statements = 0
 
@@ -63,6 +68,12 @@ class Session:
                     self.server.sendall(EMPTY_QUERY)
                 self.server.sendall(self.request)
 
+    def in_first_order(self, answer: Answer) -> list[bytes]:
+        may_differ = sys.argv[3] == "maintained" and not ENDS_SORTED.search(self.request)
+        if may_differ and answer.first and sorted(answer.rows) == sorted(answer.first.rows):
+            return answer.first.rows
+        return answer.rows
+
     def passes(self, message: bytes) -> bytes:
         """Returns what the client gets now.  Notices do not wait, since a step may block next."""
         answer, kind = self.answer, message[:1]
@@ -79,7 +90,8 @@ class Session:
         if kind in b"TDC" and self.request[:1] == b"Q":
             answer.held.append(message)
             return b""
-        held, answer.held = b"".join(answer.held), []
+        answer.rows, answer.held = answer.held, []
+        held = b"".join(self.in_first_order(answer))
         if kind != b"Z":
             return held + message
         self.answer = Answer()
