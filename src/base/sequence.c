@@ -16,9 +16,8 @@
 #include "storage/lmgr.h"
 #include "utils/fmgrprotos.h"
 
-/* 0 if it has never been used. */
-static int64
-last_value(Oid seqid)
+int64
+mlc_sequence_last(Oid seqid)
 {
 	LOCAL_FCINFO(fcinfo, 1);
 	Datum		value;
@@ -40,7 +39,7 @@ mlc_sequence_advance(Oid seqid, int count)
 	GetUserIdAndSecContext(&user, &security);
 	SetUserIdAndSecContext(BOOTSTRAP_SUPERUSERID, security | SECURITY_LOCAL_USERID_CHANGE);
 	LockDatabaseObject(RelationRelationId, seqid, 0, ExclusiveLock);
-	last = last_value(seqid);
+	last = mlc_sequence_last(seqid);
 	(void) DirectFunctionCall2(setval_oid, ObjectIdGetDatum(seqid), Int64GetDatum(last + count));
 	UnlockDatabaseObject(RelationRelationId, seqid, 0, ExclusiveLock);
 	SetUserIdAndSecContext(user, security);

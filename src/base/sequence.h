@@ -10,6 +10,9 @@
 
 #include "postgres.h"
 
+/* Its last value, or 0 if it has never been used.  Needs the privilege to read it. */
+extern int64 mlc_sequence_last(Oid seqid);
+
 /* Returns the first of so many new values.  Nobody may call nextval() on that sequence. */
 extern int64 mlc_sequence_advance(Oid seqid, int count);
 

@@ -20,15 +20,12 @@
 
 #include "access/xact.h"
 #include "access/xlog.h"
+#include "base/sequence.h"
 #include "base/wal.h"
 #include "catalog/namespace.h"
-#include "catalog/pg_authid.h"
-#include "catalog/pg_class.h"
 #include "lock/fence.h"
 #include "lock/registry.h"
-#include "rule/disguise.h"
 #include "storage/lmgr.h"
-#include "utils/fmgrprotos.h"
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
 
@@ -36,36 +33,6 @@
 								 * token takes two */
 #define STEP 32					/* values that are drawn at once */
 #define RANGE (UNIT * STEP)
-
-/* The sequence's last value, or 0 if it has never been used. */
-static int64
-last_value(Oid seqid)
-{
-	LOCAL_FCINFO(fcinfo, 1);
-	Datum		value;
-
-	InitFunctionCallInfoData(*fcinfo, NULL, 1, InvalidOid, NULL, NULL);
-	fcinfo->args[0].value = ObjectIdGetDatum(seqid);
-	fcinfo->args[0].isnull = false;
-	value = pg_sequence_last_value(fcinfo);
-	return fcinfo->isnull ? 0 : DatumGetInt64(value);
-}
-
-/* Returns the first of STEP new values.  nextval() would change the session's lastval(). */
-static int64
-advance(Oid seqid)
-{
-	MlcDisguise disguise;
-	int64		last;
-
-	mlc_disguise_become(&disguise, BOOTSTRAP_SUPERUSERID);
-	LockDatabaseObject(RelationRelationId, seqid, 0, ExclusiveLock);
-	last = last_value(seqid);
-	(void) DirectFunctionCall2(setval_oid, ObjectIdGetDatum(seqid), Int64GetDatum(last + STEP));
-	UnlockDatabaseObject(RelationRelationId, seqid, 0, ExclusiveLock);
-	mlc_disguise_take_off(&disguise);
-	return last + 1;
-}
 
 /* The first token of a range that nobody has had. */
 static int64
@@ -86,7 +53,7 @@ draw_range(void)
 	XactReadOnly = false;
 	PG_TRY();
 	{
-		value = advance(seqid);
+		value = mlc_sequence_advance(seqid, STEP);
 	}
 	PG_FINALLY();
 	{
@@ -145,5 +112,5 @@ mlc_fence_was_used(void)
 		return false;
 	if (!ConditionalLockRelationOid(seqid, RowExclusiveLock))
 		return true;
-	return SearchSysCacheExists1(SEQRELID, ObjectIdGetDatum(seqid)) && last_value(seqid) != 0;
+	return SearchSysCacheExists1(SEQRELID, ObjectIdGetDatum(seqid)) && mlc_sequence_last(seqid) != 0;
 }
