@@ -17,6 +17,7 @@
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "analysis/datetime_input.h"
+#include "audit/consistency.h"
 #include "base/commit.h"
 #include "base/compat.h"
 #include "base/fault.h"
@@ -227,6 +228,7 @@ after_transaction(XactEvent event)
 		mlc_progress_end();
 
 	/* 3. Forget what lies in the transaction's memory. */
+	mlc_consistency_end(committed);
 	mlc_budget_abort();
 	mlc_stamp_end();
 	settle_ddl(false);
@@ -318,6 +320,7 @@ subtransaction_event(SubXactEvent event, SubTransactionId subxact, SubTransactio
 	{
 		mlc_commit_has_work = true; /* the error may have left mlc_rule_busy */
 		mlc_progress_abort();
+		mlc_consistency_abort_subxact(subxact);
 		mlc_depend_abort_subxact(subxact);
 		mlc_results_abort_subxact(subxact);
 		mlc_recording_abort_subxact(subxact);

@@ -19,6 +19,8 @@
 
 #include "audit/audit.h"
 #include "audit/walk.h"
+#include "base/list.h"
+#include "base/subxact.h"
 #include "l1/l1.h"
 #include "miscadmin.h"
 #include "model/keytype.h"
@@ -178,6 +180,41 @@ walk_l1(MlcAudit *audit, MlcRule *rule, const MlcSeen *seen)
 	MemoryContextDelete(context);
 }
 
+/* A part of a rule's audit that may fail alone. */
+typedef struct AuditPart
+{
+	MlcAudit   *audit;
+	MlcRule    *rule;
+	MlcLink    *server;			/* NULL: L1 */
+	MlcSeen    *l1_seen;
+} AuditPart;
+
+static void
+audit_part(void *arg)
+{
+	AuditPart  *part = arg;
+
+	if (part->server == NULL)
+		walk_l1(part->audit, part->rule, part->l1_seen);
+	else
+		foreach_ptr(MlcLink, node, mlc_remote_nodes(part->server, part->audit->timeout))
+			audit_node(part->audit, part->rule, part->server, node, part->l1_seen);
+}
+
+static void
+try_part(AuditPart *part)
+{
+	MlcAudit   *audit = part->audit;
+	MemoryContext old = MemoryContextSwitchTo(CurTransactionContext);
+	ErrorData  *error = list_member_ptr(audit->lost, part->server) ? NULL : mlc_subxact_try(audit_part, part);
+
+	if (audit->error == NULL)
+		audit->error = error;
+	if (error && ERRCODE_TO_CATEGORY(error->sqlerrcode) == ERRCODE_CONNECTION_EXCEPTION)
+		audit->lost = lappend(audit->lost, part->server);
+	MemoryContextSwitchTo(old);
+}
+
 void
 mlc_audit_rule(MlcAudit *audit, MlcRule *rule)
 {
@@ -186,18 +223,14 @@ mlc_audit_rule(MlcAudit *audit, MlcRule *rule)
 												  ALLOCSET_SMALL_SIZES);
 	MemoryContext old = MemoryContextSwitchTo(context);
 	MlcSeen		l1_seen;
-	ListCell   *lc;
 
 	mlc_seen_begin(&l1_seen);
-	foreach(lc, mlc_link_all(rule->nservers, rule->servers))
+	foreach_ptr(MlcLink, server, lappend(mlc_link_all(rule->nservers, rule->servers), NULL))
 	{
-		MlcLink    *server = lfirst(lc);
-		ListCell   *node;
+		AuditPart	part = {audit, rule, server, &l1_seen};
 
-		foreach(node, mlc_remote_nodes(server, audit->timeout))
-			audit_node(audit, rule, server, lfirst(node), &l1_seen);
+		try_part(&part);
 	}
-	walk_l1(audit, rule, &l1_seen);
 	MemoryContextSwitchTo(old);
 	MemoryContextDelete(context);
 }

@@ -15,8 +15,8 @@
 /*
  * Audits one rule on all its servers.  In a transaction that has written
  * nothing; locks the table in ACCESS SHARE mode.  What is passed to report is
- * good during the call.  Raises class 08 when a Redis is lost, 57014 when it
- * is cancelled, and what the rule's loader raises.
+ * good during the call.  Raises 57014 when it is cancelled.  Any other error, such
+ * as class 08 when a Redis is lost, ends only that server's part and is kept in audit->error.
  */
 extern void mlc_audit_rule(MlcAudit *audit, MlcRule *rule);
 

@@ -13,7 +13,8 @@
  * removes it on the way of all commits: WAL, relay, Redis.  The time from the
  * commit to the reply of the last server is the time of convergence.
  *
- * Each second is a transaction; a server that is not armed is left out.
+ * Each second is a transaction; a server that is not armed is left out.  While one is,
+ * no probe counts as arrived, and after the timeout each counts as overdue.
  *
  *-------------------------------------------------------------------------
  */
@@ -27,6 +28,7 @@
 #include "audit/recheck.h"
 #include "audit/remote.h"
 #include "audit/worker.h"
+#include "base/clock.h"
 #include "base/guc.h"
 #include "base/subxact.h"
 #include "commit/xact.h"
@@ -82,6 +84,8 @@ log_finding(void *arg, const MlcFinding *finding)
 	/* An application's key without a row may be a login, and so a secret. */
 	if (finding->verdict == MLC_VERDICT_ORPHAN && finding->rule->template->verbatim)
 		return;
+	if (mlc_finding_is_violation(finding))
+		mlc_consistency_found(finding->rule->relid);
 	if (logged++ < LOGGED_MAX)
 		ereport(LOG,
 				(errmsg("mlcache: cached copy \"%.*s\" on server \"%s\" is %s",
@@ -177,7 +181,7 @@ compare_page(MlcAudit *audit, MlcRemote *remote, const MlcRemotePage *page)
 				names[n++] = page->names[j];
 				rules[j] = NULL;
 			}
-		if (mlc_rule_names(rule->servers, rule->nservers, remote->server) && mlc_conn_is_open(remote->link->conn))
+		if (mlc_rule_names(rule->servers, rule->nservers, remote->server) && mlc_link_open(remote->link))
 		{
 			RuleStep	step = {audit, rule, remote, names, n};
 
@@ -212,7 +216,7 @@ compare_server(void *arg)
 							Max(10, Min(MLC_REMOTE_PAGE, 2 * (rate - audit.compared))));
 		mlc_remote_page(&remote, &position->cursor, &page);
 		compare_page(&audit, &remote, &page);
-		if (position->cursor.done || !mlc_conn_is_open(remote.link->conn))
+		if (position->cursor.done || !mlc_link_open(remote.link))
 			break;
 	}
 }
@@ -337,6 +341,9 @@ marker_is_gone(MlcLink *link)
 static void
 probe(void)
 {
+	static int64 skipping_since = 0;
+	List	   *marked = NIL;
+	bool		skips = false;
 	MlcRule    *rule;
 	List	   *links = NIL;
 	ListCell   *lc;
@@ -356,11 +363,25 @@ probe(void)
 		MlcLink    *link = mlc_link_node(lfirst(lc), marker_name(),
 										 strlen(marker_name()));
 
-		if (link && mlc_delivery_is_armed(link->serverid) && set_marker(link))
-			links = lappend(links, link);
+		if (link == NULL || !mlc_delivery_is_armed(link->serverid))
+		{
+			skips = true;
+			continue;
+		}
+
+		/* A Redis that is full takes no marker, and still gets removals. */
+		links = lappend(links, link);
+		if (set_marker(link))
+			marked = lappend(marked, link);
 	}
 	PopActiveSnapshot();
-	if (links == NIL)
+	if (!skips)
+		skipping_since = 0;
+	else if (skipping_since == 0)
+		skipping_since = mlc_clock_ms();
+	else if (mlc_clock_ms() - skipping_since >= PROBE_TIMEOUT)
+		mlc_consistency_probe(-1);
+	if (skips || links == NIL)
 	{
 		CommitTransactionCommand();
 		MemoryContextDelete(context);
@@ -382,7 +403,7 @@ probe(void)
 		TimestampTz now = GetCurrentTimestamp();
 
 		MemoryContextSwitchTo(context);
-		foreach(lc, links)
+		foreach(lc, marked)
 			arrived &= marker_is_gone(lfirst(lc));
 		mlc_consistency_probe(arrived ? now - committed : -1);
 	}

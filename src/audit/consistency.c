@@ -16,15 +16,19 @@
  */
 #include "postgres.h"
 
+#include "access/xact.h"
 #include "audit/consistency.h"
 #include "base/area.h"
 #include "miscadmin.h"
 #include "port/pg_bitutils.h"
 #include "shm/segment.h"
 #include "storage/lwlock.h"
+#include "utils/memutils.h"
 #include "utils/timestamp.h"
 
 #define DATABASES MLC_MAX_RELAYS	/* that are remembered */
+#define DAMAGES 64				/* tables with wrong copies that are told
+								 * apart */
 #define CELLS 60				/* the longest ring */
 #define SUB_BITS 2
 #define SUB (1 << SUB_BITS)		/* buckets an octave */
@@ -44,11 +48,19 @@ typedef struct Cell
 	uint32		buckets[BUCKETS];
 } Cell;
 
+/* A table with wrong copies.  The last of a database stands for all that find no other. */
+typedef struct Damage
+{
+	Oid			relid;
+	TimestampTz found_at;		/* 0: it has been repaired since */
+} Damage;
+
 typedef struct Database
 {
 	Oid			dbid;			/* under all's lock; 0: free */
 	int64		checked;		/* since the start of the server */
 	int64		violations;
+	Damage		damages[DAMAGES + 1];
 	Cell		rings[MLC_WINDOWS][CELLS];
 } Database;
 
@@ -69,6 +81,9 @@ static const struct
 };
 
 static Shared *shared = NULL;
+static List *repairing = NIL;	/* Oids of the tables that this transaction
+								 * repairs */
+static SubTransactionId repairing_in;	/* the last of them */
 
 static void
 attach(void *memory, bool found, LWLockPadded *locks)
@@ -163,6 +178,88 @@ mlc_consistency_checked(int64 checked, int64 violations)
 		}
 	}
 	LWLockRelease(shared->lock);
+}
+
+static bool
+is_recent(const Damage *damage)
+{
+	return damage->found_at > GetCurrentTimestamp() - USECS_PER_HOUR;
+}
+
+/* The table's entry, or else with "create" a new one, or else the last.  Under the lock. */
+static Damage *
+damage_of(Database *database, Oid relid, bool create)
+{
+	for (int i = 0; i < DAMAGES; i++)
+		if (database->damages[i].relid == relid)
+			return &database->damages[i];
+	for (int i = 0; i < DAMAGES && create; i++)
+	{
+		if (is_recent(&database->damages[i]))
+			continue;
+		database->damages[i].relid = relid;
+		return &database->damages[i];
+	}
+	return &database->damages[DAMAGES];
+}
+
+static void
+set_found_at(Oid relid, TimestampTz at)
+{
+	Database   *database;
+
+	LWLockAcquire(shared->lock, LW_EXCLUSIVE);
+	database = mine(at != 0);
+	if (database)
+		damage_of(database, relid, at != 0)->found_at = at;
+	LWLockRelease(shared->lock);
+}
+
+void
+mlc_consistency_found(Oid relid)
+{
+	set_found_at(relid, GetCurrentTimestamp());
+}
+
+void
+mlc_consistency_repairing(Oid relid)
+{
+	MemoryContext old = MemoryContextSwitchTo(TopTransactionContext);
+
+	repairing = lappend_oid(repairing, relid);
+	repairing_in = GetCurrentSubTransactionId();
+	MemoryContextSwitchTo(old);
+}
+
+void
+mlc_consistency_abort_subxact(SubTransactionId subxact)
+{
+	/* Earlier repairs go with it, which only leaves the finding. */
+	if (subxact <= repairing_in)
+		repairing = NIL;
+}
+
+void
+mlc_consistency_end(bool committed)
+{
+	for (int i = 0; committed && i < list_length(repairing); i++)
+		set_found_at(list_nth_oid(repairing, i), 0);
+	repairing = NIL;
+}
+
+List *
+mlc_consistency_unrepaired(void)
+{
+	List	   *relids = NIL;
+	Database   *database;
+
+	LWLockAcquire(shared->lock, LW_SHARED);
+	database = mine(false);
+	for (int i = 0; database && i <= DAMAGES; i++)
+		if (is_recent(&database->damages[i]))
+			relids = lappend_oid(relids, database->damages[i].relid);
+	LWLockRelease(shared->lock);
+	return relids;
 }
 
 static int
@@ -296,6 +393,7 @@ mlc_consistency_reset(void)
 	if (database)
 	{
 		database->checked = database->violations = 0;
+		memset(database->damages, 0, sizeof(database->damages));
 		memset(database->rings, 0, sizeof(database->rings));
 	}
 	LWLockRelease(shared->lock);

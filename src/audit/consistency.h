@@ -14,6 +14,7 @@
 #include "postgres.h"
 
 #include "datatype/timestamp.h"
+#include "nodes/pg_list.h"
 
 typedef enum MlcWindowKind
 {
@@ -42,6 +43,17 @@ extern void mlc_consistency_init(void);
 
 /* Counts for this database; forgets what is older than a day. */
 extern void mlc_consistency_checked(int64 checked, int64 violations);
+
+/* An audit of this table has found a wrong copy. */
+extern void mlc_consistency_found(Oid relid);
+
+/* This transaction has audited all of the table, and repairs what it has found. */
+extern void mlc_consistency_repairing(Oid relid);
+extern void mlc_consistency_abort_subxact(SubTransactionId subxact);
+extern void mlc_consistency_end(bool committed);
+
+/* The tables with a wrong copy in the last hour and no repair since.  InvalidOid: and others. */
+extern List *mlc_consistency_unrepaired(void);
 
 /* A probe arrived after so many microseconds; -1: not in time. */
 extern void mlc_consistency_probe(int64 us);

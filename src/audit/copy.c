@@ -269,15 +269,15 @@ mlc_copy_judge(const MlcCopy *copy, bool comparable)
 	if (may_be_missing(copy))
 		return copy->row.state == MLC_ROW_FOUND ? MLC_VERDICT_MISSING :
 			MLC_VERDICT_NOTHING;
-	if (!comparable || copy->row.state == MLC_ROW_MANY)
-		return MLC_VERDICT_FRESH;
+	if (!comparable || copy->row.state == MLC_ROW_MANY || copy->row.state == MLC_ROW_UNKNOWN)
+		return MLC_VERDICT_UNKNOWN;
 	if (copy->entry == NULL)
 		return copy->row.state == MLC_ROW_FOUND ? MLC_VERDICT_STALE :
 			MLC_VERDICT_FRESH;
 
 	/* It may also be the application's word for "no such row". */
 	if (mlc_entry_is_wrapped(copy->entry, copy->entrylen))
-		return MLC_VERDICT_FRESH;
+		return MLC_VERDICT_UNKNOWN;
 	if (copy->row.state != MLC_ROW_FOUND)
 		return MLC_VERDICT_ORPHAN;
 	return compare(copy);
@@ -315,6 +315,8 @@ mlc_verdict_name(MlcVerdict verdict)
 			return "corrupt";
 		case MLC_VERDICT_UNGUARDED:
 			return "unguarded";
+		case MLC_VERDICT_UNKNOWN:
+			return "unknown";
 		case MLC_VERDICT_NOTHING:
 			return "nothing";
 	}

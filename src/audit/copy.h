@@ -25,6 +25,7 @@ typedef enum MlcVerdict
 	MLC_VERDICT_ORPHAN,			/* no row has this key */
 	MLC_VERDICT_CORRUPT,		/* not even of the form that the rule gives */
 	MLC_VERDICT_UNGUARDED,		/* written past the protocol */
+	MLC_VERDICT_UNKNOWN,		/* nobody can say what it should be */
 	MLC_VERDICT_NOTHING			/* nothing is cached */
 } MlcVerdict;
 

@@ -437,6 +437,8 @@ settle_once(MlcSuspects *suspects)
 				if (verdict == MLC_VERDICT_FRESH && !list[i].kept)
 					audit->counts[MLC_VERDICT_FRESH]++;
 			}
+			else if (verdict == MLC_VERDICT_UNKNOWN)
+				audit->incomparable++;
 			else if (is_proven(suspects, &list[i], &copies[i], verdict))
 				report(suspects, &copies[i], verdict, position);
 			else if (list[i].round < MAX_ROUNDS)
@@ -454,7 +456,7 @@ settle_once(MlcSuspects *suspects)
 				 * equal
 				 */
 				audit->explained++;
-				audit->counts[MLC_VERDICT_FRESH]++;
+				audit->incomparable++;
 			}
 		}
 	MemoryContextSwitchTo(suspects->owner);

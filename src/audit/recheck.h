@@ -35,10 +35,18 @@ typedef struct MlcFinding
 	const char *detail;			/* a sentence */
 } MlcFinding;
 
+/* Does it count in the view "consistency"? */
+static inline bool
+mlc_finding_is_violation(const MlcFinding *finding)
+{
+	return finding->verdict != MLC_VERDICT_MISSING && !(finding->rule && finding->rule->template->verbatim);
+}
+
 typedef struct MlcAudit
 {
 	/* set by the caller */
 	double		sample;			/* share of the keys, 0 to 1 */
+	uint64		seed;			/* which of them */
 	int			timeout;		/* ms to wait for the relay */
 	void		(*report) (void *arg, const MlcFinding *finding);
 	void	   *arg;
@@ -46,12 +54,17 @@ typedef struct MlcAudit
 	/* counted */
 	int64		compared;		/* at first sight, fresh or not */
 	int64		counts[MLC_VERDICTS];
-	int64		incomparable;	/* values in the format of an application */
+	int64		incomparable;	/* in the format of an application, or without
+								 * a row to compare with */
 	int64		explained;		/* differed at first, rightly */
 	int64		unsettled;		/* nobody can say: the relay was too far
 								 * behind */
 
-	/* of those, what audit/consistency has been told of */
+	/* what has failed, while the rest went on */
+	ErrorData  *error;			/* the first; in the transaction's memory */
+	List	   *lost;			/* of MlcLink, likewise: not waited for again */
+
+	/* of the counts, what audit/consistency has been told of */
 	int64		told_checked;
 	int64		told_violations;
 } MlcAudit;

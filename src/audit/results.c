@@ -52,6 +52,13 @@ judge(MlcCopy *copy, text * value)
 	copy->row.payload = VARDATA_ANY(value);
 	copy->row.len = VARSIZE_ANY_EXHDR(value);
 	verdict = mlc_copy_judge(copy, true);
+
+	/*
+	 * Only we store these entries, so none is in the format of an
+	 * application.
+	 */
+	if (verdict == MLC_VERDICT_UNKNOWN)
+		return MLC_VERDICT_CORRUPT;
 	if (verdict == MLC_VERDICT_STALE && copy->entrylen == copy->row.len &&
 		mlc_checksum_equal(mlc_checksum_of_json(copy->entry, copy->entrylen),
 						   mlc_checksum_of_json(copy->row.payload, copy->row.len)))

@@ -24,10 +24,11 @@
 #include "executor/spi.h"
 #include "miscadmin.h"
 #include "read/load.h"
-#include "rule/bound.h"
 #include "rule/disguise.h"
 #include "rule/equal.h"
+#include "rule/hint.h"
 #include "rule/rule.h"
+#include "shm/trouble.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
@@ -59,6 +60,7 @@ struct MlcRows
 	Column		columns[MLC_KEY_MAX_COLUMNS];
 	bool		exact;			/* equal keys have equal texts */
 	bool		comparable;
+	bool		has_failed;		/* the loader, and that has been said */
 	bool		probes;			/* it only asks whether there are rows */
 	SPIPlanPtr	plan;			/* of the join; NULL: key by key */
 	SPITupleTable *table;		/* of the last join: payloads lie in it */
@@ -420,6 +422,37 @@ load_one(MlcRows *rows, MlcCopy *copy)
 		copy->row.state = MLC_ROW_MANY;
 }
 
+/* Loads key by key, from the next one on. */
+static void
+load_keys(void *arg)
+{
+	KeyBatch   *keys = arg;
+
+	for (; keys->next < keys->nkeys; keys->next++)
+	{
+		/* A key with an array has no join, and a loader needs a stored rule. */
+		if (keys->rows->probes && keys->rows->rule->loader == NULL)
+			keys->wanted[keys->next]->row.state = MLC_ROW_UNKNOWN;
+		else
+			load_one(keys->rows, keys->wanted[keys->next]);
+	}
+}
+
+/* The auditor meets the same failure each second, so it logs only the first. */
+static void
+report_failure(const MlcRule *rule, const ErrorData *error)
+{
+	static const MlcTroubleKind unaudited = {.name = "keys not audited",.lifetime = 60};
+	bool		is_new = mlc_trouble_report(MyDatabaseId, &unaudited, rule->key,
+											"Its loader fails for keys that are cached, so they were not compared.",
+											psprintf("SELECT * FROM mlcache.audit(%s); -- warns of the error", mlc_hint_regclass(rule->relid)));
+
+	if (is_new || !IsBackgroundWorker)
+		ereport(WARNING,
+				(errcode(error->sqlerrcode),
+				 errmsg("keys of cache rule '%s' could not be audited: %s", rule->key, error->message)));
+}
+
 void
 mlc_rows_load(MlcRows *rows, MlcCopy *copies, int n)
 {
@@ -450,13 +483,15 @@ mlc_rows_load(MlcRows *rows, MlcCopy *copies, int n)
 	if (rows->plan && keys.nkeys > 0)
 		join(rows, keys.wanted, keys.nkeys, keys.values);
 	mlc_disguise_take_off(&disguise);
-	for (int i = 0; i < keys.nkeys && !rows->plan; i++)
+	for (keys.next = 0; !rows->plan && (error = mlc_subxact_try(load_keys, &keys)) != NULL; keys.next++)
 	{
-		/* A key with an array has no join, and a loader needs a stored rule. */
-		if (rows->probes && rows->rule->loader == NULL)
-			keys.wanted[i]->row.state = MLC_ROW_UNKNOWN;
-		else
-			load_one(rows, keys.wanted[i]);
+		/* The next key would wait for the same lock. */
+		if (mlc_subxact_is_transient(error))
+			ReThrowError(error);
+		keys.wanted[keys.next]->row.state = MLC_ROW_UNKNOWN;
+		if (!rows->has_failed)
+			report_failure(rows->rule, error);
+		rows->has_failed = true;
 	}
 	MemoryContextSwitchTo(old);
 }
@@ -511,10 +546,7 @@ open_walk(MlcRows *rows)
 						 quote_identifier(rule->template->columns[i]));
 	appendStringInfoString(&query, " FROM ");
 	mlc_load_table(rule, &query);
-	if (rule->filter)
-		appendStringInfoString(&query, " WHERE $0");
-	plan = SPI_prepare_params(query.data, mlc_bound_parser_setup,
-							  mlc_bound_source(rule, MLC_BOUND_FILTER), 0);
+	plan = SPI_prepare(query.data, 0, NULL);
 	rows->portal = SPI_cursor_open(NULL, check_plan(rows, plan), NULL, NULL, true);
 }
 

@@ -51,7 +51,7 @@ bool
 mlc_walk_in_sample(MlcAudit *audit, const char *key, uint32 keylen)
 {
 	return audit->sample >= 1.0 ||
-		hash_bytes_extended((const unsigned char *) key, keylen, 0) <
+		hash_bytes_extended((const unsigned char *) key, keylen, audit->seed) <
 		(uint64) (audit->sample * (double) PG_UINT64_MAX);
 }
 
@@ -66,6 +66,8 @@ mlc_walk_judge(MlcWalk *walk, const MlcCopy *copy, XLogRecPtr position, bool ord
 	walk->audit->compared++;
 	if (verdict == MLC_VERDICT_FRESH)
 		walk->audit->counts[MLC_VERDICT_FRESH]++;
+	else if (verdict == MLC_VERDICT_UNKNOWN)
+		walk->audit->incomparable++;
 	else
 		mlc_recheck_add(walk->suspects, copy, verdict, ordered, position);
 	return true;

@@ -16,9 +16,13 @@
 #include "audit/consistency.h"
 #include "audit/results.h"
 #include "audit/statements.h"
+#include "base/commit.h"
 #include "base/compat.h"
 #include "base/guc.h"
+#include "base/list.h"
+#include "catalog/pg_inherits.h"
 #include "commit/xact.h"
+#include "common/pg_prng.h"
 #include "fmgr.h"
 #include "funcapi.h"
 #include "invalidate/config.h"
@@ -47,6 +51,7 @@ typedef struct Report
 	ReturnSetInfo *rsinfo;
 	bool		repair;
 	const MlcAudit *audit;
+	Oid			relid;
 	char	   *table;
 	StringInfoData found;		/* the first of them, for an error's context */
 } Report;
@@ -74,9 +79,35 @@ check_rights(Oid relid, bool repair)
 						 quote_identifier(GetUserNameFromId(GetUserId(), false)))));
 }
 
-static void
-check_transaction(bool has_results)
+/* May this transaction have written the table, or another that its rules are known to read? */
+static bool
+may_have_written(Oid relid, List *rules)
 {
+	List	   *tables = find_all_inheritors(relid, NoLock, NULL);
+	ListCell   *lc;
+
+	foreach_ptr(MlcRule, rule, rules)
+	{
+		foreach_ptr(MlcRule, source, lcons(rule, rule->document ? list_copy(mlc_rule_sources(rule->id)) : NIL))
+			tables = list_concat(tables, find_all_inheritors(source->relid, NoLock, NULL));
+	}
+	foreach(lc, tables)
+	{
+		LOCKTAG		tag;
+
+		SET_LOCKTAG_RELATION(tag, MyDatabaseId, lfirst_oid(lc));
+		for (LOCKMODE mode = RowExclusiveLock; mode <= AccessExclusiveLock; mode++)
+			if (mlc_lock_held_by_me(&tag, mode))
+				return true;
+	}
+	return false;
+}
+
+static void
+check_transaction(Oid relid, List *rules, bool has_results)
+{
+	static TimestampTz audited_in = 0;
+
 	if (RecoveryInProgress() && !has_results)
 		ereport(ERROR,
 				(errcode(ERRCODE_READ_ONLY_SQL_TRANSACTION),
@@ -85,8 +116,14 @@ check_transaction(bool has_results)
 				 errhint("Call the function on the primary.")));
 	mlc_segment_require();
 
-	/* what this transaction has written is in its snapshots, and nowhere else */
-	if (TransactionIdIsValid(GetTopTransactionIdIfAny()))
+	/*
+	 * What this transaction has written is in its snapshots, and nowhere
+	 * else.  But a job that stores its findings must not fail just when there
+	 * are some.
+	 */
+	if (!TransactionIdIsValid(GetTopTransactionIdIfAny()))
+		audited_in = GetCurrentTransactionStartTimestamp();
+	else if (audited_in != GetCurrentTransactionStartTimestamp() || may_have_written(relid, rules))
 		ereport(ERROR,
 				(errcode(ERRCODE_ACTIVE_SQL_TRANSACTION),
 				 errmsg("an audit is not possible in a transaction that has written"),
@@ -159,7 +196,14 @@ put_finding(void *arg, const MlcFinding *finding)
 							 timestamptz_to_str(finding->committed));
 		appendStringInfoChar(&detail, '.');
 	}
-	if (report->repair && rule == NULL)
+	if (mlc_finding_is_violation(finding))
+		mlc_consistency_found(rule ? rule->relid : report->relid);
+
+	/*
+	 * An invalidation would keep the wrong value for readers who accept a
+	 * stale one.
+	 */
+	if (report->repair && (rule == NULL || (rule->stale > 0 && rule->action != MLC_OP_REPLICATE)))
 		mlc_xact_add_free(MLC_OP_DELETE, finding->key, finding->keylen, NULL, 0);
 	else if (report->repair)
 		mlc_xact_add(rule, rule->action == MLC_OP_REPLICATE ||
@@ -292,18 +336,20 @@ mlc_sql_audit(PG_FUNCTION_ARGS)
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("sample must be between 0 and 1"),
 				 errdetail("It is the share of the keys to compare: 0.01 is one in a hundred.")));
+	audit.seed = pg_prng_uint64(&pg_global_prng_state);
 	audit.timeout = mlc_audit_timeout;
 	audit.report = put_finding;
 	audit.arg = &report;
 	memset(&report, 0, sizeof(report));
 	report.rsinfo = rsinfo;
 	report.audit = &audit;
+	report.relid = relid;
 	initStringInfo(&report.found);
 
 	rules = rules_of(relid);
 	check_rights(relid, PG_GETARG_BOOL(2));
 	has_results = mlc_config_apply();
-	check_transaction(has_results);
+	check_transaction(relid, rules, has_results);
 
 	/* What Redis has applied is known on the primary only. */
 	watched = !RecoveryInProgress() && is_watched(relid);
@@ -327,9 +373,20 @@ mlc_sql_audit(PG_FUNCTION_ARGS)
 	report.repair = PG_GETARG_BOOL(2);
 	foreach(lc, rules)
 		mlc_audit_rule(&audit, lfirst(lc));
+	if (audit.error)
+	{
+		/* Its context lacks what was found later. */
+		audit.error->context = NULL;
+		ThrowErrorData(audit.error);
+	}
 	of_rules = audit.compared;
 	skipped = watched ? mlc_audit_results(&audit, relid) : 0;
 	error_context_stack = context.previous;
+	if (report.repair && audit.sample == 1 && audit.unsettled == 0)
+	{
+		mlc_commit_has_work = true;
+		mlc_consistency_repairing(relid);
+	}
 	say_counts(&report);
 	if (has_results)
 		ereport(NOTICE,

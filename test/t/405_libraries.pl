@@ -89,7 +89,7 @@ citext: loaded false
 other: written
 TEXT
 	like($log, qr{has not cached \S*mail/Ann: .*citext}, '...a refusal is logged');
-	like($t->messages("SELECT mlcache.audit('page')"), qr/1 cached keys compared: 1 fresh/, '...the audit has no finding');
+	like($t->messages("SELECT mlcache.audit('page')"), qr/1 cached keys compared: 1 not comparable/, '...the audit has no finding');
 	is($t->sql("SELECT mlcache.get('${prefix}exact/plain')::json ->> 'body' FROM generate_series(1, 2)"),
 		"new\nnew", '...and SQL gets the row');
 }
