@@ -19,6 +19,8 @@ export interface Options {
   release?: string | null;
   /** Gives what else all memoized functions depend on, such as the tenant. [] if nothing. */
   vary?: Vary<[]> | null;
+  /** Promises that nothing which a vary, scope or key reads changes during a call, so that they may read any variable (false). */
+  steady?: boolean;
   /** The share of hits that run their function anyway, and warn if they differ (0). With 'raise' all do, and throw Mismatch. */
   verify?: number | boolean | 'raise';
   /** How long Redis may take to answer (1000). */
@@ -129,6 +131,8 @@ export type Vary<Args extends unknown[]> = ((...args: Args) => unknown) | readon
 export interface MemoizeOptions<Args extends unknown[], Result> {
   /** Counts besides the cache's. A function is called with the arguments of each call. */
   vary?: Vary<NoInfer<Args>>;
+  /** Overrides the cache's option of this name. */
+  steady?: boolean;
   /** How long a result may live (an hour). A function that reads the clock needs one. */
   ttl?: number;
   /** For how long of another caller's load the previous result is given instead of waiting. */

@@ -4,7 +4,7 @@ const { advise } = require('./advice');
 const { context, openLoads, outside, spoil } = require('./context');
 const { reachable } = require('./lendings');
 const { digest } = require('./load');
-const { checkInteger, checkNames, checkVary } = require('./options');
+const { checkBoolean, checkInteger, checkNames, checkVary } = require('./options');
 const { currentLoan, hasRoom } = require('./pool');
 const { messageOf } = require('./redis');
 const { Identities, callerOf } = require('./source');
@@ -14,14 +14,13 @@ const values = require('./values');
 /** @import { MemoizeOptions, Vary } from './index' */
 /** @import { Recorder } from './recorder' */
 /** @import { Session } from './session' */
-/** @import { KeyPart } from './start' */
+/** @import { Part } from './start' */
 /** @typedef {(...args: any[]) => any} Work */
 /** @typedef {typeof import('./inferred')} Inferred */
 /** @typedef {{settings: Map<string, string>, own: string}} Declared */
 
 const OTHER_SETTINGS = 'Its caller holds a connection with settings of its own, which its scope does not name.';
 const OTHER_VARY = 'It calls a function whose vary gives something that its own does not.';
-const HASTY_CALLER = 'A caller has changed its vary, key or scope without waiting for it.';
 const SETTINGS = /\.|^(?:role|search_path|session_authorization|timezone|datestyle|intervalstyle)$/i;
 
 /** In a plain object, the names of settings are settings. All else is the application's own. @param {any} scope @returns {Declared} */
@@ -49,8 +48,19 @@ const spellItems = (value) => (Array.isArray(value) ? value : [value]).map((item
 /** @param {Vary<any[]> | null} vary @param {unknown[]} args */
 const itemsOf = (vary, args) => spellItems(typeof vary === 'function' ? vary(...args) : []);
 
-/** @param {Declared} declared */
-const spellScope = ({ settings, own }) => JSON.stringify([...settings, own]);
+/**
+ * What a caller could change of a call's key before the function starts.
+ * @param {Vary<[]> | null} ofCache @param {MemoizeOptions<any[], any>} options
+ */
+function partsOf(ofCache, { vary, scope, key }) {
+  /** @type {Part[]} */
+  const parts = [];
+  if (typeof ofCache === 'function') parts.push({ option: 'vary', given: ofCache, give: () => ofCache() });
+  if (typeof vary === 'function') parts.push({ option: 'vary', given: vary, give: (args) => vary(...args) });
+  if (scope !== undefined) parts.push({ option: 'scope', given: scope, give: (args) => (typeof scope === 'function' ? scope(...args) : scope) });
+  if (key) parts.push({ option: 'key', given: key, give: (args) => key(...args) });
+  return parts;
+}
 
 class Memoizer {
   #identities;
@@ -68,8 +78,9 @@ class Memoizer {
    */
   memoize(work, options, entry) {
     if (typeof work !== 'function') throw new TypeError('memoize takes a function');
-    checkNames(options, ['ttl', 'stale', 'scope', 'key', 'name', 'serializer', 'vary']);
-    const { ttl, stale, scope, key, name, serializer = values, vary = null } = options;
+    checkNames(options, ['ttl', 'stale', 'scope', 'key', 'name', 'serializer', 'vary', 'steady']);
+    const { ttl, stale, scope, key, name, serializer = values, vary = null, steady = this.#recorder.settings.steady } = options;
+    checkBoolean('steady', steady);
     checkVary(vary);
     if (ttl !== undefined) checkInteger('ttl', ttl);
     if (stale !== undefined) checkInteger('stale', stale, 0);
@@ -93,11 +104,12 @@ class Memoizer {
       ? this.#recorder.innerVaries.add(JSON.stringify([label, name ? '' : file, String(work), role]), /** @type {Work} */ (give)) : null));
     // Once it has used a connection that its caller was not known to hold, all lent ones count.
     let [mayReachAny, choosesTenant] = [false, false];
-    const starter = new Starter(work, label, this.#recorder.monitor);
+    // A function with neither vary nor scope keeps its hits, whatever its key reads.
+    const starter = new Starter(work, partsOf(settings.vary, options), steady || Boolean(ambient),
+      (reason) => this.#recorder.monitor.warn(`a call of ${label} is not cached`, reason));
 
     const memoized = async (/** @type {any[]} */ ...args) => {
-      const spell = () => values.stringify(key ? key(...args) : args);
-      const spelled = spell();
+      const spelled = values.stringify(key ? key(...args) : args);
       const declared = declare(typeof scope === 'function' ? scope(...args) : scope);
       // Without a key, the arguments are plain values.
       const { given, held, foreign } = reachable(this.#recorder.sessions, key ? args : [], mayReachAny);
@@ -111,16 +123,17 @@ class Memoizer {
       }
       noteVary?.(openLoads(), args);
       if (declared.own) noteScope?.(openLoads(), args);
-      const hasChanged = () => !inferred && JSON.stringify(this.#varied(vary, args, label)) !== JSON.stringify(varied);
       if (isOff && stores && varied) this.#recorder.pass(label, 'off');
       const mayCache = !isOff && stores && varied;
-      const startsNow = !mayCache || starter.mustStartAtCall();
-      if (mayCache && startsNow) this.#keyless(label, HASTY_CALLER);
-      const told = inferred || !varied ? null : { varied, declared };
-      const run = startsNow ? () => work(...args)
-        : starter.defer(args, key ? null : spelled, this.#keyParts(args, spelled, { key, scope, vary }, told));
-      const reading = startsNow ? null : await outside(() => this.#reading(label, given.length > 0, held, claimsOf));
-      if (startsNow || !reading) {
+      const run = mayCache ? starter.defer(args, key ? null : spelled) : () => work(...args);
+      if (typeof run === 'string') {
+        this.#recorder.pass(label, 'uncacheable', run);
+        this.#recorder.monitor.warn(`${label} runs uncached`, run, Infinity);
+        spoil(`It calls ${label}, which is not cached.`);
+        return work(...args);
+      }
+      const reading = mayCache ? await outside(() => this.#reading(label, given.length > 0, held, claimsOf)) : null;
+      if (!mayCache || !reading) {
         // Its statements are recorded for the loads around it, but its scope and ttl are not.
         if (scope !== undefined || ttl) spoil('It calls a function with a scope or a ttl that passed the cache by.');
         return run();
@@ -135,7 +148,6 @@ class Memoizer {
         mayWait: () => held.every((session) => !session.isInTransaction && this.#recorder.sessions.pool.waitingCount === 0),
         produce: async (load) => {
           if (!load) return run();
-          if (key && spell() !== spelled) load.refuse('Its arguments were changed meanwhile.');
           load.onStorage = (storage) => stores.onRead(load, storage);
           load.keyedBy = [settings.vary, vary, scope];
           load.vary = varied.flat();
@@ -143,7 +155,6 @@ class Memoizer {
           try {
             return await load.run(() => run(load), inferred?.watchPromises);
           } finally {
-            if (hasChanged()) load.skip('Its vary has changed meanwhile.');
             mayReachAny ||= load.hasUsedHidden;
             choosesTenant ||= load.choosesTenant;
             if (choosesTenant) load.refuse('It changes the role or a setting of its session, and has no scope.');
@@ -152,29 +163,6 @@ class Memoizer {
       });
     };
     return Object.defineProperty(memoized, 'name', { value: work.name });
-  }
-
-  /**
-   * The parts of a call's key that its caller could change before the function starts.
-   * @param {any[]} args @param {string} spelled
-   * @param {{key?: Work, scope: unknown, vary: unknown}} options
-   * @param {{varied: string[][], declared: Declared} | null} told Null if the key is inferred.
-   */
-  #keyParts(args, spelled, { key, scope, vary }, told) {
-    /** @type {KeyPart[]} */
-    const parts = [];
-    /** @param {unknown} give @param {unknown[]} given @param {KeyPart['spell']} spell @param {string} atCall */
-    const add = (give, given, spell, atCall) => {
-      if (typeof give === 'function') parts.push({ give: () => give(...given), spell, atCall });
-    };
-    if (told) {
-      const spellVary = (/** @type {unknown} */ value) => String(spellItems(value));
-      add(this.#recorder.settings.vary, [], spellVary, String(told.varied[0]));
-      add(vary, args, spellVary, String(told.varied[1]));
-      add(scope, args, (value) => spellScope(declare(value)), spellScope(told.declared));
-      if (args.some((each) => Object(each) === each)) add(key, args, values.stringify, spelled);
-    }
-    return parts;
   }
 
   /**

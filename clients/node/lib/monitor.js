@@ -45,10 +45,10 @@ class Monitor {
     return { hits, misses: Object.values(reasons).reduce((a, b) => a + b, 0) - hits, reasons };
   }
 
-  /** @param {string} what @param {unknown} why */
-  warn(what, why) {
+  /** @param {string} what @param {unknown} why @param {number} pause Until it is said again, in ms. */
+  warn(what, why, pause = WARNING_PAUSE) {
     if (performance.now() < (this.#nextWarning.get(what) ?? 0)) return;
-    this.#nextWarning.set(what, performance.now() + WARNING_PAUSE);
+    this.#nextWarning.set(what, performance.now() + pause);
     this.settings.onWarning(`${what}: ${messageOf(why)}`);
   }
 

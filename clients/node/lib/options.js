@@ -9,6 +9,7 @@ const DEFAULTS = {
   server: null,
   release: null,
   vary: null,
+  steady: false,
   verify: 0,
   timeout: 1000,
   retryAfter: 1000,
@@ -33,6 +34,11 @@ function checkInteger(name, value, least = 1) {
   }
 }
 
+/** 'false' from the environment would be true. @param {string} name @param {unknown} value */
+function checkBoolean(name, value) {
+  if (typeof value !== 'boolean') throw new TypeError(`${name} must be true or false, not ${value}`);
+}
+
 /** @param {object} options @param {string[]} names */
 function checkNames(options, names) {
   const unknown = Object.keys(options).find((name) => !names.includes(name));
@@ -51,15 +57,13 @@ function withDefaults(options) {
   const given = Object.entries(options).filter(([, value]) => value !== undefined);
   for (const [name, value] of given) {
     if (!Object.hasOwn(DEFAULTS, name)) throw new TypeError(`there is no option ${name}`);
-    if (name === 'enabled' && typeof value !== 'boolean') { // 'false' from the environment is true
-      throw new TypeError(`enabled must be true or false, not ${value}`);
-    }
+    if (name === 'enabled' || name === 'steady') checkBoolean(name, value);
     if (name === 'release' && value !== null && typeof value !== 'string') throw new TypeError('release must be a string');
     if (name === 'verify' && value !== 'raise' && !(typeof value !== 'string' && Number(value) >= 0 && Number(value) <= 1)) {
       throw new RangeError(`verify must be a share from 0 to 1 or 'raise', not ${value}`);
     }
     if (name === 'vary') checkVary(value);
-    const isNumber = !['enabled', 'server', 'release', 'vary', 'verify', 'hold', 'readYourWrites', 'onRead', 'onWarning'].includes(name);
+    const isNumber = !['enabled', 'server', 'release', 'vary', 'steady', 'verify', 'hold', 'readYourWrites', 'onRead', 'onWarning'].includes(name);
     if (isNumber && !(name === 'patience' && value === null)) {
       checkInteger(name, value, name === 'retryAfter' || name === 'patience' ? 0 : 1);
     }
@@ -72,4 +76,4 @@ const POSITION = /^[0-9a-f]{1,8}\/[0-9a-f]{1,8}$/i;
 /** @param {import('./index').ReadOptions} options */
 const hasPosition = ({ minVersion }) => typeof minVersion === 'string' && POSITION.test(minVersion);
 
-module.exports = { checkInteger, checkNames, checkVary, hasPosition, withDefaults };
+module.exports = { checkBoolean, checkInteger, checkNames, checkVary, hasPosition, withDefaults };

@@ -8,6 +8,7 @@ const { openLoads, outside } = require('./context');
 const { Copies } = require('./copies');
 const { Load, digest } = require('./load');
 const { evict } = require('./lines');
+const { InnerVaries } = require('./nested');
 const { messageOf } = require('./redis');
 const { lookAgain } = require('./requests');
 const { Sessions } = require('./sessions');
@@ -81,8 +82,7 @@ class Recorder {
   /** The keys of the statements that this process has run. @type {Map<string, null>} */
   #seen = new Map();
   claims = new Claims();
-  /** @type {import('./nested').InnerVaries | undefined} */
-  #innerVaries;
+  innerVaries = new InnerVaries();
   #copies;
   #gateway;
 
@@ -93,10 +93,6 @@ class Recorder {
     this.sessions = new Sessions(gateway);
     this.monitor = gateway.monitor;
     this.settings = gateway.settings;
-  }
-
-  get innerVaries() {
-    return this.#innerVaries ??= new (require('./nested').InnerVaries)();
   }
 
   uncached() {

@@ -1,93 +1,148 @@
 'use strict';
-// Starts a memoized function, which happens later than its call because Redis is asked first.
+// Decides when a memoized function starts.
 //
-// If the caller has gone on to another tenant by then, the function might read that tenant's rows.
-// We can neither rule that out nor undo the change: vary tells tenants apart, but need not read the
-// variables that the function reads. So such a call fails. To spare later calls, the function then
-// starts at its call, as it would without a cache.
-//
-// A change that comes later or by itself, as of a flag or the time, only keeps the value from being stored.
-const { AsyncResource } = require('node:async_hooks');
+// Asking Redis takes a while, in which the caller may go on to another tenant. So a function starts
+// late only if its vary, scope and key read nothing but its arguments and the stores of
+// AsyncLocalStorage. If those have changed by then, it gets copies from the time of its call.
+// Any other function starts at its call, as it would without a cache.
+const { AsyncLocalStorage, AsyncResource } = require('node:async_hooks');
+const { namesOf } = require('./names');
+const { Snapshot } = require('./snapshot');
 const values = require('./values');
 
-/** @typedef {{give: () => unknown, spell: (value: unknown) => string, atCall: string}} KeyPart */
+/** @import { Load } from './load' */
+/** @import { Names } from './names' */
+/** @typedef {(...args: any[]) => any} Work */
+/** @typedef {[AsyncLocalStorage<unknown>, unknown][]} Stores */
+/**
+ * A vary, scope or key.
+ * @typedef {object} Part
+ * @property {'vary' | 'scope' | 'key'} option
+ * @property {unknown} given What the program has passed for that option.
+ * @property {(args: any[]) => unknown} give
+ */
 
 const CHANGED = 'Its vary, key or scope has changed between its call and its start.';
+const FIX = 'Keep the tenant in an AsyncLocalStorage or an argument. If it never changes during a call, set the option steady.';
+const NOTHING = [undefined, null].map(values.stringify);
 
-/** @param {KeyPart} part */
-function isChanged({ give, spell, atCall }) {
+const outsideRequests = new AsyncResource('mlcache');
+
+/** Null if it fails. @param {Part} part @param {any[]} args */
+function spell({ give }, args) {
   try {
-    return spell(give()) !== atCall;
+    return values.stringify(give(args));
   } catch {
-    return true; // It did not fail at the call.
+    return null;
   }
 }
 
-/** @param {KeyPart} part */
-const isChangedByCode = (part) => isChanged(part) && !require('./clocked').changesByItself(part.give, part.spell);
+/** Also tells which stores it reads. Node has no way to list those of a context. @param {Part} part @param {any[]} args */
+function spellWatching(part, args) {
+  /** @type {Stores} */
+  const stores = [];
+  const { prototype } = AsyncLocalStorage;
+  const { getStore } = prototype;
+  Reflect.set(prototype, 'getStore', /** @this {AsyncLocalStorage<unknown>} */ function watched() {
+    const store = getStore.call(this);
+    stores.push([this, store]);
+    return store;
+  });
+  const text = spell(part, args);
+  Reflect.set(prototype, 'getStore', getStore);
+  return { text, stores };
+}
+
+/**
+ * Do the outer functions that a part calls get their values from the context?
+ * @param {Part & Names} part @param {any[]} args @param {{text: string | null, stores: Stores}} seen
+ */
+function callsReadContext(part, args, { text, stores }) {
+  if (part.calls.length === 0) return true;
+  if (stores.length === 0) {
+    // We do not see the calls of a getStore that was bound earlier.
+    return outsideRequests.runInAsyncScope(spell, null, part, args) !== text && spell(part, args) === text;
+  }
+  if (part.calls.every((call) => call.endsWith('.getStore()'))) return true;
+  if (stores.length < part.calls.filter((call) => call.endsWith('()')).length) return false;
+  // Where there is no store, a helper may fall back on a variable.
+  return stores.some(([, store]) => store !== undefined) || NOTHING.includes(String(text));
+}
+
+/**
+ * Calls `work` with copies in the place of the arguments and the stores.
+ * @template T @param {(value: any) => any} copyOf @param {any[]} args @param {Stores} stores @param {(args: any[]) => T} work @returns {T}
+ */
+function withCopies(copyOf, args, [first, ...rest], work) {
+  if (!first) return work(args.map(copyOf));
+  return first[0].run(copyOf(first[1]), () => withCopies(copyOf, args, rest, work));
+}
 
 class Starter {
   #work;
-  #label;
-  #monitor;
-  #hasHastyCaller = false;
-  /** Set until the caller of the last call has paused. @type {(() => void) | null} */
-  #checkLastCall = null;
+  #parts;
+  #isSteady;
+  #warn;
+  /** A part that has changed although no copy could undo that. @type {Part | undefined} */
+  #unsteady;
 
-  /** @param {(...args: any[]) => any} work @param {string} label @param {import('./monitor').Monitor} monitor */
-  constructor(work, label, monitor) {
+  /** @param {Work} work @param {Part[]} parts @param {boolean} isSteady @param {(reason: string) => void} warn */
+  constructor(work, parts, isSteady, warn) {
     this.#work = work;
-    this.#label = label;
-    this.#monitor = monitor;
-  }
-
-  /** Has a caller ever changed a part of the key without waiting? A loop is noticed at its second tenant. */
-  mustStartAtCall() {
-    const check = this.#checkLastCall;
-    this.#checkLastCall = null;
-    check?.();
-    return this.#hasHastyCaller;
+    this.#parts = parts.map((part) => ({ ...part, ...namesOf(typeof part.given === 'function' ? part.given : String) }));
+    this.#isSteady = isSteady;
+    this.#warn = warn;
   }
 
   /**
-   * Returns what starts the function later.
-   * @param {any[]} args @param {string | null} spelled The arguments at the call, if they are plain values.
-   * @param {KeyPart[]} parts
+   * Returns what starts the function later, or the reason why it must start now.
+   * @param {any[]} args @param {string | null} spelled The arguments, if they are plain values.
+   * @returns {string | ((load?: Load) => unknown)}
    */
-  defer(args, spelled, parts) {
-    const restoreArguments = () => {
-      if (spelled !== null && !values.isSpelled(args, spelled)) args.splice(0, args.length, ...values.parse(spelled));
-    };
-    /** @type {KeyPart[]} */
-    let changedByCaller = [];
-    const check = () => {
-      if (!parts.some(isChanged)) return;
-      restoreArguments();
-      changedByCaller = parts.filter(isChangedByCode);
-      this.#hasHastyCaller ||= changedByCaller.length > 0;
-    };
-    if (parts.length > 0) {
-      const contextOfCall = new AsyncResource('mlcache');
-      this.#checkLastCall = () => contextOfCall.runInAsyncScope(check);
-      Promise.resolve().then(() => {
-        this.#checkLastCall = null;
-        check();
-      });
+  defer(args, spelled) {
+    const seen = this.#parts.map((part) => spellWatching(part, args));
+    for (const [at, part] of this.#isSteady ? [] : this.#parts.entries()) {
+      if (part === this.#unsteady) return `Its ${part.option} has changed before an earlier call could start. ${FIX}`;
+      const shared = part.variables[0] ?? (callsReadContext(part, args, seen[at]) ? '' : part.calls.join(', '));
+      if (shared) return `Its ${part.option} uses ${shared}, which may change while Redis is asked. ${FIX}`;
     }
+    const stores = seen.flatMap((each) => each.stores);
+    const snapshot = new Snapshot([...stores.map(([, store]) => store), ...spelled === null ? args : []]);
+    const changedParts = (/** @type {any[]} */ given) => this.#parts.filter((part, at) => spell(part, given) !== seen[at].text);
 
-    /** @param {import('./load').Load} [load] */
-    return (load) => {
-      const [work, label] = [this.#work, this.#label];
-      restoreArguments();
-      if (changedByCaller.some(isChanged)) {
-        throw new Error(`the vary, key or scope of ${label} has changed between the call and its start; give each call its own context and objects`);
-      }
-      if (parts.some(isChanged)) {
+    return async (load) => {
+      const work = this.#work;
+      const given = spelled === null || values.isSpelled(args, spelled) ? args : values.parse(spelled);
+      if (changedParts(given).length > 0) {
         load?.skip(CHANGED);
-        this.#monitor.warn(`a call of ${label} is not cached`, CHANGED);
+        this.#warn(CHANGED);
+        // A query builder starts only when it is awaited, which must happen in the context.
+        return withCopies(this.#restore(snapshot, given, stores, changedParts), given, stores, async (copies) => await work(...copies));
       }
-      return work(...args);
+      const value = await work(...given);
+      // A function may well change its own arguments, and so its key.
+      if (load && changedParts(given).some(({ option }) => option !== 'key')) load.skip('Its vary or scope has changed meanwhile.');
+      return value;
     };
+  }
+
+  /**
+   * Copies as few objects as the parts need, so that a connection or the like stays itself.
+   * @param {Snapshot} snapshot @param {any[]} args @param {Stores} stores @param {(args: any[]) => (Part & Names)[]} changedParts
+   */
+  #restore(snapshot, args, stores, changedParts) {
+    /** @template T @param {object[]} objects @param {(args: any[]) => T} look */
+    const restoring = (objects, look) => withCopies(snapshot.restore(objects), args, stores, look);
+    const spellAll = (/** @type {any[]} */ given) => String(this.#parts.map((part) => spell(part, given)));
+    let needed = snapshot.changed();
+    const best = restoring(needed, spellAll);
+    // Holders come last, since they are copied with what they hold.
+    for (const object of [...needed].reverse()) {
+      const fewer = needed.filter((each) => each !== object);
+      if (restoring(fewer, spellAll) === best) needed = fewer;
+    }
+    this.#unsteady ??= restoring(needed, changedParts).find(({ hasClock }) => !hasClock);
+    return snapshot.restore(needed);
   }
 }
 

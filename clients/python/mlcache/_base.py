@@ -62,16 +62,17 @@ class BaseCache:
 
     def memoize(self, *, ttl: float | None = None, scope: object = None,
                 stale: float | None = None, key: Callable[..., object] | None = None,
-                serializer: Serializer | None = None, vary: Vary | None = None) -> Memoizer:
+                serializer: Serializer | None = None, vary: Vary | None = None,
+                steady: bool | None = None) -> Memoizer:
         """Returns a decorator that caches a function's results until what they read changes.
 
         The function must query through tracked connections.  vary is a function that gives what
         else its value depends on, besides the option of that name.  scope names the settings of
         PostgreSQL under which it reads, as a mapping or a function that gives one.
         While one caller loads, others get the previous value for up to stale seconds.  key is
-        given the arguments, and returns what stands for them.
+        given the arguments, and returns what stands for them.  steady overrides the option.
         """
-        return Memoizer(self._recorder, ttl, scope, stale, key, serializer, vary)
+        return Memoizer(self._recorder, ttl, scope, stale, key, serializer, vary, steady)
 
     def track(self, database: T) -> T:
         """Makes a connection, pool or engine known to memoize(), and returns it."""

@@ -2,7 +2,7 @@
 import asyncio
 import functools
 import inspect
-from typing import Any, Callable, TypeVar, cast
+from typing import Any, Awaitable, Callable, TypeVar, cast
 
 from ._code import code_digest, note_file
 from ._definition import PRIVATE, Definition
@@ -12,23 +12,21 @@ from ._io import run
 from ._load import Load, Request, Serializer, open_loads, run_within, spoil
 from ._options import Vary, positive
 from ._recorder import Recorder, settings_in
-from ._siblings import Siblings, of_this_turn
 from ._sources import configuration, visit
 from ._stable import Opaque, name_of, stable, token
+from ._start import CHANGED, OFF, Part, Start, Starter
 from ._vary import Own, Told, has_same_vary, noter_of, signature_of
 
 F = TypeVar("F", bound=Callable[..., Any])
 Question = tuple[Request, list[Any], bool]      # with its sources, and whether one is an argument
 
 MOST_FUNCTIONS = 10_000
-CHANGED = "Its vary or scope has changed between its call and its start."
-SHARED = "Tasks that call it share a variable that its vary or scope reads."
 
 
 class Memoizer:
     def __init__(self, recorder: Recorder, ttl: float | None, scope: object, stale: float | None,
                  key: Callable[..., object] | None, serializer: Serializer | None,
-                 vary: Vary | None) -> None:
+                 vary: Vary | None, steady: bool | None) -> None:
         self.recorder = recorder
         self.ttl = None if ttl is None else positive("ttl", ttl)
         self.stale = positive("stale", stale) if stale else None
@@ -37,6 +35,7 @@ class Memoizer:
         self.key = key
         self.vary = Own(vary)
         self.serializer = serializer
+        self.steady = steady
         recorder.track_database()
 
     def __call__(self, function: F) -> F:
@@ -47,48 +46,18 @@ class Memoizer:
         if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
             raise TypeError(f"{name_of(function)} is a generator, which cannot be memoized")
         note_file(function)
+        if inspect.iscoroutinefunction(function):
+            return cast(F, functools.wraps(function)(self._awaiting(function)))
+        if self.recorder.is_async:
+            raise TypeError(f"an AsyncCache memoizes coroutine functions, "
+                            f"and {name_of(function)} is none")
+        return cast(F, functools.wraps(function)(self._blocking(function)))
+
+    def _blocking(self, function: Callable[..., Any]) -> Callable[..., Any]:
         recorder, describe = self.recorder, self._describer(function)
-        turns: dict[object, Siblings] = {}
-        tasks_share_tenant = False
 
         async def produce(*args: Any, **kwargs: Any) -> Any:
             return function(*args, **kwargs)
-
-        async def resume(load: Load, siblings: Siblings, args: Any, kwargs: Any) -> Any:
-            """Other tasks have run since the call, and may have changed what its key is made of."""
-            nonlocal tasks_share_tenant
-
-            async def look() -> Request | None:
-                with tolerated():       # the arguments may no longer have a key
-                    now = await recorder.where_queries_run(run_within, (), describe, args, kwargs)
-                    return now[0] if now else None
-                return None
-
-            asked = load.request
-            is_inferred = self.vary.vary is None and recorder.gateway.options.vary is None
-            if is_inferred or load.outcome == "off":
-                return await function(*args, **kwargs)
-            start = await look()
-            if not start or not _has_same_tenant(asked, start):
-                if start and any(_has_same_tenant(each, start) for each in siblings.requests):
-                    tasks_share_tenant = True
-                    raise RuntimeError(f"the vary or scope of {asked.label} has changed to that of"
-                                       " another task.  Keep the tenant in a ContextVar")
-                recorder.refusals.tell_once(f"a call of {asked.label} is not cached: {CHANGED}")
-                load.spoil(CHANGED, passing=True)
-                return await function(*args, **kwargs)
-            value = await function(*args, **kwargs)
-            end = await look() if load.token and asked.vary else start
-            if start.name != asked.name or not end or not has_same_vary(asked, end):
-                load.spoil("Its arguments or its vary have changed meanwhile.", passing=True)
-            return value
-
-        async def start_at_call(args: Any, kwargs: Any) -> Any:
-            """Runs it uncached, so that no other task can change the tenant before it starts."""
-            _tell_uncached(recorder, name_of(function), SHARED)
-            # The keys of the loads around it may lack its vary, scope or ttl.
-            spoil(f"It calls {name_of(function)}, which is not cached.")
-            return await function(*args, **kwargs)
 
         def blocking(*args: Any, **kwargs: Any) -> Any:
             if not (question := describe(args, kwargs)):
@@ -98,31 +67,70 @@ class Memoizer:
                 return load.value
             return run(recorder.through(load, lambda: produce(*args, **kwargs)))
 
-        async def awaiting(*args: Any, **kwargs: Any) -> Any:
-            if tasks_share_tenant:
-                return await start_at_call(args, kwargs)
-            siblings = of_this_turn(turns)
-            if not (question := describe(args, kwargs)):
-                return await function(*args, **kwargs)
-            siblings.add(question[0])
-            load = await recorder.ask(question[0], await visit(*question[1:], in_loop=True))
-            return await recorder.through(load, lambda: resume(load, siblings, args, kwargs))
+        return blocking
 
-        async def in_threads(*args: Any, **kwargs: Any) -> Any:
-            if tasks_share_tenant:
-                return await start_at_call(args, kwargs)
-            siblings = of_this_turn(turns)
-            question: Question | None = await recorder.where_queries_run(describe, args, kwargs)
+    def _awaiting(self, function: Callable[..., Any]) -> Callable[..., Any]:
+        recorder, starter = self.recorder, starter_of(self.vary, self.scope, self.key, self.steady)
+        look_up = self.starting_late(function, starter)
+
+        async def awaiting(*args: Any, **kwargs: Any) -> Any:
+            start = starter.begin(recorder.gateway.options, (args, kwargs))
+            if not start.obstacle:
+                return await look_up(start)
+            pass_at_call(recorder, name_of(function), start.obstacle)
+            return await function(*args, **kwargs)
+
+        return awaiting
+
+    def starting_late(self, function: Callable[..., Any],
+                      starter: Starter) -> Callable[[Start], Awaitable[Any]]:
+        """Returns what takes a coroutine's call through the cache."""
+        recorder, describe = self.recorder, self._describer(function)
+        options = recorder.gateway.options
+        is_inferred = self.vary.vary is None and options.vary is None
+
+        async def look(*call: Any) -> Request | None:
+            with tolerated():       # the arguments may no longer have a key
+                now = await recorder.where_queries_run(run_within, (), *call)
+                return now[0] if now else None
+            return None
+
+        async def resume(load: Load, start: Start) -> Any:
+            """Other tasks have run since the call, and may have changed what its key is made of."""
+            asked = load.request
+            if is_inferred and self.scope is None:
+                return await start.run(function)
+            first = await look(start.as_called, describe)
+            if not first or not _has_same_tenant(asked, first):
+                recorder.refusals.tell_once(f"a call of {asked.label} is not cached: {CHANGED}")
+                load.spoil(CHANGED, passing=True)
+                starter.note_change(options)
+                return await start.run(function)
+            value = await start.run(function)
+            may_differ = load.token and (asked.vary or asked.ambient)
+            last = await look(describe, *start.arguments) if may_differ else first
+            has_same_key = is_inferred or first.name == asked.name
+            if not (has_same_key and last and _has_same_tenant(asked, last)):
+                load.spoil("Its arguments, vary or scope have changed meanwhile.", passing=True)
+            return value
+
+        async def in_loop(start: Start) -> Any:
+            if not (question := describe(*start.arguments)):
+                return await start.run(function)
+            load = await recorder.ask(question[0], await visit(*question[1:], in_loop=True))
+            return await recorder.through(load, lambda: resume(load, start))
+
+        async def in_threads(start: Start) -> Any:
+            question: Question | None = await recorder.where_queries_run(start.as_called, describe)
             if not question:
-                return await function(*args, **kwargs)
-            siblings.add(question[0])
+                return await start.run(function)
             load = await recorder.ask_in_threads(
                 question[0], await visit(*question[1:], in_loop=True))
             if load.hit:
                 return load.value
             try:
                 with load:
-                    value = await resume(load, siblings, args, kwargs)
+                    value = await resume(load, start)
                 await recorder.in_thread(lambda: recorder.finish(load, value))
             except asyncio.CancelledError:
                 recorder.abandon(load)
@@ -132,13 +140,7 @@ class Memoizer:
                 raise
             return value
 
-        wrapper: Callable[..., Any] = awaiting if recorder.is_async else in_threads
-        if not inspect.iscoroutinefunction(function):
-            if recorder.is_async:
-                raise TypeError(f"an AsyncCache memoizes coroutine functions, "
-                                f"and {name_of(function)} is none")
-            wrapper = blocking
-        return cast(F, functools.wraps(function)(wrapper))
+        return in_loop if recorder.is_async else in_threads
 
     def _describer(self, function: Callable[..., Any]) -> Callable[
             [tuple[Any, ...], dict[str, Any]], Question | None]:
@@ -246,6 +248,22 @@ class Memoizer:
         if self.recorder.gateway.options.enabled:
             threads.follow()
         return fingerprint.Fingerprint(label, self.scope is not None)
+
+
+def starter_of(vary: Own, scope: object, key: object, steady: bool | None) -> Starter:
+    return Starter(Part("vary", vary.vary, vary.takes_arguments),
+                   Part("scope", scope, callable(scope) and _takes_arguments(scope)),
+                   Part("key", key, True), steady)
+
+
+def pass_at_call(recorder: Recorder, label: str, obstacle: str) -> None:
+    """Tells why a coroutine starts at its call."""
+    # The keys of the loads around it may lack its vary, scope or ttl.
+    spoil(f"It calls {label}, which is not cached.")
+    if obstacle == OFF:
+        recorder.gateway.monitor.count_recorded("", "off")
+    else:
+        _tell_uncached(recorder, label, obstacle)
 
 
 def pass_by(recorder: Recorder, label: str, error: Exception) -> None:

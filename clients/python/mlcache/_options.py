@@ -42,6 +42,8 @@ class Options:
     """Names the application's version.  Each has its own functions, pages and statements."""
     vary: Vary | None = None
     """Gives what else all functions and views depend on, such as the tenant.  () if nothing."""
+    steady: bool = False
+    """Promises that nothing which a coroutine's vary, scope or key reads changes during a call."""
     verify: float | Literal["raise"] = 0
     """The share of hits that run their function anyway, and log if they differ from it.
 
@@ -51,8 +53,8 @@ class Options:
     """Is called with the key and the outcome of each read, as stats() counts it."""
 
     def __post_init__(self) -> None:
-        if not isinstance(self.enabled, int):       # "false" from the environment would be true
-            raise TypeError(f"enabled must be True or False, not {self.enabled!r}")
+        check_flag("enabled", self.enabled)
+        check_flag("steady", self.steady)
         if not isinstance(self.release, str | None):
             raise TypeError(f"release must be a string, not {self.release!r}")
         check_vary(self.vary)
@@ -61,10 +63,15 @@ class Options:
         for name, value in vars(self).items():
             is_number = name not in (
                 "enabled", "server", "hold", "on_read", "read_your_writes", "release", "vary",
-                "verify")
+                "steady", "verify")
             if is_number and (name, value) not in (
                     ("retry_after", 0), ("patience", 0), ("patience", None)):
                 positive(name, value)
+
+
+def check_flag(name: str, value: object) -> None:
+    if not isinstance(value, int):      # "false" from the environment would be true
+        raise TypeError(f"{name} must be True or False, not {value!r}")
 
 
 def check_vary(vary: object) -> None:

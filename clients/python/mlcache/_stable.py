@@ -96,6 +96,16 @@ def is_model(kind: type) -> bool:
                for base in kind.__mro__)
 
 
+@functools.lru_cache(maxsize=1000)
+def is_lazy(kind: Any) -> bool:
+    return "django.utils.functional.LazyObject" in map(name_of, kind.__mro__)
+
+
+def is_unevaluated(value: object) -> bool:
+    kind: Any = type(value)
+    return is_lazy(kind) and type(state_of(value).get("_wrapped")) is object
+
+
 def _moment(value: Any) -> object:
     """Two zones with the same offset and abbreviation now may differ at another time."""
     zone = value.tzinfo
@@ -147,31 +157,33 @@ def refuse(value: object) -> object:
 
 
 def stable(value: Any, ordered: bool = False, other: Form = refuse,
-           named: Callable[[type], str] = name_of) -> str:
+           named: Callable[[type], str] = name_of, evaluates: bool = True) -> str:
     """other gives what stands for a value that has no such spelling, or raises TypeError.
 
     ordered makes the order in a dict count, which a function may turn into an ORDER BY.
     named gives what stands for the class of an instance.
+    Without evaluates, a lazy object that nobody has used yet has no spelling.
     """
     kind: Any = type(value)
     if kind in BY_REPR:
         return repr(value)
+    how = ordered, other, named, evaluates
     if kind is tuple or kind is list:
         inner = ",".join([repr(item) if type(item) in BY_REPR
-                          else stable(item, ordered, other, named) for item in value])
+                          else stable(item, *how) for item in value])
         return f"({inner})" if kind is tuple else f"[{inner}]"
     if kind is dict:
         items = [f"{name!r}:{item!r}" if type(name) is str and type(item) in BY_REPR
-                 else f"{stable(name, ordered, other, named)}:{stable(item, ordered, other, named)}"
+                 else f"{stable(name, *how)}:{stable(item, *how)}"
                  for name, item in items_of(value)]
         return f"{{{','.join(items if ordered else sorted(items))}}}"
     if kind is set:
-        items = [stable(item, ordered, other, named) for item in list(value)]
+        items = [stable(item, *how) for item in list(value)]
         return f"<{','.join(sorted(items))}>"
-    if not (form := form_of(kind)):
-        return f"{name_of(kind)}({stable(other(value), ordered, other, named)})"
+    if not (form := form_of(kind)) or not evaluates and is_unevaluated(value):
+        return f"{name_of(kind)}({stable(other(value), *how)})"
     try:
-        return f"{named(kind)}({stable(form(value), ordered, other, named)})"
+        return f"{named(kind)}({stable(form(value), *how)})"
     except Opaque:
         raise
     except TypeError as error:

@@ -9,6 +9,7 @@ from . import _drivers as drivers
 from ._definition import PRIVATE, Definition, class_name, unwrapped
 from ._interrupts import let_through
 from ._load import Request
+from ._nested import InnerVary
 from ._options import Options, Vary, check_vary
 from ._sources import configuration
 from ._stable import BY_REPR, Opaque, refuse, stable, state_of
@@ -111,7 +112,6 @@ def signature_of(function: Callable[..., Any]) -> inspect.Signature:
 def noter_of(label: str, vary: object, takes_arguments: bool = False) -> Callable[..., None]:
     if not callable(vary):
         return lambda *_, **__: None
-    from ._nested import InnerVary
     note = InnerVary(label, vary).note
     return note if takes_arguments else lambda *_, **__: note()
 

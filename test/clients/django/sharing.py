@@ -1,5 +1,6 @@
 """Under vary, requests share a page only where that can be shown to be right."""
 import functools
+import itertools
 import os
 import pathlib
 import subprocess
@@ -11,6 +12,7 @@ import weakref
 from asgiref.sync import async_to_sync, sync_to_async
 from common import Case, start
 from mlctest import PATIENCE, main
+from tenant_scenes import HOMES, Scene, loops_for
 
 now = types.SimpleNamespace()
 Case.session = start("sharing", "MLCACHE['OPTIONS']['vary'] = lambda: 1")
@@ -96,7 +98,7 @@ class Sharing(Case):
 
         check(vary=lambda request: request.token["shop"])
         check(scope=lambda request: request.token["shop"])
-        with with_options(vary=lambda: now.request.token["shop"]):
+        with with_options(vary=lambda: now.request.token["shop"], steady=True):
             check()
 
     def test_an_object_counts_as_it_was_before_the_view_and_only_if_that_reads_it(self):
@@ -197,12 +199,42 @@ class Sharing(Case):
         self.settles(lambda: list(map(handle, "ab")), ["a", "b"])
 
     def test_a_tenant_that_loads_a_part_of_itself_is_still_the_same(self):
-        @memoize(vary=lambda: now.tenant)
+        @memoize(vary=lambda: now.tenant, steady=True)
         async def read():
             now.tenant.plan = await sync_to_async(names)() + "gold"
             return now.tenant.plan
 
         self.settles(lambda: [async_to_sync(read)() for now.tenant in [Draft(pk=1)]], ["gold"])
+
+    def test_a_coroutine_or_view_runs_for_the_tenant_of_its_call(self):
+        def as_view(scene):
+            @cache_view(vary=scene.find)
+            async def view(_):
+                return HttpResponse(str(await scene.read()))
+
+            async def read():
+                return int((await view(RequestFactory().get("/"))).content)
+
+            return read
+
+        ways = [lambda scene: memoize(vary=scene.find)(scene.read), as_view]
+        for (shift, way), (at, home) in itertools.product(enumerate(ways), enumerate(HOMES)):
+            loops = [] if way is as_view and home[1]() else loops_for(at + shift)
+            for loop, is_warm in itertools.product(loops, [False, True]):
+                with self.subTest(way=way.__name__, home=at, loop=loop.__name__, is_warm=is_warm):
+                    scene = Scene(home, sync_to_async(names))
+                    async_to_sync(scene.check)(self, way(scene), loop, is_warm)
+
+    def test_a_coroutine_keeps_its_hits_under_a_vary_that_is_imported_or_runs_a_query(self):
+        @memoize(vary=lambda given: len(given["user"]))
+        async def read(given):
+            return await sync_to_async(names)()
+
+        def user():
+            return SimpleLazyObject(lambda: [Draft.objects.count()])
+
+        with with_options(vary="django.utils.translation.get_language"):
+            self.settles(lambda: async_to_sync(read)({"user": user()}), "")
 
     def test_a_decorator_around_the_view_of_a_class_counts(self):
         class Shop(View):

@@ -68,34 +68,6 @@ test('an inner vary that cannot be compared keeps the outer function uncached', 
   assert.match(JSON.stringify(app.cache.uncached()), /several of that name.*it has failed.*cannot be stored/);
 });
 
-test('a call fails if its caller changes the tenant before it starts, unless the cache is off', async () => {
-  const job = {};
-  for (const option of ['vary', 'key', 'scope']) {
-    for (const [enabled, expected] of [[true, /has changed.*,hat$/], [false, /^shoe,hat$/]]) {
-      const app = application({ vary: [], enabled });
-      const read = app.cache.memoize(() => app.name(job.id), { [option]: () => job.id });
-      assert.match(String(await Promise.all([1, 2].map((id) => read(Object.assign(job, { id })).catch(String)))), expected);
-    }
-  }
-});
-
-test('once a caller has changed the tenant without waiting, the function starts at its call', async () => {
-  for (const option of ['vary', 'key', 'scope']) {
-    const app = application({ vary: [] });
-    const job = {};
-    let product; // It changes along with the job, so restoring or watching the job would not do.
-    const read = app.cache.memoize(() => app.name(product), { [option]: () => job.id });
-    const loop = () => Promise.all([1, 2, 1, 2].map((id) => {
-      job.id = product = id;
-      return read(job).catch(String);
-    }));
-    assert.match(String(await loop()), /has changed.*,hat,shoe,hat$/);
-    assert.deepEqual(await loop(), ['shoe', 'hat', 'shoe', 'hat']);
-    assert.match(JSON.stringify(app.cache.uncached()), /without waiting/);
-    assert.match(String(app.warnings), /without waiting/);
-  }
-});
-
 test('no call fails if the tenant is first changed after a hit', async () => {
   let tenant = 1;
   const app = application({ vary: () => tenant });
@@ -121,22 +93,6 @@ test('a loop stays cached if each call has its own context or plain arguments', 
     for (const id of [1, 2]) await call(id, read);
     assert.deepEqual(await Promise.all([1, 2, 1].map((id) => call(id, read))), ['shoe', 'hat', 'shoe']);
     assert.deepEqual(app.outcomes, ['miss', 'miss', 'redis', 'redis', 'redis']);
-  }
-});
-
-test('a call runs uncached if the time or a flag changes before it starts', async () => {
-  const flags = { version: 0 };
-  const gives = [Date.now, Math.random, () => Math.floor(Date.now() / 20), () => Math.floor(performance.now() / 20),
-    () => Math.floor(process.uptime() * 50), () => process.hrtime.bigint() / 20_000_000n, () => flags.version];
-  for (const option of ['vary', 'key', 'scope']) {
-    for (const give of gives) {
-      const app = application({ vary: [] });
-      const result = app.cache.memoize(() => app.name(1), { [option]: give })({});
-      setImmediate(() => { flags.version += 1; });
-      for (const end = Date.now() + 22; Date.now() < end;); // The caller is busy meanwhile.
-      assert.deepEqual([await result, app.outcomes.at(-1)], ['shoe', option === 'key' ? 'uncacheable' : 'not_stored'], `${option}: ${give}`);
-      assert.match(String(app.warnings), /has changed between/);
-    }
   }
 });
 

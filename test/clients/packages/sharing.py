@@ -10,9 +10,7 @@ import os
 import pathlib
 import subprocess
 import sys
-import time
 import types
-import unittest.mock
 
 import psycopg
 from psycopg.rows import dict_row, tuple_row
@@ -261,7 +259,7 @@ class Coroutines(Sharing):
 
     async def test_another_task_changes_the_tenant_or_an_argument(self):
         job, soon = types.SimpleNamespace(), asyncio.get_running_loop().call_soon
-        for cache, query in await self.caches(vary=lambda: job.tenant):
+        for cache, query in await self.caches(vary=lambda: job.tenant, steady=True):
             @cache.memoize()
             async def read(tenants):
                 job.tenant = tenants[-1]
@@ -276,58 +274,6 @@ class Coroutines(Sharing):
                 soon((given := [3]).append, 3)
                 await read(given)
                 await read([3])
-
-    async def test_a_time_or_flag_that_changes_does_not_fail_the_call(self):
-        job = types.SimpleNamespace(version=0)
-        for cache, query in await self.caches(vary=()):
-            for give in time.time, lambda: job.version:
-                for option in "vary", "scope":
-                    read = cache.memoize(**{option: give})(self.giving(query, lambda: 7))
-                    asyncio.get_running_loop().call_soon(setattr, job, "version", job.version + 1)
-                    self.assertEqual(await asyncio.gather(read(), read()), [7, 7])
-                    asyncio.get_running_loop().call_soon(setattr, job, "version", job.version + 2)
-                    job.version += 1
-                    with self.outcomes(cache, not_stored=1):
-                        self.assertEqual(await read(), 7)
-
-    async def test_tasks_that_share_the_variable_of_their_tenant_fail_only_once(self):
-        async def report(number):
-            job.tenant = number
-            return await read()
-
-        job = types.SimpleNamespace()
-        for cache, query in await self.caches(vary=lambda: job.tenant):
-            read = cache.memoize()(self.giving(query, lambda: job.tenant))
-            with unittest.mock.patch("mlcache._siblings.seconds", return_value=(0, 0)):
-                first, second = await asyncio.gather(report(1), report(2), return_exceptions=True)
-            self.assertIsInstance(first, RuntimeError)
-            self.assertEqual(second, 2)
-            with self.outcomes(cache, uncacheable=2), self.assertLogs("mlcache", "WARNING"):
-                self.assertEqual(await asyncio.gather(report(3), report(4)), [3, 4])
-
-            @cache.memoize()
-            async def outer():
-                return await read()
-
-            with self.outcomes(cache, uncacheable=2):
-                self.assertEqual(await outer(), 4)
-
-    async def test_tasks_on_both_sides_of_a_full_second_do_not_fail(self):
-        async def report():
-            time.sleep(1 - time.time() % 1)
-            return await read()
-
-        cache, query = (await self.caches(vary=lambda: int(time.time())))[1]
-        read = cache.memoize()(self.giving(query, lambda: 7))
-        self.assertEqual(await asyncio.gather(read(), report()), [7, 7])
-
-    def giving(self, query, give):
-        async def read():
-            value = give()
-            await query()
-            return value
-
-        return read
 
     async def test_verify_reports_one_that_raises(self):
         for cache, query in await self.caches(vary=(), verify="raise"):

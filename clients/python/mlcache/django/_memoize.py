@@ -16,9 +16,11 @@ from .._blocking import Cache
 from .._code import note_file
 from .._interrupts import let_through
 from .._load import Serializer, open_loads, spoil, traced
+from .._memoize import pass_at_call, starter_of
 from .._options import Vary
 from .._refusals import UNSTORABLE
-from .._stable import BY_REPR, FORMS, form_of, name_of, state_of
+from .._stable import BY_REPR, FORMS, Opaque, form_of, name_of, state_of
+from .._start import Start, Starter
 from .._vary import Own
 from ._caches import cache_of
 from ._querysets import is_bypassed
@@ -46,7 +48,11 @@ def _model_form(instance: Any, around: tuple[int, ...] = ()) -> object:
 
 
 def _lazy_form(lazy: Any) -> object:
-    lazy.__class__      # makes it set itself up
+    try:
+        lazy.__class__      # makes it set itself up
+    except Exception as error:      # the function may not need it
+        let_through(error)
+        raise Opaque(f"a lazy object has raised {type(error).__name__}") from error
     return lazy._wrapped
 
 
@@ -80,6 +86,19 @@ def prepared_cache(using: str) -> Cache | None:
     return cache_of(db)
 
 
+def late_start(starter: Starter, label: str, using: str, args: tuple[Any, ...],
+               kwargs: dict[str, Any]) -> Start | None:
+    """Returns None if a coroutine must start at its call."""
+    if not current().is_on:
+        return None
+    start = starter.begin(current().options, (args, kwargs))
+    if not start.obstacle:
+        return start
+    if cache := cache_of(connections[using]):
+        pass_at_call(cache._recorder, label, start.obstacle)
+    return None
+
+
 @contextlib.asynccontextmanager
 async def traced_in_thread() -> AsyncIterator[None]:
     """A load that is traced must be so in the thread of sync_to_async() too."""
@@ -94,7 +113,8 @@ async def traced_in_thread() -> AsyncIterator[None]:
 
 def memoize(*, ttl: float | None = None, scope: object = None, stale: float | None = None,
             key: Callable[..., object] | None = None, serializer: Serializer | None = None,
-            vary: Vary | None = None, using: str = DEFAULT_DB_ALIAS) -> Callable[[F], F]:
+            vary: Vary | None = None, steady: bool | None = None,
+            using: str = DEFAULT_DB_ALIAS) -> Callable[[F], F]:
     """Cache.memoize() with the cache of the database "using"."""
     own = Own(vary)
 
@@ -106,7 +126,8 @@ def memoize(*, ttl: float | None = None, scope: object = None, stale: float | No
         # A wrapper would hide from the core what it must refuse.
         refused = not hasattr(function, "__qualname__") or inspect.isgeneratorfunction(function)
         inner: Any = function if refused else _evaluating(function, serializer)
-        note_vary = own.noter("" if refused else name_of(function))
+        label = "" if refused else name_of(function)
+        note_vary, starter = own.noter(label), starter_of(own, scope, key, steady)
 
         def uncached(*args: Any, **kwargs: Any) -> Any:
             note_vary(*args, **kwargs)
@@ -114,14 +135,21 @@ def memoize(*, ttl: float | None = None, scope: object = None, stale: float | No
 
         @functools.lru_cache(maxsize=4)
         def bound(cache: Cache | None) -> Any:
-            return uncached if cache is None else cache.memoize(
-                ttl=ttl, scope=scope, stale=stale, key=key, serializer=serializer, vary=vary)(inner)
+            if cache is None:
+                return functools.partial(Start.run, function=uncached) if is_async else uncached
+            memoizer = cache.memoize(ttl=ttl, scope=scope, stale=stale, key=key,
+                                     serializer=serializer, vary=vary)
+            if is_async and not refused:
+                return memoizer.starting_late(inner, starter)
+            return memoizer(inner)
 
         def blocking(*args: Any, **kwargs: Any) -> Any:
             return bound(prepared_cache(using))(*args, **kwargs)
 
         async def awaiting(*args: Any, **kwargs: Any) -> Any:
-            return await bound(await sync_to_async(prepared_cache)(using))(*args, **kwargs)
+            if not (start := late_start(starter, label, using, args, kwargs)):
+                return await uncached(*args, **kwargs)
+            return await bound(await sync_to_async(prepared_cache)(using))(start)
 
         return cast(F, functools.wraps(function)(awaiting if is_async else blocking))
 

@@ -10,8 +10,8 @@ from .._stable import digest, refuse, stable, state_of
 
 def content_digest(value: object) -> str | None:
     """Stands for all that a view could read of it.  None if a part of that cannot be seen."""
-    with tolerated():       # a lazy object or __cache_key__() may raise anything
-        return digest(stable(value, True, _content, class_name))
+    with tolerated():       # __cache_key__() may raise anything
+        return digest(stable(value, True, _content, class_name, evaluates=False))
     return None
 
 

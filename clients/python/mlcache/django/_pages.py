@@ -19,11 +19,12 @@ from .._load import Load, Request
 from .._memoize import pass_by
 from .._options import Vary, positive
 from .._stable import name_of, stable
+from .._start import CHANGED, Part, Starter
 from .._vary import Own, Told
 from ._effects import Effect, effects_of, is_storable, repeat, report_reads
 from ._inputs import (OF_THE_SERVER, VISITOR, Watch, address_of, header_of, is_rewritten,
                       is_watched, name_of_header, spelled, value_of)
-from ._memoize import prepared_cache, traced_in_thread
+from ._memoize import late_start, prepared_cache, traced_in_thread
 from ._objects import assigned_digest, content_digest
 from ._settings import say_once
 from ._surroundings import surroundings
@@ -47,11 +48,13 @@ _paused: dict[int, float] = {}
 
 
 def cache_view(*, ttl: float | None = None, scope: Callable[[Any], object] | None = None,
-               vary: Vary | None = None, using: str = DEFAULT_DB_ALIAS) -> Callable[[F], F]:
+               vary: Vary | None = None, steady: bool | None = None,
+               using: str = DEFAULT_DB_ALIAS) -> Callable[[F], F]:
     """Caches a view's responses until what it has read changes, and sets their surrogate keys.
 
     vary returns what else its page depends on, such as a tenant, and may take the request.  scope
     is given the request, and returns the settings of PostgreSQL under which the view reads.
+    steady overrides the option of that name.
     """
     own = Own(vary)
     if ttl is not None:
@@ -62,6 +65,8 @@ def cache_view(*, ttl: float | None = None, scope: Callable[[Any], object] | Non
         named = getattr(view, "view_class", view) if instance is None else type(instance)
         label = name_of(named if hasattr(named, "__qualname__") else type(named))
         define, note_vary = definer_of(view), own.noter(label)
+        starter = Starter(Part("vary", vary, own.takes_arguments), Part("scope", scope, True),
+                          None, steady)
 
         def blocking(request: Any, *args: Any, **kwargs: Any) -> Any:
             note_vary(request)
@@ -85,7 +90,18 @@ def cache_view(*, ttl: float | None = None, scope: Callable[[Any], object] | Non
             if not _may_cache(request):
                 return await view(request, *args, **kwargs)
             page, response, load = Page(request, label, ttl, scope, own, define), None, None
-            question = await sync_to_async(page.begin)(view, using, args, kwargs)
+            if not (start := late_start(starter, label, using, (request,), {})):
+                response = await sync_to_async(_rendered)(await view(request, *args, **kwargs))
+                page.finish(response)
+                return response
+
+            async def respond(_: object) -> Any:
+                with page.making():
+                    async with traced_in_thread():
+                        return await sync_to_async(_rendered)(await view(request, *args, **kwargs))
+
+            question = await sync_to_async(start.as_called)(
+                lambda *_: page.begin(view, using, args, kwargs))
             try:
                 while question:
                     load = await page.recorder.ask_in_threads(question)
@@ -93,10 +109,10 @@ def cache_view(*, ttl: float | None = None, scope: Callable[[Any], object] | Non
                 if page.hit is not None:
                     return page.hit
                 try:
-                    with page.making():
-                        async with traced_in_thread():
-                            made = await view(request, *args, **kwargs)
-                            response = await sync_to_async(_rendered)(made)
+                    was_changed = start.changed_objects()
+                    response = await start.run(respond)
+                    if page.load and (was_changed or start.changed_objects()):
+                        page.load.spoil(CHANGED, passing=True)
                 finally:
                     await sync_to_async(page.finish)(response)
             except asyncio.CancelledError:

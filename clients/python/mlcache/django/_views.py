@@ -60,7 +60,7 @@ def noted_by(instance: object, request: Any) -> list[str]:
     for name, value in state_of(instance).items():
         try:
             if not is_usual(instance, name, value, request):
-                noted += name, stable(value, True, named=class_name)
+                noted += name, stable(value, True, named=class_name, evaluates=False)
         except TypeError:
             raise Opaque(f"self.{name} holds a {name_of(type(value))}, which has no stable form."
                          "  Decorate the result of as_view() instead") from None

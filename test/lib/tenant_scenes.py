@@ -1,0 +1,139 @@
+"""Where a tenant may live, and how tasks may loop over tenants."""
+import asyncio
+import contextvars
+import dataclasses
+import functools
+import os
+import threading
+import types
+
+from mlctest import LONG
+
+TENANTS = [1, 2, 3, 1]
+ID = "id"
+
+
+@dataclasses.dataclass(slots=True)
+class Job:
+    user: dict
+
+    @property
+    def tenant(self):
+        return self.user["id"]
+
+
+current, job, local, state = 0, Job({}), threading.local(), types.SimpleNamespace()
+own, shared, unset = map(contextvars.ContextVar, ["own", "shared", "unset"])
+CONTEXT = {"id": 0, "jobs": (job,), "state": state, "zero": 0}
+
+
+class Proxy:
+    def __getattr__(self, name):
+        return shared.get()[name]
+
+
+proxy = Proxy()
+
+
+def set_tenant(number):
+    global current
+    current = job.user["id"] = local.id = state.id = CONTEXT["id"] = number
+    os.environ["TENANT"] = str(number)
+    own.set(number)
+    shared.set(CONTEXT)
+
+
+def of_variable():
+    return current
+
+
+def of_either():
+    return unset.get(None) or current
+
+
+def of_context():
+    return own.get() or current
+
+
+# How the tenant is found, what gives the arguments, and whether a coroutine keeps its hits.
+HOMES = [
+    (lambda: current, tuple, False),
+    (lambda: job.tenant, tuple, False),
+    (lambda: getattr(local, "id"), tuple, False),
+    (lambda: of_either(), tuple, False),
+    (lambda zero: zero + state.id, lambda: [0], False),
+    (lambda: shared.get()["zero"] + current, tuple, False),
+    (lambda: shared.get()["zero"] + of_variable(), tuple, False),
+    (lambda: shared.get()["zero"] + int(os.getenv("TENANT")), tuple, False),
+    (functools.partial(lambda holder: holder["id"], CONTEXT), tuple, False),
+    (own.get, tuple, True),
+    (lambda: int(of_context()), tuple, True),
+    (lambda: shared.get()[ID], tuple, True),
+    (lambda: shared.get()["jobs"][0].tenant, tuple, True),
+    (lambda: proxy.state.id, tuple, True),
+    (lambda number: number, lambda: [current], True),
+    (lambda given: given.tenant, lambda: [job], True),
+]
+
+
+async def in_turn(call):
+    return [await call(number) for number in TENANTS]
+
+
+async def gathered(call):
+    return await asyncio.gather(*map(call, TENANTS))
+
+
+async def one_in_each_turn(call, after=lambda: None):
+    tasks = []
+    for number in TENANTS:
+        tasks.append(asyncio.create_task(call(number)))
+        await asyncio.sleep(0)
+        after()
+    return await asyncio.gather(*tasks)
+
+
+async def with_a_reset(call):
+    return await one_in_each_turn(call, lambda: set_tenant(0))
+
+
+LOOPS = [gathered, one_in_each_turn, with_a_reset, in_turn]
+
+
+def loops_for(shift):
+    """The short form has each pair of home, option and loop."""
+    return LOOPS if LONG else [LOOPS[shift % len(LOOPS)]]
+
+
+class Scene:
+    """A coroutine that returns its tenant.  No two scenes share entries."""
+
+    def __init__(self, home, query):
+        self.find, self.arguments, self.keeps_hits = home
+        self.query, self.runs, self.name = query, 0, os.urandom(9)
+
+    def __cache_key__(self):
+        return self.name
+
+    async def read(self, *args):
+        self.runs += 1
+        found = self.find(*args)
+        await self.query()
+        return found
+
+    async def check(self, case, cached, loop, is_warm):
+        async def call(number, read=cached):
+            set_tenant(number)
+            return await read(*self.arguments())
+
+        if is_warm:
+            await in_turn(call)
+        else:
+            case.assertEqual(await loop(functools.partial(call, read=self.read)), TENANTS)
+        self.runs = 0
+        case.assertEqual(await loop(call), TENANTS)
+        case.assertEqual([job.tenant, state.id, CONTEXT["id"]], [current] * 3)
+        if is_warm:
+            case.assertEqual(self.runs, 0 if self.keeps_hits else len(TENANTS))
+        else:
+            case.assertEqual(await in_turn(call), TENANTS, "what it has stored")
