@@ -13,7 +13,7 @@ export interface Database {
 export interface Options {
   /** If false, reads and merges go to PostgreSQL, and only locks use Redis (true). */
   enabled?: boolean;
-  /** The foreign server that stands for this Redis. By default the first by name. */
+  /** The foreign server that stands for this Redis. By default the first Redis by name. */
   server?: string | null;
   /** Names the application's release. Cached queries and functions serve only the same one. */
   release?: string | null;

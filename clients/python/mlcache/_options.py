@@ -13,7 +13,7 @@ class Options:
     enabled: bool = True
     """If not, reads and merges go to PostgreSQL, and only locks use Redis."""
     server: str | None = None
-    """The foreign server that stands for this Redis.  By default the first by name."""
+    """The foreign server that stands for this Redis.  By default the first Redis by name."""
     timeout: float = 1.0
     """How long Redis may take to answer, where it is given by URL."""
     retry_after: float = 1.0

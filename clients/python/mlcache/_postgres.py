@@ -16,7 +16,7 @@ SELECT coalesce(o ->> 'namespace', 'db' || d.oid) AS namespace,
 FROM pg_foreign_server s JOIN pg_foreign_data_wrapper w ON w.oid = srvfdw, pg_database d,
      LATERAL (SELECT json_object_agg(option_name, option_value) AS o
               FROM pg_options_to_table(srvoptions)) options
-WHERE fdwname = 'mlcache' AND datname = current_database()
+WHERE fdwname = 'mlcache' AND datname = current_database() AND o ->> 'kind' IS NULL
   AND srvname = coalesce(%s::name, srvname)
 ORDER BY srvname LIMIT 1"""
 # For servers before 1.2.  It does not tell a base backup from its original.

@@ -6,6 +6,7 @@ import contextlib
 import functools
 import itertools
 import os
+import socket
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -248,6 +249,21 @@ class Reads(Scenario):
             if address is None:
                 self.fails("locks need a Redis", self.cache.new_lock, "lock", "name")
             self.cache.end()
+
+    def test_an_http_cache_is_not_taken_for_redis(self):
+        name = f"edge_{os.getpid()}_{self.client.replace('-', '_')}"
+        port = self.enterContext(socket.create_server(("127.0.0.1", 0))).getsockname()[1]
+        sql(f"CREATE DATABASE {name}")
+        self.addCleanup(sql, f"DROP DATABASE {name} WITH (FORCE)")
+        with psycopg.connect(dbname=name) as session:
+            session.execute(f"""CREATE EXTENSION mlcache;
+                CREATE SERVER edge FOREIGN DATA WRAPPER mlcache
+                    OPTIONS (url 'http://127.0.0.1:{port}', kind 'varnish');
+                CREATE SERVER redis FOREIGN DATA WRAPPER mlcache
+                    OPTIONS (url '{os.environ["MLC_REDIS_URL"]}', namespace '{name}')""")
+        self.open(postgres={DATABASE[self.client]: name})
+        self.assertEqual(self.cache.by_query("free", "SELECT 'own'"), "own")
+        self.assertGreater(WIRE.count(name.encode()), 0)
 
     def test_a_value_that_the_column_cannot_hold_is_no_row(self):
         if not sql("SELECT to_regclass('odd')"):
