@@ -1,18 +1,34 @@
 """Names functions and classes by their definitions, so that equal ones share their entries."""
 import contextlib
+import enum
 import functools
+import logging
+import re
 import sys
+import threading
 import weakref
-from types import (BuiltinFunctionType, CodeType, FunctionType, MethodType, ModuleType,
-                   SimpleNamespace)
-from typing import Any
+from contextvars import ContextVar
+from types import (BuiltinFunctionType, CodeType, DynamicClassAttribute, FunctionType, GenericAlias,
+                   MappingProxyType, MethodType, ModuleType, SimpleNamespace, UnionType)
+from typing import Any, Callable
 
 from . import _drivers as drivers
 from ._code import class_files, code_digest, file_digest
 from ._interrupts import let_through
-from ._stable import Opaque, digest, is_named, name_of, stable, state_of, token
+from ._stable import (FORMS, Opaque, digest, is_lazy, is_named, items_of, name_of, stable, state_of,
+                      token)
 
 PRIVATE = "@"   # begins a name that holds an object's identity, and is useless after that object
+MOST_CAPTURED = 100     # objects and functions that are compared by their content
+# What decorators hold of these modules and packages changes no result.
+WITHOUT_DATA = ("_thread.lock.", "_thread.RLock.", "threading.Condition.", "threading.Semaphore.",
+                "threading.BoundedSemaphore.", "asyncio.locks.", "mlcache.", "ddtrace.",
+                "elasticapm.", "newrelic.", "opentelemetry.", "prometheus_client.", "sentry_sdk.")
+# Python fills these in when they are first needed.
+DERIVED = ("_abc_impl", "__slotnames__", "__annotations__", "__annotate_func__",
+           "__annotations_cache__")
+DESCRIPTORS_IN_C = ("getset_descriptor", "member_descriptor", "method_descriptor",
+                    "wrapper_descriptor", "_tuplegetter")
 
 _class_names = weakref.WeakKeyDictionary[type, str]()
 _taken_names: set[str] = set()
@@ -27,8 +43,7 @@ def class_name(kind: type) -> str:
         _class_names[kind] = name
         _taken_names.add(name)
         return name
-    from ._classes import name_by_content
-    return _class_names.setdefault(kind, name_by_content(kind))
+    return _class_names.setdefault(kind, _name_by_content(kind))
 
 
 class Definition:
@@ -40,15 +55,18 @@ class Definition:
     def __init__(self, function: object, release: str | None) -> None:
         self.release = release
         self.sources: list[Any] = []
-        self.left_out: list[object] = []    # the objects of libraries that its decorators hold
-        self.seen: dict[int, int] = {}      # the order in which functions were met, by id
+        self.seen: dict[int, int] = {}      # the order in which functions and objects came, by id
+        self.kept: list[object] = []        # so that no id is used again
         self.is_private = False
         try:
-            spelled = digest(stable(function, True, self._other, self._class_name))
-        except Exception as error:      # a lazy object or __cache_key__() may raise anything
+            spelled = digest(self._spell(function, self._other))
+        except Exception as error:      # __cache_key__() may raise anything
             let_through(error)
             raise Opaque(f"a look at what it encloses has raised {type(error).__name__}") from error
         self.name = PRIVATE + spelled if self.is_private else spelled
+
+    def _spell(self, value: object, other: Callable[[Any], object]) -> str:
+        return stable(value, True, other, self._class_name, evaluates=False)
 
     def _other(self, value: Any) -> object:
         kind = type(value)
@@ -92,15 +110,75 @@ class Definition:
                 self._decorated(bound, _attributes(function)))
 
     def _decorated(self, inner: object, added: list[object]) -> object:
-        return inner, stable([each for each in added if each is not inner], True,
-                             self._in_decorator, self._class_name)
+        return inner, self._spell([each for each in added if each is not inner], self._in_decorator)
 
     def _in_decorator(self, value: Any) -> object:
-        """The identity of a library's lock or tracer would keep processes from sharing."""
-        if _is_of_library(value) and not drivers.kind_of(unwrapped(value)):
-            self.left_out.append(value)
+        """An object counts by its content: its identity would keep processes from sharing."""
+        kind = type(value)
+        if drivers.kind_of(unwrapped(value)) or "__wrapped__" in state_of(value):
+            return self._other(value)
+        if f"{name_of(kind)}.".startswith(WITHOUT_DATA):
             return ""
+        if issubclass(kind, (logging.Logger, ContextVar)):
+            return value.name
+        if kind is re.Pattern:
+            return value.pattern, value.flags
+        if kind is threading.local:
+            return vars(value)
+        if id(value) in self.seen:
+            return self.seen[id(value)]
+        # An object without attributes can stand for something only by its identity.
+        if not (is_transparent(kind) and state_of(value)) or len(self.seen) > MOST_CAPTURED:
+            return self._other(value)
+        self.seen[id(value)] = len(self.seen)
+        self.kept.append(value)
+        return self._class_name(kind), state_of(value)
+
+
+class ClassDefinition(Definition):
+    """A class as it is at its first use: its bases, attributes and methods."""
+
+    def __init__(self, kind: type) -> None:
+        self.unnamed = [base for base in kind.__mro__ if base is kind or not is_named(base)]
+        members = [[item for item in items_of(vars(base)) if item[0] not in DERIVED]
+                   for base in self.unnamed]
+        # Files do not count, as for a class with a name.  Generated methods have none.
+        super().__init__([kind.__name__, type(kind), kind.__mro__, members], release="any")
+
+    def _class_name(self, kind: type) -> str:
+        return name_of(kind) if kind in self.unnamed else super()._class_name(kind)
+
+    def _in_decorator(self, value: Any) -> object:
         return self._other(value)
+
+    def _other(self, value: Any) -> object:
+        kind = type(value)
+        if kind in (classmethod, staticmethod):
+            return value.__func__
+        if kind is functools.cached_property:
+            return value.func
+        if issubclass(kind, (property, DynamicClassAttribute)):
+            return value.fget, value.fset, value.fdel
+        if issubclass(kind, MappingProxyType):
+            return dict(value)
+        if kind.__name__ in DESCRIPTORS_IN_C:
+            return ""
+        if kind.__module__ == "dataclasses":    # a field, or the options of the class
+            return state_of(value)
+        if kind.__module__ == "typing" or kind in (GenericAlias, UnionType):
+            return repr(value), getattr(value, "__args__", ())
+        return super()._other(value)
+
+
+def _name_by_content(kind: type) -> str:
+    has_form = any(base in FORMS or name_of(base) in FORMS for base in kind.__mro__)
+    if has_form and not issubclass(kind, enum.Enum) and kind.__module__.startswith("django."):
+        return name_of(kind)    # its lazy texts and related managers, which their forms tell apart
+    try:
+        defined = ClassDefinition(kind)
+    except Opaque:
+        return PRIVATE + token(kind)
+    return PRIVATE + token(kind) if defined.sources else defined.name
 
 
 def bound_to(function: Any) -> list[object]:
@@ -124,15 +202,11 @@ def _attributes(function: object) -> list[object]:
     return [item for item in state_of(function).items() if not item[0].startswith("__")]
 
 
-def _is_of_library(value: Any) -> bool:
-    """Is this function, or this object's class, a part of Python or of an installed package?"""
-    if type(value) in (MethodType, functools.partial, SimpleNamespace):     # they only hold others
-        return False
-    module = value.__globals__.get("__name__") if type(value) is FunctionType else (
-        value if issubclass(type(value), type) else type(value)).__module__
-    file = getattr(sys.modules.get(module), "__file__", None) or ""
-    package = str(module).partition(".")[0]
-    return package == "mlcache" or package in sys.stdlib_module_names or "-packages" in file
+def is_transparent(kind: Any) -> bool:
+    """Are an instance's attributes all its state?  Code in C may keep more, or a lazy object."""
+    is_of_python = kind.__new__ in (object.__new__, SimpleNamespace.__new__)
+    has_attributes = kind.__dictoffset__ or hasattr(kind, "__slots__")
+    return bool(is_of_python and has_attributes) and not is_lazy(kind)
 
 
 def unwrapped(value: Any) -> Any:

@@ -226,14 +226,11 @@ class Memoizer:
         defined = Definition(function, told.options.release)
         lasting = [configuration(each) for each in defined.sources if kind_of(each) != "sqlalchemy"]
         names = [defined.name, Definition(lasting, told.options.release).name]
-        # Two functions that differ only in what their name leaves out must not share.
         firsts = self.recorder.firsts
         if defined.name in firsts:
             self.recorder.twins.add(defined.name)
         elif len(firsts) < MOST_FUNCTIONS:
-            firsts.setdefault(defined.name, defined.left_out)
-        if list(map(id, firsts.get(defined.name, ()))) != list(map(id, defined.left_out)):
-            names += [PRIVATE + token(each) for each in defined.left_out]
+            firsts.add(defined.name)
         return names, defined.sources
 
     def _has_left_its_twins(self, function: object, name: str) -> bool:

@@ -79,8 +79,7 @@ class Recorder:
         self.spelled = 0
         self.ambient: dict[object, Callable[[], Any]] = {}  # give a connection of the caller
         self.aliases: set[str] = set()      # of Django's connections
-        # By a definition's name: what that leaves out of the first function that had it.
-        self.firsts: dict[str, list[object]] = {}
+        self.firsts: set[str] = set()       # the names of the functions' definitions
         self.twins: set[str] = set()        # those of these names that a second function has had
         self.missing_until = 0.0
         self.tracks_database = False

@@ -170,6 +170,15 @@ class Sharing(Case):
                 self.page(view)
         self.assertEqual(now.evaluated, [])
 
+    def test_a_lazy_object_in_a_closure_or_a_tenant_is_not_evaluated(self):
+        now.evaluated = []
+        cart = SimpleLazyObject(lambda: now.evaluated.append("cart"))
+        memoize()(lambda: names() and cart)()
+        view = cache_view(vary=lambda request: request.token.shop)(showing(lambda _: "all"))
+        self.settles(lambda: self.page(view, token=Token(shop=1, cart=cart)), "all")
+        self.assertEqual(now.evaluated, [])
+        self.assertEqual(memoize()(lambda _: names())(SimpleLazyObject(Draft.objects.get)), "")
+
     def test_a_page_is_not_cached_if_a_hit_could_not_do_that(self):
         for mark in (lambda request: setattr(request, "_audit", object()),
                      lambda request: setattr(request, "user", Token(is_authenticated=True)),

@@ -1,15 +1,20 @@
 """Under vary, calls share an entry only where that can be shown to be right."""
 import argparse
+import array
 import asyncio
 import collections
 import contextvars
 import dataclasses
 import enum
 import functools
+import importlib
+import logging
 import os
 import pathlib
+import re
 import subprocess
 import sys
+import threading
 import types
 
 import psycopg
@@ -34,6 +39,12 @@ def outer(query):
 user.set(sys.argv[1])
 Query = dataclasses.make_dataclass("Query", ["most"], namespace=dict(shop=sys.argv[2]))
 print(outer(Query(5)), cache.stats()["misses"] == 0)
+"""
+INSTALLED = """class Tenant:
+    def __init__(self, number):
+        self.number, self.parent = number, self
+def finder(number):
+    return lambda: number
 """
 
 connection = psycopg.connect(autocommit=True)
@@ -153,6 +164,27 @@ class Identity(Sharing):
 
         reads = {n: make(argparse.Namespace(number=n)) for n in (1, 2)}
         self.apart(lambda n: reads[n]())
+
+    def test_what_a_decorator_has_captured_counts_wherever_its_class_is_installed(self):
+        """Each cache stands for a process."""
+        def read(captured):
+            cache = self.cache_with(vary=())
+            helpers = threading.Lock(), logging.getLogger("shop"), re.compile("a")
+            bound = functools.wraps(main)(lambda: helpers and loaded(find(captured)))
+            return cache.memoize()(bound)(), *cache.stats()["reasons"]
+
+        (folder := pathlib.Path(os.environ["MLC_WORK"], "site-packages")).mkdir()
+        (folder / "billing.py").write_text(INSTALLED)
+        sys.path.append(str(folder))
+        billing = importlib.import_module("billing")
+        for make, find, last in (
+                (billing.Tenant, lambda each: each.number, "redis"),
+                (billing.finder, lambda each: each(), "redis"),
+                (lambda n: argparse.Namespace(number=n), lambda each: each.number, "redis"),
+                (lambda n: array.array("b", [n]), lambda each: each[0], "miss")):
+            with self.subTest(make):
+                self.assertEqual([read(make(n)) for n in (1, 2, 1)],
+                                 [(1, "miss"), (2, "miss"), (1, last)])
 
     def test_closures_that_differ_in_their_connection(self):
         def read(factory):

@@ -1,9 +1,9 @@
 """Compares the objects that middleware has put on a request, such as a tenant or a token."""
 import inspect
-from types import FunctionType, MappingProxyType, MethodType, SimpleNamespace
+from types import FunctionType, MappingProxyType, MethodType
 from typing import Any
 
-from .._definition import Definition, class_name
+from .._definition import Definition, class_name, is_transparent
 from .._interrupts import tolerated
 from .._stable import digest, refuse, stable, state_of
 
@@ -35,9 +35,8 @@ def _content(value: Any) -> object:
         return dict(value)
     if issubclass(kind, (type, FunctionType, MethodType)):
         defined = Definition(value, None)
-        if not (defined.is_private or defined.sources or defined.left_out):
+        if not (defined.is_private or defined.sources):
             return defined.name
-    # An instance of any other class may have state that only code in C sees.
-    elif kind is not object and kind.__new__ in (object.__new__, SimpleNamespace.__new__):
+    elif is_transparent(kind):
         return class_name(kind), state_of(value)
     return refuse(value)
