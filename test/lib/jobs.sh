@@ -50,7 +50,7 @@ mlc_tier_second()
 	echo model-deltas model-replay lint:clang-tidy build-clang results:18
 	mlc_tap_jobs 5 | sed 's/^/plain:/'
 	echo tap:{265,093,080} history plain:installcheck clients:examples tap:{410,276,035,260,010,323,362,345}
-	echo clients:{asyncio,node-redis,many,sessions,python_only,guests,replies,imports,sharing,pgpool} django:{commands,sharing}
+	echo clients:{asyncio,node-redis,many,sessions,python_only,guests,replies,imports,sharing,tenants,pgpool} django:{commands,sharing}
 	printf 'release:%s\n' "${MLC_RELEASES[0]}" "${MLC_RELEASES[-1]}"
 	mlc_tap_jobs '[0-46-9]' | grep -vxFf <(echo "$(mlc_tier_first)" "${MLC_LATE_TAP[@]}" "${MLC_ONLY_LONG_TAP[@]}" | mlc_lines)
 }
@@ -63,6 +63,11 @@ mlc_tier_third()
 	echo clients:cluster "${MLC_LATE_TAP[@]}"
 	printf 'release:%s\n' "${MLC_RELEASES[@]:1:${#MLC_RELEASES[@]}-2}"
 
+	# The clients' tests of earlier releases.
+	echo clients:{1.4,1.5}:{blocking,asyncio,ioredis,node-redis,cluster,holds,many,merges,replies,python_only,guests,imports}
+	echo clients:{1.4,1.5}:{node,memoize,callers,vary,alchemy,spans,sessions,pgpool,prisma,jest,examples}
+	echo django:{1.4,1.5}:{querysets,pages,sessions,commands} {clients,django}:1.5:sharing
+
 	# Between them these TAP files reach every worker, every kind of rule and every kind of Redis.
 	echo sanitize:{regress,cached:regress,maintained:regress,pgsuite,cached:isolation,isolation,planted}
 	echo sanitize:tap:{277,213,001,002,004,009,011,013,016,019,030,033,034,037,040,050,060,061,071,090,103}
@@ -71,7 +76,7 @@ mlc_tier_third()
 	mlc_result_cache_jobs | mlc_lines | sed -n '/:352/d; s/^tap:/sanitize:&/p'
 
 	# These have a long form.
-	echo long:{plain:installcheck,history,storefront,clients:{files,sessions,node},django:commands} "${MLC_ONLY_LONG_TAP[@]/#/long:}"
+	echo long:{plain:installcheck,history,storefront,clients:{files,sessions,node,tenants},django:{commands,sharing}} "${MLC_ONLY_LONG_TAP[@]/#/long:}"
 	echo long:tap:{410,345,362,395,398,277,322,080,093,265,035,001,002,003,004,005,006,007,008,009,010,011,015,018,019}
 	echo long:tap:{030,031,034,038,060,082,100,101,102,103,104,106,133,170,230,231,233,272,275,423}
 
