@@ -220,7 +220,7 @@ run_checked(void (*work) (void *), void *arg, LockedWork *owner)
 	int			period = Max(DeadlockTimeout / CHECKS, 1);
 	int			nestlevel;
 	bool		starts_timer;
-	ErrorData  *error;
+	ErrorData  *volatile error = NULL;
 
 	if (timer == MAX_TIMEOUTS)
 		timer = RegisterTimeout(USER_TIMEOUT, ask_for_deadlock_check);
