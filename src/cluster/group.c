@@ -84,7 +84,7 @@ wait_until_told(List *masters, MlcTarget *held)
 		 */
 		if (target == held)
 			mlc_pipeline_hold(held, false);
-		(void) mlc_conn_wait_for(target->conn, MLC_PATIENCE);
+		mlc_pipeline_wait(target, MLC_PATIENCE);
 		if (mlc_aside_is_overdue(target) && others_go_on(target))
 			mlc_aside_put(target, target->frontier->applied);
 	}

@@ -3,7 +3,7 @@
  * cluster/map.c
  *	  The masters of a Redis Cluster, and which hash slots each of them has.
  *
- * The map only says where to send first, so it may be old.  Once a second an idle master
+ * The map only says where to send first, so it may be old.  Once a second a master
  * is asked for a new one.  Each map lives in a memory context of its own.
  *
  *-------------------------------------------------------------------------
@@ -130,12 +130,28 @@ read_news(MlcTarget *target, MlcReply *reply, void *arg)
 	return true;
 }
 
+static void
+ask_for_news(MlcGroup *group)
+{
+	foreach_ptr(MlcTarget, target, group->destination.targets)
+	{
+		MlcCall    *call;
+
+		if (!mlc_target_is_reached(target))
+			continue;
+		call = mlc_call_plain("CLUSTER", NULL);
+		mlc_command_add_cstr(&call->cmd, "SLOTS");
+		mlc_pipeline_ask(target, call, read_news, group);
+		(void) mlc_pipeline_push(target);
+		return;
+	}
+}
+
 bool
 mlc_map_watch(MlcDestination *destination, bool tick)
 {
 	MlcGroup   *group = (MlcGroup *) destination;
 	MlcClusterMap *news = group->news;
-	MlcTarget  *idle;
 
 	/* All commands of a batch go by one map. */
 	if (news && group->batch == NULL)
@@ -143,16 +159,8 @@ mlc_map_watch(MlcDestination *destination, bool tick)
 		group->news = NULL;
 		(void) mlc_map_take(group, news);
 	}
-	group->news_due |= tick;
-	if (group->news_due && (idle = mlc_map_idle_master(group)) != NULL)
-	{
-		MlcCall    *call = mlc_call_plain("CLUSTER", NULL);
-
-		group->news_due = false;
-		mlc_command_add_cstr(&call->cmd, "SLOTS");
-		mlc_pipeline_ask(idle, call, read_news, group);
-		(void) mlc_pipeline_push(idle);
-	}
+	if (tick)
+		ask_for_news(group);
 
 	/* A master that is down may have been replaced. */
 	foreach_ptr(MlcTarget, target, destination->targets)

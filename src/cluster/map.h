@@ -23,7 +23,6 @@ typedef struct MlcGroup
 	/* map.c */
 	MlcClusterMap *map;			/* NULL: nobody has told us yet */
 	MlcClusterMap *news;		/* one that waits for the end of a batch */
-	bool		news_due;
 	bool		moved;			/* hash slots have, since all masters were
 								 * last here */
 

@@ -90,7 +90,7 @@ mlc_aside_drain(MlcTarget *target)
 {
 	while (!mlc_pipeline_poll(target) && mlc_target_is_reached(target))
 	{
-		(void) mlc_conn_wait_for(target->conn, MLC_PATIENCE);
+		mlc_pipeline_wait(target, MLC_PATIENCE);
 		mlc_term_prolong();
 		foreach_ptr(MlcTarget, other, mlc_aside_is_overdue(target) ? mlc_targets : NIL)
 		{

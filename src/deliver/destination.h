@@ -85,6 +85,8 @@ struct MlcDestination
 	int64		rests_until;	/* likewise: see is_resting() */
 	struct MlcRepeats *repeats; /* of repeat.c */
 	MlcFreshness freshness;		/* of relay/readers.c */
+	bool		begins_cycle;	/* of relay/agenda.c: in this turn */
+	int64		tick_at;		/* likewise, by mlc_clock_ms() */
 };
 
 extern List *mlc_destinations;

@@ -147,6 +147,7 @@ mlc_frontier_publish(MlcTarget *target, MlcVersion applying)
 					 read_publication, NULL);
 	frontier->applying = applying;
 	frontier->published = frontier->applied;
+	frontier->published_at = GetCurrentTimestamp();
 	frontier->unanswered++;
 	if (mlc_frontier_should_vouch(target))
 		mlc_pipeline_ask(target, vouch(target), read_clock, NULL);

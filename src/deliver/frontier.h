@@ -21,6 +21,7 @@ typedef struct MlcFrontier
 	MlcVersion	published;		/* applied, as it was last sent to Redis */
 	MlcVersion	known;			/* the same, once Redis has answered */
 	MlcVersion	applying;		/* as it was last sent to Redis */
+	TimestampTz published_at;
 	int			unanswered;		/* publications in flight */
 	XLogRecPtr	held;			/* a purge from here on is not over; or
 								 * invalid */

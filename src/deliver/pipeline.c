@@ -13,6 +13,7 @@
 #include "base/fault.h"
 #include "base/grow.h"
 #include "deliver/pipeline.h"
+#include "miscadmin.h"
 #include "redis/size.h"
 #include "utils/memutils.h"
 
@@ -201,6 +202,14 @@ mlc_pipeline_poll(MlcTarget *target)
 	else if (mlc_pipeline_is_silent(target, target->options.timeout + mlc_size_patience(conn)))
 		mlc_target_fail_as(target, MLC_REDIS_NO_CONNECTION, "Redis did not answer in time.");
 	return mlc_pipeline_is_idle(target);
+}
+
+void
+mlc_pipeline_wait(MlcTarget *target, int ms)
+{
+	CHECK_FOR_INTERRUPTS();
+	if (!mlc_conn_ready(target->conn))
+		(void) mlc_conn_wait_for(target->conn, ms);
 }
 
 bool

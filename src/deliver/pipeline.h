@@ -55,4 +55,7 @@ extern void mlc_pipeline_check_closed(MlcTarget *target);
 extern uint64 mlc_pipeline_asked(MlcTarget *target);
 extern uint64 mlc_pipeline_answered(MlcTarget *target);
 
+/* Waits at most so many ms for something that a poll can take. */
+extern void mlc_pipeline_wait(MlcTarget *target, int ms);
+
 #endif							/* MLC_DELIVER_PIPELINE_H */

@@ -237,6 +237,21 @@ note_refusal(MlcTarget *target)
 	target->keeps_refusing = now - target->refusing_since >= MLC_REFUSAL_GRACE;
 }
 
+static void
+log_failure(const MlcTarget *target, MlcRedisError kind, const char *message)
+{
+	if (kind == MLC_REDIS_MLCNONCE)
+		ereport(LOG,
+				(errmsg("mlcache: server \"%s\" must be armed anew", target->label),
+				 errdetail("%s", message),
+				 errhint("This is expected after mlcache.enable(), and after Redis was flushed.")));
+	else
+		ereport(WARNING,
+				(errcode(ERRCODE_CONNECTION_FAILURE),
+				 errmsg("mlcache: server \"%s\" is out of reach", target->label),
+				 errdetail("%s", message)));
+}
+
 void
 mlc_target_fail_as(MlcTarget *target, MlcRedisError kind, const char *reason)
 {
@@ -259,10 +274,7 @@ mlc_target_fail_as(MlcTarget *target, MlcRedisError kind, const char *reason)
 		target->stat->state == MLC_TARGET_ARMED)
 	{
 		LWLockRelease(mlc_shared->lock);
-		ereport(WARNING,
-				(errcode(ERRCODE_CONNECTION_FAILURE),
-				 errmsg("mlcache: server \"%s\" is out of reach", target->label),
-				 errdetail("%s", message)));
+		log_failure(target, kind, message);
 		LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
 	}
 	target->stat->state = target->state;

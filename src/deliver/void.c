@@ -548,24 +548,16 @@ try_shortlist(MlcDestination *destination, int count)
 	}
 }
 
-/* Targets keep in step, since a batch ends only at a moment when all are idle. */
 void
-mlc_void_run(bool behind)
+mlc_void_run(MlcDestination *destination, bool behind)
 {
-	foreach_ptr(MlcDestination, destination, mlc_destinations)
-	{
-		if (destination->voids && mlc_reap_is_waiting(destination->voids->reaper))
-			return;
-	}
-	foreach_ptr(MlcDestination, destination, mlc_destinations)
-	{
-		if (destination->voids)
-			step(destination, behind ? LONG_STEP : STEP);
-		if (destination->voids && !MLC_FAULT_SKIP("void-step"))
-			try_shortlist(destination, behind ? LONG_STEP : STEP);
-		if (destination->voids)
-			poll_refills(destination);
-	}
+	if (destination->voids == NULL || mlc_reap_is_waiting(destination->voids->reaper))
+		return;
+	step(destination, behind ? LONG_STEP : STEP);
+	if (destination->voids && !MLC_FAULT_SKIP("void-step"))
+		try_shortlist(destination, behind ? LONG_STEP : STEP);
+	if (destination->voids)
+		poll_refills(destination);
 }
 
 /* ---- removals and targets that come ---- */

@@ -38,6 +38,6 @@ extern void mlc_void_take_roster(MlcBatch *batch);
 extern bool mlc_void_join(MlcDestination *destination, MlcTarget *target);
 
 /* Sends the next steps, and does not wait.  behind: turns are long at present. */
-extern void mlc_void_run(bool behind);
+extern void mlc_void_run(MlcDestination *destination, bool behind);
 
 #endif							/* MLC_DELIVER_VOID_H */

@@ -268,8 +268,8 @@ check_goal(void)
 	goal_at = 0;
 }
 
-bool
-mlc_feed_decode(void)
+static bool
+decode_some(void)
 {
 	int			before = ntagged;
 
@@ -287,6 +287,18 @@ mlc_feed_decode(void)
 		return true;
 	}
 	return false;
+}
+
+/* When one batch follows the other at once, the agenda still gets its moment in each turn. */
+bool
+mlc_feed_decode(void)
+{
+	TimestampTz sent_at = mlc_flow_sent_at();
+	bool		ended = decode_some();
+
+	if (mlc_intake_is_full() || mlc_flow_sent_at() != sent_at)
+		mlc_flow_finish();
+	return ended;
 }
 
 /*
@@ -308,13 +320,13 @@ mlc_feed_may_overlap(void)
 	return true;
 }
 
-void
+bool
 mlc_feed_dispatch(void)
 {
 	MlcBatch   *batch = mlc_intake_batch();
 
 	if (mlc_flow_in_flight() && !mlc_intake_is_full() && !mlc_feed_may_overlap())
-		return;
+		return false;
 	mlc_intake_advance();
 	mlc_readsets_advance();
 	mlc_round_run(batch);
@@ -336,6 +348,7 @@ mlc_feed_dispatch(void)
 		check_goal();
 		mlc_flow_pass(mlc_feed_sent());
 	}
+	return true;
 }
 
 bool

@@ -15,8 +15,8 @@
 /* Decodes until a batch is full, or for a while.  True: WAL has ended. */
 extern bool mlc_feed_decode(void);
 
-/* Sends what has been decoded, unless it can still grow behind a batch in flight. */
-extern void mlc_feed_dispatch(void);
+/* Sends what has been decoded.  False: it can still grow behind a batch in flight. */
+extern bool mlc_feed_dispatch(void);
 
 /* Would that send something now, although a batch is in flight? */
 extern bool mlc_feed_may_overlap(void);

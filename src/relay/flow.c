@@ -44,14 +44,13 @@ static MlcBatch *flight = NULL; /* empty unless in_flight */
 static MlcVersion flight_end;	/* applied once all replies are good */
 static int64 current_at = 0;	/* see mlc_flow_covers() */
 static TimestampTz sent_at = 0;
-static TimestampTz published_at = 0;
 
 static void
 take_off(List *destinations)
 {
 	MemoryContext old = MemoryContextSwitchTo(flight->context);
 
-	/* Under load, only now are the targets idle. */
+	/* A large transaction is sent without returning to the agenda. */
 	mlc_repeat_run();
 	foreach_ptr(MlcDestination, destination, destinations)
 	{
@@ -110,8 +109,9 @@ wait_for_repetitions(void)
 			ProcessConfigFile(PGC_SIGHUP);
 		mlc_flow_poll();
 		mlc_flow_finish();
-		mlc_flow_publish();
 		mlc_repeat_run();
+		foreach_ptr(MlcDestination, destination, mlc_destinations)
+			mlc_flow_publish(destination, true);
 	}
 }
 
@@ -230,7 +230,7 @@ land(void)
 	MLC_FAULT("relay-before-applied");
 	mlc_readers_show_progress();
 
-	/* Under load this is the only moment at which their targets are idle. */
+	/* A new map of a cluster is taken between two batches. */
 	foreach_ptr(MlcDestination, destination, mlc_destinations)
 	{
 		if (destination->kind->watch)
@@ -287,7 +287,7 @@ mlc_flow_finish(void)
 
 		mlc_flow_poll();
 		if (in_flight && (awaited = first_awaited()) != NULL)
-			(void) mlc_conn_wait_for(awaited->conn, MLC_PATIENCE);
+			mlc_pipeline_wait(awaited, MLC_PATIENCE);
 	}
 }
 
@@ -297,27 +297,43 @@ mlc_flow_in_flight(void)
 	return in_flight;
 }
 
-void
-mlc_flow_publish(void)
+/* Sending also reads, so a reply may wait in our buffer while the socket is empty. */
+bool
+mlc_flow_can_advance(void)
 {
-	TimestampTz now = GetCurrentTimestamp();
-	bool		beat = TimestampDifferenceExceeds(published_at, now, HEARTBEAT);
-
 	foreach_ptr(MlcTarget, target, mlc_targets)
 	{
-		MlcFrontier *frontier = target->frontier;
-		bool		news = mlc_version_compare(frontier->applied, frontier->published) > 0;
-		bool		after_batch = mlc_version_compare(frontier->applying, frontier->published) > 0;
+		if (mlc_target_is_live(target) && mlc_conn_ready(target->conn))
+			return true;
+	}
+	return in_flight && first_awaited() == NULL;
+}
 
-		if (in_flight || !mlc_pipeline_is_idle(target))
+static bool
+has_progress(const MlcTarget *target, TimestampTz now)
+{
+	const MlcFrontier *frontier = target->frontier;
+
+	if (mlc_version_compare(frontier->applied, frontier->published) <= 0)
+		return false;
+	return mlc_version_compare(frontier->applying, frontier->published) > 0 ||
+		TimestampDifferenceExceeds(frontier->published_at, now, MLC_PUBLISH_PAUSE);
+}
+
+void
+mlc_flow_publish(MlcDestination *destination, bool progress)
+{
+	TimestampTz now = GetCurrentTimestamp();
+
+	foreach_ptr(MlcTarget, target, in_flight ? NIL : destination->targets)
+	{
+		if (!mlc_target_is_reached(target) || target->frontier->unanswered > 0)
 			continue;
-		if (beat || mlc_frontier_should_vouch(target) ||
-			(news && (after_batch ||
-					  TimestampDifferenceExceeds(published_at, now, MLC_PUBLISH_PAUSE))))
+		if (TimestampDifferenceExceeds(target->frontier->published_at, now, HEARTBEAT) ||
+			(progress && (has_progress(target, now) || mlc_frontier_should_vouch(target))))
 		{
-			mlc_frontier_publish(target, frontier->applied);
+			mlc_frontier_publish(target, target->frontier->applied);
 			(void) mlc_pipeline_push(target);
-			published_at = now;
 		}
 	}
 }
@@ -326,10 +342,4 @@ TimestampTz
 mlc_flow_sent_at(void)
 {
 	return sent_at;
-}
-
-TimestampTz
-mlc_flow_heard_at(void)
-{
-	return Max(sent_at, published_at);
 }

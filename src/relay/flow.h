@@ -11,6 +11,7 @@
 #include "postgres.h"
 
 #include "decode/batch.h"
+#include "deliver/destination.h"
 
 #define MLC_PUBLISH_PAUSE 20	/* ms between publications of mere progress */
 
@@ -31,12 +32,14 @@ extern void mlc_flow_poll(void);
 extern void mlc_flow_finish(void);
 extern bool mlc_flow_in_flight(void);
 
-/* Publishes progress that no batch has carried, and the heartbeat. */
-extern void mlc_flow_publish(void);
+/* Would a poll get on without waiting for a socket? */
+extern bool mlc_flow_can_advance(void);
 
-/* When the last batch was sent, and the last batch or heartbeat. */
+/* Publishes the heartbeat, and if asked the progress that no batch has carried. */
+extern void mlc_flow_publish(MlcDestination *destination, bool progress);
+
+/* When the last batch was sent. */
 extern TimestampTz mlc_flow_sent_at(void);
-extern TimestampTz mlc_flow_heard_at(void);
 
 /* What has been sent has the removals of read sets for all commits until this mlc_clock_ms(); 0: unknown. */
 extern void mlc_flow_covers(int64 time);

@@ -13,25 +13,19 @@
 #include "access/xlog.h"
 #include "base/compat.h"
 #include "base/list.h"
-#include "decode/intake.h"
 #include "decode/slot.h"
 #include "deliver/arming.h"
-#include "deliver/aside.h"
 #include "deliver/destination.h"
-#include "deliver/frontier.h"
 #include "deliver/pipeline.h"
-#include "deliver/repeat.h"
 #include "miscadmin.h"
 #include "pgstat.h"
+#include "relay/agenda.h"
 #include "relay/edge.h"
 #include "relay/feed.h"
 #include "relay/flow.h"
-#include "relay/refresh.h"
-#include "relay/round.h"
 #include "relay/sleep.h"
 #include "storage/latch.h"
 
-#define OPENING_TIMEOUT 50		/* ms, while a connection is being opened */
 #define NAP 2					/* ms, once woken by what is in no hurry */
 #define LEISURE 10				/* ms between batches of such commits alone */
 #define UNWATCHED_LEISURE 25	/* ms for both, where nobody follows the relay */
@@ -95,6 +89,11 @@ wait_event_set(void)
 static bool
 is_in_hurry(void)
 {
+	foreach_ptr(MlcDestination, destination, mlc_destinations)
+	{
+		if (destination->voids)
+			return true;
+	}
 	return mlc_slot_read_up_to() < pg_atomic_read_u64(&mlc_relay->hurry_lsn) ||
 		pg_atomic_read_u32(&mlc_relay->hurry) > 0 ||
 		mlc_flow_in_flight() || mlc_target_any(MLC_TARGET_CATCHUP);
@@ -149,7 +148,7 @@ rest(void)
 		long		left = TimestampDifferenceMilliseconds(GetCurrentTimestamp(), until);
 		WaitEvent	event;
 
-		if (left <= 0 || left > pause)
+		if (left <= 0 || left > pause || mlc_flow_can_advance())
 			break;
 		rested = true;
 		if (WaitEventSetWait(wait_event_set(), left, &event, 1, PG_WAIT_EXTENSION) == 0 ||
@@ -165,45 +164,20 @@ rest(void)
 static void
 wait_at_most(long timeout)
 {
-	TimestampTz now = GetCurrentTimestamp();
 	WaitEvent	event;
 
-	timeout = Min(timeout, mlc_edge_timeout());
-	foreach_ptr(MlcTarget, target, mlc_targets)
-	{
-		if (mlc_target_is_live(target))
-		{
-			if (mlc_version_compare(target->frontier->applied, target->frontier->published) > 0)
-				timeout = Min(timeout, MLC_PUBLISH_PAUSE);
-		}
-		else if (target->awaits != 0)
-			timeout = Min(timeout, OPENING_TIMEOUT);
-		else if (target->state == MLC_TARGET_DOWN ||
-				 target->state == MLC_TARGET_GIVEN_UP)
-			timeout = Min(timeout,
-						  TimestampDifferenceMilliseconds(now, target->retry_at) + 1);
-	}
-	if (mlc_intake_has_weak())
-		timeout = Min(timeout, 10);
-	if (mlc_flow_in_flight())
-		timeout = Min(timeout, MLC_PATIENCE);
 	if (WaitEventSetWait(wait_event_set(), timeout, &event, 1, PG_WAIT_EXTENSION) > 0 &&
 		(event.events & WL_SOCKET_READABLE) != 0 && event.user_data)
 		mlc_pipeline_check_closed(event.user_data);
 }
 
-static bool
-can_refresh(void)
-{
-	return !mlc_flow_in_flight() && mlc_refresh_is_due();
-}
-
 void
 mlc_sleep_for_wal(void)
 {
+	long		timeout;
 	bool		idle;
 
-	if (flush_async_commits() || can_refresh() || rest())
+	if (flush_async_commits() || mlc_agenda_timeout() == 0 || rest())
 		return;
 
 	/*
@@ -211,9 +185,10 @@ mlc_sleep_for_wal(void)
 	 * sleeping.
 	 */
 	(void) pg_atomic_exchange_u32(&mlc_relay->sleeping, MLC_SLEEP_IDLE);
-	idle = !mlc_slot_has_more() && !can_refresh() && !mlc_feed_may_overlap();
+	timeout = mlc_agenda_timeout();
+	idle = timeout > 0 && !mlc_slot_has_more() && !mlc_feed_may_overlap();
 	if (idle)
-		wait_at_most(mlc_round_is_pending() ? 1 : mlc_repeat_timeout(MLC_RELAY_IDLE));
+		wait_at_most(timeout);
 	pg_atomic_write_u32(&mlc_relay->sleeping, MLC_SLEEP_NONE);
 	if (idle && !is_in_hurry())
 		nap();
@@ -222,5 +197,5 @@ mlc_sleep_for_wal(void)
 void
 mlc_sleep_for_targets(void)
 {
-	wait_at_most(MLC_RELAY_IDLE);
+	wait_at_most(mlc_targets == NIL ? MLC_RELAY_IDLE : mlc_agenda_timeout());
 }

@@ -239,7 +239,10 @@ mlc_sweep_run(bool strong)
 
 	resolve_prepared(now, strong);
 	if (!strong || MLC_FAULT_SKIP("relay-sweep"))
+	{
+		sweep.under_way = false;
 		return;
+	}
 	if (wanted != asked)
 	{
 		asked = wanted;
@@ -253,4 +256,15 @@ mlc_sweep_run(bool strong)
 	else if ((done != asked || mlc_segment_is_prepared(mlc_relay)) &&
 			 now >= next_at)
 		begin_scan(now);
+}
+
+bool
+mlc_sweep_can_step(void)
+{
+	foreach_ptr(MlcTarget, target, sweep.under_way ? mlc_targets : NIL)
+	{
+		if (!sweep.cursor[target->number].done && !target->aside && mlc_pipeline_is_idle(target))
+			return true;
+	}
+	return false;
 }

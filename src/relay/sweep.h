@@ -14,4 +14,7 @@
 /* Takes one small step, with no batch in flight.  strong: there are such rules. */
 extern void mlc_sweep_run(bool strong);
 
+/* Is a scan under way whose next step can be taken now? */
+extern bool mlc_sweep_can_step(void);
+
 #endif							/* MLC_RELAY_SWEEP_H */

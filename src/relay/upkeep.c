@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * relay/upkeep.c
- *	  Keeps the destinations as the catalogs define them, connected and armed.
+ *	  Keeps the destinations as the catalogs define them, and connected.
  *
  *-------------------------------------------------------------------------
  */
@@ -15,13 +15,11 @@
 #include "decode/intake.h"
 #include "decode/slot.h"
 #include "deliver/arming.h"
-#include "deliver/bulk.h"
 #include "deliver/frontier.h"
 #include "deliver/login.h"
 #include "deliver/pipeline.h"
 #include "deliver/probe.h"
 #include "deliver/purge.h"
-#include "deliver/reopen.h"
 #include "deliver/single.h"
 #include "deliver/spare.h"
 #include "deliver/tenure.h"
@@ -272,51 +270,6 @@ mlc_upkeep_connect(void)
 				connect_target(destination, target);
 		}
 	}
-}
-
-void
-mlc_upkeep_arm(void)
-{
-	long		quiet = TimestampDifferenceMilliseconds(mlc_flow_heard_at(), GetCurrentTimestamp());
-
-	foreach_ptr(MlcTarget, target, mlc_targets)
-	{
-		if (mlc_pipeline_is_idle(target) && !target->aside)
-			mlc_claim_heard(target->conn, target->server->place, quiet);
-		mlc_reopen_run(target);
-		mlc_arming_run(target);
-	}
-}
-
-void
-mlc_upkeep_every_second(void)
-{
-	static TimestampTz last = 0;
-	TimestampTz now = GetCurrentTimestamp();
-	bool		due = TimestampDifferenceExceeds(last, now, 1000);
-
-	/*
-	 * These go behind whatever is in flight, since under load something
-	 * always is.
-	 */
-	foreach_ptr(MlcTarget, target, mlc_targets)
-	{
-		if (due)
-			mlc_pipeline_check_closed(target);
-		if (due && target->state == MLC_TARGET_ARMED && !target->aside)
-			mlc_readers_ask_evicted(target);
-		if (mlc_target_is_reached(target))
-			mlc_bulk_tidy(target);
-	}
-	if (!due)
-		return;
-	last = now;
-	foreach_ptr(MlcDestination, destination, mlc_destinations)
-	{
-		if (destination->kind->watch)
-			(void) destination->kind->watch(destination, true);
-	}
-	mlc_intake_report();
 }
 
 void

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * relay/upkeep.h
- *	  Keeps the destinations as the catalogs define them, connected and armed.
+ *	  Keeps the destinations as the catalogs define them, and connected.
  *
  *-------------------------------------------------------------------------
  */
@@ -25,12 +25,6 @@ extern bool mlc_upkeep_has_strong(void);
 
 /* Tries the targets that are away and due. */
 extern void mlc_upkeep_connect(void);
-
-/* Arms those that have been caught up. */
-extern void mlc_upkeep_arm(void);
-
-/* Does what is done once a second, if it is time. */
-extern void mlc_upkeep_every_second(void);
 
 /* No relay follows, so nobody may hit or fill: disarms and empties all targets. */
 extern void mlc_upkeep_retire(void);

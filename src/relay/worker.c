@@ -18,17 +18,15 @@
 #include "base/wal.h"
 #include "decode/catalogs.h"
 #include "decode/slot.h"
-#include "deliver/repeat.h"
 #include "deliver/term.h"
-#include "deliver/void.h"
 #include "miscadmin.h"
+#include "relay/agenda.h"
 #include "relay/confirm.h"
 #include "relay/edge.h"
 #include "relay/feed.h"
 #include "relay/flow.h"
 #include "relay/readers.h"
 #include "relay/readsets.h"
-#include "relay/refresh.h"
 #include "relay/sleep.h"
 #include "relay/sweep.h"
 #include "relay/upkeep.h"
@@ -51,9 +49,7 @@ static bool
 turn_alone(void)
 {
 	mlc_term_prolong();
-	mlc_edge_run(mlc_feed_sent().lsn);
-	mlc_confirm_run();
-	mlc_upkeep_every_second();
+	mlc_agenda_end_turn(false);
 
 	/* What follows a first rule that is about to come is for its servers. */
 	if (mlc_confirm_lowest() == InvalidXLogRecPtr || (!has_rules && mlc_targets == NIL))
@@ -70,6 +66,7 @@ static void
 turn(void)
 {
 	bool		ended;
+	bool		dispatched;
 
 	/* Tests name these two in turn, to see which configuration we have read. */
 	MLC_FAULT("relay-heard-0");
@@ -85,25 +82,12 @@ turn(void)
 
 	ended = mlc_feed_decode();
 	mlc_flow_poll();
-	mlc_upkeep_arm();			/* Under load, only now is nothing in flight. */
-	if (!mlc_flow_in_flight())
-		mlc_refresh_run();
-	mlc_feed_dispatch();
+	mlc_agenda_between_batches();
+	dispatched = mlc_feed_dispatch();
 	mlc_flow_poll();
-	mlc_upkeep_arm();
-	if (!mlc_flow_in_flight())
-	{
-		mlc_refresh_run();
-		mlc_sweep_run(mlc_upkeep_has_strong());
-	}
-	mlc_flow_publish();
-	if (!mlc_flow_in_flight())
-		mlc_repeat_run();
-	mlc_edge_run(mlc_feed_sent().lsn);
-	mlc_confirm_run();
-	mlc_upkeep_every_second();
-	mlc_void_run(!ended);
-	if (ended)
+	mlc_agenda_between_batches();
+	mlc_agenda_end_turn(!ended);
+	if (ended && (dispatched || mlc_flow_in_flight()))
 		mlc_sleep_for_wal();
 }
 
