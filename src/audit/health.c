@@ -21,6 +21,7 @@
 #include "audit/look.h"
 #include "audit/rules.h"
 #include "audit/serving.h"
+#include "base/clock.h"
 #include "base/guc.h"
 #include "base/patroni.h"
 #include "commands/dbcommands.h"
@@ -49,6 +50,7 @@
 #define CLOCK_MEMORY 600		/* s for which a jump is told */
 #define ENOUGH_SEEDS 2			/* nodes that may not both go at once */
 #define FIRST_TRY 5000			/* ms until a server is reached, or is down */
+#define REPEAT_GRACE 2000		/* ms that a repeated deletion may be late */
 #define DISABLED_DETAIL "Sessions read rows and commit without Redis. What programs read in Redis is eventual at best."
 #define MB ((double) (1024 * 1024))
 
@@ -148,6 +150,12 @@ check_server(Check *check, MlcTargetStat *stat, MlcServer *server)
 		add(check, MLC_FINDING_CATCH_UP, server->name,
 			pstrdup("It gives neither hits nor permission to fill until it has been caught up. After a strong commit with too many keys this holds for the rules of that commit only."),
 			pstrdup("SELECT * FROM mlcache.stat_progress;"));
+	behind = stat->repeat_due != 0 ? mlc_clock_ms() - stat->repeat_due : 0;
+	if (exceeds(check, MLC_FINDING_OVERDUE, server->name, behind, Min(mlc_alert_lag, REPEAT_GRACE)))
+		add(check, MLC_FINDING_OVERDUE, server->name,
+			psprintf("A repeated deletion is %.1f s late, so an application's key may hold an old row. The relay is held up, or a hash slot is half moved to a new master.",
+					 behind / 1000),
+			pstrdup("SELECT wait_event_type, wait_event FROM pg_stat_activity WHERE backend_type = 'mlcache relay';"));
 	if (check->history == NULL)
 		return;
 	behind = mlc_history_behind(check->history, stat->applied_lsn, check->now);

@@ -221,14 +221,29 @@ master_at(MlcGroup *group, int hash_slot, const char *address)
 	return NULL;
 }
 
-/* The node that a redirection names; asking: whether it needs ASKING first. */
+/*
+ * The node that a redirection names; asking: whether it needs ASKING first.  Where it names
+ * no host, or "?", it is another master with that port, if possible on the same host.
+ */
 static const char *
-redirected_to(const MlcReply *reply, bool *asking)
+redirected_to(MlcTarget *from, const MlcReply *reply, bool *asking)
 {
 	const char *address = strrchr(reply->str, ' ');
+	const char *port = strrchr(reply->str, ':');
+	const char *host = NULL;
 
 	*asking = reply->str[0] == 'A';
-	return address ? address + 1 : NULL;
+	if (address == NULL || port == NULL)
+		return NULL;
+	if (port != address + 1 && address[1] != '?')
+		return address + 1;
+	foreach_ptr(MlcMaster, other, mlc_master(from)->group->destination.targets)
+	{
+		if (&other->target != from && other->address.port == atoi(port + 1) &&
+			(host == NULL || strcmp(other->address.host, from->options.host) == 0))
+			host = other->address.host;
+	}
+	return psprintf("%s%s", host ? host : "", port);
 }
 
 /* Sets one entry, wherever its hash slot is going. */
@@ -270,7 +285,7 @@ set_value(MlcGroup *group, MlcBatchEvent *event, int64 ttl,
 			return true;		/* so nothing can be there */
 		if (!mlc_cluster_is_redirect(reply))
 			continue;
-		address = redirected_to(reply, &asking);
+		address = redirected_to(target, reply, &asking);
 	}
 	return false;
 }
@@ -325,7 +340,7 @@ find(MlcGroup *group, int hash_slot, const char *key)
 		}
 		if (!mlc_cluster_is_redirect(reply))
 			return asking && !send_asking(target) ? NULL : target;
-		address = redirected_to(reply, &asking);
+		address = redirected_to(target, reply, &asking);
 	}
 	return NULL;
 }

@@ -353,15 +353,17 @@ align_masters(MlcGroup *group, MlcVersion lowest, bool purged)
 static bool
 connect_master(MlcDestination *destination, MlcTarget *target)
 {
+	MlcMaster  *master = mlc_master(target);
 	bool		replaced;
 	bool		purged = false;
 
 	if (!mlc_place_state(target, &replaced) ||
-		!(replaced ? mlc_arming_continue(target) : mlc_arming_connect(target, &purged)))
+		!(replaced ? mlc_arming_continue(target) : mlc_arming_connect(target, master->is_added, &purged)))
 		return false;
 	if (!replaced)
-		mlc_master(target)->fresh = purged;
-	align_masters((MlcGroup *) destination, target->frontier->applied, purged);
+		master->fresh = purged;
+	align_masters((MlcGroup *) destination, target->frontier->applied, purged && !master->is_added);
+	master->is_added = false;
 	return mlc_target_is_live(target);
 }
 

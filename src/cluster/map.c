@@ -194,8 +194,10 @@ assign(MlcGroup *group, MlcTarget *target, int node)
 
 /* Until there is a map, the first target stands for the whole cluster. */
 static void
-provide_target(MlcGroup *group, int node)
+provide_target(MlcGroup *group, int node, bool is_added)
 {
+	MlcTarget  *target;
+
 	foreach_ptr(MlcMaster, master, group->destination.targets)
 	{
 		if (master->group == NULL)
@@ -203,8 +205,22 @@ provide_target(MlcGroup *group, int node)
 		if (master->node == node)
 			return;
 	}
-	if (mlc_target_has_room())
-		assign(group, mlc_destination_add_target(&group->destination), node);
+	if (!mlc_target_has_room())
+		return;
+	target = mlc_destination_add_target(&group->destination);
+	assign(group, target, node);
+	mlc_master(target)->is_added = is_added;
+}
+
+static bool
+all_masters_stay(MlcGroup *group)
+{
+	foreach_ptr(MlcMaster, master, group->destination.targets)
+	{
+		if (master->node < 0)
+			return false;
+	}
+	return true;
 }
 
 const char *
@@ -213,17 +229,23 @@ mlc_map_discover(MlcDestination *destination)
 	MlcGroup   *group = (MlcGroup *) destination;
 	char	   *error;
 	MlcClusterMap *map = mlc_map_ask(group, &error);
+	bool		all_stay;
 
 	if (map == NULL)
 		return error;
 	(void) mlc_map_take(group, map);
+	all_stay = all_masters_stay(group);
 	for (int node = 0; node < map->nnodes; node++)
-		provide_target(group, node);
+		provide_target(group, node, all_stay);
 	foreach_ptr(MlcMaster, master, list_copy(destination->targets))
 	{
 		if (master->node >= 0)
 			continue;
 		ereport(LOG, (errmsg("mlcache: server \"%s\" is no master any more", master->target.label)));
+
+		/* What it has missed may concern keys that are with the others now. */
+		if (group->moved && !mlc_target_is_reached(&master->target))
+			group->failed = destination->needs_rewind = true;
 		mlc_destination_drop_target(destination, &master->target);
 	}
 	destination->unsure = destination->targets == NIL;

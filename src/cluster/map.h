@@ -43,6 +43,7 @@ typedef struct MlcMaster
 	MlcGroup   *group;			/* NULL until there is a map */
 	MlcNode		address;
 	int			node;			/* in the map; -1: it is no master any more */
+	bool		is_added;		/* it replaces none, and was never connected */
 
 	/* place.c */
 	char		tag[12];		/* the hash tag of its state; "": not known */

@@ -47,6 +47,8 @@ struct MlcArming
 	bool		was_used;		/* its server was ours before this connection */
 };
 
+static const char *const too_old = "It is further behind than the redelivery window.";
+
 MlcArming *
 mlc_arming_create(const MlcServer *server)
 {
@@ -105,7 +107,7 @@ gap(MlcStateAnswer *state, MlcVersion *applied)
 	if (applied->tli != mlc_intake_position().tli)
 		return "What was applied there belongs to another timeline.";
 	if (applied->lsn < mlc_slot_confirmed())
-		return "It is further behind than the redelivery window.";
+		return too_old;
 	if (applied->lsn > GetXLogInsertRecPtr())
 		return "It is ahead of this server.";
 	return NULL;
@@ -270,7 +272,7 @@ discount_pending(MlcTarget *target, MlcStateAnswer *state, bool *pending)
 }
 
 bool
-mlc_arming_connect(MlcTarget *target, bool *purged)
+mlc_arming_connect(MlcTarget *target, bool is_added, bool *purged)
 {
 	MlcReply   *reply;
 	MlcStateAnswer *state;
@@ -297,8 +299,11 @@ mlc_arming_connect(MlcTarget *target, bool *purged)
 	*purged = reason != NULL;
 
 	/* A purge stands in for lost commits, and is repeated like them. */
-	if (reason && (target->arming->was_used || state->sysid[0] != '\0'))
+	if (reason && is_added)
+		reason = "It is a new master, and got keys before the relay knew of it.";
+	else if (reason && (target->arming->was_used || state->sysid[0] != '\0'))
 		target->frontier->has_lost_keys = true;
+	target->frontier->was_outdated = reason == too_old && !is_added;
 	target->arming->was_used = true;
 	if (reason)
 		return start_over(target, mlc_intake_position(), reason) && finish_connecting(target, false);
@@ -310,8 +315,6 @@ mlc_arming_connect(MlcTarget *target, bool *purged)
 bool
 mlc_arming_continue(MlcTarget *target)
 {
-	/* Its new state does not say which deletions it has missed. */
-	target->frontier->has_lost_keys = true;
 	return mlc_tenure_claim(target) && finish_connecting(target, false);
 }
 

@@ -19,8 +19,9 @@ extern MlcArming *mlc_arming_create(const MlcServer *server);
 /*
  * Makes the target live.  It goes on from what Redis has applied if that can be
  * caught up.  Otherwise it is purged, and begins at the relay's position.
+ * is_added: it has joined a cluster, and replaces no master that could have lost changes.
  */
-extern bool mlc_arming_connect(MlcTarget *target, bool *purged);
+extern bool mlc_arming_connect(MlcTarget *target, bool is_added, bool *purged);
 
 /* The same for one whose frontier the caller has set.  It is not armed. */
 extern bool mlc_arming_continue(MlcTarget *target);

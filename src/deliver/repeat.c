@@ -24,11 +24,12 @@
 #include "base/list.h"
 #include "deliver/dialect.h"
 #include "deliver/frontier.h"
+#include "deliver/purge.h"
 #include "deliver/repeat.h"
+#include "deliver/unlink.h"
 #include "deliver/void.h"
 #include "lib/ilist.h"
 #include "redis/calls_deliver.h"
-#include "redis/cluster.h"
 #include "utils/memutils.h"
 
 #define STEP_PAUSE 10			/* ms, so that batches share commands */
@@ -42,6 +43,7 @@ typedef struct Repetition
 	int64		sent_at;		/* by mlc_clock_ms() */
 	MlcVersion	before;			/* its commits come after this */
 	bool		is_purge;
+	XLogRecPtr	floor;			/* of a purge that is being repeated */
 	int			len;
 	char		names[FLEXIBLE_ARRAY_MEMBER];	/* each ends with a zero */
 } Repetition;
@@ -56,6 +58,8 @@ typedef struct ToldPending
 typedef struct MlcRepeats
 {
 	dlist_head	queues[MLC_MAX_DELAYS];
+	dlist_head	purging;		/* purges that have left the last queue */
+	MlcUnlinks	unlinks;
 	Size		bytes;
 	int64		stepped_at;
 	int64		told_at;
@@ -68,13 +72,49 @@ static const MlcVersion nothing = {0};
 static MlcVersion
 earlier(MlcVersion a, MlcVersion b)
 {
-	if (a.lsn == InvalidXLogRecPtr)
-		return b;
-	if (b.lsn == InvalidXLogRecPtr)
-		return a;
-	a.tli = Min(a.tli, b.tli);
-	a.lsn = Min(a.lsn, b.lsn);
-	return a;
+	MlcOwed		both = {.before = a};
+	MlcOwed		other = {.before = b};
+
+	mlc_unlink_owe(&both, other);
+	return both.before;
+}
+
+/* When the head of a queue is due.  The setting may have lost that queue's delay. */
+static int64
+due_at(MlcRepeats *repeats, int queue)
+{
+	int			last = mlc_delete_delays.n - 1;
+	int			delay = last < 0 ? 0 : mlc_delete_delays.ms[Min(queue, last)];
+
+	if (dlist_is_empty(&repeats->queues[queue]))
+		return PG_INT64_MAX;
+	return dlist_head_element(Repetition, node, &repeats->queues[queue])->sent_at + delay;
+}
+
+static int64
+next_due(MlcRepeats *repeats)
+{
+	int64		next = PG_INT64_MAX;
+
+	for (int i = 0; i < MLC_MAX_DELAYS; i++)
+		next = Min(next, due_at(repeats, i));
+	return next;
+}
+
+/* health() compares this with the clock, and so notices a relay that hangs too. */
+static void
+show_deadline(MlcDestination *destination, int64 due)
+{
+	if (due == PG_INT64_MAX)
+		due = 0;
+	foreach_ptr(MlcTarget, target, destination->targets)
+	{
+		if (target->stat->repeat_due == due)
+			continue;
+		LWLockAcquire(mlc_shared->lock, LW_EXCLUSIVE);
+		target->stat->repeat_due = due;
+		LWLockRelease(mlc_shared->lock);
+	}
 }
 
 /* ---- the position in Redis ---- */
@@ -90,6 +130,8 @@ oldest_pending(MlcRepeats *repeats)
 		dlist_foreach(iter, &repeats->queues[i])
 			oldest = earlier(oldest, dlist_container(Repetition, node, iter.cur)->before);
 	}
+	dlist_foreach(iter, &repeats->purging)
+		oldest = earlier(oldest, dlist_container(Repetition, node, iter.cur)->before);
 	return oldest;
 }
 
@@ -134,6 +176,23 @@ mlc_repeat_limit(XLogRecPtr lsn)
 	return lsn;
 }
 
+bool
+mlc_repeat_has_lost_keys(void)
+{
+	foreach_ptr(MlcDestination, destination, mlc_destinations)
+	{
+		foreach_ptr(MlcTarget, target, destination->repeats ? destination->targets : NIL)
+		{
+			MlcVersion	pending = told_pending(destination->repeats, target);
+
+			if (mlc_target_is_live(target) && pending.lsn != InvalidXLogRecPtr &&
+				pending.tli == MLC_REPEAT_LOST_KEYS)
+				return true;
+		}
+	}
+	return false;
+}
+
 /* ---- taking notes ---- */
 
 static MlcRepeats *
@@ -144,6 +203,7 @@ need_repeats(MlcDestination *destination)
 	destination->repeats = MemoryContextAllocZero(destination->context, sizeof(MlcRepeats));
 	for (int i = 0; i < MLC_MAX_DELAYS; i++)
 		dlist_init(&destination->repeats->queues[i]);
+	dlist_init(&destination->repeats->purging);
 	return destination->repeats;
 }
 
@@ -161,7 +221,11 @@ enqueue(MlcDestination *destination, MlcVersion before, bool is_purge, const cha
 	dlist_push_tail(&repeats->queues[0], &repetition->node);
 	repeats->bytes += GetMemoryChunkSpace(repetition);
 	foreach_ptr(MlcTarget, target, destination->targets)
+	{
 		tell(repeats, target, earlier(told_pending(repeats, target), before));
+		if (target->stat->repeat_due == 0)
+			show_deadline(destination, next_due(repeats));
+	}
 }
 
 static void
@@ -182,7 +246,10 @@ make_up_for_lost_keys(MlcDestination *destination)
 			continue;
 		target->frontier->has_lost_keys = false;
 		foreach_ptr(MlcRelayRule, rule, mlc_rulebook_deleting(target->server->name))
+		{
+			mlc_purge_log(rule, "Redis has lost track of the deletions that were to be repeated.");
 			enqueue_purge(destination, before, rule);
+		}
 	}
 }
 
@@ -246,44 +313,9 @@ mlc_repeat_note(MlcDestination *destination, const MlcBatch *batch)
 
 /* ---- deleting ---- */
 
-static MlcCall *
-unlink_call(List *keys, int from, int most)
-{
-	MlcCall    *call = mlc_call_plain("UNLINK", "i");
-
-	for (int i = from; i < Min(from + most, list_length(keys)); i++)
-		mlc_command_add_cstr(&call->cmd, list_nth(keys, i));
-	return call;
-}
-
-/* In a cluster a command has one key, which follows one redirection.  Then key is NULL. */
-static bool
-read_unlinked(MlcTarget *target, MlcReply *reply, void *key)
-{
-	MlcDestination *destination;
-
-	if (!mlc_cluster_is_redirect(reply))
-		return reply->type != MLC_REPLY_ERROR;
-	destination = mlc_destination_of(target);
-	foreach_ptr(MlcTarget, other, key ? destination->targets : NIL)
-	{
-		char	   *address = psprintf(" %s:%d", other->options.host, other->options.port);
-		const char *named = strrchr(reply->str, ' ');
-
-		if (!mlc_target_is_live(other) || named == NULL || strcmp(named, address) != 0)
-			continue;
-		other->dialect->ask(other, unlink_call(list_make1(key), 0, 1), read_unlinked, NULL);
-		(void) mlc_pipeline_push(other);
-		return true;
-	}
-	target->frontier->has_lost_keys = true;
-	return true;
-}
-
 static void
-unlink_keys(MlcTarget *target, List *keys)
+unlink_keys(MlcDestination *destination, List *keys, MlcOwed owed)
 {
-	int			most = Max(target->dialect->limits[MLC_PARCEL_UNLINK], 1);
 	List	   *replicating = NIL;
 	List	   *own = NIL;
 
@@ -295,22 +327,19 @@ unlink_keys(MlcTarget *target, List *keys)
 	}
 	foreach_ptr(char, key, keys)
 	{
-		if (target->dialect->holds(target, key, strlen(key)) &&
-			!mlc_rulebook_any_gives(replicating, key))
+		if (!mlc_rulebook_any_gives(replicating, key))
 			own = lappend(own, key);
 	}
-	for (int from = 0; from < list_length(own); from += most)
-		mlc_pipeline_ask(target, unlink_call(own, from, most), read_unlinked,
-						 MemoryContextStrdup(mlc_pipeline_context(target), list_nth(own, from)));
+	mlc_unlink_keys(&destination->repeats->unlinks, destination, own, owed);
 }
 
-/* From here on the floor stands for the purge, and Redis keeps that. */
 static void
-purge_again(MlcTarget *target, const char *signature)
+purge_again(MlcTarget *target, Repetition *purge)
 {
+	const char *signature = purge->names;
 	MlcVersion	now = target->frontier->applied;
 
-	now.lsn++;
+	purge->floor = ++now.lsn;
 	foreach_ptr(MlcRelayRule, rule, mlc_rulebook_deleting(target->server->name))
 	{
 		if (strcmp(rule->signature, signature) == 0 && !mlc_void_covers(target, signature, now))
@@ -318,22 +347,26 @@ purge_again(MlcTarget *target, const char *signature)
 	}
 }
 
-/* When the head of a queue is due.  The setting may have lost that queue's delay. */
-static int64
-due_at(MlcRepeats *repeats, int queue)
+static void
+forget_finished_purges(MlcRepeats *repeats, XLogRecPtr lowest_floor)
 {
-	int			last = mlc_delete_delays.n - 1;
-	int			delay = last < 0 ? 0 : mlc_delete_delays.ms[Min(queue, last)];
+	while (!dlist_is_empty(&repeats->purging))
+	{
+		Repetition *purge = dlist_head_element(Repetition, node, &repeats->purging);
 
-	if (dlist_is_empty(&repeats->queues[queue]))
-		return PG_INT64_MAX;
-	return dlist_head_element(Repetition, node, &repeats->queues[queue])->sent_at + delay;
+		if (lowest_floor != InvalidXLogRecPtr && lowest_floor <= purge->floor)
+			return;
+		dlist_delete(&purge->node);
+		pfree(purge);
+	}
 }
 
 /* Sends what is due in one queue to the live targets, and passes it to the next queue. */
 static void
-run_queue(MlcRepeats *repeats, int queue, List *targets)
+run_queue(MlcDestination *destination, int queue, List *targets)
 {
+	MlcRepeats *repeats = destination->repeats;
+	MlcOwed		owed = {.due = due_at(repeats, queue)};
 	bool		is_last = queue + 1 >= mlc_delete_delays.n;
 	List	   *keys = NIL;
 	List	   *finished = NIL;
@@ -343,6 +376,7 @@ run_queue(MlcRepeats *repeats, int queue, List *targets)
 		dlist_node *node = dlist_pop_head_node(&repeats->queues[queue]);
 		Repetition *due = dlist_container(Repetition, node, node);
 
+		owed.before = earlier(owed.before, due->before);
 		for (int at = 0; !due->is_purge && at < due->len; at += (int) strlen(due->names + at) + 1)
 			keys = lappend(keys, due->names + at);
 		if (is_last)
@@ -350,14 +384,18 @@ run_queue(MlcRepeats *repeats, int queue, List *targets)
 		else
 			dlist_push_tail(&repeats->queues[queue + 1], node);
 	}
-	foreach_ptr(MlcTarget, target, keys != NIL ? targets : NIL)
-		unlink_keys(target, keys);
+	if (keys != NIL)
+		unlink_keys(destination, keys, owed);
 	foreach_ptr(Repetition, done, finished)
 	{
-		if (done->is_purge && targets != NIL)
-			purge_again(linitial(targets), done->names);
 		repeats->bytes -= GetMemoryChunkSpace(done);
-		pfree(done);
+		if (done->is_purge && targets != NIL)
+		{
+			purge_again(linitial(targets), done);
+			dlist_push_tail(&repeats->purging, &done->node);
+		}
+		else
+			pfree(done);
 	}
 }
 
@@ -366,12 +404,16 @@ static void
 step(MlcDestination *destination)
 {
 	MlcRepeats *repeats = destination->repeats;
+	MlcOwed		missed = mlc_unlink_retry(&repeats->unlinks, destination);
+	MlcTarget  *first = linitial(destination->targets);
 	List	   *live = NIL;
 
+	show_deadline(destination, missed.due != 0 ? missed.due : next_due(repeats));
+	forget_finished_purges(repeats, first->frontier->held);
 	repeats->stepped_at = mlc_clock_ms();
 	if (repeats->stepped_at >= repeats->told_at + TELL_PAUSE)
 	{
-		MlcVersion	oldest = oldest_pending(repeats);
+		MlcVersion	oldest = earlier(oldest_pending(repeats), missed.before);
 
 		repeats->told_at = repeats->stepped_at;
 		foreach_ptr(MlcTarget, target, destination->targets)
@@ -383,7 +425,7 @@ step(MlcDestination *destination)
 			live = lappend(live, target);
 	}
 	for (int i = 0; i < MLC_MAX_DELAYS; i++)
-		run_queue(repeats, i, live);
+		run_queue(destination, i, live);
 	foreach_ptr(MlcTarget, target, live)
 		(void) mlc_pipeline_push(target);
 }
@@ -398,7 +440,7 @@ may_step(MlcDestination *destination)
 		if (mlc_target_is_live(target) && (target->aside || !mlc_pipeline_is_idle(target)))
 			return false;
 	}
-	return true;
+	return destination->targets != NIL;
 }
 
 void
@@ -426,12 +468,9 @@ mlc_repeat_timeout(long limit)
 {
 	foreach_ptr(MlcDestination, destination, mlc_destinations)
 	{
-		for (int i = 0; destination->repeats && i < MLC_MAX_DELAYS; i++)
-		{
-			int64		left = due_at(destination->repeats, i) - mlc_clock_ms();
+		int64		left = destination->repeats ? next_due(destination->repeats) - mlc_clock_ms() : limit;
 
-			limit = Min(limit, Max(left, STEP_PAUSE));
-		}
+		limit = Min(limit, Max(left, STEP_PAUSE));
 	}
 	return limit;
 }

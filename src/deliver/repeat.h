@@ -27,4 +27,7 @@ extern bool mlc_repeat_is_full(void);
 /* The given position, or an earlier one that the slot must not pass yet. */
 extern XLogRecPtr mlc_repeat_limit(XLogRecPtr lsn);
 
+/* Is a purge to come for keys of unknown commits, which that position does not cover? */
+extern bool mlc_repeat_has_lost_keys(void);
+
 #endif							/* MLC_DELIVER_REPEAT_H */

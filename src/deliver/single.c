@@ -40,7 +40,7 @@ connect_target(MlcDestination *destination, MlcTarget *target)
 	bool		purged;
 
 	((Single *) destination)->unstreamed = NULL;
-	return mlc_arming_connect(target, &purged);
+	return mlc_arming_connect(target, false, &purged);
 }
 
 /* Unless it has purges, which wait for their replies, a batch is one pipeline. */

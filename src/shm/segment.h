@@ -60,6 +60,8 @@ typedef struct MlcTargetStat
 	int64		errors;
 	int64		reconnects;
 	uint64		closings;		/* so many of the relay's are over here */
+	int64		repeat_due;		/* mlc_clock_ms() for the next repeated
+								 * deletion; 0: none */
 	bool		served;			/* this relay has had it armed */
 	bool		obstructed;		/* it cannot serve all rules before some
 								 * transaction ends */
