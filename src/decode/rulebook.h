@@ -26,6 +26,8 @@ typedef struct MlcRelayRule
 	char	   *names_glob;		/* of its keys, and all that is named by them */
 	int64		ttl;			/* ms; 0: none */
 	int64		stale;			/* ms that what is removed is kept; 0: not */
+	int64		table_stale;	/* of relay/edge.c: the longest on its tables, */
+	bool		table_deletes;	/* and whether a rule there deletes */
 	MlcConsistency consistency;
 	bool		degrade;		/* strong, but a commit may leave no marks */
 	bool		invalidate;		/* its action, and all it does */

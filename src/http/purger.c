@@ -23,6 +23,7 @@
 
 #include "access/xlog.h"
 #include "base/guc.h"
+#include "base/list.h"
 #include "http/complaint.h"
 #include "http/edges.h"
 #include "http/owner.h"
@@ -35,6 +36,7 @@
 
 #define FIRST_BACKOFF 50		/* ms */
 #define LONGEST_RETRY_AFTER 3600	/* s */
+#define KEY_SIZE 330			/* bytes in a backlog, roughly */
 #define SAVE_DISTANCE 1000		/* ms */
 #define LONGEST_POLL 20			/* ms, while there is work */
 
@@ -137,19 +139,87 @@ mlc_purger_rewind(MlcPurger *purger, XLogRecPtr position)
 	mlc_backlog_rewind(&purger->changes, position);
 }
 
-/* ---- answers ---- */
-
-/* Has the keys of the last call purged once more. */
+/* Has the keys purged once more; NIL stands for all pages. */
 static void
-queue_again(MlcPurger *purger, MlcBacklog *backlog, uint64 now, uint64 due, uint64 mark)
+queue_again(MlcPurger *purger, List *keys, MlcBacklog *backlog, uint64 now, uint64 due, uint64 mark)
 {
-	ListCell   *lc;
-
-	if (purger->keys == NIL)
+	if (keys == NIL)
 		mlc_backlog_add(backlog, NULL, now, due, mark, 0);
-	foreach(lc, purger->keys)
-		mlc_backlog_add(backlog, lfirst(lc), now, due, mark, purger->server->backlog);
+	foreach_ptr(char, key, keys)
+		mlc_backlog_add(backlog, key, now, due, mark, purger->server->backlog);
 }
+
+/* ---- deferred keys ---- */
+
+static MlcBacklog *
+deferred_keys(MlcPurger *purger, int64 until)
+{
+	return mlc_deferred_keys(&purger->deferred, until, purger->context);
+}
+
+/* These keys fall due no faster than they came, so only memory limits them. */
+void
+mlc_purger_defer(MlcPurger *purger, const char *text, size_t len, XLogRecPtr commit, int64 until)
+{
+	int64		room = Min(mlc_relay_work_mem * INT64CONST(1024) / KEY_SIZE, PG_INT32_MAX);
+	char		key[MLC_SURROGATE_LEN + 1];
+
+	if (commit <= purger->heard || (text && len == 0))
+		return;
+	if (text)
+		mlc_provider_spell(text, len, key);
+	mlc_backlog_add(deferred_keys(purger, until), text ? key : NULL, purger->heard, commit, 0,
+					Max(purger->server->backlog, (int) room));
+}
+
+/* Of one that was given up, the changed keys are known. */
+void
+mlc_purger_distrust(MlcPurger *purger)
+{
+	MlcBacklog *keys = deferred_keys(purger, MLC_UNTIL_RETURN);
+
+	if (purger->heard != InvalidXLogRecPtr && !mlc_backlog_is_due(keys, PG_UINT64_MAX))
+		mlc_backlog_add(keys, NULL, InvalidXLogRecPtr, purger->heard, 0, 0);
+}
+
+static void
+repeat_deferred(MlcPurger *purger, List *keys)
+{
+	TimestampTz now = GetCurrentTimestamp();
+	const char *reason = "Redis could serve old data until now, for keys that are not known.";
+
+	if (keys == NIL && mlc_throttle_admits(&purger->throttle, reason))
+		ereport(LOG,
+				(errmsg("mlcache: all pages of server \"%s\" are purged again", purger->server->name),
+				 errdetail("%s", reason)));
+	queue_again(purger, keys, &purger->repeats, now - 1,
+				TimestampTzPlusMilliseconds(now, purger->server->repeat_after), purger->heard);
+	take_back_progress(purger, purger->heard - 1);
+}
+
+void
+mlc_purger_release(MlcPurger *purger, const MlcRedisProgress *redis)
+{
+	purger->lacks_redis = redis->any_given_up;
+	foreach_ptr(MlcDeferred, deferred, purger->deferred)
+	{
+		XLogRecPtr	clock = mlc_deferred_clock(deferred, redis);
+
+		while (mlc_backlog_is_due(&deferred->keys, clock))
+		{
+			/* Where the first purge has not begun, that one is late enough. */
+			bool		needed = deferred->until == MLC_UNTIL_RETURN ||
+			purger->changes.offered_at > mlc_backlog_settled(&deferred->keys, clock);
+			List	   *keys = mlc_backlog_offer(&deferred->keys, clock, PG_INT32_MAX, PG_INT32_MAX);
+
+			if (needed)
+				repeat_deferred(purger, keys);
+			mlc_backlog_done(&deferred->keys);
+		}
+	}
+}
+
+/* ---- answers ---- */
 
 /* A repetition is marked with the position that its first purge answered for. */
 static void
@@ -159,11 +229,14 @@ follow_up(MlcPurger *purger, TimestampTz now)
 	int			repeat_after = purger->server->repeat_after;
 	XLogRecPtr	position = served == &purger->changes ? served->offered_at : served->offered_mark;
 
+	if (served == &purger->changes && purger->lacked_redis)
+		queue_again(purger, purger->keys, deferred_keys(purger, MLC_UNTIL_RETURN),
+					mlc_backlog_settled(served, position), position, 0);
 	if (served == &purger->changes && repeat_after > 0)
-		queue_again(purger, &purger->repeats, now, TimestampTzPlusMilliseconds(now, repeat_after),
+		queue_again(purger, purger->keys, &purger->repeats, now, TimestampTzPlusMilliseconds(now, repeat_after),
 					position);
 	else if (position > purger->behind)
-		queue_again(purger, &purger->overtaken,
+		queue_again(purger, purger->keys, &purger->overtaken,
 					served == &purger->changes ? mlc_backlog_settled(served, position) : purger->behind,
 					position, 0);
 }
@@ -367,7 +440,9 @@ tell_lag(MlcPurger *purger)
 {
 	const MlcHttpServer *server = purger->server;
 	double		age = mlc_backlog_age(&purger->changes);
+	double		late = mlc_backlog_age(&purger->repeats) - server->repeat_after;
 
+	age = Max(age, late);
 	if (mlc_alert_lag == 0 || age <= mlc_alert_lag ||
 		((purger->down || server->is_foreign) && !server->paused))
 		mlc_trouble_clear(MyDatabaseId, &lags, server->name);
@@ -410,6 +485,8 @@ tell_progress(MlcPurger *purger, XLogRecPtr owed, TimestampTz now)
 		purger->saved = mlc_backlog_settled(&purger->overtaken, purger->repeated);
 		mlc_position_save(server->serverid, purger->identity, Min(purger->saved, purger->to_keep));
 		purger->to_keep = owed;
+		foreach_ptr(MlcDeferred, deferred, purger->deferred)
+			purger->to_keep = mlc_backlog_settled(&deferred->keys, purger->to_keep);
 		purger->to_save = purged;
 		purger->save_at =
 			TimestampTzPlusMilliseconds(now, Max(server->repeat_after, SAVE_DISTANCE));
@@ -431,6 +508,7 @@ mlc_purger_run(MlcPurger *purger, XLogRecPtr applied, XLogRecPtr behind, XLogRec
 	{
 		purger->called_at = now;
 		purger->behind = behind;
+		purger->lacked_redis = purger->lacks_redis;
 		begin_call(purger, backlog, clock);
 		take_answer(purger);
 		now = GetCurrentTimestamp();

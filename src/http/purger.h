@@ -12,6 +12,7 @@
 
 #include "base/throttle.h"
 #include "http/backlog.h"
+#include "http/deferred.h"
 #include "shm/segment.h"
 
 /* Is it the keys that the cache refuses, or would it refuse any? */
@@ -34,6 +35,9 @@ typedef struct MlcPurger
 	MlcBacklog	changes;		/* due when Redis has applied them */
 	MlcBacklog	repeats;		/* due a while after their first purge */
 	MlcBacklog	overtaken;		/* due when the gateways behind have caught up */
+	List	   *deferred;		/* of MlcDeferred; they become repeats */
+	bool		lacks_redis;	/* one is given up, */
+	bool		lacked_redis;	/* or was when the last call began */
 
 	/* This position becomes "repeated" once its purges have been repeated. */
 	XLogRecPtr	to_save;
@@ -79,6 +83,16 @@ extern void mlc_purger_add(MlcPurger *purger, const char *text, size_t len,
 
 /* A commit may concern any page.  reason is a constant sentence, for the log. */
 extern void mlc_purger_add_all(MlcPurger *purger, XLogRecPtr commit, const char *reason);
+
+/* Has a key that was added, or with NULL all pages, purged again later; see http/deferred.h. */
+extern void mlc_purger_defer(MlcPurger *purger, const char *text, size_t len, XLogRecPtr commit,
+							 int64 until);
+
+/* A Redis has come back with entries of unknown age. */
+extern void mlc_purger_distrust(MlcPurger *purger);
+
+/* Queues the deferred keys that are due.  Call it for all caches before any is run. */
+extern void mlc_purger_release(MlcPurger *purger, const MlcRedisProgress *redis);
 
 /* Takes the changes after this position once more, when they are added again. */
 extern void mlc_purger_rewind(MlcPurger *purger, XLogRecPtr position);

@@ -7,6 +7,10 @@
  * application makes the next one from new data.  Nothing waits for an HTTP cache
  * in turn: not Redis, not wait_applied(), and not the slot.
  *
+ * Where Redis can serve the old row after that, the page is purged again (http/deferred.c).
+ * Nobody tells us which keys of Redis a page was made from, so this goes by all rules of
+ * the changed table.
+ *
  * Keys and tags are taken from the batches.  Purges of rules and patterns are
  * taken as they are decoded, and judged at their commit: where the transaction has
  * listed their keys (http/listing.c), a CDN gets those and is not emptied.
@@ -15,10 +19,12 @@
  */
 #include "postgres.h"
 
+#include "base/delays.h"
 #include "base/list.h"
 #include "decode/intake.h"
 #include "decode/large.h"
 #include "deliver/frontier.h"
+#include "deliver/repeat.h"
 #include "deliver/tenure.h"
 #include "http/listing.h"
 #include "http/options.h"
@@ -34,6 +40,7 @@ static MemoryContext loaded = NULL; /* holds the list and the options */
 static List *purgers = NIL;
 static long timeout = PG_INT32_MAX;
 static bool accepted = false;	/* by a Redis, so this is no copy of another */
+static int64 longest_stale = 0; /* ms, of all rules */
 static XLogRecPtr owed_after = PG_UINT64_MAX;	/* see mlc_edge_owe() */
 
 /* Of the transaction that is being decoded. */
@@ -47,6 +54,9 @@ static void
 close_gap(MlcPurger *purger, MlcVersion position)
 {
 	mlc_purger_add_all(purger, position.lsn, "It is new, or the WAL with its changes is gone.");
+	mlc_purger_defer(purger, NULL, 0, position.lsn, MLC_UNTIL_DELETED);
+	if (longest_stale > 0 && purger->heard != InvalidXLogRecPtr)
+		mlc_purger_defer(purger, NULL, 0, position.lsn, longest_stale);
 }
 
 /* Takes the purger of this cache out of the list, or makes one. */
@@ -82,8 +92,46 @@ destroy_all(void)
 	purgers = NIL;
 }
 
+/* The copy under which the changes of the rule's table are sent. */
+static MlcRelayRule *
+sent_under(const MlcRule *rule)
+{
+	MlcRule    *document = mlc_rule_is_source(rule) ? mlc_rule_by_id(rule->document) : NULL;
+
+	return mlc_rulebook_enter(document ? document : rule);
+}
+
+static void
+find_lingering_tables(List *rules)
+{
+	longest_stale = 0;
+	foreach_ptr(MlcRule, rule, rules)
+	{
+		sent_under(rule)->table_stale = 0;
+		sent_under(rule)->table_deletes = false;
+	}
+	foreach_ptr(MlcRule, rule, rules)
+	{
+		MlcRule    *main_rule = mlc_rule_by_id(sent_under(rule)->id);
+		int64		stale = main_rule ? main_rule->stale : 0;
+		bool		deletes = main_rule && main_rule->template->verbatim;
+
+		longest_stale = Max(longest_stale, stale);
+		foreach_ptr(MlcRule, other, stale > 0 || deletes ? rules : NIL)
+		{
+			MlcRelayRule *copy;
+
+			if (other->relid != rule->relid)
+				continue;
+			copy = sent_under(other);
+			copy->table_stale = Max(copy->table_stale, stale);
+			copy->table_deletes |= deletes;
+		}
+	}
+}
+
 void
-mlc_edge_load(void)
+mlc_edge_load(List *rules)
 {
 	MemoryContext context = AllocSetContextCreate(TopMemoryContext, "mlcache HTTP options",
 												  ALLOCSET_SMALL_SIZES);
@@ -99,12 +147,26 @@ mlc_edge_load(void)
 		MemoryContextDelete(loaded);
 	loaded = context;
 	purgers = wanted;
+	if (purgers != NIL)
+		find_lingering_tables(rules);
 	mlc_large_cdn_backlog = 0;
 	foreach_ptr(MlcPurger, purger, purgers)
 	{
 		if (purger->server->provider->is_cdn)
 			mlc_large_cdn_backlog = Max(mlc_large_cdn_backlog, purger->server->backlog);
 	}
+}
+
+/* mlcache.invalidate() names a key under no rule. */
+static bool
+is_deleted_again(const MlcRelayRule *rule, const char *text)
+{
+	foreach_ptr(MlcDestination, destination, rule->id == MLC_RULE_FREE && text ? mlc_destinations : NIL)
+	{
+		if (mlc_rulebook_any_gives(mlc_rulebook_deleting(destination->server->name), text))
+			return true;
+	}
+	return rule->table_deletes || mlc_rulebook_deletes(rule);
 }
 
 /* A NULL text stands for all pages. */
@@ -115,6 +177,18 @@ add(MlcPurger *purger, const MlcRelayRule *rule, const char *text, size_t len, X
 		mlc_purger_add(purger, text, len, commit);
 	else
 		mlc_purger_add_all(purger, commit, rule->id == MLC_RULE_FREE ? "A pattern was invalidated." : rule->purge_reason);
+
+	/* Neither attach() nor detach() changes a row. */
+	if (rule->gone || commit == rule->distrusted.lsn)
+		return;
+	if (mlc_delete_delays.n > 0 && is_deleted_again(rule, text))
+		mlc_purger_defer(purger, text, len, commit, MLC_UNTIL_DELETED);
+
+	/* The purge of a rule leaves no stale copies. */
+	if (text && rule->stale > 0)
+		mlc_purger_defer(purger, text, len, commit, rule->stale);
+	if (text && rule->table_stale > rule->stale)
+		mlc_purger_defer(purger, text, len, commit, rule->table_stale);
 }
 
 static void
@@ -275,20 +349,24 @@ mlc_edge_note(MlcBatch *batch)
 	}
 }
 
-/* What has been noted, and applied by every Redis that is not given up. */
-static XLogRecPtr
-applied_by_redis(XLogRecPtr sent)
+/* How far Redis has come with what has been noted.  A refused server holds nothing of ours. */
+static MlcRedisProgress
+progress_of_redis(XLogRecPtr sent)
 {
-	XLogRecPtr	lowest = sent;
+	MlcRedisProgress redis = {.applied = sent};
 
 	foreach_ptr(MlcTarget, target, mlc_targets)
 	{
 		if (mlc_target_is_live(target))
-			lowest = Min(lowest, mlc_frontier_shown(target));
-		else if (target->state != MLC_TARGET_GIVEN_UP)
-			return InvalidXLogRecPtr;
+			redis.applied = Min(redis.applied, mlc_frontier_shown(target));
+		else if (target->state == MLC_TARGET_GIVEN_UP)
+			redis.any_given_up = true;
+		else if (!target->tenure->refused || !mlc_target_any_live())
+			redis.applied = InvalidXLogRecPtr;
 	}
-	return lowest;
+	if (!mlc_repeat_has_lost_keys())
+		redis.deleted = mlc_repeat_limit(redis.applied);
+	return redis;
 }
 
 /* A base backup that Redis refuses must not purge either; see http/owner.c. */
@@ -329,14 +407,17 @@ done_behind(const MlcPurger *front)
 void
 mlc_edge_run(XLogRecPtr sent)
 {
-	ListCell   *lc;
+	MlcRedisProgress redis;
 
 	timeout = PG_INT32_MAX;
-	foreach(lc, purgers)
+	if (purgers == NIL)
+		return;
+	redis = progress_of_redis(may_purge() ? sent : InvalidXLogRecPtr);
+	foreach_ptr(MlcPurger, purger, purgers)
+		mlc_purger_release(purger, &redis);
+	foreach_ptr(MlcPurger, purger, purgers)
 	{
-		long		wanted = mlc_purger_run(lfirst(lc),
-											may_purge() ? applied_by_redis(sent) : InvalidXLogRecPtr,
-											done_behind(lfirst(lc)), owed_after);
+		long		wanted = mlc_purger_run(purger, redis.applied, done_behind(purger), owed_after);
 
 		timeout = Min(timeout, wanted);
 	}
@@ -356,6 +437,13 @@ mlc_edge_rewind_to(XLogRecPtr start)
 	foreach(lc, purgers)
 		start = Min(start, ((MlcPurger *) lfirst(lc))->heard);
 	return start;
+}
+
+void
+mlc_edge_distrust(void)
+{
+	foreach_ptr(MlcPurger, purger, purgers)
+		mlc_purger_distrust(purger);
 }
 
 void

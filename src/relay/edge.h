@@ -12,8 +12,8 @@
 
 #include "decode/batch.h"
 
-/* Makes them what the catalogs say.  Needs a transaction. */
-extern void mlc_edge_load(void);
+/* Makes them what the catalogs say, which have these rules.  Needs a transaction. */
+extern void mlc_edge_load(List *rules);
 
 extern bool mlc_edge_any(void);
 
@@ -48,6 +48,9 @@ extern long mlc_edge_timeout(void);
 
 /* Where decoding must begin again, if Redis needs it from start. */
 extern XLogRecPtr mlc_edge_rewind_to(XLogRecPtr start);
+
+/* Any page may have been made from an old entry in Redis. */
+extern void mlc_edge_distrust(void);
 
 /* Decoding is about to begin again.  A Redis lacks the changes after start, and so may pages. */
 extern void mlc_edge_rewind(XLogRecPtr start);

@@ -153,7 +153,7 @@ mlc_upkeep_load(void)
 	{
 		(void) mlc_rulebook_enter(&free_rule);
 		load_destinations();
-		mlc_edge_load();
+		mlc_edge_load(rules);
 		mlc_tenure_loaded(rules);
 	}
 	mlc_readsets_load(watched);
@@ -242,6 +242,11 @@ connect_target(MlcDestination *destination, MlcTarget *target)
 		return;
 	mlc_readers_forget();
 	mlc_tenure_review();
+
+	/* An application reads its own keys whether Redis is armed or not. */
+	if (target->frontier->was_outdated && mlc_rulebook_deleting(target->server->name) != NIL)
+		mlc_edge_distrust();
+	target->frontier->was_outdated = false;
 
 	/* What it has lost is not applied any more, and must be decoded again. */
 	applied = target->frontier->applied;
