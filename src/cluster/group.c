@@ -103,7 +103,7 @@ purge_everywhere(MlcDestination *destination, MlcBatchEvent *purge)
 		foreach_ptr(MlcTarget, target, masters)
 		{
 			if (mlc_target_is_reached(target) &&
-				mlc_plan_concerns(purge, target->server->name, target->frontier->applied) &&
+				mlc_plan_concerns(purge, target->server->serverid, target->frontier->applied) &&
 				mlc_purge_rule(target, purge->rule) && round == MLC_ROUNDS)
 				target->stat->purges++;
 		}

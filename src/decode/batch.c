@@ -79,7 +79,7 @@ is_replaced_by(const MlcBatchEvent *event, const MlcRelayRule *rule, MlcOp op)
 	/* Two rules with one tag may go to different servers. */
 	if (mlc_batch_goes_last(op) || mlc_batch_goes_last(event->op))
 		return event->op == op && event->rule == rule;
-	return !event->dead && (event->rule == rule || mlc_rulebook_same_servers(event->rule, rule));
+	return !event->dead && (event->rule == rule || equal(event->rule->servers, rule->servers));
 }
 
 /* Decides between the event and those of its key that go to other servers. */

@@ -523,6 +523,16 @@ apply_binding(LogicalDecodingContext *ctx, MlcBinding *binding,
 	}
 }
 
+static bool
+has_same_servers(const MlcRule *a, const MlcRule *b)
+{
+	bool		same = a->nservers == b->nservers;
+
+	for (int i = 0; same && i < a->nservers; i++)
+		same = strcmp(a->servers[i], b->servers[i]) == 0;
+	return same;
+}
+
 /* A rule came, went or changed: its key space starts empty. */
 static void
 rule_changed(LogicalDecodingContext *ctx, Relation relation,
@@ -543,7 +553,14 @@ rule_changed(LogicalDecodingContext *ctx, Relation relation,
 	{
 		MlcRule    *before = mlc_rule_from_tuple(oldtuple, desc);
 		MlcRule    *after = mlc_rule_from_tuple(newtuple, desc);
+		DecodeData *data = ctx->output_plugin_private;
 
+		if (!has_same_servers(before, after))
+		{
+			if (data->sink && !mlc_rule_is_source(after))
+				data->sink->move(before, after);
+			return;
+		}
 		if (before->secret != after->secret || before->capture != after->capture)
 			return;
 	}

@@ -45,6 +45,9 @@ typedef struct MlcSink
 
 	/* Called for each row.  Has the transaction no use for more of the rule? */
 	bool		(*is_outgrown) (const MlcRule *rule);
+
+	/* A rule was given other servers, or one of them is being renamed. */
+	void		(*move) (const MlcRule *before, const MlcRule *after);
 } MlcSink;
 
 /* Set by the relay around CreateDecodingContext(); NULL elsewhere. */

@@ -6,16 +6,29 @@
  * Events outlive the catalogs that they were decoded with, and the keys of a rule
  * must be purged after the rule is gone.  So a copy is never dropped.
  *
+ * An event goes to the servers that its rule has when it is sent.  They are kept by Oid,
+ * since a server may have had another name at the time of the change.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
 #include "base/list.h"
 #include "decode/rulebook.h"
+#include "foreign/foreign.h"
 #include "model/keytype.h"
 #include "model/tag.h"
 #include "utils/hsearch.h"
 #include "utils/memutils.h"
+
+/* An id is used again when the extension is created anew, or its rules are restored. */
+typedef struct RuleCopies
+{
+	int32		id;				/* hash key */
+	List	   *copies;			/* of MlcRelayRule, the newest first */
+} RuleCopies;
+
+bool		mlc_rulebook_is_outdated = false;
 
 static HTAB *by_id = NULL;
 static List *all = NIL;
@@ -55,14 +68,27 @@ mlc_rulebook_variant(const MlcRelayRule *entry, const char *signature)
 
 	*variant = *entry;
 	variant->signature = signature;
-	variant->template = mlc_keytype_parse(signature);
+	variant->template = signature ? mlc_keytype_parse(signature) : NULL;
+	variant->servers = list_copy(entry->servers);
 	MemoryContextSwitchTo(old);
 	return variant;
+}
+
+List *
+mlc_rulebook_servers_of(const MlcRule *rule)
+{
+	List	   *servers = NIL;
+
+	for (int i = 0; i < rule->nservers; i++)
+		servers = lappend_oid(servers, get_foreign_server_oid(rule->servers[i], true));
+	return servers;
 }
 
 void
 mlc_rulebook_renew(MlcRelayRule *entry, const MlcRule *rule)
 {
+	if (rule->id > MLC_RULE_FREE && !equal(entry->servers, mlc_rulebook_servers_of(rule)))
+		mlc_rulebook_is_outdated = true;
 	if (entry->key)
 		renew_template(entry, rule->template);
 	entry->ttl = rule->ttl;
@@ -76,9 +102,22 @@ mlc_rulebook_renew(MlcRelayRule *entry, const MlcRule *rule)
 		rule->id == MLC_RULE_FREE;
 }
 
+/* Columns may have been renamed, and types and options altered. */
+static bool
+is_copy_of(const MlcRelayRule *entry, const MlcRule *rule)
+{
+	if (mlc_rule_tags_rows(rule))
+		return entry->tag_glob && strcmp(entry->tag_glob, mlc_tag_glob(rule->tag)) == 0;
+	if (rule->id == MLC_RULE_FREE || rule->tag || mlc_rule_is_source(rule))
+		return entry->key == NULL && entry->tag_glob == NULL;
+	return entry->key && (strcmp(entry->key, rule->key) == 0 ||
+						  mlc_keytype_same_literals(entry->template, rule->template));
+}
+
 MlcRelayRule *
 mlc_rulebook_enter(const MlcRule *rule)
 {
+	RuleCopies *known;
 	MlcRelayRule *entry;
 	bool		found;
 	MemoryContext old;
@@ -86,18 +125,25 @@ mlc_rulebook_enter(const MlcRule *rule)
 
 	if (by_id == NULL)
 	{
-		HASHCTL		ctl = {.keysize = sizeof(int32),.entrysize = sizeof(MlcRelayRule)};
+		HASHCTL		ctl = {.keysize = sizeof(int32),.entrysize = sizeof(RuleCopies)};
 
 		by_id = hash_create("mlcache relay rules", 64, &ctl, HASH_ELEM | HASH_BLOBS);
 	}
-	entry = hash_search(by_id, &rule->id, HASH_ENTER, &found);
-	if (found)
-		return entry;
+	known = hash_search(by_id, &rule->id, HASH_ENTER, &found);
+	if (!found)
+		known->copies = NIL;
+	foreach_ptr(MlcRelayRule, copy, known->copies)
+	{
+		if (is_copy_of(copy, rule))
+			return copy;
+	}
 
 	old = MemoryContextSwitchTo(TopMemoryContext);
+	entry = palloc0(sizeof(MlcRelayRule));
+	entry->id = rule->id;
+	entry->servers = mlc_rulebook_servers_of(rule);
+	known->copies = lcons(entry, known->copies);
 	all = lappend(all, entry);
-	memset((char *) entry + sizeof(entry->id), 0,
-		   sizeof(*entry) - sizeof(entry->id));
 	if (rule->id != MLC_RULE_FREE && rule->tag == NULL && !mlc_rule_is_source(rule))
 	{
 		entry->key = pstrdup(rule->key);
@@ -108,15 +154,23 @@ mlc_rulebook_enter(const MlcRule *rule)
 	if (mlc_rule_tags_rows(rule))
 		entry->tag_glob = mlc_tag_glob(rule->tag);
 	mlc_rulebook_renew(entry, rule);
-	entry->nservers = rule->nservers;
-	if (rule->nservers > 0)
-	{
-		entry->servers = palloc(sizeof(char *) * rule->nservers);
-		for (int i = 0; i < rule->nservers; i++)
-			entry->servers[i] = pstrdup(rule->servers[i]);
-	}
 	MemoryContextSwitchTo(old);
 	return entry;
+}
+
+void
+mlc_rulebook_load(List *rules)
+{
+	foreach_ptr(MlcRule, rule, rules)
+	{
+		MlcRelayRule *entry = mlc_rulebook_enter(rule);
+		MemoryContext old = MemoryContextSwitchTo(TopMemoryContext);
+
+		list_free(entry->servers);
+		entry->servers = mlc_rulebook_servers_of(rule);
+		MemoryContextSwitchTo(old);
+	}
+	mlc_rulebook_is_outdated = false;
 }
 
 List *
@@ -126,7 +180,7 @@ mlc_rulebook_all(void)
 }
 
 List *
-mlc_rulebook_deleting(const char *server)
+mlc_rulebook_deleting(Oid server)
 {
 	List	   *rules = NIL;
 
@@ -147,17 +201,4 @@ mlc_rulebook_any_gives(List *rules, const char *key)
 			return true;
 	}
 	return false;
-}
-
-bool
-mlc_rulebook_same_servers(const MlcRelayRule *a, const MlcRelayRule *b)
-{
-	if (a->nservers != b->nservers)
-		return false;
-	for (int i = 0; i < a->nservers; i++)
-	{
-		if (strcmp(a->servers[i], b->servers[i]) != 0)
-			return false;
-	}
-	return true;
 }

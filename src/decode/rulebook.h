@@ -16,7 +16,7 @@
 /* What sending needs to know of a rule; lives as long as the relay. */
 typedef struct MlcRelayRule
 {
-	int32		id;				/* hash key */
+	int32		id;
 	MlcTemplate *template;		/* NULL: it gives no keys */
 	const char *key;			/* its text */
 	const char *signature;		/* see mlc_keytype_signature() */
@@ -34,8 +34,8 @@ typedef struct MlcRelayRule
 	bool		refresh;
 	bool		read_sets;		/* it stands for those of a server */
 	bool		replicate;		/* its events make entries */
-	int			nservers;		/* 0: all */
-	char	  **servers;
+	List	   *servers;		/* their Oids; NIL: all */
+	List	   *except;			/* of a variant: servers that are left out */
 	MlcVersion	distrusted;		/* at this purge, versions do not tell old
 								 * entries from new */
 	const char *purge_reason;	/* of its last purge: a constant sentence */
@@ -54,7 +54,7 @@ extern MlcRelayRule *mlc_rulebook_enter(const MlcRule *rule);
 /* Takes the options over that can be altered.  A purge of the rule must follow. */
 extern void mlc_rulebook_renew(MlcRelayRule *entry, const MlcRule *rule);
 
-/* Returns a lasting copy with another signature, for one purge. */
+/* Returns a lasting copy with this signature, which may be NULL, for one purge. */
 extern MlcRelayRule *mlc_rulebook_variant(const MlcRelayRule *entry, const char *signature);
 
 /* All copies, those of detached rules included.  The list is not the caller's. */
@@ -67,20 +67,27 @@ mlc_rulebook_deletes(const MlcRelayRule *rule)
 	return rule->template && rule->template->verbatim;
 }
 
-/* A new list of those that are attached and go to the server of this name. */
-extern List *mlc_rulebook_deleting(const char *server);
+/* A new list of those that are attached and go to this server. */
+extern List *mlc_rulebook_deleting(Oid server);
 
 /* Could a row give the key under one of these rules?  They must have templates. */
 extern bool mlc_rulebook_any_gives(List *rules, const char *key);
 
-/* Does the rule go to the server of this name? */
+/* Does the rule go to this server? */
 static inline bool
-mlc_rulebook_names(const MlcRelayRule *rule, const char *server)
+mlc_rulebook_names(const MlcRelayRule *rule, Oid server)
 {
-	return mlc_rule_names(rule->servers, rule->nservers, server);
+	return (rule->servers == NIL || list_member_oid(rule->servers, server)) &&
+		(rule->except == NIL || !list_member_oid(rule->except, server));
 }
 
-/* Do both name the same servers, in the same order? */
-extern bool mlc_rulebook_same_servers(const MlcRelayRule *a, const MlcRelayRule *b);
+/* The Oids of a rule's servers by the catalogs in view, with InvalidOid for a missing one. */
+extern List *mlc_rulebook_servers_of(const MlcRule *rule);
+
+/* Enters the rules (MlcRule) of the present, with the servers that they have now. */
+extern void mlc_rulebook_load(List *rules);
+
+/* Set when decoding has met other servers.  Nothing is to be sent before the next load. */
+extern bool mlc_rulebook_is_outdated;
 
 #endif							/* MLC_DECODE_RULEBOOK_H */

@@ -173,7 +173,7 @@ resume_stream(MlcTarget *target)
 	foreach_ptr(MlcRelayRule, rule, server->stream > 0 ? mlc_rulebook_all() : NIL)
 	{
 		if (rule->id > MLC_RULE_FREE && (rule->template || rule->tag_glob) && !rule->gone &&
-			mlc_rulebook_names(rule, server->name))
+			mlc_rulebook_names(rule, server->serverid))
 			rules = lappend(rules, psprintf("%d", rule->id));
 	}
 	return mlc_target_call(target, mlc_call_stream(server->ns, server->stream,

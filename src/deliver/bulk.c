@@ -55,7 +55,7 @@ may_spend(MlcTarget *target, const char *scope, MlcVersion version, int cost)
 static bool
 reaches_verbatim_keys(MlcTarget *target, const char *glob)
 {
-	foreach_ptr(MlcRelayRule, rule, mlc_rulebook_deleting(target->server->name))
+	foreach_ptr(MlcRelayRule, rule, mlc_rulebook_deleting(target->server->serverid))
 	{
 		if (mlc_keytype_may_match(glob, rule->template))
 			return true;

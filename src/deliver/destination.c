@@ -92,3 +92,18 @@ mlc_destination_of(MlcTarget *target)
 	}
 	elog(ERROR, "target \"%s\" has no destination", target->label);
 }
+
+void
+mlc_destination_rename(MlcDestination *destination, const char *name)
+{
+	MemoryContext old = MemoryContextSwitchTo(destination->context);
+	MlcServer  *server = destination->server;
+	MlcVisit   *visit = mlc_visit_find(server, MLC_VISIT_USED);
+
+	foreach_ptr(MlcTarget, target, destination->targets)
+		target->label = psprintf("%s%s", name, target->label + strlen(server->name));
+	server->name = pstrdup(name);
+	MemoryContextSwitchTo(old);
+	if (visit)
+		mlc_visit_record(server, MLC_VISIT_USED, visit->id);
+}

@@ -83,6 +83,8 @@ struct MlcDestination
 	MemoryContext login;		/* of login.c; NULL: it has not changed */
 	struct MlcVoids *voids;		/* of void.c */
 	int64		rests_until;	/* likewise: see is_resting() */
+	struct MlcSibling *sibling; /* of sibling.c; NULL: it has its own
+								 * namespace */
 	struct MlcRepeats *repeats; /* of repeat.c */
 	MlcFreshness freshness;		/* of relay/readers.c */
 	bool		begins_cycle;	/* of relay/agenda.c: in this turn */
@@ -98,6 +100,7 @@ extern List *mlc_destinations;
 extern MlcDestination *mlc_destination_create(const MlcDestinationKind *kind, MlcServer *server,
 											  MemoryContext context);
 extern void mlc_destination_destroy(MlcDestination *destination);
+extern void mlc_destination_rename(MlcDestination *destination, const char *name);
 extern MlcDestination *mlc_destination_of(MlcTarget *target);
 extern MlcTarget *mlc_destination_add_target(MlcDestination *destination);
 extern void mlc_destination_drop_target(MlcDestination *destination, MlcTarget *target);

@@ -18,7 +18,7 @@
 #include "redis/size.h"
 
 bool
-mlc_plan_concerns(const MlcBatchEvent *event, const char *server, MlcVersion applied)
+mlc_plan_concerns(const MlcBatchEvent *event, Oid server, MlcVersion applied)
 {
 	foreach_ptr(MlcRelayRule, rule, event->overtaken_by)
 	{
@@ -30,7 +30,7 @@ mlc_plan_concerns(const MlcBatchEvent *event, const char *server, MlcVersion app
 }
 
 List *
-mlc_plan_select(const MlcBatch *batch, const char *server, MlcVersion applied)
+mlc_plan_select(const MlcBatch *batch, Oid server, MlcVersion applied)
 {
 	List	   *events = NIL;
 

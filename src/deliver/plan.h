@@ -36,11 +36,11 @@ typedef struct MlcParcel
 /* The most events that a parcel of each kind may hold.  0 stands for 1. */
 typedef int MlcParcelLimits[MLC_PARCEL_STREAM + 1];
 
-/* Is the event for the server of this name, and not applied there yet? */
-extern bool mlc_plan_concerns(const MlcBatchEvent *event, const char *server, MlcVersion applied);
+/* Is the event for this server, and not applied there yet? */
+extern bool mlc_plan_concerns(const MlcBatchEvent *event, Oid server, MlcVersion applied);
 
 /* The purges of the batch for which that holds, followed by its events. */
-extern List *mlc_plan_select(const MlcBatch *batch, const char *server, MlcVersion applied);
+extern List *mlc_plan_select(const MlcBatch *batch, Oid server, MlcVersion applied);
 
 typedef struct MlcPlan
 {

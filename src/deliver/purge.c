@@ -31,6 +31,7 @@
 #include "deliver/layout.h"
 #include "deliver/purge.h"
 #include "deliver/shape.h"
+#include "deliver/templates.h"
 #include "deliver/tenure.h"
 #include "deliver/term.h"
 #include "model/keytype.h"
@@ -59,18 +60,6 @@ key_of_guard(const char *guard)
 			return pnstrdup(rest + brace, len - 2 * brace);
 	}
 	return NULL;
-}
-
-/* Where the types are not known, only a guard shows that a key is ours. */
-static bool
-matches(List *templates, const char *key, bool by_guard)
-{
-	foreach_ptr(MlcTemplate, template, templates)
-	{
-		if ((by_guard || !template->untyped) && mlc_key_gives(template, key, strlen(key)))
-			return true;
-	}
-	return false;
 }
 
 MlcFound
@@ -102,7 +91,7 @@ mlc_purge_find_by(const MlcReply *names, MlcKeyTest test, List *arg)
 MlcFound
 mlc_purge_find(const MlcReply *names, List *templates)
 {
-	return mlc_purge_find_by(names, matches, templates);
+	return mlc_purge_find_by(names, mlc_templates_give, mlc_templates_sort(templates));
 }
 
 /* Can UNLINK take only one key, with its guard? */
@@ -235,7 +224,7 @@ rules_with_keys(MlcTarget *target)
 	foreach_ptr(MlcRelayRule, rule, mlc_rulebook_all())
 	{
 		/* On a server that it does not name, such keys are somebody else's. */
-		if (mlc_rulebook_deletes(rule) && !mlc_rulebook_names(rule, target->server->name))
+		if (mlc_rulebook_deletes(rule) && !mlc_rulebook_names(rule, target->server->serverid))
 			continue;
 		if (rule->template && !rule->gone)
 			rules = lappend(rules, rule);

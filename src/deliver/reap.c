@@ -20,6 +20,7 @@
 #include "deliver/frontier.h"
 #include "deliver/purge.h"
 #include "deliver/reap.h"
+#include "deliver/templates.h"
 #include "redis/calls_deliver.h"
 #include "redis/calls_void.h"
 #include "redis/cluster.h"
@@ -69,7 +70,7 @@ struct MlcReaper
 	MlcDestination *destination;
 	MemoryContext context;		/* of one pass */
 	List	   *templates;		/* of MlcTemplate */
-	List	   *verbatim;		/* of MlcScope with such a template */
+	List	   *verbatim;		/* likewise, of the action "delete" */
 	List	   *patterns;		/* of MlcScope */
 	List	   *indexes;		/* of ReapScope */
 	List	   *tags;			/* likewise */
@@ -130,7 +131,7 @@ mlc_reap_add(MlcReaper *reaper, const MlcScope *scope, MlcVersion floor)
 	entry->scope = scope;
 	entry->floor = floor;
 	if (scope->template && scope->template->verbatim)
-		reaper->verbatim = lappend(reaper->verbatim, unconstify(MlcScope *, scope));
+		reaper->verbatim = lappend(reaper->verbatim, scope->template);
 	else if (scope->template)
 		reaper->templates = lappend(reaper->templates, scope->template);
 	else if (scope->kind == MLC_SCOPE_PATTERN)
@@ -356,15 +357,20 @@ matches_pattern(List *patterns, const char *key, bool by_guard)
 static List *
 find_verbatim(MlcReaper *reaper, const MlcReply *names)
 {
-	List	   *deleting = mlc_rulebook_deleting(reaper->destination->server->name);
+	Oid			server = reaper->destination->server->serverid;
+	List	   *purged = mlc_templates_sort(reaper->verbatim);
+	List	   *deleting = NIL;
 	List	   *keys = NIL;
 
+	foreach_ptr(MlcRelayRule, rule, reaper->patterns != NIL ? mlc_rulebook_deleting(server) : NIL)
+		deleting = lappend(deleting, rule->template);
+	deleting = mlc_templates_sort(deleting);
 	for (size_t i = 0; i < names->nelements; i++)
 	{
 		const char *key = names->elements[i]->str;
 
-		if (is_in_scope(reaper->verbatim, key) ||
-			(mlc_rulebook_any_gives(deleting, key) && is_in_scope(reaper->patterns, key)))
+		if (mlc_templates_give(purged, key, true) ||
+			(mlc_templates_give(deleting, key, true) && is_in_scope(reaper->patterns, key)))
 			keys = lappend(keys, pstrdup(key));
 	}
 	return keys;
@@ -397,7 +403,7 @@ static void
 ask_for_page(MlcReaper *reaper, MlcTarget *target, const MlcCursor *cursor, int count)
 {
 	StringInfo	glob = makeStringInfo();
-	bool		by_pattern = reaper->patterns != NIL && mlc_rulebook_deleting(target->server->name) != NIL;
+	bool		by_pattern = reaper->patterns != NIL && mlc_rulebook_deleting(target->server->serverid) != NIL;
 	bool		needs_keys = by_pattern || reaper->templates != NIL || reaper->verbatim != NIL;
 
 	if (list_length(reaper->scanned) == 1 && !by_pattern)

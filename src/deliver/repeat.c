@@ -117,6 +117,19 @@ show_deadline(MlcDestination *destination, int64 due)
 	}
 }
 
+/* Only answers put it back. */
+static void
+bring_deadline_forward(MlcDestination *destination)
+{
+	foreach_ptr(MlcTarget, target, destination->repeats ? destination->targets : NIL)
+	{
+		int64		due = next_due(destination->repeats);
+
+		if (due < (target->stat->repeat_due != 0 ? target->stat->repeat_due : PG_INT64_MAX))
+			show_deadline(destination, due);
+	}
+}
+
 /* ---- the position in Redis ---- */
 
 static MlcVersion
@@ -221,11 +234,8 @@ enqueue(MlcDestination *destination, MlcVersion before, bool is_purge, const cha
 	dlist_push_tail(&repeats->queues[0], &repetition->node);
 	repeats->bytes += GetMemoryChunkSpace(repetition);
 	foreach_ptr(MlcTarget, target, destination->targets)
-	{
 		tell(repeats, target, earlier(told_pending(repeats, target), before));
-		if (target->stat->repeat_due == 0)
-			show_deadline(destination, next_due(repeats));
-	}
+	bring_deadline_forward(destination);
 }
 
 static void
@@ -245,7 +255,7 @@ make_up_for_lost_keys(MlcDestination *destination)
 		if (!target->frontier->has_lost_keys || !mlc_target_is_live(target))
 			continue;
 		target->frontier->has_lost_keys = false;
-		foreach_ptr(MlcRelayRule, rule, mlc_rulebook_deleting(target->server->name))
+		foreach_ptr(MlcRelayRule, rule, mlc_rulebook_deleting(target->server->serverid))
 		{
 			mlc_purge_log(rule, "Redis has lost track of the deletions that were to be repeated.");
 			enqueue_purge(destination, before, rule);
@@ -281,7 +291,7 @@ stays_attached(const MlcRelayRule *purged, List *deleting)
 void
 mlc_repeat_note(MlcDestination *destination, const MlcBatch *batch)
 {
-	List	   *deleting = mlc_rulebook_deleting(destination->server->name);
+	List	   *deleting = mlc_rulebook_deleting(destination->server->serverid);
 	MlcVersion	before = nothing;
 	StringInfoData keys;
 
@@ -296,7 +306,7 @@ mlc_repeat_note(MlcDestination *destination, const MlcBatch *batch)
 		return;
 
 	initStringInfo(&keys);
-	foreach_ptr(MlcBatchEvent, event, mlc_plan_select(batch, destination->server->name, before))
+	foreach_ptr(MlcBatchEvent, event, mlc_plan_select(batch, destination->server->serverid, before))
 	{
 		/* The purge with which a rule begins follows no change of its rows. */
 		bool		is_attach = event->version.lsn == event->rule->distrusted.lsn;
@@ -340,7 +350,7 @@ purge_again(MlcTarget *target, Repetition *purge)
 	MlcVersion	now = target->frontier->applied;
 
 	purge->floor = ++now.lsn;
-	foreach_ptr(MlcRelayRule, rule, mlc_rulebook_deleting(target->server->name))
+	foreach_ptr(MlcRelayRule, rule, mlc_rulebook_deleting(target->server->serverid))
 	{
 		if (strcmp(rule->signature, signature) == 0 && !mlc_void_covers(target, signature, now))
 			mlc_void_take_over(target, signature, now);
@@ -453,7 +463,10 @@ mlc_repeat_run(void)
 
 		make_up_for_lost_keys(destination);
 		if (!may_step(destination))
+		{
+			bring_deadline_forward(destination);
 			continue;
+		}
 		context = AllocSetContextCreate(CurrentMemoryContext, "mlcache repetitions",
 										ALLOCSET_DEFAULT_SIZES);
 		old = MemoryContextSwitchTo(context);

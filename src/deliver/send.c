@@ -21,7 +21,7 @@
 List *
 mlc_send_select(MlcTarget *target, const MlcBatch *batch)
 {
-	return mlc_plan_select(batch, target->server->name, target->frontier->applied);
+	return mlc_plan_select(batch, target->server->serverid, target->frontier->applied);
 }
 
 /* A time to live runs from the commit, however late or often that is delivered. */

@@ -17,6 +17,7 @@
 #include "catalog/pg_type.h"
 #include "decode/catalogs.h"
 #include "deliver/shape.h"
+#include "deliver/sibling.h"
 #include "redis/calls_state.h"
 #include "rule/rule.h"
 #include "utils/lsyscache.h"
@@ -114,6 +115,16 @@ recorded_documents(void)
 	return ids;
 }
 
+/* The keys of a sibling may lie in this keyspace, where this arming cannot vouch for them. */
+static bool
+takes_no_fills(const MlcTarget *target, const MlcRule *rule)
+{
+	MlcRelayRule *copy = mlc_rulebook_enter(rule);
+
+	return !mlc_rulebook_names(copy, target->server->serverid) &&
+		mlc_sibling_any_yields_to(target->server, copy);
+}
+
 /* Queues the call for one rule; NULL: it is gone. */
 static void
 append_call(MlcTarget *target, int32 id, const MlcRule *rule, List *recorded)
@@ -122,10 +133,10 @@ append_call(MlcTarget *target, int32 id, const MlcRule *rule, List *recorded)
 
 	if (rule)
 		add_shape(shape, rule);
-	if (shape->argc > 0 && rule->consistency == MLC_STRONG)
-		mlc_command_add_cstr(shape, "strong");
-	else if (shape->argc > 0 && rule->template->verbatim)
+	if (shape->argc > 0 && (rule->template->verbatim || takes_no_fills(target, rule)))
 		mlc_command_add_cstr(shape, "delete");
+	else if (shape->argc > 0 && rule->consistency == MLC_STRONG)
+		mlc_command_add_cstr(shape, "strong");
 	else if (shape->argc > 0 && list_member_int(recorded, id))
 		mlc_command_add_cstr(shape, "recorded");
 	mlc_call_append(target->conn, mlc_call_shape(target->server->ns, id, shape));

@@ -27,6 +27,7 @@
 #include "common/pg_prng.h"
 #include "decode/batch.h"
 #include "decode/rulebook.h"
+#include "deliver/sibling.h"
 #include "deliver/tenure.h"
 #include "miscadmin.h"
 #include "postmaster/postmaster.h"
@@ -44,12 +45,6 @@
 
 static const MlcTroubleKind taken = {
 	.name = "Redis used by another database",
-	.critical = true,
-	.lifetime = 60
-};
-
-static const MlcTroubleKind used_twice = {
-	.name = "namespace used by two servers",
 	.critical = true,
 	.lifetime = 60
 };
@@ -98,7 +93,7 @@ templates_of(MlcTarget *target, uint64 *hash)
 	{
 		MlcRelayRule *rule = lfirst(lc);
 
-		if (rule->template == NULL || !mlc_rulebook_names(rule, target->server->name))
+		if (rule->template == NULL || !mlc_rulebook_names(rule, target->server->serverid))
 			continue;
 		templates = lappend(templates, unconstify(char *, rule->key));
 		*hash += hash_bytes_extended((const unsigned char *) rule->key,
@@ -127,7 +122,7 @@ refuse(MlcTarget *target, const MlcClaimVerdict *verdict)
 	const char *name = target->server->name;
 	bool		by_sibling = OidIsValid(verdict->sibling);
 
-	if (mlc_trouble_report(MyDatabaseId, by_sibling ? &used_twice : &taken, name, verdict->detail,
+	if (mlc_trouble_report(MyDatabaseId, by_sibling ? &mlc_sibling_trouble : &taken, name, verdict->detail,
 						   verdict->advice))
 		ereport(WARNING,
 				(errcode(ERRCODE_OBJECT_IN_USE),
@@ -138,7 +133,6 @@ refuse(MlcTarget *target, const MlcClaimVerdict *verdict)
 				 errhint("%s", verdict->advice)));
 	target->tenure->refused = true;
 	target->tenure->is_copy = verdict->is_copy;
-	target->tenure->same_keys_as = verdict->same_keyspace ? verdict->sibling : InvalidOid;
 	mlc_target_put_off(target, ASK_AGAIN, verdict->detail);
 }
 
@@ -147,7 +141,19 @@ static void
 clear_findings(const char *server)
 {
 	mlc_trouble_clear(MyDatabaseId, &taken, server);
-	mlc_trouble_clear(MyDatabaseId, &used_twice, server);
+	mlc_trouble_clear(MyDatabaseId, &mlc_sibling_trouble, server);
+}
+
+/* Does the sibling that has its namespace deliver all of the target's changes anyway? */
+static bool
+is_fed_by_sibling(const MlcTarget *target, const MlcClaimVerdict *verdict)
+{
+	foreach_ptr(MlcRelayRule, rule, present)
+	{
+		if (mlc_rulebook_names(rule, target->server->serverid) && !mlc_rulebook_names(rule, verdict->sibling))
+			return false;
+	}
+	return verdict->same_keyspace;
 }
 
 /* What we held there is given up, since a new rule would read a rival's entries. */
@@ -157,6 +163,12 @@ stand_back(MlcTarget *target, MlcClaimVerdict *verdict)
 	if (verdict->rivals != NIL && !is_evicted(verdict) &&
 		!mlc_target_call(target, mlc_tenure_leave_call(target, "resign")))
 		return;
+	if (OidIsValid(verdict->sibling) && !is_fed_by_sibling(target, verdict) &&
+		mlc_sibling_yield(target->server, verdict->sibling))
+	{
+		target->tenure->refused = target->tenure->is_copy = false;
+		verdict->outcome = MLC_CLAIM_WAIT;
+	}
 	if (verdict->outcome != MLC_CLAIM_TAKEN)
 	{
 		mlc_target_put_off(target, LOOK_AGAIN, NULL);
@@ -165,41 +177,6 @@ stand_back(MlcTarget *target, MlcClaimVerdict *verdict)
 	if (verdict->is_copy)
 		mlc_visit_record(target->server, MLC_VISIT_REFUSED, GetWALInsertionTimeLine());
 	refuse(target, verdict);
-}
-
-/*
- * Readers of a refused server that has the target's namespace and keyspace find it armed.
- * Returns such a server if a rule goes only there, since nobody invalidates that rule's keys.
- */
-static const MlcServer *
-find_unfed_sibling(const MlcTarget *target)
-{
-	foreach_ptr(MlcTarget, other, mlc_targets)
-	{
-		if (other->tenure->same_keys_as != target->server->serverid)
-			continue;
-		foreach_ptr(MlcRelayRule, rule, present)
-		{
-			if (mlc_rulebook_names(rule, other->server->name) &&
-				!mlc_rulebook_names(rule, target->server->name))
-				return other->server;
-		}
-	}
-	return NULL;
-}
-
-/* The target keeps its claim, or the two servers would take turns. */
-static void
-disarm_for_sibling(MlcTarget *target, const MlcServer *sibling)
-{
-	const char *ns = target->server->ns;
-	MlcClaimVerdict verdict = {.is_copy = true,.sibling = sibling->serverid};
-
-	verdict.detail = psprintf("Server \"%s\" has other rules for the namespace \"%s\" in this Redis.",
-							  sibling->name, ns);
-	verdict.advice = mlc_claim_namespace_fix(sibling);
-	if (mlc_target_call(target, mlc_call_suspend(ns, mlc_claim_holder(), NULL, false)))
-		refuse(target, &verdict);
 }
 
 static MlcCall *
@@ -229,7 +206,7 @@ end_refusal(MlcTarget *target)
 		mlc_visit_remove(refusal);
 	clear_findings(target->server->name);
 	target->tenure->refused = target->tenure->is_copy = false;
-	target->tenure->same_keys_as = InvalidOid;
+	mlc_sibling_report(mlc_destination_of(target));
 }
 
 /* An old url of the Redis just claimed leaves nothing to clear, and may be dead. */
@@ -261,13 +238,7 @@ mlc_tenure_claim(MlcTarget *target)
 	MlcTenure  *tenure = target->tenure;
 	MlcVisit   *visit = mlc_visit_find(target->server, MLC_VISIT_USED);
 	List	   *templates = templates_of(target, &tenure->templates);
-	const MlcServer *unfed = find_unfed_sibling(target);
 
-	if (unfed != NULL)
-	{
-		disarm_for_sibling(target, unfed);
-		return false;
-	}
 	tenure->loads = loads;
 	tenure->visit = visit ? visit->id : pg_prng_uint64(&pg_global_prng_state);
 	for (int attempt = 0; attempt < ATTEMPTS; attempt++)
@@ -317,7 +288,7 @@ mlc_tenure_unclaimed(MlcTarget *target, List *purges)
 		MlcRelayRule *rule = purge->rule;
 
 		if (rule->id > 0 && rule->template && !list_member_ptr(present, rule) &&
-			mlc_rulebook_names(rule, target->server->name))
+			mlc_rulebook_names(rule, target->server->serverid))
 			templates = lappend(templates, unconstify(char *, rule->key));
 	}
 	return templates;
@@ -343,12 +314,10 @@ mlc_tenure_is_outdated(MlcTarget *target)
 
 	if (!mlc_target_is_reached(target))
 		return false;
-	if (find_unfed_sibling(target) != NULL)
-		return true;
 	if (target->tenure->loads == loads)
 		return false;
 	(void) templates_of(target, &hash);
-	if (hash != target->tenure->templates)
+	if (hash != target->tenure->templates || mlc_sibling_any_yields_to(target->server, NULL))
 		return true;
 	target->tenure->loads = loads;
 	return false;

@@ -24,8 +24,6 @@ typedef struct MlcTenure
 	int64		stolen_at;		/* when another relay last armed it; 0: never */
 	bool		refused;		/* it is another database's */
 	bool		is_copy;		/* and we are not about to succeed that one */
-	Oid			same_keys_as;	/* refused, since this server of ours has its
-								 * namespace and keyspace */
 	bool		leaving;		/* all that is ours there is being removed, */
 	bool		emptied;		/* and has been */
 } MlcTenure;

@@ -678,7 +678,7 @@ mlc_void_begin(MlcDestination *destination, MlcBatchEvent *purge)
 	{
 		MlcVersion	applied = target->frontier->applied;
 
-		if (!mlc_target_is_reached(target) || !mlc_plan_concerns(purge, target->server->name, applied))
+		if (!mlc_target_is_reached(target) || !mlc_plan_concerns(purge, target->server->serverid, applied))
 			continue;
 		concerns = true;
 

@@ -26,6 +26,7 @@
 #include "deliver/pipeline.h"
 #include "deliver/reopen.h"
 #include "deliver/repeat.h"
+#include "deliver/sibling.h"
 #include "deliver/void.h"
 #include "redis/claim.h"
 #include "relay/agenda.h"
@@ -103,6 +104,8 @@ send_in_background(MlcDestination *destination, bool behind)
 		if (mlc_target_is_reached(target))
 			mlc_bulk_tidy(target);
 	}
+	if (tick)
+		mlc_sibling_report(destination);
 	if (tick && destination->kind->watch)
 		(void) destination->kind->watch(destination, true);
 	mlc_void_run(destination, behind);

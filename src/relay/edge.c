@@ -163,7 +163,7 @@ is_deleted_again(const MlcRelayRule *rule, const char *text)
 {
 	foreach_ptr(MlcDestination, destination, rule->id == MLC_RULE_FREE && text ? mlc_destinations : NIL)
 	{
-		if (mlc_rulebook_any_gives(mlc_rulebook_deleting(destination->server->name), text))
+		if (mlc_rulebook_any_gives(mlc_rulebook_deleting(destination->server->serverid), text))
 			return true;
 	}
 	return rule->table_deletes || mlc_rulebook_deletes(rule);
@@ -200,7 +200,7 @@ note(MlcRelayRule *rule, const char *text, uint32 len, MlcVersion version)
 	{
 		MlcPurger  *purger = lfirst(lc);
 
-		if (mlc_rulebook_names(rule, purger->server->name))
+		if (mlc_rulebook_names(rule, purger->server->serverid))
 			add(purger, rule, text, len, version.lsn);
 	}
 }
@@ -218,7 +218,7 @@ mlc_edge_has_pages(const MlcRule *rule)
 
 	foreach(lc, purgers)
 	{
-		if (mlc_rule_names(rule->servers, rule->nservers, ((MlcPurger *) lfirst(lc))->server->name))
+		if (mlc_rulebook_names(mlc_rulebook_enter(rule), ((MlcPurger *) lfirst(lc))->server->serverid))
 			return true;
 	}
 	return false;
@@ -278,7 +278,7 @@ mlc_edge_note_late(MlcRelayRule *rule, const char *key)
 {
 	foreach_ptr(MlcPurger, purger, purgers)
 	{
-		if (mlc_rulebook_names(rule, purger->server->name))
+		if (mlc_rulebook_names(rule, purger->server->serverid))
 			mlc_purger_rewind(purger, owed_after);
 	}
 	note(rule, key, key ? strlen(key) : 0, mlc_intake_version());
@@ -327,7 +327,7 @@ mlc_edge_commit(void)
 	{
 		foreach_ptr(MlcPurger, purger, purgers)
 		{
-			if (mlc_rulebook_names(rule, purger->server->name))
+			if (mlc_rulebook_names(rule, purger->server->serverid))
 				purge_rule(purger, rule, mlc_intake_version().lsn);
 		}
 	}

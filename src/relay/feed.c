@@ -33,6 +33,7 @@
 #include "relay/round.h"
 #include "shm/delivery.h"
 #include "storage/procarray.h"
+#include "utils/memutils.h"
 
 #define RECORDS_A_TURN 50000	/* of WAL, before the relay does anything else */
 #define POLL_EVERY 256			/* records or events between looks at the
@@ -178,9 +179,50 @@ take_tags(const char *message, Size len, TransactionId xid)
 	mlc_readsets_hear(message, len, xid, take_event);
 }
 
+/* Purges the rule on the servers that are in one list and not in the other. */
+static void
+purge_difference(const MlcRule *rule, List *servers, List *except, bool gained)
+{
+	MlcRelayRule *copy = mlc_rulebook_enter(rule);
+	MemoryContext old;
+
+	if (except == NIL || (servers != NIL && list_difference_oid(servers, except) == NIL))
+		return;
+	copy = mlc_rulebook_variant(copy, copy->signature);
+	old = MemoryContextSwitchTo(TopMemoryContext);
+	copy->servers = list_copy(servers);
+	copy->except = list_copy(except);
+	MemoryContextSwitchTo(old);
+	copy->gone = !gained;
+	if (gained)
+		copy->distrusted = mlc_intake_version();
+	copy->purge_reason = gained ? "The rule has got a new server." : "The rule has left a server.";
+	if (rule->tag)
+		mlc_batch_add(mlc_intake_batch(), copy, MLC_OP_TAG, rule->tag, strlen(rule->tag), NULL, 0,
+					  mlc_intake_version());
+	if (copy->template == NULL && copy->tag_glob == NULL)
+		return;
+	mlc_batch_purge(mlc_intake_batch(), copy, mlc_intake_version());
+	mlc_edge_purge(copy);
+}
+
+/* Only a rename stores a name that no server has yet (ddl/rule_servers.c). */
+static void
+take_move(const MlcRule *before, const MlcRule *after)
+{
+	List	   *was = mlc_rulebook_servers_of(before);
+	List	   *is = mlc_rulebook_servers_of(after);
+
+	if (list_member_oid(is, InvalidOid))
+		return;
+	purge_difference(after, was, is, false);
+	purge_difference(after, is, was, true);
+	mlc_rulebook_is_outdated = true;
+}
+
 static MlcSink sink = {
 	mlc_intake_begin, take_event, take_commit, mlc_intake_roster, mlc_edge_listing, take_tags,
-	mlc_edge_has_pages, take_outgrown, is_outgrown
+	mlc_edge_has_pages, take_outgrown, is_outgrown, take_move
 };
 
 /*
@@ -269,6 +311,12 @@ check_goal(void)
 }
 
 static bool
+must_dispatch(void)
+{
+	return mlc_intake_is_full() || mlc_rulebook_is_outdated;
+}
+
+static bool
 decode_some(void)
 {
 	int			before = ntagged;
@@ -276,7 +324,7 @@ decode_some(void)
 	mlc_readsets_catch_up(mlc_edge_rewind_to(lowest_applied(PG_UINT64_MAX)));
 	keep_distance();
 	pursue_goal();
-	for (int i = 0; i < RECORDS_A_TURN && !mlc_intake_is_full(); i++)
+	for (int i = 0; i < RECORDS_A_TURN && !must_dispatch(); i++)
 	{
 		if (i % POLL_EVERY == 0)
 			mlc_flow_poll();
@@ -296,7 +344,7 @@ mlc_feed_decode(void)
 	TimestampTz sent_at = mlc_flow_sent_at();
 	bool		ended = decode_some();
 
-	if (mlc_intake_is_full() || mlc_flow_sent_at() != sent_at)
+	if (must_dispatch() || mlc_flow_sent_at() != sent_at)
 		mlc_flow_finish();
 	return ended;
 }
@@ -320,14 +368,27 @@ mlc_feed_may_overlap(void)
 	return true;
 }
 
+static void
+read_servers_of_rules(void)
+{
+	mlc_catalogs_forget();
+	mlc_catalogs_begin();
+	mlc_rule_look_at_present();
+	mlc_rulebook_load(OidIsValid(mlc_rule_relid()) ? mlc_rule_every() : NIL);
+	mlc_catalogs_end();
+	mlc_catalogs_forget();
+}
+
 bool
 mlc_feed_dispatch(void)
 {
 	MlcBatch   *batch = mlc_intake_batch();
 
-	if (mlc_flow_in_flight() && !mlc_intake_is_full() && !mlc_feed_may_overlap())
+	if (mlc_flow_in_flight() && !must_dispatch() && !mlc_feed_may_overlap())
 		return false;
 	mlc_intake_advance();
+	if (mlc_rulebook_is_outdated)
+		read_servers_of_rules();
 	mlc_readsets_advance();
 	mlc_round_run(batch);
 

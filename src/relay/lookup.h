@@ -16,6 +16,7 @@
 typedef struct MlcLookup
 {
 	int32		source;			/* its rule */
+	int64		secret;			/* tells that from a later one with its id */
 	MlcTemplate *template;		/* of that rule */
 	MlcRelayRule *document;
 	MlcRuleStat *stat;			/* its counters; may be NULL */

@@ -64,7 +64,7 @@ static List *altering = NIL;	/* xids that have changed catalogs */
 
 /* Keys have the namespace in them, so a purge takes none of another database. */
 static MlcRule *
-rule_for(const char *server, const char *ns)
+rule_for(Oid server, const char *ns)
 {
 	char	   *key = psprintf(MLC_READ_PREFIX "%s:{key}", ns);
 	MlcRule    *rule;
@@ -72,7 +72,7 @@ rule_for(const char *server, const char *ns)
 
 	foreach_ptr(MlcRule, other, known)
 	{
-		if (strcmp(other->key, key) == 0 && strcmp(other->servers[0], server) == 0)
+		if (strcmp(other->key, key) == 0 && mlc_rulebook_names(mlc_rulebook_enter(other), server))
 		{
 			pfree(key);
 			return other;
@@ -85,9 +85,7 @@ rule_for(const char *server, const char *ns)
 	rule->template = mlc_key_parse_any(key, &error);
 	rule->action = MLC_OP_INVALIDATE;
 	rule->consistency = MLC_EVENTUAL;
-	rule->nservers = 1;
-	rule->servers = palloc(sizeof(char *));
-	rule->servers[0] = pstrdup(server);
+	mlc_rulebook_enter(rule)->servers = list_make1_oid(server);
 	mlc_rulebook_enter(rule)->read_sets = true;
 	return rule;
 }
@@ -100,11 +98,11 @@ mlc_readsets_load(bool watched)
 	list_free(rules);
 	rules = NIL;
 	foreach_ptr(MlcDestination, destination, mlc_destinations)
-		rules = lappend(rules, rule_for(destination->server->name, destination->server->ns));
+		rules = lappend(rules, rule_for(destination->server->serverid, destination->server->ns));
 
 	/* Without a server the keys have an empty namespace, and are in L1 only. */
 	if (rules == NIL && watched)
-		rules = list_make1(rule_for("", ""));
+		rules = list_make1(rule_for(InvalidOid, ""));
 	MemoryContextSwitchTo(old);
 	followed = watched;
 	state = mlc_directory_follow(watched, mlc_relay->ready);

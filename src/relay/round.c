@@ -77,7 +77,8 @@ lookup_of(const MlcRule *source)
 
 	foreach(lc, lookups)
 	{
-		if (((MlcLookup *) lfirst(lc))->source == source->id)
+		if (((MlcLookup *) lfirst(lc))->source == source->id &&
+			((MlcLookup *) lfirst(lc))->secret == source->secret)
 			return lfirst(lc);
 	}
 	document = mlc_rule_by_id(source->document);
@@ -88,6 +89,7 @@ lookup_of(const MlcRule *source)
 													  ALLOCSET_SMALL_SIZES));
 	lookup = palloc0(sizeof(MlcLookup));
 	lookup->source = source->id;
+	lookup->secret = source->secret;
 	lookup->template = mlc_key_parse(source->key, &error);
 	lookup->template->wide = true;
 	lookup->document = mlc_rulebook_enter(document);

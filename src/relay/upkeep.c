@@ -20,6 +20,8 @@
 #include "deliver/pipeline.h"
 #include "deliver/probe.h"
 #include "deliver/purge.h"
+#include "deliver/shape.h"
+#include "deliver/sibling.h"
 #include "deliver/single.h"
 #include "deliver/spare.h"
 #include "deliver/tenure.h"
@@ -59,11 +61,12 @@ add_destination(Oid serverid)
 	MemoryContext context = AllocSetContextCreate(TopMemoryContext, "mlcache destination",
 												  ALLOCSET_DEFAULT_SIZES);
 	MemoryContext old = MemoryContextSwitchTo(context);
-	MlcServer  *server = mlc_server_find(serverid);
+	MlcSibling *sibling;
+	MlcServer  *server = mlc_sibling_find_server(serverid, &sibling);
 
 	MemoryContextSwitchTo(old);
 	if (server && mlc_target_has_room())
-		(void) mlc_destination_create(mlc_upkeep_kind_of(server), server, context);
+		mlc_destination_create(mlc_upkeep_kind_of(server), server, context)->sibling = sibling;
 	else
 		MemoryContextDelete(context);
 }
@@ -73,7 +76,8 @@ static bool
 update_destination(MlcDestination *destination)
 {
 	MlcServer  *was = destination->server;
-	MlcServer  *is = mlc_server_find(was->serverid);
+	MlcSibling *sibling;
+	MlcServer  *is = mlc_sibling_find_server(was->serverid, &sibling);
 	bool		same = is && (strcmp(is->fingerprint, was->fingerprint) == 0 || mlc_login_renew(destination, is));
 
 	foreach_ptr(MlcTarget, target, destination->targets)
@@ -82,7 +86,11 @@ update_destination(MlcDestination *destination)
 			mlc_tenure_close(target);
 		if (same && is->paused != was->paused)
 			mlc_target_pause(target, is->paused);
+		if (target->tenure->refused)
+			target->retry_at = 0;
 	}
+	if (same && strcmp(is->name, was->name) != 0)
+		mlc_destination_rename(destination, is->name);
 	if (same)
 		was->paused = is->paused;
 	else
@@ -127,6 +135,30 @@ load_destinations(void)
 	mlc_target_clear_unused();
 }
 
+/* DROP EXTENSION leaves no word of its rules in WAL, so their entries go by a purge of all. */
+static void
+notice_new_extension(void)
+{
+	static Oid	known = InvalidOid;
+	Oid			present = mlc_rule_relid();
+
+	if (!OidIsValid(present))
+		return;
+	if (OidIsValid(known) && known != present)
+	{
+		foreach_ptr(MlcRelayRule, rule, mlc_rulebook_all())
+			rule->gone |= rule->id > MLC_RULE_FREE;
+		foreach_ptr(MlcRule, rule, mlc_rule_every())
+			mlc_rulebook_enter(rule)->gone = false;
+		foreach_ptr(MlcTarget, target, mlc_targets)
+		{
+			if (mlc_target_is_reached(target) && mlc_pipeline_drain(target))
+				(void) mlc_target_call(target, mlc_tenure_leave_call(target, "resign"));
+		}
+	}
+	known = present;
+}
+
 bool
 mlc_upkeep_load(void)
 {
@@ -140,11 +172,10 @@ mlc_upkeep_load(void)
 	rules = OidIsValid(get_extension_oid("mlcache", true)) ? mlc_rule_every() : NIL;
 	watched = mlc_watched_any();
 	has_strong = false;
+	notice_new_extension();
+	mlc_rulebook_load(rules);
 	foreach_ptr(MlcRule, rule, rules)
-	{
-		(void) mlc_rulebook_enter(rule);
 		has_strong |= rule->consistency == MLC_STRONG;
-	}
 
 	/* If the last rule went before we came, its keys are still to be purged. */
 	if (rules != NIL || watched ||
@@ -201,8 +232,9 @@ check_target(MlcTarget *target)
 	if (mlc_tenure_is_outdated(target))
 	{
 		mlc_flow_finish();
-		if (mlc_target_is_reached(target) && mlc_pipeline_drain(target))
-			(void) mlc_tenure_claim(target);
+		if (mlc_target_is_reached(target) && mlc_pipeline_drain(target) && mlc_tenure_claim(target) &&
+			mlc_sibling_any_yields_to(target->server, NULL))
+			(void) mlc_shape_tell_all(target);
 	}
 
 	if (mlc_probe_run(target))
@@ -244,7 +276,7 @@ connect_target(MlcDestination *destination, MlcTarget *target)
 	mlc_tenure_review();
 
 	/* An application reads its own keys whether Redis is armed or not. */
-	if (target->frontier->was_outdated && mlc_rulebook_deleting(target->server->name) != NIL)
+	if (target->frontier->was_outdated && mlc_rulebook_deleting(target->server->serverid) != NIL)
 		mlc_edge_distrust();
 	target->frontier->was_outdated = false;
 

@@ -1,4 +1,4 @@
-# Two servers of one database lead to one Redis.  With one namespace the second is refused
+# Two servers of one database lead to one Redis.  With one namespace the second gives no hits
 # and the first goes on.  With two namespaces both work.
 use strict;
 use warnings;
@@ -36,28 +36,43 @@ my $nonce = nonce();
 
 $t->sql("CREATE SERVER second FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url?db=1', $TIMEOUTS)");
 $t->is_soon($findings, 1, 'health() tells of the second server');
-is($t->sql($states), 'redis armed, second down', 'which is refused');
+$t->wait_armed('second');
+
+my $second = bless { dir => $t->redis->{dir} }, 'MlcRedis';
+
+$second->command('SELECT', 1);
+$second->command('SET', "item:$_", 'old') for 1, 2;
+is_current('item:1', 'the first serves');
+is($second->command('EXISTS', 'item:1'), 0, 'a plain key of the second is deleted');
+is($second->command('FCALL', 'mlc_get', 1, 'item:1', 'token', 1, $t->ns)->[0], 'unarmed', 'and guarded reads are refused');
 like($t->sql('SELECT * FROM mlcache.check_setup() WHERE NOT ok'),
 	qr/belongs to server "redis".*ALTER SERVER second OPTIONS \(ADD namespace/, 'check_setup() has the fix');
 like($session->ask(q{SELECT mlcache.attach('item', key => 'only:{id}', servers => '{second}');}),
 	qr/WARNING: .*"second" shares its namespace/, 'attach() warns');
-is_current($_, "$_ is current, and the commit does not wait for the second") for 'item:1', 'only:1';
+is_current($_, "$_ is current") for 'item:1', 'only:1';
 is(nonce(), $nonce, 'the first has never been disarmed');
+$t->exit_relay('relay-turn');
+$t->wait_armed('second');
+is($second->command('EXISTS', 'item:2'), 1, 'a new relay does not purge the second');
 
 $t->sql(q{ALTER SERVER second OPTIONS (ADD namespace 'second')});
-$t->is_soon($states, 'redis armed, second armed', 'with a namespace each both are armed');
-is($t->sql($findings), 0, 'and the finding is gone');
+$t->is_soon($findings, 0, 'with a namespace each the finding is gone');
+$t->is_soon($states, 'redis armed, second armed', 'and both are armed');
 is_current($_, "$_ is current then") for 'item:1', 'only:1';
 
 # ---------- the same numbered database ----------
 
 $t->sql("ALTER SERVER second OPTIONS (SET url '$url?db=0', DROP namespace)");
-$t->is_soon($findings, 2, 'a rule that only the refused server has stops both');
-is($t->look_up('only:1'), 'unarmed', 'so nobody can cache what is not invalidated');
+$t->is_soon($findings, 1, 'only the second is reported');
+$t->is_soon($states, 'redis armed, second armed', 'and it is fed, since it has a rule of its own');
+$t->is_soon(sub { $t->look_up('only:1') }, 'quarantined', 'whose keys the first does not vouch for');
+$t->redis->command('SET', 'only:1', 'old');
+is_current('item:1', 'the first serves on');
+is($t->redis->command('EXISTS', 'only:1'), 0, 'a plain key of that rule is deleted');
 is_current('only:1', 'and reads in SQL are current');
 $t->sql(q{SELECT mlcache.detach('item', 'only:{id}')});
-$t->is_soon($states, 'redis armed, second down', 'without that rule the first serves again');
 $t->sql('DROP SERVER redis');
+$t->is_soon($findings, 0, 'the finding goes with the first');
 $t->is_soon($states, 'second armed', 'the second takes over when the first is dropped');
 is_current('item:1', 'and is fed');
 $session->quit;

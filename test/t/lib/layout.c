@@ -12,7 +12,11 @@
 
 PG_MODULE_MAGIC;
 
-static char *elsewhere[] = {"another"};
+#define HERE 1
+#define ELSEWHERE 2
+
+static ListCell other_server = {.oid_value = ELSEWHERE};
+static List elsewhere = {.type = T_OidList,.length = 1,.elements = &other_server};
 
 static MlcRelayRule rules[] = {
 	{.key = "free",.id = MLC_RULE_FREE,.replicate = true},
@@ -22,7 +26,7 @@ static MlcRelayRule rules[] = {
 	{.key = "strong",.id = 4,.consistency = MLC_STRONG},
 	{.key = "degrade",.id = 5,.consistency = MLC_STRONG,.degrade = true},
 	{.key = "stale",.id = 6,.stale = 900},
-	{.key = "elsewhere",.id = 7,.nservers = 1,.servers = elsewhere},
+	{.key = "elsewhere",.id = 7,.servers = &elsewhere},
 	{.key = "tags",.id = 8,.tag_glob = "shop:*"}
 };
 
@@ -94,7 +98,7 @@ commands(PG_FUNCTION_ARGS)
 
 	while (events)
 		add_event(batch, strsep(&events, ","));
-	selected = mlc_plan_select(batch, "redis", applied);
+	selected = mlc_plan_select(batch, HERE, applied);
 	plan = mlc_plan_make(selected, to.stream > 0 ? selected : NIL, limits, PG_GETARG_BOOL(2));
 	foreach_ptr(MlcParcel, parcel, plan.parcels)
 		print_parcel(out, &to, parcel);

@@ -1,0 +1,97 @@
+"""Pages are purged once nothing can make them from old data, and no CDN is emptied for that."""
+import os
+import signal
+import unittest
+from contextlib import closing
+
+import psycopg2
+
+from apis import EVERYTHING
+from cdns import Cdn
+from world import applied, change, commit, configure, finds, kill_relay, sql, stat, until
+
+
+class Late(Cdn, unittest.TestCase):
+    kind = "fastly"
+
+    def setUp(self) -> None:
+        sql("""CREATE TABLE maker (id int PRIMARY KEY, n int);
+            CREATE TABLE model (id int PRIMARY KEY, maker int);
+            INSERT INTO maker VALUES (1, 0), (2, 0), (3, 0);
+            INSERT INTO model SELECT id, id FROM maker""")
+        self.addCleanup(lambda: applied(commit("DROP TABLE maker, model CASCADE"), "redis"))
+
+    def prepare(self, rules: str, **settings: str) -> None:
+        for name, value in settings.items():
+            configure(f"mlcache.{name}", f"'{value}'")
+            self.addCleanup(configure, f"mlcache.{name}", "DEFAULT")
+            until("the setting", lambda: sql(f"SHOW mlcache.{name}") == value)
+        applied(commit(rules), "redis")
+        self.define()
+
+    def change(self, maker: int) -> str:
+        return str(commit("UPDATE maker SET n = n + 1 WHERE id = %s", maker))
+
+    def assert_comes(self, key: str, times: int = 1) -> None:
+        until(f"the purge of {key}", lambda: self.purged().count(key) >= times)
+        self.assertNotIn(EVERYTHING, self.purged())
+
+    def test_after_the_last_deletion_of_another_rule_and_relay(self) -> None:
+        self.prepare("""SELECT mlcache.attach('maker', 'maker:{id}'),
+            mlcache.attach('maker', 'own:{id}', action => 'delete', servers => '{redis}')""",
+                     delete_delays="10min")
+        applied(self.change(1))
+        applied(change(1))
+        self.assertEqual(self.purged(), ["maker:1", "product:1"])
+        kill_relay(signal.SIGTERM)
+        applied(change(1))
+        self.account.calls.clear()
+        configure("mlcache.delete_delays", "'1ms'")
+        self.assert_comes("maker:1")
+        self.assertNotIn("product:1", self.purged())
+
+    def test_after_the_end_of_stale(self) -> None:
+        self.prepare("""SELECT mlcache.attach('maker', 'maker:{id}', stale => '2 s'),
+            mlcache.attach('model', 'model:{id}', stale => '1 h')""")
+        applied(commit("UPDATE model SET maker = 2 WHERE id = 1"))
+        self.change(1)
+        self.assert_comes("maker:1", times=2)
+        self.assertEqual(self.purged().count("model:1"), 1)
+
+    def add_redis(self, url: str) -> None:
+        sql("CREATE SERVER second FOREIGN DATA WRAPPER mlcache OPTIONS (url %s)", url)
+        self.addCleanup(sql, "DROP SERVER second")
+
+    def test_after_the_return_of_a_redis(self) -> None:
+        self.add_redis(os.environ["MLC_OTHER_REDIS_URL"])
+        self.prepare("SELECT mlcache.attach('maker', 'maker:{id}')", slot_max_retained="16MB")
+        sql("SELECT mlcache.pause('second')")
+        until("the pause", lambda: stat("state", "second") in ("paused", "given up"))
+        for _ in range(3):
+            self.change(2)
+            sql("SELECT pg_switch_wal()")
+        applied(self.change(1))
+        self.account.calls.clear()
+        sql("SELECT mlcache.resume('second')")
+        self.assert_comes("maker:1")
+
+    def test_beside_a_refused_redis(self) -> None:
+        self.prepare("SELECT mlcache.attach('maker', 'maker:{id}')")
+        self.add_redis(os.environ["MLC_REDIS_URL"])
+        until("the refusal", lambda: finds("namespace used by two servers"))
+        self.assertEqual(stat("state", "second"), "down")
+        self.change(1)
+        self.assert_comes("maker:1")
+
+    def test_a_long_lock_empties_it_once(self) -> None:
+        self.prepare("""SELECT mlcache.attach_query('model:{id}',
+            'SELECT n FROM model d JOIN maker m ON m.id = d.maker WHERE d.id = {id}')""",
+                     document_timeout="2s")
+        with closing(psycopg2.connect("")) as migration:
+            migration.cursor().execute("LOCK model")
+            for maker in 1, 2, 3:
+                applied(self.change(maker))
+            self.assertEqual(self.purged(), [EVERYTHING])
+            self.account.calls.clear()
+        self.assert_comes("model:2")
+        self.assert_comes("model:3")

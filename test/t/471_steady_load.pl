@@ -1,0 +1,68 @@
+# Redis is so far away that there is a commit in each round trip.  No duty of the relay starves.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::RealBin/lib";
+use MlcFar;
+use MlcKeys;
+use MlcWait;
+use Test::More;
+
+my $t = MlcKeys->new('steady', bare => 1);
+my $far = MlcFar->new($t->redis, 0);
+
+sub keep_writing
+{
+	my ($table) = @_;
+	my $loop = "DO \$\$ BEGIN WHILE EXISTS (TABLE go_on) LOOP UPDATE $table SET n = n + 1; COMMIT;"
+	  . ' PERFORM pg_sleep(0.01); END LOOP; END $$';
+
+	return IPC::Run::start([ 'psql', '-Xq', '-d', $t->node->connstr('postgres'), '-c', $loop ]);
+}
+
+$t->{url} = $far->url;
+$t->create_server;
+$t->attach_pages;
+$t->apply(<<'SQL');
+CREATE TABLE go_on AS SELECT 1 AS n;
+CREATE TABLE unruled AS SELECT 1 AS n;
+CREATE TABLE ruled (id int PRIMARY KEY, n int);
+CREATE TABLE account (LIKE ruled INCLUDING ALL);
+INSERT INTO ruled VALUES (1, 0);
+SELECT mlcache.attach('ruled', 'ruled:{id}');
+SELECT mlcache.attach('account', 'account:{id}', consistency => 'strong');
+SQL
+
+my $overdue = q{SELECT count(*) FROM mlcache.health() WHERE finding = 'deletion overdue'};
+
+$t->delays('10min');
+$t->apply('UPDATE page SET n = n + 1');
+$t->set_relay_fault('relay-turn=wait');
+is($t->sql($overdue), 0, 'a deletion that is not due is no finding');
+$t->redis->command('CLIENT', 'PAUSE', 2000 * $PATIENCE, 'WRITE');
+$t->delays('1ms');
+$t->is_soon($overdue, 1, 'one that Redis does not take is');
+$t->redis->command('CLIENT', 'UNPAUSE');
+$t->is_soon($overdue, 0, 'until it is done');
+
+$far->set_trip(100);
+my @writers = keep_writing('unruled');
+
+$t->loses_late_set('while only progress is published');
+
+push @writers, keep_writing('ruled');
+$t->sql("BEGIN; INSERT INTO account VALUES (1, 0); PREPARE TRANSACTION 'marked'");
+is($t->look_up('account:1'), 'quarantined', 'a prepared transaction leaves its mark');
+$t->sql("COMMIT PREPARED 'marked'");
+$t->is_soon(sub { $t->look_up('account:1') }, 'lease', 'which is swept between batches');
+
+my $position = $t->log_position;
+
+$t->sql('SELECT mlcache.disable(); SELECT mlcache.enable()');
+$t->ok_soon(sub { $t->count_log(qr/"redis" is armed/, $position) }, 'Redis is armed between batches');
+is($t->count_log(qr/out of reach/, $position), 0, 'and enable() is not logged as an outage');
+
+$t->sql('DELETE FROM go_on');
+$_->finish for @writers;
+$t->stop;
+done_testing();

@@ -1,0 +1,84 @@
+# Resharding loses no repeated deletion, and purges none of an application's other keys.
+# The redirections of this cluster name no host.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::RealBin/lib";
+use MlcKeys;
+use Test::More;
+
+my $t = MlcKeys->new('resharding',
+	cluster => { replicas => 0, args => [qw(--cluster-preferred-endpoint-type unknown-endpoint)] });
+my $cluster = $t->redis;
+my @others = map { "page:other$_" } 1 .. 30;
+my $slot = $cluster->slot('page:a');
+
+sub spares_others
+{
+	my ($name) = @_;
+
+	$t->apply('UPDATE page SET n = n + 1');
+	$t->wait_for('the last repetition',
+		sub { !grep { $_->try('FCALL', 'mlc_repeat_from', 0, $t->ns) } $cluster->masters });
+	$t->apply('UPDATE page SET n = n + 1');
+	is($t->present(@others), join(',', @others), "the other keys stay $name");
+	return $t->put(@others);
+}
+
+# A late SET moves with its hash slot, and its deletion falls due before the move is finished.
+sub move_late_set
+{
+	my ($to, $meanwhile) = @_;
+	my $steps = 0;
+
+	$t->delays('10min');
+	$t->apply('UPDATE page SET n = n + 1');
+	$t->put('page:a');
+	return $cluster->move_slot($slot, $to, between => sub {
+		return if ++$steps != 2;
+		$t->delays('1ms');
+		$meanwhile->();
+	});
+}
+
+sub is_deleted
+{
+	my ($name) = @_;
+
+	return $t->is_soon(sub { scalar $cluster->copies('page:a') }, 0, $name);
+}
+
+$t->attach_pages;
+$t->put(@others);
+move_late_set($cluster->other_master('page:a'), sub {
+	is_deleted('a deletion follows a redirection');
+	$t->apply("SELECT mlcache.set('{page:a}free', 'new')");
+	is(scalar $cluster->copies('{page:a}free'), 1, 'and so does a value');
+});
+spares_others('after a redirection');
+
+$t->loses_late_set('when the state of its master moves away', fault => sub {
+	for my $last ($cluster->last_slots)
+	{
+		$cluster->move_slot($last, $cluster->other_master($cluster->key_in($last)));
+		$t->apply("SELECT mlcache.invalidate('fence')");
+	}
+});
+spares_others('when states move');
+
+my $added = $cluster->start_node;
+
+$cluster->meet($added);
+$cluster->wait_for('the new node', sub { !grep { !MlcCluster::knows($_, 4) } $cluster->running });
+$cluster->wait_for('its map', sub { $added->command('CLUSTER', 'INFO') =~ /cluster_state:ok/ });
+move_late_set($added, sub {
+	$t->is_soon("SELECT count(*) FROM mlcache.health() WHERE finding = 'deletion overdue'", 1,
+		'a key on a master that no map has yet is a finding');
+});
+is_deleted('and is deleted once the map has it');
+spares_others('when a master is added');
+
+$t->loses_late_set('when its master is removed', fault => sub { $cluster->move_slot($slot, $cluster->other_master('page:a')) });
+spares_others('when a master is removed');
+$t->stop;
+done_testing();
