@@ -7,6 +7,12 @@
 
 -- Servers
 
+CREATE FUNCTION mlcache.set_servers(key text, servers name[]) RETURNS int
+AS 'MODULE_PATHNAME', 'mlc_sql_set_servers'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.set_servers(text, name[])
+IS 'gives the rules or the document with this key or tag other servers, or with NULL all; returns how many rules';
+
 -- Locks and audits
 
 -- The result cache

@@ -80,3 +80,9 @@ IS 'internal: which database may purge the HTTP cache at a url';
 ALTER TABLE mlcache.http_owner REPLICA IDENTITY FULL;
 REVOKE ALL ON mlcache.http_owner FROM PUBLIC;
 GRANT SELECT ON mlcache.http_owner TO pg_database_owner;
+
+CREATE FUNCTION mlcache.set_servers(key text, servers name[]) RETURNS int
+AS 'MODULE_PATHNAME', 'mlc_sql_set_servers'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.set_servers(text, name[])
+IS 'gives the rules or the document with this key or tag other servers, or with NULL all; returns how many rules';

@@ -14,6 +14,7 @@
 #include "access/table.h"
 #include "audit/rules.h"
 #include "base/compat.h"
+#include "base/list.h"
 #include "catalog/namespace.h"
 #include "catalog/objectaddress.h"
 #include "catalog/pg_proc.h"
@@ -27,6 +28,7 @@
 #include "rule/bound.h"
 #include "rule/hint.h"
 #include "rule/rule.h"
+#include "rule/spi.h"
 #include "rule/subscription.h"
 #include "rule/trust.h"
 #include "rule/written.h"
@@ -64,6 +66,57 @@ check_drift(List **findings, const MlcRule *rule)
 	return written->last_query != NULL;
 }
 
+/* The names of those servers that the rule goes to, or of all if it names none of them. */
+static List *
+choose_servers(const MlcRule *rule, List *servers, int *named)
+{
+	List	   *all = NIL;
+	List	   *own = NIL;
+	ListCell   *lc;
+
+	foreach(lc, servers)
+	{
+		ForeignServer *server = GetForeignServerExtended(lfirst_oid(lc), FSV_MISSING_OK);
+
+		if (server == NULL)
+			continue;
+		all = lappend(all, server->servername);
+		if (mlc_rule_names(rule->servers, rule->nservers, server->servername))
+			own = lappend(own, server->servername);
+	}
+	*named = list_length(own);
+	return own != NIL ? own : all;
+}
+
+/* Nobody knows of which kind a dropped server was, so the rule must have one of each kind left. */
+static void
+check_servers(List **findings, const MlcRule *rule)
+{
+	const char *lost = NULL;
+	List	   *redis;
+	List	   *http;
+	int			nredis;
+	int			nhttp;
+
+	for (int i = 0; i < rule->nservers; i++)
+	{
+		if (!OidIsValid(get_foreign_server_oid(rule->servers[i], true)))
+			lost = rule->servers[i];
+	}
+	if (lost == NULL || mlc_rule_is_source(rule))
+		return;
+	redis = choose_servers(rule, mlc_server_all(), &nredis);
+	http = choose_servers(rule, mlc_server_all_http(), &nhttp);
+	if (nredis > 0 && (nhttp > 0 || http == NIL))
+		return;
+	if (nhttp > 0)
+		redis = list_concat(redis, http);
+	mlc_finding_add(findings, MLC_FINDING_NO_SERVER, rule->key,
+					psprintf("It names the server \"%s\", which does not exist. A server that has replaced it gets none of the rule's changes.", lost),
+					psprintf("SELECT mlcache.set_servers(%s, %s); -- with all servers that cache its keys",
+							 quote_literal_cstr(rule->key), redis != NIL ? mlc_spi_texts(redis) : "NULL"));
+}
+
 static void
 check_rule(List **findings, MlcRule *rule)
 {
@@ -73,6 +126,7 @@ check_rule(List **findings, MlcRule *rule)
 	mlc_identity_find_uncovered(rule, rule->relid, false) : InvalidOid;
 	MlcObstacle obstacle = mlc_access_obstacle(rule);
 
+	check_servers(findings, rule);
 	if (OidIsValid(uncovered))
 		mlc_finding_add(findings, MLC_FINDING_IDENTITY, rule->key,
 						psprintf("The replica identity of %s does not hold every column of the key, so each UPDATE or DELETE removes all entries of the rule.",

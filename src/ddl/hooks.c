@@ -32,6 +32,7 @@
 #include "ddl/privileges.h"
 #include "ddl/repair.h"
 #include "ddl/rule_ddl.h"
+#include "ddl/rule_servers.h"
 #include "ddl/table_ddl.h"
 #include "ddl/uninstall.h"
 #include "ddl/unseen.h"
@@ -125,6 +126,7 @@ follow(MlcStatement *statement, ProcessUtility_hook_type next, PlannedStmt *pstm
 	current.in_vacuum = IsA(statement->node, VacuumStmt);
 	if (!IsBinaryUpgrade)
 		mlc_uninstall_before(statement->node);
+	mlc_rule_servers_before_ddl(statement->node);
 	if (!IsBinaryUpgrade && mlc_merge_ddl_before(statement))
 		current.for_merges = statement;
 	if (IsA(statement->node, CopyStmt))

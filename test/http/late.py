@@ -87,6 +87,7 @@ class Late(Cdn, unittest.TestCase):
         self.prepare("""SELECT mlcache.attach_query('model:{id}',
             'SELECT n FROM model d JOIN maker m ON m.id = d.maker WHERE d.id = {id}')""",
                      document_timeout="2s")
+        self.addCleanup(sql, "SELECT mlcache.detach_query('model:{id}')")
         with closing(psycopg2.connect("")) as migration:
             migration.cursor().execute("LOCK model")
             for maker in 1, 2, 3:

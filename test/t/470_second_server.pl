@@ -13,7 +13,9 @@ sub apply
 {
 	my ($sql) = @_;
 
-	return $t->sql("SET mlcache.synchronous_apply = on; $sql");
+	$t->sql("$sql\n; SELECT mlcache.wait_applied(mlcache.last_commit_version(), '$PATIENCE s')") =~ /^t\z/m
+	  or die "not applied: $sql";
+	return;
 }
 
 sub holders
@@ -64,6 +66,84 @@ for my $key (qw(fresh:1 copy:1))
 	apply('UPDATE item SET n = n + 1');
 	$t->is_soon(sub { holders($key) }, '1 0', "the rule of $key does not keep invalidate() from the other server");
 }
+
+# ---------- a renamed server ----------
+
+my $findings = q{SELECT subject FROM mlcache.health() WHERE finding = 'rule without its server'};
+my $change = 'UPDATE item SET n = n + 1';
+
+$t->set_relay_conf("mlcache.delete_delays = ''");
+apply(<<'SQL');
+SELECT mlcache.detach('item');
+SELECT mlcache.attach('item', 'own:{id}', action => 'delete', servers => '{redis}');
+SELECT mlcache.attach_query('doc:{id}', 'SELECT n FROM item WHERE id = {id}', servers => '{redis}');
+SQL
+store($_) for qw(own:1 own:2 doc:1);
+apply("BEGIN; ALTER SERVER redis RENAME TO first; $change; COMMIT");
+is($t->sql('SELECT DISTINCT servers FROM mlcache.rule WHERE id > 0'), '{first}', 'rules follow a renamed server');
+is(holders($_), '0 1', "$_ is still removed there") for qw(own:1 doc:1);
+is(holders('own:2'), '1 1', 'and nothing is purged');
+
+store('own:1');
+$t->sql("SELECT mlcache.pause('first')");
+$t->wait_state('paused', 'first');
+$t->sql("$change; ALTER SERVER first RENAME TO redis");
+is($t->sql('TABLE mlcache.paused_server'), 'redis', 'a pause follows too');
+$t->node->restart;
+apply("SELECT mlcache.resume('redis')");
+$t->is_soon(sub { holders('own:1') }, '0 1', 'a change under the former name is delivered');
+
+# ---------- other servers ----------
+
+apply("SELECT mlcache.set_servers('own:{id}', '{redis,redis2}')");
+is(holders('own:2'), '1 0', 'a rule is purged only on the server that it gains');
+store($_) for qw(own:1 own:2);
+apply($change);
+is(holders('own:1'), '0 0', 'which then gets its changes');
+apply("SELECT mlcache.set_servers('own:{id}', '{redis2}')");
+is(holders('own:2'), '0 1', 'or on the one that it leaves');
+store('own:1');
+apply($change);
+is(holders('own:1'), '1 0', 'which gets no more');
+
+$t->sql('CREATE ROLE stranger');
+for ([ "SET ROLE stranger; SELECT mlcache.set_servers('own:{id}', NULL)", qr/must be owner/ ],
+	[ "SELECT mlcache.set_servers('none', NULL)", qr/no cache rule/ ],
+	[ "SELECT mlcache.set_servers('own:{id}', '{none}')", qr/does not exist/ ])
+{
+	like(($t->node->psql('postgres', $_->[0]))[2], $_->[1], "refused: $_->[0]");
+}
+
+$t->sql('DROP SERVER redis');
+is($t->sql($findings), 'doc:{id}', 'a rule that has lost its server is a finding');
+apply($t->sql($findings =~ s/subject/advice/r));
+is($t->sql($findings), '', 'which its advice ends');
+store('doc:1');
+apply($change);
+is($other->command('EXISTS', 'doc:1'), 0, 'and the other server gets its changes');
+
+# ---------- the ids of rules are used again ----------
+
+sub reinstall
+{
+	my (@keys) = @_;
+	my $relay = $t->running_relay;
+
+	$t->stop_asleep($relay);
+	$t->sql("BEGIN; DROP EXTENSION mlcache CASCADE; CREATE EXTENSION mlcache;"
+		  . " CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '@{[ $other->url ]}', $TIMEOUTS);"
+		  . join('', map { "SELECT mlcache.attach('item', '$_:{id}');" } @keys) . 'COMMIT');
+	kill 'CONT', $relay;
+	return $t->wait_applied;
+}
+
+store('doc:1');
+reinstall('anew');
+is($other->command('EXISTS', 'doc:1'), 0, 'the entries of a former installation go');
+store('anew:1');
+apply('TRUNCATE item');
+is($other->command('EXISTS', 'anew:1'), 0, 'a purge takes the keys of the rule that has the id now');
+ok($t->count_log(qr/purging the entries of 'anew:\{id\}'\n.*was truncated/), 'and is logged with its reason');
 
 $t->stop;
 $other->stop;

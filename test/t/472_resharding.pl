@@ -58,7 +58,7 @@ move_late_set($cluster->other_master('page:a'), sub {
 spares_others('after a redirection');
 
 $t->loses_late_set('when the state of its master moves away', fault => sub {
-	for my $last ($cluster->last_slots)
+	for my $last (map { $_->{last} } $cluster->last_slots)
 	{
 		$cluster->move_slot($last, $cluster->other_master($cluster->key_in($last)));
 		$t->apply("SELECT mlcache.invalidate('fence')");

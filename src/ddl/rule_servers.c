@@ -1,0 +1,167 @@
+/*-------------------------------------------------------------------------
+ *
+ * ddl/rule_servers.c
+ *	  Changes the servers that rules name.
+ *
+ * Rules hold names, so that they survive a dump and a server that is created anew.  The relay
+ * sees the changed row, and purges the rule only on the servers that it gains or loses.
+ *
+ * For a rename the rows change first.  They then name a server that does not exist yet, by
+ * which the relay knows that there is nothing to purge (relay/feed.c).
+ *
+ * Locks: the writers of strong rules are held off, since each remembers the names.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/compat.h"
+#include "base/list.h"
+#include "catalog/pg_inherits.h"
+#include "ddl/locks.h"
+#include "ddl/purge.h"
+#include "ddl/ready.h"
+#include "ddl/rule_servers.h"
+#include "foreign/foreign.h"
+#include "miscadmin.h"
+#include "redis/server.h"
+#include "rule/spi.h"
+#include "rule/succession.h"
+#include "storage/lmgr.h"
+#include "utils/acl.h"
+#include "utils/lsyscache.h"
+
+static void
+lock_strong_writers(List *rules)
+{
+	List	   *locks = NIL;
+	ListCell   *lc;
+
+	foreach_ptr(MlcRule, rule, rules)
+	{
+		if (rule->consistency != MLC_STRONG || rule->document == rule->id)
+			continue;
+		foreach(lc, find_all_inheritors(rule->relid, NoLock, NULL))
+		{
+			MlcTableLock *lock = palloc0(sizeof(MlcTableLock));
+
+			lock->relid = lfirst_oid(lc);
+			lock->mode = ShareLock;
+			locks = lappend(locks, lock);
+		}
+	}
+	(void) mlc_locks_acquire(locks, true);
+}
+
+/* The rules with this key or tag, and the sources of a document among them. */
+static List *
+owned_rules(const char *key)
+{
+	List	   *every = mlc_rule_every();
+	List	   *rules = NIL;
+
+	foreach_ptr(MlcRule, rule, every)
+	{
+		if (mlc_rule_is_source(rule) || strcmp(rule->key, key) != 0)
+			continue;
+		if (!mlc_is_table_owner(rule->relid, GetUserId()))
+			aclcheck_error(ACLCHECK_NOT_OWNER, OBJECT_TABLE, get_rel_name(rule->relid));
+		foreach_ptr(MlcRule, part, every)
+		{
+			if (part == rule || part->document == rule->id)
+				rules = lappend(rules, part);
+		}
+	}
+	if (rules == NIL)
+		ereport(ERROR,
+				(errcode(ERRCODE_UNDEFINED_OBJECT),
+				 errmsg("there is no cache rule with the key or tag '%s'", key),
+				 errhint("SELECT relation, key, tag, servers FROM mlcache.rules;")));
+	return rules;
+}
+
+int
+mlc_rule_servers_set(const char *key, char **servers, int nservers)
+{
+	List	   *rules = owned_rules(key);
+	List	   *names = NIL;
+	List	   *ids = NIL;
+	int			count = 0;
+
+	mlc_ready_servers(servers, nservers, ((MlcRule *) linitial(rules))->tag ? NULL : key);
+	lock_strong_writers(rules);
+	LockRelationOid(mlc_rule_relid(), ShareUpdateExclusiveLock);
+	foreach_ptr(MlcRule, rule, owned_rules(key))
+	{
+		ids = lappend(ids, psprintf("%d", rule->id));
+		if (mlc_rule_is_source(rule))
+			continue;
+		rule->servers = servers;
+		rule->nservers = nservers;
+		mlc_server_check_rule(rule);
+		mlc_succession_rule_stored(rule);
+		count++;
+	}
+	for (int i = 0; i < nservers; i++)
+		names = lappend(names, servers[i]);
+	(void) mlc_spi_run(psprintf("UPDATE mlcache.rule SET servers = new"
+								" FROM (SELECT nullif(%s, '{}')::name[] AS new) n"
+								" WHERE id::text = ANY (%s) AND servers IS DISTINCT FROM new",
+								mlc_spi_texts(names), mlc_spi_texts(ids)));
+	return count;
+}
+
+static List *
+rules_naming(const char *server)
+{
+	List	   *rules = NIL;
+
+	foreach_ptr(MlcRule, rule, mlc_rule_every())
+	{
+		if (rule->nservers > 0 && mlc_rule_names(rule->servers, rule->nservers, server))
+			rules = lappend(rules, rule);
+	}
+	return rules;
+}
+
+static void
+follow_rename(const char *from, const char *to)
+{
+	List	   *followers = rules_naming(from);
+	const char *was = mlc_spi_text(from);
+	const char *is = mlc_spi_text(to);
+
+	lock_strong_writers(followers);
+
+	/* These have lost a server of the new name, and gain this one. */
+	foreach_ptr(MlcRule, rule, rules_naming(to))
+	{
+		if (!mlc_rule_is_source(rule) && !mlc_rule_names(rule->servers, rule->nservers, from))
+			mlc_ddl_purge(rule);
+	}
+	if (followers != NIL)
+		(void) mlc_spi_run(psprintf("UPDATE mlcache.rule SET servers ="
+									" array_replace(array_remove(servers, %s::name), %s::name, %s::name)"
+									" WHERE %s::name = ANY (servers)", is, was, is, was));
+	if (mlc_server_is_paused(to))
+		(void) mlc_spi_run(psprintf("DELETE FROM mlcache.paused_server WHERE server = %s", is));
+	if (mlc_server_is_paused(from))
+		(void) mlc_spi_run(psprintf("UPDATE mlcache.paused_server SET server = %s WHERE server = %s",
+									is, was));
+}
+
+void
+mlc_rule_servers_before_ddl(const Node *node)
+{
+	const RenameStmt *stmt = (const RenameStmt *) node;
+	ForeignServer *server;
+
+	if (!IsA(node, RenameStmt) || stmt->renameType != OBJECT_FOREIGN_SERVER)
+		return;
+	server = GetForeignServerByName(strVal(stmt->object), true);
+
+	/* The statement itself refuses whoever does not own the server. */
+	if (server && server->fdwid == get_foreign_data_wrapper_oid("mlcache", true) &&
+		has_privs_of_role(GetUserId(), server->owner))
+		follow_rename(server->servername, stmt->newname);
+}
