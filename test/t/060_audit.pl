@@ -145,9 +145,10 @@ $t->clear_fault;
 # strong rules need no event: the quarantine has removed the entry
 delete $seeded{'s:1234'};
 is_deeply(audit(), \%seeded, 'under load, every seeded fault is found, and nothing else');
-is_deeply(audit(", 0.5"), { map { $_ => $seeded{$_} } keys %{ audit(', 0.5') } },
+my $part = audit(', 0.5');
+is_deeply($part, { map { $_ => $seeded{$_} } keys %$part },
 	'a sample finds a part of them');
-my ($n, $all) = (scalar keys %{ audit(', 0.5') }, scalar keys %seeded);
+my ($n, $all) = (scalar keys %$part, scalar keys %seeded);
 ok($n > 0 && $n < $all, "$n of $all");
 
 # the version that was lost lies between what is cached and what the row is
