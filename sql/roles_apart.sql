@@ -44,8 +44,9 @@ SELECT by('app', $$CREATE FUNCTION films() RETURNS bigint STABLE LANGUAGE sql AS
 SELECT by('app', $$SELECT count(*) FROM mlcache.attach_query('films', 'SELECT films()')$$);
 SET search_path = shop, mlctest;
 BEGIN;
+CREATE FUNCTION store.spare() RETURNS int RETURN 1;
 REVOKE ALL ON SCHEMA store FROM regress_app;
-DROP FUNCTION one;
+DROP FUNCTION one, store.spare;
 ROLLBACK;
 SELECT mlcache.detach_query('films');
 

@@ -17,27 +17,25 @@
 #include "base/list.h"
 #include "base/subxact.h"
 #include "catalog/partition.h"
+#include "catalog/pg_inherits.h"
 #include "catalog/pg_type.h"
 #include "commit/filter.h"
 #include "executor/executor.h"
 #include "model/keytype.h"
 #include "nodes/makefuncs.h"
 #include "nodes/nodeFuncs.h"
-#include "optimizer/clauses.h"
 #include "optimizer/optimizer.h"
 #include "parser/parse_coerce.h"
 #include "rewrite/rewriteManip.h"
 #include "rule/bound.h"
 #include "rule/disguise.h"
 #include "rule/uses.h"
-#include "utils/lsyscache.h"
 #include "utils/rel.h"
 
 struct MlcFilter
 {
 	MemoryContext context;
 	Node	   *condition;		/* NULL: it excludes nothing */
-	bool		may_fail;
 	bool		needs_owner;
 	EState	   *estate;			/* NULL until it is needed */
 	ExprState  *state;
@@ -96,7 +94,7 @@ find_conditions(Node *from, int rtindex, List **conditions)
 static bool
 is_below(Oid relid, Oid ancestor)
 {
-	return get_rel_relispartition(relid) && list_member_oid(get_partition_ancestors(relid), ancestor);
+	return list_member_oid(find_all_inheritors(ancestor, NoLock, NULL), relid);
 }
 
 static bool
@@ -220,9 +218,6 @@ plan_condition(FilterSetup *setup)
 		return;
 	condition = map_columns(setup->condition, rule->relid, setup->relation);
 	filter->needs_owner = uses->all != NIL || prints;
-
-	/* A leakproof function raises no error for any argument. */
-	filter->may_fail = uses->all != NIL || contain_leaked_vars(condition);
 	old = MemoryContextSwitchTo(filter->context);
 	filter->condition = copyObject(condition);
 	MemoryContextSwitchTo(old);
@@ -297,7 +292,7 @@ mlc_filter_excludes(MlcFilter *filter, TupleTableSlot *row)
 
 	if (filter->condition == NULL)
 		return false;
-	if (!filter->may_fail || MLC_FAULT_SKIP("filter-errors"))
+	if (MLC_FAULT_SKIP("filter-errors"))
 		evaluate(&test);
 	else if (mlc_subxact_try(evaluate, &test) != NULL)
 		return false;

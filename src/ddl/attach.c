@@ -32,6 +32,7 @@
 #include "ddl/firing.h"
 #include "ddl/holder.h"
 #include "ddl/locks.h"
+#include "ddl/open_writers.h"
 #include "ddl/purge.h"
 #include "ddl/ready.h"
 #include "ddl/unique.h"
@@ -41,6 +42,7 @@
 #include "merge/flush.h"
 #include "merge/write.h"
 #include "miscadmin.h"
+#include "model/keytype.h"
 #include "redis/server.h"
 #include "rule/detached.h"
 #include "rule/rule.h"
@@ -407,6 +409,16 @@ attach_rule(void *arg)
 		mlc_ddl_purge(mlc_rule_read(rule->id));
 	}
 	mlc_ddl_invalidate(attach->relid);
+
+	/*
+	 * A filter has spared events by what the former loader of its keys read
+	 * (commit/filter.c).
+	 */
+	foreach_ptr(MlcRule, other, rule->loader ? mlc_rule_all() : NIL)
+	{
+		if (other->filter && mlc_keytype_overlap(other->template, rule->template))
+			mlc_open_writers_note(other);
+	}
 
 	/* The rest of the calling statement is to know the rule. */
 	CommandCounterIncrement();

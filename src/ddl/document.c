@@ -3,8 +3,8 @@
  * ddl/document.c
  *	  Attaching and detaching queries, and keeping their sources up to date.
  *
- * Locks: attaching and detaching exclude each other, and DDL that is yet to
- * commit, by a lock on mlcache.document.  Writers of a table are held off while
+ * Locks: attaching and detaching exclude each other, and DDL on functions and
+ * types that is yet to commit.  Writers of a table are held off while
  * its sources change, so each change is captured by the old ones or the new.
  *
  *-------------------------------------------------------------------------
@@ -438,6 +438,16 @@ mlc_document_empty(const MlcRule *rule)
 
 /* ---- attach and detach ---- */
 
+/* It locks a type of ours, since migrations of other documents must be able to write our tables. */
+void
+mlc_document_lock_definitions(LOCKMODE mode)
+{
+	Oid			relid = get_relname_relid("document_source", get_namespace_oid("mlcache", true));
+
+	if (OidIsValid(relid))
+		mlc_locks_need_one(relid, mode);
+}
+
 List *
 mlc_document_rules(void)
 {
@@ -699,7 +709,7 @@ mlc_document_attach(const MlcDeclaration *declaration)
 	mlc_ready_servers(attach.servers, attach.nservers, attach.key);
 	mlc_attach_await_slot(&attach);
 	lock_writers(tables);
-	mlc_locks_need_one(mlc_spi_document_relid(), ShareRowExclusiveLock);
+	mlc_document_lock_definitions(ShareRowExclusiveLock);
 	mlc_locks_need_one(mlc_rule_relid(), ShareUpdateExclusiveLock);
 	draft->template->verbatim = mlc_template_is_verbatim(attach.action);
 	check_key_is_free(draft->key, draft->template, 0);
@@ -726,7 +736,7 @@ mlc_document_lock(const char *key)
 	mlc_segment_require();
 	PreventCommandIfReadOnly("alter_query()");
 	check_owner(mlc_document_rule(key)->relid, GetUserId());
-	mlc_locks_need_one(mlc_spi_document_relid(), ShareRowExclusiveLock);
+	mlc_document_lock_definitions(ShareRowExclusiveLock);
 	rule = mlc_document_rule(key);
 	check_owner(rule->relid, GetUserId());
 	mlc_locks_need_one(rule->relid, AccessExclusiveLock);
@@ -839,7 +849,7 @@ mlc_document_detach(const char *key)
 	 * for.
 	 */
 	(void) detachable(key);
-	mlc_locks_need_one(mlc_spi_document_relid(), ShareRowExclusiveLock);
+	mlc_document_lock_definitions(ShareRowExclusiveLock);
 	rule = detachable(key);
 	mlc_locks_need_one(rule->relid, AccessExclusiveLock);
 	mlc_document_forget(rule);

@@ -15,6 +15,7 @@
 
 #include "ddl/attach.h"
 #include "document/source.h"
+#include "storage/lockdefs.h"
 
 /* What the caller of attach_query() said. */
 typedef struct MlcDeclaration
@@ -62,6 +63,12 @@ extern void mlc_document_unfollow(const MlcRule *rule);
 
 /* Has all its documents removed with the commit. */
 extern void mlc_document_empty(const MlcRule *rule);
+
+/*
+ * Whoever attaches, alters or detaches a query takes ShareRowExclusiveLock.  DDL on objects
+ * that such a call does not lock takes RowExclusiveLock.
+ */
+extern void mlc_document_lock_definitions(LOCKMODE mode);
 
 /* The rules of all documents, without their sources. */
 extern List *mlc_document_rules(void);

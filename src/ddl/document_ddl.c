@@ -68,7 +68,8 @@ typedef struct DdlChange
 	List	   *functions;
 	ObjectAddresses *retyped;	/* altered types and their users, or NULL */
 	bool		anything;		/* something whose uses are not tracked */
-	bool		replaces;		/* one of the functions was there before */
+	List	   *schemas;		/* of the types and functions that it has
+								 * changed, and their users */
 	bool		mends;			/* it makes something that a text may lack */
 	bool		removes;		/* it drops or alters something */
 	bool		owners;			/* the relations have new owners; if none is
@@ -138,7 +139,7 @@ note_altered_type(DdlChange *change, Oid type)
 
 	if (change->retyped == NULL)
 		change->retyped = new_object_addresses();
-	mlc_obstacles_add_dependents(change->retyped, TypeRelationId, type);
+	change->schemas = list_concat_unique_oid(change->schemas, mlc_obstacles_add_dependents(change->retyped, TypeRelationId, type));
 	if (form)
 		note_name(change, form->typnamespace, NameStr(form->typname));
 }
@@ -155,7 +156,8 @@ note_function(DdlChange *change, Oid function)
 	note_name(change, get_func_namespace(function), name);
 	if (is_new_function(function))
 		return;
-	change->replaces = true;
+	change->schemas = list_concat_unique_oid(change->schemas,
+											 mlc_obstacles_add_dependents(new_object_addresses(), ProcedureRelationId, function));
 
 	/*
 	 * A document that begins to call it must see this change, or be seen
@@ -247,13 +249,24 @@ read_change(EventTriggerData *event, DdlChange *change)
 	/* CREATE RULE can redefine a view. */
 	change->anything = IsA(stmt, RuleStmt) && ((RuleStmt *) stmt)->event == CMD_SELECT;
 	foreach(lc, mlc_spi_run(dropped ?
-							"SELECT classid, objid FROM pg_event_trigger_dropped_objects() WHERE NOT is_temporary" :
+							"SELECT classid, objid, schema_name FROM pg_event_trigger_dropped_objects() WHERE NOT is_temporary" :
 							"SELECT classid, objid FROM pg_event_trigger_ddl_commands()"
 							" WHERE objid IS NOT NULL AND schema_name IS DISTINCT FROM 'pg_temp'"))
 	{
 		char	  **row = lfirst(lc);
 
 		note_object(change, atooid(row[0]), atooid(row[1]), altered);
+
+		/*
+		 * Where the schema has gone too, any body may have called the
+		 * function.
+		 */
+		if (dropped && atooid(row[0]) == ProcedureRelationId && strcmp(row[2], "mlcache") != 0)
+		{
+			Oid			schema = get_namespace_oid(row[2], true);
+
+			change->schemas = list_append_unique_oid(change->schemas, OidIsValid(schema) ? schema : PG_CATALOG_NAMESPACE);
+		}
 	}
 	return change->anything || change->retyped || change->mends || change->relations != NIL || change->functions != NIL;
 }
@@ -290,6 +303,40 @@ uses_any(const MlcRule *rule, const ObjectAddresses * objects)
 	return object_address_present(&address, objects);
 }
 
+/* Does the function's body or search path name the schema? */
+static bool
+names_schema(Oid function, const char *schema)
+{
+	List	   *rows = mlc_spi_run(psprintf("SELECT concat(prosrc, ' ', proconfig) FROM pg_proc WHERE oid = %u", function));
+	char	   *text = rows != NIL ? ((char **) linitial(rows))[0] : "";
+
+	return mlc_mention_has_name(text, schema) || strstr(text, "$user") != NULL;
+}
+
+/* May a body that is a string use an object of these schemas?  Its search path has that of the view. */
+static bool
+may_see_schemas(const MlcRule *rule, List *schemas)
+{
+	MlcUses    *uses = schemas != NIL ? mlc_uses_of_rule(rule) : NULL;
+	ListCell   *lc;
+
+	foreach(lc, schemas)
+	{
+		Oid			schema = lfirst_oid(lc);
+		char	   *name = get_namespace_name(schema);
+
+		if (name == NULL || schema == PG_CATALOG_NAMESPACE || schema == get_rel_namespace(rule->relid) ||
+			(uses->sees & (MLC_SEES_UNKNOWN | MLC_SEES_ANY_TABLE)))
+			return true;
+		foreach_ptr(MlcUse, use, uses->all)
+		{
+			if (use->class == ProcedureRelationId && names_schema(use->object, name))
+				return true;
+		}
+	}
+	return false;
+}
+
 /* Sets renewal->direct too.  It runs no code of users, and raises no error. */
 static bool
 is_concerned(Renewal *renewal)
@@ -310,7 +357,7 @@ is_concerned(Renewal *renewal)
 		renewal->direct |= use->class == ProcedureRelationId && list_member_oid(change->functions, use->object);
 	if (renewal->direct || change->anything || (change->retyped && uses_any(rule, change->retyped)))
 		return true;
-	return row[1][0] == 't' && (change->replaces || change->retyped || is_named_in_body(rule, change));
+	return row[1][0] == 't' && (may_see_schemas(rule, change->schemas) || is_named_in_body(rule, change));
 }
 
 /* Keeps the document's functions from being replaced until this transaction ends. */
@@ -549,9 +596,12 @@ mlc_document_on_ddl(EventTriggerData *event)
 	if (!OidIsValid(mlc_spi_document_relid()) || !read_change(event, &change))
 		return;
 
-	/* A query that is being attached must see this change, or be seen here. */
-	if (change.anything || change.retyped || change.relations != NIL || change.functions != NIL)
-		mlc_locks_need_one(mlc_spi_document_relid(), RowExclusiveLock);
+	/*
+	 * A query that is being attached must see this change, or be seen here.
+	 * It has locked its relations.
+	 */
+	if (change.anything || change.retyped || change.functions != NIL)
+		mlc_document_lock_definitions(RowExclusiveLock);
 	follow_change(&change);
 }
 
@@ -565,6 +615,8 @@ mlc_document_migrated_table(Node *node)
 		return RangeVarGetRelid(((AlterTableStmt *) node)->relation, NoLock, true);
 	if (rename && (rename->renameType == OBJECT_TABLE || rename->renameType == OBJECT_COLUMN))
 		return RangeVarGetRelid(rename->relation, NoLock, true);
+	if (IsA(node, AlterObjectSchemaStmt) && ((AlterObjectSchemaStmt *) node)->objectType == OBJECT_TABLE)
+		return RangeVarGetRelid(((AlterObjectSchemaStmt *) node)->relation, NoLock, true);
 	return InvalidOid;
 }
 
@@ -577,7 +629,6 @@ mlc_document_step_aside(List *rules, bool adds_column)
 	{
 		MlcViewAside *aside;
 
-		mlc_locks_need_one(mlc_spi_document_relid(), RowExclusiveLock);
 		mlc_locks_need_one(rule->relid, AccessExclusiveLock);
 		if (mlc_rule_exists(rule->id) && (aside = mlc_rebind_step_aside(rule, adds_column)) != NULL)
 			all = lappend(all, aside);
@@ -603,7 +654,7 @@ mlc_document_after_setting(const AlterDatabaseSetStmt * stmt)
 	if (get_database_oid(stmt->dbname, true) != MyDatabaseId || !OidIsValid(mlc_spi_document_relid()) ||
 		(stmt->setstmt->name && !mlc_settings_may_decide(stmt->setstmt->name)))
 		return;
-	mlc_locks_need_one(mlc_spi_document_relid(), RowExclusiveLock);
+	mlc_document_lock_definitions(RowExclusiveLock);
 	foreach_ptr(MlcRule, rule, mlc_document_rules())
 	{
 		mlc_locks_need_one(rule->relid, ShareUpdateExclusiveLock);
@@ -618,7 +669,6 @@ mlc_document_repair(void)
 
 	if (!OidIsValid(mlc_spi_document_relid()))
 		return;
-	mlc_locks_need_one(mlc_spi_document_relid(), RowExclusiveLock);
 	follow_change(&change);
 }
 
@@ -636,7 +686,6 @@ check_one(void *id)
 	DdlChange	change = {.repairs = true};
 	MlcRule    *rule;
 
-	mlc_locks_need_one(mlc_spi_document_relid(), RowExclusiveLock);
 	rule = mlc_rule_read(pg_strtoint32(id));
 	if (rule && get_rel_name(rule->relid))
 		follow_document(rule, &change, NULL);

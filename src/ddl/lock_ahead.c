@@ -22,13 +22,11 @@
 #include "ddl/obstacles.h"
 #include "miscadmin.h"
 #include "rule/match.h"
-#include "rule/spi.h"
 #include "storage/lmgr.h"
 
 static List *
 add_document(List *locks, const MlcRule *document, bool with_reads)
 {
-	locks = mlc_locks_add(locks, mlc_spi_document_relid(), RowExclusiveLock);
 	locks = mlc_locks_add(locks, document->relid, AccessExclusiveLock);
 	return with_reads ? mlc_locks_add_reads(locks, document) : locks;
 }
@@ -53,7 +51,7 @@ add_loaders(List *locks, List *functions)
 static List *
 add_followers(List *locks, Oid table, const Node *node)
 {
-	bool		renames = IsA(node, RenameStmt);
+	bool		renames = !IsA(node, AlterTableStmt);
 
 	foreach_ptr(MlcRule, source, mlc_rule_of_table(table))
 	{
@@ -62,7 +60,7 @@ add_followers(List *locks, Oid table, const Node *node)
 		if (rule && rule->relid != table)
 			locks = add_document(locks, rule, renames);
 	}
-	if (renames && ((const RenameStmt *) node)->renameType == OBJECT_COLUMN)
+	if (IsA(node, RenameStmt) && ((const RenameStmt *) node)->renameType == OBJECT_COLUMN)
 		locks = add_loaders(locks, mlc_holder_of_relation(table));
 	return locks;
 }
@@ -142,7 +140,7 @@ mlc_lock_ahead(const MlcStatement *statement)
 	bool		required;
 	ErrorData  *deadlock;
 
-	if (statement->alter == NULL && !IsA(node, RenameStmt) && !IsA(node, DropStmt))
+	if (statement->alter == NULL && !IsA(node, RenameStmt) && !IsA(node, AlterObjectSchemaStmt) && !IsA(node, DropStmt))
 		return;
 	if (!mlc_match_any_rule())
 		return;

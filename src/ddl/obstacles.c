@@ -15,12 +15,15 @@
 #include "catalog/dependency.h"
 #include "catalog/namespace.h"
 #include "catalog/objectaddress.h"
+#include "catalog/pg_cast.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_constraint.h"
 #include "catalog/pg_inherits.h"
 #include "catalog/pg_namespace.h"
+#include "catalog/pg_operator.h"
 #include "catalog/pg_proc.h"
 #include "catalog/pg_rewrite.h"
+#include "catalog/pg_type.h"
 #include "commands/tablecmds.h"
 #include "ddl/obstacles.h"
 #include "miscadmin.h"
@@ -35,6 +38,7 @@ typedef struct ObstacleWalk
 {
 	MlcObstacles found;
 	ObjectAddresses *seen;
+	List	   *schemas;		/* Oids, of the objects that a query can name */
 	bool		locks;			/* it takes the statement's own locks */
 } ObstacleWalk;
 
@@ -47,6 +51,19 @@ document_of(Oid relid)
 			return rule;
 	}
 	return NULL;
+}
+
+/* A cast applies everywhere.  InvalidOid if no query can name the object, or it is gone. */
+static Oid
+schema_of(const ObjectAddress *object)
+{
+	Oid			class = object->classId;
+
+	if (class == CastRelationId)
+		return PG_CATALOG_NAMESPACE;
+	if (class != RelationRelationId && class != TypeRelationId && class != ProcedureRelationId && class != OperatorRelationId)
+		return InvalidOid;
+	return GetSysCacheOid1(get_object_catcache_oid(class), get_object_attnum_namespace(class), ObjectIdGetDatum(object->objectId));
 }
 
 static void visit(ObstacleWalk *walk, Oid class, Oid object);
@@ -71,6 +88,7 @@ visit(ObstacleWalk *walk, Oid class, Oid object)
 	if (!OidIsValid(object) || object_address_present(&address, walk->seen))
 		return;
 	add_exact_object_address(&address, walk->seen);
+	walk->schemas = list_append_unique_oid(walk->schemas, schema_of(&address));
 	if (class == RewriteRelationId && (rewrite = mlc_catalog_form(class, NULL, object)) != NULL)
 		visit(walk, RelationRelationId, rewrite->ev_class);
 	else if (class == RelationRelationId && (document = document_of(object)) != NULL)
@@ -203,10 +221,12 @@ mlc_obstacles_find(const MlcStatement *statement, bool locks)
 	return walk.found;
 }
 
-void
+List *
 mlc_obstacles_add_dependents(ObjectAddresses * objects, Oid class, Oid object)
 {
 	ObstacleWalk walk = {.seen = objects};
 
 	visit(&walk, class, object);
+	walk.schemas = list_delete_oid(walk.schemas, InvalidOid);
+	return list_delete_oid(walk.schemas, get_rel_namespace(mlc_rule_relid()));
 }

@@ -28,7 +28,7 @@ typedef struct MlcObstacles
  */
 extern MlcObstacles mlc_obstacles_find(const MlcStatement *statement, bool locks);
 
-/* Adds an object and all that depends on it, up to our views and bound functions. */
-extern void mlc_obstacles_add_dependents(ObjectAddresses * objects, Oid class, Oid object);
+/* Adds an object and all that depends on it, up to our views and bound functions.  Returns their schemas. */
+extern List *mlc_obstacles_add_dependents(ObjectAddresses * objects, Oid class, Oid object);
 
 #endif							/* MLC_DDL_OBSTACLES_H */

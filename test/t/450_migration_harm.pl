@@ -91,6 +91,8 @@ INSERT INTO brand VALUES (1, 'own');
 INSERT INTO ranking VALUES (1, 0);
 SELECT mlcache.attach_query('$tenant:{id}', 'SELECT loud(name) || place FROM product JOIN ranking USING (id) WHERE id = {id} AND place >= 0',
 	shape => 'value');
+CREATE FUNCTION quiet(text) RETURNS text IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN lower(\$1); END';
+SELECT mlcache.attach_query('quiet_$tenant:{id}', 'SELECT quiet(name) FROM product WHERE id = {id}');
 SELECT mlcache.attach('brand', 'brand_$tenant:{id}', loader => 'SELECT name FROM brand JOIN ranking USING (id) WHERE id = \$1');
 SQL
 }
@@ -100,6 +102,7 @@ my $place = 0;
 my $replace = 'CREATE OR REPLACE FUNCTION loud(text) RETURNS text RETURN upper($1)';
 for ([ 0, 'ALTER TABLE product ADD note text' ], [ 0, q{ALTER TYPE state ADD VALUE 'closed'} ], [ 0, $replace ],
 	[ 1, 'ALTER TABLE product RENAME note TO remark' ], [ 0, 'ALTER TABLE product DROP remark' ],
+	[ 1, 'ALTER TABLE product SET SCHEMA public; ALTER TABLE public.product SET SCHEMA north' ],
 	[ 1, 'ALTER TABLE product ALTER name TYPE varchar' ], [ 1, 'ALTER TABLE brand ALTER name TYPE varchar' ])
 {
 	my ($waits, $sql) = @$_;
@@ -129,6 +132,8 @@ is($application->error_of('LOCK ranking NOWAIT; SELECT'), '', 'a new column leav
 $application->run('SET search_path = south');
 is($application->error_of($_), '', "another tenant does not wait with $_")
   for 'ALTER TABLE product ADD note text', q{ALTER TYPE state ADD VALUE 'closed'}, $replace, 'CREATE TABLE place ()';
+$migration->run(q{SELECT mlcache.attach_query('later:{id}', 'SELECT later FROM product WHERE id = {id}')});
+is($application->error_of("ALTER TABLE $_ ADD later text"), '', "nor, for $_, behind attach_query()") for qw(place product);
 $migration->run('COMMIT');
 
 # A document begins to call a function while that is made to read a table.

@@ -16,6 +16,8 @@ CREATE TABLE switch AS SELECT false AS shown;
 CREATE TYPE state AS ENUM ('draft', 'live');
 CREATE TABLE offer (id int PRIMARY KEY, n int, ends timestamptz, stock text, state state, share float8);
 INSERT INTO offer VALUES (1, 0, '2020-01-01 23:00Z', '', 'draft', 0.123456789);
+CREATE TABLE thing (n int);
+ALTER TABLE offer INHERIT thing;
 CREATE VIEW offers AS TABLE offer;
 CREATE FUNCTION is_open(timestamptz) RETURNS boolean IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN $1 > now(); END';
 CREATE FUNCTION is_shown() RETURNS boolean IMMUTABLE LANGUAGE sql AS 'SELECT shown FROM public.switch';
@@ -32,14 +34,14 @@ my @rules = (
 	[ 0, 'id > 1' ], [ 0, $live ], [ 0, 'is_even(id)' ], [ 0, q{state::text = 'live'} ],
 	[ 1, 'ends > now()' ], [ 1, 'ends > current_date' ], [ 1, 'random() < 0' ],
 	[ 1, 'is_open(ends)' ], [ 1, 'is_shown()' ], [ 1, 'is_mine(id)' ],
-	[ 1, 'stock::int > 0' ], [ 1, 'refuses(id)' ], [ 1, 'id > 1 / 0' ],
+	[ 1, 'stock::int > 0' ], [ 1, 'refuses(id)' ], [ 1, 'id > 1 / 0' ], [ 1, '9 = ANY (ARRAY[ARRAY[id], ARRAY[id, id]])' ],
 	[ 1, 'day(ends) = 1' ], [ 1, q{share::text = '0.123456789'} ],
 	[ 0, $live, "SELECT sum(n) FROM offer WHERE $live AND id = \$1" ],
 	[ 0, 'id > 1', 'SELECT (SELECT sum(n) FROM switch JOIN offer ON id > 5)' ],
 	[ 1, $live, 'SELECT sum(n) FROM offer WHERE id = $1' ],
 	[ 1, $live, "SELECT sum(b.n) FROM offer a, offer b WHERE a.$live" ],
 	[ 1, 'n IS NULL', 'SELECT count(*) FROM switch LEFT JOIN offer ON true WHERE n IS NULL' ],
-	[ 1, $live, 'SELECT sum(n) FROM offers' ], [ 1, $live, 'SELECT total()' ]);
+	[ 1, $live, 'SELECT sum(n) FROM offers' ], [ 1, $live, 'SELECT total()' ], [ 1, $live, 'SELECT sum(n) FROM thing' ]);
 
 for my $i (0 .. $#rules)
 {
@@ -81,8 +83,16 @@ is($t->redis->command('EXISTS', 'k10:1', 'k11:1', 'k12:1'), 0, 'a row for which 
 is($writer->error_of(q{SELECT mlcache.warm('offer'); SELECT mlcache.audit('offer')}), '', 'and fails neither warm() nor an audit');
 
 %events = events_of(MlcJob->new($t), "SET mlcache.fault_points = 'filter-varies=skip,filter-loader=skip'; $update");
-is(join(' ', grep { $events{$_} } qw(k4 k7 k8 k10 k17 shared running)), 'k10', 'without the safeguards those events are lost');
+is(join(' ', grep { $events{$_} } qw(k4 k7 k8 k10 k18 shared running)), 'k10', 'without the safeguards those events are lost');
 like(MlcJob->new($t)->error_of("SET mlcache.fault_points = 'filter-errors=skip'; $update"), qr/invalid input/, 'and the write fails');
+
+$t->sql(q{UPDATE offer SET n = 1; SELECT mlcache.alter_rule('shop', loader => 'SELECT sum(n) FROM offer WHERE id > 1')});
+$writer->run("BEGIN; $update");
+$t->sql(q{SELECT mlcache.alter_rule('shop', loader => 'SELECT sum(n) FROM offer')});
+$t->is_soon(q{SELECT mlcache.get('shared:1'), (mlcache.last_read()).source ~ '^L[12]'}, '1|t', 'a loader begins to ignore the filter');
+$writer->run('COMMIT');
+$t->wait_applied;
+is($t->sql(q{SELECT mlcache.get('shared:1')}), 2, 'the change of a writer that was open is not lost');
 
 # An offer is cached while it runs, and deleted when it has ended.
 $t->sql(q{SELECT mlcache.detach('offer'); SELECT mlcache.attach('offer', 'offer:{id}', consistency => 'strong', filter => 'is_shown()')});

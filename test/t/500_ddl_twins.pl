@@ -30,6 +30,7 @@ ALTER TABLE item REPLICA IDENTITY FULL
 ALTER TABLE item DISABLE TRIGGER ALL; ALTER TABLE item ENABLE TRIGGER ALL
 ALTER TABLE ranking OWNER TO keeper
 ALTER TABLE ranking RENAME TO standing; ALTER TABLE standing RENAME TO ranking
+ALTER TABLE ranking SET SCHEMA public; DO $$ BEGIN EXECUTE 'ALTER TABLE public.ranking SET SCHEMA ' || current_schema; END $$
 CREATE INDEX by_name ON item (name)
 DROP INDEX by_name
 CREATE INDEX CONCURRENTLY IF NOT EXISTS by_n ON item (n)
@@ -195,7 +196,10 @@ sub run_on_twin
 	if ($sql =~ $needs_own_transaction)
 	{
 		$migration->run($sql);
-		return (item => $conflicts{'ACCESS EXCLUSIVE'});
+
+		# CREATE INDEX waits for all writers, and the other concurrent forms for readers too.
+		my %waits_like = ('VACUUM ANALYZE' => 'SHARE UPDATE EXCLUSIVE', 'CREATE INDEX' => 'SHARE ROW EXCLUSIVE');
+		return (item => $conflicts{ $waits_like{ $sql =~ s/^\w+ \w+\K.*//r } // 'ACCESS EXCLUSIVE' });
 	}
 	$migration->run("BEGIN; $sql");
 	$masks{ $_->[0] } |= $conflicts{ $_->[1] } for locks('twin', 'pid = ' . $migration->pid);
