@@ -78,8 +78,6 @@ mlc_tier_third()
 	# These have a long form.
 	echo long:{plain:installcheck,history,storefront,clients:{files,sessions,node,tenants},django:{commands,sharing}} "${MLC_ONLY_LONG_TAP[@]/#/long:}"
 	echo long:tap:{410,345,362,395,398,277,322,080,093,265,035,001,002,003,004,005,006,007,008,009,010,011,015,018,019}
-	echo long:{plain:installcheck,history,storefront,clients:{files,sessions,node},django:commands} "${MLC_ONLY_LONG_TAP[@]/#/long:}"
-	echo long:tap:{410,345,362,395,277,322,080,093,265,035,001,002,003,004,005,006,007,008,009,010,011,015,018,019}
 	echo long:plain:tap:543
 	echo long:tap:{030,031,034,038,060,082,100,101,102,103,104,106,133,170,230,231,233,272,275,423}
 
