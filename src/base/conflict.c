@@ -40,14 +40,17 @@ is_auxiliary(pid_t pid)
 }
 
 static void
-handle_sigusr1(int signal_number, siginfo_t *info, void *context)
+handle_sigusr1(int signal_number, siginfo_t * info, void *context)
 {
 	int			saved_errno = errno;
 
 	if (is_auxiliary(info->si_pid))
 		is_deferred = true;
 
-	/* The usual handler would find the conflict, whoever has sent a later signal. */
+	/*
+	 * The usual handler would find the conflict, whoever has sent a later
+	 * signal.
+	 */
 	if (is_deferred && !proc_exit_inprogress)
 		SetLatch(MyLatch);
 	else if (on_sigusr1.sa_flags & SA_SIGINFO)

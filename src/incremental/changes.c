@@ -61,7 +61,10 @@ mlc_changes_snapshot(MlcTick tick)
 	uint32		nrunning = active->xcnt;
 	MlcStoredSnapshot *stored;
 
-	/* A standby cannot tell transactions from subtransactions, and lists all as the latter. */
+	/*
+	 * A standby cannot tell transactions from subtransactions, and lists all
+	 * as the latter.
+	 */
 	if (active->takenDuringRecovery && !MLC_FAULT_SKIP("standby-subxip"))
 	{
 		running = active->subxip;

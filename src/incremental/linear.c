@@ -81,7 +81,7 @@ passes_without(Node *side, List *quals)
 }
 
 static List *
-tables_of_join(Query *level, const JoinExpr *join, List *quals)
+tables_of_join(Query *level, const JoinExpr * join, List *quals)
 {
 	bool		keeps_left = join->jointype == JOIN_LEFT || join->jointype == JOIN_FULL;
 	bool		keeps_right = join->jointype == JOIN_RIGHT || join->jointype == JOIN_FULL;
@@ -90,7 +90,10 @@ tables_of_join(Query *level, const JoinExpr *join, List *quals)
 	keeps_left = keeps_left && passes_without(join->rarg, quals);
 	keeps_right = keeps_right && passes_without(join->larg, quals);
 
-	/* The condition of an outer join removes no row of the side that it keeps. */
+	/*
+	 * The condition of an outer join removes no row of the side that it
+	 * keeps.
+	 */
 	if (!keeps_left && !keeps_right)
 		quals = lappend(list_copy(quals), join->quals);
 	if (!keeps_right)

@@ -60,8 +60,8 @@ store_entry(MlcEntryLoad *load, MlcRefresh *refresh, const StringInfoData *value
 	mlc_recording_end(load->recording);
 
 	/*
-	 * Such a load has used the catalogs that a run would use.  And a standby that
-	 * has fallen behind since the snapshot still has the right result.
+	 * Such a load has used the catalogs that a run would use.  And a standby
+	 * that has fallen behind since the snapshot still has the right result.
 	 */
 	if ((code == MLC_WHY_OLD_CATALOGS && refresh->state.entry == NULL) || code == MLC_WHY_CATCHING_UP)
 		refresh->is_private = true;
@@ -385,7 +385,10 @@ mlc_refresh_by_delta(void *arg)
 	depend_on_gaps(split);
 	snapshot = push_snapshot(&load);
 
-	/* Replay shows a commit before the ring has it, and after a promotion it never will. */
+	/*
+	 * Replay shows a commit before the ring has it, and after a promotion it
+	 * never will.
+	 */
 	if (!MLC_FAULT_SKIP("standby-catch-up") && !mlc_entry_stamps_are_complete())
 		mlc_attempt_fail(MLC_WHY_CATCHING_UP);
 	refresh->has_changed = apply_deltas(&state, split, snapshot);

@@ -37,7 +37,8 @@ typedef struct MlcTableWrites
 	int64		rows;			/* all rows that were captured */
 	int64		queued;			/* counted by the trigger of a watched table */
 	MlcSentRows sent;			/* for standbys */
-	bool		has_section;	/* the note tells of "logged" and "unlogged" by one */
+	bool		has_section;	/* the note tells of "logged" and "unlogged"
+								 * by one */
 } MlcTableWrites;
 
 /* The transaction's MlcTableWrites, one for each root, in TopTransactionContext. */

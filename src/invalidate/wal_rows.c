@@ -27,7 +27,8 @@
 
 #define LONGEST_VALUE 64		/* bytes */
 #define MAX_TABLE_BYTES (256 * 1024)	/* of rows, before they are packed */
-#define MAX_NOTE_BYTES (1024 * 1024)	/* beyond which a note gets no more rows */
+#define MAX_NOTE_BYTES (1024 * 1024)	/* beyond which a note gets no more
+										 * rows */
 
 #define WORD ((int) sizeof(uint64))
 #define HEADER_WORDS ((int) sizeof(MlcLoggedRow) / WORD)

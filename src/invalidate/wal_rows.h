@@ -16,7 +16,8 @@
 /* What a transaction will tell standbys of one table's rows.  A zeroed one is empty. */
 typedef struct MlcSentRows
 {
-	StringInfoData rows;		/* see recheck/log.h; data is NULL before the first */
+	StringInfoData rows;		/* see recheck/log.h; data is NULL before the
+								 * first */
 	SubTransactionId subxact;	/* of the latest row */
 	bool		has_rolled_back;	/* a savepoint has taken some back */
 	bool		is_incomplete;	/* a tagged row is missing, so none is sent */
