@@ -1,7 +1,7 @@
 <?php
 
 // Returns Laravel's Redis store, with the prefixes of a new application.
-foreach (['Cache', 'Container', 'Database', 'Redis'] as $component) {
+foreach (['Cache', 'Container', 'Database', 'Events', 'Redis'] as $component) {
     require_once "Illuminate/$component/autoload.php";
 }
 $redis = new Illuminate\Redis\RedisManager(new Illuminate\Container\Container(), 'phpredis', [

@@ -12,6 +12,8 @@ $manager = new Illuminate\Database\Capsule\Manager();
 $manager->addConnection(['driver' => 'pgsql', 'database' => 'postgres',
     'read' => ['port' => getenv('REPLICA_PORT')], 'write' => ['port' => getenv('PGPORT')]]);
 $db = $manager->getConnection();
+$events = new Illuminate\Events\Dispatcher();
+Illuminate\Container\Container::getInstance()->instance('events', $events);
 $cache = new App\Cache\MlcacheRepository($store, $db, 'shop', ['~^(?:exact|mail)/(.*)$~sD']);
 $writer = new PDO('pgsql:');
 $change = function (string $body) use ($writer): void {
@@ -42,3 +44,19 @@ $show('after SQL', $cache->remember($key, 3600, $loaded), $cache->has($key));
 $show('citext', $cache->remember('mail/Ann', 3600, $loaded), $cache->has('mail/Ann'));
 $cache->put('other', 'written', 3600);
 $show('other', $cache->remember('other', 3600, $loaded));
+
+$client = $store->connection()->client();
+$client->setOption(Redis::OPT_COMPRESSION, Redis::COMPRESSION_LZF);
+$cache->putMany(['other' => 'written', 'exact/none' => 'written'], 3600);
+$show('batch', ...array_values(array_filter($cache->many(['other', 'exact/none', $key]))));
+$heard = new ArrayObject();
+$events->listen(Illuminate\Cache\Events\CacheMissed::class, fn () => $heard->append(false));
+$events->listen(Illuminate\Cache\Events\CacheHit::class, fn () => $heard->append(true));
+$cache->forget($key);
+$cache->remember($key, 60, fn () => str_repeat('x', 9000));
+$cache->remember($key, 60, fn () => 1 / 0);
+$show('events', ...$heard);
+$show('compressed, with a ttl', $client->strlen("laravel_cache:$key") < 1000, $client->ttl("laravel_cache:$key") > 0);
+$show('increment', $cache->increment($key), $cache->increment('counter'));
+$misspelled = new App\Cache\MlcacheRepository($store, $db, 'shpo', ['~^exact/(.*)$~sD']);
+$show('wrong namespace', $misspelled->remember('exact/none', 60, $loaded));

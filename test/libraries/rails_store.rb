@@ -10,12 +10,16 @@ databases = {
   writing: { adapter: 'postgresql', database: 'postgres' },
   reading: { adapter: 'postgresql', database: 'postgres', port: ENV.fetch('REPLICA_PORT') }
 }
-ActiveRecord::Base.connects_to(database: databases)
-class Page < ActiveRecord::Base
+class ApplicationRecord < ActiveRecord::Base
+  self.abstract_class = true
+end
+ApplicationRecord.connects_to(database: databases)
+
+class Page < ApplicationRecord
   self.table_name = 'page'
 end
-cache = MlcacheStore.new(url: ENV.fetch('REDIS_URL'), namespace: 'shop', mlcache_namespace: 'shop',
-                         keys: [%r{\Ashop:(?:exact|mail)/(.*)\z}m])
+options = { url: ENV.fetch('REDIS_URL'), namespace: 'shop', keys: [%r{\Ashop:(?:exact|mail)/(.*)\z}m] }
+cache = MlcacheStore.new(mlcache_namespace: 'shop', **options)
 writer = PG.connect
 change = lambda do |body|
   writer.exec_params('UPDATE page SET body = $1', [body])
@@ -25,7 +29,7 @@ end
 ARGV.each do |name|
   key = "exact/#{name}"
   change.call('old')
-  ActiveRecord::Base.connected_to(role: :reading) do
+  (name == ARGV.first ? ActiveRecord::Base : ApplicationRecord).connected_to(role: :reading) do
     slow = cache.fetch(key) { Page.find(name).tap { change.call('new') } }
     puts "race: #{slow.body} #{cache.fetch(key, expires_in: 1.hour) { Page.find(name) }.body}"
   end
@@ -43,3 +47,34 @@ puts "after SQL: #{cache.fetch(key) { 'loaded' }} #{cache.exist?(key)}"
 puts "citext: #{cache.fetch('mail/Ann') { 'loaded' }} #{cache.exist?('mail/Ann')}"
 cache.write('other', 'written')
 puts "other: #{cache.fetch('other') { 'loaded' }}"
+
+redis = Redis.new(url: ENV.fetch('REDIS_URL'))
+puts "batch: #{cache.read_multi('other', 'exact/none', key).values.join(' ')}"
+heard = []
+ActiveSupport::Notifications.subscribed(->(*, event) { heard << event[:hit] }, /cache_read/) do
+  cache.delete(key)
+  2.times { cache.fetch(key, expires_in: 60) { 'x' * 9000 } }
+end
+puts "events: #{heard.join(' ')}"
+puts "compressed, with a ttl: #{redis.strlen("shop:#{key}") < 1000} #{redis.ttl("shop:#{key}").positive?}"
+puts "increment: #{cache.increment(key) || false} #{cache.increment('counter')}"
+puts "wrong namespace: #{MlcacheStore.new(mlcache_namespace: 'shpo', **options).fetch('exact/none') { 'loaded' }}"
+
+cache.fetch(key, force: true) { ApplicationRecord.connected_to(role: :reading) { Page.find(ARGV.last).body } }
+raise "a replica's row is cached" if cache.exist?(key)
+
+Page.cache do
+  Page.find(ARGV.last)
+  change.call('newer')
+  raise 'the query cache has answered' if cache.fetch(key) { Page.find(ARGV.last).body } != 'newer'
+end
+change.call('new')
+
+Renamed = Struct.new(:a)
+cache.fetch(key) { Renamed.new }
+Object.send(:remove_const, :Renamed)
+raise 'an unreadable entry stays' if cache.fetch(key, version: 1) { 'loaded' } != cache.read(key)
+raise 'another version stays' if cache.fetch(key, version: 2) { 'two' } != cache.read(key, version: 2)
+
+Page.connection_pool.release_connection
+raise 'a hit takes a connection' if cache.fetch(key) { nil } != 'two' || Page.connection_pool.active_connection?

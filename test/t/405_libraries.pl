@@ -87,7 +87,13 @@ delete: true false
 after SQL: loaded true
 citext: loaded false
 other: written
+batch: written loaded
+events: false true
+compressed, with a ttl: true true
+increment: false 1
+wrong namespace: loaded
 TEXT
+	like($log, qr/cannot increment .*namespace shpo is unarmed/s, '...what it cannot do is logged');
 	like($log, qr{has not cached \S*mail/Ann: .*citext}, '...a refusal is logged');
 	like($t->messages("SELECT mlcache.audit('page')"), qr/1 cached keys compared: 1 not comparable/, '...the audit has no finding');
 	is($t->sql("SELECT mlcache.get('${prefix}exact/plain')::json ->> 'body' FROM generate_series(1, 2)"),
