@@ -60,6 +60,8 @@ mlc_destination_add_target(MlcDestination *destination)
 	target->tenure = palloc0(sizeof(MlcTenure));
 	target->arming = mlc_arming_create(destination->server);
 	target->reopen = mlc_reopen_create();
+	if (destination->targets != NIL)
+		target->sibling = ((MlcTarget *) linitial(destination->targets))->sibling;
 	MemoryContextSwitchTo(destination->context);
 	destination->targets = lappend(destination->targets, target);
 	MemoryContextSwitchTo(old);

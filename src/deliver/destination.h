@@ -83,8 +83,6 @@ struct MlcDestination
 	MemoryContext login;		/* of login.c; NULL: it has not changed */
 	struct MlcVoids *voids;		/* of void.c */
 	int64		rests_until;	/* likewise: see is_resting() */
-	struct MlcSibling *sibling; /* of sibling.c; NULL: it has its own
-								 * namespace */
 	struct MlcRepeats *repeats; /* of repeat.c */
 	MlcFreshness freshness;		/* of relay/readers.c */
 	bool		begins_cycle;	/* of relay/agenda.c: in this turn */

@@ -77,7 +77,7 @@ mlc_sibling_find_server(Oid serverid, MlcSibling **sibling)
 bool
 mlc_sibling_yield(const MlcServer *server, Oid sibling)
 {
-	foreach_ptr(MlcDestination, other, mlc_destinations)
+	foreach_ptr(MlcTarget, other, mlc_targets)
 	{
 		MlcServer  *second;
 
@@ -97,7 +97,7 @@ mlc_sibling_yield(const MlcServer *server, Oid sibling)
 bool
 mlc_sibling_any_yields_to(const MlcServer *server, const MlcRelayRule *rule)
 {
-	foreach_ptr(MlcDestination, other, mlc_destinations)
+	foreach_ptr(MlcTarget, other, mlc_targets)
 	{
 		if (other->sibling && other->sibling->serverid == server->serverid &&
 			(rule == NULL || mlc_rulebook_names(rule, other->server->serverid)))
@@ -107,10 +107,10 @@ mlc_sibling_any_yields_to(const MlcServer *server, const MlcRelayRule *rule)
 }
 
 void
-mlc_sibling_report(const MlcDestination *destination)
+mlc_sibling_report(const MlcTarget *target)
 {
-	const MlcSibling *sibling = destination->sibling;
-	const char *name = destination->server->name;
+	const MlcSibling *sibling = target->sibling;
+	const char *name = target->server->name;
 
 	if (sibling &&
 		mlc_trouble_report(MyDatabaseId, &mlc_sibling_trouble, name, sibling->detail, sibling->advice))

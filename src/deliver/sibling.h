@@ -10,7 +10,8 @@
 
 #include "postgres.h"
 
-#include "deliver/destination.h"
+#include "decode/rulebook.h"
+#include "deliver/target.h"
 #include "shm/trouble.h"
 
 /* The server that has the namespace, as the other one knows it. */
@@ -36,6 +37,6 @@ extern bool mlc_sibling_yield(const MlcServer *server, Oid sibling);
 extern bool mlc_sibling_any_yields_to(const MlcServer *server, const MlcRelayRule *rule);
 
 /* Keeps telling health() of a private namespace. */
-extern void mlc_sibling_report(const MlcDestination *destination);
+extern void mlc_sibling_report(const MlcTarget *target);
 
 #endif							/* MLC_DELIVER_SIBLING_H */

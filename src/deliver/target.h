@@ -54,6 +54,7 @@ typedef struct MlcTarget
 	struct MlcTenure *tenure;
 	struct MlcArming *arming;
 	struct MlcReopen *reopen;
+	struct MlcSibling *sibling; /* NULL: it has its declared namespace */
 	struct MlcProbe *probe;		/* NULL until a plain server is reached */
 } MlcTarget;
 

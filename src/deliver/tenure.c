@@ -206,7 +206,7 @@ end_refusal(MlcTarget *target)
 		mlc_visit_remove(refusal);
 	clear_findings(target->server->name);
 	target->tenure->refused = target->tenure->is_copy = false;
-	mlc_sibling_report(mlc_destination_of(target));
+	mlc_sibling_report(target);
 }
 
 /* An old url of the Redis just claimed leaves nothing to clear, and may be dead. */

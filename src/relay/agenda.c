@@ -98,14 +98,15 @@ send_in_background(MlcDestination *destination, bool behind)
 	foreach_ptr(MlcTarget, target, destination->targets)
 	{
 		if (tick)
+		{
 			mlc_pipeline_check_closed(target);
+			mlc_sibling_report(target);
+		}
 		if (tick && target->state == MLC_TARGET_ARMED && !target->aside)
 			mlc_readers_ask_evicted(target);
 		if (mlc_target_is_reached(target))
 			mlc_bulk_tidy(target);
 	}
-	if (tick)
-		mlc_sibling_report(destination);
 	if (tick && destination->kind->watch)
 		(void) destination->kind->watch(destination, true);
 	mlc_void_run(destination, behind);

@@ -66,7 +66,11 @@ add_destination(Oid serverid)
 
 	MemoryContextSwitchTo(old);
 	if (server && mlc_target_has_room())
-		mlc_destination_create(mlc_upkeep_kind_of(server), server, context)->sibling = sibling;
+	{
+		List	   *targets = mlc_destination_create(mlc_upkeep_kind_of(server), server, context)->targets;
+
+		((MlcTarget *) linitial(targets))->sibling = sibling;
+	}
 	else
 		MemoryContextDelete(context);
 }
