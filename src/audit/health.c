@@ -502,21 +502,34 @@ check_fetched(Check *check)
 
 /* ---- audits ---- */
 
-/* health() tells of the last hour, an alert of the last minute. */
+static bool
+needs_repair(void)
+{
+	ListCell   *lc;
+
+	foreach(lc, mlc_consistency_unrepaired())
+	{
+		if (!OidIsValid(lfirst_oid(lc)) || get_rel_name(lfirst_oid(lc)) != NULL)
+			return true;
+	}
+	return false;
+}
+
+/* health() tells of the last hour until all is repaired, an alert of the last minute. */
 static void
 check_consistency(Check *check, Oid dbid, bool alert)
 {
 	MlcCoherence seen;
 
 	mlc_consistency_read(dbid, alert ? MLC_LAST_MINUTE : MLC_LAST_HOUR, &seen);
-	if (seen.violations > 0)
+	if (seen.violations > 0 && (alert || needs_repair()))
 		add(check, MLC_FINDING_VIOLATIONS, "copies",
 			psprintf("Of %lld cached copies compared within the last %s, wrong: %lld. The server log names those that the auditor found.",
 					 (long long) seen.checked, alert ? "minute" : "hour",
 					 (long long) seen.violations),
 			pstrdup(list_member_oid(mlc_mode_databases(), dbid) ?
 					"SELECT a.* FROM pg_stat_user_tables t, mlcache.audit(t.relid, repair => true) a WHERE t.schemaname !~ '^(mlcache$|pg_)';" :
-					"SELECT a.* FROM (SELECT DISTINCT relation FROM mlcache.rules) r, mlcache.audit(r.relation, repair => true) a;"));
+					"SELECT a.* FROM (SELECT relation FROM mlcache.rules WHERE tag IS NULL AND action <> 'delete' UNION SELECT relation FROM mlcache.watched WHERE active) r, mlcache.audit(r.relation, repair => true) a;"));
 }
 
 /* ---- locks ---- */

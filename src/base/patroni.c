@@ -65,7 +65,7 @@ char *
 mlc_patroni_setting_fix(const char *name, const char *value)
 {
 	if (!mlc_patroni_runs())
-		return psprintf("ALTER SYSTEM SET %s = %s; then restart the server.", name, value);
+		return psprintf("ALTER SYSTEM SET %s = %s; -- then restart the server", name, value);
 	return psprintf("patronictl edit-config --pg %s  # then restart every member",
 					shell_word(psprintf("%s=%s", name, value)));
 }

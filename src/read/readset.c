@@ -118,6 +118,6 @@ mlc_readset_end(MlcRecording *recording, List *tables, const MlcRule *rule, cons
 	mlc_recording_end(recording);
 	if (mlc_read_set_size == 0)
 		mlc_uncached_report(rule->key, strlen(rule->key), "The document needs read sets, and mlcache.read_set_size is 0.",
-							"ALTER SYSTEM RESET mlcache.read_set_size; then restart the server.");
+							"ALTER SYSTEM RESET mlcache.read_set_size; -- then restart the server");
 	return registered;
 }

@@ -51,6 +51,7 @@ sub found
 	is($found->[0], $severity, "$what: $severity");
 	like($found->[1], $detail, '...the detail');
 	like($found->[2], $advice, '...and what to type');
+	is($t->node->psql('postgres', $found->[2]), 0, '...which runs') if $found->[2] =~ /^SELECT \* FROM/;
 	return $found;
 }
 
@@ -73,7 +74,7 @@ sub follow
 	}
 	else
 	{
-		is($t->node->psql('postgres', $found->[2] =~ s/^\s*ALTER SYSTEM.*?;//r), 0, "typed: $found->[2]");
+		is($t->node->psql('postgres', $found->[2]), 0, "typed: $found->[2]");
 	}
 }
 
@@ -136,13 +137,15 @@ set('relay-turn=wait');
 $t->wait_held('relay-turn');
 $t->sql($emit);
 set('relay-turn=wait', "mlcache.slot_max_retained = '22MB'");
-found("slot near its limit: $slot", 'critical', qr/It holds \d+ MB of WAL; past \d+ MB/,
-	qr/^ALTER SYSTEM SET mlcache\.slot_max_retained = '44 MB'; SELECT pg_reload_conf\(\);$/);
+follow(found("slot near its limit: $slot", 'critical', qr/It holds \d+ MB of WAL; past \d+ MB/,
+	qr/^ALTER SYSTEM SET mlcache\.slot_max_retained = '44 MB'; SELECT pg_reload_conf\(\);$/));
+gone("slot near its limit: $slot");
 set('relay-turn=wait', "max_slot_wal_keep_size = '1MB'");
-found("slot near its limit: $slot", 'critical', qr/has lost WAL, or is about to/, qr/max_slot_wal_keep_size = -1/);
+follow(found("slot near its limit: $slot", 'critical', qr/has lost WAL, or is about to/, qr/max_slot_wal_keep_size = -1/));
+gone("slot near its limit: $slot");
+$t->sql('ALTER SYSTEM RESET ALL');
 set('');
 $gate->quit;
-gone("slot near its limit: $slot");
 
 $redis->kill9;
 $t->wait_state('down');
@@ -178,7 +181,6 @@ my $alert = qr/mlcache alert: \{"alert":"violations","state":"begin"/;
 $t->wait_for('the alert', sub { $t->count_log($alert) });
 $t->wait_applied;
 is($t->sql("SELECT count(*) FROM mlcache.audit('p')"), '0', '...and is no more');
-$t->sql('SELECT mlcache.reset_stats()');
 gone('violations: copies');
 is($t->count_log($alert), 1, '...of which there was one alert');
 
@@ -211,9 +213,8 @@ $t->sql("SELECT count(mlcache.fetch('f1', 'SELECT 1')) FROM generate_series(1, 1
 gone('hit ratio: fetch');
 
 $t->sql('UPDATE busy SET n = 1');
-found('rule never read: busy:{id}', 'info', qr/^10000 changes were delivered, and nothing was read/,
-	qr/^SELECT mlcache\.detach\('public\.busy', 'busy:\{id\}'\);$/);
-$t->sql("SELECT mlcache.get('busy:1')");
+follow(found('rule never read: busy:{id}', 'info', qr/^10000 changes were delivered, and nothing was read/,
+	qr/^SELECT mlcache\.detach\('public\.busy', 'busy:\{id\}'\);$/));
 gone('rule never read: busy:{id}');
 
 # more than L1 holds, again and again
@@ -282,6 +283,33 @@ for my $call ('health', 'check_setup', 'report')
 		"$call() waits for no lock on a table");
 }
 $holder->quit;
+
+# ---- switches ----
+follow($small);
+for my $case (
+	[ 'SELECT mlcache.disable()', 'caching disabled: postgres' ],
+	[ "SELECT mlcache.disable('p')", 'caching disabled: p:{id}' ],
+	[ 'ALTER SYSTEM SET mlcache.relay_enabled = off; SELECT pg_reload_conf()', 'relay down: postgres' ],
+	[   'SELECT mlcache.cache_results(); ALTER SYSTEM SET track_counts = off; SELECT pg_reload_conf()',
+		'result cache cannot work: track_counts' ])
+{
+	my ($cause, $what) = @$case;
+	my $found;
+
+	$t->sql($cause);
+	$t->wait_for($what, sub { $found = findings()->{$what} });
+	follow($found);
+	$t->node->restart if $found->[2] =~ /then restart/;
+	gone($what);
+}
+is($t->sql('SHOW mlcache.l1_size'), '4MB', 'L1 has grown as advised');
+
+# Advice that only shows more, also that of findings which other files provoke.
+my %queries = map { $_ => 1 }
+  map { slurp_file($_) =~ /"(SELECT (?:\*|pid,[\w, ]+) FROM [^"%;]+;)/g } glob "$FindBin::RealBin/../../src/*/*.c";
+
+cmp_ok(scalar keys %queries, '>', 10, 'the source advises queries');
+is((MlcNode::run_script($t->node, 'postgres', $_))[2], '', "it runs: $_") for sort keys %queries;
 
 # ---- who may ask ----
 is($t->node->psql('postgres', 'CREATE ROLE nobody; SET ROLE nobody; SELECT * FROM mlcache.health()'), 3,

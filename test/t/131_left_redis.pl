@@ -107,7 +107,9 @@ install();
 $second->kill9;
 $t->sql('DROP SERVER redis');
 $t->wait_for('the finding', sub { $t->sql($finding) });
-is($t->sql("SELECT mlcache.forget_server('other'), mlcache.forget_server('redis')"), '0|1', 'one is forgotten');
+my ($advice) = $t->sql($finding =~ s/count\(\*\)/advice/r) =~ /(SELECT .*)/;
+is($t->sql("SELECT mlcache.forget_server('other'); $advice"), "0\n1", 'one is forgotten, as advised');
+$t->is_soon($finding, 0, 'which ends the finding');
 is(records('used,moved,left'), 0, 'and its record with it');
 uninstall('DROP EXTENSION mlcache CASCADE');
 

@@ -148,7 +148,7 @@ $t->is_soon('SELECT count(pid) FROM pg_stat_subscription', 0, 'whose worker leav
 $position = write_price(9);
 is(get("max_age => '0'", '50 ms'), "$behind max_age allows", 'max_age is refused');
 like(client($position), qr/$behind min_version/, 'a client is not given the old entry');
-$t->sql('ALTER SUBSCRIPTION cached ENABLE');
+$t->sql($t->sql("SELECT advice FROM mlcache.health() WHERE finding = 'subscription stopped'"));
 is(get("min_version => '$position'"), 9, 'it is enabled again');
 $t->is_soon(\&findings, '', 'and the finding ends');
 
