@@ -202,7 +202,7 @@ sub run_on_twin
 		return (item => $conflicts{ $waits_like{ $sql =~ s/^\w+ \w+\K.*//r } // 'ACCESS EXCLUSIVE' });
 	}
 	$migration->run("BEGIN; $sql");
-	$masks{ $_->[0] } |= $conflicts{ $_->[1] } for locks('twin', 'pid = ' . $migration->pid);
+	$masks{ $_->[0] } |= $conflicts{ $_->[1] } for locks('twin', q{nspname = 'twin' AND pid = } . $migration->pid);
 	$migration->run('COMMIT');
 	return %masks;
 }
