@@ -203,3 +203,14 @@ mlc_backlog_rewind(MlcBacklog *backlog, uint64 now)
 		waiting->settled = Min(waiting->settled, now);
 	}
 }
+
+List *
+mlc_backlog_list(MlcBacklog *backlog)
+{
+	List	   *keys = NIL;
+	dlist_iter	iter;
+
+	dlist_foreach(iter, &backlog->order)
+		keys = lappend(keys, dlist_container(WaitingKey, link, iter.cur)->key);
+	return keys;
+}

@@ -57,4 +57,7 @@ extern bool mlc_backlog_has_all(MlcBacklog *backlog);
 /* The clock is set back to this reading.  A purge that is under way counts for nothing. */
 extern void mlc_backlog_rewind(MlcBacklog *backlog, uint64 now);
 
+/* The keys that wait, as strings that the backlog owns.  "" stands for all pages. */
+extern List *mlc_backlog_list(MlcBacklog *backlog);
+
 #endif							/* MLC_HTTP_BACKLOG_H */

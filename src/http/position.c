@@ -16,6 +16,7 @@
 #include "access/xlog.h"
 #include "common/hashfn.h"
 #include "http/position.h"
+#include "lib/stringinfo.h"
 #include "miscadmin.h"
 #include "storage/fd.h"
 
@@ -29,6 +30,12 @@ static char *
 path_of(Oid serverid)
 {
 	return psprintf("pg_stat/mlcache.http.%u.%u", MyDatabaseId, serverid);
+}
+
+static char *
+path_of_keys(Oid serverid)
+{
+	return psprintf("%s.keys", path_of(serverid));
 }
 
 static uint64
@@ -85,4 +92,50 @@ mlc_position_forget(Oid serverid)
 {
 	/* It may never have been written, and one that stays does no harm. */
 	(void) unlink(path_of(serverid));
+}
+
+static uint64
+check_with_keys(uint64 identity, XLogRecPtr lsn, const char *keys)
+{
+	return hash_bytes_extended((const unsigned char *) keys, strlen(keys), check_of(identity, lsn));
+}
+
+void
+mlc_position_hand_over(Oid serverid, uint64 identity, XLogRecPtr lsn, const char *keys)
+{
+	SavedPosition saved = {lsn, check_with_keys(identity, lsn, keys)};
+	char	   *path = path_of_keys(serverid);
+	int			file = BasicOpenFile(path, O_WRONLY | O_CREAT | O_TRUNC | PG_BINARY);
+
+	if (file < 0 || write(file, &saved, sizeof(saved)) != sizeof(saved) ||
+		write(file, keys, strlen(keys)) != (ssize_t) strlen(keys))
+		ereport(WARNING,
+				(errcode_for_file_access(),
+				 errmsg("could not write file \"%s\": %m", path)));
+	if (file >= 0)
+		close(file);
+}
+
+char *
+mlc_position_take_over(Oid serverid, uint64 identity, XLogRecPtr *lsn)
+{
+	int			file = BasicOpenFile(path_of_keys(serverid), O_RDONLY | PG_BINARY);
+	StringInfo	keys = makeStringInfo();
+	SavedPosition saved;
+	char		buffer[BLCKSZ];
+	ssize_t		len;
+	bool		good;
+
+	if (file < 0)
+		return NULL;
+	good = read(file, &saved, sizeof(saved)) == sizeof(saved);
+	while ((len = read(file, buffer, sizeof(buffer))) > 0)
+		appendBinaryStringInfo(keys, buffer, len);
+	close(file);
+	(void) unlink(path_of_keys(serverid));
+	if (!good || saved.check != check_with_keys(identity, saved.lsn, keys->data) ||
+		saved.lsn > GetFlushRecPtr(NULL))
+		return NULL;
+	*lsn = saved.lsn;
+	return keys->data;
 }

@@ -21,4 +21,10 @@ extern XLogRecPtr mlc_position_read(Oid serverid, uint64 identity);
 extern void mlc_position_save(Oid serverid, uint64 identity, XLogRecPtr lsn);
 extern void mlc_position_forget(Oid serverid);
 
+/* A later position for the next relay, which holds only together with a text of keys. */
+extern void mlc_position_hand_over(Oid serverid, uint64 identity, XLogRecPtr lsn, const char *keys);
+
+/* Returns that text once, and sets *lsn.  NULL: there is none, or it is damaged. */
+extern char *mlc_position_take_over(Oid serverid, uint64 identity, XLogRecPtr *lsn);
+
 #endif							/* MLC_HTTP_POSITION_H */

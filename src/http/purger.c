@@ -219,6 +219,50 @@ mlc_purger_release(MlcPurger *purger, const MlcRedisProgress *redis)
 	}
 }
 
+static void
+print_keys(StringInfo text, MlcBacklog *backlog, int64 until)
+{
+	foreach_ptr(char, key, mlc_backlog_list(backlog))
+		appendStringInfo(text, "%lld %s\n", (long long) until, key);
+}
+
+void
+mlc_purger_hand_over(MlcPurger *purger, XLogRecPtr owed)
+{
+	StringInfo	text = makeStringInfo();
+
+	if (purger->saved == InvalidXLogRecPtr || purger->deferred == NIL)
+		return;
+	foreach_ptr(MlcDeferred, deferred, purger->deferred)
+		print_keys(text, &deferred->keys, deferred->until);
+	print_keys(text, &purger->repeats, MLC_UNTIL_DELETED);
+	mlc_position_hand_over(purger->server->serverid, purger->identity, Min(purger->saved, owed),
+						   text->data);
+}
+
+/* Their waits begin anew.  After a crash the earlier position counts again. */
+void
+mlc_purger_take_over(MlcPurger *purger)
+{
+	XLogRecPtr	earlier = purger->heard;
+	char	   *text = mlc_position_take_over(purger->server->serverid, purger->identity, &purger->heard);
+	char	   *end;
+
+	if (text == NULL)
+		return;
+	purger->to_save = purger->repeated = purger->saved = purger->changes.offered_at = purger->heard;
+	for (char *line = text; (end = strchr(line, '\n')) != NULL; line = end + 1)
+	{
+		char	   *key;
+		int64		until = strtoll(line, &key, 10);
+
+		*end = '\0';
+		mlc_backlog_add(deferred_keys(purger, until), ++key < end ? key : NULL, earlier,
+						purger->heard, 0, PG_INT32_MAX);
+	}
+	pfree(text);
+}
+
 /* ---- answers ---- */
 
 /* A repetition is marked with the position that its first purge answered for. */

@@ -88,6 +88,13 @@ extern void mlc_purger_add_all(MlcPurger *purger, XLogRecPtr commit, const char 
 extern void mlc_purger_defer(MlcPurger *purger, const char *text, size_t len, XLogRecPtr commit,
 							 int64 until);
 
+/*
+ * Passes the deferred keys from a relay that ends to the next, which then needs no WAL for
+ * them.  "owed" is as for mlc_purger_run().
+ */
+extern void mlc_purger_hand_over(MlcPurger *purger, XLogRecPtr owed);
+extern void mlc_purger_take_over(MlcPurger *purger);
+
 /* A Redis has come back with entries of unknown age. */
 extern void mlc_purger_distrust(MlcPurger *purger);
 

@@ -32,6 +32,7 @@
 #include "http/position.h"
 #include "http/purger.h"
 #include "relay/edge.h"
+#include "storage/ipc.h"
 #include "utils/memutils.h"
 
 #define FAREWELL 2000			/* ms */
@@ -78,6 +79,7 @@ purger_for(const MlcHttpServer *server)
 		}
 	}
 	purger = mlc_purger_create(server);
+	mlc_purger_take_over(purger);
 	close_gap(purger, mlc_version_later(mlc_intake_position(), mlc_intake_version()));
 	return purger;
 }
@@ -130,6 +132,13 @@ find_lingering_tables(List *rules)
 	}
 }
 
+static void
+hand_over(int code, Datum arg)
+{
+	foreach_ptr(MlcPurger, purger, purgers)
+		mlc_purger_hand_over(purger, owed_after);
+}
+
 void
 mlc_edge_load(List *rules)
 {
@@ -145,6 +154,8 @@ mlc_edge_load(List *rules)
 	MemoryContextSwitchTo(old);
 	if (loaded)
 		MemoryContextDelete(loaded);
+	else
+		before_shmem_exit(hand_over, (Datum) 0);
 	loaded = context;
 	purgers = wanted;
 	if (purgers != NIL)

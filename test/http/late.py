@@ -58,6 +58,17 @@ class Late(Cdn, unittest.TestCase):
         self.assert_comes("maker:1", times=2)
         self.assertEqual(self.purged().count("model:1"), 1)
 
+    def test_a_restart_needs_no_wal_for_keys_that_wait(self) -> None:
+        self.prepare("SELECT mlcache.attach('maker', 'maker:{id}', stale => '1 h')",
+                     redelivery_window="6s")
+        self.change(1)
+        end = sql("SELECT pg_current_wal_insert_lsn()")
+        until("the slot", lambda: sql(
+            "SELECT confirmed_flush_lsn >= %s FROM pg_replication_slots", end))
+        kill_relay(signal.SIGTERM)
+        applied(change(1))
+        self.assertNotIn(EVERYTHING, self.purged())
+
     def add_redis(self, url: str) -> None:
         sql("CREATE SERVER second FOREIGN DATA WRAPPER mlcache OPTIONS (url %s)", url)
         self.addCleanup(sql, "DROP SERVER second")
