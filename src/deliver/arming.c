@@ -16,8 +16,10 @@
 #include "postgres.h"
 
 #include "access/xlog.h"
+#include "base/clock.h"
 #include "base/fault.h"
 #include "base/list.h"
+#include "base/utf8.h"
 #include "base/wal.h"
 #include "decode/intake.h"
 #include "decode/slot.h"
@@ -38,6 +40,8 @@
 #include "redis/claim.h"
 #include "redis/visit.h"
 #include "shm/commits.h"
+
+#define SLICE 100				/* ms that a purge keeps other servers waiting */
 
 struct MlcArming
 {
@@ -73,7 +77,19 @@ begin(MlcTarget *target, const char *nonce, MlcVersion applied)
 												  applied)) != NULL;
 }
 
-/* The same after removing all that is ours. */
+/* The same after removing all that is ours from a disarmed one.  False also when a slice ends. */
+static bool
+empty_and_begin(MlcTarget *target, MlcVersion applied)
+{
+	if (!MLC_FAULT_SKIP("relay-purge") && !mlc_purge_all(target))
+		return false;
+	memset(&target->emptying, 0, sizeof(MlcEmptying));
+	if (!begin(target, pstrdup(target->frontier->nonce), applied))
+		return false;
+	target->stat->purges++;
+	return true;
+}
+
 static bool
 start_over(MlcTarget *target, MlcVersion applied, const char *reason)
 {
@@ -87,10 +103,7 @@ start_over(MlcTarget *target, MlcVersion applied, const char *reason)
 		!mlc_incomplete_all(target))
 		return false;
 	MLC_FAULT("relay-purge");
-	if ((!MLC_FAULT_SKIP("relay-purge") && !mlc_purge_all(target)) || !begin(target, nonce, applied))
-		return false;
-	target->stat->purges++;
-	return true;
+	return empty_and_begin(target, applied);
 }
 
 /* Why what the server holds cannot be caught up, or NULL if it can. */
@@ -271,6 +284,25 @@ discount_pending(MlcTarget *target, MlcStateAnswer *state, bool *pending)
 	return true;
 }
 
+/* Keys move between the masters of a cluster, and names in another encoding take a second scan. */
+static bool
+may_purge_in_slices(const MlcTarget *target)
+{
+	return mlc_target_any_live() && target->server->options.nseeds == 0 && !mlc_utf8_converts;
+}
+
+bool
+mlc_arming_next_slice(MlcTarget *target)
+{
+	if (target->emptying.applied.lsn < mlc_slot_confirmed())
+	{
+		mlc_target_put_off(target, 0, "The changes since the start of its purge are no longer in WAL.");
+		return false;
+	}
+	target->emptying.pause_at = mlc_clock_ms() + SLICE;
+	return empty_and_begin(target, target->emptying.applied) && finish_connecting(target, false);
+}
+
 bool
 mlc_arming_connect(MlcTarget *target, bool is_added, bool *purged)
 {
@@ -305,6 +337,14 @@ mlc_arming_connect(MlcTarget *target, bool is_added, bool *purged)
 		target->frontier->has_lost_keys = true;
 	target->frontier->was_outdated = reason == too_old && !is_added;
 	target->arming->was_used = true;
+	if (reason && may_purge_in_slices(target))
+	{
+		target->emptying.applied = mlc_intake_position();
+		target->emptying.pause_at = mlc_clock_ms() + SLICE;
+
+		/* The slot must wait for it, even if it was given up. */
+		mlc_target_set_state(target, MLC_TARGET_DOWN);
+	}
 	if (reason)
 		return start_over(target, mlc_intake_position(), reason) && finish_connecting(target, false);
 	if (pending)

@@ -23,7 +23,10 @@ extern MlcArming *mlc_arming_create(const MlcServer *server);
  */
 extern bool mlc_arming_connect(MlcTarget *target, bool is_added, bool *purged);
 
-/* The same for one whose frontier the caller has set.  It is not armed. */
+/* Beside other servers that purge goes in slices.  Continues while mlc_target_is_emptying(). */
+extern bool mlc_arming_next_slice(MlcTarget *target);
+
+/* As mlc_arming_connect(), for one whose frontier the caller has set.  It is not armed. */
 extern bool mlc_arming_continue(MlcTarget *target);
 
 /*

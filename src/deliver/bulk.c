@@ -142,7 +142,7 @@ mlc_bulk_purge(MlcTarget *target, const char *prefix, const char *glob,
 			   bool (*purge) (MlcTarget *target, const char *index))
 {
 	StringInfo	match = makeStringInfo();
-	MlcScan		scan = {0};
+	MlcScan		scan = {.cursor = target->emptying.indexes};
 	bool		good = true;
 
 	appendStringInfo(match, "%s%s:%s", prefix, target->server->ns, glob ? "" : "*");
@@ -161,6 +161,7 @@ mlc_bulk_purge(MlcTarget *target, const char *prefix, const char *glob,
 			/* No name of ours has a zero byte in it. */
 			good = strlen(name->str) != name->len || purge(target, name->str);
 		}
+		good = good && mlc_target_may_scan_on(target, &scan.cursor, &target->emptying.indexes);
 	}
 	return good;
 }

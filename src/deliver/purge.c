@@ -191,14 +191,15 @@ stay(MlcTarget *target)
 static bool
 scan(MlcTarget *target, const char *glob, List *rules)
 {
-	MlcScan		walk = {0};
+	MlcScan		walk = {.cursor = target->emptying.keys};
 	bool		good = true;
 
 	while (mlc_cursor_loop(&walk, good))
 	{
 		MlcReply   *names = stay(target) ? mlc_target_scan(target, &walk.cursor, glob) : NULL;
 
-		good = names != NULL && remove_names(target, names, rules);
+		good = names != NULL && remove_names(target, names, rules) &&
+			mlc_target_may_scan_on(target, &walk.cursor, &target->emptying.keys);
 	}
 	return good;
 }

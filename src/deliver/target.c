@@ -90,6 +90,7 @@ disconnect(MlcTarget *target)
 {
 	mlc_conn_close(target->conn);
 	target->connection = ++mlc_target_connections;
+	memset(&target->emptying, 0, sizeof(MlcEmptying));
 	target->awaits = 0;
 	target->was_opened = target->aside = false;
 }
@@ -199,6 +200,15 @@ mlc_target_scan(MlcTarget *target, MlcCursor *cursor, const char *glob)
 	MlcReply   *reply = mlc_target_call(target, mlc_cursor_scan(cursor, glob, MLC_SCAN_COUNT));
 
 	return reply ? mlc_cursor_advance(cursor, reply) : NULL;
+}
+
+bool
+mlc_target_may_scan_on(MlcTarget *target, const MlcCursor *cursor, MlcCursor *saved)
+{
+	if (!mlc_target_is_emptying(target))
+		return true;
+	*saved = *cursor;
+	return cursor->done || mlc_clock_ms() < target->emptying.pause_at;
 }
 
 bool

@@ -21,6 +21,16 @@
 
 #define MLC_NONCE_LEN 32
 
+/* How far a purge of all entries has come, if it goes on between the batches of others. */
+typedef struct MlcEmptying
+{
+	MlcVersion	applied;		/* the relay's position when it began */
+	int64		pause_at;		/* mlc_clock_ms() at which this slice ends; 0:
+								 * there is no such purge */
+	MlcCursor	indexes;
+	MlcCursor	keys;
+} MlcEmptying;
+
 typedef struct MlcTarget
 {
 	MlcServer  *server;
@@ -45,6 +55,7 @@ typedef struct MlcTarget
 								 * open connection; 0: it has caught up since */
 	XLogRecPtr	owed;			/* the end of WAL at that time */
 	bool		keeps_refusing; /* it is to be disarmed at the next connection */
+	MlcEmptying emptying;
 
 	/* Each of these belongs to the file of its name. */
 	struct MlcPipeline *pipeline;
@@ -91,6 +102,16 @@ mlc_target_is_reached(MlcTarget *target)
 {
 	return mlc_target_is_live(target) && !target->aside;
 }
+
+/* Is it connected, and being purged in slices? */
+static inline bool
+mlc_target_is_emptying(const MlcTarget *target)
+{
+	return target->emptying.pause_at != 0;
+}
+
+/* After a step of a scan, which is kept in saved for the next slice: may another follow now? */
+extern bool mlc_target_may_scan_on(MlcTarget *target, const MlcCursor *cursor, MlcCursor *saved);
 
 /* Is it down, and is it time to try again? */
 extern bool mlc_target_is_due(MlcTarget *target);

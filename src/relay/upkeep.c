@@ -253,15 +253,20 @@ check_target(MlcTarget *target)
 		mlc_target_put_off(target, 0, NULL);
 }
 
-static void
-connect_target(MlcDestination *destination, MlcTarget *target)
+static bool
+make_live(MlcDestination *destination, MlcTarget *target)
 {
 	bool		plain = mlc_endpoint_is_plain(&target->server->options);
-	MlcVersion	applied;
+
+	if (mlc_target_is_emptying(target))
+	{
+		mlc_flow_finish();
+		return mlc_arming_next_slice(target);
+	}
 
 	/* Only its library tells which master a plain server has. */
 	if (!mlc_target_open(target) || (!plain && !mlc_term_may_connect(target)))
-		return;
+		return false;
 
 	/* L1 may have copied what the target has failed to remove. */
 	if (mlc_arming_suspend(target))
@@ -272,9 +277,16 @@ connect_target(MlcDestination *destination, MlcTarget *target)
 	 * comes first.
 	 */
 	mlc_flow_finish();
-	if (!mlc_target_load_library(target) || !mlc_probe_identify(target) ||
-		(plain && !mlc_term_may_connect(target)) || !destination->kind->connect(destination, target) ||
-		!mlc_void_join(destination, target))
+	return mlc_target_load_library(target) && mlc_probe_identify(target) &&
+		(!plain || mlc_term_may_connect(target)) && destination->kind->connect(destination, target);
+}
+
+static void
+connect_target(MlcDestination *destination, MlcTarget *target)
+{
+	MlcVersion	applied;
+
+	if (!make_live(destination, target) || !mlc_void_join(destination, target))
 		return;
 	mlc_readers_forget();
 	mlc_tenure_review();

@@ -45,6 +45,27 @@ $t->is_soon($overdue, 1, 'one that Redis does not take is');
 $t->redis->command('CLIENT', 'UNPAUSE');
 $t->is_soon($overdue, 0, 'until it is done');
 
+# A second Redis is so large and far that its first purge would outlast the test's patience.
+my $large = MlcRedis->new('large')->start('--enable-debug-command', 'yes');
+my $way = MlcFar->new($large, 0);
+my $hold = $t->hold('relay-purge');
+
+$large->command('DEBUG', 'POPULATE', 2000 * $PATIENCE, 'other');
+$large->command('DEBUG', 'POPULATE', 1000, 'ruled');
+$t->set_relay_fault('relay-purge=wait');
+$t->sql("CREATE SERVER second FOREIGN DATA WRAPPER mlcache OPTIONS (url '@{[ $way->url ]}', $TIMEOUTS)");
+$t->wait_held('relay-purge');
+$way->set_trip(400);
+$hold->quit;
+$t->put('ruled:1');
+$t->sql("UPDATE ruled SET n = 1; SELECT mlcache.set('meanwhile', 'new')");
+$t->is_soon(sub { $t->present('ruled:1') }, '', 'the purge of a new server does not hold up the first');
+$way->set_trip(0);
+$t->wait_armed('second');
+is_deeply($large->command('KEYS', 'ruled:*'), [], 'that purge misses nothing');
+is($large->command('GET', 'meanwhile'), 'new', 'and the server gets the changes of that time');
+$t->sql('DROP SERVER second');
+
 $far->set_trip(100);
 my @writers = keep_writing('unruled');
 
