@@ -48,7 +48,7 @@ MLC_ONLY_LONG_TAP=(tap:{214,036,091})
 mlc_tier_second()
 {
 	echo model-deltas model-replay lint:clang-tidy build-clang results:18
-	mlc_tap_jobs 5 | sed 's/^/plain:/'
+	mlc_tap_jobs 5 | sed '/:52[1-3]/d; s/^/plain:/'
 	echo tap:{265,093,080} history plain:installcheck clients:examples tap:{410,276,035,260,010,323,362,345}
 	echo clients:{asyncio,node-redis,many,sessions,python_only,guests,replies,imports,sharing,tenants,pgpool} django:{commands,sharing}
 	printf 'release:%s\n' "${MLC_RELEASES[0]}" "${MLC_RELEASES[-1]}"
@@ -78,6 +78,7 @@ mlc_tier_third()
 	# These have a long form.
 	echo long:{plain:installcheck,history,storefront,clients:{files,sessions,node,tenants},django:{commands,sharing}} "${MLC_ONLY_LONG_TAP[@]/#/long:}"
 	echo long:tap:{410,345,362,395,398,277,322,080,093,265,035,001,002,003,004,005,006,007,008,009,010,011,015,018,019}
+	echo long:plain:tap:{520,521,522,523}
 	echo long:plain:tap:543
 	echo long:tap:{030,031,034,038,060,082,100,101,102,103,104,106,133,170,230,231,233,272,275,423}
 
