@@ -9,12 +9,14 @@
  */
 #include "postgres.h"
 
+#include "base/catalog.h"
 #include "base/sequence.h"
 #include "catalog/pg_authid.h"
 #include "catalog/pg_class.h"
 #include "miscadmin.h"
 #include "storage/lmgr.h"
 #include "utils/fmgrprotos.h"
+#include "utils/snapmgr.h"
 
 int64
 mlc_sequence_last(Oid seqid)
@@ -29,6 +31,13 @@ mlc_sequence_last(Oid seqid)
 	return fcinfo->isnull ? 0 : DatumGetInt64(value);
 }
 
+/* Where an unused sequence begins, as after ALTER SEQUENCE RESTART. */
+static int64
+first_value(Oid seqid)
+{
+	return *(int64 *) linitial(mlc_catalog_forms(mlc_catalog_begin(seqid, InvalidOid, SnapshotAny, 0, InvalidOid)));
+}
+
 int64
 mlc_sequence_advance(Oid seqid, int count)
 {
@@ -40,6 +49,8 @@ mlc_sequence_advance(Oid seqid, int count)
 	SetUserIdAndSecContext(BOOTSTRAP_SUPERUSERID, security | SECURITY_LOCAL_USERID_CHANGE);
 	LockDatabaseObject(RelationRelationId, seqid, 0, ExclusiveLock);
 	last = mlc_sequence_last(seqid);
+	if (last == 0)
+		last = first_value(seqid) - 1;
 	(void) DirectFunctionCall2(setval_oid, ObjectIdGetDatum(seqid), Int64GetDatum(last + count));
 	UnlockDatabaseObject(RelationRelationId, seqid, 0, ExclusiveLock);
 	SetUserIdAndSecContext(user, security);

@@ -137,6 +137,9 @@ all_is_free('lost replies');
 is( $t->sql('INSERT INTO purchase DEFAULT VALUES;'
 		  . ' SELECT count(DISTINCT mlcache.lock_token()) FROM generate_series(1, 40000); SELECT lastval()'),
 	"40000\n1", 'new ranges of tokens leave lastval() alone');
+$t->sql('ALTER SEQUENCE mlcache.fence_seq RESTART 1000000');
+$t->sql('SELECT count(mlcache.lock_token()) FROM generate_series(1, 40000)');
+is($t->sql('SELECT last_value > 1000000 FROM mlcache.fence_seq'), 't', 'they follow a restart of their sequence');
 
 $_->quit for $holder, $waiter;
 $t->stop;
