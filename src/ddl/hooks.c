@@ -143,7 +143,7 @@ follow(MlcStatement *statement, ProcessUtility_hook_type next, PlannedStmt *pstm
 
 	mlc_partial_utility(next, pstmt, query, read_only_tree, context, params, env, dest, qc);
 
-	mlc_servers_after_ddl(lock_server);
+	mlc_servers_after_ddl(statement->node, lock_server);
 	if (current.for_rules == statement)
 	{
 		mlc_rule_ddl_after(statement, context == PROCESS_UTILITY_TOPLEVEL, outer.for_rules == NULL);

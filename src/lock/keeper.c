@@ -196,6 +196,10 @@ mlc_keeper_before_arming(void)
 	/* The relay's latch must keep its wakeups. */
 	while (lacks_copies(armings) && mlc_clock_ms_since(start) < COPY_WAIT)
 		pg_usleep(1000);
+	if (lacks_copies(armings))
+		ereport(LOG,
+				(errmsg("mlcache: a server is armed before the lock keeper has told it of all locks"),
+				 errdetail("If a program takes one of them there first, its session loses it.")));
 }
 
 bool
@@ -224,13 +228,6 @@ typedef struct Round
 	MlcLockErrand errands[PIPELINE];
 } Round;
 
-static TimestampTz
-renewal_of(MlcLockCell *cell)
-{
-	return (TimestampTz) pg_atomic_read_u64(&cell->deadline) -
-		cell->ttl * 1000 / 3 * 2;
-}
-
 /* Collects what is due, as much as one pipeline takes. */
 static void
 collect(Round *round)
@@ -249,8 +246,8 @@ collect(Round *round)
 			continue;
 		round->used = true;
 		pg_read_barrier();
-		if (state == MLC_LOCK_HELD && now < renewal_of(cell) && cell->armings == round->armings)
-			round->next = Min(round->next, Max(now + 10000, renewal_of(cell)));
+		if (state == MLC_LOCK_HELD && now < mlc_registry_renewal(cell) && cell->armings == round->armings)
+			round->next = Min(round->next, Max(now + 10000, mlc_registry_renewal(cell)));
 		else if (state == MLC_LOCK_HELD || state == MLC_LOCK_RELEASE)
 		{
 			mlc_registry_errand(cell, state == MLC_LOCK_HELD ? cell->ttl : 0, errand);
@@ -299,7 +296,7 @@ settle(Round *round, const MlcLockErrand *errand, TimestampTz sent)
 		/* If the session has set another ttl, Redis may have either. */
 		pg_atomic_write_u64(&cell->deadline,
 							cell->ttl == errand->ttl ? renewed : Min(renewed, deadline));
-		round->next = Min(round->next, renewal_of(cell));
+		round->next = Min(round->next, mlc_registry_renewal(cell));
 	}
 	return false;
 }

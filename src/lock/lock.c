@@ -98,7 +98,7 @@ ask_redis(Attempt *attempt)
 			ereport(ERROR,
 					(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
 					 errmsg("canceling statement due to lock timeout"),
-					 errdetail("A program outside PostgreSQL is in the way of lock \"%s\".",
+					 errdetail("A program outside PostgreSQL is in the way of lock \"%s\", or a second Redis does not answer.",
 							   attempt->cell->name)));
 		if (pause > 0)
 			mlc_process_nap(Min(pause, left));
@@ -114,11 +114,8 @@ ask_redis(Attempt *attempt)
 static void
 tell_keeper(MlcLockCell *cell)
 {
-	TimestampTz renew = (TimestampTz) pg_atomic_read_u64(&cell->deadline) -
-	cell->ttl * 1000 / 3 * 2;
-
 	pg_memory_barrier();
-	if (renew < (TimestampTz) pg_atomic_read_u64(&mlc_registry_keeper()->next_look))
+	if (mlc_registry_renewal(cell) < (TimestampTz) pg_atomic_read_u64(&mlc_registry_keeper()->next_look))
 		mlc_registry_wake();
 }
 

@@ -53,8 +53,8 @@ typedef struct MlcLockCell
 	bool		xact;			/* ends with the transaction */
 	int64		ttl;			/* ms */
 	pg_atomic_uint64 token;		/* 0: not drawn yet */
-	pg_atomic_uint64 deadline;	/* TimestampTz; Redis forgets it no sooner.
-								 * 0: no Redis has it */
+	pg_atomic_uint64 deadline;	/* TimestampTz; Redis forgets it no sooner. 0:
+								 * no Redis has it */
 	pg_atomic_uint64 kept_until;	/* TimestampTz; in the state RELEASE it is
 									 * not taken over before */
 } MlcLockCell;
@@ -159,6 +159,14 @@ extern void mlc_registry_abandon(MlcLockCell *cell);
 
 /* Wakes the keeper of this database.  Never throws; callable at commit. */
 extern void mlc_registry_wake(void);
+
+/* When a third of its ttl is over. */
+static inline TimestampTz
+mlc_registry_renewal(MlcLockCell *cell)
+{
+	return (TimestampTz) pg_atomic_read_u64(&cell->deadline) -
+		cell->ttl * 1000 / 3 * 2;
+}
 
 /* Is it lost, by what the keeper says or by the clock? */
 extern bool mlc_registry_is_lost(MlcLockCell *cell);

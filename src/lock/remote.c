@@ -247,12 +247,21 @@ read_answer(MlcReply *reply)
 	return reply->nelements > 2 ? MLC_REMOTE_STEP_BACK : MLC_REMOTE_BUSY;
 }
 
-/* A server that has not answered may have given the lock to a program, unless it is down. */
-static bool
-may_be_in_use(MlcLink *link)
+/* Another server has been silent, or has answered a request with an error. */
+static MlcRemoteAnswer
+answer_after_failure(const MlcLockServers *servers, MlcLink *link, MlcLockCell *cell, bool was_silent)
 {
-	return mlc_link_sqlstate(link) != ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION &&
-		mlc_delivery_is_armed(link->serverid);
+	/* A Redis that is full still takes a copy. */
+	MlcCall    *copy = mlc_call_lock_copy(servers->ns, cell->name, cell->owner, mode_of(cell->shared), cell->ttl, cell->serial);
+	MlcReply   *reply = was_silent ? NULL : last_answer(servers, link, exchange(servers, link, list_make1(copy)), "i");
+
+	if (reply)
+		return reply->integer == 1 ? MLC_REMOTE_OK : MLC_REMOTE_BUSY;
+
+	/* It may have given the lock to a program, unless it is down. */
+	if (mlc_link_sqlstate(link) == ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION)
+		return MLC_REMOTE_OK;
+	return mlc_delivery_is_armed(link->serverid) ? MLC_REMOTE_BUSY : MLC_REMOTE_OK;
 }
 
 MlcRemoteAnswer
@@ -276,9 +285,7 @@ mlc_remote_lock(MlcLockCell *cell, int64 wait)
 		pg_atomic_write_u64(&cell->deadline, TimestampTzPlusMilliseconds(GetCurrentTimestamp(), cell->ttl));
 		replies = exchange(&servers, link, calls);
 		reply = last_answer(&servers, link, replies, "[s");
-		if (replies == NIL && may_be_in_use(link))
-			return MLC_REMOTE_BUSY;
-		answer = reply ? read_answer(reply) : MLC_REMOTE_OK;
+		answer = reply ? read_answer(reply) : answer_after_failure(&servers, link, cell, replies == NIL);
 		if (answer != MLC_REMOTE_OK)
 		{
 			if (servers.others == NIL)

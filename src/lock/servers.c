@@ -27,7 +27,6 @@
 #include "rule/watched.h"
 #include "shm/delivery.h"
 #include "storage/lmgr.h"
-#include "utils/builtins.h"
 #include "utils/inval.h"
 
 static MlcLink *
@@ -103,7 +102,7 @@ mlc_servers_before_ddl(Node *statement)
 	bool		renames = IsA(statement, RenameStmt) && ((RenameStmt *) statement)->renameType == OBJECT_FOREIGN_SERVER;
 	MlcLink    *own;
 
-	if (!renames && !IsA(statement, CreateForeignServerStmt))
+	if (!renames && !IsA(statement, CreateForeignServerStmt) && !IsA(statement, AlterForeignServerStmt))
 		return InvalidOid;
 	own = choose(mlc_link_all(0, NULL));
 	return own ? own->serverid : InvalidOid;
@@ -130,23 +129,28 @@ set_option(Oid serverid)
 }
 
 void
-mlc_servers_after_ddl(Oid former)
+mlc_servers_after_ddl(Node *statement, Oid former)
 {
+	List	   *servers;
 	MlcLink    *own;
-	ForeignServer *server;
 
 	if (!OidIsValid(former))
 		return;
 	CommandCounterIncrement();
-	own = choose(mlc_link_all(0, NULL));
-	if (own == NULL || own->serverid == former)
+	servers = mlc_link_all(0, NULL);
+	own = choose(servers);
+	if (own == NULL)
 		return;
-	server = GetForeignServerExtended(former, FSV_MISSING_OK);
-	if (!own->has_locks)
+	foreach_ptr(MlcLink, server, servers)
+	{
+		if (server != own && server->has_locks)
+			ereport(ERROR,
+					(errcode(ERRCODE_DUPLICATE_OBJECT),
+					 errmsg("servers \"%s\" and \"%s\" cannot both keep the locks", own->label, server->label),
+					 errhint("Drop the option \"locks\" from one of them first.")));
+	}
+
+	/* Whoever changes the option means to move them. */
+	if (own->serverid != former && !own->has_locks && !IsA(statement, AlterForeignServerStmt))
 		set_option(former);
-	else if (server && mlc_server_option(server->options, "locks"))
-		ereport(ERROR,
-				(errcode(ERRCODE_DUPLICATE_OBJECT),
-				 errmsg("server \"%s\" keeps the locks already", server->servername),
-				 errhint("ALTER SERVER %s OPTIONS (DROP locks);", quote_identifier(server->servername))));
 }

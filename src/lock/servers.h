@@ -31,6 +31,6 @@ extern MlcLink *mlc_servers_node(MlcLink *link, const char *ns);
  * second takes what the first has returned.  ERROR 42710 if two servers claim them.
  */
 extern Oid	mlc_servers_before_ddl(Node *statement);
-extern void mlc_servers_after_ddl(Oid former);
+extern void mlc_servers_after_ddl(Node *statement, Oid former);
 
 #endif							/* MLC_LOCK_SERVERS_H */

@@ -140,6 +140,13 @@ $two->ask("SELECT mlcache.lock_release('late')");
 is(take($new, 'late'), 'ok', 'and their releases');
 is($two->ask(lock_sql('late', '50 ms')), 'f', 'a program there excludes sessions');
 is($t->sql("SELECT owner FROM mlcache.lock_holders('late')"), 'program', 'and is shown');
+$new->command(qw(CONFIG SET maxmemory 1));
+is($two->ask(lock_sql('late', '0') . lock_sql('full')), "f\nt", 'a server that is full still tells who holds what');
+$new->command(qw(CONFIG SET maxmemory 0));
+is(take($new, 'full'), 'busy', 'and takes copies');
+$new->command(qw(ACL SETUSER default -exists -hgetall));
+is($two->ask(lock_sql('late', '0')), 'f', 'an error of an armed server is no grant');
+like($two->ask("ALTER SERVER new OPTIONS (locks 'true')"), qr/cannot both keep/, 'there is one lock server');
 
 $new->kill9;
 is($two->ask(lock_sql('meanwhile')), 't', 'sessions lock while it is down');

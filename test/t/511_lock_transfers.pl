@@ -1,5 +1,5 @@
 # Transfers under our locks and under advisory locks (lib/transfers.py).  The long form has Redis
-# at a distance, and stalls it.  MLC_SEED chooses other random steps.
+# at a distance, and stalls it.  MLC_TRANSFERS shortens that, and MLC_SEED chooses other random steps.
 use strict;
 use warnings;
 use FindBin;
@@ -50,7 +50,7 @@ for my $locks ('advisory', 'mlcache')
 	my $long = MlcTest::LONG && $locks eq 'mlcache';
 	my $options = encode_json({
 		pg => $t->node->connstr('postgres'), pooler => $bouncer->connstr, redis => $t->redis->url,
-		locks => $locks, accounts => 0 + $accounts, transfers => $long ? 100_000 : 1000,
+		locks => $locks, accounts => 0 + $accounts, transfers => $long ? 0 + ($ENV{MLC_TRANSFERS} // 100_000) : 1000,
 		seed => 0 + ($ENV{MLC_SEED} // 1), stalls => $long ? 1 : 0 });
 	my ($in, $out) = ('', '');
 	my $run = IPC::Run::start([ $python, "$FindBin::RealBin/lib/transfers.py", $options ], '<', \$in, '>', \$out);
