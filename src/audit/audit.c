@@ -141,6 +141,7 @@ mlc_audit_l1(MlcAudit *audit, MlcRule *rule, MlcL1Copy *lines, int n)
 		audit->told_violations += own.counts[i];
 	}
 	audit->unsettled += own.unsettled;
+	audit->has_unloaded |= own.has_unloaded;
 	MemoryContextSwitchTo(old);
 	MemoryContextDelete(context);
 }

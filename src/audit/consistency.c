@@ -27,7 +27,7 @@
 #include "utils/timestamp.h"
 
 #define DATABASES MLC_MAX_RELAYS	/* that are remembered */
-#define DAMAGES 64				/* tables with wrong copies that are told
+#define DAMAGES 512				/* tables with wrong copies that are told
 								 * apart */
 #define CELLS 60				/* the longest ring */
 #define SUB_BITS 2
@@ -48,7 +48,7 @@ typedef struct Cell
 	uint32		buckets[BUCKETS];
 } Cell;
 
-/* A table with wrong copies.  The last of a database stands for all that find no other. */
+/* A table with wrong copies.  The last of a database stands for all that find no other, and ends only by age. */
 typedef struct Damage
 {
 	Oid			relid;
@@ -207,11 +207,13 @@ static void
 set_found_at(Oid relid, TimestampTz at)
 {
 	Database   *database;
+	Damage	   *damage;
 
 	LWLockAcquire(shared->lock, LW_EXCLUSIVE);
 	database = mine(at != 0);
-	if (database)
-		damage_of(database, relid, at != 0)->found_at = at;
+	damage = database ? damage_of(database, relid, at != 0) : NULL;
+	if (damage && (at != 0 || damage->relid == relid))
+		damage->found_at = at;
 	LWLockRelease(shared->lock);
 }
 

@@ -25,6 +25,7 @@
 #include "utils/builtins.h"
 #include "utils/jsonb.h"
 #include "utils/memutils.h"
+#include "utils/snapmgr.h"
 
 #define GUARD_PREFIX "mlc:"
 #define GUARD_PREFIX_LEN 4
@@ -184,6 +185,13 @@ mlc_copy_from_l1(MlcCopy *copy, MlcRule *rule, const MlcL1Hit *hit)
 }
 
 /* ---- judging ---- */
+
+void
+mlc_copy_push_snapshot(void)
+{
+	PushCopiedSnapshot(GetLatestSnapshot());
+	GetActiveSnapshot()->curcid = FirstCommandId;
+}
 
 static bool
 is_vouched_for(const MlcCopy *copy)

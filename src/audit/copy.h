@@ -107,6 +107,9 @@ extern void mlc_copy_from_l1(MlcCopy *copy, MlcRule *rule, const MlcL1Hit *hit);
 /* Parses the guards of copies that have just been read from Redis. */
 extern void mlc_copy_parse_guards(MlcCopy *copies, int n);
 
+/* Pushes a new snapshot without this transaction's own writes, which no cache can have. */
+extern void mlc_copy_push_snapshot(void);
+
 /* Does the verdict depend on the row? */
 extern bool mlc_copy_needs_row(const MlcCopy *copy);
 

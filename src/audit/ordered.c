@@ -139,7 +139,7 @@ mlc_ordered_walk(MlcWalk *walk, bool keep)
 	for (int i = 0; i < 2; i++)
 		pages[i].context = AllocSetContextCreate(old, "mlcache audit rows",
 												 ALLOCSET_DEFAULT_SIZES);
-	PushActiveSnapshot(GetLatestSnapshot());
+	mlc_copy_push_snapshot();
 	while (more || last->nguards > 0)
 	{
 		MlcWalkPage *swap = last;

@@ -288,6 +288,7 @@ report(MlcSuspects *suspects, const MlcCopy *copy, MlcVerdict verdict,
 	memset(&finding, 0, sizeof(finding));
 	finding.rule = suspects->rule;
 	finding.server = suspects->remote->server;
+	finding.link = suspects->remote->link;
 	finding.key = copy->key;
 	finding.keylen = copy->keylen;
 	finding.verdict = verdict;
@@ -412,7 +413,7 @@ settle_once(MlcSuspects *suspects)
 		suspects->calm = false;
 
 	MLC_FAULT("audit-before-rows");
-	PushActiveSnapshot(GetLatestSnapshot());
+	mlc_copy_push_snapshot();
 	mlc_rows_load(suspects->rows, copies, n);
 	position = mlc_wal_insert_end();
 	PopActiveSnapshot();
@@ -431,6 +432,7 @@ settle_once(MlcSuspects *suspects)
 			MlcVerdict	verdict = mlc_copy_judge(&copies[i],
 												 mlc_rows_are_comparable(suspects->rows));
 
+			audit->has_unloaded |= copies[i].row.state == MLC_ROW_UNKNOWN;
 			if (verdict == MLC_VERDICT_FRESH || verdict == MLC_VERDICT_NOTHING)
 			{
 				audit->explained++;

@@ -22,6 +22,7 @@ typedef struct MlcFinding
 {
 	MlcRule    *rule;			/* NULL: an entry of mlcache.query() */
 	const char *server;
+	MlcLink    *link;			/* where a rule's entry is; NULL: in L1 */
 	const char *key;
 	uint32		keylen;
 	MlcVerdict	verdict;
@@ -61,6 +62,7 @@ typedef struct MlcAudit
 								 * behind */
 
 	/* what has failed, while the rest went on */
+	bool		has_unloaded;	/* a loader, for some key */
 	ErrorData  *error;			/* the first; in the transaction's memory */
 	List	   *lost;			/* of MlcLink, likewise: not waited for again */
 

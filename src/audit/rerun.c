@@ -12,6 +12,7 @@
 #include "postgres.h"
 
 #include "access/xact.h"
+#include "audit/copy.h"
 #include "audit/rerun.h"
 #include "base/fault.h"
 #include "base/list.h"
@@ -142,7 +143,7 @@ run(void *arg)
 		 */
 		recording->refusal = NULL;
 		recording->scope = rerun->sample->scope;
-		PushActiveSnapshot(GetLatestSnapshot());
+		mlc_copy_push_snapshot();
 		value = mlc_query_run(rerun->query, call->params);
 		PopActiveSnapshot();
 		rerun->value = mlc_verdict_finish(recording) ? NULL : value;

@@ -105,7 +105,7 @@ compare(void *arg)
 	if (!mlc_hash128_equal(sample->key, mlc_key_of_call(mlc_key_fingerprint(query, mlc_text_of(sample->text, 0, 0)).hash,
 														sample->params, sample->login)))
 		return;
-	PushActiveSnapshot(GetLatestSnapshot());
+	mlc_copy_push_snapshot();
 	same = gives_rows_of(audit, query, entry);
 	PopActiveSnapshot();
 	if (!audit->skipped && mlc_entry_judge(entry) == MLC_ENTRY_GOOD && generation == mlc_mode_generation())

@@ -158,7 +158,7 @@ look(MlcWalk *walk, List *fields, MlcCopy *copies, int n, bool is_second)
 	int			suspects = 0;
 
 	read_values(walk->remote, fields, copies, n);
-	PushActiveSnapshot(GetLatestSnapshot());
+	mlc_copy_push_snapshot();
 	mlc_rows_load(walk->rows, copies, n);
 	PopActiveSnapshot();
 	for (int i = 0; i < n; i++)

@@ -64,6 +64,7 @@ mlc_walk_judge(MlcWalk *walk, const MlcCopy *copy, XLogRecPtr position, bool ord
 	if (verdict == MLC_VERDICT_NOTHING)
 		return false;
 	walk->audit->compared++;
+	walk->audit->has_unloaded |= copy->row.state == MLC_ROW_UNKNOWN;
 	if (verdict == MLC_VERDICT_FRESH)
 		walk->audit->counts[MLC_VERDICT_FRESH]++;
 	else if (verdict == MLC_VERDICT_UNKNOWN)
@@ -80,7 +81,7 @@ mlc_walk_compare(MlcWalk *walk, MlcCopy *copies, int n)
 
 	if (n == 0)
 		return;
-	PushActiveSnapshot(GetLatestSnapshot());
+	mlc_copy_push_snapshot();
 	mlc_rows_load(walk->rows, copies, n);
 	position = mlc_wal_insert_end();
 	PopActiveSnapshot();

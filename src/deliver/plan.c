@@ -54,9 +54,7 @@ mlc_plan_op(const MlcBatchEvent *event)
 int64
 mlc_plan_stale(const MlcBatchEvent *event)
 {
-	/* That is how an audit repairs a replicated row, whose value is wrong. */
-	bool		repairs = event->op == MLC_OP_REFRESH && event->rule->replicate;
-	int64		left = event->payload || event->too_large || repairs ? 0 : mlc_batch_time_left(event, event->rule->stale);
+	int64		left = event->payload || event->too_large ? 0 : mlc_batch_time_left(event, event->rule->stale);
 
 	return left == MLC_BATCH_OVER ? 0 : left;
 }

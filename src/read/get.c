@@ -18,7 +18,7 @@
  * lock's earlier holders have committed.  Behind a barrier (lock/barrier.c) nobody uses L1.
  *
  * Several keys take the same steps together: one pipeline of requests, one
- * snapshot, one flush, one pipeline of fills.
+ * snapshot, one flush, one pipeline of fills.  A slow loader makes several such batches.
  *
  * Locks: none are held across a wait.  Must not: throw for trouble with Redis.
  *

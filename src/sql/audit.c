@@ -28,6 +28,7 @@
 #include "invalidate/config.h"
 #include "miscadmin.h"
 #include "model/version.h"
+#include "redis/calls.h"
 #include "rule/watched.h"
 #include "shm/progress.h"
 #include "shm/segment.h"
@@ -169,6 +170,21 @@ rules_of(Oid relid)
 	return rules;
 }
 
+/* The invalidation at commit would keep the wrong value for readers who accept a stale one. */
+static void
+remove_now(const MlcFinding *finding)
+{
+	MlcCall    *call = mlc_call_invalidate(mlc_call_args(finding->key, finding->keylen), finding->link->ns, "", NULL);
+	MlcReply   *reply = mlc_link_call(finding->link, &call->cmd);
+
+	if (reply == NULL || reply->type == MLC_REPLY_ERROR)
+		ereport(WARNING,
+				(errcode(ERRCODE_CONNECTION_FAILURE),
+				 errmsg("server \"%s\" may serve the wrong value of \"%.*s\" as stale", finding->server,
+						(int) finding->keylen, finding->key),
+				 errdetail("%s", reply ? reply->str : mlc_link_error(finding->link))));
+}
+
 /* One row of the result; the repair takes effect when the transaction commits. */
 static void
 put_finding(void *arg, const MlcFinding *finding)
@@ -199,11 +215,9 @@ put_finding(void *arg, const MlcFinding *finding)
 	if (mlc_finding_is_violation(finding))
 		mlc_consistency_found(rule ? rule->relid : report->relid);
 
-	/*
-	 * An invalidation would keep the wrong value for readers who accept a
-	 * stale one.
-	 */
-	if (report->repair && (rule == NULL || (rule->stale > 0 && rule->action != MLC_OP_REPLICATE)))
+	if (report->repair && rule && rule->stale > 0 && finding->link)
+		remove_now(finding);
+	if (report->repair && rule == NULL)
 		mlc_xact_add_free(MLC_OP_DELETE, finding->key, finding->keylen, NULL, 0);
 	else if (report->repair)
 		mlc_xact_add(rule, rule->action == MLC_OP_REPLICATE ||
@@ -373,16 +387,16 @@ mlc_sql_audit(PG_FUNCTION_ARGS)
 	report.repair = PG_GETARG_BOOL(2);
 	foreach(lc, rules)
 		mlc_audit_rule(&audit, lfirst(lc));
+	of_rules = audit.compared;
+	skipped = watched && !list_member_ptr(audit.lost, mlc_link_default()) ? mlc_audit_results(&audit, relid) : 0;
 	if (audit.error)
 	{
 		/* Its context lacks what was found later. */
 		audit.error->context = NULL;
 		ThrowErrorData(audit.error);
 	}
-	of_rules = audit.compared;
-	skipped = watched ? mlc_audit_results(&audit, relid) : 0;
 	error_context_stack = context.previous;
-	if (report.repair && audit.sample == 1 && audit.unsettled == 0)
+	if (report.repair && audit.sample == 1 && audit.unsettled == 0 && !audit.has_unloaded)
 	{
 		mlc_commit_has_work = true;
 		mlc_consistency_repairing(relid);

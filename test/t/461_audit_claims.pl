@@ -44,7 +44,8 @@ isnt($session->ask($sample), $session->ask($sample), 'samples differ');
 $t->sql("BEGIN; SELECT mlcache.audit('a', repair => true); ROLLBACK; SELECT mlcache.audit('b', repair => true);"
 	  . "BEGIN; SAVEPOINT s; SELECT mlcache.audit('a', repair => true); ROLLBACK TO s; COMMIT");
 is(has('violations'), 1, 'a repair that is rolled back, or of another table, leaves the finding');
-spoil('copied:1');
+$t->sql("SELECT mlcache.warm('a')");
+spoil('a:1', 'copied:1');
 $t->sql($t->sql("SELECT advice FROM mlcache.health() WHERE finding = 'violations'"));
 is(has('violations'), 0, 'the advice ends it, beside a rule by tag');
 $t->wait_published;
@@ -57,6 +58,8 @@ is($t->sql('TABLE log'), "a:1\nb:1", 'the findings of several tables can be logg
 like($session->ask("BEGIN; SELECT mlcache.audit('b'); DELETE FROM a; SELECT mlcache.audit('a'); ROLLBACK"),
 	qr/not possible in a transaction that has written/, 'a table that the transaction has written is refused');
 $t->wait_published;
+is($t->sql("BEGIN; SELECT mlcache.audit('a'); INSERT INTO broken VALUES (5); SELECT mlcache.audit('b'); ROLLBACK")
+	  . has('keys not audited'), 0, 'a loader does not see what the transaction has written elsewhere');
 
 # ---------- failures ----------
 
@@ -69,6 +72,8 @@ is(seen('checked'), 2 * 10, 'its keys do not count as checked, in Redis or in L1
 is(has('keys not audited'), 1, 'and health() says so');
 like($session->ask($t->sql("SELECT advice FROM mlcache.health() WHERE finding = 'keys not audited'")),
 	qr/division by zero/, 'with advice that shows why');
+$t->sql("INSERT INTO broken VALUES (40); SELECT mlcache.audit('b', repair => true); DELETE FROM broken WHERE id = 40");
+is(has('violations'), 1, 'a repair that could not load a key leaves the finding');
 
 # ---------- slow loaders ----------
 
