@@ -22,6 +22,7 @@
 #include "executor/executor.h"
 #include "incremental/aggregate.h"
 #include "incremental/tree.h"
+#include "miscadmin.h"
 #include "nodes/makefuncs.h"
 #include "nodes/nodeFuncs.h"
 #include "optimizer/optimizer.h"
@@ -235,6 +236,48 @@ has_varying_scale(const Expr *value)
 	return exprType((const Node *) value) == NUMERICOID && !mlc_ties_are_identical(value);
 }
 
+/*
+ * Lists the columns whose scales decide that of a value, and returns false if its digits do
+ * too, as in a quotient.
+ */
+static bool
+find_scaling_columns(Expr *value, List **columns)
+{
+	Oid			function = InvalidOid;
+
+	check_stack_depth();
+	if (IsA(value, Const) || !has_varying_scale(value))
+		return true;
+	if (IsA(value, Var))
+	{
+		*columns = lappend(*columns, value);
+		return true;
+	}
+	if (IsA(value, FuncExpr))
+	{
+		function = ((FuncExpr *) value)->funcid;
+		return function == F_NUMERIC_INT2 || function == F_NUMERIC_INT4 || function == F_NUMERIC_INT8;
+	}
+	if (IsA(value, OpExpr))
+		function = get_opcode(((OpExpr *) value)->opno);
+	if (function != F_NUMERIC_ADD && function != F_NUMERIC_SUB && function != F_NUMERIC_MUL)
+		return false;
+	return find_scaling_columns(linitial(((OpExpr *) value)->args), columns) &&
+		find_scaling_columns(lsecond(((OpExpr *) value)->args), columns);
+}
+
+/* A report with many sums over a few columns loads much faster if they share their keys. */
+static void
+add_scale_keys(LevelRewrite *rewrite, Expr *value, Expr *filter)
+{
+	List	   *scaling = NIL;
+
+	if (!find_scaling_columns(value, &scaling))
+		scaling = list_make1(make_filtered(value, filter));
+	foreach_ptr(Expr, each, scaling)
+		(void) add_key(rewrite, make_call(F_SCALE, list_make1(each)));
+}
+
 static Expr *
 rewrite_sum(LevelRewrite *rewrite, const Aggref *call, const ExactSum *kind)
 {
@@ -245,8 +288,7 @@ rewrite_sum(LevelRewrite *rewrite, const Aggref *call, const ExactSum *kind)
 	Expr	   *total;
 	Expr	   *count;
 
-	if (has_varying_scale(value))
-		(void) add_key(rewrite, make_filtered(make_call(F_SCALE, list_make1(value)), filter));
+	add_scale_keys(rewrite, value, filter);
 	sum.of_group = make_aggregate(kind->sum, value, filter);
 	sum.of_row = make_filtered(make_cast(value, get_func_rettype(kind->sum)), filter);
 	total = make_aggregate(kind->total, add_partial(rewrite, sum), NULL);

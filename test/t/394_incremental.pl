@@ -68,6 +68,15 @@ a* SELECT sum(x), avg(x) FROM n
 b: DELETE FROM n WHERE x > 2
 a=
 
+# so does a sum of products or quotients [delta-scale]
+b: CREATE TABLE n AS SELECT * FROM (VALUES (1.5, 2::numeric, 3), (1.5, 2.25, 3), (0.1, 2, 3)) v (x, y, k)
+a* SELECT sum(x * k - y + 1) FILTER (WHERE k > 0) FROM n
+b: DELETE FROM n WHERE y > 2
+a=
+a* SELECT sum(x * 10 / k) FROM n
+b: DELETE FROM n WHERE x < 1
+a=
+
 # a key looks like one of its rows [delta-key-text]
 b: CREATE TABLE n AS SELECT unnest('{1.0, 1.00}'::numeric[]) AS x
 a* SELECT CASE WHEN count(*) = 1 THEN x END FROM n GROUP BY x
