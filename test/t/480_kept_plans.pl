@@ -18,6 +18,10 @@ CREATE FUNCTION inlined() RETURNS int STABLE LANGUAGE sql AS 'SELECT tenant()';
 CREATE FUNCTION planned() RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN tenant(); END';
 CREATE FUNCTION in_c(text) RETURNS text IMMUTABLE STRICT LANGUAGE internal AS 'show_config_by_name';
 CREATE FUNCTION pure() RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN 7; END';
+CREATE TYPE digit AS ENUM ('1', '2', '3', '4', '5', '6', '7', '8');
+CREATE FUNCTION to_digit(int) RETURNS digit STABLE LANGUAGE sql AS $$SELECT ('{1,2,3,4,5,6,7,8}'::digit[])[$1 * tenant()]$$;
+CREATE CAST (int AS digit) WITH FUNCTION to_digit AS ASSIGNMENT;
+CREATE FUNCTION converts() RETURNS digit STABLE LANGUAGE plpgsql AS 'BEGIN RETURN 1; END';
 CREATE TABLE invoice (id int PRIMARY KEY); INSERT INTO invoice SELECT generate_series(1, 8);
 GRANT SELECT ON invoice TO web;
 ALTER TABLE invoice ENABLE ROW LEVEL SECURITY; CREATE POLICY own ON invoice USING (id = tenant());
@@ -49,6 +53,17 @@ for my $database (qw(redis alone))
 		serves_each($database, "mlcache.query(\$\$$query\$\$)");
 		serves_each($database, "mlcache.fetch('k', \$\$$query\$\$)");
 	}
+}
+
+# PL/pgSQL keeps the plan of a cast's function until the transaction ends, outside the plan cache.
+# Its value must reach no other session.
+for my $case ([ 'redis', "mlcache.query('SELECT converts()')" ], [ 'redis', "mlcache.fetch('cast', 'SELECT converts()')" ],
+	[ 'alone', "mlcache.query('SELECT converts()')" ])
+{
+	my ($database, $call) = @$case;
+
+	$node->safe_psql($database, "BEGIN; SET app.tenant = 1; SELECT converts(); SET app.tenant = 2; SELECT $call; COMMIT");
+	like($node->safe_psql($database, "SET app.tenant = $_; SELECT $call"), qr/"$_"/, "$database: $call in a new session") for 2, 3;
 }
 
 for my $call ("query('SELECT pure()')", "fetch('pure', 'SELECT pure()')")
