@@ -49,6 +49,10 @@ class Names:
         self.has_clock = False
         self._add_callable(function)
 
+    def reads_a_context(self) -> bool:
+        """Does it read one that is set?  Otherwise it may fall back on something else."""
+        return self.has_local or any(each.get(None) is not None for each in self.context)
+
     def _add_callable(self, function: Any) -> None:
         kind = type(function)
         if kind is Imported:
@@ -108,10 +112,10 @@ class Names:
         self.context += helper.context
         self.has_local |= helper.has_local
         self.has_clock |= helper.has_clock
-        if helper.has_local or any(each.get(None) is not None for each in helper.context):
+        if helper.reads_a_context():
             self.has_local |= bool(helper.unknown)
         elif not (helper.context or helper.unknown):
-            self.variables += helper.variables
+            self.variables += [f"{name}()"] if helper.variables else []
         elif helper.variables or helper.unknown:
             self.unknown.append(name)
 

@@ -163,10 +163,10 @@ def _names_of(part: Part) -> Names:
 
 def _shared_by(part: Part, names: Names, arguments: Arguments) -> str:
     """Names what the part may read outside its arguments and the context, if anything."""
-    if names.variables or not names.unknown:
+    if names.variables or not names.unknown or names.reads_a_context():
         return ", ".join(names.variables)
     here = part.spell(arguments)
-    if here == "None" and (names.context or names.has_local):   # no tenant is set anywhere
+    if here == "None" and names.context:   # no tenant is set anywhere
         return ""
     needs_context = Context().run(part.spell, arguments) != here and part.spell(arguments) == here
     return "" if needs_context else ", ".join(names.unknown)
