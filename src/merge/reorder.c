@@ -54,7 +54,14 @@ by_row(const ListCell *a, const ListCell *b)
 	const MlcChange *y = lfirst(b);
 	int			order = x->rule != y->rule ? x->rule - y->rule : strcmp(x->key, y->key);
 
-	return order != 0 ? order : by_time(a, b);
+	if (order == 0)
+		order = by_time(a, b);
+
+	/*
+	 * In Redis all columns of a row have one time.  Those that wait come
+	 * first.
+	 */
+	return order != 0 ? order : (int) x->outcome - (int) y->outcome;
 }
 
 /* Tries changes of one rule and distinct keys, and adds the refused ones to a list. */
@@ -110,15 +117,18 @@ try_by_table(List *changes, bool wait)
 	return together != NIL ? try_changes(together, left, wait) : left;
 }
 
+/* Returns what is left in reverse, so that a chain in either direction takes two passes at most. */
 static List *
 try_one_by_one(List *changes, bool wait)
 {
 	List	   *left = NIL;
+	List	   *reversed = NIL;
 
-	list_sort(changes, by_time);
 	foreach_ptr(MlcChange, change, changes)
 		left = try_changes(list_make1(change), left, wait);
-	return left;
+	for (int i = list_length(left) - 1; i >= 0; i--)
+		reversed = lappend(reversed, list_nth(left, i));
+	return reversed;
 }
 
 static List *
@@ -173,20 +183,27 @@ follows_waiting_change(const MlcChange *change, List **known)
 {
 	List	   *rules = mlc_reorder_prerequisites(change);
 
+	/* A trigger may have looked at any table. */
+	if (ERRCODE_TO_CATEGORY(change->sqlstate) != ERRCODE_INTEGRITY_CONSTRAINT_VIOLATION && change->sqlstate != ERRCODE_NO_DATA_FOUND)
+	{
+		foreach_ptr(MlcMergeTable, table, mlc_merge_tables())
+			rules = lappend_int(rules, table->rule->id);
+	}
 	for (int i = 0; i < list_length(rules); i++)
 		if (oldest_change(known, list_nth_int(rules, i))->since < change->since)
 			return true;
 	return false;
 }
 
-/* Parks the changes that must wait for others, and returns the rest.  They come oldest first. */
+/* Parks the changes that must wait for others, and returns the rest. */
 static List *
 delay_followers(List *changes)
 {
 	List	   *known = NIL;
-	List	   *delayed = NIL;
+	const char *delayed = NULL;
 	List	   *left = NIL;
 
+	list_sort(changes, by_time);
 	foreach_ptr(MlcChange, change, changes)
 	{
 		if (follows_waiting_change(change, &known))
@@ -195,14 +212,25 @@ delay_followers(List *changes)
 
 			oldest->since = Min(oldest->since, change->since);
 			change->outcome = MLC_CHANGE_WAITS;
-			delayed = lappend(delayed, change);
+		}
+	}
+
+	/*
+	 * The later changes of a row may need the one that waits, as to make the
+	 * row.
+	 */
+	list_sort(changes, by_row);
+	foreach_ptr(MlcChange, change, changes)
+	{
+		if (change->outcome == MLC_CHANGE_WAITS || (delayed && strcmp(delayed, change->key) == 0))
+		{
+			change->outcome = MLC_CHANGE_WAITS;
+			delayed = change->key;
+			mlc_parked_add_refused(change, change->origin, true);
 		}
 		else
 			left = lappend(left, change);
 	}
-	list_sort(delayed, by_row);
-	foreach_ptr(MlcChange, change, delayed)
-		mlc_parked_add_refused(change, change->origin, true);
 	return left;
 }
 
@@ -240,6 +268,7 @@ mlc_reorder_second_try(List *changes, bool wait)
 		before = list_length(left);
 		left = before > FEW_CHANGES ? try_by_table(left, wait) : left;
 	} while (list_length(left) < before - before / 4);
+	list_sort(left, by_time);
 	do
 	{
 		before = list_length(left);

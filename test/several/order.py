@@ -6,13 +6,16 @@ from application import attach, merge, merge_in_redis, open_transaction, waiters
 from world import Session, Site, refusal, same, until
 
 # Children come first, by their keys and by their rules.
-db = Site("ams", """
+SCHEMA = """
 CREATE TABLE shelf (id int PRIMARY KEY, n int DEFAULT 0 CHECK (n >= 0), slug text UNIQUE);
 CREATE TABLE book (id int PRIMARY KEY REFERENCES shelf, n int DEFAULT 0);
 CREATE TABLE annex (id int PRIMARY KEY REFERENCES book, n int DEFAULT 0);
 CREATE TABLE node (id int PRIMARY KEY, parent int REFERENCES node);
+INSERT INTO shelf SELECT generate_series(0, 99), 1;
+INSERT INTO book SELECT id, n FROM shelf;
+INSERT INTO annex TABLE book;
 """ + attach("annex", n="sum") + attach("book", n="sum") + attach("shelf", n="sum", slug="last")
-    + attach("node", parent="last"), named=False)
+db = Site("ams", SCHEMA + attach("node", parent="last"), named=False)
 FAMILY = "shelf", "book", "annex"
 
 
@@ -31,8 +34,8 @@ def rounds(count: int) -> None:
 
 
 def test_parents_in_the_queue() -> None:
-    db("".join(map(family, range(100))))
-    arrives("SELECT sum(n) FROM annex", 100)
+    db("".join(map(family, range(300, 400))))
+    arrives("SELECT sum(n) FROM annex WHERE id >= 300", 100)
 
 
 def test_parents_in_redis_or_the_queue() -> None:
@@ -42,7 +45,7 @@ def test_parents_in_redis_or_the_queue() -> None:
                 db(merge(f"{table}:{key}", n=1))
             else:
                 merge_in_redis(db, f"{table}:{key}", "n", 1)
-    arrives("SELECT sum(n) FROM annex WHERE id >= 100", 8)
+    arrives("SELECT sum(n) FROM annex WHERE id / 100 = 1", 8)
 
 
 def test_a_parent_that_waits_for_a_lock() -> None:
@@ -51,6 +54,21 @@ def test_a_parent_that_waits_for_a_lock() -> None:
         rounds(3)
         other("ROLLBACK")
     arrives("SELECT n FROM annex WHERE id = 200", 1)
+
+
+def test_all_that_needs_the_parent_waits_with_it() -> None:
+    db("""CREATE TABLE label (id int PRIMARY KEY, shelf int NOT NULL REFERENCES shelf, n int);
+        CREATE FUNCTION vet() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+            IF NEW.id NOT IN (SELECT id FROM shelf) THEN RAISE 'no shelf'; END IF;
+            RETURN NEW; END $$;
+        CREATE TRIGGER vet BEFORE INSERT ON label FOR EACH ROW EXECUTE FUNCTION vet();"""
+       + attach("label", shelf="last", n="sum"))
+    with open_transaction(db, "INSERT INTO shelf VALUES (203)") as other:
+        db(merge("shelf:203", n=1) + merge("label:1", shelf=203) + merge("label:1", n=1)
+           + merge("label:203", shelf=1, n=1))
+        rounds(3)
+        other("ROLLBACK")
+    arrives("SELECT sum(n) FROM label", 2)
 
 
 def test_flush_brings_the_parents_of_its_own_transaction() -> None:
@@ -98,10 +116,11 @@ def test_a_trigger_that_needs_such_a_row() -> None:
             'BEGIN UPDATE shelf SET n = n + 1 WHERE id = 3; RETURN NULL; END';
         CREATE TRIGGER tally AFTER UPDATE ON book FOR EACH ROW EXECUTE FUNCTION tally()""")
     with writers([db] * 4, lambda: "SELECT FROM shelf WHERE id = 3 FOR UPDATE;"
-                 "SELECT pg_sleep(0.1)"):
+                 "SELECT pg_sleep(0.2)"):
         until("the queue", lambda: waiters(db) > 1)
-        db("".join(merge(f"book:{key}", n=1) for key in range(10)))
-        arrives("SELECT n FROM shelf WHERE id = 3", 11)
+        for total in 11, 21:
+            db("".join(merge(f"book:{key}", n=1) for key in range(10)))
+            arrives("SELECT n FROM shelf WHERE id = 3", total)
     db("DROP TRIGGER tally ON book")
 
 
