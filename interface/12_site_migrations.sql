@@ -50,7 +50,7 @@ AS $$
 			|| CASE WHEN is_string THEN 'text' ELSE nullif(a.definition, '') END END,
 		time_zone,
 		time_zone ~* '^(Etc/)?(UTC|GMT)$' OR (a.definition ~ 'with time zone') = (k.definition ~ 'with time zone') IS NOT FALSE,
-		NULL, migrated, migrated AND a.definition <> '' AND fill IS DISTINCT FROM 'NULL'
+		NULL, migrated, migrated
 	FROM actual a LEFT JOIN known k USING (relation, attnum),
 		LATERAL (SELECT a.relation IN (SELECT relation FROM known)) m (migrated)
 	WHERE a.definition IS DISTINCT FROM k.definition

@@ -25,6 +25,9 @@
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
 
+#define READABLE '+'
+#define UNREADABLE '-'
+
 typedef struct Conversion
 {
 	MlcSiteTable *table;
@@ -52,7 +55,7 @@ is_readable(const MlcSiteColumn *column, int version)
 
 /*
  * The present type comes first, and then the former ones from the latest on.  Each of these
- * follows the time at which it was left, which is negative unless it may read the text.
+ * begins with a character that says whether it may read the text.
  */
 List *
 mlc_convert_describe(const MlcSiteColumn *column)
@@ -61,12 +64,7 @@ mlc_convert_describe(const MlcSiteColumn *column)
 	List	   *description = present >= 0 ? list_make1(pstrdup(type_of(column, present)->name)) : NIL;
 
 	for (int i = present - 1; i >= 0; i--)
-	{
-		int64		left_at = type_of(column, i + 1)->since;
-
-		description = lappend(description, psprintf(INT64_FORMAT, is_readable(column, i) ? left_at : -left_at));
-		description = lappend(description, pstrdup(type_of(column, i)->name));
-	}
+		description = lappend(description, psprintf("%c%s", is_readable(column, i) ? READABLE : UNREADABLE, type_of(column, i)->name));
 	return description;
 }
 
@@ -77,28 +75,48 @@ mlc_convert_differs(const MlcSiteColumn *column, const List *description)
 		strcmp(((MlcSiteType *) llast(column->types))->name, linitial(description)) != 0;
 }
 
+/* What the sender says of a type that it has had; 0 if it has not. */
+static char
+sender_had(const List *description, const char *name)
+{
+	for (int i = 1; i < list_length(description); i++)
+	{
+		const char *former = list_nth(description, i);
+
+		if (former[0] != '\0' && strcmp(former + 1, name) == 0)
+			return former[0];
+	}
+	return 0;
+}
+
+/* A site never waits for a type that it has had, so sites with the same migrations never wait. */
 int
 mlc_convert_choose(const MlcSiteColumn *column, const List *description)
 {
-	int			present = list_length(column->types) - 1;
-	int			version = present;
-	int64		left_ours = 0;
-
-	if (!mlc_convert_differs(column, description))
-		return MLC_CONVERT_NONE;
-	while (version >= 0 && strcmp(type_of(column, version)->name, linitial(description)) != 0)
-		version--;
-	for (int i = 2; i < list_length(description) && left_ours == 0; i += 2)
-		if (strcmp(list_nth(description, i), type_of(column, present)->name) == 0)
-			left_ours = pg_strtoint64(list_nth(description, i - 1));
+	int			version;
+	char		ours;
 
 	/*
-	 * After a migration that is rolled back, each has had the other's type.
-	 * The later step counts.
+	 * Values are kept for a missing column, and it will get them with its
+	 * first type.
 	 */
-	if (version >= 0 && type_of(column, version + 1)->since > Max(left_ours, -left_ours))
-		return version;
-	return left_ours < 0 ? MLC_CONVERT_WAIT : MLC_CONVERT_NONE;
+	if (column == NULL)
+		return list_length(description) > 1 && *(char *) llast(description) == UNREADABLE ? MLC_CONVERT_WAIT : MLC_CONVERT_NONE;
+	if (!mlc_convert_differs(column, description))
+		return MLC_CONVERT_NONE;
+	version = list_length(column->types) - 1;
+	ours = sender_had(description, type_of(column, version)->name);
+
+	/*
+	 * The sender has gone back to a former type, and our migration might
+	 * round its values.
+	 */
+	if (ours == READABLE && list_length(description) > list_length(column->types))
+		return MLC_CONVERT_NONE;
+	for (; version >= 0; version--)
+		if (strcmp(type_of(column, version)->name, linitial(description)) == 0)
+			return version;
+	return ours == UNREADABLE ? MLC_CONVERT_WAIT : MLC_CONVERT_NONE;
 }
 
 int

@@ -22,7 +22,7 @@
 /* What a batch says of a column's types, as strings.  NIL: they are not known here. */
 extern List *mlc_convert_describe(const MlcSiteColumn *column);
 
-/* From which version to convert the values of a sender that has said this. */
+/* From which version to convert the values of a sender that has said this.  column may be missing. */
 extern int	mlc_convert_choose(const MlcSiteColumn *column, const List *description);
 
 /* Is the sender's type known to be another? */

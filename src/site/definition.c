@@ -21,6 +21,7 @@
 #include "parser/parse_expr.h"
 #include "rule/disguise.h"
 #include "site/definition.h"
+#include "site/pending.h"
 #include "site/state.h"
 #include "site/table.h"
 #include "utils/builtins.h"
@@ -165,6 +166,17 @@ strand_pending_rows(int64 stamp)
 	}
 }
 
+static void
+convert_pending_rows(int64 stamp)
+{
+	SPITupleTable *retyped = mlc_site_query("SELECT relation::oid, attnum FROM mlcache.site_definition"
+											" WHERE to_audit AND NOT readable AND since = $1", "i", stamp);
+
+	for (uint64 i = 0; i < retyped->numvals; i++)
+		mlc_pending_convert(DatumGetObjectId(mlc_site_field(retyped, i, 0)),
+							bms_make_singleton(DatumGetInt16(mlc_site_field(retyped, i, 1))));
+}
+
 void
 mlc_definition_note(Node *statement)
 {
@@ -184,6 +196,7 @@ mlc_definition_note(Node *statement)
 	foreach_ptr(UsingClause, clause, clauses)
 		note_clause(clause, stamp, &disguise);
 	strand_pending_rows(stamp);
+	convert_pending_rows(stamp);
 	mlc_disguise_take_off(&disguise);
 	SPI_finish();
 }

@@ -12,8 +12,10 @@
 #include "postgres.h"
 
 #include "access/xact.h"
+#include "base/list.h"
 #include "site/apply.h"
 #include "site/bytes.h"
+#include "site/convert.h"
 #include "site/judge.h"
 #include "site/loss.h"
 #include "site/outbox.h"
@@ -208,12 +210,38 @@ fill_rows(void *argument)
 	}
 }
 
+/* None of these values has the new type, since a batch with that type has waited. */
+static void
+convert_rows(void *argument)
+{
+	PendingFill *work = argument;
+
+	foreach_ptr(MlcSiteRow, row, work->rows)
+	{
+		mlc_site_row_recall(row);
+		foreach_ptr(MlcSiteCell, cell, row->cells)
+		{
+			int			version;
+
+			if (cell->column == NULL || !bms_is_member(cell->column->merge.attnum, work->attnums))
+				continue;
+			version = list_length(cell->column->types) - 2;
+			if (cell->assigned)
+				cell->value = mlc_convert_value(row->table, cell->column, version, cell->value);
+			cell->added = mlc_convert_amount(row->table, cell->column, version, cell->added);
+		}
+		row->due = true;
+		mlc_site_row_remember(row, 0);
+	}
+	mlc_site_table_become(NULL);
+}
+
 /*
  * The site is not locked, since a migration may be long.  The table's lock keeps the flusher
  * from applying or sealing, and the locks on the stamps keep it from renumbering them.
  */
-void
-mlc_pending_fill(Oid relid, const Bitmapset *attnums)
+static void
+visit_pending(Oid relid, const Bitmapset *attnums, void (*visit) (void *))
 {
 	const char *query = psprintf("SELECT key FROM mlcache.site_stamp WHERE (number IS NULL OR number <= 0)"
 								 " AND relation = %u::oid FOR UPDATE", relid);
@@ -240,7 +268,7 @@ mlc_pending_fill(Oid relid, const Bitmapset *attnums)
 		}
 		MemoryContextSwitchTo(context);
 		work.rows = rows_of(table, keys);
-		mlc_outbox_bypass(fill_rows, &work);
+		mlc_outbox_bypass(visit, &work);
 		MemoryContextSwitchTo(outer);
 		MemoryContextReset(context);
 	}
@@ -249,4 +277,16 @@ mlc_pending_fill(Oid relid, const Bitmapset *attnums)
 	MemoryContextDelete(context);
 	if (table)
 		mlc_site_table_close_all();
+}
+
+void
+mlc_pending_fill(Oid relid, const Bitmapset *attnums)
+{
+	visit_pending(relid, attnums, fill_rows);
+}
+
+void
+mlc_pending_convert(Oid relid, const Bitmapset *attnums)
+{
+	visit_pending(relid, attnums, convert_rows);
 }

@@ -3,7 +3,7 @@
  * site/pending.h
  *	  Writes what the stamps hold for a table, from a user's session.
  *
- * Both functions need SPI and the rights of the extension's owner.
+ * These functions need SPI and the rights of the extension's owner.
  *
  *-------------------------------------------------------------------------
  */
@@ -22,5 +22,8 @@ extern void mlc_pending_retry(MlcSiteRow *row, void (*adopt) (MlcSiteRow *, void
 
 /* Writes the values that have waited for columns which the table has just got. */
 extern void mlc_pending_fill(Oid relid, const Bitmapset *attnums);
+
+/* Converts what is pending for columns that have just got a type with another text. */
+extern void mlc_pending_convert(Oid relid, const Bitmapset *attnums);
 
 #endif							/* MLC_SITE_PENDING_H */

@@ -140,6 +140,16 @@ read_names(MlcSiteTable *table)
 	}
 }
 
+bool
+mlc_site_key_has_columns(const MlcSiteKey *key, const List *columns)
+{
+	bool		same = list_length(key->columns) == list_length(columns);
+
+	for (int i = 0; same && i < list_length(columns); i++)
+		same = list_nth(key->columns, i) == list_nth(columns, i);
+	return same;
+}
+
 /* definition is the id of a rule, a space and its key.  Another rule may have had the same columns. */
 static void
 add_key(MlcSiteTable *table, int64 since, const char *definition)
@@ -148,18 +158,13 @@ add_key(MlcSiteTable *table, int64 since, const char *definition)
 	MlcSiteKey *key = palloc0(sizeof(MlcSiteKey));
 	MlcKeyError error;
 	MlcTemplate *template = mlc_key_parse_any(strchr(definition, ' ') + 1, &error);
-	bool		same;
 
 	if (template == NULL)
 		elog(ERROR, "could not parse a former key of table %s", table->name);
-	same = before && list_length(before->columns) == template->ncolumns;
 	for (int i = 0; i < template->ncolumns; i++)
-	{
 		key->columns = lappend(key->columns, mlc_site_table_column(table, template->columns[i]));
-		same = same && llast(key->columns) == list_nth(before->columns, i);
-	}
 	key->since = before ? since : 0;
-	if (!same)
+	if (before == NULL || !mlc_site_key_has_columns(before, key->columns))
 		table->keys = lappend(table->keys, key);
 }
 

@@ -82,6 +82,9 @@ extern void mlc_site_table_close_all(void);
 extern MlcSiteColumn *mlc_site_table_column(const MlcSiteTable *table, const char *name);
 extern bool mlc_site_table_dropped(const MlcSiteTable *table, const char *name);
 
+/* Has the key just these columns, in this order? */
+extern bool mlc_site_key_has_columns(const MlcSiteKey *key, const List *columns);
+
 /* When an open table got its present key; 0 if no other is known. */
 static inline int64
 mlc_site_table_keyed_at(const MlcSiteTable *table)

@@ -29,14 +29,13 @@
 #include "site/sum.h"
 #include "site/wire.h"
 #include "storage/lmgr.h"
-#include "utils/builtins.h"
 #include "utils/memutils.h"
 
 #define FORMAT 1
 
 /* What such strings begin with. */
 #define REMARK_TYPE '\1'		/* see mlc_convert_describe() */
-#define REMARK_KEYED_AT '\2'
+#define REMARK_REKEYED '\2'		/* the table has had another key */
 #define REMARK_STRICT '\3'
 
 typedef struct WireTable
@@ -167,10 +166,9 @@ mlc_site_wire_directory(const MlcSiteWire *wire)
 	{
 		WireTable  *entry = lfirst(lc);
 		List	   *former = entry->table->former;
-		int64		keyed_at = mlc_site_table_keyed_at(entry->table);
 
-		if (keyed_at != 0)
-			former = add_remarks(former, REMARK_KEYED_AT, list_make1(psprintf(INT64_FORMAT, keyed_at)));
+		if (mlc_site_table_keyed_at(entry->table) != 0)
+			former = add_remarks(former, REMARK_REKEYED, list_make1(""));
 		if (wire->strict)
 			former = add_remarks(former, REMARK_STRICT, list_make1(""));
 		put_names(out, entry->table->name, former);
@@ -259,7 +257,7 @@ find_column(MlcSiteWire *wire, WireTable *entry, const List *names)
 	}
 	entry->columns = lappend(entry->columns, column);
 	entry->names = lappend(entry->names, column ? column->merge.name : name);
-	entry->versions = lappend_int(entry->versions, column ? mlc_convert_choose(column, types) : MLC_CONVERT_NONE);
+	entry->versions = lappend_int(entry->versions, entry->table && name ? mlc_convert_choose(column, types) : MLC_CONVERT_NONE);
 	wire->retyped |= column && mlc_convert_differs(column, types);
 }
 
@@ -274,17 +272,20 @@ has_same_key(const WireTable *entry)
 	return true;
 }
 
-/* Where neither site remembers another key, ours counts as the later one if it is wider. */
+/* A site never waits for a key that it has had, so sites with the same migrations never wait. */
 static bool
 has_former_key(const WireTable *entry, const List *names)
 {
-	List	   *remarks = remarks_among(names, REMARK_KEYED_AT);
-	int64		theirs = remarks != NIL ? pg_strtoint64(linitial(remarks)) : 0;
-	int64		ours = mlc_site_table_keyed_at(entry->table);
-
 	if (entry->nkeys > list_length(entry->columns))
 		return false;
-	return ours != theirs ? ours > theirs : entry->table->nkeys > entry->nkeys;
+	foreach_ptr(MlcSiteKey, key, entry->table->keys)
+	{
+		if (mlc_site_key_has_columns(key, list_copy_head(entry->columns, entry->nkeys)))
+			return true;
+	}
+
+	/* Our key may have been widened before keys were noted. */
+	return remarks_among(names, REMARK_REKEYED) == NIL && entry->table->nkeys > entry->nkeys;
 }
 
 const char *

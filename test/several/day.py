@@ -5,7 +5,7 @@ a rolling deploy, the application of each site names the columns that its own da
 """
 import os
 import random
-from itertools import count
+from itertools import count, product
 
 from application import attach, merge, writers
 from world import NAMES, Site, agreed, connect, settle, until
@@ -42,6 +42,7 @@ RAILS = [
     'ALTER TABLE "reply" ALTER COLUMN "score" TYPE integer USING CAST("score" AS integer)',
     """ALTER TABLE "reply" ALTER COLUMN "edited" TYPE timestamptz
         USING edited AT TIME ZONE 'Asia/Tokyo'""",
+    'ALTER TABLE "reply" ALTER COLUMN "score" TYPE decimal(6,1) USING score / 10.0',
     'ALTER TABLE "reply" ADD "parent_id" bigint;'
     'CREATE INDEX "index_reply_on_parent_id" ON "reply" ("parent_id")',
     'ALTER TABLE "topic" ALTER COLUMN "views" TYPE bigint',
@@ -60,15 +61,15 @@ def request() -> str:
 
 
 def main(requests: int = 150 if os.environ.get("MLC_LONG") else 15) -> bool:
-    """So many requests lie between two runs of a migration."""
+    """So many requests lie between two migrations."""
     group = [Site(name, SCHEMA) for name in NAMES[:3 if os.environ.get("MLC_LONG") else 2]]
     for site in group:
         site.server.configure("TimeZone", "Europe/Berlin")
     connect(*zip(group, group[1:]))
     settle(group)
     with writers(group * 3, request) as done:
-        for migration in DJANGO + RAILS:
-            for site in random.sample(group, len(group)):
+        for deploy in DJANGO, RAILS:
+            for site, migration in product(random.sample(group, len(group)), deploy):
                 site(migration)
                 goal = len(done) + requests
                 until("more requests", lambda: len(done) >= goal)

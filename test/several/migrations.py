@@ -88,13 +88,17 @@ def test_a_new_column_gets_what_the_old_rows_got() -> None:
 
 
 def test_refused_rows_follow_the_migration() -> None:
-    migration = "ALTER TABLE tag ALTER name TYPE varchar(9), DROP required"
-    share("tag", "name varchar(2), required int NOT NULL")
-    ams(migration + "; INSERT INTO tag VALUES (1, 'longer')")
+    migration = "ALTER TABLE tag ALTER name TYPE varchar(9), DROP required;"
+    later = "ALTER TABLE tag ALTER n TYPE bigint USING n * 10"
+    share("tag", "name varchar(2), required int NOT NULL, n int")
+    ams(migration + "INSERT INTO tag VALUES (1, 'longer', 2)")
     until("the refusal", lambda: fra("SELECT count(*) FROM mlcache.rejected"))
+    ams(later)
+    fra(later)
+    until("the next try", lambda: fra("SELECT count(*) FROM mlcache.site_stamp WHERE number < 0"))
     fra(migration)
     until("the row", lambda: fra("SELECT count(*) FROM tag"))
-    same(rows("tag"), ["(1,longer)"])
+    same(rows("tag"), ["(1,longer,20)"])
 
 
 def test_a_wider_key() -> None:
@@ -124,6 +128,32 @@ def test_a_key_with_a_new_column() -> None:
     same(fra.rows("SELECT key, mended FROM mlcache.site_audit('card', repair => true)"),
          [("card:1:2", True)])
     ams("DELETE FROM mlcache.rejected")
+
+
+def test_a_deploy_of_several_migrations() -> None:
+    def deploy(table: str, *steps: str) -> list[str]:
+        share(table, "tenant int NOT NULL, n int", "(1, 7, 0)", n="sum")
+        for site in BOTH:
+            for step in steps:
+                site(step + f"; UPDATE {table} SET n = n + 1")
+                site.sealed()
+        return rows(table)
+
+    same(deploy("twice", rekey("twice", ""),
+                "SELECT mlcache.detach('twice');" + attach("twice", "{id}:{tenant}", n="sum")),
+         ["(1,7,4)"])
+    same(deploy("back", "ALTER TABLE back ALTER n TYPE numeric USING n / 100.0",
+                "ALTER TABLE back ALTER n TYPE int USING n * 100"), ["(1,7,202)"])
+
+
+def test_a_site_that_is_two_migrations_behind() -> None:
+    migration = ("ALTER TABLE ware ADD price int;"
+                 "ALTER TABLE ware ALTER price TYPE numeric(5, 0) USING price / 100.0;")
+    share("ware", "n int")
+    ams(migration + "INSERT INTO ware VALUES (1, 0, 25)")
+    until("the advice", lambda: "ware" in (fra.finding("batch of a site does not fit") or ""))
+    fra(migration)
+    same(rows("ware"), ["(1,0,25)"])
 
 
 def test_what_the_migrations_leave_different_is_found() -> None:
