@@ -4,7 +4,7 @@
 -- anew, so it leaves this table out, and the copy begins with what it finds.
 CREATE TABLE mlcache.site_definition (
 	relation	regclass,
-	attnum		smallint,			-- 0: the table itself
+	attnum		smallint,			-- 0: the table itself; -1: it only asks for a retry
 	since		bigint,				-- microseconds since 1970
 	definition	text NOT NULL,		-- the column's type, or the table's rule and key
 	expression	text,				-- what gave the rows their values; $1 is the value before
@@ -86,6 +86,7 @@ BEGIN
 		UPDATE mlcache.site_definition SET to_retry = false WHERE to_retry AND seen_at IS NOT NULL RETURNING relation)
 	UPDATE mlcache.site_stamp SET number = 0
 	WHERE number = -1 AND relation IN (TABLE migrated INTERSECT SELECT relation FROM mlcache.site_table);
+	DELETE FROM mlcache.site_definition WHERE attnum = -1 AND NOT to_retry;
 	UPDATE mlcache.site_definition SET seen_at = clock_timestamp() WHERE to_retry AND seen_at IS NULL;
 	UPDATE mlcache.site_definition SET to_audit = false
 	WHERE to_audit AND relation NOT IN (SELECT relation FROM mlcache.site_unverified);

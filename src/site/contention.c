@@ -107,11 +107,12 @@ attempt(void (*work) (void *), void *argument, int patience)
 static bool
 needs_pause(int64 now)
 {
-	/* One row comes to us by its queue, or else a pause would not free it. */
-	if (met.holders < 2 || !met.resumed)
-		return false;
 	if (now < rest_until)
 		return false;
+
+	/* One row comes to us by its queue, unless FOR SHARE keeps passing that. */
+	if (!met.resumed)
+		return met.wait.moved && now - met.since >= 2 * PAUSE_AFTER;
 	return !met.wait.timed_out || now - met.since >= PAUSE_AFTER;
 }
 

@@ -177,6 +177,14 @@ convert_pending_rows(int64 stamp)
 							bms_make_singleton(DatumGetInt16(mlc_site_field(retyped, i, 1))));
 }
 
+/* Not all DDL, since applications make and drop temporary tables all the time. */
+static bool
+may_cure_refusals(const Node *statement)
+{
+	return IsA(statement, AlterTableStmt) || IsA(statement, AlterEnumStmt) || IsA(statement, AlterDomainStmt) ||
+		IsA(statement, GrantStmt) || (IsA(statement, DropStmt) && ((const DropStmt *) statement)->removeType != OBJECT_TABLE);
+}
+
 void
 mlc_definition_note(Node *statement)
 {
@@ -197,6 +205,10 @@ mlc_definition_note(Node *statement)
 		note_clause(clause, stamp, &disguise);
 	strand_pending_rows(stamp);
 	convert_pending_rows(stamp);
+	if (statement && may_cure_refusals(statement))
+		(void) mlc_site_query("INSERT INTO mlcache.site_definition (relation, attnum, since, definition, to_retry, to_audit)"
+							  " SELECT DISTINCT relation, -1, $1, '', true, false FROM mlcache.site_stamp WHERE number = -1"
+							  " ON CONFLICT DO NOTHING", "i", stamp);
 	mlc_disguise_take_off(&disguise);
 	SPI_finish();
 }

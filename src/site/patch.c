@@ -343,6 +343,15 @@ send_again(MlcSiteRow *row)
 	mlc_outbox_send(row->table, row->key);
 }
 
+/* The flusher tries refused rows by itself, and may have been faster than the caller. */
+static bool
+is_settled(int64 id)
+{
+	return mlc_site_exists() &&
+		mlc_spi_run(psprintf("SELECT FROM mlcache.merge_id_seq WHERE is_called AND " INT64_FORMAT " BETWEEN 1 AND last_value"
+							 " AND NOT EXISTS (SELECT FROM mlcache.merge_rejected WHERE id = " INT64_FORMAT ")", id, id)) != NIL;
+}
+
 bool
 mlc_patch_retry(int64 id, bool with_changes)
 {
@@ -351,7 +360,7 @@ mlc_patch_retry(int64 id, bool with_changes)
 	MlcSiteRow *row;
 
 	if (!find(&work, "merge_rejected", "SELECT", "rejected", id))
-		return false;
+		return is_settled(id);
 	if (with_changes)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),

@@ -17,7 +17,10 @@
  */
 extern bool mlc_patch_undo(int64 id);
 
-/* Brings the row to the state that the others have.  It is for the table's owner. */
+/*
+ * Brings the row to the state that the others have.  It is for the table's owner.  At a
+ * site it also returns true for a record that is gone.
+ */
 extern bool mlc_patch_retry(int64 id, bool with_changes);
 
 #endif							/* MLC_SITE_PATCH_H */

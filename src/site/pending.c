@@ -136,7 +136,8 @@ retry(void *argument)
 	if (mlc_site_store_write(rows) != NIL)
 		write_with_others(&work->self, row);
 	if (row->error)
-		ereport(ERROR, (errcode(row->sqlstate), errmsg("%s", row->error)));
+		ereport(ERROR, (errcode(row->sqlstate), errmsg("%s", row->error),
+						errhint("If the value is from before a migration: " MLC_SITE_REPAIR_ADVICE ".")));
 	if (work->self.takes_part)
 		mlc_site_apply_require_sealed(rows);
 	mlc_site_row_written(row);

@@ -2,7 +2,7 @@
 import time
 
 from application import (SLOW_TO_VACUUM, VACUUM_PID, attach, like_two_posts, merge,
-                         open_transaction, start_autovacuum, waiters, writers)
+                         open_transaction, start_autovacuum, writers)
 from world import Site, agreed, apart, connect, same, settle, until
 
 BOTH = ams, fra = [Site(name, SLOW_TO_VACUUM + attach("post", n="sum")) for name in ("ams", "fra")]
@@ -45,11 +45,12 @@ def test_a_batch_that_waits_holds_no_other_row() -> None:
 
 
 def test_writers_that_only_lock_the_row() -> None:
-    with writers([ams] * 4, lambda: "SELECT FROM post WHERE id = 60 FOR UPDATE;"
-                 "SELECT pg_sleep(0.2)"):
-        until("the queue", lambda: waiters(ams) > 1)
-        fra("UPDATE post SET n = 1 WHERE id = 60")
-        until("the batch", lambda: ams("SELECT n FROM post WHERE id = 60"))
+    for mode in "UPDATE", "SHARE":
+        with writers([ams] * 4, lambda: f"SELECT FROM post WHERE id = 60 FOR {mode};"
+                     "SELECT pg_sleep(0.1 + random() / 10)") as done:
+            until("the writers", lambda: done)
+            fra("UPDATE post SET note = %s WHERE id = 60", mode)
+            until("the batch", lambda: ams("SELECT note = %s FROM post WHERE id = 60", mode))
 
 
 def test_an_owner_without_privileges() -> None:

@@ -101,6 +101,31 @@ def test_refused_rows_follow_the_migration() -> None:
     same(rows("tag"), ["(1,longer,20)"])
 
 
+def test_and_so_they_do_if_only_a_constraint_goes() -> None:
+    migration = "ALTER TABLE memo ALTER body DROP NOT NULL;"
+    share("memo", "body text NOT NULL")
+    ams(migration + "INSERT INTO memo VALUES (1)")
+    entry = until("the refusal", lambda: fra("SELECT id FROM mlcache.rejected"))
+    fra(migration)
+    until("the row", lambda: fra("SELECT count(*) FROM memo"))
+    same([refusal(fra, "SELECT mlcache.retry(%s)", each) for each in (entry, entry + 99)],
+         [None, "42704"])
+
+
+def test_retry_says_how_to_mend_a_former_label_or_fraction() -> None:
+    migration = "ALTER TYPE mood RENAME VALUE 'up' TO 'glad'; ALTER TABLE face ALTER n TYPE int"
+    for site in BOTH:
+        site("CREATE TYPE mood AS ENUM ('up')")
+    share("face", "m mood, n numeric", "(1, NULL, 1.4)", n="sum")
+    ams(migration)
+    old_site_writes("UPDATE face SET n = n + 1.4; INSERT INTO face VALUES (2, 'up', 0)")
+    fra(migration)
+    same(refusal(ams, "SELECT mlcache.retry(id) FROM mlcache.rejected"), "22P02")
+    assert "HINT:  If the value is from before a migration" in ams.server.log()
+    fra("SELECT mlcache.site_audit('face', repair => true)")
+    same(rows("face"), ["(1,,3)", "(2,glad,0)"])
+
+
 def test_a_wider_key() -> None:
     share("task", "tenant int NOT NULL, n int", "(1, 7, 0), (2, 8, 0), (3, 9, 0)", n="sum")
     ams("UPDATE task SET n = n + 1; DELETE FROM task WHERE id = 3;" + rekey("task", "")
