@@ -21,6 +21,7 @@
 #include "common/hashfn.h"
 #include "merge/table.h"
 #include "miscadmin.h"
+#include "nodes/parsenodes.h"
 #include "pgstat.h"
 #include "shm/segment.h"
 #include "site/pause.h"
