@@ -84,7 +84,7 @@ recover(MlcLink *link, List *replies)
 static int
 patience_with(const MlcLockServers *servers, MlcLink *link)
 {
-	if (link == servers->own || !IsBackgroundWorker || mlc_registry_keeper()->pid != MyProcPid)
+	if (link == servers->own || MyBackendType != B_BG_WORKER || mlc_registry_keeper()->pid != MyProcPid)
 		return INT_MAX;
 	return (int) (mlc_registry_shortest_ttl() / 8 / list_length(servers->others)) + 1;
 }
