@@ -143,7 +143,7 @@ target_timeout(MlcTarget *target)
 	}
 	else if (target->awaits != 0)
 		return OPENING_POLL;
-	else if (target->state != MLC_TARGET_PAUSED)
+	else if (!target->server->paused)
 		return TimestampDifferenceMilliseconds(GetCurrentTimestamp(), target->retry_at) + 1;
 	return MLC_RELAY_IDLE;
 }
