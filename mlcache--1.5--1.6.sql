@@ -7,10 +7,11 @@
 
 -- Servers
 
-CREATE FUNCTION mlcache.set_servers(key text, servers name[]) RETURNS int
+CREATE FUNCTION mlcache.set_servers(key text, servers name[], relation regclass DEFAULT NULL)
+RETURNS int
 AS 'MODULE_PATHNAME', 'mlc_sql_set_servers'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
-COMMENT ON FUNCTION mlcache.set_servers(text, name[])
+COMMENT ON FUNCTION mlcache.set_servers(text, name[], regclass)
 IS 'gives the rules or the document with this key or tag other servers, or with NULL all; returns how many rules';
 
 -- Locks and audits

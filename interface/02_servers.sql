@@ -81,8 +81,9 @@ ALTER TABLE mlcache.http_owner REPLICA IDENTITY FULL;
 REVOKE ALL ON mlcache.http_owner FROM PUBLIC;
 GRANT SELECT ON mlcache.http_owner TO pg_database_owner;
 
-CREATE FUNCTION mlcache.set_servers(key text, servers name[]) RETURNS int
+CREATE FUNCTION mlcache.set_servers(key text, servers name[], relation regclass DEFAULT NULL)
+RETURNS int
 AS 'MODULE_PATHNAME', 'mlc_sql_set_servers'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
-COMMENT ON FUNCTION mlcache.set_servers(text, name[])
+COMMENT ON FUNCTION mlcache.set_servers(text, name[], regclass)
 IS 'gives the rules or the document with this key or tag other servers, or with NULL all; returns how many rules';

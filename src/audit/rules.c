@@ -113,8 +113,9 @@ check_servers(List **findings, const MlcRule *rule)
 		redis = list_concat(redis, http);
 	mlc_finding_add(findings, MLC_FINDING_NO_SERVER, rule->key,
 					psprintf("It names the server \"%s\", which does not exist. A server that has replaced it gets none of the rule's changes.", lost),
-					psprintf("SELECT mlcache.set_servers(%s, %s); -- with all servers that cache its keys",
-							 quote_literal_cstr(rule->key), redis != NIL ? mlc_spi_texts(redis) : "NULL"));
+					psprintf("SELECT mlcache.set_servers(%s, %s, %s); -- with all servers that cache its keys",
+							 quote_literal_cstr(rule->key), redis != NIL ? mlc_spi_texts(redis) : "NULL",
+							 mlc_hint_regclass(rule->relid)));
 }
 
 static void

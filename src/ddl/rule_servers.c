@@ -22,6 +22,7 @@
 #include "ddl/purge.h"
 #include "ddl/ready.h"
 #include "ddl/rule_servers.h"
+#include "decode/rulebook.h"
 #include "foreign/foreign.h"
 #include "miscadmin.h"
 #include "redis/server.h"
@@ -55,17 +56,23 @@ lock_strong_writers(List *rules)
 
 /* The rules with this key or tag, and the sources of a document among them. */
 static List *
-owned_rules(const char *key)
+owned_rules(const char *key, Oid relid)
 {
 	List	   *every = mlc_rule_every();
 	List	   *rules = NIL;
 
 	foreach_ptr(MlcRule, rule, every)
 	{
-		if (mlc_rule_is_source(rule) || strcmp(rule->key, key) != 0)
+		if (mlc_rule_is_source(rule) || strcmp(rule->key, key) != 0 ||
+			(OidIsValid(relid) && rule->relid != relid))
 			continue;
 		if (!mlc_is_table_owner(rule->relid, GetUserId()))
 			aclcheck_error(ACLCHECK_NOT_OWNER, OBJECT_TABLE, get_rel_name(rule->relid));
+		if (rules != NIL && !equal(mlc_rulebook_servers_of(rule), mlc_rulebook_servers_of(linitial(rules))))
+			ereport(ERROR,
+					(errcode(ERRCODE_AMBIGUOUS_PARAMETER),
+					 errmsg("the cache rules with '%s' have different servers", key),
+					 errhint("Choose one by its table, with the argument \"relation\".")));
 		foreach_ptr(MlcRule, part, every)
 		{
 			if (part == rule || part->document == rule->id)
@@ -81,9 +88,9 @@ owned_rules(const char *key)
 }
 
 int
-mlc_rule_servers_set(const char *key, char **servers, int nservers)
+mlc_rule_servers_set(const char *key, Oid relid, char **servers, int nservers)
 {
-	List	   *rules = owned_rules(key);
+	List	   *rules = owned_rules(key, relid);
 	List	   *names = NIL;
 	List	   *ids = NIL;
 	int			count = 0;
@@ -91,7 +98,7 @@ mlc_rule_servers_set(const char *key, char **servers, int nservers)
 	mlc_ready_servers(servers, nservers, ((MlcRule *) linitial(rules))->tag ? NULL : key);
 	lock_strong_writers(rules);
 	LockRelationOid(mlc_rule_relid(), ShareUpdateExclusiveLock);
-	foreach_ptr(MlcRule, rule, owned_rules(key))
+	foreach_ptr(MlcRule, rule, owned_rules(key, relid))
 	{
 		ids = lappend(ids, psprintf("%d", rule->id));
 		if (mlc_rule_is_source(rule))

@@ -218,7 +218,7 @@ remember(MlcTarget *target, List *rules, bool only)
 }
 
 static List *
-rules_with_keys(MlcTarget *target)
+rules_with_keys(const MlcTarget *target)
 {
 	List	   *rules = NIL;
 
@@ -234,12 +234,10 @@ rules_with_keys(MlcTarget *target)
 }
 
 static bool
-is_in_use(const char *signature)
+is_in_use(const MlcTarget *target, const char *signature)
 {
-	foreach_ptr(MlcRelayRule, rule, mlc_rulebook_all())
+	foreach_ptr(MlcRelayRule, rule, rules_with_keys(target))
 	{
-		if (rule->template == NULL || rule->gone)
-			continue;
 		if (strcmp(rule->signature, signature) == 0 || strcmp(rule->key, signature) == 0)
 			return true;
 	}
@@ -248,11 +246,11 @@ is_in_use(const char *signature)
 
 /* If a column changed its type while no relay ran, only the server knows the old one. */
 static void
-note_former(const char *signature, List *rules)
+note_former(const MlcTarget *target, const char *signature, List *rules)
 {
 	MlcTemplate *template = mlc_keytype_parse(signature);
 
-	if (template == NULL || template->untyped || is_in_use(signature))
+	if (template == NULL || template->untyped || is_in_use(target, signature))
 		return;
 	foreach_ptr(MlcRelayRule, rule, rules)
 	{
@@ -276,14 +274,14 @@ mlc_purge_remember(MlcTarget *target)
 	if (known == NULL)
 		return false;
 	for (size_t i = 0; i < known->nelements; i++)
-		note_former(known->elements[i]->str, rules);
+		note_former(target, known->elements[i]->str, rules);
 	return remember(target, rules, false);
 }
 
 MlcCall *
 mlc_purge_forget(MlcTarget *target, const char *signature)
 {
-	if (is_in_use(signature))
+	if (is_in_use(target, signature))
 		return NULL;
 	foreach_ptr(MlcRelayRule, rule, mlc_rulebook_all())
 	{

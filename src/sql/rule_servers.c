@@ -15,15 +15,16 @@
 
 PG_FUNCTION_INFO_V1(mlc_sql_set_servers);
 
-/* mlcache.set_servers(key, servers) returns how many rules have that key or tag. */
+/* mlcache.set_servers(key, servers, relation) returns how many rules it has chosen. */
 Datum
 mlc_sql_set_servers(PG_FUNCTION_ARGS)
 {
 	char	   *key = mlc_arg_required(fcinfo, 0, "key");
+	Oid			relid = PG_ARGISNULL(2) ? InvalidOid : PG_GETARG_OID(2);
 	char	  **servers = NULL;
 	int			nservers = mlc_arg_names(fcinfo, 1, "servers", &servers);
 
 	mlc_segment_require();
 	PreventCommandIfReadOnly("set_servers()");
-	PG_RETURN_INT32(mlc_rule_servers_set(key, servers, nservers));
+	PG_RETURN_INT32(mlc_rule_servers_set(key, relid, servers, nservers));
 }

@@ -106,8 +106,15 @@ store('own:1');
 apply($change);
 is(holders('own:1'), '1 0', 'which gets no more');
 
-$t->sql('CREATE ROLE stranger');
+$t->sql(<<'SQL');
+CREATE ROLE stranger;
+SELECT mlcache.attach('item', tag => 'shared', servers => '{redis}');
+SELECT mlcache.attach('fence', tag => 'shared');
+SELECT mlcache.set_servers('shared', '{redis2}', 'item');
+SQL
+is($t->sql("SELECT count(servers) FROM mlcache.rules WHERE tag = 'shared'"), 1, 'one of two rules with a tag can be chosen');
 for ([ "SET ROLE stranger; SELECT mlcache.set_servers('own:{id}', NULL)", qr/must be owner/ ],
+	[ "SELECT mlcache.set_servers('shared', NULL)", qr/different servers/ ],
 	[ "SELECT mlcache.set_servers('none', NULL)", qr/no cache rule/ ],
 	[ "SELECT mlcache.set_servers('own:{id}', '{none}')", qr/does not exist/ ])
 {
@@ -115,6 +122,8 @@ for ([ "SET ROLE stranger; SELECT mlcache.set_servers('own:{id}', NULL)", qr/mus
 }
 
 $t->sql('DROP SERVER redis');
+$t->wait_for('its cleaning', sub { !$t->redis->command('EXISTS', 'mlc:state:' . $t->ns) });
+is(holders('own:1'), '1 0', 'a dropped server keeps the keys of a rule that had left it');
 is($t->sql($findings), 'doc:{id}', 'a rule that has lost its server is a finding');
 apply($t->sql($findings =~ s/subject/advice/r));
 is($t->sql($findings), '', 'which its advice ends');
