@@ -214,3 +214,15 @@ mlc_backlog_list(MlcBacklog *backlog)
 		keys = lappend(keys, dlist_container(WaitingKey, link, iter.cur)->key);
 	return keys;
 }
+
+void
+mlc_backlog_remove(MlcBacklog *backlog, const char *key)
+{
+	WaitingKey *waiting = hash_search(backlog->keys, key, HASH_FIND, NULL);
+
+	Assert(backlog->offered == 0);
+	if (waiting == NULL)
+		return;
+	dlist_delete(&waiting->link);
+	hash_search(backlog->keys, key, HASH_REMOVE, NULL);
+}

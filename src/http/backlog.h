@@ -60,4 +60,7 @@ extern void mlc_backlog_rewind(MlcBacklog *backlog, uint64 now);
 /* The keys that wait, as strings that the backlog owns.  "" stands for all pages. */
 extern List *mlc_backlog_list(MlcBacklog *backlog);
 
+/* Takes a key out, if it waits.  None may be on offer. */
+extern void mlc_backlog_remove(MlcBacklog *backlog, const char *key);
+
 #endif							/* MLC_HTTP_BACKLOG_H */

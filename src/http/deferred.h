@@ -21,7 +21,7 @@ typedef struct MlcRedisProgress
 {
 	XLogRecPtr	applied;		/* by every Redis that is waited for */
 	XLogRecPtr	deleted;		/* the same, with all repeated deletions */
-	bool		any_given_up;
+	bool		any_given_up;	/* or still being purged */
 } MlcRedisProgress;
 
 typedef struct MlcDeferred

@@ -36,6 +36,7 @@
 
 #define FIRST_BACKOFF 50		/* ms */
 #define LONGEST_RETRY_AFTER 3600	/* s */
+#define TOO_MANY_KEYS "More keys were waiting than its backlog holds."
 #define KEY_SIZE 330			/* bytes in a backlog, roughly */
 #define SAVE_DISTANCE 1000		/* ms */
 #define LONGEST_POLL 20			/* ms, while there is work */
@@ -139,14 +140,27 @@ mlc_purger_rewind(MlcPurger *purger, XLogRecPtr position)
 	mlc_backlog_rewind(&purger->changes, position);
 }
 
+static void
+log_repeated_purge(MlcPurger *purger, const char *reason)
+{
+	if (mlc_throttle_admits(&purger->throttle, reason))
+		ereport(LOG,
+				(errmsg("mlcache: all pages of server \"%s\" are to be purged again", purger->server->name),
+				 errdetail("%s", reason)));
+}
+
 /* Has the keys purged once more; NIL stands for all pages. */
 static void
 queue_again(MlcPurger *purger, List *keys, MlcBacklog *backlog, uint64 now, uint64 due, uint64 mark)
 {
+	bool		had_all = mlc_backlog_has_all(backlog);
+
 	if (keys == NIL)
 		mlc_backlog_add(backlog, NULL, now, due, mark, 0);
 	foreach_ptr(char, key, keys)
 		mlc_backlog_add(backlog, key, now, due, mark, purger->server->backlog);
+	if (keys != NIL && !had_all && mlc_backlog_has_all(backlog))
+		log_repeated_purge(purger, TOO_MANY_KEYS);
 }
 
 /* ---- deferred keys ---- */
@@ -157,7 +171,7 @@ deferred_keys(MlcPurger *purger, int64 until)
 	return mlc_deferred_keys(&purger->deferred, until, purger->context);
 }
 
-/* These keys fall due no faster than they came, so only memory limits them. */
+/* Each change purges its key at once, so only the last one needs another purge. */
 void
 mlc_purger_defer(MlcPurger *purger, const char *text, size_t len, XLogRecPtr commit, int64 until)
 {
@@ -167,7 +181,10 @@ mlc_purger_defer(MlcPurger *purger, const char *text, size_t len, XLogRecPtr com
 	if (commit <= purger->heard || (text && len == 0))
 		return;
 	if (text)
+	{
 		mlc_provider_spell(text, len, key);
+		mlc_backlog_remove(deferred_keys(purger, until), key);
+	}
 	mlc_backlog_add(deferred_keys(purger, until), text ? key : NULL, purger->heard, commit, 0,
 					Max(purger->server->backlog, (int) room));
 }
@@ -186,37 +203,48 @@ static void
 repeat_deferred(MlcPurger *purger, List *keys)
 {
 	TimestampTz now = GetCurrentTimestamp();
-	const char *reason = "Redis could serve old data until now, for keys that are not known.";
 
-	if (keys == NIL && mlc_throttle_admits(&purger->throttle, reason))
-		ereport(LOG,
-				(errmsg("mlcache: all pages of server \"%s\" are purged again", purger->server->name),
-				 errdetail("%s", reason)));
+	if (keys == NIL)
+		log_repeated_purge(purger, "Redis could serve old data until now, for keys that are not known.");
 	queue_again(purger, keys, &purger->repeats, now - 1,
 				TimestampTzPlusMilliseconds(now, purger->server->repeat_after), purger->heard);
 	take_back_progress(purger, purger->heard - 1);
 }
 
+/* Many may fall due at once.  They get half of the room for repeats; false: that is taken. */
+static bool
+release(MlcPurger *purger, MlcDeferred *deferred, XLogRecPtr clock)
+{
+	while (mlc_backlog_is_due(&deferred->keys, clock))
+	{
+		long		room = (purger->server->backlog + 1) / 2 - hash_get_num_entries(purger->repeats.keys);
+		List	   *keys;
+
+		if (room <= 0)
+			return false;
+		keys = mlc_backlog_offer(&deferred->keys, clock, (int) room, PG_INT32_MAX);
+
+		/* Where the first purge has not begun, that one is late enough. */
+		if (deferred->until == MLC_UNTIL_RETURN ||
+			purger->changes.offered_at > mlc_backlog_settled(&deferred->keys, clock))
+			repeat_deferred(purger, keys);
+		mlc_backlog_done(&deferred->keys);
+	}
+	return true;
+}
+
 void
 mlc_purger_release(MlcPurger *purger, const MlcRedisProgress *redis)
 {
+	bool		all_fit = true;
+
 	purger->lacks_redis = redis->any_given_up;
 	foreach_ptr(MlcDeferred, deferred, purger->deferred)
-	{
-		XLogRecPtr	clock = mlc_deferred_clock(deferred, redis);
-
-		while (mlc_backlog_is_due(&deferred->keys, clock))
-		{
-			/* Where the first purge has not begun, that one is late enough. */
-			bool		needed = deferred->until == MLC_UNTIL_RETURN ||
-			purger->changes.offered_at > mlc_backlog_settled(&deferred->keys, clock);
-			List	   *keys = mlc_backlog_offer(&deferred->keys, clock, PG_INT32_MAX, PG_INT32_MAX);
-
-			if (needed)
-				repeat_deferred(purger, keys);
-			mlc_backlog_done(&deferred->keys);
-		}
-	}
+		all_fit &= release(purger, deferred, mlc_deferred_clock(deferred, redis));
+	if (all_fit)
+		purger->crowded_since = 0;
+	else if (purger->crowded_since == 0)
+		purger->crowded_since = GetCurrentTimestamp();
 }
 
 static void
@@ -289,7 +317,7 @@ static void
 log_purge(MlcPurger *purger)
 {
 	const MlcHttpServer *server = purger->server;
-	const char *reason = purger->reason ? purger->reason : "More keys were waiting than its backlog holds.";
+	const char *reason = purger->reason ? purger->reason : TOO_MANY_KEYS;
 
 	if (server->provider->is_cdn && !server->all_key)
 		ereport(LOG,
@@ -486,6 +514,8 @@ tell_lag(MlcPurger *purger)
 	double		age = mlc_backlog_age(&purger->changes);
 	double		late = mlc_backlog_age(&purger->repeats) - server->repeat_after;
 
+	if (purger->crowded_since != 0)
+		late += (GetCurrentTimestamp() - purger->crowded_since) / 1000.0;
 	age = Max(age, late);
 	if (mlc_alert_lag == 0 || age <= mlc_alert_lag ||
 		((purger->down || server->is_foreign) && !server->paused))

@@ -36,6 +36,7 @@ typedef struct MlcPurger
 	MlcBacklog	repeats;		/* due a while after their first purge */
 	MlcBacklog	overtaken;		/* due when the gateways behind have caught up */
 	List	   *deferred;		/* of MlcDeferred; they become repeats */
+	TimestampTz crowded_since;	/* due ones wait for room there; 0: none do */
 	bool		lacks_redis;	/* one is given up, */
 	bool		lacked_redis;	/* or was when the last call began */
 

@@ -21,6 +21,7 @@
 
 #include "base/delays.h"
 #include "base/list.h"
+#include "catalog/partition.h"
 #include "decode/intake.h"
 #include "decode/large.h"
 #include "deliver/frontier.h"
@@ -33,6 +34,7 @@
 #include "http/purger.h"
 #include "relay/edge.h"
 #include "storage/ipc.h"
+#include "utils/lsyscache.h"
 #include "utils/memutils.h"
 
 #define FAREWELL 2000			/* ms */
@@ -103,29 +105,41 @@ sent_under(const MlcRule *rule)
 	return mlc_rulebook_enter(document ? document : rule);
 }
 
+static Oid
+root_of(Oid relid)
+{
+	List	   *ancestors = get_rel_relispartition(relid) ? get_partition_ancestors(relid) : NIL;
+
+	return ancestors != NIL ? llast_oid(ancestors) : relid;
+}
+
 static void
 find_lingering_tables(List *rules)
 {
+	List	   *roots = NIL;
+
 	longest_stale = 0;
 	foreach_ptr(MlcRule, rule, rules)
 	{
 		sent_under(rule)->table_stale = 0;
 		sent_under(rule)->table_deletes = false;
+		roots = lappend_oid(roots, root_of(rule->relid));
 	}
 	foreach_ptr(MlcRule, rule, rules)
 	{
 		MlcRule    *main_rule = mlc_rule_by_id(sent_under(rule)->id);
 		int64		stale = main_rule ? main_rule->stale : 0;
 		bool		deletes = main_rule && main_rule->template->verbatim;
+		Oid			root = root_of(rule->relid);
 
 		longest_stale = Max(longest_stale, stale);
-		foreach_ptr(MlcRule, other, stale > 0 || deletes ? rules : NIL)
+		for (int i = 0; (stale > 0 || deletes) && i < list_length(rules); i++)
 		{
 			MlcRelayRule *copy;
 
-			if (other->relid != rule->relid)
+			if (list_nth_oid(roots, i) != root)
 				continue;
-			copy = sent_under(other);
+			copy = sent_under(list_nth(rules, i));
 			copy->table_stale = Max(copy->table_stale, stale);
 			copy->table_deletes |= deletes;
 		}
@@ -370,7 +384,7 @@ progress_of_redis(XLogRecPtr sent)
 	{
 		if (mlc_target_is_live(target))
 			redis.applied = Min(redis.applied, mlc_frontier_shown(target));
-		else if (target->state == MLC_TARGET_GIVEN_UP)
+		else if (target->state == MLC_TARGET_GIVEN_UP || mlc_target_is_emptying(target))
 			redis.any_given_up = true;
 		else if (!target->tenure->refused || !mlc_target_any_live())
 			redis.applied = InvalidXLogRecPtr;

@@ -69,6 +69,17 @@ class Late(Cdn, unittest.TestCase):
         applied(change(1))
         self.assertNotIn(EVERYTHING, self.purged())
 
+    def test_more_keys_than_the_backlog_fall_due_at_once(self) -> None:
+        self.prepare("SELECT mlcache.attach('maker', 'maker:{id}', action => 'delete')",
+                     delete_delays="10min")
+        self.define(backlog=2)
+        for maker in 1, 2, 1, 3:
+            applied(self.change(maker))
+        self.account.calls.clear()
+        configure("mlcache.delete_delays", "'1ms'")
+        self.assert_comes("maker:3")
+        self.assertEqual(self.account.calls, [["maker:2"], ["maker:1"], ["maker:3"]])
+
     def add_redis(self, url: str) -> None:
         sql("CREATE SERVER second FOREIGN DATA WRAPPER mlcache OPTIONS (url %s)", url)
         self.addCleanup(sql, "DROP SERVER second")
