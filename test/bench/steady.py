@@ -3,6 +3,7 @@ import subprocess
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from pathlib import Path
 
 from harness import BINDIR, REPETITIONS, WORK, Database, Table, create_table, redis_client, wait_for
 from waits import TRIP_US, dials
@@ -34,8 +35,8 @@ def round_trips(db: Database, sql: str) -> float:
     times = []
     for _ in range(3):
         time.sleep(0.35)
-        db.run(sql)
         began = time.monotonic()
+        db.run(sql)
         db.wait_applied(db.value('SELECT mlcache.last_commit_version()'))
         times.append(time.monotonic() - began)
     return min(times) / TRIP
@@ -67,18 +68,17 @@ def run(db: Database) -> None:
     dials[TRIP_US] = int(TRIP * 1e6)
     for name, sql in OPERATIONS.items():
         trips.add(name, round_trips(db, sql))
-    time.sleep(LAST_DELAY)
     for table in 'ruled', 'unruled':
-        with subprocess.Popen([f'{BINDIR}/pgbench', '-n', '-f-', f'-R{RATE}', '-T3600'],
-                              stdin=subprocess.PIPE, text=True) as writer:
-            assert writer.stdin
-            writer.stdin.write(f'\\set id random(1, 1000)\nUPDATE {table} SET v = 1 WHERE id = :id')
-            writer.stdin.close()
+        time.sleep(LAST_DELAY + 1)      # Earlier deletions would pass for the one that is measured.
+        script = Path(WORK, 'steady.pgbench')
+        script.write_text(f'\\set id random(1, 1000)\nUPDATE {table} SET v = 1 WHERE id = :id;\n')
+        with subprocess.Popen([f'{BINDIR}/pgbench', '-nf', script, f'-R{RATE}', '-T999']) as writer:
             try:
                 for _ in range(REPETITIONS):
                     delays.add(f'last deletion is late, writes to {table}', 1000 * lateness(db))
                 for _ in range(REPETITIONS):
                     delays.add(f'caught up until armed, writes to {table}', 1000 * until_armed(db))
+                assert writer.poll() is None, 'the writer has ended'
             finally:
                 writer.terminate()
     trips.print(digits=1)

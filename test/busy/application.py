@@ -26,6 +26,7 @@ from kinds import KINDS, Kind, Read, cache_aside
 
 ROWS = 200
 UNTOUCHED = ROWS            # No writer gets that far.
+SLOW_LOAD, LAST_DELAY = 0.4, 1.9    # seconds
 OUTAGES = (psycopg2.Error, redis.RedisError, redis.exceptions.RedisClusterException, OSError,
            HTTPException)
 
@@ -141,11 +142,25 @@ class Application:
             self.current += 1
         return self.current - 1
 
-    def change(self, row: int) -> None:
-        """Strong commits fail while Redis is away."""
+    def change(self, row: int) -> list[str]:
+        """Returns the exact kinds that were stale just after their commit."""
+        stale = []
         for kind in KINDS:
-            with suppress(psycopg2.OperationalError):
-                self.sql(f"UPDATE {kind.name} SET n = n + 1 WHERE id = {row}")
+            self.sql(f"UPDATE {kind.name} SET n = n + 1 WHERE id = {row}")
+            if kind.exact and self.judge(kind, row) == "stale":
+                stale.append(kind.name)
+        return stale
+
+    def store_late(self, row: int) -> None:
+        """A slow reader stores an old row, and a page is made of it."""
+        update = f"UPDATE page SET n = n + 1 WHERE id = {row} RETURNING n"
+        began = time.monotonic()
+        value = self.sql(update)[0]
+        time.sleep(SLOW_LOAD)
+        self.redis.set(f"page:{row}", value - 1)
+        self.page(row)
+        if time.monotonic() - began > LAST_DELAY:    # That is too slow for the promise.
+            self.sql(update)
 
     def faults(self, row: int) -> dict[str, str]:
         """The kinds that give no right hit for this row, and what they do instead."""

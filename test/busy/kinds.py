@@ -14,6 +14,7 @@ class Kind(NamedTuple):
     name: str
     rule: str               # $ stands for the name
     read: Callable[[Application, str, int], Read]
+    exact: bool = False     # A read shows every commit that has returned.
 
 
 def attach(options: str = "") -> str:
@@ -60,13 +61,9 @@ def by_result_cache(app: Application, name: str, row: int) -> Read:
     return value, app.sql(hits) > before
 
 
-def by_events(app: Application, name: str, row: int) -> Read:
-    """A near cache that is not strong follows the stream."""
-    return by_client("near", near=True)(app, name, row)
-
-
-def held(app: Application, name: str, row: int) -> Read:
-    return by_client("redis" if app.is_cluster else "near")(app, name, row)
+def near(app: Application, name: str, row: int) -> Read:
+    """Strong keys are held, and others follow the events.  No key of a cluster is kept."""
+    return by_client("redis" if app.is_cluster else "near", near=True)(app, name, row)
 
 
 def under_lock(app: Application, name: str, row: int) -> Read:
@@ -80,7 +77,7 @@ GET = "mlcache.get('$:#')"
 KINDS = [
     Kind("eventual", attach(), by_client("redis")),
     Kind("weak", attach(", consistency => 'weak'"), in_sql(GET)),
-    Kind("strong", attach(", consistency => 'strong'"), in_sql(GET)),
+    Kind("strong", attach(", consistency => 'strong'"), in_sql(GET), exact=True),
     Kind("updated", attach(", action => 'update'"), by_client("redis")),
     Kind("replicated", attach(", action => 'replicate'"), by_plain_get),
     Kind("refreshed", attach(", action => 'refresh', stale => '1 s'"), by_client("redis")),
@@ -91,10 +88,10 @@ KINDS = [
          " query => 'SELECT n FROM link JOIN $ USING (id) WHERE k = {k}')", by_client("redis")),
     Kind("watched", "SELECT mlcache.watch('$')",
          in_sql("mlcache.query('SELECT n FROM $ WHERE id = #')")),
-    Kind("reported", "SELECT mlcache.cache_results()", by_result_cache),
-    Kind("followed", attach(), by_events),
-    Kind("held", attach(", consistency => 'strong'"), held),
-    Kind("locked", attach(), under_lock),
+    Kind("reported", "SELECT mlcache.cache_results()", by_result_cache, exact=True),
+    Kind("followed", attach(), near),
+    Kind("held", attach(", consistency => 'strong'"), near, exact=True),
+    Kind("locked", attach(), under_lock, exact=True),
     Kind("replayed", attach(), in_sql(GET, "standby")),
     Kind("page", "SELECT mlcache.attach('$', '$:{id}', action => 'delete')",
          lambda app, _, row: app.page(row)),

@@ -66,12 +66,7 @@ $t->loses_late_set('when the state of its master moves away', fault => sub {
 });
 spares_others('when states move');
 
-my $added = $cluster->start_node;
-
-$cluster->meet($added);
-$cluster->wait_for('the new node', sub { !grep { !MlcCluster::knows($_, 4) } $cluster->running });
-$cluster->wait_for('its map', sub { $added->command('CLUSTER', 'INFO') =~ /cluster_state:ok/ });
-move_late_set($added, sub {
+move_late_set($cluster->add_node, sub {
 	$t->is_soon("SELECT count(*) FROM mlcache.health() WHERE finding = 'deletion overdue'", 1,
 		'a key on a master that no map has yet is a finding');
 });

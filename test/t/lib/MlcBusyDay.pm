@@ -53,7 +53,7 @@ sub create_servers
 	$self->create_server($self->{server_options});
 	$self->sql('CREATE SERVER web FOREIGN DATA WRAPPER mlcache'
 		  . " OPTIONS (url 'http://127.0.0.1:$self->{ports}{nginx}/mlcache', kind 'nginx')");
-	$self->add_server('spare') if $self->{layout} eq 'two servers';
+	($self->{spare}) = $self->add_server('spare') if $self->{layout} eq 'two servers';
 	return;
 }
 
@@ -187,27 +187,21 @@ sub releases_wal
 	return;
 }
 
-sub owes_deletions
-{
-	my ($self, $version) = @_;
-
-	return grep { $_ ne '' && $_ lt $version } map { $_->command('FCALL', 'mlc_repeat_from', 0, $self->ns) }
-	  $self->{layout} eq 'cluster' ? $self->redis->masters : $self->redis;
-}
-
 sub judge
 {
 	my ($self, $recipe) = @_;
 	my $name = $recipe->{name};
-	my $version = $self->sql('UPDATE link SET k = 1 WHERE k = 1; SELECT mlcache.last_commit_version()');
 	my $faults = sub { $self->faults };
 
 	$self->is_soon($faults, '{}', "$name: what was cached before is right, and hits") if $self->{row};
 	$self->{row} = $self->ask('move_on');
 	$self->is_soon($faults, '{}', "$name: so is what was written meanwhile");
-	$self->ask('change', $self->{row});
-	$self->is_soon($faults, '{}', "$name: and a later change");
-	$self->ok_soon(sub { !$self->owes_deletions($version) }, "$name: deletions are repeated");
+	$self->{spare}->command('SET', "page:$self->{row}", 'old') if $self->{spare};
+	is_deeply($self->ask('change', $self->{row}), [], "$name: exact reads show a later change at once");
+	$self->ask('store_late', $self->{row});
+	$self->is_soon($faults, '{}', "$name: the others follow, despite a late SET");
+	$self->is_soon(sub { $self->{spare}->command('EXISTS', "page:$self->{row}") }, 0, "$name: the other server follows")
+	  if $self->{spare};
 	push @{ $self->{ends} }, { name => $name, at => time, lsn => $self->node->lsn('insert') };
 	$self->releases_wal($WINDOW);
 	$self->is_soon($FINDINGS, '', "$name: health() is quiet");

@@ -84,6 +84,18 @@ sub start
 	return $self;
 }
 
+# A new master, which has no slots yet.
+sub add_node
+{
+	my ($self) = @_;
+	my $node = $self->start_node;
+
+	$self->meet($node);
+	$self->wait_for('the new node', sub { !grep { !knows($_, scalar @{ $self->{nodes} }) } $self->running });
+	$self->wait_for('its map', sub { $node->command('CLUSTER', 'INFO') =~ /cluster_state:ok/ });
+	return $node;
+}
+
 sub running { return grep { !$_->{gone} } @{ $_[0]->{nodes} } }
 
 # Every node that runs agrees that all slots are served; so many replicas follow.

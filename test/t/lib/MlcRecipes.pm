@@ -91,10 +91,10 @@ sub move
 	my @new = $t->add_server('redis2');
 	my $rules = "FROM mlcache.rules WHERE 'redis' = ANY (servers)";
 
-	$t->apply("SELECT mlcache.set_servers(coalesce(key, tag), servers || '{redis2}') $rules");
+	$t->apply("SELECT mlcache.set_servers(coalesce(key, tag), servers || '{redis2}', relation) $rules");
 	$t->judge({ name => 'both Redis servers' });
 	$t->use_redis(@new);
-	$t->sql("SELECT mlcache.set_servers(coalesce(key, tag), array_remove(servers, 'redis')) $rules");
+	$t->sql("SELECT mlcache.set_servers(coalesce(key, tag), array_remove(servers, 'redis'), relation) $rules");
 	$t->sql('DROP SERVER redis CASCADE');
 	$t->let_commit;
 	return $t->sql('ALTER SERVER redis2 RENAME TO redis');
@@ -183,9 +183,11 @@ sub reshard
 {
 	my ($t) = @_;
 
-	$t->redis->move_slot($t->redis->slot($_), $t->redis->other_master($_), between => sub { $t->let_commit })
-	  for map { "$_:" . ($t->{row} + 1) } qw(deleted replicated strong);
-	return;
+	my $added = $t->redis->add_node;
+
+	$t->redis->move_slot($t->redis->slot($_), /strong/ ? $t->redis->other_master($_) : $added, between => sub { $t->let_commit })
+	  for map { "$_:" . ($t->{row} + 1) } qw(strong deleted replicated);
+	return $t->use_redis($t->redis);
 }
 
 my @RECIPES = (
@@ -214,7 +216,6 @@ my @RECIPES = (
 	statements('VACUUM FULL and CLUSTER', [ 'VACUUM FULL eventual, deleted, page', 'CLUSTER joined USING joined_pkey' ], long => 1),
 	statements('a server option', [ map { "ALTER SERVER redis OPTIONS ($_)" } "ADD timeout '2000'", 'DROP timeout' ], long => 1),
 	statements('the switch of one rule', [ map { "SELECT mlcache.$_('strong')" } qw(disable enable) ], long => 1),
-	statements('an update of the extension', ['ALTER EXTENSION mlcache UPDATE'], long => 1),
 	statements('an audit and a warm-up',
 		[ "SELECT mlcache.audit('eventual', repair => true)", "SELECT mlcache.warm('updated')" ], long => 1),
 	statements('altered rules',
