@@ -191,10 +191,15 @@ ok($migration->start($rename), 'a writer that can no longer hear of it is waited
 $application->run(q{COMMIT PREPARED 'writer'});
 $migration->finish;
 is_cached('copy:1', '{"id":1,"stage":"s3","n":5}', 'and its row has the new name');
-$application->run('BEGIN; UPDATE purchase SET n = 6');
-ok($migration->start(q{BEGIN; ALTER TYPE stage RENAME VALUE 's3' TO 's4'; PREPARE TRANSACTION 'ddl'}), 'prepared DDL waits for writers');
-$application->run('COMMIT');
-is($migration->finish . $migration->error_of(q{COMMIT PREPARED 'ddl'}), '', 'and commits after them');
+SKIP:
+{
+	# A deferred trigger that catches an error trips the same assertion without mlcache.
+	skip 'PostgreSQL asserts that no subtransaction is rolled back during PREPARE', 2 if $t->sql('SHOW debug_assertions') eq 'on';
+	$application->run('BEGIN; UPDATE purchase SET n = 6');
+	ok($migration->start(q{BEGIN; ALTER TYPE stage RENAME VALUE 's3' TO 's4'; PREPARE TRANSACTION 'ddl'}), 'prepared DDL waits for writers');
+	$application->run('COMMIT');
+	is($migration->finish . $migration->error_of(q{COMMIT PREPARED 'ddl'}), '', 'and commits after them');
+}
 
 # ---------- partitions ----------
 
