@@ -232,6 +232,8 @@ mlc_audit_rule(MlcAudit *audit, MlcRule *rule)
 
 		try_part(&part);
 	}
+	if (audit->sample == 1 && audit->error == NULL && !audit->has_unloaded)
+		mlc_trouble_clear(MyDatabaseId, &mlc_rows_unaudited, rule->key);
 	MemoryContextSwitchTo(old);
 	MemoryContextDelete(context);
 }

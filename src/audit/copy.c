@@ -215,12 +215,32 @@ mlc_copy_needs_row(const MlcCopy *copy)
 	return copy->kind == MLC_GUARD_ABSENT || may_be_missing(copy);
 }
 
+/* Sets the cursor if the text is valid. */
+static void
+validate_json(void *arg)
+{
+	StringInfo	text = arg;
+
+	text->cursor = mlc_json_is_valid(text->data, text->len);
+}
+
 bool
 mlc_copy_is_json(const char *text, size_t len)
 {
-	return len <= MaxAllocSize / 2 &&
-		pg_verify_mbstr(GetDatabaseEncoding(), text, len, true) &&
-		mlc_json_is_valid(text, len);
+	StringInfoData json = {.data = unconstify(char *, text),.len = (int) len};
+	ErrorData  *error;
+
+	if (len > MaxAllocSize / 2 || !pg_verify_mbstr(GetDatabaseEncoding(), text, len, true))
+		return false;
+
+	/*
+	 * A value that is nested too deeply for the parser must not end the
+	 * audit.
+	 */
+	error = mlc_subxact_try_pure(validate_json, &json);
+	if (error && error->sqlerrcode != ERRCODE_STATEMENT_TOO_COMPLEX)
+		ReThrowError(error);
+	return json.cursor != 0;
 }
 
 typedef struct JsonComparison

@@ -28,7 +28,6 @@
 #include "rule/equal.h"
 #include "rule/hint.h"
 #include "rule/rule.h"
-#include "shm/trouble.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
@@ -438,19 +437,21 @@ load_keys(void *arg)
 	}
 }
 
+const MlcTroubleKind mlc_rows_unaudited = {.name = "keys not audited",.lifetime = 60};
+
 /* The auditor meets the same failure each second, so it logs only the first. */
 static void
-report_failure(const MlcRule *rule, const ErrorData *error)
+report_failure(const MlcRule *rule, const MlcCopy *copy, const ErrorData *error)
 {
-	static const MlcTroubleKind unaudited = {.name = "keys not audited",.lifetime = 60};
-	bool		is_new = mlc_trouble_report(MyDatabaseId, &unaudited, rule->key,
+	bool		is_new = mlc_trouble_report(MyDatabaseId, &mlc_rows_unaudited, rule->key,
 											"Its loader fails for keys that are cached, so they were not compared.",
 											psprintf("SELECT * FROM mlcache.audit(%s); -- warns of the error", mlc_hint_regclass(rule->relid)));
 
 	if (is_new || !IsBackgroundWorker)
 		ereport(WARNING,
 				(errcode(error->sqlerrcode),
-				 errmsg("keys of cache rule '%s' could not be audited: %s", rule->key, error->message)));
+				 errmsg("keys of cache rule '%s' could not be audited: %s", rule->key, error->message),
+				 errdetail("The first is \"%.*s\".", (int) copy->keylen, copy->key)));
 }
 
 void
@@ -490,7 +491,7 @@ mlc_rows_load(MlcRows *rows, MlcCopy *copies, int n)
 			ReThrowError(error);
 		keys.wanted[keys.next]->row.state = MLC_ROW_UNKNOWN;
 		if (!rows->has_failed)
-			report_failure(rows->rule, error);
+			report_failure(rows->rule, keys.wanted[keys.next], error);
 		rows->has_failed = true;
 	}
 	MemoryContextSwitchTo(old);

@@ -74,6 +74,10 @@ like($session->ask($t->sql("SELECT advice FROM mlcache.health() WHERE finding = 
 	qr/division by zero/, 'with advice that shows why');
 $t->sql("INSERT INTO broken VALUES (40); SELECT mlcache.audit('b', repair => true); DELETE FROM broken WHERE id = 40");
 is(has('violations'), 1, 'a repair that could not load a key leaves the finding');
+$t->sql("DELETE FROM broken; SELECT mlcache.audit('b'); INSERT INTO broken SELECT generate_series(2, 31)");
+is(has('keys not audited'), 0, 'an audit that loads every key ends the other');
+$redis->command('SET', 'a:3', '[' x 200_000);
+is($t->sql("SELECT key, class FROM mlcache.audit('a', repair => true)"), 'a:3|corrupt', 'a value that is too deep is a finding');
 
 # ---------- slow loaders ----------
 
