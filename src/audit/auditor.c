@@ -32,6 +32,7 @@
 #include "base/guc.h"
 #include "base/subxact.h"
 #include "commit/xact.h"
+#include "common/hashfn.h"
 #include "foreign/foreign.h"
 #include "miscadmin.h"
 #include "pgstat.h"
@@ -50,6 +51,7 @@
 #define STEPS_MAX 20			/* of the scan, a tick: Redis may be full of
 								 * what is not ours */
 #define LOGGED_MAX 10			/* findings a tick */
+#define REMEMBERED 4096			/* findings that were logged */
 #define PROBE_TIMEOUT 10000		/* ms */
 
 /* Where the scan of a server, or of a master of a cluster, stands. */
@@ -78,6 +80,22 @@ position_of(MlcLink *link)
 	return position;
 }
 
+/* Each is logged once a minute, or else the same few would use up the lines of every round. */
+static bool
+is_to_be_logged(const MlcFinding *finding)
+{
+	static uint64 remembered[REMEMBERED];
+	uint64		minute = mlc_clock_ms() / (SECS_PER_MINUTE * 1000);
+	uint64		seed = hash_bytes_extended((const unsigned char *) finding->server, (int) strlen(finding->server), minute);
+	uint64		hash = hash_bytes_extended((const unsigned char *) finding->key, (int) finding->keylen, seed);
+
+	if (logged >= LOGGED_MAX || remembered[hash % REMEMBERED] == hash)
+		return false;
+	remembered[hash % REMEMBERED] = hash;
+	logged++;
+	return true;
+}
+
 static void
 log_finding(void *arg, const MlcFinding *finding)
 {
@@ -86,7 +104,7 @@ log_finding(void *arg, const MlcFinding *finding)
 		return;
 	if (mlc_finding_is_violation(finding))
 		mlc_consistency_found(finding->rule->relid);
-	if (logged++ < LOGGED_MAX)
+	if (is_to_be_logged(finding))
 		ereport(LOG,
 				(errmsg("mlcache: cached copy \"%.*s\" on server \"%s\" is %s",
 						(int) finding->keylen, finding->key, finding->server,

@@ -105,14 +105,14 @@ $t->sql("CREATE SERVER away FOREIGN DATA WRAPPER mlcache OPTIONS (url '" . $firs
 $t->wait_armed('away');
 $first->kill9;
 $t->wait_state('down', 'away');
-spoil('a:2');
+spoil(map { "a:$_" } 2, 10 .. 39);
 my $position = $t->log_position;
 
-$t->set_conf('mlcache.audit_rate = 100');
+$t->set_conf('mlcache.audit_rate = 1000');
 like($session->ask("SET mlcache.audit_timeout = '5 s'; SELECT mlcache.audit('a')"),
 	qr/ERROR.*"away".*a:2 is stale on server redis/s, 'a server that is down hides no finding in the next');
-$t->ok_soon(sub { $t->count_log(qr/"a:2" on server/, $position) && $t->count_log(qr/"b:40" on server/, $position) },
-	'the auditor gets past it, and past the loader');
+$t->ok_soon(sub { !grep { !$t->count_log(qr/"$_" on server/, $position) } 'b:40', map { "a:$_" } 10 .. 39 },
+	'the auditor gets past it and past the loader, and logs each wrong key');
 $t->ok_soon(sub { seen('overdue') }, 'and calls its probes overdue');
 
 $session->quit;
