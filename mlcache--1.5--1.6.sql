@@ -16,6 +16,39 @@ IS 'gives the rules or the document with this key or tag other servers, or with 
 
 -- Locks and audits
 
+CREATE OR REPLACE FUNCTION mlcache.fence_check(name text, token bigint) RETURNS boolean
+LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+AS $$
+#variable_conflict use_column
+DECLARE
+	seen bigint;
+BEGIN
+	IF $1 IS NULL OR $2 IS NULL OR $2 OPERATOR(pg_catalog.<=) 0 THEN
+		RAISE EXCEPTION 'a fencing check needs a name and a token'
+			USING ERRCODE = 'null_value_not_allowed',
+				  HINT = 'The token is what mlcache.lock_acquire() returned. It is NULL if the lock was not free in time.';
+	END IF;
+	PERFORM mlcache.lock_check($2);
+	IF mlcache.fence_is_shared($2) THEN
+		INSERT INTO mlcache.fence_shared VALUES ($1, $2);
+	ELSE
+		-- the row stays locked until the transaction ends, changed or not
+		INSERT INTO mlcache.fence AS f VALUES ($1, $2)
+			ON CONFLICT (name) DO UPDATE SET token = excluded.token
+			WHERE f.token OPERATOR(pg_catalog.<) excluded.token;
+	END IF;
+	seen := mlcache.fence_rival($1, $2);
+	IF seen OPERATOR(pg_catalog.>) $2 THEN
+		RAISE EXCEPTION 'mlcache fencing: lock "%" has been held by somebody else since', $1
+			USING ERRCODE = 'ML002',
+				  DETAIL = pg_catalog.format('This token is %s, the newest seen is %s.', $2, seen),
+				  HINT = 'Take the lock again, and begin anew.';
+	END IF;
+	RETURN true;
+END
+$$;
+
 -- The result cache
 
 -- Write-back and sites

@@ -107,7 +107,7 @@ BEGIN
 	IF $1 IS NULL OR $2 IS NULL OR $2 OPERATOR(pg_catalog.<=) 0 THEN
 		RAISE EXCEPTION 'a fencing check needs a name and a token'
 			USING ERRCODE = 'null_value_not_allowed',
-				  HINT = 'The token is what mlcache.lock_acquire() returned.';
+				  HINT = 'The token is what mlcache.lock_acquire() returned. It is NULL if the lock was not free in time.';
 	END IF;
 	PERFORM mlcache.lock_check($2);
 	IF mlcache.fence_is_shared($2) THEN
