@@ -80,6 +80,7 @@ mlc_tier_third()
 	echo long:tap:{410,345,362,395,398,277,322,080,093,265,035,001,002,003,004,005,006,007,008,009,010,011,015,018,019}
 	echo long:plain:tap:{520,521,522,523}
 	echo long:plain:tap:543
+	echo long:plain:tap:511
 	echo long:tap:{030,031,034,038,060,082,100,101,102,103,104,106,133,170,230,231,233,272,275,423}
 
 	# 15.1 is the oldest release that conda-forge can install.
