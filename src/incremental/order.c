@@ -166,7 +166,13 @@ order_of_item(OrderLevel *level, const RangeTblEntry *rte)
 	RowOrder	rows = {ORDER_ARBITRARY, false};
 
 	if (rte->rtekind == RTE_SUBQUERY)
-		return order_of_query(level, rte->subquery);
+	{
+		rows = order_of_query(level, rte->subquery);
+
+		/* The statement's own plan scans a materialized CTE here. */
+		rows.is_new |= rte->ctename != NULL;
+		return rows;
+	}
 	if (rte->rtekind == RTE_CTE && !rte->self_reference)
 		return order_of_cte(level_above(level, rte->ctelevelsup), rte->ctename);
 	if (rte->rtekind != RTE_NAMEDTUPLESTORE)

@@ -253,6 +253,9 @@ inline_reference(RangeTblEntry *rte, List *ctes)
 		rte->rtekind = RTE_SUBQUERY;
 		rte->subquery = copyObjectImpl(cte->ctequery);
 		IncrementVarSublevelsUp((Node *) rte->subquery, (int) rte->ctelevelsup, 1);
+		if (cte->cterefcount <= 1)
+			rte->ctename = NULL;
+		return;
 	}
 }
 

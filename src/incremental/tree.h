@@ -17,7 +17,10 @@
 /* Returns why no part of a rewritten query can be maintained, or MLC_WHY_NONE. */
 extern MlcReasonCode mlc_tree_obstacle(Query *query);
 
-/* Returns a copy in which CTEs are subqueries where possible.  The query must have no obstacle. */
+/*
+ * Returns a copy in which CTEs are subqueries where possible.  Those that the planner would
+ * have materialized keep their "ctename".  The query must have no obstacle.
+ */
 extern Query *mlc_tree_normalize(Query *query);
 
 /* The expressions of the entry by which PostgreSQL 18 refers to a GROUP BY.  Otherwise NIL. */

@@ -140,6 +140,7 @@ my @unordered = (
 	"SELECT day FROM event WHERE day IN (SELECT k FROM $groups) LIMIT 1",
 	"SELECT k FROM $ranking JOIN event ON day = k",
 	"SELECT array_agg(k) FROM $ranking GROUP BY n ORDER BY n",
+	'WITH c AS (TABLE sale) SELECT id, (SELECT count(*) FROM c) FROM c LIMIT 4',
 	'SELECT DISTINCT id FROM (TABLE sale ORDER BY id DESC) s');
 my @ordered = (
 	"$count LIMIT 1",
