@@ -29,6 +29,7 @@
 #include "optimizer/tlist.h"
 #include "parser/parse_coerce.h"
 #include "parser/parse_oper.h"
+#include "parser/parsetree.h"
 #include "plan/ties.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
@@ -57,6 +58,7 @@ static const ExactSum exact_sums[] = {
 
 typedef struct LevelRewrite
 {
+	List	   *rtable;			/* of the level as it was */
 	List	   *partials;		/* MlcPartials so far */
 	List	   *grouped;		/* the expressions that the level groups by */
 	int			grouping;		/* the entry that lists them, or 0 */
@@ -273,9 +275,16 @@ add_scale_keys(LevelRewrite *rewrite, Expr *value, Expr *filter)
 	List	   *scaling = NIL;
 
 	if (!find_scaling_columns(value, &scaling))
-		scaling = list_make1(make_filtered(value, filter));
+		scaling = list_make1(value);
 	foreach_ptr(Expr, each, scaling)
-		(void) add_key(rewrite, make_call(F_SCALE, list_make1(each)));
+	{
+		Expr	   *scale = make_call(F_SCALE, list_make1(each));
+
+		/* Even a view's column may fail for the rows that the filter rejects. */
+		if (!IsA(each, Var) || rt_fetch(((Var *) each)->varno, rewrite->rtable)->rtekind != RTE_RELATION)
+			scale = make_filtered(scale, filter);
+		(void) add_key(rewrite, scale);
+	}
 }
 
 static Expr *
@@ -532,7 +541,7 @@ mlc_aggregate_split(Query *level, MlcPart *part, bool is_top)
 {
 	Query	   *outer = makeNode(Query);
 	RangeTblRef *input = makeNode(RangeTblRef);
-	LevelRewrite rewrite = {0};
+	LevelRewrite rewrite = {.rtable = level->rtable};
 
 	Assert(mlc_aggregate_groups(level) && level->cteList == NIL);
 	if (has_aggregation(level))

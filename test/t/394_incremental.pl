@@ -77,6 +77,11 @@ a* SELECT sum(x * 10 / k) FROM n
 b: DELETE FROM n WHERE x < 1
 a=
 
+# a FILTER guards the column of a subquery
+a* SELECT sum(x) FILTER (WHERE v > 0) FROM (SELECT v, 1.0 / v AS x FROM t) s
+b: INSERT INTO t VALUES (3, 2, 0)
+a=
+
 # a key looks like one of its rows [delta-key-text]
 b: CREATE TABLE n AS SELECT unnest('{1.0, 1.00}'::numeric[]) AS x
 a* SELECT CASE WHEN count(*) = 1 THEN x END FROM n GROUP BY x
