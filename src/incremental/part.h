@@ -23,6 +23,7 @@ typedef struct MlcSource
 	Bitmapset  *read;			/* the columns whose changes matter; 0: all */
 	Bitmapset  *tested;			/* those whose values a delta needs */
 	MlcRingHint masks;			/* the same two as masks of tags */
+	Bitmapset  *filtered;		/* the columns in the part's FROM and WHERE */
 	Oid			root;			/* of its partitions, or itself */
 	uint64		relation;		/* the root's tag */
 	TupleDesc	desc;

@@ -236,6 +236,9 @@ add_part(FoundParts *found, MlcPart *part, Query *level)
 	SourceWalk	walk = {found, part, list_make1(level), true, false};
 	List	   *linear = mlc_linear_tables(level);
 
+	(void) visit((Node *) part->rows->jointree, &walk);
+	foreach_ptr(MlcSource, source, part->sources)
+		source->filtered = bms_copy(source->tested);
 	(void) query_tree_walker(part->rows, visit, &walk, QTW_IGNORE_RANGE_TABLE);
 	walk.is_tested = false;
 	if (level != part->rows)

@@ -11,8 +11,13 @@
  */
 #include "postgres.h"
 
+#include "access/sysattr.h"
+#include "access/table.h"
 #include "base/fault.h"
 #include "base/list.h"
+#include "catalog/partition.h"
+#include "catalog/pg_class.h"
+#include "catalog/pg_inherits.h"
 #include "incremental/attempt.h"
 #include "incremental/order.h"
 #include "incremental/strategy.h"
@@ -76,6 +81,41 @@ hides_tables(const MlcSplit *split, const MlcTuples *previous)
 	return false;
 }
 
+/* Does the statement prune a table's partitions, though the part has no condition on their key? */
+static bool
+is_pruned_from_above(const MlcSource *source, const PlannedStmt *plain)
+{
+	Bitmapset  *columns = NULL;
+	Relation	table;
+	bool		may_prune;
+
+	if (!source->is_linear || source->rte->relkind != RELKIND_PARTITIONED_TABLE)
+		return false;
+	for (int i = bms_next_member(source->filtered, 0); i >= 0; i = bms_next_member(source->filtered, i))
+		columns = bms_add_member(columns, i - FirstLowInvalidHeapAttributeNumber);
+	table = table_open(source->rte->relid, NoLock);
+	may_prune = has_partition_attrs(table, columns, NULL);
+	table_close(table, NoLock);
+	return !may_prune &&
+		list_difference_oid(find_inheritance_children(source->rte->relid, NoLock),
+							plain->relationOids) != NIL;
+}
+
+/* Planning would lock all partitions, so the usual case is found without a plan. */
+static bool
+loses_pruning(const MlcSplit *split, const PlannedStmt *plain)
+{
+	foreach_ptr(MlcPart, part, split->aggregates)
+	{
+		foreach_ptr(MlcSource, source, part->sources)
+		{
+			if (is_pruned_from_above(source, plain))
+				return true;
+		}
+	}
+	return false;
+}
+
 /* A condition above the grouping prunes partitions for the statement, and not for a load. */
 static bool
 reads_more_partitions(const PlannedStmt *load, const PlannedStmt *plain)
@@ -105,6 +145,8 @@ try_strategy(MlcChosenSplit *chosen, Query *query, const MlcTuples *previous, Ml
 		return MLC_WHY_DELTA_FUNCTION;
 	if (chosen->plain == NULL)
 		chosen->plain = mlc_attempt_plan(query, CURSOR_OPT_PARALLEL_OK);
+	if (loses_pruning(split, chosen->plain))
+		return MLC_WHY_DELTA_PARTITIONS;
 	if (is_too_costly(split, chosen->plain->planTree->total_cost))
 		return MLC_WHY_DELTA_COST;
 	foreach_ptr(MlcPart, part, split->aggregates)

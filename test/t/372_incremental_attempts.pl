@@ -60,7 +60,7 @@ CREATE TABLE event (day int, kind int) PARTITION BY LIST (day);
 CREATE TABLE event_1 PARTITION OF event FOR VALUES IN (1);
 CREATE TABLE event_2 PARTITION OF event FOR VALUES IN (2);
 INSERT INTO event VALUES (2, 0);
-CREATE VIEW daily AS SELECT day, count(*) FROM event GROUP BY day;
+CREATE VIEW daily AS SELECT day, count(*) FROM event WHERE day > 0 GROUP BY day;
 CREATE FUNCTION inverse(n int) RETURNS int STABLE LANGUAGE plpgsql SET lock_timeout = '5s' AS 'BEGIN RETURN 1 / n; END';
 CREATE FUNCTION loud(n int) RETURNS int STABLE PARALLEL SAFE LANGUAGE plpgsql AS
 	$$ BEGIN IF n = -1 THEN RAISE LOG 'heard'; ELSIF n = -2 THEN RAISE NOTICE 'heard'; END IF; RETURN n; END $$;
@@ -107,6 +107,10 @@ for my $without ([], ['delta-unlock'])
 	is(ask(skipping('results-admission', @$without), 'BEGIN', $query, "SELECT count(*) FROM pg_locks WHERE relation = 'event_1'::regclass"),
 		"1\n" . @$without, @$without ? '... but not without delta-unlock' : 'a pruned partition stays unlocked');
 }
+
+$query = loaded('SELECT count FROM (SELECT day, count(*) FROM event GROUP BY day) s WHERE day = 2');
+is(ask(skipping('results-admission', 'delta-unlock'), 'BEGIN', $query, "SELECT count(*) FROM pg_locks WHERE relation = 'event_1'::regclass"),
+	"1\n0", 'where only the outer query tests the key, it is never locked at all');
 
 SKIP:
 for my $without ([], ['delta-jit'])
