@@ -5,6 +5,34 @@
 
 -- Rules
 
+CREATE TABLE mlcache.held_rule (
+	rule int NOT NULL,
+	server text NOT NULL,
+	reason text NOT NULL
+) WITH (user_catalog_table = true);
+COMMENT ON TABLE mlcache.held_rule
+IS 'internal: the rules whose first and last purge of a server wait for mlcache.confirm()';
+ALTER TABLE mlcache.held_rule REPLICA IDENTITY FULL;
+SELECT pg_catalog.pg_extension_config_dump('mlcache.held_rule',
+	'WHERE rule OPERATOR(pg_catalog.=) ANY (SELECT id FROM mlcache.rule)');
+GRANT SELECT ON mlcache.held_rule TO pg_database_owner;
+
+CREATE TABLE mlcache.dropped_query (
+	key text NOT NULL
+);
+COMMENT ON TABLE mlcache.dropped_query
+IS 'key templates with the action delete whose views were dropped; health() reports them';
+ALTER TABLE mlcache.dropped_query REPLICA IDENTITY FULL;
+SELECT pg_catalog.pg_extension_config_dump('mlcache.dropped_query', '');
+GRANT SELECT ON mlcache.dropped_query TO pg_database_owner, pg_monitor, mlcache_admin;
+GRANT DELETE ON mlcache.dropped_query TO mlcache_admin;
+
+CREATE FUNCTION mlcache.confirm(key text) RETURNS int
+AS 'MODULE_PATHNAME', 'mlc_sql_confirm'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.confirm(text)
+IS 'lets the unconfirmed rules with this template delete all keys that match, and counts those rules';
+
 -- Servers
 
 CREATE FUNCTION mlcache.set_servers(key text, servers name[], relation regclass DEFAULT NULL)

@@ -102,6 +102,29 @@ SELECT pg_catalog.pg_extension_config_dump('mlcache.detached', '');
 GRANT SELECT ON mlcache.detached TO pg_database_owner, pg_monitor, mlcache_admin;
 GRANT DELETE ON mlcache.detached TO mlcache_admin;
 
+-- A dump restores tables by name, so these rows are there before their rules.
+CREATE TABLE mlcache.held_rule (
+	rule int NOT NULL,
+	server text NOT NULL,
+	reason text NOT NULL
+) WITH (user_catalog_table = true);
+COMMENT ON TABLE mlcache.held_rule
+IS 'internal: the rules whose first and last purge of a server wait for mlcache.confirm()';
+ALTER TABLE mlcache.held_rule REPLICA IDENTITY FULL;
+SELECT pg_catalog.pg_extension_config_dump('mlcache.held_rule',
+	'WHERE rule OPERATOR(pg_catalog.=) ANY (SELECT id FROM mlcache.rule)');
+GRANT SELECT ON mlcache.held_rule TO pg_database_owner;
+
+CREATE TABLE mlcache.dropped_query (
+	key text NOT NULL
+);
+COMMENT ON TABLE mlcache.dropped_query
+IS 'key templates with the action delete whose views were dropped; health() reports them';
+ALTER TABLE mlcache.dropped_query REPLICA IDENTITY FULL;
+SELECT pg_catalog.pg_extension_config_dump('mlcache.dropped_query', '');
+GRANT SELECT ON mlcache.dropped_query TO pg_database_owner, pg_monitor, mlcache_admin;
+GRANT DELETE ON mlcache.dropped_query TO mlcache_admin;
+
 -- Sessions keep a copy of this table: only disable() and enable() may change it.
 CREATE TABLE mlcache.disabled_rule (
 	id int NOT NULL

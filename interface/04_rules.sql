@@ -46,6 +46,12 @@ LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.preview
 IS 'samples each Redis for the keys that a rule with this template would delete, and changes nothing';
 
+CREATE FUNCTION mlcache.confirm(key text) RETURNS int
+AS 'MODULE_PATHNAME', 'mlc_sql_confirm'
+LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION mlcache.confirm(text)
+IS 'lets the unconfirmed rules with this template delete all keys that match, and counts those rules';
+
 CREATE FUNCTION mlcache.alter_rule(
 	relation regclass,
 	key text DEFAULT NULL,

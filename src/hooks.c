@@ -18,6 +18,7 @@
 #include "access/xlog.h"
 #include "analysis/datetime_input.h"
 #include "audit/consistency.h"
+#include "audit/takeover.h"
 #include "base/commit.h"
 #include "base/compat.h"
 #include "base/fault.h"
@@ -601,6 +602,7 @@ utility(PlannedStmt *statement, const char *text, bool read_only_tree, ProcessUt
 {
 	MlcExecute	outer = mlc_results_execute;
 	Node	   *command = statement->utilityStmt;
+	MlcMeetings *volatile meetings = mlc_takeover_before_ddl(command);
 
 	if (IsA(command, VariableSetStmt) && context == PROCESS_UTILITY_TOPLEVEL)
 		mlc_report_set((VariableSetStmt *) command);
@@ -617,6 +619,8 @@ utility(PlannedStmt *statement, const char *text, bool read_only_tree, ProcessUt
 		mlc_results_execute = outer;
 	}
 	PG_END_TRY();
+	if (meetings)
+		mlc_takeover_after(meetings);
 }
 
 /* ---- objects and calls ---- */

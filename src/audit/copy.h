@@ -54,6 +54,8 @@ typedef enum MlcRowState
 typedef struct MlcRow
 {
 	MlcRowState state;
+	bool		misspelled;		/* NONE: an equal value has a row, which gives
+								 * another key */
 	const char *payload;		/* FOUND; owned by the rows */
 	uint32		len;
 	Oid			tableoid;		/* of a rule without a loader: which tuple */

@@ -61,7 +61,7 @@ mlc_fields_of(const MlcRule *rule)
 		Form_pg_attribute column = TupleDescAttr(RelationGetDescr(relation), i);
 		MlcField   *field;
 
-		if (column->attisdropped || mlc_rule_names_column(rule, NameStr(column->attname)))
+		if (column->attisdropped || mlc_rule_key_has_column(rule, NameStr(column->attname)))
 			continue;
 		field = palloc(sizeof(MlcField));
 		field->name = pstrdup(NameStr(column->attname));

@@ -43,6 +43,8 @@ static const struct
 	[MLC_FINDING_DOCUMENT] = {"document not cached", "warning", false},
 	[MLC_FINDING_DRIFT] = {"document drifted", "warning", false},
 	[MLC_FINDING_BROKEN] = {"document broken", "warning", false},
+	[MLC_FINDING_DROPPED] = {"query dropped", "warning", false},
+	[MLC_FINDING_UNCONFIRMED] = {"rule not confirmed", "warning", false},
 	[MLC_FINDING_BARRED] = {"server not trusted", "warning", false},
 	[MLC_FINDING_NO_SERVER] = {"rule without its server", "critical", false},
 	[MLC_FINDING_NOT_STRONG] = {"strong rule under a subscription", "warning", false},
@@ -53,6 +55,7 @@ static const struct
 	[MLC_FINDING_NEVER_HIT] = {"rule never hit", "warning", false},
 	[MLC_FINDING_CATCH_UP] = {"server catching up", "info", false},
 	[MLC_FINDING_NEVER_READ] = {"rule never read", "info", false},
+	[MLC_FINDING_EVICTS_ALL] = {"any key may be evicted", "info", false},
 };
 
 const char *

@@ -23,6 +23,7 @@
 #include "audit/serving.h"
 #include "base/clock.h"
 #include "base/guc.h"
+#include "base/list.h"
 #include "base/patroni.h"
 #include "commands/dbcommands.h"
 #include "ddl/unique.h"
@@ -288,6 +289,23 @@ check_slot(Check *check)
 
 /* ---- Redis ---- */
 
+/* Is Redis an application's own cache, in which we only delete?  This waits for no lock. */
+static bool
+only_deletes(void)
+{
+	static bool answer = false;
+	List	   *rules;
+
+	if (!OidIsValid(mlc_rule_relid()) || !ConditionalLockRelationOid(mlc_rule_relid(), AccessShareLock))
+		return answer;
+	rules = mlc_rule_every();
+	answer = rules != NIL && !mlc_watched_any();
+	foreach_ptr(MlcRule, rule, rules)
+		answer &= rule->template->verbatim || mlc_rule_is_source(rule);
+	UnlockRelationOid(mlc_rule_relid(), AccessShareLock);
+	return answer;
+}
+
 static void
 check_redis(Check *check, const MlcRedisLook *look, MlcServer *server)
 {
@@ -297,7 +315,7 @@ check_redis(Check *check, const MlcRedisLook *look, MlcServer *server)
 	double		limit = look->max * (mlc_alert_memory / 100.0);
 
 	if (strncmp(look->policy, "allkeys-", 8) == 0)
-		add(check, MLC_FINDING_POLICY, name,
+		add(check, only_deletes() ? MLC_FINDING_EVICTS_ALL : MLC_FINDING_POLICY, name,
 			psprintf("maxmemory-policy is %s: it may evict locks that are held, and the state key, which means a purge; strong commits are refused.",
 					 look->policy),
 			psprintf("%s CONFIG SET maxmemory-policy volatile-lru", cli));

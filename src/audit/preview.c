@@ -12,6 +12,7 @@
 
 #include "audit/preview.h"
 #include "audit/rows.h"
+#include "base/catalog.h"
 #include "base/clock.h"
 #include "base/list.h"
 #include "base/strings.h"
@@ -21,6 +22,8 @@
 #include "mb/pg_wchar.h"
 #include "redis/cursor.h"
 #include "redis/server.h"
+#include "rule/access.h"
+#include "rule/unconfirmed.h"
 #include "rule/match.h"
 #include "utils/snapmgr.h"
 
@@ -108,12 +111,14 @@ find_matches(PreviewScan *scan, int timeout, int wanted)
 	return visit_names(scan, glob->data, timeout, keep_match);
 }
 
+/* Is it the key of an older rule, which has passed its own check? */
 static bool
-is_of_other_rule(const MlcRule *rule, const char *key)
+is_of_other_rule(const PreviewScan *scan, const char *key)
 {
 	MlcRule    *other = mlc_match_key(key, strlen(key));
 
-	return other && other->id != rule->id && mlc_key_gives(other->template, key, strlen(key));
+	return other && other->id != scan->preview->rule->id && mlc_key_gives(other->template, key, strlen(key)) &&
+		!mlc_unconfirmed_on(other->id, scan->server->name);
 }
 
 /* The keys found that have no guard, and that no other rule gives. */
@@ -139,35 +144,96 @@ foreign_keys(PreviewScan *scan)
 			fail(scan, reply);
 		else if (reply->type == MLC_REPLY_INTEGER && reply->integer > 0)
 			continue;
-		if (!is_of_other_rule(scan->preview->rule, key))
+		if (!is_of_other_rule(scan, key))
 			foreign = lappend(foreign, key);
 	}
 	return foreign;
 }
 
-static void
-look_for_rows(void *arg)
+/* Does a result hold only what aggregates give for no rows: nulls, zeros, false and empty lists? */
+static bool
+is_blank(const char *result)
 {
-	MlcPreview *preview = arg;
-	MlcCopy    *copies = palloc(sizeof(MlcCopy) * list_length(preview->matches));
-	MlcRows    *rows = mlc_rows_open_probe(preview->rule);
+	static const char *const filler = "[]{},:. 0";
+
+	for (const char *at = result + strspn(result, filler); *at != '\0'; at += strspn(at, filler))
+	{
+		const char *quote = *at == '"' ? strchr(at + 1, '"') : NULL;
+		char	   *word = pnstrdup(at, strcspn(at, filler));
+
+		if (quote && quote[1 + strspn(quote + 1, " ")] == ':')
+			at = quote + 1;
+		else if (strcmp(word, "null") == 0 || strcmp(word, "false") == 0 || strcmp(word, "f") == 0)
+			at += strlen(word);
+		else
+			return false;
+	}
+	return true;
+}
+
+/* Returns a copy for each key, with its row under this rule. */
+static MlcCopy *
+probe(MlcRule *rule, List *keys)
+{
+	MlcCopy    *copies = palloc(sizeof(MlcCopy) * list_length(keys));
+	MlcRows    *rows = mlc_rows_open_probe(rule);
 	int			n = 0;
 
-	foreach_ptr(char, key, preview->matches)
+	foreach_ptr(char, key, keys)
 		mlc_copy_key(&copies[n++], key, strlen(key));
 	PushActiveSnapshot(GetLatestSnapshot());
 	mlc_rows_load(rows, copies, n);
 	PopActiveSnapshot();
-	mlc_rows_close(rows);
 	for (int i = 0; i < n; i++)
 	{
-		char	   *key = unconstify(char *, copies[i].key);
+		if (copies[i].row.state == MLC_ROW_FOUND)
+			copies[i].row.payload = pnstrdup(copies[i].row.payload, copies[i].row.len);
+	}
+	mlc_rows_close(rows);
+	return copies;
+}
 
-		/* A key that is not known to be a row's may be a login. */
-		if (mlc_row_is_absent(&copies[i].row) || copies[i].row.state == MLC_ROW_UNKNOWN)
-			preview->without_row = lappend(preview->without_row, key);
-		else
+/* A key that is not known to be a row's may be a login. */
+static bool
+has_row(const MlcCopy *copy)
+{
+	return copy->row.state == MLC_ROW_FOUND || copy->row.state == MLC_ROW_MANY;
+}
+
+/*
+ * An aggregate has a result for any key.  So the key of a query is looked up in the tables
+ * that have all its parts, and only where there is none does the result decide.
+ */
+static void
+look_for_rows(void *arg)
+{
+	MlcPreview *preview = arg;
+	MlcRule    *rule = preview->rule;
+	MlcCopy    *copies = probe(rule, preview->matches);
+	List	   *inputs = NIL;
+
+	foreach_ptr(MlcRule, source, rule->document ? mlc_rule_sources(rule->id) : NIL)
+	{
+		if (!mlc_rule_is_indirect(source))
+			inputs = lappend(inputs, probe(source, preview->matches));
+	}
+	for (int i = 0; i < list_length(preview->matches); i++)
+	{
+		MlcRow	   *row = &copies[i].row;
+		char	   *key = list_nth(preview->matches, i);
+		bool		found = inputs == NIL && has_row(&copies[i]);
+
+		if (found && row->state == MLC_ROW_FOUND)
+			found = !is_blank(row->payload);
+		foreach_ptr(MlcCopy, input, inputs)
+			found |= has_row(&input[i]);
+		if (found)
 			preview->with_row = lappend(preview->with_row, key);
+		else
+		{
+			preview->without_row = lappend(preview->without_row, key);
+			preview->doubtful += has_row(&copies[i]) || row->misspelled;
+		}
 	}
 }
 
@@ -192,9 +258,9 @@ mlc_preview_sample(MlcPreview *preview, Oid serverid)
 
 	/* SCAN may return a key twice. */
 	preview->matches = mlc_strings_sort_distinct(keys);
-	if (!preview->limits_lookup)
-		look_for_rows(preview);
-	else if (!mlc_timelimit_run(look_for_rows, preview, preview->timeout))
+	if (mlc_access_hides_rows(preview->rule, mlc_catalog_owner(preview->rule->relid)))
+		return;
+	if (!mlc_timelimit_run(look_for_rows, preview, preview->lookup_timeout))
 		preview->complete = false;
 }
 

@@ -22,12 +22,13 @@ typedef struct MlcPreview
 	int			timeout;		/* ms for the scans of one server */
 	int			most;			/* matches after which they end */
 	bool		foreign_only;	/* leave out what is ours already */
-	bool		limits_lookup;	/* the rows get as much time as the scans */
+	int			lookup_timeout; /* ms for the rows */
 
 	bool		complete;		/* every key has been looked at */
 	List	   *matches;
-	List	   *with_row;		/* both NIL if the lookup has timed out */
+	List	   *with_row;		/* both NIL if the rows could not be looked up */
 	List	   *without_row;
+	int			doubtful;		/* of those, how many a lookup by value finds */
 	List	   *nearest;
 	List	   *databases;		/* numbers of others that have matches */
 } MlcPreview;

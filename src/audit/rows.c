@@ -22,8 +22,10 @@
 #include "catalog/pg_inherits.h"
 #include "ddl/unique.h"
 #include "executor/spi.h"
+#include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "read/load.h"
+#include "rule/access.h"
 #include "rule/disguise.h"
 #include "rule/equal.h"
 #include "rule/hint.h"
@@ -34,6 +36,8 @@
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
+
+#define MOST_READINGS 64		/* of one key */
 
 /* A column of the key. */
 typedef struct Column
@@ -61,6 +65,7 @@ struct MlcRows
 	bool		comparable;
 	bool		has_failed;		/* the loader, and that has been said */
 	bool		probes;			/* it only asks whether there are rows */
+	bool		hidden;			/* row security applies even to the owner */
 	SPIPlanPtr	plan;			/* of the join; NULL: key by key */
 	SPITupleTable *table;		/* of the last join: payloads lie in it */
 	Portal		portal;			/* of the walk */
@@ -90,11 +95,18 @@ static char *
 join_query(MlcRows *rows)
 {
 	MlcRule    *rule = rows->rule;
+	bool		any_row = rows->probes && rows->exact;
 	StringInfoData query;
 
 	initStringInfo(&query);
 	if (rows->probes)
-		appendStringInfoString(&query, "SELECT k.n");
+	{
+		/* concat() gives the text of the type's output function. */
+		appendStringInfoString(&query, "SELECT DISTINCT k.n");
+		for (int i = 0; i < rows->ncolumns && !rows->exact; i++)
+			appendStringInfo(&query, ", pg_catalog.concat(r.%s) COLLATE pg_catalog.\"C\"",
+							 quote_identifier(rule->template->columns[i]));
+	}
 	else
 	{
 		appendStringInfoString(&query, "SELECT r.xmin, r.ctid, r.tableoid, ");
@@ -110,9 +122,9 @@ join_query(MlcRows *rows)
 	for (int i = 0; i < rows->ncolumns; i++)
 		appendStringInfo(&query, "pg_catalog.unnest($%d) AS c%d, ", i + 1, i + 1);
 	appendStringInfoString(&query, "pg_catalog.generate_series(1, pg_catalog.cardinality($1)::pg_catalog.int8) AS n) k");
-	appendStringInfoString(&query, rows->probes ? " WHERE EXISTS (SELECT FROM " : " JOIN ");
+	appendStringInfoString(&query, any_row ? " WHERE EXISTS (SELECT FROM " : " JOIN ");
 	mlc_load_table(rule, &query);
-	appendStringInfoString(&query, rows->probes ? " WHERE " : " ON (");
+	appendStringInfoString(&query, any_row ? " WHERE " : " ON (");
 	for (int i = 0; i < rows->ncolumns; i++)
 	{
 		appendStringInfoString(&query, i > 0 ? " AND " : "");
@@ -203,7 +215,8 @@ open_rows(MlcRule *rule, bool probes)
 	rows->probes = probes || (rule->template->verbatim && !rows->comparable);
 	put_on(&disguise, rows);
 	SPI_connect();
-	if (rule->loader == NULL)
+	rows->hidden = rule->template->verbatim && mlc_access_hides_rows(rule, GetUserId());
+	if (rule->loader == NULL && rows->ncolumns > 0 && !rows->hidden)
 		prepare_join(rows);
 	mlc_disguise_take_off(&disguise);
 	MemoryContextSwitchTo(old);
@@ -245,75 +258,97 @@ mlc_rows_are_comparable(MlcRows *rows)
 static bool
 renders_again(MlcRows *rows, char **texts, const MlcCopy *copy)
 {
-	StringInfoData key;
-	bool		same;
-
-	initStringInfo(&key);
-	same = mlc_key_render(rows->rule->template, (const char *const *) texts,
-						  &key) == MLC_RENDER_OK &&
-		key.len == (int) copy->keylen &&
-		memcmp(key.data, copy->key, copy->keylen) == 0;
-	pfree(key.data);
-	return same;
+	return mlc_key_renders(rows->rule->template, (const char *const *) texts, copy->key, copy->keylen);
 }
 
-/* Raises what the types' input functions raise. */
-static bool
-read_key(MlcRows *rows, const MlcCopy *copy, Datum *values)
+/* One way to take a key apart.  Only the key of an application can have several. */
+typedef struct KeyReading
 {
+	MlcCopy    *copy;
 	char	   *texts[MLC_KEY_MAX_COLUMNS];
-
-	if (!mlc_key_match(rows->rule->template, copy->key, copy->keylen, texts))
-		return false;
-	for (int i = 0; i < rows->ncolumns; i++)
-	{
-		Column	   *column = &rows->columns[i];
-
-		values[i] = InputFunctionCall(&column->input, texts[i], column->ioparam,
-									  column->typmod);
-		texts[i] = OutputFunctionCall(&column->output, values[i]);
-	}
-	return renders_again(rows, texts, copy);
-}
+} KeyReading;
 
 /* The keys of a batch, as far as they have been read. */
 typedef struct KeyBatch
 {
 	MlcRows    *rows;
-	MlcCopy    *copies;
-	int			ncopies;
-	int			next;			/* the copy to read next */
+	MlcCopy    *copy;			/* that is being taken apart */
+	int			room;			/* for its readings */
+	List	   *readings;
+	int			next;			/* the one to convert next */
 	int			nkeys;			/* that a row can have */
 	MlcCopy   **wanted;			/* their copies */
 	Datum	   *values[MLC_KEY_MAX_COLUMNS];	/* [column][key] */
 } KeyBatch;
 
-/* If this raises, the next copy is to blame, and has been marked as foreign. */
+static bool
+add_reading(const char *const *values, const size_t *lens, void *arg)
+{
+	KeyBatch   *keys = arg;
+	KeyReading *reading = palloc(sizeof(KeyReading));
+
+	reading->copy = keys->copy;
+	for (int i = 0; i < keys->rows->ncolumns; i++)
+	{
+		/* Adjacent texts may be cut inside a character. */
+		if (!pg_verifymbstr(values[i], (int) lens[i], true))
+			return false;
+		reading->texts[i] = pnstrdup(values[i], lens[i]);
+	}
+	keys->readings = lappend(keys->readings, reading);
+	return --keys->room == 0;
+}
+
+static void
+take_apart(KeyBatch *keys, MlcCopy *copy)
+{
+	MlcRows    *rows = keys->rows;
+	const MlcTemplate *template = rows->rule->template;
+
+	if (!rows->probes && !template->verbatim && !mlc_copy_needs_row(copy))
+		return;
+	copy->row.state = MLC_ROW_FOREIGN;
+	keys->copy = copy;
+	keys->room = MOST_READINGS;
+	if (!template->verbatim)
+	{
+		KeyReading *reading = palloc(sizeof(KeyReading));
+
+		reading->copy = copy;
+		if (mlc_key_match(template, copy->key, copy->keylen, reading->texts))
+			keys->readings = lappend(keys->readings, reading);
+	}
+	else if (rows->ncolumns == 0 && rows->rule->loader == NULL)
+		copy->row.state = MLC_ROW_MANY;
+	else if (rows->hidden || (rows->plan == NULL && mlc_key_is_ambiguous(template, copy->key, copy->keylen)) ||
+			 mlc_key_any_reading(template, copy->key, copy->keylen, add_reading, keys))
+		copy->row.state = MLC_ROW_UNKNOWN;
+}
+
+/* If an input function raises, the next reading is to blame. */
 static void
 read_keys(void *arg)
 {
 	KeyBatch   *keys = arg;
-	const MlcTemplate *template = keys->rows->rule->template;
 
-	for (; keys->next < keys->ncopies; keys->next++)
+	for (; keys->next < list_length(keys->readings); keys->next++)
 	{
-		MlcCopy    *copy = &keys->copies[keys->next];
-		Datum		row[MLC_KEY_MAX_COLUMNS];
+		KeyReading *reading = list_nth(keys->readings, keys->next);
 
-		if (!keys->rows->probes && !template->verbatim && !mlc_copy_needs_row(copy))
-			continue;
-		if (template->verbatim && mlc_key_is_ambiguous(template, copy->key, copy->keylen))
-		{
-			copy->row.state = MLC_ROW_UNKNOWN;
-			continue;
-		}
-		copy->row.state = MLC_ROW_FOREIGN;
-		if (!read_key(keys->rows, copy, row))
-			continue;
-		copy->row.state = MLC_ROW_NONE;
 		for (int i = 0; i < keys->rows->ncolumns; i++)
-			keys->values[i][keys->nkeys] = row[i];
-		keys->wanted[keys->nkeys++] = copy;
+		{
+			Column	   *column = &keys->rows->columns[i];
+			Datum		value = InputFunctionCall(&column->input, reading->texts[i], column->ioparam,
+												  column->typmod);
+
+			reading->texts[i] = OutputFunctionCall(&column->output, value);
+			keys->values[i][keys->nkeys] = value;
+		}
+		if (!renders_again(keys->rows, reading->texts, reading->copy))
+			continue;
+		if (reading->copy->row.state == MLC_ROW_FOREIGN)
+			reading->copy->row.state = MLC_ROW_NONE;
+		keys->wanted[keys->nkeys++] = reading->copy;
 	}
 }
 
@@ -357,20 +392,17 @@ take_row(MlcRows *rows, HeapTuple tuple, MlcCopy **copies)
 	int64		number = DatumGetInt64(SPI_getbinval(tuple, desc, rows->probes ? 1 : JOIN_NUMBER, &isnull));
 	MlcCopy    *copy = copies[number - 1];
 
-	if (rows->probes)
-	{
-		copy->row.state = MLC_ROW_MANY;
-		return;
-	}
 	if (!rows->exact)
 	{
 		char	   *texts[MLC_KEY_MAX_COLUMNS];
 
-		column_texts(rows, tuple, desc, JOIN_NUMBER + 1, texts);
-		if (!renders_again(rows, texts, copy))
+		for (int i = 0; i < rows->ncolumns; i++)
+			texts[i] = SPI_getvalue(tuple, desc, (rows->probes ? 1 : JOIN_NUMBER) + 1 + i);
+		copy->row.misspelled = !renders_again(rows, texts, copy);
+		if (copy->row.misspelled)
 			return;
 	}
-	if (copy->row.state == MLC_ROW_NONE)
+	if (copy->row.state == MLC_ROW_NONE && !rows->probes)
 		read_row(tuple, desc, &copy->row);
 	else
 		copy->row.state = MLC_ROW_MANY;
@@ -447,7 +479,7 @@ report_failure(const MlcRule *rule, const MlcCopy *copy, const ErrorData *error)
 											"Its loader fails for keys that are cached, so they were not compared.",
 											psprintf("SELECT * FROM mlcache.audit(%s); -- warns of the error", mlc_hint_regclass(rule->relid)));
 
-	if (is_new || !IsBackgroundWorker)
+	if (is_new || MyBackendType != B_BG_WORKER)
 		ereport(WARNING,
 				(errcode(error->sqlerrcode),
 				 errmsg("keys of cache rule '%s' could not be audited: %s", rule->key, error->message),
@@ -457,7 +489,7 @@ report_failure(const MlcRule *rule, const MlcCopy *copy, const ErrorData *error)
 void
 mlc_rows_load(MlcRows *rows, MlcCopy *copies, int n)
 {
-	KeyBatch	keys = {.rows = rows,.copies = copies,.ncopies = n};
+	KeyBatch	keys = {.rows = rows};
 	ErrorData  *error;
 	MemoryContext old;
 	MlcDisguise disguise;
@@ -469,9 +501,11 @@ mlc_rows_load(MlcRows *rows, MlcCopy *copies, int n)
 		return;
 	MemoryContextReset(rows->batch);
 	old = MemoryContextSwitchTo(rows->batch);
-	keys.wanted = palloc(sizeof(MlcCopy *) * n);
+	for (int i = 0; i < n; i++)
+		take_apart(&keys, &copies[i]);
+	keys.wanted = palloc(sizeof(MlcCopy *) * list_length(keys.readings));
 	for (int i = 0; i < rows->ncolumns; i++)
-		keys.values[i] = palloc(sizeof(Datum) * n);
+		keys.values[i] = palloc(sizeof(Datum) * list_length(keys.readings));
 
 	put_on(&disguise, rows);
 	for (; (error = mlc_subxact_try(read_keys, &keys)) != NULL; keys.next++)

@@ -1,103 +1,377 @@
 /*-------------------------------------------------------------------------
  *
  * audit/takeover.c
- *	  The look at Redis with which a rule is attached.
+ *	  Checks the keys that a rule would take, when it first meets a Redis.
  *
- * A template with a text column owns its prefix, which may hold logins and queues.  Such a
- * key may be a secret, so no message names one.
+ * A template may also match logins and queues.  Such a key may be a secret, so no message
+ * names one.  Where most keys have no row, any action warns, and "delete" is held (rule/unconfirmed.c).
+ * A new rule with that action and a text column is refused, since a text matches anything.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include "access/xact.h"
 #include "audit/preview.h"
 #include "audit/takeover.h"
+#include "base/compat.h"
 #include "base/delays.h"
 #include "base/list.h"
 #include "base/subxact.h"
 #include "ddl/document.h"
+#include "ddl/purge.h"
 #include "foreign/foreign.h"
+#include "miscadmin.h"
 #include "model/keytype.h"
+#include "redis/server.h"
+#include "rule/ended.h"
+#include "rule/unconfirmed.h"
+#include "rule/spi.h"
 #include "rule/template.h"
 #include "shm/segment.h"
 #include "utils/builtins.h"
+#include "utils/lsyscache.h"
 
-#define ATTACH_KEYS 200
-#define ATTACH_TIMEOUT 500		/* ms */
+#define SAMPLE_KEYS 200
+#define FAIR_SAMPLE 3			/* keys */
+#define SCAN_TIMEOUT 500		/* ms */
+#define LOOKUP_TIMEOUT 2000		/* ms */
+#define GLANCE 10				/* times shorter, where little depends on it */
 
-struct MlcTakeover
+/* What a sample says of one rule on one server. */
+typedef struct TakeoverSample
 {
 	const MlcAttach *attach;
-	bool		is_document;
+	MlcRule    *rule;			/* NULL until it is made from the former */
+	ForeignServer *server;
 	ErrorData  *error;
-	const char *server;			/* where most keys have no row, or NULL */
-	int			matching;
-	int			without_row;
+	const char *message;		/* NULL: there is no doubt */
+	const char *reason;
+	bool		is_plain;		/* enough to refuse a template with a text */
+} TakeoverSample;
+
+struct MlcMeetings
+{
+	List	   *servers;		/* of MlcServer */
+	List	   *rules;			/* by id */
+	const char *new_login;		/* the server whose user mapping changes */
 };
 
-static void
-sample_servers(void *arg)
+/* ---- samples ---- */
+
+static bool
+has_text(const TakeoverSample *sample)
 {
-	MlcTakeover *takeover = arg;
-	const MlcAttach *attach = takeover->attach;
-	MlcRule    *rule = takeover->is_document ? mlc_document_rule(attach->key) : mlc_check_draft(attach);
+	return sample->rule && mlc_keytype_has_text(sample->rule->template);
+}
 
-	if (!mlc_keytype_has_text(rule->template))
+static void
+judge(TakeoverSample *sample, const MlcPreview *preview)
+{
+	const char *key = sample->attach->key;
+	const char *server = sample->server->servername;
+	int			matching = list_length(preview->matches);
+	int			without_row = list_length(preview->without_row);
+
+	if (matching < (has_text(sample) ? 1 : FAIR_SAMPLE))
 		return;
-	foreach_ptr(ForeignServer, server, mlc_preview_servers(attach))
+	if (2 * without_row > matching)
 	{
-		MlcPreview	preview = {rule, ATTACH_TIMEOUT, ATTACH_KEYS,.foreign_only = true};
+		sample->message = psprintf("most keys that match '%s' have no row", key);
+		sample->reason = psprintf("Of %d such keys on server \"%s\", %d have none.", matching, server, without_row);
 
-		mlc_preview_sample(&preview, server->serverid);
-		if (list_length(preview.without_row) <= list_length(preview.with_row))
-			continue;
-		takeover->server = server->servername;
-		takeover->without_row = list_length(preview.without_row);
-		takeover->matching = takeover->without_row + list_length(preview.with_row);
+		/* Applications also cache that a query has found nothing. */
+		if (!sample->rule->document || matching >= FAIR_SAMPLE)
+			sample->is_plain = 2 * (without_row - preview->doubtful) > matching;
+	}
+	else if (preview->with_row == NIL && (has_text(sample) || sample->rule->template->verbatim))
+	{
+		sample->message = psprintf("could not look up the rows of the keys that match '%s'", key);
+		sample->reason = psprintf("A policy hides the rows of the keys on server \"%s\", or they take too long to find.",
+								  server);
 	}
 }
 
-MlcTakeover *
-mlc_takeover_sample(const MlcAttach *attach, bool is_document)
+static void
+take_sample(void *arg)
 {
-	MlcTakeover *takeover = palloc0(sizeof(MlcTakeover));
+	TakeoverSample *sample = arg;
+	MlcPreview	preview = {.timeout = SCAN_TIMEOUT,.lookup_timeout = LOOKUP_TIMEOUT,.most = SAMPLE_KEYS,.foreign_only = true};
 
-	takeover->attach = attach;
-	takeover->is_document = is_document;
-	if (mlc_shared == NULL || attach->key == NULL || strcmp(attach->key, mlc_confirm_template) == 0)
-		return takeover;
-
-	/* An altered rule takes more keys only if it stops escaping its values. */
-	if (attach->former &&
-		(attach->former->template->verbatim || !mlc_template_is_verbatim(attach->action)))
-		return takeover;
-	takeover->error = mlc_subxact_try(sample_servers, takeover);
-	return takeover;
+	if (sample->rule == NULL)
+		sample->rule = mlc_check_draft(sample->attach);
+	if (sample->rule->template->ncolumns == 0)
+		return;
+	if (!has_text(sample) && !sample->rule->template->verbatim)
+	{
+		preview.timeout /= GLANCE;
+		preview.lookup_timeout /= GLANCE;
+	}
+	preview.rule = sample->rule;
+	mlc_preview_sample(&preview, sample->server->serverid);
+	judge(sample, &preview);
 }
 
-void
-mlc_takeover_check(const MlcTakeover *takeover)
+/* outage is the error with which this server has just failed, or NULL. */
+static TakeoverSample *
+sample_server(const MlcAttach *attach, MlcRule *rule, ForeignServer *server, ErrorData *outage)
 {
-	const MlcAttach *attach = takeover->attach;
-	int			elevel = mlc_template_is_verbatim(attach->action) ? ERROR : WARNING;
+	TakeoverSample *sample = palloc0(sizeof(TakeoverSample));
+
+	sample->attach = attach;
+	sample->rule = rule;
+	sample->server = server;
+	if (strcmp(attach->key, mlc_confirm_template) == 0)
+		return sample;
+	sample->error = outage ? outage : mlc_subxact_try(take_sample, sample);
+	if (sample->error)
+	{
+		sample->message = psprintf("could not check the keys that match '%s'", attach->key);
+		sample->reason = psprintf("The check on server \"%s\" has failed with SQLSTATE %s.", server->servername,
+								  unpack_sql_state(sample->error->sqlerrcode));
+		sample->is_plain = true;
+	}
+	return sample;
+}
+
+/* ---- what follows from a doubt ---- */
+
+static void
+report(int elevel, const TakeoverSample *sample)
+{
 	const char *advice = "mlcache.preview() shows what a template takes.";
 
-	if (takeover->error == NULL && takeover->server == NULL)
-		return;
 	if (elevel == ERROR)
 		advice = psprintf("%s To delete all that: SET mlcache.confirm_template = %s;",
-						  advice, quote_literal_cstr(attach->key));
-	if (takeover->error)
+						  advice, quote_literal_cstr(sample->attach->key));
+	if (sample->error)
 		ereport(elevel,
-				(errcode(takeover->error->sqlerrcode),
-				 errmsg("could not check the keys that match '%s': %s", attach->key,
-						takeover->error->message),
+				(errcode(sample->error->sqlerrcode),
+				 errmsg("%s: %s", sample->message, sample->error->message),
 				 errhint("%s", advice)));
 	else
 		ereport(elevel,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("most keys that match '%s' have no row", attach->key),
-				 errdetail("Of %d such keys on server \"%s\", %d have none. The rule deletes them all.",
-						   takeover->matching, takeover->server, takeover->without_row),
+				 errmsg("%s", sample->message),
+				 errdetail("%s The rule deletes them all.", sample->reason),
 				 errhint("%s", advice)));
+}
+
+static bool
+can_hold(const MlcRule *rule)
+{
+	return rule->template->verbatim && mlc_unconfirmed_is_stored();
+}
+
+static void
+hold(const MlcRule *rule, const TakeoverSample *sample)
+{
+	mlc_unconfirmed_set(rule->id, sample->server->servername, sample->reason);
+	ereport(WARNING,
+			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+			 errmsg("%s", sample->message),
+			 errdetail("%s", mlc_unconfirmed_detail(sample->reason)),
+			 errhint("%s", mlc_unconfirmed_advice(rule->key))));
+}
+
+int
+mlc_takeover_confirm(const char *key)
+{
+	int			count = 0;
+
+	foreach_ptr(MlcRule, rule, mlc_rule_all())
+	{
+		List	   *servers = strcmp(rule->key, key) == 0 ? mlc_unconfirmed_servers(rule->id) : NIL;
+
+		if (servers == NIL)
+			continue;
+		if (!mlc_is_table_owner(rule->relid, GetUserId()))
+			aclcheck_error(ACLCHECK_NOT_OWNER, OBJECT_TABLE, get_rel_name(rule->relid));
+		foreach_ptr(char, server, servers)
+			mlc_unconfirmed_set(rule->id, server, NULL);
+		mlc_ddl_purge(rule);
+		count++;
+	}
+	return count;
+}
+
+/* ---- a rule comes ---- */
+
+List *
+mlc_takeover_sample(const MlcAttach *attach, bool is_document)
+{
+	List	   *doubts = NIL;
+
+	if (mlc_shared == NULL || attach->key == NULL)
+		return NIL;
+
+	/* An altered rule takes more keys only if it stops escaping its values. */
+	if (attach->former &&
+		(attach->former->template->verbatim || !mlc_template_is_verbatim(attach->action)))
+		return NIL;
+	foreach_ptr(ForeignServer, server, mlc_preview_servers(attach))
+	{
+		MlcRule    *rule = is_document ? mlc_document_rule(attach->key) : NULL;
+		TakeoverSample *sample = sample_server(attach, rule, server, NULL);
+
+		if (sample->message)
+			doubts = lappend(doubts, sample);
+	}
+	return doubts;
+}
+
+static MlcRule *
+stored_rule(const MlcAttach *attach)
+{
+	foreach_ptr(MlcRule, rule, mlc_rule_of_table(attach->relid))
+	{
+		if (rule->tag == NULL && !mlc_rule_is_source(rule) && strcmp(rule->key, attach->key) == 0)
+			return rule;
+	}
+	return mlc_document_rule(attach->key);
+}
+
+void
+mlc_takeover_check(const MlcAttach *attach, List *doubts)
+{
+	if (attach->key)
+		mlc_ended_forget(attach->key);
+	foreach_ptr(TakeoverSample, sample, doubts)
+	{
+		MlcRule    *rule = stored_rule(attach);
+
+		if (rule->template->verbatim && has_text(sample) && sample->is_plain)
+			report(ERROR, sample);
+		else if (can_hold(rule) && attach->former == NULL)
+			hold(rule, sample);
+		else
+			report(WARNING, sample);
+	}
+}
+
+/* ---- a Redis comes ---- */
+
+static int
+by_id(const ListCell *a, const ListCell *b)
+{
+	return ((MlcRule *) lfirst(a))->id - ((MlcRule *) lfirst(b))->id;
+}
+
+MlcMeetings *
+mlc_takeover_before(void)
+{
+	MlcMeetings *meetings = palloc0(sizeof(MlcMeetings));
+	ListCell   *lc;
+
+	meetings->rules = mlc_rule_all();
+	list_sort(meetings->rules, by_id);
+	foreach(lc, meetings->rules != NIL ? mlc_server_all() : NIL)
+	{
+		MlcServer  *server = mlc_server_find(lfirst_oid(lc));
+
+		if (server)
+			meetings->servers = lappend(meetings->servers, server);
+	}
+	return meetings;
+}
+
+MlcMeetings *
+mlc_takeover_before_ddl(const Node *statement)
+{
+	const char *new_login = NULL;
+	MlcMeetings *meetings;
+
+	switch (nodeTag(statement))
+	{
+		case T_CreateUserMappingStmt:
+			new_login = ((const CreateUserMappingStmt *) statement)->servername;
+			break;
+		case T_AlterUserMappingStmt:
+			new_login = ((const AlterUserMappingStmt *) statement)->servername;
+			break;
+		case T_RenameStmt:
+			if (((const RenameStmt *) statement)->renameType != OBJECT_FOREIGN_SERVER)
+				return NULL;
+			break;
+		case T_CreateForeignServerStmt:
+		case T_AlterForeignServerStmt:
+			break;
+		default:
+			return NULL;
+	}
+	if (IsBinaryUpgrade || !OidIsValid(mlc_rule_relid()))
+		return NULL;
+	meetings = mlc_takeover_before();
+	meetings->new_login = new_login;
+	return meetings;
+}
+
+/* The ids of the rules that went to this Redis before.  Their holds follow a new name. */
+static Bitmapset *
+carry_over(const MlcMeetings *before, const MlcServer *server)
+{
+	Bitmapset  *ids = NULL;
+
+	foreach_ptr(MlcServer, was, before->servers)
+	{
+		if (was->serverid != server->serverid || was->place != server->place)
+			continue;
+		if (strcmp(was->name, server->name) != 0 && mlc_unconfirmed_is_stored())
+			(void) mlc_spi_run(psprintf("UPDATE mlcache.held_rule SET server = %s WHERE server = %s",
+										mlc_spi_text(server->name), mlc_spi_text(was->name)));
+		foreach_ptr(MlcRule, rule, before->rules)
+		{
+			if (mlc_rule_names(rule->servers, rule->nservers, was->name))
+				ids = bms_add_member(ids, rule->id);
+		}
+	}
+	return ids;
+}
+
+/*
+ * The error of a sample is not shown, since it may come from another role's rows.  A server
+ * that wants a password can be sampled only when it gets its user mapping.
+ */
+static void
+meet_server(const MlcMeetings *before, const MlcServer *server, List *rules)
+{
+	Bitmapset  *known = carry_over(before, server);
+	bool		has_new_login = before->new_login && strcmp(before->new_login, server->name) == 0;
+	ErrorData  *outage = NULL;
+
+	foreach_ptr(MlcRule, rule, rules)
+	{
+		MlcAttach	attach = {.key = rule->key};
+		bool		is_known = bms_is_member(rule->id, known);
+		TakeoverSample *sample;
+
+		if (rule->template->ncolumns == 0 || !mlc_rule_names(rule->servers, rule->nservers, server->name))
+			continue;
+		if (is_known && !(has_new_login && mlc_unconfirmed_on(rule->id, server->name)))
+			continue;
+		sample = sample_server(&attach, rule, GetForeignServer(server->serverid), outage);
+		if (sample->error && ERRCODE_TO_CATEGORY(sample->error->sqlerrcode) == ERRCODE_CONNECTION_EXCEPTION)
+			outage = sample->error;
+		if (sample->message == NULL)
+		{
+			mlc_unconfirmed_set(rule->id, server->name, NULL);
+			if (is_known)
+				mlc_ddl_purge(rule);
+		}
+		else if (can_hold(rule))
+			hold(rule, sample);
+		else if (sample->error == NULL)
+			report(WARNING, sample);
+	}
+}
+
+void
+mlc_takeover_after(const MlcMeetings *before)
+{
+	MlcMeetings *now;
+
+	CommandCounterIncrement();
+	now = mlc_takeover_before();
+	foreach_ptr(MlcServer, server, now->servers)
+		meet_server(before, server, now->rules);
 }

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * audit/takeover.h
- *	  The look at Redis with which a rule is attached.
+ *	  Checks the keys that a rule would take, when it first meets a Redis.
  *
  *-------------------------------------------------------------------------
  */
@@ -12,15 +12,27 @@
 
 #include "ddl/check.h"
 
-typedef struct MlcTakeover MlcTakeover;
-
 /*
- * Samples the keys that a new template with a text column would take.  A table is looked
+ * Samples the keys that a template would take, and returns the doubts.  A table is looked
  * at before it is locked, and a document once it is stored.  Errors are put off.
  */
-extern MlcTakeover *mlc_takeover_sample(const MlcAttach *attach, bool is_document);
+extern List *mlc_takeover_sample(const MlcAttach *attach, bool is_document);
 
-/* Where most of those keys have no row, warns, or under the action "delete" raises 55000. */
-extern void mlc_takeover_check(const MlcTakeover *takeover);
+/* Once the rule is stored: warns of each doubt, holds the rule, or raises 55000. */
+extern void mlc_takeover_check(const MlcAttach *attach, List *doubts);
+
+/*
+ * Around a command that may bring rules to another Redis.  The second takes what the first has
+ * returned, and checks each rule where it was not before.  It refuses nothing.
+ */
+typedef struct MlcMeetings MlcMeetings;
+extern MlcMeetings *mlc_takeover_before(void);
+extern void mlc_takeover_after(const MlcMeetings *before);
+
+/* The first for a utility statement.  NULL if that concerns no server. */
+extern MlcMeetings *mlc_takeover_before_ddl(const Node *statement);
+
+/* Releases and purges the held rules with this key, which the caller must own.  Counts them. */
+extern int	mlc_takeover_confirm(const char *key);
 
 #endif							/* MLC_AUDIT_TAKEOVER_H */

@@ -16,6 +16,8 @@
 #include "audit/walk.h"
 #include "base/list.h"
 #include "base/wal.h"
+#include "miscadmin.h"
+#include "rule/access.h"
 #include "shm/progress.h"
 #include "utils/json.h"
 #include "utils/snapmgr.h"
@@ -239,6 +241,14 @@ mlc_verbatim_walk(MlcWalk *walk)
 	int			patience = walk->audit->timeout;
 	MlcScan		scan = {0};
 
+	if (mlc_access_hides_rows(walk->rule, GetUserId()))
+	{
+		ereport(WARNING,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("cache rule '%s' is not audited", walk->rule->key),
+				 errdetail("Its keys could show rows that a policy hides from this role.")));
+		return;
+	}
 	while (mlc_cursor_loop(&scan, true))
 	{
 		MlcRemotePage page;

@@ -45,6 +45,7 @@
 #include "model/keytype.h"
 #include "redis/server.h"
 #include "rule/detached.h"
+#include "rule/ended.h"
 #include "rule/rule.h"
 #include "rule/spi.h"
 #include "rule/subscription.h"
@@ -631,7 +632,10 @@ mlc_attach_table_gone(Oid relid)
 
 	foreach_ptr(HeapTupleData, tuple, stored_rows(relid))
 	{
-		mlc_detached_add(mlc_rule_from_tuple(tuple, RelationGetDescr(catalog)));
+		MlcRule    *rule = mlc_rule_from_tuple(tuple, RelationGetDescr(catalog));
+
+		mlc_ended_table(rule);
+		mlc_detached_add(rule);
 		mlc_consumers_announce(catalog);
 		CatalogTupleDelete(catalog, &tuple->t_self);
 		CacheInvalidateRelcache(catalog);

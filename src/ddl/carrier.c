@@ -258,6 +258,7 @@ mlc_carrier_adopt(Oid function)
 }
 
 /* The row has id, relation and JSON.  The parts come first, as in a dump. */
+/* The lower half of the secret is the origin (model/rule.h), which a carrier does not have. */
 static void
 restore_rule(void *arg)
 {
@@ -269,7 +270,7 @@ restore_rule(void *arg)
 									" WHERE rule NOT IN (SELECT rule FROM mlcache.%s)", parts[i], parts[i], json, parts[i], parts[i]));
 	(void) mlc_spi_run(psprintf("INSERT INTO mlcache.rule SELECT r.* FROM jsonb_array_elements(%s::jsonb -> 'rule') j,"
 								" jsonb_populate_record(NULL::mlcache.rule, jsonb_build_object('relation', %s::oid::regclass,"
-								"  'secret', uuid_hash_extended(gen_random_uuid(), (j ->> 'id')::int)) || j) r", json, row[1]));
+								"  'secret', uuid_hash_extended(gen_random_uuid(), (j ->> 'id')::int) << 32) || j) r", json, row[1]));
 }
 
 static void

@@ -26,6 +26,7 @@
 #include "model/keytype.h"
 #include "model/tag.h"
 #include "read/free.h"
+#include "redis/claim.h"
 #include "rule/bound.h"
 #include "rule/hint.h"
 #include "rule/rule.h"
@@ -131,7 +132,7 @@ option_about_copies(const MlcAttach *attach)
 		return "negative_ttl";
 	if (attach->stale > 0)
 		return "stale";
-	if (attach->ncolumns > 0)
+	if (attach->ncolumns > 0 && !mlc_template_is_verbatim(attach->action))
 		return "columns";
 	if (attach->loader && !(attach->former && attach->former->document))
 		return "loader";
@@ -227,7 +228,7 @@ check_storage(Oid relid)
 
 /* It reads the catalogs, and locks no partition.  DDL on one of those has its own check. */
 void
-mlc_check_table(Oid relid, bool by_tag)
+mlc_check_table(Oid relid, bool stores_rows)
 {
 	Form_pg_class class = mlc_catalog_form(RelationRelationId, NULL, relid);
 	ListCell   *lc;
@@ -237,7 +238,7 @@ mlc_check_table(Oid relid, bool by_tag)
 	if (class->relkind == RELKIND_RELATION &&
 		find_inheritance_children(relid, NoLock) != NIL)
 		refuse_table(relid, "Other tables inherit from it, and their rows would be missed; partitioned tables are fine.");
-	if (class->relrowsecurity && !by_tag)
+	if (class->relrowsecurity && stores_rows)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("\"%s\" cannot have cache rules",
@@ -247,7 +248,7 @@ mlc_check_table(Oid relid, bool by_tag)
 }
 
 static void
-check_table(Oid relid, bool by_tag)
+check_table(Oid relid, bool stores_rows)
 {
 	if (!mlc_is_table_owner(relid, GetUserId()))
 		aclcheck_error(ACLCHECK_NOT_OWNER, OBJECT_TABLE,
@@ -255,7 +256,7 @@ check_table(Oid relid, bool by_tag)
 	if (IsCatalogRelationOid(relid) ||
 		relid == mlc_rule_relid())
 		refuse_table(relid, "It is a catalog.");
-	mlc_check_table(relid, by_tag);
+	mlc_check_table(relid, stores_rows);
 }
 
 /* ---- the template ---- */
@@ -273,10 +274,10 @@ static MlcTemplate *
 check_template(const MlcAttach *attach, Relation relation)
 {
 	MlcKeyError error;
-	MlcTemplate *template = mlc_key_parse_any(attach->key, &error);
+	MlcTemplate *template = mlc_template_parse(attach->key, mlc_template_is_verbatim(attach->action));
 
-	/* Only a document may do without a column. */
-	if (template && template->ncolumns == 0)
+	/* A row that is stored needs a key of its own. */
+	if (!template->verbatim && template->ncolumns == 0)
 		template = mlc_key_parse(attach->key, &error);
 	if (template == NULL)
 		ereport(ERROR,
@@ -291,13 +292,14 @@ check_template(const MlcAttach *attach, Relation relation)
 				 errmsg("invalid key template '%s'", attach->key),
 				 errdetail("Keys that begin with \"%c\" are kept for mlcache.fetch().",
 						   MLC_FETCH_PREFIX)));
-	if (template->parts[0].is_column)
+	if (template->parts[0].is_column && !template->verbatim)
 		ereport(ERROR,
 				(errcode(ERRCODE_SYNTAX_ERROR),
 				 errmsg("invalid key template '%s'", attach->key),
 				 errdetail("It must begin with literal text, by which its keys are told from others in Redis."),
 				 errhint("Write a prefix: %s.", quote_literal_cstr(prefixed(attach->key, relation)))));
 
+	mlc_template_set_types(template, RelationGetRelid(relation));
 	for (int i = 0; i < template->ncolumns; i++)
 	{
 		HeapTuple	tuple = SearchSysCacheAttName(RelationGetRelid(relation),
@@ -335,9 +337,7 @@ check_template(const MlcAttach *attach, Relation relation)
 						 errmsg("column \"%s\" is named twice in columns",
 								attach->columns[i])));
 	}
-	template->verbatim = mlc_template_is_verbatim(attach->action);
-	mlc_template_set_types(template, RelationGetRelid(relation));
-	mlc_template_check_delimited(template, attach->key);
+	mlc_template_check(template, attach->key);
 	return template;
 }
 
@@ -603,10 +603,10 @@ check_tag(const MlcAttach *attach, MlcRule *rule, Relation relation)
 static MlcCapture
 pick_capture(const MlcAttach *attach, MlcRule *rule, Relation relation)
 {
-	bool		one_tag = rule->tag && !mlc_rule_tags_rows(rule);
+	bool		is_constant = rule->template->ncolumns == 0;
 	Oid			uncovered = mlc_identity_find_uncovered(rule, rule->relid, true);
 	MlcCapture	capture = MLC_CAPTURE_WAL;
-	const char *why = one_tag ?
+	const char *why = is_constant ?
 	"every change of the table is in WAL, so nothing runs on the write path." :
 	"the replica identity holds every column of the key, so nothing runs on the write path.";
 
@@ -624,6 +624,11 @@ pick_capture(const MlcAttach *attach, MlcRule *rule, Relation relation)
 	{
 		capture = MLC_CAPTURE_TRIGGER;
 		why = "a strong rule puts keys under quarantine before the commit.";
+	}
+	else if (rule->template->verbatim && rule->ncolumns > 0 && attach->capture == NULL)
+	{
+		capture = MLC_CAPTURE_TRIGGER;
+		why = "WAL does not tell which columns an update has changed.";
 	}
 	else if (attach->capture && strcmp(attach->capture, "trigger") == 0)
 	{
@@ -671,7 +676,7 @@ mlc_check_attach(const MlcAttach *attach, Relation relation)
 	const char *missing;
 
 	mlc_ready_prerequisites();
-	check_table(attach->relid, attach->tag != NULL);
+	check_table(attach->relid, attach->tag == NULL && !mlc_template_is_verbatim(attach->action));
 	check_words(attach);
 	check_sizes(attach);
 	mlc_check_delete(attach);
@@ -706,7 +711,8 @@ mlc_check_attach(const MlcAttach *attach, Relation relation)
 			check_one_loader(&rule);
 	}
 	if (attach->former == NULL)
-		mlc_ready_servers(attach->servers, attach->nservers, attach->key);
+		mlc_ready_servers(attach->servers, attach->nservers,
+						  rule.tag ? NULL : mlc_claim_template(rule.key, rule.template, MLC_CLAIM_NEW_ORIGIN));
 	return pick_capture(attach, &rule, relation);
 }
 
@@ -716,7 +722,7 @@ mlc_check_draft(const MlcAttach *attach)
 	Relation	relation = relation_open(attach->relid, AccessShareLock);
 	MlcRule    *rule = palloc0(sizeof(MlcRule));
 
-	check_table(attach->relid, false);
+	check_table(attach->relid, !mlc_template_is_verbatim(attach->action));
 	rule->id = attach->former ? attach->former->id : 0;
 	rule->relid = attach->relid;
 	rule->key = pstrdup(attach->key);

@@ -44,10 +44,10 @@ extern MlcCapture mlc_check_attach(const MlcAttach *attach, Relation relation);
 
 /*
  * ERROR 42809 unless every change of the relation and its partitions is in
- * WAL, and nothing else inherits from it; 0A000 if it has row security, unless
- * the rule is by tag and so caches no row.
+ * WAL, and nothing else inherits from it; 0A000 if it has row security, and
+ * the rule stores rows.
  */
-extern void mlc_check_table(Oid relid, bool by_tag);
+extern void mlc_check_table(Oid relid, bool stores_rows);
 
 /* Is the loader or filter of an altered rule the same as before? */
 extern bool mlc_check_keeps_text(const MlcAttach *attach, MlcBoundKind kind);

@@ -25,6 +25,7 @@
 #include "rule/hint.h"
 #include "rule/mention.h"
 #include "rule/spi.h"
+#include "rule/template.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 
@@ -48,15 +49,6 @@ can_remember(void)
 }
 
 static bool
-is_in_key(const MlcRule *rule, const char *name)
-{
-	for (int i = 0; i < rule->template->ncolumns; i++)
-		if (strcmp(rule->template->columns[i], name) == 0)
-			return true;
-	return false;
-}
-
-static bool
 exists(const MlcRule *rule, const char *name)
 {
 	return get_attnum(rule->relid, name) != InvalidAttrNumber;
@@ -77,7 +69,7 @@ mlc_columns_dropping(const MlcRule *rule, const char *name)
 {
 	MemoryContext old;
 
-	if (!mlc_rule_names_column(rule, name) || (!is_in_key(rule, name) && can_remember()))
+	if (!mlc_rule_names_column(rule, name) || (!mlc_rule_key_has_column(rule, name) && can_remember()))
 		return;
 	if (!can_remember() || mlc_merge_table_of_rule(rule->id) != NULL)
 		refuse_drop(rule, name);
@@ -139,6 +131,11 @@ may_be_key(const Rewrite *rewrite, const char *key, const char *name)
 	MlcKeyError error;
 	MlcTemplate *template = rule->tag ? mlc_tag_parse(key) : mlc_key_parse_any(key, &error);
 
+	if (template && rule->template->verbatim)
+	{
+		template->verbatim = true;
+		mlc_template_set_types(template, rule->relid);
+	}
 	return template && template->ncolumns == rule->template->ncolumns && strpbrk(name, "{}") == NULL &&
 		mlc_merge_table_of_rule(rule->id) == NULL;
 }
@@ -208,7 +205,7 @@ take_back(Rewrite *rewrite, const MlcAltered *table)
 	{
 		char	   *written = ((char **) lfirst(lc))[0];
 		char	   *present = ((char **) lfirst(lc))[1];
-		bool		in_key = present && is_in_key(rule, present);
+		bool		in_key = present && mlc_rule_key_has_column(rule, present);
 		bool		gets_name = table->old_names == NIL && !in_key && exists(rule, written);
 
 		foreach_ptr(MlcOldName, old, table->old_names)
@@ -226,11 +223,14 @@ store(Rewrite *rewrite)
 {
 	const MlcRule *rule = rewrite->rule;
 
-	/* An empty list would mean all columns. */
-	if (rule->ncolumns > 0 && rewrite->columns == NIL)
+	/*
+	 * An empty list means all columns, which only a rule that stores none may
+	 * have.
+	 */
+	if (rule->ncolumns > 0 && rewrite->columns == NIL && !rule->template->verbatim)
 		for (int i = 0; i < rule->template->ncolumns; i++)
 			rewrite->columns = lappend(rewrite->columns, pstrdup(rule->template->columns[i]));
-	(void) mlc_spi_run(psprintf("UPDATE mlcache.rule SET %s = %s, columns = coalesce(nullif(%s, '{}')::name[], columns) WHERE id = %d",
+	(void) mlc_spi_run(psprintf("UPDATE mlcache.rule SET %s = %s, columns = nullif(%s, '{}')::name[] WHERE id = %d",
 								rule->tag ? "tag" : "key", mlc_spi_text(rewrite->key),
 								mlc_spi_texts(rewrite->columns), rule->id));
 	CommandCounterIncrement();

@@ -41,6 +41,7 @@
 #include "miscadmin.h"
 #include "model/keytype.h"
 #include "nodes/makefuncs.h"
+#include "redis/claim.h"
 #include "redis/server.h"
 #include "rule/access.h"
 #include "rule/detached.h"
@@ -161,7 +162,7 @@ checked_sources(MlcTree *tree, const MlcTemplate *template, bool recorded)
 					(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 					 errmsg("the query of a document cannot read catalog \"%s\"",
 							RelationGetRelationName(relation))));
-		mlc_check_table(RelationGetRelid(relation), false);
+		mlc_check_table(RelationGetRelid(relation), !template->verbatim);
 		relation_close(relation, NoLock);
 	}
 	return sources;
@@ -213,7 +214,7 @@ sources_sql(List *sources)
 
 /* Does WAL tell the source's key as it was before a change? */
 static bool
-is_in_wal(const MlcSource *source)
+is_in_wal(const MlcSource *source, bool verbatim)
 {
 	MlcKeyError error;
 	MlcRule		rule = {.relid = source->relid,.action = MLC_OP_INVALIDATE};
@@ -221,6 +222,8 @@ is_in_wal(const MlcSource *source)
 	rule.template = mlc_key_parse_any(source->key, &error);
 	if (rule.template == NULL)
 		elog(ERROR, "invalid key template '%s': %s", source->key, error.detail);
+	rule.template->verbatim = verbatim;
+	mlc_template_set_types(rule.template, source->relid);
 	return strcmp(source->reach, "all") == 0 ||
 		!OidIsValid(mlc_identity_find_uncovered(&rule, source->relid, true));
 }
@@ -252,7 +255,7 @@ pick_capture(const MlcRule *rule, const MlcSource *source, const char *wish)
 						   get_rel_name(source->relid), source->reach)));
 	if (strcmp(source->key, MLC_RULE_RECORDED) == 0)
 		return "wal";
-	return wanted || rule->consistency == MLC_STRONG || !is_in_wal(source) ? "trigger" : "wal";
+	return wanted || rule->consistency == MLC_STRONG || !is_in_wal(source, rule->template->verbatim) ? "trigger" : "wal";
 }
 
 /* The tables, as far as they still exist, that the document has rules on. */
@@ -397,6 +400,14 @@ mlc_document_follow(const MlcRule *rule, MlcTree *tree, int how)
 	return sources;
 }
 
+/* Gives a source the reach "all".  Its rule keeps its trigger, so no writer is waited for. */
+#define WIDEN_SOURCE \
+	"WITH r AS (UPDATE mlcache.rule SET key = '#', action = 'invalidate', columns = NULL, filter = NULL" \
+	"    WHERE id = %d RETURNING id, relation)" \
+	" UPDATE mlcache.document SET sources[array_position(source_rules, r.id)] =" \
+	"    (r.relation, 'all', 'the query does not fit the schema', '#', NULL, NULL, 0, '{}', '{}')::mlcache.document_source" \
+	" FROM r WHERE r.id = ANY (source_rules)"
+
 void
 mlc_document_unfollow(const MlcRule *rule)
 {
@@ -409,7 +420,11 @@ mlc_document_unfollow(const MlcRule *rule)
 
 		for (int i = 0; i < source->template->ncolumns; i++)
 			fits &= get_attnum(source->relid, source->template->columns[i]) != InvalidAttrNumber;
-		if (!fits)
+
+		/* Our reads stop caching such a document, but an application goes on. */
+		if (!fits && rule->template->verbatim)
+			(void) mlc_spi_run(psprintf(WIDEN_SOURCE, source->id));
+		else if (!fits)
 		{
 			(void) mlc_spi_run(psprintf("DELETE FROM mlcache.rule WHERE id = %d", source->id));
 			unfit = list_append_unique_oid(unfit, source->relid);
@@ -580,7 +595,7 @@ draft_of(const MlcDeclaration *declaration)
 				 errhint("ALTER EXTENSION mlcache UPDATE;")));
 	mlc_settings_check(given);
 	mlc_settings_apply(given);
-	return mlc_view_draft(declaration->rule.key, select);
+	return mlc_view_draft(declaration->rule.key, select, mlc_template_is_verbatim(declaration->rule.action));
 }
 
 List *
@@ -655,11 +670,15 @@ warn_of_scans(const MlcRule *rule, List *sources)
 {
 	foreach_ptr(MlcSource, source, sources)
 	{
-		if (strcmp(source->reach, "all") == 0)
+		bool		is_part = strcmp(source->reach, "part") == 0;
+
+		if (is_part || strcmp(source->reach, "all") == 0)
 			ereport(WARNING,
 					(errmsg("each change of \"%s\" takes a scan of Redis for the keys of '%s'",
 							get_rel_name(source->relid), rule->key),
-					 errdetail("The table has the reach \"all\": %s.", source->detail)));
+					 is_part ? errdetail("Its rows give only a part of the key.") :
+					 errdetail("The table has the reach \"all\": %s.", source->detail),
+					 errhint("If a parameter has few values, list them in its place, as in {en|de}.")));
 	}
 }
 
@@ -706,12 +725,12 @@ mlc_document_attach(const MlcDeclaration *declaration)
 	draft = draft_of(declaration);
 	tables = owned_tables(declaration, draft);
 	attach.relid = llast_oid(tables);
-	mlc_ready_servers(attach.servers, attach.nservers, attach.key);
+	mlc_ready_servers(attach.servers, attach.nservers,
+					  mlc_claim_template(attach.key, draft->template, MLC_CLAIM_NEW_ORIGIN));
 	mlc_attach_await_slot(&attach);
 	lock_writers(tables);
 	mlc_document_lock_definitions(ShareRowExclusiveLock);
 	mlc_locks_need_one(mlc_rule_relid(), ShareUpdateExclusiveLock);
-	draft->template->verbatim = mlc_template_is_verbatim(attach.action);
 	check_key_is_free(draft->key, draft->template, 0);
 	store(declaration, mlc_view_create(draft, declaration->shape));
 	rule = mlc_document_rule(attach.key);
@@ -801,6 +820,12 @@ mlc_document_alter(const MlcDeclaration *declaration)
 	rule = mlc_document_rule(declaration->rule.key);
 	if (rule->template->verbatim != declaration->rule.former->template->verbatim)
 	{
+		if (declaration->rule.former->template->nlists > 0)
+			ereport(ERROR,
+					(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+					 errmsg("key template '%s' has a list, which needs the action \"delete\"", rule->key)));
+		(void) mlc_view_parse_key(rule->key, rule->template->verbatim);
+		mlc_template_check(rule->template, rule->key);
 		check_key_is_free(rule->key, rule->template, rule->id);
 		anew = true;
 	}

@@ -46,6 +46,7 @@
 #include "miscadmin.h"
 #include "nodes/makefuncs.h"
 #include "rule/access.h"
+#include "rule/ended.h"
 #include "rule/mention.h"
 #include "rule/settings.h"
 #include "rule/spi.h"
@@ -459,6 +460,8 @@ follow_view(Renewal *renewal)
 	if (error && !renewal->was_unfollowed)
 		ereport(WARNING,
 				(errcode(error->sqlerrcode),
+				 renewal->rule->template->verbatim ?
+				 errmsg("query '%s' follows only its former tables until it can be analyzed again: %s", renewal->rule->key, error->message) :
 				 errmsg("document '%s' is not cached until it can be analyzed again: %s", renewal->rule->key, error->message)));
 	renewal->followed = error == NULL;
 }
@@ -581,8 +584,10 @@ follow_change(const DdlChange *change)
 {
 	foreach_ptr(MlcRule, rule, mlc_rule_orphans())
 	{
-		if (rule->document == rule->id)
-			mlc_document_forget(rule);
+		if (rule->document != rule->id)
+			continue;
+		mlc_ended_query(rule);
+		mlc_document_forget(rule);
 	}
 	foreach_ptr(MlcRule, rule, mlc_document_rules())
 		follow_document(rule, change, NULL);

@@ -27,7 +27,7 @@ extern const char *mlc_ready_connection_fix(MlcServer *server, MlcConn *conn);
 
 /*
  * ERROR unless these servers, or all there are where n is 0, are Redis servers
- * that the caller may use; connects to each once.
+ * that the caller may use; connects to each once.  key is from mlc_claim_template(), or NULL.
  */
 extern void mlc_ready_servers(char **servers, int n, const char *key);
 

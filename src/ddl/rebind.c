@@ -44,6 +44,7 @@
 #include "rewrite/rewriteManip.h"
 #include "rewrite/rewriteSupport.h"
 #include "rule/disguise.h"
+#include "rule/ended.h"
 #include "rule/settings.h"
 #include "rule/spi.h"
 #include "rule/uses.h"
@@ -233,7 +234,7 @@ parse(const Rebinding *rebinding)
 	if (sql == NULL)
 	{
 		mlc_settings_apply(written->parser != NIL ? written->parser : guess_path(rule));
-		sql = mlc_view_select(mlc_view_draft(rule->key, written->select), written->shape);
+		sql = mlc_view_select(mlc_view_draft(rule->key, written->select, rule->template->verbatim), written->shape);
 	}
 	mlc_disguise_narrow(GetUserId(), MLC_GUARD_MUTABLE);
 	query = parse_analyze_fixedparams(linitial(pg_parse_query(sql)), sql, NULL, 0, NULL);
@@ -255,7 +256,7 @@ store_empty(const MlcRule *rule)
 
 	for (int i = 0; i < rule->template->ncolumns; i++)
 	{
-		Oid			type = get_atttype(rule->relid, (AttrNumber) (i + 1));
+		Oid			type = getBaseType(get_atttype(rule->relid, (AttrNumber) (i + 1)));
 
 		rebinding.sql = psprintf("%s%s NULL::%s AS %s", rebinding.sql, i > 0 ? "," : "",
 								 mlc_view_type_name(type < FirstNormalObjectId ? type : TEXTOID),
@@ -392,6 +393,7 @@ mlc_rebind_xact_event(bool committing)
 					 written->last_query ?
 					 errmsg("document '%s' cannot be read until its query fits the schema: %s", rule->key, written->drift) :
 					 errmsg("document '%s' keeps its former meaning: %s", rule->key, written->drift),
+					 written->last_query && rule->template->verbatim ? errdetail(MLC_ENDED_BROKEN) : 0,
 					 errhint("If the schema is to stay so, give it a new query with mlcache.alter_query().")));
 	}
 }

@@ -25,6 +25,7 @@
 #include "decode/rulebook.h"
 #include "foreign/foreign.h"
 #include "miscadmin.h"
+#include "redis/claim.h"
 #include "redis/server.h"
 #include "rule/spi.h"
 #include "rule/succession.h"
@@ -54,7 +55,7 @@ lock_strong_writers(List *rules)
 	(void) mlc_locks_acquire(locks, true);
 }
 
-/* The rules with this key or tag, and the sources of a document among them. */
+/* The rules with this key or tag, and behind them the sources of a document. */
 static List *
 owned_rules(const char *key, Oid relid)
 {
@@ -76,7 +77,7 @@ owned_rules(const char *key, Oid relid)
 		foreach_ptr(MlcRule, part, every)
 		{
 			if (part == rule || part->document == rule->id)
-				rules = lappend(rules, part);
+				rules = part == rule ? lcons(part, rules) : lappend(rules, part);
 		}
 	}
 	if (rules == NIL)
@@ -91,11 +92,12 @@ int
 mlc_rule_servers_set(const char *key, Oid relid, char **servers, int nservers)
 {
 	List	   *rules = owned_rules(key, relid);
+	MlcRule    *first = linitial(rules);
 	List	   *names = NIL;
 	List	   *ids = NIL;
 	int			count = 0;
 
-	mlc_ready_servers(servers, nservers, ((MlcRule *) linitial(rules))->tag ? NULL : key);
+	mlc_ready_servers(servers, nservers, first->tag ? NULL : mlc_claim_template(key, first->template, first->origin));
 	lock_strong_writers(rules);
 	LockRelationOid(mlc_rule_relid(), ShareUpdateExclusiveLock);
 	foreach_ptr(MlcRule, rule, owned_rules(key, relid))

@@ -33,7 +33,9 @@
 #include "ddl/unique.h"
 #include "miscadmin.h"
 #include "optimizer/optimizer.h"
+#include "redis/server.h"
 #include "rule/bound.h"
+#include "rule/ended.h"
 #include "rule/hint.h"
 #include "rule/roster.h"
 #include "rule/rule.h"
@@ -150,6 +152,12 @@ warn_of_widened_key(const MlcRule *rule, List *widened)
 	}
 }
 
+static bool
+stores_rows(const MlcRule *rule)
+{
+	return rule->tag == NULL && !mlc_rule_only_deletes(rule);
+}
+
 static void
 check_rule(MlcRule *rule, bool with_filter)
 {
@@ -161,12 +169,16 @@ check_rule(MlcRule *rule, bool with_filter)
 	if (!mlc_bind_rule(rule, relation, &binding, &missing) && rule->tag == NULL && !keyless)
 		refuse_column(rule, missing);
 	if (rule->template->unseparated)
-		mlc_template_check_delimited(rule->template, rule->key);
+		mlc_template_check(rule->template, rule->key);
 
 	/* pg_depend does not protect a filter that is not bound yet. */
 	if (rule->filter && !rule->document && with_filter && !keyless)
 		(void) mlc_bound_filter(rule);
-	mlc_check_table(rule->relid, rule->tag != NULL);
+	mlc_check_table(rule->relid, stores_rows(rule));
+
+	/* Otherwise a new policy could bar a server, and end all deletions there. */
+	if (relation->rd_rel->relrowsecurity && rule->tag == NULL)
+		mlc_server_check_rule(rule->document ? mlc_rule_read(rule->document) : rule);
 	table_close(relation, NoLock);
 }
 
@@ -188,7 +200,7 @@ follow_parents(const MlcAltered *table, DdlOutcome *outcome)
 	foreach(lc, table->joined)
 	{
 		foreach_ptr(MlcRule, rule, mlc_rule_with_ancestors(lfirst_oid(lc)))
-			mlc_check_table(rule->relid, rule->tag != NULL);
+			mlc_check_table(rule->relid, stores_rows(rule));
 	}
 	foreach(lc, with_rows ? parents : NIL)
 	{
@@ -224,6 +236,8 @@ follow_table(const MlcAltered *table, DdlOutcome *outcome)
 			continue;
 		if (rule->template->verbatim)
 			warn_of_widened_key(rule, table->widened);
+		if (table->renamed)
+			mlc_ended_name(rule);
 		if (table->old_names != NIL)
 			check_old_names(rule, table->old_names);
 		if (table->renamed || (table->owner && depends_on_owner(rule)))

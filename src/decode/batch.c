@@ -213,14 +213,47 @@ mlc_batch_add(MlcBatch *batch, MlcRelayRule *rule, MlcOp op,
 	return event;
 }
 
+/* A rule has at most one purge of all its keys, and one of parts. */
+static MlcBatchEvent *
+need_purge(MlcBatch *batch, MlcRelayRule *rule, bool of_parts, MlcVersion version)
+{
+	MlcBatchEvent *purge = NULL;
+
+	foreach_ptr(MlcBatchEvent, other, batch->purges)
+	{
+		if (other->rule == rule && (other->parts != NULL) == of_parts)
+			purge = other;
+	}
+	if (purge == NULL)
+	{
+		MemoryContext old = MemoryContextSwitchTo(batch->context);
+
+		purge = palloc0(sizeof(MlcBatchEvent));
+		purge->op = MLC_OP_TRUNCATE;
+		purge->rule = rule;
+		purge->parts = of_parts ? makeStringInfo() : NULL;
+		batch->purges = lappend(batch->purges, purge);
+		MemoryContextSwitchTo(old);
+	}
+	purge->version = version;
+	batch->applying = mlc_version_later(batch->applying, version);
+	return purge;
+}
+
+void
+mlc_batch_purge_parts(MlcBatch *batch, MlcRelayRule *rule, const StringInfoData *parts, MlcVersion version)
+{
+	appendBinaryStringInfo(need_purge(batch, rule, true, version)->parts, parts->data, parts->len);
+	batch->bytes += parts->len;
+}
+
 void
 mlc_batch_purge(MlcBatch *batch, MlcRelayRule *rule, MlcVersion version)
 {
-	MemoryContext old;
-	MlcBatchEvent *purge = NULL;
-	ListCell   *lc;
+	/* A purge that may be held back cannot stand in for earlier events. */
+	bool		keeps_events = mlc_rulebook_deletes(rule) && rule->gone;
 
-	for (int i = 0; i < batch->nevents; i++)
+	for (int i = 0; i < batch->nevents && !keeps_events; i++)
 	{
 		MlcBatchEvent *event = &batch->events[i];
 
@@ -230,21 +263,7 @@ mlc_batch_purge(MlcBatch *batch, MlcRelayRule *rule, MlcVersion version)
 		event->dead = true;
 		drop_payload(batch, event);
 	}
-
-	foreach(lc, batch->purges)
-		if (((MlcBatchEvent *) lfirst(lc))->rule == rule)
-		purge = lfirst(lc);
-	if (purge == NULL)
-	{
-		old = MemoryContextSwitchTo(batch->context);
-		purge = palloc0(sizeof(MlcBatchEvent));
-		purge->op = MLC_OP_TRUNCATE;
-		purge->rule = rule;
-		batch->purges = lappend(batch->purges, purge);
-		MemoryContextSwitchTo(old);
-	}
-	purge->version = version;
-	batch->applying = mlc_version_later(batch->applying, version);
+	(void) need_purge(batch, rule, false, version);
 }
 
 void
@@ -281,7 +300,12 @@ void
 mlc_batch_merge(MlcBatch *batch, MlcBatch *from)
 {
 	foreach_ptr(MlcBatchEvent, purge, from->purges)
-		mlc_batch_purge(batch, purge->rule, purge->version);
+	{
+		if (purge->parts)
+			mlc_batch_purge_parts(batch, purge->rule, purge->parts, purge->version);
+		else
+			mlc_batch_purge(batch, purge->rule, purge->version);
+	}
 	for (int i = 0; i < from->nevents; i++)
 	{
 		MlcBatchEvent *event = &from->events[i];

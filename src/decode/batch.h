@@ -28,6 +28,8 @@ typedef struct MlcBatchEvent
 	uint32		keylen;
 	uint32		payloadlen;
 	char	   *payload;
+	StringInfo	parts;			/* a purge takes only these
+								 * (model/keyparts.h); NULL: all */
 	MlcVersion	version;
 	TimestampTz committed;		/* 0: not known */
 	int			next;			/* same hash; -1: none */
@@ -97,6 +99,10 @@ extern MlcBatchEvent *mlc_batch_find(MlcBatch *batch, const MlcRelayRule *rule, 
 /* Purges a rule: what the batch holds of it is dead. */
 extern void mlc_batch_purge(MlcBatch *batch, MlcRelayRule *rule,
 							MlcVersion version);
+
+/* Purges only the keys with these parts, of a rule with the action "delete".  Copies. */
+extern void mlc_batch_purge_parts(MlcBatch *batch, MlcRelayRule *rule, const StringInfoData *parts,
+								  MlcVersion version);
 extern void mlc_batch_add_xid(MlcBatch *batch, TransactionId xid);
 extern bool mlc_batch_is_empty(MlcBatch *batch);
 extern bool mlc_batch_is_full(MlcBatch *batch);

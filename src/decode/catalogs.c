@@ -69,3 +69,22 @@ mlc_catalogs_end(void)
 	MemoryContextSwitchTo(caller_context);
 	CurrentResourceOwner = caller_owner;
 }
+
+bool
+mlc_catalogs_enter(void)
+{
+	if (IsTransactionState())
+		return false;
+	mlc_catalogs_forget();
+	mlc_catalogs_begin();
+	return true;
+}
+
+void
+mlc_catalogs_leave(bool entered)
+{
+	if (!entered)
+		return;
+	mlc_catalogs_end();
+	mlc_catalogs_forget();
+}

@@ -23,4 +23,11 @@ extern void mlc_catalogs_forget(void);
 extern void mlc_catalogs_begin(void);
 extern void mlc_catalogs_end(void);
 
+/*
+ * For code that also runs in the middle of decoding, where the catalogs of that moment are new
+ * enough.  Otherwise these look at the present.  The second takes what the first has returned.
+ */
+extern bool mlc_catalogs_enter(void);
+extern void mlc_catalogs_leave(bool entered);
+
 #endif							/* MLC_DECODE_CATALOGS_H */

@@ -198,8 +198,8 @@ redirect(LogicalDecodingContext *ctx, const MlcRule *source, MlcOp *op)
 }
 
 static void
-emit(LogicalDecodingContext *ctx, const MlcRule *rule, MlcOp op,
-	 StringInfo key, StringInfo payload)
+emit_one(LogicalDecodingContext *ctx, const MlcRule *rule, MlcOp op,
+		 StringInfo key, StringInfo payload)
 {
 	DecodeData *data = ctx->output_plugin_private;
 	MlcEvent	event;
@@ -231,6 +231,24 @@ emit(LogicalDecodingContext *ctx, const MlcRule *rule, MlcOp op,
 	OutputPluginPrepareWrite(ctx, true);
 	mlc_event_json(ctx->out, &event, data->version);
 	OutputPluginWrite(ctx, true);
+}
+
+/* A template with lists gives several keys at once; see mlc_key_render_all(). */
+static void
+emit(LogicalDecodingContext *ctx, const MlcRule *rule, MlcOp op,
+	 StringInfo key, StringInfo payload)
+{
+	if (likely(key == NULL || !rule->template->verbatim))
+	{
+		emit_one(ctx, rule, op, key, payload);
+		return;
+	}
+	for (char *at = key->data; at < key->data + key->len; at += strlen(at) + 1)
+	{
+		StringInfoData one = {.data = at,.len = (int) strlen(at)};
+
+		emit_one(ctx, rule, op, &one, NULL);
+	}
 }
 
 /* All that the rule is about goes. */
@@ -472,6 +490,15 @@ apply_binding(LogicalDecodingContext *ctx, MlcBinding *binding,
 						 rule->action == MLC_OP_REPLICATE) &&
 			render(ctx, binding, newtuple, desc, &data->key))
 			emit_new(ctx, binding, newtuple, relation, &data->key);
+		return;
+	}
+
+	/* A constant key needs no replica identity. */
+	if (rule->template->verbatim && rule->template->ncolumns == 0)
+	{
+		resetStringInfo(&data->key);
+		if (mlc_key_render_all(rule->template, NULL, &data->key) == MLC_RENDER_OK)
+			emit(ctx, rule, rule->action, &data->key, NULL);
 		return;
 	}
 

@@ -18,6 +18,7 @@
 #include "foreign/foreign.h"
 #include "model/keytype.h"
 #include "model/tag.h"
+#include "rule/unconfirmed.h"
 #include "utils/hsearch.h"
 #include "utils/memutils.h"
 
@@ -70,6 +71,7 @@ mlc_rulebook_variant(const MlcRelayRule *entry, const char *signature)
 	variant->signature = signature;
 	variant->template = signature ? mlc_keytype_parse(signature) : NULL;
 	variant->servers = list_copy(entry->servers);
+	variant->held = list_copy(entry->held);
 	MemoryContextSwitchTo(old);
 	return variant;
 }
@@ -92,6 +94,7 @@ mlc_rulebook_renew(MlcRelayRule *entry, const MlcRule *rule)
 	if (entry->key)
 		renew_template(entry, rule->template);
 	entry->ttl = rule->ttl;
+	entry->origin = rule->origin;
 	entry->stale = rule->stale;
 	entry->consistency = rule->consistency;
 	entry->degrade = rule->degrade;
@@ -159,6 +162,23 @@ mlc_rulebook_enter(const MlcRule *rule)
 }
 
 void
+mlc_rulebook_read_holds(MlcRelayRule *entry)
+{
+	if (!mlc_rulebook_deletes(entry) || !mlc_unconfirmed_is_stored())
+		return;
+	list_free(entry->held);
+	entry->held = NIL;
+	foreach_ptr(char, name, mlc_unconfirmed_servers(entry->id))
+	{
+		Oid			server = get_foreign_server_oid(name, true);
+		MemoryContext old = MemoryContextSwitchTo(TopMemoryContext);
+
+		entry->held = lappend_oid(entry->held, server);
+		MemoryContextSwitchTo(old);
+	}
+}
+
+void
 mlc_rulebook_load(List *rules)
 {
 	foreach_ptr(MlcRule, rule, rules)
@@ -169,6 +189,7 @@ mlc_rulebook_load(List *rules)
 		list_free(entry->servers);
 		entry->servers = mlc_rulebook_servers_of(rule);
 		MemoryContextSwitchTo(old);
+		mlc_rulebook_read_holds(entry);
 	}
 	mlc_rulebook_is_outdated = false;
 }

@@ -35,6 +35,8 @@ typedef struct MlcRelayRule
 	bool		read_sets;		/* it stands for those of a server */
 	bool		replicate;		/* its events make entries */
 	List	   *servers;		/* their Oids; NIL: all */
+	List	   *held;			/* those on which it is not confirmed */
+	uint32		origin;			/* as in MlcRule */
 	List	   *except;			/* of a variant: servers that are left out */
 	MlcVersion	distrusted;		/* at this purge, versions do not tell old
 								 * entries from new */
@@ -80,6 +82,16 @@ mlc_rulebook_names(const MlcRelayRule *rule, Oid server)
 	return (rule->servers == NIL || list_member_oid(rule->servers, server)) &&
 		(rule->except == NIL || !list_member_oid(rule->except, server));
 }
+
+/* Are its first and last purge left out on this server?  See rule/unconfirmed.c. */
+static inline bool
+mlc_rulebook_is_held(const MlcRelayRule *rule, Oid server)
+{
+	return mlc_rulebook_deletes(rule) && list_member_oid(rule->held, server);
+}
+
+/* Reads that anew, in a transaction.  After DROP EXTENSION it stays as it was. */
+extern void mlc_rulebook_read_holds(MlcRelayRule *entry);
 
 /* The Oids of a rule's servers by the catalogs in view, with InvalidOid for a missing one. */
 extern List *mlc_rulebook_servers_of(const MlcRule *rule);

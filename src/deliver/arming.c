@@ -81,7 +81,7 @@ begin(MlcTarget *target, const char *nonce, MlcVersion applied)
 static bool
 empty_and_begin(MlcTarget *target, MlcVersion applied)
 {
-	if (!MLC_FAULT_SKIP("relay-purge") && !mlc_purge_all(target))
+	if (!MLC_FAULT_SKIP("relay-purge") && !mlc_purge_all(target, target->emptying.is_first))
 		return false;
 	memset(&target->emptying, 0, sizeof(MlcEmptying));
 	if (!begin(target, pstrdup(target->frontier->nonce), applied))
@@ -91,7 +91,7 @@ empty_and_begin(MlcTarget *target, MlcVersion applied)
 }
 
 static bool
-start_over(MlcTarget *target, MlcVersion applied, const char *reason)
+start_over(MlcTarget *target, MlcVersion applied, const char *reason, bool is_first)
 {
 	char	   *nonce = mlc_frontier_new_nonce();
 
@@ -103,6 +103,7 @@ start_over(MlcTarget *target, MlcVersion applied, const char *reason)
 		!mlc_incomplete_all(target))
 		return false;
 	MLC_FAULT("relay-purge");
+	target->emptying.is_first = is_first;
 	return empty_and_begin(target, applied);
 }
 
@@ -346,7 +347,8 @@ mlc_arming_connect(MlcTarget *target, bool is_added, bool *purged)
 		mlc_target_set_state(target, MLC_TARGET_DOWN);
 	}
 	if (reason)
-		return start_over(target, mlc_intake_position(), reason) && finish_connecting(target, false);
+		return start_over(target, mlc_intake_position(), reason, !is_added && !target->frontier->has_lost_keys) &&
+			finish_connecting(target, false);
 	if (pending)
 		return begin(target, mlc_frontier_new_nonce(), applied) && finish_connecting(target, false);
 	return adopt(target, state, applied, &armed) && finish_connecting(target, armed);
@@ -362,7 +364,7 @@ void
 mlc_arming_go_back(MlcTarget *target, MlcVersion applied, const char *reason)
 {
 	if (mlc_pipeline_drain(target) &&
-		(reason ? start_over(target, applied, reason) && resume_stream(target) :
+		(reason ? start_over(target, applied, reason, false) && resume_stream(target) :
 		 begin(target, mlc_frontier_new_nonce(), applied)))
 		go_live(target, false);
 }

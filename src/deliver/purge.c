@@ -27,6 +27,7 @@
 #include "base/list.h"
 #include "base/strings.h"
 #include "base/utf8.h"
+#include "decode/catalogs.h"
 #include "deliver/dialect.h"
 #include "deliver/layout.h"
 #include "deliver/purge.h"
@@ -217,8 +218,9 @@ remember(MlcTarget *target, List *rules, bool only)
 	return mlc_target_call(target, mlc_call_templates(target->server->ns, only, false, templates)) != NULL;
 }
 
+/* A server remembers no rule that is held, so that leaving it takes none of those keys. */
 static List *
-rules_with_keys(const MlcTarget *target)
+rules_with_keys(const MlcTarget *target, bool spares_held)
 {
 	List	   *rules = NIL;
 
@@ -226,6 +228,8 @@ rules_with_keys(const MlcTarget *target)
 	{
 		/* On a server that it does not name, such keys are somebody else's. */
 		if (mlc_rulebook_deletes(rule) && !mlc_rulebook_names(rule, target->server->serverid))
+			continue;
+		if (spares_held && mlc_rulebook_is_held(rule, target->server->serverid))
 			continue;
 		if (rule->template && !rule->gone)
 			rules = lappend(rules, rule);
@@ -236,7 +240,7 @@ rules_with_keys(const MlcTarget *target)
 static bool
 is_in_use(const MlcTarget *target, const char *signature)
 {
-	foreach_ptr(MlcRelayRule, rule, rules_with_keys(target))
+	foreach_ptr(MlcRelayRule, rule, rules_with_keys(target, true))
 	{
 		if (strcmp(rule->signature, signature) == 0 || strcmp(rule->key, signature) == 0)
 			return true;
@@ -269,7 +273,7 @@ bool
 mlc_purge_remember(MlcTarget *target)
 {
 	MlcReply   *known = ask_remembered(target);
-	List	   *rules = rules_with_keys(target);
+	List	   *rules = rules_with_keys(target, true);
 
 	if (known == NULL)
 		return false;
@@ -352,6 +356,21 @@ mlc_purge_log(MlcRelayRule *rule, const char *reason)
 				 errdetail("%s", reason)));
 }
 
+bool
+mlc_purge_is_held(const MlcBatchEvent *purge, Oid server)
+{
+	MlcRelayRule *rule = purge->rule;
+	bool		entered;
+
+	if (!mlc_rulebook_deletes(rule) || purge->parts ||
+		!(rule->gone || purge->version.lsn == rule->distrusted.lsn))
+		return false;
+	entered = mlc_catalogs_enter();
+	mlc_rulebook_read_holds(rule);
+	mlc_catalogs_leave(entered);
+	return mlc_rulebook_is_held(rule, server);
+}
+
 static bool
 remember_or_forget(MlcTarget *target, MlcRelayRule *rule)
 {
@@ -405,7 +424,7 @@ scan_own(MlcTarget *target, List *rules)
 		bool		theirs = false;
 
 		foreach_ptr(MlcClaim, neighbor, neighbors)
-			theirs |= mlc_claim_overlap(neighbor, rule->key) != NULL;
+			theirs |= mlc_claim_overlap(neighbor, mlc_claim_template(rule->key, rule->template, rule->origin)) != NULL;
 		if (!theirs)
 			own = lappend(own, rule);
 	}
@@ -413,11 +432,11 @@ scan_own(MlcTarget *target, List *rules)
 }
 
 bool
-mlc_purge_all(MlcTarget *target)
+mlc_purge_all(MlcTarget *target, bool spares_held)
 {
 	MlcReply   *known = ask_remembered(target);
-	List	   *present = rules_with_keys(target);
-	List	   *all = list_copy(present);
+	List	   *present = rules_with_keys(target, true);
+	List	   *all = rules_with_keys(target, spares_held);
 
 	if (known == NULL)
 		return false;
@@ -444,6 +463,6 @@ mlc_purge_depart(MlcTarget *target)
 	if (reply == NULL || reply->integer != 1)
 		return reply != NULL;
 	target->tenure->leaving = true;
-	return mlc_purge_all(target) && remove_stream(target) &&
+	return mlc_purge_all(target, true) && remove_stream(target) &&
 		mlc_target_call(target, mlc_tenure_leave_call(target, "finish")) != NULL;
 }

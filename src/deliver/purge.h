@@ -10,6 +10,7 @@
 
 #include "postgres.h"
 
+#include "decode/batch.h"
 #include "decode/rulebook.h"
 #include "deliver/target.h"
 
@@ -30,9 +31,12 @@ extern MlcCall *mlc_purge_forget(MlcTarget *target, const char *signature);
 
 /*
  * Takes along the rules that only the server knows.  One
- * pass over the keyspace, however many.
+ * pass over the keyspace, however many.  spares_held: it stands in for no change of rows.
  */
-extern bool mlc_purge_all(MlcTarget *target);
+extern bool mlc_purge_all(MlcTarget *target, bool spares_held);
+
+/* Is it the first or last purge of a rule that is not confirmed on this server?  Reads the catalogs. */
+extern bool mlc_purge_is_held(const MlcBatchEvent *purge, Oid server);
 
 /*
  * Disarms it and removes all that this database has there, the state included,

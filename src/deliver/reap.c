@@ -6,7 +6,7 @@
  * One scan of the keyspace serves all scopes.  It finds entries and guards by
  * template, guards by pattern, and the indexes of tags, whose members are then walked.
  * Redis itself decides what is void, so a step may come at any time.  Where a single
- * Redis has one index for a tag, that needs no scan.
+ * Redis has one index for a tag, that needs no scan, and nor do the constant keys of an application.
  *
  * Nothing here waits.  void.c says when a step is due.
  *
@@ -21,6 +21,7 @@
 #include "deliver/purge.h"
 #include "deliver/reap.h"
 #include "deliver/templates.h"
+#include "model/keyparts.h"
 #include "redis/calls_deliver.h"
 #include "redis/calls_void.h"
 #include "redis/cluster.h"
@@ -71,6 +72,8 @@ struct MlcReaper
 	MemoryContext context;		/* of one pass */
 	List	   *templates;		/* of MlcTemplate */
 	List	   *verbatim;		/* likewise, of the action "delete" */
+	List	   *parts;			/* of MlcPartsIndex */
+	List	   *constants;		/* keys */
 	List	   *patterns;		/* of MlcScope */
 	List	   *indexes;		/* of ReapScope */
 	List	   *tags;			/* likewise */
@@ -104,7 +107,7 @@ mlc_reap_reset(MlcReaper *reaper)
 
 	MemoryContextReset(reaper->context);
 	reaper->templates = reaper->patterns = reaper->indexes = reaper->tags = reaper->scanned = NIL;
-	reaper->verbatim = NIL;
+	reaper->verbatim = reaper->parts = reaper->constants = NIL;
 	reaper->buckets = hash_create("mlcache indexes", 16, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 	for (int i = 0; i < MLC_MAX_TARGETS; i++)
 		reaper->walks[i].page = NULL;
@@ -123,14 +126,38 @@ find_bucket(MlcReaper *reaper, const char *text, HASHACTION action)
 }
 
 void
+mlc_reap_add_parts(MlcReaper *reaper, const MlcScope *scope, const StringInfoData *parts)
+{
+	MemoryContext old = MemoryContextSwitchTo(reaper->context);
+
+	reaper->parts = lappend(reaper->parts, mlc_keyparts_index(parts, scope->template));
+	reaper->scanned = lappend(reaper->scanned, unconstify(MlcScope *, scope));
+	MemoryContextSwitchTo(old);
+}
+
+static void
+add_constants(MlcReaper *reaper, const MlcTemplate *template)
+{
+	StringInfo	keys = makeStringInfo();
+
+	(void) mlc_key_render_all(template, NULL, keys);
+	for (char *at = keys->data; at < keys->data + keys->len; at += strlen(at) + 1)
+		reaper->constants = lappend(reaper->constants, at);
+}
+
+void
 mlc_reap_add(MlcReaper *reaper, const MlcScope *scope, MlcVersion floor)
 {
 	MemoryContext old = MemoryContextSwitchTo(reaper->context);
 	ReapScope  *entry = palloc(sizeof(ReapScope));
+	bool		is_verbatim = scope->template && scope->template->verbatim;
+	bool		is_constant = is_verbatim && scope->template->ncolumns == 0;
 
 	entry->scope = scope;
 	entry->floor = floor;
-	if (scope->template && scope->template->verbatim)
+	if (is_constant)
+		add_constants(reaper, scope->template);
+	else if (is_verbatim)
 		reaper->verbatim = lappend(reaper->verbatim, scope->template);
 	else if (scope->template)
 		reaper->templates = lappend(reaper->templates, scope->template);
@@ -146,7 +173,7 @@ mlc_reap_add(MlcReaper *reaper, const MlcScope *scope, MlcVersion floor)
 
 		bucket->scopes = lappend(bucket->scopes, entry);
 	}
-	if (scope->kind != MLC_SCOPE_INDEX || is_cluster(reaper))
+	if (!is_constant && (scope->kind != MLC_SCOPE_INDEX || is_cluster(reaper)))
 		reaper->scanned = lappend(reaper->scanned, unconstify(MlcScope *, scope));
 	MemoryContextSwitchTo(old);
 }
@@ -172,6 +199,7 @@ mlc_reap_begin_round(MlcReaper *reaper)
 		ReapWalk	start = {.cursor.done = reaper->scanned == NIL,.page = walk->page,.unanswered = walk->unanswered};
 
 		*walk = start;
+		walk->verbatim = reaper->constants;
 	}
 	foreach_ptr(ReapScope, entry, reaper->indexes)
 	{
@@ -353,6 +381,17 @@ matches_pattern(List *patterns, const char *key, bool by_guard)
 	return by_guard && is_in_scope(patterns, key);
 }
 
+static bool
+has_changed_parts(const MlcReaper *reaper, const char *key)
+{
+	foreach_ptr(MlcPartsIndex, index, reaper->parts)
+	{
+		if (mlc_keyparts_match(index, key))
+			return true;
+	}
+	return false;
+}
+
 /* The keys of an application have no guards.  A pattern takes those that a rule gives. */
 static List *
 find_verbatim(MlcReaper *reaper, const MlcReply *names)
@@ -369,7 +408,7 @@ find_verbatim(MlcReaper *reaper, const MlcReply *names)
 	{
 		const char *key = names->elements[i]->str;
 
-		if (mlc_templates_give(purged, key, true) ||
+		if (mlc_templates_give(purged, key, true) || has_changed_parts(reaper, key) ||
 			(mlc_templates_give(deleting, key, true) && is_in_scope(reaper->patterns, key)))
 			keys = lappend(keys, pstrdup(key));
 	}
@@ -404,7 +443,7 @@ ask_for_page(MlcReaper *reaper, MlcTarget *target, const MlcCursor *cursor, int 
 {
 	StringInfo	glob = makeStringInfo();
 	bool		by_pattern = reaper->patterns != NIL && mlc_rulebook_deleting(target->server->serverid) != NIL;
-	bool		needs_keys = by_pattern || reaper->templates != NIL || reaper->verbatim != NIL;
+	bool		needs_keys = by_pattern || reaper->templates != NIL || reaper->verbatim != NIL || reaper->parts != NIL;
 
 	if (list_length(reaper->scanned) == 1 && !by_pattern)
 		mlc_scope_glob(linitial(reaper->scanned), glob);

@@ -23,6 +23,9 @@ extern MlcReaper *mlc_reap_create(MlcDestination *destination, MemoryContext par
 extern void mlc_reap_reset(MlcReaper *reaper);
 extern void mlc_reap_add(MlcReaper *reaper, const MlcScope *scope, MlcVersion floor);
 
+/* The same for only those keys of a verbatim template that have these parts.  Copies the set. */
+extern void mlc_reap_add_parts(MlcReaper *reaper, const MlcScope *scope, const StringInfoData *parts);
+
 /* Has all targets begin at the start. */
 extern void mlc_reap_begin_round(MlcReaper *reaper);
 

@@ -36,7 +36,7 @@
 #define TELL_PAUSE 200			/* ms between two moves of "pending" */
 #define KEYS_A_STEP (4 * MLC_BATCH_EVENTS)	/* from each queue */
 
-/* The keys of one batch, or the signature of one purge. */
+/* The keys of one batch, or the signature of one purge and any parts that it has. */
 typedef struct Repetition
 {
 	dlist_node	node;
@@ -239,9 +239,17 @@ enqueue(MlcDestination *destination, MlcVersion before, bool is_purge, const cha
 }
 
 static void
-enqueue_purge(MlcDestination *destination, MlcVersion before, const MlcRelayRule *rule)
+enqueue_purge(MlcDestination *destination, MlcVersion before, const MlcRelayRule *rule,
+			  const StringInfoData *parts)
 {
-	enqueue(destination, before, true, rule->signature, (int) strlen(rule->signature) + 1);
+	StringInfoData text;
+
+	initStringInfo(&text);
+	appendBinaryStringInfo(&text, rule->signature, (int) strlen(rule->signature) + 1);
+	if (parts)
+		appendBinaryStringInfo(&text, parts->data, parts->len);
+	enqueue(destination, before, true, text.data, text.len);
+	pfree(text.data);
 }
 
 /* Where it is not known which keys to delete again, a purge of each rule stands in. */
@@ -258,7 +266,7 @@ make_up_for_lost_keys(MlcDestination *destination)
 		foreach_ptr(MlcRelayRule, rule, mlc_rulebook_deleting(target->server->serverid))
 		{
 			mlc_purge_log(rule, "Redis has lost track of the deletions that were to be repeated.");
-			enqueue_purge(destination, before, rule);
+			enqueue_purge(destination, before, rule, NULL);
 		}
 	}
 }
@@ -309,12 +317,13 @@ mlc_repeat_note(MlcDestination *destination, const MlcBatch *batch)
 	foreach_ptr(MlcBatchEvent, event, mlc_plan_select(batch, destination->server->serverid, before))
 	{
 		/* The purge with which a rule begins follows no change of its rows. */
-		bool		is_attach = event->version.lsn == event->rule->distrusted.lsn;
+		bool		is_attach = event->parts == NULL && event->version.lsn == event->rule->distrusted.lsn;
 
 		if (deletes_key(event, deleting))
 			appendBinaryStringInfo(&keys, event->key, (int) event->keylen + 1);
-		else if (event->op == MLC_OP_TRUNCATE && !is_attach && stays_attached(event->rule, deleting))
-			enqueue_purge(destination, before, event->rule);
+		else if (event->op == MLC_OP_TRUNCATE && !is_attach && stays_attached(event->rule, deleting) &&
+				 !mlc_purge_is_held(event, destination->server->serverid))
+			enqueue_purge(destination, before, event->rule, event->parts);
 	}
 	if (keys.len > 0)
 		enqueue(destination, before, false, keys.data, keys.len);
@@ -347,13 +356,15 @@ static void
 purge_again(MlcTarget *target, Repetition *purge)
 {
 	const char *signature = purge->names;
+	int			skip = (int) strlen(signature) + 1;
+	StringInfoData parts = {.data = purge->names + skip,.len = purge->len - skip};
 	MlcVersion	now = target->frontier->applied;
 
 	purge->floor = ++now.lsn;
 	foreach_ptr(MlcRelayRule, rule, mlc_rulebook_deleting(target->server->serverid))
 	{
 		if (strcmp(rule->signature, signature) == 0 && !mlc_void_covers(target, signature, now))
-			mlc_void_take_over(target, signature, now);
+			mlc_void_take_parts(target, signature, now, parts.len > 0 ? &parts : NULL);
 	}
 }
 

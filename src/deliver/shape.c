@@ -12,7 +12,6 @@
  */
 #include "postgres.h"
 
-#include "access/xact.h"
 #include "base/utf8.h"
 #include "catalog/pg_type.h"
 #include "decode/catalogs.h"
@@ -98,7 +97,7 @@ add_shape(MlcCommand *cmd, const MlcRule *rule)
 			continue;
 		mlc_command_add_cstr(cmd, kind_of(rule->relid, part->text, &size));
 		mlc_command_add_int(cmd, size);
-		if (i + 1 == template->nparts)
+		if (i + 1 == template->nparts || part[1].is_column)
 			mlc_command_add_cstr(cmd, "");
 	}
 }
@@ -160,18 +159,12 @@ append_all(MlcTarget *target)
 	mlc_call_append(target->conn, mlc_call_keep_shapes(target->server->ns, keep));
 }
 
-/* In the middle of decoding, the catalogs of that moment are new enough. */
 bool
 mlc_shape_tell(MlcTarget *target, int32 id)
 {
-	bool		decoding = IsTransactionState();
+	bool		entered = mlc_catalogs_enter();
 	bool		good;
 
-	if (!decoding)
-	{
-		mlc_catalogs_forget();
-		mlc_catalogs_begin();
-	}
 	if (id == ALL_RULES)
 		append_all(target);
 	else
@@ -180,11 +173,7 @@ mlc_shape_tell(MlcTarget *target, int32 id)
 
 		append_call(target, id, rule, rule && rule->document != 0 ? recorded_documents() : NIL);
 	}
-	if (!decoding)
-	{
-		mlc_catalogs_end();
-		mlc_catalogs_forget();
-	}
+	mlc_catalogs_leave(entered);
 	do
 		good = mlc_target_good(target, mlc_conn_reply(target->conn), "shape of keys");
 	while (good && mlc_conn_pending(target->conn) > 0);

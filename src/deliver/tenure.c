@@ -95,9 +95,8 @@ templates_of(MlcTarget *target, uint64 *hash)
 
 		if (rule->template == NULL || !mlc_rulebook_names(rule, target->server->serverid))
 			continue;
-		templates = lappend(templates, unconstify(char *, rule->key));
-		*hash += hash_bytes_extended((const unsigned char *) rule->key,
-									 strlen(rule->key), 0);
+		templates = lappend(templates, mlc_claim_template(rule->key, rule->template, rule->origin));
+		*hash += hash_bytes_extended(llast(templates), (int) strlen(llast(templates)), 0);
 	}
 	return templates;
 }
@@ -194,7 +193,8 @@ claim(MlcTarget *target, int64 serial, MlcClaimVerdict *verdict, List *templates
 	}
 	return mlc_call_claim(target->server->ns, target->options.database, serial, mlc_claim_holder(),
 						  label, GetWALInsertionTimeLine(), mlc_claim_visit(target->tenure->visit),
-						  verdict->forget || target->tenure->refused, losers->data, templates);
+						  verdict->forget || target->tenure->refused, losers->data,
+						  mlc_claim_publish(templates));
 }
 
 static void
@@ -289,7 +289,7 @@ mlc_tenure_unclaimed(MlcTarget *target, List *purges)
 
 		if (rule->id > 0 && rule->template && !list_member_ptr(present, rule) &&
 			mlc_rulebook_names(rule, target->server->serverid))
-			templates = lappend(templates, unconstify(char *, rule->key));
+			templates = lappend(templates, mlc_claim_template(rule->key, rule->template, rule->origin));
 	}
 	return templates;
 }

@@ -24,7 +24,8 @@
  * The refill replaces the entries one by one, so a bare GET hardly misses any.
  *
  * The action "delete" always purges in passes, though its floors have nothing to hide.
- * That merges the scans of a document which every commit purges.
+ * That merges the scans of a document which every commit purges.  Such a purge may name the
+ * parts of its keys.  Only the relay knows those, so a pass that begins again takes all keys.
  *
  * test/model/void.c is the model.
  *
@@ -34,6 +35,7 @@
 
 #include "base/clock.h"
 #include "base/fault.h"
+#include "base/guc.h"
 #include "base/list.h"
 #include "common/hashfn.h"
 #include "deliver/dialect.h"
@@ -75,6 +77,7 @@ typedef struct VoidEntry
 	MlcScope	scope;
 	VoidFloor	in_pass;
 	VoidFloor	waiting;		/* for the next pass */
+	StringInfo	parts;			/* which need take only these; NULL: all keys */
 	MlcVersion	last;			/* of the last removal, as far as it is known */
 	bool		is_clean;		/* nothing lies under the waiting floor */
 	bool		awaits_refill;
@@ -181,9 +184,35 @@ count_floors(MlcVoids *voids)
 		count_floor(voids, entry);
 }
 
-/* The name must be that of a scope. */
+static void
+forget_parts(VoidEntry *entry)
+{
+	if (entry->parts == NULL)
+		return;
+	pfree(entry->parts->data);
+	pfree(entry->parts);
+	entry->parts = NULL;
+}
+
+/* The set stays only while all removals that wait have parts, and these fit into memory. */
+static void
+note_parts(MlcVoids *voids, VoidEntry *entry, const StringInfoData *parts)
+{
+	MemoryContext old = MemoryContextSwitchTo(voids->context);
+	Size		room = Min((Size) mlc_relay_work_mem * 1024, MaxAllocSize / 2);
+
+	if (parts && !is_set(entry->waiting))
+		entry->parts = makeStringInfo();
+	if (parts && entry->parts && (Size) entry->parts->len + parts->len <= room)
+		appendBinaryStringInfo(entry->parts, parts->data, parts->len);
+	else
+		forget_parts(entry);
+	MemoryContextSwitchTo(old);
+}
+
+/* The name must be that of a scope.  parts may be NULL. */
 static VoidEntry *
-add_floor(MlcDestination *destination, const char *name, VoidFloor floor)
+add_floor(MlcDestination *destination, const char *name, VoidFloor floor, const StringInfoData *parts)
 {
 	MlcVoids   *voids = need_voids(destination);
 	VoidEntry  *entry = find_entry(destination, name);
@@ -199,6 +228,7 @@ add_floor(MlcDestination *destination, const char *name, VoidFloor floor)
 		voids->entries = lappend(voids->entries, entry);
 		MemoryContextSwitchTo(old);
 	}
+	note_parts(voids, entry, parts);
 	entry->waiting = both(entry->waiting, floor);
 	entry->last = mlc_version_later(entry->last, is_total(floor) ? floor.since : floor.version);
 	entry->is_clean = false;
@@ -429,11 +459,16 @@ begin_pass(MlcDestination *destination)
 		VoidFloor	floor = both(entry->in_pass, entry->waiting);
 		VoidFloor	none = {0};
 
+		if (is_set(entry->in_pass))
+			forget_parts(entry);
 		entry->in_pass = entry->awaits_refill ? none : floor;
 		entry->waiting = entry->awaits_refill ? floor : none;
 		any |= !entry->awaits_refill;
-		if (!entry->awaits_refill && !entry->is_clean)
+		if (entry->parts)
+			mlc_reap_add_parts(voids->reaper, &entry->scope, entry->parts);
+		else if (!entry->awaits_refill && !entry->is_clean)
 			mlc_reap_add(voids->reaper, &entry->scope, floor.version);
+		forget_parts(entry);
 	}
 	if (any)
 		begin_round(destination);
@@ -651,7 +686,7 @@ begin_rows(MlcDestination *destination, MlcRelayRule *rule, VoidFloor floor, boo
 {
 	const char *name = mlc_scope_name_of_rows(rule);
 	bool		is_first = find_entry(destination, name) == NULL;
-	VoidEntry  *entry = add_floor(destination, name, floor);
+	VoidEntry  *entry = add_floor(destination, name, floor, NULL);
 
 	entry->is_clean = is_clean && is_first;
 	foreach_ptr(MlcTarget, target, destination->targets)
@@ -660,6 +695,17 @@ begin_rows(MlcDestination *destination, MlcRelayRule *rule, VoidFloor floor, boo
 			mlc_pipeline_ask(target, mlc_call_incomplete(target->server->ns, psprintf("%d", rule->id)), NULL, NULL);
 	}
 	queue_floor(destination, entry);
+}
+
+/* Counts so many purges for each target that has been told. */
+static void
+tell_shape(MlcDestination *destination, const MlcRelayRule *rule, int purges)
+{
+	foreach_ptr(MlcTarget, target, destination->targets)
+	{
+		if (mlc_target_is_reached(target) && (rule->template == NULL || mlc_shape_tell(target, rule->id)))
+			target->stat->purges += purges;
+	}
 }
 
 bool
@@ -689,8 +735,14 @@ mlc_void_begin(MlcDestination *destination, MlcBatchEvent *purge)
 	}
 	if (!concerns)
 		return true;
-	mlc_purge_log(rule, rule->purge_reason);
 	drain(destination);
+	if (mlc_purge_is_held(purge, destination->server->serverid))
+	{
+		tell_shape(destination, rule, 0);
+		return true;
+	}
+	if (purge->parts == NULL)
+		mlc_purge_log(rule, rule->purge_reason);
 	if (rule->template)
 		release_keys(destination, purge, replicates);
 	if (name == NULL || MLC_FAULT_SKIP("void-begin") ||
@@ -706,7 +758,7 @@ mlc_void_begin(MlcDestination *destination, MlcBatchEvent *purge)
 
 		if (distrusted && !deletes)
 			floor.version = total;
-		entry = add_floor(destination, name, floor);
+		entry = add_floor(destination, name, floor, purge->parts);
 		entry->last = purge->version;
 		queue_floor(destination, entry);
 		if (rule->template && !deletes)
@@ -714,11 +766,8 @@ mlc_void_begin(MlcDestination *destination, MlcBatchEvent *purge)
 	}
 	show_floors(destination);
 	drain(destination);
-	foreach_ptr(MlcTarget, target, destination->targets)
-	{
-		if (mlc_target_is_reached(target) && (rule->template == NULL || mlc_shape_tell(target, rule->id)))
-			target->stat->purges++;
-	}
+	if (purge->parts == NULL)
+		tell_shape(destination, rule, 1);
 	return true;
 }
 
@@ -727,18 +776,24 @@ mlc_void_covers(MlcTarget *target, const char *name, MlcVersion version)
 {
 	VoidEntry  *entry = find_entry(mlc_destination_of(target), name);
 
-	return entry && mlc_version_compare(entry->waiting.version, version) >= 0;
+	return entry && entry->parts == NULL && mlc_version_compare(entry->waiting.version, version) >= 0;
 }
 
 void
 mlc_void_take_over(MlcTarget *target, const char *name, MlcVersion version)
+{
+	mlc_void_take_parts(target, name, version, NULL);
+}
+
+void
+mlc_void_take_parts(MlcTarget *target, const char *name, MlcVersion version, const StringInfoData *parts)
 {
 	MlcDestination *destination = mlc_destination_of(target);
 	VoidFloor	floor = {version, version};
 
 	/* A batch keeps only the last removal of a scope. */
 	floor.since.lsn = Min(floor.since.lsn, target->frontier->applied.lsn + 1);
-	queue_floor(destination, add_floor(destination, name, floor));
+	queue_floor(destination, add_floor(destination, name, floor, parts));
 	show_floors(destination);
 }
 
@@ -765,7 +820,7 @@ mlc_void_join(MlcDestination *destination, MlcTarget *target)
 		forget_floors(destination);
 	for (size_t i = 0; reply && (name = mlc_call_read_void(reply, i, &floor.version, &floor.since)); i++)
 		if (mlc_scope_parse(name, &scope))
-			(void) add_floor(destination, name, floor);
+			(void) add_floor(destination, name, floor, NULL);
 	if (destination->voids)
 	{
 		mlc_reap_join(destination->voids->reaper, target);

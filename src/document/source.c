@@ -112,7 +112,9 @@ by_column(MlcSource *source, MlcWay *way, const MlcTemplate *template, List *val
 	{
 		const MlcKeyPart *part = &template->parts[i];
 
-		if (part->is_column)
+		if (part->is_column && part->column >= template->ncolumns)
+			appendStringInfo(&key, "{%s}", part->text);
+		else if (part->is_column)
 			appendStringInfo(&key, "{%s}", name_of(way->item, list_nth(values, part->column)));
 		for (int j = 0; !part->is_column && j < part->len; j++)
 		{
@@ -176,9 +178,26 @@ plain_operands(List *links)
 	return vars;
 }
 
-static void
-by_query(MlcSource *source, MlcWay *way, List *values, List *start)
+/* The parameters that the way gives, as a select list with their names. */
+static char *
+named_values(MlcWay *way, const MlcTemplate *template)
 {
+	StringInfo	list = makeStringInfo();
+
+	for (int i = 0; i < template->ncolumns; i++)
+	{
+		if (way->values[i])
+			appendStringInfo(list, "%s%s AS %s", list->len > 0 ? ", " : "",
+							 as_text(way, list_make1(way->values[i]), "", true),
+							 quote_identifier(template->columns[i]));
+	}
+	return list->data;
+}
+
+static void
+by_query(MlcSource *source, MlcWay *way, const MlcTemplate *template, List *values, List *start)
+{
+	bool		is_whole = list_length(values) == template->ncolumns;
 	StringInfoData sql;
 	ListCell   *lc;
 
@@ -186,7 +205,8 @@ by_query(MlcSource *source, MlcWay *way, List *values, List *start)
 	foreach(lc, start)
 		source->key = psprintf("%s:{%s}", source->key, name_of(way->item, lfirst(lc)));
 	initStringInfo(&sql);
-	appendStringInfo(&sql, "SELECT DISTINCT %s FROM ", as_text(way, values, ", ", true));
+	appendStringInfo(&sql, "SELECT DISTINCT %s FROM ",
+					 is_whole ? as_text(way, values, ", ", true) : named_values(way, template));
 	append_changed(&sql, way->item, start);
 	for (MlcWay *step = way; step->next; step = step->next)
 	{
@@ -204,7 +224,7 @@ by_query(MlcSource *source, MlcWay *way, List *values, List *start)
 			source->searched_columns = lappend(source->searched_columns, name_of(item, lfirst(lc)));
 		}
 	}
-	source->reach = "query";
+	source->reach = is_whole ? "query" : "part";
 	source->detail = sql.data;
 }
 
@@ -244,8 +264,9 @@ source_of(MlcWay *way, const MlcTemplate *template, bool recorded)
 	}
 	for (int i = 0; i < template->ncolumns; i++)
 	{
-		values = lappend(values, way->values[i]);
-		plain &= IsA(way->values[i], Var);
+		if (way->values[i])
+			values = lappend(values, way->values[i]);
+		plain &= way->values[i] && IsA(way->values[i], Var);
 	}
 	start = columns_in(way->next ? way->links : values, way->item);
 	if (!fit_template(way->item, start))
@@ -253,7 +274,7 @@ source_of(MlcWay *way, const MlcTemplate *template, bool recorded)
 	else if (plain)
 		by_column(source, way, template, values);
 	else
-		by_query(source, way, values, start);
+		by_query(source, way, template, values, start);
 	return source;
 }
 
@@ -286,7 +307,7 @@ mlc_source_all(MlcTree *tree, const MlcTemplate *template, bool recorded)
 
 	mlc_source_pin_names();
 	mlc_demand_derive(tree);
-	foreach(lc, mlc_way_find(tree, template->ncolumns))
+	foreach(lc, mlc_way_find(tree, template->ncolumns, template->verbatim))
 	{
 		mlc_tree_step(tree);
 		sources = add_source(sources, source_of(lfirst(lc), template, recorded));

@@ -8,6 +8,7 @@
  *
  * column	the document's own key, with the table's columns as parameters
  * query	"#", then the columns that the way back starts from
+ * part		the same, where that gives only some parameters, and names them
  * read set	"#reads"; its changes are found by the table's watch instead
  * all		"#" alone
  *

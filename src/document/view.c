@@ -18,7 +18,7 @@
 #include "document/view.h"
 #include "executor/spi.h"
 #include "miscadmin.h"
-#include "model/key.h"
+#include "model/keytype.h"
 #include "nodes/makefuncs.h"
 #include "nodes/nodeFuncs.h"
 #include "optimizer/optimizer.h"
@@ -107,24 +107,36 @@ point_into(void *text)
 	internalerrquery(text);
 }
 
-static MlcTemplate *
-parse_key(const char *key)
+MlcTemplate *
+mlc_view_parse_key(const char *key, bool verbatim)
 {
-	MlcKeyError error = {.detail = "It must begin with literal text other than \"#\"."};
-	MlcTemplate *template = key[0] == MLC_FETCH_PREFIX || (key[0] == '{' && key[1] != '{') ?
-	NULL : mlc_key_parse_any(key, &error);
-
-	if (template == NULL)
+	if (key[0] == MLC_FETCH_PREFIX || (!verbatim && key[0] == '{' && key[1] != '{'))
 		ereport(ERROR,
 				(errcode(ERRCODE_SYNTAX_ERROR),
 				 errmsg("invalid key template '%s'", key),
-				 errdetail("%s", error.detail),
-				 error.hint ? errhint("%s", error.hint) : 0));
-	return template;
+				 errdetail("It must begin with literal text other than \"#\".")));
+	return mlc_template_parse(key, verbatim);
+}
+
+/* {a|b} is a list, unless the query names it or has a number for all that is in braces. */
+static void
+find_lists(MlcDraft *draft, char **numbers)
+{
+	MlcTemplate *template = draft->template;
+	Bitmapset  *used = NULL;
+
+	(void) fill_in(draft, numbers, &used);
+	if (bms_num_members(used) == template->ncolumns)
+		return;
+	for (int i = 0; i < template->nparts; i++)
+	{
+		if (mlc_keytype_may_be_list(template, i) && !strstr(draft->text, psprintf("{%s}", template->parts[i].text)))
+			mlc_keytype_make_list(template, i);
+	}
 }
 
 MlcDraft *
-mlc_view_draft(const char *key, const char *text)
+mlc_view_draft(const char *key, const char *text, bool verbatim)
 {
 	MlcDraft   *draft = palloc0(sizeof(MlcDraft));
 	ErrorContextCallback callback = {error_context_stack, point_into, pstrdup(text)};
@@ -136,11 +148,13 @@ mlc_view_draft(const char *key, const char *text)
 
 	draft->key = key;
 	draft->text = text;
-	draft->template = parse_key(key);
+	draft->template = mlc_view_parse_key(key, verbatim);
 	for (int i = 0; i < draft->template->ncolumns; i++)
 		numbers[i] = psprintf("$%d", i + 1);
 
 	error_context_stack = &callback;
+	if (verbatim)
+		find_lists(draft, numbers);
 	callback.arg = fill_in(draft, numbers, &used);
 	for (int i = 0; i < draft->template->ncolumns; i++)
 		if (!bms_is_member(i, used))
@@ -164,7 +178,7 @@ mlc_view_draft(const char *key, const char *text)
 	error_context_stack = callback.previous;
 	for (int i = 0; i < Min(ntypes, draft->template->ncolumns); i++)
 		draft->template->types[i] = mlc_template_type(draft->types[i]);
-	mlc_template_check_delimited(draft->template, key);
+	mlc_template_check(draft->template, key);
 	return draft;
 }
 

@@ -27,7 +27,7 @@ typedef struct MlcDraft
 } MlcDraft;
 
 /* Parses both with the caller's search_path; raises 42xxx for bad input. */
-extern MlcDraft *mlc_view_draft(const char *key, const char *text);
+extern MlcDraft *mlc_view_draft(const char *key, const char *text, bool verbatim);
 
 /* The name of a parameter's type: "bpchar", since "character" would mean a length of 1. */
 extern char *mlc_view_type_name(Oid type);
@@ -47,5 +47,8 @@ extern bool mlc_view_is_stand_in(Query *query);
 
 /* Do equal values of this expression always have the same text? */
 extern bool mlc_view_is_exact(Node *expression);
+
+/* Parses the key alone, and takes all that is in braces for parameters. */
+extern MlcTemplate *mlc_view_parse_key(const char *key, bool verbatim);
 
 #endif							/* MLC_DOCUMENT_VIEW_H */

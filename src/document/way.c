@@ -35,6 +35,7 @@ typedef struct WaySearch
 	MlcWay	   *own;			/* by item: what its row alone tells */
 	List	  **ways;			/* by item; NIL while it has none */
 	bool		any_link;		/* links other than equalities will do */
+	int			needed;			/* parameters that a way must give */
 } WaySearch;
 
 /* ---- kinds of expressions ---- */
@@ -226,10 +227,11 @@ learn_values(WaySearch *search, MlcWay *way, List *conditions)
 static bool
 is_complete(WaySearch *search, MlcWay *way)
 {
+	int			known = 0;
+
 	for (int i = 0; i < search->nparameters; i++)
-		if (way->values[i] == NULL)
-			return false;
-	return true;
+		known += way->values[i] != NULL;
+	return known >= search->needed;
 }
 
 /* ---- ways through other tables ---- */
@@ -371,9 +373,9 @@ begin_way(WaySearch *search, MlcItem *item)
 }
 
 List *
-mlc_way_find(MlcTree *tree, int nparameters)
+mlc_way_find(MlcTree *tree, int nparameters, bool takes_parts)
 {
-	WaySearch	search = {.tree = tree,.nparameters = nparameters};
+	WaySearch	search = {.tree = tree,.nparameters = nparameters,.needed = nparameters};
 	List	   *tables = NIL;
 	List	   *ways = NIL;
 	bool		more;
@@ -393,9 +395,13 @@ mlc_way_find(MlcTree *tree, int nparameters)
 			more |= learn_values(&search, lfirst(lc), ((MlcWay *) lfirst(lc))->item->conditions);
 	} while (more);
 
-	/* A link such as "<" finds many rows, so it comes last. */
-	while ((more = widen(&search, tables)) || !search.any_link)
-		search.any_link = !more;
+	do
+	{
+		/* A link such as "<" finds many rows, so it comes last. */
+		search.any_link = false;
+		while ((more = widen(&search, tables)) || !search.any_link)
+			search.any_link = !more;
+	} while (takes_parts && --search.needed > 0);
 
 	foreach(lc, tables)
 	{

@@ -28,7 +28,8 @@ typedef struct MlcWay
 /*
  * Returns at least one way for every table of the tree, whose conditions have
  * been derived.  A row's documents are those that any of its ways leads to.
+ * With takes_parts, a table that has no other way may get one that leaves some values NULL.
  */
-extern List *mlc_way_find(MlcTree *tree, int nparameters);
+extern List *mlc_way_find(MlcTree *tree, int nparameters, bool takes_parts);
 
 #endif							/* MLC_DOCUMENT_WAY_H */

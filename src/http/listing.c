@@ -171,6 +171,18 @@ add_key(Listing *listing, const char *key, int len)
 		appendBinaryStringInfo(&listing->message, spelled, strlen(spelled) + 1);
 }
 
+static void
+add_wanted_keys(Listing *listing, StringInfo keys)
+{
+	for (char *at = keys->data; at < keys->data + keys->len; at += strlen(at) + 1)
+	{
+		StringInfoData key = {.data = at,.len = (int) strlen(at)};
+
+		if (is_wanted(listing, &key))
+			add_key(listing, key.data, key.len);
+	}
+}
+
 /* Returns false once the list is given up. */
 static bool
 add_row(MlcRendering *job, void *arg)
@@ -182,8 +194,8 @@ add_row(MlcRendering *job, void *arg)
 	if (mlc_payload_lacks_key(binding, job->tuple, job->desc) ||
 		(!mlc_render_key(job) && job->failure != MLC_FAILURE_DATA))
 		give_up(listing, psprintf("A key of rule '%s' cannot be read.", binding->rule->key));
-	else if (job->failure == MLC_FAILURE_NONE && job->key == MLC_RENDER_OK && is_wanted(listing, job->out))
-		add_key(listing, job->out->data, job->out->len);
+	else if (job->failure == MLC_FAILURE_NONE && job->key == MLC_RENDER_OK)
+		add_wanted_keys(listing, job->out);
 	if (hash_get_num_entries(listing->seen) > listing->server->backlog)
 		give_up(listing, psprintf("Rule '%s' has more keys than the option \"backlog\" allows, which is %d.",
 								  binding->rule->key, listing->server->backlog));

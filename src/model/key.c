@@ -26,6 +26,17 @@
 #define STATE_PREFIX "state:"	/* after the former: the state of a server */
 #define STATE_PREFIX_LEN 6
 
+/* After MLC_FETCH_PREFIX, it begins the key of a cached query. */
+#define DIGEST_LEN 32
+
+/* What a template must be like.  Each includes the one before. */
+typedef enum KeyDemand
+{
+	DEMAND_SYNTAX,
+	DEMAND_STORABLE,
+	DEMAND_SEPARATED
+} KeyDemand;
+
 #define ESCAPE_BYTES 3			/* %XX */
 
 /* Where a key's hash tag is: see find_tag(). */
@@ -43,6 +54,8 @@ typedef struct KeySearch
 	const MlcTemplate *template;
 	const char *end;			/* of the key */
 	int			skip;			/* so many matches are passed over */
+	MlcReadingTest test;		/* or those that fail this */
+	void	   *arg;
 	int			steps;
 	const char *found[MLC_KEY_MAX_COLUMNS]; /* NULL: not yet */
 	size_t		found_len[MLC_KEY_MAX_COLUMNS];
@@ -255,8 +268,9 @@ probe_keys(MlcTemplate *template)
 }
 
 static MlcTemplate *
-parse(const char *text, int min_columns, bool separated, MlcKeyError *error)
+parse(const char *text, int min_columns, KeyDemand demand, MlcKeyError *error)
 {
+	bool		separated = demand == DEMAND_SEPARATED;
 	static const char *const brace_hint =
 	"Write a column as {name}, and a brace that is part of the key twice: {{ or }}.";
 	MlcTemplate *template;
@@ -312,7 +326,9 @@ parse(const char *text, int min_columns, bool separated, MlcKeyError *error)
 							  NULL);
 			if (template->nparts > 1 && part->stop < 0)
 				template->unseparated = true;
-			if (template->nparts > 0 &&
+			if (template->nparts > 0 && part->is_column)
+				template->unseparated = true;
+			if (template->nparts > 0 && demand != DEMAND_SYNTAX &&
 				(part->is_column || (separated && template->unseparated)))
 				return refuse(template, error, (int) pos,
 							  "Between two columns there must be a byte that their values never show.",
@@ -361,6 +377,11 @@ parse(const char *text, int min_columns, bool separated, MlcKeyError *error)
 					  "Name a column in single braces, as in 'product:{id}'.");
 
 	fault = probe_keys(template);
+	if (demand == DEMAND_SYNTAX && strncmp(text, OWN_PREFIX, OWN_PREFIX_LEN) != 0)
+	{
+		template->check |= fault != NULL;
+		return template;
+	}
 	if (fault != NULL)
 		return refuse(template, error, -1, fault,
 					  "A hash tag is part of a key, as in 'cart:{{{user_id}}}'; a plain key needs no literal braces, as in 'cart:{user_id}'.");
@@ -371,13 +392,71 @@ parse(const char *text, int min_columns, bool separated, MlcKeyError *error)
 MlcTemplate *
 mlc_key_parse(const char *text, MlcKeyError *error)
 {
-	return parse(text, 1, true, error);
+	return parse(text, 1, DEMAND_SEPARATED, error);
 }
 
 MlcTemplate *
 mlc_key_parse_any(const char *text, MlcKeyError *error)
 {
-	return parse(text, text[0] == '\0' ? 1 : 0, false, error);
+	return parse(text, 0, DEMAND_SYNTAX, error);
+}
+
+bool
+mlc_key_is_storable(const char *text, MlcKeyError *error)
+{
+	return parse(text, 0, DEMAND_STORABLE, error) != NULL;
+}
+
+/* ----------
+ * Lists
+ * ----------
+ */
+
+static int
+count_words(const char *list)
+{
+	int			count = 1;
+
+	for (; *list != '\0'; list++)
+		count += *list == '|';
+	return count;
+}
+
+static bool
+is_listed(const char *list, const char *text, size_t len)
+{
+	for (;;)
+	{
+		size_t		word_len = strcspn(list, "|");
+
+		if (word_len == len && memcmp(list, text, len) == 0)
+			return true;
+		if (list[word_len] == '\0')
+			return false;
+		list += word_len + 1;
+	}
+}
+
+/* Appends the word that the lowest digit of variant selects, and returns the other digits. */
+static int
+append_word(StringInfo out, const char *list, int variant)
+{
+	int			count = count_words(list);
+
+	for (int i = 0; i < variant % count; i++)
+		list += strcspn(list, "|") + 1;
+	appendBinaryStringInfo(out, list, (int) strcspn(list, "|"));
+	return variant / count;
+}
+
+int
+mlc_key_variants(const MlcTemplate *template)
+{
+	int			count = 1;
+
+	for (int i = 0; i < template->nlists && count <= MLC_KEY_MAX_VARIANTS; i++)
+		count *= count_words(template->columns[template->ncolumns + i]);
+	return Min(count, MLC_KEY_MAX_VARIANTS + 1);
 }
 
 /* ----------
@@ -398,17 +477,34 @@ max_len(const MlcTemplate *template)
 	return template->wide ? MLC_KEY_MAX_WIDE : MLC_KEY_MAX_LEN;
 }
 
+static bool
+is_own_name(const char *key, size_t len)
+{
+	if (len > DIGEST_LEN && memcmp(key, MLC_READ_PREFIX, strlen(MLC_READ_PREFIX)) == 0)
+		return true;
+	if (len > DIGEST_LEN && key[0] == MLC_FETCH_PREFIX)
+	{
+		for (int i = 1; i <= DIGEST_LEN; i++)
+		{
+			if (strchr("0123456789abcdef", key[i]) == NULL)
+				return false;
+		}
+		return true;
+	}
+	return len >= OWN_PREFIX_LEN && memcmp(key, OWN_PREFIX, OWN_PREFIX_LEN) == 0;
+}
+
 /* Have the values made something that is no key?  A verbatim key needs no guard. */
 static bool
 is_no_key(const MlcTemplate *template, const char *key, size_t len)
 {
 	if (template->verbatim)
-		return len >= OWN_PREFIX_LEN && memcmp(key, OWN_PREFIX, OWN_PREFIX_LEN) == 0;
+		return len == 0 || is_own_name(key, len);
 	return key_fault(key, len) != NULL;
 }
 
-MlcRender
-mlc_key_render(const MlcTemplate *template, const char *const *values,
+static MlcRender
+render_variant(const MlcTemplate *template, const char *const *values, int variant,
 			   StringInfo out)
 {
 	const MlcKeyPart *end = template->parts + template->nparts;
@@ -424,7 +520,12 @@ mlc_key_render(const MlcTemplate *template, const char *const *values,
 	{
 		char	   *to;
 
-		if (part->is_column)
+		if (part->is_column && part->column >= template->ncolumns)
+		{
+			variant = append_word(out, part->text, variant);
+			to = out->data + out->len;
+		}
+		else if (part->is_column)
 		{
 			const unsigned char *from;
 			size_t		len;
@@ -473,6 +574,48 @@ too_long:
 	out->len = start;
 	out->data[start] = '\0';
 	return MLC_RENDER_TOO_LONG;
+}
+
+MlcRender
+mlc_key_render(const MlcTemplate *template, const char *const *values,
+			   StringInfo out)
+{
+	return render_variant(template, values, 0, out);
+}
+
+MlcRender
+mlc_key_render_all(const MlcTemplate *template, const char *const *values,
+				   StringInfo out)
+{
+	int			variants = mlc_key_variants(template);
+	int			start = out->len;
+	MlcRender	result = MLC_RENDER_NULL;
+
+	for (int i = 0; i < variants; i++)
+	{
+		result = render_variant(template, values, i, out);
+		if (result == MLC_RENDER_OK)
+			appendStringInfoCharMacro(out, '\0');
+	}
+	if (out->len == start)
+		return result;
+	out->len--;
+	return MLC_RENDER_OK;
+}
+
+bool
+mlc_key_renders(const MlcTemplate *template, const char *const *values,
+				const char *key, size_t len)
+{
+	StringInfoData keys;
+	bool		found = false;
+
+	initStringInfo(&keys);
+	(void) mlc_key_render_all(template, values, &keys);
+	for (char *at = keys.data; at < keys.data + keys.len; at += strlen(at) + 1)
+		found |= strlen(at) == len && memcmp(at, key, len) == 0;
+	pfree(keys.data);
+	return found;
 }
 
 /* ----------
@@ -611,11 +754,11 @@ mlc_key_text_has(const MlcTemplate *template, char byte)
 	return template->verbatim ? byte != '\0' : value_byte(byte);
 }
 
-/* Is this how some value of the type stands in a key? */
+/* Is this how some value of the column stands in a key? */
 static bool
-is_printed_by(MlcKeyType type, const char *text, size_t len, bool verbatim)
+is_printed_by(const MlcTemplate *template, int column, const char *text, size_t len)
 {
-	switch (type)
+	switch (template->types[column])
 	{
 		case MLC_KEY_INT2:
 			return mlc_printed_integer(text, len, "32768");
@@ -628,7 +771,9 @@ is_printed_by(MlcKeyType type, const char *text, size_t len, bool verbatim)
 		case MLC_KEY_BOOL:
 			return len == 1 && (text[0] == 't' || text[0] == 'f');
 		case MLC_KEY_DATE:
-			return mlc_printed_date(text, len, verbatim);
+			return mlc_printed_date(text, len, template->verbatim);
+		case MLC_KEY_LIST:
+			return is_listed(template->columns[column], text, len);
 		case MLC_KEY_TEXT:
 			break;
 	}
@@ -644,7 +789,9 @@ search_value(KeySearch *search, int number, const char *at)
 	MlcKeyType	type = template->types[column];
 	size_t		longest = (size_t) (search->end - at);
 
-	if (type != MLC_KEY_TEXT)
+	if (type == MLC_KEY_LIST)
+		longest = Min(longest, (size_t) template->parts[number].len);
+	else if (type != MLC_KEY_TEXT)
 		longest = Min(longest, MLC_PRINTED_MAX_LEN);
 	search->found[column] = at;
 	for (size_t len = 0; len <= longest && search->steps++ < SEARCH_STEPS; len++)
@@ -652,7 +799,7 @@ search_value(KeySearch *search, int number, const char *at)
 		if (len > 0 && !mlc_key_text_has(template, at[len - 1]))
 			break;
 		search->found_len[column] = len;
-		if (is_printed_by(type, at, len, template->verbatim) &&
+		if (is_printed_by(template, column, at, len) &&
 			search_from(search, number + 1, at + len))
 			return true;
 	}
@@ -690,6 +837,8 @@ search_from(KeySearch *search, int number, const char *at)
 		if (!is_rendered_value(search->found[i], search->found[i] + search->found_len[i]))
 			return false;
 	}
+	if (search->test)
+		return search->test(search->found, search->found_len, search->arg);
 	return search->skip-- == 0;
 }
 
@@ -719,6 +868,16 @@ mlc_key_is_ambiguous(const MlcTemplate *template, const char *key, size_t len)
 	KeySearch	search = {.template = template,.skip = 1};
 
 	return search_key(&search, key, len);
+}
+
+bool
+mlc_key_any_reading(const MlcTemplate *template, const char *key, size_t len,
+					MlcReadingTest test, void *arg)
+{
+	KeySearch	search = {.template = template,.test = test,.arg = arg};
+
+	return search_key(&search, key, len) ||
+		(search.steps >= SEARCH_STEPS && mlc_key_gives(template, key, len));
 }
 
 bool

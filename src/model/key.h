@@ -15,7 +15,8 @@
  * that a value never shows, unless their types tell them apart (model/keytype.h).
  *
  * The keys of a verbatim template are an application's.  Their values are not
- * escaped, and they have no guards.
+ * escaped, and they have no guards.  So it needs no separators, and a key may have
+ * several readings.  It may also have lists of words: 'title:{id}:{en|de}'.
  *
  * A key must get along with its guard, which lives in the same hash slot
  * under a name made from the key (mlc_key_guard).  So these are no keys:
@@ -43,7 +44,11 @@
 /* Begins the keys of what mlcache.fetch() caches, and no others. */
 #define MLC_FETCH_PREFIX '#'
 
+/* Likewise for the entries of read sets. */
+#define MLC_READ_PREFIX "#r:"
+
 #define MLC_KEY_MAX_COLUMNS 16
+#define MLC_KEY_MAX_VARIANTS 64 /* keys that lists make of one row */
 #define MLC_KEY_MAX_LEN 65535	/* bytes in a rendered key */
 #define MLC_KEY_MAX_WIDE (16 * 1024 * 1024) /* in one of a wide template */
 #define MLC_KEY_MAX_LITERAL 1024	/* bytes of literal text in a template */
@@ -54,7 +59,8 @@ typedef struct MlcKeyPart
 	bool		is_column;
 	const char *text;			/* literal, or the column's name */
 	int			len;
-	int			column;			/* index into columns, when is_column */
+	int			column;			/* index into columns, when is_column; lists
+								 * count as columns here */
 	int			stop;			/* literal: offset of the first byte that a
 								 * value never shows, or -1 */
 } MlcKeyPart;
@@ -68,7 +74,8 @@ typedef enum MlcKeyType
 	MLC_KEY_INT8,
 	MLC_KEY_UUID,
 	MLC_KEY_BOOL,
-	MLC_KEY_DATE
+	MLC_KEY_DATE,
+	MLC_KEY_LIST				/* no column: one of the words of its name */
 } MlcKeyType;
 
 typedef struct MlcTemplate
@@ -76,6 +83,7 @@ typedef struct MlcTemplate
 	int			nparts;
 	MlcKeyPart *parts;
 	int			ncolumns;		/* distinct columns, in order of appearance */
+	int			nlists;			/* they follow those in columns and types */
 	const char *columns[MLC_KEY_MAX_COLUMNS];
 	bool		tagged;			/* its keys have a hash tag of their own */
 	bool		check;			/* values decide whether there is a key */
@@ -112,17 +120,31 @@ typedef enum MlcRender
  */
 extern MlcTemplate *mlc_key_parse(const char *text, MlcKeyError *error);
 
-/* The same, but it need not name a column, and it may be unseparated. */
+/* The same with only the demands that hold for every action.  It need not name a column. */
 extern MlcTemplate *mlc_key_parse_any(const char *text, MlcKeyError *error);
+
+/* Can its keys have guards, and is there literal text between its columns? */
+extern bool mlc_key_is_storable(const char *text, MlcKeyError *error);
 
 /*
  * Appends the key to out.  values[i] is the text form of columns[i], NULL for
  * SQL NULL.  On a result other than MLC_RENDER_OK out holds what it held.
  * A NULL column wins over a key that would be too long.  Needs no transaction;
- * allocates only where out must grow.
+ * allocates only where out must grow.  The first word of a list stands for it.
  */
 extern MlcRender mlc_key_render(const MlcTemplate *template,
 								const char *const *values, StringInfo out);
+
+/* The same for the keys of all words of its lists, with a zero byte between two keys. */
+extern MlcRender mlc_key_render_all(const MlcTemplate *template,
+									const char *const *values, StringInfo out);
+
+/* Is the key one of those? */
+extern bool mlc_key_renders(const MlcTemplate *template, const char *const *values,
+							const char *key, size_t len);
+
+/* How many keys a row gives, or MLC_KEY_MAX_VARIANTS + 1 if they are more. */
+extern int	mlc_key_variants(const MlcTemplate *template);
 
 /*
  * The reverse: does this key come from this template?  On true values[i] is
@@ -143,6 +165,13 @@ extern bool mlc_key_gives(const MlcTemplate *template, const char *key, size_t l
 
 /* Could different values give it, as they do "x:a:b:c" under a verbatim 'x:{p}:{q}'? */
 extern bool mlc_key_is_ambiguous(const MlcTemplate *template, const char *key, size_t len);
+
+/* One reading of a key: where each column's value stands in it. */
+typedef bool (*MlcReadingTest) (const char *const *values, const size_t *lens, void *arg);
+
+/* Does a reading pass the test?  Also true if the key has too many to try them all. */
+extern bool mlc_key_any_reading(const MlcTemplate *template, const char *key, size_t len,
+								MlcReadingTest test, void *arg);
 
 /* Can this byte stand in a value of type text? */
 extern bool mlc_key_text_has(const MlcTemplate *template, char byte);

@@ -24,19 +24,73 @@ typedef struct KeyToken
 char
 mlc_keytype_letter(MlcKeyType type)
 {
-	return letters[type];
+	return letters[type == MLC_KEY_LIST ? MLC_KEY_TEXT : type];
+}
+
+static bool
+is_list(const MlcTemplate *template, const MlcKeyPart *part)
+{
+	return part->is_column && part->column >= template->ncolumns;
+}
+
+bool
+mlc_keytype_may_be_list(const MlcTemplate *template, int number)
+{
+	const MlcKeyPart *part = &template->parts[number];
+
+	return part->is_column && !is_list(template, part) && strchr(part->text, '|') != NULL;
+}
+
+static void
+remove_column(MlcTemplate *template, int column)
+{
+	template->ncolumns--;
+	for (int i = column; i < template->ncolumns + template->nlists; i++)
+	{
+		template->columns[i] = template->columns[i + 1];
+		template->types[i] = template->types[i + 1];
+	}
+	for (int i = 0; i < template->nparts; i++)
+	{
+		if (template->parts[i].is_column && template->parts[i].column > column)
+			template->parts[i].column--;
+	}
+}
+
+/* Unlike a column, a list that is written twice may have another word each time. */
+void
+mlc_keytype_make_list(MlcTemplate *template, int number)
+{
+	MlcKeyPart *part = &template->parts[number];
+	int			uses = 0;
+
+	for (int i = 0; i < template->nparts; i++)
+		uses += template->parts[i].is_column && template->parts[i].column == part->column;
+	if (uses == 1)
+		remove_column(template, part->column);
+	if (template->ncolumns + template->nlists == MLC_KEY_MAX_COLUMNS)
+		return;
+	part->column = template->ncolumns + template->nlists++;
+	template->columns[part->column] = part->text;
+	template->types[part->column] = MLC_KEY_LIST;
 }
 
 char *
 mlc_keytype_signature(const char *text, const MlcTemplate *template)
 {
 	char		types[MLC_KEY_MAX_COLUMNS + 1] = {0};
+	char		lists[MLC_KEY_MAX_COLUMNS * sizeof(" 65535")] = "";
 
 	if (template->untyped)
 		return pstrdup(text);
 	for (int i = 0; i < template->ncolumns; i++)
 		types[i] = letters[template->types[i]];
-	return psprintf("%s\t%s%s", text, types, template->verbatim ? "!" : "");
+	for (int i = 0; i < template->nparts; i++)
+	{
+		if (is_list(template, &template->parts[i]))
+			snprintf(lists + strlen(lists), sizeof(lists) - strlen(lists), " %d", i);
+	}
+	return psprintf("%s\t%s%s%s", text, types, template->verbatim ? "!" : "", lists);
 }
 
 char *
@@ -61,6 +115,13 @@ mlc_keytype_parse(const char *signature)
 	pfree(text);
 	if (template == NULL)
 		return NULL;
+	for (const char *blank = strchr(types, ' '); blank; blank = strchr(blank + 1, ' '))
+	{
+		long		number = strtol(blank, NULL, 10);
+
+		if (number >= 0 && number < template->nparts && mlc_keytype_may_be_list(template, (int) number))
+			mlc_keytype_make_list(template, (int) number);
+	}
 	template->untyped = *types == '\0' || (int) strspn(types + 1, letters) != template->ncolumns;
 	if (template->untyped)
 		return template;
@@ -106,9 +167,7 @@ mlc_keytype_is_delimited(const MlcTemplate *template)
 			behind_text = false;
 		else if (i > 0 && i + 1 < template->nparts)
 		{
-			/* Only the keys of an application may join a text with a hyphen. */
-			if (part->text[0] == '-' && !template->verbatim &&
-				template->types[part[1].column] == MLC_KEY_TEXT)
+			if (part->text[0] == '-' && template->types[part[1].column] == MLC_KEY_TEXT)
 				return false;
 
 			/* The literal must not look like more of a number or a date. */
@@ -137,11 +196,11 @@ put_token(KeyToken *token, const char *bytes, bool repeats)
 	return token + 1;
 }
 
-/* The same for tokens that take all values of a type, and some more. */
+/* The same for tokens that take all values of a column, and some more. */
 static KeyToken *
-put_value(KeyToken *token, const MlcTemplate *template, MlcKeyType type)
+put_value(KeyToken *token, const MlcTemplate *template, int column)
 {
-	switch (type)
+	switch (template->types[column])
 	{
 		case MLC_KEY_INT2:
 		case MLC_KEY_INT4:
@@ -160,6 +219,8 @@ put_value(KeyToken *token, const MlcTemplate *template, MlcKeyType type)
 			token = put_token(token, "0123456789in", true);
 			token = put_token(token, "-f", false);
 			return put_token(token, "-0123456789 %BCinty", true);
+		case MLC_KEY_LIST:
+			return put_token(token, template->columns[column], true);
 		case MLC_KEY_TEXT:
 			break;
 	}
@@ -187,7 +248,7 @@ tokenize(const MlcTemplate *template, int *n)
 		const MlcKeyPart *part = &template->parts[i];
 
 		if (part->is_column)
-			next = put_value(next, template, template->types[part->column]);
+			next = put_value(next, template, part->column);
 		for (int k = 0; !part->is_column && k < part->len; k++)
 			add_byte(next++, part->text[k]);
 	}
@@ -253,8 +314,8 @@ mlc_keytype_same_literals(const MlcTemplate *a, const MlcTemplate *b)
 		const MlcKeyPart *p = &a->parts[i];
 		const MlcKeyPart *q = &b->parts[i];
 
-		same = p->is_column == q->is_column &&
-			(p->is_column || (p->len == q->len && memcmp(p->text, q->text, p->len) == 0));
+		same = p->is_column == q->is_column && is_list(a, p) == is_list(b, q) &&
+			((p->is_column && !is_list(a, p)) || (p->len == q->len && memcmp(p->text, q->text, p->len) == 0));
 	}
 	return same;
 }

@@ -16,6 +16,7 @@ extern char mlc_keytype_letter(MlcKeyType type);
 /*
  * Returns, in the current context, the signature under which Redis remembers a
  * template: its text, a tab, a letter for each column, and '!' if it is verbatim.
+ * For each list there follow a blank and the number of its part.
  * The signature of an untyped template is its text.
  */
 extern char *mlc_keytype_signature(const char *text, const MlcTemplate *template);
@@ -25,6 +26,12 @@ extern MlcTemplate *mlc_keytype_parse(const char *signature);
 
 /* The text in a signature, in the current context. */
 extern char *mlc_keytype_text(const char *signature);
+
+/* Is the part a column whose name could be a list of words? */
+extern bool mlc_keytype_may_be_list(const MlcTemplate *template, int number);
+
+/* Makes it one, before the types are set.  It stays a column if there are too many of both. */
+extern void mlc_keytype_make_list(MlcTemplate *template, int number);
 
 /* Has it a column that can give nearly any text? */
 extern bool mlc_keytype_has_text(const MlcTemplate *template);

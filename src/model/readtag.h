@@ -10,6 +10,7 @@
 
 #include "postgres.h"
 
+#include "model/key.h"
 #include "common/hashfn.h"
 
 /* A commit concerns a load if they share a name and one of its columns. */
@@ -24,8 +25,7 @@ typedef struct MlcReadTag
 #define MLC_COLUMNS_SYSTEM (UINT64CONST(1) << 62)
 #define MLC_COLUMNS_ALL PG_UINT64_MAX
 
-/* An entry's key is this prefix, the namespace, a colon, and these bytes in hex. */
-#define MLC_READ_PREFIX "#r:"
+/* An entry's key is MLC_READ_PREFIX, the namespace, a colon, and these bytes in hex. */
 #define MLC_READ_KEY_LEN 16
 
 /* A page has two surrogate keys: this, and this with a colon and the same hex digits. */

@@ -63,6 +63,8 @@ typedef struct MlcRule
 	char	  **servers;
 	bool		degrade;		/* on_unreachable: strong commits go on */
 	int64		secret;
+	uint32		origin;			/* drawn by attach(), and the same in a copy
+								 * of the database; 0: restored without it */
 	int32		document;		/* see MLC_RULE_DOCUMENT; 0: of none */
 	bool		is_new;			/* decoded from the insertion of its row */
 	bool		is_gone;		/* or from its deletion */
@@ -77,6 +79,15 @@ mlc_rule_names(char *const *servers, int nservers, const char *name)
 		if (strcmp(servers[i], name) == 0)
 			return true;
 	return nservers == 0;
+}
+
+static inline bool
+mlc_rule_key_has_column(const MlcRule *rule, const char *name)
+{
+	for (int i = 0; i < rule->template->ncolumns; i++)
+		if (strcmp(rule->template->columns[i], name) == 0)
+			return true;
+	return false;
 }
 
 /* Does it only report the changes of a table to a document? */

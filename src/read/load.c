@@ -317,15 +317,7 @@ open_relation(MlcRule *rule)
 static bool
 renders_again(MlcRule *rule, char **texts, const char *key, uint32 keylen)
 {
-	StringInfoData again;
-	bool		same;
-
-	initStringInfo(&again);
-	same = mlc_key_render(rule->template, (const char *const *) texts,
-						  &again) == MLC_RENDER_OK &&
-		again.len == (int) keylen && memcmp(again.data, key, keylen) == 0;
-	pfree(again.data);
-	return same;
+	return mlc_key_renders(rule->template, (const char *const *) texts, key, keylen);
 }
 
 /* Does the row satisfy the rule's filter, as the loader was asked? */

@@ -82,7 +82,7 @@ mlc_respell_key(const char *key, uint32 keylen, MlcRule **rule)
 
 	foreach_ptr(MlcRule, each, mlc_match_rules(whole))
 	{
-		char	   *spelled = respell(each->template, whole);
+		char	   *spelled = each->template->nlists == 0 ? respell(each->template, whole) : NULL;
 
 		if (spelled && (*rule = mlc_match_key(spelled, strlen(spelled))) != NULL)
 			return spelled;

@@ -8,6 +8,9 @@
  * PostgreSQL server lives until it is dropped.  Any other lives while Redis hears
  * from it, which is about once a second.
  *
+ * Rules that only delete store nothing, so shards may share their keys.  A copy of a
+ * database is no shard: its rules have the origins that they have in the original.
+ *
  * A successor (a promoted standby, a recovery, an upgrade) comes when the holder
  * has fallen silent, and takes over.  A copy sees the holder speak.  It remembers
  * that, so that it does not take over when the original merely restarts.  Only a
@@ -35,6 +38,7 @@
 #include "common/hashfn.h"
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
+#include "model/keytype.h"
 #include "pgstat.h"
 #include "postmaster/postmaster.h"
 #include "redis/calls_state.h"
@@ -111,6 +115,39 @@ shares(const MlcClaim *claim, int from, int to)
 		memcmp(claim->holder + from, mlc_claim_holder() + from, to - from) == 0;
 }
 
+/* ---- templates ---- */
+
+char *
+mlc_claim_template(const char *key, const MlcTemplate *template, uint32 origin)
+{
+	if (!template->verbatim || template->untyped)
+		return pstrdup(key);
+	return psprintf("%s@%x", mlc_keytype_signature(key, template), origin);
+}
+
+/* NULL unless the template is of the action "delete". */
+static const char *
+origin_of(const char *template)
+{
+	const char *tab = strrchr(template, '\t');
+
+	return tab && !strchr(tab, '}') ? strchr(tab, '@') : NULL;
+}
+
+List *
+mlc_claim_publish(List *templates)
+{
+	List	   *published = NIL;
+
+	foreach_ptr(char, template, templates)
+	{
+		if (origin_of(template))
+			published = lappend(published, mlc_keytype_text(template));
+		published = lappend(published, template);
+	}
+	return published;
+}
+
 /* ---- what Redis knows ---- */
 
 static MlcClaim *
@@ -126,7 +163,13 @@ read_claim(MlcReply **fields)
 	claim->heir = fields[5]->str;
 	claim->heard = fields[6]->integer;
 	for (size_t i = 0; i < fields[7]->nelements; i++)
-		claim->templates = lappend(claim->templates, fields[7]->elements[i]->str);
+	{
+		char	   *template = fields[7]->elements[i]->str;
+
+		if (origin_of(template))
+			claim->templates = list_delete_last(claim->templates);
+		claim->templates = lappend(claim->templates, template);
+	}
 	claim->visit = fields[8]->str;
 	return claim;
 }
@@ -157,20 +200,28 @@ mlc_claim_list(MlcConn *conn, const MlcServer *server, char **error)
 /* ---- conflicts ---- */
 
 static bool
+are_of_shards(const char *a, const char *b)
+{
+	const char *x = origin_of(a);
+	const char *y = origin_of(b);
+
+	return x && y && strcmp(x, y) != 0 && strcmp(x, "@0") != 0 && strcmp(y, "@0") != 0;
+}
+
+static bool
 templates_overlap(const char *a, const char *b)
 {
-	MlcKeyError error;
 	MlcTemplate *x;
 	MlcTemplate *y;
 	bool		overlap;
 
 	/* most differ before their first column, and need not be parsed */
-	for (int i = 0; a[i] && a[i] != '{' && b[i] != '{'; i++)
+	for (int i = 0; !strchr("{\t", a[i]) && !strchr("{\t", b[i]); i++)
 		if (a[i] != b[i])
 			return false;
-	if ((x = mlc_key_parse_any(a, &error)) == NULL || (y = mlc_key_parse_any(b, &error)) == NULL)
+	if ((x = mlc_keytype_parse(a)) == NULL || (y = mlc_keytype_parse(b)) == NULL)
 		return false;
-	overlap = mlc_key_overlap(x, y);
+	overlap = x->verbatim || y->verbatim ? mlc_keytype_overlap(x, y) : mlc_key_overlap(x, y);
 	pfree(x);
 	pfree(y);
 	return overlap;
@@ -184,8 +235,8 @@ mlc_claim_overlap(const MlcClaim *claim, const char *template)
 	CHECK_FOR_INTERRUPTS();
 	foreach(lc, claim->templates)
 	{
-		if (templates_overlap(lfirst(lc), template))
-			return lfirst(lc);
+		if (templates_overlap(lfirst(lc), template) && !are_of_shards(lfirst(lc), template))
+			return mlc_keytype_text(lfirst(lc));
 	}
 	return NULL;
 }
@@ -201,7 +252,7 @@ mlc_claim_templates(const MlcServer *server)
 		MlcRule    *rule = lfirst(lc);
 
 		if (mlc_rule_names(rule->servers, rule->nservers, server->name) && rule->tag == NULL)
-			templates = lappend(templates, rule->key);
+			templates = lappend(templates, mlc_claim_template(rule->key, rule->template, rule->origin));
 	}
 	return templates;
 }

@@ -13,6 +13,7 @@
 
 #include "postgres.h"
 
+#include "model/key.h"
 #include "redis/server.h"
 
 /* For so many ms after it was heard from, a holder can rely on its claim. */
@@ -89,7 +90,19 @@ extern char *mlc_claim_visit(uint64 id);
 extern MlcClaims *mlc_claim_list(MlcConn *conn, const MlcServer *server,
 								 char **error);
 
-/* A template of the claim that may give a key of this one, or NULL. */
+/*
+ * A template as the functions below take it: its text, or under the action "delete" its
+ * signature, an '@' and the rule's origin.
+ */
+extern char *mlc_claim_template(const char *key, const MlcTemplate *template, uint32 origin);
+
+/* For a rule that is yet to be stored. */
+#define MLC_CLAIM_NEW_ORIGIN PG_UINT32_MAX
+
+/* The list for Redis.  Each signature comes behind its text, which is all that 1.5 can read. */
+extern List *mlc_claim_publish(List *templates);
+
+/* The text of a template of the claim that cannot stand beside this one, or NULL. */
 extern const char *mlc_claim_overlap(const MlcClaim *claim, const char *template);
 
 /*

@@ -364,6 +364,13 @@ mlc_edge_note(MlcBatch *batch)
 {
 	if (purgers == NIL)
 		return;
+
+	/* An HTTP cache cannot be scanned for the parts of keys. */
+	foreach_ptr(MlcBatchEvent, purge, batch->purges)
+	{
+		if (purge->parts)
+			note(purge->rule, NULL, 0, purge->version);
+	}
 	for (int i = 0; i < batch->nevents; i++)
 	{
 		MlcBatchEvent *event = &batch->events[i];

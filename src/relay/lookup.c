@@ -23,6 +23,7 @@
 #include "document/source.h"
 #include "executor/spi.h"
 #include "miscadmin.h"
+#include "model/keyparts.h"
 #include "relay/lookup.h"
 #include "rule/access.h"
 #include "rule/spi.h"
@@ -80,6 +81,49 @@ make_arguments(const MlcLookup *lookup, Oid *types, Datum *arrays)
 	}
 }
 
+/* SPI's result has only some of the parameters, under their names. */
+static void
+add_parts(MlcRelayRule *document, MlcBatch *batch, MlcVersion version)
+{
+	const MlcTemplate *template = document->template;
+	TupleDesc	desc = SPI_tuptable->tupdesc;
+	StringInfo	parts = makeStringInfo();
+
+	for (uint64 i = 0; i < SPI_processed; i++)
+	{
+		const char *texts[MLC_KEY_MAX_COLUMNS] = {NULL};
+		int			known = 0;
+
+		for (int j = 0; j < template->ncolumns; j++)
+		{
+			int			number = SPI_fnumber(desc, template->columns[j]);
+
+			if (number > 0)
+				texts[j] = SPI_getvalue(SPI_tuptable->vals[i], desc, number);
+			known += texts[j] != NULL;
+		}
+		if (known == desc->natts)
+			mlc_keyparts_add(parts, template, texts);
+	}
+	if (parts->len == 0)
+		return;
+	document->purge_reason = "A changed row gives only a part of its keys.";
+	mlc_batch_purge_parts(batch, document, parts, version);
+}
+
+/* A way back must find all rows.  Where even so a policy applies, it fails, and all keys go. */
+static void
+lift_row_security(void)
+{
+	Oid			role;
+	int			context;
+
+	GetUserIdAndSecContext(&role, &context);
+	SetUserIdAndSecContext(role, context | SECURITY_NOFORCE_RLS);
+	(void) set_config_option("row_security", "off", PGC_USERSET, PGC_S_SESSION,
+							 GUC_ACTION_SAVE, true, 0, false);
+}
+
 /* Adds an event for each row of SPI's result, unless they take too much room. */
 static bool
 add_documents(MlcRelayRule *document, MlcBatch *batch, MlcVersion version, Size room)
@@ -88,15 +132,21 @@ add_documents(MlcRelayRule *document, MlcBatch *batch, MlcVersion version, Size 
 	const char *texts[MLC_KEY_MAX_COLUMNS];
 	StringInfoData key;
 
+	if (SPI_tuptable->tupdesc->natts < document->template->ncolumns)
+	{
+		add_parts(document, batch, version);
+		return true;
+	}
 	initStringInfo(&key);
 	for (uint64 i = 0; i < SPI_processed && batch->bytes <= limit; i++)
 	{
 		for (int j = 0; j < document->template->ncolumns; j++)
 			texts[j] = SPI_getvalue(SPI_tuptable->vals[i], SPI_tuptable->tupdesc, j + 1);
 		resetStringInfo(&key);
-		if (mlc_key_render(document->template, texts, &key) == MLC_RENDER_OK)
+		(void) mlc_key_render_all(document->template, texts, &key);
+		for (char *at = key.data; at < key.data + key.len; at += strlen(at) + 1)
 			mlc_batch_add(batch, document, document->refresh ? MLC_OP_REFRESH : MLC_OP_INVALIDATE,
-						  key.data, key.len, NULL, 0, version);
+						  at, strlen(at), NULL, 0, version);
 	}
 	return batch->bytes <= limit;
 }
@@ -130,6 +180,8 @@ search(MlcLookup *lookup, MlcBatch *batch, MlcVersion version)
 
 	mlc_access_put_on(&disguise, rule);
 	mlc_source_pin_names();
+	if (rule->template->verbatim)
+		lift_row_security();
 	(void) set_config_option("jit", "off", PGC_USERSET, PGC_S_SESSION,
 							 GUC_ACTION_SAVE, true, 0, false);
 	PushActiveSnapshot(GetLatestSnapshot());

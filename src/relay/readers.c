@@ -31,8 +31,11 @@ static MlcFreshness freshness;	/* of all servers together */
 void
 mlc_readers_close(MlcBatch *batch)
 {
-	bool		all = batch->purges != NIL;
+	bool		all = false;
 
+	/* Parts are those of an application's keys, which L1 never has. */
+	foreach_ptr(MlcBatchEvent, purge, batch->purges)
+		all |= purge->parts == NULL;
 	for (int i = 0; batch->nlast > 0 && i < batch->nevents; i++)
 		all |= batch->events[i].op == MLC_OP_PATTERN;
 	if (all)

@@ -198,6 +198,11 @@ meet_lock(MlcLookup *lookup, MlcBatch *batch, TimestampTz since)
 static void
 hand_over_late_keys(MlcRelayRule *document, const MlcBatch *batch)
 {
+	foreach_ptr(MlcBatchEvent, purge, batch->purges)
+	{
+		if (purge->rule == document && purge->parts)
+			mlc_edge_note_late(document, NULL);
+	}
 	for (int i = 0; i < batch->nevents; i++)
 	{
 		if (batch->events[i].rule == document)

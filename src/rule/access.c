@@ -35,6 +35,7 @@
 #include "utils/guc_tables.h"
 #include "utils/hsearch.h"
 #include "utils/lsyscache.h"
+#include "utils/rls.h"
 #include "utils/syscache.h"
 
 typedef struct RuleAccess
@@ -208,6 +209,17 @@ mlc_access_check(const MlcRule *rule)
 		refuse(rule, psprintf("Its query looks at the current role, and runs as \"%s\".",
 							  GetUserNameFromId(access->runner, false)),
 			   "Run the query itself, or make the role a parameter of the key.");
+}
+
+bool
+mlc_access_hides_rows(const MlcRule *rule, Oid role)
+{
+	foreach_ptr(MlcRule, source, rule->document ? mlc_rule_sources(rule->document) : NIL)
+	{
+		if (check_enable_rls(source->relid, role, true) == RLS_ENABLED)
+			return true;
+	}
+	return check_enable_rls(rule->relid, role, true) == RLS_ENABLED;
 }
 
 /* Does one of the settings come from the session or its role? */

@@ -63,4 +63,7 @@ extern void mlc_access_hand_over(const MlcRule *rule, List *tables);
 /* Does the role own the document, or one of its tables? */
 extern bool mlc_access_may_detach(const MlcRule *rule, Oid role);
 
+/* Does row security hide rows of the rule's tables from this role? */
+extern bool mlc_access_hides_rows(const MlcRule *rule, Oid role);
+
 #endif							/* MLC_RULE_ACCESS_H */

@@ -352,5 +352,5 @@ mlc_bind_render(MlcBinding *binding, HeapTuple tuple, TupleDesc desc,
 	}
 	if (binding->rule->tag)
 		return mlc_tag_render(binding->rule->tag, template, values, out);
-	return mlc_key_render(template, values, out);
+	return mlc_key_render_all(template, values, out);
 }

@@ -3,11 +3,11 @@
  * rule/match.c
  *	  From a key to the rule that loads it, and who may read it.
  *
- * Every template begins with literal text (attach sees to that).  Rules are
+ * Nearly every template begins with literal text.  Rules are
  * grouped by it in a hash table; a key is looked up once for each length that
  * such a text has, so the cost grows with the number of different lengths and
  * not of rules.  Within a group the templates are tried in the order of their
- * ids.
+ * ids.  Those that begin with a column are tried for every key.
  *
  * The table is built anew when any rule came, went or changed.  The old one
  * stays until the end of the transaction, since somebody up the stack may
@@ -19,6 +19,7 @@
 
 #include "access/htup_details.h"
 #include "base/compat.h"
+#include "base/list.h"
 #include "catalog/pg_class.h"
 #include "common/hashfn.h"
 #include "miscadmin.h"
@@ -47,6 +48,7 @@ static uint64 table_changes = 0;
 static bool any_rule = false;	/* rules by tag count, too */
 static int	nrules = 0;
 static MlcRule **rules = NULL;	/* ordered by literal, then by id */
+static List *headless = NIL;	/* the rules that begin with a column */
 static uint32 group_mask = 0;
 static Group *groups = NULL;	/* open addressing */
 static int	nlengths = 0;
@@ -114,6 +116,7 @@ build(uint64 changes)
 		MemoryContextSetParent(table_context, TopTransactionContext);
 	table_context = NULL;
 	nrules = nlengths = 0;
+	headless = NIL;
 
 	any_rule = all != NIL || mlc_rule_every() != NIL;
 	rules = palloc(sizeof(MlcRule *) * Max(list_length(all), 1));
@@ -123,6 +126,8 @@ build(uint64 changes)
 
 		if (!rule->template->parts[0].is_column)
 			rules[nrules++] = rule;
+		else
+			headless = lappend(headless, rule);
 	}
 	qsort(rules, nrules, sizeof(MlcRule *), by_literal);
 	while (size < 2 * (uint32) nrules)
@@ -148,6 +153,7 @@ refresh(void)
 	if (!OidIsValid(mlc_rule_relid()))
 	{
 		nrules = nlengths = 0;
+		headless = NIL;
 		return;
 	}
 	if (table_context == NULL || table_changes != mlc_rule_changes)
@@ -184,6 +190,11 @@ mlc_match_key(const char *key, uint32 keylen)
 	MlcRule    *found = NULL;
 
 	refresh();
+	foreach_ptr(MlcRule, rule, headless)
+	{
+		if (mlc_key_gives(rule->template, key, keylen) && (found == NULL || rule->id < found->id))
+			found = rule;
+	}
 	for (int i = 0; i < nlengths && lengths[i] <= keylen; i++)
 	{
 		uint32		hash = hash_bytes((const unsigned char *) key, lengths[i]);

@@ -315,13 +315,14 @@ mlc_rule_from_tuple(HeapTuple tuple, TupleDesc desc)
 		mlc_rule_is_source(rule))
 		rule->loader = NULL;
 	rule->template->wide = mlc_rule_is_indirect(rule);
+	rule->template->verbatim = mlc_template_is_verbatim(text_column(tuple, desc, MLC_RULE_ACTION));
 	if (rule->tag == NULL && !mlc_rule_is_indirect(rule))
 		mlc_template_set_types(rule->template, rule->relid);
-	rule->template->verbatim = mlc_template_is_verbatim(text_column(tuple, desc, MLC_RULE_ACTION));
 	rule->filter = text_column(tuple, desc, MLC_RULE_FILTER);
 	rule->nservers = names_column(tuple, desc, MLC_RULE_SERVERS, &rule->servers);
 	rule->degrade = strcmp(text_column(tuple, desc, MLC_RULE_ON_UNREACHABLE), "degrade") == 0;
 	rule->secret = int8_column(tuple, desc, MLC_RULE_SECRET);
+	rule->origin = (uint32) rule->secret;
 	rule->stat = mlc_segment_rule_stat(MyDatabaseId, rule->id);
 	return rule;
 }
@@ -464,6 +465,14 @@ mlc_rule_read(int32 id)
 }
 
 bool
+mlc_rule_only_deletes(const MlcRule *rule)
+{
+	if (mlc_rule_is_source(rule))
+		rule = mlc_rule_read(rule->document);
+	return rule && rule->template->verbatim;
+}
+
+bool
 mlc_rule_exists(int32 id)
 {
 	return mlc_rule_read(id) != NULL;
@@ -491,10 +500,8 @@ mlc_rule_with_ancestors(Oid relid)
 bool
 mlc_rule_names_column(const MlcRule *rule, const char *name)
 {
-	bool		used = false;
+	bool		used = mlc_rule_key_has_column(rule, name);
 
-	for (int i = 0; i < rule->template->ncolumns; i++)
-		used |= strcmp(rule->template->columns[i], name) == 0;
 	for (int i = 0; i < rule->ncolumns; i++)
 		used |= strcmp(rule->columns[i], name) == 0;
 	return used;

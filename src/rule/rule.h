@@ -128,4 +128,7 @@ extern List *mlc_rule_sources(int32 document);
 extern int	mlc_rule_consistency_parse(const char *name);
 extern int	mlc_rule_action_parse(const char *name);
 
+/* Has the rule, or the document whose source it is, the action "delete"? */
+extern bool mlc_rule_only_deletes(const MlcRule *rule);
+
 #endif							/* MLC_RULE_RULE_H */

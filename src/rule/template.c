@@ -45,6 +45,11 @@ mlc_template_type(Oid type)
 void
 mlc_template_set_types(MlcTemplate *template, Oid relid)
 {
+	for (int i = 0; template->verbatim && i < template->nparts; i++)
+	{
+		if (mlc_keytype_may_be_list(template, i) && !SearchSysCacheExistsAttName(relid, template->parts[i].text))
+			mlc_keytype_make_list(template, i);
+	}
 	for (int i = 0; i < template->ncolumns; i++)
 	{
 		Oid			type = GetSysCacheOid2(ATTNAME, Anum_pg_attribute_atttypid,
@@ -56,19 +61,56 @@ mlc_template_set_types(MlcTemplate *template, Oid relid)
 	}
 }
 
+static void
+refuse(const char *key, const char *detail, const char *hint)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_SYNTAX_ERROR),
+			 errmsg("invalid key template '%s'", key),
+			 errdetail("%s", detail),
+			 hint ? errhint("%s", hint) : 0));
+}
+
+MlcTemplate *
+mlc_template_parse(const char *key, bool verbatim)
+{
+	MlcKeyError error;
+	MlcTemplate *template = NULL;
+
+	if (verbatim || mlc_key_is_storable(key, &error))
+		template = mlc_key_parse_any(key, &error);
+	if (template == NULL)
+		refuse(key, error.detail, error.hint);
+	else
+		template->verbatim = verbatim;
+	return template;
+}
+
+static void
+check_verbatim(const MlcTemplate *template, const char *key)
+{
+	bool		has_literal = template->ncolumns == 0;
+
+	for (int i = 0; i < template->nparts; i++)
+		has_literal |= !template->parts[i].is_column;
+	if (!has_literal)
+		refuse(key, "It must have literal text, by which its keys are told from others in Redis.", NULL);
+	if (mlc_key_variants(template) > MLC_KEY_MAX_VARIANTS)
+		refuse(key, psprintf("Its lists give more than %d keys for a row.", MLC_KEY_MAX_VARIANTS),
+			   "Split them among several rules.");
+}
+
 void
-mlc_template_check_delimited(const MlcTemplate *template, const char *key)
+mlc_template_check(const MlcTemplate *template, const char *key)
 {
 	MlcKeyError error;
 
-	if (template->untyped || mlc_keytype_is_delimited(template))
+	if (template->verbatim)
+		check_verbatim(template, key);
+	if (template->verbatim || template->untyped || mlc_keytype_is_delimited(template))
 		return;
 
 	/* The parser that demands separators has the words for it. */
 	if (mlc_key_parse(key, &error) == NULL)
-		ereport(ERROR,
-				(errcode(ERRCODE_SYNTAX_ERROR),
-				 errmsg("invalid key template '%s'", key),
-				 errdetail("%s", error.detail),
-				 errhint("%s", error.hint)));
+		refuse(key, error.detail, error.hint);
 }

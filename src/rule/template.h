@@ -22,10 +22,19 @@ mlc_template_is_verbatim(const char *action)
 /* The type in a key of a column that has this type or domain. */
 extern MlcKeyType mlc_template_type(Oid type);
 
-/* Sets the types from a relation, or "untyped" if it lacks a column.  Takes no lock on it. */
+/*
+ * Sets the types from a relation, or "untyped" if it lacks a column.  In a verbatim template,
+ * {a|b} becomes a list unless the relation has such a column.  Takes no lock on it.
+ */
 extern void mlc_template_set_types(MlcTemplate *template, Oid relid);
 
-/* Raises 42601 unless it is clear where each value ends.  key is the template's text. */
-extern void mlc_template_check_delimited(const MlcTemplate *template, const char *key);
+/* Parses a template that a user has written.  Raises 42601 if it does not suit the action. */
+extern MlcTemplate *mlc_template_parse(const char *key, bool verbatim);
+
+/*
+ * Once the types are set: raises 42601 unless it is clear where each value ends.  A verbatim
+ * template needs only some text of its own, and lists that are short.  key is its text.
+ */
+extern void mlc_template_check(const MlcTemplate *template, const char *key);
 
 #endif							/* MLC_RULE_TEMPLATE_H */

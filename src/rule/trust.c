@@ -11,6 +11,7 @@
  */
 #include "postgres.h"
 
+#include "base/catalog.h"
 #include "base/list.h"
 #include "catalog/pg_foreign_server.h"
 #include "foreign/foreign.h"
@@ -18,6 +19,7 @@
 #include "rule/bound.h"
 #include "rule/trust.h"
 #include "utils/acl.h"
+#include "utils/builtins.h"
 #include "utils/syscache.h"
 
 uint64		mlc_trust_changes = 0;
@@ -55,10 +57,23 @@ missing_for_uses(List *uses, Oid owner)
 	return NULL;
 }
 
+/* Keys have the values of all rows.  The owner of a table can lift its policies anyway. */
+static char *
+missing_for_policies(List *tables, Oid owner)
+{
+	foreach_ptr(MlcUse, use, tables)
+	{
+		if (mlc_use_has_row_security(use, owner) && !has_privs_of_role(owner, mlc_catalog_owner(use->object)))
+			return psprintf("ALTER ROLE %s BYPASSRLS;", quote_identifier(GetUserNameFromId(owner, false)));
+	}
+	return NULL;
+}
+
 static char *
 missing_for_rule(const ForeignServer *server, const MlcRule *rule)
 {
 	List	   *uses = NIL;
+	char	   *grant;
 
 	if (!mlc_rule_names(rule->servers, rule->nservers, server->servername) || mlc_rule_is_source(rule))
 		return NULL;
@@ -66,6 +81,8 @@ missing_for_rule(const ForeignServer *server, const MlcRule *rule)
 		uses = lappend(uses, mlc_use_of_table(source->relid));
 	if (!rule->document)
 		uses = list_make1(mlc_use_of_table(rule->relid));
+	if (rule->template->verbatim && (grant = missing_for_policies(uses, server->owner)) != NULL)
+		return grant;
 
 	/* A loader that is not bound would have to be parsed, which may fail. */
 	if (rule->document || (rule->loader && OidIsValid(mlc_bound_function(rule, MLC_BOUND_LOADER))))

@@ -113,10 +113,10 @@ mlc_arg_relation(FunctionCallInfo fcinfo)
 static Datum
 store_rule(const MlcAttach *attach, TupleDesc row)
 {
-	MlcTakeover *takeover = mlc_takeover_sample(attach, false);
+	List	   *doubts = mlc_takeover_sample(attach, false);
 	Datum		rule = mlc_attach_rule(attach, BlessTupleDesc(row));
 
-	mlc_takeover_check(takeover);
+	mlc_takeover_check(attach, doubts);
 	return rule;
 }
 

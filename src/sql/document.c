@@ -112,7 +112,7 @@ attach_query(PG_FUNCTION_ARGS)
 	rule->nservers = mlc_arg_names(fcinfo, 10, "servers", &rule->servers);
 	rule->stale = mlc_arg_ttl(fcinfo, 11, "stale");
 	sources = mlc_document_attach(&declaration);
-	mlc_takeover_check(mlc_takeover_sample(rule, true));
+	mlc_takeover_check(rule, mlc_takeover_sample(rule, true));
 	tell_missing_indexes(rule->key);
 	PG_RETURN_POINTER(sources);
 }
@@ -138,7 +138,7 @@ alter_query(PG_FUNCTION_ARGS)
 	if (!PG_ARGISNULL(2))
 		declaration.shape = mlc_arg_required(fcinfo, 2, "shape");
 	sources = mlc_document_alter(&declaration);
-	mlc_takeover_check(mlc_takeover_sample(&declaration.rule, true));
+	mlc_takeover_check(&declaration.rule, mlc_takeover_sample(&declaration.rule, true));
 	tell_missing_indexes(declaration.rule.key);
 	PG_RETURN_POINTER(sources);
 }

@@ -1,22 +1,24 @@
 /*-------------------------------------------------------------------------
  *
  * sql/preview.c
- *	  SQL: preview.
+ *	  SQL: preview, confirm.
  *
  * A key without a row may be the token of a login.  So those are shown only to the
- * owner of the server and to mlcache_admin.
+ * owner of the server and to mlcache_admin, and not where a policy could be hiding the row.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
 #include "audit/preview.h"
+#include "audit/takeover.h"
 #include "base/compat.h"
 #include "base/list.h"
 #include "catalog/pg_type.h"
 #include "foreign/foreign.h"
 #include "funcapi.h"
 #include "miscadmin.h"
+#include "rule/access.h"
 #include "shm/segment.h"
 #include "sql/attach.h"
 #include "utils/acl.h"
@@ -29,6 +31,7 @@
 #define EXAMPLES 5
 
 PG_FUNCTION_INFO_V1(mlc_sql_preview);
+PG_FUNCTION_INFO_V1(mlc_sql_confirm);
 
 /* Some of the keys, spread evenly over the list so that each kind is likely to show. */
 static Datum
@@ -66,6 +69,7 @@ put_server(ReturnSetInfo *rsinfo, MlcPreview preview, const ForeignServer *serve
 	int			n = 0;
 
 	sees_all |= has_privs_of_role(GetUserId(), get_role_oid("mlcache_admin", false));
+	sees_all &= !mlc_access_hides_rows(preview.rule, GetUserId());
 	mlc_preview_sample(&preview, server->serverid);
 	if (sees_all && preview.matches == NIL)
 		mlc_preview_look_around(&preview, server->serverid);
@@ -87,7 +91,7 @@ Datum
 mlc_sql_preview(PG_FUNCTION_ARGS)
 {
 	MlcAttach	attach = {.relid = mlc_arg_relation(fcinfo)};
-	MlcPreview	preview = {.most = PREVIEW_KEYS,.limits_lookup = true};
+	MlcPreview	preview = {.most = PREVIEW_KEYS};
 	int64		timeout = mlc_arg_ttl(fcinfo, 4, "timeout");
 	List	   *servers;
 
@@ -106,7 +110,16 @@ mlc_sql_preview(PG_FUNCTION_ARGS)
 
 	/* Half of a server's time is kept for the rows, or for the nearest keys. */
 	preview.timeout = (int) Min(timeout / list_length(servers) / 2, PG_INT32_MAX);
+	preview.lookup_timeout = preview.timeout;
 	foreach_ptr(ForeignServer, server, servers)
 		put_server((ReturnSetInfo *) fcinfo->resultinfo, preview, server);
 	return (Datum) 0;
+}
+
+/* mlcache.confirm(key) */
+Datum
+mlc_sql_confirm(PG_FUNCTION_ARGS)
+{
+	mlc_segment_require();
+	PG_RETURN_INT32(mlc_takeover_confirm(mlc_arg_required(fcinfo, 0, "key")));
 }

@@ -7,6 +7,7 @@
  */
 #include "postgres.h"
 
+#include "audit/takeover.h"
 #include "ddl/rule_servers.h"
 #include "fmgr.h"
 #include "miscadmin.h"
@@ -23,8 +24,13 @@ mlc_sql_set_servers(PG_FUNCTION_ARGS)
 	Oid			relid = PG_ARGISNULL(2) ? InvalidOid : PG_GETARG_OID(2);
 	char	  **servers = NULL;
 	int			nservers = mlc_arg_names(fcinfo, 1, "servers", &servers);
+	MlcMeetings *meetings;
+	int			count;
 
 	mlc_segment_require();
 	PreventCommandIfReadOnly("set_servers()");
-	PG_RETURN_INT32(mlc_rule_servers_set(key, relid, servers, nservers));
+	meetings = mlc_takeover_before();
+	count = mlc_rule_servers_set(key, relid, servers, nservers);
+	mlc_takeover_after(meetings);
+	PG_RETURN_INT32(count);
 }

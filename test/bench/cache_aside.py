@@ -17,6 +17,9 @@ import redis
 KEYS = 1000
 READS, WRITES = 400, 26     # a second; a quarter of the writes is repeated
 CONTENDERS = ("own", "invalidate", "delete")
+LOCALES = (("column", "product:{id}:{en|de}", "id = {id}"),
+           ("part", "product:{id}:{locale}", "id = {id} AND length({locale}) = 2"),
+           ("all", "product:{id}:{locale}", "id = {id} + 0 AND length({locale}) = 2"))
 
 database = psycopg2.connect("")
 database.autocommit = True
@@ -93,6 +96,29 @@ def commit_rate(action: str) -> float:
     return float(re.findall(r"tps = ([\d.]+)", output)[0])
 
 
+def count_scans() -> int:
+    return int(cache.info("commandstats").get("cmdstat_scan", {}).get("calls", 0))
+
+
+def measure_locales(seconds: int, reach: str, template: str, condition: str) -> None:
+    """Reads 100 products in two locales, while one changes each second."""
+    chance = random.Random(1)
+    keys = [f"product:{row}:{locale}" for row in range(100) for locale in ("en", "de")]
+    sql(f"SELECT mlcache.attach_query('{template}',"
+        f" 'SELECT * FROM item WHERE {condition}', 'delete')")
+    settle()
+    cache.mset(dict.fromkeys(keys, 0))
+    misses, scans, began = 0, count_scans(), time.monotonic()
+    for step in range(READS * seconds):
+        time.sleep(max(began + step / READS - time.monotonic(), 0))
+        if step % READS == 0:
+            sql(f"UPDATE item SET n = n + 1 WHERE id = {chance.randrange(100)}")
+        misses += bool(cache.set(chance.choice(keys), 0, nx=True))
+    print(f"{template}, reach {reach}: {1 - misses / READS / seconds:.1%} hits,"
+          f" {count_scans() - scans} SCAN calls")
+    sql(f"SELECT mlcache.detach_query('{template}')")
+
+
 def measure_writers() -> None:
     ratios = sorted(commit_rate("delete") / commit_rate("invalidate") for _ in range(7))
     print(f"writers beside invalidate: {statistics.median(ratios):.2f}"
@@ -124,6 +150,10 @@ def main() -> None:
         sql(f"SELECT mlcache.attach('item', '{action}:{{id}}', action => '{action}'),"
             f" mlcache.attach('w_{action}', 'w_{action}:{{id}}', action => '{action}')")
     settle()
+    if sys.argv[2:] == ["locales"]:
+        for contender in LOCALES:
+            measure_locales(int(sys.argv[1]), *contender)
+        return
     measure_reads(int(sys.argv[1]))
     measure_writers()
     measure_memory()

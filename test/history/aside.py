@@ -1,4 +1,4 @@
-"""aside.py PRIMARY REPLICA REDIS_SOCKET ROWS: a cache-aside program beside a writer.
+"""aside.py PRIMARY REPLICA REDIS_SOCKET ROWS KEY: a cache-aside program beside a writer.
 
 The writer changes each row, some twice, and ends the relay twice.  Prints key and value
 wherever the last SET stored an old value within the last delay after the row's last commit.
@@ -21,6 +21,7 @@ primary, replica = psycopg2.connect(sys.argv[1]), psycopg2.connect(sys.argv[2])
 primary.autocommit = replica.autocommit = True
 cache = redis.Redis(unix_socket_path=sys.argv[3])
 rows = int(sys.argv[4])
+key = sys.argv[5]    # with {} for the row
 
 
 def run(connection: Any, query: str, *parameters: int) -> Any:
@@ -31,11 +32,11 @@ def run(connection: Any, query: str, *parameters: int) -> Any:
 
 def read(row: int, slowness: float) -> Optional[tuple[int, float]]:
     """Returns what a miss has set, and when."""
-    if cache.get(f"item:{row}") is not None:
+    if cache.get(key.format(row)) is not None:
         return None
     value = run(replica, "SELECT n FROM item WHERE id = %s", row)[0][0]
     time.sleep(slowness)
-    cache.set(f"item:{row}", value)
+    cache.set(key.format(row), value)
     return value, time.monotonic()
 
 
@@ -56,7 +57,7 @@ def main() -> None:
     for row, value, began, reading in history:
         stored = reading.result()
         if stored and stored[0] != value and began < stored[1] < began + LAST_DELAY:
-            print(f"item:{row}", stored[0])
+            print(key.format(row), stored[0])
 
 
 main()

@@ -36,7 +36,7 @@ is($t->present(@pages, 'pages'), 'page:a,page:/a:b%41,page:}{,pages', 'a pattern
 like($t->messages("SELECT mlcache.attach('page', 'x:{name}', action => 'delete', $_)"),
 	qr/action "delete" (takes no|cannot be strong)/, "refused: $_")
   for "consistency => 'strong'", "ttl => '1 h'", "negative_ttl => '1 h'", "stale => '1 s'",
-  "columns => '{n}'", "loader => 'SELECT 1'", q(merge => '{"n": "sum"}'::jsonb);
+  "loader => 'SELECT 1'", q(merge => '{"n": "sum"}'::jsonb);
 like($t->messages("SELECT mlcache.attach('page', 'page:by:{n}')"), qr/not by both/, 'refused: a rule within its keys');
 
 # ---------- documents ----------

@@ -27,6 +27,19 @@ $t->put(@pages);
 $t->apply("SELECT mlcache.invalidate_pattern('page:*')");
 is($t->present(@pages), '', 'a pattern reaches all masters');
 
+my @parts = map { "part:a:$_" } 1 .. 9;
+
+$t->apply(<<'SQL');
+SELECT mlcache.attach_query('part:{s}:{n}', 'SELECT * FROM page WHERE name = {s} OFFSET {n}', 'delete');
+SELECT mlcache.attach('page', '{a|b|c}', action => 'delete')
+SQL
+$t->put(@parts, 'part:b:1');
+$t->apply("UPDATE page SET n = 9 WHERE name = 'a'");
+$t->put(qw(a b c));
+$t->apply("SELECT mlcache.detach('page', '{a|b|c}')");
+is($t->present(@parts, 'part:b:1', qw(a b c)), 'part:b:1', 'so do parts of keys, and the purge of constants');
+$t->apply("SELECT mlcache.detach_query('part:{s}:{n}')");
+
 my $steps = 0;
 
 $t->delays('10min');

@@ -20,10 +20,11 @@ my $replica = $t->new_standby('replica', "recovery_min_apply_delay = '300ms'");
 # How many old values stay that were set within two seconds of their row's last commit.
 sub history
 {
+	my ($key) = @_;
 	my ($out, @command) = ('', $ENV{MLC_PYTHON} // '/usr/bin/python3', "$FindBin::RealBin/../history/aside.py");
 
 	IPC::Run::run([ @command, $t->node->connstr('postgres'), $replica->connstr('postgres'), $t->redis->socket,
-			MlcTest::LONG ? 1000 : 100 ], '>', \$out) or die 'aside.py has failed';
+			MlcTest::LONG ? 1000 : 100, $key ], '>', \$out) or die 'aside.py has failed';
 	my %late = split ' ', $out;
 
 	cmp_ok(scalar keys %late, '>', 0, 'old values were set after their commits');
@@ -32,9 +33,11 @@ sub history
 	return scalar grep { ($t->redis->command('GET', $_) // '') eq $late{$_} } keys %late;
 }
 
-is(history(), 0, '...and none stays');
+is(history('item:{}'), 0, '...and none stays');
+$t->apply(q(SELECT mlcache.attach_query('part:{id}:{l}', 'SELECT n, {l}::text FROM item WHERE id = {id}', 'delete')));
+is(history('part:{}:en'), 0, '...nor where a row gives only a part of the key');
 $t->delays('');
-cmp_ok(history(), '>', 0, '...and without the later deletions some do');
+cmp_ok(history('item:{}'), '>', 0, '...and without the later deletions some do');
 
 $replica->stop;
 $t->stop;

@@ -1,0 +1,30 @@
+/*-------------------------------------------------------------------------
+ *
+ * rule/unconfirmed.h
+ *	  Which rules wait for a confirmation before they purge a Redis.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_RULE_UNCONFIRMED_H
+#define MLC_RULE_UNCONFIRMED_H
+
+#include "postgres.h"
+
+#include "model/rule.h"
+#include "nodes/pg_list.h"
+
+/* Is there the table mlcache.held_rule?  It came with version 1.6. */
+extern bool mlc_unconfirmed_is_stored(void);
+
+/* The names of the servers on which a rule is held now, even under a historic snapshot. */
+extern List *mlc_unconfirmed_servers(int32 rule);
+extern bool mlc_unconfirmed_on(int32 rule, const char *server);
+
+/* Holds a rule for a reason, which is a sentence.  A NULL reason releases it. */
+extern void mlc_unconfirmed_set(int32 rule, const char *server, const char *reason);
+
+/* For warnings and findings: what a hold means, and how it is ended. */
+extern char *mlc_unconfirmed_detail(const char *reason);
+extern char *mlc_unconfirmed_advice(const char *key);
+
+#endif							/* MLC_RULE_UNCONFIRMED_H */
