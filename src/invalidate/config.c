@@ -200,6 +200,18 @@ is_excluded(Oid relid)
 		list_member_oid(excluded_schemas, get_rel_namespace(relid));
 }
 
+bool
+mlc_config_takes(Oid relid)
+{
+	Oid			schema = get_rel_namespace(relid);
+	List	   *ancestors;
+
+	if (!mlc_config_apply() || !OidIsValid(schema) || schema == own_schema || is_excluded(relid))
+		return false;
+	ancestors = get_rel_relispartition(relid) ? get_partition_ancestors(relid) : NIL;
+	return ancestors == NIL || !is_excluded(llast_oid(ancestors));
+}
+
 /* Only the heap is known to count its writes, which invalidate/writes.c relies on. */
 static MlcReasonCode
 why_writes_are_not_followed(Relation relation)

@@ -39,6 +39,9 @@ extern MlcReasonCode mlc_config_obstacle(Relation relation);
  */
 extern MlcReasonCode mlc_config_query_obstacle(Relation relation);
 
+/* Is the cache on, and the table not excluded?  Does not lock the table. */
+extern bool mlc_config_takes(Oid relid);
+
 /* Does the database have watched tables, but neither a server nor a relay? */
 extern bool mlc_config_watches_alone(void);
 

@@ -7,7 +7,8 @@
  * was left out is never sent later.  So the tracker asks for each table's memberships in
  * the subscribed publications.  A membership is named by the catalog rows that make it, so
  * one that ends and begins again has another name.  A table is covered while one of its
- * memberships has lasted from each look to the next, since it was subscribed.
+ * memberships has lasted from each look to the next, since it was subscribed.  All
+ * memberships end with the subscription's slot.
  *
  * The last look is kept in a file for each subscription, which only the tracker uses.
  *
@@ -18,12 +19,11 @@
 #include <unistd.h>
 
 #include "base/list.h"
-#include "catalog/namespace.h"
 #include "catalog/pg_inherits.h"
-#include "catalog/pg_type.h"
 #include "common/hashfn.h"
-#include "executor/tuptable.h"
+#include "invalidate/config.h"
 #include "launch/coverage.h"
+#include "launch/primary.h"
 #include "rule/subscription.h"
 #include "storage/fd.h"
 #include "utils/builtins.h"
@@ -51,7 +51,7 @@
 	"  AND NOT EXISTS (SELECT FROM pg_publication_rel WHERE prpubid = p.oid AND prrelid = c.oid) %s" \
 	"  UNION ALL SELECT inhrelid, concat_ws(' ', membership, i.xmin) FROM member" \
 	"  JOIN pg_inherits i ON inhparent = relid JOIN pg_class c ON c.oid = inhrelid WHERE relispartition)" \
-	" SELECT nspname::text, relname::text, concat_ws(' ', relid, membership) FROM member" \
+	" SELECT nspname::text, relname::text, concat_ws(' ', relid, membership), row_security_active(relid)::text FROM member" \
 	" JOIN pg_class c ON c.oid = relid JOIN pg_namespace n ON n.oid = relnamespace" \
 	" WHERE relkind IN ('r', 'p') AND relpersistence = 'p' ORDER BY 3"
 #define PUBLISHED_BY_SCHEMA \
@@ -64,7 +64,15 @@ typedef struct TableCoverage
 	Oid			relid;			/* hash key */
 	TransactionId subscribed;	/* xmin in pg_subscription_rel; 0: no row */
 	uint64		memberships[MEMBERSHIPS];	/* hashes, then zeros */
+	bool		filtered;		/* by row security, when it was subscribed */
 } TableCoverage;
+
+/* Files of 1.5 and before have no header, and their tables end before "filtered". */
+typedef struct CoverageHeader
+{
+	Oid			zero;			/* where those begin with a table's Oid */
+	MlcSlotIdentity slot;
+} CoverageHeader;
 
 static TableCoverage *
 enter(HTAB *tables, Oid relid)
@@ -73,20 +81,12 @@ enter(HTAB *tables, Oid relid)
 	TableCoverage *table = hash_search(tables, &relid, HASH_ENTER, &found);
 
 	if (!found)
-		*table = (TableCoverage)
 	{
-		.relid = relid
-	};
+		/* The padding is compared with the file too. */
+		memset(table, 0, sizeof(*table));
+		table->relid = relid;
+	}
 	return table;
-}
-
-static char *
-text_at(TupleTableSlot *slot, int column)
-{
-	bool		isnull;
-	Datum		value = slot_getattr(slot, column, &isnull);
-
-	return isnull ? "" : TextDatumGetCString(value);
 }
 
 static void
@@ -100,31 +100,26 @@ add_membership(TableCoverage *table, const char *name)
 		table->memberships[i] = hash_bytes_extended((const unsigned char *) name, (int) strlen(name), 0) | 1;
 }
 
-/* Tables are matched by name, as the apply worker does. */
 static void
 ask_publisher(HTAB *tables, const Subscription *subscription, WalReceiverConn *conn)
 {
-	const Oid	types[] = {TEXTOID, TEXTOID, TEXTOID};
 	char	   *names = "NULL";
-	WalRcvExecResult *result;
-	TupleTableSlot *slot;
+	List	   *rows;
 
 	foreach_ptr(String, name, subscription->publications)
 		names = psprintf("%s, %s", names, quote_literal_cstr(strVal(name)));
-	result = walrcv_exec(conn, psprintf(PUBLISHED, names, walrcv_server_version(conn) >= 150000 ? PUBLISHED_BY_SCHEMA : ""),
-						 lengthof(types), types);
-	if (result->status != WALRCV_OK_TUPLES)
-		ereport(ERROR, (errcode(ERRCODE_CONNECTION_FAILURE), errmsg("%s", result->err)));
-	slot = MakeSingleTupleTableSlot(result->tupledesc, &TTSOpsMinimalTuple);
-	while (tuplestore_gettupleslot(result->tuplestore, true, false, slot))
+	rows = mlc_primary_rows(conn, psprintf(PUBLISHED, names, walrcv_server_version(conn) >= 150000 ? PUBLISHED_BY_SCHEMA : ""), 4);
+	foreach_ptr(List, row, rows)
 	{
-		Oid			relid = get_relname_relid(text_at(slot, 2), get_namespace_oid(text_at(slot, 1), true));
+		Oid			relid = mlc_primary_local_table(row);
+		TableCoverage *table;
 
-		if (OidIsValid(relid))
-			add_membership(enter(tables, relid), text_at(slot, 3));
+		if (!OidIsValid(relid))
+			continue;
+		table = enter(tables, relid);
+		add_membership(table, lthird(row));
+		table->filtered = strcmp(lfourth(row), "true") == 0;
 	}
-	ExecDropSingleTupleTableSlot(slot);
-	walrcv_clear_result(result);
 }
 
 static bool
@@ -139,23 +134,44 @@ has_lasted(const TableCoverage *before, const TableCoverage *now)
 
 /* A table that has had a gap keeps no membership, until it is subscribed anew. */
 static void
-compare_with_file(HTAB *tables, const char *path, StringInfo content)
+compare_with_file(HTAB *tables, const MlcSlotIdentity *slot, StringInfo file)
 {
+	const CoverageHeader *header = (CoverageHeader *) file->data;
+	bool		has_header = file->len >= (int) sizeof(*header) && header->zero == 0;
+	bool		new_slot = has_header && mlc_primary_slot_is_new(&header->slot, slot);
+	size_t		size = has_header ? sizeof(TableCoverage) : offsetof(TableCoverage, filtered);
+
+	for (size_t at = has_header ? sizeof(*header) : 0; at + size <= (size_t) file->len; at += size)
+	{
+		TableCoverage before = {0};
+		TableCoverage *now;
+
+		memcpy(&before, file->data + at, size);
+		now = enter(tables, before.relid);
+		if (now->subscribed != InvalidTransactionId && now->subscribed != before.subscribed)
+			continue;
+		if (now->subscribed == InvalidTransactionId || new_slot || !has_lasted(&before, now))
+			memset(now->memberships, 0, sizeof(now->memberships));
+		if (has_header)
+			now->filtered = before.filtered;
+	}
+}
+
+/* A missing file is empty. */
+static StringInfo
+read_file(const char *path)
+{
+	StringInfo	content = makeStringInfo();
 	FILE	   *file = AllocateFile(path, PG_BINARY_R);
-	TableCoverage before;
+	char		block[BLCKSZ];
 
 	if (file == NULL && errno == ENOENT)
-		return;
-	while (file != NULL && fread(&before, sizeof(before), 1, file) == 1)
-	{
-		TableCoverage *now = enter(tables, before.relid);
-
-		appendBinaryStringInfo(content, (char *) &before, sizeof(before));
-		if (now->subscribed == InvalidTransactionId || (now->subscribed == before.subscribed && !has_lasted(&before, now)))
-			memset(now->memberships, 0, sizeof(now->memberships));
-	}
+		return content;
+	while (file != NULL && !feof(file) && !ferror(file))
+		appendBinaryStringInfo(content, block, (int) fread(block, 1, sizeof(block), file));
 	if (file == NULL || ferror(file) || FreeFile(file) != 0)
 		ereport(ERROR, (errcode_for_file_access(), errmsg("could not read file \"%s\": %m", path)));
+	return content;
 }
 
 static void
@@ -169,36 +185,61 @@ write_file(const char *path, StringInfo content)
 	(void) durable_rename(temporary, path, ERROR);
 }
 
+static bool
+is_in_any_cache(Oid relid)
+{
+	return mlc_config_takes(relid) || mlc_subscription_is_cached(relid);
+}
+
 /* A partition may be cached without its parent. */
 static bool
-feeds_cache(Oid relid)
+feeds_cache(Oid relid, bool (*is_cached) (Oid))
 {
 	ListCell   *lc;
 
 	foreach(lc, find_all_inheritors(relid, NoLock, NULL))
-		if (mlc_subscription_is_cached(lfirst_oid(lc)))
+		if (is_cached(lfirst_oid(lc)))
 		return true;
 	return false;
 }
 
 /* One that is published, or was subscribed, is not the subscriber's own while it is cached. */
 static bool
-has_gap(const TableCoverage *table)
+has_gap(const TableCoverage *table, bool (*is_cached) (Oid))
 {
 	if (table->subscribed != InvalidTransactionId)
-		return table->memberships[0] == 0 && feeds_cache(table->relid);
-	return mlc_subscription_is_cached(table->relid) && !mlc_subscription_writes(table->relid);
+		return table->memberships[0] == 0 && feeds_cache(table->relid, is_cached);
+	return is_cached(table->relid) && !mlc_subscription_writes(table->relid);
 }
 
-List *
-mlc_coverage_gaps(const Subscription *subscription, WalReceiverConn *conn)
+/* Adds the table to the lists that it belongs in.  Returns whether the next look must know it. */
+static bool
+judge(TableCoverage *table, MlcCoverage *coverage)
+{
+	bool		subscribed = table->subscribed != InvalidTransactionId;
+
+	if (subscribed && coverage->slot_is_gone)
+		memset(table->memberships, 0, sizeof(table->memberships));
+	if (subscribed && table->filtered && feeds_cache(table->relid, is_in_any_cache))
+		coverage->filtered = lappend_oid(coverage->filtered, table->relid);
+	if (has_gap(table, is_in_any_cache))
+		coverage->gaps = lappend_oid(coverage->gaps, table->relid);
+	if (!has_gap(table, mlc_subscription_is_cached))
+		return subscribed;
+	coverage->breaks_bounds = true;
+	return subscribed || table->memberships[0] == 0;
+}
+
+MlcCoverage
+mlc_coverage_look(const Subscription *subscription, WalReceiverConn *conn)
 {
 	HASHCTL		control = {.keysize = sizeof(Oid),.entrysize = sizeof(TableCoverage),.hcxt = CurrentMemoryContext};
 	HTAB	   *tables = hash_create("mlcache coverage", 64, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 	char	   *path = psprintf(DIRECTORY "/" PREFIX "%u", subscription->oid);
-	StringInfo	before = makeStringInfo();
+	StringInfo	before = read_file(path);
 	StringInfo	now = makeStringInfo();
-	List	   *gaps = NIL;
+	CoverageHeader header = {.slot = mlc_primary_slot(conn, subscription)};
+	MlcCoverage coverage = {.slot_is_gone = header.slot.name == 0};
 	HASH_SEQ_STATUS scan;
 	TableCoverage *table;
 
@@ -206,20 +247,31 @@ mlc_coverage_gaps(const Subscription *subscription, WalReceiverConn *conn)
 		if (subscribed->subscription == subscription->oid)
 		enter(tables, subscribed->relid)->subscribed = subscribed->xmin;
 	ask_publisher(tables, subscription, conn);
-	compare_with_file(tables, path, before);
+	compare_with_file(tables, &header.slot, before);
+	appendBinaryStringInfo(now, (char *) &header, sizeof(header));
 	hash_seq_init(&scan, tables);
 	while ((table = hash_seq_search(&scan)) != NULL)
 	{
-		bool		gap = has_gap(table);
-
-		if (gap)
-			gaps = lappend_oid(gaps, table->relid);
-		if (table->subscribed != InvalidTransactionId || (gap && table->memberships[0] == 0))
+		if (judge(table, &coverage))
 			appendBinaryStringInfo(now, (char *) table, sizeof(*table));
 	}
 	if (now->len != before->len || memcmp(now->data, before->data, now->len) != 0)
 		write_file(path, now);
-	return gaps;
+	return coverage;
+}
+
+List *
+mlc_coverage_unsubscribed(WalReceiverConn *conn)
+{
+	List	   *relids = NIL;
+	ListCell   *lc;
+
+	foreach(lc, mlc_primary_namesakes(conn))
+	{
+		if (!mlc_subscription_writes(lfirst_oid(lc)) && is_in_any_cache(lfirst_oid(lc)))
+			relids = lappend_oid(relids, lfirst_oid(lc));
+	}
+	return relids;
 }
 
 void

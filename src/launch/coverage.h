@@ -13,12 +13,23 @@
 #include "catalog/pg_subscription.h"
 #include "replication/walreceiver.h"
 
+/* The lists hold Oids of tables that have a rule, are watched, or are in the result cache. */
+typedef struct MlcCoverage
+{
+	List	   *gaps;			/* may lack changes */
+	List	   *filtered;		/* were copied under row security */
+	bool		breaks_bounds;	/* a gap concerns more than the result cache */
+	bool		slot_is_gone;
+} MlcCoverage;
+
 /*
- * Asks the publisher, and returns the Oids of the cached tables that may lack changes.
- * Needs a transaction.  Raises an error if the publisher does not answer, or the
- * subscription's file cannot be read or written.
+ * Asks the publisher.  Needs a transaction.  Raises an error if the publisher does not
+ * answer, or the subscription's file cannot be read or written.
  */
-extern List *mlc_coverage_gaps(const Subscription *subscription, WalReceiverConn *conn);
+extern MlcCoverage mlc_coverage_look(const Subscription *subscription, WalReceiverConn *conn);
+
+/* The cached tables that the publisher has too, but that no subscription writes. */
+extern List *mlc_coverage_unsubscribed(WalReceiverConn *conn);
 
 /* Removes the files of subscriptions that have been dropped.  Needs a transaction. */
 extern void mlc_coverage_sweep(void);

@@ -12,6 +12,9 @@
 
 #include "base/process.h"
 
+/* Finds the subscribers among the databases with the result cache.  Call it outside a transaction. */
+extern void mlc_tracker_survey(void);
+
 extern MlcWant mlc_tracker_wanted(MlcDemand *demand);
 extern PGDLLEXPORT void mlc_tracker_main(Datum arg);
 

@@ -12,6 +12,7 @@
 #include "catalog/partition.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_inherits.h"
+#include "catalog/pg_subscription.h"
 #include "catalog/pg_subscription_rel.h"
 #include "catalog/pg_trigger.h"
 #include "catalog/pg_type.h"
@@ -21,6 +22,8 @@
 #include "rule/spi.h"
 #include "rule/subscription.h"
 #include "rule/watched.h"
+#include "utils/array.h"
+#include "utils/builtins.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/pg_lsn.h"
@@ -28,25 +31,26 @@
 static List *known = NIL;
 static bool has_tables = false; /* some subscription, cached or not */
 
-static void
-note(Oid oid, bool copying)
+static List *
+note(List *subscriptions, const MlcSubscribedTable *table, MemoryContext context)
 {
 	MemoryContext old;
 	MlcSubscription *added;
 
-	foreach_ptr(MlcSubscription, subscription, known)
+	foreach_ptr(MlcSubscription, subscription, subscriptions)
 	{
-		if (subscription->oid != oid)
+		if (subscription->oid != table->subscription)
 			continue;
-		subscription->copying |= copying;
-		return;
+		subscription->copying |= table->copying;
+		return subscriptions;
 	}
-	old = MemoryContextSwitchTo(CacheMemoryContext);
+	old = MemoryContextSwitchTo(context);
 	added = palloc(sizeof(MlcSubscription));
-	added->oid = oid;
-	added->copying = copying;
-	known = lappend(known, added);
+	added->oid = table->subscription;
+	added->copying = table->copying;
+	subscriptions = lappend(subscriptions, added);
 	MemoryContextSwitchTo(old);
+	return subscriptions;
 }
 
 List *
@@ -114,7 +118,7 @@ read_catalog(void)
 	has_tables = tables != NIL;
 	foreach_ptr(MlcSubscribedTable, table, tables)
 		if (mlc_subscription_counts(table->relid))
-		note(table->subscription, table->copying);
+		known = note(known, table, CacheMemoryContext);
 	list_free_deep(tables);
 }
 
@@ -137,6 +141,47 @@ mlc_subscriptions(void)
 		was_watched = watched;
 	}
 	return known;
+}
+
+List *
+mlc_subscriptions_of(bool (*is_cached) (Oid))
+{
+	List	   *tables = mlc_subscription_tables();
+	List	   *subscriptions = NIL;
+
+	foreach_ptr(MlcSubscribedTable, table, tables)
+	{
+		if (is_cached(table->relid))
+			subscriptions = note(subscriptions, table, CurrentMemoryContext);
+	}
+	return subscriptions;
+}
+
+/* A process without a database cannot read TOAST, but a site's short list is never there. */
+static bool
+is_of_site(HeapTuple row, TupleDesc columns)
+{
+	bool		isnull;
+	Datum		value = heap_getattr(row, Anum_pg_subscription_subpublications, columns, &isnull);
+	Datum	   *names;
+	int			count;
+
+	if (isnull || VARATT_IS_EXTERNAL(DatumGetPointer(value)))
+		return false;
+	deconstruct_array(DatumGetArrayTypeP(value), TEXTOID, -1, false, TYPALIGN_INT, &names, NULL, &count);
+	return count == 1 && strcmp(TextDatumGetCString(names[0]), "mlcache") == 0;
+}
+
+bool
+mlc_subscription_exists(Oid dbid)
+{
+	SysScanDesc scan = mlc_catalog_begin(SubscriptionRelationId, InvalidOid, NULL, Anum_pg_subscription_subdbid, dbid);
+	bool		found = false;
+
+	for (HeapTuple row = systable_getnext(scan); row != NULL; row = systable_getnext(scan))
+		found |= !is_of_site(row, RelationGetDescr(scan->heap_rel));
+	mlc_catalog_end(scan);
+	return found;
 }
 
 bool

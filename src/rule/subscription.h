@@ -37,6 +37,12 @@ typedef enum MlcArrival
 /* Of MlcSubscription, without those of sites.  Needs a transaction; good until the next call. */
 extern List *mlc_subscriptions(void);
 
+/* The same for the tables that a function chooses, in the current context. */
+extern List *mlc_subscriptions_of(bool (*is_cached) (Oid));
+
+/* Has that database a subscription, other than to a site?  Needs a transaction, but no database. */
+extern bool mlc_subscription_exists(Oid dbid);
+
 /* Of MlcSubscribedTable, cached or not, in the current context. */
 extern List *mlc_subscription_tables(void);
 
