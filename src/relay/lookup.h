@@ -30,6 +30,7 @@ typedef struct MlcLookup
 
 	/* While a lock is in its way, it keeps its rows from round to round. */
 	TimestampTz locked_since;	/* 0: there is none */
+	TransactionId holder;		/* who probably has it, if that is known */
 	bool		locked_out;		/* for so long that the document was purged */
 	bool		has_news;		/* rows that Redis has had no removal for */
 	XLogRecPtr	rows_after;		/* the commits of all rows come after this */

@@ -33,9 +33,11 @@
 #include "base/wal.h"
 #include "decode/catalogs.h"
 #include "decode/intake.h"
+#include "miscadmin.h"
 #include "relay/edge.h"
 #include "relay/lookup.h"
 #include "relay/round.h"
+#include "storage/lock.h"
 #include "utils/memutils.h"
 
 #define REST_SHARE 2			/* rounds take a third of the time at most */
@@ -176,12 +178,40 @@ is_locked_out(const MlcRelayRule *document)
 	return false;
 }
 
+/* An error does not say whose lock it was, so this takes the oldest that could block a reader. */
+static TransactionId
+oldest_lock_holder(void)
+{
+	int			nlocks;
+	xl_standby_lock *locks = GetRunningTransactionLocks(&nlocks);
+	TransactionId oldest = InvalidTransactionId;
+
+	for (int i = 0; i < nlocks; i++)
+	{
+		if (locks[i].dbOid == MyDatabaseId &&
+			(!TransactionIdIsValid(oldest) || TransactionIdPrecedes(locks[i].xid, oldest)))
+			oldest = locks[i].xid;
+	}
+	return oldest;
+}
+
 /* since is when earlier rounds first met the lock, or 0. */
 static void
 meet_lock(MlcLookup *lookup, MlcBatch *batch, TimestampTz since)
 {
 	TimestampTz now = GetCurrentTimestamp();
 
+	/*
+	 * Another holder may have come between two rounds.  Then the wait begins
+	 * anew, but only once.
+	 */
+	if (since == 0)
+		lookup->holder = oldest_lock_holder();
+	else if (TransactionIdIsValid(lookup->holder) && lookup->holder != oldest_lock_holder())
+	{
+		since = now;
+		lookup->holder = InvalidTransactionId;
+	}
 	lookup->locked_since = since != 0 && since < now ? since : now;
 	if (!is_locked_out(lookup->document))
 	{
@@ -294,6 +324,13 @@ run_round(MlcBatch *batch)
 	mlc_batch_committed(batch, waiting_since);
 	ended_at = GetCurrentTimestamp();
 	took = Min(ended_at - began, mlc_document_timeout * INT64CONST(1000));
+
+	/*
+	 * One that waits for a lock returns to its queue at once, or the next
+	 * holder would pass it.
+	 */
+	if (nwaiting > 0)
+		took = 0;
 
 	/* Only WAL that is flushed can be decoded. */
 	XLogFlush(horizon);
