@@ -88,7 +88,7 @@ choose_servers(const MlcRule *rule, List *servers, int *named)
 	return own != NIL ? own : all;
 }
 
-/* Nobody knows of which kind a dropped server was, so the rule must have one of each kind left. */
+/* Any server that the rule does not name may have replaced the one that it has lost. */
 static void
 check_servers(List **findings, const MlcRule *rule)
 {
@@ -107,7 +107,7 @@ check_servers(List **findings, const MlcRule *rule)
 		return;
 	redis = choose_servers(rule, mlc_server_all(), &nredis);
 	http = choose_servers(rule, mlc_server_all_http(), &nhttp);
-	if (nredis > 0 && (nhttp > 0 || http == NIL))
+	if (nredis > 0 && nredis + nhttp == list_length(mlc_server_all()) + list_length(mlc_server_all_http()))
 		return;
 	if (nhttp > 0)
 		redis = list_concat(redis, http);

@@ -70,6 +70,7 @@ mlc_rulebook_variant(const MlcRelayRule *entry, const char *signature)
 	*variant = *entry;
 	variant->signature = signature;
 	variant->template = signature ? mlc_keytype_parse(signature) : NULL;
+	variant->fetch_server = InvalidOid;
 	variant->servers = list_copy(entry->servers);
 	variant->held = list_copy(entry->held);
 	MemoryContextSwitchTo(old);

@@ -37,6 +37,7 @@ typedef struct MlcRelayRule
 	List	   *servers;		/* their Oids; NIL: all */
 	List	   *held;			/* those on which it is not confirmed */
 	uint32		origin;			/* as in MlcRule */
+	Oid			fetch_server;	/* one more that its tags go to, or InvalidOid */
 	List	   *except;			/* of a variant: servers that are left out */
 	MlcVersion	distrusted;		/* at this purge, versions do not tell old
 								 * entries from new */
@@ -79,6 +80,8 @@ extern bool mlc_rulebook_any_gives(List *rules, const char *key);
 static inline bool
 mlc_rulebook_names(const MlcRelayRule *rule, Oid server)
 {
+	if (OidIsValid(server) && server == rule->fetch_server)
+		return true;
 	return (rule->servers == NIL || list_member_oid(rule->servers, server)) &&
 		(rule->except == NIL || !list_member_oid(rule->except, server));
 }

@@ -36,6 +36,7 @@
 #include "relay/upkeep.h"
 #include "rule/subscription.h"
 #include "rule/watched.h"
+#include "utils/acl.h"
 #include "utils/memutils.h"
 
 /* What the relay needs to know of the row that stands for free keys. */
@@ -94,7 +95,12 @@ update_destination(MlcDestination *destination)
 			target->retry_at = 0;
 	}
 	if (same && strcmp(is->name, was->name) != 0)
+	{
+		/* The finding about a private namespace has the name in its texts. */
+		same = sibling == NULL;
+		mlc_trouble_clear(MyDatabaseId, &mlc_sibling_trouble, was->name);
 		mlc_destination_rename(destination, is->name);
+	}
 	if (same)
 		was->paused = is->paused;
 	else
@@ -137,6 +143,36 @@ load_destinations(void)
 	foreach(lc, missing)
 		add_destination(lfirst_oid(lc));
 	mlc_target_clear_unused();
+}
+
+/* May the owner of one server see all that another is sent? */
+static bool
+is_trusted_like(Oid serverid, Oid otherid)
+{
+	ForeignServer *server = GetForeignServerExtended(serverid, FSV_MISSING_OK);
+	ForeignServer *other = GetForeignServerExtended(otherid, FSV_MISSING_OK);
+
+	return server && other && has_privs_of_role(server->owner, other->owner);
+}
+
+/* fetch() stores in the first Redis by name, which a new server may have become. */
+static void
+send_tags_to_first_server(List *rules)
+{
+	List	   *redis = mlc_server_all();
+	ListCell   *lc;
+
+	foreach_ptr(MlcRule, rule, rules)
+	{
+		MlcRelayRule *copy = mlc_rulebook_enter(rule);
+
+		copy->fetch_server = InvalidOid;
+		foreach(lc, rule->tag ? copy->servers : NIL)
+		{
+			if (list_member_oid(redis, lfirst_oid(lc)) && is_trusted_like(linitial_oid(redis), lfirst_oid(lc)))
+				copy->fetch_server = linitial_oid(redis);
+		}
+	}
 }
 
 /* DROP EXTENSION leaves no word of its rules in WAL, so their entries go by a purge of all. */
@@ -188,6 +224,7 @@ mlc_upkeep_load(void)
 	{
 		(void) mlc_rulebook_enter(&free_rule);
 		load_destinations();
+		send_tags_to_first_server(rules);
 		mlc_edge_load(rules);
 		mlc_tenure_loaded(rules);
 	}

@@ -113,6 +113,13 @@ SELECT mlcache.attach('fence', tag => 'shared');
 SELECT mlcache.set_servers('shared', '{redis2}', 'item');
 SQL
 is($t->sql("SELECT count(servers) FROM mlcache.rules WHERE tag = 'shared'"), 1, 'one of two rules with a tag can be chosen');
+
+my $fetch = q{SELECT mlcache.fetch('sum', 'SELECT n FROM item', tags => '{shared}')::json -> 0 ->> 'n'};
+
+apply($change);
+$t->wait_for('a hit', sub { $t->sql("$fetch, (mlcache.last_read()).source") =~ /L[12]/ });
+apply($change);
+is($t->sql($fetch), $t->sql('SELECT n FROM item'), 'a tag reaches the server of fetch(), which its rule does not name');
 for ([ "SET ROLE stranger; SELECT mlcache.set_servers('own:{id}', NULL)", qr/must be owner/ ],
 	[ "SELECT mlcache.set_servers('shared', NULL)", qr/different servers/ ],
 	[ "SELECT mlcache.set_servers('none', NULL)", qr/no cache rule/ ],

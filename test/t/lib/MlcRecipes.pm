@@ -175,7 +175,7 @@ sub replace_in_cluster
 {
 	my ($t) = @_;
 
-	$t->redis->fail_over(($t->redis->masters)[-1]);
+	$t->redis->fail_over($t->redis->owner(0));
 	return $t->use_redis($t->redis);
 }
 
