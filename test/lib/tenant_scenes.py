@@ -1,5 +1,6 @@
 """Where a tenant may live, and how tasks may loop over tenants."""
 import asyncio
+import collections
 import contextvars
 import dataclasses
 import functools
@@ -32,7 +33,7 @@ class Proxy:
         return shared.get()[name]
 
 
-proxy = Proxy()
+proxy, settings = Proxy(), collections.ChainMap(CONTEXT)
 
 
 def set_tenant(number):
@@ -65,6 +66,7 @@ HOMES = [
     (lambda: shared.get()["zero"] + current, tuple, False),
     (lambda: shared.get()["zero"] + of_variable(), tuple, False),
     (lambda: shared.get()["zero"] + int(os.getenv("TENANT")), tuple, False),
+    (lambda: shared.get()["zero"] + settings["id"], tuple, False),
     (functools.partial(lambda holder: holder["id"], CONTEXT), tuple, False),
     (own.get, tuple, True),
     (lambda: int(of_context()), tuple, True),

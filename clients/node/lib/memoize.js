@@ -21,6 +21,7 @@ const values = require('./values');
 
 const OTHER_SETTINGS = 'Its caller holds a connection with settings of its own, which its scope does not name.';
 const OTHER_VARY = 'It calls a function whose vary gives something that its own does not.';
+const FIX = 'keep the tenant in an AsyncLocalStorage or an argument, or set the option steady if it never changes during a call.';
 const SETTINGS = /\.|^(?:role|search_path|session_authorization|timezone|datestyle|intervalstyle)$/i;
 
 /** In a plain object, the names of settings are settings. All else is the application's own. @param {any} scope @returns {Declared} */
@@ -55,10 +56,10 @@ const itemsOf = (vary, args) => spellItems(typeof vary === 'function' ? vary(...
 function partsOf(ofCache, { vary, scope, key }) {
   /** @type {Part[]} */
   const parts = [];
-  if (typeof ofCache === 'function') parts.push({ option: 'vary', given: ofCache, give: () => ofCache() });
-  if (typeof vary === 'function') parts.push({ option: 'vary', given: vary, give: (args) => vary(...args) });
-  if (scope !== undefined) parts.push({ option: 'scope', given: scope, give: (args) => (typeof scope === 'function' ? scope(...args) : scope) });
-  if (key) parts.push({ option: 'key', given: key, give: (args) => key(...args) });
+  if (typeof ofCache === 'function') parts.push({ option: 'vary', given: ofCache, takesArguments: false });
+  if (typeof vary === 'function') parts.push({ option: 'vary', given: vary, takesArguments: true });
+  if (scope !== undefined) parts.push({ option: 'scope', given: scope, takesArguments: true });
+  if (key) parts.push({ option: 'key', given: key, takesArguments: true });
   return parts;
 }
 
@@ -128,7 +129,7 @@ class Memoizer {
       const run = mayCache ? starter.defer(args, key ? null : spelled) : () => work(...args);
       if (typeof run === 'string') {
         this.#recorder.pass(label, 'uncacheable', run);
-        this.#recorder.monitor.warn(`${label} runs uncached`, run, Infinity);
+        this.#recorder.monitor.warn(`${label} runs uncached. ${run} To get hits`, FIX, Infinity);
         spoil(`It calls ${label}, which is not cached.`);
         return work(...args);
       }

@@ -6,7 +6,8 @@
 /**
  * @typedef {object} Names
  * @property {string[]} variables The outer variables that it reads.
- * @property {string[]} calls The outer functions that it calls. "()" follows those that get no argument.
+ * @property {string[]} calls The outer functions that it calls, once for each place.
+ * @property {string[]} lookups The outer variables that only name an item.
  * @property {boolean} hasClock
  */
 
@@ -27,8 +28,9 @@ const BINDINGS = pattern([
   String.raw`\b(?:function|catch)\s*\([^()]*\)`,
   String.raw`\b(?:const|let|var)\b\s*(?:[{[][^=;()]*[}\]](?=\s*=)|[{[][^}\]]*|${WORD}(?:,\s*${WORD})*)`,
 ].join('|'));
+const ERRORS = pattern(String.raw`\bthrow new ${PATH}`);
 const DEFAULTS = /=[^,]*/g;
-const USES = pattern(String.raw`(?<![\p{ID_Continue}$.#])(${PATH})(\(\)?)?`);
+const USES = pattern(String.raw`(?<![\p{ID_Continue}$.#])(${PATH})(\()?`);
 /** What precedes the name of an item, as in store.get(TENANT) or getStore()[TENANT]. */
 const LOOKUP = /(?:\.get\w*\(|\)\.?\[)$/;
 
@@ -51,24 +53,24 @@ function namesOf(give) {
   const source = Function.prototype.toString.call(give);
   if (source.endsWith('{ [native code] }')) {
     const isOfLanguage = [String, Number, JSON.stringify, Date.now].some((each) => each === give);
-    return { variables: [], calls: isOfLanguage ? [] : [`${give.name}()`], hasClock: give === Date.now };
+    return { variables: [], calls: isOfLanguage ? [] : [`${give.name}()`], lookups: [], hasClock: give === Date.now };
   }
   const code = withoutTexts(source)
     .replaceAll('...', ' ')
     .replace(/\s*\??\.\s*/g, '.')
     .replaceAll('.(', '(')
+    .replace(ERRORS, ' ')
     .replace(IMPORTED, ' $1')
     .replace(PROPERTY_NAMES, ' ');
   const own = (code.match(BINDINGS) ?? []).flatMap((binding) => binding.replace(DEFAULTS, '').match(pattern(WORD)) ?? []);
   /** @type {Names} */
-  const names = { variables: [], calls: [], hasClock: false };
+  const names = { variables: [], calls: [], lookups: [], hasClock: false };
   for (const { 1: path, 2: call, index } of code.matchAll(USES)) {
     const [root] = path.split('.');
     names.hasClock ||= CLOCKS.includes(root);
     if (own.includes(root) || OF_THE_LANGUAGE.has(root)) continue;
-    const name = call === '()' ? path + call : path;
-    const list = call || LOOKUP.test(code.slice(0, index)) ? names.calls : names.variables;
-    if (!list.includes(name)) list.push(name);
+    if (call) names.calls.push(`${path}()`);
+    else names[LOOKUP.test(code.slice(0, index)) ? 'lookups' : 'variables'].push(path);
   }
   return names;
 }

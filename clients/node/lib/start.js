@@ -8,6 +8,7 @@
 const { AsyncLocalStorage, AsyncResource } = require('node:async_hooks');
 const { namesOf } = require('./names');
 const { Snapshot } = require('./snapshot');
+const { callersOf } = require('./source');
 const values = require('./values');
 
 /** @import { Load } from './load' */
@@ -19,52 +20,66 @@ const values = require('./values');
  * @typedef {object} Part
  * @property {'vary' | 'scope' | 'key'} option
  * @property {unknown} given What the program has passed for that option.
- * @property {(args: any[]) => unknown} give
+ * @property {boolean} takesArguments
  */
+/** @typedef {{text: string | null, stores: Stores, places: Set<string>}} Seen */
 
 const CHANGED = 'Its vary, key or scope has changed between its call and its start.';
-const FIX = 'Keep the tenant in an AsyncLocalStorage or an argument. If it never changes during a call, set the option steady.';
 const NOTHING = [undefined, null].map(values.stringify);
+const MAX_FRAMES = 12; // between a part and getStore()
 
 const outsideRequests = new AsyncResource('mlcache');
 
 /** Null if it fails. @param {Part} part @param {any[]} args */
-function spell({ give }, args) {
+function spell({ given, takesArguments }, args) {
   try {
-    return values.stringify(give(args));
+    return values.stringify(typeof given === 'function' ? given(...takesArguments ? args : []) : given);
   } catch {
     return null;
   }
 }
 
-/** Also tells which stores it reads. Node has no way to list those of a context. @param {Part} part @param {any[]} args */
+const isDirect = (/** @type {string} */ call) => call.endsWith('.getStore()');
+
+/** Might one of its calls read the context, and another a variable? @param {Names} names */
+const mayMix = ({ calls }) => calls.some((call) => call !== calls[0]) && !calls.every(isDirect);
+
+/**
+ * Also tells which stores it reads, since Node has no way to list those of a context, and through which of its calls.
+ * @param {Part & Names} part @param {any[]} args @returns {Seen}
+ */
 function spellWatching(part, args) {
   /** @type {Stores} */
   const stores = [];
+  const places = new Set();
   const { prototype } = AsyncLocalStorage;
   const { getStore } = prototype;
   Reflect.set(prototype, 'getStore', /** @this {AsyncLocalStorage<unknown>} */ function watched() {
     const store = getStore.call(this);
     stores.push([this, store]);
+    if (mayMix(part)) {
+      const callers = callersOf(watched, MAX_FRAMES);
+      places.add(callers[callers.findIndex(({ file }) => file === __filename) - 1]?.place);
+    }
     return store;
   });
   const text = spell(part, args);
   Reflect.set(prototype, 'getStore', getStore);
-  return { text, stores };
+  return { text, stores, places };
 }
 
 /**
  * Do the outer functions that a part calls get their values from the context?
- * @param {Part & Names} part @param {any[]} args @param {{text: string | null, stores: Stores}} seen
+ * @param {Part & Names} part @param {any[]} args @param {Seen} seen
  */
-function callsReadContext(part, args, { text, stores }) {
-  if (part.calls.length === 0) return true;
+function callsReadContext(part, args, { text, stores, places }) {
+  if (part.calls.length === 0) return part.lookups.length === 0;
+  if (mayMix(part) && places.size < part.calls.length) return false;
   if (stores.length === 0) {
     // We do not see the calls of a getStore that was bound earlier.
     return outsideRequests.runInAsyncScope(spell, null, part, args) !== text && spell(part, args) === text;
   }
-  if (part.calls.every((call) => call.endsWith('.getStore()'))) return true;
-  if (stores.length < part.calls.filter((call) => call.endsWith('()')).length) return false;
+  if (part.calls.every(isDirect)) return true;
   // Where there is no store, a helper may fall back on a variable.
   return stores.some(([, store]) => store !== undefined) || NOTHING.includes(String(text));
 }
@@ -81,6 +96,8 @@ function withCopies(copyOf, args, [first, ...rest], work) {
 class Starter {
   #work;
   #parts;
+  /** For a part that is no function, what it was at first. */
+  #fixed;
   #isSteady;
   #warn;
   /** A part that has changed although no copy could undo that. @type {Part | undefined} */
@@ -90,6 +107,7 @@ class Starter {
   constructor(work, parts, isSteady, warn) {
     this.#work = work;
     this.#parts = parts.map((part) => ({ ...part, ...namesOf(typeof part.given === 'function' ? part.given : String) }));
+    this.#fixed = parts.map((part) => (typeof part.given === 'function' ? null : spell(part, [])));
     this.#isSteady = isSteady;
     this.#warn = warn;
   }
@@ -100,11 +118,13 @@ class Starter {
    * @returns {string | ((load?: Load) => unknown)}
    */
   defer(args, spelled) {
-    const seen = this.#parts.map((part) => spellWatching(part, args));
+    /** @type {Seen[]} */
+    const seen = this.#parts.map((part) => (this.#isSteady ? { text: spell(part, args), stores: [], places: new Set() } : spellWatching(part, args)));
     for (const [at, part] of this.#isSteady ? [] : this.#parts.entries()) {
-      if (part === this.#unsteady) return `Its ${part.option} has changed before an earlier call could start. ${FIX}`;
-      const shared = part.variables[0] ?? (callsReadContext(part, args, seen[at]) ? '' : part.calls.join(', '));
-      if (shared) return `Its ${part.option} uses ${shared}, which may change while Redis is asked. ${FIX}`;
+      if (this.#fixed[at] && this.#fixed[at] !== seen[at].text) this.#unsteady = part;
+      if (part === this.#unsteady) return `Its ${part.option} has changed in a way that no copy undoes.`;
+      const shared = part.variables[0] ?? (callsReadContext(part, args, seen[at]) ? '' : [...part.calls, ...part.lookups].join(', '));
+      if (shared) return `Its ${part.option} uses ${shared}, which may change while Redis is asked.`;
     }
     const stores = seen.flatMap((each) => each.stores);
     const snapshot = new Snapshot([...stores.map(([, store]) => store), ...spelled === null ? args : []]);

@@ -5,6 +5,8 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Any, Callable, Protocol, Sequence, TypeVar, cast
 
+from ._stable import stable
+
 F = TypeVar("F", bound=Callable[..., Any])
 
 
@@ -44,6 +46,13 @@ class Request:
     """Stands for the objects whose identity its name holds."""
     advice: str = ""
     """What the programmer is told once it is cached."""
+    spelled_scope: str = ""
+
+    def __post_init__(self) -> None:
+        """Another task may change the scope before the key is made."""
+        self.spelled_scope = stable(self.scope)
+        if type(self.scope) is dict:
+            self.scope = dict(self.scope)
 
 
 class Load:

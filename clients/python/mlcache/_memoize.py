@@ -15,7 +15,7 @@ from ._recorder import Recorder, settings_in
 from ._sources import configuration, visit
 from ._stable import Opaque, name_of, stable, token
 from ._start import CHANGED, OFF, Part, Start, Starter
-from ._vary import Own, Told, has_same_vary, noter_of, signature_of
+from ._vary import Own, Told, has_same_tenant, noter_of, signature_of
 
 F = TypeVar("F", bound=Callable[..., Any])
 Question = tuple[Request, list[Any], bool]      # with its sources, and whether one is an argument
@@ -101,16 +101,16 @@ class Memoizer:
             if is_inferred and self.scope is None:
                 return await start.run(function)
             first = await look(start.as_called, describe)
-            if not first or not _has_same_tenant(asked, first):
+            if not first or not has_same_tenant(asked, first):
                 recorder.refusals.tell_once(f"a call of {asked.label} is not cached: {CHANGED}")
                 load.spoil(CHANGED, passing=True)
                 starter.note_change(options)
                 return await start.run(function)
             value = await start.run(function)
-            may_differ = load.token and (asked.vary or asked.ambient)
+            may_differ = load.token and (asked.vary or asked.scope is not None)
             last = await look(describe, *start.arguments) if may_differ else first
             has_same_key = is_inferred or first.name == asked.name
-            if not (has_same_key and last and _has_same_tenant(asked, last)):
+            if not (has_same_key and last and has_same_tenant(asked, last)):
                 load.spoil("Its arguments, vary or scope have changed meanwhile.", passing=True)
             return value
 
@@ -273,10 +273,6 @@ def _tell_uncached(recorder: Recorder, label: str, reason: str) -> None:
     recorder.refusals.count(label, reason)
     recorder.refusals.tell_once(f"{label} is not cached: {reason}")
     recorder.gateway.monitor.count_recorded("", "uncacheable")
-
-
-def _has_same_tenant(before: Request, now: Request) -> bool:
-    return has_same_vary(before, now) and stable(before.scope) == stable(now.scope)
 
 
 def _spell(label: str, what: str, spell: Callable[[object], str], value: object) -> str:

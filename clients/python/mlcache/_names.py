@@ -44,6 +44,8 @@ class Names:
         self.depth = depth
         self.variables: list[str] = []      # that all tasks share
         self.unknown: list[str] = []        # may read the context, or anything else
+        self.lookups: list[str] = []        # variables that only name an item
+        self.sources: set[int] = set()      # the ids of the unknown, and of what reads the context
         self.context: list[ContextVar[Any]] = []
         self.has_local = False              # reads context variables that we cannot list
         self.has_clock = False
@@ -90,25 +92,32 @@ class Names:
         kind: Any = type(value)
         if kind is ContextVar:
             self.context.append(value)
+            self.sources.add(id(value))
         elif value is os.environ:
             self.variables.append(name)
         elif name_of(kind) in LOCALS:
             self.has_local = True
+            self.sources.add(id(value))
         elif kind is BuiltinFunctionType and type(value.__self__) not in (ModuleType, type):
             self._add(name, value.__self__)
         elif _is_of_python(value):
             self.has_clock |= _module_of(value) in CLOCKS
         elif kind in (FunctionType, MethodType, functools.partial) and self.depth < DEEPEST:
-            self._add_helper(name, Names(value, self.depth + 1))
+            self._add_helper(name, value)
         elif issubclass(kind, type) and (form_of(value) or issubclass(value, BaseException)):
             pass    # it makes a plain value or an error
-        elif is_lookup or value is MISSING or callable(value) or _is_proxy(kind):
+        elif value is MISSING or callable(value) or _is_proxy(kind):
             self.unknown.append(name)
+            self.sources.add(id(value))
         else:
-            self.variables.append(name)
+            (self.lookups if is_lookup else self.variables).append(name)
 
-    def _add_helper(self, name: str, helper: "Names") -> None:
+    def _add_helper(self, name: str, function: object) -> None:
         """Beside a context that is set, a helper's variables may be defaults or messages."""
+        helper = Names(function, self.depth + 1)
+        helper.variables += helper.lookups
+        if helper.sources:
+            self.sources.add(id(getattr(function, "__self__", function)))
         self.context += helper.context
         self.has_local |= helper.has_local
         self.has_clock |= helper.has_clock

@@ -454,7 +454,7 @@ class Recorder:
         request = load.request
         name, kind = f"{FORMAT}\0{self.gateway.options.release!r}\0{request.name}", "statement"
         if not request.statement:
-            name += f"\0{stable(request.scope)}{self.surroundings()}"
+            name += f"\0{request.spelled_scope}{self.surroundings()}"
             kind = "response" if request.page else "function"
         name = hashlib.sha256(name.encode(errors="surrogatepass")).hexdigest()
         load.claims, spelled = self._claims(request, report)

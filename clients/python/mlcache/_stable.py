@@ -28,6 +28,7 @@ BY_REPR = {type(None), bool, int, float, complex, str, bytes, bytearray, range, 
            fractions.Fraction, REAL["date"], datetime.timedelta, uuid.UUID, type(...),
            ipaddress.IPv4Address, ipaddress.IPv6Address, ipaddress.IPv4Network,
            ipaddress.IPv6Network, ipaddress.IPv4Interface, ipaddress.IPv6Interface}
+LAZY = {"django.utils.functional.LazyObject", "django.utils.functional.Promise"}
 MOST_KEPT = 1000
 
 _tokens: dict[int, str] = {}                # by the id of a living object
@@ -98,12 +99,18 @@ def is_model(kind: type) -> bool:
 
 @functools.lru_cache(maxsize=1000)
 def is_lazy(kind: Any) -> bool:
-    return "django.utils.functional.LazyObject" in map(name_of, kind.__mro__)
+    return not LAZY.isdisjoint(map(name_of, kind.__mro__))
 
 
-def is_unevaluated(value: object) -> bool:
+def is_unevaluated(value: Any) -> bool:
+    """Would its spelling run code of the application?  Django's own lazy texts and URLs do not."""
     kind: Any = type(value)
-    return is_lazy(kind) and type(state_of(value).get("_wrapped")) is object
+    if not is_lazy(kind):
+        return False
+    if kind.__name__ == "__proxy__":    # of lazy(), which shows its function only to pickle
+        module = getattr(value.__reduce__()[1][0], "__module__", "")
+        return not str(module).startswith(("django.utils.", "django.urls."))
+    return type(state_of(value).get("_wrapped")) is object
 
 
 def _moment(value: Any) -> object:

@@ -24,6 +24,7 @@ CHANGED = "Its vary, scope or arguments have changed between its call and its st
 OFF = "The cache is not enabled."
 FIX = ("Keep the tenant in a ContextVar or an argument.  If it never changes during a call, set the"
        " option steady.")
+UNSTEADY = f"Its vary or scope has changed in a way that no copy undoes.  {FIX}"
 # Django lets a part run its queries only in a thread, where the key is made later.
 NEEDS_THREAD = "raises django.core.exceptions.SynchronousOnlyOperation"
 
@@ -115,16 +116,20 @@ class Starter:
         self.key, self.steady = key, steady
         check_flag("steady", steady or False)
         self.obstacle = ""
+        # A scope that is no function counts as fixed, until it is seen to change.
+        self.scope = Part("scope", lambda: None if callable(scope.give) else scope.give, False)
+        self.first_scope = self.scope.spell(((), {}))
 
     def begin(self, options: Options, arguments: Arguments) -> Start:
         """Must be called before the call awaits anything."""
         if not options.enabled:
             return Start(arguments, OFF)
-        if options.steady if self.steady is None else self.steady:
-            return Start(arguments)
-        if self.obstacle:
+        is_steady = options.steady if self.steady is None else self.steady
+        if self.scope.spell(arguments) != self.first_scope:
+            self.obstacle = UNSTEADY
+        if self.obstacle and not is_steady:
             return Start(arguments, self.obstacle)
-        parts = self._parts(options)
+        parts = [] if is_steady else self._parts(options)
         variables: list[ContextVar[Any]] = []
         # A function with neither vary nor scope keeps its hits, whatever its key reads.
         for part in parts if self.is_told or options.vary is not None else ():
@@ -144,7 +149,7 @@ class Starter:
     def note_change(self, options: Options) -> None:
         """A part has changed although no copy could undo that.  Only a clock may do so again."""
         if not any(_names_of(part).has_clock for part in self._parts(options)):
-            self.obstacle = f"Its vary or scope has changed before an earlier call started.  {FIX}"
+            self.obstacle = UNSTEADY
 
     def _parts(self, options: Options) -> list[Part]:
         return [*([Part("vary", options.vary, False)] if callable(options.vary) else ()), *self.own]
@@ -163,8 +168,12 @@ def _names_of(part: Part) -> Names:
 
 def _shared_by(part: Part, names: Names, arguments: Arguments) -> str:
     """Names what the part may read outside its arguments and the context, if anything."""
-    if names.variables or not names.unknown or names.reads_a_context():
+    if names.variables:
         return ", ".join(names.variables)
+    if not names.unknown:
+        return "" if names.sources else ", ".join(names.lookups)
+    if len(names.sources) > 1:      # the trial below cannot tell which of them reads the context
+        return ", ".join(names.unknown)
     here = part.spell(arguments)
     if here == "None" and names.context:   # no tenant is set anywhere
         return ""

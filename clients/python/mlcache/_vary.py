@@ -91,14 +91,16 @@ class Told:
         return [self.configuration(source)]
 
 
-def has_same_vary(before: Request, now: Request) -> bool:
+def has_same_tenant(before: Request, now: Request) -> bool:
     """A model or a Session that has loaded a part of itself is spelled anew, yet is the same."""
     def is_same(at: int) -> bool:
         value = before.vary_values[at]
         has_identity = isinstance(value, Hashable) and not hasattr(type(value), "__cache_key__")
         return before.vary[at] == now.vary[at] or has_identity and value == now.vary_values[at]
 
-    return len(before.vary) == len(now.vary) and all(map(is_same, range(len(now.vary))))
+    if before.spelled_scope != now.spelled_scope or len(before.vary) != len(now.vary):
+        return False
+    return all(map(is_same, range(len(now.vary))))
 
 
 def signature_of(function: Callable[..., Any]) -> inspect.Signature:

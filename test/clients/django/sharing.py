@@ -8,6 +8,7 @@ import sys
 import threading
 import types
 import weakref
+from unittest import mock
 
 from asgiref.sync import async_to_sync, sync_to_async
 from common import Case, start
@@ -20,9 +21,10 @@ Case.session = start("sharing", "MLCACHE['OPTIONS']['vary'] = lambda: 1")
 if True:    # models can be imported only now
     from blog.models import Draft
     from django.conf import settings
+    from django.core.handlers.wsgi import WSGIRequest
     from django.http import Http404, HttpResponse
     from django.test import RequestFactory, override_settings
-    from django.utils.functional import SimpleLazyObject
+    from django.utils.functional import SimpleLazyObject, lazy
     from django.views import View
     from mlcache import Mismatch
     from mlcache.django import cache_view, get_cache, memoize, stats, uncached
@@ -173,7 +175,8 @@ class Sharing(Case):
     def test_a_lazy_object_in_a_closure_or_a_tenant_is_not_evaluated(self):
         now.evaluated = []
         cart = SimpleLazyObject(lambda: now.evaluated.append("cart"))
-        memoize()(lambda: names() and cart)()
+        text = lazy(lambda: now.evaluated.append("text") or "", str)()
+        memoize()(lambda: names() and (cart, text))()
         view = cache_view(vary=lambda request: request.token.shop)(showing(lambda _: "all"))
         self.settles(lambda: self.page(view, token=Token(shop=1, cart=cart)), "all")
         self.assertEqual(now.evaluated, [])
@@ -244,6 +247,20 @@ class Sharing(Case):
 
         with with_options(vary="django.utils.translation.get_language"):
             self.settles(lambda: async_to_sync(read)({"user": user()}), "")
+
+    def test_a_page_whose_tenant_changes_unseen_is_not_stored(self):
+        async def view(request):
+            return HttpResponse(await sync_to_async(names)() + request.tenant())
+
+        def tenant_after(looks):
+            return itertools.chain("a" * looks, itertools.repeat("b")).__next__
+
+        for looks in 1, 2:      # before the view starts, and while it runs
+            cached = cache_view(ttl=looks * PATIENCE, vary=lambda request: request.tenant())(view)
+            with mock.patch.object(WSGIRequest, "tenant", tenant_after(looks), create=True):
+                self.assertEqual(self.page(async_to_sync(cached)), "b")
+            with mock.patch.object(WSGIRequest, "tenant", tenant_after(99), create=True):
+                self.assertEqual(self.page(async_to_sync(cached)), "a")
 
     def test_a_decorator_around_the_view_of_a_class_counts(self):
         class Shop(View):

@@ -22,6 +22,7 @@ const [job, map] = [new Job(), new Map()];
 const request = Object.assign(new EventEmitter(), { headers: {} });
 const ofVariable = () => current;
 const ofContext = () => storage.getStore()?.id;
+const ofContextTwice = () => storage.getStore() && storage.getStore().id;
 const ofEither = () => storage.getStore()?.id ?? current;
 
 function setTenant(id) {
@@ -42,6 +43,8 @@ const HOMES = [
   [(_, id = current) => id, directly, false],
   [() => `${storage.getStore().id}${current}`, inStore({ id: 0 }), false],
   [() => ofContext() + ofVariable(), inStore({ id: 0 }), false],
+  [() => storage.getStore().id + map.get('id'), inStore({ id: 0 }), false],
+  [() => ofContextTwice() + ofVariable(), inStore({ id: 0 }), false],
   [() => storage.getStore(), (read) => storage.run(current, read), true],
   [() => ofEither(), (read) => storage.run({ id: current }, read), true],
   [() => storage.getStore().id, inStore(job), true],
@@ -121,9 +124,10 @@ test('a vary keeps its hits however it is written, if it reads only arguments an
     () => 'job.id', (...args) => JSON.stringify([...args]), ({ ids }) => ids.map((id) => `#${id}`).join(), JSON.stringify,
     () => ({ current: ofContext(), job: 1e3 }), () => (0, imported.ofContext)(), () => storage.getStore()?.[ID],
     ({ text = 'a' }) => text.replace(/['job]/g, '') /* current */, storage.getStore.bind(storage),
+    () => [ofContext(), ofContextTwice(), storage.getStore().id],
     function tenant() {
       const { id, language = 'en' } = storage.getStore() ?? {};
-      if (id === undefined) throw new Error('no tenant');
+      if (id === undefined) throw new assert.AssertionError({});
       return [id, language];
     },
   ];
@@ -164,6 +168,12 @@ test('a change that no copy undoes is not stored, and later calls start at once'
   await Promise.all([1, 2].map(call));
   assert.deepEqual(app.outcomes.sort(), ['miss', 'not_stored']);
   assert.deepEqual(await Promise.all(TENANTS.map(call)), NAMES);
+});
+
+test('a scope that is an object is fixed only until it is seen to change', async () => {
+  const [app, scope] = [application(), {}];
+  const read = app.cache.memoize(() => app.name(scope.id), { scope });
+  assert.deepEqual(await Promise.all(TENANTS.map((id) => Object.assign(scope, { id }) && read())), NAMES);
 });
 
 test('a time that changes before the start costs only that call', async () => {

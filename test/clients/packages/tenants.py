@@ -1,5 +1,6 @@
 """A coroutine gives each tenant what it gives without the cache."""
 import asyncio
+import contextvars
 import dataclasses
 import itertools
 import time
@@ -97,6 +98,19 @@ class Awaiting(Case):
         with self.outcomes(not_stored=1, miss=1):
             await asyncio.gather(call(1), call(2))
         self.assertEqual(await gathered(call), TENANTS)
+
+    async def test_a_scope_whose_dictionary_changes(self):
+        async def call(number):
+            scope["id"] = number
+            return await read()
+
+        cache, scope = await self.cache_with(), {}
+        (variable := contextvars.ContextVar("scope")).set(scope)
+        for given in variable.get, scope:
+            scope.clear()
+            scene = Scene((lambda: variable.get()["id"], None, False), self.query)
+            read = cache.memoize(scope=given, vary=())(scene.read)
+            self.assertEqual([await gathered(call), await gathered(call)], [TENANTS] * 2)
 
     async def test_a_time_that_changes_costs_only_that_call(self):
         self.cache = await self.cache_with(vary=lambda: time.monotonic_ns())

@@ -20,7 +20,7 @@ from .._memoize import pass_by
 from .._options import Vary, positive
 from .._stable import name_of, stable
 from .._start import CHANGED, Part, Starter
-from .._vary import Own, Told
+from .._vary import Own, Told, has_same_tenant
 from ._effects import Effect, effects_of, is_storable, repeat, report_reads
 from ._inputs import (OF_THE_SERVER, VISITOR, Watch, address_of, header_of, is_rewritten,
                       is_watched, name_of_header, spelled, value_of)
@@ -109,10 +109,13 @@ def cache_view(*, ttl: float | None = None, scope: Callable[[Any], object] | Non
                 if page.hit is not None:
                     return page.hit
                 try:
-                    was_changed = start.changed_objects()
-                    response = await start.run(respond)
-                    if page.load and (was_changed or start.changed_objects()):
+                    if page.load and not await sync_to_async(start.as_called)(page.check_tenant):
+                        starter.note_change(page.recorder.gateway.options)
+                    if page.load and start.changed_objects():
                         page.load.spoil(CHANGED, passing=True)
+                    response = await start.run(respond)
+                    if page.load:
+                        await sync_to_async(page.check_tenant)()
                 finally:
                     await sync_to_async(page.finish)(response)
             except asyncio.CancelledError:
@@ -260,7 +263,20 @@ class Page:
         return Request(name, self.label, self.ttl, scope=self.scope, page=True,
                        watch=self.seen.watch, vary=self.seen.vary, advice=self.seen.advice,
                        keyed_by=[self.recorder.gateway.options.vary, self.own.vary],
-                       private=self.seen.private)
+                       private=self.seen.private, vary_values=self.seen.vary_values)
+
+    def check_tenant(self, *_: object) -> bool:
+        """Do vary and scope still give what the key holds?  If not, the page is not stored."""
+        assert self.load
+        with tolerated():
+            now = Request("", "", scope=self.scope_of and self.scope_of(self.request))
+            if told := self.own.told(self.recorder.gateway.options, self.request):
+                told.context()
+                now.vary, now.vary_values = told.vary, told.vary_values
+            if has_same_tenant(self.load.request, now):
+                return True
+        self.load.spoil(CHANGED, passing=True)
+        return False
 
     def take(self, load: Load) -> Request | None:
         """Takes the cache's answer.  If that is another request's page, returns a new question."""
