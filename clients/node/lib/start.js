@@ -133,6 +133,7 @@ class Starter {
     return async (load) => {
       const work = this.#work;
       const given = spelled === null || values.isSpelled(args, spelled) ? args : values.parse(spelled);
+      if (given !== args) load?.skip(CHANGED); // The function may reach the originals in another way.
       if (changedParts(given).length > 0) {
         load?.skip(CHANGED);
         this.#warn(CHANGED);

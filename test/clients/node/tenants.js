@@ -176,6 +176,14 @@ test('a scope that is an object is fixed only until it is seen to change', async
   assert.deepEqual(await Promise.all(TENANTS.map((id) => Object.assign(scope, { id }) && read())), NAMES);
 });
 
+test('nothing is stored for plain arguments that have changed', async () => {
+  const [app, given] = [application({ vary: [] }), {}];
+  const read = app.cache.memoize(() => app.name(given.id));
+  const call = (id) => read(Object.assign(given, { id }));
+  await Promise.all([1, 2].map(call));
+  assert.equal(await call(1), 'shoe');
+});
+
 test('a time that changes before the start costs only that call', async () => {
   const app = application({ vary: () => performance.now() });
   const read = app.cache.memoize(() => app.name(1));
