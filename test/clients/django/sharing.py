@@ -121,7 +121,7 @@ class Sharing(Case):
 
     def test_a_hit_takes_from_the_request_what_the_view_did_and_adds_no_value(self):
         def mark(request):
-            request.theme, request.tags, request.unlisted = None, ["a"], request.unlisted
+            request.theme, request.is_preview, request.unlisted = None, False, request.unlisted
             del request.banner
             request._traced, request.router = weakref.ref(request), object()
             if not hasattr(request, "_site"):
@@ -134,9 +134,19 @@ class Sharing(Case):
                 self.assertIsNone(now.request.theme)
                 self.assertNotIn("banner", vars(now.request))
             self.assertEqual(len(runs), before + 1)
-            self.assertNotIn("tags", vars(now.request))
-            self.page(view, banner=1, unlisted=True, tags=[])
-            self.assertEqual(now.request.tags, ["a"])
+            self.assertIs(now.request.is_preview, False)
+            self.assertNotIn("router", vars(now.request))
+            self.page(view, banner=1, unlisted=True, router=None)
+            self.assertIsNotNone(now.request.router)
+
+    def test_middleware_reads_a_value_for_only_some_visitors_or_deletes_it(self):
+        view = cache_view()(showing(lambda request: setattr(request, "paywall", True)))
+        self.page(view), self.page(view)
+        self.assertTrue(now.request.paywall)
+        view = cache_view()(showing(lambda request: setattr(request, "span", object())))
+        for _ in range(2):
+            self.page(view)
+            del now.request.span
 
     def test_each_visitor_gets_a_token_of_its_own(self):
         def check(leave, find):

@@ -1,8 +1,10 @@
 """What a view leaves on its request for the middleware.
 
-A hit repeats a deletion or a None.  Any other value may be one visitor's own, such as a new token.
-Frameworks pass many such values only to themselves, so a hit omits a new attribute, until somebody
-is seen to read it after the view.  From then on the page is not cached.
+A hit repeats a deletion or a None.  Any other value may be one visitor's own, such as a new token,
+and middleware may need it for only some requests.  So the page is not cached.
+
+Frameworks also pass objects and private memos to themselves in this way.  A hit omits such an
+attribute, until somebody is seen to read it after the view.
 """
 import functools
 import weakref
@@ -13,7 +15,9 @@ from .._stable import name_of
 from ._inputs import ABSENT, OF_THE_VISITOR, Watch
 
 ATTRIBUTES = "__dict__"
-# Which dictionary of the request, the key, and None unless the key was deleted.
+# Django and Wagtail set these to True or False, whoever the visitor is.
+FLAGS = ("csrf_processing_done", "is_preview", "in_preview_panel")
+# Which dictionary of the request, the key, and the new value unless the key was deleted.
 Effect = list[Any]
 
 
@@ -37,11 +41,11 @@ def effects_of(watch: Watch, needed: set[str]) -> tuple[list[Effect], list[str]]
         for key in changed:
             if key not in after:
                 effects.append([holder, key])
-            elif after[key] is None:
-                effects.append([holder, key, None])
+            elif after[key] is None or key in FLAGS and type(after[key]) is bool:
+                effects.append([holder, key, after[key]])
             elif holder == ATTRIBUTES and _is_dispensable(key, after[key]):
                 continue
-            elif holder == ATTRIBUTES and key not in {*needed, *before, *OF_THE_VISITOR}:
+            elif holder == ATTRIBUTES and key not in needed and _may_omit(watch, key, after[key]):
                 omitted.append(key)
             else:
                 raise TypeError(f"it sets {key} on its request, which a hit would not do")
@@ -62,13 +66,19 @@ def _reporting_class(kind: Any, names: tuple[str, ...]) -> type:
             request._mlcache_on_read(name)
         return kind.__getattribute__(request, name)
 
-    return type(kind.__name__, (kind,), {"__getattribute__": get_attribute, "__slots__": ()})
+    def delete_attribute(request: Any, name: str) -> None:
+        if name in names:
+            request._mlcache_on_read(name)
+        kind.__delattr__(request, name)
+
+    return type(kind.__name__, (kind,), {"__getattribute__": get_attribute,
+                                         "__delattr__": delete_attribute, "__slots__": ()})
 
 
 def repeat(effects: list[Effect], request: Any) -> None:
     for holder, key, *value in effects:
         if value:
-            getattr(request, holder)[key] = None
+            getattr(request, holder)[key] = value[0]
         else:
             getattr(request, holder).pop(key, None)
 
@@ -79,6 +89,13 @@ def is_storable(value: object) -> bool:
     except (TypeError, RecursionError):
         return False
     return True
+
+
+def _may_omit(watch: Watch, name: str, value: object) -> bool:
+    if name in watch.attributes or name in OF_THE_VISITOR:
+        return False
+    is_memo = name.startswith("_") and "attribute:" + name in watch.names
+    return is_memo or not is_storable(value)
 
 
 def _is_dispensable(name: str, value: Any) -> bool:
