@@ -26,11 +26,13 @@
 #include "redis/server.h"
 #include "rule/access.h"
 #include "rule/bound.h"
+#include "rule/ended.h"
 #include "rule/hint.h"
 #include "rule/rule.h"
 #include "rule/spi.h"
 #include "rule/subscription.h"
 #include "rule/trust.h"
+#include "rule/unconfirmed.h"
 #include "rule/written.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
@@ -59,7 +61,8 @@ check_drift(List **findings, const MlcRule *rule)
 	if (written == NULL || written->drift == NULL)
 		return false;
 	mlc_finding_add(findings, written->last_query ? MLC_FINDING_BROKEN : MLC_FINDING_DRIFT, rule->key,
-					psprintf(written->last_query ? "Reads fail until its query fits the schema: %s." :
+					psprintf(written->last_query && rule->template->verbatim ? "Its query must be made to fit the schema: %s. " MLC_ENDED_BROKEN :
+							 written->last_query ? "Reads fail until its query fits the schema: %s." :
 							 "It is up to date, but not what its query would give: %s.", written->drift),
 					psprintf("Give it the query that it should have: SELECT mlcache.alter_query(%s, query => '...'); or %s",
 							 quote_literal_cstr(rule->key), mlc_hint_detach(rule)));
@@ -172,6 +175,32 @@ check_trigger(List **findings, Oid trigger)
 							 quote_literal_cstr(table), quote_identifier(NameStr(form->tgname)), table));
 }
 
+static void
+check_deletions(List **findings)
+{
+	const char *held = "SELECT r.key, h.reason FROM mlcache.held_rule h JOIN mlcache.rule r ON r.id = h.rule"
+	" JOIN pg_foreign_server s ON s.srvname = h.server"
+	" WHERE r.action = 'delete' AND (r.servers IS NULL OR s.srvname = ANY (r.servers))";
+	ListCell   *lc;
+
+	foreach(lc, mlc_unconfirmed_is_stored() ? mlc_spi_run(held) : NIL)
+	{
+		char	  **row = lfirst(lc);
+
+		mlc_finding_add(findings, MLC_FINDING_UNCONFIRMED, row[0], mlc_unconfirmed_detail(row[1]),
+						mlc_unconfirmed_advice(row[0]));
+	}
+	foreach(lc, mlc_ended_queries())
+	{
+		char	  **row = lfirst(lc);
+
+		mlc_finding_add(findings, MLC_FINDING_DROPPED, row[0],
+						pstrdup("The view of its query was dropped, so no change deletes these keys."),
+						psprintf("Attach the query again, or DELETE FROM mlcache.dropped_query WHERE key = %s;",
+								 quote_literal_cstr(row[0])));
+	}
+}
+
 List *
 mlc_rules_findings(void)
 {
@@ -180,6 +209,7 @@ mlc_rules_findings(void)
 
 	foreach(lc, mlc_rule_every())
 		check_rule(&findings, lfirst(lc));
+	check_deletions(&findings);
 	foreach(lc, mlc_server_all_barred())
 		mlc_finding_add(&findings, MLC_FINDING_BARRED, GetForeignServer(lfirst_oid(lc))->servername,
 						pstrdup("Its owner may not read all that the rules would send there, so it is not used."),

@@ -1,0 +1,100 @@
+# A rule is checked when it first meets a Redis, and leaves keys alone that seem not to be its own.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::RealBin/lib";
+use MlcKeys;
+use Test::More;
+
+my $t = MlcKeys->new('unconfirmed', conf => "mlcache.delete_delays = '1ms'");
+my $redis = $t->redis;
+my @logins = map { "session:$_" } 101 .. 105;
+my $all = join ',', @logins;
+my $attach = "SELECT mlcache.attach('session', 'session:{id}', action => 'delete')";
+my $held = qr/WARNING:  most keys.*Any other purge.*mlcache.confirm/s;
+
+sub findings { return $t->sql("SELECT count(*) FROM mlcache.health() WHERE finding = 'rule not confirmed'") }
+
+sub logins
+{
+	$t->apply("SELECT mlcache.invalidate('fence')");
+	$t->wait_for('the last deletion', sub { $t->pending eq '' });
+	return $t->present(@logins);
+}
+
+sub has_state { return $redis->command('EXISTS', 'mlc:state:' . $t->ns) }
+
+$t->sql('CREATE TABLE session (id int PRIMARY KEY); CREATE TABLE talk (id int PRIMARY KEY); CREATE ROLE stranger');
+$t->put(@logins, 'session:1');
+like($t->messages($attach), $held, 'attach warns');
+is(logins() . findings(), "${all}1", '...holds back the purge, and health() says so');
+$t->apply('INSERT INTO session VALUES (1)');
+is($t->present('session:1'), '', '...but a row deletes its key');
+$t->sql("SELECT mlcache.detach('session')");
+$t->wait_for('the state to go', sub { !has_state() });
+is($t->present(@logins) . findings(), "${all}0", 'the last detach leaves the keys');
+
+$t->apply("SELECT mlcache.attach('talk', 'talk:{id}', action => 'delete')");
+$t->messages($attach);
+like($t->messages($attach =~ s/'session'/'talk'/r), $held, 'an unconfirmed rule vouches for no other');
+$t->without_relay("SELECT mlcache.detach('talk', 'session:{id}')");
+is(logins(), $all, '...and the next relay knows that it was held');
+$t->sql('ALTER SERVER redis RENAME TO cache');
+is(findings(), 1, 'the hold follows a rename');
+$t->sql('ALTER SERVER cache RENAME TO redis');
+like($t->messages("SET ROLE stranger; SELECT mlcache.confirm('session:{id}')"), qr/must be owner/, 'only the owner confirms');
+$t->sql('TRUNCATE session');
+is(logins(), '', 'another purge takes the keys');
+$t->put(@logins);
+is($t->sql("SELECT mlcache.confirm('session:{id}')") . logins() . findings(), '10', 'and so does a confirmation');
+$t->apply("SELECT mlcache.detach('session')");
+
+$t->put(@logins);
+for my $query ('* FROM session WHERE id', 'count(*) + 1 FROM session WHERE id', 'count(*), max(id) FROM session WHERE id::text')
+{
+	like($t->messages("SELECT mlcache.attach_query('session:{n}', 'SELECT $query = {n}', 'delete')"), $held, $query);
+	logins();
+	$t->sql("SELECT mlcache.detach_query('session:{n}')");
+	is(logins(), $all, '...leaves the keys');
+}
+like($t->messages("BEGIN; SELECT mlcache.attach('session', 'session:{id}')"), qr/WARNING:  most keys/, 'other actions warn');
+
+$t->sql("CREATE EXTENSION citext; CREATE TABLE users (mail citext, a text); INSERT INTO users VALUES ('Ann', 'x_y')");
+$t->put('user:ann', 'both_x_y_Ann');
+is($t->sql("SELECT without_row FROM unnest('{\"user:{mail}\",\"both_{a}_{mail}\"}'::text[]) k,"
+		  . " mlcache.preview('users', k, timeout => '$MlcWait::PATIENCE s')"),
+	"1\n0", 'preview compares rendered keys, in all their readings');
+like($t->messages("BEGIN; SELECT mlcache.$_"), $held, "not refused: $_")
+  for "attach('users', 'user:{mail}', action => 'delete')",
+  "attach_query('user:{a}', 'SELECT * FROM users WHERE a = {a}', 'delete')";
+
+# ---------- another Redis ----------
+
+my $url = 'unix://' . $redis->socket;
+
+$t->apply("SET mlcache.confirm_template = 'session:{id}'; $attach");
+is(logins(), '', 'a template can be confirmed beforehand');
+$redis->command('SELECT', 1);
+$t->put(@logins, 'talk:1');
+like($t->messages("ALTER SERVER redis OPTIONS (SET url '$url?db=1')"), $held, 'a new url is checked');
+$t->wait_for('the first purge', sub { $t->present('talk:1') eq '' });
+is(logins(), $all, '...and keeps its logins');
+is($t->messages("ALTER SERVER redis OPTIONS (SET url '$url')") . findings(), 0, 'the right url ends the hold');
+$t->wait_for('the state to go', sub { !has_state() });
+is($t->present(@logins), $all, '...and they stay when that Redis is left');
+
+$t->put('talk:1');
+like($t->messages("CREATE SERVER two FOREIGN DATA WRAPPER mlcache OPTIONS (url '$url?db=1', namespace 'two')"),
+	$held, 'a new server is checked');
+$t->wait_for('the first purge', sub { $t->present('talk:1') eq '' });
+like($t->messages("BEGIN; ALTER SERVER two OPTIONS (SET url '$url.none')"), qr/could not check.*held back/s,
+	'one that is away is held');
+like($t->messages("BEGIN; SELECT mlcache.set_servers('session:{id}', s) FROM (VALUES ('{redis}'::name[]), (NULL)) v (s)"),
+	$held, 'a server that a rule gains is checked');
+$t->sql('DROP EXTENSION mlcache CASCADE');
+$t->wait_for('the state to go', sub { !$redis->command('EXISTS', 'mlc:state:two') });
+is($t->present(@logins), $all, 'DROP EXTENSION leaves them too');
+
+$t->stop;
+
+done_testing();
