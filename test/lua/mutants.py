@@ -239,7 +239,7 @@ MUTANTS = mutants_hit.MUTANTS + mutants_merge.MUTANTS + mutants_near.MUTANTS + [
      "		redis.call('UNLINK', key)		-- no guard vouches for it\n", "",
      ["BehindOurBack.test_entry_without_guard", "BehindOurBack.test_entry_with_marks"]),
     ("fill without a lease",
-     "	if not guard or guard.token ~= token or", "	if not guard or",
+     "	if not guard or guard.token ~= token or guard.nonce", "	if not guard or guard.nonce",
      ["Fill.test_with_another_token", "Lease.test_a_lease_past_its_deadline_goes_to_the_next"]),
     ("fill without a guard",
      "	if not guard or guard.token ~= token or guard.nonce ~= nonce or\n		guard.deadline",
