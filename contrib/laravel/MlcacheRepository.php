@@ -218,13 +218,16 @@ class MlcacheStore extends RedisStore
         $token = bin2hex(random_bytes(16));
         $answer = $this->inTransaction() ? ['bypass'] : $this->ask($name, $token);
         $lo = $answer[0] === 'lease' ? $answer[1] : null;
-        $value = null;
+        $fills = false;
         try {
-            $value = $this->unwrap($answer) ?? $this->onPrimary($callback);
-            $this->loaded[$name] = ['value' => $value, 'token' => $token, 'lo' => $value === null ? null : $lo];
+            $value = $this->unwrap($answer);
+            if ($value === null) {
+                [$value, $fills] = $this->onPrimary($name, $callback);
+            }
+            $this->loaded[$name] = ['value' => $value, 'token' => $token, 'lo' => $fills ? $lo : null];
             return $value;
         } finally {
-            if ($value === null && $lo !== null) {
+            if (!$fills && $lo !== null) {
                 $this->call('mlc_get', $name, $token, 1);
             }
         }
@@ -257,15 +260,33 @@ class MlcacheStore extends RedisStore
         return [$this->db, ...array_values($app->bound('db') ? $app->make('db')->getConnections() : [])];
     }
 
-    private function onPrimary(Closure $callback): mixed
+    // Laravel makes a connection at its first use.  This opens no socket.
+    private function makeConnectionsWithReplicas(): void
     {
+        $app = Container::getInstance();
+        $configured = $app->bound('db') && $app->bound('config') ? $app['config']['database.connections'] : [];
+        foreach (array_keys(array_filter($configured ?? [], fn ($config) => isset($config['read']))) as $name) {
+            $app->make('db')->connection($name);
+        }
+    }
+
+    // Returns the callback's value, and whether it may be cached.
+    private function onPrimary(string $name, Closure $callback): array
+    {
+        $this->makeConnectionsWithReplicas();
         $databases = $this->databases();
         $replicas = array_map(fn ($db) => $db->getRawReadPdo(), $databases);
         try {
             array_walk($databases, fn ($db) => $db->setReadPdo(null));
-            return $callback();
+            $value = $callback();
+            // A connection that is made again has its replica back.
+            if (array_filter($this->databases(), fn ($db) => $db->getRawReadPdo() instanceof \PDO) !== []) {
+                error_log("mlcache has not cached $name: its callback has read a replica");
+                return [$value, false];
+            }
+            return [$value, $value !== null];
         } finally {
-            array_walk($databases, fn ($db, $i) => $db->setReadPdo($replicas[$i]));
+            array_walk($databases, fn ($db, $i) => $db->setReadPdo($db->getRawReadPdo() ?? $replicas[$i]));
         }
     }
 

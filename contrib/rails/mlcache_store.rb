@@ -44,8 +44,9 @@ class MlcacheStore < ActiveSupport::Cache::RedisCacheStore
         ActiveRecord::Base.clear_query_caches_for_current_thread
         value = yield
         value.load if value.is_a?(ActiveRecord::Relation)
+        primaries = pools.reject { |pool| pool.db_config.replica? }
         # A connection that is being set up has no pool yet.
-        [value, (used.grep(ActiveRecord::ConnectionAdapters::ConnectionPool) - pools).empty?]
+        [value, (used.grep(ActiveRecord::ConnectionAdapters::ConnectionPool) - primaries).empty?]
       end
     ensure
       Thread.current[:mlcache_pools] = outer&.concat(used)
@@ -100,6 +101,8 @@ class MlcacheStore < ActiveSupport::Cache::RedisCacheStore
     return key unless match
 
     (match.size - 1).downto(1) do |i|
+      next unless match[i]
+
       text[match.begin(i)...match.end(i)] = match[i].gsub(/[\x00-\x7f&&[^\w.~@+=,-]]/) { |c| format('%%%02X', c.ord) }
     end
     RuleKey.new(text)

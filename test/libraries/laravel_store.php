@@ -8,7 +8,8 @@ $show = function (string $case, mixed ...$values): void {
     echo "$case: ", implode(' ', array_map(fn ($value) => trim(json_encode($value), '"'), $values)), "\n";
 };
 
-$manager = new Illuminate\Database\Capsule\Manager();
+$manager = new Illuminate\Database\Capsule\Manager(Illuminate\Container\Container::getInstance());
+$manager->getContainer()->instance('db', $manager->getDatabaseManager());
 $manager->addConnection(['driver' => 'pgsql', 'database' => 'postgres',
     'read' => ['port' => getenv('REPLICA_PORT')], 'write' => ['port' => getenv('PGPORT')]]);
 $db = $manager->getConnection();
@@ -29,6 +30,14 @@ foreach (array_slice($argv, 1) as $name) {
     $show('race', $slow->body, $cache->remember($key, 3600, $load)->body);
     $show('hit', $cache->remember($key, 3600, fn () => 1 / 0)->body, $cache->many([$key])[$key]->body);
 }
+
+$manager->addConnection($manager->getContainer()['config']['database.connections']['default'], 'named');
+$cache->forget($key);
+$cache->remember($key, 3600, fn () => tap($db, fn () => $db->reconnect())->table('page')->value('body'));
+$cache->has($key) && throw new LogicException("a replica's row is cached after a reconnect");
+$manager->getDatabaseManager()->purge('named');
+$cache->remember($key, 3600, fn () => $manager->getConnection('named')->table('page')->value('body'));
+$cache->get($key) === 'new' || throw new LogicException('a new connection has not read the primary');
 
 $loaded = fn () => 'loaded';
 $show('write', $cache->put($key, 'written', 3600), $cache->has($key));

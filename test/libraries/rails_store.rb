@@ -63,6 +63,13 @@ puts "wrong namespace: #{MlcacheStore.new(mlcache_namespace: 'shpo', **options).
 cache.fetch(key, force: true) { ApplicationRecord.connected_to(role: :reading) { Page.find(ARGV.last).body } }
 raise "a replica's row is cached" if cache.exist?(key)
 
+class Copy < ActiveRecord::Base
+  self.table_name = 'page'
+end
+Copy.establish_connection(databases[:reading].merge(replica: true))
+cache.fetch(key) { Copy.find(ARGV.last).body }
+raise 'a class that only has a replica is cached' if cache.exist?(key)
+
 Page.cache do
   Page.find(ARGV.last)
   change.call('newer')
