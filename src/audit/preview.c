@@ -16,8 +16,11 @@
 #include "base/clock.h"
 #include "base/list.h"
 #include "base/strings.h"
+#include "base/subxact.h"
 #include "base/timelimit.h"
+#include "ddl/document.h"
 #include "ddl/ready.h"
+#include "executor/spi.h"
 #include "foreign/foreign.h"
 #include "mb/pg_wchar.h"
 #include "redis/cursor.h"
@@ -25,6 +28,7 @@
 #include "rule/access.h"
 #include "rule/unconfirmed.h"
 #include "rule/match.h"
+#include "utils/builtins.h"
 #include "utils/snapmgr.h"
 
 #define NEAREST 5				/* keys that are kept */
@@ -72,7 +76,7 @@ visit_names(PreviewScan *scan, const char *glob, int timeout,
 
 	while (mlc_cursor_loop(&walk, go_on))
 	{
-		MlcCall    *call = mlc_cursor_scan(&walk.cursor, glob, Min(scan->preview->most, MLC_SCAN_COUNT));
+		MlcCall    *call = mlc_cursor_scan(&walk.cursor, glob, MLC_SCAN_COUNT);
 		MlcReply   *reply = mlc_call_ask(scan->conn, call);
 		MlcReply   *names;
 
@@ -111,13 +115,14 @@ find_matches(PreviewScan *scan, int timeout, int wanted)
 	return visit_names(scan, glob->data, timeout, keep_match);
 }
 
-/* Is it the key of an older rule, which has passed its own check? */
+/* Is it the key of an older rule, which has passed its own check on this server? */
 static bool
 is_of_other_rule(const PreviewScan *scan, const char *key)
 {
 	MlcRule    *other = mlc_match_key(key, strlen(key));
 
 	return other && other->id != scan->preview->rule->id && mlc_key_gives(other->template, key, strlen(key)) &&
+		mlc_rule_names(other->servers, other->nservers, scan->server->name) &&
 		!mlc_unconfirmed_on(other->id, scan->server->name);
 }
 
@@ -200,9 +205,68 @@ has_row(const MlcCopy *copy)
 	return copy->row.state == MLC_ROW_FOUND || copy->row.state == MLC_ROW_MANY;
 }
 
+/* The search for the rows that the key of a query is about. */
+typedef struct InputSearch
+{
+	const MlcRule *rule;
+	List	   *sources;		/* of MlcSource: those whose rows give
+								 * parameters */
+	Bitmapset  *given;			/* by all of them together */
+	char	   *sql;
+	bool		found;
+} InputSearch;
+
+static void
+run_input_query(void *arg)
+{
+	InputSearch *search = arg;
+	MlcDisguise disguise;
+
+	mlc_access_put_on(&disguise, search->rule);
+	mlc_source_pin_names();
+	PushActiveSnapshot(GetLatestSnapshot());
+	SPI_connect();
+	search->found = SPI_execute(search->sql, true, 1) == SPI_OK_SELECT && SPI_processed > 0;
+	SPI_finish();
+	PopActiveSnapshot();
+	mlc_disguise_take_off(&disguise);
+}
+
+/* In this reading of a key, does each parameter that a table can give occur in some row? */
+static bool
+has_input(const char *const *values, const size_t *lens, void *arg)
+{
+	InputSearch *search = arg;
+	Bitmapset  *missing = bms_copy(search->given);
+
+	foreach_ptr(MlcSource, source, search->sources)
+	{
+		ErrorData  *error;
+
+		if (!bms_overlap(source->given, missing))
+			continue;
+		search->sql = psprintf("SELECT FROM (%s) given WHERE true", source->given_query);
+		for (int i = bms_next_member(source->given, -1); i >= 0; i = bms_next_member(source->given, i))
+		{
+			if (!pg_verifymbstr(values[i], (int) lens[i], true))
+				return false;
+			search->sql = psprintf("%s AND %s = %s", search->sql, quote_identifier(search->rule->template->columns[i]),
+								   quote_literal_cstr(pnstrdup(values[i], lens[i])));
+		}
+
+		/* A text that the column's type cannot read is in no row. */
+		error = mlc_subxact_try(run_input_query, search);
+		if (error && ERRCODE_TO_CATEGORY(error->sqlerrcode) != ERRCODE_DATA_EXCEPTION)
+			ReThrowError(error);
+		if (error == NULL && search->found)
+			missing = bms_del_members(missing, source->given);
+	}
+	return bms_is_empty(missing);
+}
+
 /*
- * An aggregate has a result for any key.  So the key of a query is looked up in the tables
- * that have all its parts, and only where there is none does the result decide.
+ * An aggregate has a result for any key.  So the key of a query that deletes is looked up in
+ * the tables that give its parameters, and only where there is none does the result decide.
  */
 static void
 look_for_rows(void *arg)
@@ -210,23 +274,25 @@ look_for_rows(void *arg)
 	MlcPreview *preview = arg;
 	MlcRule    *rule = preview->rule;
 	MlcCopy    *copies = probe(rule, preview->matches);
-	List	   *inputs = NIL;
+	InputSearch search = {.rule = rule};
+	bool		by_input = rule->document && rule->template->verbatim;
 
-	foreach_ptr(MlcRule, source, rule->document ? mlc_rule_sources(rule->id) : NIL)
+	foreach_ptr(MlcSource, source, by_input ? mlc_source_all(mlc_document_read(rule), rule->template, false) : NIL)
 	{
-		if (!mlc_rule_is_indirect(source))
-			inputs = lappend(inputs, probe(source, preview->matches));
+		if (source->given)
+			search.sources = lappend(search.sources, source);
+		search.given = bms_add_members(search.given, source->given);
 	}
 	for (int i = 0; i < list_length(preview->matches); i++)
 	{
 		MlcRow	   *row = &copies[i].row;
 		char	   *key = list_nth(preview->matches, i);
-		bool		found = inputs == NIL && has_row(&copies[i]);
+		bool		found = has_row(&copies[i]);
 
-		if (found && row->state == MLC_ROW_FOUND)
+		if (search.sources != NIL)
+			found = mlc_key_any_reading(rule->template, key, strlen(key), has_input, &search);
+		else if (found && row->state == MLC_ROW_FOUND)
 			found = !is_blank(row->payload);
-		foreach_ptr(MlcCopy, input, inputs)
-			found |= has_row(&input[i]);
 		if (found)
 			preview->with_row = lappend(preview->with_row, key);
 		else
@@ -250,7 +316,7 @@ mlc_preview_sample(MlcPreview *preview, Oid serverid)
 		scan.conn = conn;
 		preview->complete &= find_matches(&scan, preview->timeout / list_length(conns),
 										  preview->most / list_length(conns));
-		keys = list_concat(keys, preview->foreign_only ? foreign_keys(&scan) : scan.keys);
+		keys = list_concat(keys, preview->foreign_only ? list_truncate(foreign_keys(&scan), scan.wanted) : scan.keys);
 		mlc_conn_close(conn);
 	}
 	if (keys == NIL)

@@ -35,6 +35,7 @@
 #define SAMPLE_KEYS 200
 #define FAIR_SAMPLE 3			/* keys */
 #define SCAN_TIMEOUT 500		/* ms */
+#define LONG_SCAN_TIMEOUT 2000	/* ms, where that has left a doubt */
 #define LOOKUP_TIMEOUT 2000		/* ms */
 #define GLANCE 10				/* times shorter, where little depends on it */
 
@@ -65,6 +66,12 @@ has_text(const TakeoverSample *sample)
 	return sample->rule && mlc_keytype_has_text(sample->rule->template);
 }
 
+static bool
+is_thin(const MlcPreview *preview)
+{
+	return preview->rule->template->verbatim && !preview->complete && list_length(preview->matches) < FAIR_SAMPLE;
+}
+
 static void
 judge(TakeoverSample *sample, const MlcPreview *preview)
 {
@@ -73,7 +80,8 @@ judge(TakeoverSample *sample, const MlcPreview *preview)
 	int			matching = list_length(preview->matches);
 	int			without_row = list_length(preview->without_row);
 
-	if (matching < (has_text(sample) ? 1 : FAIR_SAMPLE))
+	/* A few keys may stand for many that the scan has not come to. */
+	if (matching < (has_text(sample) || is_thin(preview) ? 1 : FAIR_SAMPLE))
 		return;
 	if (2 * without_row > matching)
 	{
@@ -109,6 +117,13 @@ take_sample(void *arg)
 	}
 	preview.rule = sample->rule;
 	mlc_preview_sample(&preview, sample->server->serverid);
+	if (is_thin(&preview) && preview.without_row != NIL)
+	{
+		preview.timeout = LONG_SCAN_TIMEOUT;
+		preview.matches = preview.with_row = preview.without_row = NIL;
+		preview.doubtful = 0;
+		mlc_preview_sample(&preview, sample->server->serverid);
+	}
 	judge(sample, &preview);
 }
 

@@ -85,6 +85,12 @@ name_of(MlcItem *item, Var *var)
 	return get_attname(item->relid, var->varattno, false);
 }
 
+static char *
+table_of(MlcItem *item)
+{
+	return quote_qualified_identifier(get_namespace_name(get_rel_namespace(item->relid)), get_rel_name(item->relid));
+}
+
 /* Can all of them be named in a key template? */
 static bool
 fit_template(MlcItem *item, List *vars)
@@ -213,8 +219,7 @@ by_query(MlcSource *source, MlcWay *way, const MlcTemplate *template, List *valu
 		MlcItem    *item = step->next->item;
 
 		appendStringInfo(&sql, " JOIN %s %s ON %s",
-						 quote_qualified_identifier(get_namespace_name(get_rel_namespace(item->relid)),
-													get_rel_name(item->relid)),
+						 table_of(item),
 						 alias_of(++source->depth),
 						 as_text(way, list_concat_copy(step->links, step->next->filters),
 								 " AND ", true));
@@ -238,6 +243,18 @@ why_lost(MlcWay *way, const MlcTemplate *template)
 	while (way->values[missing])
 		missing++;
 	return psprintf("no condition on its rows leads to {%s}", template->columns[missing]);
+}
+
+static void
+note_given(MlcSource *source, MlcWay *way, const MlcTemplate *template)
+{
+	for (int i = 0; i < template->ncolumns; i++)
+	{
+		if (way->values[i])
+			source->given = bms_add_member(source->given, i);
+	}
+	source->given_query = psprintf("SELECT %s FROM %s %s", named_values(way, template),
+								   table_of(way->item), alias_of(0));
 }
 
 static MlcSource *
@@ -268,6 +285,8 @@ source_of(MlcWay *way, const MlcTemplate *template, bool recorded)
 			values = lappend(values, way->values[i]);
 		plain &= way->values[i] && IsA(way->values[i], Var);
 	}
+	if (way->next == NULL)
+		note_given(source, way, template);
 	start = columns_in(way->next ? way->links : values, way->item);
 	if (!fit_template(way->item, start))
 		source->detail = "its columns cannot be named in a key template";

@@ -32,6 +32,13 @@ typedef struct MlcSource
 	Bitmapset  *columns;		/* as in MlcItem */
 	int			depth;			/* how many tables the way back reads */
 
+	/*
+	 * The parameters that its own rows give, and a query for them under their
+	 * names.
+	 */
+	Bitmapset  *given;
+	const char *given_query;
+
 	/* It searches the i-th of these tables by the i-th of these columns. */
 	List	   *searched_tables;
 	List	   *searched_columns;

@@ -96,10 +96,6 @@ def commit_rate(action: str) -> float:
     return float(re.findall(r"tps = ([\d.]+)", output)[0])
 
 
-def count_scans() -> int:
-    return int(cache.info("commandstats").get("cmdstat_scan", {}).get("calls", 0))
-
-
 def measure_locales(seconds: int, reach: str, template: str, condition: str) -> None:
     """Reads 100 products in two locales, while one changes each second."""
     chance = random.Random(1)
@@ -108,14 +104,13 @@ def measure_locales(seconds: int, reach: str, template: str, condition: str) -> 
         f" 'SELECT * FROM item WHERE {condition}', 'delete')")
     settle()
     cache.mset(dict.fromkeys(keys, 0))
-    misses, scans, began = 0, count_scans(), time.monotonic()
+    misses, began = 0, time.monotonic()
     for step in range(READS * seconds):
         time.sleep(max(began + step / READS - time.monotonic(), 0))
         if step % READS == 0:
             sql(f"UPDATE item SET n = n + 1 WHERE id = {chance.randrange(100)}")
         misses += bool(cache.set(chance.choice(keys), 0, nx=True))
-    print(f"{template}, reach {reach}: {1 - misses / READS / seconds:.1%} hits,"
-          f" {count_scans() - scans} SCAN calls")
+    print(f"{template}, reach {reach}: {1 - misses / READS / seconds:.1%} hits")
     sql(f"SELECT mlcache.detach_query('{template}')")
 
 

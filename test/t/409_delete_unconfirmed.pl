@@ -50,7 +50,8 @@ is($t->sql("SELECT mlcache.confirm('session:{id}')") . logins() . findings(), '1
 $t->apply("SELECT mlcache.detach('session')");
 
 $t->put(@logins);
-for my $query ('* FROM session WHERE id', 'count(*) + 1 FROM session WHERE id', 'count(*), max(id) FROM session WHERE id::text')
+for my $query ('* FROM session WHERE id', 'count(*) + 1 FROM session WHERE id',
+	'count(*) + 1 FROM session WHERE id::text', 'count(*), max(id) FROM session WHERE 0 * {n} + id')
 {
 	like($t->messages("SELECT mlcache.attach_query('session:{n}', 'SELECT $query = {n}', 'delete')"), $held, $query);
 	logins();
@@ -58,6 +59,12 @@ for my $query ('* FROM session WHERE id', 'count(*) + 1 FROM session WHERE id', 
 	is(logins(), $all, '...leaves the keys');
 }
 like($t->messages("BEGIN; SELECT mlcache.attach('session', 'session:{id}')"), qr/WARNING:  most keys/, 'other actions warn');
+
+my $counter = "SELECT mlcache.attach_query('n:{id}:{l}', 'SELECT count(*), {l}::text FROM talk WHERE id = {id}', 'delete')";
+
+$t->put(map { "n:$_:en" } 1 .. 3);
+like($t->messages("BEGIN; $counter"), $held, 'an aggregate with a partly known key has no input');
+unlike($t->messages("BEGIN; INSERT INTO talk VALUES (1), (2); $counter"), qr/ERROR|keys that match/, '...or has');
 
 $t->sql("CREATE EXTENSION citext; CREATE TABLE users (mail citext, a text); INSERT INTO users VALUES ('Ann', 'x_y')");
 $t->put('user:ann', 'both_x_y_Ann');
@@ -91,6 +98,10 @@ like($t->messages("BEGIN; ALTER SERVER two OPTIONS (SET url '$url.none')"), qr/c
 	'one that is away is held');
 like($t->messages("BEGIN; SELECT mlcache.set_servers('session:{id}', s) FROM (VALUES ('{redis}'::name[]), (NULL)) v (s)"),
 	$held, 'a server that a rule gains is checked');
+$t->put(map { "far:$_" } 1 .. 3);
+like($t->messages("BEGIN; SELECT mlcache.attach('talk', 'far:{id}', action => 'delete', servers => '{redis}');"
+		  . " SELECT mlcache.attach('session', 'far:{id}', action => 'delete', servers => '{two}')"),
+	$held, 'a rule vouches only for its own servers');
 $t->sql('DROP EXTENSION mlcache CASCADE');
 $t->wait_for('the state to go', sub { !$redis->command('EXISTS', 'mlc:state:two') });
 is($t->present(@logins), $all, 'DROP EXTENSION leaves them too');
