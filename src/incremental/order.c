@@ -19,9 +19,13 @@
 #include "incremental/order.h"
 #include "incremental/tree.h"
 #include "miscadmin.h"
+#include "nodes/makefuncs.h"
 #include "nodes/nodeFuncs.h"
+#include "optimizer/optimizer.h"
 #include "parser/parsetree.h"
 #include "plan/undetermined.h"
+#include "rewrite/rewriteManip.h"
+#include "utils/lsyscache.h"
 
 /* A later kind promises less than an earlier one. */
 typedef enum OrderKind
@@ -160,6 +164,17 @@ order_of_cte(const OrderLevel *owner, const char *name)
 	return owner->ctes[i];
 }
 
+static const MlcPart *
+part_behind(const MlcSplit *split, const RangeTblEntry *tuplestore)
+{
+	foreach_ptr(MlcPart, part, split->aggregates)
+	{
+		if (strcmp(part->name, tuplestore->enrname) == 0)
+			return part;
+	}
+	elog(ERROR, "the final query reads an unknown tuplestore");
+}
+
 static RowOrder
 order_of_item(OrderLevel *level, const RangeTblEntry *rte)
 {
@@ -177,11 +192,7 @@ order_of_item(OrderLevel *level, const RangeTblEntry *rte)
 		return order_of_cte(level_above(level, rte->ctelevelsup), rte->ctename);
 	if (rte->rtekind != RTE_NAMEDTUPLESTORE)
 		return rows;
-	foreach_ptr(MlcPart, part, level->split->aggregates)
-	{
-		if (strcmp(part->name, rte->enrname) == 0)
-			rows.kind = shuffled(order_of_query(level, part->rows).kind);
-	}
+	rows.kind = shuffled(order_of_query(level, part_behind(level->split, rte)->rows).kind);
 	rows.is_new = true;
 	return rows;
 }
@@ -238,6 +249,67 @@ order_of_input(OrderLevel *level)
 
 /* ---- a level ---- */
 
+static bool
+is_constant(Node *value)
+{
+	return !contain_vars_of_level(value, 0) && !contain_aggs_of_level(value, 0) &&
+		!contain_windowfuncs(value) && !expression_returns_set(value);
+}
+
+static bool
+equates_with_constant(Node *qual, Node *value)
+{
+	Node	   *left;
+	Node	   *right;
+
+	if (!is_opclause(qual) || get_mergejoin_opfamilies(((OpExpr *) qual)->opno) == NIL)
+		return false;
+	left = strip_implicit_coercions(get_leftop(qual));
+	right = strip_implicit_coercions(get_rightop(qual));
+	return (equal(left, value) && is_constant(right)) || (equal(right, value) && is_constant(left));
+}
+
+/* Is a value the same in all rows of a query, by itself or by the WHERE? */
+static bool
+is_fixed(const MlcSplit *split, const Query *query, Node *value)
+{
+	const Var  *var = (const Var *) value;
+	const RangeTblEntry *rte;
+
+	foreach_ptr(Node, qual, make_ands_implicit((Expr *) query->jointree->quals))
+	{
+		if (equates_with_constant(qual, value))
+			return true;
+	}
+	if (!IsA(value, Var) || var->varlevelsup > 0 || var->varattno <= 0)
+		return is_constant(value);
+	rte = rt_fetch(var->varno, query->rtable);
+	if (mlc_tree_group_keys(rte) != NIL)
+		return is_fixed(split, query, list_nth(mlc_tree_group_keys(rte), var->varattno - 1));
+	if (rte->rtekind != RTE_NAMEDTUPLESTORE)
+		return false;
+
+	/* If the only key is fixed, there is one group, which needs no order. */
+	if (list_length(query->groupClause) == 1)
+		return false;
+	query = part_behind(split, rte)->rows;
+	return is_fixed(split, query, (Node *) get_tle_by_resno(query->targetList, var->varattno)->expr);
+}
+
+/* An ORDER BY under which all rows tie gives no order. */
+static bool
+sorts_rows(const OrderLevel *level)
+{
+	const Query *query = level->query;
+
+	foreach_ptr(Node, key, get_sortgrouplist_exprs(query->sortClause, query->targetList))
+	{
+		if (!is_fixed(level->split, query, key))
+			return true;
+	}
+	return false;
+}
+
 static RowOrder
 order_after_grouping(OrderLevel *level, RowOrder rows)
 {
@@ -292,7 +364,7 @@ order_of_query(OrderLevel *outer, Query *query)
 	 */
 	if (query->hasDistinctOn && list_length(query->sortClause) <= list_length(query->distinctClause))
 		rely_on(&level, rows);
-	if (query->sortClause != NIL)
+	if (sorts_rows(&level))
 		rows.kind = Min(rows.kind, ORDER_SORTED);
 	if (query->limitCount != NULL || query->limitOffset != NULL)
 		rely_on(&level, rows);

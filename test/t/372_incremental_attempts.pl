@@ -145,6 +145,8 @@ my @unordered = (
 	"SELECT k FROM $ranking JOIN event ON day = k",
 	"SELECT array_agg(k) FROM $ranking GROUP BY n ORDER BY n",
 	'WITH c AS (TABLE sale) SELECT id, (SELECT count(*) FROM c) FROM c LIMIT 4',
+	"SELECT k FROM $groups ORDER BY (SELECT NULL) LIMIT 2",
+	'SELECT id % 9, count(*) FROM sale WHERE id % 2 = 1 GROUP BY 1, id % 2 ORDER BY id % 2 LIMIT 2',
 	'SELECT DISTINCT id FROM (TABLE sale ORDER BY id DESC) s');
 my @ordered = (
 	"$count LIMIT 1",
