@@ -71,6 +71,21 @@ tables_of_item(Query *level, int rtindex, List *quals)
 						  (List *) in_inner_terms((Node *) quals, &inner));
 }
 
+/* Returns a longer list.  A row that is IN a subquery has passed the comparison with some value. */
+static List *
+with_conditions(List *quals, Node *more)
+{
+	quals = list_copy(quals);
+	foreach_ptr(Node, qual, make_ands_implicit((Expr *) more))
+	{
+		if (IsA(qual, SubLink) && ((SubLink *) qual)->subLinkType == ANY_SUBLINK)
+			quals = lappend(quals, ((SubLink *) qual)->testexpr);
+		else
+			quals = lappend(quals, qual);
+	}
+	return quals;
+}
+
 /* Can a row pass the conditions if it has NULL for all columns of one side of a join? */
 static bool
 passes_without(Node *side, List *quals)
@@ -95,7 +110,7 @@ tables_of_join(Query *level, const JoinExpr * join, List *quals)
 	 * keeps.
 	 */
 	if (!keeps_left && !keeps_right)
-		quals = lappend(list_copy(quals), join->quals);
+		quals = with_conditions(quals, join->quals);
 	if (!keeps_right)
 		tables = tables_of_tree(level, join->larg, quals);
 	if (!keeps_left)
@@ -103,7 +118,7 @@ tables_of_join(Query *level, const JoinExpr * join, List *quals)
 	return tables;
 }
 
-/* "quals" must hold for a row of this tree to reach the result.  Some may be NULL. */
+/* "quals" must hold for a row of this tree to reach the result. */
 static List *
 tables_of_tree(Query *level, Node *node, List *quals)
 {
@@ -114,7 +129,7 @@ tables_of_tree(Query *level, Node *node, List *quals)
 		return tables_of_item(level, ((RangeTblRef *) node)->rtindex, quals);
 	if (IsA(node, JoinExpr))
 		return tables_of_join(level, (JoinExpr *) node, quals);
-	quals = lappend(list_copy(quals), castNode(FromExpr, node)->quals);
+	quals = with_conditions(quals, castNode(FromExpr, node)->quals);
 	foreach_ptr(Node, item, ((FromExpr *) node)->fromlist)
 		tables = list_concat(tables, tables_of_tree(level, item, quals));
 	return tables;

@@ -150,9 +150,14 @@ b: INSERT INTO u VALUES (2, 0), (3, 0)
 c=
 a= SELECT count(*) FROM t LEFT JOIN u USING (id) WHERE u.v >= 0
 
+# as IN does
+a* SELECT count(*) FROM t LEFT JOIN u USING (id) WHERE u.v IN (SELECT w FROM t)
+b: INSERT INTO u VALUES (2, 0)
+a=
+
 # which these conditions do not [delta-outer-join]
 a* SELECT count(*) FROM t LEFT JOIN u USING (id) LEFT JOIN t s ON s.id = u.id
-	WHERE (u.v = 0 OR t.v = 0) AND coalesce(u.v, 0) = 0 AND u.v <> ALL ('{}')
+	WHERE (u.v = 0 OR t.v = 0) AND coalesce(u.v, 0) = 0 AND u.v <> ALL ('{}') AND u.v NOT IN (SELECT 1 WHERE false)
 b: INSERT INTO u VALUES (2, 0)
 a!
 
