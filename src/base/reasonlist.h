@@ -356,7 +356,8 @@ MLC_REASON(MLC_WHY_DELTA_FUNCTION, CIRCUMSTANCE,
 MLC_REASON(MLC_WHY_DELTA_GAP, CIRCUMSTANCE,
 		   NOT_MAINTAINED("some written rows were not logged, or DDL has come"),
 		   "Call mlcache.watch() on tables that COPY or logical replication writes to, write in "
-		   "smaller transactions, or raise mlcache.l1_size.")
+		   "smaller transactions, or raise mlcache.l1_size. Values that the query uses must be "
+		   "under 2 kB, and on a standby under 64 bytes.")
 MLC_REASON(MLC_WHY_DELTA_GROUPING_SETS, CIRCUMSTANCE,
 		   NOT_MAINTAINED("it has grouping sets"),
 		   "Send one statement for each level, or join them with UNION ALL.")
