@@ -23,6 +23,7 @@
 #include "executor/spi.h"
 #include "foreign/foreign.h"
 #include "mb/pg_wchar.h"
+#include "model/keytype.h"
 #include "redis/cursor.h"
 #include "redis/server.h"
 #include "rule/access.h"
@@ -291,6 +292,8 @@ look_for_rows(void *arg)
 
 		if (search.sources != NIL)
 			found = mlc_key_any_reading(rule->template, key, strlen(key), has_input, &search);
+		else if (by_input && mlc_keytype_has_text(rule->template))
+			found = false;		/* it may have a result for any text */
 		else if (found && row->state == MLC_ROW_FOUND)
 			found = !is_blank(row->payload);
 		if (found)

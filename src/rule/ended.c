@@ -33,6 +33,7 @@ mlc_ended_table(const MlcRule *rule)
 		return;
 	ereport(WARNING,
 			(errmsg("the keys '%s' are no longer deleted for a table that is dropped", rule->key),
+			 rule->document ? errhint("The query follows a table that gets the same name.") :
 			 errhint("If another table takes its place, attach that one.")));
 }
 

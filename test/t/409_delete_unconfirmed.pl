@@ -73,6 +73,7 @@ is($t->sql("SELECT without_row FROM unnest('{\"user:{mail}\",\"both_{a}_{mail}\"
 	"1\n0", 'preview compares rendered keys, in all their readings');
 like($t->messages("BEGIN; SELECT mlcache.$_"), $held, "not refused: $_")
   for "attach('users', 'user:{mail}', action => 'delete')",
+  "attach_query('user:{l}', 'SELECT *, {l}::text FROM users', 'delete')",
   "attach_query('user:{a}', 'SELECT * FROM users WHERE a = {a}', 'delete')";
 
 # ---------- another Redis ----------
