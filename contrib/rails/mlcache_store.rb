@@ -42,6 +42,8 @@ class MlcacheStore < ActiveSupport::Cache::RedisCacheStore
       used = Thread.current[:mlcache_pools] = []
       connected do |pools|
         ActiveRecord::Base.clear_query_caches_for_current_thread
+        # Outside Rails, that misses the default handler of ActiveRecord 6.1.
+        pools.each { |pool| pool.active_connection?&.clear_query_cache }
         value = yield
         value.load if value.is_a?(ActiveRecord::Relation)
         primaries = pools.reject { |pool| pool.db_config.replica? }
