@@ -174,10 +174,13 @@ sub is_honest
 }
 
 # The slot stays a window behind, so it is judged for the recipes that are older than that.
+# Each relay begins the window anew.
 sub releases_wal
 {
 	my ($self, $window) = @_;
 
+	return if !$self->sql("SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'mlcache relay'"
+		  . " AND backend_start < now() - interval '$window s'") && $window > 0;
 	while (@{ $self->{ends} } && $self->{ends}[0]{at} + $window <= time)
 	{
 		my $end = shift @{ $self->{ends} };
