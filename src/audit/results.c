@@ -21,7 +21,7 @@
 #include "miscadmin.h"
 #include "read/free.h"
 #include "read/read.h"
-#include "results/checksum.h"
+#include "resultcache/results/checksum.h"
 #include "shm/queries.h"
 #include "utils/builtins.h"
 #include "utils/memutils.h"

@@ -21,7 +21,7 @@
 #include "base/clock.h"
 #include "base/guc.h"
 #include "base/process.h"
-#include "invalidate/database_mode.h"
+#include "resultcache/invalidate/database_mode.h"
 #include "utils/timestamp.h"
 
 #define TICK 1000				/* ms */

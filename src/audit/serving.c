@@ -12,10 +12,10 @@
 #include "audit/serving.h"
 #include "base/guc.h"
 #include "base/patroni.h"
-#include "invalidate/config.h"
-#include "invalidate/database_mode.h"
-#include "invalidate/twophase.h"
 #include "pgstat.h"
+#include "resultcache/invalidate/config.h"
+#include "resultcache/invalidate/database_mode.h"
+#include "resultcache/invalidate/twophase.h"
 
 #define SUBJECT "result cache"
 #define WINDOW 60				/* s */

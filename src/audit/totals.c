@@ -10,8 +10,8 @@
 #include "audit/consistency.h"
 #include "audit/totals.h"
 #include "l1/l1.h"
+#include "resultcache/stats/shapes.h"
 #include "rule/rule.h"
-#include "stats/shapes.h"
 
 void
 mlc_totals_read(Oid dbid, MlcTotals *totals)

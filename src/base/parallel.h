@@ -15,9 +15,9 @@
 typedef struct MlcWorkerSums
 {
 	pg_atomic_uint64 cpu_ns;	/* of the workers that have run their plan */
-	pg_atomic_uint64 span;		/* see clock/span.c */
+	pg_atomic_uint64 span;		/* see recording/clock/span.c */
 
-	/* See analysis/datetime_input.c. */
+	/* See recording/analysis/datetime_input.c. */
 	pg_atomic_uint64 watched_in;	/* start of the transaction that asks */
 	pg_atomic_uint64 clock_reads;	/* workers that may have read "now" */
 } MlcWorkerSums;

@@ -1,14 +1,14 @@
 /*-------------------------------------------------------------------------
  *
  * commit/capture.c
- *	  Shows invalidate/writes.c the rows that a statement writes.
+ *	  Shows resultcache/invalidate/writes.c the rows that a statement writes.
  *
  * A trigger in the catalogs would lock every table when it is made, and show
  * in dumps and to migration tools.  So we add one to the executor's own copy
  * of a table's triggers.  Its WHEN condition captures the row and is false, so
  * no event is queued and no function is called.
  *
- * A row that is missed here costs precision only: invalidate/writes.c notices
+ * A row that is missed here costs precision only: resultcache/invalidate/writes.c notices
  * it.  So a table that no entry reads gets no trigger.
  *
  *-------------------------------------------------------------------------
@@ -23,11 +23,11 @@
 #include "executor/execPartition.h"
 #include "executor/executor.h"
 #include "executor/instrument.h"
-#include "invalidate/config.h"
-#include "invalidate/database_mode.h"
-#include "invalidate/row_tags.h"
-#include "invalidate/writes.h"
-#include "stats/writer_time.h"
+#include "resultcache/invalidate/config.h"
+#include "resultcache/invalidate/database_mode.h"
+#include "resultcache/invalidate/row_tags.h"
+#include "resultcache/invalidate/writes.h"
+#include "resultcache/stats/writer_time.h"
 #include "utils/rel.h"
 
 static const Trigger our_trigger = {

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * commit/capture.h
- *	  Shows invalidate/writes.c the rows that a statement writes.
+ *	  Shows resultcache/invalidate/writes.c the rows that a statement writes.
  *
  *-------------------------------------------------------------------------
  */

@@ -5,7 +5,7 @@
  *
  * It goes through the catalog rows that the transaction has removed or added.  A removed
  * row concerns those who used its object, and an added one those who looked for its name
- * in its schema.  depend/object_closure.c gives both the same tag.  A relation's name is that of
+ * in its schema.  recording/depend/object_closure.c gives both the same tag.  A relation's name is that of
  * its row type.  A change of what entries do not carry voids all: built-in objects,
  * functions in C, collations and text search.
  *
@@ -43,8 +43,8 @@
 #include "commit/definition.h"
 #include "commit/objects.h"
 #include "commit/tags.h"
-#include "invalidate/writes.h"
 #include "miscadmin.h"
+#include "resultcache/invalidate/writes.h"
 #include "rule/inval.h"
 #include "utils/fmgroids.h"
 #include "utils/hsearch.h"

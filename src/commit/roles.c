@@ -10,7 +10,7 @@
  *
  * Only what an existing role sees counts.  Where credentials are rotated, roles come,
  * go and get new passwords all the time.  Stamped entries know their roles
- * (depend/role_tags.c), so a change costs only the entries of the changed role.
+ * (recording/depend/role_tags.c), so a change costs only the entries of the changed role.
  *
  *-------------------------------------------------------------------------
  */
@@ -26,7 +26,7 @@
 #include "catalog/pg_database.h"
 #include "commit/definition.h"
 #include "commit/roles.h"
-#include "invalidate/writes.h"
+#include "resultcache/invalidate/writes.h"
 #include "rule/inval.h"
 #include "shm/directory.h"
 #include "storage/sinval.h"

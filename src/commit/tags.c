@@ -3,7 +3,7 @@
  * commit/tags.c
  *	  The tags that a transaction names, from its trigger to its message in WAL.
  *
- * WAL lacks the old row, so a trigger has invalidate/row_tags.c name the old and the new one.
+ * WAL lacks the old row, so a trigger has resultcache/invalidate/row_tags.c name the old and the new one.
  * The message is transactional and has a secret, since anybody may write messages.
  *
  *-------------------------------------------------------------------------
@@ -19,9 +19,9 @@
 #include "commit/concern.h"
 #include "commit/tags.h"
 #include "executor/tuptable.h"
-#include "invalidate/row_tags.h"
-#include "invalidate/writes.h"
 #include "miscadmin.h"
+#include "resultcache/invalidate/row_tags.h"
+#include "resultcache/invalidate/writes.h"
 #include "rule/rule.h"
 #include "rule/watched.h"
 #include "utils/rel.h"

@@ -73,14 +73,14 @@ mlc_readtag_rows(uint64 relation)
 	return mlc_readtag_value(relation, 0, 0);
 }
 
-/* For stamps, in place of that: the name of the rows that recheck/log.c has taken. */
+/* For stamps, in place of that: the name of the rows that recording/recheck/log.c has taken. */
 static inline uint64
 mlc_readtag_logged(uint64 relation)
 {
 	return mlc_readtag_value(relation, 0, 2);
 }
 
-/* A name with all these bits has a hint (invalidate/column_hints.c).  One that has them by chance does no harm. */
+/* A name with all these bits has a hint (resultcache/invalidate/column_hints.c).  One that has them by chance does no harm. */
 #define MLC_READTAG_HINTED (UINT64CONST(0xfffff) << 32)
 
 /* For stamps: the name of the rows that were not followed one by one.  Every load of the table carries it. */

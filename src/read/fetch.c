@@ -12,7 +12,7 @@
  * all that it uses and all settings that its result may depend on in front of the
  * caller's key.  That one is an index of its own, through which
  * mlcache.invalidate(key) finds them all.  And rights are checked each time, hit
- * or not (read/query.c, depend/privileges.c).
+ * or not (read/query.c, recording/depend/privileges.c).
  * A line in L1 has the caller's tags and key as its tags.
  *
  *-------------------------------------------------------------------------
@@ -23,10 +23,6 @@
 #include "base/clock.h"
 #include "base/guc.h"
 #include "base/list.h"
-#include "depend/privileges.h"
-#include "depend/scope.h"
-#include "invalidate/config.h"
-#include "judge/verdict.h"
 #include "mb/pg_wchar.h"
 #include "model/key.h"
 #include "read/digest.h"
@@ -34,7 +30,11 @@
 #include "read/free.h"
 #include "read/result.h"
 #include "read/stamped.h"
+#include "recording/depend/privileges.h"
+#include "recording/depend/scope.h"
+#include "recording/judge/verdict.h"
 #include "redis/calls.h"
+#include "resultcache/invalidate/config.h"
 #include "utils/builtins.h"
 
 /* How many copies that need a lost privilege a call passes over, before it runs uncached. */

@@ -9,9 +9,9 @@
 
 #include "base/fault.h"
 #include "base/list.h"
-#include "follow/executor.h"
 #include "read/named.h"
 #include "read/read.h"
+#include "recording/follow/executor.h"
 #include "session/link.h"
 #include "shm/durable.h"
 #include "shm/segment.h"

@@ -10,8 +10,8 @@
 
 #include "postgres.h"
 
-#include "depend/recording.h"
 #include "model/version.h"
+#include "recording/depend/recording.h"
 #include "shm/queries.h"
 
 typedef struct MlcNamedLoad

@@ -10,8 +10,8 @@
 
 #include "postgres.h"
 
-#include "depend/recording.h"
 #include "model/rule.h"
+#include "recording/depend/recording.h"
 
 /* What a caller passes to a load whose result it means to cache. */
 typedef struct MlcFillIntent

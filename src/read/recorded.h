@@ -10,9 +10,9 @@
 
 #include "postgres.h"
 
-#include "depend/trace.h"
 #include "read/query.h"
 #include "read/read.h"
+#include "recording/depend/trace.h"
 
 /*
  * The query's result as for mlc_fetch(), from a cache where the same role has made

@@ -4,7 +4,7 @@
  *	  query() and fetch() where there is no relay.
  *
  * A standby has none, and nor has a database without rules and servers.  There the stamps
- * of the result cache keep the results in L1 true (store/entry.c).
+ * of the result cache keep the results in L1 true (resultcache/store/entry.c).
  *
  *-------------------------------------------------------------------------
  */
@@ -15,18 +15,18 @@
 #include "base/clock.h"
 #include "base/compat.h"
 #include "base/guc.h"
-#include "depend/role_tags.h"
-#include "invalidate/config.h"
-#include "invalidate/database_mode.h"
 #include "miscadmin.h"
 #include "read/stamped.h"
-#include "results/checksum.h"
-#include "results/statement.h"
-#include "results/verify.h"
+#include "recording/depend/role_tags.h"
+#include "resultcache/invalidate/config.h"
+#include "resultcache/invalidate/database_mode.h"
+#include "resultcache/results/checksum.h"
+#include "resultcache/results/statement.h"
+#include "resultcache/results/verify.h"
+#include "resultcache/store/entry.h"
+#include "resultcache/store/key.h"
+#include "resultcache/store/spatial_refs.h"
 #include "shm/segment.h"
-#include "store/entry.h"
-#include "store/key.h"
-#include "store/spatial_refs.h"
 #include "utils/builtins.h"
 
 bool

@@ -21,7 +21,7 @@ extern bool mlc_stamped_begin(void);
  */
 extern void mlc_stamped_answer(MlcResult *result, const uint8 *digest, void (*run_unrecorded) (MlcResult *result));
 
-/* The tag of all stamped results of fetch().  invalidate/stamps.h has its neighbors. */
+/* The tag of all stamped results of fetch().  resultcache/invalidate/stamps.h has its neighbors. */
 #define MLC_TAG_FETCHED(dbid) mlc_readtag_relation(dbid, 3)
 
 #endif							/* MLC_READ_STAMPED_H */

@@ -8,9 +8,9 @@
 #include "postgres.h"
 
 #include "base/list.h"
-#include "depend/keyed_settings.h"
-#include "depend/scope_check.h"
 #include "miscadmin.h"
+#include "recording/depend/keyed_settings.h"
+#include "recording/depend/scope_check.h"
 #include "report/claims.h"
 #include "report/state.h"
 #include "utils/acl.h"

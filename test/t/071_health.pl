@@ -306,7 +306,7 @@ is($t->sql('SHOW mlcache.l1_size'), '4MB', 'L1 has grown as advised');
 
 # Advice that only shows more, also that of findings which other files provoke.
 my %queries = map { $_ => 1 }
-  map { slurp_file($_) =~ /"(SELECT (?:\*|pid,[\w, ]+) FROM [^"%;]+;)/g } glob "$FindBin::RealBin/../../src/*/*.c";
+  map { slurp_file($_) =~ /"(SELECT (?:\*|pid,[\w, ]+) FROM [^"%;]+;)/g } glob "$FindBin::RealBin/../../src/{*,*/*}/*.c";
 
 cmp_ok(scalar keys %queries, '>', 10, 'the source advises queries');
 is((MlcNode::run_script($t->node, 'postgres', $_))[2], '', "it runs: $_") for sort keys %queries;

@@ -1,0 +1,33 @@
+/*-------------------------------------------------------------------------
+ *
+ * recording/judge/record_all.h
+ *	  Runs every statement under a recording, for test/pgsuite.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MLC_JUDGE_RECORD_ALL_H
+#define MLC_JUDGE_RECORD_ALL_H
+
+#include "postgres.h"
+
+#include "nodes/parsenodes.h"
+
+/*
+ * Is every statement recorded?  Only a test build sets this; the functions below
+ * need it.
+ */
+extern bool mlc_record_all;
+
+/*
+ * Opens a recording unless one is open.  Returns false outside a client's backend
+ * or a live transaction.
+ */
+extern bool mlc_record_all_begin(void);
+
+/* Before planning: opens a recording, and analyzes a SELECT as mlcache.query() would. */
+extern void mlc_record_all_planning(Query *query);
+
+/* At the end of a transaction: adds its trace to the session's totals. */
+extern void mlc_record_all_end(void);
+
+#endif							/* MLC_JUDGE_RECORD_ALL_H */
