@@ -31,6 +31,7 @@
 #include "near/standby.h"
 #include "recording/recheck/ring.h"
 #include "redis/hosts.h"
+#include "remote/upstream.h"
 #include "report/report.h"
 #include "resultcache/incremental/account.h"
 #include "resultcache/incremental/maintain.h"
@@ -102,6 +103,7 @@ _PG_init(void)
 	mlc_consistency_init();
 	mlc_directory_init();
 	mlc_reloads_init();
+	mlc_upstream_init();
 	mlc_xact_init();
 	mlc_dropped_init();
 	mlc_registry_init();

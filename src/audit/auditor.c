@@ -37,6 +37,7 @@
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "redis/command.h"
+#include "remote/upstream.h"
 #include "rule/match.h"
 #include "session/link.h"
 #include "shm/delivery.h"
@@ -170,6 +171,10 @@ static void
 compare_rule(void *arg)
 {
 	RuleStep   *step = arg;
+
+	/* Its rows are on a primary, which only a user's own call may read. */
+	if (OidIsValid(mlc_upstream_server_of(step->rule)))
+		return;
 
 	/* whoever alters the table goes first */
 	if (!ConditionalLockRelationOid(step->rule->relid, AccessShareLock))

@@ -17,6 +17,7 @@ static const struct
 }			kinds[] = {
 	[MLC_FINDING_RELAY] = {"relay down", "critical", true},
 	[MLC_FINDING_SERVER_DOWN] = {"server down", "critical", true},
+	[MLC_FINDING_UPSTREAM] = {"primary not followed", "critical", true},
 	[MLC_FINDING_GIVEN_UP] = {"server given up", "critical", true},
 	[MLC_FINDING_SLOT] = {"slot near its limit", "critical", true},
 	[MLC_FINDING_POLICY] = {"unsafe eviction policy", "critical", true},

@@ -28,10 +28,12 @@
 #include "commands/dbcommands.h"
 #include "ddl/unique.h"
 #include "executor/spi.h"
+#include "foreign/foreign.h"
 #include "l1/l1.h"
 #include "lock/registry.h"
 #include "miscadmin.h"
 #include "redis/server.h"
+#include "remote/upstream.h"
 #include "resultcache/invalidate/database_mode.h"
 #include "rule/disabled.h"
 #include "rule/hint.h"
@@ -550,6 +552,23 @@ check_consistency(Check *check, Oid dbid, bool alert)
 					"SELECT a.* FROM (SELECT relation FROM mlcache.rules WHERE tag IS NULL AND action <> 'delete' UNION SELECT relation FROM mlcache.watched WHERE active) r, mlcache.audit(r.relation, repair => true) a;"));
 }
 
+/* ---- the primaries of foreign tables ---- */
+
+static void
+check_upstreams(Check *check)
+{
+	for (int i = 0; i < MLC_MAX_UPSTREAMS; i++)
+	{
+		MlcUpstream upstream = mlc_upstream_read(i);
+		char	   *gap = mlc_upstream_gap(&upstream, check->raised != NULL);
+		ForeignServer *server = gap ? GetForeignServerExtended(upstream.serverid, FSV_MISSING_OK) : NULL;
+
+		if (server != NULL)
+			add(check, MLC_FINDING_UPSTREAM, server->servername, gap,
+				pstrdup(upstream.advice[0] ? upstream.advice : "Check the primary and the way there. mlcache keeps trying."));
+	}
+}
+
 /* ---- locks ---- */
 
 static void
@@ -631,6 +650,7 @@ mlc_health_check(MlcRelayShared *relay, MlcHistory *history,
 	{
 		check_relay(&check);
 		check_slot(&check);
+		check_upstreams(&check);
 	}
 	check_all_redis(&check, looks, nlooks);
 	if (history)

@@ -129,6 +129,11 @@ join_query(MlcRows *rows)
 	{
 		appendStringInfoString(&query, i > 0 ? " AND " : "");
 		mlc_equal_append(rule, i, psprintf("k.c%d", i + 1), &query);
+
+		/* postgres_fdw sends this to the primary, but not the join. */
+		if (rows->relation->rd_rel->relkind == RELKIND_FOREIGN_TABLE)
+			appendStringInfo(&query, " AND r.%s OPERATOR(pg_catalog.=) ANY ($%d)",
+							 quote_identifier(rule->template->columns[i]), i + 1);
 	}
 	appendStringInfoChar(&query, ')');
 	return query.data;

@@ -101,19 +101,22 @@ mlc_lock_held_by_me(const LOCKTAG *tag, LOCKMODE mode)
 }
 
 /* PostgreSQL 17 can keep the lexer's state on the stack. */
+static inline JsonLexContext *
+mlc_json_lexer(const char *text, size_t len, int encoding)
+{
+#if PG_VERSION_NUM >= 170000
+	return makeJsonLexContextCstringLen(NULL, text, len, encoding, false);
+#else
+	return makeJsonLexContextCstringLen(unconstify(char *, text), len, encoding, false);
+#endif
+}
+
 static inline bool
 mlc_json_is_valid(const char *text, size_t len)
 {
-	JsonLexContext *lex;
-	bool		valid;
+	JsonLexContext *lex = mlc_json_lexer(text, len, GetDatabaseEncoding());
+	bool		valid = pg_parse_json(lex, &nullSemAction) == JSON_SUCCESS;
 
-#if PG_VERSION_NUM >= 170000
-	lex = makeJsonLexContextCstringLen(NULL, text, len, GetDatabaseEncoding(), false);
-#else
-	lex = makeJsonLexContextCstringLen(unconstify(char *, text), len,
-									   GetDatabaseEncoding(), false);
-#endif
-	valid = pg_parse_json(lex, &nullSemAction) == JSON_SUCCESS;
 #if PG_VERSION_NUM >= 170000
 	freeJsonLexContext(lex);
 #else
@@ -357,6 +360,15 @@ mlc_my_proc_number(void)
 #else
 #define mlc_subscription_connect(subscription, name, error) \
 	walrcv_connect((subscription)->conninfo, true, name, error)
+#endif
+
+/* The same with a connection string, and always for logical replication. */
+#if PG_VERSION_NUM >= 170000
+#define mlc_replication_connect(conninfo, name, error) walrcv_connect(conninfo, true, true, false, name, error)
+#elif PG_VERSION_NUM >= 160000
+#define mlc_replication_connect(conninfo, name, error) walrcv_connect(conninfo, true, false, name, error)
+#else
+#define mlc_replication_connect(conninfo, name, error) walrcv_connect(conninfo, true, name, error)
 #endif
 
 /*

@@ -17,6 +17,7 @@
 #include "catalog/pg_class.h"
 #include "catalog/pg_inherits.h"
 #include "ddl/check.h"
+#include "ddl/foreign.h"
 #include "ddl/identity.h"
 #include "ddl/ready.h"
 #include "ddl/unique.h"
@@ -233,6 +234,12 @@ mlc_check_table(Oid relid, bool stores_rows)
 	Form_pg_class class = mlc_catalog_form(RelationRelationId, NULL, relid);
 	ListCell   *lc;
 
+	if (class->relkind == RELKIND_FOREIGN_TABLE)
+	{
+		if (stores_rows)
+			mlc_foreign_refuse(relid);
+		return;
+	}
 	foreach(lc, class->relkind == RELKIND_PARTITIONED_TABLE ? find_all_inheritors(relid, NoLock, NULL) : list_make1_oid(relid))
 		check_storage(lfirst_oid(lc));
 	if (class->relkind == RELKIND_RELATION &&
@@ -701,6 +708,8 @@ mlc_check_attach(const MlcAttach *attach, Relation relation)
 				 errmsg("column \"%s\" does not exist in \"%s\"", missing,
 						RelationGetRelationName(relation))));
 
+	if (relation->rd_rel->relkind == RELKIND_FOREIGN_TABLE)
+		mlc_foreign_check(&rule, attach->capture);
 	if (rule.tag)
 		check_tag(attach, &rule, relation);
 	else

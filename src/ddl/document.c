@@ -30,6 +30,7 @@
 #include "ddl/depend.h"
 #include "ddl/document.h"
 #include "ddl/firing.h"
+#include "ddl/foreign.h"
 #include "ddl/formats.h"
 #include "ddl/identity.h"
 #include "ddl/locks.h"
@@ -162,6 +163,7 @@ checked_sources(MlcTree *tree, const MlcTemplate *template, bool recorded)
 					(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 					 errmsg("the query of a document cannot read catalog \"%s\"",
 							RelationGetRelationName(relation))));
+		mlc_foreign_refuse(RelationGetRelid(relation));
 		mlc_check_table(RelationGetRelid(relation), !template->verbatim);
 		relation_close(relation, NoLock);
 	}

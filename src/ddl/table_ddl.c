@@ -186,6 +186,9 @@ check_rule(MlcRule *rule, bool with_filter)
 static bool
 depends_on_owner(MlcRule *rule)
 {
+	/* The owner's user mapping logs in to the primary. */
+	if (get_rel_relkind(rule->relid) == RELKIND_FOREIGN_TABLE)
+		return true;
 	return rule->loader || (rule->filter && !rule->document && contain_mutable_functions(mlc_bound_filter(rule)));
 }
 
@@ -342,7 +345,7 @@ mlc_table_ddl_removing(ObjectAccessType access, Oid relid, int attnum, const Obj
 
 	if ((kind == RELKIND_INDEX || kind == RELKIND_PARTITIONED_INDEX) && access == OAT_DROP)
 		mlc_unique_index_dropped(relid, drop->dropflags);
-	if (kind != RELKIND_RELATION && kind != RELKIND_PARTITIONED_TABLE)
+	if (kind != RELKIND_RELATION && kind != RELKIND_PARTITIONED_TABLE && kind != RELKIND_FOREIGN_TABLE)
 		return;
 	if (access == OAT_TRUNCATE)
 		table_truncated(relid);

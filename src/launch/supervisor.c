@@ -37,6 +37,7 @@
 #include "near/granter.h"
 #include "near/holds.h"
 #include "refill/worker.h"
+#include "remote/upstream.h"
 #include "storage/procarray.h"
 
 #define TICK 500				/* ms between two rounds, at most */
@@ -45,7 +46,7 @@
 #define FAILING 3200			/* ms of backoff, which take six deaths in a
 								 * row */
 #define NEVER (-1)
-#define MAX_ENTRIES Max(MLC_MAX_RELAYS, Max(MLC_MAX_KEEPERS, MLC_MAX_DIRECTORIES))
+#define MAX_ENTRIES Max(Max(MLC_MAX_RELAYS, MLC_MAX_UPSTREAMS), Max(MLC_MAX_KEEPERS, MLC_MAX_DIRECTORIES))
 
 /* There is one worker for each of these.  Its argument is the number of the entry. */
 typedef enum WorkerScope
@@ -53,6 +54,7 @@ typedef enum WorkerScope
 	PER_DATABASE,				/* MlcShared.relays */
 	PER_KEEPER,					/* MlcLockShared.keepers */
 	PER_DIRECTORY,				/* the servers with near caches */
+	PER_UPSTREAM,				/* the primaries of foreign tables */
 	PER_INSTANCE				/* one in all; its argument is its database */
 } WorkerScope;
 
@@ -108,6 +110,8 @@ typedef struct SupervisedDatabase
 
 static MlcWant relay_wanted(MlcDemand *demand);
 static MlcWant disarmer_wanted(MlcDemand *demand);
+static MlcWant reader_wanted(MlcDemand *demand);
+static bool stop(int k, int number);
 static pid_t relay_pid(MlcRelayShared *relay);
 static pid_t flusher_pid(MlcRelayShared *relay);
 static pid_t refiller_pid(MlcRelayShared *relay);
@@ -115,11 +119,14 @@ static pid_t refiller_pid(MlcRelayShared *relay);
 static const MlcTroubleKind no_slot = {.name = "no slot for the relay",.critical = true};
 static const MlcTroubleKind no_relay = {.name = "no worker for the relay",.critical = true};
 static const MlcTroubleKind no_flusher = {.name = "no worker for the flusher",.critical = true,.lifetime = 3};
+static const MlcTroubleKind no_reader = {.name = "no worker for the reader",.critical = true,.lifetime = 3};
 static const MlcTroubleKind no_refiller = {.name = "no worker for the refiller",.lifetime = 5};
 static const MlcTroubleKind no_tracker = {.name = "no worker for the tracker",.lifetime = 5};
 static const MlcTroubleKind few_workers = {.name = "too few workers"};
 
-#define RELAY 0					/* its row */
+/* Their rows. */
+#define RELAY 0
+#define READER 1
 
 /* They are started from the top, and give way from the bottom. */
 static const WorkerKind kinds[] = {
@@ -127,6 +134,11 @@ static const WorkerKind kinds[] = {
 		.type = "mlcache relay",.function = "mlc_relay_main",.scope = PER_DATABASE,.priority = PRIORITY_HIGH,
 		.wanted = relay_wanted,.pid = relay_pid,.delay = 100,.backoff = 10000,
 		.finding = &no_relay,.effect = "Nobody delivers changes.",.report_after = 2500
+	},
+	{
+		.type = "mlcache reader",.function = "mlc_reader_main",.scope = PER_UPSTREAM,.priority = PRIORITY_HIGH,
+		.wanted = reader_wanted,.delay = 1000,
+		.finding = &no_reader,.effect = "Changes of foreign tables delete no keys."
 	},
 	{
 		.type = "mlcache flusher",.function = "mlc_flusher_main",.scope = PER_DATABASE,.priority = PRIORITY_HIGH,
@@ -263,6 +275,19 @@ static MlcWant
 disarmer_wanted(MlcDemand *demand)
 {
 	return mlc_disarmer_wanted(demand, children[RELAY][demand->number].backoff >= FAILING);
+}
+
+/* A reader may be waiting for its primary, so it cannot be left to end by itself. */
+static MlcWant
+reader_wanted(MlcDemand *demand)
+{
+	MlcWant		want = mlc_upstream_wanted(demand);
+
+	if (want == MLC_WANT_NONE)
+		(void) stop(READER, demand->number);
+	else if (mlc_process_is_unwelcome(demand->dbid))
+		return MLC_WANT_NONE;
+	return want;
 }
 
 /* ---- one worker ---- */
@@ -414,6 +439,9 @@ watch_database(int number)
 	for (int k = NKINDS - 1; k >= 0; k--)
 		if (kinds[k].scope == PER_DATABASE)
 			(void) stop(k, number);
+	for (int i = 0; i < MLC_MAX_UPSTREAMS; i++)
+		if (children[READER][i].demand.dbid == database->dbid)
+			(void) stop(READER, i);
 }
 
 /* Begins anew if the entry has gone to another database. */
@@ -439,6 +467,8 @@ has_entry(WorkerScope scope, uint32 number)
 {
 	if (scope == PER_DATABASE)
 		return number < MLC_MAX_RELAYS && OidIsValid(databases[number].dbid);
+	if (scope == PER_UPSTREAM)
+		return number < MLC_MAX_UPSTREAMS;
 	if (scope == PER_KEEPER)
 		return number < pg_atomic_read_u32(&mlc_lock_shared->nkeepers);
 	return number < (scope == PER_DIRECTORY ? pg_atomic_read_u32(&mlc_holds->ndirectories) : 1);

@@ -34,6 +34,7 @@
 #include "relay/readers.h"
 #include "relay/readsets.h"
 #include "relay/upkeep.h"
+#include "remote/upstream.h"
 #include "rule/subscription.h"
 #include "rule/watched.h"
 #include "utils/acl.h"
@@ -228,6 +229,7 @@ mlc_upkeep_load(void)
 		mlc_edge_load(rules);
 		mlc_tenure_loaded(rules);
 	}
+	mlc_upstream_list(rules);
 	mlc_readsets_load(watched);
 	watched &= mlc_server_any();
 	mlc_relay->subscribed = OidIsValid(mlc_rule_relid()) && mlc_subscriptions() != NIL;

@@ -10,10 +10,13 @@
 #include "postgres.h"
 
 #include "access/transam.h"
+#include "base/fault.h"
 #include "catalog/pg_attribute.h"
+#include "catalog/pg_class.h"
 #include "catalog/pg_type.h"
 #include "model/keytype.h"
 #include "rule/template.h"
+#include "utils/lsyscache.h"
 #include "utils/syscache.h"
 
 MlcKeyType
@@ -58,6 +61,11 @@ mlc_template_set_types(MlcTemplate *template, Oid relid)
 
 		template->untyped |= !OidIsValid(type);
 		template->types[i] = mlc_template_type(type);
+
+		/* The primary may widen its column at any time. */
+		if ((template->types[i] == MLC_KEY_INT2 || template->types[i] == MLC_KEY_INT4) &&
+			get_rel_relkind(relid) == RELKIND_FOREIGN_TABLE && !MLC_FAULT_SKIP("remote-bigint"))
+			template->types[i] = MLC_KEY_INT8;
 	}
 }
 

@@ -49,7 +49,7 @@ mlc_tier_second()
 {
 	echo model-deltas model-replay lint:clang-tidy build-clang results:18
 	mlc_tap_jobs 5 | sed '/:52[1-3]/d; s/^/plain:/'
-	echo tap:{265,093,080} history plain:installcheck clients:examples tap:{410,276,035,260,010,323,362,345}
+	echo sidecar:{scenes,start} tap:{265,093,080} history plain:installcheck clients:examples tap:{410,276,035,260,010,323,362,345}
 	echo clients:{files,asyncio,node-redis,many,sessions,python_only,guests,replies,imports,sharing,tenants,pgpool} django:{commands,sharing}
 	printf 'release:%s\n' "${MLC_RELEASES[0]}" "${MLC_RELEASES[-1]}"
 	mlc_tap_jobs '[0-46-9]' | grep -vxFf <(echo "$(mlc_tier_first)" "${MLC_LATE_TAP[@]}" "${MLC_ONLY_LONG_TAP[@]}" | mlc_lines)
@@ -79,8 +79,7 @@ mlc_tier_third()
 	echo long:{plain:installcheck,history,storefront,clients:{files,sessions,node,tenants},django:{commands,sharing}} "${MLC_ONLY_LONG_TAP[@]/#/long:}"
 	echo long:tap:{410,345,362,395,398,277,322,080,093,265,035,001,002,003,004,005,006,007,008,009,010,011,015,018,019}
 	echo long:plain:tap:{520,521,522,523}
-	echo long:plain:tap:543
-	echo long:plain:tap:511
+	echo long:plain:{tap:{543,511},sidecar:history} long:sidecar:scenes
 	echo long:tap:{030,031,034,038,060,082,100,101,102,103,104,106,133,170,230,231,233,272,275,423}
 
 	# 15.1 is the oldest release that conda-forge can install.
@@ -97,7 +96,7 @@ mlc_result_cache_jobs()
 # What runs with each other PostgreSQL.
 mlc_matrix_jobs()
 {
-	echo long:build-clang regress isolation
+	echo long:build-clang regress isolation sidecar:{scenes,start}
 	echo tap:{093,277,272,030,004,010,011,014,100,101,102,104,105,106,143,163,181,182,185,278,300,310,440,450,451,452}
 	mlc_result_cache_jobs
 }

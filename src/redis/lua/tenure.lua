@@ -47,6 +47,27 @@ do
 			timeline = was[3] or '0', heard = born, templates = {}}
 	end
 
+	-- A sidecar has a new namespace at each start, and cannot leave without a purge.
+	-- So each removes the states of those that are silent.  One that lives purges.
+	local function forget_sidecars(ns, db)
+		local id = #ns == 40 and string.match(ns, '^sidecar%.(%x+)$')
+		if not id then
+			return
+		end
+		local list = sub(state_key(ns), 1, -33)
+		for _, other in ipairs(redis.call('HKEYS', list)) do
+			local name = 'sidecar.' .. other
+			local claim = claim_of(name, db)
+			if not claim or now_ms() - claim.heard >= SILENCE_MS then
+				drop_claim(name)
+				tags[name], terms[name], visits[claim and claim.visit or ''] = nil, nil, nil
+				redis.call('UNLINK', list .. other)
+				redis.call('HDEL', list, other)
+			end
+		end
+		redis.call('HSET', list, id, '')
+	end
+
 	-- 0 keys; ns, db -> {serial, now, born, claim...}: the claim to ns and all
 	-- others in the numbered database db, each as {ns, holder, label, db,
 	-- timeline, heir or '', heard, {template...}, visit or ''}.
@@ -101,6 +122,7 @@ do
 			'timeline', claim.timeline, 'visit', claim.visit)
 		claims[ns] = claim
 		visits[claim.visit] = claim.db .. ' ' .. ns
+		forget_sidecars(ns, claim.db)
 		serial = serial + 1
 		return 1
 	end

@@ -1,0 +1,109 @@
+/*-------------------------------------------------------------------------
+ *
+ * ddl/foreign.c
+ *	  The checks of attach() for a foreign table, here and on its primary.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "base/catalog.h"
+#include "catalog/pg_class.h"
+#include "ddl/foreign.h"
+#include "foreign/foreign.h"
+#include "remote/stream.h"
+#include "remote/tables.h"
+#include "remote/upstream.h"
+#include "utils/builtins.h"
+#include "utils/lsyscache.h"
+
+#define MLC_FOREIGN_HINT \
+	"A table of postgres_fdw takes a key with action => 'delete'; see docs/sidecar.md. For more, use a subscriber; see docs/managed.md."
+
+void
+mlc_foreign_refuse(Oid relid)
+{
+	if (get_rel_relkind(relid) == RELKIND_FOREIGN_TABLE)
+		ereport(ERROR,
+				(errcode(ERRCODE_WRONG_OBJECT_TYPE),
+				 errmsg("\"%s\" cannot have cache rules", get_rel_name(relid)),
+				 errdetail("Changes of foreign tables are not in WAL."),
+				 errhint(MLC_FOREIGN_HINT)));
+}
+
+/* The first option that would need a trigger or more than the key, or NULL. */
+static const char *
+unfit_option(const MlcRule *rule, const char *capture)
+{
+	if (rule->tag)
+		return "tag";
+	if (rule->filter)
+		return "filter";
+	if (rule->ncolumns > 0)
+		return "columns";
+	if (capture && strcmp(capture, "trigger") == 0)
+		return "trigger";
+	return NULL;
+}
+
+/* Whoever takes the table for a copy could empty the primary's. */
+static void
+require_off(const ForeignTable *table, const char *option)
+{
+	ForeignServer *server = GetForeignServer(table->serverid);
+	bool		is_on = true;
+
+	(void) parse_bool(mlc_login_option(table->options, option, mlc_login_option(server->options, option, "true")), &is_on);
+	if (is_on)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("foreign table \"%s\" must not be %s", get_rel_name(table->relid), option),
+				 errdetail("A statement here would change the rows of the primary."),
+				 errhint("ALTER SERVER %s OPTIONS (ADD %s 'false');", quote_identifier(server->servername), option)));
+}
+
+static void
+check_primary(WalReceiverConn *conn, const MlcRule *rule, bool has_stream)
+{
+	MlcFollowed *followed = mlc_followed_make(rule);
+
+	(void) mlc_walstream_inspect(conn, "");
+	mlc_followed_look(conn, list_make1(followed));
+	if (followed->problem)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("the keys '%s' cannot be followed on the primary", rule->key),
+				 errdetail("%s", followed->problem),
+				 errhint("%s", followed->fix)));
+	if (!has_stream)
+		mlc_walstream_try_slot(conn);
+}
+
+void
+mlc_foreign_check(const MlcRule *rule, const char *capture)
+{
+	ForeignTable *table = GetForeignTable(rule->relid);
+	Oid			owner = mlc_catalog_owner(rule->relid);
+	const char *unfit = unfit_option(rule, capture);
+	const char *conninfo;
+	WalReceiverConn *conn;
+
+	if (unfit)
+		ereport(ERROR,
+				(errcode(ERRCODE_WRONG_OBJECT_TYPE),
+				 errmsg("a rule of a foreign table takes no %s", unfit),
+				 errhint(MLC_FOREIGN_HINT)));
+	conninfo = mlc_login_conninfo(table->serverid, owner);
+	require_off(table, "updatable");
+	require_off(table, "truncatable");
+	conn = mlc_login_connect(conninfo, NULL);
+	PG_TRY();
+	{
+		check_primary(conn, rule, mlc_upstream_has_stream(table->serverid, owner));
+	}
+	PG_FINALLY();
+	{
+		walrcv_disconnect(conn);
+	}
+	PG_END_TRY();
+}
