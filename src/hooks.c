@@ -694,5 +694,5 @@ mlc_hooks_install(void)
 	INSTALL(ExecutorFinish_hook, executor_finish, next_finish, standard_ExecutorFinish);
 	INSTALL(ExecutorEnd_hook, executor_end, next_end, standard_ExecutorEnd);
 	INSTALL(ProcessUtility_hook, utility, next_utility, standard_ProcessUtility);
-	mlc_record_all = MLC_FAULT_SKIP("record-on-request");
+	mlc_record_all_init();
 }

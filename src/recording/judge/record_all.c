@@ -18,6 +18,7 @@
 
 #include "access/xact.h"
 #include "base/commit.h"
+#include "base/fault.h"
 #include "base/list.h"
 #include "catalog/namespace.h"
 #include "miscadmin.h"
@@ -28,6 +29,8 @@
 #include "recording/judge/verdict.h"
 #include "storage/ipc.h"
 #include "utils/memutils.h"
+
+#ifdef MLC_TEST_BUILD
 
 bool		mlc_record_all = false;
 
@@ -43,6 +46,12 @@ log_counts(int code, Datum arg)
 {
 	elog(LOG, "mlcache: %ld recordings named %ld values and %ld whole tables",
 		 recordings, value_tags, table_tags);
+}
+
+void
+mlc_record_all_init(void)
+{
+	mlc_record_all = MLC_FAULT_SKIP("record-on-request");
 }
 
 bool
@@ -104,3 +113,5 @@ mlc_record_all_planning(Query *query)
 	MemoryContextSwitchTo(caller);
 	MemoryContextDelete(scratch);
 }
+
+#endif							/* MLC_TEST_BUILD */
