@@ -152,7 +152,7 @@ run_judged(MlcResult *result)
 	 * own L1.
 	 */
 	recording->refusal = NULL;
-	recording->is_lenient = true;
+	recording->kind = MLC_RECORDING_FETCH;
 	recording->scope = mlc_scope_add_defined(((FetchCall *) result)->scope);
 	mlc_privileges_begin(recording);
 	mlc_result_run(result);

@@ -57,6 +57,7 @@ mlc_readset_begin(List *tables, const MlcFillIntent *intent)
 	MemoryContext old = MemoryContextSwitchTo(recording->context);
 	ListCell   *lc;
 
+	recording->kind = MLC_RECORDING_DOCUMENT;
 	if (!MLC_FAULT_SKIP("readset-since"))
 		recording->since = intent->since;
 	foreach(lc, tables)

@@ -158,7 +158,7 @@ mlc_stamped_answer(MlcResult *result, const uint8 *digest, void (*run_unrecorded
 	mlc_entry_begin(&load, key);
 	load.tick = began;
 	load.dry_run = result->dry_run;
-	load.recording->stamped = mlc_config_query_obstacle;
+	load.recording->relation_obstacle = mlc_config_query_obstacle;
 	load.recording->has_ttl = result->read.ttl > 0;
 	if (run_unrecorded)
 	{

@@ -79,7 +79,7 @@ static bool
 key_lacks_path(void)
 {
 	/* A folded call's tags go to whichever load runs its plan. */
-	if (mlc_recording->is_lenient)
+	if (mlc_recording_is_lenient(mlc_recording))
 		return mlc_recording_was_used && mlc_scope_is_own("search_path");
 	foreach_recording(recording)
 	{
@@ -104,11 +104,11 @@ add_closure(MlcObjectKind kind, Oid object)
 	Assert(kind < MLC_OBJECT_KINDS);
 
 	/* ddl/depend.c follows the objects of a document. */
-	if (mlc_recording->only != NIL && mlc_recording->outer == NULL)
+	if (mlc_recording->kind == MLC_RECORDING_DOCUMENT && mlc_recording->outer == NULL)
 		return 0;
 	if (kind == MLC_OBJECT_FUNCTION)
 		mlc_privileges_note_function(object);
-	closure = mlc_object_cache_closure(kind, object, !mlc_recording->stamped,
+	closure = mlc_object_cache_closure(kind, object, !mlc_recording_is_stamped(mlc_recording),
 									   mlc_recording->serial, &already_added);
 	if (already_added)
 		return closure->traits;

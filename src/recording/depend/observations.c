@@ -65,14 +65,14 @@ mlc_observations_attach(MlcRecording *recording)
 	 * The values in the key of a stamped load reach only the innermost
 	 * recording.
 	 */
-	if (recording->outer != NULL && recording->outer->stamped)
+	if (recording->outer != NULL && mlc_recording_is_stamped(recording->outer))
 		mlc_recording_refuse_one(recording->outer, mlc_reason(MLC_WHY_BESIDE_RECORDING));
 }
 
 MlcRecording *
-mlc_observations_begin(MlcReasonCode (*stamped) (Relation relation))
+mlc_observations_begin(MlcReasonCode (*relation_obstacle) (Relation relation))
 {
-	MlcRecording *recording = mlc_recording_begin_stamped(stamped);
+	MlcRecording *recording = mlc_recording_begin_stamped(relation_obstacle);
 
 	mlc_observations_attach(recording);
 	return recording;
@@ -111,7 +111,7 @@ mlc_observations_add_definition(uint64 tag)
 	bool		found;
 
 	mlc_recording_add(tag, MLC_COLUMNS_ROWS);
-	if (mlc_recording != NULL && mlc_recording->stamped)
+	if (mlc_recording != NULL && mlc_recording_is_stamped(mlc_recording))
 		metset_insert(mlc_recording->observed->met, tag, &found)->is_definition = true;
 }
 
@@ -229,7 +229,7 @@ refuse_read_sets(void)
 {
 	foreach_recording(recording)
 	{
-		if (recording->stamped || recording->is_lenient)
+		if (!mlc_recording_is_read_set(recording))
 			continue;
 		if (recording->refusal == NULL)
 		{
@@ -271,7 +271,7 @@ mlc_observations_rollback(void)
 
 	if (!mlc_in_sandbox)
 		refuse_read_sets();
-	if (observed == NULL || !mlc_recording->stamped)
+	if (observed == NULL || !mlc_recording_is_stamped(mlc_recording))
 		return;
 	if (observed->error == 0)
 		mlc_recording_refuse(MLC_WHY_ROLLS_BACK);

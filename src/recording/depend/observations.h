@@ -100,7 +100,7 @@ mlc_observations(void)
 extern void mlc_observations_attach(MlcRecording *recording);
 
 /* Opens a recording with mlc_recording_begin_stamped(), and attaches its observations. */
-extern MlcRecording *mlc_observations_begin(MlcReasonCode (*stamped) (Relation relation));
+extern MlcRecording *mlc_observations_begin(MlcReasonCode (*relation_obstacle) (Relation relation));
 
 /* May the load have made a date or time of a text such as "now"? */
 extern bool mlc_observations_has_read_now(const MlcObservations *observed);

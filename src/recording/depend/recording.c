@@ -80,12 +80,13 @@ transaction_refusal(void)
 
 /* The caller pushes the recording onto the stack once nothing more can fail. */
 static MlcRecording *
-create_recording(void)
+create_recording(MlcRecordingKind kind)
 {
 	MemoryContext context = AllocSetContextCreate(TopTransactionContext, "mlcache recording",
 												  ALLOCSET_DEFAULT_SIZES);
 	MlcRecording *recording = MemoryContextAllocZero(context, sizeof(MlcRecording));
 
+	recording->kind = kind;
 	recording->outer = mlc_recording;
 	recording->context = context;
 	recording->depth = mlc_recording_depth;
@@ -96,11 +97,11 @@ create_recording(void)
 }
 
 MlcRecording *
-mlc_recording_begin_stamped(MlcReasonCode (*stamped) (Relation relation))
+mlc_recording_begin_stamped(MlcReasonCode (*relation_obstacle) (Relation relation))
 {
-	MlcRecording *recording = create_recording();
+	MlcRecording *recording = create_recording(MLC_RECORDING_RESULT);
 
-	recording->stamped = stamped;
+	recording->relation_obstacle = relation_obstacle;
 	recording->meanings = mlc_inval_meanings;
 	mlc_recording = recording;
 	return recording;
@@ -121,7 +122,7 @@ mlc_recording_prepare(void)
 MlcRecording *
 mlc_recording_begin_scoped(void)
 {
-	MlcRecording *recording = create_recording();
+	MlcRecording *recording = create_recording(MLC_RECORDING_READ_SET);
 
 	recording->since = mlc_directory_since();
 
@@ -175,7 +176,7 @@ keeps_tag(const MlcRecording *recording, uint64 tag)
 		if (differing_bits == 0)
 			return true;
 	}
-	return recording->only == NIL && !mlc_recording_is_fetch(recording);
+	return recording->kind != MLC_RECORDING_DOCUMENT && !mlc_recording_is_fetch(recording);
 }
 
 /*
@@ -273,7 +274,7 @@ mlc_recording_add_rows(MlcRecording *recording, uint64 relation, const uint64 *t
 	 * The directory refuses an entry that would take much of its space, so
 	 * allow one row for each kB.
 	 */
-	if (!recording->stamped)
+	if (!mlc_recording_is_stamped(recording))
 		limit = Min(limit, mlc_read_set_size);
 
 	if (!has_room(recording, tags, count, limit - recording->rows))
@@ -319,7 +320,7 @@ mlc_recording_add_table(uint64 relation)
 	mlc_recording_add(mlc_readtag_rows(relation), MLC_COLUMNS_ALL);
 	foreach_recording(recording)
 	{
-		if (!recording->stamped)
+		if (!mlc_recording_is_stamped(recording))
 			continue;
 		add_strict_tag(recording, mlc_readtag_logged(relation), MLC_COLUMNS_ALL);
 		add_strict_tag(recording, mlc_readtag_unseen(relation), MLC_COLUMNS_ALL);
@@ -340,7 +341,7 @@ mlc_recording_add_all_rows(uint64 relation, uint64 columns)
 
 		add_strict_tag(recording, relation, read);
 		mlc_recording_add_to(recording, mlc_readtag_rows(relation), read);
-		if (!recording->stamped)
+		if (!mlc_recording_is_stamped(recording))
 			continue;
 		mlc_recording_add_to(recording, mlc_readtag_logged(relation), read);
 		mlc_recording_add_to(recording, mlc_readtag_unseen(relation), read);
@@ -373,7 +374,7 @@ refuse(MlcRecording *recording, const MlcReason *reason)
 {
 	if (reason == NULL || recording->refusal != NULL)
 		return;
-	if (recording->is_lenient && mlc_reason_kind(reason->code) == MLC_REASON_UNFOLLOWED)
+	if (mlc_recording_is_lenient(recording) && mlc_reason_kind(reason->code) == MLC_REASON_UNFOLLOWED)
 		recording->has_unfollowed = true;
 	else
 		recording->refusal = mlc_reason_copy(recording->context, reason);
@@ -382,7 +383,8 @@ refuse(MlcRecording *recording, const MlcReason *reason)
 void
 mlc_recording_refuse_one(MlcRecording *recording, const MlcReason *reason)
 {
-	if (recording->only == NIL)
+	/* A document's scope and ttl were judged when it was attached. */
+	if (recording->kind != MLC_RECORDING_DOCUMENT)
 		refuse(recording, reason);
 }
 

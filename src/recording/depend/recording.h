@@ -16,12 +16,26 @@
 #include "utils/hsearch.h"
 #include "utils/relcache.h"
 
+/* What is loaded.  The opener may narrow the kind before anything runs. */
+typedef enum MlcRecordingKind
+{
+	/* From mlc_recording_begin_stamped() */
+	MLC_RECORDING_RESULT,		/* an entry of the result cache */
+	MLC_RECORDING_FOLDS,		/* the calls that the planner computes */
+
+	/* From mlc_recording_begin_scoped() */
+	MLC_RECORDING_READ_SET,		/* a query, a function or a page */
+	MLC_RECORDING_DOCUMENT,		/* the read set of a document */
+	MLC_RECORDING_FETCH			/* a result of mlcache.fetch() */
+} MlcRecordingKind;
+
 /*
  * The dependencies of one load.  A stamped recording is for the result cache, whose entries are
  * checked against stamps.  Any other has a key that was made before the load, with a scope.
  */
 typedef struct MlcRecording
 {
+	MlcRecordingKind kind;
 	struct MlcRecording *outer; /* the next on the stack, or NULL */
 	MemoryContext context;		/* deleted when the recording ends */
 	SubTransactionId subxact;	/* in which the recording began */
@@ -46,10 +60,9 @@ typedef struct MlcRecording
 	struct MlcScopeCheck *scope_check;	/* the scope check; NULL if stamped */
 	struct MlcBudget *budget;	/* see recording/depend/budget.h */
 	struct MlcObservations *observed;	/* what the judge has seen */
-	bool		is_lenient;		/* allows reads that cannot be followed */
-	bool		has_unfollowed; /* is lenient, and has seen such a read */
+	bool		has_unfollowed; /* a read could not be followed, if lenient */
 	List	   *only;			/* for a document, the Oids of the root tables
-								 * whose tags are kept; NIL keeps all */
+								 * whose tags are kept */
 	bool		reads_table;	/* the load has used a relation */
 	bool		runs_code;		/* has called a function that is not built in */
 	bool		overtaken;		/* a change has prevented the registration */
@@ -58,7 +71,7 @@ typedef struct MlcRecording
 	 * NULL unless the recording is stamped.  Returns why the writes to a
 	 * relation are not stamped, or MLC_WHY_NONE.
 	 */
-	MlcReasonCode (*stamped) (Relation relation);
+	MlcReasonCode (*relation_obstacle) (Relation relation);
 	struct MlcRecheckQuals *quals;	/* quals for rechecks, or NULL */
 	bool		is_tested;		/* those quals cover the tags now being added */
 	bool		has_spans;		/* scans get spans; see recording/clock/span.h */
@@ -78,7 +91,28 @@ extern MlcRecording *mlc_recording;
 static inline bool
 mlc_recording_is_fetch(const MlcRecording *recording)
 {
-	return recording->is_lenient && !recording->stamped;
+	return recording->kind == MLC_RECORDING_FETCH;
+}
+
+/* Will its tags be checked against stamps? */
+static inline bool
+mlc_recording_is_stamped(const MlcRecording *recording)
+{
+	return recording->kind == MLC_RECORDING_RESULT || recording->kind == MLC_RECORDING_FOLDS;
+}
+
+/* Will its tags go into the directory of read sets? */
+static inline bool
+mlc_recording_is_read_set(const MlcRecording *recording)
+{
+	return recording->kind == MLC_RECORDING_READ_SET || recording->kind == MLC_RECORDING_DOCUMENT;
+}
+
+/* Does it allow reads that cannot be followed? */
+static inline bool
+mlc_recording_is_lenient(const MlcRecording *recording)
+{
+	return recording->kind == MLC_RECORDING_FETCH || recording->kind == MLC_RECORDING_FOLDS;
 }
 
 /* This session has called mlc_recording_prepare(). */
@@ -111,7 +145,7 @@ extern MlcRecording *mlc_recording_begin_scoped(void);
  * Opens and returns a stamped recording.  Needs a transaction.  The caller checks that the
  * transaction may store results, and adds to the key what the load has read of its session.
  */
-extern MlcRecording *mlc_recording_begin_stamped(MlcReasonCode (*stamped) (Relation relation));
+extern MlcRecording *mlc_recording_begin_stamped(MlcReasonCode (*relation_obstacle) (Relation relation));
 
 /* Returns a sorted array of the tags so far, in the recording's context, and sets *count. */
 extern MlcReadTag *mlc_recording_tags(MlcRecording *recording, int *count);

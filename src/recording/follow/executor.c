@@ -521,7 +521,7 @@ may_have_workers(const PlannedStmt *planned)
 	if (MLC_FAULT_SKIP("record-no-workers"))
 		return true;
 	if (!mlc_recording_is_fetch(mlc_recording))
-		return mlc_recording->stamped != NULL;
+		return mlc_recording_is_stamped(mlc_recording);
 
 	/*
 	 * The rows of mlcache.fetch() need no tags, but nobody would see what a
@@ -549,7 +549,7 @@ run_recorded(Statement *statement, ExecutorRun_hook_type next_run, QueryDesc *qu
 	dlist_move_head(&statements, &statement->link);
 
 	/* A cursor may outlive the SET clause under which it was judged. */
-	if (mlc_observations() && !mlc_recording->stamped && !mlc_observe_knows(planned))
+	if (mlc_observations() && !mlc_recording_is_stamped(mlc_recording) && !mlc_observe_knows(planned))
 		MLC_BUDGETED(mlc_observe_plan(planned, query->sourceText, query->params, MLC_PLAN_STARTS));
 	if (mlc_trace != NULL)
 		mlc_trace_statement(query);
@@ -882,7 +882,7 @@ create_statement(QueryDesc *query)
 	statement->all_changed = true;
 	statement->memo = mlc_memo_of(query->plannedstmt);
 	statement->recording = mlc_recording->serial;
-	statement->parallel = query->plannedstmt->parallelModeNeeded && mlc_recording->stamped;
+	statement->parallel = query->plannedstmt->parallelModeNeeded && mlc_recording_is_stamped(mlc_recording);
 	if (MLC_FAULT_SKIP("record-workers"))
 		statement->parallel = false;
 	statement->run.root = query->planstate;

@@ -71,7 +71,7 @@ tags_from(const MlcTagSet *set, int first)
 static bool
 writers_will_tag(const MlcRecording *recording, const MlcScanned *table, const MlcTagSet *set)
 {
-	if (!recording->stamped || !RecoveryInProgress())
+	if (!mlc_recording_is_stamped(recording) || !RecoveryInProgress())
 		return true;
 	return (set->keys & ~mlc_watched_all(table->node->ss_currentRelation)->indexed) == 0;
 }
@@ -86,7 +86,7 @@ depend_on_untagged_writes(MlcRecording *recording, const MlcScanned *table,
 {
 	if (MLC_FAULT_SKIP("record-unnamed"))
 		return;
-	if (!recording->stamped || set->keys == 0)
+	if (!mlc_recording_is_stamped(recording) || set->keys == 0)
 		return;
 	mlc_recording_add_to(recording, mlc_readtag_unnamed(table->relation), set->keys);
 	mlc_tagging_unseen_rows(recording, table, columns);
@@ -197,7 +197,7 @@ mlc_tag_choice_add(MlcRecording *recording, MlcReadScan *scan, const MlcReadRows
 		MlcTraceLine line = {.why = choice->why};
 
 		mlc_recording_add_to(recording, mlc_readtag_rows(table->relation), columns);
-		if (recording->stamped)
+		if (mlc_recording_is_stamped(recording))
 			mlc_recording_add_to(recording, mlc_readtag_logged(table->relation), columns);
 		if (is_traced(recording))
 			mlc_trace_tag(table->node, mlc_readtag_rows(table->relation), read, line);

@@ -154,7 +154,7 @@ mlc_tagging_init_table(MlcScanned *table, ScanState * node, Bitmapset *read)
 	table->columns = mlc_tagging_mask(table, read);
 	mlc_recording_add(table->relation, table->columns);
 	for (MlcRecording *recording = mlc_recording; recording; recording = recording->outer)
-		if (recording->stamped)
+		if (mlc_recording_is_stamped(recording))
 			mlc_tagging_unseen_rows(recording, table, table->columns);
 }
 
@@ -163,7 +163,7 @@ mlc_tagging_unseen_rows(MlcRecording *recording, const MlcScanned *table, uint64
 {
 	Oid			partition = RelationGetRelid(table->node->ss_currentRelation);
 
-	Assert(recording->stamped);
+	Assert(mlc_recording_is_stamped(recording));
 	mlc_recording_add_to(recording, mlc_readtag_unseen(table->relation), columns);
 	if (partition == table->root)
 		return;

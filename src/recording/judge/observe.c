@@ -142,7 +142,7 @@ judge_library(const JudgePass *pass, Oid function)
 {
 	Assert(function >= FirstNormalObjectId);
 
-	if (!mlc_recording->stamped)
+	if (!mlc_recording_is_stamped(mlc_recording))
 	{
 		note_code(false);
 		return;
@@ -179,7 +179,7 @@ note_body(MlcObservations *observed, HeapTuple row, MlcCallKind kind)
 		foreach_ptr(DefElem, setting, untransformRelOptions(settings))
 		{
 			observed->overridden = lappend(observed->overridden, setting->defname);
-			if (mlc_recording->stamped)
+			if (mlc_recording_is_stamped(mlc_recording))
 				mlc_role_tags_setting(setting->defname);
 		}
 	}
@@ -235,7 +235,7 @@ judge_body(const JudgePass *pass, Oid function, MlcCallKind kind)
 static void
 refuse_unless_stamped(Oid function)
 {
-	if (!mlc_recording->stamped)
+	if (!mlc_recording_is_stamped(mlc_recording))
 		mlc_recording_refuse(MLC_WHY_READS_SERVER, get_func_name(function));
 }
 
@@ -286,7 +286,7 @@ judge_call(Oid function, void *arg)
 		mlc_inputs_zone();
 
 	/* judge_setting_call() reads the arguments of a plain set_config(). */
-	if (function == F_SET_CONFIG && !mlc_recording->stamped)
+	if (function == F_SET_CONFIG && !mlc_recording_is_stamped(mlc_recording))
 	{
 		if (!pass->is_plain_call)
 			mlc_inputs_set("", false);
@@ -329,7 +329,7 @@ judge_call(Oid function, void *arg)
 			break;
 		case MLC_CALLS_MEMBERSHIP:
 			refuse_unless_stamped(function);
-			if (!mlc_recording->stamped)
+			if (!mlc_recording_is_stamped(mlc_recording))
 				judge_session_use(function);
 			mlc_observations_add_definition(mlc_readtag_relation(InvalidOid, AuthMemRelationId));
 			mlc_inputs_role(false);
@@ -551,9 +551,9 @@ judge_node(Node *node, void *arg)
 	pass->has_input = false;
 	pass->is_plain_call = IsA(node, FuncExpr) || IsA(node, RangeTblFunction);
 	(void) check_functions_in_node(node, judge_call, pass);
-	if (IsA(node, FuncExpr) && !mlc_recording->stamped)
+	if (IsA(node, FuncExpr) && !mlc_recording_is_stamped(mlc_recording))
 		judge_setting_call(pass, (FuncExpr *) node);
-	if (mlc_recording->stamped)
+	if (mlc_recording_is_stamped(mlc_recording))
 		note_untrusted(pass, mlc_opaque_distrust_node(node));
 	switch (nodeTag(node))
 	{
@@ -686,7 +686,7 @@ judge_stored(const JudgePass *around, Node *tree)
 		mlc_recording_refuse(MLC_WHY_CHECK_BELOW_SET);
 	if (pass.has_clock)
 		pass.observed->inner_clock = true;
-	if (pass.has_stable_exprs && mlc_recording->stamped)
+	if (pass.has_stable_exprs && mlc_recording_is_stamped(mlc_recording))
 		(void) mlc_stable_find(tree, &search);
 }
 
@@ -749,7 +749,7 @@ mlc_observe_conversion(Oid type)
 		mlc_observations_append(observed, &observed->cast_types, lfirst_oid(lc));
 	mlc_object_tags_type(type);
 	judge_domains(&pass, type);
-	if (mlc_recording->stamped)
+	if (mlc_recording_is_stamped(mlc_recording))
 		note_untrusted(&pass, mlc_opaque_distrust_type(type));
 
 	if (MLC_FAULT_SKIP("observe-casts"))
@@ -877,11 +877,11 @@ judge_plan(MlcObservations *observed, PlannedStmt *stmt, const char *text, Param
 	if (stmt == mlc_recording->keyed_plan)
 		traits |= observed->keyed_traits;
 
-	pass.has_workers = stmt->parallelModeNeeded && mlc_recording->stamped;
+	pass.has_workers = stmt->parallelModeNeeded && mlc_recording_is_stamped(mlc_recording);
 	pass.stands_alone = stmt->relationOids == NIL && observed->frames == NIL;
 	if (traits & MLC_CLOSURE_BODY)
 		note_code(true);
-	if (mlc_recording->stamped)
+	if (mlc_recording_is_stamped(mlc_recording))
 		note_relations(observed, stmt);
 	mlc_walker_walk(stmt, judge_node, &pass);
 	foreach(lc, mlc_plan_notes_judge(stmt, text, traits))
@@ -895,7 +895,7 @@ judge_plan(MlcObservations *observed, PlannedStmt *stmt, const char *text, Param
 	}
 	if (pass.has_clock && stmt != mlc_recording->keyed_plan)
 		observed->inner_clock = true;
-	return pass.has_stable_exprs && mlc_recording->stamped;
+	return pass.has_stable_exprs && mlc_recording_is_stamped(mlc_recording);
 }
 
 void

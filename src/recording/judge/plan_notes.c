@@ -207,7 +207,7 @@ mlc_plan_notes_analyzed(const ParseState *state, Query *query)
 	flags = mlc_literals_of(query, state->p_sourcetext);
 
 	/* A stamped load may catch an error that leaves no plan to be judged. */
-	if (mlc_observations() && mlc_recording->stamped)
+	if (mlc_observations() && mlc_recording_is_stamped(mlc_recording))
 		judge_literals(flags);
 	if (!is_of_function)
 		return;
@@ -340,7 +340,7 @@ begin_fold(MlcPlanning *planning, Oid function)
 	mlc_recording = planning->folds;
 	if (planning->folds == NULL)
 		planning->folds = mlc_observations_begin(reject_relation);
-	planning->folds->is_lenient = true;
+	planning->folds->kind = MLC_RECORDING_FOLDS;
 	if (planning->outer == NULL || planning->outer->observed->is_plain)
 		mlc_budget_restrict(planning->folds, 0);
 	planning->folds->observed->calendar = mlc_datetime_input_reads();
@@ -455,7 +455,7 @@ note_failure(const MlcPlanning *planning, MlcObservations *observed)
 		return;
 
 	/* Only a stamped key can grow by all settings. */
-	if (!mlc_recording->stamped)
+	if (!mlc_recording_is_stamped(mlc_recording))
 		mlc_recording_refuse(MLC_WHY_CATCHES_PLANNER_ERROR);
 	observed->any_definition = true;
 	observed->makes_times = true;
@@ -614,7 +614,7 @@ mlc_plan_notes_plan(planner_hook_type plan, Query *query, const char *text, int 
 		if (stmt == NULL && mlc_observations() != NULL)
 		{
 			/* A read set is refused by the rollback that follows. */
-			if (mlc_recording->stamped || mlc_recording->is_lenient)
+			if (!mlc_recording_is_read_set(mlc_recording))
 				note_failure(planning, mlc_observations());
 		}
 	}

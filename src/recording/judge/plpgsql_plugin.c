@@ -759,7 +759,7 @@ judge_compiled(const PLpgSQL_function *function)
 	 * recording/depend/object_closure.c finds the table by the words of the
 	 * body.
 	 */
-	if (mlc_recording->stamped && mlc_compiled_copies_types(function->fn_oid))
+	if (mlc_recording_is_stamped(mlc_recording) && mlc_compiled_copies_types(function->fn_oid))
 	{
 		if (!MLC_FAULT_SKIP("observe-copied-types"))
 			mlc_object_tags_anything();

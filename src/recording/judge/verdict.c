@@ -174,7 +174,7 @@ mlc_verdict_is_unwatched(Relation relation)
 static bool
 has_way_back(Relation relation)
 {
-	if (mlc_recording->only == NIL || mlc_recording->outer != NULL)
+	if (mlc_recording->kind != MLC_RECORDING_DOCUMENT || mlc_recording->outer != NULL)
 		return false;
 	return !list_member_oid(mlc_recording->only, mlc_watched(relation)->root);
 }
@@ -201,11 +201,11 @@ judge_relation(const RangeTblEntry *rte)
 	bool		unwatched = false;
 	bool		row_security;
 
-	if (obstacle == MLC_WHY_NONE && !mlc_recording->stamped)
+	if (obstacle == MLC_WHY_NONE && !mlc_recording_is_stamped(mlc_recording))
 		unwatched = mlc_verdict_is_unwatched(relation);
 	row_security = relation->rd_rel->relrowsecurity;
-	if (obstacle == MLC_WHY_NONE && mlc_recording->stamped)
-		obstacle = mlc_recording->stamped(relation);
+	if (obstacle == MLC_WHY_NONE && mlc_recording_is_stamped(mlc_recording))
+		obstacle = mlc_recording->relation_obstacle(relation);
 	if (unwatched && !has_way_back(relation))
 		obstacle = MLC_WHY_UNWATCHED;
 	if (obstacle != MLC_WHY_NONE)
@@ -224,7 +224,7 @@ judge_relation(const RangeTblEntry *rte)
 
 	if (obstacle != MLC_WHY_NONE || unwatched)
 		return false;
-	if (mlc_recording->stamped || row_security)
+	if (mlc_recording_is_stamped(mlc_recording) || row_security)
 		return false;
 	return !mlc_object_cache_has_namesake(RelationRelationId, rte->relid);
 }
@@ -265,7 +265,7 @@ judge_relations(const PlannedStmt *stmt, MlcMemo *memo)
 			continue;
 		if (!is_undecided())
 			continue;
-		if (mlc_recording->is_lenient)
+		if (mlc_recording_is_lenient(mlc_recording))
 			judge_fetched_relation(stmt, rte);
 		if (judge_relation(rte) && memo)
 			memo->plain_relations[i] = true;
@@ -278,7 +278,7 @@ void
 mlc_verdict_starting(QueryDesc *desc)
 {
 	PlannedStmt *stmt = desc->plannedstmt;
-	bool		is_read_set = !mlc_recording->stamped && !mlc_recording->is_lenient;
+	bool		is_read_set = mlc_recording_is_read_set(mlc_recording);
 
 	if (mlc_in_sandbox || !is_undecided())
 		return;
