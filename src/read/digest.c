@@ -49,14 +49,6 @@ typedef struct SettingValue
 	double		number;
 } SettingValue;
 
-/* The values of mlc_keyed_settings() at one time. */
-typedef struct Formats
-{
-	uint64		serial;			/* of that list */
-	uint8		digest[MLC_DIGEST_BYTES];
-	SettingValue values[FLEXIBLE_ARRAY_MEMBER];
-} Formats;
-
 void
 mlc_digest_put(StringInfo out, const void *data, int len)
 {
@@ -109,69 +101,37 @@ mlc_digest_put_setting(StringInfo out, const struct config_generic *setting)
 		mlc_digest_put(out, &value.number, sizeof(value.number));
 }
 
-static bool
-are_current(const Formats *formats)
+static void
+digest_formats(uint8 digest[MLC_DIGEST_BYTES])
 {
 	const MlcKeyedSettings *settings = mlc_keyed_settings();
-
-	if (formats->serial != settings->serial)
-		return false;
-	for (int i = 0; i < settings->count; i++)
-	{
-		SettingValue now = read_setting(settings->all[i]);
-		const SettingValue *old = &formats->values[i];
-
-		/*
-		 * A new text may have the address of the old one, so that tells
-		 * nothing.
-		 */
-		if (now.number != old->number || (now.text && old->text ? strcmp(now.text, old->text) != 0 : now.text != old->text))
-			return false;
-	}
-	return true;
-}
-
-/* Allocates in the current context. */
-static Formats *
-read_formats(void)
-{
-	const MlcKeyedSettings *settings = mlc_keyed_settings();
-	Formats    *formats = palloc(offsetof(Formats, values) + settings->count * sizeof(SettingValue));
 	StringInfoData parts;
 
-	formats->serial = settings->serial;
 	initStringInfo(&parts);
 	for (int i = 0; i < settings->count; i++)
 	{
-		SettingValue *value = &formats->values[i];
+		SettingValue value = read_setting(settings->all[i]);
 
-		*value = read_setting(settings->all[i]);
-		value->text = value->text ? pstrdup(value->text) : NULL;
 		mlc_digest_put_text(&parts, settings->all[i]->name);
-		mlc_digest_put_text(&parts, value->text);
-		mlc_digest_put(&parts, &value->number, sizeof(value->number));
+		mlc_digest_put_text(&parts, value.text);
+		mlc_digest_put(&parts, &value.number, sizeof(value.number));
 	}
-	mlc_digest_finish(&parts, formats->digest);
-	return formats;
+	mlc_digest_finish(&parts, digest);
+	pfree(parts.data);
 }
 
 const uint8 *
 mlc_digest_formats(void)
 {
-	static MemoryContext context = NULL;
-	static Formats *last = NULL;
-	MemoryContext old;
+	static MlcKeyedCopy digested;
+	static uint8 digest[MLC_DIGEST_BYTES];
 
-	if (likely(last != NULL && are_current(last)))
-		return last->digest;
-	if (context == NULL)
-		context = AllocSetContextCreate(TopMemoryContext, "mlcache formats", ALLOCSET_DEFAULT_SIZES);
-	last = NULL;
-	MemoryContextReset(context);
-	old = MemoryContextSwitchTo(context);
-	last = read_formats();
-	MemoryContextSwitchTo(old);
-	return last->digest;
+	if (likely(mlc_keyed_is_current(&digested)))
+		return digest;
+	digested.serial = 0;		/* in case of an error */
+	digest_formats(digest);
+	mlc_keyed_copy(&digested);
+	return digest;
 }
 
 void

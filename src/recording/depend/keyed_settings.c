@@ -24,6 +24,12 @@
 #include "recording/depend/keyed_settings.h"
 #include "utils/memutils.h"
 
+typedef union CopiedValue
+{
+	const char *string;			/* or NULL */
+	uint64		bits;			/* of any other setting */
+} CopiedValue;
+
 /* Prefixes of the categories in pg_settings whose settings change no result. */
 static const char *const harmless_categories[] = {
 	"Connections and Authentication",
@@ -123,6 +129,60 @@ mlc_keyed_settings(void)
 	MemoryContextSwitchTo(old);
 	known_libraries = libraries;
 	return &settings;
+}
+
+void
+mlc_keyed_copy(MlcKeyedCopy *copy)
+{
+	const MlcKeyedSettings *settings;
+
+	copy->serial = 0;
+	settings = mlc_keyed_settings();
+	if (copy->context == NULL)
+		copy->context = AllocSetContextCreate(TopMemoryContext, "mlcache settings",
+											  ALLOCSET_DEFAULT_SIZES);
+	MemoryContextReset(copy->context);
+	copy->values = MemoryContextAllocZero(copy->context, settings->count * sizeof(CopiedValue));
+	for (int i = 0; i < settings->count; i++)
+	{
+		const struct config_generic *setting = settings->all[i];
+		CopiedValue *value = &copy->values[i];
+
+		if (setting->vartype != PGC_STRING)
+			value->bits = mlc_keyed_bits(setting);
+		else if (MLC_SETTING_VALUE(setting, string) != NULL)
+			value->string = MemoryContextStrdup(copy->context, MLC_SETTING_VALUE(setting, string));
+	}
+	copy->serial = settings->serial;
+}
+
+/* A new string may have the address of the old one, so its bytes are compared. */
+static inline bool
+has_value(const struct config_generic *setting, CopiedValue value)
+{
+	const char *now;
+
+	if (setting->vartype != PGC_STRING)
+		return mlc_keyed_bits(setting) == value.bits;
+	now = MLC_SETTING_VALUE(setting, string);
+	if (now == NULL || value.string == NULL)
+		return now == value.string;
+	return strcmp(now, value.string) == 0;
+}
+
+bool
+mlc_keyed_is_current(const MlcKeyedCopy *copy)
+{
+	const MlcKeyedSettings *settings = mlc_keyed_settings();
+
+	if (copy->serial != settings->serial)
+		return false;
+	for (int i = 0; i < settings->count; i++)
+	{
+		if (!has_value(settings->all[i], copy->values[i]))
+			return false;
+	}
+	return true;
 }
 
 bool

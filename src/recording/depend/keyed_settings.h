@@ -10,6 +10,7 @@
 
 #include "postgres.h"
 
+#include "base/compat.h"
 #include "lib/stringinfo.h"
 #include "nodes/pg_list.h"
 #include "utils/guc_tables.h"
@@ -29,6 +30,37 @@ typedef struct MlcKeyedSettings
 
 /* Returns the settings that can change a result.  Valid until the session loads a library. */
 extern const MlcKeyedSettings *mlc_keyed_settings(void);
+
+/* The values of those settings at one time, for a cached hash.  A zeroed copy is never current. */
+typedef struct MlcKeyedCopy
+{
+	MemoryContext context;		/* is reset by each mlc_keyed_copy() */
+	uint64		serial;			/* of the list, or 0 */
+	union CopiedValue *values;	/* in the order of the list */
+} MlcKeyedCopy;
+
+/* Fills a copy anew.  After an error it is not current. */
+extern void mlc_keyed_copy(MlcKeyedCopy *copy);
+
+/* Are the settings as they were?  Comparing takes a third of the time that hashing does. */
+extern bool mlc_keyed_is_current(const MlcKeyedCopy *copy);
+
+/* The value of a setting that is not a string. */
+static inline uint64
+mlc_keyed_bits(const struct config_generic *setting)
+{
+	uint64		bits;
+
+	if (setting->vartype == PGC_BOOL)
+		return MLC_SETTING_VALUE(setting, bool);
+	if (setting->vartype == PGC_INT)
+		return MLC_SETTING_VALUE(setting, int);
+	if (setting->vartype == PGC_ENUM)
+		return MLC_SETTING_VALUE(setting, enum);
+	Assert(setting->vartype == PGC_REAL);
+	memcpy(&bits, &MLC_SETTING_VALUE(setting, real), sizeof(bits));
+	return bits;
+}
 
 /* Appends the changed settings of PL/pgSQL to a key.  That is quick once its library is loaded. */
 extern void mlc_keyed_put_plpgsql(StringInfo out);

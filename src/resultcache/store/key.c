@@ -41,19 +41,11 @@ typedef struct TreeWalk
 	MlcFingerprint *found;
 } TreeWalk;
 
-typedef union HashedValue
-{
-	const char *string;
-	uint64		bits;			/* of any setting that is not a string */
-} HashedValue;
-
 /* The session's settings when they were last hashed. */
 typedef struct HashedSettings
 {
-	MemoryContext context;		/* holds "values" and the strings */
-	uint64		serial;			/* of their list; 0: none */
-	const char *trusted;		/* a copy of mlc_trusted_libraries */
-	HashedValue *values;		/* in the order of the list */
+	MlcKeyedCopy copy;
+	const char *trusted;		/* a copy of mlc_trusted_libraries, or NULL */
 	MlcHash128	hash;
 } HashedSettings;
 
@@ -239,60 +231,12 @@ mlc_key_fingerprint(Query *query, MlcText text)
 
 /* ---- the session ---- */
 
-static inline uint64
-bits_of(const struct config_generic *setting)
-{
-	uint64		bits;
-
-	if (setting->vartype == PGC_BOOL)
-		return MLC_SETTING_VALUE(setting, bool);
-	if (setting->vartype == PGC_INT)
-		return MLC_SETTING_VALUE(setting, int);
-	if (setting->vartype == PGC_ENUM)
-		return MLC_SETTING_VALUE(setting, enum);
-	Assert(setting->vartype == PGC_REAL);
-	memcpy(&bits, &MLC_SETTING_VALUE(setting, real), sizeof(bits));
-	return bits;
-}
-
-static inline bool
-is_same_string(const char *now, const char *before)
-{
-	if (now == NULL || before == NULL)
-		return now == before;
-	return strcmp(now, before) == 0;
-}
-
-static inline bool
-setting_has_value(const struct config_generic *setting, HashedValue value)
-{
-	if (setting->vartype == PGC_STRING)
-		return is_same_string(MLC_SETTING_VALUE(setting, string), value.string);
-	return bits_of(setting) == value.bits;
-}
-
-/* Comparing the values takes a third of the time that hashing them does. */
 static bool
-settings_are_unchanged(const MlcKeyedSettings *settings)
+settings_are_unchanged(void)
 {
-	if (hashed.serial != settings->serial || !is_same_string(mlc_trusted_libraries, hashed.trusted))
+	if (hashed.trusted == NULL || strcmp(mlc_trusted_libraries, hashed.trusted) != 0)
 		return false;
-	for (int i = 0; i < settings->count; i++)
-	{
-		if (!setting_has_value(settings->all[i], hashed.values[i]))
-			return false;
-	}
-	return true;
-}
-
-/* Hashes a string or NULL, and returns a copy for later comparisons. */
-static const char *
-add_setting_string(MlcSipHash *hash, const char *string)
-{
-	add_string(hash, string);
-	if (string == NULL)
-		return NULL;
-	return MemoryContextStrdup(hashed.context, string);
+	return mlc_keyed_is_current(&hashed.copy);
 }
 
 /* Fills "hashed" anew.  The names are hashed again only if the list has changed. */
@@ -302,36 +246,28 @@ hash_settings(const MlcKeyedSettings *settings)
 	static MlcSipHash names;
 	MlcSipHash	hash;
 
-	if (hashed.serial != settings->serial)
+	if (hashed.copy.serial != settings->serial)
 	{
 		mlc_siphash_begin(&names, secret);
 		for (int i = 0; i < settings->count; i++)
 			add_string(&names, settings->all[i]->name);
 	}
-	hashed.serial = 0;			/* in case of an error */
-	if (hashed.context == NULL)
-		hashed.context = AllocSetContextCreate(TopMemoryContext, "mlcache settings",
-											   ALLOCSET_DEFAULT_SIZES);
-	MemoryContextReset(hashed.context);
-	hashed.values = MemoryContextAlloc(hashed.context, settings->count * sizeof(HashedValue));
-
 	hash = names;
-	hashed.trusted = add_setting_string(&hash, mlc_trusted_libraries);
+	add_string(&hash, mlc_trusted_libraries);
 	for (int i = 0; i < settings->count; i++)
 	{
 		const struct config_generic *setting = settings->all[i];
-		HashedValue *value = &hashed.values[i];
 
 		if (setting->vartype == PGC_STRING)
-			value->string = add_setting_string(&hash, MLC_SETTING_VALUE(setting, string));
+			add_string(&hash, MLC_SETTING_VALUE(setting, string));
 		else
-		{
-			value->bits = bits_of(setting);
-			mlc_siphash_word(&hash, value->bits);
-		}
+			mlc_siphash_word(&hash, mlc_keyed_bits(setting));
 	}
 	hashed.hash = mlc_siphash_end(&hash);
-	hashed.serial = settings->serial;
+
+	hashed.trusted = NULL;		/* in case of an error */
+	mlc_keyed_copy(&hashed.copy);
+	hashed.trusted = MemoryContextStrdup(hashed.copy.context, mlc_trusted_libraries);
 }
 
 MlcHash128
@@ -340,7 +276,7 @@ mlc_key_settings(void)
 	static TimestampTz known_reload;
 	bool		may_have_changed = !mlc_key_settings_known || known_reload != PgReloadTime;
 
-	if (may_have_changed && !settings_are_unchanged(mlc_keyed_settings()))
+	if (may_have_changed && !settings_are_unchanged())
 		hash_settings(mlc_keyed_settings());
 	mlc_key_settings_known = true;
 	known_reload = PgReloadTime;
