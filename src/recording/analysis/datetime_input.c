@@ -37,20 +37,23 @@
 static uint64 own_reads = 0;
 static bool is_watched_worker = false;
 
-/* Asks for the time in a zone.  True if the answer was not the remembered one. */
+/*
+ * Asks for the time in our zone, and returns whether that had to be computed again.  We first
+ * put 1970 into the static result of pg_localtime(), where a computation leaves this year.
+ */
 static bool
-probe_recomputes(pg_tz *zone)
+cached_time_was_displaced(pg_tz *zone)
 {
 	const pg_time_t epoch = 0;
 	const struct pg_tm *shared = pg_localtime(&epoch, zone);
-	int			year = shared->tm_year;
+	int			epoch_year = shared->tm_year;
 	pg_tz	   *session_zone = session_timezone;
 	struct pg_tm now;
 
 	session_timezone = zone;
 	GetCurrentDateTime(&now);
 	session_timezone = session_zone;
-	return shared->tm_year != year;
+	return shared->tm_year != epoch_year;
 }
 
 /* May this process have read the clock since the last call? */
@@ -67,15 +70,15 @@ has_read_clock(void)
 		if (zone != NULL)
 		{
 			/* Test the probe on a read that it has to notice. */
-			(void) probe_recomputes(zone);
+			(void) cached_time_was_displaced(zone);
 			(void) DirectFunctionCall1(date_in, CStringGetDatum("today"));
-			probe_works = probe_recomputes(zone);
+			probe_works = cached_time_was_displaced(zone);
 		}
 	}
 
 	/* A session that has chosen our zone would leave our answer in place. */
 	is_blind = !probe_works || zone == session_timezone;
-	return is_blind || probe_recomputes(zone);
+	return is_blind || cached_time_was_displaced(zone);
 }
 
 uint64

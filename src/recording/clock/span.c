@@ -239,7 +239,7 @@ note_returned_row(PlanState *node)
 
 /* The ScanSpans of any scan, or NIL. */
 static List *
-spans_of(const ScanState * scan)
+spans_of(const ScanState *scan)
 {
 	if (scan->ps.qual == NULL || scan->ps.qual->evalfunc != note_row)
 		return NIL;
@@ -293,7 +293,7 @@ is_partition_key(Relation ancestor, Relation table, const Bitmapset *columns)
  * statement has locked, and we must not wait for the others.
  */
 static bool
-may_prune(ScanState * scan, Expr *row)
+may_prune(ScanState *scan, Expr *row)
 {
 	Relation	table = scan->ss_currentRelation;
 	Bitmapset  *columns = NULL;
@@ -320,7 +320,7 @@ may_prune(ScanState * scan, Expr *row)
 
 /* Computes a clock expression.  Returns NULL if that is not possible. */
 static Const *
-read_clock(MlcConstifier *constifier, ScanState * scan, Expr *clock)
+read_clock(MlcConstifier *constifier, ScanState *scan, Expr *clock)
 {
 	/* A worker has no subtransactions, and its leader has computed the same. */
 	if (IsParallelWorker())
@@ -351,7 +351,7 @@ can_compute(MlcConstifier *constifier, PlanState *node, const MlcClockComparison
 
 /* Returns the scan's SpanQual, which is installed for the first span. */
 static SpanQual *
-wrap_qual(const MlcConstifier *constifier, ScanState * scan)
+wrap_qual(const MlcConstifier *constifier, ScanState *scan)
 {
 	List	   *others = NIL;
 	SpanQual   *wrapper;
@@ -384,7 +384,7 @@ wrap_qual(const MlcConstifier *constifier, ScanState * scan)
  * known.  "node" is the scan, or a BitmapIndexScan below the scan.
  */
 static bool
-add_span(MlcConstifier *constifier, ScanState * scan, PlanState *node,
+add_span(MlcConstifier *constifier, ScanState *scan, PlanState *node,
 		 const MlcClockComparison *bound)
 {
 	ScanSpan	added = {.bound = *bound,.row_type = exprType((Node *) bound->row)};
@@ -603,7 +603,7 @@ is_equality_on(OpExpr *qual, Relation index, int place)
  * column of the index.  Returns the number of keys, or 0 if one is missing.
  */
 static int
-make_keys(ScanKey keys, MlcConstifier *constifier, ScanState * node, const ScanSpan *scan)
+make_keys(ScanKey keys, MlcConstifier *constifier, ScanState *node, const ScanSpan *scan)
 {
 	Relation	index = mlc_execstate_index(scan->index);
 	AttrNumber	attno = mlc_columns_resolve(node, scan->bound.row);
@@ -644,7 +644,7 @@ make_keys(ScanKey keys, MlcConstifier *constifier, ScanState * node, const ScanS
  * statement's snapshot.  Returns false if the index cannot tell.
  */
 static bool
-probe_index(PlanState *root, ScanState * node, ScanSpan *scan)
+probe_index(PlanState *root, ScanState *node, ScanSpan *scan)
 {
 	Relation	index = mlc_execstate_index(scan->index);
 	ScanKeyData keys[INDEX_MAX_KEYS];
@@ -711,7 +711,7 @@ keep_span(MlcRecording *recording, const ClockSpan *span)
 
 /* Accounts for rows that the scan has not seen.  False if that is impossible. */
 static bool
-complete_span(PlanState *root, ScanState * scan, ScanSpan *span, bool shared)
+complete_span(PlanState *root, ScanState *scan, ScanSpan *span, bool shared)
 {
 	if (shared && span->bound.leader_only)
 		return false;
@@ -721,7 +721,7 @@ complete_span(PlanState *root, ScanState * scan, ScanSpan *span, bool shared)
 }
 
 void
-mlc_span_flush(MlcRecording *recording, PlanState *root, ScanState * scan, bool shared)
+mlc_span_flush(MlcRecording *recording, PlanState *root, ScanState *scan, bool shared)
 {
 	uint64		shortest = PG_UINT64_MAX;
 
@@ -737,7 +737,7 @@ mlc_span_flush(MlcRecording *recording, PlanState *root, ScanState * scan, bool 
 }
 
 Expr *
-mlc_span_widen(const ScanState * scan, Expr *qual)
+mlc_span_widen(const ScanState *scan, Expr *qual)
 {
 	ParamListInfo params = scan->ps.state->es_param_list_info;
 	MlcClockComparison bound;

@@ -40,13 +40,13 @@ extern void mlc_span_start_worker(PlanState *root);
  * time.  Call when the executor returns; may search the scan's index.
  * "shared": workers may have read some of the rows.
  */
-extern void mlc_span_flush(MlcRecording *recording, PlanState *root, ScanState * scan, bool shared);
+extern void mlc_span_flush(MlcRecording *recording, PlanState *root, ScanState *scan, bool shared);
 
 /*
  * Returns an expression that holds for each row that passes a qual of the scan
  * at any time in its spans, or NULL if none is known.
  */
-extern Expr *mlc_span_widen(const ScanState * scan, Expr *qual);
+extern Expr *mlc_span_widen(const ScanState *scan, Expr *qual);
 
 /*
  * At the end of a load: turns each span into two clock expressions, whose

@@ -133,7 +133,7 @@ merge_line(HTAB *entries, TraceKey key, const MlcTraceLine *line)
 
 /* Fills in the table, and turns a partition's column numbers into those of its root. */
 void
-mlc_trace_tag(const ScanState * scan, uint64 tag, const Bitmapset *read, MlcTraceLine line)
+mlc_trace_tag(const ScanState *scan, uint64 tag, const Bitmapset *read, MlcTraceLine line)
 {
 	TraceKey	key = {tag, line.own};
 	const MlcWatched *table = mlc_watched(scan->ss_currentRelation);
@@ -157,7 +157,7 @@ mlc_trace_tag(const ScanState * scan, uint64 tag, const Bitmapset *read, MlcTrac
 
 /* Is the scan a part of the caller's own query, running as the caller? */
 static bool
-is_in_callers_query(const ScanState * scan)
+is_in_callers_query(const ScanState *scan)
 {
 	const char *source = scan->ps.state->es_sourceText;
 
@@ -167,7 +167,7 @@ is_in_callers_query(const ScanState * scan)
 }
 
 MlcTraceLine *
-mlc_trace_value(const ScanState * scan, AttrNumber attnum, Expr *expression,
+mlc_trace_value(const ScanState *scan, AttrNumber attnum, Expr *expression,
 				Datum value, Oid type, bool given)
 {
 	Relation	relation = scan->ss_currentRelation;

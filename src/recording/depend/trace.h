@@ -49,14 +49,14 @@ extern void mlc_trace_statement(const QueryDesc *query);
  * Returns a line for a value, in the current context.  "given" says that the value is a constant
  * or a parameter of the scan's statement.  Needs mlc_trace.
  */
-extern MlcTraceLine *mlc_trace_value(const ScanState * scan, AttrNumber attnum, Expr *expression,
+extern MlcTraceLine *mlc_trace_value(const ScanState *scan, AttrNumber attnum, Expr *expression,
 									 Datum value, Oid type, bool given);
 
 /*
  * Enters a tag with a line from mlc_trace_value(), or with one that has only "why".  "read" has
  * attnums of the scanned table.  Needs mlc_trace.
  */
-extern void mlc_trace_tag(const ScanState * scan, uint64 tag, const Bitmapset *read,
+extern void mlc_trace_tag(const ScanState *scan, uint64 tag, const Bitmapset *read,
 						  MlcTraceLine line);
 
 #endif							/* MLC_DEPEND_TRACE_H */

@@ -156,7 +156,10 @@ on_rescan(Datum arg)
 	intercept(step);
 }
 
-/* Gets a join's next row, and notes whether the output needs the whole source. */
+/*
+ * Gets a join's next row.  The tags of its covered scans come from the rows of its source,
+ * so we keep track of whether the output rests on source rows that nobody has read.
+ */
 static TupleTableSlot *
 run_join(Step *step)
 {
@@ -170,9 +173,12 @@ run_join(Step *step)
 		join->complete = false;
 	}
 	slot = step->original(step->node);
+
+	/* The end of the output says that no other source row has a partner. */
 	if (!join->streams || TupIsNull(slot))
 		join->needs_source = true;
 
+	/* No scan takes its tags from this join any more. */
 	if (join->taps == NIL)
 		step->join_is_final = true;
 

@@ -388,7 +388,7 @@ best_condition(const MlcReadScan *scan)
 }
 
 MlcReadScan *
-mlc_scan_create(ScanState * node, Plan *consumer, int side, MlcMemo *memo)
+mlc_scan_create(ScanState *node, Plan *consumer, int side, MlcMemo *memo)
 {
 	MlcReadScan *scan = palloc0(sizeof(MlcReadScan));
 	Bitmapset  *read = mlc_memo_columns(memo, node->ps.plan);

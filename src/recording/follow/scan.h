@@ -46,7 +46,7 @@ typedef struct MlcReadScan
  * recording.  For "consumer" and "side", see mlc_columns_read().  "memo" may
  * be NULL.
  */
-extern MlcReadScan *mlc_scan_create(ScanState * node, Plan *consumer, int side, MlcMemo *memo);
+extern MlcReadScan *mlc_scan_create(ScanState *node, Plan *consumer, int side, MlcMemo *memo);
 
 /*
  * Estimates the share of the table that the scan's own tags stand for.

@@ -143,7 +143,7 @@ mask_of(const MlcWatched *watched, int attno)
 }
 
 void
-mlc_tagging_init_table(MlcScanned *table, ScanState * node, Bitmapset *read)
+mlc_tagging_init_table(MlcScanned *table, ScanState *node, Bitmapset *read)
 {
 	const MlcWatched *watched = mlc_watched(node->ss_currentRelation);
 

@@ -78,7 +78,7 @@ extern void mlc_tagging_whole_tables(const PlannedStmt *stmt);
  * Fills *table for a scan that reads these columns, and makes the open
  * recordings depend on the table's own tag.  Keeps the pointer "read".
  */
-extern void mlc_tagging_init_table(MlcScanned *table, ScanState * node, Bitmapset *read);
+extern void mlc_tagging_init_table(MlcScanned *table, ScanState *node, Bitmapset *read);
 
 /* Makes a stamped recording depend on the scanned table's rows that writers do not follow. */
 extern void mlc_tagging_unseen_rows(MlcRecording *recording, const MlcScanned *table,

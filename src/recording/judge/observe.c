@@ -987,7 +987,7 @@ mlc_observe_blame(const char *source)
  * its relations once it has started, and those of their rows only when it returns.
  */
 static void
-depend_on_inner_relations(const MlcObservations *observed)
+add_tags_lost_to_error(const MlcObservations *observed)
 {
 	ListCell   *lc;
 
@@ -997,6 +997,10 @@ depend_on_inner_relations(const MlcObservations *observed)
 		return;
 	foreach(lc, observed->inner_relations)
 	{
+		/*
+		 * A statement that failed while it ran may have read any row.
+		 * Otherwise only the tag of the relation's definition can be missing.
+		 */
 		if (observed->aborted)
 			depend_on_whole_table(lfirst_oid(lc));
 		else
@@ -1016,7 +1020,7 @@ mlc_observe_end(void)
 		mlc_recording_refuse(MLC_WHY_CATCHES_IN_C);
 	mlc_role_tags_finish();
 	if (observed->caught)
-		depend_on_inner_relations(observed);
+		add_tags_lost_to_error(observed);
 	if (OidIsValid(observed->reads_hidden))
 		depend_on_whole_table(mlc_opaque_hidden_table(observed->reads_hidden));
 

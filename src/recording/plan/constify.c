@@ -201,7 +201,7 @@ evaluate_read_only(void *arg)
 
 /* Returns the value of an expression that does not vary, or NULL if none can be had safely. */
 static Const *
-fixed_value(MlcConstifier *constifier, ScanState * scan, Expr *expr)
+fixed_value(MlcConstifier *constifier, ScanState *scan, Expr *expr)
 {
 	Reduction	reduction = {constifier, scan, expr, NULL, false};
 	Expr	   *bound = (Expr *) bind_params((Node *) expr, &reduction);
@@ -355,7 +355,7 @@ reduce_mutator(Node *node, void *arg)
 }
 
 Expr *
-mlc_constify_reduce(MlcConstifier *constifier, ScanState * scan, Expr *expr)
+mlc_constify_reduce(MlcConstifier *constifier, ScanState *scan, Expr *expr)
 {
 	Reduction	reduction = {.constifier = constifier,.scan = scan};
 	Node	   *reduced = reduce_mutator(mlc_columns_as_stored(scan, (Node *) expr), &reduction);
@@ -366,7 +366,7 @@ mlc_constify_reduce(MlcConstifier *constifier, ScanState * scan, Expr *expr)
 }
 
 Const *
-mlc_constify_constant(MlcConstifier *constifier, ScanState * scan, Expr *expr)
+mlc_constify_constant(MlcConstifier *constifier, ScanState *scan, Expr *expr)
 {
 	Expr	   *reduced = mlc_constify_reduce(constifier, scan, expr);
 

@@ -38,10 +38,10 @@ extern bool mlc_constify_is_fixed_node(const MlcConstifier *constifier, const Pl
  * compute the copy from a row alone.  Its Vars have varno 1, as in pg_index.  Returns NULL if
  * that cannot be done, or if "expr" is NULL.
  */
-extern Expr *mlc_constify_reduce(MlcConstifier *constifier, ScanState * scan, Expr *expr);
+extern Expr *mlc_constify_reduce(MlcConstifier *constifier, ScanState *scan, Expr *expr);
 
 /* Returns the constant that mlc_constify_reduce() makes of the whole expression, or NULL. */
-extern Const *mlc_constify_constant(MlcConstifier *constifier, ScanState * scan, Expr *expr);
+extern Const *mlc_constify_constant(MlcConstifier *constifier, ScanState *scan, Expr *expr);
 
 /* Does the expression consist only of columns, constants and pure functions? */
 extern bool mlc_constify_is_pure(MlcConstifier *constifier, Expr *expr);

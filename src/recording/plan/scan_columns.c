@@ -61,7 +61,7 @@ mlc_columns_index_key(Expr *operand)
 }
 
 AttrNumber
-mlc_columns_resolve(ScanState * scan, Expr *expr)
+mlc_columns_resolve(ScanState *scan, Expr *expr)
 {
 	Var		   *var = mlc_columns_variable(expr);
 
@@ -92,7 +92,7 @@ as_stored_mutator(Node *node, void *context)
 }
 
 Node *
-mlc_columns_as_stored(ScanState * scan, Node *node)
+mlc_columns_as_stored(ScanState *scan, Node *node)
 {
 	return as_stored_mutator(node, scan);
 }
@@ -240,7 +240,7 @@ find_index_columns(PlanState *node, void *context)
 }
 
 Bitmapset *
-mlc_columns_deciding(ScanState * scan)
+mlc_columns_deciding(ScanState *scan)
 {
 	Plan	   *plan = scan->ps.plan;
 	ScanColumns columns = {scan, NULL};
@@ -270,7 +270,7 @@ mlc_columns_deciding(ScanState * scan)
 }
 
 Bitmapset *
-mlc_columns_read(ScanState * scan, Plan *consumer, int side)
+mlc_columns_read(ScanState *scan, Plan *consumer, int side)
 {
 	ScanColumns columns = {scan, mlc_columns_deciding(scan)};
 	UsedOutputs outputs = {side, NULL};
@@ -290,7 +290,7 @@ mlc_columns_read(ScanState * scan, Plan *consumer, int side)
 }
 
 List *
-mlc_columns_returned(ScanState * scan, Bitmapset **deciding)
+mlc_columns_returned(ScanState *scan, Bitmapset **deciding)
 {
 	ScanColumns computed = {scan, *deciding};
 	List	   *carried = NIL;

@@ -23,23 +23,23 @@ extern Var *mlc_columns_variable(Expr *expr);
 extern AttrNumber mlc_columns_index_key(Expr *operand);
 
 /* If an expression of a scan is a user column of the table, returns its number; else 0. */
-extern AttrNumber mlc_columns_resolve(ScanState * scan, Expr *expr);
+extern AttrNumber mlc_columns_resolve(ScanState *scan, Expr *expr);
 
 /*
  * The columns that a scan reads, offset by FirstLowInvalidHeapAttributeNumber.
  * "consumer" is the node that takes its rows on the side OUTER_VAR or INNER_VAR,
  * or NULL if all of its output counts.
  */
-extern Bitmapset *mlc_columns_read(ScanState * scan, Plan *consumer, int side);
+extern Bitmapset *mlc_columns_read(ScanState *scan, Plan *consumer, int side);
 
 /* Returns the set of columns that decide which rows a scan returns, and in what order. */
-extern Bitmapset *mlc_columns_deciding(ScanState * scan);
+extern Bitmapset *mlc_columns_deciding(ScanState *scan);
 
 /*
  * Returns an integer list with the table's column for each position of a scan's output, or 0
  * where the output is no plain column.  Adds the inputs of those positions to *deciding.
  */
-extern List *mlc_columns_returned(ScanState * scan, Bitmapset **deciding);
+extern List *mlc_columns_returned(ScanState *scan, Bitmapset **deciding);
 
 /*
  * Follows columns one node up.  "carried" gives the table's column for each position of the
@@ -54,6 +54,6 @@ extern List *mlc_columns_carry(PlanState *node, PlanState *child, List *carried,
  * Returns a copy of a scan's expressions whose Vars are the table's, with varno 1 as in
  * pg_index.
  */
-extern Node *mlc_columns_as_stored(ScanState * scan, Node *node);
+extern Node *mlc_columns_as_stored(ScanState *scan, Node *node);
 
 #endif							/* MLC_PLAN_SCAN_COLUMNS_H */
