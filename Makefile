@@ -9,7 +9,7 @@
 #                        a private Redis; with REGRESS=get or ISOLATION=deadlock,
 #                        only the tests that are named
 #   make check-regress   the same against a private server and a private Redis
-#   test/check           tests every feature; "quick" and "all" run fewer and more tests
+#   test/check           the first tier; "quick" and "all" run fewer and more tests
 
 MODULE_big = mlcache
 EXTENSION = mlcache
