@@ -3,6 +3,9 @@
 -- complain if script is sourced in psql, rather than via ALTER EXTENSION
 \echo Use "ALTER EXTENSION mlcache UPDATE TO '1.6'" to load this file. \quit
 
+COMMENT ON FUNCTION mlcache.explain_reads(text, text[], interval)
+IS 'runs a query, and shows which rows and columns its cached result would depend on, or why it would not be cached. If the result cache is on and you pass no ttl, it answers for that cache, and also says what the cache key consists of or how to get the query cached. If all the tables are also watched, it runs the query a second time to answer for mlcache.query()';
+
 -- Rules
 
 CREATE TABLE mlcache.held_rule (

@@ -95,7 +95,7 @@ RETURNS TABLE (relation regclass, column_name text, value text, columns text[], 
 AS 'MODULE_PATHNAME', 'mlc_sql_explain_reads'
 LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION mlcache.explain_reads(text, text[], interval)
-IS 'runs a query, and shows which rows and columns its cached result would depend on, or why it would not be cached. If the result cache is on and you pass no ttl, it answers for that cache, and adds the key or a fix. If all the tables are also watched, it runs the query a second time to answer for mlcache.query()';
+IS 'runs a query, and shows which rows and columns its cached result would depend on, or why it would not be cached. If the result cache is on and you pass no ttl, it answers for that cache, and also says what the cache key consists of or how to get the query cached. If all the tables are also watched, it runs the query a second time to answer for mlcache.query()';
 
 CREATE FUNCTION mlcache.begin_recording(name text, scope text[] DEFAULT NULL,
 	ttl interval DEFAULT NULL, label text DEFAULT NULL, page boolean DEFAULT false)
