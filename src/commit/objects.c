@@ -5,8 +5,8 @@
  *
  * It goes through the catalog rows that the transaction has removed or added.  A removed
  * row concerns those who used its object, and an added one those who looked for its name
- * in its schema.  recording/depend/object_closure.c gives both the same tag.  A relation's name is that of
- * its row type.  A change of what entries do not carry voids all: built-in objects,
+ * in its schema.  recording/depend/object_closure.c gives both the same tag.  A relation's name
+ * is that of its row type.  A change of what entries do not carry voids all: built-in objects,
  * functions in C, collations and text search.
  *
  * Objects may be created while a transaction is prepared, so what such a transaction

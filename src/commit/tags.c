@@ -3,8 +3,9 @@
  * commit/tags.c
  *	  The tags that a transaction names, from its trigger to its message in WAL.
  *
- * WAL lacks the old row, so a trigger has resultcache/invalidate/row_tags.c name the old and the new one.
- * The message is transactional and has a secret, since anybody may write messages.
+ * WAL lacks the old row, so a trigger has resultcache/invalidate/row_tags.c name the old and
+ * the new one.  The message is transactional and has a secret, since anybody may write
+ * messages.
  *
  *-------------------------------------------------------------------------
  */

@@ -80,7 +80,10 @@ mlc_readtag_logged(uint64 relation)
 	return mlc_readtag_value(relation, 0, 2);
 }
 
-/* A name with all these bits has a hint (resultcache/invalidate/column_hints.c).  One that has them by chance does no harm. */
+/*
+ * A name with all these bits has a hint (resultcache/invalidate/column_hints.c).  One that has
+ * them by chance does no harm.
+ */
 #define MLC_READTAG_HINTED (UINT64CONST(0xfffff) << 32)
 
 /* For stamps: the name of the rows that were not followed one by one.  Every load of the table carries it. */

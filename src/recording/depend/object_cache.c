@@ -6,8 +6,8 @@
  * A recording asks about each function of each plan, so the answers are kept until
  * a catalog changes.
  *
- * There are two kinds of answer: the closure of an object (recording/depend/object_closure.c), and whether
- * an object has a namesake, which is an object of its name in another schema.
+ * There are two kinds of answer: the closure of an object (recording/depend/object_closure.c),
+ * and whether an object has a namesake, which is an object of its name in another schema.
  *
  * Locks: AccessShareLock on catalogs, and those of mlc_closure().  Must not: add an entry before
  * its answer is complete, since finding the answer may raise an error.

@@ -19,7 +19,10 @@
  */
 extern List *mlc_object_tags_list(Query *query);
 
-/* The functions below need an open recording.  For traits, see recording/depend/object_closure.h. */
+/*
+ * The functions below need an open recording.  For traits, see
+ * recording/depend/object_closure.h.
+ */
 
 /* Adds the tags of the objects of a plan that the load starts, and returns their traits. */
 extern int	mlc_object_tags_plan(const PlannedStmt *stmt);

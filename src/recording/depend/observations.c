@@ -3,9 +3,9 @@
  * recording/depend/observations.c
  *	  What a load has depended on, beside rows.
  *
- * Each recording has one MlcObservations, which recording/judge/observe.c and recording/judge/plpgsql_plugin.c fill
- * in.  The errors that a load catches are dependencies too: its result may be stored only if the
- * same rows and settings would raise them again.
+ * Each recording has one MlcObservations, which recording/judge/observe.c and
+ * recording/judge/plpgsql_plugin.c fill in.  The errors that a load catches are dependencies
+ * too: its result may be stored only if the same rows and settings would raise them again.
  *
  * Locks: none of ours.  Must not: read a catalog while an error is raised or rolled back.
  *

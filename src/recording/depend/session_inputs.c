@@ -4,8 +4,9 @@
  *	  Tells all open recordings what a load takes from the clock and from its session.
  *
  * One judge sees what runs, but each recording has its own key and ttl.  The key of a stamped
- * load grows by what the load has read (recording/analysis/stable_exprs.c).  Any other key was made before
- * the load, so its scope check refuses a load that reads more (recording/depend/scope_check.c).
+ * load grows by what the load has read (recording/analysis/stable_exprs.c).  Any other key was
+ * made before the load, so its scope check refuses a load that reads more
+ * (recording/depend/scope_check.c).
  *
  * Locks: none of ours.  Must not: refuse one recording for what the key of another lacks.
  *

@@ -734,7 +734,10 @@ find_consumer(Walk *walk, const Walk *above, const PlanState *node)
 	}
 }
 
-/* Only resultcache/incremental/ gives a client's statement a tuplestore, and it answers for the rows. */
+/*
+ * Only resultcache/incremental/ gives a client's statement a tuplestore, and it answers for the
+ * rows.
+ */
 static bool
 scans_own_tuplestore(const Statement *statement, const PlanState *node)
 {
@@ -888,7 +891,8 @@ create_statement(QueryDesc *query)
 	statement->all_changed = true;
 	statement->memo = mlc_memo_of(query->plannedstmt);
 	statement->recording = mlc_recording->serial;
-	statement->parallel = query->plannedstmt->parallelModeNeeded && mlc_recording_is_stamped(mlc_recording);
+	statement->parallel = query->plannedstmt->parallelModeNeeded &&
+		mlc_recording_is_stamped(mlc_recording);
 	if (MLC_FAULT_SKIP("record-workers"))
 		statement->parallel = false;
 	statement->run.root = query->planstate;

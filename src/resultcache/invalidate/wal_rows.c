@@ -7,8 +7,9 @@
  * rows apart from its own log, whose ring they would flood.
  *
  * A section has a table's tag, the size of its rows in words, whether some were rolled
- * back, and the rows in the format of recording/recheck/log.c.  Each word of a row is XORed with that
- * of the row before.  A word is sent as a mask of its bytes that are not zero, and those.
+ * back, and the rows in the format of recording/recheck/log.c.  Each word of a row is XORed
+ * with that of the row before.  A word is sent as a mask of its bytes that are not zero, and
+ * those.
  *
  * Only the standby can say that rows are logged, once its own ring has them.  Any other
  * section is a gap.  test/model/replay.py checks these rules.

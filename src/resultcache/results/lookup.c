@@ -99,7 +99,10 @@ concerns_maintenance(const RunningLookup *run)
 	return run->entry != NULL && mlc_maintain_is_slow(mlc_tuples_of(run->entry)->running_ns);
 }
 
-/* Shows the lookup to resultcache/incremental/maintain.c.  Returns true if that has given an entry to serve. */
+/*
+ * Shows the lookup to resultcache/incremental/maintain.c.  Returns true if that has given an
+ * entry to serve.
+ */
 static pg_noinline bool
 maintain(RunningLookup *run)
 {
