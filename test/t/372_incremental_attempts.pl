@@ -169,4 +169,11 @@ is(is_maintained('SELECT count FROM daily, (SELECT max(id) FROM sale) s WHERE da
 is(is_maintained($_), 0, "the order matters to $_") for @unordered;
 is(is_maintained($_), 1, "it does not to $_") for @ordered;
 
+ask('ROLLBACK', 'RESET ALL', <<'SQL');
+CREATE FUNCTION guarded(n int) RETURNS int STABLE LANGUAGE plpgsql AS
+	'BEGIN RETURN 1 / n; EXCEPTION WHEN division_by_zero THEN RETURN 0; END'
+SQL
+$query = loaded('SELECT sum(guarded(kind)) + 70 FROM event', 'SET client_min_messages = debug5');
+like(ask($query, $query), qr/^70\n70(?!.*WARNING)/s, 'a session that hears of each subtransaction gets its rows');
+
 done_testing();

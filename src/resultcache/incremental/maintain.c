@@ -380,6 +380,13 @@ mlc_maintain(MlcMaintenance *work)
 		mlc_account_read(account, mlc_advice_last_write(work->entry), has_missed);
 	if (!has_missed || !mlc_entry_may_load() || !mlc_config_apply())
 		return;
+
+	/*
+	 * This client hears of each subtransaction, at a moment when an attempt
+	 * cannot end.
+	 */
+	if (client_min_messages <= DEBUG5)
+		return;
 	if (account == NULL)
 		account = mlc_account_open(id);
 
