@@ -100,6 +100,24 @@ mlc_lock_held_by_me(const LOCKTAG *tag, LOCKMODE mode)
 #endif
 }
 
+/*
+ * This process's record of a lock that it holds.  Only taking the lock once more tells
+ * where that is.  PostgreSQL 18 can log a failure to get it.
+ */
+static inline LOCALLOCK *
+mlc_local_lock(const LOCKTAG *tag, LOCKMODE mode)
+{
+	LOCALLOCK  *local;
+
+#if PG_VERSION_NUM >= 180000
+	(void) LockAcquireExtended(tag, mode, true, true, true, &local, false);
+#else
+	(void) LockAcquireExtended(tag, mode, true, true, true, &local);
+#endif
+	(void) LockRelease(tag, mode, true);
+	return local;
+}
+
 /* PostgreSQL 17 can keep the lexer's state on the stack. */
 static inline JsonLexContext *
 mlc_json_lexer(const char *text, size_t len, int encoding)

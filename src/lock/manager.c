@@ -21,7 +21,6 @@
 #include "postgres.h"
 
 #include "base/compat.h"
-#include "base/locallock.h"
 #include "base/timelimit.h"
 #include "common/hashfn.h"
 #include "lock/manager.h"
