@@ -34,6 +34,22 @@ SET quote_all_identifiers = on;
 SELECT ask($$SELECT quote_ident('a') AS name$$);
 RESET quote_all_identifiers;
 
+-- fetch() does not keep the parser's constant for 'now' either
+SET client_min_messages = warning;
+SELECT mlcache.fetch('first', $$SELECT 'now'::timestamptz = now() AS x$$, ttl => '1 min');
+SELECT mlcache.fetch('second', $$SELECT 'now'::timestamptz = now() AS x$$, ttl => '1 min');
+RESET client_min_messages;
+
+-- the planner calls a function that runs more queries than a session keeps
+BEGIN;
+CREATE FUNCTION crowd() RETURNS int STABLE LANGUAGE plpgsql AS $$
+BEGIN
+	PERFORM mlcache.query('SELECT ' || n) FROM generate_series(1, 260) n;
+	RETURN 1;
+END $$;
+SELECT ask('SELECT id FROM event WHERE id = crowd()');
+ROLLBACK;
+
 -- a label of an enum, also in a function
 \set glad 'SELECT id FROM event WHERE mood = ''glad'''
 SELECT ask(:'glad'), ask('SELECT glad()');

@@ -78,6 +78,7 @@ struct MlcQuery
 	MlcQueryName name;
 	bool		ages;			/* the parser may have made a constant of
 								 * 'today' */
+	bool		has_aged;		/* that constant differs from the last call's */
 	SPIPlanPtr	plan;
 	int			nparams;
 	Oid		   *types;
@@ -278,20 +279,40 @@ parse(MlcQuery *query, Oid **types, int *n)
 	return analyzed;
 }
 
+static bool
+parses_alike(MlcQuery *query)
+{
+	volatile bool alike = false;
+
+	query->busy++;				/* the check of a domain may fetch */
+	PG_TRY();
+	{
+		Oid		   *types = NULL;
+		int			n = 0;
+
+		alike = equal(parse(query, &types, &n), query->tree);
+	}
+	PG_FINALLY();
+	{
+		query->busy--;
+	}
+	PG_END_TRY();
+	return alike;
+}
+
 /* Does the text still mean what it meant when it was prepared? */
 static bool
 is_current(MlcQuery *query)
 {
 	uint64		changes = mlc_inval_changes;
-	Oid		   *types = NULL;
-	int			n = 0;
 
 	/* Parsing checks USAGE, and planning checks the functions that it folds. */
-	if (query->rights != mlc_inval_rights || query->ages)
+	if (query->rights != mlc_inval_rights || (query->ages && query->recorded))
 		return false;
-	if (query->parsed_at != changes && !equal(parse(query, &types, &n), query->tree))
+	if ((query->parsed_at != changes || query->ages) && !parses_alike(query))
 		return false;
 	query->parsed_at = changes;
+	query->has_aged = false;
 	return true;
 }
 
@@ -400,10 +421,12 @@ find(const char *text, bool recorded)
 	MlcQuery   *volatile query = look_up(text, recorded, &hash);
 	bool		found;
 	bool		told;
+	bool		has_aged;
 
 	if (query && (query->busy > 0 || is_current(query)))
 		return query;
 	told = query && query->told;
+	has_aged = query && query->ages && query->parsed_at == mlc_inval_changes;
 	if (query)
 		forget(query);
 
@@ -423,12 +446,13 @@ find(const char *text, bool recorded)
 		memcpy(query->formats, mlc_digest_formats(), MLC_DIGEST_BYTES);
 		query->role = GetUserId();
 		query->recorded = recorded;
-		query->ages = recorded && mlc_mention_clock_strings(text) != NIL;
+		query->ages = mlc_mention_clock_strings(text) != NIL;
+		query->has_aged = has_aged;
 		query->name = mlc_queries_name(query->text, false);
 		query->rights = mlc_inval_rights;
 		query->parsed_at = mlc_inval_changes;
 		query->told = told;
-		query->busy++;			/* planning may run functions that fetch */
+		query->busy++;			/* the check of a domain may fetch */
 		prepare(query);
 		query->busy--;
 	}
@@ -525,6 +549,10 @@ check(MlcQuery *query, char **params)
 	query->used_by = plan->generation;
 	ReleaseCachedPlan(plan, CurrentResourceOwner);
 	find_uses(query);
+
+	/* With 'now', each call would store a result that no other finds. */
+	if (query->has_aged && !query->recorded)
+		found.why = mlc_reason_copy(query->context, mlc_reason(MLC_WHY_CLOCK, MLC_CLOCK_LITERAL, ""));
 	if (source->dependsOnRLS || query->row_security)
 		found.why = mlc_reason(MLC_WHY_ROW_SECURITY);
 	query->uncacheable = query->recorded ? found.writes : found.why ? found.why : why_personal(query->uses);
@@ -599,7 +627,16 @@ open_checked(const char *text, bool recorded, int nparams, char **params)
 				 errmsg("the query of %s has %d parameter(s), but %d were given",
 						function_name(query), query->nparams, nparams),
 				 errhint("params => ARRAY['text of $1', 'text of $2']")));
-	check(query, params);
+	query->busy++;				/* planning may run functions that fetch */
+	PG_TRY();
+	{
+		check(query, params);
+	}
+	PG_FINALLY();
+	{
+		query->busy--;
+	}
+	PG_END_TRY();
 	if (can_follow_changes(query))
 		query->meant_at = mlc_inval_meanings;
 	SPI_finish();
