@@ -291,6 +291,8 @@ settle(Round *round, const MlcLockErrand *errand, TimestampTz sent)
 	}
 	else if (errand->answer == 0)
 		return pg_atomic_compare_exchange_u32(&cell->state, &held, MLC_LOCK_LOST);
+	else if (errand->answer > 0 && mlc_registry_note_copies(errand, sent) < renewed)
+		round->next = Min(round->next, TimestampTzPlusMilliseconds(sent, RETRY));
 	else if (errand->answer > 0)
 	{
 		/* If the session has set another ttl, Redis may have either. */

@@ -373,7 +373,8 @@ mlc_lock_renew(const char *name, int64 ttl)
 		pg_atomic_write_u32(&cell->state, MLC_LOCK_LOST);
 		mlc_held_report_lost(lock->name);
 	}
-	deadline = start + ttl * 1000;
+	deadline = (TimestampTz) pg_atomic_read_u64(&cell->copied_until);
+	deadline = Min(deadline, start + ttl * 1000);
 	LWLockAcquire(mlc_lock_shared->lock, LW_EXCLUSIVE);
 	cell->ttl = ttl;
 	pg_atomic_write_u64(&cell->deadline, deadline);

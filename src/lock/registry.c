@@ -182,6 +182,20 @@ mlc_registry_errand(MlcLockCell *cell, int64 ttl, MlcLockErrand *errand)
 	errand->serial = cell->serial;
 	errand->ttl = ttl;
 	errand->answer = -1;
+	errand->lacks_copy = false;
+}
+
+TimestampTz
+mlc_registry_note_copies(const MlcLockErrand *errand, TimestampTz sent)
+{
+	TimestampTz former = (TimestampTz) pg_atomic_read_u64(&errand->cell->copied_until);
+	TimestampTz until = TimestampTzPlusMilliseconds(sent, errand->ttl + MLC_LOCK_COPY_GRACE);
+
+	/* A server that did not answer may have either. */
+	if (errand->lacks_copy)
+		until = Min(until, former);
+	pg_atomic_write_u64(&errand->cell->copied_until, until);
+	return until;
 }
 
 bool

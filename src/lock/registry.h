@@ -22,6 +22,12 @@
 #define MLC_MAX_KEEPERS 64		/* databases with locks */
 #define MLC_LOCK_POSITIONS 8192
 
+/*
+ * A copy in another Redis lives so many ms longer than its lock.  That gives the relay time
+ * to find that a silent server is down, before a lock is lost for want of its copy.
+ */
+#define MLC_LOCK_COPY_GRACE 5000
+
 typedef enum MlcLockState
 {
 	MLC_LOCK_VACANT,			/* in the free list */
@@ -55,6 +61,8 @@ typedef struct MlcLockCell
 	pg_atomic_uint64 token;		/* 0: not drawn yet */
 	pg_atomic_uint64 deadline;	/* TimestampTz; Redis forgets it no sooner. 0:
 								 * no Redis has it */
+	pg_atomic_uint64 copied_until;	/* TimestampTz; no other armed Redis
+									 * forgets it sooner */
 	pg_atomic_uint64 kept_until;	/* TimestampTz; in the state RELEASE it is
 									 * not taken over before */
 } MlcLockCell;
@@ -70,6 +78,7 @@ typedef struct MlcLockErrand
 	int64		serial;
 	int64		ttl;			/* ms to renew it for; 0: release it */
 	int			answer;			/* 1: done, 0: not held, -1: nobody knows */
+	bool		lacks_copy;		/* another armed Redis did not renew it */
 } MlcLockErrand;
 
 /* The keeper of one database, and its range of fencing tokens. */
@@ -141,6 +150,9 @@ extern void mlc_registry_errand(MlcLockCell *cell, int64 ttl,
 
 /* Does the cell stand for the errand's acquisition?  Under the lock. */
 extern bool mlc_registry_matches(MlcLockCell *cell, const MlcLockErrand *errand);
+
+/* Updates copied_until after a renewal that was sent no earlier than "sent", and returns it. */
+extern TimestampTz mlc_registry_note_copies(const MlcLockErrand *errand, TimestampTz sent);
 
 /* Frees the entry and the cells of a database that has been dropped. */
 extern void mlc_registry_forget(MlcKeeper *keeper);

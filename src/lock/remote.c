@@ -252,15 +252,16 @@ static MlcRemoteAnswer
 answer_after_failure(const MlcLockServers *servers, MlcLink *link, MlcLockCell *cell, bool was_silent)
 {
 	/* A Redis that is full still takes a copy. */
-	MlcCall    *copy = mlc_call_lock_copy(servers->ns, cell->name, cell->owner, mode_of(cell->shared), cell->ttl, cell->serial);
+	MlcCall    *copy = mlc_call_lock_copy(servers->ns, cell->name, cell->owner, mode_of(cell->shared), cell->ttl + MLC_LOCK_COPY_GRACE, cell->serial);
 	MlcReply   *reply = was_silent ? NULL : last_answer(servers, link, exchange(servers, link, list_make1(copy)), "i");
 
 	if (reply)
 		return reply->integer == 1 ? MLC_REMOTE_OK : MLC_REMOTE_BUSY;
 
-	/* It may have given the lock to a program, unless it is down. */
-	if (mlc_link_sqlstate(link) == ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION)
-		return MLC_REMOTE_OK;
+	/*
+	 * It may have given the lock to a program, unless the relay finds it
+	 * down.
+	 */
 	return mlc_delivery_is_armed(link->serverid) ? MLC_REMOTE_BUSY : MLC_REMOTE_OK;
 }
 
@@ -268,14 +269,16 @@ MlcRemoteAnswer
 mlc_remote_lock(MlcLockCell *cell, int64 wait)
 {
 	MlcLockServers servers = need_servers();
-	List	   *calls = wait > 0 ? releases_before_wait(servers.ns) : NIL;
+	List	   *releases = wait > 0 ? releases_before_wait(servers.ns) : NIL;
 	uint64		former = pg_atomic_read_u64(&cell->deadline);
 
-	calls = lappend(calls, mlc_call_lock(servers.ns, cell->name, cell->owner, mode_of(cell->shared),
-										 cell->ttl, wait, cell->serial));
+	pg_atomic_write_u64(&cell->copied_until,
+						TimestampTzPlusMilliseconds(GetCurrentTimestamp(), cell->ttl + MLC_LOCK_COPY_GRACE));
 	cell->serverid = servers.own->serverid;
 	foreach_ptr(MlcLink, link, all_links(&servers))
 	{
+		int64		ttl = cell->ttl + (link == servers.own ? 0 : MLC_LOCK_COPY_GRACE);
+		MlcCall    *call = mlc_call_lock(servers.ns, cell->name, cell->owner, mode_of(cell->shared), ttl, wait, cell->serial);
 		List	   *replies;
 		MlcReply   *reply;
 		MlcRemoteAnswer answer;
@@ -283,7 +286,7 @@ mlc_remote_lock(MlcLockCell *cell, int64 wait)
 		if (wait > 0)
 			note_wait(link, servers.ns);
 		pg_atomic_write_u64(&cell->deadline, TimestampTzPlusMilliseconds(GetCurrentTimestamp(), cell->ttl));
-		replies = exchange(&servers, link, calls);
+		replies = exchange(&servers, link, lappend(list_copy(releases), call));
 		reply = last_answer(&servers, link, replies, "[s");
 		answer = reply ? read_answer(reply) : answer_after_failure(&servers, link, cell, replies == NIL);
 		if (answer != MLC_REMOTE_OK)
@@ -340,7 +343,8 @@ call_for(const MlcLockErrand *errand, const char *ns, bool own)
 		return mlc_call_unlock(ns, errand->name, errand->owner, errand->serial);
 	if (own)
 		return mlc_call_renew(ns, errand->name, errand->owner, errand->ttl, errand->serial);
-	return mlc_call_lock_copy(ns, errand->name, errand->owner, mode_of(errand->shared), errand->ttl, errand->serial);
+	return mlc_call_lock_copy(ns, errand->name, errand->owner, mode_of(errand->shared),
+							  errand->ttl + MLC_LOCK_COPY_GRACE, errand->serial);
 }
 
 /* Takes the errands to one server, and returns its replies. */
@@ -360,12 +364,15 @@ run_at(const MlcLockServers *servers, MlcLink *link, MlcLockErrand *errands, int
 		calls = lappend(calls, call_for(errand, servers->ns, own));
 	}
 	replies = exchange(servers, link, calls);
-	for (int i = 0; i < list_length(replies); i++)
+	for (int i = 0; i < list_length(sent); i++)
 	{
 		MlcLockErrand *errand = list_nth(sent, i);
-		MlcReply   *reply = list_nth(replies, i);
+		MlcReply   *reply = replies != NIL ? list_nth(replies, i) : NULL;
+		bool		failed = reply == NULL || reply->type != MLC_REPLY_INTEGER;
 
-		if (reply->type != MLC_REPLY_INTEGER || errand->answer == 0)
+		if (failed && !own && mlc_delivery_is_armed(link->serverid))
+			errand->lacks_copy = true;
+		if (failed || errand->answer == 0)
 			continue;
 		if (own || (errand->ttl > 0 && reply->integer == 0))
 			errand->answer = reply->integer == 1;
@@ -403,11 +410,14 @@ bool
 mlc_remote_tell(MlcLockCell *cell, int64 ttl)
 {
 	MlcLockServers servers = mlc_servers_find();
+	TimestampTz sent = GetCurrentTimestamp();
 	MlcLockErrand errand;
 	List	   *replies;
 
 	mlc_registry_errand(cell, ttl, &errand);
 	replies = run(&servers, &errand, 1);
+	if (ttl > 0 && errand.answer > 0)
+		(void) mlc_registry_note_copies(&errand, sent);
 	if (errand.answer < 0)
 		(void) last_answer(&servers, servers.own, replies, "i");
 	return errand.answer > 0;

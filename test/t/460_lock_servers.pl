@@ -144,6 +144,18 @@ $new->command(qw(CONFIG SET maxmemory 1));
 is($two->ask(lock_sql('late', '0') . lock_sql('full')), "f\nt", 'a server that is full still tells who holds what');
 $new->command(qw(CONFIG SET maxmemory 0));
 is(take($new, 'full'), 'busy', 'and takes copies');
+
+# The relay, the program and the old sessions keep their connections, and nobody gets a new one.
+my $keeper = $t->sql("SELECT pid FROM pg_stat_activity WHERE backend_type = 'mlcache lock keeper'");
+
+rename $new->socket, $new->socket . '.away' or die $!;
+is($t->sql(lock_sql('late', '0')), 'f', 'a failure to connect to an armed server is no grant');
+$t->sql("SELECT pg_terminate_backend($keeper, 1000 * $PATIENCE)");
+$two->ask("SELECT mlcache.lock_renew('full', '2 s')");
+$t->wait_for('the copy to expire', sub { take($new, 'full') eq 'ok' });
+is($t->sql("SELECT lost FROM mlcache.locks WHERE name = 'full'"), 't', 'a lock does not outlive its copy there');
+rename $new->socket . '.away', $new->socket or die $!;
+
 $new->command(qw(ACL SETUSER default -exists -hgetall));
 is($two->ask(lock_sql('late', '0')), 'f', 'an error of an armed server is no grant');
 like($two->ask("ALTER SERVER new OPTIONS (locks 'true')"), qr/cannot both keep/, 'there is one lock server');
