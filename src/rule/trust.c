@@ -57,13 +57,17 @@ missing_for_uses(List *uses, Oid owner)
 	return NULL;
 }
 
-/* Keys have the values of all rows.  The owner of a table can lift its policies anyway. */
+/*
+ * The owner of a table can lift its policies anyway.  Behind a view or a SECURITY DEFINER
+ * function they apply to another role, whoever asks.
+ */
 static char *
 missing_for_policies(List *tables, Oid owner)
 {
 	foreach_ptr(MlcUse, use, tables)
 	{
-		if (mlc_use_has_row_security(use, owner) && !has_privs_of_role(owner, mlc_catalog_owner(use->object)))
+		if (!OidIsValid(use->role) && mlc_use_has_row_security(use, owner) &&
+			!has_privs_of_role(owner, mlc_catalog_owner(use->object)))
 			return psprintf("ALTER ROLE %s BYPASSRLS;", quote_identifier(GetUserNameFromId(owner, false)));
 	}
 	return NULL;
@@ -73,6 +77,7 @@ static char *
 missing_for_rule(const ForeignServer *server, const MlcRule *rule)
 {
 	List	   *uses = NIL;
+	List	   *loaded = NIL;
 	char	   *grant;
 
 	if (!mlc_rule_names(rule->servers, rule->nservers, server->servername) || mlc_rule_is_source(rule))
@@ -81,13 +86,16 @@ missing_for_rule(const ForeignServer *server, const MlcRule *rule)
 		uses = lappend(uses, mlc_use_of_table(source->relid));
 	if (!rule->document)
 		uses = list_make1(mlc_use_of_table(rule->relid));
+
+	/* Keys have the values of all rows. */
 	if (rule->template->verbatim && (grant = missing_for_policies(uses, server->owner)) != NULL)
 		return grant;
 
 	/* A loader that is not bound would have to be parsed, which may fail. */
 	if (rule->document || (rule->loader && OidIsValid(mlc_bound_function(rule, MLC_BOUND_LOADER))))
-		uses = list_concat(uses, mlc_uses_of_rule(rule)->all);
-	return missing_for_uses(uses, server->owner);
+		loaded = mlc_uses_of_rule(rule)->all;
+	grant = missing_for_uses(list_concat(uses, loaded), server->owner);
+	return grant ? grant : missing_for_policies(loaded, server->owner);
 }
 
 char *
@@ -145,5 +153,6 @@ mlc_trust_may_hold(Oid serverid, const MlcUses *uses)
 
 	return server == NULL || has_privs_of_role(server->owner, GetUserId()) ||
 		(!(uses->sees & (MLC_SEES_ROLE | MLC_SEES_LOGIN | MLC_SEES_UNKNOWN)) &&
-		 missing_for_uses(uses->all, server->owner) == NULL);
+		 missing_for_uses(uses->all, server->owner) == NULL &&
+		 missing_for_policies(uses->all, server->owner) == NULL);
 }

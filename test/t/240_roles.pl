@@ -142,13 +142,25 @@ for ([ film => 'load' ], [ pay => 'row' ])
 		qr/\n$_->[1]\z/, "fetch() from $_->[0] comes from: $_->[1]");
 }
 
+settled(<<'SQL');
+CREATE TABLE note AS SELECT 'secret' AS body;
+GRANT SELECT ON note TO team;
+ALTER TABLE note ENABLE ROW LEVEL SECURITY;
+SELECT mlcache.watch('note');
+SQL
+like($t->sql("SELECT mlcache.$_ 'TABLE note'); SELECT source FROM mlcache.last_read()"),
+	qr/secret.*\nrow\z/, "$_...) stores no row there that a policy hides from the owner")
+  for q{fetch('k',}, 'query(';
+like(said("BEGIN; SELECT mlcache.attach('film', key => 'note:{id}', loader => 'TABLE note')"),
+	qr/owner of server "own" may not read/, 'nor does a loader');
+
 $t->sql('REVOKE readers FROM team');
 is($t->sql($finding), 'own|GRANT SELECT ON public.film TO team;', 'health() tells of a right that has gone');
 $t->wait_for('the rows to be taken back', sub { !$own->command('EXISTS', 'film:2') });
 settled("INSERT INTO film VALUES (3, 'Moor')");
 is($own->command('EXISTS', 'film:3'), 0, 'no more rows arrive there');
 like($t->redis->command('GET', 'film:3'), qr/Moor/, 'the other server goes on');
-$t->sql('GRANT SELECT ON public.film TO team');
+$t->advice_ends('server not trusted');
 $t->wait_for('the server', sub { $t->sql("SELECT state FROM mlcache.stat_servers WHERE server = 'own'") eq 'armed' });
 settled("INSERT INTO film VALUES (4, 'Reef')");
 like($own->command('GET', 'film:4'), qr/Reef/, 'with the right they do again');

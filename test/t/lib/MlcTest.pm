@@ -333,6 +333,23 @@ sub is_soon
 	return is($got, $expected, $name);
 }
 
+# Runs what health() advises for a finding, which must end it.  Where the advice has words
+# or alternatives, the pattern captures the statement.
+sub advice_ends
+{
+	my ($self, $finding, $pattern) = @_;
+	local $Test::Builder::Level = $Test::Builder::Level + 1;
+	my $query = "SELECT advice FROM mlcache.health() WHERE finding = '$finding' LIMIT 1";
+	my $advice;
+
+	$self->wait_for($finding, sub { $advice = $self->sql($query) });
+	my ($statement) = $advice =~ ($pattern // qr/(.*)/s) or die "unexpected advice: $advice";
+
+	$self->sql($statement);
+	$self->node->restart if $statement =~ /then restart/;
+	return $self->is_soon($query, '', "the advice ends \"$finding\"");
+}
+
 sub state_of_affairs
 {
 	my ($self) = @_;
