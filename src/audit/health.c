@@ -279,8 +279,8 @@ check_slot(Check *check)
 		add(check, MLC_FINDING_SLOT, slot,
 			psprintf("It holds %s of WAL; past %s (mlcache.slot_max_retained) servers that are away are given up.",
 					 bytes(look.retained), bytes(limit)),
-			psprintf("ALTER SYSTEM SET mlcache.slot_max_retained = '%d MB'; SELECT pg_reload_conf();",
-					 mlc_slot_max_retained * 2));
+			psprintf("ALTER SYSTEM SET mlcache.slot_max_retained = '%.0f MB'; SELECT pg_reload_conf();",
+					 Max(limit, look.retained) / MB * 2));
 	if (exceeds(check, MLC_FINDING_RETAINED, slot, look.retained,
 				mlc_alert_retained * MB))
 		add(check, MLC_FINDING_RETAINED, slot,
@@ -327,10 +327,10 @@ check_redis(Check *check, const MlcRedisLook *look, MlcServer *server)
 					 bytes(look->used), bytes(look->max),
 					 (long long) look->evicted),
 			psprintf("%s CONFIG SET maxmemory %lld", cli,
-					 (long long) look->max * 2));
+					 (long long) Max(look->max, look->used * 100 / mlc_alert_memory) * 2));
 	if (look->rss - look->used > WASTE && look->rss > look->used * 1.5)
 		add(check, MLC_FINDING_FRAGMENTATION, name,
-			psprintf("It takes %s of memory for %s of data.",
+			psprintf("It takes %s of memory for %s of data. A build that cannot defragment, such as Debian's, needs a restart instead.",
 					 bytes(look->rss), bytes(look->used)),
 			psprintf("%s CONFIG SET activedefrag yes", cli));
 	if (look->jumped_at != 0 && mlc_alert_clock > 0 &&
@@ -621,6 +621,22 @@ check_troubles(Check *check)
 	}
 }
 
+/* The relay does not hear of the index that it has asked for, so its finding is ended here. */
+static void
+end_indexed_troubles(void)
+{
+	foreach_ptr(MlcTrouble, trouble, mlc_trouble_list())
+	{
+		const MlcTroubleKind *kind = mlc_trouble_kind(trouble->kind);
+
+		if (strcmp(kind->name, "slow way back") != 0 || strstr(trouble->advice, "CREATE INDEX") == NULL)
+			continue;
+		if (mlc_spi_run(psprintf("SELECT FROM mlcache.document_sources WHERE key = %s AND starts_with(missing_index, %s)",
+								 mlc_spi_text(trouble->subject), mlc_spi_text(trouble->advice))) == NIL)
+			mlc_trouble_clear(MyDatabaseId, kind, trouble->subject);
+	}
+}
+
 /* ---- all of it ---- */
 
 /* Findings are ordered by severity, then by kind. */
@@ -694,6 +710,7 @@ mlc_health_check_all(void)
 	}
 	if (relay)
 		nlooks = mlc_look_at_all(relay, before, nbefore, looks);
+	end_indexed_troubles();
 	check.findings = list_concat(mlc_health_check(relay, history, looks, nlooks, NULL), settings);
 	if (!RecoveryInProgress() && !XLogLogicalInfoActive() && (mlc_rule_every() != NIL || (mlc_watched_any() && mlc_server_any())))
 		add(&check, MLC_FINDING_RELAY, get_database_name(MyDatabaseId),

@@ -117,6 +117,8 @@ mlc_readset_end(MlcRecording *recording, List *tables, const MlcRule *rule, cons
 	registered = registered && mlc_recording_register(recording, &load) == NULL;
 	intent->overtaken = recording->overtaken;
 	mlc_recording_end(recording);
+	if (registered)
+		mlc_uncached_clear(rule->key, strlen(rule->key));
 	if (mlc_read_set_size == 0)
 		mlc_uncached_report(rule->key, strlen(rule->key), "The document needs read sets, and mlcache.read_set_size is 0.",
 							"ALTER SYSTEM RESET mlcache.read_set_size; -- then restart the server");

@@ -104,8 +104,9 @@ $redis->command('CONFIG', 'SET', 'maxmemory', 0);
 
 $redis->command('DEBUG', 'POPULATE', 40_000, 'filler', 2500);
 $redis->command('EVAL', q{for i = 0, 39999 do if i % 20 ~= 0 then redis.call('DEL', 'filler:' .. i) end end}, 0);
-found('Redis fragmentation: redis', 'warning', qr/It takes \d+ MB of memory for \d+ \w+ of data/,
+my $scattered = found('Redis fragmentation: redis', 'warning', qr/It takes \d+ MB of memory for \d+ \w+ of data/,
 	qr/CONFIG SET activedefrag yes$/);
+like((run_command([ 'sh', '-c', $scattered->[2] ]))[0], qr/^OK|cannot be enabled/, '...which not every build of Redis can do');
 $redis->command('EVAL', q{for i = 0, 39999, 20 do redis.call('DEL', 'filler:' .. i) end}, 0);
 $redis->command('MEMORY', 'PURGE');
 gone('Redis fragmentation: redis');
@@ -138,8 +139,11 @@ $t->wait_held('relay-turn');
 $t->sql($emit);
 set('relay-turn=wait', "mlcache.slot_max_retained = '22MB'");
 follow(found("slot near its limit: $slot", 'critical', qr/It holds \d+ MB of WAL; past \d+ MB/,
-	qr/^ALTER SYSTEM SET mlcache\.slot_max_retained = '44 MB'; SELECT pg_reload_conf\(\);$/));
+	qr/^ALTER SYSTEM SET mlcache\.slot_max_retained = '\d+ MB'; SELECT pg_reload_conf\(\);$/));
 gone("slot near its limit: $slot");
+$t->sql('ALTER SYSTEM RESET ALL');
+set('relay-turn=wait', "mlcache.slot_max_retained = '8MB'");
+$t->advice_ends('slot near its limit');
 set('relay-turn=wait', "max_slot_wal_keep_size = '1MB'");
 follow(found("slot near its limit: $slot", 'critical', qr/has lost WAL, or is about to/, qr/max_slot_wal_keep_size = -1/));
 gone("slot near its limit: $slot");
@@ -198,8 +202,10 @@ $t->sql('SELECT mlcache.reset_stats()');
 $t->sql("SELECT count(mlcache.get('cold:' || g)) FROM generate_series(1, 999) g");
 is(findings()->{'rule never hit: cold:{id}'}, undefined(), 'too few reads to tell');
 $t->sql("SELECT mlcache.get('cold:1000')");
-found('rule never hit: cold:{id}', 'warning', qr/None of 1000 reads/,
+my $cold = found('rule never hit: cold:{id}', 'warning', qr/None of 1000 reads/,
 	qr/^SELECT mlcache\.detach\('public\.cold', 'cold:\{id\}'\);$/);
+is($t->sql("BEGIN; $cold->[2] SELECT count(*) FROM mlcache.health() WHERE subject = 'cold:{id}'; ROLLBACK"),
+	"1\n0", '...which ends it');
 $t->sql("SELECT count(mlcache.get('cold:' || g)) FROM generate_series(1, 1000) g");
 found('hit ratio: cold:{id}', 'warning', qr/Of 2000 keys read, 50\.0 % were cached/, qr/stat_rules WHERE id = \d+;$/);
 $t->sql("SELECT count(mlcache.get('cold:1')) FROM generate_series(1, 10000) g");
@@ -284,6 +290,23 @@ for my $call ('health', 'check_setup', 'report')
 }
 $holder->quit;
 
+# ---- rules that are incomplete ----
+my $document = q{SELECT mlcache.attach_query('part:{id}', 'SELECT n FROM part WHERE id = {id}', 'delete');};
+
+$t->sql(q{CREATE TABLE part (id int PRIMARY KEY, n int); SELECT mlcache.attach('part', 'part:{id}', action => 'update')});
+$t->sql(q{UPDATE pg_index SET indisvalid = false WHERE indrelid = 'part'::regclass});
+$t->advice_ends('rule not unique');
+$t->sql('CREATE TRIGGER mlcache_capture AFTER INSERT OR UPDATE OR DELETE ON part FOR EACH ROW EXECUTE FUNCTION mlcache.capture()');
+$t->advice_ends('trigger without rule', qr/(DROP .*)/);
+$t->sql(qq{REINDEX TABLE part; $document DROP VIEW "part:{id}_document"});
+$t->advice_ends('query dropped', qr/(DELETE .*)/);
+$t->sql("$document ALTER TABLE part DROP n");
+my $broken = q{SELECT advice FROM mlcache.health() WHERE finding = 'document broken'};
+my ($alter) = $t->sql($broken) =~ s/\.\.\./SELECT id FROM part WHERE id = {id}/r =~ /(SELECT .*?;)/;
+
+unlike($t->sql("BEGIN; $alter $broken; ROLLBACK"), qr/alter_query/, 'another query ends "document broken"');
+$t->advice_ends('document broken', qr/ or (.*)/);
+
 # ---- switches ----
 follow($small);
 for my $case (
@@ -303,10 +326,13 @@ for my $case (
 	gone($what);
 }
 is($t->sql('SHOW mlcache.l1_size'), '4MB', 'L1 has grown as advised');
+$t->sql('ALTER SYSTEM SET max_worker_processes = 3; ALTER SYSTEM SET mlcache.l1_size = 0');
+$t->node->restart;
+$t->advice_ends($_) for 'result cache cannot work', 'too few workers';
 
 # Advice that only shows more, also that of findings which other files provoke.
 my %queries = map { $_ => 1 }
-  map { slurp_file($_) =~ /"(SELECT (?:\*|pid,[\w, ]+) FROM [^"%;]+;)/g } glob "$FindBin::RealBin/../../src/{*,*/*}/*.c";
+  map { slurp_file($_) =~ /(?:"|: )(SELECT (?:\*|\w+,[\w, ]+) FROM [^"%;]+;)/g } glob "$FindBin::RealBin/../../src/{*,*/*}/*.c";
 
 cmp_ok(scalar keys %queries, '>', 10, 'the source advises queries');
 is((MlcNode::run_script($t->node, 'postgres', $_))[2], '', "it runs: $_") for sort keys %queries;

@@ -105,8 +105,11 @@ $t->wait_armed;
 is(served($original), 'original', 'the copy does not take over while the original is stopped');
 is($t->purges, $purges, 'which has never been purged');
 
-is($copy->("SELECT mlcache.take_over('redis')"), 't', 'the copy is told to take over');
+my $advice = "SELECT substring(advice FROM 'SELECT .*') FROM mlcache.health() WHERE finding = '$finding'";
+
+is($copy->($copy->($advice)), 't', 'the copy takes over, as health() advises');
 is(served($copy), 'copy', 'and is served');
+is($copy->($advice), '', 'which ends the finding');
 like(refused($original), qr/belong to|is taking over/, 'the original is told');
 is(value($original), 'original', 'and reads its own row');
 $copy->('DROP SERVER redis');

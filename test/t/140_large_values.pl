@@ -81,6 +81,14 @@ for ([ 'maxmemory', '20mb', 0, 11000000 ], [ 'client-query-buffer-limit', '1mb',
 	new_relay();
 	is_left_out($bytes, qr/$name/, $name);
 	is($t->stat('errors'), 0, "$name: no connection is lost");
+	if ($name eq 'client-query-buffer-limit')
+	{
+		$redis->command(split ' ', $t->sql("SELECT substring(advice FROM 'CONFIG .*') FROM mlcache.health() WHERE subject = 'doc:1'"));
+		new_relay();
+		$t->sql("UPDATE doc SET body = repeat('y', $bytes) WHERE id = 1");
+		$t->wait_applied;
+		is(finding('doc:1'), '', "$name: after the advice, the row's next change ends the finding");
+	}
 	$redis->command('CONFIG', 'SET', $name, $afterwards);
 }
 ok((grep { "@{$_->[1]}" =~ /^op invalidate key doc:1 / }

@@ -112,5 +112,20 @@ $redis->command(@{ $cases[0][2] });
 $t->wait_log(qr/is connected/, $position);
 isnt($t->stat('state'), 'refusing', 'and it ends when the relay is back');
 
+# ---------- the advice about passwords ----------
+
+$t->sql('DROP USER MAPPING FOR PUBLIC SERVER redis');
+for my $case ([ '>one', 'CREATE USER' ], [ '>two', 'SET password' ], [ 'nopass', 'DROP password' ])
+{
+	my ($password, $words) = @$case;
+	my $advice;
+
+	$redis->command(qw(ACL SETUSER default resetpass), $password);
+	$redis->command(qw(CLIENT KILL USER), $_) for qw(app default);
+	$t->wait_for($words, sub { ($advice) = health('advice') =~ /(.*$words.*)/ });
+	$t->sql($advice =~ s/\.\.\./substr $password, 1/er);
+	$t->ok_soon(sub { health() !~ /server down|connections fail/ }, "$words ends the finding");
+}
+
 $t->stop;
 done_testing();

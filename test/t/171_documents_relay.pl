@@ -188,6 +188,10 @@ $t->wait_applied;
 is_deeply([ map { scalar cached($_) } 'page:8', 'page:20' ], [ undef, 'old' ], 'slow ways back cost only their own documents');
 like($t->sql("SELECT advice FROM mlcache.health() WHERE finding = 'slow way back' AND subject LIKE 'slow%'"),
 	qr/CREATE INDEX ON public.wide \(m\);/, 'health() names the missing index');
+my $indexes = "SELECT advice FROM mlcache.health() WHERE subject LIKE 'slow%' AND advice ~ '^CREATE INDEX'";
+
+$t->sql($t->sql($indexes));
+is($t->sql($indexes), '', 'which ends the finding');
 
 $t->stop;
 done_testing();

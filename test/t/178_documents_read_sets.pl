@@ -169,6 +169,8 @@ $t->sql("SELECT mlcache.get('orders:3:0')");
 is(cached('orders:3:0'), undef, 'nothing is cached while the watch is off');
 $t->sql($t->sql("SELECT advice FROM mlcache.health() WHERE subject = 'orders:{c}:{skip}' AND detail ~ 'not watched'"));
 is(left('UPDATE purchase SET total = 0 WHERE customer = 1', @pages), 'orders:2:0', 'health() tells how to mend that');
+is($t->sql("SELECT count(*) FROM mlcache.health() WHERE subject = 'orders:{c}:{skip}' AND detail ~ 'not watched'"),
+	0, 'which ends the finding');
 
 # So a document from before read sets is stored.
 is(attach("'old:{c}:{skip}', '$orders', capture => 'trigger'"), 'purchase all', 'a capture keeps the reach all');

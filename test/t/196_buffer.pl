@@ -145,7 +145,10 @@ $redis->command('CONFIG', 'SET', 'maxmemory-policy', 'allkeys-lru');
 $load->pause;
 is($load->offer('product:1', views => 1), 'unarmed', 'a Redis that may evict takes nothing');
 like($load->finding('write-back refused'), qr/allkeys/, '...and that is told');
-$redis->command('CONFIG', 'SET', 'maxmemory-policy', 'volatile-lru');
+my $advice = "SELECT substring(advice FROM 'CONFIG .*') FROM mlcache.health() WHERE finding = 'write-back refused'";
+
+$redis->command(split ' ', $t->sql($advice));
+$t->is_soon($advice, '', '...until its advice is followed');
 
 # ---------- another encoding, in the same Redis ----------
 

@@ -46,7 +46,9 @@ like($t->messages("SET ROLE stranger; SELECT mlcache.confirm('session:{id}')"), 
 $t->sql('TRUNCATE session');
 is(logins(), '', 'another purge takes the keys');
 $t->put(@logins);
-is($t->sql("SELECT mlcache.confirm('session:{id}')") . logins() . findings(), '10', 'and so does a confirmation');
+my ($confirm) = $t->sql("SELECT advice FROM mlcache.health() WHERE finding = 'rule not confirmed'") =~ /(SELECT .*)/;
+
+is($t->sql($confirm) . logins() . findings(), '10', 'and so does the confirmation that health() advises');
 $t->apply("SELECT mlcache.detach('session')");
 
 $t->put(@logins);

@@ -55,8 +55,7 @@ $t->exit_relay('relay-turn');
 $t->wait_armed('second');
 is($second->command('EXISTS', 'item:2'), 1, 'a new relay does not purge the second');
 
-$t->sql(q{ALTER SERVER second OPTIONS (ADD namespace 'second')});
-$t->is_soon($findings, 0, 'with a namespace each the finding is gone');
+$t->advice_ends('namespace used by two servers', qr/(ALTER SERVER.*?;)/);
 $t->is_soon($states, 'redis armed, second armed', 'and both are armed');
 is_current($_, "$_ is current then") for 'item:1', 'only:1';
 
