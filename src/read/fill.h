@@ -28,7 +28,7 @@ extern bool mlc_fill_was_taken(const MlcReply *reply);
  * Loads the reads that are not done, and fills Redis where there is a lease.  Returns how many it has
  * got through.  It stops long before the leases run out, and the rest is then to be asked for again.
  */
-extern int	mlc_fill_reads(MlcRead *reads, int n, const char *token, bool own_snapshot, uint64 rules_seen);
+extern int	mlc_fill_reads(MlcRead *reads, int total, const char *token, bool own_snapshot, uint64 rules_seen);
 
 /* Fills L1 with what Redis has given or accepted. */
 extern void mlc_fill_l1(MlcRead *read);
