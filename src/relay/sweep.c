@@ -46,7 +46,7 @@
 static struct
 {
 	bool		under_way;
-	uint64		connections;	/* mlc_target_connections when it began */
+	uint64		connections;	/* mlc_target_connections at its last step */
 	uint64		goal;			/* what was asked for when it began */
 	TimestampTz began;
 	bool		complete;		/* no server was left out */
@@ -209,6 +209,21 @@ finish_scan(TimestampTz now)
 		done = sweep.goal;
 }
 
+/* Only a target with a new connection begins again, so one that is down holds up no other. */
+static void
+notice_connections(void)
+{
+	foreach_ptr(MlcTarget, target, mlc_targets)
+	{
+		if (target->connection > sweep.connections)
+			memset(&sweep.cursor[target->number], 0, sizeof(MlcCursor));
+	}
+	sweep.connections = mlc_target_connections;
+
+	/* Marks may have moved to a master that has been scanned. */
+	sweep.complete = false;
+}
+
 static void
 continue_scan(TimestampTz now)
 {
@@ -250,7 +265,7 @@ mlc_sweep_run(bool strong)
 		next_at = Min(next_at, TimestampTzPlusMilliseconds(now, PAUSE));
 	}
 	if (sweep.under_way && sweep.connections != mlc_target_connections)
-		sweep.under_way = false;	/* other targets now: once more */
+		notice_connections();
 	if (sweep.under_way)
 		continue_scan(now);
 	else if ((done != asked || mlc_segment_is_prepared(mlc_relay)) &&
