@@ -389,6 +389,8 @@ progress_of_redis(XLogRecPtr sent)
 
 	foreach_ptr(MlcTarget, target, mlc_targets)
 	{
+		if (target->tenure->emptied)
+			continue;
 		if (mlc_target_is_live(target))
 			redis.applied = Min(redis.applied, mlc_frontier_shown(target));
 		else if (target->state == MLC_TARGET_GIVEN_UP || mlc_target_is_emptying(target))

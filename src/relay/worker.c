@@ -113,8 +113,8 @@ retire(uint32 generation)
 	ConditionVariableBroadcast(&mlc_relay->progress);
 
 	mlc_flow_finish();
-	mlc_edge_retire(mlc_feed_sent().lsn);
 	mlc_upkeep_retire();
+	mlc_edge_retire(mlc_feed_sent().lsn);
 	mlc_slot_drop();
 	MLC_FAULT("relay-retired");
 	return true;
@@ -169,9 +169,10 @@ end_after_error(void)
 /*
  * The last rule went.  Its purge is still to be delivered; a server that is
  * away or paused is waited for a while, but not while the slot fills the disk.
+ * The commit that dropped it ends at or before end.
  */
 static bool
-may_retire(void)
+may_retire(XLogRecPtr end)
 {
 	static TimestampTz alone_since = 0;
 	TimestampTz now = GetCurrentTimestamp();
@@ -182,8 +183,7 @@ may_retire(void)
 	if (mlc_target_any_live())
 	{
 		alone_since = 0;
-		return mlc_slot_read_up_to() >= mlc_wal_insert_end() &&
-			!mlc_flow_in_flight();
+		return mlc_slot_read_up_to() >= end && !mlc_flow_in_flight();
 	}
 	if (alone_since == 0)
 		alone_since = now;
@@ -195,18 +195,24 @@ static bool
 keep_rules(void)
 {
 	static uint32 loaded = 0;
+	static XLogRecPtr rules_end = InvalidXLogRecPtr;	/* once they are gone */
 	uint32		generation = pg_atomic_read_u32(&mlc_relay->generation);
+	bool		was_asked = generation != loaded;
 
-	if (!mlc_catalogs_have_changed() && generation == loaded)
+	if (!mlc_catalogs_have_changed() && !was_asked && rules_end == InvalidXLogRecPtr)
 		return true;
 	loaded = generation;
 	has_rules = mlc_upkeep_load();
 	if (has_rules)
+	{
+		rules_end = InvalidXLogRecPtr;
 		return true;
-	if (may_retire() && retire(generation))
-		return false;
-	loaded = generation - 1;
-	return true;
+	}
+
+	/* The end of WAL itself would never be reached under load. */
+	if (was_asked || rules_end == InvalidXLogRecPtr)
+		rules_end = mlc_wal_insert_end();
+	return !(may_retire(rules_end) && retire(generation));
 }
 
 /* ---- the process ---- */

@@ -8,7 +8,7 @@ import psycopg2
 
 from apis import EVERYTHING
 from cdns import Cdn
-from world import applied, change, commit, configure, finds, kill_relay, sql, stat, until
+from world import applied, change, commit, configure, finds, kill_relay, relay, sql, stat, until
 
 
 class Late(Cdn, unittest.TestCase):
@@ -118,3 +118,11 @@ class Late(Cdn, unittest.TestCase):
             self.account.calls.clear()
         self.assert_comes("model:2")
         self.assert_comes("model:3")
+
+    def test_the_last_rule_deletes(self) -> None:
+        self.prepare("""SELECT mlcache.attach('maker', 'maker:{id}', action => 'delete'),
+            mlcache.detach('product')""")
+        self.addCleanup(sql, "SELECT mlcache.attach('product', 'product:{id}')")
+        sql("SELECT mlcache.detach('maker')")
+        until("no relay", lambda: not relay())
+        self.assertIn("maker:1", self.purged())

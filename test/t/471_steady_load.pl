@@ -13,8 +13,8 @@ my $far = MlcFar->new($t->redis, 0);
 
 sub keep_writing
 {
-	my ($table) = @_;
-	my $loop = "DO \$\$ BEGIN WHILE EXISTS (TABLE go_on) LOOP UPDATE $table SET n = n + 1; COMMIT;"
+	my ($table, $then) = @_;
+	my $loop = "DO \$\$ BEGIN WHILE EXISTS (TABLE go_on) LOOP UPDATE $table SET n = n + 1; $then;"
 	  . ' PERFORM pg_sleep(0.01); END LOOP; END $$';
 
 	return IPC::Run::start([ 'psql', '-Xq', '-d', $t->node->connstr('postgres'), '-c', $loop ]);
@@ -30,7 +30,6 @@ CREATE TABLE ruled (id int PRIMARY KEY, n int);
 CREATE TABLE account (LIKE ruled INCLUDING ALL);
 INSERT INTO ruled VALUES (1, 0);
 SELECT mlcache.attach('ruled', 'ruled:{id}');
-SELECT mlcache.attach('account', 'account:{id}', consistency => 'strong');
 SQL
 
 my $overdue = q{SELECT count(*) FROM mlcache.health() WHERE finding = 'deletion overdue'};
@@ -66,16 +65,27 @@ is_deeply($large->command('KEYS', 'ruled:*'), [], 'that purge misses nothing');
 is($large->command('GET', 'meanwhile'), 'new', 'and the server gets the changes of that time');
 $t->sql('DROP SERVER second');
 
+# No earlier, since the relay waits for each step of a sweep, which a paused Redis never answers.
+$t->apply("SELECT mlcache.attach('account', 'account:{id}', consistency => 'strong')");
 $far->set_trip(100);
-my @writers = keep_writing('unruled');
+my @writers = keep_writing('unruled', 'COMMIT');
 
 $t->loses_late_set('while only progress is published');
 
-push @writers, keep_writing('ruled');
+push @writers, keep_writing('ruled', 'COMMIT');
 $t->sql("BEGIN; INSERT INTO account VALUES (1, 0); PREPARE TRANSACTION 'marked'");
 is($t->look_up('account:1'), 'quarantined', 'a prepared transaction leaves its mark');
+
+# Each attempt to reach this server falls into a sweep.
+$t->set_relay_conf('mlcache.reconnect_max = 10ms');
+$large->stop;
+$t->sql("CREATE SERVER stopped FOREIGN DATA WRAPPER mlcache OPTIONS (url '@{[ $large->url ]}')");
+$t->wait_state('down', 'stopped');
 $t->sql("COMMIT PREPARED 'marked'");
 $t->is_soon(sub { $t->look_up('account:1') }, 'lease', 'which is swept between batches');
+$t->ok_soon(sub { $t->count_log(qr/ended 1 marks/) }, 'the sweep ends although another server is down');
+$t->sql('DROP SERVER stopped');
+$t->apply("SELECT mlcache.invalidate('fence')");
 
 my $position = $t->log_position;
 
@@ -85,5 +95,18 @@ is($t->count_log(qr/out of reach/, $position), 0, 'and enable() is not logged as
 
 $t->sql('DELETE FROM go_on');
 $_->finish for @writers;
+$far->set_trip(0);
+
+# One long transaction always has WAL that is not flushed.
+$t->sql('INSERT INTO go_on VALUES (1)');
+my $import = keep_writing('unruled', 'NULL');
+my $turn = $t->hold('relay-turn');
+
+$t->wait_held('relay-turn');
+$t->sql("SELECT mlcache.detach('$_')") for qw(page account ruled);
+$turn->quit;
+$t->is_soon(sub { $t->slot('active') }, '', 'without rules the relay drops its slot, while WAL is written');
+$t->sql('DELETE FROM go_on');
+$import->finish;
 $t->stop;
 done_testing();
