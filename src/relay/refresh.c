@@ -15,6 +15,7 @@
 #include "base/list.h"
 #include "base/wal.h"
 #include "common/hashfn.h"
+#include "deliver/aside.h"
 #include "deliver/destination.h"
 #include "lib/ilist.h"
 #include "relay/refresh.h"
@@ -30,6 +31,7 @@ typedef struct Wish
 	uint64		hash;			/* hash key: one wish a key */
 	dlist_node	node;			/* in a queue, */
 	bool		queued;			/* if this is set; it may be posted too */
+	bool		postponed;		/* it is in the queue of that name */
 	bool		replica;		/* of a rule that keeps every row cached */
 	int32		rule;
 	uint32		keylen;
@@ -45,6 +47,9 @@ static HTAB *wishes = NULL;
  */
 static dlist_head replicas = DLIST_STATIC_INIT(replicas);
 static dlist_head others = DLIST_STATIC_INIT(others);
+
+/* Replicas that were loaded while some live target gave no leases, and wait for that one. */
+static dlist_head postponed = DLIST_STATIC_INIT(postponed);
 static int	nreplicas = 0;		/* wishes for replicas, posted or not */
 
 /* The end of WAL after replicas were last loaded: any, and by hash of the key. */
@@ -53,6 +58,7 @@ static XLogRecPtr reloads[4096];
 
 static Wish *posted[MLC_RELOADS_MAX];
 static int	nposted = 0;
+static bool posted_to_all = true;	/* no live target was left out */
 static int	post_next = 1;		/* how many to post */
 
 /* Tells audits whether a replica that is missing may be on its way. */
@@ -124,6 +130,7 @@ enqueue(Wish *wish, dlist_head *queue, bool first)
 	else
 		dlist_push_tail(queue, &wish->node);
 	wish->queued = true;
+	wish->postponed = queue == &postponed;
 }
 
 static void
@@ -155,7 +162,7 @@ add_wish(const MlcBatchEvent *event)
 		wish->replica = true;
 		nreplicas++;
 	}
-	else if (wish->queued)
+	else if (wish->queued && !wish->postponed)
 		return;
 	enqueue(wish, queue_of(wish), false);
 }
@@ -198,6 +205,8 @@ take_back(const MlcReloads *mailbox)
 			enqueue(wish, queue_of(wish), true);
 		else if (mailbox->keys[i].outcome == MLC_RELOAD_AGAIN)
 			enqueue(wish, &others, false);
+		else if (wish->replica && !wish->queued && !posted_to_all)
+			enqueue(wish, &postponed, false);
 		if (wish->queued)
 			continue;
 		nreplicas -= wish->replica;
@@ -207,6 +216,18 @@ take_back(const MlcReloads *mailbox)
 	post_next = tried < nposted ? Max(tried, 1) : Min(Max(post_next, 2 * tried), MLC_RELOADS_MAX);
 	nposted = 0;
 	tell();
+}
+
+static bool
+all_give_leases(void)
+{
+	return !mlc_target_any(MLC_TARGET_CATCHUP) && !mlc_aside_any(mlc_targets);
+}
+
+static bool
+may_resume(void)
+{
+	return !dlist_is_empty(&postponed) && all_give_leases();
 }
 
 static void
@@ -248,6 +269,7 @@ post(MlcReloads *mailbox)
 	}
 	mailbox->nkeys = nposted;
 	list_servers(mailbox);
+	posted_to_all = all_give_leases();
 	mlc_reloads_post(mlc_relay);
 }
 
@@ -262,7 +284,7 @@ has_keys_to_post(void)
 bool
 mlc_refresh_is_due(void)
 {
-	return (nposted > 0 || has_keys_to_post()) && !mlc_reloads_are_posted(mlc_relay);
+	return (nposted > 0 || has_keys_to_post() || may_resume()) && !mlc_reloads_are_posted(mlc_relay);
 }
 
 void
@@ -272,6 +294,8 @@ mlc_refresh_run(void)
 		return;
 	if (nposted > 0)
 		take_back(mlc_reloads_of(mlc_relay));
+	while (may_resume())
+		enqueue(dlist_head_element(Wish, node, &postponed), &others, false);
 	if (has_keys_to_post())
 		post(mlc_reloads_of(mlc_relay));
 }
