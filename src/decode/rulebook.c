@@ -146,6 +146,10 @@ mlc_rulebook_enter(const MlcRule *rule)
 	entry = palloc0(sizeof(MlcRelayRule));
 	entry->id = rule->id;
 	entry->servers = mlc_rulebook_servers_of(rule);
+
+	/* Only a load finds its fetch_server. */
+	if (rule->tag && entry->servers != NIL)
+		mlc_rulebook_is_outdated = true;
 	known->copies = lcons(entry, known->copies);
 	all = lappend(all, entry);
 	if (rule->id != MLC_RULE_FREE && rule->tag == NULL && !mlc_rule_is_source(rule))

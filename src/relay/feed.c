@@ -31,6 +31,7 @@
 #include "relay/readers.h"
 #include "relay/readsets.h"
 #include "relay/round.h"
+#include "relay/upkeep.h"
 #include "shm/delivery.h"
 #include "storage/procarray.h"
 #include "utils/memutils.h"
@@ -368,17 +369,6 @@ mlc_feed_may_overlap(void)
 	return true;
 }
 
-static void
-read_servers_of_rules(void)
-{
-	mlc_catalogs_forget();
-	mlc_catalogs_begin();
-	mlc_rule_look_at_present();
-	mlc_rulebook_load(OidIsValid(mlc_rule_relid()) ? mlc_rule_every() : NIL);
-	mlc_catalogs_end();
-	mlc_catalogs_forget();
-}
-
 bool
 mlc_feed_dispatch(void)
 {
@@ -388,7 +378,7 @@ mlc_feed_dispatch(void)
 		return false;
 	mlc_intake_advance();
 	if (mlc_rulebook_is_outdated)
-		read_servers_of_rules();
+		mlc_upkeep_load_rules();
 	mlc_readsets_advance();
 	mlc_round_run(batch);
 

@@ -239,6 +239,22 @@ mlc_upkeep_load(void)
 }
 
 void
+mlc_upkeep_load_rules(void)
+{
+	List	   *rules;
+
+	mlc_catalogs_forget();
+	mlc_catalogs_begin();
+	mlc_rule_look_at_present();
+	rules = OidIsValid(mlc_rule_relid()) ? mlc_rule_every() : NIL;
+	mlc_rulebook_load(rules);
+	if (rules != NIL)
+		send_tags_to_first_server(rules);
+	mlc_catalogs_end();
+	mlc_catalogs_forget();
+}
+
+void
 mlc_upkeep_load_servers(void)
 {
 	mlc_catalogs_begin();

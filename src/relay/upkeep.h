@@ -17,6 +17,9 @@ extern const MlcDestinationKind *mlc_upkeep_kind_of(const MlcServer *server);
 /* Reads rules and servers.  False: there are no rules, or the extension is gone. */
 extern bool mlc_upkeep_load(void);
 
+/* Only where the events of each rule go.  The destinations stay as they are. */
+extern void mlc_upkeep_load_rules(void);
+
 /* Only what it takes to claim the Redis servers, for a worker that delivers nothing. */
 extern void mlc_upkeep_load_servers(void);
 

@@ -67,6 +67,28 @@ for my $key (qw(fresh:1 copy:1))
 	$t->is_soon(sub { holders($key) }, '1 0', "the rule of $key does not keep invalidate() from the other server");
 }
 
+# ---------- a row that is loaded while only one server is armed ----------
+
+apply(<<'SQL');
+CREATE TABLE wide (id int PRIMARY KEY, n int, big text);
+ALTER TABLE wide ALTER big SET STORAGE EXTERNAL;
+CREATE TABLE account (id int PRIMARY KEY);
+SELECT mlcache.attach('wide', 'wide:{id}', action => 'replicate');
+SELECT mlcache.attach('account', 'account:{id}', consistency => 'strong');
+SQL
+apply("INSERT INTO wide VALUES (1, 0, repeat('x', 10000))");
+$t->sql("BEGIN; INSERT INTO account VALUES (1); PREPARE TRANSACTION 'unarmed'");
+$t->redis->command('FUNCTION', 'FLUSH');
+$t->wait_state('catch-up');
+for my $n (1, 2)
+{
+	$t->sql("UPDATE wide SET n = $n");
+	$t->ok_soon(sub { ($other->command('GET', 'wide:1') // '') =~ /"n":$n/ }, "the armed server gets change $n of a wide row");
+}
+$t->sql("COMMIT PREPARED 'unarmed'");
+$t->ok_soon(sub { ($t->redis->command('GET', 'wide:1') // '') =~ /"n":2/ }, 'and the other once it is armed');
+apply('DROP TABLE wide, account');
+
 # ---------- a renamed server ----------
 
 my $findings = q{SELECT subject FROM mlcache.health() WHERE finding = 'rule without its server'};
@@ -120,6 +142,18 @@ apply($change);
 $t->wait_for('a hit', sub { $t->sql("$fetch, (mlcache.last_read()).source") =~ /L[12]/ });
 apply($change);
 is($t->sql($fetch), $t->sql('SELECT n FROM item'), 'a tag reaches the server of fetch(), which its rule does not name');
+
+my $turn = $t->hold('relay-turn');
+
+$t->wait_held('relay-turn');
+$t->sql("SELECT mlcache.attach('item', tag => 'recent', servers => '{redis2}')");
+$fetch =~ s/sum|shared/recent/g;
+$t->ok_soon(sub { $t->sql("$fetch, (mlcache.last_read()).source") =~ /L[12]/ }, 'a hit before the relay knows the rule of its tag');
+$t->sql($change);
+$turn->quit;
+$t->wait_applied;
+is($t->sql($fetch), $t->sql('SELECT n FROM item'), 'is invalidated all the same');
+
 for ([ "SET ROLE stranger; SELECT mlcache.set_servers('own:{id}', NULL)", qr/must be owner/ ],
 	[ "SELECT mlcache.set_servers('shared', NULL)", qr/different servers/ ],
 	[ "SELECT mlcache.set_servers('none', NULL)", qr/no cache rule/ ],
