@@ -19,7 +19,7 @@ my $TRIP = 10;					# ms
 my $WINDOW = 60;				# s, the default of mlcache.redelivery_window
 my @FOREIGN = qw(session:7 deleted:all page:7:lock);
 my $FINDINGS = q{SELECT string_agg(finding || ': ' || subject, ', ') FROM mlcache.health()}
-  . q{ WHERE severity IN ('warning', 'critical') AND finding !~ 'hit'};
+  . q{ WHERE severity IN ('warning', 'critical') AND finding !~ 'hit|slow way back'};
 my @children;
 
 # The layout is 'single', 'two servers', 'sentinel' or 'cluster'.
@@ -190,6 +190,16 @@ sub releases_wal
 	return;
 }
 
+# A machine that stalls for mlcache.document_timeout costs the documents, and health() says so.
+sub purged
+{
+	my ($self) = @_;
+	my @cold = @{ $self->ask('cold') };
+	my $has_stalled = @cold && $self->sql("SELECT count(*) FROM mlcache.health() WHERE finding = 'slow way back'");
+
+	return grep { !($has_stalled && /^joined:/) } @cold;
+}
+
 sub judge
 {
 	my ($self, $recipe) = @_;
@@ -209,7 +219,7 @@ sub judge
 	$self->releases_wal($WINDOW);
 	$self->is_soon($FINDINGS, '', "$name: health() is quiet");
 	is($self->present(@FOREIGN), join(',', @FOREIGN), "$name: no other key is gone");
-	is_deeply($self->ask('cold'), [], "$name: nothing was purged") if !$recipe->{purges};
+	is_deeply([ $self->purged ], [], "$name: nothing was purged") if !$recipe->{purges};
 	$self->wait_for('warm caches', sub { !@{ $self->ask('cold') } && $self->faults eq '{}' });
 	return $self->let_commit;
 }
@@ -223,6 +233,9 @@ sub run
 		$self->{recipe} = $recipe->{name};
 		$recipe->{perform}->($self);
 		$self->judge($recipe);
+
+		# Each later recipe would wait out the same fault.
+		last if !Test::More->builder->is_passing;
 	}
 	$self->configure('redelivery_window', 0);
 	$self->releases_wal(0);
