@@ -30,6 +30,7 @@
 #include "near/holds.h"
 #include "near/standby.h"
 #include "recording/recheck/ring.h"
+#include "redis/claim.h"
 #include "redis/hosts.h"
 #include "remote/upstream.h"
 #include "report/report.h"
@@ -99,6 +100,7 @@ _PG_init(void)
 	mlc_pause_init();
 	mlc_taken_init();
 	mlc_hosts_init();
+	mlc_claim_init();
 	mlc_progress_init();
 	mlc_consistency_init();
 	mlc_directory_init();

@@ -67,6 +67,22 @@
 
 /* ---- who we are ---- */
 
+static char host_at_start[256] = "";
+
+const char *
+mlc_claim_host(void)
+{
+	if (host_at_start[0] == '\0')
+		(void) gethostname(host_at_start, sizeof(host_at_start) - 1);
+	return host_at_start;
+}
+
+void
+mlc_claim_init(void)
+{
+	(void) mlc_claim_host();
+}
+
 /*
  * A copy of the files has other inodes.  A snapshot of the disk has the same,
  * but runs on another host, in another directory or on another port.
@@ -75,17 +91,16 @@ const char *
 mlc_claim_holder(void)
 {
 	static char holder[HOLDER_LEN + 1] = "";
-	char		host[256] = "";
 	struct stat file;
 	char	   *site;
 
 	if (holder[0] != '\0')
 		return holder;
-	if (stat("PG_VERSION", &file) != 0 || gethostname(host, sizeof(host) - 1) != 0)
+	if (stat("PG_VERSION", &file) != 0)
 		ereport(ERROR,
 				(errcode_for_file_access(),
 				 errmsg("could not identify this data directory: %m")));
-	site = psprintf("%s:%d:%s", host, PostPortNumber, DataDir);
+	site = psprintf("%s:%d:%s", mlc_claim_host(), PostPortNumber, DataDir);
 	snprintf(holder, sizeof(holder), "%016llx-%08x-%08x-%016llx",
 			 (unsigned long long) GetSystemIdentifier(), MyDatabaseId,
 			 (uint32) file.st_ino,

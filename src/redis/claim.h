@@ -74,6 +74,12 @@ typedef enum MlcHolding
 	MLC_HELD_BY_US
 } MlcHolding;
 
+/* From _PG_init. */
+extern void mlc_claim_init(void);
+
+/* The machine's name at the start of the server.  All processes agree on it, even after a rename. */
+extern const char *mlc_claim_host(void);
+
 /* The name of this database among holders; no copy of it has the same. */
 extern const char *mlc_claim_holder(void);
 

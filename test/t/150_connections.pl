@@ -49,6 +49,10 @@ ok(client(), 'the connection of a session has a name, which takes no right');
 like($redis->command('CLIENT', 'LIST'), qr/ name=mlcache:relay:@{[ $t->ns ]}:\d+ /, 'so has that of the relay');
 is(scalar @{ $redis->command('ACL', 'LOG') }, 0, 'nothing was denied');
 
+append_to_file("$names/host", 'renamed');
+is($redis->command('FCALL', 'mlc_holds', 0, $t->ns, $t->sql('SELECT mlcache.claim_prefix()')), 1,
+	'Redis knows a new session as the holder after the machine was renamed');
+
 # ---------- lost connections ----------
 
 for my $case ([ 'a strong commit', $write, '' ], [ 'a read', $read, 'L2' ], [ 'a lock', $lock, 't' ])

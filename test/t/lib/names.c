@@ -6,6 +6,7 @@
  * The address of a name is the content of the file of that name in the
  * directory $MLC_NAMES.  A lookup hangs while that file is empty, and fails if
  * there is none.  Every lookup adds the name to the file "asked" there.
+ * The file "host", if there is one, has the name of this machine.
  *
  *-------------------------------------------------------------------------
  */
@@ -54,4 +55,18 @@ getaddrinfo(const char *name, const char *service, const struct addrinfo *hints,
 		usleep(20000);
 	}
 	return EAI_NONAME;
+}
+
+int
+gethostname(char *name, size_t size)
+{
+	__typeof__(gethostname) * real = dlsym(RTLD_NEXT, "gethostname");
+	FILE	   *file = open_file("host", "r");
+	int			result;
+
+	if (file == NULL)
+		return real(name, size);
+	result = fgets(name, (int) size, file) ? 0 : -1;
+	fclose(file);
+	return result;
 }
