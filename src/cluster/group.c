@@ -122,6 +122,7 @@ queue_share(MlcTarget *target, MlcBatch *batch)
 			mlc_map_owns(target, mlc_map_hash_slot(event)))
 			share = lappend(share, event);
 	}
+	mlc_map_check_coverage(target);
 	mlc_bulk_begin_batch(target);
 	return mlc_send_queue(target, share, NIL);
 }
@@ -173,12 +174,6 @@ send_batch(MlcDestination *destination, MlcBatch *batch)
 
 /* ---- when all replies are in ---- */
 
-static void
-fail_batch(MlcGroup *group)
-{
-	group->failed = group->destination.unsure = group->destination.needs_rewind = true;
-}
-
 /*
  * A key may move past the scans of both its masters.  To do so twice, its hash slot
  * must have arrived and left again, which the map would show.
@@ -197,7 +192,7 @@ may_have_passed(MlcGroup *group)
 	map = mlc_map_ask(group, &error);
 	moved = map && mlc_map_take(group, map);
 	if (map == NULL || group->destination.unsure)
-		fail_batch(group);
+		mlc_map_fail_batch(group);
 	return moved && !group->failed && group->rounds < MOST_ROUNDS;
 }
 
@@ -253,7 +248,7 @@ poll_batch(MlcDestination *destination)
 	if (scan_again(group))
 		return false;
 	if (!mlc_detour_deliver(group))
-		fail_batch(group);
+		mlc_map_fail_batch(group);
 	group->batch = NULL;
 	return destination->server->stream == 0 || !send_stream(destination, batch);
 }

@@ -131,17 +131,52 @@ read_news(MlcTarget *target, MlcReply *reply, void *arg)
 }
 
 static void
+queue_question(MlcTarget *target, MlcReader reader)
+{
+	MlcCall    *call = mlc_call_plain("CLUSTER", NULL);
+
+	mlc_command_add_cstr(&call->cmd, "SLOTS");
+	mlc_pipeline_ask(target, call, reader, mlc_master(target)->group);
+}
+
+/* Only a master's word about itself counts, since the others hear of it seconds later. */
+static bool
+read_coverage(MlcTarget *target, MlcReply *reply, void *arg)
+{
+	MlcGroup   *group = arg;
+	char	   *error;
+	MlcClusterMap *map = make_map(group, target->conn, reply, &error);
+	int			node = find_node(map, &mlc_master(target)->address);
+
+	for (int hash_slot = 0; node >= 0 && hash_slot < MLC_SLOTS; hash_slot++)
+	{
+		if (group->map->owner[hash_slot] == MLC_NO_NODE && map->owner[hash_slot] == node)
+			mlc_map_fail_batch(group);
+	}
+	replace_map(&map, NULL);
+	return true;
+}
+
+void
+mlc_map_check_coverage(MlcTarget *target)
+{
+	MlcClusterMap *map = mlc_master(target)->group->map;
+	int			covered = 0;
+
+	for (int node = 0; node < map->nnodes; node++)
+		covered += map->nodes[node].nslots;
+	if (covered < MLC_SLOTS)
+		queue_question(target, read_coverage);
+}
+
+static void
 ask_for_news(MlcGroup *group)
 {
 	foreach_ptr(MlcTarget, target, group->destination.targets)
 	{
-		MlcCall    *call;
-
 		if (!mlc_target_is_reached(target))
 			continue;
-		call = mlc_call_plain("CLUSTER", NULL);
-		mlc_command_add_cstr(&call->cmd, "SLOTS");
-		mlc_pipeline_ask(target, call, read_news, group);
+		queue_question(target, read_news);
 		(void) mlc_pipeline_push(target);
 		return;
 	}

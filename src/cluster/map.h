@@ -73,6 +73,19 @@ mlc_map_hash_slot(MlcBatchEvent *event)
 	return event->route;
 }
 
+/* The batch in flight is to come again, under a new map. */
+static inline void
+mlc_map_fail_batch(MlcGroup *group)
+{
+	group->failed = group->destination.unsure = group->destination.needs_rewind = true;
+}
+
+/*
+ * Events of a hash slot without a master go nowhere.  So if the map has such hash slots, this
+ * queues a question that fails the batch if the target has taken one of them since.
+ */
+extern void mlc_map_check_coverage(MlcTarget *target);
+
 extern bool mlc_map_holds(MlcTarget *target, const char *key, uint32 keylen);
 
 /* A master that has nothing in flight, or NULL. */

@@ -61,5 +61,27 @@ for my $case ([ free => "SELECT mlcache.invalidate_tag('tag')" ], [ free => "SEL
 	is($master->command('GET', $key), undef, 'and removes the copy when the cluster is back');
 }
 
+# Without full coverage the cluster stays up.  The hash slot gets its master before the relay hears of it.
+{
+	my $slot = $t->redis->slot('item:1');
+
+	$t->wait_for('a copy', sub { $t->sql("SELECT mlcache.get('item:1')"); $master->command('EXISTS', 'item:1') });
+	$master->command('CONFIG', 'SET', 'cluster-require-full-coverage', 'no');
+	$master->command('CLUSTER', 'DELSLOTS', $slot);
+	$master->command('CONFIG', 'RESETSTAT');
+	$t->wait_for('the relay to have that map',
+		sub { $master->command('INFO', 'commandstats') =~ /cmdstat_cluster\|slots:calls=(\d+)/ && $1 > 2 });
+	$t->sql('INSERT INTO item VALUES (2, 0)');
+	$t->wait_applied;
+
+	my $before = $t->hold('relay-before-applying');
+	$t->sql('UPDATE item SET n = 2');
+	$t->wait_held('relay-before-applying');
+	$master->command('CLUSTER', 'ADDSLOTS', $slot);
+	$before->quit;
+	$t->wait_applied;
+	is($master->command('GET', 'item:1'), undef, 'a change reaches a hash slot that had no master on the map');
+}
+
 $t->stop;
 done_testing();
