@@ -32,6 +32,7 @@
 #include "pgstat.h"
 #include "postmaster/postmaster.h"
 #include "redis/calls_near.h"
+#include "redis/endpoint.h"
 #include "redis/server.h"
 #include "shm/grants.h"
 #include "storage/ipc.h"
@@ -158,6 +159,31 @@ read_server(void)
 	if (now == NULL || (server && strcmp(now->fingerprint, server->fingerprint) != 0))
 		start_over();
 	return now;
+}
+
+/* The process that the connection leads to, or 0. */
+static uint64
+process_of(MlcConn *conn)
+{
+	return mlc_endpoint_answer(mlc_call_ask(conn, mlc_endpoint_question()));
+}
+
+/* May our master have been replaced?  It would go on answering, but never give a hold. */
+static bool
+may_be_replaced(void)
+{
+	MlcConn    *probe;
+	uint64		process;
+
+	if (server->options.sentinel)
+		return mlc_clock_ms() > standby->state.hope_until;
+	if (mlc_clock_boot_ms() < held_until)
+		return false;
+	probe = mlc_conn_create(CurrentMemoryContext, &server->options);
+	mlc_conn_set_role(probe, "probe");
+	process = mlc_conn_open(probe) ? process_of(probe) : 0;
+	mlc_conn_close(probe);
+	return process != 0 && process != process_of(calls);
 }
 
 static WaitEventSet *
@@ -307,7 +333,7 @@ mlc_follower_main(Datum arg)
 {
 	char		host[48] = "";
 	char	   *name;
-	int64		looked_at = 0;
+	int64		looked_at = mlc_clock_ms();
 	WaitEventSet *set;
 	WaitEvent	event;
 
@@ -338,9 +364,7 @@ mlc_follower_main(Datum arg)
 		{
 			looked_at = mlc_clock_ms();
 			(void) read_server();
-
-			/* It may be with a master that has been replaced. */
-			if (looked_at > standby->state.hope_until && server->options.sentinel)
+			if (may_be_replaced())
 				start_over();
 		}
 		(void) WaitEventSetWait(set, time_to_sleep(), &event, 1, PG_WAIT_EXTENSION);

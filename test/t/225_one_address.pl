@@ -10,7 +10,8 @@ use MlcTest;
 use Test::More;
 
 my $port = MlcRedis::free_port();
-my $t = MlcTest->new('address', bare => 1, redis => [ '--bind', '127.0.0.1', '--port', $port ]);
+my $t = MlcTest->new('address', bare => 1, conf => 'mlcache.hold_time = 0',
+	redis => [ '--bind', '127.0.0.1', '--port', $port ]);
 my $address = $t->redis->socket . '.address';
 my ($in, $out) = ('', '');
 my $proxy = IPC::Run::start(
@@ -36,6 +37,7 @@ SQL
 my $session = MlcSession->new($t);
 
 sub ask { return $_[0]->command('FCALL', 'mlc_get', 1, 's:1', 'look', 1, $t->ns)->[0] }
+sub has_follower { return $_[0]->command('INFO', 'commandstats') =~ /cmdstat_subscribe:/ }
 sub read_n { return $_[0]->ask("SELECT mlcache.get('s:1')::json->>'n'") }
 sub cache { $t->wait_for('a copy', sub { $t->wait_published; read_n($session); $t->fill_key('s:1') eq 'hit' }) }
 
@@ -58,10 +60,10 @@ $t->wait_for('replication', sub { $replica->try('EXISTS', 's:1') eq '1' });
 $t->node->backup('standby');
 my $standby = PostgreSQL::Test::Cluster->new('standby');
 $standby->init_from_backup($t->node, 'standby', has_streaming => 1);
-$standby->append_conf('postgresql.conf', 'mlcache.hold_time = 0');
 $standby->start;
 my $remote = MlcSession->new(bless { node => $standby }, 'MlcTest');
 is(read_n($remote), 0, 'a session of a standby reads from the old master');
+$t->wait_for('its follower', sub { has_follower($t->redis) });
 
 my $position = $t->log_position;
 $replica->command('REPLICAOF', 'NO', 'ONE');
@@ -74,6 +76,8 @@ my $pid = $session->ask('SELECT pg_backend_pid()');
 like($replica->command('CLIENT', 'LIST'), qr/mlcache:session:db\d+:$pid /, 'an old session commits on the new master');
 cache();
 ok($t->comes_true('a hit on the standby', sub { read_n($remote) eq '1' }), 'the session of the standby follows');
+ok($t->comes_true('a new follower', sub { read_n($remote); has_follower($replica) }),
+	'and so does a follower that had no hold to lose');
 $remote->quit;
 $standby->stop;
 
