@@ -147,6 +147,17 @@ class Claims(LibraryTest):
         self.assertEqual(self.dump(), {})
         self.assertEqual(self.claim(visit="v2"), 1)
 
+    def test_the_rules_of_a_namespace_go_with_it(self):
+        for ns in "left", "lost", "moved":
+            self.claim(ns=ns, visit=ns)
+            self.fcall("mlc_shape", [], ns, 1, ns + ":", "id", "integer", 0, "")
+        self.fcall("mlc_leave", [], "left", "left", "finish")
+        self.claim(losers="lost")
+        # As after a move to another numbered database: the old state, and a new claim.
+        self.r.hset("mlc:state:moved", "visit", "former")
+        self.assertEqual(self.fcall("mlc_leave", [], "moved", "former", "finish"), 1)
+        self.assertEqual(self.fcall("mlc_look", [], "db")[2:], ["moved:"])
+
     def test_leave_spares_a_later_visit(self):
         self.claim(visit="v2")
         self.assertEqual(self.leave("finish"), 0)

@@ -321,6 +321,11 @@ do
 		end
 	end
 
+	-- For a namespace that has lost its claim.  Its shapes would slow down the hits of all others.
+	function keyspace.forget(ns)
+		known[ns] = nil
+	end
+
 	-- 0 keys; ns, rule...: forgets the shapes of all other rules.
 	local function mlc_keep_shapes(keys, args)
 		need_keys(keys, 0, 0)

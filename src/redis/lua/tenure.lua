@@ -39,6 +39,14 @@ do
 		serial = serial + 1
 	end
 
+	-- Frees what memory holds of a namespace, unless that has moved to another numbered database.
+	local function forget_unclaimed(ns)
+		if not claims[ns] then
+			keyspace.forget(ns)
+			read_sets.purged(ns, '')
+		end
+	end
+
 	-- After a restart or a promotion, the state still tells who the holder was.
 	local function claim_of(ns, db)
 		born = born or now_ms()
@@ -112,6 +120,7 @@ do
 		for loser in gmatch(args[9], '%S+') do
 			drop_claim(loser)
 			break_history(loser, true)
+			forget_unclaimed(loser)
 		end
 		local old = claim_of(ns, claim.db)
 		if forget or old and old.holder ~= claim.holder then
@@ -201,6 +210,7 @@ do
 		if step == 'finish' then
 			redis.call('UNLINK', state_key(ns))
 			visits[visit] = nil
+			forget_unclaimed(ns)
 			if buffers[ns] then
 				buffers[ns]:erase()
 			end
