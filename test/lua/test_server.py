@@ -401,6 +401,9 @@ class Danish(OwnServer):
         self.quarantine("o2")
         self.release("o1", 0xaa)
         self.assertEqual(self.release("o2", 0xab, "x"), [1, 0, 0])
+        self.assertEqual(self.get("leased")[0], "lease")
+        self.fcall("mlc_invalidate", ["leased"], "db", "", V(0xab))
+        self.assertEqual(self.fill("leased", lo=0xaa, hi=0xab), "refused")
 
 
 if __name__ == "__main__":

@@ -174,6 +174,9 @@ local function before_as_text(a, b)
 end
 
 local function before_as_numbers(a, b)
+	if a == '' or b == '' then
+		return b ~= ''		-- a missing version sorts first, as it does as text
+	end
 	for i = 1, 17, 8 do
 		local x, y = tonumber(sub(a, i, i + 7), 16), tonumber(sub(b, i, i + 7), 16)
 		if x ~= y then
