@@ -161,6 +161,15 @@ a* SELECT count(*) FROM t LEFT JOIN u USING (id) LEFT JOIN t s ON s.id = u.id
 b: INSERT INTO u VALUES (2, 0)
 a!
 
+# nor does NOT ANY, since the array may be empty
+a: PREPARE all_but (int[]) AS SELECT count(*) FROM t LEFT JOIN u USING (id) WHERE NOT (u.v = ANY ($1))
+a* EXECUTE all_but ('{}')
+b: INSERT INTO u VALUES (2, 0)
+a!
+a* SELECT count(*) FROM t LEFT JOIN u USING (id) WHERE NOT (u.v IN (7, 8))
+b: DELETE FROM u WHERE id = 2
+a=
+
 # a subquery in a condition must keep its rows
 a* SELECT count(*) FROM t WHERE id IN (SELECT id FROM u WHERE v = 0)
 b: INSERT INTO u VALUES (2, 1); DELETE FROM t WHERE id = 1

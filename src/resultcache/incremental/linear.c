@@ -13,10 +13,10 @@
 
 #include "base/fault.h"
 #include "base/list.h"
+#include "base/strict.h"
 #include "miscadmin.h"
 #include "nodes/makefuncs.h"
 #include "nodes/nodeFuncs.h"
-#include "optimizer/clauses.h"
 #include "parser/parsetree.h"
 #include "resultcache/incremental/linear.h"
 #include "resultcache/incremental/tree.h"
@@ -92,7 +92,7 @@ passes_without(Node *side, List *quals)
 {
 	if (MLC_FAULT_SKIP("delta-outer-join"))
 		return false;
-	return !bms_overlap(mlc_tree_from_items(side), find_nonnullable_rels((Node *) quals));
+	return !bms_overlap(mlc_tree_from_items(side), mlc_strict_tables((Node *) quals));
 }
 
 static List *
