@@ -8,7 +8,8 @@
  *
  * A key is left to its readers when the loader fails or takes longer than
  * mlcache.refresh_timeout.  The same holds when another has its lease or a server is out
- * of reach, except for replicated rows, which the relay posts again.
+ * of reach, except for replicated rows, which the relay posts again.  It does so too
+ * while their table is locked, or a server is being caught up.
  *
  *-------------------------------------------------------------------------
  */
@@ -33,6 +34,7 @@
 #include "session/standing.h"
 #include "shm/durable.h"
 #include "shm/uncached.h"
+#include "utils/guc.h"
 #include "utils/snapmgr.h"
 #include "utils/timeout.h"
 
@@ -43,6 +45,7 @@
 #define LEASE_MARGIN 4000		/* ms that a lease outlasts the loader's
 								 * timeout */
 #define AGAIN_PAUSE 100			/* ms after a round that got no key done */
+#define LOCK_WAIT "20ms"		/* before a replicated row is put off */
 #define WARN_PAUSE 60000		/* ms */
 
 typedef struct ReloadLease
@@ -59,7 +62,7 @@ typedef struct Reload
 	const char *key;
 	uint32		keylen;
 	List	   *leases;			/* one for each server */
-	bool		missed;			/* a server gave no answer that settles it */
+	bool		missed;			/* a lock or a server has left it unsettled */
 	bool		tried;
 	MlcFillIntent intent;
 	MlcLoad		found;
@@ -93,6 +96,31 @@ is_listed(const MlcReloads *mailbox, Oid serverid)
 		if (mailbox->servers[i] == serverid)
 			return true;
 	return false;
+}
+
+/*
+ * Is the server sent removals, although this round cannot fill it?  One that is down or
+ * paused gets them later, and the keys are then posted again.
+ */
+static bool
+is_not_ready(const MlcReloads *mailbox, Oid serverid)
+{
+	const MlcRelayShared *relay = mlc_segment_my_relay();
+	bool		catches_up = false;
+	bool		armed = false;
+
+	LWLockAcquire(mlc_shared->lock, LW_SHARED);
+	for (int i = 0; i < MLC_MAX_TARGETS; i++)
+	{
+		if (relay->targets[i].serverid != serverid)
+			continue;
+		catches_up |= relay->targets[i].state == MLC_TARGET_CATCHUP;
+		armed |= relay->targets[i].state == MLC_TARGET_ARMED;
+	}
+	LWLockRelease(mlc_shared->lock);
+
+	/* It may have been armed since the keys were posted. */
+	return catches_up || (armed && !is_listed(mailbox, serverid));
 }
 
 static void
@@ -139,6 +167,8 @@ find_nodes(ReloadRound *round, Reload *reload)
 	{
 		ReloadLease *lease;
 
+		if (reload->posted->replica && is_not_ready(round->mailbox, link->serverid))
+			reload->missed = true;
 		if (!is_listed(round->mailbox, link->serverid))
 			continue;
 		lease = palloc0(sizeof(ReloadLease));
@@ -281,6 +311,11 @@ load_once(MlcRule *rule, Reload *reload)
 	mlc_readset_intend(&reload->intent);
 	reload->hi = mlc_fill_push_snapshot(true);
 	MLC_FAULT("reload-snapshot");
+
+	/* Tell a locked table from a slow row, which is not tried again. */
+	if (reload->posted->replica)
+		(void) set_config_option("lock_timeout", LOCK_WAIT, PGC_SUSET, PGC_S_SESSION,
+								 GUC_ACTION_LOCAL, true, 0, false);
 	reload->found = mlc_load_key(rule, reload->key, reload->keylen, &reload->intent, &reload->payload, &reload->payloadlen);
 	PopActiveSnapshot();
 	reload->ttl = mlc_fill_ttl(rule, reload->found == MLC_LOAD_FOUND);
@@ -335,6 +370,11 @@ load(Reload *reload)
 		return;
 	mlc_process_stop_timer();
 	reload->found = MLC_LOAD_FOREIGN;
+	if (reload->posted->replica && error->sqlerrcode == ERRCODE_LOCK_NOT_AVAILABLE)
+	{
+		reload->missed = true;
+		return;
+	}
 	warn(reload->posted->rule, error);
 	mlc_uncached_report(reload->key, reload->keylen, mlc_uncached_explain(error), NULL);
 }

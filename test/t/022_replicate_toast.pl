@@ -4,6 +4,7 @@ use strict;
 use warnings;
 use FindBin;
 use lib "$FindBin::RealBin/lib";
+use MlcSession;
 use MlcTest;
 use Test::More;
 
@@ -22,6 +23,50 @@ like($t->redis->command('GET', 'a:1'), qr/^\{"id":1,"v":0,"big":"x{10000}"\}$/, 
 $t->sql("UPDATE a SET v = 1");
 $t->ok_soon(sub { ($t->redis->command('GET', 'a:1') // '') =~ /^\{"id":1,"v":1,"big":"x{10000}"\}$/ },
 	'the whole row after an update that leaves big alone');
+
+sub version_in
+{
+	my ($redis, $key) = @_;
+
+	return ($redis->command('GET', $key) // '') =~ /"v":(\d+)/ ? $1 : 'none';
+}
+
+# Keys are loaded in order, so once the row of b is there, that of a has been tried.
+$t->sql(<<'SQL');
+CREATE TABLE b (LIKE a INCLUDING ALL);
+SELECT mlcache.attach('b', key => 'b:{id}', action => 'replicate');
+INSERT INTO b TABLE a;
+SQL
+$t->wait_applied;
+$t->set_conf('mlcache.refresh_timeout = 1s');
+$t->sql("SELECT mlcache.pause('redis')");
+$t->wait_state('paused');
+$t->sql('UPDATE a SET v = 10; UPDATE b SET v = 10');
+my $migration = MlcSession->new($t);
+$migration->ask('BEGIN; LOCK TABLE a');
+$t->sql("SELECT mlcache.resume('redis')");
+$t->is_soon(sub { version_in($t->redis, 'b:1') }, 10, 'a locked table holds up no other');
+$migration->ask('COMMIT');
+$migration->quit;
+$t->is_soon(sub { version_in($t->redis, 'a:1') }, 10, 'its row is loaded once the lock is gone');
+
+my $other = MlcRedis->new('other')->start;
+$t->sql("CREATE SERVER other FOREIGN DATA WRAPPER mlcache OPTIONS (url '" . $other->url . "')");
+$t->wait_state('armed', 'other');
+
+# A prepared strong commit keeps a Redis that has restarted from being armed.
+$t->sql("CREATE TABLE s (id int PRIMARY KEY); SELECT mlcache.attach('s', 's:{id}', consistency => 'strong')");
+$t->wait_applied;
+$t->sql("BEGIN; INSERT INTO s VALUES (1); PREPARE TRANSACTION 'p'");
+$other->command('SAVE');
+$other->kill9;
+$t->sql('UPDATE a SET v = 11');
+$other->start;
+$t->wait_state('catch-up', 'other');
+$t->sql('UPDATE b SET v = 11');
+$t->is_soon(sub { version_in($t->redis, 'b:1') }, 11, 'a server that is being caught up holds up no other');
+$t->sql("COMMIT PREPARED 'p'");
+$t->is_soon(sub { version_in($other, 'a:1') . ' ' . version_in($other, 'b:1') }, '11 11', 'and gets its rows once it is armed');
 
 $t->sql("BEGIN; UPDATE a SET v = 2; DELETE FROM a; COMMIT");
 $t->wait_applied;
