@@ -60,6 +60,14 @@ SELECT FROM mlcache.attach('member', 'user:{id}');
 SELECT mlcache.get('user:1');
 RESET ROLE;
 SELECT redis('GET user:1');
+-- the same once shared memory has no room for the counters of another rule
+SET mlcache.fault_points = 'rule-stat-room=skip';
+SELECT mlcache.detach('member');
+SET ROLE mlctest_forum;
+SELECT FROM mlcache.attach('member', 'user:{id}');
+SELECT mlcache.get('user:1');
+RESET ROLE;
+RESET mlcache.fault_points;
 SELECT FROM mlcache.resume('redis');
 SELECT armed();
 

@@ -478,7 +478,7 @@ check_rule(Check *check, MlcRule *rule)
 		add(check, MLC_FINDING_DISABLED, key, pstrdup(DISABLED_DETAIL),
 			psprintf("SELECT mlcache.enable(%s, %s);",
 					 mlc_hint_regclass(rule->relid), quote_literal_cstr(key)));
-	if (stat == NULL || mlc_disabled_rule(rule->id) || rule->template->verbatim)
+	if (stat->dbid != MyDatabaseId || mlc_disabled_rule(rule->id) || rule->template->verbatim)
 		return;
 	reads = count_reads(stat, &hits);
 	events = pg_atomic_read_u64(&stat->events);
@@ -508,7 +508,7 @@ check_fetched(Check *check)
 	double		hits;
 	double		reads;
 
-	if (stat == NULL)
+	if (stat->dbid != MyDatabaseId)
 		return;
 	reads = count_reads(stat, &hits);
 	if (reads >= ENOUGH_READS && hits / reads < mlc_alert_hit_ratio)

@@ -12,6 +12,8 @@
 #include "postgres.h"
 
 #include "base/area.h"
+#include "base/fault.h"
+#include "common/hashfn.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "shm/segment.h"
@@ -269,6 +271,16 @@ mlc_segment_await_slot(MlcRelayShared *relay, int timeout)
 	return ready;
 }
 
+/*
+ * A rule's cell also tells readers when its entries are a former rule's, so no rule can
+ * do without one.  Rules that share a cell only take more care than they would need to.
+ */
+static MlcRuleStat *
+spare_rule_stat(Oid dbid, int32 rule)
+{
+	return &mlc_shared->spare_rule_stats[(murmurhash32(dbid) + (uint32) rule) % MLC_SPARE_RULE_STATS];
+}
+
 MlcRuleStat *
 mlc_segment_rule_stat(Oid dbid, int32 rule)
 {
@@ -277,6 +289,8 @@ mlc_segment_rule_stat(Oid dbid, int32 rule)
 
 	if (mlc_shared == NULL)
 		return NULL;
+	if (MLC_FAULT_SKIP("rule-stat-room"))
+		return spare_rule_stat(dbid, rule);
 
 	n = pg_atomic_read_u32(&mlc_shared->nrule_stats);
 	for (uint32 i = 0; i < n; i++)
@@ -310,7 +324,7 @@ mlc_segment_rule_stat(Oid dbid, int32 rule)
 		pg_atomic_write_u32(&mlc_shared->nrule_stats, Max(n, at + 1));
 	}
 	LWLockRelease(mlc_shared->lock);
-	return found;
+	return found ? found : spare_rule_stat(dbid, rule);
 }
 
 /* ---- servers ---- */

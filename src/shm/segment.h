@@ -24,6 +24,7 @@
 #define MLC_MAX_TARGETS 64		/* servers a database, masters of clusters
 								 * each */
 #define MLC_MAX_RULE_STATS 4096 /* rules with counters, all databases */
+#define MLC_SPARE_RULE_STATS 256	/* cells that further rules share */
 #define MLC_RELAY_IDLE 200		/* ms between the turns of a relay that nobody
 								 * wakes */
 #define MLC_ERROR_LEN 256
@@ -255,6 +256,7 @@ typedef struct MlcShared
 	MlcRedefinitions redefinitions; /* of all rules */
 	pg_atomic_uint32 nrule_stats;
 	MlcRuleStat rule_stats[MLC_MAX_RULE_STATS];
+	MlcRuleStat spare_rule_stats[MLC_SPARE_RULE_STATS];
 } MlcShared;
 
 /* NULL when the library was not preloaded. */
@@ -320,7 +322,10 @@ mlc_segment_is_prepared(MlcRelayShared *relay)
 		pg_atomic_read_u64(&relay->resolved);
 }
 
-/* Counters of a rule of this database; NULL when the table is full. */
+/*
+ * The cell of a rule; NULL without shared memory.  When the table is full it is a spare
+ * one, whose dbid is invalid and whose counters may be those of several rules.
+ */
 extern MlcRuleStat *mlc_segment_rule_stat(Oid dbid, int32 rule);
 
 /*

@@ -61,7 +61,7 @@ typedef struct MlcLocalHits
 {
 	int32		rule;
 	uint32		hits;
-	MlcRuleStat *stat;			/* NULL: the table of rules is full */
+	MlcRuleStat *stat;			/* NULL: there is none yet */
 } MlcLocalHits;
 
 #define MLC_LOCAL_RULES 64		/* a power of two */
