@@ -16,8 +16,6 @@
  */
 #include "postgres.h"
 
-#include <unistd.h>
-
 #include "access/xlog.h"
 #include "common/hashfn.h"
 #include "common/string.h"
@@ -25,20 +23,18 @@
 #include "lock/remote.h"
 #include "miscadmin.h"
 #include "postmaster/postmaster.h"
+#include "redis/claim.h"
 
 const char *
 mlc_orphan_mark(void)
 {
 	static char mark[9];
-	char		host[256] = "";
 	char	   *server;
 
 	if (mark[0] != '\0')
 		return mark;
-	if (gethostname(host, sizeof(host) - 1) != 0)
-		host[0] = '\0';
 	server = psprintf(UINT64_FORMAT " %u %u %s %d %s", GetSystemIdentifier(),
-					  GetWALInsertionTimeLine(), MyDatabaseId, host,
+					  GetWALInsertionTimeLine(), MyDatabaseId, mlc_claim_host(),
 					  PostPortNumber, DataDir);
 	snprintf(mark, sizeof(mark), "%08x",
 			 hash_bytes((const unsigned char *) server, strlen(server)));
