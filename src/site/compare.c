@@ -37,6 +37,8 @@
 #define FEW_ROWS 4				/* in a bucket that is not split further */
 #define ROUNDS 4				/* in which a row is looked at */
 #define MEND_ROWS 2000			/* in one batch */
+#define ENOUGH 1000				/* differing rows that end the audit after a
+								 * migration */
 #define POLL 20					/* ms */
 
 typedef struct CompareSite
@@ -489,6 +491,18 @@ split(Comparing *work, MlcBuckets buckets, bool *small)
 	return parts;
 }
 
+/*
+ * Each question costs all sites a scan.  After DEFAULT now() every row differs, and counting
+ * them would take hundreds of scans of a large table, which nobody has asked for.
+ */
+static void
+leave_out_differing(Comparing *work)
+{
+	for (int i = 1; i < work->nsites; i++)
+		if (work->sites[i].reason == NULL && work->sites[i].differing >= ENOUGH)
+			work->sites[i].reason = "The audit after a migration has stopped counting. mlcache.site_audit() finds all differences.";
+}
+
 static void
 descend(Comparing *work, MlcBuckets buckets, bool small)
 {
@@ -509,6 +523,8 @@ descend(Comparing *work, MlcBuckets buckets, bool small)
 			descend(work, some, parts_are_small);
 		}
 		MemoryContextReset(context);
+		if (work->comparison->after_migration && done + MAX_BUCKETS < buckets.count)
+			leave_out_differing(work);
 	}
 	MemoryContextSwitchTo(outer);
 	MemoryContextDelete(context);

@@ -197,3 +197,17 @@ def test_what_the_migrations_leave_different_is_found() -> None:
              [(f"{table}:1",)])
     until("the audits to end", lambda: not fra(
         "SELECT count(*) FROM mlcache.site_definition WHERE to_audit"), 0.2)
+
+
+def test_the_audit_stops_where_a_migration_has_left_all_rows_different() -> None:
+    count = 90000
+    for site in BOTH:
+        site("CREATE TABLE dated (id int PRIMARY KEY, n int);"
+             f"INSERT INTO dated SELECT generate_series(1, {count});" + attach("dated"))
+    for site in BOTH:
+        site("ALTER TABLE dated ADD made timestamptz DEFAULT now()")
+    found = until("the audit", lambda: fra(
+        "SELECT max(differing) FROM mlcache.site_audits WHERE relation = 'dated'::regclass"), 0.2)
+    assert found < count, found
+    for site in BOTH:
+        site("DROP TABLE dated")
