@@ -85,6 +85,7 @@
 #include "rule/inval.h"
 #include "rule/render.h"
 #include "rule/rule.h"
+#include "rule/subscription.h"
 #include "rule/succession.h"
 #include "rule/temporary.h"
 #include "rule/trust.h"
@@ -221,6 +222,7 @@ after_transaction(XactEvent event)
 	mlc_held_end();				/* the next holder must find the commit
 								 * announced */
 	mlc_uninstall_end(committed);
+	mlc_subscription_end();
 
 	/* 2. End the report of progress. */
 	if (event == XACT_EVENT_ABORT)

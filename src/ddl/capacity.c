@@ -95,6 +95,8 @@ mlc_capacity_more_workers(void)
 
 	/* Each server with near caches has a granter. */
 	needed += mlc_holds ? pg_atomic_read_u32(&mlc_holds->ndirectories) : 0;
+	for (int i = 0; mlc_shared != NULL && i < MLC_MAX_RELAYS; i++)
+		needed += pg_atomic_read_u32(&mlc_shared->relays[i].tracker_calls) != 0;
 	return mlc_process_advice(needed);
 }
 

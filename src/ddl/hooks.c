@@ -42,6 +42,7 @@
 #include "merge/stamp.h"
 #include "miscadmin.h"
 #include "resultcache/invalidate/database_mode.h"
+#include "rule/subscription.h"
 #include "shm/segment.h"
 #include "site/setup.h"
 #include "site/state.h"
@@ -144,6 +145,8 @@ follow(MlcStatement *statement, ProcessUtility_hook_type next, PlannedStmt *pstm
 	mlc_partial_utility(next, pstmt, query, read_only_tree, context, params, env, dest, qc);
 
 	mlc_servers_after_ddl(statement->node, lock_server);
+	if (IsA(statement->node, CreateSubscriptionStmt) || IsA(statement->node, AlterSubscriptionStmt))
+		mlc_subscription_want_tracker();
 	if (current.for_rules == statement)
 	{
 		mlc_rule_ddl_after(statement, context == PROCESS_UTILITY_TOPLEVEL, outer.for_rules == NULL);

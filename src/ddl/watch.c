@@ -36,6 +36,7 @@
 #include "redis/server.h"
 #include "rewrite/rewriteHandler.h"
 #include "rule/rule.h"
+#include "rule/subscription.h"
 #include "rule/watched.h"
 #include "shm/segment.h"
 #include "storage/lmgr.h"
@@ -191,6 +192,7 @@ watch_table(Oid relid)
 		/* The triggers of partitions would be in the way of the clones. */
 		(void) mlc_watch_drop_own(relid);
 		mlc_firing_create(relid, TRIGGER_NAME, "watch_rows");
+		mlc_subscription_want_tracker();
 		changed = true;
 	}
 	foreach(lc, with_partitions(relid, AccessShareLock))

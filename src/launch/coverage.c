@@ -23,6 +23,7 @@
 #include "common/hashfn.h"
 #include "launch/coverage.h"
 #include "launch/primary.h"
+#include "remote/login.h"
 #include "resultcache/invalidate/config.h"
 #include "rule/subscription.h"
 #include "storage/fd.h"
@@ -36,26 +37,38 @@
 #define MEMBERSHIPS 4			/* that are followed for one table */
 
 /*
+ * Row security hides nothing if a permissive policy is plainly true and no restrictive one
+ * applies.  Without a table's Oid, pg_get_expr() takes no lock.
+ */
+#define HIDES_ROWS \
+	"(row_security_active(relid) AND (SELECT bool_and(polpermissive) AND bool_or(CASE" \
+	"  WHEN polqual::text ~ '^.CONST ' THEN pg_get_expr(polqual, 0) = 'true' END)" \
+	"  FROM pg_policy, unnest(polroles) grantee WHERE polrelid = relid AND polcmd IN ('r', '*')" \
+	"  AND CASE grantee WHEN 0 THEN true ELSE pg_has_role(grantee, 'USAGE') END) IS NOT TRUE)"
+
+/*
  * The view pg_publication_tables names no catalog rows, and from PostgreSQL 16 on waits
  * for the locks of tables.  A row of pg_publication_rel is replaced when its filter or
- * column list changes, and in a publication of all tables it is an exception.
+ * column list changes, and in a publication of all tables it is an exception.  A publication
+ * that leaves out some kind of change gives NULL for the membership.
  */
 #define PUBLISHED \
-	"WITH RECURSIVE publication AS (SELECT oid, xmin, puballtables FROM pg_publication" \
-	"  WHERE pubname IN (%s) AND pubinsert AND pubupdate AND pubdelete AND pubtruncate)," \
+	"WITH RECURSIVE publication AS (SELECT oid, puballtables," \
+	"  CASE WHEN pubinsert AND pubupdate AND pubdelete AND pubtruncate THEN xmin::text END AS version" \
+	"  FROM pg_publication WHERE pubname IN (%s))," \
 	" member (relid, membership) AS (" \
-	"  SELECT prrelid, concat_ws(' ', p.xmin, r.oid) FROM publication p" \
+	"  SELECT prrelid, p.version || ' ' || r.oid FROM publication p" \
 	"  JOIN pg_publication_rel r ON prpubid = p.oid WHERE NOT puballtables" \
-	"  UNION ALL SELECT c.oid, concat_ws(' ', p.xmin, p.oid) FROM publication p, pg_class c" \
+	"  UNION ALL SELECT c.oid, p.version || ' ' || p.oid FROM publication p, pg_class c" \
 	"  WHERE puballtables AND relkind IN ('r', 'p') AND NOT relispartition" \
 	"  AND NOT EXISTS (SELECT FROM pg_publication_rel WHERE prpubid = p.oid AND prrelid = c.oid) %s" \
-	"  UNION ALL SELECT inhrelid, concat_ws(' ', membership, i.xmin) FROM member" \
+	"  UNION ALL SELECT inhrelid, membership || ' ' || i.xmin FROM member" \
 	"  JOIN pg_inherits i ON inhparent = relid JOIN pg_class c ON c.oid = inhrelid WHERE relispartition)" \
-	" SELECT nspname::text, relname::text, concat_ws(' ', relid, membership), row_security_active(relid)::text FROM member" \
+	" SELECT nspname::text, relname::text, relid::text || ' ' || membership, " HIDES_ROWS "::text FROM member" \
 	" JOIN pg_class c ON c.oid = relid JOIN pg_namespace n ON n.oid = relnamespace" \
 	" WHERE relkind IN ('r', 'p') AND relpersistence = 'p' ORDER BY 3"
 #define PUBLISHED_BY_SCHEMA \
-	"UNION ALL SELECT c.oid, concat_ws(' ', p.xmin, s.oid) FROM publication p" \
+	"UNION ALL SELECT c.oid, p.version || ' ' || s.oid FROM publication p" \
 	" JOIN pg_publication_namespace s ON pnpubid = p.oid JOIN pg_class c ON relnamespace = pnnspid"
 
 /* A table of this database, in memory and in the file. */
@@ -64,7 +77,10 @@ typedef struct TableCoverage
 	Oid			relid;			/* hash key */
 	TransactionId subscribed;	/* xmin in pg_subscription_rel; 0: no row */
 	uint64		memberships[MEMBERSHIPS];	/* hashes, then zeros */
-	bool		filtered;		/* by row security, when it was subscribed */
+	bool		filtered;		/* by row security, while it was copied */
+	bool		copied;			/* these two are as in MlcSubscribedTable */
+	bool		ready;
+	bool		partial;		/* no publication has all kinds of its changes */
 } TableCoverage;
 
 /* Files of 1.5 and before have no header, and their tables end before "filtered". */
@@ -108,7 +124,7 @@ ask_publisher(HTAB *tables, const Subscription *subscription, WalReceiverConn *c
 
 	foreach_ptr(String, name, subscription->publications)
 		names = psprintf("%s, %s", names, quote_literal_cstr(strVal(name)));
-	rows = mlc_primary_rows(conn, psprintf(PUBLISHED, names, walrcv_server_version(conn) >= 150000 ? PUBLISHED_BY_SCHEMA : ""), 4);
+	rows = mlc_login_rows(conn, 4, psprintf(PUBLISHED, names, walrcv_server_version(conn) >= 150000 ? PUBLISHED_BY_SCHEMA : ""));
 	foreach_ptr(List, row, rows)
 	{
 		Oid			relid = mlc_primary_local_table(row);
@@ -116,9 +132,13 @@ ask_publisher(HTAB *tables, const Subscription *subscription, WalReceiverConn *c
 
 		if (!OidIsValid(relid))
 			continue;
-		table = enter(tables, relid);
-		add_membership(table, lthird(row));
-		table->filtered = strcmp(lfourth(row), "true") == 0;
+		if (strcmp(lthird(row), "") != 0)
+			add_membership(enter(tables, relid), lthird(row));
+		table = hash_search(tables, &relid, HASH_FIND, NULL);
+		if (table == NULL)
+			continue;
+		table->partial = table->memberships[0] == 0;
+		table->filtered = table->copied && strcmp(lfourth(row), "true") == 0;
 	}
 }
 
@@ -132,27 +152,35 @@ has_lasted(const TableCoverage *before, const TableCoverage *now)
 	return false;
 }
 
+static bool
+begins_with_header(StringInfo file)
+{
+	return file->len >= (int) sizeof(CoverageHeader) && ((CoverageHeader *) file->data)->zero == 0;
+}
+
 /* A table that has had a gap keeps no membership, until it is subscribed anew. */
 static void
-compare_with_file(HTAB *tables, const MlcSlotIdentity *slot, StringInfo file)
+compare_with_file(HTAB *tables, bool new_slot, StringInfo file)
 {
-	const CoverageHeader *header = (CoverageHeader *) file->data;
-	bool		has_header = file->len >= (int) sizeof(*header) && header->zero == 0;
-	bool		new_slot = has_header && mlc_primary_slot_is_new(&header->slot, slot);
+	bool		has_header = begins_with_header(file);
 	size_t		size = has_header ? sizeof(TableCoverage) : offsetof(TableCoverage, filtered);
 
-	for (size_t at = has_header ? sizeof(*header) : 0; at + size <= (size_t) file->len; at += size)
+	for (size_t at = has_header ? sizeof(CoverageHeader) : 0; at + size <= (size_t) file->len; at += size)
 	{
 		TableCoverage before = {0};
 		TableCoverage *now;
 
 		memcpy(&before, file->data + at, size);
 		now = enter(tables, before.relid);
+
+		/* A copy keeps the policies that it began with. */
+		if (before.copied && !before.ready && now->copied)
+			now->filtered |= before.filtered;
 		if (now->subscribed != InvalidTransactionId && now->subscribed != before.subscribed)
 			continue;
 		if (now->subscribed == InvalidTransactionId || new_slot || !has_lasted(&before, now))
 			memset(now->memberships, 0, sizeof(now->memberships));
-		if (has_header)
+		if (before.ready)
 			now->filtered = before.filtered;
 	}
 }
@@ -217,17 +245,39 @@ static bool
 judge(TableCoverage *table, MlcCoverage *coverage)
 {
 	bool		subscribed = table->subscribed != InvalidTransactionId;
+	bool		breaks_bounds;
 
 	if (subscribed && coverage->slot_is_gone)
 		memset(table->memberships, 0, sizeof(table->memberships));
 	if (subscribed && table->filtered && feeds_cache(table->relid, is_in_any_cache))
 		coverage->filtered = lappend_oid(coverage->filtered, table->relid);
-	if (has_gap(table, is_in_any_cache))
-		coverage->gaps = lappend_oid(coverage->gaps, table->relid);
-	if (!has_gap(table, mlc_subscription_is_cached))
+	if (!has_gap(table, is_in_any_cache))
 		return subscribed;
-	coverage->breaks_bounds = true;
+	breaks_bounds = has_gap(table, mlc_subscription_is_cached);
+	coverage->breaks_bounds |= breaks_bounds;
+
+	/* An archive may leave out deletions on purpose. */
+	if (table->partial && !breaks_bounds && !coverage->slot_is_gone)
+		coverage->partial = lappend_oid(coverage->partial, table->relid);
+	else
+		coverage->gaps = lappend_oid(coverage->gaps, table->relid);
 	return subscribed || table->memberships[0] == 0;
+}
+
+static void
+enter_subscribed(HTAB *tables, Oid subscription)
+{
+	foreach_ptr(MlcSubscribedTable, subscribed, mlc_subscription_tables())
+	{
+		TableCoverage *table;
+
+		if (subscribed->subscription != subscription)
+			continue;
+		table = enter(tables, subscribed->relid);
+		table->subscribed = subscribed->xmin;
+		table->copied = subscribed->copied;
+		table->ready = subscribed->ready;
+	}
 }
 
 MlcCoverage
@@ -238,23 +288,30 @@ mlc_coverage_look(const Subscription *subscription, WalReceiverConn *conn)
 	char	   *path = psprintf(DIRECTORY "/" PREFIX "%u", subscription->oid);
 	StringInfo	before = read_file(path);
 	StringInfo	now = makeStringInfo();
-	CoverageHeader header = {.slot = mlc_primary_slot(conn, subscription)};
-	MlcCoverage coverage = {.slot_is_gone = header.slot.name == 0};
+	CoverageHeader header = {0};
+	MlcCoverage coverage = {0};
+	MlcSlotFate fate;
 	HASH_SEQ_STATUS scan;
 	TableCoverage *table;
 
-	foreach_ptr(MlcSubscribedTable, subscribed, mlc_subscription_tables())
-		if (subscribed->subscription == subscription->oid)
-		enter(tables, subscribed->relid)->subscribed = subscribed->xmin;
+	if (begins_with_header(before))
+		memcpy(&header, before->data, sizeof(header));
+	fate = mlc_primary_follow_slot(conn, subscription, &header.slot, &coverage.slot_is_active);
+	coverage.slot_is_gone = fate == MLC_SLOT_LOST || fate == MLC_SLOT_ELSEWHERE;
+	enter_subscribed(tables, subscription->oid);
 	ask_publisher(tables, subscription, conn);
-	compare_with_file(tables, &header.slot, before);
+	compare_with_file(tables, fate == MLC_SLOT_NEW, before);
 	appendBinaryStringInfo(now, (char *) &header, sizeof(header));
 	hash_seq_init(&scan, tables);
 	while ((table = hash_seq_search(&scan)) != NULL)
 	{
-		if (judge(table, &coverage))
+		if (judge(table, &coverage) && fate != MLC_SLOT_ELSEWHERE)
 			appendBinaryStringInfo(now, (char *) table, sizeof(*table));
 	}
+
+	/* The slot may turn up again, with all that it has kept meanwhile. */
+	if (fate == MLC_SLOT_ELSEWHERE)
+		appendBinaryStringInfo(now, before->data + now->len, before->len - now->len);
 	if (now->len != before->len || memcmp(now->data, before->data, now->len) != 0)
 		write_file(path, now);
 	return coverage;

@@ -17,9 +17,12 @@
 typedef struct MlcCoverage
 {
 	List	   *gaps;			/* may lack changes */
+	List	   *partial;		/* are only in the result cache, and not all
+								 * kinds of changes are published */
 	List	   *filtered;		/* were copied under row security */
 	bool		breaks_bounds;	/* a gap concerns more than the result cache */
 	bool		slot_is_gone;
+	bool		slot_is_active;
 } MlcCoverage;
 
 /*

@@ -22,7 +22,6 @@
 #include "launch/launcher.h"
 #include "launch/scout.h"
 #include "launch/supervisor.h"
-#include "launch/tracker.h"
 #include "miscadmin.h"
 #include "near/grace.h"
 #include "shm/segment.h"
@@ -155,7 +154,6 @@ mlc_launcher_main(Datum arg)
 		mlc_grace_tend();
 		mlc_sampler_tend();
 		mlc_scout_survey();
-		mlc_tracker_survey();
 		mlc_process_nap(mlc_supervisor_round());
 	}
 }

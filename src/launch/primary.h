@@ -18,21 +18,36 @@
 /* What tells a subscription's slot from an earlier one.  It is kept in a file. */
 typedef struct MlcSlotIdentity
 {
-	uint32		name;			/* a hash; 0 if the slot is missing or lost */
-	uint32		epoch;			/* changes when its statistics may be reset */
-	int32		decoded;		/* log2 of the bytes in its statistics */
+	uint32		name;			/* a hash; 0 if the slot is lost for good */
+	uint32		epoch;			/* of the server's statistics; a crash or a
+								 * failover begins another */
+	uint32		reset;			/* a hash of the time when those of the slot
+								 * were reset; 0: never */
+	int32		decoded;		/* log2 of the bytes in them */
+	TransactionId steady;		/* xmin in pg_subscription; 0 once a look has
+								 * missed the slot */
 } MlcSlotIdentity;
 
-/* Runs a query whose columns are all text.  Each row is a List of C strings, with "" for NULL. */
-extern List *mlc_primary_rows(WalReceiverConn *conn, const char *query, int columns);
+typedef enum MlcSlotFate
+{
+	MLC_SLOT_SAME,
+	MLC_SLOT_NEW,				/* or not known to be the same */
+	MLC_SLOT_LOST,
+	MLC_SLOT_ELSEWHERE			/* missing, but under another name or on
+								 * another server */
+} MlcSlotFate;
 
 /* The table here that a row names by its first two columns, or InvalidOid. */
 extern Oid	mlc_primary_local_table(List *row);
 
-/* The Oids of the tables here that have the name of one there. */
+/* The Oids of the tables here that have the name of one there, and could be expected to follow it. */
 extern List *mlc_primary_namesakes(WalReceiverConn *conn);
 
-extern MlcSlotIdentity mlc_primary_slot(WalReceiverConn *conn, const Subscription *subscription);
-extern bool mlc_primary_slot_is_new(const MlcSlotIdentity *before, const MlcSlotIdentity *now);
+/*
+ * Compares the subscription's slot with *known, which is all zeros at the first look, and
+ * updates that.  *active says whether the slot is being read on this server.
+ */
+extern MlcSlotFate mlc_primary_follow_slot(WalReceiverConn *conn, const Subscription *subscription,
+										   MlcSlotIdentity *known, bool *active);
 
 #endif							/* MLC_LAUNCH_PRIMARY_H */

@@ -27,6 +27,7 @@
 #include "decode/slot.h"
 #include "flusher/flusher.h"
 #include "launch/scout.h"
+#include "launch/tracker.h"
 #include "lock/keeper.h"
 #include "miscadmin.h"
 #include "redis/server.h"
@@ -249,6 +250,7 @@ mlc_scout_main(Datum arg)
 		mlc_scout_here();
 		mlc_keeper_resume();
 		mlc_flusher_resume();
+		mlc_tracker_resume();
 	}
 	PopActiveSnapshot();
 	CommitTransactionCommand();

@@ -8,6 +8,10 @@
  * the subscriptions have passed that.  Then all that was committed at that time is here,
  * unless the publisher has left a table out, which launch/coverage.c finds.
  *
+ * While bounded reads depend on some subscriptions, it asks only their publishers, since any
+ * other could hold those reads up.  Otherwise it asks those of all enabled subscriptions, for
+ * the findings alone.  Of the rest it reports only whether they have stopped.
+ *
  * It logs in as the subscription does, and calls only built-in functions.  Any error ends
  * it with a finding, and the launcher starts another.
  *
@@ -24,10 +28,12 @@
 #include "launch/primary.h"
 #include "launch/tracker.h"
 #include "miscadmin.h"
+#include "remote/login.h"
 #include "replication/walreceiver.h"
 #include "resultcache/invalidate/config.h"
-#include "resultcache/invalidate/database_mode.h"
+#include "rule/rule.h"
 #include "rule/subscription.h"
+#include "rule/watched.h"
 #include "shm/segment.h"
 #include "shm/trouble.h"
 #include "storage/ipc.h"
@@ -42,7 +48,10 @@
 
 #define TICK 500				/* ms between turns that no reader asks for */
 #define PATIENCE 5000			/* ms for a publisher to answer */
-#define LISTING 3000			/* ms between lists of a publisher's tables */
+#define CHORES_MIN 3000			/* ms between two rounds of chores */
+#define CHORES_MAX 20000		/* less than a finding lasts */
+#define CHORES_SHARE 100		/* between those, they take one part in so
+								 * many of the time */
 #define RESTARTING 2000			/* ms for which an apply worker may be missing */
 
 /*
@@ -64,7 +73,8 @@ typedef struct Publisher
 								 * value: not asked */
 	bool		covered;		/* up to there it has left no cached table out */
 	bool		whole;			/* nor one of the result cache */
-	TimestampTz listed_at;
+	List	   *gaps;			/* Oids of the tables that it has left out */
+	bool		streams;		/* the slot is being read where conn leads */
 } Publisher;
 
 static const MlcTroubleKind stopped = {.name = "subscription stopped",.critical = true,.lifetime = 30};
@@ -72,10 +82,8 @@ static const MlcTroubleKind lags = {.name = "subscription lags",.lifetime = 30};
 static const MlcTroubleKind unreached = {.name = "publisher not reached",.lifetime = 30};
 static const MlcTroubleKind unreplicated = {.name = "table not replicated",.critical = true,.lifetime = 30};
 static const MlcTroubleKind unpublished = {.name = "table not published",.lifetime = 30};
+static const MlcTroubleKind partial = {.name = "table published in part",.lifetime = 30};
 static const MlcTroubleKind filtered = {.name = "table copied under row security",.lifetime = 30};
-
-/* For each entry of MlcShared.relays: is it a subscriber with the result cache? */
-static bool caches_results[MLC_MAX_RELAYS];
 
 static MlcRelayShared *relay;
 static List *publishers = NIL;
@@ -83,68 +91,115 @@ static Publisher *asked = NULL; /* while its answer is waited for */
 static TimestampTz asked_at = 0;	/* 0: nothing is awaited */
 static TimestampTz inspected_at = 0;
 static bool vouches = false;	/* for reads with min_version or max_age */
+static List *followed = NIL;	/* Oids of subscriptions, asked or not */
 
-void
-mlc_tracker_survey(void)
+/* ---- which subscriptions ---- */
+
+/* Replaces a list of Oids that outlasts transactions. */
+static void
+keep_oids(List **kept, const List *oids)
 {
-	MemoryContext context = CurrentMemoryContext;
-	List	   *databases = mlc_mode_databases();
-	ListCell   *lc;
+	MemoryContext old = MemoryContextSwitchTo(TopMemoryContext);
 
-	if (databases == NIL)
-	{
-		memset(caches_results, 0, sizeof(caches_results));
-		return;
-	}
-	StartTransactionCommand();
-
-	/* DROP SUBSCRIPTION may hold the catalog while it waits for a publisher. */
-	if (ConditionalLockRelationOid(SubscriptionRelationId, AccessShareLock))
-	{
-		memset(caches_results, 0, sizeof(caches_results));
-		foreach(lc, databases)
-		{
-			MlcRelayShared *entry = mlc_segment_relay(lfirst_oid(lc), false);
-
-			if (!mlc_subscription_exists(lfirst_oid(lc)))
-				continue;
-			if (entry == NULL)
-				entry = mlc_segment_claim(lfirst_oid(lc));
-			if (entry != NULL)
-				caches_results[entry - mlc_shared->relays] = true;
-		}
-	}
-	CommitTransactionCommand();
-	MemoryContextSwitchTo(context);
-	list_free(databases);
+	list_free(*kept);
+	*kept = list_copy(oids);
+	MemoryContextSwitchTo(old);
 }
 
+/* Does it write a table of some cache?  One without tables may have lost them. */
 static bool
-serves_relay(MlcRelayShared *entry)
+feeds_cache(Oid subscription)
 {
-	return entry->wanted && entry->subscribed && mlc_relay_enabled;
+	bool		empty = true;
+
+	foreach_ptr(MlcSubscribedTable, table, mlc_subscription_tables())
+	{
+		if (table->subscription != subscription)
+			continue;
+		if (mlc_config_takes(table->relid) || mlc_subscription_counts(table->relid))
+			return true;
+		empty = false;
+	}
+	return empty;
+}
+
+/* Beside rules all are followed, since a rule's table may be one that the publisher should send. */
+static void
+find_followed(void)
+{
+	List	   *all = NIL;
+	List	   *chosen = NIL;
+	ListCell   *lc;
+
+	if (OidIsValid(mlc_rule_relid()) && !mlc_subscription_list(&all))
+		return;
+	foreach(lc, all)
+	{
+		if (mlc_watched_any() || mlc_rule_every() != NIL || (mlc_config_apply() && feeds_cache(lfirst_oid(lc))))
+			chosen = lappend_oid(chosen, lfirst_oid(lc));
+	}
+	keep_oids(&followed, chosen);
+}
+
+void
+mlc_tracker_resume(void)
+{
+	if (RecoveryInProgress())
+		return;
+	find_followed();
+	if (followed != NIL)
+		mlc_subscription_want_tracker();
 }
 
 MlcWant
 mlc_tracker_wanted(MlcDemand *demand)
 {
-	return serves_relay(&mlc_shared->relays[demand->number]) || caches_results[demand->number] ? MLC_WANT_AFTER_DELAY : MLC_WANT_NONE;
+	bool		called = pg_atomic_read_u32(&mlc_shared->relays[demand->number].tracker_calls) != 0;
+
+	return called && mlc_relay_enabled ? MLC_WANT_AFTER_DELAY : MLC_WANT_NONE;
 }
 
-/*
- * False: the subscriptions are others than this worker began with.  Those that feed only the
- * result cache are left out while reads depend on others, since they would hold those reads up.
- */
+/* Of MlcSubscription. */
+static List *
+enabled_subscriptions(void)
+{
+	List	   *tables = mlc_subscription_tables();
+	List	   *subscriptions = NIL;
+	ListCell   *lc;
+
+	foreach(lc, followed)
+	{
+		Subscription *row = GetSubscription(lfirst_oid(lc), true);
+		MlcSubscription *subscription;
+
+		if (row == NULL || !row->enabled)
+			continue;
+		subscription = palloc0(sizeof(MlcSubscription));
+		subscription->oid = row->oid;
+		foreach_ptr(MlcSubscribedTable, table, tables)
+			subscription->copying |= table->subscription == row->oid && table->copying;
+		subscriptions = lappend(subscriptions, subscription);
+	}
+	return subscriptions;
+}
+
+/* False: the subscriptions to ask about are others than this worker began with. */
 static bool
 know_publishers(void)
 {
-	List	   *subscriptions = mlc_subscriptions();
+	List	   *subscriptions = OidIsValid(mlc_rule_relid()) ? mlc_subscriptions() : NIL;
 	MemoryContext old;
 	bool		same;
 
 	vouches = subscriptions != NIL;
 	if (!vouches)
-		subscriptions = mlc_subscriptions_of(mlc_config_takes);
+	{
+		/* No read depends on us, so we can wait for the catalog. */
+		LockRelationOid(SubscriptionRelationId, AccessShareLock);
+		find_followed();
+		UnlockRelationOid(SubscriptionRelationId, AccessShareLock);
+		subscriptions = enabled_subscriptions();
+	}
 	same = publishers == NIL || list_length(publishers) == list_length(subscriptions);
 	old = MemoryContextSwitchTo(TopMemoryContext);
 	for (int i = 0; same && i < list_length(subscriptions); i++)
@@ -162,6 +217,16 @@ know_publishers(void)
 	return same;
 }
 
+/* ---- asking ---- */
+
+static void
+disconnect(Publisher *publisher)
+{
+	if (publisher->conn)
+		walrcv_disconnect(publisher->conn);
+	publisher->conn = NULL;
+}
+
 static void
 connect_to(Publisher *publisher, Subscription *subscription)
 {
@@ -171,8 +236,9 @@ connect_to(Publisher *publisher, Subscription *subscription)
 
 	if (publisher->conn && strcmp(publisher->conninfo, conninfo) == 0)
 		return;
-	if (publisher->conn)
-		walrcv_disconnect(publisher->conn);
+	disconnect(publisher);
+	if (publisher->conninfo)
+		pfree(publisher->conninfo);
 	old = MemoryContextSwitchTo(TopMemoryContext);
 	publisher->conninfo = pstrdup(conninfo);
 	publisher->conn = mlc_subscription_connect(subscription, "mlcache tracker", &error);
@@ -190,7 +256,7 @@ connect_to(Publisher *publisher, Subscription *subscription)
 static XLogRecPtr
 end_of_wal(Publisher *publisher)
 {
-	List	   *rows = mlc_primary_rows(publisher->conn, END_OF_WAL, 2);
+	List	   *rows = mlc_login_rows(publisher->conn, 2, END_OF_WAL);
 
 	if (rows == NIL)
 		ereport(ERROR, (errcode(ERRCODE_PROTOCOL_VIOLATION), errmsg("it does not tell its end of WAL")));
@@ -239,21 +305,29 @@ inspect(Publisher *publisher, const Subscription *subscription)
 
 	publisher->covered &= !coverage.breaks_bounds;
 	publisher->whole = gaps == NIL;
+	publisher->streams = coverage.slot_is_active;
+	keep_oids(&publisher->gaps, coverage.gaps);
 	foreach_ptr(char, table, gaps)
 		(void) mlc_trouble_report(MyDatabaseId, &unreplicated, table,
 								  psprintf("Subscription %s %s.%s", quote_identifier(subscription->name),
 										   coverage.slot_is_gone ? "has lost its slot, and a new one will not bring what it has missed" :
 										   "does not bring all of its changes, or has missed some",
-										   coverage.breaks_bounds ? " Reads with min_version or max_age fail." : ""),
+										   vouches && coverage.breaks_bounds ? " Reads with min_version or max_age fail." : ""),
 								  "Copy it again, as docs/managed.md says, or stop caching it and refresh the subscription.");
 	report_tables(publisher, &filtered, coverage.filtered, "Policies of the publisher may have hidden rows of cached tables from their first copy",
 				  "Give the subscription's role BYPASSRLS there, and copy them again, as docs/managed.md says.");
-	if (!TimestampDifferenceExceeds(publisher->listed_at, inspected_at, LISTING))
-		return;
-	publisher->listed_at = inspected_at;
-	report_tables(publisher, &unpublished, list_difference_oid(mlc_coverage_unsubscribed(publisher->conn), coverage.gaps),
-				  "Cached tables exist on the publisher too, but their changes do not come here",
-				  "Publish them and refresh the subscription, or stop caching them.");
+	report_tables(publisher, &partial, coverage.partial, "Not all of insert, update, delete and truncate are published for cached tables",
+				  "If that is not meant, publish all four and copy them again, as docs/managed.md says.");
+}
+
+/* Is the subscription enabled, and with the publisher that gave the position? */
+static bool
+is_as_asked(Publisher *publisher)
+{
+	Subscription *subscription = GetSubscription(publisher->subscription.oid, true);
+
+	return publisher->awaited != PG_UINT64_MAX && subscription != NULL && subscription->enabled &&
+		strcmp(mlc_subscription_conninfo(subscription), publisher->conninfo) == 0;
 }
 
 /* A subscription that is disabled may be meant to leave its publisher alone. */
@@ -266,15 +340,18 @@ ask(Publisher *publisher, bool anew)
 		namestrcpy(&publisher->name, subscription->name);
 	if (subscription == NULL || !subscription->enabled)
 	{
+		disconnect(publisher);
 		publisher->awaited = PG_UINT64_MAX;
 		publisher->covered = publisher->whole = false;
 		return;
 	}
+	if (!anew && !is_as_asked(publisher))
+		return;
 	asked = publisher;
 	enable_timeout_after(STATEMENT_TIMEOUT, PATIENCE);
+	connect_to(publisher, subscription);
 	if (anew)
 	{
-		connect_to(publisher, subscription);
 		publisher->awaited = end_of_wal(publisher);
 		publisher->covered = true;
 	}
@@ -305,6 +382,15 @@ ask_all(bool anew)
 	pg_atomic_write_u64(&relay->covered_lsn, publishers != NIL && vouches ? covered : InvalidXLogRecPtr);
 }
 
+static void
+report_stopped(const char *name, bool disabled)
+{
+	(void) mlc_trouble_report(MyDatabaseId, &stopped, name,
+							  "Tables and caches lack what the publisher has committed since.",
+							  disabled ? psprintf("ALTER SUBSCRIPTION %s ENABLE;", quote_identifier(name)) :
+							  "The server's log has the error of its apply worker.");
+}
+
 /* Keeps health() up to date.  lag is in ms. */
 static void
 report(Publisher *publisher, MlcArrival arrival, long lag)
@@ -313,10 +399,7 @@ report(Publisher *publisher, MlcArrival arrival, long lag)
 	bool		disabled = publisher->awaited == PG_UINT64_MAX;
 
 	if (disabled || (arrival == MLC_ARRIVAL_STOPPED && lag > RESTARTING))
-		(void) mlc_trouble_report(MyDatabaseId, &stopped, name,
-								  "Tables and caches lack what the publisher has committed since.",
-								  disabled ? psprintf("ALTER SUBSCRIPTION %s ENABLE;", quote_identifier(name)) :
-								  "The server's log has the error of its apply worker.");
+		report_stopped(name, disabled);
 	else if (arrival == MLC_ARRIVED || (arrival == MLC_ARRIVAL_PENDING && publisher->subscription.copying))
 		mlc_trouble_clear(MyDatabaseId, &stopped, name);
 	if (arrival == MLC_ARRIVAL_PENDING && !disabled && mlc_alert_lag > 0 && lag > mlc_alert_lag)
@@ -326,16 +409,6 @@ report(Publisher *publisher, MlcArrival arrival, long lag)
 								  "SELECT * FROM pg_stat_subscription;");
 	else if (arrival != MLC_ARRIVAL_PENDING)
 		mlc_trouble_clear(MyDatabaseId, &lags, name);
-}
-
-/* Is the subscription enabled, and with the publisher that gave the position? */
-static bool
-is_as_asked(Publisher *publisher)
-{
-	Subscription *subscription = GetSubscription(publisher->subscription.oid, true);
-
-	return publisher->awaited != PG_UINT64_MAX && subscription != NULL && subscription->enabled &&
-		strcmp(mlc_subscription_conninfo(subscription), publisher->conninfo) == 0;
 }
 
 /* Returns whether an answer is still on its way. */
@@ -351,7 +424,8 @@ turn(void)
 	{
 		MlcArrival	arrival = mlc_subscription_arrival(&publisher->subscription, publisher->awaited);
 
-		report(publisher, arrival, TimestampDifferenceMilliseconds(asked_at, GetCurrentTimestamp()));
+		if (vouches || feeds_cache(publisher->subscription.oid))
+			report(publisher, arrival, TimestampDifferenceMilliseconds(asked_at, GetCurrentTimestamp()));
 		standing &= is_as_asked(publisher);
 		all &= standing && arrival == MLC_ARRIVED;
 	}
@@ -368,10 +442,82 @@ turn(void)
 	return asked_at != 0;
 }
 
+/* ---- chores, between the answers to reads ---- */
+
+static void
+list_tables(Publisher *publisher)
+{
+	asked = publisher;
+	enable_timeout_after(STATEMENT_TIMEOUT, PATIENCE);
+	report_tables(publisher, &unpublished, list_difference_oid(mlc_coverage_unsubscribed(publisher->conn), publisher->gaps),
+				  "Cached tables exist on the publisher too, but their changes do not come here",
+				  "Publish them and refresh the subscription, or stop caching them.");
+	mlc_process_stop_timer();
+	asked = NULL;
+}
+
+/* For subscriptions whose publishers are not asked.  An apply worker may be missing once. */
+static void
+check_running(const List *oids)
+{
+	static List *missed = NIL;
+	List	   *missing = NIL;
+	ListCell   *lc;
+
+	foreach(lc, oids)
+	{
+		MlcSubscription subscription = {.oid = lfirst_oid(lc)};
+		Subscription *row = GetSubscription(subscription.oid, true);
+
+		if (row == NULL)
+			continue;
+		if (mlc_subscription_arrival(&subscription, InvalidXLogRecPtr) != MLC_ARRIVAL_STOPPED || !feeds_cache(row->oid))
+		{
+			mlc_trouble_clear(MyDatabaseId, &stopped, row->name);
+			continue;
+		}
+		missing = lappend_oid(missing, row->oid);
+		if (!row->enabled || list_member_oid(missed, row->oid))
+			report_stopped(row->name, !row->enabled);
+	}
+	keep_oids(&missed, missing);
+}
+
+static void
+do_chores(void)
+{
+	static TimestampTz due_at = 0;
+	TimestampTz began = GetCurrentTimestamp();
+	List	   *unasked;
+	long		pause;
+
+	if (began < due_at)
+		return;
+	find_followed();
+	unasked = list_copy(followed);
+	foreach_ptr(Publisher, publisher, publishers)
+	{
+		unasked = list_delete_oid(unasked, publisher->subscription.oid);
+		if (publisher->conn)
+			list_tables(publisher);
+
+		/* The host's name may lead the subscription to another server by now. */
+		if (!publisher->streams)
+			disconnect(publisher);
+	}
+	check_running(unasked);
+	pause = CHORES_SHARE * TimestampDifferenceMilliseconds(began, GetCurrentTimestamp());
+	due_at = TimestampTzPlusMilliseconds(began, Min(Max(pause, CHORES_MIN), CHORES_MAX));
+}
+
+/* ---- the worker ---- */
+
 static void
 forget_me(int code, Datum arg)
 {
-	relay->tracker = NULL;
+	/* A new launcher may have started our successor already. */
+	if (relay->tracker == MyLatch)
+		relay->tracker = NULL;
 }
 
 static void
@@ -383,28 +529,39 @@ forget_findings(void)
 	mlc_trouble_clear(MyDatabaseId, &unreplicated, NULL);
 	mlc_trouble_clear(MyDatabaseId, &unpublished, NULL);
 	mlc_trouble_clear(MyDatabaseId, &filtered, NULL);
+	mlc_trouble_clear(MyDatabaseId, &partial, NULL);
 }
 
-static bool
-is_needed(void)
+/* Returns the ms until the next turn. */
+static long
+work(void)
 {
-	return serves_relay(relay) || (mlc_mode_has_statements() && mlc_subscription_exists(MyDatabaseId));
+	bool		awaiting = turn() && vouches;
+
+	/* A read may wait for an answer that is this young. */
+	if (awaiting && !TimestampDifferenceExceeds(asked_at, GetCurrentTimestamp(), TICK))
+		return 5;
+	do_chores();
+	return awaiting ? TICK / 5 : TICK;
 }
 
 static void
 run(void)
 {
 	/* A new launcher knows nothing of us, and starts another. */
-	while (mlc_shared->launcher_pid == MyBgworkerEntry->bgw_notify_pid)
+	while (mlc_relay_enabled && mlc_shared->launcher_pid == MyBgworkerEntry->bgw_notify_pid)
 	{
+		uint32		calls = pg_atomic_read_u32(&relay->tracker_calls);
 		long		pause;
 
 		(void) mlc_process_reload();
 		StartTransactionCommand();
 		PushActiveSnapshot(GetTransactionSnapshot());
-		if (!is_needed() || !know_publishers())
+		if (!know_publishers())
 			break;
-		pause = !turn() ? TICK : asked_at > GetCurrentTimestamp() - TICK * 1000L ? 5 : TICK / 5;
+		if (!vouches && followed == NIL && pg_atomic_compare_exchange_u32(&relay->tracker_calls, &calls, 0))
+			break;
+		pause = work();
 		PopActiveSnapshot();
 		CommitTransactionCommand();
 		mlc_process_nap(pause);
@@ -440,7 +597,8 @@ mlc_tracker_main(Datum arg)
 		error = CopyErrorData();
 		FlushErrorState();
 		(void) mlc_trouble_report(MyDatabaseId, &unreached, NameStr(asked->name),
-								  psprintf("Reads with min_version or max_age fail. The reason: %s",
+								  psprintf("%s The reason: %s",
+										   vouches ? "Reads with min_version or max_age fail." : "Tables and caches may lack its changes.",
 										   error->sqlerrcode == ERRCODE_QUERY_CANCELED ? "it does not answer" : error->message),
 								  "Check the subscription's connection, and max_wal_senders at the publisher.");
 	}

@@ -12,8 +12,8 @@
 
 #include "base/process.h"
 
-/* Finds the subscribers among the databases with the result cache.  Call it outside a transaction. */
-extern void mlc_tracker_survey(void);
+/* Asks for a tracker if this database needs one.  Needs a transaction. */
+extern void mlc_tracker_resume(void);
 
 extern MlcWant mlc_tracker_wanted(MlcDemand *demand);
 extern PGDLLEXPORT void mlc_tracker_main(Datum arg);

@@ -232,7 +232,7 @@ mlc_upkeep_load(void)
 	mlc_upstream_list(rules);
 	mlc_readsets_load(watched);
 	watched &= mlc_server_any();
-	mlc_relay->subscribed = OidIsValid(mlc_rule_relid()) && mlc_subscriptions() != NIL;
+	mlc_subscription_want_tracker();
 	mlc_catalogs_end();
 	mlc_catalogs_forget();
 	return rules != NIL || watched;

@@ -8,6 +8,7 @@
 #include "postgres.h"
 
 #include "base/catalog.h"
+#include "base/commit.h"
 #include "catalog/namespace.h"
 #include "catalog/partition.h"
 #include "catalog/pg_class.h"
@@ -17,11 +18,14 @@
 #include "catalog/pg_trigger.h"
 #include "catalog/pg_type.h"
 #include "executor/spi.h"
+#include "miscadmin.h"
 #include "rule/inval.h"
 #include "rule/rule.h"
 #include "rule/spi.h"
 #include "rule/subscription.h"
 #include "rule/watched.h"
+#include "shm/segment.h"
+#include "storage/lmgr.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
@@ -30,9 +34,10 @@
 
 static List *known = NIL;
 static bool has_tables = false; /* some subscription, cached or not */
+static bool wants_tracker = false;	/* at the end of this transaction */
 
 static List *
-note(List *subscriptions, const MlcSubscribedTable *table, MemoryContext context)
+note(List *subscriptions, const MlcSubscribedTable *table)
 {
 	MemoryContext old;
 	MlcSubscription *added;
@@ -44,7 +49,7 @@ note(List *subscriptions, const MlcSubscribedTable *table, MemoryContext context
 		subscription->copying |= table->copying;
 		return subscriptions;
 	}
-	old = MemoryContextSwitchTo(context);
+	old = MemoryContextSwitchTo(CacheMemoryContext);
 	added = palloc(sizeof(MlcSubscription));
 	added->oid = table->subscription;
 	added->copying = table->copying;
@@ -75,18 +80,21 @@ mlc_subscription_tables(void)
 		table->relid = row->srrelid;
 		table->xmin = HeapTupleHeaderGetRawXmin(tuple->t_data);
 		table->copying = row->srsubstate != SUBREL_STATE_READY && row->srsubstate != SUBREL_STATE_SYNCDONE;
+		table->ready = row->srsubstate == SUBREL_STATE_READY;
+		table->copied = !table->ready || !heap_attisnull(tuple, Anum_pg_subscription_rel_srsublsn, NULL);
 		tables = lappend(tables, table);
 	}
 	mlc_catalog_end(scan);
 	return tables;
 }
 
-/* A partitioned table counts in any case, since a partition may have a rule of its own. */
+/* A partitioned table counts while there is any rule, since that may be a partition's. */
 bool
 mlc_subscription_counts(Oid relid)
 {
-	return mlc_watched_any() || get_rel_relkind(relid) == RELKIND_PARTITIONED_TABLE ||
-		mlc_rule_with_ancestors(relid) != NIL;
+	if (mlc_watched_any())
+		return true;
+	return (get_rel_relkind(relid) == RELKIND_PARTITIONED_TABLE ? mlc_rule_every() : mlc_rule_with_ancestors(relid)) != NIL;
 }
 
 bool
@@ -118,7 +126,7 @@ read_catalog(void)
 	has_tables = tables != NIL;
 	foreach_ptr(MlcSubscribedTable, table, tables)
 		if (mlc_subscription_counts(table->relid))
-		known = note(known, table, CacheMemoryContext);
+		known = note(known, table);
 	list_free_deep(tables);
 }
 
@@ -143,21 +151,7 @@ mlc_subscriptions(void)
 	return known;
 }
 
-List *
-mlc_subscriptions_of(bool (*is_cached) (Oid))
-{
-	List	   *tables = mlc_subscription_tables();
-	List	   *subscriptions = NIL;
-
-	foreach_ptr(MlcSubscribedTable, table, tables)
-	{
-		if (is_cached(table->relid))
-			subscriptions = note(subscriptions, table, CurrentMemoryContext);
-	}
-	return subscriptions;
-}
-
-/* A process without a database cannot read TOAST, but a site's short list is never there. */
+/* A user's publication may have the name of a site's, but then it brings the user's tables. */
 static bool
 is_of_site(HeapTuple row, TupleDesc columns)
 {
@@ -166,22 +160,63 @@ is_of_site(HeapTuple row, TupleDesc columns)
 	Datum	   *names;
 	int			count;
 
-	if (isnull || VARATT_IS_EXTERNAL(DatumGetPointer(value)))
+	if (isnull)
 		return false;
 	deconstruct_array(DatumGetArrayTypeP(value), TEXTOID, -1, false, TYPALIGN_INT, &names, NULL, &count);
-	return count == 1 && strcmp(TextDatumGetCString(names[0]), "mlcache") == 0;
+	if (count != 1 || strcmp(TextDatumGetCString(names[0]), "mlcache") != 0)
+		return false;
+	foreach_ptr(MlcSubscribedTable, table, mlc_subscription_tables())
+	{
+		if (table->subscription == ((Form_pg_subscription) GETSTRUCT(row))->oid)
+			return false;
+	}
+	return true;
 }
 
 bool
-mlc_subscription_exists(Oid dbid)
+mlc_subscription_list(List **oids)
 {
-	SysScanDesc scan = mlc_catalog_begin(SubscriptionRelationId, InvalidOid, NULL, Anum_pg_subscription_subdbid, dbid);
-	bool		found = false;
+	SysScanDesc scan;
 
+	if (!ConditionalLockRelationOid(SubscriptionRelationId, AccessShareLock))
+		return false;
+	scan = mlc_catalog_begin(SubscriptionRelationId, InvalidOid, NULL, Anum_pg_subscription_subdbid, MyDatabaseId);
 	for (HeapTuple row = systable_getnext(scan); row != NULL; row = systable_getnext(scan))
-		found |= !is_of_site(row, RelationGetDescr(scan->heap_rel));
+	{
+		if (!is_of_site(row, RelationGetDescr(scan->heap_rel)))
+			*oids = lappend_oid(*oids, ((Form_pg_subscription) GETSTRUCT(row))->oid);
+	}
 	mlc_catalog_end(scan);
-	return found;
+	UnlockRelationOid(SubscriptionRelationId, AccessShareLock);
+	list_sort(*oids, list_oid_cmp);
+	return true;
+}
+
+void
+mlc_subscription_want_tracker(void)
+{
+	List	   *oids = NIL;
+
+	if (wants_tracker || mlc_shared == NULL)
+		return;
+	if (mlc_subscription_list(&oids) ? oids != NIL : mlc_subscription_tables() != NIL)
+		wants_tracker = mlc_commit_has_work = true;
+}
+
+void
+mlc_subscription_end(void)
+{
+	MlcRelayShared *entry;
+
+	if (!wants_tracker)
+		return;
+	wants_tracker = false;
+	entry = mlc_segment_my_relay();
+	if (entry == NULL)
+		entry = mlc_segment_claim(MyDatabaseId);
+	if (entry != NULL)
+		pg_atomic_fetch_add_u32(&entry->tracker_calls, 1);
+	mlc_segment_wake_launcher();
 }
 
 bool

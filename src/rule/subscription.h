@@ -25,6 +25,8 @@ typedef struct MlcSubscribedTable
 	Oid			relid;
 	TransactionId xmin;			/* of its row in pg_subscription_rel */
 	bool		copying;
+	bool		copied;			/* not subscribed with copy_data = false */
+	bool		ready;			/* that row is in its last state */
 } MlcSubscribedTable;
 
 typedef enum MlcArrival
@@ -37,11 +39,20 @@ typedef enum MlcArrival
 /* Of MlcSubscription, without those of sites.  Needs a transaction; good until the next call. */
 extern List *mlc_subscriptions(void);
 
-/* The same for the tables that a function chooses, in the current context. */
-extern List *mlc_subscriptions_of(bool (*is_cached) (Oid));
+/*
+ * Appends the Oids of all subscriptions of this database, without those of sites.  Returns false
+ * instead of waiting for the catalog, which DROP SUBSCRIPTION holds while it waits for a publisher.
+ */
+extern bool mlc_subscription_list(List **oids);
 
-/* Has that database a subscription, other than to a site?  Needs a transaction, but no database. */
-extern bool mlc_subscription_exists(Oid dbid);
+/*
+ * For a transaction that subscribes or begins to cache: if there are subscriptions, a tracker is
+ * started at its end.  That leaves again if it finds nothing to follow.
+ */
+extern void mlc_subscription_want_tracker(void);
+
+/* At the end of a transaction.  Cannot fail. */
+extern void mlc_subscription_end(void);
 
 /* Of MlcSubscribedTable, cached or not, in the current context. */
 extern List *mlc_subscription_tables(void);

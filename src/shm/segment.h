@@ -151,7 +151,9 @@ typedef struct MlcRelayShared
 									 * connect */
 	pg_atomic_uint64 vouched_at;	/* relay: mlc_clock_ms() up to which L1
 									 * has all removals of read sets */
-	bool		subscribed;		/* relay: a subscription writes cached tables */
+	pg_atomic_uint32 tracker_calls; /* anybody adds one to ask for a tracker,
+									 * which clears it when it has nothing to
+									 * follow */
 	Latch	   *tracker;		/* the tracker itself */
 	pg_atomic_uint64 published_at;	/* tracker: what the publishers had
 									 * committed at this time */

@@ -13,6 +13,7 @@
 #include "fmgr.h"
 #include "funcapi.h"
 #include "launch/scout.h"
+#include "launch/tracker.h"
 #include "utils/builtins.h"
 #include "utils/tuplestore.h"
 
@@ -31,6 +32,7 @@ mlc_health(PG_FUNCTION_ARGS)
 	InitMaterializedSRF(fcinfo, 0);
 	mlc_segment_require();
 	mlc_scout_here();
+	mlc_tracker_resume();
 	foreach(lc, mlc_health_check_all())
 	{
 		MlcHealthFinding *finding = lfirst(lc);

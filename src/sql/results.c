@@ -21,6 +21,7 @@
 #include "resultcache/stats/shapes.h"
 #include "resultcache/store/miss_reasons.h"
 #include "rule/spi.h"
+#include "rule/subscription.h"
 #include "shm/queries.h"
 #include "shm/segment.h"
 #include "utils/array.h"
@@ -68,6 +69,7 @@ mlc_sql_cache_results(PG_FUNCTION_ARGS)
 		(void) mlc_spi_run(psprintf("INSERT INTO mlcache.result_cache "
 									"VALUES (ARRAY(SELECT nspname FROM pg_namespace WHERE oid = ANY (%s)), %s)",
 									oids_argument(fcinfo, 1), oids_argument(fcinfo, 2)));
+		mlc_subscription_want_tracker();
 	}
 	mlc_writes_everything();
 

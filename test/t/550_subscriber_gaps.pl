@@ -1,4 +1,4 @@
-# A subscriber tells when its copy lacks rows of the primary: first with only the result cache, then with a rule.
+# A subscriber tells when its copy lacks rows of the primary: with only a watched table, only the result cache, and a rule.
 use strict;
 use warnings;
 use FindBin;
@@ -10,11 +10,14 @@ use Test::More;
 my %manual = slurp_file("$FindBin::RealBin/../../docs/managed.md") =~ /^<!-- ([a-z ]+) -->\n.*\n```sql\n((?s:.*?))```/mg;
 my $t = MlcTest->new('subscriber', no_tables => 1, conf => "wal_retrieve_retry_interval = '100ms'\nmax_worker_processes = 16");
 my $primary = $t->new_node('primary', "shared_preload_libraries = ''");
-my $tables = 'CREATE TABLE product (id int PRIMARY KEY, price int); CREATE TABLE tagging (n int); CREATE TABLE note (id int PRIMARY KEY)';
+my $tables = 'CREATE TABLE product (id int PRIMARY KEY, price int); CREATE TABLE tagging (n int); CREATE TABLE note (id int PRIMARY KEY);'
+  . 'CREATE TABLE django_migrations (id int PRIMARY KEY); CREATE UNLOGGED TABLE scratch (n int)';
 my $subscribe = 'CREATE SUBSCRIPTION cached CONNECTION $$' . $primary->connstr('postgres') . ' user=replicator$$ PUBLICATION cached';
 my $new_slot = "SELECT pg_create_logical_replication_slot('cached', 'pgoutput')";
 my $drop_slot = "SELECT pg_drop_replication_slot('cached')";
 my $findings = "SELECT string_agg(DISTINCT finding, ', ') FROM mlcache.health() WHERE finding ~ '^(table|subscription stopped)'";
+my $trackers = "SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'mlcache tracker'";
+my $slot_missed = "SELECT count(*) FROM mlcache.health() WHERE detail ~ 'has lost its slot'";
 
 sub there { my ($text) = @_; return $primary->safe_psql('postgres', $text) }
 
@@ -30,6 +33,7 @@ sub subscribe
 sub disable
 {
 	$t->sql('ALTER SUBSCRIPTION cached DISABLE');
+	MlcWait::wait_for('no apply worker', sub { $t->sql('SELECT count(pid) FROM pg_stat_subscription') == 0 });
 	MlcWait::wait_for('an idle slot', sub { there('SELECT count(active_pid) FROM pg_replication_slots') == 0 });
 	return;
 }
@@ -47,12 +51,19 @@ sub vouches
 
 sub is_whole { my ($what) = @_; return is(vouches($PATIENCE) . $t->sql($findings), 1, $what) }
 
-sub is_broken_until_copied
+sub is_broken
 {
 	my ($what) = @_;
 
 	ok(!vouches(0.6), "$what: a new position is refused");
-	$t->is_soon($findings, 'table not replicated', "$what: the finding stays");
+	return $t->is_soon($findings, 'table not replicated', "$what: the finding stays");
+}
+
+sub is_broken_until_copied
+{
+	my ($what) = @_;
+
+	is_broken($what);
 	disable();
 	$t->sql($manual{'start over'});
 	there($drop_slot);
@@ -65,13 +76,24 @@ there(<<"SQL");
 $tables; INSERT INTO product VALUES (1, 0); INSERT INTO note VALUES (1);
 CREATE ROLE replicator LOGIN REPLICATION; GRANT SELECT ON product, note TO replicator;
 ALTER TABLE note ENABLE ROW LEVEL SECURITY;
+ALTER TABLE product ENABLE ROW LEVEL SECURITY; CREATE POLICY everybody ON product USING (true);
 CREATE PUBLICATION cached FOR TABLE product, note;
 SQL
 is(there($manual{'without identity'}), 'tagging', 'the manual finds the table whose deletions a publication would fail');
 
+# ---------- only a watched table, without Redis ----------
+
+subscribe("DROP SERVER redis CASCADE; $tables; CREATE TABLE own (n int); $subscribe");
+$t->is_soon($trackers, 0, 'no tracker stays while nothing is cached');
+$t->sql("SELECT mlcache.watch('product')");
+is_whole('a watched table is followed without a relay');
+
 # ---------- only the result cache ----------
 
-subscribe("$tables; CREATE TABLE own (n int); SELECT mlcache.cache_results(); $subscribe");
+$t->sql("SELECT mlcache.unwatch('product'), mlcache.cache_results(except_schemas => '{public}')");
+$t->is_soon($trackers, 0, 'the tracker leaves when all tables are excluded');
+$t->sql('SELECT mlcache.cache_results()');
+$t->is_soon($trackers, 1, 'and comes back unasked');
 $t->is_soon(q{SELECT string_agg(finding || substring(detail, ': \S+'), ' ' ORDER BY finding) FROM mlcache.health() WHERE finding ~ '^table'},
 	'table copied under row security: public.note. table not published: public.tagging.', 'incomplete tables are named, and a local one is not');
 there('ALTER ROLE replicator BYPASSRLS');
@@ -81,14 +103,31 @@ for my $step (qw(DROP ADD))
 {
 	there("ALTER PUBLICATION cached $step TABLE note");
 	subscribe('ALTER SUBSCRIPTION cached REFRESH PUBLICATION');
+	next if $step eq 'ADD';
+	$t->is_soon($findings, 'table not replicated', 'a refresh that removes a table is reported');
+	$t->node->restart;
+	$t->is_soon($trackers, 1, 'a restart brings the tracker back');
+	$t->is_soon($findings, 'table not replicated', 'which remembers that table');
 }
 $t->is_soon(sub { $t->sql($findings) . $t->sql('TABLE note') }, 1, 'a new copy does');
+
+# A second subscription, whose publication has the name of a site's.
+my $archive = 'CREATE TABLE archive (n int) PARTITION BY LIST (n); CREATE TABLE archive_all PARTITION OF archive DEFAULT';
+
+there("$archive; CREATE PUBLICATION mlcache FOR TABLE archive WITH (publish = 'insert', publish_via_partition_root);"
+	  . 'CREATE ROLE archivist LOGIN REPLICATION; ALTER TABLE archive ENABLE ROW LEVEL SECURITY');
+$t->sql("$archive; CREATE SUBSCRIPTION kept CONNECTION \$\$" . $primary->connstr('postgres')
+	  . ' user=archivist$$ PUBLICATION mlcache WITH (copy_data = false)');
+$t->is_soon("SELECT string_agg(severity || ': ' || finding, ', ') FROM mlcache.health() WHERE finding ~ '^table'",
+	'warning: table published in part', 'an archive gets a warning, and none about a copy that was never made');
+$t->sql("SELECT mlcache.cache_results(except_tables => '{tagging, archive}')");
 
 there('ALTER TABLE product ADD colour text; UPDATE product SET price = 1');
 $t->is_soon($findings, 'subscription stopped', 'a migration stops the subscription');
 there('ALTER PUBLICATION cached DROP TABLE note');
 $t->is_soon($findings, 'subscription stopped, table not replicated', 'the primary is still looked at meanwhile');
-$t->sql("ALTER TABLE product ADD colour text; SELECT mlcache.attach('product', 'product:{id}')");
+$t->sql("CREATE SERVER redis FOREIGN DATA WRAPPER mlcache OPTIONS (url '" . $t->redis->url . "')");
+$t->sql("DROP SUBSCRIPTION kept; ALTER TABLE product ADD colour text; SELECT mlcache.attach('product', 'product:{id}')");
 ok(vouches($PATIENCE), 'a gap in a table without a rule fails no read');
 $t->sql('SELECT mlcache.cache_results(false)');
 
@@ -100,13 +139,57 @@ is_whole('a reset of its statistics makes no new slot');
 $primary->stop('immediate');
 $primary->start;
 is_whole('nor does a crash');
+there('INSERT INTO tagging SELECT generate_series(1, 1000)');
+is_whole("the slot has statistics again, round $_") for 1, 2;
 
+my $logged = -s $primary->logfile;
+
+kill 'KILL', there('SELECT active_pid FROM pg_replication_slots');
+$primary->wait_for_log(qr/ready to accept connections/, $logged);
+is_whole('nor does the crash of one process');
 disable();
-there($drop_slot);
 $primary->restart;
 $t->sql('ALTER SUBSCRIPTION cached ENABLE');
-$t->is_soon("SELECT count(*) FROM mlcache.health() WHERE detail ~ 'has lost its slot'", 1, 'a missing slot is reported');
-there($new_slot);
+is_whole('nor does a restart while the subscription is disabled');
+
+$t->sql('ALTER SUBSCRIPTION cached SET (slot_name = mistyped)');
+$t->is_soon($slot_missed, 1, 'a wrong name is reported');
+$t->sql('ALTER SUBSCRIPTION cached SET (slot_name = cached)');
+is_whole('and leaves no gap');
+
+disable();
+there("SELECT pg_copy_logical_replication_slot('cached', 'other')");
+$t->sql('ALTER SUBSCRIPTION cached SET (slot_name = other); ALTER SUBSCRIPTION cached ENABLE');
+is_broken('another name');
+disable();
+there("$drop_slot; SELECT pg_copy_logical_replication_slot('other', 'cached'); SELECT pg_drop_replication_slot('other')");
+$t->sql($manual{'keep the rows'} =~ s/CREATE.*PUBLICATION cached/$subscribe/r);
+there("SELECT pg_stat_reset_replication_slot('cached')");
+is_whole('the manual ends that without a copy');
+
+disable();
+there("$drop_slot; $new_slot");
+$t->sql('ALTER SUBSCRIPTION cached ENABLE');
+is_broken_until_copied('replaced after a reset');
+
+# A crash empties the statistics, as a failover does.
+disable();
+$primary->stop('immediate');
+$primary->start;
+there("$drop_slot; $new_slot");
+$t->sql('ALTER SUBSCRIPTION cached ENABLE');
+is_broken_until_copied('replaced after a crash');
+
+disable();
+there('ALTER SYSTEM SET max_slot_wal_keep_size = 0; SELECT pg_reload_conf()');
+$t->is_soon(sub { there('SELECT FROM pg_switch_wal(); CHECKPOINT'); there('SELECT wal_status FROM pg_replication_slots') },
+	'lost', 'the primary gives the slot up');
+there('ALTER SYSTEM RESET max_slot_wal_keep_size; SELECT pg_reload_conf()');
+$t->sql('ALTER SUBSCRIPTION cached ENABLE');
+$t->is_soon($slot_missed, 1, 'which is reported');
+disable();
+there("$drop_slot; $new_slot");
+$t->sql('ALTER SUBSCRIPTION cached ENABLE');
 $t->node->restart;
 is_broken_until_copied('made again');
 
@@ -127,7 +210,7 @@ sub restart_with_old_file
 
 	$t->node->stop;
 
-	my $table = substr slurp_file($path), 16, 40;
+	my $table = substr slurp_file($path), 24, 40;
 
 	unlink $path or die "$path: $!\n";
 	append_to_file($path, $table);
