@@ -135,6 +135,12 @@ remove_state(MlcGroup *group, const char *key)
 {
 	foreach_ptr(MlcTarget, target, group->destination.targets)
 	{
+		/*
+		 * A new master with that hash slot may have its own state there by
+		 * now.
+		 */
+		if (strcmp(state_key(target), key) == 0)
+			continue;
 		if (mlc_pipeline_is_idle(target) && mlc_map_holds(target, key, strlen(key)))
 			(void) mlc_command_simple(target->conn, "UNLINK", key, NULL);
 	}
@@ -166,6 +172,21 @@ replace_state(MlcTarget *target, bool *replaced)
 	return true;
 }
 
+/*
+ * Picks the hash slot of a new state.  That fails if it is on its way, and the next try takes another.
+ *
+ * A state that has moved to an added master must go.  Keys that arrived before it have
+ * missed changes that it calls applied, since nobody delivered there.
+ */
+static bool
+pick_state(MlcTarget *target)
+{
+	const char *command = mlc_master(target)->is_added ? "UNLINK" : "EXISTS";
+
+	set_tag(target, pick_hash_slot(target));
+	return mlc_target_good(target, mlc_command_simple(target->conn, command, state_key(target), NULL), command);
+}
+
 static bool
 place(MlcTarget *target, bool *replaced)
 {
@@ -179,10 +200,12 @@ place(MlcTarget *target, bool *replaced)
 		return false;
 	if (*replaced)
 		return true;
-	if (state != HERE && !find_state(target))
+	if (state != HERE && master->is_added)
+		master->tag[0] = '\0';
+	else if (state != HERE && !find_state(target))
 		return false;
-	if (master->tag[0] == '\0')
-		set_tag(target, pick_hash_slot(target));
+	if (master->tag[0] == '\0' && !pick_state(target))
+		return false;
 	return mlc_target_call(target, mlc_call_place(target->server->ns, master->tag)) != NULL;
 }
 

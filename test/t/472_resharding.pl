@@ -75,5 +75,36 @@ spares_others('when a master is added');
 
 $t->loses_late_set('when its master is removed', fault => sub { $cluster->move_slot($slot, $cluster->other_master('page:a')) });
 spares_others('when a master is removed');
+
+# A new master gets an entry, misses its change, and then gets the state that calls this change applied.
+{
+	my $from = $cluster->owner($slot);
+	my $of_state = $cluster->slot($from->command('FCALL', 'mlc_placed', 0, $t->ns));
+	my ($to, $id, $steps) = ($cluster->add_node, 0, 0);
+
+	$t->wait_for('the last repetition', sub { !$from->command('FCALL', 'mlc_repeat_from', 0, $t->ns) });
+	$id++ while MlcCluster::crc16("thing:$id") % 16384 != $of_state;
+	$t->apply("CREATE TABLE thing (id int PRIMARY KEY); INSERT INTO thing VALUES ($id);
+		SELECT mlcache.attach('thing', 'thing:{id}')");
+	$t->wait_for('a copy', sub { $t->sql("SELECT mlcache.get('thing:$id')"); scalar $cluster->copies("thing:$id") });
+	$cluster->move_slot($of_state, $to, between => sub {
+		return if $steps++;
+		$from->command('MIGRATE', '127.0.0.1', $to->{port}, '', 0, 60_000, 'KEYS', "thing:$id", "mlc:{thing:$id}");
+		my $version = $t->sql('DELETE FROM thing; SELECT mlcache.last_commit_version()');
+		$t->wait_for('the state to say so', sub { $from->command('FCALL', 'mlc_state', 0, $t->ns)->[1] ge $version });
+	});
+	$t->is_soon(sub { scalar $cluster->copies("thing:$id") }, 0, 'a new master is purged though a state has moved to it');
+	spares_others('when a state moves to a new master');
+
+	# A new relay tries the last hash slot first.
+	my ($highest) = map { $_->{last} } grep { $_->{id} eq $from->{id} } $cluster->last_slots;
+	$t->set_conf('mlcache.relay_enabled = off');
+	$t->wait_for('the relay to end', sub { $t->relay_pid eq '' });
+	$from->command('FLUSHALL');
+	$from->command('CLUSTER', 'SETSLOT', $highest, 'MIGRATING', $to->{id});
+	$t->set_conf('');
+	$t->is_soon(sub { $from->command('FCALL', 'mlc_state', 0, $t->ns)->[4] }, 1,
+		'a master without a state is armed while its last hash slot is on its way');
+}
 $t->stop;
 done_testing();
